@@ -178,7 +178,7 @@ static int open_identity(struct kv_node *n, struct msg *m)
 
 	if (err == ERR_NOT_FOUND && datadir_has(&n->dir, "peers"))
 		err = msg_set(m, ERR_AMNESIA,
-			      "%s/cluster is missing: restore or rebuild the data directory",
+			      "%s/cluster is missing: restore it, or leave this node stopped",
 			      n->dir.path);
 	else if (err == ERR_NOT_FOUND)
 		err = 0;
@@ -193,7 +193,7 @@ static int open_identity(struct kv_node *n, struct msg *m)
 	if (!err && n->has_layout && !datadir_has(&n->dir, "log"))
 		err = msg_set(m, ERR_AMNESIA,
 			      "%s/log is missing, and without it the node must not vote: restore "
-			      "or rebuild the data directory",
+			      "it, or leave this node stopped",
 			      n->dir.path);
 	return err;
 }

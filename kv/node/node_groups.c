@@ -112,7 +112,7 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 		if (err)
 			return msg_set(m, err,
 				       "group %u: log entries are missing after the last one that "
-				       "the engine has applied; rebuild this node",
+				       "the engine has applied; leave this node stopped",
 				       n->list[i]->id);
 		kv__touch(n->list[i]);
 	}

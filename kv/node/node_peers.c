@@ -346,12 +346,12 @@ static void look_at_self(struct kv_node *n, const struct kv_hello *h)
 
 	if (h->to_birth && h->to_birth != n->dir.birth) {
 		snprintf(why, sizeof(why),
-			 "not the data directory that node %u knows; restore or rebuild it",
+			 "not the data directory that node %u knows; restore that one",
 			 h->from);
 		kv__fence(n, why);
 	} else if (has_forgotten(n, h, &group)) {
 		snprintf(why, sizeof(why),
-			 "an old copy: node %u has seen newer data of group %u; rebuild it",
+			 "an old copy: node %u has seen newer data of group %u; restore that",
 			 h->from, group);
 		kv__fence(n, why);
 	}
@@ -371,7 +371,7 @@ static const char *objection(struct kv_node *n, const struct kv_hello *h)
 	if (h->to != n->cfg.id)
 		return "it looked for another node here: an address in the layout is wrong";
 	if (p->birth && p->birth != h->birth)
-		return "it has lost its former data directory, and must be rebuilt";
+		return "it has lost its former data directory";
 	return NULL;
 }
 
@@ -453,8 +453,8 @@ int kv__hello_check(struct kv_node *n, const uint8_t cluster[KV_CLUSTER_ID_SIZE]
 			if (h.to_birth && h.to_birth != n->dir.birth)
 				err = msg_set(m, ERR_AMNESIA,
 					      "%s is empty, but node %u knows another data "
-					      "directory of node %u: restore that one, or rebuild "
-					      "the node under a new id",
+					      "directory of node %u: restore that one, or leave "
+					      "this node stopped",
 					      n->dir.path, h.from, n->cfg.id);
 		}
 		kv_hello_release(&h);

@@ -115,7 +115,7 @@ int kv__step(struct kv_replica *r, struct paxos_event *ev, const struct kv_time 
 	*up = (struct paxos_update){0};
 	err = paxos_step(r->paxos, ev, up);
 	if (err == ERR_CORRUPT)
-		kv_replica_refuse(r, err, "a log entry is damaged: rebuild this node");
+		kv_replica_refuse(r, err, "a log entry is damaged: check this node's disk");
 	if (err)
 		return err;
 	persist(r, up);
@@ -396,7 +396,7 @@ static void take_error(struct kv_replica *r, const struct kv_job *job)
 
 	if (!job->fatal)
 		return;
-	snprintf(why, sizeof(why), "engine: %s: rebuild this node", err_text(job->err));
+	snprintf(why, sizeof(why), "engine: %s: check this node's disk", err_text(job->err));
 	kv_replica_refuse(r, job->err, why);
 }
 

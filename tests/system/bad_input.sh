@@ -206,7 +206,7 @@ test_empty_directory_under_a_known_id() {
 	mv "$T/data/n2" "$T/n2.good"
 	"$PAXFS" local up --data "$T/data" >"$T/up.out" 2>&1 || true
 	[ "$(cat "$MNT/keep")" = keep ]
-	until_true 10 grep -qE 'AMNESIA.*restore or rebuild it|knows another data directory of node 2' "$T/data/n2.log"
+	until_true 10 grep -qE 'AMNESIA.*restore that one|knows another data directory of node 2' "$T/data/n2.log"
 	if [ -f "$T/data/n2.pid" ]; then kill -KILL "$(node_pid 2)" 2>/dev/null || true; fi
 	rm -rf "$T/data/n2"
 	mv "$T/n2.good" "$T/data/n2"

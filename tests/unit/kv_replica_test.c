@@ -639,7 +639,7 @@ static void a_damaged_entry_stops_the_replica(void)
 	f.members[away].cut = false;
 	krf_pass(&f, 2 * NS_PER_S);
 	CHECK_ERR(kv_replica_refused(f.members[id].replica, &why), ERR_CORRUPT);
-	CHECK_CONTAINS(why, "rebuild");
+	CHECK_CONTAINS(why, "check this node's disk");
 	put = krf_put(&f, id, "a", "1");
 	CHECK_ERR(krf_answer(&f, put, NULL), ERR_AMNESIA);
 	CHECK_U64_EQ(kv_replica_deadline(f.members[id].replica), UINT64_MAX);
@@ -676,7 +676,7 @@ static void a_read_that_meets_damage_stops_the_replica(void)
 	krf_pass(&f, 5 * NS_PER_MS);
 	CHECK_ERR(krf_answer(&f, get, NULL), ERR_AMNESIA);
 	CHECK_ERR(kv_replica_refused(f.members[id].replica, &why), ERR_CORRUPT);
-	CHECK_CONTAINS(why, "rebuild");
+	CHECK_CONTAINS(why, "check this node's disk");
 	check_get(krf_elect(&f), "a", "1"); /* the others have it */
 }
 

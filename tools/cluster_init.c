@@ -254,6 +254,7 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 		out->nodes = r.layout.node_count;
 		out->groups = r.layout.group_count;
 		out->shards = r.layout.shard_count;
+		out->replicas = r.layout.groups[r.layout.group_count - 1].member_count;
 		out->existed = first != NULL;
 	}
 	kv_layout_release(&r.layout);

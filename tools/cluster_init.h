@@ -14,6 +14,7 @@ struct cluster_init_options {
 struct cluster_init_result {
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
 	uint32_t nodes, groups, shards;
+	uint32_t replicas; /* of a data group */
 	bool existed; /* it was initialised before: finished where needed, nothing changed */
 };
 

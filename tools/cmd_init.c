@@ -23,6 +23,7 @@ static const char help[] =
 
 struct init_args {
 	struct cluster_init_options options;
+	uint32_t groups, replicas; /* as asked for; 0: not given */
 };
 
 static uint32_t count_items(const char *list)
@@ -36,6 +37,14 @@ static uint32_t count_items(const char *list)
 		p += len + (p[len] == ',');
 	}
 	return n;
+}
+
+/* No failure: scripts run `init` at each start, and the cluster is usable. */
+static void tell_ignored(const char *option, uint32_t asked, uint32_t has)
+{
+	if (asked && asked != has)
+		cli_error(0, "the cluster was made with %s %u, not %u; that cannot be changed",
+			  option, has, asked);
 }
 
 static int run(struct cli_session *s, void *ctx)
@@ -54,6 +63,8 @@ static int run(struct cli_session *s, void *ctx)
 	err = cluster_init(s->loop, s->transport, s->endpoints, &a->options, &res, &m);
 	if (err)
 		return cli_error(cli_exit_code(err), "%s", m.text[0] ? m.text : err_text(err));
+	tell_ignored("--groups", a->groups, res.groups - 1);
+	tell_ignored("--replicas", a->replicas, res.replicas);
 	cluster_id_text(res.cluster, id);
 	if (s->options->json)
 		printf("{\"cluster\":\"%s\",\"nodes\":%u,\"groups\":%u,\"shards\":%u,"
@@ -94,9 +105,9 @@ int cmd_init(int argc, char **argv)
 			rc = CLI_OK;
 			goto out;
 		} else if (c == 'g' && cli_parse_u64(optarg, 1, GROUPS_MAX - 1, &n)) {
-			a.options.groups = (uint32_t)n;
+			a.groups = a.options.groups = (uint32_t)n;
 		} else if (c == 'r' && cli_parse_u64(optarg, 1, GROUP_REPLICAS_MAX, &n)) {
-			a.options.replicas = (uint32_t)n;
+			a.replicas = a.options.replicas = (uint32_t)n;
 		} else if (c == 'O' && caller_parse(optarg, &a.options.owner)) {
 			continue;
 		} else {

@@ -18,6 +18,15 @@ refuses() {
 node() { timeout 20 "$PAXFS" node "$@"; }
 address() { cut -d, -f"$1" "$T/data/endpoints"; }
 
+test_init_with_other_numbers_says_so() {
+	local init=("$PAXFS" init --endpoints "$(store_endpoints)")
+	"${init[@]}" --groups 3 --replicas 1 2>"$T/err"
+	grep 'made with --groups 2, not 3' "$T/err"
+	grep 'made with --replicas 3, not 1' "$T/err"
+	"${init[@]}" --groups 2 --replicas 3 2>"$T/err"
+	"${init[@]}" 2>>"$T/err"
+	! grep 'made with' "$T/err"
+}
 test_another_port_is_refused() {
 	local was
 	was=$(address 3)

@@ -13,8 +13,8 @@
 #include "wal/wal_scan.h"
 
 #define WAL_ADVICE                                                                                 \
-	"this node may have forgotten what it promised and must not vote again: set its data "     \
-	"directory aside and let it rejoin as a new member"
+	"this node may have forgotten what it promised and must not vote again: leave it "         \
+	"stopped; its groups go on with the other replicas"
 
 struct found {
 	struct wal_segment *segment;

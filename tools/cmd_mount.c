@@ -216,10 +216,11 @@ static bool is_list(const char *word)
 }
 
 /* NULL: the words are as they should be. Else what is wrong with them; owned. */
-static char *wrong_words(int count, char *const *words)
+static char *wrong_words(const char *command, int count, char *const *words)
 {
 	if (count == 2 && is_list(words[1]) && !is_list(words[0]))
-		return mem_must_printf("addresses come first: %s %s", words[1], words[0]);
+		return mem_must_printf("addresses come first: %s %s %s", command, words[1],
+				       words[0]);
 	if (count == 2)
 		return NULL;
 	if (count == 1 && is_list(words[0]))
@@ -301,7 +302,7 @@ static int parse(int argc, char **argv, struct mount_args *a)
 			return 1 + cli_bad_option("mount", argv, longs, c);
 		}
 	}
-	wrong = wrong_words(argc - optind, argv + optind);
+	wrong = wrong_words("paxfs mount", argc - optind, argv + optind);
 	if (wrong) {
 		c = cli_usage("mount", "%s", wrong);
 		mem_free(wrong);
@@ -401,7 +402,7 @@ static int helper_parse(int argc, char **argv, struct mount_args *a, bool *fake,
 					 usage_helper);
 		}
 	}
-	wrong = wrong_words(argc - optind, argv + optind);
+	wrong = wrong_words("mount -t paxfs", argc - optind, argv + optind);
 	if (wrong) {
 		cli_error(0, "%s; usage: %s", wrong, usage_helper);
 		mem_free(wrong);

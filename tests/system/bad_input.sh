@@ -114,7 +114,7 @@ test_mistakes_with_words() {
 	says 2 " status: to give addresses, use --endpoints: paxfs status --endpoints $EP" status "$EP"
 	says 2 ' bench: --clients must be a number from 1 to 10000, not "0"' bench -c 0
 	says 16 ' fsck: unexpected argument "x"' fsck x
-	says 2 " mount: addresses come first: $EP $T" mount "$T" "$EP"
+	says 2 " mount: addresses come first: paxfs mount $EP $T" mount "$T" "$EP"
 	says 2 " mount: the directory is missing: $EP MNT" mount "$EP"
 	says 2 " mount: the addresses of the store's nodes are missing: A,B,C $T;" mount "$T"
 }

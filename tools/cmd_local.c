@@ -28,7 +28,8 @@ static const char help[] =
 	"  -g, --groups G       number of Paxos groups for data (default 4)\n"
 	"  -d, --data DIR       where the servers keep their data (default ./run/data)\n"
 	"  -m, --mount MNT      mount the store on this directory; later runs mount it\n"
-	"                       there again without this option\n"
+	"                       there again without this option (default for a new store\n"
+	"                       without --data: ./run/mnt)\n"
 	"  -f, --force          with `down`: neither ask nor wait\n"
 	"  -o, --output FORMAT  with `status`: text (default) or json\n"
 	"  -h, --help           print this summary\n";
@@ -127,6 +128,7 @@ static int parse(int argc, char **argv, struct local_args *a)
 			return 1 + CLI_OK;
 		} else if (c == 'd') {
 			a->data = optarg;
+			a->default_mount = NULL;
 		} else if (c == 'm') {
 			a->mount = optarg;
 		} else if (c == 'f') {
@@ -151,7 +153,7 @@ static int parse(int argc, char **argv, struct local_args *a)
 
 int cmd_local(int argc, char **argv)
 {
-	struct local_args a = {.data = CLI_LOCAL_DATA};
+	struct local_args a = {.data = CLI_LOCAL_DATA, .default_mount = "run/mnt"};
 	const char *word;
 	int rc = parse(argc, argv, &a);
 

@@ -7,6 +7,7 @@
 struct local_args {
 	uint64_t nodes, groups; /* 0: not given */
 	const char *data, *mount;
+	const char *default_mount; /* of a new store without @mount, or NULL */
 	bool json, force;
 };
 

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount.h"
+#include "tools/cli.h"
 #include "tools/local.h"
 
 /* ---- paths ---- */
@@ -85,9 +86,23 @@ static int check_conflicts(const struct local_store *s, const struct local_args 
 	return 0;
 }
 
-static int open_or_create(struct local_store *s, const char *data, const struct local_args *a,
+/* Owned, or NULL. Nobody asked for this mount: a store that cannot have it still serves keys. */
+static char *default_mount(const char *path)
+{
+	struct msg m = {""};
+	char *mount = local_make_dir(path, &m);
+
+	if (mount && mount_check_point(mount, &m) == 0)
+		return mount;
+	cli_error(0, "%s; starting without a mount", m.text);
+	mem_free(mount);
+	return NULL;
+}
+
+static int open_or_create(struct local_run *u, const char *data, const struct local_args *a,
 			  struct msg *m)
 {
+	struct local_store *s = &u->store;
 	int err = local_store_load(s, data, m);
 
 	if (err == ERR_NOT_FOUND) {
@@ -97,10 +112,13 @@ static int open_or_create(struct local_store *s, const char *data, const struct 
 		s->node_count = a->nodes ? (uint32_t)a->nodes : 3;
 		for (uint32_t i = 0; i < s->node_count; i++)
 			s->nodes[i].id = i + 1;
+		if (!a->mount && a->default_mount)
+			s->mount = default_mount(a->default_mount);
 		return 0;
 	}
 	if (err)
 		return err;
+	u->old_mount = s->mount ? mem_must_strdup(s->mount) : NULL;
 	local_store_drop_dead_mount(s); /* its mount point could not be looked at */
 	return check_conflicts(s, a, m);
 }
@@ -156,12 +174,11 @@ static int check_access(const struct local_store *s, struct msg *m)
 int local_prepare(struct local_run *u, const char *data, const struct local_args *a, struct msg *m)
 {
 	struct local_store *s = &u->store;
-	int err = open_or_create(s, data, a, m);
+	int err = open_or_create(u, data, a, m);
 
 	if (err)
 		return err;
 	u->mounted = local_store_mount_runs(s) && local_store_connection(s) != 0;
-	u->old_mount = s->mount ? mem_must_strdup(s->mount) : NULL;
 	err = set_mount(u, a->mount, m);
 	if (!err)
 		err = check_access(s, m);

@@ -187,6 +187,7 @@ static void tell_up(const struct local_store *s)
 {
 	char *endpoints = local_store_endpoints(s), *command = caller_command();
 	char *data = caller_quoted(s->data);
+	const char *sudo = local_denied(s) ? "sudo " : caller_sudo();
 
 	printf("paxfs is up: %u node%s, %u data groups, data in %s\n", s->node_count,
 	       s->node_count == 1 ? "" : "s", s->groups, s->data);
@@ -194,10 +195,10 @@ static void tell_up(const struct local_store *s)
 	if (s->mount)
 		printf("  mounted at %s\n", s->mount);
 	else
-		printf("  mount it   %s mount %s MNT\n", command, endpoints);
+		printf("  mount it   %s%s local up --data %s --mount %s.mnt\n", sudo, command, data,
+		       data);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
-	printf("  stop       %s%s local down --data %s\n",
-	       local_denied(s) ? "sudo " : caller_sudo(), command, data);
+	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
 	local_hint_owner(s);
 	mem_free(endpoints);
 	mem_free(command);
@@ -215,7 +216,7 @@ static int up_locked(const char *data, const struct local_args *a)
 		u.interrupted = u.interrupted || process_interrupted();
 		if (u.interrupted && rc != CLI_OK)
 			take_back(&u);
-		if (rc != CLI_OK)
+		if (rc != CLI_OK && (a->mount || !u.interrupted)) /* else the default mount stays */
 			forget_mount(&u);
 		local_store_give(u.store.data, true);
 	}

@@ -59,6 +59,27 @@ test_other_numbers_and_mount_points_are_refused() {
 	says 'not empty' "$PAXFS" local up --data "$T/data" --mount "$T/full"
 	"$PAXFS" local up --data "$T/data" | grep "mounted at $MNT"
 }
+in_new_directory() { # whose store ends with the test
+	mkdir "$T/$1"
+	cd "$T/$1" || return
+	trap '"$PAXFS" local down --force; rm -r run' EXIT
+}
+test_without_options_it_mounts_also_after_an_interrupt() {
+	in_new_directory bare
+	says interrupted strace -o /dev/null -e trace=clone -e inject=clone:signal=TERM:when=2 "$PAXFS" local up
+	"$PAXFS" local up
+	echo 1 >run/mnt/k
+	[ "$("$PAXFS" get k)" = 1 ]
+}
+test_without_a_mount_it_starts_and_says_how_to_get_one() {
+	in_new_directory 'no mount'
+	mkdir -p run/mnt/taken
+	"$PAXFS" local up --nodes 1 >"$T/up" 2>&1
+	grep 'not empty.*starting without a mount' "$T/up"
+	"$PAXFS" put k 1
+	(cd / && eval "$(hint 'mount it')")
+	[ "$(cat run/data.mnt/k)" = 1 ]
+}
 slow_writer() { # writes for two seconds
 	exec >"$MNT/slow"
 	for _ in $(seq 20); do

@@ -74,7 +74,7 @@ test_an_upgrade_leaves_nodes_and_mounts_alone() {
 	cat >"$ROOT/root/play" <<-'END'
 		set -eux
 		cd /root
-		paxfs local up --mount run/mnt
+		paxfs local up
 		mkdir /mnt/second
 		mount -t paxfs "$(cat run/data/endpoints)" /mnt/second
 		pids=$(pidof paxfs)

@@ -170,6 +170,7 @@ static void on_tick(struct paxos *p)
 	paxos__election_tick(p);
 	if (p->state == PAXOS_ST_LEADING)
 		paxos__leader_tick(p);
+	paxos__each_slot_tick(p);
 	paxos__hand_over_tick(p);
 }
 
@@ -192,6 +193,9 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		return 0;
 	case PAXOS_EV_PROPOSE:
 		return paxos__propose(p, ev->propose.kind, ev->propose.data);
+	case PAXOS_EV_PREPARE_SLOT:
+		paxos__each_slot_begin(p);
+		return 0;
 	case PAXOS_EV_READ:
 		return paxos__read(p, ev->read_id);
 	case PAXOS_EV_APPLIED:

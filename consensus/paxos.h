@@ -86,6 +86,7 @@ struct paxos_config {
 	int (*read_entry)(void *ctx, uint64_t slot, struct paxos_entry **out);
 	void *read_ctx;
 	uint64_t cache_bytes; /* entries kept in memory */
+	bool prepare_each;    /* for measurements: phase 1 for each slot; paxos_slot_prepared() */
 };
 
 /* ---- messages ---- */
@@ -149,6 +150,7 @@ enum paxos_event_kind {
 	PAXOS_EV_PEER_DOWN, /* node: connection broke */
 	PAXOS_EV_PEER_UP,
 	PAXOS_EV_HAND_OVER, /* give leadership to the best follower (clean shutdown, operator) */
+	PAXOS_EV_PREPARE_SLOT, /* with prepare_each: begin phase 1 for the next slot, if not yet */
 };
 
 struct paxos_event {
@@ -225,6 +227,10 @@ int paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t now_ns);
  *   ERR_NOMEM, ERR_TOO_BIG
  *   ERR_CORRUPT     a stored entry failed its check; the replica must stop */
 int paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up);
+
+/* Is phase 1 done for the next slot? Only with prepare_each can it be false: then step
+ * EV_PREPARE_SLOT, and propose once it is true. */
+bool paxos_slot_prepared(const struct paxos *p);
 
 uint64_t paxos_next_deadline(const struct paxos *p); /* mono ns; UINT64_MAX: none */
 

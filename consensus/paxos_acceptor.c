@@ -183,7 +183,7 @@ void paxos__acceptor_settle(struct paxos *p)
 	paxos__advance_match(p);
 	if (p->promised_seq > p->persisted)
 		return;
-	if (p->promise_held.due)
+	if (p->promise_held.due && p->each_slot.seq <= p->persisted)
 		send_promise(p);
 	if (p->state == PAXOS_ST_LEADING || p->leader == 0)
 		return;

@@ -201,6 +201,11 @@ struct paxos {
 	uint64_t handed_ns;
 	uint32_t handed_tries;
 
+	struct { /* with prepare_each: the latest promise for a single slot, and its record */
+		paxos_ballot ballot;
+		uint64_t slot, seq;
+	} each_slot;
+
 	/* truncation */
 	struct paxos_mark marks[PAXOS_MARKS_MAX];
 	uint32_t mark_head, mark_count;
@@ -349,6 +354,12 @@ uint64_t paxos__learn_deadline(const struct paxos *p);
 /* ---- paxos_hand_over.c ---- */
 void paxos__hand_over(struct paxos *p);
 void paxos__hand_over_tick(struct paxos *p);
+
+/* ---- paxos_each_slot.c ---- */
+void paxos__each_slot_begin(struct paxos *p);
+void paxos__each_slot_promise(struct paxos *p, const struct paxos_message *m); /* a PREPARE */
+void paxos__each_slot_promised(struct paxos *p, struct paxos_peer *q, const struct paxos_message *m);
+void paxos__each_slot_tick(struct paxos *p);
 
 /* ---- paxos_truncate.c ---- */
 void paxos__log_grew(struct paxos *p, uint64_t slot, uint64_t bytes);

@@ -31,6 +31,7 @@ int paxos__recv_prepare(struct paxos *p, struct paxos_peer *q, const struct paxo
 		paxos__raise_promise(p, m->ballot);
 		paxos__rearm_election(p);
 	}
+	paxos__each_slot_promise(p, m);
 	paxos__hold_promise(p, m);
 	return 0;
 }

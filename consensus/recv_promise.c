@@ -13,6 +13,7 @@ static bool is_expected(const struct paxos *p, const struct paxos_peer *q,
  * doubled or late one does not match `promise_next`. */
 int paxos__recv_promise(struct paxos *p, struct paxos_peer *q, const struct paxos_message *m)
 {
+	paxos__each_slot_promised(p, q, m);
 	if (!is_expected(p, q, m))
 		return 0;
 	CHECK(p->ballot == p->promised);

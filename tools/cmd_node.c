@@ -259,6 +259,10 @@ static int parse(int argc, char **argv, struct node_args *a)
 					      {"log", required_argument, NULL, 'L'},
 					      {"verbose", no_argument, NULL, 'v'},
 					      {"no-leases", no_argument, NULL, 'N'},
+					      /* three for bench/paxos.sh, not in the help */
+					      {"no-batching", no_argument, NULL, '1'},
+					      {"no-pipelining", no_argument, NULL, '2'},
+					      {"no-stable-leader", no_argument, NULL, '3'},
 					      {"ready-fd", required_argument, NULL, 'R'},
 					      {"bootstrap", required_argument, NULL, 'B'},
 					      {"owner", required_argument, NULL, 'W'},
@@ -277,6 +281,9 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'j': a->cfg.join = optarg; break;
 		case 'v': logger_set_level(LOG_DEBUG_); break;
 		case 'N': a->cfg.leases = false; break;
+		case '1': a->cfg.no_batching = true; break;
+		case '2': a->cfg.no_pipelining = true; break;
+		case '3': a->cfg.no_stable_leader = true; break;
 		case 'M': a->mountpoint = optarg; break;
 		case 'O': a->mount_options = optarg; break;
 		case 'L':

@@ -21,6 +21,11 @@ struct kv_node_config {
 	uint64_t log_bytes;	/* log budget; 0 = default */
 	bool leases;		/* default true in kv_node_config_default */
 
+	/* For measuring what each idea is worth (docs/performance.md). */
+	bool no_batching;      /* one command for each entry */
+	bool no_pipelining;    /* a group proposes an entry only when the one before is chosen */
+	bool no_stable_leader; /* phase 1 for each entry */
+
 	/* For tests of what takes long otherwise; 0 = default. */
 	uint64_t flush_bytes;	/* unflushed in the engine: flush */
 	uint64_t retain_bytes;	/* log kept for a lagging replica, per group */

@@ -47,6 +47,7 @@ static void paxos_config_of(struct kv_node *n, const struct node_group *g,
 				     .self = n->cfg.id,
 				     .member_count = g->layout->member_count,
 				     .epoch = 1,
+				     .prepare_each = n->cfg.no_stable_leader,
 				     .seed = env_random(n->env),
 				     .retain_bytes = retain_bytes(n),
 				     .cache_bytes = cache > CACHE_BYTES_MIN ? cache
@@ -70,6 +71,8 @@ static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 		return err;
 	paxos_config_of(n, g, &rc.paxos);
 	rc.apply = g->apply;
+	rc.no_batching = n->cfg.no_batching;
+	rc.no_pipelining = n->cfg.no_pipelining;
 	err = kv_replica_new(&rc, &g->replica);
 	return err ? msg_set(m, err, "group %u: %s", g->id, err_text(err)) : 0;
 }

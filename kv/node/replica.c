@@ -166,6 +166,8 @@ int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 	r->io = cfg->io;
 	r->io_ctx = cfg->io_ctx;
 	r->user = cfg->user;
+	r->no_batching = cfg->no_batching;
+	r->no_pipelining = cfg->no_pipelining;
 	r->apply_deadline_ns = UINT64_MAX;
 	STAILQ_INIT(&r->queue);
 	STAILQ_INIT(&r->admins);

@@ -67,6 +67,7 @@ struct kv_replica_config {
 	const struct kv_replica_io *io;
 	void *io_ctx;
 	void *user; /* kv_replica_user() */
+	bool no_batching, no_pipelining; /* as in struct kv_node_config */
 };
 
 int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out);

@@ -205,9 +205,9 @@ void kv_replica_admin(struct kv_replica *r, const struct kv_caller *c, struct sl
 static void gather(struct kv_replica *r, struct command_list *batch, struct buf *data)
 {
 	struct command *c;
-	unsigned n = 0;
+	unsigned n = 0, most = r->no_batching ? 1 : COMMANDS_PER_ENTRY_MAX;
 
-	while ((c = STAILQ_FIRST(&r->queue)) != NULL && n < COMMANDS_PER_ENTRY_MAX) {
+	while ((c = STAILQ_FIRST(&r->queue)) != NULL && n < most) {
 		if (data->len + c->len + COMMAND_HEAD_MAX > ENTRY_SIZE_MAX)
 			break;
 		enc_bytes(data, slice_of(c->data, c->len));
@@ -321,7 +321,20 @@ static int propose(struct kv_replica *r, const struct kv_time *t)
 /* Group commit: while the log writes, and an earlier entry is under way, the next one grows. */
 static bool worth_waiting(const struct kv_replica *r)
 {
-	return r->proposed > r->scheduled && r->io->log_busy(r->io_ctx);
+	if (r->proposed <= r->scheduled)
+		return false;
+	return r->no_pipelining || (!r->no_batching && r->io->log_busy(r->io_ctx));
+}
+
+/* Without a stable leader, each entry first waits for a phase 1 of its own. */
+static bool prepare_slot(struct kv_replica *r, const struct kv_time *t)
+{
+	struct paxos_update up;
+
+	if (paxos_slot_prepared(r->paxos))
+		return true;
+	(void)kv__step(r, &(struct paxos_event){.kind = PAXOS_EV_PREPARE_SLOT}, t, &up);
+	return false;
 }
 
 static bool has_commands(const struct kv_replica *r)
@@ -337,7 +350,7 @@ bool kv_replica_wants_turn(const struct kv_replica *r)
 void kv_replica_turn(struct kv_replica *r, const struct kv_time *t)
 {
 	while (has_commands(r) && !worth_waiting(r))
-		if (propose(r, t) != 0)
+		if (!prepare_slot(r, t) || propose(r, t) != 0)
 			break;
 	kv__watch_turn(r, t);
 }

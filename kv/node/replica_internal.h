@@ -93,6 +93,7 @@ struct kv_replica {
 	struct wait *waits;
 	STAILQ_HEAD(, admin_wait) admins;
 	uint64_t proposed; /* highest slot proposed by this reign */
+	bool no_batching, no_pipelining;
 
 	/* reads */
 	struct read *reads;

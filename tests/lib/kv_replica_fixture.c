@@ -208,6 +208,9 @@ void krf_start(struct krf *f, uint32_t id)
 					 .cache_bytes = 64 * 1024};
 	for (uint32_t i = 0; i < f->count; i++)
 		rc.paxos.members[i] = i + 1;
+	rc.no_batching = f->no_batching;
+	rc.no_pipelining = f->no_pipelining;
+	rc.paxos.prepare_each = f->no_stable_leader;
 	paxos_timing_default(&rc.paxos.timing);
 	CHECK_OK(kv_replica_new(&rc, &m->replica));
 	STAILQ_FOREACH(r, &m->log, link)

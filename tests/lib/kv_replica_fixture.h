@@ -70,6 +70,7 @@ struct krf {
 	uint32_t count;
 	uint64_t now_ns, last_call, sequence, retain_bytes;
 	bool others; /* there are other groups, which hear nothing: the test speaks for them */
+	bool no_batching, no_pipelining, no_stable_leader; /* for members that start from now on */
 	struct kv_layout layout;
 	STAILQ_HEAD(, krf_packet) net;
 };

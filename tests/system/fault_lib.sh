@@ -8,6 +8,7 @@
 FAULTIO=$PROG/faultio.so
 export CLEANUP=fault_cleanup
 NODES=${NODES:-3}
+NODE_OPTIONS=() # more options of `paxfs node`
 CHECK=${PROG%/system}/check
 BUILD_LOGS=${PROG%/tests/system}/test-logs/histories
 
@@ -42,7 +43,7 @@ node_start() { # node_start ID [PREFIX...]: the prefix may be env NAME=VALUE
 	"$@" env LD_PRELOAD="${NODE_PRELOAD:+$NODE_PRELOAD:}$FAULTIO" FAULTIO_CONTROL="$T/n$id.rules" \
 		FAULTIO_BIND="127.0.1.$id" "$PAXFS" node --id "$id" --listen "unix:$T/n$id.sock" \
 		--advertise "$(advertised "$id")" --data "$T/data/n$id" --log "$T/data/n$id.log" \
-		</dev/null >>"$T/data/n$id.out" 2>&1 6>&- &
+		"${NODE_OPTIONS[@]}" </dev/null >>"$T/data/n$id.out" 2>&1 6>&- &
 	remember "n$id" $!
 }
 node_alive() { kill -0 "$(pid_of "n$1")" 2>/dev/null; }

@@ -113,6 +113,8 @@ int fs__victim_failed(struct fs_op *op, struct fs_victim *v, int err)
 		v->not_now = true;
 		return 0;
 	}
+	if (err == ERR_ELSEWHERE && v->empty_count > 0) /* the map has just changed */
+		return 0;
 	if (err != ERR_CONDITION)
 		return 1;
 	if (v->empty_count > 0 && at >= v->empty && at < v->empty + v->empty_count)

@@ -84,9 +84,15 @@ static int do_unlink(struct actor *t)
 	return fs_unlink(t->m->fs, any_dir(t->w), any_name(t->w));
 }
 
+/* Few names lead to an empty directory, so it tries several. */
 static int do_rmdir(struct actor *t)
 {
-	return fs_rmdir(t->m->fs, any_dir(t->w), any_name(t->w));
+	int err, tries = 8;
+
+	do
+		err = fs_rmdir(t->m->fs, any_dir(t->w), any_name(t->w));
+	while (--tries > 0 && (err == ERR_NOT_FOUND || err == ERR_NOT_DIR || err == ERR_NOT_EMPTY));
+	return err;
 }
 
 static int do_rename(struct actor *t)
@@ -294,8 +300,9 @@ static void run_seeds(uint64_t seeds, unsigned fault_percent, bool no_timeouts, 
 			fprintf(stderr, "seed %llu\n", (unsigned long long)seed);
 	}
 	for (unsigned i = 0; i < OPS; i++) /* each is done often enough to say something */
-		if (check_failures() == failures)
-			CHECK_TRUE(total.done[i] >= seeds);
+		if (check_failures() == failures && total.done[i] < seeds)
+			CHECK_FAIL("operation %u of the list succeeded only %llu times", i,
+				   (unsigned long long)total.done[i]);
 }
 
 static void the_tree_stays_whole(void)

@@ -196,7 +196,8 @@ static int fill(struct bench *b)
 	return 0;
 }
 
-/* SIGINT ends it early: what was measured until then counts. */
+/* SIGINT ends it early: what was measured until then counts. The calls under way at the end count,
+ * too, and so does their time. */
 static void wait_for_clients(struct bench *b, uint64_t begin_ns)
 {
 	struct env *env = loop_env(b->s->loop);
@@ -207,8 +208,8 @@ static void wait_for_clients(struct bench *b, uint64_t begin_ns)
 			continue;
 		fiber_interrupt_clear();
 		b->end_ns = env_mono_ns(env);
-		b->duration_ns = b->end_ns - begin_ns;
 	}
+	b->duration_ns = env_mono_ns(env) - begin_ns;
 }
 
 static int measure(struct bench *b)

@@ -1,29 +1,36 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn fs failover (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos fs shared day failover (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
 
 usage() {
 	cat <<-E
-		usage: bench/run.sh [SECTION...]        sections: kv txn fs failover (default: all)
+		usage: bench/run.sh [SECTION...]        (default: all)
 
 		kv        durable puts and linearizable gets, 1, 32 and 256 clients
 		txn       transactions over 1 and 2 groups
+		paxos     puts and gets with batching, pipelining, stable leader or leases switched off
 		fs        the file system, beside the other PEERS, with FSBENCH_DIR/compare.sh
+		shared    two mounts create and stat in one directory
+		day       npm ci and dpkg -x, beside the other PEERS
 		failover  what a writer sees while a leader is killed, then frozen
 
 		SECTIONS     sections, when none are named
 		BUILD        build directory (build); PAXFS: the binary (BUILD/paxfs)
 		WORK         where stores keep their data (a directory below \${TMPDIR:-/tmp}): a real disk
 		OUT          where figures go, "name value unit" a line (BUILD/bench)
-		SECONDS_EACH length of a kv or txn measurement (5)
+		SECONDS_EACH length of a kv, txn, paxos or shared measurement (5)
 		NODES        servers (3); DATA_GROUPS: Paxos groups for data (4)
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		FSBENCH_DIR  the file system benchmark (../shared/bench beside this tree)
-		PEERS        "ext4 paxfs": any of FSBENCH_DIR/peers, which may install packages
-		REPS         rounds over the peers (1); SCALE: of the counts (1)
+		PEERS        "ext4 paxfs": any of FSBENCH_DIR/peers, which may install packages;
+		             paxfs-timeouts (-o entry_timeout=1,attr_timeout=1); paxfs-other
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared compares with
+		REPS         rounds of paxos, fs, shared and day (1); SCALE: of the counts of fs (1)
+		SHARED_STATS stats for each create ("1 4 32")
+		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after 5
 	E
 }
@@ -40,6 +47,8 @@ CLIENTS=${CLIENTS:-1 32 256}
 VALUE_SIZE=${VALUE_SIZE:-256}
 KEYS=${KEYS:-10000}
 PEERS=${PEERS:-ext4 paxfs}
+OTHER_PAXFS=${OTHER_PAXFS:-}
+REPS=${REPS:-1}
 FAILOVER_SECONDS=${FAILOVER_SECONDS:-20}
 T=
 failed=0
@@ -65,6 +74,8 @@ cleanup() {
 
 	[ -n "$T" ] || return 0
 	store_down
+	paxos_down
+	shared_down
 	for mark in "$T"/bench-peer-*; do # interrupted: what was being measured
 		[ -f "$mark" ] && timeout 120 "$T/fsbench/peers/${mark##*/bench-peer-}" down 2>/dev/null
 	done
@@ -103,6 +114,30 @@ commit_of_tree() {
 skip() {
 	say "  not measured: $*"
 	[ $asked -eq 0 ] || failed=1
+}
+
+# ---- Markdown tables ----
+
+median() { # median FILE FIGURE: over the rounds
+	awk -v name="$2" '$1 == name { print $2 }' "$1" | sort -g |
+		awk '{ v[NR] = $1 } END { print (v[int((NR + 1) / 2)] + v[int(NR / 2) + 1]) / 2 }'
+}
+
+cell() { # cell FILE FIGURE BASE: the figure, and its ratio to the figure BASE
+	awk -v x="$(median "$1" "$2")" -v base="$(median "$1" "$3")" -v name="$2" -v base_name="$3" '
+	function text(v) { return sprintf(v >= 100 ? "%.0f" : "%.3g", v) }
+	BEGIN {
+		ratio = name != base_name && x > 0 && base > 0 ? " (" text(x / base) ")" : ""
+		printf " %s%s |", (x > 0 ? text(x) : "-"), ratio
+	}'
+}
+
+columns() { # columns TITLE...
+	printf '\n|'
+	printf ' %s |' "$@"
+	printf '\n| --- |'
+	printf ' ---: |%.0s' "${@:2}"
+	echo
 }
 
 # ---- kv, txn ----
@@ -169,30 +204,57 @@ section_txn() {
 
 # ---- the file system ----
 
-# FSBENCH_DIR with paxfs among its peers: links, so that the directory itself stays as it is.
-overlay() {
-	local file
+own_peers() {
+	local name
 
-	[ -d "$T/fsbench" ] && return 0
-	if [ ! -x "$FSBENCH_DIR/fsbench.sh" ] || [ ! -d "$FSBENCH_DIR/peers" ]; then
-		skip "no file system benchmark in $FSBENCH_DIR (fsbench.sh, compare.sh," \
-			"failover.sh, peers/): set FSBENCH_DIR"
-		return 1
-	fi
 	if [ "$(id -u)" -ne 0 ]; then
 		skip "mounting needs root; use: sudo make bench"
 		return 1
 	fi
 	mkdir -p "$T/fsbench/peers"
+	for name in paxfs paxfs-timeouts paxfs-other; do
+		ln -sf "$here/peer-paxfs" "$T/fsbench/peers/$name"
+	done
+	export PAXFS OTHER_PAXFS PAXFS_NODES=$NODES PAXFS_GROUPS=$DATA_GROUPS TMPDIR=$T
+}
+
+peers_install() {
+	local peer
+
+	for peer in "$@"; do
+		[ -x "$T/fsbench/peers/$peer" ] || die "there is no peer $peer in $FSBENCH_DIR/peers"
+		"$T/fsbench/peers/$peer" install >"$T/install.log" 2>&1 ||
+			die "peer $peer cannot be installed: $(tail -n 1 "$T/install.log")"
+	done
+}
+
+peer_up() { # prints its mount point
+	"$T/fsbench/peers/$1" up >"$T/peer.log" 2>&1 || die "peer $1 did not start: $(tail -n 1 "$T/peer.log")"
+	"$T/fsbench/peers/$1" mountpoint
+}
+
+peer_down() {
+	"$T/fsbench/peers/$1" down >"$T/peer.log" 2>&1 || die "peer $1 did not stop: $(tail -n 1 "$T/peer.log")"
+}
+
+# FSBENCH_DIR with paxfs among its peers: links, so that the directory itself stays as it is.
+overlay() {
+	local file
+
+	[ -e "$T/fsbench/fsbench.sh" ] && return 0
+	if [ ! -x "$FSBENCH_DIR/fsbench.sh" ] || [ ! -d "$FSBENCH_DIR/peers" ]; then
+		skip "no file system benchmark in $FSBENCH_DIR (fsbench.sh, compare.sh," \
+			"failover.sh, peers/): set FSBENCH_DIR"
+		return 1
+	fi
+	own_peers || return
 	for file in "$(cd "$FSBENCH_DIR" && pwd)"/*; do
 		if [ -d "$file" ]; then continue; fi
 		ln -s "$file" "$T/fsbench/"
 	done
 	for file in "$(cd "$FSBENCH_DIR" && pwd)"/peers/*; do
-		ln -s "$file" "$T/fsbench/peers/"
+		[ -e "$T/fsbench/peers/${file##*/}" ] || ln -s "$file" "$T/fsbench/peers/"
 	done
-	ln -sf "$here/peer-paxfs" "$T/fsbench/peers/paxfs"
-	export PAXFS PAXFS_NODES=$NODES PAXFS_GROUPS=$DATA_GROUPS TMPDIR=$T
 }
 
 store_down() { # the file system is measured without a second store beside it
@@ -202,21 +264,16 @@ store_down() { # the file system is measured without a second store beside it
 }
 
 section_fs() {
-	local peer
 	local -a peers
 
-	head_line "fs: $FSBENCH_DIR, peers: $PEERS, rounds: ${REPS:-1}, scale: ${SCALE:-1}"
+	head_line "fs: $FSBENCH_DIR, peers: $PEERS, rounds: $REPS, scale: ${SCALE:-1}"
 	overlay || return
 	store_down
 	read -ra peers <<<"$PEERS"
-	for peer in "${peers[@]}"; do
-		[ -x "$T/fsbench/peers/$peer" ] || die "there is no peer $peer in $FSBENCH_DIR/peers"
-		"$T/fsbench/peers/$peer" install >"$T/install.log" 2>&1 ||
-			die "peer $peer cannot be installed: $(tail -n 1 "$T/install.log")"
-	done
+	peers_install "${peers[@]}"
 	mkdir -p "$OUT/fs"
 	rm -f "$OUT"/fs/*
-	REPS=${REPS:-1} SCALE=${SCALE:-1} "$T/fsbench/compare.sh" "$OUT/fs" "${peers[@]}" ||
+	REPS=$REPS SCALE=${SCALE:-1} "$T/fsbench/compare.sh" "$OUT/fs" "${peers[@]}" ||
 		problem "compare.sh failed; see $OUT/fs/*.err"
 	"$T/fsbench/table.sh" "$OUT/fs" "${peers[@]}" | tee "$OUT/fs/table.md"
 }
@@ -240,6 +297,13 @@ section_failover() {
 
 # ---- main ----
 
+# shellcheck source=bench/paxos.sh
+. "$here/paxos.sh"
+# shellcheck source=bench/shared.sh
+. "$here/shared.sh"
+# shellcheck source=bench/day.sh
+. "$here/day.sh"
+
 sections=("$@")
 if [ ${#sections[@]} -eq 0 ] && [ -n "${SECTIONS:-}" ]; then
 	read -ra sections <<<"$SECTIONS"
@@ -247,11 +311,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn fs failover)
+	sections=(kv txn paxos fs shared day failover)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | fs | failover) ;;
+	kv | txn | paxos | fs | shared | day | failover) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -273,7 +337,10 @@ for s in "${sections[@]}"; do
 	case $s in
 	kv) section_kv ;;
 	txn) section_txn ;;
+	paxos) section_paxos ;;
 	fs) section_fs ;;
+	shared) section_shared ;;
+	day) section_day ;;
 	failover) section_failover ;;
 	esac
 done

@@ -73,8 +73,9 @@ static void payload_make(struct buf *b, size_t index, size_t len)
 	le64_put(number, index);
 	buf_reset(b);
 	buf_add(b, number, len < sizeof(number) ? len : sizeof(number));
-	for (size_t i = b->len; i < len; i++)
-		buf_add_u8(b, (uint8_t)(index * 7 + i));
+	buf_resize(b, len);
+	for (size_t i = sizeof(number); i < b->len; i++)
+		b->data[i] = (uint8_t)(index * 7 + i);
 }
 
 /* The append that @r came from, or NULL. */
@@ -191,7 +192,8 @@ void wal_fixture_note_synced(struct wal_fixture *f)
 	synced = wal_synced(f->wal); /* before the power is looked at: it may go meanwhile */
 	if (f->power_is_off != NULL && f->power_is_off(f->ctx))
 		return;
-	for (size_t i = f->count; i > f->run_first; i--) {
+	/* Numbers ascend within a run: all appends before a synced one are marked already. */
+	for (size_t i = f->count; i > f->run_first && !f->appends[i - 1].synced; i--) {
 		struct wal_fixture_append *a = &f->appends[i - 1];
 
 		if (a->number <= synced)
@@ -312,7 +314,7 @@ static const char *entry_verify(struct wal_fixture *f, const struct wal_fixture_
 		return NULL;
 	if (a->seen && a->r.slot < v->mark)
 		return "an entry below the mark came back";
-	if (a->synced && a->r.slot >= v->mark && !slot_holds(f, a))
+	if (a->synced && a->r.slot >= v->mark && !a->seen && !slot_holds(f, a))
 		return "a synced entry is lost";
 	if (a->seen && !reads_back(f, a))
 		return "an entry that was replayed cannot be read";

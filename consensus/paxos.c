@@ -290,6 +290,8 @@ uint64_t paxos_next_deadline(const struct paxos *p)
 	CHECK(p->started);
 	if (p->state == PAXOS_ST_LEADING)
 		at = u64_min(at, paxos__leader_deadline(p));
+	if (p->handing)
+		at = u64_min(at, p->granted_ns);
 	if (p->handed != 0)
 		at = u64_min(at, p->handed_ns);
 	return at;

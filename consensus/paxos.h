@@ -237,6 +237,12 @@ uint64_t paxos_next_deadline(const struct paxos *p); /* mono ns; UINT64_MAX: non
 /* Is the lease held at @now_ns? To be asked after a read under lease, before its answer. */
 bool paxos_lease_valid(const struct paxos *p, uint64_t now_ns);
 
+/* The leader wants to promise its clients that no later reign begins before @until_ns. Returns the time
+ * until which it may promise that: at most the end of its lease; 0 unless it serves, and from the
+ * decision to hand over. Until then this replica votes for nobody, itself included, and hands nothing
+ * over. A group of one member cannot keep the promise over a restart: its driver must. */
+uint64_t paxos_grant(struct paxos *p, uint64_t until_ns);
+
 struct paxos_member_status {
 	uint32_t node;
 	uint64_t accepted; /* the leader's view: contiguous accepted slot */

@@ -24,6 +24,8 @@ uint64_t paxos__lease_bar(struct paxos *p, uint32_t from, paxos_ballot token)
 	if (is_leading(p) && from != p->cfg.self)
 		until = u64_max(until, paxos__lease_until(p));
 	CHECK(p->cfg.member_count > 1 || from == p->cfg.self);
+	/* Also against itself: a new reign may adopt entries that the last one never saw. */
+	until = u64_max(until, p->granted_ns);
 	if (p->cfg.member_count == 1)
 		return 0;
 	return until > p->now_ns ? until - p->now_ns : 0;

@@ -112,7 +112,7 @@ void paxos__follow(struct paxos *p)
 
 	p->state = PAXOS_ST_FOLLOWER;
 	p->ballot = p->token = 0;
-	p->serving = false;
+	p->serving = p->handing = false;
 	p->catch_up_to = 0;
 	paxos__adopt_reset(p, p->commit + 1);
 	paxos__learn_reset(p);

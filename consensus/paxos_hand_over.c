@@ -42,6 +42,9 @@ void paxos__hand_over(struct paxos *p)
 	if (p->state != PAXOS_ST_LEADING || p->cfg.member_count == 1)
 		return;
 	CHECK(p->ballot == p->promised);
+	p->handing = p->now_ns < p->granted_ns;
+	if (p->handing)
+		return; /* it serves on until its grants have ended */
 	p->handed = p->ballot;
 	p->handed_tries = 0;
 	paxos__heartbeat_all(p); /* what is chosen: the successor need not ask for it */
@@ -52,6 +55,8 @@ void paxos__hand_over(struct paxos *p)
 
 void paxos__hand_over_tick(struct paxos *p)
 {
+	if (p->handing)
+		paxos__hand_over(p);
 	if (p->handed == 0)
 		return;
 	CHECK(p->state != PAXOS_ST_LEADING || p->ballot > p->handed);

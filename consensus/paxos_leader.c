@@ -331,9 +331,7 @@ static void give_away(struct paxos *p)
 
 	CHECK(p->cfg.member_count > 1);
 	paxos__hand_over(p);
-	if (p->state == PAXOS_ST_LEADING)
-		paxos__step_down(p);
-	CHECK(p->state == PAXOS_ST_FOLLOWER);
+	CHECK(p->state == PAXOS_ST_FOLLOWER || p->handing);
 	p->stand_back_ns = u64_max(p->stand_back_ns, u64_add(p->now_ns, wait));
 }
 
@@ -389,10 +387,10 @@ void paxos__leader_tick(struct paxos *p)
 		paxos__step_down(p);
 		return;
 	}
-	if (is_stalled(p)) {
+	if (is_stalled(p))
 		give_away(p);
+	if (p->state != PAXOS_ST_LEADING)
 		return;
-	}
 	PAXOS_FOR_EACH_PEER(p, q) {
 		if (p->now_ns >= beat_ns(p, q))
 			beat(p, q);

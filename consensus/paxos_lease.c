@@ -118,3 +118,13 @@ uint64_t paxos__lease_until(const struct paxos *p)
 	CHECK(p->quorum > 1);
 	return paxos__nth_largest(v, n, p->quorum);
 }
+
+uint64_t paxos_grant(struct paxos *p, uint64_t until_ns)
+{
+	if (!p->serving || p->handing || p->cfg.timing.lease == 0)
+		return 0;
+	CHECK(p->state == PAXOS_ST_LEADING);
+	until_ns = u64_min(until_ns, paxos__lease_until(p));
+	p->granted_ns = u64_max(p->granted_ns, until_ns);
+	return until_ns;
+}

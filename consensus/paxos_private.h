@@ -196,6 +196,9 @@ struct paxos {
 	uint64_t round;
 	struct paxos_reads reads;
 
+	uint64_t granted_ns; /* the latest end of a paxos_grant, of any reign of this process */
+	bool handing;	     /* the leader hands over at granted_ns */
+
 	/* after a hand-over */
 	paxos_ballot handed;
 	uint64_t handed_ns;

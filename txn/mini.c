@@ -396,3 +396,31 @@ uint32_t txn_set_now(struct txn_mini *m, struct slice key, struct txn_field f)
 					   .field = f,
 					   .now = true});
 }
+
+/* ---- what reads and mutations mean ---- */
+
+bool txn_ref_key(const struct txn_read *r, struct slice value, struct buf *key)
+{
+	uint64_t number = 0;
+
+	buf_reset(key);
+	if ((size_t)r->offset + 8 > value.len)
+		return false;
+	for (int i = 8; i-- > 0;)
+		number = number << 8 | value.p[r->offset + i];
+	buf_add_be16(key, (uint16_t)(number >> 48 & 0x7fff));
+	buf_add_be64(key, number);
+	buf_add_u8(key, r->ref_kind);
+	buf_add_slice(key, r->suffix);
+	return buf_ok(key) && key->len <= KEY_SIZE_MAX;
+}
+
+uint32_t txn_scan_limit(const struct txn_read *r)
+{
+	return r->limit == 0 || r->limit > TXN_SCAN_ITEMS_MAX ? TXN_SCAN_ITEMS_MAX : r->limit;
+}
+
+bool txn_mut_is_late(const struct txn_mut *u)
+{
+	return u->kind == TXN_TOUCH && u->number != UINT64_MAX;
+}

@@ -76,6 +76,11 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 /* Is it a request of several parts (to be shown to tsm_request_proposed)? */
 bool tsm_request_several(struct slice command);
 
+/* Calls @fn with the mutations that @command, of any kind, may bring to this group, if it has any. They
+ * are borrowed for the call. */
+typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
+void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx);
+
 /* A reply that the driver itself makes for a request (ERR_NOT_LEADER, ERR_NOSPACE, ...). */
 void tsm_reply_encode_error(struct buf *out, int err);
 
@@ -106,6 +111,11 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
  * conflicting locks (X, I) are gone, or ERR_NOT_LEADER when leadership ends; after read_wait_ns_max
  * the read goes on as a command of the log, which may also end in ERR_BUSY or ERR_ABORTED. */
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
+
+/* May a prepared or waiting transaction write @key, or [@key, @to) if @to is not empty? */
+bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
+/* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
+struct slice tsm_stored_value(struct slice stored, uint64_t *version);
 
 /* Not 0: what is stored could not be read. The machine must stop, and what it put out since the last
  * look is not to be believed. tsm_end_entry() says it too; reads and ticks have only this. */

@@ -320,6 +320,18 @@ bool tsm_request_several(struct slice command)
 	       txn__command_decode(command, &c) == 0 && c.part_count > 1;
 }
 
+void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx)
+{
+	struct part p = {0};
+	struct command c;
+
+	if (txn__command_decode(command, &c) != 0 || (c.kind != CMD_REQUEST && c.kind != CMD_PREPARE))
+		return;
+	if (txn__part_decode(&p, c.kind == CMD_REQUEST ? c.parts[0].body : c.body) == 0 && p.mut_count)
+		fn(ctx, c.id.client, p.muts, p.mut_count);
+	txn__part_release(&p);
+}
+
 void tsm_reply_encode_error(struct buf *out, int err)
 {
 	txn__status_reply(out, err);

@@ -25,7 +25,7 @@ RB_GENERATE_INTERNAL(overlay, overlay_node, node, overlay_cmp, static __attribut
 
 /* ---- stored values ---- */
 
-struct slice txn__header_skip(struct slice stored, uint64_t *version)
+struct slice tsm_stored_value(struct slice stored, uint64_t *version)
 {
 	if (stored.len < HEADER_SIZE)
 		return (struct slice){0};
@@ -46,7 +46,7 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 	if (!err && !buf_ok(&t->value))
 		err = ERR_NOMEM;
 	if (!err) {
-		*value = txn__header_skip(buf_slice(&t->value), version);
+		*value = tsm_stored_value(buf_slice(&t->value), version);
 		if (!value->p)
 			err = ERR_CORRUPT;
 	}
@@ -163,7 +163,7 @@ static bool range_key(void *ctx, struct slice key, struct slice value)
 	struct range_check *r = ctx;
 	uint64_t version = 0;
 
-	if (!txn__header_skip(value, &version).p) {
+	if (!tsm_stored_value(value, &version).p) {
 		r->damaged = true;
 		return false;
 	}
@@ -260,20 +260,11 @@ static int cond_check(struct tsm *t, const struct txn_cond *c, uint32_t index, s
 
 bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, struct buf *key)
 {
-	uint64_t number = 0;
+	bool found = txn_ref_key(r, value, key);
 
-	buf_reset(key);
-	if ((size_t)r->offset + 8 > value.len)
-		return false;
-	for (int i = 8; i-- > 0;)
-		number = number << 8 | value.p[r->offset + i];
-	buf_add_be16(key, (uint16_t)(number >> 48 & 0x7fff));
-	buf_add_be64(key, number);
-	buf_add_u8(key, r->ref_kind);
-	buf_add_slice(key, r->suffix);
 	if (!buf_ok(key))
 		txn__fail(t, ERR_NOMEM); /* not the same as a bad reference: others follow it */
-	return buf_ok(key) && key->len <= KEY_SIZE_MAX;
+	return found;
 }
 
 static void read_key(struct tsm *t, struct slice key, struct reply_value *v)
@@ -352,7 +343,7 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 		s->more = true;
 		return false;
 	}
-	v.value = txn__header_skip(stored, &v.version);
+	v.value = tsm_stored_value(stored, &v.version);
 	if (!v.value.p) {
 		s->damaged = true;
 		return false;
@@ -375,15 +366,10 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 	return true;
 }
 
-uint32_t txn__scan_limit(const struct txn_read *r)
-{
-	return r->limit == 0 || r->limit > TXN_SCAN_ITEMS_MAX ? TXN_SCAN_ITEMS_MAX : r->limit;
-}
-
 static int do_scan(struct tsm *t, uint32_t i)
 {
 	const struct txn_read *r = &t->part.reads[i];
-	struct scan s = {.t = t, .read = r, .limit = txn__scan_limit(r)};
+	struct scan s = {.t = t, .read = r, .limit = txn_scan_limit(r)};
 	size_t room = REPLY_SIZE_MAX - 4 * VALUE_SIZE_MAX;
 	int err;
 
@@ -590,7 +576,7 @@ static bool range_delete_key(void *ctx, struct slice key, struct slice stored)
 	if (!n) {
 		n = node_add(r->t, key);
 		n->existed = true;
-		(void)txn__header_skip(stored, &n->version);
+		(void)tsm_stored_value(stored, &n->version);
 	}
 	n->exists = false;
 	r->count++;

@@ -67,12 +67,12 @@ static bool want_scan_item(void *ctx, struct slice key, struct slice stored)
 {
 	struct want_scan *s = ctx;
 	uint64_t version;
-	struct slice value = txn__header_skip(stored, &version);
+	struct slice value = tsm_stored_value(stored, &version);
 
 	(void)key;
 	if (value.p)
 		want_ref(s->t, s->read, value, &s->key);
-	return ++s->count < txn__scan_limit(s->read);
+	return ++s->count < txn_scan_limit(s->read);
 }
 
 static void want_scan_refs(struct tsm *t, const struct txn_read *r)
@@ -278,6 +278,15 @@ void txn__holders(struct tsm *t, const struct tx *self, struct txn_id id, uint64
 
 	a.lock = txn_id_of(id.client, lock);
 	ask(t, &a);
+}
+
+bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to)
+{
+	struct want w = {.key = key, .to = to, .mode = LOCK_S};
+	struct asker a = {.holders_only = false};
+
+	CHECK(!t->in_entry);
+	return t->lock_count > 0 && ask_want(t, &a, &w);
 }
 
 bool txn__line_full(struct tsm *t, size_t part_len)

@@ -153,6 +153,12 @@ uint32_t txn_set(struct txn_mini *m, struct slice key, struct txn_field f, struc
 uint32_t txn_set_u64(struct txn_mini *m, struct slice key, struct txn_field f, uint64_t value);
 uint32_t txn_set_now(struct txn_mini *m, struct slice key, struct txn_field f);
 
+/* Replaces @key by the one that the reference in @value names. False: none, or @key has failed. */
+bool txn_ref_key(const struct txn_read *r, struct slice value, struct buf *key);
+uint32_t txn_scan_limit(const struct txn_read *r); /* items that it returns at most */
+/* Is it a txn_touch_at? That tells of a past moment, and clients with leases may see it late. */
+bool txn_mut_is_late(const struct txn_mut *u);
+
 /* ---- results ---- */
 
 struct txn_value {
@@ -193,6 +199,21 @@ void txn_result_release(struct txn_result *r);
 
 /* Order-dependent hash over (key, version) pairs for RANGE_SAME; start with 0. */
 uint64_t txn_range_hash(uint64_t h, struct slice key, uint64_t version);
+
+/* ---- reading from a copy ---- */
+
+typedef bool txn_view_fn(void *ctx, struct slice key, const struct txn_value *v); /* false: stop */
+
+struct txn_view { /* a part of the store, at one moment. Both return false for what it lacks */
+	/* @referrer: the key whose value led to @key, or empty; *out is borrowed from the view */
+	bool (*get)(struct txn_view *v, struct slice key, struct slice referrer,
+		    struct txn_value *out);
+	bool (*scan)(struct txn_view *v, struct slice from, struct slice to, txn_view_fn *fn,
+		     void *ctx);
+};
+
+/* True: @m has only reads, @view has all that they need, and @r is their result. */
+bool txn_view_read(struct txn_view *view, const struct txn_mini *m, struct txn_result *r);
 
 /* ---- splitting and wire form ---- */
 

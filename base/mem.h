@@ -12,6 +12,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#define MEM_OVERHEAD 16u /* bytes that the allocator adds to a block, on average: for budgets */
+
 void *mem_must_alloc(size_t size); /* zeroed */
 void *mem_must_realloc(void *p, size_t size);
 void *mem_must_dup(const void *p, size_t size); /* size 0 gives a non-NULL pointer */

@@ -35,6 +35,8 @@ struct kv_client_config {
 	const char *name;		 /* shown in `paxfs clients`: host, mount point; may be NULL */
 	bool session;			 /* register with meta and keep alive (mounts; writers) */
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
+	uint64_t lease_bytes; /* memory for answers under leases (docs/leases.md); 0: no leases. Only the
+			       * first client of a transport that asks for leases gets them */
 };
 
 /* Must be called from a fiber. Fetches the layout, and with `session` opens a client id.
@@ -103,6 +105,8 @@ int kv_client_admin(struct kv_transport *t, struct env *env, const char *address
 struct kv_client_stats {
 	uint64_t calls, retries, redirects, map_refreshes, reads, execs, cross_group, watches;
 	uint64_t sessions_lost;
+	uint64_t lease_hits, lease_recalls; /* reads answered from memory; recalls acknowledged */
+	uint64_t lease_objects, lease_bytes; /* in memory now */
 };
 void kv_client_stats_get(const struct kv_client *c, struct kv_client_stats *out);
 

@@ -17,6 +17,11 @@ struct kv_transport {
 	int (*call)(struct kv_transport *t, const char *address, uint8_t type,
 		    const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 		    struct buf *reply);
+
+	/* Set by the user, or NULL: gets each one-way frame as it arrives, outside of fibers. @body is
+	 * borrowed for the call. */
+	void (*on_frame)(void *ctx, uint8_t type, struct slice body);
+	void *on_frame_ctx;
 };
 
 /* Over TCP: connections are made on demand, one per address, and kept. */

@@ -244,6 +244,8 @@ void kv_node_status_encode(struct buf *out, const struct kv_node_status *s)
 	enc_u64(out, s->group_count);
 	for (uint32_t i = 0; i < s->group_count; i++)
 		encode_group(out, &s->groups[i]);
+	if (s->has_leases)
+		kv_lease_status_encode(out, &s->leases);
 }
 
 int kv_node_status_decode(struct slice in, struct kv_node_status *out)
@@ -268,6 +270,9 @@ int kv_node_status_decode(struct slice in, struct kv_node_status *out)
 	}
 	for (uint32_t i = 0; i < s.group_count && !d.err; i++)
 		decode_group(&d, &s.groups[i]);
+	s.has_leases = !d.err && dec_rest(&d).len > 0;
+	if (s.has_leases)
+		kv_lease_status_decode(&d, &s.leases);
 	err = dec_end(&d);
 	if (err) {
 		kv_node_status_release(&s);

@@ -10,6 +10,7 @@
 
 #include "base/buf.h"
 #include "base/codec.h"
+#include "kv/lease_wire.h"
 
 enum kv_frame {
 	/* one-way, node to node */
@@ -17,12 +18,15 @@ enum kv_frame {
 	KV_PAXOS = 2,	   /* a paxos message (paxos_message_encode) */
 	KV_TXN = 3,	   /* kv/node/node_wire.h: bytes for tsm_message of a group's leader */
 
+	/* one-way, leader to a client that has sent KV_LEASED */
+	KV_NEWS = 4, /* kv_news */
+
 	/* calls from clients, and between nodes */
 	KV_MAP = 16,	   /* no body -> kv_layout (kv/layout.h); ERR_NOT_READY before init */
 	KV_EXEC = 17,	   /* group u64 | request bytes -> reply bytes of the state machine */
 	KV_READ = 18,	   /* group u64 | part bytes -> reply bytes; linearizable, logs nothing */
 	KV_OPEN = 19,	   /* no body, to the leader of group 0 -> client id u64 */
-	KV_STATUS = 20,	   /* no body -> kv_node_status */
+	KV_STATUS = 20,	   /* no body, or KV_STATUS_LEASES -> kv_node_status */
 	KV_INIT = 21,	   /* kv_layout -> no body; idempotent for the same layout */
 	KV_IDENTITY = 22,  /* no body -> node id u64 | address | cluster id or empty */
 	KV_SNAPSHOT = 23,  /* group u64 | transfer u64 | chunk number u64 -> see kv/snapshot_wire */
@@ -34,6 +38,8 @@ enum kv_frame {
 	KV_WATCH = 29,	   /* group u64 | kv_watch_request -> version u64, once it is another one;
 			    * ERR_TIMEOUT after the wait. Nodes that do not know it: ERR_UNSUPPORTED */
 	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/node/replica_keep.c */
+	KV_LEASED = 31,	   /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
+			    * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
 };
 
 struct kv_envelope {
@@ -70,6 +76,7 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 
 /* ---- status of a node ---- */
 
+#define KV_STATUS_LEASES      "leases" /* asks for that field, which older callers refuse */
 #define KV_STATUS_MEMBERS_MAX 5u
 struct kv_group_status {
 	uint32_t group, leader;
@@ -97,6 +104,8 @@ struct kv_node_status {
 	uint64_t disk_id, disk_total, disk_free; /* under the data directory; bytes; 0: not known */
 	uint32_t group_count;
 	struct kv_group_status *groups; /* owned after decode */
+	bool has_leases;
+	struct kv_lease_status leases;
 };
 void kv_node_status_encode(struct buf *out, const struct kv_node_status *s);
 int kv_node_status_decode(struct slice in, struct kv_node_status *out); /* ERR_PROTO, ERR_NOMEM */

@@ -27,6 +27,7 @@ static void client_free(struct kv_client *c)
 	if (c->has_layout)
 		kv_layout_release(&c->layout);
 	mem_free((char *)(uintptr_t)c->cfg.name);
+	mem_free(c->leases);
 	mem_free(c);
 }
 
@@ -47,6 +48,7 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	c->executor.exec_locked = kv__exec_locked;
 	c->executor.unlock = kv__unlock;
 	TAILQ_INIT(&c->inflight);
+	known_init(&c->known);
 	split_endpoints(c, cfg->endpoints);
 	if (c->endpoint_count == 0) {
 		err = msg_set(m, ERR_INVAL, "no endpoints given");
@@ -60,6 +62,7 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	}
 	if (err)
 		goto out_free;
+	kv__lease_open(c);
 	*out = c;
 	return 0;
 out_free:
@@ -90,7 +93,8 @@ void kv_client_close(struct kv_client *c)
 	c->closing = true;
 	c->closer = fiber_self();
 	fiber_interrupt_clear(); /* leaving is bounded */
-	while (c->background > 0) /* locks that are being given up: bounded */
+	kv__lease_leave(c);
+	while (c->background > 0) /* locks and leases that are being given up: bounded */
 		fiber_park();
 	kv__session_close(c);
 	kv__bury_release(c);
@@ -133,4 +137,6 @@ uint32_t kv_client_leader(struct kv_client *c, uint32_t group)
 void kv_client_stats_get(const struct kv_client *c, struct kv_client_stats *out)
 {
 	*out = c->stats;
+	out->lease_objects = known_count(&c->known);
+	out->lease_bytes = c->known.bytes;
 }

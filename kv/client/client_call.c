@@ -69,6 +69,8 @@ struct attempt {
 	unsigned redirects; /* in a row, without a pause */
 	unsigned nomem;	    /* answers that did not fit memory */
 	bool *unknown;
+	struct slice leased; /* as in struct kv_call */
+	bool sent_leased;
 };
 
 static void suspect(struct attempt *a, uint64_t span_ns)
@@ -147,6 +149,11 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_BUSY:
 		a->c->stats.retries++;
 		break;
+	case ERR_UNSUPPORTED:
+		if (!a->sent_leased)
+			return e->err;
+		a->c->unleased_ns[a->node % NODES_MAX] = env_mono_ns(a->c->cfg.env) + UNLEASED_NS;
+		return 0;
 	case ERR_TIMEOUT: /* of a watch, by the leader */
 		a->c->leader[a->group] = a->node;
 		return e->err;
@@ -170,7 +177,12 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 		return ERR_UNREACHABLE;
 	snprintf(address, sizeof(address), "%s", known);
 	/* kv_group_request, with the body's bytes behind the head instead of copied into it */
-	kv_group_request_head(&head, a->group, request.len);
+	a->sent_leased = a->leased.len && env_mono_ns(env) >= a->c->unleased_ns[a->node % NODES_MAX];
+	kv_group_request_head(&head, a->group, (a->sent_leased ? a->leased.len : 0) + request.len);
+	if (a->sent_leased) {
+		type = KV_LEASED;
+		buf_add_slice(&head, a->leased);
+	}
 	parts[0] = buf_slice(&head);
 	parts[1] = request;
 	a->c->stats.calls++;
@@ -214,18 +226,40 @@ static int attempts(struct attempt *a, uint8_t type, struct slice request, struc
 	}
 }
 
-int kv__call_group(struct kv_client *c, uint32_t group, uint8_t type, struct slice request,
-		   uint64_t deadline_ns, bool *unknown, struct buf *reply, struct slice *body)
+int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
+	     struct buf *reply, struct slice *body)
 {
 	struct attempt a = {.c = c,
-			    .group = group,
+			    .group = call->group,
 			    .timeout_ns = ATTEMPT_NS_MIN,
 			    .timeout_max_ns = ATTEMPT_NS_MAX,
 			    .backoff_ns = BACKOFF_NS_MIN,
 			    .deadline_ns = deadline_ns,
-			    .unknown = unknown};
+			    .unknown = unknown,
+			    .leased = call->leased};
 
-	return attempts(&a, type, request, reply, body);
+	return attempts(&a, call->type, call->request, reply, body);
+}
+
+int kv__call_group(struct kv_client *c, uint32_t group, uint8_t type, struct slice request,
+		   uint64_t deadline_ns, bool *unknown, struct buf *reply, struct slice *body)
+{
+	struct kv_call call = {.group = group, .type = type, .request = request};
+
+	return kv__call(c, &call, deadline_ns, unknown, reply, body);
+}
+
+void kv__call_once(struct kv_client *c, const struct kv_call *call, uint32_t node, uint64_t timeout_ns)
+{
+	struct attempt a = {.c = c,
+			    .group = call->group,
+			    .node = node,
+			    .timeout_ns = timeout_ns,
+			    .deadline_ns = UINT64_MAX};
+	struct buf reply = BUF_INIT;
+
+	(void)call_node(&a, call->type, call->request, &reply);
+	buf_release(&reply);
 }
 
 int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struct slice request,

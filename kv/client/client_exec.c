@@ -91,15 +91,19 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 static int send_request(struct kv_write *w, const struct tsm_request *q, struct buf *reply,
 			struct slice *body)
 {
-	struct buf request = BUF_INIT;
+	struct buf request = BUF_INIT, leased = BUF_INIT;
 	uint32_t group = w->parts[0].group;
+	struct kv_call call = {.group = group, .type = KV_EXEC};
 	bool unknown = false;
 	int err, fate;
 
 	tsm_request_encode(q, &request);
-	err = buf_ok(&request) ? kv__call_group(w->c, group, KV_EXEC, buf_slice(&request),
-						w->deadline_ns, &unknown, reply, body)
+	kv__lease_for_write(w->c, group, w->m, &leased);
+	call.request = buf_slice(&request);
+	call.leased = buf_slice(&leased);
+	err = buf_ok(&request) ? kv__call(w->c, &call, w->deadline_ns, &unknown, reply, body)
 			       : ERR_NOMEM;
+	buf_release(&leased);
 	buf_release(&request);
 	w->unknown = unknown;
 	w->undecided = err != 0 && unknown;
@@ -262,7 +266,8 @@ int kv__exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result
 		err = kv__session_for_call(c, deadline);
 	if (err)
 		return err;
-	err = exec(c, m, c->id, deadline, r);
+	if (!kv__lease_answer(c, m, r))
+		err = exec(c, m, c->id, deadline, r);
 	if (err == ERR_OUTCOME && !m->mut_count)
 		err = ERR_SESSION; /* a read as a request: whether it was done makes no difference */
 	if (err == ERR_SESSION || err == ERR_OUTCOME) {

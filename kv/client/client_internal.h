@@ -3,6 +3,7 @@
 #define PAXFS_KV_CLIENT_INTERNAL_H
 
 #include "base/list.h"
+#include "kv/client/known.h"
 #include "kv/kv.h"
 #include "kv/wire.h"
 
@@ -22,6 +23,7 @@
 #define UNLOCK_NS	 (5 * NS_PER_S) /* how long locks are asked to be given up */
 #define SUSPECT_NS	 (250 * NS_PER_MS) /* a node that broke off is not asked again so soon */
 #define SILENT_NS	 (100 * NS_PER_MS) /* nor one that was silent while an attempt ran out */
+#define UNLEASED_NS	 (10 * NS_PER_S) /* a node without KV_LEASED may be upgraded by then */
 #define SESSION_RENEW_NS (10 * NS_PER_S) /* at least every so often, */
 #define SESSION_RENEWALS 6u /* and so many times within its time */
 #define SESSION_HEAD	 24u /* bytes of a session's record before the name */
@@ -46,6 +48,11 @@ struct kv_client {
 	bool used[GROUPS_MAX];	     /* groups that may hold replies of this session */
 	uint64_t suspect_ns[NODES_MAX]; /* until then others are asked first */
 	uint64_t heard_ns[NODES_MAX];	/* when the node answered last, whatever it was */
+	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
+
+	bool leasing;
+	struct kv_lease *leases; /* by group: client_lease.c */
+	struct known known;
 
 	uint64_t id; /* session; 0: none yet */
 	bool session_lost; /* others closed it; the next one will take its place */
@@ -80,8 +87,19 @@ uint64_t kv__deadline(const struct kv_client *c);
 int kv__call_group(struct kv_client *c, uint32_t group, uint8_t type, struct slice request,
 		   uint64_t deadline_ns, bool *unknown, struct buf *reply, struct slice *body);
 
-/* The same for a call that the node answers late, after @answer_ns at most. Its ERR_TIMEOUT is final,
- * and comes from the leader. */
+struct kv_call {
+	uint32_t group;
+	uint8_t type;
+	struct slice leased; /* a kv_leased to go before the request, at nodes that know it; or empty */
+	struct slice request;
+};
+int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
+	     struct buf *reply, struct slice *body); /* as kv__call_group */
+/* One attempt, at @node, whose answer does not matter. */
+void kv__call_once(struct kv_client *c, const struct kv_call *call, uint32_t node, uint64_t timeout_ns);
+
+/* As kv__call_group, for a call that the node answers late, after @answer_ns at most.
+ * Its ERR_TIMEOUT is final, and comes from the leader. */
 int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struct slice request,
 			uint64_t answer_ns, uint64_t deadline_ns, struct buf *reply,
 			struct slice *body);
@@ -131,6 +149,22 @@ int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_n
 /* @starved: set when too many rounds did not agree, and then @r is no answer. */
 int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *parts, uint32_t n,
 	     uint64_t deadline_ns, bool *starved, struct txn_result *r);
+
+/* ---- client_lease.c: none of these blocks ---- */
+void kv__lease_open(struct kv_client *c);
+void kv__lease_leave(struct kv_client *c);
+/* True: @m only reads, and @r is its result, from memory. */
+bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_result *r);
+/* Fill @head with the kv_leased for a request to @group, or leave it empty. Before a write, the client
+ * forgets what that may change. */
+void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
+			struct buf *head);
+void kv__lease_for_write(struct kv_client *c, uint32_t group, const struct txn_mini *m,
+			struct buf *head);
+
+/* ---- client_wish.c ---- */
+/* Appends the wishes that go with the reads of @m. False: none of them can be leased. */
+bool kv__wishes(struct known *k, uint32_t group, const struct txn_mini *m, struct buf *out);
 
 /* ---- client_lock.c: see struct txn_executor ---- */
 int kv__lock(struct txn_executor *x, const struct txn_mini *m, struct txn_lock *lock);

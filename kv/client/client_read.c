@@ -13,16 +13,20 @@ struct read_round {
 	struct txn_part *parts;
 	struct buf replies[TXN_GROUPS_MAX];
 	struct slice bodies[TXN_GROUPS_MAX];
+	struct buf leased; /* of a read of one group */
 	uint64_t deadline_ns;
 };
 
 static int read_part(void *ctx, uint32_t i)
 {
 	struct read_round *r = ctx;
+	struct kv_call call = {.group = r->parts[i].group,
+			       .type = KV_READ,
+			       .leased = buf_slice(&r->leased),
+			       .request = buf_slice(&r->parts[i].body)};
 	bool unknown = false;
 
-	return kv__call_group(r->c, r->parts[i].group, KV_READ, buf_slice(&r->parts[i].body),
-			      r->deadline_ns, &unknown, &r->replies[i], &r->bodies[i]);
+	return kv__call(r->c, &call, r->deadline_ns, &unknown, &r->replies[i], &r->bodies[i]);
 }
 
 static struct read_round *round_new(struct kv_client *c, struct txn_part *parts,
@@ -42,6 +46,7 @@ static void round_free(struct read_round *r) /* takes NULL */
 		return;
 	for (uint32_t i = 0; i < TXN_GROUPS_MAX; i++)
 		buf_release(&r->replies[i]);
+	buf_release(&r->leased);
 	mem_free(r);
 }
 
@@ -79,6 +84,8 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 	c->stats.reads++;
 	while (!err && !agreed && !*starved) {
 		now = round_new(c, parts, deadline_ns);
+		if (n == 1)
+			kv__lease_for_read(c, parts[0].group, m, &now->leased);
 		err = kv__fan_out(c, n, read_part, now);
 		if (!err)
 			err = merge_round(m, now, n, r);

@@ -20,16 +20,19 @@ struct transport_net {
 	bool fail_fast;
 };
 
-static void ignore_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
+/* Not replies: net_call takes those. */
+static void on_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 {
-	(void)ctx;
+	const struct kv_transport *t = ctx;
+
 	(void)c;
-	(void)f; /* servers send nothing unasked yet; replies are matched by net_call */
+	if (t->on_frame)
+		t->on_frame(t->on_frame_ctx, f->type, f->body);
 }
 
 static int peer_of(struct transport_net *t, const char *address, struct net_peer **out)
 {
-	static const struct net_handler handler = {.on_frame = ignore_frame};
+	const struct net_handler handler = {.ctx = &t->base, .on_frame = on_frame};
 	struct transport_peer *p = NULL;
 	int err;
 

@@ -7,6 +7,8 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/lease_wire.h"
+#include "kv/node/apply_survey.h"
 #include "kv/node/apply_watch.h"
 #include "kv/node/store_engine.h"
 
@@ -17,6 +19,7 @@ struct kv_apply {
 	struct tsm_config tsm_cfg;
 	struct tsm *tsm;
 	struct apply_watch watch;
+	struct buf *written; /* takes a wish for each key that the running job writes; or NULL */
 	bool leading;
 	bool installing; /* between begin and finish */
 	int failed;	 /* of an entry or an install: nothing more is executed */
@@ -48,6 +51,8 @@ void kv_job_free(struct kv_job *job)
 	paxos_entry_unref(job->entry);
 	buf_release(&job->bytes);
 	buf_release(&job->out);
+	buf_release(&job->wishes);
+	buf_release(&job->facts);
 	mem_free(job);
 }
 
@@ -105,6 +110,16 @@ static void collect_written(struct kv_apply *a, struct kv_job *job)
 }
 
 /* ---- entries ---- */
+
+static void wrote(void *ctx, struct slice key)
+{
+	struct kv_apply *a = ctx;
+	uint64_t object;
+
+	apply_watch_wrote(&a->watch, key);
+	if (a->written && kv_lease_key(key, &object))
+		kv_wish_encode(a->written, &(struct kv_wish){.key = key});
+}
 
 static int run_commands(struct kv_apply *a, const struct paxos_entry *e)
 {
@@ -263,7 +278,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		tsm_tick(a->tsm, now_ns);
 		return 0;
 	case KV_JOB_WATCH:
-		apply_watch_set(&a->watch, &a->store, buf_slice(&job->bytes), job->flag);
+		apply_watch_set(&a->watch, buf_slice(&job->bytes), job->flag);
 		return 0;
 	case KV_JOB_LEADING:
 		if (a->leading != job->flag) {
@@ -306,7 +321,9 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 	job->err = a->failed;
 	if (!a->failed) {
 		tsm_set_time(a->tsm, now_ns);
+		a->written = job->kind == KV_JOB_ENTRY && job->flag ? &job->wishes : NULL;
 		job->err = execute(a, job, now_ns);
+		a->written = NULL;
 		err = damage(a);
 		if (err)
 			job->err = a->failed = err;
@@ -317,6 +334,8 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		return;
 	collect(a, job);
 	collect_written(a, job);
+	apply_survey(a->tsm, &a->store.base, buf_slice(&job->wishes), job->kind == KV_JOB_READ,
+		     &job->facts);
 	job->deadline_ns = tsm_next_deadline(a->tsm);
 }
 
@@ -349,6 +368,7 @@ int kv_apply_open(const struct kv_apply_config *cfg, struct kv_apply **out, stru
 	a->group = cfg->group;
 	a->engine = engine_group_open(cfg->engine, cfg->group);
 	store_engine_init(&a->store, a->engine);
+	store_engine_on_write(&a->store, wrote, a);
 	apply_watch_init(&a->watch);
 	a->tsm_cfg = cfg->tsm;
 	a->tsm_cfg.group = cfg->group;
@@ -367,7 +387,7 @@ void kv_apply_close(struct kv_apply *a)
 	if (!a)
 		return;
 	tsm_close(a->tsm);
-	apply_watch_release(&a->watch, &a->store);
+	apply_watch_release(&a->watch);
 	store_engine_release(&a->store);
 	engine_group_close(a->engine);
 	mem_free(a);

@@ -13,8 +13,8 @@
 #include "txn/tsm.h"
 
 enum kv_job_kind {
-	KV_JOB_ENTRY,	 /* entry: a chosen one, the next in order */
-	KV_JOB_READ,	 /* token, bytes: a part of reads */
+	KV_JOB_ENTRY,	 /* entry: a chosen one, the next in order; flag -> facts of what it wrote */
+	KV_JOB_READ,	 /* token, bytes: a part of reads; wishes -> facts */
 	KV_JOB_MESSAGE,	 /* bytes: of another group's state machine */
 	KV_JOB_PROPOSED, /* bytes: a command of several groups was proposed */
 	KV_JOB_TICK,
@@ -64,13 +64,16 @@ struct kv_job {
 	struct buf bytes;
 	uint64_t slot, token;
 	bool flag;
+	struct buf wishes;  /* kv/lease_wire.h */
+	uint32_t wished;    /* keys that they ask for */
+	uint64_t conn;	    /* whose they are */
 
 	int err;
 	bool fatal; /* the state is damaged (ERR_CORRUPT, ERR_IO): the replica must stop */
 	STAILQ_HEAD(, kv_result) results;
 	uint64_t applied;     /* the slot applied when the job was done */
 	uint64_t deadline_ns; /* next tick of the state machine */
-	struct buf out;
+	struct buf out, facts;
 	struct kv_apply_stats stats;
 };
 

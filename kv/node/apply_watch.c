@@ -20,9 +20,8 @@ static struct watched_key *find(struct apply_watch *w, struct slice key)
 	return k;
 }
 
-static void wrote(void *ctx, struct slice key)
+void apply_watch_wrote(struct apply_watch *w, struct slice key)
 {
-	struct apply_watch *w = ctx;
 	struct watched_key *k = find(w, key);
 
 	if (!k || k->written)
@@ -45,16 +44,15 @@ void apply_watch_init(struct apply_watch *w)
 	STAILQ_INIT(&w->written);
 }
 
-void apply_watch_release(struct apply_watch *w, struct store_engine *s)
+void apply_watch_release(struct apply_watch *w)
 {
 	struct watched_key *k, *next;
 
 	HASH_ITER(hh, w->keys, k, next)
 		key_free(w, k);
-	store_engine_on_write(s, NULL, NULL);
 }
 
-void apply_watch_set(struct apply_watch *w, struct store_engine *s, struct slice key, bool on)
+void apply_watch_set(struct apply_watch *w, struct slice key, bool on)
 {
 	struct watched_key *k = find(w, key);
 
@@ -66,7 +64,6 @@ void apply_watch_set(struct apply_watch *w, struct store_engine *s, struct slice
 		memcpy(k->bytes, key.p, key.len);
 		HASH_ADD_KEYPTR(hh, w->keys, k->bytes, k->len, k);
 	}
-	store_engine_on_write(s, w->keys ? wrote : NULL, w);
 }
 
 bool apply_watch_take(struct apply_watch *w, struct slice *key)

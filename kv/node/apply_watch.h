@@ -4,7 +4,7 @@
 #define PAXFS_KV_APPLY_WATCH_H
 
 #include "base/list.h"
-#include "kv/node/store_engine.h"
+#include "base/slice.h"
 
 struct watched_key;
 
@@ -14,10 +14,11 @@ struct apply_watch {
 };
 
 void apply_watch_init(struct apply_watch *w);
-void apply_watch_release(struct apply_watch *w, struct store_engine *s);
+void apply_watch_release(struct apply_watch *w);
 
 /* From now on (not any more) writes of @key to @s are noted. Saying it twice is saying it once. */
-void apply_watch_set(struct apply_watch *w, struct store_engine *s, struct slice key, bool on);
+void apply_watch_set(struct apply_watch *w, struct slice key, bool on);
+void apply_watch_wrote(struct apply_watch *w, struct slice key); /* any key */
 
 /* The next key that was written since it was last taken; false: there is none. @key is borrowed until
  * apply_watch_set. */

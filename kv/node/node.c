@@ -14,7 +14,7 @@
 
 void kv_node_config_default(struct kv_node_config *c)
 {
-	*c = (struct kv_node_config){.leases = true};
+	*c = (struct kv_node_config){.leases = true, .grants_max = KV_GRANTS_DEFAULT};
 }
 
 const char *kv_node_address(const struct kv_node *n)

@@ -11,6 +11,8 @@
 
 struct kv_node;
 
+#define KV_GRANTS_DEFAULT 1000000u
+
 struct kv_node_config {
 	uint32_t id;		/* 1 .. NODES_MAX-1; 0: take it from the data directory */
 	const char *listen;	/* "host:port" or "unix:/path"; port 0 is allowed */
@@ -20,6 +22,7 @@ struct kv_node_config {
 	uint64_t memory_bytes;	/* engine budget; 0 = default */
 	uint64_t log_bytes;	/* log budget; 0 = default */
 	bool leases;		/* default true in kv_node_config_default */
+	uint64_t grants_max;	/* objects that clients may lease, of all groups; 0: none */
 
 	/* For measuring what each idea is worth (docs/performance.md). */
 	bool no_batching;      /* one command for each entry */

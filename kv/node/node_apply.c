@@ -9,6 +9,7 @@
 
 #define HERE_MAX       2u	       /* jobs of a turn: more are worth a thread */
 #define HERE_BYTES_MAX (32u * 1024u)   /* of an entry */
+#define HERE_WISHED_MAX 128u	       /* keys that a read looks at for a lease */
 #define HERE_SLOW_NS   (2 * NS_PER_MS) /* one that takes longer (a cold read, a slow disk) ... */
 #define HERE_BARRED_NS (1 * NS_PER_S)  /* ... bars the loop from running others for so long */
 
@@ -44,7 +45,7 @@ static bool is_small(const struct kv_job *job)
 	case KV_JOB_TICK:
 	case KV_JOB_WATCH:
 	case KV_JOB_LEADING:
-		return job->bytes.len <= HERE_BYTES_MAX;
+		return job->bytes.len <= HERE_BYTES_MAX && job->wished <= HERE_WISHED_MAX;
 	default:
 		return false;
 	}

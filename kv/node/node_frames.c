@@ -25,6 +25,7 @@ void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t 
 {
 	struct node_conn *conn = NULL;
 	struct buf head = BUF_INIT;
+	uint8_t type = c->leased ? KV_LEASED : c->type;
 	struct slice parts[2];
 
 	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
@@ -37,9 +38,19 @@ void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t 
 	parts[1] = body;
 	/* A caller that does not read gets nothing: its deadline passes. */
 	if (buf_ok(&head) &&
-	    net_send(conn->net, c->type, NET_FLAG_REPLY, c->call, parts, 2) == ERR_TOO_BIG && !err)
+	    net_send(conn->net, type, NET_FLAG_REPLY, c->call, parts, 2) == ERR_TOO_BIG && !err)
 		kv__answer(n, c, ERR_TOO_BIG, leader, (struct slice){0});
 	buf_release(&head);
+}
+
+void kv__send_news(void *ctx, uint64_t id, struct slice news)
+{
+	struct kv_node *n = ctx;
+	struct node_conn *conn = NULL;
+
+	HASH_FIND(hh, n->conns, &id, sizeof(id), conn);
+	if (conn)
+		(void)net_send(conn->net, KV_NEWS, 0, 0, &news, 1);
 }
 
 void kv__answer_text(struct kv_node *n, const struct kv_caller *c, int err, const struct msg *m)
@@ -134,6 +145,9 @@ static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct s
 	case KV_KEEP:
 		kv_replica_watch(g->replica, c, q.body, &t);
 		break;
+	case KV_LEASED:
+		kv_replica_leased(g->replica, c, q.body, &t);
+		break;
 	case KV_ADMIN:
 		kv_replica_admin(g->replica, c, q.body, &t);
 		break;
@@ -186,6 +200,7 @@ static void on_call(struct kv_node *n, const struct kv_caller *c, struct slice b
 	case KV_READ:
 	case KV_WATCH:
 	case KV_KEEP:
+	case KV_LEASED:
 	case KV_ADMIN:
 	case KV_HAND_OVER:
 	case KV_DESCRIBE:
@@ -196,7 +211,7 @@ static void on_call(struct kv_node *n, const struct kv_caller *c, struct slice b
 		kv__open_client(n, c);
 		break;
 	case KV_STATUS:
-		kv__status_request(n, c);
+		kv__status_request(n, c, body);
 		break;
 	case KV_INIT:
 		on_init(n, c, body);
@@ -308,8 +323,10 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 
 	(void)err;
 	HASH_DEL(n->conns, c);
-	for (uint32_t i = 0; c->watches && i < n->group_count; i++)
+	for (uint32_t i = 0; c->remembered && i < n->group_count; i++) {
 		kv_replica_forget(n->list[i]->replica, c->id);
+		kv__touch(n->list[i]);
+	}
 	n->hello_bytes -= c->hello.len;
 	buf_release(&c->hello);
 	mem_free(c);
@@ -323,7 +340,7 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 
 	if (n->closed)
 		return;
-	c->watches |= f->type == KV_WATCH || f->type == KV_KEEP;
+	c->remembered |= f->type == KV_WATCH || f->type == KV_KEEP || f->type == KV_LEASED;
 	if (f->flags & NET_FLAG_REPLY) {
 		refuse_conn(c, "an answer to no request");
 		return;

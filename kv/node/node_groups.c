@@ -73,6 +73,7 @@ static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 	rc.apply = g->apply;
 	rc.no_batching = n->cfg.no_batching;
 	rc.no_pipelining = n->cfg.no_pipelining;
+	rc.grants_max = n->cfg.leases ? n->cfg.grants_max / n->group_count : 0;
 	err = kv_replica_new(&rc, &g->replica);
 	return err ? msg_set(m, err, "group %u: %s", g->id, err_text(err)) : 0;
 }

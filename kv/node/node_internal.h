@@ -38,7 +38,7 @@ struct node_conn { /* an incoming connection */
 	uint32_t peer;	  /* the node that said HELLO on it; 0: none did */
 	uint64_t boot;	  /* of that node, then */
 	struct buf hello; /* said before this node was initialised */
-	bool watches;	  /* it has asked for one: groups may have to forget it */
+	bool remembered; /* replicas may have watches or leases of it */
 	UT_hash_handle hh;
 };
 
@@ -180,6 +180,7 @@ int kv__init_cluster(struct kv_node *n, struct slice bytes, struct msg *m);
 extern const struct net_handler kv__server_handler; /* without its ctx */
 void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t leader,
 		struct slice body);
+void kv__send_news(void *ctx, uint64_t id, struct slice news); /* of struct kv_replica_io */
 void kv__answer_text(struct kv_node *n, const struct kv_caller *c, int err, const struct msg *m);
 
 /* ---- node_open.c ---- */
@@ -216,7 +217,7 @@ void kv__flush_peers(struct kv_node *n); /* writes the file `peers` soon */
 void kv__flush_free(struct kv_node *n);
 
 /* ---- node_status.c ---- */
-void kv__status_request(struct kv_node *n, const struct kv_caller *c);
+void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 void kv__node_disk(const char *dir, struct kv_node_status *out); /* node_disk.c */
 void kv__status_free(struct kv_node *n);
 

@@ -247,6 +247,7 @@ const struct kv_replica_io kv__node_io = {
 	.log_truncate = io_log_truncate,
 	.send = io_send,
 	.send_txn = io_send_txn,
+	.send_news = kv__send_news,
 	.schedule = io_schedule,
 	.reply = io_reply,
 	.changed = io_changed,

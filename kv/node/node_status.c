@@ -14,7 +14,7 @@ struct status_wait {
 	struct kv_caller caller;
 	struct env_timer timer;
 	uint32_t jobs; /* that will still come back */
-	bool answered;
+	bool answered, with_leases;
 };
 
 static uint64_t rss_bytes(void)
@@ -133,6 +133,17 @@ static void fill_node(struct kv_node *n, const struct wal_stats *w, struct kv_no
 	snprintf(out->address, sizeof(out->address), "%s", n->address);
 }
 
+static void fill_leases(struct kv_node *n, struct kv_node_status *out)
+{
+	struct kv_lessor_totals totals = {0};
+
+	out->has_leases = true;
+	for (uint32_t i = 0; i < n->group_count; i++)
+		kv_replica_lease_status(n->list[i]->replica, env_mono_ns(n->env), &out->leases,
+					&totals);
+	kv_lessor_totals_show(&totals, &out->leases);
+}
+
 static void answer(struct status_wait *w)
 {
 	struct kv_node *n = w->node;
@@ -144,6 +155,8 @@ static void answer(struct status_wait *w)
 	env_timer_cancel(n->env, &w->timer);
 	wal_stats_get(n->wal, &ws);
 	fill_node(n, &ws, &s);
+	if (w->with_leases)
+		fill_leases(n, &s);
 	s.groups = mem_must_alloc(sizeof(*s.groups) * (n->group_count + 1));
 	for (uint32_t i = 0; i < n->group_count; i++)
 		fill_group(n->list[i], ws.oldest_write_ns, &s.groups[i]);
@@ -197,7 +210,7 @@ static void ask_group(struct status_wait *w, struct node_group *g, uint64_t now_
 	kv__node_schedule(w->node, job);
 }
 
-void kv__status_request(struct kv_node *n, const struct kv_caller *c)
+void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct status_wait *w;
 	uint64_t now = env_mono_ns(n->env);
@@ -210,6 +223,7 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c)
 	n->status_count++;
 	w->node = n;
 	w->caller = *c;
+	w->with_leases = slice_eq(body, slice_str(KV_STATUS_LEASES));
 	w->timer.fire = on_timer;
 	TAILQ_INSERT_TAIL(&n->status_waits, w, link);
 	for (uint32_t i = 0; i < n->group_count; i++)

@@ -11,6 +11,8 @@
 
 void kv__reply(struct kv_replica *r, const struct kv_caller *c, int err, struct slice body)
 {
+	if (c->leased && r->lessor)
+		kv_lessor_renew(r->lessor, c->conn);
 	r->io->reply(r->io_ctx, r, c, err, body);
 }
 
@@ -75,6 +77,7 @@ static void schedule_committed(struct kv_replica *r, const struct paxos_update *
 		struct kv_job *job = kv_job_new(KV_JOB_ENTRY, r->apply);
 
 		job->entry = paxos_entry_ref(up->committed[i]);
+		job->flag = r->lessor && kv_lessor_has_holders(r->lessor);
 		r->scheduled = job->entry->slot;
 		kv__schedule(r, job);
 	}
@@ -99,6 +102,9 @@ static void follow_role(struct kv_replica *r, const struct kv_time *t)
 	if (!r->leading) {
 		r->proposed = 0;
 		kv_replica_fail_calls(r, ERR_NOT_LEADER);
+		kv__lease_end(r);
+	} else if (!r->lessor) {
+		kv__lease_begin(r, s.ballot);
 	}
 	r->io->changed(r->io_ctx, r);
 }
@@ -168,8 +174,11 @@ int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 	r->user = cfg->user;
 	r->no_batching = cfg->no_batching;
 	r->no_pipelining = cfg->no_pipelining;
+	r->grants_max = cfg->grants_max;
+	r->alone = pc.member_count == 1;
 	r->apply_deadline_ns = UINT64_MAX;
 	STAILQ_INIT(&r->queue);
+	TAILQ_INIT(&r->recalling);
 	STAILQ_INIT(&r->admins);
 	TAILQ_INIT(&r->blocked);
 	TAILQ_INIT(&r->watch_due);
@@ -192,6 +201,7 @@ void kv_replica_free(struct kv_replica *r)
 		return;
 	r->ending = true;
 	kv_replica_fail_calls(r, ERR_CLOSED);
+	kv__lease_end(r);
 	paxos_free(r->paxos);
 	mem_free(r->marks);
 	buf_release(&r->scratch);
@@ -240,6 +250,8 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t)
 	r->applied = r->scheduled = applied;
 	if (applied > r->restored_slot)
 		r->restored_slot = applied;
+	if (r->alone && !fresh) /* larger groups elect nobody for so long */
+		r->quiet_until_ns = t->mono_ns + KV_LEASE_NS;
 	return paxos_start(r->paxos, applied, fresh, t->mono_ns);
 }
 
@@ -295,6 +307,8 @@ void kv_replica_tick(struct kv_replica *r, const struct kv_time *t)
 	if (r->refused)
 		return;
 	kv__watch_tick(r, t);
+	if (r->lessor)
+		kv_lessor_tick(r->lessor, t->mono_ns);
 	if (paxos_next_deadline(r->paxos) <= t->mono_ns)
 		step(r, &ev, t);
 	if (r->apply_deadline_ns <= t->mono_ns && !r->tick_scheduled) {
@@ -313,6 +327,8 @@ uint64_t kv_replica_deadline(const struct kv_replica *r)
 	w = kv__watch_deadline(r);
 	if (w < p)
 		p = w;
+	if (r->lessor && kv_lessor_deadline(r->lessor) < p)
+		p = kv_lessor_deadline(r->lessor);
 	return a < p ? a : p;
 }
 
@@ -370,7 +386,7 @@ static void take_result(struct kv_replica *r, const struct kv_result *res, struc
 
 	switch (res->kind) {
 	case KV_RESULT_PROPOSE:
-		kv__enqueue_own(r, bytes);
+		kv__enqueue_own(r, bytes, t);
 		break;
 	case KV_RESULT_SEND:
 		if (r->serving)
@@ -414,12 +430,15 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 		r->message_bytes -= job->bytes.len;
 	}
 	r->apply_deadline_ns = job->deadline_ns;
+	kv__lease_surveyed(r, job, t);
 	STAILQ_FOREACH(res, &job->results, link)
 		if (res->kind == KV_RESULT_WRITTEN)
 			kv__watch_count_write(r, slice_of(res->data, res->len), &h, t);
 	STAILQ_FOREACH(res, &job->results, link)
 		take_result(r, res, h, t);
 	kv__keep_taken(r, h);
+	if (r->lessor)
+		kv_lessor_flush(r->lessor);
 	take_error(r, job);
 	if (job->kind == KV_JOB_ENTRY && !job->err)
 		note_applied(r, job->entry->slot, t);
@@ -467,6 +486,7 @@ void kv_replica_refuse(struct kv_replica *r, int code, const char *why)
 	}
 	r->serving = r->leading = false;
 	kv_replica_fail_calls(r, ERR_AMNESIA);
+	kv__lease_end(r);
 	r->io->changed(r->io_ctx, r);
 }
 

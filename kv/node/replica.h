@@ -14,6 +14,7 @@
 
 #include "consensus/paxos.h"
 #include "kv/node/apply.h"
+#include "kv/node/lessor.h"
 #include "wal/wal.h"
 
 #define KV_QUEUE_COMMANDS_MAX 16384u		  /* of one group, waiting to be proposed */
@@ -38,6 +39,7 @@ struct kv_time {
 struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	uint64_t conn, call;
 	uint8_t type; /* enum kv_frame */
+	bool leased;  /* it came inside a KV_LEASED, and its answer renews the lease */
 };
 
 struct kv_replica;
@@ -54,6 +56,7 @@ struct kv_replica_io {
 	void (*log_truncate)(void *ctx, uint32_t group, uint64_t slot);
 	void (*send)(void *ctx, const struct paxos_message *m);
 	void (*send_txn)(void *ctx, uint32_t from_group, uint32_t to_group, struct slice bytes);
+	void (*send_news)(void *ctx, uint64_t conn, struct slice news);
 	void (*schedule)(void *ctx, struct kv_job *job); /* takes the job */
 	void (*reply)(void *ctx, struct kv_replica *r, const struct kv_caller *c, int err,
 		      struct slice body);
@@ -64,6 +67,7 @@ struct kv_replica_io {
 struct kv_replica_config {
 	struct paxos_config paxos; /* read_entry is filled in */
 	struct kv_apply *apply;	   /* borrowed */
+	uint64_t grants_max;	   /* 0: clients get no leases */
 	const struct kv_replica_io *io;
 	void *io_ctx;
 	void *user; /* kv_replica_user() */
@@ -101,6 +105,9 @@ void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct sli
 		     const struct kv_time *t);
 void kv_replica_read(struct kv_replica *r, const struct kv_caller *c, struct slice part,
 		     const struct kv_time *t);
+/* @body: kv_leased, and the call that it carries. */
+void kv_replica_leased(struct kv_replica *r, const struct kv_caller *c, struct slice body,
+		       const struct kv_time *t);
 /* @body: kv_watch_request. Answered with the key's version (kv_watch_reply) when it is another one, by a
  * read, with ERR_TIMEOUT when the wait is over, ERR_BUSY when too many wait. */
 void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct slice body,
@@ -130,6 +137,8 @@ uint32_t kv_replica_leader(const struct kv_replica *r, uint64_t now_ns); /* 0: u
 void kv_replica_status(const struct kv_replica *r, uint64_t now_ns, struct paxos_status *out);
 int kv_replica_refused(const struct kv_replica *r, const char **why); /* 0: it takes part */
 bool kv_replica_wants_turn(const struct kv_replica *r);
+void kv_replica_lease_status(const struct kv_replica *r, uint64_t now_ns, struct kv_lease_status *sum,
+			     struct kv_lessor_totals *totals); /* adds to both */
 
 /* What the log held at the start: what an old copy of the directory would lack. */
 void kv_replica_restored(const struct kv_replica *r, paxos_ballot *promise, uint64_t *slot);

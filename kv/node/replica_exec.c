@@ -25,11 +25,30 @@ static struct command *command_new(enum command_from from, struct slice bytes)
 	return c;
 }
 
-static void enqueue(struct kv_replica *r, struct command *c)
+static void command_free(struct kv_replica *r, struct command *c, uint64_t slot)
 {
-	STAILQ_INSERT_TAIL(&r->queue, c, link);
+	if (r->lessor)
+		kv_lessor_settle(r->lessor, &c->write, slot);
+	buf_release(&c->write.bars); /* its proposal ended the reign */
+	mem_free(c);
+}
+
+static void enqueue(struct kv_replica *r, struct command *c, const struct kv_leased *leased,
+		    const struct kv_time *t)
+{
+	if (kv_lessor_admit(r->lessor, &c->write, slice_of(c->data, c->len), c->caller.conn, leased,
+			    t->mono_ns))
+		STAILQ_INSERT_TAIL(&r->queue, c, link);
+	else
+		TAILQ_INSERT_TAIL(&r->recalling, c, recalling);
 	r->queue_count++;
 	r->queue_bytes += c->len;
+}
+
+void kv__exec_cleared(struct kv_replica *r, struct command *c)
+{
+	TAILQ_REMOVE(&r->recalling, c, recalling);
+	STAILQ_INSERT_TAIL(&r->queue, c, link);
 }
 
 static bool queue_full(const struct kv_replica *r, size_t len)
@@ -41,7 +60,7 @@ static bool queue_full(const struct kv_replica *r, size_t len)
 
 /* The state machine's own commands are bounded by what it has prepared; it makes them again when they
  * are lost. */
-void kv__enqueue_own(struct kv_replica *r, struct slice bytes)
+void kv__enqueue_own(struct kv_replica *r, struct slice bytes, const struct kv_time *t)
 {
 	struct command *c;
 
@@ -49,7 +68,7 @@ void kv__enqueue_own(struct kv_replica *r, struct slice bytes)
 		return;
 	c = command_new(COMMAND_OWN, bytes);
 	if (c)
-		enqueue(r, c);
+		enqueue(r, c, NULL, t);
 }
 
 /* ---- who waits for which reply ---- */
@@ -148,8 +167,8 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c,
 	return 0;
 }
 
-void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct slice command,
-		     const struct kv_time *t)
+void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice command,
+		   const struct kv_leased *leased, const struct kv_time *t)
 {
 	struct wait_key key = {0, 0};
 	struct command *cmd = NULL;
@@ -171,7 +190,14 @@ void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct sli
 		return;
 	}
 	cmd->parts = tsm_request_several(command);
-	enqueue(r, cmd);
+	cmd->caller = *c;
+	enqueue(r, cmd, leased, t);
+}
+
+void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct slice command,
+		     const struct kv_time *t)
+{
+	kv__exec_call(r, c, command, NULL, t);
 }
 
 void kv_replica_admin(struct kv_replica *r, const struct kv_caller *c, struct slice command,
@@ -182,7 +208,6 @@ void kv_replica_admin(struct kv_replica *r, const struct kv_caller *c, struct sl
 	bool adds_data;
 	int err = tsm_request_check(command, &client, &sequence, &adds_data);
 
-	(void)t;
 	if (!err && sequence != 0)
 		err = ERR_PROTO; /* requests and CANCELs wait for their replies: kv_replica_exec */
 	if (!err)
@@ -196,7 +221,7 @@ void kv_replica_admin(struct kv_replica *r, const struct kv_caller *c, struct sl
 		return;
 	}
 	cmd->caller = *c;
-	enqueue(r, cmd);
+	enqueue(r, cmd, NULL, t);
 }
 
 /* ---- proposing ---- */
@@ -259,7 +284,7 @@ static void drop(struct kv_replica *r, struct command *c, int err)
 {
 	if (c->from == COMMAND_ADMIN)
 		kv__reply(r, &c->caller, err, (struct slice){0});
-	mem_free(c);
+	command_free(r, c, 0);
 }
 
 /* The log has not even room on its reserve. What clients sent is theirs to send again, what the state
@@ -312,7 +337,7 @@ static int propose(struct kv_replica *r, const struct kv_time *t)
 	while (!err && (c = STAILQ_FIRST(&batch)) != NULL) {
 		STAILQ_REMOVE_HEAD(&batch, link);
 		proposed(r, c, slot);
-		mem_free(c);
+		command_free(r, c, slot);
 	}
 	buf_release(&data);
 	return err;
@@ -379,6 +404,8 @@ void kv__exec_fail(struct kv_replica *r, int err)
 		kv__reply(r, &a->caller, err, (struct slice){0});
 		mem_free(a);
 	}
+	while ((c = TAILQ_FIRST(&r->recalling)) != NULL)
+		kv__exec_cleared(r, c);
 	while ((c = STAILQ_FIRST(&r->queue)) != NULL) {
 		STAILQ_REMOVE_HEAD(&r->queue, link);
 		drop(r, c, err);

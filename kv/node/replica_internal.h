@@ -11,9 +11,11 @@ enum command_from { COMMAND_CLIENT, COMMAND_OWN, COMMAND_ADMIN };
 
 struct command { /* waits to be proposed */
 	STAILQ_ENTRY(command) link;
+	TAILQ_ENTRY(command) recalling; /* while holders are to forget what it writes */
+	struct kv_lessor_write write;
 	enum command_from from;
 	bool parts; /* of several groups */
-	struct kv_caller caller; /* ADMIN */
+	struct kv_caller caller; /* not of OWN */
 	size_t len;
 	uint8_t data[];
 };
@@ -44,6 +46,8 @@ struct read {
 	bool scheduled;
 	TAILQ_ENTRY(read) blocked; /* ready, but its slot is not scheduled yet */
 	UT_hash_handle hh;
+	struct buf wishes; /* until a job takes them */
+	uint32_t wished;
 	size_t len;
 	uint8_t part[];
 };
@@ -89,7 +93,8 @@ struct kv_replica {
 
 	/* commands */
 	struct command_list queue;
-	size_t queue_count, queue_bytes;
+	TAILQ_HEAD(, command) recalling;
+	size_t queue_count, queue_bytes; /* of both */
 	struct wait *waits;
 	STAILQ_HEAD(, admin_wait) admins;
 	uint64_t proposed; /* highest slot proposed by this reign */
@@ -108,6 +113,12 @@ struct kv_replica {
 	uint32_t watch_count;
 	TAILQ_HEAD(, keeper) keepers_awaited; /* by time */
 	bool ending;
+
+	/* leases: replica_lease.c */
+	struct kv_lessor *lessor; /* while leading */
+	bool alone; /* the only member */
+	uint64_t grants_max, quiet_until_ns;
+	struct kv_lessor_totals lease_totals;
 
 	/* apply */
 	uint64_t scheduled, applied; /* slots */
@@ -129,13 +140,24 @@ void kv__reply(struct kv_replica *r, const struct kv_caller *c, int err, struct 
 void kv__schedule(struct kv_replica *r, struct kv_job *job);
 
 /* ---- replica_exec.c ---- */
-void kv__enqueue_own(struct kv_replica *r, struct slice command);
+/* @leased: what came before it; NULL: nothing */
+void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice command,
+		   const struct kv_leased *leased, const struct kv_time *t);
+void kv__enqueue_own(struct kv_replica *r, struct slice command, const struct kv_time *t);
+void kv__exec_cleared(struct kv_replica *r, struct command *c); /* its recalls have ended */
 void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct slice body);
 uint64_t kv__exec_conn(struct kv_replica *r, const struct wait_key *key); /* who called last; or 0 */
 void kv__exec_applied(struct kv_replica *r);	      /* r->applied has grown */
 void kv__exec_fail(struct kv_replica *r, int err); /* all waiting calls and the queue */
 
+/* ---- replica_lease.c ---- */
+void kv__lease_begin(struct kv_replica *r, paxos_ballot ballot);
+void kv__lease_end(struct kv_replica *r); /* after kv__exec_fail */
+void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t);
+
 /* ---- replica_read.c ---- */
+void kv__read_call(struct kv_replica *r, const struct kv_caller *c, struct slice part,
+		   struct slice wishes, const struct kv_time *t);
 void kv__read_ready(struct kv_replica *r, const struct paxos_read_ready *ready);
 void kv__read_scheduled(struct kv_replica *r); /* r->scheduled has grown */
 void kv__read_done(struct kv_replica *r, uint64_t token, struct slice body,

@@ -18,6 +18,7 @@ static void read_remove(struct kv_replica *r, struct read *q)
 	if (q->ready && !q->scheduled)
 		TAILQ_REMOVE(&r->blocked, q, blocked);
 	HASH_DEL(r->reads, q);
+	buf_release(&q->wishes);
 }
 
 static void read_fail(struct kv_replica *r, struct read *q, int err)
@@ -86,8 +87,8 @@ static void read_begin(struct kv_replica *r, struct read *q, const struct kv_tim
 		read_fail(r, q, err);
 }
 
-void kv_replica_read(struct kv_replica *r, const struct kv_caller *c, struct slice part,
-		     const struct kv_time *t)
+void kv__read_call(struct kv_replica *r, const struct kv_caller *c, struct slice part,
+		   struct slice wishes, const struct kv_time *t)
 {
 	struct read *q;
 	int err = read_new(r, part, &q);
@@ -97,7 +98,14 @@ void kv_replica_read(struct kv_replica *r, const struct kv_caller *c, struct sli
 		return;
 	}
 	q->caller = *c;
+	q->wished = kv_lessor_sift(r->lessor, c->conn, wishes, t->mono_ns, &q->wishes);
 	read_begin(r, q, t);
+}
+
+void kv_replica_read(struct kv_replica *r, const struct kv_caller *c, struct slice part,
+		     const struct kv_time *t)
+{
+	kv__read_call(r, c, part, (struct slice){0}, t);
 }
 
 void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part,
@@ -120,6 +128,9 @@ static void schedule(struct kv_replica *r, struct read *q)
 
 	q->scheduled = true;
 	job->token = q->token;
+	job->conn = q->caller.conn;
+	job->wished = q->wished;
+	buf_move(&job->wishes, &q->wishes);
 	if (buf_set(&job->bytes, slice_of(q->part, q->len)) != 0) {
 		kv_job_free(job);
 		read_fail(r, q, ERR_NOMEM);

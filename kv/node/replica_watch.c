@@ -253,6 +253,8 @@ void kv_replica_forget(struct kv_replica *r, uint64_t conn)
 	struct watch_key *k, *next_key;
 	struct watch *w, *next;
 
+	if (r->lessor)
+		kv_lessor_closed(r->lessor, conn);
 	RB_FOREACH_SAFE(w, watch_tree, &r->watches, next) {
 		k = w->key;
 

@@ -305,6 +305,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .timeout_ns = fsim_cfg.timeout_ns,
 				      .connect_timeout_ns = 5 * NS_PER_S,
 				      .name = "mount",
+				      .lease_bytes = 1u << 20,
 				      .session = true};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};

@@ -1,0 +1,225 @@
+/* The client's side of leases (docs/leases.md). Only news from a leader adds to what the client
+ * knows, or prolongs a lease. It is taken in as it arrives, outside of fibers, and so in the
+ * leader's order. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/client/client_internal.h"
+
+#define RENEW_BEFORE_NS (KV_LEASE_NS / 4) /* a use so shortly before the end renews the lease */
+
+struct kv_lease { /* with one group */
+	struct kv_tenure tenure;
+	uint64_t seen, until_ns;
+	uint64_t renewed_ns; /* the until_ns for which a renewal was sent */
+	uint32_t node;	     /* that sent the news */
+};
+
+static void encode(struct kv_client *c, uint32_t group, enum kv_leased_op op, struct slice wishes,
+		   struct buf *out)
+{
+	struct kv_leased q = {.op = op,
+			      .tenure = c->leases[group].tenure,
+			      .seen = c->leases[group].seen,
+			      .sent_ns = env_mono_ns(c->cfg.env),
+			      .client = c->id,
+			      .wishes = wishes};
+
+	kv_leased_encode(out, &q);
+	if (!buf_ok(out))
+		buf_release(out);
+}
+
+/* ---- small calls that nobody waits for; a lost one only costs time ---- */
+
+struct errand {
+	struct kv_client *client;
+	uint32_t group;
+	enum kv_leased_op op;
+};
+
+static void errand_main(void *arg)
+{
+	struct errand *e = arg;
+	struct kv_client *c = e->client;
+	struct kv_call call = {.group = e->group, .type = KV_LEASED};
+	struct buf head = BUF_INIT;
+
+	encode(c, e->group, e->op, (struct slice){0}, &head);
+	call.request = buf_slice(&head);
+	kv__call_once(c, &call, c->leases[e->group].node, KV_LEASE_NS);
+	buf_release(&head);
+	mem_free(e);
+	kv__background_end(c);
+}
+
+static void errand(struct kv_client *c, uint32_t group, enum kv_leased_op op)
+{
+	struct errand *e = mem_must_alloc(sizeof(*e));
+
+	*e = (struct errand){.client = c, .group = group, .op = op};
+	if (kv__background_start(c, errand_main, e) != 0)
+		mem_free(e);
+}
+
+/* ---- news ---- */
+
+static void forget_group(struct kv_client *c, uint32_t group)
+{
+	known_learn(&c->known, group, &(struct kv_fact){.kind = KV_FACT_FORGET_ALL});
+}
+
+static void learn(struct kv_client *c, const struct kv_news *n)
+{
+	struct kv_fact f;
+	struct dec d;
+
+	dec_init(&d, n->facts);
+	while (kv_fact_next(&d, &f))
+		known_learn(&c->known, n->group, &f);
+	if (d.err)
+		forget_group(c, n->group);
+	known_trim(&c->known, c->cfg.lease_bytes);
+}
+
+static void on_frame(void *ctx, uint8_t type, struct slice body)
+{
+	struct kv_client *c = ctx;
+	struct kv_lease *l;
+	struct kv_news n;
+	int order;
+
+	if (!c || type != KV_NEWS || kv_news_decode(body, &n) != 0)
+		return;
+	l = &c->leases[n.group];
+	order = kv_tenure_cmp(n.tenure, l->tenure);
+	if (order < 0 || (order == 0 && n.number <= l->seen))
+		return;
+	if (order > 0 || n.number != l->seen + 1) /* it may have missed a recall */
+		forget_group(c, n.group);
+	learn(c, &n);
+	l->tenure = n.tenure;
+	l->node = n.node;
+	l->seen = n.number;
+	l->until_ns = n.until_ns;
+	if (n.awaited) {
+		c->stats.lease_recalls++;
+		errand(c, n.group, KV_LEASED_ACK);
+	}
+}
+
+/* ---- reading from memory ---- */
+
+struct moment { /* all groups are read at one time, without a wait in between */
+	struct txn_view view;
+	struct kv_client *client;
+	uint64_t now_ns;
+};
+
+static bool holds(const struct moment *t, uint32_t group)
+{
+	struct kv_lease *l = &t->client->leases[group];
+
+	if (t->now_ns >= l->until_ns)
+		return false;
+	if (l->until_ns - t->now_ns < RENEW_BEFORE_NS && l->renewed_ns != l->until_ns) {
+		l->renewed_ns = l->until_ns;
+		errand(t->client, group, KV_LEASED_RENEW);
+	}
+	return true;
+}
+
+static bool view_get(struct txn_view *v, struct slice key, struct slice referrer,
+		     struct txn_value *out)
+{
+	struct moment *t = container_of(v, struct moment, view);
+	struct kv_client *c = t->client;
+	uint32_t group = kv_layout_group_of(&c->layout, key);
+
+	if (referrer.len && kv_layout_group_of(&c->layout, referrer) != group) {
+		*out = (struct txn_value){.status = ERR_ELSEWHERE};
+		return true;
+	}
+	return known_get(&c->known, group, key, out) && holds(t, group);
+}
+
+static bool view_scan(struct txn_view *v, struct slice from, struct slice to, txn_view_fn *fn,
+		      void *ctx)
+{
+	struct moment *t = container_of(v, struct moment, view);
+	uint32_t group = kv_layout_group_of(&t->client->layout, from);
+
+	return known_scan(&t->client->known, group, from, to, fn, ctx) && holds(t, group);
+}
+
+bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_result *r)
+{
+	struct moment t = {.view = {.get = view_get, .scan = view_scan}, .client = c};
+
+	if (!c->leasing)
+		return false;
+	t.now_ns = env_mono_ns(c->cfg.env);
+	if (!txn_view_read(&t.view, m, r))
+		return false;
+	c->stats.lease_hits++;
+	return true;
+}
+
+/* ---- calls ---- */
+
+void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
+			struct buf *head)
+{
+	struct buf wishes = BUF_INIT;
+
+	if (!c->leasing)
+		return;
+	if (kv__wishes(&c->known, group, m, &wishes) && buf_ok(&wishes))
+		encode(c, group, KV_LEASED_READ, buf_slice(&wishes), head);
+	buf_release(&wishes);
+}
+
+/* The head says after which news the client forgot: the leader need not recall what it told before.
+ */
+void kv__lease_for_write(struct kv_client *c, uint32_t group, const struct txn_mini *m,
+			 struct buf *head)
+{
+	bool any = false;
+
+	for (uint32_t i = 0; c->leasing && i < m->mut_count; i++) {
+		struct kv_fact f = kv_fact_of_write(m->muts[i].key, m->muts[i].to);
+
+		if (f.kind == KV_FACT_NONE)
+			continue;
+		known_learn(&c->known, kv_layout_group_of(&c->layout, f.key), &f);
+		any = true;
+	}
+	if (any)
+		encode(c, group, KV_LEASED_EXEC, (struct slice){0}, head);
+}
+
+/* ---- life ---- */
+
+/* Leaders know holders by their connections: no later client may take over those of the first. */
+void kv__lease_open(struct kv_client *c)
+{
+	struct kv_transport *t = c->cfg.transport;
+
+	if (c->cfg.lease_bytes == 0 || t->on_frame)
+		return;
+	c->leases = mem_must_alloc(sizeof(*c->leases) * GROUPS_MAX);
+	c->leasing = true;
+	t->on_frame = on_frame;
+	t->on_frame_ctx = c;
+}
+
+void kv__lease_leave(struct kv_client *c)
+{
+	if (!c->leasing)
+		return;
+	c->leasing = false;
+	c->cfg.transport->on_frame_ctx = NULL;
+	known_trim(&c->known, 0);
+	for (uint32_t group = 0; group < GROUPS_MAX; group++)
+		if (c->leases[group].until_ns > env_mono_ns(c->cfg.env))
+			errand(c, group, KV_LEASED_LEAVE);
+}

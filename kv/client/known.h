@@ -1,0 +1,38 @@
+/* What leaders have told a client (kv/lease_wire.h): each key is present, absent or unknown. Knows
+ * nothing of time. To forget is always right, so the least recently used objects go when memory is
+ * short. Values are borrowed until the next change. */
+#ifndef PAXFS_KV_KNOWN_H
+#define PAXFS_KV_KNOWN_H
+
+#include "base/list.h"
+#include "kv/lease_wire.h"
+#include "txn/txn.h"
+
+struct known_object;
+
+struct known {
+	struct known_object *objects;
+	TAILQ_HEAD(, known_object) by_use; /* the oldest first */
+	uint64_t bytes;
+};
+
+void known_init(struct known *k);
+void known_trim(struct known *k, uint64_t bytes_max); /* to 0: releases all */
+uint64_t known_count(const struct known *k);	      /* of objects */
+
+void known_learn(struct known *k, uint32_t group, const struct kv_fact *f);
+
+/* As those of struct txn_view. False: unknown. */
+bool known_get(struct known *k, uint32_t group, struct slice key, struct txn_value *out);
+bool known_scan(struct known *k, uint32_t group, struct slice from, struct slice to,
+		txn_view_fn *fn, void *ctx);
+
+struct known_gap {     /* a stretch of one object and kind whose keys are unknown */
+	uint32_t keys; /* that the object has in memory */
+	size_t len;
+	uint8_t from[KEY_SIZE_MAX];
+};
+/* Fills @out for @key, which must be leasable. False: it lies in no gap, and `from` is @key. */
+bool known_gap(struct known *k, uint32_t group, struct slice key, struct known_gap *out);
+
+#endif

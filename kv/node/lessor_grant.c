@@ -1,0 +1,211 @@
+/* Grants: the table of who may know which object, and the facts that holders are told. */
+#include "kv/node/lessor_internal.h"
+
+#define ROOM_SHARE 8u /* of the table, kept for grants that leave */
+
+static int grant_cmp(const struct grant *a, const struct grant *b)
+{
+	uint64_t x = a->object, y = b->object;
+
+	if (x == y) {
+		x = a->holder ? a->holder->id : 0;
+		y = b->holder ? b->holder->id : 0;
+	}
+	return x < y ? -1 : x > y;
+}
+
+RB_GENERATE_INTERNAL(grant_tree, grant, node, grant_cmp, static __attribute__((unused)))
+
+/* ---- the table ---- */
+
+struct grant *lessor__first(struct kv_lessor *l, uint64_t object)
+{
+	struct grant probe = {.object = object};
+	struct grant *g = RB_NFIND(grant_tree, &l->grants, &probe);
+
+	return g && g->object == object ? g : NULL;
+}
+
+struct grant *lessor__next(struct grant *g)
+{
+	struct grant *next = RB_NEXT(grant_tree, NULL, g);
+
+	return next && next->object == g->object ? next : NULL;
+}
+
+static void enlist(struct kv_lessor *l, struct grant *g, bool leaving, uint64_t now_ns)
+{
+	struct grant_list *list = leaving ? &l->leaving : &l->held;
+
+	g->leaving = leaving;
+	g->since_ns = now_ns;
+	TAILQ_INSERT_TAIL(list, g, link);
+	++*(leaving ? &l->leaving_count : &l->held_count);
+}
+
+static void delist(struct kv_lessor *l, struct grant *g)
+{
+	struct grant_list *list = g->leaving ? &l->leaving : &l->held;
+
+	TAILQ_REMOVE(list, g, link);
+	--*(g->leaving ? &l->leaving_count : &l->held_count);
+}
+
+struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t object, uint64_t now_ns)
+{
+	struct grant probe = {.object = object, .holder = h};
+	struct grant *g = RB_FIND(grant_tree, &l->grants, &probe);
+
+	if (g) {
+		delist(l, g);
+	} else if (l->held_count + l->leaving_count < l->cfg.grants_max) {
+		g = mem_must_dup(&probe, sizeof(probe));
+		RB_INSERT(grant_tree, &l->grants, g);
+		h->grant_count++;
+		l->cfg.totals->granted++;
+	} else {
+		return NULL;
+	}
+	enlist(l, g, false, now_ns);
+	return g;
+}
+
+static void grant_free(struct kv_lessor *l, struct grant *g)
+{
+	CHECK(g->holder->grant_count > 0);
+	g->holder->grant_count--;
+	delist(l, g);
+	RB_REMOVE(grant_tree, &l->grants, g);
+	mem_free(g);
+}
+
+/* The grant stays in the table while the holder may have a lease from before this news. */
+void lessor__take_back(struct kv_lessor *l, struct grant *g, uint64_t now_ns)
+{
+	struct kv_fact f = {.kind = KV_FACT_FORGET_OBJECT, .object = g->object};
+
+	CHECK(!g->leaving);
+	lessor__tell(l, g->holder, &f);
+	g->recalled = g->holder->next;
+	g->writer = false;
+	delist(l, g);
+	enlist(l, g, true, now_ns);
+}
+
+void lessor__make_room(struct kv_lessor *l, uint64_t now_ns)
+{
+	uint64_t held_max = l->cfg.grants_max - l->cfg.grants_max / ROOM_SHARE;
+	struct grant *g, *next;
+
+	while (l->held_count > held_max)
+		lessor__take_back(l, TAILQ_FIRST(&l->held), now_ns);
+	TAILQ_FOREACH_SAFE(g, &l->leaving, link, next)
+	{
+		if (g->since_ns + KV_LEASE_NS > now_ns) {
+			lessor__arm(l, now_ns + KV_LEASE_NS);
+			break;
+		}
+		grant_free(l, g);
+	}
+}
+
+static void drop_from(struct kv_lessor *l, struct grant_list *list, const struct holder *h)
+{
+	struct grant *g, *next;
+
+	TAILQ_FOREACH_SAFE(g, list, link, next)
+	{
+		if (h && h->grant_count == 0)
+			break;
+		if (!h || g->holder == h)
+			grant_free(l, g);
+	}
+}
+
+void lessor__drop_grants(struct kv_lessor *l, const struct holder *h)
+{
+	drop_from(l, &l->leaving, h);
+	drop_from(l, &l->held, h);
+}
+
+/* ---- facts ---- */
+
+static bool may_grant(const struct kv_lessor *l, uint64_t object, uint64_t slot, uint64_t now_ns)
+{
+	return !lessor__barred(l, object, slot) && !lessor__contested(l, object, now_ns);
+}
+
+uint32_t kv_lessor_sift(struct kv_lessor *l, uint64_t conn, struct slice wishes, uint64_t now_ns,
+			struct buf *out)
+{
+	uint32_t keys = 0;
+	struct kv_wish w;
+	struct dec d;
+
+	if (!lessor__holder(l, conn) || l->held_count + l->leaving_count >= l->cfg.grants_max)
+		return 0;
+	dec_init(&d, wishes);
+	while (kv_wish_next(&d, &w)) {
+		if (!may_grant(l, w.object, UINT64_MAX, now_ns))
+			continue;
+		kv_wish_encode(out, &w);
+		keys += w.to.len ? w.limit : 1;
+	}
+	return keys;
+}
+
+static void give(struct kv_lessor *l, struct holder *h, const struct kv_fact *f, uint64_t now_ns)
+{
+	struct grant *g = lessor__hold(l, h, f->object, now_ns);
+
+	if (!g)
+		return;
+	lessor__tell(l, h, f);
+	g->told = h->next;
+}
+
+/* A RANGE is true only with its keys: all facts of one object get the same verdict, and one frame.
+ */
+void kv_lessor_grant(struct kv_lessor *l, uint64_t conn, struct slice facts, uint64_t slot,
+		     uint64_t now_ns)
+{
+	struct holder *h = lessor__holder(l, conn);
+	struct kv_fact f;
+	struct dec d;
+
+	dec_init(&d, facts);
+	while (h && kv_fact_next(&d, &f))
+		if (may_grant(l, f.object, slot, now_ns))
+			give(l, h, &f, now_ns);
+	CHECK(!d.err);
+	lessor__make_room(l, now_ns);
+}
+
+/* Holders have forgotten the key already, unless the write only told of a read. */
+static void written(struct kv_lessor *l, struct grant *g, const struct kv_fact *f, uint64_t slot,
+		    uint64_t now_ns)
+{
+	struct kv_fact forget = {.kind = KV_FACT_FORGET, .key = f->key};
+
+	if (f->kind == KV_FACT_ABSENT && f->key.p[KV_OBJECT_SIZE] == KV_KIND_INODE)
+		lessor__take_back(l, g, now_ns);
+	else if (g->writer && may_grant(l, f->object, slot, now_ns))
+		give(l, g->holder, f, now_ns);
+	else
+		lessor__tell(l, g->holder, &forget);
+	lessor__send_if_long(l, g->holder);
+}
+
+void kv_lessor_written(struct kv_lessor *l, struct slice facts, uint64_t slot, uint64_t now_ns)
+{
+	struct kv_fact f;
+	struct dec d;
+
+	dec_init(&d, facts);
+	while (kv_fact_next(&d, &f))
+		for (struct grant *g = lessor__first(l, f.object); g; g = lessor__next(g))
+			if (!g->leaving)
+				written(l, g, &f, slot, now_ns);
+	CHECK(!d.err);
+	lessor__make_room(l, now_ns);
+}

@@ -1,0 +1,97 @@
+/* Joins the replica to its lessor, which lives as long as one reign. */
+#include "base/check.h"
+#include "base/err.h"
+#include "kv/node/replica_internal.h"
+#include "kv/wire.h"
+
+static void send_news(void *ctx, uint64_t conn, struct slice news)
+{
+	struct kv_replica *r = ctx;
+
+	r->io->send_news(r->io_ctx, conn, news);
+}
+
+static void cleared(void *ctx, struct kv_lessor_write *w)
+{
+	kv__exec_cleared(ctx, container_of(w, struct command, write));
+}
+
+static uint64_t cover(void *ctx, uint64_t until_ns)
+{
+	const struct kv_replica *r = ctx;
+
+	return paxos_grant(r->paxos, until_ns);
+}
+
+void kv__lease_begin(struct kv_replica *r, paxos_ballot ballot)
+{
+	static const struct kv_lessor_io io = {
+		.send = send_news, .cleared = cleared, .cover = cover};
+	struct kv_lessor_config cfg = {.group = r->group,
+				       .node = PAXOS_BALLOT_NODE(ballot),
+				       .ballot = ballot,
+				       .grants_max = r->grants_max,
+				       .quiet_until_ns = r->quiet_until_ns,
+				       .io = &io,
+				       .ctx = r,
+				       .totals = &r->lease_totals};
+
+	CHECK(r->leading && !r->lessor);
+	r->lessor = kv_lessor_new(&cfg);
+}
+
+void kv__lease_end(struct kv_replica *r)
+{
+	CHECK(r->queue_count == 0);
+	kv_lessor_free(r->lessor);
+	r->lessor = NULL;
+}
+
+/* Jobs end in order, so one that ends while this replica serves has seen all earlier reigns'
+ * entries. */
+void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t)
+{
+	if (!r->serving || job->facts.len == 0 || !buf_ok(&job->facts))
+		return;
+	if (job->kind == KV_JOB_ENTRY)
+		kv_lessor_written(r->lessor, buf_slice(&job->facts), job->applied, t->mono_ns);
+	else
+		kv_lessor_grant(r->lessor, job->conn, buf_slice(&job->facts), job->applied,
+				t->mono_ns);
+}
+
+void kv_replica_leased(struct kv_replica *r, const struct kv_caller *caller, struct slice body,
+		       const struct kv_time *t)
+{
+	struct kv_caller c = *caller;
+	struct kv_leased q;
+	struct slice call;
+	int err = kv_leased_decode(body, &q, &call);
+
+	if (!err && !r->leading)
+		err = r->refused ? ERR_AMNESIA : ERR_NOT_LEADER;
+	if (err) {
+		kv__reply(r, &c, err, (struct slice){0});
+		return;
+	}
+	kv_lessor_heard(r->lessor, c.conn, &q, t->mono_ns);
+	c.leased = q.op != KV_LEASED_ACK;
+	if (q.op == KV_LEASED_READ) {
+		c.type = KV_READ;
+		kv__read_call(r, &c, call, q.wishes, t);
+	} else if (q.op == KV_LEASED_EXEC) {
+		c.type = KV_EXEC;
+		kv__exec_call(r, &c, call, &q, t);
+	} else {
+		kv__reply(r, &c, 0, (struct slice){0});
+	}
+}
+
+void kv_replica_lease_status(const struct kv_replica *r, uint64_t now_ns,
+			     struct kv_lease_status *sum, struct kv_lessor_totals *totals)
+{
+	sum->grants_max += r->grants_max;
+	if (r->lessor)
+		kv_lessor_count(r->lessor, now_ns, sum);
+	kv_lessor_totals_add(totals, &r->lease_totals);
+}

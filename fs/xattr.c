@@ -320,6 +320,18 @@ out_op:
 	return err;
 }
 
+/* Most inodes have no attributes, and their record says so: a lease on it answers for all names. */
+static int has_any(struct fs *fs, fs_ino ino)
+{
+	struct fs_inode rec;
+	int err;
+
+	if (!fs__hint_inode(fs, ino, &rec) || rec.xattrs)
+		return 0;
+	err = fs__inode_get(fs, ino, &rec);
+	return err || rec.xattrs ? err : ERR_NO_DATA;
+}
+
 int fs_getxattr(struct fs *fs, fs_ino ino, struct slice name, struct buf *value)
 {
 	const struct txn_value *v;
@@ -329,6 +341,8 @@ int fs_getxattr(struct fs *fs, fs_ino ino, struct slice name, struct buf *value)
 	enum kind kind;
 	int err = check_name(name, &kind);
 
+	if (!err)
+		err = has_any(fs, ino);
 	if (err)
 		return err;
 	fs__op_begin(&op, fs);

@@ -18,6 +18,9 @@ struct mount_options {
 	uint32_t max_background;
 	uint32_t max_inodes; /* that the kernel may know; beyond that it is made to forget */
 	bool no_prune;	     /* ... as on kernels before 6.18 */
+	bool no_lease;
+	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
+	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
 	char *fsname;	       /* owned; default: the endpoints */
 	char *kernel;	       /* owned; options handed to mount(2) through libfuse */
 };

@@ -69,7 +69,7 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 			FUSE_CAP_ASYNC_DIO | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_DONT_MASK;
 
 	/* Explicit: writeback_cache would trust the kernel's file sizes over the store's;
-	 * HANDLE_KILLPRIV v1, splice and readdirplus (nothing is leased) stay off. */
+	 * HANDLE_KILLPRIV v1, splice and readdirplus stay off. */
 	if (mt->cfg->options->default_permissions) /* which it implies */
 		want |= FUSE_CAP_POSIX_ACL;
 	if (!mt->cfg->options->local_locks)

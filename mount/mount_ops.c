@@ -1,6 +1,6 @@
 /* The FUSE operations. Each runs in the fiber of its request (mount_session.c) and replies exactly
- * once. Kernel timeouts are 0: nothing is leased yet, so every answer is asked for again and two
- * mounts always agree; the kernel's page cache is kept as long as the data version says so. */
+ * once. Kernel timeouts are 0 unless the user asks for others, so the kernel asks for every answer again
+ * and two mounts always agree; its page cache is kept as long as the data version says so. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
@@ -81,10 +81,17 @@ static int settle_pages(struct mount *mt, const struct fs_attr *a)
 	return err;
 }
 
-static void entry_of(const struct fs_attr *a, struct fuse_entry_param *e)
+static double seconds(uint64_t ns)
+{
+	return (double)ns / 1e9;
+}
+
+static void entry_of(const struct mount *mt, const struct fs_attr *a, struct fuse_entry_param *e)
 {
 	memset(e, 0, sizeof(*e));
 	e->ino = a->ino;
+	e->entry_timeout = seconds(mt->cfg->options->entry_timeout_ns);
+	e->attr_timeout = seconds(mt->cfg->options->attr_timeout_ns);
 	stat_of(a, &e->attr);
 }
 
@@ -97,7 +104,7 @@ static void reply_entry(fuse_req_t req, int err, const struct fs_attr *a)
 		mount__reply_err(req, err);
 		return;
 	}
-	entry_of(a, &e);
+	entry_of(mt, a, &e);
 	mount__inode_given(mt->inodes, a->ino);
 	if (fuse_reply_entry(req, &e) != 0) /* nobody took it */
 		mount__inode_back(mt->inodes, a->ino, 1);
@@ -113,7 +120,7 @@ static void reply_attr(fuse_req_t req, int err, const struct fs_attr *a)
 		return;
 	}
 	stat_of(a, &st);
-	fuse_reply_attr(req, &st, 0);
+	fuse_reply_attr(req, &st, seconds(mount_of(req)->cfg->options->attr_timeout_ns));
 }
 
 /* ---- names and attributes ---- */
@@ -366,7 +373,7 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 	mount__versions_tell(mt->inodes, &a);
 	fi->fh = (uint64_t)(uintptr_t)f;
 	set_caching(mt, fi, false);
-	entry_of(&a, &e);
+	entry_of(mt, &a, &e);
 	mount__inode_given(mt->inodes, a.ino);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
 		mount__inode_back(mt->inodes, a.ino, 1);

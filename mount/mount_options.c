@@ -16,6 +16,7 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .exec = true,
 				    .session_ns = KV_SESSION_NS_DEFAULT,
 				    .max_background = 64,
+				    .lease_cache_mib = 64,
 				    .max_inodes = 1000000};
 }
 
@@ -66,6 +67,8 @@ static const struct flag flags[] = {
 	FLAG("noexec", exec, false),
 	FLAG("locallocks", local_locks, true),
 	FLAG("noprune", no_prune, true),
+	FLAG("lease", no_lease, false),
+	FLAG("nolease", no_lease, true),
 	FLAG("debug", debug, true),
 };
 
@@ -107,20 +110,15 @@ static bool without_effect(const char *name)
 	return is_one_of(name, names, sizeof(names) / sizeof(names[0]));
 }
 
-static bool parse_timeout(const char *value, uint64_t *ns)
+static bool parse_time(const char *value, uint64_t min, uint64_t max, uint64_t *ns)
 {
 	char *end;
 	double v = strtod(value, &end);
 
-	if (end == value || *end || !(v >= 0 && v <= 1e9))
+	if (end == value || *end || !(v >= (double)min && v <= (double)max))
 		return false;
 	*ns = (uint64_t)(v * 1e9);
 	return true;
-}
-
-static bool parse_session(const char *value, uint64_t *ns)
-{
-	return parse_timeout(value, ns) && *ns >= KV_SESSION_NS_MIN && *ns <= KV_SESSION_NS_MAX;
 }
 
 static bool parse_count(const char *value, unsigned long min, unsigned long max, uint32_t *out)
@@ -142,6 +140,39 @@ static void add_kernel(struct mount_options *o, const char *name)
 	o->kernel = longer;
 }
 
+struct number { /* an option with a value */
+	const char *name;
+	size_t offset; /* of a uint64_t of ns if it is a time, else of a uint32_t */
+	bool is_time;
+	uint64_t min, max; /* seconds if it is a time */
+	const char *must_be;
+};
+
+#define NUMBER(name, member, ...) {name, offsetof(struct mount_options, member), __VA_ARGS__}
+static const struct number numbers[] = {
+	NUMBER("timeout", timeout_ns, true, 0, 1000000000, "a number of seconds"),
+	NUMBER("session_timeout", session_ns, true, 5, 3600, "5 to 3600 seconds"),
+	NUMBER("entry_timeout", entry_timeout_ns, true, 0, 86400, "0 to 86400 seconds"),
+	NUMBER("attr_timeout", attr_timeout_ns, true, 0, 86400, "0 to 86400 seconds"),
+	NUMBER("max_background", max_background, false, 1, 65535, "1 to 65535"),
+	NUMBER("max_inodes", max_inodes, false, 100, UINT32_MAX, "at least 100"),
+	NUMBER("lease_cache", lease_cache_mib, false, 1, 65536, "1 to 65536 (MiB)"),
+};
+
+_Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,
+	       "session_timeout takes what the client takes");
+
+static int parse_number(struct mount_options *o, const struct number *n, const char *value,
+			struct msg *m)
+{
+	void *member = (char *)o + n->offset;
+
+	if (n->is_time ? parse_time(value, n->min, n->max, member)
+		       : parse_count(value, n->min, n->max, member))
+		return 0;
+	return msg_set(m, ERR_USAGE, "option %s must be %s, not \"%s\"", n->name, n->must_be, value);
+}
+
 static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 {
 	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
@@ -156,32 +187,12 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 		add_kernel(o, item);
 		return 0;
 	}
-	if (strncmp(item, "timeout=", 8) == 0)
-		return parse_timeout(item + 8, &o->timeout_ns)
-			       ? 0
-			       : msg_set(m, ERR_USAGE,
-					 "option timeout must be a number of seconds, not \"%s\"",
-					 item + 8);
-	if (strncmp(item, "session_timeout=", 16) == 0)
-		return parse_session(item + 16, &o->session_ns)
-			       ? 0
-			       : msg_set(m, ERR_USAGE,
-					 "option session_timeout must be %llu to %llu seconds, not "
-					 "\"%s\"",
-					 KV_SESSION_NS_MIN / NS_PER_S, KV_SESSION_NS_MAX / NS_PER_S,
-					 item + 16);
-	if (strncmp(item, "max_background=", 15) == 0)
-		return parse_count(item + 15, 1, 65535, &o->max_background)
-			       ? 0
-			       : msg_set(m, ERR_USAGE,
-					 "option max_background must be 1 to 65535, not \"%s\"",
-					 item + 15);
-	if (strncmp(item, "max_inodes=", 11) == 0)
-		return parse_count(item + 11, 100, UINT32_MAX, &o->max_inodes)
-			       ? 0
-			       : msg_set(m, ERR_USAGE,
-					 "option max_inodes must be at least 100, not \"%s\"",
-					 item + 11);
+	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+		size_t len = strlen(numbers[i].name);
+
+		if (strncmp(item, numbers[i].name, len) == 0 && item[len] == '=')
+			return parse_number(o, &numbers[i], item + len + 1, m);
+	}
 	if (strncmp(item, "fsname=", 7) == 0) {
 		mem_free(o->fsname);
 		o->fsname = mem_must_strdup(item + 7);

@@ -299,6 +299,8 @@ static int connect_store(struct mount *mt)
 			       .keep_locks = true};
 	int err;
 
+	if (!mt->cfg->options->no_lease)
+		cfg.lease_bytes = (uint64_t)mt->cfg->options->lease_cache_mib << 20;
 	if (gethostname(host, sizeof(host) - 1) != 0)
 		snprintf(host, sizeof(host), "?");
 	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);

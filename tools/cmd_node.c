@@ -29,7 +29,9 @@ static const char help[] =
 	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
 	"                         SIGHUP reopens it\n"
 	"  -v, --verbose          log debug messages, too\n"
-	"      --no-leases        confirm each read with a majority\n"
+	"      --no-leases        confirm each read with a majority; lease out nothing\n"
+	"      --max-grants N     files that all mounts together may lease from this node\n"
+	"                         (default 1000000)\n"
 	"      --ready-fd FD      write the address and a newline to FD once the node\n"
 	"                         listens\n"
 	"      --bootstrap N      make a new node a cluster of one, with N data groups\n"
@@ -232,6 +234,10 @@ static int parse_number(int c, const char *arg, struct node_args *a)
 		    a->cfg.memory_bytes < 16u * 1024 * 1024)
 			return cli_usage("node", "--memory must be at least 16M, not \"%s\"", arg);
 		return 0;
+	case 'G':
+		if (!cli_parse_u64(arg, 0, UINT32_MAX, &a->cfg.grants_max))
+			return cli_usage("node", "--max-grants must be a number, not \"%s\"", arg);
+		return 0;
 	case 'R':
 		if (!cli_parse_u64(arg, 0, 65535, &n))
 			return cli_usage("node", "--ready-fd must be a file descriptor, not \"%s\"",
@@ -259,6 +265,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 					      {"log", required_argument, NULL, 'L'},
 					      {"verbose", no_argument, NULL, 'v'},
 					      {"no-leases", no_argument, NULL, 'N'},
+					      {"max-grants", required_argument, NULL, 'G'},
 					      /* three for bench/paxos.sh, not in the help */
 					      {"no-batching", no_argument, NULL, '1'},
 					      {"no-pipelining", no_argument, NULL, '2'},
@@ -292,6 +299,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 			break;
 		case 'i':
 		case 'm':
+		case 'G':
 		case 'R':
 		case 'B':
 			if (parse_number(c, optarg, a) != 0)

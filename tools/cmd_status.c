@@ -68,6 +68,15 @@ static json_t *group_json(const struct kv_group_status *g)
 	return o;
 }
 
+static json_t *leases_json(const struct kv_lease_status *l)
+{
+	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "holders", u64(l->holders),
+			 "grants", u64(l->grants), "grants_max", u64(l->grants_max), "bytes",
+			 u64(l->bytes), "contested", u64(l->contested), "granted", u64(l->granted),
+			 "recalls", u64(l->recalls), "waits", u64(l->waits), "wait_us_p99",
+			 u64(l->wait_ns_p99 / NS_PER_US));
+}
+
 static json_t *node_json(const struct reach_node *v)
 {
 	const struct kv_node_status *n = &v->status;
@@ -98,6 +107,8 @@ static json_t *node_json(const struct reach_node *v)
 	json_object_set_new(o, "bad_frames", u64(n->bad_frames));
 	json_object_set_new(o, "disk_total_bytes", u64(n->disk_total));
 	json_object_set_new(o, "disk_free_bytes", u64(n->disk_free));
+	if (n->has_leases)
+		json_object_set_new(o, "leases", leases_json(&n->leases));
 	for (uint32_t i = 0; i < n->group_count; i++)
 		json_array_append_new(groups, group_json(&n->groups[i]));
 	json_object_set_new(o, "groups", groups);

@@ -24,6 +24,7 @@ struct asking {
 	struct loop *loop;
 	struct kv_transport *transport;
 	uint8_t type;
+	struct slice body;
 	uint64_t wait_ns;
 	struct probe *probes;
 	struct asked *items;
@@ -41,7 +42,7 @@ static void ask_one(void *arg)
 	if (a->interrupted)
 		fiber_interrupt(q->fiber);
 	q->err = kv_client_admin(a->transport, loop_env(a->loop), q->at->address, a->type,
-				 (struct slice){0}, a->wait_ns, &q->reply);
+				 a->body, a->wait_ns, &q->reply);
 	q->fiber = NULL;
 	if (--a->left == 0)
 		fiber_wake(a->waiter);
@@ -202,6 +203,7 @@ int reach_ask(struct loop *l, struct kv_transport *t, const char *endpoints, uin
 	if (err)
 		return err;
 	b.type = KV_STATUS;
+	b.body = slice_str(KV_STATUS_LEASES);
 	b.count = out->layout.node_count;
 	b.probes = mem_must_alloc(sizeof(*b.probes) * (b.count + 1));
 	for (uint32_t i = 0; i < b.count; i++)

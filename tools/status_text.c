@@ -212,6 +212,38 @@ static void groups(FILE *to, const struct reach *r)
 		group_line(to, r, &r->layout.groups[i], &w);
 }
 
+/* ---- leases ---- */
+
+static void lease_line(FILE *to, uint32_t node, const struct kv_lease_status *l)
+{
+	char name[16], n[3][16], size[16];
+
+	snprintf(name, sizeof(name), "node %u", node);
+	count_text(n[0], l->grants);
+	count_text(n[1], l->recalls);
+	count_text(n[2], l->waits);
+	size_text(size, l->bytes);
+	fprintf(to, "%-9s %7llu %7s %7s %9llu %7s %7s %11.2f\n", name, (unsigned long long)l->holders,
+		n[0], size, (unsigned long long)l->contested, n[1], n[2],
+		(double)l->wait_ns_p99 / 1e6);
+}
+
+static void leases(FILE *to, const struct reach *r)
+{
+	bool any = false;
+
+	for (uint32_t i = 0; i < r->count; i++) {
+		if (r->nodes[i].err || r->nodes[i].status.leases.granted == 0)
+			continue;
+		if (!any)
+			fputs("\nleases of holders  grants  memory contested recalls   waits "
+			      "wait p99 ms\n",
+			      to);
+		any = true;
+		lease_line(to, r->nodes[i].id, &r->nodes[i].status.leases);
+	}
+}
+
 void status_text(FILE *to, const struct reach *r)
 {
 	struct msg m = {""};
@@ -222,6 +254,7 @@ void status_text(FILE *to, const struct reach *r)
 		(unsigned long long)r->layout.version, r->layout.shard_count);
 	nodes(to, r);
 	groups(to, r);
+	leases(to, r);
 	if (reach_judge(r, &m) != 0) {
 		fputc('\n', to);
 		status_wrapped(to, m.text, 0);

@@ -56,6 +56,9 @@ second_mount() {
 	mkdir -p "$MNT2"
 	"$PAXFS" mount "$EP" "$MNT2"
 }
+mount_figure() { # mount_figure MOUNT NAME: one of its statistics
+	getfattr --absolute-names -n paxfs.mount --only-values "$1" | sed "s/.*\\<$2 \\([0-9]*\\).*/\\1/"
+}
 all_serving() { "$PAXFS" status --endpoints "$(store_endpoints)"; }
 leader_of() { # the node that leads a group
 	"$PAXFS" status | awk -v g="$1" '/^group/ {groups = 1} groups && $1 == g {print $2}'

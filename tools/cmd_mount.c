@@ -29,7 +29,7 @@ static const char help[] =
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
 	"once the mount works. umount(8) ends it.\n\n"
 	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=SECONDS,\n"
-	"                       max_inodes=N and others; see mount.paxfs(8)\n"
+	"                       nolease, max_inodes=N and others; see mount.paxfs(8)\n"
 	"  -f, --foreground     stay in the foreground\n"
 	"  -t, --timeout SECS   how long to try to reach the store (default 30; 0: for\n"
 	"                       ever)\n"

@@ -9,14 +9,13 @@
 /* The more of a directory the client knows, the more of it it asks for. */
 static void wish_neighbours(struct known *k, uint32_t group, struct slice name, struct buf *out)
 {
-	uint8_t end[KV_OBJECT_SIZE + 1];
+	uint8_t end[KV_OBJECT_SIZE + 1] = {[KV_OBJECT_SIZE] = KV_KIND_NAME + 1};
 	struct kv_wish w = {.to = slice_of(end, sizeof(end))};
 	struct known_gap gap;
 
 	if (!known_gap(k, group, name, &gap) || gap.keys >= KEYS_MAX)
 		return;
 	memcpy(end, name.p, KV_OBJECT_SIZE);
-	end[KV_OBJECT_SIZE] = KV_KIND_NAME + 1;
 	w.key = slice_of(gap.from, gap.len);
 	w.limit = AHEAD_MIN + gap.keys < KV_WISH_KEYS_MAX ? AHEAD_MIN + gap.keys : KV_WISH_KEYS_MAX;
 	kv_wish_encode(out, &w);

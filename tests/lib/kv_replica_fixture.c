@@ -146,6 +146,13 @@ static void reply(void *ctx, struct kv_replica *r, const struct kv_caller *c, in
 	STAILQ_INSERT_TAIL(&m->answers, a, link);
 }
 
+static void send_news(void *ctx, uint64_t conn, struct slice news)
+{
+	const struct krf_member *m = ctx;
+
+	m->f->on_news(conn, news);
+}
+
 static void changed(void *ctx, struct kv_replica *r)
 {
 	struct krf_member *m = ctx;
@@ -173,6 +180,7 @@ static const struct kv_replica_io io = {
 	.send_txn = send_txn,
 	.schedule = schedule,
 	.reply = reply,
+	.send_news = send_news,
 	.changed = changed,
 	.snapshot = snapshot,
 };
@@ -208,6 +216,7 @@ void krf_start(struct krf *f, uint32_t id)
 					 .cache_bytes = 64 * 1024};
 	for (uint32_t i = 0; i < f->count; i++)
 		rc.paxos.members[i] = i + 1;
+	rc.grants_max = f->grants_max;
 	rc.no_batching = f->no_batching;
 	rc.no_pipelining = f->no_pipelining;
 	rc.paxos.prepare_each = f->no_stable_leader;
@@ -262,12 +271,18 @@ void krf_stop(struct krf *f, uint32_t id)
 
 void krf_open(struct krf *f, uint32_t members)
 {
+	krf_open_leasing(f, members, 0);
+}
+
+void krf_open_leasing(struct krf *f, uint32_t members, uint64_t grants_max)
+{
 	static const uint8_t cluster[KV_CLUSTER_ID_SIZE] = "replica-fixture";
 	struct kv_layout_node nodes[KRF_MEMBERS_MAX] = {{0}};
 	struct msg text;
 
 	memset(f, 0, sizeof(*f));
 	f->count = members;
+	f->grants_max = grants_max;
 	f->now_ns = NS_PER_S;
 	f->last_call = 0;
 	f->retain_bytes = 1024 * 1024;

@@ -71,11 +71,14 @@ struct krf {
 	uint64_t now_ns, last_call, sequence, retain_bytes;
 	bool others; /* there are other groups, which hear nothing: the test speaks for them */
 	bool no_batching, no_pipelining, no_stable_leader; /* for members that start from now on */
+	uint64_t grants_max;
+	void (*on_news)(uint64_t conn, struct slice news); /* needed once there are holders */
 	struct kv_layout layout;
 	STAILQ_HEAD(, krf_packet) net;
 };
 
 void krf_open(struct krf *f, uint32_t members);
+void krf_open_leasing(struct krf *f, uint32_t members, uint64_t grants_max);
 void krf_close(struct krf *f);
 void krf_settle(struct krf *f);
 void krf_pass(struct krf *f, uint64_t ns);

@@ -10,11 +10,12 @@ day_npm() { # day_npm DIR ARGUMENT...
 	(cd "$1" && npm "${@:2}" --cache "$DAY_CACHE/npm" --ignore-scripts --no-audit --no-fund --no-update-notifier)
 }
 
+# Without addresses in the lock file, `npm ci` would need the registry's lists of versions.
 day_download() {
 	[ -f "$DAY_CACHE/complete" ] && return 0
 	mkdir -p "$DAY_CACHE/project" "$DAY_CACHE/debs" &&
 		echo '{"name": "day", "private": true}' >"$DAY_CACHE/project/package.json" &&
-		day_npm "$DAY_CACHE/project" install --save-exact "${DAY_NPM[@]}" &&
+		day_npm "$DAY_CACHE/project" install --save-exact --no-omit-lockfile-registry-resolved "${DAY_NPM[@]}" &&
 		(cd "$DAY_CACHE/debs" && apt-get download "${DAY_DEBS[@]}") &&
 		touch "$DAY_CACHE/complete"
 }

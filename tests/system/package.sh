@@ -78,6 +78,7 @@ test_an_upgrade_leaves_nodes_and_mounts_alone() {
 		mkdir /mnt/second
 		mount -t paxfs "$(cat run/data/endpoints)" /mnt/second
 		pids=$(pidof paxfs)
+		touch run/mnt/lines
 		(while echo line; do :; done >>run/mnt/lines) & # ends with the first error
 		writer=$!
 		lines() { stat -c %s /mnt/second/lines; }

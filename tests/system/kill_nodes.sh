@@ -124,7 +124,7 @@ large_file_work() {
 large_file_once() {
 	head -c $LARGE /dev/urandom >"$T/big"
 	cp "$T/big" "$MNT/big" || return 1
-	echo 3 >/proc/sys/vm/drop_caches
+	uncache "$MNT/big"
 	cmp "$T/big" "$MNT/big"
 }
 test_large_file() {

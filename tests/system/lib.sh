@@ -101,6 +101,9 @@ c_project() { # c_project DIR FILES: a program of so many C files, with a Makefi
 	printf 'OBJ := $(patsubst %%.c,%%.o,$(wildcard *.c))\nprog: $(OBJ)\n\tgcc -o $@ $^\n' >"$1/Makefile"
 }
 
+# The next read of FILE goes to the store. Other tests keep their page cache.
+uncache() { dd if="$1" iflag=nocache count=0 status=none; }
+
 unmount_quietly() {
 	grep -q " $1 fuse" /proc/mounts && { umount "$1" || umount -l "$1"; } 2>/dev/null
 	return 0

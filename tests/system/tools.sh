@@ -60,12 +60,10 @@ test_save_by_rename() {
 test_one_gib_file() {
 	head -c 1073741824 /dev/urandom >"$T/big"
 	cp "$T/big" "$MNT/big"
-	sha256sum <"$T/big" | cut -d' ' -f1 >"$T/sum"
-	rm "$T/big"
 	[ "$(stat -c %s "$MNT/big")" = 1073741824 ]
-	echo 3 >/proc/sys/vm/drop_caches
-	[ "$(sha256sum <"$MNT/big" | cut -d' ' -f1)" = "$(cat "$T/sum")" ]
-	rm "$MNT/big"
+	uncache "$MNT/big"
+	cmp "$T/big" "$MNT/big"
+	rm "$T/big" "$MNT/big"
 }
 test_small_things() {
 	cp -a /etc/passwd /bin/cat "$MNT/" # modes, owners, times

@@ -52,7 +52,7 @@ lane_add() { # lane_add LANE NAME COMMAND...
 	lane_parts+=("$2")
 }
 
-lane_start() { # lane_start LANE COMMAND-THAT-LOWERS-THE-PRIORITY...
+lane_start() { # lane_start LANE [COMMAND-THAT-LOWERS-THE-PRIORITY...]
 	local lane=$1 name status
 
 	shift

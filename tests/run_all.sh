@@ -31,14 +31,15 @@ lane_add long sim "${make_part[@]}" sim-test
 lane_add long mutants "${make_part[@]}" mutants-quick
 lane_add long models "${make_part[@]}" models
 lane_add long failpoints-compile "${make_part[@]}" failpoints-compile
-lane_add long lint-c "${make_part[@]}" lint-c
+lane_add long lint-c env DAYS="${DAYS:-0}" "${make_part[@]}" lint-c
 lane_start code nice -n 10
 lane_start long chrt --idle 0
 if [ "$(id -u)" -ne 0 ]; then
 	not_run+=("posix, suites, system: need root to mount; use: sudo make test")
 else
-	part posix "${make_part[@]}" test-posix || true
-	part suites "${make_part[@]}" suites-quick || true
+	lane_add mounts posix "${make_part[@]}" test-posix
+	lane_add mounts suites "${make_part[@]}" suites-quick
+	lane_start mounts
 	part system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system || true
 fi
 lanes_end

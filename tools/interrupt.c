@@ -22,10 +22,17 @@ static void die(void)
 	raise(came);
 }
 
-static void on_signal(int signum)
+static void on_signal(int signum, siginfo_t *info, void *context)
 {
+	static volatile sig_atomic_t last_sender;
+	pid_t sender = info->si_code == SI_USER ? info->si_pid : 0;
 	bool again = came != 0;
 
+	(void)context;
+	/* timeout(1) sends its signal twice: to the command, then to the process group. */
+	if (came == signum && sender != 0 && sender == last_sender && patience > 0)
+		return;
+	last_sender = sender;
 	came = signum;
 	if (again) {
 		die();
@@ -45,7 +52,8 @@ static void on_alarm(int signum)
 void interrupt_catch(struct loop_async *a, unsigned patience_s, int status)
 {
 	/* without SA_RESTART: who waits in read() or write() has to hear of it */
-	struct sigaction ours = {.sa_handler = on_signal}, timer = {.sa_handler = on_alarm};
+	struct sigaction ours = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO};
+	struct sigaction timer = {.sa_handler = on_alarm};
 
 	wake = a;
 	patience = patience_s;

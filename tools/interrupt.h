@@ -3,7 +3,8 @@
  * The first one wakes the loop, which interrupts the command's fiber, and ends a system call that
  * blocks (it fails with EINTR). The second one ends the process; so does time, where there is no
  * more to do than to leave. What the process ends with is in the end the signal's own status, which
- * shells look at, unless the command has a status for it. */
+ * shells look at, unless the command has a status for it. While that time runs, the same signal
+ * from the same process is not a second one. */
 #ifndef PAXFS_TOOLS_INTERRUPT_H
 #define PAXFS_TOOLS_INTERRUPT_H
 

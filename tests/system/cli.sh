@@ -166,6 +166,20 @@ test_bench_interrupted_leaves_no_keys() {
 	fi
 	"$PAXFS" fsck
 }
+bench_has_keys() { "$PAXFS" fsck -q | grep -q 'no kind'; }
+test_a_signal_that_is_sent_twice_counts_once() { # as timeout(1) sends it
+	use_store
+	"$PAXFS" bench -d 60 -k 5 &
+	pid=$!
+	until_true 20 bench_has_keys
+	for n in 1 2 3; do kill_node $n STOP; done # it cannot end between the two
+	kill $pid
+	until_true 5 grep -qE '^ShdPnd:\s0+$' /proc/$pid/status
+	kill $pid
+	for n in 1 2 3; do kill_node $n CONT; done
+	wait $pid
+	"$PAXFS" fsck
+}
 test_fsck_is_clean() {
 	use_store
 	"$PAXFS" fsck | grep -q ' 0 problems'

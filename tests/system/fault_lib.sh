@@ -40,7 +40,7 @@ disk_hits() { if [ -f "$T/n$1.rules.hits" ]; then wc -l <"$T/n$1.rules.hits"; el
 node_start() { # node_start ID [PREFIX...]: the prefix may be env NAME=VALUE
 	local id=$1
 	shift
-	"$@" env LD_PRELOAD="${NODE_PRELOAD:+$NODE_PRELOAD:}$FAULTIO" FAULTIO_CONTROL="$T/n$id.rules" \
+	"$@" env LD_PRELOAD="$FAULTIO${NODE_PRELOAD:+:$NODE_PRELOAD}" FAULTIO_CONTROL="$T/n$id.rules" \
 		FAULTIO_BIND="127.0.1.$id" "$PAXFS" node --id "$id" --listen "unix:$T/n$id.sock" \
 		--advertise "$(advertised "$id")" --data "$T/data/n$id" --log "$T/data/n$id.log" \
 		"${NODE_OPTIONS[@]}" </dev/null >>"$T/data/n$id.out" 2>&1 6>&- &

@@ -35,6 +35,7 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -72,6 +73,7 @@ static int (*real_fallocate)(int, int, off_t, off_t);
 static int (*real_posix_fallocate)(int, off_t, off_t);
 static int (*real_ftruncate)(int, off_t);
 static int (*real_connect)(int, const struct sockaddr *, socklen_t);
+static int (*real_timerfd_settime)(int, int, const struct itimerspec *, struct itimerspec *);
 
 static void find(void *pointer, const char *name)
 {
@@ -93,6 +95,7 @@ static void start(void)
 	find(&real_posix_fallocate, "posix_fallocate");
 	find(&real_ftruncate, "ftruncate");
 	find(&real_connect, "connect");
+	find(&real_timerfd_settime, "timerfd_settime");
 }
 
 /* ---- rules ---- */
@@ -392,4 +395,14 @@ int connect(int fd, __CONST_SOCKADDR_ARG any, socklen_t len)
 	    getsockname(fd, (struct sockaddr *)&now, &now_len) == 0 && now.sin_port == 0)
 		bind(fd, (struct sockaddr *)&here, sizeof(here));
 	return real_connect(fd, to, len);
+}
+
+/* libfaketime shifts absolute timers by the wall clock's offset even if their own clock is not
+ * faked. They then fire at the wrong time, or are refused on a machine that has just booted. */
+int timerfd_settime(int fd, int flags, const struct itimerspec *at, struct itimerspec *was)
+{
+	if (getenv("DONT_FAKE_MONOTONIC"))
+		return (int)syscall(SYS_timerfd_settime, fd, flags, at, was);
+	pthread_once(&once, start);
+	return real_timerfd_settime(fd, flags, at, was);
 }

@@ -147,7 +147,7 @@ static void garbage_bodies(void)
 static void calls_story(struct kvf *k)
 {
 	static const uint8_t types[] = {KV_EXEC,     KV_READ,	  KV_INIT,   KV_SNAPSHOT,
-					KV_HAND_OVER, KV_DESCRIBE, KV_CHECKSUM, KV_ADMIN};
+					KV_HAND_OVER, KV_DESCRIBE, KV_CHECKSUM, KV_ADMIN, KV_LEASED};
 	struct buf b = BUF_INIT;
 
 	CHECK_OK(kvf_init(k, 1, 3));
@@ -197,6 +197,42 @@ static void admin_story(struct kvf *k)
 static void malformed_commands_are_nothing_everywhere(void)
 {
 	kvf_run(&f, admin_story);
+}
+
+/* A true head, with garbage for its wishes and for the call that it wraps. */
+static void leased_story(struct kvf *k)
+{
+	struct buf b = BUF_INIT, body = BUF_INIT, noise = BUF_INIT;
+
+	CHECK_OK(kvf_init(k, 1, 3));
+	srand(4);
+	for (unsigned i = 0; i < 70; i++) {
+		struct kv_leased q = {.op = i % 7, .seen = i, .sent_ns = (uint64_t)rand() << 32};
+		bool refused = q.op == 0 || q.op == KV_LEASED_EXEC || q.op > KV_LEASED_LEAVE;
+		int err;
+
+		random_bytes(&noise, (size_t)rand() % 200);
+		q.wishes = buf_slice(&noise);
+		buf_reset(&body);
+		kv_leased_encode(&body, &q);
+		buf_add_slice(&body, q.wishes);
+		buf_reset(&b);
+		kv_group_request_encode(&b, 1, buf_slice(&body));
+		do
+			err = kvf_call(k, kvf_leader(k, 1), KV_LEASED, buf_slice(&b), 10 * NS_PER_S,
+				       NULL, NULL);
+		while (err == ERR_NOT_LEADER);
+		CHECK_ERR(err, refused ? ERR_PROTO : 0); /* a read has its error in its reply */
+	}
+	check_alive(k);
+	buf_release(&b);
+	buf_release(&body);
+	buf_release(&noise);
+}
+
+static void garbage_under_a_lease_is_answered(void)
+{
+	kvf_run(&f, leased_story);
 }
 
 /* ---- strangers among the nodes ---- */
@@ -294,6 +330,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, garbage_bodies),
 	CHECK_TEST_WITH(setup, teardown, malformed_calls_are_answered),
 	CHECK_TEST_WITH(setup, teardown, malformed_commands_are_nothing_everywhere),
+	CHECK_TEST_WITH(setup, teardown, garbage_under_a_lease_is_answered),
 	CHECK_TEST_WITH(setup, teardown, strangers_are_shown_the_door),
 	CHECK_TEST_WITH(setup, teardown, snapshots_are_for_nodes),
 };

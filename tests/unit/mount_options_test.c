@@ -112,12 +112,33 @@ static void names_what_is_wrong_with_a_mount_point(void)
 	CHECK_TRUE(mount_check_point("/proc", &m) != 0);
 }
 
+static void takes_the_options_of_leases(void)
+{
+	static const char *const bad[] = {"lease_cache=0",    "lease_cache=65537",  "lease_cache",
+					  "entry_timeout=-1", "attr_timeout=86401", "attr_timeout=nan",
+					  "attr_timeout=",    "attr_timeouts=1"};
+	struct msg m = {""};
+
+	CHECK_TRUE(!o.no_lease && o.entry_timeout_ns == 0 && o.attr_timeout_ns == 0);
+	CHECK_U64_EQ(o.lease_cache_mib, 64);
+	CHECK_OK(mount_options_parse(&o, "nolease,lease_cache=1,entry_timeout=0.5", &m));
+	CHECK_TRUE(o.no_lease);
+	CHECK_OK(mount_options_parse(&o, "lease,attr_timeout=2", &m));
+	CHECK_FALSE(o.no_lease);
+	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+		CHECK_ERR(mount_options_parse(&o, bad[i], &m), ERR_USAGE);
+	CHECK_U64_EQ(o.lease_cache_mib, 1);
+	CHECK_U64_EQ(o.entry_timeout_ns, 500000000u);
+	CHECK_U64_EQ(o.attr_timeout_ns, 2000000000u);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),
 	CHECK_TEST_WITH(setup, teardown, drops_what_mount_hands_to_everybody),
 	CHECK_TEST_WITH(setup, teardown, the_last_word_on_access_times_counts),
 	CHECK_TEST_WITH(setup, teardown, refuses_the_unknown_by_name),
+	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_leases),
 	CHECK_TEST(names_what_is_wrong_with_a_mount_point),
 };
 CHECK_MAIN(tests)

@@ -145,6 +145,23 @@ static void tables_fit(void)
 	}
 }
 
+static void leases_show_once_granted(void)
+{
+	struct reach r = store(3, 3, 1, "10.0.0.", ":7400");
+	char *text;
+
+	widest(&r, &text);
+	CHECK_NULL(strstr(text, "leases of"));
+	free(text);
+	r.nodes[1].status.leases = (struct kv_lease_status){1, 2, 3, 4096, 5, 6, 7, 8, 9500000};
+	CHECK_TRUE(widest(&r, &text) <= STATUS_COLUMNS);
+	CHECK_CONTAINS(text, "leases of holders  grants  memory contested recalls   waits wait p99 ms\n"
+			     "node 2          1       2    4.0K         5       7       8        9.50\n");
+	free(text);
+	reach_release(&r);
+}
+
 static const struct check_test tests[] = {CHECK_TEST(ranges), CHECK_TEST(judgement),
-					  CHECK_TEST(tables_fit)};
+					  CHECK_TEST(tables_fit),
+					  CHECK_TEST(leases_show_once_granted)};
 CHECK_MAIN(tests)

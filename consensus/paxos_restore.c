@@ -129,6 +129,15 @@ static void fill_window(struct paxos *p, size_t first)
 	p->restored_count = p->restored_cap = 0;
 }
 
+/* The process before this one may have had leases, even if this one has none. */
+static uint64_t silence_ns(const struct paxos *p)
+{
+	struct paxos_timing usual;
+
+	paxos_timing_default(&usual);
+	return p->cfg.timing.lease ? p->cfg.timing.lease : usual.lease;
+}
+
 int paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t now_ns)
 {
 	size_t first = 0;
@@ -154,7 +163,7 @@ int paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t now_ns)
 	p->started = true;
 	paxos__advance_match(p);
 	if (!fresh)
-		p->silent_ns = u64_add(now_ns, p->cfg.timing.lease);
+		p->silent_ns = u64_add(now_ns, silence_ns(p));
 	paxos__rearm_election(p);
 	CHECK(p->emitted <= p->commit && p->commit <= p->match);
 	return 0;

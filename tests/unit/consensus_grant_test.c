@@ -137,6 +137,14 @@ static void a_leader_without_leases_grants_nothing(void)
 	CHECK_U64_EQ(paxos_grant(h.p, UINT64_MAX), 0);
 }
 
+static void rule_05_holds_after_a_restart_without_leases(void)
+{
+	h.cfg.timing.lease = 0;
+	hand_restart(&h, h.applied);
+	run_until(end_ns - 1);
+	CHECK_FALSE(promises());
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, rule_01_a_grant_ends_with_the_leaders_lease),
 	CHECK_TEST_WITH(setup, teardown, rule_02_a_deposed_leader_votes_for_nobody),
@@ -145,5 +153,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, rule_05_a_restarted_leader_votes_for_nobody),
 	CHECK_TEST_WITH(setup, teardown, a_hand_over_that_waits_ends_with_the_reign),
 	CHECK_TEST_WITH(setup, teardown, a_leader_without_leases_grants_nothing),
+	CHECK_TEST_WITH(setup, teardown, rule_05_holds_after_a_restart_without_leases),
 };
 CHECK_MAIN(tests)

@@ -12,6 +12,7 @@ struct kv_lease { /* with one group */
 	uint64_t seen, until_ns;
 	uint64_t renewed_ns; /* the until_ns for which a renewal was sent */
 	uint32_t node;	     /* that sent the news */
+	bool ack_due;	     /* an acknowledgement has its fiber, and has not left yet */
 };
 
 static void encode(struct kv_client *c, uint32_t group, enum kv_leased_op op, struct slice wishes,
@@ -44,6 +45,8 @@ static void errand_main(void *arg)
 	struct kv_call call = {.group = e->group, .type = KV_LEASED};
 	struct buf head = BUF_INIT;
 
+	if (e->op == KV_LEASED_ACK)
+		c->leases[e->group].ack_due = false;
 	encode(c, e->group, e->op, (struct slice){0}, &head);
 	call.request = buf_slice(&head);
 	kv__call_once(c, &call, c->leases[e->group].node, KV_LEASE_NS);
@@ -59,6 +62,8 @@ static void errand(struct kv_client *c, uint32_t group, enum kv_leased_op op)
 	*e = (struct errand){.client = c, .group = group, .op = op};
 	if (kv__background_start(c, errand_main, e) != 0)
 		mem_free(e);
+	else if (op == KV_LEASED_ACK)
+		c->leases[group].ack_due = true;
 }
 
 /* ---- news ---- */
@@ -101,10 +106,9 @@ static void on_frame(void *ctx, uint8_t type, struct slice body)
 	l->node = n.node;
 	l->seen = n.number;
 	l->until_ns = n.until_ns;
-	if (n.awaited) {
-		c->stats.lease_recalls++;
+	c->stats.lease_recalls += n.awaited;
+	if (n.awaited && !l->ack_due)
 		errand(c, n.group, KV_LEASED_ACK);
-	}
 }
 
 /* ---- reading from memory ---- */

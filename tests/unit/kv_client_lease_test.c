@@ -354,6 +354,18 @@ STORY(a_client_that_ends_leaves_and_has_no_heir)
 	CHECK_U64_EQ(nodes.calls[KV_LEASED_READ], 0);
 }
 
+STORY(recalls_that_arrive_together_share_an_acknowledgement)
+{
+	news.awaited = true;
+	for (unsigned burst = 1; burst <= 2; burst++) {
+		for (unsigned i = 0; i < 100; i++)
+			tell("6I?");
+		fiber_sleep(1); /* it is sent, and not yet answered */
+		CHECK_U64_EQ(nodes.calls[KV_LEASED_ACK], burst);
+		CHECK_U64_EQ(nodes.last.seen, news.number);
+	}
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(rule_01_memory_answers_until_the_end_of_the_lease),
 	CHECK_TEST(rule_01_a_read_needs_the_leases_of_all_its_groups),
@@ -371,5 +383,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_least_recently_used_objects_go),
 	CHECK_TEST(an_old_node_gets_plain_calls_for_a_while),
 	CHECK_TEST(a_client_that_ends_leaves_and_has_no_heir),
+	CHECK_TEST(recalls_that_arrive_together_share_an_acknowledgement),
 };
 CHECK_MAIN(tests)

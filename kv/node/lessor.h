@@ -73,6 +73,7 @@ void kv_lessor_grant(struct kv_lessor *l, uint64_t conn, struct slice facts, uin
 		     uint64_t now_ns);
 /* Of keys that an entry wrote: their writers learn them, other holders forget them. */
 void kv_lessor_written(struct kv_lessor *l, struct slice facts, uint64_t slot, uint64_t now_ns);
+void kv_lessor_written_unknown(struct kv_lessor *l); /* of any keys: holders forget everything */
 void kv_lessor_flush(struct kv_lessor *l);
 
 /* ---- time, figures ---- */

@@ -209,3 +209,9 @@ void kv_lessor_written(struct kv_lessor *l, struct slice facts, uint64_t slot, u
 	CHECK(!d.err);
 	lessor__make_room(l, now_ns);
 }
+
+void kv_lessor_written_unknown(struct kv_lessor *l)
+{
+	for (struct holder *h = TAILQ_FIRST(&l->holders); h; h = TAILQ_NEXT(h, link))
+		lessor__tell(l, h, &(struct kv_fact){.kind = KV_FACT_FORGET_ALL});
+}

@@ -51,6 +51,9 @@ void kv__lease_end(struct kv_replica *r)
  * entries. */
 void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t)
 {
+	if (r->serving && job->kind == KV_JOB_ENTRY &&
+	    !(buf_ok(&job->wishes) && buf_ok(&job->facts)))
+		kv_lessor_written_unknown(r->lessor);
 	if (!r->serving || job->facts.len == 0 || !buf_ok(&job->facts))
 		return;
 	if (job->kind == KV_JOB_ENTRY)

@@ -350,6 +350,22 @@ static void a_write_behind_an_access_time_recalls(void)
 	check_waits_for_ack(klf_write(PLAIN, "6I~ 6I=c"), ANN);
 }
 
+static void an_access_time_without_memory_makes_holders_forget_all(void)
+{
+	for (unsigned i = 0; i < 2; i++) {
+		struct kv_job *job;
+
+		klf_hold(ANN, "6I");
+		klf.leader->hold_jobs = true;
+		klf_write(PLAIN, "6I~");
+		job = container_of(STAILQ_FIRST(&klf.leader->jobs), struct kv_job, work);
+		(i ? &job->facts : &job->wishes)->failed = true;
+		klf.leader->hold_jobs = false;
+		klf_pass(0);
+		CHECK_STR_EQ(klf_told(ANN), "?");
+	}
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, rule_01_a_lease_counts_from_the_request),
 	CHECK_TEST_WITH(setup, teardown, rule_01_a_lease_ends_with_the_leaders),
@@ -377,5 +393,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, rule_17_an_acknowledgement_counts_for_its_tenure),
 	CHECK_TEST_WITH(setup, teardown, an_access_time_is_told_afterwards),
 	CHECK_TEST_WITH(setup, teardown, a_write_behind_an_access_time_recalls),
+	CHECK_TEST_WITH(setup, teardown, an_access_time_without_memory_makes_holders_forget_all),
 };
 CHECK_MAIN(tests)

@@ -3,6 +3,7 @@
 
 #define NEWS_LONG     (512u * 1024u)   /* bytes that gather before they leave in any case */
 #define RENEW_STEP_NS (20 * NS_PER_MS) /* a smaller gain is not worth a frame */
+#define DROP_PAUSE_NS (10 * NS_PER_MS) /* between the slices of a closed holder's grants */
 
 void lessor__arm(struct kv_lessor *l, uint64_t at_ns)
 {
@@ -163,7 +164,6 @@ static struct holder *holder_new(struct kv_lessor *l)
 static void holder_free(struct kv_lessor *l, struct holder *h)
 {
 	CHECK(TAILQ_EMPTY(&h->recalls));
-	lessor__drop_grants(l, h);
 	if (h == l->unknown)
 		l->unknown = NULL;
 	if (h->due)
@@ -171,6 +171,14 @@ static void holder_free(struct kv_lessor *l, struct holder *h)
 	TAILQ_REMOVE(&l->holders, h, link);
 	buf_release(&h->facts);
 	mem_free(h);
+}
+
+static void holder_wind_up(struct kv_lessor *l, struct holder *h, uint64_t now_ns)
+{
+	if (lessor__drop_some(l, h))
+		holder_free(l, h);
+	else
+		lessor__arm(l, now_ns + DROP_PAUSE_NS);
 }
 
 /* The client may not know that the connection is gone: its lease runs to its end. */
@@ -244,7 +252,7 @@ void kv_lessor_renew(struct kv_lessor *l, uint64_t conn)
 {
 	struct holder *h = lessor__holder(l, conn);
 
-	if (h && h->grant_count > 0)
+	if (h && !LIST_EMPTY(&h->grants))
 		prolong(l, h);
 	if (h && h->due)
 		send_news(l, h);
@@ -277,7 +285,7 @@ void kv_lessor_free(struct kv_lessor *l)
 
 	if (!l)
 		return;
-	lessor__drop_grants(l, NULL);
+	lessor__free_grants(l);
 	HASH_CLEAR(hh, l->by_conn);
 	TAILQ_FOREACH_SAFE(h, &l->holders, link, next)
 	holder_free(l, h);
@@ -300,7 +308,7 @@ void kv_lessor_tick(struct kv_lessor *l, uint64_t now_ns)
 	{
 		end_recalls(l, h, now_ns);
 		if (h->closed && h->until_ns <= now_ns)
-			holder_free(l, h);
+			holder_wind_up(l, h, now_ns);
 		else if (h->closed)
 			lessor__arm(l, h->until_ns);
 	}

@@ -1,7 +1,8 @@
 /* Grants: the table of who may know which object, and the facts that holders are told. */
 #include "kv/node/lessor_internal.h"
 
-#define ROOM_SHARE 8u /* of the table, kept for grants that leave */
+#define ROOM_SHARE 8u	 /* of the table, kept for grants that leave */
+#define DROP_MAX   2048u /* grants at a time: the loop has heartbeats to send */
 
 static int grant_cmp(const struct grant *a, const struct grant *b)
 {
@@ -61,7 +62,7 @@ struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t objec
 	} else if (l->held_count + l->leaving_count < l->cfg.grants_max) {
 		g = mem_must_dup(&probe, sizeof(probe));
 		RB_INSERT(grant_tree, &l->grants, g);
-		h->grant_count++;
+		LIST_INSERT_HEAD(&h->grants, g, of_holder);
 		l->cfg.totals->granted++;
 	} else {
 		return NULL;
@@ -72,8 +73,7 @@ struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t objec
 
 static void grant_free(struct kv_lessor *l, struct grant *g)
 {
-	CHECK(g->holder->grant_count > 0);
-	g->holder->grant_count--;
+	LIST_REMOVE(g, of_holder);
 	delist(l, g);
 	RB_REMOVE(grant_tree, &l->grants, g);
 	mem_free(g);
@@ -109,23 +109,27 @@ void lessor__make_room(struct kv_lessor *l, uint64_t now_ns)
 	}
 }
 
-static void drop_from(struct kv_lessor *l, struct grant_list *list, const struct holder *h)
+bool lessor__drop_some(struct kv_lessor *l, struct holder *h)
 {
-	struct grant *g, *next;
+	struct grant *g = LIST_FIRST(&h->grants), *next;
 
-	TAILQ_FOREACH_SAFE(g, list, link, next)
-	{
-		if (h && h->grant_count == 0)
-			break;
-		if (!h || g->holder == h)
-			grant_free(l, g);
+	for (unsigned n = 0; g && n < DROP_MAX; n++, g = next) {
+		next = LIST_NEXT(g, of_holder);
+		grant_free(l, g);
 	}
+	return g == NULL;
 }
 
-void lessor__drop_grants(struct kv_lessor *l, const struct holder *h)
+/* To keep the tree balanced meanwhile would take several times as long. */
+void lessor__free_grants(struct kv_lessor *l)
 {
-	drop_from(l, &l->leaving, h);
-	drop_from(l, &l->held, h);
+	struct grant *next;
+
+	TAILQ_CONCAT(&l->held, &l->leaving, link);
+	for (struct grant *g = TAILQ_FIRST(&l->held); g; g = next) {
+		next = TAILQ_NEXT(g, link);
+		mem_free(g);
+	}
 }
 
 /* ---- facts ---- */

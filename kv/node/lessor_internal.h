@@ -28,7 +28,7 @@ struct holder {
 	uint64_t next, seen; /* numbers: of the news that gathers; of the last acknowledged */
 	uint64_t heard_ns, until_ns;		/* its latest request; the end of its lease */
 	uint64_t their_sent_ns, their_until_ns; /* the same, on its own clock */
-	uint64_t grant_count;
+	LIST_HEAD(, grant) grants;
 	bool closed;
 	bool due, awaited; /* of the news that gathers */
 	struct buf facts;
@@ -40,6 +40,7 @@ struct holder {
 struct grant { /* the holder may know keys of the object */
 	RB_ENTRY(grant) node;
 	TAILQ_ENTRY(grant) link; /* among the held or the leaving, by since_ns */
+	LIST_ENTRY(grant) of_holder;
 	uint64_t object;
 	struct holder *holder;
 	uint64_t told, recalled; /* numbers of the last news with facts, with a recall; 0: none */
@@ -94,7 +95,8 @@ struct grant *lessor__next(struct grant *g);			   /* of the same object */
 struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t object, uint64_t now_ns);
 void lessor__take_back(struct kv_lessor *l, struct grant *g, uint64_t now_ns);
 void lessor__make_room(struct kv_lessor *l, uint64_t now_ns);
-void lessor__drop_grants(struct kv_lessor *l, const struct holder *h); /* NULL: of all */
+bool lessor__drop_some(struct kv_lessor *l, struct holder *h); /* true: it has no grant left */
+void lessor__free_grants(struct kv_lessor *l); /* at the end: table and lists are left dangling */
 
 /* ---- lessor_recall.c ---- */
 bool lessor__barred(const struct kv_lessor *l, uint64_t object, uint64_t slot);

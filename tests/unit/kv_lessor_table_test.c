@@ -1,4 +1,5 @@
 /* Whom a leader grants how much: sharing, contests, the bounds of its table, its figures. */
+#include "base/bytes.h"
 #include "tests/lib/kv_lessor_fixture.h"
 
 #define MS NS_PER_MS
@@ -128,6 +129,46 @@ static void figures_count_grants_recalls_and_waits(void)
 	CHECK_U64_EQ(s.wait_ns_p99, 512 * NS_PER_US);
 }
 
+static void lose_news(void *ctx, uint64_t conn, struct slice news)
+{
+	(void)ctx;
+	(void)conn;
+	(void)news;
+}
+
+static void the_grants_of_a_closed_holder_go_in_slices(void)
+{
+	static const struct kv_lessor_io io = {.send = lose_news};
+	struct kv_lessor_totals totals = {0};
+	struct kv_lessor_config cfg = {.grants_max = 100000, .io = &io, .totals = &totals};
+	struct kv_lessor *l = kv_lessor_new(&cfg);
+	uint8_t key[] = {[KV_OBJECT_SIZE] = KV_KIND_INODE};
+	struct kv_fact f = {.kind = KV_FACT_ABSENT, .key = slice_of(key, sizeof(key))};
+	struct buf facts = BUF_INIT;
+	uint64_t left = 5000;
+
+	for (uint64_t object = 0; object < left; object++) {
+		be64_put(key + 2, object);
+		kv_fact_encode(&facts, &f);
+	}
+	kv_lessor_heard(l, ANN, &(struct kv_leased){.op = KV_LEASED_READ}, 0);
+	kv_lessor_grant(l, ANN, buf_slice(&facts), 0, 0);
+	buf_release(&facts);
+	kv_lessor_closed(l, ANN);
+	while (kv_lessor_deadline(l) != UINT64_MAX) {
+		uint64_t now_ns = kv_lessor_deadline(l);
+		struct kv_lease_status s = {0};
+
+		kv_lessor_tick(l, now_ns);
+		CHECK_TRUE(kv_lessor_deadline(l) > now_ns);
+		kv_lessor_count(l, now_ns, &s);
+		CHECK_TRUE(s.grants < left && left - s.grants <= 2048);
+		left = s.grants;
+	}
+	CHECK_U64_EQ(left, 0);
+	kv_lessor_free(l);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_holder_that_does_not_ask_again_loses_the_object),
 	CHECK_TEST_WITH(setup, teardown, contests_double_while_they_follow_each_other),
@@ -136,5 +177,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_full_table_takes_the_oldest_grants_back),
 	CHECK_TEST_WITH(setup, teardown, no_table_means_no_holders),
 	CHECK_TEST_WITH(setup, teardown, figures_count_grants_recalls_and_waits),
+	CHECK_TEST_WITH(setup, teardown, the_grants_of_a_closed_holder_go_in_slices),
 };
 CHECK_MAIN(tests)

@@ -12,6 +12,8 @@
 #include "kv/wire.h"
 #include "net/net.h"
 #include "tests/fuzz/fuzz_txn.h"
+#include "tests/lib/lease_text.h"
+#include "tests/lib/txn_hand.h"
 
 static const char *root;
 
@@ -272,6 +274,44 @@ static void files(void)
 	seed_text("files", 4, "1234 567890\n");
 }
 
+static void leased_call(enum kv_leased_op op, const char *words)
+{
+	struct kv_leased q = {.op = op, .sent_ns = 1, .wishes = lease_wishes("5Dx 5D..5E/2")};
+	struct txn_part part = {.group = 1};
+	struct tsm_request r = {.client = 3, .sequence = 1, .parts = &part, .part_count = 1};
+	struct buf b = BUF_INIT, body = BUF_INIT;
+	struct txn_mini m;
+
+	lease_mini(&m, words);
+	part.body = txh_part(&m);
+	r.home = lease_key(words);
+	kv_leased_encode(&body, &q);
+	if (op == KV_LEASED_EXEC)
+		tsm_request_encode(&r, &body);
+	else
+		buf_add_slice(&body, buf_slice(&part.body));
+	buf_add_u8(&b, 0);
+	fuzz_put_item(&b, buf_slice(&body));
+	seed("kv_leased", 0x1a, &b); /* another holder writes first */
+	buf_release(&body);
+	buf_release(&part.body);
+	txn_mini_release(&m);
+}
+
+static void leases(void)
+{
+	struct kv_news n = {.facts = lease_facts("5D..5E 5Dx=a 5Dy? 5Da..5Dz 6I- 5? 7I=b ?")};
+	struct buf b = BUF_INIT;
+
+	kv_news_encode(&b, &n);
+	seed("kv_news", -1, &b);
+	buf_add_slice(&b, n.facts);
+	seed("kv_news", -1, &b);
+	leased_call(KV_LEASED_READ, "5I");
+	leased_call(KV_LEASED_EXEC, "5I=a 6..7-");
+	seed_text("kv_leased", -1, "\x12\x29\x31\x39\x82\x33\x0c\x47\x42\x06\x62\x43");
+}
+
 int main(int argc, char **argv)
 {
 	if (argc != 2) {
@@ -289,5 +329,6 @@ int main(int argc, char **argv)
 	records();
 	texts();
 	files();
+	leases();
 	return 0;
 }

@@ -23,6 +23,12 @@
 struct sim_disk;
 struct sim_thread;
 
+/* Begins the function that the linker puts in the place of @name (SIM_WRAP in sim.mk). */
+#define SIM_WRAP(type, name, parameters)                                                            \
+	type __real_##name parameters;                                                              \
+	type __wrap_##name parameters;                                                              \
+	type __wrap_##name parameters
+
 /* ---- world ---- */
 
 void sim_world_init(uint64_t seed);

@@ -5,7 +5,10 @@ SIM_FOLDERS := fs kv_client kv_node kv_engine kv txn consensus wal net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
 SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \
-	tsm_request_encode txn__reply txn__client_close getpid fopen
+	tsm_request_encode txn__reply txn__client_close getpid fopen \
+	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
+	txn__store_put txn__store_del txn__carry_out txn__single_run \
+	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
 $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'
@@ -20,12 +23,14 @@ $(BUILD)/paxfs-sim: $(SIM_OBJ) $(SIM_LIBS)
 .PHONY: sim sim-long sim-test sim-fresh hunt
 SEED ?=
 SEEDS ?=
+LOAD ?=
 HOURS ?= 1
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
-	@$(BUILD)/paxfs-sim $(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))
+	@$(BUILD)/paxfs-sim $(LOAD:%=--load %) \
+		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))
 
 sim-long: $(BUILD)/paxfs-sim ## Simulate fresh seeds for HOURS=h
-	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --hours $(HOURS)
+	@$(BUILD)/paxfs-sim $(LOAD:%=--load %) --quiet --jobs $(JOBS) --hours $(HOURS)
 
 sim-fresh: $(BUILD)/paxfs-sim ## Simulate SEEDS=300 fresh seeds; each that fails says how to replay it
 	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --fresh --seeds $(or $(SEEDS),300)

@@ -77,22 +77,9 @@ static uint32_t node_count(void)
 	return sim_cluster.cfg.nodes;
 }
 
-/* 0: nobody. */
-static uint32_t leader_of(uint32_t group)
-{
-	for (uint32_t i = 1; i <= node_count(); i++) {
-		const struct sim_node *n = &sim_cluster.nodes[i];
-
-		if (sim_node_up(n) && n->kv->groups[group] &&
-		    kv_replica_serving(n->kv->groups[group]->replica))
-			return i;
-	}
-	return 0;
-}
-
 static uint32_t some_leader(void)
 {
-	return leader_of((uint32_t)sim_below(sim_cluster.cfg.groups + 1));
+	return sim_cluster_leader((uint32_t)sim_below(sim_cluster.cfg.groups + 1));
 }
 
 static uint32_t someone_but(uint32_t node)
@@ -108,11 +95,11 @@ static void start_again(void *ctx)
 {
 	struct sim_node *n = ctx;
 
-	if (!n->proc && !n->refused)
+	if (!n->proc && !n->refused && !n->damaged)
 		sim_node_start(n);
 }
 
-static void kill_for(uint32_t id, uint64_t ns)
+void sim_attack_kill(uint32_t id, uint64_t ns)
 {
 	struct sim_node *n = &sim_cluster.nodes[id];
 
@@ -134,8 +121,7 @@ static void uncut(void *ctx)
 	sim_trace("node %u is back among the others", id);
 }
 
-/* From the other nodes, not from clients. */
-static void cut_for(uint32_t id, bool there, bool back, uint64_t ns)
+void sim_attack_cut(uint32_t id, bool there, bool back, uint64_t ns)
 {
 	sim_fault_note(there && back ? SIM_FAULT_PARTITION : SIM_FAULT_ONE_WAY);
 	sim_trace("node %u is cut off%s%s", id, there ? " there" : "", back ? " back" : "");
@@ -163,7 +149,7 @@ static uint64_t blow_lease(void)
 	uint64_t how = sim_below(4);
 
 	if (leader)
-		cut_for(leader, how != 0, how != 1, about_a_lease());
+		sim_attack_cut(leader, how != 0, how != 1, about_a_lease());
 	return sim_between(LEASE_NS, 4 * LEASE_NS);
 }
 
@@ -175,9 +161,9 @@ static uint64_t blow_oblivion(void)
 		return LEASE_NS / 4;
 	for (uint32_t i = 1; i <= node_count(); i++)
 		if (i != leader && sim_chance(600000))
-			kill_for(i, sim_between(NS_PER_MS, LEASE_NS / 2));
+			sim_attack_kill(i, sim_between(NS_PER_MS, LEASE_NS / 2));
 	if (sim_chance(800000))
-		cut_for(leader, true, true, about_a_lease());
+		sim_attack_cut(leader, true, true, about_a_lease());
 	return sim_between(LEASE_NS, 6 * LEASE_NS);
 }
 
@@ -199,7 +185,7 @@ static uint64_t blow_client(void)
 {
 	sim_load_kill_one();
 	if (sim_chance(50000) && some_leader())
-		kill_for(some_leader(), 50 * NS_PER_MS);
+		sim_attack_kill(some_leader(), 50 * NS_PER_MS);
 	return sim_between(NS_PER_MS, 60 * NS_PER_MS);
 }
 
@@ -209,7 +195,7 @@ static void kill_some_leader(void *ctx)
 
 	(void)ctx;
 	if (at.on && leader)
-		kill_for(leader, sim_between(10 * NS_PER_MS, 600 * NS_PER_MS));
+		sim_attack_kill(leader, sim_between(10 * NS_PER_MS, 600 * NS_PER_MS));
 }
 
 static uint64_t blow_snapshot(void)
@@ -219,9 +205,9 @@ static uint64_t blow_snapshot(void)
 	uint64_t away = sim_between(500 * NS_PER_MS, 2 * NS_PER_S);
 
 	if (sim_chance(500000))
-		kill_for(victim, away);
+		sim_attack_kill(victim, away);
 	else
-		cut_for(victim, true, true, away);
+		sim_attack_cut(victim, true, true, away);
 	for (uint64_t i = sim_below(3); i > 0; i--)
 		sim_at(sim_now() + away + sim_below(500 * NS_PER_MS), kill_some_leader, NULL);
 	return away + sim_below(1500 * NS_PER_MS);
@@ -251,7 +237,7 @@ static uint64_t blow_recycle(void)
 		f->torn_ppm = 700000;
 		f->sync_min_ns = 200 * NS_PER_US;
 		f->sync_max_ns = sim_between(NS_PER_MS, 20 * NS_PER_MS);
-		kill_for(i, sim_between(NS_PER_MS, 100 * NS_PER_MS));
+		sim_attack_kill(i, sim_between(NS_PER_MS, 100 * NS_PER_MS));
 	}
 	return sim_between(400 * NS_PER_MS, 3 * NS_PER_S);
 }
@@ -276,7 +262,7 @@ static uint64_t blow_full(void)
 		sim_at(until, room_again, d);
 	}
 	if (leader && sim_chance(700000))
-		cut_for(leader, true, true, sim_between(100 * NS_PER_MS, NS_PER_S));
+		sim_attack_cut(leader, true, true, sim_between(100 * NS_PER_MS, NS_PER_S));
 	return sim_between(200 * NS_PER_MS, 2 * NS_PER_S);
 }
 
@@ -298,7 +284,8 @@ static uint64_t (*const blows[SIM_ATTACK_COUNT])(void) = {
 static void kill_node(void *ctx)
 {
 	if (at.on)
-		kill_for((uint32_t)(uintptr_t)ctx, sim_between(5 * NS_PER_MS, 700 * NS_PER_MS));
+		sim_attack_kill((uint32_t)(uintptr_t)ctx,
+				sim_between(5 * NS_PER_MS, 700 * NS_PER_MS));
 }
 
 /* The commit of a transaction of several groups has just been executed by the coordinator's leader; what
@@ -319,7 +306,7 @@ void sim_attack_on_entry(struct tsm *t)
 	at.kill_at_ns = sim_now() + sim_between(20 * NS_PER_MS, 2 * NS_PER_S);
 	sim_at(sim_now() + sim_below(400 * NS_PER_US), kill_node, (void *)(uintptr_t)id);
 	for (uint32_t g = 0; g <= sim_cluster.cfg.groups; g++) {
-		uint32_t leader = leader_of(g);
+		uint32_t leader = sim_cluster_leader(g);
 
 		if (leader && leader != id && sim_chance(500000))
 			sim_at(sim_now() + sim_below(2 * NS_PER_MS), kill_node,

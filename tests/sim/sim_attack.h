@@ -5,6 +5,7 @@
 #define PAXFS_TESTS_SIM_SIM_ATTACK_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct tsm;
 struct sim_cluster_config;
@@ -39,6 +40,10 @@ const char *sim_attack_text(enum sim_attack a);
 void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struct sim_load_config *l);
 void sim_attack_start(enum sim_attack a);
 void sim_attack_stop(void); /* nothing new; what is down is for the nemesis to heal */
+
+/* For @ns, the node is dead; or cut off from the other nodes, but not from clients. */
+void sim_attack_kill(uint32_t id, uint64_t ns);
+void sim_attack_cut(uint32_t id, bool there, bool back, uint64_t ns);
 
 /* Called behind each entry that a state machine has executed. */
 void sim_attack_on_entry(struct tsm *t);

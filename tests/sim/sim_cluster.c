@@ -11,6 +11,7 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_internal.h"
+#include "tests/sim/sim_lease.h"
 
 #define RESTART_MIN_NS	 (20 * NS_PER_MS) /* of a node that died by itself */
 #define RESTART_MAX_NS	 (2 * NS_PER_S)
@@ -38,6 +39,9 @@ static void node_main(void *arg)
 	cfg.listen = listen;
 	cfg.dir = dir;
 	cfg.leases = cc->leases;
+	if (cc->grants_max)
+		cfg.grants_max = cc->grants_max;
+	n->old = sim_chance(cc->old_ppm);
 	cfg.segment_bytes = cc->segment_bytes;
 	cfg.log_bytes = cc->log_bytes;
 	cfg.flush_bytes = cc->flush_bytes;
@@ -56,6 +60,20 @@ static void node_main(void *arg)
 	n->kv = NULL;
 	kv_node_free(kv);
 	loop_free(n->loop);
+}
+
+SIM_WRAP(void, kv_replica_leased,
+	 (struct kv_replica *r, const struct kv_caller *c, struct slice body,
+	  const struct kv_time *t))
+{
+	const struct sim_node *n = sim_self()->user;
+
+	if (!n->old || !n->kv) {
+		__real_kv_replica_leased(r, c, body, t);
+		return;
+	}
+	sim_sights[SIM_SIGHT_OLD_NODE] += sim_lease_any_out();
+	kv__answer(n->kv, c, ERR_UNSUPPORTED, 0, (struct slice){0});
 }
 
 static void start_again(void *ctx)
@@ -154,6 +172,18 @@ bool sim_node_well(const struct sim_node *n)
 		if (kv_replica_refused(n->kv->list[i]->replica, &why) != 0)
 			return false;
 	return true;
+}
+
+uint32_t sim_cluster_leader(uint32_t group)
+{
+	for (uint32_t i = 1; i <= sim_cluster.cfg.nodes; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		if (sim_node_up(n) && n->kv->groups[group] &&
+		    kv_replica_serving(n->kv->groups[group]->replica))
+			return i;
+	}
+	return 0;
 }
 
 /* ---- clients ---- */

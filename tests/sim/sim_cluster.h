@@ -17,6 +17,8 @@ struct loop;
 struct sim_cluster_config {
 	uint32_t nodes, groups, replicas; /* groups: of data, beside meta */
 	bool leases;
+	uint64_t grants_max; /* of a node; 0: the default */
+	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */
 	uint32_t segment_bytes;
 	uint64_t log_bytes, flush_bytes, retain_bytes; /* small: then logs are cut, snapshots sent */
 };
@@ -29,7 +31,7 @@ struct sim_node {
 	struct loop *loop;
 	bool damaged; /* its disk was tampered with: it may refuse to start or to take part */
 	bool refused; /* it did not start */
-	bool stopping;
+	bool stopping, old;
 	uint64_t up_since_ns, down_since_ns;
 };
 
@@ -51,6 +53,7 @@ void sim_node_kill(struct sim_node *n);	 /* SIGKILL, or power */
 void sim_node_stop(struct sim_node *n);	 /* cleanly; it is down some time later */
 bool sim_node_up(const struct sim_node *n);
 bool sim_node_well(const struct sim_node *n); /* up, and no replica of it refuses */
+uint32_t sim_cluster_leader(uint32_t group);  /* a node that is up and serves it, or 0 */
 
 /* All up nodes have applied the same slots, and then their states are equal: 1; not yet: 0. Unequal
  * states are a violation. Nodes that refused are left out. */

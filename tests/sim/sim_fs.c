@@ -15,6 +15,7 @@
 #include "tests/sim/sim_evict.h"
 #include "tests/sim/sim_fs_contents.h"
 #include "tests/sim/sim_fs_locks.h"
+#include "tests/sim/sim_lease.h"
 #include "txn/reply_codec.h"
 #include "txn/tsm.h"
 #include "txn/tsm_internal.h"
@@ -112,6 +113,43 @@ static struct fsim_call *next_step(const struct fsim_call *c)
 	return s;
 }
 
+static int exec_other(struct fsim_worker *w, const struct txn_mini *m, struct txn_result *r)
+{
+	uint64_t answers = sim_sights[SIM_SIGHT_ANSWER], begin = sim_now();
+	int err = txn_exec(w->m->executor.real, m, r);
+
+	w->call->from_memory |= sim_now() == begin && sim_sights[SIM_SIGHT_ANSWER] > answers;
+	if (w->dawdle_ns)
+		(void)fiber_sleep(w->dawdle_ns);
+	return err;
+}
+
+static void lose_patience(struct env_timer *t)
+{
+	fiber_interrupt(container_of(t, struct fsim_worker, impatience)->fiber);
+}
+
+static int exec_change(struct fsim_worker *w, const struct txn_mini *m, struct txn_result *r)
+{
+	struct env *env = loop_env(w->m->env.loop);
+	bool gave_up = false;
+	int err;
+
+	w->impatience.fire = lose_patience;
+	if (w->patience_ns)
+		env_timer_set(env, &w->impatience, env_mono_ns(env) + w->patience_ns);
+	w->main = true;
+	err = txn_exec(w->m->executor.real, m, r);
+	w->main = false;
+	if (w->patience_ns) {
+		gave_up = !w->impatience.armed;
+		env_timer_cancel(env, &w->impatience);
+		fiber_interrupt_clear();
+	}
+	sim_sights[SIM_SIGHT_GAVE_UP] += w->call->recalled && (gave_up || err == ERR_TIMEOUT);
+	return err;
+}
+
 static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fsim_executor *e = container_of(x, struct fsim_executor, x);
@@ -119,17 +157,17 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	struct fsim_call *c = w ? w->call : NULL;
 	int err;
 
-	if (!c || !changes_tree(m, &c->made))
+	if (!c)
 		return txn_exec(e->real, m, r);
+	if (!changes_tree(m, &c->made))
+		return exec_other(w, m, r);
 	if (c->stepwise && c->commits > 0)
 		w->call = c = next_step(c);
 	if (c->stepwise)
 		fsim__note_effects(c, m);
 	c->exec_ns = sim_now();
 	c->exec_end_ns = FSIM_NEVER;
-	w->main = true;
-	err = txn_exec(e->real, m, r);
-	w->main = false;
+	err = exec_change(w, m, r);
 	(c->whole ? c->whole : c)->stopped = fsim__is_outage(err);
 	if (!fsim__is_outage(err))
 		c->exec_end_ns = sim_now();
@@ -171,6 +209,16 @@ void __wrap_tsm_request_encode(const struct tsm_request *q, struct buf *out)
 		HASH_ADD(hh, requests, id, sizeof(r->id), r);
 	}
 	__real_tsm_request_encode(q, out);
+}
+
+void sim_fs_on_recall(uint64_t client, uint64_t sequence)
+{
+	struct request_id key = {.client = client, .sequence = sequence};
+	struct request *r;
+
+	HASH_FIND(hh, requests, &key, sizeof(key), r);
+	if (r)
+		r->call->recalled = true;
 }
 
 /* On every replica that executes it, and each time that it is asked for again. */
@@ -276,7 +324,14 @@ void fsim__end(struct fsim_worker *w, struct fsim_call *c, int err)
 	c->err = err;
 	c->return_ns = sim_now();
 	w->call = NULL;
-	sim_note("fs: %s", fsim__text(c));
+	w->last = c;
+	if (c->recalled && c->stamp) {
+		sim_sights[SIM_SIGHT_OLD_MOUNT] += w->m->lease_bytes == 0;
+		sim_sights[SIM_SIGHT_LOCKS] += c->counter != 0;
+		sim_sights[SIM_SIGHT_DELEGATED] += c->counter && w->m->keeps_locks;
+	}
+	if (sim_trace_on)
+		sim_note("fs: %s", fsim__text(c));
 	if (err == ERR_CORRUPT)
 		sim_violation("%s", fsim__text(c));
 	sim_hash(v, sizeof(v));
@@ -305,7 +360,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .timeout_ns = fsim_cfg.timeout_ns,
 				      .connect_timeout_ns = 5 * NS_PER_S,
 				      .name = "mount",
-				      .lease_bytes = 1u << 20,
+				      .lease_bytes = m->lease_bytes,
 				      .session = true};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};
@@ -363,14 +418,17 @@ static void worker_fiber(void *arg)
 	while (!made) {
 		int err = w == &mounts[0].workers[0] ? fsim__make_first(w) : ERR_BUSY;
 
-		if (!err)
-			made = true;
-		else
+		if (err) {
 			(void)fiber_sleep(RETRY_NS);
+			continue;
+		}
+		made = true;
+		fsim__scenes_start();
 	}
 	while (!finishing && !m->lost) {
-		one_call(w);
-		(void)fiber_sleep(sim_between(fsim_cfg.think_min_ns, fsim_cfg.think_max_ns));
+		if (!fsim__scene_play(w))
+			one_call(w);
+		fsim__scene_await(w, sim_between(fsim_cfg.think_min_ns, fsim_cfg.think_max_ns));
 	}
 	fsim__locks_end(w);
 	fsim__forget_handles(w, true);
@@ -439,6 +497,8 @@ static void mount_start(void *ctx)
 	m->fs = NULL;
 	m->kv = NULL;
 	m->keeps_locks = sim_chance(700000);
+	m->lease_bytes =
+		m->number > 1 && sim_chance(fsim_cfg.unleased_ppm) ? 0 : fsim_cfg.lease_bytes;
 	m->incarnation = ++last_incarnation;
 	CHECK(m->incarnation < sizeof(killed));
 	m->env = (struct sim_client_env){.fn = mount_fn, .arg = m};

@@ -22,6 +22,9 @@ struct sim_fs_config {
 	uint64_t timeout_ns; /* of one transaction; 0: none */
 	uint32_t registers, logs;
 	uint32_t locks; /* calls in a hundred */
+	uint32_t unleased_ppm; /* of mounts */
+	uint64_t lease_bytes;  /* of the others */
+	uint64_t interval_ns;  /* between two scenes (sim_fs_scenes.c), at most; 0: there are none */
 };
 
 struct sim_fs_stats {
@@ -40,6 +43,7 @@ void sim_fs_finish(void);   /* no more calls */
 bool sim_fs_finished(void); /* every mount that lives has been unmounted */
 void sim_fs_tell(void); /* traces what is under way */
 uint64_t sim_fs_oldest_ns(void); /* since when the oldest call is under way; 0: none is */
+void sim_fs_on_recall(uint64_t client, uint64_t sequence); /* that request waits for a holder */
 
 /* From a fresh mount: fsck, and the tree is read. */
 void sim_fs_inspect(void);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/sim/sim_fs_internal.h"
@@ -161,27 +162,27 @@ static void create(struct fsim_worker *w)
 		*h = (struct fsim_handle){f, a.ino, sim_now(), h->append};
 }
 
-static void add_link(struct fsim_worker *w)
+static void add_link(struct fsim_worker *w, const struct fsim_aim *aim)
 {
 	struct fsim_call *c = fsim__call_of(w, CALL_LINK);
 	struct fs_attr a;
 	int err;
 
-	c->ino = any_ino();
-	c->dir = any_dir();
-	c->name = any_name();
+	c->ino = aim->ino;
+	c->dir = aim->dir;
+	c->name = aim->name;
 	fsim__run(w, c);
 	err = fs_link(w->m->fs, c->ino, c->dir, fsim__name(c->name), &a);
 	keep_attr(c, err, &a);
 	fsim__end(w, c, err);
 }
 
-static void take_name(struct fsim_worker *w, enum fsim_kind kind)
+static void take_name(struct fsim_worker *w, enum fsim_kind kind, const struct fsim_aim *aim)
 {
 	struct fsim_call *c = fsim__call_of(w, kind);
 
-	c->dir = any_dir();
-	c->name = any_name();
+	c->dir = aim->dir;
+	c->name = aim->name;
 	fsim__run(w, c);
 	fsim__end(w, c,
 		  kind == CALL_RMDIR ? fs_rmdir(w->m->fs, c->dir, fsim__name(c->name))
@@ -224,15 +225,15 @@ static void any_rename(struct fsim_worker *w)
 
 /* ---- inodes ---- */
 
-static void set_attr(struct fsim_worker *w, enum fsim_kind kind)
+static void set_attr(struct fsim_worker *w, enum fsim_kind kind, const struct fsim_aim *aim)
 {
 	struct fsim_call *c = fsim__call_of(w, kind);
 	struct fs_attr in = {0}, out = {0};
 	int err;
 
-	c->ino = any_ino();
+	c->ino = aim->ino;
 	if (kind == CALL_CHMOD)
-		in.mode = c->mode = (uint32_t)sim_below(01000);
+		in.mode = c->mode = aim->mode;
 	else
 		in.size = c->offset = sim_chance(950000) ? sim_below(300) : sim_below(3 * BLOCK_SIZE);
 	fsim__run(w, c);
@@ -242,14 +243,14 @@ static void set_attr(struct fsim_worker *w, enum fsim_kind kind)
 }
 
 /* 2001, 2100 or 1960, and some ns, so that they are told apart. */
-static void set_times(struct fsim_worker *w)
+static void set_times(struct fsim_worker *w, const struct fsim_aim *aim)
 {
 	static const int64_t years[] = {978307200, 4102444800, -315619200};
 	struct fsim_call *c = fsim__call_of(w, CALL_UTIMES);
 	struct fs_attr in = {0}, out = {0};
 	int err;
 
-	c->ino = any_ino();
+	c->ino = aim->ino;
 	in.mtime_ns = years[sim_below(3)] * (int64_t)NS_PER_S + (int64_t)sim_below(NS_PER_S);
 	in.atime_ns = in.mtime_ns;
 	c->offset = (uint64_t)in.mtime_ns;
@@ -259,7 +260,7 @@ static void set_times(struct fsim_worker *w)
 	fsim__end(w, c, err);
 }
 
-static void xattr(struct fsim_worker *w, enum fsim_kind kind)
+static void xattr(struct fsim_worker *w, enum fsim_kind kind, const struct fsim_aim *aim)
 {
 	static const unsigned flags[] = {0, 0, FS_XATTR_CREATE, FS_XATTR_REPLACE};
 	struct fsim_call *c = fsim__call_of(w, kind);
@@ -267,8 +268,8 @@ static void xattr(struct fsim_worker *w, enum fsim_kind kind)
 	struct buf b = BUF_INIT;
 	int err;
 
-	c->ino = any_ino();
-	c->xattr = (unsigned)sim_below(FSIM_XATTRS);
+	c->ino = aim->ino;
+	c->xattr = aim->xattr;
 	name = fsim__xattr_name(c->xattr);
 	if (kind == CALL_SETXATTR) {
 		c->flags = fsim__is_list(c->xattr) ? 0 : flags[sim_below(4)];
@@ -290,13 +291,13 @@ static void xattr(struct fsim_worker *w, enum fsim_kind kind)
 	fsim__end(w, c, err);
 }
 
-static void list_xattrs(struct fsim_worker *w)
+static void list_xattrs(struct fsim_worker *w, const struct fsim_aim *aim)
 {
 	struct fsim_call *c = fsim__call_of(w, CALL_LISTXATTR);
 	struct buf b = BUF_INIT;
 	int err;
 
-	c->ino = any_ino();
+	c->ino = aim->ino;
 	fsim__run(w, c);
 	err = fs_listxattr(w->m->fs, c->ino, &b);
 	for (size_t at = 0; !err && at < b.len; at += strlen((char *)b.data + at) + 1) {
@@ -314,12 +315,12 @@ static void list_xattrs(struct fsim_worker *w)
 	fsim__end(w, c, err);
 }
 
-static void stat_one(struct fsim_worker *w)
+static void stat_one(struct fsim_worker *w, const struct fsim_aim *aim)
 {
 	struct fsim_call *c = fsim__call_of(w, CALL_STAT);
 	int err;
 
-	c->ino = any_ino();
+	c->ino = aim->ino;
 	c->flags = sim_chance(500000);
 	fsim__run(w, c);
 	err = c->flags ? fs_stat(w->m->fs, c->ino, &c->attr)
@@ -328,13 +329,13 @@ static void stat_one(struct fsim_worker *w)
 	fsim__end(w, c, err);
 }
 
-static void read_link(struct fsim_worker *w)
+static void read_link(struct fsim_worker *w, const struct fsim_aim *aim)
 {
 	struct fsim_call *c = fsim__call_of(w, CALL_READLINK);
 	struct buf b = BUF_INIT;
 	int err;
 
-	c->ino = any_ino();
+	c->ino = aim->ino;
 	fsim__run(w, c);
 	err = fs_readlink(w->m->fs, c->ino, &b);
 	if (!err)
@@ -385,26 +386,32 @@ static void read_dir(struct fsim_worker *w, uint64_t dir)
 
 	c->dir = dir;
 	fsim__run(w, c);
-	fsim__end(w, c, fs_readdir(w->m->fs, dir, 0, false, list_entry, c));
+	fsim__end(w, c, fs_readdir(w->m->fs, dir, 0, sim_chance(500000), list_entry, c));
 }
 
 /* ---- open files ---- */
 
-static void open_file(struct fsim_worker *w)
+struct fsim_handle *fsim__open_file(struct fsim_worker *w, uint64_t ino, bool append)
 {
 	struct fsim_handle *h = fsim__free_handle(w);
-	uint64_t ino = sim_chance(500000) ? any_ino() : look_up(w, any_dir(), any_name());
 	struct fs_file *f;
-	bool append = sim_chance(500000);
 	int err;
 
-	if (!ino)
-		return;
 	fsim__other_begin(w);
 	err = fs_file_open(w->m->fs, ino, FS_O_READ | FS_O_WRITE | (append ? FS_O_APPEND : 0), &f);
 	fsim__other_end(w, err);
-	if (!err)
-		*h = (struct fsim_handle){f, ino, sim_now(), append};
+	if (err)
+		return NULL;
+	*h = (struct fsim_handle){f, ino, sim_now(), append};
+	return h;
+}
+
+static void open_file(struct fsim_worker *w)
+{
+	uint64_t ino = sim_chance(500000) ? any_ino() : look_up(w, any_dir(), any_name());
+
+	if (ino)
+		fsim__open_file(w, ino, sim_chance(500000));
 }
 
 static struct fsim_handle *open_handle(struct fsim_worker *w)
@@ -438,9 +445,8 @@ struct fsim_call *fsim__call_with(struct fsim_worker *w, const struct fsim_handl
 	return c;
 }
 
-static void write_file(struct fsim_worker *w)
+static void write_file(struct fsim_worker *w, struct fsim_handle *h)
 {
-	struct fsim_handle *h = open_handle(w);
 	struct fsim_call *c;
 	int err;
 
@@ -456,9 +462,8 @@ static void write_file(struct fsim_worker *w)
 	fsim__end(w, c, err);
 }
 
-static void read_file(struct fsim_worker *w)
+static void read_file(struct fsim_worker *w, struct fsim_handle *h)
 {
-	struct fsim_handle *h = open_handle(w);
 	struct buf b = BUF_INIT;
 	struct fsim_call *c;
 	int err;
@@ -475,66 +480,117 @@ static void read_file(struct fsim_worker *w)
 	fsim__end(w, c, err);
 }
 
-void fsim__tree_call(struct fsim_worker *w)
-{
-	static const enum fsim_kind makes[] = {CALL_MKNOD, CALL_MKDIR, CALL_MKDIR, CALL_SYMLINK};
-	static const enum fsim_kind xattrs[] = {CALL_SETXATTR, CALL_SETXATTR, CALL_REMOVEXATTR,
-						CALL_GETXATTR};
+/* ---- which call ---- */
 
-	switch (sim_below(18)) {
-	case 0:
-		make(w, makes[sim_below(4)], any_dir(), any_name());
+const struct fsim_call *fsim__aimed_call(struct fsim_worker *w, enum fsim_kind kind,
+					 const struct fsim_aim *a)
+{
+	w->last = NULL;
+	switch (kind) {
+	case CALL_MKNOD:
+	case CALL_MKDIR:
+	case CALL_SYMLINK:
+		make(w, kind, a->dir, a->name);
 		break;
-	case 1:
-		create(w);
+	case CALL_LINK:
+		add_link(w, a);
 		break;
-	case 2:
-		add_link(w);
+	case CALL_UNLINK:
+	case CALL_RMDIR:
+		take_name(w, kind, a);
 		break;
-	case 3:
-		take_name(w, sim_chance(300000) ? CALL_RMDIR : CALL_UNLINK);
+	case CALL_RENAME:
+		rename_to(w, a->dir, a->name, a->dir2, a->name2, 0);
 		break;
-	case 4:
-	case 5:
-		any_rename(w);
+	case CALL_CHMOD:
+	case CALL_TRUNCATE:
+		set_attr(w, kind, a);
 		break;
-	case 6:
-		if (sim_chance(330000))
-			set_times(w);
-		else
-			set_attr(w, sim_chance(500000) ? CALL_CHMOD : CALL_TRUNCATE);
+	case CALL_UTIMES:
+		set_times(w, a);
 		break;
-	case 7:
-		xattr(w, xattrs[sim_below(4)]);
+	case CALL_SETXATTR:
+	case CALL_REMOVEXATTR:
+	case CALL_GETXATTR:
+		xattr(w, kind, a);
 		break;
-	case 8:
-		list_xattrs(w);
+	case CALL_LISTXATTR:
+		list_xattrs(w, a);
 		break;
-	case 9:
-		stat_one(w);
+	case CALL_STAT:
+		stat_one(w, a);
 		break;
-	case 10:
-		read_link(w);
+	case CALL_READLINK:
+		read_link(w, a);
 		break;
-	case 11:
-		(void)look_up(w, any_dir(), any_name());
+	case CALL_LOOKUP:
+		(void)look_up(w, a->dir, a->name);
 		break;
-	case 12:
-		read_dir(w, any_dir());
+	case CALL_READDIR:
+		read_dir(w, a->dir);
 		break;
-	case 13:
-		open_file(w);
-		break;
-	case 14:
-	case 15:
-		write_file(w);
+	case CALL_WRITE:
+		write_file(w, a->handle);
 		break;
 	default:
-		read_file(w);
+		CHECK(kind == CALL_READ);
+		read_file(w, a->handle);
 	}
+	return w->last;
+}
+
+static void any_aimed_call(struct fsim_worker *w)
+{
+	static const struct {
+		unsigned count;
+		enum fsim_kind kinds[4];
+	} rows[] = {
+		{4, {CALL_MKNOD, CALL_MKDIR, CALL_MKDIR, CALL_SYMLINK}},
+		{3, {CALL_UNLINK, CALL_UNLINK, CALL_RMDIR}},
+		{3, {CALL_UTIMES, CALL_CHMOD, CALL_TRUNCATE}},
+		{4, {CALL_SETXATTR, CALL_SETXATTR, CALL_REMOVEXATTR, CALL_GETXATTR}},
+		{1, {CALL_LINK}},
+		{1, {CALL_LISTXATTR}},
+		{1, {CALL_STAT}},
+		{1, {CALL_READLINK}},
+		{1, {CALL_LOOKUP}},
+		{1, {CALL_READDIR}},
+		{1, {CALL_WRITE}},
+		{1, {CALL_WRITE}},
+		{1, {CALL_READ}},
+		{1, {CALL_READ}},
+	};
+	uint64_t row = sim_below(sizeof(rows) / sizeof(rows[0]));
+	struct fsim_aim a = {.dir = any_dir()};
+
+	a.name = any_name();
+	a.ino = any_ino();
+	a.mode = (uint32_t)sim_below(01000);
+	a.xattr = (unsigned)sim_below(FSIM_XATTRS);
+	a.handle = open_handle(w);
+	fsim__aimed_call(w, rows[row].kinds[sim_below(rows[row].count)], &a);
+}
+
+void fsim__tree_call(struct fsim_worker *w)
+{
+	uint64_t n = sim_below(18);
+
+	if (n == 0)
+		create(w);
+	else if (n == 1)
+		open_file(w);
+	else if (n < 4)
+		any_rename(w);
+	else
+		any_aimed_call(w);
 }
 
 /* ---- the wanderer ---- */
+
+uint64_t fsim__wander_dir(uint64_t n)
+{
+	return wander_dirs[n % FSIM_WANDER_DIRS];
+}
 
 /* One request over all places it may be: it is at exactly one. */
 static void look_everywhere(struct fsim_worker *w)
@@ -607,6 +663,27 @@ static uint64_t made_dir(struct fsim_worker *w, enum fsim_name name)
 	return look_up(w, ROOT, name);
 }
 
+uint32_t fsim__group_of(uint64_t ino)
+{
+	uint8_t key[10];
+
+	be16_put(key, (uint16_t)(ino >> 48));
+	be64_put(key + 2, ino);
+	return kv_layout_group_of(&sim_cluster.layout, slice_of(key, sizeof(key)));
+}
+
+/* Makes it anew until it lies in another group than @other, if there is one. */
+static uint64_t made_dir_apart(struct fsim_worker *w, enum fsim_name name, uint64_t other)
+{
+	uint64_t dir = made_dir(w, name);
+
+	while (dir && sim_cluster.cfg.groups > 1 && fsim__group_of(dir) == fsim__group_of(other)) {
+		take_name(w, CALL_RMDIR, &(struct fsim_aim){.dir = ROOT, .name = name});
+		dir = made_dir(w, name);
+	}
+	return dir;
+}
+
 uint64_t fsim__make_file(struct fsim_worker *w, enum fsim_name name)
 {
 	make(w, CALL_MKNOD, ROOT, name);
@@ -618,7 +695,8 @@ int fsim__make_first(struct fsim_worker *w)
 	int err;
 
 	for (unsigned i = 0; i < FSIM_WANDER_DIRS; i++) {
-		wander_dirs[i] = made_dir(w, FSIM_WANDER_FIRST + i);
+		wander_dirs[i] =
+			made_dir_apart(w, FSIM_WANDER_FIRST + i, i ? wander_dirs[i - 1] : ROOT);
 		if (!wander_dirs[i])
 			return ERR_NOT_FOUND;
 	}

@@ -96,6 +96,11 @@ static void get(struct fsim_worker *w, uint64_t n)
 	buf_release(&b);
 }
 
+void fsim__files_get(struct fsim_worker *w)
+{
+	get(w, sim_below(fsim_cfg.registers));
+}
+
 static void put(struct fsim_worker *w, uint64_t n)
 {
 	struct history_op op = {.kind = HISTORY_WRITE, .key = n, .arg = ++last_value};

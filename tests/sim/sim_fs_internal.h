@@ -94,6 +94,8 @@ struct fsim_call {
 	uint64_t exec_ns, exec_end_ns; /* of the transaction that committed, or may have */
 	uint64_t stamp;		       /* of its commit; 0: nothing was committed */
 	uint32_t commits;
+	bool recalled;	  /* its change waited for a holder */
+	bool from_memory; /* a read of it was answered under a lease */
 	/* A call of several transactions has a record for each; the first one is the call's. */
 	bool stepwise;
 	struct fsim_call *whole; /* NULL: it is that one */
@@ -147,6 +149,11 @@ struct fsim_worker {
 	struct fsim_handle handles[FSIM_HANDLES];
 	uint64_t records; /* appended to logs */
 	struct fsim_locker *locker; /* of its locks; NULL: none yet */
+	const struct fsim_call *last;
+	const struct fsim_scene *scene; /* the last one that it joined */
+	uint64_t dawdle_ns;		/* it sleeps so long after each read of the store */
+	uint64_t patience_ns;		/* its change is interrupted after so long; 0: never */
+	struct env_timer impatience;
 };
 
 struct fsim_mount {
@@ -164,6 +171,7 @@ struct fsim_mount {
 	struct fsim_worker workers[FSIM_FIBERS_MAX];
 	uint32_t fibers_left;
 	struct fiber *waiter;
+	uint64_t lease_bytes;
 	bool replacing;
 	bool keeps_locks; /* decides alone where it can */
 	bool evicted;	  /* somebody closes its session, or has */
@@ -199,6 +207,25 @@ struct fsim_call *fsim__call_with(struct fsim_worker *w, const struct fsim_handl
 				  enum fsim_kind kind);
 struct fsim_handle *fsim__free_handle(struct fsim_worker *w);
 uint64_t fsim__make_file(struct fsim_worker *w, enum fsim_name name); /* in the root; 0: not yet */
+uint32_t fsim__group_of(uint64_t ino);
+uint64_t fsim__wander_dir(uint64_t n);				      /* counted round */
+struct fsim_handle *fsim__open_file(struct fsim_worker *w, uint64_t ino, bool append); /* or NULL */
+
+struct fsim_aim { /* arguments for any kind of call */
+	uint64_t dir, dir2, ino;
+	enum fsim_name name, name2;
+	uint32_t mode;
+	unsigned xattr;
+	struct fsim_handle *handle;
+};
+/* Makes the call and returns its record. NULL: it needs a handle, and @a has none. */
+const struct fsim_call *fsim__aimed_call(struct fsim_worker *w, enum fsim_kind kind,
+					 const struct fsim_aim *a);
+
+/* ---- sim_fs_scenes.c ---- */
+void fsim__scenes_start(void);
+bool fsim__scene_play(struct fsim_worker *w); /* false: none is due */
+void fsim__scene_await(const struct fsim_worker *w, uint64_t ns); /* sleeps at most so long */
 
 /* ---- sim_fs_data.c: holes, copies ---- */
 void fsim__data_call(struct fsim_worker *w);
@@ -214,6 +241,7 @@ struct slice fsim__list_with(struct slice list, uint32_t mode); /* as chmod make
 void fsim__files_init(void);
 int fsim__files_make(struct fsim_worker *w);
 void fsim__files_call(struct fsim_worker *w);
+void fsim__files_get(struct fsim_worker *w); /* of some register */
 int fsim__files_read(struct fs *fs); /* the last word */
 uint64_t fsim__files_judge(void);
 
@@ -234,6 +262,7 @@ struct fsim_tree {
 	uint32_t locks_left; /* inodes with locks of dead mounts, the last fsck said */
 };
 extern struct fsim_tree fsim_tree;
+int fsim__fsck_beside(struct fsim_worker *w); /* while others work; 0, or an outage */
 void fsim__inspect(struct sim_client_env *e);
 
 /* ---- sim_fs_model.c ---- */

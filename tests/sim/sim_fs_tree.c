@@ -131,6 +131,28 @@ static void check_all(struct fs *fs)
 	sim_trace("fsck: %u left by mounts that died", fsim_tree.left_count);
 }
 
+static void beside_report(void *ctx, const char *line)
+{
+	(void)ctx;
+	if (!is_foreign(line) && !is_lock(line))
+		(void)object_of(line);
+}
+
+int fsim__fsck_beside(struct fsim_worker *w)
+{
+	struct fs_fsck_options o = {.report = beside_report};
+	struct fs_fsck_result r = {0};
+	struct msg m = {""};
+	int err;
+
+	fsim__other_begin(w);
+	err = fs_fsck(w->m->fs, &o, &r, &m);
+	fsim__other_end(w, err);
+	if (err && !fsim__is_outage(err))
+		sim_violation("fsck: %s: %s", err_text(err), m.text);
+	return err;
+}
+
 /* ---- the tree ---- */
 
 static struct fsim_seen *seen_add(uint64_t ino)
@@ -246,6 +268,7 @@ void fsim__inspect(struct sim_client_env *e)
 	static struct fsim_mount m;
 	struct fs *fs;
 
+	m.lease_bytes = fsim_cfg.lease_bytes;
 	while (fsim__open(&m, e, &fs) != 0)
 		fiber_sleep(RETRY_NS);
 	close_all_others(m.kv);

@@ -28,6 +28,7 @@ struct options {
 	unsigned jobs;
 	unsigned limit_s; /* of processor time for one seed */
 	bool quiet, twice, first_only;
+	const char *load; /* as it was given, or NULL */
 	struct sim_swarm_options swarm;
 };
 
@@ -73,10 +74,13 @@ static void usage(FILE *f)
 	      "  -t, --trace        prints every event to stderr\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs or both (default: drawn)\n"
+	      "      --load KIND    kv, fs, both (default: drawn); leases: their load and faults "
+	      "only\n"
+	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
-	      "      --limit S      seconds of processor time after which a seed counts as hung (300)\n"
+	      "      --limit S      seconds of processor time after which a seed counts as hung "
+	      "(300)\n"
 	      "  -q, --quiet        prints failures and the sum only\n"
 	      "SIGINT: ends after the seeds under way, and prints the sum.\n"
 	      "Exit: 0 all passed, 1 some failed, 2 usage.\n",
@@ -105,7 +109,9 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_FS;
 	if (strcmp(text, "both") == 0)
 		return SIM_LOAD_BOTH;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs or both, not %s\n", text);
+	if (strcmp(text, "leases") == 0)
+		return SIM_LOAD_LEASES;
+	fprintf(stderr, "paxfs-sim: --load: kv, fs, both or leases, not %s\n", text);
 	exit(2);
 }
 
@@ -121,7 +127,7 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
-enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK };
+enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL };
 static const struct option longs[] = {
 	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
 	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
@@ -131,7 +137,7 @@ static const struct option longs[] = {
 	{"limit", required_argument, NULL, LIMIT}, {"quiet", no_argument, NULL, 'q'},
 	{"load", required_argument, NULL, LOAD},   {"attack", required_argument, NULL, ATTACK},
 	{"first", no_argument, NULL, FIRST},	   {"help", no_argument, NULL, 'h'},
-	{0}};
+	{"model-only", no_argument, NULL, MODEL},  {0}};
 
 static void parse(int argc, char **argv, struct options *o)
 {
@@ -177,9 +183,13 @@ static void parse(int argc, char **argv, struct options *o)
 			break;
 		case LOAD:
 			o->swarm.load = load_kind(optarg);
+			o->load = optarg;
 			break;
 		case ATTACK:
 			o->swarm.attack = attack(optarg);
+			break;
+		case MODEL:
+			sim_lease_unchecked = true;
 			break;
 		case LIMIT:
 			o->limit_s = (unsigned)number("--limit", optarg);
@@ -194,10 +204,6 @@ static void parse(int argc, char **argv, struct options *o)
 			usage(stderr);
 			exit(2);
 		}
-	}
-	if (optind < argc || o->jobs == 0 || o->jobs > JOBS_MAX) {
-		usage(stderr);
-		exit(2);
 	}
 }
 
@@ -258,6 +264,9 @@ static void add(struct totals *t, const struct sim_result *r)
 	s->snapshots += r->snapshots;
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		s->faults[i] += r->faults[i];
+	for (unsigned i = 0; i < SIM_SIGHT_COUNT; i++)
+		s->sights[i] += r->sights[i];
+	s->leased_ns += r->leased_ns;
 	t->hash = r->hash;
 }
 
@@ -287,8 +296,9 @@ static bool take(const struct options *o, struct totals *t, struct child *c, int
 	else if (WIFSIGNALED(status))
 		printf("seed %llu: DIED by signal %d (%s)\n", (unsigned long long)c->seed,
 		       WTERMSIG(status), strsignal(WTERMSIG(status)));
-	printf("seed %llu: FAILED at commit %s; replay: make sim SEED=%llu\n",
-	       (unsigned long long)c->seed, SIM_COMMIT, (unsigned long long)c->seed);
+	printf("seed %llu: FAILED at commit %s; replay: make sim SEED=%llu%s%s\n",
+	       (unsigned long long)c->seed, SIM_COMMIT, (unsigned long long)c->seed,
+	       o->load ? " LOAD=" : "", o->load ? o->load : "");
 	fflush(stdout);
 	return false;
 }
@@ -379,6 +389,11 @@ static void print_totals(const struct totals *t, double took)
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		if (s->faults[i])
 			printf("  %-34s %llu\n", sim_fault_text(i), (unsigned long long)s->faults[i]);
+	if (s->leased_ns)
+		printf("%.2f hours of load with leases; while leases were out:\n",
+		       (double)s->leased_ns / NS_PER_S / 3600);
+	for (unsigned i = 0; s->leased_ns && i < SIM_SIGHT_COUNT; i++)
+		printf("  %-42s %llu\n", sim_sight_text(i), (unsigned long long)s->sights[i]);
 	printf("%llu passed, %llu failed\n", (unsigned long long)t->passed,
 	       (unsigned long long)t->failed);
 }
@@ -390,6 +405,10 @@ int main(int argc, char **argv)
 	double begin = now_s();
 
 	parse(argc, argv, &o);
+	if (optind < argc || o.jobs == 0 || o.jobs > JOBS_MAX) {
+		usage(stderr);
+		return 2;
+	}
 	if (o.fresh && getrandom(&o.first, sizeof(o.first), 0) != (ssize_t)sizeof(o.first)) {
 		perror("paxfs-sim: getrandom");
 		return 1;

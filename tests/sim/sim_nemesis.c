@@ -513,6 +513,11 @@ static void draw_disk(struct sim_disk_faults *f)
 	f->engine_stall_ns = sim_between(NS_PER_MS, 2 * NS_PER_S);
 }
 
+bool sim_nemesis_has_room(void)
+{
+	return nem.damaged == 0;
+}
+
 void sim_nemesis_start(void)
 {
 	for (unsigned i = 0; i < ACT_COUNT; i++)

@@ -11,6 +11,9 @@
 #ifndef PAXFS_TESTS_SIM_SIM_NEMESIS_H
 #define PAXFS_TESTS_SIM_SIM_NEMESIS_H
 
+#include <stdbool.h>
+
+bool sim_nemesis_has_room(void); /* for faults of others: no disk is damaged */
 void sim_nemesis_start(void);	    /* draws kinds and rates */
 void sim_nemesis_heal_quorum(void); /* no new faults; a random majority of nodes is well again */
 void sim_nemesis_heal_all(void);

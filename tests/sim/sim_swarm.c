@@ -6,6 +6,7 @@
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_fs.h"
+#include "tests/sim/sim_lease_blows.h"
 #include "tests/sim/sim_load.h"
 #include "tests/sim/sim_nemesis.h"
 #include "tests/sim/sim_net.h"
@@ -14,6 +15,7 @@
 #define READY_MAX_NS	(60 * NS_PER_S)
 #define SAFETY_MIN_NS	(10 * NS_PER_S)
 #define SAFETY_MAX_NS	(60 * NS_PER_S)
+#define LEASES_NS	(180 * NS_PER_S) /* the safety phase of SIM_LOAD_LEASES */
 #define OWED_MAX_NS	(40 * NS_PER_S) /* until all calls have returned, a quorum being healthy */
 #define DEAD_MAX_NS	(75 * NS_PER_S) /* until locks of a dead client are free: its session must die */
 #define CONVERGE_MAX_NS (60 * NS_PER_S)
@@ -93,6 +95,43 @@ static void draw_fs(struct sim_fs_config *f, enum sim_load kind, const struct si
 	f->locks = (uint32_t)ONE_OF(2, 10, 20, 60);
 	f->registers = 6;
 	f->logs = 3;
+	f->lease_bytes = 1 << 20;
+}
+
+static void draw_leases(struct sim_cluster_config *c, struct sim_fs_config *f)
+{
+	c->grants_max = ONE_OF(0, 0, 0, 0, 0, 0, 4, 8, 8, 16) * (c->groups + 1);
+	c->old_ppm = c->nodes > 1 ? (uint32_t)ONE_OF(0, 0, 0, 0, 300000) : 0;
+	f->lease_bytes = ONE_OF(600, 3000, 1 << 20, 1 << 20, 1 << 20);
+	f->unleased_ppm = (uint32_t)ONE_OF(0, 300000, 600000);
+	f->interval_ns = ONE_OF(0, 500, 2000, 8000) * NS_PER_MS;
+}
+
+/* Small, so that an hour is cheap: the heartbeats of each replica cost time. */
+static void draw_leases_only(struct sim_cluster_config *c, struct sim_fs_config *f)
+{
+	c->nodes = c->replicas = sim_chance(40000) ? 5 : (uint32_t)ONE_OF(1, 3, 3, 3, 3);
+	c->groups = (uint32_t)ONE_OF(1, 2, 2);
+	c->leases = true;
+	c->segment_bytes = 256 * 1024;
+	draw_leases(c, f);
+	f->mounts = (uint32_t)ONE_OF(2, 2, 3);
+	f->fibers = (uint32_t)ONE_OF(1, 1, 2);
+	f->think_max_ns = 10 * NS_PER_S;
+	f->interval_ns = 3 * NS_PER_S;
+	sim_net_faults()->delay_max_ns = ONE_OF(120, 1000, 5000) * NS_PER_US;
+}
+
+static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_config *fs)
+{
+	if (o->attack)
+		sim_attack_start(o->attack);
+	if (o->attack || o->profile == SIM_QUIET)
+		return;
+	if (fs->interval_ns)
+		sim_blows_start();
+	if (o->load != SIM_LOAD_LEASES)
+		sim_nemesis_start();
 }
 
 /* Runs until @done says so; false when that takes longer than @max_ns. */
@@ -153,6 +192,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 	};
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		r->faults[i] = sim_fault_count(i);
+	memcpy(r->sights, sim_sights, sizeof(r->sights));
 }
 
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
@@ -161,7 +201,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	struct sim_load_config load;
 	struct sim_fs_config fs;
 	enum sim_load kind = draw_kind(seed, o);
-	uint64_t safety = o->safety_ns, judged, owed;
+	uint64_t safety = o->safety_ns, judged, owed, leased;
 
 	sim_world_init(seed);
 	sim_watch_init();
@@ -171,11 +211,16 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		kind = SIM_LOAD_KV;
 		sim_attack_configure(o->attack, &cluster, &load);
 	}
-	if (kind == SIM_LOAD_FS)
+	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);
+	if (kind == SIM_LOAD_LEASES)
+		draw_leases_only(&cluster, &fs);
+	else if (fs.mounts && o->profile == SIM_SWARM)
+		draw_leases(&cluster, &fs);
 	if (!safety)
-		safety = sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
+		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
+						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
 	sim_cluster_start(&cluster);
 	sim_trace("%u nodes, %u groups, %u replicas, leases %s; %u clients of %u fibers; "
 		  "%u mounts of %u",
@@ -187,12 +232,11 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	sim_fs_start(&fs);
 	if (!run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
-	if (o->attack)
-		sim_attack_start(o->attack);
-	else if (o->profile == SIM_SWARM)
-		sim_nemesis_start();
+	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
 	sim_attack_stop();
+	sim_blows_stop();
+	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;
 
 	sim_nemesis_heal_quorum();
 	sim_load_finish();
@@ -213,4 +257,5 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		sim_violation("the file system cannot be checked");
 	judged = sim_load_judge();
 	fill_result(out, judged, sim_fs_judge());
+	out->leased_ns = leased;
 }

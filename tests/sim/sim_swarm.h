@@ -10,13 +10,20 @@
 
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_attack.h"
+#include "tests/sim/sim_lease.h"
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
 	SIM_QUIET, /* none: for measuring */
 };
 
-enum sim_load { SIM_LOAD_DRAWN, SIM_LOAD_KV, SIM_LOAD_FS, SIM_LOAD_BOTH };
+enum sim_load {
+	SIM_LOAD_DRAWN,
+	SIM_LOAD_KV,
+	SIM_LOAD_FS,
+	SIM_LOAD_BOTH,
+	SIM_LOAD_LEASES, /* scenes and their blows, few other calls, no other faults */
+};
 
 struct sim_swarm_options {
 	enum sim_profile profile;
@@ -32,6 +39,8 @@ struct sim_result {
 	uint64_t steps, entries, batches, elections, snapshots;
 	uint64_t hash;
 	uint64_t faults[SIM_FAULT_COUNT];
+	uint64_t leased_ns; /* of the safety phase, if mounts answered from memory */
+	uint64_t sights[SIM_SIGHT_COUNT];
 };
 
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out);

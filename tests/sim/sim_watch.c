@@ -16,6 +16,7 @@
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_internal.h"
+#include "tests/sim/sim_lease.h"
 #include "txn/tsm.h"
 
 #define CORES_MAX 512u
@@ -195,6 +196,7 @@ static uint64_t last_committed(const struct paxos_update *up)
 
 int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up)
 {
+	uint64_t led = p->state == PAXOS_ST_LEADING ? p->ballot : 0;
 	int err = __real_paxos_step(p, ev, up);
 	struct core *c = core_of(p);
 
@@ -220,6 +222,7 @@ int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxo
 	if (up->role_changed && p->state == PAXOS_ST_LEADING)
 		sim_watch_stats.elections++;
 	check_leases(c);
+	sim_sight_step(p, ev, led);
 	return err;
 }
 
@@ -233,6 +236,8 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	int err = __real_tsm_end_entry(t);
 
 	tsm_audit(t);
+	if (!err)
+		sim_lease_on_entry(t);
 	sim_attack_on_entry(t);
 	return err;
 }

@@ -1,6 +1,7 @@
 #!/bin/bash
 # The simulator in `make test`: seeds that once showed something (seeds.txt), two runs of the same seeds that
-# must be the same, and FIXED seeds from 1 on. No fresh ones: those are `make sim-fresh`.
+# must be the same, and FIXED seeds from 1 on, and attacks on leases. No fresh ones:
+# those are `make sim-fresh`.
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -35,5 +36,7 @@ echo "the same seed, the same run"
 run --from 1 --seeds 4 --twice
 echo "fixed seeds"
 run --from 1 --seeds "$FIXED" --jobs "$JOBS"
+echo "attacks on leases"
+run --load leases --from 1 --seeds 20 --jobs "$JOBS"
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

@@ -11,6 +11,7 @@ BUILD=${BUILD:-build}
 LIMIT=${LIMIT:-600}
 PICK=${PICK:-0}
 QUICK="ack-before-sync log-recycled vote-without-locks reply-forgotten lock-no-recall watch-not-told"
+QUICK+=" grant-deposed-votes grant-while-queued grant-stale-model"
 QUICK_SEEDS=40
 seeds=1000000
 SIM_JOBS=${SIM_JOBS:-1}
@@ -26,8 +27,7 @@ fail() {
 
 # What a mutant leaves unused is no error.
 build() {
-	make -C "$work/tree" --no-print-directory -s BUILD=build WARN="-std=c11 -w" CONVERSION= \
-		build/paxfs-sim
+	make -C "$work/tree" --no-print-directory -s BUILD=build WARN="-std=c11 -w" CONVERSION= OPT=-O2 "$1"
 }
 
 folders=(base net wal consensus txn kv fs)
@@ -37,47 +37,79 @@ copy_tree() {
 	rm -rf "$work/tree"
 	mkdir -p "$work/tree/tests" "$work/tree/build"
 	cp -a Makefile "${folders[@]}" mount tools "$work/tree/"
-	cp -a tests/sim tests/check "$work/tree/tests/"
+	cp -a tests/sim tests/check tests/lib tests/unit "$work/tree/tests/"
 	if [ "$BUILD" = build ]; then
 		(cd build && find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0) |
 			tar -C build --null -T - -c | tar -C "$work/tree/build" -x
 	fi
-	build >"$work/base.log" 2>&1 || fail "the copy does not build: $(tail -1 "$work/base.log")"
+	build build/paxfs-sim >"$work/base.log" 2>&1 || fail "the copy does not build: $(tail -1 "$work/base.log")"
 }
 
-# The bug's name is the patch's, its description the patch's first line; the second may be "options: " and
-# what the simulator is to be told, for bugs that only a directed attack finds soon.
+# The objects of the C files that the patch $1 changes.
+objects_of() {
+	sed -n 's|^+++ b/\([^[:space:]]*\)\.c\b.*|build/\1.o|p' "$1"
+}
+
+apply() {
+	objects_of "$1" | tar -C "$work/tree" -T - -cf "$work/objects.tar"
+	patch -d "$work/tree" -p1 -s -F 3 <"$1"
+}
+
+# Puts the objects back too, so that the next mutant compiles only its own files.
+revert() {
+	patch -d "$work/tree" -p1 -s -R -F 3 <"$1" >/dev/null
+	tar -C "$work/tree" --touch -xf "$work/objects.tar"
+}
+
+# simulate NAME OPTION...: prints what caught the mutant, if anything did.
+simulate() {
+	local out=$work/$1.out err=$work/$1.err seed what
+
+	timeout --signal=KILL "$LIMIT" "$work/tree/build/paxfs-sim" --quiet --first --jobs "$SIM_JOBS" \
+		--limit 60 --seeds "$seeds" "${@:2}" >"$out" 2>"$err" || true
+	seed=$(grep -am1 -oE '^seed [0-9]+: (FAILED|HANGS|DIED)' "$out") || return 0
+	what=$(grep -am1 '^VIOLATION' "$err" | sed 's/^VIOLATION seed [0-9]* at [0-9.]* s, //' || true)
+	echo "${seed%%:*}: ${what:-$seed}"
+}
+
+# unit_test NAME FILE WORD: builds tests/unit/FILE, and runs the tests whose names contain WORD.
+unit_test() {
+	build "build/tests/unit/$2" >"$work/$1.log" 2>&1 || fail "$2 does not build with $1"
+	"$work/tree/build/tests/unit/$2" "$3" >"$work/$1.out" 2>&1
+}
+
+# The bug's name is the patch's, its description the patch's first line. The second may be "options: " and
+# what the simulator is to be told, for bugs that only a directed attack finds soon; or "test: FILE WORD",
+# for bugs out of the simulator's reach.
 run_one() {
-	local name=$1 patch=$root/tests/mutants/$1.patch text start took seed what options
+	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test
 
 	text=$(head -1 "$patch")
 	read -ra options < <(sed -n '2s/^options: //p' "$patch") || options=()
+	read -ra test < <(sed -n '2s/^test: //p' "$patch") || test=()
 	if ! patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		failed=$((failed + 1))
 		echo "| $name | $text | **does not apply any more**: $(tail -1 "$work/$name.log") | |"
 		return
 	fi
-	patch -d "$work/tree" -p1 -s -F 3 <"$patch" >"$work/$name.log" 2>&1
-	start=$(date +%s)
-	if ! build >"$work/$name.log" 2>&1; then
-		failed=$((failed + 1))
-		echo "| $name | $text | **does not build**: $(grep -m1 error "$work/$name.log") | |"
-		patch -d "$work/tree" -p1 -s -R -F 3 <"$patch" >/dev/null
-		return
+	[ ${#test[@]} -eq 0 ] || unit_test "$name" "${test[@]}" || fail "${test[*]} fails without $name"
+	apply "$patch" >"$work/$name.log" 2>&1
+	start=$SECONDS
+	if [ ${#test[@]} -gt 0 ]; then
+		unit_test "$name" "${test[@]}" || by=${test[*]}
+	elif build build/paxfs-sim >"$work/$name.log" 2>&1; then
+		by=$(simulate "$name" "${options[@]}")
+	else
+		verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
 	fi
-	timeout --signal=KILL "$LIMIT" "$work/tree/build/paxfs-sim" --quiet --first --jobs "$SIM_JOBS" \
-		--limit 60 --seeds "$seeds" "${options[@]}" >"$work/$name.out" 2>"$work/$name.err" || true
-	took=$(($(date +%s) - start))
-	patch -d "$work/tree" -p1 -s -R -F 3 <"$patch" >/dev/null
-	seed=$(grep -am1 -oE '^seed [0-9]+: (FAILED|HANGS|DIED)' "$work/$name.out" || true)
-	what=$(grep -am1 '^VIOLATION' "$work/$name.err" | sed 's/^VIOLATION seed [0-9]* at [0-9.]* s, //' || true)
-	if [ -n "$seed" ]; then
+	revert "$patch"
+	if [ -n "$by" ]; then
 		passed=$((passed + 1))
-		printf '| %s | %s | %s s | %s: %s |\n' "$name" "$text" "$took" "${seed%%:*}" "${what:-$seed}"
+		echo "| $name | $text | $((SECONDS - start)) s | $by |"
 		rm -f "$work/$name".{out,err,log}
 	else
 		failed=$((failed + 1))
-		printf '| %s | %s | **survived %s s** | |\n' "$name" "$text" "$took"
+		echo "| $name | $text | **$verdict $((SECONDS - start)) s** | |"
 	fi
 }
 

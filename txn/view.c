@@ -56,7 +56,7 @@ static bool view_item(void *ctx, struct slice key, const struct txn_value *v)
 	enc_u64(&w->reply, w->read->kind == TXN_SCAN_REF ? REPLY_ITEM_REF : REPLY_ITEM);
 	enc_bytes(&w->reply, key);
 	enc_u64(&w->reply, v->version);
-	enc_bytes(&w->reply, w->read->kind == TXN_SCAN_KEYS ? (struct slice){0} : v->value);
+	enc_bytes(&w->reply, w->read->kind != TXN_SCAN_KEYS ? v->value : (struct slice){0});
 	if (w->read->kind == TXN_SCAN_REF) {
 		w->unknown = !follow(w, key, &ref);
 		add_value(w, &ref);

@@ -1,5 +1,5 @@
 /* Reading: inode and blocks of one moment. */
-#include "fs/fs_internal.h"
+#include "fs/read_ahead.h"
 
 #define READ_SIZE_MAX  WRITE_SIZE_MAX
 #define FAR_TRIES_MAX  4u /* of the two-request way, before one transaction over both groups */
@@ -9,7 +9,7 @@ static uint32_t block_count(uint64_t offset, size_t len)
 	return (uint32_t)((offset + len - 1) / BLOCK_SIZE - offset / BLOCK_SIZE + 1);
 }
 
-static void get_blocks(struct fs_op *op, uint64_t data_id, uint64_t offset, size_t len)
+void fs__get_blocks(struct fs_op *op, uint64_t data_id, uint64_t offset, size_t len)
 {
 	uint64_t first = offset / BLOCK_SIZE;
 	uint32_t n = block_count(offset, len);
@@ -29,12 +29,13 @@ static void get_inode(struct fs_op *op, fs_ino ino)
 	txn_get(&op->m, fs__key_slice(&k));
 }
 
-/* Bytes [offset, end) from the blocks that reads @from.. returned; absent ones are zeros. */
-static int take_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
-		       struct buf *out)
+int fs__take_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
+		    struct buf *out)
 {
 	uint64_t first = offset / BLOCK_SIZE;
 
+	if (offset < end && buf_reserve(out, (size_t)(end - offset)) != 0)
+		return ERR_NOMEM;
 	while (offset < end) {
 		uint64_t block = offset / BLOCK_SIZE;
 		size_t at = offset % BLOCK_SIZE;
@@ -77,7 +78,7 @@ static int read_together(struct fs_op *op, fs_ino ino, struct fs_inode *rec, uin
 
 	fs__op_reset(op);
 	get_inode(op, ino);
-	get_blocks(op, data_id, offset, len);
+	fs__get_blocks(op, data_id, offset, len);
 	err = fs__op_read(op);
 	if (!err)
 		err = take_inode(op, ino, 0, rec);
@@ -85,7 +86,7 @@ static int read_together(struct fs_op *op, fs_ino ino, struct fs_inode *rec, uin
 		return err;
 	if (rec->data_id != data_id)
 		return ERR_ABORTED;
-	return take_blocks(op, 1, offset, clamp_end(rec, offset, len), out);
+	return fs__take_blocks(op, 1, offset, clamp_end(rec, offset, len), out);
 }
 
 /* Blocks of another group, then the inode: they belong together if the inode is what it was before
@@ -98,10 +99,10 @@ static int read_apart(struct fs_op *op, fs_ino ino, struct fs_inode *rec, uint64
 	int err;
 
 	fs__op_reset(op);
-	get_blocks(op, before.data_id, offset, len);
+	fs__get_blocks(op, before.data_id, offset, len);
 	err = fs__op_read(op);
 	if (!err)
-		err = take_blocks(op, 0, offset, clamp_end(&before, offset, len), out);
+		err = fs__take_blocks(op, 0, offset, clamp_end(&before, offset, len), out);
 	if (err)
 		return err;
 	err = fs__inode_get(op->fs, ino, rec);
@@ -135,6 +136,32 @@ int fs__read_stripe(struct fs *fs, fs_ino ino, struct fs_inode *rec, uint64_t of
 	return err;
 }
 
+/* As fs__read_stripe, beginning with the bytes that were read ahead. The inode that is read after
+ * them, alone or with the rest, tells whether they are still true. */
+static int read_with_ahead(struct fs_file *f, struct fs_inode *rec, uint64_t offset, size_t len,
+			   struct buf *out)
+{
+	fs_ino ino = f->node->ino;
+	size_t mark = out->len, got;
+	struct fs_contents of;
+	int err = fs__ahead_take(f, offset, len, out, &of);
+
+	if (err)
+		return err;
+	got = out->len - mark;
+	if (got > 0) {
+		if (got == len || offset + got == of.size)
+			err = fs__inode_get(f->fs, ino, rec);
+		else
+			err = fs__read_stripe(f->fs, ino, rec, offset + got, len - got, out);
+		if (err || fs__contents_eq(of, fs__contents_of(rec)))
+			return err;
+		fs__ahead_drop(f);
+		buf_resize(out, mark);
+	}
+	return fs__read_stripe(f->fs, ino, rec, offset, len, out);
+}
+
 static int readable(const struct fs_file *f)
 {
 	if (!(f->flags & FS_O_READ))
@@ -163,7 +190,7 @@ static int read_range(struct fs_file *f, uint64_t offset, size_t len, struct buf
 
 		if (n > in_stripe)
 			n = (size_t)in_stripe;
-		err = fs__read_stripe(f->fs, f->node->ino, &rec, offset, n, out);
+		err = read_with_ahead(f, &rec, offset, n, out);
 		if (err)
 			return err;
 		if (out->len - before < n)

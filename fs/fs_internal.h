@@ -83,6 +83,24 @@ struct fs_node {
 	UT_hash_handle hh;
 };
 
+/* ---- read-ahead (read_ahead.h) ---- */
+
+struct fs_contents { /* names one state of a file's bytes */
+	uint64_t data_id, data_version, size;
+};
+
+struct fs_ahead { /* of an open file */
+	uint64_t next;	       /* where its last read ended */
+	uint64_t run;	       /* bytes that it has read in sequence */
+	struct fs_contents of; /* as known before any of the pieces was asked for */
+	TAILQ_HEAD(fs_pieces, fs_piece) pieces;
+	uint32_t count, flights; /* pieces; those of them that have not arrived */
+	struct fs_waiters waiters;
+	bool reading; /* it is one of the readers, which share the memory */
+	uint64_t read_ns;
+	TAILQ_ENTRY(fs_ahead) link;
+};
+
 /* ---- the file system object ---- */
 
 struct fs_task { /* a background fiber */
@@ -142,6 +160,12 @@ struct fs {
 		uint32_t count;
 		bool running;
 	} atime;
+	struct {
+		TAILQ_HEAD(fs_readers, fs_ahead) readers; /* the least recent one first */
+		uint32_t reader_count;
+		uint32_t pieces; /* with dropped ones that are still under way */
+		uint32_t flights_max;
+	} ahead;
 	LIST_HEAD(fs_tasks, fs_task) tasks;
 	bool closing;
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */
@@ -330,6 +354,7 @@ struct fs_file {
 	uint64_t vain_from, vain_to; /* of which pages were refused for that (fs_read_pages) */
 	struct fs_locker *lockers; /* owned */
 	uint32_t locker_count;
+	struct fs_ahead ahead;
 };
 
 struct fs_node *fs__node_get(struct fs *fs, fs_ino ino);
@@ -445,6 +470,11 @@ int fs__set_size(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t size,
  * there are, and what takes them off. Returns whether it does, then with *perm as it will be. */
 bool fs__add_setid_kill(struct fs_op *op, fs_ino ino, const struct fs_inode *rec,
 			const struct fs_writer *w, uint16_t *perm);
+/* Adds the reads of the blocks of [offset, offset + len). */
+void fs__get_blocks(struct fs_op *op, uint64_t data_id, uint64_t offset, size_t len);
+/* Appends bytes [offset, end) from the blocks that reads @from.. returned; absent ones are zeros. */
+int fs__take_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
+		    struct buf *out);
 /* What is there of [offset, offset + len), which lies in one stripe, appended to @out; @rec: the
  * inode of that moment. */
 int fs__read_stripe(struct fs *fs, fs_ino ino, struct fs_inode *rec, uint64_t offset, size_t len,

@@ -195,6 +195,7 @@ static struct fs *fs_new(const struct fs_backend *b, const struct fs_options *o)
 	fs__holds_init(fs);
 	TAILQ_INIT(&fs->pool.waiters);
 	TAILQ_INIT(&fs->reap.jobs);
+	TAILQ_INIT(&fs->ahead.readers);
 	TAILQ_INIT(&fs->closers);
 	LIST_INIT(&fs->tasks);
 	LIST_INIT(&fs->files);
@@ -204,7 +205,7 @@ static struct fs *fs_new(const struct fs_backend *b, const struct fs_options *o)
 static void fs_free(struct fs *fs)
 {
 	CHECK(fs->nodes == NULL && LIST_EMPTY(&fs->tasks) && TAILQ_EMPTY(&fs->reap.jobs));
-	CHECK(fs->atime.count == 0);
+	CHECK(fs->atime.count == 0 && fs->ahead.pieces == 0);
 	lock__free(fs);
 	fs__holds_free(fs);
 	fs__hints_release(&fs->hints);

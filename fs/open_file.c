@@ -1,5 +1,5 @@
 /* Nodes (inodes that this mount holds open or is busy with) and open files. */
-#include "fs/fs_internal.h"
+#include "fs/read_ahead.h"
 
 struct fs_node *fs__node_find(struct fs *fs, fs_ino ino)
 {
@@ -113,6 +113,8 @@ int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_w
 	}
 	f = mem_must_alloc(sizeof(*f));
 	*f = (struct fs_file){.fs = fs, .node = n, .flags = flags};
+	TAILQ_INIT(&f->ahead.pieces);
+	TAILQ_INIT(&f->ahead.waiters);
 	LIST_INSERT_HEAD(&fs->files, f, link);
 	fs->stats.open_files++;
 	if (flags & FS_O_TRUNC) {
@@ -140,6 +142,7 @@ void fs_file_close(struct fs_file *f)
 	struct fs_node *n = f->node;
 
 	CHECK(n->opens > 0);
+	fs__ahead_drop(f);
 	LIST_REMOVE(f, link);
 	n->opens--;
 	n->writers -= (f->flags & FS_O_WRITE) != 0;

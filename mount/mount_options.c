@@ -17,6 +17,7 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .session_ns = KV_SESSION_NS_DEFAULT,
 				    .max_background = 64,
 				    .lease_cache_mib = 64,
+				    .read_ahead_mib = 32,
 				    .max_inodes = 1000000};
 }
 
@@ -157,6 +158,7 @@ static const struct number numbers[] = {
 	NUMBER("max_background", max_background, false, 1, 65535, "1 to 65535"),
 	NUMBER("max_inodes", max_inodes, false, 100, UINT32_MAX, "at least 100"),
 	NUMBER("lease_cache", lease_cache_mib, false, 1, 65536, "1 to 65536 (MiB)"),
+	NUMBER("readahead", read_ahead_mib, false, 0, 4096, "0 to 4096 (MiB)"),
 };
 
 _Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,

@@ -293,6 +293,7 @@ static int connect_store(struct mount *mt)
 				       .session_ns = mt->cfg->options->session_ns};
 	struct fs_options o = {.session_ended = session_ended,
 			       .session_ctx = mt,
+			       .read_ahead_bytes = (uint64_t)mt->cfg->options->read_ahead_mib << 20,
 			       .read_only = mt->cfg->options->read_only,
 			       .noatime = mt->cfg->options->noatime,
 			       .atime = mt->cfg->options->strictatime,

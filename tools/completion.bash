@@ -39,7 +39,7 @@ _paxfs_mount_options() {
 	mapfile -t COMPREPLY < <(compgen -P "$before" -W "ro rw noatime relatime timeout= allow_other
 		nolease lease_cache= entry_timeout= attr_timeout=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
-		session_timeout= debug" \
+		session_timeout= readahead= debug" \
 		-- "${cur##*,}")
 }
 

@@ -48,7 +48,7 @@ test_mount_options() { # as mount(8) hands them on; -f: nothing is mounted
 	for o in ro rw allow_other default_permissions suid nosuid dev nodev exec noexec locallocks noprune debug \
 		sync async dirsync noatime relatime strictatime atime norelatime nostrictatime lazytime nolazytime \
 		diratime nodiratime iversion noiversion silent loud timeout=5 session_timeout=30 max_background=9 \
-		max_inodes=5000 fsname=x defaults auto noauto user nouser users owner noowner group nogroup nofail \
+		max_inodes=5000 readahead=8 fsname=x defaults auto noauto user nouser users owner noowner group nogroup nofail \
 		_netdev x-systemd.automount comment=x remount; do
 		(exec -a mount.paxfs "$PAXFS" 127.0.0.1:1 /mnt -n -v -t paxfs -N 1 -f -o "$o") || wrong=1
 	done

@@ -33,6 +33,9 @@ static void takes_what_it_knows(void)
 	CHECK_TRUE(o.read_only && o.noatime && !o.suid);
 	CHECK_U64_EQ(o.timeout_ns, 1500000000u);
 	CHECK_U64_EQ(o.max_background, 9);
+	CHECK_U64_EQ(o.read_ahead_mib, 32);
+	CHECK_OK(mount_options_parse(&o, "readahead=0", &m));
+	CHECK_U64_EQ(o.read_ahead_mib, 0);
 	CHECK_U64_EQ(o.max_inodes, 1000000);
 	CHECK_OK(mount_options_parse(&o, "max_inodes=100,noprune", &m));
 	CHECK_U64_EQ(o.max_inodes, 100);
@@ -89,6 +92,7 @@ static void refuses_the_unknown_by_name(void)
 {
 	static const char *const bad[] = {"frob", "ro,timeout=soon", "max_background=0",
 					  "timeout=", "timeout=-1", "max_background=x",
+					  "readahead=4097", "readahead=8M",
 					  "max_inodes=99", "max_inodes=4294967296", "max_inodes=-1",
 					  "session_timeout=4.9", "session_timeout=3601",
 					  "session_timeout="};

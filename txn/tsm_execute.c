@@ -10,7 +10,8 @@
 struct overlay_node {
 	RB_ENTRY(overlay_node) node;
 	struct slice key; /* data */
-	struct buf value;
+	struct slice value; /* in `copy`, or in the part if a PUT came last */
+	struct buf copy;
 	uint64_t version; /* before */
 	bool existed, exists;
 	uint8_t data[];
@@ -424,7 +425,7 @@ static struct overlay_node *node_add(struct tsm *t, struct slice key)
 	return n;
 }
 
-/* The working copy of a key; NULL when the store failed. */
+/* The working state of a key; NULL when the store failed. A new one has its value in t->value. */
 static struct overlay_node *working(struct tsm *t, struct slice key)
 {
 	struct overlay_node *n = node_find(t, key);
@@ -440,11 +441,7 @@ static struct overlay_node *working(struct tsm *t, struct slice key)
 	n = node_add(t, key);
 	n->existed = n->exists = err == 0;
 	n->version = version;
-	buf_add_slice(&n->value, value);
-	if (!buf_ok(&n->value)) {
-		txn__fail(t, ERR_NOMEM); /* a shorter record would change what the rest does */
-		return NULL;
-	}
+	n->value = value;
 	return n;
 }
 
@@ -455,7 +452,7 @@ void txn__changes_drop(struct tsm *t)
 	for (n = RB_MIN(overlay, &t->overlay); n; n = next) {
 		next = RB_NEXT(overlay, &t->overlay, n);
 		RB_REMOVE(overlay, &t->overlay, n);
-		buf_release(&n->value);
+		buf_release(&n->copy);
 		mem_free(n);
 	}
 	CHECK(RB_EMPTY(&t->overlay));
@@ -481,8 +478,8 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		buf_reset(&t->enc);
 		buf_add_be64(&t->enc, version);
 		buf_add_be64(&t->enc, stamp);
-		buf_add_slice(&t->enc, buf_slice(&n->value));
-		if (!buf_ok(&t->enc) || !buf_ok(&n->value))
+		buf_add_slice(&t->enc, n->value);
+		if (!buf_ok(&t->enc))
 			txn__fail(t, ERR_NOMEM);
 		else
 			txn__store_put(t, TXN_TABLE_DATA, n->key, buf_slice(&t->enc));
@@ -520,21 +517,21 @@ static int mutate_field(struct tsm *t, struct overlay_node *n, const struct txn_
 
 	if (!n->exists)
 		return ERR_ABSENT_RECORD;
-	if ((size_t)u->field.offset + u->field.width > n->value.len)
+	if ((size_t)u->field.offset + u->field.width > n->copy.len)
 		return ERR_BAD_FIELD;
 	if (u->kind == TXN_SET && !u->now) {
-		memcpy(n->value.data + u->field.offset, u->value.p, u->value.len);
+		memcpy(n->copy.data + u->field.offset, u->value.p, u->value.len);
 		return 0;
 	}
-	v = field_get(buf_slice(&n->value), u->field);
+	v = field_get(buf_slice(&n->copy), u->field);
 	if (u->kind == TXN_ADD)
 		v += operand;
 	else if (u->kind == TXN_TOUCH)
 		v = touched(t, u, stamp, v);
 	else if (u->kind == TXN_SET || operand > v)
 		v = operand;
-	field_put(&n->value, u->field, v);
-	*number = field_get(buf_slice(&n->value), u->field);
+	field_put(&n->copy, u->field, v);
+	*number = field_get(buf_slice(&n->copy), u->field);
 	return 0;
 }
 
@@ -546,16 +543,16 @@ static int mutate_bytes(struct overlay_node *n, const struct txn_mut *u)
 	if (end > VALUE_SIZE_MAX)
 		return ERR_TOO_BIG;
 	if (!n->exists)
-		buf_reset(&n->value);
+		buf_reset(&n->copy);
 	n->exists = true;
-	if (n->value.len < end)
-		buf_resize(&n->value, end);
-	if (!buf_ok(&n->value))
+	if (n->copy.len < end)
+		buf_resize(&n->copy, end);
+	if (!buf_ok(&n->copy))
 		return ERR_NOMEM;
 	for (size_t i = 0; u->kind == TXN_OR && i < u->value.len; i++)
-		n->value.data[i] |= u->value.p[i];
+		n->copy.data[i] |= u->value.p[i];
 	if (u->kind == TXN_PATCH && u->value.len)
-		memcpy(n->value.data + at, u->value.p, u->value.len);
+		memcpy(n->copy.data + at, u->value.p, u->value.len);
 	return 0;
 }
 
@@ -607,35 +604,28 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t *number
 static int mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number)
 {
 	struct overlay_node *n;
+	int err = 0;
 
 	if (u->kind == TXN_DELETE_RANGE)
 		return delete_range(t, u, number);
 	n = working(t, u->key);
 	if (!n)
 		return t->err;
-	switch (u->kind) {
-	case TXN_PUT:
-		n->exists = true;
-		return buf_set(&n->value, u->value);
-	case TXN_DELETE:
-		n->exists = false;
+	if (u->kind == TXN_PUT || u->kind == TXN_DELETE) { /* they need no copy of the value */
+		n->exists = u->kind == TXN_PUT;
+		n->value = n->exists ? u->value : (struct slice){0};
 		return 0;
-	case TXN_CUT:
-		if (n->exists && n->value.len > u->number)
-			buf_resize(&n->value, (size_t)u->number);
-		return 0;
-	case TXN_PATCH:
-	case TXN_OR:
-		return mutate_bytes(n, u);
-	case TXN_ADD:
-	case TXN_MAX:
-	case TXN_SET:
-	case TXN_TOUCH:
-		return mutate_field(t, n, u, stamp, number);
-	case TXN_DELETE_RANGE:
-		break;
 	}
-	return ERR_PROTO;
+	if (n->value.p != n->copy.data && buf_set(&n->copy, n->value) != 0)
+		return ERR_NOMEM;
+	if (u->kind == TXN_PATCH || u->kind == TXN_OR)
+		err = mutate_bytes(n, u);
+	else if (u->kind != TXN_CUT)
+		err = mutate_field(t, n, u, stamp, number);
+	else if (n->copy.len > u->number)
+		buf_resize(&n->copy, (size_t)u->number);
+	n->value = buf_slice(&n->copy);
+	return err;
 }
 
 static int do_mutations(struct tsm *t, uint64_t stamp)

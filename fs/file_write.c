@@ -160,13 +160,14 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, n->seen.size);
 	else if (how->append)
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, offset);
-	fs__add_capability_kill(op, n->ino, &n->seen);
-	x.kills = fs__add_setid_kill(op, n->ino, &n->seen, how->writer, &x.perm);
-	x.gap = add_gap(op, n, offset, how->append);
+	/* The first mutation's group coordinates. Any other group would log the blocks, too. */
 	if (how->sparse)
-		x.gap |= add_sparse(op, n, offset, data);
+		x.gap = add_sparse(op, n, offset, data);
 	else
 		fs__add_blocks(op, data_id, offset, data);
+	fs__add_capability_kill(op, n->ino, &n->seen);
+	x.kills = fs__add_setid_kill(op, n->ino, &n->seen, how->writer, &x.perm);
+	x.gap |= add_gap(op, n, offset, how->append);
 	mark_stripes(op, n, offset, data.len);
 	txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, x.end);
 	fs__add_write_times(op, n->ino);

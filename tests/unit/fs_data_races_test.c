@@ -546,6 +546,27 @@ FSC_CASE(times_in_answers_do_not_go_back)
 	fs_file_close(f);
 }
 
+static uint8_t home_kind;
+
+static void note_home(struct fsx *x, const struct txn_mini *mini)
+{
+	(void)x;
+	if (mini->mut_count > 0)
+		home_kind = mini->muts[0].key.p[TXN_KEY_HEAD - 1];
+}
+
+/* The group of the first mutation logs all parts. */
+FSC_CASE(a_write_behind_a_gap_is_coordinated_at_its_blocks)
+{
+	fs_ino ino;
+	struct fs_file *f = make(m, "f", &ino);
+
+	m->x->before = note_home;
+	fsc_write(f, STRIPE_SIZE, some(MIB));
+	CHECK_INT_EQ(home_kind, TXN_KEY_KIND_BLOCK);
+	fs_file_close(f);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_hole_is_punched_beside_writers),
 	CHECK_TEST(the_edge_changes_meanwhile),
@@ -559,5 +580,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_late_answer_does_not_fill_a_gap),
 	CHECK_TEST(a_supposed_version_is_never_ahead),
 	CHECK_TEST(times_in_answers_do_not_go_back),
+	CHECK_TEST(a_write_behind_a_gap_is_coordinated_at_its_blocks),
 };
 CHECK_MAIN(tests)

@@ -12,6 +12,7 @@ void engine__init(struct engine *e, const struct engine_ops *ops)
 	CHECK(pthread_mutex_init(&e->groups_lock, NULL) == 0);
 	SLIST_INIT(&e->groups);
 	atomic_init(&e->unflushed_bytes, 0);
+	atomic_init(&e->held_bytes, 0);
 	atomic_init(&e->wants_flush, false);
 	atomic_init(&e->wants_room, false);
 	atomic_init(&e->reserve_missing, 0);
@@ -137,13 +138,15 @@ void engine_del(struct engine_group *g, enum engine_table t, struct slice key)
 
 void engine_commit(struct engine_group *g, uint64_t applied_slot)
 {
-	uint64_t bytes = g->batch->bytes;
+	const struct engine_layer *batch = g->batch;
+	uint64_t bytes = batch->bytes;
 
 	CHECK(g->in_batch && applied_slot >= engine_applied(g));
 	g->engine->ops->commit(g, applied_slot);
 	CHECK(g->batch->count == 0 && engine_applied(g) == applied_slot);
 	/* Behind the commit: a flush in between counts too much as unflushed, never too little. */
-	atomic_fetch_add(&g->engine->unflushed_bytes, bytes);
+	if (g->batch == batch)
+		atomic_fetch_add(&g->engine->unflushed_bytes, bytes);
 	g->in_batch = false;
 }
 
@@ -187,7 +190,9 @@ bool engine_wants_flush(struct engine *e)
 
 uint64_t engine_unflushed_bytes(struct engine *e)
 {
-	return atomic_load(&e->unflushed_bytes);
+	uint64_t held = atomic_load(&e->held_bytes); /* first: bytes move from here to there */
+
+	return held + atomic_load(&e->unflushed_bytes);
 }
 
 void engine_stats_get(struct engine *e, struct engine_stats *out)

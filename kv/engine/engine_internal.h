@@ -64,7 +64,8 @@ struct engine {
 	const struct engine_ops *ops;
 	pthread_mutex_t groups_lock; /* of the list; its elements never leave */
 	SLIST_HEAD(engine_groups, engine_group) groups;
-	_Atomic uint64_t unflushed_bytes;
+	_Atomic uint64_t unflushed_bytes; /* without held_bytes */
+	_Atomic uint64_t held_bytes;	  /* of batches that the implementation holds: see commit */
 	_Atomic uint64_t reserve_missing;
 	atomic_bool wants_flush;  /* memory fills */
 	atomic_bool wants_room;	  /* so that what was deleted makes room */
@@ -84,7 +85,8 @@ struct engine_ops {
 	int (*get)(struct engine_group *g, struct engine_pos pos, struct buf *out);
 	unsigned (*sources)(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			    struct engine_source **out); /* newest first */
-	/* Takes all nodes of g->batch and sets g->applied. */
+	/* Takes all nodes of g->batch and sets g->applied. It may hold the whole layer and leave
+	 * an empty one; then it counts these bytes itself. */
 	void (*commit)(struct engine_group *g, uint64_t applied);
 	int (*flush)(struct engine *e);
 	int (*view_new)(struct engine_group *g, struct engine_view **out);

@@ -15,9 +15,6 @@
 #define KEY_GROUP   "group/" /* and the id, u32 big-endian */
 #define RECORD_SIZE 12u	     /* generation u32, applied u64; little-endian */
 
-/* A batch larger than that is not kept for the next commit. */
-#define WRITES_KEPT_MAX (1024u * 1024u)
-
 /* ---- keys ---- */
 
 struct slice rocks__key(uint8_t out[ROCKS_KEY_MAX], uint32_t group, uint32_t generation,
@@ -110,15 +107,6 @@ int rocks__read(struct rocks *r, const rocksdb_readoptions_t *how, unsigned fami
 	return err;
 }
 
-int rocks__get(struct engine_group *base, struct engine_pos pos, struct buf *out)
-{
-	struct rocks *r = rocks_of(base->engine);
-	uint8_t key[ROCKS_KEY_MAX];
-	struct slice k = rocks__key(key, base->id, rocks_group(base)->generation, pos.key);
-
-	return rocks__read(r, r->read, ROCKS_TABLE(pos.table), k, out);
-}
-
 /* ---- records of groups ---- */
 
 static struct slice record_key(uint8_t out[sizeof(KEY_GROUP) + 4], uint32_t group)
@@ -173,44 +161,4 @@ int rocks__record_get(struct rocks *r, const rocksdb_readoptions_t *how, uint32_
 		err = rocks__record_decode(buf_slice(&value), out);
 	buf_release(&value);
 	return err;
-}
-
-/* ---- commits ---- */
-
-static void add_write(void *ctx, struct engine_node *node)
-{
-	struct rocks_group *g = ctx;
-	struct rocks *r = rocks_of(g->base.engine);
-	rocksdb_column_family_handle_t *family = r->families[ROCKS_TABLE(node->table)];
-	uint8_t key[ROCKS_KEY_MAX];
-	struct slice k = rocks__key(key, g->base.id, g->generation, engine_node_pos(node).key);
-	struct slice v = engine_node_value(node);
-
-	if (node->deleted) {
-		rocksdb_writebatch_delete_cf(g->writes, family, (const char *)k.p, k.len);
-		g->deletes += node->table == TABLE_DATA || node->table == TABLE_BLOCK;
-	} else {
-		rocksdb_writebatch_put_cf(g->writes, family, (const char *)k.p, k.len,
-					  (const char *)v.p, v.len);
-	}
-	engine_node_free(node);
-}
-
-void rocks__commit(struct engine_group *base, uint64_t applied)
-{
-	struct rocks_group *g = rocks_group(base);
-	struct rocks *r = rocks_of(base->engine);
-	size_t size;
-
-	engine_layer_drain(base->batch, add_write, g);
-	rocks__record_put(r, g->writes, base->id, (struct rocks_record){g->generation, applied});
-	rocksdb_writebatch_data(g->writes, &size);
-	rocks__write(r, g->writes);
-	atomic_fetch_add(&r->room.deletes, g->deletes);
-	g->deletes = 0;
-	if (size > WRITES_KEPT_MAX) {
-		rocksdb_writebatch_destroy(g->writes);
-		g->writes = rocksdb_writebatch_create();
-	}
-	atomic_store_explicit(&base->applied, applied, memory_order_release);
 }

@@ -1,7 +1,8 @@
 /* Shared inside kv/engine_rocks*.c only; include <rocksdb/c.h> before it. docs/engine.md describes
  * the keys.
  *
- *   engine_rocks.c          keys, records, gets, commits
+ *   engine_rocks.c          keys, records, errors
+ *   engine_rocks_commit.c   commits, held batches, gets
  *   engine_rocks_open.c     opening, groups
  *   engine_rocks_options.c  how RocksDB is set up
  *   engine_rocks_flush.c    writes, flushes, figures
@@ -51,6 +52,7 @@ struct rocks {
 	uint64_t memtable_max; /* before more is written, they are flushed */
 	_Atomic uint64_t compacting; /* number of the flush that a compaction begins with; 0: none */
 	atomic_int full_tries; /* flushes that may fail without a reason, since the disk was full */
+	_Atomic(rocksdb_writebatch_t *) spare; /* for the next commit; NULL: none, or in use */
 	uint64_t write_buffer; /* bytes of one family at which RocksDB flushes by itself */
 	struct {
 		pthread_mutex_t lock;
@@ -79,8 +81,9 @@ struct rocks_group {
 	struct engine_group base;
 	uint32_t generation; /* that lives; the apply thread's */
 	uint32_t staged;     /* generation of the last install begun */
-	rocksdb_writebatch_t *writes; /* of a commit or an install, reused */
-	uint32_t deletes; /* of data, in a commit */
+	rocksdb_writebatch_t *writes; /* of an install, reused */
+	pthread_mutex_t held_lock; /* of `held` and of commits; taken before flush_lock */
+	struct engine_layer *held; /* the last batch, if RocksDB does not have it yet; else empty */
 };
 
 static inline struct rocks *rocks_of(struct engine *e)
@@ -109,8 +112,12 @@ int rocks__error_code(const char *text);
 int rocks__read(struct rocks *r, const rocksdb_readoptions_t *how, unsigned family,
 		struct slice key, struct buf *out);
 
+/* ---- engine_rocks_commit.c ---- */
+
 int rocks__get(struct engine_group *g, struct engine_pos pos, struct buf *out);
 void rocks__commit(struct engine_group *g, uint64_t applied);
+/* Afterwards RocksDB has all earlier commits of the group. Any thread, without flush_lock. */
+void rocks__write_held(struct engine_group *g);
 
 /* ---- the record of a group in ROCKS_META ---- */
 

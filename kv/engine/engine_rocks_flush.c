@@ -250,6 +250,8 @@ int rocks__flush(struct engine *e)
 	struct rocks *r = rocks_of(e);
 	int err;
 
+	for (struct engine_group *g = engine__group_first(e); g; g = engine__group_next(g))
+		rocks__write_held(g);
 	pthread_mutex_lock(&r->flush_lock);
 	rocks__reserve_tend(r);
 	err = flush_locked(r);
@@ -370,7 +372,7 @@ void rocks__stats(struct engine *e, struct engine_stats *out)
 {
 	struct rocks *r = rocks_of(e);
 
-	out->memory_bytes = rocksdb_cache_get_usage(r->cache);
+	out->memory_bytes = rocksdb_cache_get_usage(r->cache) + atomic_load(&e->held_bytes);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
 		out->memory_bytes += property(r, i, "rocksdb.cur-size-all-mem-tables");
 		out->disk_bytes += property(r, i, "rocksdb.total-sst-files-size");

@@ -23,6 +23,8 @@ static struct rocks_group *group_new(struct rocks *r, uint32_t id, struct rocks_
 	g->generation = rec.generation;
 	g->staged = rec.generation;
 	g->writes = rocksdb_writebatch_create();
+	g->held = engine_layer_new();
+	CHECK(pthread_mutex_init(&g->held_lock, NULL) == 0);
 	atomic_store(&g->base.applied, rec.applied);
 	atomic_store(&g->base.durable, rec.applied);
 	return g;
@@ -43,6 +45,8 @@ static void free_groups(struct rocks *r)
 		struct rocks_group *rg = rocks_group(g);
 
 		rocksdb_writebatch_destroy(rg->writes);
+		engine_layer_unref(rg->held);
+		pthread_mutex_destroy(&rg->held_lock);
 		engine__group_release(g);
 		mem_free(rg);
 	}
@@ -158,6 +162,8 @@ static void rocks_close(struct engine *e)
 
 	rocks__room_stop(r);
 	free_groups(r);
+	if (atomic_load(&r->spare))
+		rocksdb_writebatch_destroy(atomic_load(&r->spare));
 	if (r->db) {
 		for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
 			rocksdb_column_family_handle_destroy(r->families[i]);
@@ -219,6 +225,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	CHECK(pthread_mutex_init(&r->flush_lock, NULL) == 0);
 	begin_lock_init(&r->begin_lock);
 	atomic_init(&r->memtable_bytes, 0);
+	atomic_init(&r->spare, NULL);
 	atomic_init(&r->dirty, false);
 	atomic_init(&r->compacting, 0);
 	atomic_init(&r->full_tries, 0);

@@ -136,6 +136,7 @@ static struct engine_source *source_new(struct engine_group *g, uint32_t generat
 unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			struct engine_source **out)
 {
+	rocks__write_held(g);
 	out[0] = source_new(g, rocks_group(g)->generation, from, to, NULL);
 	return 1;
 }
@@ -154,10 +155,12 @@ int rocks__view_new(struct engine_group *g, struct engine_view **out)
 	struct rocks *r = rocks_of(g->engine);
 	struct rocks_record rec = {0}; /* a group without state: no generation is 0 */
 	rocksdb_readoptions_t *how = rocksdb_readoptions_create();
-	const rocksdb_snapshot_t *snapshot = rocksdb_create_snapshot(r->db);
+	const rocksdb_snapshot_t *snapshot;
 	struct rocks_view *v;
 	int err;
 
+	rocks__write_held(g);
+	snapshot = rocksdb_create_snapshot(r->db);
 	rocksdb_readoptions_set_snapshot(how, snapshot);
 	err = rocks__record_get(r, how, g->id, &rec);
 	rocksdb_readoptions_destroy(how);

@@ -1,0 +1,159 @@
+/* Commits and gets. A batch with a large record of a prepared transaction is *held* in memory, and
+ * written together with the group's next batch, which mostly replaces that record (docs/engine.md,
+ * "Held batches"). */
+#include <rocksdb/c.h>
+
+#include "base/err.h"
+#include "kv/engine/engine_rocks.h"
+
+#define LARGE_BYTES	(64u * 1024u)	     /* of a record or a batch */
+#define HELD_BYTES_MAX	(8u * 1024u * 1024u) /* of all groups */
+#define SPARE_BYTES_MAX (4u * 1024u * 1024u) /* a larger WriteBatch is not kept */
+
+/* ---- writing ---- */
+
+struct writing {
+	struct rocks_group *g;
+	rocksdb_writebatch_t *writes;
+	struct engine_layer *newer; /* its records replace those that are added now; may be NULL */
+	uint64_t deletes;	    /* of data */
+	uint64_t bytes;		    /* of the nodes that were added */
+};
+
+static void add_node(struct writing *w, const struct engine_node *node)
+{
+	struct rocks_group *g = w->g;
+	struct rocks *r = rocks_of(g->base.engine);
+	rocksdb_column_family_handle_t *family = r->families[ROCKS_TABLE(node->table)];
+	uint8_t key[ROCKS_KEY_MAX];
+	struct slice k = rocks__key(key, g->base.id, g->generation, engine_node_pos(node).key);
+	struct slice v = engine_node_value(node);
+
+	w->bytes += engine_node_bytes(node);
+	if (node->deleted) {
+		rocksdb_writebatch_delete_cf(w->writes, family, (const char *)k.p, k.len);
+		w->deletes += node->table == TABLE_DATA || node->table == TABLE_BLOCK;
+	} else {
+		rocksdb_writebatch_put_cf(w->writes, family, (const char *)k.p, k.len,
+					  (const char *)v.p, v.len);
+	}
+}
+
+static void take_node(void *ctx, struct engine_node *node)
+{
+	struct writing *w = ctx;
+
+	if (!w->newer || !engine_layer_find(w->newer, engine_node_pos(node)))
+		add_node(w, node);
+	engine_node_free(node);
+}
+
+/* A new WriteBatch copies its contents again and again while it grows. So the groups share one. */
+static rocksdb_writebatch_t *spare_take(struct rocks *r)
+{
+	rocksdb_writebatch_t *writes = atomic_exchange(&r->spare, NULL);
+
+	return writes ? writes : rocksdb_writebatch_create();
+}
+
+static void spare_return(struct rocks *r, rocksdb_writebatch_t *writes, size_t size)
+{
+	if (size <= SPARE_BYTES_MAX)
+		writes = atomic_exchange(&r->spare, writes);
+	if (writes)
+		rocksdb_writebatch_destroy(writes);
+}
+
+/* Empties the held batch and @batch (may be NULL) into one WriteBatch. Under held_lock. */
+static void write_out(struct rocks_group *g, struct engine_layer *batch, uint64_t applied)
+{
+	struct rocks *r = rocks_of(g->base.engine);
+	struct writing w = {.g = g, .writes = spare_take(r), .newer = batch};
+	uint64_t held_bytes = g->held->bytes, not_replaced;
+	size_t size;
+
+	engine_layer_drain(g->held, take_node, &w);
+	not_replaced = w.bytes;
+	w.newer = NULL;
+	if (batch)
+		engine_layer_drain(batch, take_node, &w);
+	rocks__record_put(r, w.writes, g->base.id, (struct rocks_record){g->generation, applied});
+	rocksdb_writebatch_data(w.writes, &size);
+	rocks__write(r, w.writes);
+	atomic_fetch_add(&r->base.unflushed_bytes, not_replaced);
+	atomic_fetch_sub(&r->base.held_bytes, held_bytes);
+	atomic_fetch_add(&r->room.deletes, w.deletes);
+	spare_return(r, w.writes, size);
+}
+
+void rocks__write_held(struct engine_group *base)
+{
+	struct rocks_group *g = rocks_group(base);
+
+	pthread_mutex_lock(&g->held_lock);
+	if (g->held->count > 0)
+		write_out(g, NULL, engine_applied(base));
+	pthread_mutex_unlock(&g->held_lock);
+}
+
+/* ---- commits ---- */
+
+static bool worth_holding(struct rocks *r, struct engine_layer *batch)
+{
+	const struct engine_node *n;
+
+	if (batch->bytes < LARGE_BYTES ||
+	    atomic_load(&r->base.held_bytes) + batch->bytes > HELD_BYTES_MAX)
+		return false;
+	n = engine_layer_seek(batch, (struct engine_pos){.table = TABLE_TXN});
+	for (; n && n->table == TABLE_TXN; n = engine_layer_next(n))
+		if (n->value_len >= LARGE_BYTES)
+			return true;
+	return false;
+}
+
+void rocks__commit(struct engine_group *base, uint64_t applied)
+{
+	struct rocks_group *g = rocks_group(base);
+	struct rocks *r = rocks_of(base->engine);
+	struct engine_layer *batch = base->batch;
+
+	pthread_mutex_lock(&g->held_lock);
+	if (g->held->count == 0 && worth_holding(r, batch)) {
+		atomic_fetch_add(&r->base.held_bytes, batch->bytes);
+		base->batch = g->held;
+		g->held = batch;
+	} else {
+		write_out(g, batch, applied);
+	}
+	atomic_store_explicit(&base->applied, applied, memory_order_release);
+	pthread_mutex_unlock(&g->held_lock);
+}
+
+/* ---- gets ---- */
+
+/* False: the held batch says nothing about @pos. */
+static bool get_held(struct rocks_group *g, struct engine_pos pos, struct buf *out, int *err)
+{
+	const struct engine_node *n;
+
+	pthread_mutex_lock(&g->held_lock);
+	n = engine_layer_find(g->held, pos);
+	if (n)
+		*err = n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
+	pthread_mutex_unlock(&g->held_lock);
+	return n != NULL;
+}
+
+int rocks__get(struct engine_group *base, struct engine_pos pos, struct buf *out)
+{
+	struct rocks_group *g = rocks_group(base);
+	struct rocks *r = rocks_of(base->engine);
+	uint8_t key[ROCKS_KEY_MAX];
+	int err = 0;
+
+	if (get_held(g, pos, out, &err))
+		return err;
+	return rocks__read(r, r->read, ROCKS_TABLE(pos.table),
+			   rocks__key(key, base->id, g->generation, pos.key), out);
+}

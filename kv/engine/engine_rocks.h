@@ -137,6 +137,8 @@ bool rocks__record_key(struct slice key, uint32_t *group); /* false: another key
 
 /* ---- engine_rocks_options.c ---- */
 
+#define ROCKS_CRC32C_SYMBOL "_ZN7rocksdb6crc32c6ExtendEjPKcm" /* the engine replaces this function */
+
 const char *rocks__family_name(unsigned family);
 
 /* Of an open family. False: not now. RocksDB writes all options to disk, and stops if it cannot: so

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/engine/engine_rocks.h"
@@ -52,6 +53,18 @@ const char *rocks__family_name(unsigned family)
 {
 	CHECK(family < ROCKS_FAMILIES);
 	return family_names[family];
+}
+
+/* ---- checksums ---- */
+
+/* Distributions build RocksDB for any x86-64, so it computes the CRC32C of all file data from tables.
+ * This function has the linker's name of rocksdb::crc32c::Extend(uint32_t, const char *, size_t), and
+ * the shared library calls it instead. A library that does not keeps its own, with equal results. */
+uint32_t rocks__crc32c(uint32_t crc, const char *p, size_t len) __asm__(ROCKS_CRC32C_SYMBOL);
+
+__attribute__((weak)) uint32_t rocks__crc32c(uint32_t crc, const char *p, size_t len)
+{
+	return crc32c(crc, p, len);
 }
 
 /* ---- options ---- */
@@ -109,6 +122,7 @@ static rocksdb_options_t *options_new(uint64_t write_buffer, rocksdb_cache_t *ca
 	rocksdb_options_set_max_background_jobs(o, BACKGROUND_JOBS);
 	rocksdb_options_set_max_open_files(o, OPEN_FILES_MAX);
 	rocksdb_options_set_bytes_per_sync(o, MIB);
+	rocksdb_options_set_advise_random_on_open(o, 0); /* the kernel reads ahead in blob files */
 	rocksdb_options_set_compression(o, rocksdb_lz4_compression);
 	rocksdb_options_set_target_file_size_base(o, TABLE_FILE_SIZE);
 	rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_BASE_SIZE);

@@ -7,6 +7,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -485,12 +486,21 @@ static void release(struct mount *mt)
 	mem_free(mt);
 }
 
+/* By default malloc returns the buffers of large reads and writes to the kernel as soon as they are
+ * free, and each next one costs page faults. */
+static void keep_free_memory(void)
+{
+	(void)mallopt(M_MMAP_THRESHOLD, (int)REPLY_SIZE_MAX);
+	(void)mallopt(M_TRIM_THRESHOLD, (int)(4 * REPLY_SIZE_MAX));
+}
+
 int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m)
 {
 	struct mount *mt = mem_must_alloc(sizeof(*mt));
 	int err = mount_check_point(cfg->mountpoint, m);
 
+	keep_free_memory();
 	mt->cfg = cfg;
 	mt->handle_signals = handle_signals;
 	mt->ready = ready;

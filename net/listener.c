@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "net/conn.h"
 #include "net/net_stats.h"
+#include "net/shortcut.h"
 
 #define BACKLOG		  1024
 #define ACCEPT_LOGS_PER_S 1u
@@ -22,6 +23,7 @@ struct net_listener {
 		uv_tcp_t tcp;
 		uv_pipe_t pipe;
 	} uv;
+	uv_pipe_t *shortcut; /* or NULL */
 	bool is_unix;
 	unsigned conn_count; /* usable ones */
 	char address[ADDRESS_SIZE_MAX];
@@ -45,6 +47,8 @@ static void on_connection(uv_stream_t *h, int status)
 	if (uv_is_closing((uv_handle_t *)h))
 		return;
 	if (status < 0 || conn_accept(&s->owner, h, s->address, &c)) {
+		if (status == 0 && h != &s->uv.stream)
+			return; /* another user tried the shortcut, and comes by TCP next */
 		logger_write_limited(&limit, ACCEPT_LOGS_PER_S, LOG_WARN_, "accept on %s: %s",
 				     s->address,
 				     status < 0 ? uv_strerror(status) : "connection lost");
@@ -166,6 +170,26 @@ int net_listen(struct loop *l, const char *address, const struct net_handler *h,
 	return 0;
 }
 
+static void on_shortcut_closed(uv_handle_t *h)
+{
+	mem_free(h);
+}
+
+void net_listener_add_shortcut(struct net_listener *s)
+{
+	struct address a;
+	int fd = address_parse(s->address, &a, NULL) == 0 ? shortcut_listen(&a) : -1;
+
+	CHECK(!s->shortcut);
+	if (fd < 0)
+		return;
+	s->shortcut = mem_must_alloc(sizeof(*s->shortcut));
+	s->shortcut->data = s;
+	CHECK(uv_pipe_init(s->uv.any.loop, s->shortcut, 0) == 0);
+	CHECK(uv_pipe_open(s->shortcut, fd) == 0);
+	CHECK(uv_listen((uv_stream_t *)s->shortcut, BACKLOG, on_connection) == 0); /* it listens */
+}
+
 const char *net_listener_address(const struct net_listener *s)
 {
 	return s->address;
@@ -175,6 +199,8 @@ void net_listener_free(struct net_listener *s)
 {
 	if (!s)
 		return;
+	if (s->shortcut)
+		uv_close((uv_handle_t *)s->shortcut, on_shortcut_closed);
 	uv_close(&s->uv.any, on_listener_closed);
 	conn_owner_release(&s->owner);
 }

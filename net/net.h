@@ -58,6 +58,9 @@ uint64_t net_conn_id(const struct net_conn *c); /* unique in the process, never 
 struct net_listener;
 int net_listen(struct loop *l, const char *address, const struct net_handler *h,
 	       struct net_listener **out, struct msg *m); /* ERR_ADDR_IN_USE, ERR_INVAL, ERR_IO */
+/* If it listens on loopback, peers of the same user reach it by a Unix socket from now on, which is
+ * faster (net/shortcut.h). Once only. */
+void net_listener_add_shortcut(struct net_listener *s);
 const char *net_listener_address(const struct net_listener *s); /* the real port, for port 0 */
 /* Closes its connections too, calling their on_close before it returns; takes NULL. */
 void net_listener_free(struct net_listener *s);

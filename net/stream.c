@@ -11,11 +11,13 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "net/net_stats.h"
+#include "net/shortcut.h"
 
 #define USER_TIMEOUT_MS                                                                            \
 	5000u	       /* sent bytes not acknowledged for so long: the connection is dead          \
 			*/
 #define KEEPALIVE_S 5u /* silence after which TCP probes */
+#define UNIX_BUFFER (2 * 1024 * 1024) /* bytes on their way, as many as TCP allows itself */
 
 union handle {
 	uv_handle_t any;
@@ -291,10 +293,13 @@ static int init_handle(struct stream *s, bool is_unix)
 static void set_options(struct stream *s)
 {
 	unsigned timeout_ms = USER_TIMEOUT_MS;
+	int size = UNIX_BUFFER;
 	uv_os_fd_t fd;
 
-	if (s->is_unix)
+	if (s->is_unix) {
+		(void)uv_send_buffer_size(&s->uv.any, &size);
 		return;
+	}
 	(void)uv_tcp_nodelay(&s->uv.tcp, 1);
 	(void)uv_tcp_keepalive(&s->uv.tcp, 1, KEEPALIVE_S);
 	if (uv_fileno(&s->uv.any, &fd) == 0)
@@ -314,10 +319,8 @@ static bool is_connected_to_itself(struct stream *s)
 	       here_len == there_len && memcmp(&here, &there, (size_t)here_len) == 0;
 }
 
-static void on_connected(uv_connect_t *req, int status)
+static void connected(struct stream *s, int status)
 {
-	struct stream *s = req->handle->data;
-
 	if (s->closing)
 		return;
 	if (status == 0 && is_connected_to_itself(s))
@@ -336,6 +339,32 @@ static void on_connected(uv_connect_t *req, int status)
 									 : ERR_UNREACHABLE);
 }
 
+static void on_connected(uv_connect_t *req, int status)
+{
+	connected(req->handle->data, status);
+}
+
+static void on_shortcut_taken(struct hub_item *i)
+{
+	i->flush = flush;
+	connected(container_of(i, struct stream, item), 0);
+}
+
+/* @fd is connected already. The owner hears of it at the end of the turn. */
+static void take_shortcut(struct stream *s, int fd)
+{
+	CHECK(uv_pipe_open(&s->uv.pipe, fd) == 0);
+	s->item.flush = on_shortcut_taken;
+	hub_queue(s->hub, &s->item);
+}
+
+static bool is_admitted(struct stream *s)
+{
+	uv_os_fd_t fd;
+
+	return !s->is_unix || (uv_fileno(&s->uv.any, &fd) == 0 && shortcut_admits(fd));
+}
+
 /* Closes a stream that never came to be: without callbacks. */
 static int give_up(struct stream *s, int status)
 {
@@ -348,13 +377,16 @@ int stream_connect(struct hub *h, const struct address *to, const struct stream_
 		   struct stream **out)
 {
 	struct stream *s = stream_new(h, ops, ctx);
-	int status = init_handle(s, to->is_unix);
+	int shortcut = shortcut_connect(to);
+	int status = init_handle(s, to->is_unix || shortcut >= 0); /* only TCP can fail */
 
 	if (status) {
 		mem_free(s);
 		return err_of_status(status);
 	}
-	if (to->is_unix)
+	if (shortcut >= 0)
+		take_shortcut(s, shortcut);
+	else if (to->is_unix)
 		uv_pipe_connect(&s->connect_req, &s->uv.pipe, to->sock.un.sun_path, on_connected);
 	else
 		status = uv_tcp_connect(&s->connect_req, &s->uv.tcp, &to->sock.any, on_connected);
@@ -375,6 +407,8 @@ int stream_accept(struct hub *h, struct uv_stream_s *server, const struct stream
 		return err_of_status(status);
 	}
 	status = uv_accept(server, &s->uv.stream);
+	if (status == 0 && !is_admitted(s))
+		status = UV_EACCES;
 	if (status == 0) {
 		set_options(s);
 		status = uv_read_start(&s->uv.stream, on_alloc, on_read);

@@ -232,6 +232,7 @@ static int go_online(struct kv_node *n, struct msg *m)
 		err = kv__address_choose(n, m);
 	if (err)
 		return err;
+	net_listener_add_shortcut(n->listener);
 	if (n->has_layout && kv__peers_connect(n) != 0)
 		return msg_set(m, ERR_INVAL, "%s/cluster: an address is malformed", n->dir.path);
 	kv__join_start(n);

@@ -707,6 +707,11 @@ int net_listen(struct loop *l, const char *address, const struct net_handler *h,
 	return 0;
 }
 
+void net_listener_add_shortcut(struct net_listener *s)
+{
+	(void)s; /* simulated machines have no loopback addresses */
+}
+
 const char *net_listener_address(const struct net_listener *s)
 {
 	return s->address;

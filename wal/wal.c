@@ -164,14 +164,17 @@ uint64_t wal_append(struct wal *w, const struct wal_record *r)
 
 void wal_submit(struct wal *w)
 {
+	bool wake = false;
+
 	wal__rewrite_tend(w);
 	wal__lock(w);
 	if (w->fill.count > 0) {
 		w->submitted = true;
-		if (w->writer_waits)
-			pthread_cond_signal(&w->work);
+		wake = w->writer_waits;
 	}
 	wal__unlock(w);
+	if (wake) /* without the lock: the writer would wake up only to wait for it */
+		pthread_cond_signal(&w->work);
 	if (!w->threads)
 		wal__write_submitted(w);
 	wal__space_tend(w);

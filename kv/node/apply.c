@@ -24,6 +24,7 @@ struct kv_apply {
 	bool installing; /* between begin and finish */
 	int failed;	 /* of an entry or an install: nothing more is executed */
 	uint64_t keys, bytes;
+	uint64_t open_slot; /* the last entry in the engine's open batch; 0: none is open */
 };
 
 /* ---- jobs ---- */
@@ -137,14 +138,25 @@ static int run_commands(struct kv_apply *a, const struct paxos_entry *e)
 	return err;
 }
 
-static int run_entry(struct kv_apply *a, const struct paxos_entry *e)
+void kv_apply_commit(struct kv_apply *a)
+{
+	if (!a->open_slot)
+		return;
+	FAILPOINT(engine_before_commit);
+	engine_commit(a->engine, a->open_slot);
+	FAILPOINT(engine_after_commit);
+	a->open_slot = 0;
+}
+
+static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave_open)
 {
 	int err = 0;
 
-	if (e->slot <= engine_applied(a->engine))
+	if (e->slot <= kv_apply_applied(a))
 		return 0; /* a snapshot held it already */
-	CHECK(e->slot == engine_applied(a->engine) + 1);
-	engine_begin(a->engine);
+	CHECK(e->slot == kv_apply_applied(a) + 1);
+	if (!a->open_slot)
+		engine_begin(a->engine);
 	tsm_begin_entry(a->tsm, e->slot, e->clock_ns);
 	if (e->kind == PAXOS_COMMANDS)
 		err = run_commands(a, e);
@@ -154,10 +166,9 @@ static int run_entry(struct kv_apply *a, const struct paxos_entry *e)
 		logger_die("group %u: out of memory in slot %" PRIu64, a->group, e->slot);
 	if (err)
 		engine_abandon(a->engine);
-	FAILPOINT(engine_before_commit);
-	if (!err)
-		engine_commit(a->engine, e->slot);
-	FAILPOINT(engine_after_commit);
+	a->open_slot = err ? 0 : e->slot;
+	if (!leave_open)
+		kv_apply_commit(a);
 	a->failed = err;
 	return err;
 }
@@ -264,7 +275,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 {
 	switch (job->kind) {
 	case KV_JOB_ENTRY:
-		return run_entry(a, job->entry);
+		return run_entry(a, job->entry, job->leave_open);
 	case KV_JOB_READ:
 		tsm_read(a->tsm, job->token, buf_slice(&job->bytes), now_ns);
 		return 0;
@@ -328,7 +339,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		if (err)
 			job->err = a->failed = err;
 	}
-	job->applied = engine_applied(a->engine);
+	job->applied = kv_apply_applied(a);
 	job->fatal = a->failed != 0;
 	if (a->failed)
 		return;
@@ -395,7 +406,7 @@ void kv_apply_close(struct kv_apply *a)
 
 uint64_t kv_apply_applied(const struct kv_apply *a)
 {
-	return engine_applied(a->engine);
+	return a->open_slot ? a->open_slot : engine_applied(a->engine);
 }
 
 struct engine_group *kv_apply_engine(struct kv_apply *a)

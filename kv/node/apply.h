@@ -54,6 +54,7 @@ struct kv_apply;
 
 struct kv_job {
 	struct kv_work work; /* the driver's */
+	bool leave_open;     /* the driver's: see kv_apply_commit */
 	enum kv_job_kind kind;
 	struct kv_apply *apply; /* borrowed */
 	void *owner;		/* the replica, for the driver */
@@ -94,6 +95,11 @@ void kv_apply_close(struct kv_apply *a); /* takes NULL */
 
 /* Executes one job. */
 void kv_apply_run(struct kv_job *job, uint64_t now_ns);
+
+/* An entry with leave_open leaves its writes in the engine's open batch, where later entries and
+ * reads see them. This commits the batch, if there is one. The driver calls it before a flush, a
+ * checksum, an install and the close. */
+void kv_apply_commit(struct kv_apply *a);
 
 uint64_t kv_apply_applied(const struct kv_apply *a); /* the apply thread only, or when it is idle */
 struct engine_group *kv_apply_engine(struct kv_apply *a); /* for what engine.h allows elsewhere */

@@ -64,11 +64,11 @@ static void on_turn(struct loop_turn *turn)
 			kv_replica_turn(g->replica, &t);
 			arm_timer(g);
 		}
-		if (n->appended) {
-			n->appended = false;
-			wal_submit(n->wal);
-		}
 	} while (kv__apply_turn(n));
+	if (n->appended) { /* after the jobs: their proposals share the sync */
+		n->appended = false;
+		wal_submit(n->wal);
+	}
 }
 
 /* ---- the log writer ---- */
@@ -279,8 +279,8 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	n->started_ns = env_mono_ns(n->env);
 	n->dir.fd = n->dir.lock_fd = -1;
 	TAILQ_INIT(&n->touched);
-	STAILQ_INIT(&n->here);
 	TAILQ_INIT(&n->status_waits);
+	kv__apply_init(n);
 	kv__flush_init(n);
 	kv__source_init(n);
 	n->turn.run = on_turn;

@@ -1,17 +1,28 @@
 /* Who runs the jobs of the state machines: the apply thread; or, when that one has nothing to do and
- * there are one or two small ones, the loop itself at the end of its turn. Handing a job to another
+ * there are a few small ones, the loop itself at the end of its turn. Handing a job to another
  * thread and back costs two wake-ups, more than a small job does, and a single client waits for both.
  *
- * Order: jobs run in the order in which they were scheduled. The loop runs some only while the thread
- * has none; the thread gets those that wait here before it gets another. */
+ * The loop puts off, for LATER_NS, two kinds of work that nobody waits for:
+ * - A follower's entries. They come with the next ACCEPT, just when a client waits for this node.
+ * - The commit of the engine's batches. Successive entries mostly write the same few records, so
+ *   one commit for many costs much less. The log has these entries, so a crash loses nothing.
+ *
+ * Order: the jobs of a group run in the order in which they were scheduled. The loop runs jobs, and
+ * has batches open, only while the thread has none; the thread gets those that wait here before it
+ * gets another. */
 #include "base/check.h"
 #include "kv/node/node_internal.h"
 
-#define HERE_MAX       2u	       /* jobs of a turn: more are worth a thread */
+#define HERE_MAX       8u	       /* jobs of a turn: more are worth a thread */
 #define HERE_BYTES_MAX (32u * 1024u)   /* of an entry */
 #define HERE_WISHED_MAX 128u	       /* keys that a read looks at for a lease */
 #define HERE_SLOW_NS   (2 * NS_PER_MS) /* one that takes longer (a cold read, a slow disk) ... */
-#define HERE_BARRED_NS (1 * NS_PER_S)  /* ... bars the loop from running others for so long */
+#define HERE_BARRED_NS (1 * NS_PER_S)  /* ... bars the loop from running others for so long at most, */
+#define HERE_BARRED_TIMES 20u	       /* or for so many times as long as it took */
+
+#define LATER_NS	(10 * NS_PER_MS)
+#define LATER_BYTES_MAX HERE_BYTES_MAX /* of a follower's entries that wait */
+#define OPEN_BYTES_MAX	(64u * 1024u)  /* of the entries in open batches */
 
 static void run_job(struct kv_work *w)
 {
@@ -51,16 +62,127 @@ static bool is_small(const struct kv_job *job)
 	}
 }
 
-/* Gives what waits here to the thread. */
-void kv__apply_hand_on(struct kv_node *n)
+static struct node_group *group_of(const struct kv_job *job)
 {
-	struct kv_work *w;
+	return kv_replica_user(job->owner);
+}
 
-	while ((w = STAILQ_FIRST(&n->here)) != NULL) {
-		STAILQ_REMOVE_HEAD(&n->here, link);
-		kv_worker_push(n->apply, w);
+static size_t entry_bytes(const struct kv_job *job)
+{
+	return job->kind == KV_JOB_ENTRY ? sizeof(*job->entry) + job->entry->len : 0;
+}
+
+static void jobs_add(struct node_jobs *q, struct kv_job *job)
+{
+	STAILQ_INSERT_TAIL(&q->list, &job->work, link);
+	q->count++;
+	q->bytes += entry_bytes(job);
+}
+
+static struct kv_job *jobs_take(struct node_jobs *q) /* NULL: there is none */
+{
+	struct kv_job *job;
+
+	if (STAILQ_EMPTY(&q->list))
+		return NULL;
+	job = container_of(STAILQ_FIRST(&q->list), struct kv_job, work);
+	STAILQ_REMOVE_HEAD(&q->list, link);
+	q->count--;
+	q->bytes -= entry_bytes(job);
+	return job;
+}
+
+void kv__apply_commit(struct kv_node *n)
+{
+	if (n->open_bytes == 0)
+		return;
+	CHECK(kv_worker_pending(n->apply) == 0);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		kv_apply_commit(n->list[i]->apply);
+	n->open_bytes = 0;
+}
+
+/* Gives what waits here to the thread. */
+static void hand_on(struct kv_node *n)
+{
+	struct kv_job *job;
+
+	kv__apply_commit(n);
+	while ((job = jobs_take(&n->here)) != NULL)
+		kv_worker_push(n->apply, &job->work);
+}
+
+/* While the engine flushes, or the disk is full, it may stall writers: "an engine stall must not
+ * stop heartbeats". */
+static bool may_run_here(struct kv_node *n)
+{
+	return !n->flushing && engine_reserve_missing(n->engine) == 0 &&
+	       !engine_wants_flush(n->engine) && kv_worker_pending(n->apply) == 0 &&
+	       env_mono_ns(n->env) >= n->here_barred_ns;
+}
+
+static void note_time(struct kv_node *n, uint64_t start_ns)
+{
+	uint64_t now = env_mono_ns(n->env), bar = (now - start_ns) * HERE_BARRED_TIMES;
+
+	if (now - start_ns > HERE_SLOW_NS)
+		n->here_barred_ns = now + (bar < HERE_BARRED_NS ? bar : HERE_BARRED_NS);
+}
+
+/* ---- what is put off ---- */
+
+static void arm_timer(struct kv_node *n)
+{
+	if (!n->apply_timer.armed)
+		env_timer_set(n->env, &n->apply_timer, env_mono_ns(n->env) + LATER_NS);
+}
+
+static bool may_wait(struct kv_node *n, const struct kv_job *job)
+{
+	uint32_t leader;
+
+	if (job->kind != KV_JOB_ENTRY || n->later.bytes + entry_bytes(job) > LATER_BYTES_MAX)
+		return false;
+	leader = kv_replica_leader(job->owner, env_mono_ns(n->env));
+	return leader != 0 && leader != n->cfg.id;
+}
+
+static void end_waiting(struct kv_node *n)
+{
+	struct kv_job *job;
+
+	while ((job = jobs_take(&n->later)) != NULL) {
+		group_of(job)->has_later = false;
+		jobs_add(&n->here, job);
 	}
-	n->here_count = 0;
+}
+
+static void on_timer(struct env_timer *t)
+{
+	struct kv_node *n = container_of(t, struct kv_node, apply_timer);
+	uint64_t start = env_mono_ns(n->env);
+
+	kv__apply_commit(n);
+	note_time(n, start);
+	end_waiting(n);
+	if (!may_run_here(n))
+		hand_on(n);
+}
+
+/* ---- from outside ---- */
+
+void kv__apply_init(struct kv_node *n)
+{
+	STAILQ_INIT(&n->here.list);
+	STAILQ_INIT(&n->later.list);
+	n->apply_timer.fire = on_timer;
+}
+
+void kv__apply_stop(struct kv_node *n)
+{
+	env_timer_cancel(n->env, &n->apply_timer);
+	end_waiting(n);
+	hand_on(n);
 }
 
 void kv__node_schedule(struct kv_node *n, struct kv_job *job)
@@ -72,39 +194,47 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 	}
 	job->work.run = run_job;
 	job->work.done = job_done;
-	/* While the engine flushes, or the disk is full, it may stall writers: "an engine stall must not
-	 * stop heartbeats". */
-	if (!n->flushing && engine_reserve_missing(n->engine) == 0 && !engine_wants_flush(n->engine) &&
-	    kv_worker_pending(n->apply) == 0 && n->here_count < HERE_MAX && is_small(job) &&
-	    env_mono_ns(n->env) >= n->here_barred_ns) {
-		STAILQ_INSERT_TAIL(&n->here, &job->work, link);
-		n->here_count++;
+	if (may_wait(n, job)) {
+		group_of(job)->has_later = true;
+		jobs_add(&n->later, job);
+		arm_timer(n);
 		return;
 	}
-	kv__apply_hand_on(n);
-	kv_worker_push(n->apply, &job->work);
+	if (group_of(job)->has_later)
+		end_waiting(n);
+	jobs_add(&n->here, job);
+	if (!is_small(job) || n->here.count > HERE_MAX || n->here.bytes > 2 * HERE_BYTES_MAX ||
+	    !may_run_here(n))
+		hand_on(n);
 }
 
 bool kv__apply_turn(struct kv_node *n)
 {
-	struct kv_work_list jobs = STAILQ_HEAD_INITIALIZER(jobs);
-	uint64_t start, took;
+	struct kv_work_list done = STAILQ_HEAD_INITIALIZER(done);
 	struct kv_work *w;
+	struct kv_job *job;
+	uint64_t start;
 
-	if (STAILQ_EMPTY(&n->here))
+	if (n->flushing) /* it may have begun after they were scheduled */
+		hand_on(n);
+	if (n->here.count == 0)
 		return false;
-	STAILQ_CONCAT(&jobs, &n->here);
-	n->here_count = 0;
 	CHECK(kv_worker_pending(n->apply) == 0);
 	start = env_mono_ns(n->env);
-	STAILQ_FOREACH(w, &jobs, link)
-		w->run(w);
-	took = env_mono_ns(n->env) - start;
-	if (took > HERE_SLOW_NS)
-		n->here_barred_ns = start + took + HERE_BARRED_NS;
-	while ((w = STAILQ_FIRST(&jobs)) != NULL) {
-		STAILQ_REMOVE_HEAD(&jobs, link);
-		w->done(w); /* may schedule more */
+	n->open_bytes += n->here.bytes;
+	while ((job = jobs_take(&n->here)) != NULL) {
+		job->leave_open = true;
+		run_job(&job->work);
+		STAILQ_INSERT_TAIL(&done, &job->work, link);
+	}
+	if (n->open_bytes > OPEN_BYTES_MAX)
+		kv__apply_commit(n);
+	else if (n->open_bytes > 0)
+		arm_timer(n);
+	note_time(n, start);
+	while ((w = STAILQ_FIRST(&done)) != NULL) {
+		STAILQ_REMOVE_HEAD(&done, link);
+		job_done(w); /* may schedule more */
 	}
 	return true;
 }

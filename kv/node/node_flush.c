@@ -122,6 +122,7 @@ static void start(struct kv_node *n, bool engine)
 		n->flush_again |= engine;
 		return;
 	}
+	kv__apply_commit(n);
 	job = mem_must_alloc(sizeof(*job));
 	job->node = n;
 	job->engine = engine;

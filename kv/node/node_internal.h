@@ -51,6 +51,7 @@ struct node_group {
 	struct env_timer timer;
 	TAILQ_ENTRY(node_group) touched;
 	bool is_touched;
+	bool has_later; /* jobs in kv_node.later */
 
 	uint32_t seen_leader; /* as logged last */
 	bool seen_serving;
@@ -83,9 +84,6 @@ struct kv_node {
 	struct wal *wal;
 	struct loop_async *wal_async;
 	struct kv_worker *apply, *back;
-	struct kv_work_list here; /* jobs that the loop runs itself at the end of its turn */
-	unsigned here_count;
-	uint64_t here_barred_ns; /* not before: one took too long */
 	struct net_listener *listener;
 	char address[ADDRESS_SIZE_MAX];
 	struct node_conn *conns;
@@ -113,6 +111,15 @@ struct kv_node {
 	char fence[96];
 	uint32_t refused_node; /* whose greeting was refused last, and logged then */
 	uint64_t refused_ns;
+
+	/* node_apply.c */
+	struct node_jobs {
+		struct kv_work_list list;
+		size_t count, bytes;
+	} here, later;		 /* for the end of this turn; for the timer */
+	uint64_t here_barred_ns; /* the loop runs no job before: one took too long */
+	size_t open_bytes;	 /* of the entries in the engine's open batches */
+	struct env_timer apply_timer;
 
 	/* node_flush.c */
 	struct env_timer flush_timer;
@@ -162,11 +169,15 @@ int kv__address_check(const struct kv_node *n, const struct kv_layout *l, struct
 
 /* ---- node_io.c: what replicas ask for ---- */
 extern const struct kv_replica_io kv__node_io;
-void kv__node_schedule(struct kv_node *n, struct kv_job *job);
-void kv__apply_hand_on(struct kv_node *n); /* jobs that the loop kept for itself: to the thread */
-bool kv__apply_turn(struct kv_node *n);	     /* runs them; false when there were none */
 void kv__send_txn(struct kv_node *n, struct kv_txn_frame *f);
 uint32_t kv__leader_of(struct kv_node *n, uint32_t group); /* 0: unknown */
+
+/* ---- node_apply.c ---- */
+void kv__apply_init(struct kv_node *n);
+void kv__node_schedule(struct kv_node *n, struct kv_job *job);
+bool kv__apply_turn(struct kv_node *n);	  /* runs the loop's own jobs; false when there were none */
+void kv__apply_commit(struct kv_node *n); /* the engine gets all that the loop has executed */
+void kv__apply_stop(struct kv_node *n);	  /* the thread gets all that waits */
 
 /* ---- node_groups.c ---- */
 int kv__groups_make(struct kv_node *n, struct msg *m); /* for n->layout */

@@ -49,7 +49,7 @@ static void close_all(struct kv_node *n)
 	n->closed = true;
 	env_timer_cancel(n->env, &n->stop_timer);
 	if (n->apply)
-		kv__apply_hand_on(n);
+		kv__apply_stop(n);
 	kv_worker_free(n->apply);
 	kv_worker_free(n->back);
 	n->apply = n->back = NULL;

@@ -17,7 +17,7 @@
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_lease.h"
-#include "txn/tsm.h"
+#include "txn/tsm_internal.h"
 
 #define CORES_MAX 512u
 
@@ -228,13 +228,59 @@ int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxo
 
 /* ---- state machines ---- */
 
-int __real_tsm_end_entry(struct tsm *t);
-int __wrap_tsm_end_entry(struct tsm *t);
+/* Replicas commit their batches at different slots, so the writes of each entry are compared. No
+ * thread waits within an entry: one at a time is under way. */
+static struct {
+	const struct tsm *tsm;
+	uint64_t slot;
+	uint32_t sum; /* of the CRCs of its writes */
+} running;
+
+static void check_writes(uint32_t group, uint64_t slot, uint32_t crc)
+{
+	struct mark *m = mark_of(group, slot);
+
+	if (m->has_batch && m->batch != crc)
+		sim_violation("group %u slot %llu: %s came to another state than others", group,
+			      (unsigned long long)slot, sim_self()->name);
+	m->has_batch = true;
+	m->batch = crc;
+	sim_hash(&crc, sizeof(crc));
+}
+
+__typeof__(tsm_begin_entry) __real_tsm_begin_entry, __wrap_tsm_begin_entry;
+__typeof__(tsm_end_entry) __real_tsm_end_entry, __wrap_tsm_end_entry;
+__typeof__(engine_put) __real_engine_put, __wrap_engine_put;
+__typeof__(engine_del) __real_engine_del, __wrap_engine_del;
+
+void __wrap_tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns)
+{
+	running.tsm = t;
+	running.slot = slot;
+	running.sum = 0;
+	__real_tsm_begin_entry(t, slot, clock_ns);
+}
+
+void __wrap_engine_put(struct engine_group *g, enum engine_table t, struct slice key,
+		       struct slice value)
+{
+	running.sum += crc32c(~crc32c(t, key.p, key.len), value.p, value.len);
+	__real_engine_put(g, t, key, value);
+}
+
+void __wrap_engine_del(struct engine_group *g, enum engine_table t, struct slice key)
+{
+	running.sum += crc32c(t, key.p, key.len);
+	__real_engine_del(g, t, key);
+}
 
 int __wrap_tsm_end_entry(struct tsm *t)
 {
 	int err = __real_tsm_end_entry(t);
 
+	CHECK(running.tsm == t);
+	if (!err)
+		check_writes(t->cfg.group, running.slot, running.sum);
 	tsm_audit(t);
 	if (!err)
 		sim_lease_on_entry(t);
@@ -246,15 +292,10 @@ int __wrap_tsm_end_entry(struct tsm *t)
 
 static void on_committed(struct sim_disk *d, uint32_t group, uint64_t slot, uint32_t crc)
 {
-	struct mark *m = mark_of(group, slot);
-
+	(void)d;
 	sim_watch_stats.batches++;
-	if (m->has_batch && m->batch != crc)
-		sim_violation("group %u slot %llu: disk %s came to another state than others", group,
-			      (unsigned long long)slot, sim_disk_name(d));
-	m->has_batch = true;
-	m->batch = crc;
-	sim_hash(&crc, sizeof(crc));
+	if (slot == 0) /* the initial state */
+		check_writes(group, slot, crc);
 }
 
 static void on_installed(struct sim_disk *d, uint32_t group, uint64_t slot)

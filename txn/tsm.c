@@ -319,6 +319,11 @@ int tsm_end_entry(struct tsm *t)
 	return t->err;
 }
 
+bool tsm_has_waiters(const struct tsm *t)
+{
+	return !TAILQ_EMPTY(&t->waiting) || t->reading_count > 0;
+}
+
 int tsm_failed(const struct tsm *t)
 {
 	CHECK(!t->in_entry);

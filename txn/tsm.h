@@ -76,6 +76,9 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 /* Is it a request of several parts (to be shown to tsm_request_proposed)? */
 bool tsm_request_several(struct slice command);
 
+/* Does it only wind up decided transactions (OUTCOME, END, FORGET)? Their clients do not wait for it. */
+bool tsm_command_winds_up(struct slice command);
+
 /* Calls @fn with the mutations that @command, of any kind, may bring to this group, if it has any. They
  * are borrowed for the call. */
 typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
@@ -116,6 +119,8 @@ void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
 bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
 /* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);
+
+bool tsm_has_waiters(const struct tsm *t); /* parts or reads that wait for locks */
 
 /* Not 0: what is stored could not be read. The machine must stop, and what it put out since the last
  * look is not to be believed. tsm_end_entry() says it too; reads and ticks have only this. */

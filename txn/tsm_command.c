@@ -320,6 +320,13 @@ bool tsm_request_several(struct slice command)
 	       txn__command_decode(command, &c) == 0 && c.part_count > 1;
 }
 
+bool tsm_command_winds_up(struct slice command)
+{
+	enum command_kind kind = txn__command_kind(command);
+
+	return kind == CMD_OUTCOME || kind == CMD_END || kind == CMD_FORGET;
+}
+
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx)
 {
 	struct part p = {0};

@@ -347,6 +347,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 	collect_written(a, job);
 	apply_survey(a->tsm, &a->store.base, buf_slice(&job->wishes), job->kind == KV_JOB_READ,
 		     &job->facts);
+	job->waiters = tsm_has_waiters(a->tsm);
 	job->deadline_ns = tsm_next_deadline(a->tsm);
 }
 

@@ -71,6 +71,7 @@ struct kv_job {
 
 	int err;
 	bool fatal; /* the state is damaged (ERR_CORRUPT, ERR_IO): the replica must stop */
+	bool waiters; /* somebody waits for locks in this group */
 	STAILQ_HEAD(, kv_result) results;
 	uint64_t applied;     /* the slot applied when the job was done */
 	uint64_t deadline_ns; /* next tick of the state machine */

@@ -329,6 +329,8 @@ uint64_t kv_replica_deadline(const struct kv_replica *r)
 		p = w;
 	if (r->lessor && kv_lessor_deadline(r->lessor) < p)
 		p = kv_lessor_deadline(r->lessor);
+	if (r->hold_until_ns && r->hold_until_ns < p)
+		p = r->hold_until_ns;
 	return a < p ? a : p;
 }
 
@@ -430,6 +432,8 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 		r->message_bytes -= job->bytes.len;
 	}
 	r->apply_deadline_ns = job->deadline_ns;
+	if (job->waiters)
+		r->contended_until_ns = t->mono_ns + KV_CONTENDED_NS;
 	kv__lease_surveyed(r, job, t);
 	STAILQ_FOREACH(res, &job->results, link)
 		if (res->kind == KV_RESULT_WRITTEN)

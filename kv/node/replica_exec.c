@@ -41,6 +41,10 @@ static void enqueue(struct kv_replica *r, struct command *c, const struct kv_lea
 		STAILQ_INSERT_TAIL(&r->queue, c, link);
 	else
 		TAILQ_INSERT_TAIL(&r->recalling, c, recalling);
+	if (c->from != COMMAND_OWN || !tsm_command_winds_up(slice_of(c->data, c->len)))
+		r->hold_until_ns = 0;
+	else if (r->queue_count == 0 && !r->no_batching)
+		r->hold_until_ns = t->mono_ns + KV_WIND_UP_NS;
 	r->queue_count++;
 	r->queue_bytes += c->len;
 }
@@ -364,7 +368,7 @@ static bool prepare_slot(struct kv_replica *r, const struct kv_time *t)
 
 static bool has_commands(const struct kv_replica *r)
 {
-	return r->serving && !STAILQ_EMPTY(&r->queue);
+	return r->serving && !STAILQ_EMPTY(&r->queue) && !r->hold_until_ns;
 }
 
 bool kv_replica_wants_turn(const struct kv_replica *r)
@@ -374,6 +378,10 @@ bool kv_replica_wants_turn(const struct kv_replica *r)
 
 void kv_replica_turn(struct kv_replica *r, const struct kv_time *t)
 {
+	/* An entry that only winds up would occupy the logs just when the client's next request
+	 * comes. It waits for that request, unless somebody may be waiting for its keys. */
+	if (t->mono_ns >= r->hold_until_ns || t->mono_ns < r->contended_until_ns || r->watched)
+		r->hold_until_ns = 0;
 	while (has_commands(r) && !worth_waiting(r))
 		if (!prepare_slot(r, t) || propose(r, t) != 0)
 			break;

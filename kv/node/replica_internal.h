@@ -98,6 +98,8 @@ struct kv_replica {
 	struct wait *waits;
 	STAILQ_HEAD(, admin_wait) admins;
 	uint64_t proposed; /* highest slot proposed by this reign */
+	uint64_t hold_until_ns; /* the queue only winds up, and waits for company; else 0 */
+	uint64_t contended_until_ns;
 	bool no_batching, no_pipelining;
 
 	/* reads */

@@ -168,6 +168,7 @@ void klf_commit(enum klf_who who)
 
 	m.stamp = klf.group.now_ns + 1001 * NS_PER_S;
 	from_coordinator(who, &m);
+	krf_pass(&klf.group, KV_WIND_UP_NS);
 }
 
 struct kv_lease_status klf_status(void)

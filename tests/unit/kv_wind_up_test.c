@@ -1,0 +1,142 @@
+/* The OUTCOME of a two-phase commit waits for the group's next command, unless somebody needs it. */
+#include "base/err.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_replica_fixture.h"
+#include "txn/tsm_internal.h"
+
+#define COORDINATOR 2u
+#define CLIENT	    9u
+
+static struct krf f; /* of one member: an entry takes no time */
+static uint64_t sequence;
+
+static void setup(void)
+{
+	krf_open(&f, 1);
+	f.others = true;
+	(void)krf_elect(&f);
+}
+
+static void teardown(void)
+{
+	krf_close(&f);
+}
+
+static uint64_t entries(void)
+{
+	struct paxos_status s;
+
+	kv_replica_status(f.members[1].replica, f.now_ns, &s);
+	return s.applied;
+}
+
+static int route(void *ctx, struct slice key, struct slice to, uint32_t *group)
+{
+	(void)ctx;
+	(void)key;
+	(void)to;
+	*group = KRF_GROUP;
+	return 0;
+}
+
+static void tell(struct message m)
+{
+	struct buf b = BUF_INIT;
+
+	m.from = COORDINATOR;
+	m.id = txn_id_of(CLIENT, sequence);
+	txn__enc_message(&b, &m);
+	kv_replica_txn(f.members[1].replica, buf_slice(&b));
+	buf_release(&b);
+	krf_settle(&f);
+}
+
+/* Of a put of "a". Returns the entries so far. */
+static uint64_t prepare(void)
+{
+	struct txn_part parts[TXN_GROUPS_MAX];
+	struct txn_mini m;
+	uint8_t k[64];
+	uint32_t n = 0;
+
+	sequence++;
+	txn_mini_init(&m);
+	txn_put(&m, krf_key("a", k), slice_str("1"));
+	CHECK_OK(txn_split(&m, route, NULL, parts, &n));
+	tell((struct message){.kind = MSG_PREPARE, .body = buf_slice(&parts[0].body)});
+	txn_parts_release(parts, n);
+	txn_mini_release(&m);
+	return entries();
+}
+
+static void commit(void)
+{
+	tell((struct message){
+		.kind = MSG_DECISION, .commit = true, .stamp = (2000 + sequence) * NS_PER_S});
+}
+
+static void alone_it_leaves_after_its_time(void)
+{
+	uint64_t before = prepare();
+
+	commit();
+	CHECK_U64_EQ(kv_replica_deadline(f.members[1].replica), f.now_ns + KV_WIND_UP_NS);
+	krf_pass(&f, KV_WIND_UP_NS - 1);
+	CHECK_U64_EQ(entries(), before);
+	krf_pass(&f, 1);
+	CHECK_U64_EQ(entries(), before + 1);
+}
+
+static void it_shares_the_entry_of_the_next_command(void)
+{
+	uint64_t before = prepare(), call;
+
+	commit();
+	call = krf_put(&f, 1, "a", "2");
+	krf_settle(&f);
+	CHECK_OK(krf_answer(&f, call, NULL));
+	CHECK_U64_EQ(entries(), before + 1);
+}
+
+static void a_command_in_line_ends_the_wait(void)
+{
+	uint64_t call;
+
+	(void)prepare();
+	call = krf_put(&f, 1, "a", "2");
+	krf_pass(&f, 2 * KV_CONTENDED_NS);
+	CHECK_INT_EQ(krf_answer(&f, call, NULL), 1);
+	commit();
+	CHECK_OK(krf_answer(&f, call, NULL));
+}
+
+static void a_read_ends_the_wait_and_the_next_ones(void)
+{
+	uint64_t before, call;
+
+	(void)prepare();
+	commit();
+	call = krf_get(&f, 1, "a");
+	krf_settle(&f);
+	CHECK_OK(krf_answer(&f, call, NULL));
+
+	before = prepare();
+	commit();
+	CHECK_U64_EQ(entries(), before + 1);
+
+	krf_pass(&f, KV_CONTENDED_NS);
+	before = prepare();
+	commit();
+	CHECK_U64_EQ(entries(), before);
+}
+
+#define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
+
+static const struct check_test tests[] = {
+	T(alone_it_leaves_after_its_time),
+	T(it_shares_the_entry_of_the_next_command),
+	T(a_command_in_line_ends_the_wait),
+	T(a_read_ends_the_wait_and_the_next_ones),
+};
+
+CHECK_MAIN(tests)

@@ -92,14 +92,26 @@ static struct kv_job *jobs_take(struct node_jobs *q) /* NULL: there is none */
 	return job;
 }
 
+static void note_time(struct kv_node *n, uint64_t start_ns)
+{
+	uint64_t now = env_mono_ns(n->env), bar = (now - start_ns) * HERE_BARRED_TIMES;
+
+	if (now - start_ns > HERE_SLOW_NS)
+		n->here_barred_ns = now + (bar < HERE_BARRED_NS ? bar : HERE_BARRED_NS);
+}
+
 void kv__apply_commit(struct kv_node *n)
 {
+	uint64_t start;
+
 	if (n->open_bytes == 0)
 		return;
 	CHECK(kv_worker_pending(n->apply) == 0);
+	start = env_mono_ns(n->env);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		kv_apply_commit(n->list[i]->apply);
 	n->open_bytes = 0;
+	note_time(n, start);
 }
 
 /* Gives what waits here to the thread. */
@@ -119,14 +131,6 @@ static bool may_run_here(struct kv_node *n)
 	return !n->flushing && engine_reserve_missing(n->engine) == 0 &&
 	       !engine_wants_flush(n->engine) && kv_worker_pending(n->apply) == 0 &&
 	       env_mono_ns(n->env) >= n->here_barred_ns;
-}
-
-static void note_time(struct kv_node *n, uint64_t start_ns)
-{
-	uint64_t now = env_mono_ns(n->env), bar = (now - start_ns) * HERE_BARRED_TIMES;
-
-	if (now - start_ns > HERE_SLOW_NS)
-		n->here_barred_ns = now + (bar < HERE_BARRED_NS ? bar : HERE_BARRED_NS);
 }
 
 /* ---- what is put off ---- */
@@ -160,10 +164,8 @@ static void end_waiting(struct kv_node *n)
 static void on_timer(struct env_timer *t)
 {
 	struct kv_node *n = container_of(t, struct kv_node, apply_timer);
-	uint64_t start = env_mono_ns(n->env);
 
 	kv__apply_commit(n);
-	note_time(n, start);
 	end_waiting(n);
 	if (!may_run_here(n))
 		hand_on(n);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#define OVERFLOW_UID 65534u /* stands for all users that a user namespace does not map */
+
 static bool is_loopback(const struct address *a)
 {
 	const struct sockaddr_in *v4 = (const struct sockaddr_in *)&a->sock.storage;
@@ -36,7 +38,8 @@ static bool is_same_user(int fd)
 	struct ucred peer;
 	socklen_t len = sizeof(peer);
 
-	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && peer.uid == geteuid();
+	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && peer.uid == geteuid() &&
+	       peer.uid != OVERFLOW_UID;
 }
 
 int shortcut_listen(const struct address *a)

@@ -9,15 +9,27 @@
 #include "tests/lib/net_fixture.h"
 
 static bool other_user; /* the process pretends not to be the user that its sockets report */
+static bool unmapped;	/* it pretends to be in a user namespace that maps no user */
+
+#define OVERFLOW_UID 65534u
 
 uid_t geteuid(void)
 {
-	return (uid_t)syscall(SYS_geteuid) + other_user;
+	return unmapped ? OVERFLOW_UID : (uid_t)syscall(SYS_geteuid) + other_user;
+}
+
+int getsockopt(int fd, int level, int optname, void *optval, socklen_t *optlen)
+{
+	int status = (int)syscall(SYS_getsockopt, fd, level, optname, optval, optlen);
+
+	if (unmapped && level == SOL_SOCKET && optname == SO_PEERCRED)
+		((struct ucred *)optval)->uid = OVERFLOW_UID;
+	return status;
 }
 
 static void setup(void)
 {
-	other_user = false;
+	other_user = unmapped = false;
 	net_fix_setup();
 }
 
@@ -56,7 +68,7 @@ static bool a_call_takes_the_shortcut(void)
 static void the_same_user_takes_it(void)
 {
 	net_listener_add_shortcut(fix.server);
-	CHECK_TRUE(a_call_takes_the_shortcut());
+	CHECK_TRUE(a_call_takes_the_shortcut() || geteuid() == OVERFLOW_UID);
 }
 
 static void it_ends_with_its_listener(void)
@@ -78,6 +90,13 @@ static void another_user_comes_by_tcp(void)
 	CHECK_INT_EQ(fix.opened, 1); /* the server has refused the first attempt, too */
 }
 
+static void an_unmapped_user_comes_by_tcp(void)
+{
+	net_listener_add_shortcut(fix.server);
+	unmapped = true;
+	CHECK_TRUE(!a_call_takes_the_shortcut());
+}
+
 static void another_user_with_the_name_gets_no_calls(void)
 {
 	struct address a = parsed(fix.address);
@@ -94,7 +113,7 @@ static void a_peer_may_go_before_it_is_up(void)
 {
 	net_listener_add_shortcut(fix.server);
 	net_peer_free(net_fix_peer());
-	CHECK_TRUE(a_call_takes_the_shortcut());
+	CHECK_TRUE(a_call_takes_the_shortcut() || geteuid() == OVERFLOW_UID);
 }
 
 static void only_loopback_has_one(void)
@@ -111,6 +130,7 @@ static const struct check_test tests[] = {
 	T(the_same_user_takes_it),
 	T(it_ends_with_its_listener),
 	T(another_user_comes_by_tcp),
+	T(an_unmapped_user_comes_by_tcp),
 	T(another_user_with_the_name_gets_no_calls),
 	T(a_peer_may_go_before_it_is_up),
 	T(only_loopback_has_one),

@@ -11,6 +11,7 @@ PAXOS_VARIANTS=(
 	"no_leases --no-leases"
 	"paxfs"
 )
+PAXOS_READERS=(textbook no_leases paxfs) # the other ideas do not concern reads
 paxos_pids=()
 
 paxos_up() { # paxos_up OPTION...
@@ -38,7 +39,7 @@ paxos_down() {
 	rm -rf "$T/paxos"
 }
 
-paxos_table() { # paxos_table put|get
+paxos_table() { # paxos_table put|get VARIANT...
 	local c variant figure
 
 	printf '\n| %s |' "$1"
@@ -46,7 +47,7 @@ paxos_table() { # paxos_table put|get
 	printf '\n| --- |'
 	for c in $CLIENTS; do printf ' ---: | ---: |'; done
 	echo
-	for variant in "${PAXOS_VARIANTS[@]%% *}"; do
+	for variant in "${@:2}"; do
 		printf '| %s |' "${variant//_/ }"
 		for c in $CLIENTS; do
 			for figure in "$1_c$c" "$1_c${c}_p50"; do
@@ -69,12 +70,14 @@ section_paxos() {
 			read -ra words <<<"$variant"
 			paxos_up "${words[@]:1}"
 			for c in $CLIENTS; do measure "$OUT/paxos.txt" "${words[0]}_put" "$c"; done
-			for c in $CLIENTS; do measure "$OUT/paxos.txt" "${words[0]}_get" "$c" --reads 100; done
+			if [[ " ${PAXOS_READERS[*]} " == *" ${words[0]} "* ]]; then
+				for c in $CLIENTS; do measure "$OUT/paxos.txt" "${words[0]}_get" "$c" --reads 100; done
+			fi
 			paxos_down
 		done
 	done >/dev/null
 	{
-		paxos_table put
-		paxos_table get
+		paxos_table put "${PAXOS_VARIANTS[@]%% *}"
+		paxos_table get "${PAXOS_READERS[@]}"
 	} | tee "$OUT/paxos.md"
 }

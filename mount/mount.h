@@ -36,6 +36,7 @@ struct mount_config {
 	const char *mountpoint; /* absolute */
 	const struct mount_options *options;
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
+	void (*ending)(void *ctx); /* may be NULL. Once it has returned, nobody may call mount_stop */
 };
 
 /* Mounts and serves until unmounted or SIGINT/SIGTERM (which unmount cleanly) or mount_stop().

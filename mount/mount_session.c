@@ -517,6 +517,8 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 		loop_run(mt->loop);
 		err = mt->err;
 	}
+	if (cfg->ending)
+		cfg->ending(ctx);
 	release(mt);
 	return err;
 }

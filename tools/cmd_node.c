@@ -91,19 +91,26 @@ static void on_mounted(void *ctx, struct mount *mt)
 	tell_ready(r);
 }
 
+static void on_mount_ending(void *ctx)
+{
+	struct node_run *r = ctx;
+
+	pthread_mutex_lock(&r->lock);
+	r->mount = NULL;
+	pthread_mutex_unlock(&r->lock);
+}
+
 static void *mount_main(void *arg)
 {
 	struct node_run *r = arg;
 	struct mount_config cfg = {.endpoints = r->endpoint,
 				   .mountpoint = r->args.mountpoint,
 				   .options = &r->mount_options,
+				   .ending = on_mount_ending,
 				   .connect_timeout_ns = 30 * NS_PER_S};
 	struct msg m = {""};
 	int err = mount_run(&cfg, false, on_mounted, r, &m);
 
-	pthread_mutex_lock(&r->lock);
-	r->mount = NULL;
-	pthread_mutex_unlock(&r->lock);
 	if (err) {
 		cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
 		r->exit_code = CLI_FAILED;

@@ -183,8 +183,11 @@ struct mount_inode {
 	uint64_t size; /* what the kernel believes, as far as is known here, and of the time */
 	int64_t mtime_ns;
 	uint32_t writes; /* of this mount, in flight */
-	bool versioned, uncertain;
-	bool blind; /* size and time are not known */
+	uint16_t changes; /* that answers have found; wraps */
+	bool versioned : 1, uncertain : 1;
+	bool blind : 1;	    /* size and time are not known */
+	bool dropping : 1;  /* old pages may stay until a notification returns */
+	bool entrusted : 1; /* the kernel drops old pages itself, if it takes the answer */
 	TAILQ_ENTRY(mount_inode) link; /* the last used first */
 	UT_hash_handle hh;
 };
@@ -218,6 +221,9 @@ void mount__inodes_describe(const struct mount *mt, char *out, size_t size);
 /* An answer is about to tell the attributes of a regular file: true when the kernel may hold pages of
  * another version and will not notice by itself: they must be dropped before the answer. */
 bool mount__versions_tell(struct mount_inodes *v, const struct fs_attr *a);
+/* Around that. Meanwhile other answers must drop them, too. */
+uint16_t mount__versions_drop_begin(struct mount_inodes *v, fs_ino ino); /* -> @ticket */
+void mount__versions_drop_end(struct mount_inodes *v, fs_ino ino, uint16_t ticket, bool done);
 /* They were not dropped, or cannot be now: the next answer has to. */
 void mount__versions_doubt(struct mount_inodes *v, fs_ino ino);
 /* An answer to OPEN after which the kernel drops all pages; @truncated: and sets the size to 0. */

@@ -72,12 +72,14 @@ static void stat_of(const struct fs_attr *a, struct stat *st)
 /* Before an answer tells attributes: pages of another version go. */
 static int settle_pages(struct mount *mt, const struct fs_attr *a)
 {
-	int err = 0;
+	uint16_t ticket;
+	int err;
 
-	if (S_ISREG(a->mode) && mount__versions_tell(mt->inodes, a))
-		err = mount__inval_data(mt->inval, a->ino);
-	if (err)
-		mount__versions_doubt(mt->inodes, a->ino);
+	if (!S_ISREG(a->mode) || !mount__versions_tell(mt->inodes, a))
+		return 0;
+	ticket = mount__versions_drop_begin(mt->inodes, a->ino);
+	err = mount__inval_data(mt->inval, a->ino);
+	mount__versions_drop_end(mt->inodes, a->ino, ticket, !err);
 	return err;
 }
 

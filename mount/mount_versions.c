@@ -15,6 +15,7 @@
  * it finds makes the entry uncertain. What is known lives as long as the kernel knows the inode
  * (mount_inodes.c): FORGET drops it, with the kernel's pages.
  */
+#include "base/check.h"
 #include "mount/mount_internal.h"
 
 static struct mount_inode *find(struct mount_inodes *v, fs_ino ino)
@@ -52,14 +53,37 @@ bool mount__versions_tell(struct mount_inodes *v, const struct fs_attr *a)
 	}
 	old = e->version != a->data_version || e->uncertain;
 	seen = !e->blind && (e->size != a->size || e->mtime_ns != a->mtime_ns);
+	if (old) {
+		e->changes++;
+		e->entrusted = seen;
+	}
 	if (e->writes > 0) {
 		e->uncertain |= old; /* and the kernel may not take this answer: nothing was told */
-		return old && !seen;
+		return (old || e->dropping) && !seen;
 	}
 	e->version = a->data_version;
 	e->uncertain = false;
 	told(e, a);
-	return old && !seen;
+	return (old || e->dropping) && !seen;
+}
+
+uint16_t mount__versions_drop_begin(struct mount_inodes *v, fs_ino ino)
+{
+	struct mount_inode *e = find(v, ino);
+
+	CHECK(e != NULL);
+	e->dropping = true;
+	return e->changes;
+}
+
+void mount__versions_drop_end(struct mount_inodes *v, fs_ino ino, uint16_t ticket, bool done)
+{
+	struct mount_inode *e = find(v, ino);
+
+	if (e && !done)
+		e->uncertain = true;
+	else if (e && e->changes == ticket)
+		e->dropping = false;
 }
 
 void mount__versions_doubt(struct mount_inodes *v, fs_ino ino)
@@ -147,7 +171,8 @@ void mount__versions_set(struct mount_inodes *v, const struct fs_attr *a)
 		e = add(v, a->ino);
 		e->uncertain = true;
 	}
-	e->uncertain |= e->version != a->data_version || e->writes > 0;
+	/* If this answer overtakes the one that told of a change, the kernel notices nothing. */
+	e->uncertain |= e->version != a->data_version || e->writes > 0 || e->entrusted;
 	if (e->writes == 0)
 		e->version = a->data_version;
 	told(e, a);
@@ -157,7 +182,7 @@ bool mount__versions_current(struct mount_inodes *v, fs_ino ino, uint64_t versio
 {
 	struct mount_inode *e = find(v, ino);
 
-	return e && !e->uncertain && e->writes == 0 && e->version == version;
+	return e && !e->uncertain && !e->dropping && e->writes == 0 && e->version == version;
 }
 
 bool mount__versions_shown(struct mount_inodes *v, const struct fs_attr *a)

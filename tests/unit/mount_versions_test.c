@@ -253,7 +253,36 @@ static void a_write_without_an_answer_before_it(void)
 	CHECK_FALSE(tell(1, 100, 5));
 }
 
+static void no_answer_overtakes_a_drop(void)
+{
+	uint16_t first, second;
+
+	CHECK_FALSE(forged(3));
+	CHECK_TRUE(forged(4));
+	first = mount__versions_drop_begin(v, 7);
+	CHECK_TRUE(forged(4));
+	CHECK_FALSE(mount__versions_current(v, 7, 4));
+	CHECK_TRUE(forged(5));
+	second = mount__versions_drop_begin(v, 7);
+	mount__versions_drop_end(v, 7, first, true);
+	CHECK_TRUE(forged(5));
+	mount__versions_drop_end(v, 7, second, true);
+	CHECK_FALSE(forged(5));
+}
+
+static void setattr_may_overtake_the_answer_that_drops(void)
+{
+	CHECK_FALSE(tell(3, 100, 4));
+	CHECK_FALSE(forged(4)); /* another time */
+	set(4);
+	CHECK_TRUE(forged(4));
+	set(4);
+	CHECK_FALSE(forged(4));
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, no_answer_overtakes_a_drop),
+	CHECK_TEST_WITH(setup, teardown, setattr_may_overtake_the_answer_that_drops),
 	CHECK_TEST_WITH(setup, teardown, the_first_answer_drops_nothing),
 	CHECK_TEST_WITH(setup, teardown, a_write_by_somebody_else_drops),
 	CHECK_TEST_WITH(setup, teardown, what_the_kernel_sees_by_itself_needs_no_drop),

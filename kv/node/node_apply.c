@@ -198,6 +198,7 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 	job->work.done = job_done;
 	if (may_wait(n, job)) {
 		group_of(job)->has_later = true;
+		job->work.unhurried = true;
 		jobs_add(&n->later, job);
 		arm_timer(n);
 		return;

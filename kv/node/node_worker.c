@@ -17,15 +17,14 @@ struct kv_worker {
 	bool sleeping, stopping;
 };
 
-static void finish(struct kv_worker *w, struct kv_work *job)
+static void finish(struct kv_worker *w, struct kv_work *job, bool more)
 {
-	bool was_empty;
+	bool wake = !job->unhurried || !more;
 
 	pthread_mutex_lock(&w->mutex);
-	was_empty = STAILQ_EMPTY(&w->finished);
 	STAILQ_INSERT_TAIL(&w->finished, job, link);
 	pthread_mutex_unlock(&w->mutex);
-	if (was_empty)
+	if (wake)
 		loop_async_send(w->async);
 }
 
@@ -55,7 +54,7 @@ static void *worker_main(void *arg)
 		while ((job = STAILQ_FIRST(&jobs)) != NULL) {
 			STAILQ_REMOVE_HEAD(&jobs, link);
 			job->run(job);
-			finish(w, job);
+			finish(w, job, !STAILQ_EMPTY(&jobs));
 		}
 	}
 }

@@ -10,6 +10,7 @@ struct kv_work { /* embedded in the job; owned by the worker from push until don
 	void (*run)(struct kv_work *w);	 /* on the worker's thread */
 	void (*done)(struct kv_work *w); /* on the loop; may free it */
 	STAILQ_ENTRY(kv_work) link;
+	bool unhurried; /* `done` may wait until the next job has run: it saves a wake-up */
 };
 
 STAILQ_HEAD(kv_work_list, kv_work);

@@ -1,9 +1,5 @@
 /* Wake-ups from other threads, readable descriptors, signals: each a uv handle that outlives its
  * free function until the loop has closed it. */
-#include <errno.h>
-#include <stdatomic.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
 #include <uv.h>
 
 #include "base/check.h"
@@ -14,6 +10,49 @@
 static void free_data(uv_handle_t *h)
 {
 	mem_free(h->data);
+}
+
+/* ---- async ---- */
+
+struct loop_async {
+	uv_async_t uv;
+	void (*fn)(void *ctx);
+	void *ctx;
+};
+
+static void on_async(uv_async_t *h)
+{
+	struct loop_async *a = h->data;
+
+	if (!uv_is_closing((uv_handle_t *)h))
+		a->fn(a->ctx);
+}
+
+int loop_async_new(struct loop *l, void (*fn)(void *ctx), void *ctx, struct loop_async **out)
+{
+	struct loop_async *a = mem_must_alloc(sizeof(*a));
+	int status = uv_async_init(loop__uv(l), &a->uv, on_async);
+
+	if (status) {
+		mem_free(a);
+		return err_from_errno(-status);
+	}
+	a->uv.data = a;
+	a->fn = fn;
+	a->ctx = ctx;
+	*out = a;
+	return 0;
+}
+
+void loop_async_send(struct loop_async *a)
+{
+	CHECK(uv_async_send(&a->uv) == 0);
+}
+
+void loop_async_free(struct loop_async *a)
+{
+	if (a)
+		uv_close((uv_handle_t *)&a->uv, free_data);
 }
 
 /* ---- poll ---- */
@@ -56,64 +95,6 @@ void loop_poll_free(struct loop_poll *p)
 {
 	if (p)
 		uv_close((uv_handle_t *)&p->uv, free_data);
-}
-
-/* ---- async ---- */
-
-/* Not uv_async_t: there the woken loop spins until the sender has left uv_async_send(), and on a
- * shared core the loop has just taken the processor from that sender. */
-struct loop_async {
-	int fd; /* an eventfd */
-	atomic_bool sent;
-	struct loop_poll *poll;
-	void (*fn)(void *ctx);
-	void *ctx;
-};
-
-static void on_async(void *ctx)
-{
-	struct loop_async *a = ctx;
-	eventfd_t count;
-
-	/* In this order: a send after the exchange leaves the descriptor readable. */
-	if (eventfd_read(a->fd, &count) == 0 && atomic_exchange(&a->sent, false))
-		a->fn(a->ctx);
-}
-
-int loop_async_new(struct loop *l, void (*fn)(void *ctx), void *ctx, struct loop_async **out)
-{
-	int fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC), err;
-	struct loop_async *a;
-
-	if (fd < 0)
-		return err_from_errno(errno);
-	a = mem_must_alloc(sizeof(*a));
-	a->fd = fd;
-	a->fn = fn;
-	a->ctx = ctx;
-	err = loop_poll_new(l, fd, on_async, a, &a->poll);
-	if (err)
-		loop_async_free(a);
-	else
-		*out = a;
-	return err;
-}
-
-void loop_async_send(struct loop_async *a)
-{
-	int fd = a->fd;
-
-	if (!atomic_exchange(&a->sent, true))
-		CHECK(eventfd_write(fd, 1) == 0);
-}
-
-void loop_async_free(struct loop_async *a)
-{
-	if (!a)
-		return;
-	loop_poll_free(a->poll);
-	close(a->fd);
-	mem_free(a);
 }
 
 /* ---- signal ---- */

@@ -230,6 +230,18 @@ size_t blob_plan(const struct blob_map *m, uint64_t room, bool urgent)
 	return h.tables > cost_max * files ? 0 : n; /* little room, many small values */
 }
 
+size_t blob_plan_shared(const struct blob_map *m, uint64_t free_bytes, unsigned sharers, bool urgent,
+			uint64_t *lacks)
+{
+	size_t n = blob_plan(m, free_bytes / sharers, urgent);
+
+	*lacks = 0;
+	if (n > 0 || blob_plan(m, free_bytes / 2, urgent) == 0)
+		return n;
+	*lacks = m->files[0].bytes - m->files[0].garbage + largest_table(m);
+	return 1;
+}
+
 const struct blob_table *blob_next_table(const struct blob_map *m, uint64_t below)
 {
 	for (size_t i = 0; i < m->table_count; i++)

@@ -56,6 +56,11 @@ bool blob_watch_look(struct blob_watch *w, uint64_t total, uint64_t garbage, uin
  * room, or it would write too much for what it frees. */
 size_t blob_plan(const struct blob_map *m, uint64_t room, bool urgent);
 
+/* The same on a disk with @free_bytes, where @sharers nodes may plan alike at the same moment. If
+ * its share holds no file, it takes one all the same: the node must bring *lacks bytes itself. */
+size_t blob_plan_shared(const struct blob_map *m, uint64_t free_bytes, unsigned sharers, bool urgent,
+			uint64_t *lacks);
+
 /* A table that refers to files with lower numbers than @below; NULL: those files are empty. */
 const struct blob_table *blob_next_table(const struct blob_map *m, uint64_t below);
 

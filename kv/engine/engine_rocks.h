@@ -175,6 +175,8 @@ void rocks__reserve_open(struct rocks *r, uint64_t size);
 void rocks__reserve_tend(struct rocks *r); /* takes back what was given up, if there is room */
 /* Is there room for a flush? Gives up part of the reserve for it. */
 bool rocks__reserve_covers_flush(struct rocks *r);
+#define ROCKS_SHARERS 4u /* nodes on one disk that may flush or compact at the same moment */
+void rocks__reserve_give(struct rocks *r, uint64_t need); /* unless its share of the disk has it */
 /* RocksDB found no space: gives it what it wants to go on, if the disk has less, and lets some time
  * pass. Ends the process if that has been too long. Any thread. */
 void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns);

@@ -87,11 +87,13 @@ static struct slice stored_key(const struct blob_table *t, uint8_t out[ROCKS_KEY
 static const struct blob_table *next_table(struct rocks *r, const struct blob_map *m, bool urgent)
 {
 	const struct blob_table *t = blob_next_table(m, r->blobs.below);
+	uint64_t lacks = 0;
 	size_t n;
 
 	if (t && t->number != r->blobs.last)
 		return t;
-	n = t ? 0 : blob_plan(m, rocks__free_bytes(r) / 2, urgent);
+	n = t ? 0 : blob_plan_shared(m, rocks__free_bytes(r), ROCKS_SHARERS, urgent, &lacks);
+	rocks__reserve_give(r, lacks);
 	r->blobs.below = n == 0 ? 0 : n < m->file_count ? m->files[n].number : UINT64_MAX;
 	return blob_next_table(m, r->blobs.below);
 }

@@ -29,7 +29,6 @@
 #define FULL_TRIES 60
 #define FLUSH_MORE (4u << 20)  /* bytes: what RocksDB has to note about a flush */
 #define STEP_MORE  (8u << 20)
-#define SHARERS	   4u	       /* nodes on one disk that may flush at the same moment */
 
 uint64_t rocks__free_bytes(const struct rocks *r)
 {
@@ -94,7 +93,7 @@ static void give_up(struct rocks *r, uint64_t need)
 {
 	uint64_t kept = r->reserve.size - missing(r), step;
 
-	if (kept == 0 || rocks__free_bytes(r) / SHARERS >= need)
+	if (kept == 0 || rocks__free_bytes(r) / ROCKS_SHARERS >= need)
 		return;
 	step = need + STEP_MORE < kept ? need + STEP_MORE : kept;
 	set_kept(r, kept - step); /* first: nobody else is to take it */
@@ -104,15 +103,20 @@ static void give_up(struct rocks *r, uint64_t need)
 		 r->dir, (kept - step) >> 20, r->reserve.size >> 20);
 }
 
+void rocks__reserve_give(struct rocks *r, uint64_t need)
+{
+	pthread_mutex_lock(&r->reserve.lock);
+	give_up(r, need);
+	pthread_mutex_unlock(&r->reserve.lock);
+}
+
 bool rocks__reserve_covers_flush(struct rocks *r)
 {
 	uint64_t need = atomic_load(&r->memtable_bytes) + FLUSH_MORE;
 
 	if (r->reserve.size == 0)
 		return true;
-	pthread_mutex_lock(&r->reserve.lock);
-	give_up(r, need);
-	pthread_mutex_unlock(&r->reserve.lock);
+	rocks__reserve_give(r, need);
 	return rocks__free_bytes(r) >= need;
 }
 
@@ -168,9 +172,7 @@ void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns)
 		logger_die("engine %s: no space left on the disk, nor of what was set aside; make room "
 			   "and start again", r->dir);
 	atomic_store(&r->full_tries, FULL_TRIES);
-	pthread_mutex_lock(&r->reserve.lock);
-	give_up(r, atomic_load(&r->memtable_bytes) + r->write_buffer);
-	pthread_mutex_unlock(&r->reserve.lock);
+	rocks__reserve_give(r, atomic_load(&r->memtable_bytes) + r->write_buffer);
 	logger_write_limited(&limit, 1, LOG_ERROR_, "engine %s: no space left; it waits for room",
 			     r->dir);
 	(void)nanosleep(&pause, NULL);

@@ -403,7 +403,27 @@ static void what_is_flushed_beside_compactions_is_whole(void)
 	CHECK_TRUE(whole);
 }
 
+/* Replicas have the same garbage at the same moment. */
+static void nodes_on_one_disk_leave_each_other_room(void)
+{
+	const uint64_t mib = 1u << 20, lives = 16 * mib;
+	struct blob_file files[4];
+	struct blob_map m = {.files = files, .file_count = 4};
+	uint64_t lacks;
+
+	for (unsigned i = 0; i < 4; i++)
+		files[i] = (struct blob_file){
+			.number = i + 1, .bytes = lives + (8 + i) * mib, .garbage = (8 + i) * mib};
+	for (uint64_t room = 2 * lives; room < 20 * lives; room += mib) {
+		size_t n = blob_plan_shared(&m, room, 4, true, &lacks);
+
+		CHECK_TRUE(n > 0);
+		CHECK_TRUE(4 * n * lives <= room + 4 * lacks);
+	}
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(nodes_on_one_disk_leave_each_other_room),
 	CHECK_TEST(garbage_may_wait_for_more),
 	CHECK_TEST(garbage_that_went_by_itself_is_forgotten),
 	CHECK_TEST(it_goes_on_until_there_is_clearly_less),

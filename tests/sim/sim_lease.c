@@ -277,7 +277,9 @@ SIM_WRAP(int, kv_news_decode, (struct slice in, struct kv_news *out))
 {
 	int err = __real_kv_news_decode(in, out);
 
-	arriving = err ? (struct kv_news){0} : *out;
+	memset(&arriving, 0, sizeof(arriving));
+	if (!err)
+		arriving = *out;
 	return err;
 }
 

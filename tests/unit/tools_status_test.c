@@ -148,11 +148,11 @@ static void tables_fit(void)
 static void leases_show_once_granted(void)
 {
 	struct reach r = store(3, 3, 1, "10.0.0.", ":7400");
-	char *text;
+	char *before, *text;
 
-	widest(&r, &text);
-	CHECK_NULL(strstr(text, "leases of"));
-	free(text);
+	widest(&r, &before);
+	CHECK_NULL(strstr(before, "leases of"));
+	free(before);
 	r.nodes[1].status.leases = (struct kv_lease_status){1, 2, 3, 4096, 5, 6, 7, 8, 9500000};
 	CHECK_TRUE(widest(&r, &text) <= STATUS_COLUMNS);
 	CHECK_CONTAINS(text,

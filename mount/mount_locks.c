@@ -7,7 +7,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/fuse.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/syscall.h>
@@ -73,20 +72,6 @@ void mount__locks_free(struct mount *mt)
 }
 
 /* ---- closing ---- */
-
-bool mount__locks_flush_is_idle(const struct mount *mt, struct slice request)
-{
-	struct fuse_in_header head;
-	struct fuse_flush_in in;
-
-	if (request.len < sizeof(head) + sizeof(in) || !mt->fs)
-		return false;
-	memcpy(&head, request.p, sizeof(head));
-	if (head.opcode != FUSE_FLUSH)
-		return false;
-	memcpy(&in, request.p + sizeof(head), sizeof(in));
-	return !fs_lock_may_hold(mt->fs, head.nodeid, FS_LOCK_POSIX, in.lock_owner);
-}
 
 void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi)
 {

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -26,6 +27,7 @@
 #include "mount/mount_internal.h"
 
 #define LEAVE_NS (3 * NS_PER_S)
+#define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
 
 #ifndef PR_SET_IO_FLUSHER
 #define PR_SET_IO_FLUSHER 57
@@ -59,6 +61,8 @@ static void request_done(struct mount_request *r)
 	TAILQ_REMOVE(&mt->requests, r, link);
 	mem_free(r);
 	mt->request_count--;
+	if (mt->request_count == 0 && mt->several_cpus)
+		loop_stay_awake(mt->loop, AWAKE_NS);
 	if (mt->request_count == 0 && mt->drainer)
 		fiber_wake(mt->drainer);
 }
@@ -92,17 +96,6 @@ static void start_request(struct mount *mt, struct fuse_buf *buf)
 		logger_die("out of memory for a request");
 }
 
-/* A close without locks changes nothing and waits for nothing: it is answered at once, before more is
- * read, without a fiber. The next open of the same process may be waiting for it. */
-static bool answer_now(struct mount *mt, struct fuse_buf *buf)
-{
-	if (!mount__locks_flush_is_idle(mt, slice_of(buf->mem, buf->size)))
-		return false;
-	fuse_session_process_buf(mt->session, buf);
-	give_large(mt, buf->mem);
-	return true;
-}
-
 static void begin_stop(struct mount *mt);
 
 static void on_readable(void *ctx)
@@ -114,8 +107,10 @@ static void on_readable(void *ctx)
 		int n = fuse_session_receive_buf(mt->session, &buf);
 
 		if (n > 0) {
-			if (!answer_now(mt, &buf))
-				start_request(mt, &buf);
+			start_request(mt, &buf);
+			fiber_sched_run(loop_fibers(mt->loop)); /* most answers are in memory */
+			if (mt->request_count == 0)
+				return;
 			continue;
 		}
 		if (buf.mem)
@@ -445,7 +440,9 @@ static void start_main(void *arg)
 static int start(struct mount *mt)
 {
 	int err = loop_new(&mt->loop, mt->msg);
+	cpu_set_t cpus;
 
+	mt->several_cpus = sched_getaffinity(0, sizeof(cpus), &cpus) != 0 || CPU_COUNT(&cpus) > 1;
 	if (!err)
 		err = kv_transport_net_new(mt->loop, &mt->transport);
 	if (!err)

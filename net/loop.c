@@ -34,6 +34,7 @@ struct loop {
 	uv_check_t check;
 	uv_idle_t idle; /* active: the next poll does not sleep */
 	bool kicked;
+	uint64_t awake_ns; /* no poll sleeps before then; 0: none */
 	struct fiber_sched *fibers;
 	struct loop_turns turns;
 	struct loop_ext *ext;
@@ -139,13 +140,20 @@ static bool arm_timer_fd(struct loop *l)
 	return false;
 }
 
+void loop_stay_awake(struct loop *l, uint64_t ns)
+{
+	l->awake_ns = clock_ns(CLOCK_BOOTTIME) + ns;
+}
+
 /* Before the poll: may it sleep? */
 static void on_prepare(uv_prepare_t *h)
 {
 	struct loop *l = h->data;
 	bool due = arm_timer_fd(l);
 
-	if (due || l->kicked || (l->ext && l->ext->pending(l->ext)))
+	if (l->awake_ns && l->awake_ns <= clock_ns(CLOCK_BOOTTIME))
+		l->awake_ns = 0;
+	if (due || l->kicked || l->awake_ns || (l->ext && l->ext->pending(l->ext)))
 		uv_idle_start(&l->idle, on_idle);
 	else
 		uv_idle_stop(&l->idle);

@@ -19,6 +19,8 @@ void loop_free(struct loop *l); /* everything on it must be closed; takes NULL *
  * sockets' writes. Must not be called from a fiber. */
 void loop_run(struct loop *l);
 void loop_stop(struct loop *l); /* same thread; the turn is finished first */
+/* For @ns, the loop polls without sleeping: an event is expected sooner than a wake-up takes. */
+void loop_stay_awake(struct loop *l, uint64_t ns);
 
 struct env *loop_env(struct loop *l);
 struct fiber_sched *loop_fibers(struct loop *l);

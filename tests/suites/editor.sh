@@ -43,7 +43,9 @@ swap_file_is_seen() { # whoever opens the file on the other mount is told that i
 	echo 'set swapfile directory=. updatecount=1' >&"${COPROC[1]}"
 	# shellcheck disable=SC2016 # vim's
 	echo "preserve" >&"${COPROC[1]}"
-	until_true 20 compgen -G "$B/.f.sw?"
+	echo "write $T/preserved" >&"${COPROC[1]}" # vim makes and removes such names before it keeps one
+	until_true 20 rm "$T/preserved"
+	compgen -G "$B/.f.sw?"
 	# ex mode cannot ask: it says so and ends without having changed anything
 	fails vim -Nu NONE -es -c 'set directory=.' -c "edit $B/f" -c 'normal! Goother' -c wq </dev/null
 	echo 'quit!' >&"${COPROC[1]}"

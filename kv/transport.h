@@ -18,6 +18,9 @@ struct kv_transport {
 		    const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 		    struct buf *reply);
 
+	/* Was @address called before, and has no connection now? May be NULL: never. */
+	bool (*is_down)(struct kv_transport *t, const char *address);
+
 	/* Set by the user, or NULL: gets each one-way frame as it arrives, outside of fibers. @body is
 	 * borrowed for the call. */
 	void (*on_frame)(void *ctx, uint8_t type, struct slice body);

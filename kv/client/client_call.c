@@ -70,7 +70,7 @@ struct attempt {
 	unsigned nomem;	    /* answers that did not fit memory */
 	bool *unknown;
 	struct slice leased; /* as in struct kv_call */
-	bool sent_leased;
+	bool sent_leased, late;
 };
 
 static void suspect(struct attempt *a, uint64_t span_ns)
@@ -163,6 +163,14 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	return kv__pause(a->c, &a->backoff_ns, a->deadline_ns);
 }
 
+/* A call that may be answered late must not wait as long for a connection. */
+static uint64_t patience_ns(const struct attempt *a, const char *address)
+{
+	struct kv_transport *t = a->c->cfg.transport;
+
+	return a->late && t->is_down && t->is_down(t, address) ? ATTEMPT_NS_MIN : a->timeout_ns;
+}
+
 static int call_node(struct attempt *a, uint8_t type, struct slice request, struct buf *reply)
 {
 	struct env *env = a->c->cfg.env;
@@ -170,12 +178,13 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	char address[ADDRESS_SIZE_MAX]; /* the layout may be replaced meanwhile */
 	struct buf head = BUF_INIT;
 	struct slice parts[2];
-	uint64_t until = env_mono_ns(env) + a->timeout_ns;
+	uint64_t until;
 	int err;
 
 	if (!known)
 		return ERR_UNREACHABLE;
 	snprintf(address, sizeof(address), "%s", known);
+	until = env_mono_ns(env) + patience_ns(a, address);
 	/* kv_group_request, with the body's bytes behind the head instead of copied into it */
 	a->sent_leased = a->leased.len && env_mono_ns(env) >= a->c->unleased_ns[a->node % NODES_MAX];
 	kv_group_request_head(&head, a->group, (a->sent_leased ? a->leased.len : 0) + request.len);
@@ -269,6 +278,7 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 	bool unknown = false;
 	struct attempt a = {.c = c,
 			    .group = group,
+			    .late = true,
 			    .timeout_ns = answer_ns + LATE_NS,
 			    .timeout_max_ns = answer_ns + LATE_NS,
 			    .backoff_ns = BACKOFF_NS_MIN,

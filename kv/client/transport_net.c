@@ -66,11 +66,20 @@ static int transport_net_call(struct kv_transport *base, const char *address, ui
 	return net_call(peer, type, parts, part_count, deadline_ns, reply);
 }
 
+static bool transport_net_is_down(struct kv_transport *base, const char *address)
+{
+	struct transport_peer *p = NULL;
+
+	HASH_FIND_STR(container_of(base, struct transport_net, base)->peers, address, p);
+	return p && !net_peer_conn(p->peer);
+}
+
 int kv_transport_net_new(struct loop *l, struct kv_transport **out)
 {
 	struct transport_net *t = mem_must_alloc(sizeof(*t));
 
 	t->base.call = transport_net_call;
+	t->base.is_down = transport_net_is_down;
 	t->loop = l;
 	*out = &t->base;
 	return 0;

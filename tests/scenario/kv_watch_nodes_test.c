@@ -197,6 +197,32 @@ static void killed_story(struct kvf *k)
 	end();
 }
 
+/* The client still takes the dead node for the leader, and its connection is gone. */
+static void dead_story(struct kvf *k)
+{
+	struct watching w;
+	uint8_t bytes[64];
+	uint64_t began_ns;
+	unsigned left = 0;
+
+	begin(k);
+	w = (struct watching){.key = kvf_key(k, 1, "k", bytes)};
+	CHECK_OK(put(w.key, (struct slice){0}));
+	kvf_kill(k, kvf_leader(k, 1));
+	CHECK_TRUE(kvf_leader(k, 1) != 0);
+	began_ns = env_mono_ns(loop_env(k->loop));
+	start(&w, &left);
+	await_all(&w, 1, &left);
+	CHECK_OK(w.err);
+	CHECK_TRUE(w.returned_ns < began_ns + 3 * NS_PER_S);
+	end();
+}
+
+static void a_watch_waits_for_no_dead_node(void)
+{
+	kvf_run(&f, dead_story);
+}
+
 static void a_watch_outlives_the_leader(void)
 {
 	kvf_run(&f, killed_story);
@@ -208,6 +234,7 @@ static const struct check_test tests[] = {
 	T(one_write_wakes_many),
 	T(a_commit_of_two_groups_wakes_both),
 	T(a_watch_outlives_the_leader),
+	T(a_watch_waits_for_no_dead_node),
 };
 
 CHECK_MAIN(tests)

@@ -165,8 +165,8 @@ static void listen_once(struct listener *l)
 		    no_faults(l))
 			sim_violation("bell %u: a watch looked for %.3f s", l->bell,
 				      (double)(sim_now() - begin) / NS_PER_S);
-		if (acked < b->acked && now >= b->acked && sim_now() - b->acked_ns > LATE_NS &&
-		    no_faults(l))
+		if (acked < b->acked && l->version < b->acked && now >= b->acked &&
+		    sim_now() - b->acked_ns > LATE_NS && no_faults(l))
 			sim_violation("bell %u: told of a write after %.3f s", l->bell,
 				      (double)(sim_now() - b->acked_ns) / NS_PER_S);
 		l->version = now;

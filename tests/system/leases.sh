@@ -1,6 +1,6 @@
 #!/bin/bash
 # Leases on real mounts (docs/leases.md): answers come from memory, and are never stale.
-# RENAMES=n renames under a reader (default 1000).
+# RENAMES=n renames under a reader (default 1000); LEASED=n files that each mount knows at a failover (320).
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 
@@ -99,6 +99,37 @@ test_leases_end_with_their_leader() {
 		same_views c
 		until_true 20 gone "$pid"
 		restart_nodes
+		until_true 30 all_serving
+	done
+}
+writes_go_on() { # writes_go_on LOG: a hundred more
+	until_true 30 grep -qx $(($(wc -l <"$1") + 100)) "$1"
+}
+test_failover_under_many_grants() {
+	local n=${LEASED:-320} signal
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	export PAXFS_ENDPOINTS
+	mkdir -p "$MNT"/held/{1..16}
+	printf '%s\n' "$MNT"/held/* | xargs -P 16 -n 1 "$PROG/hugeplay" create $((n / 16)) 1
+	mkfifo "$T/hold"
+	for signal in STOP KILL; do
+		mkdir "$MNT/$signal"
+		: >"$T/acks"
+		same_views held
+		note "$(of_nodes grants) grants in $(of_nodes bytes) bytes;" \
+			"a mount knows $(mount_figure "$MNT2" leased) in $(mount_figure "$MNT2" lease_memory)"
+		node=$(leader_of "$(group_of "$MNT/$signal")")
+		"$PROG/ackwriter" write "$MNT/$signal" "$T/acks" 120 <"$T/hold" >"$T/writer" &
+		writer=$!
+		exec 6>"$T/hold"
+		writes_go_on "$T/acks"
+		kill_node "$node" $signal
+		writes_go_on "$T/acks"
+		exec 6>&-
+		wait $writer
+		note "$signal of its leader: $(cat "$T/writer")"
+		if [ $signal = STOP ]; then kill_node "$node" CONT; else restart_nodes; fi
+		"$PROG/ackwriter" check "$MNT2/$signal" "$T/acks"
 		until_true 30 all_serving
 	done
 }

@@ -111,15 +111,18 @@ test_json_of_names_that_are_not_utf8() {
 	done
 	! "$PAXFS" get "$odd" >/dev/full || die "get: what could not be written is no failure"
 }
+# Before its exec, the child is a shell with a handler for SIGINT of its own.
+catches_signals() { [ "/proc/$1/exe" -ef "$PAXFS" ] && grep -q '^SigCgt:.*[2367abef]$' "/proc/$1/status"; }
 # ends SIGNAL STATUS COMMAND...: while it waits; standard input is open and says nothing
 ends() {
 	local signal=$1 status=$2 rc=0 begin p
 	shift 2
 	"$PAXFS" "$@" <>"$T/silent" >"$T/ends.out" 2>&1 &
 	p=$!
-	until_true 10 grep -q '^SigCgt:.*[2367abef]$' "/proc/$p/status" # it has a handler for SIGINT
+	until_true 10 catches_signals $p
 	begin=$EPOCHREALTIME
 	kill "-$signal" $p
+	until_true 10 gone $p || kill -KILL $p
 	wait $p || rc=$?
 	[ $rc -eq "$status" ] || die "$*: status $rc after SIG$signal, not $status: $(cat "$T/ends.out")"
 	[ $((${EPOCHREALTIME/./} - ${begin/./})) -lt 5000000 ] || die "$*: ended late after SIG$signal"
@@ -150,7 +153,7 @@ test_signal_ends_a_mount_that_connects() {
 	until_true 5 gone "$child"
 	"$PAXFS" mount -f -t 0 127.0.0.1:1 "$T/late" 2>"$T/late.err" &
 	p=$!
-	until_true 10 grep -q '^SigCgt:.*[2367abef]$' "/proc/$p/status"
+	until_true 10 catches_signals $p
 	kill $p
 	wait $p || [ $? -eq 1 ]
 	grep -q 'interrupted before the store was mounted' "$T/late.err"

@@ -37,6 +37,8 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
 FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/node fs mount
+ROOMS_fs := fs/*/*.c
+ROOMS_kv := kv/roster/*.c
 DEPS_base :=
 DEPS_net := base
 DEPS_wal := base
@@ -51,7 +53,7 @@ DEPS_mount := fs $(DEPS_fs)
 DEPS_tools := mount fs kv_client kv_node $(DEPS_kv_node)
 
 define FOLDER_rules
-SRC_$(2) := $$(wildcard $(1)/*.c $(if $(filter fs,$(1)),fs/*/*.c))
+SRC_$(2) := $$(wildcard $(1)/*.c $$(ROOMS_$(2)))
 OBJ_$(2) := $$(SRC_$(2):%.c=$$(BUILD)/%.o)
 $$(BUILD)/lib$(2).a: $$(OBJ_$(2))
 	@echo "  AR    $$@"

@@ -234,6 +234,27 @@ out_fail:
 	return slice_of(NULL, 0);
 }
 
+void dec_exactly(struct dec *d, void *out, size_t size)
+{
+	struct slice s = dec_bytes(d, size);
+
+	if (s.p && s.len == size)
+		memcpy(out, s.p, size);
+	else
+		dec_fail(d);
+}
+
+void dec_text(struct dec *d, char *out, size_t size)
+{
+	struct slice s = dec_bytes(d, size - 1);
+
+	if (s.len)
+		memcpy(out, s.p, s.len);
+	out[s.len] = '\0';
+	if (strlen(out) != s.len)
+		dec_fail(d);
+}
+
 uint32_t dec_count(struct dec *d, uint32_t max)
 {
 	uint64_t count = dec_u64_max(d, max);

@@ -30,6 +30,8 @@ uint8_t dec_u8(struct dec *d);
 int64_t dec_i64(struct dec *d);
 bool dec_bool(struct dec *d);
 struct slice dec_bytes(struct dec *d, size_t max); /* points into the input */
+void dec_exactly(struct dec *d, void *out, size_t size); /* copies bytes of just this length */
+void dec_text(struct dec *d, char *out, size_t size);	 /* copies what enc_str wrote, with a NUL */
 
 /* A count of items to follow, at most @max, and no more than the bytes left can hold (an item
  * takes at least one byte). */

@@ -155,17 +155,6 @@ static void encode_group(struct buf *out, const struct kv_group_status *g)
 	enc_str(out, g->note);
 }
 
-static void decode_text(struct dec *d, char *out, size_t size)
-{
-	struct slice s = dec_bytes(d, size - 1);
-
-	if (s.len)
-		memcpy(out, s.p, s.len);
-	out[s.len] = '\0';
-	if (strlen(out) != s.len)
-		dec_fail(d);
-}
-
 static void decode_group(struct dec *d, struct kv_group_status *g)
 {
 	g->group = (uint32_t)dec_u64_max(d, GROUPS_MAX - 1);
@@ -192,7 +181,7 @@ static void decode_group(struct dec *d, struct kv_group_status *g)
 		g->member_accepted[i] = dec_u64(d);
 		g->member_silent_ns[i] = dec_u64(d);
 	}
-	decode_text(d, g->note, sizeof(g->note));
+	dec_text(d, g->note, sizeof(g->note));
 }
 
 static void encode_figures(struct buf *out, const struct kv_node_status *s)
@@ -256,8 +245,8 @@ int kv_node_status_decode(struct slice in, struct kv_node_status *out)
 
 	dec_init(&d, in);
 	s.node = (uint32_t)dec_u64_max(&d, NODES_MAX - 1);
-	decode_text(&d, s.address, sizeof(s.address));
-	decode_text(&d, s.version, sizeof(s.version));
+	dec_text(&d, s.address, sizeof(s.address));
+	dec_text(&d, s.version, sizeof(s.version));
 	decode_figures(&d, &s);
 	s.group_count = dec_count(&d, GROUPS_MAX);
 	if (d.err)

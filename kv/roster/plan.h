@@ -1,0 +1,34 @@
+/* The planner says which leadership or replica moves next. It is a function of roster and survey
+ * alone, so the steward and `paxfs balance --dry-run` come to the same plan. */
+#ifndef PAXFS_KV_PLAN_H
+#define PAXFS_KV_PLAN_H
+
+#include "kv/roster/report.h"
+
+enum kv_step_kind { KV_STEP_LEAD, KV_STEP_MEMBERS };
+
+struct kv_step {
+	enum kv_step_kind kind;
+	uint32_t group;		   /* steady, with a leader, and not resting */
+	uint32_t leader;	   /* LEAD */
+	struct kv_members members; /* MEMBERS */
+	uint64_t bytes;		   /* to be copied */
+	char why[128];		   /* for people: "node 3 is draining" */
+};
+
+/* The step to begin now, beside the moves that are under way. False: there is none. */
+bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct kv_step *out);
+
+/* Calls @fn for all steps from here to rest, as if each succeeded and the balancer were on. */
+typedef void kv_step_fn(void *ctx, const struct kv_step *step, const struct kv_members *before,
+			uint32_t leader_before);
+void kv_plan_all(const struct kv_roster *r, const struct kv_survey *s, kv_step_fn *fn, void *ctx);
+
+/* Can other nodes take all replicas of @node? Has @node room for a replica of @group? Else
+ * ERR_CONDITION or ERR_NOSPACE, and @m says why and what to do. */
+int kv_plan_check_leaving(const struct kv_roster *r, const struct kv_survey *s, uint32_t node,
+			  struct msg *m);
+int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uint32_t group,
+		       uint32_t node, struct msg *m);
+
+#endif

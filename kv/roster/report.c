@@ -1,0 +1,125 @@
+#include "kv/roster/report.h"
+
+#include "base/err.h"
+#include "base/mem.h"
+
+static void encode_group(struct buf *out, const struct kv_group_report *g)
+{
+	enc_u64(out, g->holds);
+	enc_u64(out, g->bytes);
+	enc_u64(out, g->copied);
+	if (g->holds != KV_HOLDS_STATE)
+		return;
+	enc_u64(out, g->epoch);
+	enc_u64(out, g->commit);
+	enc_u64(out, g->applied);
+	kv_members_encode(out, &g->members);
+	enc_bool(out, g->settled);
+	enc_bool(out, g->serving);
+	enc_u64(out, g->load);
+	for (uint32_t i = 0; i < g->members.count; i++)
+		enc_u64(out, g->silent_ns[i]);
+}
+
+static void decode_group(struct dec *d, struct kv_group_report *g)
+{
+	g->holds = (enum kv_holding)dec_u64_max(d, KV_HOLDS_STATE);
+	g->bytes = dec_u64(d);
+	g->copied = dec_u64(d);
+	if (g->holds != KV_HOLDS_STATE)
+		return;
+	g->epoch = dec_u64(d);
+	g->commit = dec_u64(d);
+	g->applied = dec_u64(d);
+	kv_members_decode(d, &g->members);
+	g->settled = dec_bool(d);
+	g->serving = dec_bool(d);
+	g->load = dec_u64(d);
+	for (uint32_t i = 0; i < g->members.count; i++)
+		g->silent_ns[i] = dec_u64(d);
+	if (g->members.count == 0)
+		dec_fail(d);
+}
+
+void kv_report_encode(struct buf *out, const struct kv_report *r)
+{
+	enc_u64(out, r->level);
+	enc_u64(out, r->node);
+	enc_bytes(out, slice_of(r->cluster, sizeof(r->cluster)));
+	enc_u64(out, r->boot);
+	enc_u64(out, r->uptime_ns);
+	enc_u64(out, r->roster_version);
+	enc_u64(out, r->roster_saved);
+	enc_u64(out, r->disk_total);
+	enc_u64(out, r->disk_free);
+	enc_bool(out, r->fenced);
+	enc_u64(out, r->group_count);
+	for (uint32_t i = 0; i < r->group_count; i++)
+		encode_group(out, &r->groups[i]);
+}
+
+int kv_report_decode(struct slice in, struct kv_report *out)
+{
+	struct kv_report r = {0};
+	struct dec d;
+
+	dec_init(&d, in);
+	r.level = dec_u32(&d);
+	r.node = (uint32_t)dec_u64_max(&d, NODES_MAX - 1);
+	dec_exactly(&d, r.cluster, sizeof(r.cluster));
+	r.boot = dec_u64(&d);
+	r.uptime_ns = dec_u64(&d);
+	r.roster_version = dec_u64(&d);
+	r.roster_saved = dec_u64(&d);
+	r.disk_total = dec_u64(&d);
+	r.disk_free = dec_u64(&d);
+	r.fenced = dec_bool(&d);
+	r.group_count = dec_count(&d, GROUPS_MAX);
+	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
+	for (uint32_t i = 0; i < r.group_count; i++)
+		decode_group(&d, &r.groups[i]);
+	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
+		kv_report_release(&r);
+		return ERR_PROTO;
+	}
+	*out = r;
+	return 0;
+}
+
+void kv_report_release(struct kv_report *r)
+{
+	mem_free(r->groups);
+	*r = (struct kv_report){0};
+}
+
+bool kv_report_fits(const struct kv_report *r, const struct kv_roster *roster)
+{
+	return r->group_count == roster->group_count &&
+	       memcmp(r->cluster, roster->cluster, sizeof(r->cluster)) == 0;
+}
+
+const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint32_t node,
+						uint32_t group)
+{
+	const struct kv_report *r = s->of[node];
+
+	return r && r->groups[group].holds == KV_HOLDS_STATE ? &r->groups[group] : NULL;
+}
+
+/* Reports differ in age: of two that claim to serve, the one with the longer log is the later. */
+uint32_t kv_survey_leader(const struct kv_survey *s, const struct kv_roster *r, uint32_t group)
+{
+	const struct kv_roster_group *g = &r->groups[group];
+	uint32_t leader = 0;
+	uint64_t commit = 0;
+
+	for (uint32_t i = 0; i < g->members.count; i++) {
+		const struct kv_group_report *x = kv_survey_replica(s, g->members.ids[i], group);
+
+		if (x && x->serving && x->epoch == g->epoch && x->commit >= commit) {
+			leader = g->members.ids[i];
+			commit = x->commit;
+		}
+	}
+	return leader;
+}

@@ -1,0 +1,56 @@
+/* What a node says about itself and its replicas, and a survey: the reports of all nodes. */
+#ifndef PAXFS_KV_REPORT_H
+#define PAXFS_KV_REPORT_H
+
+#include "kv/roster/roster.h"
+
+enum kv_holding {
+	KV_HOLDS_NOTHING,
+	KV_HOLDS_PART,	  /* a snapshot is arriving, or the state is being deleted */
+	KV_HOLDS_NO_ROOM, /* it should learn the group, but its disk is full */
+	KV_HOLDS_DAMAGED, /* the replica takes part in nothing */
+	KV_HOLDS_STATE,
+};
+
+struct kv_group_report {
+	enum kv_holding holds;
+	uint64_t bytes;	 /* of the state, rough */
+	uint64_t copied; /* bytes of a snapshot so far */
+
+	/* with KV_HOLDS_STATE */
+	uint64_t epoch, commit, applied;
+	struct kv_members members;
+	bool settled; /* the engine has the beginning of the epoch on disk */
+	bool serving;
+	uint64_t load; /* calls a second, over about the last 10 s */
+	uint64_t silent_ns[GROUP_REPLICAS_MAX]; /* of the members; only a leader knows */
+};
+
+struct kv_report {
+	uint32_t level; /* the highest that its program speaks */
+	uint32_t node;
+	uint8_t cluster[KV_CLUSTER_ID_SIZE];
+	uint64_t boot, uptime_ns;
+	uint64_t roster_version, roster_saved; /* in memory, on disk */
+	uint64_t disk_total, disk_free;	       /* bytes; both 0: not known */
+	bool fenced;			       /* it has lost data, and votes no more */
+	struct kv_group_report *groups;	       /* by id, all of the cluster; owned */
+	uint32_t group_count;
+};
+void kv_report_encode(struct buf *out, const struct kv_report *r);
+int kv_report_decode(struct slice in, struct kv_report *out); /* ERR_PROTO */
+void kv_report_release(struct kv_report *r);		      /* takes a zeroed one */
+bool kv_report_fits(const struct kv_report *r, const struct kv_roster *roster); /* cluster, groups */
+
+struct kv_survey {
+	const struct kv_report *of[NODES_MAX]; /* by id; borrowed; each fits. NULL: it is silent */
+	bool rests[GROUPS_MAX]; /* the last step for this group is young, or has failed: plan none */
+};
+
+/* The report of @node about its whole and sound replica of @group; else NULL. */
+const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint32_t node,
+						uint32_t group);
+/* The member that serves @group in the roster's epoch; 0: none. */
+uint32_t kv_survey_leader(const struct kv_survey *s, const struct kv_roster *r, uint32_t group);
+
+#endif

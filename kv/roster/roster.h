@@ -1,0 +1,90 @@
+/* The roster: all that can change about a cluster. It lists the nodes, and for each group its members
+ * and the change that is under way. Meta's log decides it; every node has a copy. */
+#ifndef PAXFS_KV_ROSTER_H
+#define PAXFS_KV_ROSTER_H
+
+#include "base/codec.h"
+#include "kv/layout.h"
+
+#define KV_LEVEL      2u  /* the highest that this program speaks */
+#define KV_LABEL_SIZE 64u /* "rack=a", NUL included */
+
+#define KV_ROSTER_BORN	 1u /* the version that says what the file `cluster` says */
+#define KV_ROSTER_MARKED 2u /* the same, once an upgrade is being finished */
+
+struct kv_members {
+	uint32_t count; /* 1, 3 or 5; 0 where there may be none */
+	uint32_t ids[GROUP_REPLICAS_MAX];
+};
+bool kv_members_ok(const struct kv_members *m); /* count, range, no id twice */
+bool kv_members_have(const struct kv_members *m, uint32_t node);
+bool kv_members_same(const struct kv_members *a, const struct kv_members *b); /* in any order */
+void kv_members_encode(struct buf *out, const struct kv_members *m);
+void kv_members_decode(struct dec *d, struct kv_members *out); /* none, or ok */
+
+enum kv_node_state {
+	KV_NODE_ACTIVE,
+	KV_NODE_DRAINING, /* its replicas move away, by an operator's wish */
+	KV_NODE_DEAD,	  /* the same, because it is silent; it is active again when it answers */
+	KV_NODE_REPLACED, /* the same, because an operator has given it up */
+	KV_NODE_GONE,	  /* forgotten; only its id stays taken */
+};
+
+struct kv_roster_node {
+	uint32_t id;
+	enum kv_node_state state;
+	uint64_t birth; /* of its data directory; 0: it has not registered yet */
+	char address[ADDRESS_SIZE_MAX];
+	char label[KV_LABEL_SIZE]; /* nodes with the same one may fail together; "": none */
+};
+
+/*  STEADY --> COPYING -----------> SETTLING --> STEADY
+ *                '--> UNDOING --------^                    */
+enum kv_move {
+	KV_MOVE_STEADY,
+	KV_MOVE_COPYING,  /* the nodes of `target` learn the group; then it goes to them */
+	KV_MOVE_UNDOING,  /* the epoch is to end with the same members; learners stay until then */
+	KV_MOVE_SETTLING, /* the epoch has begun; former members stay until it is on disk */
+};
+
+struct kv_roster_group {
+	uint64_t epoch;
+	struct kv_members members;
+	enum kv_move move;
+	struct kv_members target; /* COPYING, UNDOING */
+	uint64_t since;		  /* the first version that had this target */
+	bool pinned;		  /* an operator chose the members: only repairs change them */
+	uint32_t leader;	  /* an operator chose it; 0: the balancer does */
+};
+
+struct kv_roster {
+	uint8_t cluster[KV_CLUSTER_ID_SIZE];
+	uint64_t version;
+	uint32_t level;	   /* in force */
+	uint32_t replicas; /* that each group gets, as soon as there are so many nodes */
+	bool balance;	   /* else only repairs and operators move anything */
+	struct kv_roster_node *nodes; /* sorted by id */
+	uint32_t node_count;
+	struct kv_roster_group *groups; /* by id */
+	uint32_t group_count;
+};
+
+void kv_roster_of_birth(struct kv_roster *out, const struct kv_layout *birth);
+void kv_roster_copy(struct kv_roster *to, const struct kv_roster *from);
+void kv_roster_release(struct kv_roster *r); /* takes a zeroed one */
+void kv_roster_encode(struct buf *out, const struct kv_roster *r);
+int kv_roster_decode(struct slice in, struct kv_roster *out); /* validates all; ERR_PROTO */
+uint64_t kv_roster_version_of(struct slice encoded);	      /* 0: it is none */
+
+struct kv_roster_node *kv_roster_node(const struct kv_roster *r, uint32_t id); /* or NULL */
+struct kv_roster_node *kv_roster_add_node(struct kv_roster *r, uint32_t id);   /* a new id */
+bool kv_roster_places(const struct kv_roster_group *g, uint32_t node); /* as member or learner */
+uint32_t kv_roster_count_places(const struct kv_roster *r, uint32_t node);
+/* Begins a change of @group, in the roster that follows version r->version. */
+void kv_roster_begin_move(struct kv_roster *r, uint32_t group, const struct kv_members *target);
+
+/* Makes @l, a layout of the same groups, the one that clients get. It leaves out nodes that are not
+ * active and hold nothing. */
+void kv_roster_update_layout(const struct kv_roster *r, struct kv_layout *l);
+
+#endif

@@ -1,0 +1,121 @@
+/* Stored and sent form of a roster. The decoder proves everything that the rest relies upon. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/roster/roster.h"
+
+void kv_members_encode(struct buf *out, const struct kv_members *m)
+{
+	enc_u64(out, m->count);
+	for (uint32_t i = 0; i < m->count; i++)
+		enc_u64(out, m->ids[i]);
+}
+
+void kv_members_decode(struct dec *d, struct kv_members *out)
+{
+	*out = (struct kv_members){.count = dec_count(d, GROUP_REPLICAS_MAX)};
+	for (uint32_t i = 0; i < out->count; i++)
+		out->ids[i] = dec_u32(d);
+	if (out->count > 0 && !kv_members_ok(out))
+		dec_fail(d);
+}
+
+void kv_roster_encode(struct buf *out, const struct kv_roster *r)
+{
+	enc_u64(out, r->version);
+	enc_bytes(out, slice_of(r->cluster, sizeof(r->cluster)));
+	enc_u64(out, r->level);
+	enc_u64(out, r->replicas);
+	enc_bool(out, r->balance);
+	enc_u64(out, r->node_count);
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+		enc_u64(out, n->id);
+		enc_u64(out, n->state);
+		enc_u64(out, n->birth);
+		enc_str(out, n->address);
+		enc_str(out, n->label);
+	}
+	enc_u64(out, r->group_count);
+	for (const struct kv_roster_group *g = r->groups; g < r->groups + r->group_count; g++) {
+		enc_u64(out, g->epoch);
+		kv_members_encode(out, &g->members);
+		enc_u64(out, g->move);
+		kv_members_encode(out, &g->target);
+		enc_u64(out, g->since);
+		enc_bool(out, g->pinned);
+		enc_u64(out, g->leader);
+	}
+}
+
+uint64_t kv_roster_version_of(struct slice encoded)
+{
+	struct dec d;
+
+	dec_init(&d, encoded);
+	return dec_u64(&d);
+}
+
+static void decode_nodes(struct dec *d, struct kv_roster *r)
+{
+	uint32_t last = 0;
+
+	r->node_count = dec_count(d, NODES_MAX - 1);
+	r->nodes = mem_must_alloc(sizeof(*r->nodes) * (r->node_count + 1));
+	for (struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+		n->id = (uint32_t)dec_u64_max(d, NODES_MAX - 1);
+		n->state = (enum kv_node_state)dec_u64_max(d, KV_NODE_GONE);
+		n->birth = dec_u64(d);
+		dec_text(d, n->address, sizeof(n->address));
+		dec_text(d, n->label, sizeof(n->label));
+		if (n->id <= last || !n->address[0])
+			dec_fail(d);
+		last = n->id;
+	}
+}
+
+static void decode_known(struct dec *d, const struct kv_roster *r, struct kv_members *out)
+{
+	kv_members_decode(d, out);
+	for (uint32_t i = 0; i < out->count; i++)
+		if (!kv_roster_node(r, out->ids[i]))
+			dec_fail(d);
+}
+
+static void decode_groups(struct dec *d, struct kv_roster *r)
+{
+	r->group_count = dec_count(d, GROUPS_MAX);
+	r->groups = mem_must_alloc(sizeof(*r->groups) * (r->group_count + 1));
+	for (struct kv_roster_group *g = r->groups; g < r->groups + r->group_count; g++) {
+		g->epoch = dec_u64(d);
+		decode_known(d, r, &g->members);
+		g->move = (enum kv_move)dec_u64_max(d, KV_MOVE_SETTLING);
+		decode_known(d, r, &g->target);
+		g->since = dec_u64(d);
+		g->pinned = dec_bool(d);
+		g->leader = (uint32_t)dec_u64_max(d, NODES_MAX - 1);
+		if (g->epoch == 0 || g->members.count == 0 ||
+		    (g->target.count > 0) != (g->move == KV_MOVE_COPYING || g->move == KV_MOVE_UNDOING))
+			dec_fail(d);
+	}
+}
+
+int kv_roster_decode(struct slice in, struct kv_roster *out)
+{
+	struct kv_roster r = {0};
+	struct dec d;
+
+	dec_init(&d, in);
+	r.version = dec_u64(&d);
+	dec_exactly(&d, r.cluster, sizeof(r.cluster));
+	r.level = (uint32_t)dec_u64_max(&d, KV_LEVEL);
+	r.replicas = (uint32_t)dec_u64_max(&d, GROUP_REPLICAS_MAX);
+	r.balance = dec_bool(&d);
+	decode_nodes(&d, &r);
+	decode_groups(&d, &r);
+	if (dec_end(&d) != 0 || r.version == 0 || r.level == 0 || r.replicas % 2 == 0 ||
+	    r.group_count == 0) {
+		kv_roster_release(&r);
+		return ERR_PROTO;
+	}
+	*out = r;
+	return 0;
+}

@@ -118,6 +118,24 @@ static void audit_state(const struct paxos *p)
 	CHECK(!"a state that does not exist");
 }
 
+/* 10 to 12 */
+static void audit_epoch(const struct paxos *p)
+{
+	CHECK(!p->stopped);
+	CHECK(p->commit >= p->cfg.epoch_slot);
+	CHECK(paxos_ballot_epoch(p->promised) <= p->cfg.epoch);
+	CHECK(paxos__is_member(p) || (p->state == PAXOS_ST_FOLLOWER && p->leader == 0));
+	CHECK(!p->stopping || (p->state == PAXOS_ST_LEADING && !p->serving));
+	for (uint64_t slot = p->commit + 1; slot <= p->window.last; slot++) {
+		const struct paxos_entry *e = p->window.slots[slot & (p->window.cap - 1)].entry;
+		struct paxos_epoch next;
+
+		if (p->state == PAXOS_ST_LEADING && paxos_entry_stops(e, p->cfg.epoch, &next))
+			CHECK(p->stopping && slot == p->window.last);
+		CHECK(paxos_ballot_epoch(e->ballot) == p->cfg.epoch);
+	}
+}
+
 /* What was emitted in this step lies gapless below `emitted`; what was sent names this replica. */
 static void audit_update(const struct paxos *p)
 {
@@ -151,6 +169,7 @@ void paxos_audit(const struct paxos *p, struct paxos_audit *prev)
 	audit_order(p);
 	audit_window(p, prev == NULL || prev->steps % PAXOS_AUDIT_ALL == 0);
 	audit_state(p);
+	audit_epoch(p);
 	audit_update(p);
 	if (prev == NULL)
 		return;

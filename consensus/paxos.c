@@ -29,18 +29,11 @@ static bool members_ok(const struct paxos_config *cfg)
 {
 	bool self = false;
 
-	if (cfg->member_count != 1 && cfg->member_count != 3 && cfg->member_count != 5)
+	if (!paxos__members_ok(cfg->members, cfg->member_count) || cfg->self == 0)
 		return false;
-	for (uint32_t i = 0; i < cfg->member_count; i++) {
-		if (cfg->members[i] == 0 || cfg->members[i] >= NODES_MAX)
-			return false;
+	for (uint32_t i = 0; i < cfg->member_count; i++)
 		self = self || cfg->members[i] == cfg->self;
-		for (uint32_t j = 0; j < i; j++) {
-			if (cfg->members[i] == cfg->members[j])
-				return false;
-		}
-	}
-	return self;
+	return self || cfg->epoch > 1 || cfg->dormant;
 }
 
 int paxos_new(const struct paxos_config *cfg, struct paxos **out)
@@ -48,20 +41,13 @@ int paxos_new(const struct paxos_config *cfg, struct paxos **out)
 	struct paxos *p;
 
 	if (!members_ok(cfg) || !timing_ok(&cfg->timing) || cfg->read_entry == NULL ||
-	    cfg->group >= GROUPS_MAX)
+	    cfg->group >= GROUPS_MAX || cfg->epoch == 0 || cfg->epoch > PAXOS_EPOCH_MAX)
 		return ERR_INVAL;
 	p = mem_must_alloc(sizeof(*p));
 	p->cfg = *cfg;
-	p->quorum = cfg->member_count / 2 + 1;
 	p->rng = cfg->seed;
 	p->window.first = p->log_start = 1;
-	for (uint32_t i = 0; i < cfg->member_count; i++) {
-		p->peers[i].node = cfg->members[i];
-		if (cfg->members[i] == cfg->self)
-			p->me = i;
-	}
-	CHECK(cfg->members[p->me] == cfg->self);
-	CHECK(p->quorum * 2 > cfg->member_count);
+	paxos__seat_members(p);
 	*out = p;
 	return 0;
 }
@@ -80,6 +66,17 @@ void paxos_free(struct paxos *p)
 	mem_free(p->reads.items);
 	paxos__out_release(p);
 	mem_free(p);
+}
+
+void paxos_set_boot(struct paxos *p, uint64_t boot)
+{
+	p->boot = boot;
+}
+
+void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners)
+{
+	p->cfg.retain_bytes = bytes;
+	p->has_learners = for_learners;
 }
 
 /* ---- helpers ---- */
@@ -192,6 +189,8 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		on_persisted(p, ev->seq);
 		return 0;
 	case PAXOS_EV_PROPOSE:
+		if (ev->propose.kind == PAXOS_STOP)
+			return ERR_INVAL; /* only by PAXOS_EV_CHANGE */
 		return paxos__propose(p, ev->propose.kind, ev->propose.data);
 	case PAXOS_EV_PREPARE_SLOT:
 		paxos__each_slot_begin(p);
@@ -205,7 +204,7 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		paxos__on_durable(p, ev->slot);
 		return 0;
 	case PAXOS_EV_SNAPSHOT_INSTALLED:
-		paxos__on_snapshot_installed(p, ev->slot);
+		paxos__on_new_state(p, ev->slot, ev->epoch);
 		return 0;
 	case PAXOS_EV_PEER_DOWN:
 		on_peer_down(p, ev->node);
@@ -214,7 +213,13 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		on_peer_up(p, ev->node);
 		return 0;
 	case PAXOS_EV_HAND_OVER:
+		p->heir = ev->node;
 		paxos__hand_over(p);
+		return 0;
+	case PAXOS_EV_CHANGE:
+		return paxos__change(p, ev->epoch);
+	case PAXOS_EV_RETIRE:
+		paxos__retire(p);
 		return 0;
 	}
 	return ERR_INVAL;
@@ -226,12 +231,17 @@ static int settle(struct paxos *p)
 	int err = 0;
 
 	CHECK(p->emitted <= p->commit);
+	if (p->cfg.dormant)
+		return 0;
+	paxos__epoch_settle(p);
 	paxos__acceptor_settle(p);
 	paxos__election_settle(p);
 	if (p->state == PAXOS_ST_LEADING)
 		err = only_damage(paxos__leader_settle(p));
+	paxos__epoch_settle(p);
 	paxos__reads_settle(p);
 	paxos__learn_settle(p);
+	paxos__learner_settle(p);
 	paxos__emit_committed(p);
 	paxos__window_trim(p);
 	CHECK(p->emitted == p->commit);
@@ -242,12 +252,19 @@ struct seen { /* what a change of must be told */
 	enum paxos_role role;
 	bool serving;
 	uint32_t leader;
+	uint64_t epoch;
 };
 
 static uint32_t known_leader(const struct paxos *p)
 {
 	if (p->state == PAXOS_ST_LEADING)
 		return p->cfg.self;
+	if (!paxos__is_member(p) && !p->cfg.dormant) { /* who proposed what it learned last */
+		PAXOS_FOR_EACH_PEER_CONST(p, q) {
+			if (q->node == PAXOS_BALLOT_NODE(p->promised))
+				return q->node;
+		}
+	}
 	return p->leader_heard_ns > 0 ? p->leader : 0;
 }
 
@@ -255,7 +272,8 @@ static struct seen seen_now(const struct paxos *p)
 {
 	return (struct seen){.role = paxos__role(p),
 			     .serving = p->state == PAXOS_ST_LEADING && p->serving,
-			     .leader = known_leader(p)};
+			     .leader = known_leader(p),
+			     .epoch = p->cfg.epoch};
 }
 
 int paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up)
@@ -276,7 +294,7 @@ int paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_updat
 	paxos__out_finish(p, up);
 	after = seen_now(p);
 	up->role_changed = before.role != after.role || before.serving != after.serving ||
-			   before.leader != after.leader;
+			   before.leader != after.leader || before.epoch != after.epoch;
 	CHECK(up->persist_seq >= p->persisted);
 	return 0;
 }
@@ -288,6 +306,11 @@ uint64_t paxos_next_deadline(const struct paxos *p)
 	uint64_t at = u64_min(paxos__election_deadline(p), paxos__learn_deadline(p));
 
 	CHECK(p->started);
+	if (p->cfg.dormant)
+		return UINT64_MAX;
+	if (!paxos__is_member(p))
+		return p->pull.again_ns;
+	at = u64_min(at, paxos__change_deadline(p));
 	if (p->state == PAXOS_ST_LEADING)
 		at = u64_min(at, paxos__leader_deadline(p));
 	if (p->handing)
@@ -333,6 +356,9 @@ void paxos_status(const struct paxos *p, uint64_t now_ns, struct paxos_status *o
 		.last = p->window.last,
 		.log_start = p->log_start,
 		.epoch = p->cfg.epoch,
+		.epoch_slot = p->cfg.epoch_slot,
+		.log_bytes = p->log_bytes,
+		.member = paxos__is_member(p),
 		.window_slots = p->window.last - p->commit,
 		.window_bytes = p->window.open_bytes,
 		.dropped = p->dropped,

@@ -30,8 +30,11 @@ typedef uint64_t paxos_ballot;
 enum paxos_kind {
 	PAXOS_NOOP = 0,      /* fills a gap, or opens a new leader's reign */
 	PAXOS_COMMANDS = 1,  /* a batch of commands, opaque to consensus */
-	PAXOS_STOP_SIGN = 2, /* ends the configuration epoch */
+	PAXOS_STOP_SIGN = 2, /* has no effect, because level 1 skips it */
+	PAXOS_STOP = 3,	     /* ends an epoch: a struct paxos_epoch, the next one. Level 2 */
+	PAXOS_ROSTER = 4,    /* opaque to consensus. Level 2 */
 };
+#define PAXOS_KIND_LAST PAXOS_ROSTER
 
 /* One log entry. Shared by reference between the core, the log and the apply thread: the count is
  * atomic, everything else immutable after creation except that re-proposing makes a new entry. */
@@ -57,6 +60,28 @@ void paxos_entry_encode(const struct paxos_entry *e, struct buf *out);
 int paxos_entry_decode(paxos_ballot ballot, uint64_t slot, struct slice in,
 		       struct paxos_entry **out); /* ERR_PROTO, ERR_NOMEM */
 
+/* ---- epochs ---- */
+
+/* The rounds of epoch e begin at e << PAXOS_EPOCH_SHIFT; those of epoch 1 begin at 1. */
+#define PAXOS_EPOCH_SHIFT 24u
+#define PAXOS_EPOCH_MAX	  ((1ull << 24) - 1)
+
+struct paxos_epoch { /* a part of the log with one set of members */
+	uint64_t number;
+	uint64_t slot; /* of the STOP before it; 0 for epoch 1 */
+	uint32_t members[GROUP_REPLICAS_MAX];
+	uint32_t member_count;
+	uint32_t founder;      /* the member that leads first, without an election, */
+	uint64_t founder_boot; /* if it still runs as this process */
+	uint32_t level;	       /* for the driver: what the entries of this epoch may use */
+};
+
+void paxos_epoch_encode(const struct paxos_epoch *e, struct buf *out);
+int paxos_epoch_decode(struct slice in, struct paxos_epoch *out); /* ERR_PROTO */
+/* Is @e the STOP of epoch @number? Then *next begins behind it. */
+bool paxos_entry_stops(const struct paxos_entry *e, uint64_t number, struct paxos_epoch *next);
+uint64_t paxos_ballot_epoch(paxos_ballot b);
+
 /* ---- configuration ---- */
 
 struct paxos_timing { /* ns; defaults by paxos_timing_default() */
@@ -76,7 +101,8 @@ struct paxos_config {
 	uint32_t self; /* node id, 1..NODES_MAX-1 */
 	uint32_t members[GROUP_REPLICAS_MAX]; /* node ids in succession order */
 	uint32_t member_count;		      /* 1, 3 or 5 */
-	uint64_t epoch;			      /* configuration epoch; messages of others are dropped */
+	uint64_t epoch, epoch_slot; /* of the applied state. Behind epoch 1, a non-member learns */
+	bool dormant;		    /* there is no state: see PAXOS_EV_RETIRE */
 	uint64_t seed;
 	struct paxos_timing timing;
 	uint64_t retain_bytes; /* log kept for a lagging follower before it needs a snapshot */
@@ -146,22 +172,25 @@ enum paxos_event_kind {
 	PAXOS_EV_READ,	    /* read_id: a linearizable read arrived */
 	PAXOS_EV_APPLIED,   /* slot: the state machine has applied up to here */
 	PAXOS_EV_DURABLE,   /* slot: the engine has this much on disk; the log may be cut behind */
-	PAXOS_EV_SNAPSHOT_INSTALLED, /* slot: state of `slot` was installed, durable; go on behind */
+	PAXOS_EV_SNAPSHOT_INSTALLED, /* slot, epoch: that state was installed, durable */
 	PAXOS_EV_PEER_DOWN, /* node: connection broke */
 	PAXOS_EV_PEER_UP,
-	PAXOS_EV_HAND_OVER, /* give leadership to the best follower (clean shutdown, operator) */
+	PAXOS_EV_HAND_OVER, /* node: give leadership to it; 0: to the best follower */
 	PAXOS_EV_PREPARE_SLOT, /* with prepare_each: begin phase 1 for the next slot, if not yet */
+	PAXOS_EV_CHANGE, /* epoch: a serving leader ends the one before, once its grants are over */
+	PAXOS_EV_RETIRE, /* the state will be deleted: take part in nothing until the next snapshot */
 };
 
 struct paxos_event {
 	enum paxos_event_kind kind;
 	uint64_t now_ns;  /* mono; must not go backwards */
 	uint64_t wall_ns; /* for entry clocks */
+	const struct paxos_epoch *epoch; /* CHANGE; SNAPSHOT_INSTALLED, or NULL for the present one */
 	union {
 		const struct paxos_message *message;
 		uint64_t seq;	  /* PERSISTED */
 		uint64_t slot;	  /* APPLIED, DURABLE, SNAPSHOT_INSTALLED */
-		uint32_t node;	  /* PEER_DOWN, PEER_UP */
+		uint32_t node;	  /* PEER_DOWN, PEER_UP, HAND_OVER */
 		uint64_t read_id; /* READ */
 		struct {
 			enum paxos_kind kind;
@@ -200,7 +229,7 @@ struct paxos_update {
 	size_t read_count;
 
 	uint64_t proposed_slot;	 /* PROPOSE: the slot that the entry got */
-	bool role_changed;	 /* see paxos_status; `serving` changes are told too */
+	bool role_changed;	 /* see paxos_status; also of `serving` and `epoch` */
 	uint64_t truncate_below; /* non-zero: log entries with smaller slots are not needed */
 	uint32_t snapshot_from;	 /* non-zero: behind that node's log; fetch a snapshot from it */
 };
@@ -209,6 +238,11 @@ struct paxos;
 
 int paxos_new(const struct paxos_config *cfg, struct paxos **out); /* ERR_INVAL, ERR_NOMEM */
 void paxos_free(struct paxos *p);				   /* takes NULL */
+
+/* Names this process; a STOP that names it as founder lets it lead without an election. */
+void paxos_set_boot(struct paxos *p, uint64_t boot);
+/* Replaces cfg.retain_bytes. @for_learners: keep so much even if no member needs it. */
+void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners);
 
 /* Replay, in any order, before paxos_start. Entries are referenced. */
 void paxos_restore_promise(struct paxos *p, paxos_ballot ballot);
@@ -255,10 +289,12 @@ struct paxos_status {
 	bool serving;	     /* leader whose own-ballot entry is chosen and applied */
 	uint32_t leader;     /* 0: unknown */
 	paxos_ballot ballot; /* highest seen or promised */
-	uint64_t commit, applied, last, log_start, epoch;
+	uint64_t commit, applied, last, log_start, epoch, epoch_slot;
+	uint64_t log_bytes; /* appended since the start */
+	bool member;	    /* else it only learns */
 	uint64_t lease_until_ns;
 	uint64_t window_slots, window_bytes; /* proposed, not chosen */
-	uint64_t dropped;	     /* messages that made no sense, or of another epoch */
+	uint64_t dropped;	     /* messages that made no sense */
 	uint32_t member_count;
 	struct paxos_member_status members[GROUP_REPLICAS_MAX];
 };

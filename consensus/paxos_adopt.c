@@ -111,15 +111,31 @@ static struct paxos_entry *make_proposal(struct paxos *p, uint64_t slot, uint64_
 	return own;
 }
 
+/* The slot of the first STOP up to @last; 0: there is none. Nothing above it can have been chosen:
+ * acceptors take slots in order, so another value would have been chosen in its place. */
+static uint64_t find_stop(struct paxos *p, uint64_t last)
+{
+	struct paxos_epoch next;
+
+	for (uint64_t slot = p->commit + 1; slot <= last; slot++) {
+		const struct paxos_entry *e = highest(p, slot);
+
+		if (e != NULL && paxos_entry_stops(e, p->cfg.epoch, &next))
+			return slot;
+	}
+	return 0;
+}
+
 int paxos__adopt_propose(struct paxos *p)
 {
 	uint64_t last = u64_max(p->window.last, adopted_last(p));
+	uint64_t stop = find_stop(p, last);
 	size_t count, made = 0;
 	struct paxos_entry **own;
 
 	CHECK(p->ballot != 0 && p->ballot == p->promised);
 	CHECK(p->adopted.base <= p->commit + 1 && last >= p->commit);
-	count = (size_t)(last - p->commit) + 1;
+	count = (size_t)((stop != 0 ? stop : last + 1) - p->commit);
 	own = mem_try_alloc(count * sizeof(struct paxos_entry *));
 	if (own == NULL)
 		return ERR_NOMEM;
@@ -134,7 +150,8 @@ int paxos__adopt_propose(struct paxos *p)
 	for (size_t i = 0; i < count; i++)
 		paxos__append_own(p, own[i]);
 	mem_free(own);
-	p->reign_slot = last + 1;
-	paxos__adopt_reset(p, last + 2);
+	p->stopping = stop != 0;
+	paxos__window_end(p, p->match);
+	paxos__adopt_reset(p, p->match + 1);
 	return 0;
 }

@@ -2,9 +2,11 @@
  * so that the receivers may rely on the shape of a message. */
 #include "consensus/paxos_private.h"
 
-static bool sane_ballot(paxos_ballot b)
+static bool sane_ballot(paxos_ballot b, uint64_t epoch)
 {
-	return b == 0 || (PAXOS_BALLOT_ROUND(b) > 0 && PAXOS_BALLOT_ROUND(b) <= PAXOS_ROUND_MAX &&
+	uint64_t end = ((epoch + 1) << PAXOS_EPOCH_SHIFT) - PAXOS_ROUNDS_SPARE;
+
+	return b == 0 || (PAXOS_BALLOT_ROUND(b) > 0 && PAXOS_BALLOT_ROUND(b) < end &&
 			  PAXOS_BALLOT_NODE(b) > 0);
 }
 
@@ -16,7 +18,7 @@ static bool sane_entries(const struct paxos_message *m)
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct paxos_entry *e = m->entries[i];
 
-		if (e->slot != m->first + i || e->ballot == 0 || !sane_ballot(e->ballot))
+		if (e->slot != m->first + i || e->ballot == 0 || !sane_ballot(e->ballot, m->epoch))
 			return false;
 		if (m->type == PAXOS_ACCEPT && e->ballot != m->ballot)
 			return false;
@@ -32,7 +34,11 @@ static bool sane_numbers(const struct paxos_message *m)
 		return false;
 	if (m->log_start > PAXOS_SLOT_MAX || m->page > PAXOS_SLOT_MAX)
 		return false;
-	return sane_ballot(m->ballot) && sane_ballot(m->promised) && sane_ballot(m->token);
+	if (m->epoch == 0 || m->epoch > PAXOS_EPOCH_MAX ||
+	    (m->ballot != 0 && paxos_ballot_epoch(m->ballot) != m->epoch))
+		return false;
+	return sane_ballot(m->ballot, m->epoch) && sane_ballot(m->promised, m->epoch) &&
+	       sane_ballot(m->token, m->epoch);
 }
 
 /* A ballot belongs to a node: who leads or stands names its own, who answers that of the receiver. */
@@ -92,12 +98,15 @@ int paxos__recv(struct paxos *p, const struct paxos_message *m)
 
 	CHECK(p->started);
 	CHECK(q == NULL || q->node == m->from);
-	if (q == NULL || m->group != p->cfg.group || m->to != p->cfg.self ||
-	    m->epoch != p->cfg.epoch || !sane_numbers(m) || !sane_owner(p, m) ||
-	    !sane_entries(m)) {
+	if (m->from == 0 || m->from == p->cfg.self || m->group != p->cfg.group ||
+	    m->to != p->cfg.self || !sane_numbers(m) || !sane_owner(p, m) || !sane_entries(m)) {
 		p->dropped++;
 		return 0;
 	}
+	if (p->cfg.dormant)
+		return 0;
+	if (q == NULL || m->epoch != p->cfg.epoch || !paxos__is_member(p))
+		return paxos__recv_foreign(p, m);
 	q->heard_ns = p->now_ns;
 	return dispatch(p, q, m);
 }

@@ -64,7 +64,9 @@ void paxos__leader_heard(struct paxos *p)
 void paxos__rearm_election(struct paxos *p)
 {
 	p->leader_heard_ns = 0;
-	if (p->cfg.member_count == 1)
+	if (!paxos__is_member(p))
+		p->election_ns = UINT64_MAX;
+	else if (p->cfg.member_count == 1)
 		p->election_ns = p->now_ns;
 	else
 		arm(p, paxos__suspect_after(p) +
@@ -112,7 +114,7 @@ void paxos__follow(struct paxos *p)
 
 	p->state = PAXOS_ST_FOLLOWER;
 	p->ballot = p->token = 0;
-	p->serving = p->handing = false;
+	p->serving = p->handing = p->changing = p->stopping = false;
 	p->catch_up_to = 0;
 	paxos__adopt_reset(p, p->commit + 1);
 	paxos__learn_reset(p);
@@ -126,7 +128,7 @@ static void mint(struct paxos *p)
 {
 	p->ballot = PAXOS_BALLOT(p->max_round + 1, p->cfg.self);
 	CHECK(p->ballot > p->promised);
-	CHECK(p->max_round < PAXOS_ROUND_MAX);
+	CHECK(paxos_ballot_epoch(p->ballot) == p->cfg.epoch);
 }
 
 /* An own ballot that is promised stands until somebody has promised a higher one. */
@@ -260,10 +262,11 @@ static void advance(struct paxos *p)
 		if (p->promised_seq > p->persisted)
 			return;
 		p->state = PAXOS_ST_COLLECTING;
-		ask_due(p);
+		if (!paxos__is_founding(p))
+			ask_due(p);
 		return;
 	case PAXOS_ST_COLLECTING:
-		if (!has_promises(p))
+		if (!has_promises(p) && !paxos__is_founding(p))
 			return;
 		p->state = PAXOS_ST_CATCHING_UP;
 		p->catch_up_ns = 0;

@@ -7,7 +7,7 @@ struct paxos_entry *paxos_entry_new(enum paxos_kind kind, paxos_ballot ballot, u
 {
 	struct paxos_entry *e;
 
-	CHECK(kind <= PAXOS_STOP_SIGN);
+	CHECK(kind <= PAXOS_KIND_LAST);
 	CHECK(data.len <= ENTRY_SIZE_MAX);
 	e = mem_try_alloc(sizeof(*e) + data.len);
 	if (e == NULL)
@@ -48,7 +48,7 @@ void paxos_entry_unref(struct paxos_entry *e)
 
 void paxos_entry_encode(const struct paxos_entry *e, struct buf *out)
 {
-	CHECK(e->kind <= PAXOS_STOP_SIGN);
+	CHECK(e->kind <= PAXOS_KIND_LAST);
 	CHECK(e->len <= ENTRY_SIZE_MAX);
 	enc_u64(out, e->kind);
 	enc_u64(out, e->clock_ns);
@@ -59,7 +59,7 @@ void paxos_entry_encode(const struct paxos_entry *e, struct buf *out)
 int paxos__entry_decode_next(struct dec *d, paxos_ballot ballot, uint64_t slot,
 			     struct paxos_entry **out)
 {
-	enum paxos_kind kind = (enum paxos_kind)dec_u64_max(d, PAXOS_STOP_SIGN);
+	enum paxos_kind kind = (enum paxos_kind)dec_u64_max(d, PAXOS_KIND_LAST);
 	uint64_t clock_ns = dec_u64(d);
 	uint64_t chosen = dec_u64(d);
 	struct slice data = dec_bytes(d, ENTRY_SIZE_MAX);

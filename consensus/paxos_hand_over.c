@@ -28,6 +28,9 @@ static void tell(struct paxos *p)
 	struct paxos_peer *q = best_follower(p, p->handed_tries % (p->cfg.member_count - 1));
 	struct paxos_message *m;
 
+	if (paxos__peer(p, p->heir) != NULL)
+		q = paxos__peer(p, p->heir);
+	p->heir = 0; /* if it does not answer, the best of the others is asked */
 	CHECK(q != NULL);
 	CHECK(PAXOS_BALLOT_NODE(p->handed) == p->cfg.self);
 	m = paxos__send(p, PAXOS_TIMEOUT_NOW, q->node);

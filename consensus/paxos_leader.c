@@ -91,11 +91,11 @@ int paxos__propose(struct paxos *p, enum paxos_kind kind, struct slice data)
 
 	if (p->state != PAXOS_ST_LEADING)
 		return ERR_NOT_LEADER;
-	if (kind > PAXOS_STOP_SIGN)
+	if (kind > PAXOS_KIND_LAST)
 		return ERR_INVAL;
 	if (data.len > ENTRY_SIZE_MAX)
 		return ERR_TOO_BIG;
-	if (window_full(p, sizeof(*e) + data.len))
+	if (p->stopping || window_full(p, sizeof(*e) + data.len))
 		return ERR_BUSY;
 	CHECK(p->match == p->window.last);
 	e = paxos_entry_new(kind, p->ballot, p->window.last + 1, p->wall_ns, data);
@@ -277,7 +277,8 @@ int paxos__leader_settle(struct paxos *p)
 	choose(p);
 	CHECK(p->match == p->window.last);
 	if (!p->serving && p->commit >= p->reign_slot && p->applied >= p->reign_slot)
-		p->serving = true;
+		p->serving = !p->stopping;
+	paxos__change_settle(p);
 	PAXOS_FOR_EACH_PEER(p, q) {
 		int err = stream(p, q);
 

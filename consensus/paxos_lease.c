@@ -124,6 +124,8 @@ uint64_t paxos_grant(struct paxos *p, uint64_t until_ns)
 	if (!p->serving || p->handing || p->cfg.timing.lease == 0)
 		return 0;
 	CHECK(p->state == PAXOS_ST_LEADING);
+	if (p->changing)
+		return 0;
 	until_ns = u64_min(until_ns, paxos__lease_until(p));
 	p->granted_ns = u64_max(p->granted_ns, until_ns);
 	return until_ns;

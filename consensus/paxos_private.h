@@ -13,7 +13,8 @@
 /* ---- limits ---- */
 
 #define PAXOS_SLOT_MAX (1ull << 56)	 /* a larger slot in a message is nonsense */
-#define PAXOS_ROUND_MAX (1ull << 40)	 /* a larger ballot round in a message is nonsense */
+#define PAXOS_ROUNDS_SPARE 65536u	 /* an epoch's last rounds: nonsense in a message */
+#define PAXOS_NO_MEMBER GROUP_REPLICAS_MAX /* `me` of a learner */
 #define PAXOS_PAGE_ENTRIES_MAX 1024u	 /* entries in one message */
 #define PAXOS_CACHE_SLOTS_MAX 16384u	 /* applied entries kept in memory, however small */
 #define PAXOS_BACKLOG_BYTES_MAX (2ull * PAXOS_WINDOW_BYTES_MAX) /* entries held, not applied */
@@ -199,7 +200,21 @@ struct paxos {
 	uint64_t granted_ns; /* the latest end of a paxos_grant, of any reign of this process */
 	bool handing;	     /* the leader hands over at granted_ns */
 
+	/* epochs: paxos_epoch.c */
+	uint64_t boot;
+	bool changing;		 /* the leader proposes the STOP for `next` when its grants are over */
+	bool stopping;		 /* it has proposed or adopted a STOP */
+	bool stopped;		 /* within a step: the entry at `commit` is the STOP for `next` */
+	struct paxos_epoch next;
+
+	/* asking replicas that do not stream to this one: paxos_learner.c */
+	struct {
+		uint64_t again_ns, commit; /* ask again then, or when `commit` is beyond this */
+		uint32_t turn, refusals;
+	} pull;
+
 	/* after a hand-over */
+	uint32_t heir; /* whom the driver wished for; 0 */
 	paxos_ballot handed;
 	uint64_t handed_ns;
 	uint32_t handed_tries;
@@ -213,6 +228,7 @@ struct paxos {
 	struct paxos_mark marks[PAXOS_MARKS_MAX];
 	uint32_t mark_head, mark_count;
 	uint64_t log_bytes;
+	bool has_learners;
 
 	/* before the start */
 	struct paxos_entry **restored;
@@ -267,8 +283,9 @@ bool paxos__in_window(const struct paxos *p, uint64_t slot);
 void paxos__window_put(struct paxos *p, struct paxos_entry *e, uint64_t seq);
 void paxos__window_trim(struct paxos *p);		   /* to the cache's bounds */
 void paxos__window_cut(struct paxos *p, uint64_t below);   /* forgets smaller slots */
+void paxos__window_end(struct paxos *p, uint64_t last);	   /* forgets larger slots */
 void paxos__window_recount(struct paxos *p);
-void paxos__set_commit(struct paxos *p, uint64_t commit);
+void paxos__set_commit(struct paxos *p, uint64_t commit); /* no further than a STOP */
 void paxos__set_applied(struct paxos *p, uint64_t applied);
 bool paxos__backlog_full(const struct paxos *p);
 uint64_t paxos__entry_size(const struct paxos_entry *e);
@@ -353,6 +370,27 @@ int paxos__load_entry(struct paxos *p, uint64_t slot, struct paxos_entry **out);
 void paxos__learn_settle(struct paxos *p);
 void paxos__learn_reset(struct paxos *p);
 uint64_t paxos__learn_deadline(const struct paxos *p);
+
+/* ---- paxos_stop.c ---- */
+bool paxos__epoch_ok(const struct paxos_epoch *e);
+bool paxos__members_ok(const uint32_t *members, uint32_t count);
+
+/* ---- paxos_epoch.c ---- */
+bool paxos__is_member(const struct paxos *p);
+void paxos__seat_members(struct paxos *p); /* peers, `me` and quorum for cfg.members */
+void paxos__epoch_switch(struct paxos *p, const struct paxos_epoch *e); /* without any output */
+void paxos__epoch_settle(struct paxos *p);
+bool paxos__is_founding(const struct paxos *p);
+int paxos__change(struct paxos *p, const struct paxos_epoch *next);
+void paxos__change_settle(struct paxos *p);
+uint64_t paxos__change_deadline(const struct paxos *p);
+void paxos__retire(struct paxos *p);
+void paxos__on_new_state(struct paxos *p, uint64_t slot, const struct paxos_epoch *e);
+
+/* ---- paxos_learner.c ---- */
+/* A message between two replicas that are not members of one epoch. */
+int paxos__recv_foreign(struct paxos *p, const struct paxos_message *m);
+void paxos__learner_settle(struct paxos *p);
 
 /* ---- paxos_hand_over.c ---- */
 void paxos__hand_over(struct paxos *p);

@@ -40,6 +40,12 @@ static int by_slot(const void *va, const void *vb)
 	return 0;
 }
 
+/* It was accepted above the STOP of its epoch. */
+static bool is_void(const struct paxos *p, const struct paxos_entry *e)
+{
+	return e->slot > p->cfg.epoch_slot && paxos_ballot_epoch(e->ballot) < p->cfg.epoch;
+}
+
 /* Sorts, and keeps per slot the highest ballot, and nothing that was cut off. */
 static void tidy(struct paxos *p)
 {
@@ -50,7 +56,7 @@ static void tidy(struct paxos *p)
 	for (size_t i = 0; i < p->restored_count; i++) {
 		struct paxos_entry *e = p->restored[i];
 
-		if (e->slot < p->log_start ||
+		if (e->slot < p->log_start || is_void(p, e) ||
 		    (kept > 0 && p->restored[kept - 1]->slot == e->slot))
 			paxos_entry_unref(e);
 		else
@@ -112,6 +118,19 @@ static uint64_t known_chosen(struct paxos *p)
 	return commit;
 }
 
+/* A record of a later epoch was written behind the chosen STOP, and so proves the log up to there. */
+static int find_commit(struct paxos *p)
+{
+	for (;;) {
+		bool over = paxos_ballot_epoch(p->promised) > p->cfg.epoch;
+
+		paxos__set_commit(p, over ? p->window.last : known_chosen(p));
+		if (!p->stopped)
+			return over ? ERR_CORRUPT : 0;
+		paxos__epoch_switch(p, &p->next);
+	}
+}
+
 static void fill_window(struct paxos *p, size_t first)
 {
 	CHECK(p->window.last == p->applied);
@@ -158,7 +177,9 @@ int paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t now_ns)
 	p->window.first = applied + 1;
 	p->window.last = applied;
 	fill_window(p, first);
-	paxos__set_commit(p, known_chosen(p));
+	err = find_commit(p);
+	if (err != 0)
+		return err;
 	p->match = p->synced = p->commit;
 	p->started = true;
 	paxos__advance_match(p);

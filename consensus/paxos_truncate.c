@@ -65,7 +65,9 @@ static uint64_t needed_from(const struct paxos *p)
 {
 	uint64_t from = UINT64_MAX;
 
-	if (p->cfg.member_count == 1)
+	if (p->has_learners && !p->cfg.dormant)
+		return 0;
+	if (p->cfg.member_count == 1 || p->cfg.dormant)
 		return from;
 	if (p->state != PAXOS_ST_LEADING)
 		return 0;

@@ -110,6 +110,21 @@ void paxos__window_cut(struct paxos *p, uint64_t below)
 	CHECK(w->last + 1 >= w->first);
 }
 
+void paxos__window_end(struct paxos *p, uint64_t last)
+{
+	CHECK(last >= p->commit);
+	while (p->window.last > last) {
+		struct paxos_slot *s = paxos__slot(p, p->window.last);
+
+		count_entry(p, s->entry, -1);
+		paxos__drop_entry(p, s->entry);
+		s->entry = NULL;
+		p->window.last--;
+	}
+	p->match = u64_min(p->match, last);
+	p->synced = u64_min(p->synced, last);
+}
+
 void paxos__window_recount(struct paxos *p)
 {
 	struct paxos_window *w = &p->window;
@@ -124,13 +139,13 @@ void paxos__set_commit(struct paxos *p, uint64_t commit)
 {
 	CHECK(commit >= p->commit);
 	CHECK(commit <= p->window.last);
-	for (uint64_t s = p->commit + 1; s <= commit; s++) {
-		struct paxos_slot *slot = paxos__slot(p, s);
+	while (p->commit < commit && !p->stopped) {
+		struct paxos_slot *slot = paxos__slot(p, ++p->commit);
 
 		p->window.open_bytes -= paxos__entry_size(slot->entry);
 		slot->time_ns = p->now_ns;
+		p->stopped = paxos_entry_stops(slot->entry, p->cfg.epoch, &p->next);
 	}
-	p->commit = commit;
 }
 
 void paxos__set_applied(struct paxos *p, uint64_t applied)

@@ -85,7 +85,10 @@ int paxos__recv_learn(struct paxos *p, struct paxos_peer *q, const struct paxos_
 			continue;
 		if (e->slot > p->commit + 1 || e->slot > m->commit || paxos__backlog_full(p))
 			break;
+		if (paxos_ballot_epoch(e->ballot) != p->cfg.epoch)
+			break; /* nonsense: only a STOP ends an epoch */
 		learn_entry(p, e);
+		paxos__epoch_settle(p);
 	}
 	paxos__advance_commit(p);
 	return 0;

@@ -9,7 +9,7 @@
 #define STEPS_MAX   128u
 #define ENTRIES_MAX 512u
 #define GROUP	    7u
-#define EPOCH	    3u
+#define EPOCH	    1u
 
 struct run {
 	struct paxos *p;

@@ -13,7 +13,7 @@ enum {
 	NODES = GROUP_REPLICAS_MAX,
 	TURNS = 100000, /* at one moment: time stands still */
 	READS = 512,	/* of which the newest are remembered */
-	EPOCH = 7,
+	EPOCH = 1,
 	GROUP = 3,
 };
 

@@ -46,7 +46,7 @@ void hand_config(struct hand *h, uint32_t self, uint32_t members)
 		.group = 7,
 		.self = self,
 		.member_count = members,
-		.epoch = 3,
+		.epoch = 1,
 		.seed = self,
 		.retain_bytes = 1 << 20,
 		.read_entry = read_entry,

@@ -84,7 +84,7 @@ static void entry_rules(void)
 	CHECK_ERR(paxos_entry_decode(BALLOT, 8, buf_slice(&bytes), &back), ERR_PROTO);
 	CHECK_ERR(paxos_entry_decode(0, 9, buf_slice(&bytes), &back), ERR_PROTO);
 	CHECK_ERR(paxos_entry_decode(BALLOT, 0, buf_slice(&bytes), &back), ERR_PROTO);
-	bytes.data[0] = PAXOS_STOP_SIGN + 1;
+	bytes.data[0] = PAXOS_KIND_LAST + 1;
 	CHECK_ERR(paxos_entry_decode(BALLOT, 9, buf_slice(&bytes), &back), ERR_PROTO);
 	CHECK_NULL(back);
 	paxos_entry_unref(e);

@@ -355,7 +355,7 @@ static void forged_token_frees_no_promise(void)
 {
 	struct paxos_message m = {.type = PAXOS_PREPARE,
 				  .group = 3,
-				  .epoch = 7,
+				  .epoch = 1,
 				  .from = 3,
 				  .to = 2,
 				  .ballot = PAXOS_BALLOT(9, 3),
@@ -423,7 +423,7 @@ static void entry_of_another_ballot_is_not_accepted(void)
 		paxos_entry_new(PAXOS_NOOP, PAXOS_BALLOT(98, 3), 2, 1, (struct slice){0});
 	struct paxos_message m = {.type = PAXOS_ACCEPT,
 				  .group = 3,
-				  .epoch = 7,
+				  .epoch = 1,
 				  .from = 3,
 				  .to = 2,
 				  .ballot = PAXOS_BALLOT(99, 3),
@@ -444,7 +444,7 @@ static void entry_of_another_ballot_is_not_accepted(void)
 static void nonsense_is_dropped_and_counted(void)
 {
 	struct paxos_status before, after;
-	struct paxos_message m = {.type = PAXOS_ACCEPT, .group = 3, .epoch = 7, .from = 3, .to = 2};
+	struct paxos_message m = {.type = PAXOS_ACCEPT, .group = 3, .epoch = 1, .from = 3, .to = 2};
 	uint64_t dropped = 0;
 
 	cluster_status(c, 1, &before);
@@ -458,10 +458,10 @@ static void nonsense_is_dropped_and_counted(void)
 	cluster_inject(c, &m);
 	dropped++;
 	m.ballot = PAXOS_BALLOT(99, 3);
-	m.epoch = 6;
+	m.epoch = 0;
 	cluster_inject(c, &m);
 	dropped++;
-	m.epoch = 7;
+	m.epoch = 1;
 	m.group = 4;
 	cluster_inject(c, &m);
 	dropped++;

@@ -19,6 +19,15 @@ static void split_endpoints(struct kv_client *c, const char *list)
 	mem_free(copy);
 }
 
+/* Their calls are bounded. */
+static void await_background(struct kv_client *c)
+{
+	c->closing = true;
+	c->closer = fiber_self();
+	while (c->background > 0)
+		fiber_park();
+}
+
 static void client_free(struct kv_client *c)
 {
 	for (unsigned i = 0; i < c->endpoint_count; i++)
@@ -54,7 +63,7 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 		err = msg_set(m, ERR_INVAL, "no endpoints given");
 		goto out_free;
 	}
-	err = kv__layout_refresh(c, 0, deadline, m);
+	err = kv__layout_fetch_first(c, deadline, m);
 	if (!err && cfg->session) {
 		err = kv__session_open(c, deadline);
 		if (err)
@@ -66,7 +75,8 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	*out = c;
 	return 0;
 out_free:
-	client_free(c); /* no fiber of its own runs: a session that failed to open has none */
+	await_background(c);
+	client_free(c);
 	return err;
 }
 
@@ -90,12 +100,9 @@ void kv_client_close(struct kv_client *c)
 {
 	if (!c)
 		return;
-	c->closing = true;
-	c->closer = fiber_self();
 	fiber_interrupt_clear(); /* leaving is bounded */
 	kv__lease_leave(c);
-	while (c->background > 0) /* locks and leases that are being given up: bounded */
-		fiber_park();
+	await_background(c);
 	kv__session_close(c);
 	kv__bury_release(c);
 	client_free(c);

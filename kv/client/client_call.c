@@ -65,6 +65,7 @@ struct attempt {
 	struct kv_client *c;
 	uint32_t group, node;
 	uint64_t timeout_ns, timeout_max_ns, backoff_ns, deadline_ns;
+	unsigned tries;
 	unsigned silences;  /* nodes that answered nothing */
 	unsigned redirects; /* in a row, without a pause */
 	unsigned nomem;	    /* answers that did not fit memory */
@@ -219,10 +220,15 @@ static int attempts(struct attempt *a, uint8_t type, struct slice request, struc
 	for (;;) {
 		a->node = pick_node(a->c, a->group);
 		err = call_node(a, type, request, reply);
+		if (!err && kv_envelope_decode(buf_slice(reply), &e) != 0)
+			return ERR_PROTO;
+		if (!err && e.map_version > a->c->layout.version)
+			kv__layout_fetch_soon(a->c, a->node);
+		else if (++a->tries > FRUITLESS_TRIES && (err || e.err == ERR_NO_GROUP ||
+							  e.err == ERR_NOT_LEADER))
+			kv__layout_fetch_soon(a->c, 0);
 		if (err) {
 			err = after_transport_error(a, err);
-		} else if (kv_envelope_decode(buf_slice(reply), &e) != 0) {
-			return ERR_PROTO;
 		} else if (e.err == 0) {
 			a->c->leader[a->group] = a->node;
 			*body = e.body;
@@ -286,83 +292,6 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 			    .unknown = &unknown};
 
 	return attempts(&a, type, request, reply, body);
-}
-
-/* ---- the layout ---- */
-
-static int fetch_layout(struct kv_client *c, const char *address, uint64_t deadline_ns,
-			struct kv_layout *out)
-{
-	struct buf reply = BUF_INIT;
-	struct kv_envelope e;
-	uint64_t until = env_mono_ns(c->cfg.env) + ATTEMPT_NS_MIN;
-	int err;
-
-	err = c->cfg.transport->call(c->cfg.transport, address, KV_MAP, NULL, 0,
-				     until < deadline_ns ? until : deadline_ns, &reply);
-	if (!err)
-		err = kv_envelope_decode(buf_slice(&reply), &e);
-	if (!err)
-		err = e.err;
-	if (!err)
-		err = kv_layout_decode(e.body, out);
-	buf_release(&reply);
-	return err;
-}
-
-static void adopt_layout(struct kv_client *c, struct kv_layout *l)
-{
-	if (c->has_layout)
-		kv_layout_release(&c->layout);
-	c->layout = *l;
-	c->has_layout = true;
-}
-
-/* The address to ask for the layout next: the endpoints given, then the nodes of the layout. A copy,
- * because the layout may be replaced meanwhile. */
-static void map_address(struct kv_client *c, char out[ADDRESS_SIZE_MAX])
-{
-	unsigned known = c->has_layout ? c->layout.node_count : 0;
-	unsigned i = c->endpoint_next++ % (c->endpoint_count + known);
-
-	snprintf(out, ADDRESS_SIZE_MAX, "%s",
-		 i < c->endpoint_count ? c->endpoints[i]
-				       : c->layout.nodes[i - c->endpoint_count].address);
-}
-
-int kv__layout_refresh(struct kv_client *c, uint64_t newer_than, uint64_t deadline_ns,
-		       struct msg *m)
-{
-	uint64_t backoff = BACKOFF_NS_MIN;
-	struct kv_layout l;
-	unsigned tried = 0;
-	int err;
-
-	c->stats.map_refreshes++;
-	for (;;) {
-		char address[ADDRESS_SIZE_MAX];
-
-		map_address(c, address);
-		err = fetch_layout(c, address, deadline_ns, &l);
-		if (!err && (!c->has_layout || l.version > newer_than)) {
-			adopt_layout(c, &l);
-			return 0;
-		}
-		if (!err) {
-			kv_layout_release(&l);
-			return 0; /* nobody has a newer one: the caller tries again with the old */
-		}
-		msg_set(m, err, "%s: %s", address, err_text(err));
-		if (err == ERR_INTERRUPTED)
-			return err;
-		tried++;
-		if (err == ERR_NOT_READY && tried >= c->endpoint_count)
-			return err;
-		if (tried % c->endpoint_count == 0 && kv__pause(c, &backoff, deadline_ns) != 0)
-			return err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_REFUSED
-				       ? ERR_UNREACHABLE
-				       : err;
-	}
 }
 
 int kv_client_admin(struct kv_transport *t, struct env *env, const char *address, uint8_t type,

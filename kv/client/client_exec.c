@@ -51,10 +51,14 @@ bool kv__worth_another_try(int status)
 int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_ns,
 		      uint64_t deadline_ns)
 {
-	int err = kv__layout_refresh(c, version, deadline_ns, NULL);
+	int err = 0;
 
-	if (!err && c->layout.version == version)
+	if (c->layout.version != version)
+		return 0;
+	kv__layout_fetch_soon(c, 0);
+	do /* for the node that has a newer one, if its answer said so */
 		err = kv__pause(c, backoff_ns, deadline_ns);
+	while (!err && c->fetching && c->layout_source);
 	return err;
 }
 

@@ -17,6 +17,7 @@
 #define BACKOFF_NS_MIN	 (2 * NS_PER_MS)
 #define BACKOFF_NS_MAX	 (100 * NS_PER_MS)
 #define NOMEM_TRIES	 4u /* of a call that has no memory for the request or its answer */
+#define FRUITLESS_TRIES	 3u /* of a call; then the members of its group may be others by now */
 #define MERGE_TRIES	 4u
 #define CANCEL_NS	 (2 * NS_PER_S) /* how long an interrupted write waits for its fate */
 #define SPACE_NS	 (1 * NS_PER_S) /* how long a node may take to say what room it has */
@@ -43,6 +44,9 @@ struct kv_client {
 	unsigned endpoint_count, endpoint_next;
 	struct kv_layout layout;
 	bool has_layout;
+	bool fetching;		/* a fiber asks for the layout, */
+	uint32_t layout_source; /* of this node; 0: of any */
+	uint64_t search_ns;	/* the next one does not begin before */
 	uint32_t leader[GROUPS_MAX]; /* believed leader, 0 unknown */
 	uint32_t round[GROUPS_MAX];  /* next member to try when it is not known */
 	bool used[GROUPS_MAX];	     /* groups that may hold replies of this session */
@@ -104,8 +108,10 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 			uint64_t answer_ns, uint64_t deadline_ns, struct buf *reply,
 			struct slice *body);
 
-int kv__layout_refresh(struct kv_client *c, uint64_t newer_than, uint64_t deadline_ns,
-		       struct msg *m);
+int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg *m);
+
+/* Asks @node for its layout, or with 0 the next of all known nodes. Does not block. */
+void kv__layout_fetch_soon(struct kv_client *c, uint32_t node);
 
 /* Waits a little, doubling *backoff; ERR_TIMEOUT past the deadline, ERR_INTERRUPTED. */
 int kv__pause(struct kv_client *c, uint64_t *backoff_ns, uint64_t deadline_ns);

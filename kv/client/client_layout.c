@@ -1,0 +1,112 @@
+/* The client's copy of the layout. It fetches a newer one when an answer names a higher version, and
+ * when all members of a group have failed it. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "kv/client/client_internal.h"
+
+#define SEARCH_NS (250 * NS_PER_MS) /* between questions that may be in vain */
+
+static int fetch_layout(struct kv_client *c, const char *address, uint64_t deadline_ns,
+			struct kv_layout *out)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_envelope e;
+	uint64_t until = env_mono_ns(c->cfg.env) + ATTEMPT_NS_MIN;
+	int err;
+
+	err = c->cfg.transport->call(c->cfg.transport, address, KV_MAP, NULL, 0,
+				     until < deadline_ns ? until : deadline_ns, &reply);
+	if (!err)
+		err = kv_envelope_decode(buf_slice(&reply), &e);
+	if (!err)
+		err = e.err;
+	if (!err)
+		err = kv_layout_decode(e.body, out);
+	buf_release(&reply);
+	return err;
+}
+
+/* Takes @l, and keeps it if it is a newer one of this cluster. */
+static void adopt_layout(struct kv_client *c, struct kv_layout *l)
+{
+	if (c->has_layout && (l->version <= c->layout.version ||
+			      memcmp(l->cluster, c->layout.cluster, sizeof(l->cluster)) != 0)) {
+		kv_layout_release(l);
+		return;
+	}
+	kv_layout_release(&c->layout);
+	c->layout = *l;
+	c->has_layout = true;
+}
+
+/* The address to ask for the layout next: the endpoints given, then the nodes of the layout. A copy,
+ * because the layout may be replaced meanwhile. */
+static void map_address(struct kv_client *c, char out[ADDRESS_SIZE_MAX])
+{
+	unsigned known = c->has_layout ? c->layout.node_count : 0;
+	unsigned i = c->endpoint_next++ % (c->endpoint_count + known);
+
+	snprintf(out, ADDRESS_SIZE_MAX, "%s",
+		 i < c->endpoint_count ? c->endpoints[i]
+				       : c->layout.nodes[i - c->endpoint_count].address);
+}
+
+int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg *m)
+{
+	uint64_t backoff = BACKOFF_NS_MIN;
+	struct kv_layout l;
+	unsigned tried = 0;
+	int err;
+
+	c->stats.map_refreshes++;
+	for (;;) {
+		char address[ADDRESS_SIZE_MAX];
+
+		map_address(c, address);
+		err = fetch_layout(c, address, deadline_ns, &l);
+		if (!err) {
+			adopt_layout(c, &l);
+			return 0;
+		}
+		msg_set(m, err, "%s: %s", address, err_text(err));
+		if (err == ERR_INTERRUPTED)
+			return err;
+		tried++;
+		if (err == ERR_NOT_READY && tried >= c->endpoint_count)
+			return err;
+		if (tried % c->endpoint_count == 0 && kv__pause(c, &backoff, deadline_ns) != 0)
+			return err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_REFUSED
+				       ? ERR_UNREACHABLE
+				       : err;
+	}
+}
+
+/* ---- beside the calls ---- */
+
+static void fetch_main(void *arg)
+{
+	struct kv_client *c = arg;
+	const struct kv_layout_node *n = kv_layout_node(&c->layout, c->layout_source);
+	char address[ADDRESS_SIZE_MAX];
+	struct kv_layout l;
+
+	if (n)
+		snprintf(address, sizeof(address), "%s", n->address);
+	else
+		map_address(c, address);
+	c->search_ns = env_mono_ns(c->cfg.env) + SEARCH_NS;
+	if (fetch_layout(c, address, UINT64_MAX, &l) == 0)
+		adopt_layout(c, &l);
+	c->fetching = false;
+	kv__background_end(c);
+}
+
+void kv__layout_fetch_soon(struct kv_client *c, uint32_t node)
+{
+	if (c->fetching || c->closing || (!node && env_mono_ns(c->cfg.env) < c->search_ns))
+		return;
+	c->stats.map_refreshes++;
+	c->layout_source = node;
+	c->fetching = kv__background_start(c, fetch_main, c) == 0;
+}

@@ -1,6 +1,6 @@
-/* The layout of a cluster: nodes, groups and their members, and the shard map. Made by `init`,
- * stored by every node in its data directory (file `cluster`, with a CRC32C), and the shard map
- * also in group 0 under KV_KEY_MAP. Pure code. */
+/* The layout of a cluster: nodes, groups and their members, and the shard map. `init` makes the first
+ * one, which stays in each data directory (file `cluster`) and in group 0 under KV_KEY_MAP. Clients
+ * get the one that follows from the roster. Pure code. */
 #ifndef PAXFS_KV_LAYOUT_H
 #define PAXFS_KV_LAYOUT_H
 
@@ -29,7 +29,7 @@ struct kv_layout_shard { /* [from, next shard's from); the last one is open-ende
 
 struct kv_layout {
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
-	uint64_t version; /* of the shard map, grows with each change; 1 at init */
+	uint64_t version; /* grows with each change; 1 at init */
 	struct kv_layout_node *nodes;
 	uint32_t node_count;
 	struct kv_layout_group *groups; /* sorted by id; groups[0].id == 0 */

@@ -21,6 +21,12 @@ enum kv_frame {
 	/* one-way, leader to a client that has sent KV_LEASED */
 	KV_NEWS = 4, /* kv_news */
 
+	/* one-way, node to node, level 2; a node of level 1 takes them for unknown calls */
+	KV_NODE_INTRO = 5,  /* address | roster: a marked node sends it before its KV_NODE_HELLO */
+	KV_NODE_POLL = 6,   /* from the steward: a roster, or no body */
+	KV_NODE_REPORT = 7, /* to the steward: kv_report */
+	KV_NODE_ORDER = 8,  /* from the steward: kv_order */
+
 	/* calls from clients, and between nodes */
 	KV_MAP = 16,	   /* no body -> kv_layout (kv/layout.h); ERR_NOT_READY before init */
 	KV_EXEC = 17,	   /* group u64 | request bytes -> reply bytes of the state machine */
@@ -40,6 +46,11 @@ enum kv_frame {
 	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/node/replica_keep.c */
 	KV_LEASED = 31,	   /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
 			    * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
+
+	/* calls of level 2 (kv/roster/); a node of level 1 answers ERR_UNSUPPORTED */
+	KV_REPORT = 32, /* no body -> kv_report */
+	KV_PAPERS = 33, /* no body -> kv_papers, as this node knows them */
+	KV_STEER = 34,	/* kv_steer, to the leader of group 0 -> kv_papers */
 };
 
 struct kv_envelope {

@@ -108,6 +108,16 @@ unsigned address_port(const struct address *a)
 	return ntohs(in4->sin_family == AF_INET ? in4->sin_port : in6->sin6_port);
 }
 
+bool address_is_loopback(const struct address *a)
+{
+	const struct sockaddr_in *v4 = (const struct sockaddr_in *)&a->sock.storage;
+	const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&a->sock.storage;
+
+	if (a->sock.any.sa_family == AF_INET)
+		return ntohl(v4->sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+	return a->sock.any.sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
+}
+
 bool address_is_any(const struct address *a)
 {
 	const struct sockaddr_in *in4 = (const struct sockaddr_in *)(const void *)&a->sock;

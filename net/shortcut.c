@@ -7,23 +7,13 @@
 
 #define OVERFLOW_UID 65534u /* stands for all users that a user namespace does not map */
 
-static bool is_loopback(const struct address *a)
-{
-	const struct sockaddr_in *v4 = (const struct sockaddr_in *)&a->sock.storage;
-	const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&a->sock.storage;
-
-	if (a->sock.any.sa_family == AF_INET)
-		return ntohl(v4->sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-	return a->sock.any.sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
-}
-
 /* A new socket, and the name "\0paxfs/ADDRESS"; -1 if @a has no shortcut. */
 static int socket_for(const struct address *a, struct address *name, socklen_t *len)
 {
 	char text[ADDRESS_SIZE_MAX];
 	int n;
 
-	if (!is_loopback(a))
+	if (!address_is_loopback(a))
 		return -1;
 	address_format(&a->sock.any, text);
 	name->sock.un = (struct sockaddr_un){.sun_family = AF_UNIX};

@@ -109,6 +109,10 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot);
 /* Why the last call refused, for people: "chunk 3, byte 5120: ...". Lives until the next one. */
 const char *engine_install_why(const struct engine_group *g);
 
+/* Replaces the group's whole state, and a half-received one, by this one record: atomically and
+ * durably. The applied slot stays. ERR_NOSPACE, ERR_IO: the state is as before. */
+int engine_replace(struct engine_group *g, enum engine_table t, struct slice key, struct slice value);
+
 /* CRC32C over all tables of the group in key order, for comparing replicas. Slow. */
 int engine_checksum(struct engine_group *g, uint32_t *out);
 

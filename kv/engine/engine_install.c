@@ -197,3 +197,17 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 	g->install = NULL;
 	return 0;
 }
+
+int engine_replace(struct engine_group *g, enum engine_table t, struct slice key, struct slice value)
+{
+	const struct engine_ops *ops = g->engine->ops;
+	int err = engine_install_begin(g);
+
+	if (err)
+		return err;
+	engine__install_free(g->install);
+	g->install = NULL;
+	ops->install_put(g, (struct engine_pos){.table = t, .key = key}, value);
+	ops->install_write(g);
+	return ops->install_finish(g, engine_applied(g));
+}

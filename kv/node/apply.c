@@ -8,6 +8,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/lease_wire.h"
+#include "kv/node/apply_epoch.h"
 #include "kv/node/apply_survey.h"
 #include "kv/node/apply_watch.h"
 #include "kv/node/store_engine.h"
@@ -21,6 +22,8 @@ struct kv_apply {
 	struct apply_watch watch;
 	struct buf *written; /* takes a wish for each key that the running job writes; or NULL */
 	bool leading;
+	struct paxos_epoch epoch;
+	bool vacant;	 /* it has no state */
 	bool installing; /* between begin and finish */
 	int failed;	 /* of an entry or an install: nothing more is executed */
 	uint64_t keys, bytes;
@@ -54,6 +57,7 @@ void kv_job_free(struct kv_job *job)
 	buf_release(&job->out);
 	buf_release(&job->wishes);
 	buf_release(&job->facts);
+	buf_release(&job->roster);
 	mem_free(job);
 }
 
@@ -160,6 +164,10 @@ static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave
 	tsm_begin_entry(a->tsm, e->slot, e->clock_ns);
 	if (e->kind == PAXOS_COMMANDS)
 		err = run_commands(a, e);
+	else if (e->kind == PAXOS_STOP)
+		apply_stop(a->engine, e, &a->epoch);
+	else if (e->kind == PAXOS_ROSTER)
+		err = apply_roster(a->engine, e);
 	if (!err)
 		err = tsm_end_entry(a->tsm);
 	if (err == ERR_NOMEM) /* the others execute it: so must we, from the log, when we can */
@@ -182,7 +190,9 @@ static int reopen(struct kv_apply *a)
 	tsm_close(a->tsm);
 	a->tsm = NULL;
 	a->leading = false;
-	err = store_engine_load(&a->store);
+	err = apply_epoch_load(a->engine, &a->epoch, &a->vacant);
+	if (!err && !a->vacant)
+		err = store_engine_load(&a->store);
 	if (err == ERR_NOT_FOUND)
 		err = ERR_CORRUPT;
 	return err ? err : tsm_open(&a->tsm_cfg, &a->tsm);
@@ -196,7 +206,7 @@ static int install_finish(struct kv_apply *a, uint64_t slot)
 	if (!a->installing)
 		return ERR_INVAL;
 	a->installing = false;
-	if (engine_applied(a->engine) >= slot)
+	if (engine_applied(a->engine) >= slot && !a->vacant)
 		return 0;
 	FAILPOINT(install_finish_before);
 	err = engine_install_finish(a->engine, slot);
@@ -208,6 +218,27 @@ static int install_finish(struct kv_apply *a, uint64_t slot)
 		logger_die("group %u: out of memory after the snapshot of slot %" PRIu64, a->group,
 			   slot);
 	return a->failed;
+}
+
+static int retire(struct kv_apply *a)
+{
+	int err = apply_retire(a->engine, &a->epoch);
+
+	a->installing = false;
+	a->vacant = true;
+	if (!err)
+		err = a->failed = reopen(a);
+	return err;
+}
+
+/* The node must hear of every roster that meta's state has. */
+static void tell_roster(struct kv_apply *a, struct kv_job *job)
+{
+	if (a->group != 0 || job->err ||
+	    (job->kind == KV_JOB_ENTRY ? job->entry->kind != PAXOS_ROSTER
+				       : job->kind != KV_JOB_INSTALL_FINISH))
+		return;
+	job->err = a->failed = apply_roster_load(a->engine, &job->roster);
 }
 
 static int install_begin(struct kv_apply *a)
@@ -303,6 +334,8 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		return install_chunk(a, buf_slice(&job->bytes));
 	case KV_JOB_INSTALL_FINISH:
 		return install_finish(a, job->slot);
+	case KV_JOB_RETIRE:
+		return retire(a);
 	case KV_JOB_CHECKSUM:
 		return checksum(a, &job->out);
 	case KV_JOB_DESCRIBE:
@@ -335,11 +368,13 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		a->written = job->kind == KV_JOB_ENTRY && job->flag ? &job->wishes : NULL;
 		job->err = execute(a, job, now_ns);
 		a->written = NULL;
+		tell_roster(a, job);
 		err = damage(a);
 		if (err)
 			job->err = a->failed = err;
 	}
 	job->applied = kv_apply_applied(a);
+	job->epoch = a->epoch;
 	job->fatal = a->failed != 0;
 	if (a->failed)
 		return;
@@ -353,14 +388,34 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 
 /* ---- opening ---- */
 
-static int load(struct kv_apply *a, const struct kv_layout *l, struct msg *m)
+static int load_state(struct kv_apply *a, const struct kv_apply_config *cfg)
 {
-	int err = store_engine_load(&a->store);
+	const struct kv_layout_group *born = kv_layout_group(cfg->layout, a->group);
+	int err;
 
-	if (err == ERR_NOT_FOUND && engine_applied(a->engine) == 0) {
-		kv_apply_format(a->engine, l, a->group);
-		err = store_engine_load(&a->store);
-	}
+	CHECK(born != NULL);
+	a->epoch = (struct paxos_epoch){.number = 1,
+					.member_count = born->member_count,
+					.founder = born->members[0],
+					.level = 1};
+	memcpy(a->epoch.members, born->members, sizeof(born->members));
+	err = apply_epoch_load(a->engine, &a->epoch, &a->vacant);
+	if (err || a->vacant)
+		return err;
+	err = store_engine_load(&a->store);
+	if (err != ERR_NOT_FOUND || engine_applied(a->engine) > 0)
+		return err;
+	a->vacant = cfg->foreign;
+	if (a->vacant)
+		return 0;
+	kv_apply_format(a->engine, cfg->layout, a->group);
+	return store_engine_load(&a->store);
+}
+
+static int load(struct kv_apply *a, const struct kv_apply_config *cfg, struct msg *m)
+{
+	int err = load_state(a, cfg);
+
 	if (err)
 		return msg_set(m, err == ERR_NOT_FOUND ? ERR_CORRUPT : err,
 			       "group %u: cannot read its key ranges from the engine: %s", a->group,
@@ -385,7 +440,7 @@ int kv_apply_open(const struct kv_apply_config *cfg, struct kv_apply **out, stru
 	a->tsm_cfg = cfg->tsm;
 	a->tsm_cfg.group = cfg->group;
 	a->tsm_cfg.store = &a->store.base;
-	err = load(a, cfg->layout, m);
+	err = load(a, cfg, m);
 	if (err) {
 		kv_apply_close(a);
 		return err;
@@ -408,6 +463,12 @@ void kv_apply_close(struct kv_apply *a)
 uint64_t kv_apply_applied(const struct kv_apply *a)
 {
 	return a->open_slot ? a->open_slot : engine_applied(a->engine);
+}
+
+bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out)
+{
+	*out = a->epoch;
+	return !a->vacant;
 }
 
 struct engine_group *kv_apply_engine(struct kv_apply *a)

@@ -22,7 +22,8 @@ enum kv_job_kind {
 	KV_JOB_LEADING, /* flag */
 	KV_JOB_INSTALL_BEGIN,
 	KV_JOB_INSTALL_CHUNK,  /* bytes */
-	KV_JOB_INSTALL_FINISH, /* slot */
+	KV_JOB_INSTALL_FINISH, /* slot -> epoch */
+	KV_JOB_RETIRE,	       /* leaves only a tombstone */
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */
 	KV_JOB_STATS,	       /* -> stats; flag: estimate keys and bytes too */
@@ -76,6 +77,8 @@ struct kv_job {
 	uint64_t applied;     /* the slot applied when the job was done */
 	uint64_t deadline_ns; /* next tick of the state machine */
 	struct buf out, facts;
+	struct buf roster; /* of meta, if the job may have changed it */
+	struct paxos_epoch epoch;
 	struct kv_apply_stats stats;
 };
 
@@ -85,7 +88,8 @@ void kv_job_free(struct kv_job *job); /* takes NULL */
 struct kv_apply_config {
 	uint32_t group;
 	struct engine *engine;		/* borrowed */
-	const struct kv_layout *layout; /* for the initial state; borrowed during the call */
+	const struct kv_layout *layout; /* of birth, for the initial state; borrowed during the call */
+	bool foreign;			/* this node was not born a member: it gets no initial state */
 	struct tsm_config tsm;		/* group and store are filled in */
 };
 
@@ -103,6 +107,8 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns);
 void kv_apply_commit(struct kv_apply *a);
 
 uint64_t kv_apply_applied(const struct kv_apply *a); /* the apply thread only, or when it is idle */
+/* The same: the epoch of the state. False: there is no state, or only a tombstone. */
+bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out);
 struct engine_group *kv_apply_engine(struct kv_apply *a); /* for what engine.h allows elsewhere */
 
 /* The state of a group before slot 1: the same bytes on every member (apply_format.c). Inside one

@@ -12,11 +12,13 @@
 #include "base/msg.h"
 
 #define DATADIR_FILE_SIZE_MAX (16u * 1024u * 1024u) /* of a small file */
+#define DATADIR_NODE_LATER    UINT32_MAX /* for datadir_open: as 0, but a new one gets its id later */
 
 struct datadir {
 	char *path;	     /* owned */
 	int fd, lock_fd;
-	uint32_t node;	     /* id */
+	uint32_t node;	     /* id; 0: it waits for one */
+	uint32_t level;	     /* that a program must speak to open it */
 	uint64_t birth;	     /* random, made with the directory: tells a blank one from the old one */
 	uint64_t created_ns; /* wall clock */
 	bool created;	     /* by this open */

@@ -2,7 +2,7 @@
 
 #include "base/codec.h"
 #include "base/err.h"
-#include "base/limits.h"
+#include "kv/roster/roster.h"
 
 int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 {
@@ -15,9 +15,17 @@ int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 		d->node = (uint32_t)dec_u64_max(&dec, NODES_MAX - 1);
 		d->birth = dec_u64(&dec);
 		d->created_ns = dec_u64(&dec);
-		if (dec_end(&dec) != 0 || d->node == 0)
+		d->level = dec_rest(&dec).len > 0 ? dec_u32(&dec) : 1;
+		if (d->level > KV_LEVEL)
+			err = msg_set(m, ERR_UNSUPPORTED, "%s needs a newer paxfs, of level %u", d->path,
+				      d->level);
+		else if (dec_end(&dec) != 0 || d->level == 0 || (d->node == 0 && d->level == 1))
 			err = msg_set(m, ERR_CORRUPT, "%s/node: malformed", d->path);
-		else if (node && node != d->node)
+		else if (d->node == 0 && node != DATADIR_NODE_LATER)
+			err = msg_set(m, ERR_IDENTITY,
+				      "%s has not joined yet: start it with --join and without --id, or "
+				      "empty it", d->path);
+		else if (node && node != DATADIR_NODE_LATER && node != d->node)
 			err = msg_set(m, ERR_IDENTITY,
 				      "%s is the data directory of node %u, not of node %u",
 				      d->path, d->node, node);
@@ -26,25 +34,37 @@ int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 	return err;
 }
 
-int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, uint64_t wall_ns,
-			    struct msg *m)
+int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	int err;
 
-	if (node == 0)
-		return msg_set(m, ERR_INVAL, "%s is empty: a new node needs --id", d->path);
-	d->node = node;
-	d->birth = birth ? birth : 1; /* 0 stands for "unknown" */
-	d->created_ns = wall_ns;
-	d->created = true;
-	enc_u64(&b, d->node);
+	enc_u64(&b, node);
 	enc_u64(&b, d->birth);
 	enc_u64(&b, d->created_ns);
+	if (level > 1)
+		enc_u64(&b, level);
 	if (buf_ok(&b))
 		err = datadir_write(d, "node", buf_slice(&b), m);
 	else
 		err = msg_set(m, ERR_NOMEM, "cannot write %s/node: out of memory", d->path);
 	buf_release(&b);
-	return err;
+	if (err)
+		return err;
+	d->node = node;
+	d->level = level;
+	return 0;
+}
+
+int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, uint64_t wall_ns,
+			    struct msg *m)
+{
+	if (node == 0)
+		return msg_set(m, ERR_INVAL, "%s is empty: a new node needs --id or --join", d->path);
+	d->birth = birth ? birth : 1; /* 0 stands for "unknown" */
+	d->created_ns = wall_ns;
+	d->created = true;
+	if (node == DATADIR_NODE_LATER)
+		return datadir_identity_update(d, 0, KV_LEVEL, m);
+	return datadir_identity_update(d, node, 1, m);
 }

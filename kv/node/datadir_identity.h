@@ -12,4 +12,7 @@ int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m);
 int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, uint64_t wall_ns,
 			    struct msg *m);
 
+/* Gives it an id, or marks it: programs of level 1 refuse a file that names a level. */
+int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, struct msg *m);
+
 #endif

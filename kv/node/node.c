@@ -14,7 +14,15 @@
 
 void kv_node_config_default(struct kv_node_config *c)
 {
-	*c = (struct kv_node_config){.leases = true, .grants_max = KV_GRANTS_DEFAULT};
+	*c = (struct kv_node_config){.leases = true,
+				     .grants_max = KV_GRANTS_DEFAULT,
+				     .dead_after_ns = KV_DEAD_AFTER_NS_DEFAULT,
+				     .move_rate = KV_MOVE_RATE_DEFAULT};
+}
+
+uint32_t kv_node_id(const struct kv_node *n)
+{
+	return n->cfg.id;
 }
 
 const char *kv_node_address(const struct kv_node *n)
@@ -114,7 +122,7 @@ static void on_synced(void *ctx)
 static int replay(void *ctx, const struct wal_record *rec)
 {
 	struct kv_node *n = ctx;
-	struct node_group *g = rec->group < GROUPS_MAX ? n->groups[rec->group] : NULL;
+	struct node_group *g = rec->group < n->group_count ? n->list[rec->group] : NULL;
 
 	return g ? kv_replica_restore(g->replica, rec) : 0;
 }
@@ -186,14 +194,14 @@ static int open_identity(struct kv_node *n, struct msg *m)
 		(void)msg_set(m, err, "%s/cluster: out of memory", n->dir.path);
 	else if (err == ERR_PROTO)
 		err = msg_set(m, ERR_CORRUPT, "%s/cluster: malformed", n->dir.path);
-	else if (!err && !kv_layout_node(&n->layout, n->cfg.id))
+	else if (!err && (err = kv__roster_load(n, m)) == 0 && !kv_roster_node(&n->roster, n->cfg.id))
 		err = msg_set(m, ERR_IDENTITY, "%s/cluster: the layout has no node %u",
 			      n->dir.path, n->cfg.id);
 	buf_release(&b);
 	if (!err && n->has_layout && !datadir_has(&n->dir, "log"))
 		err = msg_set(m, ERR_AMNESIA,
 			      "%s/log is missing, and without it the node must not vote: restore "
-			      "it, or leave this node stopped",
+			      "it, or empty the directory and start a new node with --join",
 			      n->dir.path);
 	return err;
 }
@@ -204,8 +212,12 @@ static int recover(struct kv_node *n, struct msg *m)
 
 	if (!err && n->has_layout)
 		err = kv__groups_make(n, m);
+	if (!err && n->has_layout)
+		err = kv__roster_load_meta(n, m);
 	if (!err)
 		err = open_log(n, m);
+	if (!err && n->has_layout)
+		err = kv__installed_load(n, m);
 	if (!err)
 		n->boot = kv__boot_make(wal_run(n->wal), env_random(n->env));
 	if (!err && n->has_layout) {
@@ -264,6 +276,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	n->cfg.advertise = copy_string(cfg->advertise);
 	n->cfg.dir = copy_string(cfg->dir);
 	n->cfg.join = copy_string(cfg->join);
+	n->cfg.label = copy_string(cfg->label);
 	n->cfg.log_bytes = FAILPOINT_TUNE("PAXFS_LOG_BYTES", n->cfg.log_bytes);
 	n->cfg.flush_bytes = FAILPOINT_TUNE("PAXFS_FLUSH_BYTES", n->cfg.flush_bytes);
 	n->cfg.retain_bytes = FAILPOINT_TUNE("PAXFS_RETAIN_BYTES", n->cfg.retain_bytes);
@@ -276,7 +289,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	n->loop = l;
 	n->env = loop_env(l);
 	n->anonymous = env_random(n->env) >> 1;
-	n->started_ns = env_mono_ns(n->env);
+	n->started_ns = n->polled_ns = n->measured_ns = env_mono_ns(n->env);
 	n->dir.fd = n->dir.lock_fd = -1;
 	TAILQ_INIT(&n->touched);
 	TAILQ_INIT(&n->status_waits);
@@ -298,8 +311,8 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 		return msg_set(m, ERR_INVAL, "a node needs an id below %u, a data directory and an "
 			       "address to listen on", NODES_MAX);
 	n = node_new(cfg, l);
-	err = datadir_open(n->cfg.dir, n->cfg.id, env_random(n->env), env_wall_ns(n->env), &n->dir,
-			   m);
+	err = datadir_open(n->cfg.dir, !cfg->id && cfg->join ? DATADIR_NODE_LATER : cfg->id,
+			   env_random(n->env), env_wall_ns(n->env), &n->dir, m);
 	n->cfg.id = n->dir.node;
 	if (!err)
 		err = open_identity(n, m);
@@ -317,8 +330,11 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 	}
 	n->online = true;
 	kv__flush_begin(n);
-	log_info("node %u listens on %s, data in %s%s", n->cfg.id, n->address, n->dir.path,
-		 n->has_layout ? "" : ", not initialised");
+	if (n->cfg.id)
+		log_info("node %u listens on %s, data in %s%s", n->cfg.id, n->address, n->dir.path,
+			 n->has_layout ? "" : ", not initialised");
+	else
+		log_info("a new node listens on %s, data in %s", n->address, n->dir.path);
 	*out = n;
 	return 0;
 }

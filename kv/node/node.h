@@ -11,10 +11,12 @@
 
 struct kv_node;
 
-#define KV_GRANTS_DEFAULT 1000000u
+#define KV_GRANTS_DEFAULT	 1000000u
+#define KV_DEAD_AFTER_NS_DEFAULT (600 * NS_PER_S)
+#define KV_MOVE_RATE_DEFAULT	 (32u * 1024u * 1024u)
 
 struct kv_node_config {
-	uint32_t id;		/* 1 .. NODES_MAX-1; 0: take it from the data directory */
+	uint32_t id;		/* 1 .. NODES_MAX-1; 0: that of the data directory, or by `join` */
 	const char *listen;	/* "host:port" or "unix:/path"; port 0 is allowed */
 	const char *advertise;	/* how others reach it; NULL: the listening address */
 	const char *dir;	/* data directory, created if missing */
@@ -23,6 +25,9 @@ struct kv_node_config {
 	uint64_t log_bytes;	/* log budget; 0 = default */
 	bool leases;		/* default true in kv_node_config_default */
 	uint64_t grants_max;	/* objects that clients may lease, of all groups; 0: none */
+	const char *label;	/* "rack=a", shorter than KV_LABEL_SIZE; NULL: as before */
+	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
+	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
 
 	/* For measuring what each idea is worth (docs/performance.md). */
 	bool no_batching;      /* one command for each entry */
@@ -43,6 +48,7 @@ void kv_node_config_default(struct kv_node_config *c);
 int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_node **out,
 		  struct msg *m);
 const char *kv_node_address(const struct kv_node *n);
+uint32_t kv_node_id(const struct kv_node *n); /* 0: it has not joined yet */
 
 /* Clean stop: hands leaderships over (at most @hand_over_ns), flushes, closes. @done is called on
  * the loop when all is closed; then kv_node_free. */

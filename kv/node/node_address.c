@@ -1,6 +1,5 @@
-/* The other nodes and the clients look for this one at the address that the layout has of it, which
- * no node can change by itself. One that started elsewhere would be up, and missing for all: it
- * refuses. */
+/* The address at which the others look for this node. From level 2 on, a node that starts elsewhere
+ * announces that. Before, it would be up and missing for all, so it refuses. */
 #include "kv/node/node_internal.h"
 
 #include <stdio.h>
@@ -8,9 +7,9 @@
 #include "base/err.h"
 #include "net/address.h"
 
-static const char *recorded(const struct kv_node *n, const struct kv_layout *l)
+static const char *recorded(const struct kv_node *n)
 {
-	return kv_layout_node(l, n->cfg.id)->address; /* checked: the layout has this node */
+	return kv_roster_node(&n->roster, n->cfg.id)->address; /* checked: it has this node */
 }
 
 /* Port 0 leaves the choice to the node, which takes the one that it is known by. */
@@ -22,7 +21,7 @@ void kv__address_to_listen(const struct kv_node *n, char out[ADDRESS_SIZE_MAX])
 	snprintf(out, ADDRESS_SIZE_MAX, "%s", listen);
 	if (!n->has_layout || n->cfg.advertise || !colon ||
 	    address_parse(listen, &wish, NULL) != 0 || wish.is_unix || address_port(&wish) != 0 ||
-	    address_parse(recorded(n, &n->layout), &known, NULL) != 0 || known.is_unix)
+	    address_parse(recorded(n), &known, NULL) != 0 || known.is_unix)
 		return;
 	snprintf(out, ADDRESS_SIZE_MAX, "%.*s:%u", (int)(colon - listen), listen,
 		 address_port(&known));
@@ -57,7 +56,7 @@ static bool same(const char *a, const char *b)
 
 int kv__address_check(const struct kv_node *n, const struct kv_layout *l, struct msg *m)
 {
-	const char *known = recorded(n, l);
+	const char *known = kv_layout_node(l, n->cfg.id)->address;
 
 	if (same(known, n->address))
 		return 0;
@@ -67,6 +66,16 @@ int kv__address_check(const struct kv_node *n, const struct kv_layout *l, struct
 		       n->cfg.id, known, n->address, known, known);
 }
 
+/* A node that was known on loopback, and now listens on all interfaces, is meant to be reached. */
+static bool leaves_loopback(const struct kv_node *n, const char *here)
+{
+	char own[ADDRESS_SIZE_MAX];
+	struct address known;
+
+	return n->roster.level > 1 && address_parse(recorded(n), &known, NULL) == 0 &&
+	       address_is_loopback(&known) && net_own_address(here, own, NULL) == 0;
+}
+
 int kv__address_choose(struct kv_node *n, struct msg *m)
 {
 	const char *here = net_listener_address(n->listener);
@@ -74,13 +83,13 @@ int kv__address_choose(struct kv_node *n, struct msg *m)
 
 	if (n->cfg.advertise)
 		snprintf(n->address, sizeof(n->address), "%s", n->cfg.advertise);
-	else if (n->has_layout && covers(here, recorded(n, &n->layout)))
-		snprintf(n->address, sizeof(n->address), "%s", recorded(n, &n->layout));
-	else if (n->has_layout)
+	else if (n->has_layout && covers(here, recorded(n)) && !leaves_loopback(n, here))
+		snprintf(n->address, sizeof(n->address), "%s", recorded(n));
+	else if (n->roster.level == 1)
 		snprintf(n->address, sizeof(n->address), "%s", here);
 	else
 		err = net_own_address(here, n->address, m);
-	if (!err && n->has_layout)
+	if (!err && n->roster.level == 1)
 		err = kv__address_check(n, &n->layout, m);
 	return err;
 }

@@ -41,6 +41,8 @@ static void job_done(struct kv_work *w)
 
 	if (job->kind == KV_JOB_ENTRY)
 		kv__flush_note_entry(g->node);
+	if (job->roster.len > 0)
+		kv__roster_offer(g->node, buf_slice(&job->roster));
 	kv_replica_done(r, job, &t);
 	kv__touch(g);
 }

@@ -91,7 +91,10 @@ static void done(struct kv_work *w)
 				     n->dir.path);
 		n->flush_not_before_ns = env_mono_ns(n->env) + LOOK_NS;
 		STAILQ_CONCAT(&n->flush_next, &n->flush_waits);
+		if (!n->flush_timer.armed)
+			env_timer_set(n->env, &n->flush_timer, n->flush_not_before_ns);
 	} else if (job->engine) {
+		n->flushes = n->flushes_begun;
 		tell_durable(n);
 		answer_waits(n);
 		if (job->took_ns > NS_PER_S)
@@ -138,6 +141,7 @@ static void start(struct kv_node *n, bool engine)
 	n->flushing = true;
 	n->peers_dirty = false;
 	if (engine) {
+		n->flushes_begun++;
 		n->flush_again = false;
 		n->appended_bytes = 0;
 		STAILQ_CONCAT(&n->flush_waits, &n->flush_next);
@@ -162,7 +166,8 @@ static void on_timer(struct env_timer *t)
 {
 	struct kv_node *n = container_of(t, struct kv_node, flush_timer);
 	uint64_t unflushed = engine_unflushed_bytes(n->engine);
-	bool full = engine_reserve_missing(n->engine) > 0 || !STAILQ_EMPTY(&n->flush_next);
+	bool full = engine_reserve_missing(n->engine) > 0 || !STAILQ_EMPTY(&n->flush_next) ||
+		    (!n->flushing && n->flushes < n->flushes_begun);
 
 	if (unflushed == 0 && !n->trim_due && !full)
 		return;
@@ -205,6 +210,14 @@ void kv__flush_request(struct kv_node *n, const struct kv_caller *c)
 	w->caller = *c;
 	STAILQ_INSERT_TAIL(&n->flush_next, w, link);
 	start(n, true);
+}
+
+uint64_t kv__flush_soon(struct kv_node *n)
+{
+	uint64_t ticket = n->flushes_begun + 1;
+
+	start(n, true);
+	return ticket;
 }
 
 bool kv__flush_make_room(struct kv_node *n)

@@ -118,6 +118,27 @@ static void hand_over(struct kv_node *n, struct node_group *g, const struct kv_c
 	answer_err(n, c, 0);
 }
 
+/* Clients of level 1 fetch the layout only when a reply says ERR_WRONG_SHARD. A read may be repeated at
+ * no risk, so one gets that reply after each change, and now and then from a node without the group. */
+static bool sends_for_layout(struct kv_node *n, const struct kv_caller *c, bool held, uint64_t now_ns)
+{
+	struct node_conn *conn = NULL;
+	struct buf reply = BUF_INIT;
+
+	if (c->type != KV_READ || n->roster.level < 2)
+		return false;
+	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
+	if (!conn || (held && conn->layout_told == n->layout.version) ||
+	    now_ns - conn->told_ns < KV_HINT_NS)
+		return false;
+	conn->layout_told = n->layout.version;
+	conn->told_ns = now_ns;
+	tsm_reply_encode_error(&reply, ERR_WRONG_SHARD);
+	kv__answer(n, c, buf_ok(&reply) ? 0 : ERR_BUSY, 0, buf_slice(&reply));
+	buf_release(&reply);
+	return true;
+}
+
 static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct kv_time t = kv__now(n);
@@ -129,11 +150,15 @@ static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct s
 		return;
 	}
 	g = n->groups[q.group];
+	if (sends_for_layout(n, c, g != NULL, t.mono_ns))
+		return;
 	if (!n->has_layout || !g) {
 		kv__answer(n, c, n->has_layout ? ERR_NO_GROUP : ERR_NOT_READY, n->hint[q.group],
 			   (struct slice){0});
 		return;
 	}
+	g->load.calls++;
+	kv_replica_slow(g->replica, kv__source_slows(g));
 	switch (c->type) {
 	case KV_EXEC:
 		kv_replica_exec(g->replica, c, q.body, &t);
@@ -180,6 +205,15 @@ static void answer_identity(struct kv_node *n, const struct kv_caller *c)
 	buf_release(&b);
 }
 
+static void answer_report(struct kv_node *n, const struct kv_caller *c)
+{
+	struct buf b = BUF_INIT;
+
+	kv__report_encode(n, &b);
+	kv__answer(n, c, 0, 0, buf_slice(&b));
+	buf_release(&b);
+}
+
 static void on_init(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
@@ -222,6 +256,15 @@ static void on_call(struct kv_node *n, const struct kv_caller *c, struct slice b
 	case KV_SNAPSHOT:
 		kv__source_request(n, c, body);
 		break;
+	case KV_REPORT:
+		answer_report(n, c);
+		break;
+	case KV_PAPERS:
+		kv__answer_papers(n, c);
+		break;
+	case KV_STEER:
+		kv__steer(n, c, body);
+		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);
 		break;
@@ -241,6 +284,14 @@ static void refuse_conn(struct node_conn *c, const char *why)
 	net_close(c->net);
 }
 
+static bool is_of_level_1(const struct paxos_message *m)
+{
+	for (uint32_t i = 0; i < m->count; i++)
+		if (m->entries[i]->kind > PAXOS_STOP_SIGN)
+			return false;
+	return m->epoch == 1;
+}
+
 static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 {
 	struct node_peer *p = kv__peer(n, c->peer);
@@ -252,10 +303,11 @@ static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 	if (err)
 		return;
 	if (p && m.from == c->peer && m.to == n->cfg.id && m.group < GROUPS_MAX &&
-	    n->groups[m.group]) {
+	    n->groups[m.group] && (kv__is_marked(n) || is_of_level_1(&m))) {
 		struct node_group *g = n->groups[m.group];
 		struct kv_time t = kv__now(n);
 
+		p->heard_ns = t.mono_ns;
 		kv__note_ack(n, p, c->boot, &m);
 		kv_replica_message(g->replica, &m, &t);
 		kv__touch(g);
@@ -293,14 +345,20 @@ static void on_one_way(struct kv_node *n, struct node_conn *c, const struct net_
 	}
 	if (!n->has_layout)
 		return; /* may be lost */
+	if (f->type == KV_NODE_INTRO) {
+		kv__intro(n, c, f->body);
+		return;
+	}
 	if (c->peer == 0) {
 		refuse_conn(c, "a node sent a message before its greeting");
 		return;
 	}
 	if (f->type == KV_PAXOS)
 		on_paxos(n, c, f->body);
-	else
+	else if (f->type == KV_TXN)
 		on_txn(n, c, f->body);
+	else if (kv__steward_frame(n, c->peer, f->type, f->body) != 0)
+		refuse_conn(c, "malformed report or order");
 }
 
 /* ---- connections ---- */
@@ -312,6 +370,7 @@ static void on_open(void *ctx, struct net_conn *net)
 
 	c->net = net;
 	c->id = net_conn_id(net);
+	c->layout_told = n->layout.version;
 	net_conn_set_user(net, c);
 	HASH_ADD(hh, n->conns, id, sizeof(c->id), c);
 }
@@ -329,6 +388,7 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 	}
 	n->hello_bytes -= c->hello.len;
 	buf_release(&c->hello);
+	mem_free(c->address);
 	mem_free(c);
 }
 
@@ -349,6 +409,10 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	case KV_NODE_HELLO:
 	case KV_PAXOS:
 	case KV_TXN:
+	case KV_NODE_INTRO:
+	case KV_NODE_POLL:
+	case KV_NODE_REPORT:
+	case KV_NODE_ORDER:
 		on_one_way(n, c, f);
 		break;
 	default:

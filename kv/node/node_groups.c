@@ -1,4 +1,4 @@
-/* The groups of this node: made from the layout, at start or at init. */
+/* The groups, made at start or at init. The engine says which of them have a state on this node. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -13,6 +13,7 @@
 /* Of the log, all groups together, for members that lag. As much again is appended between two flushes;
  * the rest lets the log be written to in order. */
 #define RETAINED_SHARE 4u
+#define LEARNER_EIGHTHS 3u /* for groups that move; the others then keep one eighth */
 
 static void on_group_timer(struct env_timer *t)
 {
@@ -31,28 +32,52 @@ static bool is_member(const struct kv_layout_group *g, uint32_t node)
 	return false;
 }
 
-static uint64_t retain_bytes(const struct kv_node *n)
+static bool has_learners(const struct kv_node *n, uint32_t group)
 {
-	uint64_t share = n->cfg.log_bytes / RETAINED_SHARE / (n->group_count ? n->group_count : 1);
+	return n->groups[group] && n->roster.groups[group].move != KV_MOVE_STEADY;
+}
 
-	return n->cfg.retain_bytes ? n->cfg.retain_bytes : share;
+void kv__groups_share(struct kv_node *n)
+{
+	uint32_t held = 0, moving = 0;
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		held += n->groups[i] != NULL;
+		moving += has_learners(n, i);
+	}
+	for (uint32_t i = 0; held > 0 && i < n->group_count; i++) {
+		struct kv_replica_shares s = {.retain_bytes = n->cfg.retain_bytes,
+					      .for_learners = has_learners(n, i)};
+
+		if (s.for_learners && moving > 0)
+			s.retain_bytes = n->cfg.log_bytes / 8 * LEARNER_EIGHTHS / moving;
+		else if (!s.retain_bytes)
+			s.retain_bytes = n->cfg.log_bytes / (moving ? 8 : RETAINED_SHARE) / held;
+		if (n->groups[i] && n->cfg.leases)
+			s.grants_max = n->cfg.grants_max / held;
+		n->list[i]->retain_bytes = s.retain_bytes;
+		kv_replica_set_shares(n->list[i]->replica, &s);
+	}
 }
 
 static void paxos_config_of(struct kv_node *n, const struct node_group *g,
 			    struct paxos_config *out)
 {
-	uint64_t cache = CACHE_BYTES_ALL / (n->group_count ? n->group_count : 1);
+	uint64_t cache = CACHE_BYTES_ALL / n->group_count;
+	struct paxos_epoch e;
+	bool held = kv_apply_epoch(g->apply, &e);
 
 	*out = (struct paxos_config){.group = g->id,
 				     .self = n->cfg.id,
-				     .member_count = g->layout->member_count,
-				     .epoch = 1,
+				     .member_count = e.member_count,
+				     .epoch = e.number,
+				     .epoch_slot = e.slot,
+				     .dormant = !held,
 				     .prepare_each = n->cfg.no_stable_leader,
 				     .seed = env_random(n->env),
-				     .retain_bytes = retain_bytes(n),
 				     .cache_bytes = cache > CACHE_BYTES_MIN ? cache
 									    : CACHE_BYTES_MIN};
-	memcpy(out->members, g->layout->members, sizeof(out->members));
+	memcpy(out->members, e.members, sizeof(out->members));
 	paxos_timing_default(&out->timing);
 	if (!n->cfg.leases)
 		out->timing.lease = 0;
@@ -60,10 +85,11 @@ static void paxos_config_of(struct kv_node *n, const struct node_group *g,
 
 static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 {
-	struct kv_apply_config ac = {.group = g->id, .engine = n->engine, .layout = &n->layout};
+	struct kv_apply_config ac = {.group = g->id, .engine = n->engine, .layout = &n->birth};
 	struct kv_replica_config rc = {.io = &kv__node_io, .io_ctx = n, .user = g};
 	int err;
 
+	ac.foreign = !is_member(&n->birth.groups[g->id], n->cfg.id);
 	tsm_config_default(&ac.tsm);
 	ac.tsm.lock_wait_ns_max = FAILPOINT_TUNE("PAXFS_LOCK_WAIT_NS", ac.tsm.lock_wait_ns_max);
 	err = kv_apply_open(&ac, &g->apply, m);
@@ -73,36 +99,32 @@ static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 	rc.apply = g->apply;
 	rc.no_batching = n->cfg.no_batching;
 	rc.no_pipelining = n->cfg.no_pipelining;
-	rc.grants_max = n->cfg.leases ? n->cfg.grants_max / n->group_count : 0;
 	err = kv_replica_new(&rc, &g->replica);
-	return err ? msg_set(m, err, "group %u: %s", g->id, err_text(err)) : 0;
+	if (err)
+		return msg_set(m, err, "group %u: %s", g->id, err_text(err));
+	n->groups[g->id] = rc.paxos.dormant ? NULL : g;
+	return 0;
 }
 
 int kv__groups_make(struct kv_node *n, struct msg *m)
 {
-	uint32_t count = 0;
 	int err = 0;
 
-	for (uint32_t i = 0; i < n->layout.group_count; i++)
-		count += is_member(&n->layout.groups[i], n->cfg.id);
-	n->list = mem_must_alloc(sizeof(struct node_group *) * (count + 1));
-	for (uint32_t i = 0; i < n->layout.group_count; i++) {
-		struct node_group *g;
+	n->group_count = n->layout.group_count;
+	n->list = mem_must_alloc(sizeof(struct node_group *) * n->group_count);
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct node_group *g = mem_must_alloc(sizeof(*g));
 
-		if (!is_member(&n->layout.groups[i], n->cfg.id))
-			continue;
-		g = mem_must_alloc(sizeof(*g));
 		g->node = n;
 		g->layout = &n->layout.groups[i];
-		g->id = g->layout->id;
+		g->id = i;
 		g->timer.fire = on_group_timer;
-		n->list[n->group_count++] = g;
+		n->list[i] = g;
 	}
-	for (uint32_t i = 0; !err && i < n->group_count; i++) {
+	for (uint32_t i = 0; !err && i < n->group_count; i++)
 		err = make_group(n, n->list[i], m);
-		if (!err)
-			n->groups[n->list[i]->id] = n->list[i];
-	}
+	if (!err)
+		kv__groups_share(n);
 	return err;
 }
 
@@ -116,8 +138,10 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 		if (err)
 			return msg_set(m, err,
 				       "group %u: log entries are missing after the last one that "
-				       "the engine has applied; leave this node stopped",
+				       "the engine has applied; empty the directory and start a new "
+				       "node with --join",
 				       n->list[i]->id);
+		kv_replica_set_boot(n->list[i]->replica, n->boot);
 		kv__touch(n->list[i]);
 	}
 	return 0;
@@ -143,17 +167,9 @@ void kv__groups_free(struct kv_node *n)
 
 /* ---- init ---- */
 
-int kv__layout_adopt(struct kv_node *n, struct slice bytes)
+bool kv__is_birth(const struct kv_layout *l)
 {
-	int err = kv_layout_decode(bytes, &n->layout);
-
-	if (err)
-		return err;
-	buf_reset(&n->layout_bytes);
-	kv_layout_encode(&n->layout_bytes, &n->layout);
-	buf_must(&n->layout_bytes);
-	n->has_layout = true;
-	return 0;
+	return l->version == KV_ROSTER_BORN && l->groups[l->group_count - 1].id == l->group_count - 1;
 }
 
 static void cluster_text(const uint8_t id[KV_CLUSTER_ID_SIZE], char out[2 * KV_CLUSTER_ID_SIZE + 1])
@@ -170,7 +186,8 @@ static int compare_layout(struct kv_node *n, const struct kv_layout *l, struct m
 	bool same;
 
 	kv_layout_encode(&b, l);
-	same = slice_eq(buf_slice(&b), buf_slice(&n->layout_bytes));
+	same = kv__is_birth(l) ? slice_eq(buf_slice(&b), buf_slice(&n->birth_bytes))
+			       : memcmp(l->cluster, n->birth.cluster, sizeof(l->cluster)) == 0;
 	buf_release(&b);
 	if (same)
 		return 0;
@@ -188,27 +205,25 @@ static int check_layout(struct kv_node *n, const struct kv_layout *l, struct msg
 
 	if (err)
 		return err;
+	if (!kv__is_birth(l) || n->dir.level > 1)
+		return msg_set(m, ERR_IDENTITY,
+			       "the cluster runs already: start this node with an empty directory, with "
+			       "--join and without --id");
 	if (!self)
 		return msg_set(m, ERR_IDENTITY, "node %u is not in the cluster's layout",
 			       n->cfg.id);
 	return kv__address_check(n, l, m);
 }
 
-int kv__init_cluster(struct kv_node *n, struct slice bytes, struct msg *m)
+int kv__enter_cluster(struct kv_node *n, struct slice birth, struct msg *m)
 {
-	struct kv_layout l;
 	char text[2 * KV_CLUSTER_ID_SIZE + 1];
-	int err = kv_layout_decode(bytes, &l);
+	int err = datadir_write(&n->dir, "cluster", birth, m);
 
-	if (err)
-		return msg_set(m, err, "layout: %s", err_text(err));
-	err = n->has_layout ? compare_layout(n, &l, m) : check_layout(n, &l, m);
-	kv_layout_release(&l);
-	if (err || n->has_layout)
-		return err;
-	err = datadir_write(&n->dir, "cluster", bytes, m);
 	if (!err)
-		err = kv__layout_adopt(n, bytes);
+		err = kv__layout_adopt(n, birth);
+	if (!err)
+		err = kv__roster_load(n, m);
 	if (!err)
 		err = kv__groups_make(n, m);
 	if (!err)
@@ -217,11 +232,24 @@ int kv__init_cluster(struct kv_node *n, struct slice bytes, struct msg *m)
 		logger_die("initialise: %s", m->text);
 	cluster_text(n->layout.cluster, text);
 	log_info("initialised: cluster %s, %u nodes, %u groups, %u of them here", text,
-		 n->layout.node_count, n->layout.group_count, n->group_count);
+		 n->layout.node_count, n->layout.group_count,
+		 kv_roster_count_places(&n->roster, n->cfg.id));
 	kv__peers_make(n);
 	err = kv__peers_connect(n);
 	if (err)
 		logger_die("initialise: an address in the layout: %s", err_text(err));
 	kv__hello_pending(n);
 	return 0;
+}
+
+int kv__init_cluster(struct kv_node *n, struct slice bytes, struct msg *m)
+{
+	struct kv_layout l;
+	int err = kv_layout_decode(bytes, &l);
+
+	if (err)
+		return msg_set(m, err, "layout: %s", err_text(err));
+	err = n->has_layout ? compare_layout(n, &l, m) : check_layout(n, &l, m);
+	kv_layout_release(&l);
+	return err || n->has_layout ? err : kv__enter_cluster(n, bytes, m);
 }

@@ -9,6 +9,7 @@
 #include "kv/node/node.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/replica.h"
+#include "kv/roster/steward.h"
 #include "kv/wire.h"
 #include "net/net.h"
 
@@ -38,11 +39,13 @@ struct node_conn { /* an incoming connection */
 	uint32_t peer;	  /* the node that said HELLO on it; 0: none did */
 	uint64_t boot;	  /* of that node, then */
 	struct buf hello; /* said before this node was initialised */
+	char *address;	  /* that its KV_NODE_INTRO named; NULL: it is no marked node */
+	uint64_t layout_told, told_ns; /* when a read was last sent to fetch the layout, and which */
 	bool remembered; /* replicas may have watches or leases of it */
 	UT_hash_handle hh;
 };
 
-struct node_group {
+struct node_group { /* each group of the cluster has one, with or without a state */
 	struct kv_node *node;
 	uint32_t id;
 	const struct kv_layout_group *layout;
@@ -58,16 +61,29 @@ struct node_group {
 	paxos_ballot seen_ballot;
 
 	struct kv_apply_stats stats; /* of the last STATS job */
-	uint64_t estimated_ns;
+	uint64_t estimated_ns, estimated_log_bytes;
+	struct {
+		uint64_t calls, ms;
+	} load;
 	struct snapshot_fetch *fetch; /* NULL: none */
 	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
-	uint32_t snapshots_open;      /* sources: the apply side must outlive them */
+	uint64_t installed;	      /* see kv__installed_write */
+	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
+	uint64_t retain_bytes;
+
+	/* node_tend.c */
+	uint32_t source_turn;
+	bool has_rubbish; /* it has no state, but the engine may hold parts of one */
+	bool deleting, no_room;
+	uint64_t flush_ticket;
 };
 
-struct node_peer { /* another node of the layout */
+struct node_peer { /* another node of the roster */
 	struct kv_node *node;
 	uint32_t id;
-	struct net_peer *net;
+	struct net_peer *net; /* NULL: it is gone, or another node has its address */
+	char recorded[ADDRESS_SIZE_MAX]; /* its address in the roster; a greeting may name a newer one */
+	uint64_t heard_ns;
 	bool up;
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
@@ -93,13 +109,16 @@ struct kv_node {
 	uint64_t anonymous; /* the last sequence given to a request of its own */
 
 	bool has_layout;
-	struct kv_layout layout;
-	struct buf layout_bytes;
-	struct node_group *groups[GROUPS_MAX]; /* by id; NULL: not here */
-	struct node_group **list;	       /* the same, dense */
+	bool connected; /* its groups run, and it has peers */
+	struct kv_layout birth, layout; /* the file `cluster`; what clients get */
+	struct kv_roster roster;
+	struct buf birth_bytes, layout_bytes, roster_bytes;
+	uint64_t roster_saved, roster_saving;  /* versions */
+	struct node_group *groups[GROUPS_MAX]; /* by id; NULL: it has no state here */
+	struct node_group **list;	       /* by id, all */
 	uint32_t group_count;
 	TAILQ_HEAD(, node_group) touched;
-	struct node_peer *peers;
+	struct node_peer **peers;
 	uint32_t peer_count;
 	uint32_t hint[GROUPS_MAX];  /* leaders of groups, from where their messages came, */
 	uint64_t hint_ns[GROUPS_MAX]; /* and when */
@@ -124,6 +143,7 @@ struct kv_node {
 	/* node_flush.c */
 	struct env_timer flush_timer;
 	bool flushing, flush_again;
+	uint64_t flushes_begun, flushes; /* numbers of the last that began, and that succeeded */
 	uint64_t flush_not_before_ns; /* the disk was full */
 	bool trim_due; /* memory may be given back when it is quiet */
 	uint64_t last_entry_ns;
@@ -141,11 +161,16 @@ struct kv_node {
 	uint32_t source_count, fetch_count;
 	uint64_t last_transfer;
 	struct env_timer source_timer;
+	uint64_t move_ns; /* cfg.move_rate allows the next chunk then */
+
+	/* node_tend.c, node_steward.c, node_report.c */
+	struct env_timer tend_timer;
+	struct kv_steward *steward;
+	paxos_ballot steward_reign;
+	uint64_t polled_ns, measured_ns;
 
 	/* node_join.c */
-	bool joining;
-	struct net_peer **join_peers; /* while the fiber runs */
-	uint32_t join_count;
+	bool joining, has_met, told_gone;
 	struct fiber *join_fiber;
 
 	/* node_stop.c */
@@ -183,9 +208,45 @@ void kv__apply_stop(struct kv_node *n);	  /* the thread gets all that waits */
 int kv__groups_make(struct kv_node *n, struct msg *m); /* for n->layout */
 int kv__groups_start(struct kv_node *n, struct msg *m);
 void kv__groups_free(struct kv_node *n);
-int kv__layout_adopt(struct kv_node *n, struct slice bytes); /* into n->layout; ERR_PROTO */
+void kv__groups_share(struct kv_node *n); /* log and grants, among those that have a state */
+bool kv__is_birth(const struct kv_layout *l); /* could `init` have made it? */
+/* Writes the file `cluster`, and starts groups and peers. */
+int kv__enter_cluster(struct kv_node *n, struct slice birth, struct msg *m);
 /* KV_INIT. 0, ERR_PROTO, ERR_EXISTS_CLUSTER, ERR_IDENTITY, ...; @m may be given to the caller. */
 int kv__init_cluster(struct kv_node *n, struct slice bytes, struct msg *m);
+
+/* ---- node_roster.c ---- */
+int kv__layout_adopt(struct kv_node *n, struct slice bytes); /* the file `cluster`; ERR_PROTO */
+int kv__roster_load(struct kv_node *n, struct msg *m);
+int kv__roster_load_meta(struct kv_node *n, struct msg *m); /* before any job runs */
+int kv__roster_write_first(struct kv_node *n, struct slice bytes, struct msg *m);
+void kv__roster_save(struct kv_node *n);
+void kv__roster_offer(struct kv_node *n, struct slice bytes); /* taken if it is newer */
+int kv__roster_mark(struct kv_node *n, struct msg *m);
+bool kv__is_marked(const struct kv_node *n);
+void kv__roster_free(struct kv_node *n);
+void kv__answer_papers(struct kv_node *n, const struct kv_caller *c);
+
+/* ---- node_tend.c ---- */
+void kv__tend_soon(struct kv_node *n);
+
+/* ---- node_report.c ---- */
+void kv__report_measure(struct kv_node *n);
+void kv__report_encode(struct kv_node *n, struct buf *out);
+void kv__estimate_size(struct node_group *g);
+bool kv__is_settled(const struct node_group *g, const struct paxos_status *s);
+
+/* ---- node_steward.c ---- */
+uint64_t kv__steward_tick(struct kv_node *n); /* returns when to tick again */
+int kv__steward_frame(struct kv_node *n, uint32_t from, uint8_t type, struct slice body);
+void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body);
+
+/* ---- node_files.c; @done is called on the loop, always ---- */
+typedef void kv_file_done_fn(void *ctx, int err);
+void kv__file_write(struct kv_node *n, const char *name, struct slice bytes, kv_file_done_fn *done,
+		    void *ctx); /* @name is static, @bytes are copied */
+void kv__installed_write(struct node_group *g, uint64_t slot, kv_file_done_fn *done, void *ctx);
+int kv__installed_load(struct kv_node *n, struct msg *m); /* between replay and start */
 
 /* ---- node_frames.c ---- */
 extern const struct net_handler kv__server_handler; /* without its ctx */
@@ -198,11 +259,20 @@ void kv__answer_text(struct kv_node *n, const struct kv_caller *c, int err, cons
 void kv__open_client(struct kv_node *n, const struct kv_caller *c);
 int kv__opened_id(struct slice reply, uint64_t *id); /* from the state machine's reply */
 
-/* ---- node_peers.c ---- */
+/* ---- node_links.c ---- */
 void kv__peers_make(struct kv_node *n); /* their memory; then peers_load; then connect */
 int kv__peers_connect(struct kv_node *n);
+void kv__peers_follow(struct kv_node *n); /* the roster has changed */
 void kv__peers_free(struct kv_node *n);
 struct node_peer *kv__peer(struct kv_node *n, uint32_t id); /* NULL: not another node */
+void kv__peer_move(struct node_peer *p, const char *address);
+int kv__peer_send(struct kv_node *n, uint32_t to, uint8_t type, const struct slice *parts,
+		  unsigned count);
+void kv__introduce_to_all(struct kv_node *n);
+void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body);
+
+/* ---- node_peers.c ---- */
+void kv__send_hello(struct node_peer *p, struct net_conn *c);
 void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body);
 void kv__hello_pending(struct kv_node *n); /* after init */
 /* Before init: what the nodes of @cluster that said HELLO think of this one. ERR_AMNESIA: they know it
@@ -222,6 +292,7 @@ void kv__flush_begin(struct kv_node *n); /* the node is up */
 void kv__flush_note_entry(struct kv_node *n); /* an entry was applied */
 void kv__flush_note_append(struct kv_node *n, size_t bytes);
 void kv__flush_request(struct kv_node *n, const struct kv_caller *c); /* c may be NULL */
+uint64_t kv__flush_soon(struct kv_node *n); /* it is done when n->flushes has reached the result */
 /* The log lacks room: a flush lets it be cut. False: not yet. */
 bool kv__flush_make_room(struct kv_node *n);
 void kv__flush_peers(struct kv_node *n); /* writes the file `peers` soon */
@@ -236,6 +307,10 @@ void kv__status_free(struct kv_node *n);
 void kv__source_init(struct kv_node *n);
 void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 void kv__source_free(struct kv_node *n); /* the background thread has ended */
+bool kv__source_close(struct node_group *g); /* ends its transfers; true: one is still being read */
+bool kv__source_slows(struct node_group *g); /* writers outrun a learner's snapshot */
+uint64_t kv__fetch_copied(const struct node_group *g);
+void kv__fetch_cancel(struct node_group *g);
 void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);
 void kv__fetch_cancel_all(struct kv_node *n);
 /* "" or what the fetch is at. */

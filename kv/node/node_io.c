@@ -77,7 +77,7 @@ static void io_send(void *ctx, const struct paxos_message *m)
 	struct node_peer *p = kv__peer(n, m->to);
 	struct slice part;
 
-	if (!p || !net_peer_conn(p->net))
+	if (!p || !p->up)
 		return;
 	buf_reset(&n->scratch);
 	paxos_message_encode(m, &n->scratch);
@@ -127,7 +127,6 @@ static uint32_t txn_target(struct kv_node *n, uint32_t group)
 void kv__send_txn(struct kv_node *n, struct kv_txn_frame *f)
 {
 	struct node_group *g = n->groups[f->to_group];
-	struct node_peer *p;
 	struct buf head = BUF_INIT;
 	struct slice parts[2];
 	uint32_t to;
@@ -137,15 +136,10 @@ void kv__send_txn(struct kv_node *n, struct kv_txn_frame *f)
 		return;
 	}
 	to = txn_target(n, f->to_group);
-	p = kv__peer(n, to);
-	if (!p) {
-		n->hint[f->to_group] = 0;
-		return;
-	}
 	kv_txn_frame_head(&head, f);
 	parts[0] = buf_slice(&head);
 	parts[1] = f->bytes;
-	if (buf_ok(&head) && net_peer_send(p->net, KV_TXN, parts, 2) != 0)
+	if (buf_ok(&head) && kv__peer_send(n, to, KV_TXN, parts, 2) != 0)
 		n->hint[f->to_group] = 0;
 	buf_release(&head);
 }
@@ -198,7 +192,7 @@ static void log_role(struct node_group *g, const struct paxos_status *s)
 				     "group=%u: leads and serves, ballot %llu.%u, from slot %llu",
 				     g->id, (unsigned long long)PAXOS_BALLOT_ROUND(s->ballot),
 				     PAXOS_BALLOT_NODE(s->ballot), (unsigned long long)s->commit);
-	else if (!s->serving && g->seen_serving)
+	else if (!s->serving && g->seen_serving && s->role != PAXOS_LEADER) /* not for a STOP */
 		logger_write_limited(&limit, 20, LOG_WARN_,
 				     "group=%u: no longer leads; leader now %u, ballot %llu.%u",
 				     g->id, s->leader,
@@ -222,7 +216,8 @@ static void io_changed(void *ctx, struct kv_replica *r)
 	const char *why;
 
 	if (kv_replica_refused(r, &why)) {
-		log_error("group=%u: this replica no longer takes part: %s", g->id, why);
+		if (n->groups[g->id])
+			log_error("group=%u: this replica no longer takes part: %s", g->id, why);
 	} else {
 		kv_replica_status(r, env_mono_ns(n->env), &s);
 		if (s.leader)
@@ -230,6 +225,8 @@ static void io_changed(void *ctx, struct kv_replica *r)
 		log_role(g, &s);
 	}
 	kv__touch(g);
+	if (kv__is_marked(n) && (g->id == 0 || n->roster.groups[g->id].move != KV_MOVE_STEADY))
+		kv__tend_soon(n);
 	kv__stop_check(n);
 }
 

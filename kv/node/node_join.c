@@ -1,14 +1,35 @@
-/* A node without a layout that was told of others (--join) asks them for theirs: so an init that did
- * not reach it is completed. Before it takes part it waits for the greeting of one of them, which says
- * whether this directory is the one they know (README.md, identity rules). */
+/* A fiber by which the node finds its cluster, and makes itself known there.
+ *
+ * - A blank node (--join) asks the steward for an id and for the cluster's papers.
+ * - If it has an id and the cluster has never changed, an init has not reached it. It takes the
+ * layout once another node has greeted it: the greeting says whether this directory is the known
+ * one.
+ * - Any other node registers when the roster has another address or label of it, and when the
+ * steward has not polled it for a while. It also looks for nodes that have moved to the addresses
+ * of --join. */
+#include <stdio.h>
+
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/datadir_identity.h"
 #include "kv/node/node_internal.h"
 
 #define CALL_NS	       (1 * NS_PER_S)
+#define STEER_NS       (5 * NS_PER_S)
+#define UNPOLLED_NS    (5 * NS_PER_S)
 #define BACKOFF_NS_MIN (100 * NS_PER_MS)
 #define BACKOFF_NS_MAX (2 * NS_PER_S)
+
+struct join {
+	struct kv_transport transport; /* one connection at a time */
+	struct net_peer *peer;
+	struct kv_node *node;
+	bool is_stranger; /* a cluster answers that does not wait for this node's init */
+	struct msg logged;
+};
+
+/* ---- calls ---- */
 
 static void ignore_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 {
@@ -17,82 +38,202 @@ static void ignore_frame(void *ctx, struct net_conn *c, const struct net_frame *
 	(void)f;
 }
 
-static const struct net_handler handler = {.on_frame = ignore_frame};
-
-static void add_peer(struct kv_node *n, const char *address)
+static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
+		unsigned part_count, uint64_t deadline_ns, struct buf *reply)
 {
-	struct net_peer *p;
-	int err = net_peer_new(n->loop, address, &handler, &p);
+	static const struct net_handler handler = {.on_frame = ignore_frame};
+	struct join *j = container_of(t, struct join, transport);
 
-	if (err) {
-		log_warn("--join: %s: %s", address, err_text(err));
-		return;
+	if (!j->peer || !net_peer_conn(j->peer) || strcmp(net_peer_address(j->peer), address) != 0) {
+		net_peer_free(j->peer);
+		j->peer = NULL;
+		if (net_peer_new(j->node->loop, address, &handler, &j->peer) != 0)
+			return ERR_INVAL;
+		net_peer_fail_fast(j->peer);
 	}
-	n->join_peers = mem_must_realloc(n->join_peers, sizeof(p) * (n->join_count + 1));
-	n->join_peers[n->join_count++] = p;
+	return net_call(j->peer, type, parts, part_count, deadline_ns, reply);
 }
 
-static void make_peers(struct kv_node *n)
+static void complain(struct join *j, const struct msg *m)
 {
-	char *copy = mem_must_strdup(n->cfg.join), *save = NULL;
+	if (strcmp(j->logged.text, m->text) != 0)
+		log_error("cannot join the cluster: %s", m->text);
+	j->logged = *m;
+}
 
-	for (char *a = strtok_r(copy, ",", &save); a; a = strtok_r(NULL, ",", &save))
-		if (strcmp(a, n->address) != 0)
-			add_peer(n, a);
+typedef void answer_fn(struct join *j, const char *address, struct slice body);
+
+/* Calls each address of --join. */
+static void ask_each(struct join *j, uint8_t type, answer_fn *fn)
+{
+	struct kv_node *n = j->node;
+	char *copy = mem_must_strdup(n->cfg.join ? n->cfg.join : ""), *save = NULL;
+	struct buf reply = BUF_INIT;
+	struct kv_envelope e;
+
+	for (char *a = strtok_r(copy, ",", &save); a && !n->stopping; a = strtok_r(NULL, ",", &save))
+		if (strcmp(a, n->address) != 0 &&
+		    call(&j->transport, a, type, NULL, 0, env_mono_ns(n->env) + CALL_NS, &reply) == 0 &&
+		    kv_envelope_decode(buf_slice(&reply), &e) == 0 && e.err == 0 && !n->stopping)
+			fn(j, a, e.body);
+	buf_release(&reply);
 	mem_free(copy);
 }
 
-static void join_by(struct kv_node *n, const char *address, struct slice bytes, bool *warned)
+/* ---- answers of single nodes ---- */
+
+static void complete_init(struct join *j, const char *address, struct slice bytes)
 {
+	struct kv_node *n = j->node;
 	struct kv_layout l;
 	struct msg m = {""};
 	bool greeted = false;
-	int err = kv_layout_decode(bytes, &l);
+	int err = 0;
 
-	if (err)
+	(void)address;
+	if (n->has_layout || kv_layout_decode(bytes, &l) != 0)
 		return;
-	err = kv__hello_check(n, l.cluster, &greeted, &m);
+	j->is_stranger = !kv__is_birth(&l) || !kv_layout_node(&l, n->cfg.id);
+	if (!j->is_stranger)
+		err = kv__hello_check(n, l.cluster, &greeted, &m);
 	kv_layout_release(&l);
 	if (!err && greeted)
 		err = kv__init_cluster(n, bytes, &m);
-	if (err && !*warned)
-		log_error("cannot join the cluster of %s: %s", address, m.text);
-	*warned |= err != 0;
+	if (err)
+		complain(j, &m);
 }
 
-static void ask(struct kv_node *n, struct net_peer *p, bool *warned)
+static void meet(struct join *j, const char *address, struct slice bytes)
 {
-	struct buf reply = BUF_INIT;
-	struct kv_envelope e;
-	int err = net_call(p, KV_MAP, NULL, 0, env_mono_ns(n->env) + CALL_NS, &reply);
+	struct node_peer *p;
+	struct kv_report r;
+	struct msg m;
 
+	if (kv_report_decode(bytes, &r) != 0)
+		return;
+	p = kv__peer(j->node, r.node);
+	if (r.group_count > 0 && !kv_report_fits(&r, &j->node->roster)) {
+		msg_set(&m, ERR_IDENTITY,
+			"%s belongs to another cluster than %s: correct --join, or use an empty "
+			"directory", address, j->node->dir.path);
+		complain(j, &m);
+	} else if (r.group_count > 0 && p && !p->up) {
+		kv__peer_move(p, address);
+	}
+	kv_report_release(&r);
+}
+
+/* ---- the steward ---- */
+
+static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *m)
+{
+	struct kv_roster r;
+	uint32_t id = 0;
+	int err;
+
+	if (kv_roster_decode(papers->roster, &r) != 0)
+		return msg_set(m, ERR_PROTO, "its roster is malformed");
+	for (uint32_t i = 0; i < r.node_count; i++)
+		if (r.nodes[i].birth == n->dir.birth)
+			id = r.nodes[i].id;
+	kv_roster_release(&r);
+	if (id == 0)
+		return msg_set(m, ERR_PROTO, "its roster lacks this node");
+	err = datadir_identity_update(&n->dir, id, KV_LEVEL, m);
+	n->cfg.id = n->dir.node;
 	if (!err)
-		err = kv_envelope_decode(buf_slice(&reply), &e);
-	if (!err && e.err == 0 && !n->has_layout && !n->stopping)
-		join_by(n, net_peer_address(p), e.body, warned);
-	buf_release(&reply);
+		err = kv__roster_write_first(n, papers->roster, m);
+	if (!err)
+		err = kv__enter_cluster(n, papers->birth, m);
+	if (!err)
+		log_info("joined the cluster as node %u", id);
+	return err;
+}
+
+/* The node itself knows the way if it has any peer. The others are for one that has been away. */
+static char *endpoints_of(const struct kv_node *n)
+{
+	const struct kv_layout *l = &n->layout;
+
+	if (!n->has_layout)
+		return mem_must_strdup(n->cfg.join);
+	return mem_must_printf("%s,%s,%s", n->address,
+			       l->nodes[env_random(n->env) % l->node_count].address,
+			       n->cfg.join ? n->cfg.join : "");
+}
+
+static void register_self(struct join *j)
+{
+	struct kv_node *n = j->node;
+	char *endpoints = endpoints_of(n);
+	struct kv_steer_route route = {&j->transport, n->env, endpoints, env_mono_ns(n->env) + STEER_NS};
+	struct kv_steer q = {
+		.op = KV_STEER_JOIN, .node = n->cfg.id, .birth = n->dir.birth, .boot = n->boot};
+	struct buf answer = BUF_INIT;
+	struct kv_papers papers;
+	struct msg m = {"its answer is malformed"};
+	int err;
+
+	memcpy(q.cluster, n->roster.cluster, sizeof(q.cluster));
+	snprintf(q.address, sizeof(q.address), "%s", n->address);
+	snprintf(q.label, sizeof(q.label), "%s", n->cfg.label ? n->cfg.label : "");
+	err = kv_steer_call(&route, &q, &answer, &m);
+	if (!err)
+		err = kv_papers_decode(buf_slice(&answer), &papers);
+	if (!err && n->has_layout)
+		kv__roster_offer(n, papers.roster);
+	else if (!err && !n->stopping)
+		err = enter(n, &papers, &m);
+	if (!err)
+		n->polled_ns = env_mono_ns(n->env);
+	else if (!n->stopping && (!n->has_layout || err == ERR_IDENTITY))
+		complain(j, &m);
+	buf_release(&answer);
+	mem_free(endpoints);
+}
+
+/* ---- the fiber ---- */
+
+static bool has_work(const struct kv_node *n)
+{
+	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
+
+	if (n->stopping || !self)
+		return !n->stopping && n->cfg.join && n->cfg.join[0];
+	if (n->roster.level == 1 || n->fenced || self->state == KV_NODE_GONE)
+		return false;
+	return self->birth == 0 || strcmp(self->address, n->address) != 0 ||
+	       (n->cfg.label && n->cfg.label[0] && strcmp(self->label, n->cfg.label) != 0) ||
+	       (n->cfg.join && !n->has_met) || env_mono_ns(n->env) - n->polled_ns > UNPOLLED_NS;
+}
+
+static void work(struct join *j)
+{
+	struct kv_node *n = j->node;
+
+	if (n->has_layout)
+		ask_each(j, KV_REPORT, meet);
+	else if (n->cfg.id)
+		ask_each(j, KV_MAP, complete_init);
+	n->has_met = true;
+	if (has_work(n) && (n->has_layout || !n->cfg.id || j->is_stranger))
+		register_self(j);
 }
 
 static void join_main(void *arg)
 {
 	struct kv_node *n = arg;
+	struct join j = {.transport.call = call, .node = n};
 	uint64_t backoff = BACKOFF_NS_MIN;
-	bool warned = false;
 
 	n->join_fiber = fiber_self();
-	make_peers(n);
-	while (!n->has_layout && !n->stopping && n->join_count > 0) {
-		for (uint32_t i = 0; i < n->join_count && !n->has_layout && !n->stopping; i++)
-			ask(n, n->join_peers[i], &warned);
-		if (n->has_layout || n->stopping || fiber_sleep(backoff) != 0)
+	while (has_work(n)) {
+		work(&j);
+		if (!has_work(n) || fiber_sleep(backoff) != 0)
 			break;
 		backoff = backoff * 2 < BACKOFF_NS_MAX ? backoff * 2 : BACKOFF_NS_MAX;
 	}
-	for (uint32_t i = 0; i < n->join_count; i++)
-		net_peer_free(n->join_peers[i]);
-	mem_free(n->join_peers);
-	n->join_peers = NULL;
-	n->join_count = 0;
+	net_peer_free(j.peer);
 	n->join_fiber = NULL;
 	n->joining = false;
 	kv__stop_check(n);
@@ -100,9 +241,15 @@ static void join_main(void *arg)
 
 void kv__join_start(struct kv_node *n)
 {
-	if (n->has_layout || !n->cfg.join || !n->cfg.join[0])
-		return;
-	n->joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;
+	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
+
+	if (self && self->state == KV_NODE_GONE && !n->told_gone) {
+		n->told_gone = true;
+		log_error("the cluster has forgotten node %u: stop it, or empty %s and start it with "
+			  "--join", n->cfg.id, n->dir.path);
+	}
+	if (!n->joining && has_work(n))
+		n->joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;
 }
 
 void kv__join_cancel(struct kv_node *n)

@@ -1,5 +1,4 @@
-/* The other nodes: connections to them, greetings, and what they acknowledged (README.md, identity
- * rules). */
+/* The other nodes: greetings, and what they acknowledged (README.md, identity rules). */
 #include <stdio.h>
 
 #include "base/err.h"
@@ -11,14 +10,6 @@
 #define FENCED "fenced" /* file of the data directory: why this node votes no more */
 #define REFUSAL_LOG_NS (60 * NS_PER_S)
 
-struct node_peer *kv__peer(struct kv_node *n, uint32_t id)
-{
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		if (n->peers[i].id == id)
-			return &n->peers[i];
-	return NULL;
-}
-
 /* ---- what they acknowledged ---- */
 
 static void raise(uint64_t *to, uint64_t v)
@@ -29,10 +20,7 @@ static void raise(uint64_t *to, uint64_t v)
 
 static struct kv_acks *acks_of(struct kv_node *n, struct node_peer *p, uint32_t group)
 {
-	for (uint32_t i = 0; i < n->group_count; i++)
-		if (p->acks[i].group == group)
-			return &p->acks[i];
-	return NULL;
+	return group < n->group_count ? &p->acks[group] : NULL;
 }
 
 /* Who stands for election, or leads, has promised that ballot to itself, on disk, before it says so.
@@ -78,7 +66,7 @@ void kv__peers_encode(struct kv_node *n, struct buf *out)
 
 	enc_u64(out, n->peer_count);
 	for (uint32_t i = 0; i < n->peer_count; i++) {
-		struct node_peer *p = &n->peers[i];
+		struct node_peer *p = n->peers[i];
 		struct buf b = BUF_INIT;
 
 		memcpy(h.cluster, n->layout.cluster, sizeof(h.cluster));
@@ -146,7 +134,7 @@ int kv__peers_load(struct kv_node *n, struct msg *m)
 
 /* ---- outgoing ---- */
 
-static void send_hello(struct node_peer *p, struct net_conn *c)
+void kv__send_hello(struct node_peer *p, struct net_conn *c)
 {
 	struct kv_node *n = p->node;
 	struct kv_hello h = {.from = n->cfg.id,
@@ -167,101 +155,6 @@ static void send_hello(struct node_peer *p, struct net_conn *c)
 	if (!buf_ok(&b) || net_send(c, KV_NODE_HELLO, 0, 0, &part, 1) != 0)
 		net_close(c);
 	buf_release(&b);
-}
-
-static void tell_replicas(struct node_peer *p, bool up)
-{
-	struct kv_time t = kv__now(p->node);
-
-	for (uint32_t i = 0; i < p->node->group_count; i++) {
-		struct node_group *g = p->node->list[i];
-
-		for (uint32_t k = 0; k < g->layout->member_count; k++)
-			if (g->layout->members[k] == p->id)
-				kv_replica_peer(g->replica, p->id, up, &t);
-		kv__touch(g);
-	}
-}
-
-static void peer_open(void *ctx, struct net_conn *c)
-{
-	static struct logger_limit limit;
-	struct node_peer *p = ctx;
-
-	send_hello(p, c);
-	p->up = true;
-	logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,
-			     net_peer_address(p->net));
-	tell_replicas(p, true);
-}
-
-static void peer_close(void *ctx, struct net_conn *c, int err)
-{
-	static struct logger_limit limit;
-	struct node_peer *p = ctx;
-
-	(void)c;
-	if (!p->up)
-		return;
-	p->up = false;
-	if (p->node->closed)
-		return;
-	logger_write_limited(&limit, 10, LOG_WARN_, "node %u is down: %s", p->id, err_text(err));
-	tell_replicas(p, false);
-}
-
-static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
-{
-	(void)ctx;
-	(void)c;
-	(void)f; /* nodes answer calls on these connections, nothing else */
-}
-
-void kv__peers_make(struct kv_node *n)
-{
-	n->peers = mem_must_alloc(sizeof(*n->peers) * (n->layout.node_count + 1));
-	for (uint32_t i = 0; i < n->layout.node_count; i++) {
-		struct node_peer *p = &n->peers[n->peer_count];
-
-		if (n->layout.nodes[i].id == n->cfg.id)
-			continue;
-		p->node = n;
-		p->id = n->layout.nodes[i].id;
-		p->acks = mem_must_alloc(sizeof(*p->acks) * (n->group_count + 1));
-		for (uint32_t k = 0; k < n->group_count; k++)
-			p->acks[k].group = n->list[k]->id;
-		n->peer_count++;
-	}
-}
-
-int kv__peers_connect(struct kv_node *n)
-{
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		struct node_peer *p = &n->peers[i];
-		const struct net_handler h = {.ctx = p,
-					      .on_open = peer_open,
-					      .on_close = peer_close,
-					      .on_frame = peer_frame};
-		const char *address = kv_layout_node(&n->layout, p->id)->address;
-		int err = net_peer_new(n->loop, address, &h, &p->net);
-
-		if (err) {
-			log_error("node %u at %s: %s", p->id, address, err_text(err));
-			return err;
-		}
-	}
-	return 0;
-}
-
-void kv__peers_free(struct kv_node *n)
-{
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		net_peer_free(n->peers[i].net);
-		mem_free(n->peers[i].acks);
-	}
-	mem_free(n->peers);
-	n->peers = NULL;
-	n->peer_count = 0;
 }
 
 /* ---- incoming ---- */
@@ -321,7 +214,7 @@ static bool has_forgotten(struct kv_node *n, const struct kv_hello *h, uint32_t 
 {
 	for (uint32_t i = 0; i < h->count; i++) {
 		const struct kv_acks *a = &h->acks[i];
-		struct node_group *g = n->groups[a->group];
+		struct node_group *g = a->group < n->group_count ? n->list[a->group] : NULL;
 		uint64_t ballot = a->old_ballot, slot = a->old_slot, promised, last;
 
 		if (!g)
@@ -357,21 +250,34 @@ static void look_at_self(struct kv_node *n, const struct kv_hello *h)
 	}
 }
 
-/* NULL: welcome. */
-static const char *objection(struct kv_node *n, const struct kv_hello *h)
+/* A node that has moved is silent at its former address. */
+static bool is_twin(const struct node_peer *p, const struct node_conn *c, const struct kv_hello *h)
 {
+	return c->address && p->up && h->boot != p->boot &&
+	       strcmp(c->address, net_peer_address(p->net)) != 0 &&
+	       env_mono_ns(p->node->env) - p->heard_ns < KV_HINT_NS;
+}
+
+/* NULL: welcome. */
+static const char *objection(struct kv_node *n, const struct node_conn *c, const struct kv_hello *h)
+{
+	const struct kv_roster_node *listed = kv_roster_node(&n->roster, h->from);
 	struct node_peer *p = kv__peer(n, h->from);
 
 	if (memcmp(h->cluster, n->layout.cluster, KV_CLUSTER_ID_SIZE) != 0)
 		return "it belongs to another cluster";
 	if (h->from == n->cfg.id)
 		return "it has the same id as this node";
-	if (!p)
+	if (!p || !listed || listed->state == KV_NODE_GONE)
 		return "it is not in the cluster's layout";
+	if (n->roster.level > 1 && !c->address)
+		return "it has missed the upgrade: start it with this version of paxfs";
 	if (h->to != n->cfg.id)
 		return "it looked for another node here: an address in the layout is wrong";
 	if (p->birth && p->birth != h->birth)
 		return "it has lost its former data directory";
+	if (is_twin(p, c, h))
+		return "another process runs as that node";
 	return NULL;
 }
 
@@ -400,7 +306,7 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		net_close(c->net);
 		return;
 	}
-	why = objection(n, &h);
+	why = objection(n, c, &h);
 	p = kv__peer(n, h.from);
 	if (why || !p) {
 		refuse(n, c, &h, why);
@@ -413,6 +319,8 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		if (p->boot != h.boot && kv__boot_later(h.boot, p->boot))
 			new_boot(n, p, h.boot);
 		look_at_self(n, &h);
+		if (c->address && h.boot == p->boot && n->roster.level > 1)
+			kv__peer_move(p, c->address);
 		c->peer = h.from;
 		c->boot = h.boot;
 		FAILPOINT(hello_receive);
@@ -431,7 +339,10 @@ void kv__hello_pending(struct kv_node *n)
 			continue;
 		n->hello_bytes -= c->hello.len;
 		buf_move(&hello, &c->hello);
-		kv__hello(n, c, buf_slice(&hello));
+		if (kv__is_marked(n))
+			net_close(c->net); /* it has introduced itself too early */
+		else
+			kv__hello(n, c, buf_slice(&hello));
 		buf_release(&hello);
 	}
 }

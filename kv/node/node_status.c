@@ -127,8 +127,7 @@ static void fill_node(struct kv_node *n, const struct wal_stats *w, struct kv_no
 				       .frames_out = net.frames_out,
 				       .bytes_in = net.bytes_in,
 				       .bytes_out = net.bytes_out,
-				       .bad_frames = net.bad_frames,
-				       .group_count = n->group_count};
+				       .bad_frames = net.bad_frames};
 	kv__node_disk(n->dir.path, out);
 	snprintf(out->address, sizeof(out->address), "%s", n->address);
 }
@@ -142,6 +141,14 @@ static void fill_leases(struct kv_node *n, struct kv_node_status *out)
 		kv_replica_lease_status(n->list[i]->replica, env_mono_ns(n->env), &out->leases,
 					&totals);
 	kv_lessor_totals_show(&totals, &out->leases);
+}
+
+static bool is_member(const struct node_group *g)
+{
+	struct paxos_status s;
+
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	return s.member;
 }
 
 static void answer(struct status_wait *w)
@@ -159,7 +166,8 @@ static void answer(struct status_wait *w)
 		fill_leases(n, &s);
 	s.groups = mem_must_alloc(sizeof(*s.groups) * (n->group_count + 1));
 	for (uint32_t i = 0; i < n->group_count; i++)
-		fill_group(n->list[i], ws.oldest_write_ns, &s.groups[i]);
+		if (is_member(n->list[i]))
+			fill_group(n->list[i], ws.oldest_write_ns, &s.groups[s.group_count++]);
 	kv_node_status_encode(&b, &s);
 	kv__answer(n, &w->caller, buf_ok(&b) ? 0 : ERR_NOMEM, 0, buf_slice(&b));
 	kv_node_status_release(&s);
@@ -227,7 +235,8 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	w->timer.fire = on_timer;
 	TAILQ_INSERT_TAIL(&n->status_waits, w, link);
 	for (uint32_t i = 0; i < n->group_count; i++)
-		ask_group(w, n->list[i], now);
+		if (n->groups[i])
+			ask_group(w, n->list[i], now);
 	if (w->jobs == 0) {
 		answer(w);
 		end_if_over(w);

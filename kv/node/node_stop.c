@@ -48,6 +48,7 @@ static void close_all(struct kv_node *n)
 			kv_replica_fail_calls(n->list[i]->replica, ERR_NOT_LEADER);
 	n->closed = true;
 	env_timer_cancel(n->env, &n->stop_timer);
+	env_timer_cancel(n->env, &n->tend_timer);
 	if (n->apply)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply);
@@ -69,9 +70,8 @@ static void close_all(struct kv_node *n)
 	engine_close(n->engine);
 	net_listener_free(n->listener);
 	loop_off_turn(n->loop, &n->turn);
-	if (n->has_layout)
-		kv_layout_release(&n->layout);
-	buf_release(&n->layout_bytes);
+	kv_steward_free(n->steward);
+	kv__roster_free(n);
 	buf_release(&n->scratch);
 	datadir_close(&n->dir);
 }
@@ -135,5 +135,6 @@ void kv_node_free(struct kv_node *n)
 	mem_free((char *)n->cfg.advertise);
 	mem_free((char *)n->cfg.dir);
 	mem_free((char *)n->cfg.join);
+	mem_free((char *)n->cfg.label);
 	mem_free(n);
 }

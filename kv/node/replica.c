@@ -175,7 +175,7 @@ int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 	r->no_batching = cfg->no_batching;
 	r->no_pipelining = cfg->no_pipelining;
 	r->grants_max = cfg->grants_max;
-	r->alone = pc.member_count == 1;
+	r->dormant = pc.dormant;
 	r->apply_deadline_ns = UINT64_MAX;
 	STAILQ_INIT(&r->queue);
 	TAILQ_INIT(&r->recalling);
@@ -244,15 +244,19 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t)
 {
 	uint64_t applied = kv_apply_applied(r->apply);
 	bool fresh = !r->restored_any && applied == 0;
+	struct paxos_status s;
+	int err;
 
 	CHECK(!r->started);
 	r->started = true;
 	r->applied = r->scheduled = applied;
 	if (applied > r->restored_slot)
 		r->restored_slot = applied;
-	if (r->alone && !fresh) /* larger groups elect nobody for so long */
+	err = paxos_start(r->paxos, applied, fresh, t->mono_ns);
+	paxos_status(r->paxos, t->mono_ns, &s);
+	if (s.member_count == 1 && !fresh) /* larger groups elect nobody for so long */
 		r->quiet_until_ns = t->mono_ns + KV_LEASE_NS;
-	return paxos_start(r->paxos, applied, fresh, t->mono_ns);
+	return err;
 }
 
 /* ---- events ---- */
@@ -363,8 +367,10 @@ void kv_replica_installed(struct kv_replica *r, uint64_t slot, const struct kv_t
 {
 	struct paxos_event ev = {.kind = PAXOS_EV_SNAPSHOT_INSTALLED, .slot = slot};
 
-	if (slot <= r->scheduled)
+	if (slot <= r->scheduled && !r->dormant)
 		return; /* the log has overtaken it: its entries are under way, or applied */
+	ev.epoch = &r->state_epoch;
+	r->dormant = false;
 	r->applied = r->scheduled = slot;
 	step(r, &ev, t);
 	kv__read_scheduled(r);
@@ -372,9 +378,7 @@ void kv_replica_installed(struct kv_replica *r, uint64_t slot, const struct kv_t
 
 void kv_replica_hand_over(struct kv_replica *r, const struct kv_time *t)
 {
-	struct paxos_event ev = {.kind = PAXOS_EV_HAND_OVER};
-
-	step(r, &ev, t);
+	kv_replica_hand_to(r, 0, t);
 }
 
 /* ---- results of jobs ---- */
@@ -432,6 +436,7 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 		r->message_bytes -= job->bytes.len;
 	}
 	r->apply_deadline_ns = job->deadline_ns;
+	r->state_epoch = job->epoch;
 	if (job->waiters)
 		r->contended_until_ns = t->mono_ns + KV_CONTENDED_NS;
 	kv__lease_surveyed(r, job, t);

@@ -101,6 +101,23 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 /* End of the loop's turn: proposes what has gathered. */
 void kv_replica_turn(struct kv_replica *r, const struct kv_time *t);
 
+/* ---- changes of members: replica_epoch.c ---- */
+
+struct kv_replica_shares { /* of what the node's replicas have together */
+	uint64_t retain_bytes;
+	bool for_learners; /* as in paxos_set_retention */
+	uint64_t grants_max; /* from the next reign on */
+};
+void kv_replica_set_shares(struct kv_replica *r, const struct kv_replica_shares *s);
+void kv_replica_set_boot(struct kv_replica *r, uint64_t boot);
+void kv_replica_slow(struct kv_replica *r, bool slowed); /* commands that add data get ERR_BUSY */
+/* These two do nothing unless it leads, and may fail later: the caller looks, and asks again. */
+void kv_replica_hand_to(struct kv_replica *r, uint32_t node, const struct kv_time *t);
+void kv_replica_change(struct kv_replica *r, const struct paxos_epoch *next, const struct kv_time *t);
+int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const struct kv_time *t);
+/* It takes part in nothing until kv_replica_installed; then its state may be deleted. */
+void kv_replica_retire(struct kv_replica *r, const struct kv_time *t);
+
 /* ---- calls; each is answered by io->reply, at once or later ---- */
 
 void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct slice command,

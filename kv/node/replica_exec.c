@@ -142,7 +142,7 @@ static int cannot_take(struct kv_replica *r, size_t len, bool adds_data)
 		return ERR_AMNESIA;
 	if (!r->leading)
 		return ERR_NOT_LEADER;
-	if (queue_full(r, len) || HASH_COUNT(r->waits) >= KV_WAITS_MAX)
+	if (queue_full(r, len) || HASH_COUNT(r->waits) >= KV_WAITS_MAX || (adds_data && r->slowed))
 		return ERR_BUSY;
 	if (adds_data && !r->io->log_has_room(r->io_ctx, len))
 		return ERR_NOSPACE;

@@ -85,6 +85,8 @@ struct kv_replica {
 	bool started, leading, serving; /* leading: role; serving: as told to the apply side */
 	int refused;
 	char why[96];
+	bool dormant, slowed;
+	struct paxos_epoch state_epoch; /* as of the last job */
 
 	/* log */
 	struct persist_mark *marks; /* a ring would do; a queue from `mark_first` is simpler */
@@ -118,7 +120,6 @@ struct kv_replica {
 
 	/* leases: replica_lease.c */
 	struct kv_lessor *lessor; /* while leading */
-	bool alone; /* the only member */
 	uint64_t grants_max, quiet_until_ns;
 	struct kv_lessor_totals lease_totals;
 

@@ -1,5 +1,5 @@
-/* A replica behind the start of the others' logs fetches a snapshot: a fiber that calls chunk after
- * chunk, while the apply thread stages the one before. */
+/* A learner, or a replica behind the start of the others' logs, fetches a snapshot: a fiber that calls
+ * chunk after chunk, while the apply thread stages the one before. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -14,6 +14,7 @@
 #define BACKOFF_NS_MAX (500 * NS_PER_MS)
 #define CALL_TRIES     8u
 #define FETCH_TRIES    3u
+#define PACE_CREDIT_NS (50 * NS_PER_MS) /* of the rate, saved up while calls took their time */
 #define REST_NS	       (1 * NS_PER_S) /* after a failure, before the core may ask again */
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
 
@@ -34,15 +35,20 @@ struct snapshot_fetch {
 
 /* ---- jobs ---- */
 
-static void job_done(struct kv_job *job)
+static void work_done(void *ctx, int err)
 {
-	struct snapshot_fetch *f = job->ctx;
+	struct snapshot_fetch *f = ctx;
 
 	f->job_out = false;
-	if (job->err && !f->job_err)
-		f->job_err = job->err;
+	if (err && !f->job_err)
+		f->job_err = err;
 	if (f->waiting)
 		fiber_wake(f->fiber);
+}
+
+static void job_done(struct kv_job *job)
+{
+	work_done(job->ctx, job->err);
 }
 
 /* Jobs always come back: interrupts do not matter here. */
@@ -93,7 +99,7 @@ static int call_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snap
 	struct slice part;
 	int err;
 
-	if (!p)
+	if (!p || !p->net)
 		return ERR_UNREACHABLE;
 	kv_snapshot_request_encode(&b, &q);
 	part = buf_slice(&b);
@@ -103,8 +109,10 @@ static int call_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snap
 	buf_release(&b);
 	if (!err)
 		err = kv_envelope_decode(buf_slice(reply), &e);
+	if (!err && e.err == ERR_NOT_LEADER && f->transfer == 0)
+		f->from = e.leader;
 	if (!err)
-		err = e.err;
+		err = e.err == ERR_NOT_LEADER ? ERR_BUSY : e.err;
 	if (!err)
 		err = kv_snapshot_reply_decode(e.body, out);
 	if (!err && (out->chunk != f->chunk || (f->transfer && out->transfer != f->transfer)))
@@ -133,6 +141,45 @@ static int call(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_
 	return f->canceled ? ERR_CANCELED : err;
 }
 
+static bool is_learner(const struct node_group *g)
+{
+	return !kv_members_have(&g->node->roster.groups[g->id].members, g->node->cfg.id);
+}
+
+/* A learner leaves room and bandwidth to the groups that serve. A member that lags is needed at once. */
+static int pace(struct snapshot_fetch *f, size_t bytes)
+{
+	struct kv_node *n = f->group->node;
+	uint64_t now = env_mono_ns(n->env);
+
+	if (!is_learner(f->group))
+		return 0;
+	f->group->no_room = !wal_has_room(n->wal, bytes) || engine_reserve_missing(n->engine) > 0;
+	if (f->group->no_room || n->cfg.move_rate == 0)
+		return f->group->no_room ? ERR_NOSPACE : 0;
+	if (n->move_ns + PACE_CREDIT_NS < now)
+		n->move_ns = now - PACE_CREDIT_NS;
+	n->move_ns += bytes * NS_PER_S / n->cfg.move_rate;
+	if (n->move_ns <= now)
+		return 0;
+	f->heard_ns = n->move_ns;
+	return fiber_sleep(n->move_ns - now);
+}
+
+/* The last job flushes, and holds up all groups meanwhile. A flush before it leaves it little to do. */
+static int finish(struct snapshot_fetch *f)
+{
+	struct kv_node *n = f->group->node;
+	int err = await_job(f);
+
+	if (err)
+		return err;
+	(void)kv__flush_soon(n);
+	f->job_out = true;
+	kv__installed_write(f->group, f->applied, work_done, f); /* behind that flush */
+	return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});
+}
+
 static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 {
 	struct kv_snapshot_reply r;
@@ -149,8 +196,11 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		f->bytes += r.data.len;
 		f->chunk++;
 		if (r.data.len == 0)
-			return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});
-		err = push_job(f, KV_JOB_INSTALL_CHUNK, r.data);
+			return finish(f);
+		kv__flush_note_entry(f->group->node);
+		err = pace(f, r.data.len);
+		if (!err)
+			err = push_job(f, KV_JOB_INSTALL_CHUNK, r.data);
 	}
 	return err;
 }
@@ -180,6 +230,15 @@ static void log_end(const struct snapshot_fetch *f, int err)
 			 (unsigned long long)f->bytes);
 }
 
+static void take_state(struct node_group *g, uint64_t slot, const struct kv_time *t)
+{
+	g->node->groups[g->id] = g;
+	g->has_rubbish = false;
+	g->estimated_ns = g->flush_ticket = 0;
+	kv__groups_share(g->node);
+	kv_replica_installed(g->replica, slot, t);
+}
+
 static void fetch_main(void *arg)
 {
 	struct snapshot_fetch *f = arg;
@@ -193,8 +252,9 @@ static void fetch_main(void *arg)
 		err = fetch_once(f);
 	log_end(f, err);
 	t = kv__now(n);
+	g->no_room = err == ERR_NOSPACE && is_learner(g);
 	if (!err)
-		kv_replica_installed(g->replica, f->applied, &t);
+		take_state(g, f->applied, &t);
 	else if (!f->canceled)
 		g->fetch_after_ns = t.mono_ns + REST_NS;
 	g->fetch = NULL;
@@ -220,7 +280,7 @@ static void reconsider(struct snapshot_fetch *f, uint32_t from)
 
 	if (f->from == from || f->canceled)
 		return;
-	if (!p || !p->up || env_mono_ns(n->env) - f->heard_ns >= SILENT_NS)
+	if (!p || !p->up || env_mono_ns(n->env) >= f->heard_ns + SILENT_NS)
 		cancel(f);
 }
 
@@ -231,7 +291,8 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 	if (g->fetch)
 		reconsider(g->fetch, from);
 	if (g->fetch || n->fetch_count >= KV_SNAPSHOT_FETCHES_MAX || n->stopping ||
-	    env_mono_ns(n->env) < g->fetch_after_ns || !kv__peer(n, from))
+	    env_mono_ns(n->env) < g->fetch_after_ns || !kv__peer(n, from) ||
+	    !kv_roster_places(&n->roster.groups[g->id], n->cfg.id))
 		return; /* the core asks again */
 	f = mem_must_alloc(sizeof(*f));
 	f->group = g;
@@ -243,17 +304,28 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 	}
 	g->fetch = f;
 	n->fetch_count++;
-	log_info("group=%u: behind the log of node %u; fetching a snapshot", g->id, from);
+	g->has_rubbish = !n->groups[g->id];
+	if (g->has_rubbish)
+		log_info("group=%u: placed on this node; fetching a snapshot", g->id);
+	else
+		log_info("group=%u: behind the log of node %u; fetching a snapshot", g->id, from);
+}
+
+uint64_t kv__fetch_copied(const struct node_group *g)
+{
+	return g->fetch ? g->fetch->bytes : 0;
+}
+
+void kv__fetch_cancel(struct node_group *g)
+{
+	if (g->fetch)
+		cancel(g->fetch);
 }
 
 void kv__fetch_cancel_all(struct kv_node *n)
 {
-	for (uint32_t i = 0; i < n->group_count; i++) {
-		struct snapshot_fetch *f = n->list[i]->fetch;
-
-		if (f)
-			cancel(f);
-	}
+	for (uint32_t i = 0; i < n->group_count; i++)
+		kv__fetch_cancel(n->list[i]);
 }
 
 void kv__fetch_note(const struct node_group *g, uint64_t behind, char *out, size_t size)

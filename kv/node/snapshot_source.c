@@ -7,6 +7,8 @@
 #include "kv/node/node_internal.h"
 #include "kv/node/snapshot_wire.h"
 
+#define SLOWS_NS (300 * NS_PER_MS) /* writers wait so long for a learner's next request */
+
 struct snapshot_source {
 	TAILQ_ENTRY(snapshot_source) link;
 	struct kv_work work;
@@ -14,6 +16,8 @@ struct snapshot_source {
 	uint32_t peer; /* the node it is for */
 	uint64_t transfer;
 	uint64_t used_ns;
+	uint64_t log_bytes; /* of the group, when it began */
+	uint64_t sent;
 	struct kv_caller caller; /* while busy */
 	bool busy;		 /* the background thread has it */
 	bool dropped;		 /* to be closed when it comes back */
@@ -92,9 +96,12 @@ static void chunk_read(struct kv_work *w)
 		return;
 	}
 	answer_chunk(s, &s->caller);
-	if (s->chunk.len == 0)
+	s->sent += s->chunk.len;
+	if (s->chunk.len == 0) {
+		s->group->snapshot_bytes = s->sent;
 		log_info("group=%u: snapshot of slot %llu for node %u: all sent", s->group->id,
 			 (unsigned long long)s->applied, s->peer);
+	}
 	if (s->dropped)
 		source_end(s);
 }
@@ -116,25 +123,6 @@ static struct snapshot_source *source_find(struct kv_node *n, uint64_t transfer)
 		if (s->transfer == transfer)
 			return s;
 	return NULL;
-}
-
-static void keep_stats(struct kv_job *job)
-{
-	struct node_group *g = kv_replica_user(job->owner);
-
-	if (!job->err)
-		g->stats = job->stats;
-}
-
-/* The size is for the receiver's progress only: when it is known late, so is the progress. */
-static void estimate_size(struct node_group *g)
-{
-	struct kv_job *job = kv_job_new(KV_JOB_STATS, g->apply);
-
-	job->owner = g->replica;
-	job->flag = true;
-	job->done = keep_stats;
-	kv__node_schedule(g->node, job);
 }
 
 /* A node that starts over has given up what it had open of that group. */
@@ -166,16 +154,35 @@ static void make_room(struct kv_node *n)
 		source_end(best);
 }
 
+static bool is_learner(const struct node_group *g, uint32_t peer)
+{
+	return !kv_members_have(&g->node->roster.groups[g->id].members, peer);
+}
+
+/* A learner copies from the leader, which alone can slow the writers. */
+static int check_learner(struct node_group *g, uint32_t peer)
+{
+	uint32_t leader = kv_replica_leader(g->replica, env_mono_ns(g->node->env));
+
+	if (!kv_roster_places(&g->node->roster.groups[g->id], peer))
+		return ERR_BUSY; /* its roster may be newer */
+	return leader && leader != g->node->cfg.id && leader != peer ? ERR_NOT_LEADER : 0;
+}
+
 static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 		       struct snapshot_source **out)
 {
 	struct node_group *g = n->groups[group];
 	struct snapshot_source *s;
+	struct paxos_status status;
+	int err;
 
 	if (!g)
 		return ERR_NO_GROUP;
 	if (kv_replica_refused(g->replica, NULL))
 		return ERR_AMNESIA;
+	if (is_learner(g, peer) && (err = check_learner(g, peer)) != 0)
+		return err;
 	drop_earlier(n, g, peer);
 	if (n->source_count >= KV_SNAPSHOT_SOURCES_MAX)
 		make_room(n);
@@ -187,7 +194,9 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 	s->transfer = ++n->last_transfer;
 	TAILQ_INSERT_TAIL(&n->sources, s, link);
 	n->source_count++;
-	estimate_size(g);
+	kv__estimate_size(g);
+	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
+	s->log_bytes = status.log_bytes;
 	if (!n->source_timer.armed)
 		env_timer_set(n->env, &n->source_timer,
 			      env_mono_ns(n->env) + KV_SNAPSHOT_IDLE_NS);
@@ -220,6 +229,15 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	return 0;
 }
 
+static bool is_of_level_1(struct kv_node *n, uint32_t group)
+{
+	struct paxos_status s = {.epoch = 1};
+
+	if (n->groups[group])
+		kv_replica_status(n->groups[group]->replica, env_mono_ns(n->env), &s);
+	return s.epoch == 1;
+}
+
 void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct kv_snapshot_request q;
@@ -229,10 +247,48 @@ void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
 	if (!err && (!conn || conn->peer == 0))
 		err = ERR_ACCESS; /* for nodes of this cluster only */
+	if (!err && !conn->address && !is_of_level_1(n, q.group))
+		err = ERR_UNSUPPORTED; /* its directory is not marked */
 	if (!err)
 		err = serve(n, c, conn->peer, &q);
 	if (err)
-		kv__answer(n, c, err, 0, (struct slice){0});
+		kv__answer(n, c, err, err == ERR_NOT_LEADER ? kv__leader_of(n, q.group) : 0,
+			   (struct slice){0});
+}
+
+bool kv__source_close(struct node_group *g)
+{
+	struct snapshot_source *s, *next;
+	bool busy = false;
+
+	TAILQ_FOREACH_SAFE(s, &g->node->sources, link, next) {
+		if (s->group == g) {
+			busy |= s->busy;
+			source_end(s);
+		}
+	}
+	return busy;
+}
+
+/* The learner needs all entries behind its snapshot. Writers get a quarter of the kept log at once, and
+ * half of it in step with the transfer. A learner that stops asking slows nobody. */
+bool kv__source_slows(struct node_group *g)
+{
+	uint64_t total = g->stats.bytes > g->snapshot_bytes ? g->stats.bytes : g->snapshot_bytes;
+	const struct snapshot_source *s;
+	struct paxos_status status;
+
+	TAILQ_FOREACH(s, &g->node->sources, link) {
+		uint64_t now = env_mono_ns(g->node->env);
+		double share = 0.25 + 0.5 * (double)s->sent / (double)(total + 1);
+
+		if (s->group != g || now - s->used_ns > SLOWS_NS || !is_learner(g, s->peer))
+			continue;
+		kv_replica_status(g->replica, now, &status);
+		if ((double)(status.log_bytes - s->log_bytes) > share * (double)g->retain_bytes)
+			return true;
+	}
+	return false;
 }
 
 static void on_timer(struct env_timer *t)

@@ -95,11 +95,12 @@ static _Noreturn void child_process(const struct kv_node_config *cfg, int pipe_f
 	char text[2048];
 
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
-	snprintf(text, sizeof(text), "%u %s %s %s %s %s %llu %llu %d %llu %llu %u", cfg->id,
+	snprintf(text, sizeof(text), "%u %s %s %s %s %s %llu %llu %d %llu %llu %u %llu", cfg->id,
 		 log_path, cfg->listen, word(cfg->advertise), cfg->dir, word(cfg->join),
 		 (unsigned long long)cfg->memory_bytes, (unsigned long long)cfg->log_bytes,
 		 cfg->leases, (unsigned long long)cfg->flush_bytes,
-		 (unsigned long long)cfg->retain_bytes, cfg->segment_bytes);
+		 (unsigned long long)cfg->retain_bytes, cfg->segment_bytes,
+		 (unsigned long long)cfg->dead_after_ns);
 	if (setenv(CHILD_VARIABLE, text, 1) != 0 || dup2(pipe_fd, CHILD_FD) != CHILD_FD ||
 	    fcntl(CHILD_FD, F_SETFD, 0) != 0 || close_range(CHILD_FD + 1, ~0u, 0) != 0)
 		_exit(3);
@@ -116,6 +117,7 @@ static const char *unword(const char *s)
 __attribute__((constructor)) static void run_as_child(void)
 {
 	const char *text = getenv(CHILD_VARIABLE);
+	unsigned long long dead_after;
 	struct kv_node_config cfg;
 	char listen[256], advertise[256], dir[256], join[512], log_path[256], tag[32];
 	unsigned long long memory, log, flush, retain;
@@ -124,10 +126,11 @@ __attribute__((constructor)) static void run_as_child(void)
 	if (!text)
 		return;
 	kv_node_config_default(&cfg);
-	if (sscanf(text, "%u %255s %255s %255s %255s %511s %llu %llu %d %llu %llu %u", &cfg.id,
+	if (sscanf(text, "%u %255s %255s %255s %255s %511s %llu %llu %d %llu %llu %u %llu", &cfg.id,
 		   log_path, listen, advertise, dir, join, &memory, &log, &leases, &flush, &retain,
-		   &cfg.segment_bytes) != 12)
+		   &cfg.segment_bytes, &dead_after) != 13)
 		_exit(3);
+	cfg.dead_after_ns = dead_after;
 	cfg.listen = listen;
 	cfg.advertise = unword(advertise);
 	cfg.dir = dir;

@@ -1,0 +1,224 @@
+/* The connections to the other nodes. They follow the roster, and the addresses that greetings name. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+
+struct node_peer *kv__peer(struct kv_node *n, uint32_t id)
+{
+	for (uint32_t i = 0; i < n->peer_count; i++)
+		if (n->peers[i]->id == id)
+			return n->peers[i];
+	return NULL;
+}
+
+int kv__peer_send(struct kv_node *n, uint32_t to, uint8_t type, const struct slice *parts,
+		  unsigned count)
+{
+	struct node_peer *p = kv__peer(n, to);
+
+	return p && p->up ? net_peer_send(p->net, type, parts, count) : ERR_UNREACHABLE;
+}
+
+/* ---- introductions ---- */
+
+static void introduce(struct kv_node *n, struct net_conn *c)
+{
+	struct buf head = BUF_INIT;
+	struct slice parts[2];
+
+	if (!c || !kv__is_marked(n))
+		return;
+	enc_str(&head, n->address);
+	parts[0] = buf_slice(&head);
+	parts[1] = buf_slice(&n->roster_bytes);
+	if (!buf_ok(&head) || net_send(c, KV_NODE_INTRO, 0, 0, parts, 2) != 0)
+		net_close(c);
+	buf_release(&head);
+}
+
+void kv__introduce_to_all(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->peer_count; i++)
+		if (n->peers[i]->up)
+			introduce(n, net_peer_conn(n->peers[i]->net));
+}
+
+void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body)
+{
+	char address[ADDRESS_SIZE_MAX];
+	struct dec d;
+
+	dec_init(&d, body);
+	dec_text(&d, address, sizeof(address));
+	if (d.err) {
+		net_close(c->net);
+		return;
+	}
+	mem_free(c->address);
+	c->address = mem_must_strdup(address);
+	kv__roster_offer(n, dec_rest(&d));
+}
+
+/* ---- connections ---- */
+
+static void tell_replicas(struct node_peer *p, bool up)
+{
+	struct kv_time t = kv__now(p->node);
+
+	for (uint32_t i = 0; i < p->node->group_count; i++) {
+		struct node_group *g = p->node->groups[i];
+
+		if (g) {
+			kv_replica_peer(g->replica, p->id, up, &t);
+			kv__touch(g);
+		}
+	}
+}
+
+static void peer_open(void *ctx, struct net_conn *c)
+{
+	static struct logger_limit limit;
+	struct node_peer *p = ctx;
+
+	introduce(p->node, c);
+	kv__send_hello(p, c);
+	p->up = true;
+	logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,
+			     net_peer_address(p->net));
+	tell_replicas(p, true);
+}
+
+static void peer_close(void *ctx, struct net_conn *c, int err)
+{
+	static struct logger_limit limit;
+	struct node_peer *p = ctx;
+
+	(void)c;
+	if (!p->up)
+		return;
+	p->up = false;
+	if (p->node->closed)
+		return;
+	logger_write_limited(&limit, 10, LOG_WARN_, "node %u is down: %s", p->id, err_text(err));
+	tell_replicas(p, false);
+}
+
+static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
+{
+	(void)ctx;
+	(void)c;
+	(void)f; /* nodes answer calls on these connections, nothing else */
+}
+
+static void disconnect(struct node_peer *p)
+{
+	net_peer_free(p->net);
+	p->net = NULL;
+}
+
+void kv__peer_move(struct node_peer *p, const char *address)
+{
+	const struct net_handler h = {
+		.ctx = p, .on_open = peer_open, .on_close = peer_close, .on_frame = peer_frame};
+	int err;
+
+	if (p->net && strcmp(net_peer_address(p->net), address) == 0)
+		return;
+	disconnect(p);
+	err = net_peer_new(p->node->loop, address, &h, &p->net);
+	if (err)
+		log_error("node %u at %s: %s", p->id, address, err_text(err));
+}
+
+/* ---- following the roster ---- */
+
+void kv__peers_make(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->roster.node_count; i++) {
+		uint32_t id = n->roster.nodes[i].id;
+		struct node_peer *p;
+
+		if (id == n->cfg.id || kv__peer(n, id))
+			continue;
+		p = mem_must_alloc(sizeof(*p));
+		p->node = n;
+		p->id = id;
+		p->acks = mem_must_alloc(sizeof(*p->acks) * n->group_count);
+		for (uint32_t k = 0; k < n->group_count; k++)
+			p->acks[k].group = k;
+		n->peers = mem_must_realloc(n->peers, sizeof(struct node_peer *) * (n->peer_count + 1));
+		n->peers[n->peer_count++] = p;
+	}
+}
+
+/* Has an active node taken its address? */
+static bool is_displaced(const struct kv_roster *r, const struct kv_roster_node *node)
+{
+	for (uint32_t i = 0; node->state != KV_NODE_ACTIVE && i < r->node_count; i++)
+		if (r->nodes[i].state == KV_NODE_ACTIVE &&
+		    strcmp(r->nodes[i].address, node->address) == 0)
+			return true;
+	return false;
+}
+
+static bool is_gone(const struct kv_node *n, uint32_t id)
+{
+	const struct kv_roster_node *node = kv_roster_node(&n->roster, id);
+
+	return !node || node->state == KV_NODE_GONE;
+}
+
+static void follow(struct node_peer *p)
+{
+	const struct kv_node *n = p->node;
+	const struct kv_roster_node *node = kv_roster_node(&n->roster, p->id);
+
+	if (!node || is_gone(n, p->id) || is_gone(n, n->cfg.id) || is_displaced(&n->roster, node)) {
+		disconnect(p);
+		return;
+	}
+	if (!p->birth)
+		p->birth = node->birth;
+	if (!p->net || strcmp(p->recorded, node->address) != 0)
+		kv__peer_move(p, node->address);
+	snprintf(p->recorded, sizeof(p->recorded), "%s", node->address);
+}
+
+void kv__peers_follow(struct kv_node *n)
+{
+	struct node_conn *c, *next;
+
+	kv__peers_make(n);
+	for (uint32_t i = 0; i < n->peer_count; i++)
+		follow(n->peers[i]);
+	HASH_ITER(hh, n->conns, c, next)
+		if (c->peer && (is_gone(n, c->peer) || (n->roster.level > 1 && !c->address)))
+			net_close(c->net);
+}
+
+int kv__peers_connect(struct kv_node *n)
+{
+	kv__peers_follow(n);
+	for (uint32_t i = 0; n->roster.level == 1 && i < n->peer_count; i++)
+		if (!n->peers[i]->net)
+			return ERR_INVAL;
+	n->connected = true;
+	if (kv__is_marked(n))
+		kv__tend_soon(n);
+	return 0;
+}
+
+void kv__peers_free(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->peer_count; i++) {
+		disconnect(n->peers[i]);
+		mem_free(n->peers[i]->acks);
+		mem_free(n->peers[i]);
+	}
+	mem_free(n->peers);
+	n->peers = NULL;
+	n->peer_count = 0;
+}

@@ -1,0 +1,141 @@
+/* What this node tells the steward and operators about its replicas. It answers from memory. */
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+
+#define LOAD_WINDOW_MS	10000u
+#define ESTIMATE_NS_MIN (10 * NS_PER_S) /* between estimates of a group that has grown much, */
+#define ESTIMATE_NS_MAX (60 * NS_PER_S) /* or changed at all */
+#define GROWN_BYTES	(1024u * 1024u)
+
+/* ---- measuring ---- */
+
+/* A new leader knows only its own reign, and takes the mean over that. */
+static void measure_load(struct node_group *g, uint64_t ms)
+{
+	if (!kv_replica_serving(g->replica)) {
+		g->load.calls = g->load.ms = 0;
+		return;
+	}
+	g->load.ms += ms;
+	if (g->load.ms > LOAD_WINDOW_MS) {
+		g->load.calls = g->load.calls * LOAD_WINDOW_MS / g->load.ms;
+		g->load.ms = LOAD_WINDOW_MS;
+	}
+}
+
+static void keep_stats(struct kv_job *job)
+{
+	struct node_group *g = kv_replica_user(job->owner);
+
+	if (!job->err)
+		g->stats = job->stats;
+}
+
+void kv__estimate_size(struct node_group *g)
+{
+	struct kv_job *job = kv_job_new(KV_JOB_STATS, g->apply);
+
+	g->estimated_ns = env_mono_ns(g->node->env);
+	job->owner = g->replica;
+	job->flag = true;
+	job->done = keep_stats;
+	kv__node_schedule(g->node, job);
+}
+
+/* An estimate reads a few MiB, so each round makes one at most; first ones do not count. */
+static bool measure_size(struct node_group *g, uint64_t now_ns)
+{
+	uint64_t age = now_ns - g->estimated_ns, grown;
+	bool first = g->estimated_ns == 0;
+	struct paxos_status s;
+
+	kv_replica_status(g->replica, now_ns, &s);
+	grown = s.log_bytes - g->estimated_log_bytes;
+	if (!first &&
+	    (grown == 0 ||
+	     age < (grown > g->stats.bytes / 8 + GROWN_BYTES ? ESTIMATE_NS_MIN : ESTIMATE_NS_MAX)))
+		return false;
+	g->estimated_log_bytes = s.log_bytes;
+	kv__estimate_size(g);
+	return !first;
+}
+
+void kv__report_measure(struct kv_node *n)
+{
+	uint64_t now = env_mono_ns(n->env), ms = (now - n->measured_ns) / NS_PER_MS;
+	bool estimated = false;
+
+	if (now - n->measured_ns < KV_POLL_NS / 2)
+		return;
+	n->measured_ns = now;
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		measure_load(n->list[i], ms);
+		if (n->groups[i] && !estimated)
+			estimated = measure_size(n->list[i], now);
+	}
+}
+
+/* ---- reporting ---- */
+
+bool kv__is_settled(const struct node_group *g, const struct paxos_status *s)
+{
+	return engine_durable(kv_apply_engine(g->apply)) >= s->epoch_slot;
+}
+
+static enum kv_holding holding(const struct node_group *g)
+{
+	if (kv_replica_refused(g->replica, NULL))
+		return KV_HOLDS_DAMAGED;
+	if (g->no_room)
+		return KV_HOLDS_NO_ROOM;
+	if (g->node->groups[g->id])
+		return KV_HOLDS_STATE;
+	return g->has_rubbish ? KV_HOLDS_PART : KV_HOLDS_NOTHING;
+}
+
+static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_group_report *out)
+{
+	uint64_t ms = g->load.ms + (now_ns - g->node->measured_ns) / NS_PER_MS;
+	struct paxos_status s;
+
+	kv_replica_status(g->replica, now_ns, &s);
+	*out = (struct kv_group_report){.holds = holding(g),
+					.bytes = g->stats.bytes,
+					.copied = kv__fetch_copied(g),
+					.epoch = s.epoch,
+					.commit = s.commit,
+					.applied = s.applied,
+					.members.count = s.member_count,
+					.settled = kv__is_settled(g, &s),
+					.serving = kv_replica_serving(g->replica),
+					.load = g->load.calls * 1000 / (ms + 1)};
+	for (uint32_t i = 0; i < s.member_count; i++) {
+		out->members.ids[i] = s.members[i].node;
+		out->silent_ns[i] = s.members[i].silent_ns;
+	}
+}
+
+void kv__report_encode(struct kv_node *n, struct buf *out)
+{
+	uint64_t now = env_mono_ns(n->env);
+	struct kv_node_status disk = {0};
+	struct kv_report r = {.level = KV_LEVEL,
+			      .node = n->cfg.id,
+			      .boot = n->boot,
+			      .uptime_ns = now - n->started_ns,
+			      .roster_version = n->roster.version,
+			      .roster_saved = n->roster_saved,
+			      .fenced = n->fenced,
+			      .group_count = n->group_count};
+
+	memcpy(r.cluster, n->roster.cluster, sizeof(r.cluster));
+	kv__node_disk(n->dir.path, &disk);
+	r.disk_total = disk.disk_total;
+	r.disk_free = disk.disk_free;
+	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
+	for (uint32_t i = 0; i < r.group_count; i++)
+		fill_group(n->list[i], now, &r.groups[i]);
+	kv_report_encode(out, &r);
+	buf_must(out);
+	kv_report_release(&r);
+}

@@ -1,0 +1,191 @@
+/* This node's copy of the roster. It comes from meta's log, from the steward, or with a greeting; the
+ * higher version counts. Any version but the first marks the directory against older programs. */
+#include "base/check.h"
+#include "base/err.h"
+#include "base/logger.h"
+#include "kv/node/apply_epoch.h"
+#include "kv/node/datadir_identity.h"
+#include "kv/node/node_internal.h"
+
+#define ROSTER "roster"
+
+bool kv__is_marked(const struct kv_node *n)
+{
+	return n->roster.version > KV_ROSTER_BORN;
+}
+
+static void derive(struct kv_node *n)
+{
+	kv_roster_update_layout(&n->roster, &n->layout);
+	buf_reset(&n->layout_bytes);
+	buf_reset(&n->roster_bytes);
+	kv_layout_encode(&n->layout_bytes, &n->layout);
+	kv_roster_encode(&n->roster_bytes, &n->roster);
+	buf_must(&n->layout_bytes);
+	buf_must(&n->roster_bytes);
+}
+
+int kv__layout_adopt(struct kv_node *n, struct slice bytes)
+{
+	int err = kv_layout_decode(bytes, &n->birth);
+
+	if (!err && !kv__is_birth(&n->birth))
+		err = ERR_PROTO;
+	if (!err)
+		err = kv_layout_copy(&n->layout, &n->birth);
+	if (err)
+		return err;
+	kv_layout_encode(&n->birth_bytes, &n->birth);
+	buf_must(&n->birth_bytes);
+	kv_roster_of_birth(&n->roster, &n->birth);
+	if (n->dir.level > 1)
+		n->roster.version = KV_ROSTER_MARKED;
+	derive(n);
+	n->has_layout = true;
+	return 0;
+}
+
+void kv__roster_free(struct kv_node *n)
+{
+	kv_roster_release(&n->roster);
+	kv_layout_release(&n->birth);
+	kv_layout_release(&n->layout);
+	buf_release(&n->roster_bytes);
+	buf_release(&n->birth_bytes);
+	buf_release(&n->layout_bytes);
+}
+
+/* ---- newer versions ---- */
+
+static int mark_directory(struct kv_node *n, struct msg *m)
+{
+	int err;
+
+	if (n->dir.level == KV_LEVEL)
+		return 0;
+	err = datadir_identity_update(&n->dir, n->dir.node, KV_LEVEL, m);
+	if (!err)
+		log_info("%s is marked for level %u: older versions refuse it", n->dir.path, KV_LEVEL);
+	return err;
+}
+
+static void follow(struct kv_node *n, bool was_marked)
+{
+	derive(n);
+	if (!n->connected)
+		return;
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (!kv_roster_places(&n->roster.groups[i], n->hint[i]))
+			n->hint[i] = 0;
+	kv__peers_follow(n);
+	if (!was_marked)
+		kv__introduce_to_all(n);
+	kv__tend_soon(n);
+}
+
+int kv__roster_mark(struct kv_node *n, struct msg *m)
+{
+	int err = mark_directory(n, m);
+
+	CHECK(!kv__is_marked(n));
+	if (err)
+		return err;
+	n->roster.version = KV_ROSTER_MARKED;
+	follow(n, false);
+	return 0;
+}
+
+static int take(struct kv_node *n, struct slice bytes, struct msg *m)
+{
+	bool was_marked = kv__is_marked(n);
+	struct kv_roster r;
+	int err;
+
+	if (kv_roster_version_of(bytes) <= n->roster.version)
+		return 0;
+	if (kv_roster_decode(bytes, &r) != 0)
+		return msg_set(m, ERR_CORRUPT, "the roster is malformed");
+	if (r.group_count != n->roster.group_count || !kv_roster_node(&r, n->cfg.id) ||
+	    memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) != 0)
+		err = msg_set(m, ERR_IDENTITY, "the roster belongs to another cluster");
+	else
+		err = mark_directory(n, m);
+	kv_roster_release(err ? &r : &n->roster);
+	if (err)
+		return err;
+	n->roster = r;
+	follow(n, was_marked);
+	return 0;
+}
+
+void kv__roster_offer(struct kv_node *n, struct slice bytes)
+{
+	static struct logger_limit limit;
+	struct msg m;
+	int err = n->closed ? 0 : take(n, bytes, &m);
+
+	if (err && err != ERR_IDENTITY) /* the greeting of another cluster has a line of its own */
+		logger_write_limited(&limit, 1, LOG_WARN_, "%s", m.text);
+}
+
+/* ---- on disk ---- */
+
+int kv__roster_load(struct kv_node *n, struct msg *m)
+{
+	struct buf b = BUF_INIT;
+	int err = datadir_read(&n->dir, ROSTER, &b, m);
+
+	if (!err && (err = take(n, buf_slice(&b), m)) != 0)
+		msg_wrap(m, err, "%s/" ROSTER, n->dir.path);
+	n->roster_saved = n->roster.version;
+	buf_release(&b);
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+int kv__roster_load_meta(struct kv_node *n, struct msg *m)
+{
+	struct buf b = BUF_INIT;
+	int err = apply_roster_load(kv_apply_engine(n->list[0]->apply), &b);
+
+	if (err)
+		msg_set(m, err, "group 0: cannot read the roster: %s", err_text(err));
+	else
+		err = take(n, buf_slice(&b), m);
+	buf_release(&b);
+	return err;
+}
+
+int kv__roster_write_first(struct kv_node *n, struct slice bytes, struct msg *m)
+{
+	return datadir_write(&n->dir, ROSTER, bytes, m);
+}
+
+static void saved(void *ctx, int err)
+{
+	struct kv_node *n = ctx;
+
+	if (!err) {
+		n->roster_saved = n->roster_saving;
+		kv__tend_soon(n);
+	}
+	n->roster_saving = 0;
+}
+
+void kv__roster_save(struct kv_node *n)
+{
+	if (n->roster_saving || n->roster_saved == n->roster.version || n->roster.level == 1)
+		return;
+	n->roster_saving = n->roster.version;
+	kv__file_write(n, ROSTER, buf_slice(&n->roster_bytes), saved, n);
+}
+
+void kv__answer_papers(struct kv_node *n, const struct kv_caller *c)
+{
+	struct kv_papers p = {buf_slice(&n->birth_bytes), buf_slice(&n->roster_bytes)};
+	struct buf b = BUF_INIT;
+
+	kv_papers_encode(&b, &p);
+	buf_must(&b);
+	kv__answer(n, c, n->has_layout ? 0 : ERR_NOT_READY, 0, buf_slice(&b));
+	buf_release(&b);
+}

@@ -1,0 +1,188 @@
+/* Joins the steward to the node that leads meta, and obeys it on all nodes. */
+#include "base/err.h"
+#include "base/logger.h"
+#include "kv/node/node_internal.h"
+#include "net/address.h"
+
+static void deliver(struct kv_node *n, uint32_t to, uint8_t type, struct slice body)
+{
+	if (to == n->cfg.id)
+		(void)kv__steward_frame(n, to, type, body);
+	else
+		(void)kv__peer_send(n, to, type, &body, 1);
+}
+
+/* ---- frames ---- */
+
+static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
+{
+	struct buf b = BUF_INIT;
+
+	kv__roster_offer(n, roster);
+	n->hint[0] = from;
+	n->polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
+	kv__report_encode(n, &b);
+	deliver(n, from, KV_NODE_REPORT, buf_slice(&b));
+	buf_release(&b);
+}
+
+static int on_report(struct kv_node *n, uint32_t from, struct slice body)
+{
+	struct kv_report r;
+
+	if (kv_report_decode(body, &r) != 0)
+		return ERR_PROTO;
+	if (n->steward && r.node == from)
+		kv_steward_report(n->steward, &r, env_mono_ns(n->env));
+	kv_report_release(&r);
+	return 0;
+}
+
+static void obey(struct node_group *g, const struct kv_order *o)
+{
+	struct kv_time t = kv__now(g->node);
+	struct paxos_epoch next = {.number = o->epoch + 1,
+				   .member_count = o->members.count,
+				   .founder = o->leader,
+				   .founder_boot = o->leader_boot,
+				   .level = KV_LEVEL};
+
+	memcpy(next.members, o->members.ids, sizeof(next.members));
+	if (o->members.count > 0)
+		kv_replica_change(g->replica, &next, &t);
+	else if (o->leader != g->node->cfg.id)
+		kv_replica_hand_to(g->replica, o->leader, &t);
+	kv__touch(g);
+}
+
+int kv__steward_frame(struct kv_node *n, uint32_t from, uint8_t type, struct slice body)
+{
+	struct kv_order o;
+
+	if (type == KV_NODE_POLL) {
+		on_poll(n, from, body);
+		return 0;
+	}
+	if (type == KV_NODE_REPORT)
+		return on_report(n, from, body);
+	if (kv_order_decode(body, &o) != 0)
+		return ERR_PROTO;
+	if (kv__is_marked(n) && n->groups[o.group] && !n->stopping)
+		obey(n->groups[o.group], &o);
+	return 0;
+}
+
+/* ---- what the steward asks for ---- */
+
+static void io_poll(void *ctx, uint32_t node, bool with_roster)
+{
+	struct kv_node *n = ctx;
+
+	deliver(n, node, KV_NODE_POLL, with_roster ? buf_slice(&n->roster_bytes) : (struct slice){0});
+}
+
+static void io_order(void *ctx, uint32_t node, const struct kv_order *o)
+{
+	struct buf b = BUF_INIT;
+
+	kv_order_encode(&b, o);
+	if (buf_ok(&b))
+		deliver(ctx, node, KV_NODE_ORDER, buf_slice(&b));
+	buf_release(&b);
+}
+
+static int io_propose(void *ctx, struct slice roster)
+{
+	struct kv_node *n = ctx;
+	struct kv_time t = kv__now(n);
+
+	kv__touch(n->list[0]);
+	return kv_replica_propose_roster(n->list[0]->replica, roster, &t);
+}
+
+static int io_mark(void *ctx, struct msg *m)
+{
+	return kv__roster_mark(ctx, m);
+}
+
+static void io_note(void *ctx, const char *line)
+{
+	static struct logger_limit limit;
+
+	(void)ctx;
+	logger_write_limited(&limit, 20, LOG_INFO_, "%s", line);
+}
+
+/* The steward of the present reign; NULL unless this node serves meta. */
+static struct kv_steward *steward(struct kv_node *n)
+{
+	static const struct kv_steward_io io = {.poll = io_poll,
+						.order = io_order,
+						.propose = io_propose,
+						.mark = io_mark,
+						.note = io_note};
+	const struct kv_steward_config cfg = {
+		.roster = &n->roster, .dead_after_ns = n->cfg.dead_after_ns, .io = &io, .ctx = n};
+	const struct kv_replica *meta = n->list[0]->replica;
+	struct paxos_status s;
+	paxos_ballot reign;
+
+	kv_replica_status(meta, env_mono_ns(n->env), &s);
+	reign = kv_replica_serving(meta) ? s.ballot : 0;
+	if (reign != n->steward_reign) {
+		kv_steward_free(n->steward);
+		n->steward = reign ? kv_steward_new(&cfg, env_mono_ns(n->env)) : NULL;
+		n->steward_reign = reign;
+	}
+	return n->steward;
+}
+
+uint64_t kv__steward_tick(struct kv_node *n)
+{
+	return steward(n) ? kv_steward_tick(n->steward, env_mono_ns(n->env)) : UINT64_MAX;
+}
+
+/* ---- KV_STEER ---- */
+
+static void redirect(struct kv_node *n, const struct kv_caller *c)
+{
+	const struct kv_members *meta = &n->roster.groups[0].members;
+	const struct node_peer *p = kv__peer(n, kv__leader_of(n, 0));
+
+	if (!p || !p->up)
+		p = kv__peer(n, meta->ids[n->round[0]++ % meta->count]);
+	kv__answer(n, c, ERR_NOT_LEADER, 0,
+		   p && p->up ? slice_str(net_peer_address(p->net)) : (struct slice){0});
+}
+
+static int check_request(struct kv_node *n, struct slice body, struct kv_steer *q, struct msg *m)
+{
+	struct address parsed;
+
+	if (!n->has_layout)
+		return msg_set(m, ERR_NOT_READY, "%s", err_text(ERR_NOT_READY));
+	if (kv_steer_decode(body, q) != 0 ||
+	    (q->op == KV_STEER_JOIN && address_parse(q->address, &parsed, NULL) != 0))
+		return msg_set(m, ERR_PROTO, "%s", err_text(ERR_PROTO));
+	return kv_steer_check_cluster(&n->roster, q, m);
+}
+
+void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	struct msg m = {""};
+	struct kv_steer q;
+	int err = check_request(n, body, &q, &m);
+
+	if (!err && !steward(n)) {
+		redirect(n, c);
+		return;
+	}
+	if (!err) {
+		err = kv_steward_steer(n->steward, &q, env_mono_ns(n->env), &m);
+		kv__tend_soon(n);
+	}
+	if (err)
+		kv__answer_text(n, c, err, &m);
+	else
+		kv__answer_papers(n, c);
+}

@@ -1,0 +1,68 @@
+/* KV_STEER: what operators and joining nodes ask of the steward. Every request may be repeated.
+ *
+ * The answer to one that is granted carries the cluster's papers. The body of ERR_NOT_LEADER is the
+ * address to ask next, or empty. That of other errors is a sentence for people. */
+#ifndef PAXFS_KV_STEER_H
+#define PAXFS_KV_STEER_H
+
+#include "kv/roster/report.h"
+#include "kv/transport.h"
+
+#define KV_WITHOUT_MAX 64u
+
+enum kv_steer_op {
+	KV_STEER_JOIN,	   /* birth, boot, address, label; node, or 0 for a new id. Also at each start */
+	KV_STEER_FINISH,   /* without: puts KV_LEVEL in force; ERR_BUSY until it is */
+	KV_STEER_DRAIN,	   /* node */
+	KV_STEER_REPLACE,  /* node */
+	KV_STEER_RESUME,   /* node: ends a drain or a replacement */
+	KV_STEER_FORGET,   /* node */
+	KV_STEER_LEAD,	   /* group, node */
+	KV_STEER_MEMBERS,  /* group, members; the present ones undo a move */
+	KV_STEER_BALANCE,  /* number: 0 is off; 1 is on, and frees what operators have pinned */
+	KV_STEER_REPLICAS, /* number */
+};
+
+struct kv_steer {
+	enum kv_steer_op op;
+	uint8_t cluster[KV_CLUSTER_ID_SIZE]; /* zeros: whichever it is */
+	uint32_t node, group, number;
+	struct kv_members members;
+	uint32_t without[KV_WITHOUT_MAX], without_count;
+	uint64_t birth, boot;
+	char address[ADDRESS_SIZE_MAX];
+	char label[KV_LABEL_SIZE];
+};
+void kv_steer_encode(struct buf *out, const struct kv_steer *q);
+int kv_steer_decode(struct slice in, struct kv_steer *out); /* ERR_PROTO */
+
+struct kv_papers { /* also the answer to KV_PAPERS */
+	struct slice birth;  /* the kv_layout of the file `cluster` */
+	struct slice roster; /* kv_roster */
+};
+void kv_papers_encode(struct buf *out, const struct kv_papers *p);
+int kv_papers_decode(struct slice in, struct kv_papers *out); /* ERR_PROTO */
+
+struct kv_steer_route {
+	struct kv_transport *transport;
+	struct env *env;
+	const char *endpoints; /* "host:port,host:port", of any nodes */
+	uint64_t deadline_ns;  /* mono */
+};
+
+/* Blocks the fiber until the steward has granted @q, and gives the encoded papers. Else @m says why:
+ * ERR_UNREACHABLE, ERR_TIMEOUT (no steward, or it was busy until the deadline), ERR_UNSUPPORTED (an
+ * older program), ERR_NOT_READY, ERR_INTERRUPTED, or a refusal as of kv_steer_apply. */
+int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
+		  struct msg *m);
+
+int kv_steer_check_cluster(const struct kv_roster *r, const struct kv_steer *q,
+			   struct msg *m); /* ERR_IDENTITY */
+
+/* Changes @r as @q asks, but for its version; not for FINISH. Else @r is spoilt, and @m says why:
+ * ERR_NOT_FOUND (ids), ERR_INVAL, ERR_CONDITION (not in this state), ERR_NOSPACE, ERR_IDENTITY,
+ * ERR_BUSY (soon). */
+int kv_steer_apply(struct kv_roster *r, const struct kv_survey *s, const struct kv_steer *q,
+		   struct msg *m);
+
+#endif

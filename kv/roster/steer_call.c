@@ -1,0 +1,106 @@
+/* The way of a request to the steward: from any node to meta's leader. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "kv/roster/steer.h"
+#include "kv/wire.h"
+
+#define ATTEMPT_NS (1 * NS_PER_S)
+#define PAUSE_NS   (20 * NS_PER_MS)
+#define HOPS_MAX   4u /* then the next endpoint is asked */
+
+struct search {
+	const struct kv_steer_route *route;
+	const char *rest; /* of the endpoints */
+	char address[ADDRESS_SIZE_MAX];
+	unsigned hops;
+	int verdict; /* if the deadline came now */
+	struct msg *m;
+};
+
+static void next_endpoint(struct search *s)
+{
+	size_t len;
+
+	if (!*s->rest)
+		s->rest = s->route->endpoints;
+	len = strcspn(s->rest, ",");
+	snprintf(s->address, sizeof(s->address), "%.*s", (int)len, s->rest);
+	s->rest += len + (s->rest[len] == ',');
+	s->hops = 0;
+}
+
+static int ask(struct search *s, struct slice request, struct buf *reply, struct kv_envelope *e)
+{
+	struct kv_transport *t = s->route->transport;
+	int err = t->call(t, s->address, KV_STEER, &request, 1,
+			  env_mono_ns(s->route->env) + ATTEMPT_NS, reply);
+
+	if (!err)
+		err = kv_envelope_decode(buf_slice(reply), e);
+	if (err && s->verdict == ERR_UNREACHABLE)
+		msg_set(s->m, err, "%s: %s", s->address, err_text(err));
+	return err;
+}
+
+/* 0: ask again. */
+static int take_error(struct search *s, const struct kv_envelope *e)
+{
+	struct slice text = e->body.len ? e->body : slice_str(err_text(e->err));
+
+	switch (e->err) {
+	case ERR_NOT_LEADER:
+		s->verdict = msg_set(s->m, ERR_TIMEOUT, "group 0 has no leader: see `paxfs status`");
+		snprintf(s->address, sizeof(s->address), "%.*s", (int)text.len, (const char *)text.p);
+		if (e->body.len == 0 || ++s->hops > HOPS_MAX)
+			next_endpoint(s);
+		return 0;
+	case ERR_NOT_READY:
+		if (s->verdict == ERR_UNREACHABLE)
+			s->verdict = msg_set(s->m, e->err, "%s belongs to no cluster yet", s->address);
+		next_endpoint(s);
+		return 0;
+	case ERR_BUSY:
+		s->verdict = msg_set(s->m, ERR_TIMEOUT, "%.*s", (int)text.len, (const char *)text.p);
+		return 0;
+	case ERR_UNSUPPORTED:
+		return msg_set(s->m, e->err, "the node at %s runs an older paxfs: upgrade it first",
+			       s->address);
+	default:
+		return msg_set(s->m, e->err, "%.*s", (int)text.len, (const char *)text.p);
+	}
+}
+
+static int search(struct search *s, struct slice request, struct buf *reply, struct buf *papers)
+{
+	struct kv_envelope e;
+	int err;
+
+	next_endpoint(s);
+	do {
+		if (ask(s, request, reply, &e) != 0)
+			next_endpoint(s);
+		else if (e.err == 0)
+			return buf_set(papers, e.body) ? msg_set(s->m, ERR_NOMEM, "out of memory") : 0;
+		else if ((err = take_error(s, &e)) != 0)
+			return err;
+		if (fiber_sleep(PAUSE_NS) != 0)
+			return msg_set(s->m, ERR_INTERRUPTED, "interrupted");
+	} while (env_mono_ns(s->route->env) < s->route->deadline_ns);
+	return s->verdict;
+}
+
+int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
+		  struct msg *m)
+{
+	struct search s = {.route = route, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
+	struct buf request = BUF_INIT, reply = BUF_INIT;
+	int err;
+
+	kv_steer_encode(&request, q);
+	buf_must(&request);
+	err = search(&s, buf_slice(&request), &reply, papers);
+	buf_release(&request);
+	buf_release(&reply);
+	return err;
+}

@@ -1,0 +1,49 @@
+/* Shared inside kv/roster/steward*.c only. */
+#ifndef PAXFS_KV_STEWARD_INTERNAL_H
+#define PAXFS_KV_STEWARD_INTERNAL_H
+
+#include "base/check.h"
+#include "base/err.h"
+#include "kv/roster/steward.h"
+
+struct steward_node {
+	struct kv_report report; /* the last one */
+	uint64_t heard_ns;	 /* of it; before the first, when the steward met the node */
+	uint64_t polled_ns;
+	bool passed_over; /* by `upgrade --finish --without` */
+};
+
+struct steward_group {
+	uint64_t end, end_ns; /* the leader's chosen index, a moment ago */
+	uint64_t rest_ns, rest_until_ns;
+	uint32_t heir; /* who was last to become its leader */
+};
+
+struct kv_steward {
+	struct kv_steward_config cfg;
+	uint64_t now_ns;
+	uint64_t proposed;	/* the version that is on its way through the log */
+	uint64_t asked_ns;	/* when an operator last wanted to finish the upgrade */
+	uint32_t handing;	/* the group whose hand-over is awaited, */
+	uint64_t handing_until_ns; /* or 0 */
+	struct kv_survey survey;
+	struct steward_node nodes[NODES_MAX];
+	struct steward_group groups[GROUPS_MAX];
+};
+
+/* ---- steward.c ---- */
+void steward__note(struct kv_steward *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+uint64_t steward__silence(const struct kv_steward *s, uint32_t node);
+bool steward__has_overview(const struct kv_steward *s); /* who has not reported is silent */
+
+/* ---- steward_move.c; @next is the roster to be proposed ---- */
+const struct kv_group_report *steward__newest(const struct kv_steward *s, uint32_t group); /* or NULL */
+void steward__order_change(struct kv_steward *s, uint32_t group, const struct kv_members *to);
+void steward__drive(struct kv_steward *s, struct kv_roster *next, uint32_t group);
+void steward__plan(struct kv_steward *s, struct kv_roster *next);
+
+/* ---- steward_finish.c ---- */
+int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct msg *m);
+void steward__finish(struct kv_steward *s, struct kv_roster *next);
+
+#endif

@@ -1,0 +1,266 @@
+/* Real nodes join, leave and move, while a client that knew only the first ones counts in two groups. */
+#include <stdio.h>
+
+#include "base/bytes.h"
+#include "base/err.h"
+#include "kv/roster/steer.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_fixture.h"
+
+#define GROUPS 2u
+
+static struct kvf f;
+static struct kv_roster roster;
+static struct msg refusal;
+static struct {
+	struct kv_client *client;
+	uint64_t count;
+	bool stop, stopped;
+} writer;
+
+/* ---- the writer ---- */
+
+static void count_on(void *arg)
+{
+	static const uint8_t zero[8];
+	uint8_t key[64];
+
+	(void)arg;
+	for (; !writer.stop; writer.count++) {
+		struct txn_mini m;
+		struct txn_result r;
+
+		txn_mini_init(&m);
+		txn_result_init(&r);
+		for (uint32_t g = 1; g <= GROUPS; g++) {
+			if (writer.count == 0)
+				txn_put(&m, kvf_key(&f, g, "n", key), slice_of(zero, sizeof(zero)));
+			else
+				txn_add(&m, kvf_key(&f, g, "n", key),
+					(struct txn_field){.width = 8}, 1, true);
+		}
+		CHECK_OK(txn_exec(kv_client_executor(writer.client), &m, &r));
+		CHECK_TRUE(r.numbers[0] == writer.count && r.numbers[1] == writer.count);
+		txn_result_release(&r);
+		txn_mini_release(&m);
+		(void)fiber_sleep(10 * NS_PER_MS);
+	}
+	writer.stopped = true;
+}
+
+static bool has_counted(struct kvf *k, void *ctx)
+{
+	(void)k;
+	writer.stop |= writer.count > *(uint64_t *)ctx + 1;
+	return writer.stopped;
+}
+
+/* ---- the operator ---- */
+
+static int steer(uint32_t via, struct kv_steer q)
+{
+	struct env *env = loop_env(f.loop);
+	struct kv_steer_route route = {f.transport, env, f.nodes[via].address,
+				       env_mono_ns(env) + KVF_DEADLINE_NS};
+	struct buf papers = BUF_INIT;
+	int err = kv_steer_call(&route, &q, &papers, &refusal);
+
+	buf_release(&papers);
+	return err;
+}
+
+static bool read_roster(uint32_t from)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_papers p;
+	bool ok;
+
+	kv_roster_release(&roster);
+	ok = kvf_call(&f, from, KV_PAPERS, (struct slice){0}, NS_PER_S, &reply, NULL) == 0 &&
+	     kv_papers_decode(buf_slice(&reply), &p) == 0 && kv_roster_decode(p.roster, &roster) == 0;
+	buf_release(&reply);
+	return ok;
+}
+
+static bool all_rest_on(struct kvf *k, void *ctx)
+{
+	const struct kv_members *m = ctx;
+	bool ok = read_roster(m->ids[0]);
+
+	(void)k;
+	for (uint32_t g = 0; ok && g <= GROUPS; g++)
+		ok = roster.groups[g].move == KV_MOVE_STEADY &&
+		     kv_members_same(&roster.groups[g].members, m);
+	return ok;
+}
+
+static bool is_empty(struct kvf *k, void *ctx)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_report r = {0};
+	bool ok = kvf_call(k, *(uint32_t *)ctx, KV_REPORT, (struct slice){0}, NS_PER_S, &reply,
+			   NULL) == 0 &&
+		  kv_report_decode(buf_slice(&reply), &r) == 0;
+
+	for (uint32_t g = 0; g < r.group_count; g++)
+		ok = ok && r.groups[g].holds == KV_HOLDS_NOTHING;
+	kv_report_release(&r);
+	buf_release(&reply);
+	return ok;
+}
+
+static bool is_listed(struct kvf *k, void *ctx)
+{
+	const struct kvf_node *n = ctx;
+	const struct kv_roster_node *listed = read_roster(n->id) ? kv_roster_node(&roster, n->id) : NULL;
+
+	(void)k;
+	return listed && strcmp(listed->address, n->address) == 0;
+}
+
+static void join(uint32_t id, uint32_t via)
+{
+	char dir[sizeof(f.nodes[id].dir)] = "";
+
+	f.count = id;
+	f.nodes[id].id = id;
+	snprintf(dir, sizeof(dir), "%s/n%u", f.root, id);
+	memcpy(f.nodes[id].dir, dir, sizeof(dir));
+	f.cfg.join = f.nodes[via].address;
+	CHECK_OK(kvf_start(&f, id));
+	f.cfg.join = NULL;
+	CHECK_TRUE(kvf_wait(&f, is_listed, &f.nodes[id]));
+}
+
+static void move_all(struct kv_members to)
+{
+	for (uint32_t g = 0; g <= GROUPS; g++)
+		CHECK_OK(steer(to.ids[0],
+			       (struct kv_steer){KV_STEER_MEMBERS, .group = g, .members = to}));
+	CHECK_TRUE(kvf_wait(&f, all_rest_on, &to));
+}
+
+static void begin(void)
+{
+	struct kv_client_config cfg = {.endpoints = f.nodes[1].address,
+				       .transport = f.transport,
+				       .env = loop_env(f.loop),
+				       .fibers = loop_fibers(f.loop),
+				       .timeout_ns = KVF_DEADLINE_NS,
+				       .session = true};
+
+	memset(&writer, 0, sizeof(writer));
+	CHECK_OK(kvf_init(&f, GROUPS, f.count));
+	CHECK_OK(kv_client_open(&cfg, &writer.client, NULL));
+	CHECK_OK(fiber_start(cfg.fibers, count_on, NULL));
+	CHECK_ERR(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}), ERR_CONDITION);
+	CHECK_OK(steer(1, (struct kv_steer){.op = KV_STEER_FINISH}));
+	CHECK_OK(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}));
+}
+
+static void end(void)
+{
+	CHECK_TRUE(kvf_wait(&f, has_counted, &(uint64_t){writer.count}));
+	kv_client_close(writer.client);
+	kv_roster_release(&roster);
+}
+
+/* ---- stories ---- */
+
+static void grow_story(struct kvf *k)
+{
+	begin();
+	CHECK_ERR(steer(1, (struct kv_steer){KV_STEER_DRAIN, .node = 1}), ERR_CONDITION);
+	join(2, 1);
+	join(3, 2);
+	CHECK_TRUE(kvf_wait(k, all_rest_on, &(struct kv_members){3, {1, 2, 3}}));
+	join(4, 3);
+	CHECK_ERR(steer(4, (struct kv_steer){KV_STEER_FORGET, .node = 1}), ERR_CONDITION);
+	CHECK_OK(steer(4, (struct kv_steer){KV_STEER_DRAIN, .node = 1}));
+	CHECK_TRUE(kvf_wait(k, is_empty, &(uint32_t){1}));
+	CHECK_OK(steer(4, (struct kv_steer){KV_STEER_FORGET, .node = 1}));
+	kvf_kill(k, 1);
+	kvf_kill(k, 2);
+	end();
+}
+
+static void return_story(struct kvf *k)
+{
+	begin();
+	join(4, 1);
+	move_all((struct kv_members){1, {4}});
+	CHECK_TRUE(kvf_wait(k, is_empty, &(uint32_t){1}));
+	kvf_kill_all(k);
+	kvf_start_all(k);
+	move_all((struct kv_members){3, {1, 2, 3}});
+	kvf_kill(k, 4);
+	kvf_kill(k, 3);
+	end();
+}
+
+static void dead_story(struct kvf *k)
+{
+	begin();
+	join(4, 1);
+	kvf_kill(k, 2);
+	CHECK_TRUE(kvf_wait(k, all_rest_on, &(struct kv_members){3, {1, 3, 4}}));
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_TRUE(kvf_wait(k, is_empty, &(uint32_t){2}));
+	end();
+}
+
+static void address_story(struct kvf *k)
+{
+	begin();
+	for (uint32_t id = 2; id <= 3; id++) {
+		kvf_kill(k, id);
+		snprintf(k->nodes[id].address, sizeof(k->nodes[id].address), "127.0.0.%u:0", id);
+	}
+	for (uint32_t id = 2; id <= 3; id++) {
+		CHECK_OK(kvf_start(k, id));
+		CHECK_TRUE(kvf_wait(k, is_listed, &k->nodes[id]));
+	}
+	move_all((struct kv_members){1, {3}});
+	end();
+}
+
+static void tell(unsigned nodes, void (*story)(struct kvf *k))
+{
+	struct kv_node_config cfg;
+
+	kv_node_config_default(&cfg);
+	if (story == dead_story)
+		cfg.dead_after_ns = NS_PER_S;
+	kvf_open(&f, nodes, &cfg);
+	kvf_run(&f, story);
+	kvf_close(&f);
+}
+
+static void one_node_grows_to_three_and_leaves(void)
+{
+	tell(1, grow_story);
+}
+
+static void groups_leave_all_their_nodes_and_return(void)
+{
+	tell(3, return_story);
+}
+
+static void a_dead_node_is_replaced_and_empties_itself(void)
+{
+	tell(3, dead_story);
+}
+
+static void nodes_start_at_other_addresses(void)
+{
+	tell(3, address_story);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(one_node_grows_to_three_and_leaves),
+	CHECK_TEST(groups_leave_all_their_nodes_and_return),
+	CHECK_TEST(a_dead_node_is_replaced_and_empties_itself),
+	CHECK_TEST(nodes_start_at_other_addresses),
+};
+
+CHECK_MAIN(tests)

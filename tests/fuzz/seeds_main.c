@@ -9,6 +9,7 @@
 #include "kv/layout.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/snapshot_wire.h"
+#include "kv/roster/steer.h"
 #include "kv/wire.h"
 #include "net/net.h"
 #include "tests/fuzz/fuzz_txn.h"
@@ -312,6 +313,53 @@ static void leases(void)
 	seed_text("kv_leased", -1, "\x12\x29\x31\x39\x82\x33\x0c\x47\x42\x06\x62\x43");
 }
 
+/* A moment later. Releases @item. */
+static void add_timed(struct buf *b, struct buf *item)
+{
+	buf_add_u8(b, 1);
+	fuzz_put_item(b, buf_slice(item));
+	buf_release(item);
+}
+
+static void add_reports(struct buf *b, uint64_t epoch, struct kv_members members)
+{
+	for (uint32_t id = 1; id <= 4; id++) {
+		struct kv_group_report g = {KV_HOLDS_STATE, .epoch = epoch, .members = members,
+					    .settled = true, .serving = id == 1};
+		struct kv_report r = {KV_LEVEL,		 id,	       .roster_version = 9,
+				      .roster_saved = 9, .groups = &g, .group_count = 1};
+		struct buf item = BUF_INIT;
+
+		kv_report_encode(&item, &r);
+		add_timed(b, &item);
+	}
+}
+
+static void rosters(void)
+{
+	struct kv_roster_node nodes[] = {
+		{1, .address = "a"}, {2, .address = "b"}, {3, .address = "c"}, {4, .address = "d"}};
+	struct kv_roster_group g = {.epoch = 2, .members = {3, {1, 2, 3}}};
+	struct kv_roster r = {.version = 3, .replicas = 3, .balance = true, nodes, 4, &g, 1};
+
+	for (unsigned op = KV_STEER_JOIN; op <= KV_STEER_REPLICAS; op++) {
+		struct kv_steer q = {op,	  .node = 3,
+				     .number = 1, .members = {3, {1, 2, 4}},
+				     .birth = 1,  .address = "e"};
+		struct buf b = BUF_INIT, item = BUF_INIT;
+
+		r.level = op == KV_STEER_FINISH ? 1 : KV_LEVEL;
+		kv_roster_encode(&item, &r);
+		fuzz_put_item(&b, buf_slice(&item));
+		add_reports(&b, 2, g.members);
+		buf_reset(&item);
+		kv_steer_encode(&item, &q);
+		add_timed(&b, &item);
+		add_reports(&b, 3, q.members);
+		seed("kv_roster", -1, &b);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	if (argc != 2) {
@@ -330,5 +378,6 @@ int main(int argc, char **argv)
 	texts();
 	files();
 	leases();
+	rosters();
 	return 0;
 }

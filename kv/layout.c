@@ -61,6 +61,7 @@ struct candidate { /* a node, while members are dealt out */
 	uint32_t firsts;       /* successions in which it comes first */
 	uint64_t score;	       /* for the group at hand */
 	bool member;	       /* of the group at hand */
+	bool has_meta;
 };
 
 /* Spreads (group, node) over 64 bits. */
@@ -70,11 +71,14 @@ static uint64_t mix(uint64_t x)
 }
 
 /* Rendezvous hashing with a bound: among the least loaded, the highest score. Taking the least loaded
- * each time keeps all loads within one of each other. */
+ * each time keeps all loads within one of each other. Meta is nearly idle, so its members take the
+ * odd replicas. */
 static bool member_before(const struct candidate *a, const struct candidate *b)
 {
 	if (a->load != b->load)
 		return a->load < b->load;
+	if (a->has_meta != b->has_meta)
+		return a->has_meta;
 	return a->score > b->score;
 }
 
@@ -102,6 +106,7 @@ static void deal_members(struct kv_layout_group *g, struct candidate *c, uint32_
 				best = &c[i];
 		CHECK(best != NULL); /* replicas <= n */
 		best->member = true;
+		best->has_meta |= g->id == 0;
 		best->load++;
 		g->members[k] = best->id;
 		if (!first || first_before(best, first))

@@ -5,8 +5,9 @@
 
 #include "kv/roster/plan.h"
 
-#define PLAN_TRANSFERS_MAX 2u /* a node that sends or receives so many snapshots begins no other   \
-			       */
+#define PLAN_TRANSFERS_MAX                                                                         \
+	2u /* a node that sends or receives so many snapshots begins no other                      \
+	    */
 
 enum plan_health {		 /* of a member, from best to worst */
 		   PLAN_FIT,	 /* it may become leader */
@@ -28,6 +29,7 @@ struct plan_node {
 
 	/* counted by plan__tally() */
 	uint32_t replicas; /* after the moves under way */
+	bool has_meta;
 	uint32_t leads;	   /* calm data groups */
 	uint32_t may_lead; /* other data groups of which it is a member */
 	double load;	   /* calls a second to the groups that it leads */

@@ -132,8 +132,7 @@ static void draw_group(struct plan *p, uint32_t id)
 		if (!x)
 			continue;
 		g->bytes = x->bytes > g->bytes ? x->bytes : g->bytes;
-		g->load +=
-			(double)x->load; /* a former leader has served a part of the last seconds */
+		g->load += (double)x->load;
 	}
 	for (uint32_t i = 0; i < g->members.count; i++)
 		g->health[i] = examine(p, g, g->members.ids[i]);
@@ -186,6 +185,7 @@ void plan__tally(struct plan *p)
 	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
 		n->replicas = n->leads = n->may_lead = 0;
 		n->load = 0;
+		n->has_meta = kv_members_have(&p->groups[0].members, n->id);
 	}
 	for (const struct plan_group *g = p->groups; g < p->groups_end; g++) {
 		for (uint32_t i = 0; i < g->members.count; i++) {

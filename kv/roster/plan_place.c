@@ -1,5 +1,6 @@
 /* Where replicas go. The imbalance is the sum of replicas^2 / weight over all nodes; it is least
- * when replicas are proportional to weights. */
+ * when replicas are proportional to weights. Meta is small and nearly idle: it counts half, and
+ * stays. */
 #include <stdlib.h>
 
 #include "base/mem.h"
@@ -14,13 +15,13 @@
 
 double plan__fullness(const struct plan_node *n)
 {
-	return (2.0 * n->replicas - 1) / n->weight;
+	return (2.0 * n->replicas - n->has_meta - 1) / n->weight;
 }
 
 /* By how much one more replica would add to the imbalance. */
 static double price(const struct plan_node *n)
 {
-	return (2.0 * n->replicas + 1) / n->weight;
+	return (2.0 * n->replicas - n->has_meta + 1) / n->weight;
 }
 
 /* For 0 < @x < 1. Unlike the C library's, it gives the same bits everywhere. */
@@ -288,12 +289,12 @@ static bool fill(const struct plan *p, const struct market *k, const struct plan
 			break;
 		if (plan__clashes(p, &g->members, x->at, to) > x->clashes)
 			continue;
-		if (!can_join(p, g, &g->members, to))
+		if (g->id == 0 || !can_join(p, g, &g->members, to))
 			continue;
 		fullest = x->fullness;
 		if (!g->calm || busy(p->node[g->leader]))
 			continue;
-		liking = g->id == 0 ? 0 : score(g, to) / score(g, x->node); /* meta moves last */
+		liking = score(g, to) / score(g, x->node);
 		if (liking > highest && move(p, x, to->id, out)) {
 			highest = liking;
 			from = x->node;

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos fs shared day failover (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost fs shared day failover (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -12,6 +12,7 @@ usage() {
 		kv        durable puts and linearizable gets, 1, 32 and 256 clients
 		txn       transactions over 1 and 2 groups
 		paxos     puts and gets with batching, pipelining, stable leader or leases switched off
+		cost      CPU time and events for each call, on one and three nodes
 		fs        the file system, beside the other PEERS, with FSBENCH_DIR/compare.sh
 		shared    two mounts create and stat in one directory
 		day       npm ci and dpkg -x, beside the other PEERS
@@ -21,14 +22,14 @@ usage() {
 		BUILD        build directory (build); PAXFS: the binary (BUILD/paxfs)
 		WORK         where stores keep their data (a directory below \${TMPDIR:-/tmp}): a real disk
 		OUT          where figures go, "name value unit" a line (BUILD/bench)
-		SECONDS_EACH length of a kv, txn, paxos or shared measurement (5)
+		SECONDS_EACH length of a kv, txn, paxos, cost or shared measurement (5)
 		NODES        servers (3); DATA_GROUPS: Paxos groups for data (4)
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		FSBENCH_DIR  the file system benchmark (../shared/bench beside this tree)
 		PEERS        "ext4 paxfs": any of FSBENCH_DIR/peers, which may install packages;
 		             paxfs-timeouts (-o entry_timeout=1,attr_timeout=1); paxfs-other
 		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared compares with
-		REPS         rounds of paxos, fs, shared and day (1); SCALE: of the counts of fs (1)
+		REPS         rounds of paxos, cost, fs, shared and day (1); SCALE: of the counts of fs (1)
 		SHARED_STATS stats for each create ("1 4 32")
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after 5
@@ -299,6 +300,8 @@ section_failover() {
 
 # shellcheck source=bench/paxos.sh
 . "$here/paxos.sh"
+# shellcheck source=bench/cost.sh
+. "$here/cost.sh"
 # shellcheck source=bench/shared.sh
 . "$here/shared.sh"
 # shellcheck source=bench/day.sh
@@ -311,11 +314,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos fs shared day failover)
+	sections=(kv txn paxos cost fs shared day failover)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | fs | shared | day | failover) ;;
+	kv | txn | paxos | cost | fs | shared | day | failover) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -338,6 +341,7 @@ for s in "${sections[@]}"; do
 	kv) section_kv ;;
 	txn) section_txn ;;
 	paxos) section_paxos ;;
+	cost) section_cost ;;
 	fs) section_fs ;;
 	shared) section_shared ;;
 	day) section_day ;;

@@ -19,7 +19,7 @@ if [ "$(id -u)" -ne 0 ]; then
 	echo "(lint, unit, paper and scenario tests need no root, unless packages are missing.)"
 fi
 part deps ./deps.sh || { parts_end || exit 1; }
-part build "${make_part[@]}" all tests helpers "$BUILD/paxfs-sim" || { parts_end || exit 1; }
+part build "${make_part[@]}" all tests helpers "$BUILD"/paxfs-{sim,scale} || { parts_end || exit 1; }
 
 # Tests on mounts mostly wait. Beside them runs what needs processors: tests of the code, some of which have
 # deadlines, before what may take any time.

@@ -6,7 +6,7 @@
 
 #define NOISE 1.5 /* 1.2 / 0.8 */
 #define LOAD_HEAVY                                                                                 \
-	24000.0 /* calls a second; more than one caller makes who waits for each answer */
+	24000.0 /* calls a second; more than a single caller makes through a mount */
 #define LOAD_LIGHT (LOAD_HEAVY / NOISE)
 #define LOAD_RATIO                                                                                 \
 	2.0 /* between the load that a node keeps and that of the node that relieves it */

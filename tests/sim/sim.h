@@ -120,6 +120,25 @@ void sim_sleep(uint64_t ns); /* of world time */
 void sim_park_until(uint64_t at_ns);
 void sim_unpark(struct sim_thread *t, uint64_t at_ns); /* it runs at @at_ns or earlier */
 
+/* ---- what takes time on a real machine ---- */
+
+enum sim_work {
+	SIM_WORK_PARK,	  /* the running thread is about to wait */
+	SIM_WORK_WAKE,	  /* it has waited */
+	SIM_WORK_SEND,	  /* it is about to write these frames to a socket */
+	SIM_WORK_RECEIVE, /* it is about to handle these bytes from a socket */
+	SIM_WORK_SYNC,	  /* it is about to write these bytes to the log */
+};
+
+/* NULL unless the program has a cost model (scale/). It may let time pass, but not at PARK. */
+__attribute__((weak)) void sim_meter(enum sim_work work, const void *p, size_t len);
+
+static inline void sim_work(enum sim_work work, const void *p, size_t len)
+{
+	if (sim_meter)
+		sim_meter(work, p, len);
+}
+
 /* ---- faults, counted by kind ---- */
 
 #define SIM_FAULTS(X)                                                                               \

@@ -249,6 +249,7 @@ static int log_pwrite_sync(struct wal_file *file, const void *p, size_t len, uin
 	CHECK(((uintptr_t)p | len | offset) % d->block == 0);
 	check_alone(d, f->name, offset, len);
 	sim_hash(at, sizeof(at));
+	sim_work(SIM_WORK_SYNC, p, len);
 	op = sim_disk__begin(d, SIM_OP_WRITE, f->name, offset, p, len);
 	sim_disk__wait(d, 1);
 	if (sim_disk__fails(d, "a write")) {

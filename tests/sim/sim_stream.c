@@ -179,6 +179,7 @@ static void take_bytes(struct stream *s, struct slice bytes)
 		buf_add(&s->in, bytes.p, bytes.len);
 		bytes = buf_slice(&s->in);
 	}
+	sim_work(SIM_WORK_RECEIVE, bytes.p, bytes.len);
 	net_stat_add(NET_STAT_BYTES_IN, bytes.len);
 	taken = s->ops->on_bytes(s->ctx, bytes, &want);
 	if (taken < 0) {
@@ -489,6 +490,7 @@ static void send_all(struct stream *s)
 	if (s->out.len == 0)
 		return;
 	buf_move(&out, &s->out);
+	sim_work(SIM_WORK_SEND, out.data, out.len);
 	net_stat_add(NET_STAT_BYTES_OUT, out.len);
 	sim_hash(out.data + 4, 4); /* its first frame's CRC */
 	if (sim_chance(faults.break_ppm)) {

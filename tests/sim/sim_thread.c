@@ -197,7 +197,9 @@ void sim_park_until(uint64_t at_ns)
 	t->scheduled = false;
 	if (at_ns != UINT64_MAX)
 		wake_at(t, at_ns);
+	sim_work(SIM_WORK_PARK, NULL, 0);
 	switch_back();
+	sim_work(SIM_WORK_WAKE, NULL, 0);
 	t->token = false;
 }
 

@@ -12,11 +12,11 @@ FIXED=${FIXED:-300}
 passed=0
 failed=0
 
-# run OPTION...: adds what it says to the sums; its lines are indented.
-run() {
+# count COMMAND...: adds what it says to the sums; its lines are indented.
+count() {
 	local out line
 
-	out=$("$BUILD/paxfs-sim" --quiet "$@" 2>&1) || true
+	out=$("$@" 2>&1) || true
 	line=$(tail -1 <<<"$out")
 	sed '$d' <<<"$out" | sed 's/^/  /'
 	if [[ $line =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
@@ -26,6 +26,10 @@ run() {
 		echo "  $line"
 		failed=$((failed + 1))
 	fi
+}
+
+run() {
+	count "$BUILD/paxfs-sim" --quiet "$@"
 }
 
 echo "seeds that once showed something"
@@ -38,5 +42,7 @@ echo "fixed seeds"
 run --from 1 --seeds "$FIXED" --jobs "$JOBS"
 echo "attacks on leases"
 run --load leases --from 1 --seeds 20 --jobs "$JOBS"
+echo "the cost model"
+count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

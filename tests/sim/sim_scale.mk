@@ -1,0 +1,15 @@
+# The cost model: the simulator's world without its faults and checks; see scale/README.md.
+SCALE_SRC := $(wildcard tests/sim/scale/*.c) $(SIM_DISK_SRC) \
+	$(patsubst %,tests/sim/sim_%.c,world thread clock loop stream logger)
+SCALE_WRAP := $(filter pthread_%,$(SIM_WRAP)) malloc_trim clock_gettime mkdir getpid fopen \
+	tsm_begin_entry tsm_apply tsm_read kv_apply_run
+
+$(BUILD)/paxfs-scale: $(SCALE_SRC:%.c=$(BUILD)/%.o) $(call libs_of,kv_node) $(BUILD)/libkv_client.a
+	$(call LINK,$(foreach w,$(SCALE_WRAP),-Xlinker --wrap=$(w)))
+
+.PHONY: sim-scale
+COSTS ?= tests/sim/scale/measured.txt
+sim-scale: $(BUILD)/paxfs-scale ## Predict the throughput of 16 nodes (COSTS=file of `bench/run.sh cost`)
+	@$(BUILD)/paxfs-scale $(COSTS)
+
+sim-test: $(BUILD)/paxfs-scale

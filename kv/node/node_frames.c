@@ -118,27 +118,6 @@ static void hand_over(struct kv_node *n, struct node_group *g, const struct kv_c
 	answer_err(n, c, 0);
 }
 
-/* Clients of level 1 fetch the layout only when a reply says ERR_WRONG_SHARD. A read may be repeated at
- * no risk, so one gets that reply after each change, and now and then from a node without the group. */
-static bool sends_for_layout(struct kv_node *n, const struct kv_caller *c, bool held, uint64_t now_ns)
-{
-	struct node_conn *conn = NULL;
-	struct buf reply = BUF_INIT;
-
-	if (c->type != KV_READ || n->roster.level < 2)
-		return false;
-	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
-	if (!conn || (held && conn->layout_told == n->layout.version) ||
-	    now_ns - conn->told_ns < KV_HINT_NS)
-		return false;
-	conn->layout_told = n->layout.version;
-	conn->told_ns = now_ns;
-	tsm_reply_encode_error(&reply, ERR_WRONG_SHARD);
-	kv__answer(n, c, buf_ok(&reply) ? 0 : ERR_BUSY, 0, buf_slice(&reply));
-	buf_release(&reply);
-	return true;
-}
-
 static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct kv_time t = kv__now(n);
@@ -150,7 +129,7 @@ static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct s
 		return;
 	}
 	g = n->groups[q.group];
-	if (sends_for_layout(n, c, g != NULL, t.mono_ns))
+	if (kv__nudge(n, c, &q))
 		return;
 	if (!n->has_layout || !g) {
 		kv__answer(n, c, n->has_layout ? ERR_NO_GROUP : ERR_NOT_READY, n->hint[q.group],
@@ -307,7 +286,8 @@ static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 		struct node_group *g = n->groups[m.group];
 		struct kv_time t = kv__now(n);
 
-		p->heard_ns = t.mono_ns;
+		if (m.type == PAXOS_LEARN_REQUEST)
+			kv__source_asked(g, m.from, m.first);
 		kv__note_ack(n, p, c->boot, &m);
 		kv_replica_message(g->replica, &m, &t);
 		kv__touch(g);

@@ -37,6 +37,27 @@ static bool has_learners(const struct kv_node *n, uint32_t group)
 	return n->groups[group] && n->roster.groups[group].move != KV_MOVE_STEADY;
 }
 
+/* A group's part never shrinks while it moves: its learner and its writers have counted on it. */
+static void share_among_movers(struct kv_node *n, uint32_t moving)
+{
+	uint64_t left = n->cfg.log_bytes / 8 * LEARNER_EIGHTHS, fair = left / (moving > 2 ? moving : 2);
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		if (!has_learners(n, i))
+			n->list[i]->move_bytes = 0;
+		left -= n->list[i]->move_bytes;
+	}
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		uint64_t *bytes = &n->list[i]->move_bytes;
+
+		if (has_learners(n, i) && *bytes < fair) {
+			left += *bytes;
+			*bytes = left < fair ? left : fair;
+			left -= *bytes;
+		}
+	}
+}
+
 void kv__groups_share(struct kv_node *n)
 {
 	uint32_t held = 0, moving = 0;
@@ -45,14 +66,14 @@ void kv__groups_share(struct kv_node *n)
 		held += n->groups[i] != NULL;
 		moving += has_learners(n, i);
 	}
+	share_among_movers(n, moving);
 	for (uint32_t i = 0; held > 0 && i < n->group_count; i++) {
 		struct kv_replica_shares s = {.retain_bytes = n->cfg.retain_bytes,
 					      .for_learners = has_learners(n, i)};
 
-		if (s.for_learners && moving > 0)
-			s.retain_bytes = n->cfg.log_bytes / 8 * LEARNER_EIGHTHS / moving;
-		else if (!s.retain_bytes)
+		if (!s.retain_bytes)
 			s.retain_bytes = n->cfg.log_bytes / (moving ? 8 : RETAINED_SHARE) / held;
+		s.retain_bytes += n->list[i]->move_bytes;
 		if (n->groups[i] && n->cfg.leases)
 			s.grants_max = n->cfg.grants_max / held;
 		n->list[i]->retain_bytes = s.retain_bytes;

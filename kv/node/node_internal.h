@@ -69,12 +69,14 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
 	uint64_t installed;	      /* see kv__installed_write */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
-	uint64_t retain_bytes;
+	uint64_t retain_bytes, move_bytes; /* of the log: in all, and for its learners */
+	uint64_t slow_until_ns;		   /* a learner is about to fall behind the log */
 
 	/* node_tend.c */
 	uint32_t source_turn;
 	bool has_rubbish; /* it has no state, but the engine may hold parts of one */
-	bool deleting, no_room;
+	bool retiring, deleting; /* until it has its tombstone; while the job for that runs */
+	bool no_room;
 	uint64_t flush_ticket;
 };
 
@@ -83,7 +85,6 @@ struct node_peer { /* another node of the roster */
 	uint32_t id;
 	struct net_peer *net; /* NULL: it is gone, or another node has its address */
 	char recorded[ADDRESS_SIZE_MAX]; /* its address in the roster; a greeting may name a newer one */
-	uint64_t heard_ns;
 	bool up;
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
@@ -112,6 +113,7 @@ struct kv_node {
 	bool connected; /* its groups run, and it has peers */
 	struct kv_layout birth, layout; /* the file `cluster`; what clients get */
 	struct kv_roster roster;
+	bool outgrown; /* nodes or members are not those of birth, or once were not */
 	struct buf birth_bytes, layout_bytes, roster_bytes;
 	uint64_t roster_saved, roster_saving;  /* versions */
 	struct node_group *groups[GROUPS_MAX]; /* by id; NULL: it has no state here */
@@ -227,6 +229,10 @@ bool kv__is_marked(const struct kv_node *n);
 void kv__roster_free(struct kv_node *n);
 void kv__answer_papers(struct kv_node *n, const struct kv_caller *c);
 
+/* ---- node_nudge.c ---- */
+/* True: it has answered the call, to make an older client fetch the layout. */
+bool kv__nudge(struct kv_node *n, const struct kv_caller *c, const struct kv_group_request *q);
+
 /* ---- node_tend.c ---- */
 void kv__tend_soon(struct kv_node *n);
 
@@ -308,7 +314,8 @@ void kv__source_init(struct kv_node *n);
 void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 void kv__source_free(struct kv_node *n); /* the background thread has ended */
 bool kv__source_close(struct node_group *g); /* ends its transfers; true: one is still being read */
-bool kv__source_slows(struct node_group *g); /* writers outrun a learner's snapshot */
+size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers outrun a learner */
+void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by a LEARN_REQUEST */
 uint64_t kv__fetch_copied(const struct node_group *g);
 void kv__fetch_cancel(struct node_group *g);
 void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);

@@ -154,14 +154,18 @@ void kv__peers_make(struct kv_node *n)
 	}
 }
 
-/* Has an active node taken its address? */
-static bool is_displaced(const struct kv_roster *r, const struct kv_roster_node *node)
+/* Has it left its address to an active node? */
+static bool is_displaced(const struct kv_node *n, const struct kv_roster_node *node)
 {
+	const struct kv_roster *r = &n->roster;
+	bool taken = false;
+
 	for (uint32_t i = 0; node->state != KV_NODE_ACTIVE && i < r->node_count; i++)
-		if (r->nodes[i].state == KV_NODE_ACTIVE &&
-		    strcmp(r->nodes[i].address, node->address) == 0)
-			return true;
-	return false;
+		taken |= r->nodes[i].state == KV_NODE_ACTIVE &&
+			 strcmp(r->nodes[i].address, node->address) == 0;
+	for (const struct node_conn *c = n->conns; taken && c; c = c->hh.next)
+		taken = c->peer != node->id;
+	return taken;
 }
 
 static bool is_gone(const struct kv_node *n, uint32_t id)
@@ -176,7 +180,7 @@ static void follow(struct node_peer *p)
 	const struct kv_node *n = p->node;
 	const struct kv_roster_node *node = kv_roster_node(&n->roster, p->id);
 
-	if (!node || is_gone(n, p->id) || is_gone(n, n->cfg.id) || is_displaced(&n->roster, node)) {
+	if (!node || is_gone(n, p->id) || is_gone(n, n->cfg.id) || is_displaced(n, node)) {
 		disconnect(p);
 		return;
 	}

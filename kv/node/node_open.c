@@ -47,7 +47,7 @@ void kv__open_client(struct kv_node *n, const struct kv_caller *c)
 		return;
 	}
 	FAILPOINT(session_open);
-	kv_replica_slow(meta->replica, false);
+	kv_replica_slow(meta->replica, 0);
 	kv_meta_key(&key, KV_KEY_CLIENTS);
 	err = buf_ok(&key) ? encode_add(buf_slice(&key), ++n->anonymous, t.wall_ns, &request)
 			   : ERR_NOMEM;

@@ -250,12 +250,14 @@ static void look_at_self(struct kv_node *n, const struct kv_hello *h)
 	}
 }
 
-/* A node that has moved is silent at its former address. */
-static bool is_twin(const struct node_peer *p, const struct node_conn *c, const struct kv_hello *h)
+/* The connection of another process that runs as the same node, at another address; or NULL. */
+static struct node_conn *twin_of(struct kv_node *n, const struct node_conn *c, const struct kv_hello *h)
 {
-	return c->address && p->up && h->boot != p->boot &&
-	       strcmp(c->address, net_peer_address(p->net)) != 0 &&
-	       env_mono_ns(p->node->env) - p->heard_ns < KV_HINT_NS;
+	for (struct node_conn *o = n->conns; o && c->address; o = o->hh.next)
+		if (o->peer == h->from && o->boot != h->boot && o->address &&
+		    strcmp(o->address, c->address) != 0)
+			return o;
+	return NULL;
 }
 
 /* NULL: welcome. */
@@ -276,7 +278,7 @@ static const char *objection(struct kv_node *n, const struct node_conn *c, const
 		return "it looked for another node here: an address in the layout is wrong";
 	if (p->birth && p->birth != h->birth)
 		return "it has lost its former data directory";
-	if (is_twin(p, c, h))
+	if (twin_of(n, c, h))
 		return "another process runs as that node";
 	return NULL;
 }

@@ -34,7 +34,7 @@ static void retired(struct kv_job *job)
 		return;
 	}
 	log_info("group=%u: its replica on this node is deleted", g->id);
-	g->has_rubbish = false;
+	g->has_rubbish = g->retiring = false;
 	g->stats = (struct kv_apply_stats){0};
 	kv_replica_durable(g->replica, job->applied, &t);
 }
@@ -49,7 +49,7 @@ static void retire(struct node_group *g, const struct kv_time *t)
 		return;
 	}
 	n->groups[g->id] = NULL;
-	g->has_rubbish = true;
+	g->has_rubbish = g->retiring = true;
 	kv_replica_retire(g->replica, t);
 	kv__touch(g);
 	if (kv__source_close(g) || t->mono_ns < g->fetch_after_ns)
@@ -95,7 +95,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 		return g->deleting;
 	kv_replica_status(g->replica, t->mono_ns, &s);
 	g->no_room &= placed && !s.member;
-	if ((held || g->has_rubbish) && is_obsolete(g, &s)) {
+	if (g->retiring || ((held || g->has_rubbish) && is_obsolete(g, &s))) {
 		retire(g, t);
 		return true;
 	}

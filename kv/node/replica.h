@@ -110,7 +110,8 @@ struct kv_replica_shares { /* of what the node's replicas have together */
 };
 void kv_replica_set_shares(struct kv_replica *r, const struct kv_replica_shares *s);
 void kv_replica_set_boot(struct kv_replica *r, uint64_t boot);
-void kv_replica_slow(struct kv_replica *r, bool slowed); /* commands that add data get ERR_BUSY */
+/* Commands of at least @bytes that add data get ERR_BUSY; 0: none do. */
+void kv_replica_slow(struct kv_replica *r, size_t bytes);
 /* These two do nothing unless it leads, and may fail later: the caller looks, and asks again. */
 void kv_replica_hand_to(struct kv_replica *r, uint32_t node, const struct kv_time *t);
 void kv_replica_change(struct kv_replica *r, const struct paxos_epoch *next, const struct kv_time *t);

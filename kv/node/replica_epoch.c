@@ -15,9 +15,9 @@ void kv_replica_set_shares(struct kv_replica *r, const struct kv_replica_shares 
 	r->grants_max = s->grants_max;
 }
 
-void kv_replica_slow(struct kv_replica *r, bool slowed)
+void kv_replica_slow(struct kv_replica *r, size_t bytes)
 {
-	r->slowed = slowed;
+	r->slowed_bytes = bytes;
 }
 
 void kv_replica_hand_to(struct kv_replica *r, uint32_t node, const struct kv_time *t)

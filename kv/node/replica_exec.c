@@ -142,7 +142,9 @@ static int cannot_take(struct kv_replica *r, size_t len, bool adds_data)
 		return ERR_AMNESIA;
 	if (!r->leading)
 		return ERR_NOT_LEADER;
-	if (queue_full(r, len) || HASH_COUNT(r->waits) >= KV_WAITS_MAX || (adds_data && r->slowed))
+	if (queue_full(r, len) || HASH_COUNT(r->waits) >= KV_WAITS_MAX)
+		return ERR_BUSY;
+	if (adds_data && r->slowed_bytes && len >= r->slowed_bytes)
 		return ERR_BUSY;
 	if (adds_data && !r->io->log_has_room(r->io_ctx, len))
 		return ERR_NOSPACE;

@@ -85,7 +85,8 @@ struct kv_replica {
 	bool started, leading, serving; /* leading: role; serving: as told to the apply side */
 	int refused;
 	char why[96];
-	bool dormant, slowed;
+	bool dormant;
+	size_t slowed_bytes;
 	struct paxos_epoch state_epoch; /* as of the last job */
 
 	/* log */

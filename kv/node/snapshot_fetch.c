@@ -171,10 +171,12 @@ static int finish(struct snapshot_fetch *f)
 {
 	struct kv_node *n = f->group->node;
 	int err = await_job(f);
+	uint64_t ticket = kv__flush_soon(n), until = env_mono_ns(n->env) + CALL_NS;
 
+	while (!err && n->flushes_begun < ticket && env_mono_ns(n->env) < until)
+		err = fiber_sleep(BACKOFF_NS_MIN); /* for the flush that runs */
 	if (err)
 		return err;
-	(void)kv__flush_soon(n);
 	f->job_out = true;
 	kv__installed_write(f->group, f->applied, work_done, f); /* behind that flush */
 	return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});

@@ -7,7 +7,10 @@
 #include "kv/node/node_internal.h"
 #include "kv/node/snapshot_wire.h"
 
-#define SLOWS_NS (300 * NS_PER_MS) /* writers wait so long for a learner's next request */
+#define SLOWS_NS    (300 * NS_PER_MS) /* writers wait so long for a learner's next request, */
+#define INSTALL_NS  (3 * NS_PER_S)    /* and so long while it installs the snapshot */
+#define LARGE_BYTES (16u * 1024u)     /* of a command; smaller ones are slowed last */
+#define LAG_SLOTS   16u
 
 struct snapshot_source {
 	TAILQ_ENTRY(snapshot_source) link;
@@ -18,6 +21,7 @@ struct snapshot_source {
 	uint64_t used_ns;
 	uint64_t log_bytes; /* of the group, when it began */
 	uint64_t sent;
+	bool all_sent;
 	struct kv_caller caller; /* while busy */
 	bool busy;		 /* the background thread has it */
 	bool dropped;		 /* to be closed when it comes back */
@@ -98,6 +102,7 @@ static void chunk_read(struct kv_work *w)
 	answer_chunk(s, &s->caller);
 	s->sent += s->chunk.len;
 	if (s->chunk.len == 0) {
+		s->all_sent = true;
 		s->group->snapshot_bytes = s->sent;
 		log_info("group=%u: snapshot of slot %llu for node %u: all sent", s->group->id,
 			 (unsigned long long)s->applied, s->peer);
@@ -143,9 +148,7 @@ static void make_room(struct kv_node *n)
 	struct snapshot_source *s, *best = NULL;
 
 	TAILQ_FOREACH(s, &n->sources, link) {
-		bool sent = s->reader && s->chunk.len == 0;
-
-		if (s->busy || (!sent && now - s->used_ns < KV_SNAPSHOT_ALONE_NS))
+		if (s->busy || (!s->all_sent && now - s->used_ns < KV_SNAPSHOT_ALONE_NS))
 			continue;
 		if (!best || s->used_ns < best->used_ns)
 			best = s;
@@ -162,11 +165,17 @@ static bool is_learner(const struct node_group *g, uint32_t peer)
 /* A learner copies from the leader, which alone can slow the writers. */
 static int check_learner(struct node_group *g, uint32_t peer)
 {
-	uint32_t leader = kv_replica_leader(g->replica, env_mono_ns(g->node->env));
+	const struct kv_roster_group *listed = &g->node->roster.groups[g->id];
+	struct paxos_status s;
 
-	if (!kv_roster_places(&g->node->roster.groups[g->id], peer))
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	if (!kv_roster_places(listed, peer))
 		return ERR_BUSY; /* its roster may be newer */
-	return leader && leader != g->node->cfg.id && leader != peer ? ERR_NOT_LEADER : 0;
+	if (s.leader && s.leader != g->node->cfg.id && s.leader != peer)
+		return ERR_NOT_LEADER;
+	if (s.epoch < listed->epoch || engine_applied(kv_apply_engine(g->apply)) < s.epoch_slot)
+		return ERR_BUSY; /* a state of an earlier epoch is of no use to it */
+	return 0;
 }
 
 static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
@@ -270,25 +279,43 @@ bool kv__source_close(struct node_group *g)
 	return busy;
 }
 
-/* The learner needs all entries behind its snapshot. Writers get a quarter of the kept log at once, and
- * half of it in step with the transfer. A learner that stops asking slows nobody. */
-bool kv__source_slows(struct node_group *g)
+/* The learner needs all entries behind its snapshot. Writers get a quarter of the kept log at once, half
+ * of it in step with the transfer, and an eighth for small commands. A silent learner slows nobody. */
+size_t kv__source_slows(struct node_group *g)
 {
-	uint64_t total = g->stats.bytes > g->snapshot_bytes ? g->stats.bytes : g->snapshot_bytes;
+	uint64_t total = g->stats.bytes > g->snapshot_bytes ? g->stats.bytes : g->snapshot_bytes, now;
 	const struct snapshot_source *s;
 	struct paxos_status status;
 
+	if (g->node->roster.groups[g->id].move != KV_MOVE_COPYING)
+		return 0;
+	now = env_mono_ns(g->node->env);
+	kv_replica_status(g->replica, now, &status);
 	TAILQ_FOREACH(s, &g->node->sources, link) {
-		uint64_t now = env_mono_ns(g->node->env);
-		double share = 0.25 + 0.5 * (double)s->sent / (double)(total + 1);
+		double allowed = 0.25 + 0.5 * (s->all_sent ? 1 : (double)s->sent / (double)(total + 1));
+		double used = (double)(status.log_bytes - s->log_bytes) / (double)(g->retain_bytes + 1);
 
-		if (s->group != g || now - s->used_ns > SLOWS_NS || !is_learner(g, s->peer))
-			continue;
-		kv_replica_status(g->replica, now, &status);
-		if ((double)(status.log_bytes - s->log_bytes) > share * (double)g->retain_bytes)
-			return true;
+		if (s->group == g && is_learner(g, s->peer) && used > allowed &&
+		    now - s->used_ns < (s->all_sent ? INSTALL_NS : SLOWS_NS))
+			return used > allowed + 0.125 ? 1 : LARGE_BYTES;
 	}
-	return false;
+	return now < g->slow_until_ns ? LARGE_BYTES : 0;
+}
+
+/* Behind its snapshot, a learner slows writers while it is in the older half of the log. */
+void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot)
+{
+	uint64_t now = env_mono_ns(g->node->env);
+	struct snapshot_source *s, *next;
+	struct paxos_status status;
+
+	kv_replica_status(g->replica, now, &status);
+	if (!is_learner(g, peer) || slot < status.log_start)
+		return;
+	TAILQ_FOREACH_SAFE(s, &g->node->sources, link, next)
+		if (s->group == g && s->peer == peer && s->all_sent)
+			source_end(s);
+	g->slow_until_ns = 2 * slot + LAG_SLOTS < status.log_start + status.commit ? now + SLOWS_NS : 0;
 }
 
 static void on_timer(struct env_timer *t)

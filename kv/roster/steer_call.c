@@ -7,6 +7,7 @@
 
 #define ATTEMPT_NS (1 * NS_PER_S)
 #define PAUSE_NS   (20 * NS_PER_MS)
+#define PAUSE_NS_MAX (500 * NS_PER_MS) /* without a steward, all nodes search at once */
 #define HOPS_MAX   4u /* then the next endpoint is asked */
 
 struct search {
@@ -14,6 +15,7 @@ struct search {
 	const char *rest; /* of the endpoints */
 	char address[ADDRESS_SIZE_MAX];
 	unsigned hops;
+	uint64_t pause_ns;
 	int verdict; /* if the deadline came now */
 	struct msg *m;
 };
@@ -61,6 +63,7 @@ static int take_error(struct search *s, const struct kv_envelope *e)
 		next_endpoint(s);
 		return 0;
 	case ERR_BUSY:
+		s->pause_ns = 0;
 		s->verdict = msg_set(s->m, ERR_TIMEOUT, "%.*s", (int)text.len, (const char *)text.p);
 		return 0;
 	case ERR_UNSUPPORTED:
@@ -84,7 +87,8 @@ static int search(struct search *s, struct slice request, struct buf *reply, str
 			return buf_set(papers, e.body) ? msg_set(s->m, ERR_NOMEM, "out of memory") : 0;
 		else if ((err = take_error(s, &e)) != 0)
 			return err;
-		if (fiber_sleep(PAUSE_NS) != 0)
+		s->pause_ns = s->pause_ns < PAUSE_NS_MAX ? s->pause_ns * 5 / 4 + PAUSE_NS : s->pause_ns;
+		if (fiber_sleep(s->pause_ns) != 0)
 			return msg_set(s->m, ERR_INTERRUPTED, "interrupted");
 	} while (env_mono_ns(s->route->env) < s->route->deadline_ns);
 	return s->verdict;

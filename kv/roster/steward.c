@@ -36,6 +36,21 @@ void steward__note(struct kv_steward *s, const char *fmt, ...)
 
 /* ---- the survey ---- */
 
+static void note_progress(struct steward_node *n, const struct kv_roster *roster, uint64_t now_ns)
+{
+	uint64_t copied = 0;
+	bool learns = false;
+
+	for (uint32_t i = 0; i < roster->group_count; i++) {
+		copied += n->report.groups[i].copied;
+		learns |= n->report.groups[i].holds != KV_HOLDS_STATE &&
+			  kv_members_have(&roster->groups[i].target, n->report.node);
+	}
+	if (!learns || copied != n->copied || n->copied_ns == 0)
+		n->copied_ns = now_ns;
+	n->copied = copied;
+}
+
 void kv_steward_report(struct kv_steward *s, struct kv_report *r, uint64_t now_ns)
 {
 	struct steward_node *n = &s->nodes[r->node];
@@ -48,6 +63,7 @@ void kv_steward_report(struct kv_steward *s, struct kv_report *r, uint64_t now_n
 	n->report = *r;
 	n->heard_ns = now_ns;
 	*r = (struct kv_report){0};
+	note_progress(n, s->cfg.roster, now_ns);
 }
 
 uint64_t steward__silence(const struct kv_steward *s, uint32_t node)

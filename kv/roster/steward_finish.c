@@ -33,6 +33,17 @@ static int check_nodes(const struct kv_steward *s, struct msg *m)
 	return 0;
 }
 
+/* There is no way back from here, and a leader of level 1 would never log the level. */
+static int mark(struct kv_steward *s, struct msg *m)
+{
+	for (uint32_t group = 0; group < s->cfg.roster->group_count; group++)
+		if (!kv_survey_leader(&s->survey, s->cfg.roster, group))
+			return msg_set(m, ERR_BUSY,
+				       "group %u has no leader that runs this version: stop the nodes "
+				       "that --without names", group);
+	return s->cfg.io->mark(s->cfg.ctx, m);
+}
+
 int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct msg *m)
 {
 	int err;
@@ -50,7 +61,7 @@ int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct m
 	}
 	err = check_nodes(s, m);
 	if (!err && s->cfg.roster->version == KV_ROSTER_BORN)
-		err = s->cfg.io->mark(s->cfg.ctx, m);
+		err = mark(s, m);
 	return err ? err : msg_set(m, ERR_BUSY, "some groups have not logged the level yet");
 }
 

@@ -5,6 +5,7 @@
 #define CLOSE_NS    (200 * NS_PER_MS) /* a replica that lags no more is close to the end */
 #define RECENT_NS   (1 * NS_PER_S)    /* of a report on which a STOP relies */
 #define GIVE_UP_NS  (20 * NS_PER_S)   /* a node that is silent so long undoes a move that needs it */
+#define STUCK_NS    (120 * NS_PER_S)  /* so does a learner that receives nothing */
 #define HANDING_NS  (2 * NS_PER_S)
 #define REST_NS_MIN (1 * NS_PER_S)
 #define REST_NS_MAX (64 * NS_PER_S)
@@ -119,6 +120,8 @@ static const char *trouble(const struct kv_steward *s, uint32_t node, uint32_t g
 		return steward__silence(s, node) >= GIVE_UP_NS ? "does not answer" : NULL;
 	if (r->fenced || r->groups[group].holds == KV_HOLDS_DAMAGED)
 		return "has damaged data";
+	if (r->groups[group].holds != KV_HOLDS_STATE && s->now_ns > s->nodes[node].copied_ns + STUCK_NS)
+		return "gets no snapshot";
 	return r->groups[group].holds == KV_HOLDS_NO_ROOM ? "has no room" : NULL;
 }
 

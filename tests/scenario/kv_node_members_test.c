@@ -1,4 +1,5 @@
 /* Real nodes join, leave and move, while a client that knew only the first ones counts in two groups. */
+#include <signal.h>
 #include <stdio.h>
 
 #include "base/bytes.h"
@@ -224,6 +225,43 @@ static void address_story(struct kvf *k)
 	end();
 }
 
+static bool has_refused_the_twin(struct kvf *k, void *ctx)
+{
+	char line[MSG_SIZE];
+	bool found = false;
+	FILE *log;
+
+	snprintf(line, sizeof(line), "%s.log", k->nodes[*(uint32_t *)ctx].dir);
+	log = fopen(line, "re");
+	if (!log)
+		return false;
+	while (!found && fgets(line, sizeof(line), log))
+		found = strstr(line, "another process runs as that node") != NULL;
+	fclose(log);
+	return found;
+}
+
+/* Nodes 2 and 3 share no group, so they never hear of each other. */
+static void twin_story(struct kvf *k)
+{
+	struct kvf_node original, copy = {.id = 3, .address = "127.0.0.3:0"};
+
+	begin();
+	move_all((struct kv_members){1, {1}});
+	original = k->nodes[3];
+	snprintf(copy.dir, sizeof(copy.dir), "%s/copy", k->root);
+	kvf_signal(k, 3, SIGSTOP);
+	kvf_copy(original.dir, copy.dir);
+	kvf_signal(k, 3, SIGCONT);
+	k->nodes[3] = copy;
+	CHECK_OK(kvf_start(k, 3));
+	CHECK_TRUE(kvf_wait(k, has_refused_the_twin, &(uint32_t){2}));
+	kvf_kill(k, 3);
+	k->nodes[3] = original;
+	CHECK_TRUE(is_listed(k, &original));
+	end();
+}
+
 static void tell(unsigned nodes, void (*story)(struct kvf *k))
 {
 	struct kv_node_config cfg;
@@ -256,11 +294,17 @@ static void nodes_start_at_other_addresses(void)
 	tell(3, address_story);
 }
 
+static void a_copy_of_a_running_node_is_refused(void)
+{
+	tell(3, twin_story);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(one_node_grows_to_three_and_leaves),
 	CHECK_TEST(groups_leave_all_their_nodes_and_return),
 	CHECK_TEST(a_dead_node_is_replaced_and_empties_itself),
 	CHECK_TEST(nodes_start_at_other_addresses),
+	CHECK_TEST(a_copy_of_a_running_node_is_refused),
 };
 
 CHECK_MAIN(tests)

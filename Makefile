@@ -5,7 +5,7 @@ JOBS ?= $(shell nproc 2>/dev/null || echo 2)
 PREFIX ?= /usr/local
 DESTDIR ?=
 VERSION := $(shell sed -n 's/^.define PAXFS_VERSION "\(.*\)"/\1/p' base/version.h)
-# For `up` and `down`. NODES and GROUPS: 3 and 4 for a new store, then what it has.
+# For `up` and `down`. NODES and GROUPS: 3 and 16 for a new store, then what it has.
 DATA ?= ./run/data
 MNT ?= ./run/mnt
 NODES ?=
@@ -176,7 +176,7 @@ deps: ## Install missing Debian packages (asks sudo when not root)
 	@./deps.sh
 
 # It calls make again: libraries that were just installed are looked up when a Makefile is read.
-up: ## Start NODES=3 nodes, GROUPS=4 groups in DATA=dir, mounted at MNT=dir (sudo make up)
+up: ## Start NODES=3 nodes, GROUPS=16 groups in DATA=dir, mounted at MNT=dir (sudo make up)
 	@./deps.sh build
 	@$(GIVE_BACK) $(MAKE) --no-print-directory -j$(JOBS) BUILD=$(BUILD) all
 	@$(BUILD)/paxfs local up --data $(DATA) --mount $(MNT) $(if $(NODES),--nodes $(NODES)) \

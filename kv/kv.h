@@ -25,8 +25,16 @@ typedef void kv_session_fn(void *ctx, const struct kv_session_change *x);
 #define KV_SESSION_NS_MAX     (3600 * NS_PER_S)
 #define KV_SESSION_NS_DEFAULT (60 * NS_PER_S)
 
+/* What earlier clients with the same endpoints knew: it finds a store whose nodes have all changed. */
+struct kv_memory {
+	const char *addresses;		     /* asked after the endpoints; may be "" */
+	uint8_t cluster[KV_CLUSTER_ID_SIZE]; /* their answers count only if they are of this one */
+	void (*learn)(struct kv_memory *m, const struct kv_layout *l); /* each new one; must not block */
+};
+
 struct kv_client_config {
 	const char *endpoints;		 /* "host:port,host:port" numeric: any subset of the nodes */
+	struct kv_memory *memory;	 /* borrowed; may be NULL */
 	struct kv_transport *transport;	 /* borrowed; kv_transport_net_new() for real sockets */
 	struct env *env;		 /* borrowed */
 	struct fiber_sched *fibers;	 /* borrowed: for keep-alives */

@@ -31,10 +31,13 @@ void mount_options_default(struct mount_options *o, bool root);
 int mount_options_parse(struct mount_options *o, const char *list, struct msg *m);
 void mount_options_release(struct mount_options *o);
 
+struct kv_memory;
+
 struct mount_config {
 	const char *endpoints;	/* numeric "host:port,..." */
 	const char *mountpoint; /* absolute */
 	const struct mount_options *options;
+	struct kv_memory *memory;    /* may be NULL */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
 	void (*ending)(void *ctx); /* may be NULL. Once it has returned, nobody may call mount_stop */
 };

@@ -302,6 +302,7 @@ static int connect_store(struct mount *mt)
 		snprintf(host, sizeof(host), "?");
 	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);
 	cfg.name = name;
+	cfg.memory = mt->cfg->memory;
 	err = kv_client_open(&cfg, &mt->client, mt->msg);
 	mem_free(name);
 	if (err == ERR_NOT_READY)

@@ -8,6 +8,7 @@
 #include "fs/fs.h"
 #include "kv/kv.h"
 #include "net/loop.h"
+#include "tools/reach.h"
 
 enum cli_exit {
 	CLI_OK = 0,
@@ -79,8 +80,10 @@ struct cli_session {
 	struct fs_backend backend;
 	char *endpoints; /* numeric; owned */
 	bool local;	 /* they are those of the store in CLI_LOCAL_DATA */
+	struct kv_memory *memory; /* or NULL */
 	const struct cli_client_options *options;
 };
+struct reach_way cli_way(const struct cli_session *s);
 
 enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS };
 

@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/address_book.h"
 #include "tools/cli.h"
 #include "tools/interrupt.h"
 #include "tools/reach.h"
@@ -26,6 +27,15 @@ struct cli_job {
 
 /* ---- the store ---- */
 
+struct reach_way cli_way(const struct cli_session *s)
+{
+	uint64_t wait_ns = s->options->timeout_ns;
+
+	if (wait_ns == 0 || wait_ns > REACH_WAIT_NS)
+		wait_ns = REACH_WAIT_NS;
+	return (struct reach_way){s->loop, s->transport, s->endpoints, s->memory, wait_ns};
+}
+
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
 {
 	if (err == ERR_NOT_READY)
@@ -43,7 +53,8 @@ int cli_store_trouble(struct cli_session *s)
 {
 	struct reach r;
 	struct msg m = {""};
-	int err = reach_ask(s->loop, s->transport, s->endpoints, REACH_WAIT_NS, &r, &m);
+	struct reach_way way = {s->loop, s->transport, s->endpoints, s->memory, REACH_WAIT_NS};
+	int err = reach_ask(&way, &r, &m);
 
 	if (err)
 		return cli_reach_error(s, err, &m);
@@ -70,6 +81,7 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 static int connect_client(struct cli_session *s, enum cli_need need)
 {
 	struct kv_client_config cfg = {.endpoints = s->endpoints,
+				       .memory = s->memory,
 				       .transport = s->transport,
 				       .env = loop_env(s->loop),
 				       .fibers = loop_fibers(s->loop),
@@ -205,7 +217,9 @@ int cli_run(const struct cli_client_options *o, enum cli_need need,
 		return cli_error(CLI_USAGE, "%s", m.text);
 	if (loop_new(&j.session.loop, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
+	j.session.memory = address_book_open(j.session.endpoints);
 	rc = run_loop(&j);
+	address_book_close(j.session.memory);
 	loop_async_free(j.wake);
 	kv_transport_net_free(j.session.transport);
 	mem_free(j.session.endpoints);

@@ -5,6 +5,7 @@
 #include "base/codec.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/roster/steer.h"
 #include "kv/wire.h"
 #include "tools/cluster_init.h"
 #include "tools/patience.h"
@@ -24,6 +25,7 @@ struct init_run {
 	struct identity *nodes;
 	uint32_t count;
 	struct kv_layout layout;
+	bool formatted; /* by this run */
 	struct msg *msg;
 };
 
@@ -90,18 +92,37 @@ static int identify(struct init_run *r, const char *endpoint)
 	buf_release(&reply);
 	if (err)
 		return msg_set(r->msg, err, "node at %s: %s", endpoint, err_text(err));
+	if (n->node.id == 0)
+		return msg_set(r->msg, ERR_INVAL, "the node at %s has no id: for `init`, start it with "
+			       "--id and an empty directory", endpoint);
 	r->count++;
 	return 0;
 }
 
-static int identify_all(struct init_run *r, const char *endpoints)
+static bool has_left(const struct kv_layout *l, const char *address)
 {
-	char *copy = mem_must_strdup(endpoints), *rest = copy, *item;
+	for (uint32_t i = 0; i < l->node_count; i++)
+		if (strcmp(l->nodes[i].address, address) == 0)
+			return false;
+	return l->version > KV_ROSTER_BORN;
+}
+
+/* It does not wait for a node that has left the cluster. */
+static int identify_all(struct init_run *r, const struct reach_way *way)
+{
+	char *copy = mem_must_strdup(way->endpoints), *rest = copy, *item;
+	struct kv_layout present = {0};
+	struct buf reply = BUF_INIT;
 	int err = 0;
 
+	(void)reach_layout(way, &present, NULL);
 	while (!err && (item = strsep(&rest, ",")) != NULL)
-		if (*item)
+		if (*item && (!has_left(&present, item) ||
+			      kv_client_admin(r->transport, r->env, item, KV_IDENTITY, (struct slice){0},
+					      way->wait_ns, &reply) == 0))
 			err = identify(r, item);
+	buf_release(&reply);
+	kv_layout_release(&present);
 	mem_free(copy);
 	return err;
 }
@@ -135,12 +156,12 @@ static int fetch_layout(struct init_run *r, const struct identity *from)
 	if (err)
 		return msg_set(r->msg, err, "cannot read the cluster's layout from %s: %s",
 			       from->endpoint, err_text(err));
-	for (uint32_t i = 0; i < r->count; i++)
-		if (!kv_layout_node(&r->layout, r->nodes[i].node.id))
-			return msg_set(
-				r->msg, ERR_EXISTS_CLUSTER,
-				"the cluster exists already without node %u (%s), and cannot grow",
-				r->nodes[i].node.id, r->nodes[i].endpoint);
+	for (const struct identity *n = r->nodes; n < r->nodes + r->count; n++)
+		if (!n->initialised &&
+		    (r->layout.version > KV_ROSTER_BORN || !kv_layout_node(&r->layout, n->node.id)))
+			return msg_set(r->msg, ERR_EXISTS_CLUSTER,
+				       "the cluster exists already: to add the node at %s, start it with "
+				       "an empty directory, with --join and without --id", n->endpoint);
 	return 0;
 }
 
@@ -215,6 +236,7 @@ static int wait_and_format(struct init_run *r, struct loop *l, const char *endpo
 	if (!err) {
 		fs_backend_kv(&b, c, r->env, loop_fibers(l));
 		err = fs_format(&b, &r->options->owner);
+		r->formatted = err == 0;
 		if (err == ERR_EXISTS)
 			err = 0;
 		if (err)
@@ -222,6 +244,37 @@ static int wait_and_format(struct init_run *r, struct loop *l, const char *endpo
 	}
 	kv_client_close(c);
 	return err;
+}
+
+/* A cluster with a node of an older version stays at that node's level. */
+static int finish(struct init_run *r, const char *endpoints)
+{
+	struct kv_steer_route route = {r->transport, r->env, endpoints,
+				       env_mono_ns(r->env) + r->options->timeout_ns};
+	struct buf reply = BUF_INIT;
+	int err = 0;
+
+	for (uint32_t i = 0; i < r->layout.node_count && !err; i++)
+		err = call_patiently(r, r->layout.nodes[i].address, KV_REPORT, (struct slice){0}, &reply);
+	if (!err)
+		err = kv_steer_call(&route, &(struct kv_steer){.op = KV_STEER_FINISH}, &reply, r->msg);
+	buf_release(&reply);
+	if (err && err != ERR_UNSUPPORTED)
+		return msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --finish`");
+	return 0;
+}
+
+/* Nodes that have joined since are not among the endpoints: @m names those that are missing. */
+static void explain_timeout(const struct reach_way *way, struct msg *m)
+{
+	struct msg why;
+	struct reach r;
+
+	if (reach_ask(way, &r, NULL) != 0)
+		return;
+	if (reach_judge(&r, &why) != 0)
+		msg_set(m, 0, "%s", why.text);
+	reach_release(&r);
 }
 
 int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
@@ -233,22 +286,27 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 			     .options = o,
 			     .deadline_ns = env_mono_ns(loop_env(l)) + o->timeout_ns,
 			     .msg = m};
+	const struct reach_way way = {l, t, endpoints, NULL, REACH_WAIT_NS};
 	const struct identity *first;
 	struct patience waits;
 	int err;
 
 	patience_begin(&waits, r.env, o->timeout_ns, m);
-	err = identify_all(&r, endpoints);
-
+	err = identify_all(&r, &way);
 	if (!err)
 		err = find_initialised(&r, &first);
 	if (!err)
 		err = first ? fetch_layout(&r, first) : make_layout(&r);
 	if (err)
 		goto out_nodes;
-	err = tell_all(&r);
+	if (r.layout.version == KV_ROSTER_BORN)
+		err = tell_all(&r);
 	if (!err)
 		err = wait_and_format(&r, l, endpoints);
+	if (cli_exit_code(err) == CLI_UNREACHABLE)
+		explain_timeout(&way, m);
+	if (!err && r.formatted)
+		err = finish(&r, endpoints);
 	if (!err) {
 		memcpy(out->cluster, r.layout.cluster, KV_CLUSTER_ID_SIZE);
 		out->nodes = r.layout.node_count;
@@ -257,8 +315,8 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 		out->replicas = r.layout.groups[r.layout.group_count - 1].member_count;
 		out->existed = first != NULL;
 	}
-	kv_layout_release(&r.layout);
 out_nodes:
+	kv_layout_release(&r.layout);
 	patience_end(&waits);
 	mem_free(r.nodes);
 	return err;

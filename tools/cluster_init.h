@@ -4,6 +4,8 @@
 
 #include "tools/cli.h"
 
+#define CLUSTER_GROUPS_DEFAULT 16u
+
 struct cluster_init_options {
 	uint32_t groups;   /* data groups */
 	uint32_t replicas; /* 1, 3 or 5 */
@@ -20,7 +22,8 @@ struct cluster_init_result {
 
 /* Asks every endpoint who it is, cuts the key space, tells every node, waits until every group
  * serves, makes the root directory. Runs again harmlessly: an interrupted init is finished with the
- * layout that the first one made. ERR_INVAL, ERR_EXISTS_CLUSTER (nodes of different clusters),
+ * layout that the first one made. Only a new store gets the newest level.
+ * ERR_INVAL, ERR_EXISTS_CLUSTER (nodes of different clusters),
  * ERR_UNREACHABLE, ERR_TIMEOUT with messages. */
 int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 		 const struct cluster_init_options *o, struct cluster_init_result *out,

@@ -12,11 +12,11 @@ static const char help[] =
 	"Makes the running nodes at A,B,C into a cluster with an empty file system.\n"
 	"It is needed once per cluster. A second run completes an interrupted one and\n"
 	"changes nothing else.\n\n"
-	"  -g, --groups N         Paxos groups for data (default 4); group 0 comes on top\n"
+	"  -g, --groups N         Paxos groups for data (default 16), besides group 0\n"
 	"  -r, --replicas N       copies of each group: 1, 3 or 5 (default 3, or 1 if\n"
 	"                         there are fewer than three nodes)\n"
 	"      --owner UID:GID    owner of the file system's top directory (default: you)\n"
-	"  -e, --endpoints A,B,C  addresses of all nodes; nodes cannot be added later\n"
+	"  -e, --endpoints A,B,C  addresses of all first nodes; more may join later\n"
 	"  -t, --timeout SECONDS  give up after this time (default 30; 0: never)\n"
 	"  -o, --output FORMAT    text (default) or json\n"
 	"  -h, --help             print this summary\n";
@@ -40,11 +40,10 @@ static uint32_t count_items(const char *list)
 }
 
 /* No failure: scripts run `init` at each start, and the cluster is usable. */
-static void tell_ignored(const char *option, uint32_t asked, uint32_t has)
+static void tell_ignored(const char *option, uint32_t asked, uint32_t has, const char *advice)
 {
 	if (asked && asked != has)
-		cli_error(0, "the cluster was made with %s %u, not %u; that cannot be changed",
-			  option, has, asked);
+		cli_error(0, "the cluster has %s %u, not %u; %s", option, has, asked, advice);
 }
 
 static int run(struct cli_session *s, void *ctx)
@@ -55,16 +54,15 @@ static int run(struct cli_session *s, void *ctx)
 	char id[33];
 	int err;
 
-	/* Other commands need one node that they find; here a node left out would be left out for
-	 * good. */
+	/* Other commands need one node that they find; here a node left out would not be a member. */
 	if (count_items(s->endpoints) != count_items(s->options->endpoints))
 		return cli_error(CLI_FAILED, "not all addresses were found, but init needs all "
 					     "nodes: correct --endpoints");
 	err = cluster_init(s->loop, s->transport, s->endpoints, &a->options, &res, &m);
 	if (err)
 		return cli_error(cli_exit_code(err), "%s", m.text[0] ? m.text : err_text(err));
-	tell_ignored("--groups", a->groups, res.groups - 1);
-	tell_ignored("--replicas", a->replicas, res.replicas);
+	tell_ignored("--groups", a->groups, res.groups - 1, "that cannot be changed");
+	tell_ignored("--replicas", a->replicas, res.replicas, "`paxfs balance --replicas` changes that");
 	cluster_id_text(res.cluster, id);
 	if (s->options->json)
 		printf("{\"cluster\":\"%s\",\"nodes\":%u,\"groups\":%u,\"shards\":%u,"
@@ -86,8 +84,8 @@ int cmd_init(int argc, char **argv)
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
 	struct cli_client_options o;
-	struct init_args a = {
-		.options = {.groups = 4, .owner = {.uid = geteuid(), .gid = getegid()}}};
+	struct init_args a = {.options = {.groups = CLUSTER_GROUPS_DEFAULT,
+					  .owner = {.uid = geteuid(), .gid = getegid()}}};
 	uint64_t n;
 	int c, rc = CLI_USAGE;
 

@@ -12,12 +12,15 @@
 static const char help[] =
 	"usage: paxfs local up     [--nodes N] [--groups G] [--data DIR] [--mount MNT]\n"
 	"       paxfs local down   [--data DIR] [--force]\n"
+	"       paxfs local grow   [--data DIR] [--nodes N]\n"
 	"       paxfs local status [--data DIR] [-o json]\n"
 	"       paxfs local chown  [--data DIR]\n\n"
 	"Runs a store on this machine.\n\n"
-	"  up      starts the store. The first run creates it; its numbers of nodes and\n"
-	"          groups cannot be changed later. With one node and a mount, a single\n"
-	"          process runs both.\n"
+	"  up      starts the store. The first run creates it; its number of groups\n"
+	"          stays. With one node and a mount, a single process runs both.\n"
+	"  grow    adds nodes until there are 3, or N, and waits until they have their\n"
+	"          share. The mount stays. On a store of an older version it includes\n"
+	"          `paxfs upgrade --finish`.\n"
 	"  down    unmounts the store and stops its processes. The data stays. If\n"
 	"          programs use the mount, the command names them and asks whether to go\n"
 	"          on; without a terminal it gives them 10 seconds to finish.\n"
@@ -25,7 +28,7 @@ static const char help[] =
 	"  chown   makes the store's top directory yours. In stores made by version 0.1.0\n"
 	"          it belongs to root.\n\n"
 	"  -n, --nodes N        number of servers, 1 to 31 (default 3)\n"
-	"  -g, --groups G       number of Paxos groups for data (default 4)\n"
+	"  -g, --groups G       number of Paxos groups for data (default 16)\n"
 	"  -d, --data DIR       where the servers keep their data (default ./run/data)\n"
 	"  -m, --mount MNT      mount the store on this directory; later runs mount it\n"
 	"                       there again without this option (default for a new store\n"
@@ -42,9 +45,9 @@ static json_t *process_json(const struct local_store *s, uint32_t id, const char
 	json_t *o = json_object();
 
 	json_object_set_new(o, "kind",
-			    json_string(id == 0			  ? "mount"
-					: local_store_embedded(s) ? "node+mount"
-								  : "node"));
+			    json_string(id == 0			       ? "mount"
+					: id == local_store_mounter(s) ? "node+mount"
+								       : "node"));
 	json_object_set_new(o, "id", id ? json_integer(id) : json_null());
 	json_object_set_new(o, "pid", p ? json_integer(p) : json_null());
 	json_object_set_new(o, "address", json_string(address));
@@ -160,14 +163,17 @@ int cmd_local(int argc, char **argv)
 	if (rc)
 		return rc - 1;
 	if (optind + 1 != argc)
-		return cli_usage("local", "the first argument must be up, down, status or chown");
+		return cli_usage("local", "the first argument must be up, down, grow, status or chown");
 	word = argv[optind];
 	if (a.force && strcmp(word, "down") != 0)
 		return cli_usage("local", "--force works only with `down`");
 	if (strcmp(word, "up") == 0)
 		return local_up(&a);
+	if (strcmp(word, "grow") == 0 && !a.groups && !a.mount)
+		return local_grow(&a);
 	if (a.nodes || a.groups || a.mount)
-		return cli_usage("local", "--nodes, --groups and --mount work only with `up`");
+		return cli_usage("local", "--nodes, --groups and --mount work only with `up`; `grow` "
+					  "takes --nodes");
 	if (strcmp(word, "down") == 0)
 		return local_down(&a);
 	if (strcmp(word, "status") == 0)
@@ -175,5 +181,5 @@ int cmd_local(int argc, char **argv)
 	if (strcmp(word, "chown") == 0)
 		return local_chown(&a);
 	return cli_usage("local",
-			 "the first argument must be up, down, status or chown, not \"%s\"", word);
+			 "the first argument must be up, down, grow, status or chown, not \"%s\"", word);
 }

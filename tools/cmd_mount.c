@@ -15,6 +15,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount.h"
+#include "tools/address_book.h"
 #include "tools/cli.h"
 #include "tools/commands.h"
 #include "tools/interrupt.h"
@@ -77,7 +78,10 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 	signal(SIGPIPE, SIG_IGN);
 	if (chdir("/") != 0)
 		return msg_set(m, ERR_IO, "cannot change to directory /: %s", strerror(errno));
-	return mount_run(&cfg, true, on_ready, a, m);
+	cfg.memory = address_book_open(endpoints);
+	err = mount_run(&cfg, true, on_ready, a, m);
+	address_book_close(cfg.memory);
+	return err;
 }
 
 static void detach_output(void)

@@ -9,22 +9,32 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/node.h"
+#include "kv/roster/roster.h"
 #include "mount/mount.h"
 #include "net/net.h"
 #include "tools/caller.h"
 #include "tools/cluster_init.h"
 #include "tools/commands.h"
+#include "tools/probe_port.h"
 
 static const char help[] =
-	"usage: paxfs node --id N --listen ADDRESS --data DIR [--join A,B,C] [OPTIONS]\n\n"
+	"usage: paxfs node --id N --listen ADDRESS --data DIR [--join A,B,C] [OPTIONS]\n"
+	"       paxfs node --join ANY --data DIR [OPTIONS]\n\n"
 	"Runs one server in the foreground. SIGTERM and SIGINT stop it cleanly: it first\n"
-	"hands its leaderships to other nodes.\n\n"
+	"hands its leaderships to other nodes. The first form is for the nodes of\n"
+	"`paxfs init`. The second adds a node to a cluster: it gets an id and its share.\n\n"
 	"  -i, --id N             the node's number in the cluster, 1 to 1023\n"
 	"  -l, --listen ADDRESS   HOST:PORT or unix:/PATH; with port 0, the port that the\n"
 	"                         cluster knows, or any free one if the node is new\n"
+	"                         (default: port 0 of the interface that leads to --join)\n"
 	"  -a, --advertise ADDR   where others reach the node (default: where it listens)\n"
 	"  -d, --data DIR         data directory, created if it is missing\n"
 	"  -j, --join A,B,C       addresses of other nodes\n"
+	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
+	"                         so the copies of a group avoid sharing one\n"
+	"      --dead-after SECS  replace a node that is silent so long (default 600)\n"
+	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
+	"                         move to it (default 32M; 0: no limit)\n"
 	"  -m, --memory SIZE      memory for caches and write buffers (default 96M)\n"
 	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
 	"                         SIGHUP reopens it\n"
@@ -33,7 +43,7 @@ static const char help[] =
 	"      --max-grants N     files that all mounts together may lease from this node\n"
 	"                         (default 1000000)\n"
 	"      --ready-fd FD      write the address and a newline to FD once the node\n"
-	"                         listens\n"
+	"                         listens and has an id\n"
 	"      --bootstrap N      make a new node a cluster of one, with N data groups\n"
 	"      --owner UID:GID    with --bootstrap: owner of the top directory (default:\n"
 	"                         you)\n"
@@ -186,7 +196,7 @@ static void bootstrap_main(void *arg)
 	int err = cluster_init(r->loop, r->transport, r->endpoint, &o, &res, &m);
 
 	if (err) {
-		r->exit_code = cli_error(CLI_FAILED, "cannot create the cluster: %s",
+		r->exit_code = cli_error(CLI_FAILED, "cannot start the cluster: %s",
 					 m.text[0] ? m.text : err_text(err));
 		r->stopping = true;
 		stop_node(r);
@@ -194,6 +204,40 @@ static void bootstrap_main(void *arg)
 		start_mount(r);
 	} else {
 		tell_ready(r);
+	}
+}
+
+/* ---- starting ---- */
+
+static void tag_log(uint32_t id)
+{
+	char tag[16];
+
+	snprintf(tag, sizeof(tag), "node=%u", id);
+	logger_set_tag(id ? tag : NULL);
+}
+
+static void begin_service(struct node_run *r)
+{
+	tag_log(kv_node_id(r->node));
+	if (r->args.mountpoint)
+		start_mount(r);
+	else
+		tell_ready(r);
+}
+
+static void on_join(void *ctx, int err, const struct msg *why)
+{
+	struct node_run *r = ctx;
+
+	if (err) {
+		r->exit_code = cli_error(CLI_FAILED, "cannot join the cluster: %s", why->text);
+		if (!r->mounting) { /* else the mount fails, and that ends the node */
+			r->stopping = true;
+			stop_node(r);
+		}
+	} else if (!r->args.cfg.id) {
+		begin_service(r);
 	}
 }
 
@@ -208,6 +252,8 @@ static int start(struct node_run *r)
 		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
 	if (err)
 		return cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
+	r->args.cfg.id = kv_node_id(r->node);
+	tag_log(r->args.cfg.id);
 	r->endpoint = mem_must_strdup(kv_node_address(r->node));
 	for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]) && !err; i++)
 		err = loop_signal_new(r->loop, signals[i], on_signal, r, &s);
@@ -217,15 +263,23 @@ static int start(struct node_run *r)
 		err = kv_transport_net_new(r->loop, &r->transport);
 		if (!err)
 			err = fiber_start(loop_fibers(r->loop), bootstrap_main, r);
-	} else if (!err && r->args.mountpoint) {
-		start_mount(r);
-	} else if (!err) {
-		tell_ready(r);
+	} else if (!err && r->args.cfg.id) {
+		begin_service(r);
 	}
 	return err ? cli_error(CLI_FAILED, "%s", err_text(err)) : CLI_OK;
 }
 
-static int parse_number(int c, const char *arg, struct node_args *a)
+static bool is_label(const char *text)
+{
+	const char *equals = strchr(text, '=');
+
+	for (const char *p = text; *p; p++)
+		if (*p <= ' ' || *p > '~')
+			return false;
+	return equals && equals != text && equals[1] && strlen(text) < KV_LABEL_SIZE;
+}
+
+static int parse_value(int c, const char *arg, struct node_args *a)
 {
 	uint64_t n;
 
@@ -245,6 +299,23 @@ static int parse_number(int c, const char *arg, struct node_args *a)
 		if (!cli_parse_u64(arg, 0, UINT32_MAX, &a->cfg.grants_max))
 			return cli_usage("node", "--max-grants must be a number, not \"%s\"", arg);
 		return 0;
+	case 'A':
+		if (a->cfg.label || !is_label(arg))
+			return cli_usage("node", "give one --label like rack=a, of at most %u characters",
+					 KV_LABEL_SIZE - 1);
+		a->cfg.label = arg;
+		return 0;
+	case 'D':
+		if (!cli_parse_seconds(arg, &a->cfg.dead_after_ns) || a->cfg.dead_after_ns < NS_PER_S)
+			return cli_usage("node", "--dead-after must be 1 or more seconds, not \"%s\"",
+					 arg);
+		return 0;
+	case 'V':
+		if (!cli_parse_size(arg, &n) || (n && n < 64 * 1024))
+			return cli_usage("node", "--move-rate must be 0, or 64K or more, not \"%s\"",
+					 arg);
+		a->cfg.move_rate = n;
+		return 0;
 	case 'R':
 		if (!cli_parse_u64(arg, 0, 65535, &n))
 			return cli_usage("node", "--ready-fd must be a file descriptor, not \"%s\"",
@@ -260,30 +331,34 @@ static int parse_number(int c, const char *arg, struct node_args *a)
 	}
 }
 
+static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
+				      {"listen", required_argument, NULL, 'l'},
+				      {"advertise", required_argument, NULL, 'a'},
+				      {"data", required_argument, NULL, 'd'},
+				      {"join", required_argument, NULL, 'j'},
+				      {"label", required_argument, NULL, 'A'},
+				      {"dead-after", required_argument, NULL, 'D'},
+				      {"move-rate", required_argument, NULL, 'V'},
+				      {"memory", required_argument, NULL, 'm'},
+				      {"log", required_argument, NULL, 'L'},
+				      {"verbose", no_argument, NULL, 'v'},
+				      {"no-leases", no_argument, NULL, 'N'},
+				      {"max-grants", required_argument, NULL, 'G'},
+				      /* three for bench/paxos.sh, not in the help */
+				      {"no-batching", no_argument, NULL, '1'},
+				      {"no-pipelining", no_argument, NULL, '2'},
+				      {"no-stable-leader", no_argument, NULL, '3'},
+				      {"ready-fd", required_argument, NULL, 'R'},
+				      {"bootstrap", required_argument, NULL, 'B'},
+				      {"owner", required_argument, NULL, 'W'},
+				      {"mount", required_argument, NULL, 'M'},
+				      {"mount-options", required_argument, NULL, 'O'},
+				      {"help", no_argument, NULL, 'h'},
+				      {0}};
+
 /* 0; an exit code + 1 to leave with. */
 static int parse(int argc, char **argv, struct node_args *a)
 {
-	static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
-					      {"listen", required_argument, NULL, 'l'},
-					      {"advertise", required_argument, NULL, 'a'},
-					      {"data", required_argument, NULL, 'd'},
-					      {"join", required_argument, NULL, 'j'},
-					      {"memory", required_argument, NULL, 'm'},
-					      {"log", required_argument, NULL, 'L'},
-					      {"verbose", no_argument, NULL, 'v'},
-					      {"no-leases", no_argument, NULL, 'N'},
-					      {"max-grants", required_argument, NULL, 'G'},
-					      /* three for bench/paxos.sh, not in the help */
-					      {"no-batching", no_argument, NULL, '1'},
-					      {"no-pipelining", no_argument, NULL, '2'},
-					      {"no-stable-leader", no_argument, NULL, '3'},
-					      {"ready-fd", required_argument, NULL, 'R'},
-					      {"bootstrap", required_argument, NULL, 'B'},
-					      {"owner", required_argument, NULL, 'W'},
-					      {"mount", required_argument, NULL, 'M'},
-					      {"mount-options", required_argument, NULL, 'O'},
-					      {"help", no_argument, NULL, 'h'},
-					      {0}};
 	struct msg m = {""};
 	int c;
 
@@ -307,9 +382,12 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'i':
 		case 'm':
 		case 'G':
+		case 'A':
+		case 'D':
+		case 'V':
 		case 'R':
 		case 'B':
-			if (parse_number(c, optarg, a) != 0)
+			if (parse_value(c, optarg, a) != 0)
 				return 1 + CLI_USAGE;
 			break;
 		case 'W':
@@ -326,8 +404,8 @@ static int parse(int argc, char **argv, struct node_args *a)
 	}
 	if (optind < argc)
 		return 1 + cli_usage("node", "unexpected argument \"%s\"", argv[optind]);
-	if (!a->cfg.dir || !a->cfg.listen)
-		return 1 + cli_usage("node", "give --listen and --data");
+	if (!a->cfg.dir || (!a->cfg.listen && !a->cfg.join))
+		return 1 + cli_usage("node", "give --listen and --data, or --join and --data");
 	return 0;
 }
 
@@ -337,18 +415,18 @@ static int resolve(struct node_args *a)
 {
 	struct msg m = {""};
 
-	if (net_resolve(a->cfg.listen, a->listen, &m) != 0)
+	if (a->cfg.join && a->cfg.join[0] && cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
+		return cli_usage("node", "--join %s", m.text);
+	a->cfg.join = a->join;
+	if (!a->cfg.listen && (!a->join || !probe_own_side(a->join, a->listen)))
+		return cli_usage("node", "no interface leads to --join: correct it, or give --listen");
+	if (a->cfg.listen && net_resolve(a->cfg.listen, a->listen, &m) != 0)
 		return cli_usage("node", "--listen %s", m.text);
 	a->cfg.listen = a->listen;
 	if (a->cfg.advertise && net_resolve(a->cfg.advertise, a->advertise, &m) != 0)
 		return cli_usage("node", "--advertise %s", m.text);
 	if (a->cfg.advertise)
 		a->cfg.advertise = a->advertise;
-	if (!a->cfg.join || !a->cfg.join[0])
-		return CLI_OK;
-	if (cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
-		return cli_usage("node", "--join %s", m.text);
-	a->cfg.join = a->join;
 	return CLI_OK;
 }
 
@@ -358,7 +436,6 @@ int cmd_node(int argc, char **argv)
 		.args = {.ready_fd = -1, .owner = {.uid = geteuid(), .gid = getegid()}},
 		.lock = PTHREAD_MUTEX_INITIALIZER};
 	struct msg m = {""};
-	char *tag;
 	int rc;
 
 	signal(SIGPIPE, SIG_IGN);
@@ -376,9 +453,9 @@ int cmd_node(int argc, char **argv)
 		return cli_usage("node", "%s", m.text);
 	if (r.args.mountpoint && mount_check_point(r.args.mountpoint, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
-	tag = r.args.cfg.id ? mem_must_printf("node=%u", r.args.cfg.id) : NULL;
-	logger_set_tag(tag);
-	mem_free(tag);
+	tag_log(r.args.cfg.id);
+	r.args.cfg.on_join = on_join;
+	r.args.cfg.ctx = &r;
 	rc = start(&r);
 	if (rc == CLI_OK) {
 		loop_run(r.loop);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "tools/census.h"
 #include "tools/cli.h"
 #include "tools/cluster_init.h"
 #include "tools/commands.h"
@@ -12,8 +13,8 @@
 static const char help[] =
 	"usage: paxfs status [--endpoints A,B,C] [-o json]\n\n"
 	"Shows the nodes, and for each group its leader, members and size, and replicas\n"
-	"that lag behind, with the reason. Exit status 1 if a node does not answer or a\n"
-	"group has no leader that serves.\n\n" CLI_CLIENT_HELP;
+	"that lag behind, with the reason. Exit status 1 if a node does not answer, or a\n"
+	"group lacks a copy or a leader that serves.\n\n" CLI_CLIENT_HELP;
 
 static const char *role_text(const struct kv_group_status *g)
 {
@@ -46,6 +47,7 @@ static json_t *group_json(const struct kv_group_status *g)
 	json_object_set_new(o, "serving", json_boolean(g->serving));
 	json_object_set_new(o, "leader", u64(g->leader));
 	json_object_set_new(o, "ballot", u64(g->ballot));
+	json_object_set_new(o, "epoch", u64(g->epoch));
 	json_object_set_new(o, "commit", u64(g->commit));
 	json_object_set_new(o, "applied", u64(g->applied));
 	json_object_set_new(o, "last", u64(g->last));
@@ -115,7 +117,7 @@ static json_t *node_json(const struct reach_node *v)
 	return o;
 }
 
-static int print_json(const struct reach *r)
+static int print_json(const struct reach *r, const char *copies)
 {
 	json_t *root = json_object(), *nodes = json_array();
 	struct msg m = {""};
@@ -130,6 +132,8 @@ static int print_json(const struct reach *r)
 	json_object_set_new(root, "nodes", nodes);
 	if (reach_judge(r, &m) != 0)
 		json_put_text(root, "problem", m.text);
+	if (copies[0])
+		json_put_text(root, "copies", copies);
 	return json_print(root, JSON_INDENT(2));
 }
 
@@ -137,21 +141,26 @@ static int print_json(const struct reach *r)
 
 static int run(struct cli_session *s, void *ctx)
 {
-	const struct cli_client_options *o = s->options;
-	uint64_t wait =
-		o->timeout_ns && o->timeout_ns < REACH_WAIT_NS ? o->timeout_ns : REACH_WAIT_NS;
+	struct reach_way way = cli_way(s);
+	struct msg m = {""}, copies = {""};
+	struct census *c;
 	struct reach r;
-	struct msg m = {""};
-	int err = reach_ask(s->loop, s->transport, s->endpoints, wait, &r, &m), rc = CLI_OK;
+	int err = reach_ask(&way, &r, &m), rc = CLI_OK;
 
 	(void)ctx;
 	if (err)
 		return cli_reach_error(s, err, &m);
-	if (o->json)
-		rc = print_json(&r);
-	else
+	if (census_of_reach(&way, &r, &c) == 0) {
+		(void)census_lacks_copies(c, &copies);
+		census_free(c);
+	}
+	if (s->options->json) {
+		rc = print_json(&r, copies.text);
+	} else {
 		status_text(stdout, &r);
-	if (reach_judge(&r, &m) != 0)
+		status_paragraph(stdout, copies.text);
+	}
+	if (reach_judge(&r, &m) != 0 || copies.text[0])
 		rc = CLI_FAILED;
 	for (uint32_t i = 0; i < r.count; i++)
 		rc = r.nodes[i].err ? CLI_FAILED : rc;

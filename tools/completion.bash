@@ -50,7 +50,7 @@ _paxfs_value() {
 	*:-o | *:--output) _paxfs_words 'text json' ;;
 	*:--data | *:--mount | local:-d | local:-m | node:-d) _paxfs_files -d ;;
 	*:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
-	init:-r | init:--replicas) _paxfs_words '1 3 5' ;;
+	init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \
 		*:--expect | cas:-x | *:--id | *:--nodes | *:--groups | *:--memory | *:--bootstrap | \
@@ -58,7 +58,8 @@ _paxfs_value() {
 		*:--transaction | init:-g | local:-[ng] | node:-[iljam] | bench:-[csrdkT] | \
 		init:-t | status:-t | get:-t | put:-t | del:-t | ls:-t | mget:-t | mput:-t | cas:-t | \
 		swap:-t | where:-t | watch:-[tnk] | *:--count | *:--stored-key | locks:-t | clients:-t | fsck:-t | \
-		bench:-t) COMPREPLY=() ;;
+		*:--label | *:--dead-after | *:--move-rate | *:--without | nodes:-t | groups:-t | \
+		balance:-t | upgrade:-t | bench:-t) COMPREPLY=() ;;
 	*) return 1 ;;
 	esac
 }
@@ -82,7 +83,9 @@ _paxfs() {
 	_paxfs_value && return
 	case $command:$cur in
 	*:-*) _paxfs_words "$(_paxfs_options "$program" "$command")" ;;
-	local:*) _paxfs_words 'up down status' ;;
+	local:*) _paxfs_words 'up down grow status chown' ;;
+	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
+	groups:*) [ "$prev" = groups ] && _paxfs_words 'lead members' ;;
 	mount:*) _paxfs_files -d ;;
 	where:* | watch:*) _paxfs_files ;;
 	mput:*) # KEY=@FILE is several words to readline, but @ stays with the last one

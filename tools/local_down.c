@@ -116,7 +116,7 @@ static void abort_mount(const void *ctx)
 static bool stop_one(const struct local_store *s, uint32_t id, unsigned *stopped)
 {
 	char *path = local_store_pid_path(s, id);
-	bool mounts = id == 0 || local_store_embedded(s);
+	bool mounts = id == local_store_mounter(s);
 	struct mounted mt = {.store = s, .connection = mounts ? local_store_connection(s) : 0};
 	pid_t pid = process_running(path);
 	enum process_end end = PROCESS_ENDED;

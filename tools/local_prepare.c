@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount.h"
-#include "tools/cli.h"
+#include "tools/cluster_init.h"
 #include "tools/local.h"
 
 /* ---- paths ---- */
@@ -77,8 +77,9 @@ static int check_conflicts(const struct local_store *s, const struct local_args 
 {
 	if (a->nodes && a->nodes != s->node_count)
 		return msg_set(m, ERR_INVAL,
-			       "the store in %s has %u nodes, not %llu; omit --nodes to start it",
-			       s->data, s->node_count, (unsigned long long)a->nodes);
+			       "the store in %s has %u nodes, not %llu; omit --nodes to start it%s",
+			       s->data, s->node_count, (unsigned long long)a->nodes,
+			       a->nodes > s->node_count ? ", or use `paxfs local grow`" : "");
 	if (a->groups && a->groups != s->groups)
 		return msg_set(m, ERR_INVAL,
 			       "the store in %s has %u groups, not %llu; omit --groups to start it",
@@ -108,7 +109,7 @@ static int open_or_create(struct local_run *u, const char *data, const struct lo
 	if (err == ERR_NOT_FOUND) {
 		memset(s, 0, sizeof(*s));
 		s->data = mem_must_strdup(data);
-		s->groups = a->groups ? (uint32_t)a->groups : 4;
+		s->groups = a->groups ? (uint32_t)a->groups : CLUSTER_GROUPS_DEFAULT;
 		s->node_count = a->nodes ? (uint32_t)a->nodes : 3;
 		for (uint32_t i = 0; i < s->node_count; i++)
 			s->nodes[i].id = i + 1;

@@ -34,17 +34,61 @@ char *local_store_node_dir(const struct local_store *s, uint32_t id)
 	return mem_must_printf("%s/n%u", s->data, id);
 }
 
-char *local_store_endpoints(const struct local_store *s)
+bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file)
+{
+	char *path = mem_must_printf("%s/n%u/%s", s->data, id, file);
+	bool has = access(path, F_OK) == 0;
+
+	mem_free(path);
+	return has;
+}
+
+bool local_store_is_marked(const struct local_store *s)
+{
+	for (uint32_t i = 0; i < s->node_count; i++)
+		if (local_store_node_has(s, s->nodes[i].id, "roster"))
+			return true;
+	return false;
+}
+
+bool local_store_has_lost(const struct local_store *s, uint32_t id)
+{
+	for (uint32_t i = 0; i < s->node_count; i++)
+		if (s->nodes[i].id == id && s->nodes[i].address[0])
+			return !local_store_node_has(s, id, "node") &&
+			       (s->changed || local_store_is_marked(s));
+	return false;
+}
+
+void local_store_change(struct local_store *s)
+{
+	s->embedded = local_store_embedded(s);
+	s->changed = true;
+}
+
+static char *addresses(const struct local_store *s, bool of_members)
 {
 	char *out = mem_must_strdup("");
 
-	for (uint32_t i = 0; i < s->node_count; i++) {
-		char *longer = mem_must_printf("%s%s%s", out, i ? "," : "", s->nodes[i].address);
+	for (const struct local_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
+		char *shorter = out;
 
-		mem_free(out);
-		out = longer;
+		if (!n->address[0] || (of_members && !local_store_node_has(s, n->id, "cluster")))
+			continue;
+		out = mem_must_printf("%s%s%s", shorter, shorter[0] ? "," : "", n->address);
+		mem_free(shorter);
 	}
 	return out;
+}
+
+char *local_store_endpoints(const struct local_store *s)
+{
+	return addresses(s, false);
+}
+
+char *local_store_members(const struct local_store *s)
+{
+	return addresses(s, true);
 }
 
 void local_store_release(struct local_store *s)
@@ -106,6 +150,8 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	if (groups < 1 || groups >= GROUPS_MAX)
 		err = ERR_CORRUPT;
 	s->groups = (uint32_t)groups;
+	s->changed = json_is_boolean(json_object_get(root, "embedded"));
+	s->embedded = json_is_true(json_object_get(root, "embedded"));
 	if (!err)
 		err = load_nodes(s, json_object_get(root, "nodes"));
 	if (err) {
@@ -148,6 +194,8 @@ static json_t *to_json(const struct local_store *s)
 	}
 	json_object_set_new(root, "groups", json_integer(s->groups));
 	json_object_set_new(root, "mount", s->mount ? json_string(s->mount) : json_null());
+	if (s->changed)
+		json_object_set_new(root, "embedded", json_boolean(s->embedded));
 	json_object_set_new(root, "nodes", nodes);
 	return root;
 }
@@ -250,7 +298,7 @@ static bool mount_is_dead(const char *path)
 
 bool local_store_mount_runs(const struct local_store *s)
 {
-	char *pid = local_store_pid_path(s, local_store_embedded(s) ? s->nodes[0].id : 0);
+	char *pid = local_store_pid_path(s, local_store_mounter(s));
 	bool runs = process_running(pid) != 0;
 
 	mem_free(pid);

@@ -15,6 +15,8 @@ struct local_store {
 	char *data;  /* absolute; owned */
 	char *mount; /* absolute, or NULL; owned */
 	uint32_t groups;
+	bool changed;  /* it has gained or lost nodes */
+	bool embedded; /* then: the first node's process is from before, and still has the mount */
 	uint32_t node_count;
 	struct local_node nodes[LOCAL_NODES_MAX];
 };
@@ -29,11 +31,23 @@ char *local_store_pid_path(const struct local_store *s, uint32_t id);
 char *local_store_log_path(const struct local_store *s, uint32_t id);
 char *local_store_node_dir(const struct local_store *s, uint32_t id);
 char *local_store_endpoints(const struct local_store *s);
+char *local_store_members(const struct local_store *s); /* those of them that know the cluster */
+
+bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file);
+bool local_store_is_marked(const struct local_store *s);		/* so `init` is over */
+bool local_store_has_lost(const struct local_store *s, uint32_t id); /* that node's directory */
+void local_store_change(struct local_store *s);			/* before nodes come or go */
 
 /* One node and a mount: one process holds both. */
 static inline bool local_store_embedded(const struct local_store *s)
 {
-	return s->node_count == 1 && s->mount;
+	return s->mount && (s->changed ? s->embedded : s->node_count == 1);
+}
+
+/* The id of the process that has the mount. */
+static inline uint32_t local_store_mounter(const struct local_store *s)
+{
+	return local_store_embedded(s) ? s->nodes[0].id : 0;
 }
 
 /* Only one `paxfs local` at a time starts or stops things at @data: waits for another one, and says

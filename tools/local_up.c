@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "mount/mount.h"
 #include "tools/caller.h"
+#include "tools/census.h"
 #include "tools/cluster_init.h"
 #include "tools/local.h"
 #include "tools/process.h"
@@ -43,11 +44,11 @@ static int start(struct local_run *u, uint32_t id, bool useful, const char *cons
 		goto out;
 	if (runs)
 		err = stop_first(pid, m);
-	if (!err && (id == 0 || local_store_embedded(&u->store)))
+	if (!err && id == local_store_mounter(&u->store))
 		err = mount_check_point(u->store.mount, m);
 	if (!err)
 		err = process_start((char *const *)(uintptr_t)argv, log, pid, START_NS, line, m);
-	if (!err)
+	if (!err && u->started_count <= LOCAL_NODES_MAX)
 		u->started[u->started_count++] = id;
 out:
 	mem_free(pid);
@@ -61,22 +62,27 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	struct fs_cred c = caller_cred();
 	char *dir = local_store_node_dir(s, n->id), *id = mem_must_printf("%u", n->id);
 	char *groups = mem_must_printf("%u", s->groups);
-	char *owner = mem_must_printf("%u:%u", c.uid, c.gid);
+	char *owner = mem_must_printf("%u:%u", c.uid, c.gid), *members = local_store_members(s);
 	const char *argv[20] = {
 		"paxfs",  "node", "--id",     id,
 		"--data", dir,	  "--listen", n->address[0] ? n->address : "127.0.0.1:0"};
-	bool useful = n->address[0] && (!local_store_embedded(s) || u->mounted);
+	bool useful = n->address[0] && (n->id != local_store_mounter(s) || u->mounted);
 	unsigned argc = 8;
 	char line[256] = "";
 	int err;
 
-	if (s->node_count == 1) {
+	if (!useful && n->id == local_store_mounter(s))
+		s->embedded = false; /* a node that needs others cannot wait for its mount */
+	if (s->changed) {
+		argv[argc++] = "--join";
+		argv[argc++] = members;
+	} else if (s->node_count == 1) {
 		argv[argc++] = "--bootstrap";
 		argv[argc++] = groups;
 		argv[argc++] = "--owner";
 		argv[argc++] = owner;
 	}
-	if (local_store_embedded(s)) {
+	if (n->id == local_store_mounter(s)) {
 		argv[argc++] = "--mount";
 		argv[argc++] = s->mount;
 	}
@@ -89,6 +95,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	mem_free(id);
 	mem_free(groups);
 	mem_free(owner);
+	mem_free(members);
 	return err;
 }
 
@@ -104,6 +111,56 @@ static int start_mount(struct local_run *u, struct msg *m)
 	return err;
 }
 
+/* The cluster has forgotten it, or has given its id to another node before it could join. */
+static bool has_left(const struct local_store *s, const struct local_node *n, const struct kv_roster *r)
+{
+	const struct kv_roster_node *known = kv_roster_node(r, n->id);
+
+	return known && (known->state == KV_NODE_GONE || (!local_store_node_has(s, n->id, "cluster") &&
+							  strcmp(known->address, n->address) != 0));
+}
+
+static void drop_node(struct local_store *s, uint32_t at)
+{
+	uint32_t id = s->nodes[at].id;
+	char *pid = local_store_pid_path(s, id);
+	struct msg m = {""};
+	int err = stop_first(pid, &m);
+
+	mem_free(pid);
+	if (!err) {
+		local_store_change(s);
+		s->node_count--;
+		memmove(s->nodes + at, s->nodes + at + 1, sizeof(s->nodes[0]) * (s->node_count - at));
+		err = local_store_save(s, &m);
+	}
+	if (err)
+		cli_error(0, "node %u: %s", id, m.text);
+	else
+		printf("node %u has left the store: you may delete %s/n%u\n", id, s->data, id);
+}
+
+static void follow_roster(struct cli_session *cs, struct local_store *s)
+{
+	struct reach_way way = cli_way(cs);
+	struct census *c;
+
+	if (!local_store_is_marked(s) || census_take(&way, &c, NULL) != 0)
+		return;
+	for (uint32_t i = s->node_count; i-- > 0;) {
+		uint32_t id = s->nodes[i].id;
+
+		if (has_left(s, &s->nodes[i], &c->roster)) {
+			if (s->node_count > 1 && id != local_store_mounter(s))
+				drop_node(s, i);
+		} else if (local_store_has_lost(s, id)) {
+			cli_error(0, "node %u has lost its directory: restore it, or add a node (`paxfs "
+				  "local grow --nodes N`) and run `paxfs nodes replace %u`", id, id);
+		}
+	}
+	census_free(c);
+}
+
 static int run_init(struct cli_session *cs, void *ctx)
 {
 	struct local_run *u = ctx;
@@ -115,6 +172,8 @@ static int run_init(struct cli_session *cs, void *ctx)
 	struct msg m = {""};
 	int err = cluster_init(cs->loop, cs->transport, cs->endpoints, &o, &res, &m);
 
+	if (!err && res.existed)
+		follow_roster(cs, &u->store);
 	u->interrupted = fiber_interrupted() || err == ERR_INTERRUPTED;
 	if (err && !u->interrupted)
 		return cli_error(cli_exit_code(err), "cannot initialise the store: %s",
@@ -127,10 +186,11 @@ static int initialise(struct local_run *u)
 	struct cli_client_options o;
 	int rc;
 
-	if (u->store.node_count == 1)
+	if (u->store.node_count == 1 && !u->store.changed)
 		return CLI_OK;
 	cli_client_options_init(&o);
-	o.endpoints = local_store_endpoints(&u->store);
+	o.endpoints = local_store_is_marked(&u->store) ? local_store_members(&u->store)
+						       : local_store_endpoints(&u->store);
 	rc = cli_run(&o, CLI_NO_CLIENT, run_init, u);
 	cli_client_options_release(&o);
 	process_catch_signals();
@@ -139,21 +199,31 @@ static int initialise(struct local_run *u)
 
 /* ---- the whole ---- */
 
-static int start_all(struct local_run *u, struct msg *m)
+int local_start_nodes(struct local_run *u, struct msg *m)
 {
 	struct local_store *s = &u->store;
-	int err = local_store_save(s, m), rc;
+	int err = local_store_save(s, m);
 
 	for (uint32_t i = 0; i < s->node_count && !err; i++) {
-		err = start_node(u, &s->nodes[i], m);
+		if (!local_store_has_lost(s, s->nodes[i].id))
+			err = start_node(u, &s->nodes[i], m);
 		if (!err)
 			err = local_store_save(s, m);
 	}
+	return err;
+}
+
+int local_start_all(struct local_run *u, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	int err = local_start_nodes(u, m), rc;
+
 	if (err)
 		return cli_exit_code(err);
 	rc = initialise(u);
 	if (rc == CLI_OK && s->mount && !local_store_embedded(s))
 		rc = cli_exit_code(start_mount(u, m));
+	u->mounted |= rc == CLI_OK && s->mount;
 	return rc;
 }
 
@@ -183,7 +253,7 @@ static void forget_mount(struct local_run *u)
 		cli_error(0, "%s", m.text);
 }
 
-static void tell_up(const struct local_store *s)
+void local_tell_up(const struct local_store *s)
 {
 	char *endpoints = local_store_endpoints(s), *command = caller_command();
 	char *data = caller_quoted(s->data);
@@ -212,7 +282,7 @@ static int up_locked(const char *data, const struct local_args *a)
 	int err = local_prepare(&u, data, a, &m), rc = cli_exit_code(err);
 
 	if (!err) {
-		rc = start_all(&u, &m);
+		rc = local_start_all(&u, &m);
 		u.interrupted = u.interrupted || process_interrupted();
 		if (u.interrupted && rc != CLI_OK)
 			take_back(&u);
@@ -221,7 +291,7 @@ static int up_locked(const char *data, const struct local_args *a)
 		local_store_give(u.store.data, true);
 	}
 	if (rc == CLI_OK)
-		tell_up(&u.store);
+		local_tell_up(&u.store);
 	else if (!u.interrupted && m.text[0])
 		cli_error(0, "%s", m.text);
 	mem_free(u.old_mount);

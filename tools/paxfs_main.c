@@ -10,11 +10,15 @@
 #include "tools/suggest.h"
 
 static const struct cli_command commands[] = {
-	{"local", cmd_local, "start, stop or show a store on this machine"},
+	{"local", cmd_local, "start, stop, grow or show a store on this machine"},
 	{"node", cmd_node, "run one server"},
 	{"init", cmd_init, "make running servers into a cluster"},
 	{"mount", cmd_mount, "mount the file system"},
 	{"status", cmd_status, "show nodes, groups, leaders and replicas that lag"},
+	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},
+	{"groups", cmd_groups, "list groups, or choose the leader or members of one"},
+	{"balance", cmd_balance, "show what will move and why; set the number of copies"},
+	{"upgrade", cmd_upgrade, "show which versions run, or finish an upgrade"},
 	{"get", cmd_get, "print the value of a key"},
 	{"put", cmd_put, "store a value under a key"},
 	{"del", cmd_del, "delete keys"},

@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <stdio.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -80,4 +82,28 @@ void probe_all(struct probe *list, uint32_t count, int wait_ms)
 		if (fds[i].fd >= 0)
 			close(fds[i].fd);
 	mem_free(fds);
+}
+
+bool probe_own_side(const char *addresses, char out[ADDRESS_SIZE_MAX])
+{
+	struct address a;
+	socklen_t size = sizeof(a.sock.storage);
+	bool found;
+	int fd;
+
+	snprintf(out, ADDRESS_SIZE_MAX, "%.*s", (int)strcspn(addresses, ","), addresses);
+	if (address_parse(out, &a, NULL) != 0)
+		return false;
+	if (a.is_unix) {
+		snprintf(out, ADDRESS_SIZE_MAX, "127.0.0.1:0");
+		return true;
+	}
+	fd = socket(a.sock.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return false;
+	found = connect(fd, &a.sock.any, size) == 0 && getsockname(fd, &a.sock.any, &size) == 0;
+	close(fd);
+	address_format(&a.sock.any, out);
+	memcpy(strrchr(out, ':'), ":0", sizeof(":0"));
+	return found;
 }

@@ -3,8 +3,7 @@
 #ifndef PAXFS_TOOLS_REACH_H
 #define PAXFS_TOOLS_REACH_H
 
-#include "kv/layout.h"
-#include "kv/transport.h"
+#include "kv/kv.h"
 #include "kv/wire.h"
 #include "net/loop.h"
 
@@ -24,12 +23,19 @@ struct reach {
 	uint32_t count;
 };
 
-/* Asks the nodes at @endpoints for the layout, then all nodes of it for their status, all at the
- * same time: two to four times @wait_ns at most. From a fiber of @l. 0, also when few answer;
- * ERR_UNREACHABLE: nobody has told the layout, with each endpoint's reason; ERR_NOT_READY: not
- * initialised; ERR_INTERRUPTED. @out has to be released after 0 only. */
-int reach_ask(struct loop *l, struct kv_transport *t, const char *endpoints, uint64_t wait_ns,
-	      struct reach *out, struct msg *m);
+struct reach_way { /* all borrowed */
+	struct loop *loop;
+	struct kv_transport *transport;
+	const char *endpoints;
+	struct kv_memory *memory; /* for when no endpoint answers; may be NULL */
+	uint64_t wait_ns;	  /* for one answer */
+};
+
+/* Asks the endpoints for the layout, from a fiber. ERR_UNREACHABLE, with each endpoint's reason;
+ * ERR_NOT_READY: not initialised; ERR_INTERRUPTED. @out has to be released after 0 only. */
+int reach_layout(const struct reach_way *w, struct kv_layout *out, struct msg *m);
+/* The same, and then all nodes for their status, at the same time. 0, also when few answer. */
+int reach_ask(const struct reach_way *w, struct reach *out, struct msg *m);
 void reach_release(struct reach *r);
 
 /* The view of a group that knows most: its serving leader's, else the highest ballot's; NULL:

@@ -28,7 +28,15 @@ void status_wrapped(FILE *to, const char *text, unsigned indent)
 	fputc('\n', to);
 }
 
-static void size_text(char out[16], uint64_t bytes)
+void status_paragraph(FILE *to, const char *text)
+{
+	if (!text[0])
+		return;
+	fputc('\n', to);
+	status_wrapped(to, text, 0);
+}
+
+void status_size(char out[16], uint64_t bytes)
 {
 	static const char units[] = "BKMGTP";
 	double v = (double)bytes;
@@ -75,9 +83,9 @@ static void node_line(FILE *to, const struct reach_node *n, int width)
 	fprintf(to, "%-4u %-*s ", n->id, width, n->address);
 	if (strlen(n->address) > (size_t)width)
 		fprintf(to, "\n%*s ", 5 + width, "");
-	size_text(rss, s->rss_bytes);
-	size_text(log, s->wal_bytes);
-	size_text(disk, s->engine_disk_bytes);
+	status_size(rss, s->rss_bytes);
+	status_size(log, s->wal_bytes);
+	status_size(disk, s->engine_disk_bytes);
 	fprintf(to, "%-5s %7llu %7s %7s %7s %7.2f\n", "up", (unsigned long long)s->pid, rss, log,
 		disk, (double)s->sync_ns_last / 1e6);
 }
@@ -107,10 +115,15 @@ static void members_text(const struct kv_layout_group *g, char out[64])
 		snprintf(out + strlen(out), 64 - strlen(out), i ? ",%u" : "%u", g->members[i]);
 }
 
+/* ROUND.NODE, or EPOCH:ROUND.NODE: the rounds of a later epoch begin at that epoch times 2^24. */
 static void ballot_text(const struct kv_group_status *g, char out[32])
 {
-	snprintf(out, 32, "%llu.%llu", (unsigned long long)(g->ballot >> 16),
-		 (unsigned long long)(g->ballot & 0xffff));
+	unsigned long long round = g->ballot >> 16, node = g->ballot & 0xffff;
+
+	if (g->epoch > 1)
+		snprintf(out, 32, "%llu:%llu.%llu", round >> 24, round & 0xffffff, node);
+	else
+		snprintf(out, 32, "%llu.%llu", round, node);
 }
 
 /* A replica's own note, or how far it is behind the leader. */
@@ -192,7 +205,7 @@ static void group_line(FILE *to, const struct reach *r, const struct kv_layout_g
 	count_text(n[0], g->commit);
 	count_text(n[1], g->applied);
 	count_text(n[2], g->keys);
-	size_text(n[3], g->bytes);
+	status_size(n[3], g->bytes);
 	fprintf(to, "%-5u %-6s %-*s %-*s %7s %7s %6u %7s %7s %5llu\n", lg->id, leader, w->ballot,
 		ballot, w->members, w->below ? few : members, n[0], n[1],
 		shards_of(&r->layout, lg->id), n[2], n[3], (unsigned long long)g->locks);
@@ -222,7 +235,7 @@ static void lease_line(FILE *to, uint32_t node, const struct kv_lease_status *l)
 	count_text(n[0], l->grants);
 	count_text(n[1], l->recalls);
 	count_text(n[2], l->waits);
-	size_text(size, l->bytes);
+	status_size(size, l->bytes);
 	fprintf(to, "%-9s %7llu %7s %7s %9llu %7s %7s %11.2f\n", name, (unsigned long long)l->holders,
 		n[0], size, (unsigned long long)l->contested, n[1], n[2],
 		(double)l->wait_ns_p99 / 1e6);
@@ -255,8 +268,6 @@ void status_text(FILE *to, const struct reach *r)
 	nodes(to, r);
 	groups(to, r);
 	leases(to, r);
-	if (reach_judge(r, &m) != 0) {
-		fputc('\n', to);
-		status_wrapped(to, m.text, 0);
-	}
+	if (reach_judge(r, &m) != 0)
+		status_paragraph(to, m.text);
 }

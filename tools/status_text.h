@@ -13,5 +13,8 @@ void status_text(FILE *to, const struct reach *r);
 /* @text in lines of at most STATUS_COLUMNS, broken at spaces; those after the first begin with
  * @indent spaces. A longer word has a line of its own. */
 void status_wrapped(FILE *to, const char *text, unsigned indent);
+void status_paragraph(FILE *to, const char *text); /* the same behind an empty line; nothing for "" */
+
+void status_size(char out[16], uint64_t bytes); /* "1.5G" */
 
 #endif

@@ -63,6 +63,9 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 		err = msg_set(m, ERR_INVAL, "no endpoints given");
 		goto out_free;
 	}
+	c->endpoints_given = c->endpoint_count;
+	if (cfg->memory)
+		split_endpoints(c, cfg->memory->addresses);
 	err = kv__layout_fetch_first(c, deadline, m);
 	if (!err && cfg->session) {
 		err = kv__session_open(c, deadline);

@@ -41,6 +41,7 @@ struct kv_client {
 	struct txn_executor executor;
 	struct kv_client_config cfg; /* endpoints and name owned */
 	char **endpoints;
+	unsigned endpoints_given; /* the others are remembered */
 	unsigned endpoint_count, endpoint_next;
 	struct kv_layout layout;
 	bool has_layout;

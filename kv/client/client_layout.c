@@ -38,6 +38,8 @@ static void adopt_layout(struct kv_client *c, struct kv_layout *l)
 	kv_layout_release(&c->layout);
 	c->layout = *l;
 	c->has_layout = true;
+	if (c->cfg.memory)
+		c->cfg.memory->learn(c->cfg.memory, &c->layout);
 }
 
 /* The address to ask for the layout next: the endpoints given, then the nodes of the layout. A copy,
@@ -61,10 +63,15 @@ int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg
 
 	c->stats.map_refreshes++;
 	for (;;) {
+		bool given = c->endpoint_next % c->endpoint_count < c->endpoints_given;
 		char address[ADDRESS_SIZE_MAX];
 
 		map_address(c, address);
 		err = fetch_layout(c, address, deadline_ns, &l);
+		if (!err && !given && memcmp(l.cluster, c->cfg.memory->cluster, sizeof(l.cluster)) != 0) {
+			kv_layout_release(&l);
+			err = ERR_UNREACHABLE;
+		}
 		if (!err) {
 			adopt_layout(c, &l);
 			return 0;

@@ -29,6 +29,11 @@ struct kv_node_config {
 	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
 	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
 
+	/* May be NULL. Called on the loop when a blank node has joined (@err is 0), and each time that
+	 * the cluster refuses it for a reason that an operator has to remove. */
+	void (*on_join)(void *ctx, int err, const struct msg *why);
+	void *ctx;
+
 	/* For measuring what each idea is worth (docs/performance.md). */
 	bool no_batching;      /* one command for each entry */
 	bool no_pipelining;    /* a group proposes an entry only when the one before is chosen */

@@ -145,6 +145,8 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 		err = kv__roster_write_first(n, papers->roster, m);
 	if (!err)
 		err = kv__enter_cluster(n, papers->birth, m);
+	if (!err && n->cfg.on_join)
+		n->cfg.on_join(n->cfg.ctx, 0, m);
 	if (!err)
 		log_info("joined the cluster as node %u", id);
 	return err;
@@ -160,6 +162,11 @@ static char *endpoints_of(const struct kv_node *n)
 	return mem_must_printf("%s,%s,%s", n->address,
 			       l->nodes[env_random(n->env) % l->node_count].address,
 			       n->cfg.join ? n->cfg.join : "");
+}
+
+static bool is_refusal(int err)
+{
+	return err == ERR_IDENTITY || err == ERR_CONDITION || err == ERR_INVAL || err == ERR_UNSUPPORTED;
 }
 
 static void register_self(struct join *j)
@@ -186,6 +193,8 @@ static void register_self(struct join *j)
 		err = enter(n, &papers, &m);
 	if (!err)
 		n->polled_ns = env_mono_ns(n->env);
+	else if (!n->stopping && !n->has_layout && n->cfg.on_join && is_refusal(err))
+		n->cfg.on_join(n->cfg.ctx, err, &m);
 	else if (!n->stopping && (!n->has_layout || err == ERR_IDENTITY))
 		complain(j, &m);
 	buf_release(&answer);

@@ -21,26 +21,19 @@ address() { cut -d, -f"$1" "$T/data/endpoints"; }
 test_init_with_other_numbers_says_so() {
 	local init=("$PAXFS" init --endpoints "$(store_endpoints)")
 	"${init[@]}" --groups 3 --replicas 1 2>"$T/err"
-	grep 'made with --groups 2, not 3' "$T/err"
-	grep 'made with --replicas 3, not 1' "$T/err"
+	grep 'cluster has --groups 2, not 3' "$T/err"
+	grep 'cluster has --replicas 3, not 1' "$T/err"
 	"${init[@]}" --groups 2 --replicas 3 2>"$T/err"
 	"${init[@]}" 2>>"$T/err"
-	! grep 'made with' "$T/err"
+	! grep 'cluster has' "$T/err"
 }
-test_another_port_is_refused() {
-	local was
-	was=$(address 3)
-	kill_node 3
-	refuses "knows node 3 at $was and would not find it at 127.0.0.1:1[0-9]*: start it with --listen $was" \
-		node --id 3 --listen 127.0.0.1:1999 --data "$T/data/n3"
-	refuses "knows node 3 at $was" node --listen 0.0.0.0:1999 --data "$T/data/n3"
-}
-# Port 0, all interfaces, a name: each leads to where the others look for it.
+# Port 0, a name: each leads to where the others look for it.
 test_the_known_address_is_found() {
 	local was port listen pid
 	was=$(address 3)
 	port=${was#*:}
-	for listen in 127.0.0.1:0 "0.0.0.0:$port" "localhost:$port"; do
+	kill_node 3
+	for listen in 127.0.0.1:0 "localhost:$port"; do
 		: >"$T/ready"
 		"$PAXFS" node --listen "$listen" --data "$T/data/n3" --ready-fd 9 9>"$T/ready" 2>>"$T/n3.log" &
 		pid=$!

@@ -1,0 +1,15 @@
+/* Remembers on disk the nodes to which a list of endpoints has led, if there are others than those of
+ * the list. It is a cache: nothing fails without it. One file for each list, of two lines:
+ *
+ *     ENDPOINTS
+ *     CLUSTER VERSION ADDRESSES */
+#ifndef PAXFS_TOOLS_ADDRESS_BOOK_H
+#define PAXFS_TOOLS_ADDRESS_BOOK_H
+
+#include "kv/kv.h"
+
+/* Reads the file. A thread of its own writes what the memory learns. NULL: there is no place for it. */
+struct kv_memory *address_book_open(const char *endpoints);
+void address_book_close(struct kv_memory *m); /* waits for that thread; takes NULL */
+
+#endif

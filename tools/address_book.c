@@ -101,7 +101,8 @@ static void replace(int dir, const char *name, const char *text)
 	int fd = open_own(dir, draft, O_WRONLY | O_CREAT | O_TRUNC);
 
 	if (fd >= 0) {
-		if (dprintf(fd, "%s", text) < 0 || fsync(fd) != 0 || renameat(dir, draft, dir, name) != 0)
+		if (dprintf(fd, "%s", text) < 0 || fsync(fd) != 0 ||
+		    renameat(dir, draft, dir, name) != 0)
 			(void)unlinkat(dir, draft, 0);
 		close(fd);
 	}

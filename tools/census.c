@@ -125,7 +125,8 @@ bool census_offer(struct census *c, struct slice papers)
 
 	if (kv_papers_decode(papers, &p) != 0 || kv_roster_decode(p.roster, &r) != 0)
 		return false;
-	if ((c->has_papers && r.version <= c->roster.version) || r.group_count != c->roster.group_count ||
+	if ((c->has_papers && r.version <= c->roster.version) ||
+	    r.group_count != c->roster.group_count ||
 	    memcmp(r.cluster, c->roster.cluster, sizeof(r.cluster)) != 0) {
 		kv_roster_release(&r);
 		return false;

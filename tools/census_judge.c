@@ -207,7 +207,8 @@ bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 
 /* ---- nodes ---- */
 
-static void tell_leaving(const struct census *c, uint32_t id, const struct census_share *s, struct msg *m)
+static void tell_leaving(const struct census *c, uint32_t id, const struct census_share *s,
+			 struct msg *m)
 {
 	uint32_t left = s->replicas + s->arriving + s->settling;
 	struct msg obstacle;
@@ -257,7 +258,8 @@ static void tell_idle(const struct census *c, uint32_t id, struct msg *m)
 	if (fitting == 0)
 		msg_add(m, "its disk has no room for any group");
 	else if (active < c->roster.replicas)
-		msg_add(m, "%u copies need %u nodes: add a node", c->roster.replicas, c->roster.replicas);
+		msg_add(m, "%u copies need %u nodes: add a node", c->roster.replicas,
+			c->roster.replicas);
 	else
 		msg_add(m, "has no share yet: see `paxfs balance`");
 }

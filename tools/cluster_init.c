@@ -159,9 +159,11 @@ static int fetch_layout(struct init_run *r, const struct identity *from)
 	for (const struct identity *n = r->nodes; n < r->nodes + r->count; n++)
 		if (!n->initialised &&
 		    (r->layout.version > KV_ROSTER_BORN || !kv_layout_node(&r->layout, n->node.id)))
-			return msg_set(r->msg, ERR_EXISTS_CLUSTER,
-				       "the cluster exists already: to add the node at %s, start it with "
-				       "an empty directory, with --join and without --id", n->endpoint);
+			return msg_set(
+				r->msg, ERR_EXISTS_CLUSTER,
+				"the cluster exists already: to add the node at %s, start it with "
+				"an empty directory, with --join and without --id",
+				n->endpoint);
 	return 0;
 }
 
@@ -255,7 +257,8 @@ static int finish(struct init_run *r, const char *endpoints)
 	int err = 0;
 
 	for (uint32_t i = 0; i < r->layout.node_count && !err; i++)
-		err = call_patiently(r, r->layout.nodes[i].address, KV_REPORT, (struct slice){0}, &reply);
+		err = call_patiently(r, r->layout.nodes[i].address, KV_REPORT, (struct slice){0},
+				     &reply);
 	if (!err)
 		err = kv_steer_call(&route, &(struct kv_steer){.op = KV_STEER_FINISH}, &reply, r->msg);
 	buf_release(&reply);

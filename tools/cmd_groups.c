@@ -38,12 +38,13 @@ static json_t *group_json(const struct census *c, uint32_t id)
 					    [KV_MOVE_SETTLING] = "settling"};
 	const struct kv_roster_group *g = &c->roster.groups[id];
 
-	return json_pack("{s:i, s:i, s:o, s:i, s:I, s:I, s:I, s:s, s:o, s:b, s:i}", "group", (int)id,
-			 "leader", (int)leader_of(c, id), "members", steering_members_json(&g->members),
-			 "copies", (int)census_copies(c, id), "epoch", (json_int_t)g->epoch, "bytes",
+	return json_pack("{s:i, s:i, s:o, s:i, s:I, s:I, s:I, s:s, s:o, s:b, s:i}", "group",
+			 (int)id, "leader", (int)leader_of(c, id), "members",
+			 steering_members_json(&g->members), "copies", (int)census_copies(c, id),
+			 "epoch", (json_int_t)g->epoch, "bytes",
 			 (json_int_t)census_group_bytes(c, id), "load", load_of(c, id), "move",
-			 moves[g->move], "target", steering_members_json(&g->target), "pinned", g->pinned,
-			 "pinned_leader", (int)g->leader);
+			 moves[g->move], "target", steering_members_json(&g->target), "pinned",
+			 g->pinned, "pinned_leader", (int)g->leader);
 }
 
 static void print_group(const struct census *c, uint32_t id)
@@ -147,7 +148,8 @@ static int words(struct steering *s, int count, char **word)
 	} else if (count > 0 && strcmp(word[0], "members") == 0) {
 		q->op = KV_STEER_MEMBERS;
 		if (!ok ||
-		    !steering_parse_ids(word[2], GROUP_REPLICAS_MAX, q->members.ids, &q->members.count) ||
+		    !steering_parse_ids(word[2], GROUP_REPLICAS_MAX, q->members.ids,
+					&q->members.count) ||
 		    !kv_members_ok(&q->members))
 			return cli_usage("groups", "give a group and 1, 3 or 5 different nodes: paxfs "
 					 "groups members 7 1,2,4");

@@ -301,7 +301,8 @@ static int parse_value(int c, const char *arg, struct node_args *a)
 		return 0;
 	case 'A':
 		if (a->cfg.label || !is_label(arg))
-			return cli_usage("node", "give one --label like rack=a, of at most %u characters",
+			return cli_usage("node",
+					 "give one --label like rack=a, of at most %u characters",
 					 KV_LABEL_SIZE - 1);
 		a->cfg.label = arg;
 		return 0;

@@ -109,7 +109,8 @@ static int look_empty(struct steering *s, struct msg *text)
 	struct census_share left = census_share(s->census, n->id);
 
 	if (n->state == KV_NODE_ACTIVE)
-		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running", n->id);
+		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running",
+			       n->id);
 	if (left.replicas + left.arriving + left.settling == 0)
 		return CLI_OK;
 	msg_set(text, 0, "node %u: ", n->id);
@@ -134,7 +135,8 @@ static int change(struct steering *s)
 		return steering_tell(s, node, "node %u is active", id);
 	if (s->request.op == KV_STEER_FORGET)
 		return steering_tell(s, node, "node %u is forgotten: you may delete its directory", id);
-	return steering_tell(s, node, "the replicas of node %u move away; --wait shows the progress", id);
+	return steering_tell(s, node,
+			     "the replicas of node %u move away; --wait shows the progress", id);
 }
 
 static int words(struct steering *s, int count, char **word)

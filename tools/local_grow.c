@@ -134,7 +134,8 @@ int local_grow(const struct local_args *a)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	if (a->nodes && a->nodes < before.node_count) {
 		local_store_release(&before);
-		return cli_error(CLI_FAILED, "the store has more nodes: `paxfs nodes drain` removes one");
+		return cli_error(CLI_FAILED,
+				 "the store has more nodes: `paxfs nodes drain` removes one");
 	}
 	lock = local_store_lock(before.data);
 	rc = add_nodes(&g, before.data);

@@ -68,7 +68,8 @@ int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg
 
 		map_address(c, address);
 		err = fetch_layout(c, address, deadline_ns, &l);
-		if (!err && !given && memcmp(l.cluster, c->cfg.memory->cluster, sizeof(l.cluster)) != 0) {
+		if (!err && !given &&
+		    memcmp(l.cluster, c->cfg.memory->cluster, sizeof(l.cluster)) != 0) {
 			kv_layout_release(&l);
 			err = ERR_UNREACHABLE;
 		}

@@ -170,6 +170,22 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(DISK_FULL, "disks full")                                                                  \
 	X(ENGINE_STALL, "engine stalls")                                                            \
 	X(UNFLUSHED_LOST, "engine batches lost in crashes")                                         \
+	X(STEER, "requests of operators")                                                           \
+	X(UPGRADE, "upgrades finished")                                                             \
+	X(JOIN, "nodes joined")                                                                     \
+	X(DRAIN, "nodes drained")                                                                   \
+	X(REPLACE, "nodes replaced by operators")                                                   \
+	X(DEAD, "nodes declared dead")                                                              \
+	X(RESUME, "nodes resumed")                                                                  \
+	X(FORGET, "nodes forgotten")                                                                \
+	X(ADDRESS, "new addresses")                                                                 \
+	X(MEMBERS, "members named")                                                                 \
+	X(UNDO, "undos requested")                                                                  \
+	X(LEAD, "leaders named")                                                                    \
+	X(REPLICAS, "numbers of replicas set")                                                      \
+	X(MOVE, "groups moved")                                                                     \
+	X(DISK_LOST, "disks lost")                                                                  \
+	X(BLANK, "blank nodes at old addresses")                                                    \
 	X(OLD_COPY, "data directories rolled back")
 
 enum sim_fault {

@@ -9,7 +9,7 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
 	txn__store_put txn__store_del txn__carry_out txn__single_run \
 	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
-	tsm_begin_entry engine_put engine_del
+	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
 $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'
@@ -26,12 +26,13 @@ SEED ?=
 SEEDS ?=
 LOAD ?=
 HOURS ?= 1
+SIM_SHAPE = $(LOAD:%=--load %) $(MEMBERS:%=--members %) $(ATTACK:%=--attack %) $(LENGTH:%=--seconds %)
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
-	@$(BUILD)/paxfs-sim $(LOAD:%=--load %) \
+	@$(BUILD)/paxfs-sim $(SIM_SHAPE) \
 		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))
 
 sim-long: $(BUILD)/paxfs-sim ## Simulate fresh seeds for HOURS=h
-	@$(BUILD)/paxfs-sim $(LOAD:%=--load %) --quiet --jobs $(JOBS) --hours $(HOURS)
+	@$(BUILD)/paxfs-sim $(SIM_SHAPE) --quiet --jobs $(JOBS) --hours $(HOURS)
 
 sim-fresh: $(BUILD)/paxfs-sim ## Simulate SEEDS=300 fresh seeds; each that fails says how to replay it
 	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --fresh --seeds $(or $(SEEDS),300)

@@ -6,7 +6,9 @@
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_load.h"
+#include "tests/sim/sim_members.h"
 #include "tests/sim/sim_net.h"
+#include "tests/sim/sim_traps.h"
 #include "txn/tsm_internal.h"
 
 #define LEASE_NS (250 * NS_PER_MS)
@@ -31,6 +33,24 @@ static const char *const texts[] = {
 #undef X
 };
 
+#define TASK(name) (1u << SIM_TASK_##name)
+#define TRAP(name) (1u << SIM_TRAP_##name)
+
+static const struct {
+	uint32_t tasks, gap_ms; /* of operators */
+	uint32_t traps, ppm;
+} plots[SIM_ATTACK_COUNT] = {
+	[SIM_ATTACK_uncut] = {0, 0, TRAP(UNCUT), 700000},
+	[SIM_ATTACK_upgrade] = {TASK(JOIN), 2000, TRAP(BLOW), 300000},
+	[SIM_ATTACK_steps] = {TASK(MEMBERS) | TASK(UNDO) | TASK(DRAIN), 300, TRAP(BLOW), 150000},
+	[SIM_ATTACK_minority] = {TASK(MEMBERS), 500, TRAP(MINORITY), 700000},
+	[SIM_ATTACK_return] = {TASK(MEMBERS) | TASK(REPLACE), 500,
+			       TRAP(OLD_MAJORITY) | TRAP(OLD_LEADER) | TRAP(SLEEPER), 200000},
+	[SIM_ATTACK_target] = {TASK(MEMBERS), 500, TRAP(NO_ROOM) | TRAP(SLOW_TARGET), 300000},
+	[SIM_ATTACK_replace] = {TASK(LOSE) | TASK(ADDRESS), 1000, TRAP(BLOW), 50000},
+	[SIM_ATTACK_crowd] = {TASK(MEMBERS), 2, TRAP(BLOW), 30000},
+};
+
 enum sim_attack sim_attack_find(const char *name)
 {
 	for (unsigned i = 1; i < SIM_ATTACK_COUNT; i++)
@@ -49,8 +69,29 @@ const char *sim_attack_text(enum sim_attack a)
 	return texts[a];
 }
 
+bool sim_attack_changes_members(enum sim_attack a)
+{
+	return plots[a].tasks != 0;
+}
+
+static void configure_changes(enum sim_attack a, struct sim_cluster_config *c)
+{
+	c->spares = SIM_NODES_MAX - c->nodes;
+	c->level_1_ppm = a == SIM_ATTACK_upgrade ? 400000 : 0;
+	if (a == SIM_ATTACK_replace)
+		c->members_min = 3;
+	if (a == SIM_ATTACK_crowd) {
+		c->groups = 23;
+		c->move_rate = 16 * 1024;
+	}
+}
+
 void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struct sim_load_config *l)
 {
+	if (sim_attack_changes_members(a)) {
+		configure_changes(a, c);
+		return;
+	}
 	c->nodes = c->replicas = sim_chance(800000) ? 3 : 5;
 	c->groups = (uint32_t)sim_between(2, 3);
 	c->leases = true;
@@ -62,6 +103,11 @@ void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struc
 	l->lists = 3;
 	l->accounts = 4;
 	l->counters = 2;
+	if (a == SIM_ATTACK_uncut) {
+		c->groups = 1;
+		c->flush_bytes = c->retain_bytes = 1;
+		l->think_max_ns = 100 * NS_PER_MS;
+	}
 	if (a != SIM_ATTACK_snapshot && a != SIM_ATTACK_recycle && a != SIM_ATTACK_all)
 		return;
 	c->segment_bytes = 256 * 1024;
@@ -74,7 +120,7 @@ void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struc
 
 static uint32_t node_count(void)
 {
-	return sim_cluster.cfg.nodes;
+	return sim_cluster.machines;
 }
 
 static uint32_t some_leader(void)
@@ -136,6 +182,13 @@ void sim_attack_cut(uint32_t id, bool there, bool back, uint64_t ns)
 	sim_at(sim_now() + ns, uncut, (void *)(uintptr_t)id);
 }
 
+void sim_attack_freeze(uint32_t id, uint64_t ns)
+{
+	sim_trace("%s freezes for %.3f s", sim_cluster.nodes[id].proc->name, (double)ns / NS_PER_S);
+	sim_fault_note(SIM_FAULT_PAUSE);
+	sim_proc_pause(sim_cluster.nodes[id].proc, ns);
+}
+
 static uint64_t about_a_lease(void)
 {
 	return sim_between(LEASE_NS / 2, 3 * LEASE_NS);
@@ -172,8 +225,7 @@ static uint64_t blow_freeze(void)
 	uint32_t leader = some_leader();
 
 	if (leader) {
-		sim_fault_note(SIM_FAULT_PAUSE);
-		sim_proc_pause(sim_cluster.nodes[leader].proc, about_a_lease());
+		sim_attack_freeze(leader, about_a_lease());
 		if (sim_chance(200000))
 			sim_clock_set_rate(&sim_cluster.nodes[leader].machine.clock,
 					   (int64_t)sim_below(80000) - 40000);
@@ -247,23 +299,51 @@ static void room_again(void *ctx)
 	sim_disk_faults(ctx)->capacity = 0;
 }
 
+void sim_attack_fill(uint32_t id, uint64_t room, uint64_t ns)
+{
+	struct sim_disk *d = sim_cluster.nodes[id].machine.disk;
+
+	sim_fault_note(SIM_FAULT_DISK_FULL);
+	sim_disk_faults(d)->capacity = sim_disk_used(d) + room;
+	sim_at(sim_now() + ns, room_again, d);
+}
+
 static uint64_t blow_full(void)
 {
 	uint32_t leader = some_leader();
-	uint64_t until = sim_now() + sim_between(500 * NS_PER_MS, 4 * NS_PER_S);
+	uint64_t ns = sim_between(500 * NS_PER_MS, 4 * NS_PER_S);
 
 	for (uint32_t i = 1; i <= node_count(); i++) {
 		struct sim_disk *d = sim_cluster.nodes[i].machine.disk;
 
 		if (sim_disk_faults(d)->capacity || sim_chance(300000))
 			continue;
-		sim_fault_note(SIM_FAULT_DISK_FULL);
-		sim_disk_faults(d)->capacity = sim_disk_used(d) + sim_below(3) * 512 * 1024;
-		sim_at(until, room_again, d);
+		sim_attack_fill(i, sim_below(3) * 512 * 1024, ns);
 	}
 	if (leader && sim_chance(700000))
 		sim_attack_cut(leader, true, true, sim_between(100 * NS_PER_MS, NS_PER_S));
 	return sim_between(200 * NS_PER_MS, 2 * NS_PER_S);
+}
+
+static void pause_clients(void *ctx)
+{
+	(void)ctx;
+	for (unsigned i = 0; i < 16; i++)
+		sim_load_pause_one(2 * NS_PER_S);
+}
+
+/* The leader proposes in vain. Its successor has few writers, so that its snapshot ends within those
+ * proposals. */
+static uint64_t blow_uncut(void)
+{
+	uint32_t leader = sim_cluster_leader(1);
+
+	if (!leader)
+		return LEASE_NS;
+	sim_fault_note(SIM_FAULT_PARTITION);
+	sim_traps_mute(1, leader, 1500 * NS_PER_MS);
+	sim_at(sim_now() + sim_between(LEASE_NS / 2, 2 * LEASE_NS), pause_clients, NULL);
+	return 4 * NS_PER_S;
 }
 
 static uint64_t blow_none(void)
@@ -276,7 +356,7 @@ static uint64_t (*const blows[SIM_ATTACK_COUNT])(void) = {
 	[SIM_ATTACK_freeze] = blow_freeze,     [SIM_ATTACK_decision] = blow_none,
 	[SIM_ATTACK_client] = blow_client,     [SIM_ATTACK_snapshot] = blow_snapshot,
 	[SIM_ATTACK_handover] = blow_handover, [SIM_ATTACK_recycle] = blow_recycle,
-	[SIM_ATTACK_full] = blow_full,
+	[SIM_ATTACK_full] = blow_full,	       [SIM_ATTACK_uncut] = blow_uncut,
 };
 
 /* ---- decision ---- */
@@ -333,7 +413,11 @@ void sim_attack_start(enum sim_attack a)
 	at.kind = a;
 	at.now = a == SIM_ATTACK_all ? SIM_ATTACK_lease : a;
 	at.on = true;
-	next_blow(NULL);
+	sim_traps_set(plots[a].traps, plots[a].ppm);
+	if (plots[a].tasks)
+		sim_operator_start(plots[a].tasks, plots[a].gap_ms * NS_PER_MS);
+	else
+		next_blow(NULL);
 }
 
 void sim_attack_stop(void)

@@ -22,7 +22,15 @@ struct sim_load_config;
 	X(handover, "leaders hand over under loss")                                                 \
 	X(recycle, "power cuts while segments are recycled")                                        \
 	X(full, "disks fill up while leaders change")                                               \
-	X(all, "all of these in turn")
+	X(all, "all of the above in turn")                                                          \
+	X(uncut, "a deposed leader dies between a snapshot's install and the cut of its log")       \
+	X(upgrade, "blows at each step of the upgrade and of joining, among nodes of level 1")      \
+	X(steps, "kills, freezes and power cuts at each step of a move")                            \
+	X(minority, "a minority accepts a STOP, the move is undone, and a leader adopts it")        \
+	X(return, "old majorities, replaced leaders and clients come back much later")              \
+	X(target, "the disks of targets fill up, or are slow")                                      \
+	X(replace, "disks are lost, and blank nodes take their addresses")                          \
+	X(crowd, "20 groups move while nodes are killed")
 
 enum sim_attack {
 	SIM_ATTACK_NONE,
@@ -36,6 +44,8 @@ enum sim_attack sim_attack_find(const char *name); /* NONE: there is no such */
 const char *sim_attack_name(enum sim_attack a);
 const char *sim_attack_text(enum sim_attack a);
 
+bool sim_attack_changes_members(enum sim_attack a);
+
 /* Cluster and load as the attack needs them: changes what was drawn. */
 void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struct sim_load_config *l);
 void sim_attack_start(enum sim_attack a);
@@ -44,6 +54,8 @@ void sim_attack_stop(void); /* nothing new; what is down is for the nemesis to h
 /* For @ns, the node is dead; or cut off from the other nodes, but not from clients. */
 void sim_attack_kill(uint32_t id, uint64_t ns);
 void sim_attack_cut(uint32_t id, bool there, bool back, uint64_t ns);
+void sim_attack_freeze(uint32_t id, uint64_t ns);
+void sim_attack_fill(uint32_t id, uint64_t room, uint64_t ns); /* its disk, but for @room bytes */
 
 /* Called behind each entry that a state machine has executed. */
 void sim_attack_on_entry(struct tsm *t);

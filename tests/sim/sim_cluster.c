@@ -12,6 +12,7 @@
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_lease.h"
+#include "tests/sim/sim_members.h"
 
 #define RESTART_MIN_NS	 (20 * NS_PER_MS) /* of a node that died by itself */
 #define RESTART_MAX_NS	 (2 * NS_PER_S)
@@ -35,7 +36,12 @@ static void node_main(void *arg)
 	snprintf(listen, sizeof(listen), "%s:%u", n->machine.address, SIM_PORT);
 	snprintf(dir, sizeof(dir), "/sim/%s", sim_disk_name(n->machine.disk));
 	kv_node_config_default(&cfg);
-	cfg.id = n->id;
+	cfg.id = n->given_id;
+	cfg.join = n->joins ? sim_cluster.endpoints : NULL;
+	if (cc->dead_after_ns)
+		cfg.dead_after_ns = cc->dead_after_ns;
+	if (cc->move_rate)
+		cfg.move_rate = cc->move_rate;
 	cfg.listen = listen;
 	cfg.dir = dir;
 	cfg.leases = cc->leases;
@@ -106,21 +112,29 @@ static void on_exit_(struct sim_proc *p, const char *why)
 
 void sim_node_start(struct sim_node *n)
 {
-	char name[24];
+	struct sim_identity self = sim_node_identity(n);
+	uint32_t level_1_ppm = sim_cluster.cfg.level_1_ppm;
+	char name[32];
 
 	CHECK(!n->proc);
-	snprintf(name, sizeof(name), "node %u", n->id);
+	if (n->spare)
+		return;
+	if (n->given_id == n->id)
+		snprintf(name, sizeof(name), "node %u", n->id);
+	else
+		snprintf(name, sizeof(name), "node %u at %u", self.id, n->id);
+	n->level_1 = level_1_ppm && !n->joins && self.level < 2 && sim_chance(level_1_ppm);
 	n->proc = sim_proc_start(name, &n->machine, node_main, n);
 	n->proc->on_exit = on_exit_;
 	n->proc->user = n;
 	n->up_since_ns = sim_now();
-	sim_trace("node %u starts", n->id);
+	sim_trace("%s starts%s", name, n->level_1 ? " at level 1" : "");
 }
 
 void sim_node_kill(struct sim_node *n)
 {
 	CHECK(n->proc);
-	sim_trace("node %u is killed", n->id);
+	sim_trace("%s is killed", n->proc->name);
 	sim_proc_kill(n->proc);
 	gone(n);
 }
@@ -149,7 +163,7 @@ void sim_node_stop(struct sim_node *n)
 
 	if (!n->kv || n->stopping)
 		return;
-	sim_trace("node %u is stopped", n->id);
+	sim_trace("%s is stopped", n->proc->name);
 	n->stopping = true;
 	s = mem_must_alloc(sizeof(*s));
 	s->node = n;
@@ -176,7 +190,7 @@ bool sim_node_well(const struct sim_node *n)
 
 uint32_t sim_cluster_leader(uint32_t group)
 {
-	for (uint32_t i = 1; i <= sim_cluster.cfg.nodes; i++) {
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
 		if (sim_node_up(n) && n->kv->groups[group] &&
@@ -184,6 +198,114 @@ uint32_t sim_cluster_leader(uint32_t group)
 			return i;
 	}
 	return 0;
+}
+
+/* ---- who runs where ---- */
+
+struct sim_identity sim_node_identity(const struct sim_node *n)
+{
+	struct slice file = sim_disk_small(n->machine.disk, "node");
+	struct sim_identity self = {0};
+	struct dec d;
+
+	if (file.len == 0)
+		return self;
+	dec_init(&d, file);
+	self.id = dec_u32(&d);
+	self.birth = dec_u64(&d);
+	(void)dec_u64(&d);
+	self.level = dec_rest(&d).len > 0 ? dec_u32(&d) : 1;
+	return self;
+}
+
+struct sim_node *sim_node_of(uint32_t id)
+{
+	for (uint32_t i = 1; id && i <= sim_cluster.machines; i++)
+		if (!sim_cluster.nodes[i].usurps && sim_node_identity(&sim_cluster.nodes[i]).id == id)
+			return &sim_cluster.nodes[i];
+	return NULL;
+}
+
+struct sim_node *sim_node_any(void)
+{
+	struct sim_node *n;
+
+	do
+		n = &sim_cluster.nodes[1 + sim_below(sim_cluster.machines)];
+	while (n->spare);
+	return n;
+}
+
+bool sim_node_belongs(const struct sim_node *n)
+{
+	const struct kv_roster *r = sim_roster();
+	struct sim_identity self = sim_node_identity(n);
+
+	for (const struct kv_roster_node *o = r->nodes; o < r->nodes + r->node_count; o++)
+		if (o->state == KV_NODE_GONE && (o->id == self.id || o->birth == self.birth))
+			return false;
+	return !n->spare && !n->usurps;
+}
+
+bool sim_node_all_up(void)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (!sim_cluster.nodes[i].spare && !sim_node_up(&sim_cluster.nodes[i]))
+			return false;
+	return true;
+}
+
+static struct sim_disk *blank_disk(void)
+{
+	static unsigned count;
+	char name[16];
+
+	snprintf(name, sizeof(name), "n%u", ++count);
+	return sim_disk_new(name);
+}
+
+void sim_node_join(struct sim_node *spare, uint32_t id)
+{
+	CHECK(spare->spare);
+	spare->spare = false;
+	spare->joins = true;
+	spare->given_id = id;
+	spare->usurps = id != 0;
+	sim_node_start(spare);
+}
+
+/* The old disk stays in memory: the ends of its faults still name it. */
+void sim_node_scrap(struct sim_node *n)
+{
+	struct sim_disk_faults faults = *sim_disk_faults(n->machine.disk);
+
+	sim_trace("machine %u loses the disk of node %u", n->id, sim_node_identity(n).id);
+	if (n->proc)
+		sim_node_kill(n);
+	*n = (struct sim_node){.machine = n->machine, .id = n->id, .spare = true};
+	n->machine.disk = blank_disk();
+	faults.capacity = 0;
+	*sim_disk_faults(n->machine.disk) = faults;
+	sim_cluster.scrapped_ns = sim_now();
+}
+
+void sim_node_swap(struct sim_node *a, struct sim_node *b)
+{
+	struct sim_node *both[] = {a, b};
+	const struct sim_node other[] = {*b, *a};
+
+	sim_trace("machines %u and %u swap their disks", a->id, b->id);
+	for (unsigned i = 0; i < 2; i++) {
+		struct sim_node *n = both[i];
+
+		if (n->proc)
+			sim_node_kill(n);
+		n->machine.disk = other[i].machine.disk;
+		n->spare = other[i].spare;
+		n->given_id = 0;
+		n->joins = true;
+		sim_at(sim_now() + sim_between(RESTART_MIN_NS, RESTART_MAX_NS), start_again, n);
+	}
 }
 
 /* ---- clients ---- */
@@ -269,7 +391,7 @@ static void make_layout(const struct sim_cluster_config *cfg)
 
 	for (unsigned i = 0; i < sizeof(cluster); i++)
 		cluster[i] = (uint8_t)sim_random();
-	for (uint32_t i = 0; i < cfg->nodes; i++) {
+	for (uint32_t i = 0; i < sim_cluster.machines; i++) {
 		size_t n = strlen(sim_cluster.endpoints);
 
 		nodes[i].id = i + 1;
@@ -288,14 +410,15 @@ void sim_cluster_start(const struct sim_cluster_config *cfg)
 	static struct sim_client_env init = {.fn = init_fn};
 
 	sim_cluster.cfg = *cfg;
+	sim_cluster.machines = cfg->nodes + cfg->spares;
+	CHECK(sim_cluster.machines <= SIM_NODES_MAX);
 	make_layout(cfg);
-	for (uint32_t i = 1; i <= cfg->nodes; i++) {
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		struct sim_node *n = &sim_cluster.nodes[i];
-		char name[16];
 
-		n->id = i;
-		snprintf(name, sizeof(name), "n%u", i);
-		sim_machine_init(&n->machine, i, sim_disk_new(name));
+		n->id = n->given_id = i;
+		n->spare = i > cfg->nodes;
+		sim_machine_init(&n->machine, i, blank_disk());
 		sim_node_start(n);
 	}
 	sim_machine_init(&machine, SIM_MACHINES_MAX - 1, NULL);
@@ -332,10 +455,10 @@ int sim_cluster_converged(void)
 		struct sum first = {0}, s;
 		uint32_t who = 0;
 
-		for (uint32_t i = 1; i <= sim_cluster.cfg.nodes; i++) {
+		for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 			const struct sim_node *n = &sim_cluster.nodes[i];
 
-			if (n->damaged && !sim_node_well(n))
+			if (!sim_node_belongs(n) || (n->damaged && !sim_node_well(n)))
 				continue;
 			if (!sim_node_well(n) || !is_idle(n))
 				return 0;

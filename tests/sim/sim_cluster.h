@@ -6,7 +6,7 @@
 #include "kv/layout.h"
 #include "tests/sim/sim.h"
 
-#define SIM_NODES_MAX	   5u
+#define SIM_NODES_MAX	   7u /* machines for nodes */
 #define SIM_CLIENT_MACHINE 8u /* the first of them */
 #define SIM_PORT	   7000u
 
@@ -21,23 +21,36 @@ struct sim_cluster_config {
 	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */
 	uint32_t segment_bytes;
 	uint64_t log_bytes, flush_bytes, retain_bytes; /* small: then logs are cut, snapshots sent */
+
+	/* for changing members */
+	uint32_t members_min; /* that operators ask for, 1 or 3; 0: members never change */
+	uint32_t spares;      /* machines */
+	uint32_t level_1_ppm; /* of starts on an unmarked directory: the program is of level 1 */
+	uint64_t dead_after_ns, move_rate; /* 0: the default */
 };
 
 struct sim_node {
 	struct sim_machine machine;
-	uint32_t id;
+	uint32_t id;	       /* of the machine; sim_node_identity() has that of the node */
+	uint32_t given_id;     /* --id, or 0 */
+	bool joins;	       /* --join, with all machines */
+	bool spare;	       /* nothing runs here, and the disk is blank */
+	bool usurps;	       /* its blank disk asks for the id of a lost one */
+	bool away;	       /* for the liveness phase */
 	struct sim_proc *proc; /* NULL while down */
 	struct kv_node *kv;    /* of that process, once it is up */
 	struct loop *loop;
 	bool damaged; /* its disk was tampered with: it may refuse to start or to take part */
 	bool refused; /* it did not start */
-	bool stopping, old;
+	bool stopping, old, level_1;
 	uint64_t up_since_ns, down_since_ns;
 };
 
 struct sim_cluster {
 	struct sim_cluster_config cfg;
-	struct sim_node nodes[SIM_NODES_MAX + 1]; /* by id */
+	struct sim_node nodes[SIM_NODES_MAX + 1]; /* by machine */
+	uint32_t machines;			  /* spare ones included */
+	uint64_t scrapped_ns;			  /* when a disk was last taken away */
 	struct kv_layout layout;
 	char endpoints[128];
 	bool ready; /* initialised, formatted */
@@ -53,7 +66,21 @@ void sim_node_kill(struct sim_node *n);	 /* SIGKILL, or power */
 void sim_node_stop(struct sim_node *n);	 /* cleanly; it is down some time later */
 bool sim_node_up(const struct sim_node *n);
 bool sim_node_well(const struct sim_node *n); /* up, and no replica of it refuses */
-uint32_t sim_cluster_leader(uint32_t group);  /* a node that is up and serves it, or 0 */
+uint32_t sim_cluster_leader(uint32_t group);  /* a machine that is up and serves it, or 0 */
+
+struct sim_identity { /* the file `node`; zeros: there is none */
+	uint32_t id, level;
+	uint64_t birth;
+};
+struct sim_identity sim_node_identity(const struct sim_node *n);
+struct sim_node *sim_node_of(uint32_t id); /* that has this node's directory; NULL: it is lost */
+struct sim_node *sim_node_any(void);	   /* no spare one */
+bool sim_node_belongs(const struct sim_node *n); /* it is or will be a node, and is not forgotten */
+bool sim_node_all_up(void);
+
+void sim_node_join(struct sim_node *spare, uint32_t id);    /* starts it with --join; 0: no --id */
+void sim_node_scrap(struct sim_node *n);		    /* its disk is lost: it is spare now */
+void sim_node_swap(struct sim_node *a, struct sim_node *b); /* each restarts with the other's disk */
 
 /* All up nodes have applied the same slots, and then their states are equal: 1; not yet: 0. Unequal
  * states are a violation. Nodes that refused are left out. */

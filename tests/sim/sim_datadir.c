@@ -19,7 +19,7 @@ int __wrap_mkdir(const char *path, mode_t mode);
 
 /* ---- on the disk ---- */
 
-static struct sim_small *find(struct sim_disk *d, const char *name)
+static struct sim_small *find(const struct sim_disk *d, const char *name)
 {
 	struct sim_small *s;
 
@@ -27,6 +27,13 @@ static struct sim_small *find(struct sim_disk *d, const char *name)
 		if (strcmp(s->name, name) == 0)
 			break;
 	return s;
+}
+
+struct slice sim_disk_small(const struct sim_disk *d, const char *name)
+{
+	const struct sim_small *s = find(d, name);
+
+	return s ? slice_of(s->bytes, s->len) : (struct slice){0};
 }
 
 static struct sim_small *add(struct sim_disk *d, const char *name)

@@ -14,6 +14,7 @@
 #ifndef PAXFS_TESTS_SIM_SIM_DISK_H
 #define PAXFS_TESTS_SIM_SIM_DISK_H
 
+#include "base/buf.h"
 #include "base/msg.h"
 #include "tests/sim/sim.h"
 
@@ -66,5 +67,11 @@ extern const struct sim_engine_watch *sim_engine_watch;
 /* The state of a group on a disk that no process uses: CRC32C of all records as engine_checksum gives
  * it, and the applied slot. */
 bool sim_disk_engine_state(struct sim_disk *d, uint32_t group, uint64_t *slot, uint32_t *crc);
+
+/* What would survive a power cut now: a group's applied slot, a key of its table STATE, and a small
+ * file (empty: there is none). */
+uint64_t sim_disk_engine_slot(const struct sim_disk *d, uint32_t group);
+bool sim_disk_engine_has(const struct sim_disk *d, uint32_t group, const char *key);
+struct slice sim_disk_small(const struct sim_disk *d, const char *name);
 
 #endif

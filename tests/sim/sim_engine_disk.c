@@ -201,6 +201,31 @@ static void settle_leftovers(struct sim_disk *d)
 		sim_engine__settle(d);
 }
 
+static const struct sim_group *find_group(const struct sim_disk *d, uint32_t group)
+{
+	const struct sim_group *g;
+
+	TAILQ_FOREACH(g, &d->groups, link)
+		if (g->id == group)
+			break;
+	return g;
+}
+
+uint64_t sim_disk_engine_slot(const struct sim_disk *d, uint32_t group)
+{
+	const struct sim_group *g = find_group(d, group);
+
+	return g ? g->slot : 0;
+}
+
+bool sim_disk_engine_has(const struct sim_disk *d, uint32_t group, const char *key)
+{
+	const struct sim_group *g = find_group(d, group);
+	struct engine_pos pos = {.table = TABLE_STATE, .key = slice_str(key)};
+
+	return g && engine_layer_find(g->state, pos);
+}
+
 bool sim_disk_engine_state(struct sim_disk *d, uint32_t group, uint64_t *slot, uint32_t *crc)
 {
 	struct engine_digest digest = {0};
@@ -208,9 +233,7 @@ bool sim_disk_engine_state(struct sim_disk *d, uint32_t group, uint64_t *slot, u
 	const struct sim_group *g;
 
 	settle_leftovers(d);
-	TAILQ_FOREACH(g, &d->groups, link)
-		if (g->id == group)
-			break;
+	g = find_group(d, group);
 	if (g == NULL || (g->slot == 0 && g->state->count == 0) ||
 	    (g->rot != NULL && g->rot->count > 0))
 		return false;

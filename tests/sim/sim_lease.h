@@ -21,7 +21,7 @@ struct sim_holder {		  /* a client that asks for leases */
 		struct kv_tenure tenure;
 		uint64_t seen, until_ns; /* on its own clock */
 		struct buf doubts;	 /* keys that changed while its lease had lapsed */
-	} groups[8];
+	} groups[32];
 };
 
 extern bool sim_lease_unchecked; /* leaves stale answers to the model of the file system */

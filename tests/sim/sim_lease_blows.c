@@ -142,7 +142,7 @@ static void slow_disks(const struct target *t)
 {
 	(void)t;
 	sim_fault_note(SIM_FAULT_SLOW_DISK);
-	for (uint32_t i = 1; i <= sim_cluster.cfg.nodes; i++) {
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		struct sim_disk_faults *f = sim_disk_faults(sim_cluster.nodes[i].machine.disk);
 
 		f->slow_until_ns = sim_now() + 2 * KV_LEASE_NS;

@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/msg.h"
 #include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_swarm.h"
 
@@ -28,7 +29,7 @@ struct options {
 	unsigned jobs;
 	unsigned limit_s; /* of processor time for one seed */
 	bool quiet, twice, first_only;
-	const char *load; /* as it was given, or NULL */
+	struct msg replay; /* the options that shape a run, as variables of `make sim` */
 	struct sim_swarm_options swarm;
 };
 
@@ -76,6 +77,7 @@ static void usage(FILE *f)
 	      "      --calm         no faults, a light load: for measuring speed\n"
 	      "      --load KIND    kv, fs, both (default: drawn); leases: their load and faults "
 	      "only\n"
+	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -115,6 +117,16 @@ static enum sim_load load_kind(const char *text)
 	exit(2);
 }
 
+static enum sim_membership membership(const char *text)
+{
+	if (strcmp(text, "fixed") == 0)
+		return SIM_MEMBERS_FIXED;
+	if (strcmp(text, "changing") == 0)
+		return SIM_MEMBERS_CHANGING;
+	fprintf(stderr, "paxfs-sim: --members: fixed or changing, not %s\n", text);
+	exit(2);
+}
+
 static enum sim_attack attack(const char *text)
 {
 	enum sim_attack a = sim_attack_find(text);
@@ -127,7 +139,7 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
-enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL };
+enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS };
 static const struct option longs[] = {
 	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
 	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
@@ -137,7 +149,33 @@ static const struct option longs[] = {
 	{"limit", required_argument, NULL, LIMIT}, {"quiet", no_argument, NULL, 'q'},
 	{"load", required_argument, NULL, LOAD},   {"attack", required_argument, NULL, ATTACK},
 	{"first", no_argument, NULL, FIRST},	   {"help", no_argument, NULL, 'h'},
-	{"model-only", no_argument, NULL, MODEL},  {0}};
+	{"model-only", no_argument, NULL, MODEL},  {"members", required_argument, NULL, MEMBERS},
+	{0}};
+
+static void parse_shape(int c, struct options *o)
+{
+	switch (c) {
+	case SECONDS:
+		o->swarm.safety_ns = number("--seconds", optarg) * NS_PER_S;
+		msg_add(&o->replay, " LENGTH=%s", optarg);
+		break;
+	case LOAD:
+		o->swarm.load = load_kind(optarg);
+		msg_add(&o->replay, " LOAD=%s", optarg);
+		break;
+	case MEMBERS:
+		o->swarm.members = membership(optarg);
+		msg_add(&o->replay, " MEMBERS=%s", optarg);
+		break;
+	case ATTACK:
+		o->swarm.attack = attack(optarg);
+		msg_add(&o->replay, " ATTACK=%s", optarg);
+		break;
+	default:
+		usage(stderr);
+		exit(2);
+	}
+}
 
 static void parse(int argc, char **argv, struct options *o)
 {
@@ -178,16 +216,6 @@ static void parse(int argc, char **argv, struct options *o)
 		case CALM:
 			o->swarm.profile = SIM_QUIET;
 			break;
-		case SECONDS:
-			o->swarm.safety_ns = number("--seconds", optarg) * NS_PER_S;
-			break;
-		case LOAD:
-			o->swarm.load = load_kind(optarg);
-			o->load = optarg;
-			break;
-		case ATTACK:
-			o->swarm.attack = attack(optarg);
-			break;
 		case MODEL:
 			sim_lease_unchecked = true;
 			break;
@@ -201,8 +229,7 @@ static void parse(int argc, char **argv, struct options *o)
 			usage(stdout);
 			exit(0);
 		default:
-			usage(stderr);
-			exit(2);
+			parse_shape(c, o);
 		}
 	}
 }
@@ -267,6 +294,8 @@ static void add(struct totals *t, const struct sim_result *r)
 	for (unsigned i = 0; i < SIM_SIGHT_COUNT; i++)
 		s->sights[i] += r->sights[i];
 	s->leased_ns += r->leased_ns;
+	s->changing_ns += r->changing_ns;
+	sim_tally_add(&s->tally, &r->tally);
 	t->hash = r->hash;
 }
 
@@ -296,9 +325,9 @@ static bool take(const struct options *o, struct totals *t, struct child *c, int
 	else if (WIFSIGNALED(status))
 		printf("seed %llu: DIED by signal %d (%s)\n", (unsigned long long)c->seed,
 		       WTERMSIG(status), strsignal(WTERMSIG(status)));
-	printf("seed %llu: FAILED at commit %s; replay: make sim SEED=%llu%s%s\n",
+	printf("seed %llu: FAILED at commit %s; replay: make sim SEED=%llu%s\n",
 	       (unsigned long long)c->seed, SIM_COMMIT, (unsigned long long)c->seed,
-	       o->load ? " LOAD=" : "", o->load ? o->load : "");
+	       o->replay.text);
 	fflush(stdout);
 	return false;
 }
@@ -394,6 +423,10 @@ static void print_totals(const struct totals *t, double took)
 		       (double)s->leased_ns / NS_PER_S / 3600);
 	for (unsigned i = 0; s->leased_ns && i < SIM_SIGHT_COUNT; i++)
 		printf("  %-42s %llu\n", sim_sight_text(i), (unsigned long long)s->sights[i]);
+	if (s->changing_ns)
+		printf("%.2f hours of faults while members changed\n",
+		       (double)s->changing_ns / NS_PER_S / 3600);
+	sim_tally_print(&s->tally);
 	printf("%llu passed, %llu failed\n", (unsigned long long)t->passed,
 	       (unsigned long long)t->failed);
 }

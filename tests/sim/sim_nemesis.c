@@ -7,6 +7,7 @@
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_fs.h"
 #include "tests/sim/sim_load.h"
+#include "tests/sim/sim_members.h"
 #include "tests/sim/sim_net.h"
 #include "tests/sim/sim_watch.h"
 
@@ -44,20 +45,24 @@ static struct {
 	uint64_t last_ns; /* a fault lasts up to so long */
 	bool on;
 	uint64_t calm_until_ns;
-	uint32_t damaged;
 	struct sim_disk *copy; /* of a disk, some time ago */
 	struct sim_node *copied;
+	const struct sim_disk *original;
 	uint64_t copied_ns;
 } nem;
 
 static uint32_t node_count(void)
 {
-	return sim_cluster.cfg.nodes;
+	return sim_cluster.machines;
 }
 
-static struct sim_node *some_node(void)
+static uint32_t damaged_count(void)
 {
-	return &sim_cluster.nodes[1 + sim_below(node_count())];
+	uint32_t count = 0;
+
+	for (uint32_t i = 1; i <= node_count(); i++)
+		count += sim_cluster.nodes[i].damaged;
+	return count;
 }
 
 static uint64_t some_time(void)
@@ -72,9 +77,10 @@ static bool others_well(const struct sim_node *n, uint64_t for_ns)
 	for (uint32_t i = 1; i <= node_count(); i++) {
 		const struct sim_node *o = &sim_cluster.nodes[i];
 
-		if (o == n)
+		if (o == n || o->spare)
 			continue;
-		if (!sim_node_well(o) || sim_now() - o->up_since_ns < for_ns)
+		if (!sim_node_well(o) || !sim_node_belongs(o) ||
+		    sim_now() - o->up_since_ns < for_ns)
 			return false;
 		for (uint32_t k = 1; k <= node_count(); k++)
 			if (sim_net_is_cut(i, k) || sim_net_is_cut(k, i))
@@ -89,10 +95,10 @@ static bool is_witness_gone(const struct sim_node *n)
 	for (uint32_t i = 1; i <= node_count(); i++) {
 		const struct sim_node *o = &sim_cluster.nodes[i];
 
-		if (o != n && o->up_since_ns > sim_watch_answered_ns(n->id))
+		if (o != n && o->up_since_ns > sim_watch_answered_ns(n))
 			return true;
 	}
-	return false;
+	return sim_cluster.scrapped_ns > sim_watch_answered_ns(n);
 }
 
 static void start_later(void *ctx)
@@ -128,7 +134,7 @@ static void crash(struct sim_node *n)
 
 static void act_crash(void)
 {
-	struct sim_node *n = some_node();
+	struct sim_node *n = sim_node_any();
 
 	crash(n);
 	sim_at(sim_now() + some_time(), start_later, n);
@@ -136,7 +142,7 @@ static void act_crash(void)
 
 static void act_stop(void)
 {
-	struct sim_node *n = some_node();
+	struct sim_node *n = sim_node_any();
 
 	if (!sim_node_up(n))
 		return;
@@ -160,7 +166,7 @@ static void act_power(void)
 
 static void act_pause(void)
 {
-	struct sim_node *n = some_node();
+	struct sim_node *n = sim_node_any();
 	uint64_t ns = some_time();
 
 	if (!n->proc)
@@ -220,7 +226,7 @@ static void split(uint32_t mask, bool there, bool back)
 static void act_cut(void)
 {
 	sim_fault_note(SIM_FAULT_PARTITION);
-	split(1u << some_node()->id, true, true);
+	split(1u << sim_node_any()->id, true, true);
 }
 
 static void act_split(void)
@@ -234,7 +240,7 @@ static void act_one_way(void)
 	bool there = sim_chance(500000);
 
 	sim_fault_note(SIM_FAULT_ONE_WAY);
-	split(1u << some_node()->id, there, !there);
+	split(1u << sim_node_any()->id, there, !there);
 }
 
 static void slow_ends(void *ctx)
@@ -246,7 +252,7 @@ static void slow_ends(void *ctx)
 
 static void act_slow_link(void)
 {
-	uint32_t a = some_node()->id, b = some_node()->id;
+	uint32_t a = sim_node_any()->id, b = sim_node_any()->id;
 
 	if (a == b)
 		return;
@@ -263,8 +269,8 @@ static uint32_t some_client(void)
 
 static void act_break(void)
 {
-	uint32_t a = some_node()->id;
-	uint32_t b = sim_chance(500000) ? some_node()->id
+	uint32_t a = sim_node_any()->id;
+	uint32_t b = sim_chance(500000) ? sim_node_any()->id
 					: some_client();
 
 	sim_fault_note(SIM_FAULT_BREAK);
@@ -291,7 +297,7 @@ static void act_client_cut(void)
 
 static void act_slow_disk(void)
 {
-	struct sim_disk_faults *f = sim_disk_faults(some_node()->machine.disk);
+	struct sim_disk_faults *f = sim_disk_faults(sim_node_any()->machine.disk);
 
 	sim_fault_note(SIM_FAULT_SLOW_DISK);
 	f->slow_until_ns = sim_now() + some_time();
@@ -305,7 +311,7 @@ static void room_again(void *ctx)
 
 static void act_disk_full(void)
 {
-	struct sim_disk *d = some_node()->machine.disk;
+	struct sim_disk *d = sim_node_any()->machine.disk;
 
 	sim_fault_note(SIM_FAULT_DISK_FULL);
 	sim_trace("disk %s is full", sim_disk_name(d));
@@ -313,9 +319,11 @@ static void act_disk_full(void)
 	sim_at(sim_now() + some_time(), room_again, d);
 }
 
-static uint32_t damage_max(void)
+static bool may_damage(const struct sim_node *n)
 {
-	return (sim_cluster.cfg.replicas - 1) / 2;
+	if (sim_cluster.cfg.members_min)
+		return sim_roster_may_damage(n);
+	return damaged_count() < (sim_cluster.cfg.replicas - 1) / 2;
 }
 
 static void take_copy(struct sim_node *n)
@@ -324,13 +332,14 @@ static void take_copy(struct sim_node *n)
 		sim_disk_free(nem.copy);
 	nem.copy = sim_disk_copy(n->machine.disk);
 	nem.copied = n;
+	nem.original = n->machine.disk;
 	nem.copied_ns = sim_now();
 }
 
 /* The copy is older than what it acknowledged since; the others must have been there to see that. */
 static bool roll_back(struct sim_node *n)
 {
-	if (n != nem.copied || !nem.copy || !others_well(n, sim_now() - nem.copied_ns))
+	if (n->machine.disk != nem.original || !others_well(n, sim_now() - nem.copied_ns))
 		return false;
 	sim_trace("disk of node %u is rolled back by %.3f s", n->id,
 		  (double)(sim_now() - nem.copied_ns) / NS_PER_S);
@@ -361,28 +370,25 @@ static bool damage(struct sim_node *n)
  * their memory until their engines are flushed.) */
 static bool others_remember(const struct sim_node *n)
 {
-	uint64_t since = sim_now() - sim_watch_answered_ns(n->id) + TOLD_NS;
+	uint64_t since = sim_now() - sim_watch_answered_ns(n) + TOLD_NS;
 
 	return others_well(n, since > PATCH_UP_NS ? since : PATCH_UP_NS);
 }
 
 static void act_rot(void)
 {
-	struct sim_node *n = some_node();
+	struct sim_node *n = sim_node_any();
 
 	if (sim_chance(400000) && !n->damaged && n->proc) {
 		take_copy(n);
 		return;
 	}
-	if (nem.copied && sim_chance(500000))
+	if (nem.copied && !nem.copied->spare && sim_chance(500000))
 		n = nem.copied;
-	if (!n->damaged && (nem.damaged >= damage_max() || !others_remember(n)))
+	if (!n->damaged && (!may_damage(n) || !others_remember(n)))
 		return;
 	crash(n);
-	if (damage(n)) {
-		nem.damaged += !n->damaged;
-		n->damaged = true;
-	}
+	n->damaged |= damage(n);
 	sim_at(sim_now() + some_time(), start_later, n);
 }
 
@@ -390,7 +396,7 @@ static void act_rot(void)
 
 static void act_clock(void)
 {
-	struct sim_clock *c = &some_node()->machine.clock;
+	struct sim_clock *c = &sim_node_any()->machine.clock;
 	int64_t max = sim_cluster.cfg.leases ? MARGIN_PPM : BEYOND_PPM;
 
 	sim_fault_note(SIM_FAULT_CLOCK_DRIFT);
@@ -399,7 +405,7 @@ static void act_clock(void)
 
 static void act_jump(void)
 {
-	struct sim_clock *c = &some_node()->machine.clock;
+	struct sim_clock *c = &sim_node_any()->machine.clock;
 	int64_t wall = (int64_t)sim_below(20 * NS_PER_S) - (int64_t)(10 * NS_PER_S);
 	int64_t mono = sim_cluster.cfg.leases ? 0 : (int64_t)sim_below(3 * NS_PER_S);
 
@@ -459,7 +465,7 @@ static void check_memories(void)
 	for (uint32_t i = 1; i <= node_count(); i++) {
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
-		if (n->damaged && sim_watch_forgot(i) && sim_node_well(n) &&
+		if (n->damaged && sim_watch_forgot(n) && sim_node_belongs(n) && sim_node_well(n) &&
 		    sim_now() - n->up_since_ns >= TOLD_NS && others_well(n, TOLD_NS) &&
 		    sim_now() >= nem.calm_until_ns)
 			sim_violation("node %u has forgotten what it acknowledged, and takes part", i);
@@ -515,7 +521,7 @@ static void draw_disk(struct sim_disk_faults *f)
 
 bool sim_nemesis_has_room(void)
 {
-	return nem.damaged == 0;
+	return damaged_count() == 0;
 }
 
 void sim_nemesis_start(void)
@@ -543,6 +549,7 @@ static void heal_disk(struct sim_disk *d)
 
 static void heal_node(struct sim_node *n)
 {
+	n->away = false;
 	heal_disk(n->machine.disk);
 	if (n->proc)
 		sim_proc_resume(n->proc);
@@ -560,7 +567,8 @@ static void heal_network(void)
  * than nodes only one node may stay away. Damaged ones are those that do, if any. */
 void sim_nemesis_heal_quorum(void)
 {
-	uint32_t away = (sim_cluster.cfg.replicas - 1) / 2;
+	bool changing = sim_cluster.cfg.members_min > 0;
+	uint32_t away = changing ? node_count() : (sim_cluster.cfg.replicas - 1) / 2;
 
 	nem.on = false;
 	heal_network();
@@ -573,8 +581,10 @@ void sim_nemesis_heal_quorum(void)
 		if (n->damaged) {
 			if (n->proc)
 				sim_node_kill(n);
-		} else if (away > 0 && sim_chance(500000)) {
+		} else if (away > 0 && sim_chance(500000) &&
+			   (!changing || (!n->spare && sim_roster_may_miss(n)))) {
 			away--;
+			n->away = true;
 			if (n->proc && sim_chance(500000))
 				sim_node_kill(n);
 			else if (n->proc)

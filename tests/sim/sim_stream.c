@@ -439,13 +439,13 @@ static bool frame_fault(struct stream *s, struct slice frame)
 {
 	uint8_t type = frame.p[FRAME_TYPE_AT];
 
-	if (type == KV_NODE_HELLO)
+	if (type == KV_NODE_HELLO || type == KV_NODE_INTRO)
 		return false;
 	if (sim_chance(faults.loss_ppm)) {
 		sim_fault_note(SIM_FAULT_LOSS);
 		return true;
 	}
-	if (type != KV_PAXOS && type != KV_TXN)
+	if (type == KV_NEWS || type >= KV_MAP)
 		return false;
 	if (sim_chance(faults.double_ppm)) {
 		sim_fault_note(SIM_FAULT_DUPLICATE);

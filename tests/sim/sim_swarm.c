@@ -8,6 +8,7 @@
 #include "tests/sim/sim_fs.h"
 #include "tests/sim/sim_lease_blows.h"
 #include "tests/sim/sim_load.h"
+#include "tests/sim/sim_members.h"
 #include "tests/sim/sim_nemesis.h"
 #include "tests/sim/sim_net.h"
 #include "tests/sim/sim_watch.h"
@@ -19,6 +20,7 @@
 #define OWED_MAX_NS	(40 * NS_PER_S) /* until all calls have returned, a quorum being healthy */
 #define DEAD_MAX_NS	(75 * NS_PER_S) /* until locks of a dead client are free: its session must die */
 #define CONVERGE_MAX_NS (60 * NS_PER_S)
+#define REST_MAX_NS	(240 * NS_PER_S) /* until all changes have ended: a group may rest for 64 s */
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
 #define LOOK_NS		(100 * NS_PER_MS)
 
@@ -114,6 +116,8 @@ static void draw_leases_only(struct sim_cluster_config *c, struct sim_fs_config 
 	c->groups = (uint32_t)ONE_OF(1, 2, 2);
 	c->leases = true;
 	c->segment_bytes = 256 * 1024;
+	if (c->spares)
+		c->spares = 2;
 	draw_leases(c, f);
 	f->mounts = (uint32_t)ONE_OF(2, 2, 3);
 	f->fibers = (uint32_t)ONE_OF(1, 1, 2);
@@ -122,12 +126,42 @@ static void draw_leases_only(struct sim_cluster_config *c, struct sim_fs_config 
 	sim_net_faults()->delay_max_ns = ONE_OF(120, 1000, 5000) * NS_PER_US;
 }
 
+/* By the seed alone, so that `--members fixed` changes no other run. */
+static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
+{
+	if (o->attack || o->profile == SIM_QUIET)
+		return sim_attack_changes_members(o->attack);
+	if (o->members || o->load == SIM_LOAD_LEASES)
+		return o->members == SIM_MEMBERS_CHANGING;
+	return seed % 4 == 3;
+}
+
+static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
+{
+	c->members_min = (uint32_t)ONE_OF(1, 3);
+	c->spares = (uint32_t)sim_between(c->nodes == 1 ? 2 : 1, SIM_NODES_MAX - c->nodes);
+	c->level_1_ppm = (uint32_t)ONE_OF(0, 0, 300000);
+	c->dead_after_ns = ONE_OF(0, 2, 5) * NS_PER_S;
+	c->move_rate = ONE_OF(0, 1) * (kind == SIM_LOAD_KV ? 16 : 1024) * 1024;
+}
+
+static void start_changes(void)
+{
+	uint64_t tasks = sim_random(), traps = sim_random();
+
+	tasks |= sim_random();
+	sim_operator_start(tasks, ONE_OF(100, 300, 1000) * NS_PER_MS);
+	sim_traps_set(traps, (uint32_t)ONE_OF(0, 30000, 100000));
+}
+
 static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_config *fs)
 {
 	if (o->attack)
 		sim_attack_start(o->attack);
 	if (o->attack || o->profile == SIM_QUIET)
 		return;
+	if (sim_cluster.cfg.members_min)
+		start_changes();
 	if (fs->interval_ns)
 		sim_blows_start();
 	if (o->load != SIM_LOAD_LEASES)
@@ -169,6 +203,38 @@ static bool is_converged(void)
 	return sim_cluster_converged() == 1;
 }
 
+static bool is_at_rest(void)
+{
+	return !sim_roster_unrest();
+}
+
+/* The liveness phase, and the recovery of all nodes. */
+static void heal(void)
+{
+	uint64_t owed;
+
+	sim_attack_stop();
+	sim_blows_stop();
+	sim_traps_set(0, 0);
+	sim_operator_stop();
+	sim_nemesis_heal_quorum();
+	sim_load_finish();
+	sim_fs_finish();
+	owed = OWED_MAX_NS + (sim_fault_count(SIM_FAULT_CLIENT_CRASH) ? DEAD_MAX_NS : 0);
+	if (!run_until(is_finished, owed)) {
+		sim_fs_tell();
+		sim_violation("calls have not returned %llu s after a quorum was healed; oldest since "
+			      "%.3f",
+			      (unsigned long long)(owed / NS_PER_S),
+			      (double)oldest_ns() / NS_PER_S);
+	}
+	sim_nemesis_heal_all();
+	if (!run_until(is_at_rest, REST_MAX_NS))
+		sim_violation("the cluster does not come to rest: %s", sim_roster_unrest());
+	if (!run_until(is_converged, CONVERGE_MAX_NS))
+		sim_violation("replicas do not become equal");
+}
+
 static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judged)
 {
 	*r = (struct sim_result){
@@ -189,6 +255,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 		.elections = sim_watch_stats.elections,
 		.snapshots = sim_watch_stats.snapshots,
 		.hash = sim_trace_hash(),
+		.tally = sim_tally,
 	};
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		r->faults[i] = sim_fault_count(i);
@@ -197,20 +264,22 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
 {
-	struct sim_cluster_config cluster;
+	struct sim_cluster_config cluster = {0};
 	struct sim_load_config load;
 	struct sim_fs_config fs;
 	enum sim_load kind = draw_kind(seed, o);
-	uint64_t safety = o->safety_ns, judged, owed, leased;
+	uint64_t safety = o->safety_ns, judged, leased;
 
 	sim_world_init(seed);
 	sim_watch_init();
 	draw_cluster(&cluster, o);
 	draw_load(&load, o);
-	if (o->attack) {
+	if (members_change(seed, o))
+		draw_changes(&cluster, kind);
+	else if (o->attack)
 		kind = SIM_LOAD_KV;
+	if (o->attack)
 		sim_attack_configure(o->attack, &cluster, &load);
-	}
 	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);
@@ -234,28 +303,13 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		sim_violation("the first directories could not be made");
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
-	sim_attack_stop();
-	sim_blows_stop();
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;
-
-	sim_nemesis_heal_quorum();
-	sim_load_finish();
-	sim_fs_finish();
-	owed = OWED_MAX_NS + (sim_fault_count(SIM_FAULT_CLIENT_CRASH) ? DEAD_MAX_NS : 0);
-	if (!run_until(is_finished, owed)) {
-		sim_fs_tell();
-		sim_violation("calls have not returned %llu s after a quorum was healed; oldest since "
-			      "%.3f",
-			      (unsigned long long)(owed / NS_PER_S),
-			      (double)oldest_ns() / NS_PER_S);
-	}
-	sim_nemesis_heal_all();
-	if (!run_until(is_converged, CONVERGE_MAX_NS))
-		sim_violation("replicas do not become equal");
+	heal();
 	sim_fs_inspect();
 	if (!run_until(sim_fs_inspected, INSPECT_MAX_NS))
 		sim_violation("the file system cannot be checked");
 	judged = sim_load_judge();
 	fill_result(out, judged, sim_fs_judge());
 	out->leased_ns = leased;
+	out->changing_ns = cluster.members_min ? safety : 0;
 }

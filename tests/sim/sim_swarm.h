@@ -11,6 +11,7 @@
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_attack.h"
 #include "tests/sim/sim_lease.h"
+#include "tests/sim/sim_traps.h"
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
@@ -25,11 +26,14 @@ enum sim_load {
 	SIM_LOAD_LEASES, /* scenes and their blows, few other calls, no other faults */
 };
 
+enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING };
+
 struct sim_swarm_options {
 	enum sim_profile profile;
 	uint64_t safety_ns; /* 0: drawn */
 	bool no_clients;    /* QUIET: an idle cluster */
 	enum sim_load load;
+	enum sim_membership members;
 	enum sim_attack attack; /* instead of random faults */
 };
 
@@ -41,6 +45,8 @@ struct sim_result {
 	uint64_t faults[SIM_FAULT_COUNT];
 	uint64_t leased_ns; /* of the safety phase, if mounts answered from memory */
 	uint64_t sights[SIM_SIGHT_COUNT];
+	uint64_t changing_ns; /* of the safety phase, if operators were at work */
+	struct sim_tally tally;
 };
 
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out);

@@ -17,35 +17,42 @@
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_lease.h"
+#include "tests/sim/sim_members.h"
+#include "tests/sim/sim_traps.h"
 #include "txn/tsm_internal.h"
 
 #define CORES_MAX 512u
+#define LATE_NS	  (5 * NS_PER_S)
 
 struct core { /* a consensus core that is alive */
 	struct paxos *p;
 	struct sim_proc *proc;
 	struct paxos_audit audit;
 	bool audited;
+	uint64_t stepped_ns;	  /* world */
+	uint64_t silent_until_ns; /* on its own clock */
 };
 
 struct mark { /* what is known of a slot */
 	uint32_t entry, batch; /* CRCs; */
 	bool has_entry, has_batch;
+	uint8_t stored; /* a bit for each member of the epoch that has written a value */
 };
 
 struct group {
 	struct mark *marks; /* by slot */
 	uint64_t cap;
-	uint64_t acked[SIM_NODES_MAX + 1]; /* by node: slots that it said were on its disk, */
-	paxos_ballot promised[SIM_NODES_MAX + 1];
+	uint64_t acked[NODES_MAX]; /* by node: slots that it said were on its disk, */
+	uint64_t acked_epoch[NODES_MAX];
+	paxos_ballot promised[NODES_MAX];
 };
 
 struct sim_watch_stats sim_watch_stats;
 static struct core cores[CORES_MAX];
 static unsigned core_count;
 static struct group groups[GROUPS_MAX];
-static bool forgot[SIM_NODES_MAX + 1];
-static uint64_t answered_ns[SIM_NODES_MAX + 1];
+static bool forgot[NODES_MAX];
+static uint64_t answered_ns[NODES_MAX];
 
 static struct mark *mark_of(uint32_t group, uint64_t slot)
 {
@@ -63,6 +70,16 @@ static struct mark *mark_of(uint32_t group, uint64_t slot)
 }
 
 /* ---- cores ---- */
+
+static bool is_damaged(void)
+{
+	return ((const struct sim_node *)sim_self()->user)->damaged;
+}
+
+static uint32_t value_crc(const struct paxos_entry *e)
+{
+	return crc32c(crc32c(0, &e->kind, sizeof(e->kind)), e->data, e->len);
+}
 
 static void forget(unsigned i)
 {
@@ -84,14 +101,14 @@ void __wrap_paxos_free(struct paxos *p);
 int __real_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up);
 int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up);
 
-bool sim_watch_forgot(uint32_t node)
+bool sim_watch_forgot(const struct sim_node *n)
 {
-	return forgot[node];
+	return forgot[sim_node_identity(n).id];
 }
 
-uint64_t sim_watch_answered_ns(uint32_t node)
+uint64_t sim_watch_answered_ns(const struct sim_node *n)
 {
-	return answered_ns[node];
+	return answered_ns[sim_node_identity(n).id];
 }
 
 static void raise(uint64_t *to, uint64_t v, uint32_t node)
@@ -102,14 +119,29 @@ static void raise(uint64_t *to, uint64_t v, uint32_t node)
 	answered_ns[node] = sim_now();
 }
 
+/* What it has accepted above the STOP of an epoch is void once it has left that epoch. */
+static void leave_epoch(const struct paxos *p, uint64_t now_in)
+{
+	struct group *g = &groups[p->cfg.group];
+	const struct sim_epoch *e;
+
+	if (g->acked_epoch[p->cfg.self] >= now_in)
+		return;
+	e = sim_epoch_find(p->cfg.group, g->acked_epoch[p->cfg.self]);
+	if (e && e->after)
+		g->acked[p->cfg.self] = u64_min(g->acked[p->cfg.self], e->after->slot);
+	g->acked_epoch[p->cfg.self] = now_in;
+}
+
 static void check_memory(const struct paxos *p)
 {
 	const struct group *g = &groups[p->cfg.group];
 	uint64_t last = p->window.last > p->applied ? p->window.last : p->applied;
 
+	leave_epoch(p, p->cfg.epoch);
 	if (last >= g->acked[p->cfg.self] && p->promised >= g->promised[p->cfg.self])
 		return;
-	if (!sim_cluster.nodes[p->cfg.self].damaged)
+	if (!is_damaged())
 		sim_violation("group %u of node %u has forgotten: slot %llu of %llu, "
 			      "promise %llx of %llx",
 			      p->cfg.group, p->cfg.self, (unsigned long long)last,
@@ -127,6 +159,7 @@ static void note_answers(const struct paxos *p, const struct paxos_update *up)
 	for (size_t i = 0; i < up->message_count; i++) {
 		const struct paxos_message *m = &up->messages[i];
 
+		leave_epoch(p, m->epoch);
 		if (m->type == PAXOS_ACCEPTED)
 			raise(&g->acked[p->cfg.self], m->last, p->cfg.self);
 		if (m->type == PAXOS_ACCEPTED || m->type == PAXOS_PROMISE)
@@ -134,18 +167,44 @@ static void note_answers(const struct paxos *p, const struct paxos_update *up)
 	}
 }
 
+/* The highest slot up to @applied for which the log has a value that was not chosen; or 0. */
+static uint64_t last_unchosen(const struct paxos *p, uint64_t applied)
+{
+	uint64_t last = 0;
+
+	for (size_t i = 0; i < p->restored_count; i++) {
+		const struct paxos_entry *e = p->restored[i];
+		const struct mark *m = mark_of(p->cfg.group, e->slot);
+		bool wrong = e->slot <= applied && m->has_entry && m->entry != value_crc(e);
+
+		for (size_t k = 0; wrong && k < p->restored_count; k++)
+			wrong = p->restored[k]->slot != e->slot || p->restored[k]->ballot <= e->ballot;
+		if (wrong)
+			last = u64_max(last, e->slot);
+	}
+	return last;
+}
+
 int __wrap_paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t now_ns)
 {
+	uint64_t unchosen = is_damaged() ? 0 : last_unchosen(p, applied);
 	int err = __real_paxos_start(p, applied, fresh, now_ns);
 
 	for (unsigned i = core_count; i > 0; i--)
 		if (cores[i - 1].proc->dead)
 			forget(i - 1);
 	CHECK(core_count < CORES_MAX);
-	cores[core_count++] = (struct core){.p = p, .proc = sim_self()};
-	if (!err)
-		check_memory(p);
-	return err;
+	cores[core_count++] = (struct core){
+		.p = p, .proc = sim_self(), .silent_until_ns = fresh ? 0 : now_ns + p->cfg.timing.lease};
+	if (err)
+		return err;
+	sim_tally.feats[SIM_FEAT_UNCHOSEN] += unchosen > 0;
+	if (unchosen >= p->log_start)
+		sim_violation("group %u slot %llu: the log would teach a value that was not chosen",
+			      p->cfg.group, (unsigned long long)unchosen);
+	sim_epochs_on_start(p);
+	check_memory(p);
+	return 0;
 }
 
 void __wrap_paxos_free(struct paxos *p)
@@ -157,10 +216,29 @@ void __wrap_paxos_free(struct paxos *p)
 	__real_paxos_free(p);
 }
 
+static void note_stored(const struct paxos *p, const struct paxos_entry *entry)
+{
+	const struct sim_epoch *e = sim_epoch_find(p->cfg.group, paxos_ballot_epoch(entry->ballot));
+
+	for (uint32_t i = 0; e && i < e->members.count; i++)
+		if (e->members.ids[i] == p->cfg.self)
+			mark_of(p->cfg.group, entry->slot)->stored |= (uint8_t)(1u << i);
+}
+
+static void check_quorum(uint32_t group, const struct paxos_entry *entry)
+{
+	const struct sim_epoch *e = sim_epoch_find(group, paxos_ballot_epoch(entry->ballot));
+
+	if (e && 2u * __builtin_popcount(mark_of(group, entry->slot)->stored) <= e->members.count)
+		sim_violation("group %u slot %llu: chosen without a majority of its members", group,
+			      (unsigned long long)entry->slot);
+}
+
 static void check_committed(const struct paxos *p, const struct paxos_entry *e)
 {
 	struct mark *m = mark_of(p->cfg.group, e->slot);
-	uint32_t crc = crc32c(crc32c(0, &e->kind, sizeof(e->kind)), e->data, e->len);
+	uint32_t crc = value_crc(e);
+	bool first = !m->has_entry;
 
 	sim_watch_stats.entries++;
 	if (m->has_entry && m->entry != crc)
@@ -168,6 +246,10 @@ static void check_committed(const struct paxos *p, const struct paxos_entry *e)
 			      (unsigned long long)e->slot);
 	m->has_entry = true;
 	m->entry = crc;
+	if (first) {
+		check_quorum(p->cfg.group, e);
+		sim_epochs_on_chosen(p->cfg.group, e);
+	}
 }
 
 static bool holds_lease(const struct core *c)
@@ -180,6 +262,8 @@ static void check_leases(const struct core *c)
 {
 	if (!holds_lease(c))
 		return;
+	if (c->p->cfg.epoch < sim_epoch_latest(c->p->cfg.group)->number)
+		sim_violation("group %u: a leader's lease outlasts its epoch", c->p->cfg.group);
 	for (unsigned i = 0; i < core_count; i++) {
 		const struct core *o = &cores[i];
 
@@ -187,6 +271,29 @@ static void check_leases(const struct core *c)
 			sim_violation("group %u: %s and %s hold leases", c->p->cfg.group,
 				      c->proc->name, o->proc->name);
 	}
+}
+
+/* Only pre-votes show it: a hand-over waives the silence, and has none. */
+static void check_silence(const struct core *c, const struct paxos_update *up)
+{
+	for (size_t i = 0; c->p->now_ns < c->silent_until_ns && i < up->message_count; i++) {
+		const struct paxos_message *m = &up->messages[i];
+
+		if (m->type == PAXOS_PREVOTE || (m->type == PAXOS_PREVOTE_REPLY && m->ok))
+			sim_violation("group %u: it votes within a lease time of its start", m->group);
+	}
+}
+
+static void count_return(struct core *c, bool led)
+{
+	const struct sim_epoch *e = sim_epoch_find(c->p->cfg.group, c->p->cfg.epoch);
+
+	if (e && e->after && paxos__is_member(c->p) && sim_now() - c->stepped_ns > LATE_NS &&
+	    sim_now() - e->after->begin_ns > LATE_NS) {
+		sim_tally.feats[SIM_FEAT_RETURNED]++;
+		sim_tally.feats[SIM_FEAT_RETURNED_LEADER] += led;
+	}
+	c->stepped_ns = sim_now();
 }
 
 static uint64_t last_committed(const struct paxos_update *up)
@@ -211,7 +318,13 @@ int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxo
 		c->audit = (struct paxos_audit){0};
 	c->audited = true;
 	paxos_audit(p, &c->audit);
+	count_return(c, led != 0);
+	check_silence(c, up);
+	sim_epochs_on_step(p, ev, up, led);
 	note_answers(p, up);
+	for (size_t i = 0; i < up->persist_count; i++)
+		if (!up->persist[i].promise)
+			note_stored(p, up->persist[i].entry);
 	for (size_t i = 0; i < up->committed_count; i++)
 		check_committed(p, up->committed[i]);
 	if (up->role_changed || up->committed_count) {
@@ -279,6 +392,9 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	int err = __real_tsm_end_entry(t);
 
 	CHECK(running.tsm == t);
+	if (running.slot == sim_epoch_latest(t->cfg.group)->slot &&
+	    !mark_of(t->cfg.group, running.slot)->has_batch)
+		sim_tally.feats[SIM_FEAT_IN_DOUBT] += t->coords != NULL;
 	if (!err)
 		check_writes(t->cfg.group, running.slot, running.sum);
 	tsm_audit(t);
@@ -303,6 +419,7 @@ static void on_installed(struct sim_disk *d, uint32_t group, uint64_t slot)
 	sim_watch_stats.snapshots++;
 	sim_trace("disk %s: group %u installed at slot %llu", sim_disk_name(d), group,
 		  (unsigned long long)slot);
+	sim_epochs_on_installed(group);
 }
 
 static void on_reverted(struct sim_disk *d, uint32_t group, uint64_t slot)

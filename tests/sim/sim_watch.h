@@ -6,12 +6,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct sim_node;
+
 void sim_watch_init(void);
 
 /* Did the node start with less in its log than it had acknowledged or promised before? Then it must not
  * take part. */
-bool sim_watch_forgot(uint32_t node);
-uint64_t sim_watch_answered_ns(uint32_t node); /* when it last acknowledged or promised anything new */
+bool sim_watch_forgot(const struct sim_node *n);
+/* When it last acknowledged or promised anything new. */
+uint64_t sim_watch_answered_ns(const struct sim_node *n);
 
 struct sim_watch_stats {
 	uint64_t steps, entries, batches, elections, snapshots, commands;

@@ -33,8 +33,8 @@ run() {
 }
 
 echo "seeds that once showed something"
-while read -r seed; do
-	run --seed "$seed"
+while read -ra seed; do
+	run --members fixed --seed "${seed[@]}"
 done < <(grep -v '^#' tests/sim/seeds.txt | grep .)
 echo "the same seed, the same run"
 run --from 1 --seeds 4 --twice

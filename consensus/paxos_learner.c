@@ -9,6 +9,9 @@ static void pull(struct paxos *p, uint32_t node)
 	if (p->commit != p->pull.commit)
 		p->pull.refusals = 0;
 	paxos__send(p, PAXOS_LEARN_REQUEST, node)->first = p->commit + 1;
+	if (p->pull.ahead != 0 && p->pull.ahead != node) /* the members may all have retired */
+		paxos__send(p, PAXOS_LEARN_REQUEST, p->pull.ahead)->first = p->commit + 1;
+	p->pull.ahead = 0;
 	p->pull.commit = p->commit;
 	p->pull.again_ns = u64_add(p->now_ns, p->cfg.timing.retransmit);
 }
@@ -60,6 +63,8 @@ int paxos__recv_foreign(struct paxos *p, const struct paxos_message *m)
 	err = take_or_answer(p, m);
 	if (err != 0)
 		return err;
+	if (m->epoch > p->cfg.epoch)
+		p->pull.ahead = m->from;
 	if (m->epoch > p->cfg.epoch && m->type == PAXOS_LEARN_REQUEST)
 		p->pull.again_ns = 0; /* news of a STOP: the group may be waiting for this replica */
 	if (m->epoch > p->cfg.epoch || (!paxos__is_member(p) && p->commit > commit))

@@ -211,6 +211,7 @@ struct paxos {
 	struct {
 		uint64_t again_ns, commit; /* ask again then, or when `commit` is beyond this */
 		uint32_t turn, refusals;
+		uint32_t ahead; /* a node of a later epoch that has not been asked since it spoke; 0 */
 	} pull;
 
 	/* after a hand-over */

@@ -223,6 +223,31 @@ static void rule_07_a_promise_proves_the_stop(void)
 	CHECK_TRUE(hand_status(&h[2]).epoch == 2 && hand_status(&h[2]).last == 2);
 }
 
+static void rule_08_the_silence_lasts_across_epochs(void)
+{
+	hand_restart(&h[3], 0);
+	CHECK_OK(change(1, 3, "423"));
+	talk("123");
+	for (uint32_t id = 2; id <= 3; id++) {
+		struct paxos_message m = hand_message(&h[id], PAXOS_PREPARE, 4);
+
+		CHECK_U64_EQ(hand_status(&h[id]).epoch, 3);
+		m.epoch = m.first = 3;
+		m.ballot = ballot(3, 1, 4);
+		hand_recv(&h[id], &m);
+		hand_persist(&h[id]);
+		CHECK_U64_EQ(hand_count(&h[id], PAXOS_PROMISE, 4), id == 2);
+	}
+}
+
+static void rule_09_a_learner_outlives_all_members_that_it_knows(void)
+{
+	CHECK_OK(change(1, 3, "546"));
+	talk("1235");
+	pass("45", 300);
+	CHECK_TRUE(hand_status(&h[4]).member && hand_status(&h[5]).serving);
+}
+
 static void rule_09_former_members_tell_the_new_ones(void)
 {
 	CHECK_OK(change(1, 3, "4"));
@@ -296,6 +321,8 @@ static const struct check_test tests[] = {
 	T(rule_06_the_founder_leads_at_once),
 	T(rule_06_another_process_founds_nothing),
 	T(rule_07_a_promise_proves_the_stop),
+	T(rule_08_the_silence_lasts_across_epochs),
+	T(rule_09_a_learner_outlives_all_members_that_it_knows),
 	T(rule_09_former_members_tell_the_new_ones),
 	T(rule_09_a_sleeper_hears_that_it_is_over),
 	T(rule_09_learners_count_nowhere),

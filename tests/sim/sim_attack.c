@@ -7,6 +7,7 @@
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_load.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_nemesis.h"
 #include "tests/sim/sim_net.h"
 #include "tests/sim/sim_traps.h"
 #include "txn/tsm_internal.h"
@@ -48,6 +49,7 @@ static const struct {
 			       TRAP(OLD_MAJORITY) | TRAP(OLD_LEADER) | TRAP(SLEEPER), 200000},
 	[SIM_ATTACK_target] = {TASK(MEMBERS), 500, TRAP(NO_ROOM) | TRAP(SLOW_TARGET), 300000},
 	[SIM_ATTACK_replace] = {TASK(LOSE) | TASK(ADDRESS), 1000, TRAP(BLOW), 50000},
+	[SIM_ATTACK_damage] = {TASK(MEMBERS) | TASK(LEAD) | TASK(BALANCE), 1000, 0, 0},
 	[SIM_ATTACK_crowd] = {TASK(MEMBERS), 2, TRAP(BLOW), 30000},
 };
 
@@ -78,7 +80,7 @@ static void configure_changes(enum sim_attack a, struct sim_cluster_config *c)
 {
 	c->spares = SIM_NODES_MAX - c->nodes;
 	c->level_1_ppm = a == SIM_ATTACK_upgrade ? 400000 : 0;
-	if (a == SIM_ATTACK_replace)
+	if (a == SIM_ATTACK_replace || a == SIM_ATTACK_damage)
 		c->members_min = 3;
 	if (a == SIM_ATTACK_crowd) {
 		c->groups = 23;
@@ -342,7 +344,7 @@ static uint64_t blow_uncut(void)
 		return LEASE_NS;
 	sim_fault_note(SIM_FAULT_PARTITION);
 	sim_traps_mute(1, leader, 1500 * NS_PER_MS);
-	sim_at(sim_now() + sim_between(LEASE_NS / 2, 2 * LEASE_NS), pause_clients, NULL);
+	sim_at(sim_now() + sim_between(LEASE_NS / 2, LEASE_NS + LEASE_NS / 4), pause_clients, NULL);
 	return 4 * NS_PER_S;
 }
 
@@ -414,6 +416,8 @@ void sim_attack_start(enum sim_attack a)
 	at.now = a == SIM_ATTACK_all ? SIM_ATTACK_lease : a;
 	at.on = true;
 	sim_traps_set(plots[a].traps, plots[a].ppm);
+	if (a == SIM_ATTACK_damage)
+		sim_nemesis_start_damage();
 	if (plots[a].tasks)
 		sim_operator_start(plots[a].tasks, plots[a].gap_ms * NS_PER_MS);
 	else

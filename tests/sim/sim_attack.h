@@ -30,6 +30,7 @@ struct sim_load_config;
 	X(return, "old majorities, replaced leaders and clients come back much later")              \
 	X(target, "the disks of targets fill up, or are slow")                                      \
 	X(replace, "disks are lost, and blank nodes take their addresses")                          \
+	X(damage, "disks rot or are rolled back while groups move")                                 \
 	X(crowd, "20 groups move while nodes are killed")
 
 enum sim_attack {

@@ -107,7 +107,7 @@ static void start_later(void *ctx)
 
 	if (n->proc || n->refused)
 		return;
-	if (n->damaged && is_witness_gone(n)) { /* a second fault: it stays away */
+	if (n->damaged && n->forgetful && is_witness_gone(n)) { /* a second fault: it stays away */
 		n->refused = true;
 		return;
 	}
@@ -351,7 +351,12 @@ static bool roll_back(struct sim_node *n)
 static bool damage(struct sim_node *n)
 {
 	struct sim_disk *d = n->machine.disk;
+	bool engine_only = sim_cluster.cfg.members_min && !n->forgetful &&
+			   (n->damaged || sim_chance(300000));
 
+	if (engine_only)
+		return sim_disk_rot_engine(d);
+	n->forgetful = true;
 	switch (sim_below(5)) {
 	case 0:
 		return sim_disk_rot_log(d);
@@ -539,6 +544,14 @@ void sim_nemesis_start(void)
 	next(NULL);
 }
 
+void sim_nemesis_start_damage(void)
+{
+	nem.enabled[ACT_ROT] = nem.on = true;
+	nem.gap_ns = 100 * NS_PER_MS;
+	nem.last_ns = NS_PER_S;
+	next(NULL);
+}
+
 /* ---- healing ---- */
 
 static void heal_disk(struct sim_disk *d)
@@ -578,7 +591,9 @@ void sim_nemesis_heal_quorum(void)
 	for (uint32_t i = 1; i <= node_count(); i++) {
 		struct sim_node *n = &sim_cluster.nodes[i];
 
-		if (n->damaged) {
+		if (n->damaged && !n->forgetful) {
+			heal_node(n);
+		} else if (n->damaged) {
 			if (n->proc)
 				sim_node_kill(n);
 		} else if (away > 0 && sim_chance(500000) &&

@@ -145,6 +145,13 @@ static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
 	c->move_rate = ONE_OF(0, 1) * (kind == SIM_LOAD_KV ? 16 : 1024) * 1024;
 }
 
+/* Few faults hold the load up in an attack, and the time is better spent on changes. */
+static void lighten(struct sim_load_config *l, struct sim_fs_config *f)
+{
+	l->think_max_ns = l->clients * l->fibers * ONE_OF(20, 100) * NS_PER_MS;
+	f->think_max_ns = f->mounts * f->fibers * ONE_OF(100, 300) * NS_PER_MS;
+}
+
 static void start_changes(void)
 {
 	uint64_t tasks = sim_random(), traps = sim_random();
@@ -287,6 +294,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		draw_leases_only(&cluster, &fs);
 	else if (fs.mounts && o->profile == SIM_SWARM)
 		draw_leases(&cluster, &fs);
+	if (sim_attack_changes_members(o->attack))
+		lighten(&load, &fs);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);

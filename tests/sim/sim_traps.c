@@ -49,7 +49,7 @@ void sim_tally_add(struct sim_tally *sum, const struct sim_tally *t)
 
 void sim_tally_print(const struct sim_tally *t)
 {
-	if (t->taken[SIM_STEP_MARK] == 0)
+	if (t->taken[SIM_STEP_MARK] == 0 && t->struck[SIM_STEP_INSTALLED] == 0)
 		return;
 	printf("steps of changes (struck, of all):\n");
 	for (unsigned i = 0; i < SIM_STEP_COUNT; i++)

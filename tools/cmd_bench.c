@@ -203,11 +203,11 @@ static void wait_for_clients(struct bench *b, uint64_t begin_ns)
 	struct env *env = loop_env(b->s->loop);
 
 	while (b->live > 0) {
+		if (fiber_interrupted()) { /* perhaps since before the clients started */
+			fiber_interrupt_clear();
+			b->end_ns = env_mono_ns(env);
+		}
 		fiber_park();
-		if (!fiber_interrupted())
-			continue;
-		fiber_interrupt_clear();
-		b->end_ns = env_mono_ns(env);
 	}
 	b->duration_ns = env_mono_ns(env) - begin_ns;
 }

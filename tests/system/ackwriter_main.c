@@ -1,8 +1,8 @@
 /* Writes small files one after another, each with fsync and close, and logs each one only after that
  * succeeded; later checks that everything logged is there.
  *
- *   ackwriter write DIR LOG SECONDS   -> "writes N longest_ms X"; exit 1 at the first error
- *   ackwriter check DIR LOG           -> "checked N"; exit 1 when something is missing or wrong
+ *   ackwriter write DIR LOG SECONDS [PAUSE_MS] -> "writes N longest_ms X"; exit 1 at the first error
+ *   ackwriter check DIR LOG                    -> "checked N"; exit 1 for a missing or wrong file
  *
  * LOG is outside of the file system under test. Ends early, cleanly, when standard input closes.
  */
@@ -49,15 +49,15 @@ failed:
 	return 1;
 }
 
-static int stdin_closed(void)
+static int stdin_closed(int wait_ms)
 {
 	struct pollfd p = {.fd = 0, .events = POLLIN};
 	char c;
 
-	return poll(&p, 1, 0) > 0 && read(0, &c, 1) == 0;
+	return poll(&p, 1, wait_ms) > 0 && read(0, &c, 1) == 0;
 }
 
-static int do_write(const char *dir, const char *log_path, double seconds)
+static int do_write(const char *dir, const char *log_path, double seconds, int pause_ms)
 {
 	FILE *log = fopen(log_path, "a");
 	double end = now_s() + seconds, longest = 0;
@@ -67,8 +67,8 @@ static int do_write(const char *dir, const char *log_path, double seconds)
 		perror(log_path);
 		return 2;
 	}
-	for (double t0 = now_s(); t0 < end && !stdin_closed(); t0 = now_s()) {
-		double took;
+	while (now_s() < end && !stdin_closed(pause_ms)) {
+		double t0 = now_s(), took;
 
 		if (write_one(dir, n) != 0)
 			return 1;
@@ -121,10 +121,10 @@ static int do_check(const char *dir, const char *log_path)
 
 int main(int argc, char **argv)
 {
-	if (argc == 5 && strcmp(argv[1], "write") == 0)
-		return do_write(argv[2], argv[3], atof(argv[4]));
+	if ((argc == 5 || argc == 6) && strcmp(argv[1], "write") == 0)
+		return do_write(argv[2], argv[3], atof(argv[4]), argc > 5 ? atoi(argv[5]) : 0);
 	if (argc == 4 && strcmp(argv[1], "check") == 0)
 		return do_check(argv[2], argv[3]);
-	fputs("usage: ackwriter write DIR LOG SECONDS | check DIR LOG\n", stderr);
+	fputs("usage: ackwriter write DIR LOG SECONDS [PAUSE_MS] | check DIR LOG\n", stderr);
 	return 2;
 }

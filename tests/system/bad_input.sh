@@ -204,10 +204,12 @@ test_empty_directory_under_a_known_id() {
 	prepare
 	kill_node 2
 	mv "$T/data/n2" "$T/n2.good"
-	"$PAXFS" local up --data "$T/data" >"$T/up.out" 2>&1 || true
+	"$PAXFS" local up --data "$T/data" >"$T/up.out" 2>&1
+	grep 'node 2 has lost its directory' "$T/up.out"
+	timeout 60 "$PAXFS" node --id 2 --data "$T/data/n2" --join "$(store_endpoints)" \
+		--listen "$(store_endpoints | cut -d, -f2)" 2>"$T/up.out" || [ $? = 1 ]
+	grep 'another data directory: restore that one' "$T/up.out"
 	[ "$(cat "$MNT/keep")" = keep ]
-	until_true 10 grep -qE 'AMNESIA.*restore that one|knows another data directory of node 2' "$T/data/n2.log"
-	if [ -f "$T/data/n2.pid" ]; then kill -KILL "$(node_pid 2)" 2>/dev/null || true; fi
 	rm -rf "$T/data/n2"
 	mv "$T/n2.good" "$T/data/n2"
 	restart_nodes

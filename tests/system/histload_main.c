@@ -1,12 +1,12 @@
 /* Load that records what it did and saw, for tests/check.
  *
- *   histload ENDPOINTS DIR NUMBER SEED [SPACE [CLIENTS [TIMEOUT_S]]]
+ *   histload ENDPOINTS DIR NUMBER SEED [SPACE [CLIENTS [TIMEOUT_S [PAUSE_MS]]]]
  *
  * CLIENTS fibers (default 2) for each of: registers, lists (transactions over groups), bank,
  * counters, sets. Several processes (NUMBER) of one SPACE share keys and make one history:
  * DIR/NUMBER.hist each. Keys change every few seconds, so that no single history gets long. A call
  * that does not end within TIMEOUT_S (default 5) is of unknown outcome, and whoever made it goes on
- * as another client.
+ * as another client. Each pauses up to PAUSE_MS (default 10) between calls.
  *
  * Prints a line `at N ok A failed B unknown C longest_ms D` every half second: D is the longest
  * call that ended, since the last SIGUSR1 (which prints `mark N ... `). At SIGTERM all keys that
@@ -75,7 +75,7 @@ static void worker_main(void *arg)
 
 	while (!l->stopping && !l->broken) {
 		w->op(w);
-		fiber_sleep(load_dice(l) % (10 * NS_PER_MS));
+		fiber_sleep(load_dice(l) % (l->pause_ns + 1));
 	}
 	if (--l->live == 0)
 		fiber_wake(l->main);
@@ -157,14 +157,16 @@ int main(int argc, char **argv)
 	char path[4096];
 	int rc;
 
-	if (argc < 5 || argc > 8) {
-		fputs("usage: histload ENDPOINTS DIR NUMBER SEED [SPACE [CLIENTS [TIMEOUT_S]]]\n",
+	if (argc < 5 || argc > 9) {
+		fputs("usage: histload ENDPOINTS DIR NUMBER SEED [SPACE [CLIENTS [TIMEOUT_S "
+		      "[PAUSE_MS]]]]\n",
 		      stderr);
 		return CLI_USAGE;
 	}
 	cli_client_options_init(&o);
 	o.endpoints = mem_must_strdup(argv[1]);
 	o.timeout_ns = (argc > 7 ? strtoull(argv[7], NULL, 10) : 5) * NS_PER_S;
+	l.pause_ns = (argc > 8 ? strtoull(argv[8], NULL, 10) : 10) * NS_PER_MS;
 	l.number = (uint32_t)strtoul(argv[3], NULL, 10);
 	l.seed = strtoull(argv[4], NULL, 10) * 2654435761u + 88172645463325252ull;
 	if (argc > 5)

@@ -14,3 +14,7 @@ $(BUILD)/tests/system/histload: $(HISTLOAD_OBJ)
 .PHONY: huge
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)
 	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system tests/system/huge.sh
+
+.PHONY: elastic
+elastic: all helpers ## The long forms of the tests of stores that change: 5 GiB, 50 changes (as root)
+	@ELASTIC=full LANES=1 BUILD=$(BUILD) tests/system/run.sh pauses move_rate elastic versions healing

@@ -1,16 +1,16 @@
 #!/bin/bash
 # Nodes, mounts and commands of the last release beside those of this tree: the nodes are replaced one by one,
-# and back again, under a mount of each version. Builds the release from git, unless OLD names its binary.
-# shellcheck source=tests/system/lib.sh
-. "$(dirname "$0")/lib.sh"
+# and back again, under load on a mount of each version. Then the upgrade is finished, and stores of the release
+# grow. Builds the release from git, unless OLD names its binary.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
 
 RELEASE=e8a9d79
 OLD=${OLD:-$T/old/build/paxfs}
-top=$(cd "$(dirname "$0")/../.." && pwd)
 
 test_build_the_release() {
 	[ ! -x "$OLD" ] || return 0
-	git -c safe.directory='*' -C "$top" archive -o "$T/old.tar" "$RELEASE" ||
+	git -c safe.directory='*' -C "$SOURCES" archive -o "$T/old.tar" "$RELEASE" ||
 		die "this test needs commit $RELEASE: use a clone with its whole history"
 	mkdir "$T/old"
 	tar -C "$T/old" -xf "$T/old.tar"
@@ -41,13 +41,16 @@ all_agree() {
 	until_true 30 "$OLD" status --endpoints "$(store_endpoints)"
 	until_true 30 all_serving
 }
-replace() { # replace NODE BINARY
+restart() { # restart NODE BINARY
 	local pid
 	pid=$(node_pid "$1")
 	kill "$pid"
 	until_true 30 gone "$pid"
 	"$2" local up --data "$T/data"
 	[ "/proc/$(node_pid "$1")/exe" -ef "$2" ]
+}
+replace() {
+	restart "$@"
 	all_agree
 }
 leased() { stat "$MNT2/d" && [ "$(mount_figure "$MNT2" from_memory)" -gt 0 ]; }
@@ -59,20 +62,121 @@ test_old_nodes() {
 	mkdir "$MNT/d"
 	all_agree
 	[ "$(mount_figure "$MNT2" from_memory)" -eq 0 ]
+	users_start "$MNT" "$MNT2"
+	holds nodes 'all(.nodes[]; .state == "active" and .level == 1 and .replicas == 5)'
+	exits 1 'cannot join.*older paxfs' px node --join "$EP" --data "$T/early"
 }
-test_one_new_node() { replace 1 "$PAXFS"; }
+test_one_new_node() {
+	replace 1 "$PAXFS"
+	endpoints
+	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
+}
 test_two_new_nodes() { replace 2 "$PAXFS"; }
 test_new_nodes() {
 	replace 3 "$PAXFS"
 	until_true 30 leased
 	all_agree
 }
+test_nothing_finishes_by_itself() {
+	endpoints
+	px init --endpoints "$EP"
+	exits 0 'level 1 is in force' px upgrade --check
+	exits 1 'upgrade --finish' px nodes drain 1
+	exits 1 'cannot join.*upgrade --finish' px node --join "$EP" --data "$T/early"
+	kill_node 3
+	exits 1 "knows node 3 at ${EP##*,} and would not find it" px node --listen "$(at 3)" --data "$T/data/n3"
+	restart_nodes
+}
 test_back_to_old_nodes() {
 	for node in 1 2 3; do replace $node "$OLD"; done
 }
+test_finish_without_a_dead_node() {
+	endpoints
+	for node in 1 2; do restart $node "$PAXFS"; done
+	kill_node 3
+	exits 1 'add --without 3' px upgrade --finish
+	exits 0 'level 2 is in force' px upgrade --finish --without 3 -t 60
+	restart_nodes
+	all_agree
+	kill_node 3
+	exits 1 'n3/node' timeout 20 "$OLD" node --listen "${EP##*,}" --data "$T/data/n3"
+}
+test_an_old_mount_follows_all_members() {
+	endpoints
+	for node in 4 5 6; do join $node; done
+	px nodes replace 3 --wait -t 60
+	retire 1
+	retire 2
+	all_on 4,5,6
+	at 4 >"$T/data/endpoints"
+	[ "/proc/$(mount_pid)/exe" -ef "$OLD" ]
+	all_agree
+	users_stop "$MNT"
+}
 test_both_find_it_clean() {
+	"$PROG/rawwipe" "$(store_endpoints)"
 	"$OLD" fsck --endpoints "$(store_endpoints)"
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	"$PROG/replicasame" "$(store_endpoints)" 60
+}
+
+# ---- stores as the release may leave them ----
+
+afresh() {
+	unmount_quietly "$MNT2"
+	px local down --force --data "$T/data" || true
+	for node in 4 5 6; do [ ! -e "$T/pid.n$node" ] || node_kill $node; done
+	rm -rf "$T/data" "$T"/pid.n*
+	mkdir -p "$T/data"
+}
+grows() { # with the files of init/ in it
+	px local grow --data "$T/data"
+	endpoints
+	all_on 1,2,3
+	diff -r "$SOURCES/init" "$MNT/init"
+}
+in_doubt() { # leaves a node frozen if the other waits for it with a prepared transaction
+	local node
+	for node in 1 2; do
+		kill_node $node STOP
+		px status -t 0.2 -o json | jq -en 'input | any(.nodes[].groups[]?; .prepared > 0)' && return
+		kill_node $node CONT
+	done
+	false
+}
+test_killed_with_prepared_transactions() {
+	afresh
+	PAXFS=$OLD store_up 2 2
+	cp -r "$SOURCES/init" "$MNT"
+	exits 1 'still runs an older paxfs' px local grow --data "$T/data"
+	load_start 1 1 0 4 60 1
+	until_true 30 load_reached 1 50
+	soon in_doubt
+	kill_node 1
+	kill_node 2
+	restart_nodes
+	exits 0 'level 2 is in force' px upgrade --finish -t 60
+	load_stop 1
+	grows
+	judge "killed in doubt:"
+	same_and_clean
+}
+test_killed_with_a_full_log() {
+	afresh
+	mkdir "$T/data/n1"
+	mount -t tmpfs -o size=1g paxfs-test "$T/data/n1"
+	PAXFS=$OLD store_up 1 2
+	cp -r "$SOURCES/init" "$MNT"
+	shrink_disk 1
+	head -c 64M /dev/urandom >"$T/random"
+	exits 1 'No space left' dd if="$T/random" of="$MNT/full" bs=1M oflag=sync
+	written=$(awk '/ copied/ {print $1}' "$T/said")
+	kill_node 1
+	restart_nodes
+	mount -o remount,size=1g "$T/data/n1"
+	grows
+	cmp -n "$written" "$T/random" "$MNT/full"
+	same_and_clean
+	px local down --data "$T/data"
 }
 run_tests

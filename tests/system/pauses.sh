@@ -1,0 +1,43 @@
+#!/bin/bash
+# How long a writer waits while its group changes members or leader. A second mount holds leases on the same
+# directory. The long form needs a quiet machine: it has the limits that the manual states.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+
+CHANGES=$(sized 4 50)
+
+move() { # move GROUP N: one member goes, or two; often the leader
+	local sets=('1,2,4' '3,4,5' '1,2,5' '2,3,4' '1,2,3')
+	px groups members "$1" "${sets[$2 % 5]}"
+}
+hand_over() {
+	px groups lead "$1" "$(px groups -o json | jq ".groups[$1] | (.members - [.leader])[$2 % 2]")"
+}
+measure() { # measure STEP LIMIT_MS
+	local group i began
+	endpoints
+	mkdir "$MNT/$1"
+	echo leased >"$MNT/$1/leased"
+	group=$(group_of "$MNT/$1/leased")
+	writer_start "$MNT/$1" "$(sized 20 1)"
+	began=$(now_ms)
+	for i in $(seq "$CHANGES"); do
+		cat "$MNT2/$1/leased"
+		"$1" "$group" "$i"
+	done
+	i=$((($(now_ms) - began) / CHANGES))
+	writer_stop "$MNT2/$1"
+	note "$CHANGES times $1, $i ms each: longest of $(wc -l <"$T/acks") writes $PAUSE_MS ms"
+	[ "$PAUSE_MS" -lt "$(sized 5000 "$2")" ]
+}
+
+test_start() {
+	found 5 1
+	px balance --off
+	px groups members 1 1,2,3
+	faulty_mount
+	second_mount
+}
+test_changes_of_members() { measure move 500; }
+test_hand_overs() { measure hand_over 100; }
+run_tests

@@ -41,7 +41,7 @@ static const struct {
 	uint32_t tasks, gap_ms; /* of operators */
 	uint32_t traps, ppm;
 } plots[SIM_ATTACK_COUNT] = {
-	[SIM_ATTACK_uncut] = {0, 0, TRAP(UNCUT), 700000},
+	[SIM_ATTACK_uncut] = {0, 0, TRAP(UNCUT) | TRAP(STILL_UNCUT), 900000},
 	[SIM_ATTACK_upgrade] = {TASK(JOIN), 2000, TRAP(BLOW), 300000},
 	[SIM_ATTACK_steps] = {TASK(MEMBERS) | TASK(UNDO) | TASK(DRAIN), 300, TRAP(BLOW), 150000},
 	[SIM_ATTACK_minority] = {TASK(MEMBERS), 500, TRAP(MINORITY), 700000},

@@ -21,6 +21,7 @@
 struct sim_disk_faults { /* may be changed at any time; all 0: a quick, perfect disk */
 	uint64_t sync_min_ns, sync_max_ns; /* of a write; of an engine flush ten times that */
 	uint64_t slow_until_ns, slow_ns;   /* world: until then each write takes slow_ns more */
+	uint64_t log_stall_until_ns;	   /* world: no write of the log ends before */
 	uint32_t slow_sync_ppm;		   /* single writes that take slow_sync_ns more */
 	uint64_t slow_sync_ns;
 	uint32_t fail_ppm;	  /* writes, creates, flushes that fail with ERR_IO (the node dies) */

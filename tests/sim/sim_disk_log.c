@@ -252,6 +252,8 @@ static int log_pwrite_sync(struct wal_file *file, const void *p, size_t len, uin
 	sim_work(SIM_WORK_SYNC, p, len);
 	op = sim_disk__begin(d, SIM_OP_WRITE, f->name, offset, p, len);
 	sim_disk__wait(d, 1);
+	if (sim_now() < d->faults.log_stall_until_ns && !sim_thread_is_main())
+		sim_sleep(d->faults.log_stall_until_ns - sim_now());
 	if (sim_disk__fails(d, "a write")) {
 		sim_disk__drop(d, op);
 		return msg_set(m, ERR_IO, "write %s/log: I/O error", sim_disk_name(d));

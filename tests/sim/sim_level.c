@@ -7,6 +7,7 @@
 #include "tests/sim/sim_traps.h"
 
 static bool passed_over[NODES_MAX];
+static uint32_t installing[SIM_NODES_MAX + 1]; /* by machine: the group */
 
 static bool is_unmarked(const struct sim_node *n)
 {
@@ -51,13 +52,15 @@ SIM_WRAP(int, datadir_write,
 		sim_step(SIM_STEP_MARK, 0, 0);
 	else if (level > 1 && n->kv && !n->kv->connected)
 		sim_step(SIM_STEP_PAPERS, 0, 0);
+	else if (strcmp(name, "installed") == 0)
+		sim_step(SIM_STEP_FETCHED, installing[n->id], 0);
 	return 0;
 }
 
 SIM_WRAP(void, kv__installed_write,
 	 (struct node_group *g, uint64_t slot, kv_file_done_fn *done, void *ctx))
 {
-	sim_step(SIM_STEP_FETCHED, g->id, 0);
+	installing[sim_self()->machine->id] = g->id;
 	__real_kv__installed_write(g, slot, done, ctx);
 }
 

@@ -19,6 +19,7 @@ static struct {
 } operators[OPERATORS_MAX];
 
 static uint64_t enabled, gap_ns;
+static uint32_t hasty_ppm; /* of attempts to finish: with --without */
 static struct {
 	bool due;
 	uint32_t group;
@@ -75,11 +76,19 @@ static uint32_t some_count(void)
 
 /* ---- the upgrade ---- */
 
-/* Programs change while it is being finished, also back to level 1. */
-static void upgrade(struct sim_client_env *e)
+static bool leads_some_group(const struct sim_node *n)
+{
+	for (uint32_t group = 0; group <= sim_cluster.cfg.groups; group++)
+		if (sim_cluster_leader(group) == n->id)
+			return true;
+	return false;
+}
+
+/* Programs change while it is being finished, also back to level 1. A node that is passed over must
+ * not lead, but it goes on running. */
+static void upgrade(struct sim_client_env *e, bool hasty)
 {
 	struct kv_steer q = {.op = KV_STEER_FINISH};
-	bool hasty = sim_chance(500000);
 
 	for (uint32_t id = 1; id <= sim_cluster.cfg.nodes; id++) {
 		const struct sim_node *n = sim_node_of(id);
@@ -87,6 +96,8 @@ static void upgrade(struct sim_client_env *e)
 		if (n && sim_node_up(n) && !n->level_1)
 			continue;
 		if (hasty) {
+			if (n && leads_some_group(n) && sim_nemesis_has_room())
+				sim_attack_freeze(n->id, sim_between(NS_PER_S / 2, 2 * NS_PER_S));
 			sim_level_pass_over(id);
 			q.without[q.without_count++] = id;
 		} else if (n && n->level_1 && sim_nemesis_has_room()) {
@@ -251,7 +262,7 @@ static enum sim_task some_task(void)
 static void operate(struct sim_client_env *e)
 {
 	while (sim_roster()->level == 1) {
-		upgrade(e);
+		upgrade(e, sim_chance(hasty_ppm));
 		fiber_sleep(sim_below(4 * LOOK_NS));
 	}
 	join(e);
@@ -277,6 +288,7 @@ void sim_operator_start(uint64_t set, uint64_t ns)
 
 	enabled = set | 1u << SIM_TASK_JOIN;
 	gap_ns = ns;
+	hasty_ppm = sim_chance(600000) ? 800000 : 0;
 	for (uint32_t i = 0; i < count; i++) {
 		sim_machine_init(&operators[i].machine, FIRST_MACHINE + i, NULL);
 		operators[i].env.fn = operate;

@@ -102,6 +102,14 @@ static void kill_for(const struct sim_node *n, uint64_t ns)
 		sim_attack_kill(n->id, ns);
 }
 
+/* Its engine and its small files go on. */
+static void stall_log(const struct sim_node *n, uint64_t ns)
+{
+	sim_trace("the log of %s stalls for %.3f s", n->proc->name, (double)ns / NS_PER_S);
+	sim_fault_note(SIM_FAULT_SLOW_SYNC);
+	sim_disk_faults(n->machine.disk)->log_stall_until_ns = sim_now() + ns;
+}
+
 static bool hit(const struct sim_node *n, uint64_t ns)
 {
 	if (!n || !n->proc)
@@ -110,6 +118,8 @@ static bool hit(const struct sim_node *n, uint64_t ns)
 		kill_for(n, ns);
 	else if (sim_chance(300000))
 		sim_attack_cut(n->id, true, sim_chance(700000), ns);
+	else if (sim_chance(300000))
+		stall_log(n, ns);
 	else
 		sim_attack_freeze(n->id, ns);
 	return true;
@@ -257,8 +267,22 @@ static bool lull_clients(const struct scene *s)
 	return true;
 }
 
-static bool kill_actor(const struct scene *s)
+/* It dies before it cuts its log. Or the cut hangs, and the node falls behind once more. */
+static bool prevent_cut(const struct scene *s)
 {
+	if (sim_chance(600000)) {
+		kill_for(s->actor, 0);
+		return true;
+	}
+	stall_log(s->actor, 2 * NS_PER_S);
+	sim_traps_mute(s->group, sim_node_identity(s->actor).id, 1500 * NS_PER_MS);
+	return true;
+}
+
+static bool prevent_second_install(const struct scene *s)
+{
+	if (sim_now() >= sim_disk_faults(s->actor->machine.disk)->log_stall_until_ns)
+		return false;
 	kill_for(s->actor, 0);
 	return true;
 }
@@ -279,7 +303,8 @@ static const struct {
 	[SIM_TRAP_NO_ROOM] = {AT(COPYING) | AT(FETCHED), fill_target},
 	[SIM_TRAP_SLOW_TARGET] = {AT(COPYING) | AT(PROPOSED), slow_target},
 	[SIM_TRAP_SLEEPER] = {AT(COPYING), lull_clients},
-	[SIM_TRAP_UNCUT] = {AT(INSTALLED), kill_actor},
+	[SIM_TRAP_UNCUT] = {AT(INSTALLED), prevent_cut},
+	[SIM_TRAP_STILL_UNCUT] = {AT(FETCHED), prevent_second_install},
 };
 
 void sim_traps_set(uint64_t set, uint32_t ppm)

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 
-#define INSTALLED "installed" /* by group: the slot of the last snapshot that was to be installed */
+#define INSTALLED "installed" /* by group: the highest slot of a snapshot that was to be installed */
 
 struct file_job {
 	struct kv_work work;
@@ -55,7 +55,8 @@ void kv__installed_write(struct node_group *g, uint64_t slot, kv_file_done_fn *d
 	struct kv_node *n = g->node;
 	struct buf b = BUF_INIT;
 
-	g->installed = slot;
+	if (slot > g->installed)
+		g->installed = slot;
 	for (uint32_t i = 0; i < n->group_count; i++)
 		enc_u64(&b, n->list[i]->installed);
 	buf_must(&b);
@@ -73,10 +74,12 @@ int kv__installed_load(struct kv_node *n, struct msg *m)
 	for (uint32_t i = 0; !err && i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 		struct wal_record mark = {.type = WAL_MARK, .group = i};
+		uint64_t applied = kv_apply_applied(g->apply);
 
 		g->installed = dec_u64(&d);
-		mark.slot = g->installed + 1;
-		if (g->installed == 0 || g->installed > kv_apply_applied(g->apply))
+		/* If that snapshot was not installed, an earlier one may still lack its cut. */
+		mark.slot = (g->installed < applied ? g->installed : applied) + 1;
+		if (mark.slot == 1)
 			continue;
 		err = kv_replica_restore(g->replica, &mark);
 		kv__node_io.log_truncate(n, i, mark.slot);

@@ -164,19 +164,18 @@ test_killed_with_prepared_transactions() {
 test_killed_with_a_full_log() {
 	afresh
 	mkdir "$T/data/n1"
-	mount -t tmpfs -o size=1g paxfs-test "$T/data/n1"
+	mount -t tmpfs -o size=352m paxfs-test "$T/data/n1"
 	PAXFS=$OLD store_up 1 2
 	cp -r "$SOURCES/init" "$MNT"
-	shrink_disk 1
-	head -c 64M /dev/urandom >"$T/random"
+	head -c 128M /dev/urandom >"$T/random"
 	exits 1 'No space left' dd if="$T/random" of="$MNT/full" bs=1M oflag=sync
 	written=$(awk '/ copied/ {print $1}' "$T/said")
+	[ "$written" -gt 0 ]
 	kill_node 1
 	restart_nodes
 	mount -o remount,size=1g "$T/data/n1"
 	grows
 	cmp -n "$written" "$T/random" "$MNT/full"
 	same_and_clean
-	px local down --data "$T/data"
 }
 run_tests

@@ -244,7 +244,7 @@ static int settle(struct paxos *p)
 	paxos__learner_settle(p);
 	paxos__emit_committed(p);
 	paxos__window_trim(p);
-	CHECK(p->emitted == p->commit);
+	CHECK(p->emitted == p->commit || p->persisted < p->seq);
 	return err;
 }
 

@@ -136,13 +136,19 @@ void paxos__drop_entry(struct paxos *p, struct paxos_entry *e)
 	o->dropped[o->dropped_count++] = e;
 }
 
+/* Invariant 13. The engine may reach the disk before the log does. */
+static bool may_emit(struct paxos *p, uint64_t slot)
+{
+	return slot > p->replaced || paxos__slot(p, slot)->seq <= p->persisted;
+}
+
 void paxos__emit_committed(struct paxos *p)
 {
 	struct paxos_out *o = &p->out;
 
 	CHECK(p->emitted <= p->commit);
 	CHECK(p->emitted >= p->applied);
-	while (p->emitted < p->commit) {
+	while (p->emitted < p->commit && may_emit(p, p->emitted + 1)) {
 		o->committed = paxos__grow(o->committed, o->committed_count, &o->committed_cap,
 					   sizeof(*o->committed));
 		o->committed[o->committed_count++] = paxos__slot(p, ++p->emitted)->entry;

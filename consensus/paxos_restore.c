@@ -165,6 +165,8 @@ int paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t now_ns)
 	CHECK(!p->started);
 	if (p->log_start > applied + 1)
 		return ERR_CORRUPT;
+	for (size_t i = 0; i < p->restored_count; i++) /* void ones stay on disk */
+		p->replaced = u64_max(p->replaced, p->restored[i]->slot);
 	tidy(p);
 	err = find_start(p, applied, &first);
 	if (err != 0)

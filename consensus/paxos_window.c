@@ -61,6 +61,7 @@ void paxos__window_put(struct paxos *p, struct paxos_entry *e, uint64_t seq)
 	if (e->slot == w->last + 1) {
 		w->last++;
 	} else {
+		p->replaced = u64_max(p->replaced, e->slot);
 		count_entry(p, s->entry, -1);
 		paxos__drop_entry(p, s->entry);
 	}
@@ -116,6 +117,7 @@ void paxos__window_end(struct paxos *p, uint64_t last)
 	while (p->window.last > last) {
 		struct paxos_slot *s = paxos__slot(p, p->window.last);
 
+		p->replaced = u64_max(p->replaced, p->window.last);
 		count_entry(p, s->entry, -1);
 		paxos__drop_entry(p, s->entry);
 		s->entry = NULL;

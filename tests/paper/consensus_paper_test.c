@@ -502,6 +502,7 @@ static void old_ballot_on_a_majority_is_not_chosen(void)
 	CHECK_U64_EQ(m.entries[0]->ballot, B(2, 1));
 	hand_drop(&m);
 	accept_text(h, B(5, 5), 1, 1, "new");
+	hand_persist(h);
 	CHECK_STR_EQ(hand_chosen(h, 1), "new");
 }
 

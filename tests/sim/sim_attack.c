@@ -105,9 +105,10 @@ void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struc
 	l->lists = 3;
 	l->accounts = 4;
 	l->counters = 2;
-	if (a == SIM_ATTACK_uncut) {
+	if (a == SIM_ATTACK_uncut || a == SIM_ATTACK_outrun) {
 		c->groups = 1;
-		c->flush_bytes = c->retain_bytes = 1;
+		c->flush_bytes = 1;
+		c->retain_bytes = a == SIM_ATTACK_uncut ? 1 : 1024 * 1024;
 		l->think_max_ns = 100 * NS_PER_MS;
 	}
 	if (a != SIM_ATTACK_snapshot && a != SIM_ATTACK_recycle && a != SIM_ATTACK_all)
@@ -189,6 +190,13 @@ void sim_attack_freeze(uint32_t id, uint64_t ns)
 	sim_trace("%s freezes for %.3f s", sim_cluster.nodes[id].proc->name, (double)ns / NS_PER_S);
 	sim_fault_note(SIM_FAULT_PAUSE);
 	sim_proc_pause(sim_cluster.nodes[id].proc, ns);
+}
+
+void sim_attack_stall(uint32_t id, uint64_t ns)
+{
+	sim_trace("the log of machine %u stalls for %.3f s", id, (double)ns / NS_PER_S);
+	sim_fault_note(SIM_FAULT_SLOW_SYNC);
+	sim_disk_faults(sim_cluster.nodes[id].machine.disk)->log_stall_until_ns = sim_now() + ns;
 }
 
 static uint64_t about_a_lease(void)
@@ -348,6 +356,29 @@ static uint64_t blow_uncut(void)
 	return 4 * NS_PER_S;
 }
 
+static void kill_node(void *ctx)
+{
+	if (at.on)
+		sim_attack_kill((uint32_t)(uintptr_t)ctx,
+				sim_between(5 * NS_PER_MS, 700 * NS_PER_MS));
+}
+
+static void stall_and_kill(void *ctx)
+{
+	sim_attack_stall((uint32_t)(uintptr_t)ctx, NS_PER_S);
+	sim_at(sim_now() + 900 * NS_PER_MS, kill_node, ctx);
+}
+
+/* The same, but it learns the chosen entries, and its log does not get them. */
+static uint64_t blow_outrun(void)
+{
+	uint32_t leader = sim_cluster_leader(1);
+
+	if (leader)
+		sim_at(sim_now() + NS_PER_S, stall_and_kill, (void *)(uintptr_t)leader);
+	return blow_uncut();
+}
+
 static uint64_t blow_none(void)
 {
 	return 500 * NS_PER_MS;
@@ -359,16 +390,10 @@ static uint64_t (*const blows[SIM_ATTACK_COUNT])(void) = {
 	[SIM_ATTACK_client] = blow_client,     [SIM_ATTACK_snapshot] = blow_snapshot,
 	[SIM_ATTACK_handover] = blow_handover, [SIM_ATTACK_recycle] = blow_recycle,
 	[SIM_ATTACK_full] = blow_full,	       [SIM_ATTACK_uncut] = blow_uncut,
+	[SIM_ATTACK_outrun] = blow_outrun,
 };
 
 /* ---- decision ---- */
-
-static void kill_node(void *ctx)
-{
-	if (at.on)
-		sim_attack_kill((uint32_t)(uintptr_t)ctx,
-				sim_between(5 * NS_PER_MS, 700 * NS_PER_MS));
-}
 
 /* The commit of a transaction of several groups has just been executed by the coordinator's leader; what
  * it says to the others is still to leave. */

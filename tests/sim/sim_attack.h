@@ -24,6 +24,7 @@ struct sim_load_config;
 	X(full, "disks fill up while leaders change")                                               \
 	X(all, "all of the above in turn")                                                          \
 	X(uncut, "a deposed leader dies between a snapshot's install and the cut of its log")       \
+	X(outrun, "a deposed leader dies when its engine has entries that its log has not")         \
 	X(upgrade, "blows at each step of the upgrade and of joining, among nodes of level 1")      \
 	X(steps, "kills, freezes and power cuts at each step of a move")                            \
 	X(minority, "a minority accepts a STOP, the move is undone, and a leader adopts it")        \
@@ -56,6 +57,7 @@ void sim_attack_stop(void); /* nothing new; what is down is for the nemesis to h
 void sim_attack_kill(uint32_t id, uint64_t ns);
 void sim_attack_cut(uint32_t id, bool there, bool back, uint64_t ns);
 void sim_attack_freeze(uint32_t id, uint64_t ns);
+void sim_attack_stall(uint32_t id, uint64_t ns); /* its log; engine and small files go on */
 void sim_attack_fill(uint32_t id, uint64_t room, uint64_t ns); /* its disk, but for @room bytes */
 
 /* Called behind each entry that a state machine has executed. */

@@ -73,7 +73,7 @@ void sim_traps_mute(uint32_t group, uint32_t node, uint64_t ns)
 
 bool sim_traps_muting(void)
 {
-	return armed && sim_now() < muted.until_ns;
+	return sim_now() < muted.until_ns;
 }
 
 bool sim_traps_mutes(const struct paxos_message *m)
@@ -102,14 +102,6 @@ static void kill_for(const struct sim_node *n, uint64_t ns)
 		sim_attack_kill(n->id, ns);
 }
 
-/* Its engine and its small files go on. */
-static void stall_log(const struct sim_node *n, uint64_t ns)
-{
-	sim_trace("the log of %s stalls for %.3f s", n->proc->name, (double)ns / NS_PER_S);
-	sim_fault_note(SIM_FAULT_SLOW_SYNC);
-	sim_disk_faults(n->machine.disk)->log_stall_until_ns = sim_now() + ns;
-}
-
 static bool hit(const struct sim_node *n, uint64_t ns)
 {
 	if (!n || !n->proc)
@@ -119,7 +111,7 @@ static bool hit(const struct sim_node *n, uint64_t ns)
 	else if (sim_chance(300000))
 		sim_attack_cut(n->id, true, sim_chance(700000), ns);
 	else if (sim_chance(300000))
-		stall_log(n, ns);
+		sim_attack_stall(n->id, ns);
 	else
 		sim_attack_freeze(n->id, ns);
 	return true;
@@ -274,7 +266,7 @@ static bool prevent_cut(const struct scene *s)
 		kill_for(s->actor, 0);
 		return true;
 	}
-	stall_log(s->actor, 2 * NS_PER_S);
+	sim_attack_stall(s->actor->id, 2 * NS_PER_S);
 	sim_traps_mute(s->group, sim_node_identity(s->actor).id, 1500 * NS_PER_MS);
 	return true;
 }
@@ -311,6 +303,7 @@ void sim_traps_set(uint64_t set, uint32_t ppm)
 {
 	armed = set;
 	rate_ppm = ppm;
+	muted.until_ns = 0;
 }
 
 void sim_step(enum sim_step step, uint32_t group, uint32_t founder)

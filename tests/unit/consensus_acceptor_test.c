@@ -324,6 +324,7 @@ static void commit_index_covers_only_its_own_ballot(void)
 	hand_persist(&h);
 	check_accepted(3, 0, 1); /* it does not vouch for slot 1 either */
 	accept_one(B(2, 3), 1, 1, "chosen");
+	hand_persist(&h);
 	CHECK_STR_EQ(hand_chosen(&h, 1), "chosen");
 }
 

@@ -300,6 +300,38 @@ static void rule_15_a_dormant_replica_keeps_its_promise(void)
 	CHECK_TRUE(hand_status(&h[3]).serving && hand_status(&h[3]).ballot == ballot(7, 1, 3));
 }
 
+/* Node 1 hears all that node 2 has chosen, while its own disk hangs. */
+static void check_that_slot_waits_for_the_disk(uint64_t slot)
+{
+	for (unsigned i = 0; i < 4; i++) {
+		struct paxos_message m = hand_message(&h[2], PAXOS_LEARN_REQUEST, 1);
+
+		m.first = hand_status(&h[1]).commit + 1;
+		hand_recv(&h[2], &m);
+		hand_carry(&h[2], &h[1]);
+	}
+	CHECK_TRUE(hand_status(&h[1]).commit >= slot);
+	CHECK_U64_EQ(h[1].chosen_last, slot - 1);
+	hand_persist(&h[1]);
+	CHECK_U64_EQ(h[1].chosen_last, hand_status(&h[1]).commit);
+}
+
+static void a_replacement_is_applied_only_when_on_disk(void)
+{
+	leave_a_long_tail();
+	check_that_slot_waits_for_the_disk(2);
+	CHECK_OK(change(2, 3, "231"));
+	talk("123");
+	CHECK_OK(hand_propose(&h[2], "over a void entry"));
+	talk("23");
+	check_that_slot_waits_for_the_disk(5);
+	h[1].cfg.epoch = h[1].cfg.epoch_slot = 3; /* its engine has the STOP */
+	hand_restart(&h[1], 5);
+	CHECK_OK(hand_propose(&h[2], "the same after a restart"));
+	talk("23");
+	check_that_slot_waits_for_the_disk(6);
+}
+
 static void a_leader_hands_over_to_the_named_member(void)
 {
 	CHECK_OK(hand_step(&h[1], &(struct paxos_event){PAXOS_EV_HAND_OVER, .node = 3}));
@@ -327,6 +359,7 @@ static const struct check_test tests[] = {
 	T(rule_09_a_sleeper_hears_that_it_is_over),
 	T(rule_09_learners_count_nowhere),
 	T(rule_15_a_dormant_replica_keeps_its_promise),
+	T(a_replacement_is_applied_only_when_on_disk),
 	T(a_leader_hands_over_to_the_named_member),
 };
 

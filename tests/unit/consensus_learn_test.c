@@ -142,6 +142,7 @@ static void learned_replaces_what_was_only_accepted(void)
 	accept_texts(B(3, 3), 1, 2, 0, NULL);
 	CHECK_NULL(hand_chosen(&h, 1));
 	learn_texts(3, B(2, 3), 1, 2, 1, abc + 4);
+	hand_persist(&h);
 	CHECK_STR_EQ(hand_chosen(&h, 1), "e");
 	CHECK_NULL(hand_chosen(&h, 2));
 }

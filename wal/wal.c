@@ -49,7 +49,7 @@ static void wal_delete(struct wal *w)
 		mem_free(w->segments[i]);
 	}
 	mem_free(w->segments);
-	mem_free(w->load_data);
+	mem_free(w->move);
 	wal_index_release(&w->index);
 	wal__fill_release(&w->fill);
 	wal__fill_release(&w->flight);

@@ -240,6 +240,36 @@ bool wal_index_find(const struct wal_index *x, uint32_t group, uint64_t slot, ui
 	return true;
 }
 
+struct listing {
+	uint32_t segment;
+	size_t missing;
+	struct wal_place *next;
+};
+
+static void listing_add(struct listing *l, const struct wal_place *at)
+{
+	if (at->segment != l->segment)
+		return;
+	CHECK(l->missing > 0);
+	l->missing--;
+	*l->next++ = *at;
+}
+
+void wal_index_list(const struct wal_index *x, uint32_t segment, size_t count, struct wal_place *out)
+{
+	struct listing l = {.segment = segment, .missing = count, .next = out};
+	struct page *p;
+
+	for (struct wal_index_group *g = x->groups; g != NULL && l.missing > 0; g = g->hh.next) {
+		listing_add(&l, &g->promise_at);
+		listing_add(&l, &g->mark_at);
+		RB_FOREACH(p, page_tree, &g->pages)
+			for (uint32_t i = 0; i < PAGE_SLOTS; i++)
+				listing_add(&l, &p->entries[i].at);
+	}
+	CHECK(l.missing == 0);
+}
+
 uint64_t wal_index_mark(const struct wal_index *x, uint32_t group)
 {
 	const struct wal_index_group *g = group_find(x, group);

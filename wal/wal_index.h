@@ -38,6 +38,9 @@ bool wal_index_is_live(const struct wal_index *x, const struct wal_record *r,
 bool wal_index_find(const struct wal_index *x, uint32_t group, uint64_t slot, uint64_t *ballot,
 		    struct wal_place *at);
 
+/* The places of the live records in @segment, in no order. @out has room for exactly those @count. */
+void wal_index_list(const struct wal_index *x, uint32_t segment, size_t count, struct wal_place *out);
+
 /* The group's mark: entries below are not needed. 0 when none was set. */
 uint64_t wal_index_mark(const struct wal_index *x, uint32_t group);
 

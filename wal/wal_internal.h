@@ -132,7 +132,7 @@ struct wal {
 	enum wal_load load;
 	struct wal_stats stats;
 
-	uint8_t *load_data; /* the helper's while RUNNING, else the owner's */
+	struct wal_move *move; /* the helper's while RUNNING, else the owner's; one allocation */
 	_Atomic uint64_t synced;
 	_Atomic uint64_t write_since_ns; /* 0: no write in progress */
 	bool threads;

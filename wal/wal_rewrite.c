@@ -2,25 +2,32 @@
  *
  *   IDLE --(a segment of few live bytes, while most of the log is dead; near the limit of the log's
  *           size one of not too many will do)--> RUNNING
- *   RUNNING --(the helper has read it)--> DONE | FAILED
+ *   RUNNING --(the helper has read its live records)--> DONE | FAILED
  *   DONE --(its live records are appended; free once they are on disk)--> IDLE
  *   DONE --(there is no room for them any more)--> IDLE
  *   FAILED --(the segment is left alone)--> IDLE
  */
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "wal/wal_internal.h"
-#include "wal/wal_scan.h"
 
 #define SEALED_MIN 4u /* fewer than this are not worth it */
 #define LIVE_SHARE 4u /* a victim has at most 1 / LIVE_SHARE live bytes */
 /* What groups keep that grow at different rates lies scattered: no segment is free, few
  * are victims of that kind. Near the limit, one that is moved must give back this share of it. */
 #define PRESSED_GAIN 3u
+
+/* The records that were live when the victim was chosen. */
+struct wal_move {
+	size_t count;
+	uint8_t *records; /* one after the other, behind `places` */
+	struct wal_place places[];
+};
 
 static bool on_disk(const struct wal *w, const struct wal_segment *s)
 {
@@ -68,9 +75,13 @@ static void load_start(struct wal *w)
 	w->look = false;
 	if (s == NULL)
 		return;
-	w->load_data = mem_try_alloc(w->segment_size);
-	if (w->load_data == NULL)
+	w->move = mem_try_alloc(sizeof(*w->move) + s->live_count * sizeof(struct wal_place) +
+				s->live_bytes);
+	if (w->move == NULL)
 		return;
+	w->move->count = s->live_count;
+	w->move->records = (uint8_t *)(w->move->places + s->live_count);
+	wal_index_list(&w->index, s->number, s->live_count, w->move->places);
 	w->victim = s;
 	wal__lock(w);
 	w->load = WAL_LOAD_RUNNING;
@@ -79,11 +90,27 @@ static void load_start(struct wal *w)
 	wal__unlock(w);
 }
 
+static int by_offset(const void *a, const void *b)
+{
+	const struct wal_place *x = a, *y = b;
+
+	return (x->offset > y->offset) - (x->offset < y->offset);
+}
+
 void wal__rewrite_load(struct wal *w, struct wal_segment *s)
 {
+	struct wal_move *move = w->move;
+	uint8_t *to = move->records;
 	struct msg m = {{0}};
-	int err = w->device->ops->pread(s->file, w->load_data, w->segment_size, 0, &m);
+	int err = 0;
 
+	qsort(move->places, move->count, sizeof(*move->places), by_offset);
+	for (size_t i = 0; i < move->count && err == 0; i++) {
+		uint32_t size = wal__record_size(move->places[i].length);
+
+		err = w->device->ops->pread(s->file, to, size, move->places[i].offset, &m);
+		to += size;
+	}
 	if (err != 0)
 		log_error("log segment %08" PRIu32 ".wal cannot be read: %s", s->number, m.text);
 	wal__lock(w);
@@ -91,32 +118,35 @@ void wal__rewrite_load(struct wal *w, struct wal_segment *s)
 	wal__unlock(w);
 }
 
+static void append_if_live(struct wal *w, const struct wal_frame *f, const struct wal_place *at)
+{
+	struct wal_record r = {.type = (enum wal_type)f->type,
+			       .group = f->group,
+			       .ballot = f->ballot,
+			       .slot = f->slot,
+			       .payload = f->payload};
+
+	if (wal_index_is_live(&w->index, &r, at))
+		wal_append(w, &r);
+}
+
+/* A damaged record stays where it is, and keeps the segment. */
 static void rewrite(struct wal *w, struct wal_segment *s)
 {
 	struct wal_image image = {
-		.data = w->load_data,
-		.size = w->segment_size,
+		.data = w->move->records,
 		.generation = s->generation,
 		.salt = s->salt,
 		.block = s->block,
 	};
-	struct wal_scan scan;
 	struct wal_frame f;
-	uint32_t at;
 
 	FAILPOINT(log_rewrite);
-	wal__scan_init(&scan, &image, 0);
-	while (wal__scan_next(&scan, &f, &at) == WAL_SCAN_RECORD) {
-		struct wal_place place = {
-			.segment = s->number, .offset = at, .length = (uint32_t)f.payload.len};
-		struct wal_record r = {.type = (enum wal_type)f.type,
-				       .group = f.group,
-				       .ballot = f.ballot,
-				       .slot = f.slot,
-				       .payload = f.payload};
-
-		if (f.type < WAL_START && wal_index_is_live(&w->index, &r, &place))
-			wal_append(w, &r);
+	for (size_t i = 0; i < w->move->count; i++) {
+		image.size = wal__record_size(w->move->places[i].length);
+		if (wal__record_get(&image, 0, &f))
+			append_if_live(w, &f, &w->move->places[i]);
+		image.data += image.size;
 	}
 }
 
@@ -141,8 +171,8 @@ void wal__rewrite_tend(struct wal *w)
 		s->unreadable = true;
 		log_error("log segment %08" PRIu32 ".wal: live records cannot be read", s->number);
 	}
-	mem_free(w->load_data);
-	w->load_data = NULL;
+	mem_free(w->move);
+	w->move = NULL;
 	w->victim = NULL;
 	w->look = true;
 	wal__lock(w);

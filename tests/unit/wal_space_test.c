@@ -264,6 +264,22 @@ static void damage_is_seen_when_read(void)
 	buf_release(&b);
 }
 
+static void a_move_looks_only_at_live_records(void)
+{
+	uint64_t size;
+
+	entry(1, 1000);
+	entry(0, 200);
+	wal_fault_bytes(fault, 0, &size)[2 * 4096 + 500] ^= 0x40; /* in the first, which soon dies */
+	for (unsigned i = 0; i < 2000; i++) {
+		if (i % 25 == 0 && i < 200)
+			entry(0, 400);
+		entry(1, 1000);
+		truncate(1, f.slot[1]);
+	}
+	check_restart(); /* the segment was used again, so the damage is gone */
+}
+
 /* ---- a full disk ---- */
 
 static unsigned fill_up(void)
@@ -511,6 +527,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, promises_and_marks_survive_any_number_of_turns),
 	CHECK_TEST_WITH(setup, teardown, with_threads),
 	CHECK_TEST_WITH(setup, teardown, damage_is_seen_when_read),
+	CHECK_TEST_WITH(setup, teardown, a_move_looks_only_at_live_records),
 	CHECK_TEST_WITH(setup, teardown, the_size_limit_refuses_before_the_reserve),
 	CHECK_TEST_WITH(setup, teardown, a_full_device_refuses_before_a_write_fails),
 	CHECK_TEST_WITH(setup, teardown, a_move_keeps_the_room_that_it_needs),

@@ -253,6 +253,8 @@ overlay() {
 		if [ -d "$file" ]; then continue; fi
 		ln -s "$file" "$T/fsbench/"
 	done
+	ln -sf "$here/fsbench-apart" "$T/fsbench/fsbench.sh"
+	export FSBENCH_DIR
 	for file in "$(cd "$FSBENCH_DIR" && pwd)"/peers/*; do
 		[ -e "$T/fsbench/peers/${file##*/}" ] || ln -s "$file" "$T/fsbench/peers/"
 	done

@@ -10,6 +10,8 @@ load() { # load DIR CLIENTS ARGUMENTS...
 	mkdir -p "$dir"
 	dbench -D "$dir" -t "$SECONDS_EACH" "$@" "$clients" >"$dir.log" 2>&1 || rc=$?
 	tail -n 3 "$dir.log"
+	# dbench takes the semaphore id 0, the first after a boot, for a failure, and goes on.
+	sed -i '/^failed to create barrier semaphore/d' "$dir.log"
 	fails grep -iE 'failed|error|expected' "$dir.log"
 	grep -q '^Throughput' "$dir.log"
 	return $rc

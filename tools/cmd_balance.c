@@ -62,7 +62,7 @@ static void tell_limits(const struct census *c, struct msg *m)
 	if (r->level == 1)
 		msg_add(m, "; moves need `paxfs upgrade --finish`");
 	if (!r->balance)
-		msg_add(m, "; the balancer is off: only drains and repairs go on");
+		msg_add(m, "; the balancer is off, except for repairs");
 	if (pinned)
 		msg_add(m, "; %u group%s pinned until --on", pinned, pinned == 1 ? " is" : "s are");
 	if (active < r->replicas)

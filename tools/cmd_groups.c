@@ -91,8 +91,8 @@ static int look_leader(struct steering *s, struct msg *text)
 	if (s->census->roster.groups[id].leader != node)
 		return msg_set(text, CLI_FAILED, "another change of group %u came between: see "
 			       "`paxfs groups`", id);
-	return msg_set(text, STEERING_GO_ON, "group %u waits for node %u%s", id, node,
-		       s->census->survey.of[node] ? "" : ", which does not answer");
+	return msg_set(text, STEERING_GO_ON, "group %u waits until node %u %s", id, node,
+		       s->census->survey.of[node] ? "has run for 10 s and keeps up" : "answers");
 }
 
 static int look_members(struct steering *s, struct msg *text)

@@ -186,7 +186,8 @@ static int open_identity(struct kv_node *n, struct msg *m)
 
 	if (err == ERR_NOT_FOUND && datadir_has(&n->dir, "peers"))
 		err = msg_set(m, ERR_AMNESIA,
-			      "%s/cluster is missing: restore it, or leave this node stopped",
+			      "%s/cluster is missing: restore it, or empty the directory and start a "
+			      "new node with --join",
 			      n->dir.path);
 	else if (err == ERR_NOT_FOUND)
 		err = 0;

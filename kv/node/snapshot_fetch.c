@@ -17,6 +17,7 @@
 #define PACE_CREDIT_NS (50 * NS_PER_MS) /* of the rate, saved up while calls took their time */
 #define REST_NS	       (1 * NS_PER_S) /* after a failure, before the core may ask again */
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
+#define STALL_NS       (20 * NS_PER_S) /* the same for a learner, which may have copied for minutes */
 
 struct snapshot_fetch {
 	struct node_group *group;
@@ -279,10 +280,11 @@ static void reconsider(struct snapshot_fetch *f, uint32_t from)
 {
 	struct kv_node *n = f->group->node;
 	const struct node_peer *p = kv__peer(n, f->from);
+	uint64_t patience = is_learner(f->group) && f->bytes > 0 ? STALL_NS : SILENT_NS;
 
 	if (f->from == from || f->canceled)
 		return;
-	if (!p || !p->up || env_mono_ns(n->env) >= f->heard_ns + SILENT_NS)
+	if (!p || !p->up || env_mono_ns(n->env) >= f->heard_ns + patience)
 		cancel(f);
 }
 

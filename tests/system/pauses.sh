@@ -38,6 +38,22 @@ test_start() {
 	faulty_mount
 	second_mount
 }
+has_copied_some() { px groups | grep -E 'moves to .*: [1-9]'; }
+test_a_stall_of_the_source_restarts_no_copy() {
+	endpoints
+	head -c 8M /dev/urandom | px put large
+	leader=$(leader_of 1)
+	join 6 --move-rate 2M
+	px groups members 1 1,2,6 &
+	job=$!
+	until_true 30 has_copied_some
+	node_kill "$leader" STOP
+	pass_seconds 3
+	node_kill "$leader" CONT
+	wait $job
+	[ "$(grep -c 'group=1: placed on this node' "$T/data/n6.log")" = 1 ]
+	px del large
+}
 test_changes_of_members() { measure move 500; }
 test_hand_overs() { measure hand_over 100; }
 run_tests

@@ -182,6 +182,7 @@ static void follow(struct node_peer *p)
 
 	if (!node || is_gone(n, p->id) || is_gone(n, n->cfg.id) || is_displaced(n, node)) {
 		disconnect(p);
+		snprintf(p->recorded, sizeof(p->recorded), "%s", node ? node->address : "");
 		return;
 	}
 	if (!p->birth)

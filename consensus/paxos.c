@@ -181,7 +181,8 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 {
 	switch (ev->kind) {
 	case PAXOS_EV_TICK:
-		on_tick(p);
+		if (!paxos__is_halted(p))
+			on_tick(p);
 		return 0;
 	case PAXOS_EV_MESSAGE:
 		return only_damage(paxos__recv(p, ev->message));
@@ -221,6 +222,11 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 	case PAXOS_EV_RETIRE:
 		paxos__retire(p);
 		return 0;
+	case PAXOS_EV_HALT:
+		paxos__halt(p, ev->below);
+		return 0;
+	case PAXOS_EV_DICTATE:
+		return paxos__dictate(p, ev->entry);
 	}
 	return ERR_INVAL;
 }
@@ -233,6 +239,10 @@ static int settle(struct paxos *p)
 	CHECK(p->emitted <= p->commit);
 	if (p->cfg.dormant)
 		return 0;
+	if (paxos__is_halted(p)) {
+		paxos__halted_settle(p);
+		return 0;
+	}
 	paxos__epoch_settle(p);
 	paxos__acceptor_settle(p);
 	paxos__election_settle(p);
@@ -306,7 +316,7 @@ uint64_t paxos_next_deadline(const struct paxos *p)
 	uint64_t at = u64_min(paxos__election_deadline(p), paxos__learn_deadline(p));
 
 	CHECK(p->started);
-	if (p->cfg.dormant)
+	if (p->cfg.dormant || paxos__is_halted(p))
 		return UINT64_MAX;
 	if (!paxos__is_member(p))
 		return p->pull.again_ns;

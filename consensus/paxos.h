@@ -179,6 +179,8 @@ enum paxos_event_kind {
 	PAXOS_EV_PREPARE_SLOT, /* with prepare_each: begin phase 1 for the next slot, if not yet */
 	PAXOS_EV_CHANGE, /* epoch: a serving leader ends the one before, once its grants are over */
 	PAXOS_EV_RETIRE, /* the state will be deleted: take part in nothing until the next snapshot */
+	PAXOS_EV_HALT,	 /* below: take part in no epoch below that one, until the next HALT */
+	PAXOS_EV_DICTATE, /* entry: while halted, the next slot is chosen so. ERR_BUSY, ERR_INVAL */
 };
 
 struct paxos_event {
@@ -192,6 +194,8 @@ struct paxos_event {
 		uint64_t slot;	  /* APPLIED, DURABLE, SNAPSHOT_INSTALLED */
 		uint32_t node;	  /* PEER_DOWN, PEER_UP, HAND_OVER */
 		uint64_t read_id; /* READ */
+		uint64_t below;	  /* HALT */
+		struct paxos_entry *entry; /* DICTATE; borrowed */
 		struct {
 			enum paxos_kind kind;
 			struct slice data; /* copied */
@@ -299,6 +303,15 @@ struct paxos_status {
 	struct paxos_member_status members[GROUP_REPLICAS_MAX];
 };
 void paxos_status(const struct paxos *p, uint64_t now_ns, struct paxos_status *out);
+
+/* For a rescue. A reference to the entry of @slot, chosen or not; else as cfg.read_entry. */
+int paxos_read_entry(struct paxos *p, uint64_t slot, struct paxos_entry **out);
+struct paxos_tail { /* what lies above the chosen index */
+	uint64_t chosen;	 /* the leader's chosen index, or the own */
+	uint64_t clock_ns;	 /* of the latest entry; 0: there is none */
+	struct paxos_epoch next; /* of the first STOP; zeros: there is none */
+};
+void paxos_tail(struct paxos *p, struct paxos_tail *out);
 
 /* Aborts when an invariant of the replica is broken; @prev: the state after the last step, or NULL.
  * For tests and the simulator (consensus/invariants.c). */

@@ -103,7 +103,7 @@ int paxos__recv(struct paxos *p, const struct paxos_message *m)
 		p->dropped++;
 		return 0;
 	}
-	if (p->cfg.dormant)
+	if (p->cfg.dormant || paxos__is_halted(p))
 		return 0;
 	if (q == NULL || m->epoch != p->cfg.epoch || !paxos__is_member(p))
 		return paxos__recv_foreign(p, m);

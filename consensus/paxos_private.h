@@ -207,6 +207,7 @@ struct paxos {
 	bool stopping;		 /* it has proposed or adopted a STOP */
 	bool stopped;		 /* within a step: the entry at `commit` is the STOP for `next` */
 	struct paxos_epoch next;
+	uint64_t halted_below; /* paxos_rescue.c */
 
 	/* asking replicas that do not stream to this one: paxos_learner.c */
 	struct {
@@ -394,6 +395,12 @@ void paxos__on_new_state(struct paxos *p, uint64_t slot, const struct paxos_epoc
 int paxos__recv_foreign(struct paxos *p, const struct paxos_message *m);
 void paxos__learner_settle(struct paxos *p);
 
+/* ---- paxos_rescue.c ---- */
+bool paxos__is_halted(const struct paxos *p);
+void paxos__halt(struct paxos *p, uint64_t below);
+void paxos__halted_settle(struct paxos *p);
+int paxos__dictate(struct paxos *p, struct paxos_entry *e);
+
 /* ---- paxos_hand_over.c ---- */
 void paxos__hand_over(struct paxos *p);
 void paxos__hand_over_tick(struct paxos *p);
@@ -415,5 +422,6 @@ paxos_recv_fn paxos__recv_prevote, paxos__recv_prevote_reply, paxos__recv_prepar
 paxos_recv_fn paxos__recv_promise, paxos__recv_accept, paxos__recv_accepted, paxos__recv_reject;
 paxos_recv_fn paxos__recv_learn_request, paxos__recv_learn, paxos__recv_timeout_now;
 int paxos__recv(struct paxos *p, const struct paxos_message *m); /* checks, then one of these */
+void paxos__learn_entry(struct paxos *p, struct paxos_entry *e); /* the next slot, as chosen */
 
 #endif

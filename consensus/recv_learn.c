@@ -37,7 +37,7 @@ static void raise_to(struct paxos *p, paxos_ballot b)
 	paxos__rearm_election(p);
 }
 
-static void learn_entry(struct paxos *p, struct paxos_entry *e)
+void paxos__learn_entry(struct paxos *p, struct paxos_entry *e)
 {
 	CHECK(e->slot == p->commit + 1);
 	raise_to(p, e->ballot);
@@ -87,7 +87,7 @@ int paxos__recv_learn(struct paxos *p, struct paxos_peer *q, const struct paxos_
 			break;
 		if (paxos_ballot_epoch(e->ballot) != p->cfg.epoch)
 			break; /* nonsense: only a STOP ends an epoch */
-		learn_entry(p, e);
+		paxos__learn_entry(p, e);
 		paxos__epoch_settle(p);
 	}
 	paxos__advance_commit(p);

@@ -46,6 +46,8 @@ static int confirm(void *ctx)
 
 static void session_changed(void *ctx, const struct kv_session_change *x)
 {
+	if (x->rescued)
+		fs__rescued(ctx);
 	fs__session_changed(ctx, x->was, x->now, x->calls);
 }
 

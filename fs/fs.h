@@ -82,6 +82,7 @@ struct fs_cred {
 
 struct fs_options {
 	fs_session_fn *session_ended; /* in a fiber, once what is lost is known; may be NULL */
+	void (*rescued)(void *ctx);   /* cached contents are void; must not block; may be NULL */
 	void *session_ctx;
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
 	bool read_only;

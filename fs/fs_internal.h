@@ -367,6 +367,7 @@ void fs__node_unlock(struct fs_node *n);
 
 /* The client's session ended: @now has taken the place of @was, with so many @calls under way. */
 void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t calls);
+void fs__rescued(struct fs *fs); /* before that, if the store may have gone back in time */
 int fs__session_confirm(struct fs *fs);
 /* Were locks of it lost since then? A call that began before must not change what they protected. */
 bool fs__locks_lost(struct fs *fs, fs_ino ino, uint64_t epoch);

@@ -3,6 +3,7 @@
 #include "fs/fs_internal.h"
 #include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
+#include "fs/read_ahead.h"
 
 #define RENEW_NS (1 * NS_PER_S)
 
@@ -207,6 +208,26 @@ static void after(struct fs *fs, struct fs_task *t)
 	hold_orphans(fs, t, r);
 	report(fs, r);
 	mem_free(r);
+}
+
+/* Data versions may now recur with other contents, and files may be shorter without a cut. */
+void fs__rescued(struct fs *fs)
+{
+	struct fs_file *f;
+
+	for (struct fs_node *n = fs->nodes; n; n = n->hh.next) {
+		n->seen.cut_version = n->seen.data_version = UINT64_MAX;
+		n->marked_id = 0;
+		n->looks++;
+	}
+	LIST_FOREACH(f, &fs->files, link)
+		fs__ahead_drop(f);
+	if (fs->counts)
+		memset(fs->counts, 0, sizeof(*fs->counts) * FS_BLOCK_COUNTS);
+	fs->pool.next = fs->pool.end;
+	fs->pool.spare_next = fs->pool.spare_end;
+	if (fs->o.rescued)
+		fs->o.rescued(fs->o.session_ctx);
 }
 
 void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t calls)

@@ -17,6 +17,7 @@ struct kv_client;
 struct kv_session_change {
 	uint64_t was, now; /* ids */
 	uint32_t calls;	   /* under way under the old one: some may end with ERR_OUTCOME */
+	bool rescued;	   /* a rescue closed it: the store may have lost what this client saw */
 };
 /* On the loop's thread, in the fiber that found out: must not block. */
 typedef void kv_session_fn(void *ctx, const struct kv_session_change *x);

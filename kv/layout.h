@@ -10,6 +10,10 @@
 
 #define KV_CLUSTER_ID_SIZE 16u
 
+/* The upper half of a version is the cluster number. Only a rescue raises it. */
+#define KV_CLUSTER_NUMBER(version) ((uint32_t)((version) >> 32))
+#define KV_FIRST_VERSION(number)   ((uint64_t)(number) << 32)
+
 struct kv_layout_node {
 	uint32_t id; /* 1 .. NODES_MAX-1 */
 	char address[ADDRESS_SIZE_MAX];

@@ -26,6 +26,7 @@ enum kv_frame {
 	KV_NODE_POLL = 6,   /* from the steward: a roster, or no body */
 	KV_NODE_REPORT = 7, /* to the steward: kv_report */
 	KV_NODE_ORDER = 8,  /* from the steward: kv_order */
+	KV_NODE_RESCUED = 9, /* roster: back to a greeter that has another cluster number */
 
 	/* calls from clients, and between nodes */
 	KV_MAP = 16,	   /* no body -> kv_layout (kv/layout.h); ERR_NOT_READY before init */
@@ -51,6 +52,7 @@ enum kv_frame {
 	KV_REPORT = 32, /* no body -> kv_report */
 	KV_PAPERS = 33, /* no body -> kv_papers, as this node knows them */
 	KV_STEER = 34,	/* kv_steer, to the leader of group 0 -> kv_papers */
+	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
 };
 
 struct kv_envelope {

@@ -57,6 +57,14 @@ struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino)
 	return e;
 }
 
+void mount__inodes_doubt(struct mount_inodes *v)
+{
+	struct mount_inode *e;
+
+	TAILQ_FOREACH(e, &v->used, link)
+		e->uncertain |= e->versioned;
+}
+
 void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e)
 {
 	if (e->lookups > 0 || e->writes > 0)

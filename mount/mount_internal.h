@@ -193,6 +193,7 @@ struct mount_inodes *mount__inodes_new(void);
 void mount__inodes_free(struct mount_inodes *v); /* takes NULL */
 struct mount_inode *mount__inode_find(struct mount_inodes *v, fs_ino ino); /* counts as a use; or NULL */
 struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino);  /* the same, or a new one */
+void mount__inodes_doubt(struct mount_inodes *v); /* the pages of every file may be wrong */
 /* Frees it when nothing keeps it any more: neither the kernel nor a write. */
 void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e);
 /* Before an answer gives it to the kernel (the root excepted, which it has for ever), and when it came

@@ -275,6 +275,14 @@ static void session_ended(void *ctx, const struct fs_session_report *r)
 		 r->locks, r->files, r->orphans, r->calls);
 }
 
+static void rescued(void *ctx)
+{
+	struct mount *mt = ctx;
+
+	log_warn("%s: the store was rescued, and may have lost recent changes", mt->cfg->mountpoint);
+	mount__inodes_doubt(mt->inodes);
+}
+
 static int connect_store(struct mount *mt)
 {
 	char host[64] = "?";
@@ -288,6 +296,7 @@ static int connect_store(struct mount *mt)
 				       .session = true,
 				       .session_ns = mt->cfg->options->session_ns};
 	struct fs_options o = {.session_ended = session_ended,
+			       .rescued = rescued,
 			       .session_ctx = mt,
 			       .read_ahead_bytes = (uint64_t)mt->cfg->options->read_ahead_mib << 20,
 			       .read_only = mt->cfg->options->read_only,

@@ -24,6 +24,7 @@ int cmd_watch(int argc, char **argv);
 int cmd_locks(int argc, char **argv);
 int cmd_clients(int argc, char **argv);
 int cmd_fsck(int argc, char **argv);
+int cmd_rescue(int argc, char **argv);
 int cmd_bench(int argc, char **argv);
 
 /* argv[0] is mount.paxfs: the conventions of mount(8) (cmd_mount.c). */

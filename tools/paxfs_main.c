@@ -32,6 +32,7 @@ static const struct cli_command commands[] = {
 	{"locks", cmd_locks, "list locks and the processes that wait for them"},
 	{"clients", cmd_clients, "list sessions, or close one"},
 	{"fsck", cmd_fsck, "check the file system while it is in use"},
+	{"rescue", cmd_rescue, "go on after a majority of nodes is lost for good"},
 	{"bench", cmd_bench, "measure the speed of the key-value store"},
 };
 #define COMMAND_COUNT (sizeof(commands) / sizeof(commands[0]))

@@ -146,6 +146,19 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 /* Lists locks and in-doubt transactions for operators and fsck: fn per line. */
 void tsm_describe(const struct tsm *t, void (*fn)(void *ctx, const char *line), void *ctx);
 
+/* ---- for a rescue ---- */
+
+uint64_t tsm_clock(const struct tsm *t);	 /* the largest stamp so far */
+void tsm_clock_leap(struct tsm *t, uint64_t ns); /* inside an entry */
+
+struct tsm_unfinished { /* a two-phase commit that writes */
+	uint64_t client, sequence;
+	uint32_t other; /* the group that it still needs */
+	bool committed; /* here */
+};
+typedef void tsm_unfinished_fn(void *ctx, const struct tsm_unfinished *u);
+void tsm_unfinished(const struct tsm *t, tsm_unfinished_fn *fn, void *ctx);
+
 /* Aborts when an invariant is broken (tests, simulator). */
 void tsm_audit(const struct tsm *t);
 

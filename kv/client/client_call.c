@@ -209,6 +209,13 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	return err;
 }
 
+/* The answer of a node that a rescue has given up counts as lost. */
+static int check_number(struct attempt *a, uint64_t version)
+{
+	a->c->node_number[a->node % NODES_MAX] = KV_CLUSTER_NUMBER(version);
+	return kv__layout_meet(a->c, version) ? 0 : ERR_CLOSED;
+}
+
 static int attempts(struct attempt *a, uint8_t type, struct slice request, struct buf *reply,
 		    struct slice *body)
 {
@@ -222,10 +229,13 @@ static int attempts(struct attempt *a, uint8_t type, struct slice request, struc
 		err = call_node(a, type, request, reply);
 		if (!err && kv_envelope_decode(buf_slice(reply), &e) != 0)
 			return ERR_PROTO;
+		if (!err)
+			err = check_number(a, e.map_version);
 		if (!err && e.map_version > a->c->layout.version)
 			kv__layout_fetch_soon(a->c, a->node);
 		else if (++a->tries > FRUITLESS_TRIES && (err || e.err == ERR_NO_GROUP ||
-							  e.err == ERR_NOT_LEADER))
+							  e.err == ERR_NOT_LEADER ||
+							  e.err == ERR_AMNESIA))
 			kv__layout_fetch_soon(a->c, 0);
 		if (err) {
 			err = after_transport_error(a, err);

@@ -45,6 +45,8 @@ struct kv_client {
 	unsigned endpoint_count, endpoint_next;
 	struct kv_layout layout;
 	bool has_layout;
+	uint32_t number, session_number; /* the highest cluster number met; that of the session */
+	uint32_t node_number[NODES_MAX]; /* in each node's last answer */
 	bool fetching;		/* a fiber asks for the layout, */
 	uint32_t layout_source; /* of this node; 0: of any */
 	uint64_t search_ns;	/* the next one does not begin before */
@@ -111,6 +113,9 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 
 int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg *m);
 
+/* Notes the cluster number in @version. False: a rescue has given up whoever says so. */
+bool kv__layout_meet(struct kv_client *c, uint64_t version);
+
 /* Asks @node for its layout, or with 0 the next of all known nodes. Does not block. */
 void kv__layout_fetch_soon(struct kv_client *c, uint32_t node);
 
@@ -160,6 +165,7 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 /* ---- client_lease.c: none of these blocks ---- */
 void kv__lease_open(struct kv_client *c);
 void kv__lease_leave(struct kv_client *c);
+void kv__lease_forget(struct kv_client *c); /* all leases, and all that it knows under them */
 /* True: @m only reads, and @r is its result, from memory. */
 bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_result *r);
 /* Fill @head with the kv_leased for a request to @group, or leave it empty. Before a write, the client

@@ -27,6 +27,19 @@ static int fetch_layout(struct kv_client *c, const char *address, uint64_t deadl
 	return err;
 }
 
+/* A rescue may have undone what this client has seen, and it has closed every session. */
+bool kv__layout_meet(struct kv_client *c, uint64_t version)
+{
+	if (KV_CLUSTER_NUMBER(version) > c->number) {
+		c->number = KV_CLUSTER_NUMBER(version);
+		memset(c->leader, 0, sizeof(c->leader));
+		kv__lease_forget(c);
+		if (c->id)
+			kv__session_refused(c, c->id);
+	}
+	return KV_CLUSTER_NUMBER(version) == c->number;
+}
+
 /* Takes @l, and keeps it if it is a newer one of this cluster. */
 static void adopt_layout(struct kv_client *c, struct kv_layout *l)
 {
@@ -40,6 +53,7 @@ static void adopt_layout(struct kv_client *c, struct kv_layout *l)
 	c->has_layout = true;
 	if (c->cfg.memory)
 		c->cfg.memory->learn(c->cfg.memory, &c->layout);
+	(void)kv__layout_meet(c, l->version);
 }
 
 /* The address to ask for the layout next: the endpoints given, then the nodes of the layout. A copy,

@@ -93,7 +93,8 @@ static void on_frame(void *ctx, uint8_t type, struct slice body)
 	struct kv_news n;
 	int order;
 
-	if (!c || type != KV_NEWS || kv_news_decode(body, &n) != 0)
+	if (!c || type != KV_NEWS || kv_news_decode(body, &n) != 0 ||
+	    c->node_number[n.node % NODES_MAX] != c->number)
 		return;
 	l = &c->leases[n.group];
 	order = kv_tenure_cmp(n.tenure, l->tenure);
@@ -214,6 +215,15 @@ void kv__lease_open(struct kv_client *c)
 	c->leasing = true;
 	t->on_frame = on_frame;
 	t->on_frame_ctx = c;
+}
+
+void kv__lease_forget(struct kv_client *c)
+{
+	if (!c->leasing)
+		return;
+	known_trim(&c->known, 0);
+	for (uint32_t group = 0; group < GROUPS_MAX; group++)
+		c->leases[group].until_ns = 0;
 }
 
 void kv__lease_leave(struct kv_client *c)

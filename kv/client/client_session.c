@@ -270,12 +270,14 @@ void kv__session_refused(struct kv_client *c, uint64_t client)
 /* The id is known to be good: it takes the place of the one that was lost, if any. */
 static void adopt(struct kv_client *c, uint64_t id, uint64_t confirmed_ns)
 {
-	struct kv_session_change x = {.was = c->id, .now = id};
+	struct kv_session_change x = {
+		.was = c->id, .now = id, .rescued = c->session_number != c->number};
 	struct kv_inflight *f;
 
 	TAILQ_FOREACH(f, &c->inflight, link)
 		x.calls++;
 	c->id = id;
+	c->session_number = c->number;
 	c->session_lost = false;
 	c->confirmed_ns = confirmed_ns;
 	if (!x.was)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "kv/lease_wire.h"
 #include "kv/node/apply_epoch.h"
+#include "kv/node/apply_rescue.h"
 #include "kv/node/apply_survey.h"
 #include "kv/node/apply_watch.h"
 #include "kv/node/store_engine.h"
@@ -231,6 +232,29 @@ static int retire(struct kv_apply *a)
 	return err;
 }
 
+/* One batch: after a crash the group has all of a rescue, or nothing. */
+static int found(struct kv_apply *a, const struct apply_founding *f)
+{
+	int err = f->birth ? retire(a) : 0;
+
+	if (err)
+		return err;
+	engine_begin(a->engine);
+	if (f->birth) {
+		engine_del(a->engine, TABLE_STATE, slice_str(STORE_KEY_RETIRED));
+		kv_apply_format(a->engine, f->birth, a->group);
+		err = reopen(a);
+	}
+	a->failed = err ? err : apply_found(a->engine, a->tsm, a->group, f);
+	if (a->failed) {
+		engine_abandon(a->engine);
+		return a->failed;
+	}
+	engine_commit(a->engine, f->epoch.slot);
+	a->epoch = f->epoch;
+	return 0;
+}
+
 /* The node must hear of every roster that meta's state has. */
 static void tell_roster(struct kv_apply *a, struct kv_job *job)
 {
@@ -344,6 +368,10 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_STATS:
 		stats(a, job);
 		return 0;
+	case KV_JOB_EXAMINE:
+		return a->vacant ? 0 : apply_examine(a->engine, a->tsm, a->group, job->flag, &job->out);
+	case KV_JOB_FOUND:
+		return found(a, job->founding);
 	}
 	return ERR_INVAL;
 }
@@ -408,7 +436,9 @@ static int load_state(struct kv_apply *a, const struct kv_apply_config *cfg)
 	a->vacant = cfg->foreign;
 	if (a->vacant)
 		return 0;
+	engine_begin(a->engine);
 	kv_apply_format(a->engine, cfg->layout, a->group);
+	engine_commit(a->engine, 0);
 	return store_engine_load(&a->store);
 }
 

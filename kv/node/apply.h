@@ -27,6 +27,8 @@ enum kv_job_kind {
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */
 	KV_JOB_STATS,	       /* -> stats; flag: estimate keys and bytes too */
+	KV_JOB_EXAMINE,	       /* flag -> out, if there is a state: apply_examine */
+	KV_JOB_FOUND,	       /* founding -> epoch */
 };
 
 enum kv_result_kind {
@@ -52,6 +54,7 @@ struct kv_apply_stats {
 };
 
 struct kv_apply;
+struct apply_founding;
 
 struct kv_job {
 	struct kv_work work; /* the driver's */
@@ -69,6 +72,7 @@ struct kv_job {
 	struct buf wishes;  /* kv/lease_wire.h */
 	uint32_t wished;    /* keys that they ask for */
 	uint64_t conn;	    /* whose they are */
+	const struct apply_founding *founding; /* borrowed */
 
 	int err;
 	bool fatal; /* the state is damaged (ERR_CORRUPT, ERR_IO): the replica must stop */
@@ -111,8 +115,8 @@ uint64_t kv_apply_applied(const struct kv_apply *a); /* the apply thread only, o
 bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out);
 struct engine_group *kv_apply_engine(struct kv_apply *a); /* for what engine.h allows elsewhere */
 
-/* The state of a group before slot 1: the same bytes on every member (apply_format.c). Inside one
- * batch, commits slot 0. */
+/* The state of a group before slot 1: the same bytes on every member (apply_format.c). Inside a
+ * batch. */
 void kv_apply_format(struct engine_group *g, const struct kv_layout *l, uint32_t group);
 
 #endif

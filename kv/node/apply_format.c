@@ -33,7 +33,6 @@ void kv_apply_format(struct engine_group *g, const struct kv_layout *l, uint32_t
 {
 	struct buf b = BUF_INIT;
 
-	engine_begin(g);
 	store_ranges_encode(&b, l, group);
 	buf_must(&b);
 	engine_put(g, TABLE_STATE, slice_str(STORE_KEY_RANGES), buf_slice(&b));
@@ -46,6 +45,5 @@ void kv_apply_format(struct engine_group *g, const struct kv_layout *l, uint32_t
 		put_number(g, KV_KEY_INODES, FIRST_INODE);
 		put_number(g, KV_KEY_RENAME, 0);
 	}
-	engine_commit(g, 0);
 	buf_release(&b);
 }

@@ -57,6 +57,7 @@ static void tell_durable(struct kv_node *n)
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 
+		kv__rescue_flushed(g, &t);
 		kv_replica_durable(g->replica, engine_durable(kv_apply_engine(g->apply)), &t);
 		kv__touch(g);
 	}

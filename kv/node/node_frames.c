@@ -244,6 +244,9 @@ static void on_call(struct kv_node *n, const struct kv_caller *c, struct slice b
 	case KV_STEER:
 		kv__steer(n, c, body);
 		break;
+	case KV_RESCUE:
+		kv__rescue_call(n, c, body);
+		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);
 		break;
@@ -323,7 +326,7 @@ static void on_one_way(struct kv_node *n, struct node_conn *c, const struct net_
 		kv__hello(n, c, f->body);
 		return;
 	}
-	if (!n->has_layout)
+	if (!n->has_layout || c->shunned)
 		return; /* may be lost */
 	if (f->type == KV_NODE_INTRO) {
 		kv__intro(n, c, f->body);

@@ -165,7 +165,7 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 		kv_replica_set_boot(n->list[i]->replica, n->boot);
 		kv__touch(n->list[i]);
 	}
-	return 0;
+	return kv__rescue_load(n, m);
 }
 
 /* The threads have ended, all callers were answered. */

@@ -9,6 +9,7 @@
 #include "kv/node/node.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/replica.h"
+#include "kv/roster/rescue_wire.h"
 #include "kv/roster/steward.h"
 #include "kv/wire.h"
 #include "net/net.h"
@@ -40,6 +41,8 @@ struct node_conn { /* an incoming connection */
 	uint64_t boot;	  /* of that node, then */
 	struct buf hello; /* said before this node was initialised */
 	char *address;	  /* that its KV_NODE_INTRO named; NULL: it is no marked node */
+	uint64_t rescue;  /* the token in the roster that came with it */
+	bool shunned;	  /* that is not this node's token: its one-way frames are dropped */
 	uint64_t layout_told, told_ns; /* when a read was last sent to fetch the layout, and which */
 	bool remembered; /* replicas may have watches or leases of it */
 	UT_hash_handle hh;
@@ -78,6 +81,8 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	bool retiring, deleting; /* until it has its tombstone; while the job for that runs */
 	bool no_room;
 	uint64_t flush_ticket;
+
+	uint64_t founding; /* the slot of a rescue's state that is not on disk yet; or 0 */
 };
 
 struct node_peer { /* another node of the roster */
@@ -170,6 +175,10 @@ struct kv_node {
 	struct kv_steward *steward;
 	paxos_ballot steward_reign;
 	uint64_t polled_ns, measured_ns;
+
+	/* node_rescue.c */
+	struct kv_halt halt;
+	uint64_t halted_below; /* as the replicas were told */
 
 	/* node_join.c */
 	bool joining, has_met, told_gone;
@@ -319,9 +328,23 @@ void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by
 uint64_t kv__fetch_copied(const struct node_group *g);
 void kv__fetch_cancel(struct node_group *g);
 void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);
+void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t); /* the engine's */
 void kv__fetch_cancel_all(struct kv_node *n);
 /* "" or what the fetch is at. */
 void kv__fetch_note(const struct node_group *g, uint64_t behind, char *out, size_t size);
+
+/* ---- node_rescue.c, node_rescue_call.c ---- */
+bool kv__is_halted(const struct kv_node *n);
+int kv__rescue_load(struct kv_node *n, struct msg *m); /* before the replicas' first step */
+void kv__rescue_restrain(struct kv_node *n);	       /* halts or frees the replicas */
+int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h); /* ERR_STALE, ERR_BUSY, ERR_IO */
+/* The token of @roster, or 0. Fences this node if it has missed that rescue. */
+uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster);
+bool kv__rescue_admits(struct kv_node *n, struct slice roster); /* meets it, too */
+bool kv__rescue_shuns(struct kv_node *n, struct node_conn *c);	/* at its greeting */
+void kv__rescue_greet_anew(struct kv_node *n);
+void kv__rescue_flushed(struct node_group *g, const struct kv_time *t);
+void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice body);
 
 /* ---- node_join.c ---- */
 void kv__join_start(struct kv_node *n);

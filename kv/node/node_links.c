@@ -59,6 +59,7 @@ void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body)
 	}
 	mem_free(c->address);
 	c->address = mem_must_strdup(address);
+	c->rescue = kv__rescue_meet(n, dec_rest(&d));
 	kv__roster_offer(n, dec_rest(&d));
 }
 
@@ -97,7 +98,7 @@ static void peer_close(void *ctx, struct net_conn *c, int err)
 	struct node_peer *p = ctx;
 
 	(void)c;
-	if (!p->up)
+	if (!p->up || net_peer_conn(p->net)) /* the next connection may have opened first */
 		return;
 	p->up = false;
 	if (p->node->closed)
@@ -108,9 +109,11 @@ static void peer_close(void *ctx, struct net_conn *c, int err)
 
 static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 {
-	(void)ctx;
+	struct node_peer *p = ctx;
+
 	(void)c;
-	(void)f; /* nodes answer calls on these connections, nothing else */
+	if (f->type == KV_NODE_RESCUED && !p->node->closed)
+		(void)kv__rescue_meet(p->node, f->body);
 }
 
 static void disconnect(struct node_peer *p)

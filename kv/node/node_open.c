@@ -7,31 +7,16 @@
 
 static const struct txn_field counter = {.width = 8};
 
-static int route_to_meta(void *ctx, struct slice key, struct slice to, uint32_t *group)
-{
-	(void)ctx;
-	(void)key;
-	(void)to;
-	*group = 0;
-	return 0;
-}
-
 static int encode_add(struct slice key, uint64_t sequence, uint64_t age, struct buf *out)
 {
-	struct txn_part parts[TXN_GROUPS_MAX];
-	struct tsm_request q = {.sequence = sequence, .age = age, .home = key, .parts = parts};
 	struct txn_mini m;
 	int err;
 
 	txn_mini_init(&m);
 	(void)txn_add(&m, key, counter, 1, true);
-	err = m.err ? m.err : txn_split(&m, route_to_meta, NULL, parts, &q.part_count);
+	err = kv_meta_request(&m, key, sequence, age, out);
 	txn_mini_release(&m);
-	if (err)
-		return err;
-	tsm_request_encode(&q, out);
-	txn_parts_release(parts, q.part_count);
-	return buf_ok(out) ? 0 : ERR_NOMEM;
+	return err;
 }
 
 void kv__open_client(struct kv_node *n, const struct kv_caller *c)

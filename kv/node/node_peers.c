@@ -308,6 +308,10 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		net_close(c->net);
 		return;
 	}
+	if (memcmp(h.cluster, n->layout.cluster, KV_CLUSTER_ID_SIZE) == 0 && kv__rescue_shuns(n, c)) {
+		kv_hello_release(&h);
+		return;
+	}
 	why = objection(n, c, &h);
 	p = kv__peer(n, h.from);
 	if (why || !p) {

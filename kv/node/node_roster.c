@@ -134,8 +134,11 @@ void kv__roster_offer(struct kv_node *n, struct slice bytes)
 {
 	static struct logger_limit limit;
 	struct msg m;
-	int err = n->closed ? 0 : take(n, bytes, &m);
+	uint64_t rescue = n->roster.rescue.token;
+	int err = n->closed || !kv__rescue_admits(n, bytes) ? 0 : take(n, bytes, &m);
 
+	if (rescue != n->roster.rescue.token)
+		kv__rescue_greet_anew(n);
 	if (err && err != ERR_IDENTITY) /* the greeting of another cluster has a line of its own */
 		logger_write_limited(&limit, 1, LOG_WARN_, "%s", m.text);
 }
@@ -178,6 +181,7 @@ static void saved(void *ctx, int err)
 
 	if (!err) {
 		n->roster_saved = n->roster_saving;
+		kv__rescue_restrain(n);
 		kv__tend_soon(n);
 	}
 	n->roster_saving = 0;

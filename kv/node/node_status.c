@@ -59,7 +59,9 @@ static void make_note(const struct node_group *g, const struct paxos_status *s,
 	kv__fetch_note(g, lag, out, size);
 	if (out[0])
 		return;
-	if (oldest_write_ns > KV_STALL_NS)
+	if (kv__is_halted(g->node))
+		snprintf(out, size, "halted until `paxfs rescue` has finished");
+	else if (oldest_write_ns > KV_STALL_NS)
 		snprintf(out, size, "the disk stalls: a log write is %llu ms old",
 			 (unsigned long long)(oldest_write_ns / NS_PER_MS));
 	else if (s->leader == 0)

@@ -91,7 +91,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	bool held = n->groups[g->id] != NULL, placed = kv_roster_places(r, n->cfg.id);
 	struct paxos_status s;
 
-	if (kv_replica_refused(g->replica, NULL) || g->deleting)
+	if (kv_replica_refused(g->replica, NULL) || g->deleting || kv__is_halted(n))
 		return g->deleting;
 	kv_replica_status(g->replica, t->mono_ns, &s);
 	g->no_room &= placed && !s.member;
@@ -99,7 +99,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 		retire(g, t);
 		return true;
 	}
-	if (!held && placed) {
+	if ((!held || s.epoch < n->roster.rescue.epoch) && placed) {
 		learn(g);
 		return true;
 	}

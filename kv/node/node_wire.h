@@ -3,6 +3,7 @@
 #define PAXFS_KV_NODE_WIRE_H
 
 #include "kv/layout.h"
+#include "txn/tsm.h"
 
 /* What the receiver of a HELLO acknowledged to its sender, of one group: in earlier boots, and in the
  * boot that the sender knew last. */
@@ -34,6 +35,10 @@ struct kv_txn_frame {
 };
 void kv_txn_frame_head(struct buf *out, const struct kv_txn_frame *f); /* all but the bytes */
 int kv_txn_frame_decode(struct slice in, struct kv_txn_frame *out);    /* ERR_PROTO */
+
+/* Encodes @m as an anonymous request to group 0. ERR_NOMEM. */
+int kv_meta_request(const struct txn_mini *m, struct slice home, uint64_t sequence, uint64_t age,
+		    struct buf *out);
 
 /* Names one run of a process: number of the start of its log, which makes boots comparable, and a few
  * random bits, which tell those apart that count from the same old copy. Never 0. */

@@ -119,6 +119,14 @@ int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const s
 /* It takes part in nothing until kv_replica_installed; then its state may be deleted. */
 void kv_replica_retire(struct kv_replica *r, const struct kv_time *t);
 
+/* ---- a rescue: replica_rescue.c; pages are of struct kv_relic, from @slot on ---- */
+
+void kv_replica_halt(struct kv_replica *r, uint64_t below, const struct kv_time *t); /* PAXOS_EV_HALT */
+void kv_replica_tail(struct kv_replica *r, struct paxos_tail *out);
+int kv_replica_relics(struct kv_replica *r, uint64_t slot, struct buf *out); /* ERR_NOMEM */
+/* ERR_BUSY: not all are on their way to the state yet. ERR_PROTO, ERR_INVAL. */
+int kv_replica_dictate(struct kv_replica *r, uint64_t slot, struct slice page, const struct kv_time *t);
+
 /* ---- calls; each is answered by io->reply, at once or later ---- */
 
 void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct slice command,

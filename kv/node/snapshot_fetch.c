@@ -110,6 +110,8 @@ static int call_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snap
 	buf_release(&b);
 	if (!err)
 		err = kv_envelope_decode(buf_slice(reply), &e);
+	if (!err && KV_CLUSTER_NUMBER(e.map_version) != KV_CLUSTER_NUMBER(n->roster.version))
+		err = ERR_IDENTITY;
 	if (!err && e.err == ERR_NOT_LEADER && f->transfer == 0)
 		f->from = e.leader;
 	if (!err)
@@ -233,10 +235,10 @@ static void log_end(const struct snapshot_fetch *f, int err)
 			 (unsigned long long)f->bytes);
 }
 
-static void take_state(struct node_group *g, uint64_t slot, const struct kv_time *t)
+void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t)
 {
 	g->node->groups[g->id] = g;
-	g->has_rubbish = false;
+	g->has_rubbish = g->retiring = false;
 	g->estimated_ns = g->flush_ticket = 0;
 	kv__groups_share(g->node);
 	kv_replica_installed(g->replica, slot, t);
@@ -257,7 +259,7 @@ static void fetch_main(void *arg)
 	t = kv__now(n);
 	g->no_room = err == ERR_NOSPACE && is_learner(g);
 	if (!err)
-		take_state(g, f->applied, &t);
+		kv__take_state(g, f->applied, &t);
 	else if (!f->canceled)
 		g->fetch_after_ns = t.mono_ns + REST_NS;
 	g->fetch = NULL;

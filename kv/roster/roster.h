@@ -67,6 +67,11 @@ struct kv_roster {
 	uint32_t node_count;
 	struct kv_roster_group *groups; /* by id */
 	uint32_t group_count;
+	struct { /* the last one; zeros while the cluster number is 0 */
+		uint64_t token;
+		uint64_t epoch;	  /* a replica of a lower one takes part in nothing */
+		uint32_t last_id; /* lost nodes may have the ids up to here */
+	} rescue;
 };
 
 void kv_roster_of_birth(struct kv_roster *out, const struct kv_layout *birth);

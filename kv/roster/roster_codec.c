@@ -44,6 +44,11 @@ void kv_roster_encode(struct buf *out, const struct kv_roster *r)
 		enc_bool(out, g->pinned);
 		enc_u64(out, g->leader);
 	}
+	if (KV_CLUSTER_NUMBER(r->version) > 0) {
+		enc_u64(out, r->rescue.token);
+		enc_u64(out, r->rescue.epoch);
+		enc_u64(out, r->rescue.last_id);
+	}
 }
 
 uint64_t kv_roster_version_of(struct slice encoded)
@@ -111,6 +116,11 @@ int kv_roster_decode(struct slice in, struct kv_roster *out)
 	r.balance = dec_bool(&d);
 	decode_nodes(&d, &r);
 	decode_groups(&d, &r);
+	if (KV_CLUSTER_NUMBER(r.version) > 0) {
+		r.rescue.token = dec_u64(&d);
+		r.rescue.epoch = dec_u64(&d);
+		r.rescue.last_id = (uint32_t)dec_u64_max(&d, NODES_MAX - 1);
+	}
 	if (dec_end(&d) != 0 || r.version == 0 || r.level == 0 || r.replicas % 2 == 0 ||
 	    r.group_count == 0) {
 		kv_roster_release(&r);

@@ -38,7 +38,7 @@ static bool is_blank(const struct kv_steer *q)
  * used. */
 static uint32_t id_for(const struct request *x)
 {
-	uint32_t id = 1;
+	uint32_t id = x->roster->rescue.last_id + 1;
 
 	if (x->q->node)
 		return x->q->node;

@@ -161,6 +161,22 @@ test_killed_with_prepared_transactions() {
 	judge "killed in doubt:"
 	same_and_clean
 }
+test_two_of_three_lost() {
+	afresh
+	PAXFS=$OLD store_up 3 2
+	kill_node 3
+	cp -r "$SOURCES/init" "$MNT"
+	kill_node 2
+	exits 1 'runs an older paxfs' px rescue --dead 2,3 --yes
+	kill_node 1
+	serve 1 --listen "${EP%%,*}"
+	px rescue --dead 2,3 --yes
+	exits 0 'level 2 is in force' px upgrade
+	diff -r "$SOURCES/init" "$MNT/init"
+	px fsck --repair || px fsck
+	umount "$MNT"
+	node_kill 1
+}
 test_killed_with_a_full_log() {
 	afresh
 	mkdir "$T/data/n1"

@@ -366,6 +366,39 @@ STORY(recalls_that_arrive_together_share_an_acknowledgement)
 	}
 }
 
+STORY(a_rescue_ends_leases_and_session)
+{
+	uint64_t session = kv_client_id(k.client);
+
+	k.layout.version = KV_FIRST_VERSION(1);
+	run("5L");
+	CHECK_TRUE(kv_client_id(k.client) != session);
+	CHECK_STR_EQ(run("5I"), "asked");
+	tell("5I=d");
+	CHECK_STR_EQ(run("5I"), "d");
+	news.node = 9; /* it has never answered with the new number */
+	tell("6I=e");
+	CHECK_STR_EQ(run("6I"), "asked");
+}
+
+static void the_dead_answer_first(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	(void)fate;
+	if (c->type != KV_READ || c->node != f->leader[c->group])
+		return;
+	f->layout.version = f->counter++ ? KV_FIRST_VERSION(1) : 1;
+}
+
+STORY(a_rescue_voids_answers_with_a_lower_number)
+{
+	k.layout.version = KV_FIRST_VERSION(1);
+	run("5L");
+	fiber_sleep(100 * MS);
+	k.script = the_dead_answer_first;
+	run("5L");
+	CHECK_U64_EQ(k.counter, 2);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(rule_01_memory_answers_until_the_end_of_the_lease),
 	CHECK_TEST(rule_01_a_read_needs_the_leases_of_all_its_groups),
@@ -384,5 +417,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_old_node_gets_plain_calls_for_a_while),
 	CHECK_TEST(a_client_that_ends_leaves_and_has_no_heir),
 	CHECK_TEST(recalls_that_arrive_together_share_an_acknowledgement),
+	CHECK_TEST(a_rescue_ends_leases_and_session),
+	CHECK_TEST(a_rescue_voids_answers_with_a_lower_number),
 };
 CHECK_MAIN(tests)

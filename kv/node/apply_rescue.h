@@ -1,0 +1,22 @@
+/* The apply side of a rescue (docs/rescue.md). */
+#ifndef PAXFS_KV_APPLY_RESCUE_H
+#define PAXFS_KV_APPLY_RESCUE_H
+
+#include "kv/node/apply.h"
+#include "kv/roster/rescue_wire.h"
+
+#define KV_RESCUE_CLIENTS 1000000000000ull /* client ids of each cluster number */
+
+struct apply_founding {
+	struct paxos_epoch epoch;
+	uint64_t floor, inodes;
+	const struct kv_layout *birth; /* to start from an empty state; else NULL */
+};
+
+/* Appends a kv_remains with what only the state knows. */
+int apply_examine(struct engine_group *g, const struct tsm *t, uint32_t group, bool inodes,
+		  struct buf *out);
+/* Inside a batch: what all replicas of @group write in the slot before the new epoch. */
+int apply_found(struct engine_group *g, struct tsm *t, uint32_t group, const struct apply_founding *f);
+
+#endif

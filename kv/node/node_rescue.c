@@ -1,0 +1,141 @@
+/* A node's standing during and after a rescue (docs/rescue.md).
+ *
+ *   serving --HALT is on disk--> halted --that run's roster is on disk--> serving
+ *      '---------------------------'--- a roster of a later run that it missed --> fenced
+ */
+#include "base/err.h"
+#include "base/logger.h"
+#include "kv/node/node_internal.h"
+
+#define HALT "rescue" /* file of the data directory: the last kv_halt */
+
+/* ---- halting ---- */
+
+bool kv__is_halted(const struct kv_node *n)
+{
+	return n->halt.number > KV_CLUSTER_NUMBER(n->roster_saved);
+}
+
+/* Replicas that the rescue has not founded anew stay halted until they get a snapshot. */
+void kv__rescue_restrain(struct kv_node *n)
+{
+	uint64_t below = kv__is_halted(n) ? UINT64_MAX : n->roster.rescue.epoch;
+	struct kv_time t = kv__now(n);
+
+	if (below == n->halted_below)
+		return;
+	if (kv__is_halted(n))
+		log_warn("halted until `paxfs rescue` has finished");
+	else if (n->halted_below)
+		log_info("rescued: the cluster number is %u", n->halt.number);
+	n->halted_below = below;
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		kv_replica_halt(n->list[i]->replica, below, &t);
+		kv__touch(n->list[i]);
+	}
+}
+
+int kv__rescue_load(struct kv_node *n, struct msg *m)
+{
+	struct buf b = BUF_INIT;
+	struct dec d;
+	int err = datadir_read(&n->dir, HALT, &b, m);
+
+	if (!err) {
+		dec_init(&d, buf_slice(&b));
+		kv_halt_decode(&d, &n->halt);
+		if (dec_end(&d) != 0)
+			err = msg_set(m, ERR_CORRUPT, "%s/" HALT ": malformed", n->dir.path);
+	}
+	buf_release(&b);
+	if (err && err != ERR_NOT_FOUND)
+		return err;
+	kv__rescue_restrain(n);
+	return 0;
+}
+
+/* The mark comes first: an older program would not know that it is halted. */
+static int store_halt(struct kv_node *n, const struct kv_halt *h)
+{
+	struct buf b = BUF_INIT;
+	struct msg m;
+	int err = kv__is_marked(n) ? 0 : kv__roster_mark(n, &m);
+
+	kv_halt_encode(&b, h);
+	buf_must(&b);
+	if (!err)
+		err = datadir_write(&n->dir, HALT, buf_slice(&b), &m);
+	if (err)
+		log_error("%s", m.text);
+	buf_release(&b);
+	return err;
+}
+
+int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
+{
+	int err;
+
+	if (h->token != n->halt.token) {
+		if (h->number <= n->halt.number || h->number <= KV_CLUSTER_NUMBER(n->roster.version))
+			return ERR_STALE;
+		err = store_halt(n, h);
+		if (err)
+			return err;
+		n->halt = *h;
+		kv__rescue_restrain(n);
+		kv__fetch_cancel_all(n);
+	}
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->list[i]->fetch || n->list[i]->deleting || n->list[i]->founding)
+			return ERR_BUSY;
+	return 0;
+}
+
+/* ---- rosters and greetings of other rescues ---- */
+
+uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster)
+{
+	uint64_t number = KV_CLUSTER_NUMBER(kv_roster_version_of(roster)), token;
+	struct kv_roster r;
+
+	if (number == 0 || kv_roster_decode(roster, &r) != 0)
+		return 0;
+	token = r.rescue.token;
+	if (memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) == 0 && token != n->halt.token &&
+	    number > KV_CLUSTER_NUMBER(n->roster.version) && number >= n->halt.number)
+		kv__fence(n, "a rescue has given this node up; empty its directory and use --join");
+	kv_roster_release(&r);
+	return token;
+}
+
+bool kv__rescue_admits(struct kv_node *n, struct slice roster)
+{
+	return kv__rescue_meet(n, roster) == (kv__is_halted(n) ? n->halt.token : n->roster.rescue.token);
+}
+
+/* The connection stays open, or the other node would come again and again. */
+bool kv__rescue_shuns(struct kv_node *n, struct node_conn *c)
+{
+	struct slice roster = buf_slice(&n->roster_bytes);
+
+	c->shunned = c->rescue != n->roster.rescue.token;
+	if (c->shunned)
+		(void)net_send(c->net, KV_NODE_RESCUED, 0, 0, &roster, 1);
+	return c->shunned;
+}
+
+/* Greetings from before the rescue are void. New ones also carry the roster to halted survivors. */
+void kv__rescue_greet_anew(struct kv_node *n)
+{
+	struct node_conn *c, *next;
+
+	HASH_ITER(hh, n->conns, c, next) {
+		if (c->peer || c->shunned) {
+			c->shunned = true;
+			net_close(c->net);
+		}
+	}
+	for (uint32_t i = 0; i < n->peer_count; i++)
+		if (n->peers[i]->net && net_peer_conn(n->peers[i]->net))
+			net_close(net_peer_conn(n->peers[i]->net));
+}

@@ -1,0 +1,213 @@
+/* KV_RESCUE: the requests of kv/roster/rescue_wire.h. */
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "kv/node/apply_rescue.h"
+#include "kv/node/node_internal.h"
+
+_Static_assert(KV_RESCUE_EPOCH_MAX == PAXOS_EPOCH_MAX, "the decoder admits only valid epochs");
+
+static void schedule(struct node_group *g, struct kv_job *job, void (*done)(struct kv_job *job))
+{
+	job->owner = g->replica;
+	job->done = done;
+	kv__node_schedule(g->node, job);
+}
+
+/* ---- looking ---- */
+
+static void look(const struct kv_node *n, struct buf *out)
+{
+	struct kv_look l = {.node = n->cfg.id,
+			    .boot = n->boot,
+			    .fenced = n->fenced,
+			    .halted = kv__is_halted(n),
+			    .halt = n->halt,
+			    .roster = buf_slice(&n->roster_bytes)};
+
+	memcpy(l.address, n->address, sizeof(l.address));
+	kv_look_encode(out, &l);
+}
+
+static void add_log(const struct node_group *g, struct kv_remains *x)
+{
+	struct paxos_status s;
+	struct paxos_tail tail;
+
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	kv_replica_tail(g->replica, &tail);
+	x->damaged = kv_replica_refused(g->replica, NULL) != 0;
+	x->sound &= !x->damaged;
+	x->epoch = s.epoch;
+	for (x->members.count = 0; x->members.count < s.member_count; x->members.count++)
+		x->members.ids[x->members.count] = s.members[x->members.count].node;
+	x->next.count = tail.next.member_count;
+	memcpy(x->next.ids, tail.next.members, sizeof(x->next.ids));
+	x->log_start = s.log_start;
+	x->commit = s.commit;
+	x->last = s.last;
+	x->chosen = tail.chosen;
+	if (tail.clock_ns > x->clock_ns)
+		x->clock_ns = tail.clock_ns;
+}
+
+static void examined(struct kv_job *job)
+{
+	struct node_group *g = kv_replica_user(job->owner);
+	struct kv_node *n = g->node;
+	struct kv_time t = kv__now(n);
+	struct kv_remains x = {0};
+	struct buf b = BUF_INIT;
+
+	(void)kv_remains_decode(buf_slice(&job->out), &x); /* none without a state */
+	/* A state that was about to be deleted may be the last one. */
+	if (x.sound && kv__is_halted(n) && !n->groups[g->id] && !g->deleting && !g->fetch &&
+	    !g->founding)
+		kv__take_state(g, job->applied, &t);
+	add_log(g, &x);
+	kv_remains_encode(&b, &x);
+	buf_must(&b);
+	n->job_calls--;
+	kv__answer(n, job->ctx, job->fatal ? 0 : job->err, 0, buf_slice(&b));
+	buf_release(&b);
+	mem_free(job->ctx);
+}
+
+static int examine(struct node_group *g, const struct kv_caller *c, bool inodes)
+{
+	struct kv_job *job;
+
+	if (g->node->job_calls >= KV_JOB_CALLS_MAX)
+		return ERR_BUSY;
+	g->node->job_calls++;
+	job = kv_job_new(KV_JOB_EXAMINE, g->apply);
+	job->flag = inodes;
+	job->ctx = mem_must_dup(c, sizeof(*c));
+	schedule(g, job, examined);
+	return 0;
+}
+
+/* ---- founding: as for a snapshot, the file `installed`, the job, a flush, and then the core ---- */
+
+static void founded(struct kv_job *job)
+{
+	struct node_group *g = kv_replica_user(job->owner);
+
+	mem_free(job->ctx);
+	if (job->err || g->node->closed)
+		g->founding = 0;
+	else
+		g->flush_ticket = kv__flush_soon(g->node);
+}
+
+static void noted(void *ctx, int err)
+{
+	struct kv_job *job = ctx;
+	struct node_group *g = kv_replica_user(job->owner);
+
+	if (!err && !g->node->closed) {
+		schedule(g, job, founded);
+		return;
+	}
+	job->err = ERR_IO;
+	founded(job);
+	kv_job_free(job);
+}
+
+/* No promise of the new epoch may reach the log before its state is on disk. */
+void kv__rescue_flushed(struct node_group *g, const struct kv_time *t)
+{
+	if (!g->founding || !g->flush_ticket || g->node->flushes < g->flush_ticket)
+		return;
+	log_warn("group=%u: a rescue begins a new epoch behind slot %llu", g->id,
+		 (unsigned long long)g->founding);
+	kv__take_state(g, g->founding, t);
+	g->founding = 0;
+}
+
+static int found(struct node_group *g, const struct kv_rescue_request *q)
+{
+	struct kv_node *n = g->node;
+	struct apply_founding f = {.epoch = {.number = q->epoch,
+					     .slot = q->slot,
+					     .member_count = q->members.count,
+					     .founder = q->members.ids[0],
+					     .level = KV_LEVEL},
+				   .floor = n->halt.number * KV_RESCUE_CLIENTS,
+				   .inodes = q->inodes,
+				   .birth = q->flag ? &n->birth : NULL};
+	struct paxos_status s;
+	struct kv_job *job;
+
+	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
+	if (kv_replica_refused(g->replica, NULL))
+		return ERR_CORRUPT;
+	if (s.epoch == q->epoch && s.epoch_slot == q->slot)
+		return 0;
+	if (q->epoch <= s.epoch || q->slot <= s.last || !kv_members_have(&q->members, n->cfg.id) ||
+	    (n->groups[g->id] ? q->flag || s.commit != q->kept : !q->flag))
+		return ERR_INVAL;
+	if (!q->flag && s.applied < s.commit)
+		return ERR_BUSY;
+	memcpy(f.epoch.members, q->members.ids, sizeof(f.epoch.members));
+	g->founding = q->slot;
+	g->flush_ticket = 0;
+	job = kv_job_new(KV_JOB_FOUND, g->apply);
+	job->founding = job->ctx = mem_must_dup(&f, sizeof(f));
+	job->owner = g->replica;
+	kv__installed_write(g, q->slot, noted, job);
+	return ERR_BUSY;
+}
+
+/* ---- requests ---- */
+
+static int release(struct kv_node *n, struct slice roster)
+{
+	kv__roster_offer(n, roster);
+	if (n->roster.rescue.token != n->halt.token)
+		return ERR_INVAL;
+	return kv__is_halted(n) ? ERR_BUSY : 0;
+}
+
+static int obey(struct node_group *g, const struct kv_rescue_request *q, struct buf *out)
+{
+	struct kv_node *n = g->node;
+	struct kv_time t = kv__now(n);
+
+	if (n->fenced || n->stopping || q->boot != n->boot)
+		return ERR_STALE;
+	if (q->op == KV_RESCUE_HALT)
+		return kv__rescue_halt(n, &q->halt);
+	if (q->halt.token != n->halt.token)
+		return ERR_STALE;
+	if (q->op == KV_RESCUE_RELEASE)
+		return release(n, q->bytes);
+	if (n->roster.rescue.token == n->halt.token) /* that run is over */
+		return ERR_STALE;
+	if (g->founding || g->fetch || g->deleting)
+		return ERR_BUSY;
+	kv__touch(g);
+	if (q->op == KV_RESCUE_READ)
+		return kv_replica_relics(g->replica, q->slot, out);
+	if (q->op == KV_RESCUE_DICTATE)
+		return kv_replica_dictate(g->replica, q->slot, q->bytes, &t);
+	return found(g, q);
+}
+
+void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	struct kv_rescue_request q;
+	struct buf out = BUF_INIT;
+	int err = n->has_layout ? kv_rescue_request_decode(body, &q) : ERR_NOT_READY;
+
+	if (!err && q.group >= n->group_count)
+		err = ERR_NO_GROUP;
+	if (!err && q.op == KV_RESCUE_EXAMINE && (err = examine(n->list[q.group], c, q.flag)) == 0)
+		return;
+	if (!err && q.op == KV_RESCUE_LOOK)
+		look(n, &out);
+	else if (!err)
+		err = obey(n->list[q.group], &q, &out);
+	kv__answer(n, c, buf_ok(&out) ? err : ERR_NOMEM, 0, buf_slice(&out));
+	buf_release(&out);
+}

@@ -1,0 +1,27 @@
+/* Shared inside kv/roster/rescue*.c only. */
+#ifndef PAXFS_KV_RESCUE_INTERNAL_H
+#define PAXFS_KV_RESCUE_INTERNAL_H
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/roster/rescue.h"
+
+#define RESCUE_FOR_EACH(r, s)                                                                      \
+	for (struct kv_survivor *s = (r)->survivors; s < (r)->survivors + (r)->survivor_count; s++)
+
+static inline void rescue__raise(uint64_t *to, uint64_t value)
+{
+	*to = value > *to ? value : *to;
+}
+
+/* Repeats @q while @s is busy. @reply may be NULL. */
+int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct kv_rescue_request q,
+		 struct buf *reply, struct msg *m);
+/* Renews s->remains[group]. Appends to @doubts, which may be NULL. */
+int rescue__examine(const struct kv_rescue *r, struct kv_survivor *s, uint32_t group, bool inodes,
+		    struct buf *doubts, struct msg *m);
+int rescue__roll_call(struct kv_rescue *r, struct msg *m); /* finds roster and survivors anew */
+int rescue__take_stock(struct kv_rescue *r, struct msg *m); /* the same, then examines and plans */
+
+#endif

@@ -1,0 +1,91 @@
+/* KV_RESCUE: what `paxfs rescue` asks of the survivors (docs/rescue.md). Every request may be repeated.
+ * ERR_BUSY means: ask again. Decoded slices point into the input. */
+#ifndef PAXFS_KV_RESCUE_WIRE_H
+#define PAXFS_KV_RESCUE_WIRE_H
+
+#include "kv/roster/roster.h"
+
+#define KV_RESCUE_NUMBER_MAX 1000000u /* of the cluster number */
+#define KV_RESCUE_SLOT_MAX   (1ull << 55)
+#define KV_RESCUE_EPOCH_MAX  ((1ull << 24) - 1)
+#define KV_RESCUE_INODES_MAX (1ull << 47) /* a higher number in a key is damage */
+
+struct kv_id_set { /* of nodes, or of groups */
+	bool has[NODES_MAX];
+};
+_Static_assert(GROUPS_MAX <= NODES_MAX, "a set holds any group");
+
+struct kv_halt { /* one run of a rescue, as a survivor keeps it on disk */
+	uint64_t token;	 /* random; 0: there was none */
+	uint32_t number; /* that the cluster is to get */
+	struct kv_id_set dead;
+};
+void kv_halt_encode(struct buf *out, const struct kv_halt *h);
+void kv_halt_decode(struct dec *d, struct kv_halt *out);
+
+enum kv_rescue_op {
+	KV_RESCUE_LOOK,	   /* -> kv_look */
+	KV_RESCUE_EXAMINE, /* group; flag: find `inodes`, too -> kv_remains */
+	KV_RESCUE_HALT,	   /* from here on with halt and boot */
+	KV_RESCUE_READ,	   /* group, slot -> a page of kv_relic from there on */
+	KV_RESCUE_DICTATE, /* group, slot, bytes: such a page; it counts as chosen */
+	KV_RESCUE_FOUND,   /* group, kept, slot, epoch, members, inodes; flag: from an empty state */
+	KV_RESCUE_RELEASE, /* bytes: the new roster */
+};
+
+struct kv_rescue_request {
+	enum kv_rescue_op op;
+	struct kv_halt halt;
+	uint64_t boot;
+	uint32_t group;
+	uint64_t kept, slot, epoch, inodes;
+	struct kv_members members;
+	bool flag;
+	struct slice bytes;
+};
+void kv_rescue_request_encode(struct buf *out, const struct kv_rescue_request *q);
+int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out); /* ERR_PROTO */
+
+struct kv_look { /* a node */
+	uint32_t node;
+	uint64_t boot;
+	char address[ADDRESS_SIZE_MAX];
+	bool fenced, halted;
+	struct kv_halt halt; /* the last one */
+	struct slice roster;
+};
+void kv_look_encode(struct buf *out, const struct kv_look *l);
+int kv_look_decode(struct slice in, struct kv_look *out); /* ERR_PROTO */
+
+struct kv_remains { /* what a node has of a group */
+	bool sound;	/* a whole state */
+	bool damaged;
+	uint64_t epoch;
+	struct kv_members members;
+	struct kv_members next; /* of a STOP that it has only accepted; or none */
+	uint64_t log_start, commit, last;
+	uint64_t chosen;   /* it has heard that slots up to here are */
+	uint64_t clock_ns; /* of its last change; 0: there was none */
+	uint64_t inodes;   /* the highest inode number in use or reserved */
+	struct slice doubts; /* kv_doubt, one after the other */
+};
+void kv_remains_encode(struct buf *out, const struct kv_remains *x);
+int kv_remains_decode(struct slice in, struct kv_remains *out); /* ERR_PROTO */
+
+struct kv_doubt { /* a two-phase commit that `group` has not finished with `other` */
+	uint64_t client, sequence;
+	uint32_t group, other;
+	bool committed; /* in `group` */
+};
+void kv_doubt_encode(struct buf *out, const struct kv_doubt *x);
+bool kv_doubt_next(struct dec *d, struct kv_doubt *out); /* false: the end, or d->err */
+
+struct kv_relic { /* a log entry, chosen or only accepted */
+	uint64_t ballot;
+	bool stop;
+	struct slice stored;
+};
+void kv_relic_encode(struct buf *out, const struct kv_relic *e);
+bool kv_relic_next(struct dec *d, struct kv_relic *out); /* false: the end, or d->err */
+
+#endif

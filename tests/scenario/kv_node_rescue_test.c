@@ -1,0 +1,149 @@
+/* Real nodes are rescued, also with requests that come too late, make no sense, or are damaged. */
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "consensus/paxos.h"
+#include "kv/roster/rescue.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_fixture.h"
+
+static struct kvf f;
+
+static int ask(struct kv_rescue_request q, bool damaged)
+{
+	struct buf b = BUF_INIT;
+	int err;
+
+	kv_rescue_request_encode(&b, &q);
+	if (damaged)
+		b.data[rand() % b.len] = (uint8_t)rand();
+	err = kvf_call(&f, 1, KV_RESCUE, buf_slice(&b), KVF_DEADLINE_NS, NULL, NULL);
+	buf_release(&b);
+	return err;
+}
+
+static struct kv_rescue *gathered(void)
+{
+	struct kv_rescue_config cfg = {f.transport, loop_env(f.loop), f.nodes[1].address,
+				       .timeout_ns = KVF_DEADLINE_NS, .dead.has = {[2] = true, true}};
+	struct kv_rescue *r;
+
+	CHECK_OK(kv_rescue_survey(&cfg, &r, NULL));
+	CHECK_OK(kv_rescue_gather(r, NULL));
+	return r;
+}
+
+static void send_nonsense(const struct kv_rescue *r)
+{
+	struct kv_rescue_request q = {.halt = r->halt, .boot = r->survivors[0].look.boot};
+
+	for (unsigned i = 0; i < 1500; i++) {
+		struct paxos_entry *e = paxos_entry_new(rand() % (PAXOS_KIND_LAST + 1), 1, 1, 0,
+							slice_str("nonsense"));
+		struct buf stored = BUF_INIT, page = BUF_INIT;
+		int err;
+
+		paxos_entry_encode(e, &stored);
+		kv_relic_encode(&page, &(struct kv_relic){PAXOS_BALLOT(1ull << rand() % 28, rand() % 3),
+							  false, buf_slice(&stored)});
+		q.op = rand() % (KV_RESCUE_RELEASE + 1);
+		q.group = 1 + rand() % 2;
+		q.kept = rand() % 12;
+		q.slot = q.kept + rand() % 3;
+		q.epoch = rand() % 4;
+		q.members = (struct kv_members){rand() % 2, {1 + rand() % 2}};
+		q.flag = rand() % 2;
+		q.bytes = buf_slice(&page);
+		err = ask(q, i % 2);
+		CHECK_TRUE(err != ERR_CLOSED && err != ERR_TIMEOUT);
+		paxos_entry_unref(e);
+		buf_release(&stored);
+		buf_release(&page);
+	}
+}
+
+static void check_kept(uint32_t group)
+{
+	struct buf value = BUF_INIT;
+	uint8_t key[64];
+
+	while (kvf_get(&f, kvf_key(&f, group, "k", key), &value) == ERR_WRONG_SHARD)
+		; /* once after each change of the layout */
+	CHECK_SLICE_EQ(buf_slice(&value), slice_str("kept"));
+	buf_release(&value);
+}
+
+static void story(struct kvf *k)
+{
+	struct kv_rescue *first, *second;
+	struct kv_rescue_request late;
+	uint8_t key[64];
+
+	kv_transport_net_fail_fast(k->transport);
+	CHECK_ERR(ask((struct kv_rescue_request){.op = KV_RESCUE_LOOK}, false), ERR_NOT_READY);
+	CHECK_OK(kvf_init(k, 1, 3));
+	kvf_kill(k, 3);
+	CHECK_OK(kvf_put(k, kvf_key(k, 1, "k", key), slice_str("kept")));
+	kvf_kill(k, 2);
+	first = gathered();
+	send_nonsense(first);
+	second = gathered();
+	CHECK_TRUE(second->resumed);
+	CHECK_ERR(kv_rescue_finish(first, NULL), ERR_STALE);
+	late = (struct kv_rescue_request){KV_RESCUE_HALT, first->halt,
+					  .boot = first->survivors[0].look.boot};
+	CHECK_ERR(ask(late, false), ERR_STALE);
+	CHECK_OK(kv_rescue_finish(second, NULL));
+	CHECK_ERR(kv_rescue_finish(second, NULL), ERR_STALE);
+	late.halt = second->halt;
+	CHECK_OK(ask(late, false)); /* a duplicate halts nothing */
+	check_kept(1);
+	CHECK_ERR(kvf_put(k, kvf_key(k, 1, "k", key), slice_str("closed")), ERR_SESSION);
+	kv_rescue_free(first);
+	kv_rescue_free(second);
+}
+
+static void only_the_last_run_counts(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, story);
+	kvf_close(&f);
+}
+
+static void intact_story(struct kvf *k)
+{
+	struct kv_rescue *r;
+	unsigned intact = 0;
+
+	kv_transport_net_fail_fast(k->transport);
+	CHECK_OK(kvf_init(k, 3, 3));
+	for (uint32_t group = 1; group <= 3; group++)
+		CHECK_TRUE(kvf_leader(k, group) != 0);
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	r = gathered();
+	CHECK_OK(kv_rescue_finish(r, NULL));
+	for (uint32_t group = 1; group <= 3; group++) {
+		if (r->groups[group].fate != KV_FATE_INTACT)
+			continue;
+		intact++;
+		CHECK_TRUE(kvf_leader(k, group) != 0);
+		CHECK_TRUE(kvf_wait_equal(k, group));
+	}
+	CHECK_TRUE(intact > 0);
+	kv_rescue_free(r);
+}
+
+static void two_survivors_meet_again(void)
+{
+	kvf_open(&f, 4, NULL);
+	kvf_run(&f, intact_story);
+	kvf_close(&f);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(only_the_last_run_counts),
+	CHECK_TEST(two_survivors_meet_again),
+};
+
+CHECK_MAIN(tests)

@@ -1,0 +1,112 @@
+#!/bin/bash
+# Two nodes of three die with changes that the third has missed, under a mount that lives through the rescue.
+# Then a store with one copy of each group loses whole groups.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+
+EP=$(at 3),$(at 2),$(at 1)
+export PAXFS_ENDPOINTS=$EP
+
+three_nodes() { # three_nodes REPLICAS
+	for node in 1 2 3; do serve $node --id $node; done
+	px init --endpoints "$EP" --groups 2 --replicas "$1"
+	mkdir -p "$MNT"
+	px mount "$EP" "$MNT"
+}
+rescue() { px rescue "$@" </dev/null; }
+overwrite() { # the same size and time: only the mount can know that cached pages are wrong
+	printf %s "$2" | dd of="$1" conv=notrunc status=none
+	touch -d @1000000000 "$1"
+}
+repaired() {
+	px fsck --repair || true
+	px fsck
+}
+
+test_refusals() {
+	three_nodes 3
+	exits 2 'name the lost nodes' rescue
+	exits 2 dead rescue --dead 2,,3
+	exits 1 'know no node 9' rescue --dead 9
+	exits 1 'node 3 is not dead' rescue --dead 3 --yes
+	node_kill 3
+	exits 1 'still has a majority' rescue --dead 3 --yes
+	mkdir "$MNT/d" # node 1 must take part in these
+	overwrite "$MNT/page" old
+	head -c 300K /dev/urandom | tee "$T/random" >"$MNT/d/kept"
+	serve 3
+}
+test_loss() {
+	node_kill 1
+	overwrite "$MNT/page" bad
+	[ "$(cat "$MNT/page")" = bad ]
+	px put d/lost value
+	stat -c %i "$MNT/d/lost" >"$T/lost.ino"
+	node_kill 2
+	node_kill 3
+	exits 3 'no survivor answers' rescue --dead 2,3
+	serve 1
+	exits 1 'node 2 does not answer' rescue --dead 3 --yes
+	exits 1 'changes after slot.*UTC.*add --yes' rescue --dead 2,3
+	rescue --dead 2,3 --dry-run -o json |
+		jq -en 'input | .needed and (.rescued | not) and all(.groups[]; .fate == "cut" and .members == [1])'
+	[ ! -e "$T/data/n1/rescue" ]
+}
+test_killed_and_run_again() {
+	"$PAXFS" rescue --dead 2,3 --yes &
+	until_true 30 test -e "$T/data/n1/rescue"
+	kill -KILL $! || true
+	node_kill 1
+	serve 1
+	exits 0 'paxfs fsck --repair' rescue --dead 2,3 --yes
+	rescue --dead 2,3 -o json | jq -en 'input | .rescued and (.needed | not)'
+}
+test_the_mount_goes_on() {
+	EP=$(at 1) second_mount
+	[ "$(cat "$MNT2/page")" = old ]
+	overwrite "$MNT2/page" new
+	[ "$(cat "$MNT/page")" = new ]
+	[ ! -e "$MNT/d/lost" ]
+	cmp "$T/random" "$MNT2/d/kept"
+	touch "$MNT/d/f"
+	[ "$(stat -c %i "$MNT/d/f")" -gt $(($(cat "$T/lost.ino") + 1000000)) ]
+	[ "$(stat -c %i "$MNT/d/f")" -lt $((1 << 31)) ]
+	repaired
+	umount "$MNT2"
+}
+test_the_dead_return() {
+	serve 2
+	serve 3
+	until_true 30 test -e "$T/data/n2/fenced" -a -e "$T/data/n3/fenced"
+	[ "$(px get page)" = new ]
+	holds groups 'all(.groups[]; .members == [1])'
+}
+test_the_copies_come_back() {
+	for node in 2 3; do
+		node_kill $node
+		rm -r "$T/data/n$node"
+		serve $node --join "$(at 1)"
+	done
+	soon all_on 1,20,21
+	node_kill 1
+	uncache "$MNT/d/kept"
+	cmp "$T/random" "$MNT/d/kept"
+	umount "$MNT"
+}
+test_groups_without_a_survivor() {
+	node_kill 2
+	node_kill 3
+	rm -r "$T/data"
+	three_nodes 1
+	mkdir "$MNT"/d{1..12}
+	echo kept | tee "$MNT"/d{1..12}/f
+	umount "$MNT"
+	dead=$(leader_of 0),$(leader_of 1) # meta, and the root directory
+	for node in ${dead/,/ }; do node_kill "$node"; done
+	exits 1 'ALL ITS DATA.*with --empty 0,1' rescue --dead "$dead" --empty 1 --yes
+	exits 0 'root directory was lost' rescue --dead "$dead" --empty 0,1 --yes
+	repaired
+	px mount "$EP" "$MNT"
+	grep -r kept "$MNT/lost+found"
+}
+run_tests

@@ -1,0 +1,291 @@
+/* The rules of docs/rescue.md that `paxfs rescue` itself keeps, before five make-believe nodes with one
+ * group. A log is written as "1a 2b": ballot and value of each slot, from 1 on. Value S is a STOP. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "kv/roster/rescue.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_client_fixture.h"
+
+#define NODES 5u
+
+static struct kcf k;
+static struct kv_roster roster, released;
+static struct kv_rescue_config cfg;
+static struct kv_rescue *r;
+static struct kv_rescue_request founding;
+static struct msg said, why; /* the requests that change something; an error */
+static void (*meanwhile)(void); /* while the operator thinks */
+static uint64_t halted_ns;
+static int outcome;
+static struct node {
+	bool up;
+	char log[32];
+	struct kv_remains x;
+	struct kv_look look;
+} nodes[NODES + 1];
+
+/* ---- the nodes ---- */
+
+static void take_page(struct node *n, const struct kv_rescue_request *q)
+{
+	struct kv_relic e;
+	struct dec d;
+
+	CHECK_U64_EQ(q->slot, n->x.commit + 1);
+	dec_init(&d, q->bytes);
+	while (kv_relic_next(&d, &e)) {
+		memcpy(n->log + 3 * n->x.commit++, e.stored.p, 2);
+		msg_add(&said, "%u=%c ", n->look.node, e.stored.p[1]);
+	}
+	n->x.last = n->x.commit > n->x.last ? n->x.commit : n->x.last;
+}
+
+static void answer(struct node *n, const struct kv_rescue_request *q, struct buf *out)
+{
+	struct buf bytes = BUF_INIT;
+
+	switch (q->op) {
+	case KV_RESCUE_LOOK:
+		kv_roster_encode(&bytes, &roster);
+		n->look.roster = buf_slice(&bytes);
+		kv_look_encode(out, &n->look);
+		break;
+	case KV_RESCUE_EXAMINE:
+		kv_remains_encode(out, &n->x);
+		break;
+	case KV_RESCUE_HALT:
+		n->look.halt = q->halt;
+		n->look.halted = true;
+		halted_ns = k.now_ns;
+		break;
+	case KV_RESCUE_READ:
+		for (uint64_t s = q->slot; s >= n->x.log_start && s <= n->x.last; s++) {
+			const char *e = n->log + 3 * (s - 1);
+
+			kv_relic_encode(out, &(struct kv_relic){e[0], e[1] == 'S', slice_of(e, 2)});
+		}
+		break;
+	case KV_RESCUE_DICTATE:
+		take_page(n, q);
+		break;
+	case KV_RESCUE_FOUND:
+		CHECK_TRUE(k.now_ns > halted_ns + KV_LEASE_NS && !released.version);
+		founding = *q;
+		msg_add(&said, "%u! ", n->look.node);
+		break;
+	case KV_RESCUE_RELEASE:
+		kv_roster_release(&released);
+		CHECK_OK(kv_roster_decode(q->bytes, &released));
+	}
+	buf_release(&bytes);
+}
+
+static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
+		unsigned count, uint64_t deadline_ns, struct buf *reply)
+{
+	struct node *n = &nodes[*address - '0'];
+	struct kv_rescue_request q;
+	struct buf body = BUF_INIT;
+
+	CHECK_TRUE(t == cfg.transport && type == KV_RESCUE && count == 1 && deadline_ns > k.now_ns);
+	CHECK_OK(kv_rescue_request_decode(parts[0], &q));
+	if (!n->up)
+		return ERR_REFUSED;
+	answer(n, &q, &body);
+	kv_envelope_encode(reply, 0, 0, roster.version, buf_slice(&body));
+	buf_release(&body);
+	return 0;
+}
+
+/* All are dead. Nodes 1 to 3 were the members of epoch 7. */
+static void setup(void)
+{
+	static struct kv_transport transport = {.call = call};
+
+	kcf_open(&k);
+	kv_roster_of_birth(&roster, &k.layout);
+	kv_roster_add_node(&roster, 4);
+	kv_roster_add_node(&roster, 5);
+	roster.group_count = 1;
+	roster.groups[0] = (struct kv_roster_group){.epoch = 7, .members = {3, {1, 2, 3}}};
+	cfg = (struct kv_rescue_config){&transport, &k.env, .endpoints = "1,2,3,4,5"};
+	for (uint32_t id = 1; id <= NODES; id++) {
+		nodes[id] = (struct node){.look = {.node = id, .address = {'0' + id}}};
+		strcpy(roster.nodes[id - 1].address, nodes[id].look.address);
+		cfg.dead.has[id] = true;
+	}
+	said.text[0] = '\0';
+	meanwhile = NULL;
+}
+
+static void teardown(void)
+{
+	kv_rescue_free(r);
+	r = NULL;
+	kv_roster_release(&roster);
+	kv_roster_release(&released);
+	kcf_close(&k);
+}
+
+static struct kv_remains *survives(uint32_t id, uint64_t commit, const char *log)
+{
+	cfg.dead.has[id] = false;
+	nodes[id].up = true;
+	snprintf(nodes[id].log, sizeof(nodes[id].log), "%s", log);
+	nodes[id].x = (struct kv_remains){.sound = true,
+					  .epoch = 7,
+					  .members = roster.groups[0].members,
+					  .log_start = 1,
+					  .commit = commit,
+					  .last = (strlen(log) + 1) / 3};
+	return &nodes[id].x;
+}
+
+static void story(struct kcf *f)
+{
+	(void)f;
+	kv_rescue_free(r);
+	outcome = kv_rescue_survey(&cfg, &r, &why);
+	r->needed = true; /* as if for another group */
+	if (meanwhile)
+		meanwhile();
+	if (!outcome && (outcome = kv_rescue_gather(r, &why)) == 0)
+		outcome = kv_rescue_finish(r, &why);
+}
+
+static int rescue(void)
+{
+	kcf_run(&k, story);
+	return outcome;
+}
+
+/* ---- the rules ---- */
+
+static void node_2_wakes(void)
+{
+	nodes[2].up = true;
+}
+
+static void rule_01_the_dead_must_be_silent(void)
+{
+	survives(1, 1, "1a");
+	meanwhile = node_2_wakes;
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 2 is not dead");
+	CHECK_FALSE(nodes[1].look.halted);
+	nodes[2].look.fenced = true;
+	CHECK_OK(rescue());
+}
+
+static void rule_01_all_others_must_answer(void)
+{
+	survives(1, 1, "1a");
+	cfg.dead.has[5] = false;
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 5 does not answer");
+}
+
+static void rule_03_a_later_run_keeps_the_dead_and_raises_the_number(void)
+{
+	survives(1, 1, "1a");
+	nodes[1].look.halt = (struct kv_halt){99, 4, cfg.dead};
+	survives(2, 1, "1a");
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 2 was given up");
+	nodes[2].up = false;
+	cfg.dead.has[2] = true;
+	CHECK_OK(rescue());
+	CHECK_U64_EQ(KV_CLUSTER_NUMBER(released.version), 5);
+}
+
+static void rule_05_the_highest_ballot_wins(void)
+{
+	survives(1, 1, "1a 1x 3c");
+	survives(2, 0, "1a 2b 2y 2d");
+	survives(3, 0, "1a 1z 1z 1z 1z")->epoch = 6;
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "1=b 1=c 1=d 2=a 2=b 2=c 2=d 3=a 3=b 3=c 3=d 1! 2! 3! ");
+}
+
+static void rule_05_a_learner_may_be_the_heir(void)
+{
+	survives(1, 1, "1a 1b 1c");
+	survives(4, 2, "1a 1b");
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "4=c 4! ");
+	CHECK_TRUE(kv_members_same(&released.groups[0].members, &(struct kv_members){1, {4}}));
+}
+
+static void rule_06_a_majority_keeps_its_members(void)
+{
+	survives(1, 3, "1a 1b 1c")->log_start = 3;
+	survives(2, 1, "1a"); /* it will need a snapshot */
+	CHECK_OK(rescue());
+	CHECK_INT_EQ(r->groups[0].fate, KV_FATE_INTACT);
+	CHECK_STR_EQ(said.text, "1! ");
+	CHECK_U64_EQ(released.groups[0].members.count, 3);
+	CHECK_INT_EQ(kv_roster_node(&released, 3)->state, KV_NODE_REPLACED);
+	CHECK_INT_EQ(kv_roster_node(&released, 4)->state, KV_NODE_GONE);
+	CHECK_U64_EQ(founding.inodes, 0);
+}
+
+static void a_stop_arrives(void)
+{
+	survives(2, 1, "1a 1S")->next = (struct kv_members){3, {3, 4, 5}};
+}
+
+static void rule_06_the_dead_may_have_gone_on_behind_a_stop(void)
+{
+	survives(1, 1, "1a");
+	survives(2, 1, "1a");
+	meanwhile = a_stop_arrives;
+	CHECK_ERR(rescue(), ERR_STALE);
+	CHECK_CONTAINS(why.text, "lose more than was shown");
+	CHECK_OK(rescue());
+	CHECK_INT_EQ(r->groups[0].fate, KV_FATE_CUT);
+	CHECK_STR_EQ(said.text, "1! ");
+}
+
+static void rule_07_all_numbers_leap_above_tombstones(void)
+{
+	survives(1, 1, "1a")->inodes = 5000;
+	survives(2, 1, "1a");
+	*survives(4, 0, "") = (struct kv_remains){.epoch = 9, .log_start = 91, .last = 90};
+	CHECK_OK(rescue());
+	CHECK_INT_EQ(r->groups[0].fate, KV_FATE_CUT);
+	CHECK_U64_EQ(founding.epoch, 9 + 1024);
+	CHECK_U64_EQ(founding.slot, 91);
+	CHECK_U64_EQ(founding.inodes, 5000 + KV_RESCUE_INODE_LEAP);
+	CHECK_U64_EQ(released.rescue.last_id, NODES + 16);
+}
+
+static void an_empty_group_needs_consent_and_a_sound_node(void)
+{
+	*survives(4, 0, "") = (struct kv_remains){.damaged = true};
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "damaged");
+	survives(5, 0, "")->sound = false;
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "--empty 0");
+	CHECK_FALSE(nodes[5].look.halted);
+	cfg.empty.has[0] = true;
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "5! ");
+	CHECK_TRUE(founding.flag);
+}
+
+#define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
+static const struct check_test tests[] = {
+	T(rule_01_the_dead_must_be_silent),
+	T(rule_01_all_others_must_answer),
+	T(rule_03_a_later_run_keeps_the_dead_and_raises_the_number),
+	T(rule_05_the_highest_ballot_wins),
+	T(rule_05_a_learner_may_be_the_heir),
+	T(rule_06_a_majority_keeps_its_members),
+	T(rule_06_the_dead_may_have_gone_on_behind_a_stop),
+	T(rule_07_all_numbers_leap_above_tombstones),
+	T(an_empty_group_needs_consent_and_a_sound_node),
+};
+
+CHECK_MAIN(tests)

@@ -186,6 +186,14 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(MOVE, "groups moved")                                                                     \
 	X(DISK_LOST, "disks lost")                                                                  \
 	X(BLANK, "blank nodes at old addresses")                                                    \
+	X(RESCUE, "rescues")                                                                        \
+	X(RESCUE_KILL, "kills within rescues")                                                      \
+	X(RESCUE_INTACT, "groups rescued intact")                                                   \
+	X(RESCUE_CUT, "groups cut by rescues")                                                      \
+	X(RESCUE_EMPTY, "groups started empty")                                                     \
+	X(RESCUE_DOUBT, "rescues with commits in doubt")                                            \
+	X(RESCUE_DAMAGE, "repairs by fsck after rescues")                                           \
+	X(RESCUE_RETURN, "dead nodes back after rescues")                                           \
 	X(OLD_COPY, "data directories rolled back")
 
 enum sim_fault {

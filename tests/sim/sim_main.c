@@ -78,6 +78,7 @@ static void usage(FILE *f)
 	      "      --load KIND    kv, fs, both (default: drawn); leases: their load and faults "
 	      "only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
+	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -123,7 +124,9 @@ static enum sim_membership membership(const char *text)
 		return SIM_MEMBERS_FIXED;
 	if (strcmp(text, "changing") == 0)
 		return SIM_MEMBERS_CHANGING;
-	fprintf(stderr, "paxfs-sim: --members: fixed or changing, not %s\n", text);
+	if (strcmp(text, "rescued") == 0)
+		return SIM_MEMBERS_RESCUED;
+	fprintf(stderr, "paxfs-sim: --members: fixed, changing or rescued, not %s\n", text);
 	exit(2);
 }
 

@@ -552,6 +552,11 @@ void sim_nemesis_start_damage(void)
 	next(NULL);
 }
 
+void sim_nemesis_spare_data(void)
+{
+	nem.enabled[ACT_ROT] = false;
+}
+
 /* ---- healing ---- */
 
 static void heal_disk(struct sim_disk *d)
@@ -613,6 +618,7 @@ void sim_nemesis_heal_quorum(void)
 
 void sim_nemesis_heal_all(void)
 {
+	nem.on = false;
 	heal_network();
 	for (uint32_t i = 1; i <= node_count(); i++)
 		if (!sim_cluster.nodes[i].damaged)

@@ -11,6 +11,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_nemesis.h"
 #include "tests/sim/sim_net.h"
+#include "tests/sim/sim_rescue.h"
 #include "tests/sim/sim_watch.h"
 
 #define READY_MAX_NS	(60 * NS_PER_S)
@@ -131,6 +132,8 @@ static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 {
 	if (o->attack || o->profile == SIM_QUIET)
 		return sim_attack_changes_members(o->attack);
+	if (o->members == SIM_MEMBERS_RESCUED)
+		return seed % 4 != 0;
 	if (o->members || o->load == SIM_LOAD_LEASES)
 		return o->members == SIM_MEMBERS_CHANGING;
 	return seed % 4 == 3;
@@ -175,8 +178,7 @@ static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_
 		sim_nemesis_start();
 }
 
-/* Runs until @done says so; false when that takes longer than @max_ns. */
-static bool run_until(bool (*done)(void), uint64_t max_ns)
+bool sim_run_until(bool (*done)(void), uint64_t max_ns)
 {
 	uint64_t until = sim_now() + max_ns;
 
@@ -228,7 +230,7 @@ static void heal(void)
 	sim_load_finish();
 	sim_fs_finish();
 	owed = OWED_MAX_NS + (sim_fault_count(SIM_FAULT_CLIENT_CRASH) ? DEAD_MAX_NS : 0);
-	if (!run_until(is_finished, owed)) {
+	if (!sim_run_until(is_finished, owed)) {
 		sim_fs_tell();
 		sim_violation("calls have not returned %llu s after a quorum was healed; oldest since "
 			      "%.3f",
@@ -236,10 +238,21 @@ static void heal(void)
 			      (double)oldest_ns() / NS_PER_S);
 	}
 	sim_nemesis_heal_all();
-	if (!run_until(is_at_rest, REST_MAX_NS))
+	if (!sim_run_until(is_at_rest, REST_MAX_NS))
 		sim_violation("the cluster does not come to rest: %s", sim_roster_unrest());
-	if (!run_until(is_converged, CONVERGE_MAX_NS))
+	if (!sim_run_until(is_converged, CONVERGE_MAX_NS))
 		sim_violation("replicas do not become equal");
+}
+
+/* One seed in ten; half of them have changed their members. */
+static void second_act(uint64_t seed, const struct sim_swarm_options *o)
+{
+	bool drawn = !o->members && !o->attack && o->profile == SIM_SWARM && o->load != SIM_LOAD_LEASES;
+
+	if (drawn ? seed % 10 != 9 : o->members != SIM_MEMBERS_RESCUED)
+		return;
+	start_faults(o, &(struct sim_fs_config){0});
+	sim_rescue_run();
 }
 
 static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judged)
@@ -275,7 +288,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	struct sim_load_config load;
 	struct sim_fs_config fs;
 	enum sim_load kind = draw_kind(seed, o);
-	uint64_t safety = o->safety_ns, judged, leased;
+	uint64_t safety = o->safety_ns, judged, fs_judged, leased;
 
 	sim_world_init(seed);
 	sim_watch_init();
@@ -304,21 +317,23 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		  "%u mounts of %u",
 		  cluster.nodes, cluster.groups + 1, cluster.replicas, cluster.leases ? "on" : "off",
 		  load.clients, load.fibers, fs.mounts, fs.fibers);
-	if (!run_until(is_ready, READY_MAX_NS))
+	if (!sim_run_until(is_ready, READY_MAX_NS))
 		sim_violation("the cluster did not become ready");
 	sim_load_start(&load);
 	sim_fs_start(&fs);
-	if (!run_until(sim_fs_ready, READY_MAX_NS))
+	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;
 	heal();
 	sim_fs_inspect();
-	if (!run_until(sim_fs_inspected, INSPECT_MAX_NS))
+	if (!sim_run_until(sim_fs_inspected, INSPECT_MAX_NS))
 		sim_violation("the file system cannot be checked");
 	judged = sim_load_judge();
-	fill_result(out, judged, sim_fs_judge());
+	fs_judged = sim_fs_judge();
+	second_act(seed, o);
+	fill_result(out, judged, fs_judged);
 	out->leased_ns = leased;
 	out->changing_ns = cluster.members_min ? safety : 0;
 }

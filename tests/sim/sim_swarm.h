@@ -26,7 +26,7 @@ enum sim_load {
 	SIM_LOAD_LEASES, /* scenes and their blows, few other calls, no other faults */
 };
 
-enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING };
+enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
 
 struct sim_swarm_options {
 	enum sim_profile profile;
@@ -48,6 +48,9 @@ struct sim_result {
 	uint64_t changing_ns; /* of the safety phase, if operators were at work */
 	struct sim_tally tally;
 };
+
+/* Runs until @done says so; false when that takes longer than @max_ns. */
+bool sim_run_until(bool (*done)(void), uint64_t max_ns);
 
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out);
 

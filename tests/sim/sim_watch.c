@@ -18,6 +18,7 @@
 #include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_rescue.h"
 #include "tests/sim/sim_traps.h"
 #include "txn/tsm_internal.h"
 
@@ -196,7 +197,7 @@ int __wrap_paxos_start(struct paxos *p, uint64_t applied, bool fresh, uint64_t n
 	CHECK(core_count < CORES_MAX);
 	cores[core_count++] = (struct core){
 		.p = p, .proc = sim_self(), .silent_until_ns = fresh ? 0 : now_ns + p->cfg.timing.lease};
-	if (err)
+	if (err || sim_rescue_forked)
 		return err;
 	sim_tally.feats[SIM_FEAT_UNCHOSEN] += unchosen > 0;
 	if (unchosen >= p->log_start)
@@ -318,6 +319,9 @@ int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxo
 		c->audit = (struct paxos_audit){0};
 	c->audited = true;
 	paxos_audit(p, &c->audit);
+	sim_rescue_on_step(p, ev, up);
+	if (sim_rescue_forked)
+		return 0;
 	count_return(c, led != 0);
 	check_silence(c, up);
 	sim_epochs_on_step(p, ev, up, led);
@@ -395,7 +399,7 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	if (running.slot == sim_epoch_latest(t->cfg.group)->slot &&
 	    !mark_of(t->cfg.group, running.slot)->has_batch)
 		sim_tally.feats[SIM_FEAT_IN_DOUBT] += t->coords != NULL;
-	if (!err)
+	if (!err && !sim_rescue_forked)
 		check_writes(t->cfg.group, running.slot, running.sum);
 	tsm_audit(t);
 	if (!err)
@@ -419,7 +423,8 @@ static void on_installed(struct sim_disk *d, uint32_t group, uint64_t slot)
 	sim_watch_stats.snapshots++;
 	sim_trace("disk %s: group %u installed at slot %llu", sim_disk_name(d), group,
 		  (unsigned long long)slot);
-	sim_epochs_on_installed(group);
+	if (!sim_rescue_forked)
+		sim_epochs_on_installed(group);
 }
 
 static void on_reverted(struct sim_disk *d, uint32_t group, uint64_t slot)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The simulator in `make test`: seeds that once showed something (seeds.txt), two runs of the same seeds that
-# must be the same, and FIXED seeds from 1 on, and attacks on leases. No fresh ones:
+# must be the same, and FIXED seeds from 1 on, and attacks on leases and on changes of members. No fresh ones:
 # those are `make sim-fresh`.
 # Ends in `N passed, N failed`.
 set -euo pipefail
@@ -44,5 +44,10 @@ echo "attacks on leases"
 run --load leases --from 1 --seeds 20 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
+echo "attacks on changes of members"
+for attack in upgrade steps minority return target replace damage; do
+	run --attack "$attack" --from 1 --seeds 4 --seconds 15 --jobs "$JOBS"
+done
+run --attack crowd --seed 1 --seconds 8
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

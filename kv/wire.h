@@ -33,7 +33,7 @@ enum kv_frame {
 	KV_EXEC = 17,	   /* group u64 | request bytes -> reply bytes of the state machine */
 	KV_READ = 18,	   /* group u64 | part bytes -> reply bytes; linearizable, logs nothing */
 	KV_OPEN = 19,	   /* no body, to the leader of group 0 -> client id u64 */
-	KV_STATUS = 20,	   /* no body, or KV_STATUS_LEASES -> kv_node_status */
+	KV_STATUS = 20,	   /* no body, or KV_STATUS_* -> kv_node_status */
 	KV_INIT = 21,	   /* kv_layout -> no body; idempotent for the same layout */
 	KV_IDENTITY = 22,  /* no body -> node id u64 | address | cluster id or empty */
 	KV_SNAPSHOT = 23,  /* group u64 | transfer u64 | chunk number u64 -> see kv/snapshot_wire */
@@ -90,6 +90,7 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 /* ---- status of a node ---- */
 
 #define KV_STATUS_LEASES      "leases" /* asks for that field, which older callers refuse */
+#define KV_STATUS_SPACE	      "space"  /* the caller needs no fresh figures of groups */
 #define KV_STATUS_MEMBERS_MAX 5u
 struct kv_group_status {
 	uint32_t group, leader;

@@ -20,7 +20,7 @@ static int ask_node(void *ctx, uint32_t i)
 	struct kv_node_status status;
 	struct buf reply = BUF_INIT;
 	int err = kv_client_admin(s->c->cfg.transport, s->c->cfg.env, s->nodes[i].address, KV_STATUS,
-				  (struct slice){0}, SPACE_NS, &reply);
+				  slice_str(KV_STATUS_SPACE), SPACE_NS, &reply);
 
 	if (!err)
 		err = kv_node_status_decode(buf_slice(&reply), &status);

@@ -237,7 +237,7 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	w->timer.fire = on_timer;
 	TAILQ_INSERT_TAIL(&n->status_waits, w, link);
 	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->groups[i])
+		if (n->groups[i] && !slice_eq(body, slice_str(KV_STATUS_SPACE)))
 			ask_group(w, n->list[i], now);
 	if (w->jobs == 0) {
 		answer(w);

@@ -3,6 +3,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -241,6 +242,17 @@ static void on_join(void *ctx, int err, const struct msg *why)
 	}
 }
 
+/* A node has two sockets for each other node, and one for each client. */
+static void raise_file_limit(void)
+{
+	struct rlimit files;
+
+	if (getrlimit(RLIMIT_NOFILE, &files) != 0)
+		return;
+	files.rlim_cur = files.rlim_max;
+	(void)setrlimit(RLIMIT_NOFILE, &files);
+}
+
 static int start(struct node_run *r)
 {
 	static const int signals[] = {SIGINT, SIGTERM};
@@ -248,6 +260,7 @@ static int start(struct node_run *r)
 	struct msg m = {""};
 	int err = loop_new(&r->loop, &m);
 
+	raise_file_limit();
 	if (!err)
 		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
 	if (err)

@@ -32,6 +32,8 @@ struct sim_load_config;
 	X(target, "the disks of targets fill up, or are slow")                                      \
 	X(replace, "disks are lost, and blank nodes take their addresses")                          \
 	X(damage, "disks rot or are rolled back while groups move")                                 \
+	X(address, "nodes change their addresses faster than they can register them")               \
+	X(churn, "all tasks of operators in quick succession, and all traps")                       \
 	X(crowd, "20 groups move while nodes are killed")
 
 enum sim_attack {

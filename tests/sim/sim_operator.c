@@ -57,6 +57,16 @@ static uint32_t some_id(void)
 	return sim_node_identity(sim_node_any()).id;
 }
 
+static struct sim_node *damaged_or_any(void)
+{
+	struct sim_node *n = sim_node_any();
+
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (sim_cluster.nodes[i].damaged)
+			n = &sim_cluster.nodes[i];
+	return n;
+}
+
 static uint32_t some_group(bool moving)
 {
 	uint32_t count = sim_roster()->group_count, group = (uint32_t)sim_below(count);
@@ -154,13 +164,9 @@ static void replace(struct sim_client_env *e)
 
 static void lose_disk(struct sim_client_env *e)
 {
-	struct sim_node *n = sim_node_any();
-	uint32_t id;
+	struct sim_node *n = damaged_or_any();
+	uint32_t id = sim_node_identity(n).id;
 
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		if (sim_cluster.nodes[i].damaged)
-			n = &sim_cluster.nodes[i];
-	id = sim_node_identity(n).id;
 	if (!sim_roster_may_miss(n))
 		return;
 	sim_fault_note(SIM_FAULT_DISK_LOST);
@@ -224,9 +230,9 @@ static void undo(struct sim_client_env *e)
 static void lead(struct sim_client_env *e)
 {
 	uint32_t group = some_group(sim_chance(300000));
+	uint32_t node = sim_node_identity(damaged_or_any()).id;
 
-	ask(e, (struct kv_steer){.op = KV_STEER_LEAD, .group = group, .node = some_id()},
-	    SIM_FAULT_LEAD);
+	ask(e, (struct kv_steer){.op = KV_STEER_LEAD, .group = group, .node = node}, SIM_FAULT_LEAD);
 }
 
 static void replicas(struct sim_client_env *e)

@@ -85,6 +85,18 @@ static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 	buf_release(&b);
 }
 
+/* Learners copy from the leader, so another member must lead. This one goes on voting: the group may
+ * need that until it is repaired. */
+static void leave_to_others(struct node_group *g)
+{
+	struct kv_time t = kv__now(g->node);
+
+	if (g->node->stopping || !kv_replica_serving(g->replica))
+		return;
+	kv_replica_hand_over(g->replica, &t);
+	kv__touch(g);
+}
+
 static void chunk_read(struct kv_work *w)
 {
 	struct snapshot_source *s = container_of(w, struct snapshot_source, work);
@@ -96,6 +108,8 @@ static void chunk_read(struct kv_work *w)
 		log_error("group=%u: snapshot for node %u: %s", s->group->id, s->peer,
 			  err_text(s->err));
 		kv__answer(n, &s->caller, s->err, 0, (struct slice){0});
+		if (s->err == ERR_CORRUPT || s->err == ERR_IO)
+			leave_to_others(s->group);
 		source_end(s);
 		return;
 	}

@@ -9,7 +9,8 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
 	txn__store_put txn__store_del txn__carry_out txn__single_run \
 	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
-	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write
+	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
+	engine_snapshot_next
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
 $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'

@@ -42,6 +42,7 @@ struct sim_node {
 	struct loop *loop;
 	bool damaged; /* its disk was tampered with: it may refuse to start or to take part */
 	bool forgetful; /* and not only its engine: the log may lack what it acknowledged */
+	bool cold_rot;	/* in records that only snapshots read */
 	bool refused; /* it did not start */
 	bool stopping, old, level_1;
 	uint64_t up_since_ns, down_since_ns;

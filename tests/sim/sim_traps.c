@@ -3,6 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/err.h"
+#include "kv/engine/engine.h"
 #include "tests/sim/sim_attack.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_fs.h"
@@ -235,6 +237,24 @@ static bool slow_target(const struct scene *s)
 	return true;
 }
 
+static bool rot_source(const struct scene *s)
+{
+	struct sim_node *n = &sim_cluster.nodes[sim_cluster_leader(s->group)];
+
+	if (!n->proc || !sim_roster_may_damage(n))
+		return false;
+	sim_fault_note(SIM_FAULT_ENGINE_ROT);
+	n->damaged = n->cold_rot = true;
+	return true;
+}
+
+SIM_WRAP(int, engine_snapshot_next, (struct engine_snapshot *s, size_t max, struct buf *out))
+{
+	const struct sim_node *n = sim_self()->user;
+
+	return n && n->cold_rot ? ERR_CORRUPT : __real_engine_snapshot_next(s, max, out);
+}
+
 static void sleepers_wake(void *ctx)
 {
 	const struct sim_epoch *e = sleepers.epoch;
@@ -297,6 +317,7 @@ static const struct {
 	[SIM_TRAP_SLEEPER] = {AT(COPYING), lull_clients},
 	[SIM_TRAP_UNCUT] = {AT(INSTALLED), prevent_cut},
 	[SIM_TRAP_STILL_UNCUT] = {AT(FETCHED), prevent_second_install},
+	[SIM_TRAP_ROTTEN_SOURCE] = {AT(COPYING), rot_source},
 };
 
 void sim_traps_set(uint64_t set, uint32_t ppm)

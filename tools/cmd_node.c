@@ -35,7 +35,7 @@ static const char help[] =
 	"                         so the copies of a group avoid sharing one\n"
 	"      --dead-after SECS  replace a node that is silent so long (default 600)\n"
 	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
-	"                         move to it (default 32M; 0: no limit)\n"
+	"                         move to it (default 16M; 0: no limit)\n"
 	"  -m, --memory SIZE      memory for caches and write buffers (default 96M)\n"
 	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
 	"                         SIGHUP reopens it\n"

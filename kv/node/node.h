@@ -13,7 +13,7 @@ struct kv_node;
 
 #define KV_GRANTS_DEFAULT	 1000000u
 #define KV_DEAD_AFTER_NS_DEFAULT (600 * NS_PER_S)
-#define KV_MOVE_RATE_DEFAULT	 (32u * 1024u * 1024u)
+#define KV_MOVE_RATE_DEFAULT	 (16u * 1024u * 1024u)
 
 struct kv_node_config {
 	uint32_t id;		/* 1 .. NODES_MAX-1; 0: that of the data directory, or by `join` */

@@ -130,9 +130,10 @@ same_and_clean() {
 fault_cleanup() {
 	set +e
 	local f
-	if grep -q " $MNT fuse" /proc/mounts; then # not without a limit: the store may be down
-		timeout -s KILL 20 umount "$MNT" 2>/dev/null || umount -l "$MNT"
-	fi
+	for f in "$MNT2" "$MNT"; do # not without a limit: the store may be down
+		grep -q " $f fuse" /proc/mounts || continue
+		timeout -s KILL 20 umount "$f" 2>/dev/null || umount -l "$f"
+	done
 	for f in "$T"/pid.*; do
 		[ -f "$f" ] || continue
 		kill -CONT "$(cat "$f")" 2>/dev/null

@@ -6,7 +6,7 @@
 
 MIB=${HEAL_MIB:-$(sized 32 5120)}
 FILE_MIB=$(sized 16 64)
-NODE_OPTIONS=(--dead-after 4)
+NODE_OPTIONS=(--dead-after 4 --move-rate 32M)
 
 engine_mib() { du -sm "$T/data/n$1/engine" 2>/dev/null | cut -f1; }
 below() { [ "$(engine_mib "$1")" -lt "$2" ] || die "node $1 still has $(engine_mib "$1") MiB"; }

@@ -1,6 +1,6 @@
 #!/bin/bash
 # What a move costs the calls to the same group: their p99 before and during it. It needs a quiet machine.
-# RATES="16M 64M" measures these besides the default.
+# RATES="32M 64M" measures these besides the default.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 

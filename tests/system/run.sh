@@ -47,7 +47,7 @@ trap 'exit 1' INT TERM
 run_one() { # its output, and its verdict for the sum
 	local name=$1 out begin=$SECONDS
 
-	out=$(timeout -k 60 1200 bash "$here/$name.sh" 2>&1) # a test that hangs is a failure, not a hung run
+	out=$(timeout -k 60 "${LIMIT_S:-1200}" bash "$here/$name.sh" 2>&1) # a test that hangs is a failure
 	{
 		echo "$name"
 		echo "  ($((SECONDS - begin)) s)"

@@ -17,4 +17,5 @@ huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=
 
 .PHONY: elastic
 elastic: all helpers ## The long forms of the tests of stores that change: 5 GiB, 50 changes (as root)
-	@ELASTIC=full LANES=1 BUILD=$(BUILD) tests/system/run.sh pauses move_rate elastic versions healing
+	@ELASTIC=full LANES=1 LIMIT_S=3600 BUILD=$(BUILD) \
+		tests/system/run.sh pauses move_rate elastic versions healing

@@ -6,6 +6,7 @@
 #include "consensus/paxos.h"
 #include "kv/roster/rescue.h"
 #include "tests/sim/sim_cluster.h"
+#include "txn/tsm.h"
 
 #define SIM_RESCUE_MACHINE (SIM_CLIENT_MACHINE + 12u) /* the operator's */
 
@@ -18,6 +19,7 @@ void sim_rescue_run(void); /* while faults and operators are at work */
 extern bool sim_rescue_forked; /* a node was halted: checks that assume one history are over */
 void sim_rescue_watch_start(void);
 void sim_rescue_on_step(struct paxos *p, const struct paxos_event *ev, const struct paxos_update *up);
+void sim_rescue_on_entry(const struct tsm *t);
 void sim_rescue_on_gathered(const struct kv_rescue *r);
 
 /* ---- sim_rescue_load.c ---- */

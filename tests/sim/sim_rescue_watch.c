@@ -3,12 +3,13 @@
 
 #include "base/crc32c.h"
 #include "consensus/paxos_private.h"
+#include "kv/node/apply_rescue.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/replica_internal.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_rescue.h"
+#include "txn/tsm_internal.h"
 
 struct chosen { /* by a majority; the epoch tells the histories apart */
 	uint64_t key[3];
@@ -19,6 +20,9 @@ struct chosen { /* by a majority; the epoch tells the histories apart */
 bool sim_rescue_forked;
 static bool watching;
 static struct chosen *all_chosen;
+static struct paxos *cores[SIM_NODES_MAX + 1][GROUPS_MAX]; /* by machine, as of their last step */
+static struct buf doubts;				   /* of the last run, */
+static bool is_cut[GROUPS_MAX];				   /* and its groups that are not intact */
 
 void sim_rescue_watch_start(void)
 {
@@ -45,7 +49,7 @@ static uint32_t holder_of(uint32_t group, uint64_t slot)
 {
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		const struct kv_node *kv = sim_cluster.nodes[i].kv;
-		struct paxos *p = kv && kv->groups[group] ? kv->groups[group]->replica->paxos : NULL;
+		struct paxos *p = kv && kv->groups[group] ? cores[i][group] : NULL;
 		const struct paxos_entry *e =
 			p && paxos__in_window(p, slot) ? paxos__slot(p, slot)->entry : NULL;
 
@@ -58,9 +62,11 @@ static uint32_t holder_of(uint32_t group, uint64_t slot)
 
 void sim_rescue_on_gathered(const struct kv_rescue *r)
 {
+	CHECK(buf_set(&doubts, buf_slice(&r->doubts)) == 0);
 	for (uint32_t group = 0; group < r->roster.group_count; group++) {
 		uint64_t slot = r->groups[group].kept + 1;
 
+		is_cut[group] = r->groups[group].fate != KV_FATE_INTACT;
 		if (holder_of(group, slot))
 			sim_violation("group %u: the rescue drops slot %" PRIu64 " of machine %u",
 				      group, slot, holder_of(group, slot));
@@ -69,11 +75,36 @@ void sim_rescue_on_gathered(const struct kv_rescue *r)
 	}
 }
 
+static bool is_listed(struct txn_id id)
+{
+	struct kv_doubt x;
+	struct dec d;
+
+	dec_init(&d, buf_slice(&doubts));
+	while (kv_doubt_next(&d, &x))
+		if (txn_id_eq(id, txn_id_of(x.client, x.sequence)))
+			return true;
+	return false;
+}
+
+/* Mounts raise the floor too, a moment later. Only a founding has no clock. */
+void sim_rescue_on_entry(const struct tsm *t)
+{
+	if (!sim_rescue_forked || t->entry_clock != 0)
+		return;
+	if (t->floor < KV_RESCUE_CLIENTS)
+		sim_violation("group %u is founded, and admits old sessions", t->cfg.group);
+	for (const struct tx *tx = t->txs; tx; tx = tx->hh.next)
+		if (tx->writes && (is_cut[t->cfg.group] || is_cut[tx->coordinator]) &&
+		    !is_listed(tx->id))
+			sim_violation("group %u: a transaction in doubt is not listed", t->cfg.group);
+}
+
 static void check_conduct(const struct paxos *p, const struct paxos_update *up)
 {
 	const struct sim_node *n = sim_self()->user;
 	const struct sim_disk *d = n->machine.disk;
-	bool active = p->state != PAXOS_ST_FOLLOWER || p->leader != 0;
+	bool active = !paxos__is_halted(p) || p->state != PAXOS_ST_FOLLOWER || p->leader != 0;
 
 	if (active && p->cfg.epoch < KV_RESCUE_EPOCH_LEAP && sim_disk_small(d, "rescue").len > 0)
 		sim_violation("group %u: a survivor takes part in an old epoch", p->cfg.group);
@@ -87,6 +118,8 @@ static void check_conduct(const struct paxos *p, const struct paxos_update *up)
 
 void sim_rescue_on_step(struct paxos *p, const struct paxos_event *ev, const struct paxos_update *up)
 {
+	if (watching)
+		cores[sim_self()->machine->id][p->cfg.group] = p;
 	if (ev->kind == PAXOS_EV_HALT) {
 		sim_level_need_mark("a halt");
 		sim_rescue_forked = sim_lease_unchecked = true;

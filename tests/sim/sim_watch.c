@@ -404,6 +404,7 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	tsm_audit(t);
 	if (!err)
 		sim_lease_on_entry(t);
+	sim_rescue_on_entry(t);
 	sim_attack_on_entry(t);
 	return err;
 }

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "kv/roster/rescue.h"
+#include "kv/roster/steer.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
 
@@ -249,6 +250,9 @@ static void rule_06_the_dead_may_have_gone_on_behind_a_stop(void)
 
 static void rule_07_all_numbers_leap_above_tombstones(void)
 {
+	static const struct kv_survey nobody;
+	struct kv_steer join = {KV_STEER_JOIN, .birth = 77, .address = "6"};
+
 	survives(1, 1, "1a")->inodes = 5000;
 	survives(2, 1, "1a");
 	*survives(4, 0, "") = (struct kv_remains){.epoch = 9, .log_start = 91, .last = 90};
@@ -257,7 +261,8 @@ static void rule_07_all_numbers_leap_above_tombstones(void)
 	CHECK_U64_EQ(founding.epoch, 9 + 1024);
 	CHECK_U64_EQ(founding.slot, 91);
 	CHECK_U64_EQ(founding.inodes, 5000 + KV_RESCUE_INODE_LEAP);
-	CHECK_U64_EQ(released.rescue.last_id, NODES + 16);
+	CHECK_OK(kv_steer_apply(&released, &nobody, &join, NULL));
+	CHECK_U64_EQ(released.nodes[NODES].id, NODES + 16 + 1);
 }
 
 static void an_empty_group_needs_consent_and_a_sound_node(void)

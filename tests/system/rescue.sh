@@ -7,6 +7,8 @@
 EP=$(at 3),$(at 2),$(at 1)
 export PAXFS_ENDPOINTS=$EP
 
+# A zombie without threads has let go of its port and directory, and init may take seconds to reap it.
+gone() { [ ! -e "/proc/$1" ] || [ "$(cut -d' ' -f3,20 "/proc/$1/stat")" = "Z 1" ]; }
 three_nodes() { # three_nodes REPLICAS
 	for node in 1 2 3; do serve $node --id $node; done
 	px init --endpoints "$EP" --groups 2 --replicas "$1"

@@ -25,7 +25,7 @@
  * away; freeze: another leader stops and goes on; bounce: another node restarts; floor: sessions grow
  * old; ask: the node is asked for the layout; boot: it starts, and has missed entries; boot_elect: then
  * a leader is killed; behind: it starts, behind the others' logs; source: another one does; init: a
- * cluster is made. */
+ * cluster is made. upgrade, move: tests/system/failpoints_change.sh. */
 #define FAILPOINTS(X)                                                                              \
 	/* the log */                                                                              \
 	X(log_promise, "LF", "hand_over", "a promise is in the log's memory, not on disk")         \
@@ -99,6 +99,24 @@
 	X(apply_end_after, "CF", "load", "")                                                       \
 	X(apply_drop_before, "LF", "load", "")                                                     \
 	X(apply_drop_after, "LF", "load", "")                                                      \
+	/* changes of level and members */                                                         \
+	X(mark_before, "N", "upgrade", "the directory is not marked yet")                          \
+	X(mark_after, "N", "upgrade", "it is marked; no other node has heard so")                  \
+	X(level_logged, "N", "upgrade", "a group has executed the STOP of the level")              \
+	X(join_before_id, "N", "move", "the roster has the new node; its directory has no id")     \
+	X(join_before_cluster, "N", "move", "it has id and roster, but no file cluster")           \
+	X(roster_proposed, "N", "move", "the steward has proposed a roster")                       \
+	X(roster_unsaved, "N", "move", "a new roster is in memory only")                           \
+	X(learner_served, "N", "move", "the source has answered a learner")                        \
+	X(learner_chunk, "N", "move", "a learner has a part of its snapshot")                      \
+	X(learner_installed, "N", "move", "it has all on disk, and has not said so")               \
+	X(stop_ordered, "N", "move", "the leader has the order, and has proposed nothing")         \
+	X(stop_sent, "N", "move", "the STOP is about to be sent")                                  \
+	X(stop_received, "N", "move", "it has arrived, and is not stored")                         \
+	X(stop_applied, "N", "move", "it is executed, not flushed")                                \
+	X(epoch_founded, "N", "move", "the founder serves")                                        \
+	X(retire_before, "N", "move", "a former member still has its state")                       \
+	X(retire_after, "N", "move", "the tombstone is on disk, the log not cut")                  \
 	/* callers and connections */                                                              \
 	X(session_open, "L", "load", "a client asks for an id; nothing is proposed")               \
 	X(answer_open, "L", "load", "the id is issued; the client does not know it")               \

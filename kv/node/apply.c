@@ -178,6 +178,8 @@ static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave
 	a->open_slot = err ? 0 : e->slot;
 	if (!leave_open)
 		kv_apply_commit(a);
+	FAILPOINT_IF(e->kind == PAXOS_STOP && a->epoch.number == 2, level_logged);
+	FAILPOINT_IF(e->kind == PAXOS_STOP, stop_applied);
 	a->failed = err;
 	return err;
 }
@@ -223,8 +225,11 @@ static int install_finish(struct kv_apply *a, uint64_t slot)
 
 static int retire(struct kv_apply *a)
 {
-	int err = apply_retire(a->engine, &a->epoch);
+	int err;
 
+	FAILPOINT(retire_before);
+	err = apply_retire(a->engine, &a->epoch);
+	FAILPOINT(retire_after);
 	a->installing = false;
 	a->vacant = true;
 	if (!err)

@@ -68,6 +68,9 @@ static void failpoints_of(const struct paxos_message *m)
 	FAILPOINT_IF(m->type == PAXOS_LEARN_REQUEST, send_learn_request);
 	FAILPOINT_IF(m->type == PAXOS_LEARN, send_learn);
 	FAILPOINT_IF(m->type == PAXOS_TIMEOUT_NOW, send_timeout_now);
+	FAILPOINT_IF(m->count > 0 && m->entries[m->count - 1]->kind == PAXOS_STOP, stop_sent);
+	FAILPOINT_IF(m->type == PAXOS_ACCEPT && m->count > 0 && m->entries[0]->kind == PAXOS_ROSTER,
+		     roster_proposed);
 	(void)m;
 }
 
@@ -222,6 +225,8 @@ static void io_changed(void *ctx, struct kv_replica *r)
 		kv_replica_status(r, env_mono_ns(n->env), &s);
 		if (s.leader)
 			n->hint[g->id] = s.leader;
+		FAILPOINT_IF(s.serving && PAXOS_BALLOT_ROUND(s.ballot) == s.epoch << PAXOS_EPOCH_SHIFT,
+			     epoch_founded);
 		log_role(g, &s);
 	}
 	kv__touch(g);

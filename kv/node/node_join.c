@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/datadir_identity.h"
@@ -139,10 +140,12 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 	kv_roster_release(&r);
 	if (id == 0)
 		return msg_set(m, ERR_PROTO, "its roster lacks this node");
+	FAILPOINT(join_before_id);
 	err = datadir_identity_update(&n->dir, id, KV_LEVEL, m);
 	n->cfg.id = n->dir.node;
 	if (!err)
 		err = kv__roster_write_first(n, papers->roster, m);
+	FAILPOINT(join_before_cluster);
 	if (!err)
 		err = kv__enter_cluster(n, papers->birth, m);
 	if (!err && n->cfg.on_join)

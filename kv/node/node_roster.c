@@ -2,6 +2,7 @@
  * higher version counts. Any version but the first marks the directory against older programs. */
 #include "base/check.h"
 #include "base/err.h"
+#include "base/failpoint.h"
 #include "base/logger.h"
 #include "kv/node/apply_epoch.h"
 #include "kv/node/datadir_identity.h"
@@ -75,7 +76,9 @@ static int mark_directory(struct kv_node *n, struct msg *m)
 
 	if (n->dir.level == KV_LEVEL)
 		return 0;
+	FAILPOINT(mark_before);
 	err = datadir_identity_update(&n->dir, n->dir.node, KV_LEVEL, m);
+	FAILPOINT(mark_after);
 	if (!err)
 		log_info("%s is marked for level %u: older versions refuse it", n->dir.path, KV_LEVEL);
 	return err;
@@ -191,6 +194,7 @@ void kv__roster_save(struct kv_node *n)
 {
 	if (n->roster_saving || n->roster_saved == n->roster.version || n->roster.level == 1)
 		return;
+	FAILPOINT(roster_unsaved);
 	n->roster_saving = n->roster.version;
 	kv__file_write(n, ROSTER, buf_slice(&n->roster_bytes), saved, n);
 }

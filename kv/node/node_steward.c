@@ -1,5 +1,6 @@
 /* Joins the steward to the node that leads meta, and obeys it on all nodes. */
 #include "base/err.h"
+#include "base/failpoint.h"
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
 #include "net/address.h"
@@ -48,6 +49,7 @@ static void obey(struct node_group *g, const struct kv_order *o)
 				   .level = KV_LEVEL};
 
 	memcpy(next.members, o->members.ids, sizeof(next.members));
+	FAILPOINT_IF(o->members.count > 0, stop_ordered);
 	if (o->members.count > 0)
 		kv_replica_change(g->replica, &next, &t);
 	else if (o->leader != g->node->cfg.id)

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
@@ -202,6 +203,7 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		f->chunk++;
 		if (r.data.len == 0)
 			return finish(f);
+		FAILPOINT_IF(f->chunk > 1 && is_learner(f->group), learner_chunk);
 		kv__flush_note_entry(f->group->node);
 		err = pace(f, r.data.len);
 		if (!err)
@@ -237,6 +239,7 @@ static void log_end(const struct snapshot_fetch *f, int err)
 
 void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t)
 {
+	FAILPOINT_IF(is_learner(g), learner_installed);
 	g->node->groups[g->id] = g;
 	g->has_rubbish = g->retiring = false;
 	g->estimated_ns = g->flush_ticket = 0;

@@ -244,6 +244,7 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		err = ERR_INVAL;
 	if (err)
 		return err;
+	FAILPOINT_IF(q->chunk > 0 && is_learner(s->group, peer), learner_served);
 	s->used_ns = env_mono_ns(n->env);
 	if (s->reader && q->chunk == s->chunk_number)
 		answer_chunk(s, c);

@@ -1,0 +1,91 @@
+#!/bin/bash
+# The failpoints of upgrades and moves. Every node that reaches the step dies there, and is started again.
+# The change completes by itself, and users notice no error.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+FP=$(cd "$SOURCES" && realpath "${BUILD_FP:-${PROG%/tests/system}-fp}")
+PAXFS=$FP/paxfs
+export PAXFS_FAILPOINT_DIR=$T/fp
+mkdir -p "$T/fp" "$T/data"
+
+points() { "$FP/tests/system/fp_list" | awk -F'\t' -v t="$1" '$3 == t {print $1}'; }
+deaths() { cat "$T"/fp/*.fired 2>/dev/null | grep -o "$1" | wc -l; }
+launch() { # launch N OPTION...
+	"$PAXFS" node --data "$T/data/n$1" --listen "$(at "$1")" "${@:2}" </dev/null >>"$T/data/n$1.log" 2>&1 3>&- &
+	remember "n$1" $!
+}
+revive() { # only a failpoint may end a node
+	local n
+	for n in "${alive[@]}"; do
+		gone "$(pid_of "n$n")" || continue
+		[ -e "$T/fp/$(pid_of "n$n").fired" ] || die "node $n has died by itself" || return
+		launch "$n" --join "$(at "${alive[0]}"),$(at "${alive[1]}")"
+	done
+}
+reviving() { # reviving COMMAND...
+	local pid
+	"$@" &
+	pid=$!
+	until gone $pid; do
+		revive
+		pass_seconds 0.2
+	done
+	wait $pid
+	revive
+}
+arm() { # arm POINT: the nodes of `alive`
+	local n
+	for n in "${alive[@]}"; do
+		echo "$1" >"$T/fp/$(pid_of "n$n")"
+		kill -USR2 "$(pid_of "n$n")"
+	done
+}
+hit() { [ "$(deaths "$1")" -gt 0 ]; }
+all_answer() { holds nodes "[.nodes[] | select(.up)] | length == ${#alive[@]}"; }
+
+test_upgrades() {
+	local point n alive=(1 2 3)
+	for point in $(points upgrade); do
+		PAXFS_ENDPOINTS=$(at 1),$(at 2),$(at 3)
+		export PAXFS_ENDPOINTS
+		for n in 1 2 3; do PAXFS_FAILPOINT=$point serve $n --id $n; done
+		reviving px init --endpoints "$PAXFS_ENDPOINTS" --groups 2 --timeout 60
+		reviving soon all_answer
+		reviving holds upgrade '.level == 2'
+		hit "$point"
+		note "$point: $(deaths "$point") died"
+		for n in 1 2 3; do node_kill $n; done
+		rm -rf "$T"/data/n?
+	done
+}
+
+# With each point, a new node takes the place of the oldest.
+test_moves() {
+	local point new=3 alive=(1 2 3)
+	found 3 2
+	px balance --off
+	second_mount
+	users_start "$MNT2" "$MNT2"
+	for point in $(points move); do
+		new=$((new + 1))
+		PAXFS_ENDPOINTS=$(at "${alive[1]}"),$(at "${alive[2]}")
+		arm "$point"
+		PAXFS_FAILPOINT=$point launch $new --join "$PAXFS_ENDPOINTS"
+		alive+=("$new")
+		reviving soon all_answer
+		reviving soon px nodes drain "${alive[0]}" --wait
+		reviving soon hit "$point"
+		reviving soon px nodes forget "${alive[0]}"
+		node_kill "${alive[0]}"
+		rm -rf "$T/data/n${alive[0]}" "$T/pid.n${alive[0]}"
+		alive=("${alive[@]:1}")
+		reviving soon all_answer
+		all_on "${alive[0]},${alive[1]},${alive[2]}"
+		note "$point: $(deaths "$point") died"
+	done
+	arm ''
+	echo "$PAXFS_ENDPOINTS" >"$T/data/endpoints"
+	endpoints
+	users_stop "$MNT2"
+}
+run_tests

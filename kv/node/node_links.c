@@ -114,6 +114,8 @@ static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 	(void)c;
 	if (f->type == KV_NODE_RESCUED && !p->node->closed)
 		(void)kv__rescue_meet(p->node, f->body);
+	else if (f->type == KV_REPORT && !p->node->closed)
+		kv__rescue_hear(p, f->body);
 }
 
 static void disconnect(struct node_peer *p)

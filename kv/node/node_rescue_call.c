@@ -16,7 +16,30 @@ static void schedule(struct node_group *g, struct kv_job *job, void (*done)(stru
 
 /* ---- looking ---- */
 
-static void look(const struct kv_node *n, struct buf *out)
+/* A connection proves nothing: it outlasts a machine that is frozen or switched off. */
+static void call_peer(struct node_peer *p)
+{
+	struct net_conn *c = p->net ? net_peer_conn(p->net) : NULL;
+
+	p->alive = false;
+	p->called = c && net_send(c, KV_REPORT, 0, NET_ID_NO_CALL, NULL, 0) == 0;
+}
+
+void kv__rescue_hear(struct node_peer *p, struct slice answer)
+{
+	struct kv_report r = {0};
+	struct kv_envelope e;
+
+	if (kv_envelope_decode(answer, &e) != 0)
+		return;
+	p->called = false;
+	p->alive = e.err == ERR_UNSUPPORTED; /* a program of level 1 */
+	if (!e.err && kv_report_decode(e.body, &r) == 0)
+		p->alive = r.node == p->id && !r.fenced && kv_report_fits(&r, &p->node->roster);
+	kv_report_release(&r);
+}
+
+static void look(struct kv_node *n, const struct kv_rescue_request *q, struct buf *out)
 {
 	struct kv_look l = {.node = n->cfg.id,
 			    .boot = n->boot,
@@ -25,6 +48,16 @@ static void look(const struct kv_node *n, struct buf *out)
 			    .halt = n->halt,
 			    .roster = buf_slice(&n->roster_bytes)};
 
+	for (uint32_t i = 0; i < n->peer_count; i++) {
+		struct node_peer *p = n->peers[i];
+
+		if (!q->halt.dead.has[p->id])
+			continue;
+		if (q->flag)
+			call_peer(p);
+		l.listens |= p->called && p->up;
+		l.hears = p->alive ? p->id : l.hears;
+	}
 	memcpy(l.address, n->address, sizeof(l.address));
 	kv_look_encode(out, &l);
 }
@@ -205,7 +238,7 @@ void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice 
 	if (!err && q.op == KV_RESCUE_EXAMINE && (err = examine(n->list[q.group], c, q.flag)) == 0)
 		return;
 	if (!err && q.op == KV_RESCUE_LOOK)
-		look(n, &out);
+		look(n, &q, &out);
 	else if (!err)
 		err = obey(n->list[q.group], &q, &out);
 	kv__answer(n, c, buf_ok(&out) ? err : ERR_NOMEM, 0, buf_slice(&out));

@@ -121,7 +121,7 @@ static bool was_silent(const struct kv_rescue *r, const char *address)
 /* Silence is no error. */
 static int knock(struct kv_rescue *r, struct slice address, struct msg *m)
 {
-	struct kv_rescue_request q = {.op = KV_RESCUE_LOOK};
+	struct kv_rescue_request q = {KV_RESCUE_LOOK, r->halt, .flag = true};
 	struct kv_roster roster = {0};
 	struct buf reply = BUF_INIT;
 	struct kv_survivor s;
@@ -200,8 +200,36 @@ static int check_node(const struct kv_rescue *r, uint32_t id, struct msg *m)
 	return 0;
 }
 
+/* Perhaps only this host cannot reach the dead. The knock has made @s call them. */
+static int check_hearing(const struct kv_rescue *r, const struct kv_survivor *s, uint64_t until_ns,
+			 struct msg *m)
+{
+	struct kv_look look = s->look;
+	struct buf reply = BUF_INIT;
+	bool late = false;
+	int err = 0;
+
+	while (!err && !late && look.listens && !look.hears) {
+		late = env_mono_ns(r->cfg.env) >= until_ns;
+		if ((err = fiber_sleep(PAUSE_NS)) != 0)
+			msg_set(m, err, "interrupted");
+		else
+			err = rescue__call(r, s, (struct kv_rescue_request){.op = KV_RESCUE_LOOK},
+					   &reply, m);
+		if (!err && (err = kv_look_decode(buf_slice(&reply), &look)) != 0)
+			msg_set(m, err, "%s: %s", s->address, err_text(err));
+	}
+	buf_release(&reply);
+	if (err || !look.hears)
+		return err;
+	return msg_set(m, ERR_CONDITION,
+		       "node %u is not dead, node %u hears it: check this host's network", look.hears,
+		       look.node);
+}
+
 int rescue__roll_call(struct kv_rescue *r, struct msg *m)
 {
+	uint64_t until_ns;
 	int err;
 
 	forget_survivors(r);
@@ -211,6 +239,10 @@ int rescue__roll_call(struct kv_rescue *r, struct msg *m)
 			       r->cfg.endpoints);
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++)
 		err = check_node(r, id, m);
+	until_ns = env_mono_ns(r->cfg.env) + LOOK_NS;
+	RESCUE_FOR_EACH(r, s)
+		if (!err)
+			err = check_hearing(r, s, until_ns, m);
 	return err;
 }
 
@@ -236,6 +268,7 @@ int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out,
 	int err;
 
 	r->cfg = *cfg;
+	r->halt.dead = cfg->dead;
 	r->survivors = mem_must_alloc(sizeof(*r->survivors) * NODES_MAX);
 	err = rescue__take_stock(r, m);
 	r->repeated = true;

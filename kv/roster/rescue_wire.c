@@ -72,6 +72,8 @@ void kv_look_encode(struct buf *out, const struct kv_look *l)
 	enc_str(out, l->address);
 	enc_bool(out, l->fenced);
 	enc_bool(out, l->halted);
+	enc_u64(out, l->hears);
+	enc_bool(out, l->listens);
 	kv_halt_encode(out, &l->halt);
 	enc_bytes(out, l->roster);
 }
@@ -87,6 +89,8 @@ int kv_look_decode(struct slice in, struct kv_look *out)
 	dec_text(&d, l.address, sizeof(l.address));
 	l.fenced = dec_bool(&d);
 	l.halted = dec_bool(&d);
+	l.hears = (uint32_t)dec_u64_max(&d, NODES_MAX - 1);
+	l.listens = dec_bool(&d);
 	kv_halt_decode(&d, &l.halt);
 	l.roster = dec_bytes(&d, FRAME_SIZE_MAX);
 	if (dec_end(&d) != 0 || !l.address[0])

@@ -24,7 +24,7 @@ void kv_halt_encode(struct buf *out, const struct kv_halt *h);
 void kv_halt_decode(struct dec *d, struct kv_halt *out);
 
 enum kv_rescue_op {
-	KV_RESCUE_LOOK,	   /* -> kv_look */
+	KV_RESCUE_LOOK,	   /* halt.dead; flag: call these nodes anew -> kv_look */
 	KV_RESCUE_EXAMINE, /* group; flag: find `inodes`, too -> kv_remains */
 	KV_RESCUE_HALT,	   /* from here on with halt and boot */
 	KV_RESCUE_READ,	   /* group, slot -> a page of kv_relic from there on */
@@ -51,6 +51,8 @@ struct kv_look { /* a node */
 	uint64_t boot;
 	char address[ADDRESS_SIZE_MAX];
 	bool fenced, halted;
+	uint32_t hears;	     /* one of the dead that has answered its call, and is not fenced; or 0 */
+	bool listens;	     /* one of them is connected, and has not answered yet */
 	struct kv_halt halt; /* the last one */
 	struct slice roster;
 };

@@ -73,6 +73,29 @@ static void check_kept(uint32_t group)
 	buf_release(&value);
 }
 
+static int call_only_node_1(struct kv_transport *t, const char *address, uint8_t type,
+			    const struct slice *parts, unsigned count, uint64_t deadline_ns,
+			    struct buf *reply)
+{
+	(void)t;
+	if (strcmp(address, f.nodes[1].address) != 0)
+		return ERR_UNREACHABLE;
+	return f.transport->call(f.transport, address, type, parts, count, deadline_ns, reply);
+}
+
+static void check_node_2_is_heard(void)
+{
+	struct kv_transport firewall = {.call = call_only_node_1};
+	struct kv_rescue_config cfg = {&firewall, loop_env(f.loop), f.nodes[1].address,
+				       .dead.has = {[2] = true, true}};
+	struct kv_rescue *r;
+	struct msg why = {""};
+
+	CHECK_ERR(kv_rescue_survey(&cfg, &r, &why), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 2 is not dead, node 1 hears it");
+	kv_rescue_free(r);
+}
+
 static void story(struct kvf *k)
 {
 	struct kv_rescue *first, *second;
@@ -84,6 +107,7 @@ static void story(struct kvf *k)
 	CHECK_OK(kvf_init(k, 1, 3));
 	kvf_kill(k, 3);
 	CHECK_OK(kvf_put(k, kvf_key(k, 1, "k", key), slice_str("kept")));
+	check_node_2_is_heard();
 	kvf_kill(k, 2);
 	first = gathered();
 	send_nonsense(first);

@@ -179,6 +179,13 @@ static void rule_01_the_dead_must_be_silent(void)
 	CHECK_OK(rescue());
 }
 
+static void rule_01_a_lingering_connection_is_no_life(void)
+{
+	survives(1, 1, "1a");
+	nodes[1].look.listens = true;
+	CHECK_OK(rescue());
+}
+
 static void rule_01_all_others_must_answer(void)
 {
 	survives(1, 1, "1a");
@@ -283,6 +290,7 @@ static void an_empty_group_needs_consent_and_a_sound_node(void)
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	T(rule_01_the_dead_must_be_silent),
+	T(rule_01_a_lingering_connection_is_no_life),
 	T(rule_01_all_others_must_answer),
 	T(rule_03_a_later_run_keeps_the_dead_and_raises_the_number),
 	T(rule_05_the_highest_ballot_wins),

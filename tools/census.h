@@ -42,6 +42,7 @@ uint32_t census_copies(const struct census *c, uint32_t group); /* sound members
 
 /* Each adds a sentence to @m, if there is something to say. */
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */
+bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than the roster wants */
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m);
 void census_tell_move(const struct census *c, uint32_t group, struct msg *m);
 bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m); /* else: what is left */

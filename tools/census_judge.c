@@ -61,7 +61,8 @@ static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
 {
 	const struct kv_report *r = c->survey.of[node];
 
-	return r && !r->fenced && r->groups[group].holds != KV_HOLDS_DAMAGED;
+	return r && !r->fenced && r->groups[group].holds != KV_HOLDS_DAMAGED &&
+	       r->groups[group].epoch >= c->roster.rescue.epoch; /* else it is halted */
 }
 
 uint32_t census_copies(const struct census *c, uint32_t group)
@@ -119,6 +120,48 @@ bool census_lacks_copies(const struct census *c, struct msg *m)
 	reach_ranges(ids, count, ranges, sizeof(ranges));
 	msg_add(m, "%u of %u copies: ", have, of);
 	advise(c, ids[0], m);
+	msg_add(m, " (group%s %s)", count == 1 ? "" : "s", ranges);
+	return true;
+}
+
+static uint32_t count_active(const struct kv_roster *r)
+{
+	uint32_t active = 0;
+
+	for (uint32_t i = 0; i < r->node_count; i++)
+		active += r->nodes[i].state == KV_NODE_ACTIVE;
+	return active;
+}
+
+static void advise_growth(const struct kv_roster *r, uint32_t group, struct msg *m)
+{
+	uint32_t active = count_active(r);
+
+	if (active < r->replicas)
+		msg_add(m, "add %u node%s", r->replicas - active, r->replicas - active == 1 ? "" : "s");
+	else if (r->groups[group].pinned && r->groups[group].target.count < r->replicas)
+		msg_add(m, "unpin the members with `paxfs balance --on`");
+	else
+		msg_add(m, "see `paxfs balance --wait`");
+}
+
+bool census_lacks_members(const struct census *c, struct msg *m)
+{
+	const struct kv_roster *r = &c->roster;
+	uint32_t ids[GROUPS_MAX], count = 0, least = r->replicas;
+	char ranges[128];
+
+	for (uint32_t i = 0; i < r->group_count; i++)
+		if (r->groups[i].members.count < least)
+			least = r->groups[i].members.count;
+	for (uint32_t i = 0; least < r->replicas && i < r->group_count; i++)
+		if (r->groups[i].members.count == least)
+			ids[count++] = i;
+	if (count == 0 || r->level == 1 || !kv_roster_was_replicated(r))
+		return false;
+	reach_ranges(ids, count, ranges, sizeof(ranges));
+	msg_add(m, "%s%u of %u copies: ", m->text[0] ? "; " : "", least, r->replicas);
+	advise_growth(r, ids[0], m);
 	msg_add(m, " (group%s %s)", count == 1 ? "" : "s", ranges);
 	return true;
 }
@@ -249,10 +292,8 @@ static bool tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 
 static void tell_idle(const struct census *c, uint32_t id, struct msg *m)
 {
-	uint32_t active = 0, fitting = 0;
+	uint32_t active = count_active(&c->roster), fitting = 0;
 
-	for (uint32_t i = 0; i < c->roster.node_count; i++)
-		active += c->roster.nodes[i].state == KV_NODE_ACTIVE;
 	for (uint32_t i = 0; i < c->roster.group_count; i++)
 		fitting += kv_plan_check_room(&c->roster, &c->survey, i, id, NULL) == 0;
 	if (fitting == 0)

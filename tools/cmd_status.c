@@ -143,6 +143,7 @@ static int run(struct cli_session *s, void *ctx)
 {
 	struct reach_way way = cli_way(s);
 	struct msg m = {""}, copies = {""};
+	bool lacks = false;
 	struct census *c;
 	struct reach r;
 	int err = reach_ask(&way, &r, &m), rc = CLI_OK;
@@ -151,7 +152,8 @@ static int run(struct cli_session *s, void *ctx)
 	if (err)
 		return cli_reach_error(s, err, &m);
 	if (census_of_reach(&way, &r, &c) == 0) {
-		(void)census_lacks_copies(c, &copies);
+		lacks = census_lacks_copies(c, &copies);
+		(void)census_lacks_members(c, &copies);
 		census_free(c);
 	}
 	if (s->options->json) {
@@ -160,7 +162,7 @@ static int run(struct cli_session *s, void *ctx)
 		status_text(stdout, &r);
 		status_paragraph(stdout, copies.text);
 	}
-	if (reach_judge(&r, &m) != 0 || copies.text[0])
+	if (reach_judge(&r, &m) != 0 || lacks)
 		rc = CLI_FAILED;
 	for (uint32_t i = 0; i < r.count; i++)
 		rc = r.nodes[i].err ? CLI_FAILED : rc;

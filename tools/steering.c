@@ -201,7 +201,8 @@ int steering_end_list(const struct steering *s, const char *name, json_t *list)
 {
 	const struct kv_roster *r = &s->census->roster;
 	struct msg m = {""};
-	int rc = census_lacks_copies(s->census, &m) ? CLI_FAILED : CLI_OK;
+	bool lacks = census_lacks_copies(s->census, &m);
+	int rc = census_lacks_members(s->census, &m) || lacks ? CLI_FAILED : CLI_OK;
 	json_t *root;
 	char id[33];
 

@@ -162,6 +162,7 @@ void kv_rescue_roster(const struct kv_rescue *r, struct kv_roster *out)
 	kv_roster_copy(out, &r->roster);
 	out->version = KV_FIRST_VERSION(r->halt.number);
 	out->level = KV_LEVEL;
+	out->replicated = kv_roster_was_replicated(out);
 	out->rescue.token = r->halt.token;
 	out->rescue.epoch = r->epoch;
 	leap_ids(out);

@@ -111,12 +111,21 @@ uint32_t kv_roster_count_places(const struct kv_roster *r, uint32_t node)
 	return count;
 }
 
+bool kv_roster_was_replicated(const struct kv_roster *r)
+{
+	for (uint32_t i = 0; i < r->group_count; i++)
+		if (r->groups[i].members.count > 1)
+			return true;
+	return r->replicated;
+}
+
 void kv_roster_begin_move(struct kv_roster *r, uint32_t group, const struct kv_members *target)
 {
 	struct kv_roster_group *g = &r->groups[group];
 
 	CHECK(group < r->group_count && g->move == KV_MOVE_STEADY);
 	CHECK(kv_members_ok(target));
+	r->replicated = kv_roster_was_replicated(r);
 	g->move = KV_MOVE_COPYING;
 	g->target = *target;
 	g->since = r->version + 1;

@@ -63,6 +63,7 @@ struct kv_roster {
 	uint32_t level;	   /* in force */
 	uint32_t replicas; /* that each group gets, as soon as there are so many nodes */
 	bool balance;	   /* else only repairs and operators move anything */
+	bool replicated;   /* a group had several copies before a move or rescue */
 	struct kv_roster_node *nodes; /* sorted by id */
 	uint32_t node_count;
 	struct kv_roster_group *groups; /* by id */
@@ -85,6 +86,7 @@ struct kv_roster_node *kv_roster_node(const struct kv_roster *r, uint32_t id); /
 struct kv_roster_node *kv_roster_add_node(struct kv_roster *r, uint32_t id);   /* a new id */
 bool kv_roster_places(const struct kv_roster_group *g, uint32_t node); /* as member or learner */
 uint32_t kv_roster_count_places(const struct kv_roster *r, uint32_t node);
+bool kv_roster_was_replicated(const struct kv_roster *r); /* has any group ever had several copies? */
 /* Begins a change of @group, in the roster that follows version r->version. */
 void kv_roster_begin_move(struct kv_roster *r, uint32_t group, const struct kv_members *target);
 

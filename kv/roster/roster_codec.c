@@ -3,6 +3,9 @@
 #include "base/mem.h"
 #include "kv/roster/roster.h"
 
+#define FLAG_BALANCE	1u
+#define FLAG_REPLICATED 2u
+
 void kv_members_encode(struct buf *out, const struct kv_members *m)
 {
 	enc_u64(out, m->count);
@@ -25,7 +28,7 @@ void kv_roster_encode(struct buf *out, const struct kv_roster *r)
 	enc_bytes(out, slice_of(r->cluster, sizeof(r->cluster)));
 	enc_u64(out, r->level);
 	enc_u64(out, r->replicas);
-	enc_bool(out, r->balance);
+	enc_u64(out, (r->balance ? FLAG_BALANCE : 0) | (r->replicated ? FLAG_REPLICATED : 0));
 	enc_u64(out, r->node_count);
 	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
 		enc_u64(out, n->id);
@@ -106,6 +109,7 @@ static void decode_groups(struct dec *d, struct kv_roster *r)
 int kv_roster_decode(struct slice in, struct kv_roster *out)
 {
 	struct kv_roster r = {0};
+	uint64_t flags;
 	struct dec d;
 
 	dec_init(&d, in);
@@ -113,7 +117,9 @@ int kv_roster_decode(struct slice in, struct kv_roster *out)
 	dec_exactly(&d, r.cluster, sizeof(r.cluster));
 	r.level = (uint32_t)dec_u64_max(&d, KV_LEVEL);
 	r.replicas = (uint32_t)dec_u64_max(&d, GROUP_REPLICAS_MAX);
-	r.balance = dec_bool(&d);
+	flags = dec_u64_max(&d, FLAG_BALANCE | FLAG_REPLICATED);
+	r.balance = flags & FLAG_BALANCE;
+	r.replicated = flags & FLAG_REPLICATED;
 	decode_nodes(&d, &r);
 	decode_groups(&d, &r);
 	if (KV_CLUSTER_NUMBER(r.version) > 0) {

@@ -62,6 +62,8 @@ test_killed_and_run_again() {
 	serve 1
 	exits 0 'paxfs fsck --repair' rescue --dead 2,3 --yes
 	rescue --dead 2,3 -o json | jq -en 'input | .rescued and (.needed | not)'
+	for command in nodes groups; do exits 1 '1 of 3 copies: add 2 nodes' px $command; done
+	exits 0 '1 of 3 copies' px status
 }
 test_the_mount_goes_on() {
 	EP=$(at 1) second_mount

@@ -110,6 +110,16 @@ int cli_bad_option(const char *command, char *const *argv, const struct option *
 	return unknown_option(command, longs, optopt ? word_of(argv, optopt) : argv[optind - 1]);
 }
 
+int cli_confirm(const char *question)
+{
+	char answer[16];
+
+	fputs(question, stderr);
+	if (!fgets(answer, sizeof(answer), stdin) || strcmp(answer, "yes\n") != 0)
+		return cli_error(CLI_FAILED, "nothing was changed");
+	return CLI_OK;
+}
+
 int cli_unexpected(const char *command, const char *word)
 {
 	struct address a;

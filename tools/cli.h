@@ -37,6 +37,8 @@ int cli_usage(const char *command, const char *fmt, ...) __attribute__((format(p
  * says how to pass a key or value that begins with a dash. Returns CLI_USAGE. */
 int cli_bad_option(const char *command, char *const *argv, const struct option *longs, int c);
 
+int cli_confirm(const char *question); /* CLI_OK if the user types "yes"; else it says so */
+
 /* The one line for a word that the command does not take. Returns CLI_USAGE. */
 int cli_unexpected(const char *command, const char *word);
 

@@ -14,6 +14,7 @@ static const char help[] =
 	"      --on               balance again, also what `paxfs groups` has pinned\n"
 	"  -r, --replicas N       keep 1, 3 or 5 copies of each group\n"
 	"  -n, --dry-run          change nothing: show what would move\n"
+	"  -y, --yes              do not ask before a group gets fewer copies\n"
 	"  -w, --wait             show progress until nothing is left to move\n" CLI_CLIENT_HELP;
 
 struct listing {
@@ -101,13 +102,31 @@ static int look_rest(struct steering *s, struct msg *text)
 	return census_at_rest(s->census, true, text) ? CLI_OK : STEERING_GO_ON;
 }
 
+/* --replicas changes the groups that are not pinned, and --on those that are. */
+static int warn_of_fewer(const struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	bool unpins = s->request.op == KV_STEER_BALANCE;
+	uint32_t wanted = unpins ? r->replicas : s->request.number, most = 0;
+	struct msg m;
+
+	for (uint32_t i = 0; i < r->group_count; i++)
+		if (r->groups[i].pinned == unpins && r->groups[i].members.count > most)
+			most = r->groups[i].members.count;
+	if (most <= wanted || s->request.number == 0)
+		return CLI_OK;
+	msg_set(&m, 0, "%sgroups go from %u copies to %u; `paxfs balance --replicas %u` restores them",
+		unpins ? "pinned " : "", most, wanted, most);
+	return steering_warn(s, &m);
+}
+
 static int run(struct steering *s)
 {
 	struct msg m = {""};
 	int rc = CLI_OK;
 
 	if (s->changes && !s->looks)
-		rc = steering_ask(s);
+		rc = warn_of_fewer(s) == CLI_OK ? steering_ask(s) : CLI_FAILED;
 	else if (s->changes && kv_steer_apply(&s->census->roster, &s->census->survey, &s->request, &m))
 		rc = cli_error(CLI_FAILED, "%s", m.text);
 	if (rc == CLI_OK && s->waits)
@@ -144,9 +163,10 @@ int cmd_balance(int argc, char **argv)
 					      {"replicas", required_argument, NULL, 'r'},
 					      {"dry-run", no_argument, NULL, 'n'},
 					      {"wait", no_argument, NULL, 'w'},
+					      {"yes", no_argument, NULL, 'y'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	static const struct steering_command command = {help, longs, "r:nw" CLI_CLIENT_SHORT, option,
+	static const struct steering_command command = {help, longs, "r:nwy" CLI_CLIENT_SHORT, option,
 							words};
 
 	return steering_main(&command, argc, argv);

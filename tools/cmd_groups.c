@@ -14,7 +14,8 @@ static const char help[] =
 	"  lead     makes the member NODE the leader of group ID\n"
 	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n\n"
 	"Both wait for the result. They pin it: the balancer leaves it alone until\n"
-	"`paxfs balance --on`.\n\n" CLI_CLIENT_HELP;
+	"`paxfs balance --on`.\n\n"
+	"  -y, --yes              do not ask before a group gets fewer copies\n" CLI_CLIENT_HELP;
 
 /* ---- the list ---- */
 
@@ -114,13 +115,30 @@ static int look_members(struct steering *s, struct msg *text)
 	return STEERING_GO_ON;
 }
 
+static int warn_of_fewer(const struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	const struct kv_steer *q = &s->request;
+	const struct kv_members *now = q->group < r->group_count ? &r->groups[q->group].members : NULL;
+	char members[MEMBERS_TEXT_SIZE];
+	struct msg m;
+
+	if (!now || q->members.count >= now->count)
+		return CLI_OK;
+	msg_set(&m, 0, "group %u goes from %u copies to %u; `paxfs groups members %u %s` undoes that",
+		q->group, now->count, q->members.count, q->group, members_text(now, members));
+	return steering_warn(s, &m);
+}
+
 static int change(struct steering *s)
 {
 	const struct kv_steer *q = &s->request;
 	bool leads = q->op == KV_STEER_LEAD;
 	char nodes[MEMBERS_TEXT_SIZE];
-	int rc = steering_ask(s);
+	int rc = leads ? CLI_OK : warn_of_fewer(s);
 
+	if (rc == CLI_OK)
+		rc = steering_ask(s);
 	if (rc == CLI_OK)
 		rc = steering_await(s, leads ? look_leader : look_members);
 	if (rc != CLI_OK)
@@ -161,8 +179,8 @@ static int words(struct steering *s, int count, char **word)
 
 int cmd_groups(int argc, char **argv)
 {
-	static const struct option longs[] = {CLI_CLIENT_OPTIONS, {0}};
-	static const struct steering_command command = {help, longs, CLI_CLIENT_SHORT, NULL, words};
+	static const struct option longs[] = {{"yes", no_argument, NULL, 'y'}, CLI_CLIENT_OPTIONS, {0}};
+	static const struct steering_command command = {help, longs, "y" CLI_CLIENT_SHORT, NULL, words};
 
 	return steering_main(&command, argc, argv);
 }

@@ -24,14 +24,9 @@ struct rescue_args {
 
 static int confirm(void)
 {
-	char answer[16];
-
 	if (!isatty(STDIN_FILENO))
 		return cli_error(CLI_FAILED, "nothing was changed: add --yes to accept these losses");
-	fputs("This cannot be undone. Type \"yes\" to give up the dead nodes: ", stderr);
-	if (!fgets(answer, sizeof(answer), stdin) || strcmp(answer, "yes\n") != 0)
-		return cli_error(CLI_FAILED, "nothing was changed");
-	return CLI_OK;
+	return cli_confirm("This cannot be undone. Type \"yes\" to give up the dead nodes: ");
 }
 
 static int carry_out(const struct rescue_args *a, struct kv_rescue *r)

@@ -37,7 +37,8 @@ static int option(const struct steering_command *command, struct steering *s, ch
 
 	s->looks |= c == 'n';
 	s->waits |= c == 'w';
-	if (handled || c == 'n' || c == 'w')
+	s->agreed |= c == 'y';
+	if (handled || c == 'n' || c == 'w' || c == 'y')
 		return handled < 0 ? CLI_USAGE : STEERING_GO_ON;
 	if (c == 'h') {
 		fputs(command->help, stdout);
@@ -100,6 +101,14 @@ static uint64_t deadline_ns(const struct steering *s)
 static int interrupted(void)
 {
 	return cli_error(CLI_FAILED, "interrupted; the store goes on, and the same command waits again");
+}
+
+int steering_warn(const struct steering *s, const struct msg *warning)
+{
+	cli_error(CLI_OK, "warning: %s", warning->text);
+	if (s->agreed || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
+		return CLI_OK;
+	return cli_confirm("Type \"yes\" to delete these copies: ");
 }
 
 int steering_ask(struct steering *s)

@@ -16,6 +16,7 @@ struct steering {
 	bool changes; /* the command line has a request */
 	bool looks;   /* --dry-run, --check */
 	bool waits;   /* --wait */
+	bool agreed;  /* --yes */
 	int (*run)(struct steering *s);
 	void *ctx;
 
@@ -26,7 +27,7 @@ struct steering {
 
 struct steering_command {
 	const char *help;
-	const struct option *longs; /* 'n' sets `looks`, 'w' sets `waits` */
+	const struct option *longs; /* 'n' sets `looks`, 'w' `waits`, 'y' `agreed` */
 	const char *shorts;
 	int (*option)(struct steering *s, int c, const char *arg); /* its others; or NULL */
 	int (*words)(struct steering *s, int count, char **words); /* sets s->run */
@@ -37,6 +38,8 @@ int steering_run(struct steering *s); /* calls s->run in a fiber */
 /* Appends the node ids of "1,2,3" to @ids. False: it is no such list, or there are more than @max. */
 bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count);
 
+/* Before copies are deleted: prints @warning, and asks at a terminal. */
+int steering_warn(const struct steering *s, const struct msg *warning);
 int steering_ask(struct steering *s); /* until the roster has s->request */
 
 /* Refreshes the census until @look returns an exit code. Its @text is the progress, or the failure. */

@@ -38,6 +38,14 @@ test_refusals() {
 	head -c 300K /dev/urandom | tee "$T/random" >"$MNT/d/kept"
 	serve 3
 }
+test_fewer_copies_by_mistake() {
+	for command in 'groups members 0 2' 'balance --replicas 1'; do
+		exits 1 'from 3 copies to 1.*nothing was changed' script -qec "$PAXFS $command" /dev/null <<<no
+	done
+	exits 0 'groups members 0 1,2,3. undoes' px groups members 0 1
+	exits 1 '1 of 3 copies: unpin' px groups
+	px groups members 0 1,2,3
+}
 test_loss() {
 	node_kill 1
 	overwrite "$MNT/page" bad

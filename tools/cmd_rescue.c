@@ -35,6 +35,9 @@ static int carry_out(const struct rescue_args *a, struct kv_rescue *r)
 	int err = kv_rescue_gather(r, &m);
 
 	if (!err) {
+		if (r->doubts.len > 0)
+			fputs("The survivors are halted. This list is final:\n",
+			      a->o.json ? stderr : stdout);
 		rescue_print_doubts(a->o.json ? stderr : stdout, r);
 		err = kv_rescue_finish(r, &m);
 	}
@@ -77,10 +80,9 @@ static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_
 	if (!r->needed && !r->repeated)
 		return cli_error(CLI_FAILED, "every group still has a majority: use `paxfs nodes "
 					     "replace`, which loses nothing");
+	rescue_print_plan(a->o.json ? stderr : stdout, r);
 	if (a->dry_run && a->o.json)
 		rc = rescue_print_json(r, false);
-	else if ((r->needed || a->dry_run) && !(a->o.json && a->yes))
-		rescue_print_plan(a->o.json ? stderr : stdout, r);
 	if (kv_rescue_check(r, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	if (a->dry_run)

@@ -15,14 +15,16 @@ static uint64_t slots_lost(const struct kv_rescue_group *g)
 
 /* ---- text ---- */
 
-static void print_loss(FILE *to, const struct kv_rescue_group *g, uint64_t now_ns)
+static void print_loss(FILE *to, const struct kv_rescue *r, const struct kv_rescue_group *g)
 {
+	const char *least = r->resumed || !r->needed ? "nothing more" : "nothing of its own";
+	uint64_t now_ns = env_wall_ns(r->cfg.env);
 	time_t seconds = (time_t)(g->clock_ns / NS_PER_S);
 	char when[32];
 	struct tm tm;
 
 	if (g->fate != KV_FATE_CUT) {
-		fputs(g->fate == KV_FATE_INTACT ? "nothing" : "ALL ITS DATA", to);
+		fputs(g->fate == KV_FATE_INTACT ? least : "ALL ITS DATA", to);
 		return;
 	}
 	fprintf(to, "changes after slot %" PRIu64, g->kept);
@@ -35,8 +37,9 @@ static void print_loss(FILE *to, const struct kv_rescue_group *g, uint64_t now_n
 
 void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 {
-	if (r->resumed)
-		fputs("An earlier rescue is unfinished. The losses that it showed still apply.\n", to);
+	if (r->resumed || !r->needed)
+		fprintf(to, "An earlier rescue is %s. The losses that it showed still apply,\n"
+			"also to groups that are intact now.\n", r->resumed ? "unfinished" : "finished");
 	fprintf(to, "%5s  %-6s  %-11s  %s\n", "group", "fate", "new members", "may lose");
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		const struct kv_rescue_group *g = &r->groups[i];
@@ -45,10 +48,13 @@ void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 		for (uint32_t k = 0; k < g->members.count; k++)
 			msg_add(&members, "%s%u", k ? "," : "", g->members.ids[k]);
 		fprintf(to, "%5u  %-6s  %-11s  ", i, fates[g->fate], members.text);
-		print_loss(to, g, env_wall_ns(r->cfg.env));
+		print_loss(to, r, g);
 		fputc('\n', to);
 	}
-	fflush(to);
+	if (r->needed)
+		fputs("A transaction of several groups may stay in only some, even in intact ones.\n",
+		      to);
+	rescue_print_doubts(to, r);
 }
 
 void rescue_print_doubts(FILE *to, const struct kv_rescue *r)

@@ -117,7 +117,7 @@ static int complete_log(const struct kv_rescue *r, struct kv_survivor *s, uint32
 }
 
 /* After an unfinished run, a group that seems intact may have been cut by that run. */
-static void keep_doubts(struct kv_rescue *r, struct slice all)
+void rescue__keep_doubts(struct kv_rescue *r, struct slice all)
 {
 	struct kv_doubt x;
 	struct dec d;
@@ -148,7 +148,7 @@ static int gather_group(struct kv_rescue *r, uint32_t group, struct msg *m)
 	if (leaps)
 		rescue__raise(&r->inodes, heir->remains[group].inodes + KV_RESCUE_INODE_LEAP);
 	buf_must(&doubts);
-	keep_doubts(r, buf_slice(&doubts));
+	rescue__keep_doubts(r, buf_slice(&doubts));
 	buf_release(&doubts);
 	RESCUE_FOR_EACH(r, s)
 		if (!err && s != heir && s->remains[group].sound &&
@@ -169,6 +169,7 @@ int kv_rescue_gather(struct kv_rescue *r, struct msg *m)
 		err = halt_all(r, m);
 	if (!err)
 		err = plan_again(r, m);
+	buf_reset(&r->doubts); /* completed logs may have settled those of the survey */
 	for (uint32_t group = 0; !err && group < r->roster.group_count; group++)
 		err = gather_group(r, group, m);
 	return err;

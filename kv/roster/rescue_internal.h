@@ -21,6 +21,7 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 /* Renews s->remains[group]. Appends to @doubts, which may be NULL. */
 int rescue__examine(const struct kv_rescue *r, struct kv_survivor *s, uint32_t group, bool inodes,
 		    struct buf *doubts, struct msg *m);
+void rescue__keep_doubts(struct kv_rescue *r, struct slice all); /* those that a loss may affect */
 int rescue__roll_call(struct kv_rescue *r, struct msg *m); /* finds roster and survivors anew */
 int rescue__take_stock(struct kv_rescue *r, struct msg *m); /* the same, then examines and plans */
 

@@ -262,6 +262,21 @@ int rescue__take_stock(struct kv_rescue *r, struct msg *m)
 	return err;
 }
 
+static int foresee_doubts(struct kv_rescue *r, struct msg *m)
+{
+	struct buf doubts = BUF_INIT;
+	int err = 0;
+
+	RESCUE_FOR_EACH(r, s)
+		for (uint32_t group = 0; !err && group < r->roster.group_count; group++)
+			if (r->groups[group].heir == s->look.node)
+				err = rescue__examine(r, s, group, false, &doubts, m);
+	buf_must(&doubts);
+	rescue__keep_doubts(r, buf_slice(&doubts));
+	buf_release(&doubts);
+	return err;
+}
+
 int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out, struct msg *m)
 {
 	struct kv_rescue *r = *out = mem_must_alloc(sizeof(*r));
@@ -271,6 +286,8 @@ int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out,
 	r->halt.dead = cfg->dead;
 	r->survivors = mem_must_alloc(sizeof(*r->survivors) * NODES_MAX);
 	err = rescue__take_stock(r, m);
+	if (!err && r->needed)
+		err = foresee_doubts(r, m);
 	r->repeated = true;
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++) {
 		r->repeated &= !cfg->dead.has[id] || was_given_up(r, id);

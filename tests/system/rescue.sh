@@ -63,9 +63,10 @@ test_loss() {
 	[ ! -e "$T/data/n1/rescue" ]
 }
 test_killed_and_run_again() {
-	"$PAXFS" rescue --dead 2,3 --yes &
+	"$PAXFS" rescue --dead 2,3 --yes -o json 2>"$T/plan" &
 	until_true 30 test -e "$T/data/n1/rescue"
 	kill -KILL $! || true
+	grep 'cut .*changes after slot' "$T/plan"
 	node_kill 1
 	serve 1
 	exits 0 'paxfs fsck --repair' rescue --dead 2,3 --yes

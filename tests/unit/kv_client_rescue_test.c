@@ -272,6 +272,23 @@ static void rule_07_all_numbers_leap_above_tombstones(void)
 	CHECK_U64_EQ(released.nodes[NODES].id, NODES + 16 + 1);
 }
 
+static void check_one_doubt(void)
+{
+	CHECK_SLICE_EQ(buf_slice(&r->doubts), nodes[1].x.doubts);
+}
+
+static void doubts_show_before_the_operator_confirms(void)
+{
+	struct buf doubt = BUF_INIT;
+
+	kv_doubt_encode(&doubt, &(struct kv_doubt){.client = 12, .sequence = 288});
+	survives(1, 1, "1a")->doubts = buf_slice(&doubt);
+	meanwhile = check_one_doubt;
+	CHECK_OK(rescue());
+	check_one_doubt();
+	buf_release(&doubt);
+}
+
 static void an_empty_group_needs_consent_and_a_sound_node(void)
 {
 	*survives(4, 0, "") = (struct kv_remains){.damaged = true};
@@ -298,6 +315,7 @@ static const struct check_test tests[] = {
 	T(rule_06_a_majority_keeps_its_members),
 	T(rule_06_the_dead_may_have_gone_on_behind_a_stop),
 	T(rule_07_all_numbers_leap_above_tombstones),
+	T(doubts_show_before_the_operator_confirms),
 	T(an_empty_group_needs_consent_and_a_sound_node),
 };
 

@@ -74,7 +74,8 @@ void rescue_print_next_steps(const struct kv_rescue *r)
 {
 	printf("The store is rescued and serves. All earlier sessions are closed. Now:\n"
 	       "  1. Run `paxfs fsck --repair`: lost changes may have left damage.\n"
-	       "  2. Restore the copies: `paxfs node --join %s --data EMPTY_DIR ...`\n",
+	       "  2. Restore the copies: `paxfs node --join %s --data EMPTY_DIR ...`\n"
+	       "  3. If the dead nodes still have their data, wipe them before they boot.\n",
 	       r->survivors[0].look.address);
 }
 

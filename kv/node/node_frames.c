@@ -366,6 +366,7 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 
 	(void)err;
 	HASH_DEL(n->conns, c);
+	kv__rescue_conn_closed(n, c);
 	for (uint32_t i = 0; c->remembered && i < n->group_count; i++) {
 		kv_replica_forget(n->list[i]->replica, c->id);
 		kv__touch(n->list[i]);

@@ -91,6 +91,8 @@ struct node_peer { /* another node of the roster */
 	struct net_peer *net; /* NULL: it is gone, or another node has its address */
 	char recorded[ADDRESS_SIZE_MAX]; /* its address in the roster; a greeting may name a newer one */
 	bool up;
+	struct net_peer *notice; /* tells a program of level 1 that a rescue gave it up; or NULL */
+	uint64_t notice_conn;	 /* it lasts as long as this incoming connection */
 	bool called, alive;   /* for a rescue: its answer is due; it has answered, and may vote */
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
@@ -342,6 +344,8 @@ int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h); /* ERR_STALE, E
 /* The token of @roster, or 0. Fences this node if it has missed that rescue. */
 uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster);
 bool kv__rescue_admits(struct kv_node *n, struct slice roster); /* meets it, too */
+void kv__rescue_dismiss(struct kv_node *n, const struct node_conn *c, uint32_t node); /* @c is shunned */
+void kv__rescue_conn_closed(struct kv_node *n, const struct node_conn *c);
 void kv__rescue_hear(struct node_peer *p, struct slice answer); /* to KV_REPORT */
 bool kv__rescue_shuns(struct kv_node *n, struct node_conn *c);	/* at its greeting */
 void kv__rescue_greet_anew(struct kv_node *n);

@@ -225,6 +225,7 @@ void kv__peers_free(struct kv_node *n)
 {
 	for (uint32_t i = 0; i < n->peer_count; i++) {
 		disconnect(n->peers[i]);
+		net_peer_free(n->peers[i]->notice);
 		mem_free(n->peers[i]->acks);
 		mem_free(n->peers[i]);
 	}

@@ -309,6 +309,7 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		return;
 	}
 	if (memcmp(h.cluster, n->layout.cluster, KV_CLUSTER_ID_SIZE) == 0 && kv__rescue_shuns(n, c)) {
+		kv__rescue_dismiss(n, c, h.from);
 		kv_hello_release(&h);
 		return;
 	}

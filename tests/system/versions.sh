@@ -171,6 +171,9 @@ test_two_of_three_lost() {
 	kill_node 1
 	serve 1 --listen "${EP%%,*}"
 	px rescue --dead 2,3 --yes
+	PAXFS=$OLD serve 2 --id 2 --listen "$(cut -d, -f2 <<<"$EP")"
+	until_true 30 test -e "$T/data/n2/fenced"
+	node_kill 2
 	exits 0 'level 2 is in force' px upgrade
 	diff -r "$SOURCES/init" "$MNT/init"
 	px fsck --repair || px fsck

@@ -31,6 +31,9 @@ struct kv_memory {
 	const char *addresses;		     /* asked after the endpoints; may be "" */
 	uint8_t cluster[KV_CLUSTER_ID_SIZE]; /* their answers count only if they are of this one */
 	void (*learn)(struct kv_memory *m, const struct kv_layout *l); /* each new one; must not block */
+	/* ERR_UNREACHABLE, with @why: @l is from before a rescue that it knows of. */
+	int (*check)(struct kv_memory *m, const struct kv_layout *l, struct msg *why);
+	void (*used)(struct kv_memory *m); /* `addresses` have led to the store, and no endpoint */
 };
 
 struct kv_client_config {

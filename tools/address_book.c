@@ -1,5 +1,6 @@
 #include "tools/address_book.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -10,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "tools/cluster_init.h"
@@ -21,11 +23,12 @@ struct address_book {
 	struct kv_memory memory; /* as it was read */
 	char *endpoints, *dir, *read;
 	char name[16];
+	bool told_use;
 
 	/* as it was read or last written */
 	char cluster[33];
 	uint64_t version;
-	char *addresses; /* "": there is no file */
+	char *addresses;
 
 	pthread_t thread;
 	bool has_thread;
@@ -194,23 +197,84 @@ static void learn(struct kv_memory *m, const struct kv_layout *l)
 {
 	struct address_book *b = container_of(m, struct address_book, memory);
 	char cluster[33], *addresses;
-	bool same;
+	bool same, needed;
 
 	cluster_id_text(l->cluster, cluster);
 	same = strcmp(cluster, b->cluster) == 0;
 	if (same && l->version <= b->version)
 		return;
 	addresses = other_addresses(b, l);
-	if (addresses[0] && (!same || strcmp(addresses, b->addresses) != 0))
+	needed = addresses[0] || KV_CLUSTER_NUMBER(l->version) > 0;
+	if (needed && (!same || strcmp(addresses, b->addresses) != 0 ||
+		       KV_CLUSTER_NUMBER(l->version) != KV_CLUSTER_NUMBER(b->version)))
 		write_soon(b, mem_must_printf("%s\n%s %" PRIu64 " %s\n", b->endpoints, cluster,
 					      l->version, addresses));
-	else if (!addresses[0] && b->addresses[0])
+	else if (!needed && (b->addresses[0] || KV_CLUSTER_NUMBER(b->version) > 0))
 		write_soon(b, mem_must_strdup(""));
 	memcpy(b->cluster, cluster, sizeof(cluster));
 	b->version = l->version;
 	mem_free(b->addresses);
 	b->addresses = addresses;
 }
+
+static int check(struct kv_memory *m, const struct kv_layout *l, struct msg *why)
+{
+	const struct address_book *b = container_of(m, struct address_book, memory);
+	char cluster[33];
+
+	cluster_id_text(l->cluster, cluster);
+	if (strcmp(cluster, b->cluster) != 0 ||
+	    KV_CLUSTER_NUMBER(l->version) >= KV_CLUSTER_NUMBER(b->version))
+		return 0;
+	return msg_set(why, ERR_UNREACHABLE,
+		       "only nodes from before a rescue answer: stop them; if you have restored a "
+		       "backup, remove %s/%s", b->dir, b->name);
+}
+
+static void used(struct kv_memory *m)
+{
+	struct address_book *b = container_of(m, struct address_book, memory);
+
+	if (!b->told_use)
+		cli_error(CLI_OK, "the store is not at %s: using %s, remembered in %s/%s", b->endpoints,
+			  m->addresses, b->dir, b->name);
+	b->told_use = true;
+}
+
+/* ---- forgetting ---- */
+
+static bool is_about(int dir, const char *name, const char *endpoints)
+{
+	char *text = mem_must_alloc(FILE_MAX + 1), *rest = text, *item;
+	int fd = open_own(dir, name, O_RDONLY);
+	bool found = false;
+
+	if (fd >= 0 && read(fd, text, FILE_MAX) > 0)
+		text[strcspn(text, "\n")] = '\0';
+	while (!found && (item = strsep(&rest, ",")) != NULL)
+		found = *item && is_listed(endpoints, item);
+	if (fd >= 0)
+		close(fd);
+	mem_free(text);
+	return found;
+}
+
+void address_book_forget(const char *endpoints)
+{
+	char *path = choose_dir();
+	DIR *dir = path ? opendir(path) : NULL;
+
+	mem_free(path);
+	if (!dir)
+		return;
+	for (const struct dirent *e; (e = readdir(dir)) != NULL;)
+		if (strspn(e->d_name, "0123456789abcdef") == 8 && !e->d_name[8] &&
+		    is_about(dirfd(dir), e->d_name, endpoints))
+			(void)unlinkat(dirfd(dir), e->d_name, 0);
+	closedir(dir);
+}
+
+/* ---- opening ---- */
 
 struct kv_memory *address_book_open(const char *endpoints)
 {
@@ -220,7 +284,7 @@ struct kv_memory *address_book_open(const char *endpoints)
 	if (!dir)
 		return NULL;
 	b = mem_must_alloc(sizeof(*b));
-	b->memory = (struct kv_memory){.addresses = "", .learn = learn};
+	b->memory = (struct kv_memory){.addresses = "", .learn = learn, .check = check, .used = used};
 	b->endpoints = mem_must_strdup(endpoints);
 	b->dir = dir;
 	snprintf(b->name, sizeof(b->name), "%08x", crc32c(0, endpoints, strlen(endpoints)));

@@ -8,6 +8,7 @@
 #include "kv/roster/steer.h"
 #include "kv/wire.h"
 #include "tools/cluster_init.h"
+#include "tools/address_book.h"
 #include "tools/patience.h"
 
 struct identity {
@@ -302,6 +303,8 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 		err = first ? fetch_layout(&r, first) : make_layout(&r);
 	if (err)
 		goto out_nodes;
+	if (!first)
+		address_book_forget(endpoints);
 	if (r.layout.version == KV_ROSTER_BORN)
 		err = tell_all(&r);
 	if (!err)

@@ -51,6 +51,7 @@ static int carry_out(const struct rescue_args *a, struct kv_rescue *r)
 static int ensure_root(struct cli_session *s, const struct kv_rescue *r)
 {
 	struct kv_client_config cfg = {.endpoints = r->survivors[0].address,
+				       .memory = s->memory, /* it learns the cluster number */
 				       .transport = s->transport,
 				       .env = r->cfg.env,
 				       .fibers = loop_fibers(s->loop),

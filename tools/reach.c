@@ -66,6 +66,8 @@ static int ask_layout(const struct reach_way *w, const char *addresses, const ui
 	err = asking_run(&a);
 	if (!err)
 		err = take_layout(&a, cluster, out, m);
+	if (!err && w->memory && (err = w->memory->check(w->memory, out, m)) != 0)
+		kv_layout_release(out);
 	asking_release(&a);
 	return err;
 }
@@ -76,8 +78,10 @@ int reach_layout(const struct reach_way *w, struct kv_layout *out, struct msg *m
 	int err = ask_layout(w, w->endpoints, NULL, out, m);
 
 	if (err && err != ERR_INTERRUPTED && known &&
-	    ask_layout(w, known->addresses, known->cluster, out, NULL) == 0)
+	    ask_layout(w, known->addresses, known->cluster, out, NULL) == 0) {
+		known->used(known);
 		err = 0;
+	}
 	if (!err && known)
 		known->learn(known, out);
 	return err;

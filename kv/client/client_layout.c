@@ -68,31 +68,42 @@ static void map_address(struct kv_client *c, char out[ADDRESS_SIZE_MAX])
 				       : c->layout.nodes[i - c->endpoint_count].address);
 }
 
+static int try_next_address(struct kv_client *c, uint64_t deadline_ns, struct msg *m)
+{
+	struct kv_memory *known = c->cfg.memory;
+	bool remembered = known && c->endpoint_next % c->endpoint_count >= c->endpoints_given;
+	char address[ADDRESS_SIZE_MAX];
+	struct kv_layout l;
+	int err;
+
+	map_address(c, address);
+	err = fetch_layout(c, address, deadline_ns, &l);
+	if (err)
+		return msg_set(m, err, "%s: %s", address, err_text(err));
+	if (remembered && memcmp(l.cluster, known->cluster, sizeof(l.cluster)) != 0)
+		err = msg_set(m, ERR_UNREACHABLE, "%s: %s", address, err_text(ERR_UNREACHABLE));
+	else if (known)
+		err = known->check(known, &l, m);
+	if (err) {
+		kv_layout_release(&l);
+		return err;
+	}
+	if (remembered)
+		known->used(known);
+	adopt_layout(c, &l);
+	return 0;
+}
+
 int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg *m)
 {
 	uint64_t backoff = BACKOFF_NS_MIN;
-	struct kv_layout l;
 	unsigned tried = 0;
 	int err;
 
 	c->stats.map_refreshes++;
 	for (;;) {
-		bool given = c->endpoint_next % c->endpoint_count < c->endpoints_given;
-		char address[ADDRESS_SIZE_MAX];
-
-		map_address(c, address);
-		err = fetch_layout(c, address, deadline_ns, &l);
-		if (!err && !given &&
-		    memcmp(l.cluster, c->cfg.memory->cluster, sizeof(l.cluster)) != 0) {
-			kv_layout_release(&l);
-			err = ERR_UNREACHABLE;
-		}
-		if (!err) {
-			adopt_layout(c, &l);
-			return 0;
-		}
-		msg_set(m, err, "%s: %s", address, err_text(err));
-		if (err == ERR_INTERRUPTED)
+		err = try_next_address(c, deadline_ns, m);
+		if (!err || err == ERR_INTERRUPTED)
 			return err;
 		tried++;
 		if (err == ERR_NOT_READY && tried >= c->endpoint_count)

@@ -88,8 +88,12 @@ test_the_mount_goes_on() {
 	umount "$MNT2"
 }
 test_the_dead_return() {
+	node_kill 1
 	serve 2
 	serve 3
+	exits 3 "before a rescue.*remove $PAXFS_CACHE_DIR/" px nodes
+	exits 3 'before a rescue' px get -t 0.3 page
+	serve 1
 	until_true 30 test -e "$T/data/n2/fenced" -a -e "$T/data/n3/fenced"
 	[ "$(px get page)" = new ]
 	holds groups 'all(.groups[]; .members == [1])'
@@ -101,7 +105,10 @@ test_the_copies_come_back() {
 		serve $node --join "$(at 1)"
 	done
 	soon all_on 1,20,21
+	px nodes -e "$(at 1)"
 	node_kill 1
+	exits 0 'remembered in' px get -e "$(at 1)" page
+	exits 1 'remembered in' px nodes -e "$(at 1)"
 	uncache "$MNT/d/kept"
 	cmp "$T/random" "$MNT/d/kept"
 	umount "$MNT"
@@ -111,6 +118,7 @@ test_groups_without_a_survivor() {
 	node_kill 3
 	rm -r "$T/data"
 	three_nodes 1
+	[ -z "$(ls "$PAXFS_CACHE_DIR")" ]
 	mkdir "$MNT"/d{1..12}
 	echo kept | tee "$MNT"/d{1..12}/f
 	umount "$MNT"

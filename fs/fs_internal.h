@@ -130,6 +130,8 @@ struct fs {
 	struct fs_backend b;
 	struct fs_options o;
 	uint8_t hash_key[16];
+	uint32_t rescues, rescues_checked; /* the key is in doubt while they differ */
+	bool replaced;			   /* a rescue has lost the file system that was opened */
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
 	uint64_t epoch; /* how many sessions of this mount have ended */
 	struct fs_hints hints;
@@ -367,6 +369,7 @@ void fs__node_unlock(struct fs_node *n);
 
 /* The client's session ended: @now has taken the place of @was, with so many @calls under way. */
 void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t calls);
+int fs__check_system(struct fs *fs); /* ERR_STALE: it is replaced. Blocks only after a rescue. */
 void fs__rescued(struct fs *fs); /* before that, if the store may have gone back in time */
 int fs__session_confirm(struct fs *fs);
 /* Were locks of it lost since then? A call that began before must not change what they protected. */

@@ -58,6 +58,9 @@ int fs__op_exec(struct fs_op *op)
 
 	if (fs->abandoned)
 		return ERR_INTERRUPTED;
+	err = fs__check_system(fs);
+	if (err)
+		return err;
 	if (op->guard && fs__locks_lost(fs, op->guard, op->epoch))
 		return ERR_LOCK_LOST;
 	if (op->session && op->session != fs->b.session)

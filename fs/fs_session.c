@@ -224,10 +224,44 @@ void fs__rescued(struct fs *fs)
 		fs__ahead_drop(f);
 	if (fs->counts)
 		memset(fs->counts, 0, sizeof(*fs->counts) * FS_BLOCK_COUNTS);
+	fs->rescues++;
 	fs->pool.next = fs->pool.end;
 	fs->pool.spare_next = fs->pool.spare_end;
 	if (fs->o.rescued)
 		fs->o.rescued(fs->o.session_ctx);
+}
+
+/* A new root comes with a new hash key. Nobody would find names that are made with the old one. */
+static int compare_system(struct fs *fs)
+{
+	uint32_t rescues = fs->rescues;
+	uint64_t epoch = fs->epoch;
+	struct fs_system sys;
+	struct fs_key k;
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, fs);
+	fs__key_system(&k);
+	txn_get(&op.m, fs__key_slice(&k));
+	err = txn_exec(fs->b.executor, &op.m, &op.r);
+	if (!err) {
+		fs->replaced |= fs__op_value(&op, 0)->status != 0 ||
+				fs__system_decode(fs__op_value(&op, 0)->value, &sys) != 0 ||
+				memcmp(sys.hash_key, fs->hash_key, sizeof(sys.hash_key)) != 0;
+		fs->rescues_checked = rescues;
+	}
+	fs__op_end(&op);
+	return err == ERR_SESSION && fs->epoch != epoch ? 0 : err;
+}
+
+int fs__check_system(struct fs *fs)
+{
+	int err = 0;
+
+	while (!err && fs->rescues_checked != fs->rescues)
+		err = compare_system(fs);
+	return fs->replaced ? ERR_STALE : err;
 }
 
 void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t calls)

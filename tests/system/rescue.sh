@@ -121,11 +121,12 @@ test_groups_without_a_survivor() {
 	[ -z "$(ls "$PAXFS_CACHE_DIR")" ]
 	mkdir "$MNT"/d{1..12}
 	echo kept | tee "$MNT"/d{1..12}/f
-	umount "$MNT"
 	dead=$(leader_of 0),$(leader_of 1) # meta, and the root directory
 	for node in ${dead/,/ }; do node_kill "$node"; done
 	exits 1 'ALL ITS DATA.*with --empty 0,1' rescue --dead "$dead" --empty 1 --yes
 	exits 0 'root directory was lost' rescue --dead "$dead" --empty 0,1 --yes
+	exits 1 'Stale file handle' timeout 30 mkdir "$MNT/new"
+	umount "$MNT"
 	repaired
 	px mount "$EP" "$MNT"
 	grep -r kept "$MNT/lost+found"

@@ -59,7 +59,7 @@ static int plan_nodes(struct steering *s)
 	while (rc == CLI_OK && store->node_count < g->nodes) {
 		if (++id == NODES_MAX)
 			return cli_error(CLI_FAILED, "this store has used all node ids");
-		if (!kv_roster_node(r, id))
+		if (id > r->rescue.last_id && !kv_roster_node(r, id))
 			store->nodes[store->node_count++] = (struct local_node){.id = id};
 	}
 	return rc;

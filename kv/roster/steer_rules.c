@@ -82,6 +82,11 @@ static int join(const struct request *x)
 			       "an empty directory and without --id to join as a new node", id);
 	if (x->survey->of[id] && x->survey->of[id]->boot != q->boot)
 		return msg_set(x->m, ERR_BUSY, "another process runs as node %u: stop one of them", id);
+	if (!n && id <= x->roster->rescue.last_id)
+		return msg_set(x->m, ERR_IDENTITY,
+			       "a node from before the rescue may have the id %u: start with an empty "
+			       "directory, and without --id or with one above %u", id,
+			       x->roster->rescue.last_id);
 	if (!n) {
 		err = take_address(x, id);
 		if (err)

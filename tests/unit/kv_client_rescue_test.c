@@ -270,6 +270,8 @@ static void rule_07_all_numbers_leap_above_tombstones(void)
 	CHECK_U64_EQ(founding.inodes, 5000 + KV_RESCUE_INODE_LEAP);
 	CHECK_OK(kv_steer_apply(&released, &nobody, &join, NULL));
 	CHECK_U64_EQ(released.nodes[NODES].id, NODES + 16 + 1);
+	join = (struct kv_steer){KV_STEER_JOIN, .node = NODES + 16, .birth = 78, .address = "7"};
+	CHECK_ERR(kv_steer_apply(&released, &nobody, &join, NULL), ERR_IDENTITY);
 }
 
 static void check_one_doubt(void)

@@ -131,4 +131,21 @@ test_groups_without_a_survivor() {
 	px mount "$EP" "$MNT"
 	grep -r kept "$MNT/lost+found"
 }
+test_a_local_store_twice() {
+	umount "$MNT"
+	for node in 1 2 3; do node_kill $node || true; done
+	rm -r "$T/data"
+	store_up 3 1
+	echo kept >"$MNT/f"
+	for dead in '1 2' '3 20'; do
+		for node in $dead; do kill_node "$node"; done
+		rm -r "$T/data/n${dead% *}" # the other one returns
+		rescue -e "$EP" --dead "${dead/ /,}" --yes
+		[ "$dead" != '1 2' ] || exits 0 'is up: 1 node' px local up --data "$T/data"
+		exits 0 'is up: 3 nodes' px local grow --data "$T/data"
+		endpoints
+	done
+	PAXFS_ENDPOINTS=$EP all_on 21,38,39
+	[ "$(cat "$MNT/f")" = kept ]
+}
 run_tests

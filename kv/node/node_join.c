@@ -104,6 +104,15 @@ static void complete_init(struct join *j, const char *address, struct slice byte
 		complain(j, &m);
 }
 
+/* A connection alone proves nothing: a blank node may listen at its former address. */
+static bool is_found(const struct node_peer *p)
+{
+	for (const struct node_conn *c = p->node->conns; p->up && c; c = c->hh.next)
+		if (c->peer == p->id)
+			return true;
+	return false;
+}
+
 static void meet(struct join *j, const char *address, struct slice bytes)
 {
 	struct node_peer *p;
@@ -118,7 +127,7 @@ static void meet(struct join *j, const char *address, struct slice bytes)
 			"%s belongs to another cluster than %s: correct --join, or use an empty "
 			"directory", address, j->node->dir.path);
 		complain(j, &m);
-	} else if (r.group_count > 0 && p && !p->up) {
+	} else if (r.group_count > 0 && p && !is_found(p)) {
 		kv__peer_move(p, address);
 	}
 	kv_report_release(&r);

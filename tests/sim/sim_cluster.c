@@ -236,6 +236,14 @@ struct sim_node *sim_node_any(void)
 	return n;
 }
 
+/* It joined so shortly before a disaster that the rescued roster lacks it. */
+static bool is_left_out(const struct sim_node *n)
+{
+	uint32_t leader = n->kv && n->kv->fenced ? sim_cluster_leader(0) : 0;
+
+	return leader && !kv_roster_node(&sim_cluster.nodes[leader].kv->roster, n->kv->cfg.id);
+}
+
 bool sim_node_belongs(const struct sim_node *n)
 {
 	const struct kv_roster *r = sim_roster();
@@ -244,7 +252,7 @@ bool sim_node_belongs(const struct sim_node *n)
 	for (const struct kv_roster_node *o = r->nodes; o < r->nodes + r->node_count; o++)
 		if (o->state == KV_NODE_GONE && (o->id == self.id || o->birth == self.birth))
 			return false;
-	return !n->spare && !n->usurps;
+	return !n->spare && !n->usurps && !is_left_out(n);
 }
 
 bool sim_node_all_up(void)

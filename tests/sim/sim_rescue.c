@@ -246,6 +246,8 @@ static bool has_regrown(void)
 		uint32_t id = sim_node_identity(n).id;
 		const struct kv_roster_node *listed = r ? kv_roster_node(r, id) : NULL;
 
+		if (r && !listed && n->kv && n->kv->fenced)
+			continue; /* no other survivor had heard of it */
 		if (!listed || !sim_node_well(n) || r->level != KV_LEVEL)
 			return false;
 		if (plot.doomed[n->id] && kv_roster_node(sim_roster(), id))

@@ -161,7 +161,9 @@ static void begin(void)
 
 static void end(void)
 {
-	CHECK_TRUE(kvf_wait(&f, has_counted, &(uint64_t){writer.count}));
+	uint64_t count = writer.count;
+
+	CHECK_TRUE(kvf_wait(&f, has_counted, &count));
 	kv_client_close(writer.client);
 	kv_roster_release(&roster);
 }

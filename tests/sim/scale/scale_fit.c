@@ -18,8 +18,10 @@ static bool parse_row(char *line, struct scale_row *out)
 {
 	double v[COLUMNS];
 	uint32_t n = 0;
+	char *rest;
 
-	for (char *word = strtok(line, " \n"); word && n < COLUMNS; word = strtok(NULL, " \n"))
+	for (char *word = strtok_r(line, " \n", &rest); word && n < COLUMNS;
+	     word = strtok_r(NULL, " \n", &rest))
 		v[n++] = strcmp(word, "get") == 0 ? 1 : strtod(word, NULL);
 	if (n < COLUMNS || (v[0] != 1 && v[0] != 3) || v[5] <= 0 || v[16] > FOREIGN_CORES_MAX)
 		return false;

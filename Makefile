@@ -22,13 +22,16 @@ WARN := -std=c11 -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing
 	-Wformat=2 -Wundef -Wcast-align -Wlogical-op -Wduplicated-cond -Wnull-dereference \
 	-Wimplicit-fallthrough=5 -Werror
 CPPFLAGS += -I. -D_GNU_SOURCE -MMD -MP -DFUSE_USE_VERSION=314
-CFLAGS += $(OPT) $(WARN) -fno-omit-frame-pointer $(SAN)
+# Sanitizers have checks of their own, and FORTIFY needs the optimiser.
+HARDEN := -fPIE -fstack-protector-strong -fstack-clash-protection \
+	$(if $(SAN)$(filter -O0,$(OPT)),,-D_FORTIFY_SOURCE=2)
+CFLAGS += $(OPT) $(WARN) $(HARDEN) -fno-omit-frame-pointer $(SAN)
 CONVERSION := -Wconversion
-LDFLAGS += $(SAN) -Wl,--as-needed
+LDFLAGS += $(SAN) -pie -Wl,--as-needed,-z,relro,-z,now,-z,noexecstack
 
 FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isystem /g')
 LIBS_base := -lmsgpackc -lbsd
-LIBS_net := -luv
+LIBS_net := -luv -lssl
 LIBS_kv := -lrocksdb
 LIBS_mount := $(shell pkg-config --libs fuse3 2>/dev/null)
 LIBS_tools := -ljansson
@@ -38,19 +41,19 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
 FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/node fs mount
 ROOMS_fs := fs/*/*.c
-ROOMS_kv := kv/roster/*.c
+ROOMS_kv := kv/roster/*.c kv/access/*.c
 DEPS_base :=
 DEPS_net := base
 DEPS_wal := base
 DEPS_consensus := base
 DEPS_txn := base
-DEPS_kv := txn base
+DEPS_kv := txn net base
 DEPS_kv_client := kv txn net base
 DEPS_kv_engine := base
-DEPS_kv_node := kv kv_engine txn consensus wal net base
+DEPS_kv_node := kv_client kv kv_engine txn consensus wal net base
 DEPS_fs := kv_client kv txn net base
 DEPS_mount := fs $(DEPS_fs)
-DEPS_tools := mount fs kv_client kv_node $(DEPS_kv_node)
+DEPS_tools := mount fs kv_node $(DEPS_kv_node)
 
 define FOLDER_rules
 SRC_$(2) := $$(wildcard $(1)/*.c $$(ROOMS_$(2)))
@@ -113,8 +116,6 @@ test_folder = $(or $(strip $(foreach f,kv_client kv_engine,$(if $(filter $(f)_%,
 .SECONDEXPANSION:
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call libs_of,$$(call test_folder,$$*))
 	$(call LINK,-lcunit)
-# Scenarios have nodes and clients.
-$(filter $(BUILD)/tests/scenario/kv_%,$(TEST_BIN)): $(BUILD)/libkv_client.a
 
 # What a folder of tests or docs adds: rules of its own, beside what they build.
 -include $(wildcard tests/*/*.mk docs/*/*.mk)

@@ -32,6 +32,7 @@
 	X(UNREACHABLE, 43, "unreachable")                                                          \
 	X(ADDR_IN_USE, 44, "address is in use")                                                    \
 	X(REFUSED, 45, "connection refused: no node listens there")                                \
+	X(UNTRUSTED, 46, "the other end is not the node that was expected")                        \
 	/* groups and shards */                                                                    \
 	X(NOT_LEADER, 60, "this replica is not the leader")                                        \
 	X(WRONG_SHARD, 61, "this group does not own that key")                                     \

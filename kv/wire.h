@@ -53,6 +53,16 @@ enum kv_frame {
 	KV_PAPERS = 33, /* no body -> kv_papers, as this node knows them */
 	KV_STEER = 34,	/* kv_steer, to the leader of group 0 -> kv_papers */
 	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
+
+	/* access control (docs/access.md); bodies: kv/access/access_wire.h */
+	KV_WHO = 36,	 /* no body -> the door, and the caller's role */
+	KV_PRESENT = 37, /* a mount names its key and session to a store that is not closed */
+	KV_VISITORS = 38, /* no body -> who is connected, and what each has presented */
+	KV_ENROL = 39,	 /* the cluster's key */
+	KV_SECRET = 40,	 /* no body -> the cluster's key */
+	KV_CLAIM = 41,	 /* a token's secret */
+	KV_ACCESS = 42,	 /* grant, revoke or close, to the leader of group 0 */
+	KV_FILE = 43,	 /* a user's file call */
 };
 
 struct kv_envelope {

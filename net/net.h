@@ -25,6 +25,7 @@
 #define NET_CALLS_MAX	     65536u /* in flight, per peer */
 #define NET_CONNS_MAX	     16384u /* open, per listener */
 
+struct net_guard;
 struct net_conn; /* one established connection, either side */
 
 struct net_frame {
@@ -41,6 +42,7 @@ struct net_handler {
 	void (*on_open)(void *ctx, struct net_conn *c);             /* may be NULL */
 	void (*on_frame)(void *ctx, struct net_conn *c, const struct net_frame *f);
 	void (*on_close)(void *ctx, struct net_conn *c, int err);   /* may be NULL; c dies after */
+	struct net_guard *guard; /* net/guard.h; borrowed. NULL: plaintext, with whoever is there */
 };
 
 /* Sends one frame; the body is the concatenation of @n parts, copied. Frames of one turn of the

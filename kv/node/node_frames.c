@@ -353,6 +353,7 @@ static void on_open(void *ctx, struct net_conn *net)
 	struct node_conn *c = mem_must_alloc(sizeof(*c));
 
 	c->net = net;
+	c->identity.role = KV_ROLE_NODE;
 	c->id = net_conn_id(net);
 	c->layout_told = n->layout.version;
 	net_conn_set_user(net, c);

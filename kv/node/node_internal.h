@@ -37,6 +37,7 @@ struct snapshot_source;
 struct node_conn { /* an incoming connection */
 	uint64_t id;
 	struct net_conn *net;
+	struct kv_identity identity;
 	uint32_t peer;	  /* the node that said HELLO on it; 0: none did */
 	uint64_t boot;	  /* of that node, then */
 	struct buf hello; /* said before this node was initialised */

@@ -4,6 +4,7 @@
 #define PAXFS_KV_ROSTER_H
 
 #include "base/codec.h"
+#include "kv/access/access.h"
 #include "kv/layout.h"
 
 #define KV_LEVEL      2u  /* the highest that this program speaks */
@@ -73,6 +74,7 @@ struct kv_roster {
 		uint64_t epoch;	  /* a replica of a lower one takes part in nothing */
 		uint32_t last_id; /* lost nodes may have the ids up to here */
 	} rescue;
+	struct kv_access access;
 };
 
 void kv_roster_of_birth(struct kv_roster *out, const struct kv_layout *birth);

@@ -1,0 +1,71 @@
+/* Who may use a store: the part of the roster that lists keys and roles (docs/access.md). Pure. */
+#ifndef PAXFS_KV_ACCESS_H
+#define PAXFS_KV_ACCESS_H
+
+#include "base/codec.h"
+#include "net/key.h"
+
+#define KV_MEMBERS_OF_MAX   32u	 /* further groups of a user's key */
+#define KV_ACCESS_NAME_SIZE 64u	 /* NUL included */
+#define KV_PREFIX_SIZE	    256u /* NUL included */
+#define KV_PASSES_MAX	    4096u
+#define KV_PASS_NUMBER_MAX  99999u /* in a cluster's life */
+#define KV_NO_UID	    UINT32_MAX
+
+enum kv_role { /* each may do what those above may, but only users make file calls */
+	KV_ROLE_NONE,
+	KV_ROLE_USER,
+	KV_ROLE_READER, /* a read-only mount */
+	KV_ROLE_MOUNT,
+	KV_ROLE_ADMIN,
+	KV_ROLE_NODE,
+};
+
+enum kv_door { KV_DOOR_OPEN, KV_DOOR_LOCAL, KV_DOOR_CLOSED };
+
+struct kv_export { /* as whom, and where, a key with KV_ROLE_USER makes file calls */
+	uint32_t uid, gid; /* KV_NO_UID: the key is a machine's, and each call names its user */
+	uint32_t groups[KV_MEMBERS_OF_MAX], group_count;
+	bool root_squash, read_only;
+	char prefix[KV_PREFIX_SIZE]; /* the directory that is its top; "": the store's */
+};
+
+enum kv_pass_state {
+	KV_PASS_OFFERED, /* a token that nobody has shown yet */
+	KV_PASS_VALID,
+	KV_PASS_REVOKED,
+};
+
+struct kv_pass { /* one line of `paxfs access ls` */
+	uint32_t number; /* from 1, never given twice */
+	enum kv_pass_state state;
+	enum kv_role role;
+	struct net_public key;	 /* none while it is offered */
+	struct net_public token; /* net_secret_public() of its token; or none */
+	char name[KV_ACCESS_NAME_SIZE];
+	struct kv_export export;
+};
+
+struct kv_adopted { /* a session from before `access close`, and the pass of its mount */
+	uint64_t client;
+	uint32_t pass;
+};
+
+struct kv_access { /* zeros: an open store */
+	enum kv_door door;
+	bool has_owner; /* `local up` has made the store */
+	uint32_t owner;
+	struct net_public cluster; /* CLOSED */
+	uint32_t last_number;
+	struct kv_pass *passes; /* by number */
+	uint32_t pass_count;
+	struct kv_adopted *adopted;
+	uint32_t adopted_count;
+};
+
+struct kv_identity { /* of a connection */
+	enum kv_role role;
+	uint32_t pass; /* its number; 0: nodes, local users, and everybody in an open store */
+};
+
+#endif

@@ -180,6 +180,8 @@ void wal__space_tend(struct wal *w); /* sees to a spare */
 bool wal__space_short(struct wal *w);		     /* little is left to be written to */
 bool wal__space_present(struct wal *w, uint64_t bytes); /* in segments that are there */
 bool wal__space_takes(struct wal *w, uint64_t bytes);	/* or in those that can be made */
+/* Existing files can hold @bytes of records, if these use most of the margin. */
+bool wal__space_barely(struct wal *w, uint64_t bytes);
 void wal__space_count(void *ctx, const struct wal_place *at, bool live); /* for the index */
 
 /* wal_rewrite.c: moves live records out of segments that hold few. Owner. */

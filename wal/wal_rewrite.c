@@ -39,6 +39,13 @@ static bool has_few(const struct wal *w, const struct wal_segment *s)
 	return s->live_bytes <= w->segment_size / LIVE_SHARE;
 }
 
+/* A small move may use the margin: it gives a segment back, and may be a full log's only way out. */
+static bool has_room_for(struct wal *w, const struct wal_segment *s)
+{
+	return (has_few(w, s) && wal__space_barely(w, s->live_bytes)) ||
+	       wal__space_takes(w, s->live_bytes);
+}
+
 static bool pays_near_the_limit(struct wal *w, const struct wal_segment *s)
 {
 	return s->live_bytes <= w->segment_size - w->segment_size / PRESSED_GAIN &&
@@ -64,7 +71,7 @@ static struct wal_segment *victim_find(struct wal *w)
 	if (best == NULL)
 		return NULL;
 	if (sealed >= SEALED_MIN && live * 2 <= sealed * w->segment_size && has_few(w, best))
-		return best;
+		return has_room_for(w, best) ? best : NULL;
 	return pays_near_the_limit(w, best) ? best : NULL;
 }
 
@@ -164,7 +171,7 @@ void wal__rewrite_tend(struct wal *w)
 	if (load == WAL_LOAD_IDLE || load == WAL_LOAD_RUNNING)
 		return;
 	CHECK(s != NULL);
-	fits = has_few(w, s) || wal__space_takes(w, s->live_bytes); /* still */
+	fits = has_room_for(w, s); /* still */
 	if (load == WAL_LOAD_DONE && fits)
 		rewrite(w, s);
 	if (s->live_count > 0 && (fits || load == WAL_LOAD_FAILED)) {

@@ -225,15 +225,28 @@ bool wal__space_short(struct wal *w)
 	return n < SEGMENTS_SHORT;
 }
 
-bool wal__space_present(struct wal *w, uint64_t bytes)
+static bool is_present(struct wal *w, uint64_t want)
 {
-	uint64_t want = bytes + w->segment_size / TAKE_MARGIN;
 	bool enough;
 
 	wal__lock(w);
 	enough = present_room(w, want, false) >= want;
 	wal__unlock(w);
 	return enough;
+}
+
+bool wal__space_present(struct wal *w, uint64_t bytes)
+{
+	return is_present(w, bytes + w->segment_size / TAKE_MARGIN);
+}
+
+/* Each unit is padded to a block, and any two in a row hold more than `unit_max`. One more unit's worth
+ * stays for promises and marks. */
+bool wal__space_barely(struct wal *w, uint64_t bytes)
+{
+	uint64_t units = 2 * bytes / w->unit_max + 2;
+
+	return is_present(w, bytes + units * w->device->block + w->unit_max);
 }
 
 /* What is to be appended again soon. */

@@ -377,6 +377,40 @@ static void a_move_keeps_the_room_that_it_needs(void)
 	}
 }
 
+/* Fills the log on a full disk, @beyond entries into its margin. Then all but each @nth entry die. */
+static void thin_out_a_full_log(unsigned nth, unsigned beyond)
+{
+	teardown();
+	setup_segments(64 << 10, 16 << 20);
+	for (unsigned i = 0; wal_can_take(f.wal, 1400); i++) {
+		entry(i % nth != 0, 1400);
+		if (i == 300)
+			wal_fault_capacity(fault, 0);
+	}
+	for (unsigned i = 0; i < beyond; i++)
+		entry(0, 1400);
+	truncate(1, f.slot[1]);
+	(void)wal_can_take(f.wal, 1400); /* makes it look for a victim */
+	for (unsigned i = 0; i < 4; i++)
+		wal_submit(f.wal);
+}
+
+static void a_small_move_waits_for_room(void)
+{
+	thin_out_a_full_log(4, 5);
+	CHECK_FALSE(wal_can_take(f.wal, 1400));
+	wal_fault_capacity(fault, UINT64_MAX);
+	check_restart();
+}
+
+static void a_small_move_may_use_the_margin(void)
+{
+	thin_out_a_full_log(16, 0);
+	CHECK_TRUE(wal_can_take(f.wal, 1400));
+	wal_fault_capacity(fault, UINT64_MAX);
+	check_restart();
+}
+
 /* Three entries fill a segment but for the last quarter, which is too small for another: no room is
  * gained by moving them. */
 static void what_lives_as_a_whole_is_not_moved(void)
@@ -531,6 +565,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_size_limit_refuses_before_the_reserve),
 	CHECK_TEST_WITH(setup, teardown, a_full_device_refuses_before_a_write_fails),
 	CHECK_TEST_WITH(setup, teardown, a_move_keeps_the_room_that_it_needs),
+	CHECK_TEST_WITH(setup, teardown, a_small_move_waits_for_room),
+	CHECK_TEST_WITH(setup, teardown, a_small_move_may_use_the_margin),
 	CHECK_TEST_WITH(setup, teardown, what_lives_as_a_whole_is_not_moved),
 	CHECK_TEST_WITH(setup, teardown, space_that_is_gone_may_come_back),
 	CHECK_TEST_WITH(setup, teardown, a_segment_that_cannot_be_made_is_heeded),

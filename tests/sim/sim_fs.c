@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -37,6 +38,12 @@ struct request { /* that may be a call's change */
 	UT_hash_handle hh;
 };
 
+struct holder { /* a mount that had an orphan open */
+	uint64_t ino;
+	uint32_t mount;
+	struct holder *next;
+};
+
 struct sim_fs_stats sim_fs_stats;
 struct sim_fs_config fsim_cfg;
 struct fsim_call **fsim_calls;
@@ -45,6 +52,7 @@ const struct fs_cred fsim_cred = {0};
 static uint32_t call_cap;
 static struct fsim_mount mounts[FSIM_MOUNTS_MAX];
 static struct request *requests;
+static struct holder *holders;
 static uint32_t last_worker, last_incarnation;
 static bool finishing, made, inspected, gives_up;
 static bool killed[1u << 16]; /* mounts, by incarnation */
@@ -150,6 +158,20 @@ static int exec_change(struct fsim_worker *w, const struct txn_mini *m, struct t
 	return err;
 }
 
+static void note_holders(const struct fsim_mount *by, const struct txn_mini *m)
+{
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		struct holder h = {.mount = by->incarnation, .next = holders};
+		struct fs_key_parts p;
+
+		if (m->muts[i].kind != TXN_PUT || !fs__key_parse(m->muts[i].key, &p) ||
+		    p.kind != FS_KIND_HOLD)
+			continue;
+		h.ino = be64_get(p.rest.p);
+		holders = mem_must_dup(&h, sizeof(h));
+	}
+}
+
 static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fsim_executor *e = container_of(x, struct fsim_executor, x);
@@ -157,6 +179,7 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	struct fsim_call *c = w ? w->call : NULL;
 	int err;
 
+	note_holders(container_of(e, struct fsim_mount, executor), m);
 	if (!c)
 		return txn_exec(e->real, m, r);
 	if (!changes_tree(m, &c->made))
@@ -635,6 +658,15 @@ void sim_fs_tell(void)
 bool fsim__left_hastily(uint32_t mount)
 {
 	return killed[mount] || gives_up;
+}
+
+/* The last mount that closes an orphan deletes it, whichever took its name (fs/hold/README.md). */
+bool fsim__holder_left_hastily(uint64_t ino)
+{
+	for (const struct holder *h = holders; h; h = h->next)
+		if (h->ino == ino && fsim__left_hastily(h->mount))
+			return true;
+	return false;
 }
 
 /* ---- the end ---- */

@@ -192,6 +192,7 @@ void fsim__other_end(struct fsim_worker *w, int err);
 bool fsim__is_outage(int err);
 /* Did that mount end in a way that may leave orphans? */
 bool fsim__left_hastily(uint32_t mount);
+bool fsim__holder_left_hastily(uint64_t ino);
 int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out); /* also m->kv */
 void fsim__note_dir(uint64_t ino);
 void fsim__forget_handles(struct fsim_worker *w, bool close);

@@ -778,8 +778,8 @@ static void judge_left(uint64_t ino)
 		sim_violation("inode %llx waits to be removed, and has names",
 			      (unsigned long long)ino);
 	if (i->zeroed->return_ns != FSIM_NEVER && !i->zeroed->err &&
-	    !fsim__left_hastily(i->zeroed->mount))
-		sim_violation("inode %llx was left, though its mount ended well: %s",
+	    !fsim__left_hastily(i->zeroed->mount) && !fsim__holder_left_hastily(ino))
+		sim_violation("inode %llx was left, though its mounts ended well: %s",
 			      (unsigned long long)ino, fsim__text(i->zeroed));
 }
 

@@ -2,10 +2,13 @@
 #ifndef PAXFS_NET_GUARD_H
 #define PAXFS_NET_GUARD_H
 
+#include "base/env.h"
 #include "net/key.h"
 
 #define NET_STRANGER_BYTES (64u * 1024u) /* that a connection may send before net_conn_admit() */
 #define NET_STRANGER_NS	   (5 * NS_PER_S)
+#define NET_STRANGERS_MAX  2048u /* per loop, and at most a quarter of the process's descriptors */
+#define NET_STRANGERS_PER_ADDRESS 512u /* beyond either cap, an older stranger makes room */
 
 struct net_conn;
 struct net_peer;
@@ -37,7 +40,9 @@ enum net_refusal { NET_REFUSED_HANDSHAKE, NET_REFUSED_SIZE, NET_REFUSED_TIME, NE
 /* Its user owns it, and may change it at any time: each new connection reads it. */
 struct net_guard {
 	/* A peer speaks TLS with a badge, and plaintext without. A listener with a badge takes both on
-	 * one port; its on_open comes when the first bytes have told which, and `who` is known. */
+	 * one port; its on_open comes when the first bytes have told which, and `who` is known.
+	 * A connection that is still silent when it meets a limit for strangers counts as plaintext: it
+	 * gets its on_open then, and stays if that admits it. So idle clients keep their connections. */
 	const struct net_badge *badge;
 
 	/* Peers; may be NULL. Asked before on_open and before any frame leaves. After false, or a failed

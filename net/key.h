@@ -1,4 +1,5 @@
-/* Ed25519 keys and other secrets, in memory that core files leave out and that is wiped when freed. */
+/* Ed25519 keys and other secrets, wiped when freed. With its first secret a process becomes undumpable:
+ * it leaves no core file, and only root may trace it or read its /proc/PID/{exe,fd,cwd,environ}. */
 #ifndef PAXFS_NET_KEY_H
 #define PAXFS_NET_KEY_H
 

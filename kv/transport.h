@@ -8,6 +8,7 @@
 #include "base/fiber.h"
 
 struct loop;
+struct net_guard;
 
 struct kv_transport {
 	/* Sends a frame of @type to the node at @address, and waits for the answer until
@@ -31,6 +32,8 @@ struct kv_transport {
 int kv_transport_net_new(struct loop *l, struct kv_transport **out);
 /* A call to where nobody listens ends at once, with ERR_REFUSED: before the first call. */
 void kv_transport_net_fail_fast(struct kv_transport *t);
+/* For clients inside a node: all connections obey @g, which is borrowed. Before the first call. */
+void kv_transport_net_guard(struct kv_transport *t, struct net_guard *g);
 void kv_transport_net_free(struct kv_transport *t); /* takes NULL */
 
 #endif

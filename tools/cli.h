@@ -6,6 +6,7 @@
 #include <stdbool.h>
 
 #include "fs/fs.h"
+#include "kv/access/access.h"
 #include "kv/kv.h"
 #include "net/loop.h"
 #include "tools/reach.h"
@@ -83,6 +84,8 @@ struct cli_session {
 	char *endpoints; /* numeric; owned */
 	bool local;	 /* they are those of the store in CLI_LOCAL_DATA */
 	struct kv_memory *memory; /* or NULL */
+	enum kv_role role;	  /* these two: once `client` is open */
+	enum kv_door door;
 	const struct cli_client_options *options;
 };
 struct reach_way cli_way(const struct cli_session *s);

@@ -102,6 +102,7 @@ static int connect_client(struct cli_session *s, enum cli_need need)
 	if (err)
 		return cli_error(cli_exit_code(err), "cannot reach the store at %s: %s",
 				 s->endpoints, m.text[0] ? m.text : err_text(err));
+	s->role = KV_ROLE_ADMIN;
 	if (need != CLI_FS)
 		return CLI_OK;
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));

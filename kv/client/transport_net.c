@@ -17,6 +17,7 @@ struct transport_net {
 	struct kv_transport base;
 	struct loop *loop;
 	struct transport_peer *peers;
+	struct net_guard *guard;
 	bool fail_fast;
 };
 
@@ -32,7 +33,7 @@ static void on_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 
 static int peer_of(struct transport_net *t, const char *address, struct net_peer **out)
 {
-	const struct net_handler handler = {.ctx = &t->base, .on_frame = on_frame};
+	const struct net_handler handler = {.ctx = &t->base, .on_frame = on_frame, .guard = t->guard};
 	struct transport_peer *p = NULL;
 	int err;
 
@@ -88,6 +89,11 @@ int kv_transport_net_new(struct loop *l, struct kv_transport **out)
 void kv_transport_net_fail_fast(struct kv_transport *base)
 {
 	container_of(base, struct transport_net, base)->fail_fast = true;
+}
+
+void kv_transport_net_guard(struct kv_transport *base, struct net_guard *g)
+{
+	container_of(base, struct transport_net, base)->guard = g;
 }
 
 void kv_transport_net_free(struct kv_transport *base)

@@ -224,6 +224,29 @@ static void decode_figures(struct dec *d, struct kv_node_status *s)
 	s->disk_free = dec_u64(d);
 }
 
+const char *kv_refusal_name(enum kv_refusal why)
+{
+	static const char *const names[KV_REFUSALS] = {
+		"no_key",  "unknown_key", "revoked",  "role",	  "token",
+		"session", "handshake",	  "too_much", "too_slow", "too_many"};
+
+	return names[why];
+}
+
+static void encode_access(struct buf *out, const struct kv_node_status *s)
+{
+	enc_u64(out, s->door);
+	for (unsigned i = 0; i < KV_REFUSALS; i++)
+		enc_u64(out, s->refused[i]);
+}
+
+static void decode_access(struct dec *d, struct kv_node_status *s)
+{
+	s->door = (uint8_t)dec_u64_max(d, 2);
+	for (unsigned i = 0; i < KV_REFUSALS; i++)
+		s->refused[i] = dec_u64(d);
+}
+
 void kv_node_status_encode(struct buf *out, const struct kv_node_status *s)
 {
 	enc_u64(out, s->node);
@@ -235,6 +258,8 @@ void kv_node_status_encode(struct buf *out, const struct kv_node_status *s)
 		encode_group(out, &s->groups[i]);
 	if (s->has_leases)
 		kv_lease_status_encode(out, &s->leases);
+	if (s->has_access)
+		encode_access(out, s);
 }
 
 int kv_node_status_decode(struct slice in, struct kv_node_status *out)
@@ -262,6 +287,9 @@ int kv_node_status_decode(struct slice in, struct kv_node_status *out)
 	s.has_leases = !d.err && dec_rest(&d).len > 0;
 	if (s.has_leases)
 		kv_lease_status_decode(&d, &s.leases);
+	s.has_access = !d.err && dec_rest(&d).len > 0;
+	if (s.has_access)
+		decode_access(&d, &s);
 	err = dec_end(&d);
 	if (err) {
 		kv_node_status_release(&s);

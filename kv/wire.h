@@ -100,6 +100,7 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 /* ---- status of a node ---- */
 
 #define KV_STATUS_LEASES      "leases" /* asks for that field, which older callers refuse */
+#define KV_STATUS_ACCESS      "access" /* asks for leases, door and refusals */
 #define KV_STATUS_SPACE	      "space"  /* the caller needs no fresh figures of groups */
 #define KV_STATUS_MEMBERS_MAX 5u
 struct kv_group_status {
@@ -117,6 +118,21 @@ struct kv_group_status {
 	char note[96]; /* why it lags or does not serve; "" if fine */
 };
 
+enum kv_refusal {
+	KV_REFUSED_NO_KEY,
+	KV_REFUSED_UNKNOWN_KEY,
+	KV_REFUSED_REVOKED, /* or the key of a forgotten node */
+	KV_REFUSED_ROLE,
+	KV_REFUSED_TOKEN,
+	KV_REFUSED_SESSION, /* a client id of another pass */
+	KV_REFUSED_HANDSHAKE,
+	KV_REFUSED_SIZE,
+	KV_REFUSED_TIME,
+	KV_REFUSED_CROWD,
+	KV_REFUSALS,
+};
+const char *kv_refusal_name(enum kv_refusal why); /* one word, as for JSON */
+
 struct kv_node_status {
 	uint32_t node;
 	char address[256];
@@ -130,6 +146,9 @@ struct kv_node_status {
 	struct kv_group_status *groups; /* owned after decode */
 	bool has_leases;
 	struct kv_lease_status leases;
+	bool has_access;	       /* only with has_leases */
+	uint8_t door;		       /* enum kv_door */
+	uint64_t refused[KV_REFUSALS]; /* since the node's start */
 };
 void kv_node_status_encode(struct buf *out, const struct kv_node_status *s);
 int kv_node_status_decode(struct slice in, struct kv_node_status *out); /* ERR_PROTO, ERR_NOMEM */

@@ -9,6 +9,7 @@
 #define KV_ACCESS_NAME_SIZE 64u	 /* NUL included */
 #define KV_PREFIX_SIZE	    256u /* NUL included */
 #define KV_PASSES_MAX	    4096u
+#define KV_ADOPTED_MAX	    16384u
 #define KV_PASS_NUMBER_MAX  99999u /* in a cluster's life */
 #define KV_NO_UID	    UINT32_MAX
 
@@ -67,5 +68,27 @@ struct kv_identity { /* of a connection */
 	enum kv_role role;
 	uint32_t pass; /* its number; 0: nodes, local users, and everybody in an open store */
 };
+
+const char *kv_role_name(enum kv_role role);
+const char *kv_door_name(enum kv_door door);
+bool kv_access_name_ok(const char *name); /* printable ASCII, no space, no '-' in front */
+
+void kv_access_copy(struct kv_access *to, const struct kv_access *from);
+void kv_access_release(struct kv_access *a); /* takes a zeroed one */
+
+/* Each gives a pass in any state, or NULL. Revoked passes may share a name: the newest pass counts. */
+struct kv_pass *kv_access_pass(const struct kv_access *a, uint32_t number);
+struct kv_pass *kv_access_by_key(const struct kv_access *a, const struct net_public *key);
+struct kv_pass *kv_access_by_token(const struct kv_access *a, const struct net_public *token);
+struct kv_pass *kv_access_by_name(const struct kv_access *a, const char *name);
+bool kv_access_is_revoked(const struct kv_access *a, uint32_t number); /* even if no longer listed */
+
+void kv_public_encode(struct buf *out, const struct net_public *k);
+void kv_public_decode(struct dec *d, struct net_public *out);
+void kv_pass_encode(struct buf *out, const struct kv_pass *p);
+void kv_pass_decode(struct dec *d, struct kv_pass *out);
+void kv_access_encode(struct buf *out, const struct kv_access *a);
+void kv_access_decode(struct dec *d, struct kv_access *out); /* release @out after errors too */
+bool kv_access_ok(const struct kv_access *a);		     /* may a roster hold it? */
 
 #endif

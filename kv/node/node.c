@@ -25,6 +25,11 @@ uint32_t kv_node_id(const struct kv_node *n)
 	return n->cfg.id;
 }
 
+struct net_guard *kv_node_guard(struct kv_node *n)
+{
+	return &n->outward;
+}
+
 const char *kv_node_address(const struct kv_node *n)
 {
 	return n->address;

@@ -12,6 +12,7 @@
 #include "kv/roster/rescue_wire.h"
 #include "kv/roster/steward.h"
 #include "kv/wire.h"
+#include "net/guard.h"
 #include "net/net.h"
 
 #define KV_FLUSH_BYTES		(32u * 1024u * 1024u) /* unflushed in the engine */
@@ -113,6 +114,7 @@ struct kv_node {
 	struct net_listener *listener;
 	char address[ADDRESS_SIZE_MAX];
 	struct node_conn *conns;
+	struct net_guard outward;
 	struct loop_turn turn;
 	bool appended; /* to the log, in this turn */
 	uint64_t boot, started_ns;

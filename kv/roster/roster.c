@@ -66,12 +66,14 @@ void kv_roster_copy(struct kv_roster *to, const struct kv_roster *from)
 	*to = *from;
 	to->nodes = mem_must_dup(from->nodes, sizeof(*from->nodes) * from->node_count);
 	to->groups = mem_must_dup(from->groups, sizeof(*from->groups) * from->group_count);
+	kv_access_copy(&to->access, &from->access);
 }
 
 void kv_roster_release(struct kv_roster *r)
 {
 	mem_free(r->nodes);
 	mem_free(r->groups);
+	kv_access_release(&r->access);
 	*r = (struct kv_roster){0};
 }
 

@@ -37,6 +37,7 @@ struct kv_roster_node {
 	uint64_t birth; /* of its data directory; 0: it has not registered yet */
 	char address[ADDRESS_SIZE_MAX];
 	char label[KV_LABEL_SIZE]; /* nodes with the same one may fail together; "": none */
+	struct net_public key;	   /* none until it has registered in a closed store */
 };
 
 /*  STEADY --> COPYING -----------> SETTLING --> STEADY

@@ -52,6 +52,10 @@ void kv_roster_encode(struct buf *out, const struct kv_roster *r)
 		enc_u64(out, r->rescue.epoch);
 		enc_u64(out, r->rescue.last_id);
 	}
+	if (r->access.door != KV_DOOR_OPEN)
+		kv_access_encode(out, &r->access);
+	for (uint32_t i = 0; r->access.door == KV_DOOR_CLOSED && i < r->node_count; i++)
+		kv_public_encode(out, &r->nodes[i].key);
 }
 
 uint64_t kv_roster_version_of(struct slice encoded)
@@ -106,6 +110,15 @@ static void decode_groups(struct dec *d, struct kv_roster *r)
 	}
 }
 
+static void decode_access(struct dec *d, struct kv_roster *r)
+{
+	kv_access_decode(d, &r->access);
+	if (r->access.door == KV_DOOR_OPEN || !kv_access_ok(&r->access))
+		dec_fail(d);
+	for (uint32_t i = 0; r->access.door == KV_DOOR_CLOSED && i < r->node_count; i++)
+		kv_public_decode(d, &r->nodes[i].key);
+}
+
 int kv_roster_decode(struct slice in, struct kv_roster *out)
 {
 	struct kv_roster r = {0};
@@ -127,6 +140,8 @@ int kv_roster_decode(struct slice in, struct kv_roster *out)
 		r.rescue.epoch = dec_u64(&d);
 		r.rescue.last_id = (uint32_t)dec_u64_max(&d, NODES_MAX - 1);
 	}
+	if (!d.err && dec_rest(&d).len > 0)
+		decode_access(&d, &r);
 	if (dec_end(&d) != 0 || r.version == 0 || r.level == 0 || r.replicas % 2 == 0 ||
 	    r.group_count == 0) {
 		kv_roster_release(&r);

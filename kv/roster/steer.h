@@ -52,8 +52,18 @@ struct kv_steer_route {
 
 /* Blocks the fiber until the steward has granted @q, and gives the encoded papers. Else @m says why:
  * ERR_UNREACHABLE, ERR_TIMEOUT (no steward, or it was busy until the deadline), ERR_UNSUPPORTED (an
- * older program), ERR_NOT_READY, ERR_INTERRUPTED, or a refusal as of kv_steer_apply. */
+ * older program), ERR_NOT_READY, ERR_INTERRUPTED, ERR_ACCESS or ERR_UNTRUSTED (of all endpoints), or a
+ * refusal as of kv_steer_apply. */
 int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
+		  struct msg *m);
+
+struct kv_steer_frame {
+	uint8_t type;
+	struct slice parts[2];
+	unsigned part_count;
+};
+/* The same for any frame that the steward answers. */
+int kv_steer_send(const struct kv_steer_route *route, const struct kv_steer_frame *f, struct buf *answer,
 		  struct msg *m);
 
 int kv_steer_check_cluster(const struct kv_roster *r, const struct kv_steer *q,

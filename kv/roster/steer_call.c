@@ -14,7 +14,9 @@ struct search {
 	const struct kv_steer_route *route;
 	const char *rest; /* of the endpoints */
 	char address[ADDRESS_SIZE_MAX];
+	const struct kv_steer_frame *frame;
 	unsigned hops;
+	unsigned refusals; /* since a node last let the caller in */
 	uint64_t pause_ns;
 	int verdict; /* if the deadline came now */
 	struct msg *m;
@@ -32,14 +34,22 @@ static void next_endpoint(struct search *s)
 	s->hops = 0;
 }
 
-static int ask(struct search *s, struct slice request, struct buf *reply, struct kv_envelope *e)
+static int ask(struct search *s, struct buf *reply, struct kv_envelope *e)
 {
 	struct kv_transport *t = s->route->transport;
-	int err = t->call(t, s->address, KV_STEER, &request, 1,
+	int err = t->call(t, s->address, s->frame->type, s->frame->parts, s->frame->part_count,
 			  env_mono_ns(s->route->env) + ATTEMPT_NS, reply);
 
 	if (!err)
 		err = kv_envelope_decode(buf_slice(reply), e);
+	if (!err && e->err == ERR_ACCESS)
+		err = ERR_ACCESS;
+	if (!err)
+		s->refusals = 0;
+	if (err == ERR_ACCESS || err == ERR_UNTRUSTED) {
+		if (s->refusals++ == 0 || err == ERR_ACCESS)
+			s->verdict = msg_set(s->m, err, "%s: %s", s->address, err_text(err));
+	}
 	if (err && s->verdict == ERR_UNREACHABLE)
 		msg_set(s->m, err, "%s: %s", s->address, err_text(err));
 	return err;
@@ -74,19 +84,31 @@ static int take_error(struct search *s, const struct kv_envelope *e)
 	}
 }
 
-static int search(struct search *s, struct slice request, struct buf *reply, struct buf *papers)
+/* A node may lag behind a grant for a moment, so each endpoint gets its turn, and then some. */
+static bool is_refused(const struct search *s)
+{
+	unsigned turns = 4;
+
+	for (const char *p = s->route->endpoints; *p; p++)
+		turns += *p == ',';
+	return s->refusals >= turns;
+}
+
+static int search(struct search *s, struct buf *reply, struct buf *papers)
 {
 	struct kv_envelope e;
 	int err;
 
 	next_endpoint(s);
 	do {
-		if (ask(s, request, reply, &e) != 0)
+		if (ask(s, reply, &e) != 0)
 			next_endpoint(s);
 		else if (e.err == 0)
 			return buf_set(papers, e.body) ? msg_set(s->m, ERR_NOMEM, "out of memory") : 0;
 		else if ((err = take_error(s, &e)) != 0)
 			return err;
+		if (is_refused(s))
+			break;
 		s->pause_ns = s->pause_ns < PAUSE_NS_MAX ? s->pause_ns * 5 / 4 + PAUSE_NS : s->pause_ns;
 		if (fiber_sleep(s->pause_ns) != 0)
 			return msg_set(s->m, ERR_INTERRUPTED, "interrupted");
@@ -94,17 +116,27 @@ static int search(struct search *s, struct slice request, struct buf *reply, str
 	return s->verdict;
 }
 
+int kv_steer_send(const struct kv_steer_route *route, const struct kv_steer_frame *f, struct buf *answer,
+		  struct msg *m)
+{
+	struct search s = {.route = route, .frame = f, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
+	struct buf reply = BUF_INIT;
+	int err = search(&s, &reply, answer);
+
+	buf_release(&reply);
+	return err;
+}
+
 int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
 		  struct msg *m)
 {
-	struct search s = {.route = route, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
-	struct buf request = BUF_INIT, reply = BUF_INIT;
+	struct buf request = BUF_INIT;
 	int err;
 
 	kv_steer_encode(&request, q);
 	buf_must(&request);
-	err = search(&s, buf_slice(&request), &reply, papers);
+	err = kv_steer_send(route, &(struct kv_steer_frame){KV_STEER, {buf_slice(&request)}, 1}, papers,
+			    m);
 	buf_release(&request);
-	buf_release(&reply);
 	return err;
 }

@@ -1,0 +1,204 @@
+#include "kv/access/access.h"
+
+#include "base/mem.h"
+
+const char *kv_role_name(enum kv_role role)
+{
+	static const char *const names[] = {"none", "user", "read-only mount", "mount", "admin", "node"};
+
+	return names[role];
+}
+
+const char *kv_door_name(enum kv_door door)
+{
+	static const char *const names[] = {"open", "local", "closed"};
+
+	return names[door];
+}
+
+bool kv_access_name_ok(const char *name)
+{
+	for (const char *p = name; *p; p++)
+		if (*p <= ' ' || *p > '~')
+			return false;
+	return name[0] && name[0] != '-' && strlen(name) < KV_ACCESS_NAME_SIZE;
+}
+
+void kv_access_copy(struct kv_access *to, const struct kv_access *from)
+{
+	*to = *from;
+	if (from->passes)
+		to->passes = mem_must_dup(from->passes, sizeof(*from->passes) * from->pass_count);
+	if (from->adopted)
+		to->adopted = mem_must_dup(from->adopted, sizeof(*from->adopted) * from->adopted_count);
+}
+
+void kv_access_release(struct kv_access *a)
+{
+	mem_free(a->passes);
+	mem_free(a->adopted);
+	*a = (struct kv_access){0};
+}
+
+/* ---- looking up ---- */
+
+struct kv_pass *kv_access_pass(const struct kv_access *a, uint32_t number)
+{
+	uint32_t low = 0, high = a->pass_count;
+
+	while (low < high) {
+		uint32_t middle = (low + high) / 2;
+
+		if (a->passes[middle].number == number)
+			return &a->passes[middle];
+		if (a->passes[middle].number < number)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return NULL;
+}
+
+struct kv_pass *kv_access_by_key(const struct kv_access *a, const struct net_public *key)
+{
+	for (uint32_t i = 0; i < a->pass_count; i++)
+		if (net_public_same(&a->passes[i].key, key))
+			return &a->passes[i];
+	return NULL;
+}
+
+struct kv_pass *kv_access_by_token(const struct kv_access *a, const struct net_public *token)
+{
+	for (uint32_t i = 0; i < a->pass_count; i++)
+		if (net_public_same(&a->passes[i].token, token))
+			return &a->passes[i];
+	return NULL;
+}
+
+struct kv_pass *kv_access_by_name(const struct kv_access *a, const char *name)
+{
+	for (uint32_t i = a->pass_count; i-- > 0;)
+		if (strcmp(a->passes[i].name, name) == 0)
+			return &a->passes[i];
+	return NULL;
+}
+
+bool kv_access_is_revoked(const struct kv_access *a, uint32_t number)
+{
+	const struct kv_pass *p = kv_access_pass(a, number);
+
+	return p ? p->state == KV_PASS_REVOKED : number > 0 && number <= a->last_number;
+}
+
+/* ---- stored and sent form ---- */
+
+void kv_public_encode(struct buf *out, const struct net_public *k)
+{
+	enc_bytes(out, slice_of(k->bytes, net_public_is_set(k) ? NET_KEY_SIZE : 0));
+}
+
+void kv_public_decode(struct dec *d, struct net_public *out)
+{
+	struct slice s = dec_bytes(d, NET_KEY_SIZE);
+
+	*out = (struct net_public){0};
+	if (s.len == NET_KEY_SIZE)
+		memcpy(out->bytes, s.p, s.len);
+	if (s.len > 0 && !net_public_is_set(out))
+		dec_fail(d);
+}
+
+void kv_pass_encode(struct buf *out, const struct kv_pass *p)
+{
+	const struct kv_export *e = &p->export;
+
+	enc_u64(out, p->number);
+	enc_u64(out, p->state);
+	enc_u64(out, p->role);
+	kv_public_encode(out, &p->key);
+	kv_public_encode(out, &p->token);
+	enc_str(out, p->name);
+	if (p->role != KV_ROLE_USER)
+		return;
+	enc_u64(out, e->uid);
+	enc_u64(out, e->gid);
+	enc_u64(out, e->group_count);
+	for (uint32_t i = 0; i < e->group_count; i++)
+		enc_u64(out, e->groups[i]);
+	enc_bool(out, e->root_squash);
+	enc_bool(out, e->read_only);
+	enc_str(out, e->prefix);
+}
+
+void kv_pass_decode(struct dec *d, struct kv_pass *out)
+{
+	struct kv_export *e = &out->export;
+
+	*out = (struct kv_pass){.number = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX)};
+	out->state = (enum kv_pass_state)dec_u64_max(d, KV_PASS_REVOKED);
+	out->role = (enum kv_role)dec_u64_max(d, KV_ROLE_NODE);
+	kv_public_decode(d, &out->key);
+	kv_public_decode(d, &out->token);
+	dec_text(d, out->name, sizeof(out->name));
+	if (out->role != KV_ROLE_USER)
+		return;
+	e->uid = dec_u32(d);
+	e->gid = dec_u32(d);
+	e->group_count = dec_count(d, KV_MEMBERS_OF_MAX);
+	for (uint32_t i = 0; i < e->group_count; i++)
+		e->groups[i] = dec_u32(d);
+	e->root_squash = dec_bool(d);
+	e->read_only = dec_bool(d);
+	dec_text(d, e->prefix, sizeof(e->prefix));
+}
+
+void kv_access_encode(struct buf *out, const struct kv_access *a)
+{
+	enc_u64(out, a->door);
+	enc_u64(out, a->has_owner ? a->owner : KV_NO_UID);
+	kv_public_encode(out, &a->cluster);
+	enc_u64(out, a->last_number);
+	enc_u64(out, a->pass_count);
+	for (uint32_t i = 0; i < a->pass_count; i++)
+		kv_pass_encode(out, &a->passes[i]);
+	enc_u64(out, a->adopted_count);
+	for (uint32_t i = 0; i < a->adopted_count; i++) {
+		enc_u64(out, a->adopted[i].client);
+		enc_u64(out, a->adopted[i].pass);
+	}
+}
+
+void kv_access_decode(struct dec *d, struct kv_access *out)
+{
+	*out = (struct kv_access){.door = (enum kv_door)dec_u64_max(d, KV_DOOR_CLOSED)};
+	out->owner = dec_u32(d);
+	out->has_owner = out->owner != KV_NO_UID;
+	kv_public_decode(d, &out->cluster);
+	out->last_number = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX);
+	out->pass_count = dec_count(d, KV_PASSES_MAX);
+	out->passes = mem_must_alloc(sizeof(*out->passes) * (out->pass_count + 1));
+	for (uint32_t i = 0; i < out->pass_count; i++)
+		kv_pass_decode(d, &out->passes[i]);
+	out->adopted_count = dec_count(d, KV_ADOPTED_MAX);
+	out->adopted = mem_must_alloc(sizeof(*out->adopted) * (out->adopted_count + 1));
+	for (uint32_t i = 0; i < out->adopted_count; i++) {
+		out->adopted[i].client = dec_u64(d);
+		out->adopted[i].pass = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX);
+	}
+}
+
+bool kv_access_ok(const struct kv_access *a)
+{
+	uint32_t last = 0;
+
+	for (uint32_t i = 0; i < a->pass_count; i++) {
+		const struct kv_pass *p = &a->passes[i];
+
+		if (p->number <= last || p->role == KV_ROLE_NONE || !kv_access_name_ok(p->name) ||
+		    p->state == (net_public_is_set(&p->key) ? KV_PASS_OFFERED : KV_PASS_VALID))
+			return false;
+		last = p->number;
+	}
+	return last <= a->last_number && (a->door != KV_DOOR_LOCAL || a->has_owner) &&
+	       (a->door == KV_DOOR_CLOSED) == net_public_is_set(&a->cluster);
+}

@@ -1,0 +1,98 @@
+#include "kv/roster/access_call.h"
+
+#include "base/err.h"
+#include "kv/wire.h"
+
+struct answer {
+	struct buf reply;
+	struct kv_envelope e;
+};
+
+static int ask(const struct kv_steer_route *route, const char *address, const struct kv_steer_frame *f,
+	       struct answer *a)
+{
+	int err = route->transport->call(route->transport, address, f->type, f->parts, f->part_count,
+					 route->deadline_ns, &a->reply);
+
+	if (!err)
+		err = kv_envelope_decode(buf_slice(&a->reply), &a->e);
+	return err ? err : a->e.err;
+}
+
+static int finish(struct answer *a, int err, const char *address, struct msg *m)
+{
+	struct slice text = a->e.err && a->e.body.len ? a->e.body : slice_str(err_text(err));
+
+	if (err)
+		msg_set(m, err, "node at %s: %.*s", address, (int)text.len, (const char *)text.p);
+	if (a->reply.data)
+		explicit_bzero(a->reply.data, a->reply.len);
+	buf_release(&a->reply);
+	return err;
+}
+
+int kv_who_call(const struct kv_steer_route *route, const char *address, struct kv_who *out,
+		struct msg *m)
+{
+	struct answer a = {0};
+	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_WHO}, &a);
+
+	return finish(&a, err ? err : kv_who_decode(a.e.body, out), address, m);
+}
+
+int kv_enrol_call(const struct kv_steer_route *route, const char *address,
+		  const struct net_secret *cluster, const struct net_public *creator, struct msg *m)
+{
+	const struct kv_steer_frame f = {
+		KV_ENROL, {{cluster->bytes, NET_KEY_SIZE}, {creator->bytes, NET_KEY_SIZE}}, 2};
+	struct answer a = {0};
+
+	return finish(&a, ask(route, address, &f, &a), address, m);
+}
+
+int kv_secret_call(const struct kv_steer_route *route, const char *address, struct net_secret **out,
+		   struct msg *m)
+{
+	struct answer a = {0};
+	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_SECRET}, &a);
+
+	if (!err && a.e.body.len != NET_KEY_SIZE)
+		err = ERR_PROTO;
+	if (!err)
+		*out = net_secret_of(a.e.body.p);
+	return finish(&a, err, address, m);
+}
+
+int kv_access_call(const struct kv_steer_route *route, const struct kv_access_request *q,
+		   struct kv_roster *out, struct msg *m)
+{
+	struct buf request = BUF_INIT, answer = BUF_INIT;
+	struct kv_steer_frame f = {.type = KV_ACCESS, .part_count = 1};
+	struct kv_papers papers;
+	int err;
+
+	kv_access_request_encode(&request, q);
+	buf_must(&request);
+	f.parts[0] = buf_slice(&request);
+	err = kv_steer_send(route, &f, &answer, m);
+	if (!err && (kv_papers_decode(buf_slice(&answer), &papers) != 0 ||
+		     kv_roster_decode(papers.roster, out) != 0))
+		err = msg_set(m, ERR_PROTO, "the roster is malformed");
+	buf_release(&request);
+	buf_release(&answer);
+	return err;
+}
+
+int kv_claim_call(const struct kv_steer_route *route, const struct net_secret *token,
+		  const struct kv_claim *claim, struct msg *m)
+{
+	const struct kv_steer_frame f = {
+		KV_CLAIM, {{token->bytes, NET_KEY_SIZE}, slice_of(claim, sizeof(*claim))}, 2};
+	struct buf answer = BUF_INIT;
+	int err = kv_steer_send(route, &f, &answer, m);
+
+	buf_release(&answer);
+	if (err == ERR_ACCESS)
+		msg_set(m, err, "the token is used up or revoked: get another from `paxfs access grant`");
+	return err;
+}

@@ -20,7 +20,7 @@ $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'
 $(BUILD)/paxfs-sim: $(SIM_OBJ) $(SIM_LIBS)
 	@echo "  LINK  $@"
 	$(Q)$(CC) $(LDFLAGS) $(foreach w,$(SIM_WRAP),-Wl,--wrap=$(w)) -o $@ $(SIM_OBJ) \
-		-Wl,--start-group $(SIM_LIBS) -Wl,--end-group -lpthread $(LIBS_base) -lm
+		-Wl,--start-group $(SIM_LIBS) -Wl,--end-group -lssl -lcrypto -lpthread $(LIBS_base) -lm
 
 .PHONY: sim sim-long sim-test sim-fresh hunt
 SEED ?=

@@ -84,6 +84,23 @@ bool tsm_command_winds_up(struct slice command);
 typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx);
 
+struct tsm_outline { /* of a client's command; slices point into it */
+	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR } kind;
+	uint64_t client, sequence;
+
+	/* of a request */
+	uint64_t mark, lock;
+	bool lock_only;
+	bool writes; /* a part says so; its group refuses one that lies */
+	uint32_t part_count, last_group;
+	struct slice home, part; /* of the group that was asked for; or empty */
+};
+/* Decodes no part, and allocates nothing. ERR_PROTO, ERR_TOO_BIG. */
+int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline *out);
+/* Returns what @fn does, or ERR_PROTO. @items are borrowed for the call. */
+typedef int tsm_part_fn(void *ctx, const struct txn_mini *items);
+int tsm_part_show(struct slice part, tsm_part_fn *fn, void *ctx);
+
 /* A reply that the driver itself makes for a request (ERR_NOT_LEADER, ERR_NOSPACE, ...). */
 void tsm_reply_encode_error(struct buf *out, int err);
 

@@ -650,6 +650,20 @@ void txn__coord_lead(struct tsm *t, bool leading)
 	}
 }
 
+/* Who may only read must not keep writers out: nobody votes on an id that two groups coordinate. */
+static void end_slow_read(struct tsm *t, const struct coord *c)
+{
+	struct buf b = BUF_INIT;
+
+	if (c->tries < TRIES_MAX || c->lock_only || c->lock)
+		return;
+	for (uint32_t i = 0; i < c->part_count; i++)
+		if (c->parts[i].writes)
+			return;
+	txn__enc_cancel(&b, c->id, ERR_BUSY, 0);
+	txn__propose(t, &b);
+}
+
 static void again(struct tsm *t, struct coord *c)
 {
 	switch (c->state) {
@@ -663,6 +677,7 @@ static void again(struct tsm *t, struct coord *c)
 		c->deciding = false;
 		send_prepares(t, c);
 		progress(t, c);
+		end_slow_read(t, c);
 		break;
 	case COORD_COMMITTED:
 		for (uint32_t i = 1; i < c->part_count; i++)

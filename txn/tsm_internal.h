@@ -3,6 +3,7 @@
  *
  *   tsm.c              life, entries, outputs, time
  *   tsm_command.c      codecs of commands and messages
+ *   tsm_inspect.c      a client's command, as its driver may see it
  *   tsm_execute.c      conditions, reads and mutations of one part
  *   tsm_locks.c        what a part locks, who holds it, who waits
  *   tsm_queue.c        waiting commands

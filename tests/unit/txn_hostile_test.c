@@ -259,6 +259,24 @@ static void a_commit_outlives_its_client(void)
 	CHECK_INT_EQ(txh_reply(&h, id.client, id.sequence), ERR_SESSION);
 }
 
+static void a_read_without_votes_gives_up_its_locks(void)
+{
+	struct buf cancel = BUF_INIT;
+	struct tsm_stats s;
+
+	(void)txn_get(&m, txf_slice(&key));
+	(void)txn_get(&m, txf_slice(&remote));
+	apply(txh_request(&(struct txh_request){.client = 11, .sequence = 1}, &m));
+	for (unsigned i = 0; i < 20; i++)
+		txh_tick(&h, 100 * NS_PER_MS);
+	if (txh_last(&h, TSM_PROPOSE))
+		buf_add_slice(&cancel, txh_last(&h, TSM_PROPOSE)->out.bytes);
+	apply(cancel);
+	CHECK_INT_EQ(txh_reply(&h, 11, 1), ERR_BUSY);
+	tsm_stats_get(h.tsm[0], &s);
+	CHECK_U64_EQ(s.locks, 0);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	T(an_anonymous_request_answers_no_read),
@@ -271,5 +289,6 @@ static const struct check_test tests[] = {
 	T(an_ordinary_transaction_is_no_lock),
 	T(a_lock_transaction_is_not_carried_out),
 	T(a_commit_outlives_its_client),
+	T(a_read_without_votes_gives_up_its_locks),
 };
 CHECK_MAIN(tests)

@@ -86,6 +86,7 @@ struct fs_options {
 	void *session_ctx;
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
 	bool read_only;
+	bool observer; /* read-only, and writes no record at all: takes no locks, holds no orphans */
 	bool atime; /* default: relatime */
 	bool noatime;
 	bool keep_locks; /* decide alone about locks of inodes that no other mount locks */

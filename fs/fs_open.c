@@ -190,6 +190,10 @@ static struct fs *fs_new(const struct fs_backend *b, const struct fs_options *o)
 	fs->b = *b;
 	if (o)
 		fs->o = *o;
+	if (fs->o.observer) {
+		fs->o.read_only = true;
+		fs->b.session = 0;
+	}
 	fs->hash_mask = UINT64_MAX;
 	fs__hints_init(&fs->hints);
 	fs__holds_init(fs);

@@ -205,7 +205,8 @@ static void after(struct fs *fs, struct fs_task *t)
 {
 	struct fs_session_report *r = (struct fs_session_report *)(uintptr_t)t->arg;
 
-	hold_orphans(fs, t, r);
+	if (!fs->o.observer)
+		hold_orphans(fs, t, r);
 	report(fs, r);
 	mem_free(r);
 }
@@ -271,7 +272,7 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 	*r = (struct fs_session_report){.was = was, .now = now, .calls = calls};
 	fs->epoch++;
 	lose_locks(fs, r); /* while it is known what they were */
-	fs->b.session = now;
+	fs->b.session = fs->o.observer ? 0 : now;
 	fs->holds->lost = fs->holds->session != 0;
 	lock__session_changed(fs);
 	fs__hints_forget(&fs->hints);

@@ -83,6 +83,8 @@ bool fs__is_held(struct fs *fs, fs_ino ino)
 {
 	const struct fs_node *n = fs__node_find(fs, ino);
 
+	if (fs->o.observer) /* it would read holes where others have begun to delete */
+		return false;
 	return n && (hold__is_kept(n) || (n->finding > 0 && hold__may_be_kept(fs, ino)));
 }
 

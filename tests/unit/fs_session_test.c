@@ -78,6 +78,39 @@ FSC_CASE(nothing_is_lost_without_locks)
 	CHECK_U64_EQ(told.locks + told.files + told.orphans, 0);
 }
 
+FSC_CASE(an_observer_writes_nothing)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "text");
+	struct fsx_mount *o;
+	struct fs_file *a;
+	uint64_t writes;
+
+	fsc_idle(m);
+	writes = m->x->writes;
+	o = fsx_mount_with(m->x, &(struct fs_options){.observer = true, .atime = true});
+	hear(o);
+	a = fsc_open(o, f, FS_O_READ);
+	fsx_end_session(o);
+	CHECK_OK(read_first(a));
+	expect_report(0, 0, 0);
+	CHECK_INT_EQ(fsc_unlink(o, ROOT, "f"), ERR_READ_ONLY);
+	CHECK_TRUE(lock(a, FS_LOCK_POSIX, 1, SH) != 0);
+	fs_file_close(a);
+	fsc_idle(o);
+	CHECK_U64_EQ(m->x->writes, writes);
+}
+
+FSC_CASE(an_observer_reads_no_orphan)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "text");
+	struct fsx_mount *o = fsx_mount_with(m->x, &(struct fs_options){.observer = true});
+	struct fs_file *a = fsc_open(o, f, FS_O_READ);
+
+	CHECK_OK(fsc_unlink(m, ROOT, "f"));
+	CHECK_INT_EQ(read_first(a), ERR_STALE);
+	fs_file_close(a);
+}
+
 /* Each call that works on a file says it, once. */
 enum call { WRITE, READ, LOCK, UNLOCK, GETLK, ALLOCATE, COPY_FROM, COPY_TO, TOLD, CALLS };
 
@@ -421,6 +454,8 @@ FSC_CASE(what_has_no_name_is_held_anew)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(nothing_is_lost_without_locks),
+	CHECK_TEST(an_observer_writes_nothing),
+	CHECK_TEST(an_observer_reads_no_orphan),
 	CHECK_TEST(every_call_tells_once),
 	CHECK_TEST(a_write_under_a_lost_lock_is_not_sent_again),
 	CHECK_TEST(a_long_write_ends_where_the_lock_did),

@@ -106,6 +106,15 @@ int kv_client_session_confirm(struct kv_client *c);
  * ERR_NOT_FOUND: there is no such session. */
 int kv_client_evict(struct kv_client *c, uint64_t id);
 
+struct kv_burial {
+	/* Ends a session before its patience does. Asked for each, oldest first; may be NULL. */
+	bool (*is_over)(struct kv_burial *b, uint64_t id);
+	uint64_t floor_max; /* lower ids have had time to get their records */
+};
+/* For meta's leader: looks at all sessions once, buries the dead, and raises the floor. Returns the time
+ * within which to call it again. */
+uint64_t kv_client_bury(struct kv_client *c, struct kv_burial *b);
+
 /* The node believed to lead a group, 0 if unknown. */
 uint32_t kv_client_leader(struct kv_client *c, uint32_t group);
 

@@ -5,26 +5,17 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/session.h"
 
-#define PAGE	    1024u
-/* renewed, opened, patience; then the name: client_session.c. Older ones have no patience, but their
- * name there, which no number of so few seconds looks like. */
-#define RECORD_HEAD	24u
-#define RECORD_HEAD_OLD 16u
+#define PAGE 1024u
 
-static void session_key(struct buf *out, uint64_t id)
-{
-	kv_meta_key(out, KV_KEY_SESSION);
-	buf_add_be64(out, id);
-	buf_must(out);
-}
-
+/* Older records have no patience, but their name there, which no number of so few seconds looks like. */
 static void add(struct session_list *l, const struct txn_item *it)
 {
 	struct session_entry *e;
-	bool old = it->value.len < RECORD_HEAD ||
-		   le64_get(it->value.p + RECORD_HEAD_OLD) > KV_SESSION_NS_MAX;
-	size_t head = old ? RECORD_HEAD_OLD : RECORD_HEAD, n = it->value.len - head;
+	bool old = it->value.len < KV_SESSION_HEAD ||
+		   le64_get(it->value.p + KV_SESSION_HEAD_OLD) > KV_SESSION_NS_MAX;
+	size_t head = old ? KV_SESSION_HEAD_OLD : KV_SESSION_HEAD, n = it->value.len - head;
 
 	if (l->count == l->cap) {
 		l->cap = l->cap ? l->cap * 2 : 16;
@@ -49,8 +40,8 @@ static int read_page(struct cli_session *s, struct session_list *l, uint64_t *af
 
 	txn_mini_init(&m);
 	txn_result_init(&r);
-	session_key(&from, *after + 1);
-	session_key(&to, UINT64_MAX);
+	kv_session_key(&from, *after + 1);
+	kv_session_key(&to, UINT64_MAX);
 	txn_scan(&m, buf_slice(&from), buf_slice(&to), PAGE);
 	err = txn_exec(kv_client_executor(s->client), &m, &r);
 	*more = !err && r.reads[0].more && r.reads[0].item_count > 0;
@@ -62,7 +53,7 @@ static int read_page(struct cli_session *s, struct session_list *l, uint64_t *af
 			break;
 		}
 		*after = be64_get(it->key.p + it->key.len - 8);
-		if (it->value.len >= RECORD_HEAD_OLD)
+		if (it->value.len >= KV_SESSION_HEAD_OLD)
 			add(l, it);
 	}
 	txn_result_release(&r);

@@ -14,7 +14,7 @@ static int record_there(struct kv_client *c, uint64_t id)
 
 	txn_mini_init(&m);
 	txn_result_init(&r);
-	kv__session_key(&key, id);
+	kv_session_key(&key, id);
 	txn_get(&m, buf_slice(&key));
 	err = kv__exec(&c->executor, &m, &r);
 	if (!err)

@@ -152,8 +152,9 @@ int kv__write_once(struct kv_write *w, struct txn_result *r)
 				.lock = w->lock};
 	int err;
 
-	/* anonymous requests need a sequence that nobody else uses at the same time */
-	q.sequence = w->client ? ++c->sequence : env_random(c->cfg.env) >> 1;
+	/* anonymous requests need a sequence that nobody else uses at the same time; nodes have the
+	 * highest ones */
+	q.sequence = w->client ? ++c->sequence : env_random(c->cfg.env) >> 2;
 	self.sequence = w->sequence = q.sequence;
 	if (w->client)
 		TAILQ_INSERT_TAIL(&c->inflight, &self, link);

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "kv/client/known.h"
 #include "kv/kv.h"
+#include "kv/session.h"
 #include "kv/wire.h"
 
 /* One attempt waits this long for an answer before another replica is asked; a frozen leader is
@@ -27,8 +28,6 @@
 #define UNLEASED_NS	 (10 * NS_PER_S) /* a node without KV_LEASED may be upgraded by then */
 #define SESSION_RENEW_NS (10 * NS_PER_S) /* at least every so often, */
 #define SESSION_RENEWALS 6u /* and so many times within its time */
-#define SESSION_HEAD	 24u /* bytes of a session's record before the name */
-#define SESSION_HEAD_OLD 16u /* of one that does not say its time */
 #define SESSION_RENEWED	 ((struct txn_field){.offset = 0, .width = 8})
 
 struct kv_inflight { /* a write whose reply has not been seen */
@@ -205,7 +204,6 @@ int kv__session_for_call(struct kv_client *c, uint64_t deadline_ns);
 int kv__session_confirm(struct kv_client *c, uint64_t deadline_ns);
 void kv__session_refused(struct kv_client *c, uint64_t client); /* by a group: it is closed */
 void kv__session_close(struct kv_client *c);
-void kv__session_key(struct buf *out, uint64_t id);
 /* CLOSE of @id: in meta first, then in @groups. */
 int kv__session_end(struct kv_client *c, uint64_t id, const uint32_t *groups, uint32_t n,
 		    uint64_t deadline_ns);
@@ -217,7 +215,8 @@ int kv__tell_all(struct kv_client *c, struct slice command, const uint32_t *grou
 uint32_t kv__list_groups(const struct kv_client *c, const bool *used, uint32_t *out);
 
 /* ---- client_bury.c ---- */
-void kv__bury_dead(struct kv_client *c);
+uint64_t kv__look_period(const struct kv_client *c);
+void kv__bury_dead(struct kv_client *c); /* unless the nodes do it */
 void kv__bury_release(struct kv_client *c);
 
 #endif

@@ -1,8 +1,6 @@
 /* The session of a client: its id, the record that keeps it alive, what follows when others have closed
  * it, and its end (README.md, "Sessions").
- *
- * Record in group 0 under KV_KEY_SESSION + be64(id): renewed u64 le (stamp, ns) | opened u64 le |
- * patience u64 le (ns) | name. The holder renews it; who finds the dead, and buries them: client_bury.c.
+ * The holder renews its record (kv/session.h); client_bury.c finds the dead, and buries them.
  */
 #include "base/bytes.h"
 #include "base/err.h"
@@ -13,13 +11,6 @@
 
 #define FIELD_OPENED ((struct txn_field){.offset = 8, .width = 8})
 #define LEAVE_NS     (2 * NS_PER_S) /* a clean end waits so long for a cluster that is away */
-
-void kv__session_key(struct buf *out, uint64_t id)
-{
-	kv_meta_key(out, KV_KEY_SESSION);
-	buf_add_be64(out, id);
-	buf_must(out); /* an empty one would stand for all keys */
-}
 
 static int issue_id(struct kv_client *c, uint64_t deadline_ns, uint64_t *id)
 {
@@ -44,9 +35,9 @@ static void record_value(struct buf *out, const struct kv_client *c)
 	uint8_t ns[8];
 
 	le64_put(ns, c->session_ns);
-	buf_add_zeros(out, SESSION_HEAD_OLD);
+	buf_add_zeros(out, KV_SESSION_HEAD_OLD);
 	buf_add(out, ns, sizeof(ns));
-	buf_add(out, c->cfg.name, strlen(c->cfg.name));
+	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX));
 }
 
 /* Under the id just issued, which becomes the client's when this has worked. */
@@ -59,7 +50,7 @@ static int put_record(struct kv_client *c, uint64_t id, uint64_t deadline_ns)
 
 	txn_mini_init(&m);
 	txn_result_init(&r);
-	kv__session_key(&key, id);
+	kv_session_key(&key, id);
 	record_value(&value, c);
 	txn_if_absent(&m, buf_slice(&key));
 	txn_put_always(&m, buf_slice(&key), buf_slice(&value));
@@ -121,7 +112,7 @@ int kv__session_delete(struct kv_client *c, uint64_t id, uint64_t renewed)
 
 	txn_mini_init(&m);
 	txn_result_init(&r);
-	kv__session_key(&key, id);
+	kv_session_key(&key, id);
 	if (renewed)
 		txn_if_field_u64(&m, buf_slice(&key), SESSION_RENEWED, renewed);
 	txn_delete(&m, buf_slice(&key));
@@ -173,7 +164,7 @@ static int renew(struct kv_client *c, uint64_t deadline_ns)
 	c->renewing = true;
 	txn_mini_init(&m);
 	txn_result_init(&r);
-	kv__session_key(&key, id);
+	kv_session_key(&key, id);
 	txn_if_exists(&m, buf_slice(&key));
 	txn_set_now(&m, buf_slice(&key), SESSION_RENEWED);
 	err = kv__exec_as(c, &m, id, deadline_ns, &r);
@@ -218,17 +209,6 @@ int kv_client_session_confirm(struct kv_client *c)
 	return kv__session_confirm(c, kv__deadline(c));
 }
 
-/* Often enough to be seen alive, and to see whether others are. */
-static uint64_t period(const struct kv_client *c)
-{
-	uint64_t ns = c->session_ns;
-
-	if (c->shortest_ns && c->shortest_ns < ns)
-		ns = c->shortest_ns;
-	ns /= SESSION_RENEWALS;
-	return ns < SESSION_RENEW_NS ? ns : SESSION_RENEW_NS;
-}
-
 static void keeper_main(void *arg)
 {
 	struct kv_client *c = arg;
@@ -236,7 +216,7 @@ static void keeper_main(void *arg)
 
 	c->keeper = fiber_self();
 	while (!c->closing) {
-		uint64_t ns = period(c) / 2;
+		uint64_t ns = kv__look_period(c) / 2;
 
 		c->keeper_sleeps = true;
 		(void)fiber_sleep(ns + env_random(c->cfg.env) % ns);

@@ -5,8 +5,6 @@
 #include "kv/node/apply.h"
 #include "kv/roster/rescue_wire.h"
 
-#define KV_RESCUE_CLIENTS 1000000000000ull /* client ids of each cluster number */
-
 struct apply_founding {
 	struct paxos_epoch epoch;
 	uint64_t floor, inodes;

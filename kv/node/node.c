@@ -294,7 +294,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 		n->cfg.flush_bytes = KV_FLUSH_BYTES;
 	n->loop = l;
 	n->env = loop_env(l);
-	n->anonymous = env_random(n->env) >> 1;
+	n->anonymous = KV_NODE_SEQUENCES | env_random(n->env) >> 3;
 	n->started_ns = n->polled_ns = n->measured_ns = env_mono_ns(n->env);
 	n->dir.fd = n->dir.lock_fd = -1;
 	TAILQ_INIT(&n->touched);

@@ -118,7 +118,7 @@ static void hand_over(struct kv_node *n, struct node_group *g, const struct kv_c
 	answer_err(n, c, 0);
 }
 
-static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
+static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 {
 	struct kv_time t = kv__now(n);
 	struct kv_group_request q;
@@ -136,6 +136,8 @@ static void on_group_call(struct kv_node *n, const struct kv_caller *c, struct s
 			   (struct slice){0});
 		return;
 	}
+	if (!kv__vet(n, c, &q))
+		return;
 	g->load.calls++;
 	kv_replica_slow(g->replica, kv__source_slows(g));
 	switch (c->type) {
@@ -203,7 +205,7 @@ static void on_init(struct kv_node *n, const struct kv_caller *c, struct slice b
 	kv__answer_text(n, c, err, &m);
 }
 
-static void on_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
+static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 {
 	switch (c->type) {
 	case KV_MAP:

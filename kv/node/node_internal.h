@@ -7,6 +7,7 @@
 
 #include "kv/node/datadir.h"
 #include "kv/node/node.h"
+#include "kv/node/node_sessions.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/replica.h"
 #include "kv/roster/rescue_wire.h"
@@ -47,6 +48,7 @@ struct node_conn { /* an incoming connection */
 	bool shunned;	  /* that is not this node's token: its one-way frames are dropped */
 	uint64_t layout_told, told_ns; /* when a read was last sent to fetch the layout, and which */
 	bool remembered; /* replicas may have watches or leases of it */
+	struct node_inquiry inquiry;
 	UT_hash_handle hh;
 };
 
@@ -119,6 +121,7 @@ struct kv_node {
 	bool appended; /* to the log, in this turn */
 	uint64_t boot, started_ns;
 	uint64_t anonymous; /* the last sequence given to a request of its own */
+	struct node_sessions sessions;
 
 	bool has_layout;
 	bool connected; /* its groups run, and it has peers */
@@ -275,10 +278,6 @@ void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t 
 		struct slice body);
 void kv__send_news(void *ctx, uint64_t id, struct slice news); /* of struct kv_replica_io */
 void kv__answer_text(struct kv_node *n, const struct kv_caller *c, int err, const struct msg *m);
-
-/* ---- node_open.c ---- */
-void kv__open_client(struct kv_node *n, const struct kv_caller *c);
-int kv__opened_id(struct slice reply, uint64_t *id); /* from the state machine's reply */
 
 /* ---- node_links.c ---- */
 void kv__peers_make(struct kv_node *n); /* their memory; then peers_load; then connect */

@@ -172,7 +172,7 @@ static void io_reply(void *ctx, struct kv_replica *r, const struct kv_caller *c,
 	uint64_t id = 0;
 
 	if (c->type == KV_OPEN && !err) {
-		err = kv__opened_id(body, &id);
+		err = kv__opened_id(n, c, body, &id);
 		if (!err)
 			enc_u64(&out, id);
 		body = buf_slice(&out);

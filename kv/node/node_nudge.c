@@ -7,8 +7,7 @@ static void note_renewal(void *ctx, uint64_t client, const struct txn_mut *muts,
 {
 	struct buf key = BUF_INIT;
 
-	kv_meta_key(&key, KV_KEY_SESSION);
-	buf_add_be64(&key, client);
+	kv_session_key(&key, client);
 	*(bool *)ctx = count == 1 && muts[0].kind == TXN_SET && muts[0].now &&
 		       slice_eq(muts[0].key, buf_slice(&key));
 	buf_release(&key);

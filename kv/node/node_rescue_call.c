@@ -166,7 +166,7 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 					     .member_count = q->members.count,
 					     .founder = q->members.ids[0],
 					     .level = KV_LEVEL},
-				   .floor = n->halt.number * KV_RESCUE_CLIENTS,
+				   .floor = n->halt.number * KV_IDS_PER_NUMBER,
 				   .inodes = q->inodes,
 				   .birth = q->flag ? &n->birth : NULL};
 	struct paxos_status s;

@@ -42,13 +42,14 @@ static void write_peers(struct kv_node *n)
 /* Threads first: then nothing else touches replicas, engine and log. */
 static void close_all(struct kv_node *n)
 {
-	CHECK(!n->closed && n->fetch_count == 0 && !n->joining);
+	CHECK(!n->closed && n->fetch_count == 0 && !n->joining && !kv__chores_run(n));
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->replica) /* else the start failed halfway */
 			kv_replica_fail_calls(n->list[i]->replica, ERR_NOT_LEADER);
 	n->closed = true;
 	env_timer_cancel(n->env, &n->stop_timer);
 	env_timer_cancel(n->env, &n->tend_timer);
+	env_timer_cancel(n->env, &n->sessions.look_timer);
 	if (n->apply)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply);
@@ -88,7 +89,7 @@ static void on_timer(struct env_timer *t)
 	struct kv_node *n = container_of(t, struct kv_node, stop_timer);
 	bool late = env_mono_ns(n->env) >= n->stop_deadline_ns;
 
-	if (n->fetch_count > 0 || n->joining)
+	if (n->fetch_count > 0 || n->joining || kv__chores_run(n))
 		return; /* their end looks again */
 	if (late || !leads_any(n))
 		finish(n);
@@ -115,6 +116,7 @@ void kv_node_stop(struct kv_node *n, uint64_t hand_over_ns, void (*done)(void *c
 	n->stop_timer.fire = on_timer;
 	kv__fetch_cancel_all(n);
 	kv__join_cancel(n);
+	kv__chores_cancel(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 

@@ -128,6 +128,7 @@ static void on_timer(struct env_timer *timer)
 		kv__groups_share(n);
 		kv__report_measure(n);
 		kv__join_start(n);
+		kv__bury_tend(n);
 	}
 	at = kv__steward_tick(n);
 	if (kv__is_marked(n) && t.mono_ns + wait < at)

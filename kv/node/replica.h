@@ -42,6 +42,7 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	uint64_t conn, call;
 	uint8_t type; /* enum kv_frame */
 	bool leased;  /* it came inside a KV_LEASED, and its answer renews the lease */
+	bool nameless; /* the session that its KV_LEASED names is not its own */
 };
 
 struct kv_replica;

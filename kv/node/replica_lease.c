@@ -77,6 +77,8 @@ void kv_replica_leased(struct kv_replica *r, const struct kv_caller *caller, str
 		kv__reply(r, &c, err, (struct slice){0});
 		return;
 	}
+	if (c.nameless)
+		q.client = 0;
 	kv_lessor_heard(r->lessor, c.conn, &q, t->mono_ns);
 	c.leased = q.op != KV_LEASED_ACK;
 	if (q.op == KV_LEASED_READ) {

@@ -5,7 +5,7 @@
 
 #include "kv/roster/roster.h"
 
-#define KV_RESCUE_NUMBER_MAX 1000000u /* of the cluster number */
+#define KV_RESCUE_NUMBER_MAX 9000u /* of the cluster number: client ids have 63 bits */
 #define KV_RESCUE_SLOT_MAX   (1ull << 55)
 #define KV_RESCUE_EPOCH_MAX  ((1ull << 24) - 1)
 #define KV_RESCUE_INODES_MAX (1ull << 47) /* a higher number in a key is damage */

@@ -37,7 +37,7 @@ copy_tree() {
 	rm -rf "$work/tree"
 	mkdir -p "$work/tree/tests" "$work/tree/build"
 	cp -a Makefile "${folders[@]}" mount tools "$work/tree/"
-	cp -a tests/sim tests/check tests/lib tests/unit "$work/tree/tests/"
+	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$work/tree/tests/"
 	if [ "$BUILD" = build ]; then
 		(cd build && find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0) |
 			tar -C build --null -T - -c | tar -C "$work/tree/build" -x
@@ -72,10 +72,13 @@ simulate() {
 	echo "${seed%%:*}: ${what:-$seed}"
 }
 
-# unit_test NAME FILE WORD: builds tests/unit/FILE, and runs the tests whose names contain WORD.
+# unit_test NAME FILE WORD: builds that unit or scenario test, and runs the tests whose names contain WORD.
 unit_test() {
-	build "build/tests/unit/$2" >"$work/$1.log" 2>&1 || fail "$2 does not build with $1"
-	"$work/tree/build/tests/unit/$2" "$3" >"$work/$1.out" 2>&1
+	local path=tests/unit/$2
+
+	[ -e "$path.c" ] || path=tests/scenario/$2
+	build "build/$path" >"$work/$1.log" 2>&1 || fail "$2 does not build with $1"
+	"$work/tree/build/$path" "$3" >"$work/$1.out" 2>&1
 }
 
 # The bug's name is the patch's, its description the patch's first line. The second may be "options: " and

@@ -92,7 +92,7 @@ void sim_rescue_on_entry(const struct tsm *t)
 {
 	if (!sim_rescue_forked || t->entry_clock != 0)
 		return;
-	if (t->floor < KV_RESCUE_CLIENTS)
+	if (t->floor < KV_IDS_PER_NUMBER)
 		sim_violation("group %u is founded, and admits old sessions", t->cfg.group);
 	for (const struct tx *tx = t->txs; tx; tx = tx->hh.next)
 		if (tx->writes && (is_cut[t->cfg.group] || is_cut[tx->coordinator]) &&

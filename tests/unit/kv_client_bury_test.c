@@ -225,6 +225,53 @@ static void the_floor_follows_the_lowest_session(void)
 	kcf_run(&k, floor_story);
 }
 
+static void level_2_story(struct kcf *f)
+{
+	f->last_id = 100;
+	f->layout.version = 3;
+	put_session(f, 90, 1);
+	kcf_client(f, true);
+	fiber_sleep(100 * NS_PER_S);
+	CHECK_U64_EQ(kcf_count(f, KV_ADMIN) + kcf_count(f, KV_READ), 0);
+}
+
+static void at_level_2_clients_leave_it_to_the_nodes(void)
+{
+	kcf_run(&k, level_2_story);
+}
+
+static void bury_as_node(struct kcf *f, uint64_t seconds)
+{
+	for (uint64_t until = f->now_ns + seconds * NS_PER_S; f->now_ns < until;)
+		fiber_sleep(kv_client_bury(f->client, &(struct kv_burial){0}));
+}
+
+static void take_no_write(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	(void)f;
+	if (c->type == KV_EXEC)
+		fate->envelope = ERR_NOSPACE;
+}
+
+static void full_story(struct kcf *f)
+{
+	f->now_ns = 500 * NS_PER_S;
+	put_session(f, 90, 1);
+	kcf_client(f, false);
+	f->script = take_no_write;
+	bury_as_node(f, 100);
+	f->script = NULL;
+	bury_as_node(f, 55);
+	CHECK_U64_EQ(count_closes(f, 90), 0);
+	bury_as_node(f, 12);
+	CHECK_TRUE(count_closes(f, 90) >= 3);
+}
+
+static void a_store_without_writes_buries_nobody(void)
+{
+	kcf_run(&k, full_story);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -233,6 +280,8 @@ static const struct check_test tests[] = {
 	T(an_outage_buries_nobody),
 	T(each_session_has_its_own_patience),
 	T(a_short_patience_bears_an_outage),
+	T(at_level_2_clients_leave_it_to_the_nodes),
+	T(a_store_without_writes_buries_nobody),
 	T(the_floor_follows_the_lowest_session),
 };
 

@@ -1,0 +1,67 @@
+/* Fibers in which a node is a client of its own cluster, without a session. */
+#include "base/err.h"
+#include "kv/node/node_internal.h"
+
+#define CALL_NS (2 * NS_PER_S)
+
+/* The address by which others reach this node may lead nowhere from here. */
+static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
+		unsigned part_count, uint64_t deadline_ns, struct buf *reply)
+{
+	struct node_chore *k = container_of(t, struct node_chore, transport);
+	const struct kv_node *n = k->node;
+
+	if (n->stopping)
+		return ERR_INTERRUPTED;
+	if (n->cfg.advertise && strcmp(address, n->address) == 0)
+		address = net_listener_address(n->listener);
+	return k->net->call(k->net, address, type, parts, part_count, deadline_ns, reply);
+}
+
+static void chore_main(void *arg)
+{
+	struct node_chore *k = arg;
+	struct kv_node *n = k->node;
+	const struct kv_client_config cfg = {.endpoints = n->address,
+					     .transport = &k->transport,
+					     .env = n->env,
+					     .fibers = loop_fibers(n->loop),
+					     .timeout_ns = CALL_NS,
+					     .connect_timeout_ns = CALL_NS};
+	struct kv_client *c = NULL;
+	struct msg m;
+
+	k->fiber = fiber_self();
+	if (kv_transport_net_new(n->loop, &k->net) == 0) {
+		kv_transport_net_fail_fast(k->net);
+		kv_transport_net_guard(k->net, kv_node_guard(n));
+		if (kv_client_open(&cfg, &c, &m) == 0)
+			k->fn(n, c);
+		kv_client_close(c);
+		kv_transport_net_free(k->net);
+	}
+	*k = (struct node_chore){0};
+	kv__stop_check(n);
+}
+
+void kv__chore_start(struct kv_node *n, struct node_chore *k,
+		     void (*fn)(struct kv_node *n, struct kv_client *c))
+{
+	if (k->running || n->stopping)
+		return;
+	*k = (struct node_chore){.node = n, .fn = fn, .transport.call = call};
+	k->running = fiber_start(loop_fibers(n->loop), chore_main, k) == 0;
+}
+
+void kv__chores_cancel(struct kv_node *n)
+{
+	if (n->sessions.burier.fiber)
+		fiber_interrupt(n->sessions.burier.fiber);
+	if (n->sessions.inquirer.fiber)
+		fiber_interrupt(n->sessions.inquirer.fiber);
+}
+
+bool kv__chores_run(const struct kv_node *n)
+{
+	return n->sessions.burier.running || n->sessions.inquirer.running;
+}

@@ -1,0 +1,69 @@
+/* A node's part in the sessions of clients (docs/access.md, "Sessions"). */
+#ifndef PAXFS_KV_NODE_SESSIONS_H
+#define PAXFS_KV_NODE_SESSIONS_H
+
+#include "kv/kv.h"
+#include "kv/node/replica.h"
+#include "kv/node/warrant.h"
+#include "kv/wire.h"
+
+#define KV_IDS_AHEAD_MAX       65536u /* beyond the last id of which a node knows: it asks meta */
+#define KV_READER_SESSIONS_MAX 256u   /* of one pass; it may open so many at once, then one a second */
+#define KV_PACES	       251u   /* passes with the same remainder share one */
+#define KV_LEAVERS_MAX	       64u    /* then the oldest one is left to its patience */
+
+struct kv_node;
+struct node_conn;
+
+struct node_chore { /* a fiber with a client of the node's own cluster */
+	struct kv_node *node;
+	void (*fn)(struct kv_node *n, struct kv_client *c);
+	struct kv_transport transport, *net;
+	struct fiber *fiber; /* NULL before it runs */
+	bool running;
+};
+
+struct node_inquiry { /* a connection's last question to meta */
+	uint64_t id;
+	bool needs_record, open;
+	int verdict;
+};
+
+struct node_sessions {
+	struct node_chore inquirer, burier;
+	uint64_t issued; /* meta's count is at least this */
+	uint64_t pace_ns[KV_PACES];
+
+	/* node_bury.c */
+	struct env_timer look_timer;
+	bool look_due, resting;
+	uint64_t roster_seen, roster_ns; /* its version, and since when */
+	uint64_t leavers[KV_LEAVERS_MAX];
+	uint32_t leaver_count;
+};
+
+/* ---- node_chore.c ---- */
+/* Unless it runs already. Once the node stops, its calls and sleeps end with ERR_INTERRUPTED. */
+void kv__chore_start(struct kv_node *n, struct node_chore *k,
+		     void (*fn)(struct kv_node *n, struct kv_client *c));
+void kv__chores_cancel(struct kv_node *n);
+bool kv__chores_run(const struct kv_node *n);
+
+/* ---- node_open.c ---- */
+void kv__open_client(struct kv_node *n, const struct kv_caller *c);
+int kv__opened_id(struct kv_node *n, const struct kv_caller *c, struct slice reply, uint64_t *id);
+/* Raises `issued` to meta's count. *alive, unless NULL: does @id have a record? */
+int kv__ask_meta(struct kv_node *n, struct kv_client *c, uint64_t id, bool *alive);
+
+/* ---- node_vet.c ---- */
+/* False: it has answered the call. */
+bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q);
+bool kv__vet_pace(struct kv_node *n, struct kv_identity who); /* may it take a step to a new session? */
+struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c); /* NULL: it may all */
+
+/* ---- node_bury.c ---- */
+void kv__bury_tend(struct kv_node *n);
+void kv__bury_look_within(struct kv_node *n, uint64_t ns);
+void kv__bury_leaver(struct kv_node *n, uint64_t id);
+
+#endif

@@ -1,0 +1,157 @@
+/* Holds the commands of a closed store's clients to their warrants. If only meta can tell whether an id
+ * is good, the caller gets ERR_BUSY while a fiber asks. */
+#include "base/err.h"
+#include "kv/node/node_internal.h"
+
+#define PACE_NS	 (500 * NS_PER_MS) /* a session takes two steps: its id, and its record */
+#define ROUND_NS (20 * NS_PER_MS)  /* between two questions of a connection */
+
+static struct node_conn *conn_of(struct kv_node *n, uint64_t id)
+{
+	struct node_conn *conn = NULL;
+
+	HASH_FIND(hh, n->conns, &id, sizeof(id), conn);
+	return conn;
+}
+
+struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c)
+{
+	struct node_conn *conn = conn_of(n, c->conn);
+
+	if (!conn || conn->identity.role == KV_ROLE_NODE)
+		return NULL;
+	return n->roster.access.door == KV_DOOR_CLOSED || conn->identity.pass ? conn : NULL;
+}
+
+bool kv__vet_pace(struct kv_node *n, struct kv_identity who)
+{
+	uint64_t now = env_mono_ns(n->env), *at = &n->sessions.pace_ns[who.pass % KV_PACES];
+
+	if (who.role >= KV_ROLE_MOUNT)
+		return true;
+	if (*at >= now + 2 * PACE_NS * KV_READER_SESSIONS_MAX)
+		return false;
+	*at = (*at > now ? *at : now) + PACE_NS;
+	return true;
+}
+
+/* ---- questions to meta ---- */
+
+/* The floor will pass such an id, even if it is made up. */
+static bool is_near(const struct kv_node *n, uint64_t id)
+{
+	return id <= kv_id_make(n->sessions.issued, 0) + (uint64_t)KV_IDS_AHEAD_MAX * KV_ID_PASSES;
+}
+
+/* The table of connections is in the order of their opening, so each gets its turn. */
+static struct node_conn *next_asker(struct kv_node *n, uint64_t after)
+{
+	struct node_conn *conn = conn_of(n, after);
+
+	conn = conn ? conn->hh.next : n->conns;
+	while (conn && !conn->inquiry.open)
+		conn = conn->hh.next;
+	return conn;
+}
+
+static void answer_round(struct kv_node *n, struct kv_client *c)
+{
+	struct node_conn *conn;
+	uint64_t at = 0;
+
+	while ((conn = next_asker(n, at)) != NULL) {
+		struct node_inquiry q = conn->inquiry;
+		bool alive = true;
+
+		at = conn->id;
+		if (kv__ask_meta(n, c, q.id, q.needs_record ? &alive : NULL) != 0)
+			return;
+		q.open = false;
+		q.verdict = alive && is_near(n, q.id) ? 0 : ERR_SESSION;
+		conn = conn_of(n, at);
+		if (conn)
+			conn->inquiry = q;
+	}
+}
+
+static void answer_all(struct kv_node *n, struct kv_client *c)
+{
+	do
+		answer_round(n, c);
+	while (!n->stopping && fiber_sleep(ROUND_NS) == 0 && next_asker(n, 0));
+}
+
+static int inquire(struct kv_node *n, struct node_inquiry *q, uint64_t id, bool needs_record)
+{
+	if (!needs_record && is_near(n, id))
+		return 0;
+	if (!q->open && q->id == id && q->needs_record == needs_record)
+		return q->verdict;
+	if (!q->open)
+		*q = (struct node_inquiry){.id = id, .needs_record = needs_record, .open = true};
+	kv__chore_start(n, &n->sessions.inquirer, answer_all);
+	return ERR_BUSY;
+}
+
+/* ---- calls ---- */
+
+static int check_terms(struct kv_node *n, struct node_conn *conn, uint32_t group,
+		       const struct kv_warrant *w)
+{
+	if (w->kind == KV_WARRANT_GO && is_near(n, w->id))
+		return 0;
+	if (!kv_replica_serving(n->groups[group]->replica))
+		return ERR_NOT_LEADER;
+	if (w->kind == KV_WARRANT_BEGINS && group != 0) /* that group would keep its mark */
+		return ERR_PROTO;
+	if (w->kind == KV_WARRANT_BEGINS && !kv__vet_pace(n, conn->identity))
+		return ERR_BUSY;
+	return inquire(n, &conn->inquiry, w->id, w->kind == KV_WARRANT_IF_ALIVE);
+}
+
+static void answer_instead(struct kv_node *n, const struct kv_caller *c, const struct kv_warrant *w)
+{
+	struct buf reply = BUF_INIT;
+
+	if (w->kind == KV_WARRANT_LEAVES)
+		kv__bury_leaver(n, w->id);
+	if (c->type != KV_ADMIN)
+		tsm_reply_encode_error(&reply, w->status);
+	kv__answer(n, c, 0, 0, buf_slice(&reply));
+	buf_release(&reply);
+}
+
+/* False: the call carries none. A mount may name a session that it lost at the close, and read on. */
+static bool find_command(const struct kv_node *n, struct kv_identity who, struct kv_caller *c,
+			 struct slice *body)
+{
+	struct kv_leased q;
+
+	if (c->type != KV_LEASED)
+		return c->type == KV_EXEC || c->type == KV_ADMIN;
+	if (kv_leased_decode(*body, &q, body) != 0)
+		return false;
+	c->nameless = kv_id_owner(&n->roster.access, q.client) != who.pass;
+	return q.op == KV_LEASED_EXEC;
+}
+
+bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q)
+{
+	struct node_conn *conn = kv__vetted_conn(n, c);
+	struct slice command = q->body;
+	struct kv_warrant w;
+	int err;
+
+	if (!conn || !find_command(n, conn->identity, c, &command))
+		return true;
+	err = kv_warrant_of(&n->roster.access, conn->identity, n->group_count, command, &w);
+	if (!err)
+		err = check_terms(n, conn, q->group, &w);
+	if (err)
+		kv__answer(n, c, err, kv__leader_of(n, q->group), (struct slice){0});
+	else if (w.kind == KV_WARRANT_LEAVES || w.kind == KV_WARRANT_IGNORE)
+		answer_instead(n, c, &w);
+	else
+		return true;
+	return false;
+}

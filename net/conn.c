@@ -7,9 +7,9 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "net/conn_private.h"
 #include "net/frame.h"
 #include "net/net_stats.h"
-#include "net/stream.h"
 
 #define HEALTHY_AGE_NS	     (100 * NS_PER_MS)
 #define BAD_FRAME_LOGS_PER_S 5u
@@ -17,28 +17,6 @@
 
 _Static_assert(NET_SEND_QUEUE_MAX > FRAME_SIZE_MAX + 1024u, "an empty queue takes any frame");
 _Static_assert(NET_SEND_QUEUE_MAX <= UINT32_MAX / 2, "uv buffer lengths are 32 bits on the way");
-
-enum conn_state {
-	CONN_CONNECTING, /* or accepted and not yet opened */
-	CONN_OPEN,	 /* the only state in which the user may send */
-	CONN_CLOSING,	 /* net_close() was called; on_close is due */
-	CONN_DEAD,	 /* on_close was called, or never will be; owner is NULL */
-};
-
-struct net_conn {
-	enum conn_state state;
-	struct conn_owner *owner;
-	LIST_ENTRY(net_conn) link; /* of the owner's, while not dead */
-	struct loop *loop;
-	struct stream *stream; /* alive as long as the connection's memory */
-	struct net_handler handler;
-	uint64_t id;
-	void *user;
-	uint64_t opened_ns;
-	bool outgoing;
-	bool had_frame;
-	char remote[ADDRESS_SIZE_MAX];
-};
 
 static _Atomic uint64_t last_id;
 
@@ -50,6 +28,14 @@ static void leave_owner(struct net_conn *c)
 	c->state = CONN_DEAD;
 	LIST_REMOVE(c, link);
 	c->owner = NULL;
+	conn__end_greeting(c, false);
+}
+
+static void close_stream(struct net_conn *c)
+{
+	if (c->tunnel)
+		(void)tunnel_flush(c->tunnel);
+	stream_close(c->stream);
 }
 
 /* The last word to the user about an opened connection. */
@@ -58,7 +44,7 @@ static void deliver_close(struct net_conn *c, int err)
 	CHECK(c->state == CONN_OPEN || c->state == CONN_CLOSING);
 	leave_owner(c);
 	net_stat_add(NET_STAT_DISCONNECTS, 1);
-	loop__kick(c->loop);
+	loop__kick(c->hub->loop);
 	if (c->handler.on_close)
 		c->handler.on_close(c->handler.ctx, c, err);
 }
@@ -79,7 +65,7 @@ void conn_owner_release(struct conn_owner *o)
 			conn_abort(c);
 			continue;
 		}
-		stream_close(c->stream);
+		close_stream(c);
 		deliver_close(c, ERR_CLOSED);
 	}
 }
@@ -89,7 +75,8 @@ void net_close(struct net_conn *c)
 	if (c->state != CONN_OPEN)
 		return;
 	c->state = CONN_CLOSING;
-	stream_close(c->stream);
+	conn__end_greeting(c, false);
+	close_stream(c);
 	c->owner->broken(c->owner, c);
 }
 
@@ -100,7 +87,7 @@ static void conn_on_up(void *ctx)
 	struct net_conn *c = ctx;
 
 	net_stat_add(NET_STAT_CONNECTS, 1);
-	conn_open(c);
+	conn_greet(c);
 }
 
 static void conn_on_down(void *ctx, int err)
@@ -126,13 +113,15 @@ static void conn_on_gone(void *ctx)
 	if (c->state == CONN_CLOSING)
 		deliver_close(c, ERR_CLOSED);
 	CHECK(c->state == CONN_DEAD);
+	tunnel_free(c->tunnel);
+	mem_free((void *)c->who.groups);
 	mem_free(c);
 }
 
 /* A peer comes back to its address again and again: one line a while is enough. */
 static void tell_stranger(struct net_conn *c, struct slice in)
 {
-	uint64_t now = env_mono_ns(loop_env(c->loop)), last = c->owner->stranger_at_ns;
+	uint64_t now = conn_now(c), last = c->owner->stranger_at_ns;
 	char what[FRAME_STRANGER_SIZE];
 
 	if (last && now - last < STRANGER_LOG_NS)
@@ -165,7 +154,7 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
 	c->handler.on_frame(c->handler.ctx, c, f);
 }
 
-static long conn_on_bytes(void *ctx, struct slice in, size_t *want)
+static long take_frames(void *ctx, struct slice in, size_t *want)
 {
 	struct net_conn *c = ctx;
 	uint64_t frames = 0;
@@ -177,19 +166,52 @@ static long conn_on_bytes(void *ctx, struct slice in, size_t *want)
 		struct net_frame f;
 
 		n = net_frame_parse(rest, &f);
+		if (c->is_stranger && n >= 0 && c->frame_bytes + frame_size(rest) > NET_STRANGER_BYTES) {
+			conn__refuse(c, NET_REFUSED_SIZE);
+			break;
+		}
 		if (n <= 0) {
 			*want = n == 0 ? frame_size(rest) : 0;
 			break;
 		}
 		off += (size_t)n;
+		c->frame_bytes += (size_t)n;
 		frames++;
 		handle_frame(c, &f);
 	}
 	net_stat_add(NET_STAT_FRAMES_IN, frames);
 	if (n >= 0)
-		return (long)off;
+		return c->state == CONN_OPEN ? (long)off : ERR_CLOSED;
 	refuse_frame(c, (int)n, in);
 	return n;
+}
+
+/* Records count too: a stranger can send some that hold no frame. */
+static int take_records(struct net_conn *c, struct slice in)
+{
+	uint64_t start = c->is_stranger ? conn_now(c) : 0;
+	int err = tunnel_receive(c->tunnel, in, take_frames, c);
+
+	if (start && !c->was_admitted)
+		lobby_charge(&c->hub->lobby, &c->guest, conn_now(c) - start);
+	c->tls_bytes += in.len;
+	if (!err && c->is_stranger && c->tls_bytes > NET_STRANGER_BYTES)
+		conn__refuse(c, NET_REFUSED_SIZE);
+	return err;
+}
+
+static long conn_on_bytes(void *ctx, struct slice in, size_t *want)
+{
+	struct net_conn *c = ctx;
+	size_t greeting = c->state == CONN_CONNECTING ? conn__greet_bytes(c, in) : 0;
+	int err;
+
+	if (c->state != CONN_OPEN)
+		return (long)greeting;
+	if (!c->tunnel)
+		return take_frames(c, in, want);
+	err = take_records(c, slice_of(in.p + greeting, in.len - greeting));
+	return err ? err : (long)in.len;
 }
 
 static const struct stream_ops stream_ops = {
@@ -215,7 +237,7 @@ static struct net_conn *conn_new(struct conn_owner *o, const char *name)
 
 	c->state = CONN_CONNECTING;
 	c->owner = o;
-	c->loop = o->hub->loop;
+	c->hub = o->hub;
 	c->handler = o->handler;
 	c->id = atomic_fetch_add_explicit(&last_id, 1, memory_order_relaxed) + 1;
 	snprintf(c->remote, sizeof(c->remote), "%s", name);
@@ -229,14 +251,14 @@ static void conn_discard(struct net_conn *c)
 	mem_free(c);
 }
 
-int conn_connect(struct conn_owner *o, const struct address *to, const char *name,
-		 struct net_conn **out)
+int conn_connect(struct conn_owner *o, const struct address *to, enum shortcut_kind kind,
+		 const char *name, struct net_conn **out)
 {
 	struct net_conn *c = conn_new(o, name);
 	int err;
 
 	c->outgoing = true;
-	err = stream_connect(o->hub, to, &stream_ops, c, &c->stream);
+	err = stream_connect(o->hub, to, kind, &stream_ops, c, &c->stream);
 
 	if (err)
 		conn_discard(c);
@@ -258,13 +280,14 @@ int conn_accept(struct conn_owner *o, struct uv_stream_s *server, const char *na
 	return err;
 }
 
-void conn_open(struct net_conn *c)
+void conn__open(struct net_conn *c)
 {
 	CHECK(c->state == CONN_CONNECTING);
 	c->state = CONN_OPEN;
-	c->opened_ns = env_mono_ns(loop_env(c->loop));
-	(void)stream_remote(c->stream, c->remote); /* else it keeps the name it was given */
-	loop__kick(c->loop);
+	c->opened_ns = conn_now(c);
+	if (c->outgoing)
+		(void)stream_remote(c->stream, c->remote); /* else it keeps the name it was given */
+	loop__kick(c->hub->loop);
 	if (c->owner->opened)
 		c->owner->opened(c->owner, c);
 	if (c->handler.on_open)
@@ -275,7 +298,17 @@ void conn_open(struct net_conn *c)
 
 bool conn_was_healthy(const struct net_conn *c)
 {
-	return c->had_frame || env_mono_ns(loop_env(c->loop)) - c->opened_ns >= HEALTHY_AGE_NS;
+	return c->had_frame || conn_now(c) - c->opened_ns >= HEALTHY_AGE_NS;
+}
+
+bool conn_is_unix(const struct net_conn *c)
+{
+	return stream_is_unix(c->stream);
+}
+
+int conn_fd(const struct net_conn *c)
+{
+	return stream_fd(c->stream);
 }
 
 /* ---- the user's calls ---- */
@@ -284,7 +317,7 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n)
 {
 	struct net_frame f = {.type = type, .flags = flags, .id = id};
-	size_t body_len = 0;
+	size_t body_len = 0, size;
 	uint8_t *at;
 	int err;
 
@@ -295,9 +328,10 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 			return ERR_TOO_BIG;
 		body_len += parts[i].len;
 	}
-	if (stream_queued(c->stream) + FRAME_HEADER_SIZE + body_len > NET_SEND_QUEUE_MAX)
+	size = FRAME_HEADER_SIZE + body_len;
+	if (stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0) + size > NET_SEND_QUEUE_MAX)
 		return ERR_BUSY;
-	err = stream_reserve(c->stream, FRAME_HEADER_SIZE + body_len, &at);
+	err = c->tunnel ? tunnel_reserve(c->tunnel, size, &at) : stream_reserve(c->stream, size, &at);
 	if (err)
 		return err;
 	frame_put(at, &f, parts, n, body_len);

@@ -40,6 +40,13 @@ bool frame_length_get(const uint8_t at[4], uint32_t *length)
 	return word >> 24 == length_check(*length);
 }
 
+bool frame_is_tls(const uint8_t at[4])
+{
+	uint32_t length;
+
+	return at[0] == 0x16 && at[1] == 0x03 && !frame_length_get(at, &length);
+}
+
 void frame_put(uint8_t *at, const struct net_frame *f, const struct slice *parts, unsigned n,
 	       size_t body_len)
 {

@@ -23,6 +23,10 @@ void frame_put(uint8_t *at, const struct net_frame *f, const struct slice *parts
  * by net_frame_parse(). */
 size_t frame_size(struct slice in);
 
+/* Do these bytes begin a TLS handshake? A frame can begin with 16 03 too. But as a record of TLS it
+ * would have more than 36,000 bytes, and the limit is 16,384. */
+bool frame_is_tls(const uint8_t at[4]);
+
 /* What sent @in, which is no frame, in words: for whoever gave the port of another server. */
 #define FRAME_STRANGER_SIZE 80u
 void frame_stranger(struct slice in, char out[FRAME_STRANGER_SIZE]);

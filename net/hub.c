@@ -1,5 +1,7 @@
 #include "net/hub.h"
 
+#include <string.h>
+
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -45,6 +47,7 @@ struct hub *hub_of(struct loop *l)
 		.flush = hub_flush, .pending = hub_pending, .release = hub_release};
 	h->loop = l;
 	TAILQ_INIT(&h->dirty);
+	lobby_init(&h->lobby, loop_env(l));
 	loop__set_ext(l, &h->ext);
 	return h;
 }
@@ -89,8 +92,10 @@ int hub_buf_get(struct hub *h, size_t cap, struct buf *out)
 	return 0;
 }
 
-void hub_buf_put(struct hub *h, struct buf *b)
+void hub_buf_put(struct hub *h, struct buf *b, bool wipe)
 {
+	if (wipe && b->len)
+		explicit_bzero(b->data, b->len);
 	buf_reset(b);
 	if (b->cap == HUB_BUF_SIZE && h->small_count < HUB_SMALL_BUFS_MAX)
 		h->small[h->small_count++] = *b;
@@ -100,4 +105,22 @@ void hub_buf_put(struct hub *h, struct buf *b)
 	else
 		buf_release(b);
 	buf_init(b);
+}
+
+int hub_buf_room(struct hub *h, struct buf *b, size_t more, bool wipe)
+{
+	struct buf larger;
+	int err;
+
+	if (b->cap == 0)
+		return hub_buf_get(h, more, b);
+	if (!wipe || more <= b->cap - b->len)
+		return buf_reserve(b, more);
+	err = hub_buf_get(h, b->len + b->len / 2 + more, &larger);
+	if (err)
+		return err;
+	buf_add(&larger, b->data, b->len);
+	hub_buf_put(h, b, true);
+	*b = larger;
+	return 0;
 }

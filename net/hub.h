@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/limits.h"
 #include "base/list.h"
+#include "net/lobby.h"
 #include "net/loop_private.h"
 
 #define HUB_BUF_SIZE	   (64u * 1024u) /* capacity of a small pooled buffer; one read */
@@ -27,6 +28,7 @@ struct hub {
 	struct buf small[HUB_SMALL_BUFS_MAX];
 	struct buf large[HUB_LARGE_BUFS_MAX];
 	unsigned small_count, large_count;
+	struct lobby lobby;
 };
 
 struct hub *hub_of(struct loop *l); /* made at the first call; the loop frees it */
@@ -37,6 +39,9 @@ void hub_unqueue(struct hub *h, struct hub_item *i); /* no-op if not queued */
 
 /* An empty buffer of at least @cap bytes; the caller owns it till hub_buf_put(). 0, ERR_NOMEM. */
 int hub_buf_get(struct hub *h, size_t cap, struct buf *out);
-void hub_buf_put(struct hub *h, struct buf *b); /* takes the memory; @b is empty afterwards */
+/* Takes the memory; @b is empty afterwards. With @wipe, here and below, its bytes leave no copy. */
+void hub_buf_put(struct hub *h, struct buf *b, bool wipe);
+/* Room for @more bytes behind those of @b, which may have no memory yet. 0, ERR_NOMEM. */
+int hub_buf_room(struct hub *h, struct buf *b, size_t more, bool wipe);
 
 #endif

@@ -23,7 +23,7 @@ struct net_listener {
 		uv_tcp_t tcp;
 		uv_pipe_t pipe;
 	} uv;
-	uv_pipe_t *shortcut; /* or NULL */
+	uv_pipe_t *shortcuts[SHORTCUT_NONE]; /* by kind; or NULL */
 	bool is_unix;
 	unsigned conn_count; /* usable ones */
 	char address[ADDRESS_SIZE_MAX];
@@ -47,11 +47,13 @@ static void on_connection(uv_stream_t *h, int status)
 	if (uv_is_closing((uv_handle_t *)h))
 		return;
 	if (status < 0 || conn_accept(&s->owner, h, s->address, &c)) {
-		if (status == 0 && h != &s->uv.stream)
-			return; /* another user tried the shortcut, and comes by TCP next */
 		logger_write_limited(&limit, ACCEPT_LOGS_PER_S, LOG_WARN_, "accept on %s: %s",
 				     s->address,
 				     status < 0 ? uv_strerror(status) : "connection lost");
+		return;
+	}
+	if (h == (uv_stream_t *)s->shortcuts[SHORTCUT_OWN] && !shortcut_is_own(conn_fd(c))) {
+		conn_abort(c); /* it comes by TCP next */
 		return;
 	}
 	if (s->conn_count >= NET_CONNS_MAX) {
@@ -63,7 +65,7 @@ static void on_connection(uv_stream_t *h, int status)
 	}
 	s->conn_count++;
 	net_stat_add(NET_STAT_ACCEPTS, 1);
-	conn_open(c);
+	conn_greet(c);
 }
 
 /* Does anyone listen on the Unix socket? 0: no; ERR_ADDR_IN_USE; else it cannot be told. */
@@ -155,6 +157,7 @@ int net_listen(struct loop *l, const char *address, const struct net_handler *h,
 	s = mem_must_alloc(sizeof(*s));
 	conn_owner_init(&s->owner, l, h);
 	s->owner.broken = listener_broken;
+	s->owner.is_loopback = address_is_loopback(&a);
 	s->is_unix = a.is_unix;
 	s->uv.any.data = s;
 	status = a.is_unix ? uv_pipe_init(loop__uv(l), &s->uv.pipe, 0)
@@ -175,19 +178,27 @@ static void on_shortcut_closed(uv_handle_t *h)
 	mem_free(h);
 }
 
-void net_listener_add_shortcut(struct net_listener *s)
+static void add_shortcut(struct net_listener *s, enum shortcut_kind kind)
 {
 	struct address a;
-	int fd = address_parse(s->address, &a, NULL) == 0 ? shortcut_listen(&a) : -1;
+	int fd = address_parse(s->address, &a, NULL) == 0 ? shortcut_listen(&a, kind) : -1;
+	uv_pipe_t *handle;
 
-	CHECK(!s->shortcut);
+	CHECK(!s->shortcuts[kind]);
 	if (fd < 0)
 		return;
-	s->shortcut = mem_must_alloc(sizeof(*s->shortcut));
-	s->shortcut->data = s;
-	CHECK(uv_pipe_init(s->uv.any.loop, s->shortcut, 0) == 0);
-	CHECK(uv_pipe_open(s->shortcut, fd) == 0);
-	CHECK(uv_listen((uv_stream_t *)s->shortcut, BACKLOG, on_connection) == 0); /* it listens */
+	handle = s->shortcuts[kind] = mem_must_alloc(sizeof(*handle));
+	handle->data = s;
+	CHECK(uv_pipe_init(s->uv.any.loop, handle, 0) == 0);
+	CHECK(uv_pipe_open(handle, fd) == 0);
+	CHECK(uv_listen((uv_stream_t *)handle, BACKLOG, on_connection) == 0); /* it listens */
+}
+
+void net_listener_add_shortcut(struct net_listener *s)
+{
+	add_shortcut(s, SHORTCUT_OWN);
+	if (s->owner.handler.guard)
+		add_shortcut(s, SHORTCUT_ALL);
 }
 
 const char *net_listener_address(const struct net_listener *s)
@@ -199,8 +210,9 @@ void net_listener_free(struct net_listener *s)
 {
 	if (!s)
 		return;
-	if (s->shortcut)
-		uv_close((uv_handle_t *)s->shortcut, on_shortcut_closed);
+	for (unsigned kind = 0; kind < SHORTCUT_NONE; kind++)
+		if (s->shortcuts[kind])
+			uv_close((uv_handle_t *)s->shortcuts[kind], on_shortcut_closed);
 	uv_close(&s->uv.any, on_listener_closed);
 	conn_owner_release(&s->owner);
 }

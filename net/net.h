@@ -62,7 +62,7 @@ struct net_listener;
 int net_listen(struct loop *l, const char *address, const struct net_handler *h,
 	       struct net_listener **out, struct msg *m); /* ERR_ADDR_IN_USE, ERR_INVAL, ERR_IO */
 /* If it listens on loopback, peers of the same user reach it by a Unix socket from now on, which is
- * faster (net/shortcut.h). Once only. */
+ * faster (net/shortcut.h); between guards, those of all users. Once only. */
 void net_listener_add_shortcut(struct net_listener *s);
 const char *net_listener_address(const struct net_listener *s); /* the real port, for port 0 */
 /* Closes its connections too, calling their on_close before it returns; takes NULL. */

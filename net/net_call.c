@@ -56,7 +56,7 @@ static void call_end_and_wake(struct call *c, int result)
 /* The deadline may come while the peer waits to try again: the last attempt counts. */
 static int why_unsent(const struct net_peer *p)
 {
-	return p->fail_fast && p->owner.connect_err == ERR_REFUSED ? ERR_REFUSED : ERR_UNREACHABLE;
+	return peer_gives_up(p) ? p->owner.connect_err : ERR_UNREACHABLE;
 }
 
 static void on_deadline(struct env_timer *t)

@@ -7,8 +7,10 @@
 #include "base/mem.h"
 
 #define CONNECT_TIMEOUT_NS (1 * NS_PER_S)
+#define GREETING_EXTRA_NS  (3 * NS_PER_S) /* in all, less than a stranger has */
 #define WAIT_NS_MIN	   (10 * NS_PER_MS)
 #define WAIT_NS_MAX	   (500 * NS_PER_MS)
+#define HANG_UPS_MAX	   3u /* fewer may be a node that stops; so many are one without TLS */
 
 /* The next attempt: after a time from the upper half of wait_ns, so that peers that lost the same
  * server do not come back together. */
@@ -22,15 +24,45 @@ static void wait_to_connect(struct net_peer *p)
 	p->wait_ns = p->wait_ns * 2 < WAIT_NS_MAX ? p->wait_ns * 2 : WAIT_NS_MAX;
 }
 
-static void connect_now(struct net_peer *p)
+static void connect_by(struct net_peer *p, enum shortcut_kind kind)
 {
 	struct env *e = peer_env(p);
 
 	CHECK(!p->conn && !p->connecting);
-	if (conn_connect(&p->owner, &p->to, p->address, &p->connecting))
+	p->has_more_time = false;
+	if (conn_connect(&p->owner, &p->to, kind, p->address, &p->connecting))
 		wait_to_connect(p);
 	else
 		env_timer_set(e, &p->timer, env_mono_ns(e) + CONNECT_TIMEOUT_NS);
+}
+
+static void connect_now(struct net_peer *p)
+{
+	connect_by(p, p->owner.handler.guard ? SHORTCUT_ALL : SHORTCUT_OWN);
+}
+
+static bool took_shortcut(const struct net_peer *p, const struct net_conn *c)
+{
+	return !p->to.is_unix && conn_is_unix(c);
+}
+
+/* Only the port itself speaks for the node: a failure of the shortcut ends no call. */
+static void attempt_failed(struct net_peer *p, const struct net_conn *c)
+{
+	int *err = &p->owner.connect_err;
+
+	p->connecting = NULL;
+	if (took_shortcut(p, c)) {
+		*err = ERR_UNREACHABLE;
+		connect_by(p, SHORTCUT_NONE);
+		return;
+	}
+	p->hang_ups = *err == ERR_CLOSED && conn_greeting_of(c) == GREETING_TLS ? p->hang_ups + 1 : 0;
+	if (p->hang_ups >= HANG_UPS_MAX)
+		*err = ERR_UNTRUSTED;
+	if (peer_gives_up(p))
+		calls_fail_waiting(p, *err);
+	wait_to_connect(p);
 }
 
 static void on_timer(struct env_timer *t)
@@ -42,9 +74,15 @@ static void on_timer(struct env_timer *t)
 		connect_now(p);
 		return;
 	}
-	p->connecting = NULL;
+	/* A busy server has it in line, and a new attempt would start at the end. */
+	if (conn_greeting_of(c) != GREETING_NONE && !p->has_more_time && !took_shortcut(p, c)) {
+		p->has_more_time = true;
+		env_timer_set(peer_env(p), t, env_mono_ns(peer_env(p)) + GREETING_EXTRA_NS);
+		return;
+	}
 	conn_abort(c);
-	wait_to_connect(p);
+	p->owner.connect_err = ERR_UNREACHABLE;
+	attempt_failed(p, c);
 }
 
 /* ---- the connection's calls ---- */
@@ -57,6 +95,7 @@ static void peer_opened(struct conn_owner *o, struct net_conn *c)
 	p->connecting = NULL;
 	p->conn = c;
 	o->connect_err = 0;
+	p->hang_ups = 0;
 	env_timer_cancel(peer_env(p), &p->timer);
 }
 
@@ -81,10 +120,7 @@ static void peer_broken(struct conn_owner *o, struct net_conn *c)
 	if (p->freed)
 		return;
 	if (c == p->connecting) {
-		p->connecting = NULL;
-		if (p->fail_fast && o->connect_err == ERR_REFUSED)
-			calls_fail_waiting(p, ERR_REFUSED);
-		wait_to_connect(p);
+		attempt_failed(p, c);
 		return;
 	}
 	CHECK(c == p->conn);
@@ -116,6 +152,7 @@ int net_peer_new(struct loop *l, const char *address, const struct net_handler *
 	p->owner.ready = peer_ready;
 	p->owner.frame = peer_frame;
 	p->owner.broken = peer_broken;
+	p->owner.is_loopback = address_is_loopback(&to);
 	p->to = to;
 	snprintf(p->address, sizeof(p->address), "%s", address);
 	p->timer.fire = on_timer;
@@ -139,6 +176,22 @@ void net_peer_free(struct net_peer *p)
 	conn_owner_release(&p->owner);
 	CHECK(p->call_count == 0 && !p->timer.armed);
 	mem_free(p);
+}
+
+void net_peer_reconnect(struct net_peer *p)
+{
+	if (p->freed)
+		return;
+	if (p->conn) {
+		net_close(p->conn);
+	} else if (p->connecting) {
+		conn_abort(p->connecting);
+		p->connecting = NULL;
+	}
+	p->owner.connect_err = 0;
+	p->hang_ups = 0;
+	if (!p->connecting)
+		connect_now(p);
 }
 
 void net_peer_fail_fast(struct net_peer *p)

@@ -2,6 +2,7 @@
 #ifndef PAXFS_NET_NET_PEER_H
 #define PAXFS_NET_NET_PEER_H
 
+#include "base/err.h"
 #include "net/conn.h"
 
 struct call;
@@ -17,6 +18,8 @@ struct net_peer {
 	uint64_t wait_ns;	     /* before the next attempt, if that must wait */
 	bool freed;
 	bool fail_fast; /* a refused connection ends the calls that wait for it */
+	bool has_more_time; /* this attempt, for its greeting */
+	unsigned hang_ups;  /* attempts in a row that the server ended during the handshake */
 
 	/* Calls in flight: in `sent` by id, or in `waiting` for a connection. */
 	struct call *sent;
@@ -28,6 +31,13 @@ struct net_peer {
 static inline struct env *peer_env(const struct net_peer *p)
 {
 	return loop_env(p->owner.hub->loop);
+}
+
+/* Does the failure of the last attempt end the calls that wait? */
+static inline bool peer_gives_up(const struct net_peer *p)
+{
+	return p->fail_fast &&
+	       (p->owner.connect_err == ERR_REFUSED || p->owner.connect_err == ERR_UNTRUSTED);
 }
 
 void calls_init(struct net_peer *p);

@@ -11,7 +11,6 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "net/net_stats.h"
-#include "net/shortcut.h"
 
 #define USER_TIMEOUT_MS                                                                            \
 	5000u	       /* sent bytes not acknowledged for so long: the connection is dead          \
@@ -34,11 +33,7 @@ struct stream {
 	bool is_unix;
 	bool closing; /* uv_close was called */
 
-	/* Received, not taken: in.data[in_off, in.len). No memory while that is empty. */
-	struct buf in;
-	size_t in_off;
-	size_t in_limit; /* read no further than this offset */
-	size_t want;	 /* of on_bytes */
+	struct inbox in; /* in.secret holds for the other buffers too */
 
 	struct buf out;	      /* gathers until the flush */
 	struct buf writing;   /* what a flush could not write at once: in uv's hands */
@@ -72,9 +67,9 @@ static void on_closed(uv_handle_t *h)
 {
 	struct stream *s = h->data;
 
-	hub_buf_put(s->hub, &s->in);
-	hub_buf_put(s->hub, &s->out);
-	hub_buf_put(s->hub, &s->writing);
+	inbox_release(&s->in, s->hub);
+	hub_buf_put(s->hub, &s->out, s->in.secret);
+	hub_buf_put(s->hub, &s->writing, s->in.secret);
 	if (s->ops)
 		s->ops->on_gone(s->ctx);
 	mem_free(s);
@@ -88,7 +83,7 @@ static void begin_close(struct stream *s)
 	uv_close(&s->uv.any, on_closed);
 }
 
-static void stream_break(struct stream *s, int err)
+void stream_break(struct stream *s, int err)
 {
 	if (s->closing)
 		return;
@@ -112,86 +107,47 @@ void stream_close(struct stream *s)
 static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b)
 {
 	struct stream *s = h->data;
+	uint8_t *at = NULL;
+	size_t room = 0;
 
 	(void)suggested;
-	*b = uv_buf_init(NULL, 0); /* uv then reports UV_ENOBUFS */
-	if (s->in.cap == 0) {
-		if (hub_buf_get(s->hub, HUB_BUF_SIZE, &s->in))
-			return;
-		s->in_limit = HUB_BUF_SIZE;
-	}
-	CHECK(s->in.len < s->in_limit && s->in_limit <= s->in.cap);
-	b->base = (char *)s->in.data + s->in.len;
-	b->len = s->in_limit - s->in.len;
+	(void)inbox_room(&s->in, s->hub, &at, &room); /* without room, uv reports UV_ENOBUFS */
+	*b = uv_buf_init((char *)at, (unsigned)room);
 }
 
-/* Moves the rest to the front, into a buffer of @cap bytes if the present one is smaller. */
-static int move_rest(struct stream *s, size_t cap)
+static void offer_bytes(struct stream *s)
 {
-	size_t rest = s->in.len - s->in_off;
-	struct buf larger;
+	int err = inbox_offer(&s->in, s->hub, s->ops->on_bytes, s->ctx);
 
-	if (cap > s->in.cap) {
-		int err = hub_buf_get(s->hub, cap, &larger);
-
-		if (err)
-			return err;
-		memcpy(larger.data, s->in.data + s->in_off, rest);
-		hub_buf_put(s->hub, &s->in);
-		s->in = larger;
-	} else {
-		memmove(s->in.data, s->in.data + s->in_off, rest);
-	}
-	s->in.len = rest;
-	s->in_off = 0;
-	return 0;
-}
-
-/* Arranges for the rest of the front frame to be read behind what is there. */
-static int settle(struct stream *s)
-{
-	int err = 0;
-
-	if (s->in_off == s->in.len) {
-		hub_buf_put(s->hub, &s->in);
-		s->in_off = 0;
-		return 0;
-	}
-	if (s->in.len == s->in.cap || s->in_off + s->want > s->in.cap)
-		err = move_rest(s, s->want);
-	/* Of a large frame read no further than its end: the buffer is then empty, and goes back.
-	 */
-	s->in_limit = s->want > HUB_BUF_SIZE ? s->in_off + s->want : s->in.cap;
-	return err;
+	if (err)
+		stream_break(s, err);
 }
 
 static void on_read(uv_stream_t *h, ssize_t n, const uv_buf_t *b)
 {
 	struct stream *s = h->data;
-	long taken;
-	int err;
 
 	(void)b;
 	if (n < 0) {
 		stream_break(s, err_of_status((int)n));
 		return;
 	}
-	s->in.len += (size_t)n;
+	s->in.buf.len += (size_t)n;
 	net_stat_add(NET_STAT_BYTES_IN, (uint64_t)n);
-	s->want = 0;
-	taken = s->ops->on_bytes(s->ctx, slice_of(s->in.data + s->in_off, s->in.len - s->in_off),
-				 &s->want);
-	if (taken < 0) {
-		stream_break(s, (int)taken);
-		return;
-	}
-	CHECK((size_t)taken <= s->in.len - s->in_off);
-	s->in_off += (size_t)taken;
-	if (s->closing)
-		return;
-	err = settle(s);
-	if (err)
-		stream_break(s, err);
+	offer_bytes(s);
+}
+
+void stream_pause(struct stream *s)
+{
+	(void)uv_read_stop(&s->uv.stream);
+}
+
+void stream_resume(struct stream *s)
+{
+	if (s->closing || uv_read_start(&s->uv.stream, on_alloc, on_read))
+		stream_break(s, ERR_CLOSED);
+	else
+		offer_bytes(s);
 }
 
 /* ---- write ---- */
@@ -201,11 +157,15 @@ size_t stream_queued(const struct stream *s)
 	return s->out.len + s->writing.len - s->writing_off;
 }
 
+int stream_make_room(struct stream *s, size_t size)
+{
+	return s->closing ? ERR_CLOSED : hub_buf_room(s->hub, &s->out, size, s->in.secret);
+}
+
 int stream_reserve(struct stream *s, size_t size, uint8_t **at)
 {
-	int err = s->out.cap ? buf_reserve(&s->out, size) : hub_buf_get(s->hub, size, &s->out);
+	int err = stream_make_room(s, size);
 
-	CHECK(!s->closing);
 	if (err)
 		return err;
 	*at = s->out.data + s->out.len;
@@ -226,7 +186,7 @@ static void on_written(uv_write_t *req, int status)
 		return;
 	}
 	net_stat_add(NET_STAT_BYTES_OUT, s->writing.len - s->writing_off);
-	hub_buf_put(s->hub, &s->writing);
+	hub_buf_put(s->hub, &s->writing, s->in.secret);
 	s->writing_off = 0;
 	if (s->out.len)
 		hub_queue(s->hub, &s->item);
@@ -257,7 +217,7 @@ static void flush(struct hub_item *i)
 	if (n >= 0) {
 		net_stat_add(NET_STAT_BYTES_OUT, (uint64_t)n);
 		if ((size_t)n == s->out.len) {
-			hub_buf_put(s->hub, &s->out);
+			hub_buf_put(s->hub, &s->out, s->in.secret);
 			return;
 		}
 		n = write_rest(s, (size_t)n);
@@ -358,13 +318,6 @@ static void take_shortcut(struct stream *s, int fd)
 	hub_queue(s->hub, &s->item);
 }
 
-static bool is_admitted(struct stream *s)
-{
-	uv_os_fd_t fd;
-
-	return !s->is_unix || (uv_fileno(&s->uv.any, &fd) == 0 && shortcut_admits(fd));
-}
-
 /* Closes a stream that never came to be: without callbacks. */
 static int give_up(struct stream *s, int status)
 {
@@ -373,11 +326,11 @@ static int give_up(struct stream *s, int status)
 	return err_of_status(status);
 }
 
-int stream_connect(struct hub *h, const struct address *to, const struct stream_ops *ops, void *ctx,
-		   struct stream **out)
+int stream_connect(struct hub *h, const struct address *to, enum shortcut_kind kind,
+		   const struct stream_ops *ops, void *ctx, struct stream **out)
 {
 	struct stream *s = stream_new(h, ops, ctx);
-	int shortcut = shortcut_connect(to);
+	int shortcut = shortcut_connect(to, kind);
 	int status = init_handle(s, to->is_unix || shortcut >= 0); /* only TCP can fail */
 
 	if (status) {
@@ -407,8 +360,6 @@ int stream_accept(struct hub *h, struct uv_stream_s *server, const struct stream
 		return err_of_status(status);
 	}
 	status = uv_accept(server, &s->uv.stream);
-	if (status == 0 && !is_admitted(s))
-		status = UV_EACCES;
 	if (status == 0) {
 		set_options(s);
 		status = uv_read_start(&s->uv.stream, on_alloc, on_read);
@@ -428,4 +379,21 @@ bool stream_remote(struct stream *s, char out[ADDRESS_SIZE_MAX])
 		return false;
 	address_format((struct sockaddr *)&there, out);
 	return true;
+}
+
+int stream_fd(const struct stream *s)
+{
+	uv_os_fd_t fd;
+
+	return uv_fileno(&s->uv.any, &fd) ? -1 : fd;
+}
+
+bool stream_is_unix(const struct stream *s)
+{
+	return s->is_unix;
+}
+
+void stream_carries_secrets(struct stream *s)
+{
+	s->in.secret = true;
 }

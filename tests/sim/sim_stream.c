@@ -57,7 +57,7 @@ struct stream {
 	void *ctx;
 	struct pipe *pipe;
 	unsigned side;
-	bool closing;
+	bool closing, paused;
 	struct sim_proc *proc;
 	struct buf in, out;
 	struct hub_item item;
@@ -159,7 +159,7 @@ static void begin_close(struct stream *s)
 
 static void send_end(struct pipe *p, unsigned to, int err, uint64_t after_ns);
 
-static void stream_break(struct stream *s, int err)
+void stream_break(struct stream *s, int err)
 {
 	if (s->closing)
 		return;
@@ -181,7 +181,7 @@ static void take_bytes(struct stream *s, struct slice bytes)
 	}
 	sim_work(SIM_WORK_RECEIVE, bytes.p, bytes.len);
 	net_stat_add(NET_STAT_BYTES_IN, bytes.len);
-	taken = s->ops->on_bytes(s->ctx, bytes, &want);
+	taken = s->paused ? 0 : s->ops->on_bytes(s->ctx, bytes, &want);
 	if (taken < 0) {
 		stream_break(s, (int)taken);
 		return;
@@ -546,6 +546,40 @@ bool stream_remote(struct stream *s, char out[ADDRESS_SIZE_MAX])
 	return true;
 }
 
+int stream_make_room(struct stream *s, size_t size)
+{
+	return buf_reserve(&s->out, size);
+}
+
+int stream_fd(const struct stream *s)
+{
+	(void)s;
+	return -1;
+}
+
+bool stream_is_unix(const struct stream *s)
+{
+	(void)s;
+	return false;
+}
+
+void stream_carries_secrets(struct stream *s)
+{
+	(void)s;
+}
+
+void stream_pause(struct stream *s)
+{
+	s->paused = true;
+}
+
+void stream_resume(struct stream *s)
+{
+	s->paused = false;
+	if (!s->closing && s->in.len > 0)
+		take_bytes(s, slice_of(NULL, 0));
+}
+
 /* ---- beginning ---- */
 
 static struct stream *stream_new(struct hub *h, const struct stream_ops *ops, void *ctx,
@@ -585,7 +619,7 @@ static void accept_run(struct sim_item *i)
 		return;
 	if (conn_accept(&l->owner, (struct uv_stream_s *)p, l->address, &c) == 0) {
 		net_stat_add(NET_STAT_ACCEPTS, 1);
-		conn_open(c);
+		conn_greet(c);
 	}
 }
 
@@ -644,11 +678,12 @@ static void knock(void *ctx)
 	p->arrival[0] = p->arrival[1] = back;
 }
 
-int stream_connect(struct hub *h, const struct address *to, const struct stream_ops *ops, void *ctx,
-		   struct stream **out)
+int stream_connect(struct hub *h, const struct address *to, enum shortcut_kind kind,
+		   const struct stream_ops *ops, void *ctx, struct stream **out)
 {
 	struct pipe *p = mem_must_alloc(sizeof(*p));
 
+	(void)kind;
 	TAILQ_INIT(&p->held[0]);
 	TAILQ_INIT(&p->held[1]);
 	TAILQ_INSERT_TAIL(&pipes, p, link);

@@ -100,7 +100,7 @@ static void an_unmapped_user_comes_by_tcp(void)
 static void another_user_with_the_name_gets_no_calls(void)
 {
 	struct address a = parsed(fix.address);
-	int fd = shortcut_listen(&a);
+	int fd = shortcut_listen(&a, SHORTCUT_OWN);
 
 	CHECK_TRUE(fd >= 0);
 	other_user = true;
@@ -120,8 +120,8 @@ static void only_loopback_has_one(void)
 {
 	struct address v4 = parsed("0.0.0.0:7000"), v6 = parsed("[::]:7000");
 
-	CHECK_INT_EQ(shortcut_listen(&v4), -1);
-	CHECK_INT_EQ(shortcut_listen(&v6), -1);
+	CHECK_INT_EQ(shortcut_listen(&v4, SHORTCUT_OWN), -1);
+	CHECK_INT_EQ(shortcut_listen(&v6, SHORTCUT_OWN), -1);
 }
 
 #define T(fn) CHECK_TEST_WITH(setup, net_fix_teardown, fn)

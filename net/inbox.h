@@ -1,0 +1,23 @@
+/* Bytes that have arrived and that nobody has taken yet. An empty inbox owns no memory. */
+#ifndef PAXFS_NET_INBOX_H
+#define PAXFS_NET_INBOX_H
+
+#include "net/hub.h"
+
+struct inbox {
+	struct buf buf; /* who fills the room adds to buf.len */
+	size_t off;	/* bytes before it are taken */
+	size_t limit;	/* the room ends at this offset */
+	bool secret;	/* wipe bytes after use */
+};
+
+/* Takes what it can from the front of @in. Returns the bytes taken, or a code.
+ * @want  in: 0; out: how many bytes the rest will be when it can be taken, at most FRAME_SIZE_MAX +
+ * 64 KiB; 0 if it is too early to tell (then fewer than 64 KiB). */
+typedef long inbox_take_fn(void *ctx, struct slice in, size_t *want);
+
+int inbox_room(struct inbox *b, struct hub *h, uint8_t **at, size_t *size); /* 0 or ERR_NOMEM */
+int inbox_offer(struct inbox *b, struct hub *h, inbox_take_fn *take, void *ctx); /* 0 or a code */
+void inbox_release(struct inbox *b, struct hub *h);
+
+#endif

@@ -1,0 +1,154 @@
+#include "net/tls.h"
+
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/fiber.h"
+#include "base/mem.h"
+#include "net/crypto.h"
+
+#define RECORDS_PER_KEY (1u << 16) /* far below the limit of AES-GCM (RFC 8446, 5.5), and cheap */
+
+struct tls {
+	SSL *ssl;
+	tls_send_fn *send;
+	void *ctx;
+	struct slice in; /* during a call */
+	bool starved;	 /* OpenSSL asked for more than that */
+	size_t records;	 /* sent with the present key */
+};
+
+static BIO_METHOD *bio_method;
+
+static int bio_read(BIO *bio, char *out, size_t size, size_t *done)
+{
+	struct tls *t = BIO_get_data(bio);
+
+	*done = size < t->in.len ? size : t->in.len;
+	if (*done == 0) {
+		t->starved = true;
+		BIO_set_retry_read(bio);
+		return 0;
+	}
+	memcpy(out, t->in.p, *done);
+	t->in = slice_of(t->in.p + *done, t->in.len - *done);
+	return 1;
+}
+
+static int bio_write(BIO *bio, const char *bytes, size_t size, size_t *done)
+{
+	struct tls *t = BIO_get_data(bio);
+
+	BIO_clear_retry_flags(bio);
+	*done = t->send(t->ctx, slice_of(bytes, size)) ? 0 : size;
+	return *done == size;
+}
+
+static long bio_control(BIO *bio, int command, long number, void *pointer)
+{
+	(void)bio;
+	(void)number;
+	(void)pointer;
+	return command == BIO_CTRL_FLUSH;
+}
+
+static void make_bio_method(void)
+{
+	bio_method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "paxfs");
+	crypto_must(bio_method && BIO_meth_set_read_ex(bio_method, bio_read) &&
+		    BIO_meth_set_write_ex(bio_method, bio_write) &&
+		    BIO_meth_set_ctrl(bio_method, bio_control));
+}
+
+struct tls *tls_new(const struct net_badge *b, bool is_server, tls_send_fn *send, void *ctx)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	struct tls *t = mem_must_alloc(sizeof(*t));
+	BIO *bio;
+
+	*t = (struct tls){.ssl = SSL_new(badge_context(b)), .send = send, .ctx = ctx};
+	pthread_once(&once, make_bio_method);
+	bio = BIO_new(bio_method);
+	crypto_must(t->ssl && bio);
+	BIO_set_data(bio, t);
+	SSL_set_bio(t->ssl, bio, bio);
+	if (is_server)
+		SSL_set_accept_state(t->ssl);
+	else
+		SSL_set_connect_state(t->ssl);
+	return t;
+}
+
+void tls_free(struct tls *t)
+{
+	SSL_free(t->ssl);
+	mem_free(t);
+}
+
+static void lend_input(struct tls *t, struct slice in)
+{
+	t->in = in;
+	t->starved = false;
+}
+
+static struct slice take_input_back(struct tls *t)
+{
+	struct slice rest = t->in;
+
+	t->in.len = 0;
+	return rest;
+}
+
+int tls_shake(struct tls *t, struct slice *in, struct net_who *who)
+{
+	struct net_who shown = {.proof = NET_PROOF_TLS};
+	int err = ERR_UNTRUSTED;
+
+	CHECK(fiber_self() == NULL);
+	lend_input(t, *in);
+	if (SSL_do_handshake(t->ssl) != 1) {
+		err = t->starved ? ERR_WOULD_BLOCK : ERR_UNTRUSTED;
+	} else if (badge_read(SSL_get0_peer_certificate(t->ssl), &shown)) {
+		*who = shown;
+		err = 0;
+	}
+	*in = take_input_back(t);
+	ERR_clear_error();
+	return err;
+}
+
+long tls_read(struct tls *t, struct slice *in, uint8_t *out, size_t size)
+{
+	size_t done = 0;
+	bool ok;
+
+	lend_input(t, *in);
+	ok = SSL_read_ex(t->ssl, out, size, &done);
+	*in = take_input_back(t);
+	if (ok || t->starved)
+		return ok ? (long)done : 0;
+	ERR_clear_error();
+	return SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN ? ERR_CLOSED : ERR_PROTO;
+}
+
+bool tls_has_more(const struct tls *t)
+{
+	return SSL_pending(t->ssl) > 0;
+}
+
+int tls_write(struct tls *t, struct slice plain)
+{
+	size_t done;
+
+	if (t->records >= RECORDS_PER_KEY && SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED))
+		t->records = 0;
+	t->records += plain.len / TLS_RECORD_SIZE_MAX + 1;
+	if (SSL_write_ex(t->ssl, plain.p, plain.len, &done))
+		return 0;
+	ERR_clear_error();
+	return ERR_NOMEM;
+}

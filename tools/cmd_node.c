@@ -1,4 +1,6 @@
 /* `paxfs node`: one server; with --mount also the mount (an embedded store: one process). */
+#include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
@@ -9,6 +11,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/access/token.h"
 #include "kv/node/node.h"
 #include "kv/roster/roster.h"
 #include "mount/mount.h"
@@ -23,7 +26,7 @@ static const char help[] =
 	"       paxfs node --join ANY --data DIR [OPTIONS]\n\n"
 	"Runs one server in the foreground. SIGTERM and SIGINT stop it cleanly: it first\n"
 	"hands its leaderships to other nodes. The first form is for the nodes of\n"
-	"`paxfs init`. The second adds a node to a cluster: it gets an id and its share.\n\n"
+	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n\n"
 	"  -i, --id N             the node's number in the cluster, 1 to 1023\n"
 	"  -l, --listen ADDRESS   HOST:PORT or unix:/PATH; with port 0, the port that the\n"
 	"                         cluster knows, or any free one if the node is new\n"
@@ -31,6 +34,10 @@ static const char help[] =
 	"  -a, --advertise ADDR   where others reach the node (default: where it listens)\n"
 	"  -d, --data DIR         data directory, created if it is missing\n"
 	"  -j, --join A,B,C       addresses of other nodes\n"
+	"      --token-file FILE  a token from `paxfs access grant`, to enter a closed\n"
+	"                         store; later starts do not need it\n"
+	"      --owner UID        make the store local: only root, this user and the\n"
+	"                         node's own user have all rights\n"
 	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
 	"                         so the copies of a group avoid sharing one\n"
 	"      --dead-after SECS  replace a node that is silent so long (default 600)\n"
@@ -56,6 +63,8 @@ struct node_args {
 	struct kv_node_config cfg;
 	char listen[ADDRESS_SIZE_MAX], advertise[ADDRESS_SIZE_MAX]; /* numeric */
 	char *join; /* numeric; owned */
+	const char *token_file;
+	struct kv_token token;
 	int ready_fd;
 	uint32_t bootstrap_groups;
 	struct fs_cred owner; /* of what bootstrap makes */
@@ -274,8 +283,10 @@ static int start(struct node_run *r)
 		err = loop_async_new(r->loop, on_mount_ended, r, &r->mount_ended);
 	if (!err && r->args.bootstrap_groups) {
 		err = kv_transport_net_new(r->loop, &r->transport);
-		if (!err)
+		if (!err) {
+			kv_transport_net_guard(r->transport, kv_node_guard(r->node));
 			err = fiber_start(loop_fibers(r->loop), bootstrap_main, r);
+		}
 	} else if (!err && r->args.cfg.id) {
 		begin_service(r);
 	}
@@ -345,11 +356,25 @@ static int parse_value(int c, const char *arg, struct node_args *a)
 	}
 }
 
+static int parse_owner(const char *arg, struct node_args *a)
+{
+	uint64_t uid;
+
+	if (caller_parse(arg, &a->owner))
+		return 0;
+	if (!cli_parse_u64(arg, 0, KV_NO_UID - 1, &uid))
+		return cli_usage("node", "--owner must be UID:GID or UID, not \"%s\"", arg);
+	a->cfg.has_owner = true;
+	a->cfg.owner = (uint32_t)uid;
+	return 0;
+}
+
 static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
 				      {"listen", required_argument, NULL, 'l'},
 				      {"advertise", required_argument, NULL, 'a'},
 				      {"data", required_argument, NULL, 'd'},
 				      {"join", required_argument, NULL, 'j'},
+				      {"token-file", required_argument, NULL, 'T'},
 				      {"label", required_argument, NULL, 'A'},
 				      {"dead-after", required_argument, NULL, 'D'},
 				      {"move-rate", required_argument, NULL, 'V'},
@@ -382,6 +407,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'a': a->cfg.advertise = optarg; break;
 		case 'd': a->cfg.dir = optarg; break;
 		case 'j': a->cfg.join = optarg; break;
+		case 'T': a->token_file = optarg; break;
 		case 'v': logger_set_level(LOG_DEBUG_); break;
 		case 'N': a->cfg.leases = false; break;
 		case '1': a->cfg.no_batching = true; break;
@@ -405,9 +431,8 @@ static int parse(int argc, char **argv, struct node_args *a)
 				return 1 + CLI_USAGE;
 			break;
 		case 'W':
-			if (!caller_parse(optarg, &a->owner))
-				return 1 + cli_usage("node", "--owner must be UID:GID, not \"%s\"",
-						     optarg);
+			if (parse_owner(optarg, a) != 0)
+				return 1 + CLI_USAGE;
 			break;
 		case 'h':
 			fputs(help, stdout);
@@ -421,6 +446,32 @@ static int parse(int argc, char **argv, struct node_args *a)
 	if (!a->cfg.dir || (!a->cfg.listen && !a->cfg.join))
 		return 1 + cli_usage("node", "give --listen and --data, or --join and --data");
 	return 0;
+}
+
+/* Operators delete or empty the file once it has served, and leave the option where it is. */
+static int read_token(struct node_args *a)
+{
+	char text[KV_TOKEN_SIZE];
+	int fd = open(a->token_file, O_RDONLY | O_CLOEXEC), rc = CLI_OK;
+	ssize_t got = fd < 0 && errno != ENOENT ? -1 : 0;
+	size_t len = 0;
+
+	while (fd >= 0 && (got = read(fd, text + len, sizeof(text) - len)) > 0)
+		len += (size_t)got;
+	if (got < 0)
+		rc = cli_error(CLI_FAILED, "cannot read %s: %s", a->token_file, strerror(errno));
+	else if (len <= 1)
+		log_info("%s is missing or empty: starting without a token", a->token_file);
+	else if (kv_token_parse(slice_of(text, len), &a->token) != 0)
+		rc = cli_error(CLI_FAILED, "%s holds no token of `paxfs access grant`", a->token_file);
+	else
+		a->cfg.token = &a->token;
+	if (a->cfg.token && (!a->cfg.join || !a->cfg.join[0]))
+		a->cfg.join = a->token.endpoints;
+	explicit_bzero(text, sizeof(text));
+	if (fd >= 0)
+		close(fd);
+	return rc;
 }
 
 /* Names become numbers once, here. Nodes of --join that cannot be found yet will find this one: a
@@ -458,7 +509,9 @@ int cmd_node(int argc, char **argv)
 	if (rc)
 		return rc - 1;
 	logger_heed_hangup();
-	rc = resolve(&r.args);
+	rc = r.args.token_file ? read_token(&r.args) : CLI_OK;
+	if (rc == CLI_OK)
+		rc = resolve(&r.args);
 	if (rc != CLI_OK)
 		return rc;
 	mount_options_default(&r.mount_options, geteuid() == 0);
@@ -471,6 +524,7 @@ int cmd_node(int argc, char **argv)
 	r.args.cfg.on_join = on_join;
 	r.args.cfg.ctx = &r;
 	rc = start(&r);
+	kv_token_release(&r.args.token);
 	if (rc == CLI_OK) {
 		loop_run(r.loop);
 		rc = r.exit_code;

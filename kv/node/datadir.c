@@ -89,6 +89,26 @@ int datadir_read(const struct datadir *d, const char *name, struct buf *out, str
 	return 0;
 }
 
+int datadir_read_secret(const struct datadir *d, const char *name, char *out, size_t *len,
+			struct msg *m)
+{
+	int fd = openat(d->fd, name, O_RDONLY | O_CLOEXEC), err = 0;
+	ssize_t n = fd < 0 ? -1 : read(fd, out, *len);
+	struct stat st;
+
+	if (n < 0 || fstat(fd, &st) != 0)
+		err = msg_set(m, err_from_errno(errno), "cannot read %s/%s: %s", d->path, name,
+			      strerror(errno));
+	else if (st.st_mode & 077)
+		err = msg_set(m, ERR_PERM, "other users have access to %s/%s: run `chmod 600` on it",
+			      d->path, name);
+	else
+		*len = (size_t)n;
+	if (fd >= 0)
+		close(fd);
+	return err;
+}
+
 static int write_all(int fd, struct slice s)
 {
 	while (s.len) {
@@ -143,11 +163,22 @@ static int replace(const struct datadir *d, const char *name, const char *tmp, s
 	return fsync(d->fd);
 }
 
+int datadir_write_secret(const struct datadir *d, const char *name, struct slice bytes, struct msg *m)
+{
+	char *tmp = mem_must_printf("%s.tmp", name);
+	int err = 0;
+
+	if (replace(d, name, tmp, bytes) != 0)
+		err = msg_set(m, err_from_errno(errno), "cannot write %s/%s: %s", d->path, name,
+			      strerror(errno));
+	mem_free(tmp);
+	return err;
+}
+
 int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m)
 {
 	struct buf all = BUF_INIT;
-	char *tmp = mem_must_printf("%s.tmp", name);
-	int err = 0;
+	int err;
 
 	buf_add(&all, MAGIC, 8);
 	buf_add_zeros(&all, 8);
@@ -157,11 +188,8 @@ int datadir_write(const struct datadir *d, const char *name, struct slice payloa
 	} else {
 		le32_put(all.data + 12, (uint32_t)payload.len);
 		le32_put(all.data + 8, crc32c(0, all.data + 12, all.len - 12));
-		if (replace(d, name, tmp, buf_slice(&all)) != 0)
-			err = msg_set(m, err_from_errno(errno), "cannot write %s/%s: %s", d->path,
-				      name, strerror(errno));
+		err = datadir_write_secret(d, name, buf_slice(&all), m);
 	}
-	mem_free(tmp);
 	buf_release(&all);
 	return err;
 }

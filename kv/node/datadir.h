@@ -19,6 +19,7 @@ struct datadir {
 	int fd, lock_fd;
 	uint32_t node;	     /* id; 0: it waits for one */
 	uint32_t level;	     /* that a program must speak to open it */
+	bool closed;	     /* it belongs to a closed store */
 	uint64_t birth;	     /* random, made with the directory: tells a blank one from the old one */
 	uint64_t created_ns; /* wall clock */
 	bool created;	     /* by this open */
@@ -37,6 +38,12 @@ void datadir_close(struct datadir *d); /* unlocks; takes one that was never open
 int datadir_read(const struct datadir *d, const char *name, struct buf *out, struct msg *m);
 /* Temporary file, fsync, rename, fsync of the directory. Any thread. */
 int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m);
+
+/* The same for a file without the head, whose bytes get copied nowhere. *len is the room in @out, and
+ * then the length. ERR_PERM: other users have access to the file. */
+int datadir_read_secret(const struct datadir *d, const char *name, char *out, size_t *len,
+			struct msg *m);
+int datadir_write_secret(const struct datadir *d, const char *name, struct slice bytes, struct msg *m);
 
 bool datadir_has(const struct datadir *d, const char *name); /* a non-empty file or directory */
 char *datadir_path(const struct datadir *d, const char *name); /* the caller frees it */

@@ -16,6 +16,7 @@ int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 		d->birth = dec_u64(&dec);
 		d->created_ns = dec_u64(&dec);
 		d->level = dec_rest(&dec).len > 0 ? dec_u32(&dec) : 1;
+		d->closed = dec_rest(&dec).len > 0 && dec_bool(&dec);
 		if (d->level > KV_LEVEL)
 			err = msg_set(m, ERR_UNSUPPORTED, "%s needs a newer paxfs, of level %u", d->path,
 				      d->level);
@@ -42,8 +43,10 @@ int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, st
 	enc_u64(&b, node);
 	enc_u64(&b, d->birth);
 	enc_u64(&b, d->created_ns);
-	if (level > 1)
+	if (level > 1 || d->closed)
 		enc_u64(&b, level);
+	if (d->closed)
+		enc_bool(&b, true);
 	if (buf_ok(&b))
 		err = datadir_write(d, "node", buf_slice(&b), m);
 	else
@@ -54,6 +57,18 @@ int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, st
 	d->node = node;
 	d->level = level;
 	return 0;
+}
+
+int datadir_identity_close(struct datadir *d, struct msg *m)
+{
+	int err;
+
+	if (d->closed)
+		return 0;
+	d->closed = true;
+	err = datadir_identity_update(d, d->node, d->level, m);
+	d->closed = err == 0;
+	return err;
 }
 
 int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, uint64_t wall_ns,

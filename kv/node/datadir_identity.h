@@ -15,4 +15,7 @@ int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, ui
 /* Gives it an id, or marks it: programs of level 1 refuse a file that names a level. */
 int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, struct msg *m);
 
+/* Marks it as closed, for good. Programs without access control refuse that file too. */
+int datadir_identity_close(struct datadir *d, struct msg *m);
+
 #endif

@@ -25,11 +25,6 @@ uint32_t kv_node_id(const struct kv_node *n)
 	return n->cfg.id;
 }
 
-struct net_guard *kv_node_guard(struct kv_node *n)
-{
-	return &n->outward;
-}
-
 const char *kv_node_address(const struct kv_node *n)
 {
 	return n->address;
@@ -245,6 +240,10 @@ static int go_online(struct kv_node *n, struct msg *m)
 
 	h.ctx = n;
 	kv__address_to_listen(n, at);
+	err = kv__keys_load(n, at, m);
+	if (err)
+		return err;
+	h.guard = kv__gate_start(n);
 	err = net_listen(n->loop, at, &h, &n->listener, m);
 	if (!err)
 		err = kv__address_choose(n, m);

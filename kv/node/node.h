@@ -10,6 +10,7 @@
 #include "net/loop.h"
 
 struct kv_node;
+struct kv_token;
 struct net_guard;
 
 #define KV_GRANTS_DEFAULT	 1000000u
@@ -29,6 +30,12 @@ struct kv_node_config {
 	const char *label;	/* "rack=a", shorter than KV_LABEL_SIZE; NULL: as before */
 	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
 	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
+
+	/* docs/access.md */
+	bool has_owner; /* the store is local, and belongs to the user `owner` */
+	uint32_t owner;
+	const struct kv_token *token; /* to show at `join`; borrowed for the start; may be NULL */
+	bool no_keys;		      /* for the simulator: no cryptography, and no guards */
 
 	/* May be NULL. Called on the loop when a blank node has joined (@err is 0), and each time that
 	 * the cluster refuses it for a reason that an operator has to remove. */

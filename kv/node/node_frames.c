@@ -23,12 +23,11 @@ static void failpoints_of(uint8_t type)
 void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t leader,
 		struct slice body)
 {
-	struct node_conn *conn = NULL;
+	struct node_conn *conn = kv__conn_of(n, c);
 	struct buf head = BUF_INIT;
 	uint8_t type = c->leased ? KV_LEASED : c->type;
 	struct slice parts[2];
 
-	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
 	if (!conn)
 		return; /* the caller is gone */
 	if (!err)
@@ -249,6 +248,15 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_RESCUE:
 		kv__rescue_call(n, c, body);
 		break;
+	case KV_WHO:
+	case KV_PRESENT:
+	case KV_VISITORS:
+	case KV_ENROL:
+	case KV_SECRET:
+	case KV_CLAIM:
+	case KV_ACCESS:
+		kv__access_call(n, c, body);
+		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);
 		break;
@@ -355,11 +363,11 @@ static void on_open(void *ctx, struct net_conn *net)
 	struct node_conn *c = mem_must_alloc(sizeof(*c));
 
 	c->net = net;
-	c->identity.role = KV_ROLE_NODE;
 	c->id = net_conn_id(net);
 	c->layout_told = n->layout.version;
 	net_conn_set_user(net, c);
 	HASH_ADD(hh, n->conns, id, sizeof(c->id), c);
+	kv__gate_open(n, c);
 }
 
 static void on_close(void *ctx, struct net_conn *net, int err)
@@ -376,6 +384,7 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 	}
 	n->hello_bytes -= c->hello.len;
 	buf_release(&c->hello);
+	buf_release(&c->gate.held);
 	mem_free(c->address);
 	mem_free(c);
 }
@@ -386,7 +395,7 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	struct node_conn *c = net_conn_user(net);
 	struct kv_caller caller = {.conn = c->id, .call = f->id, .type = f->type};
 
-	if (n->closed)
+	if (n->closed || !kv__gate_passes(n, c, f))
 		return;
 	c->remembered |= f->type == KV_WATCH || f->type == KV_KEEP || f->type == KV_LEASED;
 	if (f->flags & NET_FLAG_REPLY) {

@@ -8,12 +8,12 @@
 #include "kv/node/datadir.h"
 #include "kv/node/node.h"
 #include "kv/node/node_sessions.h"
+#include "kv/node/node_gate.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/replica.h"
 #include "kv/roster/rescue_wire.h"
 #include "kv/roster/steward.h"
 #include "kv/wire.h"
-#include "net/guard.h"
 #include "net/net.h"
 
 #define KV_FLUSH_BYTES		(32u * 1024u * 1024u) /* unflushed in the engine */
@@ -40,6 +40,7 @@ struct node_conn { /* an incoming connection */
 	uint64_t id;
 	struct net_conn *net;
 	struct kv_identity identity;
+	struct conn_gate gate;
 	uint32_t peer;	  /* the node that said HELLO on it; 0: none did */
 	uint64_t boot;	  /* of that node, then */
 	struct buf hello; /* said before this node was initialised */
@@ -95,6 +96,7 @@ struct node_peer { /* another node of the roster */
 	struct net_peer *net; /* NULL: it is gone, or another node has its address */
 	char recorded[ADDRESS_SIZE_MAX]; /* its address in the roster; a greeting may name a newer one */
 	bool up;
+	bool has_told;		 /* whether it has a newer roster, since this node's start */
 	struct net_peer *notice; /* tells a program of level 1 that a rescue gave it up; or NULL */
 	uint64_t notice_conn;	 /* it lasts as long as this incoming connection */
 	bool called, alive;   /* for a rescue: its answer is due; it has answered, and may vote */
@@ -116,7 +118,7 @@ struct kv_node {
 	struct net_listener *listener;
 	char address[ADDRESS_SIZE_MAX];
 	struct node_conn *conns;
-	struct net_guard outward;
+	struct node_gate gate;
 	struct loop_turn turn;
 	bool appended; /* to the log, in this turn */
 	uint64_t boot, started_ns;
@@ -245,6 +247,7 @@ void kv__roster_offer(struct kv_node *n, struct slice bytes); /* taken if it is 
 int kv__roster_mark(struct kv_node *n, struct msg *m);
 bool kv__is_marked(const struct kv_node *n);
 void kv__roster_free(struct kv_node *n);
+void kv__roster_without_passes(const struct kv_node *n, struct buf *out);
 void kv__answer_papers(struct kv_node *n, const struct kv_caller *c);
 
 /* ---- node_nudge.c ---- */
@@ -263,6 +266,9 @@ bool kv__is_settled(const struct node_group *g, const struct paxos_status *s);
 /* ---- node_steward.c ---- */
 uint64_t kv__steward_tick(struct kv_node *n); /* returns when to tick again */
 int kv__steward_frame(struct kv_node *n, uint32_t from, uint8_t type, struct slice body);
+/* As kv_steward_amend(); or ERR_NOT_LEADER, which kv__steward_redirect() answers. */
+int kv__steward_amend(struct kv_node *n, kv_amend_fn *amend, void *ctx, struct msg *m);
+void kv__steward_redirect(struct kv_node *n, const struct kv_caller *c);
 void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body);
 
 /* ---- node_files.c; @done is called on the loop, always ---- */

@@ -1,5 +1,6 @@
 /* A fiber by which the node finds its cluster, and makes itself known there.
  *
+ * - A node with a token first shows it, and fetches the cluster's key.
  * - A blank node (--join) asks the steward for an id and for the cluster's papers.
  * - If it has an id and the cluster has never changed, an init has not reached it. It takes the
  * layout once another node has greeted it: the greeting says whether this directory is the known
@@ -15,6 +16,7 @@
 #include "base/mem.h"
 #include "kv/node/datadir_identity.h"
 #include "kv/node/node_internal.h"
+#include "kv/roster/access_call.h"
 
 #define CALL_NS	       (1 * NS_PER_S)
 #define STEER_NS       (5 * NS_PER_S)
@@ -27,6 +29,10 @@ struct join {
 	struct net_peer *peer;
 	struct kv_node *node;
 	bool is_stranger; /* a cluster answers that does not wait for this node's init */
+	bool is_local;	  /* a node of a local store has answered */
+	bool was_refused; /* by a door */
+	bool has_secret;  /* the present call */
+	uint32_t era;	  /* of the gate, when all this was heard */
 	struct msg logged;
 };
 
@@ -39,12 +45,32 @@ static void ignore_frame(void *ctx, struct net_conn *c, const struct net_frame *
 	(void)f;
 }
 
+static void on_open(void *ctx, struct net_conn *c)
+{
+	if (((const struct join *)ctx)->has_secret)
+		net_conn_carries_secrets(c);
+}
+
+/* What the node heard before it closed does not count. */
+static bool forget_old_era(struct join *j)
+{
+	if (j->era == j->node->gate.era)
+		return false;
+	net_peer_free(j->peer);
+	*j = (struct join){.transport = j->transport, .node = j->node, .era = j->node->gate.era};
+	return true;
+}
+
 static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
 		unsigned part_count, uint64_t deadline_ns, struct buf *reply)
 {
-	static const struct net_handler handler = {.on_frame = ignore_frame};
 	struct join *j = container_of(t, struct join, transport);
+	const struct net_handler handler = {
+		.ctx = j, .on_open = on_open, .on_frame = ignore_frame, .guard = kv_node_guard(j->node)};
+	struct kv_envelope e;
+	int err;
 
+	(void)forget_old_era(j);
 	if (!j->peer || !net_peer_conn(j->peer) || strcmp(net_peer_address(j->peer), address) != 0) {
 		net_peer_free(j->peer);
 		j->peer = NULL;
@@ -52,7 +78,14 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 			return ERR_INVAL;
 		net_peer_fail_fast(j->peer);
 	}
-	return net_call(j->peer, type, parts, part_count, deadline_ns, reply);
+	j->has_secret = kv_frame_has_secret(type);
+	if (net_peer_conn(j->peer))
+		on_open(j, net_peer_conn(j->peer));
+	err = net_call(j->peer, type, parts, part_count, deadline_ns, reply);
+	if (forget_old_era(j))
+		return ERR_CLOSED;
+	j->was_refused |= !err && kv_envelope_decode(buf_slice(reply), &e) == 0 && e.err == ERR_ACCESS;
+	return err;
 }
 
 static void complain(struct join *j, const struct msg *m)
@@ -133,6 +166,70 @@ static void meet(struct join *j, const char *address, struct slice bytes)
 	kv_report_release(&r);
 }
 
+/* ---- doors ---- */
+
+static void see_door(struct join *j, const char *address, struct slice bytes)
+{
+	struct kv_who who;
+
+	(void)address;
+	j->is_local |= kv_who_decode(bytes, &who) == 0 && who.door == KV_DOOR_LOCAL;
+}
+
+/* The steward sees only the address that a node names, and not where it listens. */
+static int check_door(struct join *j, struct msg *m)
+{
+	const struct kv_node *n = j->node;
+
+	j->is_local = false;
+	if (!n->has_layout && !n->gate.on_loopback && !n->cfg.no_keys)
+		ask_each(j, KV_WHO, see_door);
+	return j->is_local ? kv__not_on_loopback(m) : 0;
+}
+
+static void explain_door(const struct kv_node *n, struct msg *m)
+{
+	if (n->gate.stance.door == KV_DOOR_CLOSED && n->gate.keys.cluster_secret)
+		msg_set(m, 0,
+			"the cluster has forgotten node %u, or revoked its key: stop it, or empty %s and "
+			"join with a new token", n->cfg.id, n->dir.path);
+	else
+		msg_set(m, 0,
+			"the store is closed, or another user's: give --token-file with a node's token "
+			"from `paxfs access grant`%s",
+			n->cfg.id && !n->has_layout ? ", unless `paxfs create` is under way" : "");
+}
+
+static void show_token(struct join *j)
+{
+	struct kv_node *n = j->node;
+	struct kv_steer_route route = {&j->transport, n->env, n->cfg.join ? n->cfg.join : "",
+				       env_mono_ns(n->env) + STEER_NS};
+	struct net_secret *token = net_secret_of(n->gate.token.secret->bytes), *secret = NULL;
+	struct kv_claim claim = {.as_node = 1};
+	char address[ADDRESS_SIZE_MAX];
+	struct msg m;
+	int err;
+
+	memcpy(claim.cluster, n->roster.cluster, sizeof(claim.cluster));
+	err = kv_claim_call(&route, token, &claim, &m);
+	if (!err && !n->stopping) {
+		snprintf(address, sizeof(address), "%s", net_peer_address(j->peer));
+		route.deadline_ns = env_mono_ns(n->env) + CALL_NS;
+		err = kv_secret_call(&route, address, &secret, &m);
+	}
+	if (secret) {
+		err = kv__keys_enrol(n, secret->bytes, &(struct net_public){0}, &m);
+		kv__gate_follow(n);
+	}
+	if (!n->stopping && !n->has_layout && n->cfg.on_join && (err == ERR_ACCESS || err == ERR_INVAL))
+		n->cfg.on_join(n->cfg.ctx, err, &m);
+	else if (!n->stopping && err)
+		complain(j, &m);
+	net_secret_free(token);
+	net_secret_free(secret);
+}
+
 /* ---- the steward ---- */
 
 static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *m)
@@ -178,7 +275,8 @@ static char *endpoints_of(const struct kv_node *n)
 
 static bool is_refusal(int err)
 {
-	return err == ERR_IDENTITY || err == ERR_CONDITION || err == ERR_INVAL || err == ERR_UNSUPPORTED;
+	return err == ERR_IDENTITY || err == ERR_CONDITION || err == ERR_INVAL ||
+	       err == ERR_UNSUPPORTED || err == ERR_ACCESS;
 }
 
 static void register_self(struct join *j)
@@ -196,7 +294,9 @@ static void register_self(struct join *j)
 	memcpy(q.cluster, n->roster.cluster, sizeof(q.cluster));
 	snprintf(q.address, sizeof(q.address), "%s", n->address);
 	snprintf(q.label, sizeof(q.label), "%s", n->cfg.label ? n->cfg.label : "");
-	err = kv_steer_call(&route, &q, &answer, &m);
+	err = check_door(j, &m);
+	if (!err && (err = kv_steer_call(&route, &q, &answer, &m)) == ERR_ACCESS)
+		explain_door(n, &m);
 	if (!err)
 		err = kv_papers_decode(buf_slice(&answer), &papers);
 	if (!err && n->has_layout)
@@ -221,17 +321,26 @@ static bool has_work(const struct kv_node *n)
 
 	if (n->stopping || !self)
 		return !n->stopping && n->cfg.join && n->cfg.join[0];
+	if (n->gate.token.secret)
+		return true;
 	if (n->roster.level == 1 || n->fenced || self->state == KV_NODE_GONE)
 		return false;
 	return self->birth == 0 || strcmp(self->address, n->address) != 0 ||
 	       (n->cfg.label && n->cfg.label[0] && strcmp(self->label, n->cfg.label) != 0) ||
+	       (n->roster.access.door == KV_DOOR_CLOSED && !net_public_same(&self->key, &n->gate.key)) ||
 	       (n->cfg.join && !n->has_met) || env_mono_ns(n->env) - n->polled_ns > UNPOLLED_NS;
 }
 
 static void work(struct join *j)
 {
 	struct kv_node *n = j->node;
+	struct msg m;
 
+	if (n->gate.token.secret)
+		show_token(j);
+	if (n->gate.token.secret)
+		return;
+	j->was_refused = false;
 	if (n->has_layout)
 		ask_each(j, KV_REPORT, meet);
 	else if (n->cfg.id)
@@ -239,6 +348,10 @@ static void work(struct join *j)
 	n->has_met = true;
 	if (has_work(n) && (n->has_layout || !n->cfg.id || j->is_stranger))
 		register_self(j);
+	if (j->was_refused && has_work(n)) {
+		explain_door(n, &m);
+		complain(j, &m);
+	}
 }
 
 static void join_main(void *arg)

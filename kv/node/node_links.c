@@ -59,6 +59,7 @@ void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body)
 	}
 	mem_free(c->address);
 	c->address = mem_must_strdup(address);
+	kv__gate_tell(n, c, dec_rest(&d));
 	c->rescue = kv__rescue_meet(n, dec_rest(&d));
 	kv__roster_offer(n, dec_rest(&d));
 }
@@ -116,6 +117,8 @@ static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 		(void)kv__rescue_meet(p->node, f->body);
 	else if (f->type == KV_REPORT && !p->node->closed)
 		kv__rescue_hear(p, f->body);
+	else if (f->type == KV_NODE_INTRO && !p->node->closed)
+		kv__gate_hear(p, f->body);
 }
 
 static void disconnect(struct node_peer *p)
@@ -126,8 +129,11 @@ static void disconnect(struct node_peer *p)
 
 void kv__peer_move(struct node_peer *p, const char *address)
 {
-	const struct net_handler h = {
-		.ctx = p, .on_open = peer_open, .on_close = peer_close, .on_frame = peer_frame};
+	const struct net_handler h = {.ctx = p,
+				      .on_open = peer_open,
+				      .on_close = peer_close,
+				      .on_frame = peer_frame,
+				      .guard = kv_node_guard(p->node)};
 	int err;
 
 	if (p->net && strcmp(net_peer_address(p->net), address) == 0)

@@ -163,7 +163,8 @@ void kv__rescue_dismiss(struct kv_node *n, const struct node_conn *c, uint32_t n
 {
 	const struct kv_roster_node *listed = kv_roster_node(&n->roster, node);
 	struct node_peer *p = kv__peer(n, node);
-	const struct net_handler h = {.ctx = p, .on_open = notice_open, .on_frame = notice_frame};
+	const struct net_handler h = {
+		.ctx = p, .on_open = notice_open, .on_frame = notice_frame, .guard = kv_node_guard(n)};
 
 	if (c->address || !p || !listed || (listed->state != KV_NODE_GONE && !n->halt.dead.has[node]))
 		return;

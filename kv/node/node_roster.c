@@ -87,6 +87,8 @@ static int mark_directory(struct kv_node *n, struct msg *m)
 static void follow(struct kv_node *n, bool was_marked)
 {
 	derive(n);
+	if (n->listener)
+		kv__gate_follow(n);
 	if (!n->connected)
 		return;
 	for (uint32_t i = 0; i < n->group_count; i++)
@@ -199,12 +201,27 @@ void kv__roster_save(struct kv_node *n)
 	kv__file_write(n, ROSTER, buf_slice(&n->roster_bytes), saved, n);
 }
 
+void kv__roster_without_passes(const struct kv_node *n, struct buf *out)
+{
+	struct kv_roster r = n->roster;
+
+	r.access.pass_count = r.access.adopted_count = r.access.last_number = 0;
+	kv_roster_encode(out, &r);
+	buf_must(out);
+}
+
 void kv__answer_papers(struct kv_node *n, const struct kv_caller *c)
 {
 	struct kv_papers p = {buf_slice(&n->birth_bytes), buf_slice(&n->roster_bytes)};
-	struct buf b = BUF_INIT;
+	const struct node_conn *conn = kv__conn_of(n, c);
+	struct buf b = BUF_INIT, bare = BUF_INIT;
 
+	if (n->has_layout && conn && conn->identity.role < KV_ROLE_ADMIN) {
+		kv__roster_without_passes(n, &bare);
+		p.roster = buf_slice(&bare);
+	}
 	kv_papers_encode(&b, &p);
+	buf_release(&bare);
 	buf_must(&b);
 	kv__answer(n, c, n->has_layout ? 0 : ERR_NOT_READY, 0, buf_slice(&b));
 	buf_release(&b);

@@ -14,7 +14,7 @@ struct status_wait {
 	struct kv_caller caller;
 	struct env_timer timer;
 	uint32_t jobs; /* that will still come back */
-	bool answered, with_leases;
+	bool answered, with_leases, with_access;
 };
 
 static uint64_t rss_bytes(void)
@@ -166,6 +166,9 @@ static void answer(struct status_wait *w)
 	fill_node(n, &ws, &s);
 	if (w->with_leases)
 		fill_leases(n, &s);
+	s.has_access = w->with_access;
+	s.door = (uint8_t)n->gate.stance.door;
+	memcpy(s.refused, n->gate.refused, sizeof(s.refused));
 	s.groups = mem_must_alloc(sizeof(*s.groups) * (n->group_count + 1));
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (is_member(n->list[i]))
@@ -233,7 +236,8 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	n->status_count++;
 	w->node = n;
 	w->caller = *c;
-	w->with_leases = slice_eq(body, slice_str(KV_STATUS_LEASES));
+	w->with_access = slice_eq(body, slice_str(KV_STATUS_ACCESS));
+	w->with_leases = w->with_access || slice_eq(body, slice_str(KV_STATUS_LEASES));
 	w->timer.fire = on_timer;
 	TAILQ_INSERT_TAIL(&n->status_waits, w, link);
 	for (uint32_t i = 0; i < n->group_count; i++)

@@ -123,8 +123,12 @@ static struct kv_steward *steward(struct kv_node *n)
 						.propose = io_propose,
 						.mark = io_mark,
 						.note = io_note};
-	const struct kv_steward_config cfg = {
-		.roster = &n->roster, .dead_after_ns = n->cfg.dead_after_ns, .io = &io, .ctx = n};
+	const struct kv_steward_config cfg = {.roster = &n->roster,
+					      .dead_after_ns = n->cfg.dead_after_ns,
+					      .has_owner = n->gate.owner != KV_NO_UID,
+					      .owner = n->gate.owner,
+					      .io = &io,
+					      .ctx = n};
 	const struct kv_replica *meta = n->list[0]->replica;
 	struct paxos_status s;
 	paxos_ballot reign;
@@ -146,7 +150,12 @@ uint64_t kv__steward_tick(struct kv_node *n)
 
 /* ---- KV_STEER ---- */
 
-static void redirect(struct kv_node *n, const struct kv_caller *c)
+int kv__steward_amend(struct kv_node *n, kv_amend_fn *amend, void *ctx, struct msg *m)
+{
+	return steward(n) ? kv_steward_amend(n->steward, amend, ctx, m) : ERR_NOT_LEADER;
+}
+
+void kv__steward_redirect(struct kv_node *n, const struct kv_caller *c)
 {
 	const struct kv_members *meta = &n->roster.groups[0].members;
 	const struct node_peer *p = kv__peer(n, kv__leader_of(n, 0));
@@ -166,17 +175,26 @@ static int check_request(struct kv_node *n, struct slice body, struct kv_steer *
 	if (kv_steer_decode(body, q) != 0 ||
 	    (q->op == KV_STEER_JOIN && address_parse(q->address, &parsed, NULL) != 0))
 		return msg_set(m, ERR_PROTO, "%s", err_text(ERR_PROTO));
+	if (q->op == KV_STEER_JOIN && n->gate.stance.door == KV_DOOR_LOCAL &&
+	    !kv__is_on_this_machine(q->address))
+		return kv__not_on_loopback(m);
 	return kv_steer_check_cluster(&n->roster, q, m);
 }
 
 void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
+	const struct node_conn *conn = kv__conn_of(n, c);
 	struct kv_steer q;
 	int err = check_request(n, body, &q, &m);
 
+	if (!err && q.op == KV_STEER_JOIN && conn->identity.role != KV_ROLE_NODE) {
+		kv__refuse(n, c, KV_REFUSED_ROLE);
+		return;
+	}
+	q.key = net_conn_who(conn->net)->key;
 	if (!err && !steward(n)) {
-		redirect(n, c);
+		kv__steward_redirect(n, c);
 		return;
 	}
 	if (!err) {

@@ -50,6 +50,7 @@ static void close_all(struct kv_node *n)
 	env_timer_cancel(n->env, &n->stop_timer);
 	env_timer_cancel(n->env, &n->tend_timer);
 	env_timer_cancel(n->env, &n->sessions.look_timer);
+	env_timer_cancel(n->env, &n->gate.catch_up);
 	if (n->apply)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply);
@@ -133,6 +134,7 @@ void kv_node_free(struct kv_node *n)
 		return;
 	if (!n->closed)
 		close_all(n);
+	kv__keys_free(n);
 	mem_free((char *)n->cfg.listen);
 	mem_free((char *)n->cfg.advertise);
 	mem_free((char *)n->cfg.dir);

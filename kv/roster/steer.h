@@ -32,6 +32,7 @@ struct kv_steer {
 	uint64_t birth, boot;
 	char address[ADDRESS_SIZE_MAX];
 	char label[KV_LABEL_SIZE];
+	struct net_public key; /* is not sent: the node takes it from the caller's connection */
 };
 void kv_steer_encode(struct buf *out, const struct kv_steer *q);
 int kv_steer_decode(struct slice in, struct kv_steer *out); /* ERR_PROTO */

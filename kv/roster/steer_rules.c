@@ -1,5 +1,6 @@
 /* What each request does to the roster, or why it is refused. */
 #include "base/err.h"
+#include "kv/roster/access_rules.h"
 #include "kv/roster/plan.h"
 #include "kv/roster/steer.h"
 
@@ -95,6 +96,9 @@ static int join(const struct request *x)
 	}
 	n->birth = q->birth;
 	memcpy(n->address, q->address, sizeof(n->address));
+	if (x->roster->access.door == KV_DOOR_CLOSED &&
+	    !(n->state == KV_NODE_GONE && net_public_is_set(&n->key)))
+		n->key = q->key;
 	if (q->label[0])
 		memcpy(n->label, q->label, sizeof(n->label));
 	return 0;
@@ -125,6 +129,7 @@ static int leave(const struct request *x, struct kv_roster_node *n, enum kv_node
 static int forget(const struct request *x, struct kv_roster_node *n)
 {
 	uint32_t places = kv_roster_count_places(x->roster, n->id);
+	struct kv_pass *pass = kv_access_by_key(&x->roster->access, &n->key);
 
 	if (places > 0)
 		return msg_set(x->m, ERR_CONDITION,
@@ -135,6 +140,8 @@ static int forget(const struct request *x, struct kv_roster_node *n)
 			return msg_set(x->m, ERR_BUSY, "group %u may still need node %u: try again", i,
 				       n->id);
 	n->state = KV_NODE_GONE;
+	if (pass && kv_access_is_forgotten(x->roster, &n->key))
+		pass->state = KV_PASS_REVOKED;
 	return 0;
 }
 

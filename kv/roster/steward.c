@@ -149,6 +149,14 @@ static bool is_writing(const struct kv_steward *s)
 	return s->proposed > s->cfg.roster->version;
 }
 
+static void note_owner(const struct kv_steward *s, struct kv_access *a)
+{
+	if (a->door == KV_DOOR_OPEN)
+		a->door = KV_DOOR_LOCAL;
+	a->has_owner = true;
+	a->owner = s->cfg.owner;
+}
+
 /* Proposes @next if it differs from the roster. 0: it does not; ERR_BUSY: it is under way. */
 static int record(struct kv_steward *s, struct kv_roster *next, struct msg *m)
 {
@@ -156,6 +164,9 @@ static int record(struct kv_steward *s, struct kv_roster *next, struct msg *m)
 	int err = 0;
 
 	CHECK(!is_writing(s));
+	/* In a closed store, the option of one node gives no rights on the machines of others. */
+	if (s->cfg.has_owner && next->level > 1 && s->cfg.roster->access.door != KV_DOOR_CLOSED)
+		note_owner(s, &next->access);
 	kv_roster_encode(&before, s->cfg.roster);
 	kv_roster_encode(&after, next);
 	buf_must(&before);
@@ -251,14 +262,36 @@ uint64_t kv_steward_tick(struct kv_steward *s, uint64_t now_ns)
 
 /* ---- requests ---- */
 
+static int refuse_level_1(struct msg *m)
+{
+	return msg_set(m, ERR_CONDITION,
+		       "a store at level 1 cannot change: first run `paxfs upgrade --finish`");
+}
+
+int kv_steward_amend(struct kv_steward *s, kv_amend_fn *amend, void *ctx, struct msg *m)
+{
+	struct kv_roster next;
+	int err;
+
+	if (is_writing(s))
+		return msg_set(m, ERR_BUSY, "the leader of group 0 is busy: try again");
+	if (s->cfg.roster->level == 1)
+		return refuse_level_1(m);
+	kv_roster_copy(&next, s->cfg.roster);
+	err = amend(ctx, &next, m);
+	if (!err)
+		err = record(s, &next, m);
+	kv_roster_release(&next);
+	return err;
+}
+
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m)
 {
 	struct kv_roster next;
 	int err;
 
 	if (q->op != KV_STEER_FINISH && s->cfg.roster->level == 1)
-		return msg_set(m, ERR_CONDITION,
-			       "a store at level 1 cannot change: first run `paxfs upgrade --finish`");
+		return refuse_level_1(m);
 	survey(s, now_ns);
 	if (q->op == KV_STEER_FINISH)
 		return steward__ask_finish(s, q, m);

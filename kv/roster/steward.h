@@ -30,6 +30,8 @@ struct kv_steward_io { /* only poll may call the steward: kv_steward_report */
 struct kv_steward_config {
 	const struct kv_roster *roster; /* borrowed; always the latest */
 	uint64_t dead_after_ns;
+	bool has_owner; /* its node has one, so the store is local at least */
+	uint32_t owner;
 	const struct kv_steward_io *io;
 	void *ctx;
 };
@@ -45,5 +47,9 @@ uint64_t kv_steward_tick(struct kv_steward *s, uint64_t now_ns); /* returns when
 
 /* 0: the roster says what @q asks for. ERR_BUSY: not yet, ask again. Else as kv_steer_apply. */
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m);
+
+/* The same for a change that needs no reports. @amend makes it in a copy of the roster, or fails. */
+typedef int kv_amend_fn(void *ctx, struct kv_roster *next, struct msg *m);
+int kv_steward_amend(struct kv_steward *s, kv_amend_fn *amend, void *ctx, struct msg *m);
 
 #endif

@@ -36,6 +36,7 @@ static void node_main(void *arg)
 	snprintf(listen, sizeof(listen), "%s:%u", n->machine.address, SIM_PORT);
 	snprintf(dir, sizeof(dir), "/sim/%s", sim_disk_name(n->machine.disk));
 	kv_node_config_default(&cfg);
+	cfg.no_keys = true;
 	cfg.id = n->given_id;
 	cfg.join = n->joins ? sim_cluster.endpoints : NULL;
 	if (cc->dead_after_ns)

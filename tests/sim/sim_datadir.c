@@ -141,6 +141,23 @@ int datadir_write(const struct datadir *d, const char *name, struct slice payloa
 	return 0;
 }
 
+int datadir_read_secret(const struct datadir *d, const char *name, char *out, size_t *len,
+			struct msg *m)
+{
+	const struct sim_small *s = find(disk_of(d), name);
+
+	if (s == NULL)
+		return msg_set(m, ERR_NOT_FOUND, "%s/%s does not exist", d->path, name);
+	*len = s->len < *len ? s->len : *len;
+	memcpy(out, s->bytes, *len);
+	return 0;
+}
+
+int datadir_write_secret(const struct datadir *d, const char *name, struct slice bytes, struct msg *m)
+{
+	return datadir_write(d, name, bytes, m);
+}
+
 bool datadir_has(const struct datadir *d, const char *name)
 {
 	struct sim_disk *disk = disk_of(d);

@@ -53,6 +53,7 @@ static void node_main(void *arg)
 	struct msg m = {""};
 
 	kv_node_config_default(&cfg);
+	cfg.no_keys = true;
 	cfg.id = p->machine.id;
 	cfg.listen = run.layout.nodes[cfg.id - 1].address;
 	cfg.dir = mem_must_printf("/sim/%s", sim_disk_name(p->machine.disk));

@@ -1,0 +1,229 @@
+/* What a data directory knows of the door: the files `key` and `owner`, and the mark of a closed one. */
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "kv/node/datadir_identity.h"
+#include "kv/node/node_internal.h"
+#include "net/address.h"
+
+#define KEY   "key"
+#define OWNER "owner"
+
+bool kv__is_on_this_machine(const char *address)
+{
+	struct address a;
+
+	return address_parse(address, &a, NULL) == 0 && (a.is_unix || address_is_loopback(&a));
+}
+
+/* ---- the door ---- */
+
+static bool is_closed(const struct kv_node *n)
+{
+	return n->dir.closed || n->roster.access.door == KV_DOOR_CLOSED ||
+	       (n->gate.keys.cluster_secret && !n->has_layout);
+}
+
+void kv__keys_take_stance(struct kv_node *n)
+{
+	const struct kv_access *listed = &n->roster.access;
+	struct node_gate *g = &n->gate;
+	struct kv_stance *s = &g->stance;
+
+	s->listed = listed;
+	s->self = geteuid();
+	s->owner = g->owner == KV_NO_UID && listed->has_owner ? listed->owner : g->owner;
+	s->knows_users = g->on_loopback && !g->token.secret;
+	s->creator = g->token.secret ? (struct net_public){0} : g->keys.creator;
+	s->cluster = g->token.secret ? g->token.cluster : g->keys.cluster;
+	if (listed->door == KV_DOOR_CLOSED)
+		s->cluster = listed->cluster;
+	if (s->door == KV_DOOR_CLOSED || is_closed(n) || g->token.secret)
+		s->door = KV_DOOR_CLOSED;
+	else
+		s->door = s->owner == KV_NO_UID ? KV_DOOR_OPEN : KV_DOOR_LOCAL;
+	g->inward.badge = g->badge;
+	g->outward.badge = s->door == KV_DOOR_CLOSED ? g->badge : NULL;
+}
+
+bool kv__keys_mark(struct kv_node *n)
+{
+	static struct logger_limit limit;
+	struct msg m;
+
+	if (!is_closed(n) || datadir_identity_close(&n->dir, &m) == 0)
+		return true;
+	logger_write_limited(&limit, 1, LOG_WARN_, "%s", m.text);
+	return false;
+}
+
+/* ---- the file `key` ---- */
+
+static int read_keys(struct kv_node *n, struct msg *m)
+{
+	char text[KV_KEYFILE_SIZE];
+	size_t len = sizeof(text);
+	int err = datadir_read_secret(&n->dir, KEY, text, &len, m);
+
+	if (!err && (kv_keyfile_parse(slice_of(text, len), &n->gate.keys) != 0 || !n->gate.keys.key))
+		err = msg_set(m, ERR_CORRUPT, "%s/" KEY " is damaged", n->dir.path);
+	explicit_bzero(text, sizeof(text));
+	return err;
+}
+
+static int write_keys(struct kv_node *n, const struct kv_keyfile *keys, struct msg *m)
+{
+	char text[KV_KEYFILE_SIZE];
+	int err = datadir_write_secret(&n->dir, KEY, slice_of(text, kv_keyfile_format(keys, text)), m);
+
+	explicit_bzero(text, sizeof(text));
+	return err;
+}
+
+static void make_badge(struct kv_node *n)
+{
+	struct node_gate *g = &n->gate;
+	char own[NET_KEY_TEXT_SIZE], cluster[NET_KEY_TEXT_SIZE] = "none";
+
+	net_badge_free(g->badge);
+	g->badge = net_badge_new(g->keys.key, g->keys.cluster_secret);
+	g->key = net_secret_public(g->keys.key);
+	net_public_format(&g->key, own);
+	if (g->keys.cluster_secret)
+		net_public_format(&g->keys.cluster, cluster);
+	log_info("this node's key: %s; the cluster's key: %s", own, cluster);
+}
+
+int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],
+		   const struct net_public *creator, struct msg *m)
+{
+	struct node_gate *g = &n->gate;
+	struct kv_keyfile keys = {
+		.key = g->keys.key, .cluster_secret = net_secret_of(secret), .creator = *creator};
+	bool closes = !n->has_layout || g->token.secret;
+	int err = 0;
+
+	keys.cluster = net_secret_public(keys.cluster_secret);
+	if (net_public_is_set(&g->stance.cluster) && !net_public_same(&g->stance.cluster, &keys.cluster))
+		err = msg_set(m, ERR_EXISTS_CLUSTER, "it has another cluster key already");
+	if (!err && !(g->keys.cluster_secret && net_public_same(&g->keys.cluster, &keys.cluster)) &&
+	    (err = write_keys(n, &keys, m)) == 0) {
+		net_secret_free(g->keys.cluster_secret);
+		g->keys = keys;
+		kv_token_release(&g->token);
+		make_badge(n);
+		g->inward.badge = g->badge;
+		g->outward.badge = NULL; /* kv__gate_follow() makes a closed node's links anew */
+	} else {
+		net_secret_free(keys.cluster_secret);
+	}
+	return !err && closes ? datadir_identity_close(&n->dir, m) : err;
+}
+
+/* ---- the start ---- */
+
+static bool has_cluster_key(const struct kv_node *n)
+{
+	return n->gate.keys.cluster_secret &&
+	       (n->roster.access.door != KV_DOOR_CLOSED ||
+		net_public_same(&n->gate.keys.cluster, &n->roster.access.cluster));
+}
+
+static void take_token(struct kv_node *n, const struct kv_token *t)
+{
+	if (has_cluster_key(n) && (is_closed(n) || net_public_same(&t->cluster, &n->gate.keys.cluster)))
+		return;
+	n->gate.token.cluster = t->cluster;
+	n->gate.token.secret = net_secret_of(t->secret->bytes);
+}
+
+/* Nobody knows the key of a node that is not closed, so one that lasts for this run will do. */
+static int load_keys(struct kv_node *n, struct msg *m)
+{
+	struct node_gate *g = &n->gate;
+	int err = read_keys(n, m);
+	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
+
+	if (n->cfg.token)
+		take_token(n, n->cfg.token);
+	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err))
+		return msg_set(m, ERR_IDENTITY,
+			       "the store is closed, and %s/" KEY " does not hold its key: restore that "
+			       "file, or give --token-file with a node's token from `paxfs access grant`",
+			       n->dir.path);
+	if (err)
+		g->keys = (struct kv_keyfile){.key = net_secret_random()};
+	if (lost)
+		err = write_keys(n, &g->keys, m);
+	if (err && (is_closed(n) || g->token.secret))
+		return err;
+	if (err)
+		log_warn("%s; the node uses a temporary key", m->text);
+	make_badge(n);
+	return 0;
+}
+
+static int load_owner(struct kv_node *n, uint32_t *owner, struct msg *m)
+{
+	struct buf b = BUF_INIT;
+	struct dec d;
+	int err = datadir_read(&n->dir, OWNER, &b, m);
+
+	if (!err) {
+		dec_init(&d, buf_slice(&b));
+		*owner = dec_u32(&d);
+		if (dec_end(&d) != 0)
+			err = msg_set(m, ERR_CORRUPT, "%s/" OWNER ": malformed", n->dir.path);
+	}
+	buf_release(&b);
+	return err == ERR_NOT_FOUND || n->cfg.has_owner ? 0 : err;
+}
+
+static void save_owner(struct kv_node *n)
+{
+	struct buf b = BUF_INIT;
+	struct msg m;
+
+	enc_u64(&b, n->gate.owner);
+	buf_must(&b);
+	if (datadir_write(&n->dir, OWNER, buf_slice(&b), &m) != 0)
+		log_warn("%s", m.text);
+	buf_release(&b);
+}
+
+int kv__keys_load(struct kv_node *n, const char *listen, struct msg *m)
+{
+	struct node_gate *g = &n->gate;
+	uint32_t stored = KV_NO_UID;
+	int err = load_owner(n, &stored, m);
+
+	if (!err && !n->cfg.no_keys)
+		err = load_keys(n, m);
+	n->cfg.token = NULL;
+	if (err)
+		return err;
+	g->owner = n->cfg.has_owner ? n->cfg.owner : stored;
+	g->on_loopback = kv__is_on_this_machine(listen);
+	kv__keys_take_stance(n);
+	if (g->stance.door == KV_DOOR_LOCAL && !g->on_loopback)
+		return kv__not_on_loopback(m);
+	if (g->owner != stored)
+		save_owner(n);
+	(void)kv__keys_mark(n);
+	return 0;
+}
+
+int kv__not_on_loopback(struct msg *m)
+{
+	return msg_set(m, ERR_CONDITION,
+		       "the nodes of a local store listen on loopback only: use --listen 127.0.0.1:PORT, "
+		       "or first run `paxfs access close`");
+}
+
+void kv__keys_free(struct kv_node *n)
+{
+	net_badge_free(n->gate.badge);
+	kv_keyfile_release(&n->gate.keys);
+	kv_token_release(&n->gate.token);
+}

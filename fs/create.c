@@ -1,5 +1,6 @@
 /* Making names with new inodes: mknod, mkdir, symlink, create. */
 #include "fs/acl.h"
+#include "fs/rights.h"
 
 /* A file lives at its directory's place, a directory at a place of its own. */
 fs_ino fs__new_number(uint64_t counter, fs_ino parent, uint32_t mode)
@@ -53,7 +54,7 @@ static int try_make(struct fs_op *op, const struct fs_make *q, struct fs_parent 
 	fs__put_dentry(op, n, ino, rec->type, n->tie);
 	fs__put_inode(op, ino, rec, q->target);
 	fs__touch_dir(op, p->ino, rec->type == FS_T_DIR ? 1 : 0);
-	err = fs__op_exec(op);
+	err = fs__exec_by(op, q->by);
 	if (fs__failed_at(op, err, p->cond))
 		err = fs__parent_changed(op, p);
 	else if (fs__failed_at(op, err, free_cond))

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "fs/file_call.h"
 #include "fs/format.h"
 #include "fs/fs.h"
 
@@ -494,7 +495,10 @@ int64_t fs__atime_shown(const struct fs *fs, fs_ino ino, const struct fs_inode *
 
 /* ---- making names ---- */
 
+struct fs_actor; /* rights.h */
+
 struct fs_make {
+	struct fs_actor *by; /* whose facts must hold; may be NULL */
 	const struct fs_cred *cred;
 	fs_ino parent;
 	struct slice name;
@@ -522,20 +526,21 @@ void fs__order_add(struct fs_op *op, struct fs_order *o);
 
 /* ---- paths ---- */
 
-#define FS_PATH_MAX  4096u
 #define FS_LINKS_MAX 40u /* symlinks on the way, as Linux has it */
 
 struct fs_walk { /* a path on its way to its last component */
 	struct fs *fs;
+	struct fs_actor *by;
 	const struct fs_cred *make; /* missing directories are made as theirs; NULL: not made */
 	struct buf text;	    /* what is left is behind `at` */
 	size_t at;
 	unsigned links;
 	fs_ino dir;
+	fs_ino searched;   /* the last directory that the actor was allowed to search */
 	struct slice name; /* borrowed from text; empty: the path is `dir` itself */
 	bool want_dir;	   /* a slash follows */
 };
-int fs__walk_begin(struct fs_walk *w, struct fs *fs, struct slice path,
+int fs__walk_begin(struct fs_walk *w, struct fs_actor *by, struct slice path,
 		   const struct fs_cred *make);
 /* To the last component, which is not looked up. ERR_STALE: again from the beginning. */
 int fs__walk_on(struct fs_walk *w);

@@ -1,13 +1,13 @@
-/* Paths, walked as POSIX says: one request a component; symlinks are followed from the root of this
- * file system. */
-#include "fs/fs_internal.h"
+/* Paths, walked as POSIX says: one request a component; symlinks are followed from the actor's
+ * top. */
+#include "fs/rights.h"
 
 #define MAKE_TRIES 16u /* a directory that comes and goes while it is made */
 
-int fs__walk_begin(struct fs_walk *w, struct fs *fs, struct slice path,
+int fs__walk_begin(struct fs_walk *w, struct fs_actor *by, struct slice path,
 		   const struct fs_cred *make)
 {
-	*w = (struct fs_walk){.fs = fs, .make = make, .dir = FS_ROOT_INO};
+	*w = (struct fs_walk){.fs = by->fs, .by = by, .make = make, .dir = by->top};
 	if (path.len == 0)
 		return ERR_NOT_FOUND;
 	if (path.len > FS_PATH_MAX)
@@ -47,14 +47,16 @@ static bool nothing_behind(const struct fs_walk *w)
 
 static int make_dir(struct fs_walk *w, struct slice name, fs_ino *ino)
 {
-	struct fs_make q = {.cred = w->make,
+	struct fs_make q = {.by = w->by,
+			    .cred = w->make,
 			    .parent = w->dir,
 			    .name = name,
 			    .mode = S_IFDIR | 0777,
 			    .lenient = true};
 	struct fs_inode rec;
+	int err = fs__may(w->by, w->dir, FS_MAY_WRITE | FS_MAY_SEARCH);
 
-	return fs__make(w->fs, &q, ino, &rec);
+	return err ? err : fs__make(w->fs, &q, ino, &rec);
 }
 
 /* Replaces the component just taken by the symlink's target. */
@@ -71,7 +73,7 @@ static int follow(struct fs_walk *w, fs_ino link)
 	if (err)
 		goto out_text;
 	if (text.data[0] == '/')
-		w->dir = FS_ROOT_INO;
+		w->dir = w->by->top;
 	buf_add(&text, w->text.data + w->at, w->text.len - w->at);
 	err = !buf_ok(&text) ? ERR_NOMEM : text.len > 2 * FS_PATH_MAX ? ERR_NAME_TOO_LONG : 0;
 	if (err)
@@ -94,6 +96,8 @@ static int enter(struct fs_walk *w, struct slice name)
 
 		if (!err)
 			err = fs__name_get(w->fs, &n);
+		if (!err && n.present)
+			err = fs__rely_on_name(w->by, &n);
 		if (err)
 			return err;
 		if (n.present && n.entry.type == FS_T_SYMLINK)
@@ -107,6 +111,8 @@ static int enter(struct fs_walk *w, struct slice name)
 		if (!w->make)
 			return ERR_NOT_FOUND;
 		err = make_dir(w, name, &made);
+		if (!err)
+			err = fs__rely_on_found(w->by, w->dir, name, made);
 		if (!err)
 			w->dir = made;
 		if (err != ERR_EXISTS)
@@ -122,7 +128,8 @@ static int go_up(struct fs_walk *w)
 
 	if (err || rec.nlink == 0)
 		return err && err != ERR_STALE ? err : ERR_NOT_FOUND;
-	w->dir = rec.parent;
+	if (w->dir != w->by->top)
+		w->dir = rec.parent;
 	return 0;
 }
 
@@ -136,6 +143,10 @@ int fs__walk_on(struct fs_walk *w)
 		w->name = (struct slice){0};
 		if (name.len == 0)
 			return 0;
+		err = w->searched == w->dir ? 0 : fs__may(w->by, w->dir, FS_MAY_SEARCH);
+		if (err)
+			return err;
+		w->searched = w->dir;
 		if (fs__name_is_dot(name)) {
 			err = name.len == 2 ? go_up(w) : 0;
 		} else if (nothing_behind(w)) {
@@ -151,8 +162,10 @@ int fs__walk_on(struct fs_walk *w)
 
 int fs__walk_follow(struct fs_walk *w, fs_ino link)
 {
-	int err = follow(w, link);
+	int err = fs__may_follow(w->by, w->dir, w->name, link);
 
+	if (!err)
+		err = follow(w, link);
 	return err ? err : fs__walk_on(w);
 }
 
@@ -168,23 +181,30 @@ static int lookup_last(struct fs_walk *w, bool follows, struct fs_attr *a)
 		err = fs_lookup(w->fs, w->dir, w->name, a);
 		if (err)
 			return err;
+		if (S_ISDIR(a->mode)) /* a listing may follow */
+			return fs__rely_on_found(w->by, w->dir, w->name, a->ino);
 		if (!S_ISLNK(a->mode) || !(follows || w->want_dir))
-			return w->want_dir && !S_ISDIR(a->mode) ? ERR_NOT_DIR : 0;
+			return w->want_dir ? ERR_NOT_DIR : 0;
 		err = fs__walk_follow(w, a->ino);
 	}
 }
 
-int fs_path_lookup(struct fs *fs, struct slice path, bool follows, struct fs_attr *a)
+int fs__path_lookup(struct fs_actor *by, struct slice path, bool follows, struct fs_attr *a)
 {
 	struct fs_walk w;
 	int err = ERR_STALE;
 
 	/* Stale: what a name just led to is gone, so the name has changed. */
 	for (unsigned tries = 0; err == ERR_STALE && tries < FS_CONFLICTS_MAX; tries++) {
-		err = fs__walk_begin(&w, fs, path, NULL);
+		err = fs__walk_begin(&w, by, path, NULL);
 		if (!err)
 			err = lookup_last(&w, follows, a);
 		fs__walk_end(&w);
 	}
 	return err;
+}
+
+int fs_path_lookup(struct fs *fs, struct slice path, bool follows, struct fs_attr *a)
+{
+	return fs__path_lookup(FS_TRUSTED(fs), path, follows, a);
 }

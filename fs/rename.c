@@ -1,7 +1,8 @@
 /* rename(2): one transaction over up to four inodes and two names. */
-#include "fs/fs_internal.h"
+#include "fs/rights.h"
 
 struct move {
+	struct fs_actor *by; /* a user only exchanges */
 	struct fs_name from, to;
 	struct fs_parent parent; /* of `to`, used under its permission version */
 	bool parent_known;
@@ -191,7 +192,7 @@ static int try_move(struct fs_op *op, struct move *v)
 	fs__op_reset(op);
 	add_conditions(op, v);
 	add_move(op, v);
-	err = fs__op_exec(op);
+	err = fs__exec_by(op, v->by);
 	if (fs__failed_at(op, err, v->from_cond))
 		return ERR_CONDITION;
 	if (fs__failed_at(op, err, v->to_cond)) {
@@ -228,6 +229,8 @@ static int move_known(struct fs_op *op, struct move *v)
 	}
 	if (!err)
 		err = check_order(fs, v);
+	if (!err && exchange(v))
+		err = fs__may_exchange(v->by, &v->from, &v->to);
 	if (!err && v->to.present && !exchange(v))
 		err = fs__victim_begin(fs, &v->victim, v->to.entry.ino);
 	if (err)
@@ -278,8 +281,8 @@ static bool conclusive(int err, bool fresh, struct move *v, uint64_t *stale)
 static int run(struct fs_op *op, struct move *v)
 {
 	/* The target's absence is no hint: the kernel has asked, but nothing is remembered. */
-	bool fresh = !(fs__name_hint(op->fs, &v->from) &&
-		       (fs__name_hint(op->fs, &v->to) || !exchange(v)));
+	bool fresh = v->by->user || !(fs__name_hint(op->fs, &v->from) &&
+				      (fs__name_hint(op->fs, &v->to) || !exchange(v)));
 	uint64_t stale = 0;
 	int err = 0;
 
@@ -322,9 +325,10 @@ static int init(struct fs *fs, struct move *v, fs_ino parent, struct slice name,
 	return err ? err : fs__name_init(fs, new_parent, new_name, &v->to);
 }
 
-static int rename_as(struct fs *fs, const struct fs_cred *whiteout, fs_ino parent, struct slice name,
-		     fs_ino new_parent, struct slice new_name, unsigned flags)
+static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino parent,
+		     struct slice name, fs_ino new_parent, struct slice new_name, unsigned flags)
 {
+	struct fs *fs = by->fs;
 	struct fs_op op;
 	struct move v;
 	int err = FS_READ_ONLY_CHECK(fs);
@@ -338,6 +342,7 @@ static int rename_as(struct fs *fs, const struct fs_cred *whiteout, fs_ino paren
 	if (err)
 		return err;
 	fs__op_begin(&op, fs);
+	v.by = by;
 	err = run(&op, &v);
 	if (!err && !v.nothing)
 		forget(fs, &v);
@@ -350,11 +355,16 @@ static int rename_as(struct fs *fs, const struct fs_cred *whiteout, fs_ino paren
 int fs_rename(struct fs *fs, fs_ino parent, struct slice name, fs_ino new_parent,
 	      struct slice new_name, unsigned flags)
 {
-	return rename_as(fs, NULL, parent, name, new_parent, new_name, flags);
+	return rename_as(FS_TRUSTED(fs), NULL, parent, name, new_parent, new_name, flags);
 }
 
 int fs_rename_whiteout(struct fs *fs, const struct fs_cred *cred, fs_ino parent, struct slice name,
 		       fs_ino new_parent, struct slice new_name, unsigned flags)
 {
-	return rename_as(fs, cred, parent, name, new_parent, new_name, flags);
+	return rename_as(FS_TRUSTED(fs), cred, parent, name, new_parent, new_name, flags);
+}
+
+int fs__exchange(struct fs_actor *by, const struct fs_walk *a, const struct fs_walk *b)
+{
+	return rename_as(by, NULL, a->dir, a->name, b->dir, b->name, FS_RENAME_EXCHANGE);
 }

@@ -1,5 +1,5 @@
 /* Taking names away: unlink, rmdir, and what becomes of an inode that loses its last name. */
-#include "fs/fs_internal.h"
+#include "fs/rights.h"
 
 /* ---- victims ---- */
 
@@ -22,7 +22,8 @@ int fs__victim_begin(struct fs *fs, struct fs_victim *v, fs_ino ino)
 
 static bool may_be_done(int err)
 {
-	return !fs__err_transient(err) && !fs__err_of_state(err) && err != ERR_SESSION;
+	return !fs__err_transient(err) && !fs__err_of_state(err) && err != ERR_SESSION &&
+	       err != ERR_ACCESS;
 }
 
 void fs__victim_end(struct fs *fs, struct fs_victim *v, int err)
@@ -136,7 +137,7 @@ static int type_fits(const struct fs_name *n, bool dir)
 	return is_dir ? ERR_IS_DIR : 0;
 }
 
-static int try_remove(struct fs_op *op, struct fs_name *n, struct fs_victim *v)
+static int try_remove(struct fs_op *op, struct fs_actor *by, struct fs_name *n, struct fs_victim *v)
 {
 	bool dir = n->entry.type == FS_T_DIR;
 	uint32_t name_cond;
@@ -147,7 +148,7 @@ static int try_remove(struct fs_op *op, struct fs_name *n, struct fs_victim *v)
 	txn_delete(&op->m, fs__key_slice(&n->key));
 	fs__touch_dir(op, n->dir, dir ? -1 : 0);
 	fs__victim_add(op, v);
-	err = fs__op_exec(op);
+	err = fs__exec_by(op, by);
 	if (fs__failed_at(op, err, name_cond))
 		return ERR_CONDITION;
 	whose = fs__victim_failed(op, v, err);
@@ -157,17 +158,19 @@ static int try_remove(struct fs_op *op, struct fs_name *n, struct fs_victim *v)
 }
 
 /* One name as it is known now. ERR_CONDITION: it has changed, look again. */
-static int remove_known(struct fs_op *op, struct fs_name *n, bool dir)
+static int remove_known(struct fs_op *op, struct fs_actor *by, struct fs_name *n, bool dir)
 {
 	struct fs_victim v;
-	int err = type_fits(n, dir);
+	int err = fs__may_unname(by, n);
 
+	if (!err)
+		err = type_fits(n, dir);
 	if (!err)
 		err = fs__victim_begin(op->fs, &v, n->entry.ino);
 	if (err)
 		return err;
 	for (;;) {
-		err = try_remove(op, n, &v);
+		err = try_remove(op, by, n, &v);
 		if (!fs__err_transient(err))
 			break;
 		err = fs__op_conflict(op);
@@ -194,8 +197,9 @@ static bool conclusive(int err, bool fresh, const struct fs_name *n, uint64_t *s
 	return false;
 }
 
-static int remove_name(struct fs *fs, fs_ino parent, struct slice name, bool dir)
+static int remove_name(struct fs_actor *by, fs_ino parent, struct slice name, bool dir)
 {
+	struct fs *fs = by->fs;
 	uint64_t stale = 0;
 	struct fs_name n;
 	struct fs_op op;
@@ -205,14 +209,14 @@ static int remove_name(struct fs *fs, fs_ino parent, struct slice name, bool dir
 	if (err)
 		return err;
 	fs__op_begin(&op, fs);
-	fresh = !fs__name_hint(fs, &n);
+	fresh = by->user || !fs__name_hint(fs, &n);
 	for (;;) {
 		if (fresh)
 			err = fs__name_get(fs, &n);
 		if (!err && !n.present)
 			err = ERR_NOT_FOUND;
 		if (!err)
-			err = remove_known(&op, &n, dir);
+			err = remove_known(&op, by, &n, dir);
 		if (conclusive(err, fresh, &n, &stale))
 			break;
 		err = fresh ? fs__op_conflict(&op) : 0;
@@ -226,13 +230,18 @@ static int remove_name(struct fs *fs, fs_ino parent, struct slice name, bool dir
 	return err == ERR_STALE ? ERR_CORRUPT : err;
 }
 
-int fs_unlink(struct fs *fs, fs_ino parent, struct slice name)
+int fs__unlink(struct fs_actor *by, fs_ino parent, struct slice name)
 {
-	int err = FS_READ_ONLY_CHECK(fs);
+	int err = FS_READ_ONLY_CHECK(by->fs);
 
 	if (!err && fs__name_is_dot(name))
 		err = ERR_IS_DIR;
-	return err ? err : remove_name(fs, parent, name, false);
+	return err ? err : remove_name(by, parent, name, false);
+}
+
+int fs_unlink(struct fs *fs, fs_ino parent, struct slice name)
+{
+	return fs__unlink(FS_TRUSTED(fs), parent, name);
 }
 
 int fs_rmdir(struct fs *fs, fs_ino parent, struct slice name)
@@ -241,5 +250,5 @@ int fs_rmdir(struct fs *fs, fs_ino parent, struct slice name)
 
 	if (!err && fs__name_is_dot(name))
 		err = name.len == 1 ? ERR_INVAL : ERR_NOT_EMPTY;
-	return err ? err : remove_name(fs, parent, name, true);
+	return err ? err : remove_name(FS_TRUSTED(fs), parent, name, true);
 }

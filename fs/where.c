@@ -1,5 +1,5 @@
 /* Where a file lives: the groups of its name, its inode and its data. */
-#include "fs/fs_internal.h"
+#include "fs/rights.h"
 
 static uint32_t group_of(const struct fs *fs, const struct fs_key *k)
 {
@@ -30,12 +30,12 @@ static int find(struct fs_walk *w, struct fs_attr *a, struct fs_key *dentry)
 	return fs_lookup(w->fs, w->dir, w->name, a);
 }
 
-int fs_where(struct fs *fs, struct slice path, struct fs_where *out)
+int fs__where(struct fs_actor *by, struct slice path, struct fs_where *out)
 {
 	struct fs_key dentry, inode, data;
 	struct fs_attr a;
 	struct fs_walk w;
-	int err = fs__walk_begin(&w, fs, path, NULL);
+	int err = fs__walk_begin(&w, by, path, NULL);
 
 	if (!err)
 		err = find(&w, &a, &dentry);
@@ -45,8 +45,13 @@ int fs_where(struct fs *fs, struct slice path, struct fs_where *out)
 	fs__key_inode(&inode, a.ino);
 	fs__key_block(&data, a.data_id, 0);
 	out->ino = a.ino;
-	out->inode_group = group_of(fs, &inode);
-	out->dentry_group = group_of(fs, &dentry);
-	out->data_group = group_of(fs, &data);
+	out->inode_group = group_of(by->fs, &inode);
+	out->dentry_group = group_of(by->fs, &dentry);
+	out->data_group = group_of(by->fs, &data);
 	return buf_set(&out->inode_key, fs__key_slice(&inode));
+}
+
+int fs_where(struct fs *fs, struct slice path, struct fs_where *out)
+{
+	return fs__where(FS_TRUSTED(fs), path, out);
 }

@@ -3,11 +3,12 @@
 #define PAXFS_FS_KV_ITEMS_H
 
 #include "fs/acl.h"
+#include "fs/rights.h"
 
-#define KV_ITEMS_MAX	64u
+#define KV_ITEMS_MAX	FS_CALL_ITEMS_MAX
 #define KV_TOGETHER_MAX WRITE_SIZE_MAX /* bytes of values in one transaction */
 #define KV_IN_PLACE_MAX (128u << 10)   /* larger values replace a file's contents by others */
-#define KV_VALUE_MAX	(256ull << 20)
+#define KV_VALUE_MAX	FS_CALL_VALUE_MAX
 #define KV_NO_COND	UINT32_MAX
 
 enum kv_act { KV_READ, KV_PUT, KV_DELETE };
@@ -48,6 +49,7 @@ struct kv_one {
 
 struct kv_set {
 	struct fs *fs;
+	struct fs_actor *by;
 	const struct fs_cred *cred;
 	bool make_parents;
 	bool contents; /* a look brings values */
@@ -57,7 +59,7 @@ struct kv_set {
 };
 
 /* ERR_TOO_BIG */
-int fs__kv_begin(struct kv_set *s, struct fs *fs, uint32_t count);
+int fs__kv_begin(struct kv_set *s, struct fs_actor *by, uint32_t count);
 void fs__kv_end(struct kv_set *s);
 /* Walks every path to its last directory. A missing one: ERR_NOT_FOUND for a put, else `missing`. */
 int fs__kv_place(struct kv_set *s);
@@ -71,5 +73,17 @@ int fs__kv_change(struct kv_set *s);
 int fs__kv_prepare_put(struct kv_set *s, uint32_t i);
 int fs__kv_add_put(struct fs_op *op, struct kv_set *s, uint32_t i);
 void fs__kv_put_done(struct kv_set *s, struct kv_one *one);
+
+/* The calls of fs.h, for an actor. */
+int fs__kv_get(struct fs_actor *by, struct slice path, uint64_t part, struct fs_answer *a);
+int fs__kv_mget(struct fs_actor *by, struct fs_kv_item *items, uint32_t count, struct buf *store);
+int fs__kv_put(struct fs_actor *by, const struct fs_cred *cred, struct slice path, struct slice value,
+	       bool make_parents);
+int fs__kv_del(struct fs_actor *by, struct slice path);
+int fs__kv_mput(struct fs_actor *by, const struct fs_cred *cred, const struct fs_kv_item *items,
+		uint32_t count, bool make_parents, uint32_t *failed);
+int fs__kv_cas(struct fs_actor *by, const struct fs_cred *cred, const struct fs_call *q,
+	       struct buf *current);
+int fs__kv_swap(struct fs_actor *by, struct slice a, struct slice b);
 
 #endif

@@ -4,9 +4,9 @@
 #define GUESSED_BLOCKS 4u /* read along before anything is known of the file */
 #define LOOKS_MAX      64u /* knowledge grows with each; symlinks and renames take a few */
 
-int fs__kv_begin(struct kv_set *s, struct fs *fs, uint32_t count)
+int fs__kv_begin(struct kv_set *s, struct fs_actor *by, uint32_t count)
 {
-	*s = (struct kv_set){.fs = fs, .count = count, .failed = count};
+	*s = (struct kv_set){.fs = by->fs, .by = by, .count = count, .failed = count};
 	if (count > KV_ITEMS_MAX)
 		return ERR_TOO_BIG;
 	s->ones = mem_must_alloc(sizeof(*s->ones) * (count ? count : 1));
@@ -47,9 +47,15 @@ static bool same_dir(const struct kv_one *one, const struct kv_one *before)
 
 static int name_it(struct kv_one *one)
 {
-	if (one->w.name.len == 0)
-		return 0; /* a directory; judged later */
+	if (one->w.name.len == 0) /* a directory; judged later */
+		return one->act == KV_READ ? fs__may(one->w.by, one->w.dir, FS_MAY_READ) : 0;
 	return fs__name_init(one->w.fs, one->w.dir, one->w.name, &one->n);
+}
+
+static void forget_value(struct kv_one *one)
+{
+	buf_reset(&one->value);
+	one->big = false;
 }
 
 static int place(struct kv_set *s, uint32_t i)
@@ -61,9 +67,10 @@ static int place(struct kv_set *s, uint32_t i)
 	fs__walk_end(&one->w);
 	one->dir = 0;
 	one->missing = false;
-	err = fs__walk_begin(&one->w, s->fs, one->path, makes ? s->cred : NULL);
+	forget_value(one);
+	err = fs__walk_begin(&one->w, s->by, one->path, makes ? s->cred : NULL);
 	if (!err && i > 0 && same_dir(one, one - 1)) {
-		one->w.dir = one[-1].dir;
+		one->w.dir = one->w.searched = one[-1].dir;
 		one->w.at = dir_len(one->path);
 	}
 	if (!err)
@@ -173,7 +180,6 @@ static int take_contents(struct fs_op *op, struct kv_one *one)
 	uint32_t n = blocks_of(one->rec.size), have = one->known ? one->blocks : GUESSED_BLOCKS;
 	uint64_t left = one->rec.size;
 
-	buf_reset(&one->value);
 	one->big = one->rec.size > KV_TOGETHER_MAX;
 	if (one->big)
 		return 0;
@@ -215,6 +221,15 @@ static int follow(struct kv_one *one)
 	return err ? err : ERR_ABORTED;
 }
 
+/* As open(2) decides, before anything depends on the contents. */
+static int may_open(struct kv_set *s, const struct kv_one *one)
+{
+	unsigned want = (s->contents ? FS_MAY_READ : 0u) | (one->act == KV_PUT ? FS_MAY_WRITE : 0u);
+	bool fails_anyway = one->rec.type == FS_T_DIR ? one->act == KV_PUT : one->w.want_dir;
+
+	return !want || fails_anyway ? 0 : fs__may_as_seen(s->by, one->ino, &one->rec, want);
+}
+
 /* ERR_ABORTED: look again, more is known now. */
 static int take(struct kv_set *s, struct fs_op *op, struct kv_one *one)
 {
@@ -224,6 +239,7 @@ static int take(struct kv_set *s, struct fs_op *op, struct kv_one *one)
 	int err = v->status;
 
 	one->n.present = false;
+	forget_value(one);
 	if (one->act == KV_PUT)
 		(void)fs__inode_take(s->fs, one->n.dir, fs__op_value(op, one->dir_read),
 				     &one->parent.rec); /* only a hint */
@@ -245,8 +261,9 @@ static int take(struct kv_set *s, struct fs_op *op, struct kv_one *one)
 		return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 	if (one->rec.type == FS_T_SYMLINK && (one->act != KV_DELETE || one->w.want_dir))
 		return follow(one);
-	if (!s->contents || one->rec.type != FS_T_FILE)
-		return 0;
+	err = may_open(s, one);
+	if (err || !s->contents || one->rec.type != FS_T_FILE)
+		return err;
 	return take_contents(op, one);
 }
 

@@ -28,14 +28,31 @@ static int judge_put(const struct kv_one *one)
 	return 0;
 }
 
-static int judge_delete(const struct kv_one *one)
+/* The look has checked the rights on a file that exists. */
+static int may_put(struct fs_actor *by, const struct kv_one *one)
 {
+	int err = judge_put(one);
+
+	if (err)
+		return err;
+	if (!one->n.present)
+		return fs__may(by, one->n.dir, FS_MAY_WRITE | FS_MAY_SEARCH);
+	return fs__may_overwrite(by, one->n.dir, &one->rec);
+}
+
+static int judge_delete(struct fs_actor *by, const struct kv_one *one)
+{
+	int err;
+
 	if (one->missing)
 		return 0;
 	if (one->w.name.len == 0)
 		return ERR_IS_DIR;
 	if (!one->n.present)
 		return 0;
+	err = fs__may_unname(by, &one->n);
+	if (err)
+		return err;
 	if (one->rec.type == FS_T_DIR)
 		return ERR_IS_DIR;
 	return one->w.want_dir ? ERR_NOT_DIR : 0;
@@ -55,7 +72,7 @@ static int judge(struct kv_set *s)
 {
 	for (uint32_t i = 0; i < s->count; i++) {
 		const struct kv_one *one = &s->ones[i];
-		int err = one->act == KV_DELETE ? judge_delete(one) : judge_put(one);
+		int err = one->act == KV_DELETE ? judge_delete(s->by, one) : may_put(s->by, one);
 
 		for (uint32_t j = 0; !err && j < i; j++)
 			if (same_thing(one, &s->ones[j]))
@@ -184,7 +201,7 @@ static int why_not(struct fs_op *op, struct kv_set *s)
 
 static int exec(struct fs_op *op, struct kv_set *s)
 {
-	int err = fs__op_exec(op);
+	int err = fs__exec_by(op, s->by);
 
 	if (err == ERR_CONDITION)
 		return why_not(op, s);

@@ -59,7 +59,9 @@ int fs__kv_stage(struct kv_set *s, struct kv_one *one)
 	while (!err && offset < v.len) {
 		size_t n = v.len - offset < WRITE_SIZE_MAX ? v.len - offset : WRITE_SIZE_MAX;
 
-		err = stage_piece(&op, one->staged, offset, slice_of(v.p + offset, n));
+		err = fs__actor_gave_up(s->by)
+			      ? ERR_INTERRUPTED
+			      : stage_piece(&op, one->staged, offset, slice_of(v.p + offset, n));
 		offset += n;
 	}
 	fs__op_end(&op);
@@ -226,6 +228,23 @@ static void add_replace(struct fs_op *op, struct kv_one *one)
 	fs__add_write_times(op, one->ino);
 }
 
+static bool actor_in_group(void *ctx, uint32_t gid)
+{
+	const struct fs_actor *by = ctx;
+
+	return fs__in_group(by->user, gid);
+}
+
+/* Set-id bits go, under the condition that the permissions are those that the look has checked. */
+static void add_user_write(struct fs_op *op, struct fs_actor *by, const struct kv_one *one)
+{
+	struct fs_writer w = {.in_group = actor_in_group, .ctx = by};
+	uint16_t perm;
+
+	if (by->user && by->user->cred.uid != 0)
+		(void)fs__add_setid_kill(op, one->ino, &one->rec, &w, &perm);
+}
+
 int fs__kv_add_put(struct fs_op *op, struct kv_set *s, uint32_t i)
 {
 	struct kv_one *one = &s->ones[i];
@@ -233,6 +252,7 @@ int fs__kv_add_put(struct fs_op *op, struct kv_set *s, uint32_t i)
 	if (!one->n.present)
 		return add_new(op, s, one, first_new_in_dir(s, i));
 	add_replace(op, one);
+	add_user_write(op, s->by, one);
 	return 0;
 }
 

@@ -313,6 +313,13 @@ int conn_fd(const struct net_conn *c)
 
 /* ---- the user's calls ---- */
 
+size_t net_conn_unsent(const struct net_conn *c)
+{
+	if (c->state != CONN_OPEN)
+		return 0;
+	return stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
+}
+
 int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n)
 {
@@ -329,7 +336,7 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 		body_len += parts[i].len;
 	}
 	size = FRAME_HEADER_SIZE + body_len;
-	if (stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0) + size > NET_SEND_QUEUE_MAX)
+	if (net_conn_unsent(c) + size > NET_SEND_QUEUE_MAX)
 		return ERR_BUSY;
 	err = c->tunnel ? tunnel_reserve(c->tunnel, size, &at) : stream_reserve(c->stream, size, &at);
 	if (err)

@@ -51,6 +51,7 @@ struct net_handler {
 #define NET_SEND_QUEUE_MAX (64u * 1024u * 1024u)
 int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n);
+size_t net_conn_unsent(const struct net_conn *c); /* bytes that wait */
 void net_close(struct net_conn *c); /* sends what it can; on_close follows, later, with ERR_CLOSED */
 void net_conn_set_user(struct net_conn *c, void *user);
 void *net_conn_user(const struct net_conn *c);

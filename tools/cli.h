@@ -9,6 +9,7 @@
 #include "kv/access/access.h"
 #include "kv/kv.h"
 #include "net/loop.h"
+#include "serve/serve_client.h"
 #include "tools/reach.h"
 
 enum cli_exit {
@@ -81,6 +82,7 @@ struct cli_session {
 	struct kv_client *client; /* NULL with CLI_NO_CLIENT */
 	struct fs *fs;		  /* with CLI_FS */
 	struct fs_backend backend;
+	struct serve_client files; /* of kv_call(), without `fs` */
 	char *endpoints; /* numeric; owned */
 	bool local;	 /* they are those of the store in CLI_LOCAL_DATA */
 	struct kv_memory *memory; /* or NULL */
@@ -90,7 +92,7 @@ struct cli_session {
 };
 struct reach_way cli_way(const struct cli_session *s);
 
-enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS };
+enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS, CLI_KEYS }; /* KEYS: FS, but CLIENT for a user */
 
 #define CLI_SILENCE_NS (2 * NS_PER_S) /* somebody at a terminal is told then what is waited for */
 

@@ -103,7 +103,10 @@ static int connect_client(struct cli_session *s, enum cli_need need)
 		return cli_error(cli_exit_code(err), "cannot reach the store at %s: %s",
 				 s->endpoints, m.text[0] ? m.text : err_text(err));
 	s->role = KV_ROLE_ADMIN;
-	if (need != CLI_FS)
+	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
+		return cli_error(CLI_FAILED, "permission denied: this command needs the role mount or "
+					     "admin, and you have the role user");
+	if (s->role == KV_ROLE_USER || need == CLI_CLIENT)
 		return CLI_OK;
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&s->backend, &(struct fs_options){0}, &s->fs, &m);

@@ -2,7 +2,6 @@
 #include <ctype.h>
 #include <jansson.h>
 #include <stdio.h>
-#include <sys/stat.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -50,24 +49,24 @@ static void print_escaped(struct slice v)
 	}
 }
 
-static int show(const struct kv_args *a, const char *key, const struct fs_kv_item *it)
+static int show(const struct kv_args *a, const char *key, const struct fs_entry *it)
 {
 	json_t *o;
 
 	if (!a->o.json) {
 		print_escaped(slice_str(key));
-		if (!it->absent)
+		if (it->known)
 			putchar('=');
-		print_escaped(it->value);
-		puts(it->absent ? " (absent)" : "");
+		print_escaped(it->bytes);
+		puts(it->known ? "" : " (absent)");
 		return CLI_OK;
 	}
 	o = json_object();
 	json_put_text(o, "key", key);
-	if (it->absent)
+	if (!it->known)
 		json_object_set_new(o, "value", json_null());
 	else
-		json_put_value(o, "value", it->value);
+		json_put_value(o, "value", it->bytes);
 	return json_print(o, JSON_COMPACT);
 }
 
@@ -75,10 +74,13 @@ static int show(const struct kv_args *a, const char *key, const struct fs_kv_ite
 static const char *culprit(struct cli_session *s, const struct kv_args *a, int err)
 {
 	for (int i = 0; i < a->word_count; i++) {
-		struct fs_attr attr;
-		int own = fs_path_lookup(s->fs, slice_str(a->words[i]), true, &attr);
+		struct slice key = slice_str(a->words[i]);
+		bool is_dir;
+		int own = kv_stat(s, key, true, &is_dir);
 
-		if (own == err || (!own && err == ERR_IS_DIR && S_ISDIR(attr.mode)))
+		if (!own && err == ERR_ACCESS)
+			own = kv_call_on(s, key, (struct fs_call){.verb = FS_MGET}, NULL);
+		if (own == err || (!own && err == ERR_IS_DIR && is_dir))
 			return a->words[i];
 	}
 	return "mget";
@@ -89,15 +91,19 @@ static int do_mget(struct cli_session *s, void *ctx)
 	struct kv_args *a = ctx;
 	uint32_t n = (uint32_t)a->word_count;
 	struct fs_kv_item *items = mem_must_alloc(n * sizeof(*items));
-	struct buf store = BUF_INIT;
+	struct fs_answer got = {.ino = 0};
+	struct fs_entry entry;
+	struct dec d;
 	int rc = CLI_OK, err;
 
 	for (uint32_t i = 0; i < n; i++)
 		items[i].path = slice_str(a->words[i]);
-	err = fs_kv_mget(s->fs, items, n, &store);
+	err = kv_call(s, &(struct fs_call){.verb = FS_MGET, .items = items, .count = n}, &got);
+	dec_init(&d, buf_slice(&got.data));
 	for (uint32_t i = 0; i < n && !err && rc == CLI_OK; i++)
-		rc = show(a, a->words[i], &items[i]);
-	buf_release(&store);
+		rc = fs_entry_next(&d, &entry) ? show(a, a->words[i], &entry)
+					       : kv_fail(s, "mget", ERR_PROTO);
+	fs_answer_release(&got);
 	mem_free(items);
 	if (err == ERR_TOO_BIG)
 		return cli_error(CLI_FAILED, "mget: " MANY_LIMITS);
@@ -152,8 +158,8 @@ static int fail_item(struct cli_session *s, const struct kv_args *a, uint32_t fa
 static int do_mput(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct fs_cred cred = kv_cred();
-	uint32_t n = (uint32_t)a->word_count, failed = UINT32_MAX;
+	uint32_t n = (uint32_t)a->word_count;
+	struct fs_answer done = {.ino = 0};
 	struct fs_kv_item *items = mem_must_alloc(n * sizeof(*items));
 	struct buf *files = mem_must_alloc(n * sizeof(*files));
 	int rc = CLI_OK, err;
@@ -161,14 +167,15 @@ static int do_mput(struct cli_session *s, void *ctx)
 	for (uint32_t i = 0; i < n && rc == CLI_OK; i++)
 		rc = parse_item(a->words[i], &items[i], &files[i]);
 	if (rc == CLI_OK) {
-		err = fs_kv_mput(s->fs, &cred, items, n, true, &failed);
+		err = kv_call(s, &(struct fs_call){.verb = FS_MPUT, .items = items, .count = n}, &done);
 		if (err == ERR_TOO_BIG)
 			rc = cli_error(CLI_FAILED, "mput: " MANY_LIMITS);
 		else if (err)
-			rc = fail_item(s, a, failed, err);
+			rc = fail_item(s, a, done.failed ? done.failed - 1 : n, err);
 	}
 	for (uint32_t i = 0; i < n; i++)
 		buf_release(&files[i]);
+	fs_answer_release(&done);
 	mem_free(files);
 	mem_free(items);
 	return rc;
@@ -214,14 +221,13 @@ static int other_value(struct cli_session *s, const struct kv_args *a, struct sl
 {
 	char is[4 * SHOWN_MAX + 16], not [4 * SHOWN_MAX + 16];
 	const char *key = a->words[0];
-	struct fs_attr attr;
 	int rc = kv_write_out(a, now);
 
 	if (rc)
 		return rc;
 	if (a->absent)
 		return cli_error(CLI_FAILED, "%s exists already", key);
-	if (now.len == 0 && fs_path_lookup(s->fs, slice_str(key), true, &attr) == ERR_NOT_FOUND)
+	if (now.len == 0 && kv_stat(s, slice_str(key), true, NULL) == ERR_NOT_FOUND)
 		return cli_error(CLI_FAILED, "%s does not exist", key);
 	value_text(now, is);
 	value_text(slice_str(a->expect), not );
@@ -233,17 +239,20 @@ static int other_value(struct cli_session *s, const struct kv_args *a, struct sl
 static int do_cas(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct fs_cred cred = kv_cred();
-	struct buf current = BUF_INIT;
-	int err, rc;
+	struct fs_kv_item it = {.path = slice_str(a->words[0]), .value = slice_str(a->words[1])};
+	struct fs_call q = {.verb = FS_CAS,
+			    .items = &it,
+			    .count = 1,
+			    .expect_absent = a->absent,
+			    .expected = slice_str(a->expect ? a->expect : "")};
+	struct fs_answer current = {.ino = 0};
+	int err = kv_call(s, &q, &current), rc;
 
-	err = fs_kv_cas(s->fs, &cred, slice_str(a->words[0]), a->absent,
-			slice_str(a->expect ? a->expect : ""), slice_str(a->words[1]), &current);
 	if (err == ERR_CONDITION || (err == ERR_EXISTS && a->absent))
-		rc = other_value(s, a, buf_slice(&current));
+		rc = other_value(s, a, buf_slice(&current.data));
 	else
 		rc = err ? kv_fail_change(s, a->words[0], err) : CLI_OK;
-	buf_release(&current);
+	fs_answer_release(&current);
 	return rc;
 }
 
@@ -260,14 +269,11 @@ static bool is_top(const char *key)
 static int do_swap(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	int err = fs_kv_swap(s->fs, slice_str(a->words[0]), slice_str(a->words[1]));
-	struct fs_attr attr;
+	struct fs_kv_item two[] = {{.path = slice_str(a->words[0])}, {.path = slice_str(a->words[1])}};
+	int err = kv_call(s, &(struct fs_call){.verb = FS_SWAP, .items = two, .count = 2}, NULL);
 
 	if (err == ERR_NOT_FOUND) /* which? */
-		return kv_fail(
-			s,
-			a->words[fs_path_lookup(s->fs, slice_str(a->words[0]), false, &attr) == 0],
-			err);
+		return kv_fail(s, a->words[kv_stat(s, two[0].path, false, NULL) == 0], err);
 	if (err == ERR_INVAL)
 		return cli_error(CLI_FAILED, "cannot exchange %s and %s: one contains the other",
 				 a->words[0], a->words[1]);

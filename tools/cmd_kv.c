@@ -31,9 +31,8 @@ static const char help_ls[] =
 static int do_get(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct buf value = BUF_INIT;
-	uint64_t version;
-	int err = fs_kv_get(s->fs, slice_str(a->words[0]), &value, &version), rc;
+	struct fs_answer got = {.ino = 0};
+	int err = kv_call_on(s, slice_str(a->words[0]), (struct fs_call){.verb = FS_GET}, &got), rc;
 
 	if (err == ERR_TOO_BIG) {
 		rc = cli_error(CLI_FAILED, "%s is larger than 256 MiB: read it through a mount",
@@ -44,13 +43,13 @@ static int do_get(struct cli_session *s, void *ctx)
 		json_t *o = json_object();
 
 		json_put_text(o, "key", a->words[0]);
-		json_object_set_new(o, "version", json_integer((json_int_t)version));
-		json_put_value(o, "value", buf_slice(&value));
+		json_object_set_new(o, "version", json_integer((json_int_t)got.version));
+		json_put_value(o, "value", buf_slice(&got.data));
 		rc = json_print(o, JSON_COMPACT);
 	} else {
-		rc = kv_write_out(a, buf_slice(&value));
+		rc = kv_write_out(a, buf_slice(&got.data));
 	}
-	buf_release(&value);
+	fs_answer_release(&got);
 	return rc;
 }
 
@@ -83,7 +82,6 @@ static int take_value(const struct kv_args *a, struct buf *value)
 static int do_put(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct fs_cred cred = kv_cred();
 	struct buf value = BUF_INIT;
 	int rc, err;
 
@@ -91,7 +89,9 @@ static int do_put(struct cli_session *s, void *ctx)
 		return cli_usage("put", "give a value or --file, not both");
 	rc = take_value(a, &value);
 	if (rc == CLI_OK) {
-		err = fs_kv_put(s->fs, &cred, slice_str(a->words[0]), buf_slice(&value), true);
+		struct fs_kv_item it = {.path = slice_str(a->words[0]), .value = buf_slice(&value)};
+
+		err = kv_call(s, &(struct fs_call){.verb = FS_PUT, .items = &it, .count = 1}, NULL);
 		rc = err ? kv_fail_change(s, a->words[0], err) : CLI_OK;
 	}
 	buf_release(&value);
@@ -110,7 +110,7 @@ static int do_del(struct cli_session *s, void *ctx)
 
 	/* a store that does not answer for one does not for the rest */
 	for (int i = 0; i < a->word_count && rc != CLI_UNREACHABLE; i++) {
-		int err = fs_kv_del(s->fs, slice_str(a->words[i]));
+		int err = kv_call_on(s, slice_str(a->words[i]), (struct fs_call){.verb = FS_DEL}, NULL);
 
 		if (err)
 			rc = kv_fail_change(s, a->words[i], err);
@@ -124,13 +124,6 @@ int cmd_del(int argc, char **argv)
 }
 
 /* ---- ls ---- */
-
-struct lister {
-	struct fs *fs;
-	const struct kv_args *a;
-	bool json;
-	int rc;
-};
 
 static const char *type_name(uint8_t dtype)
 {
@@ -153,71 +146,59 @@ static const char *type_name(uint8_t dtype)
 	}
 }
 
-static bool print_entry(void *ctx, const struct fs_dirent *d)
+static int print_entry(const struct kv_args *a, const struct fs_entry *d)
 {
-	struct lister *l = ctx;
-	struct fs_attr own;
-	const struct fs_attr *attr = d->attr;
-	bool known;
-	uint64_t size;
-
-	if ((d->name.len == 1 && d->name.p[0] == '.') ||
-	    (d->name.len == 2 && memcmp(d->name.p, "..", 2) == 0))
-		return true;
-	/* a directory's inode mostly lies in another group than its name: ask there */
-	if (!attr && (l->json || l->a->longer) && fs_getattr(l->fs, d->ino, &own) == 0)
-		attr = &own;
-	known = attr && attr->nlink != 0;
-	size = known ? attr->size : 0;
-	if (l->json) {
+	if (a->o.json) {
 		json_t *o = json_object();
 
-		json_put_value(o, "name", d->name);
+		json_put_value(o, "name", d->bytes);
 		json_object_set_new(o, "type", json_string(type_name(d->type)));
 		json_object_set_new(o, "ino", json_integer((json_int_t)fs_ino_shown(d->ino)));
-		if (known) {
-			json_object_set_new(o, "size", json_integer((json_int_t)size));
+		if (d->known) {
+			json_object_set_new(o, "size", json_integer((json_int_t)d->size));
 			json_object_set_new(o, "mtime_ns",
-					    json_integer((json_int_t)attr->mtime_ns));
+					    json_integer((json_int_t)d->mtime_ns));
 		}
-		l->rc = json_print(o, JSON_COMPACT);
-	} else if (l->a->longer) {
+		return json_print(o, JSON_COMPACT);
+	}
+	if (a->longer) {
 		char when[32] = "-";
-		time_t t = known ? fs_time_split(attr->mtime_ns).tv_sec : 0;
+		time_t t = d->known ? fs_time_split(d->mtime_ns).tv_sec : 0;
 		struct tm tm;
 
-		if (known && localtime_r(&t, &tm))
+		if (d->known && localtime_r(&t, &tm))
 			strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
-		printf("%-7s %12llu  %-19s  %.*s\n", type_name(d->type), (unsigned long long)size,
-		       when, (int)d->name.len, (const char *)d->name.p);
+		printf("%-7s %12llu  %-19s  %.*s\n", type_name(d->type), (unsigned long long)d->size,
+		       when, (int)d->bytes.len, (const char *)d->bytes.p);
 	} else {
-		printf("%.*s%s\n", (int)d->name.len, (const char *)d->name.p,
+		printf("%.*s%s\n", (int)d->bytes.len, (const char *)d->bytes.p,
 		       d->type == S_IFDIR >> 12 ? "/" : "");
 	}
-	return l->rc == CLI_OK;
+	return CLI_OK;
 }
 
 static int do_ls(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
 	const char *path = a->word_count ? a->words[0] : "/";
-	struct lister l = {.fs = s->fs, .a = a, .json = s->options->json};
-	struct fs_attr attr;
-	int err = fs_path_lookup(s->fs, slice_str(path), true, &attr);
+	struct fs_call q = {.verb = FS_LIST, .with_attr = a->longer || a->o.json};
+	struct fs_answer page = {.ino = 0};
+	int rc = CLI_OK, err;
 
-	if (err)
-		return kv_fail(s, path, err);
-	if (!S_ISDIR(attr.mode)) {
-		struct fs_dirent d = {.name = slice_str(path),
-				      .ino = attr.ino,
-				      .type = (uint8_t)((attr.mode & S_IFMT) >> 12),
-				      .attr = &attr};
+	do {
+		struct fs_entry entry;
+		struct dec d;
 
-		print_entry(&l, &d);
-		return l.rc;
-	}
-	err = fs_readdir(s->fs, attr.ino, 0, a->longer || l.json, print_entry, &l);
-	return err ? kv_fail(s, path, err) : l.rc;
+		err = kv_call_on(s, slice_str(path), q, &page);
+		dec_init(&d, buf_slice(&page.data));
+		while (!err && rc == CLI_OK && fs_entry_next(&d, &entry))
+			rc = print_entry(a, &entry);
+		err = err ? err : d.err;
+		q.ino = page.ino;
+		q.cursor = page.cursor;
+	} while (!err && rc == CLI_OK && q.cursor);
+	fs_answer_release(&page);
+	return err ? kv_fail(s, path, err) : rc;
 }
 
 int cmd_ls(int argc, char **argv)

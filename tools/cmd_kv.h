@@ -23,8 +23,10 @@ typedef int kv_fn(struct cli_session *s, void *ctx); /* @ctx: struct kv_args */
  * @help is told to who leaves out a word. */
 int kv_command(int argc, char **argv, const char *help, int words_min, int words_max, kv_fn *fn);
 
-/* Who the command acts as. */
-struct fs_cred kv_cred(void);
+/* Runs a call here, or for the role user at a node. @a is replaced; NULL: not wanted. */
+int kv_call(struct cli_session *s, const struct fs_call *q, struct fs_answer *a);
+int kv_call_on(struct cli_session *s, struct slice key, struct fs_call q, struct fs_answer *a);
+int kv_stat(struct cli_session *s, struct slice key, bool follow, bool *is_dir); /* may be NULL */
 
 /* The one line for an error about @key; returns the exit code. */
 int kv_fail(struct cli_session *s, const char *key, int err);

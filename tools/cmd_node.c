@@ -16,6 +16,7 @@
 #include "kv/roster/roster.h"
 #include "mount/mount.h"
 #include "net/net.h"
+#include "serve/serve.h"
 #include "tools/caller.h"
 #include "tools/cluster_init.h"
 #include "tools/commands.h"
@@ -75,6 +76,7 @@ struct node_run {
 	struct node_args args;
 	struct loop *loop;
 	struct kv_node *node;
+	struct serve *serve;
 	struct kv_transport *transport; /* for bootstrap only */
 	pthread_t mount_thread;
 	bool mounting, stopping;
@@ -148,7 +150,7 @@ static void start_mount(struct node_run *r)
 	}
 }
 
-/* ---- stopping: the mount first, then the node ---- */
+/* ---- stopping: the mount first, then file calls, then the node ---- */
 
 static void on_stopped(void *ctx)
 {
@@ -157,9 +159,16 @@ static void on_stopped(void *ctx)
 	loop_stop(r->loop);
 }
 
+static void on_served(void *ctx)
+{
+	struct node_run *r = ctx;
+
+	kv_node_stop(r->node, 500 * NS_PER_MS, on_stopped, r);
+}
+
 static void stop_node(struct node_run *r)
 {
-	kv_node_stop(r->node, 500 * NS_PER_MS, on_stopped, r);
+	serve_stop(r->serve, on_served, r);
 }
 
 static void on_mount_ended(void *ctx)
@@ -270,8 +279,11 @@ static int start(struct node_run *r)
 	int err = loop_new(&r->loop, &m);
 
 	raise_file_limit();
-	if (!err)
+	if (!err) {
+		r->serve = serve_new(r->loop);
+		r->args.cfg.files = serve_hook(r->serve);
 		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
+	}
 	if (err)
 		return cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
 	r->args.cfg.id = kv_node_id(r->node);
@@ -530,6 +542,7 @@ int cmd_node(int argc, char **argv)
 		rc = r.exit_code;
 	}
 	kv_node_free(r.node);
+	serve_free(r.serve);
 	mount_options_release(&r.mount_options);
 	mem_free(r.args.join);
 	mem_free(r.endpoint);

@@ -6,13 +6,13 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/cli.h"
+#include "tools/cmd_kv.h"
 #include "tools/commands.h"
 #include "tools/interrupt.h"
 #include "tools/json_out.h"
 #include "tools/mounted.h"
 
-#define RELOOK_NS (10 * NS_PER_S)   /* the path may lead elsewhere by now */
+#define RELOOK_NS SERVE_WAIT_NS_MAX /* the path may lead elsewhere by now */
 #define ABSENT_NS (200 * NS_PER_MS) /* how often to look for what is not there */
 #define UNKNOWN	  UINT64_MAX	    /* no version */
 
@@ -46,14 +46,14 @@ struct watch_args {
 struct watching {
 	struct cli_session *s;
 	const struct watch_args *a;
-	struct buf key; /* of the inode that the path led to last, or as given */
+	fs_ino ino;	/* that the path led to last */
 	uint64_t known; /* version that was printed last, 0: absent */
 	uint64_t until_ns, printed;
 };
 
 static uint64_t left(const struct watching *w)
 {
-	uint64_t now = env_mono_ns(w->s->backend.env);
+	uint64_t now = env_mono_ns(loop_env(w->s->loop));
 
 	return w->until_ns == UINT64_MAX ? UINT64_MAX : now < w->until_ns ? w->until_ns - now : 0;
 }
@@ -79,25 +79,6 @@ static int print(struct watching *w, uint64_t version)
 	return rc || fflush(stdout) != 0 ? ERR_IO : 0;
 }
 
-/* Where the path leads now. *changed: to another inode than before. ERR_NOT_FOUND. */
-static int look(struct watching *w, bool *changed)
-{
-	const struct watch_args *a = w->a;
-	struct fs_where at = {.ino = 0};
-	int err;
-
-	*changed = false;
-	if (!a->path)
-		return 0;
-	err = fs_where(w->s->fs, slice_str(a->own_path ? a->own_path : a->path), &at);
-	if (!err && !slice_eq(buf_slice(&w->key), buf_slice(&at.inode_key))) {
-		*changed = true;
-		err = buf_set(&w->key, buf_slice(&at.inode_key));
-	}
-	buf_release(&at.inode_key);
-	return err;
-}
-
 static int wait_for_it(struct watching *w)
 {
 	uint64_t span = left(w) < ABSENT_NS ? left(w) : ABSENT_NS;
@@ -105,41 +86,55 @@ static int wait_for_it(struct watching *w)
 	if (w->known != 0) {
 		return print(w, 0);
 	}
-	buf_reset(&w->key);
+	w->ino = 0;
 	return span == 0 ? ERR_TIMEOUT : fiber_sleep(span);
+}
+
+static int step_path(struct watching *w, uint64_t wait_ns)
+{
+	struct fs_call q = {.verb = FS_WATCH, .ino = w->ino, .version = w->known, .wait_ns = wait_ns};
+	struct fs_answer now = {.ino = 0};
+	int err = kv_call_on(w->s, slice_str(w->a->own_path ? w->a->own_path : w->a->path), q, &now);
+
+	if (err == ERR_NOT_FOUND) {
+		err = wait_for_it(w);
+	} else if (!err && now.version == 0) {
+		err = ERR_TIMEOUT;
+	} else if (!err) {
+		w->ino = now.ino;
+		err = print(w, now.version);
+	}
+	fs_answer_release(&now);
+	return err;
+}
+
+static int step_stored(struct watching *w, uint64_t wait_ns)
+{
+	uint64_t now = 0;
+	int err = kv_client_watch(w->s->client, buf_slice(&w->a->stored), w->known, wait_ns, &now);
+
+	return err ? err : print(w, now);
 }
 
 /* Until the next version, or the time for another look at the path. */
 static int step(struct watching *w)
 {
-	const struct fs_backend *b = &w->s->backend;
-	uint64_t wait = left(w) < RELOOK_NS ? left(w) : RELOOK_NS, now = 0;
-	bool changed;
-	int err = look(w, &changed);
+	uint64_t wait_ns = left(w) < RELOOK_NS ? left(w) : RELOOK_NS;
+	int err = w->a->path ? step_path(w, wait_ns) : step_stored(w, wait_ns);
 
-	if (err == ERR_NOT_FOUND)
-		return wait_for_it(w);
-	if (!err)
-		err = b->watch(b->ctx, buf_slice(&w->key), changed ? UNKNOWN : w->known, wait,
-			       &now);
-	if (err == ERR_TIMEOUT && left(w) > 0)
-		return 0;
-	if (!err && (now != 0 || !w->a->path)) /* else: another file may have the name now */
-		err = print(w, now);
-	return err;
+	return err == ERR_TIMEOUT && left(w) > 0 ? 0 : err;
 }
 
 static int run(struct cli_session *s, void *ctx)
 {
 	const struct watch_args *a = ctx;
 	struct watching w = {.s = s, .a = a, .known = UNKNOWN, .until_ns = UINT64_MAX};
-	int err = a->path ? 0 : buf_set(&w.key, buf_slice(&a->stored));
+	int err = 0;
 
 	if (a->timed)
-		w.until_ns = env_mono_ns(s->backend.env) + s->options->timeout_ns;
+		w.until_ns = env_mono_ns(loop_env(s->loop)) + s->options->timeout_ns;
 	while (!err && (a->count == 0 || w.printed < a->count))
 		err = step(&w);
-	buf_release(&w.key);
 	if (err == ERR_TIMEOUT && a->timed && a->count == 0)
 		return CLI_OK;
 	if (err == ERR_TIMEOUT && a->timed)
@@ -220,7 +215,7 @@ int cmd_watch(int argc, char **argv)
 	if (rc < 0)
 		rc = words(&a, argc - optind, argv + optind);
 	if (rc < 0)
-		rc = cli_run(&a.o, CLI_FS, run, &a);
+		rc = cli_run(&a.o, a.path ? CLI_KEYS : CLI_FS, run, &a);
 	buf_release(&a.stored);
 	mem_free(a.own_path);
 	cli_client_options_release(&a.o);

@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/cli.h"
+#include "tools/cmd_kv.h"
 #include "tools/commands.h"
 #include "tools/json_out.h"
 #include "tools/mounted.h"
@@ -32,26 +32,10 @@ static void group_text(const struct kv_layout *l, uint32_t group, char out[128])
 		snprintf(out + strlen(out), 128 - strlen(out), i ? ",%u" : "%u", g->members[i]);
 }
 
-/* Asks any key of the group once, so that the client knows who leads. */
-static uint32_t leader_of(struct cli_session *s, struct slice key, uint32_t group)
-{
-	struct txn_mini m;
-	struct txn_result r;
-
-	txn_mini_init(&m);
-	txn_result_init(&r);
-	txn_get(&m, key);
-	(void)txn_exec(kv_client_executor(s->client), &m, &r);
-	txn_result_release(&r);
-	txn_mini_release(&m);
-	return kv_client_leader(s->client, group);
-}
-
-static int show(struct cli_session *s, const char *path, const struct fs_where *w)
+static int show(struct cli_session *s, const char *path, const struct fs_answer *w)
 {
 	const struct kv_layout *l = kv_client_layout(s->client);
-	uint32_t shard = kv_layout_shard_of(l, buf_slice(&w->inode_key));
-	uint32_t leader = leader_of(s, buf_slice(&w->inode_key), w->inode_group);
+	uint32_t shard = kv_layout_shard_of(l, buf_slice(&w->data));
 	uint64_t ino = fs_ino_shown(w->ino);
 	char replicas[128];
 
@@ -65,13 +49,13 @@ static int show(struct cli_session *s, const char *path, const struct fs_where *
 		json_object_set_new(o, "group", json_integer(w->inode_group));
 		json_object_set_new(o, "dentry_group", json_integer(w->dentry_group));
 		json_object_set_new(o, "data_group", json_integer(w->data_group));
-		json_object_set_new(o, "leader", json_integer(leader));
+		json_object_set_new(o, "leader", json_integer(w->leader));
 		json_object_set_new(o, "replicas", json_string(replicas));
 		return json_print(o, JSON_COMPACT);
 	}
 	printf("%s: inode %llu, shard %u, group %u (leader node %u, replicas %s); name in group "
 	       "%u, data in group %u\n",
-	       path, (unsigned long long)ino, shard, w->inode_group, leader, replicas,
+	       path, (unsigned long long)ino, shard, w->inode_group, w->leader, replicas,
 	       w->dentry_group, w->data_group);
 	return CLI_OK;
 }
@@ -83,8 +67,9 @@ static int run(struct cli_session *s, void *ctx)
 
 	for (int i = 0; i < a->count && rc != CLI_UNREACHABLE; i++) {
 		char *endpoints = NULL, *key = mounted_key(a->paths[i], &endpoints);
-		struct fs_where w = {.ino = 0};
-		int err = fs_where(s->fs, slice_str(key ? key : a->paths[i]), &w);
+		struct fs_answer w = {.ino = 0};
+		int err = kv_call_on(s, slice_str(key ? key : a->paths[i]),
+				     (struct fs_call){.verb = FS_WHERE}, &w);
 
 		if (err == ERR_NOT_FOUND)
 			rc = cli_error(CLI_FAILED, "%s: no such file or key", a->paths[i]);
@@ -92,7 +77,7 @@ static int run(struct cli_session *s, void *ctx)
 			rc = cli_store_error(s, a->paths[i], err);
 		else if (show(s, a->paths[i], &w) != CLI_OK)
 			rc = CLI_FAILED;
-		buf_release(&w.inode_key);
+		fs_answer_release(&w);
 		mem_free(key);
 		mem_free(endpoints);
 	}
@@ -123,7 +108,7 @@ int cmd_where(int argc, char **argv)
 	if (rc < 0 && !a.o.endpoints)
 		a.o.endpoints = mounted_store(a.paths[0]);
 	if (rc < 0)
-		rc = cli_run(&a.o, CLI_FS, run, &a);
+		rc = cli_run(&a.o, CLI_KEYS, run, &a);
 	cli_client_options_release(&a.o);
 	return rc;
 }

@@ -10,9 +10,62 @@
 #include "tools/cmd_kv.h"
 #include "tools/interrupt.h"
 
-struct fs_cred kv_cred(void)
+/* ---- calls ---- */
+
+/* The first endpoint is asked first. */
+static void begin_file_calls(struct cli_session *s)
 {
-	return (struct fs_cred){.uid = geteuid(), .gid = getegid(), .umask = 022};
+	struct slice first = slice_of(s->endpoints, strcspn(s->endpoints, ","));
+	struct serve_client *c = &s->files;
+
+	c->transport = s->transport;
+	c->env = loop_env(s->loop);
+	c->layout = kv_client_layout(s->client);
+	c->timeout_ns = s->options->timeout_ns;
+	for (uint32_t i = 0; i < c->layout->node_count; i++)
+		if (slice_eq(slice_str(c->layout->nodes[i].address), first))
+			c->node = i;
+	serve_client_identify(c);
+}
+
+int kv_call(struct cli_session *s, const struct fs_call *q, struct fs_answer *a)
+{
+	struct fs_answer unwanted = {.ino = 0};
+	int err;
+
+	a = a ? a : &unwanted;
+	if (s->fs) {
+		struct fs_cred cred = {.uid = geteuid(), .gid = getegid(), .umask = 022};
+
+		err = fs_call_run(s->fs, &cred, q, a);
+		a->leader = kv_client_leader(s->client, a->inode_group);
+	} else {
+		if (!s->files.transport)
+			begin_file_calls(s);
+		err = serve_call(&s->files, q, a);
+	}
+	fs_answer_release(&unwanted);
+	return err;
+}
+
+int kv_call_on(struct cli_session *s, struct slice key, struct fs_call q, struct fs_answer *a)
+{
+	struct fs_kv_item item = {.path = key};
+
+	q.items = &item;
+	q.count = 1;
+	return kv_call(s, &q, a);
+}
+
+int kv_stat(struct cli_session *s, struct slice key, bool follow, bool *is_dir)
+{
+	struct fs_answer a = {.ino = 0};
+	int err = kv_call_on(s, key, (struct fs_call){.verb = FS_STAT, .follow = follow}, &a);
+
+	if (is_dir)
+		*is_dir = S_ISDIR(a.mode);
+	fs_answer_release(&a);
+	return err;
 }
 
 /* ---- the command line ---- */
@@ -110,7 +163,7 @@ int kv_command(int argc, char **argv, const char *help, int words_min, int words
 	if (rc < 0 && (a.word_count < words_min || a.word_count > words_max))
 		rc = wrong_words(&a, help, words_max);
 	if (rc < 0)
-		rc = cli_run(&a.o, CLI_FS, fn, &a);
+		rc = cli_run(&a.o, CLI_KEYS, fn, &a);
 	cli_client_options_release(&a.o);
 	return rc;
 }
@@ -121,11 +174,11 @@ int kv_command(int argc, char **argv, const char *help, int words_min, int words
 static size_t file_on_the_way(struct cli_session *s, const char *key)
 {
 	for (const char *p = strchr(key + 1, '/'); p; p = strchr(p + 1, '/')) {
-		struct fs_attr attr;
+		bool is_dir;
 
-		if (fs_path_lookup(s->fs, slice_of(key, (size_t)(p - key)), true, &attr) != 0)
+		if (kv_stat(s, slice_of(key, (size_t)(p - key)), true, &is_dir) != 0)
 			return 0;
-		if (!S_ISDIR(attr.mode))
+		if (!is_dir)
 			return (size_t)(p - key);
 	}
 	return 0;

@@ -7,6 +7,7 @@
 #define PAXFS_KV_NODE_H
 
 #include "base/msg.h"
+#include "base/slice.h"
 #include "net/loop.h"
 
 struct kv_node;
@@ -16,6 +17,20 @@ struct net_guard;
 #define KV_GRANTS_DEFAULT	 1000000u
 #define KV_DEAD_AFTER_NS_DEFAULT (600 * NS_PER_S)
 #define KV_MOVE_RATE_DEFAULT	 (16u * 1024u * 1024u)
+
+struct kv_file_call { /* a KV_FILE from the role user; borrowed, but `conn` lives until `closed` */
+	struct kv_node *node;
+	struct net_conn *conn;
+	uint64_t id;
+	struct slice body;
+	uint32_t pass;
+	const struct kv_export *export; /* of that pass; NULL: a local user */
+};
+
+struct kv_file_hook { /* serve/, which answers on the connection itself */
+	void (*call)(struct kv_file_hook *h, const struct kv_file_call *call);
+	void (*closed)(struct kv_file_hook *h, struct net_conn *conn); /* of any role */
+};
 
 struct kv_node_config {
 	uint32_t id;		/* 1 .. NODES_MAX-1; 0: that of the data directory, or by `join` */
@@ -41,6 +56,8 @@ struct kv_node_config {
 	 * the cluster refuses it for a reason that an operator has to remove. */
 	void (*on_join)(void *ctx, int err, const struct msg *why);
 	void *ctx;
+
+	struct kv_file_hook *files; /* borrowed; NULL: the node refuses file calls */
 
 	/* For measuring what each idea is worth (docs/performance.md). */
 	bool no_batching;      /* one command for each entry */

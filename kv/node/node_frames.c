@@ -204,6 +204,23 @@ static void on_init(struct kv_node *n, const struct kv_caller *c, struct slice b
 	kv__answer_text(n, c, err, &m);
 }
 
+static void on_file_call(struct kv_node *n, const struct node_conn *c, const struct kv_caller *caller,
+			 struct slice body)
+{
+	const struct kv_pass *pass = kv_access_pass(&n->roster.access, c->identity.pass);
+	struct kv_file_call call = {.node = n,
+				    .conn = c->net,
+				    .id = caller->call,
+				    .body = body,
+				    .pass = c->identity.pass,
+				    .export = pass ? &pass->export : NULL};
+
+	if (!n->cfg.files || c->identity.role != KV_ROLE_USER)
+		answer_err(n, caller, ERR_UNSUPPORTED);
+	else
+		n->cfg.files->call(n->cfg.files, &call);
+}
+
 static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 {
 	switch (c->type) {
@@ -377,6 +394,8 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 
 	(void)err;
 	HASH_DEL(n->conns, c);
+	if (n->cfg.files)
+		n->cfg.files->closed(n->cfg.files, net);
 	kv__rescue_conn_closed(n, c);
 	for (uint32_t i = 0; c->remembered && i < n->group_count; i++) {
 		kv_replica_forget(n->list[i]->replica, c->id);
@@ -411,6 +430,9 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	case KV_NODE_REPORT:
 	case KV_NODE_ORDER:
 		on_one_way(n, c, f);
+		break;
+	case KV_FILE:
+		on_file_call(n, c, &caller, f->body);
 		break;
 	default:
 		on_call(n, &caller, f->body);

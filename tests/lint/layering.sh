@@ -22,8 +22,9 @@ declare -A may=(
 	[kv/engine]='^(base|kv/engine)/'
 	[kv/node]='^(base|net|wal|consensus|txn)/|^kv/(node/|roster/|access/)?[^/]*$|^kv/engine/engine\.h$'
 	[fs]='^(base/|fs/|kv/(kv|layout)\.h$|txn/txn\.h$)'
+	[serve]='^(base/|serve/|net/(net|guard)\.h$|fs/file_call\.h$|kv/([^/]*|access/access\.h|node/node\.h)$)'
 	[mount]='^(base/|mount/|fs/fs\.h$|net/loop\.h$|kv/kv\.h$)'
-	[tools]='^(base|net|wal|consensus|txn|kv|fs|mount|tools)/'
+	[tools]='^(base|net|wal|consensus|txn|kv|fs|serve|mount|tools)/'
 	[bench]='^(base|net|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
 )

@@ -10,6 +10,7 @@
 
 #include "base/err.h"
 #include "base/list.h"
+#include "net/guard.h"
 #include "tests/lib/check.h"
 
 struct net_fix fix;
@@ -44,6 +45,8 @@ static void server_open(void *ctx, struct net_conn *c)
 	(void)ctx;
 	fix.opened++;
 	fix.server_conn = c;
+	if (!fix.admits_nobody)
+		net_conn_admit(c);
 }
 
 static void server_close(void *ctx, struct net_conn *c, int err)
@@ -96,7 +99,11 @@ static void server_frame(void *ctx, struct net_conn *c, const struct net_frame *
 void net_fix_serve(const char *address)
 {
 	const struct net_handler h = {
-		.on_open = server_open, .on_frame = server_frame, .on_close = server_close};
+		.on_open = server_open,
+		.on_frame = server_frame,
+		.on_close = server_close,
+		.guard = fix.guard,
+	};
 	struct msg m = {.text = ""};
 	int err = net_listen(fix.loop, address, &h, &fix.server, &m);
 

@@ -25,6 +25,8 @@ struct net_fix {
 	struct loop *loop;
 	struct net_listener *server;
 	char address[256]; /* of the server; stays when it is freed */
+	struct net_guard *guard; /* for net_fix_serve() */
+	bool admits_nobody;	 /* else on_open admits all */
 
 	struct net_conn *server_conn; /* the last one opened; NULL when it closed */
 	unsigned opened, closed, frames;

@@ -3,10 +3,11 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "base/err.h"
 #include "tests/lib/check.h"
-#include "tests/lib/net_fixture.h"
+#include "tests/lib/guard_fixture.h"
 
 #define CALLS 20000
 
@@ -124,11 +125,31 @@ static void large_bodies(void)
 	measure(4, 1 << 20, 200);
 }
 
+/* Both ends on one thread: no wake-ups, so other load hardly changes the figures. */
+static void cpu_time_by_transport(void)
+{
+	for (unsigned way = 0; way < 4; way++) {
+		clock_t start;
+
+		if (way == 2)
+			net_listener_add_shortcut(fix.server);
+		guarded.client.badge = way % 2 ? guarded.user_badge : NULL;
+		net_peer_free(guarded.peer);
+		guarded.peer = peer = guard_fix_peer();
+		CHECK_OK(guard_fix_echo(1));
+		start = clock();
+		measure(1, 64, CALLS / 4);
+		printf("        %s%s: %.1f us of CPU a call\n", way % 2 ? "TLS on " : "",
+		       way < 2 ? "TCP" : "Unix", (double)(clock() - start) / answered);
+	}
+}
+
 #define TEST(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
 	TEST(one_call_after_the_other),
 	TEST(many_at_once),
 	TEST(large_bodies),
+	CHECK_TEST_WITH(guard_fix_setup_tls, guard_fix_teardown, cpu_time_by_transport),
 };
 CHECK_MAIN(tests)

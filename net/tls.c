@@ -114,6 +114,7 @@ int tls_shake(struct tls *t, struct slice *in, struct net_who *who)
 		err = t->starved ? ERR_WOULD_BLOCK : ERR_UNTRUSTED;
 	} else if (badge_read(SSL_get0_peer_certificate(t->ssl), &shown)) {
 		*who = shown;
+		SSL_clear_mode(t->ssl, SSL_MODE_RELEASE_BUFFERS); /* it costs 1 us a record */
 		err = 0;
 	}
 	*in = take_input_back(t);
@@ -151,4 +152,11 @@ int tls_write(struct tls *t, struct slice plain)
 		return 0;
 	ERR_clear_error();
 	return ERR_NOMEM;
+}
+
+/* OpenSSL before 3.0.14 does not notice a half-read record itself (CVE-2024-4741). */
+void tls_rest(struct tls *t)
+{
+	if (!t->starved && !tls_has_more(t))
+		(void)SSL_free_buffers(t->ssl);
 }

@@ -4,6 +4,21 @@
 
 #include "base/mem.h"
 
+#define REST_AFTER_NS (200 * NS_PER_MS)
+
+static void on_rest(struct env_timer *timer)
+{
+	tls_rest(container_of(timer, struct tunnel, rest)->tls);
+}
+
+static void rest_later(struct tunnel *t)
+{
+	struct env *e = loop_env(t->hub->loop);
+
+	if (!t->rest.armed)
+		env_timer_set(e, &t->rest, env_mono_ns(e) + REST_AFTER_NS);
+}
+
 static int send_record(void *ctx, struct slice bytes)
 {
 	struct tunnel *t = ctx;
@@ -23,6 +38,7 @@ int tunnel_flush(struct tunnel *t)
 	if (t->out.len == 0)
 		return 0;
 	hub_unqueue(t->hub, &t->item);
+	rest_later(t);
 	err = stream_make_room(t->stream, t->out.len + records * TLS_RECORD_OVERHEAD);
 	if (!err)
 		err = tls_write(t->tls, buf_slice(&t->out));
@@ -47,6 +63,7 @@ struct tunnel *tunnel_new(struct hub *h, struct stream *s, const struct net_badg
 	t->stream = s;
 	t->tls = tls_new(b, is_server, send_record, t);
 	t->item.flush = on_flush;
+	t->rest.fire = on_rest;
 	return t;
 }
 
@@ -57,6 +74,7 @@ void tunnel_free(struct tunnel *t)
 	hub_unqueue(t->hub, &t->item);
 	hub_buf_put(t->hub, &t->out, t->in.secret);
 	inbox_release(&t->in, t->hub);
+	env_timer_cancel(loop_env(t->hub->loop), &t->rest);
 	tls_free(t->tls);
 	mem_free(t);
 }
@@ -77,6 +95,7 @@ int tunnel_receive(struct tunnel *t, struct slice in, inbox_take_fn *take, void 
 {
 	int err = 0;
 
+	rest_later(t);
 	while (!err && (in.len > 0 || tls_has_more(t->tls))) {
 		uint8_t *at;
 		size_t room;

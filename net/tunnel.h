@@ -12,6 +12,7 @@ struct tunnel {
 	struct inbox in; /* in.secret holds for `out` too */
 	struct buf out;
 	struct hub_item item; /* queued while out has bytes */
+	struct env_timer rest; /* armed while TLS holds buffers */
 };
 
 struct tunnel *tunnel_new(struct hub *h, struct stream *s, const struct net_badge *b, bool is_server);

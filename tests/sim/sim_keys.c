@@ -84,4 +84,9 @@ int tls_write(struct tls *t, struct slice plain)
 	no_tls();
 }
 
+void tls_rest(struct tls *t)
+{
+	no_tls();
+}
+
 /* NOLINTEND(misc-unused-parameters) */

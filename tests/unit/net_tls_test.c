@@ -85,9 +85,9 @@ static void frames_of_all_sizes_pass_and_outlive_the_badge(void)
 	CHECK_OK(guard_fix_echo(FRAME_BODY_MAX));
 	net_badge_free(guarded.node_badge);
 	guarded.server.badge = guarded.node_badge = NULL;
-	for (size_t records = 1; records <= 5; records++)
-		for (size_t off = 0; off < 3; off++)
-			CHECK_OK(guard_fix_echo(records * TLS_RECORD_SIZE_MAX - FRAME_HEADER_SIZE - 1 + off));
+	for (size_t n = 1; n <= 5; n++)
+		for (size_t less = FRAME_HEADER_SIZE - 1; less <= FRAME_HEADER_SIZE + 1; less++)
+			CHECK_OK(guard_fix_echo(n * TLS_RECORD_SIZE_MAX - less));
 }
 
 static void a_wrong_signer_gets_no_frame(void)
@@ -182,7 +182,19 @@ static int gather(void *wire, struct slice bytes)
 	return 0;
 }
 
-static void traffic_keys_change_on_the_way(void)
+static void rest_after(struct tls *end[2], struct slice *record, size_t bytes)
+{
+	struct slice head = slice_of(record->p, bytes);
+	uint8_t byte;
+
+	tls_rest(end[0]);
+	tls_rest(end[1]);
+	CHECK_INT_EQ(tls_read(end[1], &head, &byte, 1), 0);
+	tls_rest(end[1]);
+	*record = slice_of(record->p + bytes, record->len - bytes);
+}
+
+static void traffic_keys_and_buffers_change_on_the_way(void)
 {
 	struct buf wire[2] = {BUF_INIT, BUF_INIT};
 	struct tls *end[2] = {tls_new(guarded.user_badge, false, gather, &wire[1]),
@@ -203,6 +215,8 @@ static void traffic_keys_change_on_the_way(void)
 		CHECK_OK(tls_write(end[0], slice_of("x", 1)));
 		in = buf_slice(&wire[1]);
 		updates += in.len > 1 + TLS_RECORD_OVERHEAD;
+		if (i <= TLS_RECORD_OVERHEAD)
+			rest_after(end, &in, i);
 		CHECK_INT_EQ(tls_read(end[1], &in, &byte, 1), 1);
 	}
 	CHECK_INT_EQ(updates, 1);
@@ -369,7 +383,7 @@ static const struct check_test tests[] = {
 	TEST(a_silent_shortcut_does_not_hide_the_port),
 	TEST(one_record_holds_a_turn_and_leaves_before_the_close),
 	TEST(secrets_leave_no_copy_in_the_pool),
-	TEST(traffic_keys_change_on_the_way),
+	TEST(traffic_keys_and_buffers_change_on_the_way),
 	BY_HAND(a_forged_chain_names_no_signer),
 	BY_HAND(the_key_of_another_is_refused),
 	BY_HAND(no_certificate_is_refused),

@@ -250,7 +250,8 @@ struct creds_origin creds_origin_of(int fd)
 	if (getpeername(fd, &there.sock.any, &size))
 		return (struct creds_origin){AF_UNSPEC, 0};
 	if (there.sock.any.sa_family == AF_UNIX)
-		return (struct creds_origin){AF_UNIX, peer_credentials(fd, &peer) ? peer.uid : UINT32_MAX};
+		return (struct creds_origin){AF_UNIX,
+					     peer_credentials(fd, &peer) ? peer.uid : UINT32_MAX};
 	e = end_of(&there);
 	if (IN6_IS_ADDR_V4MAPPED(&e.host))
 		return (struct creds_origin){AF_INET, be32_get(e.host.s6_addr + V4_AT)};

@@ -42,6 +42,6 @@ struct guest *lobby_enter(struct lobby *l, struct guest *g, struct creds_origin 
 void lobby_leave(struct lobby *l, struct guest *g, bool admitted); /* and the line; takes any guest */
 
 void lobby_line_up(struct lobby *l, struct guest *g);		  /* for one step; takes any guest */
-void lobby_charge(struct lobby *l, struct guest *g, uint64_t ns); /* for a stranger; admission refunds it */
+void lobby_charge(struct lobby *l, struct guest *g, uint64_t ns); /* admission refunds it */
 
 #endif

@@ -19,7 +19,7 @@ void crypto_must(bool ok)
 	logger_die("OpenSSL failed: %s", why);
 }
 
-/* OpenSSL copies keys to its ordinary heap, to stacks and to registers. Marking pages would miss these. */
+/* OpenSSL copies keys to its ordinary heap, stacks and registers. Marking pages would miss these. */
 static struct net_secret *secret_new(void)
 {
 	if (prctl(PR_SET_DUMPABLE, 0, 0, 0, 0))

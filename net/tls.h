@@ -26,6 +26,6 @@ bool tls_has_more(const struct tls *t); /* of a record that did not fit into @ou
 
 int tls_write(struct tls *t, struct slice plain); /* 0 or ERR_NOMEM */
 
-void tls_rest(struct tls *t); /* frees 33 KiB of buffers until the next record, unless one is half read */
+void tls_rest(struct tls *t); /* frees 33 KiB of buffers for now, unless a record is half read */
 
 #endif

@@ -148,7 +148,8 @@ static void lobby_teardown(void)
 /* Returns the number of the guest that made room, or -1. */
 static long enter(unsigned i, uint64_t address, unsigned max)
 {
-	struct guest *out = lobby_enter(&lobby, &guests[i], (struct creds_origin){AF_INET, address}, max);
+	struct creds_origin from = {AF_INET, address};
+	struct guest *out = lobby_enter(&lobby, &guests[i], from, max);
 
 	lobby_line_up(&lobby, &guests[i]);
 	if (out)

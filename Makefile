@@ -194,6 +194,7 @@ bench: all helpers ## Run the benchmarks (see bench/README.md)
 SBIN := $(if $(filter /usr /usr/local,$(PREFIX)),/sbin,$(PREFIX)/sbin)
 BASH_COMPLETIONS := $(PREFIX)/share/bash-completion/completions
 UNITS := $(PREFIX)/lib/systemd/system
+SYSUSERS := $(PREFIX)/lib/sysusers.d/paxfs.conf
 MAN := $(PREFIX)/share/man
 MAN_PAGES := $(notdir $(wildcard man/*.[1-8]))
 SYSTEMD := $(wildcard init/*.service init/*.target)
@@ -211,12 +212,14 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage)
 		$(DESTDIR)$(BASH_COMPLETIONS)/paxfs)
 	$(if $(SYSTEMD),install -D -m 644 -t $(DESTDIR)$(UNITS) $(SYSTEMD))
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)/etc/logrotate.d/paxfs)
+	install -D -m 644 init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
+	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi
 
 uninstall: ## Remove what install put there
 	rm -f $(DESTDIR)$(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.paxfs \
 		$(DESTDIR)$(SBIN)/mount.fuse.paxfs
 	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) mount.fuse.paxfs.8)
-	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs
+	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS)
 	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)/etc/logrotate.d/paxfs
 
 DEB_DIR ?= .

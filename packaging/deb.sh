@@ -58,7 +58,7 @@ strip --strip-unneeded --remove-section=.comment --remove-section=.note "$root/u
 install -D -m 644 packaging/copyright "$doc/copyright"
 changelog >"$doc/changelog"
 gzip -9n "$doc/changelog" "$root"/usr/share/man/man?/*.?
-mkdir "$root/DEBIAN"
+install -D -m 755 packaging/postinst "$root/DEBIAN/postinst"
 (cd "$root" && find . -path './etc/*' -type f -printf '/%P\n' | sort) >"$root/DEBIAN/conffiles"
 [ -s "$root/DEBIAN/conffiles" ] || rm "$root/DEBIAN/conffiles"
 (cd "$root" && find usr sbin -type f -print0 | sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"

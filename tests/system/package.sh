@@ -47,6 +47,14 @@ test_same_bytes_twice_and_no_complaint() {
 	lintian --fail-on error,warning "$T"/one/*.deb
 }
 
+test_the_program_is_hardened() {
+	local sign
+	readelf --wide --segments --dynamic --dyn-syms "$PAXFS" >"$T/elf"
+	for sign in 'Flags:.* PIE' BIND_NOW GNU_RELRO 'GNU_STACK.* RW ' __stack_chk_fail __snprintf_chk; do
+		grep -q "$sign" "$T/elf" || die "the program lacks $sign"
+	done
+}
+
 test_installs_on_a_bare_system() {
 	if [ ! -f "$BASE" ]; then
 		sources | grep -q . || die "apt knows no sources of $VERSION_CODENAME: run apt-get update"

@@ -7,20 +7,25 @@
 #include "base/env.h"
 #include "base/fiber.h"
 
+struct kv_trust;
 struct loop;
 struct net_guard;
+struct net_who;
 
 struct kv_transport {
 	/* Sends a frame of @type to the node at @address, and waits for the answer until
 	 * @deadline_ns (mono). 0 and the reply's whole body (an envelope) in @reply; else ERR_TIMEOUT,
-	 * ERR_CLOSED (sent; fate unknown), ERR_UNREACHABLE and ERR_REFUSED (surely not sent),
-	 * ERR_INTERRUPTED, ERR_BUSY. */
+	 * ERR_CLOSED (sent; fate unknown), ERR_UNREACHABLE, ERR_REFUSED, ERR_ACCESS and
+	 * ERR_UNTRUSTED (surely not sent), ERR_INTERRUPTED, ERR_BUSY. */
 	int (*call)(struct kv_transport *t, const char *address, uint8_t type,
 		    const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 		    struct buf *reply);
 
 	/* Was @address called before, and has no connection now? May be NULL: never. */
 	bool (*is_down)(struct kv_transport *t, const char *address);
+
+	/* Hears of each new session of its client. May be NULL. */
+	void (*set_session)(struct kv_transport *t, uint64_t client);
 
 	/* Set by the user, or NULL: gets each one-way frame as it arrives, outside of fibers. @body is
 	 * borrowed for the call. */
@@ -34,6 +39,10 @@ int kv_transport_net_new(struct loop *l, struct kv_transport **out);
 void kv_transport_net_fail_fast(struct kv_transport *t);
 /* For clients inside a node: all connections obey @g, which is borrowed. Before the first call. */
 void kv_transport_net_guard(struct kv_transport *t, struct net_guard *g);
+/* For all others: the same with @trust (kv/client/trust.h), unless that is NULL. */
+void kv_transport_net_trust(struct kv_transport *t, struct kv_trust *trust);
+/* Who was last at @address; zeros: nobody. Borrowed. */
+const struct net_who *kv_transport_net_who(struct kv_transport *t, const char *address);
 void kv_transport_net_free(struct kv_transport *t); /* takes NULL */
 
 #endif

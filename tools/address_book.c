@@ -3,18 +3,17 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "tools/address_list.h"
 #include "tools/cluster_init.h"
+#include "tools/own_file.h"
 
 #define NODES_KEPT 32u
 #define FILE_MAX   65536u
@@ -30,11 +29,7 @@ struct address_book {
 	uint64_t version;
 	char *addresses;
 
-	pthread_t thread;
-	bool has_thread;
-	pthread_mutex_t lock; /* of the next two */
-	bool writing;
-	char *pending; /* the file's next text; "": remove it */
+	struct own_writer writer;
 };
 
 /* ---- the file ---- */
@@ -53,42 +48,26 @@ static char *choose_dir(void)
 	return home && home[0] == '/' ? mem_must_printf("%s/.cache/paxfs", home) : NULL;
 }
 
-/* Who can write the file can lead this user to another store. */
-static int open_own(int dir, const char *name, int flags)
-{
-	int fd = openat(dir, name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
-	struct stat st;
-
-	if (fd < 0 || (fstat(fd, &st) == 0 && st.st_uid == geteuid() && !(st.st_mode & 022)))
-		return fd;
-	close(fd);
-	return -1;
-}
-
 static void parse(struct address_book *b)
 {
 	char *rest = b->read, *endpoints = strsep(&rest, "\n"), *cluster = strsep(&rest, " ");
 	char *version = strsep(&rest, " "), *addresses = strsep(&rest, "\n");
 
-	if (!rest || strcmp(endpoints, b->endpoints) != 0 || strlen(cluster) != sizeof(b->cluster) - 1 ||
+	if (!rest || strcmp(endpoints, b->endpoints) != 0 ||
+	    !cluster_id_parse(cluster, b->memory.cluster) ||
 	    !cli_parse_u64(version, 0, UINT64_MAX, &b->version))
 		return;
-	for (size_t i = 0; i < KV_CLUSTER_ID_SIZE; i++) {
-		const char digits[] = {cluster[2 * i], cluster[2 * i + 1], '\0'};
-
-		b->memory.cluster[i] = (uint8_t)strtoul(digits, NULL, 16);
-	}
 	cluster_id_text(b->memory.cluster, b->cluster);
 	b->memory.addresses = addresses;
 }
 
 static void load(struct address_book *b)
 {
-	int dir = open_own(AT_FDCWD, b->dir, O_RDONLY | O_DIRECTORY), fd;
+	int dir = own_file_open(AT_FDCWD, b->dir, O_RDONLY | O_DIRECTORY), fd;
 
 	if (dir < 0)
 		return;
-	fd = open_own(dir, b->name, O_RDONLY);
+	fd = own_file_open(dir, b->name, O_RDONLY);
 	close(dir);
 	if (fd < 0)
 		return;
@@ -98,88 +77,7 @@ static void load(struct address_book *b)
 	close(fd);
 }
 
-static void replace(int dir, const char *name, const char *text)
-{
-	char *draft = mem_must_printf("%s.%d", name, (int)getpid());
-	int fd = open_own(dir, draft, O_WRONLY | O_CREAT | O_TRUNC);
-
-	if (fd >= 0) {
-		if (dprintf(fd, "%s", text) < 0 || fsync(fd) != 0 ||
-		    renameat(dir, draft, dir, name) != 0)
-			(void)unlinkat(dir, draft, 0);
-		close(fd);
-	}
-	mem_free(draft);
-}
-
-static void store(const struct address_book *b, const char *text)
-{
-	char *parent = mem_must_printf("%.*s", (int)(strrchr(b->dir, '/') - b->dir), b->dir);
-	int dir;
-
-	(void)mkdir(parent, 0700);
-	(void)mkdir(b->dir, 0700);
-	mem_free(parent);
-	dir = open_own(AT_FDCWD, b->dir, O_RDONLY | O_DIRECTORY);
-	if (dir < 0)
-		return;
-	if (text[0])
-		replace(dir, b->name, text);
-	else
-		(void)unlinkat(dir, b->name, 0);
-	close(dir);
-}
-
-/* ---- the thread ---- */
-
-static void *write_main(void *arg)
-{
-	struct address_book *b = arg;
-
-	for (;;) {
-		char *text;
-
-		pthread_mutex_lock(&b->lock);
-		text = b->pending;
-		b->pending = NULL;
-		b->writing = text != NULL;
-		pthread_mutex_unlock(&b->lock);
-		if (!text)
-			return NULL;
-		store(b, text);
-		mem_free(text);
-	}
-}
-
-static void write_soon(struct address_book *b, char *text)
-{
-	sigset_t all, before;
-
-	pthread_mutex_lock(&b->lock);
-	mem_free(b->pending);
-	b->pending = text;
-	if (!b->writing) {
-		if (b->has_thread)
-			pthread_join(b->thread, NULL); /* it has only to return */
-		sigfillset(&all);
-		pthread_sigmask(SIG_SETMASK, &all, &before);
-		b->writing = b->has_thread = pthread_create(&b->thread, NULL, write_main, b) == 0;
-		pthread_sigmask(SIG_SETMASK, &before, NULL);
-	}
-	pthread_mutex_unlock(&b->lock);
-}
-
 /* ---- learning ---- */
-
-static bool is_listed(const char *list, const char *address)
-{
-	size_t len = strlen(address);
-
-	for (const char *p = list; (p = strstr(p, address)) != NULL; p++)
-		if ((p == list || p[-1] == ',') && (p[len] == ',' || p[len] == '\0'))
-			return true;
-	return false;
-}
 
 /* The youngest nodes first: they stay longest. */
 static char *other_addresses(const struct address_book *b, const struct kv_layout *l)
@@ -187,7 +85,7 @@ static char *other_addresses(const struct address_book *b, const struct kv_layou
 	char *list = mem_must_alloc((size_t)NODES_KEPT * ADDRESS_SIZE_MAX + 1), *end = list;
 
 	for (uint32_t i = l->node_count, kept = 0; i-- > 0 && kept < NODES_KEPT;)
-		if (!is_listed(b->endpoints, l->nodes[i].address))
+		if (!address_list_has(b->endpoints, l->nodes[i].address))
 			end += snprintf(end, ADDRESS_SIZE_MAX + 1, "%s%s", kept++ ? "," : "",
 					l->nodes[i].address);
 	return list;
@@ -207,10 +105,11 @@ static void learn(struct kv_memory *m, const struct kv_layout *l)
 	needed = addresses[0] || KV_CLUSTER_NUMBER(l->version) > 0;
 	if (needed && (!same || strcmp(addresses, b->addresses) != 0 ||
 		       KV_CLUSTER_NUMBER(l->version) != KV_CLUSTER_NUMBER(b->version)))
-		write_soon(b, mem_must_printf("%s\n%s %" PRIu64 " %s\n", b->endpoints, cluster,
-					      l->version, addresses));
+		own_writer_put(&b->writer,
+			       mem_must_printf("%s\n%s %" PRIu64 " %s\n", b->endpoints, cluster,
+					       l->version, addresses));
 	else if (!needed && (b->addresses[0] || KV_CLUSTER_NUMBER(b->version) > 0))
-		write_soon(b, mem_must_strdup(""));
+		own_writer_put(&b->writer, mem_must_strdup(""));
 	memcpy(b->cluster, cluster, sizeof(cluster));
 	b->version = l->version;
 	mem_free(b->addresses);
@@ -245,14 +144,13 @@ static void used(struct kv_memory *m)
 
 static bool is_about(int dir, const char *name, const char *endpoints)
 {
-	char *text = mem_must_alloc(FILE_MAX + 1), *rest = text, *item;
-	int fd = open_own(dir, name, O_RDONLY);
-	bool found = false;
+	char *text = mem_must_alloc(FILE_MAX + 1);
+	int fd = own_file_open(dir, name, O_RDONLY);
+	bool found;
 
 	if (fd >= 0 && read(fd, text, FILE_MAX) > 0)
 		text[strcspn(text, "\n")] = '\0';
-	while (!found && (item = strsep(&rest, ",")) != NULL)
-		found = *item && is_listed(endpoints, item);
+	found = address_list_overlaps(text, endpoints);
 	if (fd >= 0)
 		close(fd);
 	mem_free(text);
@@ -288,7 +186,7 @@ struct kv_memory *address_book_open(const char *endpoints)
 	b->endpoints = mem_must_strdup(endpoints);
 	b->dir = dir;
 	snprintf(b->name, sizeof(b->name), "%08x", crc32c(0, endpoints, strlen(endpoints)));
-	pthread_mutex_init(&b->lock, NULL);
+	own_writer_init(&b->writer, b->dir, b->name);
 	load(b);
 	b->addresses = mem_must_strdup(b->memory.addresses);
 	return &b->memory;
@@ -301,10 +199,7 @@ void address_book_close(struct kv_memory *m)
 	if (!m)
 		return;
 	b = container_of(m, struct address_book, memory);
-	if (b->has_thread)
-		pthread_join(b->thread, NULL);
-	pthread_mutex_destroy(&b->lock);
-	mem_free(b->pending);
+	own_writer_release(&b->writer);
 	mem_free(b->addresses);
 	mem_free(b->read);
 	mem_free(b->dir);

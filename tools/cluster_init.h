@@ -31,5 +31,6 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 
 /* "6f1c...": 32 hex digits. */
 void cluster_id_text(const uint8_t id[KV_CLUSTER_ID_SIZE], char out[33]);
+bool cluster_id_parse(const char *text, uint8_t out[KV_CLUSTER_ID_SIZE]);
 
 #endif

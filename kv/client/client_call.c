@@ -69,6 +69,9 @@ struct attempt {
 	unsigned silences;  /* nodes that answered nothing */
 	unsigned redirects; /* in a row, without a pause */
 	unsigned nomem;	    /* answers that did not fit memory */
+	unsigned refusals;  /* of the request */
+	unsigned shut_out;  /* bits: members that refuse the client */
+	uint64_t refused_ns;
 	bool *unknown;
 	struct slice leased; /* as in struct kv_call */
 	bool sent_leased, late;
@@ -98,6 +101,34 @@ static int after_timeout(struct attempt *a)
 	return now >= a->deadline_ns ? ERR_TIMEOUT : 0;
 }
 
+/* Does a majority of the group refuse the client, now that a->node does? Fewer may be out of date. */
+static bool is_shut_out(struct attempt *a)
+{
+	const struct kv_layout_group *g = kv_layout_group(&a->c->layout, a->group);
+
+	for (uint32_t i = 0; g && i < g->member_count; i++)
+		if (g->members[i] == a->node)
+			a->shut_out |= 1u << i;
+	return !g || 2 * (uint32_t)__builtin_popcount(a->shut_out) > g->member_count;
+}
+
+static int after_refusal(struct attempt *a, bool often_enough)
+{
+	struct kv_client *c = a->c;
+	uint64_t now = env_mono_ns(c->cfg.env);
+	int err;
+
+	if (!c->refused_ns)
+		c->refused_ns = now;
+	if (!a->refused_ns)
+		a->refused_ns = c->refused_ns;
+	c->leader[a->group] = 0;
+	err = kv__pause(c, &a->backoff_ns, a->deadline_ns);
+	if (err != ERR_INTERRUPTED && often_enough && (err || now - a->refused_ns >= REFUSED_NS))
+		return ERR_ACCESS;
+	return err;
+}
+
 /* After a transport error. 0: try again. */
 static int after_transport_error(struct attempt *a, int err)
 {
@@ -106,6 +137,9 @@ static int after_transport_error(struct attempt *a, int err)
 	case ERR_CLOSED:
 		*a->unknown = true;
 		break;
+	case ERR_ACCESS:
+		return after_refusal(a, is_shut_out(a));
+	case ERR_UNTRUSTED:
 	case ERR_UNREACHABLE:
 	case ERR_REFUSED:
 	case ERR_BUSY:
@@ -150,6 +184,8 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_BUSY:
 		a->c->stats.retries++;
 		break;
+	case ERR_ACCESS:
+		return after_refusal(a, ++a->refusals >= REFUSED_TRIES);
 	case ERR_UNSUPPORTED:
 		if (!a->sent_leased)
 			return e->err;
@@ -241,6 +277,7 @@ static int attempts(struct attempt *a, uint8_t type, struct slice request, struc
 			err = after_transport_error(a, err);
 		} else if (e.err == 0) {
 			a->c->leader[a->group] = a->node;
+			a->c->refused_ns = 0;
 			*body = e.body;
 			return 0;
 		} else {

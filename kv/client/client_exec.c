@@ -111,6 +111,8 @@ static int send_request(struct kv_write *w, const struct tsm_request *q, struct 
 	buf_release(&request);
 	w->unknown = unknown;
 	w->undecided = err != 0 && unknown;
+	if (err == ERR_ACCESS && unknown)
+		return ERR_OUTCOME;
 	if (!unknown || w->client == 0 ||
 	    (err != ERR_INTERRUPTED && err != ERR_NOSPACE && err != ERR_NOMEM))
 		return err;

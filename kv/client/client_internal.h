@@ -19,6 +19,8 @@
 #define BACKOFF_NS_MAX	 (100 * NS_PER_MS)
 #define NOMEM_TRIES	 4u /* of a call that has no memory for the request or its answer */
 #define FRUITLESS_TRIES	 3u /* of a call; then the members of its group may be others by now */
+#define REFUSED_TRIES	 3u
+#define REFUSED_NS	 (500 * NS_PER_MS) /* a node may lag so long behind a grant */
 #define MERGE_TRIES	 4u
 #define CANCEL_NS	 (2 * NS_PER_S) /* how long an interrupted write waits for its fate */
 #define SPACE_NS	 (1 * NS_PER_S) /* how long a node may take to say what room it has */
@@ -55,6 +57,7 @@ struct kv_client {
 	uint64_t suspect_ns[NODES_MAX]; /* until then others are asked first */
 	uint64_t heard_ns[NODES_MAX];	/* when the node answered last, whatever it was */
 	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
+	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 
 	bool leasing;
 	struct kv_lease *leases; /* by group: client_lease.c */

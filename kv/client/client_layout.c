@@ -96,8 +96,8 @@ static int try_next_address(struct kv_client *c, uint64_t deadline_ns, struct ms
 
 int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg *m)
 {
-	uint64_t backoff = BACKOFF_NS_MIN;
-	unsigned tried = 0;
+	uint64_t backoff = BACKOFF_NS_MIN, begin_ns = env_mono_ns(c->cfg.env);
+	unsigned tried = 0, impostors = 0;
 	int err;
 
 	c->stats.map_refreshes++;
@@ -107,6 +107,10 @@ int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg
 			return err;
 		tried++;
 		if (err == ERR_NOT_READY && tried >= c->endpoint_count)
+			return err;
+		impostors = err == ERR_UNTRUSTED ? impostors + 1 : 0;
+		if ((err == ERR_ACCESS ? tried : impostors) > c->endpoint_count &&
+		    env_mono_ns(c->cfg.env) - begin_ns >= REFUSED_NS)
 			return err;
 		if (tried % c->endpoint_count == 0 && kv__pause(c, &backoff, deadline_ns) != 0)
 			return err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_REFUSED

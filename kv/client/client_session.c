@@ -260,6 +260,8 @@ static void adopt(struct kv_client *c, uint64_t id, uint64_t confirmed_ns)
 	c->session_number = c->number;
 	c->session_lost = false;
 	c->confirmed_ns = confirmed_ns;
+	if (c->cfg.transport->set_session)
+		c->cfg.transport->set_session(c->cfg.transport, id);
 	if (!x.was)
 		return;
 	c->stats.sessions_lost++;

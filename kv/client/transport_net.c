@@ -1,16 +1,33 @@
-/* The client's transport over TCP: one connection per node address, made on demand, kept. */
+/* The client's transport over sockets: one connection per node address, made on demand, kept.
+ * trust.h describes how it greets them. */
 #include <uthash.h>
 
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "kv/client/trust.h"
 #include "kv/transport.h"
+#include "kv/wire.h"
 #include "net/net.h"
+
+#define SHUN_NS (100 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
+#define AGAIN	1
 
 struct transport_peer {
 	char *address; /* owned; the hash key */
-	struct net_peer *peer;
+	struct transport_net *transport;
+	struct net_peer *peer; /* NULL until a call needs it */
+	bool has_secrets;
 	UT_hash_handle hh;
+
+	/* with a kv_trust */
+	struct net_guard guard;
+	enum kv_approach approach;
+	uint64_t restarts, opens; /* tell a fiber that has waited whether its news are stale */
+	struct net_who who;	  /* of the last connection, without its groups */
+	bool greeted, presents;
+	int shun_err;
+	uint64_t shun_ns;
 };
 
 struct transport_net {
@@ -18,61 +35,312 @@ struct transport_net {
 	struct loop *loop;
 	struct transport_peer *peers;
 	struct net_guard *guard;
+	struct kv_trust *trust;
 	bool fail_fast;
 };
 
-/* Not replies: net_call takes those. */
-static void on_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
+static struct transport_net *net_of(struct kv_transport *base)
 {
-	const struct kv_transport *t = ctx;
-
-	(void)c;
-	if (t->on_frame)
-		t->on_frame(t->on_frame_ctx, f->type, f->body);
+	return container_of(base, struct transport_net, base);
 }
 
-static int peer_of(struct transport_net *t, const char *address, struct net_peer **out)
+static uint64_t now_ns(const struct transport_peer *p)
 {
-	const struct net_handler handler = {.ctx = &t->base, .on_frame = on_frame, .guard = t->guard};
+	return env_mono_ns(loop_env(p->transport->loop));
+}
+
+static struct net_conn *conn_of(const struct transport_peer *p)
+{
+	return p->peer ? net_peer_conn(p->peer) : NULL;
+}
+
+/* ---- connections ---- */
+
+static void present(struct transport_peer *p)
+{
+	const struct kv_trust *trust = p->transport->trust;
+	struct buf b = BUF_INIT;
+
+	if (!p->presents || !conn_of(p) || !net_public_is_set(&trust->present.key))
+		return;
+	kv_present_encode(&b, &trust->present);
+	if (buf_ok(&b))
+		(void)net_send(conn_of(p), KV_PRESENT, 0, NET_ID_NO_CALL, &(struct slice){b.data, b.len},
+			       1);
+	buf_release(&b);
+}
+
+static void on_open(void *ctx, struct net_conn *c)
+{
+	struct transport_peer *p = ctx;
+
+	if (p->has_secrets)
+		net_conn_carries_secrets(c);
+	p->opens++;
+	p->greeted = false;
+	p->who = *net_conn_who(c);
+	p->who.groups = NULL;
+	p->who.group_count = 0;
+	present(p); /* an idle mount does not greet */
+}
+
+/* net_call takes all replies but that to KV_PRESENT. */
+static void on_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
+{
+	struct transport_peer *p = ctx;
+	const struct transport_net *t = p->transport;
+	struct kv_envelope e;
+
+	(void)c;
+	if (f->type == KV_PRESENT)
+		p->presents &= kv_envelope_decode(f->body, &e) == 0 && e.err != ERR_ACCESS;
+	else if (t->base.on_frame && (!t->trust || p->greeted))
+		t->base.on_frame(t->base.on_frame_ctx, f->type, f->body);
+}
+
+static bool trusts(struct net_guard *g, const struct net_who *who, const char *address)
+{
+	const struct transport_peer *p = container_of(g, struct transport_peer, guard);
+
+	if (p->approach == KV_APPROACH_ENROL && net_public_is_set(&p->who.key))
+		return net_public_same(&p->who.key, &who->key);
+	return kv__trust_accepts(p->transport->trust, p->approach, who, address);
+}
+
+static struct transport_peer *peer_of(struct transport_net *t, const char *address)
+{
 	struct transport_peer *p = NULL;
-	int err;
 
 	HASH_FIND_STR(t->peers, address, p);
-	if (!p) {
-		p = mem_must_alloc(sizeof(*p));
-		err = net_peer_new(t->loop, address, &handler, &p->peer);
-		if (err) {
-			mem_free(p);
-			return err;
-		}
-		if (t->fail_fast)
-			net_peer_fail_fast(p->peer);
-		p->address = mem_must_strdup(address);
-		HASH_ADD_KEYPTR(hh, t->peers, p->address, strlen(p->address), p);
+	if (p)
+		return p;
+	p = mem_must_alloc(sizeof(*p));
+	p->transport = t;
+	p->address = mem_must_strdup(address);
+	p->guard.trusts = trusts;
+	if (t->trust)
+		p->approach = kv__trust_approach(t->trust);
+	HASH_ADD_KEYPTR(hh, t->peers, p->address, strlen(p->address), p);
+	return p;
+}
+
+static int connect_peer(struct transport_peer *p)
+{
+	struct transport_net *t = p->transport;
+	struct net_handler handler = {
+		.ctx = p, .on_open = on_open, .on_frame = on_frame, .guard = t->guard};
+	int err;
+
+	if (p->peer)
+		return 0;
+	if (t->trust) {
+		p->guard.badge = p->approach == KV_APPROACH_PLAIN ? NULL : t->trust->badge(t->trust);
+		handler.guard = &p->guard;
 	}
-	*out = p->peer;
-	return 0;
+	err = net_peer_new(t->loop, p->address, &handler, &p->peer);
+	if (!err && (t->fail_fast || t->trust))
+		net_peer_fail_fast(p->peer);
+	return err;
+}
+
+static int restart(struct transport_peer *p, enum kv_approach how)
+{
+	net_peer_free(p->peer);
+	p->peer = NULL;
+	p->approach = how;
+	p->greeted = p->presents = false;
+	p->restarts++;
+	return AGAIN;
+}
+
+static int shun(struct transport_peer *p, enum kv_trouble why)
+{
+	kv__trust_trouble(p->transport->trust, why, p->address);
+	restart(p, kv__trust_approach(p->transport->trust));
+	p->shun_ns = now_ns(p) + SHUN_NS;
+	p->shun_err = why == KV_TROUBLE_REFUSED ? ERR_ACCESS : ERR_UNTRUSTED;
+	return p->shun_err;
+}
+
+/* A pin, or an enrolment, ends all other approaches. */
+static void follow_trust(struct transport_peer *p)
+{
+	struct transport_net *t = p->transport;
+	enum kv_approach how = kv__trust_approach(t->trust);
+
+	if (how < KV_APPROACH_ENROL || how == p->approach)
+		return;
+	for (struct transport_peer *each = t->peers; each; each = each->hh.next)
+		if (each->approach != how)
+			restart(each, how);
+}
+
+/* ---- greetings ---- */
+
+static int after_distrust(struct transport_peer *p)
+{
+	if (p->approach == KV_APPROACH_PROBE)
+		return restart(p, KV_APPROACH_PLAIN);
+	return shun(p, p->approach == KV_APPROACH_PLAIN ? KV_TROUBLE_USER : KV_TROUBLE_CLUSTER);
+}
+
+/* @err: 0 with @answer, or ERR_ACCESS. */
+static int after_answer(struct transport_peer *p, int err, const struct kv_who *answer)
+{
+	struct kv_trust *trust = p->transport->trust;
+	bool on_trial = p->approach == KV_APPROACH_TRIAL;
+
+	if (!kv__trust_allows(trust, p->approach, &p->who))
+		return after_distrust(p);
+	if (p->approach == KV_APPROACH_PROBE || (on_trial && !err && net_public_is_set(&p->who.signer))) {
+		kv__trust_pin(trust, &p->who.signer);
+		return AGAIN;
+	}
+	if (err && p->approach == KV_APPROACH_PLAIN && trust->has_key)
+		return restart(p, KV_APPROACH_TRIAL);
+	if (err || on_trial)
+		return shun(p, KV_TROUBLE_REFUSED);
+	kv__trust_greeted(trust, &p->who, answer);
+	p->greeted = true;
+	if (!p->presents && answer->door != KV_DOOR_CLOSED) {
+		p->presents = true;
+		present(p);
+	}
+	return AGAIN;
+}
+
+static int ask_who(struct transport_peer *p, uint64_t deadline_ns, struct kv_who *out)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_envelope e;
+	int err = net_call(p->peer, KV_WHO, NULL, 0, deadline_ns, &reply);
+
+	*out = (struct kv_who){.role = KV_ROLE_NODE, .owner = KV_NO_UID}; /* of an older program */
+	if (!err && (kv_envelope_decode(buf_slice(&reply), &e) != 0 ||
+		     (e.err ? e.err != ERR_ACCESS && e.err != ERR_UNSUPPORTED
+			    : kv_who_decode(e.body, out) != 0)))
+		err = ERR_UNREACHABLE;
+	if (!err && e.err == ERR_ACCESS)
+		err = ERR_ACCESS;
+	buf_release(&reply);
+	return err;
+}
+
+static int greet(struct transport_peer *p, uint64_t deadline_ns, bool as_witness);
+
+static int hear_witnesses(struct transport_peer *p, uint64_t deadline_ns)
+{
+	struct transport_net *t = p->transport;
+	const char *rest = t->trust->endpoints;
+	char address[ADDRESS_SIZE_MAX];
+	int err = 0;
+
+	while (kv__trust_next_witness(t->trust, &p->who, &rest, address))
+		err = greet(peer_of(t, address), deadline_ns, true);
+	return err;
+}
+
+static int greet_once(struct transport_peer *p, uint64_t deadline_ns, bool as_witness)
+{
+	uint64_t restarts = p->restarts, opens = p->opens + !conn_of(p);
+	struct kv_who answer;
+	int err = ask_who(p, deadline_ns, &answer), doubt = 0;
+	bool answered = !err || err == ERR_ACCESS;
+
+	if (answered && !as_witness)
+		doubt = hear_witnesses(p, deadline_ns);
+	follow_trust(p);
+	if (restarts != p->restarts || (answered && opens != p->opens))
+		return AGAIN;
+	if (answered)
+		return doubt ? doubt : after_answer(p, err, &answer);
+	if (err == ERR_UNTRUSTED)
+		return after_distrust(p);
+	if (err == ERR_REFUSED && !p->transport->fail_fast)
+		return now_ns(p) < deadline_ns ? AGAIN : ERR_UNREACHABLE;
+	return err == ERR_CLOSED ? ERR_UNREACHABLE : err;
+}
+
+/* After 0 the connection is up, so the next call leaves on this very one. */
+static int greet(struct transport_peer *p, uint64_t deadline_ns, bool as_witness)
+{
+	int err;
+
+	do {
+		follow_trust(p);
+		if (p->greeted && conn_of(p) && kv__trust_allows(p->transport->trust, p->approach, &p->who))
+			return 0;
+		err = now_ns(p) < p->shun_ns ? p->shun_err : connect_peer(p);
+		if (!err)
+			err = greet_once(p, deadline_ns, as_witness);
+	} while (err == AGAIN);
+	return err;
+}
+
+/* ---- calls ---- */
+
+static int prepare(struct transport_peer *p, uint8_t type, uint64_t deadline_ns)
+{
+	if (!p->transport->trust)
+		return connect_peer(p);
+	if (type != KV_CLAIM)
+		return greet(p, deadline_ns, false);
+	follow_trust(p); /* a caller with a token has no role yet */
+	return p->approach == KV_APPROACH_PINNED ? connect_peer(p) : ERR_UNTRUSTED;
+}
+
+static int look_at_reply(struct transport_peer *p, uint8_t type, struct slice reply)
+{
+	struct kv_trust *trust = p->transport->trust;
+	struct kv_envelope e;
+
+	if (type == KV_CLAIM || type == KV_FILE || kv_envelope_decode(reply, &e) != 0)
+		return 0;
+	if (e.err == ERR_ACCESS)
+		kv__trust_trouble(trust, KV_TROUBLE_ROLE, p->address);
+	if (type != KV_MAP || e.err)
+		return 0;
+	return kv__trust_allows(trust, p->approach, &p->who) && kv__trust_layout(trust, e.body) ? 0 : AGAIN;
 }
 
 static int transport_net_call(struct kv_transport *base, const char *address, uint8_t type,
 			      const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 			      struct buf *reply)
 {
-	struct transport_net *t = container_of(base, struct transport_net, base);
-	struct net_peer *peer;
-	int err = peer_of(t, address, &peer);
+	struct transport_peer *p = peer_of(net_of(base), address);
+	int err;
 
-	if (err)
-		return err;
-	return net_call(peer, type, parts, part_count, deadline_ns, reply);
+	do {
+		err = prepare(p, type, deadline_ns);
+		if (err)
+			return err;
+		if (kv_frame_has_secret(type)) {
+			p->has_secrets = true;
+			if (conn_of(p))
+				net_conn_carries_secrets(conn_of(p));
+		}
+		err = net_call(p->peer, type, parts, part_count, deadline_ns, reply);
+		if (!err && p->transport->trust)
+			err = look_at_reply(p, type, buf_slice(reply));
+	} while (err == AGAIN);
+	return err;
 }
 
 static bool transport_net_is_down(struct kv_transport *base, const char *address)
 {
 	struct transport_peer *p = NULL;
 
-	HASH_FIND_STR(container_of(base, struct transport_net, base)->peers, address, p);
-	return p && !net_peer_conn(p->peer);
+	HASH_FIND_STR(net_of(base)->peers, address, p);
+	return p && !conn_of(p);
+}
+
+static void transport_net_set_session(struct kv_transport *base, uint64_t client)
+{
+	struct transport_net *t = net_of(base);
+
+	t->trust->present.client = client;
+	for (struct transport_peer *p = t->peers; p; p = p->hh.next)
+		present(p);
 }
 
 int kv_transport_net_new(struct loop *l, struct kv_transport **out)
@@ -88,12 +356,23 @@ int kv_transport_net_new(struct loop *l, struct kv_transport **out)
 
 void kv_transport_net_fail_fast(struct kv_transport *base)
 {
-	container_of(base, struct transport_net, base)->fail_fast = true;
+	net_of(base)->fail_fast = true;
 }
 
 void kv_transport_net_guard(struct kv_transport *base, struct net_guard *g)
 {
-	container_of(base, struct transport_net, base)->guard = g;
+	net_of(base)->guard = g;
+}
+
+void kv_transport_net_trust(struct kv_transport *base, struct kv_trust *trust)
+{
+	net_of(base)->trust = trust;
+	base->set_session = trust ? transport_net_set_session : NULL;
+}
+
+const struct net_who *kv_transport_net_who(struct kv_transport *base, const char *address)
+{
+	return &peer_of(net_of(base), address)->who;
 }
 
 void kv_transport_net_free(struct kv_transport *base)
@@ -103,7 +382,7 @@ void kv_transport_net_free(struct kv_transport *base)
 
 	if (!base)
 		return;
-	t = container_of(base, struct transport_net, base);
+	t = net_of(base);
 	HASH_ITER(hh, t->peers, p, next) {
 		HASH_DEL(t->peers, p);
 		net_peer_free(p->peer);

@@ -22,6 +22,9 @@ struct mount_options {
 	bool no_lease;
 	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
+	bool observer; /* read-only, and the store lets it write no record */
+	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */
+	char *key_file;	       /* owned; or NULL */
 	char *fsname;	       /* owned; default: the endpoints */
 	char *kernel;	       /* owned; options handed to mount(2) through libfuse */
 };
@@ -32,12 +35,15 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 void mount_options_release(struct mount_options *o);
 
 struct kv_memory;
+struct kv_trust;
 
 struct mount_config {
 	const char *endpoints;	/* numeric "host:port,..." */
 	const char *mountpoint; /* absolute */
 	const struct mount_options *options;
 	struct kv_memory *memory;    /* may be NULL */
+	struct kv_trust *trust;	     /* NULL: plaintext, with whoever is there */
+	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
 	void (*ending)(void *ctx); /* may be NULL. Once it has returned, nobody may call mount_stop */
 };

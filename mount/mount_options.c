@@ -15,6 +15,7 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .dev = root,
 				    .exec = true,
 				    .session_ns = KV_SESSION_NS_DEFAULT,
+				    .store_owner = UINT32_MAX,
 				    .max_background = 64,
 				    .lease_cache_mib = 64,
 				    .read_ahead_mib = 32,
@@ -25,7 +26,8 @@ void mount_options_release(struct mount_options *o)
 {
 	mem_free(o->fsname);
 	mem_free(o->kernel);
-	o->fsname = o->kernel = NULL;
+	mem_free(o->key_file);
+	o->fsname = o->kernel = o->key_file = NULL;
 }
 
 static bool is_one_of(const char *name, const char *const *names, size_t count)
@@ -158,6 +160,7 @@ static const struct number numbers[] = {
 	NUMBER("max_background", max_background, false, 1, 65535, "1 to 65535"),
 	NUMBER("max_inodes", max_inodes, false, 100, UINT32_MAX, "at least 100"),
 	NUMBER("lease_cache", lease_cache_mib, false, 1, 65536, "1 to 65536 (MiB)"),
+	NUMBER("store_owner", store_owner, false, 0, UINT32_MAX - 1, "the number of a user"),
 	NUMBER("readahead", read_ahead_mib, false, 0, 4096, "0 to 4096 (MiB)"),
 };
 
@@ -194,6 +197,11 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 
 		if (strncmp(item, numbers[i].name, len) == 0 && item[len] == '=')
 			return parse_number(o, &numbers[i], item + len + 1, m);
+	}
+	if (strncmp(item, "keyfile=", 8) == 0) {
+		mem_free(o->key_file);
+		o->key_file = mem_must_strdup(item + 8);
+		return 0;
 	}
 	if (strncmp(item, "fsname=", 7) == 0) {
 		mem_free(o->fsname);

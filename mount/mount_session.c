@@ -312,13 +312,17 @@ static int connect_store(struct mount *mt)
 	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);
 	cfg.name = name;
 	cfg.memory = mt->cfg->memory;
+	kv_transport_net_trust(mt->transport, mt->cfg->trust);
 	err = kv_client_open(&cfg, &mt->client, mt->msg);
 	mem_free(name);
 	if (err == ERR_NOT_READY)
-		return msg_set(mt->msg, err, "the store at %s is not initialised: run `paxfs init`",
+		return msg_set(mt->msg, err, "the store at %s is not initialised: run `paxfs create`",
 			       mt->cfg->endpoints);
 	if (err)
 		return msg_wrap(mt->msg, err, "the store at %s", mt->cfg->endpoints);
+	if (mt->cfg->admitted)
+		mt->cfg->admitted(mt->ready_ctx);
+	o.observer = mt->cfg->options->observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
 	err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
 	if (err)

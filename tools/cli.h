@@ -10,6 +10,7 @@
 #include "kv/kv.h"
 #include "net/loop.h"
 #include "serve/serve_client.h"
+#include "tools/keyring.h"
 #include "tools/reach.h"
 
 enum cli_exit {
@@ -56,6 +57,9 @@ bool cli_parse_seconds(const char *s, uint64_t *ns); /* 1.5 */
 struct cli_client_options {
 	char *endpoints; /* owned; NULL: $PAXFS_ENDPOINTS, or the local store's */
 	uint64_t timeout_ns;
+	const char *key_file; /* as for keyring_open() */
+	bool has_runner;      /* the store is local, and this user runs it: */
+	uint32_t runner;
 	bool json;
 	bool finishes;	 /* a signal ends its work early, but it has something to put right yet */
 	int interrupted; /* its exit status after a signal; 0: the signal's own */
@@ -86,6 +90,8 @@ struct cli_session {
 	char *endpoints; /* numeric; owned */
 	bool local;	 /* they are those of the store in CLI_LOCAL_DATA */
 	struct kv_memory *memory; /* or NULL */
+	struct keyring *keyring;
+	bool told_refusal;
 	enum kv_role role;	  /* these two: once `client` is open */
 	enum kv_door door;
 	const struct cli_client_options *options;
@@ -100,6 +106,12 @@ enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS, CLI_KEYS }; /* KEYS: FS, but 
  * it (interrupt.h). At a terminal it says what it waits for, when that is the store. */
 int cli_run(const struct cli_client_options *o, enum cli_need need,
 	    int (*fn)(struct cli_session *s, void *ctx), void *ctx);
+
+int cli_connect(struct cli_session *s, enum cli_need need); /* later, after CLI_NO_CLIENT */
+int cli_flush(int code); /* standard output; returns @code, or CLI_FAILED */
+
+/* The one line for @err: @m, or after a refusal what to type. Returns the exit code. */
+int cli_failure(struct cli_session *s, int err, const struct msg *m);
 
 /* The one line for an error that the store gave about @what (a key, a path, a command; may be NULL).
  * When it was not reached in time: how many nodes answer, and for which groups, which takes up to a few

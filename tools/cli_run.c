@@ -10,6 +10,7 @@
 #include "tools/address_book.h"
 #include "tools/cli.h"
 #include "tools/interrupt.h"
+#include "tools/local_store.h"
 #include "tools/reach.h"
 
 #define LEAVE_S	   1u		  /* after a signal, for a command that has only to leave */
@@ -36,11 +37,31 @@ struct reach_way cli_way(const struct cli_session *s)
 	return (struct reach_way){s->loop, s->transport, s->endpoints, s->memory, wait_ns};
 }
 
+static bool tell_refusal(struct cli_session *s, int err)
+{
+	struct msg m;
+
+	if ((err != ERR_ACCESS && err != ERR_UNTRUSTED) || !keyring_explain(s->keyring, &m))
+		return false;
+	cli_error(0, "%s", m.text);
+	s->told_refusal = true;
+	return true;
+}
+
+int cli_failure(struct cli_session *s, int err, const struct msg *m)
+{
+	if (tell_refusal(s, err))
+		return CLI_FAILED;
+	return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
+}
+
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
 {
 	if (err == ERR_NOT_READY)
-		return cli_error(CLI_FAILED, "the store at %s is not initialised: run `paxfs init`",
+		return cli_error(CLI_FAILED, "the store at %s is not initialised: run `paxfs create`",
 				 s->endpoints);
+	if (tell_refusal(s, err))
+		return CLI_FAILED;
 	if (err != ERR_UNREACHABLE)
 		return cli_error(cli_exit_code(err), "%s", err_text(err));
 	if (s->local)
@@ -69,6 +90,8 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 	const char *colon = what ? ": " : "";
 
 	what = what ? what : "";
+	if (s->keyring->trust.trouble >= KV_TROUBLE_ROLE && tell_refusal(s, err))
+		return code;
 	if (code != CLI_UNREACHABLE)
 		return cli_error(code, "%s%s%s", what, colon, err_text(err));
 	if (cli_store_trouble(s) != CLI_OK)
@@ -78,7 +101,7 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 			 what, colon, (double)s->options->timeout_ns / 1e9);
 }
 
-static int connect_client(struct cli_session *s, enum cli_need need)
+int cli_connect(struct cli_session *s, enum cli_need need)
 {
 	struct kv_client_config cfg = {.endpoints = s->endpoints,
 				       .memory = s->memory,
@@ -94,27 +117,28 @@ static int connect_client(struct cli_session *s, enum cli_need need)
 	if (need == CLI_NO_CLIENT)
 		return CLI_OK;
 	err = kv_client_open(&cfg, &s->client, &m);
+	if (tell_refusal(s, err))
+		return CLI_FAILED;
 	if (err == ERR_NOT_READY)
-		return cli_error(CLI_FAILED, "the store at %s is not initialised: run `paxfs init`",
-				 s->endpoints);
+		return cli_reach_error(s, err, &m);
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)
 		return cli_store_error(s, NULL, err);
 	if (err)
 		return cli_error(cli_exit_code(err), "cannot reach the store at %s: %s",
 				 s->endpoints, m.text[0] ? m.text : err_text(err));
-	s->role = KV_ROLE_ADMIN;
+	s->role = s->keyring->trust.who.role;
+	s->door = s->keyring->trust.who.door;
 	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
 		return cli_error(CLI_FAILED, "permission denied: this command needs the role mount or "
 					     "admin, and you have the role user");
 	if (s->role == KV_ROLE_USER || need == CLI_CLIENT)
 		return CLI_OK;
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
-	err = fs_open(&s->backend, &(struct fs_options){0}, &s->fs, &m);
+	err = fs_open(&s->backend, &(struct fs_options){.observer = s->role == KV_ROLE_READER}, &s->fs,
+		      &m);
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)
 		return cli_store_error(s, NULL, err);
-	if (err)
-		return cli_error(cli_exit_code(err), "%s", m.text[0] ? m.text : err_text(err));
-	return CLI_OK;
+	return err ? cli_failure(s, err, &m) : CLI_OK;
 }
 
 /* ---- the fiber ---- */
@@ -124,7 +148,7 @@ static void job_main(void *arg)
 	struct cli_job *j = arg;
 
 	j->fiber = fiber_self();
-	j->exit_code = connect_client(&j->session, j->need);
+	j->exit_code = cli_connect(&j->session, j->need);
 	if (j->exit_code == CLI_OK)
 		j->exit_code = j->fn(&j->session, j->ctx);
 	fs_close(j->session.fs);
@@ -151,27 +175,43 @@ static void on_interrupt(void *ctx)
 		fiber_interrupt(j->fiber);
 }
 
-static char *find_endpoints(const struct cli_client_options *o, bool *is_local, struct msg *m)
+/* The caller's; NULL: none. */
+static char *find_endpoints(struct cli_session *s)
 {
 	const char *env = getenv("PAXFS_ENDPOINTS");
-	char *local, *out;
 
-	if (o->endpoints)
-		return cli_resolve_list(o->endpoints, m);
+	if (s->options->endpoints)
+		return mem_must_strdup(s->options->endpoints);
 	if (env && *env)
-		return cli_resolve_list(env, m);
-	local = cli_local_endpoints(CLI_LOCAL_DATA);
-	if (!local) {
-		msg_set(m, ERR_USAGE,
-			"no store given, and ./%s has none: use --endpoints or set "
-			"PAXFS_ENDPOINTS",
-			CLI_LOCAL_DATA);
-		return NULL;
+		return mem_must_strdup(env);
+	if (s->keyring->file.endpoints[0])
+		return mem_must_strdup(s->keyring->file.endpoints);
+	s->local = true;
+	return cli_local_endpoints(CLI_LOCAL_DATA);
+}
+
+static int find_store(struct cli_session *s)
+{
+	char *typed = find_endpoints(s);
+	struct local_store store;
+	struct msg m = {""};
+	int err;
+
+	if (!typed)
+		return cli_error(CLI_USAGE, "no store given, and ./%s has none: use --endpoints or set "
+				 "PAXFS_ENDPOINTS", CLI_LOCAL_DATA);
+	s->endpoints = cli_resolve_list(typed, &m);
+	err = s->endpoints ? keyring_aim(s->keyring, typed, s->endpoints, &m) : ERR_USAGE;
+	mem_free(typed);
+	if (err)
+		return cli_error(cli_exit_code(err), "%s", m.text);
+	if (s->options->has_runner)
+		keyring_trust_user(s->keyring, s->options->runner);
+	if (s->local && local_store_load(&store, CLI_LOCAL_DATA, NULL) == 0) {
+		keyring_trust_user(s->keyring, store.owner);
+		local_store_release(&store);
 	}
-	*is_local = true;
-	out = cli_resolve_list(local, m);
-	mem_free(local);
-	return out;
+	return CLI_OK;
 }
 
 static int run_loop(struct cli_job *j)
@@ -183,6 +223,7 @@ static int run_loop(struct cli_job *j)
 	if (err)
 		return cli_error(CLI_FAILED, "%s", err_text(err));
 	kv_transport_net_fail_fast(j->session.transport);
+	kv_transport_net_trust(j->session.transport, &j->session.keyring->trust);
 	err = loop_async_new(l, on_interrupt, j, &j->wake);
 	if (!err)
 		err = fiber_start(loop_fibers(l), job_main, j);
@@ -197,7 +238,7 @@ static int run_loop(struct cli_job *j)
 }
 
 /* Who reads no further (`| head`) has what he wanted. */
-static int flush_output(int code)
+int cli_flush(int code)
 {
 	errno = 0;
 	if (fflush(stdout) == 0 && !ferror(stdout))
@@ -216,17 +257,22 @@ int cli_run(const struct cli_client_options *o, enum cli_need need,
 
 	signal(SIGPIPE, SIG_IGN);
 	j.session.options = o;
-	j.session.endpoints = find_endpoints(o, &j.session.local, &m);
-	if (!j.session.endpoints)
-		return cli_error(CLI_USAGE, "%s", m.text);
-	if (loop_new(&j.session.loop, &m) != 0)
+	if (keyring_open(o->key_file, &j.session.keyring, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
-	j.session.memory = address_book_open(j.session.endpoints);
-	rc = run_loop(&j);
+	rc = find_store(&j.session);
+	if (rc == CLI_OK && loop_new(&j.session.loop, &m) != 0)
+		rc = cli_error(CLI_FAILED, "%s", m.text);
+	if (rc == CLI_OK) {
+		j.session.memory = address_book_open(j.session.endpoints);
+		rc = run_loop(&j);
+	}
+	if (rc != CLI_OK && !j.session.told_refusal)
+		(void)tell_refusal(&j.session, ERR_ACCESS);
 	address_book_close(j.session.memory);
 	loop_async_free(j.wake);
 	kv_transport_net_free(j.session.transport);
+	keyring_close(j.session.keyring);
 	mem_free(j.session.endpoints);
 	/* the loop goes with the process: closing handles may still be under way */
-	return flush_output(rc);
+	return cli_flush(rc);
 }

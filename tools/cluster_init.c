@@ -324,7 +324,7 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 		err = wait_and_format(&r, l, endpoints);
 	if (cli_exit_code(err) == CLI_UNREACHABLE)
 		explain_timeout(&way, m);
-	if (!err && r.formatted)
+	if (!err && (r.formatted || o->closed))
 		err = finish(&r, endpoints);
 	if (!err) {
 		memcpy(out->cluster, r.layout.cluster, KV_CLUSTER_ID_SIZE);

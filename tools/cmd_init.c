@@ -1,17 +1,26 @@
-/* `paxfs init`: makes running servers into a cluster. */
+/* `paxfs create` and `paxfs init`: they make running servers into a cluster. */
 #include <stdio.h>
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "tools/caller.h"
 #include "tools/cluster_init.h"
 #include "tools/commands.h"
+#include "tools/passes.h"
 
-static const char help[] =
+static const char help_create[] =
+	"usage: paxfs create --endpoints A,B,C [--groups N] [--replicas N]\n\n"
+	"Makes the running nodes at A,B,C into a closed cluster with an empty file\n"
+	"system, and you its admin. It prints the keys that the nodes have logged.\n"
+	"A second run completes an interrupted one and changes nothing else.\n\n"
+	"      --expect KEYS      fail unless each node has one of these keys\n";
+static const char help_init[] =
 	"usage: paxfs init --endpoints A,B,C [--groups N] [--replicas N]\n\n"
-	"Makes the running nodes at A,B,C into a cluster with an empty file system.\n"
-	"It is needed once per cluster. A second run completes an interrupted one and\n"
-	"changes nothing else.\n\n"
+	"Makes the running nodes at A,B,C into a cluster with an empty file system, open\n"
+	"to all who reach its ports; `paxfs create` makes a closed one. A second run\n"
+	"completes an interrupted one and changes nothing else.\n\n";
+static const char help_options[] =
 	"  -g, --groups N         Paxos groups for data (default 16), besides group 0\n"
 	"  -r, --replicas N       copies of each group: 1, 3 or 5 (default 3, or 1 if\n"
 	"                         there are fewer than three nodes)\n"
@@ -24,6 +33,7 @@ static const char help[] =
 struct init_args {
 	struct cluster_init_options options;
 	uint32_t groups, replicas; /* as asked for; 0: not given */
+	const char *expect;
 };
 
 static uint32_t count_items(const char *list)
@@ -46,45 +56,83 @@ static void tell_ignored(const char *option, uint32_t asked, uint32_t has, const
 		cli_error(0, "the cluster has %s %u, not %u; %s", option, has, asked, advice);
 }
 
-static int run(struct cli_session *s, void *ctx)
+static int initialise(struct cli_session *s, const struct init_args *a, json_t *result)
 {
-	struct init_args *a = ctx;
 	struct cluster_init_result res;
 	struct msg m = {""};
 	char id[33];
-	int err;
+	int err = cluster_init(s->loop, s->transport, s->endpoints, &a->options, &res, &m);
 
-	/* Other commands need one node that they find; here a node left out would not be a member. */
-	if (count_items(s->endpoints) != count_items(s->options->endpoints))
-		return cli_error(CLI_FAILED, "not all addresses were found, but init needs all "
-					     "nodes: correct --endpoints");
-	err = cluster_init(s->loop, s->transport, s->endpoints, &a->options, &res, &m);
 	if (err)
-		return cli_error(cli_exit_code(err), "%s", m.text[0] ? m.text : err_text(err));
+		return cli_failure(s, err, &m);
 	tell_ignored("--groups", a->groups, res.groups - 1, "that cannot be changed");
 	tell_ignored("--replicas", a->replicas, res.replicas, "`paxfs balance --replicas` changes that");
 	cluster_id_text(res.cluster, id);
-	if (s->options->json)
-		printf("{\"cluster\":\"%s\",\"nodes\":%u,\"groups\":%u,\"shards\":%u,"
-		       "\"existed\":%s}\n",
-		       id, res.nodes, res.groups, res.shards, res.existed ? "true" : "false");
-	else
+	json_put_text(result, "cluster", id);
+	json_object_set_new(result, "nodes", json_integer(res.nodes));
+	json_object_set_new(result, "groups", json_integer(res.groups));
+	json_object_set_new(result, "shards", json_integer(res.shards));
+	json_object_set_new(result, "existed", json_boolean(res.existed));
+	if (!s->options->json)
 		printf("cluster %s%s: %u nodes, %u groups (group 0 is the cluster's own), "
 		       "%u shards\n",
 		       id, res.existed ? " was there already" : "", res.nodes, res.groups,
 		       res.shards);
+	if (keyring_is_open_store(s->keyring))
+		cli_error(0, KEYRING_OPEN_STORE);
 	return CLI_OK;
 }
 
-int cmd_init(int argc, char **argv)
+static int create(struct cli_session *s, const struct init_args *a, json_t *result)
 {
-	static const struct option longs[] = {{"groups", required_argument, NULL, 'g'},
-					      {"replicas", required_argument, NULL, 'r'},
-					      {"owner", required_argument, NULL, 'O'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
+	struct enrolment e = {.addresses = s->endpoints, .expected = a->expect, .blank = true};
+	struct kv_access with = {0};
+	int rc = enrol_own_pass(s, &with);
+
+	if (rc == CLI_OK)
+		rc = enrol_nodes(s, &e);
+	if (rc == CLI_OK)
+		rc = initialise(s, a, result);
+	if (rc == CLI_OK)
+		rc = enrol_close(s, &e, &with, result);
+	if (rc == CLI_OK)
+		enrol_tell(s, &e, result);
+	kv_access_release(&with);
+	mem_free(e.nodes);
+	return rc;
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	const struct init_args *a = ctx;
+	json_t *result;
+	int rc;
+
+	/* Other commands need one node that they find; here a node left out would not be a member. */
+	if (count_items(s->endpoints) != count_items(s->options->endpoints))
+		return cli_error(CLI_FAILED, "not all addresses were found, but %s needs all nodes: "
+				 "correct --endpoints", a->options.closed ? "create" : "init");
+	result = json_object();
+	rc = a->options.closed ? create(s, a, result) : initialise(s, a, result);
+	if (rc == CLI_OK && s->options->json)
+		return json_print(result, JSON_COMPACT);
+	json_decref(result);
+	return rc;
+}
+
+static const struct option longs_create[] = {{"expect", required_argument, NULL, 'x'},
+					     {"groups", required_argument, NULL, 'g'},
+					     {"replicas", required_argument, NULL, 'r'},
+					     {"owner", required_argument, NULL, 'O'},
+					     CLI_CLIENT_OPTIONS,
+					     {0}};
+
+static int make_cluster(int argc, char **argv, bool closed)
+{
+	const struct option *longs = closed ? longs_create : longs_create + 1;
 	struct cli_client_options o;
 	struct init_args a = {.options = {.groups = CLUSTER_GROUPS_DEFAULT,
+					  .closed = closed,
 					  .owner = {.uid = geteuid(), .gid = getegid()}}};
 	uint64_t n;
 	int c, rc = CLI_USAGE;
@@ -92,33 +140,35 @@ int cmd_init(int argc, char **argv)
 	cli_client_options_init(&o);
 	o.timeout_ns = 30 * NS_PER_S;
 	while ((c = getopt_long(argc, argv, "g:r:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("init", &o, c, optarg);
+		int handled = cli_client_option(argv[0], &o, c, optarg);
 
 		if (handled < 0)
 			goto out;
 		if (handled)
 			continue;
 		if (c == 'h') {
-			fputs(help, stdout);
+			printf("%s%s", closed ? help_create : help_init, help_options);
 			rc = CLI_OK;
 			goto out;
 		} else if (c == 'g' && cli_parse_u64(optarg, 1, GROUPS_MAX - 1, &n)) {
 			a.groups = a.options.groups = (uint32_t)n;
 		} else if (c == 'r' && cli_parse_u64(optarg, 1, GROUP_REPLICAS_MAX, &n)) {
 			a.replicas = a.options.replicas = (uint32_t)n;
+		} else if (c == 'x') {
+			a.expect = optarg;
 		} else if (c == 'O' && caller_parse(optarg, &a.options.owner)) {
 			continue;
 		} else {
-			rc = cli_bad_option("init", argv, longs, c);
+			rc = cli_bad_option(argv[0], argv, longs, c);
 			goto out;
 		}
 	}
 	if (optind < argc) {
-		rc = cli_usage("init", "unexpected argument \"%s\"", argv[optind]);
+		rc = cli_usage(argv[0], "unexpected argument \"%s\"", argv[optind]);
 		goto out;
 	}
 	if (!o.endpoints) {
-		rc = cli_usage("init", "give the addresses of all nodes with --endpoints");
+		rc = cli_usage(argv[0], "give the addresses of all nodes with --endpoints");
 		goto out;
 	}
 	if (a.options.replicas == 0)
@@ -128,4 +178,14 @@ int cmd_init(int argc, char **argv)
 out:
 	cli_client_options_release(&o);
 	return rc;
+}
+
+int cmd_init(int argc, char **argv)
+{
+	return make_cluster(argc, argv, false);
+}
+
+int cmd_create(int argc, char **argv)
+{
+	return make_cluster(argc, argv, true);
 }

@@ -47,7 +47,41 @@ struct mount_args {
 	uint64_t timeout_ns;
 	bool foreground;
 	int ready_fd; /* -1: none */
+	struct keyring *keyring;
+	struct msg notice; /* for the user, once it is mounted */
 };
+
+static void on_admitted(void *ctx)
+{
+	struct mount_args *a = ctx;
+	const struct kv_trust *t = &a->keyring->trust;
+
+	a->options.observer = t->who.role == KV_ROLE_READER;
+	if (keyring_is_open_store(a->keyring))
+		msg_set(&a->notice, 0, KEYRING_OPEN_STORE);
+	else if (t->runner_guessed)
+		msg_set(&a->notice, 0, "trusting user %u, who runs the first node that answered; "
+			"-o store_owner=%u makes sure", t->runner, t->runner);
+	else if (a->options.observer && !a->options.read_only)
+		msg_set(&a->notice, 0, "your key may only read: mounting read-only");
+	a->options.read_only |= a->options.observer;
+	if (a->notice.text[0])
+		log_info("%s", a->notice.text);
+}
+
+static int open_keyring(struct mount_args *a, const char *endpoints, struct msg *m)
+{
+	int err = keyring_open(a->options.key_file, &a->keyring, m);
+
+	if (!err)
+		err = keyring_aim(a->keyring, a->source, endpoints, m);
+	if (err)
+		return err;
+	if (a->options.store_owner != KV_NO_UID)
+		keyring_trust_user(a->keyring, a->options.store_owner);
+	keyring_for_mount(a->keyring, a->options.read_only);
+	return 0;
+}
 
 static void on_ready(void *ctx, struct mount *mt)
 {
@@ -57,7 +91,7 @@ static void on_ready(void *ctx, struct mount *mt)
 	if (a->ready_fd < 0)
 		return;
 	(void)prctl(PR_SET_PDEATHSIG, 0); /* from now on it lives without its parent */
-	if (write(a->ready_fd, "\n", 1) != 1)
+	if (dprintf(a->ready_fd, "%s\n", a->foreground ? "" : a->notice.text) < 0)
 		log_warn("cannot report that the mount is ready");
 	close(a->ready_fd);
 	a->ready_fd = -1;
@@ -69,6 +103,7 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 	struct mount_config cfg = {.endpoints = endpoints,
 				   .mountpoint = a->mountpoint,
 				   .options = &a->options,
+				   .admitted = on_admitted,
 				   .connect_timeout_ns = a->timeout_ns};
 	int err = a->log ? logger_open(a->log, m) : 0;
 
@@ -76,11 +111,18 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 		return err;
 	logger_heed_hangup();
 	signal(SIGPIPE, SIG_IGN);
-	if (chdir("/") != 0)
-		return msg_set(m, ERR_IO, "cannot change to directory /: %s", strerror(errno));
-	cfg.memory = address_book_open(endpoints);
-	err = mount_run(&cfg, true, on_ready, a, m);
-	address_book_close(cfg.memory);
+	err = open_keyring(a, endpoints, m);
+	if (!err && chdir("/") != 0)
+		err = msg_set(m, ERR_IO, "cannot change to directory /: %s", strerror(errno));
+	if (!err) {
+		cfg.trust = &a->keyring->trust;
+		cfg.memory = address_book_open(endpoints);
+		err = mount_run(&cfg, true, on_ready, a, m);
+		address_book_close(cfg.memory);
+		if (err == ERR_ACCESS || err == ERR_UNTRUSTED)
+			(void)keyring_explain(a->keyring, m);
+	}
+	keyring_close(a->keyring);
 	return err;
 }
 
@@ -97,7 +139,7 @@ static void detach_output(void)
 	close(null);
 }
 
-/* Child of daemonize: reports to @report "\n" when mounted, or the error's text. */
+/* Child of daemonize: reports one line to @report: its notice, or an error's number and text. */
 static _Noreturn void background_child(struct mount_args *a, const char *endpoints, int report,
 				       pid_t parent)
 {
@@ -126,7 +168,7 @@ static int store_trouble(struct cli_session *s, void *ctx)
 }
 
 /* Says to somebody at a terminal what the daemon, which reports to @report, is waiting for. */
-static void break_silence(const char *endpoints, int report)
+static void break_silence(const struct mount_args *a, const char *endpoints, int report)
 {
 	struct pollfd p = {.fd = report, .events = POLLIN};
 	struct cli_client_options o;
@@ -135,6 +177,7 @@ static void break_silence(const char *endpoints, int report)
 		return;
 	cli_client_options_init(&o);
 	o.endpoints = mem_must_strdup(endpoints);
+	o.key_file = a->options.key_file;
 	if (cli_run(&o, CLI_NO_CLIENT, store_trouble, NULL) != CLI_OK && !interrupt_came())
 		cli_error(0, "waiting for the store (Ctrl-C ends the command)");
 	cli_client_options_release(&o);
@@ -159,7 +202,7 @@ static int run_background(struct mount_args *a, const char *endpoints, struct ms
 		background_child(a, endpoints, fds[1], self);
 	}
 	close(fds[1]);
-	break_silence(endpoints, fds[0]);
+	break_silence(a, endpoints, fds[0]);
 	if (interrupt_came()) /* the daemon ends with this process */
 		return msg_set(m, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
 	while ((n = read(fds[0], text + len, sizeof(text) - 1 - len)) > 0 ||
@@ -170,8 +213,8 @@ static int run_background(struct mount_args *a, const char *endpoints, struct ms
 	}
 	close(fds[0]);
 	text[len] = '\0';
-	if (len == 1 && text[0] == '\n')
-		return 0;
+	if (len > 0 && text[0] != '-')
+		return len == 1 ? 0 : cli_error(0, "%.*s", (int)len - 1, text);
 	waitpid(pid, NULL, 0);
 	text[strcspn(text, "\n")] = '\0';
 	code = atoi(text);
@@ -208,6 +251,7 @@ static int tell(const struct mount_args *a, int err, const struct msg *m)
 		return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
 	cli_client_options_init(&o);
 	o.endpoints = mem_must_strdup(a->source);
+	o.key_file = a->options.key_file;
 	o.timeout_ns = a->timeout_ns;
 	rc = cli_run(&o, CLI_NO_CLIENT, tell_why, &err);
 	cli_client_options_release(&o);

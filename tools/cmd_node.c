@@ -78,6 +78,7 @@ struct node_run {
 	struct kv_node *node;
 	struct serve *serve;
 	struct kv_transport *transport; /* for bootstrap only */
+	struct keyring *keyring;	/* of the mount's thread */
 	pthread_t mount_thread;
 	bool mounting, stopping;
 	struct mount *mount; /* set once mounted; guarded by lock */
@@ -110,6 +111,8 @@ static void on_mounted(void *ctx, struct mount *mt)
 	pthread_mutex_lock(&r->lock);
 	r->mount = mt;
 	pthread_mutex_unlock(&r->lock);
+	if (keyring_is_open_store(r->keyring))
+		log_info(KEYRING_OPEN_STORE);
 	tell_ready(r);
 }
 
@@ -131,8 +134,16 @@ static void *mount_main(void *arg)
 				   .ending = on_mount_ending,
 				   .connect_timeout_ns = 30 * NS_PER_S};
 	struct msg m = {""};
-	int err = mount_run(&cfg, false, on_mounted, r, &m);
+	int err = keyring_open_node(r->args.cfg.dir, &r->keyring, &m);
 
+	if (!err)
+		err = keyring_aim(r->keyring, r->endpoint, r->endpoint, &m);
+	if (!err) {
+		keyring_for_mount(r->keyring, r->mount_options.read_only);
+		cfg.trust = &r->keyring->trust;
+		err = mount_run(&cfg, false, on_mounted, r, &m);
+	}
+	keyring_close(r->keyring);
 	if (err) {
 		cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
 		r->exit_code = CLI_FAILED;

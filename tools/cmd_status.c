@@ -25,6 +25,35 @@ static const char *role_text(const struct kv_group_status *g)
 	return g->role < 3 ? roles[g->role] : "?";
 }
 
+/* The widest of any node. */
+static enum kv_door door_of(const struct reach *r, enum kv_door door)
+{
+	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++)
+		if (!n->err && n->status.door < door)
+			door = n->status.door;
+	return door;
+}
+
+static void print_access(const struct reach *r, enum kv_door door)
+{
+	const char *lead = "; refused:";
+	struct msg m;
+
+	msg_set(&m, 0, "access: %s", kv_door_name(door));
+	for (enum kv_refusal why = 0; why < KV_REFUSALS; why++) {
+		unsigned long long sum = 0;
+
+		for (uint32_t i = 0; i < r->count; i++)
+			sum += r->nodes[i].err ? 0 : r->nodes[i].status.refused[why];
+		if (sum == 0)
+			continue;
+		msg_add(&m, "%s %s=%llu", lead, kv_refusal_name(why), sum);
+		lead = "";
+	}
+	if (door != KV_DOOR_OPEN || !lead[0])
+		status_paragraph(stdout, m.text);
+}
+
 /* ---- JSON ---- */
 
 static json_t *u64(uint64_t v)
@@ -79,6 +108,16 @@ static json_t *leases_json(const struct kv_lease_status *l)
 			 u64(l->wait_ns_p99 / NS_PER_US));
 }
 
+static void put_access(json_t *o, const struct kv_node_status *n)
+{
+	json_t *refused = json_object();
+
+	for (enum kv_refusal why = 0; why < KV_REFUSALS; why++)
+		json_object_set_new(refused, kv_refusal_name(why), u64(n->refused[why]));
+	json_put_text(o, "door", kv_door_name(n->door));
+	json_object_set_new(o, "refused", refused);
+}
+
 static json_t *node_json(const struct reach_node *v)
 {
 	const struct kv_node_status *n = &v->status;
@@ -109,6 +148,8 @@ static json_t *node_json(const struct reach_node *v)
 	json_object_set_new(o, "bad_frames", u64(n->bad_frames));
 	json_object_set_new(o, "disk_total_bytes", u64(n->disk_total));
 	json_object_set_new(o, "disk_free_bytes", u64(n->disk_free));
+	if (n->has_access)
+		put_access(o, n);
 	if (n->has_leases)
 		json_object_set_new(o, "leases", leases_json(&n->leases));
 	for (uint32_t i = 0; i < n->group_count; i++)
@@ -117,7 +158,7 @@ static json_t *node_json(const struct reach_node *v)
 	return o;
 }
 
-static int print_json(const struct reach *r, const char *copies)
+static int print_json(const struct reach *r, enum kv_door door, const char *copies)
 {
 	json_t *root = json_object(), *nodes = json_array();
 	struct msg m = {""};
@@ -126,6 +167,7 @@ static int print_json(const struct reach *r, const char *copies)
 	cluster_id_text(r->layout.cluster, id);
 	json_object_set_new(root, "cluster", json_string(id));
 	json_object_set_new(root, "map_version", u64(r->layout.version));
+	json_put_text(root, "door", kv_door_name(door));
 	json_object_set_new(root, "shards", u64(r->layout.shard_count));
 	for (uint32_t i = 0; i < r->count; i++)
 		json_array_append_new(nodes, node_json(&r->nodes[i]));
@@ -144,6 +186,7 @@ static int run(struct cli_session *s, void *ctx)
 	struct reach_way way = cli_way(s);
 	struct msg m = {""}, copies = {""};
 	bool lacks = false;
+	enum kv_door door;
 	struct census *c;
 	struct reach r;
 	int err = reach_ask(&way, &r, &m), rc = CLI_OK;
@@ -156,10 +199,14 @@ static int run(struct cli_session *s, void *ctx)
 		(void)census_lacks_members(c, &copies);
 		census_free(c);
 	}
+	door = door_of(&r, s->keyring->trust.who.door);
+	if (door == KV_DOOR_OPEN && !s->options->json)
+		cli_error(0, KEYRING_OPEN_STORE);
 	if (s->options->json) {
-		rc = print_json(&r, copies.text);
+		rc = print_json(&r, door, copies.text);
 	} else {
 		status_text(stdout, &r);
+		print_access(&r, door);
 		status_paragraph(stdout, copies.text);
 	}
 	if (reach_judge(&r, &m) != 0 || lacks)

@@ -4,6 +4,8 @@
 
 int cmd_node(int argc, char **argv);
 int cmd_init(int argc, char **argv);
+int cmd_create(int argc, char **argv); /* cmd_init.c */
+int cmd_access(int argc, char **argv);
 int cmd_local(int argc, char **argv);
 int cmd_mount(int argc, char **argv);
 int cmd_status(int argc, char **argv);

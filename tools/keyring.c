@@ -343,7 +343,9 @@ static int load(struct keyring *k, struct msg *m)
 	int err = k->named ? read_key(k, m) : 0;
 
 	k->trust.cluster = k->file.cluster;
-	if (err || k->of_node || net_public_is_set(&k->file.cluster))
+	if (k->of_node) /* it may lack the file: its disk is full, and its store not closed */
+		return 0;
+	if (err || net_public_is_set(&k->file.cluster))
 		return err;
 	err = open_dir(k, m);
 	if (err || k->named || !k->dir)

@@ -6,8 +6,7 @@
 #include "tools/own_file.h"
 #include "tools/pins.h"
 
-#define KEYRING_OPEN_STORE                                                                              \
-	"the store is open to all who reach its ports; `paxfs access close` closes it"
+#define KEYRING_OPEN_STORE "the store is open to everybody; `paxfs access close` closes it"
 
 struct keyring {
 	struct kv_trust trust;
@@ -30,7 +29,8 @@ struct keyring {
 	time_t quiet_until[KV_TROUBLE_REFUSED + 1];
 };
 
-/* @key_file: NULL for $PAXFS_KEY_FILE, or else the user's directory. Creates nothing. */
+/* @key_file: NULL for $PAXFS_KEY_FILE; without that, or with "", the user's own key.
+ * Creates nothing. */
 int keyring_open(const char *key_file, struct keyring **out, struct msg *m);
 int keyring_open_node(const char *data, struct keyring **out, struct msg *m);
 void keyring_close(struct keyring *k); /* after its transport; takes NULL */

@@ -1,9 +1,11 @@
 /* `paxfs local grow`: more nodes join a local store. Each stands in local.json before it starts, so the
  * next `up` or `grow` goes on after an interruption. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "tools/local.h"
+#include "tools/passes.h"
 #include "tools/process.h"
 #include "tools/steering.h"
 
@@ -19,9 +21,8 @@ static int steer(struct growth *g, int (*run)(struct steering *s))
 	struct steering s = {.run = run, .ctx = g};
 	int rc;
 
-	cli_client_options_init(&s.options);
+	local_store_options(&g->run.store, local_store_members(&g->run.store), &s.options);
 	s.options.timeout_ns = 60 * NS_PER_S;
-	s.options.endpoints = local_store_members(&g->run.store);
 	rc = steering_run(&s);
 	cli_client_options_release(&s.options);
 	return rc;
@@ -44,6 +45,24 @@ static int finish_upgrade(struct steering *s)
 	return rc;
 }
 
+/* An interrupted run may have left a pass for this id, so the name tells the roster's version. */
+static int invite(struct steering *s, const struct local_store *store, uint32_t id)
+{
+	struct net_secret *secret = net_secret_random();
+	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
+	struct kv_access_request q = {KV_ACCESS_GRANT, {.passes = &pass, .pass_count = 1}};
+	char *path = local_store_token_path(store, id), token[KV_TOKEN_SIZE];
+	int rc;
+
+	snprintf(pass.name, sizeof(pass.name), "node%u-%u", id, (uint32_t)s->census->roster.version);
+	passes_token(&s->census->roster, secret, token);
+	net_secret_free(secret);
+	(void)unlink(path);
+	rc = passes_write_secret(path, token);
+	mem_free(path);
+	return rc == CLI_OK ? passes_change(s->session, s->session->endpoints, &q, NULL) : rc;
+}
+
 static int plan_nodes(struct steering *s)
 {
 	struct growth *g = s->ctx;
@@ -59,8 +78,11 @@ static int plan_nodes(struct steering *s)
 	while (rc == CLI_OK && store->node_count < g->nodes) {
 		if (++id == NODES_MAX)
 			return cli_error(CLI_FAILED, "this store has used all node ids");
-		if (id > r->rescue.last_id && !kv_roster_node(r, id))
-			store->nodes[store->node_count++] = (struct local_node){.id = id};
+		if (id <= r->rescue.last_id || kv_roster_node(r, id))
+			continue;
+		store->nodes[store->node_count++] = (struct local_node){.id = id};
+		if (r->access.door == KV_DOOR_CLOSED)
+			rc = invite(s, store, id);
 	}
 	return rc;
 }
@@ -85,9 +107,12 @@ static int add_nodes(struct growth *g, const char *data)
 static int look_joined(const struct census *c, const struct local_store *store, uint32_t id,
 		       struct msg *text)
 {
-	char *pid = local_store_pid_path(store, id);
+	char *pid = local_store_pid_path(store, id), *token = local_store_token_path(store, id);
 	bool runs = process_running(pid) != 0;
 
+	if (c->survey.of[id])
+		(void)unlink(token);
+	mem_free(token);
 	mem_free(pid);
 	if (c->survey.of[id] || local_store_has_lost(store, id))
 		return CLI_OK;

@@ -30,8 +30,7 @@ void local_hint_owner(const struct local_store *s)
 
 	if (caller_cred().uid == 0)
 		return;
-	cli_client_options_init(&o);
-	o.endpoints = local_store_endpoints(s);
+	local_store_options(s, local_store_endpoints(s), &o);
 	(void)cli_run(&o, CLI_FS, run_hint, (void *)(uintptr_t)s);
 	cli_client_options_release(&o);
 }
@@ -61,8 +60,7 @@ int local_chown(const struct local_args *a)
 
 	if (local_store_load(&s, a->data, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
-	cli_client_options_init(&o);
-	o.endpoints = local_store_endpoints(&s);
+	local_store_options(&s, local_store_endpoints(&s), &o);
 	rc = cli_run(&o, CLI_FS, run_chown, NULL);
 	cli_client_options_release(&o);
 	local_store_release(&s);

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount.h"
+#include "tools/caller.h"
 #include "tools/cluster_init.h"
 #include "tools/local.h"
 
@@ -109,6 +110,7 @@ static int open_or_create(struct local_run *u, const char *data, const struct lo
 	if (err == ERR_NOT_FOUND) {
 		memset(s, 0, sizeof(*s));
 		s->data = mem_must_strdup(data);
+		s->owner = caller_cred().uid;
 		s->groups = a->groups ? (uint32_t)a->groups : CLUSTER_GROUPS_DEFAULT;
 		s->node_count = a->nodes ? (uint32_t)a->nodes : 3;
 		for (uint32_t i = 0; i < s->node_count; i++)

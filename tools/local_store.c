@@ -34,6 +34,20 @@ char *local_store_node_dir(const struct local_store *s, uint32_t id)
 	return mem_must_printf("%s/n%u", s->data, id);
 }
 
+char *local_store_token_path(const struct local_store *s, uint32_t id)
+{
+	return mem_must_printf("%s/n%u.token", s->data, id);
+}
+
+void local_store_options(const struct local_store *s, char *endpoints, struct cli_client_options *o)
+{
+	cli_client_options_init(o);
+	o->endpoints = endpoints;
+	o->key_file = "";
+	o->has_runner = true;
+	o->runner = s->owner;
+}
+
 bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file)
 {
 	char *path = mem_must_printf("%s/n%u/%s", s->data, id, file);
@@ -118,6 +132,19 @@ static int load_nodes(struct local_store *s, const json_t *nodes)
 	return 0;
 }
 
+/* Whoever has the data. If root has them: whoever called sudo then, or else calls it now. */
+static uint32_t find_owner(const struct local_store *s, const json_t *recorded)
+{
+	char *dir = local_store_node_dir(s, s->nodes[0].id);
+	struct stat st;
+	uint32_t uid = stat(dir, &st) == 0 ? st.st_uid : 0;
+
+	mem_free(dir);
+	if (uid != 0)
+		return uid;
+	return json_is_integer(recorded) ? (uint32_t)json_integer_value(recorded) : caller_cred().uid;
+}
+
 int local_store_load(struct local_store *s, const char *data, struct msg *m)
 {
 	char *path = mem_must_printf("%s/local.json", data);
@@ -154,6 +181,7 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	s->embedded = json_is_true(json_object_get(root, "embedded"));
 	if (!err)
 		err = load_nodes(s, json_object_get(root, "nodes"));
+	s->owner = find_owner(s, json_object_get(root, "owner"));
 	if (err) {
 		msg_set(m, err, "%s is damaged: it does not describe a local store", path);
 		local_store_release(s);
@@ -193,6 +221,7 @@ static json_t *to_json(const struct local_store *s)
 		json_array_append_new(nodes, o);
 	}
 	json_object_set_new(root, "groups", json_integer(s->groups));
+	json_object_set_new(root, "owner", json_integer(s->owner));
 	json_object_set_new(root, "mount", s->mount ? json_string(s->mount) : json_null());
 	if (s->changed)
 		json_object_set_new(root, "embedded", json_boolean(s->embedded));

@@ -15,6 +15,7 @@ struct local_store {
 	char *data;  /* absolute; owned */
 	char *mount; /* absolute, or NULL; owned */
 	uint32_t groups;
+	uint32_t owner; /* has all rights, as root has */
 	bool changed;  /* it has gained or lost nodes */
 	bool embedded; /* then: the first node's process is from before, and still has the mount */
 	uint32_t node_count;
@@ -30,8 +31,12 @@ void local_store_release(struct local_store *s);
 char *local_store_pid_path(const struct local_store *s, uint32_t id);
 char *local_store_log_path(const struct local_store *s, uint32_t id);
 char *local_store_node_dir(const struct local_store *s, uint32_t id);
+char *local_store_token_path(const struct local_store *s, uint32_t id); /* until it has joined */
 char *local_store_endpoints(const struct local_store *s);
 char *local_store_members(const struct local_store *s); /* those of them that know the cluster */
+
+/* Initialises @o for a command on the store at @endpoints, which it takes over. */
+void local_store_options(const struct local_store *s, char *endpoints, struct cli_client_options *o);
 
 bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file);
 bool local_store_is_marked(const struct local_store *s);		/* so `init` is over */

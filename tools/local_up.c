@@ -7,6 +7,7 @@
  * Signals that can be caught take back what this run has started. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -63,6 +64,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	char *dir = local_store_node_dir(s, n->id), *id = mem_must_printf("%u", n->id);
 	char *groups = mem_must_printf("%u", s->groups);
 	char *owner = mem_must_printf("%u:%u", c.uid, c.gid), *members = local_store_members(s);
+	char *token = local_store_token_path(s, n->id);
 	const char *argv[20] = {
 		"paxfs",  "node", "--id",     id,
 		"--data", dir,	  "--listen", n->address[0] ? n->address : "127.0.0.1:0"};
@@ -73,6 +75,10 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 
 	if (!useful && n->id == local_store_mounter(s))
 		s->embedded = false; /* a node that needs others cannot wait for its mount */
+	if (access(token, F_OK) == 0) {
+		argv[argc++] = "--token-file";
+		argv[argc++] = token;
+	}
 	if (s->changed) {
 		argv[argc++] = "--join";
 		argv[argc++] = members;
@@ -96,17 +102,20 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	mem_free(groups);
 	mem_free(owner);
 	mem_free(members);
+	mem_free(token);
 	return err;
 }
 
 static int start_mount(struct local_run *u, struct msg *m)
 {
 	char *endpoints = local_store_endpoints(&u->store);
-	const char *argv[] = {"paxfs", "mount", "-f", endpoints, u->store.mount, NULL, NULL, NULL};
+	char *options = mem_must_printf("store_owner=%u,keyfile=", u->store.owner);
+	const char *argv[] = {"paxfs", "mount", "-f", endpoints, u->store.mount, "-o", options, NULL};
 	int err = start(u, 0, u->mounted, argv, NULL, m);
 
 	if (err)
 		msg_wrap(m, err, "mount");
+	mem_free(options);
 	mem_free(endpoints);
 	return err;
 }
@@ -188,9 +197,10 @@ static int initialise(struct local_run *u)
 
 	if (u->store.node_count == 1 && !u->store.changed)
 		return CLI_OK;
-	cli_client_options_init(&o);
-	o.endpoints = local_store_is_marked(&u->store) ? local_store_members(&u->store)
-						       : local_store_endpoints(&u->store);
+	local_store_options(&u->store,
+			    local_store_is_marked(&u->store) ? local_store_members(&u->store)
+							     : local_store_endpoints(&u->store),
+			    &o);
 	rc = cli_run(&o, CLI_NO_CLIENT, run_init, u);
 	cli_client_options_release(&o);
 	process_catch_signals();
@@ -203,6 +213,7 @@ int local_start_nodes(struct local_run *u, struct msg *m)
 {
 	struct local_store *s = &u->store;
 	int err = local_store_save(s, m);
+	char *endpoints;
 
 	for (uint32_t i = 0; i < s->node_count && !err; i++) {
 		if (!local_store_has_lost(s, s->nodes[i].id))
@@ -210,6 +221,9 @@ int local_start_nodes(struct local_run *u, struct msg *m)
 		if (!err)
 			err = local_store_save(s, m);
 	}
+	endpoints = local_store_endpoints(s);
+	keyring_note_local(s->data, endpoints, s->owner);
+	mem_free(endpoints);
 	return err;
 }
 

@@ -12,7 +12,9 @@
 static const struct cli_command commands[] = {
 	{"local", cmd_local, "start, stop, grow or show a store on this machine"},
 	{"node", cmd_node, "run one server"},
-	{"init", cmd_init, "make running servers into a cluster"},
+	{"create", cmd_create, "make running servers into a closed cluster"},
+	{"init", cmd_init, "make running servers into a cluster that is open to all"},
+	{"access", cmd_access, "list, grant or revoke access; close an open store"},
 	{"mount", cmd_mount, "mount the file system"},
 	{"status", cmd_status, "show nodes, groups, leaders and replicas that lag"},
 	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},

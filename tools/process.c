@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -315,10 +316,21 @@ static void undo_start(pid_t pid, const char *pid_path)
 	unlink(pid_path);
 }
 
+/* A log may name files of the store. Older versions let everybody read it. */
+static int open_log(const char *path)
+{
+	int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+	struct stat st;
+
+	if (fd >= 0 && lstat(path, &st) == 0 && S_ISREG(st.st_mode))
+		(void)fchmod(fd, 0600);
+	return fd;
+}
+
 int process_start(char *const *argv, const char *log_path, const char *pid_path,
 		  uint64_t timeout_ns, char line[256], struct msg *m)
 {
-	int fds[2], err, log = open(log_path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+	int fds[2], err, log = open_log(log_path);
 	char text[256], last[MSG_SIZE - 64];
 	pid_t pid;
 

@@ -15,6 +15,7 @@
 static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layout *out, struct msg *m)
 {
 	bool have = false, fresh = false;
+	int refusal = 0;
 	struct kv_layout l;
 
 	for (uint32_t i = 0; i < a->count; i++) {
@@ -23,6 +24,8 @@ static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layou
 		if (!q->err)
 			q->err = kv_layout_decode(buf_slice(&q->reply), &l);
 		fresh |= q->err == ERR_NOT_READY;
+		if (q->err == ERR_ACCESS || q->err == ERR_UNTRUSTED)
+			refusal = q->err;
 		if (q->err)
 			continue;
 		if ((have && l.version <= out->version) ||
@@ -38,6 +41,8 @@ static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layou
 	}
 	if (have)
 		return 0;
+	if (refusal)
+		return msg_set(m, refusal, "%s", err_text(refusal));
 	if (fresh)
 		return msg_set(m, ERR_NOT_READY, "not initialised");
 	msg_set(m, 0, a->count == 1 ? "no node answers at" : "no node answers:");
@@ -136,7 +141,7 @@ int reach_ask(const struct reach_way *w, struct reach *out, struct msg *m)
 	for (unsigned round = 0; !err && !out->nodes; round++) {
 		struct asking a = asking_for(w, KV_STATUS);
 
-		a.body = slice_str(KV_STATUS_LEASES);
+		a.body = slice_str(KV_STATUS_ACCESS);
 		for (uint32_t i = 0; i < out->layout.node_count; i++)
 			asking_add(&a, out->layout.nodes[i].address);
 		err = asking_run(&a);

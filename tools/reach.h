@@ -32,7 +32,8 @@ struct reach_way { /* all borrowed */
 };
 
 /* Asks the endpoints for the layout, from a fiber. ERR_UNREACHABLE, with each endpoint's reason;
- * ERR_NOT_READY: not initialised; ERR_INTERRUPTED. @out has to be released after 0 only. */
+ * ERR_NOT_READY: not initialised; ERR_ACCESS, ERR_UNTRUSTED; ERR_INTERRUPTED.
+ * @out has to be released after 0 only. */
 int reach_layout(const struct reach_way *w, struct kv_layout *out, struct msg *m);
 /* The same, and then all nodes for their status, at the same time. 0, also when few answer. */
 int reach_ask(const struct reach_way *w, struct reach *out, struct msg *m);

@@ -133,7 +133,7 @@ int steering_ask(struct steering *s)
 		return interrupted();
 	if (cli_exit_code(err) == CLI_UNREACHABLE && cli_store_trouble(s->session) != CLI_OK)
 		return CLI_UNREACHABLE;
-	return err ? cli_error(cli_exit_code(err), "%s", m.text) : CLI_OK;
+	return err ? cli_failure(s->session, err, &m) : CLI_OK;
 }
 
 struct progress {

@@ -202,7 +202,7 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 		return shun(p, KV_TROUBLE_REFUSED);
 	kv__trust_greeted(trust, &p->who, answer);
 	p->greeted = true;
-	if (!p->presents && answer->door != KV_DOOR_CLOSED) {
+	if (!p->presents && answer->door != KV_DOOR_CLOSED && answer->role > KV_ROLE_USER) {
 		p->presents = true;
 		present(p);
 	}

@@ -9,7 +9,7 @@ set -u
 PAXFS=${PAXFS:?set by run.sh}
 PROG=${PROG:?set by run.sh}
 T=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-test.XXXXXX")
-export PAXFS_CACHE_DIR=$T/cache
+export PAXFS_CACHE_DIR=$T/cache PAXFS_KEY_DIR=$T/keys
 MNT=$T/mnt
 MNT2=$T/mnt2
 passed=0

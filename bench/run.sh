@@ -333,6 +333,8 @@ for s in "${sections[@]}"; do
 done
 need_binary
 T=$(mktemp -d "${WORK:-${TMPDIR:-/tmp}}/paxfs-bench.XXXXXX") || exit 1
+T=$(realpath "$T")
+export PAXFS_KEY_DIR=$T/keys PAXFS_CACHE_DIR=$T/cache
 trap cleanup EXIT
 trap 'exit 1' INT TERM
 mkdir -p "$OUT" || exit 1

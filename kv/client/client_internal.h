@@ -20,7 +20,7 @@
 #define NOMEM_TRIES	 4u /* of a call that has no memory for the request or its answer */
 #define FRUITLESS_TRIES	 3u /* of a call; then the members of its group may be others by now */
 #define REFUSED_TRIES	 3u
-#define REFUSED_NS	 (500 * NS_PER_MS) /* a node may lag so long behind a grant */
+#define REFUSED_NS	 (400 * NS_PER_MS) /* a node may lag so long behind a grant */
 #define MERGE_TRIES	 4u
 #define CANCEL_NS	 (2 * NS_PER_S) /* how long an interrupted write waits for its fate */
 #define SPACE_NS	 (1 * NS_PER_S) /* how long a node may take to say what room it has */

@@ -10,7 +10,7 @@
 #include "kv/wire.h"
 #include "net/net.h"
 
-#define SHUN_NS (100 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
+#define SHUN_NS (250 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
 #define AGAIN	1
 
 struct transport_peer {

@@ -14,6 +14,7 @@ name=$2
 
 ip link set lo up
 t=$(mktemp -d)
+export PAXFS_KEY_DIR=$t/keys
 trap 'umount -l "$t/mnt" 2>/dev/null; rm -rf "$t"' EXIT
 "$paxfs" local up --data "$t/data" --mount "$t/mnt" --nodes 1 --groups 2
 fill_tree "$t/mnt"

@@ -65,6 +65,7 @@ static void on_admitted(void *ctx)
 	else if (a->options.observer && !a->options.read_only)
 		msg_set(&a->notice, 0, "your key may only read: mounting read-only");
 	a->options.read_only |= a->options.observer;
+	a->options.local_locks |= a->options.observer;
 	if (a->notice.text[0])
 		log_info("%s", a->notice.text);
 }

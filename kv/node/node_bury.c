@@ -75,10 +75,11 @@ static void bury_main(struct kv_node *n, struct kv_client *c)
 {
 	struct burier *b = mem_must_alloc(sizeof(*b));
 	struct node_sessions *s = &n->sessions;
+	uint32_t era = n->gate.era; /* its connections must not outlast a close */
 
 	b->node = n;
 	b->burial.is_over = is_over;
-	while (is_in_office(n)) {
+	while (is_in_office(n) && era == n->gate.era) {
 		s->look_due = false;
 		if (env_mono_ns(n->env) < s->roster_ns + AGAIN_NS)
 			kv__bury_look_within(n, AGAIN_NS);
@@ -91,6 +92,8 @@ static void bury_main(struct kv_node *n, struct kv_client *c)
 		s->resting = false;
 	}
 	mem_free(b);
+	if (era != n->gate.era)
+		kv__tend_soon(n);
 }
 
 void kv__bury_tend(struct kv_node *n)

@@ -8,15 +8,12 @@
 
 static struct node_conn *conn_of(struct kv_node *n, uint64_t id)
 {
-	struct node_conn *conn = NULL;
-
-	HASH_FIND(hh, n->conns, &id, sizeof(id), conn);
-	return conn;
+	return kv__conn_of(n, &(struct kv_caller){.conn = id});
 }
 
 struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c)
 {
-	struct node_conn *conn = conn_of(n, c->conn);
+	struct node_conn *conn = kv__conn_of(n, c);
 
 	if (!conn || conn->identity.role == KV_ROLE_NODE)
 		return NULL;
@@ -147,7 +144,9 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	err = kv_warrant_of(&n->roster.access, conn->identity, n->group_count, command, &w);
 	if (!err)
 		err = check_terms(n, conn, q->group, &w);
-	if (err)
+	if (err == ERR_ACCESS)
+		kv__refuse(n, c, w.foreign ? KV_REFUSED_SESSION : KV_REFUSED_ROLE);
+	else if (err)
 		kv__answer(n, c, err, kv__leader_of(n, q->group), (struct slice){0});
 	else if (w.kind == KV_WARRANT_LEAVES || w.kind == KV_WARRANT_IGNORE)
 		answer_instead(n, c, &w);

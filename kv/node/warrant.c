@@ -178,8 +178,7 @@ int kv_warrant_of(const struct kv_access *a, struct kv_identity who, uint32_t gr
 		err = ERR_PROTO;
 	if (!err)
 		err = check_command(&h);
-	if (err)
-		return err;
 	*out = who.role < KV_ROLE_MOUNT ? h.warrant : (struct kv_warrant){.id = h.warrant.id};
-	return 0;
+	out->foreign = err && out->id && check_owner(&h, out->id) != 0;
+	return err;
 }

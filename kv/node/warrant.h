@@ -21,6 +21,7 @@ struct kv_warrant {
 	enum kv_warrant_kind kind;
 	uint64_t id; /* that the command concerns */
 	int status;
+	bool foreign; /* after an error: the id is not the caller's */
 };
 
 /* ERR_ACCESS; ERR_SESSION for an id from before the close that is nobody's; ERR_PROTO, ERR_TOO_BIG. */

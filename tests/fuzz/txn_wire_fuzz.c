@@ -77,6 +77,7 @@ static int command(struct slice in, struct buf *out)
 	check = tsm_request_check(in, &client, &sequence, &adds);
 	CHECK(check == 0 || check == ERR_PROTO);
 	CHECK(err == 0 || check != 0);
+	CHECK(tsm_command_outline(in, 0, &(struct tsm_outline){0}) == 0 || check != 0);
 	if (err) {
 		CHECK(!tsm_request_several(in));
 		return err;

@@ -154,6 +154,13 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
 	c->handler.on_frame(c->handler.ctx, c, f);
 }
 
+static bool is_too_much(const struct net_conn *c, struct slice next)
+{
+	if (c->is_stranger)
+		return c->frame_bytes + frame_size(next) > NET_STRANGER_BYTES;
+	return c->frame_size_max && frame_size(next) > c->frame_size_max;
+}
+
 static long take_frames(void *ctx, struct slice in, size_t *want)
 {
 	struct net_conn *c = ctx;
@@ -166,7 +173,7 @@ static long take_frames(void *ctx, struct slice in, size_t *want)
 		struct net_frame f;
 
 		n = net_frame_parse(rest, &f);
-		if (c->is_stranger && n >= 0 && c->frame_bytes + frame_size(rest) > NET_STRANGER_BYTES) {
+		if (n >= 0 && is_too_much(c, rest)) {
 			conn__refuse(c, NET_REFUSED_SIZE);
 			break;
 		}
@@ -317,6 +324,16 @@ size_t net_conn_unsent(const struct net_conn *c)
 {
 	if (c->state != CONN_OPEN)
 		return 0;
+	return stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
+}
+
+void net_conn_limit_frames(struct net_conn *c, size_t bytes)
+{
+	c->frame_size_max = bytes;
+}
+
+size_t net_conn_backlog(const struct net_conn *c)
+{
 	return stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
 }
 

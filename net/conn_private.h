@@ -35,6 +35,7 @@ struct net_conn {
 	bool has_turn; /* for a step of the handshake */
 	bool is_stranger, was_admitted;
 	size_t frame_bytes, tls_bytes; /* received; limited for a stranger */
+	size_t frame_size_max;	       /* 0: as for all */
 };
 
 static inline uint64_t conn_now(const struct net_conn *c)

@@ -7,6 +7,7 @@
 #include "kv/roster/access_rules.h"
 
 #define LINES_PER_S 2u /* in the log, for each reason */
+#define BACKLOG_BYTES 65536u /* that any connection may leave unread */
 
 struct node_conn *kv__conn_of(struct kv_node *n, const struct kv_caller *c)
 {
@@ -83,7 +84,7 @@ void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal wh
 	note_conn(n, conn, why);
 	kv_envelope_head(&b, ERR_ACCESS, 0, 0, 0);
 	part = buf_slice(&b);
-	if (is_call && buf_ok(&b))
+	if (is_call && buf_ok(&b) && kv__gate_has_room(n, conn))
 		(void)net_send(conn->net, c->leased ? KV_LEASED : c->type, NET_FLAG_REPLY, c->call, &part,
 			       1);
 	buf_release(&b);
@@ -118,13 +119,36 @@ static struct kv_identity judge(const struct kv_node *n, struct node_conn *c)
 	return (struct kv_identity){0};
 }
 
+/* Does @o belong to the same pass or user as @c, which is @id? */
+static bool is_kin(const struct node_conn *o, const struct node_conn *c, struct kv_identity id)
+{
+	return o->identity.role == id.role && o->identity.pass == id.pass &&
+	       (id.pass || net_conn_who(o->net)->uid == net_conn_who(c->net)->uid);
+}
+
+bool kv__gate_has_room(struct kv_node *n, struct node_conn *c)
+{
+	size_t unread = 0;
+
+	if (c->identity.role >= KV_ROLE_MOUNT || c->gate.ended ||
+	    net_conn_backlog(c->net) < BACKLOG_BYTES)
+		return true;
+	for (const struct node_conn *o = n->conns; o; o = o->hh.next)
+		if (is_kin(o, c, c->identity))
+			unread += net_conn_backlog(o->net);
+	if (unread < KV_UNREAD_BYTES_MAX)
+		return true;
+	note_conn(n, c, KV_REFUSED_SIZE);
+	end(n, c);
+	return false;
+}
+
 static bool is_crowded(const struct kv_node *n, const struct node_conn *c, struct kv_identity id)
 {
 	uint32_t count = 0;
 
 	for (const struct node_conn *o = n->conns; o; o = o->hh.next)
-		count += o->identity.role == id.role && o->identity.pass == id.pass &&
-			 (id.pass || net_conn_who(o->net)->uid == net_conn_who(c->net)->uid);
+		count += is_kin(o, c, id);
 	return count >= (id.role == KV_ROLE_USER ? KV_USER_CONNS_MAX : KV_READER_CONNS_MAX);
 }
 
@@ -138,6 +162,8 @@ static void admit(struct kv_node *n, struct node_conn *c, struct kv_identity id)
 		return;
 	}
 	c->identity = id;
+	if (id.role < KV_ROLE_MOUNT)
+		net_conn_limit_frames(c->net, KV_GUEST_FRAME_MAX);
 	if (!n->cfg.no_keys)
 		net_conn_admit(c->net);
 }

@@ -8,7 +8,9 @@
 #include "net/net.h"
 
 #define KV_USER_CONNS_MAX   128u	      /* of one local user, or one pass of a user */
-#define KV_READER_CONNS_MAX 512u	      /* of one pass for read-only mounts */
+#define KV_READER_CONNS_MAX 256u	      /* of one pass for read-only mounts */
+#define KV_UNREAD_BYTES_MAX (48u << 20)	      /* of answers, in all those connections together */
+#define KV_GUEST_FRAME_MAX  (COMMAND_SIZE_MAX + 65536u) /* bytes of a frame of theirs */
 #define KV_CATCH_UP_NS	    (500 * NS_PER_MS) /* after a start, passes wait so long for newer rosters */
 #define KV_HELD_BYTES_MAX   (64u * 1024u)     /* of a connection's frames meanwhile */
 
@@ -54,6 +56,7 @@ int kv__not_on_loopback(struct msg *m); /* ERR_CONDITION, with advice */
 struct net_guard *kv__gate_start(struct kv_node *n); /* gives the listener's guard */
 void kv__gate_open(struct kv_node *n, struct node_conn *c);
 bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_frame *f);
+bool kv__gate_has_room(struct kv_node *n, struct node_conn *c); /* for an answer; else it ends @c */
 void kv__gate_follow(struct kv_node *n); /* roster or keys have changed */
 void kv__gate_tell(struct kv_node *n, struct node_conn *c, struct slice roster); /* to an intro */
 void kv__gate_hear(struct node_peer *p, struct slice roster);			 /* its answer */

@@ -6,6 +6,8 @@
 
 #include "consensus/paxos.h"
 #include "fs/format.h"
+#include "kv/access/access_wire.h"
+#include "kv/access/token.h"
 #include "kv/layout.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/snapshot_wire.h"
@@ -340,7 +342,7 @@ static void rosters(void)
 	struct kv_roster_node nodes[] = {
 		{1, .address = "a"}, {2, .address = "b"}, {3, .address = "c"}, {4, .address = "d"}};
 	struct kv_roster_group g = {.epoch = 2, .members = {3, {1, 2, 3}}};
-	struct kv_roster r = {.version = 3, .replicas = 3, .balance = true, nodes, 4, &g, 1};
+	struct kv_roster r = {.version = 3, .replicas = 3, .balance = true, .nodes = nodes, 4, &g, 1};
 
 	for (unsigned op = KV_STEER_JOIN; op <= KV_STEER_REPLICAS; op++) {
 		struct kv_steer q = {op,	  .node = 3,
@@ -358,6 +360,45 @@ static void rosters(void)
 		add_reports(&b, 3, q.members);
 		seed("kv_roster", -1, &b);
 	}
+}
+
+static void add_item(struct buf *b, struct buf *item)
+{
+	fuzz_put_item(b, buf_slice(item));
+	buf_release(item);
+}
+
+static void passes(void)
+{
+	static const enum kv_access_op ops[] = {KV_ACCESS_CLOSE, KV_ACCESS_REVOKE, KV_ACCESS_GRANT};
+	struct kv_pass all[] = {{2, .role = KV_ROLE_ADMIN, .key = {{1}}, .name = "a"},
+				{2, .role = KV_ROLE_USER, .token = {{2}}, .name = "b"}};
+	struct kv_access with = {.cluster = {{9}}, .passes = all, 2, &(struct kv_adopted){7, 0}, 1};
+	struct buf b = BUF_INIT, item = BUF_INIT;
+
+	for (unsigned i = 0; i < 3; i++) {
+		kv_access_request_encode(&item, &(struct kv_access_request){ops[i], with});
+		add_item(&b, &item);
+		fuzz_put_item(&b, slice_str("\2\3"));
+	}
+	kv_who_encode(&item, &(struct kv_who){.pass = all[1]});
+	add_item(&b, &item);
+	kv_visitor_encode(&item, &(struct kv_visitor){.address = "a", .present.name = "b"});
+	add_item(&b, &item);
+	seed("kv_access", -1, &b);
+}
+
+static void keys(void)
+{
+	struct net_secret secret = {{1}};
+	struct kv_keyfile k = {&secret, net_secret_public(&secret), "a:1", &secret, {{1}}};
+	struct kv_token t = {k.cluster, &secret, "a:1"};
+	char text[KV_KEYFILE_SIZE];
+	struct buf b = BUF_INIT;
+
+	fuzz_put_item(&b, slice_of(text, kv_keyfile_format(&k, text)));
+	fuzz_put_item(&b, slice_of(text, kv_token_format(&t, text)));
+	seed("kv_access", -1, &b);
 }
 
 int main(int argc, char **argv)
@@ -379,5 +420,7 @@ int main(int argc, char **argv)
 	files();
 	leases();
 	rosters();
+	passes();
+	keys();
 	return 0;
 }

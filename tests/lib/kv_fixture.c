@@ -13,6 +13,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/access/token.h"
+#include "kv/roster/access_call.h"
 #include "tests/lib/check.h"
 
 #ifdef __SANITIZE_ADDRESS__
@@ -92,15 +94,17 @@ static const char *word(const char *s)
 static _Noreturn void child_process(const struct kv_node_config *cfg, int pipe_fd,
 				    const char *log_path)
 {
-	char text[2048];
+	char text[2 * KV_TOKEN_SIZE], token[KV_TOKEN_SIZE] = "-";
 
+	if (cfg->token)
+		kv_token_format(cfg->token, token);
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
-	snprintf(text, sizeof(text), "%u %s %s %s %s %s %llu %llu %d %llu %llu %u %llu", cfg->id,
+	snprintf(text, sizeof(text), "%u %s %s %s %s %s %llu %llu %d %llu %llu %u %llu %u %s", cfg->id,
 		 log_path, cfg->listen, word(cfg->advertise), cfg->dir, word(cfg->join),
 		 (unsigned long long)cfg->memory_bytes, (unsigned long long)cfg->log_bytes,
 		 cfg->leases, (unsigned long long)cfg->flush_bytes,
 		 (unsigned long long)cfg->retain_bytes, cfg->segment_bytes,
-		 (unsigned long long)cfg->dead_after_ns);
+		 (unsigned long long)cfg->dead_after_ns, cfg->has_owner ? cfg->owner : KV_NO_UID, token);
 	if (setenv(CHILD_VARIABLE, text, 1) != 0 || dup2(pipe_fd, CHILD_FD) != CHILD_FD ||
 	    fcntl(CHILD_FD, F_SETFD, 0) != 0 || close_range(CHILD_FD + 1, ~0u, 0) != 0)
 		_exit(3);
@@ -121,15 +125,19 @@ __attribute__((constructor)) static void run_as_child(void)
 	struct kv_node_config cfg;
 	char listen[256], advertise[256], dir[256], join[512], log_path[256], tag[32];
 	unsigned long long memory, log, flush, retain;
+	struct kv_token token = {0};
 	int leases;
 
 	if (!text)
 		return;
 	kv_node_config_default(&cfg);
-	if (sscanf(text, "%u %255s %255s %255s %255s %511s %llu %llu %d %llu %llu %u %llu", &cfg.id,
+	if (sscanf(text, "%u %255s %255s %255s %255s %511s %llu %llu %d %llu %llu %u %llu %u", &cfg.id,
 		   log_path, listen, advertise, dir, join, &memory, &log, &leases, &flush, &retain,
-		   &cfg.segment_bytes, &dead_after) != 13)
+		   &cfg.segment_bytes, &dead_after, &cfg.owner) != 14)
 		_exit(3);
+	cfg.has_owner = cfg.owner != KV_NO_UID;
+	if (kv_token_parse(slice_str(strrchr(text, ' ')), &token) == 0)
+		cfg.token = &token;
 	cfg.dead_after_ns = dead_after;
 	cfg.listen = listen;
 	cfg.advertise = unword(advertise);
@@ -275,6 +283,8 @@ void kvf_copy(const char *from, const char *to)
 
 void kvf_open(struct kvf *f, unsigned nodes, const struct kv_node_config *cfg)
 {
+	struct net_secret *key = net_secret_random();
+
 	memset(f, 0, sizeof(*f));
 	snprintf(f->root, sizeof(f->root), "/tmp/paxfs-kv-XXXXXX");
 	if (!mkdtemp(f->root) || nodes > KVF_NODES_MAX)
@@ -292,6 +302,11 @@ void kvf_open(struct kvf *f, unsigned nodes, const struct kv_node_config *cfg)
 	kvf_start_all(f);
 	if (loop_new(&f->loop, NULL) != 0 || kv_transport_net_new(f->loop, &f->transport) != 0)
 		abort();
+	f->cluster = net_secret_random();
+	f->guard.badge = net_badge_new(key, f->cluster);
+	net_secret_free(key);
+	if (!f->cfg.has_owner)
+		kv_transport_net_guard(f->transport, &f->guard);
 }
 
 static void show_logs(struct kvf *f)
@@ -311,6 +326,8 @@ void kvf_close(struct kvf *f)
 	kvf_kill_all(f);
 	kv_transport_net_free(f->transport);
 	loop_free(f->loop);
+	net_badge_free((struct net_badge *)f->guard.badge);
+	net_secret_free(f->cluster);
 	if (f->has_layout)
 		kv_layout_release(&f->layout);
 	if (check_failures() > shown) {
@@ -396,6 +413,14 @@ static int call_leader(struct kvf *f, uint32_t group, uint8_t type, struct slice
 	}
 }
 
+int kvf_enrol(struct kvf *f, uint32_t id)
+{
+	const struct kv_steer_route route = {f->transport, loop_env(f->loop), "",
+					     now_ns(f) + KVF_DEADLINE_NS};
+
+	return kv_enrol_call(&route, f->nodes[id].address, f->cluster, &(struct net_public){0}, NULL);
+}
+
 int kvf_init(struct kvf *f, uint32_t groups, uint32_t replicas)
 {
 	static const uint8_t cluster[KV_CLUSTER_ID_SIZE] = "kv-fixture";
@@ -412,6 +437,8 @@ int kvf_init(struct kvf *f, uint32_t groups, uint32_t replicas)
 	f->has_layout = err == 0;
 	if (!err)
 		kv_layout_encode(&body, &f->layout);
+	for (uint32_t id = 1; !err && !f->stays_open && id <= f->count; id++)
+		err = kvf_enrol(f, id);
 	for (uint32_t id = 1; !err && id <= f->count; id++)
 		err = kvf_call(f, id, KV_INIT, buf_slice(&body), KVF_DEADLINE_NS, NULL, NULL);
 	buf_release(&body);

@@ -13,6 +13,7 @@
 #include "kv/kv.h"
 #include "kv/node/node.h"
 #include "kv/wire.h"
+#include "net/guard.h"
 #include "net/net.h"
 #include "txn/tsm.h"
 
@@ -33,6 +34,9 @@ struct kvf {
 	struct kv_node_config cfg;
 	struct loop *loop;
 	struct kv_transport *transport;
+	struct net_guard guard;	    /* of `transport`: it shows a key that `cluster` has signed */
+	struct net_secret *cluster; /* kvf_init closes the nodes with it, */
+	bool stays_open;	    /* unless the test has set this */
 	struct kv_layout layout; /* after kvf_init */
 	bool has_layout;
 	uint64_t client, sequence;
@@ -61,6 +65,7 @@ void kvf_copy(const char *from, const char *to); /* cp -r */
 int kvf_call(struct kvf *f, uint32_t id, uint8_t type, struct slice body, uint64_t timeout_ns,
 	     struct buf *reply, uint32_t *leader);
 
+int kvf_enrol(struct kvf *f, uint32_t id);
 int kvf_init(struct kvf *f, uint32_t groups, uint32_t replicas); /* KV_INIT to all; the first error */
 int kvf_open_client(struct kvf *f);				  /* KV_OPEN; sets f->client */
 

@@ -13,6 +13,7 @@ static struct kvf f;
 static void setup(void)
 {
 	kvf_open(&f, 3, NULL);
+	f.stays_open = true;
 }
 
 static void teardown(void)

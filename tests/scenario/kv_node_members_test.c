@@ -272,6 +272,7 @@ static void tell(unsigned nodes, void (*story)(struct kvf *k))
 	if (story == dead_story)
 		cfg.dead_after_ns = NS_PER_S;
 	kvf_open(&f, nodes, &cfg);
+	f.stays_open = true;
 	kvf_run(&f, story);
 	kvf_close(&f);
 }

@@ -332,11 +332,6 @@ void net_conn_limit_frames(struct net_conn *c, size_t bytes)
 	c->frame_size_max = bytes;
 }
 
-size_t net_conn_backlog(const struct net_conn *c)
-{
-	return stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
-}
-
 int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n)
 {

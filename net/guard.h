@@ -59,7 +59,6 @@ const struct net_who *net_conn_who(const struct net_conn *c); /* lives as long a
 /* Of a listener with a guard: lifts the limits for strangers on bytes, time and number. */
 void net_conn_admit(struct net_conn *c);
 void net_conn_limit_frames(struct net_conn *c, size_t bytes); /* a larger one: NET_REFUSED_SIZE */
-size_t net_conn_backlog(const struct net_conn *c);	      /* bytes that wait to be sent */
 
 /* From now on, buffers that held bytes of @c are wiped after use, also the one of the present frame. */
 void net_conn_carries_secrets(struct net_conn *c);

@@ -11,7 +11,8 @@ JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
 PARTS=${PARTS:-sim seeds fuzz mutants nemesis failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
-seeded=(unit/check_elle unit/check_sums unit/check_wgl scenario/consensus_random scenario/txn_bank)
+seeded=(unit/check_elle unit/check_sums unit/check_wgl scenario/consensus_random scenario/txn_bank
+	scenario/kv_node_door)
 
 mkdir -p "$BUILD"
 parts_begin "$BUILD/hunt-results.txt"
@@ -20,7 +21,7 @@ part build "${make_part[@]}" all helpers || { parts_end || exit 1; }
 for name in $PARTS; do
 	case $name in
 	sim) part sim "${make_part[@]}" sim-fresh || true ;;
-	seeds) part seeds env FRESH=1 "${make_part[@]}" test-unit \
+	seeds) part seeds env FRESH=1 PAXFS_ALL_FRAMES=1 "${make_part[@]}" test-unit \
 		TEST_BIN="$(printf "$BUILD/tests/%s_test " "${seeded[@]}")" || true ;;
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;

@@ -79,7 +79,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 		  struct msg *m);
 const char *kv_node_address(const struct kv_node *n);
 uint32_t kv_node_id(const struct kv_node *n); /* 0: it has not joined yet */
-/* For clients on the node's loop: they act as this node. It follows the door, and lives as long as @n. */
+/* For clients on the node's loop, which act as it. It follows the door, and lives as long as @n. */
 struct net_guard *kv_node_guard(struct kv_node *n);
 
 /* Clean stop: hands leaderships over (at most @hand_over_ns), flushes, closes. @done is called on

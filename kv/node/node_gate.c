@@ -85,8 +85,8 @@ void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal wh
 	kv_envelope_head(&b, ERR_ACCESS, 0, 0, 0);
 	part = buf_slice(&b);
 	if (is_call && buf_ok(&b) && kv__gate_has_room(n, conn))
-		(void)net_send(conn->net, c->leased ? KV_LEASED : c->type, NET_FLAG_REPLY, c->call, &part,
-			       1);
+		(void)net_send(conn->net, c->leased ? KV_LEASED : c->type, NET_FLAG_REPLY, c->call,
+			       &part, 1);
 	buf_release(&b);
 	if (is_call ? conn->identity.role == KV_ROLE_NONE : !conn->gate.forgotten)
 		end(n, conn);
@@ -131,11 +131,11 @@ bool kv__gate_has_room(struct kv_node *n, struct node_conn *c)
 	size_t unread = 0;
 
 	if (c->identity.role >= KV_ROLE_MOUNT || c->gate.ended ||
-	    net_conn_backlog(c->net) < BACKLOG_BYTES)
+	    net_conn_unsent(c->net) < BACKLOG_BYTES)
 		return true;
 	for (const struct node_conn *o = n->conns; o; o = o->hh.next)
 		if (is_kin(o, c, c->identity))
-			unread += net_conn_backlog(o->net);
+			unread += net_conn_unsent(o->net);
 	if (unread < KV_UNREAD_BYTES_MAX)
 		return true;
 	note_conn(n, c, KV_REFUSED_SIZE);

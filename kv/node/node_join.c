@@ -191,8 +191,8 @@ static void explain_door(const struct kv_node *n, struct msg *m)
 {
 	if (n->gate.stance.door == KV_DOOR_CLOSED && n->gate.keys.cluster_secret)
 		msg_set(m, 0,
-			"the cluster has forgotten node %u, or revoked its key: stop it, or empty %s and "
-			"join with a new token", n->cfg.id, n->dir.path);
+			"the cluster has forgotten node %u, or revoked its key: stop it, or empty %s "
+			"and join with a new token", n->cfg.id, n->dir.path);
 	else
 		msg_set(m, 0,
 			"the store is closed, or another user's: give --token-file with a node's token "

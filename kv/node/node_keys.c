@@ -150,7 +150,7 @@ static int load_keys(struct kv_node *n, struct msg *m)
 	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err))
 		return msg_set(m, ERR_IDENTITY,
 			       "the store is closed, and %s/" KEY " does not hold its key: restore that "
-			       "file, or give --token-file with a node's token from `paxfs access grant`",
+			       "file, or give --token-file with a token from `paxfs access grant`",
 			       n->dir.path);
 	if (err)
 		g->keys = (struct kv_keyfile){.key = net_secret_random()};
@@ -217,7 +217,7 @@ int kv__keys_load(struct kv_node *n, const char *listen, struct msg *m)
 int kv__not_on_loopback(struct msg *m)
 {
 	return msg_set(m, ERR_CONDITION,
-		       "the nodes of a local store listen on loopback only: use --listen 127.0.0.1:PORT, "
+		       "nodes of a local store listen on loopback only: use --listen 127.0.0.1:PORT, "
 		       "or first run `paxfs access close`");
 }
 

@@ -31,7 +31,7 @@ int kv_secret_call(const struct kv_steer_route *route, const char *address, stru
 /* ---- to the steward, as kv_steer_call() ---- */
 
 /* Gives the roster that has the change; the caller releases it. ERR_EXISTS (name or key), ERR_INVAL,
- * ERR_NOT_FOUND (number), ERR_NOSPACE, ERR_CONDITION (the store is not closed; the caller's own pass). */
+ * ERR_NOT_FOUND (number), ERR_NOSPACE, ERR_CONDITION (an unclosed store; the caller's own pass). */
 int kv_access_call(const struct kv_steer_route *route, const struct kv_access_request *q,
 		   struct kv_roster *out, struct msg *m);
 

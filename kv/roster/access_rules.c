@@ -6,7 +6,8 @@
 static bool is_node_key(const struct kv_roster *r, const struct net_public *key, bool gone)
 {
 	for (uint32_t i = 0; i < r->node_count; i++)
-		if ((r->nodes[i].state == KV_NODE_GONE) == gone && net_public_same(&r->nodes[i].key, key))
+		if ((r->nodes[i].state == KV_NODE_GONE) == gone &&
+		    net_public_same(&r->nodes[i].key, key))
 			return true;
 	return false;
 }

@@ -306,7 +306,8 @@ static struct buf record(struct kvf *f)
 	(void)admit(&g, KV_ROLE_ADMIN);
 	route = guest_route(&g, 1);
 	for (int type = 255; type >= 15; type--)
-		CHECK_ERR(g.transport->call(g.transport, address, type, NULL, 0, route.deadline_ns, &reply),
+		CHECK_ERR(g.transport->call(g.transport, address, type, NULL, 0, route.deadline_ns,
+					    &reply),
 			  type == 15 ? ERR_CLOSED : 0);
 	guest_close(&g);
 	pthread_join(thread, NULL);

@@ -87,7 +87,8 @@ static int apply(const struct kv_access_request *q)
 
 static int change(enum kv_access_op op, struct kv_pass p)
 {
-	return apply(&(struct kv_access_request){op, {.cluster = CLUSTER, .passes = &p, .pass_count = 1}});
+	return apply(&(struct kv_access_request){
+		op, {.cluster = CLUSTER, .passes = &p, .pass_count = 1}});
 }
 
 static void setup(void)

@@ -3,7 +3,7 @@
  * operation unless its comment says otherwise. Errors are base/err.h codes.
  *
  * Permissions are the kernel's business (default_permissions) except where only the transaction can
- * check (sticky directories are the kernel's too); kv-style path calls act as the credentials given.
+ * check (sticky directories are the kernel's too); path calls check none, but see file_call.h.
  */
 #ifndef PAXFS_FS_FS_H
 #define PAXFS_FS_FS_H

@@ -56,6 +56,7 @@ struct serve {
 	uint64_t used_ns; /* when the last of them ended */
 
 	enum serve_store_state state;
+	uint64_t state_ns;    /* since when */
 	struct fiber *keeper; /* opens and closes what follows */
 	struct kv_client *client;
 	struct fs *fs;

@@ -5,6 +5,7 @@
 
 #define IDLE_NS	   (10 * NS_PER_S)
 #define OPEN_NS	   (5 * NS_PER_S)
+#define CLOSE_NS   (5 * NS_PER_S)	/* for deleting old data; new calls are refused meanwhile */
 #define REQUEST_NS SERVE_CALL_NS_MAX /* calls have their own deadlines */
 
 static uint32_t cluster_number(const struct serve *s)
@@ -17,6 +18,7 @@ static void enter(struct serve *s, enum serve_store_state state)
 	struct serve_seat *seat;
 
 	s->state = state;
+	s->state_ns = env_mono_ns(s->env);
 	LIST_FOREACH(seat, &s->seats, link)
 		if (seat->fiber)
 			fiber_wake(seat->fiber);
@@ -85,10 +87,11 @@ void serve__store_tick(struct serve *s)
 	bool idle = s->running == 0 && now - s->used_ns >= IDLE_NS;
 
 	if (s->state == STORE_OPEN && (idle || s->stop_ns || cluster_number(s) != s->cluster_number))
-		s->state = STORE_CLOSING;
+		enter(s, STORE_CLOSING);
 	if (!s->keeper || s->running > 0)
 		return;
-	if (s->stop_ns && now - s->stop_ns >= 2 * SERVE_STOP_NS)
+	if ((s->stop_ns && now - s->stop_ns >= 2 * SERVE_STOP_NS) ||
+	    (s->state == STORE_CLOSING && now >= s->state_ns + CLOSE_NS))
 		fiber_interrupt(s->keeper);
 	else if (s->state == STORE_CLOSING)
 		fiber_wake(s->keeper);

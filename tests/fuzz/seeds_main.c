@@ -14,6 +14,7 @@
 #include "kv/roster/steer.h"
 #include "kv/wire.h"
 #include "net/net.h"
+#include "serve/serve_wire.h"
 #include "tests/fuzz/fuzz_txn.h"
 #include "tests/lib/lease_text.h"
 #include "tests/lib/txn_hand.h"
@@ -337,6 +338,21 @@ static void add_reports(struct buf *b, uint64_t epoch, struct kv_members members
 	}
 }
 
+static void file_calls(void)
+{
+	struct fs_kv_item items[] = {{.path = slice_str("a/b")}, {.path = slice_str("c")}};
+	struct serve_request q = {.user = {.groups = (uint32_t[]){7}, .group_count = 1}};
+	struct buf b = BUF_INIT;
+
+	for (enum fs_verb v = FS_WATCH; v <= FS_SWAP; v++) {
+		q.call = (struct fs_call){.verb = v, .items = items, .count = v == FS_SWAP ? 2 : 1};
+		serve_request_encode(&b, &q);
+		seed("file_call", -1, &b);
+	}
+	serve_reply_encode(&b, 0, &(struct fs_answer){.ino = 1});
+	seed("file_call", -1, &b);
+}
+
 static void rosters(void)
 {
 	struct kv_roster_node nodes[] = {
@@ -416,6 +432,7 @@ int main(int argc, char **argv)
 	transactions();
 	replies();
 	records();
+	file_calls();
 	texts();
 	files();
 	leases();

@@ -92,6 +92,7 @@ const char *long_name(size_t len)
 
 void become(uid_t uid, gid_t gid)
 {
+	probe_set_up();
 	DOES(setgroups(0, NULL));
 	DOES(setresgid(gid, gid, gid));
 	DOES(setresuid(uid, uid, uid));

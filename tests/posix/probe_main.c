@@ -1,6 +1,6 @@
-/* posix_probe [-l] [-o SUITE[/CASE]] DIR [SAME_DIR_ON_ANOTHER_MOUNT]: the POSIX suite (README.md). -l:
- * leave out what only paxfs promises, as on a local disk. Prints what fails, and
- * `N passed, N failed`. */
+/* posix_probe [-ls] [-o SUITE[/CASE]] DIR [SAME_DIR_ON_ANOTHER_MOUNT]: the POSIX suite (README.md). -l:
+ * leave out what only paxfs promises, as on a local disk. -s: end each case at its become().
+ * Prints what fails, and `N passed, N failed`. */
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -28,6 +28,13 @@ static const struct probe_suite *const suites[] = {
 
 char probe_there[PATH_MAX];
 static unsigned failures;
+static bool set_up_only;
+
+void probe_set_up(void)
+{
+	if (set_up_only)
+		exit(failures ? 1 : 0);
+}
 
 void probe_check(bool ok, const char *path, int line, const char *what)
 {
@@ -124,16 +131,18 @@ int main(int argc, char **argv)
 	bool elsewhere = false;
 	int opt;
 
-	while ((opt = getopt(argc, argv, "lo:")) != -1) {
+	while ((opt = getopt(argc, argv, "lso:")) != -1) {
 		if (opt == 'l')
 			elsewhere = true;
+		else if (opt == 's')
+			set_up_only = true;
 		else if (opt == 'o')
 			only = optarg;
 		else
 			return 2;
 	}
 	if (optind >= argc) {
-		fprintf(stderr, "usage: posix_probe [-l] [-o SUITE[/CASE]] DIR [SAME_DIR]\n");
+		fprintf(stderr, "usage: posix_probe [-ls] [-o SUITE[/CASE]] DIR [SAME_DIR]\n");
 		return 2;
 	}
 	a = argv[optind];

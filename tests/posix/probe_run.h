@@ -4,4 +4,6 @@
 
 extern char probe_there[]; /* the case's directory as seen through the checking mount */
 
+void probe_set_up(void); /* the case is about to become a user */
+
 #endif

@@ -248,7 +248,7 @@ static void run_race(struct fsx_mount *m)
 	int err;
 
 	begin(m);
-	file("p/a/b/f", "old");
+	file("p/a/b/f", "public"); /* as long as "secret": no condition on the size helps */
 	file("p/g", "");
 	file("q/a/f", "");
 	own("q/a", 0, 0, 0700);

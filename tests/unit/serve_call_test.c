@@ -61,7 +61,8 @@ static int node_call(struct kv_transport *t, const char *address, uint8_t type,
 		fill_file(2);
 	CHECK(serve_request_decode(parts[0], &room, &q) == 0);
 	if (fate != 'b')
-		serve_reply_encode(&body, q.behind ? 0 : fs_call_run_as(store, &q.user, &q.call, &a), &a);
+		serve_reply_encode(&body, q.behind ? 0 : fs_call_run_as(store, &q.user, &q.call, &a),
+				   &a);
 	kv_envelope_encode(reply, fate == 'b' ? ERR_BUSY : 0, 0, 0, buf_slice(&body));
 	buf_release(&body);
 	fs_answer_release(&a);

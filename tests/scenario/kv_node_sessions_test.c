@@ -183,13 +183,15 @@ static void ids_have_owners(void)
 static void readers_are_bounded(void)
 {
 	struct kv_client *more[KV_READER_SESSIONS_MAX];
-	uint64_t first, last;
+	uint64_t first, last, begin = now_ns();
 
 	CHECK_OK(request(READER, id_of(READER), false));
 	CHECK_INT_EQ(request(READER, id_of(READER), true), ERR_ACCESS);
 	CHECK_INT_EQ(request(READER, kv_id_make(1000, READER + 1), false), ERR_SESSION);
 	for (unsigned i = 0; i < KV_READER_SESSIONS_MAX; i++)
 		more[i] = open_client(READER);
+	kv_client_close(open_client(READER));
+	CHECK_TRUE(now_ns() - begin >= 500 * NS_PER_MS); /* it had to wait for its turn */
 	first = more[0]->id;
 	last = more[KV_READER_SESSIONS_MAX - 1]->id;
 	CHECK_TRUE(kvf_wait(&f, is_gone, &last));

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "kv/session.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
 
@@ -272,6 +273,21 @@ static void a_store_without_writes_buries_nobody(void)
 	kcf_run(&k, full_story);
 }
 
+static void ceiling_story(struct kcf *f)
+{
+	put_session(f, kv_id_make(5000, 3), 1);
+	kcf_client(f, false);
+	for (uint64_t count = 100; count <= 164; count++)
+		(void)kv_client_bury(f->client, &(struct kv_burial){.floor_max = kv_id_make(count, 0)});
+	CHECK_U64_EQ(kcf_count(f, KV_ADMIN), 6);
+	CHECK_U64_EQ(kcf_nth(f, KV_ADMIN, kcf_count(f, KV_ADMIN))->client, kv_id_make(164, 0));
+}
+
+static void a_made_up_id_does_not_lift_the_floor(void)
+{
+	kcf_run(&k, ceiling_story);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -282,6 +298,7 @@ static const struct check_test tests[] = {
 	T(a_short_patience_bears_an_outage),
 	T(at_level_2_clients_leave_it_to_the_nodes),
 	T(a_store_without_writes_buries_nobody),
+	T(a_made_up_id_does_not_lift_the_floor),
 	T(the_floor_follows_the_lowest_session),
 };
 

@@ -129,13 +129,11 @@ static void plan_passes(struct closing *c)
 
 		if (!needs_pass(c, v) || is_left_out(c, &v->present.key))
 			continue;
-		if (!p) {
+		if (!p) { /* even with -o ro, a running mount writes holds and locks */
 			p = passes_add(&c->with,
-				       &(struct kv_pass){.role = KV_ROLE_READER, .key = v->present.key});
+				       &(struct kv_pass){.role = KV_ROLE_MOUNT, .key = v->present.key});
 			name_of(&v->present, p->name);
 		}
-		if (!v->present.read_only)
-			p->role = KV_ROLE_MOUNT;
 	}
 }
 

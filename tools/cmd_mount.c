@@ -80,7 +80,7 @@ static int open_keyring(struct mount_args *a, const char *endpoints, struct msg 
 		return err;
 	if (a->options.store_owner != KV_NO_UID)
 		keyring_trust_user(a->keyring, a->options.store_owner);
-	keyring_for_mount(a->keyring, a->options.read_only);
+	keyring_for_mount(a->keyring);
 	return 0;
 }
 

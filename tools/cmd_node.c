@@ -139,7 +139,7 @@ static void *mount_main(void *arg)
 	if (!err)
 		err = keyring_aim(r->keyring, r->endpoint, r->endpoint, &m);
 	if (!err) {
-		keyring_for_mount(r->keyring, r->mount_options.read_only);
+		keyring_for_mount(r->keyring);
 		cfg.trust = &r->keyring->trust;
 		err = mount_run(&cfg, false, on_mounted, r, &m);
 	}

@@ -158,7 +158,7 @@ void keyring_own_name(char out[KV_ACCESS_NAME_SIZE])
 		snprintf(out, KV_ACCESS_NAME_SIZE, "user%u", geteuid());
 }
 
-void keyring_for_mount(struct keyring *k, bool read_only)
+void keyring_for_mount(struct keyring *k)
 {
 	struct kv_present *p = &k->trust.present;
 	struct msg m = {""};
@@ -168,7 +168,6 @@ void keyring_for_mount(struct keyring *k, bool read_only)
 		p->key = net_secret_public(k->file.key);
 		k->trust.has_key = true;
 	}
-	p->read_only = read_only;
 	keyring_own_name(p->name);
 	k->logs = true;
 }

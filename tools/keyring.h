@@ -41,7 +41,7 @@ void keyring_trust_user(struct keyring *k, uint32_t runner); /* the store is loc
 
 int keyring_key(struct keyring *k, struct net_public *out, struct msg *m); /* makes it if need be */
 void keyring_own_name(char out[KV_ACCESS_NAME_SIZE]);			   /* "user@host" */
-void keyring_for_mount(struct keyring *k, bool read_only); /* presents a key, stored or not */
+void keyring_for_mount(struct keyring *k); /* presents a key, stored or not */
 
 /* From now on the transport trusts @cluster alone. ERR_EXISTS: its addresses are another's. */
 int keyring_expect(struct keyring *k, const struct net_public *cluster, struct msg *m);

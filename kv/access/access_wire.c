@@ -58,7 +58,6 @@ void kv_present_encode(struct buf *out, const struct kv_present *p)
 {
 	kv_public_encode(out, &p->key);
 	enc_u64(out, p->client);
-	enc_bool(out, p->read_only);
 	enc_str(out, p->name);
 }
 
@@ -67,7 +66,6 @@ static void decode_present(struct dec *d, struct kv_present *p)
 	*p = (struct kv_present){0};
 	kv_public_decode(d, &p->key);
 	p->client = dec_u64(d);
-	p->read_only = dec_bool(d);
 	dec_text(d, p->name, sizeof(p->name));
 	check_name(d, p->name);
 }

@@ -25,7 +25,6 @@ int kv_who_decode(struct slice in, struct kv_who *out); /* ERR_PROTO */
 struct kv_present { /* KV_PRESENT -> no body. The node keeps the last one of each connection. */
 	struct net_public key;
 	uint64_t client; /* its session; or 0 */
-	bool read_only;
 	char name[KV_ACCESS_NAME_SIZE]; /* for its pass: kv_access_name_ok(), or "" */
 };
 void kv_present_encode(struct buf *out, const struct kv_present *p);

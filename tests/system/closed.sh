@@ -158,6 +158,8 @@ test_a_new_cluster_at_pinned_addresses() {
 test_close_under_load() {
 	exits 0 'open to everybody' on web px mount "$EP" "$MNT" --log "$T/data/mount.log"
 	on guest px mount "$EP" "$MNT2"
+	mkdir "$T/mnt3"
+	on viewer px mount "$EP" "$T/mnt3" -o ro
 	node_kill 3
 	cp -a "$T/data/n3" "$T/data/n8"
 	exits 1 'needs all nodes' px access close --yes
@@ -179,6 +181,8 @@ test_close_under_load() {
 	echo held >&7
 	exec 7>&-
 	flock -w 20 "$MNT2/lock" true
+	flock -w 20 "$T/mnt3/lock" true
+	umount "$T/mnt3"
 	writer_stop "$MNT2/acked"
 	note "$(wc -l <"$T/acks") files, longest $PAUSE_MS ms"
 	sessions | jq -e "contains($before)"

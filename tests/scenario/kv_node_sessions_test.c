@@ -241,6 +241,7 @@ static void story(struct kvf *k)
 static void sessions_belong_to_passes(void)
 {
 	kvf_open(&f, 3, NULL);
+	f.stays_open = true;
 	kvf_run(&f, story);
 	kvf_close(&f);
 }

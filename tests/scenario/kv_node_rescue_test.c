@@ -5,7 +5,7 @@
 #include "consensus/paxos.h"
 #include "kv/roster/rescue.h"
 #include "tests/lib/check.h"
-#include "tests/lib/kv_fixture.h"
+#include "tests/lib/kv_guest.h"
 
 static struct kvf f;
 
@@ -165,9 +165,54 @@ static void two_survivors_meet_again(void)
 	kvf_close(&f);
 }
 
+static bool all_keys_are_listed(struct kvf *k, void *ctx)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_roster r = {0};
+	struct kv_papers papers;
+	bool all = kvf_call(k, 1, KV_PAPERS, (struct slice){0}, KVF_DEADLINE_NS, &reply, NULL) == 0 &&
+		   kv_papers_decode(buf_slice(&reply), &papers) == 0 &&
+		   kv_roster_decode(papers.roster, &r) == 0;
+
+	(void)ctx;
+	for (uint32_t i = 0; i < r.node_count; i++)
+		all &= net_public_is_set(&r.nodes[i].key);
+	kv_roster_release(&r);
+	buf_release(&reply);
+	return all;
+}
+
+static void closed_story(struct kvf *k)
+{
+	struct kv_rescue *r;
+	struct guest dead;
+
+	kv_transport_net_fail_fast(k->transport);
+	CHECK_OK(kvf_create(k, 3));
+	CHECK_TRUE(kvf_wait(k, all_keys_are_listed, NULL));
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	r = gathered();
+	CHECK_OK(kv_rescue_finish(r, NULL));
+	guest_open_node(&dead, k, 2);
+	CHECK_ERR(guest_role(&dead, 1), ERR_ACCESS);
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_TRUE(kvf_wait_logged(k, 2, "a rescue has given this node up"));
+	guest_close(&dead);
+	kv_rescue_free(r);
+}
+
+static void the_dead_are_refused_but_told(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, closed_story);
+	kvf_close(&f);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(only_the_last_run_counts),
 	CHECK_TEST(two_survivors_meet_again),
+	CHECK_TEST(the_dead_are_refused_but_told),
 };
 
 CHECK_MAIN(tests)

@@ -49,7 +49,7 @@ _paxfs_value() {
 	mount:-o | mount:--options | node:--mount-options) _paxfs_mount_options ;;
 	*:-o | *:--output) _paxfs_words 'text json' ;;
 	*:--data | *:--mount | local:-d | local:-m | node:-d) _paxfs_files -d ;;
-	*:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
+	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \

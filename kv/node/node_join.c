@@ -23,6 +23,7 @@
 #define UNPOLLED_NS    (5 * NS_PER_S)
 #define BACKOFF_NS_MIN (100 * NS_PER_MS)
 #define BACKOFF_NS_MAX (2 * NS_PER_S)
+#define QUIET_REFUSALS 3u /* `create` closes the nodes one after the other */
 
 struct join {
 	struct kv_transport transport; /* one connection at a time */
@@ -30,7 +31,8 @@ struct join {
 	struct kv_node *node;
 	bool is_stranger; /* a cluster answers that does not wait for this node's init */
 	bool is_local;	  /* a node of a local store has answered */
-	bool was_refused; /* by a door */
+	bool was_refused; /* by a door, in this round */
+	unsigned refusals; /* such rounds in a row */
 	bool has_secret;  /* the present call */
 	uint32_t era;	  /* of the gate, when all this was heard */
 	struct msg logged;
@@ -348,7 +350,8 @@ static void work(struct join *j)
 	n->has_met = true;
 	if (has_work(n) && (n->has_layout || !n->cfg.id || j->is_stranger))
 		register_self(j);
-	if (j->was_refused && has_work(n)) {
+	j->refusals = j->was_refused ? j->refusals + 1 : 0;
+	if (j->refusals > (n->has_layout ? 0 : QUIET_REFUSALS) && has_work(n)) {
 		explain_door(n, &m);
 		complain(j, &m);
 	}

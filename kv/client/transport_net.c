@@ -131,6 +131,8 @@ static int connect_peer(struct transport_peer *p)
 		.ctx = p, .on_open = on_open, .on_frame = on_frame, .guard = t->guard};
 	int err;
 
+	if (t->guard && t->guard->badge && conn_of(p) && p->who.proof != NET_PROOF_TLS)
+		net_peer_reconnect(p->peer); /* the guard's node has closed meanwhile */
 	if (p->peer)
 		return 0;
 	if (t->trust) {

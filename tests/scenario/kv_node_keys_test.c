@@ -101,6 +101,17 @@ static void creator_story(struct kvf *f)
 	close(fd);
 }
 
+/* As the clients inside a node see it when it closes. Only TLS can enrol. */
+static void upgrade_story(struct kvf *f)
+{
+	const struct net_badge *badge = f->guard.badge;
+
+	f->guard.badge = NULL;
+	CHECK_ERR(kvf_enrol(f, 1), ERR_ACCESS);
+	f->guard.badge = badge;
+	CHECK_OK(kvf_enrol(f, 1));
+}
+
 static void full_disk_story(struct kvf *f)
 {
 	kvf_kill(f, 1);
@@ -311,6 +322,7 @@ static void revoke_story(struct kvf *f)
 	}
 
 STORY(a_node_obeys_its_first_creator, 1, creator_story)
+STORY(a_badge_ends_plaintext, 1, upgrade_story)
 STORY(only_a_closed_node_needs_its_key_file, 1, full_disk_story)
 STORY(a_member_returns_with_a_token, 3, away_story)
 STORY(a_node_joins_and_is_forgotten, 1, join_story)
@@ -319,6 +331,7 @@ STORY(revoking_reaches_all_nodes, 3, revoke_story)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(a_node_obeys_its_first_creator),
+	CHECK_TEST(a_badge_ends_plaintext),
 	CHECK_TEST(only_a_closed_node_needs_its_key_file),
 	CHECK_TEST(a_member_returns_with_a_token),
 	CHECK_TEST(a_node_joins_and_is_forgotten),

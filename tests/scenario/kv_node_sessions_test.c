@@ -40,8 +40,7 @@ static struct kv_client *open_client(unsigned who)
 				       .fibers = loop_fibers(f.loop),
 				       .timeout_ns = KVF_DEADLINE_NS,
 				       .connect_timeout_ns = KVF_DEADLINE_NS,
-				       .session = true,
-				       .lease_bytes = who == MOUNT ? 1u << 20 : 0};
+				       .session = true};
 	struct kv_client *c = NULL;
 
 	CHECK_OK(kv_client_open(&cfg, &c, &why));
@@ -137,6 +136,22 @@ static int request(unsigned who, uint64_t id, bool writes)
 	return err;
 }
 
+static int cancel_under_lease(unsigned who, uint64_t id)
+{
+	struct buf call = BUF_INIT, reply = BUF_INIT;
+	struct slice body;
+	bool unknown;
+	int err;
+
+	kv_leased_encode(&call, &(struct kv_leased){.op = KV_LEASED_EXEC, .client = id});
+	tsm_command_cancel(&call, id, 1000, ERR_INTERRUPTED);
+	err = kv__call_group(parties[who].client, 1, KV_LEASED, buf_slice(&call),
+			     now_ns() + KVF_DEADLINE_NS, &unknown, &reply, &body);
+	buf_release(&call);
+	buf_release(&reply);
+	return err;
+}
+
 static bool is_gone(struct kvf *k, void *id)
 {
 	struct buf key = BUF_INIT;
@@ -172,7 +187,8 @@ static void ids_have_owners(void)
 	CHECK_U64_EQ(id_of(STRAY) % KV_ID_PASSES, STRAY + 1);
 	CHECK_OK(request(STRAY, id_of(STRAY), true));
 	CHECK_INT_EQ(request(STRAY, id_of(MOUNT), true), ERR_ACCESS);
-	CHECK_INT_EQ(request(MOUNT, id_of(STRAY), true), ERR_ACCESS); /* inside a KV_LEASED */
+	CHECK_INT_EQ(cancel_under_lease(MOUNT, id_of(STRAY)), ERR_ACCESS);
+	CHECK_OK(cancel_under_lease(MOUNT, id_of(MOUNT)));
 	CHECK_INT_EQ(request(MOUNT, far, true), ERR_SESSION);
 	CHECK_INT_EQ(kv_client_evict(parties[MOUNT].client, id_of(STRAY)), ERR_ACCESS);
 	CHECK_OK(request(STRAY, id_of(STRAY), true));

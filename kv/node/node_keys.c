@@ -27,6 +27,7 @@ static bool is_closed(const struct kv_node *n)
 
 void kv__keys_take_stance(struct kv_node *n)
 {
+	static const struct net_public nobody;
 	const struct kv_access *listed = &n->roster.access;
 	struct node_gate *g = &n->gate;
 	struct kv_stance *s = &g->stance;
@@ -35,7 +36,7 @@ void kv__keys_take_stance(struct kv_node *n)
 	s->self = geteuid();
 	s->owner = g->owner == KV_NO_UID && listed->has_owner ? listed->owner : g->owner;
 	s->knows_users = g->on_loopback && !g->token.secret;
-	s->creator = g->token.secret ? (struct net_public){0} : g->keys.creator;
+	s->creator = g->token.secret ? nobody : g->keys.creator;
 	s->cluster = g->token.secret ? g->token.cluster : g->keys.cluster;
 	if (listed->door == KV_DOOR_CLOSED)
 		s->cluster = listed->cluster;

@@ -122,18 +122,14 @@ static bool is_left_out(const struct closing *c, const struct net_public *key)
 	return false;
 }
 
+/* A mount with -o ro gets the role mount, too: its locks and open files are records. */
 static void plan_passes(struct closing *c)
 {
 	for (const struct kv_visitor *v = c->visitors; v < c->visitors + c->visitor_count; v++) {
-		struct kv_pass *p = kv_access_by_key(&c->with, &v->present.key);
+		const struct kv_pass p = {.role = KV_ROLE_MOUNT, .key = v->present.key};
 
-		if (!needs_pass(c, v) || is_left_out(c, &v->present.key))
-			continue;
-		if (!p) { /* even with -o ro, a running mount writes holds and locks */
-			p = passes_add(&c->with,
-				       &(struct kv_pass){.role = KV_ROLE_MOUNT, .key = v->present.key});
-			name_of(&v->present, p->name);
-		}
+		if (needs_pass(c, v) && !kv_access_by_key(&c->with, &p.key) && !is_left_out(c, &p.key))
+			name_of(&v->present, passes_add(&c->with, &p)->name);
 	}
 }
 
@@ -259,7 +255,9 @@ static int close_store(struct access_args *a)
 				 "then run `paxfs upgrade --finish`", r->level);
 	c.enrolment.addresses = addresses = passes_addresses(r);
 	c.enrolment.expected = a->expect;
-	rc = propose(&c);
+	rc = cli_connect(a->session, CLI_CLIENT);
+	if (rc == CLI_OK)
+		rc = propose(&c);
 	if (rc == CLI_OK)
 		rc = carry_out(&c);
 	sessions_release(&c.sessions);

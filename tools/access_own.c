@@ -61,7 +61,7 @@ static int use(struct cli_session *s, void *ctx)
 	struct msg m = {""};
 	struct census *c;
 	int err = show_token(s, &u->token, &m);
-	int rc = err ? cli_failure(s, err, &m) : cli_connect(s, CLI_CLIENT);
+	int rc = err ? cli_failure(s, err, &m) : cli_connect(s, CLI_KEYS);
 
 	if (rc != CLI_OK)
 		return rc;

@@ -112,6 +112,7 @@ int cli_flush(int code); /* standard output; returns @code, or CLI_FAILED */
 
 /* The one line for @err: @m, or after a refusal what to type. Returns the exit code. */
 int cli_failure(struct cli_session *s, int err, const struct msg *m);
+int cli_lacks_role(const struct cli_session *s, const char *needed);
 
 /* The one line for an error that the store gave about @what (a key, a path, a command; may be NULL).
  * When it was not reached in time: how many nodes answer, and for which groups, which takes up to a few

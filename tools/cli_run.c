@@ -55,6 +55,15 @@ int cli_failure(struct cli_session *s, int err, const struct msg *m)
 	return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
 }
 
+int cli_lacks_role(const struct cli_session *s, const char *needed)
+{
+	return cli_error(CLI_FAILED,
+			 "permission denied: this command needs the role %s, and you have the role %s: %s",
+			 needed, kv_role_name(s->role),
+			 s->keyring->trust.who.pass.number ? "ask an admin (`paxfs access grant`)"
+							   : "use sudo");
+}
+
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
 {
 	if (err == ERR_NOT_READY)
@@ -129,8 +138,7 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	s->role = s->keyring->trust.who.role;
 	s->door = s->keyring->trust.who.door;
 	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
-		return cli_error(CLI_FAILED, "permission denied: this command needs the role mount or "
-					     "admin, and you have the role user");
+		return cli_lacks_role(s, "mount or admin");
 	if (s->role == KV_ROLE_USER || need == CLI_CLIENT)
 		return CLI_OK;
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));

@@ -5,7 +5,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/err.h"
 #include "tools/address_list.h"
 #include "tools/commands.h"
 
@@ -98,17 +97,13 @@ static int with_census(struct cli_session *s, void *ctx)
 	struct reach_way way = cli_way(s);
 	struct access_args *a = ctx;
 	struct msg m = {""};
-	int err, rc;
+	int err = census_take(&way, &a->census, &m), rc;
 
-	if (s->role < KV_ROLE_ADMIN) {
-		s->keyring->trust.trouble = KV_TROUBLE_ROLE;
-		return cli_failure(s, ERR_ACCESS, &m);
-	}
-	err = census_take(&way, &a->census, &m);
 	if (err)
 		return cli_reach_error(s, err, &m);
 	a->session = s;
-	rc = a->run(a);
+	s->role = s->keyring->trust.who.role;
+	rc = s->role < KV_ROLE_ADMIN ? cli_lacks_role(s, "admin") : a->run(a);
 	census_free(a->census);
 	return rc;
 }
@@ -116,7 +111,7 @@ static int with_census(struct cli_session *s, void *ctx)
 int access_as_admin(struct access_args *a, int (*run)(struct access_args *a))
 {
 	a->run = run;
-	return cli_run(&a->options, CLI_CLIENT, with_census, a);
+	return cli_run(&a->options, CLI_NO_CLIENT, with_census, a);
 }
 
 /* ---- the command line ---- */

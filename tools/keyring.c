@@ -308,14 +308,14 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 	else if (t->trouble == KV_TROUBLE_ROLE)
 		msg_set(m, 0, "the node at %s has refused a request: see its log", t->trouble_at);
 	else if (t->trouble == KV_TROUBLE_USER)
-		msg_set(m, 0, "a user who does not run this store listens at %s: `ss -ltnpe` shows who; "
-			"if the store is gone, run `paxfs access forget -e %s`", t->trouble_at,
+		msg_set(m, 0, "a user who does not run this store listens at %s: `ss -ltne` shows "
+			"who; if the store is gone, run `paxfs access forget -e %s`", t->trouble_at,
 			k->endpoints);
 	else if (t->trouble == KV_TROUBLE_CLUSTER && !net_public_is_set(&t->cluster))
 		msg_set(m, 0, "%s speaks no TLS, or has changed its key: does it run this version of "
 			"paxfs?", t->trouble_at);
-	else if (t->trouble == KV_TROUBLE_CLUSTER && !k->dir)
-		msg_set(m, 0, "%s is no node of cluster %s, which the key file names", t->trouble_at, key);
+	else if (t->trouble == KV_TROUBLE_CLUSTER && (t->greeted || !k->dir))
+		msg_set(m, 0, "%s is no node of cluster %s", t->trouble_at, key);
 	else if (t->trouble == KV_TROUBLE_CLUSTER)
 		msg_set(m, 0, "%s is no node of the cluster that you have pinned; if a new store has "
 			"replaced that one, run `paxfs access forget %s`", t->trouble_at, key);

@@ -64,7 +64,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	char *dir = local_store_node_dir(s, n->id), *id = mem_must_printf("%u", n->id);
 	char *groups = mem_must_printf("%u", s->groups);
 	char *owner = mem_must_printf("%u:%u", c.uid, c.gid), *members = local_store_members(s);
-	char *token = local_store_token_path(s, n->id);
+	char *token = local_store_token_path(s, n->id), *master = mem_must_printf("%u", s->owner);
 	const char *argv[20] = {
 		"paxfs",  "node", "--id",     id,
 		"--data", dir,	  "--listen", n->address[0] ? n->address : "127.0.0.1:0"};
@@ -75,6 +75,8 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 
 	if (!useful && n->id == local_store_mounter(s))
 		s->embedded = false; /* a node that needs others cannot wait for its mount */
+	argv[argc++] = "--owner";
+	argv[argc++] = master;
 	if (access(token, F_OK) == 0) {
 		argv[argc++] = "--token-file";
 		argv[argc++] = token;
@@ -103,6 +105,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	mem_free(owner);
 	mem_free(members);
 	mem_free(token);
+	mem_free(master);
 	return err;
 }
 

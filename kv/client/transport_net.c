@@ -8,6 +8,7 @@
 #include "kv/client/trust.h"
 #include "kv/transport.h"
 #include "kv/wire.h"
+#include "net/address.h"
 #include "net/net.h"
 
 #define SHUN_NS (250 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
@@ -235,8 +236,11 @@ static int hear_witnesses(struct transport_peer *p, uint64_t deadline_ns)
 	struct transport_net *t = p->transport;
 	const char *rest = t->trust->endpoints;
 	char address[ADDRESS_SIZE_MAX];
+	struct address at;
 	int err = 0;
 
+	if (address_parse(p->address, &at, NULL) != 0 || !address_is_loopback(&at))
+		return 0;
 	while (kv__trust_next_witness(t->trust, &p->who, &rest, address))
 		err = greet(peer_of(t, address), deadline_ns, true);
 	return err;

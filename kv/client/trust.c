@@ -102,6 +102,8 @@ bool kv__trust_layout(struct kv_trust *t, struct slice layout)
 	}
 	if (believed)
 		t->learn(t, &l);
+	else
+		t->greeted = false;
 	kv_layout_release(&l);
 	return believed;
 }

@@ -40,7 +40,7 @@ test_a_token_serves_one_key() {
 	cut -c -160 "$T/token" | exits 1 'no token' on web px access use
 	exits 0 'you are web' on web px access use <"$T/token"
 	on web px access use <"$T/token"
-	exits 1 'used up' on stranger px access use <"$T/token"
+	exits 1 'token is used' on stranger px access use <"$T/token"
 	[ -z "$(on web px mount "$EP" "$MNT" --log "$T/data/mount.log" 2>&1)" ]
 	[ "$(cat "$MNT/greeting")" = hello ]
 	exits 1 'role mount' on web px access grant admin me
@@ -57,6 +57,12 @@ test_many_public_keys_read_only() {
 	exits 1 'read-only' on a px put new 1
 	umount "$MNT2"
 	cmp "$T"/keys.[ab]/*.pin
+}
+test_a_machine_of_users() {
+	px access grant user lab | exits 0 'role user' on lab px access use
+	[ "$(on lab px get greeting)" = hello ]
+	exits 1 denied on lab px put greeting 'of root'
+	exits 1 'role user' on lab px mount "$EP" "$MNT2"
 }
 test_a_key_file_needs_nothing_else() {
 	px access grant user app --uid 7 --gid 7 --prefix /app --make-key "$T/app.key"
@@ -77,7 +83,7 @@ test_a_key_file_needs_nothing_else() {
 }
 test_clocks_do_not_matter() {
 	for year in 1971 2200; do
-		LD_PRELOAD=$FAULTIO FAKETIME_DONT_FAKE_MONOTONIC=1 faketime "$year-01-01" "$PAXFS" get greeting | grep hello
+		faketime "$year-01-01" "$PAXFS" get greeting | grep hello
 	done
 }
 test_a_forwarded_port_carries_tls_and_no_rights() {
@@ -112,7 +118,7 @@ test_revoke_with_a_node_down() {
 	[ "$(sessions)" = '[]' ]
 	serve 3 --id 3
 	exits 1 revoked on web px get -e "$(at 3)" file
-	exits 1 'Permission denied' timeout 20 cat "$MNT/file"
+	until_true 5 exits 1 'Permission denied' timeout 20 cat "$MNT/file" # its leases run out
 	grep revoked "$T/data/mount.log"
 	umount "$MNT"
 }
@@ -128,7 +134,7 @@ test_a_node_joins_with_a_token() {
 	px access grant node fourth >"$T/token"
 	cut -c 87-150 "$T/token" >>"$T/secrets"
 	serve 4 --token-file "$T/token"
-	soon holds nodes '[.nodes[] | select(.up)] | length == 4'
+	until_true 20 holds nodes '[.nodes[] | select(.up)] | length == 4'
 	grep "$(at 4)" "$T"/keys/*.pin
 }
 dumps_core() { # dumps_core COMMAND...: if it is aborted after its first output
@@ -194,6 +200,20 @@ test_an_open_copy_of_a_pinned_cluster_is_refused() {
 	end n1 n2 n3
 	serve 8 --id 3 --advertise "$(at 3)"
 	exits 1 'no node of the cluster' on web px status -e "$(at 8)"
+}
+test_closing_keeps_mounts_without_a_keyring() {
+	serve 5 --id 1 --bootstrap 1 --mount "$MNT"
+	exec 7>"$MNT/a" 8>"$MNT/b"
+	PAXFS_KEY_DIR=/dev/null/keys px mount "$(at 5)" "$MNT2" -o ro
+	exec 8<"$MNT2/b"
+	flock 7
+	flock -s 8
+	px access close -e "$(at 5)" --yes -o json | jq -e '.cut_off == [] and (.passes | length) == 2'
+	echo held >&7
+	never flock -n "$MNT2/a" true
+	never flock -n "$MNT/b" true
+	exec 7>&- 8<&-
+	flock -w 20 "$MNT/b" flock -w 20 "$MNT2/a" grep held "$MNT2/a"
 }
 
 run_tests

@@ -119,6 +119,18 @@ test_both_find_it_clean() {
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	"$PROG/replicasame" "$(store_endpoints)" 60
 }
+test_closing_cuts_off_only_the_old_programs() {
+	endpoints
+	exits 0 'mnt: CUT OFF.*mnt2: goes on' px access close --yes
+	mkdir "$MNT2/closed"
+	exits 1 denied "$OLD" ls -t 1
+	if timeout 20 mkdir "$MNT/old"; then die "the old mount got in"; fi
+	node_kill 6
+	exits 1 'n6/node' timeout 20 "$OLD" node --listen "$(at 6)" --data "$T/data/n6"
+	PAXFS=$OLD serve 7 --id 1 --bootstrap 1
+	px put -e "$(at 7)" -t 2 works 'beside a pin'
+	node_kill 7
+}
 
 # ---- stores as the release may leave them ----
 
@@ -126,7 +138,7 @@ afresh() {
 	unmount_quietly "$MNT2"
 	px local down --force --data "$T/data" || true
 	for node in 4 5 6; do [ ! -e "$T/pid.n$node" ] || node_kill $node; done
-	rm -rf "$T/data" "$T"/pid.n*
+	rm -rf "$T/data" "$T/keys" "$T"/pid.n*
 	mkdir -p "$T/data"
 }
 grows() { # with the files of init/ in it

@@ -39,7 +39,7 @@ _paxfs_mount_options() {
 	mapfile -t COMPREPLY < <(compgen -P "$before" -W "ro rw noatime relatime timeout= allow_other
 		nolease lease_cache= entry_timeout= attr_timeout=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
-		session_timeout= readahead= debug" \
+		session_timeout= readahead= keyfile= store_owner= debug" \
 		-- "${cur##*,}")
 }
 
@@ -50,7 +50,9 @@ _paxfs_value() {
 	*:-o | *:--output) _paxfs_words 'text json' ;;
 	*:--data | *:--mount | local:-d | local:-m | node:-d) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
-	init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
+	access:--keys | access:--make-key) _paxfs_files ;;
+	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
+	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \
 		*:--expect | cas:-x | *:--id | *:--nodes | *:--groups | *:--memory | *:--bootstrap | \
@@ -84,6 +86,10 @@ _paxfs() {
 	case $command:$cur in
 	*:-*) _paxfs_words "$(_paxfs_options "$program" "$command")" ;;
 	local:*) _paxfs_words 'up down grow status chown' ;;
+	access:*)
+		[ "$prev" = access ] && _paxfs_words 'ls grant use revoke close key forget'
+		[ "$prev" = grant ] && _paxfs_words 'admin mount user node'
+		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'lead members' ;;
 	mount:*) _paxfs_files -d ;;

@@ -473,6 +473,41 @@ static void the_mark_waits_for_the_oldest_request(void)
 	kcf_run(&k, mark_story);
 }
 
+/* ---- refusals ---- */
+
+static void one_lags_in_an_election(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->node == other_than(f, 1))
+		fate->before = ERR_ACCESS;
+	else if (f->now_ns < 3 * NS_PER_S)
+		fate->envelope = ERR_NOT_LEADER;
+}
+
+static void revoked_after_a_write(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->type == KV_EXEC && f->counter++ == 0)
+		fate->after = ERR_CLOSED;
+	else
+		fate->before = c->node == 3 ? ERR_UNREACHABLE : ERR_ACCESS;
+}
+
+static void refusal_story(struct kcf *f)
+{
+	kcf_client(f, true);
+	f->script = one_lags_in_an_election;
+	CHECK_OK(kcf_write(f, 1, 0));
+	kcf_forget(f);
+	f->script = revoked_after_a_write;
+	CHECK_ERR(kcf_write(f, 1, 0), ERR_OUTCOME);
+	CHECK_ERR(kcf_write(f, 1, 0), ERR_ACCESS);
+	CHECK_TRUE(kcf_count(f, KV_EXEC) < 25 && f->now_ns < 4 * NS_PER_S);
+}
+
+static void only_a_majority_shuts_a_client_out(void)
+{
+	kcf_run(&k, refusal_story);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -491,6 +526,7 @@ static const struct check_test tests[] = {
 	T(an_aborted_transaction_runs_again_at_its_age),
 	T(every_wait_ends_at_the_deadline),
 	T(the_mark_waits_for_the_oldest_request),
+	T(only_a_majority_shuts_a_client_out),
 };
 
 CHECK_MAIN(tests)

@@ -46,10 +46,10 @@ static void show_export(const struct access_args *a, const struct kv_export *x, 
 static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 {
 	bool reader = p->role == KV_ROLE_READER;
-	json_t *o = json_pack("{s:i, s:s, s:s, s:b, s:s, s:o}", "number", (int)p->number, "name", p->name,
-			      "role", kv_role_name(reader ? KV_ROLE_MOUNT : p->role), "read_only",
-			      reader || p->export.read_only, "state", states[p->state], "key",
-			      passes_key_json(&p->key));
+	json_t *o = json_pack("{s:i, s:s, s:s, s:b, s:s, s:o}", "number", (int)p->number, "name",
+			      p->name, "role", kv_role_name(reader ? KV_ROLE_MOUNT : p->role),
+			      "read_only", reader || p->export.read_only, "state", states[p->state],
+			      "key", passes_key_json(&p->key));
 	char key[NET_KEY_TEXT_SIZE] = "-";
 
 	if (net_public_is_set(&p->key))
@@ -130,7 +130,8 @@ static int read_keys(const struct access_args *a, struct kv_access *to)
 
 static int grant_key_file(struct access_args *a, struct kv_access_request *q)
 {
-	struct kv_keyfile file = {.key = net_secret_random(), .cluster = a->census->roster.access.cluster};
+	struct kv_keyfile file = {.key = net_secret_random(),
+				  .cluster = a->census->roster.access.cluster};
 	char text[KV_KEYFILE_SIZE];
 	int rc;
 

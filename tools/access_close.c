@@ -31,8 +31,9 @@ static int take_visitors(struct closing *c, struct asked *q)
 		q->err = kv_visitors_decode(buf_slice(&q->reply), &v, &count);
 	if (q->err) {
 		asking_explain(q, why);
-		return cli_error(CLI_FAILED, "closing needs all nodes, but %s: %s; start it, or see "
-				 "`paxfs nodes --help` to replace it", q->at->address, why);
+		return cli_error(CLI_FAILED, "closing needs all nodes, but %s: %s; start it, or run "
+				 "`paxfs nodes replace ID --wait` and `paxfs nodes forget ID`",
+				 q->at->address, why);
 	}
 	c->visitors = mem_must_realloc(c->visitors, sizeof(*v) * (c->visitor_count + count + 1));
 	for (uint32_t i = 0; i < count; i++)
@@ -105,7 +106,8 @@ static int check_without(const struct closing *c)
 		bool found = false;
 
 		for (uint32_t i = 0; i < c->visitor_count; i++)
-			found |= needs_pass(c, &c->visitors[i]) && is_listed(word, &c->visitors[i].present);
+			found |= needs_pass(c, &c->visitors[i]) &&
+				 is_listed(word, &c->visitors[i].present);
 		if (!found)
 			return cli_error(CLI_FAILED, "--without: no mount would get a pass as %s", word);
 	}
@@ -221,11 +223,26 @@ static int propose(struct closing *c)
 
 /* ---- the whole ---- */
 
+/* A node that joined while the user thought would be left outside. */
+static int check_nodes(const struct closing *c)
+{
+	int err = census_refresh(c->args->census);
+	char *now = passes_addresses(&c->args->census->roster);
+	bool same = strcmp(now, c->enrolment.addresses) == 0;
+
+	mem_free(now);
+	if (err)
+		return cli_store_error(c->args->session, "close", err);
+	return same ? CLI_OK : cli_error(CLI_FAILED, "the nodes have changed meanwhile: try again");
+}
+
 static int carry_out(struct closing *c)
 {
 	struct access_args *a = c->args;
-	int rc = enrol_nodes(a->session, &c->enrolment);
+	int rc = check_nodes(c);
 
+	if (rc == CLI_OK)
+		rc = enrol_nodes(a->session, &c->enrolment);
 	if (rc == CLI_OK)
 		rc = look(c); /* the question took time: there may be new sessions */
 	if (rc != CLI_OK)

@@ -58,8 +58,8 @@ int cli_failure(struct cli_session *s, int err, const struct msg *m)
 int cli_lacks_role(const struct cli_session *s, const char *needed)
 {
 	return cli_error(CLI_FAILED,
-			 "permission denied: this command needs the role %s, and you have the role %s: %s",
-			 needed, kv_role_name(s->role),
+			 "permission denied: this command needs the role %s, and you have the role "
+			 "%s: %s", needed, kv_role_name(s->role),
 			 s->keyring->trust.who.pass.number ? "ask an admin (`paxfs access grant`)"
 							   : "use sudo");
 }
@@ -67,8 +67,8 @@ int cli_lacks_role(const struct cli_session *s, const char *needed)
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
 {
 	if (err == ERR_NOT_READY)
-		return cli_error(CLI_FAILED, "the store at %s is not initialised: run `paxfs create`",
-				 s->endpoints);
+		return cli_error(CLI_FAILED, "the store at %s is not initialised: run "
+				 "`paxfs create`", s->endpoints);
 	if (tell_refusal(s, err))
 		return CLI_FAILED;
 	if (err != ERR_UNREACHABLE)

@@ -223,7 +223,8 @@ int keyring_expect(struct keyring *k, const struct net_public *cluster, struct m
 	if (other) {
 		net_public_format(&other->of.key, key);
 		return msg_set(m, ERR_EXISTS, "you have pinned another cluster at these addresses, %s; "
-			       "if it has left them, run `paxfs access forget -e %s`", key, k->endpoints);
+			       "if it has left them, run `paxfs access forget -e %s`", key,
+			       k->endpoints);
 	}
 	k->trust.cluster = *cluster;
 	return 0;
@@ -329,7 +330,8 @@ static void troubled(struct kv_trust *t)
 	struct msg m;
 
 	clock_gettime(CLOCK_MONOTONIC, &now);
-	if (!k->logs || !t->greeted || now.tv_sec < k->quiet_until[t->trouble] || !keyring_explain(k, &m))
+	if (!k->logs || !t->greeted || now.tv_sec < k->quiet_until[t->trouble] ||
+	    !keyring_explain(k, &m))
 		return;
 	k->quiet_until[t->trouble] = now.tv_sec + QUIET_S;
 	log_warn("%s", m.text);

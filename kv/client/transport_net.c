@@ -195,7 +195,8 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 
 	if (!kv__trust_allows(trust, p->approach, &p->who))
 		return after_distrust(p);
-	if (p->approach == KV_APPROACH_PROBE || (on_trial && !err && net_public_is_set(&p->who.signer))) {
+	if (p->approach == KV_APPROACH_PROBE ||
+	    (on_trial && !err && net_public_is_set(&p->who.signer))) {
 		kv__trust_pin(trust, &p->who.signer);
 		return AGAIN;
 	}
@@ -274,7 +275,8 @@ static int greet(struct transport_peer *p, uint64_t deadline_ns, bool as_witness
 
 	do {
 		follow_trust(p);
-		if (p->greeted && conn_of(p) && kv__trust_allows(p->transport->trust, p->approach, &p->who))
+		if (p->greeted && conn_of(p) &&
+		    kv__trust_allows(p->transport->trust, p->approach, &p->who))
 			return 0;
 		err = now_ns(p) < p->shun_ns ? p->shun_err : connect_peer(p);
 		if (!err)
@@ -306,7 +308,9 @@ static int look_at_reply(struct transport_peer *p, uint8_t type, struct slice re
 		kv__trust_trouble(trust, KV_TROUBLE_ROLE, p->address);
 	if (type != KV_MAP || e.err)
 		return 0;
-	return kv__trust_allows(trust, p->approach, &p->who) && kv__trust_layout(trust, e.body) ? 0 : AGAIN;
+	if (!kv__trust_allows(trust, p->approach, &p->who))
+		return AGAIN;
+	return kv__trust_layout(trust, e.body) ? 0 : AGAIN;
 }
 
 static int transport_net_call(struct kv_transport *base, const char *address, uint8_t type,

@@ -208,6 +208,12 @@ test_closing_keeps_mounts_without_a_keyring() {
 	exec 8<"$MNT2/b"
 	flock 7
 	flock -s 8
+	: >"$T/said"
+	{
+		until_true 20 grep -q 'Type "yes"' "$T/said"
+		serve 6 --join "$(at 5)" 7>&- 8<&-
+		echo yes
+	} | exits 1 'nodes have changed' px access close -e "$(at 5)"
 	px access close -e "$(at 5)" --yes -o json | jq -e '.cut_off == [] and (.passes | length) == 2'
 	echo held >&7
 	never flock -n "$MNT2/a" true

@@ -82,6 +82,7 @@ test_nothing_finishes_by_itself() {
 	px init --endpoints "$EP"
 	exits 0 'level 1 is in force' px upgrade --check
 	exits 1 'upgrade --finish' px nodes drain 1
+	exits 1 'upgrade --finish' px access close --yes
 	exits 1 'cannot join.*upgrade --finish' px node --join "$EP" --data "$T/early"
 	kill_node 3
 	exits 1 "knows node 3 at ${EP##*,} and would not find it" px node --listen "$(at 3)" --data "$T/data/n3"
@@ -121,6 +122,7 @@ test_both_find_it_clean() {
 }
 test_closing_cuts_off_only_the_old_programs() {
 	endpoints
+	px nodes forget 3
 	exits 0 'mnt: CUT OFF.*mnt2: goes on' px access close --yes
 	mkdir "$MNT2/closed"
 	exits 1 denied "$OLD" ls -t 1

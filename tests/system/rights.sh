@@ -9,7 +9,7 @@ chmod 755 "$T"
 cp "$PAXFS" "$T/paxfs" # the user may not reach the build directory
 mkdir "$T/data"
 mount -t tmpfs -o mode=755 paxfs-test "$T/data" # thousands of changes, one after another
-store_up 1 4 >/dev/null
+store_up 1 2 >/dev/null
 
 user() { setpriv --reuid 1000 --regid 1000 --clear-groups "$T/paxfs" "$@"; }
 denied() { # denied TEXT COMMAND...
@@ -18,12 +18,12 @@ denied() { # denied TEXT COMMAND...
 	[[ $rc == 1 && $out == *"$1"* ]] || die "${*:2}: exit $rc: $out"
 }
 compare() { # compare FUNCTION, which fills a directory
-	local twin out
+	local out
 	cd "$MNT" || return
-	for twin in "$1.a" "$1.b"; do
-		mkdir -m 777 "$twin"
-		"$1" "$MNT/$twin"
-	done
+	mkdir -m 777 "$1.a" "$1.b"
+	"$1" "$MNT/$1.a" &
+	"$1" "$MNT/$1.b"
+	wait $!
 	out=$("$PROG/rights" compare "$1.a" "$1.b") || die "$out"
 	note "$1: $out"
 }
@@ -98,7 +98,7 @@ test_a_watch_outlives_its_node_but_not_its_right() {
 	kill "$pid"
 	until_true 5 gone "$pid"
 	tail -n 1 "$T/data/n1.log" | grep stopped
-	store_up 1 4
+	store_up 1 2
 	"$PAXFS" put watched 2
 	until_true 10 has_lines "$T/versions" 2
 	chmod 600 "$MNT/watched"

@@ -125,7 +125,8 @@ test_closing_cuts_off_only_the_old_programs() {
 	px nodes forget 3
 	exits 0 'mnt: CUT OFF.*mnt2: goes on' px access close --yes
 	mkdir "$MNT2/closed"
-	exits 1 denied "$OLD" ls -t 1
+	if "$OLD" ls -t 1; then die "the old command got in"; fi
+	grep -m 1 "refused .* it shows no key" "$T/data/n4.log"
 	if timeout 20 mkdir "$MNT/old"; then die "the old mount got in"; fi
 	node_kill 6
 	exits 1 'n6/node' timeout 20 "$OLD" node --listen "$(at 6)" --data "$T/data/n6"

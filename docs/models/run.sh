@@ -32,7 +32,7 @@ command -v spin >/dev/null || {
 
 # compile MODEL EXPECT MODE FLAGS...: builds ./pan in the current directory.
 compile() {
-	local model=$1 expect=$2 mode=$3 cflags=(-w -O1)
+	local model=$1 expect=$2 mode=$3 cflags=(-w -Og)
 
 	shift 3
 	# A mutant's search is over before better code has paid for itself.
@@ -46,12 +46,12 @@ compile() {
 	spin -a "$@" "$model.pml" && "$cc" "${cflags[@]}" "-DMEMLIM=$memory_mb" -o pan pan.c
 }
 
-# search MODE: runs ./pan; 0 when it could say something.
+# search MODE: runs ./pan; 0 when it could say something. Huge pages speed up its table of states.
 search() {
-	local options=(-m2000000 -w20)
+	local options=(-m2000000 -w22)
 
 	[ "$1" = live ] && options+=(-l)
-	./pan "${options[@]}"
+	GLIBC_TUNABLES=glibc.malloc.hugetlb=1 ./pan "${options[@]}"
 }
 
 # verdict LOG: holds, fails, or why neither is known.

@@ -72,7 +72,7 @@ struct cache {
 
 static void cache_init(struct cache *c, uint32_t maybes)
 {
-	*c = (struct cache){.cap = 1024, .chain_count = 1024, .words = maybes / 64 + 1};
+	*c = (struct cache){.cap = 32, .chain_count = 32, .words = maybes / 64 + 1};
 	c->configs = mem_must_alloc(c->cap * sizeof(*c->configs));
 	c->taken = mem_must_alloc(c->cap * c->words * sizeof(*c->taken));
 	c->chains = mem_must_alloc(c->chain_count * sizeof(*c->chains));

@@ -196,21 +196,26 @@ static struct txn_value ref_of(struct fsx *x, struct txn_result *res, const stru
 static void scan(struct fsx *x, const struct txn_read *rd, struct txn_result *res,
 		 struct txn_read_result *out)
 {
-	size_t start = res->bytes.len, passed = 0;
+	size_t start = res->bytes.len, passed = 0, room = 8;
 	struct fsx_rec *r;
 
 	out->value.status = 0;
-	out->items = mem_must_alloc(sizeof(*out->items) * (rd->limit + 1));
+	out->items = mem_must_alloc(sizeof(*out->items) * room);
 	for (r = first_from(x, rd->key); r && below(r, rd->to);
 	     r = RB_NEXT(fsx_tree, &x->tree, r)) {
-		struct txn_item *it = &out->items[out->item_count];
+		struct txn_item *it;
 
 		if (out->item_count == rd->limit || res->bytes.len - start > REPLY_SIZE_MAX / 2 ||
 		    passed >= TXN_SCAN_PASSED_MAX) {
 			out->more = true;
 			return;
 		}
-		it->key = keep(res, buf_slice(&r->key));
+		if (out->item_count == room) {
+			room *= 2;
+			out->items = mem_must_realloc(out->items, sizeof(*out->items) * room);
+		}
+		it = &out->items[out->item_count];
+		*it = (struct txn_item){.key = keep(res, buf_slice(&r->key))};
 		if (rd->kind != TXN_SCAN_KEYS)
 			it->value = keep(res, buf_slice(&r->value));
 		else

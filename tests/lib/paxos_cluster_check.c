@@ -7,9 +7,15 @@
 
 static uint64_t fingerprint(const struct paxos_entry *e)
 {
-	uint64_t h = 0xcbf29ce484222325ull ^ e->kind ^ e->clock_ns;
+	uint64_t h = 0xcbf29ce484222325ull ^ e->kind ^ e->clock_ns, word;
+	size_t i = 0;
 
-	for (size_t i = 0; i < e->len; i++)
+	for (; i + sizeof(word) <= e->len; i += sizeof(word)) {
+		memcpy(&word, e->data + i, sizeof(word));
+		h = (h ^ word) * 0x9e3779b97f4a7c15ull;
+		h ^= h >> 32;
+	}
+	for (; i < e->len; i++)
 		h = (h ^ e->data[i]) * 0x100000001b3ull;
 	return (h ^ e->len) | 1;
 }

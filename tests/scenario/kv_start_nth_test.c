@@ -20,6 +20,14 @@
 static struct kvf f;
 static char saved[160], mark[160], place[80];
 
+/* The same calls for a smaller reserve: in memory, each start would clear or copy 128 MiB. */
+uint64_t __wrap_engine_rocks_reserve(uint64_t memory_bytes);
+uint64_t __wrap_engine_rocks_reserve(uint64_t memory_bytes)
+{
+	(void)memory_bytes;
+	return 1u << 20;
+}
+
 static void setup(void)
 {
 	kvf_open(&f, 1, NULL);

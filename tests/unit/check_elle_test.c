@@ -17,9 +17,13 @@
 
 struct lists {
 	uint64_t keys[KEYS_MAX]; /* name of the list that stands at each place */
-	uint64_t values[KEYS_MAX][LIST_MAX];
 	size_t counts[KEYS_MAX];
+	uint64_t values[KEYS_MAX][LIST_MAX];
 };
+
+/* Small histories use the first lists only, and copy no more than those. */
+#define SMALL_KEYS 3
+#define SMALL_SIZE offsetof(struct lists, values[SMALL_KEYS])
 
 /* Runs @mops; what is read is borrowed from @l and holds until it is changed by another transaction. */
 static void lists_run(struct lists *l, struct history_mop *mops, size_t count)
@@ -62,7 +66,7 @@ static bool brute_check(void)
 {
 	static const struct lists empty;
 
-	return chf_some_order(brute_step, &empty, sizeof(empty));
+	return chf_some_order(brute_step, &empty, SMALL_SIZE);
 }
 
 static size_t any_mops(struct rng *r, struct history_mop *mops, uint64_t keys, uint64_t *value)
@@ -84,10 +88,10 @@ static void small_history(struct rng *r)
 {
 	struct history_mop mops[5][MOPS_MAX];
 	size_t counts[5], ids[5], txns = 2 + rng_below(r, 4), odd = rng_below(r, 12);
-	uint64_t keys = 1 + rng_below(r, 3), value = 0, span = 1 + rng_below(r, 20), from[5];
+	uint64_t keys = 1 + rng_below(r, SMALL_KEYS), value = 0, span = 1 + rng_below(r, 20), from[5];
 	static struct lists l;
 
-	memset(&l, 0, sizeof(l));
+	memset(&l, 0, SMALL_SIZE);
 	chf_start_over();
 	for (size_t i = 0; i < txns; i++) {
 		struct history_op op = {.client = (uint32_t)i, .kind = HISTORY_TXN};
@@ -103,12 +107,12 @@ static void small_history(struct rng *r)
 		uint64_t luck = rng_below(r, 10);
 		struct lists before;
 
-		memcpy(&before, &l, sizeof(l));
+		memcpy(&before, &l, SMALL_SIZE);
 		lists_run(&l, mops[i], counts[i]);
 		if (odd == i && counts[i] > 0 && !mops[i][0].append && mops[i][0].count > 0)
 			mops[i][0].count--;
 		if (odd == i + 5) /* its appends are lost */
-			memcpy(&l, &before, sizeof(l));
+			memcpy(&l, &before, SMALL_SIZE);
 		if (luck == 0)
 			history_return(&chf.h, ids[i], from[i] + 5, HISTORY_UNKNOWN, &res);
 		else if (luck == 1)
@@ -116,7 +120,7 @@ static void small_history(struct rng *r)
 		else if (luck != 2)
 			history_return(&chf.h, ids[i], from[i] + rng_below(r, span), HISTORY_OK, &res);
 		if (luck == 1 && rng_below(r, 2) == 0)
-			memcpy(&l, &before, sizeof(l));
+			memcpy(&l, &before, SMALL_SIZE);
 	}
 }
 

@@ -16,3 +16,5 @@ NTH_FILE_TESTS := tests/unit/kv_datadir_nth_test tests/unit/kv_engine_nth_test t
 $(NTH_FILE_TESTS:%=$(BUILD)/%): $(BUILD)/tests/unit/nth_files.o
 
 $(BUILD)/tests/unit/wal_nth_test: LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=wal_%,open append submit truncate read)
+
+$(BUILD)/tests/scenario/kv_start_nth_test: LDFLAGS += -Wl,--wrap=engine_rocks_reserve

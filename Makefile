@@ -114,9 +114,14 @@ TEST_BIN := $(TEST_SRC:%.c=$(BUILD)/%)
 test_folder = $(or $(strip $(foreach f,kv_client kv_engine,$(if $(filter $(f)_%,$(notdir $(1))),$(f)))),\
 	$(patsubst kv,kv_node,$(firstword $(subst _, ,$(notdir $(1))))))
 
+# There are many of them, and gold links twice as fast. Under sanitizers, most test files take longer to
+# optimise than to run; the plain build reports their warnings.
+TEST_LINKER := $(if $(shell command -v ld.gold),-fuse-ld=gold)
+$(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w)
+
 .SECONDEXPANSION:
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call libs_of,$$(call test_folder,$$*))
-	$(call LINK,-lcunit)
+	$(call LINK,$(TEST_LINKER) -lcunit)
 
 # What a folder of tests or docs adds: rules of its own, beside what they build.
 -include $(wildcard tests/*/*.mk docs/*/*.mk)

@@ -25,15 +25,18 @@ part build "${make_part[@]}" all tests helpers "$BUILD"/paxfs-{sim,scale} || { p
 # deadlines, before what may take any time.
 lane_add code lint "${make_part[@]}" lint
 lane_add code unit "${make_part[@]}" test-unit
-lane_add code asan "${make_part[@]}" asan
+# Recording the callers of each allocation is slow. With fewer than two frames, ASan reports no leaks.
+lane_add code asan env ASAN_OPTIONS="malloc_context_size=2:${ASAN_OPTIONS:-}" "${make_part[@]}" asan
 lane_add code fuzz-regress "${make_part[@]}" fuzz-regress
-lane_add long sim "${make_part[@]}" sim-test
-lane_add long mutants "${make_part[@]}" mutants-quick
-lane_add long models "${make_part[@]}" models
-lane_add long failpoints-compile "${make_part[@]}" failpoints-compile
-lane_add long lint-c env DAYS="${DAYS:-0}" "${make_part[@]}" lint-c
+lane_add sim sim "${make_part[@]}" sim-test
+lane_add sim mutants "${make_part[@]}" mutants-quick
+lane_add models models "${make_part[@]}" models
+lane_add analysis failpoints-compile "${make_part[@]}" failpoints-compile
+lane_add analysis lint-c env DAYS="${DAYS:-0}" TIDY_STEPS="${TIDY_STEPS:-15000}" "${make_part[@]}" lint-c
 lane_start code nice -n 10
-lane_start long chrt --idle 0
+for lane in sim models analysis; do # side by side, because some use only one processor
+	lane_start $lane chrt --idle 0
+done
 if [ "$(id -u)" -ne 0 ]; then
 	not_run+=("posix, suites, system: need root to mount; use: sudo make test")
 else

@@ -4,6 +4,8 @@
 # cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress).
 #
 #   analyse.sh [FILE...]
+#
+# TIDY_STEPS   how many states clang-tidy explores in each function (225000, its own default)
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 JOBS=${JOBS:-2}
@@ -27,6 +29,7 @@ done
 flags="-Itests/lint/model -I. -D_GNU_SOURCE -DFUSE_USE_VERSION=314"
 
 FLAGS="-std=c11 $flags $(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')"
+FLAGS+=" -Xclang -analyzer-config -Xclang max-nodes=${TIDY_STEPS:-225000}"
 export FLAGS
 
 # Both read names of files from standard input.

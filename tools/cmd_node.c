@@ -37,7 +37,7 @@ static const char help[] =
 	"  -j, --join A,B,C       addresses of other nodes\n"
 	"      --token-file FILE  a token from `paxfs access grant`, to enter a closed\n"
 	"                         store; later starts do not need it\n"
-	"      --owner UID        make the store local: only root, this user and the\n"
+	"      --store-owner UID  make the store local: only root, this user and the\n"
 	"                         node's own user have all rights\n"
 	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
 	"                         so the copies of a group avoid sharing one\n"
@@ -379,14 +379,16 @@ static int parse_value(int c, const char *arg, struct node_args *a)
 	}
 }
 
-static int parse_owner(const char *arg, struct node_args *a)
+static int parse_owner(int c, const char *arg, struct node_args *a)
 {
 	uint64_t uid;
 
-	if (caller_parse(arg, &a->owner))
-		return 0;
+	if (c == 'W')
+		return caller_parse(arg, &a->owner)
+			       ? 0
+			       : cli_usage("node", "--owner must be UID:GID, not \"%s\"", arg);
 	if (!cli_parse_u64(arg, 0, KV_NO_UID - 1, &uid))
-		return cli_usage("node", "--owner must be UID:GID or UID, not \"%s\"", arg);
+		return cli_bad_number("node", "store-owner", arg, 0, KV_NO_UID - 1);
 	a->cfg.has_owner = true;
 	a->cfg.owner = (uint32_t)uid;
 	return 0;
@@ -413,6 +415,7 @@ static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
 				      {"ready-fd", required_argument, NULL, 'R'},
 				      {"bootstrap", required_argument, NULL, 'B'},
 				      {"owner", required_argument, NULL, 'W'},
+				      {"store-owner", required_argument, NULL, 'w'},
 				      {"mount", required_argument, NULL, 'M'},
 				      {"mount-options", required_argument, NULL, 'O'},
 				      {"help", no_argument, NULL, 'h'},
@@ -454,7 +457,8 @@ static int parse(int argc, char **argv, struct node_args *a)
 				return 1 + CLI_USAGE;
 			break;
 		case 'W':
-			if (parse_owner(optarg, a) != 0)
+		case 'w':
+			if (parse_owner(c, optarg, a) != 0)
 				return 1 + CLI_USAGE;
 			break;
 		case 'h':

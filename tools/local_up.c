@@ -75,7 +75,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 
 	if (!useful && n->id == local_store_mounter(s))
 		s->embedded = false; /* a node that needs others cannot wait for its mount */
-	argv[argc++] = "--owner";
+	argv[argc++] = "--store-owner";
 	argv[argc++] = master;
 	if (access(token, F_OK) == 0) {
 		argv[argc++] = "--token-file";

@@ -86,7 +86,7 @@ test_stores_of_other_users() {
 	squat $other 127.0.0.1:7501
 	[ "$(px get -e 127.0.0.1:7501 public)" = forged ]
 	end squatter
-	squat $other 127.0.0.1:7501 --owner $other
+	squat $other 127.0.0.1:7501 --store-owner $other
 	exits 0 "trusting user $other" px mount 127.0.0.1:7501 "$MNT2" -o timeout=1,nolease
 	end squatter
 	squat $third 127.0.0.1:7501

@@ -23,8 +23,9 @@ declare -A may=(
 	[kv/node]='^(base|net|wal|consensus|txn)/|^kv/(node/|roster/|access/)?[^/]*$|^kv/engine/engine\.h$'
 	[fs]='^(base/|fs/|kv/(kv|layout)\.h$|txn/txn\.h$)'
 	[serve]='^(base/|serve/|net/(net|guard)\.h$|fs/file_call\.h$|kv/([^/]*|access/access\.h|node/node\.h)$)'
-	[mount]='^(base/|mount/|fs/fs\.h$|net/loop\.h$|kv/kv\.h$)'
-	[tools]='^(base|net|wal|consensus|txn|kv|fs|serve|mount|tools)/'
+	[observe]='^(base|net|kv|observe)/'
+	[mount]='^(base/|mount/|observe/|fs/fs\.h$|net/loop\.h$|kv/kv\.h$)'
+	[tools]='^(base|net|wal|consensus|txn|kv|fs|serve|observe|mount|tools)/'
 	[bench]='^(base|net|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
 )
@@ -37,8 +38,9 @@ only_in=(
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'
-	'^jansson\.h ^(tools|tests|bench)/'
-	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|wal|kv|mount|tools|bench|tests)/'
+	'^jansson\.h ^(observe|tools|tests|bench)/'
+	'^microhttpd ^observe/http'
+	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|wal|kv|observe|mount|tools|bench|tests)/'
 )
 
 # FILE:LINE:<header> or FILE:LINE:"header"

@@ -1,0 +1,79 @@
+/* Every metric: its name without `paxfs_` and `_total`, its type, up to two labels, and its help.
+ * Released names stay. A new one also goes into docs/monitoring.md and tests/system/metrics.list. */
+#ifndef PAXFS_BASE_METRIC_NAMES_H
+#define PAXFS_BASE_METRIC_NAMES_H
+
+/* clang-format off */
+#define METRIC_LIST(X) \
+	/* every process */ \
+	X(build_info, GAUGE, "version", NULL, "Always 1. The label holds the program's version") \
+	X(start_time_seconds, GAUGE, NULL, NULL, "When the process began to serve metrics, since 1970") \
+	X(cpu_seconds, COUNTER, NULL, NULL, "Processor time of the process") \
+	X(resident_memory_bytes, GAUGE, NULL, NULL, "Memory of the process that is in RAM") \
+	X(memory_bytes, GAUGE, "part", NULL, "Memory that a part uses") \
+	X(network_bytes, COUNTER, "way", NULL, "Bytes of frames, received and sent") \
+	X(checksum_failures, COUNTER, "part", NULL, \
+	  "Frames, records and blocks that failed their check") \
+	/* nodes */ \
+	X(node_info, GAUGE, "node", "store", \
+	  "Always 1. The labels hold the ids of the node and its store") \
+	X(peer_up, GAUGE, "peer", NULL, "1 if this node has a connection to the other node") \
+	X(clock_offset_seconds, GAUGE, "peer", NULL, \
+	  "How far the other node's clock is ahead of this node's") \
+	X(peer_info, GAUGE, "peer", "version", "Always 1. The label holds the other node's version") \
+	X(connections, GAUGE, NULL, NULL, "Connections from clients and other nodes") \
+	X(refusals, COUNTER, "reason", NULL, "Callers that the node has refused") \
+	X(disk_size_bytes, GAUGE, NULL, NULL, "Size of the file system under the data directory") \
+	X(disk_free_bytes, GAUGE, NULL, NULL, "Free space of that file system") \
+	X(stored_bytes, GAUGE, "part", NULL, "Disk space that the log and the engine use") \
+	X(log_written_bytes, COUNTER, NULL, NULL, "Bytes written to the log") \
+	X(log_sync_seconds, HISTOGRAM, NULL, NULL, "Time to write and sync one batch of the log") \
+	X(log_stall_seconds, GAUGE, NULL, NULL, "Age of the log write in progress") \
+	X(apply_seconds, HISTOGRAM, NULL, NULL, "Time to apply a batch of log entries") \
+	X(queue_length, GAUGE, "queue", NULL, "Items that wait in a queue") \
+	X(leader_changes, COUNTER, "reason", NULL, "Times that this node became the leader of a group") \
+	X(leases, GAUGE, NULL, NULL, "Objects that mounts lease from this node") \
+	X(lease_grants, COUNTER, NULL, NULL, "Leases that this node has granted") \
+	X(lease_recalls, COUNTER, NULL, NULL, "Recalls that this node has sent") \
+	X(lease_wait_seconds, HISTOGRAM, NULL, NULL, "Time that a write waited for recalls") \
+	X(moves, GAUGE, NULL, NULL, "Groups that are changing their members") \
+	X(snapshots, COUNTER, NULL, NULL, "Copies of a group that this node has fetched and installed") \
+	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of such copies, received and sent") \
+	/* groups on a node */ \
+	X(group_leader, GAUGE, "group", NULL, "1 if this node leads and serves the group") \
+	X(group_leader_known, GAUGE, "group", NULL, "1 if this member knows a leader of the group") \
+	X(group_members, GAUGE, "group", NULL, "Copies that the group should have") \
+	X(group_members_up, GAUGE, "group", NULL, "Members that answer the leader, itself included") \
+	X(group_requests, COUNTER, "group", "kind", \
+	  "Requests that reached this node while it led the group") \
+	X(group_log_entries, COUNTER, "group", NULL, "Log entries that this node has applied") \
+	X(group_apply_lag_entries, GAUGE, "group", NULL, \
+	  "Chosen entries that this node has not applied yet") \
+	X(group_member_lag_entries, GAUGE, "group", "peer", \
+	  "Chosen entries that a member lacks, as the leader sees it") \
+	X(group_size_bytes, GAUGE, "group", NULL, "Estimated size of the group's data") \
+	X(transaction_conflicts, COUNTER, "group", NULL, \
+	  "Transactions that failed a condition while this node led") \
+	X(transaction_deadlocks, COUNTER, "group", NULL, \
+	  "Deadlocks that ended a transaction while this node led") \
+	X(transactions_in_doubt, GAUGE, "group", NULL, \
+	  "Prepared transactions that wait for their outcome") \
+	X(transaction_doubt_seconds, GAUGE, "group", NULL, "Age of the oldest of those transactions") \
+	/* mounts */ \
+	X(fs_calls, COUNTER, "call", NULL, "File system calls that the mount has finished") \
+	X(fs_call_seconds, HISTOGRAM, "call", NULL, "Time from reading a call to answering it") \
+	X(fs_calls_running, GAUGE, NULL, NULL, "File system calls in progress") \
+	X(fs_bytes, COUNTER, "way", NULL, "Bytes of files, read and written") \
+	X(cached_inodes, GAUGE, NULL, NULL, "Inodes of this mount that the kernel knows") \
+	X(cached_inodes_limit, GAUGE, NULL, NULL, "The mount option max_inodes") \
+	X(transaction_restarts, COUNTER, NULL, NULL, \
+	  "Transactions that the mount began again after a conflict") \
+	X(client_requests, COUNTER, NULL, NULL, "Requests that the mount has sent to nodes") \
+	X(client_retries, COUNTER, NULL, NULL, "Requests that the mount had to send again") \
+	X(client_sessions_lost, COUNTER, NULL, NULL, "Sessions of the mount that others have closed") \
+	X(client_leases, GAUGE, NULL, NULL, "Objects that the mount holds under leases") \
+	X(client_lease_hits, COUNTER, NULL, NULL, "Reads that the mount answered from leased objects") \
+	X(client_lease_recalls, COUNTER, NULL, NULL, "Recalls that the mount has obeyed")
+/* clang-format on */
+
+#endif

@@ -64,6 +64,9 @@ enum kv_frame {
 	KV_CLAIM = 41,	 /* a token's secret */
 	KV_ACCESS = 42,	 /* grant, revoke or close, to the leader of group 0 */
 	KV_FILE = 43,	 /* a user's file call */
+
+	/* monitoring (observe/README.md) */
+	KV_OBSERVE = 44, /* a topic -> JSON or text */
 };
 
 struct kv_envelope {

@@ -16,6 +16,7 @@
 #include "kv/roster/roster.h"
 #include "mount/mount.h"
 #include "net/net.h"
+#include "observe/topic.h"
 #include "serve/serve.h"
 #include "tools/caller.h"
 #include "tools/cluster_init.h"
@@ -77,6 +78,7 @@ struct node_run {
 	struct loop *loop;
 	struct kv_node *node;
 	struct serve *serve;
+	struct topics topics;
 	struct kv_transport *transport; /* for bootstrap only */
 	struct keyring *keyring;	/* of the mount's thread */
 	pthread_t mount_thread;
@@ -293,6 +295,8 @@ static int start(struct node_run *r)
 	if (!err) {
 		r->serve = serve_new(r->loop);
 		r->args.cfg.files = serve_hook(r->serve);
+		topics_init(&r->topics);
+		r->args.cfg.observe = &r->topics.hook;
 		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
 	}
 	if (err)

@@ -24,6 +24,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_LEASED:
 	case KV_ADMIN:
 		return KV_ROLE_READER;
+	case KV_OBSERVE:
 	case KV_INIT:
 	case KV_HAND_OVER:
 	case KV_FLUSH:

@@ -218,7 +218,7 @@ uint64_t kv_client_bury(struct kv_client *c, struct kv_burial *b)
 	k.group_count = kv__list_groups(c, NULL, k.groups);
 	if (k.count * k.group_count > GROUPS_MAX) /* each takes a fiber */
 		k.count = GROUPS_MAX / k.group_count;
-	err = kv__fan_out(c, k.count, bury_one, &k);
+	err = kv_fan_out(k.count, bury_one, &k);
 	if (!err)
 		raise_floor(&k);
 	mem_free(k.groups);

@@ -48,7 +48,7 @@ static void fan_interrupt(struct fan *f)
 			fiber_interrupt(f->items[i].fiber);
 }
 
-int kv__fan_out(struct kv_client *c, uint32_t n, kv_fan_fn *fn, void *ctx)
+int kv_fan_out(uint32_t n, kv_fan_fn *fn, void *ctx)
 {
 	struct fan f = {.fn = fn, .ctx = ctx, .waiter = fiber_self(), .count = n, .left = n};
 
@@ -59,7 +59,7 @@ int kv__fan_out(struct kv_client *c, uint32_t n, kv_fan_fn *fn, void *ctx)
 		int err;
 
 		f.items[i] = (struct fan_item){.fan = &f, .index = i};
-		err = fiber_start(c->cfg.fibers, fan_fiber, &f.items[i]);
+		err = fiber_start(fiber_sched_self(), fan_fiber, &f.items[i]);
 		if (err)
 			fan_done(&f, err);
 	}

@@ -193,10 +193,6 @@ void kv__unlock(struct txn_executor *x, const struct txn_lock *lock);
 int kv__background_start(struct kv_client *c, fiber_fn *fn, void *arg);
 void kv__background_end(struct kv_client *c);
 
-/* Runs fn(ctx, i) for i in 0..n-1 at the same time and waits for all; the first error wins. */
-typedef int kv_fan_fn(void *ctx, uint32_t i);
-int kv__fan_out(struct kv_client *c, uint32_t n, kv_fan_fn *fn, void *ctx);
-
 /* ---- sessions: client_session.c ---- */
 /* Opens the session if there is none, or if it was lost. */
 int kv__session_open(struct kv_client *c, uint64_t deadline_ns);

@@ -86,7 +86,7 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 		now = round_new(c, parts, deadline_ns);
 		if (n == 1)
 			kv__lease_for_read(c, parts[0].group, m, &now->leased);
-		err = kv__fan_out(c, n, read_part, now);
+		err = kv_fan_out(n, read_part, now);
 		if (!err)
 			err = merge_round(m, now, n, r);
 		agreed = n == 1 || (last && !err && rounds_agree(last, now, n));

@@ -98,7 +98,7 @@ int kv__tell_all(struct kv_client *c, struct slice command, const uint32_t *grou
 	if (err)
 		return err;
 	k.groups = groups;
-	return kv__fan_out(c, n, tell_group, &k);
+	return kv_fan_out(n, tell_group, &k);
 }
 
 /* Deletes the record of @id, which has been closed: so anonymously. @renewed: only if nobody has renewed

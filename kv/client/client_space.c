@@ -66,7 +66,7 @@ int kv_client_space(struct kv_client *c, struct kv_space *out)
 	s.nodes = mem_must_alloc(sizeof(*s.nodes) * (n + 1));
 	s.disks = mem_must_alloc(sizeof(*s.disks) * (n + 1));
 	memcpy(s.nodes, c->layout.nodes, sizeof(*s.nodes) * n);
-	err = kv__fan_out(c, n, ask_node, &s);
+	err = kv_fan_out(n, ask_node, &s);
 	for (uint32_t i = 0; i < n; i++) {
 		if (!s.disks[i].known || counted(s.disks, i))
 			continue;

@@ -30,6 +30,11 @@ const char *kv_node_address(const struct kv_node *n)
 	return n->address;
 }
 
+const struct kv_layout *kv_node_layout(const struct kv_node *n)
+{
+	return n->has_layout ? &n->layout : NULL;
+}
+
 struct kv_time kv__now(struct kv_node *n)
 {
 	return (struct kv_time){env_mono_ns(n->env), env_wall_ns(n->env)};

@@ -6,10 +6,12 @@
 #ifndef PAXFS_KV_NODE_H
 #define PAXFS_KV_NODE_H
 
+#include "base/buf.h"
 #include "base/msg.h"
 #include "base/slice.h"
 #include "net/loop.h"
 
+struct kv_layout;
 struct kv_node;
 struct kv_token;
 struct net_guard;
@@ -30,6 +32,10 @@ struct kv_file_call { /* a KV_FILE from the role user; borrowed, but `conn` live
 struct kv_file_hook { /* serve/, which answers on the connection itself */
 	void (*call)(struct kv_file_hook *h, const struct kv_file_call *call);
 	void (*closed)(struct kv_file_hook *h, struct net_conn *conn); /* of any role */
+};
+
+struct kv_observe_hook { /* observe/topic.h */
+	int (*answer)(struct kv_observe_hook *h, struct slice request, struct buf *out);
 };
 
 struct kv_node_config {
@@ -58,6 +64,7 @@ struct kv_node_config {
 	void *ctx;
 
 	struct kv_file_hook *files; /* borrowed; NULL: the node refuses file calls */
+	struct kv_observe_hook *observe; /* borrowed; may be NULL */
 
 	/* For measuring what each idea is worth (docs/performance.md). */
 	bool no_batching;      /* one command for each entry */
@@ -79,6 +86,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 		  struct msg *m);
 const char *kv_node_address(const struct kv_node *n);
 uint32_t kv_node_id(const struct kv_node *n); /* 0: it has not joined yet */
+const struct kv_layout *kv_node_layout(const struct kv_node *n); /* for this turn; NULL: none yet */
 /* For clients on the node's loop, which act as it. It follows the door, and lives as long as @n. */
 struct net_guard *kv_node_guard(struct kv_node *n);
 

@@ -194,6 +194,17 @@ static void answer_report(struct kv_node *n, const struct kv_caller *c)
 	buf_release(&b);
 }
 
+static void on_observe(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	struct buf b = BUF_INIT;
+	int err = n->cfg.observe ? n->cfg.observe->answer(n->cfg.observe, body, &b) : ERR_UNSUPPORTED;
+
+	if (!err && !buf_ok(&b))
+		err = ERR_NOMEM;
+	kv__answer(n, c, err, 0, err ? (struct slice){0} : buf_slice(&b));
+	buf_release(&b);
+}
+
 static void on_init(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
@@ -273,6 +284,9 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_CLAIM:
 	case KV_ACCESS:
 		kv__access_call(n, c, body);
+		break;
+	case KV_OBSERVE:
+		on_observe(n, c, body);
 		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);

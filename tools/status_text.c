@@ -36,19 +36,6 @@ void status_paragraph(FILE *to, const char *text)
 	status_wrapped(to, text, 0);
 }
 
-void status_size(char out[16], uint64_t bytes)
-{
-	static const char units[] = "BKMGTP";
-	double v = (double)bytes;
-	unsigned u = 0;
-
-	while (v >= 1000 && units[u + 1]) { /* 1000: so that it has three digits */
-		v /= 1024;
-		u++;
-	}
-	snprintf(out, 16, u ? "%.1f%c" : "%.0f%c", v, units[u]);
-}
-
 /* Exact as far as seven digits go. */
 static void count_text(char out[16], uint64_t n)
 {

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "observe/status_size.h"
 #include "tools/reach.h"
 
 #define STATUS_COLUMNS 80u
@@ -14,7 +15,5 @@ void status_text(FILE *to, const struct reach *r);
  * @indent spaces. A longer word has a line of its own. */
 void status_wrapped(FILE *to, const char *text, unsigned indent);
 void status_paragraph(FILE *to, const char *text); /* the same behind an empty line; nothing for "" */
-
-void status_size(char out[16], uint64_t bytes); /* "1.5G" */
 
 #endif

@@ -1,8 +1,8 @@
-/* What the answers of the nodes mean for the groups. Pure. */
+#include "observe/reach_judge.h"
+
 #include <stdio.h>
 
 #include "base/err.h"
-#include "tools/reach.h"
 
 #define NODES_TOLD 8u /* by name, of those that do not answer */
 
@@ -55,7 +55,7 @@ static uint32_t answering(const struct reach *r, const struct kv_layout_group *g
 }
 
 /* Groups that miss their majority in the same way, told together. */
-static bool tell_lacking(const struct reach *r, struct msg *m)
+bool reach_lacks_majority(const struct reach *r, struct msg *m)
 {
 	const struct kv_layout *l = &r->layout;
 	bool any = false;
@@ -102,7 +102,7 @@ int reach_judge(const struct reach *r, struct msg *m)
 	uint32_t down = 0;
 
 	msg_set(m, 0, "%s", "");
-	if (!tell_lacking(r, m) && !tell_leaderless(r, m))
+	if (!reach_lacks_majority(r, m) && !tell_leaderless(r, m))
 		return 0;
 	for (uint32_t i = 0; i < r->count; i++) {
 		const struct reach_node *n = &r->nodes[i];

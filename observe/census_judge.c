@@ -1,9 +1,9 @@
-/* What a census means, in figures and in words. */
+#include "observe/census_judge.h"
+
 #include <stdio.h>
 
 #include "kv/roster/plan.h"
-#include "tools/census.h"
-#include "tools/status_text.h"
+#include "observe/status_size.h"
 
 const char *members_text(const struct kv_members *m, char out[MEMBERS_TEXT_SIZE])
 {
@@ -270,7 +270,7 @@ static void tell_leaving(const struct census *c, uint32_t id, const struct censu
 		tell_first_move(c, id, m);
 }
 
-static bool tell_trouble(const struct census *c, uint32_t id, struct msg *m)
+bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 {
 	const struct kv_report *r = c->survey.of[id];
 
@@ -308,7 +308,7 @@ static void tell_idle(const struct census *c, uint32_t id, struct msg *m)
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m)
 {
 	struct census_share s = census_share(c, n->id);
-	bool troubled = tell_trouble(c, n->id, m);
+	bool troubled = census_tell_trouble(c, n->id, m);
 
 	if (n->state != KV_NODE_ACTIVE) {
 		msg_add(m, "%s", troubled ? "; " : "");

@@ -1,0 +1,60 @@
+/* Is the store well? The judgement behind `paxfs health` and the console. Pure. No finding has a name
+ * of a file or mount, so the role user may see all of them. */
+#ifndef PAXFS_OBSERVE_HEALTH_H
+#define PAXFS_OBSERVE_HEALTH_H
+
+#include <jansson.h>
+
+#include "observe/census_judge.h"
+
+#define HEALTH_FINDINGS_MAX 64u /* the mildest give way */
+
+enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }; /* exit statuses */
+
+enum health_trouble { /* causes stand before their effects */
+	HEALTH_UNSEEN,
+	HEALTH_LOST_MAJORITY,
+	HEALTH_FULL,
+	HEALTH_BAD_DISK,
+	HEALTH_NODE_DOWN,
+	HEALTH_COPIES,
+	HEALTH_FLAPPING,
+	HEALTH_BAD_MOUNT,
+	HEALTH_STUCK,
+	HEALTH_LAGGING,
+	HEALTH_CLOCK,
+	HEALTH_FILES,
+	HEALTH_SLOW,
+	HEALTH_VERSIONS,
+};
+
+struct health_facts { /* all borrowed */
+	const struct reach *reach;   /* statuses, asked for with KV_STATUS_ACCESS */
+	const struct census *census; /* may be NULL */
+	const json_t *vitals;	     /* an array of the nodes' answers to the topic "vitals"; or NULL */
+	uint64_t asking_ms;	     /* how long it took to get these: clocks seem so far apart */
+};
+
+struct health_finding {
+	enum health_level level;
+	enum health_trouble trouble;
+	uint32_t node; /* 0: none in particular */
+	struct msg what;
+};
+
+struct health { /* large: not for a fiber's stack */
+	enum health_level level;
+	struct msg sentence; /* the worst finding, or that all is well */
+	struct health_finding findings[HEALTH_FINDINGS_MAX]; /* the worst first */
+	uint32_t count, left_out;
+};
+
+void health_judge(const struct health_facts *facts, struct health *out);
+void health_unknown(const char *why, struct health *out); /* there are no facts */
+
+const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
+/* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out"};
+ * the caller's. */
+json_t *health_json(const struct health *h);
+
+#endif

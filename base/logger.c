@@ -24,11 +24,12 @@ static const char cut_mark[] = "...";
 
 static atomic_int level_min = LOG_INFO_;
 
-/* Guards the tag, the descriptor and every logger_limit. */
+/* Guards the tag, the descriptor, the keeper and every logger_limit. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static char tag_text[TAG_SIZE];
 static int out_fd = STDERR_FILENO;
 static char out_path[PATH_MAX]; /* of out_fd, from the root; "" for stderr */
+static void (*keeper)(const char *line, size_t len);
 
 int logger_level_parse(const char *s, enum log_level *out)
 {
@@ -55,6 +56,13 @@ void logger_set_tag(const char *tag)
 {
 	pthread_mutex_lock(&lock);
 	(void)snprintf(tag_text, sizeof(tag_text), "%s", tag != NULL ? tag : "");
+	pthread_mutex_unlock(&lock);
+}
+
+void logger_set_keeper(void (*keep)(const char *line, size_t len))
+{
+	pthread_mutex_lock(&lock);
+	keeper = keep;
 	pthread_mutex_unlock(&lock);
 }
 
@@ -168,16 +176,61 @@ static void line_begin(struct line *l, enum log_level level)
 		line_add(l, "%s ", tag_text);
 }
 
-/* One event is one line, whatever a path or a peer's message contains. A log that cannot be
- * written must not stop the program, so the result of write() is ignored. */
-static void line_end(struct line *l)
+/* One event is one line, whatever a path or a peer's message contains. */
+static void line_clean(struct line *l)
 {
 	for (size_t i = 0; i < l->len; i++) {
 		if ((unsigned char)l->text[i] < ' ' || l->text[i] == 0x7f)
 			l->text[i] = ' ';
 	}
+}
+
+static bool is_mark(char c)
+{
+	return c == LOG_NAME_BEGIN || c == LOG_NAME_END;
+}
+
+__attribute__((format(printf, 1, 0))) static size_t formatted_len(const char *fmt, va_list ap)
+{
+	va_list copy;
+	int n;
+
+	va_copy(copy, ap);
+	n = vsnprintf(NULL, 0, fmt, copy);
+	va_end(copy);
+	return n < 0 ? LINE_SIZE : (size_t)n;
+}
+
+/* Puts back the marks of the format alone, so that no name can end its own mark. */
+static void line_mark(struct line *l, size_t start, const char *fmt, va_list ap)
+{
+	char before[LINE_SIZE];
+
+	for (size_t i = 0; i < sizeof(before) && fmt[i]; i++) {
+		if (is_mark(fmt[i])) {
+			size_t at;
+
+			before[i] = '\0';
+			at = start + formatted_len(before, ap);
+			if (at < l->len)
+				l->text[at] = fmt[i];
+		}
+		before[i] = fmt[i];
+	}
+}
+
+/* A log that cannot be written must not stop the program, so the result of write() is ignored. */
+static void line_end(struct line *l)
+{
+	size_t len = 0;
+
 	l->text[l->len] = '\n';
-	if (write(out_fd, l->text, l->len + 1) < 0)
+	if (keeper)
+		keeper(l->text, l->len + 1);
+	for (size_t i = 0; i <= l->len; i++)
+		if (!is_mark(l->text[i]))
+			l->text[len++] = l->text[i];
+	if (write(out_fd, l->text, len) < 0)
 		return;
 }
 
@@ -186,11 +239,18 @@ __attribute__((format(printf, 2, 0))) static void write_locked(enum log_level le
 								unsigned long dropped)
 {
 	struct line l;
+	size_t start;
+	va_list copy;
 
 	line_begin(&l, level);
-	line_vadd(&l, fmt, ap);
+	start = l.len;
+	va_copy(copy, ap);
+	line_vadd(&l, fmt, copy);
+	va_end(copy);
 	if (dropped > 0)
 		line_add(&l, " (%lu more like this were dropped)", dropped);
+	line_clean(&l);
+	line_mark(&l, start, fmt, ap);
 	line_end(&l);
 }
 

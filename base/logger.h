@@ -22,6 +22,16 @@ int logger_open(const char *path, struct msg *m); /* append to a file instead of
  * logger_open(). */
 void logger_heed_hangup(void);
 
+/* In a format, LOG_NAME stands for "%s" where the argument is or may hold the name of a file, mount or
+ * key. The log shows it as it is; `paxfs bundle` hides it. */
+#define LOG_NAME_BEGIN '\001'
+#define LOG_NAME_END   '\002'
+#define LOG_NAME       "\001%s\002"
+
+/* @keep gets each line with its marks and its "\n", on any thread. It must not log. A line that is cut
+ * may lack its last LOG_NAME_END. */
+void logger_set_keeper(void (*keep)(const char *line, size_t len));
+
 void logger_write(enum log_level level, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* At most @per_s lines a second for this call site; says how many it dropped when it resumes. */

@@ -231,7 +231,7 @@ static void on_stop(void *ctx)
 		fiber_interrupt(mt->connecting);
 		return;
 	}
-	log_info("unmounting %s", mt->cfg->mountpoint);
+	log_info("unmounting " LOG_NAME, mt->cfg->mountpoint);
 	/* what the kernel holds threads for is asked of the loop that ends: it gives that up first */
 	if (mt->mounted && mount__inval_busy(mt->inval))
 		(void)umount2(mt->cfg->mountpoint, MNT_FORCE | MNT_DETACH);
@@ -268,7 +268,8 @@ static void session_ended(void *ctx, const struct fs_session_report *r)
 {
 	struct mount *mt = ctx;
 
-	log_warn("%s: other clients closed session %llu; the mount continues with session %llu; "
+	log_warn(LOG_NAME
+		 ": other clients closed session %llu; the mount continues with session %llu; "
 		 "lost: %u locks (%u open files will return EIO), %u deleted files that were open; "
 		 "%u calls were in progress",
 		 mt->cfg->mountpoint, (unsigned long long)r->was, (unsigned long long)r->now,
@@ -279,7 +280,8 @@ static void rescued(void *ctx)
 {
 	struct mount *mt = ctx;
 
-	log_warn("%s: the store was rescued, and may have lost recent changes", mt->cfg->mountpoint);
+	log_warn(LOG_NAME ": the store was rescued, and may have lost recent changes",
+		 mt->cfg->mountpoint);
 	mount__inodes_doubt(mt->inodes);
 }
 
@@ -374,7 +376,7 @@ static void fuse_line(enum fuse_log_level level, const char *format, va_list arg
 	}
 	vsnprintf(text, sizeof(text), format, args);
 	text[strcspn(text, "\n")] = '\0';
-	log_warn("%s", text);
+	log_warn(LOG_NAME, text);
 }
 
 static int mount_session(struct mount *mt)
@@ -440,7 +442,7 @@ static void start_main(void *arg)
 	if (!err)
 		err = mount_session(mt);
 	if (!err) {
-		log_info("mounted %s on %s", mt->cfg->endpoints, mt->cfg->mountpoint);
+		log_info("mounted %s on " LOG_NAME, mt->cfg->endpoints, mt->cfg->mountpoint);
 		tell_when_inited(mt);
 		return;
 	}

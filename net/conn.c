@@ -128,7 +128,7 @@ static void tell_stranger(struct net_conn *c, struct slice in)
 		return;
 	c->owner->stranger_at_ns = now;
 	frame_stranger(in, what);
-	log_warn("%s is not the port of a paxfs node: %s", c->remote, what);
+	log_warn("%s is not the port of a paxfs node: " LOG_NAME, c->remote, what);
 }
 
 static void refuse_frame(struct net_conn *c, int err, struct slice in)

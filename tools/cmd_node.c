@@ -492,7 +492,7 @@ static int read_token(struct node_args *a)
 	if (got < 0)
 		rc = cli_error(CLI_FAILED, "cannot read %s: %s", a->token_file, strerror(errno));
 	else if (len <= 1)
-		log_info("%s is missing or empty: starting without a token", a->token_file);
+		log_info(LOG_NAME " is missing or empty: starting without a token", a->token_file);
 	else if (kv_token_parse(slice_of(text, len), &a->token) != 0)
 		rc = cli_error(CLI_FAILED, "%s holds no token of `paxfs access grant`", a->token_file);
 	else

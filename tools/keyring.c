@@ -164,7 +164,7 @@ void keyring_for_mount(struct keyring *k)
 	struct msg m = {""};
 
 	if (keyring_key(k, &p->key, &m) != 0) {
-		log_info("this mount's key ends with it: %s", m.text);
+		log_info("this mount's key ends with it: " LOG_NAME, m.text);
 		p->key = net_secret_public(k->file.key);
 		k->trust.has_key = true;
 	}
@@ -205,7 +205,7 @@ static void learn(struct kv_trust *t, const struct kv_layout *l)
 			address_list_add(&k->addresses, l->nodes[i].address);
 	} else if (k->logs) {
 		net_public_format(&t->cluster, key);
-		log_info("the store is closed: using TLS, and trusting cluster %s alone", key);
+		log_info("the store is closed: using TLS, and trusting cluster " LOG_NAME " alone", key);
 	}
 	p = update_pin(k);
 	if (!p)
@@ -334,7 +334,7 @@ static void troubled(struct kv_trust *t)
 	    !keyring_explain(k, &m))
 		return;
 	k->quiet_until[t->trouble] = now.tv_sec + QUIET_S;
-	log_warn("%s", m.text);
+	log_warn(LOG_NAME, m.text);
 }
 
 /* ---- opening ---- */

@@ -92,7 +92,7 @@ static void *write_main(void *arg)
 			return NULL;
 		error = own_file_replace(w->dir, w->name, text);
 		if (error && w->warns)
-			log_warn("cannot write %s/%s: %s", w->dir, w->name, strerror(error));
+			log_warn("cannot write " LOG_NAME "/%s: %s", w->dir, w->name, strerror(error));
 		mem_free(text);
 	}
 }

@@ -78,8 +78,9 @@ int rocks__error(struct rocks *r, char *text, const char *doing, unsigned family
 	char where[2 * 64 + 1];
 
 	hex(where, sizeof(where), key);
-	logger_write_limited(&limit, 5, LOG_ERROR_, "engine %s: %s of %s, key %s: %s", r->dir,
-			     doing, rocks__family_name(family), key.len ? where : "-", text);
+	logger_write_limited(&limit, 5, LOG_ERROR_, /* RocksDB's text may quote keys, too */
+			     "engine %s: %s of %s, key " LOG_NAME ": " LOG_NAME " (%s)", r->dir, doing,
+			     rocks__family_name(family), key.len ? where : "-", text, err_text(err));
 	rocksdb_free(text);
 	return err;
 }

@@ -94,7 +94,7 @@ static int on_enrol(struct request *x)
 	err = kv__keys_enrol(n, x->body.p, &creator, &x->m);
 	net_public_format(&creator, text);
 	if (first && n->gate.keys.cluster_secret)
-		log_info("enrolled by %s at %s", text, net_conn_remote(x->conn->net));
+		log_info("enrolled by " LOG_NAME " at %s", text, net_conn_remote(x->conn->net));
 	return err == ERR_ACCESS ? ERR_IO : err; /* the disk's refusal is not the door's */
 }
 

@@ -19,7 +19,7 @@ struct node_conn *kv__conn_of(struct kv_node *n, const struct kv_caller *c)
 
 /* ---- refusals ---- */
 
-static void note(struct kv_node *n, enum kv_refusal why, const char *whom)
+static void note(struct kv_node *n, enum kv_refusal why, const char *name, const char *address)
 {
 	static struct logger_limit limits[KV_REFUSALS];
 	static const char *const texts[KV_REFUSALS] = {
@@ -35,20 +35,20 @@ static void note(struct kv_node *n, enum kv_refusal why, const char *whom)
 		[KV_REFUSED_CROWD] = "too many connections"};
 
 	n->gate.refused[why]++;
-	logger_write_limited(&limits[why], LINES_PER_S, LOG_WARN_, "refused %s: %s", whom, texts[why]);
+	logger_write_limited(&limits[why], LINES_PER_S, LOG_WARN_, "refused " LOG_NAME "%s%s: %s", name,
+			     name[0] ? " at " : "", address, texts[why]);
 }
 
 static void note_conn(struct kv_node *n, const struct node_conn *c, enum kv_refusal why)
 {
 	const struct net_who *who = net_conn_who(c->net);
-	char name[NET_KEY_TEXT_SIZE] = "a caller", whom[MSG_SIZE];
+	char name[NET_KEY_TEXT_SIZE] = "a caller";
 
 	if (who->proof == NET_PROOF_TLS)
 		net_public_format(&who->key, name);
 	else if (who->proof != NET_PROOF_NONE)
 		snprintf(name, sizeof(name), "user %u", who->uid);
-	snprintf(whom, sizeof(whom), "%s at %s", name, net_conn_remote(c->net));
-	note(n, why, whom);
+	note(n, why, name, net_conn_remote(c->net));
 }
 
 static void on_refused(struct net_guard *g, enum net_refusal why, const char *address)
@@ -58,7 +58,7 @@ static void on_refused(struct net_guard *g, enum net_refusal why, const char *ad
 					       [NET_REFUSED_TIME] = KV_REFUSED_TIME,
 					       [NET_REFUSED_CROWD] = KV_REFUSED_CROWD};
 
-	note(container_of(g, struct kv_node, gate.inward), ours[why], address);
+	note(container_of(g, struct kv_node, gate.inward), ours[why], "", address);
 }
 
 /* on_close comes later. Nothing that it has said counts until then. */

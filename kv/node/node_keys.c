@@ -93,7 +93,7 @@ static void make_badge(struct kv_node *n)
 	net_public_format(&g->key, own);
 	if (g->keys.cluster_secret)
 		net_public_format(&g->keys.cluster, cluster);
-	log_info("this node's key: %s; the cluster's key: %s", own, cluster);
+	log_info("this node's key: " LOG_NAME "; the cluster's key: " LOG_NAME, own, cluster);
 }
 
 int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],

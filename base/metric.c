@@ -1,6 +1,7 @@
 #include "base/metric.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 
 #include "base/check.h"
@@ -54,6 +55,18 @@ uint64_t metric_count(const struct metric_histogram *h)
 	for (unsigned i = 0; i < METRIC_BUCKETS; i++)
 		count += h->counts[i];
 	return count;
+}
+
+static _Atomic uint64_t damages[DAMAGES];
+
+void metric_note_damage(enum metric_damage where)
+{
+	atomic_fetch_add(&damages[where], 1);
+}
+
+uint64_t metric_damages(enum metric_damage where)
+{
+	return atomic_load(&damages[where]);
 }
 
 /* ---- samples ---- */

@@ -18,6 +18,11 @@ void metric_observe(struct metric_histogram *h, uint64_t ns);
 void metric_merge(struct metric_histogram *sum, const struct metric_histogram *h);
 uint64_t metric_count(const struct metric_histogram *h);
 
+/* Failed checksums of the whole process; from any thread. */
+enum metric_damage { DAMAGE_NETWORK, DAMAGE_LOG, DAMAGE_ENGINE, DAMAGE_SNAPSHOT, DAMAGES };
+void metric_note_damage(enum metric_damage where);
+uint64_t metric_damages(enum metric_damage where);
+
 static inline double metric_seconds(uint64_t ns)
 {
 	return (double)ns / 1e9;

@@ -7,7 +7,7 @@
 #define METRIC_LIST(X) \
 	/* every process */ \
 	X(build_info, GAUGE, "version", NULL, "Always 1. The label holds the program's version") \
-	X(start_time_seconds, GAUGE, NULL, NULL, "When the process began to serve metrics, since 1970") \
+	X(start_time_seconds, GAUGE, NULL, NULL, "When the process started, since 1970") \
 	X(cpu_seconds, COUNTER, NULL, NULL, "Processor time of the process") \
 	X(resident_memory_bytes, GAUGE, NULL, NULL, "Memory of the process that is in RAM") \
 	X(memory_bytes, GAUGE, "part", NULL, "Memory that a part uses") \
@@ -29,7 +29,7 @@
 	X(log_written_bytes, COUNTER, NULL, NULL, "Bytes written to the log") \
 	X(log_sync_seconds, HISTOGRAM, NULL, NULL, "Time to write and sync one batch of the log") \
 	X(log_stall_seconds, GAUGE, NULL, NULL, "Age of the log write in progress") \
-	X(apply_seconds, HISTOGRAM, NULL, NULL, "Time to apply a batch of log entries") \
+	X(apply_seconds, HISTOGRAM, NULL, NULL, "Time to apply one log entry") \
 	X(queue_length, GAUGE, "queue", NULL, "Items that wait in a queue") \
 	X(leader_changes, COUNTER, "reason", NULL, "Times that this node became the leader of a group") \
 	X(leases, GAUGE, NULL, NULL, "Objects that mounts lease from this node") \
@@ -51,14 +51,14 @@
 	  "Chosen entries that this node has not applied yet") \
 	X(group_member_lag_entries, GAUGE, "group", "peer", \
 	  "Chosen entries that a member lacks, as the leader sees it") \
-	X(group_size_bytes, GAUGE, "group", NULL, "Estimated size of the group's data") \
 	X(transaction_conflicts, COUNTER, "group", NULL, \
 	  "Transactions that failed a condition while this node led") \
 	X(transaction_deadlocks, COUNTER, "group", NULL, \
 	  "Deadlocks that ended a transaction while this node led") \
 	X(transactions_in_doubt, GAUGE, "group", NULL, \
 	  "Prepared transactions that wait for their outcome") \
-	X(transaction_doubt_seconds, GAUGE, "group", NULL, "Age of the oldest of those transactions") \
+	X(transaction_doubt_seconds, GAUGE, "group", NULL, \
+	  "How long the same transaction has been the oldest in doubt") \
 	/* mounts */ \
 	X(fs_calls, COUNTER, "call", NULL, "File system calls that the mount has finished") \
 	X(fs_call_seconds, HISTOGRAM, "call", NULL, "Time from reading a call to answering it") \

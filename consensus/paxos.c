@@ -358,6 +358,7 @@ void paxos_status(const struct paxos *p, uint64_t now_ns, struct paxos_status *o
 	CHECK(p->window.last >= p->commit || !p->started);
 	*out = (struct paxos_status){
 		.role = paxos__role(p),
+		.cause = p->cause,
 		.serving = p->state == PAXOS_ST_LEADING && p->serving,
 		.leader = known_leader(p),
 		.ballot = p->promised,

@@ -288,8 +288,19 @@ struct paxos_member_status {
 	bool connected;
 };
 
+enum paxos_cause { /* why a replica stands for election; no decision depends on it */
+	PAXOS_CAUSE_START,	  /* it has known no leader since its start */
+	PAXOS_CAUSE_SILENT,	  /* the leader has fallen silent */
+	PAXOS_CAUSE_DISCONNECTED, /* the connection to the leader broke */
+	PAXOS_CAUSE_HANDED_OVER,
+	PAXOS_CAUSE_STEPPED_DOWN, /* its own reign has ended, and nobody has taken over */
+	PAXOS_CAUSE_MEMBERS,	  /* a new epoch has begun */
+	PAXOS_CAUSES,
+};
+
 struct paxos_status {
 	enum paxos_role role;
+	enum paxos_cause cause; /* of a leader's reign */
 	bool serving;	     /* leader whose own-ballot entry is chosen and applied */
 	uint32_t leader;     /* 0: unknown */
 	paxos_ballot ballot; /* highest seen or promised */

@@ -57,6 +57,7 @@ void paxos__leader_heard(struct paxos *p)
 	CHECK(p->state == PAXOS_ST_FOLLOWER);
 	CHECK(p->leader != 0);
 	note_gap(p);
+	p->cause = PAXOS_CAUSE_SILENT;
 	p->leader_heard_ns = u64_max(p->now_ns, 1);
 	arm(p, paxos__suspect_after(p));
 }
@@ -81,6 +82,7 @@ void paxos__retry_election(struct paxos *p, uint64_t wait_ns)
 
 void paxos__suspect_leader(struct paxos *p)
 {
+	p->cause = PAXOS_CAUSE_DISCONNECTED;
 	p->leader_heard_ns = 0;
 	if (p->state == PAXOS_ST_FOLLOWER)
 		arm(p, 0);
@@ -118,8 +120,10 @@ void paxos__follow(struct paxos *p)
 	p->catch_up_to = 0;
 	paxos__adopt_reset(p, p->commit + 1);
 	paxos__learn_reset(p);
-	if (led)
+	if (led) {
 		paxos__reads_fail(p);
+		p->cause = PAXOS_CAUSE_STEPPED_DOWN;
+	}
 	paxos__rearm_election(p);
 	CHECK(p->state == PAXOS_ST_FOLLOWER);
 }

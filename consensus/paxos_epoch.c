@@ -82,6 +82,7 @@ static void enter(struct paxos *p, const struct paxos_epoch *e)
 	CHECK(p->window.last == p->commit);
 	paxos__raise_promise(p, first_ballot(p, e->founder));
 	paxos__rearm_election(p);
+	p->cause = PAXOS_CAUSE_MEMBERS;
 	announce(p, &old);
 }
 

@@ -183,6 +183,7 @@ struct paxos {
 
 	/* candidate */
 	paxos_ballot ballot; /* own, alive; 0: none. While leading it equals promised */
+	enum paxos_cause cause;
 	paxos_ballot token;  /* of a hand-over */
 	uint64_t max_round;  /* seen anywhere */
 	uint64_t election_ns, attempt_ns, stand_back_ns;

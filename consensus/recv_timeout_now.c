@@ -12,6 +12,7 @@ int paxos__recv_timeout_now(struct paxos *p, struct paxos_peer *q, const struct 
 	if (paxos__lease_bar(p, p->cfg.self, m->token) > 0)
 		return 0;
 	CHECK(p->ballot == 0 || p->ballot != p->promised);
+	p->cause = PAXOS_CAUSE_HANDED_OVER;
 	paxos__candidate_begin(p, m->token);
 	return 0;
 }

@@ -419,6 +419,7 @@ int fs_fsck(struct fs *fs, const struct fs_fsck_options *o, struct fs_fsck_resul
 
 struct fs_stats {
 	uint64_t requests, conflicts, retries, open_files, orphans_held;
+	uint64_t ahead_bytes; /* of memory for read-ahead */
 };
 void fs_stats_get(const struct fs *fs, struct fs_stats *out);
 

@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "fs/fs_internal.h"
 #include "fs/lock/lock_internal.h"
+#include "fs/read_ahead.h"
 #include "kv/layout.h"
 
 #define COUNTER_FIRST 1024u
@@ -279,4 +280,5 @@ void fs_close(struct fs *fs)
 void fs_stats_get(const struct fs *fs, struct fs_stats *out)
 {
 	*out = fs->stats;
+	out->ahead_bytes = fs->ahead.pieces * FS_AHEAD_PIECE;
 }

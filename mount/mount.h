@@ -25,6 +25,7 @@ struct mount_options {
 	bool observer; /* read-only, and the store lets it write no record */
 	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */
 	char *key_file;	       /* owned; or NULL */
+	char *metrics;	       /* owned; where to serve them, or NULL */
 	char *fsname;	       /* owned; default: the endpoints */
 	char *kernel;	       /* owned; options handed to mount(2) through libfuse */
 };
@@ -34,6 +35,7 @@ void mount_options_default(struct mount_options *o, bool root);
 int mount_options_parse(struct mount_options *o, const char *list, struct msg *m);
 void mount_options_release(struct mount_options *o);
 
+struct exporter;
 struct kv_memory;
 struct kv_trust;
 
@@ -43,6 +45,7 @@ struct mount_config {
 	const struct mount_options *options;
 	struct kv_memory *memory;    /* may be NULL */
 	struct kv_trust *trust;	     /* NULL: plaintext, with whoever is there */
+	struct exporter *exporter;   /* of a node in this process; may be NULL */
 	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
 	void (*ending)(void *ctx); /* may be NULL. Once it has returned, nobody may call mount_stop */

@@ -7,6 +7,7 @@
 #include <uthash.h>
 
 #include "base/list.h"
+#include "base/metric.h"
 #include "fs/fs.h"
 #include "kv/kv.h"
 #include "mount/mount.h"
@@ -35,6 +36,14 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
+#define MOUNT_OPCODES 64u
+
+struct mount_metrics { /* mount_metrics.c */
+	struct exporter *exporter; /* of the option metrics=; or NULL */
+	struct metric_histogram calls[MOUNT_OPCODES];
+	uint64_t bytes_read, bytes_written;
+};
+
 struct mount {
 	const struct mount_config *cfg;
 	bool handle_signals;
@@ -61,6 +70,7 @@ struct mount {
 	struct mount_forget *forget; /* mount_forget.c */
 	struct mount_lock_user *lock_users; /* mount_locks.c */
 	struct mount_root root;
+	struct mount_metrics metrics;
 	struct mount_keep *keep; /* mount_keep.c */
 
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
@@ -95,6 +105,11 @@ extern const struct fuse_lowlevel_ops mount__ops;
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req);
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
+
+/* ---- mount_metrics.c ---- */
+int mount__metrics_start(struct mount *mt);
+void mount__metrics_stop(struct mount *mt); /* from a fiber, once the loop has run */
+void mount__metrics_count(const struct mount_request *r, uint64_t ns);
 
 /* ---- mount_xattr.c ---- */
 void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,

@@ -432,6 +432,7 @@ static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 		err = fs_read(f, (uint64_t)offset, size, &data);
 	else
 		err = fs_read_noatime(f, (uint64_t)offset, size, &data);
+	mount_of(req)->metrics.bytes_read += err ? 0 : data.len;
 	if (!err && data.len < size)
 		mount__versions_ended(mount_of(req)->inodes, ino, (uint64_t)offset + data.len);
 	if (err)
@@ -463,6 +464,7 @@ static void op_write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t s
 		mount__versions_doubt(mt->inodes, ino); /* the kernel has a page of it elsewhere */
 	if (!err && !how.within) /* as the kernel counts: from where it believes that the write began */
 		mount__versions_extended(mt->inodes, ino, (uint64_t)offset + size);
+	mt->metrics.bytes_written += err ? 0 : size;
 	if (err)
 		mount__reply_err(req, err);
 	else

@@ -27,7 +27,8 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->fsname);
 	mem_free(o->kernel);
 	mem_free(o->key_file);
-	o->fsname = o->kernel = o->key_file = NULL;
+	mem_free(o->metrics);
+	o->fsname = o->kernel = o->key_file = o->metrics = NULL;
 }
 
 static bool is_one_of(const char *name, const char *const *names, size_t count)
@@ -178,6 +179,15 @@ static int parse_number(struct mount_options *o, const struct number *n, const c
 	return msg_set(m, ERR_USAGE, "option %s must be %s, not \"%s\"", n->name, n->must_be, value);
 }
 
+static bool take_text(const char *item, const char *prefix, char **text)
+{
+	if (strncmp(item, prefix, strlen(prefix)) != 0)
+		return false;
+	mem_free(*text);
+	*text = mem_must_strdup(item + strlen(prefix));
+	return true;
+}
+
 static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 {
 	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
@@ -198,16 +208,9 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 		if (strncmp(item, numbers[i].name, len) == 0 && item[len] == '=')
 			return parse_number(o, &numbers[i], item + len + 1, m);
 	}
-	if (strncmp(item, "keyfile=", 8) == 0) {
-		mem_free(o->key_file);
-		o->key_file = mem_must_strdup(item + 8);
+	if (take_text(item, "keyfile=", &o->key_file) || take_text(item, "fsname=", &o->fsname) ||
+	    take_text(item, "metrics=", &o->metrics))
 		return 0;
-	}
-	if (strncmp(item, "fsname=", 7) == 0) {
-		mem_free(o->fsname);
-		o->fsname = mem_must_strdup(item + 7);
-		return 0;
-	}
 	return msg_set(m, ERR_USAGE, "unknown mount option \"%s\"", item);
 }
 

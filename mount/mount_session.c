@@ -70,10 +70,13 @@ static void request_done(struct mount_request *r)
 static void request_main(void *arg)
 {
 	struct mount_request *r = arg;
+	struct env *env = loop_env(r->mount->loop);
+	uint64_t start = env_mono_ns(env);
 
 	r->fiber = fiber_self();
 	r->mount->current = r;
 	fuse_session_process_buf(r->mount->session, &r->buf);
+	mount__metrics_count(r, env_mono_ns(env) - start);
 	request_done(r);
 }
 
@@ -198,6 +201,7 @@ static void drain_main(void *arg)
 			fiber_interrupt(r->fiber);
 	while (mt->request_count > 0)
 		fiber_park();
+	mount__metrics_stop(mt);
 	mount__keep_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
@@ -471,12 +475,15 @@ static int start(struct mount *mt)
 			err = loop_signal_new(mt->loop, SIGUSR1, on_usr1, mt, &mt->signals[2]);
 	}
 	if (!err)
+		err = mount__metrics_start(mt);
+	if (!err)
 		err = fiber_start(loop_fibers(mt->loop), start_main, mt);
 	return err;
 }
 
 static void release(struct mount *mt)
 {
+	mount__metrics_stop(mt);
 	mount__inval_free(mt->inval);
 	mount__forget_free(mt->forget);
 	mount__keep_free(mt);

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/metric.h"
 
 _Static_assert(FRAME_SIZE_MAX < 1u << 24, "a length has three bytes");
 
@@ -103,8 +104,10 @@ long net_frame_parse(struct slice in, struct net_frame *f)
 		return ERR_WIRE_VERSION;
 	if (in.len < FRAME_PREFIX_SIZE + (size_t)length)
 		return 0;
-	if (crc32c(0, in.p + FRAME_PREFIX_SIZE, length) != be32_get(in.p + AT_CRC))
+	if (crc32c(0, in.p + FRAME_PREFIX_SIZE, length) != be32_get(in.p + AT_CRC)) {
+		metric_note_damage(DAMAGE_NETWORK);
 		return ERR_PROTO;
+	}
 	f->type = in.p[AT_TYPE];
 	f->flags = be16_get(in.p + AT_FLAGS);
 	f->id = be64_get(in.p + AT_ID);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "tools/commands.h"
 #include "tools/local.h"
+#include "tools/local_metrics.h"
 #include "tools/process.h"
 
 static const char help[] =
@@ -24,7 +25,7 @@ static const char help[] =
 	"  down    unmounts the store and stops its processes. The data stays. If\n"
 	"          programs use the mount, the command names them and asks whether to go\n"
 	"          on; without a terminal it gives them 10 seconds to finish.\n"
-	"  status  lists the store's processes.\n"
+	"  status  lists the store's processes, and where they serve metrics.\n"
 	"  chown   makes the store's top directory yours. In stores made by version 0.1.0\n"
 	"          it belongs to root.\n\n"
 	"  -n, --nodes N        number of servers, 1 to 31 (default 3)\n"
@@ -37,7 +38,8 @@ static const char help[] =
 	"  -o, --output FORMAT  with `status`: text (default) or json\n"
 	"  -h, --help           print this summary\n";
 
-static json_t *process_json(const struct local_store *s, uint32_t id, const char *address)
+static json_t *process_json(const struct local_store *s, uint32_t id, const char *address,
+			    uint16_t port)
 {
 	char *pid = local_store_pid_path(s, id), *dir = local_store_node_dir(s, id);
 	char *log = local_store_log_path(s, id);
@@ -53,6 +55,7 @@ static json_t *process_json(const struct local_store *s, uint32_t id, const char
 	json_object_set_new(o, "address", json_string(address));
 	json_object_set_new(o, "data", json_string(id ? dir : s->mount));
 	json_object_set_new(o, "log", json_string(log));
+	json_object_set_new(o, "metrics", port ? json_sprintf(LOCAL_METRICS, port) : json_null());
 	mem_free(pid);
 	mem_free(dir);
 	mem_free(log);
@@ -63,15 +66,27 @@ static json_t *all_json(const struct local_store *s)
 {
 	json_t *list = json_array();
 
-	for (uint32_t i = 0; i < s->node_count; i++)
-		json_array_append_new(list, process_json(s, s->nodes[i].id, s->nodes[i].address));
+	for (const struct local_node *n = s->nodes; n < s->nodes + s->node_count; n++)
+		json_array_append_new(list, process_json(s, n->id, n->address, n->metrics_port));
 	if (s->mount && !local_store_embedded(s)) {
 		char *endpoints = local_store_endpoints(s);
 
-		json_array_append_new(list, process_json(s, 0, endpoints));
+		json_array_append_new(list, process_json(s, 0, endpoints, s->mount_metrics_port));
 		mem_free(endpoints);
 	}
 	return list;
+}
+
+static int data_width(const json_t *list)
+{
+	size_t width = 0;
+
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		size_t len = json_string_length(json_object_get(json_array_get(list, i), "data"));
+
+		width = len > width ? len : width;
+	}
+	return (int)width;
 }
 
 static int status(const struct local_args *a)
@@ -89,11 +104,13 @@ static int status(const struct local_args *a)
 		json_dumpf(list, stdout, JSON_INDENT(2));
 		putchar('\n');
 	} else {
-		printf("%-10s %4s %8s  %-24s %s\n", "kind", "id", "pid", "address", "data");
+		printf("%-10s %4s %8s  %-24s %-*s  %s\n", "kind", "id", "pid", "address",
+		       data_width(list), "data", "metrics");
 	}
 	json_array_foreach(list, i, o)
 	{
 		json_int_t pid = json_integer_value(json_object_get(o, "pid"));
+		const char *metrics = json_string_value(json_object_get(o, "metrics"));
 		char pid_text[24], id_text[24] = "-";
 
 		if (!pid)
@@ -104,12 +121,13 @@ static int status(const struct local_args *a)
 		if (json_is_integer(json_object_get(o, "id")))
 			snprintf(id_text, sizeof(id_text), "%lld",
 				 (long long)json_integer_value(json_object_get(o, "id")));
-		printf("%-10s %4s %8s  %-24s %s\n", json_string_value(json_object_get(o, "kind")),
+		printf("%-10s %4s %8s  %-24s %-*s  %s\n", json_string_value(json_object_get(o, "kind")),
 		       id_text, pid ? pid_text : "down",
 		       json_is_null(json_object_get(o, "id"))
 			       ? "-" /* of a mount: all nodes */
 			       : json_string_value(json_object_get(o, "address")),
-		       json_string_value(json_object_get(o, "data")));
+		       data_width(list), json_string_value(json_object_get(o, "data")),
+		       metrics ? metrics : "-");
 	}
 	json_decref(list);
 	local_store_release(&s);

@@ -16,6 +16,7 @@
 #include "kv/roster/roster.h"
 #include "mount/mount.h"
 #include "net/net.h"
+#include "observe/exporter.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
 #include "tools/caller.h"
@@ -49,6 +50,7 @@ static const char help[] =
 	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
 	"                         SIGHUP reopens it\n"
 	"  -v, --verbose          log debug messages, too\n"
+	"      --metrics ADDRESS  serve metrics and the console by HTTP at HOST:PORT\n"
 	"      --no-leases        confirm each read with a majority; lease out nothing\n"
 	"      --max-grants N     files that all mounts together may lease from this node\n"
 	"                         (default 1000000)\n"
@@ -65,7 +67,7 @@ struct node_args {
 	struct kv_node_config cfg;
 	char listen[ADDRESS_SIZE_MAX], advertise[ADDRESS_SIZE_MAX]; /* numeric */
 	char *join; /* numeric; owned */
-	const char *token_file;
+	const char *token_file, *metrics;
 	struct kv_token token;
 	int ready_fd;
 	uint32_t bootstrap_groups;
@@ -78,6 +80,7 @@ struct node_run {
 	struct loop *loop;
 	struct kv_node *node;
 	struct serve *serve;
+	struct exporter *exporter;
 	struct topics topics;
 	struct kv_transport *transport; /* for bootstrap only */
 	struct keyring *keyring;	/* of the mount's thread */
@@ -133,6 +136,7 @@ static void *mount_main(void *arg)
 	struct mount_config cfg = {.endpoints = r->endpoint,
 				   .mountpoint = r->args.mountpoint,
 				   .options = &r->mount_options,
+				   .exporter = r->exporter,
 				   .ending = on_mount_ending,
 				   .connect_timeout_ns = 30 * NS_PER_S};
 	struct msg m = {""};
@@ -163,7 +167,7 @@ static void start_mount(struct node_run *r)
 	}
 }
 
-/* ---- stopping: the mount first, then file calls, then the node ---- */
+/* ---- stopping: the mount first, then HTTP and file calls, then the node ---- */
 
 static void on_stopped(void *ctx)
 {
@@ -179,9 +183,18 @@ static void on_served(void *ctx)
 	kv_node_stop(r->node, 500 * NS_PER_MS, on_stopped, r);
 }
 
+static void stop_main(void *arg)
+{
+	struct node_run *r = arg;
+
+	exporter_stop(r->exporter);
+	serve_stop(r->serve, on_served, r);
+}
+
 static void stop_node(struct node_run *r)
 {
-	serve_stop(r->serve, on_served, r);
+	if (fiber_start(loop_fibers(r->loop), stop_main, r) != 0)
+		logger_die("out of memory for the stop");
 }
 
 static void on_mount_ended(void *ctx)
@@ -292,6 +305,8 @@ static int start(struct node_run *r)
 	int err = loop_new(&r->loop, &m);
 
 	raise_file_limit();
+	if (!err)
+		err = exporter_new(r->loop, r->args.metrics, &r->exporter, &m);
 	if (!err) {
 		r->serve = serve_new(r->loop);
 		r->args.cfg.files = serve_hook(r->serve);
@@ -303,6 +318,9 @@ static int start(struct node_run *r)
 		return cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
 	r->args.cfg.id = kv_node_id(r->node);
 	tag_log(r->args.cfg.id);
+	exporter_add_node(r->exporter, r->node, &r->topics);
+	if (r->args.metrics && r->args.cfg.has_owner)
+		http_set_owner(exporter_http(r->exporter), r->args.cfg.owner);
 	r->endpoint = mem_must_strdup(kv_node_address(r->node));
 	for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]) && !err; i++)
 		err = loop_signal_new(r->loop, signals[i], on_signal, r, &s);
@@ -409,6 +427,7 @@ static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
 				      {"move-rate", required_argument, NULL, 'V'},
 				      {"memory", required_argument, NULL, 'm'},
 				      {"log", required_argument, NULL, 'L'},
+				      {"metrics", required_argument, NULL, 'E'},
 				      {"verbose", no_argument, NULL, 'v'},
 				      {"no-leases", no_argument, NULL, 'N'},
 				      {"max-grants", required_argument, NULL, 'G'},
@@ -438,6 +457,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'd': a->cfg.dir = optarg; break;
 		case 'j': a->cfg.join = optarg; break;
 		case 'T': a->token_file = optarg; break;
+		case 'E': a->metrics = optarg; break;
 		case 'v': logger_set_level(LOG_DEBUG_); break;
 		case 'N': a->cfg.leases = false; break;
 		case '1': a->cfg.no_batching = true; break;
@@ -562,6 +582,7 @@ int cmd_node(int argc, char **argv)
 	}
 	kv_node_free(r.node);
 	serve_free(r.serve);
+	exporter_free(r.exporter);
 	mount_options_release(&r.mount_options);
 	mem_free(r.args.join);
 	mem_free(r.endpoint);

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/caller.h"
+#include "tools/local_metrics.h"
 #include "tools/local_store.h"
 #include "tools/process.h"
 
@@ -126,6 +127,8 @@ static int load_nodes(struct local_store *s, const json_t *nodes)
 		if (id < 1 || id >= NODES_MAX || !address || strlen(address) >= ADDRESS_SIZE_MAX)
 			return ERR_CORRUPT;
 		s->nodes[i].id = (uint32_t)id;
+		s->nodes[i].metrics_port =
+			(uint16_t)json_integer_value(json_object_get(o, "metrics_port"));
 		snprintf(s->nodes[i].address, ADDRESS_SIZE_MAX, "%s", address);
 	}
 	s->node_count = (uint32_t)n;
@@ -177,6 +180,7 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	if (groups < 1 || groups >= GROUPS_MAX)
 		err = ERR_CORRUPT;
 	s->groups = (uint32_t)groups;
+	s->mount_metrics_port = (uint16_t)json_integer_value(json_object_get(root, "metrics_port"));
 	s->changed = json_is_boolean(json_object_get(root, "embedded"));
 	s->embedded = json_is_true(json_object_get(root, "embedded"));
 	if (!err)
@@ -218,39 +222,52 @@ static json_t *to_json(const struct local_store *s)
 
 		json_object_set_new(o, "id", json_integer(s->nodes[i].id));
 		json_object_set_new(o, "address", json_string(s->nodes[i].address));
+		json_object_set_new(o, "metrics_port", json_integer(s->nodes[i].metrics_port));
 		json_array_append_new(nodes, o);
 	}
 	json_object_set_new(root, "groups", json_integer(s->groups));
 	json_object_set_new(root, "owner", json_integer(s->owner));
 	json_object_set_new(root, "mount", s->mount ? json_string(s->mount) : json_null());
+	json_object_set_new(root, "metrics_port", json_integer(s->mount_metrics_port));
 	if (s->changed)
 		json_object_set_new(root, "embedded", json_boolean(s->embedded));
 	json_object_set_new(root, "nodes", nodes);
 	return root;
 }
 
-int local_store_save(const struct local_store *s, struct msg *m)
+static int save_text(const struct local_store *s, const char *name, const char *text, struct msg *m)
 {
-	char *path = mem_must_printf("%s/local.json", s->data), *list, *endpoints, *text;
-	json_t *root = to_json(s);
-	int err;
+	char *path = mem_must_printf("%s/%s", s->data, name);
+	int err = text ? replace_file(path, text) : ERR_NOMEM;
 
-	text = json_dumps(root, JSON_INDENT(2));
-	err = text ? replace_file(path, text) : ERR_NOMEM;
-	free(text);
-	json_decref(root);
-	if (!err) {
-		mem_free(path);
-		path = mem_must_printf("%s/endpoints", s->data);
-		list = local_store_endpoints(s);
-		endpoints = mem_must_printf("%s\n", list);
-		err = replace_file(path, endpoints);
-		mem_free(endpoints);
-		mem_free(list);
-	}
 	if (err)
 		msg_set(m, err, "%s: %s", path, err_text(err));
 	mem_free(path);
+	return err;
+}
+
+/* Takes @json. */
+static int save_json(const struct local_store *s, const char *name, json_t *json, struct msg *m)
+{
+	char *text = json_dumps(json, JSON_INDENT(2));
+	int err = save_text(s, name, text, m);
+
+	free(text);
+	json_decref(json);
+	return err;
+}
+
+int local_store_save(const struct local_store *s, struct msg *m)
+{
+	char *list = local_store_endpoints(s), *endpoints = mem_must_printf("%s\n", list);
+	int err = save_json(s, "local.json", to_json(s), m);
+
+	if (!err)
+		err = save_text(s, "endpoints", endpoints, m);
+	if (!err)
+		err = save_json(s, "targets.json", local_metrics_targets(s), m);
+	mem_free(endpoints);
+	mem_free(list);
 	return err;
 }
 

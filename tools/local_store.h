@@ -9,12 +9,14 @@
 struct local_node {
 	uint32_t id;
 	char address[ADDRESS_SIZE_MAX]; /* "" until its first start */
+	uint16_t metrics_port;		/* on 127.0.0.1; 0: none */
 };
 
 struct local_store {
 	char *data;  /* absolute; owned */
 	char *mount; /* absolute, or NULL; owned */
 	uint32_t groups;
+	uint16_t mount_metrics_port;
 	uint32_t owner; /* has all rights, as root has */
 	bool changed;  /* it has gained or lost nodes */
 	bool embedded; /* then: the first node's process is from before, and still has the mount */
@@ -24,7 +26,8 @@ struct local_store {
 
 /* ERR_NOT_FOUND when there is none at @data. */
 int local_store_load(struct local_store *s, const char *data, struct msg *m);
-int local_store_save(const struct local_store *s, struct msg *m); /* atomic; and DATA/endpoints */
+/* Atomic. Writes DATA/endpoints and DATA/targets.json, too. */
+int local_store_save(const struct local_store *s, struct msg *m);
 void local_store_release(struct local_store *s);
 
 /* Paths, owned by the caller. id 0: the mount's. */

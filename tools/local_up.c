@@ -12,14 +12,17 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount.h"
+#include "observe/exporter.h"
 #include "tools/caller.h"
 #include "tools/census.h"
 #include "tools/cluster_init.h"
 #include "tools/local.h"
+#include "tools/local_metrics.h"
 #include "tools/process.h"
 
 #define START_NS (60 * NS_PER_S)
 #define STOP_NS	 (15 * NS_PER_S)
+#define PORT_TRIES 4u /* for metrics; then the process starts without them */
 
 /* ---- processes ---- */
 
@@ -33,11 +36,40 @@ static int stop_first(const char *pid, struct msg *m)
 	return 0;
 }
 
+/* Adds the option for metrics to @argv, which has room for it. */
+static int launch(struct local_store *s, uint32_t id, const char **argv, char line[256], struct msg *m)
+{
+	char *pid = local_store_pid_path(s, id), *log = local_store_log_path(s, id), option[64];
+	uint16_t *port = local_metrics_port(s, id), wanted = *port;
+	size_t argc = 0;
+	int err = wanted ? 0 : local_metrics_move(s, port, m);
+
+	while (argv[argc])
+		argc++;
+	for (unsigned tries = 1; !err; tries++) {
+		snprintf(option, sizeof(option), "%smetrics=" LOCAL_METRICS, id ? "--" : "-o", *port);
+		argv[argc] = *port ? option : NULL;
+		err = process_start((char *const *)(uintptr_t)argv, log, pid, START_NS, line, m);
+		if (!err || !*port || !strstr(m->text, EXPORTER_FAILED))
+			break;
+		if (*port == wanted || tries == PORT_TRIES)
+			cli_error(0, "%s%.0u: %s; %s", id ? "node " : "mount", id, m->text,
+				  tries < PORT_TRIES ? "trying another port" : "starting without them");
+		m->text[0] = '\0';
+		*port = 0;
+		err = tries < PORT_TRIES ? local_metrics_move(s, port, m) : local_store_save(s, m);
+	}
+	argv[argc] = NULL;
+	mem_free(pid);
+	mem_free(log);
+	return err;
+}
+
 /* One that runs is left alone, unless it is of no use: @useful says what only the caller knows. */
-static int start(struct local_run *u, uint32_t id, bool useful, const char *const *argv,
+static int start(struct local_run *u, uint32_t id, bool useful, const char **argv,
 		 char line[256], struct msg *m)
 {
-	char *pid = local_store_pid_path(&u->store, id), *log = local_store_log_path(&u->store, id);
+	char *pid = local_store_pid_path(&u->store, id);
 	bool runs = process_running(pid) != 0;
 	int err = 0;
 
@@ -48,12 +80,11 @@ static int start(struct local_run *u, uint32_t id, bool useful, const char *cons
 	if (!err && id == local_store_mounter(&u->store))
 		err = mount_check_point(u->store.mount, m);
 	if (!err)
-		err = process_start((char *const *)(uintptr_t)argv, log, pid, START_NS, line, m);
+		err = launch(&u->store, id, argv, line, m);
 	if (!err && u->started_count <= LOCAL_NODES_MAX)
 		u->started[u->started_count++] = id;
 out:
 	mem_free(pid);
-	mem_free(log);
 	return err;
 }
 
@@ -113,7 +144,7 @@ static int start_mount(struct local_run *u, struct msg *m)
 {
 	char *endpoints = local_store_endpoints(&u->store);
 	char *options = mem_must_printf("store_owner=%u,keyfile=", u->store.owner);
-	const char *argv[] = {"paxfs", "mount", "-f", endpoints, u->store.mount, "-o", options, NULL};
+	const char *argv[9] = {"paxfs", "mount", "-f", endpoints, u->store.mount, "-o", options};
 	int err = start(u, 0, u->mounted, argv, NULL, m);
 
 	if (err)
@@ -284,6 +315,8 @@ void local_tell_up(const struct local_store *s)
 	else
 		printf("  mount it   %s%s local up --data %s --mount %s.mnt\n", sudo, command, data,
 		       data);
+	if (s->nodes[0].metrics_port)
+		printf("  console    http://" LOCAL_METRICS "/\n", s->nodes[0].metrics_port);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
 	local_hint_owner(s);

@@ -531,4 +531,6 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out)
 	out->locks = t->lock_count;
 	out->replies = t->reply_count;
 	out->reads_waiting = t->reading_count;
+	for (const struct tx *tx = t->txs; tx && !out->oldest_prepared; tx = tx->hh.next)
+		out->oldest_prepared = tx->waiting ? 0 : tx->stamp;
 }

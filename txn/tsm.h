@@ -157,6 +157,7 @@ void tsm_command_floor(struct buf *out, uint64_t lowest_live);
 struct tsm_stats {
 	uint64_t commands, commits, aborts, conflicts, deadlocks, waits;
 	uint64_t prepared, waiting, locks, replies, reads_waiting;
+	uint64_t oldest_prepared; /* its stamp; 0: none */
 };
 void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 

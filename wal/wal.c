@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/mem.h"
+#include "base/metric.h"
 #include "wal/wal_internal.h"
 
 #define UNITS_PER_SEGMENT 16u /* a fuller batch is split: little of a segment's end is left over */
@@ -250,8 +251,10 @@ static int read_file(struct wal *w, const struct wal_place *at, const struct wal
 		.block = s->block,
 	};
 	if (!wal__record_get(&image, 0, &f) || f.type != WAL_ENTRY || f.group != want->group ||
-	    f.slot != want->slot || f.ballot != want->ballot)
+	    f.slot != want->slot || f.ballot != want->ballot) {
+		metric_note_damage(DAMAGE_LOG);
 		return ERR_CORRUPT;
+	}
 	return buf_set(payload, f.payload);
 }
 

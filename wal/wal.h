@@ -19,6 +19,7 @@
 #include <stdbool.h>
 
 #include "base/buf.h"
+#include "base/metric.h"
 #include "base/msg.h"
 
 enum wal_type {
@@ -101,6 +102,7 @@ bool wal_can_take(struct wal *w, uint64_t bytes);
 struct wal_stats {
 	uint64_t batches, records, bytes, syncs;
 	uint64_t sync_ns_last, sync_ns_max; /* of the write + sync */
+	struct metric_histogram sync_times;
 	uint64_t segments, bytes_live;
 	uint64_t oldest_write_ns; /* age of the write in progress, 0 if none: gray-disk detection */
 };

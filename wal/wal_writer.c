@@ -47,6 +47,7 @@ static void stats_add(struct wal *w, const struct wal_unit *u, uint64_t records,
 	w->stats.records += records;
 	w->stats.bytes += u->len;
 	w->stats.sync_ns_last = ns;
+	metric_observe(&w->stats.sync_times, ns);
 	w->stats.sync_ns_max = wal__max(w->stats.sync_ns_max, ns);
 	wal__unlock(w);
 }

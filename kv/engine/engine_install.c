@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/metric.h"
 #include "kv/engine/engine_internal.h"
 
 struct engine_install {
@@ -58,8 +59,10 @@ static int check_header(struct engine_install *in, struct slice c)
 		return bad(in, c.len, "it ends inside its header");
 	if (le32_get(c.p) != CHUNK_MAGIC)
 		return bad(in, 0, "not a chunk of a snapshot");
-	if (le32_get(c.p + CHUNK_CRC_AT) != crc32c(0, c.p + begin, c.len - begin))
+	if (le32_get(c.p + CHUNK_CRC_AT) != crc32c(0, c.p + begin, c.len - begin)) {
+		metric_note_damage(DAMAGE_SNAPSHOT);
 		return bad(in, CHUNK_CRC_AT, "wrong checksum");
+	}
 	if (le32_get(c.p + 8) != in->index)
 		return bad(in, 8, "another chunk of the snapshot is due");
 	if (le32_get(c.p + 12) != CHUNK_RECORDS && le32_get(c.p + 12) != CHUNK_END)

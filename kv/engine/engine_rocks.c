@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/metric.h"
 #include "kv/engine/engine_rocks.h"
 
 #define KEY_GROUP   "group/" /* and the id, u32 big-endian */
@@ -46,8 +47,10 @@ static bool begins(const char *text, const char *with)
 /* The text is all that the C API gives: "Kind: what: where". */
 int rocks__error_code(const char *text)
 {
-	if (begins(text, "Corruption:"))
+	if (begins(text, "Corruption:")) {
+		metric_note_damage(DAMAGE_ENGINE);
 		return ERR_CORRUPT;
+	}
 	if (strstr(text, "/LOCK: Resource temporarily unavailable") ||
 	    strstr(text, "/LOCK: No locks available"))
 		return ERR_LOCKED;

@@ -326,7 +326,6 @@ static void stats(struct kv_apply *a, struct kv_job *job)
 			a->bytes += bytes;
 		}
 	}
-	tsm_stats_get(a->tsm, &job->stats.tsm);
 	job->stats.keys = a->keys;
 	job->stats.bytes = a->bytes;
 }
@@ -415,6 +414,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 	collect_written(a, job);
 	apply_survey(a->tsm, &a->store.base, buf_slice(&job->wishes), job->kind == KV_JOB_READ,
 		     &job->facts);
+	tsm_stats_get(a->tsm, &job->stats.tsm);
 	job->waiters = tsm_has_waiters(a->tsm);
 	job->deadline_ns = tsm_next_deadline(a->tsm);
 }

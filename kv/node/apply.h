@@ -83,7 +83,8 @@ struct kv_job {
 	struct buf out, facts;
 	struct buf roster; /* of meta, if the job may have changed it */
 	struct paxos_epoch epoch;
-	struct kv_apply_stats stats;
+	struct kv_apply_stats stats; /* `tsm`: after every job that is not fatal */
+	uint64_t apply_ns;	     /* the driver's: how long an entry took */
 };
 
 struct kv_job *kv_job_new(enum kv_job_kind kind, struct kv_apply *a);

@@ -113,6 +113,7 @@ static void count_wait(struct kv_lessor *l, uint64_t ns)
 	while (i < KV_WAIT_BUCKETS - 1 && ns >= NS_PER_US << i)
 		i++;
 	l->cfg.totals->waits[i]++;
+	metric_observe(&l->cfg.totals->wait_times, ns);
 }
 
 static void end_recalls(struct kv_lessor *l, struct holder *h, uint64_t now_ns)
@@ -332,6 +333,7 @@ void kv_lessor_totals_add(struct kv_lessor_totals *sum, const struct kv_lessor_t
 {
 	sum->granted += t->granted;
 	sum->recalls += t->recalls;
+	metric_merge(&sum->wait_times, &t->wait_times);
 	for (unsigned i = 0; i < KV_WAIT_BUCKETS; i++)
 		sum->waits[i] += t->waits[i];
 }

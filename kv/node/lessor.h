@@ -10,6 +10,7 @@
 #ifndef PAXFS_KV_LESSOR_H
 #define PAXFS_KV_LESSOR_H
 
+#include "base/metric.h"
 #include "kv/lease_wire.h"
 
 #define KV_WAIT_BUCKETS 32u
@@ -31,6 +32,7 @@ struct kv_lessor_io { /* none of these may call the lessor */
 struct kv_lessor_totals { /* outlive reigns */
 	uint64_t granted, recalls;
 	uint64_t waits[KV_WAIT_BUCKETS]; /* [i]: commands that waited less than 2^i us */
+	struct metric_histogram wait_times;
 };
 
 struct kv_lessor_config {

@@ -14,6 +14,7 @@
 struct kv_layout;
 struct kv_node;
 struct kv_token;
+struct metrics;
 struct net_guard;
 
 #define KV_GRANTS_DEFAULT	 1000000u
@@ -89,6 +90,10 @@ uint32_t kv_node_id(const struct kv_node *n); /* 0: it has not joined yet */
 const struct kv_layout *kv_node_layout(const struct kv_node *n); /* for this turn; NULL: none yet */
 /* For clients on the node's loop, which act as it. It follows the door, and lives as long as @n. */
 struct net_guard *kv_node_guard(struct kv_node *n);
+
+void kv_node_metrics(struct kv_node *n, struct metrics *out); /* from memory; never waits */
+void kv_node_probe(struct kv_node *n); /* asks the others for clock and version, for later metrics */
+uint64_t kv_resident_bytes(void);      /* of this process */
 
 /* Clean stop: hands leaderships over (at most @hand_over_ns), flushes, closes. @done is called on
  * the loop when all is closed; then kv_node_free. */

@@ -28,8 +28,11 @@ static void run_job(struct kv_work *w)
 {
 	struct kv_job *job = container_of(w, struct kv_job, work);
 	struct node_group *g = kv_replica_user(job->owner);
+	uint64_t start = env_mono_ns(g->node->env); /* a clock, safe from any thread */
 
-	kv_apply_run(job, env_mono_ns(g->node->env)); /* a clock, safe from any thread */
+	kv_apply_run(job, start);
+	if (job->kind == KV_JOB_ENTRY)
+		job->apply_ns = env_mono_ns(g->node->env) - start;
 }
 
 static void job_done(struct kv_work *w)
@@ -43,6 +46,7 @@ static void job_done(struct kv_work *w)
 		kv__flush_note_entry(g->node);
 	if (job->roster.len > 0)
 		kv__roster_offer(g->node, buf_slice(&job->roster));
+	kv__count_job(g, job, t.mono_ns);
 	kv_replica_done(r, job, &t);
 	kv__touch(g);
 }

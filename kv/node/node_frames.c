@@ -286,7 +286,8 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 		kv__access_call(n, c, body);
 		break;
 	case KV_OBSERVE:
-		on_observe(n, c, body);
+		if (!kv__probe_answer(n, c, body))
+			on_observe(n, c, body);
 		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);

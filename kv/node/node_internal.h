@@ -9,6 +9,7 @@
 #include "kv/node/node.h"
 #include "kv/node/node_sessions.h"
 #include "kv/node/node_gate.h"
+#include "kv/node/node_metrics.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/replica.h"
 #include "kv/roster/rescue_wire.h"
@@ -69,6 +70,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	paxos_ballot seen_ballot;
 
 	struct kv_apply_stats stats; /* of the last STATS job */
+	struct group_counts counts;
 	uint64_t estimated_ns, estimated_log_bytes;
 	struct {
 		uint64_t calls, ms;
@@ -103,6 +105,7 @@ struct node_peer { /* another node of the roster */
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
 	struct kv_acks *acks; /* by index in kv_node.list: what it acknowledged here */
+	struct peer_probe probe;
 };
 
 struct kv_node {
@@ -124,6 +127,7 @@ struct kv_node {
 	uint64_t boot, started_ns;
 	uint64_t anonymous; /* the last sequence given to a request of its own */
 	struct node_sessions sessions;
+	struct node_counts counts;
 
 	bool has_layout;
 	bool connected; /* its groups run, and it has peers */

@@ -227,6 +227,7 @@ static void io_changed(void *ctx, struct kv_replica *r)
 			n->hint[g->id] = s.leader;
 		FAILPOINT_IF(s.serving && PAXOS_BALLOT_ROUND(s.ballot) == s.epoch << PAXOS_EPOCH_SHIFT,
 			     epoch_founded);
+		kv__count_reign(g, &s);
 		log_role(g, &s);
 	}
 	kv__touch(g);

@@ -88,6 +88,7 @@ static void peer_open(void *ctx, struct net_conn *c)
 	introduce(p->node, c);
 	kv__send_hello(p, c);
 	p->up = true;
+	p->probe = (struct peer_probe){0};
 	logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,
 			     net_peer_address(p->net));
 	tell_replicas(p, true);
@@ -119,6 +120,8 @@ static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 		kv__rescue_hear(p, f->body);
 	else if (f->type == KV_NODE_INTRO && !p->node->closed)
 		kv__gate_hear(p, f->body);
+	else if (f->type == KV_OBSERVE)
+		kv__probe_hear(p, f->body);
 }
 
 static void disconnect(struct node_peer *p)

@@ -17,7 +17,7 @@ struct status_wait {
 	bool answered, with_leases, with_access;
 };
 
-static uint64_t rss_bytes(void)
+uint64_t kv_resident_bytes(void)
 {
 	FILE *f = fopen("/proc/self/statm", "re");
 	unsigned long size, resident = 0;
@@ -119,7 +119,7 @@ static void fill_node(struct kv_node *n, const struct wal_stats *w, struct kv_no
 				       .version = PAXFS_VERSION,
 				       .pid = (uint64_t)getpid(),
 				       .uptime_ns = env_mono_ns(n->env) - n->started_ns,
-				       .rss_bytes = rss_bytes(),
+				       .rss_bytes = kv_resident_bytes(),
 				       .wal_bytes = w->bytes_live,
 				       .engine_disk_bytes = e.disk_bytes,
 				       .engine_memory_bytes = e.memory_bytes,

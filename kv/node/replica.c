@@ -548,3 +548,13 @@ void kv_replica_restored(const struct kv_replica *r, paxos_ballot *promise, uint
 	*promise = r->restored_promise;
 	*slot = r->restored_slot;
 }
+
+struct kv_replica_load kv_replica_load(const struct kv_replica *r)
+{
+	return (struct kv_replica_load){.reads = r->read_calls,
+					.writes = r->write_calls,
+					.watches = r->watch_calls,
+					.queued_commands = r->queue_count,
+					.queued_bytes = r->queue_bytes,
+					.queued_reads = HASH_COUNT(r->reads)};
+}

@@ -169,6 +169,12 @@ bool kv_replica_wants_turn(const struct kv_replica *r);
 void kv_replica_lease_status(const struct kv_replica *r, uint64_t now_ns, struct kv_lease_status *sum,
 			     struct kv_lessor_totals *totals); /* adds to both */
 
+struct kv_replica_load {
+	uint64_t reads, writes, watches;		       /* calls that came while it led */
+	uint64_t queued_commands, queued_bytes, queued_reads; /* now */
+};
+struct kv_replica_load kv_replica_load(const struct kv_replica *r);
+
 /* What the log held at the start: what an old copy of the directory would lack. */
 void kv_replica_restored(const struct kv_replica *r, paxos_ballot *promise, uint64_t *slot);
 

@@ -181,6 +181,7 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	bool adds_data = false, queue_it = false;
 	int err = tsm_request_check(command, &key.client, &key.sequence, &adds_data);
 
+	r->write_calls += r->leading;
 	if (!err && key.sequence == 0)
 		err = ERR_PROTO; /* CLOSE, FLOOR: see kv_replica_admin */
 	if (!err)

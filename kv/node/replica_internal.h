@@ -130,6 +130,8 @@ struct kv_replica {
 	bool tick_scheduled;
 	size_t message_count, message_bytes; /* jobs under way */
 
+	uint64_t read_calls, write_calls, watch_calls; /* while leading */
+
 	/* what the log held */
 	bool restored_any;
 	paxos_ballot restored_promise;

@@ -236,6 +236,7 @@ void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct sl
 	struct kv_watch_request q;
 	int err = kv_watch_request_decode(body, &q);
 
+	r->watch_calls += r->leading;
 	if (!err && r->refused)
 		err = ERR_AMNESIA;
 	else if (!err && !r->leading)

@@ -200,6 +200,7 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		f->applied = r.applied;
 		f->bytes_total = r.bytes_total;
 		f->bytes += r.data.len;
+		f->group->node->counts.snapshot_bytes_in += r.data.len;
 		f->chunk++;
 		if (r.data.len == 0)
 			return finish(f);
@@ -259,6 +260,7 @@ static void fetch_main(void *arg)
 	for (unsigned i = 0; i < FETCH_TRIES && err && !f->canceled; i++)
 		err = fetch_once(f);
 	log_end(f, err);
+	f->group->node->counts.snapshots += !err;
 	t = kv__now(n);
 	g->no_room = err == ERR_NOSPACE && is_learner(g);
 	if (!err)

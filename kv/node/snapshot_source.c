@@ -81,6 +81,7 @@ static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 	struct buf b = BUF_INIT;
 
 	kv_snapshot_reply_encode(&b, &r);
+	n->counts.snapshot_bytes_out += r.data.len;
 	kv__answer(n, c, buf_ok(&b) ? 0 : ERR_NOMEM, 0, buf_slice(&b));
 	buf_release(&b);
 }

@@ -1,0 +1,41 @@
+/* What a node counts for its metrics alone. Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_METRICS_H
+#define PAXFS_KV_NODE_METRICS_H
+
+#include "base/metric.h"
+#include "kv/node/replica.h"
+
+struct kv_node;
+struct node_group;
+struct node_peer;
+
+struct node_counts {
+	struct metric_histogram apply_times;
+	uint64_t reigns[PAXOS_CAUSES];
+	uint64_t snapshots, snapshot_bytes_in, snapshot_bytes_out;
+};
+
+struct group_counts {
+	uint64_t entries, conflicts, deadlocks;
+	paxos_ballot reign;   /* the last one that was counted */
+	struct tsm_stats tsm; /* after the last job */
+	uint64_t oldest_ns;   /* since when tsm.oldest_prepared is the same */
+};
+
+struct peer_probe {	  /* of one connection */
+	uint64_t sent_ns; /* 0: no answer is due */
+	char version[32]; /* "": not known */
+	bool has_offset;
+	int64_t offset_ns;
+};
+
+/* ---- node_metrics.c ---- */
+void kv__count_job(struct node_group *g, const struct kv_job *job, uint64_t now_ns);
+void kv__count_reign(struct node_group *g, const struct paxos_status *s);
+
+/* ---- node_probe.c ---- */
+/* False: the KV_OBSERVE is no probe. */
+bool kv__probe_answer(struct kv_node *n, const struct kv_caller *c, struct slice request);
+void kv__probe_hear(struct node_peer *p, struct slice answer);
+
+#endif

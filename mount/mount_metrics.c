@@ -1,0 +1,115 @@
+/* A mount's metrics. */
+#include <linux/fuse.h>
+
+#include "mount/mount_internal.h"
+#include "observe/exporter.h"
+
+/* Requests without a name are no calls of programs. */
+static const char *const names[MOUNT_OPCODES] = {
+	[FUSE_LOOKUP] = "lookup",
+	[FUSE_GETATTR] = "getattr",
+	[FUSE_SETATTR] = "setattr",
+	[FUSE_READLINK] = "readlink",
+	[FUSE_SYMLINK] = "symlink",
+	[FUSE_MKNOD] = "mknod",
+	[FUSE_MKDIR] = "mkdir",
+	[FUSE_UNLINK] = "unlink",
+	[FUSE_RMDIR] = "rmdir",
+	[FUSE_RENAME] = "rename",
+	[FUSE_LINK] = "link",
+	[FUSE_OPEN] = "open",
+	[FUSE_READ] = "read",
+	[FUSE_WRITE] = "write",
+	[FUSE_STATFS] = "statfs",
+	[FUSE_RELEASE] = "release",
+	[FUSE_FSYNC] = "fsync",
+	[FUSE_SETXATTR] = "setxattr",
+	[FUSE_GETXATTR] = "getxattr",
+	[FUSE_LISTXATTR] = "listxattr",
+	[FUSE_REMOVEXATTR] = "removexattr",
+	[FUSE_FLUSH] = "flush",
+	[FUSE_OPENDIR] = "opendir",
+	[FUSE_READDIR] = "readdir",
+	[FUSE_RELEASEDIR] = "releasedir",
+	[FUSE_FSYNCDIR] = "fsyncdir",
+	[FUSE_GETLK] = "getlk",
+	[FUSE_SETLK] = "setlk",
+	[FUSE_SETLKW] = "setlkw",
+	[FUSE_ACCESS] = "access",
+	[FUSE_CREATE] = "create",
+	[FUSE_FALLOCATE] = "fallocate",
+	[FUSE_RENAME2] = "rename2",
+	[FUSE_LSEEK] = "lseek",
+	[FUSE_COPY_FILE_RANGE] = "copy_file_range",
+};
+
+void mount__metrics_count(const struct mount_request *r, uint64_t ns)
+{
+	const struct fuse_in_header *in = r->buf.mem;
+
+	if (in->opcode < MOUNT_OPCODES)
+		metric_observe(&r->mount->metrics.calls[in->opcode], ns);
+}
+
+static void put_calls(const struct mount *mt, struct metrics *m)
+{
+	for (unsigned op = 0; op < MOUNT_OPCODES; op++) {
+		const struct metric_histogram *h = &mt->metrics.calls[op];
+
+		if (!names[op])
+			continue;
+		metrics_put(m, METRIC_fs_calls, names[op], NULL, metric_count(h));
+		if (metric_count(h) > 0)
+			metrics_put_histogram(m, METRIC_fs_call_seconds, names[op], h);
+	}
+	metrics_put(m, METRIC_fs_calls_running, NULL, NULL, mt->request_count);
+	metrics_put(m, METRIC_fs_bytes, "read", NULL, mt->metrics.bytes_read);
+	metrics_put(m, METRIC_fs_bytes, "written", NULL, mt->metrics.bytes_written);
+}
+
+static void put_all(void *ctx, struct metrics *m)
+{
+	const struct mount *mt = ctx;
+	struct kv_client_stats client = {0};
+	struct fs_stats fs = {0};
+
+	if (mt->fs) {
+		kv_client_stats_get(mt->client, &client);
+		fs_stats_get(mt->fs, &fs);
+	}
+	put_calls(mt, m);
+	metrics_put(m, METRIC_cached_inodes, NULL, NULL, mount__inodes_count(mt->inodes));
+	metrics_put(m, METRIC_cached_inodes_limit, NULL, NULL, mt->cfg->options->max_inodes);
+	metrics_put(m, METRIC_memory_bytes, "inodes", NULL, mount__inodes_bytes(mt->inodes));
+	metrics_put(m, METRIC_memory_bytes, "lease_cache", NULL, client.lease_bytes);
+	metrics_put(m, METRIC_memory_bytes, "read_ahead", NULL, fs.ahead_bytes);
+	metrics_put(m, METRIC_transaction_restarts, NULL, NULL, fs.retries);
+	metrics_put(m, METRIC_client_requests, NULL, NULL, client.calls);
+	metrics_put(m, METRIC_client_retries, NULL, NULL, client.retries);
+	metrics_put(m, METRIC_client_sessions_lost, NULL, NULL, client.sessions_lost);
+	metrics_put(m, METRIC_client_leases, NULL, NULL, client.lease_objects);
+	metrics_put(m, METRIC_client_lease_hits, NULL, NULL, client.lease_hits);
+	metrics_put(m, METRIC_client_lease_recalls, NULL, NULL, client.lease_recalls);
+}
+
+int mount__metrics_start(struct mount *mt)
+{
+	const struct mount_options *o = mt->cfg->options;
+	int err = exporter_add_mount(mt->cfg->exporter, mt->loop, put_all, mt);
+
+	if (err || !o->metrics)
+		return err;
+	err = exporter_new(mt->loop, o->metrics, &mt->metrics.exporter, mt->msg);
+	if (err)
+		return err;
+	http_set_owner(exporter_http(mt->metrics.exporter), o->store_owner);
+	return exporter_add_mount(mt->metrics.exporter, mt->loop, put_all, mt);
+}
+
+void mount__metrics_stop(struct mount *mt)
+{
+	exporter_drop_mount(mt->cfg->exporter);
+	exporter_drop_mount(mt->metrics.exporter);
+	exporter_free(mt->metrics.exporter);
+	mt->metrics.exporter = NULL;
+}

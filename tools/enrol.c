@@ -72,7 +72,8 @@ static int by_id(const void *a, const void *b)
 	return (int)((const struct enrolled *)a)->id - (int)((const struct enrolled *)b)->id;
 }
 
-/* *@out stays NULL if all nodes have the key. */
+/* Anybody can enrol the nodes of an open store. They give the key back only to who gave it, so that call
+ * is a proof. *@out stays NULL if `create` finds the key on all nodes. */
 static int choose_secret(struct enrol_run *r, struct net_secret **out)
 {
 	const struct enrolled *keeper = NULL;
@@ -92,7 +93,7 @@ static int choose_secret(struct enrol_run *r, struct net_secret **out)
 	}
 	if (!keeper)
 		*out = net_secret_random();
-	else if (have < e->count)
+	else if (have < e->count || !e->blank)
 		err = kv_secret_call(&r->route, keeper->address, out, &r->m);
 	if (err == ERR_ACCESS)
 		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "

@@ -201,6 +201,15 @@ test_an_open_copy_of_a_pinned_cluster_is_refused() {
 	serve 8 --id 3 --advertise "$(at 3)"
 	exits 1 'no node of the cluster' on web px status -e "$(at 8)"
 }
+test_close_takes_no_cluster_key_of_a_stranger() {
+	serve 7 --id 1 --bootstrap 1
+	on thief px access key
+	PAXFS_KEY_FILE=$T/keys.thief/key PAXFS_KEY_DIR=/dev/null/keys exits 1 'cannot write' px access close -e "$(at 7)" --yes
+	exits 1 '' on boss px access close -e "$(at 7)" --yes
+	[ "$(ls "$T/keys.boss")" = key ]
+	grep 'only the user who gave it' "$T/said"
+	end n7
+}
 test_closing_keeps_mounts_without_a_keyring() {
 	serve 5 --id 1 --bootstrap 1 --mount "$MNT"
 	exec 7>"$MNT/a" 8>"$MNT/b"

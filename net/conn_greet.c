@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "net/conn_private.h"
 #include "net/frame.h"
 
@@ -85,12 +86,27 @@ static void ask_kernel(struct net_conn *c)
 
 /* ---- TLS ---- */
 
+/* The server has answered, so its socket has a user by now. */
+static uint32_t user_of_server(const struct net_conn *c)
+{
+	struct net_who plain = {.uid = UINT32_MAX};
+
+	if (stream_is_unix(c->stream))
+		creds_of_unix(stream_fd(c->stream), &plain);
+	else if (c->owner->is_loopback)
+		(void)creds_of_loopback(stream_fd(c->stream), &plain);
+	mem_free((void *)plain.groups);
+	return plain.uid;
+}
+
 static size_t shake(struct net_conn *c, struct slice in)
 {
 	uint64_t start = conn_now(c);
 	struct slice rest = in;
 	int err = tls_shake(c->tunnel->tls, &rest, &c->who);
 
+	if (!err && c->outgoing)
+		c->who.uid = user_of_server(c);
 	c->has_turn = false;
 	c->tls_bytes += in.len - rest.len;
 	if (c->is_stranger)

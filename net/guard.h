@@ -22,7 +22,7 @@ enum net_proof {
 
 struct net_who {
 	enum net_proof proof;
-	uint32_t uid;		/* UNIX, LOOPBACK */
+	uint32_t uid;		/* UNIX, LOOPBACK. TLS of a peer: the server's, or UINT32_MAX */
 	uint32_t gid;		/* UNIX */
 	const uint32_t *groups; /* UNIX */
 	uint32_t group_count;

@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "net/address.h"
+
 static bool names_user(const struct net_who *who)
 {
 	return who->proof == NET_PROOF_UNIX || who->proof == NET_PROOF_LOOPBACK;
@@ -9,7 +11,14 @@ static bool names_user(const struct net_who *who)
 
 static bool is_trusted_user(const struct kv_trust *t, uint32_t uid)
 {
-	return uid == 0 || uid == t->self || (t->local && uid == t->runner);
+	return uid == 0 || uid == t->self || (t->local && uid == t->runner && uid != KV_NO_UID);
+}
+
+static bool is_on_this_machine(const char *address)
+{
+	struct address at;
+
+	return address_parse(address, &at, NULL) == 0 && (at.is_unix || address_is_loopback(&at));
 }
 
 static bool is_among_pins(const struct kv_trust *t, const struct net_public *key)
@@ -41,10 +50,9 @@ bool kv__trust_allows(const struct kv_trust *t, enum kv_approach how, const stru
 bool kv__trust_accepts(const struct kv_trust *t, enum kv_approach how, const struct net_who *who,
 		       const char *address)
 {
-	uint32_t uid;
-
-	if (how == KV_APPROACH_TRIAL && t->local &&
-	    !(net_user_at(address, &uid) && is_trusted_user(t, uid)))
+	/* A pin is not enough: any cluster can have listed the addresses of a local store. */
+	if (t->local && !is_trusted_user(t, who->uid) &&
+	    (how != KV_APPROACH_PINNED || is_on_this_machine(address)))
 		return false;
 	return kv__trust_allows(t, how, who);
 }

@@ -63,7 +63,7 @@ struct kv_trust { /* Its user owns it and all that it points to. It serves one t
 
 enum kv_approach kv__trust_approach(const struct kv_trust *t); /* the first one, to a new address */
 bool kv__trust_allows(const struct kv_trust *t, enum kv_approach how, const struct net_who *who);
-/* The same for a new connection: it may ask the kernel who listens at @address. */
+/* The same for a new connection to @address. It also checks the user behind TLS. */
 bool kv__trust_accepts(const struct kv_trust *t, enum kv_approach how, const struct net_who *who,
 		       const char *address);
 

@@ -94,6 +94,17 @@ test_stores_of_other_users() {
 	end squatter
 	umount -cl "$MNT2"
 }
+test_a_pin_lets_no_squatter_in() {
+	squat $other 127.0.0.1:7502
+	user $other access close -e 127.0.0.1:7502 --yes
+	PAXFS_KEY_DIR=$T/keys.pinned
+	user $other access grant mount victim -e 127.0.0.1:7502 | px access use
+	exits 1 'no node' px mount 127.0.0.1:7502 "$MNT2" -o "store_owner=$owner"
+	px mount 127.0.0.1:7502 "$MNT2" -o store_owner=$other
+	umount "$MNT2"
+	end squatter
+	rm -r "$T/$other/keys"
+}
 test_a_closed_local_store_grows_and_restarts() {
 	exec 7>"$MNT/lock"
 	flock 7

@@ -193,13 +193,28 @@ static const struct pin *update_pin(struct keyring *k)
 	return changed ? p : NULL;
 }
 
+/* What a store has said in plaintext may go into a first pin, but must not change an older one. */
+static void drop_hearsay(struct keyring *k)
+{
+	for (uint32_t i = 0; k->has_hearsay && i < k->trust.pin_count; i++) {
+		if (!net_public_same(&k->clusters[i].key, &k->trust.cluster))
+			continue;
+		mem_free(k->addresses);
+		k->addresses = mem_must_printf("%s,%s", k->trust.endpoints, k->endpoints);
+		memset(k->cluster_id, 0, sizeof(k->cluster_id));
+		k->has_hearsay = false;
+	}
+}
+
 static void learn(struct kv_trust *t, const struct kv_layout *l)
 {
 	struct keyring *k = container_of(t, struct keyring, trust);
 	char key[NET_KEY_TEXT_SIZE];
 	const struct pin *p;
 
+	drop_hearsay(k);
 	if (l) {
+		k->has_hearsay = !net_public_is_set(&t->cluster);
 		memcpy(k->cluster_id, l->cluster, sizeof(l->cluster));
 		for (uint32_t i = 0; i < l->node_count; i++)
 			address_list_add(&k->addresses, l->nodes[i].address);

@@ -22,6 +22,7 @@ struct keyring {
 	char *endpoints;	 /* as typed */
 	char *addresses;	 /* those, their numbers, and the nodes of each layout */
 	uint8_t cluster_id[KV_CLUSTER_ID_SIZE];
+	bool has_hearsay; /* in those two, from a layout that came in plaintext */
 	char pin_name[PIN_NAME_SIZE];
 	struct own_writer writer;
 

@@ -105,6 +105,9 @@ int kv_visitors_decode(struct slice in, struct kv_visitor **out, uint32_t *count
 			all = mem_must_realloc(all, sizeof(*all) * (2 * n + 1));
 		v = &all[n++];
 		dec_text(&d, v->address, sizeof(v->address));
+		for (char *p = v->address; *p; p++) /* it goes to an admin's terminal */
+			if (*p < ' ' || *p > '~')
+				*p = '?';
 		v->uid = dec_u32(&d);
 		v->pass = dec_u32(&d);
 		v->uses_records = dec_bool(&d);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "kv/access/door.h"
 #include "kv/access/token.h"
 #include "kv/roster/access_rules.h"
@@ -220,7 +221,21 @@ static void a_caller_without_a_name_is_not_root(void)
 		     KV_ROLE_NONE);
 }
 
+static void a_visitor_cannot_redraw_the_list(void)
+{
+	struct buf b = BUF_INIT;
+	struct kv_visitor *v;
+	uint32_t count;
+
+	kv_visitor_encode(&b, &(struct kv_visitor){.address = "a\r\033[8m\233"});
+	CHECK_OK(kv_visitors_decode(buf_slice(&b), &v, &count));
+	CHECK_STR_EQ(v->address, "a??[8m?");
+	mem_free(v);
+	buf_release(&b);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_visitor_cannot_redraw_the_list),
 	CHECK_TEST(key_files_come_back),
 	CHECK_TEST(tokens_notice_each_slip),
 	CHECK_TEST_WITH(setup, teardown, closing_adopts_and_a_rescue_keeps_it),

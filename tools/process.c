@@ -94,7 +94,7 @@ static unsigned long long start_time(pid_t pid)
 	return p && sscanf(p, "%llu", &t) == 1 ? t : 0;
 }
 
-/* A new file: an old one may be another user's. */
+/* A new file: an old one may be another user's. It stays open and locked for the process's life. */
 static bool write_pid_file(const char *path, pid_t pid)
 {
 	char text[64];
@@ -103,11 +103,22 @@ static bool write_pid_file(const char *path, pid_t pid)
 
 	if (unlink(path) != 0 && errno != ENOENT)
 		return false;
-	fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+	fd = open(path, O_WRONLY | O_CREAT | O_EXCL, 0644);
 	ok = fd >= 0 && write(fd, text, (size_t)n) == n;
-	if (fd >= 0)
-		close(fd);
+	if (ok)
+		(void)fcntl(fd, F_SETLK, &(struct flock){.l_type = F_WRLCK});
 	return ok;
+}
+
+/* With hidepid, /proc hides a process that holds a key even from its own user. */
+static bool runs_hidden(pid_t pid, int pid_file)
+{
+	struct flock lock = {.l_type = F_RDLCK};
+	char path[64];
+
+	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
+	return access(path, R_OK) != 0 && fcntl(pid_file, F_GETLK, &lock) == 0 &&
+	       lock.l_type == F_WRLCK && lock.l_pid == pid;
 }
 
 pid_t process_running(const char *pid_path)
@@ -118,10 +129,11 @@ pid_t process_running(const char *pid_path)
 
 	if (!f)
 		return 0;
-	if (fscanf(f, "%d %llu", &pid, &started) != 2)
+	if (fscanf(f, "%d %llu", &pid, &started) != 2 || pid <= 1 || started == 0 ||
+	    (start_time(pid) != started && !runs_hidden(pid, fileno(f))))
 		pid = 0;
 	fclose(f);
-	return pid > 1 && started != 0 && start_time(pid) == started ? pid : 0;
+	return pid;
 }
 
 static void mark_stopping(const char *pid_path)
@@ -252,12 +264,12 @@ static _Noreturn void child(char *const *argv, int log, const char *pid_path, in
 	block_signals(SIG_UNBLOCK);
 	if (null < 0 || dup2(null, 0) < 0 || dup2(log, 1) < 0 || dup2(log, 2) < 0)
 		_exit(127);
+	close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* what the caller has open is not the daemon's */
 	if (!write_pid_file(pid_path, getpid())) {
 		dprintf(2, "%s: %s\n", pid_path, strerror(errno));
 		_exit(127);
 	}
 	(void)!chdir("/"); /* the caller's directory may be one that is to be unmounted */
-	close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* what the caller has open is not the daemon's */
 	fcntl(ready_fd, F_SETFD, 0);
 	while (argv[n])
 		n++;

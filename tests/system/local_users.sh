@@ -105,6 +105,13 @@ test_a_pin_lets_no_squatter_in() {
 	end squatter
 	rm -r "$T/$other/keys"
 }
+test_a_user_stops_a_store_that_proc_hides() {
+	user $third local up --data $third/data --nodes 1 --groups 1
+	remember hidden "$(cut -d' ' -f1 $third/data/n1.pid)"
+	exits 0 'stopped 1' unshare -m sh -c "mount -t proc -o hidepid=2 proc /proc &&
+		setpriv --reuid $third --regid $third --clear-groups $PAXFS local down --data $third/data"
+	rm "$T/pid.hidden"
+}
 test_a_closed_local_store_grows_and_restarts() {
 	exec 7>"$MNT/lock"
 	flock 7

@@ -17,6 +17,7 @@
 #include "base/env.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/caller.h"
 #include "tools/process.h"
 
 #define KILLED_NS (5 * NS_PER_S) /* for the kernel to end it */
@@ -328,14 +329,19 @@ static void undo_start(pid_t pid, const char *pid_path)
 	unlink(pid_path);
 }
 
-/* A log may name files of the store. Older versions let everybody read it. */
+/* A log may name files of the store. Older versions let everybody read it; sudo's caller still may. */
 static int open_log(const char *path)
 {
-	int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+	int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
 	struct stat st;
 
-	if (fd >= 0 && lstat(path, &st) == 0 && S_ISREG(st.st_mode))
-		(void)fchmod(fd, 0600);
+	if (fd < 0) /* the target of a link keeps its mode and owner */
+		return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+	if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink != 1)
+		return fd;
+	(void)fchmod(fd, 0600);
+	if (st.st_uid == 0)
+		(void)!fchown(fd, caller_cred().uid, (gid_t)-1);
 	return fd;
 }
 

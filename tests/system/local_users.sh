@@ -35,6 +35,7 @@ test_the_owner_may_everything() {
 	px local up --data "$T/data"
 	holds access ".door == \"local\" and .owner == $owner"
 	user "$owner" put public hello
+	as "$owner" cat data/n1.log data/mount.log
 	as "$owner" sh -c "umask 077; echo confidential >$MNT/private"
 	user "$owner" fsck -e "$(store_endpoints)"
 }

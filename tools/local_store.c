@@ -136,15 +136,18 @@ static int load_nodes(struct local_store *s, const json_t *nodes)
 }
 
 /* Whoever has the data. If root has them: whoever called sudo then, or else calls it now. */
-static uint32_t find_owner(const struct local_store *s, const json_t *recorded)
+static uint32_t find_owner(const struct local_store *s, const json_t *root)
 {
+	const json_t *recorded = json_object_get(root, "owner");
 	char *dir = local_store_node_dir(s, s->nodes[0].id);
 	struct stat st;
-	uint32_t uid = stat(dir, &st) == 0 ? st.st_uid : 0;
+	bool found = stat(dir, &st) == 0;
 
 	mem_free(dir);
-	if (uid != 0)
-		return uid;
+	if (found && st.st_uid != 0)
+		return st.st_uid;
+	if (found && json_is_false(json_object_get(root, "by_root")))
+		recorded = NULL; /* root has copied or taken a user's store */
 	return json_is_integer(recorded) ? (uint32_t)json_integer_value(recorded) : caller_cred().uid;
 }
 
@@ -185,7 +188,7 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	s->embedded = json_is_true(json_object_get(root, "embedded"));
 	if (!err)
 		err = load_nodes(s, json_object_get(root, "nodes"));
-	s->owner = find_owner(s, json_object_get(root, "owner"));
+	s->owner = find_owner(s, root);
 	if (err) {
 		msg_set(m, err, "%s is damaged: it does not describe a local store", path);
 		local_store_release(s);
@@ -227,6 +230,7 @@ static json_t *to_json(const struct local_store *s)
 	}
 	json_object_set_new(root, "groups", json_integer(s->groups));
 	json_object_set_new(root, "owner", json_integer(s->owner));
+	json_object_set_new(root, "by_root", json_boolean(geteuid() == 0));
 	json_object_set_new(root, "mount", s->mount ? json_string(s->mount) : json_null());
 	json_object_set_new(root, "metrics_port", json_integer(s->mount_metrics_port));
 	if (s->changed)

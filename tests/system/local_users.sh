@@ -113,6 +113,13 @@ test_a_user_stops_a_store_that_proc_hides() {
 		setpriv --reuid $third --regid $third --clear-groups $PAXFS local down --data $third/data"
 	rm "$T/pid.hidden"
 }
+test_a_copy_by_root_belongs_to_root() {
+	cp -r $third/data copy
+	SUDO_UID='' px local up --data copy
+	has=$(px access -e "$(cat copy/endpoints)" -o json | jq .owner)
+	px local down --data copy
+	[ "$has" = 0 ]
+}
 test_a_closed_local_store_grows_and_restarts() {
 	exec 7>"$MNT/lock"
 	flock 7

@@ -1,5 +1,6 @@
 #include "tools/keyring.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pwd.h>
@@ -37,6 +38,20 @@ static char *name_dir(void)
 	return home && home[0] == '/' ? mem_must_printf("%s/.config/paxfs", home) : NULL;
 }
 
+/* A directory of that name may be older than keyrings, and have any mode. */
+static bool is_unused(const char *path)
+{
+	DIR *dir = opendir(path);
+	bool unused = true;
+
+	if (!dir)
+		return errno == ENOTDIR;
+	for (const struct dirent *e; unused && (e = readdir(dir)) != NULL;)
+		unused = strcmp(e->d_name, KEY_NAME) != 0 && !strstr(e->d_name, ".pin");
+	closedir(dir);
+	return unused;
+}
+
 /* After su(1) the environment may name the keyring of another user: that one counts as empty. */
 static int open_dir(struct keyring *k, struct msg *m)
 {
@@ -58,7 +73,7 @@ static int open_dir(struct keyring *k, struct msg *m)
 	}
 	if (stat(k->dir, &st) == 0 && st.st_uid != geteuid() && eaccess(k->dir, R_OK) != 0)
 		return 0;
-	return pins_load(k->dir, &k->pins, m);
+	return is_unused(k->dir) ? 0 : pins_load(k->dir, &k->pins, m);
 }
 
 /* ---- the key ---- */

@@ -52,6 +52,13 @@ test_another_user_has_the_rights_of_files() {
 	exits 1 'use sudo' user $other access close --yes
 	[ "$(as $other find data -type f -readable ! -name '*.pid' | sort | xargs)" = 'data/endpoints data/local.json' ]
 }
+test_only_a_keyring_in_use_must_be_private() {
+	PAXFS_KEY_DIR=$T/config
+	mkdir -m 775 config
+	px get public
+	cp keys/*.pin config
+	exits 1 'mode 700' px get public
+}
 test_root_of_a_user_namespace_is_no_root() {
 	as $other unshare -Ur true || { note "this machine has no user namespaces" && return; }
 	exits 1 denied as $other unshare -Ur "$PAXFS" get -e "$(store_endpoints)" private

@@ -273,7 +273,7 @@ static void session_ended(void *ctx, const struct fs_session_report *r)
 	struct mount *mt = ctx;
 
 	log_warn(LOG_NAME
-		 ": other clients closed session %llu; the mount continues with session %llu; "
+		 ": the store closed session %llu; the mount continues with session %llu; "
 		 "lost: %u locks (%u open files will return EIO), %u deleted files that were open; "
 		 "%u calls were in progress",
 		 mt->cfg->mountpoint, (unsigned long long)r->was, (unsigned long long)r->now,

@@ -31,9 +31,9 @@ has_other_session() {
 	s=$(session_id "$1")
 	[ -n "$s" ] && [ "$s" != "$2" ]
 }
-lines() { grep -c "other clients closed session" "$LOG" || true; }
+lines() { grep -c "the store closed session" "$LOG" || true; }
 lines_are() { [ "$(lines)" -eq "$1" ]; }
-last_line() { grep "other clients closed session" "$LOG" | tail -n 1; }
+last_line() { grep "the store closed session" "$LOG" | tail -n 1; }
 settled() { # the second mount has a session: its first one, or one that it has logged
 	local s
 	s=$(session_id "$MNT2")
@@ -104,7 +104,7 @@ test_evicted_while_idle() {
 	[ "$(cat "$MNT/idle")" = before-after ]
 	until_true 10 lines_are $((was + 1))
 	note "$(last_line)"
-	last_line | grep -q "other clients closed session $id; the mount continues with session .*; lost: 0 locks"
+	last_line | grep -q "the store closed session $id; the mount continues with session .*; lost: 0 locks"
 }
 test_a_lost_lock_is_told_once() {
 	store

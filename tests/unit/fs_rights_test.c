@@ -188,6 +188,29 @@ FSC_CASE(nothing_leaves_the_prefix)
 	CHECK_ERR(try(FS_GET, "f", ""), ERR_ACCESS);
 }
 
+FSC_CASE(extreme_calls_get_an_answer)
+{
+	static char deep[FS_PATH_MAX];
+
+	begin(m);
+	own("/", ME, ME, 0700);
+	CHECK_OK(call((struct fs_call){.verb = FS_PUT}, "f", slice_of(big, BIG)));
+	for (uint64_t at = 3; at <= INT64_MAX; at = 2 * at + 1) {
+		CHECK_ERR(call((struct fs_call){.verb = FS_GET, .cursor = at}, "f", S("")),
+			  at < FS_CALL_VALUE_MAX / FS_CALL_PART ? 0 : ERR_TOO_BIG);
+		CHECK_OK(call((struct fs_call){.verb = FS_LIST, .cursor = at}, "/", S("")));
+	}
+	for (size_t i = 0; i + 1 < sizeof(deep); i++)
+		deep[i] = i % 2 ? '/' : 'd';
+	CHECK_ERR(try(FS_PUT, deep, ""), ERR_TOO_BIG);
+	file(deep, "");
+	link_in("/", "loop", "loop");
+	for (enum fs_verb v = FS_STAT; v <= FS_SWAP; v++) {
+		CHECK_ERR(try(v, deep, "f"), ERR_TOO_BIG);
+		CHECK_ERR(try(v, "loop/x", "f"), ERR_LOOP);
+	}
+}
+
 /* ---- races: the right goes before the call's first request, then before its second, ... ---- */
 
 enum blow { CLOSE_ANCESTOR, MOVE_ANCESTOR, MOVE_PREFIX, CLOSE_TARGETS, BLOWS };
@@ -288,6 +311,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(sticky_directories_protect),
 	CHECK_TEST(writes_set_owner_and_mode),
 	CHECK_TEST(nothing_leaves_the_prefix),
+	CHECK_TEST(extreme_calls_get_an_answer),
 	CHECK_TEST(who_takes_a_right_away_wins_each_race),
 };
 CHECK_MAIN(tests)

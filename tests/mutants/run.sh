@@ -36,7 +36,7 @@ folders=(base net wal consensus txn kv fs)
 copy_tree() {
 	rm -rf "$work/tree"
 	mkdir -p "$work/tree/tests" "$work/tree/build"
-	cp -a Makefile "${folders[@]}" serve mount tools "$work/tree/"
+	cp -a Makefile "${folders[@]}" observe serve mount tools "$work/tree/"
 	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$work/tree/tests/"
 	if [ "$BUILD" = build ]; then
 		(cd build && find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0) |

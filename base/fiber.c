@@ -50,6 +50,7 @@ struct fiber {
 	struct fiber_sched *sched;
 	fiber_fn *fn; /* NULL tells an idle fiber to leave its stack for good */
 	void *arg;
+	struct trace *trace;
 	enum fiber_state state;
 	bool started;     /* ctx.env may be jumped to */
 	bool wake;        /* a wake that no park has consumed */
@@ -85,6 +86,19 @@ struct fiber *fiber_self(void)
 struct fiber_sched *fiber_sched_self(void)
 {
 	return fiber_self() != NULL ? running_sched : NULL;
+}
+
+struct trace *fiber_trace(const struct fiber *f)
+{
+	return f != NULL ? f->trace : NULL;
+}
+
+void fiber_set_trace(struct trace *t)
+{
+	struct fiber *f = fiber_self();
+
+	CHECK(f != NULL);
+	f->trace = t;
 }
 
 void fiber_abandon(void)
@@ -284,6 +298,7 @@ int fiber_start(struct fiber_sched *s, fiber_fn *fn, void *arg)
 	}
 	f->fn = fn;
 	f->arg = arg;
+	f->trace = NULL;
 	f->wake = false;
 	f->interrupted = false;
 	s->live++;

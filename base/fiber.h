@@ -49,6 +49,10 @@ void fiber_interrupt(struct fiber *f);
 bool fiber_interrupted(void);
 void fiber_interrupt_clear(void);
 
+/* The call for which a fiber works (base/trace.h); borrowed. A new fiber has none, nor has NULL. */
+struct trace *fiber_trace(const struct fiber *f);
+void fiber_set_trace(struct trace *t);
+
 /* 0, or ERR_INTERRUPTED when interrupted before @ns have passed. */
 int fiber_sleep(uint64_t ns);
 

@@ -344,6 +344,7 @@ static void member_status(const struct paxos *p, uint32_t i, uint64_t now_ns,
 	*out = (struct paxos_member_status){
 		.node = q->node,
 		.accepted = self ? p->synced : q->acked,
+		.received = self ? p->window.last : u64_max(q->want, 1) - 1,
 		.connected = self || q->connected,
 		.silent_ns = UINT64_MAX,
 	};

@@ -284,6 +284,7 @@ uint64_t paxos_grant(struct paxos *p, uint64_t until_ns);
 struct paxos_member_status {
 	uint32_t node;
 	uint64_t accepted; /* the leader's view: contiguous accepted slot */
+	uint64_t received; /* the same, but maybe not on its disk yet */
 	uint64_t silent_ns; /* since last heard of */
 	bool connected;
 };

@@ -1,4 +1,5 @@
 /* Execution of one call's mini-transaction, retries and waiting. */
+#include "base/trace.h"
 #include "fs/fs_internal.h"
 
 #define BACKOFF_FREE  3u /* conflicts before the first wait */
@@ -9,11 +10,14 @@
 int fs__wait(struct fs_waiters *q)
 {
 	struct fs_waiter w = {.fiber = fiber_self()};
+	struct trace_span span;
 
 	if (fiber_interrupted())
 		return ERR_INTERRUPTED;
 	TAILQ_INSERT_TAIL(q, &w, link);
+	trace_enter(&span, (struct trace_place){.where = TRACE_QUEUE});
 	fiber_park();
+	trace_leave(&span);
 	TAILQ_REMOVE(q, &w, link);
 	return fiber_interrupted() ? ERR_INTERRUPTED : 0;
 }
@@ -102,8 +106,10 @@ bool fs__err_of_state(int err)
 int fs__op_conflict(struct fs_op *op)
 {
 	struct env *env = op->fs->b.env;
+	struct trace_span span;
 	uint64_t top;
 	unsigned step;
+	int err;
 
 	op->fs->stats.retries++;
 	if (fiber_interrupted())
@@ -116,7 +122,10 @@ int fs__op_conflict(struct fs_op *op)
 	top = BACKOFF_BASE << (step < BACKOFF_STEPS ? step : BACKOFF_STEPS);
 	if (top > BACKOFF_MAX)
 		top = BACKOFF_MAX;
-	return fiber_sleep(top / 2 + env_random(env) % (top / 2));
+	trace_enter(&span, (struct trace_place){.where = TRACE_CONFLICT});
+	err = fiber_sleep(top / 2 + env_random(env) % (top / 2));
+	trace_leave(&span);
+	return err;
 }
 
 bool fs__op_again(struct fs_op *op, int *err)

@@ -29,6 +29,10 @@ enum kv_frame {
 	KV_NODE_ORDER = 8,  /* from the steward: kv_order */
 	KV_NODE_RESCUED = 9, /* roster: back to a greeter that has another cluster number */
 
+	/* one-way, with NET_FLAG_TRACED */
+	KV_NODE_HELD_UP = 10, /* to a follower: group | slot | ns that the call has waited for it */
+	KV_WAITED = 11,	      /* to a caller: trace_wait */
+
 	/* calls from clients, and between nodes */
 	KV_MAP = 16,	   /* no body -> kv_layout (kv/layout.h); ERR_NOT_READY before init */
 	KV_EXEC = 17,	   /* group u64 | request bytes -> reply bytes of the state machine */
@@ -67,6 +71,7 @@ enum kv_frame {
 
 	/* monitoring (observe/README.md) */
 	KV_OBSERVE = 44, /* a topic -> JSON or text */
+	KV_DIGEST = 45,	 /* of a mount (observe/digest.h) -> no body */
 };
 
 struct kv_envelope {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "mount/mount_calls.h"
 #include "mount/mount_internal.h"
 
 static struct fs_file *file_of(const struct fuse_file_info *fi)
@@ -119,4 +120,5 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 		mount__reply_err(req, err);
 	else
 		fuse_reply_write(req, (size_t)copied);
+	mount__call_moved(copied, copied);
 }

@@ -7,7 +7,7 @@
 #include <uthash.h>
 
 #include "base/list.h"
-#include "base/metric.h"
+#include "base/trace.h"
 #include "fs/fs.h"
 #include "kv/kv.h"
 #include "mount/mount.h"
@@ -36,12 +36,8 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
-#define MOUNT_OPCODES 64u
-
 struct mount_metrics { /* mount_metrics.c */
 	struct exporter *exporter; /* of the option metrics=; or NULL */
-	struct metric_histogram calls[MOUNT_OPCODES];
-	uint64_t bytes_read, bytes_written;
 };
 
 struct mount {
@@ -72,6 +68,7 @@ struct mount {
 	struct mount_root root;
 	struct mount_metrics metrics;
 	struct mount_keep *keep; /* mount_keep.c */
+	struct mount_calls *calls; /* mount_calls.h */
 
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
 	uint64_t request_count;
@@ -97,6 +94,9 @@ struct mount_request {
 	bool large;	     /* mem is one of the large buffers */
 	uint64_t interrupted_ns; /* when the kernel said so; 0: it has not */
 	TAILQ_ENTRY(mount_request) link;
+	struct trace trace; /* this and the rest: mount_calls.c */
+	uint64_t read_bytes, written_bytes;
+	bool found_dir;
 };
 
 /* ---- mount_ops.c ---- */
@@ -109,7 +109,6 @@ void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
 /* ---- mount_metrics.c ---- */
 int mount__metrics_start(struct mount *mt);
 void mount__metrics_stop(struct mount *mt); /* from a fiber, once the loop has run */
-void mount__metrics_count(const struct mount_request *r, uint64_t ns);
 
 /* ---- mount_xattr.c ---- */
 void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,

@@ -111,11 +111,14 @@ static void hand_over(struct mount_inval *iv, struct inval_item *it)
 int mount__inval_data(struct mount_inval *iv, fs_ino ino)
 {
 	struct inval_item *it = mem_must_alloc(sizeof(*it));
+	struct trace_span span;
 
 	*it = (struct inval_item){.ino = ino, .fiber = fiber_self()};
 	hand_over(iv, it);
+	trace_enter(&span, (struct trace_place){.where = TRACE_KERNEL});
 	while (!it->done && !fiber_interrupted())
 		fiber_park();
+	trace_leave(&span);
 	if (!it->done) {
 		it->fiber = NULL;
 		return ERR_INTERRUPTED;

@@ -1,70 +1,22 @@
 /* A mount's metrics. */
-#include <linux/fuse.h>
-
-#include "mount/mount_internal.h"
+#include "mount/mount_calls.h"
 #include "observe/exporter.h"
-
-/* Requests without a name are no calls of programs. */
-static const char *const names[MOUNT_OPCODES] = {
-	[FUSE_LOOKUP] = "lookup",
-	[FUSE_GETATTR] = "getattr",
-	[FUSE_SETATTR] = "setattr",
-	[FUSE_READLINK] = "readlink",
-	[FUSE_SYMLINK] = "symlink",
-	[FUSE_MKNOD] = "mknod",
-	[FUSE_MKDIR] = "mkdir",
-	[FUSE_UNLINK] = "unlink",
-	[FUSE_RMDIR] = "rmdir",
-	[FUSE_RENAME] = "rename",
-	[FUSE_LINK] = "link",
-	[FUSE_OPEN] = "open",
-	[FUSE_READ] = "read",
-	[FUSE_WRITE] = "write",
-	[FUSE_STATFS] = "statfs",
-	[FUSE_RELEASE] = "release",
-	[FUSE_FSYNC] = "fsync",
-	[FUSE_SETXATTR] = "setxattr",
-	[FUSE_GETXATTR] = "getxattr",
-	[FUSE_LISTXATTR] = "listxattr",
-	[FUSE_REMOVEXATTR] = "removexattr",
-	[FUSE_FLUSH] = "flush",
-	[FUSE_OPENDIR] = "opendir",
-	[FUSE_READDIR] = "readdir",
-	[FUSE_RELEASEDIR] = "releasedir",
-	[FUSE_FSYNCDIR] = "fsyncdir",
-	[FUSE_GETLK] = "getlk",
-	[FUSE_SETLK] = "setlk",
-	[FUSE_SETLKW] = "setlkw",
-	[FUSE_ACCESS] = "access",
-	[FUSE_CREATE] = "create",
-	[FUSE_FALLOCATE] = "fallocate",
-	[FUSE_RENAME2] = "rename2",
-	[FUSE_LSEEK] = "lseek",
-	[FUSE_COPY_FILE_RANGE] = "copy_file_range",
-};
-
-void mount__metrics_count(const struct mount_request *r, uint64_t ns)
-{
-	const struct fuse_in_header *in = r->buf.mem;
-
-	if (in->opcode < MOUNT_OPCODES)
-		metric_observe(&r->mount->metrics.calls[in->opcode], ns);
-}
 
 static void put_calls(const struct mount *mt, struct metrics *m)
 {
-	for (unsigned op = 0; op < MOUNT_OPCODES; op++) {
-		const struct metric_histogram *h = &mt->metrics.calls[op];
+	for (unsigned op = 0; op < MOUNT_KINDS; op++) {
+		const struct metric_histogram *h = &mt->calls->times[op];
+		const char *name = mount__kind_name(op);
 
-		if (!names[op])
+		if (!name)
 			continue;
-		metrics_put(m, METRIC_fs_calls, names[op], NULL, metric_count(h));
+		metrics_put(m, METRIC_fs_calls, name, NULL, metric_count(h));
 		if (metric_count(h) > 0)
-			metrics_put_histogram(m, METRIC_fs_call_seconds, names[op], h);
+			metrics_put_histogram(m, METRIC_fs_call_seconds, name, h);
 	}
 	metrics_put(m, METRIC_fs_calls_running, NULL, NULL, mt->request_count);
-	metrics_put(m, METRIC_fs_bytes, "read", NULL, mt->metrics.bytes_read);
-	metrics_put(m, METRIC_fs_bytes, "written", NULL, mt->metrics.bytes_written);
+	metrics_put(m, METRIC_fs_bytes, "read", NULL, mt->calls->read_bytes);
+	metrics_put(m, METRIC_fs_bytes, "written", NULL, mt->calls->written_bytes);
 }
 
 static void put_all(void *ctx, struct metrics *m)

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/mount_calls.h"
 #include "mount/mount_internal.h"
 
 static struct mount *mount_of(fuse_req_t req)
@@ -106,6 +107,7 @@ static void reply_entry(fuse_req_t req, int err, const struct fs_attr *a)
 		mount__reply_err(req, err);
 		return;
 	}
+	mount__call_found(a);
 	entry_of(mt, a, &e);
 	mount__inode_given(mt->inodes, a->ino);
 	if (fuse_reply_entry(req, &e) != 0) /* nobody took it */
@@ -375,6 +377,7 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 	mount__versions_tell(mt->inodes, &a);
 	fi->fh = (uint64_t)(uintptr_t)f;
 	set_caching(mt, fi, false);
+	mount__call_found(&a);
 	entry_of(mt, &a, &e);
 	mount__inode_given(mt->inodes, a.ino);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
@@ -432,13 +435,13 @@ static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 		err = fs_read(f, (uint64_t)offset, size, &data);
 	else
 		err = fs_read_noatime(f, (uint64_t)offset, size, &data);
-	mount_of(req)->metrics.bytes_read += err ? 0 : data.len;
 	if (!err && data.len < size)
 		mount__versions_ended(mount_of(req)->inodes, ino, (uint64_t)offset + data.len);
 	if (err)
 		mount__reply_err(req, err);
 	else
 		fuse_reply_buf(req, (const char *)data.data, data.len);
+	mount__call_moved(err ? 0 : data.len, 0);
 	buf_release(&data);
 }
 
@@ -464,11 +467,11 @@ static void op_write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t s
 		mount__versions_doubt(mt->inodes, ino); /* the kernel has a page of it elsewhere */
 	if (!err && !how.within) /* as the kernel counts: from where it believes that the write began */
 		mount__versions_extended(mt->inodes, ino, (uint64_t)offset + size);
-	mt->metrics.bytes_written += err ? 0 : size;
 	if (err)
 		mount__reply_err(req, err);
 	else
 		fuse_reply_write(req, size);
+	mount__call_moved(0, err ? 0 : size);
 }
 
 /* WRITE is answered after its transaction, so there is nothing left to flush. */

@@ -24,6 +24,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/mount_calls.h"
 #include "mount/mount_internal.h"
 
 #define LEAVE_NS (3 * NS_PER_S)
@@ -70,13 +71,12 @@ static void request_done(struct mount_request *r)
 static void request_main(void *arg)
 {
 	struct mount_request *r = arg;
-	struct env *env = loop_env(r->mount->loop);
-	uint64_t start = env_mono_ns(env);
 
 	r->fiber = fiber_self();
 	r->mount->current = r;
+	mount__call_begin(r);
 	fuse_session_process_buf(r->mount->session, &r->buf);
-	mount__metrics_count(r, env_mono_ns(env) - start);
+	mount__call_end(r);
 	request_done(r);
 }
 
@@ -203,6 +203,7 @@ static void drain_main(void *arg)
 		fiber_park();
 	mount__metrics_stop(mt);
 	mount__keep_stop(mt);
+	mount__digest_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
 	mt->client = NULL;
@@ -317,6 +318,7 @@ static int connect_store(struct mount *mt)
 		snprintf(host, sizeof(host), "?");
 	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);
 	cfg.name = name;
+	snprintf(mt->calls->digest.name, sizeof(mt->calls->digest.name), "%s", name);
 	cfg.memory = mt->cfg->memory;
 	kv_transport_net_trust(mt->transport, mt->cfg->trust);
 	err = kv_client_open(&cfg, &mt->client, mt->msg);
@@ -447,6 +449,7 @@ static void start_main(void *arg)
 		err = mount_session(mt);
 	if (!err) {
 		log_info("mounted %s on " LOG_NAME, mt->cfg->endpoints, mt->cfg->mountpoint);
+		mount__digest_start(mt);
 		tell_when_inited(mt);
 		return;
 	}
@@ -463,8 +466,10 @@ static int start(struct mount *mt)
 	cpu_set_t cpus;
 
 	mt->several_cpus = sched_getaffinity(0, sizeof(cpus), &cpus) != 0 || CPU_COUNT(&cpus) > 1;
-	if (!err)
+	if (!err) {
+		mount__calls_new(mt);
 		err = kv_transport_net_new(mt->loop, &mt->transport);
+	}
 	if (!err)
 		err = loop_async_new(mt->loop, on_stop, mt, &mt->stop_async);
 	if (!err && mt->handle_signals) {
@@ -498,6 +503,7 @@ static void release(struct mount *mt)
 	loop_async_free(mt->stop_async);
 	loop_poll_free(mt->poll);
 	kv_transport_net_free(mt->transport);
+	mount__calls_free(mt);
 	loop_free(mt->loop);
 	while (mt->large_count > 0)
 		free(mt->large[--mt->large_count]);

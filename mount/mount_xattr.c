@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "mount/mount_calls.h"
 #include "mount/mount_internal.h"
 
 #define STATUS_MAX                                                                                 \
@@ -121,6 +122,17 @@ static void reply_xattr(fuse_req_t req, int err, const struct buf *b, size_t siz
 		fuse_reply_buf(req, (const char *)b->data, b->len);
 }
 
+/* It names the files of all users. */
+static int get_digest(fuse_req_t req, struct buf *out)
+{
+	uid_t uid = fuse_req_ctx(req)->uid;
+
+	if (uid != 0 && uid != geteuid())
+		return ERR_ACCESS;
+	mount__digest_encode(mount_of(req), out);
+	return buf_ok(out) ? 0 : ERR_NOMEM;
+}
+
 /* Before every write the kernel asks for the size of security.capability, to take it away. The
  * write's own transaction does that, so the answer may be as old as the last look at the file. */
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
@@ -136,6 +148,8 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 		mount__inodes_describe(mount_of(req), line, sizeof(line));
 		buf_add(&value, line, strlen(line));
 		reply_xattr(req, buf_ok(&value) ? 0 : ERR_NOMEM, &value, size);
+	} else if (ino == FS_ROOT_INO && strcmp(name, DIGEST_XATTR) == 0) {
+		reply_xattr(req, get_digest(req, &value), &value, size);
 	} else if (size == 0 && is_capability(name) && fs_capability_known_absent(fs, ino))
 		mount__reply_err(req, ERR_NO_DATA);
 	else

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/fiber.h"
 #include "base/mem.h"
+#include "base/trace.h"
 #include "net/net_peer.h"
 
 #define uthash_malloc(size)  mem_must_alloc(size)
@@ -19,6 +20,7 @@ struct call {
 	const struct slice *parts;
 	unsigned part_count;
 	uint8_t type;
+	uint16_t flags;
 	bool sent;
 	bool done; /* in no list, timer off; the peer may be gone */
 	int result;
@@ -70,7 +72,7 @@ static void on_deadline(struct env_timer *t)
 static int call_send(struct call *c)
 {
 	struct net_peer *p = c->peer;
-	int err = net_send(p->conn, c->type, 0, c->id, c->parts, c->part_count);
+	int err = net_send(p->conn, c->type, c->flags, c->id, c->parts, c->part_count);
 
 	if (err)
 		return err;
@@ -111,8 +113,10 @@ void calls_take_reply(struct net_peer *p, const struct net_frame *f)
 	struct call *c;
 
 	HASH_FIND(hh, p->sent, &f->id, sizeof(f->id), c);
-	if (c)
+	if (c && f->flags & NET_FLAG_REPLY)
 		call_end_and_wake(c, buf_set(c->reply, f->body));
+	else if (c)
+		trace_hear(c->fiber, f->body);
 }
 
 /* What forbids the call now, if anything. */
@@ -147,7 +151,11 @@ int net_call(struct net_peer *p, uint8_t type, const struct slice *parts, unsign
 	err = refuse(p, deadline_ns);
 	if (err)
 		return err;
-	c.id = ++p->last_call_id;
+	c.id = trace_frame_id(c.fiber);
+	if (c.id)
+		c.flags = NET_FLAG_TRACED;
+	else
+		c.id = ++p->last_call_id;
 	p->call_count++;
 	TAILQ_INSERT_TAIL(&p->waiting, &c, link);
 	err = p->conn ? call_send(&c) : 0;

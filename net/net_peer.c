@@ -107,7 +107,7 @@ static void peer_ready(struct conn_owner *o, struct net_conn *c)
 
 static bool peer_frame(struct conn_owner *o, const struct net_frame *f)
 {
-	if (!(f->flags & NET_FLAG_REPLY) || f->id == NET_ID_NO_CALL)
+	if (!(f->flags & (NET_FLAG_REPLY | NET_FLAG_TRACED)) || f->id == NET_ID_NO_CALL)
 		return false;
 	calls_take_reply(container_of(o, struct net_peer, owner), f);
 	return true;

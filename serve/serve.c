@@ -138,10 +138,35 @@ static void run_call(struct serve_seat *seat)
 	fs_answer_release(&a);
 }
 
+static void path_of(struct trace *t, char out[TRACE_PATH_SIZE])
+{
+	struct slice key = container_of(t, struct serve_seat, trace)->request.call.items[0].path;
+	size_t len = key.len < TRACE_PATH_SIZE ? key.len : TRACE_PATH_SIZE - 1;
+
+	if (len)
+		memcpy(out, key.p, len);
+	out[len] = '\0';
+}
+
+static bool begin_trace(struct serve_seat *seat)
+{
+	static const char *const names[FS_SWAP + 1] = {"stat", "get", "mget", "ls",  "where", "watch",
+						       "put",  "del", "mput", "cas", "swap"};
+	struct tracer *tr = seat->serve->tracer;
+
+	if (!tr || seat->request.call.verb == FS_WATCH)
+		return false;
+	trace_begin(&seat->trace, tr, tracer_new_id(tr), names[seat->request.call.verb]);
+	seat->trace.path = path_of;
+	fiber_set_trace(&seat->trace);
+	return true;
+}
+
 static void seat_main(void *arg)
 {
 	struct serve_seat *seat = arg;
 	struct serve *s = seat->serve;
+	bool traced = begin_trace(seat);
 	int err;
 
 	seat->fiber = fiber_self();
@@ -150,6 +175,8 @@ static void seat_main(void *arg)
 		run_call(seat);
 	else if (seat->conn)
 		reply(seat->conn, seat->id, err, (struct slice){0});
+	if (traced)
+		(void)trace_end(&seat->trace);
 	seat->fiber = NULL;
 	s->running--;
 	s->used_ns = env_mono_ns(s->env);
@@ -226,6 +253,7 @@ static void on_call(struct kv_file_hook *hook, const struct kv_file_call *f)
 		return;
 	}
 	s->node = f->node;
+	s->tracer = f->tracer;
 	err = admit(s, f);
 	if (err)
 		reply(f->conn, f->id, err, (struct slice){0});

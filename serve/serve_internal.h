@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/trace.h"
 #include "kv/access/access.h"
 #include "kv/kv.h"
 #include "net/guard.h"
@@ -32,6 +33,7 @@ struct serve_seat { /* the one call of a connection */
 	size_t charge;	       /* its part of SERVE_BUDGET */
 	uint64_t deadline_ns;
 	struct fiber *fiber;
+	struct trace trace;
 	struct buf body, value;
 	size_t value_size; /* once all parts have come */
 	struct serve_room room;
@@ -50,6 +52,7 @@ struct serve {
 	struct loop *loop;
 	struct env *env;
 	struct kv_node *node;
+	struct tracer *tracer; /* may be NULL */
 	struct env_timer tick;
 	LIST_HEAD(, serve_seat) seats;
 	uint32_t running; /* seats */

@@ -11,11 +11,13 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/trace.h"
 #include "kv/access/token.h"
 #include "kv/node/node.h"
 #include "kv/roster/roster.h"
 #include "mount/mount.h"
 #include "net/net.h"
+#include "observe/board.h"
 #include "observe/exporter.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
@@ -51,6 +53,7 @@ static const char help[] =
 	"                         SIGHUP reopens it\n"
 	"  -v, --verbose          log debug messages, too\n"
 	"      --metrics ADDRESS  serve metrics and the console by HTTP at HOST:PORT\n"
+	"      --slow SECONDS     keep and log calls that take so long (default 1)\n"
 	"      --no-leases        confirm each read with a majority; lease out nothing\n"
 	"      --max-grants N     files that all mounts together may lease from this node\n"
 	"                         (default 1000000)\n"
@@ -70,6 +73,7 @@ struct node_args {
 	const char *token_file, *metrics;
 	struct kv_token token;
 	int ready_fd;
+	uint64_t slow_ns;
 	uint32_t bootstrap_groups;
 	struct fs_cred owner; /* of what bootstrap makes */
 	const char *mountpoint, *mount_options;
@@ -82,6 +86,7 @@ struct node_run {
 	struct serve *serve;
 	struct exporter *exporter;
 	struct topics topics;
+	struct board *board;
 	struct kv_transport *transport; /* for bootstrap only */
 	struct keyring *keyring;	/* of the mount's thread */
 	pthread_t mount_thread;
@@ -265,6 +270,7 @@ static void tag_log(uint32_t id)
 static void begin_service(struct node_run *r)
 {
 	tag_log(kv_node_id(r->node));
+	board_set_node(r->board, kv_node_id(r->node));
 	if (r->args.mountpoint)
 		start_mount(r);
 	else
@@ -312,6 +318,8 @@ static int start(struct node_run *r)
 		r->args.cfg.files = serve_hook(r->serve);
 		topics_init(&r->topics);
 		r->args.cfg.observe = &r->topics.hook;
+		r->board = board_new(loop_env(r->loop), r->args.slow_ns);
+		board_attach(r->board, &r->args.cfg, &r->topics, &r->node);
 		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
 	}
 	if (err)
@@ -321,6 +329,7 @@ static int start(struct node_run *r)
 	exporter_add_node(r->exporter, r->node, &r->topics);
 	if (r->args.metrics && r->args.cfg.has_owner)
 		http_set_owner(exporter_http(r->exporter), r->args.cfg.owner);
+	board_set_node(r->board, r->args.cfg.id);
 	r->endpoint = mem_must_strdup(kv_node_address(r->node));
 	for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]) && !err; i++)
 		err = loop_signal_new(r->loop, signals[i], on_signal, r, &s);
@@ -386,6 +395,10 @@ static int parse_value(int c, const char *arg, struct node_args *a)
 					 arg);
 		a->cfg.move_rate = n;
 		return 0;
+	case 'y':
+		if (!cli_parse_seconds(arg, &a->slow_ns) || a->slow_ns > 86400 * NS_PER_S)
+			return cli_usage("node", "--slow must be 0 to 86400 seconds, not \"%s\"", arg);
+		return 0;
 	case 'R':
 		if (!cli_parse_u64(arg, 0, 65535, &n))
 			return cli_usage("node", "--ready-fd must be a file descriptor, not \"%s\"",
@@ -429,6 +442,7 @@ static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
 				      {"log", required_argument, NULL, 'L'},
 				      {"metrics", required_argument, NULL, 'E'},
 				      {"verbose", no_argument, NULL, 'v'},
+				      {"slow", required_argument, NULL, 'y'},
 				      {"no-leases", no_argument, NULL, 'N'},
 				      {"max-grants", required_argument, NULL, 'G'},
 				      /* three for bench/paxos.sh, not in the help */
@@ -475,6 +489,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'A':
 		case 'D':
 		case 'V':
+		case 'y':
 		case 'R':
 		case 'B':
 			if (parse_value(c, optarg, a) != 0)
@@ -556,6 +571,7 @@ int cmd_node(int argc, char **argv)
 
 	signal(SIGPIPE, SIG_IGN);
 	kv_node_config_default(&r.args.cfg);
+	r.args.slow_ns = TRACE_SLOW_NS;
 	rc = parse(argc, argv, &r.args);
 	if (rc)
 		return rc - 1;
@@ -583,6 +599,7 @@ int cmd_node(int argc, char **argv)
 	kv_node_free(r.node);
 	serve_free(r.serve);
 	exporter_free(r.exporter);
+	board_free(r.board);
 	mount_options_release(&r.mount_options);
 	mem_free(r.args.join);
 	mem_free(r.endpoint);

@@ -164,6 +164,21 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 /* Lists locks and in-doubt transactions for operators and fsck: fn per line. */
 void tsm_describe(const struct tsm *t, void (*fn)(void *ctx, const char *line), void *ctx);
 
+/* ---- for records of slow calls ---- */
+
+/* The transaction whose reply or vote waits for @command. False: there is none. */
+bool tsm_command_id(struct slice command, uint64_t *client, uint64_t *sequence);
+enum tsm_step { TSM_STEP_OTHER, TSM_STEP_PREPARE, TSM_STEP_VOTE, TSM_STEP_DECISION };
+enum tsm_step tsm_message_id(struct slice message, uint64_t *client, uint64_t *sequence);
+
+struct tsm_wait {
+	uint64_t client, sequence, token; /* of a transaction, or of a read */
+	bool for_vote;			  /* of `group`; else for a lock of the client `holder` */
+	uint32_t group;
+	uint64_t holder;
+};
+void tsm_waits(const struct tsm *t, struct buf *out); /* appends these structs */
+
 /* ---- for a rescue ---- */
 
 uint64_t tsm_clock(const struct tsm *t);	 /* the largest stamp so far */

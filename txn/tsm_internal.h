@@ -13,6 +13,7 @@
  *   tsm_coordinator.c  two-phase commit: votes, DECIDE, END
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
+ *   tsm_waits.c        what requests wait for
  *   tsm_load.c         rebuilding from the store
  *   tsm_rescue.c       clock and unfinished transactions, for a rescue
  *   tsm_audit.c        invariants, and lines for people

@@ -1,4 +1,5 @@
 /* The lock calls (README.md). */
+#include "base/trace.h"
 #include "fs/lock/lock_internal.h"
 
 void fs_lock_interrupt(struct fs_lock_wait *w)
@@ -82,11 +83,22 @@ static void record_key(struct fs_key *k, fs_ino ino)
 	fs__key_head(k, fs__place(ino), ino, FS_KIND_LOCK);
 }
 
+static struct trace_place place_of(const struct lock_call *c)
+{
+	uint32_t at = 0;
+	const struct fs_lock *l = lock_table_blocker(&c->n->table, &c->want, &at);
+
+	if (!l)
+		l = lock_table_ahead(&c->n->table, &c->want);
+	return (struct trace_place){TRACE_FILE_LOCK, .pid = l ? l->pid : 0, .holder = l ? l->session : 0};
+}
+
 /* Until the record is not the one of @version any more, or it is time to look around, or to push. */
 static int watch(struct lock_call *c, uint64_t version)
 {
 	const struct fs_backend *b = &c->fs->b;
 	uint64_t wait_ns = FS_LOCK_WATCH_NS, now;
+	struct trace_span span;
 	struct fs_key k;
 	int err;
 
@@ -94,10 +106,12 @@ static int watch(struct lock_call *c, uint64_t version)
 	if (c->behind_ns && !c->pass)
 		wait_ns = FS_LOCK_PATIENCE_NS;
 	c->wait->waiting = true;
+	trace_enter(&span, place_of(c));
 	if (b->watch)
 		err = b->watch(b->ctx, fs__key_slice(&k), version, wait_ns, &now);
 	else
 		err = fiber_sleep(FS_LOCK_POLL_NS);
+	trace_leave(&span);
 	c->wait->waiting = false;
 	return err;
 }

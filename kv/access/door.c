@@ -19,6 +19,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_WATCH:
 	case KV_KEEP:
 	case KV_PRESENT:
+	case KV_DIGEST:
 	case KV_OPEN: /* the node looks into the bodies of these four as well */
 	case KV_EXEC:
 	case KV_LEASED:

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/trace.h"
 #include "kv/client/client_internal.h"
 
 int kv__pause(struct kv_client *c, uint64_t *backoff_ns, uint64_t deadline_ns)
@@ -75,7 +76,13 @@ struct attempt {
 	bool *unknown;
 	struct slice leased; /* as in struct kv_call */
 	bool sent_leased, late;
+	struct trace_span span;
 };
+
+static struct trace_place place_of(const struct attempt *a, enum trace_where where)
+{
+	return (struct trace_place){where, a->node, .group = TRACE_GROUP(a->group)};
+}
 
 static void suspect(struct attempt *a, uint64_t span_ns)
 {
@@ -182,6 +189,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 		a->c->leader[a->group] = 0;
 		break;
 	case ERR_BUSY:
+		trace_move(&a->span, place_of(a, TRACE_QUEUE));
 		a->c->stats.retries++;
 		break;
 	case ERR_ACCESS:
@@ -252,16 +260,15 @@ static int check_number(struct attempt *a, uint64_t version)
 	return kv__layout_meet(a->c, version) ? 0 : ERR_CLOSED;
 }
 
-static int attempts(struct attempt *a, uint8_t type, struct slice request, struct buf *reply,
-		    struct slice *body)
+static int try_nodes(struct attempt *a, uint8_t type, struct slice request, struct buf *reply,
+		     struct slice *body)
 {
 	struct kv_envelope e;
 	int err;
 
-	if (a->group >= GROUPS_MAX)
-		return ERR_NO_GROUP;
 	for (;;) {
 		a->node = pick_node(a->c, a->group);
+		trace_move(&a->span, place_of(a, TRACE_NETWORK));
 		err = call_node(a, type, request, reply);
 		if (!err && kv_envelope_decode(buf_slice(reply), &e) != 0)
 			return ERR_PROTO;
@@ -286,6 +293,20 @@ static int attempts(struct attempt *a, uint8_t type, struct slice request, struc
 		if (err)
 			return err;
 	}
+}
+
+static int attempts(struct attempt *a, uint8_t type, struct slice request, struct buf *reply,
+		    struct slice *body)
+{
+	int err;
+
+	if (a->group >= GROUPS_MAX)
+		return ERR_NO_GROUP;
+	a->node = a->c->leader[a->group];
+	trace_enter(&a->span, place_of(a, TRACE_NETWORK));
+	err = try_nodes(a, type, request, reply, body);
+	trace_leave(&a->span);
+	return err;
 }
 
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
@@ -355,5 +376,16 @@ int kv_client_admin(struct kv_transport *t, struct env *env, const char *address
 	if (!err)
 		err = buf_set(reply, e.body);
 	buf_release(&raw);
+	return err;
+}
+
+int kv_client_digest(struct kv_client *c, uint32_t turn, struct slice digest, uint64_t timeout_ns)
+{
+	struct kv_layout_node n = c->layout.nodes[turn % c->layout.node_count];
+	struct buf reply = BUF_INIT;
+	int err = kv_client_admin(c->cfg.transport, c->cfg.env, n.address, KV_DIGEST, digest, timeout_ns,
+				  &reply);
+
+	buf_release(&reply);
 	return err;
 }

@@ -32,6 +32,7 @@ static void fan_fiber(void *arg)
 	struct fan *f = it->fan;
 
 	it->fiber = fiber_self();
+	fiber_set_trace(fiber_trace(f->waiter));
 	if (f->interrupted)
 		fiber_interrupt(it->fiber);
 	fan_done(f, f->fn(f->ctx, it->index));

@@ -369,6 +369,9 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_DESCRIBE:
 		tsm_describe(a->tsm, add_line, &job->out);
 		return buf_ok(&job->out) ? 0 : ERR_NOMEM;
+	case KV_JOB_WAITS:
+		tsm_waits(a->tsm, &job->out);
+		return 0;
 	case KV_JOB_STATS:
 		stats(a, job);
 		return 0;

@@ -26,6 +26,7 @@ enum kv_job_kind {
 	KV_JOB_RETIRE,	       /* leaves only a tombstone */
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */
+	KV_JOB_WAITS,	       /* -> out: tsm_waits */
 	KV_JOB_STATS,	       /* -> stats; flag: estimate keys and bytes too */
 	KV_JOB_EXAMINE,	       /* flag -> out, if there is a state: apply_examine */
 	KV_JOB_FOUND,	       /* founding -> epoch */

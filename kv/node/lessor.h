@@ -64,6 +64,8 @@ bool kv_lessor_admit(struct kv_lessor *l, struct kv_lessor_write *w, struct slic
 		     uint64_t conn, const struct kv_leased *q, uint64_t now_ns);
 void kv_lessor_settle(struct kv_lessor *l, struct kv_lessor_write *w,
 		      uint64_t slot); /* proposed there; 0: dropped */
+/* The session of a holder for which @w waits; 0: not known. */
+uint64_t kv_lessor_awaited(const struct kv_lessor *l, const struct kv_lessor_write *w);
 
 /* ---- facts, as the apply side found them after @slot; they leave with kv_lessor_flush ---- */
 

@@ -144,6 +144,18 @@ static void recall_all(struct admission *a, const struct kv_fact *f)
 	}
 }
 
+uint64_t kv_lessor_awaited(const struct kv_lessor *l, const struct kv_lessor_write *w)
+{
+	const struct holder *h;
+	const struct recall *r;
+
+	TAILQ_FOREACH(h, &l->holders, link)
+		TAILQ_FOREACH(r, &h->recalls, link)
+			if (r->write == w)
+				return h->client;
+	return 0;
+}
+
 /* ---- admission ---- */
 
 static struct holder *holder_of_client(struct kv_lessor *l, uint64_t client)

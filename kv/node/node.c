@@ -9,6 +9,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
 
@@ -306,6 +307,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	kv__apply_init(n);
 	kv__flush_init(n);
 	kv__source_init(n);
+	kv__calls_new(n);
 	n->turn.run = on_turn;
 	loop_on_turn(l, &n->turn);
 	return n;

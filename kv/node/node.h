@@ -28,6 +28,7 @@ struct kv_file_call { /* a KV_FILE from the role user; borrowed, but `conn` live
 	struct slice body;
 	uint32_t pass;
 	const struct kv_export *export; /* of that pass; NULL: a local user */
+	struct tracer *tracer;		/* the node's; may be NULL */
 };
 
 struct kv_file_hook { /* serve/, which answers on the connection itself */
@@ -37,6 +38,10 @@ struct kv_file_hook { /* serve/, which answers on the connection itself */
 
 struct kv_observe_hook { /* observe/topic.h */
 	int (*answer)(struct kv_observe_hook *h, struct slice request, struct buf *out);
+};
+
+struct kv_digest_hook { /* observe/board.h; the mount gets the result */
+	int (*take)(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct slice digest);
 };
 
 struct kv_node_config {
@@ -65,7 +70,9 @@ struct kv_node_config {
 	void *ctx;
 
 	struct kv_file_hook *files; /* borrowed; NULL: the node refuses file calls */
-	struct kv_observe_hook *observe; /* borrowed; may be NULL */
+	struct kv_observe_hook *observe; /* these three: borrowed; may be NULL */
+	struct kv_digest_hook *digests;
+	struct tracer *tracer;
 
 	/* For measuring what each idea is worth (docs/performance.md). */
 	bool no_batching;      /* one command for each entry */
@@ -94,6 +101,13 @@ struct net_guard *kv_node_guard(struct kv_node *n);
 void kv_node_metrics(struct kv_node *n, struct metrics *out); /* from memory; never waits */
 void kv_node_probe(struct kv_node *n); /* asks the others for clock and version, for later metrics */
 uint64_t kv_resident_bytes(void);      /* of this process */
+
+struct kv_group_load { /* requests that this node has answered as the leader, since its start */
+	uint64_t reads, writes, ns;
+	uint32_t running;
+	bool leads;
+};
+bool kv_node_group_load(const struct kv_node *n, uint32_t group, struct kv_group_load *out);
 
 /* Clean stop: hands leaderships over (at most @hand_over_ns), flushes, closes. @done is called on
  * the loop when all is closed; then kv_node_free. */

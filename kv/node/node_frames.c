@@ -3,6 +3,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
 
 /* ---- answers ---- */
@@ -138,6 +139,7 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 	if (!kv__vet(n, c, &q))
 		return;
 	g->load.calls++;
+	kv__call_begin(g, c, q.body);
 	kv_replica_slow(g->replica, kv__source_slows(g));
 	switch (c->type) {
 	case KV_EXEC:
@@ -205,6 +207,13 @@ static void on_observe(struct kv_node *n, const struct kv_caller *c, struct slic
 	buf_release(&b);
 }
 
+static int take_digest(struct kv_node *n, const struct node_conn *c, struct slice body)
+{
+	struct kv_digest_hook *h = n->cfg.digests;
+
+	return h ? h->take(h, c->id, c->identity.pass, body) : ERR_UNSUPPORTED;
+}
+
 static void on_init(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
@@ -223,6 +232,7 @@ static void on_file_call(struct kv_node *n, const struct node_conn *c, const str
 				    .conn = c->net,
 				    .id = caller->call,
 				    .body = body,
+				    .tracer = n->cfg.tracer,
 				    .pass = c->identity.pass,
 				    .export = pass ? &pass->export : NULL};
 
@@ -341,7 +351,7 @@ static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 	paxos_message_release(&m);
 }
 
-static void on_txn(struct kv_node *n, struct node_conn *c, struct slice body)
+static void on_txn(struct kv_node *n, struct node_conn *c, struct slice body, uint64_t trace)
 {
 	struct kv_txn_frame f;
 	struct node_group *g;
@@ -350,12 +360,14 @@ static void on_txn(struct kv_node *n, struct node_conn *c, struct slice body)
 		refuse_conn(c, "malformed transaction message");
 		return;
 	}
+	f.trace = trace;
 	g = n->groups[f.to_group];
 	if (f.hops == 0) { /* only leaders send */
 		n->hint[f.from_group] = c->peer;
 		n->hint_ns[f.from_group] = env_mono_ns(n->env);
 	}
 	if (g && kv_replica_serving(g->replica)) {
+		kv__call_txn_in(n, &f);
 		kv_replica_txn(g->replica, f.bytes);
 		return;
 	}
@@ -382,7 +394,9 @@ static void on_one_way(struct kv_node *n, struct node_conn *c, const struct net_
 	if (f->type == KV_PAXOS)
 		on_paxos(n, c, f->body);
 	else if (f->type == KV_TXN)
-		on_txn(n, c, f->body);
+		on_txn(n, c, f->body, kv__frame_trace(f));
+	else if (f->type == KV_NODE_HELD_UP)
+		kv__call_held_up(n, f);
 	else if (kv__steward_frame(n, c->peer, f->type, f->body) != 0)
 		refuse_conn(c, "malformed report or order");
 }
@@ -436,6 +450,7 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 		refuse_conn(c, "an answer to no request");
 		return;
 	}
+	caller.trace = kv__frame_trace(f);
 	switch (f->type) {
 	case KV_NODE_HELLO:
 	case KV_PAXOS:
@@ -444,7 +459,11 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	case KV_NODE_POLL:
 	case KV_NODE_REPORT:
 	case KV_NODE_ORDER:
+	case KV_NODE_HELD_UP:
 		on_one_way(n, c, f);
+		break;
+	case KV_DIGEST:
+		answer_err(n, &caller, take_digest(n, c, f->body));
 		break;
 	case KV_FILE:
 		on_file_call(n, c, &caller, f->body);

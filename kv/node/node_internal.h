@@ -128,6 +128,7 @@ struct kv_node {
 	uint64_t anonymous; /* the last sequence given to a request of its own */
 	struct node_sessions sessions;
 	struct node_counts counts;
+	struct node_calls *calls; /* NULL without cfg.tracer */
 
 	bool has_layout;
 	bool connected; /* its groups run, and it has peers */

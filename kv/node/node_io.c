@@ -4,6 +4,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
 
 /* ---- log ---- */
@@ -135,6 +136,7 @@ void kv__send_txn(struct kv_node *n, struct kv_txn_frame *f)
 	uint32_t to;
 
 	if (g && kv_replica_serving(g->replica)) {
+		kv__call_txn_in(n, f);
 		kv_replica_txn(g->replica, f->bytes);
 		return;
 	}
@@ -142,15 +144,16 @@ void kv__send_txn(struct kv_node *n, struct kv_txn_frame *f)
 	kv_txn_frame_head(&head, f);
 	parts[0] = buf_slice(&head);
 	parts[1] = f->bytes;
-	if (buf_ok(&head) && kv__peer_send(n, to, KV_TXN, parts, 2) != 0)
+	if (buf_ok(&head) && kv__send_traced(n, to, KV_TXN, f->trace, parts, 2) != 0)
 		n->hint[f->to_group] = 0;
 	buf_release(&head);
 }
 
 static void io_send_txn(void *ctx, uint32_t from_group, uint32_t to_group, struct slice bytes)
 {
-	struct kv_txn_frame f = {to_group, from_group, 0, bytes};
+	struct kv_txn_frame f = {to_group, from_group, 0, bytes, 0};
 
+	kv__call_txn_out(ctx, &f);
 	if (to_group < GROUPS_MAX)
 		kv__send_txn(ctx, &f);
 }
@@ -171,6 +174,7 @@ static void io_reply(void *ctx, struct kv_replica *r, const struct kv_caller *c,
 	struct buf out = BUF_INIT;
 	uint64_t id = 0;
 
+	kv__call_end(n, c, err);
 	if (c->type == KV_OPEN && !err) {
 		err = kv__opened_id(n, c, body, &id);
 		if (!err)

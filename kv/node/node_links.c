@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
 
 struct node_peer *kv__peer(struct kv_node *n, uint32_t id)
@@ -17,9 +18,7 @@ struct node_peer *kv__peer(struct kv_node *n, uint32_t id)
 int kv__peer_send(struct kv_node *n, uint32_t to, uint8_t type, const struct slice *parts,
 		  unsigned count)
 {
-	struct node_peer *p = kv__peer(n, to);
-
-	return p && p->up ? net_peer_send(p->net, type, parts, count) : ERR_UNREACHABLE;
+	return kv__send_traced(n, to, type, 0, parts, count);
 }
 
 /* ---- introductions ---- */

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
 
@@ -134,6 +135,7 @@ void kv_node_free(struct kv_node *n)
 		return;
 	if (!n->closed)
 		close_all(n);
+	kv__calls_free(n);
 	kv__keys_free(n);
 	mem_free((char *)n->cfg.listen);
 	mem_free((char *)n->cfg.advertise);

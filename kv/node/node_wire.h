@@ -32,6 +32,7 @@ struct kv_txn_frame {
 	uint32_t to_group, from_group;
 	uint32_t hops; /* times it was passed on */
 	struct slice bytes;
+	uint64_t trace; /* travels in the frame's id; or 0 */
 };
 void kv_txn_frame_head(struct buf *out, const struct kv_txn_frame *f); /* all but the bytes */
 int kv_txn_frame_decode(struct slice in, struct kv_txn_frame *out);    /* ERR_PROTO */

@@ -12,6 +12,7 @@
 #ifndef PAXFS_KV_REPLICA_H
 #define PAXFS_KV_REPLICA_H
 
+#include "base/trace.h"
 #include "consensus/paxos.h"
 #include "kv/node/apply.h"
 #include "kv/node/lessor.h"
@@ -43,6 +44,8 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	uint8_t type; /* enum kv_frame */
 	bool leased;  /* it came inside a KV_LEASED, and its answer renews the lease */
 	bool nameless; /* the session that its KV_LEASED names is not its own */
+	uint64_t trace; /* the id that it brought; or 0 */
+	struct node_call *running; /* until it is answered; may be NULL */
 };
 
 struct kv_replica;
@@ -174,6 +177,20 @@ struct kv_replica_load {
 	uint64_t queued_commands, queued_bytes, queued_reads; /* now */
 };
 struct kv_replica_load kv_replica_load(const struct kv_replica *r);
+
+struct kv_waiter {
+	const struct kv_caller *caller; /* NULL: it is the transaction that follows */
+	uint64_t client, sequence;
+	struct trace_place place;
+	uint64_t slot;	    /* of the entry that it waits for; 0: none. The rest is about that entry: */
+	uint32_t unreached; /* a follower that is needed, and has not confirmed its receipt; or 0 */
+	uint32_t writer_count, writers[GROUP_REPLICAS_MAX]; /* followers that are writing it */
+};
+typedef void kv_waiter_fn(void *ctx, const struct kv_waiter *w);
+/* Calls @fn for what waits at a leader; the last word about each counts. @waits: of a KV_JOB_WAITS. */
+void kv_replica_waiters(struct kv_replica *r, struct slice waits, uint64_t now_ns, kv_waiter_fn *fn,
+			void *ctx);
+bool kv_status_has_majority(const struct paxos_status *s, uint64_t silent_ns); /* heard so lately */
 
 /* What the log held at the start: what an old copy of the directory would lack. */
 void kv_replica_restored(const struct kv_replica *r, paxos_ballot *promise, uint64_t *slot);

@@ -233,7 +233,7 @@ static void hello_round_trip(void)
 
 static void txn_frame_round_trip(void)
 {
-	struct kv_txn_frame f = {3, 4, 1, slice_str("message")}, back;
+	struct kv_txn_frame f = {3, 4, 1, slice_str("message"), 0}, back;
 	struct buf b = BUF_INIT;
 
 	kv_txn_frame_head(&b, &f);

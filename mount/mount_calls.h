@@ -1,0 +1,41 @@
+/* Measures each request of the kernel, for metrics, `paxfs top` and `paxfs slow`. */
+#ifndef PAXFS_MOUNT_MOUNT_CALLS_H
+#define PAXFS_MOUNT_MOUNT_CALLS_H
+
+#include "base/metric.h"
+#include "mount/mount_internal.h"
+#include "observe/busy.h"
+
+#define MOUNT_KINDS 48u /* FUSE opcodes; 0 stands for all that have no name */
+
+struct mount_calls {
+	struct metric_histogram times[MOUNT_KINDS]; /* these three: since the start */
+	uint64_t read_bytes, written_bytes;
+	struct digest_load window[MOUNT_KINDS]; /* since window_ns */
+	uint64_t started_ns, window_ns;
+	struct tracer tracer;
+	struct busy busy;
+
+	/* mount_digest.c */
+	struct digest digest;
+	struct fiber *reporter;
+	bool reporting, leaving;
+	uint32_t target; /* index of the node to tell */
+};
+
+/* ---- mount_calls.c ---- */
+const char *mount__kind_name(uint32_t kind); /* NULL: no call counts as this one */
+void mount__calls_new(struct mount *mt);
+void mount__calls_free(struct mount *mt);
+/* These four: from the request's fiber. */
+void mount__call_begin(struct mount_request *r);
+void mount__call_found(const struct fs_attr *a); /* under the request's name */
+void mount__call_moved(uint64_t read_bytes, uint64_t written_bytes);
+void mount__call_end(struct mount_request *r);
+
+/* ---- mount_digest.c ---- */
+void mount__digest_encode(struct mount *mt, struct buf *out);
+void mount__digest_start(struct mount *mt);
+void mount__digest_stop(struct mount *mt); /* from the drainer */
+
+#endif

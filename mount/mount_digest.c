@@ -1,0 +1,113 @@
+/* Tells a node what this mount does: each second while it is busy, and rarely while it is idle. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/version.h"
+#include "mount/mount_calls.h"
+
+#define ANSWER_NS (300 * NS_PER_MS)
+#define TRIES	  3u
+
+_Static_assert(MOUNT_KINDS <= DIGEST_CALLS_MAX, "a digest has room for all kinds");
+
+static void close_window(struct mount_calls *c, uint64_t now_ns)
+{
+	struct digest *g = &c->digest;
+
+	g->call_count = 0;
+	for (uint32_t kind = 0; kind < MOUNT_KINDS; kind++) {
+		if (c->window[kind].calls == 0)
+			continue;
+		snprintf(g->calls[g->call_count].call, TRACE_WORD_SIZE, "%s", mount__kind_name(kind));
+		g->calls[g->call_count++].load = c->window[kind];
+	}
+	memset(c->window, 0, sizeof(c->window));
+	busy_take(&c->busy, g);
+	for (uint32_t i = 0; i < g->dir_count; i++)
+		g->dirs[i].inode = fs_ino_shown(g->dirs[i].inode);
+	g->window_ns = now_ns - c->window_ns;
+	g->idle = g->call_count == 0 && TAILQ_EMPTY(&c->tracer.running);
+	c->window_ns = now_ns;
+}
+
+void mount__digest_encode(struct mount *mt, struct buf *out)
+{
+	struct mount_calls *c = mt->calls;
+	struct digest *g = &c->digest;
+	struct kv_client_stats s;
+
+	kv_client_stats_get(mt->client, &s);
+	g->record_count = tracer_records(&c->tracer, DIGEST_RUNNING_MAX, g->records);
+	g->now_ns = env_mono_ns(c->tracer.env);
+	g->uptime_ns = g->now_ns - c->started_ns;
+	g->session = kv_client_id(mt->client);
+	g->running = mt->request_count;
+	g->slow_total = c->tracer.slow_total;
+	g->ended = c->leaving;
+	g->caches[DIGEST_INODES] = mount__inodes_count(mt->inodes);
+	g->caches[DIGEST_INODE_BYTES] = mount__inodes_bytes(mt->inodes);
+	g->caches[DIGEST_LEASE_OBJECTS] = s.lease_objects;
+	g->caches[DIGEST_LEASE_BYTES] = s.lease_bytes;
+	g->caches[DIGEST_LEASE_HITS] = s.lease_hits;
+	digest_encode(out, g);
+}
+
+/* Stays with a node for as long as it takes the digests. */
+static void tell(struct mount *mt, uint32_t tries)
+{
+	int err = ERR_UNREACHABLE;
+
+	while (err && tries-- > 0 && !fiber_interrupted()) {
+		struct buf b = BUF_INIT;
+
+		mount__digest_encode(mt, &b);
+		if (buf_ok(&b))
+			err = kv_client_digest(mt->client, mt->calls->target, buf_slice(&b), ANSWER_NS);
+		mt->calls->target += err && err != ERR_INTERRUPTED;
+		buf_release(&b);
+	}
+}
+
+static void reporter_main(void *arg)
+{
+	struct mount *mt = arg;
+	struct mount_calls *c = mt->calls;
+	uint64_t due_ns = 0;
+
+	c->reporter = fiber_self();
+	while (!c->leaving) {
+		uint64_t now = env_mono_ns(c->tracer.env);
+
+		close_window(c, now);
+		if (!c->digest.idle || now >= due_ns) {
+			tell(mt, TRIES);
+			due_ns = c->digest.idle ? now + DIGEST_IDLE_NS : 0;
+		}
+		(void)fiber_sleep(DIGEST_BUSY_NS);
+	}
+	fiber_interrupt_clear();
+	tell(mt, 1);
+	c->reporting = false;
+	fiber_wake(mt->drainer);
+}
+
+void mount__digest_start(struct mount *mt)
+{
+	struct mount_calls *c = mt->calls;
+
+	snprintf(c->digest.version, sizeof(c->digest.version), "%s", PAXFS_VERSION);
+	c->digest.instance = env_random(c->tracer.env) >> 12; /* JavaScript has 53 bits */
+	c->target = (uint32_t)c->digest.instance;
+	c->reporting = fiber_start(loop_fibers(mt->loop), reporter_main, mt) == 0;
+}
+
+void mount__digest_stop(struct mount *mt)
+{
+	struct mount_calls *c = mt->calls;
+
+	c->leaving = true;
+	if (c->reporter)
+		fiber_interrupt(c->reporter);
+	while (c->reporting)
+		fiber_park();
+}

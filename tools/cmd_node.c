@@ -522,12 +522,13 @@ static int read_token(struct node_args *a)
 	ssize_t got = fd < 0 && errno != ENOENT ? -1 : 0;
 	size_t len = 0;
 
+	a->cfg.never_open = true;
 	while (fd >= 0 && (got = read(fd, text + len, sizeof(text) - len)) > 0)
 		len += (size_t)got;
 	if (got < 0)
 		rc = cli_error(CLI_FAILED, "cannot read %s: %s", a->token_file, strerror(errno));
 	else if (len <= 1)
-		log_info(LOG_NAME " is missing or empty: starting without a token", a->token_file);
+		log_info(LOG_NAME " is missing or empty", a->token_file);
 	else if (kv_token_parse(slice_of(text, len), &a->token) != 0)
 		rc = cli_error(CLI_FAILED, "%s holds no token of `paxfs access grant`", a->token_file);
 	else

@@ -62,6 +62,7 @@ struct kv_node_config {
 	bool has_owner; /* the store is local, and belongs to the user `owner` */
 	uint32_t owner;
 	const struct kv_token *token; /* to show at `join`; borrowed for the start; may be NULL */
+	bool never_open;	      /* it starts only if it is closed, or has a token */
 	bool no_keys;		      /* for the simulator: no cryptography, and no guards */
 
 	/* May be NULL. Called on the loop when a blank node has joined (@err is 0), and each time that

@@ -131,12 +131,16 @@ static bool has_cluster_key(const struct kv_node *n)
 		net_public_same(&n->gate.keys.cluster, &n->roster.access.cluster));
 }
 
-static void take_token(struct kv_node *n, const struct kv_token *t)
+/* Only a closed store gives tokens, so a node that has that store's key has missed the close. */
+static int take_token(struct kv_node *n, const struct kv_token *t, struct msg *m)
 {
-	if (has_cluster_key(n) && (is_closed(n) || net_public_same(&t->cluster, &n->gate.keys.cluster)))
-		return;
+	if (has_cluster_key(n) && is_closed(n))
+		return 0;
+	if (has_cluster_key(n) && net_public_same(&t->cluster, &n->gate.keys.cluster))
+		return datadir_identity_close(&n->dir, m);
 	n->gate.token.cluster = t->cluster;
 	n->gate.token.secret = net_secret_of(t->secret->bytes);
+	return 0;
 }
 
 /* Nobody knows the key of a node that is not closed, so one that lasts for this run will do. */
@@ -146,8 +150,12 @@ static int load_keys(struct kv_node *n, struct msg *m)
 	int err = read_keys(n, m);
 	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
 
-	if (n->cfg.token)
-		take_token(n, n->cfg.token);
+	if (n->cfg.token && take_token(n, n->cfg.token, m) != 0)
+		return ERR_IO;
+	if (n->cfg.never_open && !is_closed(n) && !g->token.secret)
+		return msg_set(m, ERR_IDENTITY,
+			       "--token-file is missing or empty, and %s has not entered a closed store "
+			       "yet: write a token from `paxfs access grant` into it", n->dir.path);
 	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err))
 		return msg_set(m, ERR_IDENTITY,
 			       "the store is closed, and %s/" KEY " does not hold its key: restore that "

@@ -207,6 +207,24 @@ static void away_story(struct kvf *f)
 	guest_close(&g);
 }
 
+/* It has the cluster's key, but no node is there to tell it of the close. */
+static void missed_close_story(struct kvf *f)
+{
+	struct kv_token token = {net_secret_public(f->cluster), net_secret_random(), "127.0.0.1:1"};
+
+	f->stays_open = true;
+	CHECK_OK(kvf_create(f, 1));
+	CHECK_OK(kvf_enrol(f, 1));
+	f->cfg.token = &token;
+	for (int start = 0; start < 2; start++) {
+		kvf_kill(f, 1);
+		CHECK_OK(kvf_start(f, 1));
+		CHECK_INT_EQ(who_of(f, 1).door, KV_DOOR_CLOSED);
+		f->cfg.token = NULL;
+	}
+	kv_token_release(&token);
+}
+
 static void make_blank(struct kvf *f, uint32_t id)
 {
 	f->count = id;
@@ -325,6 +343,7 @@ STORY(a_node_obeys_its_first_creator, 1, creator_story)
 STORY(a_badge_ends_plaintext, 1, upgrade_story)
 STORY(only_a_closed_node_needs_its_key_file, 1, full_disk_story)
 STORY(a_member_returns_with_a_token, 3, away_story)
+STORY(a_token_closes_an_enrolled_node, 1, missed_close_story)
 STORY(a_node_joins_and_is_forgotten, 1, join_story)
 STORY(a_new_node_inherits_the_local_door, 1, local_story)
 STORY(revoking_reaches_all_nodes, 3, revoke_story)
@@ -334,6 +353,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_badge_ends_plaintext),
 	CHECK_TEST(only_a_closed_node_needs_its_key_file),
 	CHECK_TEST(a_member_returns_with_a_token),
+	CHECK_TEST(a_token_closes_an_enrolled_node),
 	CHECK_TEST(a_node_joins_and_is_forgotten),
 	CHECK_TEST(a_new_node_inherits_the_local_door),
 	CHECK_TEST(revoking_reaches_all_nodes),

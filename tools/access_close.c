@@ -163,6 +163,19 @@ static const struct kv_visitor *visitor_of(const struct closing *c, const struct
 	return NULL;
 }
 
+/* Anybody can add a node to an open store. */
+static int show_node(struct closing *c, struct asked *q)
+{
+	char key[NET_KEY_TEXT_SIZE];
+	struct kv_who who;
+
+	if (q->err || kv_who_decode(buf_slice(&q->reply), &who) != 0)
+		return cli_error(CLI_FAILED, "%s does not show its key: try again", q->at->address);
+	net_public_format(&who.key, key);
+	fprintf(c->out, "  node %u at %s\n    %s\n", who.node, q->at->address, key);
+	return CLI_OK;
+}
+
 static void show_passes(const struct closing *c)
 {
 	json_t *list = json_array();
@@ -212,6 +225,9 @@ static int propose(struct closing *c)
 	if (err)
 		return cli_store_error(s, "close", err);
 	if (enrol_own_pass(s, &c->with) != CLI_OK || look(c) != CLI_OK || check_without(c) != CLI_OK)
+		return CLI_FAILED;
+	fputs("These nodes get the cluster's key:\n", c->out);
+	if (ask_all(c, KV_WHO, show_node) != CLI_OK)
 		return CLI_FAILED;
 	plan_passes(c);
 	show_passes(c);

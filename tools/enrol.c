@@ -14,6 +14,7 @@ struct enrol_run {
 	struct enrolment *e;
 	struct kv_steer_route route;
 	struct net_public own;
+	bool is_node; /* that key is an enrolled node's */
 	struct msg m;
 };
 
@@ -93,8 +94,14 @@ static int choose_secret(struct enrol_run *r, struct net_secret **out)
 	}
 	if (!keeper)
 		*out = net_secret_random();
-	else if (have < e->count || !e->blank)
+	else if (!e->blank && r->is_node)
+		err = ERR_ACCESS;
+	else if (!e->blank || have < e->count)
 		err = kv_secret_call(&r->route, keeper->address, out, &r->m);
+	if (err == ERR_ACCESS && !e->blank)
+		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
+			       "it can finish; to begin anew, remove the file `key` from each data "
+			       "directory and restart the nodes", keeper->address);
 	if (err == ERR_ACCESS)
 		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
 			       "it can finish; later nodes need `paxfs access grant node NAME`",
@@ -127,6 +134,7 @@ int enrol_nodes(struct cli_session *s, struct enrolment *e)
 	char address[ADDRESS_SIZE_MAX];
 	struct patience waits;
 
+	r.is_node = s->keyring->file.cluster_secret != NULL;
 	trust->enrolling = trust->who.door != KV_DOOR_LOCAL; /* that door knows no keys yet */
 	patience_begin(&waits, r.route.env, s->options->timeout_ns, &r.m);
 	for (const char *rest = e->addresses; !err && address_list_next(&rest, address);)

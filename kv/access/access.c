@@ -191,6 +191,8 @@ bool kv_access_ok(const struct kv_access *a)
 {
 	uint32_t last = 0;
 
+	if (a->door != KV_DOOR_CLOSED && a->last_number > 0)
+		return false;
 	for (uint32_t i = 0; i < a->pass_count; i++) {
 		const struct kv_pass *p = &a->passes[i];
 

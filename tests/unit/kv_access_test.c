@@ -234,6 +234,17 @@ static void a_visitor_cannot_redraw_the_list(void)
 	buf_release(&b);
 }
 
+/* Anybody can hand an open store a roster, and a close would keep its passes. */
+static void only_a_closed_roster_has_passes(void)
+{
+	r.access.door = KV_DOOR_LOCAL;
+	r.access.has_owner = true;
+	r.access.cluster = KEY(0);
+	CHECK_FALSE(kv_access_ok(&r.access));
+	r.access.pass_count = r.access.last_number = 0;
+	CHECK_TRUE(kv_access_ok(&r.access));
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_visitor_cannot_redraw_the_list),
 	CHECK_TEST(key_files_come_back),
@@ -244,5 +255,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, revoked_passes_leave_but_those_of_nodes),
 	CHECK_TEST_WITH(setup, teardown, nodes_trust_only_their_own),
 	CHECK_TEST_WITH(setup, teardown, a_caller_without_a_name_is_not_root),
+	CHECK_TEST_WITH(setup, teardown, only_a_closed_roster_has_passes),
 };
 CHECK_MAIN(tests)

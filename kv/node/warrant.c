@@ -34,18 +34,19 @@ static bool meets(struct slice prefix, struct slice key, struct slice to)
 	       (to.len > 0 && slice_cmp(key, prefix) < 0 && slice_cmp(prefix, to) < 0);
 }
 
+/* A logged read takes locks too. A reader could keep renewals out with them, until the burial. */
 static bool claims(const struct hearing *h, const struct txn_mini *m, const char *name)
 {
 	struct buf prefix = BUF_INIT;
-	bool yes = false;
+	bool locks = h->q.lock_only || h->who.role < KV_ROLE_MOUNT, yes = false;
 
 	kv_meta_key(&prefix, name);
 	buf_must(&prefix);
 	for (uint32_t i = 0; i < m->mut_count; i++)
 		yes |= meets(buf_slice(&prefix), m->muts[i].key, m->muts[i].to);
-	for (uint32_t i = 0; h->q.lock_only && i < m->cond_count; i++)
+	for (uint32_t i = 0; locks && i < m->cond_count; i++)
 		yes |= meets(buf_slice(&prefix), m->conds[i].key, m->conds[i].to);
-	for (uint32_t i = 0; h->q.lock_only && i < m->read_count; i++)
+	for (uint32_t i = 0; locks && i < m->read_count; i++)
 		yes |= meets(buf_slice(&prefix), m->reads[i].key, m->reads[i].to);
 	buf_release(&prefix);
 	return yes;

@@ -238,6 +238,16 @@ static void a_reader_keeps_no_locks(void)
 	CHECK_INT_EQ(send_as(reader, id_of(reader)), ERR_PROTO);
 }
 
+static void a_reader_holds_up_no_renewal(void)
+{
+	txn_get(&m, slice_str("1a"));
+	txn_get(&m, record(id_of(mount)));
+	expect_refusal(reader);
+	txn_get(&m, slice_str("1a"));
+	txn_if_exists(&m, meta(KV_KEY_CLIENTS));
+	expect_refusal(reader);
+}
+
 static void a_reader_leaves_few_replies(void)
 {
 	struct tsm_request q = {.client = id_of(reader), .sequence = KV_READER_REPLIES_MAX + 1};
@@ -266,6 +276,7 @@ static const struct check_test tests[] = {
 	T(the_counter_is_safe),
 	T(a_reader_writes_only_its_record),
 	T(a_reader_keeps_no_locks),
+	T(a_reader_holds_up_no_renewal),
 	T(a_reader_leaves_few_replies),
 };
 

@@ -22,6 +22,8 @@
 #define KV_QUEUE_BYTES_MAX    (64u * 1024u * 1024u)
 #define KV_WAITS_MAX	      65536u		  /* calls of one group that wait for a reply */
 #define KV_READS_MAX	      65536u
+#define KV_READ_BYTES_MAX     (16u * 1024u * 1024u) /* of a group's reads; then it takes only */
+#define KV_SMALL_READ_BYTES   512u		  /* those of this size */
 #define KV_WATCHES_MAX	      16384u /* calls of one group that wait for a key to change */
 #define KV_KEEP_NS	      (100ull * 1000 * 1000) /* a write waits so long for who keeps its reply */
 #define KV_WATCH_NS_MAX	      (30ull * 1000 * 1000 * 1000) /* then they ask again */

@@ -48,6 +48,7 @@ struct read {
 	UT_hash_handle hh;
 	struct buf wishes; /* until a job takes them */
 	uint32_t wished;
+	size_t charge; /* bytes of part and wishes */
 	size_t len;
 	uint8_t part[];
 };
@@ -107,6 +108,7 @@ struct kv_replica {
 
 	/* reads */
 	struct read *reads;
+	size_t read_bytes; /* the sum of their charges */
 	uint64_t read_token;
 	TAILQ_HEAD(, read) blocked;
 

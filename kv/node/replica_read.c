@@ -18,6 +18,7 @@ static void read_remove(struct kv_replica *r, struct read *q)
 	if (q->ready && !q->scheduled)
 		TAILQ_REMOVE(&r->blocked, q, blocked);
 	HASH_DEL(r->reads, q);
+	r->read_bytes -= q->charge;
 	buf_release(&q->wishes);
 }
 
@@ -52,7 +53,7 @@ static int ask_core(struct kv_replica *r, struct read *q, const struct kv_time *
 }
 
 /* Why it cannot be read now; 0: @q is there. */
-static int read_new(struct kv_replica *r, struct slice part, struct read **out)
+static int read_new(struct kv_replica *r, struct slice part, size_t charge, struct read **out)
 {
 	struct read *q;
 
@@ -65,12 +66,16 @@ static int read_new(struct kv_replica *r, struct slice part, struct read **out)
 	if (HASH_COUNT(r->reads) >= KV_READS_MAX ||
 	    r->scheduled - r->applied > KV_APPLY_LAG_MAX)
 		return ERR_BUSY;
+	if (charge > KV_SMALL_READ_BYTES && r->read_bytes + charge > KV_READ_BYTES_MAX)
+		return ERR_BUSY;
 	q = mem_try_alloc(sizeof(*q) + part.len);
 	if (!q)
 		return ERR_NOMEM;
 	memset(q, 0, sizeof(*q));
 	q->token = ++r->read_token;
 	q->len = part.len;
+	q->charge = charge;
+	r->read_bytes += charge;
 	if (part.len)
 		memcpy(q->part, part.p, part.len);
 	HASH_ADD(hh, r->reads, token, sizeof(q->token), q);
@@ -91,7 +96,7 @@ void kv__read_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		   struct slice wishes, const struct kv_time *t)
 {
 	struct read *q;
-	int err = read_new(r, part, &q);
+	int err = read_new(r, part, part.len + wishes.len, &q);
 
 	if (err) {
 		kv__reply(r, c, err, (struct slice){0});
@@ -113,7 +118,7 @@ void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part
 		    const struct kv_time *t)
 {
 	struct read *q;
-	int err = read_new(r, part, &q);
+	int err = read_new(r, part, part.len, &q);
 
 	if (err) {
 		kv__watch_failed(r, k, err);

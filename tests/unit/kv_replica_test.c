@@ -65,6 +65,27 @@ static void a_single_replica_writes_and_reads(void)
 	CHECK_ERR(krf_answer(&f, call, NULL), ERR_NOT_FOUND);
 }
 
+static int read_a_megabyte(void)
+{
+	static uint8_t part[1u << 20];
+	const struct kv_caller c = {.call = ++f.last_call, .type = KV_READ};
+
+	kv_replica_read(f.members[1].replica, &c, slice_of(part, sizeof(part)),
+			&(struct kv_time){f.now_ns, f.now_ns});
+	return krf_answer(&f, c.call, NULL);
+}
+
+static void waiting_reads_have_a_budget(void)
+{
+	check_put(krf_elect(&f), "a", "1");
+	for (int round = 0; round < 2; round++) {
+		for (unsigned i = 0; i < KV_READ_BYTES_MAX >> 20; i++)
+			CHECK_INT_EQ(read_a_megabyte(), 1);
+		CHECK_INT_EQ(read_a_megabyte(), ERR_BUSY);
+		check_get(1, "a", "1");
+	}
+}
+
 static void a_single_replica_restarts_from_its_log(void)
 {
 	uint32_t id = krf_elect(&f);
@@ -734,6 +755,7 @@ static const struct check_test tests[] = {
 	T3(an_old_snapshot_is_dropped),
 	T3(a_damaged_entry_stops_the_replica),
 	T3(a_read_that_meets_damage_stops_the_replica),
+	T1(waiting_reads_have_a_budget),
 	T1(a_refusing_replica_answers_those_who_wait),
 };
 

@@ -119,11 +119,10 @@ static struct kv_identity judge(const struct kv_node *n, struct node_conn *c)
 	return (struct kv_identity){0};
 }
 
-/* Does @o belong to the same pass or user as @c, which is @id? */
-static bool is_kin(const struct node_conn *o, const struct node_conn *c, struct kv_identity id)
+/* Does @o have the same pass, or are both local users? */
+static bool is_kin(const struct node_conn *o, struct kv_identity id)
 {
-	return o->identity.role == id.role && o->identity.pass == id.pass &&
-	       (id.pass || net_conn_who(o->net)->uid == net_conn_who(c->net)->uid);
+	return o->identity.role == id.role && o->identity.pass == id.pass;
 }
 
 bool kv__gate_has_room(struct kv_node *n, struct node_conn *c)
@@ -134,7 +133,7 @@ bool kv__gate_has_room(struct kv_node *n, struct node_conn *c)
 	    net_conn_unsent(c->net) < BACKLOG_BYTES)
 		return true;
 	for (const struct node_conn *o = n->conns; o; o = o->hh.next)
-		if (is_kin(o, c, c->identity))
+		if (is_kin(o, c->identity))
 			unread += net_conn_unsent(o->net);
 	if (unread < KV_UNREAD_BYTES_MAX)
 		return true;
@@ -145,11 +144,16 @@ bool kv__gate_has_room(struct kv_node *n, struct node_conn *c)
 
 static bool is_crowded(const struct kv_node *n, const struct node_conn *c, struct kv_identity id)
 {
-	uint32_t count = 0;
+	uint32_t all = 0, own = 0;
 
-	for (const struct node_conn *o = n->conns; o; o = o->hh.next)
-		count += is_kin(o, c, id);
-	return count >= (id.role == KV_ROLE_USER ? KV_USER_CONNS_MAX : KV_READER_CONNS_MAX);
+	for (const struct node_conn *o = n->conns; o; o = o->hh.next) {
+		if (!is_kin(o, id))
+			continue;
+		all++;
+		own += id.pass || net_conn_who(o->net)->uid == net_conn_who(c->net)->uid;
+	}
+	return all >= KV_LOCAL_CONNS_MAX ||
+	       own >= (id.role == KV_ROLE_USER ? KV_USER_CONNS_MAX : KV_READER_CONNS_MAX);
 }
 
 static void admit(struct kv_node *n, struct node_conn *c, struct kv_identity id)
@@ -296,6 +300,21 @@ void kv__gate_hear(struct node_peer *p, struct slice roster)
 
 /* ---- frames ---- */
 
+/* These tiny calls cost the loop system calls or cryptography: a flood would stop heartbeats. */
+static bool is_too_fast(struct kv_node *n, struct kv_identity id, uint8_t type)
+{
+	uint64_t now, *at = &n->gate.look_ns[id.pass % KV_LOOK_PACES];
+
+	if (id.role == KV_ROLE_NONE || id.role >= KV_ROLE_MOUNT ||
+	    (type != KV_STATUS && type != KV_REPORT && type != KV_CLAIM))
+		return false;
+	now = env_mono_ns(n->env);
+	if (*at >= now + KV_LOOKS_AT_ONCE * KV_LOOK_NS)
+		return true;
+	*at = (*at > now ? *at : now) + KV_LOOK_NS;
+	return false;
+}
+
 bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_frame *f)
 {
 	const struct kv_caller caller = {.conn = c->id, .call = f->id, .type = f->type};
@@ -310,6 +329,10 @@ bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_fr
 	}
 	if (n->gate.catch_up.armed && c->identity.pass) {
 		hold(n, c, &caller, f);
+		return false;
+	}
+	if (is_too_fast(n, c->identity, f->type)) {
+		kv__answer(n, &caller, ERR_BUSY, 0, (struct slice){0});
 		return false;
 	}
 	c->gate.uses_records |= f->type == KV_EXEC || f->type == KV_READ || f->type == KV_LEASED ||

@@ -8,9 +8,13 @@
 #include "net/net.h"
 
 #define KV_USER_CONNS_MAX   128u	      /* of one local user, or one pass of a user */
+#define KV_LOCAL_CONNS_MAX  512u	      /* of all local users: one person may have many uids */
 #define KV_READER_CONNS_MAX 256u	      /* of one pass for read-only mounts */
 #define KV_UNREAD_BYTES_MAX (48u << 20)	      /* of answers, in all those connections together */
 #define KV_GUEST_FRAME_MAX  (COMMAND_SIZE_MAX + 65536u) /* bytes of a frame of theirs */
+#define KV_LOOKS_AT_ONCE    256u	      /* costly calls of such a pass, or of all local users; */
+#define KV_LOOK_NS	    (2 * NS_PER_MS)   /* then one in this time */
+#define KV_LOOK_PACES	    251u	      /* passes with the same remainder share one */
 #define KV_CATCH_UP_NS	    (500 * NS_PER_MS) /* after a start, passes wait so long for newer rosters */
 #define KV_HELD_BYTES_MAX   (64u * 1024u)     /* of a connection's frames meanwhile */
 
@@ -31,6 +35,7 @@ struct node_gate {
 	uint32_t era;	       /* changes when its calls show or trust something else */
 	uint32_t revoked;      /* passes in the cluster's life */
 	struct env_timer catch_up;
+	uint64_t look_ns[KV_LOOK_PACES];
 	uint64_t refused[KV_REFUSALS];
 };
 

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "kv/node/node_gate.h"
+#include "net/frame.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
@@ -217,6 +218,44 @@ static void crowd(struct kvf *f)
 	buf_release(&reply);
 }
 
+/* With subordinate ids, one person is many users. */
+static void crowd_of_users(struct kvf *f)
+{
+	struct buf reply = BUF_INIT;
+	int fds[KV_LOCAL_CONNS_MAX + 2];
+	unsigned admitted = 0;
+
+	for (unsigned i = 0; i <= KV_LOCAL_CONNS_MAX; i++) {
+		fds[i] = kvf_socket(f, 1, false, NEIGHBOUR + i);
+		admitted += kvf_socket_call(fds[i], KV_WHO, (struct slice){0}, &reply) == 0;
+	}
+	CHECK_INT_EQ(admitted, KV_LOCAL_CONNS_MAX);
+	fds[KV_LOCAL_CONNS_MAX + 1] = kvf_socket(f, 1, false, OWNER);
+	CHECK_OK(kvf_socket_call(fds[KV_LOCAL_CONNS_MAX + 1], KV_WHO, (struct slice){0}, &reply));
+	for (unsigned i = 0; i < KV_LOCAL_CONNS_MAX + 2; i++)
+		close(fds[i]);
+	buf_release(&reply);
+}
+
+static void flood(struct kvf *f)
+{
+	uint64_t begin = env_mono_ns(loop_env(f->loop)), served = 0, earned;
+	int fd = kvf_socket(f, 1, false, NEIGHBOUR);
+	struct buf reply = BUF_INIT;
+	struct kv_envelope e = {0};
+
+	for (unsigned i = 0; i < 4 * KV_LOOKS_AT_ONCE; i++) {
+		CHECK_OK(kvf_socket_call(fd, KV_STATUS, slice_str(KV_STATUS_SPACE), &reply));
+		CHECK_OK(kv_envelope_decode(buf_slice(&reply), &e));
+		served += e.err == 0;
+	}
+	CHECK_TRUE(served > KV_LOOKS_AT_ONCE / 2);
+	earned = (env_mono_ns(loop_env(f->loop)) - begin) / KV_LOOK_NS;
+	CHECK_TRUE(served <= KV_LOOKS_AT_ONCE + earned + 1);
+	close(fd);
+	buf_release(&reply);
+}
+
 /* It announces a huge frame; then it asks and asks, and reads no answer. */
 static void greed(struct kvf *f)
 {
@@ -233,6 +272,31 @@ static void greed(struct kvf *f)
 	close(fd);
 	CHECK_U64_EQ(kvf_refused(f, 1, KV_REFUSED_SIZE), 2);
 	buf_release(&body);
+	buf_release(&frames);
+}
+
+static bool has_ended_a_third(struct kvf *f, void *ctx)
+{
+	(void)ctx;
+	return kvf_refused(f, 1, KV_REFUSED_SIZE) > 2;
+}
+
+/* Each of them stays below the limit. */
+static void greed_of_two(struct kvf *f)
+{
+	int fds[] = {kvf_socket(f, 1, false, NEIGHBOUR), kvf_socket(f, 1, false, NEIGHBOUR + 1)};
+	struct buf reply = BUF_INIT, frames = BUF_INIT;
+
+	CHECK_OK(kvf_socket_call(fds[0], KV_PAPERS, (struct slice){0}, &reply));
+	while (frames.len / FRAME_HEADER_SIZE * (reply.len + FRAME_HEADER_SIZE) <
+	       KV_UNREAD_BYTES_MAX / 4 * 3)
+		net_frame_encode(&frames, KV_PAPERS, 0, 1, (struct slice){0});
+	for (unsigned i = 0; i < 2; i++)
+		(void)send(fds[i], frames.data, frames.len, MSG_NOSIGNAL);
+	CHECK_TRUE(kvf_wait(f, has_ended_a_third, NULL));
+	close(fds[0]);
+	close(fds[1]);
+	buf_release(&reply);
 	buf_release(&frames);
 }
 
@@ -257,6 +321,9 @@ static void local_story(struct kvf *f)
 		return;
 	greed(f);
 	crowd(f);
+	greed_of_two(f);
+	flood(f);
+	crowd_of_users(f);
 }
 
 /* ---- a recorded connection ---- */

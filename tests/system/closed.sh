@@ -231,27 +231,27 @@ test_closing_keeps_mounts_without_a_keyring() {
 	flock -w 20 "$MNT/b" flock -w 20 "$MNT2/a" grep held "$MNT2/a"
 }
 test_a_node_without_its_token_does_not_start() {
-	exits 1 'token-file is missing' timeout 5 "$PAXFS" node --id 1 --listen "$(at 7)" --data "$T/data/n7" --token-file "$T/none"
+	exits 1 'token-file is missing' timeout 5 "$PAXFS" node --id 1 --listen "$(at 10)" --data "$T/data/n10" --token-file "$T/none"
 }
 test_a_close_that_another_key_has_begun() {
 	export PAXFS_ENDPOINTS PAXFS_KEY_DIR=$T/keys.heir
-	PAXFS_ENDPOINTS=$(at 7)
-	serve 7 --id 1 --bootstrap 1
+	PAXFS_ENDPOINTS=$(at 10)
+	serve 10 --id 1 --bootstrap 1
 	px put kept 1
-	end n7
+	end n10
 	lost=$(on lost px access key | cut -d' ' -f1)
-	sed -n "s/^secret /cluster $lost\ncreator $lost\ncluster-&/p" "$T/keys.lost/key" >>"$T/data/n7/key"
-	serve 7
+	sed -n "s/^secret /cluster $lost\ncreator $lost\ncluster-&/p" "$T/keys.lost/key" >>"$T/data/n10/key"
+	serve 10
 	exits 1 'remove the file' px access close --yes
 	never grep -r -- "$lost" "$PAXFS_KEY_DIR"
-	PAXFS_KEY_FILE=$T/data/n7/key exits 1 'remove the file' px access close --yes
-	end n7
-	rm "$T/data/n7/key"
-	serve 7
-	echo yes | exits 0 "node 1 at $(at 7) *$(node_key 7).*Type" px access close
+	PAXFS_KEY_FILE=$T/data/n10/key exits 1 'remove the file' px access close --yes
+	end n10
+	rm "$T/data/n10/key"
+	serve 10
+	echo yes | exits 0 "node 1 at $(at 10) *$(node_key 10).*Type" px access close
 	never grep -- "$lost" "$T/said"
-	end n7
-	serve 7 --token-file "$T/none"
+	end n10
+	serve 10 --token-file "$T/none"
 	[ "$(px get kept)" = 1 ]
 }
 

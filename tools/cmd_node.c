@@ -509,7 +509,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 	}
 	if (optind < argc)
 		return 1 + cli_usage("node", "unexpected argument \"%s\"", argv[optind]);
-	if (!a->cfg.dir || (!a->cfg.listen && !a->cfg.join))
+	if (!a->cfg.dir || (!a->cfg.listen && !a->cfg.join && !a->token_file))
 		return 1 + cli_usage("node", "give --listen and --data, or --join and --data");
 	return 0;
 }

@@ -3,43 +3,45 @@
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 
+KILLS=${KILLS:-3} # during each command
+
 test_start() { store_up 3 4; }
 prepare() {
 	EP=$(store_endpoints)
 	export PAXFS_ENDPOINTS=$EP
 }
-# while_killing COMMAND...: kills and restarts one node after the other until the command has ended;
-# its exit status. At least all three die once: the command goes on until `enough`.
+# while_killing COMMAND...: kills and restarts one node after the other, KILLS times; the command's
+# exit status. The command must go on until `enough`.
 enough() { [ -e "$T/enough" ]; }
 while_killing() {
 	local n=1 kills=0 rc=0 cmd
 	rm -f "$T/enough"
-	"$@" <&0 & # else its input would be /dev/null
+	"$@" &
 	cmd=$!
-	while kill -0 $cmd 2>/dev/null; do
+	while [ $kills -lt "$KILLS" ] && kill -0 $cmd 2>/dev/null; do
 		kill_node $n
 		kills=$((kills + 1))
-		[ $kills -lt 3 ] || touch "$T/enough"
 		restart_nodes
 		until_true 30 all_serving
 		n=$((n % 3 + 1))
 	done
+	touch "$T/enough"
 	wait $cmd || rc=$?
-	note "$kills nodes killed during: $1 ${2:-}"
-	[ $rc -ne 0 ] || [ $kills -ge 3 ] || die "the command was too quick for three kills"
+	[ $rc -ne 0 ] || [ $kills -eq "$KILLS" ] || die "the command ended after $kills kills"
 	return $rc
 }
 
+write_files() { until_true 1000 enough | "$PROG/ackwriter" write "$MNT/w" "$T/acks" 1000; }
 test_writer_sees_no_error_and_only_short_pauses() {
 	prepare
 	mkdir "$MNT/w"
-	while_killing "$PROG/ackwriter" write "$MNT/w" "$T/acks" 25 >"$T/w.out" </dev/zero
+	while_killing write_files >"$T/w.out"
 	note "$(cat "$T/w.out")"
 	"$PROG/ackwriter" check "$MNT/w" "$T/acks"
 }
 copy_all() {
 	local i=0
-	until [ $i -ge 2 ] && enough; do
+	until enough; do
 		i=$((i + 1))
 		cp -a /usr/include/linux "$MNT/inc$i" || return 1
 		echo $i >"$T/copies"
@@ -69,7 +71,7 @@ test_sqlite() {
 }
 git_work() {
 	local i=0
-	until [ $i -ge 2 ] && enough; do
+	until enough; do
 		i=$((i + 1))
 		git clone -q "$T/origin" "$MNT/clone$i" || return 1
 		echo more >>"$MNT/clone$i/f1" || return 1
@@ -88,7 +90,7 @@ test_git() {
 }
 tar_work() {
 	local i=0
-	until [ $i -ge 2 ] && enough; do
+	until enough; do
 		i=$((i + 1))
 		mkdir "$MNT/untar$i" || return 1
 		tar -C "$MNT/untar$i" -xf "$T/t.tar" || return 1
@@ -122,13 +124,13 @@ large_file_work() {
 	until enough; do large_file_once || return 1; done
 }
 large_file_once() {
-	head -c $LARGE /dev/urandom >"$T/big"
 	cp "$T/big" "$MNT/big" || return 1
 	uncache "$MNT/big"
 	cmp "$T/big" "$MNT/big"
 }
 test_large_file() {
 	prepare
+	head -c $LARGE /dev/urandom >"$T/big"
 	while_killing large_file_work
 	[ "$(stat -c %s "$MNT/big")" = $LARGE ]
 	rm "$MNT/big" "$T/big"

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim seeds fuzz mutants lint-c nemesis failpoints}
+PARTS=${PARTS:-sim seeds fuzz mutants lint-c nemesis closed failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check_elle unit/check_sums unit/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -26,11 +26,16 @@ for name in $PARTS; do
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
 	lint-c) part lint-c "${make_part[@]}" lint-c || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | failpoints)
+	nemesis | closed | failpoints)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
 		elif [ "$name" = nemesis ]; then
 			part nemesis env BUILD="$BUILD" tests/system/run.sh nemesis || true
+		elif [ "$name" = closed ]; then
+			DOOR=closed part closed-posix "${make_part[@]}" test-posix || true
+			DOOR=closed part closed-suites "${make_part[@]}" suites-quick || true
+			DOOR=closed part closed-system env BUILD="$BUILD" KILLS=15 tests/system/run.sh \
+				kill_nodes kill_mount locks two_mounts || true
 		else
 			part failpoints "${make_part[@]}" failpoints || true
 		fi

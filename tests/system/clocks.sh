@@ -31,7 +31,7 @@ start_with_clocks() { # start_with_clocks SEED
 	done
 	for i in $(seq "$NODES"); do until_true 20 test -S "$T/n$i.sock"; done
 	endpoints
-	"$PAXFS" init --endpoints "$EP" --groups 3
+	store_create --groups 3
 	load_start 1 "$1"
 	load_start 2 $(($1 + 1))
 	until_true 20 load_reached 1 200

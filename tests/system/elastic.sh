@@ -9,7 +9,7 @@ kinds() { here status -o json | jq -r '[.[] | "\(.kind)\(.id // "")"] | join(" "
 first() { cat "$T/first"; }
 
 test_start() {
-	store_up 1 "$(sized 2 16)"
+	DOOR=closed store_up 1 "$(sized 2 16)"
 	holds upgrade '.level == 2'
 	echo "$EP" >"$T/first"
 	second_mount

@@ -43,8 +43,14 @@ serve() { # serve N [OPTION...]: until it has an id
 	remember "n$1" $!
 	until_true 60 test -s "$T/ready"
 }
+invite() { px access grant node "node$1" >"$T/token.$1"; } # invite N
 join() { # join N [OPTION...]: it must get the id N
-	serve "$1" --join "$(px nodes -o json | jq -r 'first(.nodes[] | select(.up)).address')" "${@:2}"
+	if px access -o json | jq -e '.door == "closed"' >/dev/null; then
+		invite "$1"
+		serve "$1" --token-file "$T/token.$1" "${@:2}"
+	else
+		serve "$1" --join "$(px nodes -o json | jq -r 'first(.nodes[] | select(.up)).address')" "${@:2}"
+	fi
 	until_true 10 grep -q "node=$1 joined the cluster as node $1" "$T/data/n$1.log"
 }
 found() { # found NODES GROUPS: a new cluster
@@ -52,7 +58,7 @@ found() { # found NODES GROUPS: a new cluster
 	for i in $(seq "$1"); do serve "$i" --id "$i"; done
 	for i in $(seq "$1"); do at "$i"; done | paste -sd, >"$T/data/endpoints"
 	endpoints
-	px init --endpoints "$EP" --groups "$2"
+	store_create --groups "$2"
 }
 retire() { # retire N: it is killed and loses its disk as soon as the command allows that
 	exits 0 "node $1 holds nothing any more: switch it off" px nodes drain "$1" --wait

@@ -150,7 +150,7 @@ test_leaders_lost() {
 	trap all_end EXIT
 	network_up
 	for n in 1 2 3; do node_start $n; done
-	until_true 20 "$PAXFS" init --endpoints "$EP" --groups 3 --timeout 5
+	store_create --groups 3 --timeout 20
 	load_start
 	note "SEED=$SEED"
 	for way in ${WAYS:-killed stopped isolated slow_disk}; do

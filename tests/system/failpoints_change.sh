@@ -11,7 +11,8 @@ mkdir -p "$T/fp" "$T/data"
 points() { "$FP/tests/system/fp_list" | awk -F'\t' -v t="$1" '$3 == t {print $1}'; }
 deaths() { cat "$T"/fp/*.fired 2>/dev/null | grep -o "$1" | wc -l; }
 launch() { # launch N OPTION...
-	"$PAXFS" node --data "$T/data/n$1" --listen "$(at "$1")" "${@:2}" </dev/null >>"$T/data/n$1.log" 2>&1 3>&- &
+	"$PAXFS" node --data "$T/data/n$1" --listen "$(at "$1")" --token-file "$T/token.$1" "${@:2}" \
+		</dev/null >>"$T/data/n$1.log" 2>&1 3>&- &
 	remember "n$1" $!
 }
 revive() { # only a failpoint may end a node
@@ -46,16 +47,16 @@ all_answer() { holds nodes "[.nodes[] | select(.up)] | length == ${#alive[@]}"; 
 test_upgrades() {
 	local point n alive=(1 2 3)
 	for point in $(points upgrade); do
-		PAXFS_ENDPOINTS=$(at 1),$(at 2),$(at 3)
-		export PAXFS_ENDPOINTS
+		EP=$(at 1),$(at 2),$(at 3)
+		export PAXFS_ENDPOINTS=$EP
 		for n in 1 2 3; do PAXFS_FAILPOINT=$point serve $n --id $n; done
-		reviving px init --endpoints "$PAXFS_ENDPOINTS" --groups 2 --timeout 60
+		reviving store_create --groups 2 --timeout 60
 		reviving soon all_answer
 		reviving holds upgrade '.level == 2'
 		hit "$point"
 		note "$point: $(deaths "$point") died"
 		for n in 1 2 3; do node_kill $n; done
-		rm -rf "$T"/data/n?
+		rm -rf "$T"/data/n? "$T/data/mount.key"
 	done
 }
 
@@ -69,6 +70,7 @@ test_moves() {
 	for point in $(points move); do
 		new=$((new + 1))
 		PAXFS_ENDPOINTS=$(at "${alive[1]}"),$(at "${alive[2]}")
+		invite $new
 		arm "$point"
 		PAXFS_FAILPOINT=$point launch $new --join "$PAXFS_ENDPOINTS"
 		alive+=("$new")

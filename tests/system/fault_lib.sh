@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Sourced by the fault tests, after lib.sh: a store whose every connection goes through a proxy
+# Sourced by the fault tests, after lib.sh: a closed store whose every connection goes through a proxy
 # (faultproxy) and whose disks can be made bad (faultio.so), load that records a history, and the
 # verdict over it.
 #
@@ -66,7 +66,7 @@ faulty_store() { # faulty_store SEED [GROUPS]: nodes up and made into a cluster;
 	for i in $(seq "$NODES"); do node_start "$i"; done
 	for i in $(seq "$NODES"); do until_true 20 test -S "$T/n$i.sock"; done
 	endpoints
-	"$PAXFS" init --endpoints "$EP" --groups "${2:-3}"
+	store_create --groups "${2:-3}"
 }
 endpoints() {
 	EP=$(store_endpoints)
@@ -74,7 +74,7 @@ endpoints() {
 }
 faulty_mount() {
 	mkdir -p "$MNT"
-	"$PAXFS" mount -f "$EP" "$MNT" </dev/null >"$T/data/mount.log" 2>&1 6>&- &
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount -f "$EP" "$MNT" </dev/null >"$T/data/mount.log" 2>&1 6>&- &
 	remember mount $!
 	until_true 20 grep -q " $MNT fuse" /proc/mounts
 }

@@ -3,13 +3,14 @@
 #
 # A test file defines functions test_*; each runs in a subshell with `set -e` in the order of
 # definition; its output is shown only when it fails. PAXFS is the binary, T the scratch directory.
-# ONLY="start git" runs these alone.
+# ONLY="start git" runs these alone. With DOOR=closed, store_up closes its store: all use keys and TLS.
 
 set -u
 PAXFS=${PAXFS:?set by run.sh}
 PROG=${PROG:?set by run.sh}
 T=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-test.XXXXXX")
 export PAXFS_CACHE_DIR=$T/cache PAXFS_KEY_DIR=$T/keys
+unset PAXFS_KEY_FILE
 MNT=$T/mnt
 MNT2=$T/mnt2
 passed=0
@@ -39,7 +40,18 @@ store_up() { # store_up [NODES [GROUPS]]
 	"$PAXFS" local up --data "$T/data" --mount "$MNT" --nodes "${1:-3}" --groups "${2:-4}"
 	EP=$(cat "$T/data/endpoints")
 	export PAXFS_ENDPOINTS=$EP
+	[ "${DOOR:-}" != closed ] || store_close
 }
+store_close() { # without the restart, root's mount would go on in plaintext
+	"$PAXFS" access close --yes && grant_mounts &&
+		"$PAXFS" local down --data "$T/data" && "$PAXFS" local up --data "$T/data"
+}
+store_create() { # store_create OPTION...: of the blank nodes at $EP
+	rm -f "$PAXFS_KEY_DIR"/*.pin # an earlier store may have had the addresses
+	"$PAXFS" create --endpoints "$EP" "$@" && grant_mounts
+}
+grant_mounts() { "$PAXFS" access grant mount mounts --endpoints "$EP" --make-key "$T/data/mount.key"; }
+mount_key() { [ ! -e "$T/data/mount.key" ] || echo "$T/data/mount.key"; }
 store_endpoints() { cat "$T/data/endpoints"; }
 node_pid() { cut -d' ' -f1 "$T/data/n$1.pid"; }
 mount_pid() { cut -d' ' -f1 "$T/data/mount.pid"; }
@@ -55,7 +67,7 @@ kill_node() { # kill_node ID [SIGNAL]
 restart_nodes() { "$PAXFS" local up --data "$T/data" >/dev/null; }
 second_mount() {
 	mkdir -p "$MNT2"
-	"$PAXFS" mount "$EP" "$MNT2"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$MNT2"
 }
 mount_figure() { # mount_figure MOUNT NAME: one of its statistics
 	getfattr --absolute-names -n paxfs.mount --only-values "$1" | sed "s/.*\\<$2 \\([0-9]*\\).*/\\1/"

@@ -17,7 +17,7 @@ round() { # prints [[write, read], [write, read]]: before and during a move, whi
 	wait $job || [ $? = 1 ]
 }
 measure() { # measure [RATE]: the medians of three rounds, in $T/p99
-	serve 4 --join "$EP" ${1:+--move-rate "$1"}
+	serve 4 --token-file "$T/token.4" ${1:+--move-rate "$1"}
 	soon px nodes resume 4
 	for _ in 1 2 3; do round; done >"$T/rounds"
 	node_kill 4 TERM
@@ -27,6 +27,7 @@ measure() { # measure [RATE]: the medians of three rounds, in $T/p99
 
 test_start() {
 	found 3 1
+	invite 4
 	px balance --off
 	head -c 64M /dev/urandom >"$T/random"
 	for i in $(seq 8); do px put "$i" -f "$T/random" -t 120; done

@@ -11,7 +11,7 @@ export PAXFS_ENDPOINTS=$EP
 gone() { [ ! -e "/proc/$1" ] || [ "$(cut -d' ' -f3,20 "/proc/$1/stat")" = "Z 1" ]; }
 three_nodes() { # three_nodes REPLICAS
 	for node in 1 2 3; do serve $node --id $node; done
-	px init --endpoints "$EP" --groups 2 --replicas "$1"
+	store_create --groups 2 --replicas "$1"
 	mkdir -p "$MNT"
 	px mount "$EP" "$MNT"
 }
@@ -102,9 +102,11 @@ test_the_copies_come_back() {
 	for node in 2 3; do
 		node_kill $node
 		rm -r "$T/data/n$node"
-		serve $node --join "$(at 1)"
+		invite $node
+		serve $node --token-file "$T/token.$node"
 	done
-	soon all_on 1,20,21
+	# If the killed rescue got far enough, it has skipped 16 ids too.
+	soon holds groups 'all(.groups[]; (.members | IN([1, 20, 21], [1, 36, 37])) and .move == "steady")'
 	px nodes -e "$(at 1)"
 	node_kill 1
 	exits 0 'remembered in' px get -e "$(at 1)" page

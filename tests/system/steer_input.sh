@@ -27,23 +27,28 @@ test_unknown_ids_and_the_last_member() {
 }
 test_joins() {
 	endpoints
-	exits 1 'cannot join.*without --id' px node --id 1 --join "$EP" --data "$T/twin"
-	"$PAXFS" node --join "$EP" --data "$T/data/n2" --move-rate 64K >"$T/data/n2.log" 2>&1 3>&- &
+	exits 1 'cannot join.*give --token-file' px node --join "$EP" --data "$T/stranger"
+	for n in 1 2; do invite $n; done
+	exits 1 'cannot join.*without --id' px node --id 1 --token-file "$T/token.1" --data "$T/twin"
+	"$PAXFS" node --token-file "$T/token.2" --data "$T/data/n2" --move-rate 64K >"$T/data/n2.log" 2>&1 3>&- &
 	remember n2 $!
 	soon holds nodes '.nodes[1] | .state == "joined" and (.why | test("add a node"))'
 	soon exits 1 'node 2 is no member of group 1' px groups lead 1 2
-	serve 8 --id 8
-	exits 1 'exists already.*with --join' px init --endpoints "$EP,$(at 8)"
 }
-test_another_cluster() {
-	endpoints
+test_init_and_another_cluster() {
+	EP=$(at 7)
+	export PAXFS_ENDPOINTS=$EP
+	for n in 7 8; do serve $n --id $n; done
+	px init --endpoints "$EP" --groups 1
+	exits 1 'exists already.*with --join' px init --endpoints "$EP,$(at 8)"
 	px init --endpoints "$(at 8)" -o json | jq -e '.groups == 17'
 	exits 1 'different clusters' px init --endpoints "$EP,$(at 8)"
 	node_kill 8 TERM
 	serve 8 --join "$EP"
 	until_true 30 grep -q 'belongs to another cluster.*correct --join' "$T/data/n8.log"
 	node_kill 8
-	holds nodes '[.nodes[].id] == [1, 2]'
+	holds nodes '[.nodes[].id] == [7]'
+	node_kill 7
 }
 test_two_operators() {
 	endpoints

@@ -1,11 +1,12 @@
 #!/bin/bash
 # Nodes, mounts and commands of the last release beside those of this tree: the nodes are replaced one by one,
-# and back again, under load on a mount of each version. Then the upgrade is finished, and stores of the release
-# grow. Builds the release from git, unless OLD names its binary.
+# and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
+# Stores of the release grow. Builds the release from git, unless OLD names its binary.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 
 RELEASE=e8a9d79
+unset DOOR
 OLD=${OLD:-$T/old/build/paxfs}
 
 test_build_the_release() {
@@ -123,6 +124,8 @@ test_both_find_it_clean() {
 test_closing_cuts_off_only_the_old_programs() {
 	endpoints
 	px nodes forget 3
+	mkdir "$MNT2/later"
+	users_start "$MNT2/later" "$MNT2/later"
 	exits 0 'mnt: CUT OFF.*mnt2: goes on' px access close --yes
 	mkdir "$MNT2/closed"
 	if "$OLD" ls -t 1; then die "the old command got in"; fi
@@ -130,9 +133,29 @@ test_closing_cuts_off_only_the_old_programs() {
 	if timeout 20 mkdir "$MNT/old"; then die "the old mount got in"; fi
 	node_kill 6
 	exits 1 'n6/node' timeout 20 "$OLD" node --listen "$(at 6)" --data "$T/data/n6"
+	serve 6
 	PAXFS=$OLD serve 7 --id 1 --bootstrap 1
 	px put -e "$(at 7)" -t 2 works 'beside a pin'
 	node_kill 7
+}
+test_grant_and_revoke_under_load() {
+	endpoints
+	px access grant mount guest | PAXFS_KEY_DIR=$T/guest px access use
+	mkdir "$T/mnt3"
+	PAXFS_KEY_DIR=$T/guest px mount "$EP" "$T/mnt3"
+	see_each_other "$T/mnt3" "$MNT2"
+	see_each_other "$MNT2" "$T/mnt3"
+	exec 7>"$T/mnt3/lock"
+	flock 7
+	if flock -n "$MNT2/lock" true; then die "two hold the lock"; fi
+	px access revoke guest
+	flock -w 20 "$MNT2/lock" true
+	exits 1 'Permission denied' timeout 20 mkdir "$T/mnt3/revoked"
+	exec 7>&-
+	umount "$T/mnt3"
+	load_goes_on 1 10
+	users_stop "$MNT2/later"
+	same_and_clean
 }
 
 # ---- stores as the release may leave them ----

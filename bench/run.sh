@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost fs shared day failover (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared day failover (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -13,6 +13,7 @@ usage() {
 		txn       transactions over 1 and 2 groups
 		paxos     puts and gets with batching, pipelining, stable leader or leases switched off
 		cost      CPU time and events for each call, on one and three nodes
+		access    gets and puts over TCP, Unix sockets and TLS, with and without 1,000 strangers
 		fs        the file system, beside the other PEERS, with FSBENCH_DIR/compare.sh
 		shared    two mounts create and stat in one directory
 		day       npm ci and dpkg -x, beside the other PEERS
@@ -28,8 +29,9 @@ usage() {
 		FSBENCH_DIR  the file system benchmark (../shared/bench beside this tree)
 		PEERS        "ext4 paxfs": any of FSBENCH_DIR/peers, which may install packages;
 		             paxfs-timeouts (-o entry_timeout=1,attr_timeout=1); paxfs-other
-		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared compares with
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared and access compare with
 		REPS         rounds of paxos, cost, fs, shared and day (1); SCALE: of the counts of fs (1)
+		ACCESS_ROUNDS  rounds of access (3); ACCESS_SECONDS: length of each measurement (1)
 		SHARED_STATS stats for each create ("1 4 32")
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after 5
@@ -76,6 +78,7 @@ cleanup() {
 	[ -n "$T" ] || return 0
 	store_down
 	paxos_down
+	access_down
 	shared_down
 	for mark in "$T"/bench-peer-*; do # interrupted: what was being measured
 		[ -f "$mark" ] && timeout 120 "$T/fsbench/peers/${mark##*/bench-peer-}" down 2>/dev/null
@@ -304,6 +307,8 @@ section_failover() {
 . "$here/paxos.sh"
 # shellcheck source=bench/cost.sh
 . "$here/cost.sh"
+# shellcheck source=bench/access.sh
+. "$here/access.sh"
 # shellcheck source=bench/shared.sh
 . "$here/shared.sh"
 # shellcheck source=bench/day.sh
@@ -316,11 +321,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost fs shared day failover)
+	sections=(kv txn paxos cost access fs shared day failover)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | fs | shared | day | failover) ;;
+	kv | txn | paxos | cost | access | fs | shared | day | failover) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -339,13 +344,14 @@ trap cleanup EXIT
 trap 'exit 1' INT TERM
 mkdir -p "$OUT" || exit 1
 OUT=$(cd "$OUT" && pwd)
-describe_machine
+[ -n "${ACCESS_ALONE:-}" ] || describe_machine
 for s in "${sections[@]}"; do
 	case $s in
 	kv) section_kv ;;
 	txn) section_txn ;;
 	paxos) section_paxos ;;
 	cost) section_cost ;;
+	access) section_access ;;
 	fs) section_fs ;;
 	shared) section_shared ;;
 	day) section_day ;;

@@ -1,0 +1,103 @@
+# shellcheck shell=bash
+# Sourced by run.sh: the section `access`, the same calls over each kind of connection, with and without a crowd of
+# strangers. It has a network namespace of its own, because its open stores listen on all addresses.
+ACCESS_ROUNDS=${ACCESS_ROUNDS:-3}
+ACCESS_SECONDS=${ACCESS_SECONDS:-1}
+ACCESS_HOST=192.0.2.1 # calls to a loopback address would take the Unix socket
+ACCESS_FIGURES=(get_c1 get_c32 put_c1 put_c32)
+access_pids=()
+crowd_pid=
+declare -A access_port=([tcp]=7410 [unix]=7420 [tls]=7430 [other]=7440) # plus the node's id
+
+access_with() { # access_with KIND COMMAND...: with the binary, keyring and addresses of that store
+	local kind=$1 host=$ACCESS_HOST PAXFS=$PAXFS port=${access_port[$1]}
+
+	[ "$kind" != unix ] || host=127.0.0.1
+	[ "$kind" != other ] || PAXFS=$OTHER_PAXFS
+	PAXFS_KEY_DIR=$T/$kind/keys PAXFS_ENDPOINTS=$(seq -s, -f "$host:%g" $((port + 1)) $((port + NODES))) "${@:2}"
+}
+
+access_up() {
+	local id options verb=init
+
+	mkdir "$T/$kind"
+	for id in $(seq "$NODES"); do
+		options=(--listen "0.0.0.0:$((port + id))" --advertise "$host:$((port + id))")
+		[ "$kind" != unix ] || options=(--listen "$host:$((port + id))" --owner 0)
+		mkfifo "$T/$kind/ready$id"
+		"$PAXFS" node --id "$id" "${options[@]}" --data "$T/$kind/n$id" --ready-fd 3 \
+			3>"$T/$kind/ready$id" 2>"$T/$kind/n$id.log" &
+		access_pids+=($!)
+		read -r _ <"$T/$kind/ready$id" || die "$kind: $(tail -n 1 "$T/$kind/n$id.log")"
+	done
+	[ "$kind" != tls ] || verb=create
+	"$PAXFS" $verb --endpoints "$PAXFS_ENDPOINTS" --groups 1 >"$T/up.log" 2>&1 ||
+		die "$kind: $(tail -n 1 "$T/up.log")"
+}
+
+access_down() {
+	[ ${#access_pids[@]} -gt 0 ] || return 0
+	kill "${access_pids[@]}" ${crowd_pid:+"$crowd_pid"}
+	wait
+	access_pids=()
+}
+
+access_calls() { # access_calls NAME
+	local c options=(--keys 1000 --duration "$ACCESS_SECONDS")
+
+	for c in 1 32; do
+		measure "$OUT/access.txt" "$1_get" $c "${options[@]}" --reads 100
+		measure "$OUT/access.txt" "$1_put" $c "${options[@]}"
+	done >/dev/null
+}
+
+access_round() {
+	local leader
+
+	access_calls "$kind"
+	leader=$("$PAXFS" status 2>/dev/null | awk '/^group/ {groups = 1} groups && $1 == 1 {print $2}')
+	"$BUILD/tests/system/crowd" $((port + leader)) 1000 3600 >"$T/crowd" &
+	crowd_pid=$!
+	read -r -t 30 _ <"$T/crowd" || die "$kind: the crowd did not connect"
+	access_calls "${kind}_crowd"
+	kill $crowd_pid || problem "$kind: the crowd left early"
+	wait $crowd_pid
+	crowd_pid=
+}
+
+access_row() { # access_row NAME BASE
+	local figure
+
+	printf '| %s |' "${1%_crowd}"
+	for figure in "${ACCESS_FIGURES[@]}"; do cell "$OUT/access.txt" "$1_$figure" "$2_$figure"; done
+	echo
+}
+
+section_access() {
+	local each kinds=(tcp unix tls ${OTHER_PAXFS:+other})
+
+	if [ "$(id -u)" -ne 0 ] || [ ! -x "$BUILD/tests/system/crowd" ]; then
+		skip "access needs root and the test programs; use: sudo make bench"
+		return
+	fi
+	if [ -z "${ACCESS_ALONE:-}" ]; then
+		store_down
+		ACCESS_ALONE=1 unshare -n bash "$0" access || problem "access failed"
+		return
+	fi
+	head_line "access: $NODES servers, 1 group, $ACCESS_SECONDS s each, rounds: $ACCESS_ROUNDS"
+	{ ip link set lo up && ip address add $ACCESS_HOST/32 dev lo; } || die "cannot set up the network"
+	: >"$OUT/access.txt"
+	mkfifo "$T/crowd"
+	for each in "${kinds[@]}"; do access_with "$each" access_up; done
+	for _ in $(seq "$ACCESS_ROUNDS"); do
+		for each in "${kinds[@]}"; do access_with "$each" access_round; done
+	done
+	access_down
+	{
+		columns "ops/s (times tcp)" "${ACCESS_FIGURES[@]/_c/, }"
+		for each in "${kinds[@]}"; do access_row "$each" tcp; done
+		columns "ops/s with a crowd (times without)" "${ACCESS_FIGURES[@]/_c/, }"
+		for each in "${kinds[@]}"; do access_row "${each}_crowd" "$each"; done
+	} | tee "$OUT/access.md"
+}

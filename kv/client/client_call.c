@@ -272,7 +272,7 @@ static int try_nodes(struct attempt *a, uint8_t type, struct slice request, stru
 		err = call_node(a, type, request, reply);
 		if (!err && kv_envelope_decode(buf_slice(reply), &e) != 0)
 			return ERR_PROTO;
-		if (!err)
+		if (!err && e.err != ERR_ACCESS) /* a refusal tells no version */
 			err = check_number(a, e.map_version);
 		if (!err && e.map_version > a->c->layout.version)
 			kv__layout_fetch_soon(a->c, a->node);

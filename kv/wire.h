@@ -23,7 +23,8 @@ enum kv_frame {
 
 	/* one-way, node to node, level 2; a node of level 1 takes them for unknown calls */
 	KV_NODE_INTRO = 5,  /* address | roster: a marked node sends it before its KV_NODE_HELLO.
-			     * A closed node sends back its roster if that is newer, or no body */
+			     * A closed node sends back its roster if that is newer, and no body
+			     * once it has accepted the hello */
 	KV_NODE_POLL = 6,   /* from the steward: a roster, or no body */
 	KV_NODE_REPORT = 7, /* to the steward: kv_report */
 	KV_NODE_ORDER = 8,  /* from the steward: kv_order */

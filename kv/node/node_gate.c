@@ -278,9 +278,16 @@ void kv__gate_tell(struct kv_node *n, struct node_conn *c, struct slice roster)
 {
 	struct slice newer = buf_slice(&n->roster_bytes);
 
+	if (n->gate.stance.door == KV_DOOR_CLOSED && !c->peer &&
+	    kv_roster_version_of(roster) < n->roster.version)
+		(void)net_send(c->net, KV_NODE_INTRO, 0, 0, &newer, 1);
+}
+
+/* Not earlier: a node that gets an answer and is then refused comes back at once, again and again. */
+void kv__gate_welcome(struct kv_node *n, struct node_conn *c)
+{
 	if (n->gate.stance.door == KV_DOOR_CLOSED && !c->peer)
-		(void)net_send(c->net, KV_NODE_INTRO, 0, 0, &newer,
-			       kv_roster_version_of(roster) < n->roster.version);
+		(void)net_send(c->net, KV_NODE_INTRO, 0, 0, NULL, 0);
 }
 
 void kv__gate_hear(struct node_peer *p, struct slice roster)

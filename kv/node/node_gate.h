@@ -64,7 +64,8 @@ bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_fr
 bool kv__gate_has_room(struct kv_node *n, struct node_conn *c); /* for an answer; else it ends @c */
 void kv__gate_follow(struct kv_node *n); /* roster or keys have changed */
 void kv__gate_tell(struct kv_node *n, struct node_conn *c, struct slice roster); /* to an intro */
-void kv__gate_hear(struct node_peer *p, struct slice roster);			 /* its answer */
+void kv__gate_welcome(struct kv_node *n, struct node_conn *c); /* to a hello that is accepted */
+void kv__gate_hear(struct node_peer *p, struct slice roster);			 /* either answer */
 struct node_conn *kv__conn_of(struct kv_node *n, const struct kv_caller *c);	 /* or NULL */
 /* Answers ERR_ACCESS, counts and logs. */
 void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal why);

@@ -328,6 +328,7 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		look_at_self(n, &h);
 		if (c->address && h.boot == p->boot && n->roster.level > 1)
 			kv__peer_move(p, c->address);
+		kv__gate_welcome(n, c);
 		c->peer = h.from;
 		c->boot = h.boot;
 		FAILPOINT(hello_receive);

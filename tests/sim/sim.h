@@ -194,6 +194,12 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(RESCUE_DOUBT, "rescues with commits in doubt")                                            \
 	X(RESCUE_DAMAGE, "repairs by fsck after rescues")                                           \
 	X(RESCUE_RETURN, "dead nodes back after rescues")                                           \
+	X(CREATE, "stores created closed")                                                          \
+	X(CLOSE, "stores closed under faults")                                                      \
+	X(NODE_TOKEN, "tokens for nodes")                                                           \
+	X(GUEST, "sessions of guests")                                                              \
+	X(REVOKE, "passes revoked")                                                                 \
+	X(BANNED, "calls refused after confirmation")                                               \
 	X(OLD_COPY, "data directories rolled back")
 
 enum sim_fault {

@@ -10,6 +10,7 @@
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/sim_disk.h"
+#include "tests/sim/sim_door.h"
 #include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
@@ -36,9 +37,10 @@ static void node_main(void *arg)
 	snprintf(listen, sizeof(listen), "%s:%u", n->machine.address, SIM_PORT);
 	snprintf(dir, sizeof(dir), "/sim/%s", sim_disk_name(n->machine.disk));
 	kv_node_config_default(&cfg);
-	cfg.no_keys = true;
+	cfg.no_keys = cc->door == SIM_DOOR_OPEN;
+	cfg.token = sim_door_token(n);
 	cfg.id = n->given_id;
-	cfg.join = n->joins ? sim_cluster.endpoints : NULL;
+	cfg.join = n->joins || (cfg.token && n->forgetful) ? sim_cluster.endpoints : NULL;
 	if (cc->dead_after_ns)
 		cfg.dead_after_ns = cc->dead_after_ns;
 	if (cc->move_rate)
@@ -334,6 +336,8 @@ void sim_client_main(void *arg)
 
 	CHECK(loop_new(&e->loop, &m) == 0);
 	CHECK(kv_transport_net_new(e->loop, &e->transport) == 0);
+	if (sim_cluster.cfg.door != SIM_DOOR_OPEN)
+		sim_door_equip(e);
 	CHECK(fiber_start(loop_fibers(e->loop), client_fiber, e) == 0);
 	loop_run(e->loop);
 	kv_transport_net_free(e->transport);
@@ -379,6 +383,7 @@ static void init_fn(struct sim_client_env *e)
 	struct buf body = BUF_INIT;
 	int err;
 
+	sim_door_before_init(e);
 	kv_layout_encode(&body, &sim_cluster.layout);
 	for (uint32_t i = 0; i < sim_cluster.layout.node_count; i++)
 		while ((err = init_node(e, &sim_cluster.layout.nodes[i], buf_slice(&body))) != 0) {
@@ -388,6 +393,7 @@ static void init_fn(struct sim_client_env *e)
 	buf_release(&body);
 	while ((err = format(e)) != 0)
 		sim_trace("format: %s", err_text(err));
+	sim_door_after_init(e);
 	sim_trace("the cluster is ready");
 	sim_cluster.ready = true;
 }
@@ -430,7 +436,7 @@ void sim_cluster_start(const struct sim_cluster_config *cfg)
 		sim_machine_init(&n->machine, i, blank_disk());
 		sim_node_start(n);
 	}
-	sim_machine_init(&machine, SIM_MACHINES_MAX - 1, NULL);
+	sim_machine_init(&machine, SIM_ADMIN_MACHINE, NULL);
 	sim_proc_start("init", &machine, sim_client_main, &init);
 }
 

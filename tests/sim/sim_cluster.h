@@ -3,6 +3,7 @@
 #ifndef PAXFS_TESTS_SIM_SIM_CLUSTER_H
 #define PAXFS_TESTS_SIM_SIM_CLUSTER_H
 
+#include "kv/client/trust.h"
 #include "kv/layout.h"
 #include "tests/sim/sim.h"
 
@@ -14,7 +15,10 @@ struct kv_node;
 struct kv_transport;
 struct loop;
 
+enum sim_door { SIM_DOOR_OPEN, SIM_DOOR_CLOSED, SIM_DOOR_CLOSING };
+
 struct sim_cluster_config {
+	enum sim_door door;
 	uint32_t nodes, groups, replicas; /* groups: of data, beside meta */
 	bool leases;
 	uint64_t grants_max; /* of a node; 0: the default */
@@ -92,6 +96,7 @@ int sim_cluster_converged(void);
 struct sim_client_env {
 	struct loop *loop;
 	struct kv_transport *transport;
+	struct kv_trust trust; /* unless the store stays open */
 	void (*fn)(struct sim_client_env *e);
 	void *arg;
 };

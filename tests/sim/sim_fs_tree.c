@@ -7,6 +7,7 @@
 #include "kv/client/client_internal.h"
 #include "kv/kv.h"
 #include "net/loop.h"
+#include "tests/sim/sim_door.h"
 #include "tests/sim/sim_fs_internal.h"
 
 #define RETRY_NS   (100 * NS_PER_MS)
@@ -257,7 +258,7 @@ static void close_all_others(struct kv_client *c)
 	uint32_t *groups = mem_must_alloc(sizeof(*groups) * GROUPS_MAX);
 	uint32_t n = kv__list_groups(c, NULL, groups);
 
-	for (uint64_t id = 1; id < kv_client_id(c); id++)
+	for (uint64_t id = sim_door_next_id(0); id < kv_client_id(c); id = sim_door_next_id(id))
 		while (kv__session_end(c, id, groups, n, UINT64_MAX) != 0)
 			fiber_sleep(RETRY_NS);
 	mem_free(groups);

@@ -79,6 +79,8 @@ static void usage(FILE *f)
 	      "only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
+	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
+	      "                     10000000, then each in turn)\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -118,6 +120,17 @@ static enum sim_load load_kind(const char *text)
 	exit(2);
 }
 
+static enum sim_door door(const char *text)
+{
+	static const char *const names[] = {"open", "closed", "closing"};
+
+	for (enum sim_door d = SIM_DOOR_OPEN; d <= SIM_DOOR_CLOSING; d++)
+		if (strcmp(text, names[d]) == 0)
+			return d;
+	fprintf(stderr, "paxfs-sim: --door: open, closed or closing, not %s\n", text);
+	exit(2);
+}
+
 static enum sim_membership membership(const char *text)
 {
 	if (strcmp(text, "fixed") == 0)
@@ -142,7 +155,7 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
-enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS };
+enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS, DOOR };
 static const struct option longs[] = {
 	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
 	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
@@ -153,7 +166,7 @@ static const struct option longs[] = {
 	{"load", required_argument, NULL, LOAD},   {"attack", required_argument, NULL, ATTACK},
 	{"first", no_argument, NULL, FIRST},	   {"help", no_argument, NULL, 'h'},
 	{"model-only", no_argument, NULL, MODEL},  {"members", required_argument, NULL, MEMBERS},
-	{0}};
+	{"door", required_argument, NULL, DOOR},   {0}};
 
 static void parse_shape(int c, struct options *o)
 {
@@ -165,6 +178,11 @@ static void parse_shape(int c, struct options *o)
 	case LOAD:
 		o->swarm.load = load_kind(optarg);
 		msg_add(&o->replay, " LOAD=%s", optarg);
+		break;
+	case DOOR:
+		o->swarm.has_door = true;
+		o->swarm.door = door(optarg);
+		msg_add(&o->replay, " DOOR=%s", optarg);
 		break;
 	case MEMBERS:
 		o->swarm.members = membership(optarg);

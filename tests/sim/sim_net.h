@@ -6,6 +6,8 @@
 
 #include "tests/sim/sim.h"
 
+#define SIM_HANDSHAKE_SIZE 73u /* bytes of each flight (sim_keys.c) */
+
 struct sim_net_faults { /* may be changed at any time; rates are per frame */
 	uint64_t delay_min_ns, delay_max_ns; /* one way */
 	uint32_t loss_ppm;		     /* never of greetings */

@@ -5,6 +5,7 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/sim_attack.h"
 #include "tests/sim/sim_disk.h"
+#include "tests/sim/sim_door.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_nemesis.h"
 #include "tests/sim/sim_net.h"
@@ -297,6 +298,7 @@ void sim_rescue_run(void)
 	await(is_rescued, "the rescue does not end");
 	if (sim_rescue_forked)
 		recover();
+	sim_door_set_busy(false);
 	sim_rescue_load_finish();
 	await(sim_rescue_load_finished, "the store does not serve after the disaster");
 	if (!sim_rescue_forked)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "fs/fs.h"
 #include "kv/client/client_internal.h"
+#include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/sim_rescue.h"
 
@@ -258,6 +259,16 @@ static void on_problem(void *ctx, const struct fs_fsck_problem *p)
 	sim_fault_note(SIM_FAULT_RESCUE_DAMAGE);
 }
 
+/* In a closed store it names the own pass, or the group would never see it. */
+static uint64_t unused_old_id(const struct mount *m)
+{
+	uint32_t pass;
+
+	if (!kv_id_pass(kv_client_id(m->kv), &pass))
+		return old_session + 1000;
+	return (old_session / KV_ID_PASSES + 1000) * KV_ID_PASSES + pass;
+}
+
 void sim_rescue_inspect(struct sim_client_env *e)
 {
 	struct fs_fsck_options o = {.repair = true, .problem = on_problem, .ctx = &o};
@@ -268,8 +279,10 @@ void sim_rescue_inspect(struct sim_client_env *e)
 
 	mount_store(&m, e);
 	for (uint32_t group = 0; old_session && group <= sim_cluster.cfg.groups; group++)
-		if (add_one(&m, group, old_session + 1000, &count) == 0)
+		if (add_one(&m, group, unused_old_id(&m), &count) == 0)
 			sim_violation("group %u admits a session from before the rescue", group);
+	if (e->trust.who.door == KV_DOOR_CLOSED && add_one(&m, 0, kv_client_id(m.kv) + 1, &count) == 0)
+		sim_violation("meta admits the id of another pass");
 	for (unsigned pass = 0; pass < 2; pass++, o.repair = false)
 		if (fs_fsck(m.fs, &o, &result, &why) != 0)
 			sim_violation("fsck after the rescue: %s", why.text);

@@ -422,7 +422,7 @@ static void send_in_order(struct stream *s, struct slice bytes)
 
 static size_t frame_len(struct slice in)
 {
-	size_t n = frame_size(in);
+	size_t n = frame_is_tls(in.p) ? SIM_HANDSHAKE_SIZE : frame_size(in);
 
 	CHECK(n > 0 && n <= in.len);
 	return n;
@@ -439,7 +439,7 @@ static bool frame_fault(struct stream *s, struct slice frame)
 {
 	uint8_t type = frame.p[FRAME_TYPE_AT];
 
-	if (type == KV_NODE_HELLO || type == KV_NODE_INTRO)
+	if (frame_is_tls(frame.p) || type == KV_NODE_HELLO || type == KV_NODE_INTRO)
 		return false;
 	if (sim_chance(faults.loss_ppm)) {
 		sim_fault_note(SIM_FAULT_LOSS);
@@ -548,7 +548,7 @@ bool stream_remote(struct stream *s, char out[ADDRESS_SIZE_MAX])
 
 int stream_make_room(struct stream *s, size_t size)
 {
-	return buf_reserve(&s->out, size);
+	return s->closing ? ERR_CLOSED : buf_reserve(&s->out, size);
 }
 
 int stream_fd(const struct stream *s)

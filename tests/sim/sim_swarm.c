@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_disk.h"
+#include "tests/sim/sim_door.h"
 #include "tests/sim/sim_fs.h"
 #include "tests/sim/sim_lease_blows.h"
 #include "tests/sim/sim_load.h"
@@ -23,6 +24,7 @@
 #define CONVERGE_MAX_NS (60 * NS_PER_S)
 #define REST_MAX_NS	(240 * NS_PER_S) /* until all changes have ended: a group may rest for 64 s */
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
+#define OPEN_SEEDS	10000000u	 /* mutants rely on the schedules of the first seeds */
 #define LOOK_NS		(100 * NS_PER_MS)
 
 static uint64_t one_of(const uint64_t *list, size_t n)
@@ -139,6 +141,14 @@ static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 	return seed % 4 == 3;
 }
 
+/* By the seed alone, so that `--door open` changes no other run. */
+static enum sim_door draw_door(uint64_t seed, const struct sim_swarm_options *o)
+{
+	if (o->has_door || o->attack || o->profile == SIM_QUIET || seed <= OPEN_SEEDS)
+		return o->door;
+	return (enum sim_door)(seed % 3);
+}
+
 static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
 {
 	c->members_min = (uint32_t)ONE_OF(1, 3);
@@ -166,6 +176,7 @@ static void start_changes(void)
 
 static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_config *fs)
 {
+	sim_door_set_busy(true);
 	if (o->attack)
 		sim_attack_start(o->attack);
 	if (o->attack || o->profile == SIM_QUIET)
@@ -226,6 +237,7 @@ static void heal(void)
 	sim_blows_stop();
 	sim_traps_set(0, 0);
 	sim_operator_stop();
+	sim_door_set_busy(false);
 	sim_nemesis_heal_quorum();
 	sim_load_finish();
 	sim_fs_finish();
@@ -284,7 +296,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
 {
-	struct sim_cluster_config cluster = {0};
+	struct sim_cluster_config cluster = {.door = draw_door(seed, o)};
 	struct sim_load_config load;
 	struct sim_fs_config fs;
 	enum sim_load kind = draw_kind(seed, o);
@@ -300,6 +312,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		kind = SIM_LOAD_KV;
 	if (o->attack)
 		sim_attack_configure(o->attack, &cluster, &load);
+	if (cluster.door == SIM_DOOR_CLOSED)
+		cluster.level_1_ppm = 0;
 	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);

@@ -10,6 +10,7 @@
 
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_attack.h"
+#include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_traps.h"
 
@@ -34,6 +35,8 @@ struct sim_swarm_options {
 	bool no_clients;    /* QUIET: an idle cluster */
 	enum sim_load load;
 	enum sim_membership members;
+	bool has_door; /* else it is drawn */
+	enum sim_door door;
 	enum sim_attack attack; /* instead of random faults */
 };
 

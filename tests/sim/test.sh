@@ -34,12 +34,16 @@ run() {
 
 echo "seeds that once showed something"
 while read -ra seed; do
-	run --members fixed --seed "${seed[@]}"
+	run --members fixed --door open --seed "${seed[@]}"
 done < <(grep -v '^#' tests/sim/seeds.txt | grep .)
 echo "the same seed, the same run"
 run --from 1 --seeds 4 --twice
 echo "fixed seeds"
 run --from 1 --seeds "$FIXED" --jobs "$JOBS"
+echo "closed stores"
+for door in closed closing; do
+	run --door $door --from 1 --seeds 10 --seconds 15 --jobs "$JOBS"
+done
 echo "attacks on leases"
 run --load leases --from 1 --seeds 20 --jobs "$JOBS"
 echo "the cost model"

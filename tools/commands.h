@@ -24,6 +24,8 @@ int cmd_swap(int argc, char **argv);
 int cmd_where(int argc, char **argv);
 int cmd_watch(int argc, char **argv);
 int cmd_locks(int argc, char **argv);
+int cmd_top(int argc, char **argv);
+int cmd_slow(int argc, char **argv);
 int cmd_clients(int argc, char **argv);
 int cmd_fsck(int argc, char **argv);
 int cmd_rescue(int argc, char **argv);

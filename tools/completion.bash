@@ -37,7 +37,7 @@ _paxfs_mount_options() {
 	[[ $cur == *,* ]] && before=${cur%,*},
 	compopt -o nospace 2>/dev/null
 	mapfile -t COMPREPLY < <(compgen -P "$before" -W "ro rw noatime relatime timeout= allow_other
-		nolease lease_cache= entry_timeout= attr_timeout=
+		slow= nolease lease_cache= entry_timeout= attr_timeout=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
 		session_timeout= readahead= keyfile= store_owner= debug" \
 		-- "${cur##*,}")
@@ -52,6 +52,8 @@ _paxfs_value() {
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
+	top:-b | top:--by) _paxfs_words 'mount call directory group' ;;
+	top:-[dnt] | top:--delay | slow:-[it] | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \
@@ -92,7 +94,7 @@ _paxfs() {
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'lead members' ;;
-	mount:*) _paxfs_files -d ;;
+	mount:* | slow:*) _paxfs_files -d ;;
 	where:* | watch:*) _paxfs_files ;;
 	mput:*) # KEY=@FILE is several words to readline, but @ stays with the last one
 		[[ $prev == *@ ]] && mapfile -t COMPREPLY < <(compgen -P @ -f -- "$cur")

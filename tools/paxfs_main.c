@@ -33,6 +33,8 @@ static const struct cli_command commands[] = {
 	{"watch", cmd_watch, "print each new version of a file"},
 	{"locks", cmd_locks, "list locks and the processes that wait for them"},
 	{"clients", cmd_clients, "list sessions, or close one"},
+	{"top", cmd_top, "show the load by mount, call, directory and group"},
+	{"slow", cmd_slow, "list slow calls, and where they waited"},
 	{"fsck", cmd_fsck, "check the file system while it is in use"},
 	{"rescue", cmd_rescue, "go on after a majority of nodes is lost for good"},
 	{"bench", cmd_bench, "measure the speed of the key-value store"},

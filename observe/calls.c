@@ -136,17 +136,27 @@ static json_t *main_wait(const json_t *record)
 	return best;
 }
 
-/* Why the group that @wait names has not voted; NULL if no record says so. */
+static bool is(const json_t *o, const char *field, const char *text)
+{
+	return strcmp(calls_text(o, field), text) == 0;
+}
+
+/* Why the group of @wait has not voted, or its node has not answered; NULL if no record says so. */
 static json_t *reason_of(const json_t *wait, const json_t *records)
 {
 	json_t *r;
 	size_t i;
 
-	if (strcmp(calls_text(wait, "where"), "other_group") != 0)
-		return NULL;
-	json_array_foreach(records, i, r)
-		if (same(r, "group", wait, "group") && strcmp(calls_text(r, "call"), "prepare") == 0)
-			return main_wait(r);
+	json_array_foreach(records, i, r) {
+		json_t *its = main_wait(r);
+
+		if (is(wait, "where", "other_group") && same(r, "group", wait, "group") &&
+		    is(r, "call", "prepare"))
+			return its;
+		if (is(wait, "where", "network") && same(r, "node", wait, "node") &&
+		    is(its, "where", "node"))
+			return its;
+	}
 	return NULL;
 }
 
@@ -156,6 +166,10 @@ static json_t *join(json_t *records, const json_t *mounts)
 	json_t *wait = main_wait(call), *reason = reason_of(wait, records);
 	size_t i;
 
+	if (reason && is(wait, "where", "network")) {
+		wait = reason;
+		reason = NULL;
+	}
 	json_object_set_new(call, "where", json_string(calls_text(wait, "where")));
 	json_object_set_new(call, "text",
 			    json_sprintf("%s%s%s", calls_text(wait, "text"), reason ? ": " : "",
@@ -170,11 +184,9 @@ static json_t *join(json_t *records, const json_t *mounts)
 /* The caller's record comes first, then that of the leader that it asked. */
 static int depth_of(const json_t *record)
 {
-	const char *call = calls_text(record, "call");
-
 	if (!json_object_get(record, "group"))
 		return 0;
-	return strcmp(call, "accept") == 0 ? 3 : strcmp(call, "prepare") == 0 ? 2 : 1;
+	return is(record, "call", "accept") ? 3 : is(record, "call", "prepare") ? 2 : 1;
 }
 
 json_t *calls_join_records(const json_t *records, const json_t *mounts)

@@ -12,7 +12,7 @@ struct search {
 
 static bool is_heard(const struct paxos_member_status *m)
 {
-	return m->connected && m->silent_ns < SILENT_NS;
+	return m->silent_ns < SILENT_NS;
 }
 
 bool kv_status_has_majority(const struct paxos_status *s, uint64_t silent_ns)
@@ -20,7 +20,7 @@ bool kv_status_has_majority(const struct paxos_status *s, uint64_t silent_ns)
 	uint32_t heard = 0;
 
 	for (uint32_t i = 0; i < s->member_count; i++)
-		heard += s->members[i].connected && s->members[i].silent_ns < silent_ns;
+		heard += s->members[i].silent_ns < silent_ns;
 	return 2 * heard > s->member_count;
 }
 

@@ -14,6 +14,7 @@
 #include "kv/roster/steer.h"
 #include "kv/wire.h"
 #include "net/net.h"
+#include "observe/digest.h"
 #include "serve/serve_wire.h"
 #include "tests/fuzz/fuzz_txn.h"
 #include "tests/lib/lease_text.h"
@@ -353,6 +354,20 @@ static void file_calls(void)
 	seed("file_call", -1, &b);
 }
 
+static void digests(void)
+{
+	static const struct digest g = {.name = "host:/mnt",
+					.window_ns = 9,
+					.call_count = 1,
+					.dir_count = 1,
+					.record_count = 2,
+					.records = {{.call = "read", .path = "/\xff", .wait_count = 2}}};
+	struct buf b = BUF_INIT;
+
+	digest_encode(&b, &g);
+	seed("digest", -1, &b);
+}
+
 static void rosters(void)
 {
 	struct kv_roster_node nodes[] = {
@@ -439,5 +454,6 @@ int main(int argc, char **argv)
 	rosters();
 	passes();
 	keys();
+	digests();
 	return 0;
 }

@@ -65,12 +65,14 @@ test_old_nodes() {
 	[ "$(mount_figure "$MNT2" from_memory)" -eq 0 ]
 	users_start "$MNT" "$MNT2"
 	holds nodes 'all(.nodes[]; .state == "active" and .level == 1 and .replicas == 5)'
+	exits 1 'nodes run an older paxfs' px top
 	exits 1 'cannot join.*older paxfs' px node --join "$EP" --data "$T/early"
 }
 test_one_new_node() {
 	replace 1 "$PAXFS"
 	endpoints
 	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
+	exits 0 'no data from node 2 .it runs an older paxfs' px slow
 }
 test_two_new_nodes() { replace 2 "$PAXFS"; }
 test_new_nodes() {

@@ -1,0 +1,162 @@
+/* From a mount's figures to the lists that readers get. */
+#include "base/err.h"
+#include "observe/board.h"
+#include "observe/busy.h"
+#include "observe/calls.h"
+#include "tests/lib/check.h"
+
+static struct busy busy = {.root = 1};
+static struct digest digest;
+static uint64_t now_ns = NS_PER_S;
+
+static struct {
+	struct board *board;
+	struct kv_node_config cfg;
+	struct topics topics;
+} nodes[2];
+
+static uint64_t clock_of(struct env *e)
+{
+	return e ? now_ns : 0;
+}
+
+static void cancel(struct env *e, struct env_timer *t)
+{
+	CHECK_TRUE(e && !t->armed);
+}
+
+static void setup(void)
+{
+	static struct env env = {.mono_ns = clock_of, .random = clock_of, .timer_cancel = cancel};
+
+	memset(&digest, 0, sizeof(digest));
+	for (int i = 0; i < 2; i++) {
+		topics_init(&nodes[i].topics);
+		nodes[i].board = board_new(&env, TRACE_SLOW_NS);
+		board_attach(nodes[i].board, &nodes[i].cfg, &nodes[i].topics, NULL);
+	}
+}
+
+static void teardown(void)
+{
+	board_free(nodes[0].board);
+	board_free(nodes[1].board);
+}
+
+static int tell(int node, uint64_t conn, uint64_t instance)
+{
+	struct buf b = BUF_INIT;
+	int err;
+
+	digest.instance = instance;
+	digest.uptime_ns = now_ns += NS_PER_MS;
+	digest_encode(&b, &digest);
+	err = nodes[node].cfg.digests->take(nodes[node].cfg.digests, conn, 0, buf_slice(&b));
+	buf_release(&b);
+	return err;
+}
+
+/* Readers get @count items, and the first has @flag as @set. */
+static void expect(const char *topic, size_t count, const char *flag, bool set)
+{
+	struct topic_answer of[2] = {0};
+	struct topic_answers all = {of, 2};
+	json_t *list;
+
+	for (int i = 0; i < 2; i++)
+		CHECK_OK(nodes[i].topics.hook.answer(&nodes[i].topics.hook, slice_str(topic),
+						     &of[i].body));
+	list = topic[0] == 'm' ? calls_newest_mounts(&all) : calls_join_slow(&all, NULL);
+	CHECK_INT_EQ(json_array_size(list), count);
+	CHECK_INT_EQ(calls_flag(json_array_get(list, 0), flag), set);
+	json_decref(list);
+	buf_release(&of[0].body);
+	buf_release(&of[1].body);
+}
+
+static void the_newest_digest_counts(void)
+{
+	digest.record_count = 1;
+	digest.records[0].running = true;
+	CHECK_OK(tell(0, 1, 7));
+	now_ns += 5 * NS_PER_S;
+	expect("mounts", 1, "silent", true);
+	expect("slow", 1, "running", true);
+	digest.records[0].running = false;
+	digest.idle = true;
+	CHECK_OK(tell(1, 1, 7));
+	now_ns += DIGEST_IDLE_NS;
+	expect("mounts", 1, "silent", false);
+	expect("slow", 1, "running", false);
+	now_ns += DIGEST_IDLE_NS;
+	CHECK_OK(tell(0, 2, 8)); /* mounted again, after a kill */
+	expect("mounts", 1, "silent", false);
+	now_ns += BOARD_FORGET_NS;
+	expect("mounts", 0, "silent", false);
+}
+
+static void nobody_displaces_a_living_mount(void)
+{
+	for (uint64_t i = 1; i <= 300; i++)
+		CHECK_OK(tell(0, 1, 1000 + i));
+	for (uint64_t i = 2; i <= BOARD_MOUNTS_MAX; i++)
+		CHECK_OK(tell(0, i, i));
+	CHECK_ERR(tell(0, 999, 999), ERR_BUSY);
+	now_ns += 2 * DIGEST_IDLE_NS;
+	CHECK_OK(tell(0, 999, 999));
+}
+
+static void the_largest_digest_fits(void)
+{
+	digest.record_count = DIGEST_RUNNING_MAX + TRACE_KEPT;
+	for (struct trace_record *r = digest.records; r < digest.records + digest.record_count; r++) {
+		memset(r->path, 0xff, TRACE_PATH_SIZE - 1);
+		for (; r->wait_count < TRACE_WAITS_MAX; r->wait_count++)
+			r->waits[r->wait_count] = (struct trace_wait){{0, ~0u, ~0u, ~0u, ~0ull}, ~0ull};
+	}
+	CHECK_OK(tell(0, 1, 1));
+	expect("slow", 1, "running", false);
+	digest.records[0].call[0] = '<';
+	CHECK_ERR(tell(0, 1, 1), ERR_PROTO);
+}
+
+static void a_busy_directory_stands_out_among_thousands(void)
+{
+	const struct digest_load call = {.calls = 1};
+
+	busy_learn(&busy, 2, 1, "a", true);
+	busy_learn(&busy, 3, 2, "b", true);
+	for (uint64_t i = 0; i < 10000; i++)
+		busy_count(&busy, i > 1000 && i % 10 == 0 ? 3 : 100 + i, &call);
+	busy_take(&busy, &digest);
+	CHECK_STR_EQ(digest.dirs[0].path, "/a/b");
+	CHECK_U64_EQ(digest.dirs[0].load.calls, 899);
+	busy_take(&busy, &digest);
+	CHECK_INT_EQ(digest.dir_count, 0);
+}
+
+static void a_path_ends_where_memory_or_room_does(void)
+{
+	char path[TRACE_PATH_SIZE], name[256] = "";
+
+	busy_path(&busy, 1, NULL, path);
+	CHECK_STR_EQ(path, "/");
+	busy_learn(&busy, 5, 4, "c", true);
+	busy_path(&busy, 5, "f", path);
+	CHECK_STR_EQ(path, ".../c/f");
+	memset(name, 'n', 255);
+	busy_learn(&busy, 4, 5, name, true); /* renames by others can leave a circle */
+	busy_path(&busy, 5, NULL, path);
+	CHECK_MEM_EQ(path, ".../c/nnn", 9);
+	CHECK_CONTAINS(path, "n.../c");
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, the_newest_digest_counts),
+	CHECK_TEST_WITH(setup, teardown, nobody_displaces_a_living_mount),
+	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
+	CHECK_TEST(a_busy_directory_stands_out_among_thousands),
+	CHECK_TEST(a_path_ends_where_memory_or_room_does),
+};
+
+CHECK_MAIN(tests)

@@ -250,6 +250,17 @@ bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 
 /* ---- nodes ---- */
 
+const char *census_state_name(enum kv_node_state state)
+{
+	static const char *const names[] = {[KV_NODE_ACTIVE] = "active",
+					    [KV_NODE_DRAINING] = "draining",
+					    [KV_NODE_DEAD] = "dead",
+					    [KV_NODE_REPLACED] = "replaced",
+					    [KV_NODE_GONE] = "gone"};
+
+	return names[state];
+}
+
 static void tell_leaving(const struct census *c, uint32_t id, const struct census_share *s,
 			 struct msg *m)
 {

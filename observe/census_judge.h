@@ -20,6 +20,15 @@ struct census {
 	struct census_node nodes[NODES_MAX]; /* by id */
 };
 
+/* ---- census_fill.c ---- */
+/* @err and @answer: the outcome of KV_REPORT. Returns @err, or why the report is of no use. */
+int census_use_report(struct census *c, uint32_t id, int err, struct slice answer);
+void census_use_status(struct census *c, const struct kv_node_status *s); /* after its report */
+void census_drop_reports(struct census *c);
+
+/* ---- census_judge.c ---- */
+const char *census_state_name(enum kv_node_state state);
+
 struct census_share {
 	uint32_t replicas, leaders;
 	uint32_t arriving; /* groups that it learns */

@@ -13,52 +13,7 @@
 
 static void take_report(struct census *c, uint32_t id, struct asked *q)
 {
-	struct kv_report *r = &c->nodes[id].report;
-
-	if (q->err == ERR_UNSUPPORTED)
-		r->level = 1;
-	if (!q->err)
-		q->err = kv_report_decode(buf_slice(&q->reply), r);
-	if (!q->err && (r->node != id || !kv_report_fits(r, &c->roster))) {
-		q->err = r->group_count ? ERR_IDENTITY : ERR_NOT_READY;
-		kv_report_release(r);
-	}
-	if (!q->err)
-		c->survey.of[id] = r;
-}
-
-static void report_of_status(const struct census *c, const struct kv_node_status *s, struct kv_report *r)
-{
-	*r = (struct kv_report){.level = 1,
-				.node = s->node,
-				.uptime_ns = s->uptime_ns,
-				.disk_total = s->disk_total,
-				.disk_free = s->disk_free,
-				.group_count = c->roster.group_count};
-	r->groups = mem_must_alloc(sizeof(*r->groups) * r->group_count);
-	for (const struct kv_group_status *g = s->groups; g < s->groups + s->group_count; g++)
-		if (g->group < r->group_count)
-			r->groups[g->group] = (struct kv_group_report){.holds = KV_HOLDS_STATE,
-								       .epoch = 1,
-								       .commit = g->commit,
-								       .applied = g->applied,
-								       .serving = g->serving};
-}
-
-static void use_status(struct census *c, const struct kv_node_status *s)
-{
-	struct census_node *n = &c->nodes[s->node];
-
-	memcpy(n->version, s->version, sizeof(n->version));
-	if (n->report.level == 1 && c->roster.level == 1) {
-		report_of_status(c, s, &n->report);
-		c->survey.of[s->node] = &n->report;
-	} else if (n->report.level == 1) {
-		snprintf(n->why, sizeof(n->why), "it runs an older paxfs");
-	}
-	for (uint32_t i = 0; i < s->group_count; i++) /* these sizes are newer */
-		if (s->groups[i].group < n->report.group_count)
-			n->report.groups[s->groups[i].group].bytes = s->groups[i].bytes;
+	q->err = census_use_report(c, id, q->err, buf_slice(&q->reply));
 }
 
 static void take_status(struct census *c, uint32_t id, struct asked *q)
@@ -70,7 +25,7 @@ static void take_status(struct census *c, uint32_t id, struct asked *q)
 	if (q->err)
 		return;
 	if (s.node == id)
-		use_status(c, &s);
+		census_use_status(c, &s);
 	else
 		q->err = ERR_IDENTITY;
 	kv_node_status_release(&s);
@@ -105,14 +60,6 @@ static int ask_nodes(struct census *c, uint8_t type,
 	}
 	asking_release(&a);
 	return err;
-}
-
-static void drop_reports(struct census *c)
-{
-	for (uint32_t id = 0; id < NODES_MAX; id++) {
-		kv_report_release(&c->nodes[id].report);
-		c->survey.of[id] = NULL;
-	}
 }
 
 /* ---- the roster ---- */
@@ -175,7 +122,7 @@ int census_refresh(struct census *c)
 	int err;
 
 	do {
-		drop_reports(c);
+		census_drop_reports(c);
 		err = ask_nodes(c, KV_REPORT, take_report);
 	} while (!err && ++rounds < ROUNDS_MAX && fetch_newer_roster(c));
 	if (!err)
@@ -237,7 +184,7 @@ void census_free(struct census *c)
 {
 	if (!c)
 		return;
-	drop_reports(c);
+	census_drop_reports(c);
 	kv_roster_release(&c->roster);
 	mem_free(c);
 }

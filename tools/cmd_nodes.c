@@ -22,17 +22,11 @@ static const char help[] =
 
 static const char *state_text(const struct census *c, const struct kv_roster_node *n)
 {
-	static const char *const names[] = {[KV_NODE_ACTIVE] = "active",
-					    [KV_NODE_DRAINING] = "draining",
-					    [KV_NODE_DEAD] = "dead",
-					    [KV_NODE_REPLACED] = "replaced",
-					    [KV_NODE_GONE] = "gone"};
-
 	if (n->state == KV_NODE_ACTIVE && !c->survey.of[n->id])
 		return "silent";
 	if (n->state == KV_NODE_ACTIVE && census_share(c, n->id).replicas == 0)
 		return "joined";
-	return names[n->state];
+	return census_state_name(n->state);
 }
 
 static json_t *node_json(const struct census *c, const struct kv_roster_node *n)

@@ -37,13 +37,14 @@ bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct k
 	return found;
 }
 
-void kv_plan_all(const struct kv_roster *r, const struct kv_survey *s, kv_step_fn *fn, void *ctx)
+static void walk(const struct kv_roster *r, const struct kv_survey *s, bool balance, uint64_t max,
+		 kv_step_fn *fn, void *ctx)
 {
 	struct plan *p = plan__new(r, s);
 	struct kv_step step;
 
 	plan__skip_waits(p);
-	while (next_step(p, true, &step)) {
+	while (max-- > 0 && next_step(p, balance, &step)) {
 		struct plan_group *g = &p->groups[step.group];
 
 		fn(ctx, &step, &g->members, g->leader);
@@ -54,6 +55,17 @@ void kv_plan_all(const struct kv_roster *r, const struct kv_survey *s, kv_step_f
 		plan__tally(p);
 	}
 	plan__free(p);
+}
+
+void kv_plan_all(const struct kv_roster *r, const struct kv_survey *s, kv_step_fn *fn, void *ctx)
+{
+	walk(r, s, true, UINT64_MAX, fn, ctx);
+}
+
+void kv_plan_first(const struct kv_roster *r, const struct kv_survey *s, uint32_t max, kv_step_fn *fn,
+		   void *ctx)
+{
+	walk(r, s, r->balance, max, fn, ctx);
 }
 
 /* ---- operators' questions ---- */

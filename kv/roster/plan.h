@@ -23,6 +23,9 @@ bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct k
 typedef void kv_step_fn(void *ctx, const struct kv_step *step, const struct kv_members *before,
 			uint32_t leader_before);
 void kv_plan_all(const struct kv_roster *r, const struct kv_survey *s, kv_step_fn *fn, void *ctx);
+/* The same for at most @max steps, and only for repairs while the balancer is off. */
+void kv_plan_first(const struct kv_roster *r, const struct kv_survey *s, uint32_t max, kv_step_fn *fn,
+		   void *ctx);
 
 /* Can other nodes take all replicas of @node? Has @node room for a replica of @group? Else
  * ERR_CONDITION or ERR_NOSPACE, and @m says why and what to do. */

@@ -96,6 +96,7 @@ $(HELPER_BIN): $(BUILD)/%: $(BUILD)/%_main.o $(call libs_of,tools)
 
 $(BUILD)/mount/%.o $(BUILD)/tests/%.o: CPPFLAGS += $(FUSE_CFLAGS)
 $(BUILD)/tests/%.o: CONVERSION :=
+$(BUILD)/observe/console_page.o: $(wildcard observe/page/*)
 
 $(BUILD)/%.o: %.c
 	@mkdir -p $(@D)

@@ -20,6 +20,7 @@ struct mount_calls {
 	struct digest digest;
 	struct fiber *reporter;
 	bool reporting, leaving;
+	bool is_cut_off; /* no node answered the last digest */
 	uint32_t target; /* index of the node to tell */
 };
 
@@ -34,6 +35,7 @@ void mount__call_moved(uint64_t read_bytes, uint64_t written_bytes);
 void mount__call_end(struct mount_request *r);
 
 /* ---- mount_digest.c ---- */
+const struct digest *mount__digest(struct mount *mt); /* borrowed */
 void mount__digest_encode(struct mount *mt, struct buf *out);
 void mount__digest_start(struct mount *mt);
 void mount__digest_stop(struct mount *mt); /* from the drainer */

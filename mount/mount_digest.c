@@ -30,7 +30,7 @@ static void close_window(struct mount_calls *c, uint64_t now_ns)
 	c->window_ns = now_ns;
 }
 
-void mount__digest_encode(struct mount *mt, struct buf *out)
+const struct digest *mount__digest(struct mount *mt)
 {
 	struct mount_calls *c = mt->calls;
 	struct digest *g = &c->digest;
@@ -49,7 +49,12 @@ void mount__digest_encode(struct mount *mt, struct buf *out)
 	g->caches[DIGEST_LEASE_OBJECTS] = s.lease_objects;
 	g->caches[DIGEST_LEASE_BYTES] = s.lease_bytes;
 	g->caches[DIGEST_LEASE_HITS] = s.lease_hits;
-	digest_encode(out, g);
+	return g;
+}
+
+void mount__digest_encode(struct mount *mt, struct buf *out)
+{
+	digest_encode(out, mount__digest(mt));
 }
 
 /* Stays with a node for as long as it takes the digests. */
@@ -66,6 +71,7 @@ static void tell(struct mount *mt, uint32_t tries)
 		mt->calls->target += err && err != ERR_INTERRUPTED;
 		buf_release(&b);
 	}
+	mt->calls->is_cut_off = err && err != ERR_UNSUPPORTED && err != ERR_BUSY;
 }
 
 static void reporter_main(void *arg)

@@ -38,6 +38,7 @@ struct mount_root { /* mount_root.c */
 
 struct mount_metrics { /* mount_metrics.c */
 	struct exporter *exporter; /* of the option metrics=; or NULL */
+	struct console_mount *console;
 };
 
 struct mount {

@@ -1,5 +1,8 @@
-/* A mount's metrics. */
+/* A mount's metrics and console. */
+#include <linux/fuse.h>
+
 #include "mount/mount_calls.h"
+#include "observe/console.h"
 #include "observe/exporter.h"
 
 static void put_calls(const struct mount *mt, struct metrics *m)
@@ -44,6 +47,24 @@ static void put_all(void *ctx, struct metrics *m)
 	metrics_put(m, METRIC_client_lease_recalls, NULL, NULL, client.lease_recalls);
 }
 
+static const struct digest *look(void *ctx, bool *is_cut_off)
+{
+	struct mount *mt = ctx;
+
+	*is_cut_off = mt->calls->is_cut_off;
+	return mt->calls->reporting ? mount__digest(mt) : NULL;
+}
+
+/* A wait for a file lock is no latency of the store. */
+static void sum_times(void *ctx, struct metric_histogram *total)
+{
+	const struct mount *mt = ctx;
+
+	for (unsigned op = 0; op < MOUNT_KINDS; op++)
+		if (op != FUSE_SETLKW)
+			metric_merge(total, &mt->calls->times[op]);
+}
+
 int mount__metrics_start(struct mount *mt)
 {
 	const struct mount_options *o = mt->cfg->options;
@@ -55,6 +76,8 @@ int mount__metrics_start(struct mount *mt)
 	if (err)
 		return err;
 	http_set_owner(exporter_http(mt->metrics.exporter), o->store_owner);
+	mt->metrics.console = console_mount_open(loop_env(mt->loop), exporter_http(mt->metrics.exporter),
+						 (struct console_mount_source){look, sum_times, mt});
 	return exporter_add_mount(mt->metrics.exporter, mt->loop, put_all, mt);
 }
 
@@ -64,4 +87,6 @@ void mount__metrics_stop(struct mount *mt)
 	exporter_drop_mount(mt->metrics.exporter);
 	exporter_free(mt->metrics.exporter);
 	mt->metrics.exporter = NULL;
+	console_mount_close(mt->metrics.console);
+	mt->metrics.console = NULL;
 }

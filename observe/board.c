@@ -78,14 +78,29 @@ static int answer_mounts(void *ctx, struct slice argument, struct buf *out)
 	return topic_put_json(out, json_pack("{s:o}", "mounts", list));
 }
 
+/* Cuts the records to the running ones, and the newest @ended_max others. */
+static void keep_newest(struct digest *g, uint32_t ended_max)
+{
+	uint32_t running = 0;
+
+	while (running < g->record_count && g->records[running].running)
+		running++;
+	if (g->record_count - running > ended_max)
+		g->record_count = running + ended_max;
+}
+
 static int answer_slow(void *ctx, struct slice argument, struct buf *out)
 {
 	struct board *b = ctx;
-	uint32_t count = tracer_records(&b->tracer, DIGEST_RUNNING_MAX, b->scratch.records), shares = 1;
-	json_t *list = json_array();
+	uint32_t ended_max = TRACE_KEPT, shares = 1;
+	json_t *list;
 
-	(void)argument;
-	for (uint32_t i = 0; i < count; i++) {
+	if (topic_number(argument, &ended_max) != 0)
+		return ERR_INVAL;
+	list = json_array();
+	b->scratch.record_count = tracer_records(&b->tracer, DIGEST_RUNNING_MAX, b->scratch.records);
+	keep_newest(&b->scratch, ended_max);
+	for (uint32_t i = 0; i < b->scratch.record_count; i++) {
 		json_t *o = slow_record_json(&b->scratch.records[i], env_mono_ns(b->tracer.env));
 
 		json_object_set_new(o, "node", json_integer(kv_node_id(*b->node)));
@@ -93,9 +108,12 @@ static int answer_slow(void *ctx, struct slice argument, struct buf *out)
 	}
 	for (uint32_t i = 0; i < BOARD_MOUNTS_MAX; i++)
 		shares += b->mounts[i].has_records;
-	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
-		if (m->has_records && unpack(b, m))
-			slow_add_records(list, &b->scratch, age_of(b, m), BOARD_RECORDS_MAX / shares);
+	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++) {
+		if (!m->has_records || !unpack(b, m))
+			continue;
+		keep_newest(&b->scratch, ended_max);
+		slow_add_records(list, &b->scratch, age_of(b, m), BOARD_RECORDS_MAX / shares);
+	}
 	return topic_put_json(out, json_pack("{s:o}", "records", list));
 }
 

@@ -9,6 +9,9 @@
 
 #define HEALTH_FINDINGS_MAX 64u /* the mildest give way */
 
+#define HEALTH_LAG_SLOTS      1000u /* the nodes answer at slightly different times */
+#define HEALTH_LAG_SILENCE_NS (3 * NS_PER_S)
+
 enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }; /* exit statuses */
 
 enum health_trouble { /* causes stand before their effects */

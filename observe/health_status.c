@@ -7,8 +7,6 @@
 #define FULL_BYTES	(32u * 1024u * 1024u) /* free; a flush of the engine needs so much */
 #define SCARCE_PERCENT	10u
 #define SCARCE_BYTES	(16ull << 30)		/* more is enough, however large the disk */
-#define LAG_SLOTS	1000u			/* the nodes answer at slightly different times */
-#define LAG_SILENCE_NS	(3 * NS_PER_S)
 
 static void judge_groups(const struct health_facts *f, struct health *h)
 {
@@ -61,7 +59,7 @@ static bool is_unheard(const struct kv_group_status *lead, uint32_t node)
 {
 	for (uint32_t i = 0; i < lead->member_count; i++)
 		if (lead->members[i] == node)
-			return lead->member_silent_ns[i] > LAG_SILENCE_NS &&
+			return lead->member_silent_ns[i] > HEALTH_LAG_SILENCE_NS &&
 			       lead->member_silent_ns[i] != UINT64_MAX;
 	return false;
 }
@@ -80,7 +78,7 @@ static void judge_lag(const struct reach *r, const struct kv_node_status *s, str
 		if (lag <= most || !lead->serving)
 			continue;
 		unheard = lead != g && is_unheard(lead, s->node);
-		if (lag <= LAG_SLOTS && !unheard)
+		if (lag <= HEALTH_LAG_SLOTS && !unheard)
 			continue;
 		most = lag;
 		msg_set(&m, 0, "node %u lags by %" PRIu64 " slot%s in group %u", s->node, lag,

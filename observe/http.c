@@ -168,8 +168,10 @@ static enum MHD_Result answer(struct visit *v, unsigned status, const char *type
 		{"Allow", "GET, HEAD"},
 		{"Cache-Control", "no-store"},
 		{"X-Content-Type-Options", "nosniff"},
-		{"Content-Security-Policy", "default-src 'self'; img-src 'self' data:; base-uri 'none'; "
-					    "form-action 'none'; frame-ancestors 'none'"},
+		{"Content-Security-Policy",
+		 "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+		 "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+		 "require-trusted-types-for 'script'"},
 	};
 	const struct http_library *mhd = &v->http->mhd;
 	struct MHD_Response *r = mhd->create_response_from_buffer(body.len, (void *)(uintptr_t)body.p,

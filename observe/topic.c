@@ -43,3 +43,16 @@ int topic_put_json(struct buf *out, json_t *json)
 	json_decref(json);
 	return failed || !buf_ok(out) ? ERR_NOMEM : 0;
 }
+
+int topic_number(struct slice argument, uint32_t *number)
+{
+	uint32_t value = argument.len ? 0 : *number;
+
+	for (size_t i = 0; i < argument.len; i++) {
+		if (argument.p[i] < '0' || argument.p[i] > '9' || value >= UINT32_MAX / 10)
+			return ERR_INVAL;
+		value = 10 * value + argument.p[i] - '0';
+	}
+	*number = value;
+	return 0;
+}

@@ -29,6 +29,7 @@ struct topics {
 void topics_init(struct topics *t);
 void topics_add(struct topics *t, struct topic topic); /* borrows word and ctx */
 int topic_put_json(struct buf *out, json_t *json);     /* takes @json; ERR_NOMEM */
+int topic_number(struct slice argument, uint32_t *number); /* an empty one leaves it; ERR_INVAL */
 
 /* ---- the caller's side, from a fiber: topic_ask.c ---- */
 

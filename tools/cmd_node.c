@@ -18,6 +18,8 @@
 #include "mount/mount.h"
 #include "net/net.h"
 #include "observe/board.h"
+#include "observe/chronicle.h"
+#include "observe/console.h"
 #include "observe/exporter.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
@@ -85,6 +87,8 @@ struct node_run {
 	struct kv_node *node;
 	struct serve *serve;
 	struct exporter *exporter;
+	struct console *console;
+	struct chronicle chronicle;
 	struct topics topics;
 	struct board *board;
 	struct kv_transport *transport; /* for bootstrap only */
@@ -193,6 +197,9 @@ static void stop_main(void *arg)
 	struct node_run *r = arg;
 
 	exporter_stop(r->exporter);
+	console_close(r->console);
+	r->console = NULL;
+	chronicle_stop(&r->chronicle);
 	serve_stop(r->serve, on_served, r);
 }
 
@@ -327,6 +334,9 @@ static int start(struct node_run *r)
 	r->args.cfg.id = kv_node_id(r->node);
 	tag_log(r->args.cfg.id);
 	exporter_add_node(r->exporter, r->node, &r->topics);
+	chronicle_start(&r->chronicle, loop_env(r->loop), r->node, &r->topics);
+	if (r->args.metrics)
+		r->console = console_open(r->loop, exporter_http(r->exporter), r->node);
 	if (r->args.metrics && r->args.cfg.has_owner)
 		http_set_owner(exporter_http(r->exporter), r->args.cfg.owner);
 	board_set_node(r->board, r->args.cfg.id);

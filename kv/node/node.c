@@ -36,6 +36,11 @@ const struct kv_layout *kv_node_layout(const struct kv_node *n)
 	return n->has_layout ? &n->layout : NULL;
 }
 
+const struct kv_roster *kv_node_roster(const struct kv_node *n)
+{
+	return n->has_layout ? &n->roster : NULL;
+}
+
 struct kv_time kv__now(struct kv_node *n)
 {
 	return (struct kv_time){env_mono_ns(n->env), env_wall_ns(n->env)};

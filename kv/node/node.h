@@ -13,7 +13,9 @@
 
 struct kv_layout;
 struct kv_node;
+struct kv_roster;
 struct kv_token;
+struct metric_histogram;
 struct metrics;
 struct net_guard;
 
@@ -96,6 +98,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 const char *kv_node_address(const struct kv_node *n);
 uint32_t kv_node_id(const struct kv_node *n); /* 0: it has not joined yet */
 const struct kv_layout *kv_node_layout(const struct kv_node *n); /* for this turn; NULL: none yet */
+const struct kv_roster *kv_node_roster(const struct kv_node *n); /* the same */
 /* For clients on the node's loop, which act as it. It follows the door, and lives as long as @n. */
 struct net_guard *kv_node_guard(struct kv_node *n);
 
@@ -109,6 +112,11 @@ struct kv_group_load { /* requests that this node has answered as the leader, si
 	bool leads;
 };
 bool kv_node_group_load(const struct kv_node *n, uint32_t group, struct kv_group_load *out);
+/* How long those requests took in all groups, and the syncs of the log. Not after kv_node_stop(). */
+void kv_node_times(struct kv_node *n, struct metric_histogram *reads, struct metric_histogram *writes,
+		   struct metric_histogram *syncs);
+/* @fn gets each line that the steward logs while this node leads meta. */
+void kv_node_on_decision(struct kv_node *n, void (*fn)(void *ctx, const char *line), void *ctx);
 
 /* Clean stop: hands leaderships over (at most @hand_over_ns), flushes, closes. @done is called on
  * the loop when all is closed; then kv_node_free. */

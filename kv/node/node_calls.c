@@ -92,6 +92,8 @@ static void finish(struct kv_node *n, struct node_call *c, bool counts)
 		load->reads += c->kind == CALL_READ;
 		load->writes += c->kind != CALL_READ;
 		load->ns += ns;
+		metric_observe(c->kind == CALL_READ ? &n->counts.read_times : &n->counts.write_times,
+			       ns);
 	}
 	load->running -= c->kind != CALL_ACCEPT;
 	n->calls->count--;

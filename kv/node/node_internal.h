@@ -190,6 +190,8 @@ struct kv_node {
 	struct env_timer tend_timer;
 	struct kv_steward *steward;
 	paxos_ballot steward_reign;
+	void (*on_decision)(void *ctx, const char *line); /* may be NULL */
+	void *decision_ctx;
 	uint64_t polled_ns, measured_ns;
 
 	/* node_rescue.c */

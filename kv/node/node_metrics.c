@@ -233,3 +233,14 @@ void kv_node_metrics(struct kv_node *n, struct metrics *out)
 	for (uint32_t i = 0; i < n->group_count; i++)
 		put_group(n->list[i], out);
 }
+
+void kv_node_times(struct kv_node *n, struct metric_histogram *reads, struct metric_histogram *writes,
+		   struct metric_histogram *syncs)
+{
+	struct wal_stats w;
+
+	wal_stats_get(n->wal, &w);
+	*reads = n->counts.read_times;
+	*writes = n->counts.write_times;
+	*syncs = w.sync_times;
+}

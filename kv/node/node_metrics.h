@@ -10,7 +10,7 @@ struct node_group;
 struct node_peer;
 
 struct node_counts {
-	struct metric_histogram apply_times;
+	struct metric_histogram apply_times, read_times, write_times;
 	uint64_t reigns[PAXOS_CAUSES];
 	uint64_t snapshots, snapshot_bytes_in, snapshot_bytes_out;
 };

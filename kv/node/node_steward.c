@@ -110,9 +110,17 @@ static int io_mark(void *ctx, struct msg *m)
 static void io_note(void *ctx, const char *line)
 {
 	static struct logger_limit limit;
+	const struct kv_node *n = ctx;
 
-	(void)ctx;
 	logger_write_limited(&limit, 20, LOG_INFO_, "%s", line);
+	if (n->on_decision)
+		n->on_decision(n->decision_ctx, line);
+}
+
+void kv_node_on_decision(struct kv_node *n, void (*fn)(void *ctx, const char *line), void *ctx)
+{
+	n->on_decision = fn;
+	n->decision_ctx = ctx;
 }
 
 /* The steward of the present reign; NULL unless this node serves meta. */

@@ -1,0 +1,95 @@
+// Load and latency of the last hour. The pointer or the arrow keys pick a moment in all charts.
+import {h, section} from './dom.js';
+import {clock, duration, number} from './units.js';
+
+const RANGES = {'10 min': 600, '1 hour': 3600};
+const TITLES = {read: 'Read latency', write: 'Write latency', sync: 'Disk sync', call: 'Latency'};
+
+function roundUp(value) {
+	const power = 10 ** Math.floor(Math.log10(value));
+	return [1, 2, 4, 6, 10].find(factor => factor * power >= value) * power;
+}
+
+// A null leaves a gap. Each stretch begins with a dot, so that a single value shows.
+function path(values, top) {
+	return values.map((value, i) => {
+		const point = `${i} ${(100 - 100 * value / top).toFixed(1)}`;
+		if (value === null)
+			return '';
+		return i > 0 && values[i - 1] !== null ? `L${point}` : `M${point}h0`;
+	}).join('');
+}
+
+function cursorEvents({steps, at}, ui) {
+	const pick = step => ui.set({stepsBack: steps - 1 - Math.max(0, Math.min(steps - 1, step))});
+	const point = event => {
+		const box = event.currentTarget.getBoundingClientRect();
+		pick(Math.round((event.clientX - box.left) / box.width * (steps - 1)));
+	};
+	return {
+		onpointerdown: point,
+		onpointermove: point,
+		onpointerleave: event => event.pointerType === 'mouse' && pick(steps),
+		onblur: () => pick(steps),
+		onkeydown: event => {
+			const to = {ArrowLeft: at - 1, ArrowRight: at + 1, PageDown: at - 30, PageUp: at + 30, Home: 0, End: steps};
+			if (event.key in to && !event.altKey) {
+				event.preventDefault();
+				pick(to[event.key]);
+			}
+		},
+	};
+}
+
+function chart({id, title, lines, format, least}, frame, ui) {
+	const {steps, at, time} = frame;
+	const top = roundUp(Math.max(least, ...lines.flatMap(line => line.values)));
+	const reading = ({values}) => values[at] === null ? '–' : format(values[at]);
+	return h('figure', {},
+		h('figcaption', {}, h('h3', {}, title), h('ul.legend', {}, lines.map((line, i) =>
+			h('li', {}, h(`i.line${i}`, {}), line.name, h('b', {}, reading(line)))))),
+		h('p.axis', {}, format(top)),
+		h('div.plot', {
+			id: `chart-${id}`, tabindex: 0, role: 'slider', 'aria-label': title,
+			'aria-valuemin': 0, 'aria-valuemax': steps - 1, 'aria-valuenow': at,
+			'aria-valuetext': `${time(at)}: ${lines.map(line => `${line.name} ${reading(line)}`).join(', ')}`,
+			...cursorEvents(frame, ui),
+		}, h('svg', {viewBox: `0 0 ${steps - 1} 100`, preserveAspectRatio: 'none'},
+			h('path.grid', {d: [0, 50, 100].map(y => `M0 ${y}H${steps - 1}`).join('')}),
+			lines.map((line, i) => h(`path.line${i}`, {d: path(line.values, top)})),
+			at < steps - 1 && h('path.cursor', {d: `M${at} 0V100`}))),
+		h('p.axis.line', {}, h('span', {}, time(0)), at < steps - 1 && h('b', {}, time(at)),
+			h('span', {}, time(steps - 1))));
+}
+
+function describe({series, step_seconds}, steps) {
+	const line = (name, values, divisor) => ({
+		name,
+		values: [...Array(steps).fill(null), ...values].slice(-steps).map(v => v === null ? null : v / divisor),
+	});
+	const kinds = Object.keys(series);
+	return [{
+		id: 'load', title: 'Calls a second', format: number, least: 1,
+		lines: kinds.filter(kind => kind !== 'sync').map(kind => line(`${kind}s`, series[kind].count, step_seconds)),
+	}, ...kinds.map(kind => ({
+		id: kind, title: TITLES[kind], format: duration, least: 1e-4,
+		lines: [line('mean', series[kind].mean_us, 1e6), line('99%', series[kind].p99_us, 1e6)],
+	}))];
+}
+
+export function charts(history, ui) {
+	const known = Object.values(history.series)[0].count.length * history.step_seconds;
+	const range = ui.range ?? Object.values(RANGES).find(seconds => seconds >= known);
+	const steps = range / history.step_seconds;
+	const frame = {
+		steps,
+		at: Math.max(0, steps - 1 - ui.stepsBack),
+		time: step => clock(history.endMs - (steps - 1 - step) * history.step_seconds * 1000),
+	};
+	const buttons = Object.entries(RANGES).map(([name, seconds]) => h('button',
+		{id: `range-${seconds}`, 'aria-pressed': String(seconds === range), onclick: () => ui.set({range: seconds})},
+		name));
+	return section('history', `Load and latency${history.node ? ` of node ${history.node}` : ''}`,
+		h('div.switch', {}, buttons),
+		h('div.charts', {}, describe(history, steps).map(each => chart(each, frame, ui))));
+}

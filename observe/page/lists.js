@@ -1,0 +1,129 @@
+// The sections that are text: the state, slow calls, the balancer and mounts.
+import {facts, h, section, sentence, userText} from './dom.js';
+import {ago, count, duration, number, size, sum} from './units.js';
+
+const ROWS_MAX = 5; // the others fold away
+const LEVELS = {ok: '✓ Healthy', warning: '! Warning', critical: '× Critical', unknown: '? Unknown'};
+
+function rows(id, items, total = items.length) {
+	return [
+		items.length > 0 && h('ul.rows', {}, items.slice(0, ROWS_MAX)),
+		items.length > ROWS_MAX && h('details', {id: `${id}-rest`},
+			h('summary', {}, `${total - ROWS_MAX} more`),
+			h('ul.rows', {}, items.slice(ROWS_MAX)),
+			total > items.length && h('p.soft', {}, `This page leaves out the last ${total - items.length}.`)),
+	];
+}
+
+function row(text, aside, below) {
+	return h('li', {}, h('p.line', {}, h('span', {}, text), h('span.aside', {}, aside)), below);
+}
+
+// ---- the state ----
+
+function totals({nodes, groups, mount_count}) {
+	return facts({
+		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
+		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
+		'calls/s': number(sum(groups.map(group => group.load))),
+		data: size(sum(groups.map(group => group.bytes))),
+		mounts: mount_count,
+	});
+}
+
+export function health(view, isStale) {
+	const {status, summary, findings = []} = view.health;
+	return h(`section.${isStale ? 'unknown' : status}`, {id: 'health', 'aria-label': 'State'},
+		h('div.verdict', {},
+			h('b.badge', {role: 'status'}, isStale ? 'Last known' : LEVELS[status]),
+			h('p', {id: 'summary'}, sentence(summary), '.')),
+		findings.length > 0 && h('details', {},
+			h('summary', {}, `${count(findings.length, 'finding')}, and where the manual says more`),
+			h('ul.rows', {}, findings.map(({text, level, manual}) =>
+				row(sentence(text), level, h('p.soft', {}, manual))))),
+		view.nodes && totals(view));
+}
+
+// ---- slow calls ----
+
+function slowCall(call) {
+	return row([h('b', {}, userText(call.call)), ' ', call.path && userText(call.path)],
+		call.running ? h('b.badge.warning', {}, `running ${duration(call.seconds)}`) : duration(call.seconds),
+		h('p.soft', {}, call.running ? 'waits: ' : 'waited: ', userText(call.text),
+			call.holder_mount && [' (', userText(call.holder_mount), ')'],
+			call.mount && [' · ', userText(call.mount)],
+			!call.running && ` · ${ago(call.age_seconds)}`, ' · id ', userText(call.id)));
+}
+
+export function slow(view) {
+	return section('slow', 'Slow calls', h('span.soft', {}, `${view.running_count} running`),
+		view.slow.length ? rows('slow', view.slow.map(slowCall), view.slow_count)
+			: h('p.soft', {}, 'No slow calls.'));
+}
+
+// ---- the balancer ----
+
+function plannedStep({group, leader, members, bytes, why}) {
+	const what = leader ? `Node ${leader} will lead group ${group}` : `Group ${group} will move to ${members}`;
+	return row(what, !leader && size(bytes), h('p.soft', {}, sentence(why)));
+}
+
+function decision({text, age_seconds}) {
+	return row(sentence(text.replace('group=', 'group ')), ago(age_seconds));
+}
+
+function restText({balancer, nodes, groups}) {
+	const pinned = groups.filter(group => group.pinned).length;
+	if (!balancer.can_move)
+		return 'Moves need `paxfs upgrade --finish`.';
+	if (!groups[0].leader)
+		return 'Nothing can move while group 0 has no leader.';
+	if (nodes.some(node => !node.up && node.state === 'active'))
+		return 'Only repairs move copies while a node does not answer.';
+	return `Nothing to move.${pinned ? ` An operator has pinned ${count(pinned, 'group')}.` : ''}`;
+}
+
+export function balancer(view) {
+	const {on, steps, decisions} = view.balancer;
+	const moves = view.groups.filter(group => group.move).map(({id, move}) => row(`Group ${id} ${move}`));
+	const part = (id, title, items) => items.length > 0 && h('div', {id}, h('h3.soft', {}, title), rows(id, items));
+	return section('balancer', 'Balancer', h('span.soft', {}, on ? 'on' : 'off, except for repairs'),
+		moves.length + steps.length === 0 && h('p.soft', {}, sentence(restText(view))),
+		part('moves', 'Under way', moves),
+		part('steps', 'Next', steps.map(plannedStep)),
+		part('decisions', 'Decided', decisions.map(decision)));
+}
+
+// ---- mounts ----
+
+function mountRow(mount) {
+	const {inodes, inode_bytes, lease_objects, lease_bytes, lease_hits} = mount.caches;
+	return row(h('b', {}, mount.mount ? userText(mount.mount) : `Session ${mount.session}`),
+		mount.silent ? h('b.badge.warning', {}, `silent for ${duration(mount.age_seconds)}`)
+			: `up ${duration(mount.uptime_seconds)}`,
+		facts({
+			'calls/s': number(mount.calls_per_second),
+			'mean latency': mount.calls_per_second ? duration(mount.mean_seconds) : '–',
+			read: `${size(mount.read_bytes_per_second)}/s`,
+			written: `${size(mount.written_bytes_per_second)}/s`,
+			'cached inodes': `${number(inodes)} · ${size(inode_bytes)}`,
+			'leased objects': `${number(lease_objects)} · ${size(lease_bytes)}`,
+			'cache hits': number(lease_hits),
+		}));
+}
+
+export function mounts(view) {
+	return section('mounts', view.of === 'mount' ? 'This mount' : 'Mounts', null,
+		view.mounts.length ? rows('mounts', view.mounts.map(mountRow), view.mount_count)
+			: h('p.soft', {}, 'No mount reports to the nodes.'));
+}
+
+// What this page cannot show.
+export function gaps({names, nodes = []}) {
+	const line = (test, why) => nodes.some(test) && h('p', {}, `Charts and lists lack ${why}: `,
+		nodes.filter(test).map(node => node.id).join(', '), '.');
+	return h('footer.soft', {id: 'gaps'},
+		line(node => !node.up, 'nodes that do not answer'),
+		line(node => node.older, 'nodes that run an older paxfs'),
+		!names && h('p', {}, 'Names are hidden. Root and the owner see them at localhost.'));
+}

@@ -1,0 +1,194 @@
+#!/bin/bash
+# The console in Chromium, against a real store. SHOTS=directory keeps pictures of it.
+# shellcheck source=tests/system/access_lib.sh
+. "$(dirname "$0")/access_lib.sh"
+# shellcheck source=tests/system/browser_lib.sh
+. "$(dirname "$0")/browser_lib.sh"
+
+LABEL='rack="><img/src=x/onerror=alert(1)>&amp;'
+MNT=$T/'secret<svg>"&lt;'
+FILE="secret<script>alert(2)<img src=x>$(printf 'w%.0s' {1..90})"
+NODE_OPTIONS=(--move-rate 64K)
+
+port() { echo "127.0.0.1:$((9400 + $1))"; } # of node N; 0: of the mount
+state() { http "http://$(port "$1")/state.json" | jq -en "input | $2"; } # state N JQ_CONDITION
+inside() { # inside CHECK: of console_checks.js
+	local failing
+	failing=$(js "($(cat "$SOURCES/tests/system/console_checks.js")).$1().map(e => e.outerHTML.slice(0, 90))")
+	[ "$failing" = '[]' ] || die "$1: $failing"
+}
+looks_right() { # looks_right NAME
+	screen 360 dark
+	inside overflow
+	inside contrast
+	picture "$1-phone"
+	screen 1280 light
+	inside overflow
+	inside contrast
+	picture "$1"
+}
+focus_on() { sees 'document.activeElement.id === arg[0]' "$1"; }
+sockets_of() { ss -Hpxt state established | grep -c "pid=$(pid_of "n$1"),"; }
+
+test_start() {
+	serve 1 --id 1 --metrics "$(port 1)"
+	serve 2 --id 2 --label "$LABEL"
+	serve 3 --id 3 --metrics "$(port 3)"
+	browser_start
+	screen 1280 light
+	visit "http://$(port 1)/"
+	shows '#summary' 'belongs to no store yet'
+	echo "$(at 1),$(at 2),$(at 3)" >"$T/data/endpoints"
+	endpoints
+	px init --endpoints "$EP" --groups 4
+	px balance --off
+	mkdir "$MNT"
+	px mount "$EP" "$MNT" -o "metrics=$(port 0)"
+	head -c 4M /dev/urandom >"$MNT/large"
+}
+
+test_content() {
+	local group leader
+	endpoints
+	shows '#health' 'nodes up3 of 3groups led5 of 5'
+	for group in 0 1 2 3 4; do
+		leader=$(leader_of $group)
+		sees "all('#node-$leader .leads').some(chip => chip.textContent === '$group')"
+	done
+	sees 'all("#nodes .chip.leads").length === 5 && all("#nodes .chip.follows").length === 10'
+	shows '#balancer' 'off, except for repairs'
+	sees '/cached inodes[1-9]/.test(text("#mounts"))'
+	sees 'one("#chart-write .line0").getAttribute("d") && one("#chart-sync .line1").getAttribute("d")'
+	http "http://$(port 1)/history.json?node=2" | jq -en 'input.series.sync.count | add > 0' # it has no port
+	soon agrees_with_health
+}
+agrees_with_health() {
+	[ "$(js 'text("#summary").toLowerCase()')" = "$(px health -o json | jq -r '.summary | ascii_downcase | gsub("`"; "")')." ]
+}
+
+test_viewers_share_a_round() {
+	local begin rounds
+	begin=$(now_ms)
+	rounds=$(http "http://$(port 3)/state.json?[1-40]" | jq -c .view | uniq | wc -l) # each has other ages
+	((rounds >= 1 && rounds <= 1 + ($(now_ms) - begin) / 2000))
+	sockets_of 3 >"$T/sockets"
+}
+
+test_keyboard() {
+	press Tab Tab
+	focus_on pause
+	[ "$(js '!one("#health summary")')" = true ] || press Tab
+	press Tab Right Enter
+	shows '#detail' "$(at 2)"
+	shows '#history h2' 'of node 2'
+	sees 'text("#source") !== arg[0]' "$(js 'text("#source")')"
+	focus_on node-2
+	sees 'getComputedStyle(document.activeElement).outlineStyle === "solid"'
+	press Tab End Enter
+	shows '#detail' 'Group 4'
+	sees 'all("#nodes .chosen").length === 3'
+	press Escape Tab Tab Enter Tab Left
+	focus_on chart-load
+	sees '!one("#detail") && one("#chart-sync").ariaValueNow === "358"'
+}
+
+test_frozen_nodes_and_hostile_names() {
+	local call
+	node_kill 2 STOP
+	node_kill 3 STOP
+	mkdir "$MNT/$FILE"$'\xe2\x80\xae\xff' &
+	call=$!
+	shows '#health' 'CriticalNo majority'
+	shows '#node-3' '× down'
+	shows '#slow' "/$FILE"
+	shows '#slow .badge' running
+	shows '#node-2' "$LABEL"
+	shows '#mounts' "$MNT"
+	sees '!one("main img, main script, #mounts svg") && !text("main").includes("\u202e") && !text("#stale")'
+	until_true 20 state 1 '.age_ms > 2000' # the view before: this request has not waited for its round
+	soon state 0 '.view.health.status != "ok" and .view.slow[0].running'
+	looks_right frozen
+	node_kill 2 CONT
+	node_kill 3 CONT
+	wait $call
+	shows '#health' 'nodes up3 of 3groups led5 of 5'
+}
+
+test_no_names_for_others() {
+	local n
+	for n in 0 1; do
+		state $n '.view | all(.mounts, .slow; tostring | contains("secret"))'
+		setpriv --reuid 4711 --regid 4711 --clear-groups \
+			curl -sf --noproxy '*' "http://$(port $n)/state.json" >"$T/theirs"
+		jq -e '.view | (.mounts | length) == 1 and (.slow | length) > 0' "$T/theirs"
+		never grep secret "$T/theirs"
+	done
+	visit http://other.test:9401/
+	shows '#gaps' 'Names are hidden'
+	sees 'text("#mounts").includes("Session") && !/secret|undefined|NaN/.test(text("main"))'
+}
+
+test_a_mount_shows_itself() {
+	visit "http://$(port 0)/"
+	shows '#mounts' "This mount$HOSTNAME:$MNT"
+	shows '#slow' "/$FILE"
+	sees '!one("#map") && one("#chart-call .line0").getAttribute("d")'
+	picture mount
+}
+
+fewer_sockets() { (($(sockets_of 3) <= $(cat "$T/sockets") - 3)); }
+test_no_viewer_no_questions() { soon fewer_sockets; }
+
+test_a_move_and_a_killed_node() {
+	endpoints
+	visit "http://$(port 1)/"
+	join 4
+	px nodes drain 3
+	shows '#node-3' draining
+	shows '#node-4 .learns' +
+	shows '#moves' 'moves to 1,2,4'
+	shows '#decisions' 'node 3 is draining'
+	picture move
+	node_kill 2
+	shows '#node-2' '× down'
+	shows '#health' 'ode 2'
+	shows '#gaps' 'do not answer: 2'
+	picture killed
+}
+
+test_a_hundred_nodes() {
+	js 'one("#node-3").focus()'
+	inside enlarge
+	sees 'all(".node").length === 100 && all(".node").slice(0, 3).map(e => e.id).join() === "node-17,node-42,node-100"'
+	focus_on node-3
+	looks_right hundred
+}
+
+test_no_errors_and_no_foreign_requests() {
+	drive se/log '{"type": "browser"}' | jq -en 'input | ., length == 0'
+	drive se/log '{"type": "performance"}' | jq -en '[input[].message | fromjson.message.params.request |
+		select(.url // "" | test("^(http|ws)")) | "\(.method) \(.url)"] | unique |
+		., (length > 10 and all(test("^GET http://(127.0.0.1|other.test):940[01]/")))'
+}
+
+test_the_policy_forbids_markup() {
+	js 'one("main").innerHTML = "<b>"' 2>&1 | grep TrustedHTML
+	js 'document.body.setAttribute("style", "opacity: 0")'
+	sees 'getComputedStyle(document.body).opacity === "1"'
+}
+
+test_stale() {
+	visit "http://$(port 1)/"
+	press Tab Tab Enter
+	shows '#stale' Paused
+	press Enter
+	sees '!text("#stale")'
+	node_kill 1 TERM
+	shows '#stale' "Stale: $(port 1) does not answer"
+	shows '#health' 'Last known'
+	picture stale
+	serve 1 --metrics "$(port 1)"
+	sees '!text("#stale")'
+}
+
+run_tests

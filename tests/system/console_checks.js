@@ -1,0 +1,45 @@
+// What console.sh runs inside the page. Each check returns the elements that fail it.
+({
+	overflow() {
+		const sticksOut = e => e.getBoundingClientRect().right > document.documentElement.clientWidth;
+		const spills = e => e.clientWidth > 0 && e.scrollWidth > e.clientWidth + 1 && !e.matches('.stack');
+		return [...document.querySelectorAll('html, body *')].filter(e => sticksOut(e) || spills(e));
+	},
+
+	// Text needs a contrast of 4.5 (WCAG 2, level AA), on a ground that fits the scheme.
+	contrast() {
+		const linear = c => c <= 0.04045 ? c / 12.92 : ((c + 0.055) / 1.055) ** 2.4;
+		const light = colour => {
+			const [r, g, b] = colour.match(/\d+/g).map(c => linear(c / 255));
+			return 0.2126 * r + 0.7152 * g + 0.0722 * b + 0.05;
+		};
+		const ground = e => {
+			const colour = getComputedStyle(e).backgroundColor;
+			return colour.startsWith('rgba') ? ground(e.parentElement) : light(colour);
+		};
+		if (matchMedia('(prefers-color-scheme: dark)').matches !== (ground(document.body) < 0.5))
+			return [document.body];
+		return [...document.querySelectorAll('body *')].filter(e => {
+			const ratio = light(getComputedStyle(e).color) / ground(e);
+			return e.textContent && Math.max(ratio, 1 / ratio) < 4.5;
+		});
+	},
+
+	// From now on the page gets the store's real answers with 100 nodes and 128 groups made up.
+	enlarge() {
+		const fetch = window.fetch;
+		const troubles = {17: 'lags', 42: 'down', 100: 'learns'};
+		const copy = (node, i) => ({node, role: troubles[node] ?? (i ? 'follows' : 'leads'), lag: 4000});
+		window.fetch = async (...request) => {
+			const answer = await (await fetch(...request)).json();
+			const {view} = answer;
+			if (view) {
+				view.nodes = Array.from({length: 100}, (_, i) => ({...view.nodes[0], id: i + 1, up: i !== 41}));
+				view.groups = Array.from({length: 128}, (_, id) =>
+					({...view.groups[0], id, copies: [0, 33, 67].map(step => (id + step) % 100 + 1).map(copy)}));
+			}
+			return Response.json(answer);
+		};
+		return [];
+	},
+})

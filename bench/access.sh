@@ -23,7 +23,7 @@ access_up() {
 	mkdir "$T/$kind"
 	for id in $(seq "$NODES"); do
 		options=(--listen "0.0.0.0:$((port + id))" --advertise "$host:$((port + id))")
-		[ "$kind" != unix ] || options=(--listen "$host:$((port + id))" --owner 0)
+		[ "$kind" != unix ] || options=(--listen "$host:$((port + id))" --store-owner 0)
 		mkfifo "$T/$kind/ready$id"
 		"$PAXFS" node --id "$id" "${options[@]}" --data "$T/$kind/n$id" --ready-fd 3 \
 			3>"$T/$kind/ready$id" 2>"$T/$kind/n$id.log" &

@@ -13,6 +13,8 @@
 
 #define PROBE_NS      (5 * NS_PER_S)
 #define MOUNT_WAIT_MS 250u /* then a scrape takes the mount's last figures */
+#define REST_TIMES    20u  /* a scrape's own time, before the next: anybody may ask */
+#define REST_NS_MAX   (200 * NS_PER_MS)
 
 struct exporter {
 	struct env *env;
@@ -20,6 +22,8 @@ struct exporter {
 	uint64_t started_ns; /* wall clock */
 	struct kv_node *node;
 	struct env_timer probe;
+	struct fiber_mutex scraping;
+	uint64_t rested_ns;
 
 	pthread_mutex_t lock; /* of `mount` */
 	struct {
@@ -124,18 +128,33 @@ static void print(struct exporter *e, enum metrics_format format, struct buf *ou
 	metrics_release(&m);
 }
 
-static void on_scrape(void *ctx, struct http_call *call)
+static void await_mount(struct exporter *e)
 {
-	struct exporter *e = ctx;
-	bool is_open = strstr(call->accept, "application/openmetrics-text") != NULL;
 	uint64_t ticket = ask_mount(e);
 
 	for (unsigned ms = 0; ms < MOUNT_WAIT_MS && mount_owes(e, ticket); ms++)
 		if (fiber_sleep(NS_PER_MS) != 0)
-			break;
+			return;
+}
+
+static void on_scrape(void *ctx, struct http_call *call)
+{
+	struct exporter *e = ctx;
+	bool is_open = strstr(call->accept, "application/openmetrics-text") != NULL;
+	uint64_t now, rest;
+
 	call->type = is_open ? "application/openmetrics-text; version=1.0.0; charset=utf-8"
 			     : "text/plain; version=0.0.4; charset=utf-8";
+	fiber_mutex_lock(&e->scraping);
+	now = env_mono_ns(e->env);
+	if (now < e->rested_ns)
+		(void)fiber_sleep(e->rested_ns - now);
+	await_mount(e);
+	now = env_mono_ns(e->env);
 	print(e, is_open ? METRICS_OPEN : METRICS_PROMETHEUS, &call->body);
+	rest = (env_mono_ns(e->env) - now) * REST_TIMES;
+	e->rested_ns = now + (rest < REST_NS_MAX ? rest : REST_NS_MAX);
+	fiber_mutex_unlock(&e->scraping);
 }
 
 /* ---- the node ---- */

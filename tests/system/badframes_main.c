@@ -65,6 +65,7 @@ static size_t make_frame(uint8_t *out, size_t max, int kind)
 		return 8 + len;
 	case 3: /* right length, wrong CRC */
 		memcpy(out, &length, 4);
+		out[FRAME_PREFIX_SIZE] = NET_PROTOCOL_VERSION;
 		return 8 + len;
 	default: /* noise */
 		return 8 + len;

@@ -203,6 +203,9 @@ BASH_COMPLETIONS := $(PREFIX)/share/bash-completion/completions
 UNITS := $(PREFIX)/lib/systemd/system
 SYSUSERS := $(PREFIX)/lib/sysusers.d/paxfs.conf
 MAN := $(PREFIX)/share/man
+MONITORING := $(PREFIX)/share/paxfs
+DOC := $(PREFIX)/share/doc/paxfs
+MANUAL := operations.md monitoring.md rescue.md security.md membership.md balancing.md
 MAN_PAGES := $(notdir $(wildcard man/*.[1-8]))
 SYSTEMD := $(wildcard init/*.service init/*.target)
 LOGROTATE := $(wildcard init/paxfs.logrotate)
@@ -219,6 +222,10 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage)
 		$(DESTDIR)$(BASH_COMPLETIONS)/paxfs)
 	$(if $(SYSTEMD),install -D -m 644 -t $(DESTDIR)$(UNITS) $(SYSTEMD))
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)/etc/logrotate.d/paxfs)
+	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
+	install -D -m 644 -t $(DESTDIR)$(MONITORING) monitoring/*.json
+	sed 's|docs/operations|$(DOC)/operations|' monitoring/alerts.yml | \
+		install -m 644 /dev/stdin $(DESTDIR)$(MONITORING)/alerts.yml
 	install -D -m 644 init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
 	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi
 
@@ -228,6 +235,9 @@ uninstall: ## Remove what install put there
 	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) mount.fuse.paxfs.8)
 	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS)
 	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)/etc/logrotate.d/paxfs
+	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(MANUAL)) \
+		$(addprefix $(DESTDIR)$(MONITORING)/,alerts.yml $(notdir $(wildcard monitoring/*.json)))
+	rmdir $(DESTDIR)$(DOC) $(DESTDIR)$(MONITORING) 2>/dev/null || true
 
 DEB_DIR ?= .
 deb: all ## Build the Debian package paxfs_VERSION_ARCH.deb in DEB_DIR=.

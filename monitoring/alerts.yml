@@ -1,0 +1,152 @@
+# Alerts for Prometheus. They assume one job for each store, which scrapes all of its nodes.
+groups:
+  - name: paxfs
+    rules:
+      - alert: PaxfsNoMajority
+        expr: |
+          count by (job) (
+            max by (job, group) (paxfs_group_members) unless on (job, group) paxfs_group_leader_known == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} have no leader, so calls on their files wait"
+          description: >-
+            Run `paxfs nodes`, and start the nodes that are down. If their disks are lost, run `paxfs rescue`.
+            See docs/operations.md#lost-majority
+
+      - alert: PaxfsCopiesMissing
+        expr: count by (job) (paxfs_group_members_up < paxfs_group_members)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} lack a copy; with 2 of 3, the next failure stops them"
+          description: >-
+            Run `paxfs nodes`, and start the node that is down. If its disk is lost, run `paxfs nodes replace`.
+            See docs/operations.md#lost-majority
+
+      - alert: PaxfsProcessDown
+        expr: up == 0 and on (job, instance) last_over_time(paxfs_build_info[1d])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus"
+          description: >-
+            Run `paxfs health`. Read the log of the node or mount, and start it again.
+            See docs/operations.md#stuck
+
+      - alert: PaxfsDiskFullInADay
+        expr: predict_linear(paxfs_disk_free_bytes[3h], 24 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within a day"
+          description: >-
+            Run `paxfs top` to find the writer. Delete files, enlarge the disk, or add a node.
+            See docs/operations.md#full
+
+      - alert: PaxfsDiskFull
+        expr: paxfs_disk_free_bytes < 256 * 1024 * 1024
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left"
+          description: >-
+            Delete files or enlarge the disk now. Run `paxfs nodes` to see the space of the others.
+            See docs/operations.md#full
+
+      - alert: PaxfsSyncSlow
+        expr: |
+          histogram_quantile(0.99, rate(paxfs_log_sync_seconds_bucket[5m])) > 0.25
+            or paxfs_log_stall_seconds > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} to sync its log"
+          description: >-
+            Check the kernel's log, and look for other users of the disk. If the disk fails, run `paxfs nodes drain`.
+            See docs/operations.md#one-bad-disk
+
+      - alert: PaxfsChecksumFailures
+        expr: increase(paxfs_checksum_failures_total{part=~"log|engine"}[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has read damaged data from its {{ $labels.part }}"
+          description: >-
+            Read the node's log. Run `paxfs nodes drain` for it, and replace its disk.
+            See docs/operations.md#one-bad-disk
+
+      - alert: PaxfsClockOff
+        expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.job }} differ by {{ $value | humanizeDuration }}, so file times may be wrong"
+          description: >-
+            Run `paxfs health` to find the node, and repair NTP on its machine.
+            See docs/operations.md#clock
+
+      - alert: PaxfsTransactionsInDoubt
+        expr: max by (job, group) (paxfs_transaction_doubt_seconds) > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction has held locks in group {{ $labels.group }} for {{ $value | humanizeDuration }}"
+          description: >-
+            Run `paxfs status`, and bring back the group that does not serve. `paxfs slow` shows who waits.
+            See docs/operations.md#stuck
+
+      - alert: PaxfsVersionMix
+        expr: |
+          count by (job) (count by (job, version) (
+            paxfs_peer_info or (paxfs_build_info and on (job, instance) paxfs_node_info))) > 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} run {{ $value }} versions of paxfs"
+          description: >-
+            Run `paxfs upgrade` to list them, and restart the older nodes one by one with the new version.
+            See docs/operations.md#9-upgrade
+
+      - alert: PaxfsLeaderFlapping
+        expr: |
+          sum by (job) (increase(paxfs_leader_changes_total{reason=~"silent|disconnected|stepped_down"}[15m]))
+            > 2 * count by (job) (max by (job, group) (paxfs_group_members))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The groups of {{ $labels.job }} keep losing their leaders"
+          description: >-
+            Run `paxfs health`. Look for a node that restarts, swaps or loses packets, and drain it.
+            See docs/operations.md#flapping-leader
+
+      - alert: PaxfsLagging
+        expr: |
+          max by (job, peer) (paxfs_group_member_lag_entries and on (job, instance, peer) paxfs_peer_up == 1) > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.peer }} of {{ $labels.job }} is {{ $value }} log entries behind"
+          description: >-
+            Run `paxfs status` to see why. Check the node's disk and network.
+            See docs/operations.md#lagging
+
+      - alert: PaxfsCallsSlow
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, instance, le) (rate(paxfs_fs_call_seconds_bucket{call!="setlkw"}[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "File system calls on {{ $labels.instance }} take up to {{ $value | humanizeDuration }}"
+          description: >-
+            Run `paxfs slow` to see where they wait, and `paxfs top` to see who causes the load.
+            See docs/operations.md#slow
+
+      - alert: PaxfsSessionLost
+        expr: increase(paxfs_client_sessions_lost_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The mount {{ $labels.instance }} has lost its session, and its locks with it"
+          description: >-
+            Read the mount's log, and restart the programs that held locks. Run `paxfs clients` to see silent mounts.
+            See docs/operations.md#one-bad-mount

@@ -15,6 +15,7 @@ packages=(
 packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck dpkg-dev lintian mmdebstrap tmux
 	libcunit1-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
+	curl prometheus
 )
 
 die() {
@@ -49,6 +50,22 @@ if [ "$(id -u)" -ne 0 ]; then
 	command -v sudo >/dev/null ||
 		die "root is needed to install packages; as root, run: apt-get install ${missing[*]}"
 	as_root=(sudo)
+fi
+
+# Debian would start Prometheus as a service, now and at each boot. The tests need only its programs.
+policy=/usr/sbin/policy-rc.d
+own_policy=false
+leave_no_service() {
+	! $own_policy || "${as_root[@]}" rm -f $policy
+	! is_installed prometheus || "${as_root[@]}" update-rc.d prometheus disable
+}
+if [[ " ${missing[*]} " == *" prometheus "* ]]; then
+	trap leave_no_service EXIT
+	if [ ! -e $policy ]; then
+		own_policy=true
+		printf '#!/bin/sh\ncase "$*" in *prometheus*) exit 101 ;; esac\n' |
+			"${as_root[@]}" install /dev/stdin $policy
+	fi
 fi
 
 echo "deps: installing ${missing[*]}"

@@ -11,8 +11,10 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/list.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/metric.h"
 #include "kv/access/token.h"
 #include "kv/roster/access_call.h"
 #include "tests/lib/check.h"
@@ -29,7 +31,20 @@ int __lsan_do_recoverable_leak_check(void);
 struct child {
 	struct loop *loop;
 	struct kv_node *node;
+	struct kv_observe_hook hook;
 };
+
+static int on_observe(struct kv_observe_hook *h, struct slice request, struct buf *out)
+{
+	struct metrics m = {0};
+
+	if (!slice_eq(request, slice_str("metrics")))
+		return ERR_UNSUPPORTED;
+	kv_node_metrics(container_of(h, struct child, hook)->node, &m);
+	metrics_print(&m, METRICS_OPEN, out);
+	metrics_release(&m);
+	return 0;
+}
 
 static void on_stopped(void *ctx)
 {
@@ -56,18 +71,20 @@ static void tell(int fd, int code, const char *text)
 	close(fd);
 }
 
-static int child_main(const struct kv_node_config *cfg, int fd)
+static int child_main(const struct kv_node_config *given, int fd)
 {
-	struct child c = {0};
+	struct child c = {.hook.answer = on_observe};
+	struct kv_node_config cfg = *given;
 	struct loop_signal *term = NULL;
 	struct msg m = {""};
 	int err;
 
+	cfg.observe = &c.hook;
 	if (loop_new(&c.loop, &m) != 0)
 		return 2;
 	err = loop_signal_new(c.loop, SIGTERM, on_term, &c, &term);
 	if (!err)
-		err = kv_node_start(cfg, c.loop, &c.node, &m);
+		err = kv_node_start(&cfg, c.loop, &c.node, &m);
 	tell(fd, err, err ? m.text : kv_node_address(c.node));
 	if (!err)
 		loop_run(c.loop);

@@ -47,6 +47,15 @@ test_same_bytes_twice_and_no_complaint() {
 	lintian --fail-on error,warning "$T"/one/*.deb
 }
 
+test_alerts_name_the_installed_manual() {
+	local share=$T/stage/opt/share
+	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" install
+	grep 'See /opt/share/doc/paxfs/operations.md#' "$share/paxfs/alerts.yml"
+	ls "$share"/doc/paxfs/operations.md "$share"/paxfs/{overview,node}.json
+	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" uninstall
+	[ -z "$(find "$T/stage" ! -type d)" ]
+}
+
 test_the_program_is_hardened() {
 	local sign
 	readelf --wide --segments --dynamic --dyn-syms "$PAXFS" >"$T/elf"
@@ -84,6 +93,7 @@ test_an_upgrade_leaves_nodes_and_mounts_alone() {
 		set -eux
 		cd /root
 		paxfs local up
+		grep 'serving http' run/data/n1.log # the package has brought the library
 		mkdir /mnt/second
 		mount -t paxfs "$(cat run/data/endpoints)" /mnt/second
 		pids=$(pidof paxfs)

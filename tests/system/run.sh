@@ -19,7 +19,7 @@ cannot() {
 [ -x "$PAXFS" ] || cannot "$PAXFS is not built: run make"
 [ "$(id -u)" -eq 0 ] || cannot "mounting needs root: run as root, or with sudo"
 [ -c /dev/fuse ] || cannot "there is no /dev/fuse: modprobe fuse, or give the container the device"
-for tool in sqlite3 jq git setfattr getfattr setfacl setcap rsync gcc make; do
+for tool in sqlite3 jq git setfattr getfattr setfacl setcap rsync gcc make curl prometheus; do
 	command -v "$tool" >/dev/null || cannot "$tool is missing: run ./deps.sh"
 done
 
@@ -31,7 +31,7 @@ done
 
 if [ $# -eq 0 ]; then # the long ones first
 	set -- kill_nodes tools package huge outage fsck nemesis locks clocks full_disk room bad_disk partition slow unlinked acl coherence \
-		versions closed rights rescue elastic healing pauses steer_input \
+		versions metrics closed rights rescue elastic healing pauses steer_input \
 		leases kill_mount catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly textbook embedded
 fi
 for name in "$@"; do

@@ -68,8 +68,13 @@ test_old_nodes() {
 	exits 1 'nodes run an older paxfs' px top
 	exits 1 'cannot join.*older paxfs' px node --join "$EP" --data "$T/early"
 }
+sees_older_nodes() {
+	[ "$(curl -s --noproxy '*' "$(jq -r '.[0].targets[0]' "$T/data/targets.json")/metrics" |
+		grep -c '^paxfs_peer_info.*version="older"')" = 2 ]
+}
 test_one_new_node() {
 	replace 1 "$PAXFS"
+	soon sees_older_nodes
 	endpoints
 	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
 	exits 0 'no data from node 2 .it runs an older paxfs' px slow

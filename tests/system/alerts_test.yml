@@ -1,0 +1,183 @@
+# For `promtool test rules`: each alert rests, fires alone, and rests again. A value lasts one minute.
+rule_files: [../../monitoring/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_group_members{job="a",instance="n1",group="1"}'
+        values: 3x30
+      - series: 'paxfs_group_leader_known{job="a",instance="n1",group="1"}'
+        values: 1x3 0 1x4 0x9 1x10
+      - series: 'paxfs_group_leader_known{job="a",instance="n2",group="1"}'
+        values: 0x30
+      - series: 'paxfs_group_leader_known{job="b",instance="n1",group="1"}'
+        values: 1x30
+    promql_expr_test:
+      - {eval_time: 4m, exp_samples: [], expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})' }
+      - {eval_time: 12m, exp_samples: [{labels: '{alertname="PaxfsNoMajority"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_group_members{job="a",instance="n1",group="1"}'
+        values: 3x30
+      - series: 'paxfs_group_leader_known{job="a",instance="n1",group="1"}'
+        values: 1x50
+      - series: 'paxfs_group_members_up{job="a",instance="n1",group="1"}'
+        values: 3x9 2x9 3x10
+    promql_expr_test:
+      - {eval_time: 13m, exp_samples: [], expr: *firing }
+      - {eval_time: 16m, exp_samples: [{labels: '{alertname="PaxfsCopiesMissing"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_build_info{job="a",instance="n1",version="1"}'
+        values: 1x9 stale
+      - series: 'up{job="a",instance="n1"}'
+        values: 1x9 0x9 1x10
+      - series: 'up{job="other",instance="x"}'
+        values: 0x30
+    promql_expr_test:
+      - {eval_time: 11m, exp_samples: [], expr: *firing }
+      - {eval_time: 19m, exp_samples: [{labels: '{alertname="PaxfsProcessDown"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_disk_free_bytes{job="a",instance="n1"}'
+        values: 1e11-1e7x199 9.8e10-1e8x239 7.4e10x200
+    promql_expr_test:
+      - {eval_time: 199m, exp_samples: [], expr: *firing }
+      - {eval_time: 430m, exp_samples: [{labels: '{alertname="PaxfsDiskFullInADay"}', value: 1}], expr: *firing }
+      - {eval_time: 630m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_disk_free_bytes{job="a",instance="n1"}'
+        values: 3e8x9 2e8x9 3e8x10
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 12m, exp_samples: [{labels: '{alertname="PaxfsDiskFull"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_log_sync_seconds_bucket{job="a",instance="n1",le="0.25"}'
+        values: 0+100x9 990+90x9 1900+100x10
+      - series: 'paxfs_log_sync_seconds_bucket{job="a",instance="n1",le="1.0"}'
+        values: 0+100x30
+      - series: 'paxfs_log_sync_seconds_bucket{job="a",instance="n1",le="+Inf"}'
+        values: 0+100x30
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 18m, exp_samples: [{labels: '{alertname="PaxfsSyncSlow"}', value: 1}], expr: *firing }
+      - {eval_time: 28m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_log_stall_seconds{job="a",instance="n1"}'
+        values: 0.01x9 30+60x9 0x10
+    promql_expr_test:
+      - {eval_time: 13m, exp_samples: [], expr: *firing }
+      - {eval_time: 16m, exp_samples: [{labels: '{alertname="PaxfsSyncSlow"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_checksum_failures_total{job="a",instance="n1",part="engine"}'
+        values: 0x9 1x70
+      - series: 'paxfs_checksum_failures_total{job="a",instance="n1",part="network"}'
+        values: 0+1x80
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 11m, exp_samples: [{labels: '{alertname="PaxfsChecksumFailures"}', value: 1}], expr: *firing }
+      - {eval_time: 75m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_clock_offset_seconds{job="a",instance="n1",peer="2"}'
+        values: 0.5x9 -2x9 0x10
+    promql_expr_test:
+      - {eval_time: 13m, exp_samples: [], expr: *firing }
+      - {eval_time: 16m, exp_samples: [{labels: '{alertname="PaxfsClockOff"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_transaction_doubt_seconds{job="a",instance="n1",group="1"}'
+        values: 0.1x9 20+60x9 0x10
+    promql_expr_test:
+      - {eval_time: 11m, exp_samples: [], expr: *firing }
+      - {eval_time: 13m, exp_samples: [{labels: '{alertname="PaxfsTransactionsInDoubt"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_node_info{job="a",instance="n1"}'
+        values: 1x90
+      - series: 'paxfs_build_info{job="a",instance="n1",version="2"}'
+        values: 1x90
+      - series: 'paxfs_build_info{job="a",instance="mount",version="1"}'
+        values: 1x90
+      - series: 'paxfs_peer_info{job="a",instance="n1",peer="2",version="older"}'
+        values: 1x70 stale
+      - series: 'paxfs_peer_info{job="a",instance="n1",peer="3",version="2"}'
+        values: 1x90
+    promql_expr_test:
+      - {eval_time: 50m, exp_samples: [], expr: *firing }
+      - {eval_time: 65m, exp_samples: [{labels: '{alertname="PaxfsVersionMix"}', value: 1}], expr: *firing }
+      - {eval_time: 75m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_group_members{job="a",instance="n1",group="1"}'
+        values: 3x50
+      - series: 'paxfs_group_leader_known{job="a",instance="n1",group="1"}'
+        values: 1x50
+      - series: 'paxfs_leader_changes_total{job="a",instance="n1",reason="silent"}'
+        values: 0 1x8 2+1x9 11x30
+      - series: 'paxfs_leader_changes_total{job="a",instance="n1",reason="handed_over"}'
+        values: 0+5x50
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 19m, exp_samples: [{labels: '{alertname="PaxfsLeaderFlapping"}', value: 1}], expr: *firing }
+      - {eval_time: 40m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_group_member_lag_entries{job="a",instance="n1",group="1",peer="2"}'
+        values: 5000x29 3x10
+      - series: 'paxfs_peer_up{job="a",instance="n1",peer="2"}'
+        values: 0x14 1x25
+    promql_expr_test:
+      - {eval_time: 14m, exp_samples: [], expr: *firing }
+      - {eval_time: 27m, exp_samples: [{labels: '{alertname="PaxfsLagging"}', value: 1}], expr: *firing }
+      - {eval_time: 31m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_fs_call_seconds_bucket{job="a",instance="n1",call="write",le="1.0"}'
+        values: 0+100x14 1490+90x14 2850+100x10
+      - series: 'paxfs_fs_call_seconds_bucket{job="a",instance="n1",call="write",le="10.0"}'
+        values: 0+100x40
+      - series: 'paxfs_fs_call_seconds_bucket{job="a",instance="n1",call="write",le="+Inf"}'
+        values: 0+100x40
+      - series: 'paxfs_fs_call_seconds_bucket{job="a",instance="n1",call="setlkw",le="1.0"}'
+        values: 0x40
+      - series: 'paxfs_fs_call_seconds_bucket{job="a",instance="n1",call="setlkw",le="10.0"}'
+        values: 0+50x40
+      - series: 'paxfs_fs_call_seconds_bucket{job="a",instance="n1",call="setlkw",le="+Inf"}'
+        values: 0+50x40
+    promql_expr_test:
+      - {eval_time: 14m, exp_samples: [], expr: *firing }
+      - {eval_time: 28m, exp_samples: [{labels: '{alertname="PaxfsCallsSlow"}', value: 1}], expr: *firing }
+      - {eval_time: 38m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_client_sessions_lost_total{job="a",instance="n1"}'
+        values: 0x9 1x20
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 11m, exp_samples: [{labels: '{alertname="PaxfsSessionLost"}', value: 1}], expr: *firing }
+      - {eval_time: 28m, exp_samples: [], expr: *firing }

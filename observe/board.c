@@ -130,7 +130,8 @@ static int answer_requests(void *ctx, struct slice argument, struct buf *out)
 						      (json_int_t)l.writes, "seconds",
 						      metric_seconds(l.ns), "running", (int)l.running));
 	return topic_put_json(out, json_pack("{s:f, s:o}", "clock_seconds",
-					     metric_seconds(env_mono_ns(b->tracer.env)), "groups", list));
+					     metric_seconds(env_mono_ns(b->tracer.env)), "groups",
+					     list));
 }
 
 struct board *board_new(struct env *env, uint64_t slow_ns)

@@ -65,7 +65,8 @@ void calls_sort(json_t *list, const char *field, bool largest_first)
 
 static const char *instance_of(const json_t *item, char key[24])
 {
-	snprintf(key, 24, "%" JSON_INTEGER_FORMAT, json_integer_value(json_object_get(item, "instance")));
+	snprintf(key, 24, "%" JSON_INTEGER_FORMAT,
+		 json_integer_value(json_object_get(item, "instance")));
 	return key;
 }
 

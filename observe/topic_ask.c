@@ -55,7 +55,8 @@ json_t *topic_missing(const struct topic_answers *a)
 	json_t *list = json_array();
 
 	for (const struct topic_answer *x = a->of; x < a->of + a->count; x++) {
-		const char *why = x->err == ERR_UNSUPPORTED ? "it runs an older paxfs" : err_text(x->err);
+		const char *why =
+			x->err == ERR_UNSUPPORTED ? "it runs an older paxfs" : err_text(x->err);
 
 		if (x->err)
 			json_array_append_new(list, json_pack("{s:i, s:s, s:s}", "node", (int)x->node,

@@ -122,7 +122,8 @@ bool screen_open(struct screen *s, struct loop *l)
 	s->fd = open("/dev/tty", O_RDONLY | O_CLOEXEC);
 	if (s->fd < 0)
 		return false;
-	if (tcgetattr(s->fd, &s->before) != 0 || loop_poll_new(l, s->fd, on_readable, s, &s->poll) != 0) {
+	if (tcgetattr(s->fd, &s->before) != 0 ||
+	    loop_poll_new(l, s->fd, on_readable, s, &s->poll) != 0) {
 		close(s->fd);
 		return false;
 	}

@@ -111,7 +111,8 @@ static void add_node(json_t *groups, uint32_t node, const json_t *before, const 
 		double reads = growth(old, g, "reads"), writes = growth(old, g, "writes");
 
 		if (i == json_array_size(groups))
-			json_array_append_new(groups, json_pack("{s:i, s:n}", "group", (int)i, "leader"));
+			json_array_append_new(groups,
+					      json_pack("{s:i, s:n}", "group", (int)i, "leader"));
 		sum = json_array_get(groups, i);
 		if (calls_flag(g, "leads"))
 			json_object_set_new(sum, "leader", json_integer(node));

@@ -90,7 +90,8 @@ static struct trace_place place_of(const struct lock_call *c)
 
 	if (!l)
 		l = lock_table_ahead(&c->n->table, &c->want);
-	return (struct trace_place){TRACE_FILE_LOCK, .pid = l ? l->pid : 0, .holder = l ? l->session : 0};
+	return (struct trace_place){TRACE_FILE_LOCK, .pid = l ? l->pid : 0,
+				    .holder = l ? l->session : 0};
 }
 
 /* Until the record is not the one of @version any more, or it is time to look around, or to push. */

@@ -42,12 +42,16 @@ shows() { until_true 15 holds "$@" || { "$PAXFS" "${@:2}" | tail -n 28; false; }
 listed() { # listed NAME CONDITION [MOUNTPOINT]
 	shows "any(.calls[]; (.path // \"\" | endswith(\"/$1\")) and ($2))" slow -v "${@:3}"
 }
-hold_lock() { # hold_lock FILE: until `end_lock`
+hold_lock() { # hold_lock FILE: until `end holder`
 	flock -F "$1" sh -c 'touch "$0"; exec sleep 60' "$T/held" >/dev/null 2>&1 &
 	remember holder $!
 	until_true 10 rm "$T/held"
 }
-end_lock() { kill "$(pid_of holder)" && rm "$T/pid.holder"; }
+end() { kill "$(pid_of "$1")" && until_true 20 gone "$(pid_of "$1")" && rm "$T/pid.$1"; }
+behind() {
+	"$@" &
+	job=$!
+}
 
 test_start() {
 	faulty_store 1 2
@@ -61,11 +65,11 @@ test_file_lock_while_it_runs_and_afterwards() {
 	local id
 	begin
 	hold_lock "$MNT2$A/lock"
-	flock "$MNT$A/lock" true &
+	behind flock "$MNT$A/lock" true
 	listed lock '.running and .seconds > 1 and .where == "file_lock" and .holder_mount == $m2 and
 		.waits[0].pid == '"$(pid_of holder)"
-	end_lock
-	wait $!
+	end holder
+	wait "$job"
 	listed lock '.call == "setlkw" and .seconds > 1 and (.running | not)'
 	id=$(jq -r '.calls[] | select(.where == "file_lock") | .id' "$T/last.json")
 	[ "$(grep -c "slow call $id: setlkw.*file lock of session" "$T/data/m21.log")" -eq 1 ]
@@ -87,51 +91,51 @@ test_queue_behind_another_call() {
 	begin
 	touch "$MNT$A/turn"
 	slow_disks 700 2 3
-	flock -s "$MNT$A/turn" true &
+	behind flock -s "$MNT$A/turn" true
 	flock -s "$MNT$A/turn" true
-	wait $!
+	wait "$job"
 	listed turn '.where == "queue"' "$MNT"
 }
 test_network_of_a_mount_that_is_cut_off() {
 	begin
 	links "drop 21 *"
-	mkdir "$MNT$A/cut" &
+	behind mkdir "$MNT$A/cut"
 	shows 'any(.calls[]; .running and .seconds > 1 and .where == "network")' slow "$MNT"
 	shows '[.mounts[] | .silent] == [true, false]' top
 	"$PAXFS" slow | grep "$MNT has been silent"
 	links "heal * *"
-	wait $!
+	wait "$job"
 }
 test_no_majority() {
 	begin
 	node_kill 2 STOP
 	node_kill 3 STOP
-	mkdir "$MNT$A/few" &
+	behind mkdir "$MNT$A/few"
 	shows '[.missing[].node] == [2, 3] and any(.calls[]; .running and .where == "no_majority")' slow
 	heal_all
-	wait $!
+	wait "$job"
 }
 test_no_leader() {
 	begin
 	slow_disks 700 2 3
 	node_kill 1
-	mkdir "$MNT$A/leaderless" &
+	behind mkdir "$MNT$A/leaderless"
 	shows 'any(.calls[]; .seconds > 1 and .where == "no_leader")' slow "$MNT"
 	heal_all
-	wait $!
+	wait "$job"
 }
 test_frozen_mount() {
 	begin
 	hold_lock "$MNT$A/frozen"
-	flock "$MNT2$A/frozen" true &
+	behind flock "$MNT2$A/frozen" true
 	listed frozen .running "$MNT2"
 	kill -STOP "$(pid_of m22)"
 	"$PAXFS" slow -t 1 "$MNT2" >"$T/out" 2>&1 || true
 	kill -CONT "$(pid_of m22)"
 	grep "process does not answer" "$T/out"
 	listed frozen 'any(.waits[]; .where == "mount" and .seconds > 0.9)' "$MNT2"
-	end_lock
-	wait $!
+	end holder
+	wait "$job"
 }
 recalled() { # a lease lasts 250 ms, and a busy machine may miss it
 	local name=$A/leased$RANDOM
@@ -161,11 +165,11 @@ test_other_group_and_transaction_lock() {
 	"$PAXFS" groups members "$group" 3 --yes -t 60
 	touch "$MNT2$B/moved"
 	slow_disks 2500 3
-	mv "$MNT2$B/moved" "$MNT2$A/" &
+	behind mv "$MNT2$B/moved" "$MNT2$A/"
 	listed moved .running "$MNT2"
 	bad_disk 3
 	stat "$MNT$A/moved"
-	wait $!
+	wait "$job"
 	listed moved '.where == "other_group" and .text == "the vote of group '"$group"': disk of node 3" and
 		[.records[1, 2] | [.call, .node]] == [["write", 1], ["prepare", 3]]'
 	shows 'any(.calls[]; .where == "transaction_lock" and .holder_mount == $m2)' slow
@@ -174,12 +178,12 @@ test_frozen_node() {
 	begin
 	touch "$MNT$B/stopped"
 	slow_disks 1500 3
-	chmod 600 "$MNT$B/stopped" &
+	behind chmod 600 "$MNT$B/stopped"
 	listed stopped .running "$MNT"
 	node_kill 3 STOP
 	pass_seconds 2
 	heal_all
-	wait $!
+	wait "$job"
 	listed stopped '.text == "the process of node 3"'
 }
 test_queue_of_a_node() { # large entries go to its apply thread
@@ -191,8 +195,7 @@ test_queue_of_a_node() { # large entries go to its apply thread
 	remember strace $!
 	until_true 10 grep futex "$T/strace"
 	dd if=/dev/urandom of="$MNT$B/large" bs=1M count=1 conv=notrunc
-	kill $!
-	rm "$T/pid.strace"
+	end strace
 	listed large '.text == "queue of node 3"' "$MNT"
 }
 test_network_between_nodes() {
@@ -259,9 +262,8 @@ test_top_at_a_terminal() {
 }
 test_a_mount_that_has_left_is_not_listed() {
 	begin
-	kill "$(pid_of writer)"
-	rm "$T/pid.writer"
-	until_true 10 umount "$MNT2"
+	end writer
+	end m22
 	shows '.mounts | length == 1' top -d 0.1
 }
 

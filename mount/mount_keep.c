@@ -22,6 +22,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/stack_signal.h"
 #include "mount/mount_internal.h"
 
 #define KEEP_AFTER_NS  (1 * NS_PER_MS)
@@ -68,9 +69,11 @@ static void ask_for_kernel(void *ctx)
 		uint32_t fid[3]; /* as FUSE makes them: node id, generation */
 	} h = {.head = {.handle_bytes = sizeof(h.fid), .handle_type = 0x81},
 	       .fid = {(uint32_t)(k->ino >> 32), (uint32_t)k->ino, 0}};
-	int top = open(mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC), fd = -1;
 	struct statx sx;
+	int top, fd = -1;
 
+	stack_signal_hold();
+	top = open(mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (top >= 0 && statx(top, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
 	    makedev(sx.stx_dev_major, sx.stx_dev_minor) == mt->device)
 		fd = open_by_handle_at(top, &h.head, O_PATH | O_CLOEXEC);
@@ -80,6 +83,7 @@ static void ask_for_kernel(void *ctx)
 		close(fd);
 	if (top >= 0)
 		close(top);
+	stack_signal_allow();
 }
 
 static void kernel_asked(void *ctx)

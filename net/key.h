@@ -26,5 +26,6 @@ struct net_secret *net_secret_random(void);
 struct net_secret *net_secret_of(const uint8_t bytes[NET_KEY_SIZE]);
 void net_secret_free(struct net_secret *s); /* takes NULL */
 struct net_public net_secret_public(const struct net_secret *s);
+uint64_t net_secret_hash(const struct net_secret *s, struct slice text); /* of HMAC-SHA256 */
 
 #endif

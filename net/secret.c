@@ -1,10 +1,12 @@
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 
+#include "base/bytes.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "net/crypto.h"
@@ -51,12 +53,26 @@ void net_secret_free(struct net_secret *s)
 	mem_free(s);
 }
 
+/* No cleanup at exit: other threads may still use their connections then. */
+static void start_openssl(void)
+{
+	crypto_must(OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL));
+}
+
+uint64_t net_secret_hash(const struct net_secret *s, struct slice text)
+{
+	uint8_t hash[EVP_MAX_MD_SIZE];
+
+	start_openssl();
+	crypto_must(HMAC(EVP_sha256(), s->bytes, sizeof(s->bytes), text.p, text.len, hash, NULL));
+	return be64_get(hash);
+}
+
 EVP_PKEY *secret_pair(const struct net_secret *s)
 {
 	EVP_PKEY *pair;
 
-	/* No cleanup at exit: other threads may still use their connections then. */
-	crypto_must(OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL));
+	start_openssl();
 	pair = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, s->bytes, sizeof(s->bytes));
 	crypto_must(pair != NULL);
 	return pair;

@@ -19,6 +19,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/stack_signal.h"
 #include "wal/wal_device.h"
 
 #define ZERO_CHUNK (1024u * 1024u)
@@ -147,9 +148,11 @@ static int zero_fill(int fd, uint64_t size)
 		return -1;
 	}
 	memset(zeros, 0, ZERO_CHUNK);
+	stack_signal_hold();
 	/* All or nothing, before anything is written; where it is not supported, writing tells. */
 	if (fallocate(fd, 0, 0, (off_t)size) != 0 && errno != EOPNOTSUPP && errno != ENOSYS)
 		rc = -1;
+	stack_signal_allow();
 	for (uint64_t at = 0; at < size && rc == 0; at += ZERO_CHUNK) {
 		uint64_t left = size - at;
 

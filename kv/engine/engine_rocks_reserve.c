@@ -22,6 +22,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/stack_signal.h"
 #include "kv/engine/engine_rocks.h"
 
 #define WAIT_NS	 20000000u     /* between two looks for room */
@@ -80,7 +81,9 @@ static bool make_file(struct rocks *r)
 
 	if (fd < 0)
 		return false;
+	stack_signal_hold();
 	err = posix_fallocate(fd, 0, (off_t)r->reserve.size);
+	stack_signal_allow();
 	close(fd);
 	if (err)
 		(void)unlink(r->reserve.path);

@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/stack_signal.h"
 #include "kv/engine/engine_rocks.h"
 
 #define LOOK_S 1
@@ -116,6 +117,7 @@ int rocks__room_start(struct rocks *r)
 	int errnum;
 
 	sigfillset(&all);
+	sigdelset(&all, STACK_SIGNAL);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
 	errnum = pthread_create(&r->room.thread, NULL, keeper, r);
 	pthread_sigmask(SIG_SETMASK, &before, NULL);

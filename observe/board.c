@@ -66,6 +66,17 @@ static bool unpack(struct board *b, const struct board_mount *m)
 	       digest_decode(buf_slice(&m->digest), &b->scratch) == 0;
 }
 
+void board_each(struct board *b, board_fn *fn, void *ctx)
+{
+	b->scratch.record_count = tracer_records(&b->tracer, DIGEST_RUNNING_MAX, b->scratch.records);
+	b->scratch.now_ns = env_mono_ns(b->tracer.env);
+	b->scratch.ended = false;
+	fn(ctx, &b->scratch, 0, false);
+	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
+		if (unpack(b, m))
+			fn(ctx, &b->scratch, age_of(b, m), true);
+}
+
 static int answer_mounts(void *ctx, struct slice argument, struct buf *out)
 {
 	struct board *b = ctx;

@@ -10,6 +10,7 @@
 #define BOARD_FORGET_NS	  (3600 * NS_PER_S)
 
 struct board;
+struct digest;
 
 struct board *board_new(struct env *env, uint64_t slow_ns);
 /* Before the node starts. *@node is borrowed, and set before the first question. */
@@ -17,5 +18,9 @@ void board_attach(struct board *b, struct kv_node_config *cfg, struct topics *to
 		  struct kv_node *const *node);
 void board_set_node(struct board *b, uint32_t id); /* at the start, and once it has joined */
 void board_free(struct board *b); /* after the node; takes NULL */
+
+/* Shows a digest that has only the node's own records, and then that of each mount. */
+typedef void board_fn(void *ctx, const struct digest *g, uint64_t age_ns, bool of_mount);
+void board_each(struct board *b, board_fn *fn, void *ctx);
 
 #endif

@@ -82,6 +82,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 
 	memset(out, 0, sizeof(*out));
 	health__judge_status(facts, out);
+	health__judge_vitals(facts, out);
 	if (out->count > 0)
 		tell_worst(out);
 	else

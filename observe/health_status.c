@@ -25,13 +25,14 @@ static void judge_groups(const struct health_facts *f, struct health *h)
 		health__find(h, HEALTH_WARNING, HEALTH_COPIES, 0, "%s", m.text);
 }
 
-static void judge_space(const struct kv_node_status *s, struct health *h)
+/* A node that gives up its reserve has free space again, and still refuses writes. */
+static void judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h)
 {
-	bool full = s->disk_free < FULL_BYTES;
+	bool full = s->disk_free < FULL_BYTES || health__vital(f, s->node, "no_room");
+	bool scarce = s->disk_free < SCARCE_BYTES && s->disk_free < s->disk_total / 100 * SCARCE_PERCENT;
 	char left[16], all[16];
 
-	if (s->disk_total == 0 || s->disk_free >= SCARCE_BYTES ||
-	    (!full && s->disk_free >= s->disk_total / 100 * SCARCE_PERCENT))
+	if (s->disk_total == 0 || (!full && !scarce && !health__vital(f, s->node, "reserve_used")))
 		return;
 	status_size(left, s->disk_free);
 	status_size(all, s->disk_total);
@@ -55,12 +56,12 @@ static void judge_replicas(const struct census *c, uint32_t id, struct health *h
 		     m.text);
 }
 
-static bool is_unheard(const struct kv_group_status *lead, uint32_t node)
+static bool is_unheard(const struct kv_group_status *by, uint32_t node)
 {
-	for (uint32_t i = 0; i < lead->member_count; i++)
-		if (lead->members[i] == node)
-			return lead->member_silent_ns[i] > HEALTH_LAG_SILENCE_NS &&
-			       lead->member_silent_ns[i] != UINT64_MAX;
+	for (uint32_t i = 0; i < by->member_count; i++)
+		if (by->members[i] == node)
+			return by->member_silent_ns[i] > HEALTH_LAG_SILENCE_NS &&
+			       by->member_silent_ns[i] != UINT64_MAX;
 	return false;
 }
 
@@ -77,14 +78,14 @@ static void judge_lag(const struct reach *r, const struct kv_node_status *s, str
 
 		if (lag <= most || !lead->serving)
 			continue;
-		unheard = lead != g && is_unheard(lead, s->node);
+		unheard = is_unheard(lead, s->node) || is_unheard(g, leader);
 		if (lag <= HEALTH_LAG_SLOTS && !unheard)
 			continue;
 		most = lag;
 		msg_set(&m, 0, "node %u lags by %" PRIu64 " slot%s in group %u", s->node, lag,
 			lag == 1 ? "" : "s", g->group);
 		if (unheard)
-			msg_add(&m, ": the leader, node %u, does not hear it", leader);
+			msg_add(&m, ": it has no contact with the leader, node %u", leader);
 		else if (g->note[0])
 			msg_add(&m, ": %s", g->note);
 	}
@@ -120,7 +121,7 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 				     "node %u at %s is down: %s", n->id, n->address, n->why);
 			continue;
 		}
-		judge_space(&n->status, h);
+		judge_space(f, &n->status, h);
 		judge_replicas(f->census, n->id, h);
 		judge_lag(r, &n->status, h);
 	}

@@ -30,7 +30,7 @@ static const struct {
 	[TRACE_NO_MAJORITY] = {"no_majority", "no majority of G answers N"},
 };
 
-static void add_place(struct msg *m, const struct trace_place *p)
+void slow_add_place(struct msg *m, const struct trace_place *p)
 {
 	for (const char *at = wheres[p->where].words; *at; at++) {
 		size_t plain = strcspn(at, "NGH");
@@ -63,7 +63,7 @@ void slow_log(const struct trace_record *r)
 		r->running ? "still runs after" : "took", metric_seconds(r->ns));
 	for (uint32_t i = 0; i < r->wait_count && i < LOGGED_WAITS; i++) {
 		msg_add(&m, "; %.2f s ", metric_seconds(r->waits[i].ns));
-		add_place(&m, &r->waits[i].place);
+		slow_add_place(&m, &r->waits[i].place);
 	}
 	logger_write_limited(&limit, LINES_PER_S, LOG_INFO_, "%s", m.text);
 }
@@ -93,7 +93,7 @@ static json_t *wait_json(const struct trace_wait *w)
 	struct msg m = {""};
 	json_t *o;
 
-	add_place(&m, &w->place);
+	slow_add_place(&m, &w->place);
 	o = json_pack("{s:s, s:f, s:s}", "where", wheres[w->place.where].name, "seconds",
 		      metric_seconds(w->ns), "text", m.text);
 	if (w->place.node)
@@ -123,9 +123,16 @@ json_t *slow_record_json(const struct trace_record *r, uint64_t now_ns)
 	return o;
 }
 
+uint64_t slow_overdue_ns(const struct digest *g, uint64_t age_ns)
+{
+	uint64_t due_ns = (g->idle ? DIGEST_IDLE_NS : DIGEST_BUSY_NS) + SLOW_SILENT_NS;
+
+	return !g->ended && age_ns > due_ns ? age_ns - due_ns : 0;
+}
+
 static bool is_silent(const struct digest *g, uint64_t age_ns)
 {
-	return !g->ended && age_ns > (g->idle ? DIGEST_IDLE_NS : DIGEST_BUSY_NS) + SLOW_SILENT_NS;
+	return slow_overdue_ns(g, age_ns) > 0;
 }
 
 static json_t *put_source(json_t *o, const struct digest *g, uint64_t age_ns)

@@ -21,6 +21,7 @@
 #include "observe/chronicle.h"
 #include "observe/console.h"
 #include "observe/exporter.h"
+#include "observe/recorder.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
 #include "tools/caller.h"
@@ -86,6 +87,7 @@ struct node_run {
 	struct loop *loop;
 	struct kv_node *node;
 	struct serve *serve;
+	struct recorder *recorder;
 	struct exporter *exporter;
 	struct console *console;
 	struct chronicle chronicle;
@@ -189,6 +191,7 @@ static void on_served(void *ctx)
 {
 	struct node_run *r = ctx;
 
+	recorder_stop(r->recorder);
 	kv_node_stop(r->node, 500 * NS_PER_MS, on_stopped, r);
 }
 
@@ -310,6 +313,18 @@ static void raise_file_limit(void)
 	(void)setrlimit(RLIMIT_NOFILE, &files);
 }
 
+static void start_recorder(struct node_run *r)
+{
+	r->recorder = recorder_new(&(struct recorder_config){.env = loop_env(r->loop),
+							     .node = r->node,
+							     .board = r->board,
+							     .topics = &r->topics,
+							     .settings = &r->args.cfg,
+							     .metrics = r->args.metrics,
+							     .mountpoint = r->args.mountpoint,
+							     .mount_options = r->args.mount_options});
+}
+
 static int start(struct node_run *r)
 {
 	static const int signals[] = {SIGINT, SIGTERM};
@@ -341,6 +356,7 @@ static int start(struct node_run *r)
 		http_set_owner(exporter_http(r->exporter), r->args.cfg.owner);
 	board_set_node(r->board, r->args.cfg.id);
 	r->endpoint = mem_must_strdup(kv_node_address(r->node));
+	start_recorder(r);
 	for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]) && !err; i++)
 		err = loop_signal_new(r->loop, signals[i], on_signal, r, &s);
 	if (!err)
@@ -587,6 +603,7 @@ int cmd_node(int argc, char **argv)
 	if (rc)
 		return rc - 1;
 	logger_heed_hangup();
+	recorder_keep_log();
 	rc = r.args.token_file ? read_token(&r.args) : CLI_OK;
 	if (rc == CLI_OK)
 		rc = resolve(&r.args);
@@ -607,6 +624,7 @@ int cmd_node(int argc, char **argv)
 		loop_run(r.loop);
 		rc = r.exit_code;
 	}
+	recorder_free(r.recorder);
 	kv_node_free(r.node);
 	serve_free(r.serve);
 	exporter_free(r.exporter);

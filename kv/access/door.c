@@ -11,6 +11,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_MAP:
 	case KV_IDENTITY:
 	case KV_STATUS:
+	case KV_VITALS:
 	case KV_REPORT:
 	case KV_PAPERS:
 	case KV_FILE:

@@ -116,6 +116,16 @@ static void count_wait(struct kv_lessor *l, uint64_t ns)
 	metric_observe(&l->cfg.totals->wait_times, ns);
 }
 
+/* A recall shortly before the end of a lease lapses without the holder's fault. */
+static void count_lapse(struct kv_lessor_totals *t, const struct holder *h, const struct recall *r)
+{
+	if (r->number <= h->seen || h->closed || r->until_ns - r->write->since_ns < KV_LEASE_NS / 2)
+		return;
+	t->lapses++;
+	t->lapsed_client = h->client;
+	t->lapsed_ns = r->until_ns;
+}
+
 static void end_recalls(struct kv_lessor *l, struct holder *h, uint64_t now_ns)
 {
 	struct recall *r, *next;
@@ -128,6 +138,7 @@ static void end_recalls(struct kv_lessor *l, struct holder *h, uint64_t now_ns)
 			lessor__arm(l, r->until_ns);
 			return;
 		}
+		count_lapse(l->cfg.totals, h, r);
 		recall_free(h, r);
 		if (w->waits > 0)
 			continue;
@@ -333,6 +344,12 @@ void kv_lessor_totals_add(struct kv_lessor_totals *sum, const struct kv_lessor_t
 {
 	sum->granted += t->granted;
 	sum->recalls += t->recalls;
+	sum->evictions += t->evictions;
+	sum->lapses += t->lapses;
+	if (t->lapsed_ns > sum->lapsed_ns) {
+		sum->lapsed_ns = t->lapsed_ns;
+		sum->lapsed_client = t->lapsed_client;
+	}
 	metric_merge(&sum->wait_times, &t->wait_times);
 	for (unsigned i = 0; i < KV_WAIT_BUCKETS; i++)
 		sum->waits[i] += t->waits[i];

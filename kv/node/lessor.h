@@ -31,6 +31,9 @@ struct kv_lessor_io { /* none of these may call the lessor */
 
 struct kv_lessor_totals { /* outlive reigns */
 	uint64_t granted, recalls;
+	uint64_t evictions;		      /* grants refused or taken back for lack of room */
+	uint64_t lapses;		      /* recalls that a holder left unanswered for long */
+	uint64_t lapsed_client, lapsed_ns; /* of the last one */
 	uint64_t waits[KV_WAIT_BUCKETS]; /* [i]: commands that waited less than 2^i us */
 	struct metric_histogram wait_times;
 };

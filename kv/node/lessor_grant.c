@@ -65,6 +65,7 @@ struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t objec
 		LIST_INSERT_HEAD(&h->grants, g, of_holder);
 		l->cfg.totals->granted++;
 	} else {
+		l->cfg.totals->evictions++;
 		return NULL;
 	}
 	enlist(l, g, false, now_ns);
@@ -97,6 +98,8 @@ void lessor__make_room(struct kv_lessor *l, uint64_t now_ns)
 	uint64_t held_max = l->cfg.grants_max - l->cfg.grants_max / ROOM_SHARE;
 	struct grant *g, *next;
 
+	if (l->held_count > held_max)
+		l->cfg.totals->evictions += l->held_count - held_max;
 	while (l->held_count > held_max)
 		lessor__take_back(l, TAILQ_FIRST(&l->held), now_ns);
 	TAILQ_FOREACH_SAFE(g, &l->leaving, link, next)

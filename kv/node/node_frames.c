@@ -214,6 +214,16 @@ static int take_digest(struct kv_node *n, const struct node_conn *c, struct slic
 	return h ? h->take(h, c->id, c->identity.pass, body) : ERR_UNSUPPORTED;
 }
 
+static void on_vitals(struct kv_node *n, const struct kv_caller *c, struct slice window)
+{
+	struct buf request = BUF_INIT;
+
+	buf_add_slice(&request, slice_str("vitals "));
+	buf_add_slice(&request, window);
+	on_observe(n, c, buf_slice(&request));
+	buf_release(&request);
+}
+
 static void on_init(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
@@ -298,6 +308,9 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_OBSERVE:
 		if (!kv__probe_answer(n, c, body))
 			on_observe(n, c, body);
+		break;
+	case KV_VITALS:
+		on_vitals(n, c, body);
 		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);

@@ -313,7 +313,7 @@ static bool is_too_fast(struct kv_node *n, struct kv_identity id, uint8_t type)
 	uint64_t now, *at = &n->gate.look_ns[id.pass % KV_LOOK_PACES];
 
 	if (id.role == KV_ROLE_NONE || id.role >= KV_ROLE_MOUNT ||
-	    (type != KV_STATUS && type != KV_REPORT && type != KV_CLAIM))
+	    (type != KV_STATUS && type != KV_REPORT && type != KV_VITALS && type != KV_CLAIM))
 		return false;
 	now = env_mono_ns(n->env);
 	if (*at >= now + KV_LOOKS_AT_ONCE * KV_LOOK_NS)

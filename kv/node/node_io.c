@@ -29,7 +29,10 @@ static bool io_log_has_room(void *ctx, uint64_t bytes)
 {
 	struct kv_node *n = ctx;
 
-	return wal_has_room(n->wal, bytes) || kv__flush_make_room(n);
+	if (wal_has_room(n->wal, bytes) || kv__flush_make_room(n))
+		return true;
+	n->counts.no_room++;
+	return false;
 }
 
 static bool io_log_can_take(void *ctx, uint64_t bytes)

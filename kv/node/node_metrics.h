@@ -11,6 +11,7 @@ struct node_peer;
 
 struct node_counts {
 	struct metric_histogram apply_times, read_times, write_times;
+	uint64_t no_room; /* writes that it has refused */
 	uint64_t reigns[PAXOS_CAUSES];
 	uint64_t snapshots, snapshot_bytes_in, snapshot_bytes_out;
 };

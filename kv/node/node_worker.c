@@ -6,10 +6,12 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/stack_signal.h"
 
 struct kv_worker {
 	struct loop_async *async;
 	size_t pending; /* loop's */
+	uint64_t seen_busy_ns; /* loop's; 0: a job has come back since */
 	pthread_t thread;
 	pthread_mutex_t mutex; /* for all below */
 	pthread_cond_t wake;
@@ -72,6 +74,7 @@ static void deliver(void *ctx)
 		STAILQ_REMOVE_HEAD(&jobs, link);
 		CHECK(w->pending > 0);
 		w->pending--;
+		w->seen_busy_ns = 0;
 		job->done(job);
 	}
 }
@@ -83,6 +86,7 @@ static int start_thread(struct kv_worker *w, const char *name)
 	int failed;
 
 	sigfillset(&all);
+	sigdelset(&all, STACK_SIGNAL);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
 	failed = pthread_create(&w->thread, NULL, worker_main, w);
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -134,6 +138,15 @@ void kv_worker_push(struct kv_worker *w, struct kv_work *job)
 size_t kv_worker_pending(const struct kv_worker *w)
 {
 	return w->pending;
+}
+
+uint64_t kv_worker_stall_ns(struct kv_worker *w, uint64_t now_ns)
+{
+	if (w->pending == 0)
+		return 0;
+	if (w->seen_busy_ns == 0)
+		w->seen_busy_ns = now_ns;
+	return now_ns - w->seen_busy_ns;
 }
 
 void kv_worker_free(struct kv_worker *w)

@@ -17,7 +17,7 @@
 #define NEIGHBOUR 4712
 
 /* The table "Roles" of docs/access.md, as numbers on the wire. Below 16 are the one-way frames. */
-#define LOOKS	16, 20, 22, 32, 33, 36
+#define LOOKS	16, 20, 22, 32, 33, 36, 46
 #define RECORDS 17, 18, 19, 28, 29, 30, 31, 37, 45
 static const char nothing[] = {0};
 static const char of_users[] = {LOOKS, 43, 0};

@@ -1,0 +1,47 @@
+#include "kv/node/node_vitals.h"
+
+#include "kv/node/node_internal.h"
+
+struct kv_vitals kv_node_vitals(struct kv_node *n)
+{
+	const uint64_t *reigns = n->counts.reigns;
+	uint64_t now = env_mono_ns(n->env);
+	struct kv_lessor_totals leases = {0};
+	struct kv_lease_status unused = {0};
+	struct kv_vitals v = {0};
+	struct wal_stats wal;
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		const struct node_group *g = n->list[i];
+
+		kv_replica_lease_status(g->replica, now, &unused, &leases);
+		if (kv_replica_serving(g->replica) && g->counts.tsm.oldest_prepared &&
+		    now - g->counts.oldest_ns > v.doubt_ns) {
+			v.doubt_ns = now - g->counts.oldest_ns;
+			v.doubt_group = g->id;
+		}
+	}
+	wal_stats_get(n->wal, &wal);
+	v.reserve_used = engine_reserve_missing(n->engine);
+	v.lapsed_session = leases.lapsed_client;
+	v.tallies = (struct kv_tallies){
+		.syncs = metric_count(&wal.sync_times),
+		.sync_ns = wal.sync_times.sum_ns,
+		.takeovers = reigns[PAXOS_CAUSE_SILENT] + reigns[PAXOS_CAUSE_DISCONNECTED] +
+			     reigns[PAXOS_CAUSE_STEPPED_DOWN],
+		.lapses = leases.lapses,
+		.evictions = leases.evictions,
+		.no_room = n->counts.no_room,
+		.damages = metric_damages(DAMAGE_LOG) + metric_damages(DAMAGE_ENGINE)};
+	return v;
+}
+
+struct kv_stalls kv_node_stalls(struct kv_node *n)
+{
+	uint64_t now = env_mono_ns(n->env);
+	struct wal_stats wal;
+
+	wal_stats_get(n->wal, &wal);
+	return (struct kv_stalls){wal.oldest_write_ns, kv_worker_stall_ns(n->apply, now),
+				  kv_worker_stall_ns(n->back, now)};
+}

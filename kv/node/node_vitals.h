@@ -1,0 +1,30 @@
+/* The few figures by which observe/ judges a node. From memory, on the loop, until kv_node_stop(). */
+#ifndef PAXFS_KV_NODE_VITALS_H
+#define PAXFS_KV_NODE_VITALS_H
+
+#include "kv/node/node.h"
+
+struct kv_tallies { /* since the start */
+	uint64_t syncs, sync_ns;
+	uint64_t takeovers; /* of groups whose leader had failed */
+	uint64_t lapses;    /* writes that waited until a holder's lease ran out */
+	uint64_t evictions; /* leases refused or taken back for lack of room */
+	uint64_t no_room;   /* writes refused for a full disk */
+	uint64_t damages;   /* failed checksums on disk */
+};
+
+struct kv_vitals {
+	struct kv_tallies tallies;
+	uint64_t reserve_used;	 /* bytes of those that were set aside for a full disk */
+	uint64_t lapsed_session; /* of the last lapse */
+	uint64_t doubt_ns;	 /* of the oldest transaction in doubt */
+	uint32_t doubt_group;
+};
+struct kv_vitals kv_node_vitals(struct kv_node *n);
+
+struct kv_stalls { /* how long each thread has been at its present job */
+	uint64_t log_ns, apply_ns, flush_ns;
+};
+struct kv_stalls kv_node_stalls(struct kv_node *n); /* as exact as its calls are frequent */
+
+#endif

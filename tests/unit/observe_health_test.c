@@ -1,0 +1,153 @@
+/* Each rule of `paxfs health` fires at its limit, and rests below it. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "observe/health.h"
+#include "tests/lib/check.h"
+
+#define GIB (1ull << 30)
+
+static struct kv_group_status replicas[3];
+static struct reach_node nodes[3];
+static struct kv_layout_group group = {.members = {1, 2, 3}, .member_count = 3};
+static struct reach reach = {.layout = {.groups = &group, .group_count = 1}, .nodes = nodes, .count = 3};
+static struct health health;
+static uint64_t asking_ms;
+
+static void make_well(void)
+{
+	asking_ms = 0;
+	for (uint32_t i = 0; i < 3; i++) {
+		replicas[i] = (struct kv_group_status){.serving = i == 0,
+						       .commit = 5000,
+						       .applied = 5000,
+						       .members = {1, 2, 3},
+						       .member_count = 3};
+		nodes[i] = (struct reach_node){.id = i + 1, .address = "there", .why = "no answer"};
+		nodes[i].status = (struct kv_node_status){
+			.node = i + 1, .version = "1", .groups = &replicas[i], .group_count = 1};
+	}
+}
+
+/* @vitals is JSON with ' for ". */
+static void expect(const char *vitals, enum health_level level, const char *words)
+{
+	char text[2048];
+	json_t *json;
+
+	snprintf(text, sizeof(text), "[%s]", vitals);
+	for (char *quote = strchr(text, '\''); quote; quote = strchr(quote, '\''))
+		*quote = '"';
+	json = json_loads(text, 0, NULL);
+	CHECK_TRUE(json != NULL);
+	health_judge(&(struct health_facts){&reach, NULL, json, asking_ms}, &health);
+	json_decref(json);
+	CHECK_CONTAINS(health.sentence.text, words);
+	CHECK_INT_EQ(health.level, level);
+}
+
+static void expect_ok(const char *vitals)
+{
+	expect(vitals, HEALTH_OK, "3 nodes answer");
+}
+
+static void nodes_that_fail(void)
+{
+	expect_ok("");
+	nodes[2].status.version[0] = '2';
+	expect("", HEALTH_WARNING, "node 1 runs paxfs 1, but node 3 runs 2");
+	nodes[2].err = ERR_TIMEOUT;
+	expect("", HEALTH_WARNING, "node 3 at there is down: no answer");
+	replicas[0].serving = false;
+	expect("", HEALTH_CRITICAL, "group 0 has no leader");
+	nodes[1].err = ERR_TIMEOUT;
+	expect("", HEALTH_CRITICAL, "(and 2 more findings)");
+	CHECK_INT_EQ(health.findings[0].trouble, HEALTH_LOST_MAJORITY);
+}
+
+static void disks_that_fill(void)
+{
+	struct kv_node_status *s = &nodes[1].status;
+
+	s->disk_total = 1000 * GIB;
+	s->disk_free = 16 * GIB;
+	expect_ok("");
+	s->disk_total = 100 * GIB;
+	s->disk_free = 10 * GIB;
+	expect_ok("");
+	expect("{'node':2,'reserve_used':1}", HEALTH_WARNING, "node 2 is nearly full");
+	expect("{'node':2,'no_room':1}", HEALTH_CRITICAL, "node 2 is full");
+	s->disk_free--;
+	expect("", HEALTH_WARNING, "node 2 is nearly full: 10.0G of 100.0G free");
+	s->disk_free = 4096;
+	expect("", HEALTH_CRITICAL, "node 2 is full");
+}
+
+static void replicas_that_lag(void)
+{
+	replicas[1].applied = 4000;
+	expect_ok("");
+	replicas[1].applied--;
+	expect("", HEALTH_WARNING, "node 2 lags by 1001 slots in group 0");
+	replicas[1].applied = 4999;
+	replicas[0].member_silent_ns[1] = 4 * NS_PER_S;
+	expect("", HEALTH_WARNING, "1 slot in group 0: it has no contact with the leader, node 1");
+	replicas[0].member_silent_ns[1] = 0;
+	replicas[1].member_silent_ns[0] = 4 * NS_PER_S;
+	expect("", HEALTH_WARNING, "no contact");
+}
+
+static void vitals_at_their_limits(void)
+{
+	static const char *const cases[][3] = {
+		{"{'syncs':3,'sync_ms':99}", "{'syncs':3,'sync_ms':100}", "a write takes 100 ms"},
+		{"{'syncs':2,'sync_ms':900}", "{'node':2,'damages':1}", "node 2 returns damaged"},
+		{"{'log_stall_s':1}", "{'log_stall_s':2}", "stalls"},
+		{"{'apply_stall_s':9}", "{'apply_stall_s':10}", "applied nothing for 10 s"},
+		{"{'evictions':999}", "{'evictions':1000}", "--max-grants"},
+		{"{'files':89,'files_max':100}", "{'files':90,'files_max':100}", "90 files"},
+		{"{'lapses':2}", "{},{'lapses':3,'lapsed_session':7}", "session 7 answers late"},
+		{"{'silent_s':{'7':9}},{'silent_s':{'7':0}}",
+		 "{'silent_s':{'7':4,'8':0}},{'silent_s':{'7':9}}", "7 has been silent for 4 s"},
+		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'a\\n|b'}", "for 10 s: a??b"},
+		{"{'slow':2},{'slow':2}", "{'slow':3,'slow_where':'disk'}", "wait: disk"},
+		{"{'takeovers':[1,2,9]},{'takeovers':[3,10]}",
+		 "{'takeovers':[1,9]},{'takeovers':[5]},{'node':3,'paused_ms':2500}",
+		 "node 3 stood still for 2.5 s"},
+		{"{'clock_ms':5000},{'clock_ms':4000},{'clock_ms':5000}",
+		 "{'clock_ms':5000},{'node':2,'clock_ms':3999},{'clock_ms':5000}", "2 is 1 s behind"},
+	};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		expect_ok(cases[i][0]);
+		expect(cases[i][1], HEALTH_WARNING, cases[i][2]);
+		CHECK_INT_EQ(health.count, 1);
+	}
+	expect_ok("{'doubt_s':9}");
+	expect("{'doubt_s':10}", HEALTH_CRITICAL, "in doubt");
+	expect_ok("null,7,{'takeovers':[-1,'x'],'files':-1,'syncs':[]}");
+	asking_ms = 800;
+	expect_ok("{'clock_ms':5000},{'clock_ms':6800}");
+}
+
+static void the_mildest_findings_give_way(void)
+{
+	char vitals[1900];
+	int len = 0;
+
+	for (unsigned i = 0; i < 70; i++)
+		len += snprintf(vitals + len, sizeof(vitals) - len, "{'evictions':1000},");
+	snprintf(vitals + len, sizeof(vitals) - len, "{'slow':9,'damages':1}");
+	expect(vitals, HEALTH_WARNING, "damaged data (and 71 more findings)");
+	CHECK_INT_EQ(health.count, HEALTH_FINDINGS_MAX);
+	CHECK_INT_EQ(health.findings[HEALTH_FINDINGS_MAX - 1].trouble, HEALTH_FILES);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
+	CHECK_TEST_WITH(make_well, NULL, disks_that_fill),
+	CHECK_TEST_WITH(make_well, NULL, replicas_that_lag),
+	CHECK_TEST_WITH(make_well, NULL, vitals_at_their_limits),
+	CHECK_TEST_WITH(make_well, NULL, the_mildest_findings_give_way),
+};
+CHECK_MAIN(tests)

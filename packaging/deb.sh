@@ -54,7 +54,8 @@ depends() {
 }
 
 "$@" "DESTDIR=$root" >"$tmp/log" || { cat "$tmp/log"; exit 1; }
-strip --strip-unneeded --remove-section=.comment --remove-section=.note "$root/usr/bin/paxfs"
+strip --strip-debug --remove-section=.comment --remove-section=.note "$root/usr/bin/paxfs"
+install -D -m 644 packaging/lintian-overrides "$root/usr/share/lintian/overrides/paxfs"
 install -D -m 644 packaging/copyright "$doc/copyright"
 changelog >"$doc/changelog"
 gzip -9n "$doc/changelog" "$root"/usr/share/man/man?/*.?

@@ -16,6 +16,7 @@ static const struct cli_command commands[] = {
 	{"init", cmd_init, "make running servers into a cluster that is open to all"},
 	{"access", cmd_access, "list, grant or revoke access; close an open store"},
 	{"mount", cmd_mount, "mount the file system"},
+	{"health", cmd_health, "say in one sentence whether the store is well"},
 	{"status", cmd_status, "show nodes, groups, leaders and replicas that lag"},
 	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},
 	{"groups", cmd_groups, "list groups, or choose the leader or members of one"},
@@ -36,6 +37,7 @@ static const struct cli_command commands[] = {
 	{"top", cmd_top, "show the load by mount, call, directory and group"},
 	{"slow", cmd_slow, "list slow calls, and where they waited"},
 	{"fsck", cmd_fsck, "check the file system while it is in use"},
+	{"bundle", cmd_bundle, "pack status, logs and stacks of all nodes for a bug report"},
 	{"rescue", cmd_rescue, "go on after a majority of nodes is lost for good"},
 	{"bench", cmd_bench, "measure the speed of the key-value store"},
 };

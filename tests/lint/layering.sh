@@ -35,6 +35,7 @@ only_in=(
 	'^uv(\.h|/) ^(net|tests)/'
 	'^openssl/ ^(net|tests)/'
 	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
+	'^zlib\.h ^tools/tarball\.c'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'

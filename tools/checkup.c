@@ -1,0 +1,53 @@
+#include "tools/checkup.h"
+
+#include <stdio.h>
+
+#include "tools/asking.h"
+
+/* An older node has no vitals. */
+static int ask_vitals(const struct reach_way *w, const struct reach *r, uint32_t window_s, json_t *out)
+{
+	struct asking a = {w->loop, w->transport, KV_VITALS, .wait_ns = w->wait_ns};
+	char window[16];
+	int err;
+
+	snprintf(window, sizeof(window), "%u", window_s);
+	a.body = slice_str(window);
+	for (uint32_t i = 0; i < r->count; i++)
+		if (!r->nodes[i].err)
+			asking_add(&a, r->nodes[i].address);
+	err = asking_run(&a);
+	for (const struct asked *q = a.items; q < a.items + a.count; q++)
+		if (!q->err)
+			json_array_append_new(out, json_loadb((const char *)q->reply.data, q->reply.len,
+							      0, NULL));
+	asking_release(&a);
+	return err;
+}
+
+int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *out, struct msg *m)
+{
+	int err = reach_ask(w, &out->reach, m);
+	uint64_t begin_ns, ms;
+	json_t *vitals;
+
+	if (err)
+		return err;
+	(void)census_of_reach(w, &out->reach, &out->census);
+	vitals = json_array();
+	begin_ns = env_mono_ns(loop_env(w->loop));
+	err = ask_vitals(w, &out->reach, window_s, vitals);
+	ms = (env_mono_ns(loop_env(w->loop)) - begin_ns) / NS_PER_MS;
+	if (err)
+		checkup_release(out);
+	else
+		health_judge(&(struct health_facts){&out->reach, out->census, vitals, ms}, &out->health);
+	json_decref(vitals);
+	return err;
+}
+
+void checkup_release(struct checkup *c)
+{
+	census_free(c->census);
+	reach_release(&c->reach);
+}

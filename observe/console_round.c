@@ -99,6 +99,13 @@ static void list_nodes(const struct kv_roster *roster, struct topic_answers *out
 
 /* ---- judging ---- */
 
+static const char *why_silent(int err)
+{
+	if (err == ERR_TIMEOUT)
+		return "no answer";
+	return err == ERR_REFUSED ? "connection refused" : err_text(err);
+}
+
 static void take_node(struct round *r, const struct topic_answer *report,
 		      const struct topic_answer *status)
 {
@@ -112,8 +119,7 @@ static void take_node(struct round *r, const struct topic_answer *report,
 	if (!n.err && n.status.node != n.id)
 		n.err = ERR_IDENTITY;
 	if (n.err) {
-		snprintf(n.why, sizeof(n.why), "%s",
-			 n.err == ERR_TIMEOUT ? "no answer" : err_text(n.err));
+		snprintf(n.why, sizeof(n.why), "%s", why_silent(n.err));
 		memcpy(r->census.nodes[n.id].why, n.why, sizeof(n.why));
 	} else {
 		census_use_status(&r->census, &n.status);

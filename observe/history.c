@@ -1,5 +1,7 @@
 #include "observe/history.h"
 
+#include <math.h>
+
 #include "base/list.h"
 
 static const struct history_step *find_step(const struct history *h, uint64_t number)
@@ -43,7 +45,7 @@ uint64_t history_age_ns(const struct history *h, uint64_t now_ns)
 /* Assumes that a bucket's events are spread evenly. None took longer than all together. */
 static double p99_ns(const struct metric_histogram *h)
 {
-	double rank = 0.99 * (double)metric_count(h), low = 0, high = (double)h->sum_ns;
+	double rank = ceil(0.99 * (double)metric_count(h)), low = 0, high = (double)h->sum_ns;
 	uint32_t i = 0;
 
 	for (; rank > (double)h->counts[i]; i++) {

@@ -5,15 +5,30 @@ import {clock, duration, number} from './units.js';
 const RANGES = {'10 min': 600, '1 hour': 3600};
 const TITLES = {read: 'Read latency', write: 'Write latency', sync: 'Disk sync', call: 'Latency'};
 
-function roundUp(value) {
-	const power = 10 ** Math.floor(Math.log10(value));
-	return [1, 2, 4, 6, 10].find(factor => factor * power >= value) * power;
+// A scale gives each value its height, from 0 to 1.
+function rateScale(values) {
+	const most = Math.max(1, ...values);
+	const power = 10 ** Math.floor(Math.log10(most));
+	const top = [1, 2, 4, 6, 10].find(factor => factor * power >= most) * power;
+	return {height: value => value / top, bands: 2, format: number, label: `0 to ${number(top)} a second`};
+}
+
+// Logarithmic, or one stall would flatten the whole hour.
+function timeScale(values) {
+	const power = seconds => Math.log10(Math.max(seconds, 1e-6));
+	const powers = values.length ? values.map(power) : [-3];
+	const low = Math.floor(Math.min(...powers));
+	const bands = Math.max(2, Math.ceil(Math.max(...powers)) - low);
+	return {
+		height: value => (power(value) - low) / bands, bands, format: duration,
+		label: `${duration(10 ** low)} to ${duration(10 ** (low + bands))}, log scale`,
+	};
 }
 
 // A null leaves a gap. Each stretch begins with a dot, so that a single value shows.
-function path(values, top) {
+function path(values, height) {
 	return values.map((value, i) => {
-		const point = `${i} ${(100 - 100 * value / top).toFixed(1)}`;
+		const point = `${i} ${(100 - 100 * height(value)).toFixed(1)}`;
 		if (value === null)
 			return '';
 		return i > 0 && values[i - 1] !== null ? `L${point}` : `M${point}h0`;
@@ -41,22 +56,23 @@ function cursorEvents({steps, at}, ui) {
 	};
 }
 
-function chart({id, title, lines, format, least}, frame, ui) {
+function chart({id, title, lines, scale}, frame, ui) {
 	const {steps, at, time} = frame;
-	const top = roundUp(Math.max(least, ...lines.flatMap(line => line.values)));
+	const {height, bands, format, label} = scale(lines.flatMap(line => line.values).filter(v => v !== null));
+	const grid = Array.from({length: bands + 1}, (_, i) => `M0 ${100 * i / bands}H${steps - 1}`);
 	const reading = ({values}) => values[at] === null ? '–' : format(values[at]);
 	return h('figure', {},
 		h('figcaption', {}, h('h3', {}, title), h('ul.legend', {}, lines.map((line, i) =>
 			h('li', {}, h(`i.line${i}`, {}), line.name, h('b', {}, reading(line)))))),
-		h('p.axis', {}, format(top)),
+		h('p.axis', {}, label),
 		h('div.plot', {
 			id: `chart-${id}`, tabindex: 0, role: 'slider', 'aria-label': title,
 			'aria-valuemin': 0, 'aria-valuemax': steps - 1, 'aria-valuenow': at,
 			'aria-valuetext': `${time(at)}: ${lines.map(line => `${line.name} ${reading(line)}`).join(', ')}`,
 			...cursorEvents(frame, ui),
 		}, h('svg', {viewBox: `0 0 ${steps - 1} 100`, preserveAspectRatio: 'none'},
-			h('path.grid', {d: [0, 50, 100].map(y => `M0 ${y}H${steps - 1}`).join('')}),
-			lines.map((line, i) => h(`path.line${i}`, {d: path(line.values, top)})),
+			h('path.grid', {d: grid.join('')}),
+			lines.map((line, i) => h(`path.line${i}`, {d: path(line.values, height)})),
 			at < steps - 1 && h('path.cursor', {d: `M${at} 0V100`}))),
 		h('p.axis.line', {}, h('span', {}, time(0)), at < steps - 1 && h('b', {}, time(at)),
 			h('span', {}, time(steps - 1))));
@@ -69,10 +85,10 @@ function describe({series, step_seconds}, steps) {
 	});
 	const kinds = Object.keys(series);
 	return [{
-		id: 'load', title: 'Calls a second', format: number, least: 1,
+		id: 'load', title: 'Load', scale: rateScale,
 		lines: kinds.filter(kind => kind !== 'sync').map(kind => line(`${kind}s`, series[kind].count, step_seconds)),
 	}, ...kinds.map(kind => ({
-		id: kind, title: TITLES[kind], format: duration, least: 1e-4,
+		id: kind, title: TITLES[kind], scale: timeScale,
 		lines: [line('mean', series[kind].mean_us, 1e6), line('99%', series[kind].p99_us, 1e6)],
 	}))];
 }

@@ -21,13 +21,12 @@ function row(text, aside, below) {
 
 // ---- the state ----
 
-function totals({nodes, groups, mount_count}) {
+function totals({nodes, groups}) {
 	return facts({
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
 		'calls/s': number(sum(groups.map(group => group.load))),
 		data: size(sum(groups.map(group => group.bytes))),
-		mounts: mount_count,
 	});
 }
 
@@ -38,9 +37,9 @@ export function health(view, isStale) {
 			h('b.badge', {role: 'status'}, isStale ? 'Last known' : LEVELS[status]),
 			h('p', {id: 'summary'}, sentence(summary), '.')),
 		findings.length > 0 && h('details', {},
-			h('summary', {}, `${count(findings.length, 'finding')}, and where the manual says more`),
+			h('summary', {}, 'All findings'),
 			h('ul.rows', {}, findings.map(({text, level, manual}) =>
-				row(sentence(text), level, h('p.soft', {}, manual))))),
+				row(sentence(text), level, h('p.soft', {}, `See ${manual}`))))),
 		view.nodes && totals(view));
 }
 
@@ -49,7 +48,7 @@ export function health(view, isStale) {
 function slowCall(call) {
 	return row([h('b', {}, userText(call.call)), ' ', call.path && userText(call.path)],
 		call.running ? h('b.badge.warning', {}, `running ${duration(call.seconds)}`) : duration(call.seconds),
-		h('p.soft', {}, call.running ? 'waits: ' : 'waited: ', userText(call.text),
+		h('p.soft', {}, h('span.cause', {}, userText(call.text)),
 			call.holder_mount && [' (', userText(call.holder_mount), ')'],
 			call.mount && [' · ', userText(call.mount)],
 			!call.running && ` · ${ago(call.age_seconds)}`, ' · id ', userText(call.id)));
@@ -64,8 +63,8 @@ export function slow(view) {
 // ---- the balancer ----
 
 function plannedStep({group, leader, members, bytes, why}) {
-	const what = leader ? `Node ${leader} will lead group ${group}` : `Group ${group} will move to ${members}`;
-	return row(what, !leader && size(bytes), h('p.soft', {}, sentence(why)));
+	const what = leader ? `Node ${leader} will lead group ${group}` : `Group ${group} will move to the nodes ${members}`;
+	return row(what, bytes > 0 && size(bytes), h('p.soft', {}, sentence(why)));
 }
 
 function decision({text, age_seconds}) {

@@ -4,9 +4,9 @@ import {count, duration, number, size} from './units.js';
 
 const CARDS_MAX = 12; // more nodes get small tiles
 const CHIPS_MAX = 48; // of a card
-const TILE_CHIPS_MAX = 5;
+const TILE_CHIPS_MAX = 14;
 const ROLES = ['leads', 'follows', 'lags', 'learns', 'leaves', 'down', 'damaged'];
-const MARKS = {lags: '▾', learns: '+', leaves: '→', down: '×', damaged: '!'};
+const MARKS = {lags: '▾', learns: '+', leaves: '→', down: '×', damaged: '!', short: '−'};
 
 const isUsual = role => !MARKS[role];
 const chipText = (role, text) => `${text}${MARKS[role] ?? ''}`;
@@ -62,13 +62,15 @@ function nodeState(node) {
 	return node.up ? {role: role ?? 'follows', word: role ?? 'up'} : {role: 'down', word: 'down'};
 }
 
-function copyChips(copies, most, ui) {
+function copyChips(copies, isSmall, ui) {
+	const most = isSmall ? TILE_CHIPS_MAX : CHIPS_MAX;
 	const isChosen = copy => copy.group === ui.chosen.group;
 	const weight = copy => 4 * isChosen(copy) + 2 * !isUsual(copy.role) + (copy.role === 'leads');
 	const shown = copies.length > most ? [...copies].sort((a, b) => weight(b) - weight(a)).slice(0, most) : copies;
 	return h('span.chips', {},
 		shown.map(copy => h(`span.chip.${copy.role}.${isChosen(copy) ? 'chosen' : ''}`,
-			{title: `Group ${copy.group}: this copy ${roleText(copy)}`}, chipText(copy.role, copy.group))),
+			{title: `Group ${copy.group}: this copy ${roleText(copy)}`},
+			chipText(copy.role, isSmall ? '' : copy.group))),
 		shown.length < copies.length && h('span.soft', {}, '…'));
 }
 
@@ -76,9 +78,9 @@ function nodeCard(node, isSmall, ui, attributes) {
 	const share = `leads ${node.copies.filter(copy => copy.role === 'leads').length} of ${node.copies.length}`;
 	return h(`button.node.${node.role}`, {...attributes, 'aria-label': `Node ${node.id}, ${node.word}, ${share}`},
 		h('span.line', {}, h('b', {}, isSmall ? node.id : `Node ${node.id}`),
-			h('span.state', {}, `${MARKS[node.role] ?? '✓'} ${node.word}`)),
+			!(isSmall && isUsual(node.role)) && h('span.state', {}, `${MARKS[node.role] ?? '✓'} ${node.word}`)),
 		!isSmall && h('span.soft', {}, userText(node.address), node.label && [' · ', userText(node.label)]),
-		copyChips(node.copies, isSmall ? TILE_CHIPS_MAX : CHIPS_MAX, ui),
+		copyChips(node.copies, isSmall, ui),
 		!isSmall && node.note && h('span', {}, sentence(node.note)),
 		!isSmall && node.up && h('span.soft.foot', {},
 			`${share} · ${number(node.load)} calls/s · ${size(node.disk_free_bytes)} free`));
@@ -106,12 +108,12 @@ function nodeDetail(node) {
 function groupState({leader, copies, move}) {
 	const has = role => copies.some(copy => copy.role === role);
 	if (!leader)
-		return {role: 'down', word: 'no leader'};
+		return {role: 'down', word: 'without a leader'};
 	if (has('down') || has('damaged'))
-		return {role: 'damaged', word: 'a copy is missing'};
+		return {role: 'short', word: 'short of a copy'};
 	if (has('lags'))
-		return {role: 'lags', word: 'a copy lags'};
-	return move ? {role: 'leaves', word: 'on the move'} : {role: 'follows', word: 'well'};
+		return {role: 'lags', word: 'with a copy that lags'};
+	return move ? {role: 'leaves', word: 'on the move'} : {role: 'follows', word: 'healthy'};
 }
 
 function groupButton({id, role, word}, attributes) {
@@ -122,7 +124,8 @@ function groupButton({id, role, word}, attributes) {
 function groupSummary(groups) {
 	const kinds = new Map(groups.map(group => [group.word, group.role]));
 	return [...kinds].map(([word, role]) =>
-		`${MARKS[role] ?? ''} ${word}: ${groups.filter(group => group.word === word).length}`).join(' · ');
+		`${groups.filter(group => group.word === word).length} ${word}${isUsual(role) ? '' : ` (${MARKS[role]})`}`)
+		.join(' · ');
 }
 
 function groupDetail(group) {
@@ -151,10 +154,9 @@ export function map(view, ui) {
 	const group = groups[ui.chosen.group];
 	const isLarge = nodes.length > CARDS_MAX;
 	const order = (items, most) => items.length > most ? unusualFirst(items, item => item.role) : items;
-	const shown = isLarge && group ? nodes.filter(({id}) => group.copies.some(copy => copy.node === id)) : nodes;
 
 	return section('map', 'Nodes and groups', legend(), h(`div.stack.${isLarge ? 'large' : ''}`, {},
-		chooser('node', order(shown, CARDS_MAX), ui, (each, attributes) => nodeCard(each, isLarge, ui, attributes)),
+		chooser('node', order(nodes, CARDS_MAX), ui, (each, attributes) => nodeCard(each, isLarge, ui, attributes)),
 		h('h3', {}, 'Groups ', h('span.soft', {}, groupSummary(groups))),
 		chooser('group', order(groups, CHIPS_MAX), ui, groupButton),
 		node || group ? h('div', {id: 'detail'}, node ? nodeDetail(node) : groupDetail(group))

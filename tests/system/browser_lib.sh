@@ -5,7 +5,11 @@ DRIVER=http://127.0.0.1:9515
 export CLEANUP=browser_cleanup
 
 http() { curl -sS --noproxy '*' --fail-with-body --max-time 60 "$@"; }
-drive() { http -d "$2" "$DRIVER/session/$(cat "$T/session")/$1" | jq -rc .value; } # drive COMMAND JSON
+drive() { # drive COMMAND JSON: prints the answer's value, as JSON
+	local answer
+	answer=$(http -d "$2" "$DRIVER/session/$(<"$T/session")/$1") || die "$answer" || return
+	echo "${answer:9:-1}"
+}
 devtools() { drive goog/cdp/execute "{\"cmd\": \"$1\", \"params\": $2}"; }
 
 browser_start() {
@@ -26,7 +30,7 @@ browser_cleanup() {
 	fault_cleanup
 }
 
-# js EXPRESSION [TEXT...]: prints its value. It may use one(), all() and text() with a selector, and arg[].
+# js EXPRESSION [TEXT...]: prints its value as JSON. It may use one(), all() and text() with a selector, and arg[].
 js() {
 	drive execute/sync "$(jq -n --arg body "$1" '{args: $ARGS.positional, script: "const arg = arguments,
 		all = s => [...document.querySelectorAll(s)], one = s => all(s)[0], text = s => one(s)?.textContent;
@@ -37,7 +41,7 @@ sees() { # sees CONDITION [TEXT...]: now, or within 25 s
 		const look = () => { try { if ($1) return done(true); } catch {} setTimeout(look, 100); };
 		setTimeout(done, 25000, false);
 		look();
-	})" "${@:2}")" = true ] || die "the page does not show: $*: $(js 'document.body.innerText' | tr '\n' ' ')"
+	})" "${@:2}")" = true ] || die "the page does not show: $*: $(js 'document.body.innerText')"
 }
 shows() { sees 'text(arg[0]).includes(arg[1])' "$@"; } # shows SELECTOR TEXT
 visit() { drive url "{\"url\": \"$1\"}" && sees 'one("#summary")'; }

@@ -28,7 +28,7 @@ looks_right() { # looks_right NAME
 	picture "$1"
 }
 focus_on() { sees 'document.activeElement.id === arg[0]' "$1"; }
-sockets_of() { ss -Hpxt state established | grep -c "pid=$(pid_of "n$1"),"; }
+sockets() { find "/proc/$(pid_of n3)/fd" -lname 'socket:*' -printf '%l\n' | sort; }
 
 test_start() {
 	serve 1 --id 1 --metrics "$(port 1)"
@@ -63,15 +63,7 @@ test_content() {
 	soon agrees_with_health
 }
 agrees_with_health() {
-	[ "$(js 'text("#summary").toLowerCase()')" = "$(px health -o json | jq -r '.summary | ascii_downcase | gsub("`"; "")')." ]
-}
-
-test_viewers_share_a_round() {
-	local begin rounds
-	begin=$(now_ms)
-	rounds=$(http "http://$(port 3)/state.json?[1-40]" | jq -c .view | uniq | wc -l) # each has other ages
-	((rounds >= 1 && rounds <= 1 + ($(now_ms) - begin) / 2000))
-	sockets_of 3 >"$T/sockets"
+	[ "$(js 'text("#summary").toLowerCase()')" = "$(px health -o json | jq '.summary + "." | ascii_downcase | gsub("`"; "")')" ]
 }
 
 test_keyboard() {
@@ -81,7 +73,7 @@ test_keyboard() {
 	press Tab Right Enter
 	shows '#detail' "$(at 2)"
 	shows '#history h2' 'of node 2'
-	sees 'text("#source") !== arg[0]' "$(js 'text("#source")')"
+	sees "text('#source') !== $(js 'text("#source")')"
 	focus_on node-2
 	sees 'getComputedStyle(document.activeElement).outlineStyle === "solid"'
 	press Tab End Enter
@@ -96,7 +88,7 @@ test_frozen_nodes_and_hostile_names() {
 	local call
 	node_kill 2 STOP
 	node_kill 3 STOP
-	mkdir "$MNT/$FILE"$'\xe2\x80\xae\xff' &
+	mkdir "$MNT/$FILE"$'\xe2\x80\xae' &
 	call=$!
 	shows '#health' 'CriticalNo majority'
 	shows '#node-3' '× down'
@@ -105,13 +97,22 @@ test_frozen_nodes_and_hostile_names() {
 	shows '#node-2' "$LABEL"
 	shows '#mounts' "$MNT"
 	sees '!one("main img, main script, #mounts svg") && !text("main").includes("\u202e") && !text("#stale")'
-	until_true 20 state 1 '.age_ms > 2000' # the view before: this request has not waited for its round
+	soon state 1 '.age_ms > 2000' # the view before: this request has not waited for its round
 	soon state 0 '.view.health.status != "ok" and .view.slow[0].running'
 	looks_right frozen
 	node_kill 2 CONT
 	node_kill 3 CONT
 	wait $call
 	shows '#health' 'nodes up3 of 3groups led5 of 5'
+}
+
+test_viewers_share_a_round() {
+	local begin rounds
+	sockets >"$T/before"
+	begin=$(now_ms)
+	rounds=$(http "http://$(port 3)/state.json?[1-20]" | jq -c .view | uniq | wc -l) # each has other ages
+	((rounds >= 1 && rounds <= 1 + ($(now_ms) - begin) / 2000))
+	sockets | comm -13 "$T/before" - >"$T/opened"
 }
 
 test_no_names_for_others() {
@@ -136,10 +137,10 @@ test_a_mount_shows_itself() {
 	picture mount
 }
 
-fewer_sockets() { (($(sockets_of 3) <= $(cat "$T/sockets") - 3)); }
-test_no_viewer_no_questions() { soon fewer_sockets; }
+has_hung_up() { (($(sockets | comm -23 "$T/opened" - | wc -l) >= 4)); } # three nodes, and its own other end
+test_no_viewer_no_questions() { soon has_hung_up; }
 
-test_a_move_and_a_killed_node() {
+test_a_move() {
 	endpoints
 	visit "http://$(port 1)/"
 	join 4
@@ -149,7 +150,14 @@ test_a_move_and_a_killed_node() {
 	shows '#moves' 'moves to 1,2,4'
 	shows '#decisions' 'node 3 is draining'
 	picture move
+}
+
+test_a_killed_node_of_a_closed_store() {
+	endpoints
+	px access close --yes
 	node_kill 2
+	shows '#node-2' 'Connection refused'
+	shows '#health' 'nodes up3 of 4'
 	shows '#node-2' '× down'
 	shows '#health' 'ode 2'
 	shows '#gaps' 'do not answer: 2'

@@ -75,6 +75,8 @@ static void the_percentile_follows_the_slowest_hundredth(void)
 	metric_observe(&times, 2 * NS_PER_S);
 	step(9, 300);
 	CHECK_TRUE(atol(column(&recorder.history, 1, "p99_us") + 1) >= 1000000);
+	step(1, 917);
+	CHECK_STR_EQ(column(&recorder.history, 1, "p99_us"), "[917]");
 	step(1, 900000000);
 	CHECK_STR_EQ(column(&recorder.history, 1, "p99_us"), "[900000000]");
 }

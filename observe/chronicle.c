@@ -15,12 +15,12 @@ static void read_times(void *ctx, struct metric_histogram *totals)
 
 static int answer_history(void *ctx, struct slice argument, struct buf *out)
 {
-	const struct history_recorder *r = ctx;
-	uint32_t steps = HISTORY_STEPS;
+	const struct timeline_recorder *r = ctx;
+	uint32_t steps = TIMELINE_STEPS;
 
 	if (topic_number(argument, &steps) != 0)
 		return ERR_INVAL;
-	return topic_put_json(out, history_json(&r->history, steps, env_mono_ns(r->env)));
+	return topic_put_json(out, timeline_json(&r->history, steps, env_mono_ns(r->env)));
 }
 
 static void keep_decision(void *ctx, const char *line)
@@ -43,8 +43,8 @@ static int answer_decisions(void *ctx, struct slice argument, struct buf *out)
 		uint64_t at = (c->decided - back) % CHRONICLE_DECISIONS;
 		double age = metric_seconds(now - c->decisions[at].ns);
 
-		json_array_append_new(
-			list, json_pack("{s:f, s:s}", "age_seconds", age, "text", c->decisions[at].text));
+		json_array_append_new(list, json_pack("{s:f, s:s}", "age_seconds", age, "text",
+						      c->decisions[at].text));
 	}
 	return topic_put_json(out, json_pack("{s:o}", "decisions", list));
 }
@@ -56,7 +56,7 @@ void chronicle_start(struct chronicle *c, struct env *env, struct kv_node *n, st
 	c->recorder.read = read_times;
 	c->recorder.ctx = c;
 	c->recorder.history.names = chronicle_series;
-	history_start(&c->recorder);
+	timeline_start(&c->recorder);
 	kv_node_on_decision(n, keep_decision, c);
 	topics_add(t, (struct topic){"history", answer_history, &c->recorder});
 	topics_add(t, (struct topic){"decisions", answer_decisions, c});
@@ -64,5 +64,5 @@ void chronicle_start(struct chronicle *c, struct env *env, struct kv_node *n, st
 
 void chronicle_stop(struct chronicle *c)
 {
-	history_stop(&c->recorder);
+	timeline_stop(&c->recorder);
 }

@@ -3,7 +3,7 @@
 #ifndef PAXFS_OBSERVE_CHRONICLE_H
 #define PAXFS_OBSERVE_CHRONICLE_H
 
-#include "observe/history.h"
+#include "observe/timeline.h"
 #include "observe/topic.h"
 
 #define CHRONICLE_DECISIONS 20u
@@ -12,7 +12,7 @@ extern const char *const chronicle_series[]; /* the names of a node's history */
 
 struct chronicle { /* zero-initialise */
 	struct kv_node *node;
-	struct history_recorder recorder;
+	struct timeline_recorder recorder;
 	struct {
 		uint64_t ns;
 		char text[256];

@@ -27,7 +27,7 @@ json_t *console__balancer(const struct census *c, const struct topic_answers *de
 
 /* ---- console_round.c ---- */
 struct console_past { /* a copy of a node's history */
-	struct history history;
+	struct timeline history;
 	bool is_live; /* the node answered when it was last asked */
 };
 

@@ -125,13 +125,14 @@ json_t *console__groups(const struct census *c)
 static void add_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
 		     uint32_t leader_before)
 {
+	int leader = step->kind == KV_STEP_LEAD ? (int)step->leader : 0;
 	char members[MEMBERS_TEXT_SIZE];
 
 	(void)before;
 	(void)leader_before;
 	json_array_append_new(ctx, json_pack("{s:i, s:i, s:s, s:I, s:o}", "group", (int)step->group,
-					     "leader", step->kind == KV_STEP_LEAD ? (int)step->leader : 0,
-					     "members", members_text(&step->members, members), "bytes",
+					     "leader", leader, "members",
+					     members_text(&step->members, members), "bytes",
 					     (json_int_t)step->bytes, "why", text_json(step->why)));
 }
 

@@ -6,7 +6,7 @@
 
 struct console_mount {
 	struct console_mount_source source;
-	struct history_recorder recorder;
+	struct timeline_recorder recorder;
 	struct console_view view;
 };
 
@@ -29,7 +29,7 @@ static json_t *judge(const struct digest *g, bool is_cut_off)
 	if (!g)
 		return verdict(HEALTH_UNKNOWN, "this mount is still connecting");
 	if (is_cut_off)
-		return verdict(HEALTH_CRITICAL, "the nodes do not answer this mount: see `paxfs health`");
+		return verdict(HEALTH_CRITICAL, "this mount gets no answers: see `paxfs health`");
 	if (is_held_up(g))
 		return verdict(HEALTH_WARNING, "slow calls of this mount wait for the store");
 	return verdict(HEALTH_OK, "this mount reaches a node, and the store holds up none of its calls");
@@ -66,9 +66,9 @@ static void serve_state(void *ctx, struct http_call *call)
 
 static void serve_history(void *ctx, struct http_call *call)
 {
-	const struct history_recorder *r = &((struct console_mount *)ctx)->recorder;
+	const struct timeline_recorder *r = &((struct console_mount *)ctx)->recorder;
 
-	console__answer_json(call, history_json(&r->history, HISTORY_STEPS, env_mono_ns(r->env)));
+	console__answer_json(call, timeline_json(&r->history, TIMELINE_STEPS, env_mono_ns(r->env)));
 }
 
 struct console_mount *console_mount_open(struct env *env, struct http *h,
@@ -82,7 +82,7 @@ struct console_mount *console_mount_open(struct env *env, struct http *h,
 	c->recorder.read = source.times;
 	c->recorder.ctx = source.ctx;
 	c->recorder.history.names = series;
-	history_start(&c->recorder);
+	timeline_start(&c->recorder);
 	console__route(h, serve_state, serve_history, c);
 	return c;
 }
@@ -91,7 +91,7 @@ void console_mount_close(struct console_mount *c)
 {
 	if (!c)
 		return;
-	history_stop(&c->recorder);
+	timeline_stop(&c->recorder);
 	console__view_release(&c->view);
 	mem_free(c);
 }

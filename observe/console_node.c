@@ -76,7 +76,8 @@ static void asker_main(void *arg)
 	console__round(&c->way, &view);
 	interval = interval_ns(c);
 	c->next_ns = view.taken_ns + interval;
-	json_object_set_new(view.common, "interval_ms", json_integer((json_int_t)(interval / NS_PER_MS)));
+	json_object_set_new(view.common, "interval_ms",
+			    json_integer((json_int_t)(interval / NS_PER_MS)));
 	console__view_release(&c->view);
 	c->view = view;
 	c->asker = NULL;
@@ -133,7 +134,7 @@ static void serve_history(void *ctx, struct http_call *call)
 {
 	const char *node = http_argument(call, "node");
 	unsigned long only = node ? strtoul(node, NULL, 10) : 0;
-	struct history *sum = mem_must_alloc(sizeof(*sum));
+	struct timeline *sum = mem_must_alloc(sizeof(*sum));
 	struct console *c = ctx;
 
 	refresh(c);
@@ -141,8 +142,8 @@ static void serve_history(void *ctx, struct http_call *call)
 	sum->newest = common_end(c);
 	for (uint32_t id = 0; id < NODES_MAX; id++)
 		if (c->way.pasts[id] && (!node || id == only))
-			history_add(sum, &c->way.pasts[id]->history);
-	console__answer_json(call, history_json(sum, HISTORY_STEPS, now_ns(c)));
+			timeline_add(sum, &c->way.pasts[id]->history);
+	console__answer_json(call, timeline_json(sum, TIMELINE_STEPS, now_ns(c)));
 	mem_free(sum);
 }
 

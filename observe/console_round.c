@@ -45,7 +45,7 @@ static void ask(const struct console_way *w, struct topic_answer *a, uint8_t typ
 static void ask_history(struct console_way *w, struct topic_answer *a)
 {
 	struct console_past *p = w->pasts[a->node];
-	uint64_t lacking = HISTORY_STEPS;
+	uint64_t lacking = TIMELINE_STEPS;
 	char request[32];
 	json_t *json;
 
@@ -54,13 +54,13 @@ static void ask_history(struct console_way *w, struct topic_answer *a)
 		p->history.names = chronicle_series;
 	}
 	if (p->history.newest)
-		lacking = history_age_ns(&p->history, env_mono_ns(w->env)) / HISTORY_STEP_NS;
+		lacking = timeline_age_ns(&p->history, env_mono_ns(w->env)) / TIMELINE_STEP_NS;
 	if (lacking == 0)
 		return;
 	snprintf(request, sizeof(request), "history %u", (unsigned)lacking + 1);
 	ask(w, a, KV_OBSERVE, request);
 	json = topic_json(a);
-	p->is_live = history_take(&p->history, json, env_mono_ns(w->env));
+	p->is_live = timeline_take(&p->history, json, env_mono_ns(w->env));
 	json_decref(json);
 }
 

@@ -84,8 +84,8 @@ static void a_running_call_comes_first_and_only_admins_see_its_names(void)
 
 	for (unsigned i = 0; i < 500; i++)
 		json_array_append_new(v.slow, json_object());
-	json_array_append_new(v.slow, json_pack("{s:b, s:s, s:s, s:s, s:s, s:s}", "running", true, "call",
-						"mkdir", "path", "secret", "mount", "secret",
+	json_array_append_new(v.slow, json_pack("{s:b, s:s, s:s, s:s, s:s, s:s}", "running", true,
+						"call", "mkdir", "path", "secret", "mount", "secret",
 						"holder_mount", "secret", "new_field", "secret"));
 	CHECK_TRUE(shows(&v, true, "secret"));
 	CHECK_TRUE(shows(&v, false, "mkdir"));

@@ -1,11 +1,11 @@
 /* The last hour of load and latency. */
 #include <stdlib.h>
 
-#include "observe/history.h"
+#include "observe/timeline.h"
 #include "tests/lib/check.h"
 
 static const char *const names[] = {"call", NULL};
-static struct history_recorder recorder;
+static struct timeline_recorder recorder;
 static struct metric_histogram times;
 static uint64_t now;
 
@@ -32,8 +32,8 @@ static void setup(void)
 
 	now = 3 * NS_PER_S;
 	times = (struct metric_histogram){0};
-	recorder = (struct history_recorder){&env, read_times, &times, .history.names = names};
-	history_start(&recorder);
+	recorder = (struct timeline_recorder){&env, read_times, &times, .history.names = names};
+	timeline_start(&recorder);
 }
 
 static void step(unsigned calls, uint64_t us)
@@ -44,10 +44,10 @@ static void step(unsigned calls, uint64_t us)
 	recorder.timer.fire(&recorder.timer);
 }
 
-static const char *column(const struct history *h, uint64_t steps, const char *field)
+static const char *column(const struct timeline *h, uint64_t steps, const char *field)
 {
 	static char text[4096];
-	json_t *all = history_json(h, steps, now);
+	json_t *all = timeline_json(h, steps, now);
 	const json_t *series = json_object_get(json_object_get(all, "series"), "call");
 
 	text[json_dumpb(json_object_get(series, field), text, sizeof(text) - 1, JSON_COMPACT)] = '\0';
@@ -60,7 +60,7 @@ static void an_idle_step_is_zero_and_a_missed_one_a_gap(void)
 	CHECK_STR_EQ(column(&recorder.history, 9, "count"), "[]");
 	step(5, 300);
 	step(0, 0);
-	recorder.timer.at_ns += HISTORY_STEP_NS;
+	recorder.timer.at_ns += TIMELINE_STEP_NS;
 	step(2, 700);
 	CHECK_STR_EQ(column(&recorder.history, 9, "count"), "[5,0,null,2]");
 	CHECK_STR_EQ(column(&recorder.history, 9, "mean_us"), "[300,null,null,700]");
@@ -91,38 +91,38 @@ static void it_keeps_one_hour(void)
 	CHECK_STR_EQ(column(&recorder.history, UINT64_MAX, "count"), "[7]");
 }
 
-static void take(struct history *h, uint64_t steps, uint64_t own_clock_ns)
+static void take(struct timeline *h, uint64_t steps, uint64_t own_clock_ns)
 {
-	json_t *answer = history_json(&recorder.history, steps, now);
+	json_t *answer = timeline_json(&recorder.history, steps, now);
 
-	CHECK_TRUE(history_take(h, answer, own_clock_ns));
+	CHECK_TRUE(timeline_take(h, answer, own_clock_ns));
 	json_decref(answer);
 }
 
 static void a_machine_that_has_just_booted_takes_it_in_parts(void)
 {
-	static struct history copy = {.names = names};
+	static struct timeline copy = {.names = names};
 
 	for (unsigned i = 1; i <= 4; i++)
 		step(i, 1);
-	take(&copy, HISTORY_STEPS, 7 * NS_PER_S);
+	take(&copy, TIMELINE_STEPS, 7 * NS_PER_S);
 	step(5, 1);
 	now += 6 * NS_PER_S;
 	take(&copy, 2, 23 * NS_PER_S);
-	CHECK_TRUE(!history_take(&copy, NULL, now));
+	CHECK_TRUE(!timeline_take(&copy, NULL, now));
 	CHECK_STR_EQ(column(&copy, 9, "count"), "[1,2,3,4,5]");
 }
 
 static void a_sum_weighs_the_means(void)
 {
-	static struct history sum;
+	static struct timeline sum;
 
 	step(1, 900);
 	sum = recorder.history;
 	setup();
 	step(3, 100);
 	step(8, 100);
-	history_add(&sum, &recorder.history);
+	timeline_add(&sum, &recorder.history);
 	CHECK_STR_EQ(column(&sum, 9, "count"), "[4]");
 	CHECK_STR_EQ(column(&sum, 9, "mean_us"), "[300]");
 	CHECK_TRUE(atol(column(&sum, 9, "p99_us") + 1) > 800);

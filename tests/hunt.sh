@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim seeds fuzz mutants lint-c nemesis closed failpoints}
+PARTS=${PARTS:-sim seeds fuzz mutants lint-c nemesis troubles closed failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check_elle unit/check_sums unit/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -26,11 +26,13 @@ for name in $PARTS; do
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
 	lint-c) part lint-c "${make_part[@]}" lint-c || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | closed | failpoints)
+	nemesis | troubles | closed | failpoints)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
 		elif [ "$name" = nemesis ]; then
 			part nemesis env BUILD="$BUILD" tests/system/run.sh nemesis || true
+		elif [ "$name" = troubles ]; then
+			part troubles env BUILD="$BUILD" TROUBLES=all tests/system/run.sh troubles || true
 		elif [ "$name" = closed ]; then
 			DOOR=closed part closed-posix "${make_part[@]}" test-posix || true
 			DOOR=closed part closed-suites "${make_part[@]}" suites-quick || true

@@ -1,4 +1,5 @@
 /* The way of a name: from a log line through the journal into a bundle. */
+#include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
 

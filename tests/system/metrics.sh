@@ -33,6 +33,14 @@ test_each_alert_fires_and_rests() {
 	done
 }
 
+test_each_alert_links_to_the_manual() {
+	local anchor
+	[ "$(grep -c 'docs/operations.md#' "$ALERTS")" = "$(grep -c -- '- alert:' "$ALERTS")" ]
+	sed -n 's/.*operations.md#//p' "$ALERTS" | while read -r anchor; do
+		grep -qixE "#+ ${anchor//-/[.]? }" "$SOURCES/docs/operations.md" || die "no heading for #$anchor"
+	done
+}
+
 test_start() {
 	store_up 3 2 >"$T/up"
 	grep -F "console    http://$(address n1)/" "$T/up"

@@ -32,7 +32,7 @@ enum health_trouble { /* causes stand before their effects */
 };
 
 struct health_facts { /* all borrowed */
-	const struct reach *reach;   /* statuses, asked for with KV_STATUS_ACCESS */
+	const struct reach *reach;   /* statuses; the console's are of KV_STATUS_SPACE */
 	const struct census *census; /* may be NULL */
 	const json_t *vitals;	     /* an array of the nodes' answers to the topic "vitals"; or NULL */
 	uint64_t asking_ms;	     /* how long it took to get these: clocks seem so far apart */

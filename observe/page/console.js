@@ -42,7 +42,8 @@ function sections(view, isStale) {
 		health(view, isStale),
 		view.nodes && map(view, ui),
 		data.history && charts(data.history, ui),
-		h('div.pair', {}, slow(view), view.balancer && balancer(view)),
+		slow(view),
+		view.balancer && balancer(view),
 		mounts(view),
 		gaps(view)).children;
 }

@@ -21,11 +21,11 @@ function row(text, aside, below) {
 
 // ---- the state ----
 
-function totals({nodes, groups}) {
+function totals({nodes, groups, mount_count}) {
 	return facts({
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
-		'calls/s': number(sum(groups.map(group => group.load))),
+		mounts: mount_count,
 		data: size(sum(groups.map(group => group.bytes))),
 	});
 }
@@ -46,12 +46,12 @@ export function health(view, isStale) {
 // ---- slow calls ----
 
 function slowCall(call) {
-	return row([h('b', {}, userText(call.call)), ' ', call.path && userText(call.path)],
+	return row([h('b', {}, userText(call.call)), ' ', call.path && userText(call.path),
+		call.mount && h('span.soft', {}, ' on ', userText(call.mount))],
 		call.running ? h('b.badge.warning', {}, `running ${duration(call.seconds)}`) : duration(call.seconds),
 		h('p.soft', {}, h('span.cause', {}, userText(call.text)),
 			call.holder_mount && [' (', userText(call.holder_mount), ')'],
-			call.mount && [' · ', userText(call.mount)],
-			!call.running && ` · ${ago(call.age_seconds)}`, ' · id ', userText(call.id)));
+			!call.running && ` · ${ago(call.age_seconds)}`, ' · id\u00a0', userText(call.id)));
 }
 
 export function slow(view) {
@@ -68,7 +68,8 @@ function plannedStep({group, leader, members, bytes, why}) {
 }
 
 function decision({text, age_seconds}) {
-	return row(sentence(text.replace('group=', 'group ')), ago(age_seconds));
+	const [, what, why] = text.match(/^((?:group=\d+: )?[^:]*):? ?(.*)/);
+	return row(sentence(what.replace('=', ' ')), ago(age_seconds), why && h('p.soft', {}, sentence(why)));
 }
 
 function restText({balancer, nodes, groups}) {
@@ -88,9 +89,10 @@ export function balancer(view) {
 	const part = (id, title, items) => items.length > 0 && h('div', {id}, h('h3.soft', {}, title), rows(id, items));
 	return section('balancer', 'Balancer', h('span.soft', {}, on ? 'on' : 'off, except for repairs'),
 		moves.length + steps.length === 0 && h('p.soft', {}, sentence(restText(view))),
-		part('moves', 'Under way', moves),
-		part('steps', 'Next', steps.map(plannedStep)),
-		part('decisions', 'Decided', decisions.map(decision)));
+		h('div.columns', {},
+			part('moves', 'Under way', moves),
+			part('steps', 'Next', steps.map(plannedStep)),
+			part('decisions', 'Decided', decisions.map(decision))));
 }
 
 // ---- mounts ----

@@ -148,7 +148,7 @@ test_a_move() {
 	shows '#node-3' draining
 	shows '#node-4 .learns' +
 	shows '#moves' 'moves to 1,2,4'
-	shows '#decisions' 'node 3 is draining'
+	shows '#decisions' 'Node 3 is draining'
 	picture move
 }
 
@@ -159,7 +159,7 @@ test_a_killed_node_of_a_closed_store() {
 	shows '#node-2' 'Connection refused'
 	shows '#health' 'nodes up3 of 4'
 	shows '#node-2' '× down'
-	shows '#health' 'ode 2'
+	soon agrees_with_health
 	shows '#gaps' 'do not answer: 2'
 	picture killed
 }

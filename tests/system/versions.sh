@@ -78,6 +78,8 @@ test_one_new_node() {
 	endpoints
 	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
 	exits 0 'no data from node 2 .it runs an older paxfs' px slow
+	exits 0 'node 2: missing all but its status: it runs an older paxfs' px bundle "$T/bundle"
+	holds health 'any(.findings[]; .trouble == "versions")'
 }
 test_two_new_nodes() { replace 2 "$PAXFS"; }
 test_new_nodes() {

@@ -151,6 +151,7 @@ struct fs {
 	struct {
 		uint64_t next, end, spare_next, spare_end; /* numbers in hand */
 		bool filling;
+		struct tracer *tracer; /* of the call that began the filling; or NULL */
 		int err; /* of the last filling */
 		struct fs_waiters waiters;
 	} pool;

@@ -2,6 +2,7 @@
 #include "fs/fs_internal.h"
 
 #include "base/bytes.h"
+#include "base/trace.h"
 #include "kv/layout.h"
 
 #define COUNTER ((struct txn_field){.offset = 0, .width = 8})
@@ -42,12 +43,29 @@ static int reserve(struct fs *fs, uint64_t *next, uint64_t *end)
 	return err;
 }
 
+/* Calls that wait for the numbers show only a queue, so the filling is a call of its own. */
+static int reserve_traced(struct fs *fs, uint64_t *next, uint64_t *end)
+{
+	struct tracer *tracer = fs->pool.tracer;
+	struct trace trace;
+	int err;
+
+	if (!tracer)
+		return reserve(fs, next, end);
+	trace_begin(&trace, tracer, tracer_new_id(tracer), "reserve_inodes");
+	fiber_set_trace(&trace);
+	err = reserve(fs, next, end);
+	fiber_set_trace(NULL);
+	(void)trace_end(&trace);
+	return err;
+}
+
 static void fill(struct fs *fs, struct fs_task *t)
 {
 	uint64_t next = 0, end = 0;
 
 	(void)t;
-	fs->pool.err = reserve(fs, &next, &end);
+	fs->pool.err = reserve_traced(fs, &next, &end);
 	if (!fs->pool.err) {
 		fs->pool.spare_next = next;
 		fs->pool.spare_end = end;
@@ -58,10 +76,12 @@ static void fill(struct fs *fs, struct fs_task *t)
 
 static int start_filling(struct fs *fs)
 {
+	const struct trace *call = fiber_trace(fiber_self());
 	int err;
 
 	if (fs->pool.filling || fs->pool.spare_next < fs->pool.spare_end)
 		return 0;
+	fs->pool.tracer = call ? call->tracer : NULL;
 	err = fs__background(fs, fill, 0);
 	if (!err)
 		fs->pool.filling = true;

@@ -96,6 +96,16 @@ test_stuck() {
 	kill "$(pid_of holder)"
 	ends_well waiter
 }
+test_stuck_behind_inode_numbers() {
+	trouble Stuck
+	meta=$(($(leader_of "$(group_of "$MNT")") % 3 + 1))
+	px groups lead 0 $meta
+	links "drop 21 $meta"
+	meanwhile writer write
+	soon exits 0 "reserve_inodes .*no answer from node $meta" px slow
+	links 'heal * *'
+	ends_well writer
+}
 test_full() {
 	trouble Full
 	shows 1 'No space left on device' dd if=/dev/urandom of="$MNT/big" bs=1M status=none

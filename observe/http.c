@@ -48,6 +48,7 @@ struct http {
 	uint32_t owner;
 	struct route routes[HTTP_ROUTES_MAX];
 	unsigned route_count, running;
+	uint64_t booked_ns; /* the calls so far have used up the time until then */
 	TAILQ_HEAD(, visit) visits;
 	struct fiber *closer;
 };
@@ -148,15 +149,22 @@ static bool is_own_host(const char *host)
 	struct address a;
 
 	snprintf(text, sizeof(text), "%.*s:0", (int)len, host);
-	return strcasecmp(text, "localhost:0") == 0 || address_parse(text, &a, NULL) == 0;
+	return strcasecmp(text, "localhost:0") == 0 || (!address_parse(text, &a, NULL) && !a.is_unix);
+}
+
+/* A proxy that runs as root speaks for strangers. */
+static bool is_forwarded(const struct visit *v)
+{
+	return *header(v, "Forwarded") || *header(v, "X-Forwarded-For") || *header(v, "X-Real-IP") ||
+	       *header(v, "Via");
 }
 
 static bool is_admin(const struct visit *v)
 {
 	uint32_t uid;
 
-	return is_own_host(header(v, MHD_HTTP_HEADER_HOST)) && net_user_of(v->fd, &uid) &&
-	       (uid == 0 || uid == geteuid() || uid == v->http->owner);
+	return is_own_host(header(v, MHD_HTTP_HEADER_HOST)) && !is_forwarded(v) &&
+	       net_user_of(v->fd, &uid) && (uid == 0 || uid == geteuid() || uid == v->http->owner);
 }
 
 /* ---- calls ---- */
@@ -194,13 +202,29 @@ static enum MHD_Result refuse(struct visit *v, unsigned status, const char *text
 	return answer(v, status, PLAIN_TEXT, slice_str(text));
 }
 
+/* Anybody may call, and the loop also sends the store's heartbeats. */
+static int await_turn(struct http *h)
+{
+	uint64_t now = env_mono_ns(loop_env(h->loop)), free_ns = now + HTTP_BURST * HTTP_CALL_NS;
+
+	h->booked_ns = (h->booked_ns > now ? h->booked_ns : now) + HTTP_CALL_NS;
+	return h->booked_ns > free_ns ? fiber_sleep(h->booked_ns - free_ns) : 0;
+}
+
+static void serve_nothing(void *ctx, struct http_call *call)
+{
+	(void)ctx;
+	call->status = MHD_HTTP_NOT_FOUND;
+	buf_add_slice(&call->body, slice_str("no such page; try / or /metrics\n"));
+}
+
 static void call_main(void *arg)
 {
 	struct visit *v = arg;
 	struct http *h = v->http;
 
 	v->fiber = fiber_self();
-	if (!h->closer)
+	if (!h->closer && await_turn(h) == 0)
 		v->route->fn(v->route->ctx, &v->call);
 	v->fiber = NULL;
 	v->state = ANSWERED;
@@ -213,16 +237,15 @@ static void call_main(void *arg)
 
 static enum MHD_Result start_call(struct visit *v, const char *path)
 {
+	static const struct route nowhere = {.path = "", .fn = serve_nothing};
 	struct http *h = v->http;
 	unsigned i = 0;
 
 	while (i < h->route_count && strcmp(h->routes[i].path, path) != 0)
 		i++;
-	if (i == h->route_count)
-		return refuse(v, MHD_HTTP_NOT_FOUND, "no such page; try / or /metrics\n");
 	if (fiber_start(loop_fibers(h->loop), call_main, v) != 0)
 		return MHD_NO;
-	v->route = &h->routes[i];
+	v->route = i < h->route_count ? &h->routes[i] : &nowhere;
 	v->call = (struct http_call){.path = v->route->path,
 				     .accept = header(v, MHD_HTTP_HEADER_ACCEPT),
 				     .is_admin = is_admin(v),

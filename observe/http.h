@@ -8,6 +8,8 @@
 #define HTTP_CONNS_MAX	32u		/* one more ends the connection that has waited longest */
 #define HTTP_CONN_NS	(20 * NS_PER_S) /* to send a request and read its answer */
 #define HTTP_ROUTES_MAX 16u
+#define HTTP_CALL_NS	(10 * NS_PER_MS) /* between two calls, after a burst */
+#define HTTP_BURST	16u
 
 struct http;
 
@@ -15,7 +17,7 @@ struct http_call {
 	const char *path;
 	const char *accept; /* that header, or "" */
 	/* The caller may see names: he is root, the owner or this process's user, on loopback, and his
-	 * Host header is an address or localhost. */
+	 * Host header is an address or localhost, and no proxy has added a header of its own. */
 	bool is_admin;
 
 	/* the answer */

@@ -95,6 +95,19 @@ static void a_foreign_host_name_makes_a_guest(void)
 		CHECK_CONTAINS(ask("GET /who", own[i]), "<admin>");
 		CHECK_CONTAINS(ask("GET /who", foreign[i]), "<guest>");
 	}
+	CHECK_CONTAINS(ask("GET /who", "unix:80"), "<guest>");
+	CHECK_CONTAINS(ask("GET /who", "localhost\r\nX-Forwarded-For: 192.0.2.1"), "<guest>");
+}
+
+static void a_flood_has_to_wait(void)
+{
+	uint64_t start = net_fix_now();
+
+	for (unsigned i = 0; i < HTTP_BURST; i++) {
+		CHECK_CONTAINS(ask("GET /who", "x"), " 200 ");
+		CHECK_CONTAINS(ask("GET /else", "x"), " 404 ");
+	}
+	CHECK_TRUE(net_fix_now() - start >= HTTP_BURST * HTTP_CALL_NS);
 }
 
 static void idle_connections_make_room(void)
@@ -141,6 +154,7 @@ static void bad_addresses(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, it_only_reads),
 	CHECK_TEST_WITH(setup, teardown, a_foreign_host_name_makes_a_guest),
+	CHECK_TEST_WITH(setup, teardown, a_flood_has_to_wait),
 	CHECK_TEST_WITH(setup, teardown, idle_connections_make_room),
 	CHECK_TEST_WITH(setup, teardown, a_waiting_call_outlives_its_caller_until_the_close),
 	CHECK_TEST_WITH(setup, teardown, bad_addresses),

@@ -28,14 +28,22 @@ static uint64_t age_of(const struct board *b, const struct board_mount *m)
 /* A connection holds one place, and nobody displaces a mount that still reports. */
 static struct board_mount *place_for(struct board *b, const struct board_mount *new)
 {
-	struct board_mount *oldest = b->mounts;
+	struct board_mount *oldest = b->mounts, *oldest_own = NULL;
+	uint32_t own = 0;
 
 	for (struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++) {
 		if (m->conn == new->conn || (m->instance == new->instance && m->pass == new->pass))
 			return m;
 		if (m->heard_ns < oldest->heard_ns)
 			oldest = m;
+		if (!new->pass || m->pass != new->pass)
+			continue;
+		own++;
+		if (!oldest_own || m->heard_ns < oldest_own->heard_ns)
+			oldest_own = m;
 	}
+	if (oldest_own && own >= BOARD_PASS_MAX)
+		oldest = oldest_own;
 	if (oldest->digest.len && age_of(b, oldest) < DIGEST_IDLE_NS + SLOW_SILENT_NS)
 		return NULL;
 	return oldest;
@@ -80,12 +88,12 @@ void board_each(struct board *b, board_fn *fn, void *ctx)
 static int answer_mounts(void *ctx, struct slice argument, struct buf *out)
 {
 	struct board *b = ctx;
+	bool tables = !slice_eq(argument, slice_str("brief"));
 	json_t *list = json_array();
 
-	(void)argument;
 	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
 		if (unpack(b, m))
-			json_array_append_new(list, slow_mount_json(&b->scratch, age_of(b, m)));
+			json_array_append_new(list, slow_mount_json(&b->scratch, age_of(b, m), tables));
 	return topic_put_json(out, json_pack("{s:o}", "mounts", list));
 }
 
@@ -104,6 +112,7 @@ static int answer_slow(void *ctx, struct slice argument, struct buf *out)
 {
 	struct board *b = ctx;
 	uint32_t ended_max = TRACE_KEPT, shares = 1;
+	uint32_t total = argument.len ? BOARD_BRIEF_MAX : BOARD_RECORDS_MAX;
 	json_t *list;
 
 	if (topic_number(argument, &ended_max) != 0)
@@ -123,7 +132,7 @@ static int answer_slow(void *ctx, struct slice argument, struct buf *out)
 		if (!m->has_records || !unpack(b, m))
 			continue;
 		keep_newest(&b->scratch, ended_max);
-		slow_add_records(list, &b->scratch, age_of(b, m), BOARD_RECORDS_MAX / shares);
+		slow_add_records(list, &b->scratch, age_of(b, m), total > shares ? total / shares : 1);
 	}
 	return topic_put_json(out, json_pack("{s:o}", "records", list));
 }

@@ -48,7 +48,7 @@ static void look(struct console_mount *c, uint64_t now_ns)
 			      (int)(CONSOLE_INTERVAL_NS / NS_PER_MS), "health", judge(g, is_cut_off));
 	if (g) {
 		slow_add_records(records, g, 0, DIGEST_RUNNING_MAX);
-		v->mounts = json_pack("[o]", slow_mount_json(g, 0));
+		v->mounts = json_pack("[o]", slow_mount_json(g, 0, false));
 		v->slow = calls_join_records(records, v->mounts);
 	}
 	json_decref(records);

@@ -20,7 +20,7 @@ static const struct {
 	[STATUS] = {KV_STATUS, KV_STATUS_SPACE}, /* a full one reads the disk */
 	[VITALS] = {KV_OBSERVE, "vitals"},
 	[SLOW] = {KV_OBSERVE, "slow 10"},
-	[MOUNTS] = {KV_OBSERVE, "mounts"},
+	[MOUNTS] = {KV_OBSERVE, "mounts brief"},
 	[DECISIONS] = {KV_OBSERVE, "decisions"},
 };
 

@@ -164,18 +164,19 @@ static json_t *rates_json(const struct digest_load *l, uint64_t window_ns)
 }
 
 /* A silent mount has none: they would be those of the past. */
-static json_t *loads_json(const struct digest *g, bool silent)
+static json_t *loads_json(const struct digest *g, bool silent, bool tables)
 {
 	json_t *calls = json_array(), *dirs = json_array(), *o;
 	struct digest_load sum = {0};
 
-	for (uint32_t i = 0; !silent && i < g->call_count; i++) {
+	for (uint32_t i = 0; !silent && i < g->call_count; i++)
+		digest_load_add(&sum, &g->calls[i].load);
+	for (uint32_t i = 0; tables && !silent && i < g->call_count; i++) {
 		o = rates_json(&g->calls[i].load, g->window_ns);
 		json_object_set_new(o, "call", json_string(g->calls[i].call));
 		json_array_append_new(calls, o);
-		digest_load_add(&sum, &g->calls[i].load);
 	}
-	for (uint32_t i = 0; !silent && i < g->dir_count; i++) {
+	for (uint32_t i = 0; tables && !silent && i < g->dir_count; i++) {
 		o = rates_json(&g->dirs[i].load, g->window_ns);
 		put_name(o, "path", g->dirs[i].path);
 		put_number(o, "inode", g->dirs[i].inode);
@@ -187,11 +188,12 @@ static json_t *loads_json(const struct digest *g, bool silent)
 	return o;
 }
 
-json_t *slow_mount_json(const struct digest *g, uint64_t age_ns)
+json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables)
 {
 	static const char *const names[DIGEST_CACHES] = {"inodes", "inode_bytes", "lease_objects",
 							 "lease_bytes", "lease_hits"};
-	json_t *o = put_source(loads_json(g, is_silent(g, age_ns)), g, age_ns), *caches = json_object();
+	json_t *o = put_source(loads_json(g, is_silent(g, age_ns), tables), g, age_ns);
+	json_t *caches = json_object();
 
 	for (uint32_t i = 0; i < DIGEST_CACHES; i++)
 		put_number(caches, names[i], g->caches[i]);

@@ -15,7 +15,8 @@ json_t *slow_record_json(const struct trace_record *r, uint64_t now_ns);
 
 /* @age_ns: since the digest came. */
 uint64_t slow_overdue_ns(const struct digest *g, uint64_t age_ns); /* 0: the mount is not silent */
-json_t *slow_mount_json(const struct digest *g, uint64_t age_ns);
+/* Without @tables, its lists of calls and directories stay empty. */
+json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables);
 void slow_add_records(json_t *list, const struct digest *g, uint64_t age_ns, uint32_t max);
 
 #endif

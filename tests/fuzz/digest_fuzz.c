@@ -37,6 +37,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	CHECK(json_array_size(records) == digest.record_count);
 	check_readable(calls_join_records(records, NULL));
 	check_readable(records);
-	check_readable(slow_mount_json(&digest, 0));
+	check_readable(slow_mount_json(&digest, 0, true));
 	return 0;
 }

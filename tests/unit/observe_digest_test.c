@@ -7,6 +7,7 @@
 
 static struct busy busy = {.root = 1};
 static struct digest digest;
+static uint32_t pass;
 static uint64_t now_ns = NS_PER_S;
 
 static struct {
@@ -30,6 +31,7 @@ static void setup(void)
 	static struct env env = {.mono_ns = clock_of, .random = clock_of, .timer_cancel = cancel};
 
 	memset(&digest, 0, sizeof(digest));
+	pass = 0;
 	for (int i = 0; i < 2; i++) {
 		topics_init(&nodes[i].topics);
 		nodes[i].board = board_new(&env, TRACE_SLOW_NS);
@@ -51,7 +53,7 @@ static int tell(int node, uint64_t conn, uint64_t instance)
 	digest.instance = instance;
 	digest.uptime_ns = now_ns += NS_PER_MS;
 	digest_encode(&b, &digest);
-	err = nodes[node].cfg.digests->take(nodes[node].cfg.digests, conn, 0, buf_slice(&b));
+	err = nodes[node].cfg.digests->take(nodes[node].cfg.digests, conn, pass, buf_slice(&b));
 	buf_release(&b);
 	return err;
 }
@@ -106,6 +108,36 @@ static void nobody_displaces_a_living_mount(void)
 	CHECK_OK(tell(0, 999, 999));
 }
 
+static void one_pass_leaves_room_for_others(void)
+{
+	pass = 1;
+	for (uint64_t i = 1; i <= BOARD_MOUNTS_MAX; i++)
+		CHECK_INT_EQ(tell(0, i, i), i <= BOARD_PASS_MAX ? 0 : ERR_BUSY);
+	pass = 2;
+	CHECK_OK(tell(0, 998, 998));
+	pass = 1;
+	now_ns += 2 * DIGEST_IDLE_NS;
+	CHECK_OK(tell(0, 999, 999));
+}
+
+static void a_console_gets_short_answers(void)
+{
+	struct kv_observe_hook *h = &nodes[0].topics.hook;
+	struct buf b = BUF_INIT;
+
+	digest.call_count = DIGEST_CALLS_MAX;
+	digest.dir_count = DIGEST_DIRS_MAX;
+	for (; digest.record_count < DIGEST_RUNNING_MAX; digest.record_count++)
+		digest.records[digest.record_count].running = true;
+	for (uint64_t i = 1; i <= BOARD_MOUNTS_MAX; i++)
+		CHECK_OK(tell(0, i, i));
+	CHECK_OK(h->answer(h, slice_str("mounts brief"), &b));
+	CHECK_OK(h->answer(h, slice_str("slow 10"), &b));
+	CHECK_TRUE(b.len < BOARD_MOUNTS_MAX * 700);
+	expect("slow 10", 1, "running", true);
+	buf_release(&b);
+}
+
 static void the_largest_digest_fits(void)
 {
 	digest.record_count = DIGEST_RUNNING_MAX + TRACE_KEPT;
@@ -154,6 +186,8 @@ static void a_path_ends_where_memory_or_room_does(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_newest_digest_counts),
 	CHECK_TEST_WITH(setup, teardown, nobody_displaces_a_living_mount),
+	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),
+	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
 	CHECK_TEST(a_busy_directory_stands_out_among_thousands),
 	CHECK_TEST(a_path_ends_where_memory_or_room_does),

@@ -55,6 +55,7 @@ struct topic_way { /* all borrowed; the layout only until the call first blocks 
 /* Asks all nodes at the same time. 0, also if none answers; ERR_INTERRUPTED. Release @out after both. */
 int topic_ask(const struct topic_way *w, const char *request, struct topic_answers *out);
 void topic_answers_release(struct topic_answers *a);
+json_t *topic_parse(struct slice text);		      /* the caller's; NULL: no JSON, or too deep */
 json_t *topic_json(const struct topic_answer *a);     /* the caller's; NULL: an error, or no JSON */
 json_t *topic_missing(const struct topic_answers *a); /* the caller's: [{node, address, why}] */
 

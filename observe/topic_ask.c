@@ -6,6 +6,8 @@
 #include "kv/wire.h"
 #include "observe/topic.h"
 
+#define DEPTH_MAX 32 /* jansson recurses up to 2,048 levels, which no fiber's stack holds */
+
 struct question {
 	const struct topic_way *way;
 	const char *request;
@@ -45,9 +47,27 @@ void topic_answers_release(struct topic_answers *a)
 	*a = (struct topic_answers){0};
 }
 
+json_t *topic_parse(struct slice text)
+{
+	bool quoted = false;
+	int depth = 0;
+
+	for (size_t i = 0; i < text.len && depth <= DEPTH_MAX; i++) {
+		uint8_t c = text.p[i];
+
+		if (c == '"')
+			quoted = !quoted;
+		else if (quoted)
+			i += c == '\\';
+		else
+			depth += (c == '[' || c == '{') - (c == ']' || c == '}');
+	}
+	return depth > DEPTH_MAX ? NULL : json_loadb((const char *)text.p, text.len, 0, NULL);
+}
+
 json_t *topic_json(const struct topic_answer *a)
 {
-	return a->err ? NULL : json_loadb((const char *)a->body.data, a->body.len, 0, NULL);
+	return a->err ? NULL : topic_parse(buf_slice(&a->body));
 }
 
 json_t *topic_missing(const struct topic_answers *a)

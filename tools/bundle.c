@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/version.h"
 #include "observe/program.h"
+#include "observe/topic.h"
 #include "tools/json_out.h"
 #include "tools/status_json.h"
 #include "tools/status_text.h"
@@ -102,7 +103,7 @@ static int ask(const struct source *s, const struct part *p, struct buf *out)
 
 static int render_json(struct source *s, struct slice answer, struct buf *out)
 {
-	json_t *json = json_loadb((const char *)answer.p, answer.len, 0, NULL);
+	json_t *json = topic_parse(answer);
 	const char *theirs = json_string_value(json_object_get(json, "build_id"));
 	char ours[PROGRAM_ID_SIZE];
 

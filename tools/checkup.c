@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "observe/topic.h"
 #include "tools/asking.h"
 
 /* An older node has no vitals. */
@@ -19,8 +20,7 @@ static int ask_vitals(const struct reach_way *w, const struct reach *r, uint32_t
 	err = asking_run(&a);
 	for (const struct asked *q = a.items; q < a.items + a.count; q++)
 		if (!q->err)
-			json_array_append_new(out, json_loadb((const char *)q->reply.data, q->reply.len,
-							      0, NULL));
+			json_array_append_new(out, topic_parse(buf_slice(&q->reply)));
 	asking_release(&a);
 	return err;
 }

@@ -152,6 +152,21 @@ static void the_largest_digest_fits(void)
 	CHECK_ERR(tell(0, 1, 1), ERR_PROTO);
 }
 
+static void deep_answers_are_refused(void)
+{
+	char text[4000];
+	json_t *json;
+
+	memset(text, '[', 2000);
+	memset(text + 2000, ']', 2000);
+	CHECK_NULL(topic_parse(slice_of(text, sizeof(text))));
+	text[1] = text[3] = text[3998] = '"'; /* now the brackets are a name */
+	text[2] = '\\';
+	json = topic_parse(slice_of(text, sizeof(text)));
+	CHECK_INT_EQ(json_array_size(json), 1);
+	json_decref(json);
+}
+
 static void a_busy_directory_stands_out_among_thousands(void)
 {
 	const struct digest_load call = {.calls = 1};
@@ -189,6 +204,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),
 	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
+	CHECK_TEST(deep_answers_are_refused),
 	CHECK_TEST(a_busy_directory_stands_out_among_thousands),
 	CHECK_TEST(a_path_ends_where_memory_or_room_does),
 };

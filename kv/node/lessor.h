@@ -21,6 +21,7 @@ struct kv_lessor_write { /* of one command; the caller's, zeroed before admit */
 	struct buf bars; /* be16 indexes */
 	uint32_t waits;	 /* for so many holders */
 	uint64_t since_ns;
+	uint64_t awaited; /* the session of one such holder, for records of slow calls; or 0 */
 };
 
 struct kv_lessor_io { /* none of these may call the lessor */
@@ -67,8 +68,7 @@ bool kv_lessor_admit(struct kv_lessor *l, struct kv_lessor_write *w, struct slic
 		     uint64_t conn, const struct kv_leased *q, uint64_t now_ns);
 void kv_lessor_settle(struct kv_lessor *l, struct kv_lessor_write *w,
 		      uint64_t slot); /* proposed there; 0: dropped */
-/* The session of a holder for which @w waits; 0: not known. */
-uint64_t kv_lessor_awaited(const struct kv_lessor *l, const struct kv_lessor_write *w);
+void kv_lessor_name_awaited(struct kv_lessor *l); /* sets `awaited` of all writes that wait */
 
 /* ---- facts, as the apply side found them after @slot; they leave with kv_lessor_flush ---- */
 

@@ -144,16 +144,14 @@ static void recall_all(struct admission *a, const struct kv_fact *f)
 	}
 }
 
-uint64_t kv_lessor_awaited(const struct kv_lessor *l, const struct kv_lessor_write *w)
+void kv_lessor_name_awaited(struct kv_lessor *l)
 {
 	const struct holder *h;
 	const struct recall *r;
 
 	TAILQ_FOREACH(h, &l->holders, link)
 		TAILQ_FOREACH(r, &h->recalls, link)
-			if (r->write == w)
-				return h->client;
-	return 0;
+			r->write->awaited = h->client;
 }
 
 /* ---- admission ---- */

@@ -8,6 +8,7 @@
 #define CALLS_MAX  16384u /* further ones go unseen */
 #define SPARE_MAX  256u
 #define BUCKETS	   1024u
+#define UNSENT_MAX (256u * 1024u) /* then a caller gets no KV_WAITED: answers need the room */
 #define SURE_LOOKS 4u /* in a row: a heartbeat has been answered meanwhile */
 
 enum call_kind { CALL_READ, CALL_WRITE, CALL_ADMIN, CALL_PREPARE, CALL_ACCEPT };
@@ -34,6 +35,7 @@ LIST_HEAD(call_list, node_call);
 
 struct node_calls {
 	struct call_list buckets[BUCKETS], spare;
+	uint64_t factors[3]; /* random: callers choose the keys, and must not choose the bucket */
 	uint32_t count, spare_count;
 	struct group_calls {
 		struct call_list list;
@@ -46,7 +48,10 @@ struct node_calls {
 
 static struct call_list *bucket_of(struct kv_node *n, const struct call_key *k)
 {
-	return &n->calls->buckets[(k->client * 257 + k->sequence + k->group) % BUCKETS];
+	const uint64_t *f = n->calls->factors;
+	uint64_t hash = k->client * f[0] + k->sequence * f[1] + k->group * f[2];
+
+	return &n->calls->buckets[hash / (UINT64_MAX / BUCKETS + 1)];
 }
 
 static struct node_call *find(struct kv_node *n, const struct call_key *k)
@@ -130,7 +135,7 @@ static void tell_caller(struct kv_node *n, const struct kv_caller *to, struct tr
 	struct node_conn *conn = to->trace ? kv__conn_of(n, to) : NULL;
 	struct buf b = BUF_INIT;
 
-	if (!conn || !kv__gate_has_room(n, conn))
+	if (!conn || net_conn_unsent(conn->net) > UNSENT_MAX || !kv__gate_has_room(n, conn))
 		return;
 	trace_wait_encode(&b, &w);
 	if (buf_ok(&b))
@@ -396,6 +401,8 @@ void kv__calls_new(struct kv_node *n)
 	if (!n->cfg.tracer)
 		return;
 	n->calls = mem_must_alloc(sizeof(*n->calls));
+	for (unsigned i = 0; i < 3; i++)
+		n->calls->factors[i] = env_random(n->env) | 1;
 	n->cfg.tracer->sample = sample;
 	n->cfg.tracer->sample_ctx = n;
 }

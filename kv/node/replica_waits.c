@@ -106,8 +106,10 @@ static void search_commands(const struct search *x)
 		x->fn(x->ctx, &w);
 	}
 	w = here(x, TRACE_LEASE);
+	if (!TAILQ_EMPTY(&r->recalling))
+		kv_lessor_name_awaited(r->lessor);
 	TAILQ_FOREACH(c, &r->recalling, recalling) {
-		w.place.holder = kv_lessor_awaited(r->lessor, &c->write);
+		w.place.holder = c->write.awaited;
 		tell_command(x, slice_of(c->data, c->len), w);
 	}
 	for (uint64_t slot = x->status.last; slot > x->status.commit; slot--)

@@ -25,7 +25,7 @@ static const char help[] =
 	"  down    unmounts the store and stops its processes. The data stays. If\n"
 	"          programs use the mount, the command names them and asks whether to go\n"
 	"          on; without a terminal it gives them 10 seconds to finish.\n"
-	"  status  lists the store's processes, and where they serve metrics.\n"
+	"  status  lists the store's processes; in JSON also where they serve metrics.\n"
 	"  chown   makes the store's top directory yours. In stores made by version 0.1.0\n"
 	"          it belongs to root.\n\n"
 	"  -n, --nodes N        number of servers, 1 to 31 (default 3)\n"
@@ -77,18 +77,6 @@ static json_t *all_json(const struct local_store *s)
 	return list;
 }
 
-static int data_width(const json_t *list)
-{
-	size_t width = 0;
-
-	for (size_t i = 0; i < json_array_size(list); i++) {
-		size_t len = json_string_length(json_object_get(json_array_get(list, i), "data"));
-
-		width = len > width ? len : width;
-	}
-	return (int)width;
-}
-
 static int status(const struct local_args *a)
 {
 	struct local_store s;
@@ -104,13 +92,11 @@ static int status(const struct local_args *a)
 		json_dumpf(list, stdout, JSON_INDENT(2));
 		putchar('\n');
 	} else {
-		printf("%-10s %4s %8s  %-24s %-*s  %s\n", "kind", "id", "pid", "address",
-		       data_width(list), "data", "metrics");
+		printf("%-10s %4s %8s  %-24s %s\n", "kind", "id", "pid", "address", "data");
 	}
 	json_array_foreach(list, i, o)
 	{
 		json_int_t pid = json_integer_value(json_object_get(o, "pid"));
-		const char *metrics = json_string_value(json_object_get(o, "metrics"));
 		char pid_text[24], id_text[24] = "-";
 
 		if (!pid)
@@ -121,13 +107,12 @@ static int status(const struct local_args *a)
 		if (json_is_integer(json_object_get(o, "id")))
 			snprintf(id_text, sizeof(id_text), "%lld",
 				 (long long)json_integer_value(json_object_get(o, "id")));
-		printf("%-10s %4s %8s  %-24s %-*s  %s\n", json_string_value(json_object_get(o, "kind")),
+		printf("%-10s %4s %8s  %-24s %s\n", json_string_value(json_object_get(o, "kind")),
 		       id_text, pid ? pid_text : "down",
 		       json_is_null(json_object_get(o, "id"))
 			       ? "-" /* of a mount: all nodes */
 			       : json_string_value(json_object_get(o, "address")),
-		       data_width(list), json_string_value(json_object_get(o, "data")),
-		       metrics ? metrics : "-");
+		       json_string_value(json_object_get(o, "data")));
 	}
 	json_decref(list);
 	local_store_release(&s);

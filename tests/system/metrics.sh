@@ -44,7 +44,7 @@ test_each_alert_links_to_the_manual() {
 test_start() {
 	store_up 3 2 >"$T/up"
 	grep -F "console    http://$(address n1)/" "$T/up"
-	px local status --data "$T/data" | grep "^mount .* $(address mount)\$"
+	px local status --data "$T/data" | grep "^node .*/data/n1\$" # scripts take the rest of the line
 	[ "$(px local status --data "$T/data" -o json | jq -r '.[1].metrics')" = "$(address n2)" ]
 	cat >"$T/prometheus.yml" <<-END
 		global: {scrape_interval: 500ms, evaluation_interval: 1s}

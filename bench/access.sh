@@ -1,10 +1,13 @@
 # shellcheck shell=bash
 # Sourced by run.sh: the section `access`, the same calls over each kind of connection, with and without a crowd of
 # strangers. It has a network namespace of its own, because its open stores listen on all addresses.
-ACCESS_ROUNDS=${ACCESS_ROUNDS:-3}
-ACCESS_SECONDS=${ACCESS_SECONDS:-1}
+ACCESS_ROUNDS=${ACCESS_ROUNDS:-9}
+ACCESS_SECONDS=${ACCESS_SECONDS:-0.5}
 ACCESS_HOST=192.0.2.1 # calls to a loopback address would take the Unix socket
-ACCESS_FIGURES=(get_c1 get_c32 put_c1 put_c32)
+ACCESS_FIGURES='get_c1 get_c32 put_c1 put_c32'
+CROWD_FIGURES='get_c32 put_c32'
+CROWD_ROUNDS=5
+CROWD_SECONDS=5 # a stranger's life: the crowd costs most while it connects again
 access_pids=()
 crowd_pid=
 declare -A access_port=([tcp]=7410 [unix]=7420 [tls]=7430 [other]=7440) # plus the node's id
@@ -42,39 +45,40 @@ access_down() {
 	access_pids=()
 }
 
-access_calls() { # access_calls NAME
-	local c options=(--keys 1000 --duration "$ACCESS_SECONDS")
+access_calls() { # access_calls NAME FIGURE SECONDS
+	local options=(--keys 1000 --duration "$3")
 
-	for c in 1 32; do
-		measure "$OUT/access.txt" "$1_get" $c "${options[@]}" --reads 100
-		measure "$OUT/access.txt" "$1_put" $c "${options[@]}"
-	done >/dev/null
+	[ "${2%_c*}" = put ] || options+=(--reads 100)
+	measure "$OUT/access.txt" "$1_${2%_c*}" "${2#*_c}" "${options[@]}" >/dev/null
 }
 
-access_round() {
+access_crowded() { # access_crowded FIGURE
 	local leader
 
-	access_calls "$kind"
 	leader=$("$PAXFS" status 2>/dev/null | awk '/^group/ {groups = 1} groups && $1 == 1 {print $2}')
 	"$BUILD/tests/system/crowd" $((port + leader)) 1000 3600 >"$T/crowd" &
 	crowd_pid=$!
 	read -r -t 30 _ <"$T/crowd" || die "$kind: the crowd did not connect"
-	access_calls "${kind}_crowd"
+	access_calls crowd "$1" $CROWD_SECONDS
 	kill $crowd_pid || problem "$kind: the crowd left early"
 	wait $crowd_pid
 	crowd_pid=
 }
 
-access_row() { # access_row NAME BASE
-	local figure
+access_table() { # access_table TITLE FIGURES BASE NAME...
+	local figures figure name
 
-	printf '| %s |' "${1%_crowd}"
-	for figure in "${ACCESS_FIGURES[@]}"; do cell "$OUT/access.txt" "$1_$figure" "$2_$figure"; done
-	echo
+	read -ra figures <<<"$2"
+	columns "$1" "${figures[@]/_c/, }"
+	for name in "${@:3}"; do
+		printf '| %s |' "$name"
+		for figure in "${figures[@]}"; do cell "$OUT/access.txt" "${name}_$figure" "$3_$figure"; done
+		echo
+	done
 }
 
 section_access() {
-	local each kinds=(tcp unix tls ${OTHER_PAXFS:+other})
+	local each figure kinds=(tcp unix tls ${OTHER_PAXFS:+other})
 
 	if [ "$(id -u)" -ne 0 ] || [ ! -x "$BUILD/tests/system/crowd" ]; then
 		skip "access needs root and the test programs; use: sudo make bench"
@@ -90,14 +94,22 @@ section_access() {
 	: >"$OUT/access.txt"
 	mkfifo "$T/crowd"
 	for each in "${kinds[@]}"; do access_with "$each" access_up; done
-	for _ in $(seq "$ACCESS_ROUNDS"); do
-		for each in "${kinds[@]}"; do access_with "$each" access_round; done
+	for figure in $ACCESS_FIGURES; do
+		for _ in $(seq "$ACCESS_ROUNDS"); do
+			for each in "${kinds[@]}"; do
+				access_with "$each" access_calls "$each" "$figure" "$ACCESS_SECONDS"
+			done
+		done
+	done
+	for figure in $CROWD_FIGURES; do
+		for _ in $(seq $CROWD_ROUNDS); do
+			access_with tls access_calls alone "$figure" $CROWD_SECONDS
+			access_with tls access_crowded "$figure"
+		done
 	done
 	access_down
 	{
-		columns "ops/s (times tcp)" "${ACCESS_FIGURES[@]/_c/, }"
-		for each in "${kinds[@]}"; do access_row "$each" tcp; done
-		columns "ops/s with a crowd (times without)" "${ACCESS_FIGURES[@]/_c/, }"
-		for each in "${kinds[@]}"; do access_row "${each}_crowd" "$each"; done
+		access_table "ops/s (times tcp)" "$ACCESS_FIGURES" "${kinds[@]}"
+		access_table "ops/s by tls (times alone)" "$CROWD_FIGURES" alone crowd
 	} | tee "$OUT/access.md"
 }

@@ -476,7 +476,6 @@ static void a_connect_that_hangs_is_tried_anew(void)
 {
 	struct hanging h;
 	uint64_t before;
-	int fd;
 
 	hanging_start(&h);
 	net_peer_free(peer);
@@ -484,11 +483,10 @@ static void a_connect_that_hangs_is_tried_anew(void)
 	before = net_fix_now();
 	CHECK_ERR(call(FIX_ECHO, 200), ERR_UNREACHABLE);
 	CHECK_NOT_NULL(peer->connecting);
-	fd = accept(h.listener, NULL, NULL); /* makes room */
-	CHECK_TRUE(fd >= 0);
+	/* Room for several: an attempt may get in just as the peer gives it up. */
+	CHECK_INT_EQ(listen(h.listener, 16), 0);
 	net_fix_run_until(peer_is_up, NULL);
 	CHECK_TRUE(net_fix_now() - before < 10 * NS_PER_S);
-	close(fd);
 	close(h.fill);
 	close(h.listener);
 }

@@ -50,7 +50,8 @@ test_another_user_has_the_rights_of_files() {
 	exits 1 denied user $other put public mine
 	exits 8 'role user' user $other fsck
 	exits 1 'use sudo' user $other access close --yes
-	[ "$(as $other find data -type f -readable ! -name '*.pid' | sort | xargs)" = 'data/endpoints data/local.json' ]
+	[ "$(as $other find data -type f -readable ! -name '*.pid' | sort | xargs)" = \
+		'data/endpoints data/local.json data/targets.json' ]
 }
 test_only_a_keyring_in_use_must_be_private() {
 	PAXFS_KEY_DIR=$T/config

@@ -80,6 +80,7 @@ void creds_of_unix(int fd, struct net_who *who)
 
 	if (!peer_credentials(fd, &peer) || !names_a_user(peer.uid))
 		return;
+	/* cppcheck-suppress nullPointer ; it only asks for the size */
 	if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, NULL, &size)) {
 		groups = errno == ERANGE ? mem_try_alloc(size) : NULL;
 		if (!groups || getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, groups, &size)) {

@@ -108,6 +108,7 @@ static bool write_pid_file(const char *path, pid_t pid)
 	ok = fd >= 0 && write(fd, text, (size_t)n) == n;
 	if (ok)
 		(void)fcntl(fd, F_SETLK, &(struct flock){.l_type = F_WRLCK});
+	/* cppcheck-suppress resourceLeak ; closing it would end the lock */
 	return ok;
 }
 

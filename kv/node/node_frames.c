@@ -203,7 +203,10 @@ static void on_observe(struct kv_node *n, const struct kv_caller *c, struct slic
 
 	if (!err && !buf_ok(&b))
 		err = ERR_NOMEM;
-	kv__answer(n, c, err, 0, err ? (struct slice){0} : buf_slice(&b));
+	if (err)
+		answer_err(n, c, err);
+	else
+		kv__answer(n, c, 0, 0, buf_slice(&b));
 	buf_release(&b);
 }
 

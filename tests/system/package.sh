@@ -44,7 +44,7 @@ test_same_bytes_twice_and_no_complaint() {
 	deb "$T/one"
 	deb "$T/two"
 	cmp "$T"/one/*.deb "$T"/two/*.deb
-	lintian --fail-on error,warning "$T"/one/*.deb
+	TMPDIR=$T lintian --fail-on error,warning "$T"/one/*.deb
 }
 
 test_alerts_name_the_installed_manual() {

@@ -1,6 +1,7 @@
 /* Mounts as processes, their workers, and the record of their calls. Which transaction is a call's, and
  * when it committed, is noted where requests leave (in the calling fiber) and where the state machine
  * answers them: so it is known of calls that never returned, too. */
+#include "kv/session.h"
 #include "tests/sim/sim_fs.h"
 
 #include <stdio.h>
@@ -363,12 +364,21 @@ void fsim__end(struct fsim_worker *w, struct fsim_call *c, int err)
 
 /* ---- mounts ---- */
 
+static bool cut_off;
+
+bool sim_fs_was_cut_off(void)
+{
+	return cut_off;
+}
+
 /* What is under way goes on under the next session; then the mount ends, for the model of its locks
  * knows one session only. */
 static void session_changed(void *ctx, const struct kv_session_change *x)
 {
 	struct fsim_mount *m = ctx;
+	uint32_t pass;
 
+	cut_off |= !kv_id_pass(x->was, &pass) && kv_id_pass(x->now, &pass);
 	sim_trace("mount %u goes on with session %llu", m->number, (unsigned long long)x->now);
 	m->lost = true;
 	fs__session_changed(m->hears, x->was, x->now, x->calls);

@@ -51,4 +51,7 @@ bool sim_fs_inspected(void);
 /* Runs all checks; a violation if something is wrong. Calls judged. */
 uint64_t sim_fs_judge(void);
 
+/* Has a mount lost a session from before the close? Like a dead one, that may keep its locks. */
+bool sim_fs_was_cut_off(void);
+
 #endif

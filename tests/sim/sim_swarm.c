@@ -241,7 +241,9 @@ static void heal(void)
 	sim_nemesis_heal_quorum();
 	sim_load_finish();
 	sim_fs_finish();
-	owed = OWED_MAX_NS + (sim_fault_count(SIM_FAULT_CLIENT_CRASH) ? DEAD_MAX_NS : 0);
+	owed = OWED_MAX_NS;
+	if (sim_fault_count(SIM_FAULT_CLIENT_CRASH) || sim_fs_was_cut_off())
+		owed += DEAD_MAX_NS;
 	if (!sim_run_until(is_finished, owed)) {
 		sim_fs_tell();
 		sim_violation("calls have not returned %llu s after a quorum was healed; oldest since "

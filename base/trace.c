@@ -5,15 +5,11 @@
 
 #include "base/check.h"
 #include "base/fiber.h"
+#include "base/u64.h"
 
 #define ID_TOP	      (1ull << (63 - TRACE_FRAME_BITS))
 #define FRAMES_MAX    ((1u << TRACE_FRAME_BITS) - 2)
 #define LEADERLESS_NS (5 * NS_PER_S) /* a client has tried the silent members by then */
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
 
 void trace_wait_encode(struct buf *out, const struct trace_wait *w)
 {
@@ -61,7 +57,7 @@ static struct trace_wait *wait_of(struct trace *t, const struct trace_place *pla
 
 static struct trace_wait charge_to(struct trace *t, const struct trace_place *place, uint64_t until_ns)
 {
-	struct trace_wait w = {*place, until_ns - least(until_ns, t->charged_ns)};
+	struct trace_wait w = {*place, until_ns - u64_min(until_ns, t->charged_ns)};
 
 	if (w.ns)
 		wait_of(t, place)->ns += w.ns;
@@ -82,7 +78,7 @@ struct trace_wait trace_charge(struct trace *t, uint64_t now_ns)
 	struct trace_wait waited, stood;
 
 	if (s)
-		(void)charge_to(t, &s->told, least(s->told_until_ns, awake_ns));
+		(void)charge_to(t, &s->told, u64_min(s->told_until_ns, awake_ns));
 	waited = charge_to(t, s ? &s->place : &t->place, awake_ns);
 	stood = charge_to(t, &t->tracer->self, now_ns);
 	return stood.ns > waited.ns ? stood : waited;
@@ -126,7 +122,7 @@ uint32_t tracer_records(struct tracer *tr, uint32_t running_max, struct trace_re
 	TAILQ_FOREACH(t, &tr->running, link)
 		if (count < running_max && now - t->begin_ns >= tr->slow_ns)
 			record(t, now, true, &out[count++]);
-	for (uint64_t back = 1; back <= least(tr->slow_total, TRACE_KEPT); back++)
+	for (uint64_t back = 1; back <= u64_min(tr->slow_total, TRACE_KEPT); back++)
 		out[count++] = tr->kept[(tr->slow_total - back) % TRACE_KEPT];
 	return count;
 }
@@ -279,7 +275,7 @@ void trace_hear(struct fiber *f, struct slice note)
 	if (d.err || !s || s->fiber != f)
 		return;
 	now = env_mono_ns(t->tracer->env);
-	(void)trace_charge(t, now - least(w.ns, now));
+	(void)trace_charge(t, now - u64_min(w.ns, now));
 	s->told = w.place;
 	s->told_until_ns = now + (w.place.where >= TRACE_NO_LEADER ? LEADERLESS_NS : 2 * TRACE_TICK_NS);
 }

@@ -8,6 +8,7 @@
 #include "base/env.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "consensus/paxos.h"
 
 /* ---- limits ---- */
@@ -248,16 +249,6 @@ struct paxos {
 #define PAXOS_FOR_EACH_PEER_CONST(p, q)                                                            \
 	for (const struct paxos_peer *q = (p)->peers; q < (p)->peers + (p)->cfg.member_count; q++) \
 		if (q != &(p)->peers[(p)->me])
-
-static inline uint64_t u64_min(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
-static inline uint64_t u64_max(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
 
 /* a + b, stopping at the end of time. */
 static inline uint64_t u64_add(uint64_t a, uint64_t b)

@@ -1,4 +1,5 @@
 /* copy_file_range(2): from file to file without the kernel in between. */
+#include "base/u64.h"
 #include "fs/fs_internal.h"
 
 /* The part of a hole that is looked for at once; the rest is another piece. */
@@ -13,17 +14,12 @@ struct copy {
 	struct buf data;
 };
 
-static uint64_t least(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
 /* One that ends with the source's stripe, and the target's blocks where it can. */
 static size_t piece_len(const struct copy *c)
 {
-	uint64_t n = least(c->left, WRITE_SIZE_MAX - c->to_offset % BLOCK_SIZE);
+	uint64_t n = u64_min(c->left, WRITE_SIZE_MAX - c->to_offset % BLOCK_SIZE);
 
-	return (size_t)least(n, STRIPE_SIZE - c->offset % STRIPE_SIZE);
+	return (size_t)u64_min(n, STRIPE_SIZE - c->offset % STRIPE_SIZE);
 }
 
 static void advance(struct copy *c, uint64_t n)
@@ -44,7 +40,7 @@ static int hole_here(struct copy *c, uint64_t *hole)
 	*hole = 0;
 	if (err || !c->rec.holes || c->offset >= c->rec.size)
 		return err;
-	end = least(c->rec.size, c->offset + least(c->left, HOLE_MAX));
+	end = u64_min(c->rec.size, c->offset + u64_min(c->left, HOLE_MAX));
 	err = fs_seek(fs, c->from->node->ino, c->offset, false, &data);
 	if (err && err != ERR_NO_DATA)
 		return err;
@@ -126,8 +122,8 @@ static int clamp(struct copy *c)
 
 	if (err)
 		return err;
-	c->left = c->offset < c->rec.size ? least(c->left, c->rec.size - c->offset) : 0;
-	c->left = least(c->left, FS_FILE_SIZE_MAX - c->to_offset);
+	c->left = c->offset < c->rec.size ? u64_min(c->left, c->rec.size - c->offset) : 0;
+	c->left = u64_min(c->left, FS_FILE_SIZE_MAX - c->to_offset);
 	if (c->from->node == c->to->node && c->offset < c->to_offset + c->left &&
 	    c->to_offset < c->offset + c->left)
 		return ERR_INVAL;

@@ -3,6 +3,8 @@
  * way, the fetching fiber frees it. */
 #include "fs/read_ahead.h"
 
+#include "base/u64.h"
+
 #define SHARE_MIN 2u /* pieces: the program reads one while the next one comes */
 
 struct fs_piece {
@@ -12,11 +14,6 @@ struct fs_piece {
 	struct fs_op op;	 /* its result has the blocks */
 	bool arrived;
 };
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
 
 /* ---- dropping ---- */
 
@@ -88,7 +85,7 @@ static uint64_t pieces_max(const struct fs *fs)
 
 static uint64_t share(const struct fs *fs)
 {
-	return least(pieces_max(fs) / fs->ahead.reader_count, FS_AHEAD_WINDOW_MAX);
+	return u64_min(pieces_max(fs) / fs->ahead.reader_count, FS_AHEAD_WINDOW_MAX);
 }
 
 /* Makes @a the most recent reader. False: the memory has no share for another one. */
@@ -152,7 +149,7 @@ static bool add_piece(struct fs *fs, struct fs_ahead *a, uint64_t from)
 
 	p->reader = a;
 	p->from = from;
-	p->to = least(from - from % FS_AHEAD_PIECE + FS_AHEAD_PIECE, a->of.size);
+	p->to = u64_min(from - from % FS_AHEAD_PIECE + FS_AHEAD_PIECE, a->of.size);
 	fs__op_begin(&p->op, fs);
 	fs__get_blocks(&p->op, a->of.data_id, from, (size_t)(p->to - from));
 	fs->ahead.pieces++;
@@ -228,7 +225,7 @@ int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct buf *o
 	while (!err && offset < end && fs__contents_eq(a->of, *of) &&
 	       (p = piece_at(a, offset)) != NULL) {
 		uint32_t block = (uint32_t)(offset / BLOCK_SIZE - p->from / BLOCK_SIZE);
-		uint64_t to = least(end, p->to);
+		uint64_t to = u64_min(end, p->to);
 
 		if (!p->arrived) {
 			err = fs__wait(&a->waiters);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/u64.h"
 #include "kv/access/access.h"
 #include "kv/wire.h"
 
@@ -52,11 +53,6 @@ struct attempt {
 	int result; /* of the call, once a node has answered */
 };
 
-static uint64_t least(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
 static bool never_left(int err)
 {
 	return err == ERR_UNREACHABLE || err == ERR_REFUSED || err == ERR_BUSY || err == ERR_UNTRUSTED ||
@@ -83,7 +79,7 @@ static int exchange(struct attempt *t, struct serve_request *q, uint64_t limit_n
 	int err = ERR_NOMEM;
 
 	q->user = c->user;
-	q->limit_ns = least(limit_ns, SERVE_CALL_NS_MAX);
+	q->limit_ns = u64_min(limit_ns, SERVE_CALL_NS_MAX);
 	serve_request_encode(&body, q);
 	part = buf_slice(&body);
 	if (buf_ok(&body))
@@ -112,7 +108,7 @@ static int try_change(struct attempt *t, const struct fs_call *call)
 	struct fs_call probe = {.verb = FS_STAT, .items = &top, .count = 1};
 	struct serve_request q = {.call = *call};
 	struct slice rest = piece.value;
-	uint64_t limit_ns = least(t->c->timeout_ns ? t->c->timeout_ns : UINT64_MAX, SERVE_CALL_NS_MAX);
+	uint64_t limit_ns = u64_min(t->c->timeout_ns ? t->c->timeout_ns : UINT64_MAX, SERVE_CALL_NS_MAX);
 	int err = t->c->proven ? 0 : try_read(t, &probe);
 
 	while (!err && rest.len > FS_CALL_PART && call->verb == FS_PUT) {
@@ -150,14 +146,14 @@ static int ask_any(struct serve_client *c, const struct fs_call *q, struct fs_an
 	int refusal = 0, err = 0;
 
 	for (uint32_t tries = 1; now < end_ns; tries++) {
-		t.patience_ns = least(t.patience_ns, end_ns - now);
+		t.patience_ns = u64_min(t.patience_ns, end_ns - now);
 		err = fs_call_changes(q) ? try_change(&t, q) : try_read(&t, q);
 		c->proven = !err && t.result != ERR_TIMEOUT;
 		if (!err || err == ERR_INTERRUPTED || err == ERR_NOMEM)
 			return err ? err : t.result;
 		c->node++;
 		if (err == ERR_TIMEOUT)
-			t.patience_ns = least(2 * t.patience_ns, SERVE_CALL_NS_MAX);
+			t.patience_ns = u64_min(2 * t.patience_ns, SERVE_CALL_NS_MAX);
 		if (is_refusal(err)) /* the node may lag behind a grant or an upgrade */
 			refusal = err;
 		if (tries % c->layout->node_count == 0 && (refusal || fiber_sleep(PAUSE_NS) != 0))
@@ -182,7 +178,7 @@ static int get_parts(struct serve_client *c, struct fs_call q, struct fs_answer 
 		err = ask_any(c, &q, &next);
 		if (!err && (next.ino != a->ino || next.data_version != a->data_version))
 			err = ERR_ABORTED;
-		if (!err && next.data.len != least(FS_CALL_PART, a->size - a->data.len))
+		if (!err && next.data.len != u64_min(FS_CALL_PART, a->size - a->data.len))
 			err = ERR_PROTO;
 		buf_add_slice(&a->data, buf_slice(&next.data));
 		a->version = next.version;

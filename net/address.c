@@ -118,6 +118,13 @@ bool address_is_loopback(const struct address *a)
 	return a->sock.any.sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
 }
 
+bool address_is_local(const char *text)
+{
+	struct address a;
+
+	return address_parse(text, &a, NULL) == 0 && (a.is_unix || address_is_loopback(&a));
+}
+
 bool address_is_any(const struct address *a)
 {
 	const struct sockaddr_in *in4 = (const struct sockaddr_in *)(const void *)&a->sock;

@@ -23,6 +23,7 @@ int address_parse(const char *text, struct address *out, struct msg *m);
 
 unsigned address_port(const struct address *a); /* 0 for Unix sockets */
 bool address_is_loopback(const struct address *a);
+bool address_is_local(const char *text); /* loopback or a Unix socket */
 bool address_is_any(const struct address *a); /* 0.0.0.0, [::]: all interfaces */
 
 /* The text of an Internet address, as address_parse() takes it. */

@@ -30,6 +30,11 @@ struct net_who {
 	struct net_public signer; /* TLS: has signed `key`; or none */
 };
 
+static inline bool net_who_has_user(const struct net_who *who) /* as its proof, instead of a key */
+{
+	return who->proof == NET_PROOF_UNIX || who->proof == NET_PROOF_LOOPBACK;
+}
+
 /* What one end shows in a handshake: a key, signed by @signer unless that is NULL. Both are copied. */
 struct net_badge;
 struct net_badge *net_badge_new(const struct net_secret *key, const struct net_secret *signer);

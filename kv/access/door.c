@@ -49,20 +49,15 @@ bool kv_door_allows(enum kv_role role, uint8_t type)
 
 /* ---- callers ---- */
 
-static bool is_named(const struct net_who *who)
-{
-	return who->proof == NET_PROOF_UNIX || who->proof == NET_PROOF_LOOPBACK;
-}
-
 static bool is_master(const struct kv_stance *s, const struct net_who *who)
 {
-	return is_named(who) && who->uid != KV_NO_UID &&
+	return net_who_has_user(who) && who->uid != KV_NO_UID &&
 	       (who->uid == 0 || who->uid == s->self || who->uid == s->owner);
 }
 
 static enum kv_role judge_user(const struct kv_stance *s, const struct net_who *who)
 {
-	if (!is_named(who) || !s->knows_users)
+	if (!net_who_has_user(who) || !s->knows_users)
 		return KV_ROLE_NONE;
 	if (s->door == KV_DOOR_LOCAL)
 		return is_master(s, who) ? KV_ROLE_NODE : KV_ROLE_USER;

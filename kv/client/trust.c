@@ -4,21 +4,9 @@
 
 #include "net/address.h"
 
-static bool names_user(const struct net_who *who)
-{
-	return who->proof == NET_PROOF_UNIX || who->proof == NET_PROOF_LOOPBACK;
-}
-
 static bool is_trusted_user(const struct kv_trust *t, uint32_t uid)
 {
 	return uid == 0 || uid == t->self || (t->local && uid == t->runner && uid != KV_NO_UID);
-}
-
-static bool is_on_this_machine(const char *address)
-{
-	struct address at;
-
-	return address_parse(address, &at, NULL) == 0 && (at.is_unix || address_is_loopback(&at));
 }
 
 static bool is_among_pins(const struct kv_trust *t, const struct net_public *key)
@@ -43,7 +31,7 @@ bool kv__trust_allows(const struct kv_trust *t, enum kv_approach how, const stru
 	if (net_public_is_set(&t->cluster))
 		return who->proof == NET_PROOF_TLS && net_public_same(&who->signer, &t->cluster);
 	if (how == KV_APPROACH_PLAIN)
-		return !t->local || (names_user(who) && is_trusted_user(t, who->uid));
+		return !t->local || (net_who_has_user(who) && is_trusted_user(t, who->uid));
 	return how != KV_APPROACH_PROBE || is_among_pins(t, &who->signer);
 }
 
@@ -52,7 +40,7 @@ bool kv__trust_accepts(const struct kv_trust *t, enum kv_approach how, const str
 {
 	/* A pin is not enough: any cluster can have listed the addresses of a local store. */
 	if (t->local && !is_trusted_user(t, who->uid) &&
-	    (how != KV_APPROACH_PINNED || is_on_this_machine(address)))
+	    (how != KV_APPROACH_PINNED || address_is_local(address)))
 		return false;
 	return kv__trust_allows(t, how, who);
 }
@@ -61,7 +49,7 @@ bool kv__trust_next_witness(const struct kv_trust *t, const struct net_who *who,
 			    char out[ADDRESS_SIZE_MAX])
 {
 	if (t->greeted || t->local || who->proof == NET_PROOF_TLS ||
-	    (names_user(who) && is_trusted_user(t, who->uid)))
+	    (net_who_has_user(who) && is_trusted_user(t, who->uid)))
 		return false;
 	while (**rest) {
 		size_t len = strcspn(*rest, ",");
@@ -77,7 +65,7 @@ bool kv__trust_next_witness(const struct kv_trust *t, const struct net_who *who,
 
 void kv__trust_greeted(struct kv_trust *t, const struct net_who *who, const struct kv_who *answer)
 {
-	if (!t->local && answer->door != KV_DOOR_OPEN && names_user(who)) {
+	if (!t->local && answer->door != KV_DOOR_OPEN && net_who_has_user(who)) {
 		t->runner_guessed = !is_trusted_user(t, who->uid);
 		t->runner = t->runner_guessed ? who->uid : answer->owner;
 		t->local = true;

@@ -49,8 +49,7 @@ static int on_visitors(struct request *x)
 	closed.creator = (struct net_public){0};
 	for (const struct node_conn *c = x->node->conns; c; c = c->hh.next) {
 		const struct net_who *who = net_conn_who(c->net);
-		bool named = who->proof == NET_PROOF_UNIX || who->proof == NET_PROOF_LOOPBACK;
-		struct kv_visitor v = {.uid = named ? who->uid : KV_NO_UID,
+		struct kv_visitor v = {.uid = net_who_has_user(who) ? who->uid : KV_NO_UID,
 				       .pass = c->identity.pass,
 				       .uses_records = c->gate.uses_records,
 				       .present = c->gate.present};

@@ -54,7 +54,6 @@ int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],
 void kv__keys_take_stance(struct kv_node *n);
 bool kv__keys_mark(struct kv_node *n); /* false: a closed node cannot mark its directory */
 void kv__keys_free(struct kv_node *n);
-bool kv__is_on_this_machine(const char *address);
 int kv__not_on_loopback(struct msg *m); /* ERR_CONDITION, with advice */
 
 /* ---- node_gate.c ---- */

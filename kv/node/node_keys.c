@@ -10,13 +10,6 @@
 #define KEY   "key"
 #define OWNER "owner"
 
-bool kv__is_on_this_machine(const char *address)
-{
-	struct address a;
-
-	return address_parse(address, &a, NULL) == 0 && (a.is_unix || address_is_loopback(&a));
-}
-
 /* ---- the door ---- */
 
 static bool is_closed(const struct kv_node *n)
@@ -213,7 +206,7 @@ int kv__keys_load(struct kv_node *n, const char *listen, struct msg *m)
 	if (err)
 		return err;
 	g->owner = n->cfg.has_owner ? n->cfg.owner : stored;
-	g->on_loopback = kv__is_on_this_machine(listen);
+	g->on_loopback = address_is_local(listen);
 	kv__keys_take_stance(n);
 	if (g->stance.door == KV_DOOR_LOCAL && !g->on_loopback)
 		return kv__not_on_loopback(m);

@@ -184,7 +184,7 @@ static int check_request(struct kv_node *n, struct slice body, struct kv_steer *
 	    (q->op == KV_STEER_JOIN && address_parse(q->address, &parsed, NULL) != 0))
 		return msg_set(m, ERR_PROTO, "%s", err_text(ERR_PROTO));
 	if (q->op == KV_STEER_JOIN && n->gate.stance.door == KV_DOOR_LOCAL &&
-	    !kv__is_on_this_machine(q->address))
+	    !address_is_local(q->address))
 		return kv__not_on_loopback(m);
 	return kv_steer_check_cluster(&n->roster, q, m);
 }

@@ -20,6 +20,7 @@ struct mount_options {
 	uint32_t read_ahead_mib; /* memory for read-ahead; 0: none */
 	uint32_t max_inodes; /* that the kernel may know; beyond that it is made to forget */
 	bool no_prune;	     /* ... as on kernels before 6.18 */
+	bool no_direct_mmap; /* as on kernels before 6.6: no FUSE_DIRECT_IO_ALLOW_MMAP */
 	bool no_lease;
 	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */

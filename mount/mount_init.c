@@ -1,17 +1,24 @@
 /* What the kernel and this mount agree on when the session begins: the answer to INIT.
  *
- * libfuse 3.14 can answer with the first 32 flags only. One of the others lets files be mapped that are
- * read and written past the page cache (O_APPEND, O_DIRECT): it is added to libfuse's answer on the way
- * to the kernel, which is why the session sends through a function of ours.
+ * One flag lets files be mapped that are read and written past the page cache (O_APPEND, O_DIRECT).
+ * libfuse has a capability for it from 3.17 on. With older versions the session sends through a function
+ * of ours, which adds the flag to libfuse's answer on the way to the kernel.
  */
-#include <errno.h>
 #include <linux/fuse.h>
+#include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "base/err.h"
+#include "base/logger.h"
 #include "mount/mount_internal.h"
 
+#ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP
+static void ask_for_direct_mmap(struct mount *mt, struct fuse_conn_info *conn)
+{
+	conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	mt->direct_mmap = conn->want & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+}
+#else
 #define DIRECT_IO_ALLOW_MMAP (1u << 4) /* FUSE_DIRECT_IO_ALLOW_MMAP, in flags2; from Linux 6.6 on */
 
 /* Is the request that is being carried out an INIT that offers it? */
@@ -54,13 +61,21 @@ static ssize_t receive(int fd, void *buf, size_t len, void *userdata)
 	return read(fd, buf, len);
 }
 
-int mount__init_prepare(struct mount *mt)
+static void ask_for_direct_mmap(struct mount *mt, struct fuse_conn_info *conn)
 {
 	static const struct fuse_custom_io io = {.writev = send_answer, .read = receive};
-	int err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));
+	int err;
 
-	return err ? err_from_errno(-err) : 0;
+	(void)conn;
+	if (!offers_direct_mmap(mt->current))
+		return;
+	err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));
+	if (err)
+		log_warn("libfuse refuses custom I/O (%s): continuing as with -o nodirectmmap",
+			 strerror(-err));
+	mt->answers_init = !err;
 }
+#endif
 
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 {
@@ -75,6 +90,8 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 	if (!mt->cfg->options->local_locks)
 		want |= FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS;
 	conn->want = conn->capable & want;
+	if (!mt->cfg->options->no_direct_mmap)
+		ask_for_direct_mmap(mt, conn);
 	mt->acl = conn->want & FUSE_CAP_POSIX_ACL;
 	conn->max_write = WRITE_SIZE_MAX;
 	conn->max_readahead = WRITE_SIZE_MAX;
@@ -82,7 +99,6 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 	conn->congestion_threshold = conn->max_background * 3 / 4;
 	conn->time_gran = 1;
 	mount__forget_new(mt, conn->proto_major == 7 ? conn->proto_minor : 0);
-	mt->answers_init = offers_direct_mmap(mt->current);
 	mt->inited = true;
 	if (mt->starter)
 		fiber_wake(mt->starter);

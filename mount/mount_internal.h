@@ -119,7 +119,6 @@ void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 
 /* ---- mount_init.c ---- */
-int mount__init_prepare(struct mount *mt); /* once the session is mounted, before it is served */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
 
 /* ---- mount_dirs.c ---- */

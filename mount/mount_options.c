@@ -72,6 +72,7 @@ static const struct flag flags[] = {
 	FLAG("noexec", exec, false),
 	FLAG("locallocks", local_locks, true),
 	FLAG("noprune", no_prune, true),
+	FLAG("nodirectmmap", no_direct_mmap, true),
 	FLAG("lease", no_lease, false),
 	FLAG("nolease", no_lease, true),
 	FLAG("debug", debug, true),

@@ -412,8 +412,6 @@ static int mount_session(struct mount *mt)
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) != 0)
 		err = ERR_IO;
 	if (!err)
-		err = mount__init_prepare(mt);
-	if (!err)
 		err = mount__inval_new(mt, &mt->inval);
 	if (!err)
 		err = loop_poll_new(mt->loop, fd, on_readable, mt, &mt->poll);

@@ -88,6 +88,16 @@ test_remount() {
 	remount ro 2>"$T/err" || rc=$?
 	[ $rc -eq 32 ] && grep -q 'is not a mount of paxfs' "$T/err"
 }
+test_nodirectmmap_is_as_before_linux_6_6() {
+	map_appended() { printf 'append a %s\nmap a x\n' "$1/appended" | "$PROG/fdplay" | tail -n 1; }
+	local here=ok
+	printf '6.6\n%s\n' "$(uname -r)" | sort -CV || here=ENODEV
+	echo text >"$MNT/appended"
+	[ "$(map_appended "$MNT")" = $here ]
+	mount3 nodirectmmap
+	[ "$(map_appended "$MNT3")" = ENODEV ]
+	umount "$MNT3"
+}
 # Last: takes the store down. The process of the mount is held where only SIGKILL gets at it.
 test_down_frees_who_waits_for_a_mount_that_hangs() {
 	local pid waiting rc=0

@@ -4,7 +4,7 @@
  *     open KEY PATH            write KEY OFFSET TEXT    read KEY OFFSET LENGTH    size KEY
  *     lock KEY r|w|u|R|W       flock KEY s|x|u          links KEY                 end KEY
  *     map KEY TEXT (a shared mapping of the first page; the text is put to its start, and msync)
- *     close KEY
+ *     close KEY                append KEY PATH (as open, with O_APPEND)
  * Locks: fcntl on the whole file; R, W: as r and w, but waiting. end: lseek to the end.
  */
 #include <errno.h>
@@ -94,6 +94,8 @@ static void obey(const char *verb, int *fd, const char *rest)
 
 	if (strcmp(verb, "open") == 0)
 		answer(*fd = open(rest, O_RDWR | O_CREAT | O_CLOEXEC, 0644), NULL);
+	else if (strcmp(verb, "append") == 0)
+		answer(*fd = open(rest, O_RDWR | O_APPEND | O_CLOEXEC), NULL);
 	else if (strcmp(verb, "write") == 0)
 		do_write(*fd, rest);
 	else if (strcmp(verb, "read") == 0)

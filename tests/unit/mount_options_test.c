@@ -40,6 +40,9 @@ static void takes_what_it_knows(void)
 	CHECK_OK(mount_options_parse(&o, "max_inodes=100,noprune", &m));
 	CHECK_U64_EQ(o.max_inodes, 100);
 	CHECK_TRUE(o.no_prune);
+	CHECK_FALSE(o.no_direct_mmap);
+	CHECK_OK(mount_options_parse(&o, "nodirectmmap", &m));
+	CHECK_TRUE(o.no_direct_mmap);
 	CHECK_U64_EQ(o.session_ns, 60000000000u);
 	CHECK_OK(mount_options_parse(&o, "session_timeout=5", &m));
 	CHECK_U64_EQ(o.session_ns, 5000000000u);

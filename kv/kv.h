@@ -123,8 +123,9 @@ uint32_t kv_client_leader(struct kv_client *c, uint32_t group);
 int kv_client_admin(struct kv_transport *t, struct env *env, const char *address, uint8_t type,
 		    struct slice body, uint64_t timeout_ns, struct buf *reply);
 
-/* Sends KV_DIGEST to the layout's node number @turn, which wraps around. Returns as above. */
+/* Send KV_DIGEST or KV_VITALS to the layout's node number @turn, which wraps. Return as above. */
 int kv_client_digest(struct kv_client *c, uint32_t turn, struct slice digest, uint64_t timeout_ns);
+int kv_client_vitals(struct kv_client *c, uint32_t turn, uint64_t timeout_ns, struct buf *reply);
 
 /* Runs @fn for each index below @n, in a fiber each, and waits for all. Returns the first error. */
 typedef int kv_fan_fn(void *ctx, uint32_t index);

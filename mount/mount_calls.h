@@ -22,6 +22,14 @@ struct mount_calls {
 	bool reporting, leaving;
 	bool is_cut_off; /* no node answered the last digest */
 	uint32_t target; /* index of the node to tell */
+
+	/* mount_mapped.c */
+	struct mount_mapped {
+		fs_ino ino; /* 0: a free place */
+		uint64_t written_ns;
+		bool warned;
+	} mapped[DIGEST_MAPPED_MAX]; /* the files written last */
+	uint32_t mapped_turn;	     /* index of the node to ask */
 };
 
 /* ---- mount_calls.c ---- */
@@ -39,5 +47,10 @@ const struct digest *mount__digest(struct mount *mt); /* borrowed */
 void mount__digest_encode(struct mount *mt, struct buf *out);
 void mount__digest_start(struct mount *mt);
 void mount__digest_stop(struct mount *mt); /* from the drainer */
+
+/* ---- mount_mapped.c ---- */
+void mount__mapped_write(struct mount *mt, fs_ino ino); /* the kernel writes a mapped page back */
+void mount__mapped_put(const struct mount_calls *c, struct digest *g); /* as of g->now_ns */
+void mount__mapped_check(struct mount *mt, uint64_t timeout_ns);       /* may ask one node, and log */
 
 #endif

@@ -49,6 +49,7 @@ const struct digest *mount__digest(struct mount *mt)
 	g->caches[DIGEST_LEASE_OBJECTS] = s.lease_objects;
 	g->caches[DIGEST_LEASE_BYTES] = s.lease_bytes;
 	g->caches[DIGEST_LEASE_HITS] = s.lease_hits;
+	mount__mapped_put(c, g);
 	return g;
 }
 
@@ -89,6 +90,7 @@ static void reporter_main(void *arg)
 			tell(mt, TRIES);
 			due_ns = c->digest.idle ? now + DIGEST_IDLE_NS : 0;
 		}
+		mount__mapped_check(mt, ANSWER_NS);
 		(void)fiber_sleep(DIGEST_BUSY_NS);
 	}
 	fiber_interrupt_clear();

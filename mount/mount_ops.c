@@ -457,6 +457,8 @@ static void op_write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t s
 	int err;
 
 	(void)mount__fs_of(req);
+	if (fi->writepage)
+		mount__mapped_write(mt, ino);
 	mount__versions_write_begin(mt->inodes, ino);
 	err = fs_write_how(file_of(fi), (uint64_t)offset, slice_of(bytes, size), &how, &end);
 	if (!err && how.within && end == (uint64_t)offset)

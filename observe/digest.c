@@ -3,6 +3,8 @@
 #include "base/err.h"
 
 #define RECORD_SIZE_MAX 1024u
+#define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
+#define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX)
 
 void digest_load_add(struct digest_load *sum, const struct digest_load *more)
 {
@@ -89,11 +91,16 @@ void digest_encode(struct buf *out, const struct digest *g)
 		enc_str(out, g->dirs[i].path);
 		enc_load(out, &g->dirs[i].load);
 	}
-	for (uint32_t i = 0; i < g->record_count && out->len < DIGEST_SIZE_MAX - RECORD_SIZE_MAX; i++) {
+	for (uint32_t i = 0; i < g->record_count && out->len < RECORDS_END; i++) {
 		enc_bool(out, true);
 		enc_record(out, &g->records[i]);
 	}
 	enc_bool(out, false);
+	enc_u64(out, g->mapped_count);
+	for (uint32_t i = 0; i < g->mapped_count; i++) {
+		enc_u64(out, g->mapped[i].inode);
+		enc_u64(out, g->mapped[i].age_ns);
+	}
 }
 
 /* Later versions may append fields. */
@@ -130,6 +137,11 @@ int digest_decode(struct slice in, struct digest *out)
 		if (out->record_count == DIGEST_RUNNING_MAX + TRACE_KEPT)
 			return ERR_PROTO;
 		dec_record(&d, out->now_ns, &out->records[out->record_count]);
+	}
+	out->mapped_count = dec_rest(&d).len ? dec_count(&d, DIGEST_MAPPED_MAX) : 0; /* 0: older mount */
+	for (uint32_t i = 0; i < out->mapped_count; i++) {
+		out->mapped[i].inode = dec_u64_max(&d, INT64_MAX);
+		out->mapped[i].age_ns = dec_u64_max(&d, INT64_MAX);
 	}
 	return in.len > DIGEST_SIZE_MAX ? ERR_PROTO : d.err;
 }

@@ -7,6 +7,7 @@
 #define DIGEST_SIZE_MAX	   (48u * 1024u) /* fits an extended attribute */
 #define DIGEST_CALLS_MAX   48u
 #define DIGEST_DIRS_MAX	   16u
+#define DIGEST_MAPPED_MAX  16u
 #define DIGEST_RUNNING_MAX 32u
 #define DIGEST_BUSY_NS	   NS_PER_S /* between two digests */
 #define DIGEST_IDLE_NS	   (10 * NS_PER_S)
@@ -36,7 +37,7 @@ struct digest {
 	uint64_t running, slow_total;
 	bool idle, ended;
 	uint64_t caches[DIGEST_CACHES];
-	uint32_t call_count, dir_count, record_count;
+	uint32_t call_count, dir_count, record_count, mapped_count;
 	struct digest_call {
 		char call[TRACE_WORD_SIZE];
 		struct digest_load load;
@@ -47,6 +48,9 @@ struct digest {
 		struct digest_load load;
 	} dirs[DIGEST_DIRS_MAX];
 	struct trace_record records[DIGEST_RUNNING_MAX + TRACE_KEPT];
+	struct digest_mapped { /* a file that was written through a shared mapping */
+		uint64_t inode, age_ns;
+	} mapped[DIGEST_MAPPED_MAX];
 };
 
 void digest_encode(struct buf *out, const struct digest *g); /* leaves out records that do not fit */

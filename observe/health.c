@@ -13,6 +13,7 @@ static const struct {
 	[HEALTH_BAD_DISK] = {"one-bad-disk", "one-bad-disk"},
 	[HEALTH_NODE_DOWN] = {"node-down", "5-replace-a-dead-machine-or-disk"},
 	[HEALTH_COPIES] = {"copies", "5-replace-a-dead-machine-or-disk"},
+	[HEALTH_SHARED_MAPPING] = {"shared-mapping", "shared-mapping"},
 	[HEALTH_FLAPPING] = {"flapping-leader", "flapping-leader"},
 	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "one-bad-mount"},
 	[HEALTH_STUCK] = {"stuck", "stuck"},

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "observe/health_internal.h"
+#include "observe/mapped.h"
 #include "observe/vitals.h"
 
 #define SYNC_MS		100 /* on average; ten times that of a spinning disk */
@@ -195,6 +196,38 @@ static void judge_mounts(const json_t *all, struct health *h)
 	json_decref(silent);
 }
 
+/* @firsts has, by inode, the first mount that writes it; or null once the file has its finding. */
+static void judge_mapped_file(json_t *file, json_t *firsts, struct health *h)
+{
+	const json_t *first;
+	struct msg inode;
+
+	msg_set(&inode, 0, "%lld", get(file, "inode"));
+	first = json_object_get(firsts, inode.text);
+	if (!first)
+		json_object_set(firsts, inode.text, file);
+	if (!json_is_object(first) || get(first, "instance") == get(file, "instance"))
+		return;
+	health__find(h, HEALTH_WARNING, HEALTH_SHARED_MAPPING, 0,
+		     "the mounts of sessions %lld and %lld both write inode %s through shared mappings "
+		     "(see `paxfs clients` and `find MOUNTPOINT -inum %s`). " MAPPED_ADVICE,
+		     get(first, "session"), get(file, "session"), inode.text, inode.text);
+	json_object_set_new(firsts, inode.text, json_null());
+}
+
+static void judge_mapped(const json_t *all, struct health *h)
+{
+	json_t *firsts = json_object();
+
+	for (size_t i = 0; i < json_array_size(all); i++) {
+		const json_t *files = json_object_get(json_array_get(all, i), "mapped");
+
+		for (size_t j = 0; j < json_array_size(files); j++)
+			judge_mapped_file(json_array_get(files, j), firsts, h);
+	}
+	json_decref(firsts);
+}
+
 /* A mount may tell anything, so its calls never make a store critical. */
 static void judge_calls(const json_t *all, struct health *h)
 {
@@ -222,5 +255,6 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 	judge_clocks(f, h);
 	judge_leaders(f->vitals, h);
 	judge_mounts(f->vitals, h);
+	judge_mapped(f->vitals, h);
 	judge_calls(f->vitals, h);
 }

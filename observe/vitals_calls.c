@@ -14,13 +14,24 @@ static void keep_longer(struct trace_wait *longest, struct trace_wait w)
 		*longest = w;
 }
 
+/* A mount that has ended or fallen silent writes no more, or it reports to another node. */
+static void read_mount(struct vitals_mount *m, const struct digest *g, uint64_t age_ns)
+{
+	m->session = g->session;
+	m->age_ns = age_ns;
+	m->overdue_ns = slow_overdue_ns(g, age_ns);
+	m->instance = g->instance;
+	m->mapped_count = g->ended || m->overdue_ns ? 0 : g->mapped_count;
+	memcpy(m->mapped, g->mapped, m->mapped_count * sizeof(m->mapped[0]));
+}
+
 static void read_digest(void *ctx, const struct digest *g, uint64_t age_ns, bool of_mount)
 {
 	uint64_t overdue_ns = slow_overdue_ns(g, age_ns);
 	struct vitals_calls *v = ctx;
 
 	if (of_mount)
-		v->mounts[v->mount_count++] = (struct vitals_mount){g->session, age_ns, overdue_ns};
+		read_mount(&v->mounts[v->mount_count++], g, age_ns);
 	for (const struct trace_record *r = g->records; r < g->records + g->record_count; r++) {
 		uint64_t ago = (g->now_ns + age_ns - r->begin_ns - r->ns) / NS_PER_S;
 
@@ -67,6 +78,20 @@ static json_t *mounts_json(const struct vitals_calls *v, uint32_t window_s)
 	return silences;
 }
 
+static json_t *mapped_json(const struct vitals_calls *v, uint32_t window_s)
+{
+	json_t *list = json_array();
+
+	for (const struct vitals_mount *m = v->mounts; m < v->mounts + v->mount_count; m++)
+		for (const struct digest_mapped *f = m->mapped; f < m->mapped + m->mapped_count; f++)
+			if ((m->age_ns + f->age_ns) / NS_PER_S <= window_s)
+				json_array_append_new(list, json_pack("{s:I, s:I, s:I}", "inode",
+								      (json_int_t)f->inode, "instance",
+								      (json_int_t)m->instance, "session",
+								      (json_int_t)m->session));
+	return list;
+}
+
 void vitals_calls_put(const struct vitals_calls *v, uint32_t window_s, json_t *vitals)
 {
 	struct vitals_slow sum = {0};
@@ -81,4 +106,5 @@ void vitals_calls_put(const struct vitals_calls *v, uint32_t window_s, json_t *v
 	vitals_put(vitals, "stuck_s", v->stuck.ns / NS_PER_S);
 	put_place(vitals, "stuck_where", &v->stuck);
 	json_object_set_new(vitals, "silent_s", mounts_json(v, window_s));
+	json_object_set_new(vitals, "mapped", mapped_json(v, window_s));
 }

@@ -15,7 +15,9 @@ struct vitals_calls { /* zero-initialise */
 	struct trace_wait stuck;	  /* the oldest call that runs: its age, and its main place */
 	uint32_t mount_count;
 	struct vitals_mount {
-		uint64_t session, age_ns, overdue_ns;
+		uint64_t session, age_ns, overdue_ns, instance;
+		uint32_t mapped_count;
+		struct digest_mapped mapped[DIGEST_MAPPED_MAX];
 	} mounts[BOARD_MOUNTS_MAX];
 };
 

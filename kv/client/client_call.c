@@ -389,3 +389,11 @@ int kv_client_digest(struct kv_client *c, uint32_t turn, struct slice digest, ui
 	buf_release(&reply);
 	return err;
 }
+
+int kv_client_vitals(struct kv_client *c, uint32_t turn, uint64_t timeout_ns, struct buf *reply)
+{
+	struct kv_layout_node n = c->layout.nodes[turn % c->layout.node_count];
+
+	return kv_client_admin(c->cfg.transport, c->cfg.env, n.address, KV_VITALS, slice_str(""),
+			       timeout_ns, reply);
+}

@@ -5,7 +5,8 @@
 
 test_start() {
 	store_up 3 4
-	second_mount
+	mkdir "$MNT2"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount --log "$T/data/mount2.log" "$EP" "$MNT2"
 }
 test_read_after_close() {
 	for i in $(seq 300); do
@@ -82,5 +83,21 @@ test_clone_on_one_read_on_the_other() {
 	git clone -q "$T/origin" "$MNT/clone"
 	git -c safe.directory='*' -C "$MNT2/clone" fsck --strict
 	[ -z "$(git -c safe.directory='*' -C "$MNT2/clone" status --short)" ]
+}
+mapping_findings() {
+	"$PAXFS" health --endpoints "$(store_endpoints)" -o json | jq -r '.findings[].text' | grep 'shared mappings'
+}
+test_wal_mode_on_two_mounts_is_reported() {
+	sqlite3 "$MNT/alone.db" 'PRAGMA journal_mode=WAL; CREATE TABLE t(x)'
+	sqlite3 "$MNT/both.db" 'PRAGMA journal_mode=WAL; CREATE TABLE t(x)'
+	sqlite3 "$MNT/both.db" 'INSERT INTO t VALUES(1)' ".shell stat -c %i $MNT/both.db-shm >$T/inode" \
+		".shell sqlite3 $MNT2/both.db 'INSERT INTO t VALUES(2)'"
+	until_true 30 mapping_findings
+	mapping_findings | grep "both write inode $(cat "$T/inode") .*WAL mode"
+	[ "$(mapping_findings | wc -l)" = 1 ]
+	for log in "$T"/data/mount{,2}.log; do
+		until_true 30 grep -q 'warn.* both write /both.db-shm .*WAL mode' "$log"
+		[ "$(grep -c 'shared mappings' "$log")" = 1 ]
+	done
 }
 run_tests

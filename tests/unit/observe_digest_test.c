@@ -138,8 +138,21 @@ static void a_console_gets_short_answers(void)
 	buf_release(&b);
 }
 
+static void an_older_mount_lists_no_mapped_files(void)
+{
+	struct buf b = BUF_INIT;
+
+	digest_encode(&b, &digest);
+	digest.mapped_count = 1;
+	CHECK_OK(digest_decode(slice_of(buf_slice(&b).p, b.len - 1), &digest));
+	CHECK_INT_EQ(digest.mapped_count, 0);
+	buf_release(&b);
+}
+
 static void the_largest_digest_fits(void)
 {
+	for (; digest.mapped_count < DIGEST_MAPPED_MAX; digest.mapped_count++)
+		digest.mapped[digest.mapped_count] = (struct digest_mapped){INT64_MAX, INT64_MAX};
 	digest.record_count = DIGEST_RUNNING_MAX + TRACE_KEPT;
 	for (struct trace_record *r = digest.records; r < digest.records + digest.record_count; r++) {
 		memset(r->path, 0xff, TRACE_PATH_SIZE - 1);
@@ -204,6 +217,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),
 	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
+	CHECK_TEST_WITH(setup, teardown, an_older_mount_lists_no_mapped_files),
 	CHECK_TEST(deep_answers_are_refused),
 	CHECK_TEST(a_busy_directory_stands_out_among_thousands),
 	CHECK_TEST(a_path_ends_where_memory_or_room_does),

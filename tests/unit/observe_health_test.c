@@ -109,6 +109,11 @@ static void vitals_at_their_limits(void)
 		{"{'lapses':2}", "{},{'lapses':3,'lapsed_session':7}", "session 7 answers late"},
 		{"{'silent_s':{'7':9}},{'silent_s':{'7':0}}",
 		 "{'silent_s':{'7':4,'8':0}},{'silent_s':{'7':9}}", "7 has been silent for 4 s"},
+		{"{'mapped':[{'inode':5,'instance':1},{'inode':6}]},"
+		 "{'mapped':[{'inode':5,'instance':1}]}",
+		 "{'mapped':[{'inode':5,'instance':1,'session':7}]},"
+		 "{'mapped':[{'inode':5,'instance':2,'session':8},{'inode':5,'instance':3}]}",
+		 "sessions 7 and 8 both write inode 5 "},
 		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'a\\n|b'}", "for 10 s: a??b"},
 		{"{'slow':2},{'slow':2}", "{'slow':3,'slow_where':'disk'}", "wait: disk"},
 		{"{'takeovers':[1,2,9]},{'takeovers':[3,10]}",

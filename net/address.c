@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/logger.h"
 #include "net/net.h"
 
 #define UNIX_PREFIX "unix:"
@@ -108,14 +109,28 @@ unsigned address_port(const struct address *a)
 	return ntohs(in4->sin_family == AF_INET ? in4->sin_port : in6->sin6_port);
 }
 
+struct address address_unmapped(const struct address *a)
+{
+	const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&a->sock.storage;
+	struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = v6->sin6_port};
+	struct address plain = {0};
+
+	if (a->sock.any.sa_family != AF_INET6 || !IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr))
+		return *a;
+	memcpy(&v4.sin_addr, &v6->sin6_addr.s6_addr[12], sizeof(v4.sin_addr));
+	memcpy(&plain.sock, &v4, sizeof(v4));
+	return plain;
+}
+
 bool address_is_loopback(const struct address *a)
 {
-	const struct sockaddr_in *v4 = (const struct sockaddr_in *)&a->sock.storage;
-	const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&a->sock.storage;
+	const struct address plain = address_unmapped(a);
+	const struct sockaddr_in *v4 = (const struct sockaddr_in *)&plain.sock.storage;
+	const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&plain.sock.storage;
 
-	if (a->sock.any.sa_family == AF_INET)
+	if (plain.sock.any.sa_family == AF_INET)
 		return ntohl(v4->sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-	return a->sock.any.sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
+	return plain.sock.any.sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
 }
 
 bool address_is_local(const char *text)
@@ -191,6 +206,23 @@ int net_resolve(const char *address, char out[256], struct msg *m)
 	address_format(preferred(list)->ai_addr, out);
 	freeaddrinfo(list);
 	return 0;
+}
+
+void net_warn_of_loopback(const char *option, const char *address, const char *numeric)
+{
+	char host[HOST_SIZE];
+	struct in_addr number;
+	struct address a;
+	in_port_t port;
+	bool brackets;
+
+	if (address_parse(numeric, &a, NULL) || !address_is_loopback(&a) ||
+	    split_port(address, host, &port, &brackets) || brackets || inet_aton(host, &number) ||
+	    strcasestr(host, "localhost") || strcasestr(host, "loopback"))
+		return;
+	log_warn("%s " LOG_NAME " resolves to the loopback address %s, which other machines cannot "
+		 "reach: give this machine's network address instead (see `hostname -I`), or correct "
+		 "the name in /etc/hosts", option, address, numeric);
 }
 
 /* May another machine know this one by it? */

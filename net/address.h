@@ -22,7 +22,8 @@ struct address {
 int address_parse(const char *text, struct address *out, struct msg *m);
 
 unsigned address_port(const struct address *a); /* 0 for Unix sockets */
-bool address_is_loopback(const struct address *a);
+struct address address_unmapped(const struct address *a); /* [::ffff:a.b.c.d] as a.b.c.d; else @a */
+bool address_is_loopback(const struct address *a);	  /* mapped, too */
 bool address_is_local(const char *text); /* loopback or a Unix socket */
 bool address_is_any(const struct address *a); /* 0.0.0.0, [::]: all interfaces */
 

@@ -111,6 +111,9 @@ long net_frame_parse(struct slice in, struct net_frame *f);
 /* "name:port" -> numeric, blocking (getaddrinfo): for command lines, never on a fiber. ERR_INVAL:
  * no address; ERR_NOT_FOUND: the name does not resolve. */
 int net_resolve(const char *address, char out[256], struct msg *m);
+/* Logs a warning if the @address of an option has resolved to loopback, although its name does not say
+ * so: Debian's /etc/hosts gives a machine's own name the address 127.0.1.1. */
+void net_warn_of_loopback(const char *option, const char *address, const char *numeric);
 /* How others reach who listens at @listening. Of all interfaces (0.0.0.0, [::]) that is the only
  * address of this machine, or loopback when it has no other. ERR_INVAL: it has several, which @m
  * names. */

@@ -14,12 +14,13 @@
 static int socket_for(const struct address *a, enum shortcut_kind kind, struct address *name,
 		      socklen_t *len)
 {
+	struct address plain = address_unmapped(a); /* one port has one name */
 	char text[ADDRESS_SIZE_MAX];
 	int n;
 
 	if (!address_is_loopback(a))
 		return -1;
-	address_format(&a->sock.any, text);
+	address_format(&plain.sock.any, text);
 	name->sock.un = (struct sockaddr_un){.sun_family = AF_UNIX};
 	n = snprintf(name->sock.un.sun_path + 1, sizeof(name->sock.un.sun_path) - 1, "paxfs/%.64s%s",
 		     text, kind == SHORTCUT_ALL ? "/all" : "");

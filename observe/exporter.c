@@ -191,8 +191,10 @@ int exporter_new(struct loop *l, const char *address, struct exporter **out, str
 	struct http *http = NULL;
 	int err = address ? net_resolve(address, numeric, m) : 0;
 
-	if (address && !err)
+	if (address && !err) {
+		net_warn_of_loopback("the metrics address", address, numeric);
 		err = http_listen(l, numeric, &http, m);
+	}
 	if (err)
 		return msg_wrap(m, err, EXPORTER_FAILED);
 	*out = mem_must_alloc(sizeof(**out));

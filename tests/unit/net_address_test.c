@@ -52,6 +52,16 @@ static void good_addresses_keep_their_text(void)
 	CHECK_STR_EQ(a.sock.un.sun_path, "/a/b");
 }
 
+static void mapped_addresses_are_loopback_if_their_ipv4_is(void)
+{
+	CHECK_TRUE(address_is_local("[::ffff:127.0.0.1]:1"));
+	CHECK_TRUE(address_is_local("[::ffff:127.0.1.1]:1"));
+	CHECK_FALSE(address_is_local("[::ffff:192.0.2.127]:1"));
+	CHECK_FALSE(address_is_local("[::ffff:0.0.0.0]:1"));
+	CHECK_FALSE(address_is_local("[::127.0.0.1]:1"));
+	CHECK_FALSE(address_is_local("[2001:db8::ffff:127.0.0.1]:1"));
+}
+
 static void bad_addresses_are_refused_with_their_text(void)
 {
 	static const char *const bad[] = {
@@ -364,6 +374,7 @@ static void a_peer_refuses_bad_addresses(void)
 
 static const struct check_test tests[] = {
 	TEST(good_addresses_keep_their_text),
+	TEST(mapped_addresses_are_loopback_if_their_ipv4_is),
 	TEST(bad_addresses_are_refused_with_their_text),
 	TEST(long_texts_are_refused),
 	TEST(resolves_names_and_passes_numbers),

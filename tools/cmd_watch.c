@@ -102,7 +102,8 @@ static int step_path(struct watching *w, uint64_t wait_ns)
 		err = ERR_TIMEOUT;
 	} else if (!err) {
 		w->ino = now.ino;
-		err = print(w, now.version);
+		/* a rename gives the replaced file and the new one the same version */
+		err = now.version == w->known ? 0 : print(w, now.version);
 	}
 	fs_answer_release(&now);
 	return err;

@@ -91,6 +91,18 @@ test_watch_tells_of_changes() {
 	[ "$(rc_of "$PAXFS" watch)" = 2 ]
 	[ "$(rc_of "$PAXFS" watch -k xyz)" = 2 ]
 }
+test_watch_tells_of_a_rename_once() {
+	use_store
+	"$PAXFS" mput w/old=1 w/new=2
+	"$PAXFS" watch w/old -n 3 -t 20 >"$T/renamed" &
+	watcher=$!
+	until_true 10 test -s "$T/renamed"
+	mv "$MNT/w/new" "$MNT/w/old"
+	until_true 10 awk 'END { exit NR < 2 }' "$T/renamed"
+	"$PAXFS" put w/old 3
+	wait "$watcher"
+	[ "$(sort -u "$T/renamed" | wc -l)" -eq 3 ]
+}
 test_json_of_names_that_are_not_utf8() {
 	local odd c
 	use_store

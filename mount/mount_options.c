@@ -1,9 +1,10 @@
 /* The options of -o. */
-#include <stdlib.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/parse.h"
 #include "mount/mount_internal.h"
 
 void mount_options_default(struct mount_options *o, bool root)
@@ -48,8 +49,7 @@ static bool for_mount_only(const char *name)
 					    "group",	"nogroup", "nofail", "_netdev"};
 
 	return is_one_of(name, names, sizeof(names) / sizeof(names[0])) ||
-	       strncmp(name, "x-", 2) == 0 || strncmp(name, "comment=", 8) == 0 ||
-	       strncmp(name, "X-", 2) == 0;
+	       strncmp(name, "x-", 2) == 0 || strncmp(name, "comment=", 8) == 0;
 }
 
 struct flag {
@@ -116,28 +116,6 @@ static bool without_effect(const char *name)
 	return is_one_of(name, names, sizeof(names) / sizeof(names[0]));
 }
 
-static bool parse_time(const char *value, uint64_t min, uint64_t max, uint64_t *ns)
-{
-	char *end;
-	double v = strtod(value, &end);
-
-	if (end == value || *end || !(v >= (double)min && v <= (double)max))
-		return false;
-	*ns = (uint64_t)(v * 1e9);
-	return true;
-}
-
-static bool parse_count(const char *value, unsigned long min, unsigned long max, uint32_t *out)
-{
-	char *end;
-	unsigned long v = strtoul(value, &end, 10);
-
-	if (end == value || *end || value[0] == '-' || v < min || v > max)
-		return false;
-	*out = (uint32_t)v;
-	return true;
-}
-
 static void add_kernel(struct mount_options *o, const char *name)
 {
 	char *longer = o->kernel ? mem_must_printf("%s,%s", o->kernel, name) : mem_must_strdup(name);
@@ -148,24 +126,27 @@ static void add_kernel(struct mount_options *o, const char *name)
 
 struct number { /* an option with a value */
 	const char *name;
-	size_t offset; /* of a uint64_t of ns if it is a time, else of a uint32_t */
-	bool is_time;
-	uint64_t min, max; /* seconds if it is a time */
-	const char *must_be;
+	size_t offset; /* of a uint64_t of ns if it is a duration, else of a uint32_t */
+	struct parse_rule rule;
 };
 
-#define NUMBER(name, member, ...) {name, offsetof(struct mount_options, member), __VA_ARGS__}
+#define VALUE(name, member, ...) {name, offsetof(struct mount_options, member), {__VA_ARGS__}}
+#define NUMBER(name, member, least, most) VALUE(name, member, PARSE_NUMBER, least, .max = most)
+#define MEBIBYTES(name, member, least, most)                                                       \
+	VALUE(name, member, PARSE_SIZE, least, most, "64M; a bare number is MiB", .unit = 1 << 20)
+#define SECONDS(name, member, least, most)                                                         \
+	VALUE(name, member, PARSE_DURATION, NS_PER_S * (least), NS_PER_S * (most), .example = "30s")
 static const struct number numbers[] = {
-	NUMBER("timeout", timeout_ns, true, 0, 1000000000, "a number of seconds"),
-	NUMBER("session_timeout", session_ns, true, 5, 3600, "5 to 3600 seconds"),
-	NUMBER("entry_timeout", entry_timeout_ns, true, 0, 86400, "0 to 86400 seconds"),
-	NUMBER("attr_timeout", attr_timeout_ns, true, 0, 86400, "0 to 86400 seconds"),
-	NUMBER("slow", slow_ns, true, 0, 86400, "0 to 86400 seconds"),
-	NUMBER("max_background", max_background, false, 1, 65535, "1 to 65535"),
-	NUMBER("max_inodes", max_inodes, false, 100, UINT32_MAX, "at least 100"),
-	NUMBER("lease_cache", lease_cache_mib, false, 1, 65536, "1 to 65536 (MiB)"),
-	NUMBER("store_owner", store_owner, false, 0, UINT32_MAX - 1, "the number of a user"),
-	NUMBER("readahead", read_ahead_mib, false, 0, 4096, "0 to 4096 (MiB)"),
+	SECONDS("timeout", timeout_ns, 0, 0),
+	SECONDS("session_timeout", session_ns, 5, 3600),
+	SECONDS("entry_timeout", entry_timeout_ns, 0, 86400),
+	SECONDS("attr_timeout", attr_timeout_ns, 0, 86400),
+	SECONDS("slow", slow_ns, 0, 86400),
+	NUMBER("max_background", max_background, 1, 65535),
+	NUMBER("max_inodes", max_inodes, 100, UINT32_MAX),
+	NUMBER("store_owner", store_owner, 0, UINT32_MAX - 1),
+	MEBIBYTES("lease_cache", lease_cache_mib, 1, 65536),
+	MEBIBYTES("readahead", read_ahead_mib, 0, 4096),
 };
 
 _Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,
@@ -175,11 +156,17 @@ static int parse_number(struct mount_options *o, const struct number *n, const c
 			struct msg *m)
 {
 	void *member = (char *)o + n->offset;
+	char name[64];
+	uint64_t v;
 
-	if (n->is_time ? parse_time(value, n->min, n->max, member)
-		       : parse_count(value, n->min, n->max, member))
-		return 0;
-	return msg_set(m, ERR_USAGE, "option %s must be %s, not \"%s\"", n->name, n->must_be, value);
+	snprintf(name, sizeof(name), "option %s", n->name);
+	if (parse_value(&n->rule, name, value, &v, m))
+		return ERR_USAGE;
+	if (n->rule.kind == PARSE_DURATION)
+		*(uint64_t *)member = v;
+	else
+		*(uint32_t *)member = (uint32_t)v;
+	return 0;
 }
 
 static bool take_text(const char *item, const char *prefix, char **text)
@@ -219,12 +206,17 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 
 int mount_options_parse(struct mount_options *o, const char *list, struct msg *m)
 {
-	char *copy = mem_must_strdup(list), *rest = copy, *item;
+	struct slice word;
 	int err = 0;
 
-	while (!err && (item = strsep(&rest, ",")) != NULL)
-		if (*item)
-			err = parse_one(o, item, m);
-	mem_free(copy);
+	while (!err && parse_list_next(&list, &word)) {
+		const char *start = (const char *)word.p;
+		/* blanks at the end may belong to the name of a file */
+		char *item = mem_must_printf("%.*s", (int)(list - start), start);
+
+		parse_fold(item, strcspn(item, "="));
+		err = parse_one(o, item, m);
+		mem_free(item);
+	}
 	return err;
 }

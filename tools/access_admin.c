@@ -219,7 +219,7 @@ int access_grant(struct access_args *a)
 	const char *wrong;
 
 	for (enum kv_role role = KV_ROLE_USER; role <= KV_ROLE_NODE; role++)
-		if (strcmp(kv_role_name(role), a->words[0]) == 0)
+		if (parse_is(a->words[0], kv_role_name(role)))
 			p->role = role;
 	wrong = wrong_grant(a);
 	if (wrong)

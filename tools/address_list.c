@@ -4,25 +4,23 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/parse.h"
 
 bool address_list_next(const char **rest, char out[ADDRESS_SIZE_MAX])
 {
-	const char *item = *rest + strspn(*rest, ", \t\r\n");
-	size_t len = strcspn(item, ",\t\r\n");
+	struct slice item;
+	bool found = parse_list_next(rest, &item);
 
-	*rest = item + len;
-	while (len > 0 && item[len - 1] == ' ')
-		len--;
-	snprintf(out, ADDRESS_SIZE_MAX, "%.*s", (int)len, item);
-	return len > 0;
+	snprintf(out, ADDRESS_SIZE_MAX, "%.*s", (int)item.len, (const char *)item.p);
+	return found;
 }
 
 bool address_list_has(const char *list, const char *address)
 {
-	size_t len = strlen(address);
+	struct slice item;
 
-	for (const char *p = list; len && (p = strstr(p, address)) != NULL; p++)
-		if ((p == list || p[-1] == ',') && (p[len] == ',' || p[len] == '\0'))
+	while (parse_list_next(&list, &item))
+		if (slice_eq(item, slice_str(address)))
 			return true;
 	return false;
 }

@@ -134,11 +134,45 @@ int cli_unexpected(const char *command, const char *word)
 	return cli_usage(command, "unexpected argument \"%s\"", word);
 }
 
-int cli_bad_number(const char *command, const char *name, const char *value, uint64_t min,
-		   uint64_t max)
+int cli_value(const char *command, const char *name, const char *text, const struct parse_rule *r,
+	      uint64_t *out)
 {
-	return cli_usage(command, "--%s must be a number from %llu to %llu, not \"%s\"", name,
-			 (unsigned long long)min, (unsigned long long)max, value);
+	struct msg m;
+
+	return parse_value(r, name, text, out, &m) ? cli_usage(command, "%s", m.text) : CLI_OK;
+}
+
+int cli_number(const char *command, const char *name, const char *text, uint64_t min, uint64_t max,
+	       uint64_t *out)
+{
+	const struct parse_rule rule = {PARSE_NUMBER, .min = min, .max = max};
+
+	return cli_value(command, name, text, &rule, out);
+}
+
+int cli_timeout(const char *command, const char *text, uint64_t *ns)
+{
+	static const struct parse_rule rule = {PARSE_DURATION, .example = "30s"};
+
+	return cli_value(command, "--timeout", text, &rule, ns);
+}
+
+int cli_output(const char *command, const char *text, bool *json)
+{
+	static const char *const formats[] = {"text", "json", NULL};
+	struct msg m;
+	int format = parse_keyword(formats, "--output", text, &m);
+
+	if (format < 0)
+		return cli_usage(command, "%s", m.text);
+	*json = format == 1;
+	return CLI_OK;
+}
+
+int cli_bad_list(const char *command, const char *name, const char *text, const char *what)
+{
+	return cli_usage(command, "%s must be a list of %s, not \"%s\" (example: 2,3)", name, what,
+			 text);
 }
 
 int cli_exit_code(int err)
@@ -173,46 +207,6 @@ bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out)
 	return true;
 }
 
-bool cli_parse_size(const char *s, uint64_t *out)
-{
-	static const char units[] = "KMGT";
-	char *end;
-	unsigned long long v;
-	unsigned shift = 0;
-
-	if (*s < '0' || *s > '9')
-		return false;
-	errno = 0;
-	v = strtoull(s, &end, 10);
-	if (errno)
-		return false;
-	if (*end) {
-		const char *u = strchr(units, *end);
-
-		if (!u || end[1])
-			return false;
-		shift = 10 * (unsigned)(u - units + 1);
-	}
-	if (v > UINT64_MAX >> shift)
-		return false;
-	*out = (uint64_t)v << shift;
-	return true;
-}
-
-bool cli_parse_seconds(const char *s, uint64_t *ns)
-{
-	char *end;
-	double v;
-
-	if ((*s < '0' || *s > '9') && *s != '.')
-		return false;
-	v = strtod(s, &end);
-	if (*end || v < 0 || v > 1e9)
-		return false;
-	*ns = (uint64_t)(v * 1e9);
-	return true;
-}
-
 void cli_client_options_init(struct cli_client_options *o)
 {
 	*o = (struct cli_client_options){.timeout_ns = 10 * NS_PER_S};
@@ -232,46 +226,26 @@ int cli_client_option(const char *command, struct cli_client_options *o, int opt
 		o->endpoints = mem_must_strdup(arg);
 		return 1;
 	case 't':
-		if (cli_parse_seconds(arg, &o->timeout_ns))
-			return 1;
-		cli_usage(command, "--timeout must be a number of seconds, not \"%s\"", arg);
-		return -1;
+		return cli_timeout(command, arg, &o->timeout_ns) ? -1 : 1;
 	case 'o':
-		o->json = strcmp(arg, "json") == 0;
-		if (o->json || strcmp(arg, "text") == 0)
-			return 1;
-		cli_usage(command, "--output must be text or json, not \"%s\"", arg);
-		return -1;
+		return cli_output(command, arg, &o->json) ? -1 : 1;
 	default:
 		return 0;
 	}
 }
 
-/* Without the blanks around it, which it loses. */
-static char *trimmed(char *s)
-{
-	size_t len;
-
-	s += strspn(s, " \t");
-	len = strlen(s);
-	while (len > 0 && strchr(" \t\r\n", s[len - 1]))
-		s[--len] = '\0';
-	return s;
-}
-
 int cli_resolve(const char *list, char **out, struct msg *m)
 {
-	char *copy = mem_must_strdup(list), *rest = copy, *item, *found = NULL;
-	char numeric[ADDRESS_SIZE_MAX];
+	char numeric[ADDRESS_SIZE_MAX], *found = NULL;
+	const char *rest = list;
+	struct slice item;
 	int err = 0;
 
-	while (err != ERR_INVAL && (item = strsep(&rest, ",")) != NULL) {
-		char *longer;
+	while (err != ERR_INVAL && parse_list_next(&rest, &item)) {
+		char *longer, *address = mem_must_printf("%.*s", (int)item.len, (const char *)item.p);
 
-		item = trimmed(item);
-		if (*item == '\0')
-			continue;
-		err = net_resolve(item, numeric, m);
+		err = net_resolve(address, numeric, m);
+		mem_free(address);
 		if (err == ERR_NOT_FOUND)
 			cli_error(0, "%s; going on without this address", m->text);
 		if (err)
@@ -280,7 +254,6 @@ int cli_resolve(const char *list, char **out, struct msg *m)
 		mem_free(found);
 		found = longer;
 	}
-	mem_free(copy);
 	if (found && err != ERR_INVAL) {
 		*out = found;
 		return 0;

@@ -5,6 +5,7 @@
 #include <getopt.h>
 #include <stdbool.h>
 
+#include "base/parse.h"
 #include "fs/fs.h"
 #include "kv/access/access.h"
 #include "kv/kv.h"
@@ -45,13 +46,19 @@ int cli_confirm(const char *question); /* CLI_OK if the user types "yes"; else i
 /* The one line for a word that the command does not take. Returns CLI_USAGE. */
 int cli_unexpected(const char *command, const char *word);
 
-/* The one line for a value of option --@name that is no number from @min to @max. Returns CLI_USAGE. */
-int cli_bad_number(const char *command, const char *name, const char *value, uint64_t min, uint64_t max);
+/* These take the value @text of the option @name: CLI_OK, or CLI_USAGE after the one line about it. */
+int cli_value(const char *command, const char *name, const char *text, const struct parse_rule *r,
+	      uint64_t *out);
+int cli_number(const char *command, const char *name, const char *text, uint64_t min, uint64_t max,
+	       uint64_t *out);
+int cli_timeout(const char *command, const char *text, uint64_t *ns);
+int cli_output(const char *command, const char *text, bool *json);
 
-/* Parsing of numbers: the whole word, within [min, max]. false if not. */
+/* The one line for a value that is no list of @what. Returns CLI_USAGE. */
+int cli_bad_list(const char *command, const char *name, const char *text, const char *what);
+
+/* An id, or a field of a file: digits alone, within [min, max]. false if not. */
 bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out);
-bool cli_parse_size(const char *s, uint64_t *out);    /* 4096, 64K, 16M, 2G */
-bool cli_parse_seconds(const char *s, uint64_t *ns); /* 1.5 */
 
 /* Options that every client command takes. */
 struct cli_client_options {
@@ -71,7 +78,7 @@ struct cli_client_options {
 #define CLI_CLIENT_HELP                                                                            \
 	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: $PAXFS_ENDPOINTS,\n"       \
 	"                         or the store in ./run/data)\n"                                   \
-	"  -t, --timeout SECONDS  give up after this time (default 10; 0: never)\n"                \
+	"  -t, --timeout TIME     give up after this time (default 10s; 0: never)\n"               \
 	"  -o, --output FORMAT    text (default) or json\n"                                        \
 	"  -h, --help             print this summary\n"
 void cli_client_options_init(struct cli_client_options *o);
@@ -125,7 +132,7 @@ int cli_store_trouble(struct cli_session *s);
 /* The one line for an error of reach_ask(), with its message. Returns the exit code. */
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m);
 
-/* Resolves each of a comma-separated list to numeric addresses. A name that does not resolve is
+/* Resolves each item of a list to numeric addresses. A name that does not resolve is
  * left out, with a line on stderr. ERR_NOT_FOUND: none is left; ERR_INVAL: one is no address at
  * all. *out is owned. */
 int cli_resolve(const char *list, char **out, struct msg *m);

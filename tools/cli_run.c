@@ -183,15 +183,15 @@ static void on_interrupt(void *ctx)
 		fiber_interrupt(j->fiber);
 }
 
-/* The caller's; NULL: none. */
-static char *find_endpoints(struct cli_session *s)
+/* The caller's; NULL: none. Sets *@origin if the user has typed them. */
+static char *find_endpoints(struct cli_session *s, const char **origin)
 {
 	const char *env = getenv("PAXFS_ENDPOINTS");
 
-	if (s->options->endpoints)
-		return mem_must_strdup(s->options->endpoints);
-	if (env && *env)
-		return mem_must_strdup(env);
+	if (s->options->endpoints || (env && *env)) {
+		*origin = s->options->endpoints ? "--endpoints" : "PAXFS_ENDPOINTS";
+		return mem_must_strdup(s->options->endpoints ? s->options->endpoints : env);
+	}
 	if (s->keyring->file.endpoints[0])
 		return mem_must_strdup(s->keyring->file.endpoints);
 	s->local = true;
@@ -200,7 +200,8 @@ static char *find_endpoints(struct cli_session *s)
 
 static int find_store(struct cli_session *s)
 {
-	char *typed = find_endpoints(s);
+	const char *origin = NULL;
+	char *typed = find_endpoints(s, &origin);
 	struct local_store store;
 	struct msg m = {""};
 	int err;
@@ -209,6 +210,8 @@ static int find_store(struct cli_session *s)
 		return cli_error(CLI_USAGE, "no store given, and ./%s has none: use --endpoints or set "
 				 "PAXFS_ENDPOINTS", CLI_LOCAL_DATA);
 	s->endpoints = cli_resolve_list(typed, &m);
+	if (!s->endpoints && origin)
+		msg_wrap(&m, 0, "%s", origin);
 	err = s->endpoints ? keyring_aim(s->keyring, typed, s->endpoints, &m) : ERR_USAGE;
 	mem_free(typed);
 	if (err)

@@ -116,40 +116,46 @@ int access_as_admin(struct access_args *a, int (*run)(struct access_args *a))
 
 /* ---- the command line ---- */
 
-static bool parse_id(const char *text, uint32_t *out)
+static int take_id(const char *name, const char *text, uint32_t *out)
 {
 	uint64_t n;
 
-	if (!cli_parse_u64(text, 0, KV_NO_UID - 1, &n))
-		return false;
+	if (cli_number("access", name, text, 0, KV_NO_UID - 1, &n))
+		return CLI_USAGE;
 	*out = (uint32_t)n;
-	return true;
+	return CLI_OK;
 }
 
-static bool parse_groups(const char *list, struct kv_export *x)
+static int take_groups(const char *list, struct kv_export *x)
 {
 	char item[ADDRESS_SIZE_MAX];
+	uint64_t gid;
 
-	while (address_list_next(&list, item))
-		if (x->group_count == KV_MEMBERS_OF_MAX || !parse_id(item, &x->groups[x->group_count++]))
-			return false;
-	return true;
+	for (const char *rest = list; address_list_next(&rest, item);) {
+		if (x->group_count == KV_MEMBERS_OF_MAX)
+			return cli_usage("access", "--groups takes at most %u ids", KV_MEMBERS_OF_MAX);
+		if (!cli_parse_u64(item, 0, KV_NO_UID - 1, &gid))
+			return cli_bad_list("access", "--groups", list, "numeric group ids");
+		x->groups[x->group_count++] = (uint32_t)gid;
+	}
+	return CLI_OK;
 }
 
-static bool take_option(struct access_args *a, int c, const char *arg)
+static int take_option(struct access_args *a, char **argv, int c, const char *arg)
 {
 	struct kv_export *x = &a->pass.export;
+	bool ok = true;
 
 	if (!strchr(a->given, c))
 		a->given[strlen(a->given)] = (char)c;
 	else if (arg)
-		return false; /* the first value would get lost */
+		return cli_bad_option("access", argv, longs, c); /* the first value would get lost */
 	switch (c) {
-	case 'k': return net_public_parse(arg, &a->pass.key);
-	case 'u': return parse_id(arg, &x->uid);
-	case 'g': return parse_id(arg, &x->gid);
-	case 'G': return parse_groups(arg, x);
-	case 'p': return arg && arg[0] && memccpy(x->prefix, arg, '\0', sizeof(x->prefix));
+	case 'u': return take_id("--uid", arg, &x->uid);
+	case 'g': return take_id("--gid", arg, &x->gid);
+	case 'G': return take_groups(arg, x);
+	case 'k': ok = net_public_parse(arg, &a->pass.key); break;
+	case 'p': ok = arg && arg[0] && memccpy(x->prefix, arg, '\0', sizeof(x->prefix)); break;
 	case 'K': a->keys = arg; break;
 	case 'M': a->make_key = arg; break;
 	case 'w': a->without = arg; break;
@@ -157,9 +163,9 @@ static bool take_option(struct access_args *a, int c, const char *arg)
 	case 'r': x->read_only = true; break;
 	case 'S': x->root_squash = false; break;
 	case 'y': a->agreed = true; break;
-	default: return false;
+	default: ok = false;
 	}
-	return true;
+	return ok ? CLI_OK : cli_bad_option("access", argv, longs, c);
 }
 
 static int parse(struct access_args *a, int argc, char **argv)
@@ -171,10 +177,8 @@ static int parse(struct access_args *a, int argc, char **argv)
 
 		if (c == 'h')
 			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		if (handled < 0)
+		if (handled < 0 || (!handled && take_option(a, argv, c, optarg)))
 			return CLI_USAGE;
-		if (!handled && !take_option(a, c, optarg))
-			return cli_bad_option("access", argv, longs, c);
 	}
 	return GO_ON;
 }
@@ -184,7 +188,7 @@ static int dispatch(struct access_args *a, const char *name)
 	for (size_t i = 0; i < sizeof(subcommands) / sizeof(subcommands[0]); i++) {
 		const struct subcommand *sub = &subcommands[i];
 
-		if (strcmp(sub->name, name) != 0)
+		if (!parse_is(name, sub->name))
 			continue;
 		for (const struct option *o = longs; o->name; o++)
 			if (strchr(a->given, o->val) && !strchr(sub->options, o->val))

@@ -14,13 +14,13 @@
 #include "tools/json_out.h"
 
 static const char help[] =
-	"usage: paxfs bench [-c N] [-s BYTES] [-r PERCENT] [-d SECONDS] [-k N] [-T N]\n\n"
+	"usage: paxfs bench [-c N] [-s SIZE] [-r PERCENT] [-d TIME] [-k N] [-T N]\n\n"
 	"Measures durable writes and linearizable reads of small keys, and deletes the\n"
 	"keys afterwards. SIGINT ends it early.\n\n"
 	"  -c, --clients N        concurrent clients (default 1)\n"
-	"  -s, --size BYTES       size of a value (default 256)\n"
+	"  -s, --size SIZE        size of a value (default 256)\n"
 	"  -r, --reads PERCENT    share of reads (default 0)\n"
-	"  -d, --duration SECS    length of the measurement (default 5)\n"
+	"  -d, --duration TIME    length of the measurement (default 5s)\n"
 	"  -k, --keys N           number of different keys (default 1000)\n"
 	"  -T, --transaction N    keys that each write changes in one transaction, at\n"
 	"                         most 32 (default 1)\n" CLI_CLIENT_HELP;
@@ -270,12 +270,15 @@ static int option(struct bench *b, char **argv, const struct option *longs, int 
 	const struct {
 		int letter;
 		const char *name;
-		uint64_t min, max, *to;
-	} numbers[] = {{'c', "clients", 1, 10000, &b->clients},
-		       {'s', "size", 1, BLOCK_SIZE, &b->size},
-		       {'r', "reads", 0, 100, &b->read_percent},
-		       {'k', "keys", 1, 1000000, &b->keys},
-		       {'T', "transaction", 1, TXN_GROUPS_MAX, &b->keys_per_txn}};
+		uint64_t *to;
+		struct parse_rule rule;
+	} values[] = {
+		{'c', "--clients", &b->clients, {PARSE_NUMBER, .min = 1, .max = 10000}},
+		{'s', "--size", &b->size, {PARSE_SIZE, 1, BLOCK_SIZE, .example = "4K"}},
+		{'r', "--reads", &b->read_percent, {PARSE_NUMBER, .max = 100}},
+		{'d', "--duration", &b->duration_ns, {PARSE_DURATION, 1, .example = "30s"}},
+		{'k', "--keys", &b->keys, {PARSE_NUMBER, .min = 1, .max = 1000000}},
+		{'T', "--transaction", &b->keys_per_txn, {PARSE_NUMBER, 1, .max = TXN_GROUPS_MAX}}};
 	int handled = cli_client_option("bench", &b->o, c, optarg);
 
 	if (handled)
@@ -284,16 +287,13 @@ static int option(struct bench *b, char **argv, const struct option *longs, int 
 		fputs(help, stdout);
 		return CLI_OK;
 	}
-	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
-		if (c != numbers[i].letter)
+	for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
+		if (c != values[i].letter)
 			continue;
-		if (cli_parse_u64(optarg, numbers[i].min, numbers[i].max, numbers[i].to))
-			return -1;
-		return cli_bad_number("bench", numbers[i].name, optarg, numbers[i].min,
-				      numbers[i].max);
-	}
-	if (c == 'd' && cli_parse_seconds(optarg, &b->duration_ns) && b->duration_ns > 0)
+		if (cli_value("bench", values[i].name, optarg, &values[i].rule, values[i].to))
+			return CLI_USAGE;
 		return -1;
+	}
 	return cli_bad_option("bench", argv, longs, c);
 }
 

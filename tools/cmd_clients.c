@@ -130,8 +130,8 @@ int cmd_clients(int argc, char **argv)
 			fputs(help, stdout);
 			rc = CLI_OK;
 		} else if (c == 'E') {
-			if (!cli_parse_u64(optarg, 1, UINT64_MAX, &a.evict))
-				rc = cli_bad_option("clients", argv, longs, c);
+			if (cli_number("clients", "--evict", optarg, 1, 0, &a.evict))
+				rc = CLI_USAGE;
 		} else if (handled <= 0) {
 			rc = handled ? CLI_USAGE : cli_bad_option("clients", argv, longs, c);
 		}

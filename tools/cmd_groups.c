@@ -159,11 +159,11 @@ static int words(struct steering *s, int count, char **word)
 
 	s->run = count ? change : list;
 	q->group = (uint32_t)group;
-	if (count > 0 && strcmp(word[0], "lead") == 0) {
+	if (count > 0 && parse_is(word[0], "lead")) {
 		q->op = KV_STEER_LEAD;
 		if (!ok || !steering_parse_ids(word[2], 1, &q->node, &ids))
 			return cli_usage("groups", "give a group and a node: paxfs groups lead 7 2");
-	} else if (count > 0 && strcmp(word[0], "members") == 0) {
+	} else if (count > 0 && parse_is(word[0], "members")) {
 		q->op = KV_STEER_MEMBERS;
 		if (!ok ||
 		    !steering_parse_ids(word[2], GROUP_REPLICAS_MAX, q->members.ids,

@@ -11,11 +11,11 @@
 #include "tools/json_out.h"
 
 static const char help[] =
-	"usage: paxfs health [--all] [--window SECONDS] [-o json]\n\n"
+	"usage: paxfs health [--all] [--window TIME] [-o json]\n\n"
 	"Says in one sentence whether the store is well. The exit status is that of a\n"
 	"monitoring plugin: 0 ok, 1 warning, 2 critical, 3 unknown (also for wrong usage).\n\n"
 	"  -a, --all              print each finding, not only the worst\n"
-	"  -w, --window SECONDS   judge the events of so long (default 60, at most 300)\n"
+	"  -w, --window TIME      judge the events of so long (default 1m, at most 5m)\n"
 	CLI_CLIENT_HELP;
 
 struct health_args {
@@ -82,9 +82,11 @@ static int parse(int argc, char **argv, struct health_args *a)
 		if (c == 'a') {
 			a->all = true;
 		} else if (c == 'w') {
-			if (!cli_parse_u64(optarg, 1, VITALS_WINDOW_S_MAX, &a->window_s))
-				return cli_bad_number("health", "window", optarg, 1,
-						      VITALS_WINDOW_S_MAX);
+			static const struct parse_rule window = {
+				PARSE_DURATION, 1, VITALS_WINDOW_S_MAX, "2m", .unit = NS_PER_S};
+
+			if (cli_value("health", "--window", optarg, &window, &a->window_s))
+				return CLI_USAGE;
 		} else if ((handled = cli_client_option("health", &a->o, c, optarg)) <= 0) {
 			return handled ? CLI_USAGE : cli_bad_option("health", argv, longs, c);
 		}

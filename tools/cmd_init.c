@@ -26,7 +26,7 @@ static const char help_options[] =
 	"                         there are fewer than three nodes)\n"
 	"      --owner UID:GID    owner of the file system's top directory (default: you)\n"
 	"  -e, --endpoints A,B,C  addresses of all first nodes; more may join later\n"
-	"  -t, --timeout SECONDS  give up after this time (default 30; 0: never)\n"
+	"  -t, --timeout TIME     give up after this time (default 30s; 0: never)\n"
 	"  -o, --output FORMAT    text (default) or json\n"
 	"  -h, --help             print this summary\n";
 
@@ -38,14 +38,11 @@ struct init_args {
 
 static uint32_t count_items(const char *list)
 {
+	struct slice item;
 	uint32_t n = 0;
 
-	for (const char *p = list; *p;) {
-		size_t len = strcspn(p, ",");
-
-		n += strspn(p, " \t") < len;
-		p += len + (p[len] == ',');
-	}
+	while (parse_list_next(&list, &item))
+		n++;
 	return n;
 }
 
@@ -150,9 +147,13 @@ static int make_cluster(int argc, char **argv, bool closed)
 			printf("%s%s", closed ? help_create : help_init, help_options);
 			rc = CLI_OK;
 			goto out;
-		} else if (c == 'g' && cli_parse_u64(optarg, 1, GROUPS_MAX - 1, &n)) {
+		} else if (c == 'g') {
+			if (cli_number(argv[0], "--groups", optarg, 1, GROUPS_MAX - 1, &n))
+				goto out;
 			a.groups = a.options.groups = (uint32_t)n;
-		} else if (c == 'r' && cli_parse_u64(optarg, 1, GROUP_REPLICAS_MAX, &n)) {
+		} else if (c == 'r') {
+			if (cli_number(argv[0], "--replicas", optarg, 1, GROUP_REPLICAS_MAX, &n))
+				goto out;
 			a.replicas = a.options.replicas = (uint32_t)n;
 		} else if (c == 'x') {
 			a.expect = optarg;

@@ -126,9 +126,9 @@ static int parse(int argc, char **argv, struct local_args *a)
 		{"data", required_argument, NULL, 'd'},	 {"mount", required_argument, NULL, 'm'},
 		{"force", no_argument, NULL, 'f'},	 {"output", required_argument, NULL, 'o'},
 		{"help", no_argument, NULL, 'h'},	 {0}};
-	int c;
+	int c, rc = CLI_OK;
 
-	while ((c = getopt_long(argc, argv, "n:g:d:m:fo:h", longs, NULL)) != -1) {
+	while (!rc && (c = getopt_long(argc, argv, "n:g:d:m:fo:h", longs, NULL)) != -1) {
 		if (c == 'h') {
 			fputs(help, stdout);
 			return 1 + CLI_OK;
@@ -139,22 +139,17 @@ static int parse(int argc, char **argv, struct local_args *a)
 			a->mount = optarg;
 		} else if (c == 'f') {
 			a->force = true;
-		} else if (c == 'o' &&
-			   (strcmp(optarg, "json") == 0 || strcmp(optarg, "text") == 0)) {
-			a->json = strcmp(optarg, "json") == 0;
-		} else if (c == 'n' || c == 'g') {
-			unsigned max = c == 'n' ? LOCAL_NODES_MAX : GROUPS_MAX - 1;
-
-			if (!cli_parse_u64(optarg, 1, max, c == 'n' ? &a->nodes : &a->groups))
-				return 1 + cli_usage("local",
-						     "%s must be a number from 1 to %u, not \"%s\"",
-						     c == 'n' ? "--nodes" : "--groups", max,
-						     optarg);
+		} else if (c == 'o') {
+			rc = cli_output("local", optarg, &a->json);
+		} else if (c == 'n') {
+			rc = cli_number("local", "--nodes", optarg, 1, LOCAL_NODES_MAX, &a->nodes);
+		} else if (c == 'g') {
+			rc = cli_number("local", "--groups", optarg, 1, GROUPS_MAX - 1, &a->groups);
 		} else {
 			return 1 + cli_bad_option("local", argv, longs, c);
 		}
 	}
-	return 0;
+	return rc ? 1 + rc : 0;
 }
 
 int cmd_local(int argc, char **argv)
@@ -168,20 +163,20 @@ int cmd_local(int argc, char **argv)
 	if (optind + 1 != argc)
 		return cli_usage("local", "the first argument must be up, down, grow, status or chown");
 	word = argv[optind];
-	if (a.force && strcmp(word, "down") != 0)
+	if (a.force && !parse_is(word, "down"))
 		return cli_usage("local", "--force works only with `down`");
-	if (strcmp(word, "up") == 0)
+	if (parse_is(word, "up"))
 		return local_up(&a);
-	if (strcmp(word, "grow") == 0 && !a.groups && !a.mount)
+	if (parse_is(word, "grow") && !a.groups && !a.mount)
 		return local_grow(&a);
 	if (a.nodes || a.groups || a.mount)
 		return cli_usage("local", "--nodes, --groups and --mount work only with `up`; `grow` "
 					  "takes --nodes");
-	if (strcmp(word, "down") == 0)
+	if (parse_is(word, "down"))
 		return local_down(&a);
-	if (strcmp(word, "status") == 0)
+	if (parse_is(word, "status"))
 		return status(&a);
-	if (strcmp(word, "chown") == 0)
+	if (parse_is(word, "chown"))
 		return local_chown(&a);
 	return cli_usage("local",
 			 "the first argument must be up, down, grow, status or chown, not \"%s\"", word);

@@ -25,15 +25,15 @@
 enum { MOUNT_OK = 0, MOUNT_USAGE = 1, MOUNT_SYSTEM = 2, MOUNT_FAILED = 32 };
 
 static const char help[] =
-	"usage: paxfs mount A,B,C MNT [-o OPTIONS] [-f] [-t SECONDS]\n"
+	"usage: paxfs mount A,B,C MNT [-o OPTIONS] [-f] [-t TIME]\n"
 	"       mount -t paxfs A,B,C MNT [-o OPTIONS]\n\n"
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
 	"once the mount works. umount(8) ends it.\n\n"
-	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=SECONDS,\n"
+	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=TIME,\n"
 	"                       nolease, max_inodes=N, metrics=HOST:PORT and others;\n"
 	"                       see mount.paxfs(8)\n"
 	"  -f, --foreground     stay in the foreground\n"
-	"  -t, --timeout SECS   how long to try to reach the store (default 30; 0: for\n"
+	"  -t, --timeout TIME   how long to try to reach the store (default 30s; 0: for\n"
 	"                       ever)\n"
 	"  -L, --log FILE       append log lines to FILE (default: standard error with\n"
 	"                       -f, none without it)\n"
@@ -346,9 +346,14 @@ static int parse(int argc, char **argv, struct mount_args *a)
 			a->log = optarg;
 		} else if (c == 'v') {
 			logger_set_level(LOG_DEBUG_);
-		} else if (c == 'R' && cli_parse_u64(optarg, 0, 65535, &n)) {
+		} else if (c == 'R') {
+			if (cli_number("mount", "--ready-fd", optarg, 0, 65535, &n))
+				return 1 + CLI_USAGE;
 			a->ready_fd = (int)n;
-		} else if (c != 't' || !cli_parse_seconds(optarg, &a->timeout_ns)) {
+		} else if (c == 't') {
+			if (cli_timeout("mount", optarg, &a->timeout_ns))
+				return 1 + CLI_USAGE;
+		} else {
 			return 1 + cli_bad_option("mount", argv, longs, c);
 		}
 	}
@@ -392,7 +397,7 @@ static const char help_helper[] =
 	"  -s              ignore unknown mount options\n"
 	"  -f              check the command line, but do not mount\n"
 	"  -n, -v          accepted without effect\n"
-	"  -o OPTIONS      ro, noatime, timeout=SECONDS and others; see mount.paxfs(8)\n"
+	"  -o OPTIONS      ro, noatime, timeout=TIME and others; see mount.paxfs(8)\n"
 	"  -h, --help      print this summary\n";
 
 /* What /proc/mounts has of a mount, from where mount(8) takes it for `-o remount`. */
@@ -405,18 +410,21 @@ static bool of_kernel(const char *item)
 /* One at a time: with @sloppy an unknown one is passed over, not those behind it. */
 static int helper_options(struct mount_args *a, const char *list, bool sloppy, bool *again)
 {
-	char *copy = mem_must_strdup(list), *rest = copy, *item;
 	struct msg m = {""};
+	struct slice word;
 	int err = 0;
 
-	while (!err && (item = strsep(&rest, ",")) != NULL) {
-		if (strcmp(item, "remount") == 0)
+	while (!err && parse_list_next(&list, &word)) {
+		const char *start = (const char *)word.p;
+		char *item = mem_must_printf("%.*s", (int)(list - start), start);
+
+		if (parse_is(item, "remount"))
 			*again = true;
 		else if (mount_options_parse(&a->options, item, &m) != 0 && !sloppy &&
 			 !of_kernel(item))
 			err = cli_error(MOUNT_USAGE, "%s", m.text);
+		mem_free(item);
 	}
-	mem_free(copy);
 	return err;
 }
 

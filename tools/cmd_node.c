@@ -24,6 +24,7 @@
 #include "observe/recorder.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
+#include "tools/address_list.h"
 #include "tools/caller.h"
 #include "tools/cluster_init.h"
 #include "tools/commands.h"
@@ -48,7 +49,7 @@ static const char help[] =
 	"                         node's own user have all rights\n"
 	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
 	"                         so the copies of a group avoid sharing one\n"
-	"      --dead-after SECS  replace a node that is silent so long (default 600)\n"
+	"      --dead-after TIME  replace a node that is silent so long (default 10m)\n"
 	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
 	"                         move to it (default 16M; 0: no limit)\n"
 	"  -m, --memory SIZE      memory for caches and write buffers (default 96M)\n"
@@ -56,7 +57,7 @@ static const char help[] =
 	"                         SIGHUP reopens it\n"
 	"  -v, --verbose          log debug messages, too\n"
 	"      --metrics ADDRESS  serve metrics and the console by HTTP at HOST:PORT\n"
-	"      --slow SECONDS     keep and log calls that take so long (default 1)\n"
+	"      --slow TIME        keep and log calls that take so long (default 1s)\n"
 	"      --no-leases        confirm each read with a majority; lease out nothing\n"
 	"      --max-grants N     files that all mounts together may lease from this node\n"
 	"                         (default 1000000)\n"
@@ -383,26 +384,25 @@ static bool is_label(const char *text)
 	return equals && equals != text && equals[1] && strlen(text) < KV_LABEL_SIZE;
 }
 
-static int parse_value(int c, const char *arg, struct node_args *a)
+static int take_value(int c, const char *arg, struct node_args *a)
 {
-	uint64_t n;
+	static const struct parse_rule memory = {PARSE_SIZE, 16 << 20, .example = "1G"};
+	static const struct parse_rule rate = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true};
+	static const struct parse_rule dead = {PARSE_DURATION, NS_PER_S, .example = "10m"};
+	static const struct parse_rule slow = {PARSE_DURATION, 0, 86400 * NS_PER_S, .example = "500ms"};
+	uint64_t n = 0;
+	int rc;
 
 	switch (c) {
+	case 'm': return cli_value("node", "--memory", arg, &memory, &a->cfg.memory_bytes);
+	case 'V': return cli_value("node", "--move-rate", arg, &rate, &a->cfg.move_rate);
+	case 'D': return cli_value("node", "--dead-after", arg, &dead, &a->cfg.dead_after_ns);
+	case 'y': return cli_value("node", "--slow", arg, &slow, &a->slow_ns);
+	case 'G': return cli_number("node", "--max-grants", arg, 0, UINT32_MAX, &a->cfg.grants_max);
 	case 'i':
-		if (!cli_parse_u64(arg, 1, NODES_MAX - 1, &n))
-			return cli_usage("node", "--id must be a number from 1 to %u, not \"%s\"",
-					 NODES_MAX - 1, arg);
+		rc = cli_number("node", "--id", arg, 1, NODES_MAX - 1, &n);
 		a->cfg.id = (uint32_t)n;
-		return 0;
-	case 'm':
-		if (!cli_parse_size(arg, &a->cfg.memory_bytes) ||
-		    a->cfg.memory_bytes < 16u * 1024 * 1024)
-			return cli_usage("node", "--memory must be at least 16M, not \"%s\"", arg);
-		return 0;
-	case 'G':
-		if (!cli_parse_u64(arg, 0, UINT32_MAX, &a->cfg.grants_max))
-			return cli_usage("node", "--max-grants must be a number, not \"%s\"", arg);
-		return 0;
+		return rc;
 	case 'A':
 		if (a->cfg.label || !is_label(arg))
 			return cli_usage("node",
@@ -410,33 +410,14 @@ static int parse_value(int c, const char *arg, struct node_args *a)
 					 KV_LABEL_SIZE - 1);
 		a->cfg.label = arg;
 		return 0;
-	case 'D':
-		if (!cli_parse_seconds(arg, &a->cfg.dead_after_ns) || a->cfg.dead_after_ns < NS_PER_S)
-			return cli_usage("node", "--dead-after must be 1 or more seconds, not \"%s\"",
-					 arg);
-		return 0;
-	case 'V':
-		if (!cli_parse_size(arg, &n) || (n && n < 64 * 1024))
-			return cli_usage("node", "--move-rate must be 0, or 64K or more, not \"%s\"",
-					 arg);
-		a->cfg.move_rate = n;
-		return 0;
-	case 'y':
-		if (!cli_parse_seconds(arg, &a->slow_ns) || a->slow_ns > 86400 * NS_PER_S)
-			return cli_usage("node", "--slow must be 0 to 86400 seconds, not \"%s\"", arg);
-		return 0;
 	case 'R':
-		if (!cli_parse_u64(arg, 0, 65535, &n))
-			return cli_usage("node", "--ready-fd must be a file descriptor, not \"%s\"",
-					 arg);
+		rc = cli_number("node", "--ready-fd", arg, 0, 65535, &n);
 		a->ready_fd = (int)n;
-		return 0;
+		return rc;
 	default:
-		if (!cli_parse_u64(arg, 1, GROUPS_MAX - 1, &n))
-			return cli_usage("node",
-					 "--bootstrap must be a number of groups, not \"%s\"", arg);
+		rc = cli_number("node", "--bootstrap", arg, 1, GROUPS_MAX - 1, &n);
 		a->bootstrap_groups = (uint32_t)n;
-		return 0;
+		return rc;
 	}
 }
 
@@ -448,8 +429,8 @@ static int parse_owner(int c, const char *arg, struct node_args *a)
 		return caller_parse(arg, &a->owner)
 			       ? 0
 			       : cli_usage("node", "--owner must be UID:GID, not \"%s\"", arg);
-	if (!cli_parse_u64(arg, 0, KV_NO_UID - 1, &uid))
-		return cli_bad_number("node", "store-owner", arg, 0, KV_NO_UID - 1);
+	if (cli_number("node", "--store-owner", arg, 0, KV_NO_UID - 1, &uid))
+		return CLI_USAGE;
 	a->cfg.has_owner = true;
 	a->cfg.owner = (uint32_t)uid;
 	return 0;
@@ -518,7 +499,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'y':
 		case 'R':
 		case 'B':
-			if (parse_value(c, optarg, a) != 0)
+			if (take_value(c, optarg, a) != 0)
 				return 1 + CLI_USAGE;
 			break;
 		case 'W':
@@ -567,6 +548,20 @@ static int read_token(struct node_args *a)
 	return rc;
 }
 
+/* Without --listen, the node listens on the interface that leads to the first address of --join. */
+static void warn_of_loopback(const struct node_args *a)
+{
+	char typed[ADDRESS_SIZE_MAX], numeric[ADDRESS_SIZE_MAX];
+	const char *join = a->cfg.join;
+
+	if (a->cfg.listen)
+		net_warn_of_loopback("--listen", a->cfg.listen, a->listen);
+	else if (address_list_next(&join, typed) && net_resolve(typed, numeric, NULL) == 0)
+		net_warn_of_loopback("the node listens towards --join, but", typed, numeric);
+	if (a->cfg.advertise)
+		net_warn_of_loopback("--advertise", a->cfg.advertise, a->advertise);
+}
+
 /* Names become numbers once, here. Nodes of --join that cannot be found yet will find this one: a
  * name server may start later. */
 static int resolve(struct node_args *a)
@@ -575,14 +570,15 @@ static int resolve(struct node_args *a)
 
 	if (a->cfg.join && a->cfg.join[0] && cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
 		return cli_usage("node", "--join %s", m.text);
-	a->cfg.join = a->join;
 	if (!a->cfg.listen && (!a->join || !probe_own_side(a->join, a->listen)))
 		return cli_usage("node", "no interface leads to --join: correct it, or give --listen");
 	if (a->cfg.listen && net_resolve(a->cfg.listen, a->listen, &m) != 0)
 		return cli_usage("node", "--listen %s", m.text);
-	a->cfg.listen = a->listen;
 	if (a->cfg.advertise && net_resolve(a->cfg.advertise, a->advertise, &m) != 0)
 		return cli_usage("node", "--advertise %s", m.text);
+	warn_of_loopback(a);
+	a->cfg.join = a->join;
+	a->cfg.listen = a->listen;
 	if (a->cfg.advertise)
 		a->cfg.advertise = a->advertise;
 	return CLI_OK;

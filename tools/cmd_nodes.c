@@ -145,7 +145,7 @@ static int words(struct steering *s, int count, char **word)
 	uint32_t ids = 0;
 
 	for (size_t i = 0; count > 0 && !s->changes && i < sizeof(verbs) / sizeof(verbs[0]); i++) {
-		s->changes = strcmp(word[0], verbs[i].name) == 0;
+		s->changes = parse_is(word[0], verbs[i].name);
 		s->request.op = verbs[i].op;
 	}
 	if (count > 0 && !s->changes)

@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "tools/address_list.h"
 #include "tools/cli.h"
 #include "tools/commands.h"
 #include "tools/rescue_text.h"
@@ -119,31 +120,17 @@ static int run(struct cli_session *s, void *ctx)
 	return rc;
 }
 
-static bool parse_ids(const char *list, uint64_t min, struct kv_id_set *out)
+/* -1: go on; else the exit code. */
+static int parse_ids(const char *name, const char *what, uint64_t min, struct kv_id_set *out)
 {
-	for (;; list++) {
-		size_t len = strcspn(list, ",");
-		char word[24];
-		uint64_t id;
+	char word[ADDRESS_SIZE_MAX];
+	const char *rest = optarg;
+	bool ok = false;
+	uint64_t id;
 
-		snprintf(word, sizeof(word), "%.*s", (int)len, list);
-		if (len >= sizeof(word) || !cli_parse_u64(word, min, NODES_MAX - 1, &id))
-			return false;
+	while (address_list_next(&rest, word) && (ok = cli_parse_u64(word, min, NODES_MAX - 1, &id)))
 		out->has[id] = true;
-		list += len;
-		if (!*list)
-			return true;
-	}
-}
-
-static bool take_option(struct rescue_args *a, int c)
-{
-	a->has_dead |= c == 'd';
-	a->dry_run |= c == 'n';
-	a->yes |= c == 'y';
-	if (c == 'd' || c == 'E')
-		return parse_ids(optarg, c == 'd', c == 'd' ? &a->cfg.dead : &a->cfg.empty);
-	return c == 'n' || c == 'y';
+	return ok ? -1 : cli_bad_list("rescue", name, optarg, what);
 }
 
 int cmd_rescue(int argc, char **argv)
@@ -161,11 +148,18 @@ int cmd_rescue(int argc, char **argv)
 	while (rc < 0 && (c = getopt_long(argc, argv, "d:E:ny" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
 		int handled = cli_client_option("rescue", &a.o, c, optarg);
 
+		a.has_dead |= c == 'd';
+		a.dry_run |= c == 'n';
+		a.yes |= c == 'y';
 		if (c == 'h')
 			rc = fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
 		else if (handled < 0)
 			rc = CLI_USAGE;
-		else if (!handled && !take_option(&a, c))
+		else if (c == 'd')
+			rc = parse_ids("--dead", "node ids", 1, &a.cfg.dead);
+		else if (c == 'E')
+			rc = parse_ids("--empty", "group numbers", 0, &a.cfg.empty);
+		else if (!handled && c != 'n' && c != 'y')
 			rc = cli_bad_option("rescue", argv, longs, c);
 	}
 	if (rc < 0 && optind < argc)

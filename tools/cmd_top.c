@@ -17,7 +17,7 @@ static const char help[] =
 	"At a terminal it runs until you type q, and its first line lists the other keys.\n"
 	"Otherwise it prints the tables once.\n\n"
 	"  -b, --by TABLE         show only mount, call, directory or group\n"
-	"  -d, --delay SECONDS    time between two looks (default 1)\n"
+	"  -d, --delay TIME       time between two looks (default 1s)\n"
 	"  -n, --count N          print so many times, also at a terminal\n" CLI_CLIENT_HELP;
 
 struct top {
@@ -139,18 +139,22 @@ static int run(struct cli_session *s, void *ctx)
 	return err ? top_ask_failed(s, err) : CLI_OK;
 }
 
-static bool take_option(struct top *t, int c, const char *arg)
+static int take_option(struct top *t, int c, const char *arg)
 {
-	static const char *const tables[TOP_ALL] = {"mount", "call", "directory", "group"};
+	static const char *const tables[TOP_ALL + 1] = {"mount", "call", "directory", "group"};
+	static const struct parse_rule delay = {PARSE_DURATION, NS_PER_S / 10, .example = "2s"};
+	struct msg m;
+	int table;
 
 	if (c == 'd')
-		return cli_parse_seconds(arg, &t->delay_ns) && t->delay_ns >= NS_PER_S / 10;
+		return cli_value("top", "--delay", arg, &delay, &t->delay_ns);
 	if (c == 'n')
-		return cli_parse_u64(arg, 1, UINT32_MAX, &t->count);
-	for (t->view.table = 0; c == 'b' && t->view.table < TOP_ALL; t->view.table++)
-		if (strcmp(arg, tables[t->view.table]) == 0)
-			return true;
-	return false;
+		return cli_number("top", "--count", arg, 1, UINT32_MAX, &t->count);
+	table = parse_keyword(tables, "--by", arg, &m);
+	if (table < 0)
+		return cli_usage("top", "%s", m.text);
+	t->view.table = (unsigned)table;
+	return CLI_OK;
 }
 
 int cmd_top(int argc, char **argv)
@@ -174,7 +178,9 @@ int cmd_top(int argc, char **argv)
 			rc = fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
 		else if (handled < 0)
 			rc = CLI_USAGE;
-		else if (!handled && !take_option(&t, c, optarg))
+		else if (c == 'b' || c == 'd' || c == 'n')
+			rc = take_option(&t, c, optarg) ? CLI_USAGE : -1;
+		else if (!handled)
 			rc = cli_bad_option("top", argv, longs, c);
 	}
 	if (rc < 0)

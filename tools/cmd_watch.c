@@ -28,7 +28,7 @@ static const char help[] =
 	"  -k, --stored-key HEX   watch a key of the underlying store instead of a file\n"
 	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: those of the\n"
 	"                         mount, $PAXFS_ENDPOINTS, or the store in ./run/data)\n"
-	"  -t, --timeout SECONDS  end after this time (default 0: never)\n"
+	"  -t, --timeout TIME     end after this time (default 0: never)\n"
 	"  -o, --output FORMAT    text (default) or json\n"
 	"  -h, --help             print this summary\n";
 
@@ -176,8 +176,8 @@ static int option(struct watch_args *a, char **argv, const struct option *longs,
 		fputs(help, stdout);
 		return CLI_OK;
 	}
-	if (c == 'n' && cli_parse_u64(optarg, 1, UINT64_MAX, &a->count))
-		return -1;
+	if (c == 'n')
+		return cli_number("watch", "--count", optarg, 1, 0, &a->count) ? CLI_USAGE : -1;
 	if (c == 'k' && a->stored.len == 0 && parse_hex(optarg, &a->stored))
 		return -1;
 	return cli_bad_option("watch", argv, longs, c);

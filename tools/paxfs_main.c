@@ -52,6 +52,7 @@ static void help(FILE *to)
 	for (size_t i = 0; i < COMMAND_COUNT; i++)
 		fprintf(to, "  %-8s %s\n", commands[i].name, commands[i].summary);
 	fputs("\n`paxfs COMMAND --help` describes a command; see also paxfs(1), mount.paxfs(8).\n"
+	      "A SIZE is like 512M or 1.5GiB, a TIME like 30s or 10m (without a unit: seconds).\n"
 	      "Exit status: 0 success, 1 failure, 2 wrong usage, 3 store unreachable.\n",
 	      to);
 }
@@ -105,7 +106,7 @@ int main(int argc, char **argv)
 			 strcmp(base_name(argv[0]), "mount.fuse.paxfs") == 0))
 		return interrupt_end(cmd_mount_helper(argc, argv));
 	name = argc > 1 ? argv[1] : "";
-	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || strcmp(name, "help") == 0) {
+	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || parse_is(name, "help")) {
 		help(stdout);
 		return CLI_OK;
 	}
@@ -113,9 +114,12 @@ int main(int argc, char **argv)
 		puts("paxfs " PAXFS_VERSION);
 		return CLI_OK;
 	}
-	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		if (strcmp(commands[i].name, name) == 0)
-			return interrupt_end(commands[i].main(argc - 1, argv + 1));
+	for (size_t i = 0; i < COMMAND_COUNT; i++) {
+		if (!parse_is(name, commands[i].name))
+			continue;
+		parse_fold(argv[1], strlen(name)); /* commands look at their name */
+		return interrupt_end(commands[i].main(argc - 1, argv + 1));
+	}
 	if (*name)
 		return no_command(name);
 	help(stderr);

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/address_list.h"
 #include "tools/cluster_init.h"
 #include "tools/patience.h"
 #include "tools/status_text.h"
@@ -18,17 +19,15 @@
 
 bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count)
 {
-	char *copy = mem_must_strdup(list), *rest = copy, *item;
-	bool ok = true;
+	char item[ADDRESS_SIZE_MAX];
 	uint64_t id;
 
-	while (ok && (item = strsep(&rest, ",")) != NULL) {
-		ok = *count < max && cli_parse_u64(item, 1, NODES_MAX - 1, &id);
-		if (ok)
-			ids[(*count)++] = (uint32_t)id;
+	while (address_list_next(&list, item)) {
+		if (*count == max || !cli_parse_u64(item, 1, NODES_MAX - 1, &id))
+			return false;
+		ids[(*count)++] = (uint32_t)id;
 	}
-	mem_free(copy);
-	return ok;
+	return *count > 0;
 }
 
 static int option(const struct steering_command *command, struct steering *s, char **argv, int c)

@@ -23,20 +23,22 @@ static void number(const char *s)
 
 static void size_of(const char *s)
 {
+	static const struct parse_rule any = {.kind = PARSE_SIZE};
 	uint64_t v, w;
 	char text[32];
 
-	if (!cli_parse_size(s, &v))
+	if (parse_value(&any, "size", s, &v, NULL) != 0)
 		return;
 	snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
-	CHECK(cli_parse_size(text, &w) && w == v);
+	CHECK(parse_value(&any, "size", text, &w, NULL) == 0 && w == v);
 }
 
 static void seconds(const char *s)
 {
+	static const struct parse_rule any = {.kind = PARSE_DURATION};
 	uint64_t ns;
 
-	if (cli_parse_seconds(s, &ns))
+	if (parse_value(&any, "time", s, &ns, NULL) == 0)
 		CHECK(ns <= 1000000000ull * 1000000000ull);
 }
 

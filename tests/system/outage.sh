@@ -85,7 +85,7 @@ test_bounds_of_the_option() {
 	store
 	for bad in 4 3601 -1 x 1e9; do
 		! "$PAXFS" mount -o "session_timeout=$bad" "$EP" "$T" 2>"$T/err" || die "$bad was taken"
-		grep -q "session_timeout must be 5 to 3600 seconds" "$T/err"
+		grep -q "session_timeout must be a duration from 5s to 1h" "$T/err"
 	done
 }
 test_evicted_while_idle() {

@@ -57,6 +57,22 @@ static void takes_what_it_knows(void)
 	CHECK_FALSE(o.strictatime);
 }
 
+static void takes_units_blanks_and_any_case(void)
+{
+	struct msg m = {""};
+
+	CHECK_OK(mount_options_parse(&o, " RO, Sync noexec ,Timeout=2m ,lease_cache=1.5 GiB", &m));
+	CHECK_TRUE(o.read_only && !o.exec);
+	CHECK_STR_EQ(o.kernel, "sync");
+	CHECK_U64_EQ(o.timeout_ns, 120000000000u);
+	CHECK_U64_EQ(o.lease_cache_mib, 1536);
+	CHECK_OK(mount_options_parse(&o, "readahead=512k,KeyFile=/My Key ,X-Any=A b", &m));
+	CHECK_U64_EQ(o.read_ahead_mib, 1);
+	CHECK_STR_EQ(o.key_file, "/My Key ");
+	CHECK_ERR(mount_options_parse(&o, "slow=2d", &m), ERR_USAGE);
+	CHECK_STR_EQ(m.text, "option slow must be a duration from 0 to 1d, not \"2d\" (example: 30s)");
+}
+
 static void drops_what_mount_hands_to_everybody(void)
 {
 	struct msg m = {""};
@@ -95,7 +111,7 @@ static void refuses_the_unknown_by_name(void)
 {
 	static const char *const bad[] = {"frob", "ro,timeout=soon", "max_background=0",
 					  "timeout=", "timeout=-1", "max_background=x",
-					  "readahead=4097", "readahead=8M",
+					  "readahead=4097", "readahead=8G",
 					  "max_inodes=99", "max_inodes=4294967296", "max_inodes=-1",
 					  "session_timeout=4.9", "session_timeout=3601",
 					  "session_timeout="};
@@ -142,6 +158,7 @@ static void takes_the_options_of_leases(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),
+	CHECK_TEST_WITH(setup, teardown, takes_units_blanks_and_any_case),
 	CHECK_TEST_WITH(setup, teardown, drops_what_mount_hands_to_everybody),
 	CHECK_TEST_WITH(setup, teardown, the_last_word_on_access_times_counts),
 	CHECK_TEST_WITH(setup, teardown, refuses_the_unknown_by_name),

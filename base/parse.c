@@ -172,3 +172,16 @@ bool parse_list_next(const char **rest, struct slice *item)
 	*item = slice_of(at, len);
 	return len > 0;
 }
+
+bool parse_list_has_gap(const char *list)
+{
+	for (;; list++) {
+		size_t len = strcspn(list, ",");
+
+		if (strspn(list, BLANKS) == len)
+			return true;
+		list += len;
+		if (!*list)
+			return false;
+	}
+}

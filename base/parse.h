@@ -39,4 +39,8 @@ int parse_keyword(const char *const *keywords, const char *name, const char *tex
  * the next comma or newline: *@rest is left there, and *@item lacks the blanks before it. */
 bool parse_list_next(const char **rest, struct slice *item);
 
+/* Is the list empty, or is there nothing beside one of its commas? An unset shell variable leaves such
+ * a gap, which commands that act on nodes must not pass over. */
+bool parse_list_has_gap(const char *list);
+
 #endif

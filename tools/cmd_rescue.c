@@ -130,7 +130,7 @@ static int parse_ids(const char *name, const char *what, uint64_t min, struct kv
 
 	while (address_list_next(&rest, word) && (ok = cli_parse_u64(word, min, NODES_MAX - 1, &id)))
 		out->has[id] = true;
-	return ok ? -1 : cli_bad_list("rescue", name, optarg, what);
+	return ok && !parse_list_has_gap(optarg) ? -1 : cli_bad_list("rescue", name, optarg, what);
 }
 
 int cmd_rescue(int argc, char **argv)

@@ -96,7 +96,7 @@ static int option(struct steering *s, int c, const char *arg)
 
 	s->changes |= c == 'F';
 	if (c == 'W' && !steering_parse_ids(arg, KV_WITHOUT_MAX, q->without, &q->without_count))
-		return cli_usage("upgrade", "--without takes ids of nodes, not \"%s\"", arg);
+		return cli_bad_list("upgrade", "--without", arg, "node ids");
 	return STEERING_GO_ON;
 }
 

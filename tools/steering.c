@@ -22,12 +22,14 @@ bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t 
 	char item[ADDRESS_SIZE_MAX];
 	uint64_t id;
 
+	if (parse_list_has_gap(list))
+		return false;
 	while (address_list_next(&list, item)) {
 		if (*count == max || !cli_parse_u64(item, 1, NODES_MAX - 1, &id))
 			return false;
 		ids[(*count)++] = (uint32_t)id;
 	}
-	return *count > 0;
+	return true;
 }
 
 static int option(const struct steering_command *command, struct steering *s, char **argv, int c)

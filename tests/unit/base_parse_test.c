@@ -117,6 +117,9 @@ static void lists(void)
 	for (size_t i = 0; i < COUNT(items); i++)
 		CHECK_TRUE(parse_list_next(&rest, &item) && slice_eq(item, slice_str(items[i])));
 	CHECK_FALSE(parse_list_next(&rest, &item));
+	CHECK_FALSE(parse_list_has_gap(" 1 , 2 3 "));
+	CHECK_TRUE(parse_list_has_gap("") && parse_list_has_gap(",1") && parse_list_has_gap("1, ,2") &&
+		   parse_list_has_gap("1,"));
 }
 
 static const struct check_test tests[] = {

@@ -12,6 +12,7 @@ for suite in "$@"; do
 	editor) packages+=(vim) ;;
 	fio) packages+=(fio) ;;
 	git) packages+=(git) ;;
+	mapped) packages+=(sqlite3 lmdb-utils gcc binutils git perl) ;;
 	pjdfstest) packages+=(perl acl) ;;
 	postgres) packages+=(postgresql-15) ;;
 	rsync) packages+=(rsync acl attr libcap2-bin) ;;

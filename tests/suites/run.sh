@@ -12,7 +12,7 @@ export PAXFS=${PAXFS:-$BUILD/paxfs}
 export PROG=$BUILD/tests/suites
 unset MAKEFLAGS MFLAGS # those of the make that started this are not for the makes that are tested
 
-ALL="rsync archive editor git sqlite fio build dbench stress postgres pjdfstest ltp"
+ALL="rsync archive editor git sqlite fio mapped build dbench stress postgres pjdfstest ltp"
 SHORT="rsync archive editor git sqlite fio"
 export QUICK='' MODES="one two"
 while getopts qd opt; do

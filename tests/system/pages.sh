@@ -1,0 +1,101 @@
+#!/bin/bash
+# Processes race through the kernel's page cache on one, two and three mounts, and pagerace checks every byte
+# (tests/README.md, "Races in the page cache").
+#
+# PAGES_SECONDS  of the four runs that mix everything, together (20); the fixed patterns take as long again
+# PAGES_SEED     of the choices (1)
+# PAGES_KILL=1   kills and restarts one node after the other meanwhile
+# shellcheck source=tests/system/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+TOTAL=${PAGES_SECONDS:-20}
+SEED=${PAGES_SEED:-1}
+MNT3=$T/mnt3
+OLD=$T/old
+OLD2=$T/old2
+
+leave() {
+	local m
+	for m in "$MNT3" "$OLD" "$OLD2"; do unmount_quietly "$m"; done
+	cleanup
+}
+CLEANUP=leave
+
+mount_at() { # mount_at DIR [OPTION...]
+	mkdir -p "$1"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$@"
+}
+kill_until_gone() { # kill_until_gone PID: counts in `kills`
+	until gone "$1"; do
+		kills=$((kills + 1))
+		kill_node $((RANDOM % 3 + 1))
+		restart_nodes
+		until_true 60 all_serving
+		until_true $((RANDOM % 4 + 1)) gone "$1" 2>/dev/null || true
+	done
+}
+race() { # race MIX SHARE_OF_TOTAL DIR...
+	local mix=$1 seconds=$(((TOTAL + $2 - 1) / $2)) round_ms=500 kills=0 pid
+	shift 2
+	[ -z "${PAGES_KILL:-}" ] || round_ms=3000 # files must outlive an election
+	"$PROG/pagerace" --seed "$SEED" --mix "$mix" --seconds $seconds --round-ms $round_ms "$@" >"$T/out" &
+	pid=$!
+	[ -z "${PAGES_KILL:-}" ] || kill_until_gone $pid
+	wait $pid || die "$(cat "$T/out")"
+	[ "$mix" != all ] || note "$kills kills; $(cat "$T/out")"
+}
+
+test_local_disk_passes() {
+	mkdir "$T/disk"
+	"$PROG/pagerace" --seed "$SEED" --seconds 2 --round-ms 100 "$T/disk" "$T/disk" "$T/disk"
+}
+caught() { # caught FAULT PATTERN OPTION...
+	local rc=0
+	"$PROG/pagerace" --plant "$1" --seconds 30 --round-ms 100 "${@:3}" "$T/planted" >"$T/out" || rc=$?
+	[ $rc = 1 ] || die "$1: exit $rc: $(cat "$T/out")"
+	grep -q -E "$2" "$T/out" || die "$1: $(cat "$T/out")"
+}
+test_checker_catches_planted_faults() {
+	mkdir "$T/planted"
+	caught lost-write '(sendfile|splice).*saw version .*allowed: versions' --mix sendfile-rdwr
+	caught lost-write 'final read with O_DIRECT.*saw (zeros|the end)' --mix extend
+	caught lost-store 'load.*saw version .*allowed: versions' --mix locked-store
+	caught zeros 'read.*saw the torn or foreign word' --mix follow
+	caught short-read 'saw the end after' --mix follow
+	caught old-size 'saw size' --mix own-mapping
+	caught double-append 'final read.*allowed: (its record|nothing beyond)' --mix follow --without read
+	caught old-bytes 'allowed: states' --mix cut
+	caught no-lock 'got the lock that|allowed: versions' --mix locked-store
+	caught stuck '^STUCK.*read' --mix follow --stuck 1
+}
+
+test_start() {
+	store_up 3 4
+	second_mount
+	mount_at "$MNT3"
+}
+test_two_mounts_extend_a_file() { race extend 4 "$MNT" "$MNT2"; }
+test_mapping_shows_own_write() { race own-mapping 20 "$MNT"; }
+test_read_follows_a_log() { race follow 20 "$MNT" "$MNT2"; }
+test_old_mapping_shows_a_locked_write() { race locked-write 20 "$MNT" "$MNT2"; }
+test_counters_with_msync() { race locked-msync 10 "$MNT" "$MNT2" "$MNT3"; }
+test_counters_without_msync() { race locked-store 20 "$MNT" "$MNT2" "$MNT3"; }
+test_sendfile_from_a_writable_descriptor() { race sendfile-rdwr 20 "$MNT" "$MNT2"; }
+test_sendfile_among_many_open_files() { race sendfile-crowd 20 "$MNT" "$MNT2"; }
+test_stores_beside_writes() { race same-page 20 "$MNT" "$MNT2"; }
+
+test_everything_on_one_mount() { race all 4 "$MNT"; }
+test_everything_on_two_mounts() { race all 4 "$MNT" "$MNT2"; }
+test_everything_on_three_mounts() { race all 4 "$MNT" "$MNT2" "$MNT3"; }
+
+test_without_direct_mmap() { # as before Linux 6.6
+	local mix
+	mount_at "$OLD" -o nodirectmmap
+	mount_at "$OLD2" -o nodirectmmap
+	for mix in extend own-mapping follow locked-store sendfile-rdwr same-page; do
+		race $mix 20 "$OLD" "$OLD2"
+	done
+	race all 4 "$OLD" "$OLD2" "$MNT"
+}
+test_fsck_is_clean() { "$PAXFS" fsck --endpoints "$(store_endpoints)"; }
+run_tests

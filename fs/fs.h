@@ -89,6 +89,7 @@ struct fs_options {
 	bool observer; /* read-only, and writes no record at all: takes no locks, holds no orphans */
 	bool atime; /* default: relatime */
 	bool noatime;
+	bool keep_found; /* an inode stays usable for a moment after a lookup, even without a name */
 	bool keep_locks; /* decide alone about locks of inodes that no other mount locks */
 };
 

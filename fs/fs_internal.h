@@ -73,6 +73,8 @@ struct fs_node {
 	uint32_t writers; /* of them, open for writing */
 	uint32_t opening; /* opens under way */
 	uint32_t finding; /* of them, with FS_O_FOUND */
+	uint64_t found_until_ns; /* a lookup keeps it till then (hold_found.c); 0: none does */
+	TAILQ_ENTRY(fs_node) found_link;
 	bool busy;	/* its last name may be going: opens wait */
 	bool orphan;	/* made here; nobody was asked for it yet: that comes at the last close */
 	bool held;	/* made elsewhere: there is, or will be, an H record of this mount */
@@ -429,6 +431,9 @@ int fs__holds_join(struct fs *fs);   /* before anything is looked up */
 void fs__holds_leave(struct fs *fs); /* without background fibers */
 /* Has this mount an orphan (or whatever it is) open? Only then it is there for calls by number. */
 bool fs__is_held(struct fs *fs, fs_ino ino);
+/* A lookup has found it: keeps it for HOLD_FOUND_NS. False: too late, it has lost its name since. */
+bool fs__hold_lookup(struct fs *fs, fs_ino ino);
+bool fs__is_found(struct fs *fs, fs_ino ino, const struct fs_inode *rec); /* is it kept so? */
 bool fs__may_open(struct fs *fs, const struct fs_node *n, const struct fs_inode *rec);
 /* It is an orphan and about to be open here, where it may not have been. From then on it is kept.
  * ERR_STALE: it is too late. */

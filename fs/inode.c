@@ -5,7 +5,7 @@ int fs__inode_take(struct fs *fs, fs_ino ino, const struct txn_value *v, struct 
 {
 	int err = fs__inode_changed(fs, ino, v, rec);
 
-	if (!err && rec->nlink == 0 && !fs__is_held(fs, ino)) {
+	if (!err && rec->nlink == 0 && !fs__is_held(fs, ino) && !fs__is_found(fs, ino, rec)) {
 		fs__hint_inode_drop(fs, ino);
 		err = ERR_NOT_FOUND; /* an orphan */
 	}

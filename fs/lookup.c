@@ -67,7 +67,7 @@ static int lookup_once(struct fs_op *op, struct fs_name *n, struct fs_inode *rec
 	return fs__inode_decode(fs__op_value(op, 1)->value, rec);
 }
 
-int fs_lookup(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)
+static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)
 {
 	uint64_t dangling = 0;
 	struct fs_inode rec;
@@ -75,8 +75,6 @@ int fs_lookup(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a
 	struct fs_op op;
 	int err;
 
-	if (fs__name_is_dot(name))
-		return lookup_dot(fs, parent, name, a);
 	err = fs__name_init(fs, parent, name, &n);
 	if (err)
 		return err;
@@ -94,4 +92,19 @@ int fs_lookup(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a
 	if (!err)
 		fs__attr(fs, n.entry.ino, &rec, a);
 	return err;
+}
+
+int fs_lookup(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)
+{
+	fs_ino late = 0;
+
+	if (fs__name_is_dot(name))
+		return lookup_dot(fs, parent, name, a);
+	for (;;) {
+		int err = lookup_name(fs, parent, name, a);
+
+		if (err || !fs->o.keep_found || fs__hold_lookup(fs, a->ino) || a->ino == late)
+			return err;
+		late = a->ino; /* its removal overtook the answer: the name has another inode */
+	}
 }

@@ -68,6 +68,11 @@ void hold__gone(struct fs *fs, fs_ino ino)
 	fs__hint_inode_drop(fs, ino);
 }
 
+bool hold__is_gone(const struct fs *fs, fs_ino ino)
+{
+	return *gone_slot(fs, ino) == ino;
+}
+
 bool hold__is_kept(const struct fs_node *n)
 {
 	return n->opens > 0 || n->held || n->orphan;
@@ -101,7 +106,7 @@ void fs__hold_unused(struct fs *fs, struct fs_node *n)
 {
 	struct fs_holds *h = fs->holds;
 
-	if (n->opens > 0 || n->opening > 0 || (!n->held && !n->orphan))
+	if (hold__in_use(n) || (!n->held && !n->orphan))
 		return;
 	if (n->held) {
 		hold__gone(fs, n->ino);
@@ -132,7 +137,7 @@ bool fs__orphan_is_open(struct fs *fs, fs_ino ino)
 {
 	struct fs_node *n = fs__node_find(fs, ino);
 
-	if (!n || (n->opens == 0 && n->opening == 0))
+	if (!n || !hold__in_use(n))
 		return false;
 	fs->stats.orphans_held += !n->orphan;
 	n->orphan = true;
@@ -242,6 +247,7 @@ void fs__holds_init(struct fs *fs)
 	TAILQ_INIT(&fs->holds->room);
 	TAILQ_INIT(&fs->holds->renewed);
 	TAILQ_INIT(&fs->holds->batches);
+	TAILQ_INIT(&fs->holds->found);
 }
 
 void fs__holds_free(struct fs *fs)

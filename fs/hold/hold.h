@@ -18,6 +18,8 @@
 #define HOLD_NOTE_MAX	  48u		  /* H records written in a transaction */
 #define HOLD_BATCH_MAX	  400u		  /* orphans in a batch */
 #define HOLD_GONE	  4096u		  /* direct-mapped */
+#define HOLD_FOUND_NS	  (1 * NS_PER_S)  /* a lookup keeps its inode for so long */
+#define HOLD_FOUND_MAX	  16384u	  /* or until so many other inodes were found */
 #define HOLD_LEAVE_TRIES  100u
 #define HOLD_VERSION_ANY  UINT64_MAX /* of Q: not known */
 
@@ -61,6 +63,10 @@ struct fs_holds {
 	bool finishing; /* a fiber waits for their grace periods */
 	bool cleaning;	/* one clears up after a dead mount */
 
+	TAILQ_HEAD(, fs_node) found; /* by lookups, the oldest first; each holds a reference */
+	uint32_t found_count;
+	bool expiring; /* a fiber releases them */
+
 	fs_ino gone[HOLD_GONE]; /* orphans that will never be opened here any more */
 };
 
@@ -70,10 +76,16 @@ static inline bool hold__may_work_later(int err)
 	return err && err != ERR_CORRUPT && err != ERR_SESSION;
 }
 
+static inline bool hold__in_use(const struct fs_node *n)
+{
+	return n->opens > 0 || n->opening > 0 || n->found_until_ns;
+}
+
 /* ---- hold.c: nodes; joining and leaving ---- */
 int hold__turn_take(struct fs *fs); /* ERR_INTERRUPTED */
 void hold__turn_give(struct fs *fs);
 void hold__gone(struct fs *fs, fs_ino ino);
+bool hold__is_gone(const struct fs *fs, fs_ino ino);
 bool hold__is_kept(const struct fs_node *n);
 bool hold__may_be_kept(const struct fs *fs, fs_ino ino);
 int hold__join(struct fs *fs); /* ERR_SESSION: there is another one by now */

@@ -280,7 +280,7 @@ static void ask_for(struct fs *fs, fs_ino ino)
 {
 	struct fs_node *n = fs__node_find(fs, ino);
 
-	if (!n || (n->opens == 0 && n->opening == 0)) {
+	if (!n || !hold__in_use(n)) {
 		if (!n || (!n->held && !n->orphan))
 			hold__gone(fs, ino);
 		return;

@@ -52,6 +52,12 @@ test_two_mounts_cannot_make_a_cycle() {
 		rm -rf "$MNT/cycle/a" "$MNT/cycle/b"
 	done
 }
+test_replaced_paths_never_fail() {
+	mkdir "$MNT/one" "$MNT/two"
+	"$PROG/pathswap" "$MNT/one" "$MNT/one" "${SWAP_MS:-400}" >"$T/swaps"
+	"$PROG/pathswap" "$MNT/two" "$MNT2/two" "${SWAP_MS:-400}" >>"$T/swaps"
+	note "$(paste -s -d';' "$T/swaps")"
+}
 test_fsck_is_clean() {
 	prepare
 	"$PAXFS" fsck

@@ -94,6 +94,16 @@ static struct trace_place place_of(const struct lock_call *c)
 				    .holder = l ? l->session : 0};
 }
 
+/* Counts from the first wait, so that a slow store does not use up the holder's time. */
+static uint64_t recall_left_ns(struct lock_call *c)
+{
+	uint64_t now = env_mono_ns(c->fs->b.env);
+
+	if (c->recall_end_ns == 0)
+		c->recall_end_ns = now + FS_LOCK_RECALL_NS;
+	return c->recall_end_ns > now ? c->recall_end_ns - now : 0;
+}
+
 /* Until the record is not the one of @version any more, or it is time to look around, or to push. */
 static int watch(struct lock_call *c, uint64_t version)
 {
@@ -106,6 +116,8 @@ static int watch(struct lock_call *c, uint64_t version)
 	record_key(&k, c->n->ino);
 	if (c->behind_ns && !c->pass)
 		wait_ns = FS_LOCK_PATIENCE_NS;
+	if (c->recalls)
+		wait_ns = recall_left_ns(c);
 	c->wait->waiting = true;
 	trace_enter(&span, place_of(c));
 	if (b->watch)
@@ -174,6 +186,9 @@ static int wait_turn(struct lock_call *c)
 		return err > 0 ? 0 : err;
 	if (loses_patience(c))
 		return 0;
+	c->unanswered = c->recalls && recall_left_ns(c) == 0;
+	if (c->unanswered) /* the holder may have any lock */
+		return ERR_WOULD_BLOCK;
 	lock__turn_give(n);
 	err = wants_out(c) ? ERR_INTERRUPTED : watch(c, version);
 	if (err == ERR_TIMEOUT || (!c->fs->b.watch && !err))
@@ -201,10 +216,11 @@ static void leave_queue(struct lock_call *c)
 		lock__index_drop(c->fs, &c->want); /* perhaps the inode went, with the record */
 }
 
-/* Who does not wait for locks waits until it can be told who has them. */
+/* Who does not wait for locks waits until it can be told who has them, but not for long. */
 static void recall(struct lock_call *c)
 {
 	c->recalls = true;
+	c->recall_end_ns = 0;
 	c->want.no_cycle = true;
 	c->own_wait.fiber = fiber_self();
 	c->wait = &c->own_wait;
@@ -299,7 +315,7 @@ int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs
 	return err;
 }
 
-/* The record as it is, once nobody has it for himself. */
+/* The record as it is, once nobody has it for himself, or with a delegation whose holder is silent. */
 static int look(struct lock_call *c)
 {
 	int err;
@@ -308,7 +324,8 @@ static int look(struct lock_call *c)
 		err = lock__refresh(c->fs, c->n);
 		if (!err)
 			err = lock__look_at_sessions(c);
-		if (err < 0 || !lock__is_foreign(c->fs, &c->n->table) || c->fs->b.session == 0)
+		if (err < 0 || !lock__is_foreign(c->fs, &c->n->table) || c->fs->b.session == 0 ||
+		    c->unanswered)
 			return err;
 		c->probe = true;
 		recall(c);

@@ -10,6 +10,7 @@
 #define FS_LOCK_ALIVE_NS    (1 * NS_PER_S) /* who waits believes so long that a session seen lives */
 #define FS_LOCK_PATIENCE_NS (1 * NS_PER_S) /* behind waiters that hold nothing: then past them */
 #define FS_LOCK_KEEP_NS	    (2 * NS_PER_S) /* a delegation that is not used is given back */
+#define FS_LOCK_RECALL_NS   (1 * NS_PER_S) /* a call that must not wait gives its holder so long */
 #define FS_LOCK_COOL_NS	    (10 * NS_PER_S) /* no delegation of what others wanted so lately */
 #define FS_LOCK_DELEGATIONS 64u		   /* of a mount */
 #define FS_LOCK_COOL	    256u	   /* inodes remembered, direct-mapped */
@@ -69,6 +70,8 @@ struct lock_call {
 	bool stray; /* it was granted, but was no waiter of the record any more */
 	bool recalls; /* does not wait for locks, but for a delegation to be given back */
 	bool probe;   /* nor takes any */
+	bool unanswered; /* the holder of the delegation did not give it back in time */
+	uint64_t recall_end_ns; /* when that time ends; 0: the call is not in the queue yet */
 	struct fs_lock_wait own_wait;
 	bool queued, pass;     /* pass: goes ahead of waiters */
 	uint64_t begin_ns;

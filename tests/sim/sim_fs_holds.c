@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "fs/lock/lock_internal.h"
 #include "tests/sim/sim_fs_locks.h"
 
 #define MOUNTS_MAX (1u << 16)
@@ -246,6 +247,21 @@ static void end_badly(struct fsim_lock_change *ch, unsigned slot, int err)
 		       : hold_add(ch->owner, ch->want.file, slot, old->mode, FSIM_NEVER);
 }
 
+/* The call has waited its time (on a clock that may be fast), and another session that was still open
+ * may have had the file's delegation. */
+static bool recall_timed_out(const struct fsim_owner *o, unsigned file, uint64_t begin_ns)
+{
+	if (sim_now() - begin_ns < FS_LOCK_RECALL_NS * 9 / 10)
+		return false;
+	for (unsigned s = 0; s < FSIM_LOCK_SLOTS; s++)
+		for (unsigned kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++)
+			for (const struct fsim_hold *h = table[file][s][kind]; h; h = h->next)
+				if (h->by->session != o->session &&
+				    end_of(h->by, FSIM_NEVER, o) >= begin_ns)
+					return true;
+	return false;
+}
+
 /* Somebody was in the way. */
 static void judge_refused(const struct fsim_lock_change *ch)
 {
@@ -256,6 +272,8 @@ static void judge_refused(const struct fsim_lock_change *ch)
 			if (conflict(h, ch->owner, q->mode) &&
 			    perhaps_at(h, ch->begin_ns, sim_now(), ch->owner))
 				return;
+	if (recall_timed_out(ch->owner, q->file, ch->begin_ns))
+		return;
 	sim_violation("a lock was refused that nobody was in the way of: mount %u, owner %llu, file %u, "
 		      "slots %u-%u, mode %u",
 		      ch->owner->mount, (unsigned long long)ch->owner->number, q->file, q->first,
@@ -348,7 +366,8 @@ void fsim__hold_told(const struct fsim_owner *o, const struct fsim_lock_want *q,
 				      o->mount, (unsigned long long)h->by->number, h->by->mount,
 				      (double)h->sure_ns / NS_PER_S, q->file, q->first);
 	}
-	if (found->mode == FS_LOCK_NONE)
+	if (found->mode == FS_LOCK_NONE ||
+	    (found->kind == FS_LOCK_DELEGATION && recall_timed_out(o, q->file, begin_ns)))
 		return;
 	for (const struct fsim_hold *h = table[q->file][q->first][o->kind]; h; h = h->next)
 		if (conflict(h, o, q->mode) && names_it(h, found, begin_ns, o))

@@ -409,6 +409,26 @@ static void play_take(void)
 	leave(&a, SIGTERM);
 }
 
+/* While MNT2, which holds that lock, is frozen: calls that must not wait answer within 2 s. */
+static void play_try(void)
+{
+	const struct order tries[] = {flocking(0, LOCK_SH | LOCK_NB),
+				      range(0, F_SETLK, F_RDLCK, 0, 1),
+				      range(0, F_OFD_SETLK, F_RDLCK, 0, 1)};
+	struct player a = enter(0);
+	struct answer got = {0};
+
+	EXPECT(op(&a, 0, "held"), 0);
+	for (size_t i = 0; i < sizeof(tries) / sizeof(tries[0]); i++) {
+		tell(&a, tries[i]);
+		EXPECT(hear(&a, 2000, &got), EAGAIN);
+	}
+	tell(&a, range(0, F_GETLK, F_RDLCK, 0, 1));
+	EXPECT(hear(&a, 2000, &got), 0);
+	EXPECT(got.found.l_type, F_WRLCK);
+	leave(&a, SIGTERM);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
@@ -419,7 +439,7 @@ int main(int argc, char **argv)
 		{"wake", play_wake},	       {"signal", play_signal},
 		{"deadlock", play_deadlock},   {"descriptions", play_descriptions},
 		{"close", play_close},	       {"hold", play_hold},
-		{"take", play_take},
+		{"take", play_take},	       {"try", play_try},
 	};
 
 	if (argc != 4)

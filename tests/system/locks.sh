@@ -67,6 +67,19 @@ test_the_list() {
 	let_go
 	wait "$WAITER"
 }
+test_a_try_does_not_wait_for_a_frozen_mount() {
+	local pid rc=0
+	store
+	pid=$(pgrep -f "paxfs mount $EP $MNT2" | head -n 1)
+	rm -f "$MNT/held" # a new file, so that the second mount gets its delegation
+	hold_on_second
+	kill -STOP "$pid"
+	play try || rc=$?
+	kill -CONT "$pid"
+	let_go
+	[ $rc -eq 0 ]
+	until_true 10 flock -n "$MNT/held" true
+}
 test_one_after_the_other_in_a_script() { # a lock is free when the command that held it has returned
 	for i in $(seq 30); do
 		flock -n "$MNT/script" -c "echo $i >>'$MNT/script.log'"

@@ -274,6 +274,43 @@ FSC_CASE(a_deaf_watch_is_no_news)
 	expect_nothing_left(m);
 }
 
+static int frozen_exec(struct txn_executor *ex, const struct txn_mini *m, struct txn_result *res)
+{
+	int err = 0;
+
+	while (away && !err)
+		err = fiber_sleep(NS_PER_S);
+	return err ? err : near_exec(ex, m, res);
+}
+
+/* The frozen mount has a lock that the record does not show. */
+FSC_CASE(a_try_does_not_wait_for_a_frozen_mount)
+{
+	struct fsx_mount *n = other(m);
+	fs_ino f = fsc_file(m, ROOT, "f", "");
+	uint64_t begin_ns;
+
+	m->fs->o.keep_locks = true;
+	near_exec = m->executor.exec;
+	m->executor.exec = frozen_exec;
+	CHECK_OK(set(m, f, posix(1, EX, 0, 9)));
+	CHECK_OK(set(m, f, posix(1, EX, 100, 109)));
+	away = true;
+	begin_ns = m->x->now_ns;
+	CHECK_ERR(set(n, f, posix(2, SH, 100, 100)), ERR_WOULD_BLOCK);
+	CHECK_ERR(flock_as(n, f, 3, SH), ERR_WOULD_BLOCK);
+	CHECK_U64_EQ(in_the_way(n, f, posix(2, SH, 100, 100)).mode, EX);
+	CHECK_TRUE(m->x->now_ns - begin_ns < 4 * NS_PER_S);
+	CHECK_U64_EQ(waiters_of(m->x, f), 0);
+	away = false;
+	pass(5 * NS_PER_S);
+	CHECK_U64_EQ(in_the_way(n, f, posix(2, SH, 100, 100)).start, 100);
+	CHECK_OK(flock_as(n, f, 3, SH));
+	CHECK_OK(flock_as(n, f, 3, NONE));
+	CHECK_OK(set(m, f, posix(1, NONE, 0, UINT64_MAX)));
+	expect_nothing_left(m);
+}
+
 static void sleeping_fiber(void *arg)
 {
 	(void)arg;
@@ -619,6 +656,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(what_could_not_be_read_is_given_up),
 	CHECK_TEST(many_ranges_are_handed_over),
 	CHECK_TEST(a_deaf_watch_is_no_news),
+	CHECK_TEST(a_try_does_not_wait_for_a_frozen_mount),
 	CHECK_TEST(without_a_fiber_for_its_keeper),
 	CHECK_TEST(without_a_fiber_to_mend),
 	CHECK_TEST(a_damaged_record_elsewhere_ends_no_wait),

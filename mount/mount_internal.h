@@ -82,6 +82,8 @@ struct mount {
 	bool hurrying;	       /* that fiber lives */
 	char *large[MOUNT_LARGE_BUFFERS];
 	unsigned large_count;
+	struct env_timer trim; /* returns free memory to the kernel */
+	uint64_t trim_bytes;   /* of requests and reads since it was set */
 
 	int err; /* of the start or the session */
 	struct msg *msg;

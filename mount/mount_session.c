@@ -30,9 +30,34 @@
 #define LEAVE_NS (3 * NS_PER_S)
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
 
+#define TRIM_NS	   (2 * NS_PER_S) /* a mount is idle if in this time ... */
+#define TRIM_BYTES (4u << 20)	  /* ... its requests and reads were smaller than this together */
+
 #ifndef PR_SET_IO_FLUSHER
 #define PR_SET_IO_FLUSHER 57
 #endif
+
+/* ---- free memory ---- */
+
+static void trim_later(struct mount *mt)
+{
+	struct env *env = loop_env(mt->loop);
+
+	mt->trim_bytes = 0;
+	env_timer_set(env, &mt->trim, env_mono_ns(env) + TRIM_NS);
+}
+
+/* By itself malloc returns only the top of its heap, and one small block there keeps all the buffers
+ * of a burst below it. A busy mount needs them again (keep_free_memory). */
+static void trim_if_idle(struct env_timer *t)
+{
+	struct mount *mt = container_of(t, struct mount, trim);
+
+	if (mt->trim_bytes >= TRIM_BYTES)
+		trim_later(mt);
+	else
+		(void)malloc_trim(0);
+}
 
 /* ---- requests ---- */
 
@@ -55,6 +80,9 @@ static void request_done(struct mount_request *r)
 {
 	struct mount *mt = r->mount;
 
+	mt->trim_bytes += r->buf.size + r->read_bytes;
+	if (mt->trim_bytes >= TRIM_BYTES && !mt->trim.armed && !mt->stopping)
+		trim_later(mt);
 	if (r->large)
 		give_large(mt, r->buf.mem);
 	else
@@ -217,6 +245,7 @@ static void begin_stop(struct mount *mt)
 		return;
 	mt->stopping = true;
 	env_timer_cancel(loop_env(mt->loop), &mt->patience);
+	env_timer_cancel(loop_env(mt->loop), &mt->trim);
 	mount__forget_stop(mt->forget);
 	if (mt->starter)
 		fiber_wake(mt->starter);
@@ -309,6 +338,7 @@ static int connect_store(struct mount *mt)
 			       .read_only = mt->cfg->options->read_only,
 			       .noatime = mt->cfg->options->noatime,
 			       .atime = mt->cfg->options->strictatime,
+			       .keep_found = true,
 			       .keep_locks = true};
 	int err;
 
@@ -533,6 +563,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	mt->inodes = mount__inodes_new();
 	TAILQ_INIT(&mt->requests);
 	mt->patience.fire = patience_ends;
+	mt->trim.fire = trim_if_idle;
 	/* memory pressure must not wait for writes that this process has to carry out */
 	(void)prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
 	if (!err)

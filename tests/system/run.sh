@@ -25,7 +25,7 @@ done
 
 export PROG=$BUILD/tests/system
 for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch badframes histload faultproxy \
-	pagerace faultio.so ../check/histcheck; do
+	aioburst pagerace pathswap faultio.so ../check/histcheck; do
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 

@@ -66,5 +66,7 @@ void mount_stop(struct mount *mt); /* any thread: unmounts, mount_run returns */
 
 /* ERR_* when @path cannot be a mount point now; see mount_run. */
 int mount_check_point(const char *path, struct msg *m);
+/* ERR_EXISTS, with the remedy, if @path leads into a FUSE mount whose process has ended. */
+int mount_check_alive(const char *path, struct msg *m);
 
 #endif

@@ -4,14 +4,20 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <mntent.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "mount/mount_internal.h"
+
+#define PROBE_S 2
 
 /* The type of what is mounted exactly on @path, looked up without touching it (a dead mount blocks
  * or fails there). */
@@ -30,6 +36,72 @@ static bool mounted_on(const char *path, char type[64])
 	if (f)
 		endmntent(f);
 	return found;
+}
+
+static void *probe_main(void *path)
+{
+	static char dead;
+	struct statfs st;
+	bool is_dead = statfs(path, &st) != 0 && errno == ENOTCONN;
+
+	mem_free(path);
+	return is_dead ? &dead : NULL;
+}
+
+/* A dead mount fails at once, but a frozen one never answers. So a thread asks, and may stay behind. */
+static bool is_dead(const char *path)
+{
+	char *copy = mem_must_strdup(path);
+	struct timespec end;
+	pthread_t thread;
+	void *dead = NULL;
+
+	if (pthread_create(&thread, NULL, probe_main, copy) != 0) {
+		mem_free(copy);
+		return false;
+	}
+	clock_gettime(CLOCK_MONOTONIC, &end);
+	end.tv_sec += PROBE_S;
+	if (pthread_clockjoin_np(thread, &dead, CLOCK_MONOTONIC, &end) != 0)
+		pthread_detach(thread);
+	return dead != NULL;
+}
+
+/* Of a path into a dead mount, only the part up to the mount's root can still be opened. */
+static void find_root(const char *path, char root[PATH_MAX])
+{
+	char link[64], *slash;
+	ssize_t len;
+	int fd;
+
+	snprintf(root, PATH_MAX, "%s%s", path[0] == '/' ? "" : "./", path);
+	while ((fd = open(root, O_PATH | O_CLOEXEC)) < 0 && (slash = strrchr(root, '/')) != NULL)
+		*slash = '\0';
+	if (fd < 0) {
+		snprintf(root, PATH_MAX, "%s", path);
+		return;
+	}
+	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+	len = readlink(link, root, PATH_MAX - 1);
+	if (len > 0)
+		root[len] = '\0';
+	close(fd);
+}
+
+int mount_check_alive(const char *path, struct msg *m)
+{
+	char root[PATH_MAX], type[64], *slash;
+
+	if (!is_dead(path))
+		return 0;
+	find_root(path, root);
+	while (!mounted_on(root, type) && (slash = strrchr(root, '/')) != NULL && slash != root)
+		*slash = '\0'; /* the working directory lies inside */
+	msg_set(m, 0, "the process of the mount on %s has ended: run `fusermount3 -uz '", root);
+	for (const char *c = root; *c; c++)
+		msg_add(m, *c == '\'' ? "%c\\''" : "%c", *c);
+	msg_add(m, "'`, then mount again");
+	return ERR_EXISTS;
 }
 
 static int check_empty(const char *path, struct msg *m)
@@ -71,6 +143,8 @@ int mount_check_point(const char *path, struct msg *m)
 	struct stat st;
 	int err = check_device(m);
 
+	if (!err)
+		err = mount_check_alive(path, m);
 	if (err)
 		return err;
 	if (mounted_on(path, type))

@@ -75,6 +75,11 @@ uint32_t census_copies(const struct census *c, uint32_t group)
 	return count;
 }
 
+static bool is_frozen(const struct census *c, uint32_t node)
+{
+	return !c->survey.of[node] && strcmp(c->nodes[node].why, REACH_FROZEN) == 0;
+}
+
 static void advise(const struct census *c, uint32_t group, struct msg *m)
 {
 	const struct kv_members *members = &c->roster.groups[group].members;
@@ -84,7 +89,8 @@ static void advise(const struct census *c, uint32_t group, struct msg *m)
 		at++;
 	id = members->ids[at];
 	if (2 * census_copies(c, group) <= members->count) {
-		msg_add(m, "start the missing nodes, or see `paxfs rescue --help`");
+		msg_add(m, "%s the missing nodes, or see `paxfs rescue --help`",
+			is_frozen(c, id) ? "resume or restart" : "start");
 		return;
 	}
 	if (c->roster.level == 1)
@@ -95,8 +101,10 @@ static void advise(const struct census *c, uint32_t group, struct msg *m)
 		msg_add(m, "run `paxfs nodes replace %u`", id);
 	else
 		msg_add(m, "wait until other nodes have them");
-	if (!c->survey.of[id])
-		msg_add(m, ", or start node %u", id);
+	if (is_frozen(c, id))
+		msg_add(m, ", or resume the frozen node %u with `kill -CONT PID`", id);
+	else if (!c->survey.of[id])
+		msg_add(m, ", or start node %u if its data is intact", id);
 }
 
 bool census_lacks_copies(const struct census *c, struct msg *m)

@@ -106,12 +106,15 @@ static const char *why_silent(int err)
 	return err == ERR_REFUSED ? "connection refused" : err_text(err);
 }
 
-static void take_node(struct round *r, const struct topic_answer *report,
-		      const struct topic_answer *status)
+static void take_node(struct round *r, uint32_t index, json_t *all_vitals)
 {
+	const struct topic_answer *report = &r->answers[REPORT].of[index];
+	const struct topic_answer *status = &r->answers[STATUS].of[index];
+	const struct topic_answer *vitals = &r->answers[VITALS].of[index];
 	struct reach_node n = {.id = status->node, .address = status->address, .err = status->err};
 	int err = census_use_report(&r->census, n.id, report->err, buf_slice(&report->body));
 
+	n.vitals_err = health_take_vitals(all_vitals, vitals->err, buf_slice(&vitals->body));
 	if (!n.err && err != ERR_UNSUPPORTED)
 		n.err = err;
 	if (!n.err)
@@ -140,10 +143,8 @@ static void judge(struct round *r)
 					   .asking_ms = (r->vitals_ns - r->began_ns) / NS_PER_MS};
 
 	r->reach.nodes = mem_must_alloc(sizeof(*r->reach.nodes) * count);
-	for (uint32_t i = 0; i < count; i++) {
-		take_node(r, &r->answers[REPORT].of[i], &r->answers[STATUS].of[i]);
-		json_array_append_new(vitals, topic_json(&r->answers[VITALS].of[i]));
-	}
+	for (uint32_t i = 0; i < count; i++)
+		take_node(r, i, vitals);
 	health_judge(&facts, &r->health);
 	json_decref(vitals);
 }

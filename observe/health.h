@@ -37,6 +37,7 @@ struct health_facts { /* all borrowed */
 	const struct census *census; /* may be NULL */
 	const json_t *vitals;	     /* an array of the nodes' answers to the topic "vitals"; or NULL */
 	uint64_t asking_ms;	     /* how long it took to get these: clocks seem so far apart */
+	int census_err;		     /* why there is no census */
 };
 
 struct health_finding {
@@ -53,6 +54,8 @@ struct health { /* large: not for a fiber's stack */
 	uint32_t count, left_out;
 };
 
+/* Adds a node's @answer to the array @all, unless the call gave @err. Returns that node's vitals_err. */
+int health_take_vitals(json_t *all, int err, struct slice answer);
 void health_judge(const struct health_facts *facts, struct health *out);
 void health_unknown(const char *why, struct health *out); /* there are no facts */
 

@@ -1,6 +1,7 @@
 /* The troubles that statuses and reports show. Nodes of all versions give these. */
 #include <inttypes.h>
 
+#include "base/err.h"
 #include "observe/health_internal.h"
 #include "observe/status_size.h"
 
@@ -16,6 +17,9 @@ static void judge_groups(const struct health_facts *f, struct health *h)
 	if (reach_judge(f->reach, &m) != 0)
 		health__find(h, HEALTH_CRITICAL, lost ? HEALTH_LOST_MAJORITY : HEALTH_STUCK, 0, "%s",
 			     m.text);
+	if (f->census_err)
+		health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, 0,
+			     "no node reports its copies, so lost ones may be hidden: ask again");
 	if (!f->census)
 		return;
 	m.text[0] = '\0';
@@ -118,9 +122,15 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++) {
 		if (n->err) {
 			health__find(h, HEALTH_WARNING, HEALTH_NODE_DOWN, n->id,
-				     "node %u at %s is down: %s", n->id, n->address, n->why);
+				     "node %u at %s is down: %s%s", n->id, n->address, n->why,
+				     reach_advice(n->why));
 			continue;
 		}
+		if (n->vitals_err && n->vitals_err != ERR_UNSUPPORTED)
+			health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, n->id,
+				     "node %u answers, but gives no vitals (%s), so its troubles may be "
+				     "hidden: ask again, and read its log if this stays",
+				     n->id, err_text(n->vitals_err));
 		judge_space(f, &n->status, h);
 		judge_replicas(f->census, n->id, h);
 		judge_lag(r, &n->status, h);

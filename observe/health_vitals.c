@@ -1,8 +1,10 @@
 /* The troubles that only the nodes' vitals show. */
 #include <stdlib.h>
 
+#include "base/err.h"
 #include "observe/health_internal.h"
 #include "observe/mapped.h"
+#include "observe/topic.h"
 #include "observe/vitals.h"
 
 #define SYNC_MS		100 /* on average; ten times that of a spinning disk */
@@ -31,6 +33,16 @@ static const char *get_text(const json_t *vitals, const char *field)
 static uint32_t node_of(const json_t *vitals)
 {
 	return (uint32_t)get(vitals, "node");
+}
+
+int health_take_vitals(json_t *all, int err, struct slice answer)
+{
+	json_t *vitals = err ? NULL : topic_parse(answer);
+
+	if (json_is_object(vitals))
+		return json_array_append_new(all, vitals) == 0 ? 0 : ERR_NOMEM;
+	json_decref(vitals);
+	return err ? err : ERR_PROTO;
 }
 
 json_int_t health__vital(const struct health_facts *f, uint32_t node, const char *field)
@@ -190,8 +202,10 @@ static void judge_mounts(const json_t *all, struct health *h)
 
 		if (get(silent, session) > 0)
 			health__find(h, HEALTH_WARNING, HEALTH_BAD_MOUNT, 0,
-				     "the mount of session %s has been silent for %lld s", session,
-				     get(silent, session));
+				     "the mount of session %s has been silent for %lld s: resume "
+				     "its process, or unmount and mount again; `paxfs clients --evict "
+				     "%s` frees its locks now",
+				     session, get(silent, session), session);
 	}
 	json_decref(silent);
 }

@@ -97,6 +97,13 @@ static bool tell_leaderless(const struct reach *r, struct msg *m)
 	return false;
 }
 
+const char *reach_advice(const char *text)
+{
+	if (!strstr(text, REACH_FROZEN))
+		return "";
+	return "; such a process is frozen or overloaded: resume it (`kill -CONT PID`), or restart it";
+}
+
 int reach_judge(const struct reach *r, struct msg *m)
 {
 	uint32_t down = 0;
@@ -113,5 +120,6 @@ int reach_judge(const struct reach *r, struct msg *m)
 	}
 	if (down > NODES_TOLD)
 		msg_add(m, ", and %u more", down - NODES_TOLD);
+	msg_add(m, "%s", reach_advice(m->text));
 	return ERR_UNREACHABLE;
 }

@@ -5,12 +5,15 @@
 #include "kv/layout.h"
 #include "kv/wire.h"
 
+#define REACH_FROZEN "accepts connections, but does not answer" /* a @why */
+
 struct reach_node {
 	uint32_t id;
 	const char *address;	      /* of the layout */
 	int err;		      /* 0: it answers, and @status is set */
 	char why[64];		      /* with @err, in the system's words: "connection refused" */
 	struct kv_node_status status; /* released with the rest */
+	int vitals_err;		      /* for health: why it gave none. ERR_UNSUPPORTED: it is older */
 };
 
 struct reach {
@@ -37,6 +40,9 @@ int reach_judge(const struct reach *r, struct msg *m);
 
 /* Adds "no majority: ..." to @m, if a group has none. */
 bool reach_lacks_majority(const struct reach *r, struct msg *m);
+
+/* "; " and what to do, if @text tells of a frozen node; else "". */
+const char *reach_advice(const char *text);
 
 /* "0-4, 7" */
 void reach_ranges(const uint32_t *sorted, uint32_t count, char *out, size_t size);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/wire.h"
+#include "observe/reach_judge.h"
 #include "tools/interrupt.h"
 
 void asking_add(struct asking *a, const char *addresses)
@@ -97,7 +98,7 @@ void asking_explain(const struct asked *q, char out[64])
 	else if (q->at->error)
 		snprintf(out, 64, "%s", strerror(q->at->error));
 	else if (q->err == ERR_TIMEOUT)
-		snprintf(out, 64, "accepts connections, but does not answer");
+		snprintf(out, 64, REACH_FROZEN);
 	else if (q->err == ERR_CLOSED || q->err == ERR_PROTO || q->err == ERR_UNREACHABLE)
 		snprintf(out, 64, "answers, but not like a paxfs node");
 	else if (q->err == ERR_IDENTITY)

@@ -2,11 +2,9 @@
 
 #include <stdio.h>
 
-#include "observe/topic.h"
 #include "tools/asking.h"
 
-/* An older node has no vitals. */
-static int ask_vitals(const struct reach_way *w, const struct reach *r, uint32_t window_s, json_t *out)
+static int ask_vitals(const struct reach_way *w, struct reach *r, uint32_t window_s, json_t *out)
 {
 	struct asking a = {w->loop, w->transport, KV_VITALS, .wait_ns = w->wait_ns};
 	char window[16];
@@ -18,22 +16,27 @@ static int ask_vitals(const struct reach_way *w, const struct reach *r, uint32_t
 		if (!r->nodes[i].err)
 			asking_add(&a, r->nodes[i].address);
 	err = asking_run(&a);
-	for (const struct asked *q = a.items; q < a.items + a.count; q++)
-		if (!q->err)
-			json_array_append_new(out, topic_parse(buf_slice(&q->reply)));
+	for (uint32_t i = 0, asked = 0; i < r->count && asked < a.count; i++) {
+		const struct asked *q = &a.items[asked];
+
+		if (r->nodes[i].err)
+			continue;
+		r->nodes[i].vitals_err = health_take_vitals(out, q->err, buf_slice(&q->reply));
+		asked++;
+	}
 	asking_release(&a);
 	return err;
 }
 
 int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *out, struct msg *m)
 {
-	int err = reach_ask(w, &out->reach, m);
+	int err = reach_ask(w, &out->reach, m), census_err;
 	uint64_t begin_ns, ms;
 	json_t *vitals;
 
 	if (err)
 		return err;
-	(void)census_of_reach(w, &out->reach, &out->census);
+	census_err = census_of_reach(w, &out->reach, &out->census);
 	vitals = json_array();
 	begin_ns = env_mono_ns(loop_env(w->loop));
 	err = ask_vitals(w, &out->reach, window_s, vitals);
@@ -41,7 +44,8 @@ int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *o
 	if (err)
 		checkup_release(out);
 	else
-		health_judge(&(struct health_facts){&out->reach, out->census, vitals, ms}, &out->health);
+		health_judge(&(struct health_facts){&out->reach, out->census, vitals, ms, census_err},
+			     &out->health);
 	json_decref(vitals);
 	return err;
 }

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/caller.h"
 #include "tools/commands.h"
 #include "tools/local.h"
 #include "tools/local_metrics.h"
@@ -52,6 +53,7 @@ static json_t *process_json(const struct local_store *s, uint32_t id, const char
 								       : "node"));
 	json_object_set_new(o, "id", id ? json_integer(id) : json_null());
 	json_object_set_new(o, "pid", p ? json_integer(p) : json_null());
+	json_object_set_new(o, "frozen", json_boolean(p && process_frozen(p)));
 	json_object_set_new(o, "address", json_string(address));
 	json_object_set_new(o, "data", json_string(id ? dir : s->mount));
 	json_object_set_new(o, "log", json_string(log));
@@ -77,6 +79,21 @@ static json_t *all_json(const struct local_store *s)
 	return list;
 }
 
+static void advise_up(const struct local_store *s, const json_t *list)
+{
+	char *command = caller_command(), *data = caller_quoted(s->data);
+
+	fflush(stdout);
+	for (size_t i = 0; i < json_array_size(list); i++)
+		if (json_is_true(json_object_get(json_array_get(list, i), "frozen")))
+			cli_error(0, "process %lld is frozen by a signal",
+				  json_integer_value(json_object_get(json_array_get(list, i), "pid")));
+	cli_error(0, "not all processes run: use `%s%s local up --data %s`", caller_sudo(), command,
+		  data);
+	mem_free(command);
+	mem_free(data);
+}
+
 static int status(const struct local_args *a)
 {
 	struct local_store s;
@@ -99,7 +116,7 @@ static int status(const struct local_args *a)
 		json_int_t pid = json_integer_value(json_object_get(o, "pid"));
 		char pid_text[24], id_text[24] = "-";
 
-		if (!pid)
+		if (!pid || json_is_true(json_object_get(o, "frozen")))
 			rc = CLI_FAILED;
 		if (a->json)
 			continue;
@@ -114,6 +131,8 @@ static int status(const struct local_args *a)
 			       : json_string_value(json_object_get(o, "address")),
 		       json_string_value(json_object_get(o, "data")));
 	}
+	if (rc != CLI_OK && !a->json)
+		advise_up(&s, list);
 	json_decref(list);
 	local_store_release(&s);
 	return rc;

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "tools/commands.h"
 #include "tools/json_out.h"
+#include "tools/mounted.h"
 #include "tools/sessions.h"
 
 static const char help[] =
@@ -125,7 +126,8 @@ static bool store_of(struct locks_args *a)
 	if (mounts)
 		endmntent(mounts);
 	if (!source) {
-		cli_error(CLI_FAILED, "%s is not a mount of paxfs", a->mount);
+		if (!mounted_is_dead(a->mount))
+			cli_error(CLI_FAILED, "%s is not a mount of paxfs", a->mount);
 		return false;
 	}
 	if (!a->o.endpoints)

@@ -229,11 +229,9 @@ static int run_background(struct mount_args *a, const char *endpoints, struct ms
 
 static int check_directory(const char *path, struct msg *m)
 {
-	struct stat st;
+	int err = mount_check_point(path, m);
 
-	if (stat(path, &st) != 0 && errno == ENOENT)
-		return msg_set(m, ERR_NOT_FOUND, "%s: no such directory", path);
-	return mount_check_point(path, m);
+	return err == ERR_NOT_FOUND ? msg_set(m, err, "%s: no such directory", path) : err;
 }
 
 static int tell_why(struct cli_session *s, void *ctx)

@@ -7,6 +7,7 @@
 #include "observe/slow.h"
 #include "tools/commands.h"
 #include "tools/json_out.h"
+#include "tools/mounted.h"
 #include "tools/screen.h"
 #include "tools/top.h"
 
@@ -188,6 +189,8 @@ static int ask_mount(const struct slow_args *a, const char *path)
 	error = read_digest(&r, a->options.timeout_ns);
 	if (error == ETIMEDOUT)
 		return cli_error(CLI_UNREACHABLE, "%s: the mount's process does not answer", path);
+	if (error == ENOTCONN && mounted_is_dead(path))
+		return CLI_FAILED;
 	if (error == EACCES)
 		return cli_error(CLI_FAILED, "%s: only root and the user who mounted it may ask", path);
 	if (error && error != ENODATA && error != ENOTSUP)

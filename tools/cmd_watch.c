@@ -196,6 +196,8 @@ static int words(struct watch_args *a, int count, char **list)
 	a->path = list[0];
 	a->own_path = mounted_key(a->path, &source);
 	mem_free(source);
+	if (!a->own_path && mounted_is_dead(a->path))
+		return CLI_FAILED;
 	if (!a->o.endpoints)
 		a->o.endpoints = mounted_store(a->path);
 	return -1;

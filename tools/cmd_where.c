@@ -105,6 +105,14 @@ int cmd_where(int argc, char **argv)
 	a.count = argc - optind;
 	if (rc < 0 && a.count == 0)
 		rc = cli_usage("where", "give a file or a key: paxfs where PATH...");
+	for (int i = 0; rc < 0 && i < a.count; i++) {
+		char *source = NULL, *key = mounted_key(a.paths[i], &source);
+
+		if (!key && mounted_is_dead(a.paths[i]))
+			rc = CLI_FAILED;
+		mem_free(key);
+		mem_free(source);
+	}
 	if (rc < 0 && !a.o.endpoints)
 		a.o.endpoints = mounted_store(a.paths[0]);
 	if (rc < 0)

@@ -5,12 +5,14 @@
  * - a node whose port was never written down is started anew (port 0: the one that it had, if any);
  * - a mount point is kept only once it is mounted.
  * Signals that can be caught take back what this run has started. */
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/node/node.h"
 #include "mount/mount.h"
 #include "observe/exporter.h"
 #include "tools/caller.h"
@@ -65,16 +67,47 @@ static int launch(struct local_store *s, uint32_t id, const char **argv, char li
 	return err;
 }
 
+static int resume(pid_t pid, uint32_t id, struct msg *m)
+{
+	if (kill(pid, SIGCONT) != 0)
+		return msg_set(m, ERR_ACCESS, "its process is frozen: run `sudo kill -CONT %d`", pid);
+	printf("%s%.0u was frozen, and is resumed\n", id ? "node " : "the mount", id);
+	return 0;
+}
+
+/* The node's own advice is for nodes that are started by hand. */
+static void advise_replacing(const struct local_store *s, uint32_t id, const char *dir, struct msg *m)
+{
+	char *advice = strstr(m->text, KV_ADVICE_REPLACE), *endpoints = local_store_members(s);
+	char *command = caller_command(), *data = caller_quoted(s->data), *old = caller_quoted(dir);
+
+	if (advice) {
+		*advice = '\0';
+		cli_error(0, "%s; replace it:\n  %smv %s %s.damaged\n"
+			  "  %s%s local grow --data %s --nodes %u\n"
+			  "  %s nodes replace %u --wait --endpoints %s",
+			  m->text, caller_sudo(), old, old, caller_sudo(), command, data,
+			  s->node_count + 1, command, id, endpoints);
+		m->text[0] = '\0';
+	}
+	mem_free(endpoints);
+	mem_free(command);
+	mem_free(data);
+	mem_free(old);
+}
+
 /* One that runs is left alone, unless it is of no use: @useful says what only the caller knows. */
 static int start(struct local_run *u, uint32_t id, bool useful, const char **argv,
 		 char line[256], struct msg *m)
 {
 	char *pid = local_store_pid_path(&u->store, id);
-	bool runs = process_running(pid) != 0;
+	pid_t runs = process_running(pid);
 	int err = 0;
 
-	if (runs && useful && !process_stopping(pid))
+	if (runs && useful && !process_stopping(pid)) {
+		err = process_frozen(runs) ? resume(runs, id, m) : 0;
 		goto out;
+	}
 	if (runs)
 		err = stop_first(pid, m);
 	if (!err && id == local_store_mounter(&u->store))
@@ -126,10 +159,12 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 		argv[argc++] = s->mount;
 	}
 	err = start(u, n->id, useful, argv, line, m);
-	if (err)
+	if (err) {
 		msg_wrap(m, err, "node %u", n->id);
-	else if (line[0])
+		advise_replacing(s, n->id, dir, m);
+	} else if (line[0]) {
 		snprintf(n->address, sizeof(n->address), "%s", line);
+	}
 	mem_free(dir);
 	mem_free(id);
 	mem_free(groups);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "mount/mount.h"
 #include "tools/cli.h"
 
 /* As realpath(), which asks for each prefix of the path anew: that takes minutes at a depth of 500. */
@@ -90,4 +91,11 @@ char *mounted_store(const char *path)
 	numeric = source ? cli_resolve_list(source, &m) : NULL;
 	mem_free(source);
 	return numeric;
+}
+
+bool mounted_is_dead(const char *path)
+{
+	struct msg m = {""};
+
+	return mount_check_alive(path, &m) != 0 && cli_error(CLI_FAILED, "%s", m.text) != CLI_OK;
 }

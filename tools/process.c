@@ -72,24 +72,39 @@ bool process_interrupted(void)
 
 /* ---- pid files ---- */
 
-/* Field 22 of /proc/PID/stat: tells a process from a later one with the same pid. 0: no process. */
-static unsigned long long start_time(pid_t pid)
+/* Of /proc/PID/stat: the ")" behind the name, which the state follows. NULL: no process. */
+static const char *read_stat(pid_t pid, char text[1024])
 {
-	char path[64], text[1024], *p;
-	unsigned long long t = 0;
+	char path[64], *p;
 	FILE *f;
 	size_t n;
 
 	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
 	f = fopen(path, "re");
 	if (!f)
-		return 0;
-	n = fread(text, 1, sizeof(text) - 1, f);
+		return NULL;
+	n = fread(text, 1, 1023, f);
 	fclose(f);
 	text[n] = '\0';
 	p = strrchr(text, ')'); /* the name may hold anything */
-	if (!p || p[1] == '\0' || p[2] == 'Z')
-		return 0;
+	return !p || p[1] == '\0' || p[2] == 'Z' ? NULL : p;
+}
+
+bool process_frozen(pid_t pid)
+{
+	char text[1024];
+	const char *p = read_stat(pid, text);
+
+	return p && p[2] == 'T';
+}
+
+/* Field 22: tells a process from a later one with the same pid. 0: no process. */
+static unsigned long long start_time(pid_t pid)
+{
+	char text[1024];
+	const char *p = read_stat(pid, text);
+	unsigned long long t = 0;
+
 	for (int field = 2; p && field < 22; field++)
 		p = strchr(p + 1, ' ');
 	return p && sscanf(p, "%llu", &t) == 1 ? t : 0;

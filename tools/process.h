@@ -28,6 +28,7 @@ int process_start(char *const *argv, const char *log_path, const char *pid_path,
 pid_t process_running(const char *pid_path);
 /* It runs, and process_stop() has told it to end: perhaps one whose caller was interrupted. */
 bool process_stopping(const char *pid_path);
+bool process_frozen(pid_t pid); /* by SIGSTOP or its like */
 /* It runs, and this user may not stop it. */
 bool process_denied(const char *pid_path);
 

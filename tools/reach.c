@@ -52,6 +52,8 @@ static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layou
 		asking_explain(&a->items[i], why);
 		msg_add(m, "%s %s: %s", i ? "," : "", a->probes[i].address, why);
 	}
+	if (m)
+		msg_add(m, "%s", reach_advice(m->text));
 	return ERR_UNREACHABLE;
 }
 

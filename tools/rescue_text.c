@@ -72,11 +72,19 @@ void rescue_print_doubts(FILE *to, const struct kv_rescue *r)
 
 void rescue_print_next_steps(const struct kv_rescue *r)
 {
+	const char *address = r->survivors[0].look.address;
+	bool closed = r->roster.access.door == KV_DOOR_CLOSED;
+
 	printf("The store is rescued and serves. All earlier sessions are closed. Now:\n"
-	       "  1. Run `paxfs fsck --repair`: lost changes may have left damage.\n"
-	       "  2. Restore the copies: `paxfs node --join %s --data EMPTY_DIR ...`\n"
+	       "  1. Repair the damage that lost changes may have left:\n"
+	       "       paxfs fsck --repair --endpoints %s\n"
+	       "  2. Restore the copies. For each new node%s:\n",
+	       address, closed ? ", make a token and copy it to that machine" : "");
+	if (closed)
+		printf("       paxfs access grant node NAME --endpoints %s >NAME.token\n", address);
+	printf("       paxfs node --join %s --data EMPTY_DIR%s\n"
 	       "  3. If the dead nodes still have their data, wipe them before they boot.\n",
-	       r->survivors[0].look.address);
+	       address, closed ? " --token-file NAME.token" : "");
 }
 
 /* ---- JSON ---- */

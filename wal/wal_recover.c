@@ -12,9 +12,7 @@
 #include "wal/wal_internal.h"
 #include "wal/wal_scan.h"
 
-#define WAL_ADVICE                                                                                 \
-	"this node may have forgotten what it promised and must not vote again: leave it "         \
-	"stopped; its groups go on with the other replicas"
+#define WAL_ADVICE "this node may have forgotten what it promised, and must not vote again"
 
 struct found {
 	struct wal_segment *segment;

@@ -218,6 +218,26 @@ static int open_identity(struct kv_node *n, struct msg *m)
 	return err;
 }
 
+static void advise_on_damage(const struct kv_node *n, struct msg *m)
+{
+	const struct kv_roster *r = &n->roster;
+
+	for (uint32_t i = 0; i < r->group_count; i++) {
+		const struct kv_members *members = &r->groups[i].members;
+
+		if (members->count == 1 && kv_members_have(members, n->cfg.id)) {
+			msg_add(m, "; it has the only copy of group %u: restore a backup of %s", i,
+				n->dir.path);
+			return;
+		}
+	}
+	msg_add(m, KV_ADVICE_REPLACE "move its directory away, and start it at the same address, with "
+		   "--join and without --id%s",
+		r->access.door == KV_DOOR_CLOSED
+			? ", and with a --token-file from `paxfs access grant node NAME`"
+			: "");
+}
+
 static int recover(struct kv_node *n, struct msg *m)
 {
 	int err = open_engine(n, m);
@@ -228,6 +248,8 @@ static int recover(struct kv_node *n, struct msg *m)
 		err = kv__roster_load_meta(n, m);
 	if (!err)
 		err = open_log(n, m);
+	if (err == ERR_CORRUPT && n->has_layout)
+		advise_on_damage(n, m);
 	if (!err && n->has_layout)
 		err = kv__installed_load(n, m);
 	if (!err)

@@ -65,7 +65,7 @@ static void make_note(const struct node_group *g, const struct paxos_status *s,
 		snprintf(out, size, "the disk stalls: a log write is %llu ms old",
 			 (unsigned long long)(oldest_write_ns / NS_PER_MS));
 	else if (s->leader == 0)
-		snprintf(out, size, "no leader known; %u of %u members reachable", members_up(g),
+		snprintf(out, size, "no leader known; %u of %u members connected", members_up(g),
 			 g->layout->member_count);
 	else if (s->role == PAXOS_LEADER && !s->serving)
 		snprintf(out, size, "elected, takes over at slot %llu",

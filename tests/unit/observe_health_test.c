@@ -13,10 +13,12 @@ static struct kv_layout_group group = {.members = {1, 2, 3}, .member_count = 3};
 static struct reach reach = {.layout = {.groups = &group, .group_count = 1}, .nodes = nodes, .count = 3};
 static struct health health;
 static uint64_t asking_ms;
+static int census_err;
 
 static void make_well(void)
 {
 	asking_ms = 0;
+	census_err = 0;
 	for (uint32_t i = 0; i < 3; i++) {
 		replicas[i] = (struct kv_group_status){.serving = i == 0,
 						       .commit = 5000,
@@ -40,7 +42,7 @@ static void expect(const char *vitals, enum health_level level, const char *word
 		*quote = '"';
 	json = json_loads(text, 0, NULL);
 	CHECK_TRUE(json != NULL);
-	health_judge(&(struct health_facts){&reach, NULL, json, asking_ms}, &health);
+	health_judge(&(struct health_facts){&reach, NULL, json, asking_ms, census_err}, &health);
 	json_decref(json);
 	CHECK_CONTAINS(health.sentence.text, words);
 	CHECK_INT_EQ(health.level, level);
@@ -63,6 +65,24 @@ static void nodes_that_fail(void)
 	nodes[1].err = ERR_TIMEOUT;
 	expect("", HEALTH_CRITICAL, "(and 2 more findings)");
 	CHECK_INT_EQ(health.findings[0].trouble, HEALTH_LOST_MAJORITY);
+}
+
+static void nodes_that_withhold_facts(void)
+{
+	json_t *all = json_array();
+
+	nodes[0].vitals_err = health_take_vitals(all, 0, slice_str("{}"));
+	nodes[1].vitals_err = health_take_vitals(all, ERR_UNSUPPORTED, slice_str(""));
+	expect_ok("");
+	nodes[1].vitals_err = health_take_vitals(all, ERR_TIMEOUT, slice_str(""));
+	expect("", HEALTH_WARNING, "node 2 answers, but gives no vitals (timed out)");
+	nodes[1].vitals_err = health_take_vitals(all, 0, slice_str("[]"));
+	expect("", HEALTH_WARNING, "node 2 answers, but gives no vitals");
+	CHECK_INT_EQ(json_array_size(all), 1);
+	json_decref(all);
+	nodes[1].vitals_err = 0;
+	census_err = ERR_UNREACHABLE;
+	expect("", HEALTH_WARNING, "no node reports its copies");
 }
 
 static void disks_that_fill(void)
@@ -150,6 +170,7 @@ static void the_mildest_findings_give_way(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
+	CHECK_TEST_WITH(make_well, NULL, nodes_that_withhold_facts),
 	CHECK_TEST_WITH(make_well, NULL, disks_that_fill),
 	CHECK_TEST_WITH(make_well, NULL, replicas_that_lag),
 	CHECK_TEST_WITH(make_well, NULL, vitals_at_their_limits),

@@ -86,7 +86,7 @@ static void check_refused(uint32_t file)
 	(void)snprintf(name, sizeof(name), "%08" PRIu32 ".wal", file + 1);
 	CHECK_ERR(wal_disk_open(&d), ERR_CORRUPT);
 	CHECK_CONTAINS(d.msg.text, name);
-	CHECK_CONTAINS(d.msg.text, "leave it stopped");
+	CHECK_CONTAINS(d.msg.text, "must not vote again");
 	CHECK_TRUE(wal_disk_same(d.fault, as_it_was));
 	wal_fault_free(as_it_was);
 }

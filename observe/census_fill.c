@@ -40,11 +40,17 @@ static void report_of_status(const struct census *c, const struct kv_node_status
 								       .serving = g->serving};
 }
 
+uint64_t census_disk_used(const struct kv_node_status *s)
+{
+	return s->engine_disk_bytes + s->wal_bytes;
+}
+
 void census_use_status(struct census *c, const struct kv_node_status *s)
 {
 	struct census_node *n = &c->nodes[s->node];
 
 	memcpy(n->version, s->version, sizeof(n->version));
+	n->disk_used = census_disk_used(s);
 	if (n->report.level == 1 && c->roster.level == 1) {
 		report_of_status(c, s, &n->report);
 		c->survey.of[s->node] = &n->report;

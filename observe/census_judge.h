@@ -9,6 +9,7 @@ struct census_node {
 	struct kv_report report;
 	char version[32]; /* of its program; "": not known */
 	char why[64];	  /* it has no report */
+	uint64_t disk_used; /* bytes of its engine and log, by its status */
 	bool passed_over; /* it is known to be silent */
 };
 
@@ -24,6 +25,7 @@ struct census {
 /* @err and @answer: the outcome of KV_REPORT. Returns @err, or why the report is of no use. */
 int census_use_report(struct census *c, uint32_t id, int err, struct slice answer);
 void census_use_status(struct census *c, const struct kv_node_status *s); /* after its report */
+uint64_t census_disk_used(const struct kv_node_status *s);
 void census_drop_reports(struct census *c);
 
 /* ---- census_judge.c ---- */

@@ -35,14 +35,15 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n,
 		(void)census_tell_trouble(c, n->id, &note); /* to say why would take a plan a group */
 	else
 		census_tell_node(c, n, &note);
-	return json_pack("{s:i, s:o, s:o, s:s, s:b, s:b, s:o, s:o, s:I, s:I, s:I, s:I, s:I}", "id",
-			 (int)n->id, "address", text_json(n->address), "label", text_json(n->label),
-			 "state", census_state_name(n->state), "up", c->survey.of[n->id] != NULL,
-			 "older", older, "note", text_json(note.text), "version",
-			 text_json(c->nodes[n->id].version), "uptime_seconds",
+	return json_pack("{s:i, s:o, s:o, s:s, s:b, s:b, s:o, s:o, s:I, s:I, s:I, s:I, s:I, s:I}",
+			 "id", (int)n->id, "address", text_json(n->address), "label",
+			 text_json(n->label), "state", census_state_name(n->state), "up",
+			 c->survey.of[n->id] != NULL, "older", older, "note", text_json(note.text),
+			 "version", text_json(c->nodes[n->id].version), "uptime_seconds",
 			 (json_int_t)(r->uptime_ns / NS_PER_S), "disk_total_bytes",
 			 (json_int_t)r->disk_total, "disk_free_bytes", (json_int_t)r->disk_free, "bytes",
-			 (json_int_t)s.bytes, "load", (json_int_t)s.load);
+			 (json_int_t)s.bytes, "load", (json_int_t)s.load, "disk_used_bytes",
+			 (json_int_t)c->nodes[n->id].disk_used);
 }
 
 json_t *console__nodes(const struct census *c, const struct topic_answers *any)

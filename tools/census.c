@@ -144,6 +144,7 @@ int census_of_reach(const struct reach_way *w, const struct reach *r, struct cen
 		c->nodes[n->id].passed_over = n->err != 0;
 		memcpy(c->nodes[n->id].why, n->why, sizeof(n->why));
 		memcpy(c->nodes[n->id].version, n->status.version, sizeof(n->status.version));
+		c->nodes[n->id].disk_used = census_disk_used(&n->status);
 	}
 	err = census_refresh(c);
 	for (uint32_t i = 0; i < r->count; i++)

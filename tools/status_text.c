@@ -88,7 +88,7 @@ static void nodes(FILE *to, const struct reach *r)
 			width = n;
 	}
 	fprintf(to, "%-4s %-*s %-5s %7s %7s %7s %7s %7s\n", "node", (int)width, "address", "state",
-		"pid", "memory", "log", "data", "sync ms");
+		"pid", "memory", "log", "engine", "sync ms");
 	for (uint32_t i = 0; i < r->count; i++)
 		node_line(to, &r->nodes[i], (int)width);
 }

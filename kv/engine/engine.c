@@ -2,6 +2,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/engine/engine_internal.h"
 
 /* ---- the engine and its groups ---- */
@@ -211,7 +212,7 @@ void engine_stats_get(struct engine *e, struct engine_stats *out)
 #define COUNT_RECORDS_MAX 200000u
 
 struct estimate {
-	uint64_t keys, bytes;
+	uint64_t keys, bytes, guessed;
 };
 
 /* Bytes stored of the whole range, over those of the counted part, at least 1; 0: not known. */
@@ -226,8 +227,10 @@ static double share_counted(struct engine_group *g, struct engine_pos from, stru
 	return all > counted ? (double)all / (double)counted : 1;
 }
 
+/* @limit: what the engine holds in all, or 0. A large value takes only a reference in a table. So
+ * a sample of large values overrates a range that goes on with small ones, up to a thousandfold. */
 static struct estimate estimate_table(struct engine_group *g, struct engine_pos from,
-				      struct engine_pos to)
+				      struct engine_pos to, uint64_t limit)
 {
 	struct engine_iter *it = engine__iter_new(g, from, to, false);
 	struct estimate e = {0};
@@ -247,30 +250,52 @@ static struct estimate estimate_table(struct engine_group *g, struct engine_pos 
 		e.bytes += engine_iter_key(it).len + engine_iter_value(it).len;
 	}
 	engine_iter_free(it);
+	if (limit && (double)e.bytes * factor > (double)limit)
+		factor = (double)limit / (double)e.bytes;
 	if (factor > 1) {
 		e.keys = (uint64_t)((double)e.keys * factor);
-		e.bytes = (uint64_t)((double)e.bytes * factor);
+		e.guessed = (uint64_t)((double)e.bytes * (factor - 1));
+		e.bytes += e.guessed;
 	}
 	return e;
 }
 
-void engine_estimate(struct engine_group *g, struct slice from, struct slice to, uint64_t *keys,
-		     uint64_t *bytes)
+void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
+		     struct engine_size *sum)
 {
 	static const enum engine_table tables[] = {TABLE_DATA, TABLE_BLOCK};
-	struct estimate sum = {0};
+	struct engine_stats stats;
 
+	engine_stats_get(g->engine, &stats);
+	sum->limit = stats.block_bytes;
 	for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
 		struct engine_pos lo = {.table = tables[i], .key = from};
 		struct engine_pos hi = {.table = tables[i], .key = to};
+		bool blocks = tables[i] == TABLE_BLOCK;
 		struct estimate e;
 
 		if (to.len == 0)
 			hi.table++;
-		e = estimate_table(g, lo, hi);
-		sum.keys += e.keys;
-		sum.bytes += e.bytes;
+		e = estimate_table(g, lo, hi, blocks ? sum->limit : 0);
+		sum->keys += e.keys;
+		sum->bytes += e.bytes;
+		sum->blocks += blocks ? e.bytes : 0;
+		sum->guessed += blocks ? e.guessed : 0;
 	}
-	*keys = sum.keys;
-	*bytes = sum.bytes;
+}
+
+void engine_size_add(struct engine_size *all, const struct engine_size *one)
+{
+	all->blocks += one->blocks;
+	all->guessed += one->guessed;
+	all->limit = u64_max(all->limit, one->limit);
+}
+
+uint64_t engine_size_bytes(const struct engine_size *all, const struct engine_size *one)
+{
+	uint64_t excess = all->limit && all->blocks > all->limit ? all->blocks - all->limit : 0;
+
+	if (excess >= all->guessed)
+		return one->bytes - one->guessed;
+	return one->bytes - (uint64_t)((double)one->guessed * (double)excess / (double)all->guessed);
 }

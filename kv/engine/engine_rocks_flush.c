@@ -371,7 +371,14 @@ static uint64_t property(struct rocks *r, unsigned family, const char *name)
 void rocks__stats(struct engine *e, struct engine_stats *out)
 {
 	struct rocks *r = rocks_of(e);
+	unsigned blocks = ROCKS_TABLE(TABLE_BLOCK);
+	uint64_t garbage = property(r, blocks, "rocksdb.live-blob-file-garbage-size");
+	uint64_t held = atomic_load(&e->held_bytes);
 
+	held += property(r, blocks, "rocksdb.cur-size-all-mem-tables");
+	held += property(r, blocks, "rocksdb.live-sst-files-size");
+	held += property(r, blocks, "rocksdb.live-blob-file-size");
+	out->block_bytes = held > garbage ? held - garbage : 0;
 	out->memory_bytes = rocksdb_cache_get_usage(r->cache) + atomic_load(&e->held_bytes);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
 		out->memory_bytes += property(r, i, "rocksdb.cur-size-all-mem-tables");

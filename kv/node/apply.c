@@ -27,7 +27,7 @@ struct kv_apply {
 	bool vacant;	 /* it has no state */
 	bool installing; /* between begin and finish */
 	int failed;	 /* of an entry or an install: nothing more is executed */
-	uint64_t keys, bytes;
+	struct engine_size size;
 	uint64_t open_slot; /* the last entry in the engine's open batch; 0: none is open */
 };
 
@@ -316,18 +316,12 @@ static void add_line(void *ctx, const char *line)
 static void stats(struct kv_apply *a, struct kv_job *job)
 {
 	if (job->flag) {
-		a->keys = a->bytes = 0;
-		for (uint32_t i = 0; i < a->store.range_count; i++) {
-			uint64_t keys = 0, bytes = 0;
-
+		a->size = (struct engine_size){0};
+		for (uint32_t i = 0; i < a->store.range_count; i++)
 			engine_estimate(a->engine, a->store.ranges[i].from, a->store.ranges[i].to,
-					&keys, &bytes);
-			a->keys += keys;
-			a->bytes += bytes;
-		}
+					&a->size);
 	}
-	job->stats.keys = a->keys;
-	job->stats.bytes = a->bytes;
+	job->stats.size = a->size;
 }
 
 static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)

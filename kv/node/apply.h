@@ -51,7 +51,7 @@ struct kv_result { /* one output of the state machine; a write that somebody wat
 
 struct kv_apply_stats {
 	struct tsm_stats tsm;
-	uint64_t keys, bytes; /* rough; of the last estimate */
+	struct engine_size size; /* rough; of the last estimate */
 };
 
 struct kv_apply;

@@ -42,6 +42,16 @@ void kv__estimate_size(struct node_group *g)
 	kv__node_schedule(g->node, job);
 }
 
+uint64_t kv__group_bytes(const struct node_group *g)
+{
+	struct engine_size all = {0};
+
+	for (uint32_t i = 0; g->stats.size.guessed && i < g->node->group_count; i++)
+		if (g->node->groups[i])
+			engine_size_add(&all, &g->node->groups[i]->stats.size);
+	return engine_size_bytes(&all, &g->stats.size);
+}
+
 /* An estimate reads a few MiB, so each round makes one at most; first ones do not count. */
 static bool measure_size(struct node_group *g, uint64_t now_ns)
 {
@@ -53,7 +63,7 @@ static bool measure_size(struct node_group *g, uint64_t now_ns)
 	grown = s.log_bytes - g->estimated_log_bytes;
 	if (!first &&
 	    (grown == 0 ||
-	     age < (grown > g->stats.bytes / 8 + GROWN_BYTES ? ESTIMATE_NS_MIN : ESTIMATE_NS_MAX)))
+	     age < (grown > kv__group_bytes(g) / 8 + GROWN_BYTES ? ESTIMATE_NS_MIN : ESTIMATE_NS_MAX)))
 		return false;
 	g->estimated_log_bytes = s.log_bytes;
 	kv__estimate_size(g);
@@ -100,7 +110,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 
 	kv_replica_status(g->replica, now_ns, &s);
 	*out = (struct kv_group_report){.holds = holding(g),
-					.bytes = g->stats.bytes,
+					.bytes = kv__group_bytes(g),
 					.copied = kv__fetch_copied(g),
 					.epoch = s.epoch,
 					.commit = s.commit,

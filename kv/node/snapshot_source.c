@@ -4,6 +4,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/snapshot_wire.h"
 
@@ -76,7 +77,7 @@ static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 	struct kv_snapshot_reply r = {.transfer = s->transfer,
 				      .chunk = s->chunk_number,
 				      .applied = s->applied,
-				      .bytes_total = s->group->stats.bytes,
+				      .bytes_total = kv__group_bytes(s->group),
 				      .data = buf_slice(&s->chunk)};
 	struct buf b = BUF_INIT;
 
@@ -299,7 +300,7 @@ bool kv__source_close(struct node_group *g)
  * of it in step with the transfer, and an eighth for small commands. A silent learner slows nobody. */
 size_t kv__source_slows(struct node_group *g)
 {
-	uint64_t total = g->stats.bytes > g->snapshot_bytes ? g->stats.bytes : g->snapshot_bytes, now;
+	uint64_t total = u64_max(kv__group_bytes(g), g->snapshot_bytes), now;
 	const struct snapshot_source *s;
 	struct paxos_status status;
 

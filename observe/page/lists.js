@@ -27,6 +27,7 @@ function totals({nodes, groups, mount_count}) {
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
 		mounts: mount_count,
 		data: size(sum(groups.map(group => group.bytes))),
+		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
 	});
 }
 

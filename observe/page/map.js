@@ -97,6 +97,7 @@ function nodeDetail(node) {
 			uptime: node.up && duration(node.uptime_seconds),
 			'calls/s': node.up && number(node.load),
 			data: size(node.bytes),
+			'on disk': node.up && size(node.disk_used_bytes),
 			free: node.up && `${size(node.disk_free_bytes)} of ${size(node.disk_total_bytes)}`,
 			...Object.fromEntries(ROLES.map(role => [role, groupsAs(role) || null])),
 		}),

@@ -24,6 +24,15 @@ test_start() {
 	store_up 3 1
 	echo kept >"$MNT/f"
 }
+test_data_and_disk_use() {
+	endpoints
+	head -c 34M /dev/urandom >"$MNT/large"
+	head -c 3M /dev/urandom | split -b 3000 -a 3 - "$MNT/small"
+	px local down --data data # all is in the engine's files afterwards
+	px local up --data data
+	soon holds nodes 'all(.nodes[]; .bytes > 33 * 1048576)'
+	holds nodes 'all(.nodes[]; .bytes < 41 * 1048576 and .disk_used_bytes > 37 * 1048576)'
+}
 test_frozen_node() {
 	endpoints
 	freeze "$(node_pid 2)"

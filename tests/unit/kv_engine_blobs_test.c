@@ -283,6 +283,35 @@ static void check_blocks(uint32_t step)
 	buf_release(&b);
 }
 
+/* The sample sees only large values, and the tables consist mostly of small ones. */
+static void estimates_stay_within_what_is_stored(void)
+{
+	const uint32_t large = 1100, small = 2000, small_size = 3000;
+	const uint64_t stored = (uint64_t)large * BLOCK + (uint64_t)small * small_size;
+	static uint8_t value[BLOCK];
+	struct engine_size one = {0}, all = {0};
+	uint64_t seed = 1;
+	uint8_t key[8];
+
+	for (uint32_t i = 0; i < large + small; i++) {
+		for (uint32_t at = 0; at < small_size; at += 8) /* tables compress */
+			le64_put(value + at, ef_random(&seed));
+		be64_put(key, i);
+		engine_begin(g);
+		engine_put(g, TABLE_BLOCK, slice_of(key, 8),
+			   slice_of(value, i < large ? BLOCK : small_size));
+		engine_commit(g, engine_applied(g) + 1);
+	}
+	CHECK_OK(engine_flush(fx.engine));
+	engine_estimate(g, (struct slice){0}, (struct slice){0}, &one);
+	CHECK_TRUE(one.bytes > stored / 10 * 9 && one.bytes < stored / 10 * 11);
+
+	engine_size_add(&all, &one);
+	CHECK_U64_EQ(engine_size_bytes(&all, &one), one.bytes);
+	engine_size_add(&all, &(struct engine_size){.blocks = one.guessed / 2}); /* another group */
+	CHECK_TRUE(engine_size_bytes(&all, &one) + one.guessed / 2 < one.limit + 16);
+}
+
 static void half_dead_files_go_at_little_cost(void)
 {
 	const uint64_t stored = (uint64_t)BLOCKS * BLOCK, lives = stored / 2;
@@ -435,6 +464,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(large_tables_are_not_rewritten_for_a_few_files),
 	CHECK_TEST(files_are_read_from_text),
 	CHECK_TEST(other_text_is_refused),
+	CHECK_TEST_WITH(setup, teardown, estimates_stay_within_what_is_stored),
 	CHECK_TEST_WITH(setup, teardown, half_dead_files_go_at_little_cost),
 	CHECK_TEST_WITH(setup_in_memory, teardown, what_is_flushed_beside_compactions_is_whole),
 };

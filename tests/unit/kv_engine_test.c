@@ -374,20 +374,29 @@ static void write_many(unsigned from, unsigned count, size_t value_len)
 	engine_commit(g, engine_applied(g) + 1);
 }
 
+static void estimate(struct slice from, struct slice to, uint64_t *keys, uint64_t *bytes)
+{
+	struct engine_size size = {0};
+
+	engine_estimate(g, from, to, &size);
+	*keys = size.keys;
+	*bytes = size.bytes;
+}
+
 static void estimates_of_small_ranges_are_exact(void)
 {
 	uint8_t from[4], to[4];
 	uint64_t keys, bytes;
 
 	write_many(0, 1000, 96);
-	engine_estimate(g, (struct slice){0}, (struct slice){0}, &keys, &bytes);
+	estimate((struct slice){0}, (struct slice){0}, &keys, &bytes);
 	CHECK_U64_EQ(keys, 1000);
 	CHECK_U64_EQ(bytes, 100000);
 	be32_put(from, 100);
 	be32_put(to, 200);
-	engine_estimate(g, slice_of(from, 4), slice_of(to, 4), &keys, &bytes);
+	estimate(slice_of(from, 4), slice_of(to, 4), &keys, &bytes);
 	CHECK_U64_EQ(keys, 100);
-	engine_estimate(g, slice_of(to, 4), slice_of(from, 4), &keys, &bytes);
+	estimate(slice_of(to, 4), slice_of(from, 4), &keys, &bytes);
 	CHECK_U64_EQ(keys, 0);
 }
 
@@ -398,7 +407,7 @@ static void estimates_of_large_ranges_are_near(void)
 	for (unsigned i = 0; i < 40; i++)
 		write_many(i * 1000, 1000, 200);
 	CHECK_OK(engine_flush(fx.engine));
-	engine_estimate(g, (struct slice){0}, (struct slice){0}, &keys, &bytes);
+	estimate((struct slice){0}, (struct slice){0}, &keys, &bytes);
 	CHECK_TRUE(keys > 20000 && keys < 80000);
 	CHECK_TRUE(bytes > 20000 * 204 && bytes < 80000 * 204);
 }

@@ -49,6 +49,10 @@ struct kv_client_config {
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
 	uint64_t lease_bytes; /* memory for answers under leases (docs/leases.md); 0: no leases. Only the
 			       * first client of a transport that asks for leases gets them */
+	/* A write waits for this client to forget something. Fibers that this starts send their first
+	 * request before the acknowledgement. Called outside of fibers; may be NULL. */
+	void (*recalled)(void *ctx);
+	void *recalled_ctx;
 };
 
 /* Must be called from a fiber. Fetches the layout, and with `session` opens a client id.
@@ -74,6 +78,8 @@ int kv_client_watch(struct kv_client *c, struct slice key, uint64_t version, uin
  * Nodes that do not know it watch only. */
 int kv_client_keep(struct kv_client *c, struct slice key, uint64_t version, uint64_t wait_ns,
 		   uint64_t *now);
+/* Is @key under a lease now? Then `recalled` is called before another client changes it. */
+bool kv_client_is_leased(struct kv_client *c, struct slice key);
 
 /* The present layout; valid until the next call that may block. */
 const struct kv_layout *kv_client_layout(struct kv_client *c);

@@ -108,6 +108,8 @@ static void on_frame(void *ctx, uint8_t type, struct slice body)
 	l->seen = n.number;
 	l->until_ns = n.until_ns;
 	c->stats.lease_recalls += n.awaited;
+	if (n.awaited && c->cfg.recalled)
+		c->cfg.recalled(c->cfg.recalled_ctx);
 	if (n.awaited && !l->ack_due)
 		errand(c, n.group, KV_LEASED_ACK);
 }
@@ -167,6 +169,14 @@ bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_
 		return false;
 	c->stats.lease_hits++;
 	return true;
+}
+
+bool kv_client_is_leased(struct kv_client *c, struct slice key)
+{
+	struct moment t = {.client = c, .now_ns = env_mono_ns(c->cfg.env)};
+	struct txn_value value;
+
+	return c->leasing && view_get(&t.view, key, (struct slice){0}, &value);
 }
 
 /* ---- calls ---- */

@@ -17,6 +17,7 @@
 #define RECORDS	   40000u
 #define STATES	   1024u
 #define READ_MAX   (4u * PAGE)
+#define STALL_NS   50000000u /* half the time that a write waits for other mounts */
 #define BIT(n)	   (1u << (n))
 
 enum kind {
@@ -83,6 +84,7 @@ struct mix {
  * visible to its mount when it began, up to the one that was begun when it ended. */
 struct cell {
 	_Atomic uint32_t begun, visible[MOUNTS_MAX];
+	_Atomic uint32_t certain[MOUNTS_MAX]; /* visible even to pages that lag */
 	_Atomic uint32_t holder; /* of its lock: a racer's number + 1 */
 };
 
@@ -94,8 +96,9 @@ struct state { /* of KIND_CUT after one change */
 
 struct growth { /* the clock of the kinds that change size: it counts their changes */
 	_Atomic uint32_t begun, acked;
-	_Atomic uint32_t begun_on[MOUNTS_MAX], acked_on[MOUNTS_MAX]; /* extensions only */
-	_Atomic bool taken;					     /* somebody has the turn */
+	_Atomic uint32_t extensions_begun, extensions_acked;
+	_Atomic uint32_t certain[MOUNTS_MAX];
+	_Atomic bool taken; /* somebody has the turn */
 	_Atomic uint32_t last;
 };
 
@@ -105,6 +108,8 @@ struct model { /* of one round's files */
 	struct state states[STATES];			/* a ring, by growth[KIND_CUT] */
 	_Atomic uint32_t appends[RACERS_MAX];		/* begun */
 	_Atomic uint32_t records[RECORDS + RACERS_MAX]; /* what the first reader saw in the log */
+	_Atomic bool written_on[KINDS][MOUNTS_MAX];	/* without turns */
+	_Atomic bool stalled;				/* a call took STALL_NS */
 	_Atomic bool over;
 };
 
@@ -126,9 +131,9 @@ struct race { /* in memory that all processes share */
 	uint64_t seed, seconds, stuck_s, violations_max;
 	uint32_t without, round;
 	enum plant plant;
-	bool strict;
+	bool strict, faults;
 	pid_t id;
-	_Atomic uint64_t counts[OPS], violations, excused, excused_acked;
+	_Atomic uint64_t counts[OPS], violations, excused, lagged;
 	struct call calls[RACERS_MAX + 1]; /* the last: of the process that runs the rounds */
 	struct model model;
 };
@@ -154,9 +159,10 @@ struct view { /* one look at a file */
 	enum op op;
 	uint32_t offset, length, got;
 	uint32_t clock_min, clock_max, size_min, size_max;
-	uint32_t others_acked; /* extensions */
-	bool shrunk, extended; /* meanwhile; extended: by another mount */
+	uint32_t extensions_acked;
+	bool shrunk, extended; /* meanwhile */
 	uint32_t oldest[CELLS];
+	uint32_t clock_certain, certain[CELLS]; /* the same bounds, for pages that lag */
 	uint64_t words[READ_MAX / WORD];
 };
 
@@ -193,7 +199,8 @@ void violation(struct racer *r, const char *format, ...) __attribute__((format(p
 uint32_t model_size(const struct model *m, enum kind kind, uint32_t clock);
 void view_begin(struct racer *r, struct view *v);
 void view_check(struct racer *r, struct view *v);
-void view_check_size(struct racer *r, struct view *v, uint32_t size);
+uint32_t view_size(struct racer *r, enum kind kind); /* asks for it, and checks it */
+void clock_raise(_Atomic uint32_t *clock, uint32_t version);
 void check_log_order(struct racer *r);
 
 /* pagerace_work.c */

@@ -90,25 +90,27 @@ uint32_t model_size(const struct model *m, enum kind kind, uint32_t clock)
 	return kind == KIND_CUT ? m->states[clock % STATES].size : clock * RECORD;
 }
 
-static uint32_t sum_of_others(const struct racer *r, const _Atomic uint32_t counts[MOUNTS_MAX])
+void clock_raise(_Atomic uint32_t *clock, uint32_t version)
 {
-	uint32_t sum = 0;
+	uint32_t old = *clock;
 
-	for (uint32_t i = 0; i < MOUNTS_MAX; i++)
-		sum += i == r->cache ? 0 : counts[i];
-	return sum;
+	while (old < version && !atomic_compare_exchange_weak(clock, &old, version))
+		continue;
 }
 
 void view_begin(struct racer *r, struct view *v)
 {
 	const struct model *m = &r->race->model;
 
-	v->others_acked = sum_of_others(r, m->growth[v->kind].acked_on);
+	v->extensions_acked = m->growth[v->kind].extensions_acked;
+	v->clock_certain = m->growth[v->kind].certain[r->cache];
 	v->clock_min = m->growth[v->kind].acked;
 	if (v->kind != KIND_CELLS)
 		return;
-	for (uint32_t c = v->offset / CELL; c < CELLS && c * CELL < v->offset + v->length; c++)
+	for (uint32_t c = v->offset / CELL; c < CELLS && c * CELL < v->offset + v->length; c++) {
+		v->certain[c] = m->cells[c].certain[r->cache];
 		v->oldest[c] = m->cells[c].visible[r->cache];
+	}
 }
 
 static void view_end(struct racer *r, struct view *v)
@@ -116,7 +118,7 @@ static void view_end(struct racer *r, struct view *v)
 	const struct model *m = &r->race->model;
 
 	v->clock_max = m->growth[v->kind].begun;
-	v->extended = sum_of_others(r, m->growth[v->kind].begun_on) != v->others_acked;
+	v->extended = m->growth[v->kind].extensions_begun != v->extensions_acked;
 	v->size_min = v->size_max = model_size(m, v->kind, v->clock_min);
 	v->shrunk = false;
 	for (uint32_t clock = v->clock_min + 1; clock <= v->clock_max; clock++) {
@@ -137,11 +139,23 @@ static bool judged(const struct racer *r, const struct view *v)
 	       r->race->model.growth[KIND_CUT].begun - v->clock_min < STATES - 1;
 }
 
-void view_check_size(struct racer *r, struct view *v, uint32_t size)
+/* Afterwards, the pages of this mount show all that was visible before. */
+uint32_t view_size(struct racer *r, enum kind kind)
 {
-	view_end(r, v);
-	if ((size < v->size_min || size > v->size_max || size % WORD) && judged(r, v))
-		violation(r, "saw size %u; allowed: %u to %u", size, v->size_min, v->size_max);
+	static struct view v = {.length = CELLS * CELL};
+	struct model *m = &r->race->model;
+	uint32_t size;
+
+	v.kind = kind;
+	view_begin(r, &v);
+	size = io_size(r, kind);
+	view_end(r, &v);
+	if ((size < v.size_min || size > v.size_max || size % WORD) && judged(r, &v))
+		violation(r, "saw size %u; allowed: %u to %u", size, v.size_min, v.size_max);
+	clock_raise(&m->growth[kind].certain[r->cache], v.clock_min);
+	for (uint32_t c = 0; kind == KIND_CELLS && c < CELLS; c++)
+		clock_raise(&m->cells[c].certain[r->cache], v.oldest[c]);
+	return size;
 }
 
 static bool cells_allow(struct racer *r, const struct view *v, uint32_t at, uint64_t word,
@@ -224,14 +238,13 @@ static bool allows(struct racer *r, const struct view *v, uint32_t at, uint64_t 
 	return false;
 }
 
-/* The exception: the kernel does not change size and pages in one step. So sendfile, splice and
- * loads may find zeros or the end near the end of a file that another mount extends meanwhile. */
+/* The kernel does not change size and pages in one step. So sendfile and splice may find zeros in
+ * place of bytes that a write is adding to the file. */
 static bool excused(struct racer *r, const struct view *v, uint32_t at)
 {
-	if (r->race->strict || v->op == OP_READ || !v->extended || at + PAGE < v->size_min)
+	if (r->race->strict || v->op == OP_READ || !v->extended || at < v->size_min)
 		return false;
 	r->race->excused++;
-	r->race->excused_acked += at < v->size_min;
 	return true;
 }
 
@@ -258,7 +271,7 @@ static uint32_t count_at(const struct view *v, uint32_t size)
 	return size <= v->offset ? 0 : size - v->offset < v->length ? size - v->offset : v->length;
 }
 
-void view_check(struct racer *r, struct view *v)
+static bool fits(struct racer *r, struct view *v, char why[3 * TEXT_MAX])
 {
 	char seen[TEXT_MAX], allowed[TEXT_MAX];
 	uint32_t least;
@@ -270,17 +283,54 @@ void view_check(struct racer *r, struct view *v)
 		if (allows(r, v, at, v->words[i], allowed))
 			continue;
 		if (!judged(r, v) || (same_bytes(v->words[i], 0) && excused(r, v, at)))
-			return;
+			return true;
 		describe(r, v->kind, at, v->words[i], seen);
-		violation(r, "saw %s at %u; allowed: %s; size %u to %u", seen, at, allowed,
-			  v->size_min, v->size_max);
-		return;
+		snprintf(why, 3 * TEXT_MAX, "saw %s at %u; allowed: %s; size %u to %u", seen, at,
+			 allowed, v->size_min, v->size_max);
+		return false;
 	}
 	least = count_at(v, v->size_min);
-	if ((v->got < least || v->got % WORD) && judged(r, v) && !excused(r, v, v->offset + v->got))
-		violation(r, "saw %s after %u bytes; allowed: at least %u; size %u to %u",
-			  v->op == OP_LOAD ? "SIGBUS" : "the end", v->got, least, v->size_min,
-			  v->size_max);
+	snprintf(why, 3 * TEXT_MAX, "saw %s after %u bytes; allowed: at least %u; size %u to %u",
+		 v->op == OP_LOAD ? "SIGBUS" : "the end", v->got, least, v->size_min, v->size_max);
+	return (v->got >= least && v->got % WORD == 0) || !judged(r, v);
+}
+
+/* Loads, sendfile and splice do not ask the mount. They may miss another mount's write for a moment
+ * if this mount writes the file too, if a mount stalls, or if a leader changes. They never miss
+ * what a stat or a lock has made certain. */
+static bool lags(struct racer *r, struct view *v)
+{
+	const struct model *m = &r->race->model;
+	struct call call = *r->call;
+	char why[3 * TEXT_MAX];
+	bool shared = false, may;
+
+	for (uint32_t i = 0; i < r->race->mounts; i++)
+		shared |= r->race->cache_of[i] != r->cache;
+	if (!shared || v->op == OP_READ || r->race->strict)
+		return false;
+	v->clock_min = v->clock_certain;
+	memcpy(v->oldest, v->certain, sizeof(v->oldest));
+	if (!fits(r, v, why))
+		return false;
+	(void)view_size(r, v->kind); /* a mount that stalls shows now */
+	*r->call = call;
+	may = r->race->faults || m->stalled || m->written_on[v->kind][r->cache];
+	for (uint32_t i = 0; i < RACERS_MAX; i++) {
+		uint64_t since_ns = r->race->calls[i].since_ns;
+
+		may |= since_ns && race_now_ns() - since_ns >= STALL_NS;
+	}
+	r->race->lagged += may;
+	return may;
+}
+
+void view_check(struct racer *r, struct view *v)
+{
+	char why[3 * TEXT_MAX];
+
+	if (!fits(r, v, why) && !lags(r, v))
+		violation(r, "%s", why);
 }
 
 /* After the whole log was read. With its size, this shows that each append is there exactly once.

@@ -52,6 +52,8 @@ long io_end(struct racer *r, long result)
 {
 	if (result < 0)
 		give_up(r, strerror(errno));
+	if (race_now_ns() - r->call->since_ns >= STALL_NS)
+		r->race->model.stalled = true;
 	r->call->since_ns = 0;
 	return result;
 }

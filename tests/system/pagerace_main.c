@@ -31,7 +31,8 @@ static _Noreturn void usage(FILE *to, int status)
 	      "  --round-ms N      new files and roles after so long (1000)\n"
 	      "  --mix NAME        see below (all)\n"
 	      "  --without OP,...  leave these operations out\n"
-	      "  --strict          no exception for the end of a file that another mount extends\n"
+	      "  --strict          allow none of the exceptions: growing-end and lagged\n"
+	      "  --faults          nodes fail meanwhile, so pages may lag at any time\n"
 	      "  --violations N    stop after so many (3)\n"
 	      "  --stuck N         seconds that a call may take (60)\n"
 	      "  --plant FAULT     commit a fault, to test the checker\n"
@@ -94,6 +95,9 @@ static void take_option(struct race *race, int option, char *text)
 	case 'x':
 		race->strict = true;
 		break;
+	case 'f':
+		race->faults = true;
+		break;
 	case 'p':
 		race->plant = index_of(plant_names, PLANTS, text, "no such fault");
 		break;
@@ -120,6 +124,7 @@ static void take_arguments(struct race *race, int argc, char **argv)
 						{"mix", 1, NULL, 'm'},
 						{"without", 1, NULL, 'w'},
 						{"strict", 0, NULL, 'x'},
+						{"faults", 0, NULL, 'f'},
 						{"stuck", 1, NULL, 'k'},
 						{"violations", 1, NULL, 'v'},
 						{"plant", 1, NULL, 'p'},
@@ -368,10 +373,10 @@ int main(int argc, char **argv)
 		usleep(20000);
 	status = status || race->violations;
 	printf("%s: seed %llu mix %s mounts %u rounds %u violations %llu growing-end %llu "
-	       "(in acknowledged bytes %llu);",
+	       "lagged %llu;",
 	       status ? "FAILED" : "ok", (unsigned long long)race->seed, race->mix->name,
 	       race->mounts, race->round, (unsigned long long)race->violations,
-	       (unsigned long long)race->excused, (unsigned long long)race->excused_acked);
+	       (unsigned long long)race->excused, (unsigned long long)race->lagged);
 	for (uint32_t i = 0; i < OPS; i++)
 		if (race->counts[i])
 			printf(" %s %llu", op_names[i], (unsigned long long)race->counts[i]);

@@ -30,18 +30,6 @@ static void look(struct racer *r, enum kind kind, enum op op, uint32_t offset, u
 	view_check(r, &v);
 }
 
-static uint32_t look_at_size(struct racer *r, enum kind kind)
-{
-	static struct view v;
-	uint32_t size;
-
-	v.kind = kind;
-	view_begin(r, &v);
-	size = io_size(r, kind);
-	view_check_size(r, &v, size);
-	return size;
-}
-
 /* Files that grow are read mostly at their end. */
 static void look_somewhere(struct racer *r, enum kind kind, enum op op)
 {
@@ -52,7 +40,7 @@ static void look_somewhere(struct racer *r, enum kind kind, enum op op)
 	if (kind == KIND_CELLS || kind == KIND_CUT) {
 		size = CELLS * CELL;
 	} else if (r->role.ops & BIT(OP_STAT) && racer_draw(r, 2)) {
-		uint32_t seen = look_at_size(r, kind) / WORD * WORD;
+		uint32_t seen = view_size(r, kind) / WORD * WORD;
 
 		size = seen < RECORDS * RECORD ? seen : size;
 	}
@@ -71,18 +59,10 @@ static void look_back(struct racer *r, enum kind kind, uint32_t offset, uint32_t
 		look(r, kind, racer_pick(r, r->role.ops & READS), offset, length);
 }
 
-static void raise_to(_Atomic uint32_t *clock, uint32_t version)
-{
-	uint32_t old = *clock;
-
-	while (old < version && !atomic_compare_exchange_weak(clock, &old, version))
-		continue;
-}
-
 static void publish(struct racer *r, uint32_t cell, uint32_t version)
 {
 	for (uint32_t i = 0; i < MOUNTS_MAX; i++)
-		raise_to(&r->race->model.cells[cell].visible[i], version);
+		clock_raise(&r->race->model.cells[cell].visible[i], version);
 }
 
 static void publish_stores(struct racer *r)
@@ -98,11 +78,13 @@ static void put_cell(struct racer *r, enum op op, uint32_t cell)
 	uint64_t words[CELL / WORD];
 
 	words_make(r->race, KIND_CELLS, cell * CELL, version, words, CELL);
+	r->race->model.written_on[KIND_CELLS][r->cache] = true;
 	io_put(r, KIND_CELLS, op, cell * CELL, words, CELL);
+	clock_raise(&c->certain[r->cache], version);
 	if (op == OP_WRITE) {
 		publish(r, cell, version);
 	} else {
-		raise_to(&c->visible[r->cache], version);
+		clock_raise(&c->visible[r->cache], version);
 		r->unsynced[cell] = version;
 	}
 }
@@ -136,7 +118,8 @@ static void count(struct racer *r, enum op op)
 	other = atomic_exchange(&c->holder, r->number + 1);
 	if (other)
 		violation(r, "got the lock that process %u holds", other - 1);
-	raise_to(&c->visible[r->cache], c->begun);
+	clock_raise(&c->visible[r->cache], c->begun);
+	clock_raise(&c->certain[r->cache], c->begun);
 	if (ops & READS)
 		look(r, KIND_CELLS, racer_pick(r, ops & READS), cell * CELL, CELL);
 	if (ops & PUTS)
@@ -162,11 +145,12 @@ static void append(struct racer *r)
 	if (g->begun >= RECORDS)
 		return;
 	words_make(r->race, KIND_LOG, r->number * RECORD, ++m->appends[r->number], words, RECORD);
-	g->begun_on[r->cache]++;
+	g->extensions_begun++;
 	g->begun++;
+	m->written_on[KIND_LOG][r->cache] = true;
 	io_put(r, KIND_LOG, OP_APPEND, 0, words, RECORD);
 	g->acked++;
-	g->acked_on[r->cache]++;
+	g->extensions_acked++;
 }
 
 static void extend(struct racer *r, struct growth *g)
@@ -177,11 +161,11 @@ static void extend(struct racer *r, struct growth *g)
 	if (g->begun >= RECORDS)
 		return;
 	words_make(r->race, KIND_TAIL, offset, 1, words, RECORD);
-	g->begun_on[r->cache]++;
+	g->extensions_begun++;
 	g->begun++;
 	io_put(r, KIND_TAIL, OP_WRITE, offset, words, RECORD);
 	g->acked++;
-	g->acked_on[r->cache]++;
+	g->extensions_acked++;
 }
 
 /* Truncates to @first cells, or puts @cells there. The change's number is their version. */
@@ -199,7 +183,7 @@ static void change(struct racer *r, struct growth *g, enum op op, uint32_t first
 	for (uint32_t c = first; c < (op == OP_TRUNCATE ? CELLS : first + cells); c++)
 		s->versions[c] = op == OP_TRUNCATE ? 0 : clock;
 	words_make(r->race, KIND_CUT, first * CELL, clock, words, cells * CELL);
-	g->begun_on[r->cache] += extends;
+	g->extensions_begun += extends;
 	g->begun++;
 	if (op == OP_TRUNCATE)
 		io_truncate(r, end);
@@ -208,7 +192,7 @@ static void change(struct racer *r, struct growth *g, enum op op, uint32_t first
 	if (op == OP_STORE)
 		io_msync(r, KIND_CUT);
 	g->acked++;
-	g->acked_on[r->cache] += extends;
+	g->extensions_acked += extends;
 }
 
 static void change_somewhere(struct racer *r, struct growth *g, enum op op)
@@ -219,7 +203,7 @@ static void change_somewhere(struct racer *r, struct growth *g, enum op op)
 
 	if (op == OP_TRUNCATE)
 		change(r, g, op, racer_draw(r, 8) ? racer_draw(r, CELLS + 1) : 0, 0);
-	else if (first < limit)
+	else if (first < limit && (op != OP_STORE || view_size(r, KIND_CUT) == size * CELL))
 		change(r, g, op, first,
 		       1 + racer_draw(r, limit - first) / (racer_draw(r, 2) ? 1 : 16));
 }
@@ -248,7 +232,7 @@ static void step(struct racer *r, enum kind kind, enum op op)
 	else if (BIT(op) & LOCKS)
 		count(r, op);
 	else if (op == OP_STAT)
-		look_at_size(r, kind);
+		view_size(r, kind);
 	else if (op == OP_MSYNC)
 		sync_stores(r);
 	else if (op == OP_APPEND)

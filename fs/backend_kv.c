@@ -22,6 +22,11 @@ static int keep(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns,
 	return kv_client_keep(ctx, key, version, wait_ns, now);
 }
 
+static bool is_leased(void *ctx, struct slice key)
+{
+	return kv_client_is_leased(ctx, key);
+}
+
 static bool session_lost(void *ctx)
 {
 	return kv_client_session_lost(ctx);
@@ -64,6 +69,7 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .group_of = group_of,
 				 .watch = watch,
 				 .keep = keep,
+				 .is_leased = is_leased,
 				 .confirm = confirm,
 				 .on_session = on_session,
 				 .space = space,

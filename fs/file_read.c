@@ -1,4 +1,5 @@
 /* Reading: inode and blocks of one moment. */
+#include "base/u64.h"
 #include "fs/read_ahead.h"
 
 #define READ_SIZE_MAX  WRITE_SIZE_MAX
@@ -231,4 +232,93 @@ int fs_read(struct fs_file *f, uint64_t offset, size_t len, struct buf *out)
 	if (!err && offset < FS_FILE_SIZE_MAX)
 		fs__atime_read(f->fs, f->node);
 	return err;
+}
+
+/* ---- the cache of blocks ---- */
+
+#define ALL_CACHED  UINT64_MAX
+#define CACHE_TRIES 2u /* the first one may find blocks of an older version */
+
+/* Points @out at the range as it is in the state @rec. Returns where the first missing block begins. */
+static uint64_t take_cached(struct fs_file *f, const struct fs_inode *rec, uint64_t offset,
+			    size_t len, struct fs_data *out)
+{
+	uint64_t end = clamp_end(rec, offset, len);
+
+	out->count = 0;
+	out->len = 0;
+	while (offset < end) {
+		size_t at = offset % BLOCK_SIZE, n = u64_min(BLOCK_SIZE - at, end - offset), have;
+		const uint8_t *block = block_cache_get(&f->fs->cache, f->node->ino, rec->data_version,
+						       offset / BLOCK_SIZE, &have);
+
+		if (!block || have < at + n)
+			return offset - at;
+		out->pieces[out->count++] = slice_of(block + at, n);
+		out->len += n;
+		offset += n;
+	}
+	return ALL_CACHED;
+}
+
+static int fetch_into_cache(struct fs_file *f, struct fs_inode *rec, uint64_t from, uint64_t to,
+			    struct buf *bytes)
+{
+	uint32_t rescues = f->fs->rescues;
+	int err;
+
+	buf_reset(bytes);
+	err = read_with_ahead(f, rec, from, (size_t)(to - from), bytes);
+	if (err || rescues != f->fs->rescues) /* versions recur after a rescue */
+		return err;
+	for (size_t at = 0; at < bytes->len; at += BLOCK_SIZE)
+		block_cache_put(&f->fs->cache, f->node->ino, rec->data_version,
+				(from + at) / BLOCK_SIZE,
+				slice_of(bytes->data + at, u64_min(BLOCK_SIZE, bytes->len - at)));
+	return 0;
+}
+
+/* An inode that was read during the call says which blocks are true. */
+static int read_cached(struct fs_file *f, uint64_t offset, size_t len, struct fs_data *out)
+{
+	struct fs_inode rec = f->node->seen;
+	uint64_t to = fs__blocks_end(offset + len);
+	bool fits = f->fs->o.cache_bytes > 0 && len <= READ_SIZE_MAX && offset < FS_FILE_SIZE_MAX &&
+		    offset % STRIPE_SIZE + len <= STRIPE_SIZE;
+	int err = readable(f);
+
+	for (unsigned i = 0; !err && fits && i < CACHE_TRIES; i++) {
+		uint64_t from = take_cached(f, &rec, offset, len, out);
+
+		if (from == ALL_CACHED)
+			err = fs__inode_get(f->fs, f->node->ino, &rec);
+		else
+			err = fetch_into_cache(f, &rec, from, to, &out->own);
+		if (!err && take_cached(f, &rec, offset, len, out) == ALL_CACHED)
+			return 0;
+	}
+	if (!err)
+		err = read_range(f, offset, len, &out->own);
+	out->pieces[0] = buf_slice(&out->own);
+	out->count = 1;
+	out->len = out->own.len;
+	return err;
+}
+
+int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out)
+{
+	int err = fs_file_lost_lock(f);
+
+	if (!err)
+		err = read_cached(f, offset, len, out);
+	if (!err)
+		err = fs_file_lost_lock(f);
+	if (!err && atime && offset < FS_FILE_SIZE_MAX)
+		fs__atime_read(f->fs, f->node);
+	return err;
+}
+
+void fs_uncache(struct fs *fs, fs_ino ino)
+{
+	block_cache_drop(&fs->cache, ino);
 }

@@ -1,4 +1,5 @@
 /* Writing: blocks, size and times in one transaction. */
+#include "base/u64.h"
 #include "fs/fs_internal.h"
 
 #define GAP_TRIES_MAX 3u /* to learn the exact end, before a file is marked that may have no gap */
@@ -19,6 +20,20 @@ void fs__add_blocks(struct fs_op *op, uint64_t data_id, uint64_t offset, struct 
 			txn_patch_ref(&op->m, fs__key_slice(&k), at, slice_of(data.p, n));
 		offset += n;
 		data = slice_of(data.p + n, data.len - n);
+	}
+}
+
+_Static_assert(FS_EXTENTS_MAX + WRITE_SIZE_MAX / BLOCK_SIZE + 16u <= TXN_MUTS_MAX, "all extents fit");
+
+/* @data may have been cut at the end of the file. */
+static void add_extents(struct fs_op *op, uint64_t data_id, uint64_t offset, struct slice data,
+			const struct fs_write_how *how)
+{
+	for (uint32_t i = 0; i < how->extent_count && how->extents[i].at < data.len; i++) {
+		struct fs_extent x = how->extents[i];
+
+		fs__add_blocks(op, data_id, offset + x.at,
+			       slice_of(data.p + x.at, u64_min(x.len, data.len - x.at)));
 	}
 }
 
@@ -160,9 +175,13 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, n->seen.size);
 	else if (how->append)
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, offset);
+	if (how->if_version)
+		fs__if_inode_u64(op, n->ino, FS_F_DATA_VERSION, how->if_version);
 	/* The first mutation's group coordinates. Any other group would log the blocks, too. */
 	if (how->sparse)
 		x.gap = add_sparse(op, n, offset, data);
+	else if (how->extents)
+		add_extents(op, data_id, offset, data, how);
 	else
 		fs__add_blocks(op, data_id, offset, data);
 	fs__add_capability_kill(op, n->ino, &n->seen);
@@ -179,7 +198,7 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	err = fs__op_current_inode(op, n->ino, &rec); /* into n->seen, too */
 	if (err)
 		return err == ERR_NOT_FOUND ? ERR_STALE : err;
-	return ERR_ABORTED;
+	return how->if_version && how->if_version != rec.data_version ? ERR_CONDITION : ERR_ABORTED;
 }
 
 /* What of @data lies before the end, if it has to; nothing: as long as the file is so short. */

@@ -49,6 +49,7 @@ struct fs_backend {
 	/* The same; and a write of @key by others is over only when this was called again with the
 	 * version that it answered (kv_client_keep). NULL: there are no others. */
 	int (*keep)(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns, uint64_t *now);
+	bool (*is_leased)(void *ctx, struct slice key); /* kv_client_is_leased; NULL: never */
 	/* Is it known that the session is over? NULL: it never is. */
 	bool (*session_lost)(void *ctx);
 	/* Blocks until it is certain that the session lives, or another one has taken its place and the
@@ -85,6 +86,7 @@ struct fs_options {
 	void (*rescued)(void *ctx);   /* cached contents are void; must not block; may be NULL */
 	void *session_ctx;
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
+	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
 	bool observer; /* read-only, and writes no record at all: takes no locks, holds no orphans */
 	bool atime; /* default: relatime */
@@ -131,11 +133,12 @@ int fs_getattr(struct fs *fs, fs_ino ino, struct fs_attr *a);
 int fs_stat(struct fs *fs, fs_ino ino, struct fs_attr *a);
 
 /* For who keeps copies of an inode's attributes and data that are used without asking. Blocks until the
- * inode has another version than *version (0: any), which is put there (0: it is gone). With @hold a
- * change by others returns only after the next call of this, which says that the copies are as new; or
- * after 100 ms. ERR_UNSUPPORTED, ERR_INTERRUPTED, errors of the store. */
-int fs_keep(struct fs *fs, fs_ino ino, bool hold, uint64_t *version);
-void fs_keep_end(struct fs *fs, fs_ino ino); /* no more, after an fs_keep with @hold */
+ * inode has another version than *version (0: any), which is put there (0: it is gone). A change by
+ * others returns only after the next call of this, which says that the copies are as new; or after
+ * 100 ms. ERR_UNSUPPORTED, ERR_INTERRUPTED, errors of the store. */
+int fs_keep(struct fs *fs, fs_ino ino, uint64_t *version);
+void fs_keep_end(struct fs *fs, fs_ino ino); /* no more, after an fs_keep */
+bool fs_is_leased(struct fs *fs, fs_ino ino);
 
 enum fs_set { /* which fields setattr changes */
 	FS_SET_MODE = 1,
@@ -212,15 +215,36 @@ int fs_read_noatime(struct fs_file *f, uint64_t offset, size_t len, struct buf *
  * not come before it answers anybody. So ERR_LOCK_LOST comes twice for a page, and counts the second
  * time. */
 int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct buf *out);
+
+struct fs_data { /* bytes of a file in pieces; zero-initialise, and release `own` */
+	struct slice pieces[WRITE_SIZE_MAX / BLOCK_SIZE + 1]; /* borrowed until the fiber parks */
+	uint32_t count;
+	size_t len;
+	struct buf own;
+};
+/* As fs_read, through the cache of blocks. */
+int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out);
+void fs_uncache(struct fs *fs, fs_ino ino); /* frees the file's blocks in that cache */
+
 /* All of it, durable and visible to every mount when it returns; one transaction per WRITE_SIZE_MAX.
  * With FS_O_APPEND @offset is ignored: the transaction chooses it. */
 int fs_write(struct fs_file *f, uint64_t offset, struct slice data, uint64_t *end);
+
+#define FS_EXTENTS_MAX 256u /* of one write */
+
+struct fs_extent {
+	uint32_t at, len; /* bytes within the data of a write */
+};
 
 struct fs_write_how {
 	bool append;
 	bool within; /* never beyond the present end, where it is cut; wins over append */
 	bool sparse; /* no blocks for whole blocks of zeros */
 	const struct fs_writer *writer;
+	/* These need `within`, and at most WRITE_SIZE_MAX bytes. */
+	const struct fs_extent *extents; /* only these parts of the data are written; NULL: all */
+	uint32_t extent_count;
+	uint64_t if_version; /* ERR_CONDITION unless the file has this data version; 0: any */
 };
 /* As fs_write, but for what @how says instead of the flags of the open. *end: where what was written
  * ends; with `within` it is @offset when nothing was. */
@@ -327,6 +351,8 @@ int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
 /* fs_lock_set and fs_lock_get, through an open file: it is told when the lock is lost. */
 int fs_file_lock(struct fs_file *f, const struct fs_lock *want, struct fs_lock_wait *w);
 int fs_file_lock_get(struct fs_file *f, const struct fs_lock *want, struct fs_lock *found);
+/* Would @want release or downgrade an exclusive lock of its owner? From memory. */
+bool fs_file_lock_yields(struct fs_file *f, const struct fs_lock *want);
 
 uint64_t fs_session(const struct fs *fs); /* whose locks this file system's are; 0: none */
 
@@ -421,6 +447,7 @@ int fs_fsck(struct fs *fs, const struct fs_fsck_options *o, struct fs_fsck_resul
 struct fs_stats {
 	uint64_t requests, conflicts, retries, open_files, orphans_held;
 	uint64_t ahead_bytes; /* of memory for read-ahead */
+	uint64_t cache_bytes; /* and for cached blocks */
 };
 void fs_stats_get(const struct fs *fs, struct fs_stats *out);
 

@@ -4,6 +4,7 @@
 
 #include <uthash.h>
 
+#include "base/block_cache.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/list.h"
@@ -138,6 +139,7 @@ struct fs {
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
 	uint64_t epoch; /* how many sessions of this mount have ended */
 	struct fs_hints hints;
+	struct block_cache cache; /* by inode, tagged with the data version */
 	struct fs_block_count *counts; /* NULL: none yet */
 	struct {
 		struct fs_statfs last;

@@ -197,6 +197,7 @@ static struct fs *fs_new(const struct fs_backend *b, const struct fs_options *o)
 	}
 	fs->hash_mask = UINT64_MAX;
 	fs__hints_init(&fs->hints);
+	block_cache_init(&fs->cache, fs->o.cache_bytes);
 	fs__holds_init(fs);
 	TAILQ_INIT(&fs->pool.waiters);
 	TAILQ_INIT(&fs->reap.jobs);
@@ -214,6 +215,7 @@ static void fs_free(struct fs *fs)
 	lock__free(fs);
 	fs__holds_free(fs);
 	fs__hints_release(&fs->hints);
+	block_cache_clear(&fs->cache);
 	mem_free(fs->counts);
 	mem_free(fs);
 }
@@ -281,4 +283,5 @@ void fs_stats_get(const struct fs *fs, struct fs_stats *out)
 {
 	*out = fs->stats;
 	out->ahead_bytes = fs->ahead.pieces * FS_AHEAD_PIECE;
+	out->cache_bytes = fs->cache.bytes;
 }

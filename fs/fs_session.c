@@ -103,6 +103,20 @@ static void note_locker(struct fs_file *f, const struct fs_lock *want)
 	f->locker_count = n + 1;
 }
 
+bool fs_file_lock_yields(struct fs_file *f, const struct fs_lock *want)
+{
+	const struct lock_node *n = lock__node_find(f->fs, f->node->ino);
+
+	for (uint32_t i = 0; n && want->mode != FS_LOCK_EXCLUSIVE && i < n->mine.held.count; i++) {
+		const struct fs_lock *l = &n->mine.held.v[i];
+
+		if (l->kind == want->kind && l->owner == want->owner && l->mode == FS_LOCK_EXCLUSIVE &&
+		    l->start <= want->end && want->start <= l->end)
+			return true;
+	}
+	return false;
+}
+
 /* Did it fail for the end of the session? What it had by then, a place in the queue, has gone. */
 static bool again(struct fs *fs, uint64_t epoch, int err)
 {
@@ -223,6 +237,7 @@ void fs__rescued(struct fs *fs)
 	}
 	LIST_FOREACH(f, &fs->files, link)
 		fs__ahead_drop(f);
+	block_cache_clear(&fs->cache);
 	if (fs->counts)
 		memset(fs->counts, 0, sizeof(*fs->counts) * FS_BLOCK_COUNTS);
 	fs->rescues++;

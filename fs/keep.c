@@ -1,15 +1,14 @@
 /* Hearing of changes of an inode that others make: for copies of it which nobody asks about. */
 #include "fs/fs_internal.h"
 
-int fs_keep(struct fs *fs, fs_ino ino, bool hold, uint64_t *version)
+int fs_keep(struct fs *fs, fs_ino ino, uint64_t *version)
 {
 	struct fs_key k;
 
 	if (!fs->b.keep || !fs->b.watch)
 		return ERR_UNSUPPORTED;
 	fs__key_inode(&k, ino);
-	return (hold ? fs->b.keep : fs->b.watch)(fs->b.ctx, fs__key_slice(&k), *version, UINT64_MAX,
-						 version);
+	return fs->b.keep(fs->b.ctx, fs__key_slice(&k), *version, UINT64_MAX, version);
 }
 
 void fs_keep_end(struct fs *fs, fs_ino ino)
@@ -19,4 +18,12 @@ void fs_keep_end(struct fs *fs, fs_ino ino)
 
 	fs__key_inode(&k, ino);
 	(void)fs->b.watch(fs->b.ctx, fs__key_slice(&k), 0, 0, &now);
+}
+
+bool fs_is_leased(struct fs *fs, fs_ino ino)
+{
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	return fs->b.is_leased && fs->b.is_leased(fs->b.ctx, fs__key_slice(&k));
 }

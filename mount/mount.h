@@ -18,6 +18,7 @@ struct mount_options {
 	uint64_t slow_ns;    /* calls that take so long are kept and logged */
 	uint32_t max_background;
 	uint32_t read_ahead_mib; /* memory for read-ahead; 0: none */
+	uint32_t data_cache_mib; /* memory for cached blocks; and as much for copies of mapped pages */
 	uint32_t max_inodes; /* that the kernel may know; beyond that it is made to forget */
 	bool no_prune;	     /* ... as on kernels before 6.18 */
 	bool no_direct_mmap; /* as on kernels before 6.6: no FUSE_DIRECT_IO_ALLOW_MMAP */

@@ -7,12 +7,7 @@
 
 #include "base/err.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_internal.h"
-
-static struct fs_file *file_of(const struct fuse_file_info *fi)
-{
-	return (struct fs_file *)(uintptr_t)fi->fh;
-}
+#include "mount/mount_pages.h"
 
 /* False: a mode that there is not here (COLLAPSE_RANGE, INSERT_RANGE, ...). */
 static bool falloc_mode(int mode, unsigned *out)
@@ -34,19 +29,14 @@ static bool falloc_mode(int mode, unsigned *out)
 	return mode == 0;
 }
 
-/* Several transactions, or none: how much the version has risen is not known here. */
-static void change_begin(fuse_req_t req, fuse_ino_t ino)
+/* How much the version has risen is not known here, so the refresh treats it as another mount's
+ * change. The kernel raises its size to @end; 0: it does not. */
+static void changed(fuse_req_t req, fs_ino ino, uint64_t end)
 {
 	struct mount *mt = fuse_req_userdata(req);
 
-	mount__versions_write_begin(mt->inodes, ino);
-}
-
-static void change_end(fuse_req_t req, fuse_ino_t ino)
-{
-	struct mount *mt = fuse_req_userdata(req);
-
-	mount__versions_write_end(mt->inodes, ino, false);
+	mount__pages_changed(mount__pages_of(mt, ino), end);
+	(void)mount__pages_refresh(mt, ino);
 }
 
 void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, off_t length,
@@ -63,9 +53,8 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 	} else if (!falloc_mode(mode, &m)) {
 		err = ERR_UNSUPPORTED;
 	} else {
-		change_begin(req, ino);
-		err = fs_fallocate(file_of(fi), m, (uint64_t)offset, (uint64_t)length, w);
-		change_end(req, ino);
+		err = fs_fallocate(mount__file_of(fi), m, (uint64_t)offset, (uint64_t)length, w);
+		changed(req, ino, m & FS_FALLOC_KEEP_SIZE ? 0 : (uint64_t)offset + (uint64_t)length);
 	}
 	mount__reply_err(req, err);
 }
@@ -111,10 +100,9 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 	(void)ino_in;
 	(void)mount__fs_of(req);
 	if (off_in >= 0 && off_out >= 0 && flags == 0) {
-		change_begin(req, ino_out);
-		err = fs_copy_range(file_of(fi_in), (uint64_t)off_in, file_of(fi_out),
+		err = fs_copy_range(mount__file_of(fi_in), (uint64_t)off_in, mount__file_of(fi_out),
 				    (uint64_t)off_out, mount__copy_len(len), w, &copied);
-		change_end(req, ino_out);
+		changed(req, ino_out, copied ? (uint64_t)off_out + copied : 0);
 	}
 	if (err)
 		mount__reply_err(req, err);

@@ -62,12 +62,12 @@ void mount__inodes_doubt(struct mount_inodes *v)
 	struct mount_inode *e;
 
 	TAILQ_FOREACH(e, &v->used, link)
-		e->uncertain |= e->versioned;
+		e->version = 0;
 }
 
 void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e)
 {
-	if (e->lookups > 0 || e->writes > 0)
+	if (e->lookups > 0 || e->pages)
 		return;
 	HASH_DEL(v->table, e);
 	TAILQ_REMOVE(&v->used, e, link);
@@ -81,14 +81,17 @@ void mount__inode_given(struct mount_inodes *v, fs_ino ino)
 		mount__inode_get(v, ino)->lookups++;
 }
 
-void mount__inode_back(struct mount_inodes *v, fs_ino ino, uint64_t count)
+bool mount__inode_back(struct mount_inodes *v, fs_ino ino, uint64_t count)
 {
 	struct mount_inode *e = mount__inode_find(v, ino);
+	bool last;
 
 	if (!e)
-		return;
+		return false;
 	e->lookups -= count < e->lookups ? count : e->lookups;
+	last = e->lookups == 0;
 	mount__inode_settle(v, e);
+	return last;
 }
 
 uint64_t mount__inodes_count(const struct mount_inodes *v)

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <uthash.h>
 
+#include "base/block_cache.h"
 #include "base/list.h"
 #include "base/trace.h"
 #include "fs/fs.h"
@@ -69,6 +70,13 @@ struct mount {
 	struct mount_root root;
 	struct mount_metrics metrics;
 	struct mount_keep *keep; /* mount_keep.c */
+	struct { /* mount_pages.c */
+		LIST_HEAD(, mount_pages) all;
+		uint64_t changes;	/* of files, by this mount; see mount__pages_answer */
+		uint32_t writes_waiting; /* for a refresh */
+		bool no_handles;	/* this process may not open files by number */
+	} pages;
+	struct block_cache copies; /* mount_write_back.c */
 	struct mount_calls *calls; /* mount_calls.h */
 
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
@@ -108,6 +116,11 @@ extern const struct fuse_lowlevel_ops mount__ops;
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req);
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
+
+static inline struct fs_file *mount__file_of(const struct fuse_file_info *fi)
+{
+	return (struct fs_file *)(uintptr_t)fi->fh;
+}
 
 /* ---- mount_metrics.c ---- */
 int mount__metrics_start(struct mount *mt);
@@ -169,39 +182,24 @@ int mount__inval_new(struct mount *mt, struct mount_inval **out);
  * there are any. */
 bool mount__inval_busy(struct mount_inval *iv);
 void mount__inval_free(struct mount_inval *iv); /* joins the threads; takes NULL */
-/* From a fiber: returns when the kernel has dropped the pages (and attributes) of @ino, which may take
- * as long as it has pages to write back. ERR_INTERRUPTED: it will, some time. Not from SETATTR, see
- * mount_inval.c. */
-int mount__inval_data(struct mount_inval *iv, fs_ino ino);
+/* From a fiber: runs @work on such a thread and waits for it, interrupted or not. */
+void mount__inval_wait(struct mount_inval *iv, void (*work)(void *ctx), void *ctx);
 /* Runs @work on such a thread, then @done on the loop; unless the mount ends before that. Both borrow
  * @ctx. */
 void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*done)(void *ctx),
 		      void *ctx);
 
-/* ---- mount_keep.c: files that are open for reading ---- */
-void mount__keep_new(struct mount *mt);
-void mount__keep_opened(struct mount *mt, fs_ino ino);
-void mount__keep_closed(struct mount *mt, fs_ino ino); /* as often as opened */
-void mount__keep_unwritten(struct mount *mt, fs_ino ino); /* one that was open for writing is closed */
-void mount__keep_stop(struct mount *mt); /* from a fiber: waits for those of its fibers */
-void mount__keep_free(struct mount *mt);
-
 /* ---- mount_inodes.c: what the kernel knows ---- */
 
-/* One that the kernel has a reference to; or of which a write is on its way. */
+/* One that the kernel has a reference to, or that is open. */
 struct mount_inode {
 	fs_ino ino;
 	uint64_t lookups; /* how often it was given to the kernel, less what came back */
-	/* mount_versions.c; nothing of it is known unless `versioned` */
-	uint64_t version;
-	uint64_t size; /* what the kernel believes, as far as is known here, and of the time */
-	int64_t mtime_ns;
-	uint32_t writes; /* of this mount, in flight */
-	uint16_t changes; /* that answers have found; wraps */
-	bool versioned : 1, uncertain : 1;
-	bool blind : 1;	    /* size and time are not known */
-	bool dropping : 1;  /* old pages may stay until a notification returns */
-	bool entrusted : 1; /* the kernel drops old pages itself, if it takes the answer */
+	/* Of a regular file (mount_pages.h): */
+	struct mount_pages *pages; /* while it is open */
+	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */
+	uint64_t size_min, size_max; /* the kernel's size lies between them */
+	bool filled;	  /* the kernel may have pages */
 	TAILQ_ENTRY(mount_inode) link; /* the last used first */
 	UT_hash_handle hh;
 };
@@ -210,12 +208,12 @@ void mount__inodes_free(struct mount_inodes *v); /* takes NULL */
 struct mount_inode *mount__inode_find(struct mount_inodes *v, fs_ino ino); /* counts as a use; or NULL */
 struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino);  /* the same, or a new one */
 void mount__inodes_doubt(struct mount_inodes *v); /* the pages of every file may be wrong */
-/* Frees it when nothing keeps it any more: neither the kernel nor a write. */
+/* Frees it when nothing keeps it any more: neither the kernel nor an open file. */
 void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e);
 /* Before an answer gives it to the kernel (the root excepted, which it has for ever), and when it came
  * back @count times. */
 void mount__inode_given(struct mount_inodes *v, fs_ino ino);
-void mount__inode_back(struct mount_inodes *v, fs_ino ino, uint64_t count);
+bool mount__inode_back(struct mount_inodes *v, fs_ino ino, uint64_t count); /* true: the last time */
 uint64_t mount__inodes_count(const struct mount_inodes *v);
 uint64_t mount__inodes_bytes(const struct mount_inodes *v); /* of memory for all of them */
 /* Up to @max of those that were not used for the longest time; they count as used now. */
@@ -231,32 +229,6 @@ void mount__forget_stop(struct mount_forget *f); /* takes NULL */
 void mount__forget_free(struct mount_forget *f); /* after mount__inval_free; takes NULL */
 /* One line: what is known, its memory, the limit, what the kernel was asked to forget. */
 void mount__inodes_describe(const struct mount *mt, char *out, size_t size);
-
-/* ---- mount_versions.c ---- */
-/* An answer is about to tell the attributes of a regular file: true when the kernel may hold pages of
- * another version and will not notice by itself: they must be dropped before the answer. */
-bool mount__versions_tell(struct mount_inodes *v, const struct fs_attr *a);
-/* Around that. Meanwhile other answers must drop them, too. */
-uint16_t mount__versions_drop_begin(struct mount_inodes *v, fs_ino ino); /* -> @ticket */
-void mount__versions_drop_end(struct mount_inodes *v, fs_ino ino, uint16_t ticket, bool done);
-/* They were not dropped, or cannot be now: the next answer has to. */
-void mount__versions_doubt(struct mount_inodes *v, fs_ino ino);
-/* An answer to OPEN after which the kernel drops all pages; @truncated: and sets the size to 0. */
-void mount__versions_opened(struct mount_inodes *v, const struct fs_attr *a, bool truncated);
-/* Around a write of this mount, which raises the version by one. */
-void mount__versions_write_begin(struct mount_inodes *v, fs_ino ino);
-void mount__versions_write_end(struct mount_inodes *v, fs_ino ino, bool done);
-void mount__versions_write_none(struct mount_inodes *v, fs_ino ino); /* nothing was to be written */
-/* The kernel moves its own idea of the size: after a write up to there, after a read that ended
- * there. */
-void mount__versions_extended(struct mount_inodes *v, fs_ino ino, uint64_t end);
-void mount__versions_ended(struct mount_inodes *v, fs_ino ino, uint64_t end);
-/* The answer to SETATTR, which the kernel always takes; after write_end if it changed the size. */
-void mount__versions_set(struct mount_inodes *v, const struct fs_attr *a);
-/* Has the kernel this size, and pages of this version, if any? */
-bool mount__versions_shown(struct mount_inodes *v, const struct fs_attr *a);
-/* At open: may the kernel keep what pages it has? */
-bool mount__versions_current(struct mount_inodes *v, fs_ino ino, uint64_t version);
 
 /* ---- mount_caller.c ---- */
 /* Whether the caller of a write may leave set-id bits as they are; and who it is, if not. */

@@ -1,14 +1,8 @@
-/* Dropping the kernel's cached pages of an inode; and whatever else waits for the kernel while it may
- * wait for this mount (mount_forget.c).
+/* Threads for calls that wait for the kernel while it may wait for this mount.
  *
- * notify_inval_inode waits for pages that are being read or written back, whose READs and WRITEs this
- * mount's loop must answer meanwhile: so it is called from threads of their own, while the fiber that
- * wants it is parked. It can take as long as such a request does (a majority may be down): a thread for
- * each inode that is waited for, so that none waits for another's, and a fiber that is interrupted
- * leaves.
- *
- * Never before the answer to a SETATTR: while the kernel truncates it sends no WRITE of that inode
- * (FUSE_NOWRITE), and a dirty page of it would be waited for until the answer that waits for us.
+ * A notification waits for pages that are being read or written back, and this mount's loop must
+ * answer those READs and WRITEs meanwhile. That can take as long as a majority is down. So each
+ * call gets a thread, and none waits for another's.
  */
 #include "base/err.h"
 #include "base/mem.h"
@@ -17,10 +11,7 @@
 #define THREADS_MAX 64u
 
 struct inval_item {
-	fs_ino ino;
-	struct fiber *fiber; /* NULL: it left */
-	bool done;	     /* then the fiber frees it, else on_finished */
-	void (*work)(void *ctx); /* instead of dropping pages; then nobody waits */
+	void (*work)(void *ctx);
 	void (*tell)(void *ctx);
 	void *ctx;
 	STAILQ_ENTRY(inval_item) link;
@@ -57,11 +48,7 @@ static void *inval_main(void *arg)
 		iv->todo_count--;
 		iv->running++;
 		pthread_mutex_unlock(&iv->lock);
-		/* ENOENT: the kernel does not know the inode (any more): nothing is cached */
-		if (it->work)
-			it->work(it->ctx);
-		else
-			(void)fuse_lowlevel_notify_inval_inode(iv->mount->session, it->ino, 0, 0);
+		it->work(it->ctx);
 		pthread_mutex_lock(&iv->lock);
 		iv->running--;
 		STAILQ_INSERT_TAIL(&iv->finished, it, link);
@@ -81,14 +68,8 @@ static void on_finished(void *ctx)
 	STAILQ_CONCAT(&done, &iv->finished);
 	pthread_mutex_unlock(&iv->lock);
 	STAILQ_FOREACH_SAFE(it, &done, link, next) {
-		if (it->tell)
-			it->tell(it->ctx);
-		if (!it->fiber) {
-			mem_free(it);
-			continue;
-		}
-		it->done = true;
-		fiber_wake(it->fiber);
+		it->tell(it->ctx);
+		mem_free(it);
 	}
 }
 
@@ -108,25 +89,6 @@ static void hand_over(struct mount_inval *iv, struct inval_item *it)
 		iv->thread_count++;
 }
 
-int mount__inval_data(struct mount_inval *iv, fs_ino ino)
-{
-	struct inval_item *it = mem_must_alloc(sizeof(*it));
-	struct trace_span span;
-
-	*it = (struct inval_item){.ino = ino, .fiber = fiber_self()};
-	hand_over(iv, it);
-	trace_enter(&span, (struct trace_place){.where = TRACE_KERNEL});
-	while (!it->done && !fiber_interrupted())
-		fiber_park();
-	trace_leave(&span);
-	if (!it->done) {
-		it->fiber = NULL;
-		return ERR_INTERRUPTED;
-	}
-	mem_free(it);
-	return 0;
-}
-
 void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*done)(void *ctx),
 		      void *ctx)
 {
@@ -134,6 +96,37 @@ void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*do
 
 	*it = (struct inval_item){.work = work, .tell = done, .ctx = ctx};
 	hand_over(iv, it);
+}
+
+struct inval_wait {
+	void (*work)(void *ctx);
+	void *ctx;
+	struct fiber *fiber;
+	bool done;
+};
+
+static void wait_works(void *ctx)
+{
+	const struct inval_wait *w = ctx;
+
+	w->work(w->ctx);
+}
+
+static void wait_ends(void *ctx)
+{
+	struct inval_wait *w = ctx;
+
+	w->done = true;
+	fiber_wake(w->fiber);
+}
+
+void mount__inval_wait(struct mount_inval *iv, void (*work)(void *ctx), void *ctx)
+{
+	struct inval_wait w = {.work = work, .ctx = ctx, .fiber = fiber_self()};
+
+	mount__inval_run(iv, wait_works, wait_ends, &w);
+	while (!w.done)
+		fiber_park();
 }
 
 bool mount__inval_busy(struct mount_inval *iv)
@@ -184,7 +177,7 @@ void mount__inval_free(struct mount_inval *iv)
 	pthread_mutex_unlock(&iv->lock);
 	for (unsigned i = 0; i < iv->thread_count; i++)
 		pthread_join(iv->threads[i], NULL);
-	while ((it = STAILQ_FIRST(&iv->finished)) != NULL) { /* their fibers have left */
+	while ((it = STAILQ_FIRST(&iv->finished)) != NULL) { /* nobody waits for them */
 		STAILQ_REMOVE_HEAD(&iv->finished, link);
 		mem_free(it);
 	}

@@ -1,288 +1,180 @@
-/* Files that are open for reading, and what the kernel believes of them.
+/* Watches open files for other mounts' changes.
  *
- * Before a read(2) the kernel asks for the file's size and time. Before sendfile, splice and
- * copy_file_range it does not: it goes by the pages and the size that it has. So for each file that is
- * open for reading this mount waits for changes by others, and has the kernel ask anew; until then
- * their write is not over (fs_keep).
+ * Before a read(2), the kernel asks for the file's attributes. Mappings, sendfile and splice use
+ * pages and size without asking. So a fiber, the keeper, waits for each change and has the file
+ * refreshed; until then the other mount's write is not over (fs_keep).
  *
- *     open --KEEP_AFTER_NS--> waits for a change <--> the kernel asks, if it is out of date
- *                             | closed
- *                             `--> ends
+ *     NONE --keep_soon--> YOUNG --KEEP_AFTER_NS, keep_hurry, keep_now--> STARTING --answer--> ON
+ *       ^                                                                                      |
+ *       `--------------------------- keep_end, from any state ---------------------------------'
  *
- * Files that are closed again at once cost nothing, and only so many begin in a second: reading a whole
- * tree must not cost a request more for each file. A file that is open for writing here is looked at
- * every KEEP_OWN_NS instead, or each write of this mount would be news; and once after it was closed.
+ * Most files are closed while YOUNG, and cost no request. Only a leased inode may wait so: a write
+ * first recalls the lease, which starts the watch in time.
  */
-#include <fcntl.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <sys/sysmacros.h>
-#include <unistd.h>
-
-#include "base/check.h"
 #include "base/err.h"
+#include "base/logger.h"
 #include "base/mem.h"
-#include "base/stack_signal.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_pages.h"
 
-#define KEEP_AFTER_NS  (1 * NS_PER_MS)
-#define KEEP_OWN_NS    (50 * NS_PER_MS)
-#define KEEP_ERROR_NS  (100 * NS_PER_MS)
-#define KEEP_EVERY_NS  (20 * NS_PER_MS) /* one more may begin ... */
-#define KEEP_AT_ONCE   64u	       /* ... and so many that did not before */
-#define KEEP_MAX       1024u	       /* fibers; the others wait until one ends */
-
-struct keep { /* a file that is open for reading */
-	UT_hash_handle hh;
-	fs_ino ino;
-	uint32_t opens;
-	struct mount *mount;
-	struct fiber *fiber; /* NULL: it waits for its turn, in `young` */
-	bool running, asked;
-	bool own; /* waits as for a file that is open for writing here */
-	uint64_t since_ns;
-	TAILQ_ENTRY(keep) link;
-};
+#define KEEP_AFTER_NS (5 * NS_PER_MS)
+#define KEEP_ERROR_NS (100 * NS_PER_MS)
+#define KEEP_MAX      8192u /* watches; the oldest file then loses its watch and its pages */
 
 struct mount_keep {
 	struct mount *mount;
-	struct keep *files;
-	TAILQ_HEAD(, keep) young; /* the first one to begin first */
+	TAILQ_HEAD(, mount_pages) young, watched; /* the oldest first */
+	uint32_t watched_count;
 	struct env_timer next;
-	uint64_t budget_ns; /* KEEP_EVERY_NS for each that may begin now */
-	uint64_t budget_at_ns;
-	uint32_t running;
-	bool stopping, unsupported;
-	struct fiber *stopper;
+	bool unsupported;
 };
 
-/* ---- the kernel asks ---- */
-
-/* On a thread of mount_inval.c: a stat of the file, by its number. Without the right to open by number
- * the kernel keeps the old size, and drops the pages. */
-static void ask_for_kernel(void *ctx)
+/* The refresh waits for this mount's writes, and their replies may wait for this keeper, or for
+ * another mount's that is in the same position. So the keeper does not wait while one runs. */
+static void catch_up(struct mount_pages *p)
 {
-	const struct keep *k = ctx;
-	const struct mount *mt = k->mount;
-	struct {
-		struct file_handle head;
-		uint32_t fid[3]; /* as FUSE makes them: node id, generation */
-	} h = {.head = {.handle_bytes = sizeof(h.fid), .handle_type = 0x81},
-	       .fid = {(uint32_t)(k->ino >> 32), (uint32_t)k->ino, 0}};
-	struct statx sx;
-	int top, fd = -1;
+	uint64_t ticket = mount__refresh_ask(p);
 
-	stack_signal_hold();
-	top = open(mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (top >= 0 && statx(top, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
-	    makedev(sx.stx_dev_major, sx.stx_dev_minor) == mt->device)
-		fd = open_by_handle_at(top, &h.head, O_PATH | O_CLOEXEC);
-	if (fd < 0 || statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &sx) != 0)
-		(void)fuse_lowlevel_notify_inval_inode(mt->session, k->ino, 0, 0);
-	if (fd >= 0)
-		close(fd);
-	if (top >= 0)
-		close(top);
-	stack_signal_allow();
+	while (p->done < ticket && p->writes == 0 && !fiber_interrupted())
+		mount__pages_wait(p);
 }
 
-static void kernel_asked(void *ctx)
+static void keeper_main(void *arg)
 {
-	struct keep *k = ctx;
-
-	k->asked = true;
-	fiber_wake(k->fiber);
-}
-
-static void refresh(struct keep *k)
-{
-	struct mount *mt = k->mount;
-	struct fs_attr a;
-
-	if (fs_getattr(mt->fs, k->ino, &a) != 0 || mount__versions_shown(mt->inodes, &a))
-		return;
-	k->asked = false;
-	mount__inval_run(mt->inval, ask_for_kernel, kernel_asked, k);
-	while (!k->asked)
-		fiber_park();
-}
-
-/* ---- one file ---- */
-
-static void begin_next(struct mount_keep *ks);
-
-static void keep_free(struct mount_keep *ks, struct keep *k)
-{
-	HASH_DEL(ks->files, k);
-	if (!k->running)
-		TAILQ_REMOVE(&ks->young, k, link);
-	mem_free(k);
-}
-
-static void keep_main(void *arg)
-{
-	struct keep *k = arg;
-	struct mount *mt = k->mount;
-	struct mount_keep *ks = mt->keep;
+	struct mount_pages *p = arg;
+	struct mount *mt = p->mount;
 	uint64_t version = 0;
-	bool held = false;
 
-	k->fiber = fiber_self();
-	while (k->opens > 0 && !ks->stopping && !ks->unsupported) {
-		int err;
+	p->keeper = fiber_self();
+	while (p->watch >= WATCH_STARTING) {
+		int err = fs_keep(mt->fs, p->inode->ino, &version);
 
-		k->own = fs_written_here(mt->fs, k->ino);
-		err = fs_keep(mt->fs, k->ino, !k->own, &version);
-		held = !k->own;
-		if (err == ERR_INTERRUPTED) /* closed, or written here no more; maybe opened again */
-			fiber_interrupt_clear();
-		else if (err == ERR_UNSUPPORTED)
-			ks->unsupported = true;
-		else if (err)
-			(void)fiber_sleep(KEEP_ERROR_NS);
-		if (k->own && k->opens > 0 && !ks->stopping)
-			(void)fiber_sleep(KEEP_OWN_NS);
-		if (k->opens > 0 && !ks->stopping)
-			refresh(k);
-	}
-	fiber_interrupt_clear();
-	if (held && !ks->stopping)
-		fs_keep_end(mt->fs, k->ino);
-	ks->running--;
-	k->fiber = NULL;
-	if (k->opens > 0 && !ks->stopping && !ks->unsupported) { /* opened again meanwhile */
-		k->running = false;
-		TAILQ_INSERT_TAIL(&ks->young, k, link);
-	} else {
-		keep_free(ks, k);
-	}
-	begin_next(ks);
-	if (ks->stopper)
-		fiber_wake(ks->stopper);
-}
-
-/* ---- whose turn it is ---- */
-
-static bool may_begin(struct mount_keep *ks, uint64_t now)
-{
-	ks->budget_ns += now - ks->budget_at_ns;
-	ks->budget_at_ns = now;
-	if (ks->budget_ns > KEEP_AT_ONCE * KEEP_EVERY_NS)
-		ks->budget_ns = KEEP_AT_ONCE * KEEP_EVERY_NS;
-	return ks->budget_ns >= KEEP_EVERY_NS && ks->running < KEEP_MAX;
-}
-
-static void begin_next(struct mount_keep *ks)
-{
-	struct env *env = loop_env(ks->mount->loop);
-	uint64_t now = env_mono_ns(env);
-	struct keep *k;
-
-	while (!ks->stopping && !ks->unsupported && (k = TAILQ_FIRST(&ks->young)) != NULL) {
-		uint64_t at = k->since_ns + KEEP_AFTER_NS;
-
-		if (at <= now && !may_begin(ks, now))
-			at = now + KEEP_EVERY_NS;
-		if (at > now) {
-			if (!ks->next.armed)
-				env_timer_set(env, &ks->next, at);
-			return;
+		if (p->watch == WATCH_STARTING && !fiber_interrupted()) {
+			p->watch = WATCH_ON;
+			mount__pages_wake(p);
 		}
-		if (fiber_start(loop_fibers(ks->mount->loop), keep_main, k) != 0)
-			return;
-		TAILQ_REMOVE(&ks->young, k, link);
-		k->running = true;
-		ks->running++;
-		ks->budget_ns -= KEEP_EVERY_NS;
+		if (err == ERR_UNSUPPORTED) {
+			mt->keep->unsupported = true;
+			mount__keep_end(p);
+		} else if (err) {
+			(void)fiber_sleep(KEEP_ERROR_NS);
+		}
+		if (p->watch == WATCH_ON)
+			catch_up(p);
+		if (!fiber_interrupted())
+			continue;
+		fiber_interrupt_clear(); /* by keep_end; the file may need a watch again later */
+		if (!mt->stopping && !mt->keep->unsupported)
+			fs_keep_end(mt->fs, p->inode->ino);
+		version = 0;
 	}
+	p->keeper = NULL;
+	p->kept = false;
+	mount__pages_wake(p);
+	mount__pages_settle(p);
 }
 
-static void turn_comes(struct env_timer *t)
+void mount__keep_end(struct mount_pages *p)
 {
-	begin_next(container_of(t, struct mount_keep, next));
-}
+	struct mount_keep *k = p->mount->keep;
 
-void mount__keep_opened(struct mount *mt, fs_ino ino)
-{
-	struct mount_keep *ks = mt->keep;
-	struct keep *k;
-
-	HASH_FIND(hh, ks->files, &ino, sizeof(ino), k);
-	if (!k) {
-		k = mem_must_alloc(sizeof(*k));
-		*k = (struct keep){.ino = ino, .mount = mt};
-		k->since_ns = env_mono_ns(loop_env(mt->loop));
-		HASH_ADD(hh, ks->files, ino, sizeof(k->ino), k);
-		TAILQ_INSERT_TAIL(&ks->young, k, link);
+	if (p->watch == WATCH_YOUNG) {
+		TAILQ_REMOVE(&k->young, p, keep_link);
+	} else if (p->watch != WATCH_NONE) {
+		TAILQ_REMOVE(&k->watched, p, keep_link);
+		k->watched_count--;
 	}
-	k->opens++;
-	begin_next(ks);
+	if (p->keeper)
+		fiber_interrupt(p->keeper);
+	p->watch = WATCH_NONE;
+	mount__pages_wake(p);
 }
 
-void mount__keep_closed(struct mount *mt, fs_ino ino)
+/* A file without pages needs no watch, and the next page that it fills starts one. */
+static void evict(struct mount_pages *p)
 {
-	struct mount_keep *ks = mt->keep;
-	struct keep *k;
+	mount__keep_end(p);
+	p->flush = true;
+	(void)mount__refresh_ask(p);
+}
 
-	HASH_FIND(hh, ks->files, &ino, sizeof(ino), k);
-	CHECK(k && k->opens > 0);
-	if (--k->opens > 0)
+static void start(struct mount_pages *p)
+{
+	struct mount_keep *k = p->mount->keep;
+
+	if (k->watched_count == KEEP_MAX)
+		evict(TAILQ_FIRST(&k->watched));
+	TAILQ_REMOVE(&k->young, p, keep_link);
+	TAILQ_INSERT_TAIL(&k->watched, p, keep_link);
+	k->watched_count++;
+	p->watch = WATCH_STARTING;
+	if (!p->kept && fiber_start(loop_fibers(p->mount->loop), keeper_main, p) != 0)
+		logger_die("out of memory for the watch of a file");
+	p->kept = true;
+}
+
+static void start_due(struct env_timer *t)
+{
+	struct mount_keep *k = container_of(t, struct mount_keep, next);
+	struct env *env = loop_env(k->mount->loop);
+	struct mount_pages *p;
+
+	while ((p = TAILQ_FIRST(&k->young)) != NULL &&
+	       p->young_ns + KEEP_AFTER_NS <= env_mono_ns(env))
+		start(p);
+	if (p)
+		env_timer_set(env, t, p->young_ns + KEEP_AFTER_NS);
+}
+
+void mount__keep_soon(struct mount_pages *p)
+{
+	struct mount_keep *k = p->mount->keep;
+	struct env *env = loop_env(p->mount->loop);
+
+	if (p->watch != WATCH_NONE || p->readers == 0 || k->unsupported)
 		return;
-	if (!k->running)
-		keep_free(ks, k);
-	else if (k->fiber)
-		fiber_interrupt(k->fiber);
+	p->watch = WATCH_YOUNG;
+	p->young_ns = env_mono_ns(env);
+	TAILQ_INSERT_TAIL(&k->young, p, keep_link);
+	if (!k->next.armed)
+		env_timer_set(env, &k->next, p->young_ns + KEEP_AFTER_NS);
 }
 
-void mount__keep_unwritten(struct mount *mt, fs_ino ino)
+int mount__keep_now(struct mount_pages *p)
 {
-	struct keep *k;
-
-	HASH_FIND(hh, mt->keep->files, &ino, sizeof(ino), k);
-	if (k && k->fiber && k->own && !fs_written_here(mt->fs, ino))
-		fiber_interrupt(k->fiber);
+	for (;;) {
+		mount__keep_soon(p);
+		if (p->watch == WATCH_YOUNG)
+			start(p);
+		if (p->watch != WATCH_STARTING)
+			return 0;
+		if (fiber_interrupted())
+			return ERR_INTERRUPTED;
+		mount__pages_wait(p);
+	}
 }
 
-/* ---- all of it ---- */
+void mount__keep_hurry(void *mount)
+{
+	struct mount_keep *k = ((struct mount *)mount)->keep;
+
+	while (!TAILQ_EMPTY(&k->young))
+		start(TAILQ_FIRST(&k->young));
+}
 
 void mount__keep_new(struct mount *mt)
 {
-	struct mount_keep *ks = mem_must_alloc(sizeof(*ks));
+	struct mount_keep *k = mem_must_alloc(sizeof(*k));
 
-	*ks = (struct mount_keep){.mount = mt, .next = {.fire = turn_comes}};
-	TAILQ_INIT(&ks->young);
-	ks->budget_at_ns = env_mono_ns(loop_env(mt->loop));
-	ks->budget_ns = KEEP_AT_ONCE * KEEP_EVERY_NS;
-	mt->keep = ks;
-}
-
-void mount__keep_stop(struct mount *mt)
-{
-	struct mount_keep *ks = mt->keep;
-	struct keep *k, *next;
-
-	if (!ks)
-		return;
-	ks->stopping = true;
-	env_timer_cancel(loop_env(mt->loop), &ks->next);
-	HASH_ITER(hh, ks->files, k, next)
-		if (k->fiber)
-			fiber_interrupt(k->fiber);
-	ks->stopper = fiber_self();
-	while (ks->running > 0)
-		fiber_park();
-	ks->stopper = NULL;
+	*k = (struct mount_keep){.mount = mt, .next = {.fire = start_due}};
+	TAILQ_INIT(&k->young);
+	TAILQ_INIT(&k->watched);
+	mt->keep = k;
 }
 
 void mount__keep_free(struct mount *mt)
 {
-	struct mount_keep *ks = mt->keep;
-	struct keep *k, *next;
-
-	if (!ks)
-		return;
-	HASH_ITER(hh, ks->files, k, next)
-		keep_free(ks, k);
-	mem_free(ks);
+	if (mt->keep)
+		env_timer_cancel(loop_env(mt->loop), &mt->keep->next);
+	mem_free(mt->keep);
 	mt->keep = NULL;
 }

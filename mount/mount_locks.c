@@ -15,7 +15,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_pages.h"
 
 #define WHOLE_FILE_END ((uint64_t)INT64_MAX) /* what the kernel calls the end: OFFSET_MAX */
 #define OFD_SETLKW     38			/* F_OFD_SETLKW */
@@ -145,20 +145,27 @@ static void reply_lock(fuse_req_t req, int err)
 		mount__reply_err(req, err);
 }
 
-static struct fs_file *file_of(const struct fuse_file_info *fi)
-{
-	return (struct fs_file *)(uintptr_t)fi->fh;
-}
-
+/* A lock guards mapped pages, too: the holder sees what earlier holders wrote, and its own stores
+ * reach the store before the lock is free. */
 static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const struct fs_lock *want,
 		     bool sleep)
 {
 	struct fs_lock_wait w = {.fiber = fiber_self()};
+	struct fs_file *f = mount__file_of(fi);
+	struct mount *mt = mount_of(req);
+	int err = 0;
 
 	(void)mount__fs_of(req);
+	if (fs_file_lock_yields(f, want))
+		err = mount__pages_write_back(mount__pages_of(mt, fs_file_ino(f)));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
-	reply_lock(req, fs_file_lock(file_of(fi), want, sleep ? &w : NULL));
+	if (!err)
+		err = fs_file_lock(f, want, sleep ? &w : NULL);
+	/* After an error here the owner has the lock, and the call that it repeats refreshes again. */
+	if (!err && want->mode != FS_LOCK_NONE)
+		err = mount__pages_refresh(mt, fs_file_ino(f));
+	reply_lock(req, err);
 }
 
 static uint8_t mode_of(int type)
@@ -201,7 +208,7 @@ void mount__op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 	struct fs_lock want = posix_lock(fi, l), found;
 	struct fs *fs = mount__fs_of(req);
 	struct flock out = {.l_type = F_UNLCK, .l_whence = SEEK_SET};
-	int err = fs_file_lock_get(file_of(fi), &want, &found);
+	int err = fs_file_lock_get(mount__file_of(fi), &want, &found);
 
 	(void)ino;
 	if (err) {

@@ -38,6 +38,7 @@ static void put_all(void *ctx, struct metrics *m)
 	metrics_put(m, METRIC_memory_bytes, "inodes", NULL, mount__inodes_bytes(mt->inodes));
 	metrics_put(m, METRIC_memory_bytes, "lease_cache", NULL, client.lease_bytes);
 	metrics_put(m, METRIC_memory_bytes, "read_ahead", NULL, fs.ahead_bytes);
+	metrics_put(m, METRIC_memory_bytes, "data_cache", NULL, fs.cache_bytes + mt->copies.bytes);
 	metrics_put(m, METRIC_transaction_restarts, NULL, NULL, fs.retries);
 	metrics_put(m, METRIC_client_requests, NULL, NULL, client.calls);
 	metrics_put(m, METRIC_client_retries, NULL, NULL, client.retries);

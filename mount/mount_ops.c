@@ -1,6 +1,6 @@
 /* The FUSE operations. Each runs in the fiber of its request (mount_session.c) and replies exactly
  * once. Kernel timeouts are 0 unless the user asks for others, so the kernel asks for every answer again
- * and two mounts always agree; its page cache is kept as long as the data version says so. */
+ * and two mounts always agree. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
@@ -10,7 +10,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_pages.h"
 
 static struct mount *mount_of(fuse_req_t req)
 {
@@ -48,11 +48,6 @@ void mount__reply_err(fuse_req_t req, int err)
 	fuse_reply_err(req, e);
 }
 
-static struct fs_file *file_of(const struct fuse_file_info *fi)
-{
-	return (struct fs_file *)(uintptr_t)fi->fh;
-}
-
 static void stat_of(const struct fs_attr *a, struct stat *st)
 {
 	memset(st, 0, sizeof(*st));
@@ -68,20 +63,6 @@ static void stat_of(const struct fs_attr *a, struct stat *st)
 	st->st_atim = fs_time_split(a->atime_ns);
 	st->st_mtim = fs_time_split(a->mtime_ns);
 	st->st_ctim = fs_time_split(a->ctime_ns);
-}
-
-/* Before an answer tells attributes: pages of another version go. */
-static int settle_pages(struct mount *mt, const struct fs_attr *a)
-{
-	uint16_t ticket;
-	int err;
-
-	if (!S_ISREG(a->mode) || !mount__versions_tell(mt->inodes, a))
-		return 0;
-	ticket = mount__versions_drop_begin(mt->inodes, a->ino);
-	err = mount__inval_data(mt->inval, a->ino);
-	mount__versions_drop_end(mt->inodes, a->ino, ticket, !err);
-	return err;
 }
 
 static double seconds(uint64_t ns)
@@ -133,31 +114,40 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	struct fs_attr a, root;
 	bool old = mount__root_is_old(mount_of(req), parent, &root);
+	uint64_t changes = mount_of(req)->pages.changes;
 	int err = fs_lookup(mount__fs_of(req), parent, slice_str(name), &a);
 
 	if (old && (!err || err == ERR_NOT_FOUND) && mount__root_recheck(mount_of(req), &root) != 0)
 		err = ERR_STALE;
 	if (!err)
-		err = settle_pages(mount_of(req), &a);
+		err = mount__pages_answer(req, &a, changes, false);
 	reply_entry(req, err, &a);
+}
+
+/* Cached blocks go with the kernel's inode, as its pages do. */
+static void forget(struct mount *mt, fs_ino ino, uint64_t count)
+{
+	if (mount__inode_back(mt->inodes, ino, count))
+		fs_uncache(mt->fs, ino);
 }
 
 static void op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t nlookup)
 {
-	mount__inode_back(mount_of(req)->inodes, ino, nlookup);
+	forget(mount_of(req), ino, nlookup);
 	fuse_reply_none(req);
 }
 
 static void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_data *forgets)
 {
 	for (size_t i = 0; i < count; i++)
-		mount__inode_back(mount_of(req)->inodes, forgets[i].ino, forgets[i].nlookup);
+		forget(mount_of(req), forgets[i].ino, forgets[i].nlookup);
 	fuse_reply_none(req);
 }
 
 static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fs *fs = mount__fs_of(req);
+	uint64_t changes = mount_of(req)->pages.changes;
 	struct fs_attr a;
 	int err;
 
@@ -168,9 +158,9 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	else
 		err = fi ? fs_getattr(fs, ino, &a) : fs_stat(fs, ino, &a);
 	if (!err && fi && S_ISREG(a.mode)) /* its pages may satisfy the read, which then does not come */
-		err = fs_file_lost_lock(file_of(fi));
+		err = fs_file_lost_lock(mount__file_of(fi));
 	if (!err)
-		err = settle_pages(mount_of(req), &a);
+		err = mount__pages_answer(req, &a, changes, fi != NULL);
 	reply_attr(req, err, &a);
 }
 
@@ -198,8 +188,7 @@ static unsigned set_of(int to_set)
 	return set;
 }
 
-/* A truncation counts as a write of this mount. No page may be dropped before the answer: the kernel
- * does it itself when the size changes. */
+/* The kernel writes no page back while it truncates, so that answer must not wait for a refresh. */
 static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_set,
 		       struct fuse_file_info *fi)
 {
@@ -215,24 +204,22 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	struct mount_caller caller;
 	const struct fs_writer *w = mount__writer(&caller, req, NULL);
 	struct fs_attr out;
-	int err = fi && set & FS_SET_SIZE ? fs_file_lost_lock(file_of(fi)) : 0; /* ftruncate */
+	int err = fi && set & FS_SET_SIZE ? fs_file_lost_lock(mount__file_of(fi)) : 0; /* ftruncate */
 
 	if (err) {
 		mount__reply_err(req, err);
 		return;
 	}
-	if (set & FS_SET_SIZE) {
-		/* a mode comes along only to take set-id bits off, by what the kernel last saw */
+	/* a mode comes along only to take set-id bits off, by what the kernel last saw */
+	if (set & FS_SET_SIZE)
 		set &= ~(unsigned)(FS_SET_MODE | FS_KILL_SUID);
-		mount__versions_write_begin(mt->inodes, ino);
-	}
 	err = fs_setattr_by(mount__fs_of(req), ino, set, &in, w, &out);
 	if (err == ERR_LOCK_LOST && fi)
-		(void)fs_file_lost_lock(file_of(fi)); /* by this answer */
-	if (set & FS_SET_SIZE)
-		mount__versions_write_end(mt->inodes, ino, !err);
-	if (!err && S_ISREG(out.mode))
-		mount__versions_set(mt->inodes, &out);
+		(void)fs_file_lost_lock(mount__file_of(fi)); /* by this answer */
+	if (!err && !(set & FS_SET_SIZE))
+		(void)mount__pages_refresh(mt, ino);
+	if (!err)
+		mount__pages_resized(mt, ino, out.size);
 	reply_attr(req, err, &out);
 }
 
@@ -257,8 +244,6 @@ static void op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	struct fs_attr a;
 	int err = fs_mknod(mount__fs_of(req), &cred, parent, slice_str(name), mode, rdev, &a);
 
-	if (!err && S_ISREG(mode))
-		mount__versions_tell(mount_of(req)->inodes, &a);
 	reply_entry(req, err, &a);
 }
 
@@ -282,11 +267,12 @@ static void op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
 
 static void op_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)
 {
+	uint64_t changes = mount_of(req)->pages.changes;
 	struct fs_attr a;
 	int err = fs_link(mount__fs_of(req), ino, parent, slice_str(name), &a);
 
-	if (!err && S_ISREG(a.mode) && mount__versions_tell(mount_of(req)->inodes, &a))
-		mount__versions_doubt(mount_of(req)->inodes, ino);
+	if (!err) /* the link exists, even if this wait is interrupted */
+		(void)mount__pages_answer(req, &a, changes, false);
 	reply_entry(req, err, &a);
 }
 
@@ -342,20 +328,10 @@ static unsigned open_flags(int flags)
 	return f;
 }
 
-/* An appended record is cached by the kernel at the size that it believes in: direct I/O there, which
- * rules out shared mappings before Linux 6.6. O_DIRECT reads and writes go past the pages in any case;
- * without direct I/O each read is preceded by a GETATTR, but the file can be mapped. With strictatime
- * each open reads anew, so that its reads are seen here. */
-static void set_caching(const struct mount *mt, struct fuse_file_info *fi, bool pages_current)
+static void close_file(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi)
 {
-	fi->direct_io = fi->flags & O_APPEND || (fi->flags & O_DIRECT && mt->direct_mmap);
-	fi->keep_cache = pages_current && !fi->direct_io && !mt->cfg->options->strictatime;
-	fi->noflush = 0;
-}
-
-static bool reads(const struct fuse_file_info *fi)
-{
-	return (fi->flags & O_ACCMODE) != O_WRONLY;
+	mount__pages_close(mt, ino, fi);
+	fs_file_close(mount__file_of(fi));
 }
 
 static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -363,6 +339,7 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 {
 	struct mount *mt = mount_of(req);
 	struct fs_cred cred = cred_of(req);
+	uint64_t changes = mt->pages.changes;
 	struct fuse_entry_param e;
 	struct fs_attr a;
 	struct fs_file *f;
@@ -373,18 +350,14 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 		mount__reply_err(req, err);
 		return;
 	}
-	/* the kernel takes this answer in any case, and drops what pages there may be */
-	mount__versions_tell(mt->inodes, &a);
 	fi->fh = (uint64_t)(uintptr_t)f;
-	set_caching(mt, fi, false);
+	mount__pages_open(mt, &a, changes, fi);
 	mount__call_found(&a);
 	entry_of(mt, &a, &e);
 	mount__inode_given(mt->inodes, a.ino);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
 		mount__inode_back(mt->inodes, a.ino, 1);
-		fs_file_close(f);
-	} else if (reads(fi)) {
-		mount__keep_opened(mt, a.ino);
+		close_file(mt, a.ino, fi);
 	}
 	mount__forget_check(mt->forget);
 }
@@ -393,6 +366,7 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct mount *mt = mount_of(req);
 	unsigned flags = open_flags(fi->flags);
+	uint64_t changes = mt->pages.changes;
 	struct mount_caller caller;
 	const struct fs_writer *w = mount__writer(&caller, req, NULL);
 	struct fs_attr a;
@@ -411,69 +385,9 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		return;
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
-	set_caching(mt, fi, mount__versions_current(mt->inodes, ino, a.data_version));
-	if (!fi->keep_cache && S_ISREG(a.mode))
-		mount__versions_opened(mt->inodes, &a, flags & FS_O_TRUNC);
+	mount__pages_open(mt, &a, changes, fi);
 	if (fuse_reply_open(req, fi) != 0)
-		fs_file_close(f);
-	else if (reads(fi))
-		mount__keep_opened(mt, ino);
-}
-
-static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
-		    struct fuse_file_info *fi)
-{
-	struct fs_file *f = file_of(fi);
-	struct buf data = BUF_INIT;
-	bool atime = !(fi->flags & O_NOATIME); /* what the flags are now: fcntl can change this one */
-	int err;
-
-	(void)mount__fs_of(req);
-	if (fi->lock_owner == 0) /* only direct reads have one */
-		err = fs_read_pages(f, (uint64_t)offset, size, atime, &data);
-	else if (atime)
-		err = fs_read(f, (uint64_t)offset, size, &data);
-	else
-		err = fs_read_noatime(f, (uint64_t)offset, size, &data);
-	if (!err && data.len < size)
-		mount__versions_ended(mount_of(req)->inodes, ino, (uint64_t)offset + data.len);
-	if (err)
-		mount__reply_err(req, err);
-	else
-		fuse_reply_buf(req, (const char *)data.data, data.len);
-	mount__call_moved(err ? 0 : data.len, 0);
-	buf_release(&data);
-}
-
-static void op_write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size, off_t offset,
-		     struct fuse_file_info *fi)
-{
-	struct mount *mt = mount_of(req);
-	struct mount_caller caller;
-	struct fs_write_how how = {.append = fi->flags & O_APPEND,
-				   .within = fi->writepage,
-				   .writer = mount__writer(&caller, req, fi)};
-	uint64_t end = (uint64_t)offset;
-	int err;
-
-	(void)mount__fs_of(req);
-	if (fi->writepage)
-		mount__mapped_write(mt, ino);
-	mount__versions_write_begin(mt->inodes, ino);
-	err = fs_write_how(file_of(fi), (uint64_t)offset, slice_of(bytes, size), &how, &end);
-	if (!err && how.within && end == (uint64_t)offset)
-		mount__versions_write_none(mt->inodes, ino);
-	else
-		mount__versions_write_end(mt->inodes, ino, !err);
-	if (!err && how.append && end != (uint64_t)offset + size)
-		mount__versions_doubt(mt->inodes, ino); /* the kernel has a page of it elsewhere */
-	if (!err && !how.within) /* as the kernel counts: from where it believes that the write began */
-		mount__versions_extended(mt->inodes, ino, (uint64_t)offset + size);
-	if (err)
-		mount__reply_err(req, err);
-	else
-		fuse_reply_write(req, size);
-	mount__call_moved(0, err ? 0 : size);
+		close_file(mt, ino, fi);
 }
 
 /* WRITE is answered after its transaction, so there is nothing left to flush. */
@@ -496,12 +410,8 @@ static void op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	if (reads(fi))
-		mount__keep_closed(mount_of(req), ino);
 	mount__locks_release(req, ino, fi); /* before anything else that a next request may overtake */
-	fs_file_close(file_of(fi));
-	if ((fi->flags & O_ACCMODE) != O_RDONLY)
-		mount__keep_unwritten(mount_of(req), ino);
+	close_file(mount_of(req), ino, fi);
 	fuse_reply_err(req, 0);
 }
 
@@ -561,8 +471,8 @@ const struct fuse_lowlevel_ops mount__ops = {
 	.link = op_link,
 	.create = op_create,
 	.open = op_open,
-	.read = op_read,
-	.write = op_write,
+	.read = mount__read,
+	.write = mount__write,
 	.flush = op_flush,
 	.getlk = mount__op_getlk,
 	.setlk = mount__op_setlk,

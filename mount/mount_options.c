@@ -21,6 +21,7 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .max_background = 64,
 				    .lease_cache_mib = 64,
 				    .read_ahead_mib = 32,
+				    .data_cache_mib = 64,
 				    .max_inodes = 1000000};
 }
 
@@ -147,6 +148,7 @@ static const struct number numbers[] = {
 	NUMBER("store_owner", store_owner, 0, UINT32_MAX - 1),
 	MEBIBYTES("lease_cache", lease_cache_mib, 1, 65536),
 	MEBIBYTES("readahead", read_ahead_mib, 0, 4096),
+	MEBIBYTES("data_cache", data_cache_mib, 4, 1048576),
 };
 
 _Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,

@@ -25,7 +25,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_pages.h"
 
 #define LEAVE_NS (3 * NS_PER_S)
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
@@ -230,7 +230,7 @@ static void drain_main(void *arg)
 	while (mt->request_count > 0)
 		fiber_park();
 	mount__metrics_stop(mt);
-	mount__keep_stop(mt);
+	mount__pages_stop(mt);
 	mount__digest_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
@@ -330,11 +330,14 @@ static int connect_store(struct mount *mt)
 				       .timeout_ns = mt->cfg->options->timeout_ns,
 				       .connect_timeout_ns = mt->cfg->connect_timeout_ns,
 				       .session = true,
+				       .recalled = mount__keep_hurry,
+				       .recalled_ctx = mt,
 				       .session_ns = mt->cfg->options->session_ns};
 	struct fs_options o = {.session_ended = session_ended,
 			       .rescued = rescued,
 			       .session_ctx = mt,
 			       .read_ahead_bytes = (uint64_t)mt->cfg->options->read_ahead_mib << 20,
+			       .cache_bytes = (uint64_t)mt->cfg->options->data_cache_mib << 20,
 			       .read_only = mt->cfg->options->read_only,
 			       .noatime = mt->cfg->options->noatime,
 			       .atime = mt->cfg->options->strictatime,
@@ -423,7 +426,6 @@ static int mount_session(struct mount *mt)
 	struct statx sx;
 	int fd, err = 0;
 
-	mount__keep_new(mt);
 	fuse_set_log_func(fuse_line);
 	mt->session = fuse_session_new(&args, &mount__ops, sizeof(mount__ops), mt);
 	fuse_opt_free_args(&args);
@@ -496,6 +498,7 @@ static int start(struct mount *mt)
 	mt->several_cpus = sched_getaffinity(0, sizeof(cpus), &cpus) != 0 || CPU_COUNT(&cpus) > 1;
 	if (!err) {
 		mount__calls_new(mt);
+		mount__pages_init(mt);
 		err = kv_transport_net_new(mt->loop, &mt->transport);
 	}
 	if (!err)
@@ -519,7 +522,7 @@ static void release(struct mount *mt)
 	mount__metrics_stop(mt);
 	mount__inval_free(mt->inval);
 	mount__forget_free(mt->forget);
-	mount__keep_free(mt);
+	mount__pages_release(mt);
 	if (mt->session) {
 		if (mt->mounted)
 			fuse_session_unmount(mt->session);

@@ -32,7 +32,7 @@ writes_until_full() {
 	return 1
 }
 writes_well() { dd if="$T/mib" of="$MNT/well" bs=1M conv=fsync; }
-reads_well() { uncache "$MNT/kept" && cmp "$T/mib" "$MNT/kept"; }
+reads_well() { stored_as "$T/mib" "$MNT/kept"; }
 
 prepare() { # what an earlier test left behind must not fail the next ones
 	local i

@@ -93,8 +93,7 @@ test_the_copies_are_whole() {
 	endpoints
 	node_kill 3 TERM # the last one that was not copied
 	for f in "$MNT"/*/f; do
-		uncache "$f"
-		cmp "$T/random" "$f"
+		stored_as "$T/random" "$f"
 	done
 	px fsck
 }

@@ -125,8 +125,7 @@ large_file_work() {
 }
 large_file_once() {
 	cp "$T/big" "$MNT/big" || return 1
-	uncache "$MNT/big"
-	cmp "$T/big" "$MNT/big"
+	stored_as "$T/big" "$MNT/big"
 }
 test_large_file() {
 	prepare

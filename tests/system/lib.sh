@@ -114,8 +114,8 @@ c_project() { # c_project DIR FILES: a program of so many C files, with a Makefi
 	printf 'OBJ := $(patsubst %%.c,%%.o,$(wildcard *.c))\nprog: $(OBJ)\n\tgcc -o $@ $^\n' >"$1/Makefile"
 }
 
-# The next read of FILE goes to the store. Other tests keep their page cache.
-uncache() { dd if="$1" iflag=nocache count=0 status=none; }
+# stored_as EXPECTED FILE: compares what the store has, past all caches
+stored_as() { dd if="$2" iflag=direct bs=1M status=none | cmp "$1" -; }
 
 unmount_quietly() {
 	grep -q " $1 fuse" /proc/mounts && { umount "$1" || umount -l "$1"; } 2>/dev/null

@@ -38,7 +38,8 @@ race() { # race MIX SHARE_OF_TOTAL DIR...
 	local mix=$1 seconds=$(((TOTAL + $2 - 1) / $2)) round_ms=500 kills=0 pid
 	shift 2
 	[ -z "${PAGES_KILL:-}" ] || round_ms=3000 # files must outlive an election
-	"$PROG/pagerace" --seed "$SEED" --mix "$mix" --seconds $seconds --round-ms $round_ms "$@" >"$T/out" &
+	"$PROG/pagerace" --seed "$SEED" --mix "$mix" --seconds $seconds --round-ms $round_ms \
+		${PAGES_KILL:+--faults} "$@" >"$T/out" &
 	pid=$!
 	[ -z "${PAGES_KILL:-}" ] || kill_until_gone $pid
 	wait $pid || die "$(cat "$T/out")"

@@ -111,8 +111,7 @@ test_the_copies_come_back() {
 	node_kill 1
 	exits 0 'remembered in' px get -e "$(at 1)" page
 	exits 1 'remembered in' px nodes -e "$(at 1)"
-	uncache "$MNT/d/kept"
-	cmp "$T/random" "$MNT/d/kept"
+	stored_as "$T/random" "$MNT/d/kept"
 	umount "$MNT"
 }
 test_groups_without_a_survivor() {

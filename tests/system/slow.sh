@@ -147,14 +147,12 @@ test_lease() {
 	begin
 	until_true 20 recalled
 }
-test_kernel() { # same size and time: the mount has to ask the kernel to drop the pages
-	local change
+test_kernel() { # an open file grows: the mount has to tell the kernel
 	begin
-	change="echo \$\$ | md5sum >$MNT$A/pages; touch -d 2020-01-01 $MNT$A/pages"
-	sh -c "$change"
+	echo old >"$MNT$A/pages"
 	echo "delay=1100 write /dev/fuse k=1" >"$T/rule"
-	perl -e 'open(F, ">>", shift) or die; system(shift); rename(shift, shift); stat(F) or die' \
-		"$MNT2$A/pages" "$change" "$T/rule" "$T/n22.rules"
+	perl -e 'open(F, "<", shift) or die; system(shift); stat(F) or die' \
+		"$MNT2$A/pages" "mv $T/rule $T/n22.rules; echo new >>$MNT$A/pages"
 	listed pages '.where == "kernel"' "$MNT2"
 }
 test_other_group_and_transaction_lock() {

@@ -61,8 +61,7 @@ test_one_gib_file() {
 	head -c 1073741824 /dev/urandom >"$T/big"
 	cp "$T/big" "$MNT/big"
 	[ "$(stat -c %s "$MNT/big")" = 1073741824 ]
-	uncache "$MNT/big"
-	cmp "$T/big" "$MNT/big"
+	stored_as "$T/big" "$MNT/big"
 	rm "$T/big" "$MNT/big"
 }
 test_small_things() {

@@ -1,6 +1,6 @@
 /* What the kernel knows: counted as it counts, in the order of use, freed when nothing keeps it. */
 #include "base/mem.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_pages.h"
 #include "tests/lib/check.h"
 
 static struct mount_inodes *v;
@@ -72,9 +72,7 @@ static void the_oldest_are_those_used_longest_ago(void)
 
 static void what_was_never_given_is_freed_in_passing(void)
 {
-	struct fs_attr a = {.ino = 5, .data_version = 1};
-
-	mount__versions_tell(v, &a); /* and the answer failed */
+	mount__inode_get(v, 5); /* and the answer failed */
 	give(10, 10);
 	CHECK_U64_EQ(mount__inodes_count(v), 2);
 	CHECK_U64_EQ(mount__inodes_oldest(v, out, 9), 1);
@@ -82,16 +80,18 @@ static void what_was_never_given_is_freed_in_passing(void)
 	CHECK_U64_EQ(mount__inodes_count(v), 1);
 }
 
-static void a_write_keeps_it_until_it_ends(void)
+static void an_open_file_keeps_it(void)
 {
-	give(10, 11);
-	mount__versions_write_begin(v, 10);
-	mount__versions_write_begin(v, 11);
-	mount__inode_back(v, 10, 1);
-	mount__inode_back(v, 11, 1);
-	CHECK_U64_EQ(mount__inodes_count(v), 2);
-	mount__versions_write_end(v, 10, true);
-	mount__versions_write_none(v, 11);
+	struct mount_pages open;
+	struct mount_inode *e;
+
+	give(10, 10);
+	e = mount__inode_find(v, 10);
+	e->pages = &open;
+	CHECK_TRUE(mount__inode_back(v, 10, 1));
+	CHECK_U64_EQ(mount__inodes_count(v), 1);
+	e->pages = NULL;
+	mount__inode_settle(v, e);
 	CHECK_U64_EQ(mount__inodes_count(v), 0);
 }
 
@@ -121,7 +121,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_root_is_not_counted),
 	CHECK_TEST_WITH(setup, teardown, the_oldest_are_those_used_longest_ago),
 	CHECK_TEST_WITH(setup, teardown, what_was_never_given_is_freed_in_passing),
-	CHECK_TEST_WITH(setup, teardown, a_write_keeps_it_until_it_ends),
+	CHECK_TEST_WITH(setup, teardown, an_open_file_keeps_it),
 	CHECK_TEST_WITH(setup, teardown, memory_follows_the_count),
 };
 CHECK_MAIN(tests)

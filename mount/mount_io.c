@@ -1,0 +1,171 @@
+/* READ and WRITE. A request is *direct* if it bypasses the kernel's pages; only those name a lock
+ * owner. The others fill pages, come from pages, or write dirty pages back. */
+#include <fcntl.h>
+#include <sys/uio.h>
+
+#include "base/err.h"
+#include "base/u64.h"
+#include "mount/mount_calls.h"
+#include "mount/mount_pages.h"
+
+/* ---- reading ---- */
+
+/* A buffered write that arrives meanwhile has put its bytes into a page that was dropped since. */
+static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset, size_t size,
+		      bool atime, struct buf *out)
+{
+	struct mount_transfer t = {.range = {offset, offset + size}};
+	int err = p->watch == WATCH_YOUNG ? 0 : mount__keep_now(p); /* it may have lost its watch */
+	bool again;
+
+	if (err)
+		return err;
+	p->inode->filled = true;
+	do {
+		err = mount__transfer_begin(p, &t);
+		if (!err)
+			err = fs_read_pages(f, offset, size, atime, out);
+		again = !err && mount__transfer_crossed(&t);
+		mount__transfer_end(p, &t);
+	} while (again);
+	if (err)
+		return err;
+	mount__copies_fill(p, offset, size, buf_slice(out));
+	if (out->len < size) /* the kernel takes this for the end of the file */
+		p->inode->size_min = u64_min(p->inode->size_min, offset + out->len);
+	return 0;
+}
+
+static void reply_data(fuse_req_t req, const struct fs_data *data)
+{
+	struct iovec iov[sizeof(data->pieces) / sizeof(data->pieces[0])];
+
+	for (uint32_t i = 0; i < data->count; i++)
+		iov[i] = (struct iovec){(void *)(uintptr_t)data->pieces[i].p, data->pieces[i].len};
+	fuse_reply_iov(req, iov, (int)data->count);
+}
+
+void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
+		 struct fuse_file_info *fi)
+{
+	bool direct = fi->lock_owner != 0, cached = direct && !(fi->flags & O_DIRECT);
+	bool atime = !(fi->flags & O_NOATIME); /* what the flags are now: fcntl can change them */
+	struct fs_file *f = mount__file_of(fi);
+	struct fs_data data = {0};
+	int err;
+
+	(void)mount__fs_of(req);
+	if (cached)
+		err = fs_read_cached(f, (uint64_t)offset, size, atime, &data);
+	else if (direct)
+		err = (atime ? fs_read : fs_read_noatime)(f, (uint64_t)offset, size, &data.own);
+	else
+		err = fill_pages(mount__pages_of(fuse_req_userdata(req), ino), f, (uint64_t)offset,
+				 size, atime, &data.own);
+	if (err)
+		mount__reply_err(req, err);
+	else if (cached)
+		reply_data(req, &data);
+	else
+		fuse_reply_buf(req, (const char *)data.own.data, data.own.len);
+	mount__call_moved(err ? 0 : cached ? data.len : data.own.len, 0);
+	buf_release(&data.own);
+}
+
+/* ---- writing ---- */
+
+/* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
+ * for, so they must not take all of them. */
+static int refresh_for_write(struct mount_pages *p)
+{
+	struct mount *mt = p->mount;
+	int err;
+
+	if (p->readers == 0 || (!p->inode->filled && p->asked == p->done && p->thread_count == 0))
+		return 0;
+	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2) {
+		(void)mount__refresh_ask(p);
+		return 0;
+	}
+	mt->pages.writes_waiting++;
+	err = mount__pages_refresh(mt, p->inode->ino);
+	mt->pages.writes_waiting--;
+	return err;
+}
+
+static int write_in_turn(struct mount_pages *p, struct fs_file *f, uint64_t offset,
+			 struct slice data, const struct fs_write_how *how, bool buffered)
+{
+	struct mount_transfer t = {.range = {offset, offset + data.len}, .writes = true};
+	struct mount_inode *e = p->inode;
+	uint64_t end = 0;
+	int err;
+
+	t.buffered = buffered;
+	if (how->append)
+		t.range = MOUNT_WHOLE_FILE;
+	err = mount__transfer_begin(p, &t);
+	if (buffered) {
+		e->filled = true;
+		mount__keep_soon(p);
+		mount__copies_update(p, offset, data);
+	}
+	if (!err)
+		err = fs_write_how(f, offset, data, how, &end);
+	/* After fcntl has set O_APPEND, the kernel may have cached the record at another place. */
+	if (err || (buffered && end != offset + data.len))
+		e->version = 0;
+	else if (e->version != 0)
+		e->version++;
+	if (!err && !buffered)
+		mount__refresh_mark(p, (struct mount_range){end - data.len, end});
+	mount__pages_changed(p, err ? 0 : offset + data.len); /* as the kernel counts */
+	mount__transfer_end(p, &t);
+	return err;
+}
+
+static int write_direct(struct mount_pages *p, struct fs_file *f, uint64_t offset,
+			struct slice data, const struct fs_write_how *how)
+{
+	int err = 0;
+
+	/* Older kernels leave earlier stores in dirty pages, whose write-back would undo this
+	 * write. */
+	if (!p->mount->direct_mmap && p->mappers > 0 && !how->append) {
+		mount__refresh_mark(p, (struct mount_range){offset, offset + data.len});
+		err = refresh_for_write(p);
+	}
+	if (!err)
+		err = write_in_turn(p, f, offset, data, how, false);
+	if (!err)
+		(void)refresh_for_write(p); /* the write has happened, however this ends */
+	return err;
+}
+
+void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size, off_t offset,
+		  struct fuse_file_info *fi)
+{
+	struct mount *mt = fuse_req_userdata(req);
+	struct mount_pages *p = mount__pages_of(mt, ino);
+	struct mount_caller caller;
+	struct fs_write_how how = {.append = fi->flags & O_APPEND,
+				   .writer = mount__writer(&caller, req, fi)};
+	struct fs_file *f = mount__file_of(fi);
+	struct slice data = slice_of(bytes, size);
+	int err;
+
+	(void)mount__fs_of(req);
+	if (fi->writepage) {
+		mount__mapped_write(mt, ino);
+		err = mount__write_back(p, f, (uint64_t)offset, data);
+	} else if (fi->lock_owner != 0) {
+		err = write_direct(p, f, (uint64_t)offset, data, &how);
+	} else {
+		err = write_in_turn(p, f, (uint64_t)offset, data, &how, true);
+	}
+	if (err)
+		mount__reply_err(req, err);
+	else
+		fuse_reply_write(req, size);
+	mount__call_moved(0, err ? 0 : size);
+}

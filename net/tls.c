@@ -154,9 +154,10 @@ int tls_write(struct tls *t, struct slice plain)
 	return ERR_NOMEM;
 }
 
-/* OpenSSL before 3.0.14 does not notice a half-read record itself (CVE-2024-4741). */
+/* OpenSSL before 3.0.14 does not notice a half-read record itself (CVE-2024-4741).
+ * OpenSSL 3.5 crashes when it wipes a read buffer that is free already, so allocate first. */
 void tls_rest(struct tls *t)
 {
-	if (!t->starved && !tls_has_more(t))
+	if (!t->starved && !tls_has_more(t) && SSL_alloc_buffers(t->ssl))
 		(void)SSL_free_buffers(t->ssl);
 }

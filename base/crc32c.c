@@ -55,7 +55,26 @@ uint32_t crc32c_software(uint32_t crc, const void *p, size_t len)
 
 #include <nmmintrin.h>
 
-/* The crc32 instruction has a latency of 3 cycles and a throughput of 1: three independent streams
+#define HARDWARE	 __attribute__((target("sse4.2")))
+#define HAS_HARDWARE()	 __builtin_cpu_supports("sse4.2")
+#define CRC_WORD(crc, x) _mm_crc32_u64(crc, x)
+#define CRC_BYTE(crc, x) _mm_crc32_u8(crc, x)
+
+#elif defined(__aarch64__)
+
+#include <arm_acle.h>
+#include <sys/auxv.h>
+
+#define HARDWARE	 __attribute__((target("+crc"))) /* optional in Armv8.0 */
+#define HAS_HARDWARE()	 (getauxval(AT_HWCAP) & HWCAP_CRC32)
+#define CRC_WORD(crc, x) __crc32cd((uint32_t)(crc), x)
+#define CRC_BYTE(crc, x) __crc32cb(crc, x)
+
+#endif
+
+#ifdef HARDWARE
+
+/* The crc32 instruction takes up to 3 cycles, and one can start in each: three independent streams
  * of LANE bytes keep it busy. Their CRCs are joined by shifting two of them over the zeros that
  * stand for the bytes after them, which is a linear map: shift_table[i][b] is its value for byte b
  * at position i. */
@@ -95,20 +114,19 @@ static uint32_t shift_lane(uint32_t crc)
 	       shift_table[2][(crc >> 16) & 0xff] ^ shift_table[3][crc >> 24];
 }
 
-__attribute__((target("sse4.2"))) static uint32_t three_lanes(uint32_t crc, const uint8_t *p)
+HARDWARE static uint32_t three_lanes(uint32_t crc, const uint8_t *p)
 {
 	uint64_t a = crc, b = 0, c = 0;
 
 	for (size_t i = 0; i < LANE; i += 8) {
-		a = _mm_crc32_u64(a, le64_get(p + i));
-		b = _mm_crc32_u64(b, le64_get(p + LANE + i));
-		c = _mm_crc32_u64(c, le64_get(p + 2 * LANE + i));
+		a = CRC_WORD(a, le64_get(p + i));
+		b = CRC_WORD(b, le64_get(p + LANE + i));
+		c = CRC_WORD(c, le64_get(p + 2 * LANE + i));
 	}
 	return shift_lane(shift_lane((uint32_t)a) ^ (uint32_t)b) ^ (uint32_t)c;
 }
 
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const void *p,
-								size_t len)
+HARDWARE static uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t len)
 {
 	const uint8_t *at = p;
 	uint64_t wide;
@@ -120,17 +138,17 @@ __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, con
 		crc = three_lanes(crc, at);
 	wide = crc;
 	for (; len >= 8; len -= 8, at += 8)
-		wide = _mm_crc32_u64(wide, le64_get(at));
+		wide = CRC_WORD(wide, le64_get(at));
 	crc = (uint32_t)wide;
 	for (; len > 0; len--, at++)
-		crc = _mm_crc32_u8(crc, *at);
+		crc = CRC_BYTE(crc, *at);
 	return ~crc;
 }
 
 uint32_t crc32c(uint32_t crc, const void *p, size_t len)
 {
-	if (__builtin_cpu_supports("sse4.2"))
-		return crc32c_sse42(crc, p, len);
+	if (HAS_HARDWARE())
+		return crc32c_hardware(crc, p, len);
 	return crc32c_software(crc, p, len);
 }
 

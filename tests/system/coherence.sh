@@ -98,6 +98,14 @@ test_nodirectmmap_is_as_before_linux_6_6() {
 	[ "$(map_appended "$MNT3")" = ENODEV ]
 	umount "$MNT3"
 }
+test_a_libfuse_without_custom_io() { # as from 3.18.3 on
+	printf '#include <errno.h>\nint fuse_session_custom_io(void) { return -ENOTSUP; }\n' |
+		gcc -shared -fPIC -o "$T/refuse.so" -x c -
+	echo text >"$MNT/plain"
+	LD_PRELOAD=$T/refuse.so mount3 rw
+	[ "$(cat "$MNT3/plain")" = text ]
+	umount "$MNT3"
+}
 # Last: takes the store down. The process of the mount is held where only SIGKILL gets at it.
 test_down_frees_who_waits_for_a_mount_that_hangs() {
 	local pid waiting rc=0

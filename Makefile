@@ -30,7 +30,8 @@ CONVERSION := -Wconversion
 LDFLAGS += $(SAN) -pie -Wl,--as-needed,-z,relro,-z,now,-z,noexecstack
 
 FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isystem /g')
-LIBS_base := -lmsgpackc -lbsd
+# msgpack-c took that name, for its library too, in version 6.
+LIBS_base := $(shell pkg-config --libs msgpack-c 2>/dev/null || pkg-config --libs msgpack 2>/dev/null) -lbsd
 LIBS_net := -luv -lssl
 LIBS_kv := -lrocksdb
 LIBS_mount := $(shell pkg-config --libs fuse3 2>/dev/null)
@@ -245,7 +246,7 @@ deb: all ## Build the Debian package paxfs_VERSION_ARCH.deb in DEB_DIR=.
 
 .PHONY: clean help
 clean: ## Remove the build directories
-	rm -rf $(BUILD) $(BUILD)-asan $(BUILD)-ubsan $(BUILD)-tsan $(BUILD)-coverage
+	rm -rf $(BUILD) $(BUILD)-asan $(BUILD)-ubsan $(BUILD)-tsan $(BUILD)-coverage $(BUILD)-arm64
 
 help: ## This text
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-12s %s\n", $$1, $$2 }' Makefile

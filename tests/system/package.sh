@@ -8,36 +8,12 @@ TREE=$(cd "$(dirname "$0")/../.." && pwd)
 BUILD=${PAXFS%/paxfs}
 BASE=$BUILD/debian-root.tar
 ROOT=$T/root
-# shellcheck source=/dev/null
-. /etc/os-release
+# shellcheck source=tests/system/root_lib.sh
+. "$TREE/tests/system/root_lib.sh"
 
 deb() { # deb DIR: the package, in a new directory
 	mkdir "$1"
 	make -C "$TREE" --no-print-directory BUILD="$BUILD" DEB_DIR="$1" deb
-}
-
-# in_root OPTION... -- COMMAND...: runs it there, with options of unshare(1)
-in_root() {
-	local options=()
-	while [ "$1" != -- ]; do
-		options+=("$1")
-		shift
-	done
-	shift
-	# shellcheck disable=SC2016 # expanded inside
-	unshare --mount --pid --fork --kill-child "${options[@]}" bash -ec '
-		umount -acl -t fuse.paxfs || true # copies, which would keep the mounts of other tests alive
-		mount --rbind /dev "$0/dev"
-		mount -t proc proc "$0/proc"
-		! [ "$1" = --loopback ] || { ip link set lo up; shift; }
-		exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
-			chroot "$0" "$@"' "$ROOT" "$@"
-}
-
-sources() {
-	# shellcheck disable=SC2016 # expanded by apt
-	apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' |
-		grep -E " $VERSION_CODENAME(-updates|-security)? main\$" | sort -u
 }
 
 test_same_bytes_twice_and_no_complaint() {
@@ -67,9 +43,7 @@ test_the_program_is_hardened() {
 test_installs_on_a_bare_system() {
 	if [ ! -f "$BASE" ]; then
 		sources | grep -q . || die "apt knows no sources of $VERSION_CODENAME: run apt-get update"
-		apt-config dump | grep -E '^Acquire::(https?|Check|Retries)' >"$T/apt.conf"
-		sources | mmdebstrap --variant=apt --mode=root --skip=cleanup/apt/lists \
-			--aptopt="$T/apt.conf" "$VERSION_CODENAME" "$BASE.tmp.tar" -
+		sources | bootstrap "$VERSION_CODENAME" "$BASE.tmp.tar"
 		mv "$BASE.tmp.tar" "$BASE"
 	fi
 	mkdir "$ROOT"

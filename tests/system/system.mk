@@ -21,3 +21,11 @@ huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=
 elastic: all helpers ## The long forms of the tests of stores that change: 5 GiB, 50 changes (as root)
 	@ELASTIC=full LANES=1 LIMIT_S=3600 BUILD=$(BUILD) \
 		tests/system/run.sh pauses move_rate elastic versions healing
+
+.PHONY: test-debian13
+test-debian13: ## Build and test in a Debian 13 root (as root; DEBIAN_ROOT=dir keeps it, MIRROR=url)
+	@JOBS=$(JOBS) tests/system/debian13.sh
+
+.PHONY: test-arm64
+test-arm64: ## Build with a cross compiler, and test checksums and fibers under qemu-user (as root)
+	@$(GIVE_BACK) BUILD=$(BUILD) JOBS=$(JOBS) tests/system/arm64.sh

@@ -1,0 +1,33 @@
+# shellcheck shell=bash
+# Debian roots for tests: how to make one, and how to run commands in the one at $ROOT.
+# shellcheck source=/dev/null
+. /etc/os-release
+
+sources() { # Debian's own among the package sources of this machine
+	# shellcheck disable=SC2016 # expanded by apt
+	apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' |
+		grep -E " $VERSION_CODENAME(-updates|-security)? main\$" | sort -u
+}
+
+bootstrap() { # bootstrap RELEASE TARGET [OPTION...] <SOURCES: with this machine's proxies for apt
+	mmdebstrap --variant=apt --mode=root --skip=cleanup/apt/lists "${@:3}" \
+		--aptopt="$(apt-config dump | grep -E '^Acquire::(https?|Check|Retries)' || echo '//')" "$1" "$2" -
+}
+
+# in_root OPTION... -- COMMAND...: runs it there, with options of unshare(1)
+in_root() {
+	local options=()
+	while [ "$1" != -- ]; do
+		options+=("$1")
+		shift
+	done
+	shift
+	# shellcheck disable=SC2016 # expanded inside
+	unshare --mount --pid --fork --kill-child "${options[@]}" bash -ec '
+		umount -acl -t fuse.paxfs || true # copies, which would keep the mounts of other tests alive
+		mount --rbind /dev "$0/dev"
+		mount -t proc proc "$0/proc"
+		! [ "$1" = --loopback ] || { ip link set lo up; shift; }
+		exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
+			chroot "$0" "$@"' "$ROOT" "$@"
+}

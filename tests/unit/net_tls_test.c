@@ -362,8 +362,8 @@ static void padding_counts_for_a_stranger(void)
 	uint8_t frame[FRAME_HEADER_SIZE], *next = frame;
 
 	fix.admits_nobody = true;
+	CHECK_TRUE(SSL_set_block_padding(hand.ssl, 8192)); /* OpenSSL 3.5 ignores it later */
 	CHECK_TRUE(hand_gets_in());
-	CHECK_TRUE(SSL_set_block_padding(hand.ssl, 8192));
 	frame_put(frame, &(struct net_frame){.type = FIX_SILENT}, NULL, 0, 0);
 	net_fix_run_until(sends_padding_until_closed, &next);
 	CHECK_INT_EQ(guarded.refusals[NET_REFUSED_SIZE], 1);

@@ -48,7 +48,8 @@ part() { # part NAME COMMAND: one test, unless COMMAND ends with a verdict
 
 	[ "$1" != deps ] || network=(--)
 	echo "== $1"
-	in_root "${network[@]}" bash -ec "cd /paxfs; export JOBS=${JOBS:-2}; $2" 2>&1 | tee "$work/out" || rc=$?
+	# `exit` keeps bash as process 1, which must reap the nodes that tests kill.
+	in_root "${network[@]}" bash -ec "cd /paxfs; export JOBS=${JOBS:-2}; $2; exit" 2>&1 | tee "$work/out" || rc=$?
 	[ $rc -eq 0 ] || p=0 f=1
 	last=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$work/out" | tail -n 1) && read -r p _ f _ <<<"$last"
 	passed=$((passed + p))

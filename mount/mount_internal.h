@@ -200,6 +200,7 @@ struct mount_inode {
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */
 	uint64_t size_min, size_max; /* the kernel's size lies between them */
 	bool filled;	  /* the kernel may have pages */
+	bool uncopied;	  /* some were filled while nobody could change them through a mapping */
 	TAILQ_ENTRY(mount_inode) link; /* the last used first */
 	UT_hash_handle hh;
 };

@@ -127,8 +127,10 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 /* Cached blocks go with the kernel's inode, as its pages do. */
 static void forget(struct mount *mt, fs_ino ino, uint64_t count)
 {
-	if (mount__inode_back(mt->inodes, ino, count))
-		fs_uncache(mt->fs, ino);
+	if (!mount__inode_back(mt->inodes, ino, count))
+		return;
+	fs_uncache(mt->fs, ino);
+	block_cache_drop(&mt->copies, ino);
 }
 
 static void op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t nlookup)

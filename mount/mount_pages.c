@@ -229,8 +229,8 @@ void mount__pages_open(struct mount *mt, const struct fs_attr *a, uint64_t chang
 	if (mode == O_WRONLY)
 		return;
 	p->readers++;
-	/* These pages have no copies. For a direct descriptor, mmap drops them. */
-	if (mode != O_RDONLY && p->mappers++ == 0 && !fi->direct_io)
+	p->mappers += mode != O_RDONLY;
+	if (mode != O_RDONLY && e->uncopied && !fi->direct_io) /* else mmap drops the pages */
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
 	p->reads_pages |= !fi->direct_io;
 	if (p->watch <= WATCH_YOUNG && fs_is_leased(mt->fs, a->ino))
@@ -248,8 +248,7 @@ void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_inf
 	int mode = fi->flags & O_ACCMODE;
 
 	CHECK(p && p->opens > 0);
-	if (mode != O_WRONLY && mode != O_RDONLY && --p->mappers == 0)
-		block_cache_drop(&mt->copies, ino);
+	p->mappers -= mode != O_WRONLY && mode != O_RDONLY;
 	if (mode != O_WRONLY && --p->readers == 0)
 		mount__keep_end(p);
 	p->opens--;

@@ -61,6 +61,7 @@ static void drop_stale(struct mount_pages *p)
 	if (d.range.to != 0 && p->inode->filled) {
 		/* A page that is being filled now is locked, so the kernel drops it, too. */
 		p->inode->filled = d.range.from != 0 || d.range.to != UINT64_MAX;
+		p->inode->uncopied &= p->inode->filled;
 		mount__inval_wait(p->mount->inval, drop_pages, &d);
 	}
 	p->dropping = false;

@@ -13,6 +13,7 @@
 
 void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, struct slice data)
 {
+	p->inode->uncopied |= p->mappers == 0;
 	for (size_t at = 0; p->mappers > 0 && at < len; at += COPY_SIZE) {
 		uint8_t page[COPY_SIZE] = {0};
 

@@ -4,19 +4,19 @@
  * pages and size without asking. So a fiber, the keeper, waits for each change and has the file
  * refreshed; until then the other mount's write is not over (fs_keep).
  *
- *     NONE --keep_soon--> YOUNG --KEEP_AFTER_NS, keep_hurry, keep_now--> STARTING --answer--> ON
- *       ^                                                                                      |
- *       `--------------------------- keep_end, from any state ---------------------------------'
+ *     NONE --> YOUNG --KEEP_AFTER_NS, a recall, no lease--> STARTING --answer--> ON
+ *                ^                                                                |
+ *                `------------ this mount has written it, and has the lease ------'
  *
- * Most files are closed while YOUNG, and cost no request. Only a leased inode may wait so: a write
- * first recalls the lease, which starts the watch in time.
+ * A YOUNG file needs no watch yet: another mount's write first recalls the lease on its inode, which
+ * starts the watch in time. So short opens and this mount's own writes cost no requests.
  */
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_pages.h"
 
-#define KEEP_AFTER_NS (5 * NS_PER_MS)
+#define KEEP_AFTER_NS (25 * NS_PER_MS)
 #define KEEP_ERROR_NS (100 * NS_PER_MS)
 #define KEEP_MAX      8192u /* watches; the oldest file then loses its watch and its pages */
 
@@ -62,9 +62,10 @@ static void keeper_main(void *arg)
 			catch_up(p);
 		if (!fiber_interrupted())
 			continue;
-		fiber_interrupt_clear(); /* by keep_end; the file may need a watch again later */
-		if (!mt->stopping && !mt->keep->unsupported)
+		fiber_interrupt_clear(); /* the watch has ended, and may have started again */
+		if (p->watch != WATCH_STARTING && !mt->stopping && !mt->keep->unsupported)
 			fs_keep_end(mt->fs, p->inode->ino);
+		fiber_interrupt_clear();
 		version = 0;
 	}
 	p->keeper = NULL;
@@ -107,6 +108,8 @@ static void start(struct mount_pages *p)
 	TAILQ_INSERT_TAIL(&k->watched, p, keep_link);
 	k->watched_count++;
 	p->watch = WATCH_STARTING;
+	if (p->keeper) /* it must not wait for the end of the last watch */
+		fiber_interrupt(p->keeper);
 	if (!p->kept && fiber_start(loop_fibers(p->mount->loop), keeper_main, p) != 0)
 		logger_die("out of memory for the watch of a file");
 	p->kept = true;
@@ -151,6 +154,19 @@ int mount__keep_now(struct mount_pages *p)
 			return ERR_INTERRUPTED;
 		mount__pages_wait(p);
 	}
+}
+
+void mount__keep_written(struct mount_pages *p)
+{
+	bool leased = p->watch != WATCH_NONE && fs_is_leased(p->mount->fs, p->inode->ino);
+
+	if (!leased && p->watch == WATCH_YOUNG)
+		start(p);
+	if (!leased || p->watch != WATCH_ON)
+		return;
+	(void)mount__refresh_ask(p); /* the keeper may not have heard of all changes yet */
+	mount__keep_end(p);
+	mount__keep_soon(p);
 }
 
 void mount__keep_hurry(void *mount)

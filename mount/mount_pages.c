@@ -93,6 +93,7 @@ void mount__pages_changed(struct mount_pages *p, uint64_t end)
 {
 	p->changed = ++p->mount->pages.changes;
 	p->inode->size_max = u64_max(p->inode->size_max, end);
+	mount__keep_written(p);
 }
 
 void mount__pages_resized(struct mount *mt, fs_ino ino, uint64_t size)

@@ -102,6 +102,7 @@ void mount__keep_new(struct mount *mt);
 void mount__keep_free(struct mount *mt);
 void mount__keep_soon(struct mount_pages *p);
 int mount__keep_now(struct mount_pages *p); /* returns when the watch stands; ERR_INTERRUPTED */
+void mount__keep_written(struct mount_pages *p); /* by this mount */
 void mount__keep_end(struct mount_pages *p);
 void mount__keep_hurry(void *mount); /* starts those that would start soon */
 

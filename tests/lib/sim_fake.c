@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/random.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/world/sim.h"
 
 /* Of the leak checker, when there is one: what a killed process leaves behind is no leak. */
 void __lsan_disable(void) __attribute__((weak));

@@ -28,6 +28,7 @@ declare -A may=(
 	[tools]='^(base|net|wal|consensus|txn|kv|fs|serve|observe|mount|tools)/'
 	[bench]='^(base|net|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
+	[tests/sim/world]='^(base|net|wal|consensus|txn|kv|tests/sim/world)/'
 )
 
 # "header-pattern file-pattern": <header> only in files that match.

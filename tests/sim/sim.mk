@@ -1,5 +1,5 @@
 # The simulator: the product's own objects, but for what it replaces; see README.md.
-SIM_SRC := $(wildcard tests/sim/*.c)
+SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c)
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
 SIM_FOLDERS := fs kv_client kv_node kv_engine kv txn consensus wal net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a

@@ -9,11 +9,11 @@
 #include "fs/fs.h"
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
-#include "tests/sim/sim_disk.h"
-#include "tests/sim/sim_door.h"
-#include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/world/sim_disk.h"
+#include "tests/sim/world/sim_internal.h"
 
 #define RESTART_MIN_NS	 (20 * NS_PER_MS) /* of a node that died by itself */
 #define RESTART_MAX_NS	 (2 * NS_PER_S)

@@ -5,7 +5,7 @@
 
 #include "kv/client/trust.h"
 #include "kv/layout.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/world/sim.h"
 
 #define SIM_NODES_MAX	   7u /* machines for nodes */
 #define SIM_CLIENT_MACHINE 8u /* the first of them */

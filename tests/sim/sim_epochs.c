@@ -5,10 +5,10 @@
 #include "base/mem.h"
 #include "consensus/paxos_private.h"
 #include "kv/node/apply_epoch.h"
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
-#include "tests/sim/sim_traps.h"
+#include "tests/sim/world/sim_disk.h"
 
 static struct group {
 	struct sim_epoch *latest;

@@ -10,8 +10,8 @@
 #include "fs/format.h"
 #include "kv/client/client_internal.h"
 #include "kv/engine/engine_layer.h"
+#include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_cluster.h"
-#include "tests/sim/sim_lease_blows.h"
 #include "txn/tsm_internal.h"
 
 #define HOLDERS_MAX 8u

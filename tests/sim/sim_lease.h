@@ -4,7 +4,7 @@
 #define PAXFS_TESTS_SIM_SIM_LEASE_H
 
 #include "kv/lease_wire.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/world/sim.h"
 
 struct kv_client;
 struct paxos;

@@ -2,9 +2,9 @@
 #include "consensus/paxos_private.h"
 #include "kv/client/client_internal.h"
 #include "kv/node/lessor_internal.h"
-#include "tests/sim/sim_fs.h"
+#include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_lease.h"
-#include "tests/sim/sim_lease_blows.h"
+#include "tests/sim/workloads/sim_fs.h"
 #include "txn/tsm_internal.h"
 
 #define LONG_NS (100 * NS_PER_MS)

@@ -3,8 +3,8 @@
 #include "base/err.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/snapshot_wire.h"
+#include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_members.h"
-#include "tests/sim/sim_traps.h"
 
 static bool passed_over[NODES_MAX];
 static uint32_t installing[SIM_NODES_MAX + 1]; /* by machine: the group */

@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 #include "base/msg.h"
-#include "tests/sim/sim_internal.h"
 #include "tests/sim/sim_swarm.h"
+#include "tests/sim/world/sim_internal.h"
 
 #ifndef SIM_COMMIT
 #define SIM_COMMIT "unknown"

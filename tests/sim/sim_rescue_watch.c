@@ -5,10 +5,10 @@
 #include "consensus/paxos_private.h"
 #include "kv/node/apply_rescue.h"
 #include "kv/node/node_internal.h"
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
-#include "tests/sim/sim_rescue.h"
+#include "tests/sim/world/sim_disk.h"
 #include "txn/tsm_internal.h"
 
 struct chosen { /* by a majority; the epoch tells the histories apart */

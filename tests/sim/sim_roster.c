@@ -6,9 +6,9 @@
 #include "kv/node/node_internal.h"
 #include "kv/roster/plan.h"
 #include "kv/roster/steward_internal.h"
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_members.h"
-#include "tests/sim/sim_traps.h"
+#include "tests/sim/world/sim_disk.h"
 
 #define QUIET_NS    (2 * NS_PER_S)
 #define GROWN_UP_NS (12 * NS_PER_S) /* the balancer passes over younger processes */

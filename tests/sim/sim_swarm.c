@@ -3,17 +3,17 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "tests/sim/faults/sim_lease_blows.h"
+#include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_cluster.h"
-#include "tests/sim/sim_disk.h"
-#include "tests/sim/sim_door.h"
-#include "tests/sim/sim_fs.h"
-#include "tests/sim/sim_lease_blows.h"
-#include "tests/sim/sim_load.h"
 #include "tests/sim/sim_members.h"
-#include "tests/sim/sim_nemesis.h"
-#include "tests/sim/sim_net.h"
-#include "tests/sim/sim_rescue.h"
 #include "tests/sim/sim_watch.h"
+#include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/workloads/sim_fs.h"
+#include "tests/sim/workloads/sim_load.h"
+#include "tests/sim/world/sim_disk.h"
+#include "tests/sim/world/sim_net.h"
 
 #define READY_MAX_NS	(60 * NS_PER_S)
 #define SAFETY_MIN_NS	(10 * NS_PER_S)

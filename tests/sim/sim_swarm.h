@@ -8,11 +8,11 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "tests/sim/sim.h"
-#include "tests/sim/sim_attack.h"
+#include "tests/sim/faults/sim_attack.h"
+#include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_lease.h"
-#include "tests/sim/sim_traps.h"
+#include "tests/sim/world/sim.h"
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */

@@ -15,7 +15,7 @@
 #include "tests/lib/check.h"
 #include "tests/lib/sim_fake.h"
 #include "tests/lib/wal_fixture.h"
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/world/sim_disk.h"
 
 #define LOG "/sim/a/log"
 

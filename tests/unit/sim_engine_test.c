@@ -11,7 +11,7 @@
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 #include "tests/lib/sim_fake.h"
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/world/sim_disk.h"
 
 #define GROUPS	    3u
 #define COMMITS_MAX 4096u

@@ -4,7 +4,7 @@
 #define PAXFS_TESTS_SIM_SCALE_H
 
 #include "base/msg.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/world/sim.h"
 
 #define SCALE_CORES	2u /* of each machine, as of the measured one */
 #define SCALE_NODES_MAX 16u

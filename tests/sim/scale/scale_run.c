@@ -9,8 +9,8 @@
 #include "kv/node/node_internal.h"
 #include "kv/roster/steer.h"
 #include "tests/sim/scale/scale.h"
-#include "tests/sim/sim_disk.h"
-#include "tests/sim/sim_net.h"
+#include "tests/sim/world/sim_disk.h"
+#include "tests/sim/world/sim_net.h"
 
 #define CLIENTS_PER_NODE 2u /* processes: one could not keep a node busy with gets */
 #define PROCESSES_MAX	 (SCALE_NODES_MAX * (1 + CLIENTS_PER_NODE))

@@ -1,0 +1,364 @@
+/* The admin makes the calls of `paxfs create` and `paxfs access`, each time over new connections. */
+#include "tests/sim/workloads/sim_door.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+#include "kv/roster/access_call.h"
+#include "tests/sim/faults/sim_attack.h"
+#include "tests/sim/sim_members.h"
+#include "tests/sim/world/sim_disk.h"
+
+#define CALL_NS	       NS_PER_S
+#define PAUSE_NS       (600 * NS_PER_MS) /* at most, between two commands */
+#define OPEN_NS	       (8 * NS_PER_S)	 /* at most, before the first attempt to close */
+#define MOUNT_MACHINES 8u		 /* the first ones of clients; the others are admins */
+#define ADOPTED_MAX    256u
+
+static struct {
+	struct net_secret *secret;
+	struct net_public cluster;
+	bool busy;
+	bool has_rested; /* a store that is still open then stays so: the disaster is near */
+	struct kv_pass guest;
+	enum { GUEST_NONE, GUEST_INVENTED, GUEST_GRANTED } stage;
+} admin;
+
+/* ---- ids: those of a closed store are too far apart to try them all ---- */
+
+static uint64_t *ids;
+static size_t id_count;
+static void (*set_session)(struct kv_transport *t, uint64_t client);
+
+static void note_session(struct kv_transport *t, uint64_t client)
+{
+	ids = mem_must_realloc(ids, sizeof(*ids) * (id_count + 1));
+	ids[id_count++] = client;
+	set_session(t, client);
+}
+
+uint64_t sim_door_next_id(uint64_t after)
+{
+	uint64_t next = sim_cluster.cfg.door == SIM_DOOR_OPEN ? after + 1 : UINT64_MAX;
+
+	for (size_t i = 0; i < id_count; i++)
+		if (ids[i] > after && ids[i] < next)
+			next = ids[i];
+	return next;
+}
+
+/* ---- keyrings ---- */
+
+struct sim_keyring *sim_keyring(uint32_t machine)
+{
+	static struct sim_keyring rings[SIM_MACHINES_MAX];
+	struct sim_keyring *k = &rings[machine];
+
+	if (!k->key) {
+		k->key = net_secret_random();
+		k->badge = net_badge_new(k->key, NULL);
+	}
+	return k;
+}
+
+static const struct net_badge *badge(struct kv_trust *t)
+{
+	(void)t;
+	return sim_keyring(sim_self()->machine->id)->badge;
+}
+
+static void learn(struct kv_trust *t, const struct kv_layout *l)
+{
+	if (!l)
+		sim_keyring(sim_self()->machine->id)->pin = t->cluster;
+}
+
+static void troubled(struct kv_trust *t)
+{
+	sim_note("trouble %u with %s", t->trouble, t->trouble_at);
+}
+
+void sim_door_equip(struct sim_client_env *e)
+{
+	const struct sim_keyring *k = sim_keyring(sim_self()->machine->id);
+
+	e->trust = (struct kv_trust){.endpoints = sim_cluster.endpoints,
+				     .has_key = true,
+				     .present.key = net_secret_public(k->key),
+				     .badge = badge,
+				     .learn = learn,
+				     .troubled = troubled,
+				     .cluster = k->pin};
+	kv_transport_net_trust(e->transport, &e->trust);
+	set_session = e->transport->set_session;
+	e->transport->set_session = note_session;
+}
+
+/* ---- commands ---- */
+
+const char *sim_door_address(uint32_t machine)
+{
+	static char texts[SIM_NODES_MAX + 1][48];
+
+	snprintf(texts[machine], sizeof(texts[0]), "%s:%u", sim_cluster.nodes[machine].machine.address,
+		 SIM_PORT);
+	return texts[machine];
+}
+
+static bool is_closed(void)
+{
+	return sim_roster()->access.door == KV_DOOR_CLOSED;
+}
+
+static void next_command(struct sim_client_env *e)
+{
+	kv_transport_net_free(e->transport);
+	CHECK(kv_transport_net_new(e->loop, &e->transport) == 0);
+	kv_transport_net_fail_fast(e->transport);
+	sim_door_equip(e);
+	if (is_closed())
+		e->trust.cluster = admin.cluster;
+}
+
+static const struct kv_steer_route *route(struct sim_client_env *e)
+{
+	static struct kv_steer_route r;
+	struct env *env = loop_env(e->loop);
+
+	r = (struct kv_steer_route){e->transport, env, sim_door_address(sim_node_any()->id),
+				    env_mono_ns(env) + CALL_NS};
+	return &r;
+}
+
+/* Returns the version of the roster that has the change, or 0. */
+static uint64_t change(struct sim_client_env *e, enum kv_access_op op, struct kv_access with)
+{
+	struct kv_roster r;
+	struct msg m = {""};
+	uint64_t version;
+	int err = kv_access_call(route(e), &(struct kv_access_request){op, with}, &r, &m);
+
+	sim_trace("access request %u (%s): %s", op, with.passes[0].name, err ? m.text : "granted");
+	if (err)
+		return 0;
+	version = r.version;
+	kv_roster_release(&r);
+	return version;
+}
+
+static uint64_t change_one(struct sim_client_env *e, enum kv_access_op op, struct kv_pass p)
+{
+	return change(e, op, (struct kv_access){.passes = &p, .pass_count = 1});
+}
+
+static void confirm(struct sim_client_env *e)
+{
+	struct kv_who who;
+
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (sim_node_up(&sim_cluster.nodes[i]) &&
+		    kv_who_call(route(e), sim_door_address(i), &who, NULL) == 0)
+			sim_guests_on_confirmed(&who);
+}
+
+static const struct kv_access *listed(void) /* or NULL. sim_roster() ends with a rescue. */
+{
+	uint32_t leader = sim_cluster_leader(0);
+
+	return leader ? &sim_cluster.nodes[leader].kv->roster.access : NULL;
+}
+
+/* ---- closing ---- */
+
+static bool is_enrolled(const struct sim_node *n)
+{
+	struct slice text = sim_disk_small(n->machine.disk, "key");
+	struct kv_keyfile k = {0};
+	bool has = text.len && kv_keyfile_parse(text, &k) == 0 && k.cluster_secret;
+
+	kv_keyfile_release(&k);
+	return has;
+}
+
+/* A node that joins meanwhile stays outside until it gets a token. */
+static bool enrol_all(struct sim_client_env *e)
+{
+	e->trust.enrolling = true;
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		if (!sim_node_belongs(n) || is_enrolled(n) ||
+		    (sim_cluster.ready && !sim_disk_small(n->machine.disk, "cluster").len))
+			continue;
+		if (kv_enrol_call(route(e), sim_door_address(i), admin.secret, &e->trust.present.key,
+				  NULL) != 0)
+			return false;
+	}
+	e->trust.cluster = admin.cluster;
+	return true;
+}
+
+static void adopt_visitors(struct sim_client_env *e, uint32_t machine, struct kv_access *with)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_visitor *v = NULL;
+	uint32_t count = 0;
+
+	if (kv_client_admin(e->transport, loop_env(e->loop), sim_door_address(machine), KV_VISITORS,
+			    (struct slice){0}, CALL_NS, &reply) == 0)
+		CHECK(kv_visitors_decode(buf_slice(&reply), &v, &count) == 0);
+	for (uint32_t i = 0; i < count && with->adopted_count < ADOPTED_MAX; i++) {
+		const struct kv_pass *p = kv_access_by_key(with, &v[i].present.key);
+
+		if (p && v[i].present.client)
+			with->adopted[with->adopted_count++] =
+				(struct kv_adopted){v[i].present.client, p - with->passes};
+	}
+	mem_free(v);
+	buf_release(&reply);
+}
+
+static void try_to_close(struct sim_client_env *e)
+{
+	static struct kv_pass passes[SIM_MACHINES_MAX];
+	static struct kv_adopted adopted[ADOPTED_MAX];
+	struct kv_access with = {.cluster = admin.cluster, .passes = passes, .adopted = adopted};
+
+	if (sim_roster()->level == 1) {
+		(void)sim_steer(e, &(struct kv_steer){.op = KV_STEER_FINISH});
+		return;
+	}
+	if (!enrol_all(e))
+		return;
+	for (uint32_t i = SIM_CLIENT_MACHINE; i < SIM_MACHINES_MAX; i++) {
+		struct kv_pass *p = &passes[with.pass_count];
+
+		p->role = i < SIM_CLIENT_MACHINE + MOUNT_MACHINES ? KV_ROLE_MOUNT : KV_ROLE_ADMIN;
+		p->key = net_secret_public(sim_keyring(i)->key);
+		snprintf(p->name, sizeof(p->name), "machine%u", i);
+		with.pass_count += i != SIM_GUEST_MACHINE && i != SIM_PROWLER_MACHINE;
+	}
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (sim_node_up(&sim_cluster.nodes[i]))
+			adopt_visitors(e, i, &with);
+	(void)change(e, KV_ACCESS_CLOSE, with);
+}
+
+/* ---- tokens of nodes: one for each disk ---- */
+
+static struct net_secret token_of(const struct sim_node *n)
+{
+	struct net_secret s = {0};
+
+	snprintf((char *)s.bytes, sizeof(s.bytes), "%s", sim_disk_name(n->machine.disk));
+	return s;
+}
+
+const struct kv_token *sim_door_token(const struct sim_node *n)
+{
+	static struct net_secret secrets[SIM_NODES_MAX + 1];
+	static struct kv_token tokens[SIM_NODES_MAX + 1];
+
+	if (!is_closed())
+		return NULL;
+	secrets[n->id] = token_of(n);
+	tokens[n->id] = (struct kv_token){.cluster = admin.cluster, .secret = &secrets[n->id]};
+	return &tokens[n->id];
+}
+
+static void invite(struct sim_client_env *e, const struct sim_node *n)
+{
+	struct net_secret token = token_of(n);
+	struct kv_pass p = {.role = KV_ROLE_NODE, .token = net_secret_public(&token)};
+
+	if (!sim_node_up(n) || n->kv->gate.keys.cluster_secret)
+		return;
+	if (!n->kv->gate.token.secret)
+		sim_attack_kill(n->id, 0);
+	snprintf(p.name, sizeof(p.name), "%s", sim_disk_name(n->machine.disk));
+	if (listed() && !kv_access_by_token(listed(), &p.token) && change_one(e, KV_ACCESS_GRANT, p))
+		sim_fault_note(SIM_FAULT_NODE_TOKEN);
+}
+
+/* ---- guests ---- */
+
+static void revoke_guest(struct sim_client_env *e)
+{
+	const struct kv_pass *p = kv_access_by_name(listed(), admin.guest.name);
+	uint64_t version = p ? change_one(e, KV_ACCESS_REVOKE, *p) : 0;
+
+	if (version)
+		sim_guest_on_revoked(version);
+	if (version || !p) /* a rescue may have lost the pass */
+		admin.stage = GUEST_NONE;
+}
+
+static void host(struct sim_client_env *e)
+{
+	if (admin.stage == GUEST_NONE && sim_chance(300000)) {
+		sim_guest_invent(&admin.guest);
+		admin.stage = GUEST_INVENTED;
+	}
+	if (admin.stage == GUEST_INVENTED && change_one(e, KV_ACCESS_GRANT, admin.guest)) {
+		sim_guest_start(&admin.cluster);
+		admin.stage = GUEST_GRANTED;
+	} else if (admin.stage == GUEST_GRANTED && listed() && sim_chance(300000)) {
+		revoke_guest(e);
+	}
+	confirm(e);
+}
+
+/* ---- the admin's life ---- */
+
+static void administer(struct sim_client_env *e)
+{
+	if (!is_closed())
+		fiber_sleep(sim_below(OPEN_NS));
+	while (!is_closed()) {
+		if (admin.busy)
+			try_to_close(e);
+		next_command(e);
+		if (!is_closed())
+			fiber_sleep(sim_below(PAUSE_NS));
+	}
+	sim_fault_note(sim_cluster.cfg.door == SIM_DOOR_CLOSED ? SIM_FAULT_CREATE : SIM_FAULT_CLOSE);
+	sim_guests_on_closed(sim_roster()->version);
+	for (;;) {
+		next_command(e);
+		for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+			invite(e, &sim_cluster.nodes[i]);
+		if (admin.busy)
+			host(e);
+		fiber_sleep(sim_below(PAUSE_NS));
+	}
+}
+
+void sim_door_before_init(struct sim_client_env *e)
+{
+	admin.secret = net_secret_random();
+	admin.cluster = net_secret_public(admin.secret);
+	while (sim_cluster.cfg.door == SIM_DOOR_CLOSED && !enrol_all(e))
+		fiber_sleep(sim_below(PAUSE_NS));
+}
+
+void sim_door_after_init(struct sim_client_env *e)
+{
+	static struct sim_client_env env = {.fn = administer};
+
+	while (sim_cluster.cfg.door == SIM_DOOR_CLOSED && !is_closed()) {
+		try_to_close(e);
+		fiber_sleep(sim_below(PAUSE_NS));
+	}
+	if (sim_cluster.cfg.door != SIM_DOOR_OPEN)
+		sim_proc_start("admin", sim_self()->machine, sim_client_main, &env);
+}
+
+void sim_door_set_busy(bool busy)
+{
+	admin.busy = busy && sim_cluster.cfg.door != SIM_DOOR_OPEN && (is_closed() || !admin.has_rested);
+	admin.has_rested |= !busy;
+	sim_guests_set_busy(admin.busy);
+}

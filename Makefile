@@ -126,8 +126,8 @@ $(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w)
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call libs_of,$$(call test_folder,$$*))
 	$(call LINK,$(TEST_LINKER) -lcunit)
 
-# What a folder of tests or docs adds: rules of its own, beside what they build.
--include $(wildcard tests/*/*.mk docs/*/*.mk)
+# What a folder of tests adds: rules of its own, beside what they build.
+-include $(wildcard tests/*/*.mk)
 
 # With sudo, what root builds in a user's tree goes to that user, whose own `make` needs it.
 GIVE_BACK = trap 'test "$$(stat -c %u .)" != "$$SUDO_UID" || chown -hR --from=0 "$$SUDO_UID:$$SUDO_GID" \

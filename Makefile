@@ -225,7 +225,7 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage)
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)/etc/logrotate.d/paxfs)
 	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
 	install -D -m 644 -t $(DESTDIR)$(MONITORING) monitoring/*.json
-	sed 's|docs/operations|$(DOC)/operations|' monitoring/alerts.yml | \
+	sed 's|See docs/|See $(DOC)/|' monitoring/alerts.yml | \
 		install -m 644 /dev/stdin $(DESTDIR)$(MONITORING)/alerts.yml
 	install -D -m 644 init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
 	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Sourced by run.sh: the section `cost`, CPU time and counted events for each call. The simulator's cost model takes
-# its constants from these rows (docs/balancing.md).
+# its constants from these rows (docs/internals/balancing.md).
 
 COST_KEYS=1000 # few, so that filling and deleting them does not count
 COST_COLUMNS="nodes groups call clients bytes per_second client_us loop_us apply_us log_us other_us"

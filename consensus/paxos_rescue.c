@@ -1,4 +1,4 @@
-/* A replica during a rescue (docs/rescue.md). While it is halted it hears no message and has no timer.
+/* A replica during a rescue (rescue-protocol.md). While halted, it hears no message and has no timer.
  * The rescue reads its log, as phase 1 would, and then dictates which entries count as chosen. */
 #include "consensus/paxos_private.h"
 

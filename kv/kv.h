@@ -47,7 +47,7 @@ struct kv_client_config {
 	const char *name;		 /* shown in `paxfs clients`: host, mount point; may be NULL */
 	bool session;			 /* register with meta and keep alive (mounts; writers) */
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
-	uint64_t lease_bytes; /* memory for answers under leases (docs/leases.md); 0: no leases. Only the
+	uint64_t lease_bytes; /* memory for answers under leases (leases.md); 0: no leases. Only the
 			       * first client of a transport that asks for leases gets them */
 	/* A write waits for this client to forget something. Fibers that this starts send their first
 	 * request before the acknowledgement. Called outside of fibers; may be NULL. */

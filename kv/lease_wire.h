@@ -1,4 +1,4 @@
-/* Leases on the wire (docs/leases.md): what a client puts before a call, and the news that a leader
+/* Leases on the wire (leases.md): what a client puts before a call, and the news that a leader
  * sends it. Pure. Decoded slices point into the input. */
 #ifndef PAXFS_KV_LEASE_WIRE_H
 #define PAXFS_KV_LEASE_WIRE_H

@@ -60,7 +60,7 @@ enum kv_frame {
 	KV_STEER = 34,	/* kv_steer, to the leader of group 0 -> kv_papers */
 	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
 
-	/* access control (docs/access.md); bodies: kv/access/access_wire.h */
+	/* access control (docs/internals/access.md); bodies: kv/access/access_wire.h */
 	KV_WHO = 36,	 /* no body -> the door, and the caller's role */
 	KV_PRESENT = 37, /* a mount names its key and session to a store that is not closed */
 	KV_VISITORS = 38, /* no body -> who is connected, and what each has presented */

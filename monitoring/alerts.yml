@@ -12,7 +12,7 @@ groups:
           summary: "{{ $value }} groups of {{ $labels.job }} have no leader, so calls on their files wait"
           description: >-
             Run `paxfs nodes`, and start the nodes that are down. If their disks are lost, run `paxfs rescue`.
-            See docs/operations.md#lost-majority
+            See docs/troubleshooting.md#lost-majority
 
       - alert: PaxfsCopiesMissing
         expr: count by (job) (paxfs_group_members_up < paxfs_group_members)
@@ -22,7 +22,7 @@ groups:
           summary: "{{ $value }} groups of {{ $labels.job }} lack a copy; with 2 of 3, the next failure stops them"
           description: >-
             Run `paxfs nodes`, and start the node that is down. If its disk is lost, run `paxfs nodes replace`.
-            See docs/operations.md#lost-majority
+            See docs/troubleshooting.md#lost-majority
 
       - alert: PaxfsProcessDown
         expr: up == 0 and on (job, instance) last_over_time(paxfs_build_info[1d])
@@ -32,7 +32,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: >-
             Run `paxfs health`. Read the log of the node or mount, and start it again.
-            See docs/operations.md#stuck
+            See docs/troubleshooting.md#stuck
 
       - alert: PaxfsDiskFullInADay
         expr: predict_linear(paxfs_disk_free_bytes[3h], 24 * 3600) < 0
@@ -42,7 +42,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: >-
             Run `paxfs top` to find the writer. Delete files, enlarge the disk, or add a node.
-            See docs/operations.md#full
+            See docs/troubleshooting.md#full
 
       - alert: PaxfsDiskFull
         expr: paxfs_disk_free_bytes < 256 * 1024 * 1024
@@ -52,7 +52,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left"
           description: >-
             Delete files or enlarge the disk now. Run `paxfs nodes` to see the space of the others.
-            See docs/operations.md#full
+            See docs/troubleshooting.md#full
 
       - alert: PaxfsSyncSlow
         expr: |
@@ -64,7 +64,7 @@ groups:
           summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} to sync its log"
           description: >-
             Check the kernel's log, and look for other users of the disk. If the disk fails, run `paxfs nodes drain`.
-            See docs/operations.md#one-bad-disk
+            See docs/troubleshooting.md#one-bad-disk
 
       - alert: PaxfsChecksumFailures
         expr: increase(paxfs_checksum_failures_total{part=~"log|engine"}[1h]) > 0
@@ -73,7 +73,7 @@ groups:
           summary: "{{ $labels.instance }} has read damaged data from its {{ $labels.part }}"
           description: >-
             Read the node's log. Run `paxfs nodes drain` for it, and replace its disk.
-            See docs/operations.md#one-bad-disk
+            See docs/troubleshooting.md#one-bad-disk
 
       - alert: PaxfsClockOff
         expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
@@ -83,7 +83,7 @@ groups:
           summary: "The clocks of {{ $labels.job }} differ by {{ $value | humanizeDuration }}, so file times may be wrong"
           description: >-
             Run `paxfs health` to find the node, and repair NTP on its machine.
-            See docs/operations.md#clock
+            See docs/troubleshooting.md#clock
 
       - alert: PaxfsTransactionsInDoubt
         expr: max by (job, group) (paxfs_transaction_doubt_seconds) > 30
@@ -93,7 +93,7 @@ groups:
           summary: "A transaction has held locks in group {{ $labels.group }} for {{ $value | humanizeDuration }}"
           description: >-
             Run `paxfs status`, and bring back the group that does not serve. `paxfs slow` shows who waits.
-            See docs/operations.md#stuck
+            See docs/troubleshooting.md#stuck
 
       - alert: PaxfsVersionMix
         expr: |
@@ -105,7 +105,7 @@ groups:
           summary: "The nodes of {{ $labels.job }} run {{ $value }} versions of paxfs"
           description: >-
             Run `paxfs upgrade` to list them, and restart the older nodes one by one with the new version.
-            See docs/operations.md#9-upgrade
+            See docs/upgrading.md#rolling-upgrade
 
       - alert: PaxfsLeaderFlapping
         expr: |
@@ -117,7 +117,7 @@ groups:
           summary: "The groups of {{ $labels.job }} keep losing their leaders"
           description: >-
             Run `paxfs health`. Look for a node that restarts, swaps or loses packets, and drain it.
-            See docs/operations.md#flapping-leader
+            See docs/troubleshooting.md#flapping-leader
 
       - alert: PaxfsLagging
         expr: |
@@ -128,7 +128,7 @@ groups:
           summary: "Node {{ $labels.peer }} of {{ $labels.job }} is {{ $value }} log entries behind"
           description: >-
             Run `paxfs status` to see why. Check the node's disk and network.
-            See docs/operations.md#lagging
+            See docs/troubleshooting.md#lagging
 
       - alert: PaxfsCallsSlow
         expr: |
@@ -140,7 +140,7 @@ groups:
           summary: "File system calls on {{ $labels.instance }} take up to {{ $value | humanizeDuration }}"
           description: >-
             Run `paxfs slow` to see where they wait, and `paxfs top` to see who causes the load.
-            See docs/operations.md#slow
+            See docs/troubleshooting.md#slow
 
       - alert: PaxfsSessionLost
         expr: increase(paxfs_client_sessions_lost_total[15m]) > 0
@@ -149,4 +149,4 @@ groups:
           summary: "The mount {{ $labels.instance }} has lost its session, and its locks with it"
           description: >-
             Read the mount's log, and restart the programs that held locks. Run `paxfs clients` to see silent mounts.
-            See docs/operations.md#one-bad-mount
+            See docs/troubleshooting.md#one-bad-mount

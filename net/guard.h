@@ -1,4 +1,4 @@
-/* Who is at the other end of a connection, and whom a listener or peer talks to (docs/access.md). */
+/* Who is at the other end of a connection, and whom a listener or peer talks to (access.md). */
 #ifndef PAXFS_NET_GUARD_H
 #define PAXFS_NET_GUARD_H
 

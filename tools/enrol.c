@@ -1,4 +1,4 @@
-/* The cluster's key goes to the nodes; see passes.h, and rule 3 of docs/access.md. */
+/* The cluster's key goes to the nodes; see passes.h, and rule 3 of docs/internals/access.md. */
 #include <stdio.h>
 #include <stdlib.h>
 

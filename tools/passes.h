@@ -1,4 +1,4 @@
-/* Changing who may use a store: what `create`, `access` and `local grow` share (docs/access.md). All
+/* Changing who may use a store: what `create`, `access` and `local grow` share (access.md). All
  * from a fiber. They return exit codes, and have told any failure. */
 #ifndef PAXFS_TOOLS_PASSES_H
 #define PAXFS_TOOLS_PASSES_H

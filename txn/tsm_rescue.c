@@ -1,4 +1,4 @@
-/* What a rescue (docs/rescue.md) needs of the state machine, beside ordinary commands. */
+/* What a rescue (rescue-protocol.md) needs of the state machine, beside ordinary commands. */
 #include "txn/tsm_internal.h"
 
 uint64_t tsm_clock(const struct tsm *t)

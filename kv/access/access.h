@@ -1,4 +1,4 @@
-/* Who may use a store: the part of the roster that lists keys and roles (docs/access.md). Pure. */
+/* Who may use a store: the part of the roster that lists keys and roles (access.md). Pure. */
 #ifndef PAXFS_KV_ACCESS_H
 #define PAXFS_KV_ACCESS_H
 

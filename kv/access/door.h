@@ -1,4 +1,4 @@
-/* Whom a node lets in, what each frame needs, and whom the node trusts (docs/access.md). Pure. */
+/* Whom a node lets in, what each frame needs, and whom the node trusts (access.md). Pure. */
 #ifndef PAXFS_KV_DOOR_H
 #define PAXFS_KV_DOOR_H
 

@@ -1,4 +1,4 @@
-/* The client's side of leases (docs/leases.md). Only news from a leader adds to what the client
+/* The client's side of leases (leases.md). Only news from a leader adds to what the client
  * knows, or prolongs a lease. It is taken in as it arrives, outside of fibers, and so in the
  * leader's order. */
 #include "base/err.h"

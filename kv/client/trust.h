@@ -1,4 +1,4 @@
-/* Whom a client talks to, and how: rules 8 and 9 of docs/access.md. transport_net.c greets each new
+/* Whom a client talks to, and how: rules 8 and 9 of access.md. transport_net.c greets each new
  * connection with KV_WHO, and sends nothing else before trust.c has judged the answer.
  *
  *   PROBE ---------------> PLAIN --refused--> TRIAL --refused--> ERR_ACCESS

@@ -3,7 +3,7 @@
  *
  * RocksDB deletes a blob file when nothing refers to it. One that is partly dead has to be emptied: what
  * lives is copied to a new file. RocksDB can only empty the oldest files, up to some age, one table of
- * references at a time. docs/engine.md, "Blob files".
+ * references at a time. docs/internals/engine.md, "Blob files".
  */
 #ifndef PAXFS_KV_ENGINE_BLOBS_H
 #define PAXFS_KV_ENGINE_BLOBS_H

@@ -1,4 +1,4 @@
-/* Shared inside kv/engine*.c only: what the engine is made of. docs/engine.md has the picture.
+/* Shared inside kv/engine*.c only: what the engine is made of. docs/internals/engine.md has the picture.
  *
  *   engine.c           groups, batches, gets, dispatch
  *   engine_layer.c     an ordered set of changes in memory
@@ -129,7 +129,7 @@ void engine__digest_add(struct engine_digest *d, struct engine_pos pos, struct s
 /* The header of a record, in chunks and in the digest. */
 void engine__record_header(uint8_t out[8], struct engine_pos pos, size_t value_len);
 
-/* ---- the snapshot stream (docs/engine.md, "Snapshot chunks"): all numbers little-endian ---- */
+/* ---- the snapshot stream (engine.md, "Snapshot chunks"): all numbers little-endian ---- */
 
 #define CHUNK_MAGIC	    0x31435850u /* "PXC1" */
 #define CHUNK_HEADER_SIZE   24u		/* magic, crc, index, kind: u32; applied u64 */

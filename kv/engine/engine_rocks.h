@@ -1,4 +1,4 @@
-/* Shared inside kv/engine_rocks*.c only; include <rocksdb/c.h> before it. docs/engine.md describes
+/* Shared inside kv/engine_rocks*.c only; include <rocksdb/c.h> before it. engine.md describes
  * the keys.
  *
  *   engine_rocks.c          keys, records, errors

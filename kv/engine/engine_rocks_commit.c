@@ -1,5 +1,5 @@
 /* Commits and gets. A batch with a large record of a prepared transaction is *held* in memory, and
- * written together with the group's next batch, which mostly replaces that record (docs/engine.md,
+ * written together with the group's next batch, which mostly replaces that record (engine.md,
  * "Held batches"). */
 #include <rocksdb/c.h>
 

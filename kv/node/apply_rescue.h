@@ -1,4 +1,4 @@
-/* The apply side of a rescue (docs/rescue.md). */
+/* The apply side of a rescue (docs/internals/rescue-protocol.md). */
 #ifndef PAXFS_KV_APPLY_RESCUE_H
 #define PAXFS_KV_APPLY_RESCUE_H
 

@@ -1,4 +1,4 @@
-/* The leases that one reign gives to clients (docs/leases.md): who knows what, who must forget it
+/* The leases that one reign gives to clients (leases.md): who knows what, who must forget it
  * before a command is proposed, and until when each may rely on it. Sans-I/O, on the loop.
  *
  *     command:  kv_lessor_admit --recalls--> waits --acknowledged, or lease over--> io->cleared

@@ -63,7 +63,7 @@ struct kv_node_config {
 	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
 	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
 
-	/* docs/access.md */
+	/* docs/internals/access.md */
 	bool has_owner; /* the store is local, and belongs to the user `owner` */
 	uint32_t owner;
 	const struct kv_token *token; /* to show at `join`; borrowed for the start; may be NULL */

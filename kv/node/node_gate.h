@@ -1,4 +1,4 @@
-/* The node's door (docs/access.md). Shared inside kv/node/ only. */
+/* The node's door (docs/internals/access.md). Shared inside kv/node/ only. */
 #ifndef PAXFS_KV_NODE_GATE_H
 #define PAXFS_KV_NODE_GATE_H
 

@@ -1,4 +1,4 @@
-/* A node's standing during and after a rescue (docs/rescue.md).
+/* A node's standing during and after a rescue (docs/internals/rescue-protocol.md).
  *
  *   serving --HALT is on disk--> halted --that run's roster is on disk--> serving
  *      '---------------------------'--- a roster of a later run that it missed --> fenced

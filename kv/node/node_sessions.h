@@ -1,4 +1,4 @@
-/* A node's part in the sessions of clients (docs/access.md, "Sessions"). */
+/* A node's part in the sessions of clients (docs/internals/access.md, "Sessions"). */
 #ifndef PAXFS_KV_NODE_SESSIONS_H
 #define PAXFS_KV_NODE_SESSIONS_H
 

@@ -1,4 +1,4 @@
-/* A replica's part in a rescue (docs/rescue.md). */
+/* A replica's part in a rescue (docs/internals/rescue-protocol.md). */
 #include "base/err.h"
 #include "kv/node/replica_internal.h"
 #include "kv/roster/rescue_wire.h"

@@ -1,4 +1,4 @@
-/* Which commands a client of a closed store may send (docs/access.md, "Sessions"). Pure. */
+/* Which commands a client of a closed store may send (docs/internals/access.md, "Sessions"). Pure. */
 #ifndef PAXFS_KV_WARRANT_H
 #define PAXFS_KV_WARRANT_H
 

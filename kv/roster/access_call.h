@@ -1,4 +1,4 @@
-/* The calls of access control (docs/access.md). Each blocks its fiber, and may be repeated. After an
+/* The calls of access control (access.md). Each blocks its fiber, and may be repeated. After an
  * error @m says why; a refusal is ERR_ACCESS.
  *
  * `create` and `access close` go through the nodes in the order of their ids:

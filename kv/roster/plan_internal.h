@@ -1,4 +1,4 @@
-/* The planner's picture of a cluster. docs/balancing.md has the rules, and why they come to rest.
+/* The planner's picture of a cluster. balancing.md has the rules, and why they come to rest.
  */
 #ifndef PAXFS_KV_PLAN_INTERNAL_H
 #define PAXFS_KV_PLAN_INTERNAL_H

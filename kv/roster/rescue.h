@@ -1,4 +1,4 @@
-/* The rescue of a cluster that has lost a majority for good (docs/rescue.md).
+/* The rescue of a cluster that has lost a majority for good (docs/internals/rescue-protocol.md).
  *
  * From a fiber: survey, gather, finish. Each of them blocks; after an error, @m says what to do, and
  * only kv_rescue_free may follow. A new rescue completes one that was given up at any point. */

@@ -1,4 +1,4 @@
-/* KV_RESCUE: what `paxfs rescue` asks of the survivors (docs/rescue.md). Every request may be repeated.
+/* KV_RESCUE: what `paxfs rescue` asks of survivors (rescue-protocol.md). Every request may be repeated.
  * ERR_BUSY means: ask again. Decoded slices point into the input. */
 #ifndef PAXFS_KV_RESCUE_WIRE_H
 #define PAXFS_KV_RESCUE_WIRE_H

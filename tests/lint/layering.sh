@@ -1,5 +1,5 @@
 #!/bin/bash
-# Includes obey the layering (docs/ARCHITECTURE.md): a folder sees only what lies below it, and each
+# Includes obey the layering (docs/internals/ARCHITECTURE.md): a folder sees only what lies below it, and each
 # third-party library is known to one place.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

@@ -1,4 +1,4 @@
-/* Every frame type from every kind of caller, at a real node (docs/access.md, rules 1 and 2). */
+/* Every frame type from every kind of caller, at a real node (access.md, rules 1 and 2). */
 #include <netinet/in.h>
 #include <poll.h>
 #include <pthread.h>
@@ -16,7 +16,7 @@
 #define OWNER	 4711
 #define NEIGHBOUR 4712
 
-/* The table "Roles" of docs/access.md, as numbers on the wire. Below 16 are the one-way frames. */
+/* The table "Roles" of access.md, as numbers on the wire. Below 16 are the one-way frames. */
 #define LOOKS	16, 20, 22, 32, 33, 36, 46
 #define RECORDS 17, 18, 19, 28, 29, 30, 31, 37, 45
 static const char nothing[] = {0};

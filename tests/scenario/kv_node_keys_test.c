@@ -1,4 +1,4 @@
-/* Real nodes get, keep and lose their keys (docs/access.md, rules 3 to 7). */
+/* Real nodes get, keep and lose their keys (docs/internals/access.md, rules 3 to 7). */
 #include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>

@@ -1,4 +1,4 @@
-/* Leases of mounts (docs/leases.md), seen from outside: who may answer what from memory, whether
+/* Leases of mounts (leases.md), seen from outside: who may answer what from memory, whether
  * that is true, and which attacks really met a lease. Linked in with --wrap. */
 #ifndef PAXFS_TESTS_SIM_SIM_LEASE_H
 #define PAXFS_TESTS_SIM_SIM_LEASE_H

@@ -1,4 +1,4 @@
-/* Runs in which nodes, members and the level change. "Rule N" is one of docs/membership.md. */
+/* Runs in which nodes, members and the level change. "Rule N" is one of docs/internals/membership.md. */
 #ifndef PAXFS_TESTS_SIM_SIM_MEMBERS_H
 #define PAXFS_TESTS_SIM_SIM_MEMBERS_H
 

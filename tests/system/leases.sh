@@ -1,5 +1,5 @@
 #!/bin/bash
-# Leases on real mounts (docs/leases.md): answers come from memory, and are never stale.
+# Leases on real mounts (docs/internals/leases.md): answers come from memory, and are never stale.
 # RENAMES=n renames under a reader (default 1000); LEASED=n files that each mount knows at a failover (320).
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"

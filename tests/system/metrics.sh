@@ -34,10 +34,10 @@ test_each_alert_fires_and_rests() {
 }
 
 test_each_alert_links_to_the_manual() {
-	local anchor
-	[ "$(grep -c 'docs/operations.md#' "$ALERTS")" = "$(grep -c -- '- alert:' "$ALERTS")" ]
-	sed -n 's/.*operations.md#//p' "$ALERTS" | while read -r anchor; do
-		grep -qixE "#+ ${anchor//-/[.]? }" "$SOURCES/docs/operations.md" || die "no heading for #$anchor"
+	local page anchor
+	[ "$(grep -c 'See docs/.*#' "$ALERTS")" = "$(grep -c -- '- alert:' "$ALERTS")" ]
+	sed -n 's/.*See //p' "$ALERTS" | while IFS='#' read -r page anchor; do
+		grep -qixE "#+ ${anchor//-/[.]? }" "$SOURCES/$page" || die "no heading for $page#$anchor"
 	done
 }
 

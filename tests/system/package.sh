@@ -26,8 +26,8 @@ test_same_bytes_twice_and_no_complaint() {
 test_alerts_name_the_installed_manual() {
 	local share=$T/stage/opt/share
 	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" install
-	grep 'See /opt/share/doc/paxfs/operations.md#' "$share/paxfs/alerts.yml"
-	ls "$share"/doc/paxfs/operations.md "$share"/paxfs/{overview,node}.json
+	grep 'See /opt/share/doc/paxfs/troubleshooting.md#' "$share/paxfs/alerts.yml"
+	ls "$share"/doc/paxfs/troubleshooting.md "$share"/paxfs/{overview,node}.json
 	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" uninstall
 	[ -z "$(find "$T/stage" ! -type d)" ]
 }

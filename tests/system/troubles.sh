@@ -1,5 +1,5 @@
 #!/bin/bash
-# The ten troubles of docs/operations.md. Each test causes one in a new store, checks that commands and page show the
+# The troubles of docs/troubleshooting.md. Each test causes one in a new store, checks that commands and page show the
 # same, and applies the page's remedy. TROUBLES=all (`make hunt`) runs the long ones, too. SHOW=1 prints what they saw.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
@@ -52,7 +52,7 @@ metric() { curl -sS --noproxy '*' "http://127.0.0.1:940$1/metrics" | grep "^$2";
 shows() { # shows STATUS PATTERN COMMAND...
 	soon exits "$@"
 	[ -z "${SHOW:-}" ] || { echo "\$ ${*:3}" && cat "$T/said"; } >&3
-	sed -n "/^### $HEADING\$/,/^#/p" "$SOURCES/docs/operations.md" | tr '\n' ' ' | grep -qE -- "$2" ||
+	sed -n "/^## $HEADING\$/,/^#/p" "$SOURCES/docs/troubleshooting.md" | tr '\n' ' ' | grep -qE -- "$2" ||
 		die "the section $HEADING does not show: $2"
 }
 meanwhile() { # meanwhile NAME COMMAND...

@@ -1,4 +1,4 @@
-/* Changes of members: rules 1 to 9 and 15 of docs/membership.md, on five real cores. Nodes 1 to 3 are
+/* Changes of members: rules 1 to 9 and 15 of membership.md, on five real cores. Nodes 1 to 3 are
  * the members of epoch 2, node 1 leads; nodes 4 and 5 are learners. */
 #include "base/err.h"
 #include "tests/lib/check.h"

@@ -1,4 +1,4 @@
-/* What a leader has granted ends before the next reign begins: rules 1 to 5 of docs/leases.md. */
+/* What a leader has granted ends before the next reign begins: rules 1 to 5 of leases.md. */
 #include "tests/lib/check.h"
 #include "tests/lib/paxos_hand.h"
 

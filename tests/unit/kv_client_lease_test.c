@@ -1,4 +1,4 @@
-/* The client's side of the rules of docs/leases.md. The tests write the leaders' news. */
+/* The client's side of the rules of docs/internals/leases.md. The tests write the leaders' news. */
 #include <stdio.h>
 
 #include "base/err.h"

@@ -1,4 +1,4 @@
-/* The rules of docs/rescue.md that `paxfs rescue` itself keeps, before five make-believe nodes with one
+/* Rules of rescue-protocol.md that `paxfs rescue` itself keeps, before five make-believe nodes with one
  * group. A log is written as "1a 2b": ballot and value of each slot, from 1 on. Value S is a STOP. */
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-/* The leader's side of the rules of docs/leases.md, on real replicas. */
+/* The leader's side of the rules of docs/internals/leases.md, on real replicas. */
 #include "base/err.h"
 #include "tests/lib/kv_lessor_fixture.h"
 

@@ -1,4 +1,4 @@
-/* When the steward orders a STOP: rule 11 of docs/membership.md. One group moves from the nodes 1, 2
+/* When the steward orders a STOP: rule 11 of membership.md. One group moves from the nodes 1, 2
  * and 3 to the nodes 1, 4 and 5; node 1 leads. */
 #include "base/mem.h"
 #include "kv/roster/steward.h"

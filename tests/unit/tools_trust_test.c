@@ -1,4 +1,4 @@
-/* Whom a client with a keyring believes: rules 8 and 9 of docs/access.md. */
+/* Whom a client with a keyring believes: rules 8 and 9 of docs/internals/access.md. */
 #include <stdlib.h>
 #include <unistd.h>
 

@@ -1,5 +1,5 @@
 /* A second act for some runs: nodes die for good under faults, and an operator rescues the rest.
- * History forks there, so this act has a load and a judge of its own. "Rule N": docs/rescue.md. */
+ * History forks there, so this act has a load and a judge of its own. Rules: rescue-protocol.md. */
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_RESCUE_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_RESCUE_H
 

@@ -1,5 +1,5 @@
 /* The cost model: the product's nodes and clients on simulated machines whose cores and disks take
- * time. docs/balancing.md has the method and its limits. */
+ * time. docs/internals/balancing.md has the method and its limits. */
 #ifndef PAXFS_TESTS_SIM_SCALE_H
 #define PAXFS_TESTS_SIM_SCALE_H
 

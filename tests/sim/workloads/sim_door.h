@@ -1,4 +1,4 @@
-/* Closed stores (docs/access.md). In a run with an open store, none of this draws a random number. */
+/* Closed stores (access.md). In a run with an open store, none of this draws a random number. */
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_DOOR_H
 #define PAXFS_TESTS_SIM_WORKLOADS_SIM_DOOR_H
 

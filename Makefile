@@ -43,6 +43,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/node fs serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_kv := kv/roster/*.c kv/access/*.c
+ROOMS_observe := observe/*/*.c
 DEPS_base :=
 DEPS_net := base
 DEPS_wal := base
@@ -97,7 +98,7 @@ $(HELPER_BIN): $(BUILD)/%: $(BUILD)/%_main.o $(call libs_of,tools)
 
 $(BUILD)/mount/%.o $(BUILD)/tests/%.o: CPPFLAGS += $(FUSE_CFLAGS)
 $(BUILD)/tests/%.o: CONVERSION :=
-$(BUILD)/observe/console_page.o: $(wildcard observe/page/*)
+$(BUILD)/observe/console/console_page.o: $(wildcard observe/console/page/*)
 
 $(BUILD)/%.o: %.c
 	@mkdir -p $(@D)

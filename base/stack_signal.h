@@ -1,4 +1,4 @@
-/* The signal by which a node asks its threads for their stacks (observe/stacks.h). The kernel restarts
+/* The signal by which a node asks its threads for their stacks (stacks.h). The kernel restarts
  * most system calls after it. Hold it back around the others: fallocate(2), and calls into FUSE. */
 #ifndef PAXFS_BASE_STACK_SIGNAL_H
 #define PAXFS_BASE_STACK_SIGNAL_H

@@ -1,4 +1,4 @@
-/* Where calls wait (observe/README.md, "Slow calls"). A tracer belongs to one loop. It knows the calls
+/* Where calls wait (observe/recording/README.md). A tracer belongs to one loop. It knows the calls
  * that run, and keeps a record of the last slow ones. Nothing here allocates. */
 #ifndef PAXFS_BASE_TRACE_H
 #define PAXFS_BASE_TRACE_H

@@ -72,7 +72,7 @@ enum kv_frame {
 
 	/* monitoring (observe/README.md) */
 	KV_OBSERVE = 44, /* a topic -> JSON or text */
-	KV_DIGEST = 45,	 /* of a mount (observe/digest.h) -> no body */
+	KV_DIGEST = 45,	 /* of a mount (observe/recording/digest.h) -> no body */
 	KV_VITALS = 46,	 /* seconds in digits, or no body -> the topic "vitals"; for users, too */
 };
 

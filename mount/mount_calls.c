@@ -3,7 +3,7 @@
 #include <linux/fuse.h>
 
 #include "base/mem.h"
-#include "observe/slow.h"
+#include "observe/recording/slow.h"
 
 #define NAME_BEHIND(bytes) .name_at = sizeof(struct fuse_in_header) + (bytes)
 

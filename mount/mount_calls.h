@@ -4,7 +4,7 @@
 
 #include "base/metric.h"
 #include "mount/mount_internal.h"
-#include "observe/busy.h"
+#include "observe/recording/busy.h"
 
 #define MOUNT_KINDS 48u /* FUSE opcodes; 0 stands for all that have no name */
 

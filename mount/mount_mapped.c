@@ -4,7 +4,7 @@
 
 #include "base/logger.h"
 #include "mount/mount_calls.h"
-#include "observe/mapped.h"
+#include "observe/recording/mapped.h"
 
 void mount__mapped_write(struct mount *mt, fs_ino ino)
 {

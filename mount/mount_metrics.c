@@ -2,7 +2,7 @@
 #include <linux/fuse.h>
 
 #include "mount/mount_calls.h"
-#include "observe/console.h"
+#include "observe/console/console.h"
 #include "observe/exporter.h"
 
 static void put_calls(const struct mount *mt, struct metrics *m)

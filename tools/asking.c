@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/wire.h"
-#include "observe/reach_judge.h"
+#include "observe/health/reach_judge.h"
 #include "tools/interrupt.h"
 
 void asking_add(struct asking *a, const char *addresses)

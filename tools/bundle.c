@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/version.h"
-#include "observe/program.h"
+#include "observe/recording/program.h"
 #include "observe/topic.h"
 #include "tools/json_out.h"
 #include "tools/status_json.h"

@@ -3,7 +3,7 @@
 #ifndef PAXFS_TOOLS_CENSUS_H
 #define PAXFS_TOOLS_CENSUS_H
 
-#include "observe/census_judge.h"
+#include "observe/health/census_judge.h"
 #include "tools/reach.h"
 
 /* From a fiber; errors as of reach_layout(). */

@@ -1,8 +1,8 @@
-/* Asks the nodes for all that observe/health.h judges by. It needs the role user, and no majority. */
+/* Asks the nodes for all that observe/health/ judges by. It needs the role user, and no majority. */
 #ifndef PAXFS_TOOLS_CHECKUP_H
 #define PAXFS_TOOLS_CHECKUP_H
 
-#include "observe/health.h"
+#include "observe/health/health.h"
 #include "tools/census.h"
 
 struct checkup {

@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "observe/vitals.h"
+#include "observe/recording/vitals.h"
 #include "tools/bundle.h"
 #include "tools/commands.h"
 #include "tools/json_out.h"

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "observe/vitals.h"
+#include "observe/recording/vitals.h"
 #include "tools/checkup.h"
 #include "tools/cli.h"
 #include "tools/commands.h"

@@ -4,7 +4,7 @@
 #include <pthread.h>
 #include <sys/xattr.h>
 
-#include "observe/slow.h"
+#include "observe/recording/slow.h"
 #include "tools/commands.h"
 #include "tools/json_out.h"
 #include "tools/mounted.h"

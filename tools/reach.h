@@ -5,7 +5,7 @@
 
 #include "kv/kv.h"
 #include "net/loop.h"
-#include "observe/reach_judge.h"
+#include "observe/health/reach_judge.h"
 
 #define REACH_WAIT_NS NS_PER_S /* for one node's answer */
 

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "observe/status_size.h"
+#include "observe/health/status_size.h"
 #include "tools/reach.h"
 
 #define STATUS_COLUMNS 80u

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "observe/calls.h"
+#include "observe/recording/calls.h"
 #include "tools/cli.h"
 
 /* ---- top_ask.c ---- */

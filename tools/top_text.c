@@ -1,5 +1,5 @@
 /* The tables of `paxfs top`. Names come last in a row, so that the figures fit any terminal. */
-#include "observe/status_size.h"
+#include "observe/health/status_size.h"
 #include "tools/screen.h"
 #include "tools/top.h"
 

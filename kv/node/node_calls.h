@@ -1,4 +1,4 @@
-/* The calls that run in a node (observe/README.md, "Slow calls"). Shared inside kv/node/ only.
+/* The calls that run in a node (observe/recording/README.md, "Slow calls"). Shared inside kv/node/ only.
  * Without cfg.tracer these functions do nothing. */
 #ifndef PAXFS_KV_NODE_CALLS_H
 #define PAXFS_KV_NODE_CALLS_H

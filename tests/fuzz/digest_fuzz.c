@@ -1,6 +1,6 @@
 /* KV_DIGEST: whatever a node takes from a mount, it can give to readers. */
-#include "observe/calls.h"
-#include "observe/slow.h"
+#include "observe/recording/calls.h"
+#include "observe/recording/slow.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct digest digest;

@@ -14,7 +14,7 @@
 #include "kv/roster/steer.h"
 #include "kv/wire.h"
 #include "net/net.h"
-#include "observe/digest.h"
+#include "observe/recording/digest.h"
 #include "serve/serve_wire.h"
 #include "tests/fuzz/fuzz_txn.h"
 #include "tests/lib/lease_text.h"

@@ -1,6 +1,6 @@
 /* What the console makes of a census, and what it hides. */
-#include "observe/calls.h"
-#include "observe/console_internal.h"
+#include "observe/console/console_internal.h"
+#include "observe/recording/calls.h"
 #include "tests/lib/check.h"
 #include "tests/lib/plan_world.h"
 

@@ -1,8 +1,8 @@
 /* From a mount's figures to the lists that readers get. */
 #include "base/err.h"
-#include "observe/board.h"
-#include "observe/busy.h"
-#include "observe/calls.h"
+#include "observe/recording/board.h"
+#include "observe/recording/busy.h"
+#include "observe/recording/calls.h"
 #include "tests/lib/check.h"
 
 static struct busy busy = {.root = 1};

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "observe/health.h"
+#include "observe/health/health.h"
 #include "tests/lib/check.h"
 
 #define GIB (1ull << 30)

@@ -8,9 +8,9 @@
 #include "base/fiber.h"
 #include "base/stack_signal.h"
 #include "net/key.h"
-#include "observe/program.h"
-#include "observe/stacks.h"
-#include "observe/watchdog.h"
+#include "observe/recording/program.h"
+#include "observe/recording/stacks.h"
+#include "observe/recording/watchdog.h"
 #include "tests/lib/check.h"
 
 #define PATIENCE_MS 20000

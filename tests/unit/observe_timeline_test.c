@@ -1,7 +1,7 @@
 /* The last hour of load and latency. */
 #include <stdlib.h>
 
-#include "observe/timeline.h"
+#include "observe/recording/timeline.h"
 #include "tests/lib/check.h"
 
 static const char *const names[] = {"call", NULL};

@@ -5,7 +5,7 @@
 
 #include "base/logger.h"
 #include "kv/engine/engine_rocks.h"
-#include "observe/journal.h"
+#include "observe/recording/journal.h"
 #include "tests/lib/check.h"
 #include "tools/veil.h"
 

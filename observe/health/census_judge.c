@@ -1,0 +1,340 @@
+#include "observe/health/census_judge.h"
+
+#include <stdio.h>
+
+#include "kv/roster/plan.h"
+#include "observe/health/status_size.h"
+
+const char *members_text(const struct kv_members *m, char out[MEMBERS_TEXT_SIZE])
+{
+	size_t len = 0;
+
+	out[0] = '\0';
+	for (uint32_t id = 1; id < NODES_MAX; id++)
+		if (kv_members_have(m, id))
+			len += (size_t)snprintf(out + len, MEMBERS_TEXT_SIZE - len, len ? ",%u" : "%u",
+						id);
+	return out;
+}
+
+uint64_t census_group_bytes(const struct census *c, uint32_t group)
+{
+	const struct kv_members *m = &c->roster.groups[group].members;
+	uint64_t bytes = 0;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct kv_group_report *x = kv_survey_replica(&c->survey, m->ids[i], group);
+
+		if (x && x->bytes > bytes)
+			bytes = x->bytes;
+	}
+	return bytes;
+}
+
+struct census_share census_share(const struct census *c, uint32_t node)
+{
+	const struct kv_report *r = c->survey.of[node];
+	struct census_share s = {0};
+
+	for (uint32_t i = 0; i < c->roster.group_count; i++) {
+		const struct kv_roster_group *g = &c->roster.groups[i];
+
+		if (kv_members_have(&g->members, node)) {
+			s.replicas++;
+			s.bytes += census_group_bytes(c, i);
+		} else if (kv_members_have(&g->target, node)) {
+			s.arriving++;
+		} else if (g->move == KV_MOVE_SETTLING) {
+			s.settling += !r || r->groups[i].holds != KV_HOLDS_NOTHING;
+		}
+		if (r && kv_survey_leader(&c->survey, &c->roster, i) == node) {
+			s.leaders++;
+			s.load += r->groups[i].load;
+		}
+	}
+	return s;
+}
+
+/* ---- copies ---- */
+
+static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
+{
+	const struct kv_report *r = c->survey.of[node];
+
+	return r && !r->fenced && r->groups[group].holds != KV_HOLDS_DAMAGED &&
+	       r->groups[group].epoch >= c->roster.rescue.epoch; /* else it is halted */
+}
+
+uint32_t census_copies(const struct census *c, uint32_t group)
+{
+	const struct kv_members *m = &c->roster.groups[group].members;
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < m->count; i++)
+		count += is_sound(c, m->ids[i], group);
+	return count;
+}
+
+static bool is_frozen(const struct census *c, uint32_t node)
+{
+	return !c->survey.of[node] && strcmp(c->nodes[node].why, REACH_FROZEN) == 0;
+}
+
+static void advise(const struct census *c, uint32_t group, struct msg *m)
+{
+	const struct kv_members *members = &c->roster.groups[group].members;
+	uint32_t at = 0, id;
+
+	while (is_sound(c, members->ids[at], group))
+		at++;
+	id = members->ids[at];
+	if (2 * census_copies(c, group) <= members->count) {
+		msg_add(m, "%s the missing nodes, or see `paxfs rescue --help`",
+			is_frozen(c, id) ? "resume or restart" : "start");
+		return;
+	}
+	if (c->roster.level == 1)
+		msg_add(m, "add a node after `paxfs upgrade --finish --without %u`", id);
+	else if (kv_plan_check_leaving(&c->roster, &c->survey, id, NULL) != 0)
+		msg_add(m, "add a node");
+	else if (!c->survey.of[id] && kv_roster_node(&c->roster, id)->state == KV_NODE_ACTIVE)
+		msg_add(m, "run `paxfs nodes replace %u`", id);
+	else
+		msg_add(m, "wait until other nodes have them");
+	if (is_frozen(c, id))
+		msg_add(m, ", or resume the frozen node %u with `kill -CONT PID`", id);
+	else if (!c->survey.of[id])
+		msg_add(m, ", or start node %u if its data is intact", id);
+}
+
+bool census_lacks_copies(const struct census *c, struct msg *m)
+{
+	uint32_t ids[GROUPS_MAX], count = 0, have = 1, of = 1;
+	char ranges[128];
+
+	for (uint32_t i = 0; i < c->roster.group_count; i++) {
+		uint32_t copies = census_copies(c, i), members = c->roster.groups[i].members.count;
+
+		if (copies * of < have * members) { /* the worst ones are told */
+			have = copies;
+			of = members;
+			count = 0;
+		}
+		if (copies < members && copies == have && members == of)
+			ids[count++] = i;
+	}
+	if (count == 0)
+		return false;
+	reach_ranges(ids, count, ranges, sizeof(ranges));
+	msg_add(m, "%u of %u copies: ", have, of);
+	advise(c, ids[0], m);
+	msg_add(m, " (group%s %s)", count == 1 ? "" : "s", ranges);
+	return true;
+}
+
+static uint32_t count_active(const struct kv_roster *r)
+{
+	uint32_t active = 0;
+
+	for (uint32_t i = 0; i < r->node_count; i++)
+		active += r->nodes[i].state == KV_NODE_ACTIVE;
+	return active;
+}
+
+static void advise_growth(const struct kv_roster *r, uint32_t group, struct msg *m)
+{
+	uint32_t active = count_active(r);
+
+	if (active < r->replicas)
+		msg_add(m, "add %u node%s", r->replicas - active, r->replicas - active == 1 ? "" : "s");
+	else if (r->groups[group].pinned && r->groups[group].target.count < r->replicas)
+		msg_add(m, "unpin the members with `paxfs balance --on`");
+	else
+		msg_add(m, "see `paxfs balance --wait`");
+}
+
+bool census_lacks_members(const struct census *c, struct msg *m)
+{
+	const struct kv_roster *r = &c->roster;
+	uint32_t ids[GROUPS_MAX], count = 0, least = r->replicas;
+	char ranges[128];
+
+	for (uint32_t i = 0; i < r->group_count; i++)
+		if (r->groups[i].members.count < least)
+			least = r->groups[i].members.count;
+	for (uint32_t i = 0; least < r->replicas && i < r->group_count; i++)
+		if (r->groups[i].members.count == least)
+			ids[count++] = i;
+	if (count == 0 || r->level == 1 || !kv_roster_was_replicated(r))
+		return false;
+	reach_ranges(ids, count, ranges, sizeof(ranges));
+	msg_add(m, "%s%u of %u copies: ", m->text[0] ? "; " : "", least, r->replicas);
+	advise_growth(r, ids[0], m);
+	msg_add(m, " (group%s %s)", count == 1 ? "" : "s", ranges);
+	return true;
+}
+
+/* ---- moves ---- */
+
+static void tell_copied(const struct census *c, uint32_t group, struct msg *m)
+{
+	const struct kv_roster_group *g = &c->roster.groups[group];
+	uint64_t bytes = census_group_bytes(c, group), least = bytes;
+	char done[16], all[16];
+
+	for (uint32_t i = 0; i < g->target.count; i++) {
+		uint32_t id = g->target.ids[i];
+		const struct kv_report *r = c->survey.of[id];
+
+		if (kv_members_have(&g->members, id) || kv_survey_replica(&c->survey, id, group))
+			continue;
+		if (!r || r->groups[group].holds == KV_HOLDS_NO_ROOM) {
+			msg_add(m, ": node %u %s", id, r ? "has no room" : "does not answer");
+			return;
+		}
+		if (r->groups[group].copied < least)
+			least = r->groups[group].copied;
+	}
+	status_size(done, least);
+	status_size(all, bytes);
+	if (bytes > 0)
+		msg_add(m, ": %s of %s", done, all);
+}
+
+void census_tell_move(const struct census *c, uint32_t group, struct msg *m)
+{
+	const struct kv_roster_group *g = &c->roster.groups[group];
+	char to[MEMBERS_TEXT_SIZE];
+
+	if (g->move == KV_MOVE_SETTLING) {
+		msg_add(m, "flushes after its move");
+	} else if (g->move != KV_MOVE_STEADY) {
+		msg_add(m, "%s to %s", g->move == KV_MOVE_COPYING ? "moves" : "gives up its move",
+			members_text(&g->target, to));
+		tell_copied(c, group, m);
+	}
+}
+
+static void tell_first_move(const struct census *c, uint32_t node, struct msg *m)
+{
+	for (uint32_t i = 0; i < c->roster.group_count; i++) {
+		const struct kv_roster_group *g = &c->roster.groups[i];
+
+		if (g->target.count > 0 && (!node || kv_roster_places(g, node))) {
+			msg_add(m, "; group %u ", i);
+			census_tell_move(c, i, m);
+			return;
+		}
+	}
+}
+
+static void count_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
+		       uint32_t leader_before)
+{
+	(void)before;
+	(void)leader_before;
+	((uint32_t *)ctx)[step->kind]++;
+}
+
+bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
+{
+	uint32_t planned[2] = {0}, steps;
+	struct kv_step next;
+
+	if (c->roster.balance)
+		kv_plan_all(&c->roster, &c->survey, count_step, planned);
+	else if (kv_plan_next(&c->roster, &c->survey, &next))
+		planned[next.kind]++;
+	steps = planned[KV_STEP_MEMBERS] + (leaders_too ? planned[KV_STEP_LEAD] : 0);
+	for (uint32_t i = 0; i < c->roster.group_count; i++)
+		steps += c->roster.groups[i].move != KV_MOVE_STEADY ||
+			 !kv_survey_leader(&c->survey, &c->roster, i);
+	if (steps == 0)
+		return true;
+	msg_add(m, "%u step%s to go", steps, steps == 1 ? "" : "s");
+	tell_first_move(c, 0, m);
+	return false;
+}
+
+/* ---- nodes ---- */
+
+const char *census_state_name(enum kv_node_state state)
+{
+	static const char *const names[] = {[KV_NODE_ACTIVE] = "active",
+					    [KV_NODE_DRAINING] = "draining",
+					    [KV_NODE_DEAD] = "dead",
+					    [KV_NODE_REPLACED] = "replaced",
+					    [KV_NODE_GONE] = "gone"};
+
+	return names[state];
+}
+
+static void tell_leaving(const struct census *c, uint32_t id, const struct census_share *s,
+			 struct msg *m)
+{
+	uint32_t left = s->replicas + s->arriving + s->settling;
+	struct msg obstacle;
+	char size[16];
+
+	if (left == 0) {
+		msg_add(m, "holds nothing any more: %s`paxfs nodes forget %u`",
+			c->survey.of[id] ? "switch it off, then " : "", id);
+		return;
+	}
+	status_size(size, s->bytes);
+	msg_add(m, "%u replica%s (%s) to go", left, left == 1 ? "" : "s", size);
+	if (kv_plan_check_leaving(&c->roster, &c->survey, id, &obstacle) != 0)
+		msg_add(m, "; %s", obstacle.text);
+	else
+		tell_first_move(c, id, m);
+}
+
+bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
+{
+	const struct kv_report *r = c->survey.of[id];
+
+	if (!r || r->fenced) {
+		msg_add(m, "%s", r ? "has lost data, and votes no more" : c->nodes[id].why);
+		return true;
+	}
+	for (uint32_t i = 0; i < r->group_count; i++) {
+		enum kv_holding holds = r->groups[i].holds;
+
+		if (holds == KV_HOLDS_DAMAGED || holds == KV_HOLDS_NO_ROOM) {
+			msg_add(m, "has %s group %u",
+				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no room for", i);
+			return true;
+		}
+	}
+	return false;
+}
+
+static void tell_idle(const struct census *c, uint32_t id, struct msg *m)
+{
+	uint32_t active = count_active(&c->roster), fitting = 0;
+
+	for (uint32_t i = 0; i < c->roster.group_count; i++)
+		fitting += kv_plan_check_room(&c->roster, &c->survey, i, id, NULL) == 0;
+	if (fitting == 0)
+		msg_add(m, "its disk has no room for any group");
+	else if (active < c->roster.replicas)
+		msg_add(m, "%u copies need %u nodes: add a node", c->roster.replicas,
+			c->roster.replicas);
+	else
+		msg_add(m, "has no share yet: see `paxfs balance`");
+}
+
+void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m)
+{
+	struct census_share s = census_share(c, n->id);
+	bool troubled = census_tell_trouble(c, n->id, m);
+
+	if (n->state != KV_NODE_ACTIVE) {
+		msg_add(m, "%s", troubled ? "; " : "");
+		tell_leaving(c, n->id, &s, m);
+	} else if (!troubled && s.arriving > 0) {
+		msg_add(m, "receives %u group%s", s.arriving, s.arriving == 1 ? "" : "s");
+	} else if (!troubled && s.replicas == 0 && c->roster.level > 1) {
+		tell_idle(c, n->id, m);
+	}
+}

@@ -1,0 +1,55 @@
+/* A census: the roster and each node's report, and what they mean in figures and words. Pure. */
+#ifndef PAXFS_OBSERVE_HEALTH_CENSUS_JUDGE_H
+#define PAXFS_OBSERVE_HEALTH_CENSUS_JUDGE_H
+
+#include "kv/roster/report.h"
+#include "observe/health/reach_judge.h"
+
+struct census_node {
+	struct kv_report report;
+	char version[32]; /* of its program; "": not known */
+	char why[64];	  /* it has no report */
+	uint64_t disk_used; /* bytes of its engine and log, by its status */
+	bool passed_over; /* it is known to be silent */
+};
+
+struct census {
+	struct reach_way way;
+	struct kv_roster roster;
+	bool has_papers; /* else the roster is a guess from the layout */
+	struct kv_survey survey;
+	struct census_node nodes[NODES_MAX]; /* by id */
+};
+
+/* ---- census_fill.c ---- */
+/* @err and @answer: the outcome of KV_REPORT. Returns @err, or why the report is of no use. */
+int census_use_report(struct census *c, uint32_t id, int err, struct slice answer);
+void census_use_status(struct census *c, const struct kv_node_status *s); /* after its report */
+uint64_t census_disk_used(const struct kv_node_status *s);
+void census_drop_reports(struct census *c);
+
+/* ---- census_judge.c ---- */
+const char *census_state_name(enum kv_node_state state);
+
+struct census_share {
+	uint32_t replicas, leaders;
+	uint32_t arriving; /* groups that it learns */
+	uint32_t settling; /* groups that may still need it as a former member */
+	uint64_t bytes, load;
+};
+struct census_share census_share(const struct census *c, uint32_t node);
+uint64_t census_group_bytes(const struct census *c, uint32_t group);
+uint32_t census_copies(const struct census *c, uint32_t group); /* sound members that answer */
+
+/* Each adds a sentence to @m, if there is something to say. */
+bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */
+bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than the roster wants */
+bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m);
+void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m);
+void census_tell_move(const struct census *c, uint32_t group, struct msg *m);
+bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m); /* else: what is left */
+
+#define MEMBERS_TEXT_SIZE 32u
+const char *members_text(const struct kv_members *m, char out[MEMBERS_TEXT_SIZE]); /* sorted: "1,2,4" */
+
+#endif

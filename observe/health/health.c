@@ -1,0 +1,118 @@
+/* The list of findings. health_status.c and health_vitals.c have the rules. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "observe/health/health_internal.h"
+
+static const struct {
+	const char *name, *section; /* of the manual in docs/ */
+} troubles[] = {
+	[HEALTH_UNSEEN] = {"unseen", "operations.md#1-check-the-store"},
+	[HEALTH_LOST_MAJORITY] = {"lost-majority", "troubleshooting.md#lost-majority"},
+	[HEALTH_FULL] = {"full", "troubleshooting.md#full"},
+	[HEALTH_BAD_DISK] = {"one-bad-disk", "troubleshooting.md#one-bad-disk"},
+	[HEALTH_NODE_DOWN] = {"node-down", "operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_COPIES] = {"copies", "operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_SHARED_MAPPING] = {"shared-mapping", "troubleshooting.md#shared-mapping"},
+	[HEALTH_FLAPPING] = {"flapping-leader", "troubleshooting.md#flapping-leader"},
+	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "troubleshooting.md#one-bad-mount"},
+	[HEALTH_STUCK] = {"stuck", "troubleshooting.md#stuck"},
+	[HEALTH_LAGGING] = {"lagging", "troubleshooting.md#lagging"},
+	[HEALTH_CLOCK] = {"clock", "troubleshooting.md#clock"},
+	[HEALTH_FILES] = {"too-many-files", "troubleshooting.md#too-many-files"},
+	[HEALTH_SLOW] = {"slow", "troubleshooting.md#slow"},
+	[HEALTH_VERSIONS] = {"versions", "upgrading.md#rolling-upgrade"},
+};
+
+const char *health_level_name(enum health_level level)
+{
+	static const char *const names[] = {"ok", "warning", "critical", "unknown"};
+
+	return names[level];
+}
+
+static bool is_worse(const struct health_finding *a, const struct health_finding *b)
+{
+	return a->level != b->level ? a->level > b->level : a->trouble < b->trouble;
+}
+
+/* Parts of a text come from nodes. A monitoring system takes all behind "|" for figures. */
+static void make_plain(char *text)
+{
+	for (; *text; text++)
+		if (*text < ' ' || *text > '~' || *text == '|')
+			*text = '?';
+}
+
+void health__find(struct health *h, enum health_level level, enum health_trouble trouble, uint32_t node,
+		  const char *fmt, ...)
+{
+	struct health_finding f = {level, trouble, node, {""}};
+	uint32_t at = h->count;
+	va_list ap;
+
+	va_start(ap, fmt);
+	vsnprintf(f.what.text, sizeof(f.what.text), fmt, ap);
+	va_end(ap);
+	make_plain(f.what.text);
+	while (at > 0 && is_worse(&f, &h->findings[at - 1]))
+		at--;
+	if (h->count == HEALTH_FINDINGS_MAX)
+		h->left_out++;
+	else
+		h->count++;
+	if (at == HEALTH_FINDINGS_MAX)
+		return;
+	memmove(&h->findings[at + 1], &h->findings[at], (h->count - 1 - at) * sizeof(f));
+	h->findings[at] = f;
+}
+
+static void tell_worst(struct health *h)
+{
+	uint32_t more = h->count + h->left_out - 1;
+
+	h->level = h->findings[0].level;
+	h->sentence = h->findings[0].what;
+	if (more > 0)
+		msg_add(&h->sentence, " (and %u more finding%s)", more, more == 1 ? "" : "s");
+}
+
+void health_judge(const struct health_facts *facts, struct health *out)
+{
+	const struct reach *r = facts->reach;
+
+	memset(out, 0, sizeof(*out));
+	health__judge_status(facts, out);
+	health__judge_vitals(facts, out);
+	if (out->count > 0)
+		tell_worst(out);
+	else
+		msg_set(&out->sentence, 0, "%u %s, and all %u groups have a leader and their copies",
+			r->count, r->count == 1 ? "node answers" : "nodes answer",
+			r->layout.group_count);
+}
+
+void health_unknown(const char *why, struct health *out)
+{
+	memset(out, 0, sizeof(*out));
+	health__find(out, HEALTH_UNKNOWN, HEALTH_UNSEEN, 0, "%s", why);
+	tell_worst(out);
+}
+
+static json_t *finding_json(const struct health_finding *f)
+{
+	return json_pack("{s:s, s:s, s:o?, s:s, s:s+}", "level", health_level_name(f->level), "trouble",
+			 troubles[f->trouble].name, "node", f->node ? json_integer(f->node) : NULL,
+			 "text", f->what.text, "manual", "docs/",
+			 troubles[f->trouble].section);
+}
+
+json_t *health_json(const struct health *h)
+{
+	json_t *findings = json_array();
+
+	for (uint32_t i = 0; i < h->count; i++)
+		json_array_append_new(findings, finding_json(&h->findings[i]));
+	return json_pack("{s:s, s:s, s:o, s:i}", "status", health_level_name(h->level), "summary",
+			 h->sentence.text, "findings", findings, "left_out", (int)h->left_out);
+}

@@ -1,0 +1,67 @@
+/* Is the store well? The judgement behind `paxfs health` and the console. Pure. No finding has a name
+ * of a file or mount, so the role user may see all of them. */
+#ifndef PAXFS_OBSERVE_HEALTH_HEALTH_H
+#define PAXFS_OBSERVE_HEALTH_HEALTH_H
+
+#include <jansson.h>
+
+#include "observe/health/census_judge.h"
+
+#define HEALTH_FINDINGS_MAX 64u /* the mildest give way */
+
+#define HEALTH_LAG_SLOTS      1000u /* the nodes answer at slightly different times */
+#define HEALTH_LAG_SILENCE_NS (3 * NS_PER_S)
+
+enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }; /* exit statuses */
+
+enum health_trouble { /* causes stand before their effects */
+	HEALTH_UNSEEN,
+	HEALTH_LOST_MAJORITY,
+	HEALTH_FULL,
+	HEALTH_BAD_DISK,
+	HEALTH_NODE_DOWN,
+	HEALTH_COPIES,
+	HEALTH_SHARED_MAPPING,
+	HEALTH_FLAPPING,
+	HEALTH_BAD_MOUNT,
+	HEALTH_STUCK,
+	HEALTH_LAGGING,
+	HEALTH_CLOCK,
+	HEALTH_FILES,
+	HEALTH_SLOW,
+	HEALTH_VERSIONS,
+};
+
+struct health_facts { /* all borrowed */
+	const struct reach *reach;   /* statuses; the console's are of KV_STATUS_SPACE */
+	const struct census *census; /* may be NULL */
+	const json_t *vitals;	     /* an array of the nodes' answers to the topic "vitals"; or NULL */
+	uint64_t asking_ms;	     /* how long it took to get these: clocks seem so far apart */
+	int census_err;		     /* why there is no census */
+};
+
+struct health_finding {
+	enum health_level level;
+	enum health_trouble trouble;
+	uint32_t node; /* 0: none in particular */
+	struct msg what;
+};
+
+struct health { /* large: not for a fiber's stack */
+	enum health_level level;
+	struct msg sentence; /* the worst finding, or that all is well */
+	struct health_finding findings[HEALTH_FINDINGS_MAX]; /* the worst first */
+	uint32_t count, left_out;
+};
+
+/* Adds a node's @answer to the array @all, unless the call gave @err. Returns that node's vitals_err. */
+int health_take_vitals(json_t *all, int err, struct slice answer);
+void health_judge(const struct health_facts *facts, struct health *out);
+void health_unknown(const char *why, struct health *out); /* there are no facts */
+
+const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
+/* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out"};
+ * the caller's. */
+json_t *health_json(const struct health *h);
+
+#endif

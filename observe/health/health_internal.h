@@ -1,0 +1,14 @@
+/* Shared inside observe/health/health*.c only. */
+#ifndef PAXFS_OBSERVE_HEALTH_HEALTH_INTERNAL_H
+#define PAXFS_OBSERVE_HEALTH_HEALTH_INTERNAL_H
+
+#include "observe/health/health.h"
+
+void health__find(struct health *h, enum health_level level, enum health_trouble trouble, uint32_t node,
+		  const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+
+void health__judge_status(const struct health_facts *f, struct health *h);
+void health__judge_vitals(const struct health_facts *f, struct health *h);
+json_int_t health__vital(const struct health_facts *f, uint32_t node, const char *field); /* or 0 */
+
+#endif

@@ -1,0 +1,139 @@
+/* The troubles that statuses and reports show. Nodes of all versions give these. */
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "observe/health/health_internal.h"
+#include "observe/health/status_size.h"
+
+#define FULL_BYTES	(32u * 1024u * 1024u) /* free; a flush of the engine needs so much */
+#define SCARCE_PERCENT	10u
+#define SCARCE_BYTES	(16ull << 30)		/* more is enough, however large the disk */
+
+static void judge_groups(const struct health_facts *f, struct health *h)
+{
+	struct msg m = {""};
+	bool lost = reach_lacks_majority(f->reach, &m);
+
+	if (reach_judge(f->reach, &m) != 0)
+		health__find(h, HEALTH_CRITICAL, lost ? HEALTH_LOST_MAJORITY : HEALTH_STUCK, 0, "%s",
+			     m.text);
+	if (f->census_err)
+		health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, 0,
+			     "no node reports its copies, so lost ones may be hidden: ask again");
+	if (!f->census)
+		return;
+	m.text[0] = '\0';
+	(void)census_lacks_copies(f->census, &m);
+	(void)census_lacks_members(f->census, &m);
+	if (m.text[0])
+		health__find(h, HEALTH_WARNING, HEALTH_COPIES, 0, "%s", m.text);
+}
+
+/* A node that gives up its reserve has free space again, and still refuses writes. */
+static void judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h)
+{
+	bool full = s->disk_free < FULL_BYTES || health__vital(f, s->node, "no_room");
+	bool scarce = s->disk_free < SCARCE_BYTES && s->disk_free < s->disk_total / 100 * SCARCE_PERCENT;
+	char left[16], all[16];
+
+	if (s->disk_total == 0 || (!full && !scarce && !health__vital(f, s->node, "reserve_used")))
+		return;
+	status_size(left, s->disk_free);
+	status_size(all, s->disk_total);
+	health__find(h, full ? HEALTH_CRITICAL : HEALTH_WARNING, HEALTH_FULL, s->node,
+		     "the disk of node %u is %sfull: %s of %s free", s->node, full ? "" : "nearly ",
+		     left, all);
+}
+
+static void judge_replicas(const struct census *c, uint32_t id, struct health *h)
+{
+	const struct kv_report *r = c && id < NODES_MAX ? c->survey.of[id] : NULL;
+	struct msg m = {""};
+	bool damaged;
+
+	if (!r || !census_tell_trouble(c, id, &m))
+		return;
+	damaged = r->fenced;
+	for (uint32_t i = 0; i < r->group_count; i++)
+		damaged |= r->groups[i].holds == KV_HOLDS_DAMAGED;
+	health__find(h, HEALTH_WARNING, damaged ? HEALTH_BAD_DISK : HEALTH_FULL, id, "node %u %s", id,
+		     m.text);
+}
+
+static bool is_unheard(const struct kv_group_status *by, uint32_t node)
+{
+	for (uint32_t i = 0; i < by->member_count; i++)
+		if (by->members[i] == node)
+			return by->member_silent_ns[i] > HEALTH_LAG_SILENCE_NS &&
+			       by->member_silent_ns[i] != UINT64_MAX;
+	return false;
+}
+
+static void judge_lag(const struct reach *r, const struct kv_node_status *s, struct health *h)
+{
+	struct msg m = {""};
+	uint64_t most = 0;
+
+	for (const struct kv_group_status *g = s->groups; g < s->groups + s->group_count; g++) {
+		uint32_t leader = 0;
+		const struct kv_group_status *lead = reach_group(r, g->group, &leader);
+		uint64_t lag = lead && lead->commit > g->applied ? lead->commit - g->applied : 0;
+		bool unheard;
+
+		if (lag <= most || !lead->serving)
+			continue;
+		unheard = is_unheard(lead, s->node) || is_unheard(g, leader);
+		if (lag <= HEALTH_LAG_SLOTS && !unheard)
+			continue;
+		most = lag;
+		msg_set(&m, 0, "node %u lags by %" PRIu64 " slot%s in group %u", s->node, lag,
+			lag == 1 ? "" : "s", g->group);
+		if (unheard)
+			msg_add(&m, ": it has no contact with the leader, node %u", leader);
+		else if (g->note[0])
+			msg_add(&m, ": %s", g->note);
+	}
+	if (most > 0)
+		health__find(h, HEALTH_WARNING, HEALTH_LAGGING, s->node, "%s", m.text);
+}
+
+static void judge_versions(const struct reach *r, struct health *h)
+{
+	const struct reach_node *first = NULL;
+
+	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++) {
+		if (n->err)
+			continue;
+		first = first ? first : n;
+		if (strcmp(n->status.version, first->status.version) == 0)
+			continue;
+		health__find(h, HEALTH_WARNING, HEALTH_VERSIONS, 0,
+			     "node %u runs paxfs %s, but node %u runs %s", first->id,
+			     first->status.version, n->id, n->status.version);
+		return;
+	}
+}
+
+void health__judge_status(const struct health_facts *f, struct health *h)
+{
+	const struct reach *r = f->reach;
+
+	judge_groups(f, h);
+	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++) {
+		if (n->err) {
+			health__find(h, HEALTH_WARNING, HEALTH_NODE_DOWN, n->id,
+				     "node %u at %s is down: %s%s", n->id, n->address, n->why,
+				     reach_advice(n->why));
+			continue;
+		}
+		if (n->vitals_err && n->vitals_err != ERR_UNSUPPORTED)
+			health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, n->id,
+				     "node %u answers, but gives no vitals (%s), so its troubles may be "
+				     "hidden: ask again, and read its log if this stays",
+				     n->id, err_text(n->vitals_err));
+		judge_space(f, &n->status, h);
+		judge_replicas(f->census, n->id, h);
+		judge_lag(r, &n->status, h);
+	}
+	judge_versions(r, h);
+}

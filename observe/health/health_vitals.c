@@ -1,0 +1,274 @@
+/* The troubles that only the nodes' vitals show. */
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "observe/health/health_internal.h"
+#include "observe/recording/mapped.h"
+#include "observe/recording/vitals.h"
+#include "observe/topic.h"
+
+#define SYNC_MS		100 /* on average; ten times that of a spinning disk */
+#define LOG_STALL_S	2
+#define STUCK_S		10
+#define OFTEN		3 /* in a window; less is an incident, not a state */
+#define BURST_S		2 /* takeovers that lie so close together have one cause */
+#define CLOCK_MS	1000
+#define EVICTIONS	1000
+#define FILES_PERCENT	90
+
+static json_int_t get(const json_t *vitals, const char *field)
+{
+	json_int_t value = json_integer_value(json_object_get(vitals, field));
+
+	return value > 0 ? value : 0;
+}
+
+static const char *get_text(const json_t *vitals, const char *field)
+{
+	const char *text = json_string_value(json_object_get(vitals, field));
+
+	return text ? text : "?";
+}
+
+static uint32_t node_of(const json_t *vitals)
+{
+	return (uint32_t)get(vitals, "node");
+}
+
+int health_take_vitals(json_t *all, int err, struct slice answer)
+{
+	json_t *vitals = err ? NULL : topic_parse(answer);
+
+	if (json_is_object(vitals))
+		return json_array_append_new(all, vitals) == 0 ? 0 : ERR_NOMEM;
+	json_decref(vitals);
+	return err ? err : ERR_PROTO;
+}
+
+json_int_t health__vital(const struct health_facts *f, uint32_t node, const char *field)
+{
+	for (size_t i = 0; i < json_array_size(f->vitals); i++)
+		if (node_of(json_array_get(f->vitals, i)) == node)
+			return get(json_array_get(f->vitals, i), field);
+	return 0;
+}
+
+/* The vitals with the highest @field; NULL: it is 0 in all. */
+static const json_t *highest(const json_t *all, const char *field)
+{
+	const json_t *best = NULL;
+
+	for (size_t i = 0; i < json_array_size(all); i++)
+		if (get(json_array_get(all, i), field) > get(best, field))
+			best = json_array_get(all, i);
+	return best;
+}
+
+/* ---- one node ---- */
+
+static void judge_disk(const json_t *v, uint32_t node, struct health *h)
+{
+	if (get(v, "damages") > 0)
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "the disk of node %u returns damaged data", node);
+	if (get(v, "log_stall_s") >= LOG_STALL_S)
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "the disk of node %u stalls: a write has waited for %lld s", node,
+			     get(v, "log_stall_s"));
+	else if (get(v, "syncs") >= OFTEN && get(v, "sync_ms") >= SYNC_MS)
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "the disk of node %u is slow: a write takes %lld ms", node,
+			     get(v, "sync_ms"));
+}
+
+static void judge_progress(const json_t *v, uint32_t node, struct health *h)
+{
+	if (get(v, "apply_stall_s") >= STUCK_S)
+		health__find(h, HEALTH_WARNING, HEALTH_STUCK, node,
+			     "node %u has applied nothing for %lld s", node, get(v, "apply_stall_s"));
+	if (get(v, "doubt_s") >= STUCK_S)
+		health__find(h, HEALTH_CRITICAL, HEALTH_STUCK, node,
+			     "a transaction of group %lld has been in doubt for %lld s",
+			     get(v, "doubt_group"), get(v, "doubt_s"));
+}
+
+static void judge_files(const json_t *v, uint32_t node, struct health *h)
+{
+	json_int_t files = get(v, "files"), most = get(v, "files_max");
+
+	if (get(v, "evictions") >= EVICTIONS)
+		health__find(h, HEALTH_WARNING, HEALTH_FILES, node,
+			     "mounts use more files than node %u may lease out: raise --max-grants",
+			     node);
+	if (most > 0 && (double)files / (double)most >= FILES_PERCENT / 100.0)
+		health__find(h, HEALTH_WARNING, HEALTH_FILES, node,
+			     "node %u has %lld files and sockets open, and may have %lld", node, files,
+			     most);
+}
+
+/* ---- all nodes ---- */
+
+static int by_value(const void *a, const void *b)
+{
+	json_int_t x = *(const json_int_t *)a, y = *(const json_int_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+/* The middle one counts as right. */
+static void judge_clocks(const struct health_facts *f, struct health *h)
+{
+	json_int_t clocks[NODES_MAX];
+	size_t count = 0;
+
+	for (; count < json_array_size(f->vitals) && count < NODES_MAX; count++)
+		clocks[count] = get(json_array_get(f->vitals, count), "clock_ms");
+	if (count < 2)
+		return;
+	qsort(clocks, count, sizeof(clocks[0]), by_value);
+	for (size_t i = 0; i < count; i++) {
+		const json_t *v = json_array_get(f->vitals, i);
+		json_int_t ahead = get(v, "clock_ms") - clocks[count / 2];
+
+		if ((uint64_t)llabs(ahead) > CLOCK_MS + f->asking_ms)
+			health__find(h, HEALTH_WARNING, HEALTH_CLOCK, node_of(v),
+				     "the clock of node %u is %.0f s %s the other%s", node_of(v),
+				     (double)llabs(ahead) / 1e3, ahead > 0 ? "ahead of" : "behind",
+				     count > 2 ? "s" : "");
+	}
+}
+
+static unsigned count_bursts(const json_t *all)
+{
+	bool seen[VITALS_WINDOW_S_MAX + 1] = {false};
+	unsigned bursts = 0;
+
+	for (size_t i = 0; i < json_array_size(all); i++) {
+		const json_t *ages = json_object_get(json_array_get(all, i), "takeovers");
+
+		for (size_t j = 0; j < json_array_size(ages); j++)
+			seen[(size_t)json_integer_value(json_array_get(ages, j)) % sizeof(seen)] = true;
+	}
+	for (size_t ago = 0; ago < sizeof(seen); ago += seen[ago] ? BURST_S + 1 : 1)
+		bursts += seen[ago];
+	return bursts;
+}
+
+static void judge_leaders(const json_t *all, struct health *h)
+{
+	const json_t *paused = highest(all, "paused_ms");
+	unsigned bursts = count_bursts(all);
+	struct msg why = {"look for restarts and for a bad network"};
+
+	if (bursts < OFTEN)
+		return;
+	if (paused)
+		msg_set(&why, 0, "node %u stood still for %.1f s", node_of(paused),
+			(double)get(paused, "paused_ms") / 1e3);
+	health__find(h, HEALTH_WARNING, HEALTH_FLAPPING, node_of(paused),
+		     "leaders failed %u times in %lld s: %s", bursts,
+		     get(json_array_get(all, 0), "window_s"), why.text);
+}
+
+/* By session; the caller's. A mount that is silent towards one node may have turned to another. */
+static json_t *shortest_silences(const json_t *all)
+{
+	json_t *least = json_object();
+
+	for (size_t i = 0; i < json_array_size(all); i++) {
+		json_t *own = json_object_get(json_array_get(all, i), "silent_s");
+
+		for (void *at = json_object_iter(own); at; at = json_object_iter_next(own, at)) {
+			const char *session = json_object_iter_key(at);
+
+			if (!json_object_get(least, session) || get(own, session) < get(least, session))
+				json_object_set(least, session, json_object_iter_value(at));
+		}
+	}
+	return least;
+}
+
+static void judge_mounts(const json_t *all, struct health *h)
+{
+	const json_t *v = highest(all, "lapses");
+	json_t *silent = shortest_silences(all);
+
+	if (get(v, "lapses") >= OFTEN)
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_MOUNT, 0,
+			     "the mount of session %lld answers late, and delays the writes of others",
+			     get(v, "lapsed_session"));
+	for (void *at = json_object_iter(silent); at; at = json_object_iter_next(silent, at)) {
+		const char *session = json_object_iter_key(at);
+
+		if (get(silent, session) > 0)
+			health__find(h, HEALTH_WARNING, HEALTH_BAD_MOUNT, 0,
+				     "the mount of session %s has been silent for %lld s: resume "
+				     "its process, or unmount and mount again; `paxfs clients --evict "
+				     "%s` frees its locks now",
+				     session, get(silent, session), session);
+	}
+	json_decref(silent);
+}
+
+/* @firsts has, by inode, the first mount that writes it; or null once the file has its finding. */
+static void judge_mapped_file(json_t *file, json_t *firsts, struct health *h)
+{
+	const json_t *first;
+	struct msg inode;
+
+	msg_set(&inode, 0, "%lld", get(file, "inode"));
+	first = json_object_get(firsts, inode.text);
+	if (!first)
+		json_object_set(firsts, inode.text, file);
+	if (!json_is_object(first) || get(first, "instance") == get(file, "instance"))
+		return;
+	health__find(h, HEALTH_WARNING, HEALTH_SHARED_MAPPING, 0,
+		     "the mounts of sessions %lld and %lld both write inode %s through shared mappings "
+		     "(see `paxfs clients` and `find MOUNTPOINT -inum %s`). " MAPPED_ADVICE,
+		     get(first, "session"), get(file, "session"), inode.text, inode.text);
+	json_object_set_new(firsts, inode.text, json_null());
+}
+
+static void judge_mapped(const json_t *all, struct health *h)
+{
+	json_t *firsts = json_object();
+
+	for (size_t i = 0; i < json_array_size(all); i++) {
+		const json_t *files = json_object_get(json_array_get(all, i), "mapped");
+
+		for (size_t j = 0; j < json_array_size(files); j++)
+			judge_mapped_file(json_array_get(files, j), firsts, h);
+	}
+	json_decref(firsts);
+}
+
+/* A mount may tell anything, so its calls never make a store critical. */
+static void judge_calls(const json_t *all, struct health *h)
+{
+	const json_t *v = highest(all, "stuck_s");
+
+	if (get(v, "stuck_s") >= STUCK_S)
+		health__find(h, HEALTH_WARNING, HEALTH_STUCK, 0, "a call has waited for %lld s: %s",
+			     get(v, "stuck_s"), get_text(v, "stuck_where"));
+	v = highest(all, "slow");
+	if (get(v, "slow") >= OFTEN)
+		health__find(h, HEALTH_WARNING, HEALTH_SLOW, 0,
+			     "at least %lld calls were slow in %lld s; the longest wait: %s",
+			     get(v, "slow"), get(v, "window_s"), get_text(v, "slow_where"));
+}
+
+void health__judge_vitals(const struct health_facts *f, struct health *h)
+{
+	for (size_t i = 0; i < json_array_size(f->vitals); i++) {
+		const json_t *v = json_array_get(f->vitals, i);
+
+		judge_disk(v, node_of(v), h);
+		judge_progress(v, node_of(v), h);
+		judge_files(v, node_of(v), h);
+	}
+	judge_clocks(f, h);
+	judge_leaders(f->vitals, h);
+	judge_mounts(f->vitals, h);
+	judge_mapped(f->vitals, h);
+	judge_calls(f->vitals, h);
+}

@@ -1,0 +1,147 @@
+#include "observe/recording/digest.h"
+
+#include "base/err.h"
+
+#define RECORD_SIZE_MAX 1024u
+#define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
+#define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX)
+
+void digest_load_add(struct digest_load *sum, const struct digest_load *more)
+{
+	sum->calls += more->calls;
+	sum->ns += more->ns;
+	sum->read_bytes += more->read_bytes;
+	sum->written_bytes += more->written_bytes;
+}
+
+static void enc_load(struct buf *out, const struct digest_load *l)
+{
+	enc_u64(out, l->calls);
+	enc_u64(out, l->ns);
+	enc_u64(out, l->read_bytes);
+	enc_u64(out, l->written_bytes);
+}
+
+static void dec_load(struct dec *d, struct digest_load *l)
+{
+	l->calls = dec_u64(d);
+	l->ns = dec_u64(d);
+	l->read_bytes = dec_u64(d);
+	l->written_bytes = dec_u64(d);
+}
+
+/* People who may see no names see these, so they hold no free text. */
+static void dec_word(struct dec *d, char *out, size_t size)
+{
+	dec_text(d, out, size);
+	if (!d->err && out[strspn(out, "abcdefghijklmnopqrstuvwxyz0123456789_.+~-")])
+		dec_fail(d);
+}
+
+static void enc_record(struct buf *out, const struct trace_record *r)
+{
+	enc_u64(out, r->id);
+	enc_u64(out, r->begin_ns);
+	enc_u64(out, r->ns);
+	enc_bool(out, r->running);
+	enc_str(out, r->call);
+	enc_str(out, r->path);
+	enc_u64(out, r->wait_count);
+	for (uint32_t i = 0; i < r->wait_count; i++)
+		trace_wait_encode(out, &r->waits[i]);
+}
+
+static void dec_record(struct dec *d, uint64_t now_ns, struct trace_record *r)
+{
+	r->group = 0;
+	r->id = dec_u64(d);
+	r->begin_ns = dec_u64_max(d, now_ns);
+	r->ns = dec_u64_max(d, now_ns - r->begin_ns);
+	r->running = dec_bool(d);
+	dec_word(d, r->call, sizeof(r->call));
+	dec_text(d, r->path, sizeof(r->path));
+	r->wait_count = dec_count(d, TRACE_WAITS_MAX);
+	for (uint32_t i = 0; i < r->wait_count; i++)
+		trace_wait_decode(d, &r->waits[i]);
+}
+
+void digest_encode(struct buf *out, const struct digest *g)
+{
+	enc_str(out, g->name);
+	enc_str(out, g->version);
+	enc_u64(out, g->instance);
+	enc_u64(out, g->session);
+	enc_u64(out, g->now_ns);
+	enc_u64(out, g->uptime_ns);
+	enc_u64(out, g->window_ns);
+	enc_u64(out, g->running);
+	enc_u64(out, g->slow_total);
+	enc_bool(out, g->idle);
+	enc_bool(out, g->ended);
+	for (uint32_t i = 0; i < DIGEST_CACHES; i++)
+		enc_u64(out, g->caches[i]);
+	enc_u64(out, g->call_count);
+	for (uint32_t i = 0; i < g->call_count; i++) {
+		enc_str(out, g->calls[i].call);
+		enc_load(out, &g->calls[i].load);
+	}
+	enc_u64(out, g->dir_count);
+	for (uint32_t i = 0; i < g->dir_count; i++) {
+		enc_u64(out, g->dirs[i].inode);
+		enc_str(out, g->dirs[i].path);
+		enc_load(out, &g->dirs[i].load);
+	}
+	for (uint32_t i = 0; i < g->record_count && out->len < RECORDS_END; i++) {
+		enc_bool(out, true);
+		enc_record(out, &g->records[i]);
+	}
+	enc_bool(out, false);
+	enc_u64(out, g->mapped_count);
+	for (uint32_t i = 0; i < g->mapped_count; i++) {
+		enc_u64(out, g->mapped[i].inode);
+		enc_u64(out, g->mapped[i].age_ns);
+	}
+}
+
+/* Later versions may append fields. */
+int digest_decode(struct slice in, struct digest *out)
+{
+	struct dec d;
+
+	dec_init(&d, in);
+	dec_text(&d, out->name, sizeof(out->name));
+	dec_word(&d, out->version, sizeof(out->version));
+	out->instance = dec_u64(&d);
+	out->session = dec_u64(&d);
+	out->now_ns = dec_u64_max(&d, INT64_MAX);
+	out->uptime_ns = dec_u64(&d);
+	out->window_ns = dec_u64(&d);
+	out->running = dec_u32(&d);
+	out->slow_total = dec_u64_max(&d, INT64_MAX);
+	out->idle = dec_bool(&d);
+	out->ended = dec_bool(&d);
+	for (uint32_t i = 0; i < DIGEST_CACHES; i++)
+		out->caches[i] = dec_u64_max(&d, INT64_MAX);
+	out->call_count = dec_count(&d, DIGEST_CALLS_MAX);
+	for (uint32_t i = 0; i < out->call_count; i++) {
+		dec_word(&d, out->calls[i].call, TRACE_WORD_SIZE);
+		dec_load(&d, &out->calls[i].load);
+	}
+	out->dir_count = dec_count(&d, DIGEST_DIRS_MAX);
+	for (uint32_t i = 0; i < out->dir_count; i++) {
+		out->dirs[i].inode = dec_u64(&d);
+		dec_text(&d, out->dirs[i].path, TRACE_PATH_SIZE);
+		dec_load(&d, &out->dirs[i].load);
+	}
+	for (out->record_count = 0; dec_bool(&d); out->record_count++) {
+		if (out->record_count == DIGEST_RUNNING_MAX + TRACE_KEPT)
+			return ERR_PROTO;
+		dec_record(&d, out->now_ns, &out->records[out->record_count]);
+	}
+	out->mapped_count = dec_rest(&d).len ? dec_count(&d, DIGEST_MAPPED_MAX) : 0; /* 0: older mount */
+	for (uint32_t i = 0; i < out->mapped_count; i++) {
+		out->mapped[i].inode = dec_u64_max(&d, INT64_MAX);
+		out->mapped[i].age_ns = dec_u64_max(&d, INT64_MAX);
+	}
+	return in.len > DIGEST_SIZE_MAX ? ERR_PROTO : d.err;
+}

@@ -1,0 +1,59 @@
+/* What a mount tells a node about itself: the body of KV_DIGEST. Pure. */
+#ifndef PAXFS_OBSERVE_RECORDING_DIGEST_H
+#define PAXFS_OBSERVE_RECORDING_DIGEST_H
+
+#include "base/trace.h"
+
+#define DIGEST_SIZE_MAX	   (48u * 1024u) /* fits an extended attribute */
+#define DIGEST_CALLS_MAX   48u
+#define DIGEST_DIRS_MAX	   16u
+#define DIGEST_MAPPED_MAX  16u
+#define DIGEST_RUNNING_MAX 32u
+#define DIGEST_BUSY_NS	   NS_PER_S /* between two digests */
+#define DIGEST_IDLE_NS	   (10 * NS_PER_S)
+/* Of a mount's root. The kernel checks no permission for "system.", and so needs no store. */
+#define DIGEST_XATTR "system.paxfs.digest"
+
+struct digest_load {
+	uint64_t calls, ns, read_bytes, written_bytes;
+};
+void digest_load_add(struct digest_load *sum, const struct digest_load *more);
+
+enum digest_cache {
+	DIGEST_INODES,
+	DIGEST_INODE_BYTES,
+	DIGEST_LEASE_OBJECTS,
+	DIGEST_LEASE_BYTES,
+	DIGEST_LEASE_HITS,
+	DIGEST_CACHES,
+};
+
+struct digest {
+	char name[TRACE_PATH_SIZE], version[32];
+	uint64_t instance; /* random; names one run of the mount */
+	uint64_t session;
+	uint64_t now_ns, uptime_ns; /* now_ns: on the clock of the records */
+	uint64_t window_ns;	    /* in which the loads arose */
+	uint64_t running, slow_total;
+	bool idle, ended;
+	uint64_t caches[DIGEST_CACHES];
+	uint32_t call_count, dir_count, record_count, mapped_count;
+	struct digest_call {
+		char call[TRACE_WORD_SIZE];
+		struct digest_load load;
+	} calls[DIGEST_CALLS_MAX];
+	struct digest_dir {
+		uint64_t inode;
+		char path[TRACE_PATH_SIZE];
+		struct digest_load load;
+	} dirs[DIGEST_DIRS_MAX];
+	struct trace_record records[DIGEST_RUNNING_MAX + TRACE_KEPT];
+	struct digest_mapped { /* a file that was written through a shared mapping */
+		uint64_t inode, age_ns;
+	} mapped[DIGEST_MAPPED_MAX];
+};
+
+void digest_encode(struct buf *out, const struct digest *g); /* leaves out records that do not fit */
+int digest_decode(struct slice in, struct digest *out);	     /* ERR_PROTO, and @out is undefined */
+
+#endif

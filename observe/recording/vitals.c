@@ -1,0 +1,104 @@
+#include "observe/recording/vitals.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <sys/resource.h>
+
+#define RING (VITALS_WINDOW_S_MAX + 1)
+
+void vitals_sample(struct vitals *v)
+{
+	uint64_t second = env_mono_ns(v->env) / NS_PER_S;
+	struct vitals_second now;
+
+	if (second == v->second)
+		return;
+	now = (struct vitals_second){kv_node_vitals(v->node).tallies, v->paused_ns};
+	for (uint64_t ago = 0; ago < RING && ago < second - v->second; ago++)
+		v->ring[(second - ago) % RING] = now;
+	v->second = second;
+}
+
+static const struct vitals_second *back(const struct vitals *v, uint32_t seconds)
+{
+	return &v->ring[(v->second + RING - seconds) % RING];
+}
+
+void vitals_put(json_t *o, const char *field, uint64_t value)
+{
+	json_object_set_new(o, field, json_integer((json_int_t)value));
+}
+
+/* A group's counts start again when its replica is replaced. */
+static uint64_t since(uint64_t then, uint64_t now)
+{
+	return now > then ? now - then : 0;
+}
+
+static json_t *takeovers_json(const struct vitals *v, uint64_t later, uint32_t window_s)
+{
+	json_t *ages = json_array();
+
+	for (uint32_t ago = 0; ago <= window_s; ago++) {
+		if (back(v, ago)->tallies.takeovers < later)
+			json_array_append_new(ages, json_integer(ago));
+		later = back(v, ago)->tallies.takeovers;
+	}
+	return ages;
+}
+
+static uint64_t count_files(uint64_t limit)
+{
+	DIR *fds = opendir("/proc/self/fd");
+	uint64_t count = 0;
+
+	if (!fds)
+		return errno == EMFILE ? limit : 0;
+	for (const struct dirent *e = readdir(fds); e; e = readdir(fds))
+		count += e->d_name[0] != '.';
+	closedir(fds);
+	return count;
+}
+
+static void put_files(struct vitals *v, json_t *o)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+		return;
+	if (v->files_second != v->second)
+		v->files = count_files(limit.rlim_cur);
+	v->files_second = v->second;
+	vitals_put(o, "files", v->files);
+	vitals_put(o, "files_max", limit.rlim_cur);
+}
+
+json_t *vitals_json(struct vitals *v, uint32_t window_s)
+{
+	const struct vitals_second *then = back(v, window_s);
+	struct kv_stalls stalls = kv_node_stalls(v->node);
+	struct kv_vitals now = kv_node_vitals(v->node);
+	uint64_t syncs = since(then->tallies.syncs, now.tallies.syncs);
+	uint64_t sync_ns = since(then->tallies.sync_ns, now.tallies.sync_ns);
+	json_t *o = json_object();
+
+	vitals_put(o, "node", kv_node_id(v->node));
+	vitals_put(o, "clock_ms", env_wall_ns(v->env) / NS_PER_MS);
+	vitals_put(o, "window_s", window_s);
+	vitals_put(o, "syncs", syncs);
+	vitals_put(o, "sync_ms", syncs ? sync_ns / syncs / NS_PER_MS : 0);
+	vitals_put(o, "no_room", since(then->tallies.no_room, now.tallies.no_room));
+	vitals_put(o, "reserve_used", now.reserve_used);
+	vitals_put(o, "damages", since(then->tallies.damages, now.tallies.damages));
+	vitals_put(o, "evictions", since(then->tallies.evictions, now.tallies.evictions));
+	vitals_put(o, "lapses", since(then->tallies.lapses, now.tallies.lapses));
+	vitals_put(o, "lapsed_session", now.lapsed_session);
+	vitals_put(o, "paused_ms", since(then->paused_ns, v->paused_ns) / NS_PER_MS);
+	json_object_set_new(o, "takeovers", takeovers_json(v, now.tallies.takeovers, window_s));
+	vitals_put(o, "log_stall_s", stalls.log_ns / NS_PER_S);
+	vitals_put(o, "apply_stall_s", stalls.apply_ns / NS_PER_S);
+	vitals_put(o, "doubt_s", now.doubt_ns / NS_PER_S);
+	vitals_put(o, "doubt_group", now.doubt_group);
+	put_files(v, o);
+	return o;
+}

@@ -1,5 +1,6 @@
 #include "kv/layout.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/bytes.h"
@@ -293,4 +294,22 @@ void kv_meta_key(struct buf *out, const char *name)
 	buf_add_be64(out, META_INO);
 	buf_add_u8(out, META_KIND);
 	buf_add(out, name, strlen(name));
+}
+
+void cluster_id_text(const uint8_t id[KV_CLUSTER_ID_SIZE], char out[33])
+{
+	for (unsigned i = 0; i < KV_CLUSTER_ID_SIZE; i++)
+		snprintf(out + 2 * i, 3, "%02x", id[i]);
+}
+
+bool cluster_id_parse(const char *text, uint8_t out[KV_CLUSTER_ID_SIZE])
+{
+	if (strspn(text, "0123456789abcdef") != 32 || text[32])
+		return false;
+	for (size_t i = 0; i < KV_CLUSTER_ID_SIZE; i++) {
+		const char digits[] = {text[2 * i], text[2 * i + 1], '\0'};
+
+		out[i] = (uint8_t)strtoul(digits, NULL, 16);
+	}
+	return true;
 }

@@ -76,4 +76,8 @@ void kv_meta_key(struct buf *out, const char *name);
 #define KV_KEY_RENAME	   "rename-order"   /* bumped by every move of a directory */
 #define KV_KEY_SESSION	   "session/"	    /* + be64 client id: see kv/session */
 
+/* "6f1c...": 32 hex digits. */
+void cluster_id_text(const uint8_t id[KV_CLUSTER_ID_SIZE], char out[33]);
+bool cluster_id_parse(const char *text, uint8_t out[KV_CLUSTER_ID_SIZE]);
+
 #endif

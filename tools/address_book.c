@@ -12,7 +12,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "tools/address_list.h"
-#include "tools/cluster_init.h"
+#include "tools/cli.h"
 #include "tools/own_file.h"
 
 #define NODES_KEPT 32u

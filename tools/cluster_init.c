@@ -1,6 +1,5 @@
 /* See cluster_init.h. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/random.h>
 
 #include "base/codec.h"
@@ -30,24 +29,6 @@ struct init_run {
 	bool formatted; /* by this run */
 	struct msg *msg;
 };
-
-void cluster_id_text(const uint8_t id[KV_CLUSTER_ID_SIZE], char out[33])
-{
-	for (unsigned i = 0; i < KV_CLUSTER_ID_SIZE; i++)
-		snprintf(out + 2 * i, 3, "%02x", id[i]);
-}
-
-bool cluster_id_parse(const char *text, uint8_t out[KV_CLUSTER_ID_SIZE])
-{
-	if (strspn(text, "0123456789abcdef") != 32 || text[32])
-		return false;
-	for (size_t i = 0; i < KV_CLUSTER_ID_SIZE; i++) {
-		const char digits[] = {text[2 * i], text[2 * i + 1], '\0'};
-
-		out[i] = (uint8_t)strtoul(digits, NULL, 16);
-	}
-	return true;
-}
 
 /* Calls until the node answers, or the deadline. r->msg says what it waits for. */
 static int call_patiently(struct init_run *r, const char *address, uint8_t type,

@@ -30,8 +30,4 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 		 const struct cluster_init_options *o, struct cluster_init_result *out,
 		 struct msg *m);
 
-/* "6f1c...": 32 hex digits. */
-void cluster_id_text(const uint8_t id[KV_CLUSTER_ID_SIZE], char out[33]);
-bool cluster_id_parse(const char *text, uint8_t out[KV_CLUSTER_ID_SIZE]);
-
 #endif

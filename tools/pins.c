@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/address_list.h"
-#include "tools/cluster_init.h"
+#include "tools/cli.h"
 #include "tools/own_file.h"
 
 #define ADDRESSES_MAX 65536u /* bytes; beyond that, the cluster's id alone finds the pin */

@@ -1,7 +1,6 @@
 #include "tools/status_json.h"
 
 #include "base/err.h"
-#include "tools/cluster_init.h"
 #include "tools/json_out.h"
 
 static const char *role_text(const struct kv_group_status *g)

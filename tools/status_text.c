@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "tools/cluster_init.h"
 
 #define NODE_COLUMNS  51u /* of a node's line without its address */
 #define GROUP_COLUMNS 59u /* of a group's line without ballot and members */

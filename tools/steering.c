@@ -7,7 +7,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/address_list.h"
-#include "tools/cluster_init.h"
 #include "tools/patience.h"
 #include "tools/status_text.h"
 

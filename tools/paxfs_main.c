@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "base/version.h"
-#include "tools/cli.h"
-#include "tools/commands.h"
-#include "tools/interrupt.h"
-#include "tools/suggest.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/commands.h"
+#include "tools/ask/interrupt.h"
+#include "tools/cli/suggest.h"
 
 static const struct cli_command commands[] = {
 	{"local", cmd_local, "start, stop, grow or show a store on this machine"},

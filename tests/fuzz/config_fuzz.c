@@ -7,7 +7,7 @@
 #include "net/address.h"
 #include "net/net.h"
 #include "tests/fuzz/fuzz.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 static void number(const char *s)
 {

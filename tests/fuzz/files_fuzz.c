@@ -1,5 +1,5 @@
 /* Small files that a program finds: of a data directory (`node`, `peers`: kv/node/datadir.h), of a local
- * store (`local.json`, `endpoints`, pid files: tools/local_store.h). Byte 0 picks one, the rest is
+ * store (`local.json`, `endpoints`, pid files: tools/local/local_store.h). Byte 0 picks one, the rest is
  * its contents; bit 7: head and CRC of a data directory's file are made right. */
 #include <dirent.h>
 #include <fcntl.h>
@@ -9,8 +9,8 @@
 
 #include "kv/node/node_internal.h"
 #include "tests/fuzz/fuzz.h"
-#include "tools/local_store.h"
-#include "tools/process.h"
+#include "tools/local/local_store.h"
+#include "tools/local/process.h"
 
 #define PEERS  2u
 #define GROUPS 2u

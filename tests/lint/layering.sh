@@ -7,6 +7,8 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
+below_tools='^(base|net|wal|consensus|txn|kv|fs|serve|observe|mount)/'
+
 # Which "folder/file.h" a file of the folder may include: an extended regular expression. A room that has
 # no line of its own goes by its folder's.
 declare -A may=(
@@ -28,10 +30,22 @@ declare -A may=(
 	[observe/health]='^(base|net|kv)/|^observe/(recording/|health/)?[^/]*$'
 	[observe/console]='^(base|net|kv|observe)/'
 	[mount]='^(base/|mount/|observe/|fs/fs\.h$|net/loop\.h$|kv/kv\.h$)'
-	[tools]='^(base|net|wal|consensus|txn|kv|fs|serve|observe|mount|tools)/'
+	[tools]="$below_tools|^tools/"
+	[tools/keys]="$below_tools|^tools/keys/"
+	[tools/ask]="$below_tools|^tools/(keys|ask)/"
+	[tools/output]="$below_tools|^tools/(keys|ask|output)/"
+	[tools/cli]="$below_tools|^tools/(keys|ask|output|cli)/"
+	[tools/local]="$below_tools|^tools/(keys|ask|output|cli|local)/"
 	[bench]='^(base|net|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
 	[tests/sim/world]='^(base|net|wal|consensus|txn|kv|tests/sim/world)/'
+)
+
+# The includes that point upwards, as "file header".
+declare -A excepted=(
+	['tools/keys/pins.c tools/cli/cli.h']=1
+	['tools/output/json_out.c tools/cli/cli.h']=1
+	['tools/cli/cli_run.c tools/local/local_store.h']=1
 )
 
 # "header-pattern file-pattern": <header> only in files that match.
@@ -39,7 +53,7 @@ only_in=(
 	'^uv(\.h|/) ^(net|tests)/'
 	'^openssl/ ^(net|tests)/'
 	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
-	'^zlib\.h ^tools/tarball\.c'
+	'^zlib\.h ^tools/output/tarball\.c'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'
@@ -59,6 +73,7 @@ check_own() {
 
 	[ -n "${may[$folder]:-}" ] || folder=${folder%%/*}
 	[ -f "$header" ] || problem "$where: \"$header\" is not a file of this tree (folder/file.h)"
+	[ -z "${excepted[$file $header]:-}" ] || return 0
 	[[ $header =~ ${may[$folder]} ]] || problem "$where: $folder may not include \"$header\""
 }
 

@@ -55,6 +55,7 @@ sees layering.sh 'consensus may not include "kv/k.h"' consensus/c.c '#include "k
 sees layering.sh 'fs may not include "kv/k.h"' fs/f.c '#include "kv/k.h"\n'
 sees layering.sh 'kv/client may not include "kv/node/k.h"' kv/client/c.c '#include "kv/node/k.h"\n'
 sees layering.sh 'kv/engine may not include "kv/k.h"' kv/engine/e.c '#include "kv/k.h"\n'
+sees layering.sh 'tools/keys may not include "tools/cli/c.h"' tools/keys/k.c '#include "tools/cli/c.h"\n'
 sees layering.sh 'is not a file of this tree' base/b.c '#include "a.h"\n'
 sees layering.sh '<uv.h> does not belong here' kv/k.c '#include <uv.h>\n'
 sees layering.sh '<rocksdb/c.h> does not belong here' kv/k.c '#include <rocksdb/c.h>\n'

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "fs/fs_internal.h"
 #include "kv/layout.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 struct damage {
 	struct cli_client_options o;

@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "kv/wire.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 #define PAIRS	    3u /* fibers that add to a counter in each group, in one transaction */
 #define SINGLES	    2u /* fibers that count in one group, a different one each time */

@@ -3,7 +3,7 @@
 #define PAXFS_TESTS_SYSTEM_HISTLOAD_H
 
 #include "tests/check/history.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 #define CLIENTS_MAX 16u /* of one workload */
 #define WORKERS_MAX (5u * CLIENTS_MAX)

@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 #define PAGE 400u /* below TXN_MUTS_MAX */
 

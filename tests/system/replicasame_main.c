@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/wire.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 #define CALL_NS (2 * NS_PER_S)
 

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "tests/lib/check.h"
 #include "tests/lib/scratch.h"
-#include "tools/caller.h"
+#include "tools/cli/caller.h"
 
 static void who_called_sudo(void)
 {

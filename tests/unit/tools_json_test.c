@@ -1,7 +1,7 @@
 /* Bytes in JSON: nothing is lost, and a field stays a string. */
 #include "base/mem.h"
 #include "tests/lib/check.h"
-#include "tools/json_out.h"
+#include "tools/output/json_out.h"
 
 static const char *field(const json_t *o, const char *name)
 {

@@ -2,7 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/check.h"
-#include "tools/cli.h"
+#include "tools/cli/cli.h"
 
 static void numbers(void)
 {

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/check.h"
-#include "tools/status_text.h"
+#include "tools/output/status_text.h"
 
 #define NODES 7u
 

@@ -1,6 +1,6 @@
 /* Which word was meant. */
 #include "tests/lib/check.h"
-#include "tools/suggest.h"
+#include "tools/cli/suggest.h"
 
 static const char *meant(const char *word)
 {

@@ -6,7 +6,7 @@
 #include "tests/lib/check.h"
 #include "tests/lib/kv_fixture.h"
 #include "tests/lib/net_fixture.h"
-#include "tools/keyring.h"
+#include "tools/keys/keyring.h"
 
 #define HERE	 "127.0.0.1:1"
 #define THERE	 "127.0.0.1:2"

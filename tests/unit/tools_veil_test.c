@@ -7,7 +7,7 @@
 #include "kv/engine/engine_rocks.h"
 #include "observe/recording/journal.h"
 #include "tests/lib/check.h"
-#include "tools/veil.h"
+#include "tools/output/veil.h"
 
 static const struct net_secret salt = {{1}}, other_salt = {{2}};
 static struct journal journal = JOURNAL_INIT;

@@ -1,0 +1,110 @@
+#include "tools/ask/asking.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/wire.h"
+#include "observe/health/reach_judge.h"
+#include "tools/ask/interrupt.h"
+
+void asking_add(struct asking *a, const char *addresses)
+{
+	for (size_t len; *addresses; addresses += len + (addresses[len] == ',')) {
+		len = strcspn(addresses, ",");
+		if (len == 0)
+			continue;
+		a->probes = mem_must_realloc(a->probes, sizeof(*a->probes) * (a->count + 1));
+		snprintf(a->probes[a->count++].address, ADDRESS_SIZE_MAX, "%.*s", (int)len, addresses);
+	}
+}
+
+static int call(const struct asking *a, struct asked *q)
+{
+	struct buf raw = BUF_INIT;
+	struct kv_envelope e;
+	int err = a->transport->call(a->transport, q->at->address, a->type, &a->body, 1,
+				     env_mono_ns(loop_env(a->loop)) + a->wait_ns, &raw);
+
+	if (!err)
+		err = kv_envelope_decode(buf_slice(&raw), &e);
+	if (!err) {
+		q->map_version = e.map_version;
+		err = e.err ? e.err : buf_set(&q->reply, e.body);
+	}
+	buf_release(&raw);
+	return err;
+}
+
+static void ask_one(void *arg)
+{
+	struct asked *q = arg;
+	struct asking *a = q->all;
+
+	q->fiber = fiber_self();
+	if (a->interrupted)
+		fiber_interrupt(q->fiber);
+	q->err = call(a, q);
+	q->fiber = NULL;
+	if (--a->left == 0)
+		fiber_wake(a->waiter);
+}
+
+static void pass_interrupt(struct asking *a)
+{
+	a->interrupted = true;
+	for (uint32_t i = 0; i < a->count; i++)
+		if (a->items[i].fiber)
+			fiber_interrupt(a->items[i].fiber);
+}
+
+/* Those first that take a connection: a call to any other would only wait for its time to pass. */
+int asking_run(struct asking *a)
+{
+	probe_all(a->probes, a->count, (int)(a->wait_ns / NS_PER_MS));
+	a->items = mem_must_alloc(sizeof(*a->items) * (a->count + 1));
+	a->waiter = fiber_self();
+	a->left = 0;
+	for (uint32_t i = 0; i < a->count; i++) {
+		struct asked *q = &a->items[i];
+
+		*q = (struct asked){.all = a, .at = &a->probes[i], .err = ERR_UNREACHABLE};
+		if (q->at->error)
+			continue;
+		q->err = fiber_start(loop_fibers(a->loop), ask_one, q);
+		a->left += q->err == 0;
+	}
+	while (a->left > 0) { /* the others use this frame */
+		if (fiber_interrupted() && !a->interrupted)
+			pass_interrupt(a);
+		fiber_park();
+	}
+	return a->interrupted || fiber_interrupted() || interrupt_came() ? ERR_INTERRUPTED : 0;
+}
+
+void asking_release(struct asking *a)
+{
+	for (uint32_t i = 0; a->items && i < a->count; i++)
+		buf_release(&a->items[i].reply);
+	mem_free(a->items);
+	mem_free(a->probes);
+}
+
+void asking_explain(const struct asked *q, char out[64])
+{
+	if (q->at->error == ETIMEDOUT)
+		snprintf(out, 64, "no answer");
+	else if (q->at->error)
+		snprintf(out, 64, "%s", strerror(q->at->error));
+	else if (q->err == ERR_TIMEOUT)
+		snprintf(out, 64, REACH_FROZEN);
+	else if (q->err == ERR_CLOSED || q->err == ERR_PROTO || q->err == ERR_UNREACHABLE)
+		snprintf(out, 64, "answers, but not like a paxfs node");
+	else if (q->err == ERR_IDENTITY)
+		snprintf(out, 64, "another node answers at its address");
+	else
+		snprintf(out, 64, "%s", err_text(q->err));
+	if (out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a')
+		out[0] = (char)(out[0] - 'A' + 'a');
+}

@@ -1,0 +1,17 @@
+/* A census: the newest roster that any node has, and each node's report. It needs no majority. For a
+ * node of level 1 it makes the report from that node's status. */
+#ifndef PAXFS_TOOLS_ASK_CENSUS_H
+#define PAXFS_TOOLS_ASK_CENSUS_H
+
+#include "observe/health/census_judge.h"
+#include "tools/ask/reach.h"
+
+/* From a fiber; errors as of reach_layout(). */
+int census_take(const struct reach_way *w, struct census **out, struct msg *m);
+int census_of_reach(const struct reach_way *w, const struct reach *r, struct census **out);
+int census_refresh(struct census *c);			 /* ERR_UNREACHABLE: nobody answers */
+bool census_offer(struct census *c, struct slice papers); /* keeps their roster if it is newer */
+char *census_addresses(const struct census *c);		 /* of those that answer; the caller's */
+void census_free(struct census *c);			 /* takes NULL */
+
+#endif

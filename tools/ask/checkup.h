@@ -1,0 +1,18 @@
+/* Asks the nodes for all that observe/health/ judges by. It needs the role user, and no majority. */
+#ifndef PAXFS_TOOLS_ASK_CHECKUP_H
+#define PAXFS_TOOLS_ASK_CHECKUP_H
+
+#include "observe/health/health.h"
+#include "tools/ask/census.h"
+
+struct checkup {
+	struct reach reach;
+	struct census *census; /* or NULL */
+	struct health health;
+};
+
+/* From a fiber; errors as of reach_layout(). @out is zeroed, and needs a release after 0 only. */
+int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *out, struct msg *m);
+void checkup_release(struct checkup *c);
+
+#endif

@@ -1,0 +1,150 @@
+/* What the subcommands of `paxfs` share: exit codes, options, a fiber to run in, a client. */
+#ifndef PAXFS_TOOLS_CLI_CLI_H
+#define PAXFS_TOOLS_CLI_CLI_H
+
+#include <getopt.h>
+#include <stdbool.h>
+
+#include "base/parse.h"
+#include "fs/fs.h"
+#include "kv/access/access.h"
+#include "kv/kv.h"
+#include "net/loop.h"
+#include "serve/serve_client.h"
+#include "tools/keys/keyring.h"
+#include "tools/ask/reach.h"
+
+enum cli_exit {
+	CLI_OK = 0,
+	CLI_FAILED = 1,
+	CLI_USAGE = 2,
+	CLI_UNREACHABLE = 3,
+};
+
+struct cli_command {
+	const char *name;
+	int (*main)(int argc, char **argv);
+	const char *summary;
+};
+
+/* "paxfs: " + text on stderr. Returns @code. */
+int cli_error(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* The exit code that goes with an error of base/err.h. */
+int cli_exit_code(int err);
+
+/* Prints "paxfs NAME: text; see paxfs NAME --help" and returns CLI_USAGE. */
+int cli_usage(const char *command, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* The one line for what getopt_long() answered with @c: an option that is unknown, lacks its value or
+ * takes none, or (@c is that of an option) a value that is no good. Names the option that was meant, or
+ * says how to pass a key or value that begins with a dash. Returns CLI_USAGE. */
+int cli_bad_option(const char *command, char *const *argv, const struct option *longs, int c);
+
+int cli_confirm(const char *question); /* CLI_OK if the user types "yes"; else it says so */
+
+/* The one line for a word that the command does not take. Returns CLI_USAGE. */
+int cli_unexpected(const char *command, const char *word);
+
+/* These take the value @text of the option @name: CLI_OK, or CLI_USAGE after the one line about it. */
+int cli_value(const char *command, const char *name, const char *text, const struct parse_rule *r,
+	      uint64_t *out);
+int cli_number(const char *command, const char *name, const char *text, uint64_t min, uint64_t max,
+	       uint64_t *out);
+int cli_timeout(const char *command, const char *text, uint64_t *ns);
+int cli_output(const char *command, const char *text, bool *json);
+
+/* The one line for a value that is no list of @what. Returns CLI_USAGE. */
+int cli_bad_list(const char *command, const char *name, const char *text, const char *what);
+
+/* An id, or a field of a file: digits alone, within [min, max]. false if not. */
+bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out);
+
+/* Options that every client command takes. */
+struct cli_client_options {
+	char *endpoints; /* owned; NULL: $PAXFS_ENDPOINTS, or the local store's */
+	uint64_t timeout_ns;
+	const char *key_file; /* as for keyring_open() */
+	bool has_runner;      /* the store is local, and this user runs it: */
+	uint32_t runner;
+	bool json;
+	bool finishes;	 /* a signal ends its work early, but it has something to put right yet */
+	int interrupted; /* its exit status after a signal; 0: the signal's own */
+};
+#define CLI_CLIENT_OPTIONS                                                                         \
+	{"endpoints", required_argument, NULL, 'e'}, {"timeout", required_argument, NULL, 't'},    \
+		{"output", required_argument, NULL, 'o'}, {"help", no_argument, NULL, 'h'}
+#define CLI_CLIENT_SHORT "e:t:o:h"
+#define CLI_CLIENT_HELP                                                                            \
+	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: $PAXFS_ENDPOINTS,\n"       \
+	"                         or the store in ./run/data)\n"                                   \
+	"  -t, --timeout TIME     give up after this time (default 10s; 0: never)\n"               \
+	"  -o, --output FORMAT    text (default) or json\n"                                        \
+	"  -h, --help             print this summary\n"
+void cli_client_options_init(struct cli_client_options *o);
+void cli_client_options_release(struct cli_client_options *o);
+/* Handles one of the options above: 1 handled, 0 not one of them, -1 usage error (told). */
+int cli_client_option(const char *command, struct cli_client_options *o, int opt, const char *arg);
+
+/* What a command's fiber has. */
+struct cli_session {
+	struct loop *loop;
+	struct kv_transport *transport;
+	struct kv_client *client; /* NULL with CLI_NO_CLIENT */
+	struct fs *fs;		  /* with CLI_FS */
+	struct fs_backend backend;
+	struct serve_client files; /* of kv_call(), without `fs` */
+	char *endpoints; /* numeric; owned */
+	bool local;	 /* they are those of the store in CLI_LOCAL_DATA */
+	struct kv_memory *memory; /* or NULL */
+	struct keyring *keyring;
+	bool told_refusal;
+	enum kv_role role;	  /* these two: once `client` is open */
+	enum kv_door door;
+	const struct cli_client_options *options;
+};
+struct reach_way cli_way(const struct cli_session *s);
+
+enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS, CLI_KEYS }; /* KEYS: FS, but CLIENT for a user */
+
+#define CLI_SILENCE_NS (2 * NS_PER_S) /* somebody at a terminal is told then what is waited for */
+
+/* Runs fn in a fiber with what it needs connected; returns the exit code. SIGINT and SIGTERM interrupt
+ * it (interrupt.h). At a terminal it says what it waits for, when that is the store. */
+int cli_run(const struct cli_client_options *o, enum cli_need need,
+	    int (*fn)(struct cli_session *s, void *ctx), void *ctx);
+
+int cli_connect(struct cli_session *s, enum cli_need need); /* later, after CLI_NO_CLIENT */
+int cli_flush(int code); /* standard output; returns @code, or CLI_FAILED */
+
+/* The one line for @err: @m, or after a refusal what to type. Returns the exit code. */
+int cli_failure(struct cli_session *s, int err, const struct msg *m);
+int cli_lacks_role(const struct cli_session *s, const char *needed);
+
+/* The one line for an error that the store gave about @what (a key, a path, a command; may be NULL).
+ * When it was not reached in time: how many nodes answer, and for which groups, which takes up to a few
+ * seconds more. From a fiber. Returns the exit code. */
+int cli_store_error(struct cli_session *s, const char *what, int err);
+
+/* CLI_OK: all groups of the store serve. Else it has told why not. From a fiber. */
+int cli_store_trouble(struct cli_session *s);
+
+/* The one line for an error of reach_ask(), with its message. Returns the exit code. */
+int cli_reach_error(struct cli_session *s, int err, const struct msg *m);
+
+/* Resolves each item of a list to numeric addresses. A name that does not resolve is
+ * left out, with a line on stderr. ERR_NOT_FOUND: none is left; ERR_INVAL: one is no address at
+ * all. *out is owned. */
+int cli_resolve(const char *list, char **out, struct msg *m);
+char *cli_resolve_list(const char *list, struct msg *m); /* the same; NULL with a message */
+
+/* The endpoints file of a local store ("DATA/endpoints"), or NULL. Owned. */
+char *cli_local_endpoints(const char *data);
+
+/* Reads a whole file or "-" (stdin), at most @max bytes. 0, ERR_TOO_BIG, ERR_INTERRUPTED (a signal came
+ * while it waited), ERR_NOT_FOUND, ERR_IO ... */
+int cli_read_file(const char *path, size_t max, struct buf *out);
+
+#define CLI_LOCAL_DATA "run/data"
+
+#endif

@@ -1,0 +1,289 @@
+/* A command's fiber, its client, and what to say when the store does not answer; see cli.h. */
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/cli/address_book.h"
+#include "tools/cli/cli.h"
+#include "tools/ask/interrupt.h"
+#include "tools/local/local_store.h"
+#include "tools/ask/reach.h"
+
+#define LEAVE_S	   1u		  /* after a signal, for a command that has only to leave */
+#define FINISH_S   10u		  /* ... and for one that has something to put right */
+
+struct cli_job {
+	struct cli_session session;
+	enum cli_need need;
+	int (*fn)(struct cli_session *s, void *ctx);
+	void *ctx;
+	struct fiber *fiber;
+	struct loop_async *wake;
+	int exit_code;
+};
+
+/* ---- the store ---- */
+
+struct reach_way cli_way(const struct cli_session *s)
+{
+	uint64_t wait_ns = s->options->timeout_ns;
+
+	if (wait_ns == 0 || wait_ns > REACH_WAIT_NS)
+		wait_ns = REACH_WAIT_NS;
+	return (struct reach_way){s->loop, s->transport, s->endpoints, s->memory, wait_ns};
+}
+
+static bool tell_refusal(struct cli_session *s, int err)
+{
+	struct msg m;
+
+	if ((err != ERR_ACCESS && err != ERR_UNTRUSTED) || !keyring_explain(s->keyring, &m))
+		return false;
+	cli_error(0, "%s", m.text);
+	s->told_refusal = true;
+	return true;
+}
+
+int cli_failure(struct cli_session *s, int err, const struct msg *m)
+{
+	if (tell_refusal(s, err))
+		return CLI_FAILED;
+	return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
+}
+
+int cli_lacks_role(const struct cli_session *s, const char *needed)
+{
+	return cli_error(CLI_FAILED,
+			 "permission denied: this command needs the role %s, and you have the role "
+			 "%s: %s", needed, kv_role_name(s->role),
+			 s->keyring->trust.who.pass.number ? "ask an admin (`paxfs access grant`)"
+							   : "use sudo");
+}
+
+int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
+{
+	if (err == ERR_NOT_READY)
+		return cli_error(CLI_FAILED, "the store at %s is not initialised: run "
+				 "`paxfs create`", s->endpoints);
+	if (tell_refusal(s, err))
+		return CLI_FAILED;
+	if (err != ERR_UNREACHABLE)
+		return cli_error(cli_exit_code(err), "%s", err_text(err));
+	if (s->local)
+		return cli_error(CLI_UNREACHABLE, "%s; `paxfs local up` starts the store in ./%s",
+				 m->text, CLI_LOCAL_DATA);
+	return cli_error(CLI_UNREACHABLE, "%s", m->text);
+}
+
+int cli_store_trouble(struct cli_session *s)
+{
+	struct reach r;
+	struct msg m = {""};
+	struct reach_way way = {s->loop, s->transport, s->endpoints, s->memory, REACH_WAIT_NS};
+	int err = reach_ask(&way, &r, &m);
+
+	if (err)
+		return cli_reach_error(s, err, &m);
+	err = reach_judge(&r, &m);
+	reach_release(&r);
+	return err ? cli_error(CLI_UNREACHABLE, "%s", m.text) : CLI_OK;
+}
+
+int cli_store_error(struct cli_session *s, const char *what, int err)
+{
+	int code = cli_exit_code(err);
+	const char *colon = what ? ": " : "";
+
+	what = what ? what : "";
+	if (s->keyring->trust.trouble >= KV_TROUBLE_ROLE && tell_refusal(s, err))
+		return code;
+	if (code != CLI_UNREACHABLE)
+		return cli_error(code, "%s%s%s", what, colon, err_text(err));
+	if (cli_store_trouble(s) != CLI_OK)
+		return code;
+	return cli_error(code,
+			 "%s%sno answer within %g s, although all groups have a leader; try again",
+			 what, colon, (double)s->options->timeout_ns / 1e9);
+}
+
+int cli_connect(struct cli_session *s, enum cli_need need)
+{
+	struct kv_client_config cfg = {.endpoints = s->endpoints,
+				       .memory = s->memory,
+				       .transport = s->transport,
+				       .env = loop_env(s->loop),
+				       .fibers = loop_fibers(s->loop),
+				       .timeout_ns = s->options->timeout_ns,
+				       .connect_timeout_ns = s->options->timeout_ns,
+				       .name = "paxfs command"};
+	struct msg m = {""};
+	int err;
+
+	if (need == CLI_NO_CLIENT)
+		return CLI_OK;
+	err = kv_client_open(&cfg, &s->client, &m);
+	if (tell_refusal(s, err))
+		return CLI_FAILED;
+	if (err == ERR_NOT_READY)
+		return cli_reach_error(s, err, &m);
+	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)
+		return cli_store_error(s, NULL, err);
+	if (err)
+		return cli_error(cli_exit_code(err), "cannot reach the store at %s: %s",
+				 s->endpoints, m.text[0] ? m.text : err_text(err));
+	s->role = s->keyring->trust.who.role;
+	s->door = s->keyring->trust.who.door;
+	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
+		return cli_lacks_role(s, "mount or admin");
+	if (s->role == KV_ROLE_USER || need == CLI_CLIENT)
+		return CLI_OK;
+	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
+	err = fs_open(&s->backend, &(struct fs_options){.observer = s->role == KV_ROLE_READER}, &s->fs,
+		      &m);
+	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)
+		return cli_store_error(s, NULL, err);
+	return err ? cli_failure(s, err, &m) : CLI_OK;
+}
+
+/* ---- the fiber ---- */
+
+static void job_main(void *arg)
+{
+	struct cli_job *j = arg;
+
+	j->fiber = fiber_self();
+	j->exit_code = cli_connect(&j->session, j->need);
+	if (j->exit_code == CLI_OK)
+		j->exit_code = j->fn(&j->session, j->ctx);
+	fs_close(j->session.fs);
+	kv_client_close(j->session.client);
+	j->fiber = NULL;
+	loop_stop(j->session.loop);
+}
+
+/* Waiting without a word looks like hanging. This fiber ends with the loop. */
+static void break_silence(void *arg)
+{
+	struct cli_job *j = arg;
+
+	if (fiber_sleep(CLI_SILENCE_NS) == 0 && j->fiber && cli_store_trouble(&j->session) != CLI_OK &&
+	    j->fiber)
+		fprintf(stderr, "paxfs: waiting for the store (Ctrl-C ends the command)\n");
+}
+
+static void on_interrupt(void *ctx)
+{
+	struct cli_job *j = ctx;
+
+	if (interrupt_came() && j->fiber)
+		fiber_interrupt(j->fiber);
+}
+
+/* The caller's; NULL: none. Sets *@origin if the user has typed them. */
+static char *find_endpoints(struct cli_session *s, const char **origin)
+{
+	const char *env = getenv("PAXFS_ENDPOINTS");
+
+	if (s->options->endpoints || (env && *env)) {
+		*origin = s->options->endpoints ? "--endpoints" : "PAXFS_ENDPOINTS";
+		return mem_must_strdup(s->options->endpoints ? s->options->endpoints : env);
+	}
+	if (s->keyring->file.endpoints[0])
+		return mem_must_strdup(s->keyring->file.endpoints);
+	s->local = true;
+	return cli_local_endpoints(CLI_LOCAL_DATA);
+}
+
+static int find_store(struct cli_session *s)
+{
+	const char *origin = NULL;
+	char *typed = find_endpoints(s, &origin);
+	struct local_store store;
+	struct msg m = {""};
+	int err;
+
+	if (!typed)
+		return cli_error(CLI_USAGE, "no store given, and ./%s has none: use --endpoints or set "
+				 "PAXFS_ENDPOINTS", CLI_LOCAL_DATA);
+	s->endpoints = cli_resolve_list(typed, &m);
+	if (!s->endpoints && origin)
+		msg_wrap(&m, 0, "%s", origin);
+	err = s->endpoints ? keyring_aim(s->keyring, typed, s->endpoints, &m) : ERR_USAGE;
+	mem_free(typed);
+	if (err)
+		return cli_error(cli_exit_code(err), "%s", m.text);
+	if (s->options->has_runner)
+		keyring_trust_user(s->keyring, s->options->runner);
+	if (s->local && local_store_load(&store, CLI_LOCAL_DATA, NULL) == 0) {
+		keyring_trust_user(s->keyring, store.owner);
+		local_store_release(&store);
+	}
+	return CLI_OK;
+}
+
+static int run_loop(struct cli_job *j)
+{
+	const struct cli_client_options *o = j->session.options;
+	struct loop *l = j->session.loop;
+	int err = kv_transport_net_new(l, &j->session.transport);
+
+	if (err)
+		return cli_error(CLI_FAILED, "%s", err_text(err));
+	kv_transport_net_fail_fast(j->session.transport);
+	kv_transport_net_trust(j->session.transport, &j->session.keyring->trust);
+	err = loop_async_new(l, on_interrupt, j, &j->wake);
+	if (!err)
+		err = fiber_start(loop_fibers(l), job_main, j);
+	if (err)
+		return cli_error(CLI_FAILED, "%s", err_text(err));
+	if (j->need != CLI_NO_CLIENT && isatty(STDERR_FILENO))
+		(void)fiber_start(loop_fibers(l), break_silence, j);
+	interrupt_catch(j->wake, o->finishes ? FINISH_S : LEAVE_S, o->interrupted);
+	loop_run(l);
+	interrupt_release();
+	return j->exit_code;
+}
+
+/* Who reads no further (`| head`) has what he wanted. */
+int cli_flush(int code)
+{
+	errno = 0;
+	if (fflush(stdout) == 0 && !ferror(stdout))
+		return code;
+	return errno == EPIPE ? CLI_FAILED
+			      : cli_error(CLI_FAILED, "cannot write to standard output%s%s",
+					  errno ? ": " : "", errno ? strerror(errno) : "");
+}
+
+int cli_run(const struct cli_client_options *o, enum cli_need need,
+	    int (*fn)(struct cli_session *s, void *ctx), void *ctx)
+{
+	struct cli_job j = {.need = need, .fn = fn, .ctx = ctx, .exit_code = CLI_FAILED};
+	struct msg m = {""};
+	int rc;
+
+	signal(SIGPIPE, SIG_IGN);
+	j.session.options = o;
+	if (keyring_open(o->key_file, &j.session.keyring, &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	rc = find_store(&j.session);
+	if (rc == CLI_OK && loop_new(&j.session.loop, &m) != 0)
+		rc = cli_error(CLI_FAILED, "%s", m.text);
+	if (rc == CLI_OK) {
+		j.session.memory = address_book_open(j.session.endpoints);
+		rc = run_loop(&j);
+	}
+	if (rc != CLI_OK && !j.session.told_refusal)
+		(void)tell_refusal(&j.session, ERR_ACCESS);
+	address_book_close(j.session.memory);
+	loop_async_free(j.wake);
+	kv_transport_net_free(j.session.transport);
+	keyring_close(j.session.keyring);
+	mem_free(j.session.endpoints);
+	/* the loop goes with the process: closing handles may still be under way */
+	return cli_flush(rc);
+}

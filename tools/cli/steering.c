@@ -1,0 +1,239 @@
+#include "tools/cli/steering.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/keys/address_list.h"
+#include "tools/cli/patience.h"
+#include "tools/output/status_text.h"
+
+#define LOOK_NS_MIN (20 * NS_PER_MS)
+#define LOOK_NS_MAX (320 * NS_PER_MS)
+#define LINE_NS	    (5 * NS_PER_S) /* between lines of progress that go to no terminal */
+
+/* ---- the command line ---- */
+
+bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count)
+{
+	char item[ADDRESS_SIZE_MAX];
+	uint64_t id;
+
+	if (parse_list_has_gap(list))
+		return false;
+	while (address_list_next(&list, item)) {
+		if (*count == max || !cli_parse_u64(item, 1, NODES_MAX - 1, &id))
+			return false;
+		ids[(*count)++] = (uint32_t)id;
+	}
+	return true;
+}
+
+static int option(const struct steering_command *command, struct steering *s, char **argv, int c)
+{
+	int handled = cli_client_option(argv[0], &s->options, c, optarg);
+
+	s->looks |= c == 'n';
+	s->waits |= c == 'w';
+	s->agreed |= c == 'y';
+	if (handled || c == 'n' || c == 'w' || c == 'y')
+		return handled < 0 ? CLI_USAGE : STEERING_GO_ON;
+	if (c == 'h') {
+		fputs(command->help, stdout);
+		return CLI_OK;
+	}
+	if (c == '?')
+		return cli_bad_option(argv[0], argv, command->longs, c);
+	return command->option(s, c, optarg);
+}
+
+static int with_census(struct cli_session *session, void *ctx)
+{
+	struct reach_way way = cli_way(session);
+	struct steering *s = ctx;
+	struct msg m = {""};
+	int err = census_take(&way, &s->census, &m), rc;
+
+	if (err)
+		return cli_reach_error(session, err, &m);
+	s->session = session;
+	rc = s->run(s);
+	census_free(s->census);
+	return rc;
+}
+
+int steering_run(struct steering *s)
+{
+	return cli_run(&s->options, CLI_NO_CLIENT, with_census, s);
+}
+
+int steering_main(const struct steering_command *command, int argc, char **argv)
+{
+	struct steering s = {0};
+	int c, rc = STEERING_GO_ON;
+
+	cli_client_options_init(&s.options);
+	while (rc == STEERING_GO_ON &&
+	       (c = getopt_long(argc, argv, command->shorts, command->longs, NULL)) != -1)
+		rc = option(command, &s, argv, c);
+	if (rc == STEERING_GO_ON)
+		rc = command->words(&s, argc - optind, argv + optind);
+	if (rc == STEERING_GO_ON)
+		rc = steering_run(&s);
+	cli_client_options_release(&s.options);
+	return rc;
+}
+
+/* ---- asking and waiting ---- */
+
+static uint64_t now_ns(const struct steering *s)
+{
+	return env_mono_ns(loop_env(s->session->loop));
+}
+
+static uint64_t deadline_ns(const struct steering *s)
+{
+	return s->options.timeout_ns ? now_ns(s) + s->options.timeout_ns : UINT64_MAX;
+}
+
+static int interrupted(void)
+{
+	return cli_error(CLI_FAILED, "interrupted; the store goes on, and the same command waits again");
+}
+
+int steering_warn(const struct steering *s, const struct msg *warning)
+{
+	cli_error(CLI_OK, "warning: %s", warning->text);
+	if (s->agreed || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
+		return CLI_OK;
+	return cli_confirm("Type \"yes\" to delete these copies: ");
+}
+
+int steering_ask(struct steering *s)
+{
+	char *addresses = census_addresses(s->census);
+	struct kv_steer_route route = {s->session->transport, loop_env(s->session->loop), addresses,
+				       deadline_ns(s)};
+	struct buf papers = BUF_INIT;
+	struct patience waits;
+	struct msg m = {""};
+	int err;
+
+	memcpy(s->request.cluster, s->census->roster.cluster, sizeof(s->request.cluster));
+	patience_begin(&waits, route.env, s->options.timeout_ns, &m);
+	err = kv_steer_call(&route, &s->request, &papers, &m);
+	patience_end(&waits);
+	if (!err)
+		(void)census_offer(s->census, buf_slice(&papers));
+	buf_release(&papers);
+	mem_free(addresses);
+	if (err == ERR_INTERRUPTED)
+		return interrupted();
+	if (cli_exit_code(err) == CLI_UNREACHABLE && cli_store_trouble(s->session) != CLI_OK)
+		return CLI_UNREACHABLE;
+	return err ? cli_failure(s->session, err, &m) : CLI_OK;
+}
+
+struct progress {
+	struct msg shown;
+	uint64_t next_ns;
+};
+
+/* A terminal has one line that changes; a text that is too long for it gets lines of its own. */
+static void show(struct progress *p, const struct msg *text, uint64_t now)
+{
+	bool terminal = isatty(STDERR_FILENO), fits = terminal && strlen(text->text) < STATUS_COLUMNS;
+
+	if (strcmp(p->shown.text, text->text) == 0 || (!fits && (now < p->next_ns || !text->text[0])))
+		return;
+	fprintf(stderr, "%s%s%s", terminal ? "\r\033[K" : "", text->text, fits ? "" : "\n");
+	p->shown = *text;
+	if (!fits)
+		p->next_ns = now + LINE_NS;
+}
+
+static bool meta_has_majority(const struct census *c)
+{
+	return 2 * census_copies(c, 0) > c->roster.groups[0].members.count;
+}
+
+int steering_await(struct steering *s, steering_look_fn *look)
+{
+	struct progress p = {.next_ns = now_ns(s) + NS_PER_S};
+	uint64_t pause = LOOK_NS_MIN, deadline = deadline_ns(s);
+	struct msg text;
+	int rc = STEERING_GO_ON, err;
+
+	do {
+		text.text[0] = '\0';
+		err = census_refresh(s->census);
+		if (!err && meta_has_majority(s->census)) {
+			deadline = deadline_ns(s);
+			rc = look(s, &text);
+		} else if (census_lacks_copies(s->census, &text) && now_ns(s) > deadline) {
+			rc = CLI_UNREACHABLE;
+		}
+		if (rc != STEERING_GO_ON || err == ERR_INTERRUPTED)
+			break;
+		show(&p, &text, now_ns(s));
+		err = fiber_sleep(pause);
+		pause += pause < LOOK_NS_MAX ? LOOK_NS_MIN : 0;
+	} while (!err);
+	show(&p, &(struct msg){""}, now_ns(s));
+	if (rc == STEERING_GO_ON)
+		return interrupted();
+	return rc == CLI_OK ? rc : cli_error(rc, "%s", text.text);
+}
+
+/* ---- output ---- */
+
+int steering_tell(const struct steering *s, json_t *fields, const char *fmt, ...)
+{
+	char text[MSG_SIZE];
+	va_list ap;
+
+	va_start(ap, fmt);
+	vsnprintf(text, sizeof(text), fmt, ap);
+	va_end(ap);
+	if (s->options.json) {
+		json_put_text(fields, "message", text);
+		return json_print(fields, JSON_INDENT(2));
+	}
+	json_decref(fields);
+	status_wrapped(stdout, text, 0);
+	return CLI_OK;
+}
+
+int steering_end_list(const struct steering *s, const char *name, json_t *list)
+{
+	const struct kv_roster *r = &s->census->roster;
+	struct msg m = {""};
+	bool lacks = census_lacks_copies(s->census, &m);
+	int rc = census_lacks_members(s->census, &m) || lacks ? CLI_FAILED : CLI_OK;
+	json_t *root;
+	char id[33];
+
+	if (!s->options.json) {
+		json_decref(list);
+		status_paragraph(stdout, m.text);
+		return rc;
+	}
+	cluster_id_text(r->cluster, id);
+	root = json_pack("{s:s, s:I, s:i, s:o}", "cluster", id, "map_version", (json_int_t)r->version,
+			 "level", (int)r->level, name, list);
+	if (rc != CLI_OK)
+		json_put_text(root, "copies", m.text);
+	return json_print(root, JSON_INDENT(2)) == CLI_OK ? rc : CLI_FAILED;
+}
+
+json_t *steering_members_json(const struct kv_members *m)
+{
+	json_t *ids = json_array();
+
+	for (uint32_t id = 1; id < NODES_MAX; id++)
+		if (kv_members_have(m, id))
+			json_array_append_new(ids, json_integer(id));
+	return ids;
+}

@@ -1,0 +1,56 @@
+/* What `nodes`, `groups`, `balance`, `upgrade` and `local grow` share: they take a census, ask the
+ * steward for a change, and watch it happen. Functions return exit codes, and have told any failure. */
+#ifndef PAXFS_TOOLS_CLI_STEERING_H
+#define PAXFS_TOOLS_CLI_STEERING_H
+
+#include "kv/roster/steer.h"
+#include "tools/ask/census.h"
+#include "tools/cli/cli.h"
+#include "tools/output/json_out.h"
+
+#define STEERING_GO_ON (-1) /* in place of an exit code */
+
+struct steering {
+	struct cli_client_options options;
+	struct kv_steer request;
+	bool changes; /* the command line has a request */
+	bool looks;   /* --dry-run, --check */
+	bool waits;   /* --wait */
+	bool agreed;  /* --yes */
+	int (*run)(struct steering *s);
+	void *ctx;
+
+	/* while it runs */
+	struct cli_session *session;
+	struct census *census;
+};
+
+struct steering_command {
+	const char *help;
+	const struct option *longs; /* 'n' sets `looks`, 'w' `waits`, 'y' `agreed` */
+	const char *shorts;
+	int (*option)(struct steering *s, int c, const char *arg); /* its others; or NULL */
+	int (*words)(struct steering *s, int count, char **words); /* sets s->run */
+};
+int steering_main(const struct steering_command *command, int argc, char **argv);
+int steering_run(struct steering *s); /* calls s->run in a fiber */
+
+/* Appends the node ids of "1,2,3" to @ids. False: it is no such list, or there are more than @max. */
+bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count);
+
+/* Before copies are deleted: prints @warning, and asks at a terminal. */
+int steering_warn(const struct steering *s, const struct msg *warning);
+int steering_ask(struct steering *s); /* until the roster has s->request */
+
+/* Refreshes the census until @look returns an exit code. Its @text is the progress, or the failure. */
+typedef int steering_look_fn(struct steering *s, struct msg *text);
+int steering_await(struct steering *s, steering_look_fn *look);
+
+/* Prints the outcome: the sentence, or @fields (taken over) with the sentence as "message". */
+int steering_tell(const struct steering *s, json_t *fields, const char *fmt, ...)
+	__attribute__((format(printf, 3, 4)));
+/* Ends a listing: @list (taken over) as @name in JSON, and any lack of copies, with CLI_FAILED. */
+int steering_end_list(const struct steering *s, const char *name, json_t *list);
+json_t *steering_members_json(const struct kv_members *m); /* sorted */
+
+#endif

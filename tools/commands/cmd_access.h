@@ -1,0 +1,39 @@
+/* `paxfs access`: what its subcommands share. Each prints, and returns an exit code. */
+#ifndef PAXFS_TOOLS_COMMANDS_CMD_ACCESS_H
+#define PAXFS_TOOLS_COMMANDS_CMD_ACCESS_H
+
+#include "tools/ask/census.h"
+#include "tools/cli/passes.h"
+
+struct access_args {
+	struct cli_client_options options;
+	char **words; /* behind the subcommand */
+	int word_count;
+	char given[32]; /* the letters of the subcommands' own options */
+
+	struct kv_pass pass; /* for `grant` */
+	const char *keys, *make_key, *without, *expect;
+	bool agreed;
+
+	/* while it runs */
+	int (*run)(struct access_args *a);
+	struct cli_session *session;
+	struct census *census;
+	json_t *result; /* what -o json prints */
+};
+
+/* Calls @run in a fiber, with a census, if the caller is an admin. */
+int access_as_admin(struct access_args *a, int (*run)(struct access_args *a));
+int access_need_closed(const struct access_args *a);
+void access_say(const struct access_args *a, const char *fmt, ...)
+	__attribute__((format(printf, 2, 3))); /* unless it prints JSON */
+
+int access_ls(struct access_args *a); /* access_admin.c */
+int access_grant(struct access_args *a);
+int access_revoke(struct access_args *a);
+int access_key(struct access_args *a); /* access_own.c */
+int access_use(struct access_args *a);
+int access_forget(struct access_args *a);
+int access_close(struct access_args *a); /* access_close.c */
+
+#endif

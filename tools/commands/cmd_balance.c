@@ -1,0 +1,173 @@
+/* `paxfs balance`: the planner's next steps, and its two settings. */
+#include <stdio.h>
+
+#include "kv/roster/plan.h"
+#include "tools/commands/commands.h"
+#include "tools/output/status_text.h"
+#include "tools/cli/steering.h"
+
+static const char help[] =
+	"usage: paxfs balance [--off | --on | --replicas N] [--dry-run | --wait]\n\n"
+	"The store spreads leaders and replicas over its nodes by itself. This command\n"
+	"shows what it will move, how much, and why.\n\n"
+	"      --off              move only what a drain or a repair needs\n"
+	"      --on               balance again, also what `paxfs groups` has pinned\n"
+	"  -r, --replicas N       keep 1, 3 or 5 copies of each group\n"
+	"  -n, --dry-run          change nothing: show what would move\n"
+	"  -y, --yes              do not ask before a group gets fewer copies\n"
+	"  -w, --wait             show progress until nothing is left to move\n" CLI_CLIENT_HELP;
+
+struct listing {
+	bool prints;
+	json_t *steps;
+	uint64_t bytes;
+};
+
+static void add_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
+		     uint32_t leader_before)
+{
+	const struct kv_members leader = {1, {leader_before}}, heir = {1, {step->leader}};
+	bool leads = step->kind == KV_STEP_LEAD;
+	const struct kv_members *from = leads ? &leader : before, *to = leads ? &heir : &step->members;
+	const char *kind = leads ? "leader" : "members";
+	char from_text[MEMBERS_TEXT_SIZE], to_text[MEMBERS_TEXT_SIZE], size[16];
+	struct listing *l = ctx;
+	json_t *o = json_pack("{s:i, s:s, s:o, s:o, s:I}", "group", (int)step->group, "kind", kind,
+			      "from", steering_members_json(from), "to", steering_members_json(to),
+			      "bytes", (json_int_t)step->bytes);
+
+	status_size(size, step->bytes);
+	if (l->prints && json_array_size(l->steps) == 0)
+		puts("group change  from      to          copy why");
+	if (l->prints)
+		printf("%-5u %-7s %-9s %-9s %6s %s\n", step->group, kind, members_text(from, from_text),
+		       members_text(to, to_text), leads ? "-" : size, step->why);
+	json_put_text(o, "why", step->why);
+	json_array_append_new(l->steps, o);
+	l->bytes += step->bytes;
+}
+
+/* What keeps the store from the balance that one would expect. */
+static void tell_limits(const struct census *c, struct msg *m)
+{
+	const struct kv_roster *r = &c->roster;
+	uint32_t pinned = 0, active = 0;
+
+	for (uint32_t i = 0; i < r->group_count; i++)
+		pinned += r->groups[i].pinned || r->groups[i].leader;
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+		active += n->state == KV_NODE_ACTIVE;
+		if (n->state == KV_NODE_ACTIVE && !c->survey.of[n->id])
+			msg_add(m, "; node %u does not answer", n->id);
+	}
+	if (r->level == 1)
+		msg_add(m, "; moves need `paxfs upgrade --finish`");
+	if (!r->balance)
+		msg_add(m, "; the balancer is off, except for repairs");
+	if (pinned)
+		msg_add(m, "; %u group%s pinned until --on", pinned, pinned == 1 ? " is" : "s are");
+	if (active < r->replicas)
+		msg_add(m, "; %u copies need %u nodes: add %u", r->replicas, r->replicas,
+			r->replicas - active);
+}
+
+static int show(const struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	struct listing l = {.prints = !s->options.json, .steps = json_array()};
+	struct msg m = {"nothing to move"};
+	size_t steps;
+	int moving = 0;
+	char size[16];
+
+	kv_plan_all(r, &s->census->survey, add_step, &l);
+	for (uint32_t i = 0; i < r->group_count; i++)
+		moving += r->groups[i].move != KV_MOVE_STEADY;
+	steps = json_array_size(l.steps);
+	status_size(size, l.bytes);
+	if (steps || moving)
+		msg_set(&m, 0, "%zu step%s planned, %s to copy", steps, steps == 1 ? "" : "s", size);
+	if (moving)
+		msg_add(&m, "; %d under way (`paxfs groups`)", moving);
+	tell_limits(s->census, &m);
+	return steering_tell(s,
+			     json_pack("{s:b, s:i, s:i, s:I, s:o}", "on", r->balance, "replicas",
+				       (int)r->replicas, "moving", moving, "bytes", (json_int_t)l.bytes,
+				       "steps", l.steps),
+			     "%s", m.text);
+}
+
+static int look_rest(struct steering *s, struct msg *text)
+{
+	return census_at_rest(s->census, true, text) ? CLI_OK : STEERING_GO_ON;
+}
+
+/* --replicas changes the groups that are not pinned, and --on those that are. */
+static int warn_of_fewer(const struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	bool unpins = s->request.op == KV_STEER_BALANCE;
+	uint32_t wanted = unpins ? r->replicas : s->request.number, most = 0;
+	struct msg m;
+
+	for (uint32_t i = 0; i < r->group_count; i++)
+		if (r->groups[i].pinned == unpins && r->groups[i].members.count > most)
+			most = r->groups[i].members.count;
+	if (most <= wanted || s->request.number == 0)
+		return CLI_OK;
+	msg_set(&m, 0, "%sgroups go from %u copies to %u; `paxfs balance --replicas %u` restores them",
+		unpins ? "pinned " : "", most, wanted, most);
+	return steering_warn(s, &m);
+}
+
+static int run(struct steering *s)
+{
+	struct msg m = {""};
+	int rc = CLI_OK;
+
+	if (s->changes && !s->looks)
+		rc = warn_of_fewer(s) == CLI_OK ? steering_ask(s) : CLI_FAILED;
+	else if (s->changes && kv_steer_apply(&s->census->roster, &s->census->survey, &s->request, &m))
+		rc = cli_error(CLI_FAILED, "%s", m.text);
+	if (rc == CLI_OK && s->waits)
+		rc = steering_await(s, look_rest);
+	return rc == CLI_OK ? show(s) : rc;
+}
+
+static int option(struct steering *s, int c, const char *arg)
+{
+	uint64_t n = c == '1';
+
+	if (s->changes)
+		return cli_usage("balance", "give only one of --off, --on and --replicas");
+	if (c == 'r' && (!cli_parse_u64(arg, 1, GROUP_REPLICAS_MAX, &n) || n % 2 == 0))
+		return cli_usage("balance", "--replicas must be 1, 3 or 5, not \"%s\"", arg);
+	s->changes = true;
+	s->request.op = c == 'r' ? KV_STEER_REPLICAS : KV_STEER_BALANCE;
+	s->request.number = (uint32_t)n;
+	return STEERING_GO_ON;
+}
+
+static int words(struct steering *s, int count, char **word)
+{
+	s->run = run;
+	if (s->looks && s->waits)
+		return cli_usage("balance", "give either --dry-run or --wait");
+	return count ? cli_unexpected("balance", word[0]) : STEERING_GO_ON;
+}
+
+int cmd_balance(int argc, char **argv)
+{
+	static const struct option longs[] = {{"off", no_argument, NULL, '0'},
+					      {"on", no_argument, NULL, '1'},
+					      {"replicas", required_argument, NULL, 'r'},
+					      {"dry-run", no_argument, NULL, 'n'},
+					      {"wait", no_argument, NULL, 'w'},
+					      {"yes", no_argument, NULL, 'y'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	static const struct steering_command command = {help, longs, "r:nwy" CLI_CLIENT_SHORT, option,
+							words};
+
+	return steering_main(&command, argc, argv);
+}

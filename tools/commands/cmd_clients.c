@@ -1,0 +1,145 @@
+/* `paxfs clients`: who has a session with the store, and the end of one. */
+#include <ctype.h>
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "kv/access/ownership.h"
+#include "tools/ask/census.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/cli/sessions.h"
+
+static const char help[] =
+	"usage: paxfs clients [-o json]\n"
+	"       paxfs clients --evict ID\n\n"
+	"Lists the sessions of the store: its mounts, and other clients that write. In a\n"
+	"closed store, admins also see their passes.\n\n"
+	"  -E, --evict ID         close this session now: the store releases its locks\n"
+	"                         and refuses its further requests; a mount that is\n"
+	"                         alive continues with a new session\n" CLI_CLIENT_HELP;
+
+struct clients_args {
+	struct cli_client_options o;
+	uint64_t evict; /* 0: list */
+};
+
+/* By this machine's clock; never negative. */
+static uint64_t seconds_since(struct cli_session *s, uint64_t stamp_ns)
+{
+	uint64_t now = env_wall_ns(loop_env(s->loop));
+
+	return now > stamp_ns ? (now - stamp_ns) / NS_PER_S : 0;
+}
+
+static const struct kv_pass *pass_of(const struct census *c, uint64_t id)
+{
+	return c ? kv_access_pass(&c->roster.access, kv_id_owner(&c->roster.access, id)) : NULL;
+}
+
+static int show_json(struct cli_session *s, const struct session_list *l, const struct census *c)
+{
+	json_t *all = json_array();
+
+	for (uint32_t i = 0; i < l->count; i++) {
+		const struct session_entry *e = &l->v[i];
+		const struct kv_pass *pass = pass_of(c, e->id);
+		json_t *o = json_pack("{s:I, s:I, s:I}", "id", (json_int_t)e->id, "age",
+				      (json_int_t)seconds_since(s, e->opened_ns), "renewed",
+				      (json_int_t)seconds_since(s, e->renewed_ns));
+
+		json_put_text(o, "name", e->name);
+		if (pass)
+			json_put_text(o, "pass", pass->name);
+		json_array_append_new(all, o);
+	}
+	return json_print(all, JSON_COMPACT);
+}
+
+static void show_text(struct cli_session *s, const struct session_list *l, const struct census *c)
+{
+	int width = s->door == KV_DOOR_CLOSED ? 16 : 8;
+
+	printf("%*s  %10s  %12s  ", width, "session", "open for", "last renewed");
+	if (c)
+		printf("  %-16s  ", "pass");
+	puts("name");
+	for (const struct session_entry *e = l->v; e < l->v + l->count; e++) {
+		const struct kv_pass *pass = pass_of(c, e->id);
+
+		printf("%*" PRIu64 "  %8" PRIu64 " s  %8" PRIu64 " s ago  ", width, e->id,
+		       seconds_since(s, e->opened_ns), seconds_since(s, e->renewed_ns));
+		if (c)
+			printf("%-16s  ", pass ? pass->name : "-");
+		for (const char *p = e->name; *p; p++) /* a client must not redraw the list */
+			putchar(iscntrl((unsigned char)*p) ? '?' : *p);
+		putchar('\n');
+	}
+}
+
+static int list(struct cli_session *s)
+{
+	struct reach_way way = cli_way(s);
+	struct census *census = NULL;
+	struct session_list l;
+	struct msg m = {""};
+	int err = sessions_read(s, &l), rc = CLI_OK;
+
+	if (err)
+		return cli_store_error(s, "clients", err);
+	if (s->door == KV_DOOR_CLOSED && s->role >= KV_ROLE_ADMIN)
+		err = census_take(&way, &census, &m);
+	if (err)
+		rc = cli_reach_error(s, err, &m);
+	else if (s->options->json)
+		rc = show_json(s, &l, census);
+	else
+		show_text(s, &l, census);
+	census_free(census);
+	sessions_release(&l);
+	return rc;
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	struct clients_args *a = ctx;
+	int err;
+
+	if (!a->evict)
+		return list(s);
+	err = kv_client_evict(s->client, a->evict);
+	if (err == ERR_NOT_FOUND)
+		return cli_error(CLI_FAILED, "there is no session %" PRIu64
+				 "; `paxfs clients` lists all", a->evict);
+	return err ? cli_store_error(s, "clients", err) : CLI_OK;
+}
+
+int cmd_clients(int argc, char **argv)
+{
+	static const struct option longs[] = {
+		{"evict", required_argument, NULL, 'E'}, CLI_CLIENT_OPTIONS, {0}};
+	struct clients_args a = {.evict = 0};
+	int c, rc = -1;
+
+	cli_client_options_init(&a.o);
+	while (rc < 0 && (c = getopt_long(argc, argv, "E:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		int handled = cli_client_option("clients", &a.o, c, optarg);
+
+		if (c == 'h') {
+			fputs(help, stdout);
+			rc = CLI_OK;
+		} else if (c == 'E') {
+			if (cli_number("clients", "--evict", optarg, 1, 0, &a.evict))
+				rc = CLI_USAGE;
+		} else if (handled <= 0) {
+			rc = handled ? CLI_USAGE : cli_bad_option("clients", argv, longs, c);
+		}
+	}
+	if (rc < 0 && optind < argc)
+		rc = cli_unexpected("clients", argv[optind]);
+	if (rc < 0)
+		rc = cli_run(&a.o, CLI_CLIENT, run, &a);
+	cli_client_options_release(&a.o);
+	return rc;
+}

@@ -1,0 +1,186 @@
+/* `paxfs groups`: lists the groups, and moves one by hand. */
+#include <stdio.h>
+
+#include "tools/commands/commands.h"
+#include "tools/output/status_text.h"
+#include "tools/cli/steering.h"
+
+static const char help[] =
+	"usage: paxfs groups [-o json]\n"
+	"       paxfs groups lead ID NODE\n"
+	"       paxfs groups members ID A,B,C\n\n"
+	"Lists the groups: leader, members, epoch, size, calls a second, and the move\n"
+	"under way. Exit status 1 if a group lacks a copy.\n\n"
+	"  lead     makes the member NODE the leader of group ID\n"
+	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n\n"
+	"Both wait for the result. They pin it: the balancer leaves it alone until\n"
+	"`paxfs balance --on`.\n\n"
+	"  -y, --yes              do not ask before a group gets fewer copies\n" CLI_CLIENT_HELP;
+
+/* ---- the list ---- */
+
+static uint32_t leader_of(const struct census *c, uint32_t group)
+{
+	return kv_survey_leader(&c->survey, &c->roster, group);
+}
+
+static json_int_t load_of(const struct census *c, uint32_t group)
+{
+	const struct kv_group_report *x = kv_survey_replica(&c->survey, leader_of(c, group), group);
+
+	return x ? (json_int_t)x->load : 0;
+}
+
+static json_t *group_json(const struct census *c, uint32_t id)
+{
+	static const char *const moves[] = {[KV_MOVE_STEADY] = "steady",
+					    [KV_MOVE_COPYING] = "copying",
+					    [KV_MOVE_UNDOING] = "undoing",
+					    [KV_MOVE_SETTLING] = "settling"};
+	const struct kv_roster_group *g = &c->roster.groups[id];
+
+	return json_pack("{s:i, s:i, s:o, s:i, s:I, s:I, s:I, s:s, s:o, s:b, s:i}", "group",
+			 (int)id, "leader", (int)leader_of(c, id), "members",
+			 steering_members_json(&g->members), "copies", (int)census_copies(c, id),
+			 "epoch", (json_int_t)g->epoch, "bytes",
+			 (json_int_t)census_group_bytes(c, id), "load", load_of(c, id), "move",
+			 moves[g->move], "target", steering_members_json(&g->target), "pinned",
+			 g->pinned, "pinned_leader", (int)g->leader);
+}
+
+static void print_group(const struct census *c, uint32_t id)
+{
+	const struct kv_roster_group *g = &c->roster.groups[id];
+	char members[MEMBERS_TEXT_SIZE], size[16], leader[16] = "none";
+	struct msg note = {""};
+
+	if (leader_of(c, id))
+		snprintf(leader, sizeof(leader), "%u", leader_of(c, id));
+	status_size(size, census_group_bytes(c, id));
+	census_tell_move(c, id, &note);
+	if (!note.text[0] && (g->pinned || g->leader))
+		msg_add(&note, "pinned: %s",
+			!g->pinned ? "leader" : g->leader ? "members, leader" : "members");
+	printf("%-5u %-6s %-11s %5llu %6s %5lld%s%s\n", id, leader, members_text(&g->members, members),
+	       (unsigned long long)g->epoch, size, (long long)load_of(c, id), note.text[0] ? " " : "",
+	       note.text);
+}
+
+static int list(struct steering *s)
+{
+	json_t *groups = json_array();
+
+	if (!s->options.json)
+		puts("group leader members     epoch   data  load");
+	for (uint32_t id = 0; id < s->census->roster.group_count; id++) {
+		if (s->options.json)
+			json_array_append_new(groups, group_json(s->census, id));
+		else
+			print_group(s->census, id);
+	}
+	return steering_end_list(s, "groups", groups);
+}
+
+/* ---- changes ---- */
+
+static int look_leader(struct steering *s, struct msg *text)
+{
+	uint32_t id = s->request.group, node = s->request.node;
+
+	if (leader_of(s->census, id) == node)
+		return CLI_OK;
+	if (s->census->roster.groups[id].leader != node)
+		return msg_set(text, CLI_FAILED, "another change of group %u came between: see "
+			       "`paxfs groups`", id);
+	return msg_set(text, STEERING_GO_ON, "group %u waits until node %u %s", id, node,
+		       s->census->survey.of[node] ? "has run for 10 s and keeps up" : "answers");
+}
+
+static int look_members(struct steering *s, struct msg *text)
+{
+	uint32_t id = s->request.group;
+	const struct kv_roster_group *g = &s->census->roster.groups[id];
+	bool arrived = kv_members_same(&g->members, &s->request.members);
+	char members[MEMBERS_TEXT_SIZE];
+
+	if (arrived && (g->move == KV_MOVE_STEADY || g->move == KV_MOVE_COPYING))
+		return CLI_OK;
+	if (!arrived && !kv_members_same(&g->target, &s->request.members))
+		return msg_set(text, CLI_FAILED,
+			       "the move was undone, and group %u has the members %s: a new member was "
+			       "full or silent, or another operator came between; see `paxfs nodes`",
+			       id, members_text(&g->members, members));
+	msg_set(text, 0, "group %u ", id);
+	census_tell_move(s->census, id, text);
+	return STEERING_GO_ON;
+}
+
+static int warn_of_fewer(const struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	const struct kv_steer *q = &s->request;
+	const struct kv_members *now = q->group < r->group_count ? &r->groups[q->group].members : NULL;
+	char members[MEMBERS_TEXT_SIZE];
+	struct msg m;
+
+	if (!now || q->members.count >= now->count)
+		return CLI_OK;
+	msg_set(&m, 0, "group %u goes from %u copies to %u; `paxfs groups members %u %s` undoes that",
+		q->group, now->count, q->members.count, q->group, members_text(now, members));
+	return steering_warn(s, &m);
+}
+
+static int change(struct steering *s)
+{
+	const struct kv_steer *q = &s->request;
+	bool leads = q->op == KV_STEER_LEAD;
+	char nodes[MEMBERS_TEXT_SIZE];
+	int rc = leads ? CLI_OK : warn_of_fewer(s);
+
+	if (rc == CLI_OK)
+		rc = steering_ask(s);
+	if (rc == CLI_OK)
+		rc = steering_await(s, leads ? look_leader : look_members);
+	if (rc != CLI_OK)
+		return rc;
+	snprintf(nodes, sizeof(nodes), "%u", q->node);
+	return steering_tell(s, group_json(s->census, q->group),
+			     "group %u has the %s %s, pinned until `paxfs balance --on`", q->group,
+			     leads ? "leader" : "members",
+			     leads ? nodes : members_text(&q->members, nodes));
+}
+
+static int words(struct steering *s, int count, char **word)
+{
+	struct kv_steer *q = &s->request;
+	uint64_t group = 0;
+	uint32_t ids = 0;
+	bool ok = count == 3 && cli_parse_u64(word[1], 0, GROUPS_MAX - 1, &group);
+
+	s->run = count ? change : list;
+	q->group = (uint32_t)group;
+	if (count > 0 && parse_is(word[0], "lead")) {
+		q->op = KV_STEER_LEAD;
+		if (!ok || !steering_parse_ids(word[2], 1, &q->node, &ids))
+			return cli_usage("groups", "give a group and a node: paxfs groups lead 7 2");
+	} else if (count > 0 && parse_is(word[0], "members")) {
+		q->op = KV_STEER_MEMBERS;
+		if (!ok ||
+		    !steering_parse_ids(word[2], GROUP_REPLICAS_MAX, q->members.ids,
+					&q->members.count) ||
+		    !kv_members_ok(&q->members))
+			return cli_usage("groups", "give a group and 1, 3 or 5 different nodes: paxfs "
+					 "groups members 7 1,2,4");
+	} else if (count > 0) {
+		return cli_unexpected("groups", word[0]);
+	}
+	return STEERING_GO_ON;
+}
+
+int cmd_groups(int argc, char **argv)
+{
+	static const struct option longs[] = {{"yes", no_argument, NULL, 'y'}, CLI_CLIENT_OPTIONS, {0}};
+	static const struct steering_command command = {help, longs, "y" CLI_CLIENT_SHORT, NULL, words};
+
+	return steering_main(&command, argc, argv);
+}

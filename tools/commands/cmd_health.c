@@ -1,0 +1,110 @@
+/* `paxfs health`: a monitoring plugin. */
+#include <ctype.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "observe/recording/vitals.h"
+#include "tools/ask/checkup.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+
+static const char help[] =
+	"usage: paxfs health [--all] [--window TIME] [-o json]\n\n"
+	"Says in one sentence whether the store is well. The exit status is that of a\n"
+	"monitoring plugin: 0 ok, 1 warning, 2 critical, 3 unknown (also for wrong usage).\n\n"
+	"  -a, --all              print each finding, not only the worst\n"
+	"  -w, --window TIME      judge the events of so long (default 1m, at most 5m)\n"
+	CLI_CLIENT_HELP;
+
+struct health_args {
+	struct cli_client_options o;
+	uint64_t window_s;
+	bool all;
+	struct checkup checkup;
+};
+
+static int run(struct cli_session *s, void *ctx)
+{
+	struct reach_way way = cli_way(s);
+	struct health_args *a = ctx;
+	struct msg m = {""};
+	int err = checkup_take(&way, (uint32_t)a->window_s, &a->checkup, &m);
+
+	if (err == ERR_ACCESS || err == ERR_UNTRUSTED)
+		(void)keyring_explain(s->keyring, &m);
+	if (err)
+		health_unknown(m.text[0] ? m.text : err_text(err), &a->checkup.health);
+	else
+		checkup_release(&a->checkup);
+	return CLI_OK;
+}
+
+static void print_line(enum health_level level, const struct msg *m)
+{
+	for (const char *c = health_level_name(level); *c; c++)
+		putchar(toupper((unsigned char)*c));
+	printf(": %s\n", m->text);
+}
+
+static int judge(struct health_args *a)
+{
+	struct health *h = &a->checkup.health;
+	int rc = CLI_OK;
+
+	if (cli_run(&a->o, CLI_NO_CLIENT, run, a) != CLI_OK)
+		health_unknown("cannot ask the store; standard error says why", h);
+	if (a->o.json)
+		rc = json_print(health_json(h), JSON_INDENT(2));
+	else if (!a->all || h->count == 0)
+		print_line(h->level, &h->sentence);
+	else
+		for (uint32_t i = 0; i < h->count; i++)
+			print_line(h->findings[i].level, &h->findings[i].what);
+	return (int)(cli_flush(rc) == CLI_OK ? h->level : HEALTH_UNKNOWN);
+}
+
+/* -1: go on. */
+static int parse(int argc, char **argv, struct health_args *a)
+{
+	static const struct option longs[] = {{"all", no_argument, NULL, 'a'},
+					      {"window", required_argument, NULL, 'w'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	int c, handled;
+
+	while ((c = getopt_long(argc, argv, "aw:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		if (c == 'h') {
+			fputs(help, stdout);
+			return CLI_OK;
+		}
+		if (c == 'a') {
+			a->all = true;
+		} else if (c == 'w') {
+			static const struct parse_rule window = {
+				PARSE_DURATION, 1, VITALS_WINDOW_S_MAX, "2m", .unit = NS_PER_S};
+
+			if (cli_value("health", "--window", optarg, &window, &a->window_s))
+				return CLI_USAGE;
+		} else if ((handled = cli_client_option("health", &a->o, c, optarg)) <= 0) {
+			return handled ? CLI_USAGE : cli_bad_option("health", argv, longs, c);
+		}
+	}
+	return optind < argc ? cli_unexpected("health", argv[optind]) : -1;
+}
+
+int cmd_health(int argc, char **argv)
+{
+	struct health_args *a = mem_must_alloc(sizeof(*a));
+	int rc;
+
+	cli_client_options_init(&a->o);
+	a->window_s = VITALS_WINDOW_S;
+	rc = parse(argc, argv, a);
+	if (rc != CLI_OK)
+		rc = rc < 0 ? judge(a) : HEALTH_UNKNOWN;
+	cli_client_options_release(&a->o);
+	mem_free(a);
+	return rc;
+}

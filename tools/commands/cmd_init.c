@@ -1,0 +1,192 @@
+/* `paxfs create` and `paxfs init`: they make running servers into a cluster. */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/cli/caller.h"
+#include "tools/cli/cluster_init.h"
+#include "tools/commands/commands.h"
+#include "tools/cli/passes.h"
+
+static const char help_create[] =
+	"usage: paxfs create --endpoints A,B,C [--groups N] [--replicas N]\n\n"
+	"Makes the running nodes at A,B,C into a closed cluster with an empty file\n"
+	"system, and you its admin. It prints the keys that the nodes have logged.\n"
+	"A second run completes an interrupted one and changes nothing else.\n\n"
+	"      --expect KEYS      fail unless each node has one of these keys\n";
+static const char help_init[] =
+	"usage: paxfs init --endpoints A,B,C [--groups N] [--replicas N]\n\n"
+	"Makes the running nodes at A,B,C into a cluster with an empty file system, open\n"
+	"to all who reach its ports; `paxfs create` makes a closed one. A second run\n"
+	"completes an interrupted one and changes nothing else.\n\n";
+static const char help_options[] =
+	"  -g, --groups N         Paxos groups for data (default 16), besides group 0\n"
+	"  -r, --replicas N       copies of each group: 1, 3 or 5 (default 3, or 1 if\n"
+	"                         there are fewer than three nodes)\n"
+	"      --owner UID:GID    owner of the file system's top directory (default: you)\n"
+	"  -e, --endpoints A,B,C  addresses of all first nodes; more may join later\n"
+	"  -t, --timeout TIME     give up after this time (default 30s; 0: never)\n"
+	"  -o, --output FORMAT    text (default) or json\n"
+	"  -h, --help             print this summary\n";
+
+struct init_args {
+	struct cluster_init_options options;
+	uint32_t groups, replicas; /* as asked for; 0: not given */
+	const char *expect;
+};
+
+static uint32_t count_items(const char *list)
+{
+	struct slice item;
+	uint32_t n = 0;
+
+	while (parse_list_next(&list, &item))
+		n++;
+	return n;
+}
+
+/* No failure: scripts run `init` at each start, and the cluster is usable. */
+static void tell_ignored(const char *option, uint32_t asked, uint32_t has, const char *advice)
+{
+	if (asked && asked != has)
+		cli_error(0, "the cluster has %s %u, not %u; %s", option, has, asked, advice);
+}
+
+static int initialise(struct cli_session *s, const struct init_args *a, json_t *result)
+{
+	struct cluster_init_result res;
+	struct msg m = {""};
+	char id[33];
+	int err = cluster_init(s->loop, s->transport, s->endpoints, &a->options, &res, &m);
+
+	if (err)
+		return cli_failure(s, err, &m);
+	tell_ignored("--groups", a->groups, res.groups - 1, "that cannot be changed");
+	tell_ignored("--replicas", a->replicas, res.replicas, "`paxfs balance --replicas` changes that");
+	cluster_id_text(res.cluster, id);
+	json_put_text(result, "cluster", id);
+	json_object_set_new(result, "nodes", json_integer(res.nodes));
+	json_object_set_new(result, "groups", json_integer(res.groups));
+	json_object_set_new(result, "shards", json_integer(res.shards));
+	json_object_set_new(result, "existed", json_boolean(res.existed));
+	if (!s->options->json)
+		printf("cluster %s%s: %u nodes, %u groups (group 0 is the cluster's own), "
+		       "%u shards\n",
+		       id, res.existed ? " was there already" : "", res.nodes, res.groups,
+		       res.shards);
+	if (keyring_is_open_store(s->keyring))
+		cli_error(0, KEYRING_OPEN_STORE);
+	return CLI_OK;
+}
+
+static int create(struct cli_session *s, const struct init_args *a, json_t *result)
+{
+	struct enrolment e = {.addresses = s->endpoints, .expected = a->expect, .blank = true};
+	struct kv_access with = {0};
+	int rc = enrol_own_pass(s, &with);
+
+	if (rc == CLI_OK)
+		rc = enrol_nodes(s, &e);
+	if (rc == CLI_OK)
+		rc = initialise(s, a, result);
+	if (rc == CLI_OK)
+		rc = enrol_close(s, &e, &with, result);
+	if (rc == CLI_OK)
+		enrol_tell(s, &e, result);
+	kv_access_release(&with);
+	mem_free(e.nodes);
+	return rc;
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	const struct init_args *a = ctx;
+	json_t *result;
+	int rc;
+
+	/* Other commands need one node that they find; here a node left out would not be a member. */
+	if (count_items(s->endpoints) != count_items(s->options->endpoints))
+		return cli_error(CLI_FAILED, "not all addresses were found, but %s needs all nodes: "
+				 "correct --endpoints", a->options.closed ? "create" : "init");
+	result = json_object();
+	rc = a->options.closed ? create(s, a, result) : initialise(s, a, result);
+	if (rc == CLI_OK && s->options->json)
+		return json_print(result, JSON_COMPACT);
+	json_decref(result);
+	return rc;
+}
+
+static const struct option longs_create[] = {{"expect", required_argument, NULL, 'x'},
+					     {"groups", required_argument, NULL, 'g'},
+					     {"replicas", required_argument, NULL, 'r'},
+					     {"owner", required_argument, NULL, 'O'},
+					     CLI_CLIENT_OPTIONS,
+					     {0}};
+
+static int make_cluster(int argc, char **argv, bool closed)
+{
+	const struct option *longs = closed ? longs_create : longs_create + 1;
+	struct cli_client_options o;
+	struct init_args a = {.options = {.groups = CLUSTER_GROUPS_DEFAULT,
+					  .closed = closed,
+					  .owner = {.uid = geteuid(), .gid = getegid()}}};
+	uint64_t n;
+	int c, rc = CLI_USAGE;
+
+	cli_client_options_init(&o);
+	o.timeout_ns = 30 * NS_PER_S;
+	while ((c = getopt_long(argc, argv, "g:r:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		int handled = cli_client_option(argv[0], &o, c, optarg);
+
+		if (handled < 0)
+			goto out;
+		if (handled)
+			continue;
+		if (c == 'h') {
+			printf("%s%s", closed ? help_create : help_init, help_options);
+			rc = CLI_OK;
+			goto out;
+		} else if (c == 'g') {
+			if (cli_number(argv[0], "--groups", optarg, 1, GROUPS_MAX - 1, &n))
+				goto out;
+			a.groups = a.options.groups = (uint32_t)n;
+		} else if (c == 'r') {
+			if (cli_number(argv[0], "--replicas", optarg, 1, GROUP_REPLICAS_MAX, &n))
+				goto out;
+			a.replicas = a.options.replicas = (uint32_t)n;
+		} else if (c == 'x') {
+			a.expect = optarg;
+		} else if (c == 'O' && caller_parse(optarg, &a.options.owner)) {
+			continue;
+		} else {
+			rc = cli_bad_option(argv[0], argv, longs, c);
+			goto out;
+		}
+	}
+	if (optind < argc) {
+		rc = cli_usage(argv[0], "unexpected argument \"%s\"", argv[optind]);
+		goto out;
+	}
+	if (!o.endpoints) {
+		rc = cli_usage(argv[0], "give the addresses of all nodes with --endpoints");
+		goto out;
+	}
+	if (a.options.replicas == 0)
+		a.options.replicas = count_items(o.endpoints) >= 3 ? 3 : 1;
+	a.options.timeout_ns = o.timeout_ns ? o.timeout_ns : 3600 * NS_PER_S;
+	rc = cli_run(&o, CLI_NO_CLIENT, run, &a);
+out:
+	cli_client_options_release(&o);
+	return rc;
+}
+
+int cmd_init(int argc, char **argv)
+{
+	return make_cluster(argc, argv, false);
+}
+
+int cmd_create(int argc, char **argv)
+{
+	return make_cluster(argc, argv, true);
+}

@@ -1,0 +1,41 @@
+/* What the commands for keys share: cmd_kv.c has one key at a time, cmd_keys.c several. */
+#ifndef PAXFS_TOOLS_COMMANDS_CMD_KV_H
+#define PAXFS_TOOLS_COMMANDS_CMD_KV_H
+
+#include "tools/cli/cli.h"
+
+#define KV_ARG_MAX (64u * 1024 * 1024) /* bytes of one value on the command line; larger: a mount  \
+					*/
+
+struct kv_args {
+	struct cli_client_options o;
+	const char *name; /* of the command */
+	const char *file;
+	const char *expect;
+	bool absent, longer;
+	char **words;
+	int word_count;
+};
+
+typedef int kv_fn(struct cli_session *s, void *ctx); /* @ctx: struct kv_args */
+
+/* Parses what all of them take, runs fn in a file system, returns the exit code. The first line of
+ * @help is told to who leaves out a word. */
+int kv_command(int argc, char **argv, const char *help, int words_min, int words_max, kv_fn *fn);
+
+/* Runs a call here, or for the role user at a node. @a is replaced; NULL: not wanted. */
+int kv_call(struct cli_session *s, const struct fs_call *q, struct fs_answer *a);
+int kv_call_on(struct cli_session *s, struct slice key, struct fs_call q, struct fs_answer *a);
+int kv_stat(struct cli_session *s, struct slice key, bool follow, bool *is_dir); /* may be NULL */
+
+/* The one line for an error about @key; returns the exit code. */
+int kv_fail(struct cli_session *s, const char *key, int err);
+/* After a change that may be carried out yet although no answer came. */
+int kv_fail_change(struct cli_session *s, const char *key, int err);
+/* About a file of this machine (cli_read_file). */
+int kv_fail_file(const char *path, int err);
+
+/* Writes a value to a->file or standard output. */
+int kv_write_out(const struct kv_args *a, struct slice v);
+
+#endif

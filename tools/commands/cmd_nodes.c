@@ -1,0 +1,171 @@
+/* `paxfs nodes`: lists the nodes, and lets them leave. */
+#include <stdio.h>
+
+#include "tools/commands/commands.h"
+#include "tools/output/status_text.h"
+#include "tools/cli/steering.h"
+
+static const char help[] =
+	"usage: paxfs nodes [-o json]\n"
+	"       paxfs nodes drain|replace ID [--wait]\n"
+	"       paxfs nodes resume|forget ID\n\n"
+	"Lists the nodes: state, address, version, replicas, the groups that each leads,\n"
+	"stored data (an estimate), used and free disk space, and calls a second. Exit\n"
+	"status 1 if a group lacks a copy. `paxfs node --join` adds a node.\n\n"
+	"  drain    moves all replicas off a running node\n"
+	"  replace  gives a dead node up now: other nodes get copies of its groups\n"
+	"  resume   ends a drain or a replacement; the node gets its share again\n"
+	"  forget   removes a node that holds nothing from the list, for good\n\n"
+	"  -w, --wait             show progress until the node holds nothing\n" CLI_CLIENT_HELP;
+
+/* ---- the list ---- */
+
+static const char *state_text(const struct census *c, const struct kv_roster_node *n)
+{
+	if (n->state == KV_NODE_ACTIVE && !c->survey.of[n->id])
+		return "silent";
+	if (n->state == KV_NODE_ACTIVE && census_share(c, n->id).replicas == 0)
+		return "joined";
+	return census_state_name(n->state);
+}
+
+static json_t *node_json(const struct census *c, const struct kv_roster_node *n)
+{
+	const struct kv_report *r = c->survey.of[n->id];
+	struct census_share s = census_share(c, n->id);
+	json_t *o = json_pack("{s:i, s:s, s:b, s:i, s:i, s:I, s:I}", "id", (int)n->id, "state",
+			      state_text(c, n), "up", r != NULL, "replicas", (int)s.replicas, "leaders",
+			      (int)s.leaders, "bytes", (json_int_t)s.bytes, "load", (json_int_t)s.load);
+	struct msg why = {""};
+
+	json_put_text(o, "address", n->address);
+	json_put_text(o, "label", n->label);
+	if (r) {
+		json_put_text(o, "version", c->nodes[n->id].version);
+		json_object_set_new(o, "level", json_integer(r->level));
+		json_object_set_new(o, "disk_total_bytes", json_integer((json_int_t)r->disk_total));
+		json_object_set_new(o, "disk_used_bytes",
+				    json_integer((json_int_t)c->nodes[n->id].disk_used));
+		json_object_set_new(o, "disk_free_bytes", json_integer((json_int_t)r->disk_free));
+	}
+	if (n->state != KV_NODE_GONE)
+		census_tell_node(c, n, &why);
+	json_put_text(o, "why", why.text);
+	return o;
+}
+
+static void print_node(const struct census *c, const struct kv_roster_node *n, int width)
+{
+	const struct kv_report *r = c->survey.of[n->id];
+	struct census_share s = census_share(c, n->id);
+	char data[16], disk[16] = "-", room[16] = "-";
+	struct msg why = {""};
+
+	status_size(data, s.bytes);
+	if (r) {
+		status_size(disk, c->nodes[n->id].disk_used);
+		status_size(room, r->disk_free);
+	}
+	printf("%-4u %-8s %-*s %-9s %8u %5u %6s %6s %6s %5llu%s%s\n", n->id, state_text(c, n),
+	       width, n->address, r ? c->nodes[n->id].version : "-", s.replicas, s.leaders, data, disk,
+	       room, (unsigned long long)s.load, n->label[0] ? " " : "", n->label);
+	msg_add(&why, "     ");
+	census_tell_node(c, n, &why);
+	if (why.text[5])
+		status_wrapped(stdout, why.text, 5);
+}
+
+static int list(struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	const struct kv_roster_node *n, *end = r->nodes + r->node_count;
+	json_t *nodes = json_array();
+	int width = 0;
+
+	for (n = r->nodes; n < end; n++)
+		if (n->state != KV_NODE_GONE && (int)strlen(n->address) > width)
+			width = (int)strlen(n->address);
+	if (!s->options.json)
+		printf("node state    %-*s version   replicas leads   data   disk   free  load\n",
+		       width, "address");
+	for (n = r->nodes; n < end; n++) {
+		if (n->state == KV_NODE_GONE)
+			continue;
+		if (s->options.json)
+			json_array_append_new(nodes, node_json(s->census, n));
+		else
+			print_node(s->census, n, width);
+	}
+	return steering_end_list(s, "nodes", nodes);
+}
+
+/* ---- changes ---- */
+
+static int look_empty(struct steering *s, struct msg *text)
+{
+	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, s->request.node);
+	struct census_share left = census_share(s->census, n->id);
+
+	if (n->state == KV_NODE_ACTIVE)
+		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running",
+			       n->id);
+	if (left.replicas + left.arriving + left.settling == 0)
+		return CLI_OK;
+	msg_set(text, 0, "node %u: ", n->id);
+	census_tell_node(s->census, n, text);
+	return STEERING_GO_ON;
+}
+
+static int change(struct steering *s)
+{
+	uint32_t id = s->request.node;
+	int rc = steering_ask(s);
+	json_t *node;
+
+	if (rc == CLI_OK && s->waits)
+		rc = steering_await(s, look_empty);
+	if (rc != CLI_OK)
+		return rc;
+	node = node_json(s->census, kv_roster_node(&s->census->roster, id));
+	if (s->waits)
+		return steering_tell(s, node, "node %u holds nothing any more: switch it off", id);
+	if (s->request.op == KV_STEER_RESUME)
+		return steering_tell(s, node, "node %u is active", id);
+	if (s->request.op == KV_STEER_FORGET)
+		return steering_tell(s, node, "node %u is forgotten: you may delete its directory", id);
+	return steering_tell(s, node,
+			     "the replicas of node %u move away; --wait shows the progress", id);
+}
+
+static int words(struct steering *s, int count, char **word)
+{
+	static const struct {
+		const char *name;
+		enum kv_steer_op op;
+	} verbs[] = {{"drain", KV_STEER_DRAIN},
+		     {"replace", KV_STEER_REPLACE},
+		     {"resume", KV_STEER_RESUME},
+		     {"forget", KV_STEER_FORGET}};
+	uint32_t ids = 0;
+
+	for (size_t i = 0; count > 0 && !s->changes && i < sizeof(verbs) / sizeof(verbs[0]); i++) {
+		s->changes = parse_is(word[0], verbs[i].name);
+		s->request.op = verbs[i].op;
+	}
+	if (count > 0 && !s->changes)
+		return cli_unexpected("nodes", word[0]);
+	if (s->changes && (count != 2 || !steering_parse_ids(word[1], 1, &s->request.node, &ids)))
+		return cli_usage("nodes", "give the id of one node: paxfs nodes %s 3", word[0]);
+	if (s->waits && s->request.op != KV_STEER_DRAIN && s->request.op != KV_STEER_REPLACE)
+		return cli_usage("nodes", "--wait works only with `drain` and `replace`");
+	s->run = s->changes ? change : list;
+	return STEERING_GO_ON;
+}
+
+int cmd_nodes(int argc, char **argv)
+{
+	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'}, CLI_CLIENT_OPTIONS, {0}};
+	static const struct steering_command command = {help, longs, "w" CLI_CLIENT_SHORT, NULL, words};
+
+	return steering_main(&command, argc, argv);
+}

@@ -1,0 +1,107 @@
+/* `paxfs status`: what an operator wants to see at a glance, and why something is not well. */
+#include <jansson.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "tools/ask/census.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/output/status_json.h"
+#include "tools/output/status_text.h"
+
+static const char help[] =
+	"usage: paxfs status [--endpoints A,B,C] [-o json]\n\n"
+	"Shows the nodes, and for each group its leader, members and size, and replicas\n"
+	"that lag behind, with the reason. Exit status 1 if a node does not answer, or a\n"
+	"group lacks a copy or a leader that serves.\n\n" CLI_CLIENT_HELP;
+
+/* The widest of any node. */
+static enum kv_door door_of(const struct reach *r, enum kv_door door)
+{
+	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++)
+		if (!n->err && n->status.door < door)
+			door = n->status.door;
+	return door;
+}
+
+static void print_access(const struct reach *r, enum kv_door door)
+{
+	const char *lead = "; refused:";
+	struct msg m;
+
+	msg_set(&m, 0, "access: %s", kv_door_name(door));
+	for (enum kv_refusal why = 0; why < KV_REFUSALS; why++) {
+		unsigned long long sum = 0;
+
+		for (uint32_t i = 0; i < r->count; i++)
+			sum += r->nodes[i].err ? 0 : r->nodes[i].status.refused[why];
+		if (sum == 0)
+			continue;
+		msg_add(&m, "%s %s=%llu", lead, kv_refusal_name(why), sum);
+		lead = "";
+	}
+	if (door != KV_DOOR_OPEN || !lead[0])
+		status_paragraph(stdout, m.text);
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	struct reach_way way = cli_way(s);
+	struct msg m = {""}, copies = {""};
+	bool lacks = false;
+	enum kv_door door;
+	struct census *c;
+	struct reach r;
+	int err = reach_ask(&way, &r, &m), rc = CLI_OK;
+
+	(void)ctx;
+	if (err)
+		return cli_reach_error(s, err, &m);
+	if (census_of_reach(&way, &r, &c) == 0) {
+		lacks = census_lacks_copies(c, &copies);
+		(void)census_lacks_members(c, &copies);
+		census_free(c);
+	}
+	door = door_of(&r, s->keyring->trust.who.door);
+	if (door == KV_DOOR_OPEN && !s->options->json)
+		cli_error(0, KEYRING_OPEN_STORE);
+	if (s->options->json) {
+		rc = json_print(status_json(&r, door, copies.text), JSON_INDENT(2));
+	} else {
+		status_text(stdout, &r);
+		print_access(&r, door);
+		status_paragraph(stdout, copies.text);
+	}
+	if (reach_judge(&r, &m) != 0 || lacks)
+		rc = CLI_FAILED;
+	for (uint32_t i = 0; i < r.count; i++)
+		rc = r.nodes[i].err ? CLI_FAILED : rc;
+	reach_release(&r);
+	return rc;
+}
+
+int cmd_status(int argc, char **argv)
+{
+	static const struct option longs[] = {CLI_CLIENT_OPTIONS, {0}};
+	struct cli_client_options o;
+	int c, rc = -1;
+
+	cli_client_options_init(&o);
+	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		int handled = cli_client_option("status", &o, c, optarg);
+
+		if (c == 'h') {
+			fputs(help, stdout);
+			rc = CLI_OK;
+		} else if (handled <= 0) {
+			rc = handled ? CLI_USAGE : cli_bad_option("status", argv, longs, c);
+		}
+	}
+	if (rc < 0 && optind < argc)
+		rc = cli_unexpected("status", argv[optind]);
+	if (rc < 0)
+		rc = cli_run(&o, CLI_NO_CLIENT, run, NULL);
+	cli_client_options_release(&o);
+	return rc;
+}

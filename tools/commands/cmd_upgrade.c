@@ -1,0 +1,122 @@
+/* `paxfs upgrade`: which levels the nodes speak, and the step to the next one. */
+#include <stdio.h>
+
+#include "tools/commands/commands.h"
+#include "tools/cli/steering.h"
+
+static const char help[] =
+	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
+	"Shows which version each node runs, and what holds the next level back. Restart\n"
+	"the nodes with the new program one by one. Until --finish they may go back.\n\n"
+	"      --check            exit with status 1 if a node holds the next level back\n"
+	"      --finish           put the new level in force. Then the store can change\n"
+	"                         its nodes, and older programs refuse its directories\n"
+	"      --without ID       pass over this dead node; or several: 2,5\n" CLI_CLIENT_HELP;
+
+static bool is_passed_over(const struct kv_steer *q, uint32_t id)
+{
+	for (uint32_t i = 0; i < q->without_count; i++)
+		if (q->without[i] == id)
+			return true;
+	return false;
+}
+
+static bool find_obstacles(const struct steering *s, struct msg *m)
+{
+	const struct kv_roster *r = &s->census->roster;
+
+	for (uint32_t i = 0; r->level < KV_LEVEL && i < r->node_count; i++) {
+		uint32_t id = r->nodes[i].id;
+		const struct kv_report *report = s->census->survey.of[id];
+		const char *gap = m->text[0] ? "; " : "";
+
+		if (report && report->level < KV_LEVEL)
+			msg_add(m, "%snode %u runs an older paxfs: restart it with this one", gap, id);
+		else if (!report && !is_passed_over(&s->request, id))
+			msg_add(m, "%snode %u does not answer: start it, or add --without %u", gap, id,
+				id);
+	}
+	return m->text[0] != '\0';
+}
+
+static json_t *list_nodes(const struct census *c, bool prints)
+{
+	json_t *nodes = json_array();
+
+	if (prints)
+		puts("node version   level address");
+	for (uint32_t i = 0; i < c->roster.node_count; i++) {
+		const struct kv_roster_node *n = &c->roster.nodes[i];
+		const struct census_node *x = &c->nodes[n->id];
+		json_t *o;
+
+		if (n->state == KV_NODE_GONE)
+			continue;
+		o = json_pack("{s:i, s:b, s:i}", "id", (int)n->id, "up", x->report.level > 0, "level",
+			      (int)x->report.level);
+		json_put_text(o, "version", x->version);
+		json_put_text(o, "address", n->address);
+		json_array_append_new(nodes, o);
+		if (prints && x->report.level)
+			printf("%-4u %-9s %5u %s\n", n->id, x->version, x->report.level, n->address);
+		else if (prints)
+			printf("%-4u %-9s %5s %s: %s\n", n->id, "-", "-", n->address, x->why);
+	}
+	return nodes;
+}
+
+static int run(struct steering *s)
+{
+	const struct kv_roster *r = &s->census->roster;
+	struct msg m = {""};
+	bool ready = !find_obstacles(s, &m);
+	int rc = CLI_OK;
+
+	if (s->changes)
+		rc = ready ? steering_ask(s) : cli_error(CLI_FAILED, "%s", m.text);
+	if (rc != CLI_OK)
+		return rc;
+	if (r->level >= KV_LEVEL)
+		msg_add(&m, "the upgrade is finished");
+	else if (ready)
+		msg_add(&m, "`paxfs upgrade --finish` %s level %u, for good",
+			r->version == KV_ROSTER_BORN ? "goes to" : "has begun: run it again for",
+			KV_LEVEL);
+	rc = steering_tell(s,
+			   json_pack("{s:i, s:i, s:b, s:o}", "level", (int)r->level, "newest_level",
+				     (int)KV_LEVEL, "ready", ready, "nodes",
+				     list_nodes(s->census, !s->options.json && !s->changes)),
+			   "level %u is in force; %s", r->level, m.text);
+	return s->looks && !ready ? CLI_FAILED : rc;
+}
+
+static int option(struct steering *s, int c, const char *arg)
+{
+	struct kv_steer *q = &s->request;
+
+	s->changes |= c == 'F';
+	if (c == 'W' && !steering_parse_ids(arg, KV_WITHOUT_MAX, q->without, &q->without_count))
+		return cli_bad_list("upgrade", "--without", arg, "node ids");
+	return STEERING_GO_ON;
+}
+
+static int words(struct steering *s, int count, char **word)
+{
+	s->run = run;
+	s->request.op = KV_STEER_FINISH;
+	if (s->looks && s->changes)
+		return cli_usage("upgrade", "give either --check or --finish");
+	return count ? cli_unexpected("upgrade", word[0]) : STEERING_GO_ON;
+}
+
+int cmd_upgrade(int argc, char **argv)
+{
+	static const struct option longs[] = {{"check", no_argument, NULL, 'n'},
+					      {"finish", no_argument, NULL, 'F'},
+					      {"without", required_argument, NULL, 'W'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	static const struct steering_command command = {help, longs, CLI_CLIENT_SHORT, option, words};
+
+	return steering_main(&command, argc, argv);
+}

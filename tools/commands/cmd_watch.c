@@ -1,0 +1,226 @@
+/* `paxfs watch`: prints the version of a file's inode, or of a stored key, whenever it is another.
+ */
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/commands/cmd_kv.h"
+#include "tools/commands/commands.h"
+#include "tools/ask/interrupt.h"
+#include "tools/output/json_out.h"
+#include "tools/cli/mounted.h"
+
+#define RELOOK_NS SERVE_WAIT_NS_MAX /* the path may lead elsewhere by now */
+#define ABSENT_NS (200 * NS_PER_MS) /* how often to look for what is not there */
+#define UNKNOWN	  UINT64_MAX	    /* no version */
+
+static const char help[] =
+	"usage: paxfs watch [-n COUNT] PATH | -k HEX\n\n"
+	"Prints the version of a file now, and each new version as it appears, one per\n"
+	"line. The version changes with the file's content, attributes and links. Rapid\n"
+	"successive changes may be reported as one. While the file does not exist, the\n"
+	"command prints `absent` once. PATH is a path inside a mount, or a key.\n\n"
+	"The command ends after COUNT lines, after the timeout, or with SIGINT. Exit\n"
+	"status 1 if the timeout comes before COUNT lines.\n\n"
+	"  -n, --count N          print this many lines (default: no limit)\n"
+	"  -k, --stored-key HEX   watch a key of the underlying store instead of a file\n"
+	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: those of the\n"
+	"                         mount, $PAXFS_ENDPOINTS, or the store in ./run/data)\n"
+	"  -t, --timeout TIME     end after this time (default 0: never)\n"
+	"  -o, --output FORMAT    text (default) or json\n"
+	"  -h, --help             print this summary\n";
+
+struct watch_args {
+	struct cli_client_options o;
+	const char *path; /* NULL: stored */
+	char *own_path;	  /* what it is in the store; NULL: as given */
+	struct buf stored;
+	uint64_t count; /* 0: no end */
+	bool timed;
+};
+
+/* ---- watching ---- */
+
+struct watching {
+	struct cli_session *s;
+	const struct watch_args *a;
+	fs_ino ino;	/* that the path led to last */
+	uint64_t known; /* version that was printed last, 0: absent */
+	uint64_t until_ns, printed;
+};
+
+static uint64_t left(const struct watching *w)
+{
+	uint64_t now = env_mono_ns(loop_env(w->s->loop));
+
+	return w->until_ns == UINT64_MAX ? UINT64_MAX : now < w->until_ns ? w->until_ns - now : 0;
+}
+
+static int print(struct watching *w, uint64_t version)
+{
+	int rc = CLI_OK;
+
+	if (w->s->options->json) {
+		json_t *o = json_pack("{s:I, s:b}", "version", (json_int_t)version, "absent",
+				      version == 0);
+
+		if (w->a->path)
+			json_put_text(o, "path", w->a->path);
+		rc = json_print(o, JSON_COMPACT);
+	} else if (version == 0) {
+		puts("absent");
+	} else {
+		printf("%llu\n", (unsigned long long)version);
+	}
+	w->known = version;
+	w->printed++;
+	return rc || fflush(stdout) != 0 ? ERR_IO : 0;
+}
+
+static int wait_for_it(struct watching *w)
+{
+	uint64_t span = left(w) < ABSENT_NS ? left(w) : ABSENT_NS;
+
+	if (w->known != 0) {
+		return print(w, 0);
+	}
+	w->ino = 0;
+	return span == 0 ? ERR_TIMEOUT : fiber_sleep(span);
+}
+
+static int step_path(struct watching *w, uint64_t wait_ns)
+{
+	struct fs_call q = {.verb = FS_WATCH, .ino = w->ino, .version = w->known, .wait_ns = wait_ns};
+	struct fs_answer now = {.ino = 0};
+	int err = kv_call_on(w->s, slice_str(w->a->own_path ? w->a->own_path : w->a->path), q, &now);
+
+	if (err == ERR_NOT_FOUND) {
+		err = wait_for_it(w);
+	} else if (!err && now.version == 0) {
+		err = ERR_TIMEOUT;
+	} else if (!err) {
+		w->ino = now.ino;
+		/* a rename gives the replaced file and the new one the same version */
+		err = now.version == w->known ? 0 : print(w, now.version);
+	}
+	fs_answer_release(&now);
+	return err;
+}
+
+static int step_stored(struct watching *w, uint64_t wait_ns)
+{
+	uint64_t now = 0;
+	int err = kv_client_watch(w->s->client, buf_slice(&w->a->stored), w->known, wait_ns, &now);
+
+	return err ? err : print(w, now);
+}
+
+/* Until the next version, or the time for another look at the path. */
+static int step(struct watching *w)
+{
+	uint64_t wait_ns = left(w) < RELOOK_NS ? left(w) : RELOOK_NS;
+	int err = w->a->path ? step_path(w, wait_ns) : step_stored(w, wait_ns);
+
+	return err == ERR_TIMEOUT && left(w) > 0 ? 0 : err;
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	const struct watch_args *a = ctx;
+	struct watching w = {.s = s, .a = a, .known = UNKNOWN, .until_ns = UINT64_MAX};
+	int err = 0;
+
+	if (a->timed)
+		w.until_ns = env_mono_ns(loop_env(s->loop)) + s->options->timeout_ns;
+	while (!err && (a->count == 0 || w.printed < a->count))
+		err = step(&w);
+	if (err == ERR_TIMEOUT && a->timed && a->count == 0)
+		return CLI_OK;
+	if (err == ERR_TIMEOUT && a->timed)
+		return cli_error(CLI_FAILED, "watch: timed out after %llu of %llu lines",
+				 (unsigned long long)w.printed, (unsigned long long)a->count);
+	if (!err || ferror(stdout) || interrupt_came())
+		return err ? CLI_FAILED : CLI_OK; /* cli_run() tells, or the signal does */
+	return cli_store_error(s, a->path ? a->path : "watch", err);
+}
+
+/* ---- arguments ---- */
+
+static bool parse_hex(const char *text, struct buf *out)
+{
+	size_t n = strlen(text);
+
+	if (n == 0 || n % 2 || n / 2 > KEY_SIZE_MAX || strspn(text, "0123456789abcdefABCDEF") != n)
+		return false;
+	for (size_t i = 0; i < n; i += 2) {
+		char two[3] = {text[i], text[i + 1], '\0'};
+
+		buf_add_u8(out, (uint8_t)strtoul(two, NULL, 16));
+	}
+	buf_must(out);
+	return true;
+}
+
+/* -1: go on; else the exit code. */
+static int option(struct watch_args *a, char **argv, const struct option *longs, int c)
+{
+	int handled = cli_client_option("watch", &a->o, c, optarg);
+
+	if (c == 't')
+		a->timed = handled > 0 && a->o.timeout_ns > 0;
+	if (handled)
+		return handled > 0 ? -1 : CLI_USAGE;
+	if (c == 'h') {
+		fputs(help, stdout);
+		return CLI_OK;
+	}
+	if (c == 'n')
+		return cli_number("watch", "--count", optarg, 1, 0, &a->count) ? CLI_USAGE : -1;
+	if (c == 'k' && a->stored.len == 0 && parse_hex(optarg, &a->stored))
+		return -1;
+	return cli_bad_option("watch", argv, longs, c);
+}
+
+static int words(struct watch_args *a, int count, char **list)
+{
+	char *source = NULL;
+
+	if (count > 1)
+		return cli_unexpected("watch", list[1]);
+	if ((count == 1) == (a->stored.len > 0))
+		return cli_usage("watch", "give one file or key, or one --stored-key");
+	if (count == 0)
+		return -1;
+	a->path = list[0];
+	a->own_path = mounted_key(a->path, &source);
+	mem_free(source);
+	if (!a->own_path && mounted_is_dead(a->path))
+		return CLI_FAILED;
+	if (!a->o.endpoints)
+		a->o.endpoints = mounted_store(a->path);
+	return -1;
+}
+
+int cmd_watch(int argc, char **argv)
+{
+	static const struct option longs[] = {{"count", required_argument, NULL, 'n'},
+					      {"stored-key", required_argument, NULL, 'k'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct watch_args a = {.count = 0};
+	int c, rc = -1;
+
+	cli_client_options_init(&a.o);
+	while (rc < 0 && (c = getopt_long(argc, argv, "n:k:" CLI_CLIENT_SHORT, longs, NULL)) != -1)
+		rc = option(&a, argv, longs, c);
+	if (rc < 0)
+		rc = words(&a, argc - optind, argv + optind);
+	if (rc < 0)
+		rc = cli_run(&a.o, a.path ? CLI_KEYS : CLI_FS, run, &a);
+	buf_release(&a.stored);
+	mem_free(a.own_path);
+	cli_client_options_release(&a.o);
+	return rc;
+}

@@ -1,0 +1,122 @@
+/* `paxfs where`: on which shard, group and nodes a file lives. */
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/commands/cmd_kv.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/cli/mounted.h"
+
+static const char help[] =
+	"usage: paxfs where PATH...\n\n"
+	"Shows where files are stored: inode, shard, group, leader and replicas, and the\n"
+	"groups that have the file's name and the beginning of its data. PATH is a path\n"
+	"inside a mount, or a key. If PATH ends in a symbolic link, the command shows the\n"
+	"link itself.\n\n" CLI_CLIENT_HELP;
+
+struct where_args {
+	struct cli_client_options o;
+	char **paths;
+	int count;
+};
+
+static void group_text(const struct kv_layout *l, uint32_t group, char out[128])
+{
+	const struct kv_layout_group *g = kv_layout_group(l, group);
+
+	out[0] = '\0';
+	for (uint32_t i = 0; g && i < g->member_count; i++)
+		snprintf(out + strlen(out), 128 - strlen(out), i ? ",%u" : "%u", g->members[i]);
+}
+
+static int show(struct cli_session *s, const char *path, const struct fs_answer *w)
+{
+	const struct kv_layout *l = kv_client_layout(s->client);
+	uint32_t shard = kv_layout_shard_of(l, buf_slice(&w->data));
+	uint64_t ino = fs_ino_shown(w->ino);
+	char replicas[128];
+
+	group_text(l, w->inode_group, replicas);
+	if (s->options->json) {
+		json_t *o = json_object();
+
+		json_put_text(o, "path", path);
+		json_object_set_new(o, "ino", json_integer((json_int_t)ino));
+		json_object_set_new(o, "shard", json_integer(shard));
+		json_object_set_new(o, "group", json_integer(w->inode_group));
+		json_object_set_new(o, "dentry_group", json_integer(w->dentry_group));
+		json_object_set_new(o, "data_group", json_integer(w->data_group));
+		json_object_set_new(o, "leader", json_integer(w->leader));
+		json_object_set_new(o, "replicas", json_string(replicas));
+		return json_print(o, JSON_COMPACT);
+	}
+	printf("%s: inode %llu, shard %u, group %u (leader node %u, replicas %s); name in group "
+	       "%u, data in group %u\n",
+	       path, (unsigned long long)ino, shard, w->inode_group, w->leader, replicas,
+	       w->dentry_group, w->data_group);
+	return CLI_OK;
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	struct where_args *a = ctx;
+	int rc = CLI_OK;
+
+	for (int i = 0; i < a->count && rc != CLI_UNREACHABLE; i++) {
+		char *endpoints = NULL, *key = mounted_key(a->paths[i], &endpoints);
+		struct fs_answer w = {.ino = 0};
+		int err = kv_call_on(s, slice_str(key ? key : a->paths[i]),
+				     (struct fs_call){.verb = FS_WHERE}, &w);
+
+		if (err == ERR_NOT_FOUND)
+			rc = cli_error(CLI_FAILED, "%s: no such file or key", a->paths[i]);
+		else if (err)
+			rc = cli_store_error(s, a->paths[i], err);
+		else if (show(s, a->paths[i], &w) != CLI_OK)
+			rc = CLI_FAILED;
+		fs_answer_release(&w);
+		mem_free(key);
+		mem_free(endpoints);
+	}
+	return rc;
+}
+
+int cmd_where(int argc, char **argv)
+{
+	static const struct option longs[] = {CLI_CLIENT_OPTIONS, {0}};
+	struct where_args a = {.count = 0};
+	int c, rc = -1;
+
+	cli_client_options_init(&a.o);
+	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		int handled = cli_client_option("where", &a.o, c, optarg);
+
+		if (c == 'h') {
+			fputs(help, stdout);
+			rc = CLI_OK;
+		} else if (handled <= 0) {
+			rc = handled ? CLI_USAGE : cli_bad_option("where", argv, longs, c);
+		}
+	}
+	a.paths = argv + optind;
+	a.count = argc - optind;
+	if (rc < 0 && a.count == 0)
+		rc = cli_usage("where", "give a file or a key: paxfs where PATH...");
+	for (int i = 0; rc < 0 && i < a.count; i++) {
+		char *source = NULL, *key = mounted_key(a.paths[i], &source);
+
+		if (!key && mounted_is_dead(a.paths[i]))
+			rc = CLI_FAILED;
+		mem_free(key);
+		mem_free(source);
+	}
+	if (rc < 0 && !a.o.endpoints)
+		a.o.endpoints = mounted_store(a.paths[0]);
+	if (rc < 0)
+		rc = cli_run(&a.o, CLI_KEYS, run, &a);
+	cli_client_options_release(&a.o);
+	return rc;
+}

@@ -1,0 +1,14 @@
+/* Comma-separated lists of addresses. */
+#ifndef PAXFS_TOOLS_KEYS_ADDRESS_LIST_H
+#define PAXFS_TOOLS_KEYS_ADDRESS_LIST_H
+
+#include <stdbool.h>
+
+#include "base/limits.h"
+
+bool address_list_next(const char **rest, char out[ADDRESS_SIZE_MAX]); /* by parse_list_next() */
+bool address_list_has(const char *list, const char *address);
+bool address_list_overlaps(const char *a, const char *b);
+bool address_list_add(char **list, const char *address); /* *@list is owned; false: it has it */
+
+#endif

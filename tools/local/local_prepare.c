@@ -1,0 +1,193 @@
+/* What `paxfs local up` is asked for: may it be? */
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "mount/mount.h"
+#include "tools/cli/caller.h"
+#include "tools/cli/cluster_init.h"
+#include "tools/local/local.h"
+
+/* ---- paths ---- */
+
+static int make_dirs(const char *path, struct msg *m)
+{
+	char *copy = mem_must_strdup(path);
+	int err = 0;
+
+	for (char *p = copy + 1; !err; p++) {
+		if (*p && *p != '/')
+			continue;
+		char was = *p;
+
+		*p = '\0';
+		if (mkdir(copy, 0755) != 0 && errno != EEXIST)
+			err = msg_set(m, err_from_errno(errno), "cannot create directory %s: %s",
+				      copy, strerror(errno));
+		*p = was;
+		if (!was)
+			break;
+	}
+	mem_free(copy);
+	return err;
+}
+
+char *local_make_dir(const char *path, struct msg *m)
+{
+	char resolved[PATH_MAX];
+
+	if (make_dirs(path, m) != 0)
+		return NULL;
+	if (!realpath(path, resolved)) {
+		msg_set(m, ERR_IO, "%s: %s", path, strerror(errno));
+		return NULL;
+	}
+	local_store_give(resolved, false);
+	return mem_must_strdup(resolved);
+}
+
+/* As local_make_dir(), without asking the last component, which is mounted. */
+static char *absolute_mounted(const char *path, struct msg *m)
+{
+	char *copy = mem_must_strdup(path), *parent, *out = NULL, *slash;
+	size_t len = strlen(copy);
+
+	while (len > 1 && copy[len - 1] == '/')
+		copy[--len] = '\0';
+	slash = strrchr(copy, '/');
+	if (slash)
+		*slash = '\0';
+	parent = local_make_dir(!slash ? "." : slash == copy ? "/" : copy, m);
+	if (parent)
+		out = mem_must_printf("%s/%s", strcmp(parent, "/") == 0 ? "" : parent,
+				      slash ? slash + 1 : copy);
+	mem_free(parent);
+	mem_free(copy);
+	return out;
+}
+
+/* ---- what is wanted, and may it be ---- */
+
+static int check_conflicts(const struct local_store *s, const struct local_args *a, struct msg *m)
+{
+	if (a->nodes && a->nodes != s->node_count)
+		return msg_set(m, ERR_INVAL,
+			       "the store in %s has %u nodes, not %llu; omit --nodes to start it%s",
+			       s->data, s->node_count, (unsigned long long)a->nodes,
+			       a->nodes > s->node_count ? ", or use `paxfs local grow`" : "");
+	if (a->groups && a->groups != s->groups)
+		return msg_set(m, ERR_INVAL,
+			       "the store in %s has %u groups, not %llu; omit --groups to start it",
+			       s->data, s->groups, (unsigned long long)a->groups);
+	return 0;
+}
+
+/* Owned, or NULL. Nobody asked for this mount: a store that cannot have it still serves keys. */
+static char *default_mount(const char *path)
+{
+	struct msg m = {""};
+	char *mount = local_make_dir(path, &m);
+
+	if (mount && mount_check_point(mount, &m) == 0)
+		return mount;
+	cli_error(0, "%s; starting without a mount", m.text);
+	mem_free(mount);
+	return NULL;
+}
+
+static int open_or_create(struct local_run *u, const char *data, const struct local_args *a,
+			  struct msg *m)
+{
+	struct local_store *s = &u->store;
+	int err = local_store_load(s, data, m);
+
+	if (err == ERR_NOT_FOUND) {
+		memset(s, 0, sizeof(*s));
+		s->data = mem_must_strdup(data);
+		s->owner = caller_cred().uid;
+		s->groups = a->groups ? (uint32_t)a->groups : CLUSTER_GROUPS_DEFAULT;
+		s->node_count = a->nodes ? (uint32_t)a->nodes : 3;
+		for (uint32_t i = 0; i < s->node_count; i++)
+			s->nodes[i].id = i + 1;
+		if (!a->mount && a->default_mount)
+			s->mount = default_mount(a->default_mount);
+		return 0;
+	}
+	if (err)
+		return err;
+	u->old_mount = s->mount ? mem_must_strdup(s->mount) : NULL;
+	local_store_drop_dead_mount(s); /* its mount point could not be looked at */
+	return check_conflicts(s, a, m);
+}
+
+static int set_mount(struct local_run *u, const char *path, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	char *mount;
+
+	if (!path)
+		return 0;
+	mount = u->mounted ? absolute_mounted(path, m) : local_make_dir(path, m);
+	if (!mount)
+		return ERR_IO;
+	if (strncmp(s->data, mount, strlen(mount)) == 0 &&
+	    (s->data[strlen(mount)] == '/' || s->data[strlen(mount)] == '\0'))
+		msg_set(m, ERR_INVAL,
+			"the data directory %s is inside the mount point %s: use another one",
+			s->data, mount);
+	else if (u->mounted && s->mount && strcmp(mount, s->mount) != 0)
+		msg_set(m, ERR_INVAL,
+			"the store is already mounted at %s; to mount it at %s, too, use "
+			"`paxfs mount`",
+			s->mount, mount);
+	else {
+		mem_free(s->mount);
+		s->mount = mount;
+		return 0;
+	}
+	mem_free(mount);
+	return ERR_INVAL;
+}
+
+/* Its data, as far as a look at the directories tells. */
+static int check_access(const struct local_store *s, struct msg *m)
+{
+	char *dir = NULL;
+	int err = 0;
+
+	for (uint32_t i = 0; i <= s->node_count && !err; i++) {
+		dir = i ? local_store_node_dir(s, s->nodes[i - 1].id) : mem_must_strdup(s->data);
+		if (access(dir, R_OK | W_OK | X_OK) != 0 && errno == EACCES)
+			err = msg_set(
+				m, ERR_ACCESS,
+				"no permission to write to %s: another user, perhaps root, started "
+				"this store; use sudo",
+				dir);
+		mem_free(dir);
+	}
+	return err;
+}
+
+int local_prepare(struct local_run *u, const char *data, const struct local_args *a, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	int err = open_or_create(u, data, a, m);
+
+	if (err)
+		return err;
+	u->mounted = local_store_mount_runs(s) && local_store_connection(s) != 0;
+	err = set_mount(u, a->mount, m);
+	if (!err)
+		err = check_access(s, m);
+	if (!err && s->mount && !u->mounted && local_store_mount_runs(s) && local_store_embedded(s))
+		return 0; /* unmounted, and about to end: looked at again once it has */
+	if (!err && s->mount && !u->mounted)
+		err = mount_check_point(s->mount, m);
+	return err;
+}

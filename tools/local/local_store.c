@@ -1,0 +1,424 @@
+/* See local_store.h. */
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#undef BLOCK_SIZE /* of <linux/fs.h> */
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/cli/caller.h"
+#include "tools/local/local_metrics.h"
+#include "tools/local/local_store.h"
+#include "tools/local/process.h"
+
+char *local_store_pid_path(const struct local_store *s, uint32_t id)
+{
+	return id ? mem_must_printf("%s/n%u.pid", s->data, id)
+		  : mem_must_printf("%s/mount.pid", s->data);
+}
+
+char *local_store_log_path(const struct local_store *s, uint32_t id)
+{
+	return id ? mem_must_printf("%s/n%u.log", s->data, id)
+		  : mem_must_printf("%s/mount.log", s->data);
+}
+
+char *local_store_node_dir(const struct local_store *s, uint32_t id)
+{
+	return mem_must_printf("%s/n%u", s->data, id);
+}
+
+char *local_store_token_path(const struct local_store *s, uint32_t id)
+{
+	return mem_must_printf("%s/n%u.token", s->data, id);
+}
+
+void local_store_options(const struct local_store *s, char *endpoints, struct cli_client_options *o)
+{
+	cli_client_options_init(o);
+	o->endpoints = endpoints;
+	o->key_file = "";
+	o->has_runner = true;
+	o->runner = s->owner;
+}
+
+bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file)
+{
+	char *path = mem_must_printf("%s/n%u/%s", s->data, id, file);
+	bool has = access(path, F_OK) == 0;
+
+	mem_free(path);
+	return has;
+}
+
+bool local_store_is_marked(const struct local_store *s)
+{
+	for (uint32_t i = 0; i < s->node_count; i++)
+		if (local_store_node_has(s, s->nodes[i].id, "roster"))
+			return true;
+	return false;
+}
+
+bool local_store_has_lost(const struct local_store *s, uint32_t id)
+{
+	for (uint32_t i = 0; i < s->node_count; i++)
+		if (s->nodes[i].id == id && s->nodes[i].address[0])
+			return !local_store_node_has(s, id, "node") &&
+			       (s->changed || local_store_is_marked(s));
+	return false;
+}
+
+void local_store_change(struct local_store *s)
+{
+	s->embedded = local_store_embedded(s);
+	s->changed = true;
+}
+
+static char *addresses(const struct local_store *s, bool of_members)
+{
+	char *out = mem_must_strdup("");
+
+	for (const struct local_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
+		char *shorter = out;
+
+		if (!n->address[0] || (of_members && !local_store_node_has(s, n->id, "cluster")))
+			continue;
+		out = mem_must_printf("%s%s%s", shorter, shorter[0] ? "," : "", n->address);
+		mem_free(shorter);
+	}
+	return out;
+}
+
+char *local_store_endpoints(const struct local_store *s)
+{
+	return addresses(s, false);
+}
+
+char *local_store_members(const struct local_store *s)
+{
+	return addresses(s, true);
+}
+
+void local_store_release(struct local_store *s)
+{
+	mem_free(s->data);
+	mem_free(s->mount);
+	s->data = s->mount = NULL;
+}
+
+static int load_nodes(struct local_store *s, const json_t *nodes)
+{
+	size_t n = json_array_size(nodes);
+
+	if (n < 1 || n > LOCAL_NODES_MAX)
+		return ERR_CORRUPT;
+	for (size_t i = 0; i < n; i++) {
+		const json_t *o = json_array_get(nodes, i);
+		json_int_t id = json_integer_value(json_object_get(o, "id"));
+		const char *address = json_string_value(json_object_get(o, "address"));
+
+		if (id < 1 || id >= NODES_MAX || !address || strlen(address) >= ADDRESS_SIZE_MAX)
+			return ERR_CORRUPT;
+		s->nodes[i].id = (uint32_t)id;
+		s->nodes[i].metrics_port =
+			(uint16_t)json_integer_value(json_object_get(o, "metrics_port"));
+		snprintf(s->nodes[i].address, ADDRESS_SIZE_MAX, "%s", address);
+	}
+	s->node_count = (uint32_t)n;
+	return 0;
+}
+
+/* Whoever has the data. If root has them: whoever called sudo then, or else calls it now. */
+static uint32_t find_owner(const struct local_store *s, const json_t *root)
+{
+	const json_t *recorded = json_object_get(root, "owner");
+	char *dir = local_store_node_dir(s, s->nodes[0].id);
+	struct stat st;
+	bool found = stat(dir, &st) == 0;
+
+	mem_free(dir);
+	if (found && st.st_uid != 0)
+		return st.st_uid;
+	if (found && json_is_false(json_object_get(root, "by_root")))
+		recorded = NULL; /* root has copied or taken a user's store */
+	return json_is_integer(recorded) ? (uint32_t)json_integer_value(recorded) : caller_cred().uid;
+}
+
+int local_store_load(struct local_store *s, const char *data, struct msg *m)
+{
+	char *path = mem_must_printf("%s/local.json", data);
+	const char *mount;
+	char *real;
+	json_error_t je;
+	json_t *root;
+	json_int_t groups;
+	int err = 0;
+
+	memset(s, 0, sizeof(*s));
+	if (access(path, F_OK) != 0) {
+		mem_free(path);
+		return msg_set(m, ERR_NOT_FOUND,
+			       "there is no local store in %s; --data names another directory",
+			       data);
+	}
+	root = json_load_file(path, JSON_REJECT_DUPLICATES, &je);
+	if (!root) {
+		err = msg_set(m, ERR_CORRUPT, "%s, line %d: %s", path, je.line, je.text);
+		mem_free(path);
+		return err;
+	}
+	real = realpath(data, NULL);
+	s->data = mem_must_strdup(real ? real : data);
+	free(real);
+	mount = json_string_value(json_object_get(root, "mount"));
+	s->mount = mount ? mem_must_strdup(mount) : NULL;
+	groups = json_integer_value(json_object_get(root, "groups"));
+	if (groups < 1 || groups >= GROUPS_MAX)
+		err = ERR_CORRUPT;
+	s->groups = (uint32_t)groups;
+	s->mount_metrics_port = (uint16_t)json_integer_value(json_object_get(root, "metrics_port"));
+	s->changed = json_is_boolean(json_object_get(root, "embedded"));
+	s->embedded = json_is_true(json_object_get(root, "embedded"));
+	if (!err)
+		err = load_nodes(s, json_object_get(root, "nodes"));
+	s->owner = find_owner(s, root);
+	if (err) {
+		msg_set(m, err, "%s is damaged: it does not describe a local store", path);
+		local_store_release(s);
+	}
+	json_decref(root);
+	mem_free(path);
+	return err;
+}
+
+static int replace_file(const char *path, const char *text)
+{
+	char *tmp = mem_must_printf("%s.new", path);
+	size_t len = strlen(text);
+	int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644), err = 0;
+
+	if (fd < 0) {
+		err = err_from_errno(errno);
+	} else {
+		if (write(fd, text, len) != (ssize_t)len || fsync(fd) != 0)
+			err = ERR_IO;
+		if (close(fd) != 0 || (!err && rename(tmp, path) != 0))
+			err = ERR_IO;
+	}
+	mem_free(tmp);
+	return err;
+}
+
+static json_t *to_json(const struct local_store *s)
+{
+	json_t *root = json_object(), *nodes = json_array();
+
+	for (uint32_t i = 0; i < s->node_count; i++) {
+		json_t *o = json_object();
+
+		json_object_set_new(o, "id", json_integer(s->nodes[i].id));
+		json_object_set_new(o, "address", json_string(s->nodes[i].address));
+		json_object_set_new(o, "metrics_port", json_integer(s->nodes[i].metrics_port));
+		json_array_append_new(nodes, o);
+	}
+	json_object_set_new(root, "groups", json_integer(s->groups));
+	json_object_set_new(root, "owner", json_integer(s->owner));
+	json_object_set_new(root, "by_root", json_boolean(geteuid() == 0));
+	json_object_set_new(root, "mount", s->mount ? json_string(s->mount) : json_null());
+	json_object_set_new(root, "metrics_port", json_integer(s->mount_metrics_port));
+	if (s->changed)
+		json_object_set_new(root, "embedded", json_boolean(s->embedded));
+	json_object_set_new(root, "nodes", nodes);
+	return root;
+}
+
+static int save_text(const struct local_store *s, const char *name, const char *text, struct msg *m)
+{
+	char *path = mem_must_printf("%s/%s", s->data, name);
+	int err = text ? replace_file(path, text) : ERR_NOMEM;
+
+	if (err)
+		msg_set(m, err, "%s: %s", path, err_text(err));
+	mem_free(path);
+	return err;
+}
+
+/* Takes @json. */
+static int save_json(const struct local_store *s, const char *name, json_t *json, struct msg *m)
+{
+	char *text = json_dumps(json, JSON_INDENT(2));
+	int err = save_text(s, name, text, m);
+
+	free(text);
+	json_decref(json);
+	return err;
+}
+
+int local_store_save(const struct local_store *s, struct msg *m)
+{
+	char *list = local_store_endpoints(s), *endpoints = mem_must_printf("%s\n", list);
+	int err = save_json(s, "local.json", to_json(s), m);
+
+	if (!err)
+		err = save_text(s, "endpoints", endpoints, m);
+	if (!err)
+		err = save_json(s, "targets.json", local_metrics_targets(s), m);
+	mem_free(endpoints);
+	mem_free(list);
+	return err;
+}
+
+/* ---- hanging and dead mounts ---- */
+
+#define CONNECTIONS "/sys/fs/fuse/connections"
+
+/* Blanks and backslashes are written in octal there. */
+static bool is_place(const char *p, const char *end, const char *path)
+{
+	for (; p < end && *path; path++) {
+		char c = *p++;
+
+		if (c == '\\' && end - p >= 3) {
+			c = (char)((p[0] - '0') * 64 + (p[1] - '0') * 8 + (p[2] - '0'));
+			p += 3;
+		}
+		if (c != *path)
+			return false;
+	}
+	return p == end && !*path;
+}
+
+unsigned local_store_connection(const struct local_store *s)
+{
+	FILE *f = s->mount ? fopen("/proc/self/mountinfo", "re") : NULL;
+	char *line = NULL;
+	size_t size = 0;
+	unsigned minor, found = 0;
+	int from, to;
+
+	/* "ID PARENT MAJOR:MINOR ROOT PLACE ...": the minor number names the connection */
+	while (f && getline(&line, &size, f) > 0)
+		if (sscanf(line, "%*u %*u %*u:%u %*s %n%*s%n", &minor, &from, &to) == 1 &&
+		    is_place(line + from, line + to, s->mount) &&
+		    strstr(line + to, " - fuse.paxfs "))
+			found = minor;
+	free(line);
+	if (f)
+		fclose(f);
+	return found;
+}
+
+static bool write_abort(unsigned connection)
+{
+	char *path = mem_must_printf(CONNECTIONS "/%u/abort", connection);
+	int fd = open(path, O_WRONLY | O_CLOEXEC);
+	bool done = fd >= 0 && write(fd, "1", 1) == 1;
+
+	if (fd >= 0)
+		close(fd);
+	mem_free(path);
+	return done;
+}
+
+/* MNT_FORCE has FUSE abort the connection of what is mounted; the control file does it for what is
+ * not any more, but still open. */
+void local_store_abort_mount(const struct local_store *s, unsigned connection)
+{
+	if (local_store_connection(s) == connection)
+		(void)umount2(s->mount, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW);
+	if (write_abort(connection) || mount("none", CONNECTIONS, "fusectl", 0, NULL) != 0)
+		return;
+	(void)write_abort(connection); /* nobody had mounted them */
+	(void)umount2(CONNECTIONS, MNT_DETACH);
+}
+
+static bool mount_is_dead(const char *path)
+{
+	struct stat st;
+
+	return stat(path, &st) != 0 && errno == ENOTCONN;
+}
+
+bool local_store_mount_runs(const struct local_store *s)
+{
+	char *pid = local_store_pid_path(s, local_store_mounter(s));
+	bool runs = process_running(pid) != 0;
+
+	mem_free(pid);
+	return s->mount && runs;
+}
+
+void local_store_drop_dead_mount(const struct local_store *s)
+{
+	const char *argv[] = {"fusermount3", "-u", "-z", "--", s->mount, NULL};
+
+	/* one that lives is not asked: it waits for its store as long as that is down */
+	if (s->mount && !local_store_mount_runs(s) && mount_is_dead(s->mount))
+		process_run_tool(argv);
+}
+
+/* ---- one command at a time ---- */
+
+int local_store_lock(const char *data)
+{
+	int fd = open(data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK)
+		return fd;
+	fputs("waiting for another `paxfs local` that uses this store\n", stderr);
+	while (flock(fd, LOCK_EX) != 0 && errno == EINTR)
+		continue;
+	return fd;
+}
+
+void local_store_unlock(int lock)
+{
+	if (lock >= 0)
+		close(lock);
+}
+
+/* ---- what root leaves in a user's directory ---- */
+
+/* The directories from @path upwards that are root's, if they lie in one of @c's. */
+static bool give_dirs(const char *path, const struct fs_cred *c)
+{
+	char *parent = mem_must_strdup(path), *slash = strrchr(parent, '/');
+	struct stat st;
+	bool theirs = false;
+
+	if (lstat(path, &st) == 0 && st.st_uid != 0) {
+		theirs = st.st_uid == c->uid;
+	} else if (slash && slash != parent) {
+		*slash = '\0';
+		theirs = give_dirs(parent, c);
+		if (theirs)
+			(void)!lchown(path, c->uid, c->gid);
+	}
+	mem_free(parent);
+	return theirs;
+}
+
+static struct fs_cred given_to; /* nftw() hands nothing on */
+
+static int give_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
+{
+	(void)type;
+	(void)ftw;
+	if (st->st_uid == 0)
+		(void)!lchown(path, given_to.uid, given_to.gid);
+	return 0;
+}
+
+void local_store_give(const char *path, bool whole)
+{
+	given_to = caller_cred();
+	if (given_to.uid != geteuid() && give_dirs(path, &given_to) && whole)
+		(void)nftw(path, give_one, 16, FTW_PHYS | FTW_MOUNT); /* not into what is mounted */
+}

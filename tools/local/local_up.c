@@ -1,0 +1,401 @@
+/* `paxfs local up`: starts what is not running yet.
+ *
+ * It can end at any point, by a signal or by an error, and be run again. What it needs for that:
+ * - local.json is there before the first process is; a process has its pid file before it begins;
+ * - a node whose port was never written down is started anew (port 0: the one that it had, if any);
+ * - a mount point is kept only once it is mounted.
+ * Signals that can be caught take back what this run has started. */
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/node/node.h"
+#include "mount/mount.h"
+#include "observe/exporter.h"
+#include "tools/cli/caller.h"
+#include "tools/ask/census.h"
+#include "tools/cli/cluster_init.h"
+#include "tools/local/local.h"
+#include "tools/local/local_metrics.h"
+#include "tools/local/process.h"
+
+#define START_NS (60 * NS_PER_S)
+#define STOP_NS	 (15 * NS_PER_S)
+#define PORT_TRIES 4u /* for metrics; then the process starts without them */
+
+/* ---- processes ---- */
+
+static int stop_first(const char *pid, struct msg *m)
+{
+	if (process_denied(pid))
+		return msg_set(m, ERR_ACCESS,
+			       "the process belongs to another user, perhaps root: use sudo");
+	if (process_stop(pid, STOP_NS, NULL, NULL) == PROCESS_STAYS)
+		return msg_set(m, ERR_BUSY, "the old process does not end even after SIGKILL");
+	return 0;
+}
+
+/* Adds the option for metrics to @argv, which has room for it. */
+static int launch(struct local_store *s, uint32_t id, const char **argv, char line[256], struct msg *m)
+{
+	char *pid = local_store_pid_path(s, id), *log = local_store_log_path(s, id), option[64];
+	uint16_t *port = local_metrics_port(s, id), wanted = *port;
+	size_t argc = 0;
+	int err = wanted ? 0 : local_metrics_move(s, port, m);
+
+	while (argv[argc])
+		argc++;
+	for (unsigned tries = 1; !err; tries++) {
+		snprintf(option, sizeof(option), "%smetrics=" LOCAL_METRICS, id ? "--" : "-o", *port);
+		argv[argc] = *port ? option : NULL;
+		err = process_start((char *const *)(uintptr_t)argv, log, pid, START_NS, line, m);
+		if (!err || !*port || !strstr(m->text, EXPORTER_FAILED))
+			break;
+		if (*port == wanted || tries == PORT_TRIES)
+			cli_error(0, "%s%.0u: %s; %s", id ? "node " : "mount", id, m->text,
+				  tries < PORT_TRIES ? "trying another port" : "starting without them");
+		m->text[0] = '\0';
+		*port = 0;
+		err = tries < PORT_TRIES ? local_metrics_move(s, port, m) : local_store_save(s, m);
+	}
+	argv[argc] = NULL;
+	mem_free(pid);
+	mem_free(log);
+	return err;
+}
+
+static int resume(pid_t pid, uint32_t id, struct msg *m)
+{
+	if (kill(pid, SIGCONT) != 0)
+		return msg_set(m, ERR_ACCESS, "its process is frozen: run `sudo kill -CONT %d`", pid);
+	printf("%s%.0u was frozen, and is resumed\n", id ? "node " : "the mount", id);
+	return 0;
+}
+
+/* The node's own advice is for nodes that are started by hand. */
+static void advise_replacing(const struct local_store *s, uint32_t id, const char *dir, struct msg *m)
+{
+	char *advice = strstr(m->text, KV_ADVICE_REPLACE), *endpoints = local_store_members(s);
+	char *command = caller_command(), *data = caller_quoted(s->data), *old = caller_quoted(dir);
+
+	if (advice) {
+		*advice = '\0';
+		cli_error(0, "%s; replace it:\n  %smv %s %s.damaged\n"
+			  "  %s%s local grow --data %s --nodes %u\n"
+			  "  %s nodes replace %u --wait --endpoints %s",
+			  m->text, caller_sudo(), old, old, caller_sudo(), command, data,
+			  s->node_count + 1, command, id, endpoints);
+		m->text[0] = '\0';
+	}
+	mem_free(endpoints);
+	mem_free(command);
+	mem_free(data);
+	mem_free(old);
+}
+
+/* One that runs is left alone, unless it is of no use: @useful says what only the caller knows. */
+static int start(struct local_run *u, uint32_t id, bool useful, const char **argv,
+		 char line[256], struct msg *m)
+{
+	char *pid = local_store_pid_path(&u->store, id);
+	pid_t runs = process_running(pid);
+	int err = 0;
+
+	if (runs && useful && !process_stopping(pid)) {
+		err = process_frozen(runs) ? resume(runs, id, m) : 0;
+		goto out;
+	}
+	if (runs)
+		err = stop_first(pid, m);
+	if (!err && id == local_store_mounter(&u->store))
+		err = mount_check_point(u->store.mount, m);
+	if (!err)
+		err = launch(&u->store, id, argv, line, m);
+	if (!err && u->started_count <= LOCAL_NODES_MAX)
+		u->started[u->started_count++] = id;
+out:
+	mem_free(pid);
+	return err;
+}
+
+static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	struct fs_cred c = caller_cred();
+	char *dir = local_store_node_dir(s, n->id), *id = mem_must_printf("%u", n->id);
+	char *groups = mem_must_printf("%u", s->groups);
+	char *owner = mem_must_printf("%u:%u", c.uid, c.gid), *members = local_store_members(s);
+	char *token = local_store_token_path(s, n->id), *master = mem_must_printf("%u", s->owner);
+	const char *argv[20] = {
+		"paxfs",  "node", "--id",     id,
+		"--data", dir,	  "--listen", n->address[0] ? n->address : "127.0.0.1:0"};
+	bool useful = n->address[0] && (n->id != local_store_mounter(s) || u->mounted);
+	unsigned argc = 8;
+	char line[256] = "";
+	int err;
+
+	if (!useful && n->id == local_store_mounter(s))
+		s->embedded = false; /* a node that needs others cannot wait for its mount */
+	argv[argc++] = "--store-owner";
+	argv[argc++] = master;
+	if (access(token, F_OK) == 0) {
+		argv[argc++] = "--token-file";
+		argv[argc++] = token;
+	}
+	if (s->changed) {
+		argv[argc++] = "--join";
+		argv[argc++] = members;
+	} else if (s->node_count == 1) {
+		argv[argc++] = "--bootstrap";
+		argv[argc++] = groups;
+		argv[argc++] = "--owner";
+		argv[argc++] = owner;
+	}
+	if (n->id == local_store_mounter(s)) {
+		argv[argc++] = "--mount";
+		argv[argc++] = s->mount;
+	}
+	err = start(u, n->id, useful, argv, line, m);
+	if (err) {
+		msg_wrap(m, err, "node %u", n->id);
+		advise_replacing(s, n->id, dir, m);
+	} else if (line[0]) {
+		snprintf(n->address, sizeof(n->address), "%s", line);
+	}
+	mem_free(dir);
+	mem_free(id);
+	mem_free(groups);
+	mem_free(owner);
+	mem_free(members);
+	mem_free(token);
+	mem_free(master);
+	return err;
+}
+
+static int start_mount(struct local_run *u, struct msg *m)
+{
+	char *endpoints = local_store_endpoints(&u->store);
+	char *options = mem_must_printf("store_owner=%u,keyfile=", u->store.owner);
+	const char *argv[9] = {"paxfs", "mount", "-f", endpoints, u->store.mount, "-o", options};
+	int err = start(u, 0, u->mounted, argv, NULL, m);
+
+	if (err)
+		msg_wrap(m, err, "mount");
+	mem_free(options);
+	mem_free(endpoints);
+	return err;
+}
+
+/* The cluster has forgotten it, or has given its id to another node before it could join. */
+static bool has_left(const struct local_store *s, const struct local_node *n, const struct kv_roster *r)
+{
+	const struct kv_roster_node *known = kv_roster_node(r, n->id);
+
+	return known && (known->state == KV_NODE_GONE || (!local_store_node_has(s, n->id, "cluster") &&
+							  strcmp(known->address, n->address) != 0));
+}
+
+static void drop_node(struct local_store *s, uint32_t at)
+{
+	uint32_t id = s->nodes[at].id;
+	char *pid = local_store_pid_path(s, id);
+	struct msg m = {""};
+	int err = stop_first(pid, &m);
+
+	mem_free(pid);
+	if (!err) {
+		local_store_change(s);
+		s->node_count--;
+		memmove(s->nodes + at, s->nodes + at + 1, sizeof(s->nodes[0]) * (s->node_count - at));
+		err = local_store_save(s, &m);
+	}
+	if (err)
+		cli_error(0, "node %u: %s", id, m.text);
+	else
+		printf("node %u has left the store: you may delete %s/n%u\n", id, s->data, id);
+}
+
+static void follow_roster(struct cli_session *cs, struct local_store *s)
+{
+	struct reach_way way = cli_way(cs);
+	struct census *c;
+
+	if (!local_store_is_marked(s) || census_take(&way, &c, NULL) != 0)
+		return;
+	for (uint32_t i = s->node_count; i-- > 0;) {
+		uint32_t id = s->nodes[i].id;
+
+		if (has_left(s, &s->nodes[i], &c->roster)) {
+			if (s->node_count > 1 && id != local_store_mounter(s))
+				drop_node(s, i);
+		} else if (local_store_has_lost(s, id)) {
+			cli_error(0, "node %u has lost its directory: restore it, or add a node (`paxfs "
+				  "local grow --nodes N`) and run `paxfs nodes replace %u`", id, id);
+		}
+	}
+	census_free(c);
+}
+
+static int run_init(struct cli_session *cs, void *ctx)
+{
+	struct local_run *u = ctx;
+	struct cluster_init_options o = {.groups = u->store.groups,
+					 .replicas = u->store.node_count >= 3 ? 3 : 1,
+					 .timeout_ns = START_NS,
+					 .owner = caller_cred()};
+	struct cluster_init_result res;
+	struct msg m = {""};
+	int err = cluster_init(cs->loop, cs->transport, cs->endpoints, &o, &res, &m);
+
+	if (!err && res.existed)
+		follow_roster(cs, &u->store);
+	u->interrupted = fiber_interrupted() || err == ERR_INTERRUPTED;
+	if (err && !u->interrupted)
+		return cli_error(cli_exit_code(err), "cannot initialise the store: %s",
+				 m.text[0] ? m.text : err_text(err));
+	return u->interrupted ? CLI_FAILED : CLI_OK;
+}
+
+static int initialise(struct local_run *u)
+{
+	struct cli_client_options o;
+	int rc;
+
+	if (u->store.node_count == 1 && !u->store.changed)
+		return CLI_OK;
+	local_store_options(&u->store,
+			    local_store_is_marked(&u->store) ? local_store_members(&u->store)
+							     : local_store_endpoints(&u->store),
+			    &o);
+	rc = cli_run(&o, CLI_NO_CLIENT, run_init, u);
+	cli_client_options_release(&o);
+	process_catch_signals();
+	return rc;
+}
+
+/* ---- the whole ---- */
+
+int local_start_nodes(struct local_run *u, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	int err = local_store_save(s, m);
+	char *endpoints;
+
+	for (uint32_t i = 0; i < s->node_count && !err; i++) {
+		if (!local_store_has_lost(s, s->nodes[i].id))
+			err = start_node(u, &s->nodes[i], m);
+		if (!err)
+			err = local_store_save(s, m);
+	}
+	endpoints = local_store_endpoints(s);
+	keyring_note_local(s->data, endpoints, s->owner);
+	mem_free(endpoints);
+	return err;
+}
+
+int local_start_all(struct local_run *u, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	int err = local_start_nodes(u, m), rc;
+
+	if (err)
+		return cli_exit_code(err);
+	rc = initialise(u);
+	if (rc == CLI_OK && s->mount && !local_store_embedded(s))
+		rc = cli_exit_code(start_mount(u, m));
+	u->mounted |= rc == CLI_OK && s->mount;
+	return rc;
+}
+
+/* The last one first: the mount ends while its store still answers. */
+static void take_back(struct local_run *u)
+{
+	fputs("interrupted: stopping the processes that were started\n", stderr);
+	while (u->started_count > 0) {
+		char *pid = local_store_pid_path(&u->store, u->started[--u->started_count]);
+
+		(void)process_stop(pid, STOP_NS, NULL, NULL);
+		mem_free(pid);
+	}
+}
+
+/* The next run without --mount is not to meet again what has been refused now. */
+static void forget_mount(struct local_run *u)
+{
+	struct msg m = {""};
+
+	if (local_store_mount_runs(&u->store) && local_store_connection(&u->store))
+		return;
+	mem_free(u->store.mount);
+	u->store.mount = u->old_mount;
+	u->old_mount = NULL;
+	if (local_store_save(&u->store, &m) != 0)
+		cli_error(0, "%s", m.text);
+}
+
+void local_tell_up(const struct local_store *s)
+{
+	char *endpoints = local_store_endpoints(s), *command = caller_command();
+	char *data = caller_quoted(s->data);
+	const char *sudo = local_denied(s) ? "sudo " : caller_sudo();
+
+	printf("paxfs is up: %u node%s, %u data groups, data in %s\n", s->node_count,
+	       s->node_count == 1 ? "" : "s", s->groups, s->data);
+	printf("  endpoints  %s\n", endpoints);
+	if (s->mount)
+		printf("  mounted at %s\n", s->mount);
+	else
+		printf("  mount it   %s%s local up --data %s --mount %s.mnt\n", sudo, command, data,
+		       data);
+	if (s->nodes[0].metrics_port)
+		printf("  console    http://" LOCAL_METRICS "/\n", s->nodes[0].metrics_port);
+	printf("  look       %s status --endpoints %s\n", command, endpoints);
+	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
+	local_hint_owner(s);
+	mem_free(endpoints);
+	mem_free(command);
+	mem_free(data);
+}
+
+static int up_locked(const char *data, const struct local_args *a)
+{
+	struct local_run u = {0};
+	struct msg m = {""};
+	int err = local_prepare(&u, data, a, &m), rc = cli_exit_code(err);
+
+	if (!err) {
+		rc = local_start_all(&u, &m);
+		u.interrupted = u.interrupted || process_interrupted();
+		if (u.interrupted && rc != CLI_OK)
+			take_back(&u);
+		if (rc != CLI_OK && (a->mount || !u.interrupted)) /* else the default mount stays */
+			forget_mount(&u);
+		local_store_give(u.store.data, true);
+	}
+	if (rc == CLI_OK)
+		local_tell_up(&u.store);
+	else if (!u.interrupted && m.text[0])
+		cli_error(0, "%s", m.text);
+	mem_free(u.old_mount);
+	local_store_release(&u.store);
+	return rc;
+}
+
+int local_up(const struct local_args *a)
+{
+	struct msg m = {""};
+	char *data = local_make_dir(a->data, &m);
+	int lock, rc;
+
+	if (!data)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	lock = local_store_lock(data);
+	process_catch_signals();
+	rc = up_locked(data, a);
+	local_store_unlock(lock);
+	mem_free(data);
+	return rc;
+}

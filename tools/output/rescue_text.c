@@ -1,0 +1,134 @@
+#include "tools/output/rescue_text.h"
+
+#include <inttypes.h>
+#include <time.h>
+
+#include "tools/output/json_out.h"
+
+static const char *const fates[] = {
+	[KV_FATE_INTACT] = "intact", [KV_FATE_CUT] = "cut", [KV_FATE_EMPTY] = "empty"};
+
+static uint64_t slots_lost(const struct kv_rescue_group *g)
+{
+	return g->chosen > g->kept ? g->chosen - g->kept : 0;
+}
+
+/* ---- text ---- */
+
+static void print_loss(FILE *to, const struct kv_rescue *r, const struct kv_rescue_group *g)
+{
+	const char *least = r->resumed || !r->needed ? "nothing more" : "nothing of its own";
+	uint64_t now_ns = env_wall_ns(r->cfg.env);
+	time_t seconds = (time_t)(g->clock_ns / NS_PER_S);
+	char when[32];
+	struct tm tm;
+
+	if (g->fate != KV_FATE_CUT) {
+		fputs(g->fate == KV_FATE_INTACT ? least : "ALL ITS DATA", to);
+		return;
+	}
+	fprintf(to, "changes after slot %" PRIu64, g->kept);
+	if (seconds && strftime(when, sizeof(when), "%F %T UTC", gmtime_r(&seconds, &tm)))
+		fprintf(to, ", %s (%" PRIu64 " s ago)", when,
+			now_ns > g->clock_ns ? (uint64_t)((now_ns - g->clock_ns) / NS_PER_S) : 0);
+	if (slots_lost(g))
+		fprintf(to, "; at least up to slot %" PRIu64, g->chosen);
+}
+
+void rescue_print_plan(FILE *to, const struct kv_rescue *r)
+{
+	if (r->resumed || !r->needed)
+		fprintf(to, "An earlier rescue is %s. The losses that it showed still apply,\n"
+			"also to groups that are intact now.\n", r->resumed ? "unfinished" : "finished");
+	fprintf(to, "%5s  %-6s  %-11s  %s\n", "group", "fate", "new members", "may lose");
+	for (uint32_t i = 0; i < r->roster.group_count; i++) {
+		const struct kv_rescue_group *g = &r->groups[i];
+		struct msg members = {""};
+
+		for (uint32_t k = 0; k < g->members.count; k++)
+			msg_add(&members, "%s%u", k ? "," : "", g->members.ids[k]);
+		fprintf(to, "%5u  %-6s  %-11s  ", i, fates[g->fate], members.text);
+		print_loss(to, r, g);
+		fputc('\n', to);
+	}
+	if (r->needed)
+		fputs("A transaction of several groups may stay in only some, even in intact ones.\n",
+		      to);
+	rescue_print_doubts(to, r);
+}
+
+void rescue_print_doubts(FILE *to, const struct kv_rescue *r)
+{
+	struct kv_doubt x;
+	struct dec d;
+
+	dec_init(&d, buf_slice(&r->doubts));
+	while (kv_doubt_next(&d, &x))
+		fprintf(to, "In doubt: transaction %" PRIu64 ".%" PRIu64
+			" is %s in group %u; group %u may differ.\n",
+			x.client, x.sequence, x.committed ? "committed" : "undecided", x.group, x.other);
+	fflush(to);
+}
+
+void rescue_print_next_steps(const struct kv_rescue *r)
+{
+	const char *address = r->survivors[0].look.address;
+	bool closed = r->roster.access.door == KV_DOOR_CLOSED;
+
+	printf("The store is rescued and serves. All earlier sessions are closed. Now:\n"
+	       "  1. Repair the damage that lost changes may have left:\n"
+	       "       paxfs fsck --repair --endpoints %s\n"
+	       "  2. Restore the copies. For each new node%s:\n",
+	       address, closed ? ", make a token and copy it to that machine" : "");
+	if (closed)
+		printf("       paxfs access grant node NAME --endpoints %s >NAME.token\n", address);
+	printf("       paxfs node --join %s --data EMPTY_DIR%s\n"
+	       "  3. If the dead nodes still have their data, wipe them before they boot.\n",
+	       address, closed ? " --token-file NAME.token" : "");
+}
+
+/* ---- JSON ---- */
+
+static json_t *group_json(const struct kv_rescue_group *g, uint32_t id)
+{
+	json_t *members = json_array();
+
+	for (uint32_t i = 0; i < g->members.count; i++)
+		json_array_append_new(members, json_integer(g->members.ids[i]));
+	return json_pack("{s:i, s:s, s:o, s:I, s:I, s:I}", "id", (int)id, "fate", fates[g->fate],
+			 "members", members, "kept_slot", (json_int_t)g->kept, "kept_time",
+			 (json_int_t)(g->clock_ns / NS_PER_S), "lost_slots_min",
+			 (json_int_t)slots_lost(g));
+}
+
+static json_t *doubts_json(const struct kv_rescue *r)
+{
+	json_t *all = json_array();
+	struct kv_doubt x;
+	struct dec d;
+
+	dec_init(&d, buf_slice(&r->doubts));
+	while (kv_doubt_next(&d, &x))
+		json_array_append_new(all, json_pack("{s:I, s:I, s:i, s:i, s:b}", "session",
+						     (json_int_t)x.client, "sequence",
+						     (json_int_t)x.sequence, "group", (int)x.group,
+						     "other_group", (int)x.other, "committed",
+						     x.committed));
+	return all;
+}
+
+int rescue_print_json(const struct kv_rescue *r, bool rescued)
+{
+	json_t *groups = json_array(), *survivors = json_array();
+	uint32_t number = r->halt.number ? r->halt.number : KV_CLUSTER_NUMBER(r->roster.version);
+
+	for (uint32_t i = 0; i < r->roster.group_count; i++)
+		json_array_append_new(groups, group_json(&r->groups[i], i));
+	for (uint32_t i = 0; i < r->survivor_count; i++)
+		json_array_append_new(survivors, json_integer(r->survivors[i].look.node));
+	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o}", "needed", r->needed,
+				    "resumed", r->resumed, "rescued", rescued, "fsck_required", rescued,
+				    "cluster_number", (int)number, "survivors", survivors, "groups",
+				    groups, "in_doubt", doubts_json(r)),
+			  JSON_COMPACT);
+}

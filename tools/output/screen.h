@@ -1,0 +1,31 @@
+/* Text that others wrote, and a whole terminal with its keys. */
+#ifndef PAXFS_TOOLS_OUTPUT_SCREEN_H
+#define PAXFS_TOOLS_OUTPUT_SCREEN_H
+
+#include <stdio.h>
+#include <termios.h>
+
+#include "net/loop.h"
+
+#define SCREEN_ANY 100000u /* columns or rows: no limit */
+
+/* Prints @text so that it cannot steer a terminal: what the locale cannot print becomes \xNN. If that
+ * takes more than @columns, "..." stands for its beginning. */
+void screen_put(FILE *to, const char *text, unsigned columns);
+
+#define SCREEN_REDRAW 0 /* in place of a key: size or contents have changed */
+
+struct screen { /* the caller sets the first, and zeroes the rest */
+	void (*on_key)(struct screen *s, int key); /* 'q' also when the terminal is gone */
+	unsigned columns, rows;
+	int fd;
+	struct termios before;
+	struct loop_poll *poll;
+	struct loop_signal *signals[3];
+};
+
+bool screen_open(struct screen *s, struct loop *l); /* false: standard output is no such terminal */
+void screen_show(struct screen *s, const char *lines);
+void screen_close(struct screen *s);
+
+#endif

@@ -1,13 +1,15 @@
 #!/bin/bash
 # Static analysis (`make lint-c`): cppcheck over all C files, clang-tidy over those that the working tree or the
-# commits of the last DAYS=3 changed, or over FILE... Findings are mended, or left out with a reason: in .clang-tidy,
-# cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress).
+# commits of the last DAYS=3 changed (moves and #include lines aside), or over FILE... Findings are mended, or left
+# out with a reason: in .clang-tidy, cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress).
 #
 #   analyse.sh [FILE...]
 #
 # TIDY_STEPS   how many states clang-tidy explores in each function (225000, its own default)
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
+# shellcheck source=tests/lint/common.sh
+. tests/lint/common.sh
 JOBS=${JOBS:-2}
 passed=0
 failed=0
@@ -59,8 +61,7 @@ else
 	verdict cppcheck "$out" $?
 	since=$(git rev-list -n 1 --before="$(($(git log -1 --format=%ct) - ${DAYS:-3} * 86400))" HEAD)
 	: "${since:=$(git rev-list --max-parents=0 HEAD | tail -n 1)}"
-	# Files that only moved are not new.
-	files=$(git diff -M90% --diff-filter=AM --name-only "$since" -- '*.c' ":!$flawed")
+	files=$(new_code_since "$since" | grep -vxF $flawed)
 fi
 out=$(run_clang_tidy <<<"$files")
 verdict "clang-tidy ($(wc -w <<<"$files") files)" "$out" $?

@@ -26,6 +26,15 @@ c_files() {
 	done | sort
 }
 
+# The .c files with new code since the commit $1: a move, an #include or an empty line is none.
+new_code_since() {
+	git diff --no-ext-diff --no-color --no-prefix -U0 -M30% -l0 --diff-filter=AMR "$1" -- '*.c' | awk '
+	/^diff / { in_hunks = 0 }
+	!in_hunks && /^\+\+\+ / { file = $2 }
+	/^@@/ { in_hunks = 1 }
+	in_hunks && /^[-+]./ && !/^.#include/ && !seen[file]++ { print file }'
+}
+
 # Reads lines of problems.
 problems_from() {
 	local line

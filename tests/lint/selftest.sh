@@ -48,6 +48,28 @@ accepts() {
 	fi
 }
 
+# Which files analyse.sh gives to clang-tidy after moves and edits.
+selects_new_code() (
+	local name got
+
+	# shellcheck source=tests/lint/common.sh
+	. "$here/common.sh"
+	unset "${!GIT_@}" # a hook of git names its own repository there
+	mkdir -p "$tmp/repo/to" && cd "$tmp/repo" && git init -q || exit
+	for name in same moved includes moved_includes edited moved_edited shortened deleted; do
+		{ echo '#include "a.h"' && seq -f "int ${name}_%g;" 40; } >$name.c
+	done
+	git add . && got=$(git write-tree) || exit
+	sed -i '1c #include "to/a.h"\n\n#include <b.h>' ./*includes.c
+	sed -i '2c ++ i;' ./*edited.c
+	sed -i 2d shortened.c
+	echo 'int added;' >added.c
+	rm deleted.c && mv moved*.c to/ && git add . || exit
+	got=$(new_code_since "$got" | sort | xargs)
+	[ "$got" = "added.c edited.c shortened.c to/moved_edited.c" ] || ! echo "new_code_since selects: $got"
+)
+selects_new_code || failures=$((failures + 1))
+
 many_lines=$(printf '%0.s\\tx = 1;\\n' $(seq 71))
 
 sees layering.sh 'base may not include "kv/k.h"' base/b.c '#include "kv/k.h"\n'
@@ -56,6 +78,8 @@ sees layering.sh 'fs may not include "kv/k.h"' fs/f.c '#include "kv/k.h"\n'
 sees layering.sh 'kv/client may not include "kv/node/k.h"' kv/client/c.c '#include "kv/node/k.h"\n'
 sees layering.sh 'kv/engine may not include "kv/k.h"' kv/engine/e.c '#include "kv/k.h"\n'
 sees layering.sh 'tools/keys may not include "tools/cli/c.h"' tools/keys/k.c '#include "tools/cli/c.h"\n'
+sees layering.sh 'observe/health may not include' observe/health/h.c '#include "observe/console/c.h"\n'
+sees layering.sh 'tests/sim/world may not include' tests/sim/world/w.c '#include "tests/sim/faults/f.h"\n'
 sees layering.sh 'is not a file of this tree' base/b.c '#include "a.h"\n'
 sees layering.sh '<uv.h> does not belong here' kv/k.c '#include <uv.h>\n'
 sees layering.sh '<rocksdb/c.h> does not belong here' kv/k.c '#include <rocksdb/c.h>\n'

@@ -137,7 +137,10 @@ GIVE_BACK = trap 'test "$$(stat -c %u .)" != "$$SUDO_UID" || chown -hR --from=0 
 # ---- tests ----
 
 # Parts end with a line `N passed, N failed`; tests/run_all.sh adds them up.
-.PHONY: test test-unit test-system lint tests helpers
+.PHONY: check test test-unit test-system lint tests helpers
+check: ## For the edit loop: lints, unit tests, 20 simulator seeds (no root, under 3 minutes)
+	@BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_check.sh
+
 test: ## Install what is missing, build, run every test (sudo make test)
 	@$(GIVE_BACK) BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
 
@@ -147,7 +150,7 @@ test-unit: $(TEST_BIN) ## Run the unit, paper and scenario tests
 test-system: all helpers ## Run the system tests: real mounts, real processes (as root)
 	@BUILD=$(BUILD) tests/system/run.sh
 
-lint: ## Check layering, sizes, names, purity, READMEs and shell scripts
+lint: ## Check layering, sizes, names, purity, READMEs, this list and shell scripts
 	@tests/lint/run.sh
 
 .PHONY: lint-c
@@ -155,7 +158,7 @@ lint-c: ## cppcheck over all C files, clang-tidy over those that changed (FILES=
 	@JOBS=$(JOBS) tests/lint/analyse.sh $(if $(filter command line,$(origin FILES)),$(FILES))
 
 tests: $(TEST_BIN) ## Build the test binaries
-helpers: $(HELPER_BIN)
+helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks use
 
 # The same sources in build directories of their own.
 .PHONY: asan ubsan tsan coverage
@@ -250,7 +253,9 @@ clean: ## Remove the build directories
 	rm -rf $(BUILD) $(BUILD)-asan $(BUILD)-ubsan $(BUILD)-tsan $(BUILD)-coverage $(BUILD)-arm64
 
 help: ## This text
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-12s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { folder = FILENAME; sub(/[^\/]*$$/, "", folder); \
+		if (folder != last) printf "\n%s\n", last = folder; \
+		printf "  %-19s %s\n", $$1, $$2 }' $(filter-out %.d,$(MAKEFILE_LIST))
 
 .SECONDARY:
 -include $(shell find $(BUILD) -type f -name '*.d' 2>/dev/null)

@@ -24,12 +24,12 @@ $(BUILD)/tests/fuzz/seeds: $(BUILD)/tests/fuzz/seeds_main.o $(patsubst %.c,$(BUI
 	$(call LINK,-lcunit)
 
 .PHONY: fuzz fuzz-smoke fuzz-regress fuzz-build fuzz-bins fuzz-replay fuzz-seeds fuzz-merge
-fuzz-bins: $(FUZZ_BIN)
+fuzz-bins: $(FUZZ_BIN) ## A step of fuzz-build: build the fuzzers in BUILD
 
-fuzz-replay: $(FUZZ_BIN)
+fuzz-replay: $(FUZZ_BIN) ## A step of fuzz-regress: replay the inputs with the fuzzers in BUILD
 	@tests/fuzz/replay.sh $(BUILD) $(FUZZ_TARGETS)
 
-fuzz-build: ## Build the fuzzers with clang, in $(BUILD)-fuzz
+fuzz-build: ## Build the fuzzers with clang, in build-fuzz/
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-fuzz CC=$(FUZZ_CC) OPT="-O1 -g" \
 		SAN="-fsanitize=fuzzer-no-link $(FUZZ_SAN)" WARN="$(FUZZ_WARN)" CONVERSION= \
 		FUZZ_ENGINE=-fsanitize=fuzzer fuzz-bins

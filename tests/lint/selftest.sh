@@ -106,6 +106,9 @@ accepts purity.sh kv/node/node.c '\tfd = socket(1, 2, 3);\n\treturn errno;\n'
 accepts purity.sh consensus/c.c '\te->time(e);\n\tmy_time(1);\n\tf("time(");\n\t/* errno */\n'
 sees readmes.sh 'net/README.md is missing' net/n.c '\n'
 accepts readmes.sh base/b.c '\n'
+help_rule='.PHONY: a help\nhelp:\n\t@echo "  help x"'
+sees targets.sh 'make help does not list a:' Makefile "$help_rule\n"
+accepts targets.sh Makefile "$help_rule; echo '  a x'\n"
 sees shell.sh 'SC2086' tools/s.sh '#!/bin/bash\necho $1\n'
 accepts shell.sh tools/s.sh '#!/bin/bash\necho "$1"\n'
 [ "$failures" -eq 0 ]

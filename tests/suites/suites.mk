@@ -4,5 +4,5 @@ SUITES ?=
 suites: all ## Run other people's programs and suites on one mount and on two (as root)
 	@BUILD=$(BUILD) tests/suites/run.sh $(SUITES)
 
-suites-quick: all ## The short ones of them
+suites-quick: all ## Run the short suites (as root)
 	@BUILD=$(BUILD) tests/suites/run.sh -q $(SUITES)

@@ -5,7 +5,7 @@ $(BUILD)/tests/system/fp_load: $(FP_LOAD_OBJ)
 BUILD_FP ?= $(BUILD)-fp
 
 .PHONY: failpoints-build failpoints-compile failpoints failover kill-rounds
-failpoints-build:
+failpoints-build: ## Build paxfs with failpoints, in build-fp/
 	@$(MAKE) --no-print-directory BUILD=$(BUILD_FP) OPT="$(OPT) -DPAXFS_FAILPOINTS" \
 		$(BUILD_FP)/paxfs $(BUILD_FP)/tests/system/fp_load $(BUILD_FP)/tests/system/fp_list
 

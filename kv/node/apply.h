@@ -9,7 +9,7 @@
 #include "consensus/paxos.h"
 #include "kv/engine/engine.h"
 #include "kv/layout.h"
-#include "kv/node/node_worker.h"
+#include "kv/work.h"
 #include "txn/tsm.h"
 
 enum kv_job_kind {

@@ -11,6 +11,7 @@
 #include "kv/node/node_gate.h"
 #include "kv/node/node_metrics.h"
 #include "kv/node/node_wire.h"
+#include "kv/node/node_worker.h"
 #include "kv/node/replica.h"
 #include "kv/roster/rescue_wire.h"
 #include "kv/roster/steward.h"

@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/failpoint.h"
+#include "kv/node/meta_request.h"
 #include "kv/node/node_internal.h"
 #include "txn/tsm.h"
 

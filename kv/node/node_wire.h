@@ -37,10 +37,6 @@ struct kv_txn_frame {
 void kv_txn_frame_head(struct buf *out, const struct kv_txn_frame *f); /* all but the bytes */
 int kv_txn_frame_decode(struct slice in, struct kv_txn_frame *out);    /* ERR_PROTO */
 
-/* Encodes @m as an anonymous request to group 0. ERR_NOMEM. */
-int kv_meta_request(const struct txn_mini *m, struct slice home, uint64_t sequence, uint64_t age,
-		    struct buf *out);
-
 /* Names one run of a process: number of the start of its log, which makes boots comparable, and a few
  * random bits, which tell those apart that count from the same old copy. Never 0. */
 uint64_t kv__boot_make(uint64_t log_run, uint64_t random);

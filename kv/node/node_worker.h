@@ -3,17 +3,8 @@
 #ifndef PAXFS_KV_NODE_WORKER_H
 #define PAXFS_KV_NODE_WORKER_H
 
-#include "base/list.h"
+#include "kv/work.h"
 #include "net/loop.h"
-
-struct kv_work { /* embedded in the job; owned by the worker from push until done is called */
-	void (*run)(struct kv_work *w);	 /* on the worker's thread */
-	void (*done)(struct kv_work *w); /* on the loop; may free it */
-	STAILQ_ENTRY(kv_work) link;
-	bool unhurried; /* `done` may wait until the next job has run: it saves a wake-up */
-};
-
-STAILQ_HEAD(kv_work_list, kv_work);
 
 struct kv_worker;
 

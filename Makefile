@@ -40,7 +40,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
-FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/node fs serve observe mount
+FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_kv := kv/roster/*.c kv/access/*.c
 ROOMS_observe := observe/*/*.c
@@ -52,7 +52,9 @@ DEPS_txn := base
 DEPS_kv := txn net base
 DEPS_kv_client := kv txn net base
 DEPS_kv_engine := base
-DEPS_kv_node := kv_client kv kv_engine txn consensus wal net base
+DEPS_kv_lease := kv txn net base
+DEPS_kv_replica := kv_lease kv kv_engine txn consensus wal net base
+DEPS_kv_node := kv_client kv_replica $(DEPS_kv_replica)
 DEPS_fs := kv_client kv txn net base
 DEPS_serve := fs kv_node $(DEPS_kv_node)
 DEPS_observe := serve $(DEPS_serve)
@@ -106,7 +108,7 @@ $(BUILD)/%.o: %.c
 	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) $(CONVERSION) -c -o $@ $<
 
 # A test file is tests/<kind>/<folder>_<what>_test.c: one CUnit binary, linked with its folder, what
-# the folder may use, and tests/lib. Tests called kv_ link kv/node, bar kv_client_ and kv_engine_.
+# the folder may use, and tests/lib. Tests called kv_ link kv/node, unless they name a lower library.
 SRC_testlib := $(wildcard tests/lib/*.c)
 OBJ_testlib := $(SRC_testlib:%.c=$(BUILD)/%.o)
 $(BUILD)/libtest.a: $(OBJ_testlib)
@@ -115,7 +117,8 @@ $(BUILD)/libtest.a: $(OBJ_testlib)
 
 TEST_SRC := $(wildcard tests/unit/*_test.c tests/paper/*_test.c tests/scenario/*_test.c)
 TEST_BIN := $(TEST_SRC:%.c=$(BUILD)/%)
-test_folder = $(or $(strip $(foreach f,kv_client kv_engine,$(if $(filter $(f)_%,$(notdir $(1))),$(f)))),\
+test_folder = $(or $(strip $(foreach f,kv_client kv_engine kv_lease kv_replica,\
+	$(if $(filter $(f)_%,$(notdir $(1))),$(f)))),\
 	$(patsubst kv,kv_node,$(firstword $(subst _, ,$(notdir $(1))))))
 
 # There are many of them, and gold links twice as fast. Under sanitizers, most test files take longer to

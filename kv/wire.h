@@ -50,7 +50,7 @@ enum kv_frame {
 	KV_ADMIN = 28,	   /* group u64 | tsm command (CLOSE, FLOOR): proposed as it is */
 	KV_WATCH = 29,	   /* group u64 | kv_watch_request -> version u64, once it is another one;
 			    * ERR_TIMEOUT after the wait. Nodes that do not know it: ERR_UNSUPPORTED */
-	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/node/replica_keep.c */
+	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/replica/replica_keep.c */
 	KV_LEASED = 31,	   /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
 			    * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
 
@@ -100,7 +100,7 @@ int kv_group_request_decode(struct slice in, struct kv_group_request *out); /* E
 
 struct kv_watch_request { /* KV_WATCH, KV_KEEP */
 	uint64_t version; /* as the caller knows it; 0: absent */
-	uint64_t wait_ns; /* the node bounds it: kv/node/replica.h */
+	uint64_t wait_ns; /* the node bounds it: kv/replica/replica.h */
 	struct slice key; /* not empty */
 };
 void kv_watch_request_encode(struct buf *out, const struct kv_watch_request *q);

@@ -3,7 +3,7 @@
 #define PAXFS_KV_NODE_METRICS_H
 
 #include "base/metric.h"
-#include "kv/node/replica.h"
+#include "kv/replica/replica.h"
 
 struct kv_node;
 struct node_group;

@@ -2,8 +2,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/apply_rescue.h"
 #include "kv/node/node_internal.h"
+#include "kv/replica/apply_rescue.h"
 
 _Static_assert(KV_RESCUE_EPOCH_MAX == PAXOS_EPOCH_MAX, "the decoder admits only valid epochs");
 

@@ -4,9 +4,9 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
-#include "kv/node/apply_epoch.h"
 #include "kv/node/datadir_identity.h"
 #include "kv/node/node_internal.h"
+#include "kv/replica/apply_epoch.h"
 
 #define ROSTER "roster"
 

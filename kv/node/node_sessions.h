@@ -3,8 +3,8 @@
 #define PAXFS_KV_NODE_SESSIONS_H
 
 #include "kv/kv.h"
-#include "kv/node/replica.h"
 #include "kv/node/warrant.h"
+#include "kv/replica/replica.h"
 #include "kv/wire.h"
 
 #define KV_IDS_AHEAD_MAX       65536u /* beyond the last id of which a node knows: it asks meta */

@@ -1,9 +1,9 @@
-/* The apply side of a group (kv/node/apply.h) on an engine in memory: entries of the log, whose data is
+/* The apply side of a group (apply.h) on an engine in memory: entries of the log, whose data is
  * a batch of commands or is not, parts of reads and messages as they come from the network.
  * Whatever they are, the group goes on; opened anew from its engine it has the same state. An
  * input: jobs (1 byte) with their operands. */
 #include "kv/engine/engine.h"
-#include "kv/node/apply.h"
+#include "kv/replica/apply.h"
 #include "tests/fuzz/fuzz_txn.h"
 
 #define STEPS_MAX 48u

@@ -1,8 +1,8 @@
 /* The layout of a cluster (kv/layout.h), as it comes from other nodes and from the file `cluster`: what
  * decodes obeys all rules, so look-ups in it never fail; and the ranges that a group owns by it
- * (kv/node/store_engine.h) can be stored and read back. */
+ * (kv/replica/store_engine.h) can be stored and read back. */
 #include "kv/layout.h"
-#include "kv/node/store_engine.h"
+#include "kv/replica/store_engine.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_rules(const struct kv_layout *l)

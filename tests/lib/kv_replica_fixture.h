@@ -14,7 +14,7 @@
 
 #include "base/env.h"
 #include "base/list.h"
-#include "kv/node/replica.h"
+#include "kv/replica/replica.h"
 #include "kv/wire.h"
 
 #define KRF_MEMBERS_MAX 3u

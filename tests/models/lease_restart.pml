@@ -1,5 +1,5 @@
 /* The leader's read lease, with restarts, hand-over and clocks that drift (consensus/,
- * kv/node/replica_read.c).
+ * kv/replica/replica_read.c).
  *
  * Three replicas. Time is discrete: a tick advances every clock by one, except that the clock of
  * replica 0 is slow (which one it is does not matter: they are alike) and stands still at each (GRAIN
@@ -276,7 +276,7 @@ end:	do
 #endif
 		}
 
-	/* paxos_reads.c: paxos__read, serve; then kv/node/replica_read.c: kv__read_done */
+	/* paxos_reads.c: paxos__read, serve; then kv/replica/replica_read.c: kv__read_done */
 #ifdef MUTANT_CHECK_BEFORE
 	:: atomic { reader == NOBODY && st[n] == LEADING && serving[n] && has_lease(n) -> reader = n }
 	:: atomic { reader == n ->		/* comes now, and is answered by what was checked before */

@@ -1,7 +1,7 @@
 # The simulator: the product's own objects, but for what it replaces; see README.md.
 SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c)
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
-SIM_FOLDERS := fs kv_client kv_node kv_engine kv txn consensus wal net base
+SIM_FOLDERS := fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
 SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \

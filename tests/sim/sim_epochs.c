@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "consensus/paxos_private.h"
-#include "kv/node/apply_epoch.h"
+#include "kv/replica/apply_epoch.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"

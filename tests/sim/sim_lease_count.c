@@ -1,7 +1,7 @@
 /* Counts the dangerous moments inside nodes and clients, whichever fault brought them about. */
 #include "consensus/paxos_private.h"
 #include "kv/client/client_internal.h"
-#include "kv/node/lessor_internal.h"
+#include "kv/lease/lessor_internal.h"
 #include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_fs.h"

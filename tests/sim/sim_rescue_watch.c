@@ -3,8 +3,8 @@
 
 #include "base/crc32c.h"
 #include "consensus/paxos_private.h"
-#include "kv/node/apply_rescue.h"
 #include "kv/node/node_internal.h"
+#include "kv/replica/apply_rescue.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"

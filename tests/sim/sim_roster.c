@@ -2,8 +2,8 @@
  * without, and whether all has come to rest. */
 #include <inttypes.h>
 
-#include "kv/node/apply_epoch.h"
 #include "kv/node/node_internal.h"
+#include "kv/replica/apply_epoch.h"
 #include "kv/roster/plan.h"
 #include "kv/roster/steward_internal.h"
 #include "tests/sim/faults/sim_traps.h"

@@ -11,7 +11,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "consensus/paxos_private.h"
-#include "kv/node/apply.h"
+#include "kv/replica/apply.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_traps.h"

@@ -2,7 +2,7 @@
  * answered with ERR_NOMEM, or done, or lost and done when it is asked again; an entry that cannot be
  * executed ends the process, with a line that says so. In the end all replicas are equal.
  *
- * Linked with --wrap for kv/node/replica.h and kv/node/apply.h: the fixture comes by here. */
+ * Linked with --wrap for kv/replica/replica.h and kv/replica/apply.h: the fixture comes by here. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

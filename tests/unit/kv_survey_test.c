@@ -1,6 +1,6 @@
 /* The facts that the apply side finds for wishes. */
 #include "base/err.h"
-#include "kv/node/apply_survey.h"
+#include "kv/replica/apply_survey.h"
 #include "tests/lib/lease_text.h"
 #include "tests/lib/txn_hand.h"
 

@@ -2,7 +2,7 @@
  */
 #include "base/check.h"
 #include "base/fiber.h"
-#include "kv/node/apply.h"
+#include "kv/replica/apply.h"
 #include "net/frame.h"
 #include "tests/sim/scale/scale.h"
 #include "txn/tsm.h"

@@ -6,7 +6,7 @@
 #include "base/fiber.h"
 #include "base/list.h"
 #include "kv/kv.h"
-#include "kv/node/replica.h"
+#include "kv/replica/replica.h"
 #include "tests/sim/world/sim.h"
 
 #define WAIT_MAX_NS (20 * NS_PER_S)

@@ -1,7 +1,7 @@
 /* Joins the replica to its lessor, which lives as long as one reign. */
 #include "base/check.h"
 #include "base/err.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 #include "kv/wire.h"
 
 static void send_news(void *ctx, uint64_t conn, struct slice news)

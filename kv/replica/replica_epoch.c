@@ -1,6 +1,6 @@
 /* What the node asks of a replica while members change. */
 #include "base/err.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 
 #define STOP_SIZE_MAX 256u /* bytes, with its record */
 

@@ -14,8 +14,8 @@
 
 #include "base/trace.h"
 #include "consensus/paxos.h"
-#include "kv/node/apply.h"
-#include "kv/node/lessor.h"
+#include "kv/lease/lessor.h"
+#include "kv/replica/apply.h"
 #include "wal/wal.h"
 
 #define KV_QUEUE_COMMANDS_MAX 16384u		  /* of one group, waiting to be proposed */

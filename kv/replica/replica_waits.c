@@ -1,5 +1,5 @@
 /* Finds out what the calls of a leader wait for at this moment. Changes nothing. */
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 
 #define SILENT_NS (300 * NS_PER_MS) /* several heartbeats */
 

@@ -1,6 +1,6 @@
 /* A command arrives: its objects are barred, and their holders forget what it may write. */
 #include "base/bytes.h"
-#include "kv/node/lessor_internal.h"
+#include "kv/lease/lessor_internal.h"
 #include "txn/tsm.h"
 
 #define CONTEST_SOON_NS	 (50 * NS_PER_MS) /* a grant that is recalled sooner was not worth it */

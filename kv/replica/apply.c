@@ -1,4 +1,4 @@
-#include "kv/node/apply.h"
+#include "kv/replica/apply.h"
 
 #include <inttypes.h>
 
@@ -8,11 +8,11 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/lease_wire.h"
-#include "kv/node/apply_epoch.h"
-#include "kv/node/apply_rescue.h"
-#include "kv/node/apply_survey.h"
-#include "kv/node/apply_watch.h"
-#include "kv/node/store_engine.h"
+#include "kv/replica/apply_epoch.h"
+#include "kv/replica/apply_rescue.h"
+#include "kv/replica/apply_survey.h"
+#include "kv/replica/apply_watch.h"
+#include "kv/replica/store_engine.h"
 
 struct kv_apply {
 	uint32_t group;

@@ -1,5 +1,5 @@
 /* Holders: their news, the time of their leases, and the commands that wait for them. */
-#include "kv/node/lessor_internal.h"
+#include "kv/lease/lessor_internal.h"
 
 #define NEWS_LONG     (512u * 1024u)   /* bytes that gather before they leave in any case */
 #define RENEW_STEP_NS (20 * NS_PER_MS) /* a smaller gain is not worth a frame */

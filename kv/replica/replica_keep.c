@@ -10,7 +10,7 @@
  * long. */
 #include "base/check.h"
 #include "base/mem.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 
 struct keeper {
 	TAILQ_ENTRY(keeper) link;

@@ -1,4 +1,4 @@
-#include "kv/node/apply_epoch.h"
+#include "kv/replica/apply_epoch.h"
 
 #include "base/err.h"
 #include "kv/roster/roster.h"

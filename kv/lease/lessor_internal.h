@@ -1,4 +1,4 @@
-/* Shared inside kv/node/lessor*.c only. */
+/* Shared inside kv/lease/lessor*.c only. */
 #ifndef PAXFS_KV_LESSOR_INTERNAL_H
 #define PAXFS_KV_LESSOR_INTERNAL_H
 
@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "kv/node/lessor.h"
+#include "kv/lease/lessor.h"
 
 #define LESSOR_BARS	2048u /* objects share them by hash; the one behind them bars all */
 #define LESSOR_CONTESTS 512u

@@ -1,11 +1,11 @@
-#include "kv/node/replica.h"
+#include "kv/replica/replica.h"
 
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 
 #define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
 

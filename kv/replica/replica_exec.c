@@ -3,7 +3,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 
 #define COMMAND_HEAD_MAX 5u /* bytes that enc_bytes puts before a command */
 

@@ -13,7 +13,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 #include "kv/wire.h"
 
 #define LOOK_NS (200 * NS_PER_MS) /* a first look may take so long, however short the wait */

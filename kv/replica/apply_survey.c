@@ -1,4 +1,4 @@
-#include "kv/node/apply_survey.h"
+#include "kv/replica/apply_survey.h"
 
 #include "base/err.h"
 #include "kv/lease_wire.h"

@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 
 static struct read *read_find(struct kv_replica *r, uint64_t token)
 {

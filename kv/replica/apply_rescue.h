@@ -2,7 +2,7 @@
 #ifndef PAXFS_KV_APPLY_RESCUE_H
 #define PAXFS_KV_APPLY_RESCUE_H
 
-#include "kv/node/apply.h"
+#include "kv/replica/apply.h"
 #include "kv/roster/rescue_wire.h"
 
 struct apply_founding {

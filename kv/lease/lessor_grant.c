@@ -1,5 +1,5 @@
 /* Grants: the table of who may know which object, and the facts that holders are told. */
-#include "kv/node/lessor_internal.h"
+#include "kv/lease/lessor_internal.h"
 
 #define ROOM_SHARE 8u	 /* of the table, kept for grants that leave */
 #define DROP_MAX   2048u /* grants at a time: the loop has heartbeats to send */

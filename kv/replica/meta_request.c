@@ -1,4 +1,4 @@
-#include "kv/node/meta_request.h"
+#include "kv/replica/meta_request.h"
 
 #include "base/err.h"
 

@@ -1,11 +1,11 @@
-/* Shared inside kv/replica*.c only. */
+/* Shared inside kv/replica/replica*.c only. */
 #ifndef PAXFS_KV_REPLICA_INTERNAL_H
 #define PAXFS_KV_REPLICA_INTERNAL_H
 
 #include <bsd/sys/tree.h>
 #include <uthash.h>
 
-#include "kv/node/replica.h"
+#include "kv/replica/replica.h"
 
 enum command_from { COMMAND_CLIENT, COMMAND_OWN, COMMAND_ADMIN };
 

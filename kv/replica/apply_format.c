@@ -1,7 +1,7 @@
 /* The initial state of a group: a function of the layout alone, so that all members begin equal. */
 #include "base/bytes.h"
-#include "kv/node/apply.h"
-#include "kv/node/store_engine.h"
+#include "kv/replica/apply.h"
+#include "kv/replica/store_engine.h"
 
 #define FIRST_VERSION	1u /* of the records that no command made; also their timestamp */
 #define FIRST_INODE	1024u /* numbers below are the file system's own */

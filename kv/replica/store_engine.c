@@ -1,4 +1,4 @@
-#include "kv/node/store_engine.h"
+#include "kv/replica/store_engine.h"
 
 #include "base/codec.h"
 #include "base/err.h"

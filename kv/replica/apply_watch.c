@@ -1,4 +1,4 @@
-#include "kv/node/apply_watch.h"
+#include "kv/replica/apply_watch.h"
 
 #include <uthash.h>
 

@@ -1,6 +1,6 @@
 /* A replica's part in a rescue (docs/internals/rescue-protocol.md). */
 #include "base/err.h"
-#include "kv/node/replica_internal.h"
+#include "kv/replica/replica_internal.h"
 #include "kv/roster/rescue_wire.h"
 
 #define RECORDS_SIZE_MAX 256u /* bytes around an entry in the log, with the promise before it */

@@ -1,10 +1,10 @@
-#include "kv/node/apply_rescue.h"
+#include "kv/replica/apply_rescue.h"
 
 #include "base/bytes.h"
 #include "base/err.h"
 #include "kv/lease_wire.h"
-#include "kv/node/apply_epoch.h"
-#include "kv/node/meta_request.h"
+#include "kv/replica/apply_epoch.h"
+#include "kv/replica/meta_request.h"
 
 #define CLOCK_LEAP_NS (100 * NS_PER_MS) /* a clock that is ahead has given one ns to each lost change */
 #define NUMBER_BITS   48u		/* of an object; its place stands above them */

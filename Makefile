@@ -107,19 +107,20 @@ $(BUILD)/%.o: %.c
 	@echo "  CC    $<"
 	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) $(CONVERSION) -c -o $@ $<
 
-# A test file is tests/<kind>/<folder>_<what>_test.c: one CUnit binary, linked with its folder, what
-# the folder may use, and tests/lib. Tests called kv_ link kv/node, unless they name a lower library.
+# A test file is one CUnit binary, linked with one library, what that may use, and tests/lib. The folder
+# names the library: tests/unit/kv/node/ links kv/node. Paper and scenario tests begin with its name.
 SRC_testlib := $(wildcard tests/lib/*.c)
 OBJ_testlib := $(SRC_testlib:%.c=$(BUILD)/%.o)
 $(BUILD)/libtest.a: $(OBJ_testlib)
 	@echo "  AR    $@"
 	$(Q)rm -f $@ && ar rcs $@ $^
 
-TEST_SRC := $(wildcard tests/unit/*_test.c tests/paper/*_test.c tests/scenario/*_test.c)
+TEST_SRC := $(sort $(shell find tests/unit -name '*_test.c')) $(wildcard tests/paper/*_test.c tests/scenario/*_test.c)
 TEST_BIN := $(TEST_SRC:%.c=$(BUILD)/%)
-test_folder = $(or $(strip $(foreach f,kv_client kv_engine kv_lease kv_replica,\
-	$(if $(filter $(f)_%,$(notdir $(1))),$(f)))),\
-	$(patsubst kv,kv_node,$(firstword $(subst _, ,$(notdir $(1))))))
+library_of = $(subst /,_,$(or $(filter $(1),$(FOLDERS)),$(firstword $(subst /, ,$(1)))))
+test_folder = $(strip $(if $(filter tests/unit/%/,$(dir $(1))),\
+	$(call library_of,$(patsubst tests/unit/%/,%,$(dir $(1)))),\
+	$(patsubst kv,kv_node,$(firstword $(subst _, ,$(notdir $(1)))))))
 
 # There are many of them, and gold links twice as fast. Under sanitizers, most test files take longer to
 # optimise than to run; the plain build reports their warnings.

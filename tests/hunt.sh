@@ -11,7 +11,7 @@ JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
 PARTS=${PARTS:-sim seeds fuzz mutants lint-c nemesis pages troubles closed failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
-seeded=(unit/check_elle unit/check_sums unit/check_wgl scenario/consensus_random scenario/txn_bank
+seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
 
 mkdir -p "$BUILD"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Basenames are unique over the tree, main() stands in X_main.c (or comes from CHECK_MAIN), structs
-# are not hidden behind typedefs, and nothing is left to be done.
+# are not hidden behind typedefs, unit tests lie in subfolders, and nothing is left to be done.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
@@ -21,4 +21,7 @@ problems_from < <(code_only "${files[@]}" | sed -nE '
 	/^([^:]*_(main|test)\.c|tests\/lib\/[^:]*):/!s/^([^:]*:[0-9]+):int main\(.*/\1: main() outside of X_main.c/p
 	s/^([^:]*:[0-9]+):.*\btypedef (struct|union|enum)\b.*/\1: typedef of a \2/p')
 [ ${#files[@]} -eq 0 ] || problems_from < <(grep -HnE '\b(TODO|FIXME)\b' "${files[@]}" || true)
+for file in tests/unit/*_test.c; do
+	[ ! -e "$file" ] || problem "$file belongs in the subfolder of what it tests"
+done
 finish

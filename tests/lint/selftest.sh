@@ -99,6 +99,7 @@ sees sizes.sh '112 columns' base/b.c "$(printf '%0.s\\t' $(seq 14))\n"
 sees names.sh 'basename a.c occurs more than once' kv/a.c '\n'
 sees names.sh 'main() outside' tools/b.c 'int main(void)\n'
 sees names.sh 'typedef of a struct' base/b.c 'typedef struct x x_t;\n'
+sees names.sh 'belongs in the subfolder' tests/unit/base_b_test.c '\n'
 sees names.sh 'TODO' base/b.c '/* TODO: later */\n'
 sees purity.sh 'time() in deterministic code' consensus/c.c '\tx = time(NULL);\n'
 sees purity.sh 'rand() in deterministic code' fs/f.c '\treturn rand();\n'

@@ -72,11 +72,15 @@ simulate() {
 	echo "${seed%%:*}: ${what:-$seed}"
 }
 
+test_path() {
+	find tests/unit tests/scenario -name "$1.c" | sed 's/\.c$//' | grep .
+}
+
 # unit_test NAME FILE WORD: builds that unit or scenario test, and runs the tests whose names contain WORD.
 unit_test() {
-	local path=tests/unit/$2
+	local path
 
-	[ -e "$path.c" ] || path=tests/scenario/$2
+	path=$(test_path "$2") || fail "$1 names $2, which does not exist"
 	build "build/$path" >"$work/$1.log" 2>&1 || fail "$2 does not build with $1"
 	"$work/tree/build/$path" "$3" >"$work/$1.out" 2>&1
 }
@@ -117,9 +121,11 @@ run_one() {
 }
 
 apply_all() {
-	local patch bad=0
+	local patch test bad=0
 
 	for patch in tests/mutants/*.patch; do
+		test=$(sed -n '2s/^test: \([^ ]*\).*/\1/p' "$patch")
+		[ -z "$test" ] || test_path "$test" >/dev/null || fail "$patch names $test, which does not exist"
 		patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/apply.log" 2>&1 && continue
 		echo "$(basename "$patch" .patch) does not apply any more: $(tail -1 "$work/apply.log")"
 		bad=$((bad + 1))

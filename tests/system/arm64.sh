@@ -10,7 +10,7 @@ OUT=$(realpath -m "${BUILD:-build}-arm64")
 ROOT=$OUT/root
 LIBRARIES=libfuse3-dev,libuv1-dev,libmsgpack-dev,librocksdb-dev,libssl-dev,libbsd-dev,uthash-dev
 LIBRARIES+=,libjansson-dev,libmicrohttpd-dev,zlib1g-dev,libcunit1-dev
-TESTS=("$OUT"/build/tests/unit/{base_crc32c,base_fiber,kv_engine_crc}_test)
+TESTS=("$OUT"/build/tests/unit/{base/base_crc32c,base/base_fiber,kv/engine/kv_engine_crc}_test)
 
 cannot() {
 	echo "arm64: $*" >&2

@@ -1,6 +1,6 @@
 /* Random numbers for the tests of the checkers: the seed is all there is. */
-#ifndef PAXFS_TESTS_UNIT_CHECK_RANDOM_H
-#define PAXFS_TESTS_UNIT_CHECK_RANDOM_H
+#ifndef PAXFS_TESTS_UNIT_CHECK_CHECK_RANDOM_H
+#define PAXFS_TESTS_UNIT_CHECK_CHECK_RANDOM_H
 
 #include <stdint.h>
 #include <stdio.h>

@@ -7,7 +7,7 @@
 
 #include "tests/lib/check.h"
 #include "tests/lib/check_fixture.h"
-#include "tests/unit/check_random.h"
+#include "tests/unit/check/check_random.h"
 
 #define MOPS_MAX 4
 #define KEYS_MAX 64

@@ -8,7 +8,7 @@
 
 #include "tests/lib/check.h"
 #include "tests/lib/check_fixture.h"
-#include "tests/unit/check_random.h"
+#include "tests/unit/check/check_random.h"
 
 static void judge(const char *lines)
 {

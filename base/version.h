@@ -1,8 +1,8 @@
 /* The one place where the version stands: `paxfs --version`, `status`, man pages and package take it
- * from here. A release sets it, and names its section in CHANGELOG.md alike. */
+ * from here. Each release has its own, a section in CHANGELOG.md and a row in docs/upgrading.md. */
 #ifndef PAXFS_BASE_VERSION_H
 #define PAXFS_BASE_VERSION_H
 
-#define PAXFS_VERSION "0.2.0-dev"
+#define PAXFS_VERSION "0.3.0"
 
 #endif

@@ -21,7 +21,7 @@ trap 'rm -rf "$tmp"' EXIT
 root=$tmp/root
 doc=$root/usr/share/doc/paxfs
 
-# CHANGELOG.md in Debian's form; what is not released yet belongs to this version.
+# CHANGELOG.md in Debian's form; its first section belongs to this version.
 changelog() {
 	awk -v version="$version" -v now="$(date -R -d "@$SOURCE_DATE_EPOCH")" -v by="$MAINTAINER" '
 	function flush() { if (line) print line; line = "" }
@@ -29,6 +29,7 @@ changelog() {
 	/^## \[/ {
 		end()
 		name = date ? substr($2, 2, length($2) - 2) : version
+		sub(/-/, "~", name)
 		date = now
 		if ($4 && ("date -R -d " $4) | getline date <= 0) exit 1
 		printf "paxfs (%s) unstable; urgency=medium\n\n", name

@@ -5,23 +5,23 @@
 #include "observe/health/health_internal.h"
 
 static const struct {
-	const char *name, *section; /* of the manual in docs/ */
+	const char *name, *manual;
 } troubles[] = {
-	[HEALTH_UNSEEN] = {"unseen", "operations.md#1-check-the-store"},
-	[HEALTH_LOST_MAJORITY] = {"lost-majority", "troubleshooting.md#lost-majority"},
-	[HEALTH_FULL] = {"full", "troubleshooting.md#full"},
-	[HEALTH_BAD_DISK] = {"one-bad-disk", "troubleshooting.md#one-bad-disk"},
-	[HEALTH_NODE_DOWN] = {"node-down", "operations.md#5-replace-a-dead-machine-or-disk"},
-	[HEALTH_COPIES] = {"copies", "operations.md#5-replace-a-dead-machine-or-disk"},
-	[HEALTH_SHARED_MAPPING] = {"shared-mapping", "troubleshooting.md#shared-mapping"},
-	[HEALTH_FLAPPING] = {"flapping-leader", "troubleshooting.md#flapping-leader"},
-	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "troubleshooting.md#one-bad-mount"},
-	[HEALTH_STUCK] = {"stuck", "troubleshooting.md#stuck"},
-	[HEALTH_LAGGING] = {"lagging", "troubleshooting.md#lagging"},
-	[HEALTH_CLOCK] = {"clock", "troubleshooting.md#clock"},
-	[HEALTH_FILES] = {"too-many-files", "troubleshooting.md#too-many-files"},
-	[HEALTH_SLOW] = {"slow", "troubleshooting.md#slow"},
-	[HEALTH_VERSIONS] = {"versions", "upgrading.md#rolling-upgrade"},
+	[HEALTH_UNSEEN] = {"unseen", "docs/operations.md#1-check-the-store"},
+	[HEALTH_LOST_MAJORITY] = {"lost-majority", "docs/troubleshooting.md#lost-majority"},
+	[HEALTH_FULL] = {"full", "docs/troubleshooting.md#full"},
+	[HEALTH_BAD_DISK] = {"one-bad-disk", "docs/troubleshooting.md#one-bad-disk"},
+	[HEALTH_NODE_DOWN] = {"node-down", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_COPIES] = {"copies", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_SHARED_MAPPING] = {"shared-mapping", "docs/troubleshooting.md#shared-mapping"},
+	[HEALTH_FLAPPING] = {"flapping-leader", "docs/troubleshooting.md#flapping-leader"},
+	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "docs/troubleshooting.md#one-bad-mount"},
+	[HEALTH_STUCK] = {"stuck", "docs/troubleshooting.md#stuck"},
+	[HEALTH_LAGGING] = {"lagging", "docs/troubleshooting.md#lagging"},
+	[HEALTH_CLOCK] = {"clock", "docs/troubleshooting.md#clock"},
+	[HEALTH_FILES] = {"too-many-files", "docs/troubleshooting.md#too-many-files"},
+	[HEALTH_SLOW] = {"slow", "docs/troubleshooting.md#slow"},
+	[HEALTH_VERSIONS] = {"versions", "docs/upgrading.md#rolling-upgrade"},
 };
 
 const char *health_level_name(enum health_level level)
@@ -101,10 +101,9 @@ void health_unknown(const char *why, struct health *out)
 
 static json_t *finding_json(const struct health_finding *f)
 {
-	return json_pack("{s:s, s:s, s:o?, s:s, s:s+}", "level", health_level_name(f->level), "trouble",
+	return json_pack("{s:s, s:s, s:o?, s:s, s:s}", "level", health_level_name(f->level), "trouble",
 			 troubles[f->trouble].name, "node", f->node ? json_integer(f->node) : NULL,
-			 "text", f->what.text, "manual", "docs/",
-			 troubles[f->trouble].section);
+			 "text", f->what.text, "manual", troubles[f->trouble].manual);
 }
 
 json_t *health_json(const struct health *h)

@@ -33,12 +33,8 @@ test_each_alert_fires_and_rests() {
 	done
 }
 
-test_each_alert_links_to_the_manual() {
-	local page anchor
+test_each_alert_links_to_the_manual() { # tests/lint/links.sh follows the links
 	[ "$(grep -c 'See docs/.*#' "$ALERTS")" = "$(grep -c -- '- alert:' "$ALERTS")" ]
-	sed -n 's/.*See //p' "$ALERTS" | while IFS='#' read -r page anchor; do
-		grep -qixE "#+ ${anchor//-/[.]? }" "$SOURCES/$page" || die "no heading for $page#$anchor"
-	done
 }
 
 test_start() {

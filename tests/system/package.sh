@@ -23,11 +23,17 @@ test_same_bytes_twice_and_no_complaint() {
 	TMPDIR=$T lintian --fail-on error,warning "$T"/one/*.deb
 }
 
-test_alerts_name_the_installed_manual() {
+test_the_installed_manual_has_no_broken_link() {
 	local share=$T/stage/opt/share
 	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" install
 	grep 'See /opt/share/doc/paxfs/troubleshooting.md#' "$share/paxfs/alerts.yml"
-	ls "$share"/doc/paxfs/troubleshooting.md "$share"/paxfs/{overview,node}.json
+	ls "$share"/paxfs/{overview,node}.json
+	cp -r "$share/doc/paxfs" "$T/manual"
+	sed -n 's|.*See /opt/share/doc/paxfs/\(.*\)|[](\1)|p' "$share/paxfs/alerts.yml" >"$T/manual/alerts.md"
+	# Alerts and messages of 0.2.0-dev name these.
+	printf '[](operations.md#%s)\n' 1-check-the-store 5-replace-a-dead-machine-or-disk 9-upgrade slow stuck full \
+		lagging clock flapping-leader one-bad-{disk,mount} lost-majority too-many-files >"$T/manual/released.md"
+	"$TREE/tests/lint/links.sh" "$T/manual"
 	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" uninstall
 	[ -z "$(find "$T/stage" ! -type d)" ]
 }

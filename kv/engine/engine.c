@@ -2,7 +2,6 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/u64.h"
 #include "kv/engine/engine_internal.h"
 
 /* ---- the engine and its groups ---- */
@@ -208,6 +207,10 @@ void engine_stats_get(struct engine *e, struct engine_stats *out)
 #define SAMPLE_RECORDS 1024u
 #define SAMPLE_BYTES   (2u * 1024u * 1024u)
 
+/* Stored bytes are known in whole blocks of a table, and one block has references to hundreds of
+ * large values. A sample of few records must cover several blocks, or it underrates the range. */
+#define SAMPLE_STORED_MIN (64u * 1024u)
+
 /* Nothing to extrapolate from: the range is in memory. Counted, with a bound all the same. */
 #define COUNT_RECORDS_MAX 200000u
 
@@ -217,12 +220,12 @@ struct estimate {
 
 /* Bytes stored of the whole range, over those of the counted part, at least 1; 0: not known. */
 static double share_counted(struct engine_group *g, struct engine_pos from, struct engine_pos at,
-			    struct engine_pos to)
+			    struct engine_pos to, uint64_t counted_min)
 {
 	uint64_t counted = g->engine->ops->stored_bytes(g, from, at);
 	uint64_t all = g->engine->ops->stored_bytes(g, from, to);
 
-	if (counted == 0 || all == 0)
+	if (counted < counted_min || all == 0)
 		return 0;
 	return all > counted ? (double)all / (double)counted : 1;
 }
@@ -242,7 +245,8 @@ static struct estimate estimate_table(struct engine_group *g, struct engine_pos 
 			break;
 		if (e.keys == SAMPLE_RECORDS || (e.bytes >= SAMPLE_BYTES && !sampled)) {
 			sampled = true;
-			factor = share_counted(g, from, engine__iter_pos(it), to);
+			factor = share_counted(g, from, engine__iter_pos(it), to,
+					       e.keys < SAMPLE_RECORDS ? SAMPLE_STORED_MIN : 1);
 			if (factor > 0)
 				break;
 		}
@@ -267,7 +271,6 @@ void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 	struct engine_stats stats;
 
 	engine_stats_get(g->engine, &stats);
-	sum->limit = stats.block_bytes;
 	for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
 		struct engine_pos lo = {.table = tables[i], .key = from};
 		struct engine_pos hi = {.table = tables[i], .key = to};
@@ -276,7 +279,7 @@ void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 
 		if (to.len == 0)
 			hi.table++;
-		e = estimate_table(g, lo, hi, blocks ? sum->limit : 0);
+		e = estimate_table(g, lo, hi, blocks ? stats.block_bytes : 0);
 		sum->keys += e.keys;
 		sum->bytes += e.bytes;
 		sum->blocks += blocks ? e.bytes : 0;
@@ -288,14 +291,16 @@ void engine_size_add(struct engine_size *all, const struct engine_size *one)
 {
 	all->blocks += one->blocks;
 	all->guessed += one->guessed;
-	all->limit = u64_max(all->limit, one->limit);
 }
 
-uint64_t engine_size_bytes(const struct engine_size *all, const struct engine_size *one)
+/* The engine's total refutes guesses that are larger, or smaller by more than its unknown garbage. */
+uint64_t engine_size_bytes(const struct engine_size *all, const struct engine_size *one,
+			   const struct engine_stats *now)
 {
-	uint64_t excess = all->limit && all->blocks > all->limit ? all->blocks - all->limit : 0;
+	uint64_t held = now->block_bytes, counted = all->blocks - all->guessed;
+	double left = held > counted ? (double)(held - counted) : 0, own = (double)one->guessed;
 
-	if (excess >= all->guessed)
-		return one->bytes - one->guessed;
-	return one->bytes - (uint64_t)((double)one->guessed * (double)excess / (double)all->guessed);
+	if (!held || !one->guessed || (all->blocks <= held && held - all->blocks <= now->block_slack))
+		return one->bytes;
+	return one->bytes - one->guessed + (uint64_t)(left * own / (double)all->guessed);
 }

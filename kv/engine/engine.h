@@ -120,23 +120,25 @@ struct engine_size {
 	uint64_t keys, bytes;
 	uint64_t blocks;  /* of these bytes, those in TABLE_BLOCK */
 	uint64_t guessed; /* of those, the part that is extrapolated and not counted */
-	uint64_t limit;	  /* block_bytes of engine_stats at that time */
 };
 
 /* Adds the rough size of [from, to) in TABLE_DATA and TABLE_BLOCK to @sum, for status. */
 void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 		     struct engine_size *sum);
-/* For all groups of an engine: add each one's size to @all, then ask for each one's bytes. Guesses
- * shrink until all blocks together fit into what the engine holds. */
-void engine_size_add(struct engine_size *all, const struct engine_size *one);
-uint64_t engine_size_bytes(const struct engine_size *all, const struct engine_size *one);
 
 struct engine_stats {
 	uint64_t memory_bytes;  /* memtables + cache in use */
 	uint64_t disk_bytes;
 	uint64_t block_bytes; /* of all groups in TABLE_BLOCK, without known garbage; or 0 */
+	uint64_t block_slack; /* so much of that may be overwritten, and not yet known as garbage */
 	uint64_t unflushed_bytes;
 };
 void engine_stats_get(struct engine *e, struct engine_stats *out);
+
+/* For all groups of an engine: add each one's size to @all, then ask for each one's bytes. Guesses
+ * shrink or grow until all blocks together match what the engine holds. */
+void engine_size_add(struct engine_size *all, const struct engine_size *one);
+uint64_t engine_size_bytes(const struct engine_size *all, const struct engine_size *one,
+			   const struct engine_stats *now);
 
 #endif

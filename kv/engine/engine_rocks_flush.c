@@ -379,6 +379,7 @@ void rocks__stats(struct engine *e, struct engine_stats *out)
 	held += property(r, blocks, "rocksdb.live-sst-files-size");
 	held += property(r, blocks, "rocksdb.live-blob-file-size");
 	out->block_bytes = held > garbage ? held - garbage : 0;
+	out->block_slack = 2 * r->memtable_max; /* four flushes, then their tables are merged */
 	out->memory_bytes = rocksdb_cache_get_usage(r->cache) + atomic_load(&e->held_bytes);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
 		out->memory_bytes += property(r, i, "rocksdb.cur-size-all-mem-tables");

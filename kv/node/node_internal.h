@@ -194,6 +194,7 @@ struct kv_node {
 	void (*on_decision)(void *ctx, const char *line); /* may be NULL */
 	void *decision_ctx;
 	uint64_t polled_ns, measured_ns;
+	struct engine_stats engine_stats; /* at measured_ns */
 
 	/* node_rescue.c */
 	struct kv_halt halt;

@@ -49,7 +49,7 @@ uint64_t kv__group_bytes(const struct node_group *g)
 	for (uint32_t i = 0; g->stats.size.guessed && i < g->node->group_count; i++)
 		if (g->node->groups[i])
 			engine_size_add(&all, &g->node->groups[i]->stats.size);
-	return engine_size_bytes(&all, &g->stats.size);
+	return engine_size_bytes(&all, &g->stats.size, &g->node->engine_stats);
 }
 
 /* An estimate reads a few MiB, so each round makes one at most; first ones do not count. */
@@ -78,6 +78,7 @@ void kv__report_measure(struct kv_node *n)
 	if (now - n->measured_ns < KV_POLL_NS / 2)
 		return;
 	n->measured_ns = now;
+	engine_stats_get(n->engine, &n->engine_stats);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		measure_load(n->list[i], ms);
 		if (n->groups[i] && !estimated)

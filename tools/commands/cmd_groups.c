@@ -9,8 +9,8 @@ static const char help[] =
 	"usage: paxfs groups [-o json]\n"
 	"       paxfs groups lead ID NODE\n"
 	"       paxfs groups members ID A,B,C\n\n"
-	"Lists the groups: leader, members, epoch, size, calls a second, and the move\n"
-	"under way. Exit status 1 if a group lacks a copy.\n\n"
+	"Lists the groups: leader, members, epoch, estimated size, calls a second, and\n"
+	"the move under way. Exit status 1 if a group lacks a copy.\n\n"
 	"  lead     makes the member NODE the leader of group ID\n"
 	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n\n"
 	"Both wait for the result. They pin it: the balancer leaves it alone until\n"
@@ -71,7 +71,7 @@ static int list(struct steering *s)
 	json_t *groups = json_array();
 
 	if (!s->options.json)
-		puts("group leader members     epoch   data  load");
+		puts("group leader members     epoch  ~data  load");
 	for (uint32_t id = 0; id < s->census->roster.group_count; id++) {
 		if (s->options.json)
 			json_array_append_new(groups, group_json(s->census, id));

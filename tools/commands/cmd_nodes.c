@@ -86,7 +86,7 @@ static int list(struct steering *s)
 		if (n->state != KV_NODE_GONE && (int)strlen(n->address) > width)
 			width = (int)strlen(n->address);
 	if (!s->options.json)
-		printf("node state    %-*s version   replicas leads   data   disk   free  load\n",
+		printf("node state    %-*s version   replicas leads  ~data   disk   free  load\n",
 		       width, "address");
 	for (n = r->nodes; n < end; n++) {
 		if (n->state == KV_NODE_GONE)

@@ -12,9 +12,9 @@
 
 static const char help[] =
 	"usage: paxfs status [--endpoints A,B,C] [-o json]\n\n"
-	"Shows the nodes, and for each group its leader, members and size, and replicas\n"
-	"that lag behind, with the reason. Exit status 1 if a node does not answer, or a\n"
-	"group lacks a copy or a leader that serves.\n\n" CLI_CLIENT_HELP;
+	"Shows the nodes, and for each group its leader, members and estimated size, and\n"
+	"replicas that lag behind, with the reason. Exit status 1 if a node does not\n"
+	"answer, or a group lacks a copy or a leader that serves.\n\n" CLI_CLIENT_HELP;
 
 /* The widest of any node. */
 static enum kv_door door_of(const struct reach *r, enum kv_door door)

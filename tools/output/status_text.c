@@ -205,7 +205,7 @@ static void groups(FILE *to, const struct reach *r)
 	struct widths w = measure(r);
 
 	fprintf(to, "\n%-5s %-6s %-*s %-*s %7s %7s %6s %7s %7s %5s\n", "group", "leader", w.ballot,
-		"ballot", w.members, "members", "commit", "applied", "shards", "keys", "bytes",
+		"ballot", w.members, "members", "commit", "applied", "shards", "~keys", "~bytes",
 		"locks");
 	for (uint32_t i = 0; i < r->layout.group_count; i++)
 		group_line(to, r, &r->layout.groups[i], &w);

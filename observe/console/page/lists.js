@@ -26,7 +26,7 @@ function totals({nodes, groups, mount_count}) {
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
 		mounts: mount_count,
-		data: size(sum(groups.map(group => group.bytes))),
+		'data (estimate)': size(sum(groups.map(group => group.bytes))),
 		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
 	});
 }

@@ -96,7 +96,7 @@ function nodeDetail(node) {
 			version: node.up && userText(node.version),
 			uptime: node.up && duration(node.uptime_seconds),
 			'calls/s': node.up && number(node.load),
-			data: size(node.bytes),
+			'data (estimate)': size(node.bytes),
 			'on disk': node.up && size(node.disk_used_bytes),
 			free: node.up && `${size(node.disk_free_bytes)} of ${size(node.disk_total_bytes)}`,
 			...Object.fromEntries(ROLES.map(role => [role, groupsAs(role) || null])),
@@ -135,7 +135,7 @@ function groupDetail(group) {
 		facts({
 			...Object.fromEntries(group.copies.map(copy => [`node ${copy.node}`, roleText(copy)])),
 			'calls/s': number(group.load),
-			data: size(group.bytes),
+			'data (estimate)': size(group.bytes),
 			pinned: group.pinned && 'by an operator',
 		}),
 	];

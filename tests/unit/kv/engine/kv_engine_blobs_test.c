@@ -283,33 +283,85 @@ static void check_blocks(uint32_t step)
 	buf_release(&b);
 }
 
-/* The sample sees only large values, and the tables consist mostly of small ones. */
-static void estimates_stay_within_what_is_stored(void)
+#define SMALL 3000u /* stays in a table */
+
+static uint64_t store_values(uint32_t first, uint32_t count, uint32_t size)
 {
-	const uint32_t large = 1100, small = 2000, small_size = 3000;
-	const uint64_t stored = (uint64_t)large * BLOCK + (uint64_t)small * small_size;
 	static uint8_t value[BLOCK];
-	struct engine_size one = {0}, all = {0};
-	uint64_t seed = 1;
+	uint64_t seed = first + 1;
 	uint8_t key[8];
 
-	for (uint32_t i = 0; i < large + small; i++) {
-		for (uint32_t at = 0; at < small_size; at += 8) /* tables compress */
+	for (uint32_t i = first; i < first + count; i++) {
+		for (uint32_t at = 0; at < SMALL; at += 8) /* tables compress */
 			le64_put(value + at, ef_random(&seed));
 		be64_put(key, i);
 		engine_begin(g);
-		engine_put(g, TABLE_BLOCK, slice_of(key, 8),
-			   slice_of(value, i < large ? BLOCK : small_size));
+		engine_put(g, TABLE_BLOCK, slice_of(key, 8), slice_of(value, size));
 		engine_commit(g, engine_applied(g) + 1);
 	}
-	CHECK_OK(engine_flush(fx.engine));
-	engine_estimate(g, (struct slice){0}, (struct slice){0}, &one);
-	CHECK_TRUE(one.bytes > stored / 10 * 9 && one.bytes < stored / 10 * 11);
+	return (uint64_t)count * size;
+}
 
-	engine_size_add(&all, &one);
-	CHECK_U64_EQ(engine_size_bytes(&all, &one), one.bytes);
-	engine_size_add(&all, &(struct engine_size){.blocks = one.guessed / 2}); /* another group */
-	CHECK_TRUE(engine_size_bytes(&all, &one) + one.guessed / 2 < one.limit + 16);
+/* The engine has no other group. @slack: as if so much could be unknown garbage. */
+static uint64_t estimated(uint32_t first, uint64_t slack)
+{
+	struct engine_size size = {0};
+	struct engine_stats now;
+	uint8_t from[8];
+
+	be64_put(from, first);
+	CHECK_OK(engine_flush(fx.engine));
+	engine_estimate(g, slice_of(from, 8), (struct slice){0}, &size);
+	engine_stats_get(fx.engine, &now);
+	now.block_slack = slack;
+	return engine_size_bytes(&size, &size, &now);
+}
+
+static bool is_near(uint64_t estimate, uint64_t truth, uint64_t percent)
+{
+	return estimate > truth / 100 * (100 - percent) && estimate < truth / 100 * (100 + percent);
+}
+
+/* The sample sees only large values, and the tables consist mostly of small ones. */
+static void estimates_stay_within_what_is_stored(void)
+{
+	uint64_t stored = store_values(0, 1100, BLOCK);
+
+	stored += store_values(1100, 2000, SMALL);
+	CHECK_TRUE(is_near(estimated(0, 0), stored, 10));
+}
+
+static void estimates_include_large_values_behind_the_sample(void)
+{
+	uint64_t small = store_values(0, 1000, SMALL), large = store_values(1000, 1000, BLOCK);
+
+	CHECK_TRUE(is_near(estimated(0, 0), small + large, 10));
+	CHECK_TRUE(estimated(0, large * 2) < small * 2); /* the rest may be overwritten data */
+}
+
+/* Some of these ranges begin shortly before the end of a table's block. */
+static void estimates_of_large_values_do_not_depend_on_the_start(void)
+{
+	(void)store_values(0, 1500, BLOCK);
+	for (uint32_t first = 0; first < 500; first += 50)
+		CHECK_TRUE(is_near(estimated(first, UINT64_MAX), (1500ull - first) * BLOCK, 35));
+}
+
+static void groups_share_what_the_engine_holds(void)
+{
+	const struct engine_size counted = {.bytes = 110, .blocks = 100};
+	const struct engine_size a = {.bytes = 200, .blocks = 200, .guessed = 100};
+	const struct engine_size b = {.bytes = 400, .blocks = 400, .guessed = 300};
+	struct engine_size all = {0};
+
+	engine_size_add(&all, &counted);
+	engine_size_add(&all, &a);
+	engine_size_add(&all, &b);
+	CHECK_U64_EQ(engine_size_bytes(&all, &counted, &(struct engine_stats){.block_bytes = 900}), 110);
+	CHECK_U64_EQ(engine_size_bytes(&all, &a, &(struct engine_stats){.block_bytes = 1100}), 300);
+	CHECK_U64_EQ(engine_size_bytes(&all, &b, &(struct engine_stats){.block_bytes = 500}), 250);
+	CHECK_U64_EQ(engine_size_bytes(&all, &b, &(struct engine_stats){.block_bytes = 200}), 100);
+	CHECK_U64_EQ(engine_size_bytes(&all, &b, &(struct engine_stats){0}), 400); /* not known */
 }
 
 static void half_dead_files_go_at_little_cost(void)
@@ -465,6 +517,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST(files_are_read_from_text),
 	CHECK_TEST(other_text_is_refused),
 	CHECK_TEST_WITH(setup, teardown, estimates_stay_within_what_is_stored),
+	CHECK_TEST_WITH(setup, teardown, estimates_include_large_values_behind_the_sample),
+	CHECK_TEST_WITH(setup, teardown, estimates_of_large_values_do_not_depend_on_the_start),
+	CHECK_TEST(groups_share_what_the_engine_holds),
 	CHECK_TEST_WITH(setup, teardown, half_dead_files_go_at_little_cost),
 	CHECK_TEST_WITH(setup_in_memory, teardown, what_is_flushed_beside_compactions_is_whole),
 };

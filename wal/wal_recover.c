@@ -131,7 +131,7 @@ static int header_check(struct recovery *r, const struct found *f, const struct 
 	    h->block > WAL_DEVICE_BLOCK_MAX || (h->block & (h->block - 1)) != 0 ||
 	    h->generation > WAL_NUMBER_MAX || h->synced > WAL_NUMBER_MAX ||
 	    h->used > WAL_NUMBER_MAX || h->active_generation > WAL_NUMBER_MAX)
-		return damaged(r, f->segment->number, "has an absurd header");
+		return damaged(r, f->segment->number, "has an invalid header");
 	if (h->size > l->size)
 		return damaged(r, l->smallest, "was cut short");
 	return 0;

@@ -70,13 +70,13 @@ static const char *oddity(struct slice value, const struct fs_inode *rec)
 		return rec->type == FS_T_SYMLINK ? "is a symlink whose target does not have its size"
 						 : "has a tail that only a symlink has";
 	if (bad_size(rec))
-		return "has a size that no file can have";
+		return "has an invalid size";
 	if (bad_time(rec))
-		return "has a time that cannot be";
+		return "has an invalid time";
 	if (rec->orphan != (rec->nlink == 0))
 		return rec->orphan ? "has links, but is marked as an orphan"
 				   : "has no links, but is not marked as an orphan";
-	return bad_bytes(value, rec) ? "has bits that mean nothing" : NULL;
+	return bad_bytes(value, rec) ? "has unknown flags" : NULL;
 }
 
 /* As it should be. ERR_NOT_FOUND: a symlink that leads nowhere, which is nothing any more. */

@@ -69,7 +69,7 @@ static int check_counter(struct ck *c, struct fs_op *op)
 	if (err || (good && value >= c->highest))
 		return err;
 	ck__about(c, CK_COUNTER, 0);
-	ck__line(c, "the counter of numbers is at %llu, but %llu is in use", (ull)value,
+	ck__line(c, "the inode number counter is at %llu, but %llu is in use", (ull)value,
 		 (ull)c->highest);
 	ck__problem(c, tried, tried ? fix_counter(c, &k, version, good) : 0);
 	return 0;

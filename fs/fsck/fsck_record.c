@@ -93,14 +93,14 @@ int ck__bad_key(struct ck *c, const struct fs_key_parts *p, const struct txn_ite
 		return 1;
 	}
 	if (!number || !right_key(p, &k)) {
-		ck__bad_record(c, CK_PLACE, it, "a key under which nobody looks", true);
+		ck__bad_record(c, CK_PLACE, it, "an unreachable key", true);
 		return 1;
 	}
 	if (slice_eq(fs__key_slice(&k), it->key))
 		return 0;
 	if (c->round > 0)
 		return 1;
-	tell(c, CK_PLACE, it, "record in a place where nobody looks");
+	tell(c, CK_PLACE, it, "record in the wrong place");
 	ck__problem(c, tried, tried ? move_record(c, &k, it) : 0);
 	return 1;
 }
@@ -166,7 +166,7 @@ void ck__bad_value(struct ck *c, const struct fs_key_parts *p, const struct txn_
 
 void ck__bad_reap(struct ck *c, const struct fs_key_parts *p, const struct txn_item *it)
 {
-	ck__bad_value(c, p, it, "damaged reaping record", renew_reap);
+	ck__bad_value(c, p, it, "damaged record of a pending deletion", renew_reap);
 }
 
 /* ---- names ---- */
@@ -190,7 +190,7 @@ void ck__bad_name(struct ck *c, const struct txn_item *it, const struct fs_dentr
 		return;
 	about_name(c, usable ? CK_NAME_HASH : CK_NAME, it, d);
 	ck__line(c, usable ? "name \"%.*s\" in directory %llu is filed under a wrong hash"
-			   : "name \"%.*s\" in directory %llu is none that a file can have",
+			   : "name \"%.*s\" in directory %llu is not a valid file name",
 		 (int)name.len, (const char *)name.p, (unsigned long long)dir);
 	ck__problem(c, tried, tried ? ck__rename_entry(c, it->key, it->version, d) : 0);
 }

@@ -258,7 +258,7 @@ static int take_item(struct ck *c, const struct txn_item *it)
 	struct fs_key_parts p;
 
 	if (!fs__key_parse(it->key, &p)) {
-		ck__bad_record(c, CK_UNKNOWN, it, "a key that means nothing", false);
+		ck__bad_record(c, CK_UNKNOWN, it, "a key of unknown format", false);
 		return 0;
 	}
 	if (ck__bad_key(c, &p, it))

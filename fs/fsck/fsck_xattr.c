@@ -48,7 +48,7 @@ void ck__take_xattr(struct ck *c, struct ck_inode *e, const struct fs_key_parts 
 	uint16_t perm = 0;
 
 	if (!usable(p->rest) || it->value.len > FS_XATTR_SIZE_MAX) {
-		ck__bad_record(c, CK_RECORD, it, "attribute that no file can have", true);
+		ck__bad_record(c, CK_RECORD, it, "invalid attribute", true);
 		return;
 	}
 	e->has_xattr = true;
@@ -222,7 +222,7 @@ static bool tell(struct ck *c, const struct look *l)
 		told |= l->x[i].bad;
 	}
 	if (l->x[ACCESS].misfit) {
-		ck__line(c, "the access list of inode %llu does not fit its mode", ck__ino(l->ino));
+		ck__line(c, "the ACL of inode %llu does not fit its mode", ck__ino(l->ino));
 		told = true;
 	}
 	if (!told && marks_of(l) != l->rec.xattrs) {

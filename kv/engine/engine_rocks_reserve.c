@@ -102,7 +102,7 @@ static void give_up(struct rocks *r, uint64_t need)
 	set_kept(r, kept - step); /* first: nobody else is to take it */
 	if (truncate(r->reserve.path, (off_t)(kept - step)) != 0)
 		log_warn("engine %s: shorten %s: %s", r->dir, r->reserve.path, strerror(errno));
-	log_warn("engine %s: the disk is full: %" PRIu64 " of %" PRIu64 " MiB set aside are left",
+	log_warn("engine %s: the disk is full: %" PRIu64 " of %" PRIu64 " reserved MiB are left",
 		 r->dir, (kept - step) >> 20, r->reserve.size >> 20);
 }
 
@@ -129,7 +129,7 @@ void rocks__reserve_tend(struct rocks *r)
 		return;
 	pthread_mutex_lock(&r->reserve.lock);
 	if (rocks__free_bytes(r) / 2 >= r->reserve.size && make_file(r)) {
-		log_info("engine %s: there is room again", r->dir);
+		log_info("engine %s: the disk has free space again", r->dir);
 		set_kept(r, r->reserve.size);
 	}
 	pthread_mutex_unlock(&r->reserve.lock);
@@ -151,7 +151,7 @@ void rocks__reserve_open(struct rocks *r, uint64_t size)
 			return;
 	}
 	set_kept(r, blocks_there(r));
-	log_warn("engine %s: the disk has no room to set %" PRIu64 " MiB aside: %" PRIu64 " are",
+	log_warn("engine %s: no free space to reserve %" PRIu64 " MiB: %" PRIu64 " are reserved",
 		 r->dir, r->reserve.size >> 20, (r->reserve.size - missing(r)) >> 20);
 	(void)rocks__reserve_covers_flush(r);
 }
@@ -172,11 +172,11 @@ void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns)
 	if (*since_ns == 0)
 		*since_ns = now_ns();
 	if (r->reserve.size == 0 || now_ns() - *since_ns >= WAIT_MAX)
-		logger_die("engine %s: no space left on the disk, nor of what was set aside; make room "
+		logger_die("engine %s: no space left on the disk or in the reserve; free disk space "
 			   "and start again", r->dir);
 	atomic_store(&r->full_tries, FULL_TRIES);
 	rocks__reserve_give(r, atomic_load(&r->memtable_bytes) + r->write_buffer);
-	logger_write_limited(&limit, 1, LOG_ERROR_, "engine %s: no space left; it waits for room",
+	logger_write_limited(&limit, 1, LOG_ERROR_, "engine %s: no space left; waiting for free space",
 			     r->dir);
 	(void)nanosleep(&pause, NULL);
 }

@@ -404,7 +404,7 @@ static void on_one_way(struct kv_node *n, struct node_conn *c, const struct net_
 		return;
 	}
 	if (c->peer == 0) {
-		refuse_conn(c, "a node sent a message before its greeting");
+		refuse_conn(c, "a node sent a message before its handshake");
 		return;
 	}
 	if (f->type == KV_PAXOS)

@@ -24,7 +24,7 @@ static void note(struct kv_node *n, enum kv_refusal why, const char *name, const
 	static struct logger_limit limits[KV_REFUSALS];
 	static const char *const texts[KV_REFUSALS] = {
 		[KV_REFUSED_NO_KEY] = "it shows no key",
-		[KV_REFUSED_UNKNOWN_KEY] = "its key has no pass",
+		[KV_REFUSED_UNKNOWN_KEY] = "its key has no credential",
 		[KV_REFUSED_REVOKED] = "its key is revoked",
 		[KV_REFUSED_ROLE] = "its role does not allow the request",
 		[KV_REFUSED_TOKEN] = "its token is not valid",
@@ -232,7 +232,7 @@ void kv__gate_follow(struct kv_node *n)
 		return;
 	(void)kv__keys_mark(n);
 	if (g->stance.door != before)
-		log_info("the door is %s now", kv_door_name(g->stance.door));
+		log_info("the access mode is now %s", kv_door_name(g->stance.door));
 	anew = !had_badge && g->outward.badge;
 	g->era += anew;
 	for (struct node_conn *c = n->conns; c; c = c->hh.next)

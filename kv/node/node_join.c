@@ -241,13 +241,13 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 	int err;
 
 	if (kv_roster_decode(papers->roster, &r) != 0)
-		return msg_set(m, ERR_PROTO, "its roster is malformed");
+		return msg_set(m, ERR_PROTO, "its membership record is malformed");
 	for (uint32_t i = 0; i < r.node_count; i++)
 		if (r.nodes[i].birth == n->dir.birth)
 			id = r.nodes[i].id;
 	kv_roster_release(&r);
 	if (id == 0)
-		return msg_set(m, ERR_PROTO, "its roster lacks this node");
+		return msg_set(m, ERR_PROTO, "its membership record lacks this node");
 	FAILPOINT(join_before_id);
 	err = datadir_identity_update(&n->dir, id, KV_LEVEL, m);
 	n->cfg.id = n->dir.node;

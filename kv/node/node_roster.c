@@ -121,10 +121,10 @@ static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 	if (kv_roster_version_of(bytes) <= n->roster.version)
 		return 0;
 	if (kv_roster_decode(bytes, &r) != 0)
-		return msg_set(m, ERR_CORRUPT, "the roster is malformed");
+		return msg_set(m, ERR_CORRUPT, "the membership record is malformed");
 	if (r.group_count != n->roster.group_count || !kv_roster_node(&r, n->cfg.id) ||
 	    memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) != 0)
-		err = msg_set(m, ERR_IDENTITY, "the roster belongs to another cluster");
+		err = msg_set(m, ERR_IDENTITY, "the membership record belongs to another cluster");
 	else
 		err = mark_directory(n, m);
 	kv_roster_release(err ? &r : &n->roster);
@@ -168,7 +168,7 @@ int kv__roster_load_meta(struct kv_node *n, struct msg *m)
 	int err = apply_roster_load(kv_apply_engine(n->list[0]->apply), &b);
 
 	if (err)
-		msg_set(m, err, "group 0: cannot read the roster: %s", err_text(err));
+		msg_set(m, err, "group 0: cannot read the membership record: %s", err_text(err));
 	else
 		err = take(n, buf_slice(&b), m);
 	buf_release(&b);

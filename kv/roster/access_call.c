@@ -77,7 +77,7 @@ int kv_access_call(const struct kv_steer_route *route, const struct kv_access_re
 	err = kv_steer_send(route, &f, &answer, m);
 	if (!err && (kv_papers_decode(buf_slice(&answer), &papers) != 0 ||
 		     kv_roster_decode(papers.roster, out) != 0))
-		err = msg_set(m, ERR_PROTO, "the roster is malformed");
+		err = msg_set(m, ERR_PROTO, "the membership record is malformed");
 	buf_release(&request);
 	buf_release(&answer);
 	return err;

@@ -34,7 +34,7 @@ static int release_key(struct kv_roster *r, const struct net_public *key, struct
 		return msg_set(m, ERR_INVAL, "that is the key of a forgotten node: use a new key");
 	if (p && p->state != KV_PASS_REVOKED)
 		return msg_set(m, ERR_EXISTS,
-			       "that key has the pass \"%s\" already: revoke it first", p->name);
+			       "that key has the credential \"%s\" already: revoke it first", p->name);
 	if (p)
 		drop(&r->access, p);
 	return 0;
@@ -56,7 +56,7 @@ static int check_wish(const struct kv_roster *r, const struct kv_pass *wish, str
 			       KV_ACCESS_NAME_SIZE - 1);
 	if (wish->role == KV_ROLE_NONE ||
 	    net_public_is_set(&wish->key) == net_public_is_set(&wish->token))
-		return msg_set(m, ERR_INVAL, "a pass needs a role, and either a key or a token");
+		return msg_set(m, ERR_INVAL, "a credential needs a role, and either a key or a token");
 	if (wish->role != KV_ROLE_NODE && is_node_key(r, &wish->key, false))
 		return msg_set(m, ERR_INVAL, "that is the key of a node, which has all rights");
 	if (!is_prefix(wish->export.prefix))
@@ -87,7 +87,7 @@ static int grant(struct kv_roster *r, const struct kv_pass *wish, struct msg *m)
 		return err;
 	if (p && p->state != KV_PASS_REVOKED)
 		return msg_set(m, ERR_EXISTS,
-			       "another pass has the name \"%s\": revoke it, or choose another name",
+			       "a credential has the name \"%s\": revoke it, or choose another name",
 			       wish->name);
 	if (kv_access_by_token(a, &wish->token))
 		return msg_set(m, ERR_EXISTS, "that token was given out before");
@@ -96,7 +96,7 @@ static int grant(struct kv_roster *r, const struct kv_pass *wish, struct msg *m)
 		return err;
 	if (a->pass_count == KV_PASSES_MAX || a->last_number == KV_PASS_NUMBER_MAX)
 		return msg_set(m, ERR_NOSPACE,
-			       "a cluster has at most %u passes at a time, and %u in its life",
+			       "a cluster has at most %u credentials at a time, and %u in its life",
 			       KV_PASSES_MAX, KV_PASS_NUMBER_MAX);
 	a->passes = mem_must_realloc(a->passes, sizeof(*p) * (a->pass_count + 1));
 	p = &a->passes[a->pass_count++];
@@ -169,11 +169,11 @@ static int revoke_all(struct kv_roster *r, const struct kv_access *with, uint32_
 		struct kv_pass *p = kv_access_pass(&r->access, number);
 
 		if (number == 0 || number > r->access.last_number)
-			return msg_set(m, ERR_NOT_FOUND, "there is no pass %u: see `paxfs access ls`",
-				       number);
+			return msg_set(m, ERR_NOT_FOUND,
+				       "there is no credential %u: see `paxfs access ls`", number);
 		if (number == caller)
 			return msg_set(m, ERR_CONDITION,
-				       "that is your own pass: revoke it with another admin's key");
+				       "that is your own credential: another admin must revoke it");
 		if (p)
 			p->state = KV_PASS_REVOKED;
 	}
@@ -218,6 +218,6 @@ int kv_access_apply(struct kv_roster *r, const struct kv_access_request *q, uint
 		return close_door(r, &q->with, m);
 	if (r->access.door != KV_DOOR_CLOSED)
 		return msg_set(m, ERR_CONDITION,
-			       "only a closed store has passes: first run `paxfs access close`");
+			       "only a closed store has credentials: first run `paxfs access close`");
 	return q->op == KV_ACCESS_GRANT ? grant_all(r, &q->with, m) : revoke_all(r, &q->with, caller, m);
 }

@@ -76,7 +76,7 @@ static int refuse_leaving(const struct plan *p, const struct plan_group *g, uint
 	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++)
 		if (plan__may_take(p, g, n))
 			return msg_set(m, ERR_NOSPACE,
-				       "no other node has room for group %u (%.0f MiB) of node %u: "
+				       "no other node has space for group %u (%.0f MiB) of node %u: "
 				       "add a node, or free disk space",
 				       g->id, (double)g->bytes / MIB, node);
 	if (g->members.count == 1)
@@ -158,7 +158,7 @@ int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uin
 			      plan__trouble(p, node));
 	else if (!plan__has_room(p, &p->groups[group], p->node[node]))
 		err = msg_set(m, ERR_NOSPACE,
-			      "node %u has no room for group %u (%.0f MiB): free disk space, or "
+			      "node %u lacks free space for group %u (%.0f MiB): free disk space, or "
 			      "choose another",
 			      node, group, (double)p->groups[group].bytes / MIB);
 	plan__free(p);

@@ -291,7 +291,7 @@ int kv_steer_apply(struct kv_roster *r, const struct kv_survey *s, const struct 
 	case KV_STEER_FINISH:
 		break;
 	}
-	return msg_set(m, ERR_INVAL, "not a change of the roster");
+	return msg_set(m, ERR_INVAL, "not a membership change");
 }
 
 int kv_steer_check_cluster(const struct kv_roster *r, const struct kv_steer *q, struct msg *m)

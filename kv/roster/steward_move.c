@@ -122,7 +122,7 @@ static const char *trouble(const struct kv_steward *s, uint32_t node, uint32_t g
 		return "has damaged data";
 	if (r->groups[group].holds != KV_HOLDS_STATE && s->now_ns > s->nodes[node].copied_ns + STUCK_NS)
 		return "gets no snapshot";
-	return r->groups[group].holds == KV_HOLDS_NO_ROOM ? "has no room" : NULL;
+	return r->groups[group].holds == KV_HOLDS_NO_ROOM ? "lacks free space" : NULL;
 }
 
 static bool is_hopeless(struct kv_steward *s, const struct kv_roster *next, uint32_t group)

@@ -189,7 +189,7 @@ static void tell_copied(const struct census *c, uint32_t group, struct msg *m)
 		if (kv_members_have(&g->members, id) || kv_survey_replica(&c->survey, id, group))
 			continue;
 		if (!r || r->groups[group].holds == KV_HOLDS_NO_ROOM) {
-			msg_add(m, ": node %u %s", id, r ? "has no room" : "does not answer");
+			msg_add(m, ": node %u %s", id, r ? "lacks free space" : "does not answer");
 			return;
 		}
 		if (r->groups[group].copied < least)
@@ -302,7 +302,7 @@ bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 
 		if (holds == KV_HOLDS_DAMAGED || holds == KV_HOLDS_NO_ROOM) {
 			msg_add(m, "has %s group %u",
-				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no room for", i);
+				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no space for", i);
 			return true;
 		}
 	}
@@ -316,7 +316,7 @@ static void tell_idle(const struct census *c, uint32_t id, struct msg *m)
 	for (uint32_t i = 0; i < c->roster.group_count; i++)
 		fitting += kv_plan_check_room(&c->roster, &c->survey, i, id, NULL) == 0;
 	if (fitting == 0)
-		msg_add(m, "its disk has no room for any group");
+		msg_add(m, "its disk lacks free space for any group");
 	else if (active < c->roster.replicas)
 		msg_add(m, "%u copies need %u nodes: add a node", c->roster.replicas,
 			c->roster.replicas);

@@ -128,8 +128,8 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 		}
 		if (n->vitals_err && n->vitals_err != ERR_UNSUPPORTED)
 			health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, n->id,
-				     "node %u answers, but gives no vitals (%s), so its troubles may be "
-				     "hidden: ask again, and read its log if this stays",
+				     "node %u answers, but sends no health data (%s), so problems "
+				     "may be hidden: ask again, and read its log if this stays",
 				     n->id, err_text(n->vitals_err));
 		judge_space(f, &n->status, h);
 		judge_replicas(f->census, n->id, h);

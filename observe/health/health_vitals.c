@@ -163,7 +163,7 @@ static void judge_leaders(const json_t *all, struct health *h)
 	if (bursts < OFTEN)
 		return;
 	if (paused)
-		msg_set(&why, 0, "node %u stood still for %.1f s", node_of(paused),
+		msg_set(&why, 0, "node %u stalled for %.1f s", node_of(paused),
 			(double)get(paused, "paused_ms") / 1e3);
 	health__find(h, HEALTH_WARNING, HEALTH_FLAPPING, node_of(paused),
 		     "leaders failed %u times in %lld s: %s", bursts,

@@ -60,7 +60,7 @@ static void on_beat(struct env_timer *t)
 	if (late_ns >= PAUSE_NS)
 		r->vitals.paused_ns += late_ns;
 	if (late_ns >= STALL_NS)
-		log_warn("this node stood still for %.1f s", (double)late_ns / 1e9);
+		log_warn("this node stalled for %.1f s", (double)late_ns / 1e9);
 	if (r->watchdog)
 		watchdog_beat(r->watchdog, stalled_thread(kv_node_stalls(r->cfg.node)));
 	r->beat_ns = now + BEAT_NS;

@@ -172,9 +172,9 @@ static void strangers_story(struct kvf *f)
 
 	CHECK_OK(kvf_create(f, 1));
 	guest_open(&g, f, NULL);
-	walk_key(&g, nothing, KV_REFUSED_UNKNOWN_KEY, "has no pass");
-	walk_key(&foreigner, nothing, KV_REFUSED_UNKNOWN_KEY, "has no pass");
-	walk_key(&foreign_node, nothing, KV_REFUSED_UNKNOWN_KEY, "has no pass");
+	walk_key(&g, nothing, KV_REFUSED_UNKNOWN_KEY, "has no credential");
+	walk_key(&foreigner, nothing, KV_REFUSED_UNKNOWN_KEY, "has no credential");
+	walk_key(&foreign_node, nothing, KV_REFUSED_UNKNOWN_KEY, "has no credential");
 	pass = admit(&g, KV_ROLE_ADMIN);
 	CHECK_OK(kvf_access(f, KV_ACCESS_REVOKE, &pass));
 	walk_key(&g, nothing, KV_REFUSED_REVOKED, "is revoked");

@@ -121,8 +121,8 @@ test_damage_is_mended_while_others_work() {
 	plant work
 	expect 4 "$PAXFS" fsck >"$T/found" 2>&1
 	for text in 'counts 7 links' 'counts no links' 'does not know that it is in' 'for another type' \
-		'damaged inode' 'is in use, but marked' 'or which' 'beyond its end' 'where nobody looks' \
-		'none that a file can have' 'has the data of' 'but what was in it'; do
+		'damaged inode' 'is in use, but marked' 'or which' 'beyond its end' 'in the wrong place' \
+		'not a valid file name' 'has the data of' 'but what was in it'; do
 		grep -q "$text" "$T/found" || { cat "$T/found"; die "not told: $text"; }
 	done
 	grep -q '(group [0-9]*, /work/type)' "$T/found"

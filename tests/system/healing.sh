@@ -52,8 +52,8 @@ test_a_target_fills_up() {
 	wait $job && die "the move succeeded"
 	grep 'the move was undone' "$T/move"
 	soon all_on 2,3,4
-	exits 1 'node 5 has no room' px groups members "$group" 2,3,5
-	exits 1 'no other node has room' px nodes drain 4
+	exits 1 'node 5 lacks free space' px groups members "$group" 2,3,5
+	exits 1 'no other node has space' px nodes drain 4
 	echo works >"$MNT/1/g"
 	node_alive 5
 	exits 0 'holds nothing' px nodes drain 5 --wait

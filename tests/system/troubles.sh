@@ -145,7 +145,7 @@ test_flapping_leader() {
 		px groups lead 1 2
 		freeze 2
 	done
-	shows 1 'WARNING: leaders failed [0-9]+ times in 60 s: node 2 stood still' px health
+	shows 1 'WARNING: leaders failed [0-9]+ times in 60 s: node 2 stalled' px health
 	shows 0 'paxfs_leader_changes_total.reason="silent". [1-9]' takeovers
 	for group in 0 1 2; do px groups lead $group 1; done
 	before=$(takeovers)

@@ -100,7 +100,7 @@ static int choose_secret(struct enrol_run *r, struct net_secret **out)
 		err = kv_secret_call(&r->route, keeper->address, out, &r->m);
 	if (err == ERR_ACCESS && !e->blank)
 		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
-			       "it can finish; to begin anew, remove the file `key` from each data "
+			       "it can finish; to start over, remove the file `key` from each data "
 			       "directory and restart the nodes", keeper->address);
 	if (err == ERR_ACCESS)
 		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "

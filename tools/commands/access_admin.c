@@ -256,7 +256,8 @@ static int choose_revoked(struct access_args *a, struct kv_access *chosen)
 		if (!p && net_public_parse(a->words[i], &key))
 			p = kv_access_by_key(all, &key);
 		if (!p)
-			return cli_error(CLI_FAILED, "there is no pass \"%s\": see `paxfs access ls`",
+			return cli_error(CLI_FAILED,
+					 "there is no credential \"%s\": see `paxfs access ls`",
 					 a->words[i]);
 		p->state = KV_PASS_REVOKED;
 		passes_add(chosen, p);

@@ -109,7 +109,8 @@ static int check_without(const struct closing *c)
 			found |= needs_pass(c, &c->visitors[i]) &&
 				 is_listed(word, &c->visitors[i].present);
 		if (!found)
-			return cli_error(CLI_FAILED, "--without: no mount would get a pass as %s", word);
+			return cli_error(CLI_FAILED,
+					 "--without: no mount would get a credential as %s", word);
 	}
 	return CLI_OK;
 }
@@ -181,7 +182,7 @@ static void show_passes(const struct closing *c)
 	json_t *list = json_array();
 	char key[NET_KEY_TEXT_SIZE];
 
-	fputs("These keys get a pass:\n", c->out);
+	fputs("These keys get a credential:\n", c->out);
 	for (uint32_t i = 0; i < c->with.pass_count; i++) {
 		const struct kv_pass *p = &c->with.passes[i];
 		const struct kv_visitor *v = i ? visitor_of(c, &p->key, 0) : NULL;
@@ -208,7 +209,7 @@ static void show_sessions(const struct closing *c)
 			if (*p < ' ' || *p > '~')
 				*p = '?';
 		fprintf(c->out, "%s  %" PRIu64 " %s: %s\n", i ? "" : "Sessions:\n", e->id, e->name,
-			stays ? "goes on" : v ? "CUT OFF, as you wish" : "CUT OFF, it shows no key");
+			stays ? "goes on" : v ? "CUT OFF by --without" : "CUT OFF, it shows no key");
 		if (!stays)
 			json_array_append_new(cut, json_integer((json_int_t)e->id));
 	}
@@ -233,7 +234,7 @@ static int propose(struct closing *c)
 	show_passes(c);
 	show_sessions(c);
 	if (c->with.pass_count > KV_PASSES_MAX)
-		return cli_error(CLI_FAILED, "a store has at most %u passes", KV_PASSES_MAX);
+		return cli_error(CLI_FAILED, "a store has at most %u credentials", KV_PASSES_MAX);
 	return c->args->agreed ? CLI_OK : cli_confirm("Type \"yes\" to close the store for good: ");
 }
 

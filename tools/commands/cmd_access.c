@@ -20,12 +20,12 @@ static const char help[] =
 	"       paxfs access key\n"
 	"       paxfs access forget CLUSTER-KEY | --endpoints A,B,C\n\n"
 	"Decides who may use a store.\n\n"
-	"  ls      lists the passes: names, roles and keys.\n"
-	"  grant   makes a pass, and prints a token for the first key that shows it.\n"
+	"  ls      lists the credentials: names, roles and keys.\n"
+	"  grant   makes a credential, and prints a token that one key can redeem.\n"
 	"          ROLE is admin, mount, user (commands like `get`, with the rights of\n"
 	"          files) or node (for `paxfs node --token-file`).\n"
 	"  use     shows a token to its store, and trusts that store from then on.\n"
-	"  revoke  ends passes, with their connections and sessions.\n"
+	"  revoke  ends credentials, with their connections and sessions.\n"
 	"  close   closes a store in use. It lists the mounts and asks first.\n"
 	"  key     prints your public key. The first run makes it.\n"
 	"  forget  drops what you know about a cluster, or about these addresses.\n\n"
@@ -39,7 +39,7 @@ static const char help[] =
 	"      --groups A,B,C     that user's further groups\n"
 	"      --no-root-squash   let root of that machine act as root, not as nobody\n"
 	"      --prefix DIR       the user sees only this directory of the store\n"
-	"      --without NAMES    with `close`: give these mounts no pass\n"
+	"      --without NAMES    with `close`: give these mounts no credential\n"
 	"      --expect KEYS      with `close`: fail unless each node has one of these\n"
 	"  -y, --yes              close without asking; revoke even the last admin\n" CLI_CLIENT_HELP;
 
@@ -67,7 +67,7 @@ static const struct subcommand {
 	{"ls", "", 0, 0, "no argument", access_ls},
 	{"grant", "kKMrugGSp", 1, 2, "a role and a name", access_grant},
 	{"use", "", 0, 0, "its token from standard input: others can see arguments", access_use},
-	{"revoke", "y", 1, INT_MAX, "the names of passes", access_revoke},
+	{"revoke", "y", 1, INT_MAX, "the names of credentials", access_revoke},
 	{"close", "wxy", 0, 0, "no argument", access_close},
 	{"key", "", 0, 0, "no argument", access_key},
 	{"forget", "", 0, 1, "one cluster key", access_forget},
@@ -89,7 +89,8 @@ int access_need_closed(const struct access_args *a)
 {
 	if (a->census->roster.access.door == KV_DOOR_CLOSED)
 		return CLI_OK;
-	return cli_error(CLI_FAILED, "only a closed store has passes: first run `paxfs access close`");
+	return cli_error(CLI_FAILED,
+			 "only a closed store has credentials: first run `paxfs access close`");
 }
 
 static int with_census(struct cli_session *s, void *ctx)

@@ -15,7 +15,7 @@ static const char help[] =
 	"usage: paxfs clients [-o json]\n"
 	"       paxfs clients --evict ID\n\n"
 	"Lists the sessions of the store: its mounts, and other clients that write. In a\n"
-	"closed store, admins also see their passes.\n\n"
+	"closed store, admins also see their credentials.\n\n"
 	"  -E, --evict ID         close this session now: the store releases its locks\n"
 	"                         and refuses its further requests; a mount that is\n"
 	"                         alive continues with a new session\n" CLI_CLIENT_HELP;
@@ -63,7 +63,7 @@ static void show_text(struct cli_session *s, const struct session_list *l, const
 
 	printf("%*s  %10s  %12s  ", width, "session", "open for", "last renewed");
 	if (c)
-		printf("  %-16s  ", "pass");
+		printf("  %-16s  ", "credential");
 	puts("name");
 	for (const struct session_entry *e = l->v; e < l->v + l->count; e++) {
 		const struct kv_pass *pass = pass_of(c, e->id);

@@ -15,7 +15,7 @@ static const char help[] =
 	"Says in one sentence whether the store is well. The exit status is that of a\n"
 	"monitoring plugin: 0 ok, 1 warning, 2 critical, 3 unknown (also for wrong usage).\n\n"
 	"  -a, --all              print each finding, not only the worst\n"
-	"  -w, --window TIME      judge the events of so long (default 1m, at most 5m)\n"
+	"  -w, --window TIME      how far back events count (default 1m, at most 5m)\n"
 	CLI_CLIENT_HELP;
 
 struct health_args {

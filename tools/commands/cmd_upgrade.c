@@ -11,7 +11,7 @@ static const char help[] =
 	"      --check            exit with status 1 if a node holds the next level back\n"
 	"      --finish           put the new level in force. Then the store can change\n"
 	"                         its nodes, and older programs refuse its directories\n"
-	"      --without ID       pass over this dead node; or several: 2,5\n" CLI_CLIENT_HELP;
+	"      --without ID       skip this dead node; or several: 2,5\n" CLI_CLIENT_HELP;
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
 {

@@ -235,7 +235,7 @@ static void leases(FILE *to, const struct reach *r)
 		if (r->nodes[i].err || r->nodes[i].status.leases.granted == 0)
 			continue;
 		if (!any)
-			fputs("\nleases of holders  grants  memory contested recalls   waits "
+			fputs("\nleases of holders  grants  memory contended recalls   waits "
 			      "wait p99 ms\n",
 			      to);
 		any = true;

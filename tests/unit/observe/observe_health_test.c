@@ -75,9 +75,9 @@ static void nodes_that_withhold_facts(void)
 	nodes[1].vitals_err = health_take_vitals(all, ERR_UNSUPPORTED, slice_str(""));
 	expect_ok("");
 	nodes[1].vitals_err = health_take_vitals(all, ERR_TIMEOUT, slice_str(""));
-	expect("", HEALTH_WARNING, "node 2 answers, but gives no vitals (timed out)");
+	expect("", HEALTH_WARNING, "node 2 answers, but sends no health data (timed out)");
 	nodes[1].vitals_err = health_take_vitals(all, 0, slice_str("[]"));
-	expect("", HEALTH_WARNING, "node 2 answers, but gives no vitals");
+	expect("", HEALTH_WARNING, "node 2 answers, but sends no health data");
 	CHECK_INT_EQ(json_array_size(all), 1);
 	json_decref(all);
 	nodes[1].vitals_err = 0;
@@ -138,7 +138,7 @@ static void vitals_at_their_limits(void)
 		{"{'slow':2},{'slow':2}", "{'slow':3,'slow_where':'disk'}", "wait: disk"},
 		{"{'takeovers':[1,2,9]},{'takeovers':[3,10]}",
 		 "{'takeovers':[1,9]},{'takeovers':[5]},{'node':3,'paused_ms':2500}",
-		 "node 3 stood still for 2.5 s"},
+		 "node 3 stalled for 2.5 s"},
 		{"{'clock_ms':5000},{'clock_ms':4000},{'clock_ms':5000}",
 		 "{'clock_ms':5000},{'node':2,'clock_ms':3999},{'clock_ms':5000}", "2 is 1 s behind"},
 	};

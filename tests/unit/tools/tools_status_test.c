@@ -156,7 +156,7 @@ static void leases_show_once_granted(void)
 	r.nodes[1].status.leases = (struct kv_lease_status){1, 2, 3, 4096, 5, 6, 7, 8, 9500000};
 	CHECK_TRUE(widest(&r, &text) <= STATUS_COLUMNS);
 	CHECK_CONTAINS(text,
-		       "leases of holders  grants  memory contested recalls   waits wait p99 ms\n"
+		       "leases of holders  grants  memory contended recalls   waits wait p99 ms\n"
 		       "node 2          1       2    4.0K         5       7       8        9.50\n");
 	free(text);
 	reach_release(&r);

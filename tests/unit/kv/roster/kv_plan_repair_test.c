@@ -214,7 +214,7 @@ static void a_chosen_member_needs_room(void)
 	pw.reports[3].disk_free = pw.reports[4].disk_free = PW_GIB;
 	CHECK_OK(kv_plan_check_room(&pw.roster, &pw.survey, 1, 3, &m));
 	CHECK_ERR(kv_plan_check_room(&pw.roster, &pw.survey, 1, 4, &m), ERR_NOSPACE);
-	CHECK_CONTAINS(m.text, "node 4 has no room for group 1 (1024 MiB)");
+	CHECK_CONTAINS(m.text, "node 4 lacks free space for group 1 (1024 MiB)");
 	pw_lose(4, KV_NODE_ACTIVE);
 	CHECK_ERR(kv_plan_check_room(&pw.roster, &pw.survey, 1, 4, &m), ERR_CONDITION);
 }

@@ -8,6 +8,35 @@
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
 
+/* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
+ * for, so they must not take all of them. */
+static int refresh_pages(struct mount_pages *p)
+{
+	struct mount *mt = p->mount;
+	int err;
+
+	if (p->readers == 0 || (!p->inode->filled && p->asked == p->done && p->thread_count == 0))
+		return 0;
+	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2) {
+		(void)mount__refresh_ask(p);
+		return 0;
+	}
+	mt->pages.writes_waiting++;
+	err = mount__pages_refresh(mt, p->inode->ino);
+	mt->pages.writes_waiting--;
+	return err;
+}
+
+/* Before Linux 6.6, a direct request passes dirty pages by. A read would miss their stores, and their
+ * write-back would undo a write. */
+static int write_back_range(struct mount_pages *p, uint64_t offset, size_t len)
+{
+	if (p->mount->direct_mmap || p->mappers == 0)
+		return 0;
+	mount__refresh_mark(p, (struct mount_range){offset, offset + len});
+	return refresh_pages(p);
+}
+
 /* ---- reading ---- */
 
 /* A buffered write that arrives meanwhile has put its bytes into a page that was dropped since. */
@@ -50,18 +79,21 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 {
 	bool direct = fi->lock_owner != 0, cached = direct && !(fi->flags & O_DIRECT);
 	bool atime = !(fi->flags & O_NOATIME); /* what the flags are now: fcntl can change them */
+	struct mount_pages *p = mount__pages_of(fuse_req_userdata(req), ino);
 	struct fs_file *f = mount__file_of(fi);
 	struct fs_data data = {0};
 	int err;
 
 	(void)mount__fs_of(req);
-	if (cached)
-		err = fs_read_cached(f, (uint64_t)offset, size, atime, &data);
-	else if (direct)
+	if (cached) {
+		err = write_back_range(p, (uint64_t)offset, size);
+		if (!err)
+			err = fs_read_cached(f, (uint64_t)offset, size, atime, &data);
+	} else if (direct) {
 		err = (atime ? fs_read : fs_read_noatime)(f, (uint64_t)offset, size, &data.own);
-	else
-		err = fill_pages(mount__pages_of(fuse_req_userdata(req), ino), f, (uint64_t)offset,
-				 size, atime, &data.own);
+	} else {
+		err = fill_pages(p, f, (uint64_t)offset, size, atime, &data.own);
+	}
 	if (err)
 		mount__reply_err(req, err);
 	else if (cached)
@@ -73,25 +105,6 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 }
 
 /* ---- writing ---- */
-
-/* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
- * for, so they must not take all of them. */
-static int refresh_for_write(struct mount_pages *p)
-{
-	struct mount *mt = p->mount;
-	int err;
-
-	if (p->readers == 0 || (!p->inode->filled && p->asked == p->done && p->thread_count == 0))
-		return 0;
-	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2) {
-		(void)mount__refresh_ask(p);
-		return 0;
-	}
-	mt->pages.writes_waiting++;
-	err = mount__pages_refresh(mt, p->inode->ino);
-	mt->pages.writes_waiting--;
-	return err;
-}
 
 static int write_in_turn(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 			 struct slice data, const struct fs_write_how *how, bool buffered)
@@ -127,18 +140,12 @@ static int write_in_turn(struct mount_pages *p, struct fs_file *f, uint64_t offs
 static int write_direct(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 			struct slice data, const struct fs_write_how *how)
 {
-	int err = 0;
+	int err = how->append ? 0 : write_back_range(p, offset, data.len);
 
-	/* Older kernels leave earlier stores in dirty pages, whose write-back would undo this
-	 * write. */
-	if (!p->mount->direct_mmap && p->mappers > 0 && !how->append) {
-		mount__refresh_mark(p, (struct mount_range){offset, offset + data.len});
-		err = refresh_for_write(p);
-	}
 	if (!err)
 		err = write_in_turn(p, f, offset, data, how, false);
 	if (!err)
-		(void)refresh_for_write(p); /* the write has happened, however this ends */
+		(void)refresh_pages(p); /* the write has happened, however this ends */
 	return err;
 }
 

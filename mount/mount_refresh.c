@@ -3,10 +3,14 @@
  *
  *     wait for this mount's writes -> read the inode -> drop stale pages -> set the size
  */
+#include <poll.h>
+
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
 #include "mount/mount_pages.h"
+
+#define DRAIN_TURNS 16u /* of the loop: enough for the requests that were queued before */
 
 struct drop {
 	struct mount_pages *pages;
@@ -51,6 +55,19 @@ static int look(struct mount_pages *p, struct fs_attr *a, uint64_t *size_max)
 	return err;
 }
 
+/* Before Linux 6.16, the kernel drops a page without waiting for a write-back that has begun. That
+ * WRITE may still be in the kernel's queue. */
+static void await_write_back(struct mount_pages *p)
+{
+	struct pollfd queue = {.fd = fuse_session_fd(p->mount->session), .events = POLLIN};
+	struct mount_transfer t = {.range = MOUNT_WHOLE_FILE};
+
+	for (unsigned i = 0; i < DRAIN_TURNS && poll(&queue, 1, 0) > 0; i++)
+		(void)fiber_sleep(1);
+	(void)mount__transfer_begin(p, &t);
+	mount__transfer_end(p, &t);
+}
+
 static void drop_stale(struct mount_pages *p)
 {
 	struct drop d = {.pages = p, .range = p->flush ? MOUNT_WHOLE_FILE : p->stale};
@@ -63,6 +80,8 @@ static void drop_stale(struct mount_pages *p)
 		p->inode->filled = d.range.from != 0 || d.range.to != UINT64_MAX;
 		p->inode->uncopied &= p->inode->filled;
 		mount__inval_wait(p->mount->inval, drop_pages, &d);
+		if (p->mappers > 0)
+			await_write_back(p);
 	}
 	p->dropping = false;
 }

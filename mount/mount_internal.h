@@ -199,6 +199,7 @@ struct mount_inode {
 	struct mount_pages *pages; /* while it is open */
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */
 	uint64_t size_min, size_max; /* the kernel's size lies between them */
+	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown */
 	bool filled;	  /* the kernel may have pages */
 	bool uncopied;	  /* some were filled while nobody could change them through a mapping */
 	TAILQ_ENTRY(mount_inode) link; /* the last used first */

@@ -144,9 +144,12 @@ static int write_direct(struct mount_pages *p, struct fs_file *f, uint64_t offse
 
 	if (!err)
 		err = write_in_turn(p, f, offset, data, how, false);
-	if (!err)
-		(void)refresh_pages(p); /* the write has happened, however this ends */
-	return err;
+	if (err)
+		return err;
+	if (how->writer && p->inode->mode & (S_ISUID | S_ISGID)) /* -o attr_timeout would keep them */
+		(void)fuse_lowlevel_notify_inval_inode(p->mount->session, p->inode->ino, -1, 0);
+	(void)refresh_pages(p); /* the write has happened, however this ends */
+	return 0;
 }
 
 void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size, off_t offset,

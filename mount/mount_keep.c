@@ -17,6 +17,7 @@
 #include "mount/mount_pages.h"
 
 #define KEEP_AFTER_NS (25 * NS_PER_MS)
+#define KEEP_START_NS (250 * NS_PER_MS) /* callers wait so long for a watch; a group may be full */
 #define KEEP_ERROR_NS (100 * NS_PER_MS)
 #define KEEP_MAX      8192u /* watches; the oldest file then loses its watch and its pages */
 
@@ -108,6 +109,7 @@ static void start(struct mount_pages *p)
 	TAILQ_INSERT_TAIL(&k->watched, p, keep_link);
 	k->watched_count++;
 	p->watch = WATCH_STARTING;
+	p->watch_ns = env_mono_ns(loop_env(p->mount->loop));
 	if (p->keeper) /* it must not wait for the end of the last watch */
 		fiber_interrupt(p->keeper);
 	if (!p->kept && fiber_start(loop_fibers(p->mount->loop), keeper_main, p) != 0)
@@ -122,10 +124,10 @@ static void start_due(struct env_timer *t)
 	struct mount_pages *p;
 
 	while ((p = TAILQ_FIRST(&k->young)) != NULL &&
-	       p->young_ns + KEEP_AFTER_NS <= env_mono_ns(env))
+	       p->watch_ns + KEEP_AFTER_NS <= env_mono_ns(env))
 		start(p);
 	if (p)
-		env_timer_set(env, t, p->young_ns + KEEP_AFTER_NS);
+		env_timer_set(env, t, p->watch_ns + KEEP_AFTER_NS);
 }
 
 void mount__keep_soon(struct mount_pages *p)
@@ -136,23 +138,38 @@ void mount__keep_soon(struct mount_pages *p)
 	if (p->watch != WATCH_NONE || p->readers == 0 || k->unsupported)
 		return;
 	p->watch = WATCH_YOUNG;
-	p->young_ns = env_mono_ns(env);
+	p->watch_ns = env_mono_ns(env);
 	TAILQ_INSERT_TAIL(&k->young, p, keep_link);
 	if (!k->next.armed)
-		env_timer_set(env, &k->next, p->young_ns + KEEP_AFTER_NS);
+		env_timer_set(env, &k->next, p->watch_ns + KEEP_AFTER_NS);
+}
+
+struct start_wait {
+	struct env_timer timer;
+	struct mount_pages *pages;
+};
+
+static void start_is_late(struct env_timer *t)
+{
+	mount__pages_wake(container_of(t, struct start_wait, timer)->pages);
 }
 
 int mount__keep_now(struct mount_pages *p)
 {
+	struct start_wait w = {.timer = {.fire = start_is_late}, .pages = p};
+	struct env *env = loop_env(p->mount->loop);
+
 	for (;;) {
 		mount__keep_soon(p);
 		if (p->watch == WATCH_YOUNG)
 			start(p);
-		if (p->watch != WATCH_STARTING)
+		if (p->watch != WATCH_STARTING || env_mono_ns(env) >= p->watch_ns + KEEP_START_NS)
 			return 0;
 		if (fiber_interrupted())
 			return ERR_INTERRUPTED;
+		env_timer_set(env, &w.timer, p->watch_ns + KEEP_START_NS);
 		mount__pages_wait(p);
+		env_timer_cancel(env, &w.timer);
 	}
 }
 

@@ -153,18 +153,21 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	struct fs_lock_wait w = {.fiber = fiber_self()};
 	struct fs_file *f = mount__file_of(fi);
 	struct mount *mt = mount_of(req);
+	fs_ino ino = fs_file_ino(f);
+	bool held = fs_lock_may_hold(mount__fs_of(req), ino, want->kind, want->owner);
 	int err = 0;
 
-	(void)mount__fs_of(req);
 	if (fs_file_lock_yields(f, want))
-		err = mount__pages_write_back(mount__pages_of(mt, fs_file_ino(f)));
+		err = mount__pages_write_back(mount__pages_of(mt, ino));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
 	if (!err)
 		err = fs_file_lock(f, want, sleep ? &w : NULL);
-	/* After an error here the owner has the lock, and the call that it repeats refreshes again. */
-	if (!err && want->mode != FS_LOCK_NONE)
-		err = mount__pages_refresh(mt, fs_file_ino(f));
+	if (!err && want->mode != FS_LOCK_NONE) {
+		err = mount__pages_refresh(mt, ino);
+		if (err && !held) /* an owner with other locks keeps this one until it unlocks */
+			(void)fs_lock_release(mt->fs, ino, want->kind, want->owner);
+	}
 	reply_lock(req, err);
 }
 

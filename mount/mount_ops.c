@@ -218,10 +218,8 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	err = fs_setattr_by(mount__fs_of(req), ino, set, &in, w, &out);
 	if (err == ERR_LOCK_LOST && fi)
 		(void)fs_file_lost_lock(mount__file_of(fi)); /* by this answer */
-	if (!err && !(set & FS_SET_SIZE))
-		(void)mount__pages_refresh(mt, ino);
 	if (!err)
-		mount__pages_resized(mt, ino, out.size);
+		mount__pages_impose(mt, &out, set & FS_SET_SIZE);
 	reply_attr(req, err, &out);
 }
 
@@ -269,12 +267,11 @@ static void op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
 
 static void op_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)
 {
-	uint64_t changes = mount_of(req)->pages.changes;
 	struct fs_attr a;
 	int err = fs_link(mount__fs_of(req), ino, parent, slice_str(name), &a);
 
-	if (!err) /* the link exists, even if this wait is interrupted */
-		(void)mount__pages_answer(req, &a, changes, false);
+	if (!err)
+		mount__pages_impose(mount_of(req), &a, false);
 	reply_entry(req, err, &a);
 }
 
@@ -354,6 +351,8 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
 	mount__pages_open(mt, &a, changes, fi);
+	if (mount__pages_of(mt, a.ino)->opens > 1)
+		mount__pages_impose(mt, &a, fi->flags & O_TRUNC);
 	mount__call_found(&a);
 	entry_of(mt, &a, &e);
 	mount__inode_given(mt->inodes, a.ino);

@@ -10,9 +10,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 
-#define QUIET_NS    (2 * NS_PER_S) /* a file without a change for so long is probably complete */
-#define OPEN_EXEC   0x20	   /* __FMODE_EXEC: execve opens the file */
-#define LARGE_SHARE 4u		   /* a file is large from this part of -o data_cache on */
+#define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
 
 struct mount_waiter {
 	struct fiber *fiber;
@@ -96,17 +94,53 @@ void mount__pages_changed(struct mount_pages *p, uint64_t end)
 	mount__keep_written(p);
 }
 
-void mount__pages_resized(struct mount *mt, fs_ino ino, uint64_t size)
+bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a)
 {
-	struct mount_inode *e = mount__inode_find(mt->inodes, ino);
+	return a->mode == e->mode && a->uid == e->uid && a->gid == e->gid;
+}
 
-	if (!e)
-		return;
+static void note_mode(struct mount_inode *e, const struct fs_attr *a)
+{
+	e->mode = a->mode;
+	e->uid = a->uid;
+	e->gid = a->gid;
+}
+
+static void imposed_ends(struct env_timer *t)
+{
+	struct mount_pages *p = container_of(t, struct mount_pages, imposed);
+
+	if (p->readers > 0)
+		(void)mount__refresh_ask(p);
+}
+
+/* The kernel sets this size a moment after the answer, and may undo a refresh with it. */
+static void impose_size(struct mount_inode *e, uint64_t size)
+{
+	struct mount_pages *p = e->pages;
+	struct env *env;
+
 	e->size_min = e->size_max = size;
-	if (!e->pages)
+	if (!p)
 		return;
-	e->pages->resizes++;
-	mount__pages_changed(e->pages, size);
+	env = loop_env(p->mount->loop);
+	env_timer_cancel(env, &p->imposed);
+	env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
+	p->resizes++;
+	mount__pages_changed(p, size);
+}
+
+void mount__pages_impose(struct mount *mt, struct fs_attr *a, bool truncates)
+{
+	bool refreshed = !truncates && mount__pages_refresh(mt, a->ino) == 0;
+	struct mount_inode *e = mount__inode_find(mt->inodes, a->ino);
+
+	if (!e || !S_ISREG(a->mode))
+		return;
+	if (refreshed && e->pages && e->pages->readers > 0 && e->size_min == e->size_max)
+		a->size = e->size_min;
+	note_mode(e, a);
+	impose_size(e, a->size);
 }
 
 /* A write of this mount that ended after @a was read could hide another mount's in the count. */
@@ -114,41 +148,43 @@ static bool shows(const struct mount_pages *p, const struct fs_attr *a, uint64_t
 {
 	const struct mount_inode *e = p->inode;
 
-	if (p->asked != p->done || a->size != e->size_min || a->size != e->size_max)
+	if (p->asked != p->done || a->size != e->size_min || a->size != e->size_max ||
+	    !mount__pages_have_mode(e, a))
 		return false;
 	return !e->filled ||
 	       (a->data_version == e->version && p->changed <= changes && p->stale.to == 0);
 }
 
-/* The kernel ignores an answer if a notification came after its request. It must not ignore new
- * permissions, or a smaller size that no refresh can give it. */
+/* The kernel ignores an answer if a notification came after its request. Without file handles, no
+ * refresh can give it new permissions or a smaller size, so it must not ignore those. */
 static bool must_be_taken(const struct mount_pages *p, const struct fs_attr *a, bool reads)
 {
-	if (!reads && (a->mode != p->mode || a->uid != p->uid || a->gid != p->gid))
-		return true;
-	return a->size < p->inode->size_max && p->mount->pages.no_handles && p->asked == p->done;
+	return p->mount->pages.no_handles && ((!reads && !mount__pages_have_mode(p->inode, a)) ||
+					      (a->size < p->inode->size_max && p->asked == p->done));
 }
 
-/* The kernel may take this size, or keep that of another answer. */
-static void may_take(struct mount_inode *e, uint64_t size)
+/* The kernel may take this answer, or keep another one. */
+static void may_take(struct mount_inode *e, const struct fs_attr *a)
 {
 	bool is_new = e->lookups == 0 && !e->pages;
 
-	e->size_min = is_new ? size : u64_min(e->size_min, size);
-	e->size_max = is_new ? size : u64_max(e->size_max, size);
+	e->size_min = is_new ? a->size : u64_min(e->size_min, a->size);
+	e->size_max = is_new ? a->size : u64_max(e->size_max, a->size);
+	if (is_new)
+		note_mode(e, a);
+	else if (!mount__pages_have_mode(e, a))
+		e->mode = 0;
 }
 
 static void taken(struct mount_pages *p, const struct fs_attr *a, uint64_t changes)
 {
-	p->mode = a->mode;
-	p->uid = a->uid;
-	p->gid = a->gid;
-	may_take(p->inode, a->size);
+	may_take(p->inode, a);
+	note_mode(p->inode, a);
 	if (p->changed <= changes)
 		p->inode->size_max = a->size;
 }
 
-int mount__pages_answer(fuse_req_t req, const struct fs_attr *a, uint64_t changes, bool reads)
+int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads)
 {
 	struct mount *mt = fuse_req_userdata(req);
 	pid_t thread = fuse_req_ctx(req)->pid;
@@ -160,12 +196,16 @@ int mount__pages_answer(fuse_req_t req, const struct fs_attr *a, uint64_t change
 		return 0;
 	e = mount__inode_get(mt->inodes, a->ino);
 	p = e->pages;
-	if (!p || p->readers == 0)
-		may_take(e, a->size);
-	else if ((thread && thread == p->asker) || must_be_taken(p, a, reads))
+	if (!p || p->readers == 0) {
+		may_take(e, a);
+	} else if (thread && thread == p->asker) {
+		a->size = u64_min(a->size, e->size_max); /* the next round raises it */
 		taken(p, a, changes);
-	else if (!shows(p, a, changes))
+	} else if (must_be_taken(p, a, reads)) {
+		taken(p, a, changes);
+	} else if (!shows(p, a, changes)) {
 		err = mount__pages_refresh(mt, a->ino);
+	}
 	if (reads && !err && p && p->reads_pages) /* the descriptor keeps it */
 		mount__size_note_reader(p, thread);
 	return err;
@@ -173,24 +213,13 @@ int mount__pages_answer(fuse_req_t req, const struct fs_attr *a, uint64_t change
 
 /* ---- opening and closing ---- */
 
-static bool is_quiet(const struct mount *mt, const struct fs_attr *a)
-{
-	return a->ctime_ns <= (int64_t)(env_wall_ns(loop_env(mt->loop)) - QUIET_NS);
-}
-
 /* Before Linux 6.6, programs cannot map a file that bypasses the pages. An append must bypass them
  * all the same: the kernel would cache the record at the end that it believes in. */
-static bool uses_pages(const struct mount *mt, const struct fs_attr *a, int flags)
+static bool is_direct(const struct mount *mt, int flags)
 {
-	uint64_t large = ((uint64_t)mt->cfg->options->data_cache_mib << 20) / LARGE_SHARE;
-
 	if ((flags & O_ACCMODE) == O_WRONLY || flags & O_APPEND)
-		return false;
-	if (!mt->direct_mmap)
 		return true;
-	if ((flags & O_ACCMODE) != O_RDONLY || flags & O_DIRECT)
-		return false;
-	return flags & OPEN_EXEC || a->size >= large || is_quiet(mt, a);
+	return mt->direct_mmap && ((flags & O_ACCMODE) != O_RDONLY || flags & O_DIRECT);
 }
 
 static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
@@ -200,9 +229,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 
 	p->mount = mt;
 	p->inode = e;
-	p->mode = a->mode;
-	p->uid = a->uid;
-	p->gid = a->gid;
+	p->imposed.fire = imposed_ends;
 	TAILQ_INIT(&p->transfers);
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
@@ -210,37 +237,39 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 	return p;
 }
 
+static void begin_reading(struct mount_pages *p, const struct fuse_file_info *fi)
+{
+	bool writes = (fi->flags & O_ACCMODE) != O_RDONLY;
+
+	p->readers++;
+	p->mappers += writes;
+	p->reads_pages |= !fi->direct_io;
+	if (writes && p->inode->uncopied && !fi->direct_io) /* else mmap drops the pages */
+		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
+	if (p->watch <= WATCH_YOUNG && fs_is_leased(p->mount->fs, p->inode->ino))
+		mount__keep_soon(p);
+	else
+		(void)mount__keep_now(p);
+}
+
 void mount__pages_open(struct mount *mt, const struct fs_attr *a, uint64_t changes,
 		       struct fuse_file_info *fi)
 {
 	struct mount_inode *e = mount__inode_get(mt->inodes, a->ino);
-	int mode = fi->flags & O_ACCMODE;
-	struct mount_pages *p;
 
 	if (e->lookups == 0) /* CREATE */
-		may_take(e, a->size);
+		may_take(e, a);
 	if (!e->pages)
 		e->pages = pages_new(mt, e, a);
-	p = e->pages;
-	fi->direct_io = !uses_pages(mt, a, fi->flags);
+	e->pages->opens++;
+	fi->direct_io = is_direct(mt, fi->flags);
 	fi->keep_cache = !mt->cfg->options->strictatime; /* there, each open has to read anew */
-	p->opens++;
+	if ((fi->flags & O_ACCMODE) != O_WRONLY)
+		begin_reading(e->pages, fi);
 	if (fi->flags & O_TRUNC)
-		mount__pages_resized(mt, a->ino, 0);
-	if (mode == O_WRONLY)
-		return;
-	p->readers++;
-	p->mappers += mode != O_RDONLY;
-	if (mode != O_RDONLY && e->uncopied && !fi->direct_io) /* else mmap drops the pages */
-		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
-	p->reads_pages |= !fi->direct_io;
-	if (p->watch <= WATCH_YOUNG && fs_is_leased(mt->fs, a->ino))
-		mount__keep_soon(p);
-	else
-		(void)mount__keep_now(p);
-	/* After an error here, the next answer refreshes. */
-	if (!(fi->flags & O_TRUNC) && !shows(p, a, changes))
-		(void)mount__pages_refresh(mt, a->ino);
+		impose_size(e, 0);
+	else if (!shows(e->pages, a, changes))
+		(void)mount__pages_refresh(mt, a->ino); /* after an error, the next answer refreshes */
 }
 
 void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi)
@@ -263,6 +292,7 @@ void mount__pages_settle(struct mount_pages *p)
 	if (p->opens > 0 || p->kept || p->asked != p->done || !LIST_EMPTY(&p->waiters))
 		return;
 	CHECK(TAILQ_EMPTY(&p->transfers) && p->watch == WATCH_NONE);
+	env_timer_cancel(loop_env(p->mount->loop), &p->imposed);
 	if (p->stale.to != 0)
 		e->version = 0;
 	e->pages = NULL;
@@ -289,6 +319,7 @@ void mount__pages_stop(struct mount *mt)
 	{
 		p->opens = 1;
 		p->readers = 0;
+		env_timer_cancel(loop_env(mt->loop), &p->imposed);
 		mount__keep_end(p);
 		if (p->refresher)
 			fiber_interrupt(p->refresher);

@@ -28,9 +28,9 @@ struct mount_pages {
 	LIST_ENTRY(mount_pages) link;
 	uint32_t opens, readers, mappers; /* all; for reading; for reading and writing */
 	bool reads_pages;		  /* one of them was not direct */
-	uint32_t mode, uid, gid;	  /* of the last answer that the kernel was meant to take */
 	uint64_t changed;		  /* mount.pages.changes after its last change here */
 	uint64_t resizes;		  /* answers that set the kernel's size */
+	struct env_timer imposed;	  /* runs for a moment after each of them */
 	TAILQ_HEAD(, mount_transfer) transfers;
 	uint32_t writes; /* among them */
 	LIST_HEAD(, mount_waiter) waiters;
@@ -50,7 +50,7 @@ struct mount_pages {
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
 	bool kept;	      /* the keeper's fiber exists */
 	struct fiber *keeper; /* NULL until that fiber runs */
-	uint64_t young_ns;
+	uint64_t watch_ns;    /* when it became YOUNG, or STARTING */
 	TAILQ_ENTRY(mount_pages) keep_link;
 };
 
@@ -66,14 +66,16 @@ struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino); /* NULL: it i
 void mount__pages_open(struct mount *mt, const struct fs_attr *a, uint64_t changes,
 		       struct fuse_file_info *fi);
 /* Before an answer with attributes. @reads: the kernel asks for a descriptor, and may then read. */
-int mount__pages_answer(fuse_req_t req, const struct fs_attr *a, uint64_t changes, bool reads);
+int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads);
 void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi);
 void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it any more */
 
 /* This mount may have changed the file, and the kernel will raise its size to @end. */
 void mount__pages_changed(struct mount_pages *p, uint64_t end);
-void mount__pages_resized(struct mount *mt, fs_ino ino,
-			  uint64_t size); /* by the answer to SETATTR */
+/* Before the answer to SETATTR, LINK or CREATE, which the kernel always takes. Unless it @truncates,
+ * this waits, and puts the kernel's own size into @a. */
+void mount__pages_impose(struct mount *mt, struct fs_attr *a, bool truncates);
+bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a); /* and owners */
 
 /* Parks once, until mount__pages_wake or an interrupt: callers loop over their condition. */
 void mount__pages_wait(struct mount_pages *p);
@@ -94,7 +96,7 @@ int mount__pages_write_back(struct mount_pages *p); /* and the store has all dir
 
 /* ---- mount_size.c: from the refresher ---- */
 void mount__size_raise(struct mount_pages *p, uint64_t size);
-void mount__size_lower(struct mount_pages *p);
+void mount__size_stat(struct mount_pages *p); /* gives the kernel permissions, and a smaller size */
 void mount__size_note_reader(struct mount_pages *p, pid_t thread); /* from anywhere */
 
 /* ---- mount_keep.c: watches for other mounts' changes ---- */

@@ -88,19 +88,24 @@ static void drop_stale(struct mount_pages *p)
 
 static int run_round(struct mount_pages *p)
 {
-	uint64_t resizes = p->resizes, size_max;
+	const struct mount_inode *e = p->inode;
+	uint64_t resizes, size_max = 0;
 	struct fs_attr a;
-	int err = p->mount->stopping ? ERR_CANCELED : look(p, &a, &size_max);
+	int err;
 
-	if (p->mount->stopping)
-		return ERR_CANCELED;
-	drop_stale(p);
-	if (err || p->readers == 0 || p->resizes != resizes)
-		return err == ERR_STALE ? 0 : err;
-	if (a.size < size_max)
-		mount__size_lower(p);
-	else if (a.size > p->inode->size_min)
+	do {
+		resizes = p->resizes;
+		err = p->mount->stopping ? ERR_CANCELED : look(p, &a, &size_max);
+		if (p->mount->stopping)
+			return ERR_CANCELED;
+		drop_stale(p);
+		if (err || p->readers == 0)
+			return err == ERR_STALE ? 0 : err;
+	} while (p->resizes != resizes);
+	if (a.size > e->size_min)
 		mount__size_raise(p, a.size);
+	if (a.size < size_max || !mount__pages_have_mode(e, &a))
+		mount__size_stat(p);
 	return 0;
 }
 

@@ -6,10 +6,12 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fuse.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -19,28 +21,30 @@
 
 #define READER_PAUSE_NS 50000  /* between two looks at a thread */
 #define READER_LOOKS	10000u /* then a thread counts as stuck elsewhere */
-#define LOWER_TRIES	8u     /* the kernel ignores an answer that another one overtook */
+#define STAT_TRIES	32u    /* the kernel ignores an answer that another one overtook */
 
 struct resize {
 	struct mount_pages *pages;
 	uint64_t size;
 	pid_t threads[MOUNT_THREADS_MAX];
 	uint32_t thread_count;
-	bool refused;
+	bool refused, taken;
 };
 
 /* ---- growing ---- */
 
 void mount__size_note_reader(struct mount_pages *p, pid_t thread)
 {
+	if (thread == 0)
+		return;
 	for (uint32_t i = 0; i < u64_min(p->thread_count, MOUNT_THREADS_MAX); i++)
 		if (p->threads[i] == thread)
 			return;
 	p->threads[p->thread_count++ % MOUNT_THREADS_MAX] = thread;
 }
 
-/* True if the thread runs, or waits for a processor. */
-static bool may_be_reading(pid_t thread, unsigned long *user_ticks)
+/* Returns the state of proc(5); 0 if the thread is gone. */
+static char thread_state(pid_t thread, unsigned long *user_ticks)
 {
 	char text[512], state;
 	const char *rest;
@@ -50,7 +54,7 @@ static bool may_be_reading(pid_t thread, unsigned long *user_ticks)
 	snprintf(text, sizeof(text), "/proc/%d/task/%d/stat", thread, thread);
 	fd = open(text, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
-		return false;
+		return 0;
 	len = read(fd, text, sizeof(text) - 1);
 	close(fd);
 	text[len > 0 ? len : 0] = '\0';
@@ -58,36 +62,42 @@ static bool may_be_reading(pid_t thread, unsigned long *user_ticks)
 	/* NOLINTNEXTLINE(cert-err34-c): the kernel wrote these numbers */
 	if (!rest || sscanf(rest, ") %c %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %lu", &state,
 			    user_ticks) != 2)
-		return false;
-	return state == 'R';
+		return 0;
+	return state;
 }
 
-/* A read takes a page, and looks at the size after that. If it holds the dropped last page, a
- * larger size would show it the padding as data. The kernel does not report the end of a read. */
-static void wait_for_reader(pid_t thread)
+/* A read takes a page, and looks at the size after that, without sleeping in between. If it holds
+ * the dropped last page, a larger size would show it the padding as data. The kernel does not report
+ * the end of a read. True: this one has ended; else it may take another page. */
+static bool wait_for_reader(pid_t thread)
 {
-	unsigned long first, now;
+	unsigned long first = 0, now = 0;
+	char state = thread_state(thread, &first);
 
-	if (!may_be_reading(thread, &first))
-		return;
-	for (unsigned i = 0; i < READER_LOOKS; i++) {
+	for (unsigned i = 0; state == 'R' && i < READER_LOOKS; i++) {
 		(void)nanosleep(&(struct timespec){.tv_nsec = READER_PAUSE_NS}, NULL);
-		if (!may_be_reading(thread, &now) || now != first)
-			return;
+		state = thread_state(thread, &now);
+		if (now != first)
+			return true;
 	}
+	return state == 0;
 }
 
 /* On a thread. NOTIFY_STORE raises the size before it copies the data, and cuts nothing. The copy
- * from address 0 fails, which leaves the page as it is. */
+ * from address 0 fails, which leaves the page as it is. libfuse would log that failure. */
 static void raise_size(void *ctx)
 {
-	const struct resize *r = ctx;
-	struct fuse_bufvec nothing = FUSE_BUFVEC_INIT(1);
+	struct resize *r = ctx;
+	struct fuse_notify_store_out store = {
+		.nodeid = r->pages->inode->ino, .offset = r->size - 1, .size = 1};
+	struct fuse_out_header head = {.len = sizeof(head) + sizeof(store) + 1,
+				       .error = FUSE_NOTIFY_STORE};
+	struct iovec iov[] = {{&head, sizeof(head)}, {&store, sizeof(store)}, {NULL, 1}};
 
 	for (uint32_t i = 0; i < r->thread_count; i++)
-		wait_for_reader(r->threads[i]);
-	(void)fuse_lowlevel_notify_store(r->pages->mount->session, r->pages->inode->ino,
-					 (off_t)r->size - 1, &nothing, FUSE_BUF_NO_SPLICE);
+		if (wait_for_reader(r->threads[i]))
+			r->threads[i] = 0;
+	r->taken = writev(fuse_session_fd(r->pages->mount->session), iov, 3) >= 0 || errno == EFAULT;
 }
 
 void mount__size_raise(struct mount_pages *p, uint64_t size)
@@ -99,14 +109,16 @@ void mount__size_raise(struct mount_pages *p, uint64_t size)
 	memcpy(r.threads, p->threads, sizeof(r.threads));
 	p->thread_count = 0;
 	mount__inval_wait(p->mount->inval, raise_size, &r);
+	for (uint32_t i = 0; i < r.thread_count; i++)
+		mount__size_note_reader(p, r.threads[i]);
 	p->inode->size_max = u64_max(p->inode->size_max, size);
-	if (p->resizes == resizes)
+	if (p->resizes != resizes)
+		(void)mount__refresh_ask(p); /* a truncation may have crossed it */
+	else if (r.taken && !p->imposed.armed)
 		p->inode->size_min = size;
-	else
-		(void)mount__refresh_ask(p); /* a truncation crossed it */
 }
 
-/* ---- shrinking ---- */
+/* ---- shrinking, and permissions ---- */
 
 static int open_by_number(const struct mount *mt, fs_ino ino)
 {
@@ -129,9 +141,9 @@ static int open_by_number(const struct mount *mt, fs_ino ino)
 	return fd;
 }
 
-/* On a thread. Only an answer can lower the size. This thread asks for it, so the refresh knows
- * when the kernel has cut the pages. */
-static void lower_size(void *ctx)
+/* On a thread. Only an answer can lower the size or change permissions. This thread asks for it, so
+ * the refresh knows that the kernel has taken it, and has cut the pages. */
+static void stat_by_number(void *ctx)
 {
 	struct resize *r = ctx;
 	struct statx told, has;
@@ -141,23 +153,27 @@ static void lower_size(void *ctx)
 	fd = open_by_number(r->pages->mount, r->pages->inode->ino);
 	r->refused = fd == -EPERM || fd == -EACCES || fd == -EXDEV || fd == -ENOENT;
 	r->pages->asker = gettid();
-	for (unsigned i = 0; fd >= 0 && i < LOWER_TRIES; i++)
-		if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_SIZE, &told) != 0 ||
-		    statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &has) != 0 ||
-		    has.stx_size == told.stx_size)
+	for (unsigned i = 0; fd >= 0 && !r->taken && i < STAT_TRIES; i++) {
+		if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &told) != 0 ||
+		    statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BASIC_STATS, &has) != 0)
 			break;
+		r->taken = has.stx_size == told.stx_size && has.stx_mode == told.stx_mode &&
+			   has.stx_uid == told.stx_uid && has.stx_gid == told.stx_gid;
+	}
 	r->pages->asker = 0;
 	if (fd >= 0)
 		close(fd);
 	stack_signal_allow();
 }
 
-void mount__size_lower(struct mount_pages *p)
+void mount__size_stat(struct mount_pages *p)
 {
 	struct resize r = {.pages = p};
 
 	if (p->mount->pages.no_handles)
 		return;
-	mount__inval_wait(p->mount->inval, lower_size, &r);
+	mount__inval_wait(p->mount->inval, stat_by_number, &r);
 	p->mount->pages.no_handles |= r.refused;
+	if (!r.taken)
+		p->inode->mode = 0; /* the next answer tries again */
 }

@@ -38,6 +38,10 @@ test_setattr_hides_nothing() { on_two hidden_by_setattr; }
 test_truncation_of_mapped_pages() { on_two truncate_dirty; }
 test_write_back_extends_nothing() { on_two write_back_extends_nothing; }
 test_pages_of_two_mounts() { on_two both_pages; }
+test_chmod_beside_appends() { on_two chmod_beside_appends; }
+test_utimens_beside_an_append() { on_two utimens_beside_an_append; }
+test_read_into_a_mapping() { "$PROG/coherence" read_into_a_mapping "$MNT2"; }
+test_libfuse_had_nothing_to_say() { fails grep 'fuse:' "$T/data/mount.log"; }
 test_set_id_bits_as_elsewhere() {
 	mkdir -m 1777 "$T/here"
 	"$PROG/coherence" setid "$T/here" >"$T/expected"

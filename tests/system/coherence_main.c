@@ -16,9 +16,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #define PAGE   4096
@@ -355,6 +357,113 @@ static void setid_from_afar(void)
 	}
 }
 
+/* ---- beside another process ---- */
+
+#define RACE_SECONDS 2
+
+/* Repeats @step on @fd in a child, until stop(). */
+static pid_t beside(void (*step)(int fd), int fd)
+{
+	pid_t pid = (pid_t)MUST(fork());
+
+	if (pid > 0)
+		return pid;
+	MUST(prctl(PR_SET_PDEATHSIG, SIGKILL));
+	for (;;)
+		step(fd);
+}
+
+static void stop(pid_t pid)
+{
+	MUST(kill(pid, SIGKILL));
+	MUST(waitpid(pid, NULL, 0));
+}
+
+static void append_once(int fd)
+{
+	MUST(write(fd, "0123456789", 10));
+}
+
+static void touch_once(int fd)
+{
+	MUST(futimens(fd, NULL));
+}
+
+static void map_once(int fd)
+{
+	MUST(munmap(mmap(NULL, PAGE, PROT_READ, MAP_SHARED, fd, 0), PAGE));
+}
+
+static bool others_can_read(const char *path)
+{
+	int fd;
+
+	MUST(seteuid(UID_OTHER));
+	fd = open(path, O_RDONLY);
+	MUST(seteuid(0));
+	return fd >= 0 && close(fd) == 0;
+}
+
+/* The notifications for a growing file must not hide its new mode from the kernel. */
+static void chmod_beside_appends(void)
+{
+	int a = make(file_a, 1, 'a'), b = (int)MUST(open(file_b, O_RDONLY));
+	pid_t appender = beside(append_once, (int)MUST(open(file_a, O_WRONLY | O_APPEND)));
+
+	for (int i = 0; i < 10 * ROUNDS; i++) {
+		MUST(fchmod(a, 0600));
+		if (others_can_read(file_b))
+			fail("another user opened the file after chmod 600");
+		MUST(fchmod(a, 0644));
+		if (!others_can_read(file_b))
+			fail("another user could not open the file after chmod 644");
+	}
+	stop(appender);
+	MUST(close(b));
+}
+
+/* The answer to SETATTR must not leave the kernel with an old size. */
+static void utimens_beside_an_append(void)
+{
+	int a = make(file_a, 1, 'a'), b = (int)MUST(open(file_b, O_RDONLY));
+	struct statx has;
+
+	for (time_t end = time(NULL) + RACE_SECONDS; time(NULL) <= end;) {
+		pid_t toucher = beside(touch_once, b);
+		time_t deadline = time(NULL) + 10;
+
+		for (int i = 0; i < 3; i++)
+			append_once(a);
+		stop(toucher);
+		do
+			MUST(statx(b, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &has));
+		while ((long)has.stx_size != size_of(a) && time(NULL) < deadline);
+		if ((long)has.stx_size != size_of(a))
+			fail("the kernel stays at size %ld, not %ld", (long)has.stx_size, size_of(a));
+	}
+}
+
+/* A direct read would lose its data when the pages of its buffer are dropped. */
+static void read_into_a_mapping(void)
+{
+	int to = make(file_b, 2 * (size_t)PAGE, 'a');
+	char *m = map_dirty(to);
+	pid_t mapper = beside(map_once, to);
+
+	for (int i = 0; i < 5 * ROUNDS; i++) {
+		char c = (char)('b' + i % ROUNDS);
+		int from;
+
+		MUST(close(make(file_a, PAGE, c)));
+		from = (int)MUST(open(file_a, O_RDONLY));
+		MUST(read(from, m, PAGE));
+		if (m[1] != c)
+			fail("the mapping has '%c' after a read of '%c'", m[1], c);
+		MUST(close(from));
+	}
+	stop(mapper);
+}
+
 /* ---- access times ---- */
 
 static struct timespec atime_of(const char *path)
@@ -443,6 +552,9 @@ static const struct {
 	{"truncate_dirty", truncate_dirty, true},
 	{"write_back_extends_nothing", write_back_extends_nothing, true},
 	{"both_pages", both_pages, true},
+	{"chmod_beside_appends", chmod_beside_appends, true},
+	{"utimens_beside_an_append", utimens_beside_an_append, true},
+	{"read_into_a_mapping", read_into_a_mapping, false},
 	{"setid", setid, false},
 	{"setid_from_afar", setid_from_afar, true},
 	{"noatime", noatime, false},

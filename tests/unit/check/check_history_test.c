@@ -259,7 +259,7 @@ static int histcheck(const char *text)
 	CHECK_INT_EQ(write(fd, text, strlen(text)), (int64_t)strlen(text));
 	close(fd);
 	*strrchr(self, '/') = '\0';
-	(void)snprintf(command, sizeof(command), "'%s/../check/histcheck' '%s' 2>&1", self, path);
+	(void)snprintf(command, sizeof(command), "'%s/../../check/histcheck' '%s' 2>&1", self, path);
 	p = popen(command, "r");
 	CHECK_NOT_NULL(p);
 	n = (ssize_t)fread(out, 1, sizeof(out) - 1, p);

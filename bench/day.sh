@@ -35,15 +35,15 @@ day_time() { # day_time FIGURE COMMAND...
 }
 
 day_measure() { # day_measure PEER
-	local dir
+	local dir=$PEER_WORK/mnt
 
-	dir=$(peer_up "$1") || exit 1
+	peer_up "$1"
 	mkdir "$dir/project"
 	cp "$DAY_CACHE"/project/package{,-lock}.json "$dir/project"
 	find "$DAY_CACHE"/{npm,debs} -type f -exec cat {} + >/dev/null # into the page cache
 	day_time "$1_npm_ci" day_npm "$dir/project" ci --offline
 	day_time "$1_dpkg_x" day_unpack "$dir/root"
-	peer_down "$1"
+	peer_down
 }
 
 day_row() { # day_row FIGURE TITLE PEER...
@@ -59,13 +59,12 @@ section_day() {
 	local -a peers
 
 	head_line "day: npm ci and dpkg -x, peers: ${PEERS:?}, rounds: $REPS"
-	overlay || return
+	prepare_mounts || return
 	DAY_CACHE=$(realpath -m "$DAY_CACHE")
 	if ! day_download >"$T/day.log" 2>&1; then
 		skip "cannot download the packages with npm and apt-get: $(tail -n 1 "$T/day.log")"
 		return
 	fi
-	store_down
 	read -ra peers <<<"$PEERS"
 	peers_install "${peers[@]}"
 	: >"$OUT/day.txt"

@@ -14,7 +14,7 @@ usage() {
 		paxos     puts and gets with batching, pipelining, stable leader or leases switched off
 		cost      CPU time and events for each call, on one and three nodes
 		access    gets and puts over TCP, Unix sockets and TLS, with and without 1,000 strangers
-		fs        the file system, beside the other PEERS, with FSBENCH_DIR/compare.sh
+		fs        the file system, beside the other PEERS
 		shared    two mounts create and stat in one directory
 		day       npm ci and dpkg -x, beside the other PEERS
 		failover  what a writer sees while a leader is killed, then frozen
@@ -24,17 +24,17 @@ usage() {
 		WORK         where stores keep their data (a directory below \${TMPDIR:-/tmp}): a real disk
 		OUT          where figures go, "name value unit" a line (BUILD/bench)
 		SECONDS_EACH length of a kv, txn, paxos, cost or shared measurement (5)
-		NODES        servers (3); DATA_GROUPS: Paxos groups for data (4)
+		NODES        servers (3); DATA_GROUPS: Paxos groups for data (16)
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
-		FSBENCH_DIR  the file system benchmark (../shared/bench beside this tree)
-		PEERS        "ext4 paxfs": any of FSBENCH_DIR/peers, which may install packages;
-		             paxfs-timeouts (-o entry_timeout=1,attr_timeout=1); paxfs-other
+		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
+		FSBENCH_DIR  a directory whose folder peers/ has further peers
 		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared and access compare with
-		REPS         rounds of paxos, cost, fs, shared and day (1); SCALE: of the counts of fs (1)
-		ACCESS_ROUNDS  rounds of access (3); ACCESS_SECONDS: length of each measurement (1)
+		REPS         rounds of paxos, cost, fs, shared and day (1); SCALE: of counts and sizes of fs (1)
+		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
+		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		SHARED_STATS stats for each create ("1 4 32")
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
-		FAILOVER_SECONDS  length of a failover run (20); the leader goes after 5
+		FAILOVER_SECONDS  length of a failover run (20); the leader goes after a quarter
 	E
 }
 
@@ -42,18 +42,17 @@ BUILD=${BUILD:-build}
 case $BUILD in /*) ;; *) BUILD=$top/$BUILD ;; esac
 PAXFS=${PAXFS:-$BUILD/paxfs}
 OUT=${OUT:-$BUILD/bench}
-FSBENCH_DIR=${FSBENCH_DIR:-$top/../shared/bench}
 SECONDS_EACH=${SECONDS_EACH:-5}
 NODES=${NODES:-3}
-DATA_GROUPS=${DATA_GROUPS:-4}
+DATA_GROUPS=${DATA_GROUPS:-16}
 CLIENTS=${CLIENTS:-1 32 256}
 VALUE_SIZE=${VALUE_SIZE:-256}
 KEYS=${KEYS:-10000}
 PEERS=${PEERS:-ext4 paxfs}
 OTHER_PAXFS=${OTHER_PAXFS:-}
 REPS=${REPS:-1}
-FAILOVER_SECONDS=${FAILOVER_SECONDS:-20}
 T=
+running_peer=
 failed=0
 asked=0 # sections were named
 
@@ -73,16 +72,13 @@ die() {
 
 # shellcheck disable=SC2317 # called by the trap
 cleanup() {
-	local mark
-
 	[ -n "$T" ] || return 0
 	store_down
 	paxos_down
 	access_down
 	shared_down
-	for mark in "$T"/bench-peer-*; do # interrupted: what was being measured
-		[ -f "$mark" ] && timeout 120 "$T/fsbench/peers/${mark##*/bench-peer-}" down 2>/dev/null
-	done
+	failover_down
+	[ -z "$running_peer" ] || "$running_peer" down # interrupted
 	if grep -q " $T/" /proc/mounts; then
 		problem "something is still mounted below $T: left as it is"
 	else
@@ -93,6 +89,10 @@ cleanup() {
 need_binary() {
 	[ -x "$PAXFS" ] || make -C "$top" --no-print-directory BUILD="$BUILD" all ||
 		die "cannot build $PAXFS"
+}
+
+need_helper() { # need_helper NAME
+	[ -x "$BUILD/bench/$1" ] || make -s -C "$top" BUILD="$BUILD" "$BUILD/bench/$1" || die "cannot build $1"
 }
 
 describe_machine() {
@@ -208,97 +208,52 @@ section_txn() {
 
 # ---- the file system ----
 
-own_peers() {
-	local name
-
+prepare_mounts() {
 	if [ "$(id -u)" -ne 0 ]; then
 		skip "mounting needs root; use: sudo make bench"
 		return 1
 	fi
-	mkdir -p "$T/fsbench/peers"
-	for name in paxfs paxfs-timeouts paxfs-other; do
-		ln -sf "$here/peer-paxfs" "$T/fsbench/peers/$name"
+	store_down
+	export PAXFS OTHER_PAXFS PAXFS_NODES=$NODES PAXFS_GROUPS=$DATA_GROUPS TMPDIR=$T PEER_WORK=$T/peer
+}
+
+peer_script() {
+	local dir
+
+	for dir in "$here" ${FSBENCH_DIR:+"$FSBENCH_DIR"}; do
+		if [ -f "$dir/peers/$1" ] && [ -x "$dir/peers/$1" ]; then
+			echo "$dir/peers/$1"
+			return
+		fi
 	done
-	export PAXFS OTHER_PAXFS PAXFS_NODES=$NODES PAXFS_GROUPS=$DATA_GROUPS TMPDIR=$T
+	die "there is no peer $1 in $here/peers"
 }
 
 peers_install() {
-	local peer
+	local peer script
 
 	for peer in "$@"; do
-		[ -x "$T/fsbench/peers/$peer" ] || die "there is no peer $peer in $FSBENCH_DIR/peers"
-		"$T/fsbench/peers/$peer" install >"$T/install.log" 2>&1 ||
+		script=$(peer_script "$peer") || exit 1
+		"$script" install >"$T/install.log" 2>&1 ||
 			die "peer $peer cannot be installed: $(tail -n 1 "$T/install.log")"
+		say "  $peer: $("$script" versions 2>/dev/null)"
 	done
 }
 
-peer_up() { # prints its mount point
-	"$T/fsbench/peers/$1" up >"$T/peer.log" 2>&1 || die "peer $1 did not start: $(tail -n 1 "$T/peer.log")"
-	"$T/fsbench/peers/$1" mountpoint
+peer_up() { # mounts it at $PEER_WORK/mnt
+	running_peer=$(peer_script "$1") || exit 1
+	"$running_peer" up >"$T/peer.log" 2>&1 || die "peer $1 did not start: $(tail -n 1 "$T/peer.log")"
 }
 
 peer_down() {
-	"$T/fsbench/peers/$1" down >"$T/peer.log" 2>&1 || die "peer $1 did not stop: $(tail -n 1 "$T/peer.log")"
-}
-
-# FSBENCH_DIR with paxfs among its peers: links, so that the directory itself stays as it is.
-overlay() {
-	local file
-
-	[ -e "$T/fsbench/fsbench.sh" ] && return 0
-	if [ ! -x "$FSBENCH_DIR/fsbench.sh" ] || [ ! -d "$FSBENCH_DIR/peers" ]; then
-		skip "no file system benchmark in $FSBENCH_DIR (fsbench.sh, compare.sh," \
-			"failover.sh, peers/): set FSBENCH_DIR"
-		return 1
-	fi
-	own_peers || return
-	for file in "$(cd "$FSBENCH_DIR" && pwd)"/*; do
-		if [ -d "$file" ]; then continue; fi
-		ln -s "$file" "$T/fsbench/"
-	done
-	ln -sf "$here/fsbench-apart" "$T/fsbench/fsbench.sh"
-	export FSBENCH_DIR
-	for file in "$(cd "$FSBENCH_DIR" && pwd)"/peers/*; do
-		[ -e "$T/fsbench/peers/${file##*/}" ] || ln -s "$file" "$T/fsbench/peers/"
-	done
+	"$running_peer" down >"$T/peer.log" 2>&1 || die "$running_peer did not stop: $(tail -n 1 "$T/peer.log")"
+	running_peer=
 }
 
 store_down() { # the file system is measured without a second store beside it
 	[ -f "$T/data/local.json" ] || return 0
 	"$PAXFS" local down --data "$T/data" >/dev/null
 	rm -rf "$T/data"
-}
-
-section_fs() {
-	local -a peers
-
-	head_line "fs: $FSBENCH_DIR, peers: $PEERS, rounds: $REPS, scale: ${SCALE:-1}"
-	overlay || return
-	store_down
-	read -ra peers <<<"$PEERS"
-	peers_install "${peers[@]}"
-	mkdir -p "$OUT/fs"
-	rm -f "$OUT"/fs/*
-	REPS=$REPS SCALE=${SCALE:-1} "$T/fsbench/compare.sh" "$OUT/fs" "${peers[@]}" ||
-		problem "compare.sh failed; see $OUT/fs/*.err"
-	"$T/fsbench/table.sh" "$OUT/fs" "${peers[@]}" | tee "$OUT/fs/table.md"
-}
-
-# With one group for all data the killed leader is surely the one that the writer needs.
-section_failover() {
-	local how groups
-
-	head_line "failover: a writer (create, 4 KiB, fsync, close) while the leader is killed or frozen"
-	overlay || return
-	store_down
-	for groups in 1 "$DATA_GROUPS"; do
-		for how in kill stop; do
-			say "  $groups group(s), $how"
-			PAXFS_GROUPS=$groups timeout 400 "$T/fsbench/failover.sh" paxfs replica "$how" \
-				"$FAILOVER_SECONDS" >"$OUT/failover.$groups.$how.txt" || problem "failover.sh failed"
-			sed 's/^/    /' "$OUT/failover.$groups.$how.txt"
-		done
-	done
 }
 
 # ---- main ----
@@ -313,6 +268,10 @@ section_failover() {
 . "$here/shared.sh"
 # shellcheck source=bench/day.sh
 . "$here/day.sh"
+# shellcheck source=bench/compare.sh
+. "$here/compare.sh"
+# shellcheck source=bench/failover.sh
+. "$here/failover.sh"
 
 sections=("$@")
 if [ ${#sections[@]} -eq 0 ] && [ -n "${SECTIONS:-}" ]; then

@@ -11,11 +11,11 @@ shared_down() {
 }
 
 shared_measure() { # shared_measure PEER BINARY
-	local first stats rate
+	local first=$PEER_WORK/mnt stats rate
 
-	first=$(peer_up "$1") || exit 1
+	peer_up "$1"
 	mkdir -p "$T/second"
-	"$2" mount "$("$T/fsbench/peers/$1" endpoints)" "$T/second" || die "$1: the second mount failed"
+	"$2" mount "$(cat "$PEER_WORK/data/endpoints")" "$T/second" || die "$1: the second mount failed"
 	for stats in $SHARED_STATS; do
 		mkdir "$first/$stats"
 		rate=$("$BUILD/bench/sharedir" "$SECONDS_EACH" "$stats" "$first/$stats" "$T/second/$stats") ||
@@ -23,7 +23,7 @@ shared_measure() { # shared_measure PEER BINARY
 		echo "$1_stats$stats $rate ops/s" >>"$OUT/shared.txt"
 	done
 	shared_down
-	peer_down "$1"
+	peer_down
 }
 
 section_shared() {
@@ -31,10 +31,8 @@ section_shared() {
 	local -a peers=(${OTHER_PAXFS:+paxfs-other} paxfs)
 
 	head_line "shared: two mounts create and stat in one directory, $SECONDS_EACH s each, rounds: $REPS"
-	own_peers || return
-	[ -x "$BUILD/bench/sharedir" ] || make -s -C "${top:?}" BUILD="$BUILD" "$BUILD/bench/sharedir" ||
-		die "cannot build sharedir"
-	store_down
+	prepare_mounts || return
+	need_helper sharedir
 	: >"$OUT/shared.txt"
 	for _ in $(seq "$REPS"); do
 		[ -z "$OTHER_PAXFS" ] || shared_measure paxfs-other "$OTHER_PAXFS"

@@ -117,6 +117,8 @@ sees links.sh 'no heading kv/README.md#x' kv/README.md '```\n# x\n```\n[x](#x)\n
 sees links.sh 'base/b.c:1: no file docs/b.md' base/b.c '/* docs/b.md */\n'
 sees links.sh 'not in the installed manual' docs/a.md '[a](../README.md)\n'
 accepts links.sh docs/a.md '## 1. A `b`\n<a id="c"></a>[a](#1-a-b) [c](a.md#c) `f[1](x)` [d](https://d.example/)\n'
+sees outside.sh 'outside of the repository' tools/README.md '..\x2fshared/bench\n'
+accepts outside.sh tools/README.md '../bench/shared.sh\n'
 sees readmes.sh 'net/README.md is missing' net/n.c '\n'
 accepts readmes.sh base/b.c '\n'
 help_rule='.PHONY: a help\nhelp:\n\t@echo "  help x"'

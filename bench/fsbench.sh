@@ -1,0 +1,135 @@
+#!/bin/bash
+# fsbench.sh DIR: the file system benchmark on any directory. Prints lines "name value unit" (see README.md).
+#
+#   PARTS        the parts to run ("meta io tree sqlite git")
+#   SCALE        multiplies counts and sizes (1)
+#   FILEMB       MiB of the large file, before SCALE (512)
+#   COLD         1: drop the machine's page cache for the cold figures; 0: leave them out (1 if allowed)
+#   LIMIT        seconds after which a loop of meta or io ends early (25)
+#   CMD_LIMIT    seconds after which a program such as cp counts as failed (120)
+#   TREE_SRC     a directory that the part tree copies, instead of generated files
+#   FSBENCH_BIN  the program fsbench (build/bench/fsbench of this tree); PAXFS: the binary (build/paxfs)
+set -euo pipefail
+export LC_ALL=C
+build=$(dirname "$0")/../build
+FSBENCH_BIN=${FSBENCH_BIN:-$build/bench/fsbench}
+PAXFS=${PAXFS:-$build/paxfs}
+
+die() {
+	echo "fsbench.sh: $*" >&2
+	exit 1
+}
+
+drop_caches() {
+	[ "$COLD" = 1 ] || return
+	sync
+	echo 3 >/proc/sys/vm/drop_caches || die "cannot drop the page cache"
+}
+
+timed() { # timed FIGURE COMMAND...: the command's output goes to $tmp/out
+	local TIMEFORMAT="$1 %R s"
+
+	{ time timeout --foreground "${CMD_LIMIT:-120}" "${@:2}" >"$tmp/out" 2>"$tmp/err"; } 2>"$tmp/time" ||
+		die "$1: exit status $? (124: over CMD_LIMIT) $(head -n 1 "$tmp/err")"
+	cat "$tmp/time"
+}
+
+group_of() { "$PAXFS" where -o json "$1" | jq -e .group; }
+
+# The figure rename_2dirs moves files from c0 to x0. On paxfs, measure the harder case: two groups.
+separate_groups() {
+	local from to
+
+	mkdir "$1/c0"
+	from=$(group_of "$1/c0")
+	for _ in {1..20}; do # a store may have only one group
+		mkdir "$1/x0"
+		to=$(group_of "$1/x0")
+		[ "$to" = "$from" ] || break
+		rmdir "$1/x0"
+	done
+	echo "rename_2dirs: from group $from to group $to" >&2
+}
+
+part_meta() {
+	[ "$(findmnt -no FSTYPE -T "$1")" != fuse.paxfs ] || separate_groups "$1"
+	"$FSBENCH_BIN" meta "$1"
+}
+
+part_io() {
+	"$FSBENCH_BIN" io "$1"
+}
+
+# tar would skip the reading if it wrote to /dev/null.
+timed_tar() { # timed_tar FIGURE DIR BYTES
+	# shellcheck disable=SC2016 # for the inner shell
+	timed "$1" sh -c 'tar -cf - -C "$0" . | wc -c' "$2"
+	[ "$(cat "$tmp/out")" = "$3" ] || die "$1: the archive has $(cat "$tmp/out") bytes, not $3"
+}
+
+part_tree() {
+	local source=${TREE_SRC:-$tmp/tree} bytes
+
+	[ -n "${TREE_SRC:-}" ] || { mkdir -p "$source" && "$FSBENCH_BIN" mktree "$source" 4000 1; }
+	bytes=$(tar -cf - -C "$source" . | wc -c) # also brings the source into the page cache
+	sync
+	timed tree_copy cp -a "$source/." "$1"
+	timed tree_sync sync "$1"
+	if drop_caches; then timed_tar tree_tar_cold "$1" "$bytes"; fi
+	timed_tar tree_tar_warm "$1" "$bytes"
+	timed tree_find_warm find "$1" -type f -size +0
+	timed tree_rm rm -rf "$1"
+}
+
+part_sqlite() {
+	local rows
+
+	rows=$(awk -v scale="${SCALE:-1}" 'BEGIN { print scale < 0.002 ? 1 : int(500 * scale) }')
+	{
+		echo "create table t(id integer primary key, v text);"
+		seq -f "begin; insert into t(v) values('value number %g, and some padding to make a row'); commit;" "$rows"
+		echo "select count(*) from t;"
+	} >"$tmp/sql"
+	sync
+	timed sqlite sqlite3 "$1/db" <"$tmp/sql" | awk -v rows="$rows" '{ printf "sqlite_tx %.1f tx/s\n", rows / $2 }'
+	[ "$(cat "$tmp/out")" = "$rows" ] || die "sqlite: the table has $(cat "$tmp/out") rows, not $rows"
+}
+
+part_git() {
+	local git=(git -C "$1" -c user.name=bench -c user.email=bench@localhost)
+
+	export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_SYSTEM=/dev/null
+	"$FSBENCH_BIN" mktree "$1" 1500 2
+	sync
+	timed git_init "${git[@]}" init -q
+	timed git_add "${git[@]}" add -A
+	timed git_commit "${git[@]}" commit -q -m one
+	timed git_status_warm "${git[@]}" status --short
+	if drop_caches; then timed git_status_cold "${git[@]}" status --short; fi
+	timed git_fsck "${git[@]}" fsck --no-progress
+}
+
+if [ $# -ne 1 ] || [ ! -d "$1" ]; then
+	echo "usage: fsbench.sh DIR" >&2
+	exit 2
+fi
+[ -x "$FSBENCH_BIN" ] || die "$FSBENCH_BIN is missing: run make helpers"
+read -ra parts <<<"${PARTS:-meta io tree sqlite git}"
+for part in "${parts[@]}"; do
+	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io tree sqlite git)"
+done
+if [ -z "${COLD:-}" ] && [ ! -w /proc/sys/vm/drop_caches ]; then
+	echo "fsbench.sh: cannot drop the page cache, so no cold figures" >&2
+	COLD=0
+fi
+export COLD=${COLD:-1}
+[[ $COLD == [01] ]] || die "COLD must be 0 or 1: $COLD"
+dir=$(mktemp -d "$1/fsbench.XXXXXX")
+tmp=$(mktemp -d)
+trap 'rm -rf "$dir" "$tmp"' EXIT
+trap 'exit 1' INT TERM
+for part in "${parts[@]}"; do
+	mkdir "$dir/$part"
+	"part_$part" "$dir/$part"
+	rm -rf "${dir:?}/$part"
+done

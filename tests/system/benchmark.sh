@@ -1,0 +1,38 @@
+#!/bin/bash
+# The file system sections of `make bench` work in a clone, at a tiny scale.
+# shellcheck source=tests/system/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+BENCH=$(dirname "$0")/../../bench
+
+# COLD=0 leaves the page cache to the tests that run beside this one.
+bench() { # bench SECTION...
+	BUILD=$(realpath -m "$PROG/../..") WORK=$T OUT=$T/out SCALE=0.01 COLD=0 DATA_GROUPS=2 "$BENCH/run.sh" "$@"
+}
+
+left_nothing() {
+	[ -z "$(find "$T" -maxdepth 1 -name 'paxfs-bench.*')" ]
+}
+
+test_fs_has_each_figure_for_each_peer() {
+	PEERS="ext4 paxfs" bench fs
+	for figure in create_8proc rename_2dirs seqwrite_fsync tree_rm sqlite_tx git_fsck; do
+		grep -E "^\| $figure \| [a-zA-Z/]+ \| [0-9.]+ \| [0-9.]+ \(" "$T/out/fs/table.md"
+	done
+	grep -E 'from group (1 to group 2|2 to group 1)' "$T/out/fs/paxfs.1.err"
+	left_nothing
+}
+test_failover_hits_the_leader_of_the_writer() {
+	FAILOVER_SECONDS=4 bench failover
+	for how in kill stop; do # no election ends before the old leader's lease
+		[ "$(awk '$1 == "longest_stall" { print $2 }' "$T/out/failover.2.$how.txt")" -ge 100 ]
+	done
+	left_nothing
+}
+test_a_failed_round_fails_the_run() {
+	if PEERS=ext4 PARTS=io FILEMB=many bench fs 2>"$T/err"; then false; fi
+	grep 'ext4, round 1: .*' "$T/err"
+	grep 'FILEMB must be a number' "$T/err"
+	left_nothing
+}
+run_tests

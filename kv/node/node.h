@@ -80,7 +80,7 @@ struct kv_node_config {
 	struct kv_digest_hook *digests;
 	struct tracer *tracer;
 
-	/* For measuring what each idea is worth (docs/performance.md). */
+	/* For measuring what each idea is worth (docs/internals/costs.md). */
 	bool no_batching;      /* one command for each entry */
 	bool no_pipelining;    /* a group proposes an entry only when the one before is chosen */
 	bool no_stable_leader; /* phase 1 for each entry */

@@ -1,6 +1,6 @@
 #!/bin/bash
 # How long a client waits when a leader is lost: killed, stopped, isolated, or with a disk that takes a second per
-# sync. FAILOVER_KILLS (5; 100 for the figures of docs/performance.md) of each, under load of several clients
+# sync. FAILOVER_KILLS (5; 100 for a distribution) of each, under load of several clients
 # with transactions over all groups; the longest wait of any of their calls is one sample.
 #
 # Every node has a network namespace of its own, on a bridge in the namespace of this test: nothing of it

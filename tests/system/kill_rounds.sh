@@ -1,5 +1,5 @@
 #!/bin/bash
-# kill -9 of all nodes at once, KILL_ROUNDS times (12; 200 for the figures of docs/performance.md), under load: files
+# kill -9 of all nodes at once, KILL_ROUNDS times (12; 200 for a long run), under load: files
 # with fsync through a mount, and transactions over all groups from a client. After every round the store is back by
 # itself and has all that was acknowledged.
 # shellcheck source=tests/system/lib.sh

@@ -13,6 +13,9 @@
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
 
+#define KV_LOG_BYTES	(512ull * 1024 * 1024)
+#define KV_SLOW_SYNC_NS (200 * NS_PER_MS) /* worth a log line */
+
 void kv_node_config_default(struct kv_node_config *c)
 {
 	*c = (struct kv_node_config){.leases = true,
@@ -294,7 +297,7 @@ static int open_threads(struct kv_node *n, struct msg *m)
 	int err = loop_async_new(n->loop, on_synced, n, &n->wal_async);
 
 	if (!err)
-		err = kv_worker_new(n->loop, "apply", &n->apply);
+		err = kv_worker_new(n->loop, "apply", &n->apply.worker);
 	if (!err)
 		err = kv_worker_new(n->loop, "background", &n->back);
 	return err ? msg_set(m, err, "cannot start threads: %s", err_text(err)) : 0;
@@ -327,10 +330,10 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	n->loop = l;
 	n->env = loop_env(l);
 	n->anonymous = KV_NODE_SEQUENCES | env_random(n->env) >> 3;
-	n->started_ns = n->polled_ns = n->measured_ns = env_mono_ns(n->env);
+	n->started_ns = n->membership.polled_ns = n->membership.measured_ns = env_mono_ns(n->env);
 	n->dir.fd = n->dir.lock_fd = -1;
 	TAILQ_INIT(&n->touched);
-	TAILQ_INIT(&n->status_waits);
+	TAILQ_INIT(&n->status.waits);
 	kv__apply_init(n);
 	kv__flush_init(n);
 	kv__source_init(n);

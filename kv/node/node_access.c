@@ -30,7 +30,7 @@ static int on_who(struct request *x)
 			   .owner = n->gate.stance.owner,
 			   .node = n->cfg.id,
 			   .roster_version = n->roster.version,
-			   .roster_saved = kv__keys_mark(n) ? n->roster_saved : 0,
+			   .roster_saved = kv__keys_mark(n) ? n->membership.roster_saved : 0,
 			   .key = n->gate.key,
 			   .cluster = n->gate.stance.cluster};
 

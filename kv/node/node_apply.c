@@ -104,20 +104,20 @@ static void note_time(struct kv_node *n, uint64_t start_ns)
 	uint64_t now = env_mono_ns(n->env), bar = (now - start_ns) * HERE_BARRED_TIMES;
 
 	if (now - start_ns > HERE_SLOW_NS)
-		n->here_barred_ns = now + (bar < HERE_BARRED_NS ? bar : HERE_BARRED_NS);
+		n->apply.here_barred_ns = now + (bar < HERE_BARRED_NS ? bar : HERE_BARRED_NS);
 }
 
 void kv__apply_commit(struct kv_node *n)
 {
 	uint64_t start;
 
-	if (n->open_bytes == 0)
+	if (n->apply.open_bytes == 0)
 		return;
-	CHECK(kv_worker_pending(n->apply) == 0);
+	CHECK(kv_worker_pending(n->apply.worker) == 0);
 	start = env_mono_ns(n->env);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		kv_apply_commit(n->list[i]->apply);
-	n->open_bytes = 0;
+	n->apply.open_bytes = 0;
 	note_time(n, start);
 }
 
@@ -127,32 +127,32 @@ static void hand_on(struct kv_node *n)
 	struct kv_job *job;
 
 	kv__apply_commit(n);
-	while ((job = jobs_take(&n->here)) != NULL)
-		kv_worker_push(n->apply, &job->work);
+	while ((job = jobs_take(&n->apply.here)) != NULL)
+		kv_worker_push(n->apply.worker, &job->work);
 }
 
 /* While the engine flushes, or the disk is full, it may stall writers: "an engine stall must not
  * stop heartbeats". */
 static bool may_run_here(struct kv_node *n)
 {
-	return !n->flushing && engine_reserve_missing(n->engine) == 0 &&
-	       !engine_wants_flush(n->engine) && kv_worker_pending(n->apply) == 0 &&
-	       env_mono_ns(n->env) >= n->here_barred_ns;
+	return !n->flush.running && engine_reserve_missing(n->engine) == 0 &&
+	       !engine_wants_flush(n->engine) && kv_worker_pending(n->apply.worker) == 0 &&
+	       env_mono_ns(n->env) >= n->apply.here_barred_ns;
 }
 
 /* ---- what is put off ---- */
 
 static void arm_timer(struct kv_node *n)
 {
-	if (!n->apply_timer.armed)
-		env_timer_set(n->env, &n->apply_timer, env_mono_ns(n->env) + LATER_NS);
+	if (!n->apply.timer.armed)
+		env_timer_set(n->env, &n->apply.timer, env_mono_ns(n->env) + LATER_NS);
 }
 
 static bool may_wait(struct kv_node *n, const struct kv_job *job)
 {
 	uint32_t leader;
 
-	if (job->kind != KV_JOB_ENTRY || n->later.bytes + entry_bytes(job) > LATER_BYTES_MAX)
+	if (job->kind != KV_JOB_ENTRY || n->apply.later.bytes + entry_bytes(job) > LATER_BYTES_MAX)
 		return false;
 	leader = kv_replica_leader(job->owner, env_mono_ns(n->env));
 	return leader != 0 && leader != n->cfg.id;
@@ -162,15 +162,15 @@ static void end_waiting(struct kv_node *n)
 {
 	struct kv_job *job;
 
-	while ((job = jobs_take(&n->later)) != NULL) {
+	while ((job = jobs_take(&n->apply.later)) != NULL) {
 		group_of(job)->has_later = false;
-		jobs_add(&n->here, job);
+		jobs_add(&n->apply.here, job);
 	}
 }
 
 static void on_timer(struct env_timer *t)
 {
-	struct kv_node *n = container_of(t, struct kv_node, apply_timer);
+	struct kv_node *n = container_of(t, struct kv_node, apply.timer);
 
 	kv__apply_commit(n);
 	end_waiting(n);
@@ -182,14 +182,14 @@ static void on_timer(struct env_timer *t)
 
 void kv__apply_init(struct kv_node *n)
 {
-	STAILQ_INIT(&n->here.list);
-	STAILQ_INIT(&n->later.list);
-	n->apply_timer.fire = on_timer;
+	STAILQ_INIT(&n->apply.here.list);
+	STAILQ_INIT(&n->apply.later.list);
+	n->apply.timer.fire = on_timer;
 }
 
 void kv__apply_stop(struct kv_node *n)
 {
-	env_timer_cancel(n->env, &n->apply_timer);
+	env_timer_cancel(n->env, &n->apply.timer);
 	end_waiting(n);
 	hand_on(n);
 }
@@ -206,15 +206,15 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 	if (may_wait(n, job)) {
 		group_of(job)->has_later = true;
 		job->work.unhurried = true;
-		jobs_add(&n->later, job);
+		jobs_add(&n->apply.later, job);
 		arm_timer(n);
 		return;
 	}
 	if (group_of(job)->has_later)
 		end_waiting(n);
-	jobs_add(&n->here, job);
-	if (!is_small(job) || n->here.count > HERE_MAX || n->here.bytes > 2 * HERE_BYTES_MAX ||
-	    !may_run_here(n))
+	jobs_add(&n->apply.here, job);
+	if (!is_small(job) || n->apply.here.count > HERE_MAX ||
+	    n->apply.here.bytes > 2 * HERE_BYTES_MAX || !may_run_here(n))
 		hand_on(n);
 }
 
@@ -225,21 +225,21 @@ bool kv__apply_turn(struct kv_node *n)
 	struct kv_job *job;
 	uint64_t start;
 
-	if (n->flushing) /* it may have begun after they were scheduled */
+	if (n->flush.running) /* it may have begun after they were scheduled */
 		hand_on(n);
-	if (n->here.count == 0)
+	if (n->apply.here.count == 0)
 		return false;
-	CHECK(kv_worker_pending(n->apply) == 0);
+	CHECK(kv_worker_pending(n->apply.worker) == 0);
 	start = env_mono_ns(n->env);
-	n->open_bytes += n->here.bytes;
-	while ((job = jobs_take(&n->here)) != NULL) {
+	n->apply.open_bytes += n->apply.here.bytes;
+	while ((job = jobs_take(&n->apply.here)) != NULL) {
 		job->leave_open = true;
 		run_job(&job->work);
 		STAILQ_INSERT_TAIL(&done, &job->work, link);
 	}
-	if (n->open_bytes > OPEN_BYTES_MAX)
+	if (n->apply.open_bytes > OPEN_BYTES_MAX)
 		kv__apply_commit(n);
-	else if (n->open_bytes > 0)
+	else if (n->apply.open_bytes > 0)
 		arm_timer(n);
 	note_time(n, start);
 	while ((w = STAILQ_FIRST(&done)) != NULL) {

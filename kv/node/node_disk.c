@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-#include "kv/node/node_internal.h"
+#include "kv/node/node_status.h"
 
 /* FNV-1a */
 static uint64_t mix(uint64_t h, const void *p, size_t len)

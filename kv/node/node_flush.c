@@ -67,8 +67,8 @@ static void answer_waits(struct kv_node *n)
 {
 	struct flush_wait *w;
 
-	while ((w = STAILQ_FIRST(&n->flush_waits)) != NULL) {
-		STAILQ_REMOVE_HEAD(&n->flush_waits, link);
+	while ((w = STAILQ_FIRST(&n->flush.waits)) != NULL) {
+		STAILQ_REMOVE_HEAD(&n->flush.waits, link);
 		kv__answer(n, &w->caller, 0, 0, (struct slice){0});
 		mem_free(w);
 	}
@@ -83,19 +83,19 @@ static void done(struct kv_work *w)
 	struct kv_node *n = job->node;
 	bool full = job->full;
 
-	n->flushing = false;
+	n->flush.running = false;
 	if (job->err)
 		log_warn("%s", job->m.text);
 	if (full) {
 		logger_write_limited(&limit, 1, LOG_WARN_,
 				     "the disk is full: %s is flushed once it has space",
 				     n->dir.path);
-		n->flush_not_before_ns = env_mono_ns(n->env) + LOOK_NS;
-		STAILQ_CONCAT(&n->flush_next, &n->flush_waits);
-		if (!n->flush_timer.armed)
-			env_timer_set(n->env, &n->flush_timer, n->flush_not_before_ns);
+		n->flush.not_before_ns = env_mono_ns(n->env) + LOOK_NS;
+		STAILQ_CONCAT(&n->flush.next, &n->flush.waits);
+		if (!n->flush.timer.armed)
+			env_timer_set(n->env, &n->flush.timer, n->flush.not_before_ns);
 	} else if (job->engine) {
-		n->flushes = n->flushes_begun;
+		n->flush.done = n->flush.begun;
 		tell_durable(n);
 		answer_waits(n);
 		if (job->took_ns > NS_PER_S)
@@ -106,15 +106,15 @@ static void done(struct kv_work *w)
 	mem_free(job);
 	if (n->closed || full) /* the timer tries again */
 		return;
-	if (n->flush_again || !STAILQ_EMPTY(&n->flush_next))
+	if (n->flush.again || !STAILQ_EMPTY(&n->flush.next))
 		start(n, true);
-	else if (n->peers_dirty)
+	else if (n->flush.peers_dirty)
 		start(n, false);
 }
 
 static bool is_quiet(const struct kv_node *n)
 {
-	return env_mono_ns(n->env) - n->last_entry_ns >= KV_FLUSH_QUIET_NS;
+	return env_mono_ns(n->env) - n->flush.last_entry_ns >= KV_FLUSH_QUIET_NS;
 }
 
 /* What the other nodes acknowledged goes to disk with every flush. */
@@ -122,30 +122,30 @@ static void start(struct kv_node *n, bool engine)
 {
 	struct flush_job *job;
 
-	if (n->flushing) {
-		n->flush_again |= engine;
+	if (n->flush.running) {
+		n->flush.again |= engine;
 		return;
 	}
 	kv__apply_commit(n);
 	job = mem_must_alloc(sizeof(*job));
 	job->node = n;
 	job->engine = engine;
-	job->quiet = n->trim_due && is_quiet(n);
+	job->quiet = n->flush.trim_due && is_quiet(n);
 	if (job->quiet)
-		n->trim_due = false;
+		n->flush.trim_due = false;
 	job->work.run = run;
 	job->work.done = done;
 	if (n->has_layout)
 		kv__peers_encode(n, &job->peers);
 	if (!buf_ok(&job->peers))
 		buf_release(&job->peers);
-	n->flushing = true;
-	n->peers_dirty = false;
+	n->flush.running = true;
+	n->flush.peers_dirty = false;
 	if (engine) {
-		n->flushes_begun++;
-		n->flush_again = false;
-		n->appended_bytes = 0;
-		STAILQ_CONCAT(&n->flush_waits, &n->flush_next);
+		n->flush.begun++;
+		n->flush.again = false;
+		n->flush.appended_bytes = 0;
+		STAILQ_CONCAT(&n->flush.waits, &n->flush.next);
 	}
 	kv_worker_push(n->back, &job->work);
 }
@@ -154,7 +154,7 @@ static void start(struct kv_node *n, bool engine)
  * that is down makes it keep more; a flush does not change that.) */
 static bool log_is_long(const struct kv_node *n)
 {
-	return n->appended_bytes >= n->cfg.log_bytes / 8;
+	return n->flush.appended_bytes >= n->cfg.log_bytes / 8;
 }
 
 static bool memory_fills(const struct kv_node *n)
@@ -165,12 +165,12 @@ static bool memory_fills(const struct kv_node *n)
 
 static void on_timer(struct env_timer *t)
 {
-	struct kv_node *n = container_of(t, struct kv_node, flush_timer);
+	struct kv_node *n = container_of(t, struct kv_node, flush.timer);
 	uint64_t unflushed = engine_unflushed_bytes(n->engine);
-	bool full = engine_reserve_missing(n->engine) > 0 || !STAILQ_EMPTY(&n->flush_next) ||
-		    (!n->flushing && n->flushes < n->flushes_begun);
+	bool full = engine_reserve_missing(n->engine) > 0 || !STAILQ_EMPTY(&n->flush.next) ||
+		    (!n->flush.running && n->flush.done < n->flush.begun);
 
-	if (unflushed == 0 && !n->trim_due && !full)
+	if (unflushed == 0 && !n->flush.trim_due && !full)
 		return;
 	if (memory_fills(n) || is_quiet(n) || log_is_long(n) || full)
 		start(n, unflushed > 0 || full);
@@ -179,28 +179,29 @@ static void on_timer(struct env_timer *t)
 
 void kv__flush_begin(struct kv_node *n)
 {
-	n->trim_due = true; /* the log was replayed */
-	n->last_entry_ns = env_mono_ns(n->env);
-	env_timer_set(n->env, &n->flush_timer, n->last_entry_ns + LOOK_NS);
+	n->flush.trim_due = true; /* the log was replayed */
+	n->flush.last_entry_ns = env_mono_ns(n->env);
+	env_timer_set(n->env, &n->flush.timer, n->flush.last_entry_ns + LOOK_NS);
 }
 
 void kv__flush_note_entry(struct kv_node *n)
 {
-	n->last_entry_ns = env_mono_ns(n->env);
-	n->trim_due = true;
+	n->flush.last_entry_ns = env_mono_ns(n->env);
+	n->flush.trim_due = true;
 	if (n->closed)
 		return;
-	if (!n->flush_timer.armed)
-		env_timer_set(n->env, &n->flush_timer, n->last_entry_ns + LOOK_NS);
-	if (!n->flushing && memory_fills(n) && n->last_entry_ns >= n->flush_not_before_ns)
+	if (!n->flush.timer.armed)
+		env_timer_set(n->env, &n->flush.timer, n->flush.last_entry_ns + LOOK_NS);
+	if (!n->flush.running && memory_fills(n) &&
+	    n->flush.last_entry_ns >= n->flush.not_before_ns)
 		start(n, true);
 }
 
 /* The log grows faster than the timer looks. */
 void kv__flush_note_append(struct kv_node *n, size_t bytes)
 {
-	n->appended_bytes += bytes;
-	if (log_is_long(n) && !n->flushing && n->online)
+	n->flush.appended_bytes += bytes;
+	if (log_is_long(n) && !n->flush.running && n->online)
 		start(n, true);
 }
 
@@ -209,13 +210,13 @@ void kv__flush_request(struct kv_node *n, const struct kv_caller *c)
 	struct flush_wait *w = mem_must_alloc(sizeof(*w));
 
 	w->caller = *c;
-	STAILQ_INSERT_TAIL(&n->flush_next, w, link);
+	STAILQ_INSERT_TAIL(&n->flush.next, w, link);
 	start(n, true);
 }
 
 uint64_t kv__flush_soon(struct kv_node *n)
 {
-	uint64_t ticket = n->flushes_begun + 1;
+	uint64_t ticket = n->flush.begun + 1;
 
 	start(n, true);
 	return ticket;
@@ -226,30 +227,30 @@ bool kv__flush_make_room(struct kv_node *n)
 	uint64_t now = env_mono_ns(n->env);
 
 	n->appended = true; /* nothing was, but a submit looks for room */
-	if (n->flushing || !n->online || now - n->room_ns < ROOM_NS ||
+	if (n->flush.running || !n->online || now - n->flush.room_ns < ROOM_NS ||
 	    engine_unflushed_bytes(n->engine) == 0)
 		return false;
-	n->room_ns = now;
+	n->flush.room_ns = now;
 	start(n, true);
 	return false;
 }
 
 void kv__flush_peers(struct kv_node *n)
 {
-	n->peers_dirty = true;
+	n->flush.peers_dirty = true;
 	start(n, false);
 }
 
 void kv__flush_init(struct kv_node *n)
 {
-	STAILQ_INIT(&n->flush_waits);
-	STAILQ_INIT(&n->flush_next);
-	n->flush_timer.fire = on_timer;
+	STAILQ_INIT(&n->flush.waits);
+	STAILQ_INIT(&n->flush.next);
+	n->flush.timer.fire = on_timer;
 }
 
 void kv__flush_free(struct kv_node *n)
 {
-	env_timer_cancel(n->env, &n->flush_timer);
-	STAILQ_CONCAT(&n->flush_waits, &n->flush_next);
+	env_timer_cancel(n->env, &n->flush.timer);
+	STAILQ_CONCAT(&n->flush.waits, &n->flush.next);
 	answer_waits(n);
 }

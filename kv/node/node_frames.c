@@ -446,7 +446,7 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 		kv_replica_forget(n->list[i]->replica, c->id);
 		kv__touch(n->list[i]);
 	}
-	n->hello_bytes -= c->hello.len;
+	n->peers.hello_bytes -= c->hello.len;
 	buf_release(&c->hello);
 	buf_release(&c->gate.held);
 	mem_free(c->address);

@@ -66,7 +66,7 @@ static void end(struct kv_node *n, struct node_conn *c)
 {
 	c->gate.ended = true;
 	c->identity = (struct kv_identity){0};
-	n->hello_bytes -= c->hello.len;
+	n->peers.hello_bytes -= c->hello.len;
 	buf_release(&c->hello);
 	net_close(c->net);
 }
@@ -238,9 +238,9 @@ void kv__gate_follow(struct kv_node *n)
 	for (struct node_conn *c = n->conns; c; c = c->hh.next)
 		if (!c->gate.ended)
 			judge_again(n, c);
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		if (n->peers[i]->net)
-			check_link(n, n->peers[i]->net, anew);
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->net)
+			check_link(n, n->peers.list[i]->net, anew);
 	g->revoked = count_revoked(&n->roster.access);
 	if (g->revoked != revoked) /* that must not depend on the steward's reach */
 		kv__introduce_to_all(n);
@@ -298,8 +298,8 @@ void kv__gate_hear(struct node_peer *p, struct slice roster)
 		return;
 	p->has_told = true;
 	kv__roster_offer(n, roster);
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		if (n->peers[i]->net && !n->peers[i]->has_told)
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->net && !n->peers.list[i]->has_told)
 			return;
 	if (n->gate.catch_up.armed)
 		env_timer_set(n->env, &n->gate.catch_up, env_mono_ns(n->env));

@@ -306,7 +306,7 @@ static void register_self(struct join *j)
 	else if (!err && !n->stopping)
 		err = enter(n, &papers, &m);
 	if (!err)
-		n->polled_ns = env_mono_ns(n->env);
+		n->membership.polled_ns = env_mono_ns(n->env);
 	else if (!n->stopping && !n->has_layout && n->cfg.on_join && is_refusal(err))
 		n->cfg.on_join(n->cfg.ctx, err, &m);
 	else if (!n->stopping && (!n->has_layout || err == ERR_IDENTITY))
@@ -329,8 +329,10 @@ static bool has_work(const struct kv_node *n)
 		return false;
 	return self->birth == 0 || strcmp(self->address, n->address) != 0 ||
 	       (n->cfg.label && n->cfg.label[0] && strcmp(self->label, n->cfg.label) != 0) ||
-	       (n->roster.access.door == KV_DOOR_CLOSED && !net_public_same(&self->key, &n->gate.key)) ||
-	       (n->cfg.join && !n->has_met) || env_mono_ns(n->env) - n->polled_ns > UNPOLLED_NS;
+	       (n->roster.access.door == KV_DOOR_CLOSED &&
+		!net_public_same(&self->key, &n->gate.key)) ||
+	       (n->cfg.join && !n->membership.has_met) ||
+	       env_mono_ns(n->env) - n->membership.polled_ns > UNPOLLED_NS;
 }
 
 static void work(struct join *j)
@@ -347,7 +349,7 @@ static void work(struct join *j)
 		ask_each(j, KV_REPORT, meet);
 	else if (n->cfg.id)
 		ask_each(j, KV_MAP, complete_init);
-	n->has_met = true;
+	n->membership.has_met = true;
 	if (has_work(n) && (n->has_layout || !n->cfg.id || j->is_stranger))
 		register_self(j);
 	j->refusals = j->was_refused ? j->refusals + 1 : 0;
@@ -363,7 +365,7 @@ static void join_main(void *arg)
 	struct join j = {.transport.call = call, .node = n};
 	uint64_t backoff = BACKOFF_NS_MIN;
 
-	n->join_fiber = fiber_self();
+	n->membership.join_fiber = fiber_self();
 	while (has_work(n)) {
 		work(&j);
 		if (!has_work(n) || fiber_sleep(backoff) != 0)
@@ -371,8 +373,8 @@ static void join_main(void *arg)
 		backoff = backoff * 2 < BACKOFF_NS_MAX ? backoff * 2 : BACKOFF_NS_MAX;
 	}
 	net_peer_free(j.peer);
-	n->join_fiber = NULL;
-	n->joining = false;
+	n->membership.join_fiber = NULL;
+	n->membership.joining = false;
 	kv__stop_check(n);
 }
 
@@ -380,17 +382,17 @@ void kv__join_start(struct kv_node *n)
 {
 	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
 
-	if (self && self->state == KV_NODE_GONE && !n->told_gone) {
-		n->told_gone = true;
+	if (self && self->state == KV_NODE_GONE && !n->membership.told_gone) {
+		n->membership.told_gone = true;
 		log_error("the cluster has forgotten node %u: stop it, or empty %s and start it with "
 			  "--join", n->cfg.id, n->dir.path);
 	}
-	if (!n->joining && has_work(n))
-		n->joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;
+	if (!n->membership.joining && has_work(n))
+		n->membership.joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;
 }
 
 void kv__join_cancel(struct kv_node *n)
 {
-	if (n->join_fiber)
-		fiber_interrupt(n->join_fiber);
+	if (n->membership.join_fiber)
+		fiber_interrupt(n->membership.join_fiber);
 }

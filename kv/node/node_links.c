@@ -9,9 +9,9 @@
 
 struct node_peer *kv__peer(struct kv_node *n, uint32_t id)
 {
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		if (n->peers[i]->id == id)
-			return n->peers[i];
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->id == id)
+			return n->peers.list[i];
 	return NULL;
 }
 
@@ -40,9 +40,9 @@ static void introduce(struct kv_node *n, struct net_conn *c)
 
 void kv__introduce_to_all(struct kv_node *n)
 {
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		if (n->peers[i]->up)
-			introduce(n, net_peer_conn(n->peers[i]->net));
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->up)
+			introduce(n, net_peer_conn(n->peers.list[i]->net));
 }
 
 void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body)
@@ -162,8 +162,9 @@ void kv__peers_make(struct kv_node *n)
 		p->acks = mem_must_alloc(sizeof(*p->acks) * n->group_count);
 		for (uint32_t k = 0; k < n->group_count; k++)
 			p->acks[k].group = k;
-		n->peers = mem_must_realloc(n->peers, sizeof(struct node_peer *) * (n->peer_count + 1));
-		n->peers[n->peer_count++] = p;
+		n->peers.list = mem_must_realloc(n->peers.list,
+						 sizeof(struct node_peer *) * (n->peers.count + 1));
+		n->peers.list[n->peers.count++] = p;
 	}
 }
 
@@ -210,8 +211,8 @@ void kv__peers_follow(struct kv_node *n)
 	struct node_conn *c, *next;
 
 	kv__peers_make(n);
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		follow(n->peers[i]);
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		follow(n->peers.list[i]);
 	HASH_ITER(hh, n->conns, c, next)
 		if (c->peer && (is_gone(n, c->peer) || (n->roster.level > 1 && !c->address)))
 			net_close(c->net);
@@ -220,8 +221,8 @@ void kv__peers_follow(struct kv_node *n)
 int kv__peers_connect(struct kv_node *n)
 {
 	kv__peers_follow(n);
-	for (uint32_t i = 0; n->roster.level == 1 && i < n->peer_count; i++)
-		if (!n->peers[i]->net)
+	for (uint32_t i = 0; n->roster.level == 1 && i < n->peers.count; i++)
+		if (!n->peers.list[i]->net)
 			return ERR_INVAL;
 	n->connected = true;
 	if (kv__is_marked(n))
@@ -231,13 +232,13 @@ int kv__peers_connect(struct kv_node *n)
 
 void kv__peers_free(struct kv_node *n)
 {
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		disconnect(n->peers[i]);
-		net_peer_free(n->peers[i]->notice);
-		mem_free(n->peers[i]->acks);
-		mem_free(n->peers[i]);
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		disconnect(n->peers.list[i]);
+		net_peer_free(n->peers.list[i]->notice);
+		mem_free(n->peers.list[i]->acks);
+		mem_free(n->peers.list[i]);
 	}
-	mem_free(n->peers);
-	n->peers = NULL;
-	n->peer_count = 0;
+	mem_free(n->peers.list);
+	n->peers.list = NULL;
+	n->peers.count = 0;
 }

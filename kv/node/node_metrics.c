@@ -120,7 +120,8 @@ static void put_queues(struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_queue_length, "propose", NULL, commands);
 	metrics_put(m, METRIC_queue_length, "replicate", NULL, slots);
 	metrics_put(m, METRIC_queue_length, "apply", NULL,
-		    kv_worker_pending(n->apply) + n->here.count + n->later.count);
+		    kv_worker_pending(n->apply.worker) + n->apply.here.count +
+			    n->apply.later.count);
 	metrics_put(m, METRIC_queue_length, "read", NULL, reads);
 	metrics_put(m, METRIC_queue_length, "lock", NULL, locks);
 	metrics_put(m, METRIC_memory_bytes, "queues", NULL, bytes);
@@ -181,8 +182,8 @@ static void put_connections(struct kv_node *n, struct metrics *m)
 
 	for (const struct node_conn *c = n->conns; c; c = c->hh.next)
 		unsent += net_conn_unsent(c->net);
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		const struct node_peer *p = n->peers[i];
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		const struct node_peer *p = n->peers.list[i];
 
 		if (p->net)
 			put_peer(p, m);

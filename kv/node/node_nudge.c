@@ -28,7 +28,7 @@ bool kv__nudge(struct kv_node *n, const struct kv_caller *c, const struct kv_gro
 	struct node_conn *conn = NULL;
 	struct buf reply = BUF_INIT;
 
-	if (!n->outgrown)
+	if (!n->membership.outgrown)
 		return false;
 	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
 	if (!conn || (g && kv_replica_serving(g->replica) && conn->layout_told == n->layout.version) ||

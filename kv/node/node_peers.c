@@ -64,9 +64,9 @@ void kv__peers_encode(struct kv_node *n, struct buf *out)
 {
 	struct kv_hello h = {0};
 
-	enc_u64(out, n->peer_count);
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		struct node_peer *p = n->peers[i];
+	enc_u64(out, n->peers.count);
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
 		struct buf b = BUF_INIT;
 
 		memcpy(h.cluster, n->layout.cluster, sizeof(h.cluster));
@@ -200,9 +200,9 @@ static void refuse(struct kv_node *n, struct node_conn *c, const struct kv_hello
 {
 	uint64_t now = env_mono_ns(n->env);
 
-	if (h->from != n->refused_node || now - n->refused_ns > REFUSAL_LOG_NS) {
-		n->refused_node = h->from;
-		n->refused_ns = now;
+	if (h->from != n->peers.refused_node || now - n->peers.refused_ns > REFUSAL_LOG_NS) {
+		n->peers.refused_node = h->from;
+		n->peers.refused_ns = now;
 		log_error("refused the connection of node %u at %s: %s", h->from,
 			  net_conn_remote(c->net), why);
 	}
@@ -286,12 +286,12 @@ static const char *objection(struct kv_node *n, const struct node_conn *c, const
 /* To be looked at after init. */
 static void keep_hello(struct kv_node *n, struct node_conn *c, struct slice body)
 {
-	n->hello_bytes -= c->hello.len;
+	n->peers.hello_bytes -= c->hello.len;
 	buf_reset(&c->hello);
-	if (body.len > KV_HELLO_SIZE_MAX || n->hello_bytes + body.len > KV_HELLO_BYTES_MAX ||
+	if (body.len > KV_HELLO_SIZE_MAX || n->peers.hello_bytes + body.len > KV_HELLO_BYTES_MAX ||
 	    buf_set(&c->hello, body) != 0)
 		net_close(c->net);
-	n->hello_bytes += c->hello.len;
+	n->peers.hello_bytes += c->hello.len;
 }
 
 void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
@@ -345,7 +345,7 @@ void kv__hello_pending(struct kv_node *n)
 
 		if (c->hello.len == 0)
 			continue;
-		n->hello_bytes -= c->hello.len;
+		n->peers.hello_bytes -= c->hello.len;
 		buf_move(&hello, &c->hello);
 		if (kv__is_marked(n))
 			net_close(c->net); /* it has introduced itself too early */

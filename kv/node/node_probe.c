@@ -16,8 +16,8 @@ void kv_node_probe(struct kv_node *n)
 {
 	struct slice word = slice_str(PROBE);
 
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		struct node_peer *p = n->peers[i];
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
 		struct net_conn *c = p->up ? net_peer_conn(p->net) : NULL;
 
 		if (c && !p->probe.sent_ns && net_send(c, KV_OBSERVE, 0, NET_ID_NO_CALL, &word, 1) == 0)

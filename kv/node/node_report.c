@@ -49,7 +49,7 @@ uint64_t kv__group_bytes(const struct node_group *g)
 	for (uint32_t i = 0; g->stats.size.guessed && i < g->node->group_count; i++)
 		if (g->node->groups[i])
 			engine_size_add(&all, &g->node->groups[i]->stats.size);
-	return engine_size_bytes(&all, &g->stats.size, &g->node->engine_stats);
+	return engine_size_bytes(&all, &g->stats.size, &g->node->membership.engine_stats);
 }
 
 /* An estimate reads a few MiB, so each round makes one at most; first ones do not count. */
@@ -72,13 +72,13 @@ static bool measure_size(struct node_group *g, uint64_t now_ns)
 
 void kv__report_measure(struct kv_node *n)
 {
-	uint64_t now = env_mono_ns(n->env), ms = (now - n->measured_ns) / NS_PER_MS;
+	uint64_t now = env_mono_ns(n->env), ms = (now - n->membership.measured_ns) / NS_PER_MS;
 	bool estimated = false;
 
-	if (now - n->measured_ns < KV_POLL_NS / 2)
+	if (now - n->membership.measured_ns < KV_POLL_NS / 2)
 		return;
-	n->measured_ns = now;
-	engine_stats_get(n->engine, &n->engine_stats);
+	n->membership.measured_ns = now;
+	engine_stats_get(n->engine, &n->membership.engine_stats);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		measure_load(n->list[i], ms);
 		if (n->groups[i] && !estimated)
@@ -97,16 +97,16 @@ static enum kv_holding holding(const struct node_group *g)
 {
 	if (kv_replica_refused(g->replica, NULL))
 		return KV_HOLDS_DAMAGED;
-	if (g->no_room)
+	if (g->membership.no_room)
 		return KV_HOLDS_NO_ROOM;
 	if (g->node->groups[g->id])
 		return KV_HOLDS_STATE;
-	return g->has_rubbish ? KV_HOLDS_PART : KV_HOLDS_NOTHING;
+	return g->membership.has_rubbish ? KV_HOLDS_PART : KV_HOLDS_NOTHING;
 }
 
 static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_group_report *out)
 {
-	uint64_t ms = g->load.ms + (now_ns - g->node->measured_ns) / NS_PER_MS;
+	uint64_t ms = g->load.ms + (now_ns - g->node->membership.measured_ns) / NS_PER_MS;
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, now_ns, &s);
@@ -135,7 +135,7 @@ void kv__report_encode(struct kv_node *n, struct buf *out)
 			      .boot = n->boot,
 			      .uptime_ns = now - n->started_ns,
 			      .roster_version = n->roster.version,
-			      .roster_saved = n->roster_saved,
+			      .roster_saved = n->membership.roster_saved,
 			      .fenced = n->fenced,
 			      .group_count = n->group_count};
 

@@ -13,7 +13,7 @@
 
 bool kv__is_halted(const struct kv_node *n)
 {
-	return n->halt.number > KV_CLUSTER_NUMBER(n->roster_saved);
+	return n->rescue.halt.number > KV_CLUSTER_NUMBER(n->membership.roster_saved);
 }
 
 /* Replicas that the rescue has not founded anew stay halted until they get a snapshot. */
@@ -22,13 +22,13 @@ void kv__rescue_restrain(struct kv_node *n)
 	uint64_t below = kv__is_halted(n) ? UINT64_MAX : n->roster.rescue.epoch;
 	struct kv_time t = kv__now(n);
 
-	if (below == n->halted_below)
+	if (below == n->rescue.halted_below)
 		return;
 	if (kv__is_halted(n))
 		log_warn("halted until `paxfs rescue` has finished");
-	else if (n->halted_below)
-		log_info("rescued: the cluster number is %u", n->halt.number);
-	n->halted_below = below;
+	else if (n->rescue.halted_below)
+		log_info("rescued: the cluster number is %u", n->rescue.halt.number);
+	n->rescue.halted_below = below;
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		kv_replica_halt(n->list[i]->replica, below, &t);
 		kv__touch(n->list[i]);
@@ -43,7 +43,7 @@ int kv__rescue_load(struct kv_node *n, struct msg *m)
 
 	if (!err) {
 		dec_init(&d, buf_slice(&b));
-		kv_halt_decode(&d, &n->halt);
+		kv_halt_decode(&d, &n->rescue.halt);
 		if (dec_end(&d) != 0)
 			err = msg_set(m, ERR_CORRUPT, "%s/" HALT ": malformed", n->dir.path);
 	}
@@ -75,18 +75,20 @@ int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
 {
 	int err;
 
-	if (h->token != n->halt.token) {
-		if (h->number <= n->halt.number || h->number <= KV_CLUSTER_NUMBER(n->roster.version))
+	if (h->token != n->rescue.halt.token) {
+		if (h->number <= n->rescue.halt.number ||
+		    h->number <= KV_CLUSTER_NUMBER(n->roster.version))
 			return ERR_STALE;
 		err = store_halt(n, h);
 		if (err)
 			return err;
-		n->halt = *h;
+		n->rescue.halt = *h;
 		kv__rescue_restrain(n);
 		kv__fetch_cancel_all(n);
 	}
 	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->list[i]->fetch || n->list[i]->deleting || n->list[i]->founding)
+		if (n->list[i]->transfer.fetch || n->list[i]->membership.deleting ||
+		    n->list[i]->founding)
 			return ERR_BUSY;
 	return 0;
 }
@@ -101,8 +103,9 @@ uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster)
 	if (number == 0 || kv_roster_decode(roster, &r) != 0)
 		return 0;
 	token = r.rescue.token;
-	if (memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) == 0 && token != n->halt.token &&
-	    number > KV_CLUSTER_NUMBER(n->roster.version) && number >= n->halt.number)
+	if (memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) == 0 &&
+	    token != n->rescue.halt.token && number > KV_CLUSTER_NUMBER(n->roster.version) &&
+	    number >= n->rescue.halt.number)
 		kv__fence(n, "a rescue has given this node up; empty its directory and use --join");
 	kv_roster_release(&r);
 	return token;
@@ -110,7 +113,8 @@ uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster)
 
 bool kv__rescue_admits(struct kv_node *n, struct slice roster)
 {
-	return kv__rescue_meet(n, roster) == (kv__is_halted(n) ? n->halt.token : n->roster.rescue.token);
+	return kv__rescue_meet(n, roster) ==
+	       (kv__is_halted(n) ? n->rescue.halt.token : n->roster.rescue.token);
 }
 
 /* The connection stays open, or the other node would come again and again. */
@@ -135,9 +139,9 @@ void kv__rescue_greet_anew(struct kv_node *n)
 			net_close(c->net);
 		}
 	}
-	for (uint32_t i = 0; i < n->peer_count; i++)
-		if (n->peers[i]->net && net_peer_conn(n->peers[i]->net))
-			net_close(net_peer_conn(n->peers[i]->net));
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->net && net_peer_conn(n->peers.list[i]->net))
+			net_close(net_peer_conn(n->peers.list[i]->net));
 }
 
 /* ---- dead nodes with a program of level 1 ---- */
@@ -166,7 +170,8 @@ void kv__rescue_dismiss(struct kv_node *n, const struct node_conn *c, uint32_t n
 	const struct net_handler h = {
 		.ctx = p, .on_open = notice_open, .on_frame = notice_frame, .guard = kv_node_guard(n)};
 
-	if (c->address || !p || !listed || (listed->state != KV_NODE_GONE && !n->halt.dead.has[node]))
+	if (c->address || !p || !listed ||
+	    (listed->state != KV_NODE_GONE && !n->rescue.halt.dead.has[node]))
 		return;
 	p->notice_conn = c->id;
 	if (!p->notice && net_peer_new(n->loop, listed->address, &h, &p->notice) != 0)
@@ -175,10 +180,10 @@ void kv__rescue_dismiss(struct kv_node *n, const struct node_conn *c, uint32_t n
 
 void kv__rescue_conn_closed(struct kv_node *n, const struct node_conn *c)
 {
-	for (uint32_t i = 0; c->shunned && i < n->peer_count; i++) {
-		if (n->peers[i]->notice_conn == c->id) {
-			net_peer_free(n->peers[i]->notice);
-			n->peers[i]->notice = NULL;
+	for (uint32_t i = 0; c->shunned && i < n->peers.count; i++) {
+		if (n->peers.list[i]->notice_conn == c->id) {
+			net_peer_free(n->peers.list[i]->notice);
+			n->peers.list[i]->notice = NULL;
 		}
 	}
 }

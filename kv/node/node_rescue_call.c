@@ -45,11 +45,11 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 			    .boot = n->boot,
 			    .fenced = n->fenced,
 			    .halted = kv__is_halted(n),
-			    .halt = n->halt,
+			    .halt = n->rescue.halt,
 			    .roster = buf_slice(&n->roster_bytes)};
 
-	for (uint32_t i = 0; i < n->peer_count; i++) {
-		struct node_peer *p = n->peers[i];
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
 
 		if (!q->halt.dead.has[p->id])
 			continue;
@@ -94,8 +94,8 @@ static void examined(struct kv_job *job)
 
 	(void)kv_remains_decode(buf_slice(&job->out), &x); /* none without a state */
 	/* A state that was about to be deleted may be the last one. */
-	if (x.sound && kv__is_halted(n) && !n->groups[g->id] && !g->deleting && !g->fetch &&
-	    !g->founding)
+	if (x.sound && kv__is_halted(n) && !n->groups[g->id] && !g->membership.deleting &&
+	    !g->transfer.fetch && !g->founding)
 		kv__take_state(g, job->applied, &t);
 	add_log(g, &x);
 	kv_remains_encode(&b, &x);
@@ -150,7 +150,7 @@ static void noted(void *ctx, int err)
 /* No promise of the new epoch may reach the log before its state is on disk. */
 void kv__rescue_flushed(struct node_group *g, const struct kv_time *t)
 {
-	if (!g->founding || !g->flush_ticket || g->node->flushes < g->flush_ticket)
+	if (!g->founding || !g->flush_ticket || g->node->flush.done < g->flush_ticket)
 		return;
 	log_warn("group=%u: a rescue begins a new epoch behind slot %llu", g->id,
 		 (unsigned long long)g->founding);
@@ -166,7 +166,7 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 					     .member_count = q->members.count,
 					     .founder = q->members.ids[0],
 					     .level = KV_LEVEL},
-				   .floor = n->halt.number * KV_IDS_PER_NUMBER,
+				   .floor = n->rescue.halt.number * KV_IDS_PER_NUMBER,
 				   .inodes = q->inodes,
 				   .birth = q->flag ? &n->birth : NULL};
 	struct paxos_status s;
@@ -197,7 +197,7 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 static int release(struct kv_node *n, struct slice roster)
 {
 	kv__roster_offer(n, roster);
-	if (n->roster.rescue.token != n->halt.token)
+	if (n->roster.rescue.token != n->rescue.halt.token)
 		return ERR_INVAL;
 	return kv__is_halted(n) ? ERR_BUSY : 0;
 }
@@ -211,13 +211,13 @@ static int obey(struct node_group *g, const struct kv_rescue_request *q, struct 
 		return ERR_STALE;
 	if (q->op == KV_RESCUE_HALT)
 		return kv__rescue_halt(n, &q->halt);
-	if (q->halt.token != n->halt.token)
+	if (q->halt.token != n->rescue.halt.token)
 		return ERR_STALE;
 	if (q->op == KV_RESCUE_RELEASE)
 		return release(n, q->bytes);
-	if (n->roster.rescue.token == n->halt.token) /* that run is over */
+	if (n->roster.rescue.token == n->rescue.halt.token) /* that run is over */
 		return ERR_STALE;
-	if (g->founding || g->fetch || g->deleting)
+	if (g->founding || g->transfer.fetch || g->membership.deleting)
 		return ERR_BUSY;
 	kv__touch(g);
 	if (q->op == KV_RESCUE_READ)

@@ -29,7 +29,7 @@ static bool has_changed(const struct kv_node *n)
 static void derive(struct kv_node *n)
 {
 	kv_roster_update_layout(&n->roster, &n->layout);
-	n->outgrown |= has_changed(n);
+	n->membership.outgrown |= has_changed(n);
 	buf_reset(&n->layout_bytes);
 	buf_reset(&n->roster_bytes);
 	kv_layout_encode(&n->layout_bytes, &n->layout);
@@ -157,7 +157,7 @@ int kv__roster_load(struct kv_node *n, struct msg *m)
 
 	if (!err && (err = take(n, buf_slice(&b), m)) != 0)
 		msg_wrap(m, err, "%s/" ROSTER, n->dir.path);
-	n->roster_saved = n->roster.version;
+	n->membership.roster_saved = n->roster.version;
 	buf_release(&b);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }
@@ -185,19 +185,20 @@ static void saved(void *ctx, int err)
 	struct kv_node *n = ctx;
 
 	if (!err) {
-		n->roster_saved = n->roster_saving;
+		n->membership.roster_saved = n->membership.roster_saving;
 		kv__rescue_restrain(n);
 		kv__tend_soon(n);
 	}
-	n->roster_saving = 0;
+	n->membership.roster_saving = 0;
 }
 
 void kv__roster_save(struct kv_node *n)
 {
-	if (n->roster_saving || n->roster_saved == n->roster.version || n->roster.level == 1)
+	if (n->membership.roster_saving || n->membership.roster_saved == n->roster.version ||
+	    n->roster.level == 1)
 		return;
 	FAILPOINT(roster_unsaved);
-	n->roster_saving = n->roster.version;
+	n->membership.roster_saving = n->roster.version;
 	kv__file_write(n, ROSTER, buf_slice(&n->roster_bytes), saved, n);
 }
 

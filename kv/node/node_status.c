@@ -183,8 +183,8 @@ static void end_if_over(struct status_wait *w)
 {
 	if (w->jobs > 0 || !w->answered)
 		return;
-	TAILQ_REMOVE(&w->node->status_waits, w, link);
-	w->node->status_count--;
+	TAILQ_REMOVE(&w->node->status.waits, w, link);
+	w->node->status.count--;
 	mem_free(w);
 }
 
@@ -228,18 +228,18 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	struct status_wait *w;
 	uint64_t now = env_mono_ns(n->env);
 
-	if (n->status_count >= KV_STATUS_WAITS_MAX) {
+	if (n->status.count >= KV_STATUS_WAITS_MAX) {
 		kv__answer(n, c, ERR_BUSY, 0, (struct slice){0});
 		return;
 	}
 	w = mem_must_alloc(sizeof(*w));
-	n->status_count++;
+	n->status.count++;
 	w->node = n;
 	w->caller = *c;
 	w->with_access = slice_eq(body, slice_str(KV_STATUS_ACCESS));
 	w->with_leases = w->with_access || slice_eq(body, slice_str(KV_STATUS_LEASES));
 	w->timer.fire = on_timer;
-	TAILQ_INSERT_TAIL(&n->status_waits, w, link);
+	TAILQ_INSERT_TAIL(&n->status.waits, w, link);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->groups[i] && !slice_eq(body, slice_str(KV_STATUS_SPACE)))
 			ask_group(w, n->list[i], now);
@@ -256,9 +256,9 @@ void kv__status_free(struct kv_node *n)
 {
 	struct status_wait *w;
 
-	while ((w = TAILQ_FIRST(&n->status_waits)) != NULL) {
+	while ((w = TAILQ_FIRST(&n->status.waits)) != NULL) {
 		env_timer_cancel(n->env, &w->timer);
-		TAILQ_REMOVE(&n->status_waits, w, link);
+		TAILQ_REMOVE(&n->status.waits, w, link);
 		mem_free(w);
 	}
 }

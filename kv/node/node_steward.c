@@ -21,7 +21,7 @@ static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 
 	kv__roster_offer(n, roster);
 	n->hint[0] = from;
-	n->polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
+	n->membership.polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
 	kv__report_encode(n, &b);
 	deliver(n, from, KV_NODE_REPORT, buf_slice(&b));
 	buf_release(&b);
@@ -33,8 +33,8 @@ static int on_report(struct kv_node *n, uint32_t from, struct slice body)
 
 	if (kv_report_decode(body, &r) != 0)
 		return ERR_PROTO;
-	if (n->steward && r.node == from)
-		kv_steward_report(n->steward, &r, env_mono_ns(n->env));
+	if (n->membership.steward && r.node == from)
+		kv_steward_report(n->membership.steward, &r, env_mono_ns(n->env));
 	kv_report_release(&r);
 	return 0;
 }
@@ -113,14 +113,14 @@ static void io_note(void *ctx, const char *line)
 	const struct kv_node *n = ctx;
 
 	logger_write_limited(&limit, 20, LOG_INFO_, "%s", line);
-	if (n->on_decision)
-		n->on_decision(n->decision_ctx, line);
+	if (n->membership.on_decision)
+		n->membership.on_decision(n->membership.decision_ctx, line);
 }
 
 void kv_node_on_decision(struct kv_node *n, void (*fn)(void *ctx, const char *line), void *ctx)
 {
-	n->on_decision = fn;
-	n->decision_ctx = ctx;
+	n->membership.on_decision = fn;
+	n->membership.decision_ctx = ctx;
 }
 
 /* The steward of the present reign; NULL unless this node serves meta. */
@@ -143,24 +143,25 @@ static struct kv_steward *steward(struct kv_node *n)
 
 	kv_replica_status(meta, env_mono_ns(n->env), &s);
 	reign = kv_replica_serving(meta) ? s.ballot : 0;
-	if (reign != n->steward_reign) {
-		kv_steward_free(n->steward);
-		n->steward = reign ? kv_steward_new(&cfg, env_mono_ns(n->env)) : NULL;
-		n->steward_reign = reign;
+	if (reign != n->membership.steward_reign) {
+		kv_steward_free(n->membership.steward);
+		n->membership.steward = reign ? kv_steward_new(&cfg, env_mono_ns(n->env)) : NULL;
+		n->membership.steward_reign = reign;
 	}
-	return n->steward;
+	return n->membership.steward;
 }
 
 uint64_t kv__steward_tick(struct kv_node *n)
 {
-	return steward(n) ? kv_steward_tick(n->steward, env_mono_ns(n->env)) : UINT64_MAX;
+	return steward(n) ? kv_steward_tick(n->membership.steward, env_mono_ns(n->env))
+			  : UINT64_MAX;
 }
 
 /* ---- KV_STEER ---- */
 
 int kv__steward_amend(struct kv_node *n, kv_amend_fn *amend, void *ctx, struct msg *m)
 {
-	return steward(n) ? kv_steward_amend(n->steward, amend, ctx, m) : ERR_NOT_LEADER;
+	return steward(n) ? kv_steward_amend(n->membership.steward, amend, ctx, m) : ERR_NOT_LEADER;
 }
 
 void kv__steward_redirect(struct kv_node *n, const struct kv_caller *c)
@@ -206,7 +207,7 @@ void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
 		return;
 	}
 	if (!err) {
-		err = kv_steward_steer(n->steward, &q, env_mono_ns(n->env), &m);
+		err = kv_steward_steer(n->membership.steward, &q, env_mono_ns(n->env), &m);
 		kv__tend_soon(n);
 	}
 	if (err)

@@ -43,20 +43,21 @@ static void write_peers(struct kv_node *n)
 /* Threads first: then nothing else touches replicas, engine and log. */
 static void close_all(struct kv_node *n)
 {
-	CHECK(!n->closed && n->fetch_count == 0 && !n->joining && !kv__chores_run(n));
+	CHECK(!n->closed && n->transfer.fetch_count == 0 && !n->membership.joining &&
+	      !kv__chores_run(n));
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->replica) /* else the start failed halfway */
 			kv_replica_fail_calls(n->list[i]->replica, ERR_NOT_LEADER);
 	n->closed = true;
 	env_timer_cancel(n->env, &n->stop_timer);
-	env_timer_cancel(n->env, &n->tend_timer);
+	env_timer_cancel(n->env, &n->membership.tend_timer);
 	env_timer_cancel(n->env, &n->sessions.look_timer);
 	env_timer_cancel(n->env, &n->gate.catch_up);
-	if (n->apply)
+	if (n->apply.worker)
 		kv__apply_stop(n);
-	kv_worker_free(n->apply);
+	kv_worker_free(n->apply.worker);
 	kv_worker_free(n->back);
-	n->apply = n->back = NULL;
+	n->apply.worker = n->back = NULL;
 	kv__flush_free(n);
 	kv__status_free(n);
 	kv__source_free(n);
@@ -73,7 +74,7 @@ static void close_all(struct kv_node *n)
 	engine_close(n->engine);
 	net_listener_free(n->listener);
 	loop_off_turn(n->loop, &n->turn);
-	kv_steward_free(n->steward);
+	kv_steward_free(n->membership.steward);
 	kv__roster_free(n);
 	buf_release(&n->scratch);
 	datadir_close(&n->dir);
@@ -91,7 +92,7 @@ static void on_timer(struct env_timer *t)
 	struct kv_node *n = container_of(t, struct kv_node, stop_timer);
 	bool late = env_mono_ns(n->env) >= n->stop_deadline_ns;
 
-	if (n->fetch_count > 0 || n->joining || kv__chores_run(n))
+	if (n->transfer.fetch_count > 0 || n->membership.joining || kv__chores_run(n))
 		return; /* their end looks again */
 	if (late || !leads_any(n))
 		finish(n);

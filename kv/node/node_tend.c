@@ -26,15 +26,15 @@ static void retired(struct kv_job *job)
 	struct node_group *g = job->ctx;
 	struct kv_time t = kv__now(g->node);
 
-	g->deleting = false;
+	g->membership.deleting = false;
 	g->flush_ticket = 0;
 	if (job->err) {
 		log_warn("group=%u: cannot delete its replica yet: %s", g->id, err_text(job->err));
-		g->fetch_after_ns = t.mono_ns + KV_POLL_NS;
+		g->transfer.fetch_after_ns = t.mono_ns + KV_POLL_NS;
 		return;
 	}
 	log_info("group=%u: its replica on this node is deleted", g->id);
-	g->has_rubbish = g->retiring = false;
+	g->membership.has_rubbish = g->membership.retiring = false;
 	g->stats = (struct kv_apply_stats){0};
 	kv_replica_durable(g->replica, job->applied, &t);
 }
@@ -44,25 +44,25 @@ static void retire(struct node_group *g, const struct kv_time *t)
 	struct kv_node *n = g->node;
 	struct kv_job *job;
 
-	if (g->fetch) {
+	if (g->transfer.fetch) {
 		kv__fetch_cancel(g);
 		return;
 	}
 	n->groups[g->id] = NULL;
-	g->has_rubbish = g->retiring = true;
+	g->membership.has_rubbish = g->membership.retiring = true;
 	kv_replica_retire(g->replica, t);
 	kv__touch(g);
-	if (kv__source_close(g) || t->mono_ns < g->fetch_after_ns)
+	if (kv__source_close(g) || t->mono_ns < g->transfer.fetch_after_ns)
 		return;
 	if (!g->flush_ticket) /* the job flushes too, and holds up all groups: leave it little */
 		g->flush_ticket = kv__flush_soon(n);
-	if (n->flushes < g->flush_ticket)
+	if (n->flush.done < g->flush_ticket)
 		return;
 	job = kv_job_new(KV_JOB_RETIRE, g->apply);
 	job->owner = g->replica;
 	job->done = retired;
 	job->ctx = g;
-	g->deleting = true;
+	g->membership.deleting = true;
 	kv__node_schedule(n, job);
 }
 
@@ -74,7 +74,8 @@ static void learn(struct node_group *g)
 	const struct kv_members *m = &n->roster.groups[g->id].members;
 
 	for (uint32_t i = 0; i < m->count; i++) {
-		const struct node_peer *p = kv__peer(n, m->ids[g->source_turn++ % m->count]);
+		const struct node_peer *p =
+			kv__peer(n, m->ids[g->membership.source_turn++ % m->count]);
 
 		if (p && p->up) {
 			kv__fetch_start(n, g, p->id);
@@ -91,11 +92,11 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	bool held = n->groups[g->id] != NULL, placed = kv_roster_places(r, n->cfg.id);
 	struct paxos_status s;
 
-	if (kv_replica_refused(g->replica, NULL) || g->deleting || kv__is_halted(n))
-		return g->deleting;
+	if (kv_replica_refused(g->replica, NULL) || g->membership.deleting || kv__is_halted(n))
+		return g->membership.deleting;
 	kv_replica_status(g->replica, t->mono_ns, &s);
-	g->no_room &= placed && !s.member;
-	if (g->retiring || ((held || g->has_rubbish) && is_obsolete(g, &s))) {
+	g->membership.no_room &= placed && !s.member;
+	if (g->membership.retiring || ((held || g->membership.has_rubbish) && is_obsolete(g, &s))) {
 		retire(g, t);
 		return true;
 	}
@@ -105,7 +106,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	}
 	if (!held || !placed || r->move == KV_MOVE_STEADY || kv__is_settled(g, &s))
 		return false;
-	if (s.applied >= s.epoch_slot && !n->flushing && t->mono_ns >= n->flush_not_before_ns)
+	if (s.applied >= s.epoch_slot && !n->flush.running && t->mono_ns >= n->flush.not_before_ns)
 		(void)kv__flush_soon(n);
 	return true;
 }
@@ -114,7 +115,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 
 static void on_timer(struct env_timer *timer)
 {
-	struct kv_node *n = container_of(timer, struct kv_node, tend_timer);
+	struct kv_node *n = container_of(timer, struct kv_node, membership.tend_timer);
 	struct kv_time t = kv__now(n);
 	uint64_t at, wait = KV_POLL_NS;
 
@@ -141,6 +142,6 @@ void kv__tend_soon(struct kv_node *n)
 {
 	if (n->closed || !n->connected)
 		return;
-	n->tend_timer.fire = on_timer;
-	env_timer_set(n->env, &n->tend_timer, env_mono_ns(n->env));
+	n->membership.tend_timer.fire = on_timer;
+	env_timer_set(n->env, &n->membership.tend_timer, env_mono_ns(n->env));
 }

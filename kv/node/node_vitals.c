@@ -42,6 +42,6 @@ struct kv_stalls kv_node_stalls(struct kv_node *n)
 	struct wal_stats wal;
 
 	wal_stats_get(n->wal, &wal);
-	return (struct kv_stalls){wal.oldest_write_ns, kv_worker_stall_ns(n->apply, now),
+	return (struct kv_stalls){wal.oldest_write_ns, kv_worker_stall_ns(n->apply.worker, now),
 				  kv_worker_stall_ns(n->back, now)};
 }

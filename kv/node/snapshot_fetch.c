@@ -158,16 +158,17 @@ static int pace(struct snapshot_fetch *f, size_t bytes)
 
 	if (!is_learner(f->group))
 		return 0;
-	f->group->no_room = !wal_has_room(n->wal, bytes) || engine_reserve_missing(n->engine) > 0;
-	if (f->group->no_room || n->cfg.move_rate == 0)
-		return f->group->no_room ? ERR_NOSPACE : 0;
-	if (n->move_ns + PACE_CREDIT_NS < now)
-		n->move_ns = now - PACE_CREDIT_NS;
-	n->move_ns += bytes * NS_PER_S / n->cfg.move_rate;
-	if (n->move_ns <= now)
+	f->group->membership.no_room =
+		!wal_has_room(n->wal, bytes) || engine_reserve_missing(n->engine) > 0;
+	if (f->group->membership.no_room || n->cfg.move_rate == 0)
+		return f->group->membership.no_room ? ERR_NOSPACE : 0;
+	if (n->transfer.move_ns + PACE_CREDIT_NS < now)
+		n->transfer.move_ns = now - PACE_CREDIT_NS;
+	n->transfer.move_ns += bytes * NS_PER_S / n->cfg.move_rate;
+	if (n->transfer.move_ns <= now)
 		return 0;
-	f->heard_ns = n->move_ns;
-	return fiber_sleep(n->move_ns - now);
+	f->heard_ns = n->transfer.move_ns;
+	return fiber_sleep(n->transfer.move_ns - now);
 }
 
 /* The last job flushes, and holds up all groups meanwhile. A flush before it leaves it little to do. */
@@ -177,7 +178,7 @@ static int finish(struct snapshot_fetch *f)
 	int err = await_job(f);
 	uint64_t ticket = kv__flush_soon(n), until = env_mono_ns(n->env) + CALL_NS;
 
-	while (!err && n->flushes_begun < ticket && env_mono_ns(n->env) < until)
+	while (!err && n->flush.begun < ticket && env_mono_ns(n->env) < until)
 		err = fiber_sleep(BACKOFF_NS_MIN); /* for the flush that runs */
 	if (err)
 		return err;
@@ -242,7 +243,7 @@ void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t
 {
 	FAILPOINT_IF(is_learner(g), learner_installed);
 	g->node->groups[g->id] = g;
-	g->has_rubbish = g->retiring = false;
+	g->membership.has_rubbish = g->membership.retiring = false;
 	g->estimated_ns = g->flush_ticket = 0;
 	kv__groups_share(g->node);
 	kv_replica_installed(g->replica, slot, t);
@@ -262,13 +263,13 @@ static void fetch_main(void *arg)
 	log_end(f, err);
 	f->group->node->counts.snapshots += !err;
 	t = kv__now(n);
-	g->no_room = err == ERR_NOSPACE && is_learner(g);
+	g->membership.no_room = err == ERR_NOSPACE && is_learner(g);
 	if (!err)
 		kv__take_state(g, f->applied, &t);
 	else if (!f->canceled)
-		g->fetch_after_ns = t.mono_ns + REST_NS;
-	g->fetch = NULL;
-	n->fetch_count--;
+		g->transfer.fetch_after_ns = t.mono_ns + REST_NS;
+	g->transfer.fetch = NULL;
+	n->transfer.fetch_count--;
 	mem_free(f);
 	kv__touch(g);
 	kv__stop_check(n);
@@ -299,10 +300,10 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 {
 	struct snapshot_fetch *f;
 
-	if (g->fetch)
-		reconsider(g->fetch, from);
-	if (g->fetch || n->fetch_count >= KV_SNAPSHOT_FETCHES_MAX || n->stopping ||
-	    env_mono_ns(n->env) < g->fetch_after_ns || !kv__peer(n, from) ||
+	if (g->transfer.fetch)
+		reconsider(g->transfer.fetch, from);
+	if (g->transfer.fetch || n->transfer.fetch_count >= KV_SNAPSHOT_FETCHES_MAX ||
+	    n->stopping || env_mono_ns(n->env) < g->transfer.fetch_after_ns || !kv__peer(n, from) ||
 	    !kv_roster_places(&n->roster.groups[g->id], n->cfg.id))
 		return; /* the core asks again */
 	f = mem_must_alloc(sizeof(*f));
@@ -313,10 +314,10 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 		mem_free(f);
 		return;
 	}
-	g->fetch = f;
-	n->fetch_count++;
-	g->has_rubbish = !n->groups[g->id];
-	if (g->has_rubbish)
+	g->transfer.fetch = f;
+	n->transfer.fetch_count++;
+	g->membership.has_rubbish = !n->groups[g->id];
+	if (g->membership.has_rubbish)
 		log_info("group=%u: placed on this node; fetching a snapshot", g->id);
 	else
 		log_info("group=%u: behind the log of node %u; fetching a snapshot", g->id, from);
@@ -324,13 +325,13 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 
 uint64_t kv__fetch_copied(const struct node_group *g)
 {
-	return g->fetch ? g->fetch->bytes : 0;
+	return g->transfer.fetch ? g->transfer.fetch->bytes : 0;
 }
 
 void kv__fetch_cancel(struct node_group *g)
 {
-	if (g->fetch)
-		cancel(g->fetch);
+	if (g->transfer.fetch)
+		cancel(g->transfer.fetch);
 }
 
 void kv__fetch_cancel_all(struct kv_node *n)
@@ -341,7 +342,7 @@ void kv__fetch_cancel_all(struct kv_node *n)
 
 void kv__fetch_note(const struct node_group *g, uint64_t behind, char *out, size_t size)
 {
-	const struct snapshot_fetch *f = g->fetch;
+	const struct snapshot_fetch *f = g->transfer.fetch;
 
 	if (!f)
 		return;

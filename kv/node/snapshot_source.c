@@ -43,8 +43,8 @@ static void source_end(struct snapshot_source *s)
 		s->dropped = true;
 		return;
 	}
-	TAILQ_REMOVE(&n->sources, s, link);
-	n->source_count--;
+	TAILQ_REMOVE(&n->transfer.sources, s, link);
+	n->transfer.source_count--;
 	engine_snapshot_free(s->reader);
 	buf_release(&s->chunk);
 	mem_free(s);
@@ -119,7 +119,7 @@ static void chunk_read(struct kv_work *w)
 	s->sent += s->chunk.len;
 	if (s->chunk.len == 0) {
 		s->all_sent = true;
-		s->group->snapshot_bytes = s->sent;
+		s->group->transfer.snapshot_bytes = s->sent;
 		log_info("group=%u: snapshot of slot %llu for node %u: all sent", s->group->id,
 			 (unsigned long long)s->applied, s->peer);
 	}
@@ -140,7 +140,7 @@ static struct snapshot_source *source_find(struct kv_node *n, uint64_t transfer)
 {
 	struct snapshot_source *s;
 
-	TAILQ_FOREACH(s, &n->sources, link)
+	TAILQ_FOREACH(s, &n->transfer.sources, link)
 		if (s->transfer == transfer)
 			return s;
 	return NULL;
@@ -151,7 +151,7 @@ static void drop_earlier(struct kv_node *n, struct node_group *g, uint32_t peer)
 {
 	struct snapshot_source *s, *next;
 
-	TAILQ_FOREACH_SAFE(s, &n->sources, link, next)
+	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next)
 		if (s->group == g && s->peer == peer && !s->dropped)
 			source_end(s);
 }
@@ -163,7 +163,7 @@ static void make_room(struct kv_node *n)
 	uint64_t now = env_mono_ns(n->env);
 	struct snapshot_source *s, *best = NULL;
 
-	TAILQ_FOREACH(s, &n->sources, link) {
+	TAILQ_FOREACH(s, &n->transfer.sources, link) {
 		if (s->busy || (!s->all_sent && now - s->used_ns < KV_SNAPSHOT_ALONE_NS))
 			continue;
 		if (!best || s->used_ns < best->used_ns)
@@ -209,21 +209,21 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 	if (is_learner(g, peer) && (err = check_learner(g, peer)) != 0)
 		return err;
 	drop_earlier(n, g, peer);
-	if (n->source_count >= KV_SNAPSHOT_SOURCES_MAX)
+	if (n->transfer.source_count >= KV_SNAPSHOT_SOURCES_MAX)
 		make_room(n);
-	if (n->source_count >= KV_SNAPSHOT_SOURCES_MAX)
+	if (n->transfer.source_count >= KV_SNAPSHOT_SOURCES_MAX)
 		return ERR_BUSY;
 	s = mem_must_alloc(sizeof(*s));
 	s->group = g;
 	s->peer = peer;
-	s->transfer = ++n->last_transfer;
-	TAILQ_INSERT_TAIL(&n->sources, s, link);
-	n->source_count++;
+	s->transfer = ++n->transfer.last_id;
+	TAILQ_INSERT_TAIL(&n->transfer.sources, s, link);
+	n->transfer.source_count++;
 	kv__estimate_size(g);
 	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
 	s->log_bytes = status.log_bytes;
-	if (!n->source_timer.armed)
-		env_timer_set(n->env, &n->source_timer,
+	if (!n->transfer.source_timer.armed)
+		env_timer_set(n->env, &n->transfer.source_timer,
 			      env_mono_ns(n->env) + KV_SNAPSHOT_IDLE_NS);
 	log_info("group=%u: node %u fetches a snapshot", g->id, peer);
 	*out = s;
@@ -287,7 +287,7 @@ bool kv__source_close(struct node_group *g)
 	struct snapshot_source *s, *next;
 	bool busy = false;
 
-	TAILQ_FOREACH_SAFE(s, &g->node->sources, link, next) {
+	TAILQ_FOREACH_SAFE(s, &g->node->transfer.sources, link, next) {
 		if (s->group == g) {
 			busy |= s->busy;
 			source_end(s);
@@ -300,7 +300,7 @@ bool kv__source_close(struct node_group *g)
  * of it in step with the transfer, and an eighth for small commands. A silent learner slows nobody. */
 size_t kv__source_slows(struct node_group *g)
 {
-	uint64_t total = u64_max(kv__group_bytes(g), g->snapshot_bytes), now;
+	uint64_t total = u64_max(kv__group_bytes(g), g->transfer.snapshot_bytes), now;
 	const struct snapshot_source *s;
 	struct paxos_status status;
 
@@ -308,7 +308,7 @@ size_t kv__source_slows(struct node_group *g)
 		return 0;
 	now = env_mono_ns(g->node->env);
 	kv_replica_status(g->replica, now, &status);
-	TAILQ_FOREACH(s, &g->node->sources, link) {
+	TAILQ_FOREACH(s, &g->node->transfer.sources, link) {
 		double allowed = 0.25 + 0.5 * (s->all_sent ? 1 : (double)s->sent / (double)(total + 1));
 		double used = (double)(status.log_bytes - s->log_bytes) / (double)(g->retain_bytes + 1);
 
@@ -316,7 +316,7 @@ size_t kv__source_slows(struct node_group *g)
 		    now - s->used_ns < (s->all_sent ? INSTALL_NS : SLOWS_NS))
 			return used > allowed + 0.125 ? 1 : LARGE_BYTES;
 	}
-	return now < g->slow_until_ns ? LARGE_BYTES : 0;
+	return now < g->transfer.slow_until_ns ? LARGE_BYTES : 0;
 }
 
 /* Behind its snapshot, a learner slows writers while it is in the older half of the log. */
@@ -329,37 +329,39 @@ void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot)
 	kv_replica_status(g->replica, now, &status);
 	if (!is_learner(g, peer) || slot < status.log_start)
 		return;
-	TAILQ_FOREACH_SAFE(s, &g->node->sources, link, next)
+	TAILQ_FOREACH_SAFE(s, &g->node->transfer.sources, link, next)
 		if (s->group == g && s->peer == peer && s->all_sent)
 			source_end(s);
-	g->slow_until_ns = 2 * slot + LAG_SLOTS < status.log_start + status.commit ? now + SLOWS_NS : 0;
+		g->transfer.slow_until_ns = 2 * slot + LAG_SLOTS < status.log_start + status.commit
+						    ? now + SLOWS_NS
+						    : 0;
 }
 
 static void on_timer(struct env_timer *t)
 {
-	struct kv_node *n = container_of(t, struct kv_node, source_timer);
+	struct kv_node *n = container_of(t, struct kv_node, transfer.source_timer);
 	struct snapshot_source *s, *next;
 	uint64_t now = env_mono_ns(n->env);
 
-	TAILQ_FOREACH_SAFE(s, &n->sources, link, next)
+	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next)
 		if (!s->busy && now - s->used_ns >= KV_SNAPSHOT_IDLE_NS)
 			source_end(s);
-	if (!TAILQ_EMPTY(&n->sources))
+	if (!TAILQ_EMPTY(&n->transfer.sources))
 		env_timer_set(n->env, t, now + KV_SNAPSHOT_IDLE_NS);
 }
 
 void kv__source_init(struct kv_node *n)
 {
-	TAILQ_INIT(&n->sources);
-	n->last_transfer = env_random(n->env) >> 16; /* not those of an earlier boot */
-	n->source_timer.fire = on_timer;
+	TAILQ_INIT(&n->transfer.sources);
+	n->transfer.last_id = env_random(n->env) >> 16; /* not those of an earlier boot */
+	n->transfer.source_timer.fire = on_timer;
 }
 
 void kv__source_free(struct kv_node *n)
 {
 	struct snapshot_source *s;
 
-	env_timer_cancel(n->env, &n->source_timer);
-	while ((s = TAILQ_FIRST(&n->sources)) != NULL)
+	env_timer_cancel(n->env, &n->transfer.source_timer);
+	while ((s = TAILQ_FIRST(&n->transfer.sources)) != NULL)
 		source_end(s);
 }

@@ -118,8 +118,8 @@ static void peers(struct slice s, bool right)
 	}
 	n->cfg.id = 1;
 	n->dir = bare_dir();
-	n->peers = (struct node_peer *[]){&two[0], &two[1]};
-	n->peer_count = PEERS;
+	n->peers.list = (struct node_peer *[]){&two[0], &two[1]};
+	n->peers.count = PEERS;
 	n->group_count = GROUPS;
 	put("peers", s, right, &n->dir);
 	err = kv__peers_load(n, &m);

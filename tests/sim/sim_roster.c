@@ -78,7 +78,7 @@ static void take_steps(void)
 		for (uint32_t i = 0; g->move == KV_MOVE_UNDOING && i < g->target.count; i++) {
 			const struct sim_node *n = sim_node_of(g->target.ids[i]);
 
-			full |= n && n->kv && n->kv->list && n->kv->list[group]->no_room;
+			full |= n && n->kv && n->kv->list && n->kv->list[group]->membership.no_room;
 		}
 		sim_tally.feats[SIM_FEAT_NO_ROOM] += full;
 		sim_step(steps[g->move], group, 0);
@@ -191,7 +191,7 @@ static int node_unrest(const struct sim_node *n, struct msg *m)
 	const struct kv_roster_node *listed = kv_roster_node(&latest, sim_node_identity(n).id);
 	const struct sim_disk *d = n->machine.disk;
 
-	if (!listed || !sim_node_well(n) || n->kv->roster_saved != latest.version)
+	if (!listed || !sim_node_well(n) || n->kv->membership.roster_saved != latest.version)
 		return msg_set(m, ERR_BUSY, "machine %u is not well, or lacks the roster", n->id);
 	if (listed->state == KV_NODE_DEAD || strcmp(listed->address, n->kv->address) != 0)
 		return msg_set(m, ERR_BUSY, "the roster is wrong about node %u", listed->id);
@@ -203,7 +203,8 @@ static int node_unrest(const struct sim_node *n, struct msg *m)
 			      !sim_disk_engine_has(d, group, STORE_KEY_RETIRED);
 
 		if (member ? !n->kv->groups[group]
-			   : stored || n->kv->groups[group] || n->kv->list[group]->has_rubbish)
+			   : stored || n->kv->groups[group] ||
+				     n->kv->list[group]->membership.has_rubbish)
 			return msg_set(m, ERR_BUSY, "node %u %s group %u", listed->id,
 				       member ? "lacks" : "still holds", group);
 	}
@@ -212,7 +213,8 @@ static int node_unrest(const struct sim_node *n, struct msg *m)
 
 static int steward_unrest(struct msg *m)
 {
-	const struct kv_steward *s = sim_cluster.nodes[sim_cluster_leader(0)].kv->steward;
+	const struct kv_steward *s =
+		sim_cluster.nodes[sim_cluster_leader(0)].kv->membership.steward;
 	static struct kv_survey survey;
 	struct kv_step step;
 

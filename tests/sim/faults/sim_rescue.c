@@ -206,10 +206,10 @@ static const struct kv_roster *roster_now(void) /* or NULL */
 
 static bool knows_survivor(const struct kv_node *kv)
 {
-	for (uint32_t i = 0; i < kv->peer_count; i++)
+	for (uint32_t i = 0; i < kv->peers.count; i++)
 		FOR_EACH_NODE(n)
-			if (!plot.doomed[n->id] && n->kv && kv->peers[i]->net &&
-			    strcmp(net_peer_address(kv->peers[i]->net), n->kv->address) == 0)
+			if (!plot.doomed[n->id] && n->kv && kv->peers.list[i]->net &&
+			    strcmp(net_peer_address(kv->peers.list[i]->net), n->kv->address) == 0)
 				return true;
 	return false;
 }

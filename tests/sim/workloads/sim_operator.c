@@ -182,7 +182,7 @@ static void lose_disk(struct sim_client_env *e)
 /* A node that knows only level 1 refuses to start elsewhere. */
 static bool may_move(const struct sim_node *n)
 {
-	return n->spare || (sim_node_up(n) && n->kv->roster_saved > KV_ROSTER_MARKED);
+	return n->spare || (sim_node_up(n) && n->kv->membership.roster_saved > KV_ROSTER_MARKED);
 }
 
 static void change_address(struct sim_client_env *e)

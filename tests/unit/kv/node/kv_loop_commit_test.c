@@ -15,16 +15,16 @@ static uint64_t stepping_clock(struct env *e)
 static bool barred_after_a_commit_of(uint64_t took_ns)
 {
 	struct env env = {.mono_ns = stepping_clock};
-	struct kv_node n = {.env = &env, .open_bytes = 1};
+	struct kv_node n = {.env = &env, .apply.open_bytes = 1};
 	struct msg m = {""};
 
 	step_ns = took_ns;
 	CHECK_OK(loop_new(&n.loop, &m));
-	CHECK_OK(kv_worker_new(n.loop, "apply", &n.apply));
+	CHECK_OK(kv_worker_new(n.loop, "apply", &n.apply.worker));
 	kv__apply_commit(&n);
-	kv_worker_free(n.apply);
+	kv_worker_free(n.apply.worker);
 	loop_free(n.loop);
-	return n.here_barred_ns > now_ns;
+	return n.apply.here_barred_ns > now_ns;
 }
 
 static void only_a_slow_commit_bars_the_loop(void)

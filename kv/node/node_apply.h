@@ -1,0 +1,30 @@
+/* Who runs the jobs of the state machines, and when. Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_APPLY_H
+#define PAXFS_KV_NODE_APPLY_H
+
+#include "base/env.h"
+#include "kv/node/node_worker.h"
+
+struct kv_job;
+struct kv_node;
+
+struct node_jobs {
+	struct kv_work_list list;
+	size_t count, bytes;
+};
+
+struct node_apply {
+	struct kv_worker *worker;     /* the apply thread */
+	struct node_jobs here, later; /* for the end of this turn; for the timer */
+	uint64_t here_barred_ns;      /* the loop runs no job before: one took too long */
+	size_t open_bytes;	      /* of the entries in the engine's open batches */
+	struct env_timer timer;
+};
+
+void kv__apply_init(struct kv_node *n);
+void kv__node_schedule(struct kv_node *n, struct kv_job *job);
+bool kv__apply_turn(struct kv_node *n);	  /* runs the loop's own jobs; false when there were none */
+void kv__apply_commit(struct kv_node *n); /* the engine gets all that the loop has executed */
+void kv__apply_stop(struct kv_node *n);	  /* the thread gets all that waits */
+
+#endif

@@ -1,0 +1,52 @@
+/* State transfer (README.md, "Snapshot transfer"). Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_TRANSFER_H
+#define PAXFS_KV_NODE_TRANSFER_H
+
+#include "base/env.h"
+#include "base/list.h"
+#include "base/slice.h"
+
+#define KV_SNAPSHOT_SOURCES_MAX 4u
+#define KV_SNAPSHOT_IDLE_NS	(30 * NS_PER_S)
+#define KV_SNAPSHOT_ALONE_NS	(5 * NS_PER_S) /* not asked for so long: gives way to another */
+#define KV_SNAPSHOT_FETCHES_MAX 2u
+
+struct kv_caller;
+struct kv_node;
+struct kv_time;
+struct node_group;
+struct snapshot_fetch;
+
+struct node_transfer {
+	TAILQ_HEAD(, snapshot_source) sources;
+	uint32_t source_count, fetch_count;
+	uint64_t last_id;
+	struct env_timer source_timer;
+	uint64_t move_ns; /* cfg.move_rate allows the next chunk then */
+};
+
+struct group_transfer {
+	struct snapshot_fetch *fetch; /* NULL: none */
+	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
+	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
+	uint64_t slow_until_ns;	      /* a learner is about to fall behind the log */
+};
+
+/* ---- snapshot_source.c ---- */
+void kv__source_init(struct kv_node *n);
+void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
+void kv__source_free(struct kv_node *n); /* the background thread has ended */
+bool kv__source_close(struct node_group *g); /* ends its transfers; true: one is still being read */
+size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers outrun a learner */
+void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by a LEARN_REQUEST */
+
+/* ---- snapshot_fetch.c ---- */
+uint64_t kv__fetch_copied(const struct node_group *g);
+void kv__fetch_cancel(struct node_group *g);
+void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);
+void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t); /* the engine's */
+void kv__fetch_cancel_all(struct kv_node *n);
+/* "" or what the fetch is at. */
+void kv__fetch_note(const struct node_group *g, uint64_t behind, char *out, size_t size);
+
+#endif

@@ -15,4 +15,4 @@ mapfile -t scripts < <({
 } | sort)
 
 [ ${#scripts[@]} -gt 0 ] || exit 0
-exec shellcheck -x "${scripts[@]}"
+printf '%s\0' "${scripts[@]}" | xargs -0 -n 20 -P "${JOBS:-2}" shellcheck -x

@@ -124,6 +124,12 @@ accepts readmes.sh base/b.c '\n'
 help_rule='.PHONY: a help\nhelp:\n\t@echo "  help x"'
 sees targets.sh 'make help does not list a:' Makefile "$help_rule\n"
 accepts targets.sh Makefile "$help_rule; echo '  a x'\n"
+sees words.sh 'docs/a.md:1: "roster": write membership' docs/a.md 'The roster lists them.\n'
+sees words.sh '"a pass": write credential' man/a.1 'Makes a pass.\n'
+sees words.sh '"room": write free space' tools/b.c '\t"usage:\\nroom is short"\n'
+accepts words.sh docs/a.md 'The field `door` of [it](../kv/roster/README.md). Tests pass.\n'
+accepts words.sh docs/internals/a.md 'The roster lists them.\n'
+accepts words.sh tools/b.c '\tput(o, "door", door, "a b"); /* the door */\n'
 sees shell.sh 'SC2086' tools/s.sh '#!/bin/bash\necho $1\n'
 accepts shell.sh tools/s.sh '#!/bin/bash\necho "$1"\n'
 [ "$failures" -eq 0 ]

@@ -11,7 +11,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/cli/cli.h"
 #include "tools/keys/own_file.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/cli/passes.h"
 #include "tools/cli/patience.h"
 

@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/ask/asking.h"
 
 #define CONFIRM_NS (2 * NS_PER_S)

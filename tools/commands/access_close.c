@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/ask/asking.h"
 #include "tools/commands/cmd_access.h"
 #include "tools/cli/sessions.h"

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/commands/commands.h"
 
 #define GO_ON (-1)

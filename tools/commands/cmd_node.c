@@ -24,7 +24,7 @@
 #include "observe/recording/recorder.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/cluster_init.h"
 #include "tools/commands/commands.h"

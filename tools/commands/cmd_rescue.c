@@ -2,7 +2,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/output/rescue_text.h"

@@ -14,7 +14,7 @@
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 
 #define KEY_NAME "key"
 #define QUIET_S	 60 /* between a mount's log lines about one kind of trouble */

@@ -9,7 +9,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 #include "tools/cli/cli.h"
 #include "tools/keys/own_file.h"
 

@@ -1,6 +1,6 @@
 /* Comma-separated lists of addresses. */
-#ifndef PAXFS_TOOLS_KEYS_ADDRESS_LIST_H
-#define PAXFS_TOOLS_KEYS_ADDRESS_LIST_H
+#ifndef PAXFS_BASE_ADDRESS_LIST_H
+#define PAXFS_BASE_ADDRESS_LIST_H
 
 #include <stdbool.h>
 

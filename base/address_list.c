@@ -1,4 +1,4 @@
-#include "tools/keys/address_list.h"
+#include "base/address_list.h"
 
 #include <stdio.h>
 #include <string.h>

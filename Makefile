@@ -40,7 +40,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
-FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs serve observe mount
+FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs admin serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_kv := kv/roster/*.c kv/access/*.c
 ROOMS_observe := observe/*/*.c
@@ -56,10 +56,11 @@ DEPS_kv_lease := kv txn net base
 DEPS_kv_replica := kv_lease kv kv_engine txn consensus wal net base
 DEPS_kv_node := kv_client kv_replica $(DEPS_kv_replica)
 DEPS_fs := kv_client kv txn net base
+DEPS_admin := fs $(DEPS_fs)
 DEPS_serve := fs kv_node $(DEPS_kv_node)
 DEPS_observe := serve $(DEPS_serve)
 DEPS_mount := observe $(DEPS_observe)
-DEPS_tools := mount $(DEPS_mount)
+DEPS_tools := admin mount $(DEPS_mount)
 
 define FOLDER_rules
 SRC_$(2) := $$(wildcard $(1)/*.c $$(ROOMS_$(2)))

@@ -7,7 +7,7 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
-below_tools='^(base|net|wal|consensus|txn|kv|fs|serve|observe|mount)/'
+below_tools='^(base|net|wal|consensus|txn|kv|fs|admin|serve|observe|mount)/'
 
 # Which "folder/file.h" a file of the folder may include: an extended regular expression. A room that has
 # no line of its own goes by its folder's.
@@ -26,6 +26,7 @@ declare -A may=(
 	[kv/replica]='^(base|consensus|txn)/|^wal/wal\.h$|^kv/(replica/|roster/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
 	[kv/node]='^(base|net|wal|consensus|txn)/|^kv/(node/|replica/|roster/|access/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
 	[fs]='^(base/|fs/|kv/(kv|layout)\.h$|txn/txn\.h$)'
+	[admin]='^(base|admin)/|^fs/fs\.h$|^kv/([^/]*|(access|roster)/.*|client/trust\.h)$'
 	[serve]='^(base/|serve/|net/(net|guard)\.h$|fs/file_call\.h$|kv/([^/]*|access/access\.h|node/node\.h)$)'
 	[observe]='^(base|net|kv)/|^observe/[^/]*$'
 	[observe/recording]='^(base|net|kv)/|^observe/(recording/)?[^/]*$'

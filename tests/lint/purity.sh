@@ -1,7 +1,7 @@
 #!/bin/bash
 # Deterministic code asks the world for nothing: no clock, randomness, file, socket, thread or
-# output in consensus/, txn/, fs/ and the pure files of kv/. errno is known only where system calls
-# are made.
+# output in consensus/, txn/, fs/, admin/ and the pure files of kv/. errno is known only where system
+# calls are made.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
@@ -15,12 +15,13 @@ calls+='|unlink|mkdir|mmap|ioctl|stat|fstat'
 calls+='|socket|bind|listen|accept|connect|send|sendto|sendmsg|recv|recvfrom|recvmsg|poll|select'
 calls+='|getaddrinfo|fork|exec(l|v|le|ve|lp|vp|vpe)|system|popen|kill|signal|sigaction|getpid|getenv'
 calls+='|printf|fprintf|vfprintf|puts|fputs|putchar|perror|syslog'
+calls+='|vprintf|v?dprintf|fwrite|fputc|putc|v?(warn|err)x?'
 calls+='|log_(debug|info|warn|error)|logger_write[a-z_]*'
 calls+='|pthread_[a-z_]*|uv_[a-z_]*|exit|_exit'
 
 is_pure() {
 	case $1 in
-	consensus/* | txn/* | fs/*) return 0 ;;
+	consensus/* | txn/* | fs/* | admin/*) return 0 ;;
 	kv/*) [[ ! $1 =~ $KV_DRIVERS || $1 =~ $KV_PURE_NODES ]] ;;
 	*) return 1 ;;
 	esac

@@ -1,7 +1,7 @@
 # The simulator: the product's own objects, but for what it replaces; see README.md.
 SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c)
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
-SIM_FOLDERS := fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal net base
+SIM_FOLDERS := admin fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
 SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \
@@ -10,7 +10,7 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	txn__store_put txn__store_del txn__carry_out txn__single_run \
 	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
-	engine_snapshot_next kv__gate_passes net_send
+	engine_snapshot_next kv__gate_passes net_send kv_steer_call
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
 $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'

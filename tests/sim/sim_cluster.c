@@ -6,11 +6,11 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "fs/fs.h"
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
@@ -18,7 +18,6 @@
 #define RESTART_MIN_NS	 (20 * NS_PER_MS) /* of a node that died by itself */
 #define RESTART_MAX_NS	 (2 * NS_PER_S)
 #define HAND_OVER_NS	 (2 * NS_PER_S)
-#define ADMIN_TIMEOUT_NS (2 * NS_PER_S)
 
 struct sim_cluster sim_cluster;
 
@@ -346,58 +345,15 @@ void sim_client_main(void *arg)
 
 /* ---- the cluster ---- */
 
-static int init_node(struct sim_client_env *e, const struct kv_layout_node *n, struct slice body)
-{
-	struct buf reply = BUF_INIT;
-	int err = kv_client_admin(e->transport, loop_env(e->loop), n->address, KV_INIT, body,
-				  ADMIN_TIMEOUT_NS, &reply);
-
-	buf_release(&reply);
-	return err;
-}
-
-static int format(struct sim_client_env *e)
-{
-	struct kv_client_config cfg = {.endpoints = sim_cluster.endpoints,
-				       .transport = e->transport,
-				       .env = loop_env(e->loop),
-				       .fibers = loop_fibers(e->loop),
-				       .timeout_ns = 10 * NS_PER_S,
-				       .connect_timeout_ns = 10 * NS_PER_S,
-				       .name = "init"};
-	struct msg m = {""};
-	struct fs_backend b;
-	struct kv_client *c;
-	int err = kv_client_open(&cfg, &c, &m);
-
-	if (err)
-		return err;
-	fs_backend_kv(&b, c, loop_env(e->loop), loop_fibers(e->loop));
-	err = fs_format(&b, &(struct fs_cred){0});
-	kv_client_close(c);
-	return err == ERR_EXISTS ? 0 : err;
-}
-
 static void init_fn(struct sim_client_env *e)
 {
-	struct buf body = BUF_INIT;
-	int err;
-
-	sim_door_before_init(e);
-	kv_layout_encode(&body, &sim_cluster.layout);
-	for (uint32_t i = 0; i < sim_cluster.layout.node_count; i++)
-		while ((err = init_node(e, &sim_cluster.layout.nodes[i], buf_slice(&body))) != 0) {
-			sim_trace("init: %s", err_text(err));
-			fiber_sleep(20 * NS_PER_MS);
-		}
-	buf_release(&body);
-	while ((err = format(e)) != 0)
-		sim_trace("format: %s", err_text(err));
-	sim_door_after_init(e);
+	sim_admin_make_cluster(e);
+	sim_door_start(e);
 	sim_trace("the cluster is ready");
 	sim_cluster.ready = true;
 }
 
+/* The one that cluster_init() will make: the checks need it before any node has it. */
 static void make_layout(const struct sim_cluster_config *cfg)
 {
 	struct kv_layout_node nodes[SIM_NODES_MAX] = {0};

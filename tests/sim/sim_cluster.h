@@ -20,6 +20,7 @@ enum sim_door { SIM_DOOR_OPEN, SIM_DOOR_CLOSED, SIM_DOOR_CLOSING };
 struct sim_cluster_config {
 	enum sim_door door;
 	uint32_t nodes, groups, replicas; /* groups: of data, beside meta */
+	bool old_store; /* an older release has made it: it begins at level 1 */
 	bool leases;
 	uint64_t grants_max; /* of a node; 0: the default */
 	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */

@@ -316,6 +316,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		sim_attack_configure(o->attack, &cluster, &load);
 	if (cluster.door == SIM_DOOR_CLOSED)
 		cluster.level_1_ppm = 0;
+	else
+		cluster.old_store = o->attack || seed <= OPEN_SEEDS || seed / 30 % 2;
 	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);

@@ -7,37 +7,6 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/address_list.h"
-#include "tools/ask/asking.h"
-
-#define CONFIRM_NS (2 * NS_PER_S)
-#define LOOK_NS	   (20 * NS_PER_MS)
-
-struct kv_steer_route passes_route(const struct cli_session *s, const char *addresses)
-{
-	struct env *env = loop_env(s->loop);
-	uint64_t timeout_ns = s->options->timeout_ns;
-
-	return (struct kv_steer_route){s->transport, env, addresses,
-				       timeout_ns ? env_mono_ns(env) + timeout_ns : UINT64_MAX};
-}
-
-char *passes_addresses(const struct kv_roster *r)
-{
-	char *list = mem_must_strdup("");
-
-	for (uint32_t i = 0; i < r->node_count; i++)
-		if (r->nodes[i].state != KV_NODE_GONE)
-			address_list_add(&list, r->nodes[i].address);
-	return list;
-}
-
-struct kv_pass *passes_add(struct kv_access *a, const struct kv_pass *p)
-{
-	a->passes = mem_must_realloc(a->passes, sizeof(*p) * (a->pass_count + 1));
-	a->passes[a->pass_count] = *p;
-	return &a->passes[a->pass_count++];
-}
 
 json_t *passes_key_json(const struct net_public *k)
 {
@@ -49,39 +18,10 @@ json_t *passes_key_json(const struct net_public *k)
 
 /* ---- confirmation ---- */
 
-/* False: none that is left takes connections. */
-static bool ask_round(struct cli_session *s, const struct kv_roster *r, bool confirmed[NODES_MAX])
+void passes_tell_unconfirmed(const struct kv_roster *r, const bool confirmed[NODES_MAX], json_t *result)
 {
-	struct asking a = {s->loop, s->transport, KV_WHO, .wait_ns = REACH_WAIT_NS};
-	bool hope = false;
-	struct kv_who who;
-
-	for (uint32_t i = 0; i < r->node_count; i++)
-		if (!confirmed[r->nodes[i].id])
-			asking_add(&a, r->nodes[i].address);
-	(void)asking_run(&a);
-	for (const struct asked *q = a.items; q < a.items + a.count; q++) {
-		if (!q->err && kv_who_decode(buf_slice(&q->reply), &who) == 0 && who.node < NODES_MAX &&
-		    who.roster_saved >= r->version)
-			confirmed[who.node] = true;
-		else
-			hope |= !q->at->error;
-	}
-	asking_release(&a);
-	return hope;
-}
-
-void passes_confirm(struct cli_session *s, const struct kv_roster *r, json_t *result)
-{
-	uint64_t until = env_mono_ns(loop_env(s->loop)) + CONFIRM_NS;
-	bool confirmed[NODES_MAX] = {false};
 	json_t *ids = json_array();
 
-	for (uint32_t i = 0; i < r->node_count; i++)
-		confirmed[r->nodes[i].id] = r->nodes[i].state == KV_NODE_GONE;
-	while (ask_round(s, r, confirmed) && env_mono_ns(loop_env(s->loop)) < until &&
-	       fiber_sleep(LOOK_NS) == 0)
-		continue;
 	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
 		if (confirmed[n->id])
 			continue;
@@ -94,26 +34,58 @@ void passes_confirm(struct cli_session *s, const struct kv_roster *r, json_t *re
 	json_decref(ids);
 }
 
+void passes_confirm(struct cli_session *s, const struct kv_roster *r, json_t *result)
+{
+	bool confirmed[NODES_MAX];
+	struct cli_admin a;
+
+	admin_confirm(cli_admin_of(&a, s), r, confirmed);
+	passes_tell_unconfirmed(r, confirmed, result);
+}
+
 int passes_change(struct cli_session *s, const char *addresses, const struct kv_access_request *q,
 		  json_t *result)
 {
-	struct kv_steer_route route = passes_route(s, addresses);
+	struct admin_outcome outcome;
+	struct cli_admin a;
 	struct msg m = {""};
-	struct kv_roster r;
-	int err = kv_access_call(&route, q, &r, &m);
+	int err = admin_change(cli_admin_of(&a, s), addresses, q, &outcome, &m);
 
 	if (err)
 		return cli_failure(s, err, &m);
-	passes_confirm(s, &r, result);
-	kv_roster_release(&r);
+	passes_tell_unconfirmed(&outcome.roster, outcome.confirmed, result);
+	kv_roster_release(&outcome.roster);
 	return CLI_OK;
+}
+
+void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
+			const struct admin_outcome *o, json_t *result)
+{
+	json_t *nodes = json_array();
+	char key[NET_KEY_TEXT_SIZE];
+
+	passes_tell_unconfirmed(&o->roster, o->confirmed, result);
+	json_object_set_new(result, "cluster_key", passes_key_json(&e->cluster));
+	net_public_format(&e->cluster, key);
+	if (!s->options->json)
+		printf("  cluster    %s\n", key);
+	for (const struct enrolled *n = e->nodes; n < e->nodes + e->count; n++) {
+		net_public_format(&n->key, key);
+		json_array_append_new(nodes, json_pack("{s:i, s:s}", "id", (int)n->id, "key", key));
+		if (!s->options->json)
+			printf("  node %-5u %s\n", n->id, key);
+	}
+	json_object_set_new(result, "node_keys", nodes);
+	if (!s->options->json)
+		printf("The store is closed. Your key is %s; `paxfs access grant` lets others in.\n",
+		       s->keyring->key_path);
 }
 
 /* ---- secrets ---- */
 
 void passes_endpoints(const struct kv_roster *r, char out[KV_ENDPOINTS_SIZE])
 {
-	char *all = passes_addresses(r);
+	char *all = admin_addresses(r);
 	size_t len = strnlen(all, KV_ENDPOINTS_SIZE - 1);
 
 	while (len > 0 && all[len] && all[len] != ',')

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/address_list.h"
 #include "tools/cli/patience.h"
 #include "tools/output/status_text.h"
 

@@ -101,7 +101,7 @@ static bool take_line(char *line, const struct kv_pass *model, struct kv_access 
 	if (!key || key[0] == '#')
 		return true;
 	name = strtok_r(NULL, " \t\r", &rest);
-	p = passes_add(to, model);
+	p = admin_add_pass(to, model);
 	if (!net_public_parse(key, &p->key) || !name || !kv_access_name_ok(name))
 		return false;
 	snprintf(p->name, sizeof(p->name), "%s", name);
@@ -135,7 +135,7 @@ static int grant_key_file(struct access_args *a, struct kv_access_request *q)
 	char text[KV_KEYFILE_SIZE];
 	int rc;
 
-	passes_add(&q->with, &a->pass)->key = net_secret_public(file.key);
+	admin_add_pass(&q->with, &a->pass)->key = net_secret_public(file.key);
 	passes_endpoints(&a->census->roster, file.endpoints);
 	kv_keyfile_format(&file, text);
 	kv_keyfile_release(&file);
@@ -160,7 +160,7 @@ static int grant_token(struct access_args *a, struct kv_access_request *q)
 	if (a->keys)
 		rc = read_keys(a, &q->with);
 	else
-		passes_add(&q->with, &a->pass);
+		admin_add_pass(&q->with, &a->pass);
 	if (rc == CLI_OK)
 		rc = change(a, q);
 	if (rc == CLI_OK) {
@@ -260,7 +260,7 @@ static int choose_revoked(struct access_args *a, struct kv_access *chosen)
 					 "there is no credential \"%s\": see `paxfs access ls`",
 					 a->words[i]);
 		p->state = KV_PASS_REVOKED;
-		passes_add(chosen, p);
+		admin_add_pass(chosen, p);
 	}
 	if (had_admin && !has_admin(all) && !a->agreed)
 		return cli_error(CLI_FAILED, "that is the last admin: first run `paxfs access grant "

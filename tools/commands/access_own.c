@@ -39,7 +39,8 @@ struct usage {
 static int show_token(struct cli_session *s, const struct kv_token *token, struct msg *m)
 {
 	static const struct net_secret none;
-	struct kv_steer_route route = passes_route(s, s->endpoints);
+	struct cli_admin a;
+	struct kv_steer_route route = admin_route(cli_admin_of(&a, s), s->endpoints);
 	struct net_public own;
 	int err = keyring_expect(s->keyring, &token->cluster, m);
 

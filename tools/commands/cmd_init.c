@@ -2,10 +2,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "admin/cluster_create.h"
 #include "base/err.h"
-#include "base/mem.h"
+#include "base/list.h"
 #include "tools/cli/caller.h"
-#include "tools/cli/cluster_init.h"
 #include "tools/commands/commands.h"
 #include "tools/cli/passes.h"
 
@@ -53,50 +53,73 @@ static void tell_ignored(const char *option, uint32_t asked, uint32_t has, const
 		cli_error(0, "the cluster has %s %u, not %u; %s", option, has, asked, advice);
 }
 
-static int initialise(struct cli_session *s, const struct init_args *a, json_t *result)
+static void tell_cluster(const struct cli_session *s, const struct init_args *a,
+			 const struct cluster_init_result *res, json_t *result)
 {
-	struct cluster_init_result res;
-	struct msg m = {""};
 	char id[33];
-	int err = cluster_init(s->loop, s->transport, s->endpoints, &a->options, &res, &m);
 
-	if (err)
-		return cli_failure(s, err, &m);
-	tell_ignored("--groups", a->groups, res.groups - 1, "that cannot be changed");
-	tell_ignored("--replicas", a->replicas, res.replicas, "`paxfs balance --replicas` changes that");
-	cluster_id_text(res.cluster, id);
+	tell_ignored("--groups", a->groups, res->groups - 1, "that cannot be changed");
+	tell_ignored("--replicas", a->replicas, res->replicas,
+		     "`paxfs balance --replicas` changes that");
+	cluster_id_text(res->cluster, id);
 	json_put_text(result, "cluster", id);
-	json_object_set_new(result, "nodes", json_integer(res.nodes));
-	json_object_set_new(result, "groups", json_integer(res.groups));
-	json_object_set_new(result, "shards", json_integer(res.shards));
-	json_object_set_new(result, "existed", json_boolean(res.existed));
+	json_object_set_new(result, "nodes", json_integer(res->nodes));
+	json_object_set_new(result, "groups", json_integer(res->groups));
+	json_object_set_new(result, "shards", json_integer(res->shards));
+	json_object_set_new(result, "existed", json_boolean(res->existed));
 	if (!s->options->json)
 		printf("cluster %s%s: %u nodes, %u groups (group 0 is the cluster's own), "
 		       "%u shards\n",
-		       id, res.existed ? " was there already" : "", res.nodes, res.groups,
-		       res.shards);
+		       id, res->existed ? " was there already" : "", res->nodes, res->groups,
+		       res->shards);
 	if (keyring_is_open_store(s->keyring))
 		cli_error(0, KEYRING_OPEN_STORE);
+}
+
+static int initialise(struct cli_session *s, const struct init_args *a, json_t *result)
+{
+	struct cluster_init_result res;
+	struct cli_admin admin;
+	struct msg m = {""};
+	int err = cluster_init(cli_admin_of(&admin, s), s->endpoints, &a->options, &res, &m);
+
+	if (err)
+		return cli_failure(s, err, &m);
+	tell_cluster(s, a, &res, result);
 	return CLI_OK;
+}
+
+struct creating {
+	struct cluster_create create;
+	const struct cli_session *session;
+	const struct init_args *args;
+	json_t *result;
+};
+
+static void on_initialised(struct cluster_create *create, const struct cluster_init_result *res)
+{
+	const struct creating *c = container_of(create, struct creating, create);
+
+	tell_cluster(c->session, c->args, res, c->result);
 }
 
 static int create(struct cli_session *s, const struct init_args *a, json_t *result)
 {
-	struct enrolment e = {.addresses = s->endpoints, .expected = a->expect, .blank = true};
-	struct kv_access with = {0};
-	int rc = enrol_own_pass(s, &with);
+	struct creating c = {.create = {.endpoints = s->endpoints,
+					.expected = a->expect,
+					.options = a->options,
+					.on_initialised = on_initialised},
+			     .session = s,
+			     .args = a,
+			     .result = result};
+	struct cli_admin admin;
+	struct msg m = {""};
+	int err = cluster_create(cli_admin_of(&admin, s), &c.create, &m);
 
-	if (rc == CLI_OK)
-		rc = enrol_nodes(s, &e);
-	if (rc == CLI_OK)
-		rc = initialise(s, a, result);
-	if (rc == CLI_OK)
-		rc = enrol_close(s, &e, &with, result);
-	if (rc == CLI_OK)
-		enrol_tell(s, &e, result);
-	kv_access_release(&with);
-	mem_free(e.nodes);
-	return rc;
+	if (!err)
+		passes_tell_closed(s, &c.create.enrolment, &c.create.outcome, result);
+	cluster_create_release(&c.create);
+	return err ? cli_failure(s, err, &m) : CLI_OK;
 }
 
 static int run(struct cli_session *s, void *ctx)

@@ -8,6 +8,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "admin/cluster_init.h"
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -24,9 +26,8 @@
 #include "observe/recording/recorder.h"
 #include "observe/topic.h"
 #include "serve/serve.h"
-#include "base/address_list.h"
 #include "tools/cli/caller.h"
-#include "tools/cli/cluster_init.h"
+#include "tools/cli/cli_admin.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/probe_port.h"
 
@@ -254,7 +255,8 @@ static void bootstrap_main(void *arg)
 					 .timeout_ns = 30 * NS_PER_S};
 	struct cluster_init_result res;
 	struct msg m = {""};
-	int err = cluster_init(r->loop, r->transport, r->endpoint, &o, &res, &m);
+	struct cli_admin a;
+	int err = cluster_init(cli_admin_init(&a, r->loop, r->transport), r->endpoint, &o, &res, &m);
 
 	if (err) {
 		r->exit_code = cli_error(CLI_FAILED, "cannot start the cluster: %s",

@@ -1,8 +1,8 @@
 /* `paxfs rescue`: a store that has lost a majority for good goes on with its survivors. */
 #include <unistd.h>
 
-#include "base/err.h"
 #include "base/address_list.h"
+#include "base/err.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/output/rescue_text.h"

@@ -9,12 +9,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "base/address_list.h"
 
 #define KEY_NAME "key"
 #define QUIET_S	 60 /* between a mount's log lines about one kind of trouble */

@@ -6,10 +6,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/address_list.h"
 #include "tools/cli/cli.h"
 #include "tools/keys/own_file.h"
 

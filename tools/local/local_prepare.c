@@ -7,11 +7,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/cluster_init.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount.h"
 #include "tools/cli/caller.h"
-#include "tools/cli/cluster_init.h"
 #include "tools/local/local.h"
 
 /* ---- paths ---- */

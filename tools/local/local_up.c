@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "admin/cluster_init.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/node/node.h"
@@ -17,7 +18,7 @@
 #include "observe/exporter.h"
 #include "tools/cli/caller.h"
 #include "tools/ask/census.h"
-#include "tools/cli/cluster_init.h"
+#include "tools/cli/cli_admin.h"
 #include "tools/local/local.h"
 #include "tools/local/local_metrics.h"
 #include "tools/local/process.h"
@@ -248,7 +249,8 @@ static int run_init(struct cli_session *cs, void *ctx)
 					 .owner = caller_cred()};
 	struct cluster_init_result res;
 	struct msg m = {""};
-	int err = cluster_init(cs->loop, cs->transport, cs->endpoints, &o, &res, &m);
+	struct cli_admin a;
+	int err = cluster_init(cli_admin_of(&a, cs), cs->endpoints, &o, &res, &m);
 
 	if (!err && res.existed)
 		follow_roster(cs, &u->store);

@@ -1,8 +1,9 @@
-/* The admin makes the calls of `paxfs create` and `paxfs access`, each time over new connections. */
+/* The admin runs the procedures of `paxfs access` (admin/), each time over new connections. */
 #include "tests/sim/workloads/sim_door.h"
 
 #include <stdio.h>
 
+#include "admin/cluster_close.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -10,17 +11,15 @@
 #include "kv/roster/access_call.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/world/sim_disk.h"
 
 #define CALL_NS	       NS_PER_S
 #define PAUSE_NS       (600 * NS_PER_MS) /* at most, between two commands */
 #define OPEN_NS	       (8 * NS_PER_S)	 /* at most, before the first attempt to close */
 #define MOUNT_MACHINES 8u		 /* the first ones of clients; the others are admins */
-#define ADOPTED_MAX    256u
 
 static struct {
-	struct net_secret *secret;
-	struct net_public cluster;
 	bool busy;
 	bool has_rested; /* a store that is still open then stays so: the disaster is near */
 	struct kv_pass guest;
@@ -113,6 +112,11 @@ static bool is_closed(void)
 	return sim_roster()->access.door == KV_DOOR_CLOSED;
 }
 
+static const struct net_public *cluster_key(void)
+{
+	return &sim_roster()->access.cluster;
+}
+
 static void next_command(struct sim_client_env *e)
 {
 	kv_transport_net_free(e->transport);
@@ -120,7 +124,7 @@ static void next_command(struct sim_client_env *e)
 	kv_transport_net_fail_fast(e->transport);
 	sim_door_equip(e);
 	if (is_closed())
-		e->trust.cluster = admin.cluster;
+		e->trust.cluster = *cluster_key();
 }
 
 static const struct kv_steer_route *route(struct sim_client_env *e)
@@ -136,16 +140,18 @@ static const struct kv_steer_route *route(struct sim_client_env *e)
 /* Returns the version of the roster that has the change, or 0. */
 static uint64_t change(struct sim_client_env *e, enum kv_access_op op, struct kv_access with)
 {
-	struct kv_roster r;
+	struct admin a = sim_admin(e, CALL_NS);
+	struct admin_outcome outcome;
 	struct msg m = {""};
 	uint64_t version;
-	int err = kv_access_call(route(e), &(struct kv_access_request){op, with}, &r, &m);
+	int err = admin_change(&a, sim_door_address(sim_node_any()->id),
+			       &(struct kv_access_request){op, with}, &outcome, &m);
 
 	sim_trace("access request %u (%s): %s", op, with.passes[0].name, err ? m.text : "granted");
 	if (err)
 		return 0;
-	version = r.version;
-	kv_roster_release(&r);
+	version = outcome.roster.version;
+	kv_roster_release(&outcome.roster);
 	return version;
 }
 
@@ -154,6 +160,7 @@ static uint64_t change_one(struct sim_client_env *e, enum kv_access_op op, struc
 	return change(e, op, (struct kv_access){.passes = &p, .pass_count = 1});
 }
 
+/* For the judge of the guests, who needs each answer. */
 static void confirm(struct sim_client_env *e)
 {
 	struct kv_who who;
@@ -173,78 +180,62 @@ static const struct kv_access *listed(void) /* or NULL. sim_roster() ends with a
 
 /* ---- closing ---- */
 
-static bool is_enrolled(const struct sim_node *n)
+static enum kv_role role_of(uint32_t machine)
 {
-	struct slice text = sim_disk_small(n->machine.disk, "key");
-	struct kv_keyfile k = {0};
-	bool has = text.len && kv_keyfile_parse(text, &k) == 0 && k.cluster_secret;
-
-	kv_keyfile_release(&k);
-	return has;
+	return machine < SIM_CLIENT_MACHINE + MOUNT_MACHINES ? KV_ROLE_MOUNT : KV_ROLE_ADMIN;
 }
 
-/* A node that joins meanwhile stays outside until it gets a token. */
-static bool enrol_all(struct sim_client_env *e)
+/* Adds a pass for each machine of clients that has none in @with, and gives the others their role. */
+static void admit_clients(struct kv_access *with)
 {
-	e->trust.enrolling = true;
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
-		const struct sim_node *n = &sim_cluster.nodes[i];
+	for (uint32_t i = SIM_CLIENT_MACHINE; i < SIM_ADMIN_MACHINE; i++) {
+		struct kv_pass p = {.role = role_of(i), .key = net_secret_public(sim_keyring(i)->key)};
+		const struct kv_pass *planned = kv_access_by_key(with, &p.key);
 
-		if (!sim_node_belongs(n) || is_enrolled(n) ||
-		    (sim_cluster.ready && !sim_disk_small(n->machine.disk, "cluster").len))
-			continue;
-		if (kv_enrol_call(route(e), sim_door_address(i), admin.secret, &e->trust.present.key,
-				  NULL) != 0)
-			return false;
+		snprintf(p.name, sizeof(p.name), "machine%u", i);
+		if (planned && p.role == KV_ROLE_ADMIN)
+			with->passes[planned - with->passes].role = p.role;
+		else if (!planned && i != SIM_GUEST_MACHINE && i != SIM_PROWLER_MACHINE)
+			admin_add_pass(with, &p);
 	}
-	e->trust.cluster = admin.cluster;
-	return true;
 }
 
-static void adopt_visitors(struct sim_client_env *e, uint32_t machine, struct kv_access *with)
+/* Real clients that are away or need another role wait for `access grant`. The workloads cannot wait. */
+static void on_plan(struct cluster_close *c)
 {
-	struct buf reply = BUF_INIT;
-	struct kv_visitor *v = NULL;
-	uint32_t count = 0;
-
-	if (kv_client_admin(e->transport, loop_env(e->loop), sim_door_address(machine), KV_VISITORS,
-			    (struct slice){0}, CALL_NS, &reply) == 0)
-		CHECK(kv_visitors_decode(buf_slice(&reply), &v, &count) == 0);
-	for (uint32_t i = 0; i < count && with->adopted_count < ADOPTED_MAX; i++) {
-		const struct kv_pass *p = kv_access_by_key(with, &v[i].present.key);
-
-		if (p && v[i].present.client)
-			with->adopted[with->adopted_count++] =
-				(struct kv_adopted){v[i].present.client, p - with->passes};
-	}
-	mem_free(v);
-	buf_release(&reply);
+	admit_clients(&c->with);
 }
 
+static int agree(struct cluster_close *c)
+{
+	(void)c;
+	return admin.busy ? 0 : ERR_CANCELED;
+}
+
+static int refresh(struct cluster_close *c, const struct kv_roster **out)
+{
+	(void)c;
+	*out = sim_roster();
+	return 0;
+}
+
+/* A node that joins after the last check stays outside until it gets a token. */
 static void try_to_close(struct sim_client_env *e)
 {
-	static struct kv_pass passes[SIM_MACHINES_MAX];
-	static struct kv_adopted adopted[ADOPTED_MAX];
-	struct kv_access with = {.cluster = admin.cluster, .passes = passes, .adopted = adopted};
+	static const struct cluster_close_hooks hooks = {
+		.on_plan = on_plan, .agree = agree, .refresh = refresh};
+	struct cluster_close c = {.hooks = &hooks, .without = ""};
+	struct admin a = sim_admin(e, CALL_NS);
+	struct msg m = {""};
+	int err;
 
 	if (sim_roster()->level == 1) {
 		(void)sim_steer(e, &(struct kv_steer){.op = KV_STEER_FINISH});
 		return;
 	}
-	if (!enrol_all(e))
-		return;
-	for (uint32_t i = SIM_CLIENT_MACHINE; i < SIM_MACHINES_MAX; i++) {
-		struct kv_pass *p = &passes[with.pass_count];
-
-		p->role = i < SIM_CLIENT_MACHINE + MOUNT_MACHINES ? KV_ROLE_MOUNT : KV_ROLE_ADMIN;
-		p->key = net_secret_public(sim_keyring(i)->key);
-		snprintf(p->name, sizeof(p->name), "machine%u", i);
-		with.pass_count += i != SIM_GUEST_MACHINE && i != SIM_PROWLER_MACHINE;
-	}
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		if (sim_node_up(&sim_cluster.nodes[i]))
-			adopt_visitors(e, i, &with);
-	(void)change(e, KV_ACCESS_CLOSE, with);
+	err = cluster_close(&a, sim_roster(), &c, &m);
+	sim_trace("close: %s", !err ? "done" : m.text[0] ? m.text : err_text(err));
+	cluster_close_release(&c);
 }
 
 /* ---- tokens of nodes: one for each disk ---- */
@@ -265,7 +256,7 @@ const struct kv_token *sim_door_token(const struct sim_node *n)
 	if (!is_closed())
 		return NULL;
 	secrets[n->id] = token_of(n);
-	tokens[n->id] = (struct kv_token){.cluster = admin.cluster, .secret = &secrets[n->id]};
+	tokens[n->id] = (struct kv_token){.cluster = *cluster_key(), .secret = &secrets[n->id]};
 	return &tokens[n->id];
 }
 
@@ -303,7 +294,7 @@ static void host(struct sim_client_env *e)
 		admin.stage = GUEST_INVENTED;
 	}
 	if (admin.stage == GUEST_INVENTED && change_one(e, KV_ACCESS_GRANT, admin.guest)) {
-		sim_guest_start(&admin.cluster);
+		sim_guest_start(cluster_key());
 		admin.stage = GUEST_GRANTED;
 	} else if (admin.stage == GUEST_GRANTED && listed() && sim_chance(300000)) {
 		revoke_guest(e);
@@ -336,21 +327,16 @@ static void administer(struct sim_client_env *e)
 	}
 }
 
-void sim_door_before_init(struct sim_client_env *e)
-{
-	admin.secret = net_secret_random();
-	admin.cluster = net_secret_public(admin.secret);
-	while (sim_cluster.cfg.door == SIM_DOOR_CLOSED && !enrol_all(e))
-		fiber_sleep(sim_below(PAUSE_NS));
-}
-
-void sim_door_after_init(struct sim_client_env *e)
+void sim_door_start(struct sim_client_env *e)
 {
 	static struct sim_client_env env = {.fn = administer};
+	struct kv_access clients = {0};
 
-	while (sim_cluster.cfg.door == SIM_DOOR_CLOSED && !is_closed()) {
-		try_to_close(e);
-		fiber_sleep(sim_below(PAUSE_NS));
+	if (sim_cluster.cfg.door == SIM_DOOR_CLOSED) {
+		admit_clients(&clients);
+		while (!change(e, KV_ACCESS_GRANT, clients))
+			fiber_sleep(sim_below(PAUSE_NS));
+		kv_access_release(&clients);
 	}
 	if (sim_cluster.cfg.door != SIM_DOOR_OPEN)
 		sim_proc_start("admin", sim_self()->machine, sim_client_main, &env);

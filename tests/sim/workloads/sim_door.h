@@ -23,9 +23,8 @@ const struct kv_token *sim_door_token(const struct sim_node *n); /* --token-file
 uint64_t sim_door_next_id(uint64_t after); /* that a client may have had; UINT64_MAX: none */
 const char *sim_door_address(uint32_t machine);
 
-/* What `create` does before and after `init`. */
-void sim_door_before_init(struct sim_client_env *e);
-void sim_door_after_init(struct sim_client_env *e);
+/* For a new store: lets the clients into a closed one, and starts the admin unless it stays open. */
+void sim_door_start(struct sim_client_env *e);
 
 /* A busy admin closes the store, grants and revokes. Otherwise he only hands tokens to nodes. */
 void sim_door_set_busy(bool busy);

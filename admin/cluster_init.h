@@ -1,8 +1,9 @@
 /* Making servers into a cluster: used by `init`, `local up` and an embedded node. From a fiber. */
-#ifndef PAXFS_TOOLS_CLI_CLUSTER_INIT_H
-#define PAXFS_TOOLS_CLI_CLUSTER_INIT_H
+#ifndef PAXFS_ADMIN_CLUSTER_INIT_H
+#define PAXFS_ADMIN_CLUSTER_INIT_H
 
-#include "tools/cli/cli.h"
+#include "admin/admin.h"
+#include "fs/fs.h"
 
 #define CLUSTER_GROUPS_DEFAULT 16u
 
@@ -26,8 +27,7 @@ struct cluster_init_result {
  * layout that the first one made. Only a new store gets the newest level.
  * ERR_INVAL, ERR_EXISTS_CLUSTER (nodes of different clusters),
  * ERR_UNREACHABLE, ERR_TIMEOUT with messages. */
-int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
-		 const struct cluster_init_options *o, struct cluster_init_result *out,
-		 struct msg *m);
+int cluster_init(struct admin *a, const char *endpoints, const struct cluster_init_options *o,
+		 struct cluster_init_result *out, struct msg *m);
 
 #endif

@@ -1,15 +1,14 @@
 /* See cluster_init.h. */
+#include "admin/cluster_init.h"
+
 #include <stdio.h>
-#include <sys/random.h>
 
 #include "base/codec.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/kv.h"
 #include "kv/roster/steer.h"
 #include "kv/wire.h"
-#include "tools/cli/cluster_init.h"
-#include "tools/cli/address_book.h"
-#include "tools/cli/patience.h"
 
 struct identity {
 	char endpoint[ADDRESS_SIZE_MAX]; /* as given */
@@ -19,6 +18,7 @@ struct identity {
 };
 
 struct init_run {
+	struct admin *admin;
 	struct kv_transport *transport;
 	struct env *env;
 	const struct cluster_init_options *options;
@@ -39,8 +39,7 @@ static int call_patiently(struct init_run *r, const char *address, uint8_t type,
 	for (;;) {
 		err = kv_client_admin(r->transport, r->env, address, type, body, 2 * NS_PER_S,
 				      reply);
-		if (err != ERR_UNREACHABLE && err != ERR_REFUSED && err != ERR_TIMEOUT &&
-		    err != ERR_CLOSED)
+		if (!admin_is_unreachable(err))
 			return err;
 		msg_set(r->msg, err, "node at %s: %s", address, err_text(err));
 		if (env_mono_ns(r->env) >= r->deadline_ns)
@@ -103,18 +102,19 @@ static bool has_left(const struct kv_layout *l, const char *address)
 }
 
 /* It does not wait for a node that has left the cluster. */
-static int identify_all(struct init_run *r, const struct reach_way *way)
+static int identify_all(struct init_run *r, const char *endpoints)
 {
-	char *copy = mem_must_strdup(way->endpoints), *rest = copy, *item;
+	char *copy = mem_must_strdup(endpoints), *rest = copy, *item;
 	struct kv_layout present = {0};
 	struct buf reply = BUF_INIT;
 	int err = 0;
 
-	(void)reach_layout(way, &present, NULL);
+	if (r->admin->host->find_layout)
+		r->admin->host->find_layout(r->admin, endpoints, &present);
 	while (!err && (item = strsep(&rest, ",")) != NULL)
 		if (*item && (!has_left(&present, item) ||
 			      kv_client_admin(r->transport, r->env, item, KV_IDENTITY, (struct slice){0},
-					      way->wait_ns, &reply) == 0))
+					      ADMIN_ANSWER_NS, &reply) == 0))
 			err = identify(r, item);
 	buf_release(&reply);
 	kv_layout_release(&present);
@@ -168,7 +168,7 @@ static int make_layout(struct init_run *r)
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
 	int err;
 
-	if (getrandom(cluster, sizeof(cluster), 0) != (ssize_t)sizeof(cluster)) {
+	if (!r->admin->host->make_cluster_id(r->admin, cluster)) {
 		mem_free(nodes);
 		return msg_set(r->msg, ERR_IO, "cannot get random bytes for the cluster's id");
 	}
@@ -200,12 +200,12 @@ static int tell_all(struct init_run *r)
 }
 
 /* A read in each group tells that it serves; then the root directory. */
-static int wait_and_format(struct init_run *r, struct loop *l, const char *endpoints)
+static int wait_and_format(struct init_run *r, const char *endpoints)
 {
 	struct kv_client_config cfg = {.endpoints = endpoints,
 				       .transport = r->transport,
 				       .env = r->env,
-				       .fibers = loop_fibers(l),
+				       .fibers = r->admin->fibers,
 				       .timeout_ns = r->options->timeout_ns,
 				       .connect_timeout_ns = r->options->timeout_ns,
 				       .name = "paxfs init"};
@@ -231,7 +231,7 @@ static int wait_and_format(struct init_run *r, struct loop *l, const char *endpo
 		txn_mini_release(&m);
 	}
 	if (!err) {
-		fs_backend_kv(&b, c, r->env, loop_fibers(l));
+		fs_backend_kv(&b, c, r->env, r->admin->fibers);
 		err = fs_format(&b, &r->options->owner);
 		r->formatted = err == 0;
 		if (err == ERR_EXISTS)
@@ -262,49 +262,35 @@ static int finish(struct init_run *r, const char *endpoints)
 	return 0;
 }
 
-/* Nodes that have joined since are not among the endpoints: @m names those that are missing. */
-static void explain_timeout(const struct reach_way *way, struct msg *m)
+int cluster_init(struct admin *a, const char *endpoints, const struct cluster_init_options *o,
+		 struct cluster_init_result *out, struct msg *m)
 {
-	struct msg why;
-	struct reach r;
-
-	if (reach_ask(way, &r, NULL) != 0)
-		return;
-	if (reach_judge(&r, &why) != 0)
-		msg_set(m, 0, "%s", why.text);
-	reach_release(&r);
-}
-
-int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
-		 const struct cluster_init_options *o, struct cluster_init_result *out,
-		 struct msg *m)
-{
-	struct init_run r = {.transport = t,
-			     .env = loop_env(l),
+	struct init_run r = {.admin = a,
+			     .transport = a->transport,
+			     .env = a->env,
 			     .options = o,
-			     .deadline_ns = env_mono_ns(loop_env(l)) + o->timeout_ns,
+			     .deadline_ns = env_mono_ns(a->env) + o->timeout_ns,
 			     .msg = m};
-	const struct reach_way way = {l, t, endpoints, NULL, REACH_WAIT_NS};
 	const struct identity *first;
-	struct patience waits;
 	int err;
 
-	patience_begin(&waits, r.env, o->timeout_ns, m);
-	err = identify_all(&r, &way);
+	m->text[0] = '\0';
+	admin__wait(a, o->timeout_ns, m);
+	err = identify_all(&r, endpoints);
 	if (!err)
 		err = find_initialised(&r, &first);
 	if (!err)
 		err = first ? fetch_layout(&r, first) : make_layout(&r);
 	if (err)
 		goto out_nodes;
-	if (!first)
-		address_book_forget(endpoints);
+	if (!first && a->host->on_new_cluster)
+		a->host->on_new_cluster(a, endpoints);
 	if (r.layout.version == KV_ROSTER_BORN)
 		err = tell_all(&r);
 	if (!err)
-		err = wait_and_format(&r, l, endpoints);
-	if (cli_exit_code(err) == CLI_UNREACHABLE)
-		explain_timeout(&way, m);
+		err = wait_and_format(&r, endpoints);
+	if (admin_is_unreachable(err) && a->host->explain_timeout)
+		a->host->explain_timeout(a, endpoints, m);
 	if (!err && (r.formatted || o->closed))
 		err = finish(&r, endpoints);
 	if (!err) {
@@ -317,7 +303,7 @@ int cluster_init(struct loop *l, struct kv_transport *t, const char *endpoints,
 	}
 out_nodes:
 	kv_layout_release(&r.layout);
-	patience_end(&waits);
+	admin__wait(a, 0, NULL);
 	mem_free(r.nodes);
 	return err;
 }

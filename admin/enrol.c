@@ -1,26 +1,25 @@
-/* The cluster's key goes to the nodes; see passes.h, and rule 3 of docs/internals/access.md. */
+/* The cluster's key goes to the nodes; see enrol.h, and rule 3 of docs/internals/access.md. */
+#include "admin/enrol.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/address_list.h"
-#include "tools/cli/passes.h"
-#include "tools/cli/patience.h"
 
 #define PAUSE_NS (20 * NS_PER_MS)
 
 struct enrol_run {
 	struct enrolment *e;
 	struct kv_steer_route route;
-	struct net_public own;
-	bool is_node; /* that key is an enrolled node's */
-	struct msg m;
+	struct admin_self self;
+	struct msg *m;
 };
 
 static bool tries_again(const struct enrol_run *r, int err)
 {
-	return cli_exit_code(err) == CLI_UNREACHABLE &&
+	return admin_is_unreachable(err) &&
 	       env_mono_ns(r->route.env) < r->route.deadline_ns && fiber_sleep(PAUSE_NS) == 0;
 }
 
@@ -30,17 +29,17 @@ static int check_node(struct enrol_run *r, const struct enrolled *n, const struc
 
 	net_public_format(&n->key, key);
 	if (r->e->expected && !address_list_overlaps(r->e->expected, key))
-		return msg_set(&r->m, ERR_IDENTITY, "the node at %s has the key %s, which --expect does "
+		return msg_set(r->m, ERR_IDENTITY, "the node at %s has the key %s, which --expect does "
 			       "not list", n->address, key);
 	if (r->e->blank && who->roster_version && who->door != KV_DOOR_CLOSED)
-		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "the node at %s serves an open store: `paxfs "
+		return msg_set(r->m, ERR_EXISTS_CLUSTER, "the node at %s serves an open store: `paxfs "
 			       "access close` closes it", n->address);
 	if (n->id == 0)
-		return msg_set(&r->m, ERR_INVAL, "the node at %s has no id: start it with --id and an "
+		return msg_set(r->m, ERR_INVAL, "the node at %s has no id: start it with --id and an "
 			       "empty directory", n->address);
 	for (const struct enrolled *o = r->e->nodes; o < n; o++)
 		if (o->id == n->id)
-			return msg_set(&r->m, ERR_INVAL, "%s and %s both have the id %u", o->address,
+			return msg_set(r->m, ERR_INVAL, "%s and %s both have the id %u", o->address,
 				       n->address, n->id);
 	return 0;
 }
@@ -54,7 +53,7 @@ static int meet(struct enrol_run *r, const char *address)
 	int err;
 
 	do
-		err = kv_who_call(&r->route, address, &who, &r->m);
+		err = kv_who_call(&r->route, address, &who, r->m);
 	while (tries_again(r, err));
 	if (err)
 		return err;
@@ -86,7 +85,7 @@ static int choose_secret(struct enrol_run *r, struct net_secret **out)
 		if (!net_public_is_set(&n->cluster))
 			continue;
 		if (keeper && !net_public_same(&keeper->cluster, &n->cluster))
-			return msg_set(&r->m, ERR_EXISTS_CLUSTER,
+			return msg_set(r->m, ERR_EXISTS_CLUSTER,
 				       "nodes %s and %s belong to different clusters", keeper->address,
 				       n->address);
 		keeper = n;
@@ -94,16 +93,16 @@ static int choose_secret(struct enrol_run *r, struct net_secret **out)
 	}
 	if (!keeper)
 		*out = net_secret_random();
-	else if (!e->blank && r->is_node)
+	else if (!e->blank && r->self.is_node)
 		err = ERR_ACCESS;
 	else if (!e->blank || have < e->count)
-		err = kv_secret_call(&r->route, keeper->address, out, &r->m);
+		err = kv_secret_call(&r->route, keeper->address, out, r->m);
 	if (err == ERR_ACCESS && !e->blank)
-		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
+		return msg_set(r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
 			       "it can finish; to start over, remove the file `key` from each data "
 			       "directory and restart the nodes", keeper->address);
 	if (err == ERR_ACCESS)
-		return msg_set(&r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
+		return msg_set(r->m, ERR_EXISTS_CLUSTER, "%s has a cluster key: only the user who gave "
 			       "it can finish; later nodes need `paxfs access grant node NAME`",
 			       keeper->address);
 	e->cluster = keeper ? keeper->cluster : net_secret_public(*out);
@@ -119,73 +118,50 @@ static int hand_out(struct enrol_run *r)
 		if (net_public_is_set(&n->cluster))
 			continue;
 		do
-			err = kv_enrol_call(&r->route, n->address, secret, &r->own, &r->m);
+			err = kv_enrol_call(&r->route, n->address, secret, &r->self.key, r->m);
 		while (tries_again(r, err));
 	}
 	net_secret_free(secret);
 	return err;
 }
 
-int enrol_nodes(struct cli_session *s, struct enrolment *e)
+int enrol_nodes(struct admin *a, struct enrolment *e, struct msg *m)
 {
-	struct enrol_run r = {.e = e, .route = passes_route(s, e->addresses)};
-	struct kv_trust *trust = &s->keyring->trust;
-	int err = keyring_key(s->keyring, &r.own, &r.m);
+	struct enrol_run r = {.e = e, .route = admin_route(a, e->addresses), .m = m};
 	char address[ADDRESS_SIZE_MAX];
-	struct patience waits;
+	int err;
 
-	r.is_node = s->keyring->file.cluster_secret != NULL;
-	trust->enrolling = trust->who.door != KV_DOOR_LOCAL; /* that door knows no keys yet */
-	patience_begin(&waits, r.route.env, s->options->timeout_ns, &r.m);
+	m->text[0] = '\0';
+	err = a->host->identify(a, &r.self, m);
+	a->trust->enrolling = a->trust->who.door != KV_DOOR_LOCAL; /* that door knows no keys yet */
+	admin__wait(a, a->timeout_ns, m);
 	for (const char *rest = e->addresses; !err && address_list_next(&rest, address);)
 		err = meet(&r, address);
 	if (!err) {
 		qsort(e->nodes, e->count, sizeof(*e->nodes), by_id);
 		err = hand_out(&r);
 	}
-	patience_end(&waits);
-	if (!err)
-		err = keyring_expect(s->keyring, &e->cluster, &r.m);
-	if (!err)
-		err = keyring_save_pin(s->keyring, &r.m);
-	return err ? cli_failure(s, err, &r.m) : CLI_OK;
+	admin__wait(a, 0, NULL);
+	return err ? err : a->host->pin(a, &e->cluster, m);
 }
 
-int enrol_own_pass(struct cli_session *s, struct kv_access *to)
+int enrol_own_pass(struct admin *a, struct kv_access *to, struct msg *m)
 {
-	struct kv_pass *p = passes_add(to, &(struct kv_pass){.role = KV_ROLE_ADMIN});
-	struct msg m = {""};
+	struct admin_self self = {0};
+	struct kv_pass *p;
 
-	keyring_own_name(p->name);
-	return keyring_key(s->keyring, &p->key, &m) ? cli_error(CLI_FAILED, "%s", m.text) : CLI_OK;
+	if (a->host->identify(a, &self, m) != 0)
+		return ERR_CONDITION; /* a disk's ERR_ACCESS is no refusal by the store */
+	p = admin_add_pass(to, &(struct kv_pass){.role = KV_ROLE_ADMIN, .key = self.key});
+	memcpy(p->name, self.name, sizeof(p->name));
+	return 0;
 }
 
-int enrol_close(struct cli_session *s, const struct enrolment *e, const struct kv_access *with,
-		json_t *result)
+int enrol_close(struct admin *a, const struct enrolment *e, const struct kv_access *with,
+		struct admin_outcome *out, struct msg *m)
 {
 	struct kv_access_request q = {.op = KV_ACCESS_CLOSE, .with = *with};
 
 	q.with.cluster = e->cluster;
-	return passes_change(s, e->addresses, &q, result);
-}
-
-void enrol_tell(const struct cli_session *s, const struct enrolment *e, json_t *result)
-{
-	json_t *nodes = json_array();
-	char key[NET_KEY_TEXT_SIZE];
-
-	json_object_set_new(result, "cluster_key", passes_key_json(&e->cluster));
-	net_public_format(&e->cluster, key);
-	if (!s->options->json)
-		printf("  cluster    %s\n", key);
-	for (const struct enrolled *n = e->nodes; n < e->nodes + e->count; n++) {
-		net_public_format(&n->key, key);
-		json_array_append_new(nodes, json_pack("{s:i, s:s}", "id", (int)n->id, "key", key));
-		if (!s->options->json)
-			printf("  node %-5u %s\n", n->id, key);
-	}
-	json_object_set_new(result, "node_keys", nodes);
-	if (!s->options->json)
-		printf("The store is closed. Your key is %s; `paxfs access grant` lets others in.\n",
-		       s->keyring->key_path);
+	return admin_change(a, e->addresses, &q, out, m);
 }

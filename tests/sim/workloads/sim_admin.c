@@ -1,0 +1,99 @@
+#include "tests/sim/workloads/sim_admin.h"
+
+#include <stdio.h>
+
+#include "admin/cluster_create.h"
+#include "base/address_list.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/kv.h"
+#include "net/loop.h"
+#include "tests/sim/sim_members.h"
+#include "tests/sim/workloads/sim_door.h"
+
+#define CREATE_NS (30 * NS_PER_S) /* as the command's */
+
+/* One after the other. The command gives up sooner on a node that takes no connection. */
+static int ask_all(struct admin *a, struct admin_query *q)
+{
+	for (uint32_t i = 0; i < q->count; i++) {
+		struct admin_answer *n = &q->answers[i];
+
+		n->err = kv_client_admin(a->transport, a->env, n->address, q->type, (struct slice){0},
+					 ADMIN_ANSWER_NS, &n->reply);
+		n->listens = !admin_is_unreachable(n->err);
+		snprintf(n->why, sizeof(n->why), "%s", err_text(n->err));
+	}
+	return 0;
+}
+
+static int identify(struct admin *a, struct admin_self *out, struct msg *m)
+{
+	(void)m;
+	*out = (struct admin_self){.key = a->trust->present.key, .name = "admin"};
+	return 0;
+}
+
+static int pin(struct admin *a, const struct net_public *cluster, struct msg *m)
+{
+	(void)m;
+	a->trust->cluster = *cluster;
+	return 0;
+}
+
+static bool make_cluster_id(struct admin *a, uint8_t out[KV_CLUSTER_ID_SIZE])
+{
+	(void)a;
+	memcpy(out, sim_cluster.layout.cluster, KV_CLUSTER_ID_SIZE);
+	return true;
+}
+
+struct admin sim_admin(struct sim_client_env *e, uint64_t timeout_ns)
+{
+	static const struct admin_host host = {.ask_all = ask_all,
+					       .identify = identify,
+					       .pin = pin,
+					       .make_cluster_id = make_cluster_id};
+
+	return (struct admin){.host = &host,
+			      .transport = e->transport,
+			      .trust = &e->trust,
+			      .env = loop_env(e->loop),
+			      .fibers = loop_fibers(e->loop),
+			      .timeout_ns = timeout_ns};
+}
+
+/* As a node of an older release answers, so that runs meet level 1 and the upgrade under faults. */
+SIM_WRAP(int, kv_steer_call,
+	 (const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
+	  struct msg *m))
+{
+	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.old_store && !sim_cluster.ready)
+		return ERR_UNSUPPORTED;
+	return __real_kv_steer_call(route, q, papers, m);
+}
+
+/* No fault has begun yet, so the first attempt must succeed. */
+void sim_admin_make_cluster(struct sim_client_env *e)
+{
+	const struct sim_cluster_config *cfg = &sim_cluster.cfg;
+	struct cluster_create c = {
+		.options = {.groups = cfg->groups, .replicas = cfg->replicas, .timeout_ns = CREATE_NS}};
+	struct admin a = sim_admin(e, CREATE_NS);
+	char *endpoints = mem_must_strdup("");
+	struct cluster_init_result res;
+	struct msg m = {""};
+	int err;
+
+	for (uint32_t i = 1; i <= cfg->nodes; i++)
+		address_list_add(&endpoints, sim_door_address(i));
+	c.endpoints = endpoints;
+	err = cfg->door == SIM_DOOR_CLOSED ? cluster_create(&a, &c, &m)
+					   : cluster_init(&a, endpoints, &c.options, &res, &m);
+	if (err)
+		sim_violation("the cluster cannot be made: %s: %s", err_text(err), m.text);
+	if (cfg->door == SIM_DOOR_CLOSED && sim_roster()->access.door != KV_DOOR_CLOSED)
+		sim_violation("`create` leaves the store open");
+	cluster_create_release(&c);
+	mem_free(endpoints);
+}

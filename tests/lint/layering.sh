@@ -60,7 +60,7 @@ only_in=(
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'
-	'^jansson\.h ^(observe|tools|tests|bench)/'
+	'^jansson\.h ^(observe|tools|tests)/'
 	'^microhttpd ^observe/http'
 	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|wal|kv|observe|mount|tools|bench|tests)/'
 )
@@ -75,6 +75,9 @@ check_own() {
 	local where=$1 file=$2 header=$3 folder=${2%/*}
 
 	[ -n "${may[$folder]:-}" ] || folder=${folder%%/*}
+	if [[ $header == *_internal.h && ${header%/*} != "${file%/*}" && $file != tests/* ]]; then
+		[[ $file == fs/* && $header == fs/* ]] || problem "$where: \"$header\" is internal to its folder"
+	fi
 	[ -f "$header" ] || problem "$where: \"$header\" is not a file of this tree (folder/file.h)"
 	[ -z "${excepted[$file $header]:-}" ] || return 0
 	[[ $header =~ ${may[$folder]} ]] || problem "$where: $folder may not include \"$header\""

@@ -84,6 +84,7 @@ sees layering.sh 'kv/replica may not include "kv/node/k.h"' kv/replica/r.c '#inc
 sees layering.sh 'kv/replica may not include "net/loop.h"' kv/replica/r.c '#include "net/loop.h"\n'
 sees layering.sh 'kv/lease may not include "kv/node/k.h"' kv/lease/l.c '#include "kv/node/k.h"\n'
 sees layering.sh 'kv/lease may not include "kv/replica/k.h"' kv/lease/l.c '#include "kv/replica/k.h"\n'
+sees layering.sh 'is internal to its folder' tools/t.c '#include "kv/k_internal.h"\n'
 sees layering.sh 'is not a file of this tree' base/b.c '#include "a.h"\n'
 sees layering.sh '<uv.h> does not belong here' kv/k.c '#include <uv.h>\n'
 sees layering.sh '<rocksdb/c.h> does not belong here' kv/k.c '#include <rocksdb/c.h>\n'

@@ -16,7 +16,9 @@ part build "${make_part[@]}" all tests "$BUILD/paxfs-sim" || { parts_end || exit
 
 # Many unit tests wait for a disk or a timeout. The rest runs meanwhile.
 lane_add beside lint tests/lint/run.sh
-lane_add beside sim "$BUILD/paxfs-sim" --quiet --from 1 --seeds 20 --jobs "$JOBS"
+# Without the simulator's statistics, which would push a failed test off the screen.
+lane_add beside sim bash -o pipefail -c '"$@" | grep -E "^seed |^[0-9]+ passed"' - \
+	"$BUILD/paxfs-sim" --quiet --from 1 --seeds 20 --jobs "$JOBS"
 lane_start beside nice -n 10
 part unit "${make_part[@]}" test-unit || true
 lanes_end

@@ -11,6 +11,7 @@ first() { cat "$T/first"; }
 test_start() {
 	DOOR=closed store_up 1 "$(sized 2 16)"
 	holds upgrade '.level == 2'
+	exits 0 'no newer level' px upgrade
 	echo "$EP" >"$T/first"
 	second_mount
 	echo kept >"$MNT/kept"

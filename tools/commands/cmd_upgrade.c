@@ -76,8 +76,8 @@ static int run(struct steering *s)
 		rc = ready ? steering_ask(s) : cli_error(CLI_FAILED, "%s", m.text);
 	if (rc != CLI_OK)
 		return rc;
-	if (r->level >= KV_LEVEL)
-		msg_add(&m, "the upgrade is finished");
+	if (r->level >= KV_LEVEL) /* nodes of this level may still run an older version */
+		msg_add(&m, s->changes ? "the upgrade is finished" : "there is no newer level");
 	else if (ready)
 		msg_add(&m, "`paxfs upgrade --finish` %s level %u, for good",
 			r->version == KV_ROSTER_BORN ? "goes to" : "has begun: run it again for",

@@ -232,6 +232,7 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage)
 		$(DESTDIR)$(BASH_COMPLETIONS)/paxfs)
 	$(if $(SYSTEMD),install -D -m 644 -t $(DESTDIR)$(UNITS) $(SYSTEMD))
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)/etc/logrotate.d/paxfs)
+	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(notdir $(wildcard docs/internals/*.md))) # 0.2.0-dev installed them
 	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
 	install -D -m 644 -t $(DESTDIR)$(MONITORING) monitoring/*.json
 	sed 's|See docs/|See $(DOC)/|' monitoring/alerts.yml | \

@@ -25,6 +25,7 @@ test_same_bytes_twice_and_no_complaint() {
 
 test_the_installed_manual_has_no_broken_link() {
 	local share=$T/stage/opt/share
+	install -D "$TREE/docs/internals/engine.md" "$share/doc/paxfs/engine.md" # as 0.2.0-dev left it
 	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" install
 	grep 'See /opt/share/doc/paxfs/troubleshooting.md#' "$share/paxfs/alerts.yml"
 	ls "$share"/paxfs/{overview,node}.json

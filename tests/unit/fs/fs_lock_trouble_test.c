@@ -295,11 +295,12 @@ FSC_CASE(a_try_does_not_wait_for_a_frozen_mount)
 	m->executor.exec = frozen_exec;
 	CHECK_OK(set(m, f, posix(1, EX, 0, 9)));
 	CHECK_OK(set(m, f, posix(1, EX, 100, 109)));
+	CHECK_OK(set(m, f, posix(1, NONE, 0, 9))); /* the record still shows this one */
 	away = true;
 	begin_ns = m->x->now_ns;
 	CHECK_ERR(set(n, f, posix(2, SH, 100, 100)), ERR_WOULD_BLOCK);
 	CHECK_ERR(flock_as(n, f, 3, SH), ERR_WOULD_BLOCK);
-	CHECK_U64_EQ(in_the_way(n, f, posix(2, SH, 100, 100)).mode, EX);
+	CHECK_U64_EQ(in_the_way(n, f, posix(2, SH, 0, 100)).end, UINT64_MAX);
 	CHECK_TRUE(m->x->now_ns - begin_ns < 4 * NS_PER_S);
 	CHECK_U64_EQ(waiters_of(m->x, f), 0);
 	away = false;

@@ -220,7 +220,7 @@ static bool log_allows(struct racer *r, const struct view *v, uint32_t at, uint6
 
 static bool allows(struct racer *r, const struct view *v, uint32_t at, uint64_t word, char *text)
 {
-	if (v->op == OP_LOAD && at >= v->size_min && !word && v->kind == KIND_CUT)
+	if (v->op == OP_LOAD && at >= v->size_min && !word) /* a page's padding */
 		return true;
 	if (at >= v->size_max) {
 		snprintf(text, TEXT_MAX, "nothing beyond the end");

@@ -351,8 +351,8 @@ int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
 /* fs_lock_set and fs_lock_get, through an open file: it is told when the lock is lost. */
 int fs_file_lock(struct fs_file *f, const struct fs_lock *want, struct fs_lock_wait *w);
 int fs_file_lock_get(struct fs_file *f, const struct fs_lock *want, struct fs_lock *found);
-/* Would @want release or downgrade an exclusive lock of its owner? From memory. */
-bool fs_file_lock_yields(struct fs_file *f, const struct fs_lock *want);
+/* The strongest mode that the owner of @want holds anywhere in its range. From memory. */
+uint8_t fs_file_lock_held(struct fs_file *f, const struct fs_lock *want);
 
 uint64_t fs_session(const struct fs *fs); /* whose locks this file system's are; 0: none */
 

@@ -103,18 +103,19 @@ static void note_locker(struct fs_file *f, const struct fs_lock *want)
 	f->locker_count = n + 1;
 }
 
-bool fs_file_lock_yields(struct fs_file *f, const struct fs_lock *want)
+uint8_t fs_file_lock_held(struct fs_file *f, const struct fs_lock *want)
 {
 	const struct lock_node *n = lock__node_find(f->fs, f->node->ino);
+	uint8_t mode = FS_LOCK_NONE;
 
-	for (uint32_t i = 0; n && want->mode != FS_LOCK_EXCLUSIVE && i < n->mine.held.count; i++) {
+	for (uint32_t i = 0; n && i < n->mine.held.count; i++) {
 		const struct fs_lock *l = &n->mine.held.v[i];
 
-		if (l->kind == want->kind && l->owner == want->owner && l->mode == FS_LOCK_EXCLUSIVE &&
+		if (l->kind == want->kind && l->owner == want->owner && l->mode > mode &&
 		    l->start <= want->end && want->start <= l->end)
-			return true;
+			mode = l->mode;
 	}
-	return false;
+	return mode;
 }
 
 /* Did it fail for the end of the session? What it had by then, a place in the queue, has gone. */

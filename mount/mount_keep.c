@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "mount/mount_pages.h"
 
 #define KEEP_AFTER_NS (25 * NS_PER_MS)
@@ -158,16 +159,18 @@ int mount__keep_now(struct mount_pages *p)
 {
 	struct start_wait w = {.timer = {.fire = start_is_late}, .pages = p};
 	struct env *env = loop_env(p->mount->loop);
+	uint64_t end_ns = env_mono_ns(env) + KEEP_START_NS;
 
 	for (;;) {
 		mount__keep_soon(p);
 		if (p->watch == WATCH_YOUNG)
 			start(p);
-		if (p->watch != WATCH_STARTING || env_mono_ns(env) >= p->watch_ns + KEEP_START_NS)
+		end_ns = u64_min(end_ns, p->watch_ns + KEEP_START_NS);
+		if (p->watch != WATCH_STARTING || env_mono_ns(env) >= end_ns)
 			return 0;
 		if (fiber_interrupted())
 			return ERR_INTERRUPTED;
-		env_timer_set(env, &w.timer, p->watch_ns + KEEP_START_NS);
+		env_timer_set(env, &w.timer, end_ns);
 		mount__pages_wait(p);
 		env_timer_cancel(env, &w.timer);
 	}

@@ -154,10 +154,12 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	struct fs_file *f = mount__file_of(fi);
 	struct mount *mt = mount_of(req);
 	fs_ino ino = fs_file_ino(f);
-	bool held = fs_lock_may_hold(mount__fs_of(req), ino, want->kind, want->owner);
+	uint8_t held = fs_file_lock_held(f, want);
+	struct fs_lock undo = *want;
 	int err = 0;
 
-	if (fs_file_lock_yields(f, want))
+	(void)mount__fs_of(req);
+	if (held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
 		err = mount__pages_write_back(mount__pages_of(mt, ino));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
@@ -165,8 +167,9 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		err = fs_file_lock(f, want, sleep ? &w : NULL);
 	if (!err && want->mode != FS_LOCK_NONE) {
 		err = mount__pages_refresh(mt, ino);
-		if (err && !held) /* an owner with other locks keeps this one until it unlocks */
-			(void)fs_lock_release(mt->fs, ino, want->kind, want->owner);
+		undo.mode = FS_LOCK_NONE;
+		if (err && held == FS_LOCK_NONE) /* else the owner will unlock the range anyway */
+			(void)fs_lock_set(mt->fs, ino, &undo, NULL);
 	}
 	reply_lock(req, err);
 }

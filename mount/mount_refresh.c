@@ -64,6 +64,7 @@ static void await_write_back(struct mount_pages *p)
 
 	for (unsigned i = 0; i < DRAIN_TURNS && poll(&queue, 1, 0) > 0; i++)
 		(void)fiber_sleep(1);
+	fiber_yield(); /* to the last request that the loop has read */
 	(void)mount__transfer_begin(p, &t);
 	mount__transfer_end(p, &t);
 }

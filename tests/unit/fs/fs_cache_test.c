@@ -168,6 +168,31 @@ FSC_CASE(a_write_for_one_version_misses_no_change)
 	end(m);
 }
 
+static uint8_t held(uint64_t owner, uint64_t start, uint64_t end)
+{
+	struct fs_lock l = {.kind = FS_LOCK_POSIX, .owner = owner, .start = start, .end = end};
+
+	return fs_file_lock_held(w.reader, &l);
+}
+
+/* This decides which unlock writes dirty pages back. */
+FSC_CASE(an_owner_is_told_its_strongest_lock_in_a_range)
+{
+	struct fs_lock l = {.kind = FS_LOCK_POSIX, .mode = FS_LOCK_SHARED, .owner = 1, .end = 99};
+
+	begin(m, 0);
+	CHECK_OK(fs_file_lock(w.reader, &l, NULL));
+	l.mode = FS_LOCK_EXCLUSIVE;
+	l.end = 9;
+	CHECK_OK(fs_file_lock(w.reader, &l, NULL));
+	CHECK_U64_EQ(held(1, 9, 200), FS_LOCK_EXCLUSIVE);
+	CHECK_U64_EQ(held(1, 10, 200), FS_LOCK_SHARED);
+	CHECK_U64_EQ(held(1, 100, 200), FS_LOCK_NONE);
+	CHECK_U64_EQ(held(2, 0, 200), FS_LOCK_NONE);
+	CHECK_OK(fs_lock_release(m->fs, fs_file_ino(w.reader), FS_LOCK_POSIX, 1));
+	end(m);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(each_block_is_fetched_once),
 	CHECK_TEST(the_least_recently_used_block_goes),
@@ -176,5 +201,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_rescue_empties_the_cache),
 	CHECK_TEST(extents_leave_the_other_bytes_and_the_end_alone),
 	CHECK_TEST(a_write_for_one_version_misses_no_change),
+	CHECK_TEST(an_owner_is_told_its_strongest_lock_in_a_range),
 };
 CHECK_MAIN(tests)

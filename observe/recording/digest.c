@@ -96,7 +96,8 @@ void digest_encode(struct buf *out, const struct digest *g)
 		enc_record(out, &g->records[i]);
 	}
 	enc_bool(out, false);
-	enc_u64(out, g->mapped_count);
+	if (g->mapped_count > 0)
+		enc_u64(out, g->mapped_count);
 	for (uint32_t i = 0; i < g->mapped_count; i++) {
 		enc_u64(out, g->mapped[i].inode);
 		enc_u64(out, g->mapped[i].age_ns);
@@ -138,7 +139,7 @@ int digest_decode(struct slice in, struct digest *out)
 			return ERR_PROTO;
 		dec_record(&d, out->now_ns, &out->records[out->record_count]);
 	}
-	out->mapped_count = dec_rest(&d).len ? dec_count(&d, DIGEST_MAPPED_MAX) : 0; /* 0: older mount */
+	out->mapped_count = dec_rest(&d).len ? dec_count(&d, DIGEST_MAPPED_MAX) : 0;
 	for (uint32_t i = 0; i < out->mapped_count; i++) {
 		out->mapped[i].inode = dec_u64_max(&d, INT64_MAX);
 		out->mapped[i].age_ns = dec_u64_max(&d, INT64_MAX);

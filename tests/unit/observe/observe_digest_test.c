@@ -144,7 +144,8 @@ static void an_older_mount_lists_no_mapped_files(void)
 
 	digest_encode(&b, &digest);
 	digest.mapped_count = 1;
-	CHECK_OK(digest_decode(slice_of(buf_slice(&b).p, b.len - 1), &digest));
+	CHECK_INT_EQ(b.data[b.len - 1], 0xc2); /* as theirs, it ends with the records: false */
+	CHECK_OK(digest_decode(buf_slice(&b), &digest));
 	CHECK_INT_EQ(digest.mapped_count, 0);
 	buf_release(&b);
 }

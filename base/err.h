@@ -50,6 +50,9 @@
 	X(BAD_FIELD, 86, "a field lies outside its record")                                        \
 	X(ELSEWHERE, 87, "the key is in another group")                                            \
 	X(OUTCOME, 88, "the session ended before the answer came; the outcome is unknown")         \
+	X(CONFLICT, 89, "others have changed files that the transaction used")                     \
+	X(LIMIT, 90, "the transaction exceeds a limit")                                            \
+	X(LEVEL, 91, "this needs a finished upgrade: run `paxfs upgrade --finish`")                \
 	/* files */                                                                                \
 	X(NOT_FOUND, 100, "no such file or key")                                                   \
 	X(EXISTS, 101, "already exists")                                                           \

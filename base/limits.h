@@ -13,6 +13,8 @@
 #define ENTRY_SIZE_MAX      (4u * 1024u * 1024u)  /* one log entry: a batch of commands */
 #define FRAME_SIZE_MAX      (8u * 1024u * 1024u)  /* one frame on the wire: entries + headers */
 #define REPLY_SIZE_MAX      (4u * 1024u * 1024u)  /* a scan or read reply */
+#define TXN_LARGE_BYTES_MAX (512u * 1024u * 1024u) /* of all pieces of a commit: groups hold them in
+						    * memory */
 
 /* ---- counts ---- */
 #define GROUP_REPLICAS_MAX  5u    /* 1, 3 or 5 */

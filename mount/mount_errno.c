@@ -24,7 +24,9 @@ int mount__errno(int err)
 	case ERR_IS_DIR: return EISDIR;
 	case ERR_NOT_EMPTY: return ENOTEMPTY;
 	case ERR_NAME_TOO_LONG: return ENAMETOOLONG;
+	case ERR_CONFLICT:
 	case ERR_STALE: return ESTALE;
+	case ERR_LIMIT: return EDQUOT;
 	case ERR_ACCESS: return EACCES;
 	case ERR_PERM: return EPERM;
 	case ERR_LOOP: return ELOOP;

@@ -81,7 +81,7 @@ static bool grow(struct txn_mini *m, void **items, uint32_t count, uint32_t *cap
 
 	if (count < *cap)
 		return true;
-	if (count >= max) {
+	if (count >= max && !m->large) {
 		fail(m, ERR_TOO_BIG);
 		return false;
 	}

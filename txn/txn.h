@@ -108,6 +108,7 @@ struct txn_mini {
 	uint32_t cond_count, cond_cap, read_count, read_cap, mut_count, mut_cap;
 	struct txn_arena_chunk *arena;
 	int err;
+	bool large; /* for txn_executor.commit: conditions and mutations beyond TXN_*_MAX */
 };
 
 void txn_mini_init(struct txn_mini *m); /* allocates nothing */
@@ -252,8 +253,28 @@ struct txn_lock { /* a lock transaction, named by its executor */
 	uint8_t home[KEY_SIZE_MAX]; /* its home key */
 };
 
+/* A transaction of any size and any number of groups: conditions and mutations, no reads. No mutation
+ * wants a result, a range has at most TXN_SCAN_ITEMS_MAX keys, and no DELETE_RANGE overlaps another
+ * mutation. Items may come in any order of keys; the mutations of one key apply in list order. */
+struct txn_large {
+	const struct txn_mini *m;
+	/* The mutations from this index on are of keys that many others read. They are locked last, together
+	 * with the conditions on those keys, and carried out first. */
+	uint32_t hot;
+	/* @done of @total steps; on the loop's thread, and must not block. May be NULL. */
+	void (*progress)(void *ctx, uint64_t done, uint64_t total);
+	void *ctx;
+};
+
 struct txn_executor {
 	int (*exec)(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
+
+	/* As exec; a transaction that exec can take goes as one request. It returns when all groups have
+	 * carried it out. @r gets status, failed and stamp. These errors say that it had no effect, and
+	 * never will: ERR_CONDITION, ERR_ABSENT_RECORD, ERR_NOSPACE, ERR_SESSION, ERR_ACCESS, ERR_NOMEM,
+	 * ERR_CANCELED (interrupted, or too slow), ERR_LIMIT (TXN_LARGE_BYTES_MAX), ERR_LEVEL. After any
+	 * other error the outcome is unknown. NULL: exec is all there is. */
+	int (*commit)(struct txn_executor *x, const struct txn_large *l, struct txn_result *r);
 
 	/* The rest is for interactive transactions that fall back to locks; NULL: never. */
 

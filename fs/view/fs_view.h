@@ -1,0 +1,78 @@
+/* Views: private copies of the file system whose changes commit as one transaction (README.md).
+ *
+ *     fs_view_begin -> calls of fs.h on fs_view_fs() -> fs_view_commit, or not -> fs_view_free
+ *
+ * A view is *doomed* once it cannot commit any more. Calls that need it then fail with the reason:
+ *
+ *     ERR_CONFLICT  others have changed what it used
+ *     ERR_LIMIT     it needs more than `bytes_max`
+ *     ERR_SESSION   the session of the live file system has ended
+ *     others        the store did not take its data: ERR_NOSPACE, ERR_TIMEOUT, ...
+ *
+ * All calls are for fibers, except fs_view_fs and fs_view_stats_get.
+ */
+#ifndef PAXFS_FS_VIEW_FS_VIEW_H
+#define PAXFS_FS_VIEW_FS_VIEW_H
+
+#include "fs/fs.h"
+
+struct fs_view;
+
+struct fs_view_options {
+	uint64_t bytes_max;   /* of memory for what the view has read and changed */
+	uint64_t stage_bytes; /* new file data goes to the store beyond this much; 0: the default */
+};
+
+/* Sends no request. @live outlives the view. ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */
+int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_view **out);
+
+/* Borrowed; never given to fs_close. Inodes have the same numbers as in the live file system, and keep
+ * them after the commit. It records no access times, its locks are its own, and fs_keep is
+ * ERR_UNSUPPORTED. */
+struct fs *fs_view_fs(struct fs_view *v);
+
+/* Paths are relative to the root, which is "."; they are borrowed for the call. */
+struct fs_view_change {
+	char kind;	  /* 'A'dded, 'M'odified or replaced, 'D'eleted, 'R'enamed */
+	bool dir;
+	const char *path;
+	const char *from; /* of a rename; else NULL */
+};
+typedef void fs_view_change_fn(void *ctx, const struct fs_view_change *c);
+/* Calls @fn, which must not block, for each change in the order of paths. Sends no request. */
+int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx);
+
+#define FS_VIEW_CONFLICTS_MAX 20u /* paths that are reported */
+
+struct fs_view_report { /* neither function may block; both may be NULL */
+	/* @locked: the view locked this file, and somebody else has a lock on it now */
+	void (*conflict)(void *ctx, const char *path, bool locked);
+	void (*progress)(void *ctx, uint64_t done, uint64_t total); /* steps */
+	void *ctx;
+};
+
+/* Is all that the view has read still true? Changes nothing, and the view goes on. 0; ERR_CONFLICT,
+ * with paths; why it is doomed; errors of the store. */
+int fs_view_validate(struct fs_view *v, const struct fs_view_report *r);
+
+/* Waits for the view's calls under way; later ones fail with ERR_STALE, whatever the result.
+ * 0: committed and carried out. The caller's own kernel may still have pages of changed files.
+ * ERR_OUTCOME: unknown. Any other error: nothing has changed. ERR_CONFLICT comes with paths.
+ * ERR_LEVEL: it is too large for a store below level 3. ERR_CANCELED: interrupted in time.
+ * ERR_BUSY, and the view goes on: files are open for writing (fs_view_stats.writers). */
+int fs_view_commit(struct fs_view *v, const struct fs_view_report *r);
+
+/* Aborts the view unless it has committed; its staged data is deleted in the background. Closes its
+ * open files. No call on the view may be under way. Takes NULL. */
+void fs_view_free(struct fs_view *v);
+
+struct fs_view_stats {
+	uint64_t bytes;	       /* of memory; counts towards `bytes_max` */
+	uint64_t changed_keys;
+	uint64_t staged_bytes; /* sent to the store so far */
+	uint32_t writers;      /* files that are open for writing */
+	int doomed;	       /* why; 0: it is not */
+};
+void fs_view_stats_get(const struct fs_view *v, struct fs_view_stats *out);
+
+#endif

@@ -1,0 +1,46 @@
+/* How `paxfs txn` talks to a mount.
+ *
+ * The attribute CONTROL_XATTR of the mount's root names the control directory, below which lie:
+ *
+ *     control         anybody may open it; each open is a channel of its own
+ *     txn/ID          mode 0700, belongs to the user who began the view
+ *     txn/ID/root     the view's root directory
+ *
+ * A client writes one request with one write(2), and reads records up to "end". The request runs in the
+ * background meanwhile. A read waits for the next record, returns whole ones, and needs a buffer of
+ * CONTROL_READ_MIN bytes. Requests and records end with NUL. Spaces separate their fields; the last one
+ * may contain any other byte. A path that is too long for a record loses its beginning to "...".
+ *
+ *     request            records
+ *     begin held LABEL   view       closing the channel aborts the view
+ *     begin kept LABEL   view       it stays until commit, abort or the end of the mount
+ *     list               view...    those of the caller; root gets all
+ *     diff ID            change...
+ *     validate ID        conflict... progress...
+ *     commit ID          conflict... progress...    ends the view, unless the error is BUSY
+ *     abort ID
+ *
+ *     view ID UID PID AGE_NS STATE CHANGED_KEYS MEMORY_BYTES STAGED_BYTES LABEL
+ *                        PID: who holds it, or 0; STATE: open, committing or doomed
+ *     from PATH          the old name of the rename that follows
+ *     change KIND TYPE PATH       KIND: A, M, D or R; TYPE: d for a directory, else f
+ *     conflict WHY PATH           WHY: changed or locked
+ *     progress DONE TOTAL
+ *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT: one
+ *                                 sentence for the user that says what to do, or empty
+ *
+ * Only its owner and root may use a view; for others there is none (NOT_FOUND). Closing a channel
+ * interrupts a commit that is not decided yet.
+ */
+#ifndef PAXFS_MOUNT_CONTROL_PROTOCOL_H
+#define PAXFS_MOUNT_CONTROL_PROTOCOL_H
+
+#define CONTROL_XATTR	  "paxfs.control" /* in no list of names; older mounts do not have it */
+#define CONTROL_DIR	  ".paxfs"	  /* unless -o control_dir says otherwise */
+#define CONTROL_FILE	  "control"
+#define CONTROL_VIEWS	  "txn"
+#define CONTROL_VIEW_ROOT "root"
+#define CONTROL_READ_MIN  (16u * 1024u) /* bytes; no record is longer */
+#define CONTROL_LABEL_MAX 200u		/* bytes; a longer label is cut */
+
+#endif

@@ -53,6 +53,7 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	c->session_ns = cfg->session_ns ? cfg->session_ns : KV_SESSION_NS_DEFAULT;
 	CHECK(c->session_ns >= KV_SESSION_NS_MIN && c->session_ns <= KV_SESSION_NS_MAX);
 	c->executor.exec = kv__exec;
+	c->executor.commit = kv__commit;
 	c->executor.lock = kv__lock;
 	c->executor.exec_locked = kv__exec_locked;
 	c->executor.unlock = kv__unlock;

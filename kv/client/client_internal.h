@@ -181,6 +181,9 @@ void kv__lease_for_write(struct kv_client *c, uint32_t group, const struct txn_m
 /* Appends the wishes that go with the reads of @m. False: none of them can be leased. */
 bool kv__wishes(struct known *k, uint32_t group, const struct txn_mini *m, struct buf *out);
 
+/* ---- client_commit.c: see struct txn_executor ---- */
+int kv__commit(struct txn_executor *x, const struct txn_large *l, struct txn_result *r);
+
 /* ---- client_lock.c: see struct txn_executor ---- */
 int kv__lock(struct txn_executor *x, const struct txn_mini *m, struct txn_lock *lock);
 int kv__exec_locked(struct txn_executor *x, const struct txn_mini *m, const struct txn_lock *lock,

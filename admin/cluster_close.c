@@ -221,7 +221,7 @@ int cluster_close(struct admin *a, const struct kv_roster *r, struct cluster_clo
 		admin_confirm(a, r, c->outcome.confirmed);
 		return 0;
 	}
-	if (r->level < KV_LEVEL)
+	if (r->level < KV_LEVEL_ROSTER)
 		return msg_set(m, ERR_CONDITION, "a store at level %u cannot be closed: upgrade all "
 			       "nodes, then run `paxfs upgrade --finish`", r->level);
 	c->enrolment.addresses = c->addresses = admin_addresses(r);

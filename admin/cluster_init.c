@@ -248,14 +248,22 @@ static int finish(struct init_run *r, const char *endpoints)
 {
 	struct kv_steer_route route = {r->transport, r->env, endpoints,
 				       env_mono_ns(r->env) + r->options->timeout_ns};
+	/* A store that this run has not made may still want to go back. */
+	struct kv_steer q = {KV_STEER_FINISH, .number = r->formatted ? KV_LEVEL : KV_LEVEL_ROSTER};
 	struct buf reply = BUF_INIT;
 	int err = 0;
 
-	for (uint32_t i = 0; i < r->layout.node_count && !err; i++)
+	for (uint32_t i = 0; i < r->layout.node_count && !err; i++) {
+		struct kv_report report = {0};
+
 		err = call_patiently(r, r->layout.nodes[i].address, KV_REPORT, (struct slice){0},
 				     &reply);
+		if (!err && kv_report_decode(buf_slice(&reply), &report) == 0 && report.level < q.number)
+			q.number = report.level;
+		kv_report_release(&report);
+	}
 	if (!err)
-		err = kv_steer_call(&route, &(struct kv_steer){.op = KV_STEER_FINISH}, &reply, r->msg);
+		err = kv_steer_call(&route, &q, &reply, r->msg);
 	buf_release(&reply);
 	if (err && err != ERR_UNSUPPORTED)
 		return msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --finish`");

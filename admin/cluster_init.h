@@ -12,7 +12,7 @@ struct cluster_init_options {
 	uint32_t replicas; /* 1, 3 or 5 */
 	uint64_t timeout_ns;
 	struct fs_cred owner; /* of a new store's top directory */
-	bool closed;	      /* it needs the newest level, also after an interrupted run */
+	bool closed;	      /* it needs level 2, also after an interrupted run */
 };
 
 struct cluster_init_result {

@@ -369,6 +369,7 @@ void paxos_status(const struct paxos *p, uint64_t now_ns, struct paxos_status *o
 		.log_start = p->log_start,
 		.epoch = p->cfg.epoch,
 		.epoch_slot = p->cfg.epoch_slot,
+		.level = p->cfg.level,
 		.log_bytes = p->log_bytes,
 		.member = paxos__is_member(p),
 		.window_slots = p->window.last - p->commit,

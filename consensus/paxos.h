@@ -102,6 +102,7 @@ struct paxos_config {
 	uint32_t members[GROUP_REPLICAS_MAX]; /* node ids in succession order */
 	uint32_t member_count;		      /* 1, 3 or 5 */
 	uint64_t epoch, epoch_slot; /* of the applied state. Behind epoch 1, a non-member learns */
+	uint32_t level;		    /* of that epoch */
 	bool dormant;		    /* there is no state: see PAXOS_EV_RETIRE */
 	uint64_t seed;
 	struct paxos_timing timing;
@@ -306,6 +307,7 @@ struct paxos_status {
 	uint32_t leader;     /* 0: unknown */
 	paxos_ballot ballot; /* highest seen or promised */
 	uint64_t commit, applied, last, log_start, epoch, epoch_slot;
+	uint32_t level; /* of the epoch */
 	uint64_t log_bytes; /* appended since the start */
 	bool member;	    /* else it only learns */
 	uint64_t lease_until_ns;

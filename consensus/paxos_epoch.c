@@ -49,6 +49,7 @@ void paxos__epoch_switch(struct paxos *p, const struct paxos_epoch *e)
 	p->stopped = false;
 	p->cfg.epoch = e->number;
 	p->cfg.epoch_slot = e->slot;
+	p->cfg.level = e->level;
 	p->cfg.member_count = e->member_count;
 	memcpy(p->cfg.members, e->members, sizeof(p->cfg.members));
 	paxos__seat_members(p);

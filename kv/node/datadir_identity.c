@@ -80,6 +80,6 @@ int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, ui
 	d->created_ns = wall_ns;
 	d->created = true;
 	if (node == DATADIR_NODE_LATER)
-		return datadir_identity_update(d, 0, KV_LEVEL, m);
+		return datadir_identity_update(d, 0, KV_LEVEL_ROSTER, m);
 	return datadir_identity_update(d, node, 1, m);
 }

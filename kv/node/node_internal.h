@@ -31,6 +31,7 @@ struct node_conn { /* an incoming connection */
 	struct conn_gate gate;
 	uint32_t peer;	  /* the node that said HELLO on it; 0: none did */
 	uint64_t boot;	  /* of that node, then */
+	uint32_t mark;	  /* in its last HELLO */
 	struct buf hello; /* said before this node was initialised */
 	char *address;	  /* that its KV_NODE_INTRO named; NULL: it is no marked node */
 	uint64_t rescue;  /* the token in the roster that came with it */

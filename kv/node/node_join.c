@@ -249,7 +249,7 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 	if (id == 0)
 		return msg_set(m, ERR_PROTO, "its membership record lacks this node");
 	FAILPOINT(join_before_id);
-	err = datadir_identity_update(&n->dir, id, KV_LEVEL, m);
+	err = datadir_identity_update(&n->dir, id, KV_LEVEL_ROSTER, m);
 	n->cfg.id = n->dir.node;
 	if (!err)
 		err = kv__roster_write_first(n, papers->roster, m);
@@ -286,8 +286,11 @@ static void register_self(struct join *j)
 	struct kv_node *n = j->node;
 	char *endpoints = endpoints_of(n);
 	struct kv_steer_route route = {&j->transport, n->env, endpoints, env_mono_ns(n->env) + STEER_NS};
-	struct kv_steer q = {
-		.op = KV_STEER_JOIN, .node = n->cfg.id, .birth = n->dir.birth, .boot = n->boot};
+	struct kv_steer q = {.op = KV_STEER_JOIN,
+			     .node = n->cfg.id,
+			     .number = KV_LEVEL,
+			     .birth = n->dir.birth,
+			     .boot = n->boot};
 	struct buf answer = BUF_INIT;
 	struct kv_papers papers;
 	struct msg m = {"its answer is malformed"};

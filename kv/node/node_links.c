@@ -45,6 +45,16 @@ void kv__introduce_to_all(struct kv_node *n)
 			introduce(n, net_peer_conn(n->peers.list[i]->net));
 }
 
+void kv__greet_all(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
+
+		if (p->net && net_peer_conn(p->net))
+			kv__send_hello(p, net_peer_conn(p->net), true);
+	}
+}
+
 void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body)
 {
 	char address[ADDRESS_SIZE_MAX];
@@ -85,7 +95,7 @@ static void peer_open(void *ctx, struct net_conn *c)
 	struct node_peer *p = ctx;
 
 	introduce(p->node, c);
-	kv__send_hello(p, c);
+	kv__send_hello(p, c, true);
 	p->up = true;
 	p->probe = (struct peer_probe){0};
 	logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,

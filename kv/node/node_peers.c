@@ -134,7 +134,7 @@ int kv__peers_load(struct kv_node *n, struct msg *m)
 
 /* ---- outgoing ---- */
 
-void kv__send_hello(struct node_peer *p, struct net_conn *c)
+void kv__send_hello(struct node_peer *p, struct net_conn *c, bool with_mark)
 {
 	struct kv_node *n = p->node;
 	struct kv_hello h = {.from = n->cfg.id,
@@ -144,7 +144,8 @@ void kv__send_hello(struct node_peer *p, struct net_conn *c)
 			     .to_boot = p->boot,
 			     .to_birth = p->birth,
 			     .count = n->group_count,
-			     .acks = p->acks};
+			     .acks = p->acks,
+			     .mark = with_mark && n->dir.level > KV_LEVEL_ROSTER ? n->dir.level : 0};
 	struct buf b = BUF_INIT;
 	struct slice part;
 
@@ -206,6 +207,7 @@ static void refuse(struct kv_node *n, struct node_conn *c, const struct kv_hello
 		log_error("refused the connection of node %u at %s: %s", h->from,
 			  net_conn_remote(c->net), why);
 	}
+	c->shunned = true; /* frames that the gate has held may follow */
 	net_close(c->net);
 }
 
@@ -274,6 +276,8 @@ static const char *objection(struct kv_node *n, const struct node_conn *c, const
 		return "it is not in the cluster's layout";
 	if (n->roster.level > 1 && !c->address)
 		return "it has missed the upgrade: start it with this version of paxfs";
+	if (h->mark > KV_LEVEL)
+		return "it has a higher level: start this node with a newer paxfs";
 	if (h->to != n->cfg.id)
 		return "it looked for another node here: an address in the layout is wrong";
 	if (p->birth && p->birth != h->birth)
@@ -299,6 +303,7 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 	struct kv_hello h;
 	struct node_peer *p;
 	const char *why;
+	struct msg m;
 
 	if (!n->has_layout) {
 		keep_hello(n, c, body);
@@ -314,6 +319,9 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		return;
 	}
 	why = objection(n, c, &h);
+	/* All that follows on this connection may be of the sender's level. */
+	if (!why && h.mark > n->dir.level && kv__roster_mark(n, h.mark, &m) != 0)
+		why = m.text;
 	p = kv__peer(n, h.from);
 	if (why || !p) {
 		refuse(n, c, &h, why);
@@ -331,6 +339,7 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		kv__gate_welcome(n, c);
 		c->peer = h.from;
 		c->boot = h.boot;
+		c->mark = h.mark;
 		FAILPOINT(hello_receive);
 	}
 	kv_hello_release(&h);

@@ -47,10 +47,11 @@ void kv__peer_move(struct node_peer *p, const char *address);
 int kv__peer_send(struct kv_node *n, uint32_t to, uint8_t type, const struct slice *parts,
 		  unsigned count);
 void kv__introduce_to_all(struct kv_node *n);
+void kv__greet_all(struct kv_node *n); /* again, on the open connections */
 void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body);
 
 /* ---- node_peers.c ---- */
-void kv__send_hello(struct node_peer *p, struct net_conn *c);
+void kv__send_hello(struct node_peer *p, struct net_conn *c, bool with_mark);
 void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body);
 void kv__hello_pending(struct kv_node *n); /* after init */
 /* Before init: what the nodes of @cluster that said HELLO think of this one. ERR_AMNESIA: they know it

@@ -114,6 +114,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 					.bytes = kv__group_bytes(g),
 					.copied = kv__fetch_copied(g),
 					.epoch = s.epoch,
+					.level = s.level,
 					.commit = s.commit,
 					.applied = s.applied,
 					.members.count = s.member_count,
@@ -131,6 +132,7 @@ void kv__report_encode(struct kv_node *n, struct buf *out)
 	uint64_t now = env_mono_ns(n->env);
 	struct kv_node_status disk = {0};
 	struct kv_report r = {.level = KV_LEVEL,
+			      .mark = n->dir.level,
 			      .node = n->cfg.id,
 			      .boot = n->boot,
 			      .uptime_ns = now - n->started_ns,

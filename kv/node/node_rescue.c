@@ -59,7 +59,7 @@ static int store_halt(struct kv_node *n, const struct kv_halt *h)
 {
 	struct buf b = BUF_INIT;
 	struct msg m;
-	int err = kv__is_marked(n) ? 0 : kv__roster_mark(n, &m);
+	int err = kv__roster_mark(n, KV_LEVEL_ROSTER, &m);
 
 	kv_halt_encode(&b, h);
 	buf_must(&b);
@@ -152,7 +152,7 @@ static void notice_open(void *ctx, struct net_conn *c)
 	struct node_peer other = *(const struct node_peer *)ctx;
 
 	other.birth = ~other.birth;
-	kv__send_hello(&other, c);
+	kv__send_hello(&other, c, false);
 }
 
 static void notice_frame(void *ctx, struct net_conn *c, const struct net_frame *f)

@@ -46,7 +46,8 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 			    .fenced = n->fenced,
 			    .halted = kv__is_halted(n),
 			    .halt = n->rescue.halt,
-			    .roster = buf_slice(&n->roster_bytes)};
+			    .roster = buf_slice(&n->roster_bytes),
+			    .mark = q->slot >= KV_LEVEL_LARGE ? n->dir.level : 0};
 
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		struct node_peer *p = n->peers.list[i];
@@ -165,7 +166,7 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 					     .slot = q->slot,
 					     .member_count = q->members.count,
 					     .founder = q->members.ids[0],
-					     .level = KV_LEVEL},
+					     .level = KV_LEVEL_ROSTER},
 				   .floor = n->rescue.halt.number * KV_IDS_PER_NUMBER,
 				   .inodes = q->inodes,
 				   .birth = q->flag ? &n->birth : NULL};
@@ -182,6 +183,9 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 		return ERR_INVAL;
 	if (!q->flag && s.applied < s.commit)
 		return ERR_BUSY;
+	/* All founders have applied the same STOPs. The steward raises a level that was cut off. */
+	if (s.level > f.epoch.level)
+		f.epoch.level = s.level;
 	memcpy(f.epoch.members, q->members.ids, sizeof(f.epoch.members));
 	g->founding = q->slot;
 	g->flush_ticket = 0;
@@ -206,9 +210,14 @@ static int obey(struct node_group *g, const struct kv_rescue_request *q, struct 
 {
 	struct kv_node *n = g->node;
 	struct kv_time t = kv__now(n);
+	struct msg m;
 
 	if (n->fenced || n->stopping || q->boot != n->boot)
 		return ERR_STALE;
+	if (q->mark && kv__roster_mark(n, q->mark, &m) != 0) {
+		log_error("%s", m.text);
+		return ERR_IO;
+	}
 	if (q->op == KV_RESCUE_HALT)
 		return kv__rescue_halt(n, &q->halt);
 	if (q->halt.token != n->rescue.halt.token)
@@ -227,6 +236,28 @@ static int obey(struct node_group *g, const struct kv_rescue_request *q, struct 
 	return found(g, q);
 }
 
+static bool is_known_as_marked(const struct kv_node *n, uint32_t id)
+{
+	for (const struct node_conn *c = n->conns; c; c = c->hh.next)
+		if (c->peer == id && !kv__lacks_mark(n, c->mark))
+			return true;
+	return id == n->cfg.id;
+}
+
+/* A rescue carries entries from node to node. An older command does not look at their marks. */
+static bool may_rescue(const struct kv_node *n, const struct kv_rescue_request *q)
+{
+	const struct kv_roster *r = &n->roster;
+
+	if (!kv__lacks_mark(n, q->mark) || q->op == KV_RESCUE_LOOK || q->op >= KV_RESCUE_FOUND)
+		return true;
+	for (const struct kv_roster_node *x = r->nodes; x < r->nodes + r->node_count; x++)
+		if (x->state != KV_NODE_GONE && !q->halt.dead.has[x->id] &&
+		    !is_known_as_marked(n, x->id))
+			return false;
+	return true;
+}
+
 void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct kv_rescue_request q;
@@ -235,6 +266,8 @@ void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice 
 
 	if (!err && q.group >= n->group_count)
 		err = ERR_NO_GROUP;
+	if (!err && !may_rescue(n, &q))
+		err = ERR_UNSUPPORTED;
 	if (!err && q.op == KV_RESCUE_EXAMINE && (err = examine(n->list[q.group], c, q.flag)) == 0)
 		return;
 	if (!err && q.op == KV_RESCUE_LOOK)

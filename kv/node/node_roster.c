@@ -15,6 +15,11 @@ bool kv__is_marked(const struct kv_node *n)
 	return n->roster.version > KV_ROSTER_BORN;
 }
 
+bool kv__lacks_mark(const struct kv_node *n, uint32_t mark)
+{
+	return n->dir.level > KV_LEVEL_ROSTER && mark < n->dir.level;
+}
+
 static bool has_changed(const struct kv_node *n)
 {
 	bool changed = n->roster.node_count != n->birth.node_count;
@@ -70,17 +75,18 @@ void kv__roster_free(struct kv_node *n)
 
 /* ---- newer versions ---- */
 
-static int mark_directory(struct kv_node *n, struct msg *m)
+static int mark_directory(struct kv_node *n, uint32_t level, struct msg *m)
 {
 	int err;
 
-	if (n->dir.level == KV_LEVEL)
+	CHECK(level >= KV_LEVEL_ROSTER && level <= KV_LEVEL);
+	if (n->dir.level >= level)
 		return 0;
 	FAILPOINT(mark_before);
-	err = datadir_identity_update(&n->dir, n->dir.node, KV_LEVEL, m);
+	err = datadir_identity_update(&n->dir, n->dir.node, level, m);
 	FAILPOINT(mark_after);
 	if (!err)
-		log_info("%s is marked for level %u: older versions refuse it", n->dir.path, KV_LEVEL);
+		log_info("%s is marked for level %u: older versions refuse it", n->dir.path, level);
 	return err;
 }
 
@@ -100,15 +106,19 @@ static void follow(struct kv_node *n, bool was_marked)
 	kv__tend_soon(n);
 }
 
-int kv__roster_mark(struct kv_node *n, struct msg *m)
+int kv__roster_mark(struct kv_node *n, uint32_t level, struct msg *m)
 {
-	int err = mark_directory(n, m);
+	uint32_t before = n->dir.level;
+	int err = mark_directory(n, level, m);
 
-	CHECK(!kv__is_marked(n));
 	if (err)
 		return err;
-	n->roster.version = KV_ROSTER_MARKED;
-	follow(n, false);
+	if (!kv__is_marked(n)) {
+		n->roster.version = KV_ROSTER_MARKED;
+		follow(n, false);
+	}
+	if (level > before && level > KV_LEVEL_ROSTER)
+		kv__greet_all(n);
 	return 0;
 }
 
@@ -126,7 +136,7 @@ static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 	    memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) != 0)
 		err = msg_set(m, ERR_IDENTITY, "the membership record belongs to another cluster");
 	else
-		err = mark_directory(n, m);
+		err = mark_directory(n, KV_LEVEL_ROSTER, m);
 	kv_roster_release(err ? &r : &n->roster);
 	if (err)
 		return err;

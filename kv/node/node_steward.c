@@ -46,7 +46,7 @@ static void obey(struct node_group *g, const struct kv_order *o)
 				   .member_count = o->members.count,
 				   .founder = o->leader,
 				   .founder_boot = o->leader_boot,
-				   .level = KV_LEVEL};
+				   .level = g->node->dir.level};
 
 	memcpy(next.members, o->members.ids, sizeof(next.members));
 	FAILPOINT_IF(o->members.count > 0, stop_ordered);
@@ -102,9 +102,9 @@ static int io_propose(void *ctx, struct slice roster)
 	return kv_replica_propose_roster(n->list[0]->replica, roster, &t);
 }
 
-static int io_mark(void *ctx, struct msg *m)
+static int io_mark(void *ctx, uint32_t level, struct msg *m)
 {
-	return kv__roster_mark(ctx, m);
+	return kv__roster_mark(ctx, level, m);
 }
 
 static void io_note(void *ctx, const char *line)
@@ -187,6 +187,10 @@ static int check_request(struct kv_node *n, struct slice body, struct kv_steer *
 	if (q->op == KV_STEER_JOIN && n->gate.stance.door == KV_DOOR_LOCAL &&
 	    !address_is_local(q->address))
 		return kv__not_on_loopback(m);
+	if (q->op == KV_STEER_JOIN && kv_steer_level(q) < n->dir.level)
+		return msg_set(m, ERR_IDENTITY,
+			       "the store has level %u, and this paxfs is too old: start the node with "
+			       "a newer one", n->dir.level);
 	return kv_steer_check_cluster(&n->roster, q, m);
 }
 

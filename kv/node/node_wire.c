@@ -23,6 +23,8 @@ void kv_hello_encode(struct buf *out, const struct kv_hello *h)
 		enc_u64(out, a->ballot);
 		enc_u64(out, a->slot);
 	}
+	if (h->mark)
+		enc_u64(out, h->mark);
 }
 
 static void decode_acks(struct dec *d, struct kv_acks *a)
@@ -62,6 +64,8 @@ int kv_hello_decode(struct slice in, struct kv_hello *out)
 	}
 	for (uint32_t i = 0; i < h.count; i++)
 		decode_acks(&d, &h.acks[i]);
+	if (!d.err && dec_rest(&d).len > 0 && (h.mark = dec_u32(&d)) == 0)
+		dec_fail(&d);
 	err = dec_end(&d);
 	if (err) {
 		kv_hello_release(&h);

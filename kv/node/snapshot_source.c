@@ -275,6 +275,8 @@ void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct sli
 		err = ERR_ACCESS; /* for nodes of this cluster only */
 	if (!err && !conn->address && !is_of_level_1(n, q.group))
 		err = ERR_UNSUPPORTED; /* its directory is not marked */
+	if (!err && kv__lacks_mark(n, conn->mark))
+		err = ERR_UNSUPPORTED;
 	if (!err)
 		err = serve(n, c, conn->peer, &q);
 	if (err)

@@ -155,6 +155,7 @@ void kv_apply_commit(struct kv_apply *a)
 
 static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave_open)
 {
+	uint32_t level = a->epoch.level;
 	int err = 0;
 
 	if (e->slot <= kv_apply_applied(a))
@@ -178,7 +179,7 @@ static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave
 	a->open_slot = err ? 0 : e->slot;
 	if (!leave_open)
 		kv_apply_commit(a);
-	FAILPOINT_IF(e->kind == PAXOS_STOP && a->epoch.number == 2, level_logged);
+	FAILPOINT_IF(a->epoch.level > level, level_logged);
 	FAILPOINT_IF(e->kind == PAXOS_STOP, stop_applied);
 	a->failed = err;
 	return err;

@@ -56,6 +56,11 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 	enc_u64(out, r->group_count);
 	for (uint32_t i = 0; i < r->group_count; i++)
 		encode_group(out, &r->groups[i]);
+	if (r->level < KV_LEVEL_LARGE)
+		return;
+	enc_u64(out, r->mark);
+	for (uint32_t i = 0; i < r->group_count; i++)
+		enc_u64(out, r->groups[i].level);
 }
 
 int kv_report_decode(struct slice in, struct kv_report *out)
@@ -78,6 +83,11 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++)
 		decode_group(&d, &r.groups[i]);
+	if (r.level >= KV_LEVEL_LARGE) {
+		r.mark = (uint32_t)dec_u64_max(&d, r.level);
+		for (uint32_t i = 0; i < r.group_count; i++)
+			r.groups[i].level = dec_u32(&d);
+	}
 	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
 		kv_report_release(&r);
 		return ERR_PROTO;
@@ -122,4 +132,40 @@ uint32_t kv_survey_leader(const struct kv_survey *s, const struct kv_roster *r, 
 		}
 	}
 	return leader;
+}
+
+uint32_t kv_survey_target(const struct kv_survey *s, const struct kv_roster *r)
+{
+	uint32_t target = r->version > KV_ROSTER_BORN ? KV_LEVEL_ROSTER : 1;
+
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
+		if (s->of[n->id] && s->of[n->id]->mark > target)
+			target = s->of[n->id]->mark;
+	return target;
+}
+
+static uint32_t group_level(const struct kv_survey *s, const struct kv_roster *r, uint32_t group,
+			    uint32_t unheard)
+{
+	const struct kv_group_report *newest = NULL;
+
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+		const struct kv_group_report *x = kv_survey_replica(s, n->id, group);
+
+		if (x && (!newest || x->epoch > newest->epoch))
+			newest = x;
+	}
+	return newest ? newest->level : unheard;
+}
+
+uint32_t kv_survey_level(const struct kv_survey *s, const struct kv_roster *r, uint32_t unheard)
+{
+	uint32_t lowest = UINT32_MAX;
+
+	for (uint32_t group = 0; group < r->group_count; group++) {
+		uint32_t level = group_level(s, r, group, unheard);
+
+		lowest = level < lowest ? level : lowest;
+	}
+	return r->level < KV_LEVEL_ROSTER || lowest < r->level ? r->level : lowest;
 }

@@ -19,6 +19,7 @@ struct kv_group_report {
 
 	/* with KV_HOLDS_STATE */
 	uint64_t epoch, commit, applied;
+	uint32_t level; /* of the epoch; 0 from a program below level 3 */
 	struct kv_members members;
 	bool settled; /* the engine has the beginning of the epoch on disk */
 	bool serving;
@@ -28,6 +29,7 @@ struct kv_group_report {
 
 struct kv_report {
 	uint32_t level; /* the highest that its program speaks */
+	uint32_t mark;	/* the level that its directory needs; 0 from a program below level 3 */
 	uint32_t node;
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
 	uint64_t boot, uptime_ns;
@@ -52,5 +54,10 @@ const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint3
 						uint32_t group);
 /* The member that serves @group in the roster's epoch; 0: none. */
 uint32_t kv_survey_leader(const struct kv_survey *s, const struct kv_roster *r, uint32_t group);
+
+/* The highest level that a node is marked for, and so the level that the cluster has or heads for. */
+uint32_t kv_survey_target(const struct kv_survey *s, const struct kv_roster *r);
+/* The level in force: the lowest among the groups. A group without a report counts as @unheard. */
+uint32_t kv_survey_level(const struct kv_survey *s, const struct kv_roster *r, uint32_t unheard);
 
 #endif

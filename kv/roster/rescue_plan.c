@@ -161,7 +161,7 @@ void kv_rescue_roster(const struct kv_rescue *r, struct kv_roster *out)
 {
 	kv_roster_copy(out, &r->roster);
 	out->version = KV_FIRST_VERSION(r->halt.number);
-	out->level = KV_LEVEL;
+	out->level = KV_LEVEL_ROSTER;
 	out->replicated = kv_roster_was_replicated(out);
 	out->rescue.token = r->halt.token;
 	out->rescue.epoch = r->epoch;

@@ -45,6 +45,7 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 
 	q.halt = r->halt;
 	q.boot = s->look.boot;
+	q.mark = r->mark;
 	do {
 		err = call_once(r, s->address, &q, until, reply);
 	} while ((err == ERR_BUSY || err == ERR_CLOSED) &&
@@ -97,6 +98,8 @@ static int meet(struct kv_rescue *r, struct kv_survivor *s, const struct kv_rost
 			       s->look.node, twin->address, s->address);
 	if (twin)
 		return 0;
+	if (s->look.mark > KV_LEVEL_ROSTER && s->look.mark > r->mark)
+		r->mark = s->look.mark;
 	s->look.roster = (struct slice){0};
 	s->rescued_by = roster->rescue.token;
 	s->remains = mem_must_alloc(sizeof(*s->remains) * roster->group_count);
@@ -121,7 +124,7 @@ static bool was_silent(const struct kv_rescue *r, const char *address)
 /* Silence is no error. */
 static int knock(struct kv_rescue *r, struct slice address, struct msg *m)
 {
-	struct kv_rescue_request q = {KV_RESCUE_LOOK, r->halt, .flag = true};
+	struct kv_rescue_request q = {KV_RESCUE_LOOK, r->halt, .slot = KV_LEVEL, .flag = true};
 	struct kv_roster roster = {0};
 	struct buf reply = BUF_INIT;
 	struct kv_survivor s;
@@ -193,6 +196,9 @@ static int check_node(const struct kv_rescue *r, uint32_t id, struct msg *m)
 		  (s->rescued_by != r->roster.rescue.token && !s->look.halted)))
 		return msg_set(m, ERR_CONDITION, "node %u was given up before: stop it%s", id,
 			       n ? ", and add it to --dead" : "");
+	if (s && r->mark && !s->look.mark)
+		return msg_set(m, ERR_CONDITION,
+			       "node %u runs an older paxfs: restart it with this version", id);
 	if (!s && n && n->state != KV_NODE_GONE && !r->cfg.dead.has[id])
 		return msg_set(m, ERR_CONDITION,
 			       "node %u does not answer at %s, or has lost its data: start it, or add "

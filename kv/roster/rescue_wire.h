@@ -24,7 +24,8 @@ void kv_halt_encode(struct buf *out, const struct kv_halt *h);
 void kv_halt_decode(struct dec *d, struct kv_halt *out);
 
 enum kv_rescue_op {
-	KV_RESCUE_LOOK,	   /* halt.dead; flag: call these nodes anew -> kv_look */
+	KV_RESCUE_LOOK,	   /* halt.dead; flag: call these nodes anew; slot: the caller's
+			      KV_LEVEL, or 0 below level 3 -> kv_look */
 	KV_RESCUE_EXAMINE, /* group; flag: find `inodes`, too -> kv_remains */
 	KV_RESCUE_HALT,	   /* from here on with halt and boot */
 	KV_RESCUE_READ,	   /* group, slot -> a page of kv_relic from there on */
@@ -42,6 +43,7 @@ struct kv_rescue_request {
 	struct kv_members members;
 	bool flag;
 	struct slice bytes;
+	uint32_t mark; /* all survivors take this one first. 0 below level 3 */
 };
 void kv_rescue_request_encode(struct buf *out, const struct kv_rescue_request *q);
 int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out); /* ERR_PROTO */
@@ -55,6 +57,7 @@ struct kv_look { /* a node */
 	bool listens;	     /* one of them is connected, and has not answered yet */
 	struct kv_halt halt; /* the last one */
 	struct slice roster;
+	uint32_t mark; /* of its directory; 0: the node or its caller is below level 3 */
 };
 void kv_look_encode(struct buf *out, const struct kv_look *l);
 int kv_look_decode(struct slice in, struct kv_look *out); /* ERR_PROTO */

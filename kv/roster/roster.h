@@ -7,7 +7,10 @@
 #include "kv/access/access.h"
 #include "kv/layout.h"
 
-#define KV_LEVEL      2u  /* the highest that this program speaks */
+#define KV_LEVEL	3u /* the highest that this program speaks */
+#define KV_LEVEL_ROSTER 2u /* from here on members change, and a store can be closed */
+#define KV_LEVEL_LARGE	3u /* from here on a transaction may have pieces */
+
 #define KV_LABEL_SIZE 64u /* "rack=a", NUL included */
 
 #define KV_ROSTER_BORN	 1u /* the version that says what the file `cluster` says */
@@ -62,7 +65,7 @@ struct kv_roster_group {
 struct kv_roster {
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
 	uint64_t version;
-	uint32_t level;	   /* in force */
+	uint32_t level;	   /* 1 or 2, which all released programs can read; see kv_survey_level */
 	uint32_t replicas; /* that each group gets, as soon as there are so many nodes */
 	bool balance;	   /* else only repairs and operators move anything */
 	bool replicated;   /* a group had several copies before a move or rescue */

@@ -128,7 +128,7 @@ int kv_roster_decode(struct slice in, struct kv_roster *out)
 	dec_init(&d, in);
 	r.version = dec_u64(&d);
 	dec_exactly(&d, r.cluster, sizeof(r.cluster));
-	r.level = (uint32_t)dec_u64_max(&d, KV_LEVEL);
+	r.level = (uint32_t)dec_u64_max(&d, KV_LEVEL_ROSTER);
 	r.replicas = (uint32_t)dec_u64_max(&d, GROUP_REPLICAS_MAX);
 	flags = dec_u64_max(&d, FLAG_BALANCE | FLAG_REPLICATED);
 	r.balance = flags & FLAG_BALANCE;

@@ -44,6 +44,11 @@ int kv_steer_decode(struct slice in, struct kv_steer *out)
 	return 0;
 }
 
+uint32_t kv_steer_level(const struct kv_steer *q)
+{
+	return q->number > KV_LEVEL_ROSTER ? q->number : KV_LEVEL_ROSTER;
+}
+
 void kv_papers_encode(struct buf *out, const struct kv_papers *p)
 {
 	enc_bytes(out, p->birth);

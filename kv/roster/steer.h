@@ -11,8 +11,9 @@
 #define KV_WITHOUT_MAX 64u
 
 enum kv_steer_op {
+	/* In these two, `number` is a level. Programs of level 2 send 0. */
 	KV_STEER_JOIN,	   /* birth, boot, address, label; node, or 0 for a new id. Also at each start */
-	KV_STEER_FINISH,   /* without: puts KV_LEVEL in force; ERR_BUSY until it is */
+	KV_STEER_FINISH,   /* without: puts that level in force; ERR_BUSY until it is */
 	KV_STEER_DRAIN,	   /* node */
 	KV_STEER_REPLACE,  /* node */
 	KV_STEER_RESUME,   /* node: ends a drain or a replacement */
@@ -36,6 +37,7 @@ struct kv_steer {
 };
 void kv_steer_encode(struct buf *out, const struct kv_steer *q);
 int kv_steer_decode(struct slice in, struct kv_steer *out); /* ERR_PROTO */
+uint32_t kv_steer_level(const struct kv_steer *q);	    /* of JOIN and FINISH */
 
 struct kv_papers { /* also the answer to KV_PAPERS */
 	struct slice birth;  /* the kv_layout of the file `cluster` */

@@ -193,7 +193,7 @@ static void decide(struct kv_steward *s)
 	struct kv_roster next;
 
 	kv_roster_copy(&next, s->cfg.roster);
-	if (next.level < KV_LEVEL)
+	if (next.level == 1)
 		steward__finish(s, &next);
 	for (uint32_t i = 0; next.level > 1 && i < next.node_count; i++)
 		judge(s, &next.nodes[i]);
@@ -214,7 +214,8 @@ static bool is_awaited(const struct kv_steward *s, uint32_t node)
 
 	if (steward__silence(s, node) >= KV_SILENT_NS)
 		return false;
-	if (!report || r->level < KV_LEVEL || report->roster_version < r->version)
+	if (!report || r->level == 1 || steward__is_asked(s) ||
+	    report->roster_version < r->version)
 		return true;
 	for (uint32_t i = 0; i < r->group_count; i++) {
 		bool moves = r->groups[i].move != KV_MOVE_STEADY ||

@@ -23,7 +23,7 @@ struct kv_steward_io { /* only poll may call the steward: kv_steward_report */
 	void (*poll)(void *ctx, uint32_t node, bool with_roster);
 	void (*order)(void *ctx, uint32_t node, const struct kv_order *o);
 	int (*propose)(void *ctx, struct slice roster); /* for meta's log */
-	int (*mark)(void *ctx, struct msg *m);		/* the roster becomes KV_ROSTER_MARKED */
+	int (*mark)(void *ctx, uint32_t level, struct msg *m); /* also ends KV_ROSTER_BORN */
 	void (*note)(void *ctx, const char *line);	/* for the node's log */
 };
 

@@ -1,6 +1,8 @@
-/* Finishing an upgrade: every node marks its directory, each data group logs the level, meta logs it
- * last, and then the roster puts it in force. A group logs it as a STOP that keeps its members. */
+/* Finishing an upgrade: every node marks its directory, and each group logs the level as a STOP that
+ * keeps its members. To leave level 1, meta logs it last, and then the roster records level 2. */
 #include "kv/roster/steward_internal.h"
+
+#define ASKING_NS (1 * NS_PER_S) /* a command that waits asks again sooner */
 
 static int check_majorities(const struct kv_steward *s, struct msg *m)
 {
@@ -18,38 +20,76 @@ static int check_majorities(const struct kv_steward *s, struct msg *m)
 	return 0;
 }
 
-static int check_nodes(const struct kv_steward *s, struct msg *m)
+static int check_nodes(const struct kv_steward *s, uint32_t level, struct msg *m)
 {
-	for (uint32_t i = 0; i < s->cfg.roster->node_count; i++) {
-		uint32_t id = s->cfg.roster->nodes[i].id;
+	/* A node that has just restarted needs a moment to be heard. */
+	int refusal = steward__has_overview(s) && s->now_ns - s->asking_ns >= KV_SILENT_NS
+			      ? ERR_CONDITION
+			      : ERR_BUSY;
+	const struct kv_roster *r = s->cfg.roster;
 
-		if (!s->survey.of[id] && !s->nodes[id].passed_over)
-			return msg_set(m, steward__has_overview(s) ? ERR_CONDITION : ERR_BUSY,
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
+		const struct kv_report *report = s->survey.of[n->id];
+
+		if (n->state == KV_NODE_GONE)
+			continue;
+		if (report && report->level < level)
+			return msg_set(m, refusal,
+				       "node %u runs a paxfs below level %u: upgrade it first",
+				       n->id, level);
+		if (!report && !s->nodes[n->id].passed_over)
+			return msg_set(m, refusal,
 				       "node %u is down or runs an older paxfs: start it with this "
-				       "version, or add --without %u", id, id);
+				       "version, or add --without %u", n->id, n->id);
 	}
-	if (check_majorities(s, m) != 0)
-		return steward__has_overview(s) ? ERR_CONDITION : ERR_BUSY;
-	return 0;
+	return check_majorities(s, m) != 0 ? refusal : 0;
 }
 
 /* There is no way back from here, and a leader of level 1 would never log the level. */
-static int mark(struct kv_steward *s, struct msg *m)
+static int mark(struct kv_steward *s, uint32_t level, struct msg *m)
 {
-	for (uint32_t group = 0; group < s->cfg.roster->group_count; group++)
-		if (!kv_survey_leader(&s->survey, s->cfg.roster, group))
+	const struct kv_roster *r = s->cfg.roster;
+
+	for (uint32_t group = 0; r->version == KV_ROSTER_BORN && group < r->group_count; group++)
+		if (!kv_survey_leader(&s->survey, r, group))
 			return msg_set(m, ERR_BUSY,
 				       "group %u has no leader that runs this version: stop the nodes "
 				       "that --without names", group);
-	return s->cfg.io->mark(s->cfg.ctx, m);
+	return s->cfg.io->mark(s->cfg.ctx, level, m);
+}
+
+/* A node without a replica may be the last to be marked. */
+static bool is_finished(const struct kv_steward *s, uint32_t level)
+{
+	const struct kv_roster *r = s->cfg.roster;
+
+	for (uint32_t i = 0; level > KV_LEVEL_ROSTER && i < r->node_count; i++) {
+		const struct kv_report *report = s->survey.of[r->nodes[i].id];
+
+		if (report && report->level >= level && report->mark < level)
+			return false;
+	}
+	return kv_survey_level(&s->survey, r, 0) >= level;
+}
+
+bool steward__is_asked(const struct kv_steward *s)
+{
+	return s->asked_ns && s->now_ns - s->asked_ns < ASKING_NS;
 }
 
 int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct msg *m)
 {
+	uint32_t level = kv_steer_level(q);
 	int err;
 
-	if (s->cfg.roster->level == KV_LEVEL)
+	if (level > KV_LEVEL)
+		return msg_set(m, ERR_CONDITION,
+			       "the leader of group 0 runs a paxfs below level %u: upgrade all nodes",
+			       level);
+	if (is_finished(s, level))
 		return 0;
+	if (!steward__is_asked(s))
+		s->asking_ns = s->now_ns;
 	s->asked_ns = s->now_ns;
 	for (uint32_t id = 0; id < NODES_MAX; id++)
 		s->nodes[id].passed_over = false;
@@ -59,10 +99,18 @@ int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct m
 				       q->without[i]);
 		s->nodes[q->without[i]].passed_over = true;
 	}
-	err = check_nodes(s, m);
-	if (!err && s->cfg.roster->version == KV_ROSTER_BORN)
-		err = mark(s, m);
+	err = check_nodes(s, level, m);
+	if (!err)
+		err = mark(s, level, m);
 	return err ? err : msg_set(m, ERR_BUSY, "some groups have not logged the level yet");
+}
+
+/* A leader writes its own mark into each STOP, so the controller needs no memory of the request. */
+bool steward__lags(const struct kv_steward *s, uint32_t group)
+{
+	uint32_t leader = kv_survey_leader(&s->survey, s->cfg.roster, group);
+
+	return leader && s->survey.of[leader]->groups[group].level < s->survey.of[leader]->mark;
 }
 
 static bool all_are_marked(const struct kv_steward *s)
@@ -88,8 +136,8 @@ void steward__finish(struct kv_steward *s, struct kv_roster *next)
 	if (logged == 0 && !all_are_marked(s)) /* else an earlier steward has seen that they are */
 		return;
 	if (steward__newest(s, 0)) {
-		next->level = KV_LEVEL;
-		steward__note(s, "level %u is in force", KV_LEVEL);
+		next->level = KV_LEVEL_ROSTER;
+		steward__note(s, "level %u is in force", kv_survey_level(&s->survey, next, 0));
 		return;
 	}
 	for (uint32_t group = logged + 1 < next->group_count; group < next->group_count; group++)

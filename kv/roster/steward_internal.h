@@ -25,6 +25,7 @@ struct kv_steward {
 	uint64_t now_ns;
 	uint64_t proposed;	/* the version that is on its way through the log */
 	uint64_t asked_ns;	/* when an operator last wanted to finish the upgrade */
+	uint64_t asking_ns;	/* when that operator began to ask */
 	uint32_t handing;	/* the group whose hand-over is awaited, */
 	uint64_t handing_until_ns; /* or 0 */
 	struct kv_survey survey;
@@ -45,6 +46,8 @@ void steward__plan(struct kv_steward *s, struct kv_roster *next);
 
 /* ---- steward_finish.c ---- */
 int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct msg *m);
-void steward__finish(struct kv_steward *s, struct kv_roster *next);
+void steward__finish(struct kv_steward *s, struct kv_roster *next); /* leaves level 1 */
+bool steward__is_asked(const struct kv_steward *s);		    /* an operator waits for a level */
+bool steward__lags(const struct kv_steward *s, uint32_t group);	    /* behind its leader's mark */
 
 #endif

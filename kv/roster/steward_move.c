@@ -209,7 +209,8 @@ void steward__drive(struct kv_steward *s, struct kv_roster *next, uint32_t group
 		rest(s, group);
 	} else if (g->move == KV_MOVE_COPYING) {
 		steward__order_change(s, group, &g->target);
-	} else if (g->move == KV_MOVE_UNDOING) {
+	} else if (g->move == KV_MOVE_UNDOING ||
+		   (g->move == KV_MOVE_STEADY && steward__lags(s, group))) {
 		steward__order_change(s, group, &g->members);
 	} else if (g->move == KV_MOVE_SETTLING && has_settled(s, g, group)) {
 		g->move = KV_MOVE_STEADY;

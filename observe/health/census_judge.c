@@ -258,6 +258,11 @@ bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 
 /* ---- nodes ---- */
 
+uint32_t census_level(const struct census *c)
+{
+	return kv_survey_level(&c->survey, &c->roster, kv_survey_target(&c->survey, &c->roster));
+}
+
 const char *census_state_name(enum kv_node_state state)
 {
 	static const char *const names[] = {[KV_NODE_ACTIVE] = "active",

@@ -29,6 +29,7 @@ uint64_t census_disk_used(const struct kv_node_status *s);
 void census_drop_reports(struct census *c);
 
 /* ---- census_judge.c ---- */
+uint32_t census_level(const struct census *c); /* in force */
 const char *census_state_name(enum kv_node_state state);
 
 struct census_share {

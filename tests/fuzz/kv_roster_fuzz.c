@@ -66,10 +66,12 @@ static int on_propose(void *ctx, struct slice next)
 	return buf_set(&proposed, next);
 }
 
-static int on_mark(void *ctx, struct msg *m)
+static int on_mark(void *ctx, uint32_t level, struct msg *m)
 {
+	CHECK(level >= KV_LEVEL_ROSTER && level <= KV_LEVEL);
 	(void)m;
-	((struct kv_roster *)ctx)->version = KV_ROSTER_MARKED;
+	if (((struct kv_roster *)ctx)->version == KV_ROSTER_BORN)
+		((struct kv_roster *)ctx)->version = KV_ROSTER_MARKED;
 	return 0;
 }
 

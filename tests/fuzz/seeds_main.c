@@ -381,7 +381,7 @@ static void rosters(void)
 				     .birth = 1,  .address = "e"};
 		struct buf b = BUF_INIT, item = BUF_INIT;
 
-		r.level = op == KV_STEER_FINISH ? 1 : KV_LEVEL;
+		r.level = op == KV_STEER_FINISH ? 1 : KV_LEVEL_ROSTER;
 		kv_roster_encode(&item, &r);
 		fuzz_put_item(&b, buf_slice(&item));
 		add_reports(&b, 2, g.members);

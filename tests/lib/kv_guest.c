@@ -134,7 +134,7 @@ int kvf_create(struct kvf *f, uint32_t replicas)
 	int err = kvf_init(f, 1, replicas);
 
 	if (!err)
-		err = kvf_steer(f, &(struct kv_steer){.op = KV_STEER_FINISH});
+		err = kvf_steer(f, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL});
 	return err || f->stays_open ? err : kvf_shut(f);
 }
 

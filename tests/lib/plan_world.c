@@ -41,7 +41,7 @@ void pw_begin(uint32_t nodes, uint32_t data_groups, uint32_t replicas)
 	CHECK_OK(kv_layout_make(&layout, cluster, listed, nodes, data_groups, replicas, NULL));
 	kv_roster_of_birth(&pw.roster, &layout);
 	kv_layout_release(&layout);
-	pw.roster.level = KV_LEVEL;
+	pw.roster.level = KV_LEVEL_ROSTER;
 	for (uint32_t id = 1; id <= nodes; id++)
 		add_report(id);
 	for (uint32_t g = 0; g <= data_groups; g++)

@@ -159,7 +159,7 @@ static void foreign_story(struct kvf *f)
 	struct kv_pass pass = {.role = KV_ROLE_ADMIN, .name = "first", .key = foreigner.key};
 
 	CHECK_OK(kvf_init(f, 1, 1));
-	CHECK_OK(kvf_steer(f, &(struct kv_steer){.op = KV_STEER_FINISH}));
+	CHECK_OK(kvf_steer(f, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_OK(kvf_access(f, KV_ACCESS_CLOSE, &pass));
 }
 

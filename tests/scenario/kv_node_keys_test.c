@@ -92,7 +92,7 @@ static void creator_story(struct kvf *f)
 	kvf_start_all(f);
 	CHECK_ERR(guest_role(&second, 1), ERR_ACCESS);
 	CHECK_OK(fetch_secret(&first));
-	CHECK_OK(kvf_steer(f, &(struct kv_steer){.op = KV_STEER_FINISH}));
+	CHECK_OK(kvf_steer(f, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_OK(kvf_shut(f));
 	CHECK_ERR(fetch_secret(&first), ERR_ACCESS);
 	guest_close(&first);

@@ -155,7 +155,7 @@ static void begin(void)
 	CHECK_OK(kv_client_open(&cfg, &writer.client, NULL));
 	CHECK_OK(fiber_start(cfg.fibers, count_on, NULL));
 	CHECK_ERR(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}), ERR_CONDITION);
-	CHECK_OK(steer(1, (struct kv_steer){.op = KV_STEER_FINISH}));
+	CHECK_OK(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_OK(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}));
 }
 

@@ -52,7 +52,7 @@ test_upgrades() {
 		for n in 1 2 3; do PAXFS_FAILPOINT=$point serve $n --id $n; done
 		reviving store_create --groups 2 --timeout 60
 		reviving soon all_answer
-		reviving holds upgrade '.level == 2'
+		reviving soon holds upgrade '.level == 3'
 		hit "$point"
 		note "$point: $(deaths "$point") died"
 		for n in 1 2 3; do node_kill $n; done

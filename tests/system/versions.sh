@@ -106,7 +106,7 @@ test_finish_without_a_dead_node() {
 	for node in 1 2; do restart $node "$PAXFS"; done
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 2 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 'level 3 is in force' px upgrade --finish --without 3 -t 60
 	restart_nodes
 	all_agree
 	kill_node 3
@@ -202,7 +202,7 @@ test_killed_with_prepared_transactions() {
 	kill_node 1
 	kill_node 2
 	restart_nodes
-	exits 0 'level 2 is in force' px upgrade --finish -t 60
+	exits 0 'level 3 is in force' px upgrade --finish -t 60
 	load_stop 1
 	grows
 	judge "killed in doubt:"

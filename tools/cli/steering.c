@@ -222,7 +222,7 @@ int steering_end_list(const struct steering *s, const char *name, json_t *list)
 	}
 	cluster_id_text(r->cluster, id);
 	root = json_pack("{s:s, s:I, s:i, s:o}", "cluster", id, "map_version", (json_int_t)r->version,
-			 "level", (int)r->level, name, list);
+			 "level", (int)census_level(s->census), name, list);
 	if (rc != CLI_OK)
 		json_put_text(root, "copies", m.text);
 	return json_print(root, JSON_INDENT(2)) == CLI_OK ? rc : CLI_FAILED;

@@ -198,7 +198,7 @@ static json_t *about_json(const struct bundle *b)
 	json_t *store = NULL;
 
 	if (c)
-		store = json_pack("{s:i, s:i, s:b}", "level", (int)c->roster.level, "replicas",
+		store = json_pack("{s:i, s:i, s:b}", "level", (int)census_level(c), "replicas",
 				  (int)c->roster.replicas, "balance", c->roster.balance);
 	return json_pack("{s:s, s:b, s:o?, s:O}", "version", PAXFS_VERSION, "names", !b->salt, "store",
 			 store, "missing", b->missing);

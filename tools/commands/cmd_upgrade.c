@@ -9,8 +9,8 @@ static const char help[] =
 	"Shows which version each node runs, and what holds the next level back. Restart\n"
 	"the nodes with the new program one by one. Until --finish they may go back.\n\n"
 	"      --check            exit with status 1 if a node holds the next level back\n"
-	"      --finish           put the new level in force. Then the store can change\n"
-	"                         its nodes, and older programs refuse its directories\n"
+	"      --finish           put the new level in force. Then the store takes large\n"
+	"                         transactions, and older programs refuse its directories\n"
 	"      --without ID       skip this dead node; or several: 2,5\n" CLI_CLIENT_HELP;
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
@@ -25,11 +25,15 @@ static bool find_obstacles(const struct steering *s, struct msg *m)
 {
 	const struct kv_roster *r = &s->census->roster;
 
-	for (uint32_t i = 0; r->level < KV_LEVEL && i < r->node_count; i++) {
+	if (census_level(s->census) >= KV_LEVEL)
+		return false;
+	for (uint32_t i = 0; i < r->node_count; i++) {
 		uint32_t id = r->nodes[i].id;
 		const struct kv_report *report = s->census->survey.of[id];
 		const char *gap = m->text[0] ? "; " : "";
 
+		if (r->nodes[i].state == KV_NODE_GONE)
+			continue;
 		if (report && report->level < KV_LEVEL)
 			msg_add(m, "%snode %u runs an older paxfs: restart it with this one", gap, id);
 		else if (!report && !is_passed_over(&s->request, id))
@@ -65,28 +69,47 @@ static json_t *list_nodes(const struct census *c, bool prints)
 	return nodes;
 }
 
+static int finish(struct steering *s)
+{
+	int rc = steering_ask(s);
+
+	if (rc != CLI_OK)
+		return rc;
+	/* An older controller grants the request, and stays at its own level. */
+	if (census_refresh(s->census) != 0 || census_level(s->census) < KV_LEVEL)
+		return cli_error(CLI_FAILED, "not all groups confirm level %u: see `paxfs upgrade`, and "
+				 "run this command again", KV_LEVEL);
+	return CLI_OK;
+}
+
 static int run(struct steering *s)
 {
-	const struct kv_roster *r = &s->census->roster;
+	const struct census *c = s->census;
 	struct msg m = {""};
 	bool ready = !find_obstacles(s, &m);
 	int rc = CLI_OK;
+	uint32_t level;
 
 	if (s->changes)
-		rc = ready ? steering_ask(s) : cli_error(CLI_FAILED, "%s", m.text);
+		rc = ready ? finish(s) : cli_error(CLI_FAILED, "%s", m.text);
 	if (rc != CLI_OK)
 		return rc;
-	if (r->level >= KV_LEVEL) /* nodes of this level may still run an older version */
+	level = census_level(c);
+	if (level >= KV_LEVEL) /* nodes of this level may still run an older version */
 		msg_add(&m, s->changes ? "the upgrade is finished" : "there is no newer level");
 	else if (ready)
 		msg_add(&m, "`paxfs upgrade --finish` %s level %u, for good",
-			r->version == KV_ROSTER_BORN ? "goes to" : "has begun: run it again for",
+			kv_survey_target(&c->survey, &c->roster) == level
+				? "goes to"
+				: "has begun: run it again for",
 			KV_LEVEL);
+	if (level < KV_LEVEL)
+		msg_add(&m, ". Level %u adds large transactions", KV_LEVEL_LARGE);
 	rc = steering_tell(s,
-			   json_pack("{s:i, s:i, s:b, s:o}", "level", (int)r->level, "newest_level",
+			   json_pack("{s:i, s:i, s:b, s:o}", "level", (int)level, "newest_level",
 				     (int)KV_LEVEL, "ready", ready, "nodes",
-				     list_nodes(s->census, !s->options.json && !s->changes)),
-			   "level %u is in force; %s", r->level, m.text);
+				     list_nodes(c, !s->options.json && !s->changes)),
+			   "level %u is in force; %s", level, m.text);
 	return s->looks && !ready ? CLI_FAILED : rc;
 }
 
@@ -104,6 +127,7 @@ static int words(struct steering *s, int count, char **word)
 {
 	s->run = run;
 	s->request.op = KV_STEER_FINISH;
+	s->request.number = KV_LEVEL;
 	if (s->looks && s->changes)
 		return cli_usage("upgrade", "give either --check or --finish");
 	return count ? cli_unexpected("upgrade", word[0]) : STEERING_GO_ON;

@@ -38,10 +38,10 @@ static int finish_upgrade(struct steering *s)
 		if (s->census->nodes[id].report.level == 1)
 			return cli_error(CLI_FAILED, "node %u still runs an older paxfs: run `paxfs "
 					 "local down`, and then this command again", id);
-	s->request = (struct kv_steer){.op = KV_STEER_FINISH};
+	s->request = (struct kv_steer){.op = KV_STEER_FINISH, .number = KV_LEVEL_ROSTER};
 	rc = steering_ask(s);
 	if (rc == CLI_OK)
-		printf("level %u is in force: older versions no longer open this store\n", KV_LEVEL);
+		puts("level 2 is in force: older versions no longer open this store");
 	return rc;
 }
 
@@ -69,7 +69,7 @@ static int plan_nodes(struct steering *s)
 	struct local_store *store = &g->run.store;
 	const struct kv_roster *r = &s->census->roster;
 	uint32_t id = store->nodes[store->node_count - 1].id;
-	int rc = r->level < KV_LEVEL ? finish_upgrade(s) : CLI_OK;
+	int rc = r->level < KV_LEVEL_ROSTER ? finish_upgrade(s) : CLI_OK;
 
 	s->request = (struct kv_steer){.op = KV_STEER_REPLICAS, .number = COPIES};
 	if (rc == CLI_OK && r->replicas < COPIES && store->node_count < COPIES)

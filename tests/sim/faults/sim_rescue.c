@@ -249,7 +249,7 @@ static bool has_regrown(void)
 
 		if (r && !listed && n->kv && n->kv->fenced)
 			continue; /* no other survivor had heard of it */
-		if (!listed || !sim_node_well(n) || r->level != KV_LEVEL)
+		if (!listed || !sim_node_well(n) || r->level != KV_LEVEL_ROSTER)
 			return false;
 		if (plot.doomed[n->id] && kv_roster_node(sim_roster(), id))
 			sim_violation("node id %u is given out twice", id);

@@ -15,7 +15,7 @@ static struct kv_roster_group group = {.epoch = 2,
 				       .target = {3, {1, 4, 5}},
 				       .since = VERSION};
 static const struct kv_roster roster = {.version = VERSION,
-					.level = KV_LEVEL,
+					.level = KV_LEVEL_ROSTER,
 					.replicas = 3,
 					.nodes = nodes,
 					.node_count = NODES,

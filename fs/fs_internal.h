@@ -133,6 +133,9 @@ struct fs_atime { /* a read that the store does not know of yet */
 struct fs {
 	struct fs_backend b;
 	struct fs_options o;
+	struct fs_view
+		*view; /* that this is the file system of; and what it is a view of. Or NULL */
+	struct fs *live;
 	uint8_t hash_key[16];
 	uint32_t rescues, rescues_checked; /* the key is in doubt while they differ */
 	bool replaced;			   /* a rescue has lost the file system that was opened */
@@ -162,6 +165,8 @@ struct fs {
 	struct {
 		TAILQ_HEAD(fs_reap_jobs, fs_reap_job) jobs;
 		uint32_t waiting, running;
+		struct fs_reap_jobs handed; /* by views */
+		bool taking;
 	} reap;
 	struct {
 		struct fs_atime *pending;
@@ -180,6 +185,8 @@ struct fs {
 	struct fs_waiters closers;
 	struct fs_stats stats;
 };
+
+struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o); /* without a request */
 
 /* Starts a background fiber; ERR_NOMEM, ERR_CANCELED when closing. */
 int fs__background(struct fs *fs, void (*run)(struct fs *fs, struct fs_task *t), uint64_t arg);
@@ -414,6 +421,8 @@ void fs__victim_end(struct fs *fs, struct fs_victim *v, int err); /* err of the 
 /* Deletes an inode that has its keys at its own place only, and no xattrs: in one transaction. */
 void fs__delete_inode(struct fs_op *op, fs_ino ino, const struct fs_inode *rec);
 void fs__reap_later(struct fs *fs, uint64_t object, enum fs_reap_what what);
+/* As fs__reap_later, for the G records of a view; never blocks. */
+void fs__reap_handed(struct fs *fs, uint64_t object, enum fs_reap_what what);
 /* At once; of an inode it must be known that nobody holds it. */
 int fs__reap_now(struct fs *fs, uint64_t object, enum fs_reap_what what);
 /* Deletes all blocks and S records of a data id. */
@@ -479,6 +488,8 @@ typedef void fs_also_fn(struct fs_op *op, void *ctx);
 int fs__set_size(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t size,
 		const struct fs_writer *w, fs_also_fn *also, void *ctx, struct fs_inode *rec,
 		uint64_t *stamp);
+/* Gives an empty file a fresh data id, if it wants one (fs__wants_fresh_data). */
+int fs__renew_empty(struct fs *fs, fs_ino ino);
 /* The set-id bits of what @w (may be NULL) changes: the condition that @rec, as known, tells which
  * there are, and what takes them off. Returns whether it does, then with *perm as it will be. */
 bool fs__add_setid_kill(struct fs_op *op, fs_ino ino, const struct fs_inode *rec,
@@ -531,6 +542,18 @@ int fs__order_begin(struct fs *fs, struct fs_order *o); /* reads the key */
 /* From @dir up to the root: ERR_INVAL if @moved is on the way. */
 int fs__order_walk(struct fs *fs, fs_ino moved, fs_ino dir);
 void fs__order_add(struct fs_op *op, struct fs_order *o);
+
+/* ---- where a view's file system differs (view/README.md) ---- */
+
+int fs__view_number(struct fs_view *v, uint64_t *counter);
+bool fs__view_is_fresh(const struct fs_view *v, uint64_t number); /* has the view made it? */
+void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what);
+void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l);
+/* Only blocks of a fresh data id can be staged. */
+static inline bool fs__wants_fresh_data(const struct fs *fs, const struct fs_inode *rec)
+{
+	return fs->view && !fs__view_is_fresh(fs->view, rec->data_id);
+}
 
 /* ---- paths ---- */
 

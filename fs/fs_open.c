@@ -184,7 +184,7 @@ static int settle_format(struct fs *fs, struct msg *m)
 	return err;
 }
 
-static struct fs *fs_new(const struct fs_backend *b, const struct fs_options *o)
+struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o)
 {
 	struct fs *fs = mem_must_alloc(sizeof(*fs));
 
@@ -201,6 +201,7 @@ static struct fs *fs_new(const struct fs_backend *b, const struct fs_options *o)
 	fs__holds_init(fs);
 	TAILQ_INIT(&fs->pool.waiters);
 	TAILQ_INIT(&fs->reap.jobs);
+	TAILQ_INIT(&fs->reap.handed);
 	TAILQ_INIT(&fs->ahead.readers);
 	TAILQ_INIT(&fs->closers);
 	LIST_INIT(&fs->tasks);
@@ -222,7 +223,7 @@ static void fs_free(struct fs *fs)
 
 int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **out, struct msg *m)
 {
-	struct fs *fs = fs_new(b, o);
+	struct fs *fs = fs__new(b, o);
 	int err = settle_format(fs, m);
 
 	if (!err) {

@@ -107,6 +107,8 @@ static int wait_filled(struct fs *fs)
 
 int fs__ino_next(struct fs *fs, uint64_t *counter)
 {
+	if (fs->view)
+		return fs__view_number(fs->view, counter);
 	while (fs->pool.next == fs->pool.end) {
 		if (fs->pool.spare_next == fs->pool.spare_end) {
 			int err = wait_filled(fs);

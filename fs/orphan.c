@@ -319,6 +319,10 @@ void fs__reap_later(struct fs *fs, uint64_t object, enum fs_reap_what what)
 {
 	struct fs_reap_job *j;
 
+	if (fs->view) {
+		fs__view_reap(fs->view, object, what);
+		return;
+	}
 	if (what == FS_REAP_INODE) {
 		fs__orphan_later(fs, object);
 		return;
@@ -337,6 +341,33 @@ void fs__reap_later(struct fs *fs, uint64_t object, enum fs_reap_what what)
 	*j = (struct fs_reap_job){.object = object, .what = (uint8_t)what};
 	TAILQ_INSERT_TAIL(&fs->reap.jobs, j, link);
 	fs->reap.waiting++;
+}
+
+static void take_handed(struct fs *fs, struct fs_task *t)
+{
+	struct fs_reap_job *j;
+
+	(void)t;
+	while ((j = TAILQ_FIRST(&fs->reap.handed)) != NULL) {
+		TAILQ_REMOVE(&fs->reap.handed, j, link);
+		if (j->what != FS_REAP_INODE || !fs__orphan_is_open(fs, j->object))
+			fs__reap_later(fs, j->object, j->what);
+		mem_free(j);
+	}
+	fs->reap.taking = false;
+}
+
+void fs__reap_handed(struct fs *fs, uint64_t object, enum fs_reap_what what)
+{
+	struct fs_reap_job *j;
+
+	if (!fs->reap.taking)
+		fs->reap.taking = fs__background(fs, take_handed, 0) == 0;
+	if (!fs->reap.taking) /* the G record stays until the session ends */
+		return;
+	j = mem_must_alloc(sizeof(*j));
+	*j = (struct fs_reap_job){.object = object, .what = (uint8_t)what};
+	TAILQ_INSERT_TAIL(&fs->reap.handed, j, link);
 }
 
 /* ---- there was no answer ---- */
@@ -378,5 +409,6 @@ static void unsure(struct fs *fs, struct fs_task *t)
 void fs__orphan_unsure(struct fs *fs, fs_ino ino)
 {
 	fs__hint_inode_drop(fs, ino);
-	(void)fs__background(fs, unsure, ino);
+	if (!fs->view) /* its overlay always knows */
+		(void)fs__background(fs, unsure, ino);
 }

@@ -82,6 +82,8 @@ static bool too_old(const struct fs *fs)
  * meanwhile does not wait anew. */
 int fs_statfs(struct fs *fs, struct fs_statfs *out)
 {
+	if (fs->live)
+		fs = fs->live;
 	if (too_old(fs))
 		fs_statfs_ask(fs);
 	while (fs->space.asking && env_mono_ns(fs->b.env) - fs->space.since_ns < STATFS_WAIT) {

@@ -175,7 +175,8 @@ static int advance(struct fs_op *op, struct resize *z, bool *done)
 	uint64_t start;
 	int err;
 
-	if (z->size == 0 && z->rec.size > FS_DELETE_NOW_MAX) {
+	if (z->size == 0 &&
+	    (z->rec.size > FS_DELETE_NOW_MAX || fs__wants_fresh_data(op->fs, &z->rec))) {
 		z->far_known = false;
 		err = start_over(op, z);
 		*done = !err;
@@ -245,4 +246,20 @@ int fs__set_size(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t size,
 	*rec = z.rec;
 	*stamp = z.stamp;
 	return 0;
+}
+
+int fs__renew_empty(struct fs *fs, fs_ino ino)
+{
+	struct resize z = {.ino = ino};
+	struct fs_op op;
+	int err = fs__inode_get(fs, ino, &z.rec);
+
+	if (err || z.rec.size > 0 || !fs__wants_fresh_data(fs, &z.rec))
+		return err;
+	fs__op_begin(&op, fs);
+	err = start_over(&op, &z);
+	fs__op_end(&op);
+	if (!err)
+		fs__hint_inode_set(fs, ino, &z.rec);
+	return err == ERR_CONDITION ? 0 : err; /* another call was faster */
 }

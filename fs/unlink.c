@@ -8,7 +8,7 @@ int fs__victim_begin(struct fs *fs, struct fs_victim *v, fs_ino ino)
 	int err;
 
 	*v = (struct fs_victim){.ino = ino, .node = fs__node_get(fs, ino)};
-	v->not_now = fs->o.keep_found; /* a kernel may be about to follow a symlink */
+	v->not_now = fs->o.keep_found || fs->view; /* a kernel may be about to follow a symlink */
 	err = fs__node_lock(v->node);
 	if (err) {
 		fs__node_put(fs, v->node);

@@ -258,8 +258,8 @@ struct txn_lock { /* a lock transaction, named by its executor */
  * mutation. Items may come in any order of keys; the mutations of one key apply in list order. */
 struct txn_large {
 	const struct txn_mini *m;
-	/* The mutations from this index on are of keys that many others read. They are locked last, together
-	 * with the conditions on those keys, and carried out first. */
+	/* The mutations from this index on are of keys that many others read. They are locked
+	 * last, with the conditions on those keys, and carried out first. */
 	uint32_t hot;
 	/* @done of @total steps; on the loop's thread, and must not block. May be NULL. */
 	void (*progress)(void *ctx, uint64_t done, uint64_t total);

@@ -90,6 +90,8 @@ bool fs__is_held(struct fs *fs, fs_ino ino)
 
 	if (fs->o.observer) /* it would read holes where others have begun to delete */
 		return false;
+	if (fs->view) /* all its orphans are its own */
+		return true;
 	return n && (hold__is_kept(n) || (n->finding > 0 && hold__may_be_kept(fs, ino)));
 }
 
@@ -126,6 +128,10 @@ void fs__orphan_later(struct fs *fs, fs_ino ino)
 	struct fs_holds *h = fs->holds;
 
 	fs__hint_inode_drop(fs, ino);
+	if (fs->view) {
+		fs__view_reap(fs->view, ino, FS_REAP_INODE);
+		return;
+	}
 	hold__add(&h->fresh, ino);
 	hold__kick(fs);
 	while (h->fresh.count >= HOLD_LIST_MAX && h->listing && !fs->closing)

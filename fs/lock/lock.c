@@ -310,6 +310,8 @@ int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs
 			err = acquire(&c);
 			lock__turn_give(c.n);
 		}
+		if (!err && fs->view)
+			fs__view_locked(fs->view, ino, want);
 	}
 	lock__node_put(fs, c.n);
 	return err;

@@ -55,7 +55,7 @@ struct fs_view_report { /* neither function may block; both may be NULL */
  * with paths; why it is doomed; errors of the store. */
 int fs_view_validate(struct fs_view *v, const struct fs_view_report *r);
 
-/* Waits for the view's calls under way; later ones fail with ERR_STALE, whatever the result.
+/* Ends the view, whatever the result: calls that have not changed it yet fail with ERR_STALE.
  * 0: committed and carried out. The caller's own kernel may still have pages of changed files.
  * ERR_OUTCOME: unknown. Any other error: nothing has changed. ERR_CONFLICT comes with paths.
  * ERR_LEVEL: it is too large for a store below level 3. ERR_CANCELED: interrupted in time.

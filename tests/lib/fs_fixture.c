@@ -280,6 +280,26 @@ static int exec(struct txn_executor *ex, const struct txn_mini *m, struct txn_re
 	return err;
 }
 
+/* As the client does, it repeats what was refused for the moment. */
+static int commit(struct txn_executor *ex, const struct txn_large *l, struct txn_result *res)
+{
+	struct fsx_mount *mt = container_of(ex, struct fsx_mount, executor);
+	int err;
+
+	if (l->m->cond_count <= TXN_CONDS_MAX && l->m->mut_count <= TXN_MUTS_MAX) {
+		do
+			err = exec(ex, l->m, res);
+		while (err == ERR_BUSY || err == ERR_DEADLOCK || err == ERR_ABORTED);
+		if (err != ERR_TOO_BIG)
+			return err;
+	}
+	txn_result_release(res);
+	res->numbers = mem_must_alloc((l->m->mut_count + 1) * sizeof(*res->numbers));
+	err = fsx_run_mini(mt->x, l->m, res);
+	fsx_wake(mt->x);
+	return err;
+}
+
 /* ---- life ---- */
 
 struct fsx *fsx_new(uint32_t groups, uint64_t seed)
@@ -396,6 +416,7 @@ struct fsx_mount *fsx_mount_with(struct fsx *x, const struct fs_options *o)
 	m->x = x;
 	m->lives = -1;
 	m->executor.exec = exec;
+	m->executor.commit = commit;
 	m->b = (struct fs_backend){.executor = &m->executor,
 				   .range = b_range,
 				   .group_of = b_group_of,

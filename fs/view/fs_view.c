@@ -1,0 +1,489 @@
+/* A view's life, and the executor under its file system: the overlay, and what it fetches. */
+#include "base/bytes.h"
+#include "base/u64.h"
+#include "fs/view/view_internal.h"
+
+/* ---- objects ---- */
+
+struct view_object *view__find(const struct fs_view *v, uint64_t number)
+{
+	uint64_t counter = number & FS_COUNTER_MASK;
+	struct view_object *x = NULL;
+
+	HASH_FIND(hh, v->objects, &counter, sizeof(counter), x);
+	return x;
+}
+
+static struct view_object *object_get(struct fs_view *v, uint64_t number)
+{
+	struct view_object *x = view__find(v, number);
+
+	if (!x) {
+		x = mem_must_alloc(sizeof(*x));
+		x->counter = number & FS_COUNTER_MASK;
+		HASH_ADD(hh, v->objects, counter, sizeof(x->counter), x);
+	}
+	x->number = number;
+	return x;
+}
+
+bool fs__view_is_fresh(const struct fs_view *v, uint64_t number)
+{
+	const struct view_object *x = view__find(v, number);
+
+	return x && x->fresh;
+}
+
+int fs__view_number(struct fs_view *v, uint64_t *counter)
+{
+	int err = fs__ino_next(v->live, counter);
+
+	if (!err && v->ended)
+		err = ERR_STALE;
+	if (!err)
+		object_get(v, *counter)->fresh = true;
+	return err;
+}
+
+void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l)
+{
+	struct view_object *x = v->ended ? NULL : object_get(v, ino);
+
+	CHECK(l->kind <= FS_LOCK_POSIX);
+	if (x && l->mode > x->locked[l->kind])
+		x->locked[l->kind] = l->mode;
+}
+
+struct fs_key_parts view__parts(struct slice key)
+{
+	struct fs_key_parts p;
+	bool parsed = fs__key_parse(key, &p);
+
+	CHECK(parsed);
+	return p;
+}
+
+struct txn_entry *view__inode(struct fs_view *v, fs_ino ino)
+{
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	return txn_overlay_find(v->overlay, fs__key_slice(&k));
+}
+
+fs_ino view__owner(const struct fs_view *v, uint64_t data_id)
+{
+	const struct view_object *x = view__find(v, data_id);
+
+	return x && x->owner ? x->owner : data_id;
+}
+
+static uint64_t bytes_of(const struct fs_view *v)
+{
+	return txn_overlay_bytes(v->overlay) +
+	       HASH_COUNT(v->objects) * (sizeof(struct view_object) + MEM_OVERHEAD);
+}
+
+int view__doom(struct fs_view *v, int why)
+{
+	CHECK(why < 0);
+	if (!v->doomed)
+		v->doomed = why;
+	fs__wake_all(&v->stage.waiters);
+	return v->doomed;
+}
+
+int view__state(struct fs_view *v)
+{
+	return v->live->b.session != v->session ? view__doom(v, ERR_SESSION) : v->doomed;
+}
+
+static int usable(struct fs_view *v)
+{
+	return v->ended ? ERR_STALE : view__state(v);
+}
+
+/* Not a yield: the loop has to poll in between. */
+bool view__pause(uint32_t *calls)
+{
+	if (++*calls % VIEW_WORK_AT_ONCE != 0)
+		return false;
+	(void)fiber_sleep(0);
+	return true;
+}
+
+/* ---- deleting what the view has made ---- */
+
+static void drop_range(struct fs_view *v, const struct fs_key *from, const struct fs_key *to)
+{
+	struct txn_entry *e = txn_overlay_seek(v->overlay, fs__key_slice(from)), *next;
+
+	for (; e && slice_cmp(e->key, fs__key_slice(to)) < 0; e = next) {
+		next = txn_overlay_next(e);
+		view__stage_note(v, e, false);
+		txn_overlay_remove(v->overlay, e);
+	}
+}
+
+static void drop_kind(struct fs_view *v, uint64_t number, uint8_t kind)
+{
+	struct fs_key from, to;
+
+	fs__range_kind(&from, &to, number, kind);
+	drop_range(v, &from, &to);
+}
+
+static void drop_stripes(struct fs_view *v, uint64_t data_id, const struct txn_entry *marks)
+{
+	uint64_t first = be64_get(view__parts(marks->key).rest.p) * FS_STRIPES_PER_CHUNK;
+	struct fs_key from, to;
+
+	for (size_t i = 0; i < marks->value.len * 8; i++) {
+		if (!(marks->value.p[i / 8] >> i % 8 & 1))
+			continue;
+		fs__range_blocks(&from, &to, data_id, (first + i) * FS_BLOCKS_PER_STRIPE,
+				 UINT64_MAX);
+		drop_range(v, &from, &to);
+	}
+}
+
+static void drop_data(struct fs_view *v, uint64_t data_id)
+{
+	struct view_object *x = object_get(v, data_id);
+	struct fs_key from, to;
+
+	x->dropped = true;
+	fs__range_kind(&from, &to, data_id, FS_KIND_STRIPES);
+	for (struct txn_entry *e = txn_overlay_seek(v->overlay, fs__key_slice(&from));
+	     e && slice_cmp(e->key, fs__key_slice(&to)) < 0; e = txn_overlay_next(e))
+		drop_stripes(v, data_id, e);
+	drop_range(v, &from, &to);
+	drop_kind(v, data_id, FS_KIND_BLOCK);
+	view__unstage(v, x);
+}
+
+void view__drop_inode(struct fs_view *v, fs_ino ino)
+{
+	const struct txn_entry *e = view__inode(v, ino);
+	struct fs_key from, to;
+	struct fs_inode rec;
+
+	if (e && fs__inode_decode(e->value, &rec) == 0)
+		drop_data(v, rec.data_id);
+	fs__range_number(&from, &to, ino);
+	drop_range(v, &from, &to);
+	fs__hint_inode_drop(v->fs, ino);
+}
+
+/* Existing objects wait for the commit. So do fresh inodes without contents: the kernel may still
+ * use them without having opened them. */
+void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what)
+{
+	const struct txn_entry *e;
+	struct fs_inode rec;
+	struct fs_key from, to;
+
+	if (v->ended || !fs__view_is_fresh(v, object))
+		return;
+	if (what == FS_REAP_DATA) {
+		fs__key_reap(&from, object, FS_REAP_DATA);
+		fs__key_after(&to, &from);
+		drop_range(v, &from, &to);
+		drop_data(v, object);
+		return;
+	}
+	e = view__inode(v, object);
+	if (e && fs__inode_decode(e->value, &rec) == 0 && rec.type == FS_T_FILE)
+		view__drop_inode(v, object);
+}
+
+/* ---- fetching ---- */
+
+static bool is_contents(uint8_t kind)
+{
+	return kind == FS_KIND_BLOCK || kind == FS_KIND_STRIPES;
+}
+
+/* Meta's keys and locks are the view's own. An object that the view can reach has no G record. */
+static unsigned traits(void *ctx, struct slice key)
+{
+	struct fs_key_parts p = view__parts(key);
+	bool private = p.place >= FS_PLACE_COUNT || p.kind == FS_KIND_LOCK ||
+		       p.kind == FS_KIND_REAP || fs__view_is_fresh(ctx, p.number);
+
+	return (private ? TXN_KEY_PRIVATE : 0) | (p.kind == FS_KIND_BLOCK ? TXN_KEY_BULK : 0);
+}
+
+static int read_live(struct fs_view *v, const struct txn_mini *m, struct txn_result *r)
+{
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, v->live);
+	op.m = *m;
+	err = fs__op_read(&op);
+	*r = op.r;
+	return err;
+}
+
+/* A name has led to each inode that the view asks for. */
+static int take_inode(struct fs_view *v, fs_ino ino, const struct txn_value *found)
+{
+	struct fs_inode rec;
+	int err = found->status ? found->status : fs__inode_decode(found->value, &rec);
+
+	if (err == ERR_NOT_FOUND || (!err && rec.nlink == 0))
+		return view__doom(v, ERR_CONFLICT);
+	if (!err && rec.data_id != ino)
+		object_get(v, rec.data_id)->owner = ino;
+	return err;
+}
+
+static void add_to_nlink(struct slice record, uint32_t more)
+{
+	uint8_t *nlink = (uint8_t *)(uintptr_t)record.p + FS_F_NLINK.offset;
+
+	if (le32_get(nlink) != 0)
+		le32_put(nlink, le32_get(nlink) + more);
+}
+
+/* What was fetched before belongs to the inode as the view has it, if that is still so now. */
+static int check_owner(struct fs_view *v, fs_ino ino, bool contents)
+{
+	struct txn_entry *e;
+	struct fs_inode base, now;
+	struct fs_key k;
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, v->live);
+	fs__key_inode(&k, ino);
+	txn_get(&op.m, fs__key_slice(&k));
+	err = fs__op_read(&op);
+	if (!err)
+		err = fs__op_value(&op, 0)->status;
+	if (!err)
+		err = fs__inode_decode(fs__op_value(&op, 0)->value, &now);
+	fs__op_end(&op);
+	if (v->ended)
+		return ERR_STALE;
+	if (err)
+		return err == ERR_NOT_FOUND ? view__doom(v, ERR_CONFLICT) : err;
+	e = view__inode(v, ino);
+	CHECK(e != NULL);
+	err = fs__inode_decode(e->base, &base);
+	if (err)
+		return err;
+	if (now.perm_version != base.perm_version ||
+	    (contents && now.data_version != base.data_version))
+		return view__doom(v, ERR_CONFLICT);
+	if (base.type == FS_T_DIR &&
+	    now.nlink > base.nlink) { /* the view may see new subdirectories */
+		add_to_nlink(e->base, now.nlink - base.nlink);
+		if (e->value.p != e->base.p)
+			add_to_nlink(e->value, now.nlink - base.nlink);
+	}
+	return 0;
+}
+
+/* The existing inode that read @i belongs to, unless the read before it has the same; else 0. */
+static fs_ino owner_at(const struct fs_view *v, const struct txn_mini *m, uint32_t i,
+		       bool *contents)
+{
+	struct fs_key_parts p = view__parts(m->reads[i].key);
+	struct fs_key_parts before = view__parts(m->reads[i > 0 ? i - 1 : 0].key);
+
+	*contents = is_contents(p.kind);
+	if (p.kind == FS_KIND_INODE || fs__view_is_fresh(v, p.number) ||
+	    (i > 0 && before.number == p.number && before.kind == p.kind))
+		return 0;
+	return *contents ? view__owner(v, p.number) : p.number;
+}
+
+static int fetch(void *ctx, const struct txn_mini *m, struct txn_result *r)
+{
+	struct fs_view *v = ctx;
+	struct fs_inode rec;
+	bool contents;
+	int err = 0;
+
+	for (uint32_t i = 0; !err && i < m->read_count; i++) {
+		fs_ino ino = owner_at(v, m, i, &contents);
+
+		if (ino && !view__inode(v, ino))
+			err = fs__inode_get(v->fs, ino, &rec);
+	}
+	if (!err)
+		err = read_live(v, m, r);
+	for (uint32_t i = 0; !err && i < m->read_count; i++) {
+		struct fs_key_parts p = view__parts(m->reads[i].key);
+		fs_ino ino = owner_at(v, m, i, &contents);
+
+		if (v->ended)
+			err = ERR_STALE;
+		else if (ino)
+			err = check_owner(v, ino, contents);
+		else if (p.kind == FS_KIND_INODE)
+			err = take_inode(v, p.number, &r->reads[i].value);
+	}
+	return err ? err : usable(v);
+}
+
+/* ---- executing ---- */
+
+static void changed(void *ctx, struct txn_entry *e)
+{
+	struct fs_view *v = ctx;
+	struct fs_key_parts p = view__parts(e->key);
+	struct view_object *x = p.place < FS_PLACE_COUNT ? view__find(v, p.number) : NULL;
+
+	if (p.kind == FS_KIND_REAP && p.rest.p[0] == FS_REAP_DATA)
+		object_get(v, p.number)->dropped = true;
+	if (!x || !x->fresh)
+		return;
+	x->number = p.number;
+	if (p.kind == FS_KIND_REAP && p.rest.p[0] == FS_REAP_INODE)
+		x->orphan = true;
+	if (p.kind == FS_KIND_BLOCK)
+		view__stage_note(v, e, e->version != 0);
+}
+
+static void note_mtimes(struct fs_view *v, const struct txn_mini *m)
+{
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		const struct txn_mut *u = &m->muts[i];
+		uint64_t ino = view__parts(u->key).number;
+
+		if (u->field.offset != FS_F_MTIME.offset)
+			continue;
+		if (u->kind == TXN_SET || view__find(v, ino))
+			object_get(v, ino)->mtime_set = u->kind == TXN_SET;
+	}
+}
+
+/* The kernel keeps what it has read. */
+static void unload_blocks(struct fs_view *v, const struct txn_mini *m)
+{
+	for (uint32_t i = 0; i < m->read_count; i++) {
+		struct txn_entry *e;
+
+		if (m->reads[i].kind != TXN_GET ||
+		    view__parts(m->reads[i].key).kind != FS_KIND_BLOCK)
+			continue;
+		e = txn_overlay_find(v->overlay, m->reads[i].key);
+		if (e && !e->dirty && !e->busy)
+			txn_overlay_unload(v->overlay, e);
+	}
+}
+
+static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
+{
+	struct fs_view *v = container_of(x, struct fs_view, executor);
+	int err = 0;
+
+	if (m->mut_count > 0 && view__parts(m->muts[0].key).kind == FS_KIND_BLOCK)
+		err = view__stage_wait(v, 4 * v->o.stage_bytes);
+	if (!err)
+		err = usable(v);
+	if (!err)
+		err = txn_overlay_exec(v->overlay, m, env_wall_ns(v->live->b.env), r);
+	if (err == ERR_CONFLICT || err == ERR_NOMEM)
+		return view__doom(v, err);
+	if (!err) {
+		note_mtimes(v, m);
+		unload_blocks(v, m);
+		view__stage_kick(v);
+	}
+	return bytes_of(v) > v->o.bytes_max ? view__doom(v, ERR_LIMIT) : err;
+}
+
+/* ---- life ---- */
+
+int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_view **out)
+{
+	struct fs_options options = {.read_ahead_bytes =
+					     u64_min(live->o.read_ahead_bytes, VIEW_AHEAD_BYTES),
+				     .noatime = true};
+	struct txn_overlay_owner owner = {.traits = traits, .fetch = fetch, .changed = changed};
+	struct fs_backend b = {.range = live->b.range,
+			       .group_of = live->b.group_of,
+			       .ctx = live->b.ctx,
+			       .env = live->b.env,
+			       .fibers = live->b.fibers,
+			       .session = live->b.session};
+	struct fs_view *v;
+
+	CHECK(!live->view);
+	if (live->o.read_only)
+		return ERR_READ_ONLY;
+	if (live->b.session == 0)
+		return ERR_UNSUPPORTED;
+	v = mem_must_alloc(sizeof(*v));
+	v->executor.exec = view_exec;
+	v->live = live;
+	v->session = live->b.session;
+	v->lock_owner = env_random(b.env);
+	v->o = *o;
+	v->o.stage_bytes =
+		u64_min(o->stage_bytes ? o->stage_bytes : VIEW_STAGE_BYTES, o->bytes_max / 8);
+	v->stage.keep = v->o.stage_bytes;
+	TAILQ_INIT(&v->stage.queue);
+	TAILQ_INIT(&v->stage.waiters);
+	owner.ctx = v;
+	v->overlay = txn_overlay_new(&owner);
+	b.executor = &v->executor;
+	v->fs = fs__new(&b, &options);
+	v->fs->view = v;
+	v->fs->live = live;
+	v->fs->hash_mask = live->hash_mask;
+	memcpy(v->fs->hash_key, live->hash_key, sizeof(live->hash_key));
+	*out = v;
+	return 0;
+}
+
+struct fs *fs_view_fs(struct fs_view *v)
+{
+	return v->fs;
+}
+
+void fs_view_free(struct fs_view *v)
+{
+	struct view_object *x, *next;
+	struct txn_entry *e;
+	uint32_t calls = 0;
+
+	if (!v)
+		return;
+	v->ended = true;
+	(void)view__doom(v, ERR_CANCELED);
+	fs_close(v->fs); /* waits for the batches under way */
+	x = v->objects;
+	HASH_CLEAR(hh, v->objects);
+	for (; x; x = next) {
+		next = x->hh.next;
+		x->dropped = true;
+		view__unstage(v, x);
+		mem_free(x);
+		(void)view__pause(&calls);
+	}
+	while ((e = txn_overlay_seek(v->overlay, (struct slice){0})) != NULL) {
+		txn_overlay_remove(v->overlay, e);
+		(void)view__pause(&calls);
+	}
+	txn_overlay_free(v->overlay);
+	mem_free(v);
+}
+
+void fs_view_stats_get(const struct fs_view *v, struct fs_view_stats *out)
+{
+	const struct fs_file *f;
+
+	*out = (struct fs_view_stats){.bytes = bytes_of(v),
+				      .changed_keys = txn_overlay_changes(v->overlay),
+				      .staged_bytes = v->stage.sent,
+				      .doomed = v->doomed};
+	if (!v->doomed && v->live->b.session != v->session)
+		out->doomed = ERR_SESSION;
+	LIST_FOREACH(f, &v->fs->files, link)
+	out->writers += (f->flags & FS_O_WRITE) != 0;
+}

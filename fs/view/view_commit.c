@@ -1,0 +1,436 @@
+/* From a view's entries to one transaction: conditions on what it has used, and its changes. */
+#include "base/u64.h"
+#include "fs/view/view_internal.h"
+#include "kv/layout.h"
+
+#define INLINE_BYTES   (WRITE_SIZE_MAX / 2) /* of new blocks in a commit that may be one request */
+#define DELETE_NOW_MAX (2u * BLOCK_SIZE)    /* bytes of replaced contents that go with the commit */
+#define CHECK_KEYS     4096u		    /* that one request of a validation looks at */
+
+/* Of an inode record: all but atime, which readers write. */
+#define BEFORE_ATIME ((struct txn_field){.offset = 0, .width = 40, .commutes = true})
+#define AFTER_ATIME  ((struct txn_field){.offset = 48, .width = 80, .commutes = true})
+/* Permission version, parent and name hash. */
+#define DIR_IDENTITY ((struct txn_field){.offset = 88, .width = 24})
+
+typedef void entry_fn(struct fs_view *v, struct fs_op *op, const struct txn_entry *e);
+
+/* A view that goes on may change during a pause, so the walk finds its place again by key. */
+static void for_entries(struct fs_view *v, struct fs_op *op, entry_fn *fn)
+{
+	struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0});
+	struct fs_key at;
+	uint32_t calls = 0;
+
+	while (e) {
+		at.len = 0;
+		fs__key_bytes(&at, e->key);
+		if (view__pause(&calls))
+			e = txn_overlay_seek(v->overlay, fs__key_slice(&at));
+		if (!e)
+			break;
+		fn(v, op, e);
+		e = txn_overlay_next(e);
+	}
+}
+
+static struct slice field_of(struct slice record, struct txn_field f)
+{
+	CHECK(record.len >= FS_INODE_SIZE);
+	return slice_of(record.p + f.offset, f.width);
+}
+
+static bool differs(const struct txn_entry *e, struct txn_field f)
+{
+	return !slice_eq(field_of(e->base, f), field_of(e->value, f));
+}
+
+static bool is_existing_dir(const struct txn_entry *e)
+{
+	struct fs_inode base;
+
+	return view__parts(e->key).kind == FS_KIND_INODE && fs__inode_decode(e->base, &base) == 0 &&
+	       base.type == FS_T_DIR;
+}
+
+/* ---- conditions; a file's inode stands for its contents ---- */
+
+static void if_field(struct fs_op *op, const struct txn_entry *e, struct txn_field f)
+{
+	txn_if_field(&op->m, e->key, f, field_of(e->base, f));
+}
+
+static void add_condition(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+{
+	struct fs_key_parts p = view__parts(e->key);
+
+	if (p.place >= FS_PLACE_COUNT || fs__view_is_fresh(v, p.number))
+		return;
+	if (is_existing_dir(e)) {
+		if_field(op, e, DIR_IDENTITY);
+		if_field(op, e, FS_F_XATTRS);
+	} else if (p.kind == FS_KIND_INODE) {
+		if_field(op, e, BEFORE_ATIME);
+		if_field(op, e, AFTER_ATIME);
+	} else if ((p.kind == FS_KIND_DENTRY || p.kind == FS_KIND_XATTR) &&
+		   !txn_overlay_covers(v->overlay, e->key)) {
+		txn_overlay_if_entry(&op->m, e);
+	}
+}
+
+static void add_conditions(struct fs_view *v, struct fs_op *op)
+{
+	uint32_t calls = 0;
+
+	op->m.large = true;
+	for_entries(v, op, add_condition);
+	for (const struct txn_range *r = txn_overlay_range(v->overlay, (struct slice){0}); r;
+	     r = txn_overlay_range(v->overlay, r->to)) {
+		uint8_t kind = view__parts(r->from).kind;
+
+		if (kind != FS_KIND_BLOCK && kind != FS_KIND_STRIPES)
+			txn_overlay_if_range(v->overlay, &op->m, r);
+		(void)view__pause(&calls);
+	}
+}
+
+/* ---- mutations ---- */
+
+static void set_field(struct fs_op *op, const struct txn_entry *e, struct txn_field f)
+{
+	if (differs(e, f))
+		txn_set(&op->m, e->key, f, field_of(e->value, f));
+}
+
+static bool goes_with_commit(struct fs_view *v, const struct fs_key_parts *g)
+{
+	const struct txn_entry *owner = view__inode(v, view__owner(v, g->number));
+	struct fs_inode base;
+
+	return g->rest.p[0] == FS_REAP_DATA && owner && fs__inode_decode(owner->base, &base) == 0 &&
+	       base.size <= DELETE_NOW_MAX;
+}
+
+static void delete_kind(struct fs_op *op, uint64_t number, uint8_t kind)
+{
+	struct fs_key from, to;
+
+	fs__range_kind(&from, &to, number, kind);
+	fs__delete_range(op, &from, &to);
+}
+
+static void add_change(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+{
+	struct fs_key_parts p = view__parts(e->key);
+	const struct view_object *x;
+
+	if (!e->dirty || p.place >= FS_PLACE_COUNT || p.kind == FS_KIND_LOCK || is_existing_dir(e))
+		return;
+	x = view__find(v, p.number);
+	if ((p.kind == FS_KIND_BLOCK || p.kind == FS_KIND_STRIPES) && x && x->dropped)
+		return;
+	if (p.kind == FS_KIND_REAP && x && x->fresh)
+		return;
+	if (p.kind == FS_KIND_REAP && goes_with_commit(v, &p)) {
+		delete_kind(op, p.number, FS_KIND_BLOCK);
+		delete_kind(op, p.number, FS_KIND_STRIPES);
+	} else if (p.kind == FS_KIND_INODE && e->base_version && !differs(e, FS_F_ATIME)) {
+		set_field(op, e, BEFORE_ATIME);
+		set_field(op, e, AFTER_ATIME);
+	} else {
+		txn_overlay_write(&op->m, e);
+	}
+}
+
+/* Others may have changed its names meanwhile, so counts and automatic times are relative. */
+static void add_dir_change(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+{
+	const struct txn_field fields[] = {FS_F_XATTRS, FS_F_PERM,	FS_F_UID,  FS_F_GID,
+					   FS_F_PARENT, FS_F_NAME_HASH, FS_F_ATIME};
+	const struct view_object *x;
+	struct fs_inode base, now;
+
+	if (!e->dirty || !is_existing_dir(e) || fs__inode_decode(e->base, &base) != 0)
+		return;
+	if (fs__inode_decode(e->value, &now) != 0) {
+		op->m.err = ERR_CORRUPT;
+		return;
+	}
+	if (now.orphan) {
+		txn_overlay_write(&op->m, e);
+		return;
+	}
+	for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)
+		set_field(op, e, fields[i]);
+	if (now.atime_set != base.atime_set)
+		txn_set_now(&op->m, e->key, FS_F_ATIME_SET);
+	if (now.perm_version != base.perm_version)
+		txn_set_now(&op->m, e->key, FS_F_PERM_VERSION);
+	if (now.nlink != base.nlink)
+		txn_add(&op->m, e->key, FS_F_NLINK, (int64_t)now.nlink - base.nlink, false);
+	if (now.data_version != base.data_version)
+		txn_add(&op->m, e->key, FS_F_DATA_VERSION, 1, false);
+	x = view__find(v, view__parts(e->key).number);
+	if (x && x->mtime_set)
+		txn_set(&op->m, e->key, FS_F_MTIME, field_of(e->value, FS_F_MTIME));
+	else if (now.data_version != base.data_version)
+		txn_touch(&op->m, e->key, FS_F_MTIME);
+	txn_touch(&op->m, e->key, FS_F_CTIME);
+}
+
+/* Whoever has walked up from a new parent before this commit has to walk again. */
+static void add_rename_order(struct fs_view *v, struct fs_op *op)
+{
+	struct fs_key k;
+
+	fs__meta_key(&k, KV_KEY_RENAME);
+	if (txn_overlay_find(v->overlay, fs__key_slice(&k)))
+		txn_add(&op->m, fs__key_slice(&k), (struct txn_field){.width = 8}, 1, false);
+}
+
+static void adopt_staged(struct fs_view *v, struct fs_op *op)
+{
+	uint32_t calls = 0;
+	struct fs_key g;
+
+	for (const struct view_object *x = v->objects; x; x = x->hh.next) {
+		(void)view__pause(&calls);
+		if (x->staging == STAGING_NONE || x->dropped)
+			continue;
+		fs__key_reap(&g, x->number, FS_REAP_STAGED);
+		txn_if_exists(&op->m, fs__key_slice(&g));
+		txn_delete(&op->m, fs__key_slice(&g));
+	}
+}
+
+/* ---- conflicts ---- */
+
+struct conflicts {
+	struct fs_key keys[FS_VIEW_CONFLICTS_MAX];
+	uint32_t count;
+};
+
+static bool is_one_hash(const struct txn_cond *range)
+{
+	struct fs_key hash = {.len = 0}, end;
+
+	fs__key_bytes(&hash, range->key);
+	fs__key_after(&end, &hash);
+	return hash.len == FS_DENTRY_HEAD && slice_cmp(range->to, fs__key_slice(&end)) <= 0;
+}
+
+/* A page stands for its directory. Conditions with one key follow each other. */
+static void note_conflict(struct conflicts *c, const struct txn_cond *failed)
+{
+	struct slice key = failed->key;
+
+	if (failed->to.len > 0 && !is_one_hash(failed))
+		key.len = FS_KEY_HEAD;
+	if (c->count > 0 && slice_eq(fs__key_slice(&c->keys[c->count - 1]), key))
+		return;
+	c->keys[c->count].len = 0;
+	fs__key_bytes(&c->keys[c->count++], key);
+}
+
+static int report(struct fs_view *v, const struct conflicts *c, bool locked,
+		  const struct fs_view_report *r)
+{
+	struct buf paths[FS_VIEW_CONFLICTS_MAX] = {0};
+	struct view_names names = {0};
+	int err = r->conflict ? view__names_make(v, &names) : ERR_CANCELED;
+
+	for (uint32_t i = 0; !err && i < c->count; i++) {
+		bool told = false;
+
+		view__path_of_key(&names, fs__key_slice(&c->keys[i]), &paths[i]);
+		for (uint32_t k = 0; k < i; k++)
+			told = told || slice_eq(buf_slice(&paths[k]), buf_slice(&paths[i]));
+		if (!told && buf_ok(&paths[i]))
+			r->conflict(r->ctx, (const char *)paths[i].data, locked);
+	}
+	for (uint32_t i = 0; i < c->count; i++)
+		buf_release(&paths[i]);
+	buf_release(&names.items);
+	(void)view__doom(v, ERR_CONFLICT);
+	return ERR_CONFLICT;
+}
+
+/* How many conditions from @first on one request checks: they lie in one group. */
+static uint32_t run_length(struct fs *live, const struct txn_mini *m, uint32_t first)
+{
+	uint32_t group = live->b.group_of(live->b.ctx, m->conds[first].key), n = 0, keys = 0;
+
+	while (first + n < m->cond_count && n < TXN_CONDS_MAX && keys < CHECK_KEYS &&
+	       live->b.group_of(live->b.ctx, m->conds[first + n].key) == group)
+		keys += 1 + m->conds[first + n++].count;
+	return n;
+}
+
+/* Notes the keys of those conditions of @m that fail now. */
+static int find_conflicts(struct fs_view *v, const struct txn_mini *m, struct conflicts *c,
+			  const struct fs_view_report *r)
+{
+	uint32_t at = 0;
+	int err = m->err;
+
+	while (!err && at < m->cond_count && c->count < FS_VIEW_CONFLICTS_MAX) {
+		struct fs_op op;
+
+		fs__op_begin(&op, v->live);
+		op.m = (struct txn_mini){.conds = m->conds + at,
+					 .cond_count = run_length(v->live, m, at)};
+		err = fs__op_read(&op);
+		if (err == ERR_CONDITION && op.r.failed < op.m.cond_count) {
+			at += op.r.failed;
+			note_conflict(c, &m->conds[at++]);
+			err = 0;
+		} else {
+			at += op.m.cond_count;
+		}
+		txn_result_release(&op.r);
+		if (r->progress)
+			r->progress(r->ctx, at, m->cond_count);
+	}
+	return err;
+}
+
+int fs_view_validate(struct fs_view *v, const struct fs_view_report *r)
+{
+	struct conflicts c = {.count = 0};
+	struct fs_op op;
+	int err = view__state(v);
+
+	if (err && err != ERR_CONFLICT)
+		return err;
+	fs__op_begin(&op, v->live);
+	add_conditions(v, &op);
+	err = find_conflicts(v, &op.m, &c, r);
+	fs__op_end(&op);
+	if (c.count > 0)
+		return report(v, &c, false, r);
+	return v->doomed ? v->doomed : err;
+}
+
+/* ---- locks: the commit takes, for the whole file, what the view took ---- */
+
+static int for_locks(struct fs_view *v, bool take, const struct fs_view_report *r)
+{
+	struct fs_lock l = {.end = UINT64_MAX, .owner = v->lock_owner, .no_cycle = true};
+	struct conflicts c = {.count = 1};
+
+	for (const struct view_object *x = v->objects; x; x = x->hh.next) {
+		for (l.kind = FS_LOCK_FLOCK; !x->fresh && l.kind <= FS_LOCK_POSIX; l.kind++) {
+			int err = 0;
+
+			l.mode = x->locked[l.kind];
+			if (l.mode != FS_LOCK_NONE)
+				err = take ? fs_lock_set(v->live, x->number, &l, NULL)
+					   : fs_lock_release(v->live, x->number, l.kind, l.owner);
+			if (!err || !take) /* a release that fails is repeated in the background */
+				continue;
+			if (err != ERR_WOULD_BLOCK && err != ERR_STALE)
+				return err == ERR_OUTCOME ? ERR_SESSION : err;
+			fs__key_inode(&c.keys[0], x->number);
+			return report(v, &c, err == ERR_WOULD_BLOCK, r);
+		}
+	}
+	return 0;
+}
+
+/* ---- the commit ---- */
+
+static bool had_no_effect(int err)
+{
+	return err == ERR_CONDITION || err == ERR_ABSENT_RECORD || err == ERR_NOSPACE ||
+	       err == ERR_SESSION || err == ERR_ACCESS || err == ERR_NOMEM || err == ERR_CANCELED ||
+	       err == ERR_LIMIT || err == ERR_LEVEL;
+}
+
+static int send_commit(struct fs_view *v, struct fs_op *op, uint32_t hot,
+		       const struct fs_view_report *r)
+{
+	struct txn_large l = {.m = &op->m, .hot = hot, .progress = r->progress, .ctx = r->ctx};
+	struct txn_executor *x = v->live->b.executor;
+	struct conflicts c = {.count = 0};
+	int err = op->m.err ? op->m.err : fs__check_system(v->live);
+
+	if (!err)
+		err = fiber_interrupted() ? ERR_INTERRUPTED : view__state(v);
+	if (err || op->m.cond_count + op->m.mut_count == 0)
+		return err;
+	err = x->commit(x, &l, &op->r);
+	if (err != ERR_CONDITION && err != ERR_ABSENT_RECORD)
+		return !err || had_no_effect(err) || op->m.mut_count == 0 ? err : ERR_OUTCOME;
+	(void)find_conflicts(v, &op->m, &c, &(struct fs_view_report){0});
+	if (c.count == 0 && err == ERR_CONDITION && op->r.failed < op->m.cond_count)
+		note_conflict(&c, &op->m.conds[op->r.failed]); /* it has changed back */
+	return report(v, &c, false, r);
+}
+
+static void hand_over(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+{
+	struct fs_key_parts p = view__parts(e->key);
+
+	(void)op;
+	if (p.kind == FS_KIND_REAP && !fs__view_is_fresh(v, p.number) && !goes_with_commit(v, &p))
+		fs__reap_handed(v->live, p.number, p.rest.p[0]);
+}
+
+static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
+{
+	struct fs_op op;
+	uint32_t hot;
+	int err;
+
+	fs__op_begin(&op, v->live);
+	add_conditions(v, &op);
+	for_entries(v, &op, add_change);
+	adopt_staged(v, &op);
+	hot = op.m.mut_count;
+	for_entries(v, &op, add_dir_change);
+	add_rename_order(v, &op);
+	err = send_commit(v, &op, hot, r);
+	fs__op_end(&op);
+	if (err)
+		return err;
+	for (struct view_object *x = v->objects; x; x = x->hh.next)
+		x->staging = STAGING_NONE;
+	for_entries(v, NULL, hand_over);
+	return 0;
+}
+
+/* Data is staged first only if the commit may then fit one request, which any level takes. */
+static int settle(struct fs_view *v)
+{
+	uint32_t calls = 0, made = 0;
+
+	for (const struct view_object *x = v->objects; x; x = x->hh.next) {
+		if (x->orphan)
+			view__drop_inode(v, x->number);
+		made += x->fresh && !x->dropped;
+		(void)view__pause(&calls);
+	}
+	if (made > TXN_MUTS_MAX)
+		return view__stage_end(v, UINT64_MAX);
+	return view__stage_end(v, u64_min(v->o.stage_bytes, INLINE_BYTES));
+}
+
+int fs_view_commit(struct fs_view *v, const struct fs_view_report *r)
+{
+	struct fs_view_stats s;
+	int err;
+
+	CHECK(!v->ended);
+	fs_view_stats_get(v, &s);
+	if (s.writers > 0 && !s.doomed)
+		return ERR_BUSY;
+	v->ended = true;
+	err = s.doomed ? fs_view_validate(v, r) : settle(v);
+	if (!err) {
+		err = for_locks(v, true, r);
+		if (!err)
+			err = commit_locked(v, r);
+		(void)for_locks(v, false, r);
+	}
+	return err == ERR_INTERRUPTED ? ERR_CANCELED : err == ERR_BUSY ? ERR_TIMEOUT : err;
+}

@@ -1,0 +1,79 @@
+/* What the files of fs/view/ share. */
+#ifndef PAXFS_FS_VIEW_VIEW_INTERNAL_H
+#define PAXFS_FS_VIEW_VIEW_INTERNAL_H
+
+#include "fs/fs_internal.h"
+#include "fs/view/fs_view.h"
+#include "txn/overlay.h"
+
+#define VIEW_STAGE_BYTES  (8ull << 20)	/* the default of fs_view_options.stage_bytes */
+#define VIEW_AHEAD_BYTES  (16ull << 20) /* for read-ahead, at most */
+#define VIEW_WORK_AT_ONCE 1024u		/* entries; then the loop serves others */
+
+enum view_staging { STAGING_NONE, STAGING_OPENING, STAGING_OPEN };
+
+struct view_object {	  /* an inode or a data id of which the entries do not say everything */
+	uint64_t counter; /* the number without its place */
+	uint64_t number;  /* set when it is first used */
+	bool fresh;	  /* the view has made it */
+	bool orphan;	  /* a fresh inode without a name */
+	bool dropped;	  /* a data id that no inode has any more */
+	bool mtime_set; /* an existing directory: utimens came after the last change of its names */
+	uint8_t locked[FS_LOCK_POSIX + 1]; /* by kind: the strongest mode that the view took */
+	uint8_t staging;		   /* enum view_staging: its G record */
+	uint8_t flights;		   /* batches under way with its blocks */
+	uint64_t marked_stripe;		   /* the store's S record has its bit */
+	fs_ino owner; /* of an existing data id that is not its inode's number */
+	UT_hash_handle hh;
+};
+
+struct fs_view {
+	struct txn_executor executor;
+	struct fs *fs, *live;
+	struct fs_view_options o;
+	uint64_t session;    /* of `live`, at the beginning */
+	uint64_t lock_owner; /* of the locks that the commit takes */
+	struct txn_overlay *overlay;
+	struct view_object *objects;
+	int doomed;
+	bool ended; /* only the commit changes the overlay from then on */
+	struct {
+		TAILQ_HEAD(, txn_entry)
+		queue; /* dirty blocks of fresh data ids, the oldest first */
+		uint64_t queued, flying, sent; /* bytes */
+		uint64_t keep;		       /* staging stops at so many queued bytes */
+		uint32_t fibers;
+		struct fs_waiters waiters;
+	} stage;
+};
+
+/* ---- fs_view.c ---- */
+struct view_object *view__find(const struct fs_view *v, uint64_t number); /* or NULL */
+struct fs_key_parts view__parts(struct slice key);
+int view__state(struct fs_view *v);	    /* why it is doomed, or 0 */
+int view__doom(struct fs_view *v, int why); /* returns the first reason */
+/* The entry of an inode that the view has used; NULL if it has not. */
+struct txn_entry *view__inode(struct fs_view *v, fs_ino ino);
+fs_ino view__owner(const struct fs_view *v, uint64_t data_id);
+void view__drop_inode(struct fs_view *v, fs_ino ino); /* a fresh orphan; never blocks */
+/* Lets the loop serve others, once in VIEW_WORK_AT_ONCE calls. True: it did. */
+bool view__pause(uint32_t *calls);
+
+/* ---- view_stage.c ---- */
+void view__stage_note(struct fs_view *v, struct txn_entry *e, bool wanted);
+void view__stage_kick(struct fs_view *v);
+int view__stage_wait(struct fs_view *v, uint64_t bytes); /* until at most so many are not staged */
+int view__stage_end(struct fs_view *v, uint64_t keep);	 /* stages all but @keep bytes, and stops */
+/* If @x is dropped and nothing of it is under way, the live file system deletes its staged data. */
+void view__unstage(struct fs_view *v, struct view_object *x);
+
+/* ---- view_paths.c ---- */
+struct view_names { /* from inodes to their dentries; valid until the overlay executes again */
+	struct fs_view *view;
+	struct buf items;
+};
+int view__names_make(struct fs_view *v, struct view_names *n); /* ERR_NOMEM; release `items` */
+/* Replaces @out by the path that @key belongs to, with a NUL. */
+void view__path_of_key(const struct view_names *n, struct slice key, struct buf *out);
+
+#endif

@@ -1,0 +1,244 @@
+/* Paths for people: of a view's changes, and of its conflicts. The view has reached each inode by a
+ * name, so its dentries say all. */
+#include <stdlib.h>
+
+#include "fs/view/view_internal.h"
+
+#define DEPTH_MAX 4096u /* a doomed view may have seen a cycle */
+
+enum role { KEPT, GAINED, LOST }; /* of a name, for its inode */
+
+struct name {
+	fs_ino ino;
+	enum role role;
+	const struct txn_entry *dentry;
+};
+
+static struct fs_dentry dentry_of(struct slice value) /* ino 0: none */
+{
+	struct fs_dentry d;
+
+	return fs__dentry_decode(value, &d) == 0 ? d : (struct fs_dentry){0};
+}
+
+static int name_cmp(const void *a, const void *b)
+{
+	const struct name *x = a, *y = b;
+
+	if (x->ino != y->ino)
+		return x->ino < y->ino ? -1 : 1;
+	if (x->role != y->role)
+		return x->role < y->role ? -1 : 1;
+	return x->dentry && y->dentry ? slice_cmp(x->dentry->key, y->dentry->key) : 0;
+}
+
+static void add_name(struct view_names *n, fs_ino ino, enum role role, const struct txn_entry *e)
+{
+	struct name name = {.ino = ino, .role = role, .dentry = e};
+
+	if (ino)
+		buf_add(&n->items, &name, sizeof(name));
+}
+
+int view__names_make(struct fs_view *v, struct view_names *n)
+{
+	*n = (struct view_names){.view = v};
+	for (struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0}); e;
+	     e = txn_overlay_next(e)) {
+		fs_ino was, now;
+
+		if (view__parts(e->key).kind != FS_KIND_DENTRY)
+			continue;
+		was = dentry_of(e->base).ino;
+		now = dentry_of(e->value).ino;
+		add_name(n, now, now == was ? KEPT : GAINED, e);
+		add_name(n, now == was ? 0 : was, LOST, e);
+	}
+	if (!buf_ok(&n->items))
+		return ERR_NOMEM;
+	if (n->items.len > 0)
+		qsort(n->items.data, n->items.len / sizeof(struct name), sizeof(struct name),
+		      name_cmp);
+	return 0;
+}
+
+/* The first name of @ino with @role or a later one; or NULL. */
+static const struct name *name_from(const struct view_names *n, fs_ino ino, enum role role)
+{
+	const struct name *names = (const void *)n->items.data, probe = {.ino = ino, .role = role};
+	size_t count = n->items.len / sizeof(*names), low = 0, high = count;
+
+	while (low < high) {
+		size_t mid = low + (high - low) / 2;
+
+		if (name_cmp(&names[mid], &probe) < 0)
+			low = mid + 1;
+		else
+			high = mid;
+	}
+	return low < count && names[low].ino == ino ? &names[low] : NULL;
+}
+
+static const struct txn_entry *dentry_as(const struct view_names *n, fs_ino ino, enum role role)
+{
+	const struct name *found = name_from(n, ino, role);
+
+	return found && found->role == role ? found->dentry : NULL;
+}
+
+static void prepend(struct buf *path, struct slice name)
+{
+	size_t len = path->len, room = name.len + (len > 1);
+
+	buf_add_zeros(path, room);
+	if (!buf_ok(path))
+		return;
+	memmove(path->data + room, path->data, len);
+	memset(path->data, '/', room);
+	memcpy(path->data, name.p, name.len);
+}
+
+static struct slice name_in(struct slice key)
+{
+	return slice_of(key.p + FS_DENTRY_HEAD, key.len - FS_DENTRY_HEAD);
+}
+
+/* A hash stands for the name that the view has there. */
+static struct slice dentry_key(const struct view_names *n, struct slice key)
+{
+	const struct txn_entry *e = txn_overlay_seek(n->view->overlay, key);
+
+	return key.len == FS_DENTRY_HEAD && e && slice_has_prefix(e->key, key) ? e->key : key;
+}
+
+void view__path_of_key(const struct view_names *n, struct slice key, struct buf *out)
+{
+	struct fs_key_parts p = view__parts(key);
+	fs_ino ino = p.number;
+
+	buf_reset(out);
+	buf_add_u8(out, 0);
+	if (p.kind == FS_KIND_DENTRY)
+		key = dentry_key(n, key);
+	if (p.kind == FS_KIND_DENTRY && key.len > FS_DENTRY_HEAD)
+		prepend(out, name_in(key));
+	for (uint32_t depth = 0; ino != FS_ROOT_INO; depth++) {
+		const struct name *found = depth < DEPTH_MAX ? name_from(n, ino, KEPT) : NULL;
+
+		prepend(out, found ? name_in(found->dentry->key) : slice_str("?"));
+		ino = found ? view__parts(found->dentry->key).number : FS_ROOT_INO;
+	}
+	if (out->len == 1)
+		prepend(out, slice_str("."));
+}
+
+/* ---- the list of changes ---- */
+
+struct change {
+	char kind;
+	bool dir;
+	char *path, *from; /* owned */
+};
+
+struct diff {
+	struct view_names names;
+	struct buf changes, path;
+};
+
+static char *path_of(struct diff *d, const struct txn_entry *e)
+{
+	view__path_of_key(&d->names, e->key, &d->path);
+	return mem_must_strdup(buf_ok(&d->path) ? (const char *)d->path.data : "?");
+}
+
+static void add_change(struct diff *d, char kind, uint16_t type, const struct txn_entry *e,
+		       const struct txn_entry *from)
+{
+	struct change c = {.kind = kind, .dir = type == FS_T_DIR};
+
+	if (buf_reserve(&d->changes, sizeof(c)) != 0) {
+		d->changes.failed = true;
+		return;
+	}
+	c.path = path_of(d, e);
+	c.from = from ? path_of(d, from) : NULL;
+	buf_add(&d->changes, &c, sizeof(c));
+}
+
+/* An inode's first lost name and its first new one are a rename. */
+static void diff_dentry(struct diff *d, const struct txn_entry *e)
+{
+	struct fs_dentry was = dentry_of(e->base), now = dentry_of(e->value);
+	const struct txn_entry *from = dentry_as(&d->names, now.ino, LOST);
+	bool replaced = was.ino != 0 && (dentry_as(&d->names, was.ino, LOST) != e ||
+					 !dentry_as(&d->names, was.ino, GAINED));
+
+	if (was.ino == now.ino)
+		return;
+	if (from && dentry_as(&d->names, now.ino, GAINED) == e)
+		add_change(d, 'R', now.type, e, from);
+	else if (now.ino)
+		add_change(d, replaced ? 'M' : 'A', now.type, e, NULL);
+	else if (replaced)
+		add_change(d, 'D', was.type, e, NULL);
+}
+
+/* Of an existing inode or one of its attributes. Changes of names show by themselves. */
+static void diff_inode(struct diff *d, const struct txn_entry *e)
+{
+	struct fs_view *v = d->names.view;
+	fs_ino ino = view__parts(e->key).number;
+	const struct txn_entry *inode = view__inode(v, ino);
+	const struct view_object *x = view__find(v, ino);
+	struct fs_inode was, now;
+
+	if (!inode || fs__inode_decode(inode->base, &was) != 0 ||
+	    fs__inode_decode(inode->value, &now) != 0 || now.nlink == 0)
+		return;
+	if (e != inode || was.perm != now.perm || was.uid != now.uid || was.gid != now.gid ||
+	    (was.type != FS_T_DIR && was.data_version != now.data_version) ||
+	    (x && x->mtime_set && was.mtime_ns != now.mtime_ns))
+		add_change(d, 'M', now.type, inode, NULL);
+}
+
+static int change_cmp(const void *a, const void *b)
+{
+	const struct change *x = a, *y = b;
+	int order = strcmp(x->path, y->path);
+
+	return order ? order : y->kind - x->kind;
+}
+
+int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
+{
+	struct diff d = {.changes = BUF_INIT, .path = BUF_INIT};
+	int err = view__names_make(v, &d.names);
+	struct change *c;
+	size_t count;
+
+	for (struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0}); e && !err;
+	     e = txn_overlay_next(e)) {
+		uint8_t kind = e->dirty ? view__parts(e->key).kind : 0;
+
+		if (kind == FS_KIND_DENTRY)
+			diff_dentry(&d, e);
+		else if (kind == FS_KIND_INODE || kind == FS_KIND_XATTR)
+			diff_inode(&d, e);
+		err = buf_ok(&d.changes) ? 0 : ERR_NOMEM;
+	}
+	c = (void *)d.changes.data;
+	count = d.changes.len / sizeof(*c);
+	if (count > 0)
+		qsort(c, count, sizeof(*c), change_cmp);
+	for (size_t i = 0; i < count; i++) {
+		if (!err && (i + 1 == count || change_cmp(&c[i], &c[i + 1]) != 0))
+			fn(ctx,
+			   &(struct fs_view_change){c[i].kind, c[i].dir, c[i].path, c[i].from});
+		mem_free(c[i].path);
+		mem_free(c[i].from);
+	}
+	buf_release(&d.changes);
+	buf_release(&d.path);
+	buf_release(&d.names.items);
+	return err;
+}

@@ -149,6 +149,7 @@ struct fs {
 		uint64_t at_ns; /* when it was answered; 0: never */
 		uint64_t since_ns; /* when it was asked for */
 		bool asking;
+		bool refused; /* a write has found no space since then */
 		int err; /* of the last time */
 	} space;
 	struct fs_node *nodes;

@@ -75,6 +75,8 @@ int fs__op_exec(struct fs_op *op)
 		err = ERR_ABORTED; /* nothing was done: built anew, under the present session */
 	if (err == ERR_CONDITION)
 		fs->stats.conflicts++;
+	if (err == ERR_NOSPACE)
+		fs->space.refused = true;
 	return err;
 }
 

@@ -69,13 +69,15 @@ void fs_statfs_ask(struct fs *fs)
 	if (fs->space.asking)
 		return;
 	fs->space.since_ns = env_mono_ns(fs->b.env);
+	fs->space.refused = false;
 	fs->space.err = fs__background(fs, ask_task, 0);
 	fs->space.asking = !fs->space.err;
 }
 
 static bool too_old(const struct fs *fs)
 {
-	return !fs->space.at_ns || env_mono_ns(fs->b.env) - fs->space.at_ns > STATFS_OLD;
+	return !fs->space.at_ns || fs->space.refused ||
+	       env_mono_ns(fs->b.env) - fs->space.at_ns > STATFS_OLD;
 }
 
 /* While a majority is down, df tells what was so before: it is what one looks at then. Who asks again

@@ -36,6 +36,7 @@ writes() {
 	head -c "$1M" /dev/zero | tr '\0' x >"$MNT/new"
 }
 has_room() { [ "$(available)" -ge "$1" ]; } # has_room MIB
+looks_full() { ! has_room 50; }
 
 test_start() {
 	mkdir -p "$T/data"
@@ -46,8 +47,8 @@ test_start() {
 }
 test_room_after_everything_was_deleted() {
 	fill "$MNT/a"
+	until_true "$SOON" looks_full
 	note "full after $FILES MiB; df says $(available) of $(cat "$T/at_first")"
-	has_room 50 && die "df says $(available) MiB are free in a full store"
 	rm -rf "${MNT:?}/a"
 	until_true "$SOON" writes $((FILES / 2))
 	rm "$MNT/new"

@@ -335,6 +335,22 @@ FSC_CASE(room_that_is_not_there)
 	fs_file_close(f);
 }
 
+FSC_CASE(figures_after_a_refused_write)
+{
+	struct fs_statfs s;
+	fs_ino ino;
+	struct fs_file *f = make(m, "f", &ino);
+
+	CHECK_OK(fs_statfs(m->fs, &s));
+	m->fs->b.space = little_room;
+	m->x->full = true;
+	CHECK_ERR(fs_write(f, 0, slice_str("text"), NULL), ERR_NOSPACE);
+	m->x->full = false;
+	CHECK_OK(fs_statfs(m->fs, &s));
+	CHECK_U64_EQ(s.blocks_free * s.block_size, MIB);
+	fs_file_close(f);
+}
+
 static int no_answer(void *ctx, uint64_t *total, uint64_t *free)
 {
 	(void)ctx;
@@ -723,6 +739,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(room_is_within_the_file),
 	CHECK_TEST(what_fallocate_refuses),
 	CHECK_TEST(room_that_is_not_there),
+	CHECK_TEST(figures_after_a_refused_write),
 	CHECK_TEST(figures_of_a_store_that_is_down),
 	CHECK_TEST(figures_of_a_store_that_never_answered),
 	CHECK_TEST(a_hole_is_punched),

@@ -1,7 +1,7 @@
 #!/bin/bash
 # fsbench.sh DIR: the file system benchmark on any directory. Prints lines "name value unit" (see README.md).
 #
-#   PARTS        the parts to run ("meta io tree sqlite git")
+#   PARTS        the parts to run ("meta io tree sqlite git bulk")
 #   SCALE        multiplies counts and sizes (1)
 #   FILEMB       MiB of the large file, before SCALE (512)
 #   COLD         1: drop the machine's page cache for the cold figures; 0: leave them out (1 if allowed)
@@ -51,8 +51,10 @@ separate_groups() {
 	echo "rename_2dirs: from group $from to group $to" >&2
 }
 
+is_paxfs() { [ "$(findmnt -no FSTYPE -T "$1")" = fuse.paxfs ]; }
+
 part_meta() {
-	[ "$(findmnt -no FSTYPE -T "$1")" != fuse.paxfs ] || separate_groups "$1"
+	! is_paxfs "$1" || separate_groups "$1"
 	"$FSBENCH_BIN" meta "$1"
 }
 
@@ -109,14 +111,56 @@ part_git() {
 	timed git_fsck "${git[@]}" fsck --no-progress
 }
 
+bulk_commands() { # bulk_commands DIR SUFFIX [PREFIX...]
+	local dir=$1 suffix=$2
+
+	shift 2
+	mkdir "$dir" "$dir/tar"
+	sync
+	timed "bulk_tar_x$suffix" "$@" tar -xf "$tmp/bulk.tar" -C "$dir/tar"
+	timed "bulk_cp_a$suffix" "$@" cp -a "$tmp/bulk" "$dir/cp"
+	diff -r "$tmp/bulk" "$dir/tar" >&2 || die "bulk_tar_x$suffix: the tree differs"
+	diff -r "$tmp/bulk" "$dir/cp" >&2 || die "bulk_cp_a$suffix: the tree differs"
+	git -C "$dir/cp" init -q
+	sync
+	timed "bulk_git_add$suffix" "$@" git -C "$dir/cp" add -A
+	git -C "$dir/cp" diff --quiet || die "bulk_git_add$suffix: the index differs from the tree"
+}
+
+median_ms() { # median_ms COMMAND...: of 21 runs
+	local begin
+
+	for _ in {1..21}; do
+		begin=${EPOCHREALTIME/./}
+		"$@" || die "$*: exit status $?"
+		echo $((${EPOCHREALTIME/./} - begin))
+	done | sort -n | awk 'NR == 11 { printf "%.1f ms\n", $1 / 1000 }'
+}
+
+part_bulk() {
+	# shellcheck disable=SC2016 # for the inner shell
+	local two=(sh -c 'echo 1 >"$0/a"; echo 2 >"$0/b"' "$1") txn
+
+	export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_SYSTEM=/dev/null
+	mkdir "$tmp/bulk"
+	"$FSBENCH_BIN" mktree "$tmp/bulk" 1000 3
+	tar -cf "$tmp/bulk.tar" -C "$tmp/bulk" .
+	bulk_commands "$1/plain" ""
+	echo "two_files $(median_ms "${two[@]}")"
+	is_paxfs "$1" && "$PAXFS" txn --help >/dev/null 2>&1 || return 0 # older versions lack it
+	txn=("$PAXFS" txn --mount "$(findmnt -no TARGET -T "$1")" --)
+	bulk_commands "$1/txn" _txn "${txn[@]}"
+	echo "two_files_txn $(median_ms "${txn[@]}" "${two[@]}")"
+}
+
 if [ $# -ne 1 ] || [ ! -d "$1" ]; then
 	echo "usage: fsbench.sh DIR" >&2
 	exit 2
 fi
 [ -x "$FSBENCH_BIN" ] || die "$FSBENCH_BIN is missing: run make helpers"
-read -ra parts <<<"${PARTS:-meta io tree sqlite git}"
+read -ra parts <<<"${PARTS:-meta io tree sqlite git bulk}"
 for part in "${parts[@]}"; do
-	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io tree sqlite git)"
+	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io tree sqlite git bulk)"
 done
 if [ -z "${COLD:-}" ] && [ ! -w /proc/sys/vm/drop_caches ]; then
 	echo "fsbench.sh: cannot drop the page cache, so no cold figures" >&2

@@ -68,6 +68,10 @@
 	X(cached_inodes_limit, GAUGE, NULL, NULL, "The mount option max_inodes") \
 	X(transaction_restarts, COUNTER, NULL, NULL, \
 	  "Transactions that the mount began again after a conflict") \
+	X(txn_open, GAUGE, NULL, NULL, "Open transactions of paxfs txn") \
+	X(txn_ended, COUNTER, "outcome", NULL, "Such transactions that have ended") \
+	X(txn_commit_seconds, HISTOGRAM, NULL, NULL, "Time of their successful commits") \
+	X(txn_staged_bytes, COUNTER, NULL, NULL, "File data that they have sent ahead of the commit") \
 	X(client_requests, COUNTER, NULL, NULL, "Requests that the mount has sent to nodes") \
 	X(client_retries, COUNTER, NULL, NULL, "Requests that the mount had to send again") \
 	X(client_sessions_lost, COUNTER, NULL, NULL, "Sessions of the mount that others have closed") \

@@ -27,6 +27,9 @@ struct mount_options {
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
 	bool observer; /* read-only, and the store lets it write no record */
 	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */
+	uint32_t txn_memory_mib; /* of one view */
+	uint32_t txn_max;	 /* views of one user */
+	char *control_dir;     /* owned; or NULL */
 	char *key_file;	       /* owned; or NULL */
 	char *metrics;	       /* owned; where to serve them, or NULL */
 	char *fsname;	       /* owned; default: the endpoints */

@@ -12,6 +12,7 @@ struct mount_calls {
 	struct metric_histogram times[MOUNT_KINDS]; /* these three: since the start */
 	uint64_t read_bytes, written_bytes;
 	struct digest_load window[MOUNT_KINDS]; /* since window_ns */
+	uint64_t window_txns[DIGEST_TXNS];	/* at window_ns */
 	uint64_t started_ns, window_ns;
 	struct tracer tracer;
 	struct busy busy;

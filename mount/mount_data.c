@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
+#include "mount/mount_views.h"
 
 /* False: a mode that there is not here (COLLAPSE_RANGE, INSERT_RANGE, ...). */
 static bool falloc_mode(int mode, unsigned *out)
@@ -31,10 +32,14 @@ static bool falloc_mode(int mode, unsigned *out)
 
 /* How much the version has risen is not known here, so the refresh treats it as another mount's
  * change. The kernel raises its size to @end; 0: it does not. */
-static void changed(fuse_req_t req, fs_ino ino, uint64_t end)
+static void changed(fuse_req_t req, fs_ino ino, uint64_t end, const struct fs_writer *w)
 {
 	struct mount *mt = fuse_req_userdata(req);
 
+	if (mount__view()) {
+		mount__view_changed(mount__view(), ino, w);
+		return;
+	}
 	mount__pages_changed(mount__pages_of(mt, ino), end);
 	(void)mount__pages_refresh(mt, ino);
 }
@@ -54,7 +59,7 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 		err = ERR_UNSUPPORTED;
 	} else {
 		err = fs_fallocate(mount__file_of(fi), m, (uint64_t)offset, (uint64_t)length, w);
-		changed(req, ino, m & FS_FALLOC_KEEP_SIZE ? 0 : (uint64_t)offset + (uint64_t)length);
+		changed(req, ino, m & FS_FALLOC_KEEP_SIZE ? 0 : (uint64_t)offset + (uint64_t)length, w);
 	}
 	mount__reply_err(req, err);
 }
@@ -102,7 +107,7 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 	if (off_in >= 0 && off_out >= 0 && flags == 0) {
 		err = fs_copy_range(mount__file_of(fi_in), (uint64_t)off_in, mount__file_of(fi_out),
 				    (uint64_t)off_out, mount__copy_len(len), w, &copied);
-		changed(req, ino_out, copied ? (uint64_t)off_out + copied : 0);
+		changed(req, ino_out, copied ? (uint64_t)off_out + copied : 0, w);
 	}
 	if (err)
 		mount__reply_err(req, err);

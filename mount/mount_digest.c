@@ -4,16 +4,20 @@
 #include "base/err.h"
 #include "base/version.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_views.h"
 
 #define ANSWER_NS (300 * NS_PER_MS)
 #define TRIES	  3u
 
 _Static_assert(MOUNT_KINDS <= DIGEST_CALLS_MAX, "a digest has room for all kinds");
 
-static void close_window(struct mount_calls *c, uint64_t now_ns)
+static void close_window(struct mount *mt, uint64_t now_ns)
 {
+	struct mount_calls *c = mt->calls;
 	struct digest *g = &c->digest;
+	uint64_t txns[DIGEST_TXNS];
 
+	mount__views_count(mt, txns);
 	g->call_count = 0;
 	for (uint32_t kind = 0; kind < MOUNT_KINDS; kind++) {
 		if (c->window[kind].calls == 0)
@@ -26,7 +30,9 @@ static void close_window(struct mount_calls *c, uint64_t now_ns)
 	for (uint32_t i = 0; i < g->dir_count; i++)
 		g->dirs[i].inode = fs_ino_shown(g->dirs[i].inode);
 	g->window_ns = now_ns - c->window_ns;
-	g->idle = g->call_count == 0 && TAILQ_EMPTY(&c->tracer.running);
+	g->idle = g->call_count == 0 && TAILQ_EMPTY(&c->tracer.running) &&
+		  memcmp(txns, c->window_txns, sizeof(txns)) == 0;
+	memcpy(c->window_txns, txns, sizeof(txns));
 	c->window_ns = now_ns;
 }
 
@@ -50,6 +56,7 @@ const struct digest *mount__digest(struct mount *mt)
 	g->caches[DIGEST_LEASE_BYTES] = s.lease_bytes;
 	g->caches[DIGEST_LEASE_HITS] = s.lease_hits;
 	mount__mapped_put(c, g);
+	mount__views_count(mt, g->txns);
 	return g;
 }
 
@@ -85,7 +92,7 @@ static void reporter_main(void *arg)
 	while (!c->leaving) {
 		uint64_t now = env_mono_ns(c->tracer.env);
 
-		close_window(c, now);
+		close_window(mt, now);
 		if (!c->digest.idle || now >= due_ns) {
 			tell(mt, TRIES);
 			due_ns = c->digest.idle ? now + DIGEST_IDLE_NS : 0;

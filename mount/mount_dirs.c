@@ -9,8 +9,9 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/logger.h"
 #include "base/mem.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_views.h"
 
 #define POSITIONS_MAX (1u << 20) /* of one open directory; what comes behind has its own 63 bits */
 #define POSITIONS_MIN 64u
@@ -23,6 +24,7 @@ struct open_dir {
 
 struct listing {
 	fuse_req_t req;
+	fs_ino ino;
 	struct open_dir *dir;
 	uint32_t last; /* position */
 	char *bytes;   /* owned */
@@ -44,13 +46,12 @@ static void dir_free(struct open_dir *d)
 
 void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	struct mount *mt = fuse_req_userdata(req);
+	struct fs *fs = mount__fs_of(req);
 	struct open_dir *d = mem_must_alloc(sizeof(*d));
 	int err = 0;
 
-	(void)mount__fs_of(req);
 	if (ino != FS_ROOT_INO) /* which stays anyhow, and opens while the store is away, too */
-		err = fs_file_open(mt->fs, ino, FS_O_READ | FS_O_FOUND, &d->file);
+		err = fs_file_open(fs, ino, FS_O_READ | FS_O_FOUND, &d->file);
 	if (err) {
 		mem_free(d);
 		mount__reply_err(req, err);
@@ -67,6 +68,14 @@ void mount__releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	(void)ino;
 	dir_free(dir_of(fi));
 	fuse_reply_err(req, 0);
+}
+
+void mount__dir_abandon(uint64_t fh)
+{
+	struct open_dir *d = dir_of(&(struct fuse_file_info){.fh = fh});
+
+	d->file = NULL;
+	dir_free(d);
 }
 
 /* ---- positions ---- */
@@ -123,6 +132,7 @@ static bool cookie_at(struct listing *l, uint64_t position, uint64_t *cookie)
 
 static bool add_entry(void *ctx, const struct fs_dirent *e)
 {
+	static struct logger_limit limit;
 	struct listing *l = ctx;
 	char name[FS_NAME_MAX + 1];
 	struct stat st = {.st_ino = fs_ino_shown(e->ino), .st_mode = (mode_t)e->type << 12};
@@ -132,6 +142,13 @@ static bool add_entry(void *ctx, const struct fs_dirent *e)
 	CHECK(e->name.len <= FS_NAME_MAX);
 	memcpy(name, e->name.p, e->name.len);
 	name[e->name.len] = '\0';
+	if (mount__hides(fuse_req_userdata(l->req), l->ino, e->name)) {
+		logger_write_limited(&limit, 1, LOG_WARN_,
+				     "the control directory hides the entry %s of the root directory: "
+				     "mount again, or use the mount option control_dir",
+				     name);
+		return true;
+	}
 	if (fuse_add_direntry(l->req, NULL, 0, name, NULL, 0) > l->size - l->len)
 		return false;
 	position = position_after(l->dir, l->last, e->cookie);
@@ -152,14 +169,14 @@ static int list(struct listing *l, fs_ino ino, uint64_t position)
 
 	if (!cookie_at(l, position, &cookie))
 		return ERR_INVAL;
-	err = fs_readdir(mt->fs, ino, cookie, false, add_entry, l);
+	err = fs_readdir(mount__fs(l->req), ino, cookie, false, add_entry, l);
 	return !err && old ? mount__root_recheck(mt, &root) : err;
 }
 
 void mount__readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 		    struct fuse_file_info *fi)
 {
-	struct listing l = {.req = req, .dir = dir_of(fi), .size = size};
+	struct listing l = {.req = req, .ino = ino, .dir = dir_of(fi), .size = size};
 	int err;
 
 	(void)mount__fs_of(req);

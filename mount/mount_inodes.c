@@ -43,6 +43,13 @@ struct mount_inode *mount__inode_find(struct mount_inodes *v, fs_ino ino)
 	return e;
 }
 
+void mount__inode_add(struct mount_inodes *v, struct mount_inode *e)
+{
+	HASH_ADD(hh, v->table, ino, sizeof(e->ino), e);
+	TAILQ_INSERT_HEAD(&v->used, e, link);
+	v->count++;
+}
+
 struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino)
 {
 	struct mount_inode *e = mount__inode_find(v, ino);
@@ -51,9 +58,7 @@ struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino)
 		return e;
 	e = mem_must_alloc(sizeof(*e));
 	e->ino = ino;
-	HASH_ADD(hh, v->table, ino, sizeof(e->ino), e);
-	TAILQ_INSERT_HEAD(&v->used, e, link);
-	v->count++;
+	mount__inode_add(v, e);
 	return e;
 }
 

@@ -32,6 +32,8 @@
 struct mount_inval; /* mount_inval.c: dropping the kernel's cached pages, from a thread of its own */
 struct mount_inodes; /* mount_inodes.c: which inodes the kernel knows, and what of them */
 
+struct mount_view;   /* mount_views.h */
+
 struct mount_root { /* mount_root.c */
 	struct fs_attr last; /* what the store said last */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
@@ -78,6 +80,7 @@ struct mount {
 	} pages;
 	struct block_cache copies; /* mount_write_back.c */
 	struct mount_calls *calls; /* mount_calls.h */
+	struct mount_views *views; /* mount_views.h */
 
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
 	uint64_t request_count;
@@ -97,12 +100,20 @@ struct mount {
 	struct msg *msg;
 };
 
+struct mount_view_use { /* a fiber that works in a view */
+	struct fiber *fiber;
+	bool waits_for_lock;
+	LIST_ENTRY(mount_view_use) link;
+};
+
 /* One FUSE request: a fiber and the bytes it reads its arguments from. */
 struct mount_request {
 	struct mount *mount;
 	struct fiber *fiber;
 	struct fuse_buf buf; /* mem owned */
 	bool large;	     /* mem is one of the large buffers */
+	struct mount_view *view; /* NULL: the live tree */
+	struct mount_view_use use;
 	uint64_t interrupted_ns; /* when the kernel said so; 0: it has not */
 	TAILQ_ENTRY(mount_request) link;
 	struct trace trace; /* this and the rest: mount_calls.c */
@@ -110,11 +121,18 @@ struct mount_request {
 	bool found_dir;
 };
 
+/* From an operation: the view that it works in, or NULL. */
+static inline struct mount_view *mount__view(void)
+{
+	return container_of(fiber_trace(fiber_self()), struct mount_request, trace)->view;
+}
+
 /* ---- mount_ops.c ---- */
 extern const struct fuse_lowlevel_ops mount__ops;
 /* The beginning of every request that may wait: an INTERRUPT of it, come or to come, reaches its
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req);
+struct fs *mount__fs(fuse_req_t req); /* the same file system, and nothing else */
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
 
 static inline struct fs_file *mount__file_of(const struct fuse_file_info *fi)
@@ -141,8 +159,10 @@ void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void mount__readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 		    struct fuse_file_info *fi);
 void mount__releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void mount__dir_abandon(uint64_t fh); /* of a view that has ended */
 
 /* ---- mount_session.c ---- */
+void mount__trim_soon(struct mount *mt); /* much memory has become free */
 void mount__interrupted(struct mount *mt, struct fiber *fiber); /* by the kernel: that request */
 
 /* ---- mount_data.c ---- */
@@ -174,6 +194,7 @@ void mount__op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 /* What a FLUSH, or a RELEASE, gives up. */
 void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi);
 void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi);
+void mount__locks_drop(struct mount *mt, const struct fs *fs); /* before a view is freed */
 void mount__locks_free(struct mount *mt);
 
 /* ---- mount_inval.c ---- */
@@ -209,6 +230,7 @@ struct mount_inodes *mount__inodes_new(void);
 void mount__inodes_free(struct mount_inodes *v); /* takes NULL */
 struct mount_inode *mount__inode_find(struct mount_inodes *v, fs_ino ino); /* counts as a use; or NULL */
 struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino);  /* the same, or a new one */
+void mount__inode_add(struct mount_inodes *v, struct mount_inode *e); /* a new one; takes it */
 void mount__inodes_doubt(struct mount_inodes *v); /* the pages of every file may be wrong */
 /* Frees it when nothing keeps it any more: neither the kernel nor an open file. */
 void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e);

@@ -7,6 +7,7 @@
 #include "base/u64.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
+#include "mount/mount_views.h"
 
 /* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
  * for, so they must not take all of them. */
@@ -85,7 +86,10 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	int err;
 
 	(void)mount__fs_of(req);
-	if (cached) {
+	if (mount__view()) {
+		cached = false;
+		err = mount__view_read(mount__view(), fi, (uint64_t)offset, size, &data.own);
+	} else if (cached) {
 		err = write_back_range(p, (uint64_t)offset, size);
 		if (!err)
 			err = fs_read_cached(f, (uint64_t)offset, size, atime, &data);
@@ -165,7 +169,9 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 	int err;
 
 	(void)mount__fs_of(req);
-	if (fi->writepage) {
+	if (mount__view()) {
+		err = mount__view_write(mount__view(), fi, (uint64_t)offset, data, how.writer);
+	} else if (fi->writepage) {
 		mount__mapped_write(mt, ino);
 		err = mount__write_back(p, f, (uint64_t)offset, data);
 	} else if (fi->lock_owner != 0) {

@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount_pages.h"
+#include "mount/mount_views.h"
 
 #define WHOLE_FILE_END ((uint64_t)INT64_MAX) /* what the kernel calls the end: OFFSET_MAX */
 #define OFD_SETLKW     38			/* F_OFD_SETLKW */
@@ -24,7 +25,7 @@ struct mount_lock_user { /* an owner that took locks by an open file */
 	struct {
 		uint64_t fh, owner;
 	} key;
-	fs_ino ino;
+	const struct fs *fs;
 	UT_hash_handle hh;
 };
 
@@ -35,13 +36,13 @@ static struct mount *mount_of(fuse_req_t req)
 
 /* ---- who took locks by which open file ---- */
 
-static void note_user(struct mount *mt, uint64_t fh, uint64_t owner, fs_ino ino)
+static void note_user(struct mount *mt, uint64_t fh, uint64_t owner, const struct fs *fs)
 {
 	struct mount_lock_user *u = mem_must_alloc(sizeof(*u)), *known;
 
 	u->key.fh = fh;
 	u->key.owner = owner;
-	u->ino = ino;
+	u->fs = fs;
 	HASH_FIND(hh, mt->lock_users, &u->key, sizeof(u->key), known);
 	if (known)
 		mem_free(u);
@@ -61,6 +62,15 @@ static bool forget_user(struct mount *mt, uint64_t fh, uint64_t owner)
 	return true;
 }
 
+void mount__locks_drop(struct mount *mt, const struct fs *fs)
+{
+	struct mount_lock_user *u, *next;
+
+	HASH_ITER(hh, mt->lock_users, u, next)
+		if (u->fs == fs)
+			(void)forget_user(mt, u->key.fh, u->key.owner);
+}
+
 void mount__locks_free(struct mount *mt)
 {
 	struct mount_lock_user *u, *next;
@@ -78,7 +88,7 @@ void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_i
 	struct mount *mt = mount_of(req);
 
 	(void)forget_user(mt, fi->fh, fi->lock_owner);
-	if (!fs_lock_may_hold(mt->fs, ino, FS_LOCK_POSIX, fi->lock_owner))
+	if (!fs_lock_may_hold(mount__fs(req), ino, FS_LOCK_POSIX, fi->lock_owner))
 		return;
 	/* one that has no answer is mended in the background, and the session's end ends all */
 	(void)fs_lock_release(mount__fs_of(req), ino, FS_LOCK_POSIX, fi->lock_owner);
@@ -91,14 +101,14 @@ void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file
 	uint64_t owner;
 
 	if (fi->flock_release)
-		(void)fs_lock_release(mt->fs, ino, FS_LOCK_FLOCK, fi->lock_owner);
+		(void)fs_lock_release(mount__fs(req), ino, FS_LOCK_FLOCK, fi->lock_owner);
 again:
 	HASH_ITER(hh, mt->lock_users, u, next) {
 		if (u->key.fh != fi->fh)
 			continue;
 		owner = u->key.owner;
 		(void)forget_user(mt, fi->fh, owner);
-		(void)fs_lock_release(mt->fs, ino, FS_LOCK_POSIX, owner);
+		(void)fs_lock_release(mount__fs(req), ino, FS_LOCK_POSIX, owner);
 		goto again; /* others may have come and gone */
 	}
 }
@@ -156,16 +166,17 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	fs_ino ino = fs_file_ino(f);
 	uint8_t held = fs_file_lock_held(f, want);
 	struct fs_lock undo = *want;
+	bool live = !mount__view(); /* a view has only this kernel's pages */
 	int err = 0;
 
 	(void)mount__fs_of(req);
-	if (held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
+	if (live && held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
 		err = mount__pages_write_back(mount__pages_of(mt, ino));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
 	if (!err)
 		err = fs_file_lock(f, want, sleep ? &w : NULL);
-	if (!err && want->mode != FS_LOCK_NONE) {
+	if (live && !err && want->mode != FS_LOCK_NONE) {
 		err = mount__pages_refresh(mt, ino);
 		undo.mode = FS_LOCK_NONE;
 		if (err && held == FS_LOCK_NONE) /* else the owner will unlock the range anyway */
@@ -203,8 +214,9 @@ void mount__op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 {
 	struct fs_lock want = posix_lock(fi, l);
 
+	(void)ino;
 	if (want.mode != FS_LOCK_NONE)
-		note_user(mount_of(req), fi->fh, fi->lock_owner, ino);
+		note_user(mount_of(req), fi->fh, fi->lock_owner, mount__fs(req));
 	want.no_cycle = sleep && waits_as_description(req);
 	set_lock(req, fi, &want, sleep && want.mode != FS_LOCK_NONE);
 }

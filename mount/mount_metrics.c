@@ -2,6 +2,7 @@
 #include <linux/fuse.h>
 
 #include "mount/mount_calls.h"
+#include "mount/mount_views.h"
 #include "observe/console/console.h"
 #include "observe/exporter.h"
 
@@ -22,6 +23,21 @@ static void put_calls(const struct mount *mt, struct metrics *m)
 	metrics_put(m, METRIC_fs_bytes, "written", NULL, mt->calls->written_bytes);
 }
 
+static void put_txns(const struct mount *mt, struct metrics *m)
+{
+	uint64_t n[DIGEST_TXNS];
+
+	mount__views_count(mt, n);
+	metrics_put(m, METRIC_txn_open, NULL, NULL, n[DIGEST_TXN_OPEN]);
+	metrics_put(m, METRIC_txn_ended, "committed", NULL, n[DIGEST_TXN_COMMITS]);
+	metrics_put(m, METRIC_txn_ended, "conflict", NULL, n[DIGEST_TXN_CONFLICTS]);
+	metrics_put(m, METRIC_txn_ended, "aborted", NULL, n[DIGEST_TXN_ABORTS]);
+	metrics_put(m, METRIC_txn_ended, "unknown", NULL, n[DIGEST_TXN_UNKNOWN]);
+	metrics_put_histogram(m, METRIC_txn_commit_seconds, NULL, &mt->views->commit_times);
+	metrics_put(m, METRIC_txn_staged_bytes, NULL, NULL, n[DIGEST_TXN_STAGED_BYTES]);
+	metrics_put(m, METRIC_memory_bytes, "txn", NULL, n[DIGEST_TXN_MEMORY_BYTES]);
+}
+
 static void put_all(void *ctx, struct metrics *m)
 {
 	const struct mount *mt = ctx;
@@ -33,6 +49,7 @@ static void put_all(void *ctx, struct metrics *m)
 		fs_stats_get(mt->fs, &fs);
 	}
 	put_calls(mt, m);
+	put_txns(mt, m);
 	metrics_put(m, METRIC_cached_inodes, NULL, NULL, mount__inodes_count(mt->inodes));
 	metrics_put(m, METRIC_cached_inodes_limit, NULL, NULL, mt->cfg->options->max_inodes);
 	metrics_put(m, METRIC_memory_bytes, "inodes", NULL, mount__inodes_bytes(mt->inodes));

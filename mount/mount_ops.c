@@ -1,6 +1,6 @@
 /* The FUSE operations. Each runs in the fiber of its request (mount_session.c) and replies exactly
  * once. Kernel timeouts are 0 unless the user asks for others, so the kernel asks for every answer again
- * and two mounts always agree. */
+ * and two mounts always agree. In a view they have no end. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
+#include "mount/mount_views.h"
 
 static struct mount *mount_of(fuse_req_t req)
 {
@@ -22,12 +23,17 @@ static void on_interrupt(fuse_req_t req, void *fiber)
 	mount__interrupted(mount_of(req), fiber);
 }
 
+struct fs *mount__fs(fuse_req_t req)
+{
+	return mount__view() ? mount__view()->fs : mount_of(req)->fs;
+}
+
 /* The beginning of every request that may wait: an INTERRUPT of it, come or to come, reaches this
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req)
 {
 	fuse_req_interrupt_func(req, on_interrupt, fiber_self());
-	return mount_of(req)->fs;
+	return mount__fs(req);
 }
 
 static struct fs_cred cred_of(fuse_req_t req)
@@ -43,6 +49,8 @@ void mount__reply_err(fuse_req_t req, int err)
 	static struct logger_limit limit;
 	int e = mount__errno(err);
 
+	if (e == EINTR && mount__view() && mount__view()->state != VIEW_OPEN)
+		e = ESTALE;
 	if (e == EIO)
 		logger_write_limited(&limit, 5, LOG_ERROR_, "a request failed: %s", err_text(err));
 	fuse_reply_err(req, e);
@@ -65,18 +73,35 @@ static void stat_of(const struct fs_attr *a, struct stat *st)
 	st->st_ctim = fs_time_split(a->ctime_ns);
 }
 
-static double seconds(uint64_t ns)
+static double timeout_s(uint64_t live_ns)
 {
-	return (double)ns / 1e9;
+	return mount__view() ? VIEW_CACHE_S : (double)live_ns / 1e9;
 }
 
-static void entry_of(const struct mount *mt, const struct fs_attr *a, struct fuse_entry_param *e)
+/* Counts the reference that the answer gives to the kernel. */
+static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entry_param *e)
 {
+	mount__call_found(a);
 	memset(e, 0, sizeof(*e));
 	e->ino = a->ino;
-	e->entry_timeout = seconds(mt->cfg->options->entry_timeout_ns);
-	e->attr_timeout = seconds(mt->cfg->options->attr_timeout_ns);
+	e->entry_timeout = timeout_s(mt->cfg->options->entry_timeout_ns);
+	e->attr_timeout = timeout_s(mt->cfg->options->attr_timeout_ns);
 	stat_of(a, &e->attr);
+	if (mount__view())
+		e->ino = mount__node_given(mount__view(), a);
+	else
+		mount__inode_given(mt->inodes, a->ino);
+}
+
+/* Cached blocks go with the kernel's inode, as its pages do. */
+static void forget(struct mount *mt, fuse_ino_t id, uint64_t count)
+{
+	if (id >= NODE_PRIVATE) {
+		mount__node_back(mt, id, count);
+	} else if (mount__inode_back(mt->inodes, id, count)) {
+		fs_uncache(mt->fs, id);
+		block_cache_drop(&mt->copies, id);
+	}
 }
 
 static void reply_entry(fuse_req_t req, int err, const struct fs_attr *a)
@@ -88,11 +113,9 @@ static void reply_entry(fuse_req_t req, int err, const struct fs_attr *a)
 		mount__reply_err(req, err);
 		return;
 	}
-	mount__call_found(a);
 	entry_of(mt, a, &e);
-	mount__inode_given(mt->inodes, a->ino);
 	if (fuse_reply_entry(req, &e) != 0) /* nobody took it */
-		mount__inode_back(mt->inodes, a->ino, 1);
+		forget(mt, e.ino, 1);
 	mount__forget_check(mt->forget);
 }
 
@@ -105,7 +128,24 @@ static void reply_attr(fuse_req_t req, int err, const struct fs_attr *a)
 		return;
 	}
 	stat_of(a, &st);
-	fuse_reply_attr(req, &st, seconds(mount_of(req)->cfg->options->attr_timeout_ns));
+	fuse_reply_attr(req, &st, timeout_s(mount_of(req)->cfg->options->attr_timeout_ns));
+}
+
+/* Before an answer with attributes; see mount__pages_answer. */
+static int offer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads)
+{
+	if (!mount__view())
+		return mount__pages_answer(req, a, changes, reads);
+	mount__view_attr(mount__view(), a);
+	return 0;
+}
+
+static void impose(fuse_req_t req, struct fs_attr *a, bool truncates)
+{
+	if (mount__view())
+		mount__view_attr(mount__view(), a);
+	else
+		mount__pages_impose(mount_of(req), a, truncates);
 }
 
 /* ---- names and attributes ---- */
@@ -115,22 +155,18 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	struct fs_attr a, root;
 	bool old = mount__root_is_old(mount_of(req), parent, &root);
 	uint64_t changes = mount_of(req)->pages.changes;
-	int err = fs_lookup(mount__fs_of(req), parent, slice_str(name), &a);
+	struct fs *fs = mount__fs_of(req);
+	int err = parent == NODE_ABOVE_ROOT ? fs_getattr(fs, FS_ROOT_INO, &a)
+					    : fs_lookup(fs, parent, slice_str(name), &a);
 
 	if (old && (!err || err == ERR_NOT_FOUND) && mount__root_recheck(mount_of(req), &root) != 0)
 		err = ERR_STALE;
 	if (!err)
-		err = mount__pages_answer(req, &a, changes, false);
-	reply_entry(req, err, &a);
-}
-
-/* Cached blocks go with the kernel's inode, as its pages do. */
-static void forget(struct mount *mt, fs_ino ino, uint64_t count)
-{
-	if (!mount__inode_back(mt->inodes, ino, count))
-		return;
-	fs_uncache(mt->fs, ino);
-	block_cache_drop(&mt->copies, ino);
+		err = offer(req, &a, changes, false);
+	if (err == ERR_NOT_FOUND && mount__view()) /* the kernel remembers that it is absent */
+		fuse_reply_entry(req, &(struct fuse_entry_param){.entry_timeout = VIEW_CACHE_S});
+	else
+		reply_entry(req, err, &a);
 }
 
 static void op_forget(fuse_req_t req, fuse_ino_t ino, uint64_t nlookup)
@@ -155,14 +191,14 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 
 	/* With a file it is the kernel that asks, before it reads; stat(2) and fstat(2) come without:
 	 * blocks are counted for them alone. */
-	if (ino == FS_ROOT_INO)
+	if (ino == FS_ROOT_INO && !mount__view())
 		err = mount__root_stat(mount_of(req), &a);
 	else
-		err = fi ? fs_getattr(fs, ino, &a) : fs_stat(fs, ino, &a);
+		err = fi || mount__view() ? fs_getattr(fs, ino, &a) : fs_stat(fs, ino, &a);
 	if (!err && fi && S_ISREG(a.mode)) /* its pages may satisfy the read, which then does not come */
 		err = fs_file_lost_lock(mount__file_of(fi));
 	if (!err)
-		err = mount__pages_answer(req, &a, changes, fi != NULL);
+		err = offer(req, &a, changes, fi != NULL);
 	reply_attr(req, err, &a);
 }
 
@@ -194,7 +230,6 @@ static unsigned set_of(int to_set)
 static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_set,
 		       struct fuse_file_info *fi)
 {
-	struct mount *mt = mount_of(req);
 	unsigned set = set_of(to_set);
 	struct fs_attr in = {.mode = st->st_mode,
 			     .uid = st->st_uid,
@@ -219,7 +254,7 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	if (err == ERR_LOCK_LOST && fi)
 		(void)fs_file_lost_lock(mount__file_of(fi)); /* by this answer */
 	if (!err)
-		mount__pages_impose(mt, &out, set & FS_SET_SIZE);
+		impose(req, &out, set & FS_SET_SIZE);
 	reply_attr(req, err, &out);
 }
 
@@ -271,7 +306,7 @@ static void op_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const cha
 	int err = fs_link(mount__fs_of(req), ino, parent, slice_str(name), &a);
 
 	if (!err)
-		mount__pages_impose(mount_of(req), &a, false);
+		impose(req, &a, false);
 	reply_entry(req, err, &a);
 }
 
@@ -329,7 +364,8 @@ static unsigned open_flags(int flags)
 
 static void close_file(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi)
 {
-	mount__pages_close(mt, ino, fi);
+	if (!mount__view())
+		mount__pages_close(mt, ino, fi);
 	fs_file_close(mount__file_of(fi));
 }
 
@@ -350,14 +386,16 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 		return;
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
-	mount__pages_open(mt, &a, changes, fi);
-	if (mount__pages_of(mt, a.ino)->opens > 1)
-		mount__pages_impose(mt, &a, fi->flags & O_TRUNC);
-	mount__call_found(&a);
+	if (mount__view()) {
+		mount__view_open(mount__view(), fi);
+	} else {
+		mount__pages_open(mt, &a, changes, fi);
+		if (mount__pages_of(mt, a.ino)->opens > 1)
+			mount__pages_impose(mt, &a, fi->flags & O_TRUNC);
+	}
 	entry_of(mt, &a, &e);
-	mount__inode_given(mt->inodes, a.ino);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
-		mount__inode_back(mt->inodes, a.ino, 1);
+		forget(mt, e.ino, 1);
 		close_file(mt, a.ino, fi);
 	}
 	mount__forget_check(mt->forget);
@@ -379,14 +417,19 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		return;
 	}
 	/* the version that open found decides whether the pages may stay */
-	err = fs_getattr(mt->fs, ino, &a);
+	err = mount__view() ? 0 : fs_getattr(mt->fs, ino, &a);
 	if (err) {
 		fs_file_close(f);
 		mount__reply_err(req, err);
 		return;
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
-	mount__pages_open(mt, &a, changes, fi);
+	if (mount__view()) {
+		mount__view_open(mount__view(), fi);
+		mount__view_changed(mount__view(), ino, flags & FS_O_TRUNC ? w : NULL);
+	} else {
+		mount__pages_open(mt, &a, changes, fi);
+	}
 	if (fuse_reply_open(req, fi) != 0)
 		close_file(mt, ino, fi);
 }

@@ -22,6 +22,8 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .lease_cache_mib = 64,
 				    .read_ahead_mib = 32,
 				    .data_cache_mib = 64,
+				    .txn_memory_mib = 256,
+				    .txn_max = 64,
 				    .max_inodes = 1000000};
 }
 
@@ -31,7 +33,8 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->kernel);
 	mem_free(o->key_file);
 	mem_free(o->metrics);
-	o->fsname = o->kernel = o->key_file = o->metrics = NULL;
+	mem_free(o->control_dir);
+	o->fsname = o->kernel = o->key_file = o->metrics = o->control_dir = NULL;
 }
 
 static bool is_one_of(const char *name, const char *const *names, size_t count)
@@ -149,6 +152,8 @@ static const struct number numbers[] = {
 	MEBIBYTES("lease_cache", lease_cache_mib, 1, 65536),
 	MEBIBYTES("readahead", read_ahead_mib, 0, 4096),
 	MEBIBYTES("data_cache", data_cache_mib, 4, 1048576),
+	MEBIBYTES("txn_memory", txn_memory_mib, 1, 1048576),
+	NUMBER("txn_max", txn_max, 1, 4096),
 };
 
 _Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,
@@ -180,6 +185,15 @@ static bool take_text(const char *item, const char *prefix, char **text)
 	return true;
 }
 
+static int check_control_dir(const char *name, struct msg *m)
+{
+	if (name[0] && strlen(name) <= FS_NAME_MAX && !strchr(name, '/') && strcmp(name, ".") != 0 &&
+	    strcmp(name, "..") != 0)
+		return 0;
+	return msg_set(m, ERR_USAGE, "option control_dir needs a file name without a slash, not \"%s\"",
+		       name);
+}
+
 static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 {
 	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
@@ -200,6 +214,8 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 		if (strncmp(item, numbers[i].name, len) == 0 && item[len] == '=')
 			return parse_number(o, &numbers[i], item + len + 1, m);
 	}
+	if (take_text(item, "control_dir=", &o->control_dir))
+		return check_control_dir(o->control_dir, m);
 	if (take_text(item, "keyfile=", &o->key_file) || take_text(item, "fsname=", &o->fsname) ||
 	    take_text(item, "metrics=", &o->metrics))
 		return 0;

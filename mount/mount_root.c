@@ -64,7 +64,7 @@ int mount__root_stat(struct mount *mt, struct fs_attr *a)
 bool mount__root_is_old(const struct mount *mt, fs_ino ino, struct fs_attr *seen)
 {
 	*seen = mt->root.last;
-	return ino == FS_ROOT_INO && mt->root.old;
+	return ino == FS_ROOT_INO && mt->root.old && !mount__view();
 }
 
 int mount__root_recheck(struct mount *mt, const struct fs_attr *seen)

@@ -26,6 +26,7 @@
 #include "base/mem.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
+#include "mount/mount_views.h"
 
 #define LEAVE_NS (3 * NS_PER_S)
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
@@ -59,6 +60,12 @@ static void trim_if_idle(struct env_timer *t)
 		(void)malloc_trim(0);
 }
 
+void mount__trim_soon(struct mount *mt)
+{
+	if (!mt->trim.armed && !mt->stopping)
+		trim_later(mt);
+}
+
 /* ---- requests ---- */
 
 static char *take_large(struct mount *mt)
@@ -81,8 +88,8 @@ static void request_done(struct mount_request *r)
 	struct mount *mt = r->mount;
 
 	mt->trim_bytes += r->buf.size + r->read_bytes;
-	if (mt->trim_bytes >= TRIM_BYTES && !mt->trim.armed && !mt->stopping)
-		trim_later(mt);
+	if (mt->trim_bytes >= TRIM_BYTES)
+		mount__trim_soon(mt);
 	if (r->large)
 		give_large(mt, r->buf.mem);
 	else
@@ -96,15 +103,32 @@ static void request_done(struct mount_request *r)
 		fiber_wake(mt->drainer);
 }
 
-static void request_main(void *arg)
+static void run_operation(struct mount_request *r)
 {
-	struct mount_request *r = arg;
+	const struct fuse_in_header *h = r->buf.mem;
 
-	r->fiber = fiber_self();
+	r->use.waits_for_lock = h->opcode == FUSE_SETLKW;
+	if (r->view)
+		mount__view_use(r->view, &r->use);
 	r->mount->current = r;
 	mount__call_begin(r);
 	fuse_session_process_buf(r->mount->session, &r->buf);
 	mount__call_end(r);
+	if (r->view)
+		mount__view_done(r->view, &r->use);
+}
+
+static void request_main(void *arg)
+{
+	struct mount_request *r = arg;
+	int errnum = 0;
+
+	r->fiber = fiber_self();
+	switch (mount__route(r, &errnum)) {
+	case ROUTE_OPS: run_operation(r); break;
+	case ROUTE_CONTROL: mount__control_serve(r); break;
+	case ROUTE_REFUSED: mount__reply_errno(r, errnum); break;
+	}
 	request_done(r);
 }
 
@@ -230,6 +254,7 @@ static void drain_main(void *arg)
 	while (mt->request_count > 0)
 		fiber_park();
 	mount__metrics_stop(mt);
+	mount__views_stop(mt);
 	mount__pages_stop(mt);
 	mount__digest_stop(mt);
 	close_fs(mt);
@@ -369,6 +394,8 @@ static int connect_store(struct mount *mt)
 	if (err)
 		return err;
 	err = mount__root_begin(mt);
+	if (!err)
+		err = mount__views_start(mt);
 	if (err)
 		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
 	fs_statfs_ask(mt->fs);
@@ -499,6 +526,7 @@ static int start(struct mount *mt)
 	if (!err) {
 		mount__calls_new(mt);
 		mount__pages_init(mt);
+		mount__views_new(mt);
 		err = kv_transport_net_new(mt->loop, &mt->transport);
 	}
 	if (!err)
@@ -540,6 +568,7 @@ static void release(struct mount *mt)
 		free(mt->large[--mt->large_count]);
 	mount__inodes_free(mt->inodes);
 	mount__locks_free(mt);
+	mem_free(mt->views);
 	mem_free(mt);
 }
 

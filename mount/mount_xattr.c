@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_views.h"
 
 #define STATUS_MAX                                                                                 \
 	4096u /* of /proc/PID/status, as far as it is read; the groups' line may be long */
@@ -139,6 +139,7 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 {
 	struct fs *fs = mount__fs_of(req);
 	struct buf value = BUF_INIT;
+	int err;
 
 	if (refused(req, name))
 		return;
@@ -150,6 +151,9 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 		reply_xattr(req, buf_ok(&value) ? 0 : ERR_NOMEM, &value, size);
 	} else if (ino == FS_ROOT_INO && strcmp(name, DIGEST_XATTR) == 0) {
 		reply_xattr(req, get_digest(req, &value), &value, size);
+	} else if (ino == FS_ROOT_INO && strcmp(name, CONTROL_XATTR) == 0) {
+		err = buf_set(&value, slice_str(mount_of(req)->views->name));
+		reply_xattr(req, mount__view() ? ERR_NO_DATA : err, &value, size);
 	} else if (size == 0 && is_capability(name) && fs_capability_known_absent(fs, ino))
 		mount__reply_err(req, ERR_NO_DATA);
 	else

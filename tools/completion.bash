@@ -52,7 +52,7 @@ _paxfs_value() {
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
-	top:-b | top:--by) _paxfs_words 'mount call directory group' ;;
+	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \

@@ -64,7 +64,8 @@ static const char *const name_fields[] = {"mount", "holder_mount", "path", NULL}
 static const char *const slow_fields[] = {"id", "call", "text", "seconds", "age_seconds", "running",
 					  NULL};
 static const char *const mount_fields[] = {
-	"session", "uptime_seconds", "age_seconds", "silent", "caches", "calls_per_second",
+	"session", "uptime_seconds", "age_seconds", "silent", "caches", "transactions",
+	"calls_per_second",
 	"mean_seconds", "read_bytes_per_second", "written_bytes_per_second", NULL};
 
 struct listing {

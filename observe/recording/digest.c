@@ -4,7 +4,8 @@
 
 #define RECORD_SIZE_MAX 1024u
 #define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
-#define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX)
+#define TXNS_SIZE_MAX	(DIGEST_TXNS * 9)
+#define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX - TXNS_SIZE_MAX)
 
 void digest_load_add(struct digest_load *sum, const struct digest_load *more)
 {
@@ -65,6 +66,14 @@ static void dec_record(struct dec *d, uint64_t now_ns, struct trace_record *r)
 		trace_wait_decode(d, &r->waits[i]);
 }
 
+bool digest_has_txns(const struct digest *g)
+{
+	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
+		if (g->txns[i] != 0)
+			return true;
+	return false;
+}
+
 void digest_encode(struct buf *out, const struct digest *g)
 {
 	enc_str(out, g->name);
@@ -96,18 +105,21 @@ void digest_encode(struct buf *out, const struct digest *g)
 		enc_record(out, &g->records[i]);
 	}
 	enc_bool(out, false);
-	if (g->mapped_count > 0)
+	if (g->mapped_count > 0 || digest_has_txns(g))
 		enc_u64(out, g->mapped_count);
 	for (uint32_t i = 0; i < g->mapped_count; i++) {
 		enc_u64(out, g->mapped[i].inode);
 		enc_u64(out, g->mapped[i].age_ns);
 	}
+	for (uint32_t i = 0; i < DIGEST_TXNS && digest_has_txns(g); i++)
+		enc_u64(out, g->txns[i]);
 }
 
 /* Later versions may append fields. */
 int digest_decode(struct slice in, struct digest *out)
 {
 	struct dec d;
+	bool has_txns;
 
 	dec_init(&d, in);
 	dec_text(&d, out->name, sizeof(out->name));
@@ -144,5 +156,8 @@ int digest_decode(struct slice in, struct digest *out)
 		out->mapped[i].inode = dec_u64_max(&d, INT64_MAX);
 		out->mapped[i].age_ns = dec_u64_max(&d, INT64_MAX);
 	}
+	has_txns = dec_rest(&d).len > 0;
+	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
+		out->txns[i] = has_txns ? dec_u64_max(&d, INT64_MAX) : 0;
 	return in.len > DIGEST_SIZE_MAX ? ERR_PROTO : d.err;
 }

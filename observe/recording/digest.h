@@ -28,6 +28,18 @@ enum digest_cache {
 	DIGEST_CACHES,
 };
 
+enum digest_txn { /* the first two are levels; the others count since the mount began */
+	DIGEST_TXN_OPEN,
+	DIGEST_TXN_MEMORY_BYTES,
+	DIGEST_TXN_COMMITS,
+	DIGEST_TXN_CONFLICTS,
+	DIGEST_TXN_ABORTS,
+	DIGEST_TXN_UNKNOWN,
+	DIGEST_TXN_COMMIT_NS, /* of all that committed */
+	DIGEST_TXN_STAGED_BYTES,
+	DIGEST_TXNS,
+};
+
 struct digest {
 	char name[TRACE_PATH_SIZE], version[32];
 	uint64_t instance; /* random; names one run of the mount */
@@ -51,8 +63,10 @@ struct digest {
 	struct digest_mapped { /* a file that was written through a shared mapping */
 		uint64_t inode, age_ns;
 	} mapped[DIGEST_MAPPED_MAX];
+	uint64_t txns[DIGEST_TXNS]; /* of `paxfs txn` */
 };
 
+bool digest_has_txns(const struct digest *g); /* the mount has begun one */
 void digest_encode(struct buf *out, const struct digest *g); /* leaves out records that do not fit */
 int digest_decode(struct slice in, struct digest *out);	     /* ERR_PROTO, and @out is undefined */
 

@@ -188,6 +188,23 @@ static json_t *loads_json(const struct digest *g, bool silent, bool tables)
 	return o;
 }
 
+static json_t *txns_json(const struct digest *g)
+{
+	static const char *const names[DIGEST_TXNS] = {
+		[DIGEST_TXN_OPEN] = "open",	  [DIGEST_TXN_MEMORY_BYTES] = "memory_bytes",
+		[DIGEST_TXN_COMMITS] = "commits", [DIGEST_TXN_CONFLICTS] = "conflicts",
+		[DIGEST_TXN_ABORTS] = "aborts",	  [DIGEST_TXN_UNKNOWN] = "unknown",
+		[DIGEST_TXN_STAGED_BYTES] = "staged_bytes"};
+	uint64_t commits = g->txns[DIGEST_TXN_COMMITS];
+	uint64_t mean_ns = commits ? g->txns[DIGEST_TXN_COMMIT_NS] / commits : 0;
+	json_t *o = json_pack("{s:f}", "mean_commit_seconds", metric_seconds(mean_ns));
+
+	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
+		if (names[i])
+			put_number(o, names[i], g->txns[i]);
+	return o;
+}
+
 json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables)
 {
 	static const char *const names[DIGEST_CACHES] = {"inodes", "inode_bytes", "lease_objects",
@@ -198,6 +215,8 @@ json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables)
 	for (uint32_t i = 0; i < DIGEST_CACHES; i++)
 		put_number(caches, names[i], g->caches[i]);
 	json_object_set_new(o, "caches", caches);
+	if (digest_has_txns(g))
+		json_object_set_new(o, "transactions", txns_json(g));
 	json_object_set_new(o, "version", json_string(g->version));
 	json_object_set_new(o, "age_seconds", json_real(metric_seconds(age_ns)));
 	json_object_set_new(o, "ended", json_boolean(g->ended));

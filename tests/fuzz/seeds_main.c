@@ -360,6 +360,7 @@ static void digests(void)
 					.window_ns = 9,
 					.call_count = 1,
 					.dir_count = 1,
+					.txns = {1, 2, 3},
 					.record_count = 2,
 					.records = {{.call = "read", .path = "/\xff", .wait_count = 2}}};
 	struct buf b = BUF_INIT;

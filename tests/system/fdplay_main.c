@@ -5,6 +5,8 @@
  *     lock KEY r|w|u|R|W       flock KEY s|x|u          links KEY                 end KEY
  *     map KEY TEXT (a shared mapping of the first page; the text is put to its start, and msync)
  *     close KEY                append KEY PATH (as open, with O_APPEND)
+ *     peek KEY LENGTH          poke KEY TEXT            unmap KEY
+ * peek and poke use a shared mapping of the first page, which stays until unmap.
  * Locks: fcntl on the whole file; R, W: as r and w, but waiting. end: lseek to the end.
  */
 #include <errno.h>
@@ -88,6 +90,28 @@ static void do_map(int fd, const char *text)
 	answer(rc, NULL);
 }
 
+static void do_mapped(const char *verb, const int *fd, const char *rest)
+{
+	static char *maps[FILES];
+	char **map = &maps[fd - fds], text[64];
+
+	if (!*map)
+		*map = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, *fd, 0);
+	if (*map == MAP_FAILED) {
+		answer(-1, NULL);
+		*map = NULL;
+	} else if (strcmp(verb, "peek") == 0) {
+		snprintf(text, sizeof(text), "%.*s", (int)strtol(rest, NULL, 10), *map);
+		answer(0, text);
+	} else if (strcmp(verb, "poke") == 0) {
+		memcpy(*map, rest, strnlen(rest, 4096));
+		answer(0, NULL);
+	} else {
+		answer(munmap(*map, 4096), NULL);
+		*map = NULL;
+	}
+}
+
 static void obey(const char *verb, int *fd, const char *rest)
 {
 	struct stat st = {.st_size = 0};
@@ -112,6 +136,8 @@ static void obey(const char *verb, int *fd, const char *rest)
 		do_flock(*fd, rest);
 	else if (strcmp(verb, "map") == 0)
 		do_map(*fd, rest);
+	else if (strcmp(verb, "peek") == 0 || strcmp(verb, "poke") == 0 || strcmp(verb, "unmap") == 0)
+		do_mapped(verb, fd, rest);
 	else if (strcmp(verb, "close") == 0)
 		answer(close(*fd), NULL);
 	else

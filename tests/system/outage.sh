@@ -3,6 +3,8 @@
 # session; and that it goes on without being mounted anew.
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
+# shellcheck source=tests/system/player_lib.sh
+. "$(dirname "$0")/player_lib.sh"
 
 CLEANUP=outage_cleanup
 LOG=$T/second.log
@@ -41,29 +43,6 @@ settled() { # the second mount has a session: its first one, or one that it has 
 }
 pass_seconds() { read -r -t "$1" <> <(:) || true; }
 
-# A process with open files: ask LINE: its answer in $got; hear ANSWER LINE: it must be that.
-player_start() {
-	mkfifo "$T/to" "$T/from"
-	"$PROG/fdplay" <"$T/to" >"$T/from" &
-	PLAYER=$!
-	exec 5>"$T/to" 6<"$T/from"
-	rm "$T/to" "$T/from" # both sides are open; if the test fails, the next one can make them again
-}
-ask() {
-	echo "$*" >&5
-	read -r -t 60 got <&6
-}
-hear() {
-	local want=$1
-	shift
-	ask "$@"
-	[ "$got" = "$want" ] || die "$*: \"$got\" instead of \"$want\""
-}
-player_end() {
-	exec 5>&-
-	wait "$PLAYER"
-	exec 6<&-
-}
 freeze_until_closed() { # by the other mount, which sees it silent
 	local id
 	id=$(session_id "$MNT2")

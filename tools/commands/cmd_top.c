@@ -13,10 +13,11 @@
 
 static const char help[] =
 	"usage: paxfs top [OPTIONS]\n\n"
-	"Shows the load of the store by mount, file system call, directory and group.\n"
+	"Shows the load of the store by mount, file system call, directory and group,\n"
+	"and the transactions of `paxfs txn`.\n"
 	"At a terminal it runs until you type q, and its first line lists the other keys.\n"
 	"Otherwise it prints the tables once.\n\n"
-	"  -b, --by TABLE         show only mount, call, directory or group\n"
+	"  -b, --by TABLE         show only mount, call, directory, group or transaction\n"
 	"  -d, --delay TIME       time between two looks (default 1s)\n"
 	"  -n, --count N          print so many times, also at a terminal\n" CLI_CLIENT_HELP;
 
@@ -57,6 +58,7 @@ static void on_key(struct screen *s, int key)
 	case 'c': t->view.table = TOP_CALLS; break;
 	case 'd': t->view.table = TOP_DIRECTORIES; break;
 	case 'g': t->view.table = TOP_GROUPS; break;
+	case 't': t->view.table = TOP_TXNS; break;
 	case 's': t->view.order = (t->view.order + 1) % TOP_ORDERS; break;
 	case 'p': t->view.paused = !t->view.paused; break;
 	case 'q': fiber_interrupt(t->fiber); return;
@@ -141,7 +143,8 @@ static int run(struct cli_session *s, void *ctx)
 
 static int take_option(struct top *t, int c, const char *arg)
 {
-	static const char *const tables[TOP_ALL + 1] = {"mount", "call", "directory", "group"};
+	static const char *const tables[TOP_ALL + 1] = {"mount", "call", "directory", "group",
+							"transaction"};
 	static const struct parse_rule delay = {PARSE_DURATION, NS_PER_S / 10, .example = "2s"};
 	struct msg m;
 	int table;

@@ -18,12 +18,13 @@ int top_ask(struct cli_session *s, const struct kv_layout *l, const char *topic,
 int top_ask_failed(struct cli_session *s, int err); /* tells it; returns the exit code */
 void top_answers_release(struct top_answers *a);
 
-/* {mounts, calls, directories, groups, missing}, from two rounds with `requests`; the caller's. */
+/* {mounts, calls, directories, groups, transactions, missing}, from two rounds with `requests`;
+ * the caller's. */
 json_t *top_picture(const struct top_answers *before, const struct top_answers *now);
 
 /* ---- top_text.c ---- */
 
-enum top_table { TOP_MOUNTS, TOP_CALLS, TOP_DIRECTORIES, TOP_GROUPS, TOP_ALL };
+enum top_table { TOP_MOUNTS, TOP_CALLS, TOP_DIRECTORIES, TOP_GROUPS, TOP_TXNS, TOP_ALL };
 enum top_order { TOP_BY_CALLS, TOP_BY_TIME, TOP_BY_READ, TOP_BY_WRITTEN, TOP_ORDERS };
 
 struct top_view {

@@ -132,6 +132,22 @@ static json_t *answer_of(const struct topic_answers *a, uint32_t node)
 	return NULL;
 }
 
+static json_t *transactions_of(const json_t *mounts)
+{
+	json_t *list = json_array(), *m;
+	size_t i;
+
+	json_array_foreach(mounts, i, m) {
+		json_t *row = json_copy(json_object_get(m, "transactions"));
+
+		if (!row)
+			continue;
+		json_object_set(row, "mount", json_object_get(m, "mount"));
+		json_array_append_new(list, row);
+	}
+	return list;
+}
+
 json_t *top_picture(const struct top_answers *before, const struct top_answers *now)
 {
 	json_t *mounts = calls_newest_mounts(&now->mounts), *groups = json_array();
@@ -144,8 +160,8 @@ json_t *top_picture(const struct top_answers *before, const struct top_answers *
 		json_decref(old);
 		json_decref(new);
 	}
-	return json_pack("{s:o, s:o, s:o, s:o, s:o}", "mounts", mounts, "calls",
+	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o}", "mounts", mounts, "calls",
 			 merge(mounts, "calls", "call"), "directories",
-			 merge(mounts, "directories", "inode"), "groups", groups, "missing",
-			 topic_missing(&now->other));
+			 merge(mounts, "directories", "inode"), "groups", groups, "transactions",
+			 transactions_of(mounts), "missing", topic_missing(&now->other));
 }

@@ -86,6 +86,19 @@ static int put_group(FILE *to, const json_t *row)
 			      calls_number(row, "group"), leader);
 }
 
+static int put_txns(FILE *to, const json_t *row)
+{
+	double mean = calls_number(row, "mean_commit_seconds");
+	char text[16];
+	int used = fprintf(to, "%5.0f %8.0f %9.0f %6.0f %7.0f %7s", calls_number(row, "open"),
+			   calls_number(row, "commits"), calls_number(row, "conflicts"),
+			   calls_number(row, "aborts"), calls_number(row, "unknown"),
+			   mean > 0 ? top_duration(mean, text) : "-");
+
+	used += put_bytes(to, calls_number(row, "staged_bytes"));
+	return used + put_bytes(to, calls_number(row, "memory_bytes"));
+}
+
 static const struct table {
 	const char *field, *head, *name;
 	int (*put)(FILE *to, const json_t *row);
@@ -94,6 +107,8 @@ static const struct table {
 	{"calls", RATES_HEAD "  CALL", "call", put_rates},
 	{"directories", RATES_HEAD "  DIRECTORY", "path", put_rates},
 	{"groups", " CALLS/s    MEAN   READS  WRITES RUNNING GROUP  LEADER", NULL, put_group},
+	{"transactions", " TXNS  COMMITS CONFLICTS ABORTS UNKNOWN    MEAN  STAGED  MEMORY  MOUNT",
+	 "mount", put_txns},
 };
 
 static void put_table(FILE *to, json_t *list, const struct table *t, size_t rows,
@@ -101,7 +116,10 @@ static void put_table(FILE *to, json_t *list, const struct table *t, size_t rows
 {
 	struct msg head;
 
-	calls_sort(list, t->name ? orders[v->order].field : orders[v->order].group_field, true);
+	if (t == &tables[TOP_TXNS])
+		calls_sort(list, "commits", true);
+	else
+		calls_sort(list, t->name ? orders[v->order].field : orders[v->order].group_field, true);
 	msg_set(&head, 0, "%s", t->head);
 	if (rows < json_array_size(list))
 		msg_add(&head, " (%zu of %zu)", rows, json_array_size(list));
@@ -135,21 +153,25 @@ void top_print_missing(FILE *to, const json_t *missing)
 		fputc('\n', to);
 }
 
-static bool is_shown(const struct top_view *v, enum top_table t)
+static bool is_shown(const json_t *picture, const struct top_view *v, enum top_table t)
 {
-	return v->table == TOP_ALL || v->table == t;
+	bool unused = t == TOP_TXNS && !json_array_size(json_object_get(picture, tables[t].field));
+
+	return v->table == t || (v->table == TOP_ALL && !unused);
 }
 
 /* The tables take the screen's rows in turn. */
 static void share_rows(const json_t *picture, const struct top_view *v, size_t rows[TOP_ALL])
 {
-	int left = (int)v->rows - 1 - 2 * (v->table == TOP_ALL ? TOP_ALL : 1), before;
+	int left = (int)v->rows - 1, before;
 
+	for (enum top_table t = 0; t < TOP_ALL; t++)
+		left -= 2 * is_shown(picture, v, t);
 	do {
 		before = left;
 		for (enum top_table t = 0; t < TOP_ALL && left > 0; t++) {
 			size_t all = json_array_size(json_object_get(picture, tables[t].field));
-			bool takes = is_shown(v, t) && rows[t] < all;
+			bool takes = is_shown(picture, v, t) && rows[t] < all;
 
 			rows[t] += takes;
 			left -= takes;
@@ -163,12 +185,14 @@ void top_print(FILE *to, json_t *picture, const struct top_view *v)
 	size_t rows[TOP_ALL] = {0};
 
 	if (v->live)
-		fprintf(to, "a all  m mounts  c calls  d dirs  g groups  s sort: %s  p %s  q quit\n%s",
+		fprintf(to,
+			"a all  m mounts  c calls  d dirs  g groups  t txns  s sort: %s  p %s  "
+			"q quit\n%s",
 			orders[v->order].name, v->paused ? "PAUSED" : "pause",
 			json_array_size(missing) ? "" : "\n");
 	top_print_missing(to, missing);
 	share_rows(picture, v, rows);
 	for (enum top_table t = 0; t < TOP_ALL; t++)
-		if (is_shown(v, t))
+		if (is_shown(picture, v, t))
 			put_table(to, json_object_get(picture, tables[t].field), &tables[t], rows[t], v);
 }

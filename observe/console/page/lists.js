@@ -98,6 +98,17 @@ export function balancer(view) {
 
 // ---- mounts ----
 
+function transactionFacts({open, commits, conflicts, aborts, unknown, mean_commit_seconds, staged_bytes}) {
+	return {
+		'open transactions': number(open),
+		commits: number(commits) + (commits ? ` · ${duration(mean_commit_seconds)} each` : ''),
+		conflicts: number(conflicts),
+		aborts: number(aborts),
+		'unknown outcomes': number(unknown),
+		staged: size(staged_bytes),
+	};
+}
+
 function mountRow(mount) {
 	const {inodes, inode_bytes, lease_objects, lease_bytes, lease_hits} = mount.caches;
 	return row(h('b', {}, mount.mount ? userText(mount.mount) : `Session ${mount.session}`),
@@ -111,6 +122,7 @@ function mountRow(mount) {
 			'cached inodes': `${number(inodes)} · ${size(inode_bytes)}`,
 			'leased objects': `${number(lease_objects)} · ${size(lease_bytes)}`,
 			'cache hits': number(lease_hits),
+			...mount.transactions && transactionFacts(mount.transactions),
 		}));
 }
 

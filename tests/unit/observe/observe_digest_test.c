@@ -150,8 +150,27 @@ static void an_older_mount_lists_no_mapped_files(void)
 	buf_release(&b);
 }
 
+static void transactions_follow_the_released_fields(void)
+{
+	struct buf old = BUF_INIT, now = BUF_INIT;
+
+	digest_encode(&old, &digest);
+	digest.txns[DIGEST_TXN_STAGED_BYTES] = 7;
+	digest_encode(&now, &digest);
+	CHECK_TRUE(now.len > old.len && memcmp(now.data, old.data, old.len) == 0);
+	CHECK_OK(digest_decode(buf_slice(&old), &digest));
+	CHECK_FALSE(digest_has_txns(&digest));
+	CHECK_OK(digest_decode(buf_slice(&now), &digest));
+	CHECK_U64_EQ(digest.txns[DIGEST_TXN_STAGED_BYTES], 7);
+	CHECK_ERR(digest_decode(slice_of(now.data, now.len - 1), &digest), ERR_PROTO);
+	buf_release(&old);
+	buf_release(&now);
+}
+
 static void the_largest_digest_fits(void)
 {
+	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
+		digest.txns[i] = INT64_MAX;
 	for (; digest.mapped_count < DIGEST_MAPPED_MAX; digest.mapped_count++)
 		digest.mapped[digest.mapped_count] = (struct digest_mapped){INT64_MAX, INT64_MAX};
 	digest.record_count = DIGEST_RUNNING_MAX + TRACE_KEPT;
@@ -217,6 +236,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, nobody_displaces_a_living_mount),
 	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),
 	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
+	CHECK_TEST_WITH(setup, teardown, transactions_follow_the_released_fields),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
 	CHECK_TEST_WITH(setup, teardown, an_older_mount_lists_no_mapped_files),
 	CHECK_TEST(deep_answers_are_refused),

@@ -1,0 +1,133 @@
+/* Views, and the control directory through which programs reach them (README.md, "Views"). */
+#ifndef PAXFS_MOUNT_MOUNT_VIEWS_H
+#define PAXFS_MOUNT_MOUNT_VIEWS_H
+
+#include <linux/fuse.h>
+
+#include "base/metric.h"
+#include "fs/view/fs_view.h"
+#include "mount/control_protocol.h"
+#include "mount/mount_internal.h"
+#include "observe/recording/digest.h"
+
+/* The live tree uses inode numbers as node ids. None of those has the highest bit. */
+#define NODE_PRIVATE	 (1ull << 63)
+#define NODE_CONTROL	 (3ull << 62)	    /* the control directory */
+#define NODE_CHANNEL	 (NODE_CONTROL + 1) /* its file */
+#define NODE_VIEWS	 (NODE_CONTROL + 2) /* its directory of views */
+#define NODE_OF_VIEW(id) (NODE_CONTROL + (id))
+#define NODE_ABOVE_ROOT	 0u /* what LOOKUP gets as the parent of a view's root */
+
+#define VIEW_ID_MIN	   100000u
+#define VIEW_CACHE_S	   1000000000u /* the kernel's timeouts: without end */
+#define USER_MEMORY_VIEWS  4u /* all views of a user may need as much as this many full ones */
+#define USER_CHANNELS_VIEW 4u /* channels of a user, for each view that it may have */
+
+/* An inode of a view that the kernel knows. */
+struct mount_node {
+	struct mount_inode known; /* `ino` is the node id; `mode` and `filled` are used, too */
+	struct mount_view *view;
+	fs_ino ino;
+	UT_hash_handle hh;
+};
+
+enum mount_view_state { VIEW_OPEN, VIEW_COMMITTING, VIEW_ENDED };
+
+struct mount_view {
+	struct mount *mount;
+	uint64_t id, begun_ns;
+	uint32_t uid, gid, pid;
+	char label[CONTROL_LABEL_MAX + 1];
+	enum mount_view_state state;
+	struct mount_channel *holder; /* or NULL */
+	bool abandoned;		      /* by its holder, during a commit */
+	bool over_limit;	      /* of its user's memory */
+	bool conflicted;	      /* a validation has said so */
+	bool doom_logged;
+	struct fs_view *view;
+	struct fs *fs;
+	struct mount_node *nodes; /* by inode number */
+	struct buf seen;	  /* the number of each inode that the kernel was given */
+	struct buf unnamed;	  /* with -o entry_timeout: parent and name of removed entries */
+	uint64_t bytes_checked;	  /* its memory when its user's was last added up */
+	LIST_HEAD(, mount_view_use) uses;
+	struct fiber *waiter; /* for the end of a use */
+	struct env_timer waited;
+	TAILQ_ENTRY(mount_view) link;
+};
+
+struct mount_views {
+	char name[FS_NAME_MAX + 1]; /* of the control directory */
+	TAILQ_HEAD(, mount_view) all;
+	LIST_HEAD(, mount_channel) channels;
+	uint64_t last_id, last_node;
+	int64_t started_s; /* since 1970 */
+	uint64_t counts[DIGEST_TXNS];
+	struct metric_histogram commit_times;
+};
+
+/* ---- mount_route.c ---- */
+enum mount_route {
+	ROUTE_OPS,     /* the request now has inode numbers of r->view, or of the live tree */
+	ROUTE_CONTROL, /* for mount__control_serve */
+	ROUTE_REFUSED, /* *errnum is the answer, which may be 0 */
+};
+enum mount_route mount__route(struct mount_request *r, int *errnum);
+bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name); /* from listings */
+
+/* ---- mount_nodes.c ---- */
+/* Counts one more reference of the kernel, and returns the node id. */
+uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a);
+void mount__node_back(struct mount *mt, uint64_t id, uint64_t count); /* takes any private id */
+struct mount_node *mount__node_find(struct mount *mt, uint64_t id);   /* or NULL */
+struct mount_node *mount__node_of(struct mount_view *v, fs_ino ino);  /* or NULL */
+void mount__nodes_drop(struct mount_view *v, struct buf *ids);	      /* appends their ids */
+
+/* ---- mount_view_cache.c: what the kernel caches; all but the first two may wait ---- */
+void mount__view_open(const struct mount_view *v, struct fuse_file_info *fi);
+/* After a change of the contents by @w, which may be NULL. */
+void mount__view_changed(struct mount_view *v, fs_ino ino, const struct fs_writer *w);
+void mount__view_attr(struct mount_view *v, struct fs_attr *a); /* before an answer with it */
+int mount__view_read(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,
+		     size_t size, struct buf *out);
+int mount__view_write(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,
+		      struct slice data, const struct fs_writer *w);
+void mount__view_refresh_live(struct mount_view *v); /* after its commit */
+void mount__view_invalidate(struct mount_view *v);   /* after its end; drops its nodes */
+
+/* ---- mount_views.c ---- */
+void mount__views_new(struct mount *mt);
+int mount__views_start(struct mount *mt); /* from a fiber: names the control directory */
+void mount__views_stop(struct mount *mt); /* from the drainer, without requests */
+void mount__views_count(const struct mount *mt, uint64_t out[DIGEST_TXNS]);
+struct mount_view *mount__view_find(struct mount *mt, uint64_t id); /* NULL if it has ended */
+struct mount_view *mount__view_named(struct mount *mt, const char *id);
+uint64_t mount__view_bytes(const struct mount_view *v);
+int mount__view_doomed(const struct mount_view *v); /* why; 0: it is not */
+
+/* The view lives until the running fiber is done with it. Its end interrupts that fiber. */
+void mount__view_use(struct mount_view *v, struct mount_view_use *u);
+void mount__view_done(struct mount_view *v, struct mount_view_use *u);
+
+/* These four: from a fiber; @m gets the text for the user. */
+int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *label,
+		      struct mount_view **out, struct msg *m);
+int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
+/* Both free @v, unless they return ERR_BUSY. */
+int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
+int mount__view_abort(struct mount_view *v, struct msg *m);
+
+/* ---- mount_channel.c: control_protocol.h. Errors are positive errno values. ---- */
+int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mount_channel **out);
+int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice request);
+/* Waits for records, and moves them to @out. None: no request runs. */
+int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out);
+void mount__channel_close(struct mount_channel *c); /* frees it in the background */
+void mount__channels_stop(struct mount *mt);	    /* from the drainer: waits for that */
+
+/* ---- mount_control.c ---- */
+void mount__control_serve(struct mount_request *r);
+bool mount__control_interrupt(struct mount *mt, uint64_t unique); /* false: no request of it */
+void mount__reply_errno(const struct mount_request *r, int errnum); /* without libfuse */
+
+#endif

@@ -1,0 +1,307 @@
+#!/bin/bash
+# Views on real mounts, through the control file (mount/README.md, "Views").
+# shellcheck source=tests/system/lib.sh
+. "$(dirname "$0")/lib.sh"
+# shellcheck source=tests/system/player_lib.sh
+. "$(dirname "$0")/player_lib.sh"
+# shellcheck source=tests/system/view_lib.sh
+. "$(dirname "$0")/view_lib.sh"
+
+refused() { # refused TEXT REQUEST...
+	if request "${@:2}" || [[ $records != *"$1"* ]]; then die "${*:2}: $records"; fi
+}
+fails_with() { # fails_with TEXT COMMAND...
+	if "${@:2}" >"$T/said" 2>&1 || ! grep -q "$1" "$T/said"; then die "${*:2}: $(cat "$T/said")"; fi
+}
+is() { [ "$1" = "$2" ] || die "\"$1\" instead of \"$2\""; }
+as() { setpriv --reuid "$1" --regid "$1" --clear-groups "${@:2}"; }
+channel_of() { # channel_of UID COMMANDS: they run with a channel of that user
+	as "$1" bash -c "$(declare -f); channel '$MNT' && $2"
+}
+absent() { [ ! -e "$1" ]; }
+remount() { # remount OPTIONS: MNT2, with its log in $T/log and its process in $SERVER
+	unmount_quietly "$MNT2"
+	mkdir -p "$MNT2"
+	"$PAXFS" mount "$(store_endpoints)" "$MNT2" -f -o "$1" >"$T/log" 2>&1 3>&- 7>&- &
+	SERVER=$!
+	until_true 60 mountpoint -q "$MNT2"
+}
+metric() { # metric LINE_BEGINNING: of MNT
+	curl -sf "http://$(cat "$T/metrics")/metrics" | awk -v name="$1" '$1 == name {print $2}'
+}
+calls() { metric "paxfs_fs_calls_total{call=\"$1\"}"; }
+one_call_runs() { [ "$(metric paxfs_fs_calls_running)" = 1 ]; }
+few_inodes() { [ "$(mount_figure "$MNT2" inodes)" -le 100 ]; }
+none_open() { [ "$(metric paxfs_txn_open)" = 0 ]; }
+top_shows_them() { "$PAXFS" top -d 0.1 --by transaction | grep -E "^ +0 +4 +1 .*:$MNT\$"; }
+
+test_start() {
+	chmod 755 "$T"
+	store_up 1 2
+	second_mount
+	"$PAXFS" local status --data "$T/data" -o json | jq -r '.[-1].metrics' >"$T/metrics"
+	chmod 777 "$MNT"
+}
+
+test_a_view_is_private_until_its_commit() {
+	local ino
+	mkdir "$MNT/p"
+	echo old >"$MNT/p/kept"
+	echo old >"$MNT/p/gone"
+	channel "$MNT"
+	begin
+	is "$(stat -c %i "$V/p/kept")" "$(stat -c %i "$MNT/p/kept")"
+	echo more >>"$V/p/kept"
+	mv "$V/p/gone" "$V/p/moved"
+	echo new >"$V/p/new"
+	ino=$(stat -c %i "$V/p/new")
+	is "$(cat "$MNT"/p/* | xargs)" "old old"
+	must diff "$ID"
+	is "$(xargs <<<"$records")" "change M f p/kept from p/gone change R f p/moved change A f p/new end 0"
+	must commit "$ID"
+	is "$(cat "$MNT2"/p/* | xargs)" "old more old new"
+	is "$(stat -c %i "$MNT2/p/new")" "$ino"
+	refused "no open transaction" commit "$ID"
+}
+
+test_a_conflict_names_its_path() {
+	echo 1 >"$MNT/counter"
+	channel "$MNT"
+	begin
+	cp "$V/counter" "$V/copy"
+	must validate "$ID"
+	echo 2 >"$MNT2/counter"
+	refused $'conflict changed counter\nend 89 others have changed' commit "$ID"
+	absent "$MNT/copy"
+	absent "$V"
+}
+
+test_nothing_crosses_between_trees() {
+	local first
+	mkdir "$MNT/x"
+	echo live >"$MNT/x/f"
+	channel "$MNT"
+	begin
+	first=$V
+	begin
+	for to in "$first/x/g" "$MNT/x/g" "$CONTROL/txn/g"; do
+		fails_with 'cross-device\|not permitted' link "$V/x/f" "$to"
+		fails_with 'cross-device\|not permitted' perl -e 'rename shift, shift or die $!' "$V/x/f" "$to"
+	done
+	fails_with cross-device link "$MNT/x/f" "$V/x/g"
+	echo view >"$V/x/own"
+	cp "$V/x/own" "$MNT/x/out" # copy_file_range: the kernel copies instead
+	cp "$V/x/own" "$first/x/own"
+	is "$(cat "$MNT/x/out" "$first/x/own" | xargs)" "view view"
+	absent "$MNT/x/own"
+}
+
+test_the_control_directory_is_no_file() {
+	channel "$MNT"
+	begin
+	is "$(find "$MNT" "$V" -maxdepth 1 -name .paxfs)" ""
+	is "$(cd "$CONTROL" && echo * "txn/$ID"/*)" "control txn txn/$ID/root"
+	absent "$V/.paxfs"
+	touch "$V/f"
+	fails_with 'not permitted' rmdir "$CONTROL"
+	fails_with 'not permitted' mv "$CONTROL" "$MNT/elsewhere"
+	fails_with 'not permitted' mkdir "$V/.paxfs"
+	fails_with 'not permitted' mv "$V/f" "$V/.paxfs"
+	fails_with 'not permitted' ln "$V/f" "$V/.paxfs"
+	fails_with 'not permitted' chmod 777 "$CONTROL/txn/$ID"
+	fails_with 'not permitted' rm "$CONTROL/control"
+	fails_with 'Invalid argument' dd of="$CONTROL/control" conv=notrunc <<<list
+	refused "does not know" frobnicate
+	refused "no open transaction" abort "${ID}x"
+}
+
+test_a_view_belongs_to_its_user() {
+	channel "$MNT"
+	begin
+	fails_with 'Permission denied' as 4001 ls "$V"
+	channel_of 4001 "refused 'no open transaction' abort $ID && must list && is \"\$records\" $'end 0 \n'"
+	# shellcheck disable=SC2016 # the other shell expands it
+	ID=$(channel_of 4001 'begin kept && touch "$V/theirs" && ! touch "$V/p/no" && echo "$ID"')
+	is "$(stat -c '%a %u' "$CONTROL/txn/$ID")" "700 4001"
+	must commit "$ID"
+	is "$(stat -c %u "$MNT/theirs")" 4001
+}
+
+test_open_writers_hold_a_commit_up() {
+	echo 12345 >"$MNT/mapped"
+	channel "$MNT"
+	begin
+	player_start
+	hear ok "open a $V/mapped"
+	hear ok "poke a dirty"
+	hear ok "close a"
+	refused "end 3 1 file is still open for writing" commit "$ID"
+	send commit "$ID"
+	hear ok "unmap a"
+	receive || must commit "$ID" # on a slow machine, the wait may have ended
+	is "$(cat "$MNT2/mapped")" dirty
+	player_end
+}
+
+test_an_ended_view_is_stale() {
+	local waiter
+	mkdir "$MNT/e"
+	echo cached >"$MNT/e/f"
+	channel "$MNT"
+	for end in commit abort; do
+		begin
+		cd "$V/e"
+		exec 8<f
+		cat f
+		absent missing
+		flock 8
+		flock f true 2>"$T/waiter" 8<&- &
+		waiter=$!
+		until_true 60 one_call_runs
+		must $end "$ID"
+		fails_with Stale cat <&8
+		fails_with Stale stat f
+		fails_with Stale stat missing
+		fails_with Stale touch new
+		if wait $waiter; then die "it got the lock"; fi
+		grep Stale "$T/waiter"
+		exec 8<&-
+	done
+}
+
+test_closing_the_channel_aborts() {
+	local kept
+	channel "$MNT"
+	begin kept
+	kept=$ID
+	begin held
+	head -c 20M /dev/zero | tr '\0' x >"$V/staged"
+	exec 7>&-
+	until_true 60 absent "$V"
+	absent "$MNT/staged"
+	channel "$MNT"
+	must abort "$kept"
+}
+
+test_the_kernel_caches_a_view() {
+	local before
+	mkdir "$MNT/c"
+	echo text >"$MNT/c/f"
+	channel "$MNT"
+	begin
+	cd "$V/c"
+	look() { cat f && stat f && absent missing; }
+	look && look
+	before="$(calls lookup) $(calls getattr) $(calls read)"
+	look
+	is "$(calls lookup) $(calls getattr) $(calls read)" "$before"
+}
+
+test_what_the_kernel_cannot_know() {
+	mkdir -m 777 "$MNT/k"
+	truncate -s 1M "$MNT/k/sparse"
+	channel "$MNT"
+	begin
+	cd "$V/k"
+	is "$(stat -c %b sparse)" 0
+	for change in 'echo x >>f' ': >f' 'echo x 1<>f' 'fallocate -l 9 f'; do
+		echo text >f
+		chmod 2666 f # the kernel leaves set-group-id to the mount
+		as 4001 sh -c "$change"
+		is "$change $(stat -c %a f)" "$change 666"
+	done
+	player_start
+	hear ok "open a f"
+	hear "ok text" "peek a 4"
+	printf NE | dd of=f conv=notrunc
+	hear "ok NExt" "peek a 4"
+	player_end
+}
+
+test_a_commit_refreshes_its_own_kernel() {
+	remount attr_timeout=1000,entry_timeout=1000
+	cd "$MNT2"
+	echo before | tee open closed removed
+	player_start
+	hear ok "open a open"
+	hear "ok before" "peek a 6"
+	stat closed removed
+	channel "$MNT2"
+	begin
+	echo 'after the commit' | tee "$V/open" "$V/closed"
+	chmod 600 "$V/open" "$V/closed"
+	mv "$V/removed" "$V/renamed"
+	must commit "$ID"
+	is "$(stat --cached=always -c '%s %a' open)" "17 600"
+	hear "ok after the" "peek a 9"
+	is "$(stat -c '%s %a' closed) $(cat closed)" "17 600 after the commit"
+	absent removed
+	player_end
+}
+
+test_limits_say_what_to_raise() {
+	local i
+	remount txn_memory=1,txn_max=2,max_inodes=100
+	channel "$MNT2"
+	begin
+	begin
+	refused "raise the mount option txn_max" begin held third
+	for i in $(seq 300); do : >"$V/n$i"; done
+	until_true 60 few_inodes
+	fails_with 'quota exceeded' sh -c "cd $V && seq 20000 | xargs touch"
+	must list
+	[[ $records == *" open "*" doomed "* ]]
+	refused "more than 1 MiB" commit "$ID"
+	is "$(grep -c 'raise the mount option txn_memory' "$T/log")" 1
+	absent "$MNT/n1"
+	begin
+}
+
+test_a_real_entry_stays_reachable() {
+	remount control_dir=.other
+	echo real >"$MNT2/.paxfs"
+	is "$(find "$MNT" -maxdepth 1 -name .paxfs)" ""
+	grep 'control directory hides' "$T"/data/*.log
+	remount rw
+	is "$(cat "$MNT2/.paxfs")" real
+	grep 'the control directory is .paxfs_' "$T/log"
+	channel "$MNT2"
+	begin
+	rm "$V/.paxfs"
+	must commit "$ID"
+}
+
+test_a_read_only_mount_refuses() {
+	remount ro
+	fails_with Read-only channel "$MNT2"
+}
+
+test_sigterm_ends_open_and_committing_views() {
+	remount rw
+	channel "$MNT2"
+	begin kept
+	exec 8>"$V/unfinished"
+	begin
+	echo x >"$V/undecided"
+	kill_node 1 STOP
+	trap 'kill_node 1 CONT' EXIT
+	send commit "$ID"
+	timeout 0.2 dd bs=16k count=1 <&7 || is $? 124 # a signal ends the read
+	kill -TERM "$SERVER"
+	kill_node 1 CONT
+	wait "$SERVER"
+	absent "$MNT/unfinished"
+}
+
+test_figures_and_fsck() {
+	[ "$(metric 'paxfs_txn_ended_total{outcome="conflict"}')" = 1 ]
+	is "$(metric paxfs_txn_commit_seconds_count)" 4
+	[ "$(metric paxfs_txn_staged_bytes_total)" -gt 0 ]
+	until_true 60 none_open
+	export PAXFS_ENDPOINTS
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	until_true 60 top_shows_them
+	until_true 60 "$PAXFS" fsck
+}
+
+run_tests

@@ -99,6 +99,14 @@
 	X(apply_end_after, "CF", "load", "")                                                       \
 	X(apply_drop_before, "LF", "load", "")                                                     \
 	X(apply_drop_after, "LF", "load", "")                                                      \
+	X(apply_begin_before, "LF", "load", "")                                                    \
+	X(apply_begin_after, "LF", "load", "")                                                     \
+	X(apply_piece_before, "LF", "load", "")                                                    \
+	X(apply_piece_after, "LF", "load", "")                                                     \
+	X(apply_commit_before, "LF", "load", "")                                                   \
+	X(apply_commit_after, "LF", "load", "")                                                    \
+	X(apply_step_before, "LF", "load", "")                                                     \
+	X(apply_step_after, "LF", "load", "")                                                      \
 	/* changes of level and members */                                                         \
 	X(mark_before, "N", "upgrade", "the directory is not marked yet")                          \
 	X(mark_after, "N", "upgrade", "it is marked; no other node has heard so")                  \

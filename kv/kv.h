@@ -49,6 +49,7 @@ struct kv_client_config {
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
 	uint64_t lease_bytes; /* memory for answers under leases (leases.md); 0: no leases. Only the
 			       * first client of a transport that asks for leases gets them */
+	uint32_t piece_items; /* for tests: larger commits go in pieces of this size; 0: the default */
 	/* A write waits for this client to forget something. Fibers that this starts send their first
 	 * request before the acknowledgement. Called outside of fibers; may be NULL. */
 	void (*recalled)(void *ctx);

@@ -11,6 +11,7 @@ void tsm_config_default(struct tsm_config *c)
 		.lock_wait_ns_max = 10000 * MS_NS,
 		.probe_after_ns = 10 * MS_NS,
 		.resend_ns = 200 * MS_NS,
+		.large_bytes_max = TXN_LARGE_BYTES_MAX,
 	};
 }
 
@@ -23,7 +24,6 @@ int tsm_open(const struct tsm_config *cfg, struct tsm **out)
 	t->cfg = *cfg;
 	TAILQ_INIT(&t->waiting);
 	TAILQ_INIT(&t->candidates);
-	TAILQ_INIT(&t->ranges);
 	TAILQ_INIT(&t->readings);
 	TAILQ_INIT(&t->readings_free);
 	RB_INIT(&t->points);
@@ -93,6 +93,7 @@ static void all_release(struct tsm *t)
 		txn__tx_free(t, tx);
 	while ((tx = TAILQ_FIRST(&t->waiting)) != NULL)
 		txn__tx_free(t, tx); /* anonymous ones */
+	txn__shares_release(t);
 	HASH_ITER(hh, t->outcomes, o, no) {
 		HASH_DELETE(hh, t->outcomes, o);
 		mem_free(o);
@@ -107,7 +108,7 @@ void tsm_close(struct tsm *t)
 		return;
 	txn__reads_fail(t, ERR_NOT_LEADER);
 	all_release(t);
-	CHECK(t->lock_count == 0 && RB_EMPTY(&t->points));
+	CHECK(t->lock_count == 0 && RB_EMPTY(&t->points) && !t->ranges);
 	outs_release(t);
 	txn__changes_drop(t);
 	txn__part_release(&t->part);
@@ -218,6 +219,10 @@ static void failpoints_before(enum command_kind kind)
 	FAILPOINT_IF(kind == CMD_DECIDE, apply_decide_before);
 	FAILPOINT_IF(kind == CMD_END, apply_end_before);
 	FAILPOINT_IF(kind == CMD_DROP, apply_drop_before);
+	FAILPOINT_IF(kind == CMD_BEGIN, apply_begin_before);
+	FAILPOINT_IF(kind == CMD_PIECE, apply_piece_before);
+	FAILPOINT_IF(kind == CMD_COMMIT, apply_commit_before);
+	FAILPOINT_IF(kind == CMD_STEP, apply_step_before);
 	(void)kind;
 }
 
@@ -233,6 +238,10 @@ static void failpoints_after(enum command_kind kind)
 	FAILPOINT_IF(kind == CMD_DECIDE, apply_decide_after);
 	FAILPOINT_IF(kind == CMD_END, apply_end_after);
 	FAILPOINT_IF(kind == CMD_DROP, apply_drop_after);
+	FAILPOINT_IF(kind == CMD_BEGIN, apply_begin_after);
+	FAILPOINT_IF(kind == CMD_PIECE, apply_piece_after);
+	FAILPOINT_IF(kind == CMD_COMMIT, apply_commit_after);
+	FAILPOINT_IF(kind == CMD_STEP, apply_step_after);
 	(void)kind;
 }
 
@@ -282,6 +291,21 @@ static void dispatch(struct tsm *t, struct slice bytes, const struct command *c)
 		break;
 	case CMD_DROP:
 		txn__on_drop(t, c);
+		break;
+	case CMD_BEGIN:
+		txn__on_begin(t, bytes, c);
+		break;
+	case CMD_PIECE:
+		txn__on_piece(t, bytes, c);
+		break;
+	case CMD_COMMIT:
+		txn__on_commit(t, c);
+		break;
+	case CMD_AWAIT:
+		txn__on_await(t, c);
+		break;
+	case CMD_STEP:
+		txn__on_step(t, c);
 		break;
 	case CMD_OWN: /* stands only in the queue */
 		break;
@@ -472,6 +496,7 @@ void tsm_tick(struct tsm *t, uint64_t now_ns)
 	t->deadline_ns = UINT64_MAX;
 	txn__coord_tick(t);
 	txn__participant_tick(t);
+	txn__shares_tick(t);
 	txn__reads_tick(t);
 }
 
@@ -502,7 +527,8 @@ int tsm_message(struct tsm *t, struct slice bytes, uint64_t now_ns)
 	case MSG_PREPARE:
 	case MSG_DECISION:
 	case MSG_END:
-		txn__participant_message(t, &m);
+		if (!txn__share_decision(t, &m))
+			txn__participant_message(t, &m);
 		break;
 	case MSG_PROBE:
 	case MSG_PROBE_ON:

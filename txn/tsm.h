@@ -24,6 +24,7 @@ struct tsm_config {
 	uint64_t lock_wait_ns_max;   /* backstop: a waiting command is CANCELled */
 	uint64_t probe_after_ns;     /* first deadlock probe of a waiting command */
 	uint64_t resend_ns;	     /* of PREPARE, vote, decision, until answered */
+	uint64_t large_bytes_max;    /* of one large commit's pieces; the same on all replicas */
 };
 void tsm_config_default(struct tsm_config *c);
 
@@ -84,7 +85,9 @@ bool tsm_command_winds_up(struct slice command);
 typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx);
 
-struct tsm_outline { /* of a client's command; slices point into it */
+/* Of a client's command; slices point into it. Those of large commits look like requests that lock and
+ * write. */
+struct tsm_outline {
 	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR } kind;
 	uint64_t client, sequence;
 
@@ -103,6 +106,35 @@ int tsm_part_show(struct slice part, tsm_part_fn *fn, void *ctx);
 
 /* A reply that the driver itself makes for a request (ERR_NOT_LEADER, ERR_NOSPACE, ...). */
 void tsm_reply_encode_error(struct buf *out, int err);
+
+/* ---- large commits (README.md), in their wire form ---- */
+
+#define TSM_LARGE_GROUP	  0u /* coordinates them all */
+#define TSM_SILENCE_NS	  (5000ull * 1000 * 1000) /* it cancels one that has sent no BEGIN for so long */
+#define TSM_PIECE_CHARGE  4096u /* bytes that a piece counts beside its body */
+
+struct tsm_large {
+	uint64_t client, sequence; /* its id; the next sequence belongs to it too */
+	uint64_t mark, age;	   /* as of a request */
+};
+
+/* To the coordinator. @pieces: how many each of the groups below @groups will get. BEGIN is also the
+ * heartbeat. Both commands, and CANCEL, are answered with the decision: an error, or the commit's stamp.
+ * Status 0 without a stamp answers a BEGIN, perhaps an earlier one, and says that it is undecided. */
+void tsm_command_begin(struct buf *out, const struct tsm_large *l, const uint32_t *pieces,
+		       uint32_t groups);
+void tsm_command_commit(struct buf *out, const struct tsm_large *l, uint64_t stamp);
+/* To each group. A piece has a @sequence of its own, and higher ones are carried out first. Its reply is
+ * its vote. The reply to AWAIT has, in place of a stamp, the number of pieces that are left. */
+void tsm_command_piece(struct buf *out, const struct tsm_large *l, uint64_t sequence,
+		       struct slice part);
+void tsm_command_await(struct buf *out, const struct tsm_large *l);
+
+/* Of these replies. ERR_PROTO. */
+int tsm_reply_head(struct slice reply, int *status, uint64_t *stamp, uint32_t *failed);
+
+bool tsm_command_is_large(struct slice command); /* one of these four: released replicas skip them */
+bool tsm_command_awaits(struct slice command);
 
 /* ---- execution ---- */
 

@@ -18,6 +18,8 @@ static void audit_holders(const struct lock_list *list)
 			    lock_modes_compatible(a->mode, b->mode))
 				continue;
 			CHECK(o->id.client == p->id.client);
+			if (o->share && o->share == p->share)
+				continue;
 			CHECK((p->lock_only && o->lock == p->id.sequence) ||
 			      (o->lock_only && p->lock == o->id.sequence));
 		}
@@ -80,6 +82,27 @@ static void audit_coords(const struct tsm *t)
 	}
 }
 
+static void audit_shares(const struct tsm *t)
+{
+	uint64_t bytes = 0;
+
+	for (const struct share *s = t->shares; s; s = s->hh.next) {
+		const struct tx *tx;
+		uint64_t sequence = s->id.sequence;
+		uint32_t count = 0;
+
+		TAILQ_FOREACH(tx, &s->pieces, sibling) {
+			CHECK(tx->share == s && tx->id.sequence > sequence);
+			CHECK(s->state != SHARE_COMMITTED || (!tx->waiting && tx->stamp <= s->stamp));
+			sequence = tx->id.sequence;
+			count++;
+		}
+		CHECK(count > 0 && count == s->count);
+		bytes += s->bytes;
+	}
+	CHECK(bytes == t->share_bytes);
+}
+
 void tsm_audit(const struct tsm *t)
 {
 	struct tsm *mut = (struct tsm *)(uintptr_t)t; /* the tree's walk takes no const */
@@ -91,6 +114,7 @@ void tsm_audit(const struct tsm *t)
 	locks = audit_txs(t);
 	CHECK(locks == t->lock_count);
 	audit_coords(t);
+	audit_shares(t);
 	audit_notes(mut);
 	for (p = RB_ROOT(&mut->points); p && RB_LEFT(p, node); p = RB_LEFT(p, node))
 		;
@@ -112,6 +136,8 @@ static const char *role_name(const struct tx *tx)
 		return "request";
 	case TX_COORDINATOR:
 		return "coordinator";
+	case TX_PIECE:
+		return "piece";
 	case TX_PARTICIPANT:
 		break;
 	}
@@ -127,6 +153,8 @@ static const char *state_name(enum coord_state s)
 		return "preparing";
 	case COORD_LOCKED:
 		return "locked";
+	case COORD_OPEN:
+		return "open";
 	case COORD_COMMITTED:
 		break;
 	}
@@ -156,8 +184,18 @@ void tsm_describe(const struct tsm *t, void (*fn)(void *ctx, const char *line), 
 			 c->id.client, c->id.sequence, state_name(c->state), c->part_count - 1);
 		fn(ctx, line);
 	}
+	for (const struct share *s = t->shares; s; s = s->hh.next) {
+		static const char *const states[] = {"prepared", "committed", "aborted"};
+
+		snprintf(line, sizeof(line),
+			 "txn %" PRIu64 ".%" PRIu64 " large %s pieces=%" PRIu32 " bytes=%" PRIu64
+			 " coordinator=%u", s->id.client, s->id.sequence, states[s->state], s->count,
+			 s->bytes, TSM_LARGE_GROUP);
+		fn(ctx, line);
+	}
 	for (tx = t->txs; tx; tx = tx->hh.next)
-		describe_tx(tx, fn, ctx);
+		if (!tx->share || tx->waiting)
+			describe_tx(tx, fn, ctx);
 	TAILQ_FOREACH(tx, &t->waiting, link)
 		if (tx->id.client == 0)
 			describe_tx(tx, fn, ctx);

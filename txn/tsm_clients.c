@@ -165,6 +165,19 @@ void txn__status_reply(struct buf *b, int status)
 	buf_must(b); /* part of a reply is none, and it is small */
 }
 
+void txn__answer(struct tsm *t, struct txn_id id, int status, uint64_t stamp)
+{
+	struct buf reply = BUF_INIT;
+
+	if (status)
+		txn__status_reply(&reply, status);
+	else
+		txn__reply_head(&reply, &(struct reply_head){.stamp = stamp});
+	buf_must(&reply);
+	txn__reply(t, id, buf_slice(&reply));
+	buf_release(&reply);
+}
+
 void txn__finish_status(struct tsm *t, struct txn_id id, struct slice home, int status)
 {
 	struct buf reply = BUF_INIT;

@@ -120,6 +120,136 @@ void tsm_command_cancel(struct buf *out, uint64_t client, uint64_t sequence, int
 	txn__enc_cancel(out, txn_id_of(client, sequence), why, 0);
 }
 
+/* ---- large commits ---- */
+
+static void enc_large(struct buf *b, enum command_kind kind, uint64_t client, uint64_t sequence)
+{
+	enc_u64(b, kind);
+	enc_id(b, txn_id_of(client, sequence));
+}
+
+void tsm_command_begin(struct buf *out, const struct tsm_large *l, const uint32_t *pieces,
+		       uint32_t groups)
+{
+	struct buf shares = BUF_INIT;
+
+	for (uint32_t group = 0; group < groups; group++) {
+		if (pieces[group] == 0)
+			continue;
+		enc_u64(&shares, group);
+		enc_u64(&shares, pieces[group]);
+	}
+	enc_large(out, CMD_BEGIN, l->client, l->sequence);
+	enc_u64(out, l->mark);
+	enc_u64(out, l->age);
+	enc_bytes(out, buf_slice(&shares));
+	out->failed |= !buf_ok(&shares);
+	buf_release(&shares);
+}
+
+void tsm_command_piece(struct buf *out, const struct tsm_large *l, uint64_t sequence,
+		       struct slice part)
+{
+	enc_large(out, CMD_PIECE, l->client, sequence);
+	enc_u64(out, l->sequence);
+	enc_u64(out, l->age);
+	enc_bytes(out, part);
+}
+
+void tsm_command_commit(struct buf *out, const struct tsm_large *l, uint64_t stamp)
+{
+	enc_large(out, CMD_COMMIT, l->client, l->sequence);
+	enc_u64(out, stamp);
+}
+
+void tsm_command_await(struct buf *out, const struct tsm_large *l)
+{
+	enc_large(out, CMD_AWAIT, l->client, l->sequence + 1);
+}
+
+void txn__enc_step(struct buf *b, struct txn_id id, bool commit, uint64_t stamp, uint32_t pieces)
+{
+	enc_large(b, CMD_STEP, id.client, id.sequence);
+	enc_bool(b, commit);
+	enc_u64(b, stamp);
+	enc_u64(b, pieces);
+}
+
+bool txn__dec_share(struct dec *d, uint32_t *group, uint32_t *pieces)
+{
+	if (d->err || dec_rest(d).len == 0)
+		return false;
+	*group = (uint32_t)dec_u64_max(d, GROUPS_MAX - 1);
+	*pieces = dec_u32(d);
+	return !d->err;
+}
+
+static void dec_begin(struct dec *d, struct command *c)
+{
+	uint32_t group, pieces;
+	struct dec shares;
+
+	c->mark = dec_u64(d);
+	c->age = dec_u64(d);
+	c->body = dec_bytes(d, COMMAND_SIZE_MAX);
+	dec_init(&shares, c->body);
+	for (; txn__dec_share(&shares, &group, &pieces); c->last_group = group)
+		if (pieces == 0 || (c->groups++ > 0 && group <= c->last_group))
+			dec_fail(&shares);
+	if (shares.err || c->groups == 0 || c->mark >= c->id.sequence)
+		dec_fail(d);
+}
+
+static void dec_large(struct dec *d, struct command *c)
+{
+	c->id = dec_id(d);
+	if (c->id.client == 0 || c->id.sequence == 0)
+		dec_fail(d);
+	if (c->kind == CMD_BEGIN) {
+		dec_begin(d, c);
+	} else if (c->kind == CMD_PIECE) {
+		c->whole = dec_u64(d);
+		c->age = dec_u64(d);
+		c->body = dec_bytes(d, COMMAND_SIZE_MAX);
+		if (c->whole == 0 || c->whole >= c->id.sequence)
+			dec_fail(d);
+	} else if (c->kind == CMD_COMMIT) {
+		c->stamp = dec_u64_max(d, INT64_MAX); /* so that no clock wraps */
+		if (c->stamp == 0)
+			dec_fail(d);
+	} else if (c->kind == CMD_STEP) {
+		c->commit = dec_bool(d);
+		c->stamp = dec_u64(d);
+		c->pieces = dec_u32(d);
+	}
+}
+
+int tsm_reply_head(struct slice reply, int *status, uint64_t *stamp, uint32_t *failed)
+{
+	struct reply_head h;
+	struct slice items;
+	int err = txn__reply_decode_head(reply, &h, &items);
+
+	if (err)
+		return err;
+	*status = h.status;
+	*stamp = h.stamp;
+	*failed = h.failed;
+	return 0;
+}
+
+bool tsm_command_is_large(struct slice command)
+{
+	int kind = txn__command_kind(command);
+
+	return kind >= CMD_BEGIN && kind <= CMD_AWAIT;
+}
+
+bool tsm_command_awaits(struct slice command)
+{
+	return txn__command_kind(command) == CMD_AWAIT;
+}
+
 /* ---- commands of the machines' own ---- */
 
 void txn__enc_prepare(struct buf *b, const struct command *c)
@@ -246,6 +376,13 @@ static void dec_fields(struct dec *d, struct command *c)
 	case CMD_OWN:
 		c->id = dec_id(d);
 		break;
+	case CMD_BEGIN:
+	case CMD_PIECE:
+	case CMD_COMMIT:
+	case CMD_AWAIT:
+	case CMD_STEP:
+		dec_large(d, c);
+		break;
 	}
 }
 
@@ -284,6 +421,8 @@ static bool adds_data_of(const struct command *c, size_t size)
 	dec_init(&none, (struct slice){0});
 	for (uint32_t i = 0; i < c->part_count; i++)
 		flags |= part_flags(&none, c->parts[i].body);
+	if (c->kind == CMD_PIECE) /* the rest of its commit may be large */
+		return (part_flags(&none, c->body) & PART_ADDS_DATA) != 0;
 	if (flags & PART_FREES && size <= SMALL_REQUEST)
 		return false;
 	return (flags & PART_ADDS_DATA) != 0;
@@ -302,7 +441,7 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 		return err;
 	if (c.kind == CMD_REQUEST && c.id.client == 0 && (c.id.sequence & TSM_READ_SEQ_BIT))
 		return ERR_PROTO; /* it would answer a read */
-	if (c.kind == CMD_REQUEST)
+	if (c.kind == CMD_REQUEST || tsm_command_is_large(command))
 		adds = adds_data_of(&c, command.len);
 	else if (c.kind != CMD_CANCEL && c.kind != CMD_CLOSE && c.kind != CMD_FLOOR)
 		return ERR_PROTO;
@@ -332,7 +471,8 @@ void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx
 	struct part p = {0};
 	struct command c;
 
-	if (txn__command_decode(command, &c) != 0 || (c.kind != CMD_REQUEST && c.kind != CMD_PREPARE))
+	if (txn__command_decode(command, &c) != 0 ||
+	    (c.kind != CMD_REQUEST && c.kind != CMD_PREPARE && c.kind != CMD_PIECE))
 		return;
 	if (txn__part_decode(&p, c.kind == CMD_REQUEST ? c.parts[0].body : c.body) == 0 && p.mut_count)
 		fn(ctx, c.id.client, p.muts, p.mut_count);
@@ -389,6 +529,8 @@ void txn__enc_message(struct buf *b, const struct message *m)
 	case MSG_DECISION:
 		enc_bool(b, m->commit);
 		enc_u64(b, m->stamp);
+		if (m->pieces) /* released nodes never get one */
+			enc_u64(b, m->pieces);
 		break;
 	case MSG_CANCEL:
 		enc_u64(b, (uint64_t)-m->why);
@@ -419,6 +561,8 @@ static void dec_message_fields(struct dec *d, struct message *m)
 	case MSG_DECISION:
 		m->commit = dec_bool(d);
 		m->stamp = dec_u64(d);
+		if (dec_rest(d).len > 0 && (m->pieces = dec_u32(d)) == 0)
+			dec_fail(d);
 		break;
 	case MSG_CANCEL:
 		m->why = dec_why(d);

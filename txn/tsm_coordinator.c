@@ -68,7 +68,7 @@ void txn__coord_free(struct tsm *t, struct coord *c)
 	mem_free(c);
 }
 
-static struct coord *coord_add(struct tsm *t, struct txn_id id, enum coord_state state)
+struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state state)
 {
 	struct coord *c = mem_must_alloc(sizeof(*c));
 
@@ -87,7 +87,7 @@ static struct coord *coord_new(struct tsm *t, struct slice bytes, enum coord_sta
 
 	err = txn__command_decode(bytes, &cmd);
 	CHECK(err == 0 && cmd.kind == CMD_REQUEST);
-	c = coord_add(t, cmd.id, state);
+	c = txn__coord_add(t, cmd.id, state);
 	if (buf_set(&c->command, bytes) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return c;
@@ -129,19 +129,27 @@ static void send_prepares(struct tsm *t, const struct coord *c)
 			send_prepare(t, c, &c->parts[i]);
 }
 
-static void send_decision(struct tsm *t, uint32_t group, struct txn_id id, bool commit,
-			  uint64_t stamp)
+static struct part_ref *part_of(struct coord *c, uint32_t group)
 {
-	struct message m = {
-		.kind = MSG_DECISION, .id = id, .commit = commit, .stamp = stamp};
+	for (uint32_t i = 1; c && i < c->part_count; i++)
+		if (c->parts[i].group == group)
+			return &c->parts[i];
+	return NULL;
+}
 
+void txn__decision_send(struct tsm *t, uint32_t group, struct txn_id id, bool commit, uint64_t stamp)
+{
+	const struct part_ref *p = commit ? part_of(find_any(t, id), group) : NULL;
+	struct message m = {.kind = MSG_DECISION, .id = id, .commit = commit, .stamp = stamp};
+
+	m.pieces = p ? p->pieces : 0;
 	txn__send(t, group, &m);
 }
 
 static void send_aborts(struct tsm *t, const struct coord *c)
 {
 	for (uint32_t i = 1; i < c->part_count; i++)
-		send_decision(t, c->parts[i].group, c->id, false, 0);
+		txn__decision_send(t, c->parts[i].group, c->id, false, 0);
 }
 
 /* ---- ends ---- */
@@ -174,7 +182,7 @@ void txn__coord_abort(struct tsm *t, struct coord *c, struct slice reply)
 {
 	struct txn_id lock = txn_id_of(c->id.client, c->lock);
 
-	CHECK(c->state == COORD_PREPARING);
+	CHECK(c->state == COORD_PREPARING || c->state == COORD_OPEN);
 	txn__finish(t, c->id, c->home, reply);
 	send_aborts(t, c);
 	own_end(t, c);
@@ -319,7 +327,7 @@ static void commit(struct tsm *t, struct coord *c, uint64_t stamp, struct slice 
 	txn__finish(t, c->id, c->home, reply);
 	own_end(t, c);
 	for (uint32_t i = 1; i < c->part_count; i++)
-		send_decision(t, c->parts[i].group, c->id, true, c->stamp);
+		txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
 	if (others_write(c)) {
 		c->state = COORD_COMMITTED;
 		c->deciding = c->ending = false;
@@ -492,14 +500,6 @@ void txn__on_end(struct tsm *t, const struct command *cmd)
 
 /* ---- messages to the leader ---- */
 
-static struct part_ref *part_of(struct coord *c, uint32_t group)
-{
-	for (uint32_t i = 1; c && i < c->part_count; i++)
-		if (c->parts[i].group == group)
-			return &c->parts[i];
-	return NULL;
-}
-
 /* A participant is prepared for a transaction that is not under way here. Presumed abort: but if the
  * request could still come, it is first made impossible. */
 static void resolve_unknown(struct tsm *t, struct txn_id id, uint32_t group)
@@ -507,11 +507,9 @@ static void resolve_unknown(struct tsm *t, struct txn_id id, uint32_t group)
 	const struct client *cl = txn__client_find(t, id.client);
 	struct buf b = BUF_INIT;
 
-	if (group == t->cfg.group)
-		return; /* of our own: nobody waits */
 	if (txn__client_closed(t, id.client) || (cl && id.sequence <= cl->mark) ||
 	    txn__reply_kept(t, id)) {
-		send_decision(t, group, id, false, 0);
+		txn__decision_send(t, group, id, false, 0);
 		return;
 	}
 	txn__enc_cancel(&b, id, ERR_ABORTED, group + 1);
@@ -543,7 +541,7 @@ static void on_vote(struct tsm *t, const struct message *m)
 	if (!c || !p)
 		return;
 	if (c->state == COORD_COMMITTED) {
-		send_decision(t, m->from, m->id, true, c->stamp);
+		txn__decision_send(t, m->from, m->id, true, c->stamp);
 	} else if (c->state != COORD_LOCKED && !p->voted) {
 		keep_vote(p, m->body, h.status);
 		progress(t, c);
@@ -557,7 +555,7 @@ static void on_ask(struct tsm *t, const struct message *m)
 	if (!c)
 		resolve_unknown(t, m->id, m->from);
 	else if (c->state == COORD_COMMITTED)
-		send_decision(t, m->from, m->id, true, c->stamp);
+		txn__decision_send(t, m->from, m->id, true, c->stamp);
 }
 
 static void on_ack(struct tsm *t, const struct message *m)
@@ -579,7 +577,7 @@ static void on_cancel_wish(struct tsm *t, const struct message *m)
 	const struct tx *tx = txn__tx_find(t, m->id);
 	struct buf b = BUF_INIT;
 
-	if (!find_any(t, m->id) && !tx)
+	if (!find_any(t, m->id) && !tx && m->from != t->cfg.group)
 		resolve_unknown(t, m->id, m->from); /* it waits there for nothing */
 	if (c ? c->state == COORD_COMMITTED : !tx || tx->role != TX_SINGLE)
 		return;
@@ -635,6 +633,8 @@ static void take_over(struct tsm *t, struct coord *c)
 	c->deciding = c->ending = false;
 	c->tries = 0;
 	c->due_ns = c->state == COORD_LOCKED ? UINT64_MAX : t->now_ns;
+	if (c->state == COORD_OPEN)
+		c->due_ns += TSM_SILENCE_NS;
 }
 
 void txn__coord_lead(struct tsm *t, bool leading)
@@ -682,9 +682,12 @@ static void again(struct tsm *t, struct coord *c)
 	case COORD_COMMITTED:
 		for (uint32_t i = 1; i < c->part_count; i++)
 			if (c->parts[i].writes && !c->parts[i].acked)
-				send_decision(t, c->parts[i].group, c->id, true, c->stamp);
+				txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
 		c->ending = false;
 		end_if_acked(t, c);
+		break;
+	case COORD_OPEN:
+		txn__large_silent(t, c);
 		break;
 	case COORD_LOCKED:
 		break;
@@ -716,7 +719,7 @@ void txn__coord_tick(struct tsm *t)
 
 static void load_committed(struct tsm *t, struct dec *d, struct txn_id id, uint64_t stamp)
 {
-	struct coord *c = coord_add(t, id, COORD_COMMITTED);
+	struct coord *c = txn__coord_add(t, id, COORD_COMMITTED);
 	uint32_t n = dec_count(d, TXN_GROUPS_MAX);
 
 	c->stamp = stamp;
@@ -767,13 +770,15 @@ void txn__coord_load(struct tsm *t, struct slice record, struct txn_id id)
 	struct dec d;
 
 	dec_init(&d, record);
-	state = (enum coord_state)dec_u64_max(&d, COORD_COMMITTED);
+	state = (enum coord_state)dec_u64_max(&d, COORD_OPEN);
 	own_prepared = dec_bool(&d);
 	stamp = dec_u64(&d);
 	if (d.err || state == COORD_PROPOSED) {
 		txn__fail(t, ERR_CORRUPT);
 	} else if (state == COORD_COMMITTED) {
 		load_committed(t, &d, id, stamp);
+	} else if (state == COORD_OPEN) {
+		txn__large_load(t, dec_bytes(&d, COMMAND_SIZE_MAX), id, stamp);
 	} else {
 		request = dec_bytes(&d, COMMAND_SIZE_MAX);
 		load_undecided(t, id, request, state, own_prepared, stamp);

@@ -52,10 +52,10 @@ static void deadlock_found(struct tsm *t, const struct probe *p)
 /* On to the transaction that holds what is wanted. */
 static void chase_holder(struct tsm *t, const struct tx *h, const struct probe *from)
 {
-	struct message m = {.kind = MSG_PROBE, .id = h->id, .probe = *from};
+	struct message m = {.kind = MSG_PROBE, .id = txn__whole(h), .probe = *from};
 	struct probe *p = &m.probe;
 
-	if (txn_id_eq(h->id, p->initiator) ||
+	if (txn_id_eq(m.id, p->initiator) ||
 	    (h->id.client == p->initiator.client && p->initiator_lock &&
 	     h->id.sequence == p->initiator_lock)) {
 		deadlock_found(t, p);
@@ -64,7 +64,7 @@ static void chase_holder(struct tsm *t, const struct tx *h, const struct probe *
 	if (p->hops == 0)
 		return;
 	p->hops--;
-	consider(p, h->age, h->id, h->coordinator);
+	consider(p, h->age, m.id, h->coordinator);
 	if (h->coordinator == t->cfg.group) {
 		m.from = t->cfg.group;
 		txn__probe_message(t, &m);
@@ -129,12 +129,12 @@ static uint64_t probe_serial(struct tsm *t)
 
 void txn__probe_start(struct tsm *t, struct tx *w)
 {
-	struct probe p = {.initiator = w->id,
+	struct probe p = {.initiator = txn__whole(w),
 			  .initiator_group = w->coordinator,
 			  .initiator_lock = w->lock,
 			  .serial = probe_serial(t),
 			  .hops = TSM_PROBE_HOPS,
-			  .victim = w->id,
+			  .victim = txn__whole(w),
 			  .victim_age = w->age,
 			  .victim_group = w->coordinator};
 
@@ -171,6 +171,11 @@ static void at_participant(struct tsm *t, struct txn_id id, const struct probe *
 
 	if (tx && tx->waiting)
 		chase_from(t, tx, p);
+	if (tx || !t->shares)
+		return;
+	TAILQ_FOREACH(tx, &t->waiting, link)
+		if (tx->share && txn_id_eq(tx->share->id, id))
+			chase_from(t, tx, p);
 }
 
 /* A granted lock transaction waits where the request does that uses it: in this group alone, or
@@ -200,14 +205,15 @@ static void at_waiting_coordinator(struct tsm *t, struct coord *c, const struct 
 {
 	struct message m = {.kind = MSG_PROBE_ON, .id = c->id, .probe = *p};
 
-	if (c->state != COORD_PREPARING || passed_before(t, c, p))
+	if ((c->state != COORD_PREPARING && c->state != COORD_OPEN) || passed_before(t, c, p))
 		return;
 	/* the same victim for every probe of a cycle, though some come by way of its locks */
 	consider(&m.probe, c->age, c->id, t->cfg.group);
 	for (uint32_t i = 1; i < c->part_count; i++)
 		if (!c->parts[i].voted)
 			txn__send(t, c->parts[i].group, &m);
-	at_participant(t, c->id, &m.probe);
+	if (c->own)
+		at_participant(t, c->id, &m.probe);
 }
 
 static void at_coordinator(struct tsm *t, struct txn_id id, const struct probe *p)

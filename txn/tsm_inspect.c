@@ -31,6 +31,15 @@ int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline
 		out->kind = TSM_REQUEST;
 		outline_request(&c, group, out);
 		return 0;
+	case CMD_BEGIN:
+	case CMD_PIECE:
+	case CMD_COMMIT:
+	case CMD_AWAIT:
+		out->kind = TSM_REQUEST;
+		out->lock_only = out->writes = true;
+		out->last_group = c.last_group;
+		out->part = c.kind == CMD_PIECE ? c.body : (struct slice){0};
+		return 0;
 	case CMD_CANCEL:
 		out->kind = TSM_CANCEL;
 		return 0;

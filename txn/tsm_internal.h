@@ -6,11 +6,14 @@
  *   tsm_inspect.c      a client's command, as its driver may see it
  *   tsm_execute.c      conditions, reads and mutations of one part
  *   tsm_locks.c        what a part locks, who holds it, who waits
+ *   tsm_ranges.c       the interval tree of range locks
  *   tsm_queue.c        waiting commands
  *   tsm_clients.c      marks, closed clients, replies
  *   tsm_request.c      requests, CANCEL, CLOSE, FLOOR
  *   tsm_participant.c  two-phase commit: PREPARE, OUTCOME, FORGET
  *   tsm_coordinator.c  two-phase commit: votes, DECIDE, END
+ *   tsm_large.c        large commits, the coordinator's side: BEGIN, COMMIT
+ *   tsm_pieces.c       large commits, a group's side: PIECE, STEP, AWAIT
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
  *   tsm_waits.c        what requests wait for
@@ -82,9 +85,9 @@ struct want_set {
 };
 
 struct lock { /* of one transaction: held, or asked for by a waiting one */
-	TAILQ_ENTRY(lock) link; /* of its point, or of the ranges */
-	struct lock_point *point; /* NULL: a range */
-	struct slice key, to;
+	TAILQ_ENTRY(lock) link;	  /* of its point or range */
+	struct lock_point *point; /* one of these two */
+	struct lock_range *range;
 	enum lock_mode mode;
 	bool counted; /* among those who wait there: each transaction once */
 	struct tx *owner;
@@ -102,12 +105,22 @@ struct lock_point {
 
 RB_HEAD(lock_points, lock_point);
 
+struct lock_range { /* a node of an AVL tree, by key and end */
+	struct lock_range *child[2];
+	struct slice key, to; /* in bytes */
+	struct slice reach;   /* the largest end in its subtree */
+	int height;
+	struct lock_list locks;
+	uint8_t bytes[];
+};
+
 /* ---- transactions in this group ---- */
 
 enum tx_role {
 	TX_SINGLE,	/* a request of one part */
 	TX_COORDINATOR, /* own part of a transaction that this group coordinates */
 	TX_PARTICIPANT, /* a part of another group's */
+	TX_PIECE,	/* of a large commit */
 };
 
 TAILQ_HEAD(tx_list, tx);
@@ -130,7 +143,8 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	struct buf vote;    /* prepared: the reply of its part */
 	struct lock *locks;
 	uint32_t lock_count;
-	struct txn_arena_chunk *lock_keys;
+	struct share *share; /* PIECE */
+	TAILQ_ENTRY(tx) sibling;
 	struct tx *blocker; /* waiting: one that bars it. A note, see README */
 	bool candidate;	    /* waiting: to be examined */
 	TAILQ_ENTRY(tx) note; /* of blocker->barred or of the candidates, in their order */
@@ -144,6 +158,25 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	uint32_t tries;
 };
 
+enum share_state { SHARE_OPEN, SHARE_COMMITTED, SHARE_ABORTED };
+
+struct share { /* the pieces of one large commit in this group; at least one */
+	UT_hash_handle hh;
+	struct txn_id id;
+	enum share_state state;
+	struct tx_list pieces; /* by sequence */
+	uint32_t count;
+	uint64_t bytes;
+	uint64_t stamp;	 /* of the commit */
+	uint64_t due_ns; /* leader: next ASK or STEP; 0: not armed */
+};
+
+/* The transaction that its coordinator knows. */
+static inline struct txn_id txn__whole(const struct tx *tx)
+{
+	return tx->share ? tx->share->id : tx->id;
+}
+
 /* ---- two-phase commit ---- */
 
 enum coord_state {
@@ -151,12 +184,14 @@ enum coord_state {
 	COORD_PREPARING,
 	COORD_LOCKED,	 /* a lock transaction, granted */
 	COORD_COMMITTED, /* decided; writers have not all acknowledged */
+	COORD_OPEN,	 /* a large commit, undecided */
 };
 
 struct part_ref {
 	uint32_t group;
 	bool writes;
 	struct slice body; /* in the command */
+	uint32_t pieces;   /* of a large commit */
 	/* leader */
 	bool voted, acked;
 	struct buf reply;
@@ -257,7 +292,9 @@ struct tsm {
 	struct outcome *outcomes;
 	struct client *clients;
 	struct lock_points points;
-	struct lock_list ranges;
+	struct lock_range *ranges;
+	struct share *shares;
+	uint64_t share_bytes;
 	uint32_t ranges_waiting;
 	uint32_t waiting_count, prepared_count, lock_count, reply_count;
 	uint64_t waiting_bytes; /* of the parts in line */
@@ -280,7 +317,7 @@ struct tsm {
 	/* scratch */
 	struct part part;
 	struct want_set wants;
-	bool by_reference; /* of the last txn__blocker */
+	bool by_reference, overlap; /* of the last txn__blocker */
 	struct buf value, reply, enc, store_key;
 	struct overlay overlay;
 	uint64_t seen; /* of the last evaluation, see txn__evaluate_read */
@@ -304,7 +341,12 @@ enum command_kind {
 	CMD_END,
 	CMD_DROP, /* a waiting anonymous request, by its place */
 	CMD_OWN,  /* only in the queue: the own part of a transaction that is coordinated here */
-	CMD_LAST = CMD_OWN,
+	CMD_BEGIN,
+	CMD_PIECE,
+	CMD_COMMIT,
+	CMD_AWAIT,
+	CMD_STEP,
+	CMD_LAST = CMD_STEP,
 };
 
 struct request_part {
@@ -318,6 +360,9 @@ struct command { /* decoded; which fields count depends on the kind */
 	struct txn_id id;
 	bool lock_only, commit;
 	uint64_t mark, age, lock, stamp, number;
+	uint64_t whole;	 /* PIECE: the sequence of its large commit */
+	uint32_t pieces; /* STEP */
+	uint32_t groups, last_group; /* BEGIN: of those in its body */
 	uint32_t coordinator, index, notify; /* notify: group + 1; 0: nobody */
 	int why;
 	struct slice home, body; /* body: PREPARE's part, DECIDE's reply */
@@ -338,6 +383,8 @@ void txn__enc_decide(struct buf *b, struct txn_id id, bool commit, uint64_t stam
 void txn__enc_cancel(struct buf *b, struct txn_id id, int why, uint32_t notify);
 void txn__enc_drop(struct buf *b, uint64_t slot, uint32_t index);
 void txn__enc_own(struct buf *b, struct txn_id id);
+void txn__enc_step(struct buf *b, struct txn_id id, bool commit, uint64_t stamp, uint32_t pieces);
+bool txn__dec_share(struct dec *d, uint32_t *group, uint32_t *pieces); /* next in BEGIN's body */
 
 enum message_kind {
 	MSG_PREPARE = 1,
@@ -368,6 +415,7 @@ struct message {
 	struct txn_id id;
 	bool commit, lock_only;
 	uint64_t stamp, age, lock;
+	uint32_t pieces; /* DECISION: that the group has of a large commit */
 	int why;
 	struct slice body; /* PREPARE: the part, VOTE: the reply */
 	struct probe probe;
@@ -430,7 +478,8 @@ bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, s
  * may change where a reference leads, and then a restart would find other locks than before. */
 void txn__wants(struct tsm *t, bool lock_only);
 /* Somebody who bars t->wants for a transaction at the place: a holder, or one that waits before it.
- * NULL: nobody. @self may be NULL. Sets t->by_reference: only a derived want is barred. */
+ * NULL: nobody. @self may be NULL. Sets t->by_reference: only a derived want is barred. If nobody
+ * bars a piece, t->overlap says whether a prepared sibling writes a key that it writes. */
 struct tx *txn__blocker(struct tsm *t, const struct tx *self, struct txn_id id, uint64_t lock,
 			bool holders_only);
 /* Calls fn for each holder that bars, perhaps several times. */
@@ -443,6 +492,15 @@ void txn__lock(struct tsm *t, struct tx *tx); /* registers t->wants for tx */
 void txn__unlock(struct tsm *t, struct tx *tx);
 void txn__changed(struct tsm *t); /* data has changed: references may lead elsewhere */
 struct lock_point *txn__point_next(struct lock_point *p);
+
+/* ---- tsm_ranges.c ---- */
+struct lock_range *txn__range_get(struct lock_range **root, struct slice key, struct slice to);
+void txn__range_free(struct lock_range **root, struct lock_range *r);
+/* Calls @fn, in order, for the ranges that meet [@key, @to), or @key if @to is empty, until it returns
+ * true. Returns whether it did. */
+typedef bool txn_range_fn(void *ctx, const struct lock_range *r);
+bool txn__ranges_meet(const struct lock_range *root, struct slice key, struct slice to,
+		      txn_range_fn *fn, void *ctx);
 
 /* ---- tsm_queue.c ---- */
 struct tx *txn__tx_find(struct tsm *t, struct txn_id id);
@@ -473,9 +531,11 @@ int txn__reply_get(struct tsm *t, struct txn_id id, struct slice *reply);
 void txn__finish(struct tsm *t, struct txn_id id, struct slice home, struct slice reply);
 void txn__finish_status(struct tsm *t, struct txn_id id, struct slice home, int status);
 void txn__status_reply(struct buf *b, int status);
+void txn__answer(struct tsm *t, struct txn_id id, int status, uint64_t stamp); /* is not kept */
 void txn__clients_load_reply(struct tsm *t, struct txn_id id);
 
 /* ---- tsm_request.c ---- */
+bool txn__client_admits(struct tsm *t, const struct command *c); /* else it has been answered */
 void txn__on_request(struct tsm *t, struct slice bytes, const struct command *c);
 void txn__on_cancel(struct tsm *t, const struct command *c);
 void txn__on_close(struct tsm *t, const struct command *c);
@@ -502,6 +562,8 @@ void txn__prepared_again(struct tsm *t, struct tx *tx, uint64_t stamp);
 
 /* ---- tsm_coordinator.c ---- */
 struct coord *txn__coord_find(struct tsm *t, struct txn_id id); /* not PROPOSED ones */
+struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state state);
+void txn__decision_send(struct tsm *t, uint32_t group, struct txn_id id, bool commit, uint64_t stamp);
 void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *c);
 void txn__coord_own_run(struct tsm *t, struct tx *tx);
 void txn__coord_abort(struct tsm *t, struct coord *c, struct slice reply);
@@ -518,6 +580,24 @@ void txn__coord_lead(struct tsm *t, bool leading);
 void txn__coord_tick(struct tsm *t);
 void txn__lazy_add(struct tsm *t, struct lazy *l, enum command_kind kind, struct txn_id id);
 void txn__lazy_flush(struct tsm *t, struct lazy *l, enum command_kind kind);
+
+/* ---- tsm_large.c ---- */
+void txn__on_begin(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_commit(struct tsm *t, const struct command *c);
+void txn__large_silent(struct tsm *t, const struct coord *c);
+void txn__large_load(struct tsm *t, struct slice begin, struct txn_id id, uint64_t stamp);
+
+/* ---- tsm_pieces.c ---- */
+void txn__on_piece(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_step(struct tsm *t, const struct command *c);
+void txn__on_await(struct tsm *t, const struct command *c);
+void txn__piece_run(struct tsm *t, struct tx *tx); /* nobody bars it */
+bool txn__share_decision(struct tsm *t, const struct message *m); /* false: of no large commit */
+void txn__shares_tick(struct tsm *t);
+void txn__shares_release(struct tsm *t); /* after their pieces */
+void txn__piece_load(struct tsm *t, struct slice record, struct txn_id id);
+void txn__piece_waits(struct tsm *t, struct slice command); /* from the queue */
+void txn__share_load(struct tsm *t, struct slice record, struct txn_id id);
 
 /* ---- tsm_deadlock.c ---- */
 void txn__probe_start(struct tsm *t, struct tx *waiting);

@@ -145,6 +145,18 @@ static void load_participant(struct tsm *t, struct slice key, struct slice value
 		txn__fail(t, ERR_CORRUPT);
 }
 
+static void load_large(struct tsm *t, struct slice key, struct slice value)
+{
+	struct txn_id id;
+
+	if (!key_id(key, &id))
+		txn__fail(t, ERR_CORRUPT);
+	else if (key.p[0] == 'L')
+		txn__piece_load(t, value, id);
+	else
+		txn__share_load(t, value, id);
+}
+
 static void load_waiting(struct tsm *t, struct slice key, struct slice value)
 {
 	struct command c;
@@ -164,6 +176,9 @@ static void load_waiting(struct tsm *t, struct slice key, struct slice value)
 		break;
 	case CMD_PREPARE:
 		txn__participant_waits(t, value);
+		break;
+	case CMD_PIECE:
+		txn__piece_waits(t, value);
 		break;
 	case CMD_OWN:
 		co = txn__coord_find(t, c.id);
@@ -205,8 +220,10 @@ int txn__load(struct tsm *t)
 	load_prefix(t, TXN_TABLE_REPLY, 'X', load_closed);
 	load_prefix(t, TXN_TABLE_TXN, 'C', load_coordinated);
 	load_prefix(t, TXN_TABLE_TXN, 'P', load_participant);
+	load_prefix(t, TXN_TABLE_TXN, 'L', load_large);
 	if (!t->err)
 		for_each(t, TXN_TABLE_QUEUE, (struct slice){0}, (struct slice){0}, load_waiting);
+	load_prefix(t, TXN_TABLE_TXN, 'S', load_large);
 	if (!t->err && !all_settled(t))
 		txn__fail(t, ERR_CORRUPT);
 	t->slot = 0;

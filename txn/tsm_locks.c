@@ -1,5 +1,5 @@
 /* Locks of a group (README.md, "Lock modes"). Points are keys, in a tree so that a range finds
- * those inside it; ranges are few and stand in a list. Held and asked-for locks stand together, so
+ * those inside it; ranges stand in an interval tree. Held and asked-for locks stand together, so
  * "conflicts with a holder or an earlier waiter" is one walk.
  *
  * Several uses of a key by one transaction stay beside each other instead of being joined: what any
@@ -139,6 +139,8 @@ struct asker { /* whose wants are looked at, and what is done with those who bar
 	const struct tx *self;
 	struct txn_id lock;
 	bool holders_only;
+	enum lock_mode mode; /* of the want at hand */
+	bool overlap;
 	txn_holder_fn *fn; /* NULL: the first one is enough */
 	void *ctx;
 	struct tx *found;
@@ -151,11 +153,15 @@ static bool stands_before(const struct tx *a, const struct tx *b)
 	return a->slot < b->slot || (a->slot == b->slot && a->index < b->index);
 }
 
-static bool bars(const struct asker *a, const struct lock *l, enum lock_mode mode)
+static bool bars(struct asker *a, const struct lock *l)
 {
 	const struct tx *o = l->owner;
 
-	if (o == a->self || lock_modes_compatible(l->mode, mode))
+	if (o->share && a->self && o->share == a->self->share) {
+		a->overlap |= l->mode >= LOCK_I && a->mode >= LOCK_I && !o->waiting;
+		return false;
+	}
+	if (o == a->self || lock_modes_compatible(l->mode, a->mode))
 		return false;
 	if (a->lock.sequence && o->lock_only && txn_id_eq(o->id, a->lock))
 		return false; /* of an ordinary transaction's id the request may say what it likes */
@@ -166,24 +172,13 @@ static bool bars(const struct asker *a, const struct lock *l, enum lock_mode mod
 	return !a->holders_only && !a->lock.sequence && stands_before(o, a->self);
 }
 
-static bool overlaps(const struct lock *range, const struct want *w)
-{
-	if (range->to.len == 0)
-		return true; /* not a range: of the point that is asked for */
-	if (slice_cmp(w->key, range->to) >= 0)
-		return false;
-	if (w->to.len == 0)
-		return slice_cmp(range->key, w->key) <= 0;
-	return slice_cmp(range->key, w->to) < 0;
-}
-
 /* The one that bars nearest before, for a note: then not all of a line are awake when its first goes. */
-static bool ask_last(struct asker *a, const struct lock_list *list, const struct want *w)
+static bool ask_last(struct asker *a, const struct lock_list *list)
 {
 	struct lock *l;
 
 	TAILQ_FOREACH_REVERSE(l, list, lock_list, link) {
-		if (overlaps(l, w) && bars(a, l, w->mode)) {
+		if (bars(a, l)) {
 			a->found = l->owner;
 			return true;
 		}
@@ -192,16 +187,16 @@ static bool ask_last(struct asker *a, const struct lock_list *list, const struct
 }
 
 /* True: enough is known. */
-static bool ask_list(struct asker *a, const struct lock_list *list, const struct want *w)
+static bool ask_list(struct asker *a, const struct lock_list *list)
 {
 	struct lock *l;
 
 	if (!a->holders_only)
-		return ask_last(a, list, w);
+		return ask_last(a, list);
 	TAILQ_FOREACH(l, list, link) {
 		if (l->owner->waiting)
 			break; /* holders stand first */
-		if (!overlaps(l, w) || !bars(a, l, w->mode))
+		if (!bars(a, l))
 			continue;
 		if (!a->fn) {
 			a->found = l->owner;
@@ -230,17 +225,23 @@ static bool point_is(const struct lock_point *p, struct slice key)
 	return p && slice_eq(slice_of(p->key, p->key_len), key);
 }
 
+static bool ask_range(void *ctx, const struct lock_range *r)
+{
+	return ask_list(ctx, &r->locks);
+}
+
 static bool ask_want(struct tsm *t, struct asker *a, const struct want *w)
 {
 	struct lock_point *p = point_from(t, w->key);
 
-	if (ask_list(a, &t->ranges, w))
+	a->mode = w->mode;
+	if (txn__ranges_meet(t->ranges, w->key, w->to, ask_range, a))
 		return true;
 	if (w->to.len == 0)
-		return point_is(p, w->key) && ask_list(a, &p->locks, w);
+		return point_is(p, w->key) && ask_list(a, &p->locks);
 	for (; p && slice_cmp(slice_of(p->key, p->key_len), w->to) < 0;
 	     p = RB_NEXT(lock_points, &t->points, p))
-		if (ask_list(a, &p->locks, w))
+		if (ask_list(a, &p->locks))
 			return true;
 	return false;
 }
@@ -266,8 +267,11 @@ struct tx *txn__blocker(struct tsm *t, const struct tx *self, struct txn_id id, 
 {
 	struct asker a = {.self = self, .holders_only = holders_only};
 
+	if (self && self->share) /* a waiter before it may wait for its sibling */
+		a.holders_only = true;
 	a.lock = txn_id_of(id.client, lock);
 	ask(t, &a);
+	t->overlap = a.overlap;
 	return a.found;
 }
 
@@ -325,7 +329,7 @@ static struct lock_point *point_get(struct tsm *t, struct slice key)
 }
 
 /* Holders stand first, then those who wait, in the order of their places. */
-static void lock_add(struct tsm *t, struct tx *tx, const struct want *w)
+static void lock_add(struct tsm *t, struct tx *tx, const struct want *w, bool *has_range)
 {
 	struct lock *l = &tx->locks[tx->lock_count++];
 	const struct lock *last;
@@ -333,17 +337,14 @@ static void lock_add(struct tsm *t, struct tx *tx, const struct want *w)
 
 	l->owner = tx;
 	l->mode = w->mode;
-	l->key = txn__arena_dup(&tx->lock_keys, w->key);
-	l->to = txn__arena_dup(&tx->lock_keys, w->to);
-	if (!l->key.p || (w->to.len && !l->to.p)) {
-		txn__fail(t, ERR_NOMEM);
-		tx->lock_count--;
-		return;
-	}
-	l->point = w->to.len ? NULL : point_get(t, w->key);
-	list = l->point ? &l->point->locks : &t->ranges;
+	if (w->to.len)
+		l->range = txn__range_get(&t->ranges, w->key, w->to);
+	else
+		l->point = point_get(t, w->key);
+	list = w->to.len ? &l->range->locks : &l->point->locks;
 	last = TAILQ_LAST(list, lock_list);
-	l->counted = tx->waiting && (!last || last->owner != tx);
+	l->counted = tx->waiting && (w->to.len ? !*has_range : !last || last->owner != tx);
+	*has_range |= w->to.len > 0;
 	if (tx->waiting)
 		TAILQ_INSERT_TAIL(list, l, link);
 	else
@@ -357,11 +358,13 @@ static void lock_add(struct tsm *t, struct tx *tx, const struct want *w)
 
 void txn__lock(struct tsm *t, struct tx *tx)
 {
+	bool has_range = false;
+
 	CHECK(tx->lock_count == 0 && !tx->locks);
 	tx->locks = mem_must_alloc((t->wants.count + 1) * sizeof(*tx->locks));
 	for (uint32_t i = 0; i < t->wants.count; i++)
 		if (!tx->waiting || !t->wants.items[i].derived)
-			lock_add(t, tx, &t->wants.items[i]);
+			lock_add(t, tx, &t->wants.items[i], &has_range);
 }
 
 static void lock_remove(struct tsm *t, struct lock *l)
@@ -371,8 +374,10 @@ static void lock_remove(struct tsm *t, struct lock *l)
 	CHECK(t->lock_count > 0);
 	t->lock_count--;
 	if (!p) {
-		TAILQ_REMOVE(&t->ranges, l, link);
+		TAILQ_REMOVE(&l->range->locks, l, link);
 		t->ranges_waiting -= l->counted;
+		if (TAILQ_EMPTY(&l->range->locks))
+			txn__range_free(&t->ranges, l->range);
 		return;
 	}
 	TAILQ_REMOVE(&p->locks, l, link);
@@ -390,7 +395,6 @@ void txn__unlock(struct tsm *t, struct tx *tx)
 	mem_free(tx->locks);
 	tx->locks = NULL;
 	tx->lock_count = 0;
-	txn__arena_release(&tx->lock_keys);
 	txn__freed(t, tx);
 }
 

@@ -368,9 +368,9 @@ void txn__participant_lead(struct tsm *t)
 static void give_up(struct tsm *t, const struct tx *tx)
 {
 	struct buf b = BUF_INIT;
-	struct message m = {.kind = MSG_CANCEL, .id = tx->id, .why = ERR_ABORTED};
+	struct message m = {.kind = MSG_CANCEL, .id = txn__whole(tx), .why = ERR_ABORTED};
 
-	if (tx->role == TX_PARTICIPANT) {
+	if (tx->role == TX_PARTICIPANT || tx->role == TX_PIECE) {
 		txn__send(t, tx->coordinator, &m);
 		return;
 	}

@@ -183,6 +183,9 @@ static void run(struct tsm *t, struct tx *tx)
 	case TX_PARTICIPANT:
 		txn__participant_run(t, tx);
 		break;
+	case TX_PIECE:
+		txn__piece_run(t, tx);
+		break;
 	}
 }
 

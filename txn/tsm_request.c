@@ -19,15 +19,11 @@ static bool seen_before(struct tsm *t, struct txn_id id)
 /* Answers without keeping the answer: it will be the same at any later time. */
 static void refuse(struct tsm *t, struct txn_id id, int status)
 {
-	struct buf reply = BUF_INIT;
-
-	txn__status_reply(&reply, status);
-	txn__reply(t, id, buf_slice(&reply));
-	buf_release(&reply);
+	txn__answer(t, id, status, 0);
 	txn__coord_refused(t, id);
 }
 
-static bool client_admits(struct tsm *t, const struct command *c)
+bool txn__client_admits(struct tsm *t, const struct command *c)
 {
 	struct client *client;
 
@@ -161,7 +157,7 @@ void txn__on_request(struct tsm *t, struct slice bytes, const struct command *c)
 	bool single = c->part_count == 1 && !c->lock_only;
 	int status;
 
-	if (!client_admits(t, c))
+	if (!txn__client_admits(t, c))
 		return;
 	status = check(t, c);
 	if (status == ERR_PROTO || (status == ERR_WRONG_SHARD && single)) {
@@ -181,11 +177,8 @@ void txn__on_request(struct tsm *t, struct slice bytes, const struct command *c)
 
 static void notify(struct tsm *t, const struct command *c, bool commit, uint64_t stamp)
 {
-	struct message m = {
-		.kind = MSG_DECISION, .id = c->id, .commit = commit, .stamp = stamp};
-
 	if (c->notify)
-		txn__send(t, c->notify - 1, &m);
+		txn__decision_send(t, c->notify - 1, c->id, commit, stamp);
 }
 
 static void single_end(struct tsm *t, struct tx *tx, int why)
@@ -238,7 +231,7 @@ void txn__on_cancel(struct tsm *t, const struct command *c)
 	const struct tx *tx = txn__tx_find(t, c->id);
 	const struct coord *co = txn__coord_find(t, c->id);
 
-	if (tx && tx->role == TX_PARTICIPANT)
+	if (tx && (tx->role == TX_PARTICIPANT || tx->role == TX_PIECE))
 		return;
 	if (txn__client_closed(t, c->id.client)) {
 		/* what was committed before is still to be carried out */
@@ -282,7 +275,7 @@ static bool end_one_of(struct tsm *t, uint64_t first, uint64_t last)
 			txn__coord_unlock(t, c->id);
 			return true;
 		}
-		if (c->state == COORD_PREPARING) {
+		if (c->state == COORD_PREPARING || c->state == COORD_OPEN) {
 			txn__coord_abort_status(t, c, ERR_SESSION);
 			return true;
 		}

@@ -29,6 +29,10 @@ void tsm_unfinished(const struct tsm *t, tsm_unfinished_fn *fn, void *ctx)
 		if (tx->role == TX_PARTICIPANT && tx->writes)
 			fn(ctx, &(struct tsm_unfinished){tx->id.client, tx->id.sequence, tx->coordinator,
 							 false});
+	for (const struct share *s = t->shares; s; s = s->hh.next)
+		if (s->state != SHARE_ABORTED)
+			fn(ctx, &(struct tsm_unfinished){s->id.client, s->id.sequence, TSM_LARGE_GROUP,
+							 s->state == SHARE_COMMITTED});
 	for (const struct outcome *o = t->outcomes; o; o = o->hh.next)
 		fn(ctx, &(struct tsm_unfinished){o->id.client, o->id.sequence, o->coordinator, true});
 }

@@ -12,8 +12,8 @@ bool tsm_command_id(struct slice command, uint64_t *client, uint64_t *sequence)
 	kind = dec_u64(&d);
 	*client = dec_u64(&d);
 	*sequence = dec_u64(&d);
-	return !d.err &&
-	       (kind == CMD_REQUEST || kind == CMD_CANCEL || kind == CMD_PREPARE || kind == CMD_DECIDE);
+	return !d.err && (kind == CMD_REQUEST || kind == CMD_CANCEL || kind == CMD_PREPARE ||
+			  kind == CMD_DECIDE || kind == CMD_PIECE || kind == CMD_COMMIT);
 }
 
 enum tsm_step tsm_message_id(struct slice message, uint64_t *client, uint64_t *sequence)

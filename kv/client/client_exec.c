@@ -64,7 +64,7 @@ int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_n
 
 /* ---- one request ---- */
 
-static uint64_t acknowledged_mark(const struct kv_client *c)
+uint64_t kv__mark(const struct kv_client *c)
 {
 	struct kv_inflight *first = TAILQ_FIRST(&c->inflight);
 
@@ -123,6 +123,8 @@ static int send_request(struct kv_write *w, const struct tsm_request *q, struct 
 	}
 	if (err == ERR_INTERRUPTED)
 		return err;
+	if (fate == ERR_ACCESS)
+		return ERR_OUTCOME;
 	return fate == ERR_NOSPACE ? ERR_TIMEOUT : fate; /* not "no": the request may be executed yet */
 }
 
@@ -145,7 +147,7 @@ int kv__write_once(struct kv_write *w, struct txn_result *r)
 	struct buf reply = BUF_INIT;
 	struct slice body = {0};
 	struct tsm_request q = {.client = w->client,
-				.mark = w->client ? acknowledged_mark(c) : 0,
+				.mark = w->client ? kv__mark(c) : 0,
 				.age = w->age,
 				.home = w->home,
 				.parts = w->parts,

@@ -154,6 +154,7 @@ struct kv_write { /* a request that is logged */
 /* One try under a sequence of its own, with retries at every replica. Its result is merged into @r. */
 int kv__write_once(struct kv_write *w, struct txn_result *r);
 
+uint64_t kv__mark(const struct kv_client *c); /* all replies up to this sequence have come */
 bool kv__worth_another_try(int status);
 /* After ERR_WRONG_SHARD under the layout @version. */
 int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_ns,

@@ -399,7 +399,9 @@ static void take_result(struct kv_replica *r, const struct kv_result *res, struc
 			r->io->send_txn(r->io_ctx, r->group, res->group, bytes);
 		break;
 	case KV_RESULT_REPLY:
-		if (kv__keep_waits(h, kv__exec_conn(r, &key)))
+		if (kv__exec_awaits(r, &key))
+			kv__keep_reply_last(r, kv__exec_conn(r, &key), &key, bytes);
+		else if (kv__keep_waits(h, kv__exec_conn(r, &key)))
 			kv__keep_reply(h, &key, bytes);
 		else
 			kv__exec_reply(r, &key, bytes);

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/replica/replica_internal.h"
+#include "kv/roster/roster.h"
 
 #define COMMAND_HEAD_MAX 5u /* bytes that enc_bytes puts before a command */
 
@@ -133,6 +134,13 @@ uint64_t kv__exec_conn(struct kv_replica *r, const struct wait_key *key)
 	return w && w->caller_count > 0 ? w->callers[w->caller_count - 1].conn : 0;
 }
 
+bool kv__exec_awaits(struct kv_replica *r, const struct wait_key *key)
+{
+	const struct wait *w = wait_find(r, key);
+
+	return w && w->awaits;
+}
+
 /* ---- calls ---- */
 
 /* Why this replica cannot take a command now; 0 if it can. */
@@ -166,6 +174,7 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c,
 	if (!w)
 		w = wait_add(r, key);
 	wait_add_caller(r, w, c);
+	w->awaits = tsm_command_awaits(command);
 	if (*queue_it) {
 		w->crc = crc;
 		w->queued_ns = now_ns;
@@ -186,6 +195,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		err = ERR_PROTO; /* CLOSE, FLOOR: see kv_replica_admin */
 	if (!err)
 		err = cannot_take(r, command.len, adds_data);
+	if (!err && r->state_epoch.level < KV_LEVEL_LARGE && tsm_command_is_large(command))
+		err = r->serving ? ERR_LEVEL : ERR_BUSY; /* it may not have applied the level yet */
 	if (!err) {
 		cmd = command_new(COMMAND_CLIENT, command);
 		err = cmd ? join_waiters(r, c, &key, command, t->mono_ns, &queue_it) : ERR_NOMEM;

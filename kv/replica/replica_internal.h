@@ -31,6 +31,7 @@ struct wait { /* calls that wait for the reply of one request */
 	uint32_t caller_count;
 	uint32_t crc;	    /* of the command queued last: a retry has the same, a CANCEL another */
 	uint64_t queued_ns; /* when it was */
+	bool awaits;	    /* the end of a large commit: for what earlier jobs wrote, too */
 	UT_hash_handle hh;
 };
 
@@ -155,6 +156,7 @@ void kv__enqueue_own(struct kv_replica *r, struct slice command, const struct kv
 void kv__exec_cleared(struct kv_replica *r, struct command *c); /* its recalls have ended */
 void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct slice body);
 uint64_t kv__exec_conn(struct kv_replica *r, const struct wait_key *key); /* who called last; or 0 */
+bool kv__exec_awaits(struct kv_replica *r, const struct wait_key *key);
 void kv__exec_applied(struct kv_replica *r);	      /* r->applied has grown */
 void kv__exec_fail(struct kv_replica *r, int err); /* all waiting calls and the queue */
 
@@ -185,6 +187,9 @@ void kv__keep_written(struct kv_replica *r, struct kv_keep *k, struct kept **h,
 /* Has somebody else than @conn to hear of it? */
 bool kv__keep_waits(const struct kept *h, uint64_t conn);
 void kv__keep_reply(struct kept *h, const struct wait_key *key, struct slice body);
+/* Answers when all keepers but @conn have heard of all writes so far. */
+void kv__keep_reply_last(struct kv_replica *r, uint64_t conn, const struct wait_key *key,
+			 struct slice body);
 void kv__keep_taken(struct kv_replica *r, struct kept *h); /* all results of the job; takes NULL */
 /* The watch of a keeper begins; has seen that the version is the caller's; or tells of @version, as the
  * look that has just ended saw it; has ended. */

@@ -56,6 +56,25 @@ bool kv__keep_idle(const struct kv_keep *k)
 
 /* ---- replies ---- */
 
+static struct kept *kept_new(uint64_t conn)
+{
+	struct kept *h = mem_must_alloc(sizeof(*h));
+
+	STAILQ_INIT(&h->replies);
+	h->refs = 1;
+	h->conn = conn;
+	return h;
+}
+
+static void kept_link(struct kept *h, struct kv_keep *k)
+{
+	struct kept_link *l = mem_must_alloc(sizeof(*l));
+
+	*l = (struct kept_link){.kept = h, .writes = k->writes};
+	h->refs++;
+	STAILQ_INSERT_TAIL(&k->replies, l, link);
+}
+
 static void kept_unref(struct kv_replica *r, struct kept *h, bool answer)
 {
 	struct kept_reply *p;
@@ -103,6 +122,19 @@ void kv__keep_reply(struct kept *h, const struct wait_key *key, struct slice bod
 	if (body.len)
 		memcpy(p->data, body.p, body.len);
 	STAILQ_INSERT_TAIL(&h->replies, p, link);
+}
+
+void kv__keep_reply_last(struct kv_replica *r, uint64_t conn, const struct wait_key *key,
+			 struct slice body)
+{
+	struct kept *h = kept_new(conn);
+	const struct keeper *p;
+
+	TAILQ_FOREACH(p, &r->keepers_awaited, by_time)
+		if (p->conn != conn && p->knows < p->keep->writes)
+			kept_link(h, p->keep);
+	kv__keep_reply(h, key, body);
+	kept_unref(r, h, true);
 }
 
 void kv__keep_taken(struct kv_replica *r, struct kept *h)
@@ -159,22 +191,14 @@ static void hears(struct kv_replica *r, struct keeper *p, uint64_t writes, const
 void kv__keep_written(struct kv_replica *r, struct kv_keep *k, struct kept **h, const struct kv_time *t)
 {
 	struct keeper *first = TAILQ_FIRST(&k->keepers), *p;
-	struct kept_link *l;
 
 	k->writes++;
 	if (!first)
 		return;
-	if (!*h) {
-		*h = mem_must_alloc(sizeof(**h));
-		STAILQ_INIT(&(*h)->replies);
-		(*h)->refs = 1;
-		(*h)->conn = first->conn;
-	}
+	if (!*h)
+		*h = kept_new(first->conn);
 	(*h)->several |= TAILQ_NEXT(first, link) != NULL || first->conn != (*h)->conn;
-	l = mem_must_alloc(sizeof(*l));
-	*l = (struct kept_link){.kept = *h, .writes = k->writes};
-	(*h)->refs++;
-	STAILQ_INSERT_TAIL(&k->replies, l, link);
+	kept_link(*h, k);
 	TAILQ_FOREACH(p, &k->keepers, link)
 		await(r, p, t);
 }

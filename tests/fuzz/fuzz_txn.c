@@ -195,6 +195,30 @@ static void make_reply(struct fuzz_in *in, struct buf *out)
 	txn__reply_head(out, &h);
 }
 
+/* Few ids and counts, so that pieces meet their commits. */
+static void make_large(struct fuzz_in *in, enum command_kind kind, struct buf *out)
+{
+	struct txn_id id = make_id(in, false);
+	uint8_t how = fuzz_u8(in);
+	struct tsm_large l = {id.client, 1 + id.sequence % 2, .age = how >> 2};
+	uint64_t stamp = how & 0x80 ? INT64_MAX / 2 : how;
+	struct buf part = BUF_INIT;
+
+	if (kind == CMD_BEGIN) {
+		tsm_command_begin(out, &l, (uint32_t[]){how & 3, how >> 2 & 3}, 2);
+	} else if (kind == CMD_PIECE) {
+		fuzz_txn_part(in, &part, true);
+		tsm_command_piece(out, &l, l.sequence + 1 + (how & 7), buf_slice(&part));
+	} else if (kind == CMD_COMMIT) {
+		tsm_command_commit(out, &l, stamp);
+	} else if (kind == CMD_AWAIT) {
+		tsm_command_await(out, &l);
+	} else {
+		txn__enc_step(out, txn_id_of(l.client, l.sequence), how & 4, stamp, how & 3);
+	}
+	buf_release(&part);
+}
+
 void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 {
 	enum command_kind kind = (enum command_kind)(1 + fuzz_below(in, CMD_LAST));
@@ -209,6 +233,10 @@ void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 	}
 	if (kind == CMD_PREPARE) {
 		make_prepare(in, out);
+		return;
+	}
+	if (kind >= CMD_BEGIN) {
+		make_large(in, kind, out);
 		return;
 	}
 	id = make_id(in, false);
@@ -255,6 +283,7 @@ void fuzz_txn_message(struct fuzz_in *in, struct buf *out)
 	m.commit = (how & 4) != 0;
 	m.stamp = how >> 3;
 	m.age = how >> 3;
+	m.pieces = how >> 6;
 	m.lock_only = (how & 0x80) != 0;
 	m.lock = !m.lock_only && how & 0x40 ? 1 : 0;
 	m.id = make_id(in, false);

@@ -12,8 +12,8 @@
 /* The shape that tables have: kind and id, kind and number, or a place. */
 static void make_key(struct fuzz_in *in, uint8_t how, struct buf *key)
 {
-	static const char kinds[] = "RMXCP";
-	char kind = kinds[fuzz_below(in, 5)];
+	static const char kinds[] = "RMXCPLS";
+	char kind = kinds[fuzz_below(in, sizeof(kinds) - 1)];
 
 	if ((how & 7) == TXN_TABLE_QUEUE) {
 		buf_add_be64(key, fuzz_u8(in));
@@ -31,10 +31,10 @@ static void make_value(struct fuzz_in *in, struct buf *value)
 	struct buf command = BUF_INIT;
 	uint8_t how = fuzz_u8(in);
 
-	if (how & 1) { /* the head of a T record */
-		enc_u64(value, how >> 1 & 3);
-		enc_u64(value, how >> 3);
-	}
+	for (unsigned n = how & 1 ? 1 + (how >> 1) % 3 : 0; n > 0; n--) /* the head of a T record */
+		enc_u64(value, fuzz_u8(in) & 7);
+	if (how == 0xff) /* of a share: no command follows */
+		return;
 	fuzz_txn_command(in, &command);
 	if (how & 1)
 		enc_bytes(value, buf_slice(&command));

@@ -26,8 +26,20 @@ static void encode_request(const struct command *c, struct buf *out)
 		buf_release(&parts[i].body);
 }
 
+static void encode_begin(const struct command *c, const struct tsm_large *l, struct buf *out)
+{
+	uint32_t pieces[GROUPS_MAX] = {0}, group, count;
+	struct dec d;
+
+	dec_init(&d, c->body);
+	while (txn__dec_share(&d, &group, &count))
+		pieces[group] = count;
+	tsm_command_begin(out, l, pieces, c->last_group + 1);
+}
+
 static void encode_command(const struct command *c, struct buf *out)
 {
+	struct tsm_large large = {c->id.client, c->id.sequence, c->mark, c->age};
 	struct lazy ids = {.count = c->id_count};
 
 	switch (c->kind) {
@@ -63,6 +75,23 @@ static void encode_command(const struct command *c, struct buf *out)
 		break;
 	case CMD_OWN:
 		txn__enc_own(out, c->id);
+		break;
+	case CMD_BEGIN:
+		encode_begin(c, &large, out);
+		break;
+	case CMD_PIECE:
+		large.sequence = c->whole;
+		tsm_command_piece(out, &large, c->id.sequence, c->body);
+		break;
+	case CMD_COMMIT:
+		tsm_command_commit(out, &large, c->stamp);
+		break;
+	case CMD_AWAIT:
+		large.sequence--;
+		tsm_command_await(out, &large);
+		break;
+	case CMD_STEP:
+		txn__enc_step(out, c->id, c->commit, c->stamp, c->pieces);
 		break;
 	}
 }

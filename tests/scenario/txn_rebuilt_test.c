@@ -247,9 +247,46 @@ static struct buf any_ending(void)
 	}
 }
 
+/* Ids meet those of requests, too. Most decisions count the pieces that are there. */
+static struct buf any_large(void)
+{
+	const struct share *s = h.tsm[0]->shares;
+	struct txn_id id = s && below(3) ? s->id : below(2) ? new_id() : old_id();
+	struct tsm_large l = {id.client, id.sequence, .age = draw()};
+	uint32_t pieces = s && below(4) ? s->count : 1;
+	struct buf b = BUF_INIT, part;
+
+	switch (below(8)) {
+	case 0:
+		tsm_command_begin(&b, &l, &pieces, 1);
+		return b;
+	case 1:
+		tsm_command_commit(&b, &l, h.clock_ns + LATE);
+		return b;
+	case 2:
+	case 3:
+	case 4:
+		txn__enc_step(&b, id, below(4) > 0, h.clock_ns + LATE, pieces);
+		return b;
+	default:
+		txn_mini_reset(&m);
+		any_cond();
+		any_mutation();
+		part = txh_part(&m);
+		tsm_command_piece(&b, &l, ++sequences[id.client] - below(2), buf_slice(&part));
+		buf_release(&part);
+		return b;
+	}
+}
+
 static struct buf any_command(void)
 {
-	switch (below(16)) {
+	switch (below(20)) {
+	case 16:
+	case 17:
+	case 18:
+	case 19:
+		return any_large();
 	case 0:
 	case 1:
 		return txh_decide(old_id(), below(4) > 0, h.clock_ns + LATE);

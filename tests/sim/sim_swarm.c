@@ -318,6 +318,9 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		cluster.level_1_ppm = 0;
 	else
 		cluster.old_store = o->attack || seed <= OPEN_SEEDS || seed / 30 % 2;
+	load.large = seed % 3 == 0 && !o->attack && o->profile == SIM_SWARM;
+	if (load.large && seed % 7 != 0) /* an old store refuses them */
+		cluster.old_store = false;
 	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);

@@ -94,6 +94,25 @@ static int add_everywhere(struct load *l, enum what what, uint32_t index, uint32
 	return err;
 }
 
+/* The same as a large commit, with a piece for each group. */
+static int add_in_pieces(struct load *l, enum what what)
+{
+	struct txn_executor *x = kv_client_executor(l->client);
+	struct txn_mini m;
+	struct txn_result r;
+	uint8_t k[11];
+	int err;
+
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	for (uint32_t i = 0; i < l->group_count; i++)
+		txn_add(&m, key_of(l, k, i, what, 0), number, 1, false);
+	err = x->commit(x, &(struct txn_large){.m = &m}, &r);
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	return err;
+}
+
 static int put_one(struct kv_client *client, struct slice key, struct slice value)
 {
 	struct txn_mini m;
@@ -182,17 +201,18 @@ static void rival_main(void *arg)
 	struct load *l = c->load;
 
 	c->fiber = fiber_self();
-	while (may_go_on(l)) {
+	for (uint32_t round = 1; may_go_on(l); round++) {
 		int err;
 
 		l->busy++;
-		err = add_everywhere(l, KEY_RIVAL, 0, c->index);
+		err = round % 4 ? add_everywhere(l, KEY_RIVAL, 0, c->index)
+				: add_in_pieces(l, KEY_RIVAL);
 		l->busy--;
 		if (!err)
 			c->acked[0]++;
-		else if (err == ERR_INTERRUPTED)
+		else if (err == ERR_INTERRUPTED || (err == ERR_OUTCOME && round % 4 == 0))
 			c->unknown++;
-		else
+		else if (err != ERR_CANCELED)
 			load_bad(l, "rival %u: %s", c->index, err_text(err));
 	}
 	c->fiber = NULL;
@@ -286,6 +306,7 @@ static int open_session(struct load *l, struct kv_client **out)
 				       .env = l->env,
 				       .fibers = loop_fibers(l->s->loop),
 				       .name = "load",
+				       .piece_items = 1,
 				       .session = true};
 	struct msg m = {""};
 

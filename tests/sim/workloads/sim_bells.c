@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "kv/kv.h"
 #include "kv/replica/replica.h"
+#include "tests/sim/workloads/sim_large.h"
 #include "tests/sim/world/sim.h"
 
 #define WAIT_MAX_NS (20 * NS_PER_S)
@@ -84,7 +85,15 @@ static int ring(struct sim_bell_client *c, uint32_t bell)
 	txn_result_init(&r);
 	le64_put(value, ++b->count);
 	txn_put(&m, key_of(bell, key), slice_of(value, 8));
-	err = txn_exec(kv_client_executor(c->kv), &m, &r);
+	if (c->large && !*c->stop && sim_chance(200000)) { /* the bell is in the first STEP */
+		struct txn_executor *x = kv_client_executor(c->kv);
+
+		for (uint32_t i = 0; i < 2 * SIM_LARGE_PIECE_ITEMS; i++)
+			txn_if_absent(&m, key_of(SIM_BELLS_MAX + i, key));
+		err = x->commit(x, &(struct txn_large){.m = &m}, &r);
+	} else {
+		err = txn_exec(kv_client_executor(c->kv), &m, &r);
+	}
 	sim_note("bell %u: rung: %s", bell, err_text(err));
 	if (!err)
 		judge_return(c, bell, r.stamp, begin);

@@ -21,6 +21,7 @@ extern struct sim_bell_stats sim_bell_stats;
 struct sim_bell_client {
 	struct kv_client *kv;
 	uint32_t bells; /* 0: none */
+	bool large;	/* some rings are large commits */
 	const bool *stop;
 	void (*ended)(void *ctx);
 	void *ctx;

@@ -13,6 +13,7 @@
 #include "tests/sim/faults/sim_evict.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/workloads/sim_bells.h"
+#include "tests/sim/workloads/sim_large.h"
 
 #define CLIENTS_MAX    8u
 #define FIBERS_MAX     8u
@@ -82,22 +83,13 @@ static uint64_t new_value(void)
 /* Did the call surely have no effect? */
 static enum history_outcome outcome_of(int err, bool wrote)
 {
-	switch (err) {
-	case 0:
-		return HISTORY_OK;
-	case ERR_CONDITION:
-	case ERR_ABSENT_RECORD:
-	case ERR_BAD_FIELD:
-	case ERR_ABORTED:
-	case ERR_DEADLOCK:
-	case ERR_BUSY:
-	case ERR_NOSPACE:
-	case ERR_TOO_BIG:
-	case ERR_SESSION: /* what it promises; the other case is ERR_OUTCOME */
-		return HISTORY_FAILED;
-	default:
-		return wrote ? HISTORY_UNKNOWN : HISTORY_FAILED;
-	}
+	static const int definite[] = {ERR_CONDITION, ERR_ABSENT_RECORD, ERR_BAD_FIELD, ERR_ABORTED,
+				       ERR_DEADLOCK, ERR_BUSY, ERR_NOSPACE, ERR_TOO_BIG,
+				       ERR_SESSION /* the other case is ERR_OUTCOME */};
+
+	for (size_t i = 0; i < sizeof(definite) / sizeof(*definite); i++)
+		wrote &= err != definite[i];
+	return !err ? HISTORY_OK : wrote ? HISTORY_UNKNOWN : HISTORY_FAILED;
 }
 
 static size_t begin(struct worker *w, const struct history_op *op)
@@ -553,6 +545,8 @@ static void one_call(struct worker *w)
 static void last_calls(struct worker *w)
 {
 	sim_bell_ring_last(&w->c->bells);
+	if (cfg.large)
+		sim_large_read(w->c->kv);
 	for (uint32_t i = 0; i < cfg.registers; i++)
 		read_register(w, i);
 	for (uint32_t i = 0; i < cfg.sets; i++)
@@ -579,7 +573,10 @@ static void worker_fiber(void *arg)
 	struct client *c = w->c;
 
 	while (!finishing) {
-		one_call(w);
+		if (cfg.large && sim_chance(100000))
+			sim_large_call(w->c->kv);
+		else
+			one_call(w);
 		(void)fiber_sleep(sim_between(cfg.think_min_ns, cfg.think_max_ns));
 	}
 	if (w->index == 0)
@@ -623,6 +620,7 @@ static int open_kv(struct client *c, struct sim_client_env *e)
 				      .timeout_ns = cfg.timeout_ns,
 				      .connect_timeout_ns = 5 * NS_PER_S,
 				      .name = "load",
+				      .piece_items = SIM_LARGE_PIECE_ITEMS,
 				      .session = true};
 	struct msg m = {""};
 
@@ -639,7 +637,7 @@ static void client_fn(struct sim_client_env *e)
 		fiber_sleep(OPEN_RETRY_NS);
 	c->waiter = fiber_self();
 	c->bells = (struct sim_bell_client){.kv = c->kv, .bells = cfg.bells, .stop = &finishing,
-					    .ended = fiber_ended, .ctx = c};
+					    .large = cfg.large, .ended = fiber_ended, .ctx = c};
 	c->fibers_left = cfg.fibers + sim_bell_listen(&c->bells, loop_fibers(e->loop));
 	for (uint32_t i = 0; i < cfg.fibers; i++) {
 		struct worker *w = mem_must_alloc(sizeof(*w));

@@ -12,6 +12,7 @@ struct sim_load_config {
 	uint64_t timeout_ns;	   /* of one call; 0: none */
 	uint32_t registers, lists, accounts, counters, sets; /* how many keys; 0: not this kind */
 	uint32_t bells; /* keys that are watched (sim_bells.h) */
+	bool large;	/* large commits, too (sim_large.h) */
 	uint32_t list_len_max;
 };
 

@@ -156,6 +156,7 @@ struct fs {
 	struct fs_holds *holds; /* hold.h */
 	struct fs_locks *locks; /* lock_internal.h; NULL: none were asked for yet */
 	LIST_HEAD(fs_files, fs_file) files; /* open ones */
+	uint32_t writers;		    /* among them */
 	struct {
 		uint64_t next, end, spare_next, spare_end; /* numbers in hand */
 		bool filling;

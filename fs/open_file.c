@@ -117,6 +117,7 @@ int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_w
 	TAILQ_INIT(&f->ahead.waiters);
 	LIST_INSERT_HEAD(&fs->files, f, link);
 	fs->stats.open_files++;
+	fs->writers += (flags & FS_O_WRITE) != 0;
 	if (flags & FS_O_TRUNC) {
 		struct fs_inode rec;
 		uint64_t stamp;
@@ -144,6 +145,7 @@ void fs_file_close(struct fs_file *f)
 	CHECK(n->opens > 0);
 	fs__ahead_drop(f);
 	LIST_REMOVE(f, link);
+	fs->writers -= (f->flags & FS_O_WRITE) != 0;
 	n->opens--;
 	n->writers -= (f->flags & FS_O_WRITE) != 0;
 	fs->stats.open_files--;

@@ -141,18 +141,17 @@ static int list(struct mount_channel *c)
 /* A user's unread records may take as much memory as one view. */
 static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 {
-	struct mount_view_use use = {0};
 	const struct mount_channel *x;
 	int err;
 
+	if (v->state != VIEW_OPEN)
+		return mount__view_busy(v, m);
 	c->room = (size_t)c->mount->cfg->options->txn_memory_mib << 20;
 	c->overflowed = false;
 	LIST_FOREACH(x, &c->mount->views->channels, link)
 		if (x->who.uid == c->who.uid)
 			c->room -= x->records.len < c->room ? x->records.len : c->room;
-	mount__view_use(v, &use);
 	err = fs_view_diff(v->view, put_change, c);
-	mount__view_done(v, &use);
 	if (err)
 		return msg_set(m, err, "cannot list the changes: %s", err_text(err));
 	if (c->overflowed)

@@ -2,6 +2,7 @@
  * libfuse and the operations. The kernel checks the permissions that it shows. */
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/uio.h>
@@ -155,12 +156,13 @@ static void open_channel(const struct mount_request *r)
 		mount__channel_close(c);
 }
 
-/* All channels share the file's pages, so records never go into them. */
+/* All channels share the file's pages, so records never go into them. A read with O_DIRECT may be
+ * asynchronous, and would wait in one of the mount's few background slots. */
 static void read_channel(const struct mount_request *r)
 {
 	const struct fuse_read_in *in = body_of(r);
 	struct buf out = BUF_INIT;
-	int errnum = in->read_flags & FUSE_READ_LOCKOWNER
+	int errnum = in->read_flags & FUSE_READ_LOCKOWNER && !(in->flags & O_DIRECT)
 			     ? mount__channel_read(channel_of(in->fh), in->size, &out)
 			     : EINVAL;
 

@@ -119,7 +119,7 @@ static int explain(const struct mount_view *v, int err, struct msg *m)
 	return msg_set(m, err, "the transaction failed (%s)" UNCHANGED, err_text(err));
 }
 
-static int refuse_committing(const struct mount_view *v, struct msg *m)
+int mount__view_busy(const struct mount_view *v, struct msg *m)
 {
 	return msg_set(m, ERR_BUSY, "transaction %" PRIu64 " is committing: wait for the result", v->id);
 }
@@ -240,7 +240,7 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 int mount__view_abort(struct mount_view *v, struct msg *m)
 {
 	if (v->state != VIEW_OPEN)
-		return refuse_committing(v, m);
+		return mount__view_busy(v, m);
 	end(v, v->conflicted || mount__view_doomed(v) == ERR_CONFLICT ? DIGEST_TXN_CONFLICTS
 								      : DIGEST_TXN_ABORTS);
 	return 0;
@@ -252,7 +252,7 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 	int err;
 
 	if (v->state != VIEW_OPEN)
-		return refuse_committing(v, m);
+		return mount__view_busy(v, m);
 	mount__view_use(v, &use);
 	err = explain(v, v->over_limit ? ERR_LIMIT : fs_view_validate(v->view, r), m);
 	v->conflicted |= err == ERR_CONFLICT;
@@ -316,7 +316,7 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 	int err;
 
 	if (v->state != VIEW_OPEN)
-		return refuse_committing(v, m);
+		return mount__view_busy(v, m);
 	v->state = VIEW_COMMITTING;
 	err = try_commit(v, r);
 	if (err == ERR_BUSY && !v->abandoned) {

@@ -109,10 +109,11 @@ int mount__view_doomed(const struct mount_view *v); /* why; 0: it is not */
 void mount__view_use(struct mount_view *v, struct mount_view_use *u);
 void mount__view_done(struct mount_view *v, struct mount_view_use *u);
 
-/* These four: from a fiber; @m gets the text for the user. */
+/* These: from a fiber; @m gets the text for the user. */
 int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *label,
 		      struct mount_view **out, struct msg *m);
 int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
+int mount__view_busy(const struct mount_view *v, struct msg *m); /* the refusal during a commit */
 /* Both free @v, unless they return ERR_BUSY. */
 int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
 int mount__view_abort(struct mount_view *v, struct msg *m);

@@ -476,14 +476,11 @@ void fs_view_free(struct fs_view *v)
 
 void fs_view_stats_get(const struct fs_view *v, struct fs_view_stats *out)
 {
-	const struct fs_file *f;
-
 	*out = (struct fs_view_stats){.bytes = bytes_of(v),
 				      .changed_keys = txn_overlay_changes(v->overlay),
 				      .staged_bytes = v->stage.sent,
+				      .writers = v->fs->writers,
 				      .doomed = v->doomed};
 	if (!v->doomed && v->live->b.session != v->session)
 		out->doomed = ERR_SESSION;
-	LIST_FOREACH(f, &v->fs->files, link)
-	out->writers += (f->flags & FS_O_WRITE) != 0;
 }

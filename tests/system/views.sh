@@ -22,6 +22,7 @@ absent() { [ ! -e "$1" ]; }
 remount() { # remount OPTIONS: MNT2, with its log in $T/log and its process in $SERVER
 	unmount_quietly "$MNT2"
 	mkdir -p "$MNT2"
+	rm -f "$T/log" # the last mount may still write it
 	"$PAXFS" mount "$(store_endpoints)" "$MNT2" -f -o "$1" >"$T/log" 2>&1 3>&- 7>&- &
 	SERVER=$!
 	until_true 60 mountpoint -q "$MNT2"
@@ -34,6 +35,14 @@ one_call_runs() { [ "$(metric paxfs_fs_calls_running)" = 1 ]; }
 few_inodes() { [ "$(mount_figure "$MNT2" inodes)" -le 100 ]; }
 none_open() { [ "$(metric paxfs_txn_open)" = 0 ]; }
 top_shows_them() { "$PAXFS" top -d 0.1 --by transaction | grep -E "^ +0 +4 +1 .*:$MNT\$"; }
+session_of() { # session_of MOUNT: the newest
+	"$PAXFS" clients --endpoints "$(store_endpoints)" | awk -v m=":$1\$" '$0 ~ m {print $1}' | sort -n | tail -n 1
+}
+look_costs_no_lookup() {
+	local before
+	before="$(calls lookup) $(calls getattr) $(calls read)"
+	cat f && stat f && absent missing && is "$(calls lookup) $(calls getattr) $(calls read)" "$before"
+}
 
 test_start() {
 	chmod 755 "$T"
@@ -184,17 +193,12 @@ test_closing_the_channel_aborts() {
 }
 
 test_the_kernel_caches_a_view() {
-	local before
 	mkdir "$MNT/c"
 	echo text >"$MNT/c/f"
 	channel "$MNT"
 	begin
 	cd "$V/c"
-	look() { cat f && stat f && absent missing; }
-	look && look
-	before="$(calls lookup) $(calls getattr) $(calls read)"
-	look
-	is "$(calls lookup) $(calls getattr) $(calls read)" "$before"
+	until_true 20 look_costs_no_lookup # other tests drop the caches
 }
 
 test_what_the_kernel_cannot_know() {
@@ -257,6 +261,19 @@ test_limits_say_what_to_raise() {
 	begin
 }
 
+test_the_views_of_a_user_share_a_limit() {
+	local i
+	remount txn_memory=1
+	channel "$MNT2"
+	for i in $(seq 20); do # each stays below its own limit
+		begin
+		(cd "$V" && seq -f "u%g" 700 | xargs touch) 2>"$T/said" || break
+	done
+	[ "$i" -gt 4 ]
+	grep 'quota exceeded' "$T/said"
+	refused "together need more than 4 MiB" commit "$ID"
+}
+
 test_a_real_entry_stays_reachable() {
 	remount control_dir=.other
 	echo real >"$MNT2/.paxfs"
@@ -269,6 +286,17 @@ test_a_real_entry_stays_reachable() {
 	begin
 	rm "$V/.paxfs"
 	must commit "$ID"
+}
+
+test_a_closed_session_dooms_a_view() {
+	remount rw
+	channel "$MNT2"
+	begin
+	echo x >"$V/lost"
+	"$PAXFS" clients --endpoints "$(store_endpoints)" --evict "$(session_of "$MNT2")"
+	until_true 60 touch "$MNT2/noticed"
+	refused "end 84 the store closed the mount's session" commit "$ID"
+	absent "$MNT/lost"
 }
 
 test_a_read_only_mount_refuses() {

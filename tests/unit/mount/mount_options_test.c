@@ -155,6 +155,20 @@ static void takes_the_options_of_leases(void)
 	CHECK_U64_EQ(o.attr_timeout_ns, 2000000000u);
 }
 
+static void takes_the_options_of_transactions(void)
+{
+	static const char *const bad[] = {"txn_memory=0",  "txn_max=0",	     "control_dir=",
+					  "control_dir=.", "control_dir=..", "control_dir=a/b"};
+	struct msg m = {""};
+
+	CHECK_TRUE(o.txn_memory_mib == 256 && o.txn_max == 64 && !o.control_dir);
+	CHECK_OK(mount_options_parse(&o, "txn_memory=1G,txn_max=3,control_dir=.Ctl", &m));
+	CHECK_TRUE(o.txn_memory_mib == 1024 && o.txn_max == 3);
+	CHECK_STR_EQ(o.control_dir, ".Ctl");
+	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+		CHECK_ERR(mount_options_parse(&o, bad[i], &m), ERR_USAGE);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),
@@ -163,6 +177,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_last_word_on_access_times_counts),
 	CHECK_TEST_WITH(setup, teardown, refuses_the_unknown_by_name),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_leases),
+	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_transactions),
 	CHECK_TEST(names_what_is_wrong_with_a_mount_point),
 };
 CHECK_MAIN(tests)

@@ -1,0 +1,114 @@
+/* Which tree a request is for, and the node ids of views. */
+#include <errno.h>
+
+#include "mount/mount_views.h"
+#include "tests/lib/check.h"
+
+static const struct mount_options options;
+static const struct mount_config cfg = {.options = &options};
+static struct mount_views views = {.name = ".paxfs"};
+static struct mount mt = {.cfg = &cfg, .views = &views};
+static struct mount_view a = {.mount = &mt}, b = {.mount = &mt};
+static struct mount_request request;
+static struct {
+	struct fuse_in_header head;
+	struct fuse_rename_in in;
+	char names[32];
+} sent;
+
+static void setup(void)
+{
+	mt.inodes = mount__inodes_new();
+	a.state = VIEW_OPEN;
+}
+
+static void drop(struct mount_view *v)
+{
+	struct buf ids = BUF_INIT;
+
+	mount__nodes_drop(v, &ids);
+	buf_release(&ids);
+	buf_release(&v->seen);
+}
+
+static void teardown(void)
+{
+	drop(&a);
+	drop(&b);
+	CHECK_U64_EQ(mount__inodes_count(mt.inodes), 0);
+	mount__inodes_free(mt.inodes);
+}
+
+static uint64_t give(struct mount_view *v, fs_ino ino)
+{
+	return mount__node_given(v, &(struct fs_attr){.ino = ino});
+}
+
+/* The errno with which a rename of "x" is refused; 0: it reaches the operations. */
+static int route(uint64_t from, uint64_t to, const char *name)
+{
+	int errnum = 0;
+
+	sent.head = (struct fuse_in_header){.opcode = FUSE_RENAME, .nodeid = from};
+	sent.in.newdir = to;
+	memcpy(sent.names, "x", 2);
+	memcpy(sent.names + 2, name, strlen(name) + 1);
+	request = (struct mount_request){.mount = &mt, .buf = {.mem = &sent, .size = sizeof(sent)}};
+	return mount__route(&request, &errnum) == ROUTE_OPS ? 0 : errnum ? errnum : -1;
+}
+
+static void operations_get_inode_numbers(void)
+{
+	CHECK_INT_EQ(route(give(&a, 7), give(&a, 8), "y"), 0);
+	CHECK_TRUE(request.view == &a && sent.head.nodeid == 7 && sent.in.newdir == 8);
+	CHECK_INT_EQ(route(7, 8, "y"), 0);
+	CHECK_TRUE(!request.view && sent.head.nodeid == 7 && sent.in.newdir == 8);
+}
+
+static void no_request_spans_two_trees(void)
+{
+	CHECK_INT_EQ(route(give(&a, 7), give(&b, 7), "y"), EXDEV);
+	CHECK_INT_EQ(route(give(&a, 7), 7, "y"), EXDEV);
+	CHECK_INT_EQ(route(7, give(&a, 7), "y"), EXDEV);
+	CHECK_INT_EQ(route(7, NODE_VIEWS, "y"), EXDEV);
+}
+
+static void only_roots_reserve_the_name(void)
+{
+	CHECK_INT_EQ(route(7, FS_ROOT_INO, ".paxfs"), EPERM);
+	CHECK_INT_EQ(route(give(&a, 7), give(&a, FS_ROOT_INO), ".paxfs"), EPERM);
+	CHECK_INT_EQ(route(FS_ROOT_INO, 7, ".paxfs"), 0);
+}
+
+static void an_id_is_never_reused(void)
+{
+	uint64_t id = give(&a, 7);
+
+	CHECK_U64_EQ(give(&a, 7), id);
+	mount__node_back(&mt, id, 1);
+	CHECK_INT_EQ(route(id, id, "y"), 0);
+	mount__node_back(&mt, id, 1);
+	CHECK_U64_EQ(mount__inodes_count(mt.inodes), 0);
+	CHECK_TRUE(give(&a, 7) != id);
+	CHECK_INT_EQ(route(id, id, "y"), ESTALE);
+}
+
+static void an_ended_view_is_stale(void)
+{
+	uint64_t id = give(&a, 7);
+
+	a.state = VIEW_ENDED;
+	CHECK_INT_EQ(route(id, id, "y"), ESTALE);
+	drop(&a);
+	CHECK_INT_EQ(route(id, id, "y"), ESTALE);
+	mount__node_back(&mt, id, 1); /* the kernel's FORGET comes later */
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, operations_get_inode_numbers),
+	CHECK_TEST_WITH(setup, teardown, no_request_spans_two_trees),
+	CHECK_TEST_WITH(setup, teardown, only_roots_reserve_the_name),
+	CHECK_TEST_WITH(setup, teardown, an_id_is_never_reused),
+	CHECK_TEST_WITH(setup, teardown, an_ended_view_is_stale),
+};
+CHECK_MAIN(tests)

@@ -48,12 +48,12 @@ _paxfs_value() {
 	case $command:$prev in
 	mount:-o | mount:--options | node:--mount-options) _paxfs_mount_options ;;
 	*:-o | *:--output) _paxfs_words 'text json' ;;
-	*:--data | *:--mount | local:-d | local:-m | node:-d) _paxfs_files -d ;;
+	*:--data | *:--mount | local:-d | local:-m | node:-d | txn:-m) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
-	top:-[dnt] | top:--delay | slow:-[it] | node:--slow) COMPREPLY=() ;;
+	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \
@@ -66,6 +66,18 @@ _paxfs_value() {
 		*:--dead | *:--empty | rescue:-[dEt] | balance:-t | upgrade:-t | bench:-t) COMPREPLY=() ;;
 	*) return 1 ;;
 	esac
+}
+
+# What follows "--" is another command and its files: false before that.
+_paxfs_txn_command() {
+	local i
+
+	for ((i = 2; i < COMP_CWORD; i++)); do
+		[ "${COMP_WORDS[i]}" = -- ] || continue
+		if [ $((i + 1)) -eq "$COMP_CWORD" ]; then _paxfs_files -c; else _paxfs_files; fi
+		return 0
+	done
+	return 1
 }
 
 _paxfs() {
@@ -84,6 +96,7 @@ _paxfs() {
 		esac
 		return
 	fi
+	[ "$command" = txn ] && _paxfs_txn_command && return
 	_paxfs_value && return
 	case $command:$cur in
 	*:-*) _paxfs_words "$(_paxfs_options "$program" "$command")" ;;
@@ -94,6 +107,15 @@ _paxfs() {
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'lead members' ;;
+	txn:*)
+		case " ${COMP_WORDS[*]:2:COMP_CWORD-2} " in
+		*\ diff\ * | *\ commit\ * | *\ abort\ *) # .paxfs is in no listing
+			_paxfs_words "$(_paxfs_run "$program" txn ls | awk 'NR > 1 {print $1}')"
+			;;
+		*\ begin\ * | *\ ls\ *) ;;
+		*) _paxfs_words 'begin diff commit abort ls --' ;;
+		esac
+		;;
 	mount:* | slow:*) _paxfs_files -d ;;
 	where:* | watch:*) _paxfs_files ;;
 	mput:*) # KEY=@FILE is several words to readline, but @ stays with the last one

@@ -39,6 +39,7 @@ declare -A may=(
 	[tools/output]="$below_tools|^tools/(keys|ask|output)/"
 	[tools/cli]="$below_tools|^tools/(keys|ask|output|cli)/"
 	[tools/local]="$below_tools|^tools/(keys|ask|output|cli|local)/"
+	[tools/txn]="$below_tools|^tools/(keys|ask|output|cli|txn)/"
 	[bench]='^(base|net|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
 	[tests/sim/world]='^(base|net|wal|consensus|txn|kv|tests/sim/world)/'

@@ -18,6 +18,10 @@ for suite in "$@"; do
 	rsync) packages+=(rsync acl attr libcap2-bin) ;;
 	sqlite) packages+=(sqlite3) ;;
 	stress) packages+=(stress-ng) ;;
+	txn)
+		packages+=(rsync acl attr git sqlite3 gcc make strace)
+		[ "${QUICK:-}" ] || command -v npm >/dev/null || packages+=(npm)
+		;;
 	esac
 done
 

@@ -12,8 +12,8 @@ export PAXFS=${PAXFS:-$BUILD/paxfs}
 export PROG=$BUILD/tests/suites
 unset MAKEFLAGS MFLAGS # those of the make that started this are not for the makes that are tested
 
-ALL="rsync archive editor git sqlite fio mapped build dbench stress postgres pjdfstest ltp"
-SHORT="rsync archive editor git sqlite fio mapped"
+ALL="rsync archive editor git sqlite fio mapped txn build dbench stress postgres pjdfstest ltp"
+SHORT="rsync archive editor git sqlite fio mapped txn"
 export QUICK='' MODES="one two"
 while getopts qd opt; do
 	case $opt in

@@ -1,12 +1,7 @@
 #!/bin/bash
 # `paxfs local`: whose the store is, who uses it when it is stopped, what an interrupt leaves.
-# udev opens /dev/fuse to all users, a container may not: then this test has a device, and mounts, of its own.
-# It drops its copies of other tests' mounts, whose processes could not end otherwise.
-if [ "$(stat -c %a /dev/fuse)" != 666 ]; then
-	# shellcheck disable=SC2016 # expanded by the other shell
-	exec unshare -m bash -c 'umount -acl -t fuse.paxfs; node=$(mktemp -u) && mknod -m 666 "$node" c 10 229 &&
-		mount --bind "$node" /dev/fuse && rm "$node" && exec bash "$0" "$@"' "$0" "$@"
-fi
+# shellcheck source=tests/system/namespace_lib.sh
+. "$(dirname "$0")/namespace_lib.sh"
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 

@@ -8,11 +8,11 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/cli/patience.h"
+#include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
 
 #define LOOK_NS_MIN (20 * NS_PER_MS)
 #define LOOK_NS_MAX (320 * NS_PER_MS)
-#define LINE_NS	    (5 * NS_PER_S) /* between lines of progress that go to no terminal */
 
 /* ---- the command line ---- */
 
@@ -136,24 +136,6 @@ int steering_ask(struct steering *s)
 	return err ? cli_failure(s->session, err, &m) : CLI_OK;
 }
 
-struct progress {
-	struct msg shown;
-	uint64_t next_ns;
-};
-
-/* A terminal has one line that changes; a text that is too long for it gets lines of its own. */
-static void show(struct progress *p, const struct msg *text, uint64_t now)
-{
-	bool terminal = isatty(STDERR_FILENO), fits = terminal && strlen(text->text) < STATUS_COLUMNS;
-
-	if (strcmp(p->shown.text, text->text) == 0 || (!fits && (now < p->next_ns || !text->text[0])))
-		return;
-	fprintf(stderr, "%s%s%s", terminal ? "\r\033[K" : "", text->text, fits ? "" : "\n");
-	p->shown = *text;
-	if (!fits)
-		p->next_ns = now + LINE_NS;
-}
-
 static bool meta_has_majority(const struct census *c)
 {
 	return 2 * census_copies(c, 0) > c->roster.groups[0].members.count;
@@ -161,7 +143,7 @@ static bool meta_has_majority(const struct census *c)
 
 int steering_await(struct steering *s, steering_look_fn *look)
 {
-	struct progress p = {.next_ns = now_ns(s) + NS_PER_S};
+	struct progress_line p = {.next_ns = now_ns(s) + NS_PER_S};
 	uint64_t pause = LOOK_NS_MIN, deadline = deadline_ns(s);
 	struct msg text;
 	int rc = STEERING_GO_ON, err;
@@ -177,11 +159,11 @@ int steering_await(struct steering *s, steering_look_fn *look)
 		}
 		if (rc != STEERING_GO_ON || err == ERR_INTERRUPTED)
 			break;
-		show(&p, &text, now_ns(s));
+		progress_line_show(&p, &text, now_ns(s));
 		err = fiber_sleep(pause);
 		pause += pause < LOOK_NS_MAX ? LOOK_NS_MIN : 0;
 	} while (!err);
-	show(&p, &(struct msg){""}, now_ns(s));
+	progress_line_clear(&p);
 	if (rc == STEERING_GO_ON)
 		return interrupted();
 	return rc == CLI_OK ? rc : cli_error(rc, "%s", text.text);

@@ -1,0 +1,321 @@
+/* paxfs txn: any command as one transaction. Its parts are in tools/txn/. */
+#include <fcntl.h>
+#include <inttypes.h>
+#include <locale.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "observe/health/status_size.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/output/screen.h"
+#include "tools/txn/attempts.h"
+#include "tools/txn/signals.h"
+
+#define RETRIES_MAX 1000000u
+
+static const char help[] =
+	"usage: paxfs txn [--retry N] [--dry-run] -- COMMAND [ARGUMENT...]\n"
+	"       paxfs txn [--dry-run]\n"
+	"       paxfs txn begin | ls\n"
+	"       paxfs txn diff | commit | abort DIR\n\n"
+	"Runs COMMAND on a private view of a mount. If it exits with 0, all its changes\n"
+	"appear at one moment on all mounts; otherwise none does. Without COMMAND it\n"
+	"starts a shell, and at its end shows the changes and asks.\n\n"
+	"  begin       print the directory DIR of a new view; needs no namespace\n"
+	"  diff DIR    list its changes: Added, Modified, Deleted, Renamed\n"
+	"  commit DIR  make them visible, and end the view\n"
+	"  abort DIR   discard them\n"
+	"  ls          list the views of the mount; their ids can stand for DIR\n\n"
+	"  -m, --mount MNT      the mount (default: that of the working directory)\n"
+	"  -r, --retry N        after a conflict, run COMMAND again, up to N times\n"
+	"  -n, --dry-run        list what would change, and change nothing\n"
+	"  -q, --quiet          no warnings, progress or lines about retries\n"
+	"  -o, --output FORMAT  text (default) or json\n"
+	"  -h, --help           print this summary\n\n"
+	"Exit status: that of COMMAND if it fails, 75 conflict, 3 unknown outcome.\n";
+
+enum verb { BEGIN, LS, DIFF, COMMIT, ABORT, SHELL, RUN };
+static const char *const verbs[] = {"begin", "ls", "diff", "commit", "abort", NULL};
+
+struct txn_args {
+	enum verb verb;
+	const char *mount, *view;
+	char **command;
+	uint64_t retries;
+	bool dry_run, help;
+};
+
+static bool takes_view(enum verb v)
+{
+	return v == DIFF || v == COMMIT || v == ABORT;
+}
+
+static int take_word(struct txn_args *a, const char *word)
+{
+	int verb = a->verb == SHELL ? parse_keyword(verbs, "", word, NULL) : -1;
+
+	if (verb >= 0)
+		a->verb = (enum verb)verb;
+	else if (a->verb == SHELL)
+		return cli_usage("txn",
+				 "\"%s\" is none of begin, ls, diff, commit and abort; to run it, put "
+				 "-- before it",
+				 word);
+	else if (takes_view(a->verb) && !a->view)
+		a->view = word;
+	else
+		return cli_usage("txn", "unexpected argument \"%s\"", word);
+	return CLI_OK;
+}
+
+static int check_args(const struct txn_args *a)
+{
+	if (a->verb == RUN && !a->command[0])
+		return cli_usage("txn", "a command must follow --");
+	if (a->retries > 0 && a->verb != RUN)
+		return cli_usage("txn", "--retry needs a command: paxfs txn --retry N -- COMMAND");
+	if (a->dry_run && a->verb < SHELL)
+		return cli_usage("txn", "--dry-run does not go with %s", verbs[a->verb]);
+	if (takes_view(a->verb) && (!a->view || !*a->view))
+		return cli_usage("txn", "%s needs the directory that `paxfs txn begin` printed",
+				 verbs[a->verb]);
+	if (a->verb == SHELL && !(isatty(STDIN_FILENO) && isatty(STDERR_FILENO)))
+		return cli_usage("txn", "the shell needs a terminal; in a script, use paxfs txn -- "
+					"COMMAND");
+	return CLI_OK;
+}
+
+static int parse_args(int argc, char **argv, struct txn_args *a, struct transaction *t)
+{
+	static const struct option longs[] = {{"mount", required_argument, NULL, 'm'},
+					      {"retry", required_argument, NULL, 'r'},
+					      {"dry-run", no_argument, NULL, 'n'},
+					      {"quiet", no_argument, NULL, 'q'},
+					      {"output", required_argument, NULL, 'o'},
+					      {"help", no_argument, NULL, 'h'},
+					      {NULL, 0, NULL, 0}};
+	int c, rc = CLI_OK, seen = 1;
+
+	while (!rc && !a->help && (c = getopt_long(argc, argv, "-m:r:nqo:h", longs, NULL)) != -1) {
+		seen = optind;
+		if (c == 1)
+			rc = take_word(a, optarg);
+		else if (c == 'm')
+			a->mount = optarg;
+		else if (c == 'r')
+			rc = cli_number("txn", "--retry", optarg, 0, RETRIES_MAX, &a->retries);
+		else if (c == 'o')
+			rc = cli_output("txn", optarg, &t->json);
+		else if (c == '?')
+			rc = cli_bad_option("txn", argv, longs, c);
+		a->dry_run |= c == 'n';
+		a->help |= c == 'h';
+		t->quiet |= c == 'q';
+	}
+	if (rc || a->help)
+		return rc;
+	if (a->verb == SHELL && optind > seen) { /* getopt has skipped "--" */
+		a->verb = RUN;
+		a->command = argv + optind;
+	}
+	for (int i = optind; !rc && a->verb != RUN && i < argc; i++)
+		rc = take_word(a, argv[i]);
+	return rc ? rc : check_args(a);
+}
+
+/* ---- views that stay ---- */
+
+static json_t *view_json(const struct transaction *t, const char *id)
+{
+	char *path = mount_table_view_path(&t->mounts, t->mounts.used, id);
+	json_t *o = json_object();
+
+	json_put_text(o, "id", id);
+	json_put_text(o, "path", path);
+	mem_free(path);
+	return o;
+}
+
+static int begin(struct transaction *t)
+{
+	int rc, err = transaction_begin(t, false, "begin");
+	char *path;
+
+	if (err)
+		return transaction_end(t, err, "failed", CLI_FAILED);
+	path = mount_table_view_path(&t->mounts, t->mounts.used, t->id);
+	if (t->json)
+		json_print(view_json(t, t->id), JSON_COMPACT);
+	else
+		puts(path);
+	mem_free(path);
+	rc = cli_flush(CLI_OK);
+	if (rc) /* nobody knows the view */
+		transaction_ask(t, "abort");
+	return rc;
+}
+
+struct views {
+	struct transaction *t;
+	json_t *all;
+};
+
+static void put_number(json_t *o, const char *name, char **fields, uint64_t unit)
+{
+	uint64_t value = strtoull(channel_field(fields), NULL, 10) / unit;
+
+	json_object_set_new(o, name, json_integer((json_int_t)value));
+}
+
+static void on_view(void *ctx, const char *kind, char *fields)
+{
+	struct views *v = ctx;
+	json_t *o;
+
+	if (strcmp(kind, "view") != 0)
+		return;
+	o = view_json(v->t, channel_field(&fields));
+	put_number(o, "uid", &fields, 1);
+	put_number(o, "pid", &fields, 1);
+	put_number(o, "age", &fields, NS_PER_S);
+	json_put_text(o, "state", channel_field(&fields));
+	put_number(o, "changed_keys", &fields, 1);
+	put_number(o, "memory_bytes", &fields, 1);
+	put_number(o, "staged_bytes", &fields, 1);
+	json_put_text(o, "command", fields);
+	json_array_append_new(v->all, o);
+}
+
+static uint64_t number(const json_t *o, const char *name)
+{
+	return (uint64_t)json_integer_value(json_object_get(o, name));
+}
+
+static const char *text(const json_t *o, const char *name)
+{
+	const char *value = json_string_value(json_object_get(o, name));
+
+	return value ? value : "";
+}
+
+static void print_view(const json_t *o)
+{
+	const struct passwd *user = getpwuid((uid_t)number(o, "uid"));
+	char uid[24], pid[24] = "-", memory[16], staged[16];
+
+	snprintf(uid, sizeof(uid), "%" PRIu64, number(o, "uid"));
+	if (number(o, "pid"))
+		snprintf(pid, sizeof(pid), "%" PRIu64, number(o, "pid"));
+	status_size(memory, number(o, "memory_bytes"));
+	status_size(staged, number(o, "staged_bytes"));
+	printf("%-6s %-8s %7s %5" PRIu64 " s  %-10s %7" PRIu64 " %7s %7s  ", text(o, "id"),
+	       user ? user->pw_name : uid, pid, number(o, "age"), text(o, "state"),
+	       number(o, "changed_keys"), memory, staged);
+	screen_put(stdout, text(o, "command"), SCREEN_ANY);
+	putchar('\n');
+}
+
+static int list(struct transaction *t)
+{
+	struct views v = {t, json_array()};
+	int err = channel_ask(&t->channel, "list", "", on_view, &v);
+
+	if (!err && t->json)
+		return json_print(v.all, JSON_COMPACT);
+	if (!err)
+		printf("%-6s %-8s %7s %7s  %-10s %7s %7s %7s  %s\n", "id", "user", "pid", "age",
+		       "state", "keys", "memory", "staged", "command");
+	for (size_t i = 0; !err && i < json_array_size(v.all); i++)
+		print_view(json_array_get(v.all, i));
+	json_decref(v.all);
+	return err ? transaction_end(t, err, "failed", CLI_FAILED) : CLI_OK;
+}
+
+static int on_kept_view(struct transaction *t, enum verb verb)
+{
+	uint64_t changes;
+	int err = verb == DIFF ? transaction_diff(t, t->json ? NULL : stdout, &changes)
+			       : transaction_ask(t, verbs[verb]);
+
+	if (!err && verb == DIFF)
+		return t->json ? json_print(json_incref(t->changes), JSON_COMPACT) : CLI_OK;
+	if (err && err != ERR_OUTCOME && signals_interrupt())
+		return transaction_interrupted(t, 0);
+	return transaction_end(t, err, verb == COMMIT ? "committed" : "aborted", CLI_OK);
+}
+
+/* ---- all forms ---- */
+
+static int find_mount(struct transaction *t, const struct txn_args *a)
+{
+	const struct mount_table *m = &t->mounts;
+	int rc;
+
+	if (a->view && a->view[strspn(a->view, "0123456789")] != '\0')
+		return mount_table_find_view(&t->mounts, a->view, &t->id);
+	if (a->view)
+		t->id = mem_must_strdup(a->view);
+	rc = mount_table_find(&t->mounts, a->mount);
+	if (rc || a->view || a->verb == LS)
+		return rc;
+	if (m->in_view)
+		return cli_error(CLI_FAILED,
+				 "%s is in a transaction already, and transactions do not nest",
+				 a->mount ? a->mount : "the working directory");
+	if (m->used->flags & ST_RDONLY)
+		return cli_error(CLI_FAILED, "the mount on %s is read-only, so it has no transactions",
+				 m->used->place);
+	return CLI_OK;
+}
+
+static int dispatch(struct transaction *t, const struct txn_args *a)
+{
+	int err = channel_open(&t->channel, &t->mounts);
+
+	if (err)
+		return transaction_end(t, err, "failed", CLI_FAILED);
+	if (a->verb >= SHELL && !t->quiet)
+		mount_table_warn(&t->mounts);
+	signals_catch();
+	switch (a->verb) {
+	case RUN:
+		return attempts_run(t, a->command, (unsigned)a->retries, a->dry_run);
+	case SHELL:
+		return attempts_shell(t, a->dry_run);
+	case BEGIN:
+		return begin(t);
+	case LS:
+		return list(t);
+	default:
+		return on_kept_view(t, a->verb);
+	}
+}
+
+int cmd_txn(int argc, char **argv)
+{
+	struct txn_args a = {.verb = SHELL};
+	struct transaction t = {.channel.fd = -1};
+	int flushed, rc = parse_args(argc, argv, &a, &t);
+
+	if (!rc && a.help)
+		fputs(help, stdout);
+	if (rc || a.help)
+		return rc;
+	/* The channel must not become a standard stream. For the command, closed ones stay closed. */
+	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)
+		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDONLY | O_CLOEXEC) < 0)
+			return CLI_FAILED;
+	setlocale(LC_CTYPE, "");
+	rc = find_mount(&t, &a);
+	if (!rc)
+		rc = dispatch(&t, &a);
+	transaction_release(&t);
+	flushed = cli_flush(rc);
+	return t.committing ? rc : flushed; /* a lost report does not undo a commit */
+}

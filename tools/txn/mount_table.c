@@ -1,0 +1,349 @@
+#include "tools/txn/mount_table.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "mount/control_protocol.h"
+#include "tools/cli/cli.h"
+#include "tools/cli/mounted.h"
+#include "tools/output/screen.h"
+
+#define VIEWS_PART "/" CONTROL_VIEWS "/"
+
+/* The next field, with \ooo turned into bytes; "" behind the last one. */
+static const char *next_field(char **rest)
+{
+	char *field = strsep(rest, " \n"), *to = field;
+
+	if (!field)
+		return "";
+	for (const char *from = field; *from; from++) {
+		if (*from == '\\' && strspn(from + 1, "01234567") >= 3) {
+			*to++ = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
+			from += 3;
+		} else {
+			*to++ = *from;
+		}
+	}
+	*to = '\0';
+	return field;
+}
+
+static bool lists(const char *list, struct slice wanted)
+{
+	struct slice item;
+
+	while (parse_list_next(&list, &item))
+		if (slice_eq(item, wanted))
+			return true;
+	return false;
+}
+
+static unsigned long flags_of(const char *options)
+{
+	return (lists(options, slice_str("ro")) ? ST_RDONLY : 0ul) |
+	       (lists(options, slice_str("nosuid")) ? ST_NOSUID : 0ul) |
+	       (lists(options, slice_str("nodev")) ? ST_NODEV : 0ul) |
+	       (lists(options, slice_str("noexec")) ? ST_NOEXEC : 0ul);
+}
+
+/* ID PARENT MAJOR:MINOR ROOT PLACE OPTIONS [TAG...] - TYPE SOURCE OPTIONS */
+bool mount_row_parse(char *line, struct mount_row *out)
+{
+	struct mount_row r = {.line = line};
+	char *rest = line, *tail = strstr(line, " - "), *minor;
+	unsigned major;
+
+	r.id = (unsigned)strtoul(next_field(&rest), NULL, 10);
+	r.parent = (unsigned)strtoul(next_field(&rest), NULL, 10);
+	major = (unsigned)strtoul(next_field(&rest), &minor, 10);
+	if (!tail || *minor != ':')
+		return false;
+	r.device = makedev(major, (unsigned)strtoul(minor + 1, NULL, 10));
+	r.root = next_field(&rest);
+	r.place = next_field(&rest);
+	r.flags = flags_of(next_field(&rest));
+	rest = tail + strlen(" - ");
+	r.paxfs = strcmp(next_field(&rest), "fuse.paxfs") == 0;
+	r.source = next_field(&rest);
+	r.flags |= flags_of(next_field(&rest)) & ST_RDONLY;
+	*out = r;
+	return true;
+}
+
+static int read_table(struct mount_table *t)
+{
+	FILE *f = fopen("/proc/self/mountinfo", "re");
+	char *line = NULL;
+	size_t size = 0;
+
+	if (!f)
+		return cli_error(CLI_FAILED, "/proc/self/mountinfo: %s", strerror(errno));
+	while (getline(&line, &size, f) > 0) {
+		char *copy = mem_must_strdup(line);
+
+		t->rows = mem_must_realloc(t->rows, (t->count + 1) * sizeof(*t->rows));
+		if (mount_row_parse(copy, &t->rows[t->count]))
+			t->count++;
+		else
+			mem_free(copy);
+	}
+	free(line);
+	fclose(f);
+	return CLI_OK;
+}
+
+void mount_table_release(struct mount_table *t)
+{
+	for (size_t i = 0; i < t->count; i++)
+		mem_free(t->rows[i].line);
+	mem_free(t->rows);
+	mem_free(t->control);
+	*t = (struct mount_table){0};
+}
+
+/* Which mount holds @path? false with errno. The kernel is asked, because
+ * prefixes of paths would be wrong where one mount hides another. */
+static bool mount_id(const char *path, unsigned *id)
+{
+	struct statx sx;
+
+	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_MNT_ID, &sx) != 0)
+		return false;
+	errno = ENOSYS; /* before Linux 5.8 */
+	*id = (unsigned)sx.stx_mnt_id;
+	return sx.stx_mask & STATX_MNT_ID;
+}
+
+bool mount_row_is_visible(const struct mount_row *r)
+{
+	unsigned id;
+
+	return mount_id(r->place, &id) && id == r->id;
+}
+
+const char *path_below(const char *path, const char *dir)
+{
+	size_t n = strcmp(dir, "/") == 0 ? 0 : strlen(dir);
+
+	if (strncmp(path, dir, n) != 0 || (path[n] != '/' && path[n] != '\0'))
+		return NULL;
+	return strcmp(path + n, "/") == 0 ? "" : path + n;
+}
+
+/* Is @root "/CONTROL/txn/ID/root", or below it? */
+static bool is_view(const char *root)
+{
+	const char *views = *root ? strchr(root + 1, '/') : NULL, *end;
+
+	if (!views || strncmp(views, VIEWS_PART, strlen(VIEWS_PART)) != 0)
+		return false;
+	end = strchr(views + strlen(VIEWS_PART), '/');
+	return end && path_below(end, "/" CONTROL_VIEW_ROOT);
+}
+
+/* Only the root of the file system has the control directory. A writable mount of it is best. */
+static const struct mount_row *whole_mount(const struct mount_table *t)
+{
+	const struct mount_row *best = NULL;
+
+	if (strcmp(t->used->root, "/") == 0)
+		return t->used;
+	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
+		if (r->device == t->used->device && strcmp(r->root, "/") == 0 &&
+		    (!best || (best->flags & ST_RDONLY)) && mount_row_is_visible(r))
+			best = r;
+	return best;
+}
+
+static int find_control(struct mount_table *t)
+{
+	const struct mount_row *whole = whole_mount(t);
+	char name[NAME_MAX + 1];
+	ssize_t n;
+
+	if (!whole && is_view(t->used->root))
+		return cli_error(CLI_FAILED,
+				 "%s is in a transaction already: transactions do not nest, so "
+				 "run `paxfs txn` outside it",
+				 t->used->place);
+	if (!whole)
+		return cli_error(CLI_FAILED,
+				 "%s shows only the directory %s of a paxfs mount; a transaction "
+				 "needs the whole mount to be visible, too",
+				 t->used->place, t->used->root);
+	n = getxattr(whole->place, CONTROL_XATTR, name, sizeof(name) - 1);
+	if (n == 0 || (n < 0 && (errno == ENODATA || errno == EOPNOTSUPP)))
+		return cli_error(CLI_FAILED,
+				 "the mount on %s has no transactions: an older paxfs serves it; "
+				 "unmount it, and mount again with this version",
+				 whole->place);
+	if (n < 0)
+		return cli_error(CLI_FAILED, "%s: %s", whole->place, strerror(errno));
+	t->whole = whole;
+	t->control = mem_must_printf("%s/%.*s", path_below(whole->place, "/"), (int)n, name);
+	return CLI_OK;
+}
+
+static const struct mount_row *paxfs_row(const struct mount_table *t, unsigned id)
+{
+	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
+		if (r->id == id && r->paxfs)
+			return r;
+	return NULL;
+}
+
+int mount_table_find(struct mount_table *t, const char *path)
+{
+	const char *at = path ? path : ".";
+	char real[PATH_MAX];
+	unsigned id;
+	int rc = read_table(t);
+
+	if (rc || mounted_is_dead(at))
+		return CLI_FAILED;
+	if (!mount_id(at, &id))
+		return cli_error(CLI_FAILED, "%s: %s", path ? path : "the working directory",
+				 strerror(errno));
+	t->used = paxfs_row(t, id);
+	if (!t->used && path)
+		return cli_error(CLI_FAILED, "%s is not in a paxfs mount", path);
+	if (!t->used)
+		return cli_error(CLI_FAILED, "the working directory is not in a paxfs mount; "
+					     "change into one, or name one with --mount MNT");
+	rc = find_control(t);
+	if (rc)
+		return rc;
+	if (path ? realpath(path, real) : getcwd(real, sizeof(real)))
+		t->in_view = path_below(real, t->control) != NULL;
+	return CLI_OK;
+}
+
+/* The mount point of @path, if "/CONTROL" and then @views follow it there. Owned. */
+static char *mount_before(const struct mount_table *t, const char *path, const char *views)
+{
+	const char *slash = memrchr(path, '/', (size_t)(views - path));
+	char *dir = mem_must_printf("%.*s.", slash ? (int)(slash - path) + 1 : 0, path);
+	char *real = realpath(dir, NULL), *found = NULL;
+
+	for (const struct mount_row *r = t->rows; r < t->rows + t->count && !found; r++)
+		if (r->paxfs && real && strcmp(r->place, real) == 0)
+			found = mem_must_strdup(real);
+	free(real);
+	mem_free(dir);
+	return found;
+}
+
+int mount_table_find_view(struct mount_table *t, const char *path, char **id)
+{
+	char real[PATH_MAX], *mount = NULL, *named;
+	/* A view that is doomed or has ended cannot be resolved. */
+	const char *text = realpath(path, real) || (strcmp(path, ".") == 0 && getcwd(real, PATH_MAX))
+				   ? real
+				   : path;
+	const char *views = text, *name;
+	int rc = read_table(t);
+
+	while (!rc && !mount && *views && (views = strstr(views + 1, VIEWS_PART)) != NULL)
+		mount = mount_before(t, text, views);
+	mount_table_release(t);
+	if (rc || (!mount && mounted_is_dead(path)))
+		return CLI_FAILED;
+	rc = mount ? mount_table_find(t, mount) : CLI_OK;
+	if (!rc && mount) {
+		name = (const char *)memrchr(text, '/', (size_t)(views - text));
+		name = name ? name + 1 : text;
+		named = mem_must_printf("%s/%.*s", path_below(mount, "/"), (int)(views - name), name);
+		views += strlen(VIEWS_PART);
+		if (strcmp(named, t->control) == 0)
+			*id = mem_must_printf("%.*s", (int)strcspn(views, "/"), views);
+		mem_free(named);
+	}
+	mem_free(mount);
+	if (!rc && !*id)
+		return cli_error(CLI_FAILED,
+				 "\"%s\" is not a transaction: give the directory that `paxfs txn "
+				 "begin` printed, or an id of `paxfs txn ls`",
+				 path);
+	return rc;
+}
+
+char *mount_table_view_path(const struct mount_table *t, const struct mount_row *r, const char *id)
+{
+	return mem_must_printf("%s" VIEWS_PART "%s/" CONTROL_VIEW_ROOT "%s", t->control, id,
+			       strcmp(r->root, "/") == 0 ? "" : r->root);
+}
+
+/* ---- what escapes ---- */
+
+static bool same_store(const struct mount_row *a, const struct mount_row *b)
+{
+	const char *rest = a->source;
+	struct slice endpoint;
+
+	while (a->paxfs && parse_list_next(&rest, &endpoint))
+		if (lists(b->source, endpoint))
+			return true;
+	return false;
+}
+
+static bool writes_into(const struct mount_table *t, int fd)
+{
+	struct statx sx;
+
+	if (fcntl(fd, F_GETFD) != 0 || (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY)
+		return false;
+	return statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
+	       makedev(sx.stx_dev_major, sx.stx_dev_minor) == t->used->device;
+}
+
+static void name_descriptors(const struct mount_table *t, struct msg *ways)
+{
+	static const char *const standard[] = {"standard input", "standard output", "standard error"};
+	DIR *d = opendir("/proc/self/fd");
+	const struct dirent *e;
+	uint64_t fd;
+
+	while (d && (e = readdir(d)) != NULL) {
+		if (!cli_parse_u64(e->d_name, 0, INT_MAX, &fd) || !writes_into(t, (int)fd))
+			continue;
+		if (fd <= STDERR_FILENO)
+			msg_add(ways, ", %s", standard[fd]);
+		else
+			msg_add(ways, ", descriptor %d", (int)fd);
+	}
+	if (d)
+		closedir(d);
+}
+
+void mount_table_warn(const struct mount_table *t)
+{
+	const struct mount_row *other = NULL;
+	struct msg ways = {""};
+	unsigned others = 0;
+
+	name_descriptors(t, &ways);
+	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
+		if (r->device != t->used->device && !(r->flags & ST_RDONLY) &&
+		    same_store(r, t->used) && others++ == 0)
+			other = r;
+	if (other)
+		msg_add(&ways, ", the mount on %s", other->place);
+	if (others > 1)
+		msg_add(&ways, " and %u more", others - 1);
+	if (!ways.text[0])
+		return;
+	fputs("paxfs: the transaction does not cover writes through", stderr);
+	screen_put(stderr, ways.text + 1, SCREEN_ANY);
+	fputc('\n', stderr);
+}

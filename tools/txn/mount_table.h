@@ -1,0 +1,50 @@
+/* The mounts that this process sees, and the paxfs mount among them that a transaction uses. */
+#ifndef PAXFS_TOOLS_TXN_MOUNT_TABLE_H
+#define PAXFS_TOOLS_TXN_MOUNT_TABLE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/statvfs.h>
+#include <sys/types.h>
+
+struct mount_row { /* of /proc/self/mountinfo; the strings lie in `line` */
+	char *line;
+	unsigned id, parent;
+	dev_t device;
+	const char *root;   /* the directory of its file system that it shows */
+	const char *place;  /* where */
+	const char *source; /* of paxfs: the endpoints, or fsname= */
+	bool paxfs;
+	unsigned long flags; /* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
+};
+
+struct mount_table {
+	struct mount_row *rows;
+	size_t count;
+	const struct mount_row *used; /* holds the path that was asked for */
+	const struct mount_row *whole; /* the same, or for a bind of a part: a mount of the root */
+	char *control;		      /* absolute path of the control directory */
+	bool in_view;		      /* the path lies below it */
+};
+
+/* Takes over @line, if it is one of mountinfo; else false. */
+bool mount_row_parse(char *line, struct mount_row *out);
+bool mount_row_is_visible(const struct mount_row *r); /* no other mount hides it */
+
+/* What follows the directory @dir in @path: "" or "/...". NULL: @path does not lie there. */
+const char *path_below(const char *path, const char *dir);
+
+/* Finds the mount that holds @path (NULL: the working directory). Returns an exit code, and tells
+ * why not. Release @t in either case. */
+int mount_table_find(struct mount_table *t, const char *path);
+/* The same for a path into a view, which need not exist any more. *id is owned. */
+int mount_table_find_view(struct mount_table *t, const char *path, char **id);
+void mount_table_release(struct mount_table *t);
+
+/* The directory of the view @id that stands for the mount point of @r. Owned. */
+char *mount_table_view_path(const struct mount_table *t, const struct mount_row *r, const char *id);
+
+/* One line about inherited descriptors and other mounts through which writes escape, if any. */
+void mount_table_warn(const struct mount_table *t);
+
+#endif

@@ -1,0 +1,241 @@
+#include "tools/txn/transaction.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "fs/view/fs_view.h"
+#include "mount/control_protocol.h"
+#include "tools/cli/cli.h"
+#include "tools/output/json_out.h"
+#include "tools/output/screen.h"
+#include "tools/txn/signals.h"
+
+uint64_t transaction_now_ns(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+}
+
+void transaction_release(struct transaction *t)
+{
+	channel_close(&t->channel);
+	mount_table_release(&t->mounts);
+	mem_free(t->id);
+	json_decref(t->conflicts);
+	json_decref(t->changes);
+}
+
+static void on_view(void *ctx, const char *kind, char *fields)
+{
+	struct transaction *t = ctx;
+
+	if (strcmp(kind, "view") == 0 && !t->id)
+		t->id = mem_must_strdup(channel_field(&fields));
+}
+
+int transaction_begin(struct transaction *t, bool held, const char *label)
+{
+	char *argument =
+		mem_must_printf("%s %.*s", held ? "held" : "kept", (int)CONTROL_LABEL_MAX, label);
+	int err;
+
+	mem_free(t->id);
+	t->id = NULL;
+	err = channel_ask(&t->channel, "begin", argument, on_view, t);
+	mem_free(argument);
+	return err || t->id ? err : msg_set(&t->channel.why, ERR_PROTO, "the mount named no view");
+}
+
+static void show_progress(struct transaction *t, char *fields)
+{
+	uint64_t done = strtoull(channel_field(&fields), NULL, 10);
+	uint64_t total = strtoull(channel_field(&fields), NULL, 10), now = transaction_now_ns();
+	struct msg text;
+
+	if (t->quiet || total == 0 || now < t->asked_ns + NS_PER_S)
+		return;
+	msg_set(&text, 0, "%s: %u%%", t->committing ? "committing" : "validating",
+		(unsigned)(100 * done / total));
+	progress_line_show(&t->progress, &text, now);
+}
+
+static void on_report(void *ctx, const char *kind, char *fields)
+{
+	struct transaction *t = ctx;
+	json_t *o;
+
+	if (strcmp(kind, "progress") == 0)
+		show_progress(t, fields);
+	if (strcmp(kind, "conflict") != 0)
+		return;
+	o = json_object();
+	json_put_text(o, "why", channel_field(&fields));
+	json_put_text(o, "path", fields);
+	json_array_append_new(t->conflicts, o);
+}
+
+int transaction_ask(struct transaction *t, const char *verb)
+{
+	int err;
+
+	json_decref(t->conflicts);
+	t->conflicts = json_array();
+	t->committing = strcmp(verb, "commit") == 0;
+	t->asked_ns = transaction_now_ns();
+	err = channel_ask(&t->channel, verb, t->id, on_report, t);
+	progress_line_clear(&t->progress);
+	return err;
+}
+
+/* ---- changes ---- */
+
+struct listing {
+	FILE *to;
+	json_t *all;
+	char *from;
+	uint64_t count;
+};
+
+static void keep_change(struct listing *l, char kind, bool dir, const char *path)
+{
+	json_t *o = json_pack("{s:s, s:s}", "change",
+			      kind == 'A'   ? "added"
+			      : kind == 'D' ? "deleted"
+			      : kind == 'R' ? "renamed"
+					    : "modified",
+			      "type", dir ? "directory" : "file");
+
+	json_put_text(o, "path", path);
+	if (l->from)
+		json_put_text(o, "from", l->from);
+	json_array_append_new(l->all, o);
+}
+
+static void print_change(const struct listing *l, char kind, bool dir, const char *path)
+{
+	fprintf(l->to, "%c ", kind);
+	if (l->from) {
+		screen_put(l->to, l->from, SCREEN_ANY);
+		fputs(dir ? "/ -> " : " -> ", l->to);
+	}
+	screen_put(l->to, path, SCREEN_ANY);
+	fputs(dir ? "/\n" : "\n", l->to);
+}
+
+static void on_change(void *ctx, const char *kind, char *fields)
+{
+	struct listing *l = ctx;
+	char letter;
+	bool dir;
+
+	if (strcmp(kind, "from") == 0 && !l->from)
+		l->from = mem_must_strdup(fields);
+	if (strcmp(kind, "change") != 0)
+		return;
+	letter = *channel_field(&fields);
+	dir = *channel_field(&fields) == 'd';
+	if (l->to)
+		print_change(l, letter, dir, fields);
+	else
+		keep_change(l, letter, dir, fields);
+	l->count++;
+	mem_free(l->from);
+	l->from = NULL;
+}
+
+int transaction_diff(struct transaction *t, FILE *to, uint64_t *count)
+{
+	struct listing l = {.to = to, .all = to ? NULL : json_array()};
+	int err = channel_ask(&t->channel, "diff", t->id, on_change, &l);
+
+	mem_free(l.from);
+	json_decref(t->changes);
+	t->changes = l.all;
+	*count = l.count;
+	return err;
+}
+
+/* ---- the end ---- */
+
+static const char *conflict_field(const struct transaction *t, size_t i, const char *name)
+{
+	const char *text = json_string_value(json_object_get(json_array_get(t->conflicts, i), name));
+
+	return text ? text : "";
+}
+
+void transaction_put_conflict(const struct transaction *t)
+{
+	size_t n = json_array_size(t->conflicts);
+
+	fputs(n > 0 ? "conflict on " : "conflict", stderr);
+	screen_put(stderr, conflict_field(t, 0, "path"), SCREEN_ANY);
+	fputs(n > 1 ? " and more" : "", stderr);
+}
+
+static void tell_conflicts(const struct transaction *t)
+{
+	size_t n = json_array_size(t->conflicts);
+
+	cli_error(0, "conflict: others have changed or locked files that the transaction used; "
+		     "nothing was changed");
+	for (size_t i = 0; i < n; i++) {
+		fprintf(stderr, "  %-8s ", conflict_field(t, i, "why"));
+		screen_put(stderr, conflict_field(t, i, "path"), SCREEN_ANY);
+		fputc('\n', stderr);
+	}
+	if (n >= FS_VIEW_CONFLICTS_MAX)
+		fputs("  and perhaps more\n", stderr);
+}
+
+static void print_result(const struct transaction *t, int err, const char *outcome, int status)
+{
+	json_t *o = json_pack("{s:s, s:i}", "outcome", outcome, "status", status);
+
+	if (t->attempts > 0)
+		json_object_set_new(o, "attempts", json_integer(t->attempts));
+	if (err)
+		json_put_text(o, "error", t->channel.why.text);
+	if (err == ERR_CONFLICT)
+		json_object_set(o, "conflicts", t->conflicts);
+	if (!err && t->changes)
+		json_object_set(o, "changes", t->changes);
+	json_print(o, JSON_COMPACT);
+}
+
+int transaction_end(struct transaction *t, int err, const char *outcome, int status)
+{
+	const char *why = t->channel.why.text;
+
+	if (err == ERR_CONFLICT) {
+		tell_conflicts(t);
+		outcome = "conflict";
+		status = TXN_EXIT_CONFLICT;
+	} else if (err == ERR_OUTCOME) {
+		outcome = "unknown";
+		status = cli_error(TXN_EXIT_UNKNOWN, "unknown outcome: %s", why);
+	} else if (err) {
+		outcome = "failed";
+		status = cli_error(status ? status : CLI_FAILED, "%s", why);
+	}
+	if (t->json)
+		print_result(t, err, outcome, status);
+	return status;
+}
+
+int transaction_interrupted(struct transaction *t, int status)
+{
+	int own = 128 + signals_interrupt();
+
+	if (!t->quiet)
+		cli_error(0, "interrupted; nothing was changed");
+	status = transaction_end(t, 0, "interrupted", status > 0 ? status : own);
+	if (status == own) /* shells leave their loops only if a program dies of the signal */
+		signals_die();
+	return status;
+}

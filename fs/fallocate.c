@@ -286,8 +286,10 @@ int fs__extend(struct fs *fs, struct fs_node *n, uint64_t epoch, uint64_t end,
 	       const struct fs_writer *w)
 {
 	struct fs_op op;
-	int err;
+	int err = fs__renew_empty(fs, n->ino);
 
+	if (err)
+		return err;
 	fs__op_begin(&op, fs);
 	op.epoch = epoch;
 	op.guard = n->ino;

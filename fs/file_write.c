@@ -271,8 +271,7 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 		return ERR_BAD_HANDLE;
 	if (f->node->seen.type != FS_T_FILE)
 		return ERR_INVAL;
-	if (data.len > 0 && f->node->seen.size == 0 &&
-	    fs__wants_fresh_data(f->fs, &f->node->seen)) {
+	if (data.len > 0 && f->node->seen.size == 0) {
 		int err = fs__renew_empty(f->fs, f->node->ino);
 
 		if (err)

@@ -490,7 +490,7 @@ typedef void fs_also_fn(struct fs_op *op, void *ctx);
 int fs__set_size(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t size,
 		const struct fs_writer *w, fs_also_fn *also, void *ctx, struct fs_inode *rec,
 		uint64_t *stamp);
-/* Gives an empty file a fresh data id, if it wants one (fs__wants_fresh_data). */
+/* In a view, gives an empty file a fresh data id before it grows. */
 int fs__renew_empty(struct fs *fs, fs_ino ino);
 /* The set-id bits of what @w (may be NULL) changes: the condition that @rec, as known, tells which
  * there are, and what takes them off. Returns whether it does, then with *perm as it will be. */
@@ -551,11 +551,6 @@ int fs__view_number(struct fs_view *v, uint64_t *counter);
 bool fs__view_is_fresh(const struct fs_view *v, uint64_t number); /* has the view made it? */
 void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what);
 void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l);
-/* Only blocks of a fresh data id can be staged. */
-static inline bool fs__wants_fresh_data(const struct fs *fs, const struct fs_inode *rec)
-{
-	return fs->view && !fs__view_is_fresh(fs->view, rec->data_id);
-}
 
 /* ---- paths ---- */
 

@@ -187,7 +187,7 @@ static void unmark(struct fs *fs, fs_ino ino, struct fs_inode *rec)
 {
 	struct fs_op op;
 
-	if (fs->o.read_only)
+	if (fs->o.read_only || fs->view)
 		return;
 	fs__op_begin(&op, fs);
 	fs__if_inode_u64(&op, ino, FS_F_DATA_ID, rec->data_id);

@@ -79,7 +79,7 @@ static int open_node(struct fs *fs, struct fs_node *n, unsigned flags)
 	err = fs__inode_known(fs, n->ino, &rec);
 	if (!err)
 		err = openable(fs, &rec, n, flags);
-	if (!err && rec.nlink == 0)
+	if (!err && rec.nlink == 0 && !fs->view)
 		err = fs__hold_found(fs, n);
 	if (!err) {
 		n->opens++;

@@ -347,7 +347,7 @@ static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino
 	if (!err && !v.nothing)
 		forget(fs, &v);
 	fs__op_end(&op);
-	if (err == ERR_ABSENT_RECORD || (err == ERR_STALE && v.to.present && !v.denied))
+	if (err == ERR_ABSENT_RECORD || (err == ERR_STALE && v.to.present && !v.denied && !fs->view))
 		return ERR_CORRUPT;
 	return err;
 }

@@ -169,6 +169,12 @@ static bool next_far(const struct resize *z, uint64_t *start)
 	return false;
 }
 
+/* A view can stage only the blocks of a fresh data id. */
+static bool wants_fresh_data(const struct fs *fs, const struct fs_inode *rec)
+{
+	return fs->view && !fs__view_is_fresh(fs->view, rec->data_id);
+}
+
 /* One transaction towards the goal; *done when it is reached. */
 static int advance(struct fs_op *op, struct resize *z, bool *done)
 {
@@ -176,7 +182,7 @@ static int advance(struct fs_op *op, struct resize *z, bool *done)
 	int err;
 
 	if (z->size == 0 &&
-	    (z->rec.size > FS_DELETE_NOW_MAX || fs__wants_fresh_data(op->fs, &z->rec))) {
+	    (z->rec.size > FS_DELETE_NOW_MAX || wants_fresh_data(op->fs, &z->rec))) {
 		z->far_known = false;
 		err = start_over(op, z);
 		*done = !err;
@@ -232,6 +238,9 @@ int fs__set_size(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t size,
 
 	if (size > FS_FILE_SIZE_MAX)
 		return ERR_FILE_TOO_BIG;
+	err = size > 0 ? fs__renew_empty(fs, ino) : 0;
+	if (err)
+		return err;
 	fs__op_begin(&op, fs);
 	op.epoch = epoch;
 	op.guard = ino;
@@ -252,9 +261,9 @@ int fs__renew_empty(struct fs *fs, fs_ino ino)
 {
 	struct resize z = {.ino = ino};
 	struct fs_op op;
-	int err = fs__inode_get(fs, ino, &z.rec);
+	int err = fs->view ? fs__inode_get(fs, ino, &z.rec) : 0;
 
-	if (err || z.rec.size > 0 || !fs__wants_fresh_data(fs, &z.rec))
+	if (err || z.rec.type != FS_T_FILE || z.rec.size > 0 || !wants_fresh_data(fs, &z.rec))
 		return err;
 	fs__op_begin(&op, fs);
 	err = start_over(&op, &z);

@@ -228,7 +228,7 @@ static int remove_name(struct fs_actor *by, fs_ino parent, struct slice name, bo
 	if (!err)
 		fs__name_drop(fs, &n);
 	fs__op_end(&op);
-	return err == ERR_STALE ? ERR_CORRUPT : err;
+	return err == ERR_STALE && !fs->view ? ERR_CORRUPT : err; /* a view may have ended */
 }
 
 int fs__unlink(struct fs_actor *by, fs_ino parent, struct slice name)

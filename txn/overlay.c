@@ -5,8 +5,8 @@
 
 #include "txn/tsm_internal.h"
 
-#define PAGE_ITEMS 1024u /* of one fetch of a range */
-#define FETCH_KEYS 48u	 /* of one fetch of keys */
+#define PAGE_ITEMS 1024u	  /* of one fetch of a range */
+#define FETCH_KEYS TXN_GROUPS_MAX /* of one fetch of keys: each may lie in another group */
 
 _Static_assert(FETCH_KEYS *(VALUE_SIZE_MAX + 64u) < REPLY_SIZE_MAX, "a reply holds any values");
 
@@ -16,6 +16,7 @@ RB_HEAD(txn_ranges, txn_range);
 struct misses { /* one range, or some keys; the next round finds the rest */
 	struct txn_mini m;
 	uint64_t versions[FETCH_KEYS]; /* of each key: its unloaded entry's, or 0 */
+	bool any_key;		       /* of the range is enough */
 };
 
 struct txn_overlay {
@@ -204,10 +205,11 @@ static void miss_key(struct txn_overlay *o, struct slice key, uint64_t version)
 	txn_get(m, key);
 }
 
-static void miss_range(struct txn_overlay *o, struct slice from, struct slice to)
+static void miss_range(struct txn_overlay *o, struct slice from, struct slice to, bool any_key)
 {
 	if (o->misses->m.read_count > 0)
 		return;
+	o->misses->any_key = any_key;
 	if (has_trait(o, from, TXN_KEY_BULK))
 		txn_scan_keys(&o->misses->m, from, to, PAGE_ITEMS);
 	else
@@ -236,33 +238,60 @@ static int store_get(struct txn_store *s, enum txn_table table, struct slice key
 	return 0;
 }
 
-static int store_scan(struct txn_store *s, enum txn_table table, struct slice from, struct slice to,
-		      bool (*fn)(void *ctx, struct slice key, struct slice value), void *ctx)
+/* One key shows that a range is not empty; the transaction must not depend on the others. */
+static bool asks_if_empty(const struct txn_overlay *o, struct slice from)
 {
-	struct txn_overlay *o = container_of(s, struct txn_overlay, store);
+	const struct part *p = &o->machine->part;
 
-	while (table == TXN_TABLE_DATA && slice_cmp(from, to) < 0) {
-		bool known, bulk = has_trait(o, from, TXN_KEY_BULK);
-		struct slice end = stretch(o, from, to, &known);
+	for (uint32_t i = 0; i < p->cond_count; i++)
+		if (p->conds[i].key.p == from.p)
+			return p->conds[i].kind == TXN_RANGE_EMPTY;
+	return false;
+}
 
-		if (!known) {
-			miss_range(o, from, end);
-			return 0;
-		}
-		for (struct txn_entry *e = txn_overlay_seek(o, from);
-		     e && slice_cmp(e->key, end) < 0; e = txn_overlay_next(e)) {
-			if (e->version == 0)
-				continue;
-			buf_reset(&o->stored);
-			add_stored(&o->stored, e->version, bulk ? (struct slice){0} : e->value);
-			if (!buf_ok(&o->stored))
-				return ERR_NOMEM;
-			if (!fn(ctx, e->key, buf_slice(&o->stored)))
-				return 0;
-		}
-		from = end;
+typedef bool scan_fn(void *ctx, struct slice key, struct slice value);
+
+/* 1: @fn has enough. */
+static int hand_out(struct txn_overlay *o, struct slice from, struct slice to, scan_fn *fn,
+		    void *ctx)
+{
+	bool bulk = has_trait(o, from, TXN_KEY_BULK);
+
+	for (struct txn_entry *e = txn_overlay_seek(o, from); e && slice_cmp(e->key, to) < 0;
+	     e = txn_overlay_next(e)) {
+		if (e->version == 0)
+			continue;
+		buf_reset(&o->stored);
+		add_stored(&o->stored, e->version, bulk ? (struct slice){0} : e->value);
+		if (!buf_ok(&o->stored))
+			return ERR_NOMEM;
+		if (!fn(ctx, e->key, buf_slice(&o->stored)))
+			return 1;
 	}
 	return 0;
+}
+
+static int store_scan(struct txn_store *s, enum txn_table table, struct slice from, struct slice to,
+		      scan_fn *fn, void *ctx)
+{
+	struct txn_overlay *o = container_of(s, struct txn_overlay, store);
+	bool any_key, known = true;
+	struct slice end = from;
+	int err;
+
+	if (table != TXN_TABLE_DATA)
+		return 0;
+	any_key = asks_if_empty(o, from);
+	err = any_key ? hand_out(o, from, to, fn, ctx) : 0;
+	while (!err && known && slice_cmp(end, to) < 0) {
+		from = end;
+		end = stretch(o, from, to, &known);
+		if (known)
+			err = hand_out(o, from, end, fn, ctx);
+		else
+			miss_range(o, from, to, any_key);
+	}
+	return err < 0 ? err : 0;
 }
 
 static void write_entry(struct txn_overlay *o, struct slice key, uint64_t version,
@@ -310,13 +339,13 @@ static bool store_owns(struct txn_store *s, struct slice key, struct slice to)
 
 /* ---- fetching; other fibers may have fetched or written the same keys meanwhile ---- */
 
-static void take_new(struct txn_overlay *o, struct slice key, uint64_t version, struct slice value,
+static bool take_new(struct txn_overlay *o, struct slice key, uint64_t version, struct slice value,
 		     bool unloaded)
 {
 	struct txn_entry *e;
 
 	if (txn_overlay_find(o, key) || known_absent(o, key))
-		return;
+		return false;
 	e = entry_add(o, key);
 	e->base_version = e->version = version;
 	e->unloaded = unloaded;
@@ -324,6 +353,7 @@ static void take_new(struct txn_overlay *o, struct slice key, uint64_t version, 
 	if (!has_trait(o, key, TXN_KEY_BULK))
 		e->base = e->value;
 	txn__stamp_raise(o->machine, version);
+	return true;
 }
 
 static int take_key(struct txn_overlay *o, struct slice key, uint64_t missed,
@@ -334,7 +364,7 @@ static int take_key(struct txn_overlay *o, struct slice key, uint64_t missed,
 	if (v->status != 0 && v->status != ERR_NOT_FOUND)
 		return v->status;
 	if (!e && missed == 0)
-		take_new(o, key, v->status ? 0 : v->version, v->value, false);
+		(void)take_new(o, key, v->status ? 0 : v->version, v->value, false);
 	if (!e || !e->unloaded || e->version != missed)
 		return 0;
 	if (v->status != 0)
@@ -344,23 +374,31 @@ static int take_key(struct txn_overlay *o, struct slice key, uint64_t missed,
 	return 0;
 }
 
-/* An incomplete page ends before its last key. */
+/* A page fills the gaps between known ranges. An incomplete one ends before its last key. */
 static int take_page(struct txn_overlay *o, const struct txn_read *scan,
-		     const struct txn_read_result *page)
+		     const struct txn_read_result *page, bool any_key)
 {
-	struct slice end;
+	struct slice at = scan->key, to = scan->to;
 	bool known;
 
 	if (page->more && page->item_count < 2)
 		return ERR_PROTO;
-	end = page->more ? page->items[page->item_count - 1].key : scan->to;
-	end = stretch(o, scan->key, end, &known);
-	if (known)
-		return 0;
-	for (uint32_t i = 0; i < page->item_count && slice_cmp(page->items[i].key, end) < 0; i++)
-		take_new(o, page->items[i].key, page->items[i].version, page->items[i].value,
-			 scan->kind == TXN_SCAN_KEYS);
-	range_add(o, scan->key, end);
+	if (page->more)
+		to = page->items[page->item_count - 1].key;
+	for (uint32_t i = 0; i < page->item_count && slice_cmp(page->items[i].key, to) < 0; i++) {
+		const struct txn_item *it = &page->items[i];
+
+		if (take_new(o, it->key, it->version, it->value, scan->kind == TXN_SCAN_KEYS) &&
+		    any_key)
+			return 0;
+	}
+	while (slice_cmp(at, to) < 0) {
+		struct slice end = stretch(o, at, to, &known);
+
+		if (!known)
+			range_add(o, at, end);
+		at = end;
+	}
 	return 0;
 }
 
@@ -376,7 +414,7 @@ static int fetch(struct txn_overlay *o, const struct misses *misses)
 		if (m->reads[i].kind == TXN_GET)
 			err = take_key(o, m->reads[i].key, misses->versions[i], &r.reads[i].value);
 		else
-			err = take_page(o, &m->reads[i], &r.reads[i]);
+			err = take_page(o, &m->reads[i], &r.reads[i], misses->any_key);
 	}
 	txn_result_release(&r);
 	return err;

@@ -97,7 +97,7 @@ bool fs__is_held(struct fs *fs, fs_ino ino)
 
 bool fs__may_open(struct fs *fs, const struct fs_node *n, const struct fs_inode *rec)
 {
-	if (hold__is_kept(n))
+	if (hold__is_kept(n) || (fs->view && n->finding > 0))
 		return true;
 	if (rec->nlink == 0)
 		return n->finding > 0 && hold__may_be_kept(fs, n->ino);

@@ -98,9 +98,14 @@ int view__state(struct fs_view *v)
 	return v->live->b.session != v->session ? view__doom(v, ERR_SESSION) : v->doomed;
 }
 
+/* Right before the overlay may change. */
 static int usable(struct fs_view *v)
 {
-	return v->ended ? ERR_STALE : view__state(v);
+	int err = 0;
+
+	while (!err && v->diffs > 0)
+		err = fs__wait(&v->diff_waiters);
+	return err ? err : v->ended ? ERR_STALE : view__state(v);
 }
 
 /* Not a yield: the loop has to poll in between. */
@@ -110,6 +115,25 @@ bool view__pause(uint32_t *calls)
 		return false;
 	(void)fiber_sleep(0);
 	return true;
+}
+
+/* The view may change during a pause, so the walk finds its place again by key. */
+void view__for_entries(struct fs_view *v, void *ctx, view_entry_fn *fn)
+{
+	struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0});
+	struct fs_key at;
+	uint32_t calls = 0;
+
+	while (e) {
+		at.len = 0;
+		fs__key_bytes(&at, e->key);
+		if (view__pause(&calls))
+			e = txn_overlay_seek(v->overlay, fs__key_slice(&at));
+		if (!e)
+			break;
+		fn(v, ctx, e);
+		e = txn_overlay_next(e);
+	}
 }
 
 /* ---- deleting what the view has made ---- */
@@ -175,8 +199,28 @@ void view__drop_inode(struct fs_view *v, fs_ino ino)
 	fs__hint_inode_drop(v->fs, ino);
 }
 
-/* Existing objects wait for the commit. So do fresh inodes without contents: the kernel may still
- * use them without having opened them. */
+/* The kernel may be about to open a file that has just lost its name. */
+static void drop_dying(struct fs *fs, struct fs_task *t)
+{
+	struct fs_view *v = fs->view;
+
+	while (v->dying.count > 0) {
+		uint32_t count = v->dying.count, calls = 0;
+
+		if (!fs__task_sleep(t, HOLD_FOUND_NS))
+			break;
+		for (uint32_t i = 0; i < count && !v->ended; i++) {
+			if (!fs__orphan_is_open(fs, v->dying.v[i]))
+				view__drop_inode(v, v->dying.v[i]);
+			(void)view__pause(&calls);
+		}
+		v->dying.count -= count;
+		memmove(v->dying.v, v->dying.v + count, v->dying.count * sizeof(*v->dying.v));
+	}
+}
+
+/* Existing objects wait for the commit. So do fresh inodes without contents: the kernel may use
+ * them for long without having opened them. */
 void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what)
 {
 	const struct txn_entry *e;
@@ -193,8 +237,9 @@ void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what)
 		return;
 	}
 	e = view__inode(v, object);
-	if (e && fs__inode_decode(e->value, &rec) == 0 && rec.type == FS_T_FILE)
-		view__drop_inode(v, object);
+	if (e && fs__inode_decode(e->value, &rec) == 0 && rec.type == FS_T_FILE &&
+	    (v->dying.count > 0 || fs__background(v->fs, drop_dying, 0) == 0))
+		hold__add(&v->dying, object);
 }
 
 /* ---- fetching ---- */
@@ -427,6 +472,7 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	v->o.stage_bytes =
 		u64_min(o->stage_bytes ? o->stage_bytes : VIEW_STAGE_BYTES, o->bytes_max / 8);
 	v->stage.keep = v->o.stage_bytes;
+	TAILQ_INIT(&v->diff_waiters);
 	TAILQ_INIT(&v->stage.queue);
 	TAILQ_INIT(&v->stage.waiters);
 	owner.ctx = v;
@@ -471,6 +517,7 @@ void fs_view_free(struct fs_view *v)
 		(void)view__pause(&calls);
 	}
 	txn_overlay_free(v->overlay);
+	hold__release(&v->dying);
 	mem_free(v);
 }
 

@@ -26,14 +26,14 @@ struct fs_view_options {
 /* Sends no request. @live outlives the view. ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */
 int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_view **out);
 
-/* Borrowed; never given to fs_close. Inodes have the same numbers as in the live file system, and keep
- * them after the commit. It records no access times, its locks are its own, and fs_keep is
+/* Borrowed; never given to fs_close. Inodes have the same numbers as in the live file system, and
+ * keep them after the commit. It records no access times, its locks are its own, and fs_keep is
  * ERR_UNSUPPORTED. */
 struct fs *fs_view_fs(struct fs_view *v);
 
 /* Paths are relative to the root, which is "."; they are borrowed for the call. */
 struct fs_view_change {
-	char kind;	  /* 'A'dded, 'M'odified or replaced, 'D'eleted, 'R'enamed */
+	char kind; /* 'A'dded, 'M'odified or replaced, 'D'eleted, 'R'enamed */
 	bool dir;
 	const char *path;
 	const char *from; /* of a rename; else NULL */
@@ -67,7 +67,7 @@ int fs_view_commit(struct fs_view *v, const struct fs_view_report *r);
 void fs_view_free(struct fs_view *v);
 
 struct fs_view_stats {
-	uint64_t bytes;	       /* of memory; counts towards `bytes_max` */
+	uint64_t bytes; /* of memory; counts towards `bytes_max` */
 	uint64_t changed_keys;
 	uint64_t staged_bytes; /* sent to the store so far */
 	uint32_t writers;      /* files that are open for writing */

@@ -10,29 +10,10 @@
 /* Of an inode record: all but atime, which readers write. */
 #define BEFORE_ATIME ((struct txn_field){.offset = 0, .width = 40, .commutes = true})
 #define AFTER_ATIME  ((struct txn_field){.offset = 48, .width = 80, .commutes = true})
+/* They clear the flag of holes, too. The other flags before these bytes change only with ctime. */
+#define AFTER_FLAGS ((struct txn_field){.offset = 4, .width = 36, .commutes = true})
 /* Permission version, parent and name hash. */
 #define DIR_IDENTITY ((struct txn_field){.offset = 88, .width = 24})
-
-typedef void entry_fn(struct fs_view *v, struct fs_op *op, const struct txn_entry *e);
-
-/* A view that goes on may change during a pause, so the walk finds its place again by key. */
-static void for_entries(struct fs_view *v, struct fs_op *op, entry_fn *fn)
-{
-	struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0});
-	struct fs_key at;
-	uint32_t calls = 0;
-
-	while (e) {
-		at.len = 0;
-		fs__key_bytes(&at, e->key);
-		if (view__pause(&calls))
-			e = txn_overlay_seek(v->overlay, fs__key_slice(&at));
-		if (!e)
-			break;
-		fn(v, op, e);
-		e = txn_overlay_next(e);
-	}
-}
 
 static struct slice field_of(struct slice record, struct txn_field f)
 {
@@ -60,8 +41,9 @@ static void if_field(struct fs_op *op, const struct txn_entry *e, struct txn_fie
 	txn_if_field(&op->m, e->key, f, field_of(e->base, f));
 }
 
-static void add_condition(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+static void add_condition(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
+	struct fs_op *op = ctx;
 	struct fs_key_parts p = view__parts(e->key);
 
 	if (p.place >= FS_PLACE_COUNT || fs__view_is_fresh(v, p.number))
@@ -70,7 +52,7 @@ static void add_condition(struct fs_view *v, struct fs_op *op, const struct txn_
 		if_field(op, e, DIR_IDENTITY);
 		if_field(op, e, FS_F_XATTRS);
 	} else if (p.kind == FS_KIND_INODE) {
-		if_field(op, e, BEFORE_ATIME);
+		if_field(op, e, AFTER_FLAGS);
 		if_field(op, e, AFTER_ATIME);
 	} else if ((p.kind == FS_KIND_DENTRY || p.kind == FS_KIND_XATTR) &&
 		   !txn_overlay_covers(v->overlay, e->key)) {
@@ -83,7 +65,7 @@ static void add_conditions(struct fs_view *v, struct fs_op *op)
 	uint32_t calls = 0;
 
 	op->m.large = true;
-	for_entries(v, op, add_condition);
+	view__for_entries(v, op, add_condition);
 	for (const struct txn_range *r = txn_overlay_range(v->overlay, (struct slice){0}); r;
 	     r = txn_overlay_range(v->overlay, r->to)) {
 		uint8_t kind = view__parts(r->from).kind;
@@ -119,8 +101,9 @@ static void delete_kind(struct fs_op *op, uint64_t number, uint8_t kind)
 	fs__delete_range(op, &from, &to);
 }
 
-static void add_change(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
+	struct fs_op *op = ctx;
 	struct fs_key_parts p = view__parts(e->key);
 	const struct view_object *x;
 
@@ -134,6 +117,8 @@ static void add_change(struct fs_view *v, struct fs_op *op, const struct txn_ent
 	if (p.kind == FS_KIND_REAP && goes_with_commit(v, &p)) {
 		delete_kind(op, p.number, FS_KIND_BLOCK);
 		delete_kind(op, p.number, FS_KIND_STRIPES);
+	} else if (p.kind == FS_KIND_REAP) { /* it frees space */
+		txn_put_always(&op->m, e->key, e->value);
 	} else if (p.kind == FS_KIND_INODE && e->base_version && !differs(e, FS_F_ATIME)) {
 		set_field(op, e, BEFORE_ATIME);
 		set_field(op, e, AFTER_ATIME);
@@ -143,8 +128,9 @@ static void add_change(struct fs_view *v, struct fs_op *op, const struct txn_ent
 }
 
 /* Others may have changed its names meanwhile, so counts and automatic times are relative. */
-static void add_dir_change(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+static void add_dir_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
+	struct fs_op *op = ctx;
 	const struct txn_field fields[] = {FS_F_XATTRS, FS_F_PERM,	FS_F_UID,  FS_F_GID,
 					   FS_F_PARENT, FS_F_NAME_HASH, FS_F_ATIME};
 	const struct view_object *x;
@@ -237,8 +223,10 @@ static int report(struct fs_view *v, const struct conflicts *c, bool locked,
 {
 	struct buf paths[FS_VIEW_CONFLICTS_MAX] = {0};
 	struct view_names names = {0};
-	int err = r->conflict ? view__names_make(v, &names) : ERR_CANCELED;
+	int err;
 
+	(void)view__doom(v, ERR_CONFLICT); /* no call changes it from now on */
+	err = r->conflict ? view__names_make(v, &names) : ERR_CANCELED;
 	for (uint32_t i = 0; !err && i < c->count; i++) {
 		bool told = false;
 
@@ -251,7 +239,6 @@ static int report(struct fs_view *v, const struct conflicts *c, bool locked,
 	for (uint32_t i = 0; i < c->count; i++)
 		buf_release(&paths[i]);
 	buf_release(&names.items);
-	(void)view__doom(v, ERR_CONFLICT);
 	return ERR_CONFLICT;
 }
 
@@ -367,11 +354,11 @@ static int send_commit(struct fs_view *v, struct fs_op *op, uint32_t hot,
 	return report(v, &c, false, r);
 }
 
-static void hand_over(struct fs_view *v, struct fs_op *op, const struct txn_entry *e)
+static void hand_over(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
 	struct fs_key_parts p = view__parts(e->key);
 
-	(void)op;
+	(void)ctx;
 	if (p.kind == FS_KIND_REAP && !fs__view_is_fresh(v, p.number) && !goes_with_commit(v, &p))
 		fs__reap_handed(v->live, p.number, p.rest.p[0]);
 }
@@ -384,10 +371,10 @@ static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 
 	fs__op_begin(&op, v->live);
 	add_conditions(v, &op);
-	for_entries(v, &op, add_change);
+	view__for_entries(v, &op, add_change);
 	adopt_staged(v, &op);
 	hot = op.m.mut_count;
-	for_entries(v, &op, add_dir_change);
+	view__for_entries(v, &op, add_dir_change);
 	add_rename_order(v, &op);
 	err = send_commit(v, &op, hot, r);
 	fs__op_end(&op);
@@ -395,7 +382,7 @@ static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 		return err;
 	for (struct view_object *x = v->objects; x; x = x->hh.next)
 		x->staging = STAGING_NONE;
-	for_entries(v, NULL, hand_over);
+	view__for_entries(v, NULL, hand_over);
 	return 0;
 }
 

@@ -2,7 +2,7 @@
 #ifndef PAXFS_FS_VIEW_VIEW_INTERNAL_H
 #define PAXFS_FS_VIEW_VIEW_INTERNAL_H
 
-#include "fs/fs_internal.h"
+#include "fs/hold/hold.h"
 #include "fs/view/fs_view.h"
 #include "txn/overlay.h"
 
@@ -36,7 +36,11 @@ struct fs_view {
 	struct txn_overlay *overlay;
 	struct view_object *objects;
 	int doomed;
-	bool ended; /* only the commit changes the overlay from then on */
+	bool ended;	/* only the commit changes the overlay from then on */
+	uint32_t diffs; /* under way: calls wait for them */
+	struct fs_waiters diff_waiters;
+	struct hold_list
+		dying; /* fresh files that have lost their last name; a fiber deletes them */
 	struct {
 		TAILQ_HEAD(, txn_entry)
 		queue; /* dirty blocks of fresh data ids, the oldest first */
@@ -58,6 +62,8 @@ fs_ino view__owner(const struct fs_view *v, uint64_t data_id);
 void view__drop_inode(struct fs_view *v, fs_ino ino); /* a fresh orphan; never blocks */
 /* Lets the loop serve others, once in VIEW_WORK_AT_ONCE calls. True: it did. */
 bool view__pause(uint32_t *calls);
+typedef void view_entry_fn(struct fs_view *v, void *ctx, const struct txn_entry *e);
+void view__for_entries(struct fs_view *v, void *ctx, view_entry_fn *fn); /* with pauses */
 
 /* ---- view_stage.c ---- */
 void view__stage_note(struct fs_view *v, struct txn_entry *e, bool wanted);
@@ -72,7 +78,7 @@ struct view_names { /* from inodes to their dentries; valid until the overlay ex
 	struct fs_view *view;
 	struct buf items;
 };
-int view__names_make(struct fs_view *v, struct view_names *n); /* ERR_NOMEM; release `items` */
+int view__names_make(struct fs_view *v, struct view_names *n); /* pauses; release `items` */
 /* Replaces @out by the path that @key belongs to, with a NUL. */
 void view__path_of_key(const struct view_names *n, struct slice key, struct buf *out);
 

@@ -40,20 +40,23 @@ static void add_name(struct view_names *n, fs_ino ino, enum role role, const str
 		buf_add(&n->items, &name, sizeof(name));
 }
 
+static void add_names(struct fs_view *v, void *ctx, const struct txn_entry *e)
+{
+	fs_ino was, now;
+
+	(void)v;
+	if (view__parts(e->key).kind != FS_KIND_DENTRY)
+		return;
+	was = dentry_of(e->base).ino;
+	now = dentry_of(e->value).ino;
+	add_name(ctx, now, now == was ? KEPT : GAINED, e);
+	add_name(ctx, now == was ? 0 : was, LOST, e);
+}
+
 int view__names_make(struct fs_view *v, struct view_names *n)
 {
 	*n = (struct view_names){.view = v};
-	for (struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0}); e;
-	     e = txn_overlay_next(e)) {
-		fs_ino was, now;
-
-		if (view__parts(e->key).kind != FS_KIND_DENTRY)
-			continue;
-		was = dentry_of(e->base).ino;
-		now = dentry_of(e->value).ino;
-		add_name(n, now, now == was ? KEPT : GAINED, e);
-		add_name(n, now == was ? 0 : was, LOST, e);
-	}
+	view__for_entries(v, n, add_names);
 	if (!buf_ok(&n->items))
 		return ERR_NOMEM;
 	if (n->items.len > 0)
@@ -209,23 +212,33 @@ static int change_cmp(const void *a, const void *b)
 	return order ? order : y->kind - x->kind;
 }
 
+static void diff_entry(struct fs_view *v, void *ctx, const struct txn_entry *e)
+{
+	uint8_t kind = e->dirty ? view__parts(e->key).kind : 0;
+
+	(void)v;
+	if (kind == FS_KIND_DENTRY)
+		diff_dentry(ctx, e);
+	else if (kind == FS_KIND_INODE || kind == FS_KIND_XATTR)
+		diff_inode(ctx, e);
+}
+
 int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
 {
 	struct diff d = {.changes = BUF_INIT, .path = BUF_INIT};
-	int err = view__names_make(v, &d.names);
+	uint32_t calls = 0;
 	struct change *c;
 	size_t count;
+	int err;
 
-	for (struct txn_entry *e = txn_overlay_seek(v->overlay, (struct slice){0}); e && !err;
-	     e = txn_overlay_next(e)) {
-		uint8_t kind = e->dirty ? view__parts(e->key).kind : 0;
-
-		if (kind == FS_KIND_DENTRY)
-			diff_dentry(&d, e);
-		else if (kind == FS_KIND_INODE || kind == FS_KIND_XATTR)
-			diff_inode(&d, e);
-		err = buf_ok(&d.changes) ? 0 : ERR_NOMEM;
-	}
+	v->diffs++;
+	err = view__names_make(v, &d.names);
+	if (!err)
+		view__for_entries(v, &d, diff_entry);
+	v->diffs--;
+	fs__wake_all(&v->diff_waiters);
+	if (!buf_ok(&d.changes))
+		err = ERR_NOMEM;
 	c = (void *)d.changes.data;
 	count = d.changes.len / sizeof(*c);
 	if (count > 0)
@@ -236,6 +249,7 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
 			   &(struct fs_view_change){c[i].kind, c[i].dir, c[i].path, c[i].from});
 		mem_free(c[i].path);
 		mem_free(c[i].from);
+		(void)view__pause(&calls);
 	}
 	buf_release(&d.changes);
 	buf_release(&d.path);

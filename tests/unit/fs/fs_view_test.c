@@ -253,7 +253,7 @@ FSC_CASE(new_contents_need_little_memory)
 	       temp;
 	struct view_case c;
 
-	vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8 * MIB});
+	vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8ull * MIB});
 	temp = fsc_file(&c.in, ROOT, "temp", "");
 	CHECK_OK(fill(&c.in, temp, STRIPE_SIZE - 5ull * MIB, 10));
 	CHECK_TRUE(fsx_count(m->x, FS_KIND_BLOCK) > 100);
@@ -273,7 +273,7 @@ FSC_CASE(changed_blocks_beyond_the_cap_doom_the_view)
 	fs_ino file = fsc_file(m, ROOT, "f", "x");
 	struct view_case c;
 
-	vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8 * MIB});
+	vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8ull * MIB});
 	CHECK_ERR(fill(&c.in, file, 1, 10), ERR_LIMIT);
 	CHECK_ERR(vc_commit(&c), ERR_LIMIT);
 	fsc_contents(m, file, "x");
@@ -287,7 +287,7 @@ FSC_CASE(trouble_with_staged_data_dooms_the_view)
 		struct view_case c;
 		fs_ino file;
 
-		vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8 * MIB});
+		vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8ull * MIB});
 		file = fsc_file(&c.in, ROOT, "f", "");
 		CHECK_OK(fill(&c.in, file, 0, 8));
 		fsc_idle(m);
@@ -385,6 +385,122 @@ FSC_CASE(a_directory_of_many_pages)
 	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_INODE), 1);
 }
 
+FSC_CASE(a_listing_after_many_creates_is_one_fetch)
+{
+	fs_ino dir = fsc_mkdir(m, ROOT, "d");
+	struct view_case c;
+	uint64_t reads;
+	char name[16];
+
+	fsc_file(m, dir, "old", "");
+	vc_begin(&c, m);
+	for (unsigned i = 0; i < 100; i++) {
+		snprintf(name, sizeof(name), "%u", i);
+		fsc_file(&c.in, dir, name, "");
+	}
+	reads = m->x->reads;
+	CHECK_INT_EQ(fsc_entries(&c.in, dir), 101);
+	CHECK_U64_EQ(m->x->reads - reads, 2); /* and the look at the owner */
+	CHECK_OK(vc_commit(&c));
+}
+
+FSC_CASE(a_refused_rmdir_depends_on_one_name)
+{
+	fs_ino dir = fsc_mkdir(m, ROOT, "d");
+	struct view_case added, emptied;
+
+	fsc_file(m, dir, "kept", "");
+	vc_begin(&added, m);
+	vc_begin(&emptied, m);
+	CHECK_ERR(fsc_rmdir(&added.in, ROOT, "d"), ERR_NOT_EMPTY);
+	CHECK_ERR(fsc_rmdir(&emptied.in, ROOT, "d"), ERR_NOT_EMPTY);
+	fsc_file(m, dir, "other", "");
+	CHECK_OK(vc_commit(&added));
+	CHECK_OK(fsc_unlink(m, dir, "kept"));
+	CHECK_OK(fsc_unlink(m, dir, "other"));
+	expect_conflict(&emptied, "d/kept;");
+}
+
+FSC_CASE(stat_of_a_file_whose_holes_were_filled_is_no_change)
+{
+	fs_ino file = fsc_file(m, ROOT, "f", "");
+	struct view_case c;
+	struct fs_attr a;
+
+	CHECK_OK(fill(m, file, MIB, 1));
+	CHECK_OK(fill(m, file, 0, 1));
+	vc_begin(&c, m);
+	CHECK_OK(fs_stat(c.in.fs, file, &a));
+	CHECK_OK(fs_stat(m->fs, file, &a));
+	m->x->full = true; /* it writes nothing */
+	CHECK_OK(vc_commit(&c));
+	m->x->full = false;
+}
+
+FSC_CASE(a_file_that_is_sized_first_is_staged)
+{
+	fs_ino cut = fsc_file(m, ROOT, "cut", ""), allocated = fsc_file(m, ROOT, "allocated", "");
+	struct view_case c;
+	struct fs_file *f;
+
+	vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = 8ull * MIB});
+	CHECK_OK(fs_setattr(c.in.fs, cut, FS_SET_SIZE, &(struct fs_attr){.size = MIB}, NULL));
+	CHECK_OK(fill(&c.in, cut, 0, 10));
+	f = fsc_open(&c.in, allocated, FS_O_WRITE);
+	CHECK_OK(fs_fallocate(f, 0, 0, MIB, NULL));
+	fs_file_close(f);
+	CHECK_OK(fill(&c.in, allocated, 0, 10));
+	CHECK_OK(vc_commit(&c));
+}
+
+FSC_CASE(a_found_file_outlives_its_name)
+{
+	fs_ino files[2] = {fsc_file(m, ROOT, "old", "text")};
+	struct buf b = BUF_INIT;
+	struct view_case c;
+
+	vc_begin(&c, m);
+	files[1] = fsc_file(&c.in, ROOT, "new", "text");
+	CHECK_OK(fsc_unlink(&c.in, ROOT, "old"));
+	CHECK_OK(fsc_unlink(&c.in, ROOT, "new"));
+	for (unsigned i = 0; i < 2; i++) {
+		struct fs_file *f = fsc_open(&c.in, files[1 - i], FS_O_READ | FS_O_FOUND);
+
+		fsc_idle(m);
+		CHECK_OK(fs_read(f, 0, 4, &b));
+		CHECK_SLICE_EQ(buf_slice(&b), slice_str("text"));
+		fs_file_close(f);
+	}
+	CHECK_OK(vc_commit(&c));
+	buf_release(&b);
+}
+
+FSC_CASE(a_full_store_takes_a_commit_that_frees_space)
+{
+	fs_ino file = fsc_file(m, ROOT, "f", "");
+	struct view_case c;
+
+	CHECK_OK(fill(m, file, 0, 1));
+	m->x->full = true;
+	vc_begin(&c, m);
+	fs_file_close(fsc_open(&c.in, file, FS_O_WRITE | FS_O_TRUNC));
+	CHECK_OK(vc_commit(&c));
+	m->x->full = false;
+}
+
+FSC_CASE(an_ended_view_is_stale)
+{
+	fs_ino dir = fsc_mkdir(m, ROOT, "d");
+	struct view_case c;
+
+	vc_begin(&c, m);
+	fsc_file(&c.in, dir, "f", "");
+	CHECK_OK(fsc_lookup(&c.in, dir, "f"));
+	CHECK_OK(fs_view_commit(c.view, &(struct fs_view_report){0}));
+	CHECK_ERR(fsc_unlink(&c.in, dir, "f"), ERR_STALE);
+	fs_view_free(c.view);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(changes_appear_with_one_write),
 	CHECK_TEST(a_lost_update_is_a_conflict),
@@ -404,5 +520,12 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_commit_without_an_answer_is_no_conflict),
 	CHECK_TEST(the_diff_names_each_change_once),
 	CHECK_TEST(a_directory_of_many_pages),
+	CHECK_TEST(a_listing_after_many_creates_is_one_fetch),
+	CHECK_TEST(a_refused_rmdir_depends_on_one_name),
+	CHECK_TEST(stat_of_a_file_whose_holes_were_filled_is_no_change),
+	CHECK_TEST(a_file_that_is_sized_first_is_staged),
+	CHECK_TEST(a_found_file_outlives_its_name),
+	CHECK_TEST(a_full_store_takes_a_commit_that_frees_space),
+	CHECK_TEST(an_ended_view_is_stale),
 };
 CHECK_MAIN(tests)

@@ -1,6 +1,7 @@
 #!/bin/bash
 # The POSIX suite on real mounts: run.sh [SUITE[/CASE]]. Every case runs on one mount; and once more with the
-# checks made through another mount of the same store. Ends in `N passed, N failed`; leaves nothing behind.
+# checks made through another mount of the same store; and in a transaction's view.
+# Ends in `N passed, N failed`; leaves nothing behind.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(cd "$here/../.." && pwd)
@@ -22,6 +23,8 @@ cannot() {
 
 # shellcheck source=tests/system/lib.sh
 . "$top/tests/system/lib.sh"
+# shellcheck source=tests/system/view_lib.sh
+. "$top/tests/system/view_lib.sh"
 trap cleanup EXIT
 trap 'exit 1' INT TERM
 
@@ -60,5 +63,7 @@ fi
 probe one_mount "$MNT/one"
 probe two_mounts "$MNT/two" "$MNT2/two"
 probe back "$MNT2/back" "$MNT/back"
+bound_begin && probe view "$T/view/view" && bound_commit || failed=$((failed + 1))
+exec 7>&-
 echo "$passed passed, $failed failed"
 [ $failed -eq 0 ]

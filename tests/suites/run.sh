@@ -1,8 +1,9 @@
 #!/bin/bash
-# Programs that people use, and test suites of others, on real mounts: run.sh [-q] [-d] [NAME...]. Each suite
+# Programs that people use, and test suites of others, on real mounts: run.sh [-q] [-d|-v] [NAME...]. Each suite
 # (NAME.sh) has a store of its own, three nodes and four groups, and runs on one mount, then on two at a time.
 # -q: the short ones, with less to do. -d: on the scratch directory's own file system, which is what the suites
-# have to pass first. Ends in a table and `N passed, N failed`; leaves nothing behind.
+# have to pass first. -v: in the view of a transaction.
+# Ends in a table and `N passed, N failed`; leaves nothing behind.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(cd "$here/../.." && pwd)
@@ -15,10 +16,11 @@ unset MAKEFLAGS MFLAGS # those of the make that started this are not for the mak
 ALL="rsync archive editor git sqlite fio mapped txn build dbench stress postgres pjdfstest ltp"
 SHORT="rsync archive editor git sqlite fio mapped txn"
 export QUICK='' MODES="one two"
-while getopts qd opt; do
+while getopts qdv opt; do
 	case $opt in
 	q) QUICK=1 ;;
 	d) MODES=disk ;;
+	v) MODES=view ;;
 	*) exit 2 ;;
 	esac
 done

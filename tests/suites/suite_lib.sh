@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Sourced by every suite. A suite defines `suite`, which is called once for each mode with
 #   A, B   the same new directory: through one mount twice (mode one), through two (mode two), or on the scratch
-#          directory's own file system (mode disk)
+#          directory's own file system (mode disk), or in a transaction (mode view)
 #   DISK   an empty directory there, to compare with
 # and says what it does as `check NAME COMMAND...`: the command runs in a subshell with `set -e`; its output
 # is shown when it fails. A suite may leave a mode out (`skip REASON`).
@@ -9,6 +9,8 @@ set -u
 suites_dir=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=tests/system/lib.sh
 . "$suites_dir/../system/lib.sh"
+# shellcheck source=tests/system/view_lib.sh
+. "$suites_dir/../system/view_lib.sh"
 SUITE=$(basename "$0" .sh)
 QUICK=${QUICK:-}
 # Some 2,700 files, 240 MB: headers, libraries, programs, links.
@@ -77,6 +79,7 @@ mode_dirs() {
 	disk) A=$T/here B=$T/here ;;
 	one) A=$MNT/one B=$MNT/one ;;
 	two) A=$MNT/two B=$MNT2/two ;;
+	view) bound_begin && A=$T/view/one B=$T/view/one ;;
 	esac
 	mkdir "$A"
 	export A B DISK MODE
@@ -110,6 +113,11 @@ run_suite() {
 		cd "$T" || exit 1
 		suite
 		cd "$T" || exit 1
+		if [ "$MODE" = view ]; then
+			check commit bound_commit
+			A=$MNT/one
+			exec 7>&-
+		fi
 		echo "  = $SUITE, $MODE: $mode_passed passed, $mode_failed failed$mode_skipped"
 		passed=$((passed + mode_passed))
 		failed=$((failed + mode_failed))

@@ -123,6 +123,7 @@ unmount_quietly() {
 }
 cleanup() {
 	local p
+	unmount_quietly "$T/view"
 	unmount_quietly "$MNT2"
 	for p in "$T"/data/n*.pid "$T"/data/mount.pid; do
 		[ -f "$p" ] && kill -CONT "$(cut -d' ' -f1 "$p")" 2>/dev/null

@@ -23,3 +23,7 @@ begin() { # begin [held|kept]: sets ID, and V to the view's root
 	read -r _ ID _ <<<"$records"
 	export V=$CONTROL/txn/$ID/root
 }
+
+# Other users cannot pass the view's own directory, so suites get it at $T/view.
+bound_begin() { channel "$MNT" && begin held && mkdir -p "$T/view" && mount --bind "$V" "$T/view"; }
+bound_commit() { must commit "$ID" && umount "$T/view"; }

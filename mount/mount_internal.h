@@ -102,7 +102,6 @@ struct mount {
 
 struct mount_view_use { /* a fiber that works in a view */
 	struct fiber *fiber;
-	bool waits_for_lock;
 	LIST_ENTRY(mount_view_use) link;
 };
 

@@ -105,9 +105,6 @@ static void request_done(struct mount_request *r)
 
 static void run_operation(struct mount_request *r)
 {
-	const struct fuse_in_header *h = r->buf.mem;
-
-	r->use.waits_for_lock = h->opcode == FUSE_SETLKW;
 	if (r->view)
 		mount__view_use(r->view, &r->use);
 	r->mount->current = r;

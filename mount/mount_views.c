@@ -262,6 +262,11 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 
 /* ---- the commit ---- */
 
+static void wait_ends(struct env_timer *t)
+{
+	fiber_wake(container_of(t, struct mount_view, waited)->waiter);
+}
+
 /* A mapping keeps its file open until its dirty pages are written back. */
 static int await_writers(struct mount_view *v)
 {
@@ -269,6 +274,7 @@ static int await_writers(struct mount_view *v)
 	struct env *env = loop_env(v->mount->loop);
 
 	v->waiter = fiber_self();
+	v->waited.fire = wait_ends;
 	env_timer_set(env, &v->waited, end_ns);
 	while (stats_of(v).writers > 0 && v->waited.armed && !fiber_interrupted())
 		fiber_park();
@@ -277,26 +283,6 @@ static int await_writers(struct mount_view *v)
 	if (fiber_interrupted())
 		return ERR_CANCELED;
 	return stats_of(v).writers > 0 ? ERR_BUSY : 0;
-}
-
-static void wait_ends(struct env_timer *t)
-{
-	fiber_wake(container_of(t, struct mount_view, waited)->waiter);
-}
-
-static int try_commit(struct mount_view *v, const struct fs_view_report *r)
-{
-	struct mount_view_use *u;
-	int err;
-
-	v->waited.fire = wait_ends;
-	err = v->over_limit ? ERR_LIMIT : await_writers(v);
-	if (err)
-		return err;
-	LIST_FOREACH(u, &v->uses, link) /* the commit would wait for them, and they for ever */
-		if (u->waits_for_lock)
-			fiber_interrupt(u->fiber);
-	return fs_view_commit(v->view, r);
 }
 
 static enum digest_txn outcome_of(int err)
@@ -318,7 +304,9 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
 	v->state = VIEW_COMMITTING;
-	err = try_commit(v, r);
+	err = v->over_limit ? ERR_LIMIT : await_writers(v);
+	if (!err)
+		err = fs_view_commit(v->view, r);
 	if (err == ERR_BUSY && !v->abandoned) {
 		uint32_t n = stats_of(v).writers;
 

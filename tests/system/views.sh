@@ -168,8 +168,8 @@ test_an_ended_view_is_stale() {
 		waiter=$!
 		until_true 60 one_call_runs
 		must $end "$ID"
+		fails_with Stale stat -c %a f
 		fails_with Stale cat <&8
-		fails_with Stale stat f
 		fails_with Stale stat missing
 		fails_with Stale touch new
 		if wait $waiter; then die "it got the lock"; fi

@@ -17,6 +17,10 @@ $(BUILD)/tests/system/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/sys
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)
 	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system tests/system/huge.sh
 
+.PHONY: txn-huge
+txn-huge: all helpers ## Transactions of 100,000 files and 10 GB; 12 kills of each kind in others (as root)
+	@TXN_KILLS=12 LANES=1 LIMIT_S=3600 BUILD=$(BUILD) tests/system/run.sh txn_huge txn_faults
+
 .PHONY: elastic
 elastic: all helpers ## The long forms of the tests of stores that change: 5 GiB, 50 changes (as root)
 	@ELASTIC=full LANES=1 LIMIT_S=3600 BUILD=$(BUILD) \

@@ -312,12 +312,10 @@ void mount__channel_close(struct mount_channel *c)
 		fiber_interrupt(c->worker);
 }
 
-void mount__channels_stop(struct mount *mt)
+void mount__channels_close(struct mount *mt)
 {
 	struct mount_channel *c;
 
 	LIST_FOREACH(c, &mt->views->channels, link)
 		mount__channel_close(c);
-	while (!LIST_EMPTY(&mt->views->channels))
-		fiber_park();
 }

@@ -21,6 +21,7 @@
  * survive on a disk (SIGSTOP, a handler with SA_RESTART). So a request goes on after it for as long as a
  * store that works needs at most; what ends then is answered with EINTR. */
 #define MOUNT_PATIENCE_NS	(1 * NS_PER_S)
+#define MOUNT_LEAVE_NS		(3 * NS_PER_S) /* the end of a mount waits so long for the store */
 
 /* df and its like look at every mounted root: they must not hang where the store is away. */
 #define MOUNT_ROOT_NS	  (2 * NS_PER_S)

@@ -28,7 +28,6 @@
 #include "mount/mount_pages.h"
 #include "mount/mount_views.h"
 
-#define LEAVE_NS (3 * NS_PER_S)
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
 
 #define TRIM_NS	   (2 * NS_PER_S) /* a mount is idle if in this time ... */
@@ -221,7 +220,7 @@ static void hurry_main(void *arg)
 	struct mount *mt = arg;
 
 	mt->hurrier = fiber_self();
-	if (mt->fs && fiber_sleep(LEAVE_NS) == 0 && mt->fs)
+	if (mt->fs && fiber_sleep(MOUNT_LEAVE_NS) == 0 && mt->fs)
 		fiber_interrupt(mt->drainer);
 	mt->hurrier = NULL;
 	mt->hurrying = false;

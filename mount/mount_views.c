@@ -17,6 +17,7 @@
 #include "base/mem.h"
 
 #define RELEASE_NS	 NS_PER_S /* close(2) does not wait for its RELEASE, so a commit does */
+#define HURRY_AGAIN_NS	 (100 * NS_PER_MS)
 #define CHECK_STEP_BYTES (256u << 10) /* of growth between two sums of a user's memory */
 #define UNCHANGED	 "; nothing has changed"
 
@@ -361,15 +362,38 @@ int mount__views_start(struct mount *mt)
 	return err == ERR_NOT_FOUND ? 0 : err;
 }
 
+struct view_hurry {
+	struct env_timer timer;
+	struct mount *mount;
+};
+
+/* The end of a view waits for its staging, which waits for the store. */
+static void hurry(struct env_timer *t)
+{
+	struct mount *mt = container_of(t, struct view_hurry, timer)->mount;
+
+	fiber_interrupt(mt->drainer);
+	mount__channels_close(mt);
+	env_timer_set(loop_env(mt->loop), t, now_ns(mt) + HURRY_AGAIN_NS);
+}
+
 void mount__views_stop(struct mount *mt)
 {
+	struct view_hurry h = {.timer = {.fire = hurry}, .mount = mt};
+	uint64_t late_ns = now_ns(mt) + MOUNT_LEAVE_NS;
 	struct mount_view *v;
 
-	mount__channels_stop(mt);
+	env_timer_set(loop_env(mt->loop), &h.timer, late_ns);
+	mount__channels_close(mt);
+	while (!LIST_EMPTY(&mt->views->channels))
+		fiber_park();
 	while ((v = TAILQ_FIRST(&mt->views->all)) != NULL) {
 		log_warn("transaction %" PRIu64 " of user %u is aborted: the mount ends", v->id, v->uid);
 		end(v, DIGEST_TXN_ABORTS);
 	}
+	env_timer_cancel(loop_env(mt->loop), &h.timer);
+	if (now_ns(mt) >= late_ns) /* the live file system does not wait again */
+		fiber_interrupt(fiber_self());
 }
 
 void mount__views_count(const struct mount *mt, uint64_t out[DIGEST_TXNS])

@@ -124,7 +124,7 @@ int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice req
 /* Waits for records, and moves them to @out. None: no request runs. */
 int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out);
 void mount__channel_close(struct mount_channel *c); /* frees it in the background */
-void mount__channels_stop(struct mount *mt);	    /* from the drainer: waits for that */
+void mount__channels_close(struct mount *mt);	    /* all; each then wakes the drainer */
 
 /* ---- mount_control.c ---- */
 void mount__control_serve(struct mount_request *r);

@@ -304,23 +304,6 @@ test_a_read_only_mount_refuses() {
 	fails_with Read-only channel "$MNT2"
 }
 
-test_sigterm_ends_open_and_committing_views() {
-	remount rw
-	channel "$MNT2"
-	begin kept
-	exec 8>"$V/unfinished"
-	begin
-	echo x >"$V/undecided"
-	kill_node 1 STOP
-	trap 'kill_node 1 CONT' EXIT
-	send commit "$ID"
-	timeout 0.2 dd bs=16k count=1 <&7 || is $? 124 # a signal ends the read
-	kill -TERM "$SERVER"
-	kill_node 1 CONT
-	wait "$SERVER"
-	absent "$MNT/unfinished"
-}
-
 test_figures_and_fsck() {
 	[ "$(metric 'paxfs_txn_ended_total{outcome="conflict"}')" = 1 ]
 	is "$(metric paxfs_txn_commit_seconds_count)" 4
@@ -330,6 +313,26 @@ test_figures_and_fsck() {
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	until_true 60 top_shows_them
 	until_true 60 "$PAXFS" fsck
+}
+
+test_sigterm_ends_views_while_the_store_is_away() {
+	remount rw
+	channel "$MNT2"
+	begin kept
+	exec 8>"$V/unfinished"
+	head -c 12M /dev/zero | tr '\0' x >&8
+	begin
+	echo x >"$V/undecided"
+	kill_node 1 STOP
+	trap 'kill_node 1 CONT' EXIT
+	head -c 12M /dev/zero | tr '\0' x >&8 2>/dev/null & # its staging waits
+	send commit "$ID"
+	timeout 0.3 dd bs=16k count=1 <&7 || is $? 124 # a signal ends the read
+	kill -TERM "$SERVER"
+	until_true 90 gone "$SERVER"
+	kill_node 1 CONT
+	wait "$SERVER"
+	absent "$MNT/unfinished"
 }
 
 run_tests

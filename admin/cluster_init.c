@@ -248,8 +248,8 @@ static int finish(struct init_run *r, const char *endpoints)
 {
 	struct kv_steer_route route = {r->transport, r->env, endpoints,
 				       env_mono_ns(r->env) + r->options->timeout_ns};
-	/* A store that this run has not made may still want to go back. */
-	struct kv_steer q = {KV_STEER_FINISH, .number = r->formatted ? KV_LEVEL : KV_LEVEL_ROSTER};
+	bool is_new = r->formatted || r->layout.version == KV_ROSTER_BORN; /* else it may go back */
+	struct kv_steer q = {KV_STEER_FINISH, .number = is_new ? KV_LEVEL : KV_LEVEL_ROSTER};
 	struct buf reply = BUF_INIT;
 	int err = 0;
 

@@ -14,7 +14,7 @@
 
 enum kv_frame {
 	/* one-way, node to node */
-	KV_NODE_HELLO = 1, /* first frame of a connection between nodes: who I am */
+	KV_NODE_HELLO = 1, /* first frame of a connection between nodes: who I am. Again at mark 3 */
 	KV_PAXOS = 2,	   /* a paxos message (paxos_message_encode) */
 	KV_TXN = 3,	   /* kv/node/node_wire.h: bytes for tsm_message of a group's leader */
 

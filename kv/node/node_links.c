@@ -98,9 +98,19 @@ static void peer_open(void *ctx, struct net_conn *c)
 	kv__send_hello(p, c, true);
 	p->up = true;
 	p->probe = (struct peer_probe){0};
-	logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,
-			     net_peer_address(p->net));
+	if (!p->is_older)
+		logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,
+				     net_peer_address(p->net));
 	tell_replicas(p, true);
+}
+
+/* An older program hangs up on each greeting with a mark, while its own connection stays. */
+static bool greets_unmarked(const struct node_peer *p)
+{
+	for (const struct node_conn *c = p->node->conns; c; c = c->hh.next)
+		if (c->peer == p->id && kv__lacks_mark(p->node, c->mark))
+			return true;
+	return false;
 }
 
 static void peer_close(void *ctx, struct net_conn *c, int err)
@@ -114,7 +124,12 @@ static void peer_close(void *ctx, struct net_conn *c, int err)
 	p->up = false;
 	if (p->node->closed)
 		return;
-	logger_write_limited(&limit, 10, LOG_WARN_, "node %u is down: %s", p->id, err_text(err));
+	if (!p->is_older && greets_unmarked(p)) {
+		p->is_older = true;
+		log_error("node %u has missed the upgrade: start it with this version of paxfs", p->id);
+	}
+	if (!p->is_older)
+		logger_write_limited(&limit, 10, LOG_WARN_, "node %u is down: %s", p->id, err_text(err));
 	tell_replicas(p, false);
 }
 

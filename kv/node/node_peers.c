@@ -340,6 +340,7 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		c->peer = h.from;
 		c->boot = h.boot;
 		c->mark = h.mark;
+		p->is_older &= kv__lacks_mark(n, h.mark);
 		FAILPOINT(hello_receive);
 	}
 	kv_hello_release(&h);

@@ -19,6 +19,7 @@ struct node_peer { /* another node of the roster */
 	struct net_peer *net; /* NULL: it is gone, or another node has its address */
 	char recorded[ADDRESS_SIZE_MAX]; /* its address in the roster; a greeting may name a newer one */
 	bool up;
+	bool is_older;		 /* it has missed the upgrade, and the log says so */
 	bool has_told;		 /* whether it has a newer roster, since this node's start */
 	struct net_peer *notice; /* tells a program of level 1 that a rescue gave it up; or NULL */
 	uint64_t notice_conn;	 /* it lasts as long as this incoming connection */

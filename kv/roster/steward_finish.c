@@ -22,10 +22,9 @@ static int check_majorities(const struct kv_steward *s, struct msg *m)
 
 static int check_nodes(const struct kv_steward *s, uint32_t level, struct msg *m)
 {
-	/* A node that has just restarted needs a moment to be heard. */
-	int refusal = steward__has_overview(s) && s->now_ns - s->asking_ns >= KV_SILENT_NS
-			      ? ERR_CONDITION
-			      : ERR_BUSY;
+	/* A node that has just restarted, or ended, takes a moment to show in the survey. */
+	bool patient = s->now_ns - s->asking_ns < KV_SILENT_NS + KV_POLL_NS;
+	int refusal = patient || !steward__has_overview(s) ? ERR_BUSY : ERR_CONDITION;
 	const struct kv_roster *r = s->cfg.roster;
 
 	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {

@@ -55,13 +55,40 @@ struct census_share census_share(const struct census *c, uint32_t node)
 	return s;
 }
 
+/* ---- levels ---- */
+
+uint32_t census_level(const struct census *c)
+{
+	return kv_survey_level(&c->survey, &c->roster, kv_survey_target(&c->survey, &c->roster));
+}
+
+bool census_is_cut_off(const struct census *c, uint32_t id)
+{
+	const struct kv_report *r = c->survey.of[id];
+
+	return r && r->level >= KV_LEVEL_ROSTER && r->level < KV_LEVEL &&
+	       r->level < kv_survey_target(&c->survey, &c->roster);
+}
+
+void census_tell_upgrade(const struct census *c, struct msg *m)
+{
+	uint32_t level = census_level(c);
+
+	if (!c->has_papers && kv_survey_target(&c->survey, &c->roster) > 1)
+		return; /* the roster is a guess */
+	if (level < KV_LEVEL)
+		msg_add(m, "%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
+			"enables large transactions", m->text[0] ? "; " : "", level, KV_LEVEL);
+}
+
 /* ---- copies ---- */
 
 static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
 {
 	const struct kv_report *r = c->survey.of[node];
 
-	return r && !r->fenced && r->groups[group].holds != KV_HOLDS_DAMAGED &&
+	return r && !r->fenced && !census_is_cut_off(c, node) &&
+	       r->groups[group].holds != KV_HOLDS_DAMAGED &&
 	       r->groups[group].epoch >= c->roster.rescue.epoch; /* else it is halted */
 }
 
@@ -93,7 +120,9 @@ static void advise(const struct census *c, uint32_t group, struct msg *m)
 			is_frozen(c, id) ? "resume or restart" : "start");
 		return;
 	}
-	if (c->roster.level == 1)
+	if (census_is_cut_off(c, id))
+		msg_add(m, "restart node %u with a newer paxfs", id);
+	else if (c->roster.level == 1)
 		msg_add(m, "add a node after `paxfs upgrade --finish --without %u`", id);
 	else if (kv_plan_check_leaving(&c->roster, &c->survey, id, NULL) != 0)
 		msg_add(m, "add a node");
@@ -258,11 +287,6 @@ bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 
 /* ---- nodes ---- */
 
-uint32_t census_level(const struct census *c)
-{
-	return kv_survey_level(&c->survey, &c->roster, kv_survey_target(&c->survey, &c->roster));
-}
-
 const char *census_state_name(enum kv_node_state state)
 {
 	static const char *const names[] = {[KV_NODE_ACTIVE] = "active",
@@ -300,6 +324,10 @@ bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 
 	if (!r || r->fenced) {
 		msg_add(m, "%s", r ? "has lost data, and votes no more" : c->nodes[id].why);
+		return true;
+	}
+	if (census_is_cut_off(c, id)) {
+		msg_add(m, "has missed the upgrade: restart it with a newer paxfs");
 		return true;
 	}
 	for (uint32_t i = 0; i < r->group_count; i++) {

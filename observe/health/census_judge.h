@@ -30,6 +30,7 @@ void census_drop_reports(struct census *c);
 
 /* ---- census_judge.c ---- */
 uint32_t census_level(const struct census *c); /* in force */
+bool census_is_cut_off(const struct census *c, uint32_t id); /* it answers, but missed an upgrade */
 const char *census_state_name(enum kv_node_state state);
 
 struct census_share {
@@ -45,6 +46,7 @@ uint32_t census_copies(const struct census *c, uint32_t group); /* sound members
 /* Each adds a sentence to @m, if there is something to say. */
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */
 bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than the roster wants */
+void census_tell_upgrade(const struct census *c, struct msg *m); /* that is not finished */
 bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m);
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m);
 void census_tell_move(const struct census *c, uint32_t group, struct msg *m);

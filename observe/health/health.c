@@ -90,6 +90,8 @@ void health_judge(const struct health_facts *facts, struct health *out)
 		msg_set(&out->sentence, 0, "%u %s, and all %u groups have a leader and their copies",
 			r->count, r->count == 1 ? "node answers" : "nodes answer",
 			r->layout.group_count);
+	if (out->count == 0 && facts->census) /* no finding: the store works, and may want to go back */
+		census_tell_upgrade(facts->census, &out->sentence);
 }
 
 void health_unknown(const char *why, struct health *out)

@@ -48,6 +48,7 @@ static void judge_space(const struct health_facts *f, const struct kv_node_statu
 static void judge_replicas(const struct census *c, uint32_t id, struct health *h)
 {
 	const struct kv_report *r = c && id < NODES_MAX ? c->survey.of[id] : NULL;
+	enum health_trouble trouble;
 	struct msg m = {""};
 	bool damaged;
 
@@ -56,7 +57,8 @@ static void judge_replicas(const struct census *c, uint32_t id, struct health *h
 	damaged = r->fenced;
 	for (uint32_t i = 0; i < r->group_count; i++)
 		damaged |= r->groups[i].holds == KV_HOLDS_DAMAGED;
-	health__find(h, HEALTH_WARNING, damaged ? HEALTH_BAD_DISK : HEALTH_FULL, id, "node %u %s", id,
+	trouble = census_is_cut_off(c, id) ? HEALTH_VERSIONS : HEALTH_FULL;
+	health__find(h, HEALTH_WARNING, damaged ? HEALTH_BAD_DISK : trouble, id, "node %u %s", id,
 		     m.text);
 }
 

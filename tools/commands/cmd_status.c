@@ -48,7 +48,7 @@ static void print_access(const struct reach *r, enum kv_door door)
 static int run(struct cli_session *s, void *ctx)
 {
 	struct reach_way way = cli_way(s);
-	struct msg m = {""}, copies = {""};
+	struct msg m = {""}, copies = {""}, upgrade = {""};
 	bool lacks = false;
 	enum kv_door door;
 	struct census *c;
@@ -61,16 +61,22 @@ static int run(struct cli_session *s, void *ctx)
 	if (census_of_reach(&way, &r, &c) == 0) {
 		lacks = census_lacks_copies(c, &copies);
 		(void)census_lacks_members(c, &copies);
+		census_tell_upgrade(c, &upgrade);
 		census_free(c);
 	}
 	door = door_of(&r, s->keyring->trust.who.door);
 	if (door == KV_DOOR_OPEN && !s->options->json)
 		cli_error(0, KEYRING_OPEN_STORE);
 	if (s->options->json) {
-		rc = json_print(status_json(&r, door, copies.text), JSON_INDENT(2));
+		json_t *root = status_json(&r, door, copies.text);
+
+		if (upgrade.text[0])
+			json_put_text(root, "upgrade", upgrade.text);
+		rc = json_print(root, JSON_INDENT(2));
 	} else {
 		status_text(stdout, &r);
 		print_access(&r, door);
+		status_paragraph(stdout, upgrade.text);
 		status_paragraph(stdout, copies.text);
 	}
 	if (reach_judge(&r, &m) != 0 || lacks)

@@ -338,6 +338,29 @@ static void forget_mount(struct local_run *u)
 		cli_error(0, "%s", m.text);
 }
 
+static int run_level(struct cli_session *cs, void *ctx)
+{
+	struct reach_way way = cli_way(cs);
+	struct census *c;
+
+	if (census_take(&way, &c, NULL) != 0)
+		return CLI_OK;
+	*(uint32_t *)ctx = census_level(c);
+	census_free(c);
+	return CLI_OK;
+}
+
+static bool awaits_finish(const struct local_store *s)
+{
+	struct cli_client_options o;
+	uint32_t level = KV_LEVEL;
+
+	local_store_options(s, local_store_members(s), &o);
+	(void)cli_run(&o, CLI_NO_CLIENT, run_level, &level);
+	cli_client_options_release(&o);
+	return level < KV_LEVEL;
+}
+
 void local_tell_up(const struct local_store *s)
 {
 	char *endpoints = local_store_endpoints(s), *command = caller_command();
@@ -356,6 +379,9 @@ void local_tell_up(const struct local_store *s)
 		printf("  console    http://" LOCAL_METRICS "/\n", s->nodes[0].metrics_port);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
+	if (awaits_finish(s))
+		printf("the upgrade is unfinished. This enables large transactions, for good:\n"
+		       "  %s%s upgrade --finish --endpoints %s\n", sudo, command, endpoints);
 	local_hint_owner(s);
 	mem_free(endpoints);
 	mem_free(command);

@@ -14,11 +14,13 @@ static struct reach reach = {.layout = {.groups = &group, .group_count = 1}, .no
 static struct health health;
 static uint64_t asking_ms;
 static int census_err;
+static const struct census *census;
 
 static void make_well(void)
 {
 	asking_ms = 0;
 	census_err = 0;
+	census = NULL;
 	for (uint32_t i = 0; i < 3; i++) {
 		replicas[i] = (struct kv_group_status){.serving = i == 0,
 						       .commit = 5000,
@@ -42,7 +44,7 @@ static void expect(const char *vitals, enum health_level level, const char *word
 		*quote = '"';
 	json = json_loads(text, 0, NULL);
 	CHECK_TRUE(json != NULL);
-	health_judge(&(struct health_facts){&reach, NULL, json, asking_ms, census_err}, &health);
+	health_judge(&(struct health_facts){&reach, census, json, asking_ms, census_err}, &health);
 	json_decref(json);
 	CHECK_CONTAINS(health.sentence.text, words);
 	CHECK_INT_EQ(health.level, level);
@@ -51,6 +53,28 @@ static void expect(const char *vitals, enum health_level level, const char *word
 static void expect_ok(const char *vitals)
 {
 	expect(vitals, HEALTH_OK, "3 nodes answer");
+}
+
+static void levels(void)
+{
+	static struct kv_roster_node listed[3] = {{.id = 1}, {.id = 2}, {.id = 3}};
+	static struct kv_roster_group g = {.epoch = 2, .members = {3, {1, 2, 3}}};
+	static struct census c = {
+		.roster = {.version = 3, .level = 2, .replicas = 3, .nodes = listed, 3, &g, 1},
+		.has_papers = true};
+	struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = 2};
+	struct kv_report today = {.level = KV_LEVEL, .mark = 2, .groups = &x, .group_count = 1};
+	struct kv_report older = {.level = 2, .groups = &x, .group_count = 1};
+
+	census = &c;
+	c.survey.of[1] = c.survey.of[2] = &today;
+	c.survey.of[3] = &older;
+	expect("", HEALTH_OK, "unfinished (level 2 of 3): `paxfs upgrade --finish` enables large");
+	today.mark = x.level = KV_LEVEL;
+	expect("", HEALTH_WARNING, "2 of 3 copies: restart node 3 with a newer paxfs");
+	c.survey.of[3] = &today;
+	expect_ok("");
+	CHECK_TRUE(strstr(health.sentence.text, "upgrade") == NULL);
 }
 
 static void nodes_that_fail(void)
@@ -169,6 +193,7 @@ static void the_mildest_findings_give_way(void)
 }
 
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(make_well, NULL, levels),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_withhold_facts),
 	CHECK_TEST_WITH(make_well, NULL, disks_that_fill),

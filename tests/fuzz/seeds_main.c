@@ -89,7 +89,7 @@ static void kv_bodies(void)
 	struct kv_node_status s = {.node = 1, .address = "127.0.0.1:7000", .version = "1",
 				   .group_count = 1, .groups = &g};
 	struct kv_acks acks = {.group = 1, .ballot = 65537, .slot = 9};
-	struct kv_hello h = {.from = 1, .to = 2, .boot = 5, .count = 1, .acks = &acks};
+	struct kv_hello h = {.from = 1, .to = 2, .boot = 5, .count = 1, .acks = &acks, .mark = KV_LEVEL};
 	struct kv_txn_frame t = {.to_group = 1, .from_group = 2, .bytes = slice_str("m")};
 	struct kv_snapshot_request q = {.group = 1, .transfer = 7, .chunk = 2};
 	struct kv_snapshot_reply r = {.transfer = 7, .chunk = 2, .applied = 9, .data = slice_str("d")};
@@ -329,9 +329,10 @@ static void add_reports(struct buf *b, uint64_t epoch, struct kv_members members
 {
 	for (uint32_t id = 1; id <= 4; id++) {
 		struct kv_group_report g = {KV_HOLDS_STATE, .epoch = epoch, .members = members,
-					    .settled = true, .serving = id == 1};
-		struct kv_report r = {KV_LEVEL,		 id,	       .roster_version = 9,
-				      .roster_saved = 9, .groups = &g, .group_count = 1};
+					    .level = (uint32_t)epoch, .settled = true, .serving = id == 1};
+		struct kv_report r = {.level = KV_LEVEL,   .mark = KV_LEVEL,  .node = id,
+				      .roster_version = 9, .roster_saved = 9, .groups = &g,
+				      .group_count = 1};
 		struct buf item = BUF_INIT;
 
 		kv_report_encode(&item, &r);
@@ -382,6 +383,7 @@ static void rosters(void)
 				     .birth = 1,  .address = "e"};
 		struct buf b = BUF_INIT, item = BUF_INIT;
 
+		q.number = op == KV_STEER_FINISH ? KV_LEVEL : q.number;
 		r.level = op == KV_STEER_FINISH ? 1 : KV_LEVEL_ROSTER;
 		kv_roster_encode(&item, &r);
 		fuzz_put_item(&b, buf_slice(&item));

@@ -141,7 +141,7 @@ static void move_all(struct kv_members to)
 	CHECK_TRUE(kvf_wait(&f, all_rest_on, &to));
 }
 
-static void begin(void)
+static void begin_at(uint32_t level)
 {
 	struct kv_client_config cfg = {.endpoints = f.nodes[1].address,
 				       .transport = f.transport,
@@ -155,8 +155,13 @@ static void begin(void)
 	CHECK_OK(kv_client_open(&cfg, &writer.client, NULL));
 	CHECK_OK(fiber_start(cfg.fibers, count_on, NULL));
 	CHECK_ERR(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}), ERR_CONDITION);
-	CHECK_OK(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	CHECK_OK(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = level}));
 	CHECK_OK(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}));
+}
+
+static void begin(void)
+{
+	begin_at(KV_LEVEL);
 }
 
 static void end(void)
@@ -264,6 +269,45 @@ static void twin_story(struct kvf *k)
 	end();
 }
 
+/* Directories and epochs of the nodes 1 to f.count. */
+static bool all_have_level(struct kvf *k, void *ctx)
+{
+	uint32_t level = *(uint32_t *)ctx;
+	bool ok = true;
+
+	for (uint32_t id = 1; ok && id <= k->count; id++) {
+		struct buf reply = BUF_INIT;
+		struct kv_report r = {0};
+
+		ok = kvf_call(k, id, KV_REPORT, (struct slice){0}, NS_PER_S, &reply, NULL) == 0 &&
+		     kv_report_decode(buf_slice(&reply), &r) == 0 && r.mark == level;
+		for (uint32_t g = 0; g < r.group_count; g++)
+			ok = ok && (r.groups[g].holds != KV_HOLDS_STATE || r.groups[g].level == level);
+		kv_report_release(&r);
+		buf_release(&reply);
+	}
+	return ok;
+}
+
+static void level_story(struct kvf *k)
+{
+	struct kv_steer old = {KV_STEER_JOIN, .birth = 7, .address = "127.0.0.1:1"};
+
+	begin_at(0); /* as a program of level 2 asks */
+	join(4, 1);
+	move_all((struct kv_members){3, {1, 2, 4}});
+	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL_ROSTER}));
+	CHECK_ERR(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL + 1}), ERR_CONDITION);
+	CHECK_OK(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL}));
+	CHECK_TRUE(read_roster(1) && roster.level == KV_LEVEL_ROSTER);
+	CHECK_ERR(steer(1, old), ERR_IDENTITY);
+	CHECK_CONTAINS(refusal.text, "this paxfs is too old");
+	join(5, 4);
+	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL}));
+	end();
+}
+
 static void tell(unsigned nodes, void (*story)(struct kvf *k))
 {
 	struct kv_node_config cfg;
@@ -302,12 +346,18 @@ static void a_copy_of_a_running_node_is_refused(void)
 	tell(3, twin_story);
 }
 
+static void the_level_rises_only_on_request(void)
+{
+	tell(3, level_story);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(one_node_grows_to_three_and_leaves),
 	CHECK_TEST(groups_leave_all_their_nodes_and_return),
 	CHECK_TEST(a_dead_node_is_replaced_and_empties_itself),
 	CHECK_TEST(nodes_start_at_other_addresses),
 	CHECK_TEST(a_copy_of_a_running_node_is_refused),
+	CHECK_TEST(the_level_rises_only_on_request),
 };
 
 CHECK_MAIN(tests)

@@ -165,6 +165,65 @@ static void two_survivors_meet_again(void)
 	kvf_close(&f);
 }
 
+static void check_level(uint32_t level)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_report r;
+
+	CHECK_OK(kvf_call(&f, 1, KV_REPORT, (struct slice){0}, KVF_DEADLINE_NS, &reply, NULL));
+	CHECK_OK(kv_report_decode(buf_slice(&reply), &r));
+	CHECK_U64_EQ(r.mark, level);
+	for (uint32_t group = 0; group < r.group_count; group++)
+		CHECK_U64_EQ(r.groups[group].level, level);
+	kv_report_release(&r);
+	buf_release(&reply);
+}
+
+static void level_2_story(struct kvf *k)
+{
+	struct kv_rescue *r;
+
+	kv_transport_net_fail_fast(k->transport);
+	CHECK_OK(kvf_init(k, 1, 3));
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	r = gathered();
+	CHECK_OK(kv_rescue_finish(r, NULL));
+	check_level(KV_LEVEL_ROSTER);
+	kv_rescue_free(r);
+}
+
+static void a_rescue_goes_no_further_than_level_2(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, level_2_story);
+	kvf_close(&f);
+}
+
+/* A command of level 2 sends no mark. Node 3 might run an older program. */
+static void unmarked_story(struct kvf *k)
+{
+	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .halt.dead.has[2] = true};
+
+	CHECK_OK(kvf_init(k, 1, 3));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	kvf_kill_all(k);
+	CHECK_OK(kvf_start(k, 1));
+	while (ask(q, false) == ERR_CLOSED)
+		; /* the connection to its last process */
+	CHECK_ERR(ask(q, false), ERR_UNSUPPORTED);
+	q.halt.dead.has[3] = true;
+	CHECK_OK(ask(q, false));
+}
+
+static void an_older_command_needs_marked_survivors(void)
+{
+	kvf_open(&f, 3, NULL);
+	f.stays_open = true;
+	kvf_run(&f, unmarked_story);
+	kvf_close(&f);
+}
+
 static bool all_keys_are_listed(struct kvf *k, void *ctx)
 {
 	struct buf reply = BUF_INIT;
@@ -212,6 +271,8 @@ static void the_dead_are_refused_but_told(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(only_the_last_run_counts),
 	CHECK_TEST(two_survivors_meet_again),
+	CHECK_TEST(a_rescue_goes_no_further_than_level_2),
+	CHECK_TEST(an_older_command_needs_marked_survivors),
 	CHECK_TEST(the_dead_are_refused_but_told),
 };
 

@@ -115,7 +115,7 @@ static void on_exit_(struct sim_proc *p, const char *why)
 void sim_node_start(struct sim_node *n)
 {
 	struct sim_identity self = sim_node_identity(n);
-	uint32_t level_1_ppm = sim_cluster.cfg.level_1_ppm;
+	uint32_t level_1_ppm = sim_cluster.cfg.level_1_ppm, level_2_ppm = sim_cluster.cfg.level_2_ppm;
 	char name[32];
 
 	CHECK(!n->proc);
@@ -126,11 +126,13 @@ void sim_node_start(struct sim_node *n)
 	else
 		snprintf(name, sizeof(name), "node %u at %u", self.id, n->id);
 	n->level_1 = level_1_ppm && !n->joins && self.level < 2 && sim_chance(level_1_ppm);
+	n->level_2 = level_2_ppm && !n->joins && !n->level_1 && self.level < 3 &&
+		     sim_chance(level_2_ppm);
 	n->proc = sim_proc_start(name, &n->machine, node_main, n);
 	n->proc->on_exit = on_exit_;
 	n->proc->user = n;
 	n->up_since_ns = sim_now();
-	sim_trace("%s starts%s", name, n->level_1 ? " at level 1" : "");
+	sim_trace("%s starts%s", name, n->level_1 ? " at level 1" : n->level_2 ? " at level 2" : "");
 }
 
 void sim_node_kill(struct sim_node *n)

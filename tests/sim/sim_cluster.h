@@ -31,6 +31,7 @@ struct sim_cluster_config {
 	uint32_t members_min; /* that operators ask for, 1 or 3; 0: members never change */
 	uint32_t spares;      /* machines */
 	uint32_t level_1_ppm; /* of starts on an unmarked directory: the program is of level 1 */
+	uint32_t level_2_ppm; /* the same below level 3. Then `init` stops at level 2 */
 	uint64_t dead_after_ns, move_rate; /* 0: the default */
 };
 
@@ -49,7 +50,7 @@ struct sim_node {
 	bool forgetful; /* and not only its engine: the log may lack what it acknowledged */
 	bool cold_rot;	/* in records that only snapshots read */
 	bool refused; /* it did not start */
-	bool stopping, old, level_1;
+	bool stopping, old, level_1, level_2;
 	uint64_t up_since_ns, down_since_ns;
 };
 

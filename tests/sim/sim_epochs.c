@@ -32,6 +32,7 @@ struct sim_epoch *sim_epoch_latest(uint32_t group)
 	if (!groups[group].latest) {
 		const struct kv_layout_group *born = &sim_cluster.layout.groups[group];
 		struct sim_epoch e = {.number = 1,
+				      .level = 1,
 				      .members = members_of(born->members, born->member_count)};
 
 		groups[group].latest = mem_must_dup(&e, sizeof(e));
@@ -158,11 +159,14 @@ static void begin_epoch(const struct paxos *p)
 				.founder = p->next.founder,
 				.founder_boot = p->next.founder_boot,
 				.begin_ns = sim_now(),
+				.level = p->cfg.level,
 				.before = sim_epoch_latest(group)};
 	groups[group].latest = e->before->after = e;
 	sim_trace("group %u: epoch %" PRIu64 " begins behind slot %" PRIu64, group, e->number, e->slot);
 	if (sim_lease_is_out(group) && !sim_lease_unchecked)
 		sim_violation("group %u: the lease of a mount outlasts its epoch", group);
+	if (e->level < e->before->level)
+		sim_violation("group %u falls back to level %u", group, e->level);
 	check_added(group, e->before, &e->members);
 	count_move(p, e);
 }
@@ -172,11 +176,13 @@ static bool check_epoch(const struct paxos *p)
 {
 	const struct sim_epoch *e = sim_epoch_find(p->cfg.group, p->cfg.epoch);
 
+	sim_level_on_epoch(p->cfg.group, p->cfg.level);
 	if (p->cfg.epoch > sim_epoch_latest(p->cfg.group)->number) {
 		begin_epoch(p);
 		return true;
 	}
-	if (!e || e->slot != p->cfg.epoch_slot || e->members.count != p->cfg.member_count ||
+	if (!e || e->slot != p->cfg.epoch_slot || e->level != p->cfg.level ||
+	    e->members.count != p->cfg.member_count ||
 	    memcmp(e->members.ids, p->cfg.members, sizeof(uint32_t) * e->members.count) != 0)
 		sim_violation("group %u: two truths about epoch %" PRIu64, p->cfg.group, p->cfg.epoch);
 	if (e->after && p->commit >= e->after->slot)
@@ -252,6 +258,7 @@ static void on_stop(const struct paxos *p, const struct paxos_entry *entry, bool
 
 	if (!paxos_entry_stops(entry, g->latest->number, &next))
 		return;
+	sim_level_on_epoch(p->cfg.group, next.level);
 	if (!led) {
 		g->stop.accepts += entry->ballot == g->stop.ballot;
 		sim_step(SIM_STEP_ACCEPTED, p->cfg.group, next.founder);
@@ -264,7 +271,8 @@ static void on_stop(const struct paxos *p, const struct paxos_entry *entry, bool
 	g->stop.accepts = 1;
 	if (next.number == 2)
 		sim_level_on_logging(p->cfg.group);
-	sim_step(next.number == 2 ? SIM_STEP_LEVEL : SIM_STEP_PROPOSED, p->cfg.group, next.founder);
+	sim_step(next.level > g->latest->level ? SIM_STEP_LEVEL : SIM_STEP_PROPOSED, p->cfg.group,
+		 next.founder);
 }
 
 static void on_persist(const struct paxos *p, const struct paxos_persist *w, uint64_t led)

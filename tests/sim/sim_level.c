@@ -1,5 +1,6 @@
 /* A node of level 1 is today's node behind a filter: it takes the new frames for unknown calls, so it
- * never hears of the mark. Rules 17 to 19 are checked here. */
+ * never hears of the mark. One of level 2 reports that level, reads no level in a request, and hangs up
+ * on a greeting with a mark. Rules 17 to 23 are checked here. */
 #include "base/err.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/snapshot_wire.h"
@@ -7,6 +8,7 @@
 #include "tests/sim/sim_members.h"
 
 static bool passed_over[NODES_MAX];
+static uint32_t asked = KV_LEVEL_ROSTER; /* a rescue or a join needs no request for that */
 static uint32_t installing[SIM_NODES_MAX + 1]; /* by machine: the group */
 
 static bool is_unmarked(const struct sim_node *n)
@@ -35,6 +37,63 @@ void sim_level_on_logging(uint32_t group)
 			sim_violation("meta logs the level before group %u", other);
 }
 
+void sim_level_on_epoch(uint32_t group, uint32_t level)
+{
+	const struct sim_node *n = sim_self()->user;
+
+	if (level <= KV_LEVEL_ROSTER)
+		return;
+	if (level > asked)
+		sim_violation("group %u goes to level %u unasked", group, level);
+	if (n->level_1 || n->level_2 || (!n->damaged && sim_node_identity(n).level < level))
+		sim_violation("group %u: level %u reaches a directory that older programs open", group,
+			      level);
+}
+
+void sim_level_on_asked(uint32_t level)
+{
+	asked = level > asked ? level : asked;
+}
+
+uint32_t sim_level_in_force(void)
+{
+	uint32_t level = KV_LEVEL;
+
+	for (uint32_t group = 0; group <= sim_cluster.cfg.groups; group++)
+		if (sim_epoch_latest(group)->level < level)
+			level = sim_epoch_latest(group)->level;
+	return level;
+}
+
+/* ---- programs of level 2 ---- */
+
+SIM_WRAP(void, kv_report_encode, (struct buf *out, const struct kv_report *r))
+{
+	struct kv_report told = *r;
+
+	if (((const struct sim_node *)sim_self()->user)->level_2)
+		told.level = KV_LEVEL_ROSTER;
+	__real_kv_report_encode(out, &told);
+}
+
+SIM_WRAP(int, kv_steer_decode, (struct slice in, struct kv_steer *out))
+{
+	int err = __real_kv_steer_decode(in, out);
+
+	if (!err && out->op == KV_STEER_FINISH && ((const struct sim_node *)sim_self()->user)->level_2)
+		out->number = 0;
+	return err;
+}
+
+static bool has_mark(struct slice greeting)
+{
+	struct kv_hello h = {0};
+
+	if (kv_hello_decode(greeting, &h) == 0)
+		kv_hello_release(&h);
+	return h.mark != 0;
+}
+
 /* ---- small files ---- */
 
 SIM_WRAP(int, datadir_write,
@@ -48,7 +107,9 @@ SIM_WRAP(int, datadir_write,
 		return err;
 	if (strcmp(name, "roster") == 0)
 		sim_level_need_mark("the roster");
-	if (level == 1 && sim_node_identity(n).level > 1)
+	if (sim_node_identity(n).level > asked)
+		sim_violation("a directory is marked for level %u unasked", sim_node_identity(n).level);
+	if (level > 0 && sim_node_identity(n).level > level)
 		sim_step(SIM_STEP_MARK, 0, 0);
 	else if (level > 1 && n->kv && !n->kv->connected)
 		sim_step(SIM_STEP_PAPERS, 0, 0);
@@ -102,6 +163,11 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	if (n->level_1 && ((f->type > KV_NEWS && f->type < KV_MAP) || f->type > KV_LEASED)) {
 		kv__answer(kv, &(struct kv_caller){.conn = c->id, .call = f->id, .type = f->type},
 			   ERR_UNSUPPORTED, 0, (struct slice){0});
+		return;
+	}
+	if ((n->level_1 || n->level_2) && f->type == KV_NODE_HELLO && has_mark(f->body)) {
+		sim_tally.feats[SIM_FEAT_CUT_OFF]++;
+		net_close(net);
 		return;
 	}
 	if (kv->roster.level > 1 && passed_over[c->peer] && is_unmarked(sim_node_of(c->peer)))

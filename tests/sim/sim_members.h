@@ -13,6 +13,7 @@ struct sim_epoch {
 	struct kv_members members;
 	uint32_t founder;
 	uint64_t founder_boot, begin_ns;
+	uint32_t level;
 	bool founded;
 	struct sim_epoch *before, *after; /* or NULL */
 };
@@ -34,11 +35,14 @@ bool sim_roster_may_damage(const struct sim_node *n);
 bool sim_roster_may_miss(const struct sim_node *n); /* for good */
 const char *sim_roster_unrest(void);		    /* what is still to happen; NULL: nothing */
 
-/* ---- sim_level.c: programs of level 1, and the mark ---- */
+/* ---- sim_level.c: older programs, and the mark ---- */
 
 void sim_level_need_mark(const char *what); /* the running node writes that */
 void sim_level_pass_over(uint32_t node);
-void sim_level_on_logging(uint32_t group); /* its leader proposes the level */
+void sim_level_on_logging(uint32_t group); /* its leader proposes level 2 or more */
+void sim_level_on_epoch(uint32_t group, uint32_t level); /* the running node logs or has such an epoch */
+void sim_level_on_asked(uint32_t level);		 /* somebody sends KV_STEER_FINISH */
+uint32_t sim_level_in_force(void);
 
 /* ---- sim_operator.c ---- */
 
@@ -53,10 +57,11 @@ enum sim_task {
 	SIM_TASK_REPLICAS,
 	SIM_TASK_BALANCE,
 	SIM_TASK_ADDRESS,
+	SIM_TASK_FINISH,
 	SIM_TASK_COUNT
 };
 
-/* Operators finish the upgrade, and then do the @tasks (a bit for each), one in about @gap_ns. */
+/* Operators leave level 1, and then do the @tasks (a bit for each), one in about @gap_ns. */
 void sim_operator_start(uint64_t tasks, uint64_t gap_ns);
 void sim_operator_stop(void);
 void sim_operator_undo(uint32_t group); /* as the next task */

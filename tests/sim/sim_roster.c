@@ -171,6 +171,13 @@ static int group_unrest(uint32_t group, struct msg *m)
 		return msg_set(m, ERR_BUSY, "group %u is in state %u of a move", group, g->move);
 	if (!sim_cluster_leader(group))
 		return msg_set(m, ERR_BUSY, "group %u has no leader", group);
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		if (sim_node_belongs(n) && !is_missing(n) &&
+		    sim_node_identity(n).level != sim_epoch_latest(group)->level)
+			return msg_set(m, ERR_BUSY, "group %u and machine %u differ in level", group, i);
+	}
 	for (const struct kv_roster_node *n = latest.nodes; n < latest.nodes + latest.node_count; n++) {
 		bool member = kv_members_have(&g->members, n->id);
 		bool lost = !sim_node_of(n->id) && sim_cluster.cfg.dead_after_ns;

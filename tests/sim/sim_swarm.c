@@ -154,6 +154,7 @@ static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
 	c->members_min = (uint32_t)ONE_OF(1, 3);
 	c->spares = (uint32_t)sim_between(c->nodes == 1 ? 2 : 1, SIM_NODES_MAX - c->nodes);
 	c->level_1_ppm = (uint32_t)ONE_OF(0, 0, 300000);
+	c->level_2_ppm = (uint32_t)ONE_OF(0, 300000);
 	c->dead_after_ns = ONE_OF(0, 2, 5) * NS_PER_S;
 	c->move_rate = ONE_OF(0, 1) * (kind == SIM_LOAD_KV ? 16 : 1024) * 1024;
 }
@@ -317,8 +318,10 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (cluster.door == SIM_DOOR_CLOSED)
 		cluster.level_1_ppm = 0;
 	else
-		cluster.old_store = o->attack || seed <= OPEN_SEEDS || seed / 30 % 2;
-	load.large = seed % 3 == 0 && !o->attack && o->profile == SIM_SWARM;
+		cluster.old_store = o->attack ? o->attack != SIM_ATTACK_finish
+					      : seed <= OPEN_SEEDS || seed / 30 % 2;
+	load.large = o->attack ? o->attack == SIM_ATTACK_finish
+			       : seed % 3 == 0 && o->profile == SIM_SWARM;
 	if (load.large && seed % 7 != 0) /* an old store refuses them */
 		cluster.old_store = false;
 	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)

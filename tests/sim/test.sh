@@ -49,7 +49,7 @@ run --load leases --from 1 --seeds 20 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"
-for attack in upgrade steps minority return target replace damage address churn; do
+for attack in upgrade finish steps minority return target replace damage address churn; do
 	run --attack "$attack" --from 1 --seeds 3 --seconds 15 --jobs "$JOBS"
 done
 run --attack crowd --seed 1 --seconds 8

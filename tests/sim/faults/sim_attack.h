@@ -26,6 +26,7 @@ struct sim_load_config;
 	X(uncut, "a deposed leader dies between a snapshot's install and the cut of its log")       \
 	X(outrun, "a deposed leader dies when its engine has entries that its log has not")         \
 	X(upgrade, "blows at each step of the upgrade and of joining, among nodes of level 1")      \
+	X(finish, "the same from level 2 to 3, among nodes of level 2 and moves")                   \
 	X(steps, "kills, freezes and power cuts at each step of a move")                            \
 	X(minority, "a minority accepts a STOP, the move is undone, and a leader adopts it")        \
 	X(return, "old majorities, replaced leaders and clients come back much later")              \

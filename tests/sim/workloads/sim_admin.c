@@ -63,14 +63,20 @@ struct admin sim_admin(struct sim_client_env *e, uint64_t timeout_ns)
 			      .timeout_ns = timeout_ns};
 }
 
-/* As a node of an older release answers, so that runs meet level 1 and the upgrade under faults. */
+/* As older releases do, so that runs meet levels 1 and 2, and the upgrade under faults. */
 SIM_WRAP(int, kv_steer_call,
 	 (const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
 	  struct msg *m))
 {
+	struct kv_steer sent = *q;
+
 	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.old_store && !sim_cluster.ready)
 		return ERR_UNSUPPORTED;
-	return __real_kv_steer_call(route, q, papers, m);
+	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.level_2_ppm && !sim_cluster.ready)
+		sent.number = 0;
+	if (q->op == KV_STEER_FINISH)
+		sim_level_on_asked(kv_steer_level(&sent));
+	return __real_kv_steer_call(route, &sent, papers, m);
 }
 
 /* No fault has begun yet, so the first attempt must succeed. */
@@ -92,6 +98,9 @@ void sim_admin_make_cluster(struct sim_client_env *e)
 					   : cluster_init(&a, endpoints, &c.options, &res, &m);
 	if (err)
 		sim_violation("the cluster cannot be made: %s: %s", err_text(err), m.text);
+	if (!cfg->old_store && !cfg->level_1_ppm && !cfg->level_2_ppm &&
+	    sim_level_in_force() != KV_LEVEL)
+		sim_violation("a new store begins at level %u", sim_level_in_force());
 	if (cfg->door == SIM_DOOR_CLOSED && sim_roster()->access.door != KV_DOOR_CLOSED)
 		sim_violation("`create` leaves the store open");
 	cluster_create_release(&c);

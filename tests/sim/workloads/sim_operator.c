@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "kv/node/node_internal.h"
+#include "kv/roster/steward.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/sim_members.h"
@@ -19,6 +20,7 @@ static struct {
 } operators[OPERATORS_MAX];
 
 static uint64_t enabled, gap_ns;
+static uint32_t first_level; /* that they go to from level 1 */
 static uint32_t hasty_ppm; /* of attempts to finish: with --without */
 static struct {
 	bool due;
@@ -94,17 +96,32 @@ static bool leads_some_group(const struct sim_node *n)
 	return false;
 }
 
-/* Programs change while it is being finished, also back to level 1. A node that is passed over must
- * not lead, but it goes on running. */
-static void upgrade(struct sim_client_env *e, bool hasty)
+static bool is_below(const struct sim_node *n, uint32_t level)
 {
-	struct kv_steer q = {.op = KV_STEER_FINISH};
+	return n && (n->level_1 || (n->level_2 && level > KV_LEVEL_ROSTER));
+}
 
-	for (uint32_t id = 1; id <= sim_cluster.cfg.nodes; id++) {
+/* Programs change while it is being finished, also back to older ones. A node that is passed over must
+ * not lead, but it goes on running. */
+static void upgrade(struct sim_client_env *e, uint32_t level)
+{
+	struct kv_steer q = {KV_STEER_FINISH, .number = level};
+	const struct kv_roster *r = sim_roster();
+	bool hasty = sim_chance(hasty_ppm);
+
+	for (uint32_t i = 0; i < r->node_count && q.without_count < KV_WITHOUT_MAX; i++) {
+		uint32_t id = r->nodes[i].id;
 		const struct sim_node *n = sim_node_of(id);
 
-		if (n && sim_node_up(n) && !n->level_1)
+		if (n && sim_node_up(n) && !is_below(n, level))
 			continue;
+		/* One that answers cannot be passed over, but it may wake with the old program. */
+		if (n && n->proc && n->level_2 && level > KV_LEVEL_ROSTER && sim_nemesis_has_room()) {
+			if (hasty && q.without_count == 0)
+				sim_attack_freeze(n->id, KV_SILENT_NS + NS_PER_S);
+			else
+				sim_attack_kill(n->id, sim_below(200 * NS_PER_MS));
+		}
 		if (hasty) {
 			if (n && leads_some_group(n) && sim_nemesis_has_room())
 				sim_attack_freeze(n->id, sim_between(NS_PER_S / 2, 2 * NS_PER_S));
@@ -114,7 +131,14 @@ static void upgrade(struct sim_client_env *e, bool hasty)
 			sim_attack_kill(n->id, sim_below(200 * NS_PER_MS));
 		}
 	}
-	(void)sim_steer(e, &q);
+	if (sim_steer(e, &q) == 0 && !sim_cluster.cfg.level_2_ppm && sim_level_in_force() < level)
+		sim_violation("the upgrade is called finished at level %u", sim_level_in_force());
+}
+
+static void finish(struct sim_client_env *e)
+{
+	for (uint64_t left = sim_between(1, 4); left > 0 && sim_level_in_force() < KV_LEVEL; left--)
+		upgrade(e, KV_LEVEL);
 }
 
 /* ---- nodes ---- */
@@ -253,6 +277,7 @@ static void (*const tasks[SIM_TASK_COUNT])(struct sim_client_env *e) = {
 	[SIM_TASK_MEMBERS] = members, [SIM_TASK_UNDO] = undo,
 	[SIM_TASK_LEAD] = lead,	      [SIM_TASK_REPLICAS] = replicas,
 	[SIM_TASK_BALANCE] = balance, [SIM_TASK_ADDRESS] = change_address,
+	[SIM_TASK_FINISH] = finish,
 };
 
 static enum sim_task some_task(void)
@@ -268,7 +293,7 @@ static enum sim_task some_task(void)
 static void operate(struct sim_client_env *e)
 {
 	while (sim_roster()->level == 1) {
-		upgrade(e, sim_chance(hasty_ppm));
+		upgrade(e, first_level);
 		fiber_sleep(sim_below(4 * LOOK_NS));
 	}
 	join(e);
@@ -295,6 +320,7 @@ void sim_operator_start(uint64_t set, uint64_t ns)
 	enabled = set | 1u << SIM_TASK_JOIN;
 	gap_ns = ns;
 	hasty_ppm = sim_chance(600000) ? 800000 : 0;
+	first_level = set >> SIM_TASK_FINISH & 1 || sim_chance(500000) ? KV_LEVEL_ROSTER : KV_LEVEL;
 	for (uint32_t i = 0; i < count; i++) {
 		sim_machine_init(&operators[i].machine, FIRST_MACHINE + i, NULL);
 		operators[i].env.fn = operate;
@@ -311,8 +337,8 @@ void sim_operator_stop(void)
 		sim_proc_kill(operators[i].proc);
 		operators[i].proc = NULL;
 	}
-	sim_cluster.cfg.level_1_ppm = 0;
+	sim_cluster.cfg.level_1_ppm = sim_cluster.cfg.level_2_ppm = 0;
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		if (sim_cluster.nodes[i].level_1)
+		if (is_below(&sim_cluster.nodes[i], KV_LEVEL))
 			sim_attack_kill(i, 0);
 }

@@ -306,6 +306,18 @@ static void an_empty_group_needs_consent_and_a_sound_node(void)
 	CHECK_TRUE(founding.flag);
 }
 
+static void all_survivors_take_the_highest_mark(void)
+{
+	survives(1, 1, "1a");
+	survives(4, 1, "1a");
+	nodes[4].look.mark = KV_LEVEL_LARGE;
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 1 runs an older paxfs");
+	nodes[1].look.mark = KV_LEVEL_ROSTER;
+	CHECK_OK(rescue());
+	CHECK_U64_EQ(founding.mark, KV_LEVEL_LARGE);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	T(rule_01_the_dead_must_be_silent),
@@ -317,6 +329,7 @@ static const struct check_test tests[] = {
 	T(rule_06_a_majority_keeps_its_members),
 	T(rule_06_the_dead_may_have_gone_on_behind_a_stop),
 	T(rule_07_all_numbers_leap_above_tombstones),
+	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),
 	T(an_empty_group_needs_consent_and_a_sound_node),
 };

@@ -1,0 +1,145 @@
+/* When the steward raises the level from 2: rules 20 and 22 of membership.md. Node 1 leads the group. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/roster/steward.h"
+#include "tests/lib/check.h"
+
+#define NODES 4u /* the last holds nothing */
+
+static struct kv_roster_node nodes[NODES];
+static struct kv_roster_group group = {.epoch = 2, .members = {3, {1, 2, 3}}};
+static const struct kv_roster roster = {.version = 9,
+					.level = KV_LEVEL_ROSTER,
+					.replicas = 3,
+					.nodes = nodes,
+					.node_count = NODES,
+					.groups = &group,
+					.group_count = 1};
+static struct {
+	uint32_t speaks, mark; /* 0: it is silent */
+} programs[NODES + 1];
+static uint32_t logged, marked, orders;
+static struct msg why;
+
+static void on_poll(void *ctx, uint32_t node, bool with_roster)
+{
+	(void)ctx;
+	CHECK_TRUE(node <= NODES && !with_roster);
+}
+
+static void on_order(void *ctx, uint32_t node, const struct kv_order *o)
+{
+	(void)ctx;
+	orders += node == 1 && kv_members_same(&o->members, &group.members);
+}
+
+static int on_mark(void *ctx, uint32_t level, struct msg *m)
+{
+	(void)ctx;
+	(void)m;
+	marked = level;
+	return 0;
+}
+
+static void report(struct kv_steward *s, uint32_t id, uint64_t now_ns)
+{
+	struct kv_group_report x = {.holds = id < NODES ? KV_HOLDS_STATE : KV_HOLDS_NOTHING,
+				    .epoch = group.epoch,
+				    .level = logged,
+				    .members = group.members,
+				    .serving = id == 1};
+	struct kv_report r = {.level = programs[id].speaks,
+			      .mark = programs[id].mark,
+			      .node = id,
+			      .roster_version = roster.version,
+			      .groups = mem_must_dup(&x, sizeof(x)),
+			      .group_count = 1};
+
+	kv_steward_report(s, &r, now_ns);
+}
+
+/* A new steward works for 5 s, and is asked all that time, or until it refuses. */
+static int run(const struct kv_steer *q)
+{
+	static const struct kv_steward_io io = {.poll = on_poll, .order = on_order, .mark = on_mark};
+	const struct kv_steward_config cfg = {.roster = &roster, .dead_after_ns = UINT64_MAX, .io = &io};
+	struct kv_steward *s = kv_steward_new(&cfg, NS_PER_S);
+	int err = ERR_BUSY;
+
+	marked = orders = 0;
+	for (uint64_t now = NS_PER_S; err == ERR_BUSY && now < 6 * NS_PER_S; now += NS_PER_S / 2) {
+		for (uint32_t id = 1; id <= NODES; id++)
+			if (programs[id].speaks)
+				report(s, id, now);
+		(void)kv_steward_tick(s, now);
+		err = q ? kv_steward_steer(s, q, now, &why) : ERR_BUSY;
+	}
+	kv_steward_free(s);
+	return err;
+}
+
+static int finish(uint32_t without)
+{
+	return run(&(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL, .without = {without},
+				      .without_count = without != 0});
+}
+
+static void setup(void)
+{
+	logged = KV_LEVEL_ROSTER;
+	for (uint32_t id = 1; id <= NODES; id++) {
+		nodes[id - 1] = (struct kv_roster_node){.id = id};
+		programs[id].speaks = KV_LEVEL;
+		programs[id].mark = KV_LEVEL_ROSTER;
+	}
+}
+
+static void nothing_happens_unasked(void)
+{
+	CHECK_ERR(run(NULL), ERR_BUSY);
+	CHECK_TRUE(!marked && !orders);
+	CHECK_OK(run(&(struct kv_steer){.op = KV_STEER_FINISH})); /* of an older command */
+	CHECK_TRUE(!marked && !orders);
+}
+
+static void an_older_node_holds_the_level_back(void)
+{
+	programs[4].speaks = KV_LEVEL_ROSTER;
+	CHECK_ERR(finish(4), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 4 runs a paxfs below level 3");
+	CHECK_U64_EQ(marked, 0);
+}
+
+static void a_silent_node_must_be_named_or_forgotten(void)
+{
+	programs[4].speaks = 0;
+	CHECK_ERR(finish(0), ERR_CONDITION);
+	CHECK_U64_EQ(marked, 0);
+	CHECK_ERR(finish(4), ERR_BUSY);
+	CHECK_U64_EQ(marked, KV_LEVEL);
+	nodes[3].state = KV_NODE_GONE;
+	CHECK_ERR(finish(0), ERR_BUSY);
+	CHECK_U64_EQ(marked, KV_LEVEL);
+}
+
+static void the_next_steward_goes_on_to_the_end(void)
+{
+	programs[1].mark = programs[2].mark = programs[3].mark = KV_LEVEL;
+	CHECK_ERR(run(NULL), ERR_BUSY);
+	CHECK_TRUE(orders > 0);
+	logged = KV_LEVEL;
+	CHECK_ERR(finish(0), ERR_BUSY);
+	CHECK_U64_EQ(orders, 0);
+	programs[4].mark = KV_LEVEL;
+	CHECK_OK(finish(0));
+}
+
+#define T(fn) CHECK_TEST_WITH(setup, NULL, fn)
+static const struct check_test tests[] = {
+	T(nothing_happens_unasked),
+	T(an_older_node_holds_the_level_back),
+	T(a_silent_node_must_be_named_or_forgotten),
+	T(the_next_steward_goes_on_to_the_end),
+};
+
+CHECK_MAIN(tests)

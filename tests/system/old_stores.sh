@@ -22,7 +22,7 @@ kinds_mended() {
 	"$PAXFS" fsck --repair -o json --endpoints "$(store_endpoints)" >"$T/fsck" || [ $? -eq 1 ]
 	grep -o '"kind":"[^"]*"' "$T/fsck" | sort -u | tr '\n' ' '
 }
-opens_whole() { # opens_whole NAME KINDS: fsck has these to mend, no others
+opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"
 	up
 	same_tree "$1"
@@ -30,7 +30,9 @@ opens_whole() { # opens_whole NAME KINDS: fsck has these to mend, no others
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	cp -a "$MNT/docs" "$MNT/copy"
 	"$PAXFS" local down --data "$T/data"
-	up
+	up | grep 'upgrade --finish'
+	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $3 is in force"
+	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 3 is in force'
 	diff -r "$MNT/docs" "$MNT/copy"
 	rm -rf "$MNT/copy"
 	same_tree "$1"
@@ -38,6 +40,7 @@ opens_whole() { # opens_whole NAME KINDS: fsck has these to mend, no others
 	rm -rf "$T/data"
 }
 # Version 1 did not note which files have holes.
-test_format1() { opens_whole format1 '"kind":"holes-unmarked" '; }
-test_format2() { opens_whole format2 ''; }
+test_format1() { opens_whole format1 '"kind":"holes-unmarked" ' 1; }
+test_format2() { opens_whole format2 '' 1; }
+test_level2() { opens_whole level2 '' 2; }
 run_tests

@@ -1,21 +1,24 @@
 #!/bin/bash
-# Nodes, mounts and commands of the last release beside those of this tree: the nodes are replaced one by one,
+# Nodes, mounts and commands of earlier releases beside those of this tree: the nodes are replaced one by one,
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
-# Stores of the release grow. Builds the release from git, unless OLD names its binary.
+# Stores of a release grow. Builds the releases from git, unless OLD (level 1) and LAST (level 2) name binaries.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 
-RELEASE=e8a9d79
 unset DOOR
-OLD=${OLD:-$T/old/build/paxfs}
+OLD=${OLD:-$T/e8a9d79/build/paxfs}
+LAST=${LAST:-$T/8326efc/build/paxfs}
 
-test_build_the_release() {
-	[ ! -x "$OLD" ] || return 0
-	git -c safe.directory='*' -C "$SOURCES" archive -o "$T/old.tar" "$RELEASE" ||
-		die "this test needs commit $RELEASE: use a clone with its whole history"
-	mkdir "$T/old"
-	tar -C "$T/old" -xf "$T/old.tar"
-	make -s -C "$T/old" BUILD=build OPT=-O0 SAN= all
+build() { # build COMMIT
+	git -c safe.directory='*' -C "$SOURCES" archive -o "$T/$1.tar" "$1" ||
+		die "this test needs commit $1: use a clone with its whole history"
+	mkdir "$T/$1"
+	tar -C "$T/$1" -xf "$T/$1.tar"
+	make -s -C "$T/$1" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all
+}
+test_build_the_releases() {
+	[ -x "$OLD" ] || build e8a9d79
+	[ -x "$LAST" ] || build 8326efc
 }
 see_each_other() { # see_each_other WRITER READER
 	local i
@@ -167,7 +170,7 @@ test_grant_and_revoke_under_load() {
 	same_and_clean
 }
 
-# ---- stores as the release may leave them ----
+# ---- from level 2 to level 3 ----
 
 afresh() {
 	unmount_quietly "$MNT2"
@@ -176,6 +179,93 @@ afresh() {
 	rm -rf "$T/data" "$T/keys" "$T"/pid.n*
 	mkdir -p "$T/data"
 }
+roll() { # roll BINARY NODE...
+	local node
+	for node in "${@:2}"; do
+		restart "$node" "$1"
+		until_true 30 all_serving
+	done
+}
+many_files() { # many_files NAME COUNT: as one transaction
+	px txn --mount "$MNT2" -- sh -c "mkdir '$MNT2/$1' && cd '$MNT2/$1' && seq $2 | xargs touch"
+}
+has_files() { [ "$(find "$MNT/$1" -type f | wc -l)" = "$2" ]; }
+unfinished='upgrade is unfinished.*large +transactions'
+test_level_2_changes_in_a_mixed_store() {
+	afresh
+	PAXFS=$LAST store_up 3 2
+	second_mount
+	head -c 1M /dev/urandom >"$T/random"
+	mkdir "$MNT/d"
+	users_start "$MNT" "$MNT2"
+	roll "$PAXFS" 1
+	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
+	px balance --off
+	join 4
+	px groups lead 1 1
+	px groups members 1 1,2,4
+	px nodes drain 4 --wait
+	px nodes forget 4
+	node_kill 4
+}
+test_level_2_stays_until_it_is_asked() {
+	endpoints
+	roll "$PAXFS" 2 3
+	px init --endpoints "$EP"
+	exits 0 'level 2 is in force' "$LAST" upgrade --finish
+	exits 0 'level 2 is in force.*goes +to +level +3' px upgrade --check
+	holds status ".upgrade | test(\"$unfinished\")"
+	exits 0 "$unfinished" px local up --data "$T/data"
+	exits 1 'upgrade --finish' many_files large 2000
+	[ ! -e "$MNT/large" ]
+	many_files small 3
+	has_files small 3
+}
+test_back_to_level_2_nodes() {
+	endpoints
+	roll "$LAST" 1 2 3
+	all_agree
+}
+test_level_3_cuts_off_a_node_that_was_dead() {
+	endpoints
+	roll "$PAXFS" 1 2
+	kill_node 3
+	exits 1 'add --without 3' px upgrade --finish
+	exits 0 'level 3 is in force' px upgrade --finish --without 3 -t 60
+	"$LAST" local up --data "$T/data"
+	[ "/proc/$(node_pid 3)/exe" -ef "$LAST" ]
+	many_files large 2000
+	has_files large 2000
+	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
+	exits 1 'restart node 3 with a newer paxfs' px status
+	holds health 'any(.findings[]; .trouble == "versions" and .node == 3)'
+	exits 1 'cannot join.*level 3' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
+	roll "$PAXFS" 3
+	until_true 30 grep -q 'marked for level 3' "$T/data/n3.log"
+	kill_node 3
+	exits 1 'needs a newer paxfs, of level 3' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
+	restart_nodes
+}
+test_level_2_programs_use_level_3() {
+	endpoints
+	[ "/proc/$(mount_pid)/exe" -ef "$LAST" ]
+	all_agree
+	for command in status nodes groups access upgrade 'groups lead 1 2'; do
+		# shellcheck disable=SC2086 # it has words
+		until_true 30 "$LAST" $command
+	done
+	users_stop "$MNT"
+	same_and_clean
+	"$LAST" fsck
+	"$LAST" access close --yes
+	kill_node 2
+	kill_node 3
+	"$LAST" rescue --dead 2,3 --yes
+	holds upgrade '.level == 3'
+}
+
+# ---- stores as the release of level 1 may leave them ----
+
 grows() { # with the files of init/ in it
 	px local grow --data "$T/data"
 	endpoints

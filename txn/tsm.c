@@ -24,6 +24,7 @@ int tsm_open(const struct tsm_config *cfg, struct tsm **out)
 	t->cfg = *cfg;
 	TAILQ_INIT(&t->waiting);
 	TAILQ_INIT(&t->candidates);
+	TAILQ_INIT(&t->asking);
 	TAILQ_INIT(&t->readings);
 	TAILQ_INIT(&t->readings_free);
 	RB_INIT(&t->points);

@@ -128,7 +128,7 @@ TAILQ_HEAD(readings, reading);
 
 struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	UT_hash_handle hh; /* by id, not for anonymous ones */
-	TAILQ_ENTRY(tx) link; /* waiting ones, in the order of their places */
+	TAILQ_ENTRY(tx) link; /* waiting ones, in the order of their places; or asking ones */
 	struct txn_id id;
 	uint64_t slot;
 	uint32_t index; /* with slot: its place */
@@ -288,6 +288,7 @@ struct tsm {
 	uint64_t floor; /* client ids below are closed */
 	struct tx *txs;
 	struct tx_list waiting, candidates;
+	struct tx_list asking; /* prepared participants: a tick looks at no piece */
 	struct coord *coords;
 	struct outcome *outcomes;
 	struct client *clients;

@@ -70,6 +70,8 @@ void txn__prepared(struct tsm *t, struct tx *tx, uint64_t stamp)
 	txn__lock(t, tx);
 	buf_move(&tx->vote, &t->reply);
 	t->prepared_count++;
+	if (tx->role == TX_PARTICIPANT)
+		TAILQ_INSERT_TAIL(&t->asking, tx, link);
 }
 
 /* After a restart. Its locks have kept everything as it was when it voted: so it votes the same. */
@@ -431,13 +433,12 @@ static void outcome_tick(struct tsm *t, struct outcome *o)
 void txn__participant_tick(struct tsm *t)
 {
 	struct outcome *o, *no;
-	struct tx *tx, *nt;
+	struct tx *tx;
 
 	TAILQ_FOREACH(tx, &t->waiting, link)
 		waiting_tick(t, tx);
-	HASH_ITER(hh, t->txs, tx, nt)
-		if (tx->role == TX_PARTICIPANT && !tx->waiting)
-			prepared_tick(t, tx);
+	TAILQ_FOREACH(tx, &t->asking, link)
+		prepared_tick(t, tx);
 	HASH_ITER(hh, t->outcomes, o, no)
 		outcome_tick(t, o);
 	if (t->forgets.count && txn__due(t, t->forgets.due_ns))

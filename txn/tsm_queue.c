@@ -39,6 +39,8 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 		line_leave(t, tx);
 	} else if (tx->vote.len) { /* it was prepared */
 		t->prepared_count--;
+		if (tx->role == TX_PARTICIPANT)
+			TAILQ_REMOVE(&t->asking, tx, link);
 	}
 	txn__unlock(t, tx);
 	txn__unnote(t, tx);

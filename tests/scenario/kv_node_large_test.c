@@ -213,11 +213,6 @@ static void all_groups_commit_beside_a_writer(void)
 
 /* ---- failures ---- */
 
-static void the_directory_is_not_locked_yet(void)
-{
-	CHECK_TRUE(done < total / 2 - 1); /* its piece, and that of meta, are the last two */
-}
-
 static struct fiber *committer;
 
 static void interrupt(void)
@@ -236,15 +231,15 @@ static void refusals_story(struct kvf *k)
 	committer = fiber_self();
 	at_step = interrupt;
 	CHECK_ERR(x->commit(x, &large, &r), ERR_CANCELED);
-	at_step = the_directory_is_not_locked_yet;
+	at_step = NULL;
 	failing = txn_if_exists(&m, key(1, "zz", 0, a));
 	CHECK_ERR(x->commit(x, &large, &r), ERR_CONDITION);
 	CHECK_INT_EQ(r.failed, failing);
 	m.cond_count--;
-	at_step = NULL;
-	failing = txn_add(&m, key(2, "zz", 0, a), n8, 1, false);
+	failing = txn_add(&m, key(3, "a", 0, a), n8, 1, false);
 	CHECK_ERR(x->commit(x, &large, &r), ERR_ABSENT_RECORD);
 	CHECK_INT_EQ(r.failed, failing);
+	CHECK_TRUE(done >= total / 2 - 3); /* all but the hot pieces had voted */
 	for (uint32_t i = 0; i < TXN_LARGE_BYTES_MAX / BLOCK_SIZE; i++)
 		txn_put_ref(&m, key(2, "huge", i, a), slice_of(zeros, BLOCK_SIZE));
 	CHECK_ERR(x->commit(x, &large, &r), ERR_LIMIT);

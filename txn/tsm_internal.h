@@ -177,6 +177,11 @@ static inline struct txn_id txn__whole(const struct tx *tx)
 	return tx->share ? tx->share->id : tx->id;
 }
 
+static inline bool txn__only_reads(const struct tx *tx)
+{
+	return !tx->writes && !tx->lock_only && !tx->share;
+}
+
 /* ---- two-phase commit ---- */
 
 enum coord_state {

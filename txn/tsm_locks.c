@@ -140,7 +140,7 @@ struct asker { /* whose wants are looked at, and what is done with those who bar
 	struct txn_id lock;
 	bool holders_only;
 	enum lock_mode mode; /* of the want at hand */
-	bool overlap;
+	bool overlap, passes_readers;
 	txn_holder_fn *fn; /* NULL: the first one is enough */
 	void *ctx;
 	struct tx *found;
@@ -167,6 +167,8 @@ static bool bars(struct asker *a, const struct lock *l)
 		return false; /* of an ordinary transaction's id the request may say what it likes */
 	if (!o->waiting)
 		return true;
+	if (a->passes_readers && txn__only_reads(o))
+		return false;
 	/* who uses locks taken up front has stood in line for them: those who came since wait for it,
 	 * not it for them */
 	return !a->holders_only && !a->lock.sequence && stands_before(o, a->self);
@@ -267,6 +269,7 @@ struct tx *txn__blocker(struct tsm *t, const struct tx *self, struct txn_id id, 
 {
 	struct asker a = {.self = self, .holders_only = holders_only};
 
+	a.passes_readers = t->shares != NULL; /* they may wait for a large commit, and that is long */
 	if (self && self->share) /* a waiter before it may wait for its sibling */
 		a.holders_only = true;
 	a.lock = txn_id_of(id.client, lock);

@@ -18,9 +18,13 @@ static struct share *share_find(struct tsm *t, struct txn_id id)
 static struct share *share_get(struct tsm *t, struct txn_id id)
 {
 	struct share *s = share_find(t, id);
+	struct tx *tx;
 
 	if (s)
 		return s;
+	TAILQ_FOREACH(tx, &t->waiting, link)
+		if (txn__only_reads(tx)) /* it bars nobody from now on: see txn__blocker */
+			txn__freed(t, tx);
 	s = mem_must_alloc(sizeof(*s));
 	s->id = id;
 	TAILQ_INIT(&s->pieces);

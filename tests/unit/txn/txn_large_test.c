@@ -251,13 +251,24 @@ static void a_piece_waits_for_holders_and_passes_waiters(void)
 {
 	CHECK_OK(begin(3));
 	CHECK_OK(put("a"));
-	txn_scan(&m, key("a"), key("z"), 10);
+	txn_put(&m, key("c"), slice_str("x"));
+	CHECK_INT_EQ(apply(txh_prepare(txn_id_of(9, 1), 1, 0, false, &m), 0, 0), 1);
+	txn_mini_reset(&m);
+	txn_delete_range(&m, key("a"), key("z"));
 	CHECK_INT_EQ(request(), 1);
 	CHECK_OK(put("b"));
-	txn_put(&m, key("zz"), slice_str("x"));
-	CHECK_INT_EQ(apply(txh_prepare(txn_id_of(9, 1), 1, 0, false, &m), 0, 0), 1);
-	CHECK_INT_EQ(piece(), 1);
+	CHECK_INT_EQ(put("c"), 1);
 	CHECK_OK(apply(txh_outcome(txn_id_of(9, 1), 1, false, 0), CLIENT, sequence));
+}
+
+static void a_reader_behind_a_piece_holds_up_no_writer(void)
+{
+	CHECK_OK(begin(1));
+	CHECK_OK(put("a"));
+	txn_scan(&m, key("a"), key("z"), 10);
+	CHECK_INT_EQ(request(), 1);
+	txn_put(&m, key("b"), slice_str("x"));
+	CHECK_OK(request());
 }
 
 static void of_two_that_wait_for_each_other_the_younger_gives_way(void)
@@ -437,6 +448,7 @@ static const struct check_test tests[] = {
 	T(a_group_that_lacks_a_piece_carries_out_none),
 	T(a_piece_and_a_decision_that_come_again_do_nothing),
 	T(a_piece_waits_for_holders_and_passes_waiters),
+	T(a_reader_behind_a_piece_holds_up_no_writer),
 	T(of_two_that_wait_for_each_other_the_younger_gives_way),
 	T(only_silence_cancels),
 	T(the_end_of_its_session_cancels),

@@ -329,7 +329,8 @@ static void add_reports(struct buf *b, uint64_t epoch, struct kv_members members
 {
 	for (uint32_t id = 1; id <= 4; id++) {
 		struct kv_group_report g = {KV_HOLDS_STATE, .epoch = epoch, .members = members,
-					    .level = (uint32_t)epoch, .settled = true, .serving = id == 1};
+					    .level = (uint32_t)epoch, .settled = true,
+					    .serving = id == 1};
 		struct kv_report r = {.level = KV_LEVEL,   .mark = KV_LEVEL,  .node = id,
 				      .roster_version = 9, .roster_saved = 9, .groups = &g,
 				      .group_count = 1};

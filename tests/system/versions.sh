@@ -238,6 +238,7 @@ test_level_3_cuts_off_a_node_that_was_dead() {
 	has_files large 2000
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
+	exits 0 'level 3 is in force.*node +3 +runs' px upgrade
 	holds health 'any(.findings[]; .trouble == "versions" and .node == 3)'
 	exits 1 'cannot join.*level 3' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
 	roll "$PAXFS" 3

@@ -103,6 +103,9 @@ static int run(struct steering *s)
 				? "goes to"
 				: "has begun: run it again for",
 			KV_LEVEL);
+	for (uint32_t id = 1; level >= KV_LEVEL && id < NODES_MAX; id++)
+		if (census_is_cut_off(c, id))
+			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level < KV_LEVEL)
 		msg_add(&m, ". Level %u adds large transactions", KV_LEVEL_LARGE);
 	rc = steering_tell(s,

@@ -110,6 +110,10 @@ packages() { # from local tarballs, without a registry
 suite() {
 	local headers=/usr/include/linux files=40
 
+	if [ "$MODE" = view ]; then
+		skip "transactions do not nest"
+		return
+	fi
 	[ "$QUICK" ] && headers=/usr/include/linux/netfilter_bridge files=2
 	[ -d "$SOURCE" ] || check "sources" sources $headers $files
 	check "tar -x" step_with_times x 'mkdir x; tar --xattrs --acls -C x -xf "$SOURCE/tree.tar"'

@@ -18,12 +18,12 @@ receive() { # all records up to "end", a line each in $records; fails unless the
 }
 request() { send "$@" && receive; }
 must() { request "$@" || die "$*: $records"; }
-begin() { # begin [held|kept]: sets ID, and V to the view's root
+view_begin() { # view_begin [held|kept]: sets ID, and V to the view's root
 	must begin "${1:-held}" "a test"
 	read -r _ ID _ <<<"$records"
 	export V=$CONTROL/txn/$ID/root
 }
 
 # Other users cannot pass the view's own directory, so suites get it at $T/view.
-bound_begin() { channel "$MNT" && begin held && mkdir -p "$T/view" && mount --bind "$V" "$T/view"; }
+bound_begin() { channel "$MNT" && view_begin held && mkdir -p "$T/view" && mount --bind "$V" "$T/view"; }
 bound_commit() { must commit "$ID" && umount "$T/view"; }

@@ -58,7 +58,7 @@ test_a_view_is_private_until_its_commit() {
 	echo old >"$MNT/p/kept"
 	echo old >"$MNT/p/gone"
 	channel "$MNT"
-	begin
+	view_begin
 	is "$(stat -c %i "$V/p/kept")" "$(stat -c %i "$MNT/p/kept")"
 	echo more >>"$V/p/kept"
 	mv "$V/p/gone" "$V/p/moved"
@@ -76,7 +76,7 @@ test_a_view_is_private_until_its_commit() {
 test_a_conflict_names_its_path() {
 	echo 1 >"$MNT/counter"
 	channel "$MNT"
-	begin
+	view_begin
 	cp "$V/counter" "$V/copy"
 	must validate "$ID"
 	echo 2 >"$MNT2/counter"
@@ -90,9 +90,9 @@ test_nothing_crosses_between_trees() {
 	mkdir "$MNT/x"
 	echo live >"$MNT/x/f"
 	channel "$MNT"
-	begin
+	view_begin
 	first=$V
-	begin
+	view_begin
 	for to in "$first/x/g" "$MNT/x/g" "$CONTROL/txn/g"; do
 		fails_with 'cross-device\|not permitted' link "$V/x/f" "$to"
 		fails_with 'cross-device\|not permitted' perl -e 'rename shift, shift or die $!' "$V/x/f" "$to"
@@ -107,7 +107,7 @@ test_nothing_crosses_between_trees() {
 
 test_the_control_directory_is_no_file() {
 	channel "$MNT"
-	begin
+	view_begin
 	is "$(find "$MNT" "$V" -maxdepth 1 -name .paxfs)" ""
 	is "$(cd "$CONTROL" && echo * "txn/$ID"/*)" "control txn txn/$ID/root"
 	absent "$V/.paxfs"
@@ -126,11 +126,11 @@ test_the_control_directory_is_no_file() {
 
 test_a_view_belongs_to_its_user() {
 	channel "$MNT"
-	begin
+	view_begin
 	fails_with 'Permission denied' as 4001 ls "$V"
 	channel_of 4001 "refused 'no open transaction' abort $ID && must list && is \"\$records\" $'end 0 \n'"
 	# shellcheck disable=SC2016 # the other shell expands it
-	ID=$(channel_of 4001 'begin kept && touch "$V/theirs" && ! touch "$V/p/no" && echo "$ID"')
+	ID=$(channel_of 4001 'view_begin kept && touch "$V/theirs" && ! touch "$V/p/no" && echo "$ID"')
 	is "$(stat -c '%a %u' "$CONTROL/txn/$ID")" "700 4001"
 	must commit "$ID"
 	is "$(stat -c %u "$MNT/theirs")" 4001
@@ -139,7 +139,7 @@ test_a_view_belongs_to_its_user() {
 test_open_writers_hold_a_commit_up() {
 	echo 12345 >"$MNT/mapped"
 	channel "$MNT"
-	begin
+	view_begin
 	player_start
 	hear ok "open a $V/mapped"
 	hear ok "poke a dirty"
@@ -158,7 +158,7 @@ test_an_ended_view_is_stale() {
 	echo cached >"$MNT/e/f"
 	channel "$MNT"
 	for end in commit abort; do
-		begin
+		view_begin
 		cd "$V/e"
 		exec 8<f
 		cat f
@@ -181,9 +181,9 @@ test_an_ended_view_is_stale() {
 test_closing_the_channel_aborts() {
 	local kept
 	channel "$MNT"
-	begin kept
+	view_begin kept
 	kept=$ID
-	begin held
+	view_begin held
 	head -c 20M /dev/zero | tr '\0' x >"$V/staged"
 	exec 7>&-
 	until_true 60 absent "$V"
@@ -196,7 +196,7 @@ test_the_kernel_caches_a_view() {
 	mkdir "$MNT/c"
 	echo text >"$MNT/c/f"
 	channel "$MNT"
-	begin
+	view_begin
 	cd "$V/c"
 	until_true 20 look_costs_no_lookup # other tests drop the caches
 }
@@ -205,7 +205,7 @@ test_what_the_kernel_cannot_know() {
 	mkdir -m 777 "$MNT/k"
 	truncate -s 1M "$MNT/k/sparse"
 	channel "$MNT"
-	begin
+	view_begin
 	cd "$V/k"
 	is "$(stat -c %b sparse)" 0
 	for change in 'echo x >>f' ': >f' 'echo x 1<>f' 'fallocate -l 9 f'; do
@@ -231,7 +231,7 @@ test_a_commit_refreshes_its_own_kernel() {
 	hear "ok before" "peek a 6"
 	stat closed removed
 	channel "$MNT2"
-	begin
+	view_begin
 	echo 'after the commit' | tee "$V/open" "$V/closed"
 	chmod 600 "$V/open" "$V/closed"
 	mv "$V/removed" "$V/renamed"
@@ -247,8 +247,8 @@ test_limits_say_what_to_raise() {
 	local i
 	remount txn_memory=1,txn_max=2,max_inodes=100
 	channel "$MNT2"
-	begin
-	begin
+	view_begin
+	view_begin
 	refused "raise the mount option txn_max" begin held third
 	for i in $(seq 300); do : >"$V/n$i"; done
 	until_true 60 few_inodes
@@ -258,7 +258,7 @@ test_limits_say_what_to_raise() {
 	refused "more than 1 MiB" commit "$ID"
 	is "$(grep -c 'raise the mount option txn_memory' "$T/log")" 1
 	absent "$MNT/n1"
-	begin
+	view_begin
 }
 
 test_the_views_of_a_user_share_a_limit() {
@@ -266,7 +266,7 @@ test_the_views_of_a_user_share_a_limit() {
 	remount txn_memory=1
 	channel "$MNT2"
 	for i in $(seq 20); do # each stays below its own limit
-		begin
+		view_begin
 		(cd "$V" && seq -f "u%g" 700 | xargs touch) 2>"$T/said" || break
 	done
 	[ "$i" -gt 4 ]
@@ -283,7 +283,7 @@ test_a_real_entry_stays_reachable() {
 	is "$(cat "$MNT2/.paxfs")" real
 	grep 'the control directory is .paxfs_' "$T/log"
 	channel "$MNT2"
-	begin
+	view_begin
 	rm "$V/.paxfs"
 	must commit "$ID"
 }
@@ -291,7 +291,7 @@ test_a_real_entry_stays_reachable() {
 test_a_closed_session_dooms_a_view() {
 	remount rw
 	channel "$MNT2"
-	begin
+	view_begin
 	echo x >"$V/lost"
 	"$PAXFS" clients --endpoints "$(store_endpoints)" --evict "$(session_of "$MNT2")"
 	until_true 60 touch "$MNT2/noticed"
@@ -318,10 +318,10 @@ test_figures_and_fsck() {
 test_sigterm_ends_views_while_the_store_is_away() {
 	remount rw
 	channel "$MNT2"
-	begin kept
+	view_begin kept
 	exec 8>"$V/unfinished"
 	head -c 12M /dev/zero | tr '\0' x >&8
-	begin
+	view_begin
 	echo x >"$V/undecided"
 	kill_node 1 STOP
 	trap 'kill_node 1 CONT' EXIT

@@ -35,7 +35,7 @@
  * be repeated; it returns 0 when no request runs. Numbers are decimal, and ERROR has no sign.
  *
  * Only its owner and root may use a view; for others there is none (NOT_FOUND). Closing a channel
- * interrupts a commit that is not decided yet.
+ * interrupts a commit that is not decided yet. So does "abort" on another channel, which gives BUSY.
  */
 #ifndef PAXFS_MOUNT_CONTROL_PROTOCOL_H
 #define PAXFS_MOUNT_CONTROL_PROTOCOL_H

@@ -240,6 +240,13 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 
 int mount__view_abort(struct mount_view *v, struct msg *m)
 {
+	if (v->committer) {
+		fiber_interrupt(v->committer);
+		return msg_set(m, ERR_BUSY,
+			       "transaction %" PRIu64 " is committing, and stops unless that is "
+			       "decided: its commit tells the result",
+			       v->id);
+	}
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
 	end(v, v->conflicted || mount__view_doomed(v) == ERR_CONFLICT ? DIGEST_TXN_CONFLICTS
@@ -305,9 +312,11 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
 	v->state = VIEW_COMMITTING;
+	v->committer = fiber_self();
 	err = v->over_limit ? ERR_LIMIT : await_writers(v);
 	if (!err)
 		err = fs_view_commit(v->view, r);
+	v->committer = NULL;
 	if (err == ERR_BUSY && !v->abandoned) {
 		uint32_t n = stats_of(v).writers;
 

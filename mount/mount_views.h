@@ -52,6 +52,7 @@ struct mount_view {
 	uint64_t bytes_checked;	  /* its memory when its user's was last added up */
 	LIST_HEAD(, mount_view_use) uses;
 	struct fiber *waiter; /* for the end of a use */
+	struct fiber *committer; /* while an abort may interrupt it */
 	struct env_timer waited;
 	TAILQ_ENTRY(mount_view) link;
 };

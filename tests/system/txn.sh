@@ -46,7 +46,8 @@ json() { jq -en "input | $1" <(tail -n 1 "$T/stdout") >/dev/null || die "not $1:
 unchanged() { is "$(ls "$THERE") $(cat "$THERE/n")" 'n 0'; }
 no_views() { [ "$("$PAXFS" txn ls -m "${1:-$MNT}" -o json)" = '[]' ]; }
 start() { # start COMMAND...: in the background, as the leader of a process group; sets $job
-	env --default-signal setsid "${as[@]}" "$@" 2>"$T/stderr" 3>&- &
+	: >"$T/stderr"
+	env --default-signal setsid "${as[@]}" "$@" 2>>"$T/stderr" 3>&- &
 	job=$!
 }
 job_ends() { # job_ends STATUS
@@ -347,6 +348,19 @@ test_refusals() {
 	ends 1 'not in a paxfs mount.*--mount' txn -- true
 }
 
+completes() { # completes WORD...: the last one is unfinished
+	bash -c '. "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _paxfs; echo "${COMPREPLY[*]}"' \
+		"$top/tools/completion.bash" "$PAXFS" txn "$@"
+}
+test_completion() {
+	local id
+
+	fresh
+	id=$(txn begin -o json | jq -r .id)
+	is "$(completes co)/$(completes --dr)/$(completes abort '')/$(completes -- cat -o '')" "commit/--dry-run/$id/n"
+	txn abort "$id"
+}
+
 test_another_mount_sees_old_or_new() {
 	local v reader
 
@@ -388,7 +402,7 @@ test_eight_counters_all_finish() {
 own_name() { # all eight are under way before the first one commits
 	[ $(($1 % 2)) = 0 ] || cd "$THERE"
 	sh_txn "echo $1 >new$1; mkdir dir$1; rm old$1; : >\"\$OUT/$1\"
-		until set -- \"\$OUT\"/?; [ \$# = 8 ]; do sleep 0.1; done" -q
+		timeout 120 sh -c 'until set -- \"\$OUT\"/?; [ \$# = 8 ]; do sleep 0.1; done'" -q
 }
 test_different_names_never_conflict() {
 	fresh
@@ -413,6 +427,25 @@ test_sqlite_in_use_outside_conflicts() {
 	is "$(sqlite3 "$THERE/db" 'pragma integrity_check; select * from t' | xargs)" 'ok 1 3'
 }
 
+stalled_commit() { # stalled_commit FILES: it waits for nodes that are stopped, and shows its progress
+	NODES=$(cut -d' ' -f1 "$T"/data/n?.pid | xargs)
+	trap 'xargs kill -CONT <<<"$NODES"' EXIT
+	start env NODES="$NODES" FILES="$1" "$PAXFS" txn --retry 5 -- sh -c 'echo run >>"$OUT/runs"
+		seq "$FILES" | xargs touch; kill -STOP $NODES
+		for n in $NODES; do while grep -q "^State:.[^T]" /proc/$n/task/*/status; do sleep 0.02; done; done'
+	cd /
+	until_true 60 grep -q '^committing: ' "$T/stderr"
+}
+test_a_signal_stops_an_undecided_commit() {
+	fresh
+	stalled_commit 300
+	kill -TERM $job
+	until_true 60 grep -q 'stopping the commit' "$T/stderr"
+	xargs kill -CONT <<<"$NODES"
+	job_ends 143
+	unchanged
+}
+
 test_fsck_is_clean() {
 	no_views
 	no_views "$MNT2"
@@ -421,11 +454,7 @@ test_fsck_is_clean() {
 
 test_an_unknown_outcome_is_not_retried() { # it ends the mount
 	fresh
-	NODES=$(cut -d' ' -f1 "$T"/data/n?.pid | xargs)
-	trap 'kill -CONT $NODES' EXIT
-	start "$PAXFS" txn --retry 5 -- sh -c "echo run >>$OUT/runs; echo 1 >n; echo 1 >m; kill -STOP $NODES"
-	cd /
-	until_true 60 sh -c "'$PAXFS' txn ls -m '$MNT' | grep -q ' committing '"
+	stalled_commit 2
 	kill -KILL "$(mount_pid)"
 	job_ends 3
 	grep -q 'unknown outcome.*all changes' "$T/stderr"

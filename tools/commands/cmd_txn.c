@@ -63,10 +63,11 @@ static int take_word(struct txn_args *a, const char *word)
 	if (verb >= 0)
 		a->verb = (enum verb)verb;
 	else if (a->verb == SHELL)
-		return cli_usage("txn",
-				 "\"%s\" is none of begin, ls, diff, commit and abort; to run it, put "
-				 "-- before it",
-				 word);
+		return cli_usage(
+			"txn",
+			"\"%s\" is none of begin, ls, diff, commit and abort; to run it, put "
+			"-- before it",
+			word);
 	else if (takes_view(a->verb) && !a->view)
 		a->view = word;
 	else
@@ -269,7 +270,8 @@ static int find_mount(struct transaction *t, const struct txn_args *a)
 				 "%s is in a transaction already, and transactions do not nest",
 				 a->mount ? a->mount : "the working directory");
 	if (m->used->flags & ST_RDONLY)
-		return cli_error(CLI_FAILED, "the mount on %s is read-only, so it has no transactions",
+		return cli_error(CLI_FAILED,
+				 "the mount on %s is read-only, so it has no transactions",
 				 m->used->place);
 	return CLI_OK;
 }
@@ -307,7 +309,8 @@ int cmd_txn(int argc, char **argv)
 		fputs(help, stdout);
 	if (rc || a.help)
 		return rc;
-	/* The channel must not become a standard stream. For the command, closed ones stay closed. */
+	/* The channel must not become a standard stream. For the command, closed ones stay closed.
+	 */
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)
 		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDONLY | O_CLOEXEC) < 0)
 			return CLI_FAILED;

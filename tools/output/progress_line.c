@@ -10,7 +10,8 @@
 
 void progress_line_show(struct progress_line *p, const struct msg *text, uint64_t now_ns)
 {
-	bool terminal = isatty(STDERR_FILENO), fits = terminal && strlen(text->text) < STATUS_COLUMNS;
+	bool terminal = isatty(STDERR_FILENO),
+	     fits = terminal && strlen(text->text) < STATUS_COLUMNS;
 
 	if (strcmp(p->shown.text, text->text) == 0 ||
 	    (!fits && (now_ns < p->next_ns || !text->text[0])))

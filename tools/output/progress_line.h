@@ -1,5 +1,5 @@
-/* Progress on standard error. A terminal has one line that changes; elsewhere, and for a text that is
- * too long for it, a line comes every few seconds. */
+/* Progress on standard error. A terminal has one line that changes; elsewhere, and for a text that
+ * is too long for it, a line comes every few seconds. */
 #ifndef PAXFS_TOOLS_OUTPUT_PROGRESS_LINE_H
 #define PAXFS_TOOLS_OUTPUT_PROGRESS_LINE_H
 

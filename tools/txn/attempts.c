@@ -78,7 +78,8 @@ static int attempt(struct transaction *t, struct supervised *s, bool dry_run, in
 static void back_off(unsigned conflicts, uint64_t took_ns)
 {
 	uint64_t seed = transaction_now_ns() ^ (uint64_t)getpid() << 32;
-	uint64_t ns = took_ns << (conflicts < BACKOFF_DOUBLINGS_MAX ? conflicts : BACKOFF_DOUBLINGS_MAX);
+	uint64_t ns =
+		took_ns << (conflicts < BACKOFF_DOUBLINGS_MAX ? conflicts : BACKOFF_DOUBLINGS_MAX);
 	struct timespec left;
 
 	ns = splitmix64(&seed) % ((ns < BACKOFF_NS_MAX ? ns : BACKOFF_NS_MAX) + 1);
@@ -128,8 +129,9 @@ static char ask(uint64_t changes)
 	int i = -1;
 
 	while (i < 0) {
-		fprintf(stderr, "Commit %" PRIu64 " change%s? [y]es, [n]o, back to the [s]hell: ",
-			changes, changes == 1 ? "" : "s");
+		fprintf(stderr,
+			"Commit %" PRIu64 " change%s? [y]es, [n]o, back to the [s]hell: ", changes,
+			changes == 1 ? "" : "s");
 		if (signals_interrupt() || !fgets(line, sizeof(line), stdin)) {
 			fputc('\n', stderr);
 			return 'n';
@@ -148,7 +150,10 @@ static int visit(struct transaction *t, bool dry_run, const char **outcome)
 	char answer;
 
 	if (!err)
-		err = transaction_diff(t, dry_run && t->json ? NULL : dry_run ? stdout : stderr,
+		err = transaction_diff(t,
+				       dry_run && t->json ? NULL
+				       : dry_run	  ? stdout
+							  : stderr,
 				       &changes);
 	if (!err && changes == 0)
 		cli_error(0, "no changes");
@@ -157,7 +162,8 @@ static int visit(struct transaction *t, bool dry_run, const char **outcome)
 		return err;
 	}
 	while ((answer = ask(changes)) == 'y' && (err = transaction_ask(t, "commit")) == ERR_BUSY)
-		cli_error(0, "background processes still have files open for writing; end them first");
+		cli_error(0,
+			  "background processes still have files open for writing; end them first");
 	if (answer != 's')
 		*outcome = answer == 'y' ? "committed" : "aborted";
 	return answer == 'y' ? err : 0;
@@ -177,7 +183,8 @@ int attempts_shell(struct transaction *t, bool dry_run)
 	if (!err && access(argv[0], X_OK) != 0 && strchr(argv[0], '/'))
 		err = msg_set(&t->channel.why, ERR_INVAL, "SHELL=%s: %s", argv[0], strerror(errno));
 	if (!err && !t->quiet)
-		cli_error(0, "this shell is transaction %s; `exit` shows the changes and asks", t->id);
+		cli_error(0, "this shell is transaction %s; `exit` shows the changes and asks",
+			  t->id);
 	while (!err && !outcome && status == 0) {
 		if (supervise(&s) == SUPERVISE_NOT_RUN) /* its own status is its last command's */
 			status = SUPERVISE_NOT_RUN;

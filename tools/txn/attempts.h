@@ -1,5 +1,5 @@
-/* The forms of `paxfs txn` that run a program. @t has its mounts and an open channel. Both return the
- * exit status, and have told what there is to tell. */
+/* The forms of `paxfs txn` that run a program. @t has its mounts and an open channel. Both return
+ * the exit status, and have told what there is to tell. */
 #ifndef PAXFS_TOOLS_TXN_ATTEMPTS_H
 #define PAXFS_TOOLS_TXN_ATTEMPTS_H
 

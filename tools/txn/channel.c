@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -63,7 +64,8 @@ static int send_request(struct channel *c, const char *verb, const char *argumen
 }
 
 /* GO_ON, or the result of the request. */
-static int take_records(struct channel *c, char *records, size_t len, channel_record_fn *fn, void *ctx)
+static int take_records(struct channel *c, char *records, size_t len, channel_record_fn *fn,
+			void *ctx)
 {
 	char *next;
 
@@ -87,39 +89,56 @@ static int take_records(struct channel *c, char *records, size_t len, channel_re
 	return GO_ON;
 }
 
+/* The commit's own channel tells the result. A mount that cannot be asked goes on, and so do we. */
+static void stop_commit(const struct channel *c, const char *id, channel_record_fn *fn, void *ctx)
+{
+	struct channel second = {.mounts = c->mounts};
+	char path[32], nothing[] = "";
+
+	/* A walk through the mount's root could wait for the store. */
+	snprintf(path, sizeof(path), "/proc/self/fd/%d", c->fd);
+	second.fd = open(path, O_RDWR | O_CLOEXEC);
+	if (second.fd >= 0)
+		channel_ask(&second, "abort", id, NULL, NULL);
+	channel_close(&second);
+	fn(ctx, "stopping", nothing);
+}
+
 int channel_ask(struct channel *c, const char *verb, const char *argument, channel_record_fn *fn,
 		void *ctx)
 {
 	bool commit = strcmp(verb, "commit") == 0;
-	unsigned signals = strcmp(verb, "abort") == 0 ? signals_count() : 0;
-	struct channel second = {.fd = -1};
-	char records[4 * CONTROL_READ_MIN];
-	int err = signals_count() > signals ? broken(c, EINTR) : send_request(c, verb, argument);
+	unsigned borne =
+		strcmp(verb, "abort") == 0 ? signals_count() : 0; /* signals that end nothing */
+	char records[4 * CONTROL_READ_MIN], nothing[] = "";
+	int err = signals_count() > borne ? broken(c, EINTR) : send_request(c, verb, argument);
 
 	if (err)
 		return err;
 	c->cut_short = true;
-	do {
+	for (err = GO_ON; err == GO_ON;) {
 		ssize_t n;
 
-		if (commit && signals == 0 && signals_count() == 1) {
-			signals = 1;
-			if (channel_open(&second, c->mounts) == 0)
-				send_request(&second, "abort", argument);
+		if (commit && borne == 0 && signals_count() > 0) {
+			borne = 1;
+			stop_commit(c, argument, fn, ctx);
 		}
-		errno = EINTR;
-		n = signals_count() > signals ? -1 : read(c->fd, records, sizeof(records));
+		if (signals_count() > borne) {
+			err = broken(c, EINTR);
+			break;
+		}
+		n = read(c->fd, records, sizeof(records));
 		if (n >= 0)
 			err = take_records(c, records, (size_t)n, fn, ctx);
-		else if (errno == EINTR && signals_count() <= (commit ? 1 : signals))
-			err = GO_ON;
-		else
+		else if (errno != EINTR)
 			err = broken(c, errno);
-	} while (err == GO_ON);
-	channel_close(&second);
+		else if (fn)
+			fn(ctx, "waiting", nothing);
+	}
 	if (!commit || !c->cut_short)
 		return err;
-	msg_add(&c->why, " during the commit, which makes either all changes or none: check the files "
-			 "before you run the transaction again");
+	msg_add(&c->why,
+		" during the commit, which makes either all changes or none: check the files "
+		"before you run the transaction again");
 	return ERR_OUTCOME;
 }

@@ -61,9 +61,9 @@ static int make_namespace(bool *as_user)
 		errno = errno == ENOSPC ? EPERM : errno; /* user.max_user_namespaces, not a disk */
 		return cannot("make a user namespace", "");
 	}
-	if (*as_user && !(write_file("/proc/self/setgroups", "deny") &&
-			  map_to_itself("/proc/self/uid_map", uid) &&
-			  map_to_itself("/proc/self/gid_map", gid)))
+	if (*as_user &&
+	    !(write_file("/proc/self/setgroups", "deny") &&
+	      map_to_itself("/proc/self/uid_map", uid) && map_to_itself("/proc/self/gid_map", gid)))
 		return cannot("map ids in a user namespace", "");
 	/* Else the view would cover the mount for everybody. */
 	if (mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0)
@@ -178,7 +178,8 @@ int enter_view(const struct mount_table *t, const char *id)
 	for (size_t i = 0; i < n; i++)
 		covered |= covers[i].row == t->used;
 	rc = covered ? make_namespace(&as_user)
-		     : cli_error(CLI_FAILED, "cannot reach the mount by its path %s", t->used->place);
+		     : cli_error(CLI_FAILED, "cannot reach the mount by its path %s",
+				 t->used->place);
 	if (!rc)
 		rc = cover_all(t, id, covers, n);
 	if (!rc && as_user)

@@ -29,7 +29,8 @@ static const char *next_field(char **rest)
 		return "";
 	for (const char *from = field; *from; from++) {
 		if (*from == '\\' && strspn(from + 1, "01234567") >= 3) {
-			*to++ = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
+			*to++ = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 |
+				       (from[3] - '0'));
 			from += 3;
 		} else {
 			*to++ = *from;
@@ -248,9 +249,9 @@ int mount_table_find_view(struct mount_table *t, const char *path, char **id)
 {
 	char real[PATH_MAX], *mount = NULL, *named;
 	/* A view that is doomed or has ended cannot be resolved. */
-	const char *text = realpath(path, real) || (strcmp(path, ".") == 0 && getcwd(real, PATH_MAX))
-				   ? real
-				   : path;
+	const char *text =
+		realpath(path, real) || (strcmp(path, ".") == 0 && getcwd(real, PATH_MAX)) ? real
+											   : path;
 	const char *views = text, *name;
 	int rc = read_table(t);
 
@@ -263,7 +264,8 @@ int mount_table_find_view(struct mount_table *t, const char *path, char **id)
 	if (!rc && mount) {
 		name = (const char *)memrchr(text, '/', (size_t)(views - text));
 		name = name ? name + 1 : text;
-		named = mem_must_printf("%s/%.*s", path_below(mount, "/"), (int)(views - name), name);
+		named = mem_must_printf("%s/%.*s", path_below(mount, "/"), (int)(views - name),
+					name);
 		views += strlen(VIEWS_PART);
 		if (strcmp(named, t->control) == 0)
 			*id = mem_must_printf("%.*s", (int)strcspn(views, "/"), views);
@@ -309,7 +311,8 @@ static bool writes_into(const struct mount_table *t, int fd)
 
 static void name_descriptors(const struct mount_table *t, struct msg *ways)
 {
-	static const char *const standard[] = {"standard input", "standard output", "standard error"};
+	static const char *const standard[] = {"standard input", "standard output",
+					       "standard error"};
 	DIR *d = opendir("/proc/self/fd");
 	const struct dirent *e;
 	uint64_t fd;

@@ -15,16 +15,17 @@ struct mount_row { /* of /proc/self/mountinfo; the strings lie in `line` */
 	const char *place;  /* where */
 	const char *source; /* of paxfs: the endpoints, or fsname= */
 	bool paxfs;
-	unsigned long flags; /* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
+	unsigned long
+		flags; /* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
 };
 
 struct mount_table {
 	struct mount_row *rows;
 	size_t count;
-	const struct mount_row *used; /* holds the path that was asked for */
+	const struct mount_row *used;  /* holds the path that was asked for */
 	const struct mount_row *whole; /* the same, or for a bind of a part: a mount of the root */
-	char *control;		      /* absolute path of the control directory */
-	bool in_view;		      /* the path lies below it */
+	char *control;		       /* absolute path of the control directory */
+	bool in_view;		       /* the path lies below it */
 };
 
 /* Takes over @line, if it is one of mountinfo; else false. */

@@ -1,7 +1,8 @@
 /* Standard input for a command that may run again.
  *
- * A file is rewound, and a terminal is read anew. A pipe or socket is relayed, and what the command has
- * read is kept. The relay takes no byte that the command has not read, so the rest stays for others. */
+ * A file is rewound, and a terminal is read anew. A pipe or socket is relayed, and what the command
+ * has read is kept. The relay takes no byte that the command has not read, so the rest stays for
+ * others. */
 #ifndef PAXFS_TOOLS_TXN_REPLAY_H
 #define PAXFS_TOOLS_TXN_REPLAY_H
 

@@ -10,23 +10,30 @@
 
 #include "base/check.h"
 
-/* timeout(1) signals its child, and then the group: the witness waits so long for the second half. */
+/* timeout(1) signals its child, and then the group: the witness waits so long for the second half.
+ */
 #define WITNESS_WAIT_NS (100 * 1000 * 1000)
 
-static const int passed_on[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM,
-				SIGPIPE /* a reader that leaves must not end a commit */};
+static const int passed_on[] = {
+	SIGHUP,	 SIGINT,  SIGQUIT, SIGTERM,
+	SIGUSR1, SIGUSR2, SIGALRM, SIGPIPE /* a reader that leaves must not end a commit */};
 #define PASSED_ON_COUNT (sizeof(passed_on) / sizeof(passed_on[0]))
 
 static sigset_t caught, mask_at_start;
 static struct sigaction child_at_start;
 static volatile sig_atomic_t first, count, last_sender;
 
+static bool interrupts(int sig)
+{
+	return sig == SIGHUP || sig == SIGINT || sig == SIGQUIT || sig == SIGTERM;
+}
+
 void signals_note(const siginfo_t *info)
 {
 	int sig = info->si_signo;
 	pid_t sender = info->si_code == SI_USER ? info->si_pid : 0;
 
-	if (sig != SIGHUP && sig != SIGINT && sig != SIGQUIT && sig != SIGTERM)
+	if (!interrupts(sig))
 		return;
 	if (sig != first || sender == 0 || sender != last_sender) /* as in interrupt.c */
 		count = count + 1;
@@ -44,7 +51,7 @@ static void on_signal(int sig, siginfo_t *info, void *context)
 
 void signals_catch(void)
 {
-	struct sigaction ours = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO}, before;
+	struct sigaction ours = {.sa_sigaction = on_signal}, before;
 
 	sigemptyset(&caught);
 	sigfillset(&ours.sa_mask);
@@ -54,6 +61,7 @@ void signals_catch(void)
 		CHECK(sigaction(passed_on[i], NULL, &before) == 0);
 		if (before.sa_handler == SIG_IGN)
 			continue;
+		ours.sa_flags = SA_SIGINFO | (interrupts(passed_on[i]) ? 0 : SA_RESTART);
 		CHECK(sigaction(passed_on[i], &ours, NULL) == 0);
 		sigaddset(&caught, passed_on[i]);
 	}
@@ -146,7 +154,8 @@ bool witness_saw(struct witness *w, const siginfo_t *info)
 	if (w->pid < 0)
 		return false;
 	kill(w->pid, SIGCONT); /* it may have been stopped with the group, and we continued alone */
-	if (send(w->fd, info, sizeof(*info), MSG_NOSIGNAL) < 0 || read(w->fd, &saw, sizeof(saw)) <= 0)
+	if (send(w->fd, info, sizeof(*info), MSG_NOSIGNAL) < 0 ||
+	    read(w->fd, &saw, sizeof(saw)) <= 0)
 		return false;
 	sigemptyset(&one);
 	sigaddset(&one, info->si_signo);

@@ -35,7 +35,8 @@ static _Noreturn void become_command(const struct supervised *s, pid_t parent, i
 	_exit(why == ENOENT ? 127 : 126);
 }
 
-static void pass_on(const struct supervised *s, pid_t child, struct witness *w, const siginfo_t *info)
+static void pass_on(const struct supervised *s, pid_t child, struct witness *w,
+		    const siginfo_t *info)
 {
 	bool key = info->si_code == SI_KERNEL && info->si_signo != SIGHUP;
 

@@ -51,16 +51,15 @@ int transaction_begin(struct transaction *t, bool held, const char *label)
 	return err || t->id ? err : msg_set(&t->channel.why, ERR_PROTO, "the mount named no view");
 }
 
-static void show_progress(struct transaction *t, char *fields)
+static void show_progress(struct transaction *t)
 {
-	uint64_t done = strtoull(channel_field(&fields), NULL, 10);
-	uint64_t total = strtoull(channel_field(&fields), NULL, 10), now = transaction_now_ns();
+	uint64_t now = transaction_now_ns();
 	struct msg text;
 
-	if (t->quiet || total == 0 || now < t->asked_ns + NS_PER_S)
+	if (t->quiet || now < t->asked_ns + NS_PER_S)
 		return;
-	msg_set(&text, 0, "%s: %u%%", t->committing ? "committing" : "validating",
-		(unsigned)(100 * done / total));
+	msg_set(&text, 0, "%s: %u%% after %u s", t->committing ? "committing" : "validating",
+		t->percent, (unsigned)((now - t->asked_ns) / NS_PER_S));
 	progress_line_show(&t->progress, &text, now);
 }
 
@@ -69,8 +68,17 @@ static void on_report(void *ctx, const char *kind, char *fields)
 	struct transaction *t = ctx;
 	json_t *o;
 
-	if (strcmp(kind, "progress") == 0)
-		show_progress(t, fields);
+	if (strcmp(kind, "progress") == 0) {
+		uint64_t done = strtoull(channel_field(&fields), NULL, 10);
+		uint64_t total = strtoull(channel_field(&fields), NULL, 10);
+
+		t->percent = total ? (unsigned)(100 * done / total) : 0;
+	}
+	if (strcmp(kind, "stopping") == 0 && !t->quiet) {
+		progress_line_clear(&t->progress);
+		cli_error(0, "stopping the commit; another signal leaves without its result");
+	}
+	show_progress(t);
 	if (strcmp(kind, "conflict") != 0)
 		return;
 	o = json_object();
@@ -79,15 +87,25 @@ static void on_report(void *ctx, const char *kind, char *fields)
 	json_array_append_new(t->conflicts, o);
 }
 
+/* A signal each second ends the channel's read, so that progress shows while the store is silent.
+ */
 int transaction_ask(struct transaction *t, const char *verb)
 {
+	const struct itimerspec seconds = {.it_value.tv_sec = 1, .it_interval.tv_sec = 1};
+	timer_t timer;
+	bool ticks = timer_create(CLOCK_MONOTONIC, NULL, &timer) == 0;
 	int err;
 
 	json_decref(t->conflicts);
 	t->conflicts = json_array();
 	t->committing = strcmp(verb, "commit") == 0;
 	t->asked_ns = transaction_now_ns();
+	t->percent = 0;
+	if (ticks)
+		timer_settime(timer, 0, &seconds, NULL);
 	err = channel_ask(&t->channel, verb, t->id, on_report, t);
+	if (ticks)
+		timer_delete(timer);
 	progress_line_clear(&t->progress);
 	return err;
 }
@@ -164,7 +182,8 @@ int transaction_diff(struct transaction *t, FILE *to, uint64_t *count)
 
 static const char *conflict_field(const struct transaction *t, size_t i, const char *name)
 {
-	const char *text = json_string_value(json_object_get(json_array_get(t->conflicts, i), name));
+	const char *text =
+		json_string_value(json_object_get(json_array_get(t->conflicts, i), name));
 
 	return text ? text : "";
 }

@@ -75,8 +75,8 @@ static void usage(FILE *f)
 	      "  -t, --trace        prints every event to stderr\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both (default: drawn); leases: their load and faults "
-	      "only\n"
+	      "      --load KIND    kv, fs, both, views (default: drawn); leases: their load and "
+	      "faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
@@ -116,7 +116,9 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_BOTH;
 	if (strcmp(text, "leases") == 0)
 		return SIM_LOAD_LEASES;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs, both or leases, not %s\n", text);
+	if (strcmp(text, "views") == 0)
+		return SIM_LOAD_VIEWS;
+	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views or leases, not %s\n", text);
 	exit(2);
 }
 
@@ -305,6 +307,12 @@ static void add(struct totals *t, const struct sim_result *r)
 	s->fs_failed += r->fs_failed;
 	s->fs_unknown += r->fs_unknown;
 	s->fs_judged += r->fs_judged;
+	s->views.committed += r->views.committed;
+	s->views.staged += r->views.staged;
+	s->views.pieces += r->views.pieces;
+	s->views.conflicts += r->views.conflicts;
+	s->views.unknown += r->views.unknown;
+	s->views.validated += r->views.validated;
 	s->steps += r->steps;
 	s->entries += r->entries;
 	s->batches += r->batches;
@@ -436,6 +444,12 @@ static void print_totals(const struct totals *t, double took)
 	       (unsigned long long)s->fs_calls, (unsigned long long)s->fs_ok,
 	       (unsigned long long)s->fs_failed, (unsigned long long)s->fs_unknown,
 	       (unsigned long long)s->fs_judged);
+	if (s->views.committed)
+		printf("views: committed %llu (with staged data %llu, in pieces %llu), conflicts %llu, "
+		       "unknown %llu, validated %llu\n",
+		       (unsigned long long)s->views.committed, (unsigned long long)s->views.staged,
+		       (unsigned long long)s->views.pieces, (unsigned long long)s->views.conflicts,
+		       (unsigned long long)s->views.unknown, (unsigned long long)s->views.validated);
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		if (s->faults[i])
 			printf("  %-34s %llu\n", sim_fault_text(i), (unsigned long long)s->faults[i]);

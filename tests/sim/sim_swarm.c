@@ -19,6 +19,7 @@
 #define SAFETY_MIN_NS	(10 * NS_PER_S)
 #define SAFETY_MAX_NS	(60 * NS_PER_S)
 #define LEASES_NS	(180 * NS_PER_S) /* the safety phase of SIM_LOAD_LEASES */
+#define VIEWS_CALM_NS	(2 * NS_PER_S)
 #define OWED_MAX_NS	(40 * NS_PER_S) /* until all calls have returned, a quorum being healthy */
 #define DEAD_MAX_NS	(75 * NS_PER_S) /* until locks of a dead client are free: its session must die */
 #define CONVERGE_MAX_NS (60 * NS_PER_S)
@@ -75,6 +76,8 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 
 	if (o->load != SIM_LOAD_DRAWN || o->profile == SIM_QUIET)
 		return o->load ? o->load : SIM_LOAD_KV;
+	if (seed > OPEN_SEEDS && !o->attack && (h >> 42) % 5 == 0)
+		return SIM_LOAD_VIEWS;
 	switch ((h ^ h >> 29) % 5) {
 	case 0:
 	case 1:
@@ -127,6 +130,20 @@ static void draw_leases_only(struct sim_cluster_config *c, struct sim_fs_config 
 	f->think_max_ns = 10 * NS_PER_S;
 	f->interval_ns = 3 * NS_PER_S;
 	sim_net_faults()->delay_max_ns = ONE_OF(120, 1000, 5000) * NS_PER_US;
+}
+
+/* Few calls at a time keep the search for their order short. Stores mostly take large commits. */
+static void draw_views(struct sim_cluster_config *c, struct sim_fs_config *f)
+{
+	c->old_store &= sim_chance(200000);
+	if (!c->old_store)
+		c->level_1_ppm = 0;
+	f->views = true;
+	f->pieces_ppm = c->old_store ? 200000 : 800000;
+	f->mounts = (uint32_t)sim_between(2, 4);
+	f->fibers = (uint32_t)sim_between(1, 2);
+	f->think_max_ns = ONE_OF(20, 100, 500) * NS_PER_MS;
+	f->interval_ns = 0;
 }
 
 /* By the seed alone, so that `--members fixed` changes no other run. */
@@ -291,6 +308,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 		.snapshots = sim_watch_stats.snapshots,
 		.hash = sim_trace_hash(),
 		.tally = sim_tally,
+		.views = sim_fs_stats.views,
 	};
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		r->faults[i] = sim_fault_count(i);
@@ -324,13 +342,15 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 			       : seed % 3 == 0 && o->profile == SIM_SWARM;
 	if (load.large && seed % 7 != 0) /* an old store refuses them */
 		cluster.old_store = false;
-	if (kind == SIM_LOAD_FS || kind == SIM_LOAD_LEASES)
+	if (kind != SIM_LOAD_KV && kind != SIM_LOAD_BOTH)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);
 	if (kind == SIM_LOAD_LEASES)
 		draw_leases_only(&cluster, &fs);
 	else if (fs.mounts && o->profile == SIM_SWARM)
 		draw_leases(&cluster, &fs);
+	if (kind == SIM_LOAD_VIEWS)
+		draw_views(&cluster, &fs);
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
 	if (!safety)
@@ -347,6 +367,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	sim_fs_start(&fs);
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
+	if (fs.views) /* most conflicts come while all goes fast */
+		sim_run(sim_now() + VIEWS_CALM_NS);
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;

@@ -12,6 +12,7 @@
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_lease.h"
+#include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
 
 enum sim_profile {
@@ -25,6 +26,7 @@ enum sim_load {
 	SIM_LOAD_FS,
 	SIM_LOAD_BOTH,
 	SIM_LOAD_LEASES, /* scenes and their blows, few other calls, no other faults */
+	SIM_LOAD_VIEWS,
 };
 
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
@@ -50,6 +52,7 @@ struct sim_result {
 	uint64_t sights[SIM_SIGHT_COUNT];
 	uint64_t changing_ns; /* of the safety phase, if operators were at work */
 	struct sim_tally tally;
+	struct sim_view_stats views;
 };
 
 /* Runs until @done says so; false when that takes longer than @max_ns. */

@@ -1,7 +1,7 @@
 #!/bin/bash
 # The simulator in `make test`: seeds that once showed something (seeds.txt), two runs of the same seeds that
-# must be the same, and FIXED seeds from 1 on, and attacks on leases and on changes of members. No fresh ones:
-# those are `make sim-fresh`.
+# must be the same, and FIXED seeds from 1 on, views, and attacks on leases and on changes of members. No
+# fresh ones: those are `make sim-fresh`.
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -46,6 +46,8 @@ for door in closed closing; do
 done
 echo "attacks on leases"
 run --load leases --from 1 --seeds 20 --jobs "$JOBS"
+echo "views"
+run --load views --from 1 --seeds 24 --seconds 15 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"

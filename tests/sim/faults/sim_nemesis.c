@@ -490,6 +490,23 @@ static void next(void *ctx)
 	sim_at(sim_now() + sim_below(2 * nem.gap_ns), next, NULL);
 }
 
+void sim_nemesis_strike(void)
+{
+	uint32_t leader = sim_cluster_leader(0);
+
+	if (!nem.on || sim_now() < nem.calm_until_ns)
+		return;
+	if (leader && sim_chance(500000)) {
+		crash(&sim_cluster.nodes[leader]);
+		sim_at(sim_now() + some_time(), start_later, &sim_cluster.nodes[leader]);
+	} else if (sim_chance(500000)) {
+		act_power();
+	} else {
+		for (uint32_t i = 0; i < node_count(); i++)
+			act_disk_full();
+	}
+}
+
 static uint32_t rate(uint32_t max_ppm)
 {
 	return sim_chance(500000) ? (uint32_t)sim_below(max_ppm) : 0;

@@ -18,6 +18,7 @@
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
+#include "tests/sim/workloads/sim_views.h"
 #include "txn/reply_codec.h"
 #include "txn/tsm.h"
 #include "txn/tsm_internal.h"
@@ -138,8 +139,11 @@ static void lose_patience(struct env_timer *t)
 	fiber_interrupt(container_of(t, struct fsim_worker, impatience)->fiber);
 }
 
-static int exec_change(struct fsim_worker *w, const struct txn_mini *m, struct txn_result *r)
+/* @l: it is the commit of a view. */
+static int exec_change(struct fsim_worker *w, const struct txn_mini *m, const struct txn_large *l,
+		       struct txn_result *r)
 {
+	struct txn_executor *x = w->m->executor.real;
 	struct env *env = loop_env(w->m->env.loop);
 	bool gave_up = false;
 	int err;
@@ -148,7 +152,7 @@ static int exec_change(struct fsim_worker *w, const struct txn_mini *m, struct t
 	if (w->patience_ns)
 		env_timer_set(env, &w->impatience, env_mono_ns(env) + w->patience_ns);
 	w->main = true;
-	err = txn_exec(w->m->executor.real, m, r);
+	err = l ? x->commit(x, l, r) : txn_exec(x, m, r);
 	w->main = false;
 	if (w->patience_ns) {
 		gave_up = !w->impatience.armed;
@@ -191,7 +195,7 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 		fsim__note_effects(c, m);
 	c->exec_ns = sim_now();
 	c->exec_end_ns = FSIM_NEVER;
-	err = exec_change(w, m, r);
+	err = exec_change(w, m, NULL, r);
 	(c->whole ? c->whole : c)->stopped = fsim__is_outage(err);
 	if (!fsim__is_outage(err))
 		c->exec_end_ns = sim_now();
@@ -201,6 +205,14 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 		sim_violation("%s: committed at %llu, says the client; the store: %llu", fsim__text(c),
 			      (unsigned long long)r->stamp, (unsigned long long)c->stamp);
 	return 0;
+}
+
+static int commit(struct txn_executor *x, const struct txn_large *l, struct txn_result *r)
+{
+	struct fsim_worker *w = worker_here();
+
+	CHECK(w && &w->m->executor.x == x);
+	return exec_change(w, l->m, l, r);
 }
 
 void __real_tsm_request_encode(const struct tsm_request *q, struct buf *out);
@@ -220,19 +232,36 @@ static bool is_session_record(struct slice key)
 	return yes;
 }
 
-void __wrap_tsm_request_encode(const struct tsm_request *q, struct buf *out)
+static void note_request(uint64_t client, uint64_t sequence)
 {
 	struct fsim_worker *w = worker_here();
+	struct request_id id = {.client = client, .sequence = sequence};
 	struct request *r;
 
-	if (w && w->main && !is_session_record(q->home)) {
-		r = mem_must_alloc(sizeof(*r));
-		r->id.client = q->client;
-		r->id.sequence = q->sequence;
-		r->call = w->call;
-		HASH_ADD(hh, requests, id, sizeof(r->id), r);
-	}
+	HASH_FIND(hh, requests, &id, sizeof(id), r);
+	if (r || !w || !w->main)
+		return;
+	r = mem_must_alloc(sizeof(*r));
+	r->id = id;
+	r->call = w->call;
+	HASH_ADD(hh, requests, id, sizeof(r->id), r);
+}
+
+void __wrap_tsm_request_encode(const struct tsm_request *q, struct buf *out)
+{
+	if (!is_session_record(q->home))
+		note_request(q->client, q->sequence);
 	__real_tsm_request_encode(q, out);
+}
+
+SIM_WRAP(void, tsm_command_commit, (struct buf * out, const struct tsm_large *l, uint64_t stamp))
+{
+	struct fsim_worker *w = worker_here();
+
+	if (w)
+		w->call->in_pieces = true;
+	note_request(l->client, l->sequence);
+	__real_tsm_command_commit(out, l, stamp);
 }
 
 void sim_fs_on_recall(uint64_t client, uint64_t sequence)
@@ -257,8 +286,10 @@ void __wrap_txn__reply(struct tsm *t, struct txn_id id, struct slice reply)
 	if (r && txn__reply_decode_head(reply, &h, &items) == 0 && h.status == 0 && h.stamp) {
 		if (r->committed && r->call->stamp != h.stamp)
 			sim_violation("%s: has two stamps", fsim__text(r->call));
-		if (!r->committed)
+		if (!r->committed) {
 			fsim__locks_committed(r->call, id.client);
+			r->call->commit_ns = sim_now();
+		}
 		r->call->commits += !r->committed;
 		r->committed = true;
 		r->call->stamp = h.stamp;
@@ -394,6 +425,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .connect_timeout_ns = 5 * NS_PER_S,
 				      .name = "mount",
 				      .lease_bytes = m->lease_bytes,
+				      .piece_items = m->piece_items,
 				      .session = true};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};
@@ -404,7 +436,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 		return err;
 	fs_backend_kv(&b, m->kv, loop_env(e->loop), loop_fibers(e->loop));
 	m->executor.real = b.executor;
-	m->executor.x = (struct txn_executor){.exec = exec};
+	m->executor.x = (struct txn_executor){.exec = exec, .commit = commit};
 	b.executor = &m->executor.x;
 	err = fs_open(&b, &o, out, &msg);
 	if (err) {
@@ -430,7 +462,9 @@ static void one_call(struct fsim_worker *w)
 {
 	uint64_t n = sim_below(100);
 
-	if (sim_below(100) < fsim_cfg.locks)
+	if (fsim_cfg.views)
+		vsim_call(w);
+	else if (sim_below(100) < fsim_cfg.locks)
 		fsim__locks_call(w);
 	else if (n < 55)
 		fsim__tree_call(w);
@@ -449,8 +483,10 @@ static void worker_fiber(void *arg)
 
 	w->fiber = fiber_self();
 	while (!made) {
-		int err = w == &mounts[0].workers[0] ? fsim__make_first(w) : ERR_BUSY;
+		int err = ERR_BUSY;
 
+		if (w == &mounts[0].workers[0])
+			err = fsim_cfg.views ? vsim_make_first(w) : fsim__make_first(w);
 		if (err) {
 			(void)fiber_sleep(RETRY_NS);
 			continue;
@@ -463,6 +499,8 @@ static void worker_fiber(void *arg)
 			one_call(w);
 		fsim__scene_await(w, sim_between(fsim_cfg.think_min_ns, fsim_cfg.think_max_ns));
 	}
+	if (fsim_cfg.views)
+		vsim_last_call(w);
 	fsim__locks_end(w);
 	fsim__forget_handles(w, true);
 	w->fiber = NULL;
@@ -532,6 +570,8 @@ static void mount_start(void *ctx)
 	m->keeps_locks = sim_chance(700000);
 	m->lease_bytes =
 		m->number > 1 && sim_chance(fsim_cfg.unleased_ppm) ? 0 : fsim_cfg.lease_bytes;
+	if (fsim_cfg.views)
+		m->piece_items = sim_chance(fsim_cfg.pieces_ppm) ? (uint32_t)sim_between(2, 8) : 0;
 	m->incarnation = ++last_incarnation;
 	CHECK(m->incarnation < sizeof(killed));
 	m->env = (struct sim_client_env){.fn = mount_fn, .arg = m};
@@ -573,9 +613,12 @@ static struct fsim_mount *some_mount(void)
 
 void sim_fs_kill_one(void)
 {
-	struct fsim_mount *m = some_mount();
+	fsim__kill(some_mount());
+}
 
-	if (!m)
+void fsim__kill(struct fsim_mount *m)
+{
+	if (!m || !m->proc || finishing)
 		return;
 	sim_trace("mount %u is killed", m->number);
 	sim_fault_note(SIM_FAULT_CLIENT_CRASH);
@@ -670,6 +713,12 @@ bool fsim__left_hastily(uint32_t mount)
 	return killed[mount] || gives_up;
 }
 
+/* Others clean up after a mount that died, but not after one that was unmounted. */
+bool fsim__may_need_repair(void)
+{
+	return gives_up;
+}
+
 /* The last mount that closes an orphan deletes it, whichever took its name (fs/hold/README.md). */
 bool fsim__holder_left_hastily(uint64_t ino)
 {
@@ -713,6 +762,8 @@ uint64_t sim_fs_judge(void)
 {
 	if (fsim_cfg.mounts == 0)
 		return 0;
+	if (fsim_cfg.views)
+		return vsim_judge();
 	fsim__replay();
 	fsim__judge_calls();
 	fsim__judge_tree();

@@ -25,10 +25,18 @@ struct sim_fs_config {
 	uint32_t unleased_ppm; /* of mounts */
 	uint64_t lease_bytes;  /* of the others */
 	uint64_t interval_ns;  /* between two scenes (sim_fs_scenes.c), at most; 0: there are none */
+	bool views;	       /* the load of sim_views.h instead */
+	uint32_t pieces_ppm;   /* of mounts: they commit in tiny pieces */
+};
+
+struct sim_view_stats {
+	uint64_t committed, staged, pieces; /* the latter two: of those */
+	uint64_t conflicts, unknown, validated;
 };
 
 struct sim_fs_stats {
 	uint64_t calls, ok, failed, unknown; /* failed: refused; unknown: given up, or the mount died */
+	struct sim_view_stats views;
 };
 
 extern struct sim_fs_stats sim_fs_stats;

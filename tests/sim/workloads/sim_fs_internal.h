@@ -84,6 +84,7 @@ enum fsim_kind {
 	CALL_READLINK,
 	CALL_GETXATTR,
 	CALL_LISTXATTR,
+	CALL_EVENT, /* of the load of views (sim_views.h) */
 };
 
 struct fsim_call {
@@ -93,8 +94,10 @@ struct fsim_call {
 	uint64_t invoke_ns, return_ns; /* FSIM_NEVER: it did not */
 	uint64_t exec_ns, exec_end_ns; /* of the transaction that committed, or may have */
 	uint64_t stamp;		       /* of its commit; 0: nothing was committed */
+	uint64_t commit_ns;	       /* when the store first said so */
 	uint32_t commits;
 	bool recalled;	  /* its change waited for a holder */
+	bool in_pieces;	  /* it is a large commit */
 	bool from_memory; /* a read of it was answered under a lease */
 	/* A call of several transactions has a record for each; the first one is the call's. */
 	bool stepwise;
@@ -154,6 +157,7 @@ struct fsim_worker {
 	uint64_t dawdle_ns;		/* it sleeps so long after each read of the store */
 	uint64_t patience_ns;		/* its change is interrupted after so long; 0: never */
 	struct env_timer impatience;
+	uint64_t own_name; /* that its last view has made (sim_views.c); 0: none */
 };
 
 struct fsim_mount {
@@ -172,6 +176,7 @@ struct fsim_mount {
 	uint32_t fibers_left;
 	struct fiber *waiter;
 	uint64_t lease_bytes;
+	uint32_t piece_items;
 	bool replacing;
 	bool keeps_locks; /* decides alone where it can */
 	bool evicted;	  /* somebody closes its session, or has */
@@ -193,7 +198,9 @@ bool fsim__is_outage(int err);
 /* Did that mount end in a way that may leave orphans? */
 bool fsim__left_hastily(uint32_t mount);
 bool fsim__holder_left_hastily(uint64_t ino);
+bool fsim__may_need_repair(void);
 int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out); /* also m->kv */
+void fsim__kill(struct fsim_mount *m); /* unless it is dead, or the faults are over */
 void fsim__note_dir(uint64_t ino);
 void fsim__forget_handles(struct fsim_worker *w, bool close);
 

@@ -22,7 +22,7 @@ const char *fsim__text(const struct fsim_call *c)
 		"truncate",    "write",    "append",   "open and truncate",
 		"fallocate",   "copy",     "setxattr", "removexattr",
 		"read",        "stat",     "seek",     "lookup",
-		"readdir",     "readlink", "getxattr", "listxattr",
+		"readdir",     "readlink", "getxattr", "listxattr", "event",
 	};
 	static char text[512];
 	struct slice a = c->name < NAME_COUNT ? fsim__name(c->name) : slice_str("-");

@@ -8,13 +8,14 @@
 #include "kv/kv.h"
 #include "net/loop.h"
 #include "tests/sim/workloads/sim_door.h"
-#include "tests/sim/workloads/sim_fs_internal.h"
+#include "tests/sim/workloads/sim_views.h"
 
 #define RETRY_NS   (100 * NS_PER_MS)
 #define ORPHANS_NS (5 * NS_PER_S)   /* between looks whether dead sessions are gone */
 #define BURIED_NS  (400 * NS_PER_S) /* then they must be */
 
 struct fsim_tree fsim_tree;
+static uint64_t waiting; /* some object that waits to be removed */
 
 /* ---- fsck ---- */
 
@@ -130,6 +131,27 @@ static void check_all(struct fs *fs)
 		}
 	}
 	sim_trace("fsck: %u left by mounts that died", fsim_tree.left_count);
+}
+
+static void note_waiting(void *ctx, const char *line)
+{
+	(void)ctx;
+	sim_note("fsck: %s", line);
+	if (!is_lock(line))
+		waiting = object_of(line);
+}
+
+/* What views have staged or replaced goes without a repair, also if their mounts died. */
+static void await_reaping(struct fs *fs)
+{
+	for (uint64_t until = sim_now() + BURIED_NS;; fiber_sleep(ORPHANS_NS)) {
+		waiting = 0;
+		check(fs, false, note_waiting);
+		if (!waiting)
+			return;
+		if (sim_now() > until)
+			sim_violation("nobody deletes the data of %" PRIx64, waiting);
+	}
 }
 
 static void beside_report(void *ctx, const char *line)
@@ -273,9 +295,16 @@ void fsim__inspect(struct sim_client_env *e)
 	while (fsim__open(&m, e, &fs) != 0)
 		fiber_sleep(RETRY_NS);
 	close_all_others(m.kv);
-	look_at_all(fs);
-	check_all(fs);
-	ok(fsim__files_read(fs), "the logs", 0);
+	if (fsim_cfg.views) {
+		if (!fsim__may_need_repair())
+			await_reaping(fs);
+		check_all(fs);
+		vsim_read_all(&m, fs);
+	} else {
+		look_at_all(fs);
+		check_all(fs);
+		ok(fsim__files_read(fs), "the logs", 0);
+	}
 	fs_close(fs);
 	kv_client_close(m.kv);
 }

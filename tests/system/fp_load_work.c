@@ -77,25 +77,8 @@ static void end(struct counter *c)
 
 static const struct txn_field number = {.width = 8};
 
-static int add_everywhere(struct load *l, enum what what, uint32_t index, uint32_t first)
-{
-	struct txn_mini m;
-	struct txn_result r;
-	uint8_t k[11];
-	int err;
-
-	txn_mini_init(&m);
-	txn_result_init(&r);
-	for (uint32_t i = 0; i < l->group_count; i++)
-		txn_add(&m, key_of(l, k, (first + i) % l->group_count, what, index), number, 1, true);
-	err = txn_exec(kv_client_executor(l->client), &m, &r);
-	txn_result_release(&r);
-	txn_mini_release(&m);
-	return err;
-}
-
-/* The same as a large commit, with a piece for each group. */
-static int add_in_pieces(struct load *l, enum what what)
+/* @large: as a large commit, with a piece for each group. */
+static int add_everywhere(struct load *l, enum what what, uint32_t index, uint32_t first, bool large)
 {
 	struct txn_executor *x = kv_client_executor(l->client);
 	struct txn_mini m;
@@ -106,8 +89,8 @@ static int add_in_pieces(struct load *l, enum what what)
 	txn_mini_init(&m);
 	txn_result_init(&r);
 	for (uint32_t i = 0; i < l->group_count; i++)
-		txn_add(&m, key_of(l, k, i, what, 0), number, 1, false);
-	err = x->commit(x, &(struct txn_large){.m = &m}, &r);
+		txn_add(&m, key_of(l, k, (first + i) % l->group_count, what, index), number, 1, !large);
+	err = large ? x->commit(x, &(struct txn_large){.m = &m}, &r) : txn_exec(x, &m, &r);
 	txn_result_release(&r);
 	txn_mini_release(&m);
 	return err;
@@ -165,7 +148,7 @@ static void pair_main(void *arg)
 		int err;
 
 		begin(c);
-		err = add_everywhere(l, KEY_PAIR, c->index, l->home);
+		err = add_everywhere(l, KEY_PAIR, c->index, l->home, false);
 		end(c);
 		if (err)
 			load_bad(l, "counter %u in all groups: %s", c->index, err_text(err));
@@ -205,8 +188,7 @@ static void rival_main(void *arg)
 		int err;
 
 		l->busy++;
-		err = round % 4 ? add_everywhere(l, KEY_RIVAL, 0, c->index)
-				: add_in_pieces(l, KEY_RIVAL);
+		err = add_everywhere(l, KEY_RIVAL, 0, c->index, round % 4 == 0);
 		l->busy--;
 		if (!err)
 			c->acked[0]++;

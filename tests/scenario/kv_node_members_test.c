@@ -1,12 +1,16 @@
 /* Real nodes join, leave and move, while a client that knew only the first ones counts in two groups. */
 #include <signal.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "kv/node/node_wire.h"
+#include "kv/node/snapshot_wire.h"
 #include "kv/roster/steer.h"
+#include "net/frame.h"
 #include "tests/lib/check.h"
-#include "tests/lib/kv_fixture.h"
+#include "tests/lib/kv_guest.h"
 
 #define GROUPS 2u
 
@@ -289,6 +293,33 @@ static bool all_have_level(struct kvf *k, void *ctx)
 	return ok;
 }
 
+/* Greets node 1 as node 4, and asks for a chunk of a transfer that does not exist. */
+static int fetch_with(uint32_t mark)
+{
+	const struct kv_roster_node *self = kv_roster_node(&roster, 4);
+	struct kv_hello h = {.from = 4, .to = 1, .birth = self->birth, .mark = mark};
+	struct buf body = BUF_INIT, frames = BUF_INIT;
+	int fd = kvf_socket(&f, 1, false, geteuid()), err;
+	struct kv_envelope e;
+
+	enc_str(&body, self->address);
+	net_frame_encode(&frames, KV_NODE_INTRO, 0, 0, buf_slice(&body));
+	buf_reset(&body);
+	memcpy(h.cluster, roster.cluster, sizeof(h.cluster));
+	kv_hello_encode(&body, &h);
+	net_frame_encode(&frames, KV_NODE_HELLO, 0, 0, buf_slice(&body));
+	CHECK_INT_EQ(write(fd, frames.data, frames.len), frames.len);
+	buf_reset(&body);
+	kv_snapshot_request_encode(&body, &(struct kv_snapshot_request){1, .transfer = 7, .chunk = 1});
+	err = kvf_socket_call(fd, KV_SNAPSHOT, buf_slice(&body), &frames);
+	if (!err && (err = kv_envelope_decode(buf_slice(&frames), &e)) == 0)
+		err = e.err;
+	buf_release(&body);
+	buf_release(&frames);
+	close(fd);
+	return err;
+}
+
 static void level_story(struct kvf *k)
 {
 	struct kv_steer old = {KV_STEER_JOIN, .birth = 7, .address = "127.0.0.1:1"};
@@ -305,6 +336,10 @@ static void level_story(struct kvf *k)
 	CHECK_CONTAINS(refusal.text, "this paxfs is too old");
 	join(5, 4);
 	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL}));
+	kvf_kill(k, 4);
+	CHECK_ERR(fetch_with(0), ERR_UNSUPPORTED);
+	CHECK_ERR(fetch_with(KV_LEVEL), ERR_NOT_FOUND);
+	CHECK_ERR(fetch_with(KV_LEVEL + 1), ERR_CLOSED);
 	end();
 }
 

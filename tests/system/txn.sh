@@ -77,7 +77,7 @@ test_the_readme_as_typed() {
 
 commits() {
 	sh_txn 'mkdir d; echo 1 >d/a; echo 2 >"$HERE/b"; echo 3 >"../$NAME/n"
-		[ "$(ls "$THERE")" = n ] && [ "$(cat "$THERE/n")" = 0 ]; stat -c "%i %y" b >"$OUT/b"'
+		[ "$(ls "$THERE")" = n ]; [ "$(cat "$THERE/n")" = 0 ]; stat -c "%i %y" b >"$OUT/b"'
 	is "$(cat "$THERE"/{d/a,b,n} d/a b n | xargs)" '1 2 3 1 2 3'
 	is "$(stat -c '%i %y' "$THERE/b")" "$(cat "$OUT/b")"
 	cd /
@@ -305,6 +305,12 @@ binds() {
 	txn abort "$d"
 	ends 1 'read-only' txn -m "$T/ro" -- true
 	cd /
+	# The kernel unmounts what covers a directory that has lost its name.
+	mkfifo -m 666 "$OUT/fifo"
+	{ : <"$OUT/fifo" && mv "$THERE/sub" "$THERE/moved" && [ ! -e "$HERE/sub" ]; : >"$OUT/fifo"; } &
+	ODD=$odd ends 75 conflict sh_txn ': >"$OUT/fifo"; : <"$OUT/fifo"; echo 1 >"$ODD/escaped"' -m "$odd"
+	wait $!
+	[ ! -e "$THERE/moved/escaped" ] || die "a write has escaped"
 	umount -R "$HERE/below" "$odd" "$T/ro"
 }
 in_namespace() { # in_namespace FUNCTION...: its mounts are shared, but not with this machine

@@ -112,12 +112,23 @@ static size_t plan(const struct mount_table *t, struct cover *covers)
 	return n;
 }
 
+/* The kernel unmounts a cover whose directory loses its name in the live tree. Writes must then fail,
+ * not escape. EINVAL: an outer cover hides this bind already. */
+static bool seal(const struct mount_row *r)
+{
+	return strcmp(r->root, "/") == 0 ||
+	       mount(NULL, r->place, NULL, MS_REMOUNT | MS_BIND | MS_RDONLY | r->flags, NULL) == 0 ||
+	       errno == EINVAL;
+}
+
 /* A bind has the flags of its source, and gets those of the mount that it covers as well. */
 static bool attach(const struct mount_table *t, const struct cover *c)
 {
 	unsigned long flags = c->row->flags | t->whole->flags;
 	char source[32];
 
+	if (c->view && !seal(c->row))
+		return false;
 	snprintf(source, sizeof(source), "/proc/self/fd/%d", c->source);
 	if (mount(source, c->row->place, NULL, MS_BIND | (c->view ? 0 : MS_REC), NULL) != 0)
 		return false;

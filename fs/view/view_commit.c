@@ -10,7 +10,7 @@
 /* Of an inode record: all but atime, which readers write. */
 #define BEFORE_ATIME ((struct txn_field){.offset = 0, .width = 40, .commutes = true})
 #define AFTER_ATIME  ((struct txn_field){.offset = 48, .width = 80, .commutes = true})
-/* They clear the flag of holes, too. The other flags before these bytes change only with ctime. */
+/* They clear the flag of holes, too. */
 #define AFTER_FLAGS ((struct txn_field){.offset = 4, .width = 36, .commutes = true})
 /* Permission version, parent and name hash. */
 #define DIR_IDENTITY ((struct txn_field){.offset = 88, .width = 24})
@@ -52,6 +52,7 @@ static void add_condition(struct fs_view *v, void *ctx, const struct txn_entry *
 		if_field(op, e, DIR_IDENTITY);
 		if_field(op, e, FS_F_XATTRS);
 	} else if (p.kind == FS_KIND_INODE) {
+		if_field(op, e, FS_F_XATTRS);
 		if_field(op, e, AFTER_FLAGS);
 		if_field(op, e, AFTER_ATIME);
 	} else if ((p.kind == FS_KIND_DENTRY || p.kind == FS_KIND_XATTR) &&

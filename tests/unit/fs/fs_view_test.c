@@ -81,6 +81,21 @@ FSC_CASE(a_lost_update_is_a_conflict)
 	fsc_contents(m, n, "5");
 }
 
+/* A commit can leave a ctime ahead of the store's stamps. The next change keeps it. */
+FSC_CASE(a_first_attribute_conflicts_without_a_new_ctime)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "1");
+	struct fs_attr before = fsc_attr(m, f);
+	struct view_case c;
+
+	vc_begin(&c, m);
+	rewrite(&c.in, fsc_ino(&c.in, ROOT, "f"), "2");
+	CHECK_OK(fs_setxattr(m->fs, f, slice_str("user.a"), slice_str("b"), 0));
+	CHECK_OK(fs_setattr(m->fs, f, FS_SET_CTIME, &before, NULL));
+	CHECK_INT_EQ(fsc_attr(m, f).ctime_ns, before.ctime_ns);
+	expect_conflict(&c, "f;");
+}
+
 FSC_CASE(phantoms_are_conflicts)
 {
 	fs_ino dir = fsc_mkdir(m, ROOT, "d");
@@ -504,6 +519,7 @@ FSC_CASE(an_ended_view_is_stale)
 static const struct check_test tests[] = {
 	CHECK_TEST(changes_appear_with_one_write),
 	CHECK_TEST(a_lost_update_is_a_conflict),
+	CHECK_TEST(a_first_attribute_conflicts_without_a_new_ctime),
 	CHECK_TEST(phantoms_are_conflicts),
 	CHECK_TEST(different_names_and_reads_of_others_do_not_conflict),
 	CHECK_TEST(subdirectories_that_came_later_can_be_removed),

@@ -148,7 +148,8 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
 {
 	struct conn_owner *o = c->owner;
 
-	c->had_frame = true;
+	/* An older program answers a one-way frame that it does not know, and may then hang up. */
+	c->had_frame |= !(f->flags & NET_FLAG_REPLY) || f->id != 0;
 	if (o->frame && o->frame(o, f))
 		return;
 	c->handler.on_frame(c->handler.ctx, c, f);

@@ -324,6 +324,8 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		why = m.text;
 	p = kv__peer(n, h.from);
 	if (why || !p) {
+		if (p && !c->address && kv__lacks_mark(n, h.mark))
+			p->is_older = true;
 		refuse(n, c, &h, why);
 	} else {
 		if (p->birth != h.birth) {

@@ -104,12 +104,19 @@ test_nothing_finishes_by_itself() {
 test_back_to_old_nodes() {
 	for node in 1 2 3; do replace $node "$OLD"; done
 }
+tcp_opens() { awk '/^Tcp:/ {n = $6} END {print n}' /proc/net/snmp; }
 test_finish_without_a_dead_node() {
 	endpoints
 	for node in 1 2; do restart $node "$PAXFS"; done
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
 	exits 0 'level 3 is in force' px upgrade --finish --without 3 -t 60
+	opened=$(tcp_opens)
+	PAXFS=$OLD serve 3 --listen "${EP##*,}"
+	until_true 30 grep -q 'node 3 .*missed the upgrade' "$T/data/n1.log"
+	pass_seconds 1
+	node_kill 3
+	[ $(($(tcp_opens) - opened)) -lt 800 ] || die "the nodes call the old one without a pause"
 	restart_nodes
 	all_agree
 	kill_node 3

@@ -185,6 +185,8 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	int err;
 
 	note_holders(container_of(e, struct fsim_mount, executor), m);
+	if (fsim_cfg.views && !w && m->mut_count && sim_chance(200000)) /* batches overtake it */
+		(void)fiber_sleep(sim_below(10 * NS_PER_MS));
 	if (!c)
 		return txn_exec(e->real, m, r);
 	if (!changes_tree(m, &c->made))
@@ -325,6 +327,8 @@ bool fsim__is_outage(int err)
 	case ERR_DEADLOCK:
 	case ERR_FORGOTTEN:
 		return true;
+	case ERR_ACCESS: /* from a node that has missed the close; the other load has real refusals */
+		return fsim_cfg.views && sim_cluster.cfg.door == SIM_DOOR_CLOSING;
 	default:
 		return false;
 	}

@@ -360,6 +360,8 @@ static void run_view(struct actor *a)
 	a->reading = sim_chance(150000);
 	if (a->reading)
 		CHECK(fiber_start(loop_fibers(a->w->m->env.loop), reader_fiber, a) == 0);
+	if (sim_chance(150000))
+		act_as(a, VSIM_LIST);
 	for (uint64_t n = sim_between(1, mix.actions_max); n > 0 && !a->spoilt && !doomed(a); n--) {
 		act(a);
 		if (sim_chance(10000))

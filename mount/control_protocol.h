@@ -12,7 +12,7 @@
  * may contain any other byte. A path that is too long for a record loses its beginning to "...".
  *
  *     request            records
- *     begin held LABEL   view       closing the channel aborts the view
+ *     begin held LABEL   view       closing the channel aborts the view; no other commits it
  *     begin kept LABEL   view       it stays until commit, abort or the end of the mount
  *     list               view...    those of the caller; root gets all
  *     diff ID            change...

@@ -138,26 +138,29 @@ static int list(struct mount_channel *c)
 	return 0;
 }
 
-/* A user's unread records may take as much memory as one view. */
+/* A user's unread records may take as much memory as one view, and so may the mount's one diff. */
 static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 {
+	struct mount_view_use use = {0};
 	const struct mount_channel *x;
 	int err;
 
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
+	mount__view_use(v, &use);
+	fiber_mutex_lock(&c->mount->views->diffing);
 	c->room = (size_t)c->mount->cfg->options->txn_memory_mib << 20;
 	c->overflowed = false;
 	LIST_FOREACH(x, &c->mount->views->channels, link)
 		if (x->who.uid == c->who.uid)
 			c->room -= x->records.len < c->room ? x->records.len : c->room;
 	err = fs_view_diff(v->view, put_change, c);
-	if (err)
-		return msg_set(m, err, "cannot list the changes: %s", err_text(err));
-	if (c->overflowed)
+	fiber_mutex_unlock(&c->mount->views->diffing);
+	mount__view_done(v, &use);
+	if (err == ERR_LIMIT || (!err && c->overflowed))
 		return msg_set(m, ERR_LIMIT, "the list of changes is too long: raise the mount "
 					     "option txn_memory");
-	return 0;
+	return err ? msg_set(m, err, "cannot list the changes: %s", err_text(err)) : 0;
 }
 
 static int run_on_view(struct mount_channel *c, struct msg *m)
@@ -179,6 +182,11 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 			       "you have no open transaction \"%.40s\" on this mount: "
 			       "see `paxfs txn ls`",
 			       id);
+	if (verb == 2 && v->holder && v->holder != c)
+		return msg_set(m, ERR_PERM,
+			       "transaction %" PRIu64 " belongs to process %u, which commits it when its "
+			       "command has ended: wait for that, or abort it",
+			       v->id, v->pid);
 	switch (verb) {
 	case 0: return diff(c, v, m);
 	case 1: return mount__view_validate(v, &report, m);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <sys/uio.h>
 
+#include "base/mem.h"
 #include "mount/mount_pages.h"
 #include "mount/mount_views.h"
 
@@ -63,6 +64,32 @@ static void tell_kernel(struct mount *mt, struct notice n)
 
 /* ---- open files ---- */
 
+struct pages_notice {
+	struct notice notice;
+	uint64_t id;
+};
+
+/* Asynchronous writes share the kernel's background slots with the READs that hold these pages, so only
+ * half of the slots may wait. */
+static void drop_pages(struct mount *mt, uint64_t id, uint64_t offset, size_t len)
+{
+	struct pages_notice *p = mem_must_alloc(sizeof(*p));
+
+	p->id = id;
+	p->notice = (struct notice){.session = mt->session,
+				    .ids = slice_of(&p->id, sizeof(p->id)),
+				    .offset = (off_t)offset,
+				    .len = (off_t)len};
+	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2 && !mt->stopping) {
+		mount__inval_run(mt->inval, notify, mem_free, p);
+		return;
+	}
+	mt->pages.writes_waiting++;
+	tell_kernel(mt, p->notice);
+	mt->pages.writes_waiting--;
+	mem_free(p);
+}
+
 /* A write through the pages costs a GETXATTR first, and fills pages that the next read drops. From
  * Linux 6.6 on, the kernel writes back and drops the pages under a direct write. */
 void mount__view_open(const struct mount_view *v, struct fuse_file_info *fi)
@@ -115,22 +142,18 @@ int mount__view_write(struct mount_view *v, const struct fuse_file_info *fi, uin
 	const struct fs_write_how how = {.within = fi->writepage, .writer = w};
 	struct fs_file *f = mount__file_of(fi);
 	const struct mount_node *n;
-	uint64_t end, id;
+	uint64_t end;
 	int err = fs_write_how(f, offset, data, &how, &end);
 
 	mount__view_changed(v, fs_file_ino(f), w);
 	n = mount__node_of(v, fs_file_ino(f));
 	if (!n)
 		return err;
-	id = n->known.ino;
 	if (fi->writepage) /* for the times */
 		expire_attr(v, n);
-	/* A reader may have filled a page since the kernel dropped it. With O_DIRECT the write may be
-	 * asynchronous, and must not wait for other background requests. */
+	/* A reader may have filled a page since the kernel dropped it. */
 	else if (fi->lock_owner != 0 && !(fi->flags & O_DIRECT) && n->known.filled)
-		tell_kernel(v->mount, (struct notice){.ids = slice_of(&id, sizeof(id)),
-						      .offset = (off_t)offset,
-						      .len = (off_t)data.len});
+		drop_pages(v->mount, n->known.ino, offset, data.len);
 	return err;
 }
 

@@ -187,6 +187,10 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 	uint32_t count = 0;
 	int err;
 
+	if (o->local_locks)
+		return msg_set(m, ERR_UNSUPPORTED,
+			       "a commit could not see the file locks of this mount: use a mount "
+			       "without the option locallocks");
 	TAILQ_FOREACH(v, &mt->views->all, link)
 		count += v->uid == who->uid;
 	if (count >= o->txn_max)

@@ -61,6 +61,7 @@ struct mount_views {
 	char name[FS_NAME_MAX + 1]; /* of the control directory */
 	TAILQ_HEAD(, mount_view) all;
 	LIST_HEAD(, mount_channel) channels;
+	struct fiber_mutex diffing;
 	uint64_t last_id, last_node;
 	int64_t started_s; /* since 1970 */
 	uint64_t counts[DIGEST_TXNS];

@@ -39,7 +39,8 @@ struct fs_view_change {
 	const char *from; /* of a rename; else NULL */
 };
 typedef void fs_view_change_fn(void *ctx, const struct fs_view_change *c);
-/* Calls @fn, which must not block, for each change in the order of paths. Sends no request. */
+/* Calls @fn, which must not block, for each change in the order of paths. Sends no request; calls
+ * on the view wait meanwhile. ERR_LIMIT: the paths need more than `bytes_max`. */
 int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx);
 
 #define FS_VIEW_CONFLICTS_MAX 20u /* paths that are reported */

@@ -4,7 +4,7 @@
 
 #include "fs/view/view_internal.h"
 
-#define DEPTH_MAX 4096u /* a doomed view may have seen a cycle */
+#define PATH_BYTES 4096u /* then "..." stands for the rest; a doomed view may even have a cycle */
 
 enum role { KEPT, GAINED, LOST }; /* of a name, for its inode */
 
@@ -125,10 +125,10 @@ void view__path_of_key(const struct view_names *n, struct slice key, struct buf 
 		key = dentry_key(n, key);
 	if (p.kind == FS_KIND_DENTRY && key.len > FS_DENTRY_HEAD)
 		prepend(out, name_in(key));
-	for (uint32_t depth = 0; ino != FS_ROOT_INO; depth++) {
-		const struct name *found = depth < DEPTH_MAX ? name_from(n, ino, KEPT) : NULL;
+	while (ino != FS_ROOT_INO && buf_ok(out)) {
+		const struct name *found = out->len < PATH_BYTES ? name_from(n, ino, KEPT) : NULL;
 
-		prepend(out, found ? name_in(found->dentry->key) : slice_str("?"));
+		prepend(out, found ? name_in(found->dentry->key) : slice_str("..."));
 		ino = found ? view__parts(found->dentry->key).number : FS_ROOT_INO;
 	}
 	if (out->len == 1)
@@ -146,11 +146,13 @@ struct change {
 struct diff {
 	struct view_names names;
 	struct buf changes, path;
+	uint64_t bytes; /* of all paths */
 };
 
 static char *path_of(struct diff *d, const struct txn_entry *e)
 {
 	view__path_of_key(&d->names, e->key, &d->path);
+	d->bytes += d->path.len;
 	return mem_must_strdup(buf_ok(&d->path) ? (const char *)d->path.data : "?");
 }
 
@@ -215,12 +217,14 @@ static int change_cmp(const void *a, const void *b)
 static void diff_entry(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
 	uint8_t kind = e->dirty ? view__parts(e->key).kind : 0;
+	struct diff *d = ctx;
 
-	(void)v;
+	if (d->bytes > v->o.bytes_max)
+		return;
 	if (kind == FS_KIND_DENTRY)
-		diff_dentry(ctx, e);
+		diff_dentry(d, e);
 	else if (kind == FS_KIND_INODE || kind == FS_KIND_XATTR)
-		diff_inode(ctx, e);
+		diff_inode(d, e);
 }
 
 int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
@@ -239,6 +243,8 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
 	fs__wake_all(&v->diff_waiters);
 	if (!buf_ok(&d.changes))
 		err = ERR_NOMEM;
+	if (d.bytes > v->o.bytes_max)
+		err = ERR_LIMIT;
 	c = (void *)d.changes.data;
 	count = d.changes.len / sizeof(*c);
 	if (count > 0)

@@ -329,6 +329,7 @@ test_what_escapes_is_named() {
 	fresh
 	ends 0 "^paxfs: the transaction does not cover writes through the mount on $MNT2 \$" txn -- true 4<n
 	ends 0 'through descriptor 4, the mount' txn -- true 4>>n
+	ends 0 'through descriptor 4, the mount' txn -- true 4<.
 	ends 0 'through standard output, ' sh -c '"$PAXFS" txn -- true >log'
 	ends 0 '^$' txn -q -- true 4>>n
 }

@@ -299,9 +299,47 @@ test_a_closed_session_dooms_a_view() {
 	absent "$MNT/lost"
 }
 
-test_a_read_only_mount_refuses() {
+test_an_abort_waits_for_a_diff() {
+	remount rw
+	channel "$MNT2"
+	view_begin kept
+	(cd "$V" && seq -f 'n%g' 4000 | xargs touch)
+	exec 8<>"$CONTROL/control"
+	# shellcheck disable=SC2016 # for perl
+	perl -e 'open D, ">&=8"; open A, ">&=7"; syswrite D, "diff $ARGV[0]\0"; syswrite A, "abort $ARGV[0]\0"' "$ID"
+	receive
+	receive 7<&8
+	must list
+}
+
+test_only_its_holder_commits_a_view() {
+	channel "$MNT"
+	view_begin held
+	(channel "$MNT" && refused "belongs to process" commit "$ID" && must abort "$ID")
+}
+
+test_asynchronous_writes_pass_readers() {
+	local i readers=()
+	channel "$MNT"
+	view_begin
+	: >"$V/aio"
+	for i in 1 2 3; do
+		# shellcheck disable=SC2016 # for perl
+		perl -e 'open F, shift; sysseek F, 0, 0 and sysread F, $_, 8192 until -e $ARGV[0]' "$V/aio" "$T/written" &
+		readers+=($!)
+	done
+	timeout -s KILL 60 "$PROG/aioburst" "$V/aio" small || i=hung
+	touch "$T/written"
+	[ "$i" != hung ]
+	wait "${readers[@]}"
+}
+
+test_unfit_mounts_refuse() {
 	remount ro
 	fails_with Read-only channel "$MNT2"
+	remount locallocks
+	channel "$MNT2"
+	refused "without the option locallocks" begin held
 }
 
 test_figures_and_fsck() {

@@ -303,10 +303,10 @@ static bool writes_into(const struct mount_table *t, int fd)
 {
 	struct statx sx;
 
-	if (fcntl(fd, F_GETFD) != 0 || (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY)
-		return false;
-	return statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
-	       makedev(sx.stx_dev_major, sx.stx_dev_minor) == t->used->device;
+	return fcntl(fd, F_GETFD) == 0 &&
+	       statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &sx) == 0 &&
+	       makedev(sx.stx_dev_major, sx.stx_dev_minor) == t->used->device &&
+	       (S_ISDIR(sx.stx_mode) || (fcntl(fd, F_GETFL) & O_ACCMODE) != O_RDONLY);
 }
 
 static void name_descriptors(const struct mount_table *t, struct msg *ways)

@@ -516,6 +516,20 @@ FSC_CASE(an_ended_view_is_stale)
 	fs_view_free(c.view);
 }
 
+FSC_CASE(a_diff_has_a_limit)
+{
+	char name[FS_NAME_MAX + 1] = "";
+	struct view_case c;
+	fs_ino dir = ROOT;
+
+	memset(name, 'x', FS_NAME_MAX);
+	vc_begin_with(&c, m, &(struct fs_view_options){.bytes_max = MIB});
+	for (unsigned i = 0; i < 400; i++)
+		dir = fsc_mkdir(&c.in, dir, name);
+	CHECK_ERR(fs_view_diff(c.view, NULL, NULL), ERR_LIMIT);
+	CHECK_OK(vc_commit(&c));
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(changes_appear_with_one_write),
 	CHECK_TEST(a_lost_update_is_a_conflict),
@@ -543,5 +557,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_found_file_outlives_its_name),
 	CHECK_TEST(a_full_store_takes_a_commit_that_frees_space),
 	CHECK_TEST(an_ended_view_is_stale),
+	CHECK_TEST(a_diff_has_a_limit),
 };
 CHECK_MAIN(tests)

@@ -366,12 +366,21 @@ static struct out_item *out_new(struct tsm *t, enum tsm_output_kind kind)
 	return o;
 }
 
-void txn__propose(struct tsm *t, struct buf *b)
+void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space)
 {
 	buf_must(b);
-	if (t->leading)
-		buf_move(&out_new(t, TSM_PROPOSE)->bytes, b);
+	if (t->leading) {
+		struct out_item *o = out_new(t, TSM_PROPOSE);
+
+		o->out.space = space;
+		buf_move(&o->bytes, b);
+	}
 	buf_release(b);
+}
+
+void txn__propose(struct tsm *t, struct buf *b)
+{
+	txn__propose_if_space(t, b, 0);
 }
 
 void txn__send(struct tsm *t, uint32_t group, const struct message *m)

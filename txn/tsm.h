@@ -39,6 +39,7 @@ struct tsm_output {
 	enum tsm_output_kind kind;
 	uint32_t group;
 	uint64_t client, sequence, token;
+	uint64_t space;	    /* PROPOSE: drop it while the disk lacks space for so many bytes of data */
 	struct slice bytes; /* borrowed until the next call that may produce outputs */
 };
 
@@ -112,6 +113,7 @@ void tsm_reply_encode_error(struct buf *out, int err);
 #define TSM_LARGE_GROUP	  0u /* coordinates them all */
 #define TSM_SILENCE_NS	  (5000ull * 1000 * 1000) /* it cancels one that has sent no BEGIN for so long */
 #define TSM_PIECE_CHARGE  4096u /* bytes that a piece counts beside its body */
+#define TSM_ITEM_CHARGE	  128u	/* and for the lock of each item */
 
 struct tsm_large {
 	uint64_t client, sequence; /* its id; the next sequence belongs to it too */

@@ -140,6 +140,7 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	uint64_t lock; /* sequence of the lock transaction whose locks do not bar it; 0: none */
 	struct buf command; /* SINGLE: the request, PARTICIPANT: the PREPARE, COORDINATOR: empty */
 	struct slice body;  /* points into the command of the tx or of its coord */
+	uint64_t charge;    /* PIECE: bytes that it counts towards the cap */
 	struct buf vote;    /* prepared: the reply of its part */
 	struct lock *locks;
 	uint32_t lock_count;
@@ -436,6 +437,7 @@ void txn__stamp_raise(struct tsm *t, uint64_t stamp);
 void txn__fail(struct tsm *t, int err); /* the store failed */
 /* Outputs; @b is emptied. Those of a leader are dropped when this replica does not lead. */
 void txn__propose(struct tsm *t, struct buf *b);
+void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space); /* tsm_output.space */
 void txn__send(struct tsm *t, uint32_t group, const struct message *m);
 void txn__reply(struct tsm *t, struct txn_id id, struct slice reply);
 void txn__read_done(struct tsm *t, uint64_t token, struct slice reply);

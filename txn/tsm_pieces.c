@@ -3,7 +3,8 @@
  * piece has gone. */
 #include "txn/tsm_internal.h"
 
-#define STEPS_PER_ANSWER 16u /* to AWAIT */
+#define STEPS_PER_ANSWER 16u	       /* to AWAIT */
+#define SMALL_PIECE	 (64u * 1024u) /* bytes; carried out on a full disk, too */
 
 /* ---- shares and their pieces ---- */
 
@@ -47,12 +48,18 @@ void txn__shares_release(struct tsm *t)
 		share_free(t, s);
 }
 
-static uint64_t charge(struct slice body)
+/* What t->part may cost in memory or on disk. */
+static uint64_t charge(const struct tsm *t, struct slice body)
 {
-	return body.len + TSM_PIECE_CHARGE;
+	const struct part *p = &t->part;
+	uint64_t bytes = body.len + TSM_PIECE_CHARGE;
+
+	for (uint32_t i = 0; i < p->mut_count; i++)
+		bytes += p->muts[i].kind == TXN_PATCH ? p->muts[i].number : 0;
+	return bytes + ((uint64_t)p->cond_count + p->mut_count) * TSM_ITEM_CHARGE;
 }
 
-/* NULL: no memory, and the machine has failed. */
+/* t->part is its own. NULL: no memory, and the machine has failed. */
 static struct tx *piece_new(struct tsm *t, struct slice bytes, const struct command *c)
 {
 	struct tx *tx = txn__tx_new(t, c->id, TX_PIECE), *before;
@@ -74,8 +81,9 @@ static struct tx *piece_new(struct tsm *t, struct slice bytes, const struct comm
 	else
 		TAILQ_INSERT_HEAD(&s->pieces, tx, sibling);
 	s->count++;
-	s->bytes += charge(tx->body);
-	t->share_bytes += charge(tx->body);
+	tx->charge = charge(t, tx->body);
+	s->bytes += tx->charge;
+	t->share_bytes += tx->charge;
 	return tx;
 }
 
@@ -87,8 +95,8 @@ static void piece_free(struct tsm *t, struct tx *tx)
 	CHECK(s->count > 0 && !tx->waiting);
 	TAILQ_REMOVE(&s->pieces, tx, sibling);
 	s->count--;
-	s->bytes -= charge(tx->body);
-	t->share_bytes -= charge(tx->body);
+	s->bytes -= tx->charge;
+	t->share_bytes -= tx->charge;
 	txn__tx_free(t, tx);
 	if (s->state != SHARE_OPEN && s->count % STEPS_PER_ANSWER == 0)
 		txn__answer(t, txn_id_of(s->id.client, s->id.sequence + 1), 0, s->count);
@@ -151,8 +159,8 @@ static int piece_check(struct tsm *t, const struct command *c)
 		return ERR_PROTO;
 	if (!txn__part_owned(t))
 		return ERR_WRONG_SHARD;
-	if ((s ? s->bytes : 0) + charge(c->body) > t->cfg.large_bytes_max ||
-	    t->share_bytes + charge(c->body) > 2 * t->cfg.large_bytes_max)
+	if ((s ? s->bytes : 0) + charge(t, c->body) > t->cfg.large_bytes_max ||
+	    t->share_bytes + charge(t, c->body) > 2 * t->cfg.large_bytes_max)
 		return ERR_LIMIT;
 	return 0;
 }
@@ -186,17 +194,22 @@ void txn__on_piece(struct tsm *t, struct slice bytes, const struct command *c)
 /* ---- after the decision ---- */
 
 static void propose_step(struct tsm *t, struct txn_id id, bool commit, uint64_t stamp,
-			 uint32_t pieces)
+			 uint32_t pieces, uint64_t space)
 {
 	struct buf b = BUF_INIT;
 
 	txn__enc_step(&b, id, commit, stamp, pieces);
-	txn__propose(t, &b);
+	txn__propose_if_space(t, &b, space);
 }
 
+/* A STEP writes its piece a second time. Small ones include the hot ones, which block path walks and
+ * so the deletions that would make space. */
 static void next_step(struct tsm *t, struct share *s)
 {
-	propose_step(t, s->id, s->state == SHARE_COMMITTED, s->stamp, s->count);
+	size_t len = TAILQ_LAST(&s->pieces, tx_list)->body.len;
+	bool commit = s->state == SHARE_COMMITTED;
+
+	propose_step(t, s->id, commit, s->stamp, s->count, commit && len > SMALL_PIECE ? len : 0);
 	txn__arm(t, &s->due_ns, t->cfg.resend_ns);
 }
 
@@ -276,7 +289,7 @@ bool txn__share_decision(struct tsm *t, const struct message *m)
 	if (m->kind != MSG_DECISION || m->from != TSM_LARGE_GROUP || (!s && !m->pieces))
 		return false;
 	if (!s || s->state == SHARE_OPEN)
-		propose_step(t, m->id, m->commit, m->stamp, m->pieces);
+		propose_step(t, m->id, m->commit, m->stamp, m->pieces, 0);
 	return true;
 }
 

@@ -94,6 +94,7 @@ static void collect(struct kv_apply *a, struct kv_job *job)
 		r->client = o.client;
 		r->sequence = o.sequence;
 		r->token = o.token;
+		r->space = o.space;
 		r->len = o.bytes.len;
 		if (o.bytes.len)
 			memcpy(r->data, o.bytes.p, o.bytes.len);

@@ -44,6 +44,7 @@ struct kv_result { /* one output of the state machine; a write that somebody wat
 	STAILQ_ENTRY(kv_result) link;
 	enum kv_result_kind kind;
 	uint32_t group; /* SEND */
+	uint64_t space; /* PROPOSE */
 	uint64_t client, sequence, token;
 	size_t len;
 	uint8_t data[];

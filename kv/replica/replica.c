@@ -392,7 +392,8 @@ static void take_result(struct kv_replica *r, const struct kv_result *res, struc
 
 	switch (res->kind) {
 	case KV_RESULT_PROPOSE:
-		kv__enqueue_own(r, bytes, t);
+		if (!res->space || r->io->log_has_room(r->io_ctx, res->space))
+			kv__enqueue_own(r, bytes, t);
 		break;
 	case KV_RESULT_SEND:
 		if (r->serving)

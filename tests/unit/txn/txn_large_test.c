@@ -324,7 +324,7 @@ static void the_end_of_its_session_cancels(void)
 
 static void a_group_caps_the_bytes_of_one_commit_and_of_all(void)
 {
-	h.cfg.large_bytes_max = 2 * TSM_PIECE_CHARGE + 200;
+	h.cfg.large_bytes_max = 2 * (TSM_PIECE_CHARGE + TSM_ITEM_CHARGE) + 200;
 	txh_restart(&h);
 	for (char name[] = "a"; name[0] < 'e'; name[0]++) {
 		CHECK_OK(put(name));
@@ -334,6 +334,31 @@ static void a_group_caps_the_bytes_of_one_commit_and_of_all(void)
 		}
 	}
 	CHECK_ERR(put("z"), ERR_LIMIT);
+}
+
+static void the_cap_counts_the_zeros_before_a_patch(void)
+{
+	h.cfg.large_bytes_max = VALUE_SIZE_MAX;
+	txh_restart(&h);
+	txn_patch(&m, key("a"), BLOCK_SIZE, slice_str("x"));
+	txn_patch(&m, key("b"), BLOCK_SIZE, slice_str("x"));
+	CHECK_ERR(piece(), ERR_LIMIT);
+}
+
+static void only_steps_of_large_pieces_need_space(void)
+{
+	static const uint8_t value[VALUE_SIZE_MAX];
+
+	CHECK_OK(begin(3));
+	txn_put(&m, key("large"), slice_of(value, sizeof(value)));
+	CHECK_OK(piece());
+	CHECK_OK(put("small"));
+	CHECK_OK(put("first"));
+	CHECK_OK(commit());
+	CHECK_TRUE(step());
+	CHECK_U64_EQ(txh_last(&h, TSM_PROPOSE)->out.space, 0);
+	CHECK_TRUE(step());
+	CHECK_TRUE(txh_last(&h, TSM_PROPOSE)->out.space > sizeof(value));
 }
 
 static void note_mutations(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
@@ -453,6 +478,8 @@ static const struct check_test tests[] = {
 	T(only_silence_cancels),
 	T(the_end_of_its_session_cancels),
 	T(a_group_caps_the_bytes_of_one_commit_and_of_all),
+	T(the_cap_counts_the_zeros_before_a_patch),
+	T(only_steps_of_large_pieces_need_space),
 	T(the_driver_sees_what_a_piece_writes),
 	T(a_commit_of_all_groups_is_loaded_and_shown),
 	CHECK_TEST(the_interval_tree_agrees_with_a_list_and_stays_low),

@@ -184,8 +184,8 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 			       id);
 	if (verb == 2 && v->holder && v->holder != c)
 		return msg_set(m, ERR_PERM,
-			       "transaction %" PRIu64 " belongs to process %u, which commits it when its "
-			       "command has ended: wait for that, or abort it",
+			       "transaction %" PRIu64 " belongs to process %u, which commits it "
+			       "when its command has ended: wait for that, or abort it",
 			       v->id, v->pid);
 	switch (verb) {
 	case 0: return diff(c, v, m);

@@ -174,7 +174,10 @@ test_grant_and_revoke_under_load() {
 	umount "$T/mnt3"
 	load_goes_on 1 10
 	users_stop "$MNT2/later"
-	same_and_clean
+	"$PROG/rawwipe" "$EP"
+	"$PROG/replicasame" "$EP" 60
+	px fsck >"$T/fsck" || [ $? -eq 4 ] # the revoked mount and the old one may have left these:
+	if sed '$d' "$T/fsck" | grep -v 'since its mount died\|locks of mounts that ended'; then false; fi
 }
 
 # ---- from level 2 to level 3 ----

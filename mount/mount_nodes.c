@@ -48,12 +48,11 @@ void mount__node_back(struct mount *mt, uint64_t id, uint64_t count)
 
 void mount__nodes_drop(struct mount_view *v, struct buf *ids)
 {
-	struct mount_node *n = v->nodes, *next;
+	for (size_t i = 1; v->nodes; i++) {
+		uint64_t id = v->nodes->known.ino;
 
-	HASH_CLEAR(hh, v->nodes);
-	for (; n; n = next) {
-		next = n->hh.next;
-		buf_add(ids, &n->known.ino, sizeof(n->known.ino));
-		(void)mount__inode_back(v->mount->inodes, n->known.ino, UINT64_MAX);
+		buf_add(ids, &id, sizeof(id));
+		mount__node_back(v->mount, id, UINT64_MAX);
+		mount__view_pause(i);
 	}
 }

@@ -179,9 +179,12 @@ void mount__view_refresh_live(struct mount_view *v)
 
 		if (p && p->readers > 0)
 			(void)mount__refresh_ask(p); /* all at once */
+		mount__view_pause(1 + at / sizeof(fs_ino));
 	}
-	for (size_t at = 0; at < v->seen.len && !mt->stopping; at += sizeof(fs_ino))
+	for (size_t at = 0; at < v->seen.len && !mt->stopping; at += sizeof(fs_ino)) {
 		(void)mount__pages_refresh(mt, ino_at(&v->seen, at));
+		mount__view_pause(1 + at / sizeof(fs_ino));
+	}
 	if (mt->cfg->options->attr_timeout_ns > 0)
 		n.ids = buf_slice(&v->seen);
 	tell_kernel(mt, n);

@@ -133,4 +133,11 @@ void mount__control_serve(struct mount_request *r);
 bool mount__control_interrupt(struct mount *mt, uint64_t unique); /* false: no request of it */
 void mount__reply_errno(const struct mount_request *r, int errnum); /* without libfuse */
 
+/* In a loop over a view's inodes, after so many: now and then the mount serves other requests. */
+static inline void mount__view_pause(size_t inodes)
+{
+	if (inodes % 2048 == 0)
+		(void)fiber_sleep(0);
+}
+
 #endif

@@ -3,8 +3,7 @@
  * piece has gone. */
 #include "txn/tsm_internal.h"
 
-#define STEPS_PER_ANSWER 16u	       /* to AWAIT */
-#define SMALL_PIECE	 (64u * 1024u) /* bytes; carried out on a full disk, too */
+#define STEPS_PER_ANSWER 16u /* to AWAIT */
 
 /* ---- shares and their pieces ---- */
 
@@ -81,6 +80,7 @@ static struct tx *piece_new(struct tsm *t, struct slice bytes, const struct comm
 	else
 		TAILQ_INSERT_HEAD(&s->pieces, tx, sibling);
 	s->count++;
+	tx->adds_data = t->part.flags & PART_ADDS_DATA;
 	tx->charge = charge(t, tx->body);
 	s->bytes += tx->charge;
 	t->share_bytes += tx->charge;
@@ -202,14 +202,14 @@ static void propose_step(struct tsm *t, struct txn_id id, bool commit, uint64_t 
 	txn__propose_if_space(t, &b, space);
 }
 
-/* A STEP writes its piece a second time. Small ones include the hot ones, which block path walks and
- * so the deletions that would make space. */
+/* A STEP writes its piece a second time. Changes of fields need no space: hot pieces must go on, for they
+ * block path walks, and so the deletions that would make space. */
 static void next_step(struct tsm *t, struct share *s)
 {
-	size_t len = TAILQ_LAST(&s->pieces, tx_list)->body.len;
+	const struct tx *tx = TAILQ_LAST(&s->pieces, tx_list);
 	bool commit = s->state == SHARE_COMMITTED;
 
-	propose_step(t, s->id, commit, s->stamp, s->count, commit && len > SMALL_PIECE ? len : 0);
+	propose_step(t, s->id, commit, s->stamp, s->count, commit && tx->adds_data ? tx->body.len : 0);
 	txn__arm(t, &s->due_ns, t->cfg.resend_ns);
 }
 

@@ -34,6 +34,12 @@ static bool is_existing_dir(const struct txn_entry *e)
 	       base.type == FS_T_DIR;
 }
 
+/* Path walks pass through it. */
+static bool is_kept_dir(const struct txn_entry *e)
+{
+	return is_existing_dir(e) && field_of(e->value, FS_F_ORPHAN).p[0] == 0;
+}
+
 /* ---- conditions; a file's inode stands for its contents ---- */
 
 static void if_field(struct fs_op *op, const struct txn_entry *e, struct txn_field f)
@@ -108,7 +114,7 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 	struct fs_key_parts p = view__parts(e->key);
 	const struct view_object *x;
 
-	if (!e->dirty || p.place >= FS_PLACE_COUNT || p.kind == FS_KIND_LOCK || is_existing_dir(e))
+	if (!e->dirty || p.place >= FS_PLACE_COUNT || p.kind == FS_KIND_LOCK || is_kept_dir(e))
 		return;
 	x = view__find(v, p.number);
 	if ((p.kind == FS_KIND_BLOCK || p.kind == FS_KIND_STRIPES) && x && x->dropped)
@@ -120,6 +126,8 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 		delete_kind(op, p.number, FS_KIND_STRIPES);
 	} else if (p.kind == FS_KIND_REAP) { /* it frees space */
 		txn_put_always(&op->m, e->key, e->value);
+	} else if (is_existing_dir(e)) { /* removed; its link count may have changed meanwhile */
+		txn_set(&op->m, e->key, (struct txn_field){.width = FS_INODE_SIZE}, e->value);
 	} else if (p.kind == FS_KIND_INODE && e->base_version && !differs(e, FS_F_ATIME)) {
 		set_field(op, e, BEFORE_ATIME);
 		set_field(op, e, AFTER_ATIME);
@@ -137,14 +145,10 @@ static void add_dir_change(struct fs_view *v, void *ctx, const struct txn_entry 
 	const struct view_object *x;
 	struct fs_inode base, now;
 
-	if (!e->dirty || !is_existing_dir(e) || fs__inode_decode(e->base, &base) != 0)
+	if (!e->dirty || !is_kept_dir(e) || fs__inode_decode(e->base, &base) != 0)
 		return;
 	if (fs__inode_decode(e->value, &now) != 0) {
 		op->m.err = ERR_CORRUPT;
-		return;
-	}
-	if (now.orphan) {
-		txn_overlay_write(&op->m, e);
 		return;
 	}
 	for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)

@@ -6,7 +6,6 @@
 #include "txn/tsm.h"
 
 #define BEAT_NS		(TSM_SILENCE_NS / 5)
-#define WINDOW		2u  /* pieces in flight to one group */
 #define GROUPS_AT_ONCE	32u
 
 struct commit { /* one attempt */
@@ -149,7 +148,7 @@ static void send_piece(struct commit *k, uint32_t group, const struct kv_piece *
 static void lane(struct commit *k, uint32_t index)
 {
 	k->lanes++;
-	for (uint32_t i = index / WINDOW; i < k->group_count; i += GROUPS_AT_ONCE) {
+	for (uint32_t i = index; i < k->group_count; i += GROUPS_AT_ONCE) {
 		struct kv_queue *q = &k->cut.queues[k->hot][k->groups[i]];
 
 		while (!k->err && q->first != KV_CUT_NONE) {
@@ -213,7 +212,7 @@ static int prepare(struct commit *k, bool hot)
 	k->hot = hot;
 	k->beater = fiber_self();
 	k->beat.fire = beat_due;
-	err = kv_fan_out(1 + WINDOW * groups_at_once(k), prepare_main, k);
+	err = kv_fan_out(1 + groups_at_once(k), prepare_main, k);
 	return k->err ? k->err : err;
 }
 

@@ -2,15 +2,19 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/tsm.h"
 
-/* A piece holds the apply thread for a few milliseconds. Only the items of one key exceed this. */
-#define PIECE_ITEMS   256u
-#define PIECE_BYTES   (256u * 1024u)
+/* Groups share the nodes' threads and disks, so other commands wait behind one piece of each group. The
+ * groups divide these items by their shares. Only the items of one key exceed a piece. */
+#define ROUND_ITEMS	1024u
+#define PIECE_ITEMS_MIN 32u
+#define PIECE_ITEMS_MAX 256u
+#define BYTES_PER_ITEM	2048u
 #define KEYS_PER_ITEM 4u     /* of a range: so many cost as much as one item */
 #define ITEM_BYTES    32u    /* what the wire form adds, at most */
-#define STEPS_AT_ONCE 16384u /* of sorting and cutting */
+#define STEPS_AT_ONCE 8192u /* of sorting and cutting */
 
 struct cutter {
 	struct kv_cut *cut;
@@ -18,6 +22,7 @@ struct cutter {
 	const struct txn_large *l;
 	uint32_t steps;
 	uint64_t bytes;
+	uint32_t items[GROUPS_MAX]; /* of a piece, by group */
 	int err;
 };
 
@@ -130,11 +135,10 @@ static void run_place(struct cutter *k, const struct run *r)
 {
 	struct kv_queue *q = &k->cut->queues[r->hot][r->group];
 	struct kv_piece *p = q->first == KV_CUT_NONE ? NULL : &k->cut->pieces[q->last];
-	uint32_t items = k->c->cfg.piece_items;
+	uint32_t items = k->items[r->group];
 
-	if (items == 0 || items > PIECE_ITEMS)
-		items = PIECE_ITEMS;
-	if (p && p->weight + r->p.weight <= items && p->bytes + r->p.bytes <= PIECE_BYTES) {
+	if (p && p->weight + r->p.weight <= items &&
+	    p->bytes + r->p.bytes <= u64_max(items, PIECE_ITEMS_MIN) * BYTES_PER_ITEM) {
 		k->cut->next[p->last] = r->p.first;
 		p->last = r->p.last;
 		p->conds += r->p.conds;
@@ -147,6 +151,21 @@ static void run_place(struct cutter *k, const struct run *r)
 	k->bytes += r->p.bytes;
 	if (k->bytes > TXN_LARGE_BYTES_MAX)
 		k->err = ERR_LIMIT;
+}
+
+static void size_pieces(struct cutter *k, uint32_t n)
+{
+	uint32_t most = k->c->cfg.piece_items ? k->c->cfg.piece_items : PIECE_ITEMS_MAX;
+
+	for (uint32_t i = 0; i < n; i++) {
+		k->items[kv_layout_group_of(&k->c->layout, key_of(k->l->m, i))]++;
+		step(k);
+	}
+	for (uint32_t group = 0; group < GROUPS_MAX && n > 0; group++) {
+		uint64_t share = u64_max((uint64_t)k->items[group] * ROUND_ITEMS / n, PIECE_ITEMS_MIN);
+
+		k->items[group] = (uint32_t)u64_min(share, u64_min(most, PIECE_ITEMS_MAX));
+	}
 }
 
 static void cut_sorted(struct cutter *k, const uint32_t *items, uint32_t n)
@@ -182,6 +201,7 @@ int kv__cut(struct kv_cut *cut, struct kv_client *c, const struct txn_large *l)
 	for (uint32_t i = 0; i < n; i++)
 		items[i] = i;
 	sort(&k, items, cut->next, (uint32_t)n);
+	size_pieces(&k, (uint32_t)n);
 	cut_sorted(&k, items, (uint32_t)n);
 	mem_free(items);
 	return k.err;

@@ -345,14 +345,15 @@ static void the_cap_counts_the_zeros_before_a_patch(void)
 	CHECK_ERR(piece(), ERR_LIMIT);
 }
 
-static void only_steps_of_large_pieces_need_space(void)
+static void only_steps_that_add_data_need_space(void)
 {
 	static const uint8_t value[VALUE_SIZE_MAX];
 
 	CHECK_OK(begin(3));
 	txn_put(&m, key("large"), slice_of(value, sizeof(value)));
 	CHECK_OK(piece());
-	CHECK_OK(put("small"));
+	txn_delete(&m, key("gone"));
+	CHECK_OK(piece());
 	CHECK_OK(put("first"));
 	CHECK_OK(commit());
 	CHECK_TRUE(step());
@@ -479,7 +480,7 @@ static const struct check_test tests[] = {
 	T(the_end_of_its_session_cancels),
 	T(a_group_caps_the_bytes_of_one_commit_and_of_all),
 	T(the_cap_counts_the_zeros_before_a_patch),
-	T(only_steps_of_large_pieces_need_space),
+	T(only_steps_that_add_data_need_space),
 	T(the_driver_sees_what_a_piece_writes),
 	T(a_commit_of_all_groups_is_loaded_and_shown),
 	CHECK_TEST(the_interval_tree_agrees_with_a_list_and_stays_low),

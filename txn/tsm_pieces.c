@@ -202,8 +202,8 @@ static void propose_step(struct tsm *t, struct txn_id id, bool commit, uint64_t 
 	txn__propose_if_space(t, &b, space);
 }
 
-/* A STEP writes its piece a second time. Changes of fields need no space: hot pieces must go on, for they
- * block path walks, and so the deletions that would make space. */
+/* A STEP writes its piece a second time. Changes of fields need no space: hot pieces must go on, for
+ * they block path walks, and so the deletions that would make space. */
 static void next_step(struct tsm *t, struct share *s)
 {
 	const struct tx *tx = TAILQ_LAST(&s->pieces, tx_list);

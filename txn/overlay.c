@@ -262,7 +262,7 @@ static int hand_out(struct txn_overlay *o, struct slice from, struct slice to, s
 		if (e->version == 0)
 			continue;
 		buf_reset(&o->stored);
-		add_stored(&o->stored, e->version, bulk ? (struct slice){0} : e->value);
+		add_stored(&o->stored, e->version, slice_of(e->value.p, bulk ? 0 : e->value.len));
 		if (!buf_ok(&o->stored))
 			return ERR_NOMEM;
 		if (!fn(ctx, e->key, buf_slice(&o->stored)))

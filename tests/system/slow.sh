@@ -150,7 +150,7 @@ test_lease() {
 test_kernel() { # an open file grows: the mount has to tell the kernel
 	begin
 	echo old >"$MNT$A/pages"
-	echo "delay=1100 write /dev/fuse k=1" >"$T/rule"
+	echo "delay=3000 write /dev/fuse k=1" >"$T/rule"
 	perl -e 'open(F, "<", shift) or die; system(shift); stat(F) or die' \
 		"$MNT2$A/pages" "mv $T/rule $T/n22.rules; echo new >>$MNT$A/pages"
 	listed pages '.where == "kernel"' "$MNT2"

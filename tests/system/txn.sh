@@ -240,7 +240,9 @@ signals() {
 test_signals_arrive_once_and_interrupt() { both signals; }
 
 inherits() {
-	local facts='id -u; id -g; umask; ls /proc/self/fd; grep -E "^(Sig(Blk|Ign)|Cap(Inh|Prm|Eff|Amb))" /proc/self/status'
+	# Without the signals from 29 on: glibc sets its own in a program with threads.
+	local facts='id -u; id -g; umask; ls /proc/self/fd
+		grep -E "^(Sig(Blk|Ign)|Cap(Inh|Prm|Eff|Amb))" /proc/self/status | sed -E "s/^(SigIgn:.).{9}/\1/"'
 
 	is "$(sh_txn "$facts")" "$(run sh -c "$facts")"
 	is "$(run nohup "$PAXFS" txn -- sh -c "$facts")" "$(run nohup sh -c "$facts")"

@@ -311,9 +311,12 @@ int cmd_txn(int argc, char **argv)
 		return rc;
 	/* The channel must not become a standard stream. For the command, closed ones stay closed.
 	 */
-	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)
-		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDONLY | O_CLOEXEC) < 0)
+	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+		int now = fcntl(fd, F_GETFD) < 0 ? open("/dev/null", O_RDONLY | O_CLOEXEC) : fd;
+
+		if (now != fd)
 			return CLI_FAILED;
+	}
 	setlocale(LC_CTYPE, "");
 	rc = find_mount(&t, &a);
 	if (!rc)

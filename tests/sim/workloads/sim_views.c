@@ -82,7 +82,9 @@ static struct vsim_object step(struct actor *a, struct vsim_step s)
 		else if (s.kind >= VSIM_CREATE)
 			a->spoilt = true;
 	}
-	return s.err ? (struct vsim_object){0} : s.other;
+	if (s.err)
+		return (struct vsim_object){0};
+	return s.other;
 }
 
 /* ---- actions: walks, and a step on what they have found ---- */

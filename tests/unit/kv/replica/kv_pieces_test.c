@@ -111,7 +111,7 @@ static void no_piece_is_logged_below_its_level(void)
 	CHECK_OK(piece(3, TXN_PUT, "a"));
 }
 
-static void a_full_disk_takes_only_deletions_and_finishes_commits(void)
+static void a_full_disk_takes_and_carries_out_only_deletions(void)
 {
 	finish_upgrade();
 	CHECK_OK(piece(3, TXN_PUT, "a"));
@@ -119,6 +119,10 @@ static void a_full_disk_takes_only_deletions_and_finishes_commits(void)
 	CHECK_ERR(piece(4, TXN_PUT, "b"), ERR_NOSPACE);
 	CHECK_OK(piece(5, TXN_DELETE, "c"));
 	commit(2);
+	CHECK_ERR(get("c"), ERR_NOT_FOUND);
+	CHECK_INT_EQ(get("a"), 1); /* it waits */
+	f.members[id].full = false;
+	krf_pass(&f, NS_PER_S);
 	CHECK_OK(get("a"));
 }
 
@@ -144,7 +148,7 @@ static void the_end_waits_for_keepers(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, no_piece_is_logged_below_its_level),
-	CHECK_TEST_WITH(setup, teardown, a_full_disk_takes_only_deletions_and_finishes_commits),
+	CHECK_TEST_WITH(setup, teardown, a_full_disk_takes_and_carries_out_only_deletions),
 	CHECK_TEST_WITH(setup, teardown, the_end_waits_for_keepers),
 };
 

@@ -133,8 +133,8 @@ struct fs_atime { /* a read that the store does not know of yet */
 struct fs {
 	struct fs_backend b;
 	struct fs_options o;
-	struct fs_view
-		*view; /* that this is the file system of; and what it is a view of. Or NULL */
+	/* If this is the file system of a view: that view, and what it is a view of. Else NULL. */
+	struct fs_view *view;
 	struct fs *live;
 	uint8_t hash_key[16];
 	uint32_t rescues, rescues_checked; /* the key is in doubt while they differ */
@@ -320,6 +320,8 @@ uint32_t fs__if_inode_usable(struct fs_op *op, fs_ino ino); /* and it has a name
 void fs__set_inode(struct fs_op *op, fs_ino ino, struct txn_field f, uint64_t v);
 void fs__set_inode_now(struct fs_op *op, fs_ino ino, struct txn_field f);
 void fs__put_reap(struct fs_op *op, uint64_t object, enum fs_reap_what what);
+/* Deletes the G record of staged data, under the condition that nobody has reaped it. */
+void fs__adopt_staged(struct fs_op *op, uint64_t data_id);
 /* Adds RANGE_EMPTY for [from, to), cut where groups begin; the index of the first one, and the count. */
 uint32_t fs__if_range_empty(struct fs_op *op, const struct fs_key *from, const struct fs_key *to,
 			    uint32_t *count);
@@ -329,6 +331,8 @@ void fs__range_piece(const struct fs *fs, const struct fs_key *from, const struc
 
 /* Adds DELETE_RANGE of [from, to), cut where groups begin. */
 void fs__delete_range(struct fs_op *op, const struct fs_key *from, const struct fs_key *to);
+/* Deletes the blocks and S records of contents that lie within their first stripe. */
+void fs__delete_contents(struct fs_op *op, uint64_t data_id);
 
 /* A directory in which names are made, used under its permission version. */
 struct fs_parent {

@@ -131,6 +131,15 @@ void fs__put_reap(struct fs_op *op, uint64_t object, enum fs_reap_what what)
 	txn_set_now(&op->m, fs__key_slice(&k), FS_F_SINCE);
 }
 
+void fs__adopt_staged(struct fs_op *op, uint64_t data_id)
+{
+	struct fs_key g;
+
+	fs__key_reap(&g, data_id, FS_REAP_STAGED);
+	txn_if_exists(&op->m, fs__key_slice(&g));
+	txn_delete(&op->m, fs__key_slice(&g));
+}
+
 void fs__range_piece(const struct fs *fs, const struct fs_key *from, const struct fs_key *to,
 		     struct fs_key *end)
 {
@@ -169,6 +178,16 @@ void fs__delete_range(struct fs_op *op, const struct fs_key *from, const struct 
 		txn_delete_range(&op->m, fs__key_slice(&at), fs__key_slice(&end));
 		at = end;
 	}
+}
+
+void fs__delete_contents(struct fs_op *op, uint64_t data_id)
+{
+	struct fs_key from, to;
+
+	fs__range_kind(&from, &to, data_id, FS_KIND_BLOCK);
+	fs__delete_range(op, &from, &to);
+	fs__range_kind(&from, &to, data_id, FS_KIND_STRIPES);
+	fs__delete_range(op, &from, &to);
 }
 
 /* ---- the directory in which a name is made ---- */

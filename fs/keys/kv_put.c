@@ -138,15 +138,6 @@ static void put_blocks(struct fs_op *op, uint64_t data_id, struct slice v)
 }
 
 /* The staged data becomes a file's: from now on nobody may reap it. */
-static void adopt(struct fs_op *op, uint64_t staged)
-{
-	struct fs_key g;
-
-	fs__key_reap(&g, staged, FS_REAP_STAGED);
-	txn_if_exists(&op->m, fs__key_slice(&g));
-	txn_delete(&op->m, fs__key_slice(&g));
-}
-
 static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struct kv_one *first)
 {
 	struct fs_make q = {.cred = s->cred, .parent = one->n.dir, .mode = S_IFREG | 0666};
@@ -166,7 +157,7 @@ static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struc
 	rec.size = one->data.len;
 	if (one->staged) {
 		rec.data_id = one->staged;
-		adopt(op, one->staged);
+		fs__adopt_staged(op, one->staged);
 	} else {
 		put_blocks(op, rec.data_id, one->data);
 	}
@@ -178,10 +169,9 @@ static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struc
 static void add_other_contents(struct fs_op *op, struct kv_one *one)
 {
 	uint64_t old = one->rec.data_id, id = one->staged;
-	struct fs_key from, to;
 
 	if (id) {
-		adopt(op, id);
+		fs__adopt_staged(op, id);
 	} else {
 		id = fresh_at(one, one->ino);
 		put_blocks(op, id, one->data);
@@ -192,10 +182,7 @@ static void add_other_contents(struct fs_op *op, struct kv_one *one)
 		one->old_data = old;
 		return;
 	}
-	fs__range_kind(&from, &to, old, FS_KIND_BLOCK);
-	fs__delete_range(op, &from, &to);
-	fs__range_kind(&from, &to, old, FS_KIND_STRIPES);
-	fs__delete_range(op, &from, &to);
+	fs__delete_contents(op, old);
 }
 
 static void add_in_place(struct fs_op *op, const struct kv_one *one)

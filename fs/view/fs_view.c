@@ -244,7 +244,7 @@ void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what)
 
 /* ---- fetching ---- */
 
-static bool is_contents(uint8_t kind)
+bool view__is_contents(uint8_t kind)
 {
 	return kind == FS_KIND_BLOCK || kind == FS_KIND_STRIPES;
 }
@@ -322,8 +322,8 @@ static int check_owner(struct fs_view *v, fs_ino ino, bool contents)
 	if (now.perm_version != base.perm_version ||
 	    (contents && now.data_version != base.data_version))
 		return view__doom(v, ERR_CONFLICT);
-	if (base.type == FS_T_DIR &&
-	    now.nlink > base.nlink) { /* the view may see new subdirectories */
+	/* The view may see new subdirectories. */
+	if (base.type == FS_T_DIR && now.nlink > base.nlink) {
 		add_to_nlink(e->base, now.nlink - base.nlink);
 		if (e->value.p != e->base.p)
 			add_to_nlink(e->value, now.nlink - base.nlink);
@@ -338,7 +338,7 @@ static fs_ino owner_at(const struct fs_view *v, const struct txn_mini *m, uint32
 	struct fs_key_parts p = view__parts(m->reads[i].key);
 	struct fs_key_parts before = view__parts(m->reads[i > 0 ? i - 1 : 0].key);
 
-	*contents = is_contents(p.kind);
+	*contents = view__is_contents(p.kind);
 	if (p.kind == FS_KIND_INODE || fs__view_is_fresh(v, p.number) ||
 	    (i > 0 && before.number == p.number && before.kind == p.kind))
 		return 0;

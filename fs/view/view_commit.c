@@ -75,9 +75,7 @@ static void add_conditions(struct fs_view *v, struct fs_op *op)
 	view__for_entries(v, op, add_condition);
 	for (const struct txn_range *r = txn_overlay_range(v->overlay, (struct slice){0}); r;
 	     r = txn_overlay_range(v->overlay, r->to)) {
-		uint8_t kind = view__parts(r->from).kind;
-
-		if (kind != FS_KIND_BLOCK && kind != FS_KIND_STRIPES)
+		if (!view__is_contents(view__parts(r->from).kind))
 			txn_overlay_if_range(v->overlay, &op->m, r);
 		(void)view__pause(&calls);
 	}
@@ -100,14 +98,6 @@ static bool goes_with_commit(struct fs_view *v, const struct fs_key_parts *g)
 	       base.size <= DELETE_NOW_MAX;
 }
 
-static void delete_kind(struct fs_op *op, uint64_t number, uint8_t kind)
-{
-	struct fs_key from, to;
-
-	fs__range_kind(&from, &to, number, kind);
-	fs__delete_range(op, &from, &to);
-}
-
 static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
 	struct fs_op *op = ctx;
@@ -117,13 +107,12 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 	if (!e->dirty || p.place >= FS_PLACE_COUNT || p.kind == FS_KIND_LOCK || is_kept_dir(e))
 		return;
 	x = view__find(v, p.number);
-	if ((p.kind == FS_KIND_BLOCK || p.kind == FS_KIND_STRIPES) && x && x->dropped)
+	if (view__is_contents(p.kind) && x && x->dropped)
 		return;
 	if (p.kind == FS_KIND_REAP && x && x->fresh)
 		return;
 	if (p.kind == FS_KIND_REAP && goes_with_commit(v, &p)) {
-		delete_kind(op, p.number, FS_KIND_BLOCK);
-		delete_kind(op, p.number, FS_KIND_STRIPES);
+		fs__delete_contents(op, p.number);
 	} else if (p.kind == FS_KIND_REAP) { /* it frees space */
 		txn_put_always(&op->m, e->key, e->value);
 	} else if (is_existing_dir(e)) { /* removed; its link count may have changed meanwhile */
@@ -182,15 +171,11 @@ static void add_rename_order(struct fs_view *v, struct fs_op *op)
 static void adopt_staged(struct fs_view *v, struct fs_op *op)
 {
 	uint32_t calls = 0;
-	struct fs_key g;
 
 	for (const struct view_object *x = v->objects; x; x = x->hh.next) {
 		(void)view__pause(&calls);
-		if (x->staging == STAGING_NONE || x->dropped)
-			continue;
-		fs__key_reap(&g, x->number, FS_REAP_STAGED);
-		txn_if_exists(&op->m, fs__key_slice(&g));
-		txn_delete(&op->m, fs__key_slice(&g));
+		if (x->staging != STAGING_NONE && !x->dropped)
+			fs__adopt_staged(op, x->number);
 	}
 }
 

@@ -39,11 +39,11 @@ struct fs_view {
 	bool ended;	/* only the commit changes the overlay from then on */
 	uint32_t diffs; /* under way: calls wait for them */
 	struct fs_waiters diff_waiters;
-	struct hold_list
-		dying; /* fresh files that have lost their last name; a fiber deletes them */
+	/* Fresh files that have lost their last name; a fiber deletes them. */
+	struct hold_list dying;
 	struct {
-		TAILQ_HEAD(, txn_entry)
-		queue; /* dirty blocks of fresh data ids, the oldest first */
+		/* Dirty blocks of fresh data ids, the oldest first. */
+		TAILQ_HEAD(, txn_entry) queue;
 		uint64_t queued, flying, sent; /* bytes */
 		uint64_t keep;		       /* staging stops at so many queued bytes */
 		uint32_t fibers;
@@ -54,6 +54,7 @@ struct fs_view {
 /* ---- fs_view.c ---- */
 struct view_object *view__find(const struct fs_view *v, uint64_t number); /* or NULL */
 struct fs_key_parts view__parts(struct slice key);
+bool view__is_contents(uint8_t kind);
 int view__state(struct fs_view *v);	    /* why it is doomed, or 0 */
 int view__doom(struct fs_view *v, int why); /* returns the first reason */
 /* The entry of an inode that the view has used; NULL if it has not. */

@@ -8,12 +8,14 @@
 #include <sys/file.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 #undef BLOCK_SIZE /* of <linux/fs.h> */
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/cli/caller.h"
+#include "tools/cli/mount_row.h"
 #include "tools/local/local_metrics.h"
 #include "tools/local/local_store.h"
 #include "tools/local/process.h"
@@ -279,36 +281,17 @@ int local_store_save(const struct local_store *s, struct msg *m)
 
 #define CONNECTIONS "/sys/fs/fuse/connections"
 
-/* Blanks and backslashes are written in octal there. */
-static bool is_place(const char *p, const char *end, const char *path)
-{
-	for (; p < end && *path; path++) {
-		char c = *p++;
-
-		if (c == '\\' && end - p >= 3) {
-			c = (char)((p[0] - '0') * 64 + (p[1] - '0') * 8 + (p[2] - '0'));
-			p += 3;
-		}
-		if (c != *path)
-			return false;
-	}
-	return p == end && !*path;
-}
-
 unsigned local_store_connection(const struct local_store *s)
 {
 	FILE *f = s->mount ? fopen("/proc/self/mountinfo", "re") : NULL;
 	char *line = NULL;
 	size_t size = 0;
-	unsigned minor, found = 0;
-	int from, to;
+	unsigned found = 0;
+	struct mount_row r;
 
-	/* "ID PARENT MAJOR:MINOR ROOT PLACE ...": the minor number names the connection */
 	while (f && getline(&line, &size, f) > 0)
-		if (sscanf(line, "%*u %*u %*u:%u %*s %n%*s%n", &minor, &from, &to) == 1 &&
-		    is_place(line + from, line + to, s->mount) &&
-		    strstr(line + to, " - fuse.paxfs "))
-			found = minor;
+		if (mount_row_parse(line, &r) && r.paxfs && strcmp(r.place, s->mount) == 0)
+			found = minor(r.device); /* it names the connection */
 	free(line);
 	if (f)
 		fclose(f);

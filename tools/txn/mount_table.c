@@ -20,68 +20,6 @@
 
 #define VIEWS_PART "/" CONTROL_VIEWS "/"
 
-/* The next field, with \ooo turned into bytes; "" behind the last one. */
-static const char *next_field(char **rest)
-{
-	char *field = strsep(rest, " \n"), *to = field;
-
-	if (!field)
-		return "";
-	for (const char *from = field; *from; from++) {
-		if (*from == '\\' && strspn(from + 1, "01234567") >= 3) {
-			*to++ = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 |
-				       (from[3] - '0'));
-			from += 3;
-		} else {
-			*to++ = *from;
-		}
-	}
-	*to = '\0';
-	return field;
-}
-
-static bool lists(const char *list, struct slice wanted)
-{
-	struct slice item;
-
-	while (parse_list_next(&list, &item))
-		if (slice_eq(item, wanted))
-			return true;
-	return false;
-}
-
-static unsigned long flags_of(const char *options)
-{
-	return (lists(options, slice_str("ro")) ? ST_RDONLY : 0ul) |
-	       (lists(options, slice_str("nosuid")) ? ST_NOSUID : 0ul) |
-	       (lists(options, slice_str("nodev")) ? ST_NODEV : 0ul) |
-	       (lists(options, slice_str("noexec")) ? ST_NOEXEC : 0ul);
-}
-
-/* ID PARENT MAJOR:MINOR ROOT PLACE OPTIONS [TAG...] - TYPE SOURCE OPTIONS */
-bool mount_row_parse(char *line, struct mount_row *out)
-{
-	struct mount_row r = {.line = line};
-	char *rest = line, *tail = strstr(line, " - "), *minor;
-	unsigned major;
-
-	r.id = (unsigned)strtoul(next_field(&rest), NULL, 10);
-	r.parent = (unsigned)strtoul(next_field(&rest), NULL, 10);
-	major = (unsigned)strtoul(next_field(&rest), &minor, 10);
-	if (!tail || *minor != ':')
-		return false;
-	r.device = makedev(major, (unsigned)strtoul(minor + 1, NULL, 10));
-	r.root = next_field(&rest);
-	r.place = next_field(&rest);
-	r.flags = flags_of(next_field(&rest));
-	rest = tail + strlen(" - ");
-	r.paxfs = strcmp(next_field(&rest), "fuse.paxfs") == 0;
-	r.source = next_field(&rest);
-	r.flags |= flags_of(next_field(&rest)) & ST_RDONLY;
-	*out = r;
-	return true;
-}
-
 static int read_table(struct mount_table *t)
 {
 	FILE *f = fopen("/proc/self/mountinfo", "re");
@@ -288,17 +226,6 @@ char *mount_table_view_path(const struct mount_table *t, const struct mount_row 
 
 /* ---- what escapes ---- */
 
-static bool same_store(const struct mount_row *a, const struct mount_row *b)
-{
-	const char *rest = a->source;
-	struct slice endpoint;
-
-	while (a->paxfs && parse_list_next(&rest, &endpoint))
-		if (lists(b->source, endpoint))
-			return true;
-	return false;
-}
-
 static bool writes_into(const struct mount_table *t, int fd)
 {
 	struct statx sx;
@@ -338,7 +265,7 @@ void mount_table_warn(const struct mount_table *t)
 	name_descriptors(t, &ways);
 	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
 		if (r->device != t->used->device && !(r->flags & ST_RDONLY) &&
-		    same_store(r, t->used) && others++ == 0)
+		    mount_row_same_store(r, t->used) && others++ == 0)
 			other = r;
 	if (other)
 		msg_add(&ways, ", the mount on %s", other->place);

@@ -4,20 +4,8 @@
 
 #include <stdbool.h>
 #include <stddef.h>
-#include <sys/statvfs.h>
-#include <sys/types.h>
 
-struct mount_row { /* of /proc/self/mountinfo; the strings lie in `line` */
-	char *line;
-	unsigned id, parent;
-	dev_t device;
-	const char *root;   /* the directory of its file system that it shows */
-	const char *place;  /* where */
-	const char *source; /* of paxfs: the endpoints, or fsname= */
-	bool paxfs;
-	unsigned long
-		flags; /* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
-};
+#include "tools/cli/mount_row.h"
 
 struct mount_table {
 	struct mount_row *rows;
@@ -28,8 +16,6 @@ struct mount_table {
 	bool in_view;		       /* the path lies below it */
 };
 
-/* Takes over @line, if it is one of mountinfo; else false. */
-bool mount_row_parse(char *line, struct mount_row *out);
 bool mount_row_is_visible(const struct mount_row *r); /* no other mount hides it */
 
 /* What follows the directory @dir in @path: "" or "/...". NULL: @path does not lie there. */

@@ -165,7 +165,9 @@ static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 
 static int run_on_view(struct mount_channel *c, struct msg *m)
 {
-	static const char *const verbs[] = {"diff", "validate", "commit", "abort"};
+	enum { DIFF, VALIDATE, COMMIT, ABORT };
+	static const char *const verbs[] = {
+		[DIFF] = "diff", [VALIDATE] = "validate", [COMMIT] = "commit", [ABORT] = "abort"};
 	const struct fs_view_report report = {put_conflict, put_progress, c};
 	const char *id = NULL;
 	struct mount_view *v;
@@ -182,15 +184,15 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 			       "you have no open transaction \"%.40s\" on this mount: "
 			       "see `paxfs txn ls`",
 			       id);
-	if (verb == 2 && v->holder && v->holder != c)
+	if (verb == COMMIT && v->holder && v->holder != c)
 		return msg_set(m, ERR_PERM,
 			       "transaction %" PRIu64 " belongs to process %u, which commits it "
 			       "when its command has ended: wait for that, or abort it",
 			       v->id, v->pid);
 	switch (verb) {
-	case 0: return diff(c, v, m);
-	case 1: return mount__view_validate(v, &report, m);
-	case 2: return mount__view_commit(v, &report, m);
+	case DIFF: return diff(c, v, m);
+	case VALIDATE: return mount__view_validate(v, &report, m);
+	case COMMIT: return mount__view_commit(v, &report, m);
 	default: return mount__view_abort(v, m);
 	}
 }

@@ -441,7 +441,9 @@ stalled_commit() { # stalled_commit FILES: it waits for nodes that are stopped, 
 	trap 'xargs kill -CONT <<<"$NODES"' EXIT
 	start env NODES="$NODES" FILES="$1" "$PAXFS" txn --retry 5 -- sh -c 'echo run >>"$OUT/runs"
 		seq "$FILES" | xargs touch; kill -STOP $NODES
-		for n in $NODES; do while grep -q "^State:.[^T]" /proc/$n/task/*/status; do sleep 0.02; done; done'
+		for n in $NODES; do
+			timeout 60 sh -c "while grep -q \"^State:.[^T]\" /proc/$n/task/*/status; do sleep 0.02; done" || exit
+		done'
 	cd /
 	until_true 60 grep -q '^committing: ' "$T/stderr"
 }

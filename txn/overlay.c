@@ -8,7 +8,7 @@
 #define PAGE_ITEMS 1024u	  /* of one fetch of a range */
 #define FETCH_KEYS TXN_GROUPS_MAX /* of one fetch of keys: each may lie in another group */
 
-_Static_assert(FETCH_KEYS *(VALUE_SIZE_MAX + 64u) < REPLY_SIZE_MAX, "a reply holds any values");
+_Static_assert((VALUE_SIZE_MAX + 64u) * FETCH_KEYS < REPLY_SIZE_MAX, "a reply holds any values");
 
 RB_HEAD(txn_entries, txn_entry);
 RB_HEAD(txn_ranges, txn_range);

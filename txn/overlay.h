@@ -32,8 +32,8 @@ struct txn_range { /* each key that the store had in [from, to) has an entry */
 	struct slice from, to;
 };
 
-#define TXN_KEY_PRIVATE                                                                            \
-	1u /* absent unless the overlay has written it; also the range that it begins */
+/* Absent unless the overlay has written it; also the range that it begins. */
+#define TXN_KEY_PRIVATE 1u
 #define TXN_KEY_BULK 2u /* large: scans pass over its value */
 
 struct txn_overlay_owner {
@@ -58,8 +58,8 @@ int txn_overlay_exec(struct txn_overlay *o, const struct txn_mini *m, uint64_t n
 struct txn_entry *txn_overlay_find(struct txn_overlay *o, struct slice key);
 struct txn_entry *txn_overlay_seek(struct txn_overlay *o, struct slice key); /* the first >= @key */
 struct txn_entry *txn_overlay_next(struct txn_entry *e);
-struct txn_range *txn_overlay_range(struct txn_overlay *o,
-				    struct slice key);		  /* first with to > @key */
+/* The first range that ends behind @key. */
+struct txn_range *txn_overlay_range(struct txn_overlay *o, struct slice key);
 bool txn_overlay_covers(struct txn_overlay *o, struct slice key); /* does a range? */
 
 /* The store has the present value of @e. Frees the value, and the entry if nothing needs it. */

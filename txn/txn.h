@@ -273,7 +273,7 @@ struct txn_executor {
 	 * carried it out. @r gets status, failed and stamp. These errors say that it had no effect, and
 	 * never will: ERR_CONDITION, ERR_ABSENT_RECORD, ERR_NOSPACE, ERR_SESSION, ERR_ACCESS, ERR_NOMEM,
 	 * ERR_CANCELED (interrupted, or too slow), ERR_LIMIT (TXN_LARGE_BYTES_MAX), ERR_LEVEL. After any
-	 * other error the outcome is unknown. NULL: exec is all there is. */
+	 * other error the outcome is unknown. Only an executor without views may leave it NULL. */
 	int (*commit)(struct txn_executor *x, const struct txn_large *l, struct txn_result *r);
 
 	/* The rest is for interactive transactions that fall back to locks; NULL: never. */

@@ -26,8 +26,8 @@ struct witness {
 	pid_t pid;
 	int fd;
 };
-void witness_start(
-	struct witness *w); /* while signals are blocked; without one, all is passed on */
+/* Call it while signals are blocked. Without a witness, every signal is passed on. */
+void witness_start(struct witness *w);
 bool witness_saw(struct witness *w, const siginfo_t *info);
 void witness_stop(struct witness *w);
 

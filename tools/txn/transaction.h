@@ -37,9 +37,8 @@ int transaction_diff(struct transaction *t, FILE *to, uint64_t *count);
 void transaction_put_conflict(const struct transaction *t); /* the first path, on standard error */
 
 /* The last words: why it failed if @err, and with `json` one object, whose "outcome" is @outcome
- * unless
- * @err says more. Returns the exit status: that of a conflict or an unknown outcome, else @status,
- * and 1 for an error if @status is 0. */
+ * unless @err says more. Returns the exit status: that of a conflict or an unknown outcome, else
+ * @status, and 1 for an error if @status is 0. */
 int transaction_end(struct transaction *t, int err, const char *outcome, int status);
 /* The same after a signal. Dies of it, unless the command has failed with another @status. */
 int transaction_interrupted(struct transaction *t, int status);

@@ -502,6 +502,12 @@ void kv_replica_refuse(struct kv_replica *r, int code, const char *why)
 	r->io->changed(r->io_ctx, r);
 }
 
+void kv_replica_damaged(struct kv_replica *r, const char *why, const struct kv_time *t)
+{
+	(void)t;
+	kv_replica_refuse(r, ERR_CORRUPT, why);
+}
+
 /* ---- looking in ---- */
 
 uint32_t kv_replica_group(const struct kv_replica *r)

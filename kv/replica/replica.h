@@ -160,6 +160,11 @@ void kv_replica_fail_calls(struct kv_replica *r, int err);
 /* From now on it takes part in nothing: @why is the status note. @code: ERR_AMNESIA, ERR_CORRUPT. */
 void kv_replica_refuse(struct kv_replica *r, int code, const char *why);
 
+/* Reports that this replica's state is damaged, or differs from that of the others: a confirmed finding.
+ * The replica stops applying and serving, and the node repairs it (README.md, "Damage"). @why is copied,
+ * and ends up in the log and the status note. Loop side; reporting twice does no harm. */
+void kv_replica_damaged(struct kv_replica *r, const char *why, const struct kv_time *t);
+
 /* ---- looking in ---- */
 
 uint64_t kv_replica_deadline(const struct kv_replica *r); /* mono; when to call kv_replica_tick */

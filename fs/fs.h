@@ -66,6 +66,10 @@ struct fs_backend {
 struct kv_client;
 void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 		   struct fiber_sched *fibers);
+/* The same for a snapshot, to be opened as an `observer`. @p outlives the backend. */
+struct kv_pinned;
+void fs_backend_pinned(struct fs_backend *b, struct kv_pinned *p, struct env *env,
+		       struct fiber_sched *fibers);
 
 /* The mount was away for so long that others closed its session, or somebody did so by hand; it goes on
  * with a new one (README.md, "Sessions"). */

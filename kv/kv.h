@@ -66,6 +66,15 @@ void kv_client_close(struct kv_client *c); /* from a fiber; ends the session; ta
  * be cut by the caller with kv_client_range. */
 struct txn_executor *kv_client_executor(struct kv_client *c);
 
+/* An executor that reads a snapshot (snapshots.h), without locks and leases. Meta's keys are read as they
+ * are now. ERR_READ_ONLY for mutations; ERR_STALE once the snapshot is dropped. */
+struct kv_pinned {
+	struct txn_executor executor;
+	struct kv_client *client; /* borrowed */
+	uint64_t id;
+};
+void kv_pinned_init(struct kv_pinned *p, struct kv_client *c, uint64_t id);
+
 /* Blocks the calling fiber until @key's version is not @version (0: absent), at most @wait_ns. 0 with
  * the version now in *now (0: absent): it differed at one moment between call and return (linearizable,
  * as a read is). ERR_TIMEOUT after @wait_ns; ERR_INTERRUPTED; else as a read. Costs the servers nothing

@@ -478,6 +478,10 @@ static inline bool fs__leaves_gap(uint64_t size, uint64_t offset)
 {
 	return offset / BLOCK_SIZE > fs__blocks_end(size) / BLOCK_SIZE;
 }
+/* Blocks [first, end) are there. False: that is enough. */
+typedef bool fs_run_fn(void *ctx, uint64_t first, uint64_t end);
+/* Tells of all blocks of a file that does not change, in order; a run may come in parts. */
+int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, void *ctx);
 void fs__add_holes(struct fs_op *op, fs_ino ino); /* it may have holes */
 /* Are blocks absent in a file that is not marked? False when others change it too often. ERR_STALE. */
 int fs__unmarked_gap(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool *gap);

@@ -15,8 +15,6 @@ struct walk {
 	const struct fs_stripe_set *far;
 	uint32_t scans, scans_max;
 };
-/* Blocks [first, end) are there. False: that is enough. */
-typedef bool walk_fn(void *ctx, uint64_t first, uint64_t end);
 
 static int block_of(const struct txn_item *it, uint64_t *block)
 {
@@ -29,7 +27,7 @@ static int block_of(const struct txn_item *it, uint64_t *block)
 }
 
 /* Tells of what one scan found, run by run; w->at: where the next one begins. */
-static int tell(struct fs_op *op, struct walk *w, uint64_t end, walk_fn *fn, void *ctx, bool *go)
+static int tell(struct fs_op *op, struct walk *w, uint64_t end, fs_run_fn *fn, void *ctx, bool *go)
 {
 	const struct txn_read_result *r = &op->r.reads[0];
 	uint64_t first = 0, next = 0, block;
@@ -55,7 +53,7 @@ static int tell(struct fs_op *op, struct walk *w, uint64_t end, walk_fn *fn, voi
 }
 
 /* The blocks from w->at on that one request can tell of; all lie in one stripe. */
-static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, walk_fn *fn, void *ctx, bool *go)
+static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, fs_run_fn *fn, void *ctx, bool *go)
 {
 	struct fs_key from, to, end;
 	uint64_t stop;
@@ -88,7 +86,7 @@ static uint64_t next_stripe(const struct walk *w, uint64_t stripe)
 }
 
 /* Ends with w->at < w->end when fn has said so, or after scans_max. */
-static int walk_blocks(struct walk *w, uint32_t limit, walk_fn *fn, void *ctx)
+static int walk_blocks(struct walk *w, uint32_t limit, fs_run_fn *fn, void *ctx)
 {
 	struct fs_op op;
 	bool go = true;
@@ -238,6 +236,22 @@ int fs_seek(struct fs *fs, fs_ino ino, uint64_t offset, bool hole, uint64_t *out
 	fs__op_end(&op);
 	if (!err)
 		*out = at;
+	return err;
+}
+
+int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, void *ctx)
+{
+	struct fs_stripe_set far = {0};
+	struct walk w = {.fs = fs,
+			 .data_id = rec->data_id,
+			 .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
+			 .far = &far,
+			 .scans_max = UINT32_MAX};
+	int err = rec->size > STRIPE_SIZE ? fs__stripes_get(fs, rec->data_id, &far) : 0;
+
+	if (!err)
+		err = walk_blocks(&w, KEYS_PER_SCAN, fn, ctx);
+	fs__stripes_release(&far);
 	return err;
 }
 

@@ -1,0 +1,125 @@
+/* A whole directory in memory: names in order, each with its inode. */
+#include <stdlib.h>
+
+#include "fs/tree/tree_internal.h"
+
+#define COOKIE_AFTER_DOTS 2u
+#define READERS_MAX	  8u /* of inodes that lie in other groups than their names */
+
+char *tree__path(const char *dir, const char *name)
+{
+	return mem_must_printf("%s%s%s", dir, *dir ? "/" : "", name);
+}
+
+static bool add_child(void *ctx, const struct fs_dirent *d)
+{
+	struct tree_list *l = ctx;
+	struct tree_child *c;
+
+	if (l->count == l->cap) {
+		size_t cap = l->cap + l->cap / 2 + 4;
+
+		c = mem_try_realloc(l->children, cap * sizeof(*c));
+		if (!c)
+			return !tree__fail(l->crew, ERR_NOMEM, l->path);
+		l->children = c;
+		l->cap = cap;
+	}
+	c = &l->children[l->count++];
+	*c = (struct tree_child){.ino = d->ino};
+	++*l->held;
+	/* The attributes lack the marks of the record, which has just become a hint. */
+	if (d->attr)
+		(void)fs__hint_inode(l->crew->fs, d->ino, &c->rec);
+	buf_add_slice(&l->names, d->name);
+	buf_add_u8(&l->names, 0);
+	return true;
+}
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct tree_child *)a)->name, ((const struct tree_child *)b)->name);
+}
+
+static void sort_children(struct tree_list *l)
+{
+	const char *name = (const char *)l->names.data;
+
+	for (size_t i = 0; i < l->count; name += strlen(name) + 1)
+		l->children[i++].name = name;
+	if (l->count > 1)
+		qsort(l->children, l->count, sizeof(*l->children), by_name);
+}
+
+static void read_inodes(void *arg)
+{
+	struct tree_list *l = arg;
+
+	while (!l->crew->err && l->unknown < l->count) {
+		struct tree_child *c = &l->children[l->unknown++];
+		int err = c->rec.type ? 0 : fs__inode_get(l->crew->fs, c->ino, &c->rec);
+
+		if (err) {
+			char *path = tree__path(l->path, c->name);
+
+			(void)tree__fail(l->crew, err, path);
+			mem_free(path);
+		}
+	}
+	l->jobs--;
+}
+
+static void read_names(void *arg)
+{
+	struct tree_list *l = arg;
+	size_t unknown = 0;
+	int err = l->crew->err;
+
+	if (!err && l->dir)
+		err = fs_readdir(l->crew->fs, l->dir, COOKIE_AFTER_DOTS, true, add_child, l);
+	if (!err && !buf_ok(&l->names))
+		err = ERR_NOMEM;
+	if (!tree__fail(l->crew, err, l->path))
+		sort_children(l);
+	for (size_t i = 0; i < l->count && l->jobs < READERS_MAX; i++) {
+		if (!l->children[i].rec.type && unknown++ > 0) {
+			l->jobs++;
+			tree__start(l->crew, read_inodes, l);
+		}
+	}
+	read_inodes(l);
+}
+
+struct tree_list *tree__list_start(struct tree_crew *c, fs_ino dir, fs_ino only, char *path,
+				   size_t *held)
+{
+	struct tree_list *l = mem_must_alloc(sizeof(*l));
+
+	l->crew = c;
+	l->dir = dir;
+	l->path = path;
+	l->held = held;
+	l->jobs = 1;
+	if (!dir)
+		(void)add_child(l, &(struct fs_dirent){.ino = only});
+	tree__start(c, read_names, l);
+	return l;
+}
+
+static void free_alone(struct tree_list *l)
+{
+	*l->held -= l->count;
+	buf_release(&l->names);
+	mem_free(l->children);
+	mem_free(l->path);
+	mem_free(l);
+}
+
+/* Only lists on the walk's path have lists below them. */
+void tree__list_free(struct tree_list *l)
+{
+	for (size_t i = l->next; i < l->listed; i++)
+		if (l->children[i].below)
+			free_alone(l->children[i].below);
+	free_alone(l);
+}

@@ -1,0 +1,413 @@
+/* The maker: a job for each entry, and one more when a directory is complete. */
+#include "fs/acl.h"
+#include "fs/tree/tree_internal.h"
+
+#define JOBS_MAX   64u
+#define QUEUED_MAX (16u * 1024u * 1024u) /* bytes of data that wait for their writes */
+
+struct chunk { /* one write */
+	uint64_t offset;
+	struct buf data;
+	TAILQ_ENTRY(chunk) chain;
+};
+
+struct shared { /* an inode with several names */
+	fs_ino was, ino; /* ino 0: it is not complete yet */
+	uint32_t left;	 /* names that are still to come */
+	UT_hash_handle hh;
+};
+
+struct node {
+	struct fs_tree_maker *k;
+	struct node *up; /* NULL: it is the top */
+	char *path;
+	struct fs_attr attr;
+	struct slice name, target;
+	struct fs_tree_xattr *xattrs;
+	uint32_t xattr_count;
+	struct buf bytes; /* what those point into */
+	struct shared *shared;
+	fs_ino link; /* it is only another name of this one */
+	fs_ino ino;
+	/* A directory: its own job, each entry that is not complete, and the maker while inside. */
+	uint64_t holds;
+	TAILQ_HEAD(chunks, chunk) chunks;
+	bool fed; /* no more chunks will come */
+	struct fs_waiters waiters;
+};
+
+struct fs_tree_maker {
+	struct tree_crew crew;
+	fs_ino parent;
+	struct buf name;
+	struct node *dir; /* the innermost one */
+	uint32_t depth;	  /* of its entries */
+	bool begun;
+	size_t queued;
+	struct shared *shared;
+};
+
+/* ---- jobs ---- */
+
+static int make_inode(struct node *n, fs_ino dir)
+{
+	static const struct fs_cred root = {0};
+	struct fs *fs = n->k->crew.fs;
+	uint32_t type = n->attr.mode & S_IFMT;
+	struct fs_attr a = {.ino = dir};
+	int err = 0;
+
+	if (n->link)
+		return fs_link(fs, n->link, dir, n->name, &a);
+	if (type == S_IFLNK)
+		err = fs_symlink(fs, &root, dir, n->name, n->target, &a);
+	else if (type != S_IFDIR)
+		err = fs_mknod(fs, &root, dir, n->name, type | 0600, n->attr.rdev, &a);
+	else if (n->name.len > 0)
+		err = fs_mkdir(fs, &root, dir, n->name, 0700, &a);
+	if (!err && !n->up && type == S_IFDIR)
+		err = fs_removexattr(fs, a.ino, slice_str(FS_X_ACL_DEFAULT));
+	if (!err)
+		n->ino = a.ino;
+	return err;
+}
+
+static int make_name(struct node *n)
+{
+	struct tree_crew *c = &n->k->crew;
+
+	while (n->up && !n->up->ino && !c->err)
+		(void)tree__wait(c, &n->up->waiters);
+	return c->err ? c->err : make_inode(n, n->up ? n->up->ino : n->k->parent);
+}
+
+static int set_attributes(const struct node *n)
+{
+	struct fs *fs = n->k->crew.fs;
+	unsigned set = FS_SET_UID | FS_SET_GID | FS_SET_ATIME | FS_SET_MTIME;
+	int err = 0;
+
+	if (!S_ISLNK(n->attr.mode)) {
+		set |= FS_SET_MODE;
+		if (!n->up)
+			err = fs_removexattr(fs, n->ino, slice_str(FS_X_ACL_ACCESS));
+	}
+	if (!err)
+		err = fs_setattr(fs, n->ino, set, &n->attr, NULL);
+	for (uint32_t i = 0; i < n->xattr_count && !err; i++)
+		err = fs_setxattr(fs, n->ino, n->xattrs[i].name, n->xattrs[i].value, 0);
+	return err;
+}
+
+static void free_chunk(struct fs_tree_maker *k, struct chunk *c)
+{
+	k->queued -= c->data.len;
+	buf_release(&c->data);
+	mem_free(c);
+	fs__wake_all(&k->crew.waiters);
+}
+
+/* One write at a time: a write beyond the end would mark the file as one with holes. */
+static int write_data(struct node *n)
+{
+	struct tree_crew *crew = &n->k->crew;
+	struct fs_file *f;
+	uint64_t end = 0;
+	int err = fs_file_open(crew->fs, n->ino, FS_O_WRITE, &f);
+
+	if (err)
+		return err;
+	while (!err && !(n->fed && TAILQ_EMPTY(&n->chunks))) {
+		struct chunk *c = TAILQ_FIRST(&n->chunks);
+
+		if (!c || (!n->fed && !TAILQ_NEXT(c, chain))) { /* the last one may grow */
+			err = tree__wait(crew, &n->waiters);
+			continue;
+		}
+		TAILQ_REMOVE(&n->chunks, c, chain);
+		err = crew->err ? crew->err : fs_write(f, c->offset, buf_slice(&c->data), &end);
+		free_chunk(n->k, c);
+	}
+	fs_file_close(f);
+	if (!err && end < n->attr.size)
+		err = fs_setattr(crew->fs, n->ino, FS_SET_SIZE, &n->attr, NULL);
+	return err;
+}
+
+static void finish_dir(void *arg);
+
+static void let_go(struct node *dir)
+{
+	if (dir && --dir->holds == 0)
+		tree__start(&dir->k->crew, finish_dir, dir);
+}
+
+static void free_node(struct node *n)
+{
+	struct chunk *c, *next;
+
+	TAILQ_FOREACH_SAFE(c, &n->chunks, chain, next)
+		free_chunk(n->k, c);
+	let_go(n->up);
+	buf_release(&n->bytes);
+	mem_free(n->xattrs);
+	mem_free(n->path);
+	mem_free(n);
+}
+
+static void finish_dir(void *arg)
+{
+	struct node *n = arg;
+
+	if (!n->k->crew.err)
+		(void)tree__fail(&n->k->crew, set_attributes(n), n->path);
+	free_node(n);
+}
+
+static void make_dir(void *arg)
+{
+	struct node *n = arg;
+
+	(void)tree__fail(&n->k->crew, make_name(n), n->path);
+	fs__wake_all(&n->waiters);
+	let_go(n);
+}
+
+static void make_other(void *arg)
+{
+	struct node *n = arg;
+	int err = make_name(n);
+
+	if (!err && !n->link && S_ISREG(n->attr.mode) && n->attr.size > 0)
+		err = write_data(n);
+	if (!err && !n->link)
+		err = set_attributes(n);
+	if (!err && n->shared)
+		n->shared->ino = n->ino;
+	(void)tree__fail(&n->k->crew, err, n->path);
+	if (--n->holds == 0)
+		free_node(n);
+}
+
+/* ---- the caller's side ---- */
+
+static struct slice keep(struct buf *b, struct slice s)
+{
+	buf_add_slice(b, s);
+	return slice_of(b->data + b->len - s.len, s.len);
+}
+
+static int copy_details(struct node *n, const struct fs_tree_entry *e)
+{
+	struct slice name = n->up ? e->name : buf_slice(&n->k->name);
+	size_t len = 1 + name.len + e->target.len;
+
+	for (uint32_t i = 0; i < e->xattr_count; i++)
+		len += e->xattrs[i].name.len + e->xattrs[i].value.len;
+	n->xattrs = mem_try_alloc((e->xattr_count + 1ull) * sizeof(*n->xattrs));
+	if (!n->xattrs || buf_reserve(&n->bytes, len))
+		return ERR_NOMEM;
+	n->name = keep(&n->bytes, name);
+	n->target = keep(&n->bytes, e->target);
+	for (uint32_t i = 0; i < e->xattr_count; i++) {
+		n->xattrs[i].name = keep(&n->bytes, e->xattrs[i].name);
+		n->xattrs[i].value = keep(&n->bytes, e->xattrs[i].value);
+	}
+	n->xattr_count = e->xattr_count;
+	return 0;
+}
+
+static int join_names(struct fs_tree_maker *k, struct node *n, const struct fs_tree_entry *e)
+{
+	struct shared *s;
+
+	if (S_ISDIR(e->attr.mode) || (!e->link && e->attr.nlink < 2))
+		return e->link ? ERR_INVAL : 0;
+	HASH_FIND(hh, k->shared, &e->attr.ino, sizeof(e->attr.ino), s);
+	if (!s != !e->link)
+		return ERR_INVAL;
+	if (!s) {
+		n->shared = s = mem_must_alloc(sizeof(*s));
+		s->was = e->attr.ino;
+		s->left = e->attr.nlink - 1;
+		HASH_ADD(hh, k->shared, was, sizeof(s->was), s);
+		return 0;
+	}
+	while (!s->ino)
+		if (tree__wait(&k->crew, &k->crew.waiters))
+			return k->crew.err;
+	n->link = s->ino;
+	if (--s->left == 0) {
+		HASH_DEL(k->shared, s);
+		mem_free(s);
+	}
+	return 0;
+}
+
+static int queue_piece(struct node *n, uint64_t offset, struct slice data)
+{
+	struct chunk *c = TAILQ_LAST(&n->chunks, chunks);
+
+	if (offset > n->attr.size || data.len > n->attr.size - offset || !S_ISREG(n->attr.mode))
+		return ERR_INVAL;
+	if (!c || c->offset + c->data.len != offset || c->data.len + data.len > WRITE_SIZE_MAX) {
+		c = mem_must_alloc(sizeof(*c));
+		c->offset = offset;
+		TAILQ_INSERT_TAIL(&n->chunks, c, chain);
+		fs__wake_all(&n->waiters);
+	}
+	buf_add_slice(&c->data, data);
+	if (!buf_ok(&c->data))
+		return ERR_NOMEM;
+	n->k->queued += data.len;
+	return 0;
+}
+
+static void feed(struct node *n, fs_tree_read_fn *read, void *ctx)
+{
+	struct tree_crew *c = &n->k->crew;
+	struct slice data;
+	uint64_t offset;
+	struct msg m;
+
+	while (!c->err) {
+		int err = read(ctx, &offset, &data, &m);
+
+		if (err && !c->err)
+			c->err = msg_set(&c->m, err, "%s", m.text);
+		if (err || data.len == 0)
+			return;
+		(void)tree__fail(c, queue_piece(n, offset, data), n->path);
+		while (n->k->queued > QUEUED_MAX && !c->err)
+			(void)tree__wait(c, &c->waiters);
+	}
+}
+
+static void leave_dirs(struct fs_tree_maker *k, uint32_t depth)
+{
+	for (; k->depth > depth; k->depth--) {
+		struct node *dir = k->dir;
+
+		k->dir = dir->up;
+		let_go(dir);
+	}
+}
+
+static int check_entry(const struct fs_tree_maker *k, const struct fs_tree_entry *e)
+{
+	uint32_t mode = e->attr.mode;
+
+	if (!S_ISDIR(mode) && !S_ISREG(mode) && !S_ISLNK(mode) && !S_ISFIFO(mode) &&
+	    !S_ISSOCK(mode) && !S_ISCHR(mode) && !S_ISBLK(mode))
+		return ERR_INVAL;
+	if (e->depth > k->depth || k->begun != (e->depth > 0))
+		return ERR_INVAL;
+	if (e->depth == 0)
+		return k->name.len > 0 || S_ISDIR(mode) ? 0 : ERR_EXISTS;
+	return e->name.len == 0 || fs__name_is_dot(e->name) ? ERR_INVAL : 0;
+}
+
+static void begin_node(struct node *n, const struct fs_tree_entry *e, fs_tree_read_fn *read, void *ctx)
+{
+	struct fs_tree_maker *k = n->k;
+
+	n->holds = 2; /* its job, and the caller */
+	if (S_ISDIR(e->attr.mode)) {
+		k->dir = n;
+		k->depth++;
+		tree__start(&k->crew, make_dir, n);
+		return;
+	}
+	tree__start(&k->crew, make_other, n);
+	if (e->run_count > 0 && !e->link)
+		feed(n, read, ctx);
+	n->fed = true;
+	fs__wake_all(&n->waiters);
+	if (--n->holds == 0)
+		free_node(n);
+}
+
+int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree_read_fn *read,
+		 void *ctx, struct msg *m)
+{
+	struct node *n;
+	int err;
+
+	while (k->crew.count >= JOBS_MAX && !k->crew.err)
+		(void)tree__wait(&k->crew, &k->crew.waiters);
+	if (tree__fail(&k->crew, check_entry(k, e), e->path))
+		return tree__result(&k->crew, m);
+	k->begun = true;
+	leave_dirs(k, e->depth);
+	n = mem_must_alloc(sizeof(*n));
+	*n = (struct node){.k = k, .up = k->dir, .path = mem_must_strdup(e->path), .attr = e->attr};
+	TAILQ_INIT(&n->chunks);
+	TAILQ_INIT(&n->waiters);
+	if (n->up)
+		n->up->holds++;
+	err = copy_details(n, e);
+	if (!err)
+		err = join_names(k, n, e);
+	if (tree__fail(&k->crew, err, e->path))
+		free_node(n);
+	else
+		begin_node(n, e, read, ctx);
+	return tree__result(&k->crew, m);
+}
+
+struct fs_tree_maker *fs_tree_maker_new(struct fs *fs, fs_ino dir, struct slice name)
+{
+	struct fs_tree_maker *k = mem_must_alloc(sizeof(*k));
+
+	tree__crew_init(&k->crew, fs);
+	k->parent = dir;
+	(void)tree__fail(&k->crew, buf_set(&k->name, name), "");
+	return k;
+}
+
+int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m)
+{
+	leave_dirs(k, 0);
+	while (k->crew.count > 0 && !k->crew.err)
+		(void)tree__wait(&k->crew, &k->crew.waiters);
+	return tree__result(&k->crew, m);
+}
+
+void fs_tree_maker_free(struct fs_tree_maker *k)
+{
+	struct shared *s, *next;
+
+	if (!k)
+		return;
+	(void)tree__fail(&k->crew, ERR_CANCELED, "");
+	leave_dirs(k, 0);
+	tree__crew_stop(&k->crew);
+	HASH_ITER(hh, k->shared, s, next) {
+		HASH_DEL(k->shared, s);
+		mem_free(s);
+	}
+	buf_release(&k->name);
+	mem_free(k);
+}
+
+static int read_walk(void *ctx, uint64_t *offset, struct slice *data, struct msg *m)
+{
+	return fs_tree_read(ctx, offset, data, m);
+}
+
+int fs_tree_copy(struct fs_tree_walk *w, struct fs_tree_maker *k,
+		 void (*each)(void *ctx, const struct fs_tree_entry *e), void *ctx, struct msg *m)
+{
+	for (;;) {
+		const struct fs_tree_entry *e;
+		int err = fs_tree_next(w, &e, m);
+
+		if (err || !e)
+			return err ? err : fs_tree_make_finish(k, m);
+		if (each)
+			each(ctx, e);
+		err = fs_tree_make(k, e, read_walk, w, m);
+		if (err)
+			return err;
+	}
+}

@@ -1,0 +1,330 @@
+/* The walk: lists become items, jobs complete them, and the caller takes them in order. */
+#include "base/u64.h"
+#include "fs/tree/tree_internal.h"
+
+#define ITEMS_MAX	512u
+#define JOBS_MAX	64u /* beyond this, nothing more is begun ahead */
+#define LISTS_AHEAD_MAX 8u  /* of each level */
+#define HELD_MAX	65536u
+
+struct tree_name {
+	fs_ino ino;
+	uint32_t left; /* names that are still to come */
+	char *path;
+	UT_hash_handle hh;
+};
+
+int fs_tree_path_cmp(const char *a, const char *b)
+{
+	while (*a && *a == *b) {
+		a++;
+		b++;
+	}
+	if (!*a || !*b)
+		return !!*a - !!*b;
+	return (*a == '/' ? 0 : (uint8_t)*a) - (*b == '/' ? 0 : (uint8_t)*b);
+}
+
+/* ---- details ---- */
+
+static bool add_run(void *ctx, uint64_t first, uint64_t end)
+{
+	struct tree_item *it = ctx;
+	struct fs_tree_run *runs = (void *)it->runs.data, run = {.offset = first * BLOCK_SIZE};
+	size_t count = it->runs.len / sizeof(run);
+
+	run.len = u64_min(end * BLOCK_SIZE, it->rec.size) - run.offset;
+	if (count > 0 && runs[count - 1].offset + runs[count - 1].len == run.offset)
+		runs[count - 1].len += run.len;
+	else
+		buf_add(&it->runs, &run, sizeof(run));
+	return buf_ok(&it->runs);
+}
+
+static int read_runs(struct tree_item *it)
+{
+	int err = fs__block_runs(it->crew->fs, &it->rec, add_run, it);
+
+	it->e.runs = (void *)it->runs.data;
+	it->e.run_count = (uint32_t)(it->runs.len / sizeof(*it->e.runs));
+	return err || buf_ok(&it->runs) ? err : ERR_NOMEM;
+}
+
+/* Appends the attributes from *at on that one request returns, with lengths only. */
+static int read_xattr_page(struct fs_op *op, struct tree_item *it, struct fs_key *at,
+			   const struct fs_key *to)
+{
+	const struct txn_read_result *r;
+	struct fs_key end;
+	int err;
+
+	fs__range_piece(op->fs, at, to, &end);
+	fs__op_reset(op);
+	txn_scan(&op->m, fs__key_slice(at), fs__key_slice(&end), TXN_SCAN_ITEMS_MAX);
+	err = fs__op_read(op);
+	if (err)
+		return err == ERR_ELSEWHERE ? fs__op_conflict(op) : err;
+	r = &op->r.reads[0];
+	for (uint32_t i = 0; i < r->item_count; i++) {
+		const struct txn_item *x = &r->items[i];
+		struct fs_tree_xattr sizes = {.name.len = x->key.len - FS_KEY_HEAD,
+					      .value.len = x->value.len};
+
+		if (x->key.len <= FS_KEY_HEAD)
+			return ERR_CORRUPT;
+		buf_add(&it->xattr_bytes, x->key.p + FS_KEY_HEAD, sizes.name.len);
+		buf_add_slice(&it->xattr_bytes, x->value);
+		buf_add(&it->xattrs, &sizes, sizeof(sizes));
+	}
+	*at = end;
+	if (r->more)
+		fs__key_behind(at, r->items[r->item_count - 1].key, false);
+	return buf_ok(&it->xattr_bytes) && buf_ok(&it->xattrs) ? 0 : ERR_NOMEM;
+}
+
+static int read_xattrs(struct tree_item *it)
+{
+	struct fs_tree_xattr *all;
+	struct fs_key at, to;
+	const uint8_t *p;
+	struct fs_op op;
+	int err = 0;
+
+	fs__range_kind(&at, &to, it->e.attr.ino, FS_KIND_XATTR);
+	fs__op_begin(&op, it->crew->fs);
+	while (!err && slice_cmp(fs__key_slice(&at), fs__key_slice(&to)) < 0)
+		err = read_xattr_page(&op, it, &at, &to);
+	fs__op_end(&op);
+	if (err)
+		return err;
+	it->e.xattrs = all = (void *)it->xattrs.data;
+	it->e.xattr_count = (uint32_t)(it->xattrs.len / sizeof(*all));
+	p = it->xattr_bytes.data;
+	for (uint32_t i = 0; i < it->e.xattr_count; i++) {
+		all[i].name.p = p;
+		all[i].value.p = p + all[i].name.len;
+		p += all[i].name.len + all[i].value.len;
+	}
+	return 0;
+}
+
+static bool needs_target(const struct tree_item *it)
+{
+	return it->wanted & FS_TREE_DETAILS && it->rec.type == FS_T_SYMLINK;
+}
+
+static bool needs_xattrs(const struct tree_item *it)
+{
+	return it->wanted & FS_TREE_DETAILS && it->rec.xattrs;
+}
+
+static bool needs_data(const struct tree_item *it)
+{
+	return it->wanted & FS_TREE_DATA && it->rec.type == FS_T_FILE && it->rec.size > 0;
+}
+
+static void complete_item(void *arg)
+{
+	struct tree_item *it = arg;
+	int err = it->crew->err;
+
+	if (!err && needs_target(it)) {
+		err = fs_readlink(it->crew->fs, it->e.attr.ino, &it->target);
+		it->e.target = buf_slice(&it->target);
+	}
+	if (!err && needs_xattrs(it))
+		err = read_xattrs(it);
+	if (!err && needs_data(it) && it->rec.holes)
+		err = read_runs(it);
+	(void)tree__fail(it->crew, err, it->path);
+	it->busy = false;
+}
+
+/* ---- from lists to items ---- */
+
+static void forget_name(struct fs_tree_walk *w, struct tree_name *n)
+{
+	HASH_DEL(w->names, n);
+	mem_free(n->path);
+	mem_free(n);
+}
+
+/* The path under which the inode came before, for the caller to free; or NULL. */
+static char *earlier_name(struct fs_tree_walk *w, const struct tree_child *c, const char *path)
+{
+	struct tree_name *n;
+	char *first;
+
+	if (c->rec.type == FS_T_DIR || c->rec.nlink < 2)
+		return NULL;
+	HASH_FIND(hh, w->names, &c->ino, sizeof(c->ino), n);
+	if (!n) {
+		n = mem_must_alloc(sizeof(*n));
+		*n = (struct tree_name){c->ino, c->rec.nlink - 1, mem_must_strdup(path), {0}};
+		HASH_ADD(hh, w->names, ino, sizeof(n->ino), n);
+		return NULL;
+	}
+	first = mem_must_strdup(n->path);
+	if (--n->left == 0)
+		forget_name(w, n);
+	return first;
+}
+
+static struct tree_item *add_item(struct fs_tree_walk *w, const struct tree_child *c)
+{
+	struct tree_item *it = mem_must_alloc(sizeof(*it));
+	size_t len = strlen(c->name);
+
+	it->crew = &w->crew;
+	it->number = ++w->numbers;
+	it->rec = c->rec;
+	it->e.path = it->path = tree__path(w->list->path, c->name);
+	it->e.name = slice_of(it->path + strlen(it->path) - len, len);
+	it->e.depth = w->list->depth;
+	it->e.link = it->link = earlier_name(w, c, it->path);
+	fs__attr(w->crew.fs, c->ino, &c->rec, &it->e.attr);
+	it->wanted = w->wants ? w->wants(w->ctx, &it->e) : FS_TREE_ALL;
+	if (it->link)
+		it->wanted = 0;
+	if (needs_data(it) && !it->rec.holes) {
+		it->whole.len = it->rec.size;
+		it->e.runs = &it->whole;
+		it->e.run_count = 1;
+	}
+	TAILQ_INSERT_TAIL(&w->items, it, chain);
+	w->item_count++;
+	if (!w->due)
+		w->due = it;
+	it->busy = needs_target(it) || needs_xattrs(it) || (needs_data(it) && it->rec.holes);
+	if (it->busy)
+		tree__start(&w->crew, complete_item, it);
+	return it;
+}
+
+static struct tree_list *list_child(struct fs_tree_walk *w, const struct tree_child *c)
+{
+	return tree__list_start(&w->crew, c->ino, 0, tree__path(w->list->path, c->name), &w->held);
+}
+
+static void list_ahead(struct fs_tree_walk *w, struct tree_list *l)
+{
+	if (l->listed < l->next)
+		l->listed = l->next;
+	while (l->listed < l->count && l->ahead < LISTS_AHEAD_MAX && w->held < HELD_MAX &&
+	       w->crew.count < JOBS_MAX) {
+		struct tree_child *c = &l->children[l->listed++];
+
+		if (c->rec.type == FS_T_DIR) {
+			c->below = list_child(w, c);
+			l->ahead++;
+		}
+	}
+}
+
+static void take_child(struct fs_tree_walk *w, struct tree_list *l)
+{
+	struct tree_child *c = &l->children[l->next++];
+	bool enters = add_item(w, c)->wanted & FS_TREE_BELOW && c->rec.type == FS_T_DIR;
+	struct tree_list *below = c->below;
+
+	if (below)
+		l->ahead--;
+	else if (enters)
+		below = list_child(w, c);
+	if (!below)
+		return;
+	list_ahead(w, l);
+	below->up = l;
+	below->depth = l->depth + 1;
+	below->next = enters ? 0 : SIZE_MAX; /* it was listed in vain, and has to end first */
+	w->list = below;
+}
+
+static void leave_list(struct fs_tree_walk *w)
+{
+	struct tree_list *l = w->list;
+
+	w->list = l->up;
+	tree__list_free(l);
+}
+
+/* In bursts, so that the data of many small files is asked for together. */
+static void fill(struct fs_tree_walk *w)
+{
+	if (w->item_count > ITEMS_MAX / 2)
+		return;
+	while (!w->crew.err && w->list && w->list->jobs == 0 && w->item_count < ITEMS_MAX &&
+	       w->crew.count < JOBS_MAX) {
+		if (w->list->next < w->list->count)
+			take_child(w, w->list);
+		else
+			leave_list(w);
+	}
+}
+
+static void drop_item(struct fs_tree_walk *w, struct tree_item *it)
+{
+	TAILQ_REMOVE(&w->items, it, chain);
+	w->item_count--;
+	buf_release(&it->target);
+	buf_release(&it->xattr_bytes);
+	buf_release(&it->xattrs);
+	buf_release(&it->runs);
+	mem_free(it->path);
+	mem_free(it->link);
+	mem_free(it);
+}
+
+struct fs_tree_walk *fs_tree_walk_new(struct fs *fs, fs_ino top, fs_tree_wants_fn *wants, void *ctx)
+{
+	struct fs_tree_walk *w = mem_must_alloc(sizeof(*w));
+
+	tree__crew_init(&w->crew, fs);
+	w->wants = wants;
+	w->ctx = ctx;
+	TAILQ_INIT(&w->items);
+	TAILQ_INIT(&w->fetches);
+	w->list = tree__list_start(&w->crew, 0, top, mem_must_strdup(""), &w->held);
+	return w;
+}
+
+int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct msg *m)
+{
+	if (w->present) {
+		tree__data_leave(w);
+		drop_item(w, w->present);
+		w->present = NULL;
+	}
+	(void)tree__fail(&w->crew, fiber_interrupted() ? ERR_INTERRUPTED : 0, "");
+	do {
+		struct tree_item *it;
+
+		fill(w);
+		tree__data_ask(w);
+		it = TAILQ_FIRST(&w->items);
+		if (!w->crew.err && (it ? !it->busy : !w->list)) {
+			w->present = it;
+			*e = it ? &it->e : NULL;
+			return 0;
+		}
+	} while (!tree__wait(&w->crew, &w->crew.waiters));
+	return tree__result(&w->crew, m);
+}
+
+void fs_tree_walk_free(struct fs_tree_walk *w)
+{
+	struct tree_item *it, *after;
+	struct tree_name *n, *next;
+
+	if (!w)
+		return;
+	tree__crew_stop(&w->crew);
+	tree__data_free(w);
+	TAILQ_FOREACH_SAFE(it, &w->items, chain, after)
+		drop_item(w, it);
+	while (w->list)
+		leave_list(w);
+	HASH_ITER(hh, w->names, n, next)
+		forget_name(w, n);
+	mem_free(w);
+}

@@ -46,6 +46,8 @@ int paxos_new(const struct paxos_config *cfg, struct paxos **out)
 	p = mem_must_alloc(sizeof(*p));
 	p->cfg = *cfg;
 	p->rng = cfg->seed;
+	p->fresh.rng = ~cfg->seed;
+	paxos__fresh_reset(p);
 	p->window.first = p->log_start = 1;
 	paxos__seat_members(p);
 	*out = p;
@@ -237,6 +239,8 @@ static int settle(struct paxos *p)
 	int err = 0;
 
 	CHECK(p->emitted <= p->commit);
+	if (p->cfg.dormant || paxos__is_halted(p))
+		paxos__fresh_reset(p);
 	if (p->cfg.dormant)
 		return 0;
 	if (paxos__is_halted(p)) {
@@ -244,6 +248,7 @@ static int settle(struct paxos *p)
 		return 0;
 	}
 	paxos__epoch_settle(p);
+	paxos__fresh_settle(p); /* first, so that the acknowledgement has the next challenge */
 	paxos__acceptor_settle(p);
 	paxos__election_settle(p);
 	if (p->state == PAXOS_ST_LEADING)

@@ -145,12 +145,13 @@ struct paxos_message {
 	uint64_t applied;      /* ACCEPTED: sender's applied index */
 	uint64_t log_start;    /* sender's first slot still in its log */
 	uint64_t send_ns;      /* sender's mono clock; echoed in the acknowledgement as echo_ns */
-	uint64_t echo_ns;
+	uint64_t echo_ns;      /* ACCEPT: the receiver's challenge, if `commit` is all that is chosen */
 	uint64_t round;        /* heartbeat round, echoed; for read index */
 	uint64_t span_ns;      /* ACCEPTED: lease promised; REJECT, PREVOTE_REPLY: ask again after */
 	union {
 		uint64_t page;   /* PROMISE: the `first` of the PREPARE that it answers */
 		uint64_t synced; /* ACCEPT: the leader's own disk has all slots up to here */
+		uint64_t challenge; /* ACCEPTED: see paxos_staleness_ns; 0 from older nodes */
 	};
 	bool more;	       /* PROMISE, LEARN: pages follow */
 	bool ok;	       /* PREVOTE_REPLY */
@@ -275,6 +276,9 @@ uint64_t paxos_next_deadline(const struct paxos *p); /* mono ns; UINT64_MAX: non
 
 /* Is the lease held at @now_ns? To be asked after a read under lease, before its answer. */
 bool paxos_lease_valid(const struct paxos *p, uint64_t now_ns);
+
+/* The applied state has all that was chosen this long before @now_ns. UINT64_MAX: there is no proof. */
+uint64_t paxos_staleness_ns(const struct paxos *p, uint64_t now_ns);
 
 /* The leader wants to promise its clients that no later reign begins before @until_ns. Returns the time
  * until which it may promise that: at most the end of its lease; 0 unless it serves, and from the

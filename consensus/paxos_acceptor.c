@@ -171,6 +171,7 @@ static void send_accepted(struct paxos *p, uint64_t last)
 	m->last = last;
 	m->echo_ns = p->ack_echo_ns;
 	m->round = p->ack_round;
+	m->challenge = p->fresh.challenge;
 	m->span_ns = p->cfg.timing.lease;
 	p->acked = last;
 	p->acked_ns = p->now_ns;

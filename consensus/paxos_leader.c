@@ -144,6 +144,7 @@ static struct paxos_message *send_accept(struct paxos *p, struct paxos_peer *q, 
 	m->last = first - 1;
 	m->synced = p->synced;
 	m->round = p->round;
+	m->echo_ns = paxos__knows_all_chosen(p) ? q->challenge : 0;
 	q->sent_ns = p->now_ns;
 	q->told = p->commit;
 	return m;

@@ -97,6 +97,7 @@ struct paxos_peer {
 	uint64_t lease_until_ns;
 	uint64_t lease_barred_ns; /* its promises do not count until then */
 	uint64_t round;
+	uint64_t challenge; /* of its last ACCEPTED */
 	bool offset_known; /* its clock minus ours lies in [lo, hi] */
 	int64_t offset_lo, offset_hi;
 	uint64_t offset_ns;
@@ -229,6 +230,13 @@ struct paxos {
 		uint64_t slot, seq;
 	} each_slot;
 
+	struct { /* paxos_fresh.c */
+		uint64_t rng, challenge;
+		uint64_t asked_ns;   /* no message had the challenge before */
+		uint64_t slot;	     /* nothing beyond it was chosen at asked_ns; 0: no answer yet */
+		uint64_t current_ns; /* all that was chosen then is applied; 0: no proof */
+	} fresh;
+
 	/* truncation */
 	struct paxos_mark marks[PAXOS_MARKS_MAX];
 	uint32_t mark_head, mark_count;
@@ -266,6 +274,12 @@ enum paxos_role paxos__role(const struct paxos *p);
 
 /* The value that at least @rank of the @n values reach (1 = the largest). Sorts @v. */
 uint64_t paxos__nth_largest(uint64_t *v, uint32_t n, uint32_t rank);
+
+/* ---- paxos_fresh.c ---- */
+void paxos__fresh_reset(struct paxos *p); /* forgets all proofs */
+bool paxos__knows_all_chosen(const struct paxos *p);
+void paxos__fresh_hear(struct paxos *p, const struct paxos_message *m);
+void paxos__fresh_settle(struct paxos *p);
 
 /* ---- paxos_entry.c ---- */
 int paxos__entry_decode_next(struct dec *d, paxos_ballot ballot, uint64_t slot,

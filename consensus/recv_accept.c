@@ -43,6 +43,7 @@ int paxos__recv_accept(struct paxos *p, struct paxos_peer *q, const struct paxos
 	p->leader_commit = u64_max(p->leader_commit, m->commit);
 	p->ack_echo_ns = u64_max(p->ack_echo_ns, m->send_ns);
 	p->ack_round = u64_max(p->ack_round, m->round);
+	paxos__fresh_hear(p, m);
 	paxos__leader_heard(p);
 	promise_lease(p);
 	match = p->match; /* of this ballot */

@@ -58,6 +58,7 @@ int paxos__recv_accepted(struct paxos *p, struct paxos_peer *q, const struct pax
 		return 0;
 	}
 	paxos__lease_ack(p, q, m);
+	q->challenge = m->challenge;
 	note_progress(p, q, m);
 	watch_ahead(p, q, m);
 	return 0;

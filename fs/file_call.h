@@ -54,7 +54,7 @@ struct fs_answer { /* zero-initialise */
 	struct buf data;
 	fs_ino ino;		     /* STAT, GET, LIST, WHERE, WATCH */
 	uint32_t mode;		     /* STAT */
-	uint64_t version;	     /* GET. WATCH: the new one; 0: none, ask again */
+	uint64_t version;	     /* GET, MGET's first. WATCH: the new one; 0: none, ask again */
 	uint64_t size, data_version; /* GET: parts belong together if these and `ino` agree */
 	uint64_t cursor;	     /* LIST: where to go on; 0: the end */
 	uint32_t failed;	     /* MPUT: the item that an error is about, from 1; or 0 */

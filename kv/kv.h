@@ -66,6 +66,10 @@ void kv_client_close(struct kv_client *c); /* from a fiber; ends the session; ta
  * be cut by the caller with kv_client_range. */
 struct txn_executor *kv_client_executor(struct kv_client *c);
 
+/* From now on any replica may answer a read of one group, if it was current at most @max_stale_ns ago;
+ * 0: only leaders answer. Later reads may see earlier states, so this is not for mounts. */
+void kv_client_allow_stale(struct kv_client *c, uint64_t max_stale_ns);
+
 /* An executor that reads a snapshot (snapshots.h), without locks and leases. Meta's keys are read as they
  * are now. ERR_READ_ONLY for mutations; ERR_STALE once the snapshot is dropped. */
 struct kv_pinned {

@@ -81,6 +81,22 @@ int kv_group_request_decode(struct slice in, struct kv_group_request *out)
 	return 0;
 }
 
+void kv_stale_read_encode(struct buf *out, uint64_t max_stale_ns, struct slice part)
+{
+	enc_u64(out, max_stale_ns);
+	enc_u64(out, part.len);
+	buf_add_slice(out, part);
+}
+
+int kv_stale_read_decode(struct slice in, uint64_t *max_stale_ns, struct slice *part)
+{
+	struct dec d;
+
+	dec_init(&d, in);
+	*max_stale_ns = dec_u64_max(&d, UINT64_MAX - 1);
+	return decode_rest(&d, part);
+}
+
 /* ---- watching ---- */
 
 void kv_watch_request_encode(struct buf *out, const struct kv_watch_request *q)

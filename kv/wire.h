@@ -54,6 +54,9 @@ enum kv_frame {
 	KV_LEASED = 31,	   /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
 			    * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
 
+	KV_READ_STALE = 55, /* group u64 | kv_stale_read -> as KV_READ, from any replica that is fresh
+			     * enough; else ERR_NOT_LEADER. Older nodes: ERR_UNSUPPORTED, ERR_ACCESS */
+
 	/* calls of level 2 (kv/roster/); a node of level 1 answers ERR_UNSUPPORTED */
 	KV_REPORT = 32, /* no body -> kv_report */
 	KV_PAPERS = 33, /* no body -> kv_papers, as this node knows them */
@@ -97,6 +100,9 @@ void kv_group_request_encode(struct buf *out, uint32_t group, struct slice body)
 /* Only what stands before the body's bytes, for senders that have them elsewhere. */
 void kv_group_request_head(struct buf *out, uint32_t group, size_t body_len);
 int kv_group_request_decode(struct slice in, struct kv_group_request *out); /* ERR_PROTO */
+
+void kv_stale_read_encode(struct buf *out, uint64_t max_stale_ns, struct slice part);
+int kv_stale_read_decode(struct slice in, uint64_t *max_stale_ns, struct slice *part); /* ERR_PROTO */
 
 struct kv_watch_request { /* KV_WATCH, KV_KEEP */
 	uint64_t version; /* as the caller knows it; 0: absent */

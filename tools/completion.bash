@@ -50,6 +50,7 @@ _paxfs_value() {
 	*:-o | *:--output) _paxfs_words 'text json' ;;
 	*:--data | *:--mount | local:-d | local:-m | node:-d | txn:-m) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
+	get:-s | get:--max-stale) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;

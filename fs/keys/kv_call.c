@@ -48,6 +48,8 @@ static int mget(struct fs_actor *by, const struct fs_call *q, struct fs_answer *
 	for (uint32_t i = 0; !err && i < q->count; i++)
 		add_entry(&a->data,
 			  &(struct fs_entry){.bytes = items[i].value, .known = !items[i].absent});
+	if (!err)
+		a->version = items[0].version;
 	buf_release(&store);
 	return err;
 }

@@ -17,6 +17,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_FILE:
 		return KV_ROLE_USER;
 	case KV_READ:
+	case KV_READ_STALE:
 	case KV_WATCH:
 	case KV_KEEP:
 	case KV_PRESENT:

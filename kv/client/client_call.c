@@ -332,6 +332,25 @@ int kv__call_group(struct kv_client *c, uint32_t group, uint8_t type, struct sli
 	return kv__call(c, &call, deadline_ns, unknown, reply, body);
 }
 
+int kv__call_node(struct kv_client *c, const struct kv_call *call, uint32_t node, uint64_t deadline_ns,
+		  struct buf *reply, struct slice *body)
+{
+	struct attempt a = {.c = c,
+			    .group = call->group,
+			    .node = node,
+			    .timeout_ns = ATTEMPT_NS_MIN,
+			    .deadline_ns = deadline_ns};
+	struct kv_envelope e;
+	int err = call_node(&a, call->type, call->request, reply);
+
+	if (!err)
+		err = kv_envelope_decode(buf_slice(reply), &e);
+	if (err)
+		return err;
+	*body = e.body;
+	return e.err ? e.err : check_number(&a, e.map_version);
+}
+
 void kv__call_once(struct kv_client *c, const struct kv_call *call, uint32_t node, uint64_t timeout_ns)
 {
 	struct attempt a = {.c = c,

@@ -59,6 +59,9 @@ struct kv_client {
 	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 
+	uint64_t max_stale_ns; /* client_stale.c; 0: off */
+	uint32_t stale_node;   /* is asked first */
+
 	bool leasing;
 	struct kv_lease *leases; /* by group: client_lease.c */
 	struct known known;
@@ -104,6 +107,9 @@ struct kv_call {
 };
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
 	     struct buf *reply, struct slice *body); /* as kv__call_group */
+/* One attempt, at @node. Returns a transport error, or the envelope's. */
+int kv__call_node(struct kv_client *c, const struct kv_call *call, uint32_t node, uint64_t deadline_ns,
+		  struct buf *reply, struct slice *body);
 /* One attempt, at @node, whose answer does not matter. */
 void kv__call_once(struct kv_client *c, const struct kv_call *call, uint32_t node, uint64_t timeout_ns);
 
@@ -164,6 +170,11 @@ int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_n
 /* @starved: set when too many rounds did not agree, and then @r is no answer. */
 int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *parts, uint32_t n,
 	     uint64_t deadline_ns, bool *starved, struct txn_result *r);
+
+/* ---- client_stale.c ---- */
+/* Asks each member once at most. False: none has answered @m, and @r is no result. */
+bool kv__read_stale(struct kv_client *c, const struct txn_mini *m, const struct txn_part *part,
+		    uint64_t deadline_ns, struct txn_result *r);
 
 /* ---- client_lease.c: none of these blocks ---- */
 void kv__lease_open(struct kv_client *c);

@@ -82,6 +82,8 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 	int err = 0;
 
 	c->stats.reads++;
+	if (c->max_stale_ns && n == 1 && kv__read_stale(c, m, parts, deadline_ns, r))
+		return 0;
 	while (!err && !agreed && !*starved) {
 		now = round_new(c, parts, deadline_ns);
 		if (n == 1)

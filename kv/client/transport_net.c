@@ -304,7 +304,7 @@ static int look_at_reply(struct transport_peer *p, uint8_t type, struct slice re
 
 	if (type == KV_CLAIM || type == KV_FILE || kv_envelope_decode(reply, &e) != 0)
 		return 0;
-	if (e.err == ERR_ACCESS)
+	if (e.err == ERR_ACCESS && type != KV_READ_STALE) /* older nodes refuse that to most roles */
 		kv__trust_trouble(trust, KV_TROUBLE_ROLE, p->address);
 	if (type != KV_MAP || e.err)
 		return 0;

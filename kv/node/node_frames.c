@@ -148,6 +148,9 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 	case KV_READ:
 		kv_replica_read(g->replica, c, q.body, &t);
 		break;
+	case KV_READ_STALE:
+		kv_replica_read_stale(g->replica, c, q.body, &t);
+		break;
 	case KV_WATCH:
 	case KV_KEEP:
 		kv_replica_watch(g->replica, c, q.body, &t);
@@ -263,6 +266,7 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 		break;
 	case KV_EXEC:
 	case KV_READ:
+	case KV_READ_STALE:
 	case KV_WATCH:
 	case KV_KEEP:
 	case KV_LEASED:

@@ -343,7 +343,7 @@ bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_fr
 		return false;
 	}
 	c->gate.uses_records |= f->type == KV_EXEC || f->type == KV_READ || f->type == KV_LEASED ||
-				f->type == KV_WATCH || f->type == KV_KEEP;
+				f->type == KV_WATCH || f->type == KV_KEEP || f->type == KV_READ_STALE;
 	return true;
 }
 

@@ -139,6 +139,9 @@ void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct sli
 		     const struct kv_time *t);
 void kv_replica_read(struct kv_replica *r, const struct kv_caller *c, struct slice part,
 		     const struct kv_time *t);
+/* @body: kv_stale_read. Leader or not; ERR_NOT_LEADER unless it can prove that it is fresh enough. */
+void kv_replica_read_stale(struct kv_replica *r, const struct kv_caller *c, struct slice body,
+			   const struct kv_time *t);
 /* @body: kv_leased, and the call that it carries. */
 void kv_replica_leased(struct kv_replica *r, const struct kv_caller *c, struct slice body,
 		       const struct kv_time *t);

@@ -1,9 +1,10 @@
 /* Linearizable reads: ready by lease or read index, executed behind the entry of their slot, the lease
- * checked again before the answer. */
+ * checked again before the answer. Stale reads skip all of that. */
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/replica/replica_internal.h"
+#include "kv/wire.h"
 
 static struct read *read_find(struct kv_replica *r, uint64_t token)
 {
@@ -53,13 +54,14 @@ static int ask_core(struct kv_replica *r, struct read *q, const struct kv_time *
 }
 
 /* Why it cannot be read now; 0: @q is there. */
-static int read_new(struct kv_replica *r, struct slice part, size_t charge, struct read **out)
+static int read_new(struct kv_replica *r, bool may_answer, struct slice part, size_t charge,
+		    struct read **out)
 {
 	struct read *q;
 
 	if (r->refused)
 		return ERR_AMNESIA;
-	if (!r->leading)
+	if (!may_answer)
 		return ERR_NOT_LEADER;
 	if (part.len > COMMAND_SIZE_MAX)
 		return ERR_TOO_BIG;
@@ -96,7 +98,7 @@ void kv__read_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		   struct slice wishes, const struct kv_time *t)
 {
 	struct read *q;
-	int err = read_new(r, part, part.len + wishes.len, &q);
+	int err = read_new(r, r->leading, part, part.len + wishes.len, &q);
 
 	if (err) {
 		kv__reply(r, c, err, (struct slice){0});
@@ -118,7 +120,7 @@ void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part
 		    const struct kv_time *t)
 {
 	struct read *q;
-	int err = read_new(r, part, part.len, &q);
+	int err = read_new(r, r->leading, part, part.len, &q);
 
 	if (err) {
 		kv__watch_failed(r, k, err);
@@ -143,6 +145,27 @@ static void schedule(struct kv_replica *r, struct read *q)
 		return;
 	}
 	kv__schedule(r, job);
+}
+
+/* The job finds a state that is at least as new as the one that the proof is about. */
+void kv_replica_read_stale(struct kv_replica *r, const struct kv_caller *c, struct slice body,
+			   const struct kv_time *t)
+{
+	uint64_t max_stale_ns;
+	struct slice part;
+	struct read *q;
+	int err = kv_stale_read_decode(body, &max_stale_ns, &part);
+
+	if (!err)
+		err = read_new(r, paxos_staleness_ns(r->paxos, t->mono_ns) <= max_stale_ns, part,
+			       part.len, &q);
+	if (err) {
+		kv__reply(r, c, err, (struct slice){0});
+		return;
+	}
+	q->caller = *c;
+	q->ready = true;
+	schedule(r, q);
 }
 
 void kv__read_ready(struct kv_replica *r, const struct paxos_read_ready *ready)
@@ -198,5 +221,6 @@ void kv__read_fail(struct kv_replica *r, int err)
 	struct read *q, *next;
 
 	HASH_ITER(hh, r->reads, q, next)
-		read_fail(r, q, err);
+		if (err != ERR_NOT_LEADER || q->caller.type != KV_READ_STALE)
+			read_fail(r, q, err);
 }

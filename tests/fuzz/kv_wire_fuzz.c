@@ -113,6 +113,17 @@ static int watch_request(struct slice in, struct buf *out)
 	return 0;
 }
 
+static int stale_read(struct slice in, struct buf *out)
+{
+	uint64_t max_stale_ns;
+	struct slice part;
+	int err = kv_stale_read_decode(in, &max_stale_ns, &part);
+
+	if (!err)
+		kv_stale_read_encode(out, max_stale_ns, part);
+	return err;
+}
+
 static int watch_reply(struct slice in, struct buf *out)
 {
 	uint64_t version;
@@ -125,7 +136,7 @@ static int watch_reply(struct slice in, struct buf *out)
 
 static fuzz_code_fn *const codes[] = {
 	envelope,	  group_request,  node_status,	 hello,	     txn_frame,
-	snapshot_request, snapshot_reply, watch_request, watch_reply,
+	snapshot_request, snapshot_reply, watch_request, watch_reply, stale_read,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

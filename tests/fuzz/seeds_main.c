@@ -115,6 +115,8 @@ static void kv_bodies(void)
 	seed("kv_wire", 7, &b);
 	kv_watch_reply_encode(&b, 7);
 	seed("kv_wire", 8, &b);
+	kv_stale_read_encode(&b, 5000, slice_str("part"));
+	seed("kv_wire", 9, &b);
 }
 
 static void layouts(void)

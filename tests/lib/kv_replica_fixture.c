@@ -407,6 +407,8 @@ static void deliver(struct krf *f, struct krf_packet *p)
 	struct paxos_message msg;
 	struct kv_time t = now(f);
 
+	if (f->divert && f->divert(p))
+		return;
 	if (to->running && !from->cut && !to->cut) {
 		CHECK_OK(paxos_message_decode(buf_slice(&p->bytes), &msg));
 		kv_replica_message(to->replica, &msg, &t);
@@ -630,7 +632,13 @@ uint64_t krf_del(struct krf *f, uint32_t id, const char *key)
 
 uint64_t krf_get(struct krf *f, uint32_t id, const char *key)
 {
-	struct kv_caller c = new_caller(f, KV_READ);
+	return krf_get_stale(f, id, key, 0);
+}
+
+uint64_t krf_get_stale(struct krf *f, uint32_t id, const char *key, uint64_t max_stale_ns)
+{
+	struct kv_caller c = new_caller(f, max_stale_ns ? KV_READ_STALE : KV_READ);
+	struct buf stale = BUF_INIT;
 	struct txn_part parts[TXN_GROUPS_MAX];
 	struct kv_time t = now(f);
 	struct txn_mini m;
@@ -641,7 +649,13 @@ uint64_t krf_get(struct krf *f, uint32_t id, const char *key)
 	txn_get(&m, krf_key(key, k));
 	if (txn_split(&m, route, NULL, parts, &n) != 0 || n != 1)
 		abort();
-	kv_replica_read(f->members[id].replica, &c, buf_slice(&parts[0].body), &t);
+	if (max_stale_ns) {
+		kv_stale_read_encode(&stale, max_stale_ns, buf_slice(&parts[0].body));
+		kv_replica_read_stale(f->members[id].replica, &c, buf_slice(&stale), &t);
+	} else {
+		kv_replica_read(f->members[id].replica, &c, buf_slice(&parts[0].body), &t);
+	}
+	buf_release(&stale);
 	txn_parts_release(parts, n);
 	txn_mini_release(&m);
 	return c.call;
@@ -690,7 +704,7 @@ int krf_answer(struct krf *f, uint64_t call, struct buf *value)
 		return a->err;
 	txn_mini_init(&shape);
 	txn_result_init(&r);
-	if (a->caller.type == KV_READ)
+	if (a->caller.type != KV_EXEC)
 		txn_get(&shape, slice_str("k"));
 	else
 		txn_put(&shape, slice_str("k"), slice_str("v"));
@@ -698,7 +712,7 @@ int krf_answer(struct krf *f, uint64_t call, struct buf *value)
 	err = txn_result_merge(&r, buf_slice(&a->body));
 	if (!err)
 		err = r.status;
-	if (!err && a->caller.type == KV_READ)
+	if (!err && a->caller.type != KV_EXEC)
 		err = r.reads[0].value.status;
 	if (!err && value && buf_set(value, r.reads[0].value.value) != 0)
 		abort();

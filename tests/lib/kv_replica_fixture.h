@@ -73,6 +73,7 @@ struct krf {
 	bool no_batching, no_pipelining, no_stable_leader; /* for members that start from now on */
 	uint64_t grants_max;
 	void (*on_news)(uint64_t conn, struct slice news); /* needed once there are holders */
+	bool (*divert)(struct krf_packet *p); /* true: the test has taken it; may be NULL */
 	struct kv_layout layout;
 	STAILQ_HEAD(, krf_packet) net;
 };
@@ -98,6 +99,7 @@ uint64_t krf_put_as(struct krf *f, uint32_t id, uint64_t sequence, const char *k
 		    const char *value);
 uint64_t krf_del(struct krf *f, uint32_t id, const char *key);
 uint64_t krf_get(struct krf *f, uint32_t id, const char *key);
+uint64_t krf_get_stale(struct krf *f, uint32_t id, const char *key, uint64_t max_stale_ns);
 uint64_t krf_exec_bytes(struct krf *f, uint32_t id, struct slice command);
 uint64_t krf_close_client(struct krf *f, uint32_t id, uint64_t client);
 

@@ -148,7 +148,8 @@ static void garbage_bodies(void)
 static void calls_story(struct kvf *k)
 {
 	static const uint8_t types[] = {KV_EXEC,     KV_READ,	  KV_INIT,   KV_SNAPSHOT,
-					KV_HAND_OVER, KV_DESCRIBE, KV_CHECKSUM, KV_ADMIN, KV_LEASED};
+					KV_HAND_OVER, KV_DESCRIBE, KV_CHECKSUM, KV_ADMIN, KV_LEASED,
+					KV_READ_STALE};
 	struct buf b = BUF_INIT;
 
 	CHECK_OK(kvf_init(k, 1, 3));

@@ -33,6 +33,7 @@ test_programs_read() {
 	git -C "$MNT2/repo" log | grep first
 	[ "$(sqlite3 -readonly "$MNT2/db" 'select x from t')" = 42 ]
 	as reader px get big | cmp "$T/big"
+	[ "$(as reader px get --max-stale 5s repo/.git/HEAD)" = "$(cat "$MNT/repo/.git/HEAD")" ]
 	as reader px fsck
 }
 test_locks_and_open_files_stay_within_the_mount() {

@@ -69,6 +69,8 @@ test_old_nodes() {
 	users_start "$MNT" "$MNT2"
 	holds nodes 'all(.nodes[]; .state == "active" and .level == 1 and .replicas == 5)'
 	exits 1 'nodes run an older paxfs' px top
+	px put key value
+	[ "$(px get --max-stale 5s key)" = value ]
 	exits 1 'cannot join.*older paxfs' px node --join "$EP" --data "$T/early"
 }
 sees_older_nodes() {

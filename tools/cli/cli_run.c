@@ -135,6 +135,7 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	if (err)
 		return cli_error(cli_exit_code(err), "cannot reach the store at %s: %s",
 				 s->endpoints, m.text[0] ? m.text : err_text(err));
+	kv_client_allow_stale(s->client, s->options->max_stale_ns);
 	s->role = s->keyring->trust.who.role;
 	s->door = s->keyring->trust.who.door;
 	if (s->role == KV_ROLE_USER && need != CLI_KEYS)

@@ -10,9 +10,12 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 
-static const char help_get[] = "usage: paxfs get KEY [-f FILE]\n\n"
-			       "Prints the value of KEY, or writes it to FILE.\n\n"
-			       "  -f, --file FILE        write the value to FILE\n" CLI_CLIENT_HELP;
+static const char help_get[] =
+	"usage: paxfs get KEY [-f FILE]\n\n"
+	"Prints the value of KEY, or writes it to FILE.\n\n"
+	"  -s, --max-stale TIME   accept a value that was current up to TIME ago, so that\n"
+	"                         a follower may answer, even without a leader\n"
+	"  -f, --file FILE        write the value to FILE\n" CLI_CLIENT_HELP;
 static const char help_put[] =
 	"usage: paxfs put KEY [VALUE | -f FILE]\n\n"
 	"Stores VALUE, the content of FILE, or standard input under KEY, and creates\n"
@@ -28,11 +31,33 @@ static const char help_ls[] =
 
 /* ---- get ---- */
 
+/* FS_MGET reads name, inode and contents together, or fails. Followers of two groups may be at different
+ * moments, so only leaders may say that a key is missing. */
+static int get_value(struct cli_session *s, struct slice key, struct fs_answer *got)
+{
+	if (s->options->max_stale_ns && s->fs) {
+		struct fs_answer one = {.ino = 0};
+		struct fs_entry e = {.known = false};
+		int err = kv_call_on(s, key, (struct fs_call){.verb = FS_MGET}, &one);
+		struct dec d;
+
+		dec_init(&d, buf_slice(&one.data));
+		if (!err && fs_entry_next(&d, &e) && e.known)
+			err = buf_set(&got->data, e.bytes);
+		got->version = one.version;
+		fs_answer_release(&one);
+		if (e.known || err == ERR_TIMEOUT || err == ERR_INTERRUPTED)
+			return err;
+		kv_client_allow_stale(s->client, 0);
+	}
+	return kv_call_on(s, key, (struct fs_call){.verb = FS_GET}, got);
+}
+
 static int do_get(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
 	struct fs_answer got = {.ino = 0};
-	int err = kv_call_on(s, slice_str(a->words[0]), (struct fs_call){.verb = FS_GET}, &got), rc;
+	int err = get_value(s, slice_str(a->words[0]), &got), rc;
 
 	if (err == ERR_TOO_BIG) {
 		rc = cli_error(CLI_FAILED, "%s is larger than 256 MiB: read it through a mount",

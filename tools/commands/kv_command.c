@@ -72,6 +72,7 @@ int kv_stat(struct cli_session *s, struct slice key, bool follow, bool *is_dir)
 
 static const struct option own_options[] = {{"file", required_argument, NULL, 'f'},
 					    {"expect", required_argument, NULL, 'x'},
+					    {"max-stale", required_argument, NULL, 's'},
 					    {"absent", no_argument, NULL, 'a'},
 					    {"long", no_argument, NULL, 'l'}};
 #define OWN_COUNT (sizeof(own_options) / sizeof(own_options[0]))
@@ -82,13 +83,16 @@ static const char *letters_of(const char *name)
 		return "x:a";
 	if (strcmp(name, "ls") == 0)
 		return "l";
-	return strcmp(name, "get") == 0 || strcmp(name, "put") == 0 ? "f:" : "";
+	if (strcmp(name, "get") == 0)
+		return "f:s:";
+	return strcmp(name, "put") == 0 ? "f:" : "";
 }
 
 /* -1: go on; else an exit code. */
 static int option(struct kv_args *a, char **argv, const char *help, const struct option *longs,
 		  int c)
 {
+	static const struct parse_rule age = {PARSE_DURATION, .example = "5s"};
 	int handled = cli_client_option(a->name, &a->o, c, optarg);
 
 	if (handled)
@@ -100,6 +104,9 @@ static int option(struct kv_args *a, char **argv, const char *help, const struct
 	case 'f':
 		a->file = optarg;
 		return -1;
+	case 's':
+		return cli_value(a->name, "--max-stale", optarg, &age, &a->o.max_stale_ns) ? CLI_USAGE
+											   : -1;
 	case 'x':
 		a->expect = optarg;
 		return -1;

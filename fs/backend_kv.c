@@ -79,3 +79,15 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .fibers = fibers,
 				 .session = kv_client_id(c)};
 }
+
+void fs_backend_pinned(struct fs_backend *b, struct kv_pinned *p, struct env *env,
+		       struct fiber_sched *fibers)
+{
+	*b = (struct fs_backend){.executor = &p->executor,
+				 .range = range,
+				 .group_of = group_of,
+				 .space = space,
+				 .ctx = p->client,
+				 .env = env,
+				 .fibers = fibers};
+}

@@ -70,8 +70,8 @@ struct txn_executor *kv_client_executor(struct kv_client *c);
  * 0: only leaders answer. Later reads may see earlier states, so this is not for mounts. */
 void kv_client_allow_stale(struct kv_client *c, uint64_t max_stale_ns);
 
-/* An executor that reads a snapshot (snapshots.h), without locks and leases. Meta's keys are read as they
- * are now. ERR_READ_ONLY for mutations; ERR_STALE once the snapshot is dropped. */
+/* An executor that reads a snapshot (snapshots.h), without locks and leases. It reads meta's keys as
+ * they are now. ERR_READ_ONLY for mutations; ERR_STALE once the snapshot is dropped. */
 struct kv_pinned {
 	struct txn_executor executor;
 	struct kv_client *client; /* borrowed */

@@ -10,7 +10,7 @@
 #include "kv/kv.h"
 
 #define KV_SNAP_NAME_MAX 128u  /* bytes: letters, digits and . _ - : @ +; not . or - first */
-#define KV_SNAPS_MAX	 2000u /* of one store */
+#define KV_SNAPS_MAX	 2000u /* then only the schedule takes more */
 
 enum kv_snap_state {
 	KV_SNAP_PENDING, /* it is being taken */
@@ -59,9 +59,9 @@ struct kv_snaps {
 
 int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m);
 void kv_snaps_release(struct kv_snaps *s);
-/* Asks each group. `bytes` becomes what this snapshot has of data that was replaced or deleted before the
- * next one, counted once for all replicas. Older snapshots may share it. `loose_bytes` belong to dropped
- * snapshots, and are being freed. After an error the figures lack some groups. */
+/* Asks each group. `bytes` becomes what this snapshot has of data that was replaced or deleted before
+ * the next one, counted once for all replicas. Older snapshots may share it. `loose_bytes` belong to
+ * dropped snapshots, and are being freed. After an error the figures lack some groups. */
 int kv_snaps_measure(struct kv_client *c, struct kv_snaps *s, struct msg *m);
 /* As kv_client_watch: returns when the catalog has another version. */
 int kv_snaps_watch(struct kv_client *c, uint64_t version, uint64_t wait_ns, uint64_t *now);
@@ -99,8 +99,10 @@ struct kv_snap_keeper { /* zero-initialise */
 	uint64_t attempts, taken;  /* by this keeper */
 
 	/* private */
-	uint64_t token, since_ns, retry_ns;
+	uint64_t token, since_ns, retry_ns; /* of the snapshot that it tries to take */
 	uint32_t tries;
+	uint64_t surveyed, survey_ns; /* the catalog's version at the last survey; the next one */
+	uint32_t number;	      /* of the cluster then */
 };
 /* One round: takes, drops and expires snapshots, and compares the catalog with the groups. Then waits
  * until there may be more to do, for some seconds at most. */

@@ -113,6 +113,7 @@ void tsm_close(struct tsm *t)
 	outs_release(t);
 	txn__changes_drop(t);
 	txn__part_release(&t->part);
+	txn__pins_release(t);
 	mem_free(t->wants.items);
 	txn__arena_release(&t->wants.keys);
 	buf_release(&t->value);
@@ -308,6 +309,9 @@ static void dispatch(struct tsm *t, struct slice bytes, const struct command *c)
 	case CMD_STEP:
 		txn__on_step(t, c);
 		break;
+	case CMD_PIN:
+		txn__on_pin(t, c);
+		break;
 	case CMD_OWN: /* stands only in the queue */
 		break;
 	}
@@ -334,6 +338,7 @@ int tsm_apply(struct tsm *t, struct slice bytes)
 int tsm_end_entry(struct tsm *t)
 {
 	CHECK(t->in_entry);
+	txn__pins_save(t);
 	if (t->last_dirty) {
 		buf_reset(&t->enc);
 		enc_u64(&t->enc, t->last);
@@ -346,7 +351,7 @@ int tsm_end_entry(struct tsm *t)
 
 bool tsm_has_waiters(const struct tsm *t)
 {
-	return !TAILQ_EMPTY(&t->waiting) || t->reading_count > 0;
+	return !TAILQ_EMPTY(&t->waiting) || t->reading_count > 0 || t->pins.hold == HOLD_DRAINING;
 }
 
 int tsm_failed(const struct tsm *t)
@@ -507,6 +512,7 @@ void tsm_tick(struct tsm *t, uint64_t now_ns)
 	txn__coord_tick(t);
 	txn__participant_tick(t);
 	txn__shares_tick(t);
+	txn__pins_tick(t);
 	txn__reads_tick(t);
 }
 
@@ -553,7 +559,7 @@ void tsm_request_proposed(struct tsm *t, struct slice bytes, uint64_t now_ns)
 	struct command c;
 
 	now_is(t, now_ns);
-	if (!t->leading || txn__command_kind(bytes) != CMD_REQUEST ||
+	if (!t->leading || txn__holds_writes(t) || txn__command_kind(bytes) != CMD_REQUEST ||
 	    txn__command_decode(bytes, &c) != 0)
 		return;
 	txn__coord_proposed(t, bytes, &c);
@@ -567,6 +573,8 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out)
 	out->locks = t->lock_count;
 	out->replies = t->reply_count;
 	out->reads_waiting = t->reading_count;
+	out->pins = t->pins.list.count;
+	out->history_bytes = t->pins.bytes;
 	for (const struct tx *tx = t->txs; tx && !out->oldest_prepared; tx = tx->hh.next)
 		out->oldest_prepared = tx->waiting ? 0 : tx->stamp;
 }

@@ -89,7 +89,7 @@ void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx
 /* Of a client's command; slices point into it. Those of large commits look like requests that lock and
  * write. */
 struct tsm_outline {
-	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR } kind;
+	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR, TSM_PIN } kind;
 	uint64_t client, sequence;
 
 	/* of a request */
@@ -138,6 +138,50 @@ int tsm_reply_head(struct slice reply, int *status, uint64_t *stamp, uint32_t *f
 bool tsm_command_is_large(struct slice command); /* one of these four: released replicas skip them */
 bool tsm_command_awaits(struct slice command);
 
+/* ---- pins (docs/internals/snapshots.md), in their wire form ---- */
+
+#define TSM_PINS_MAX 4096u /* of one group */
+
+/* Replies are for tsm_reply_head. ERR_ABORTED: the attempt `id` is over in this group. */
+enum tsm_pin_op {
+	/* Refuses new writes for at most `number` ms; meta refuses new large commits instead. Once the
+	 * old ones have ended, the reply's stamp is the group's clock. Until then it is 0: ask again. */
+	TSM_PIN_HOLD = 1,
+	TSM_PIN_RELEASE, /* ends the hold, and pins the stamp `number` */
+	TSM_PIN_ABANDON, /* ends this attempt and all earlier ones */
+	TSM_PIN_DROP,
+
+	/* only from the group's own leader */
+	TSM_PIN_SWEEP,
+	TSM_PIN_SHORT, /* of space: the rest of this entry begins no write that adds history */
+};
+
+struct tsm_pin_command {
+	enum tsm_pin_op op;
+	uint64_t sequence; /* as of an anonymous request; 0: nobody waits for a reply */
+	uint64_t id, number;
+};
+void tsm_command_pin(struct buf *out, const struct tsm_pin_command *c);
+bool tsm_command_is_pin(struct slice command); /* released replicas skip it */
+
+struct tsm_pin {
+	uint64_t id, stamp;
+	uint64_t bytes; /* of values that were replaced between it and the next pin */
+	bool dirty;	/* the machine's own */
+};
+
+struct tsm_pins {
+	struct tsm_pin *items; /* ids and stamps ascend; owned */
+	uint32_t count;
+	uint64_t loose_bytes; /* replaced before the first pin: a sweep frees them */
+};
+
+/* Makes the body for tsm_read that reads @part at a pin. It waits for no lock. ERR_STALE: no such pin.
+ * With id 0 and no part, the reply lists the pins. */
+void tsm_read_at(struct buf *out, uint64_t id, struct slice part);
+int tsm_pins_decode(struct slice reply, struct tsm_pins *out);	     /* ERR_PROTO; its status */
+struct tsm_pin *tsm_pins_find(const struct tsm_pins *l, uint64_t id); /* or NULL */
+
 /* ---- execution ---- */
 
 void tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns);
@@ -171,7 +215,7 @@ bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
 /* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);
 
-bool tsm_has_waiters(const struct tsm *t); /* parts or reads that wait for locks */
+bool tsm_has_waiters(const struct tsm *t); /* parts or reads wait for locks, or a hold does */
 
 /* Not 0: what is stored could not be read. The machine must stop, and what it put out since the last
  * look is not to be believed. tsm_end_entry() says it too; reads and ticks have only this. */
@@ -192,6 +236,7 @@ struct tsm_stats {
 	uint64_t commands, commits, aborts, conflicts, deadlocks, waits;
 	uint64_t prepared, waiting, locks, replies, reads_waiting;
 	uint64_t oldest_prepared; /* its stamp; 0: none */
+	uint64_t pins, history_bytes;
 };
 void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 

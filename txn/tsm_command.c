@@ -245,6 +245,11 @@ bool tsm_command_is_large(struct slice command)
 	return kind >= CMD_BEGIN && kind <= CMD_AWAIT;
 }
 
+bool tsm_command_is_pin(struct slice command)
+{
+	return txn__command_kind(command) == CMD_PIN;
+}
+
 bool tsm_command_awaits(struct slice command)
 {
 	return txn__command_kind(command) == CMD_AWAIT;
@@ -383,6 +388,9 @@ static void dec_fields(struct dec *d, struct command *c)
 	case CMD_STEP:
 		dec_large(d, c);
 		break;
+	case CMD_PIN:
+		txn__dec_pin(d, c);
+		break;
 	}
 }
 
@@ -441,7 +449,9 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 		return err;
 	if (c.kind == CMD_REQUEST && c.id.client == 0 && (c.id.sequence & TSM_READ_SEQ_BIT))
 		return ERR_PROTO; /* it would answer a read */
-	if (c.kind == CMD_REQUEST || tsm_command_is_large(command))
+	if (c.kind == CMD_PIN && (c.pin.op > TSM_PIN_DROP || c.pin.sequence == 0))
+		return ERR_PROTO;
+	if (c.kind == CMD_REQUEST || c.kind == CMD_PIN || tsm_command_is_large(command))
 		adds = adds_data_of(&c, command.len);
 	else if (c.kind != CMD_CANCEL && c.kind != CMD_CLOSE && c.kind != CMD_FLOOR)
 		return ERR_PROTO;

@@ -13,6 +13,7 @@ struct overlay_node {
 	struct slice value; /* in `copy`, or in the part if a PUT came last */
 	struct buf copy;
 	uint64_t version; /* before */
+	struct replaced old;
 	bool existed, exists;
 	uint8_t data[];
 };
@@ -34,18 +35,20 @@ struct slice tsm_stored_value(struct slice stored, uint64_t *version)
 	return slice_of(stored.p + HEADER_SIZE, stored.len - HEADER_SIZE);
 }
 
+uint64_t txn__stored_stamp(struct slice stored)
+{
+	return stored.len < HEADER_SIZE ? 0 : be64_get(stored.p + 8);
+}
+
 int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value)
 {
 	int err;
 
 	*version = 0;
 	*value = (struct slice){0};
-	buf_reset(&t->value);
-	err = t->cfg.store->get(t->cfg.store, TXN_TABLE_DATA, key, &t->value);
+	err = txn__data_get(t, key, &t->value);
 	if (err == ERR_NOT_FOUND)
 		return err;
-	if (!err && !buf_ok(&t->value))
-		err = ERR_NOMEM;
 	if (!err) {
 		*value = tsm_stored_value(buf_slice(&t->value), version);
 		if (!value->p)
@@ -176,7 +179,7 @@ static bool range_key(void *ctx, struct slice key, struct slice value)
 static int cond_range(struct tsm *t, const struct txn_cond *c, uint32_t index)
 {
 	struct range_check r = {.limit = c->kind == TXN_RANGE_EMPTY ? 0 : c->count};
-	int err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_DATA, c->key, c->to, range_key, &r);
+	int err = txn__data_scan(t, c->key, c->to, false, range_key, &r);
 
 	saw_range(t, c->key, c->to);
 	if (!err && r.damaged)
@@ -344,8 +347,9 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 		s->more = true;
 		return false;
 	}
+	s->more = !stored.p; /* it pauses here */
 	v.value = tsm_stored_value(stored, &v.version);
-	if (!v.value.p) {
+	if (!v.value.p && !s->more) {
 		s->damaged = true;
 		return false;
 	}
@@ -364,7 +368,7 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 		txn__reply_value(&t->reply, &ref);
 	}
 	s->count++;
-	return true;
+	return !s->more;
 }
 
 static int do_scan(struct tsm *t, uint32_t i)
@@ -378,7 +382,7 @@ static int do_scan(struct tsm *t, uint32_t i)
 	enc_u64(&t->reply, t->part.read_index[i]);
 	s.end = t->reply.len + REPLY_SIZE_MAX / 2 < room ? t->reply.len + REPLY_SIZE_MAX / 2 : room;
 	saw_range(t, r->key, r->to);
-	err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_DATA, r->key, r->to, scan_item, &s);
+	err = txn__data_scan(t, r->key, r->to, r->kind != TXN_SCAN_REF, scan_item, &s);
 	if (!err && s.damaged)
 		err = ERR_CORRUPT;
 	if (err) {
@@ -425,6 +429,11 @@ static struct overlay_node *node_add(struct tsm *t, struct slice key)
 	return n;
 }
 
+static struct replaced replaced_of(struct slice stored)
+{
+	return (struct replaced){txn__stored_stamp(stored), (uint32_t)stored.len};
+}
+
 /* The working state of a key; NULL when the store failed. A new one has its value in t->value. */
 static struct overlay_node *working(struct tsm *t, struct slice key)
 {
@@ -441,6 +450,7 @@ static struct overlay_node *working(struct tsm *t, struct slice key)
 	n = node_add(t, key);
 	n->existed = n->exists = err == 0;
 	n->version = version;
+	n->old = replaced_of(buf_slice(&t->value));
 	n->value = value;
 	return n;
 }
@@ -467,9 +477,11 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 	CHECK(t->in_entry);
 	for (n = RB_MIN(overlay, &t->overlay); n; n = RB_NEXT(overlay, &t->overlay, n)) {
 		uint64_t version = n->version >= stamp ? n->version + 1 : stamp;
+		const struct replaced *old = n->existed ? &n->old : NULL;
+		bool hidden = txn__history_keep(t, n->key, old, !n->exists, stamp);
 
 		if (!n->exists) {
-			if (n->existed)
+			if (n->existed && !hidden)
 				txn__store_del(t, TXN_TABLE_DATA, n->key);
 			if (n->existed)
 				deleted(t, n->key, stamp);
@@ -573,6 +585,7 @@ static bool range_delete_key(void *ctx, struct slice key, struct slice stored)
 	if (!n) {
 		n = node_add(r->t, key);
 		n->existed = true;
+		n->old = replaced_of(stored);
 		(void)tsm_stored_value(stored, &n->version);
 	}
 	n->exists = false;
@@ -594,7 +607,7 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t *number
 			r.count++;
 		}
 	}
-	err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_DATA, u->key, u->to, range_delete_key, &r);
+	err = txn__data_scan(t, u->key, u->to, false, range_delete_key, &r);
 	if (err)
 		txn__fail(t, err);
 	*number = r.count;
@@ -659,15 +672,34 @@ static int whole_reply(struct tsm *t, int status)
 	return fail_whole(t, ERR_NOMEM);
 }
 
+static bool adds_history(struct tsm *t)
+{
+	for (struct overlay_node *n = RB_MIN(overlay, &t->overlay); n;
+	     n = RB_NEXT(overlay, &t->overlay, n)) {
+		int kind = n->key.len < TXN_KEY_HEAD ? 0 : n->key.p[TXN_KEY_HEAD - 1];
+
+		if (n->existed && txn__pins_see(t, n->old.written, UINT64_MAX) &&
+		    !(kind && strchr(TXN_KEY_KINDS_BOOKKEEPING, kind)))
+			return true;
+	}
+	return false;
+}
+
 int txn__evaluate(struct tsm *t, uint64_t stamp)
 {
 	struct looked l = {.key = {0}};
-	int status = 0;
+	int status = t->part.mut_count > 0 && txn__holds_writes(t) ? fail_whole(t, ERR_BUSY) : 0;
 
 	t->seen = 0;
 	for (uint32_t i = 0; i < t->part.cond_count && !status; i++)
 		status = cond_check(t, &t->part.conds[i], t->part.cond_index[i], &l);
-	return status ? whole_reply(t, status) : txn__evaluate_again(t, stamp);
+	if (status)
+		return whole_reply(t, status);
+	status = txn__evaluate_again(t, stamp);
+	if (status || !t->pins.short_of_space || !adds_history(t))
+		return status;
+	txn__changes_drop(t);
+	return whole_reply(t, fail_whole(t, ERR_NOSPACE));
 }
 
 int txn__evaluate_again(struct tsm *t, uint64_t stamp)

@@ -49,6 +49,9 @@ int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline
 	case CMD_FLOOR:
 		out->kind = TSM_FLOOR;
 		return 0;
+	case CMD_PIN:
+		out->kind = TSM_PIN;
+		return 0;
 	default:
 		return ERR_PROTO;
 	}

@@ -14,6 +14,8 @@
  *   tsm_coordinator.c  two-phase commit: votes, DECIDE, END
  *   tsm_large.c        large commits, the coordinator's side: BEGIN, COMMIT
  *   tsm_pieces.c       large commits, a group's side: PIECE, STEP, AWAIT
+ *   tsm_pins.c         snapshots: the hold and the pins
+ *   tsm_history.c      snapshots: old values, and reads at a pin
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
  *   tsm_waits.c        what requests wait for
@@ -263,6 +265,31 @@ struct reading {
 	uint64_t sequence; /* as proposed; 0: not yet */
 };
 
+/* ---- snapshots ---- */
+
+#define PIN_LIVE 0u /* in place of a pin's stamp: the present state */
+
+enum hold_state { HOLD_FREE, HOLD_DRAINING, HOLD_DRAINED };
+
+struct pins {
+	struct tsm_pins list;
+	enum hold_state hold;
+	uint64_t hold_id; /* the highest so far */
+	uint64_t hold_ms, drained_clock;
+	uint64_t bytes;	   /* of all history */
+	uint64_t hidden;   /* blocks */
+	uint32_t sweeps;   /* passes over the history that are still needed */
+	struct buf cursor; /* of the present one */
+	bool dirty;
+	bool short_of_space; /* in this entry */
+
+	uint64_t hold_due_ns, sweep_due_ns; /* leader; 0: not armed */
+
+	/* scratch */
+	uint64_t at; /* the stamp at which the machine reads */
+	struct buf key, record;
+};
+
 /* ---- the machine ---- */
 
 struct out_item {
@@ -302,6 +329,7 @@ struct tsm {
 	struct lock_points points;
 	struct lock_range *ranges;
 	struct share *shares;
+	struct pins pins;
 	uint64_t share_bytes;
 	uint32_t ranges_waiting;
 	uint32_t waiting_count, prepared_count, lock_count, reply_count;
@@ -354,7 +382,8 @@ enum command_kind {
 	CMD_COMMIT,
 	CMD_AWAIT,
 	CMD_STEP,
-	CMD_LAST = CMD_STEP,
+	CMD_PIN,
+	CMD_LAST = CMD_PIN,
 };
 
 struct request_part {
@@ -373,6 +402,7 @@ struct command { /* decoded; which fields count depends on the kind */
 	uint32_t groups, last_group; /* BEGIN: of those in its body */
 	uint32_t coordinator, index, notify; /* notify: group + 1; 0: nobody */
 	int why;
+	struct tsm_pin_command pin;
 	struct slice home, body; /* body: PREPARE's part, DECIDE's reply */
 	struct request_part parts[TXN_GROUPS_MAX];
 	uint32_t part_count;
@@ -479,6 +509,7 @@ int txn__evaluate_nothing(struct tsm *t, uint64_t stamp);
 void txn__carry_out(struct tsm *t, uint64_t stamp);
 /* The value under @key without its header; 0, ERR_NOT_FOUND. */
 int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value);
+uint64_t txn__stored_stamp(struct slice stored); /* 0 if it is damaged */
 /* The key that a reference in @value names, appended to @key (emptied first); false: no number there. */
 bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, struct buf *key);
 
@@ -607,6 +638,36 @@ void txn__shares_release(struct tsm *t); /* after their pieces */
 void txn__piece_load(struct tsm *t, struct slice record, struct txn_id id);
 void txn__piece_waits(struct tsm *t, struct slice command); /* from the queue */
 void txn__share_load(struct tsm *t, struct slice record, struct txn_id id);
+
+/* ---- tsm_pins.c ---- */
+void txn__dec_pin(struct dec *d, struct command *c);
+void txn__on_pin(struct tsm *t, const struct command *c);
+bool txn__holds_writes(const struct tsm *t);
+bool txn__pins_see(const struct tsm *t, uint64_t written, uint64_t until); /* a value of that time */
+void txn__pins_charge(struct tsm *t, uint64_t until, int64_t bytes);
+bool txn__pins_read(struct tsm *t, uint64_t token, struct slice body); /* false: it is at no pin */
+void txn__pins_tick(struct tsm *t);
+void txn__pins_save(struct tsm *t);					 /* at the end of an entry */
+void txn__pins_load(struct tsm *t, struct slice key, struct slice value); /* takes all of STATE */
+void txn__pins_release(struct tsm *t);
+
+/* ---- tsm_history.c ---- */
+/* Both read DATA at t->pins.at, and return as the store does. With @may_pause, a long run of hidden
+ * blocks may lead to a call of @fn with an empty value, which is to end the scan at that key. */
+typedef bool txn_data_fn(void *ctx, struct slice key, struct slice stored);
+int txn__data_get(struct tsm *t, struct slice key, struct buf *out);
+int txn__data_scan(struct tsm *t, struct slice from, struct slice to, bool may_pause,
+		   txn_data_fn *fn, void *ctx);
+
+struct replaced {
+	uint64_t written; /* its stamp */
+	uint32_t size;	  /* as stored */
+};
+/* Before a write of @key, which has no value if @old is NULL. True: the deletion is done. */
+bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *old, bool deletes,
+		       uint64_t stamp);
+/* One step: deletes what no pin sees, and moves @cursor on. It is empty at both ends. */
+void txn__history_sweep(struct tsm *t, struct buf *cursor);
 
 /* ---- tsm_deadlock.c ---- */
 void txn__probe_start(struct tsm *t, struct tx *waiting);

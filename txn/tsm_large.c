@@ -53,6 +53,10 @@ void txn__on_begin(struct tsm *t, struct slice bytes, const struct command *cmd)
 		if (!txn__client_admits(t, cmd))
 			return;
 		txn__coord_refused(t, cmd->id); /* a request with this id, that only the leader knows */
+		if (t->pins.hold != HOLD_FREE) { /* a snapshot waits for those that run */
+			txn__finish_status(t, cmd->id, (struct slice){0}, ERR_BUSY);
+			return;
+		}
 		c = large_new(t, bytes, cmd);
 		record_put(t, c);
 	}

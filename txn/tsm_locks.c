@@ -78,8 +78,7 @@ static bool want_scan_item(void *ctx, struct slice key, struct slice stored)
 static void want_scan_refs(struct tsm *t, const struct txn_read *r)
 {
 	struct want_scan s = {.t = t, .read = r};
-	int err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_DATA, r->key, r->to, want_scan_item,
-				     &s);
+	int err = txn__data_scan(t, r->key, r->to, false, want_scan_item, &s);
 
 	if (err)
 		txn__fail(t, err);

@@ -77,6 +77,8 @@ void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
 	CHECK(!t->in_entry);
 	if (now_ns > t->now_ns)
 		t->now_ns = now_ns;
+	if (txn__pins_read(t, token, part))
+		return;
 	if (t->err || !txn__decode_part(t, part) || t->part.mut_count) {
 		answer_status(t, token, t->err ? t->err : ERR_PROTO);
 		return;

@@ -20,6 +20,7 @@
  * that, for references. place = bits 62-48 of the number for most kinds. */
 #define TXN_KEY_HEAD	   11u /* bytes before the rest */
 #define TXN_KEY_KIND_BLOCK 'B' /* lives in the engine's block table */
+#define TXN_KEY_KINDS_BOOKKEEPING "GHLMQ" /* of locks, mounts and garbage: a full store changes them */
 
 /* A fixed-width little-endian field of a record. */
 struct txn_field {
@@ -179,7 +180,9 @@ struct txn_read_result {
 	struct txn_value value; /* GET, GET_REF */
 	struct txn_item *items; /* SCAN */
 	uint32_t item_count;
-	bool more; /* the range has further keys: go on behind the last item */
+	/* The range has further keys: go on behind the last item. If the range spans several objects,
+	 * that item may have version 0. It is no record then, and says how far the scan has come. */
+	bool more;
 };
 
 struct txn_result {

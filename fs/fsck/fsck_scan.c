@@ -318,7 +318,7 @@ static int scan_page(struct ck *c, struct fs_op *op, struct fs_key *at, const st
 	op->conflicts = 0;
 	r = &op->r.reads[0];
 	for (uint32_t i = 0; !err && i < r->item_count; i++)
-		err = take_item(c, &r->items[i]);
+		err = r->items[i].version ? take_item(c, &r->items[i]) : 0;
 	c->keys += r->item_count;
 	if (r->more && r->item_count > 0)
 		/* later rounds want to know who uses a data id, not each of its blocks */

@@ -183,6 +183,7 @@ void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns);
 
 /* ---- engine_rocks_room.c ---- */
 
+bool rocks__holds_user_data(unsigned family); /* it is looked up often, and its deletes free space */
 void rocks__options_room(rocksdb_options_t *o); /* of a family of many records */
 void rocks__room_init(struct rocks *r);
 int rocks__room_start(struct rocks *r); /* with the database open; ERR_NOMEM, ERR_IO */

@@ -32,7 +32,7 @@ static void add_node(struct writing *w, const struct engine_node *node)
 	w->bytes += engine_node_bytes(node);
 	if (node->deleted) {
 		rocksdb_writebatch_delete_cf(w->writes, family, (const char *)k.p, k.len);
-		w->deletes += node->table == TABLE_DATA || node->table == TABLE_BLOCK;
+		w->deletes += rocks__holds_user_data(ROCKS_TABLE(node->table));
 	} else {
 		rocksdb_writebatch_put_cf(w->writes, family, (const char *)k.p, k.len,
 					  (const char *)v.p, v.len);

@@ -162,7 +162,7 @@ static rocksdb_options_t *family_options(const rocksdb_options_t *base, unsigned
 {
 	rocksdb_options_t *o = rocksdb_options_create_copy((rocksdb_options_t *)base);
 
-	if (family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK)) {
+	if (rocks__holds_user_data(family)) {
 		set_lookups(o);
 		rocks__options_room(o);
 	}

@@ -28,7 +28,11 @@
 #define TABLES_USUAL "4" /* new ones before they are merged */
 #define TABLES_SHORT "1"
 
-static const unsigned families[] = {ROCKS_TABLE(TABLE_DATA), ROCKS_TABLE(TABLE_BLOCK)};
+bool rocks__holds_user_data(unsigned family)
+{
+	return family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK) ||
+	       family == ROCKS_TABLE(TABLE_HISTORY);
+}
 
 void rocks__options_room(rocksdb_options_t *o)
 {
@@ -42,9 +46,10 @@ static void merge_tables(struct rocks *r, bool all)
 
 	if (r->room.merges_all == all)
 		return;
-	for (unsigned i = 0; i < sizeof(families) / sizeof(families[0]); i++)
-		set &= rocks__set_option(r, families[i], "level0_file_num_compaction_trigger",
-					 all ? TABLES_SHORT : TABLES_USUAL);
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
+		if (rocks__holds_user_data(i))
+			set &= rocks__set_option(r, i, "level0_file_num_compaction_trigger",
+						 all ? TABLES_SHORT : TABLES_USUAL);
 	if (set)
 		r->room.merges_all = all;
 }

@@ -59,9 +59,11 @@ void kv__chores_cancel(struct kv_node *n)
 		fiber_interrupt(n->sessions.burier.fiber);
 	if (n->sessions.inquirer.fiber)
 		fiber_interrupt(n->sessions.inquirer.fiber);
+	if (n->sessions.keeper.fiber)
+		fiber_interrupt(n->sessions.keeper.fiber);
 }
 
 bool kv__chores_run(const struct kv_node *n)
 {
-	return n->sessions.burier.running || n->sessions.inquirer.running;
+	return n->sessions.burier.running || n->sessions.inquirer.running || n->sessions.keeper.running;
 }

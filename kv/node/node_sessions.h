@@ -5,6 +5,7 @@
 #include "kv/kv.h"
 #include "kv/node/warrant.h"
 #include "kv/replica/replica.h"
+#include "kv/snapshots.h"
 #include "kv/wire.h"
 
 #define KV_IDS_AHEAD_MAX       65536u /* beyond the last id of which a node knows: it asks meta */
@@ -30,7 +31,8 @@ struct node_inquiry { /* a connection's last question to meta */
 };
 
 struct node_sessions {
-	struct node_chore inquirer, burier;
+	struct node_chore inquirer, burier, keeper;
+	struct kv_snap_keeper snapshots; /* the keeper's, while it runs */
 	uint64_t issued; /* meta's count is at least this */
 	uint64_t pace_ns[KV_PACES];
 
@@ -60,6 +62,9 @@ int kv__ask_meta(struct kv_node *n, struct kv_client *c, uint64_t id, bool *aliv
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q);
 bool kv__vet_pace(struct kv_node *n, struct kv_identity who); /* may it take a step to a new session? */
 struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c); /* NULL: it may all */
+
+/* ---- node_snapshots.c ---- */
+void kv__snapshots_tend(struct kv_node *n);
 
 /* ---- node_bury.c ---- */
 void kv__bury_tend(struct kv_node *n);

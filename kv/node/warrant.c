@@ -125,13 +125,20 @@ static int check_plain(const struct hearing *h)
 	return 0;
 }
 
+static int check_admin(const struct hearing *h)
+{
+	return h->who.role >= KV_ROLE_ADMIN ? 0 : ERR_ACCESS;
+}
+
 static int check_meta(void *ctx, const struct txn_mini *m)
 {
 	struct hearing *h = ctx;
 
 	if (claims(h, m, KV_KEY_CLIENTS) || claims(h, m, KV_KEY_MAP))
 		return ERR_ACCESS;
-	return claims(h, m, KV_KEY_SESSION) ? check_record(h, m) : check_plain(h);
+	if (claims(h, m, KV_KEY_SESSION))
+		return check_record(h, m);
+	return claims(h, m, KV_KEY_SNAPSHOTS) ? check_admin(h) : check_plain(h);
 }
 
 static int check_request(struct hearing *h)
@@ -163,6 +170,8 @@ static int check_command(struct hearing *h)
 		return check_owner(h, h->q.client);
 	case TSM_CLOSE:
 		return check_may_end(h, h->q.client);
+	case TSM_PIN:
+		return h->q.sequence < KV_NODE_SEQUENCES ? check_admin(h) : ERR_ACCESS;
 	case TSM_FLOOR:
 		break;
 	}

@@ -5,6 +5,7 @@
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/meta_request.h"
+#include "kv/session.h"
 
 #define CLOCK_LEAP_NS (100 * NS_PER_MS) /* a clock that is ahead has given one ns to each lost change */
 #define NUMBER_BITS   48u		/* of an object; its place stands above them */
@@ -130,6 +131,21 @@ static int found_meta(struct tsm *t, const struct apply_founding *f)
 	return err ? err : delete_sessions(t, f->floor);
 }
 
+/* Attempts at snapshots have the cluster number in their ids. */
+static int end_holds(struct tsm *t, const struct apply_founding *f)
+{
+	struct tsm_pin_command c = {.op = TSM_PIN_ABANDON,
+				    .id = KV_FIRST_VERSION(f->floor / KV_IDS_PER_NUMBER)};
+	struct buf command = BUF_INIT;
+	int err;
+
+	tsm_command_pin(&command, &c);
+	buf_must(&command);
+	err = tsm_apply(t, buf_slice(&command));
+	buf_release(&command);
+	return err;
+}
+
 int apply_found(struct engine_group *g, struct tsm *t, uint32_t group, const struct apply_founding *f)
 {
 	struct buf epoch = BUF_INIT, floor = BUF_INIT;
@@ -143,6 +159,8 @@ int apply_found(struct engine_group *g, struct tsm *t, uint32_t group, const str
 	tsm_clock_leap(t, CLOCK_LEAP_NS);
 	engine_put(g, TABLE_STATE, slice_str(STORE_KEY_EPOCH), buf_slice(&epoch));
 	err = tsm_apply(t, buf_slice(&floor));
+	if (!err && f->epoch.level >= KV_LEVEL_LARGE)
+		err = end_holds(t, f);
 	if (!err && group == 0)
 		err = found_meta(t, f);
 	buf_release(&epoch);

@@ -440,6 +440,8 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 	}
 	r->apply_deadline_ns = job->deadline_ns;
 	r->state_epoch = job->epoch;
+	if (!job->fatal)
+		r->pinned = job->stats.tsm.pins > 0;
 	if (job->waiters)
 		r->contended_until_ns = t->mono_ns + KV_CONTENDED_NS;
 	kv__lease_surveyed(r, job, t);

@@ -195,7 +195,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		err = ERR_PROTO; /* CLOSE, FLOOR: see kv_replica_admin */
 	if (!err)
 		err = cannot_take(r, command.len, adds_data);
-	if (!err && r->state_epoch.level < KV_LEVEL_LARGE && tsm_command_is_large(command))
+	if (!err && r->state_epoch.level < KV_LEVEL_LARGE &&
+	    (tsm_command_is_large(command) || tsm_command_is_pin(command)))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY; /* it may not have applied the level yet */
 	if (!err) {
 		cmd = command_new(COMMAND_CLIENT, command);
@@ -260,6 +261,19 @@ static void gather(struct kv_replica *r, struct command_list *batch, struct buf 
 		r->queue_bytes -= c->len;
 		n++;
 	}
+}
+
+/* With pins, even a deletion may need space. Only the state machine can tell which one does. */
+static void warn_if_short(struct kv_replica *r, struct buf *data)
+{
+	struct buf command = BUF_INIT;
+
+	if (!r->pinned || r->io->log_has_room(r->io_ctx, 0))
+		return;
+	tsm_command_pin(&command, &(struct tsm_pin_command){.op = TSM_PIN_SHORT});
+	enc_bytes(data, buf_slice(&command));
+	data->failed |= !buf_ok(&command);
+	buf_release(&command);
 }
 
 static void put_back(struct kv_replica *r, struct command_list *batch)
@@ -335,6 +349,7 @@ static int propose(struct kv_replica *r, const struct kv_time *t)
 	uint64_t slot = 0;
 	int err;
 
+	warn_if_short(r, &data);
 	gather(r, &batch, &data);
 	ev.propose.kind = PAXOS_COMMANDS;
 	ev.propose.data = buf_slice(&data);

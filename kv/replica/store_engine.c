@@ -7,6 +7,7 @@
 #include "txn/txn.h"
 
 #define KIND_OFFSET 10u /* of a stored key: place(2) | number(8) | kind(1) */
+#define COPIES_PREFIX 0xc0u
 
 static struct store_engine *self(struct txn_store *s)
 {
@@ -25,15 +26,31 @@ static enum engine_table table_of(enum txn_table t, struct slice key)
 		return TABLE_QUEUE;
 	case TXN_TABLE_REPLY:
 		return TABLE_REPLY;
+	case TXN_TABLE_HISTORY:
+		return TABLE_HISTORY;
+	case TXN_TABLE_COPIES:
+		return TABLE_BLOCK;
 	case TXN_TABLE_STATE:
 		break;
 	}
 	return TABLE_STATE;
 }
 
+/* Copies of blocks need blob files, too. They lie among meta's places, which their group never owns. */
+static struct slice engine_key(struct store_engine *s, enum txn_table t, struct slice key)
+{
+	if (t != TXN_TABLE_COPIES)
+		return key;
+	buf_reset(&s->copy_key);
+	buf_add_u8(&s->copy_key, COPIES_PREFIX);
+	buf_add_slice(&s->copy_key, key);
+	buf_must(&s->copy_key);
+	return buf_slice(&s->copy_key);
+}
+
 static int store_get(struct txn_store *s, enum txn_table t, struct slice key, struct buf *out)
 {
-	return engine_get(self(s)->group, table_of(t, key), key, out);
+	return engine_get(self(s)->group, table_of(t, key), engine_key(self(s), t, key), out);
 }
 
 static void note_write(struct store_engine *s, enum txn_table t, struct slice key)
@@ -45,13 +62,13 @@ static void note_write(struct store_engine *s, enum txn_table t, struct slice ke
 static void store_put(struct txn_store *s, enum txn_table t, struct slice key, struct slice value)
 {
 	note_write(self(s), t, key);
-	engine_put(self(s)->group, table_of(t, key), key, value);
+	engine_put(self(s)->group, table_of(t, key), engine_key(self(s), t, key), value);
 }
 
 static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
 {
 	note_write(self(s), t, key);
-	engine_del(self(s)->group, table_of(t, key), key);
+	engine_del(self(s)->group, table_of(t, key), engine_key(self(s), t, key));
 }
 
 /* ---- scans ---- */
@@ -177,6 +194,7 @@ void store_engine_release(struct store_engine *s)
 {
 	mem_free(s->ranges);
 	buf_release(&s->encoded);
+	buf_release(&s->copy_key);
 	s->ranges = NULL;
 	s->range_count = 0;
 }

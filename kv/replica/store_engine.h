@@ -20,6 +20,7 @@ struct store_engine {
 	struct buf encoded;	    /* the ranges, as stored */
 	struct store_range *ranges; /* cache of TABLE_STATE, owned */
 	uint32_t range_count;
+	struct buf copy_key; /* scratch */
 	void (*wrote)(void *ctx, struct slice key); /* NULL: nobody wants to know */
 	void *wrote_ctx;
 };

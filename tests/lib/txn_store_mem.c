@@ -340,7 +340,8 @@ static void dump_bytes(FILE *out, const struct buf *b, size_t at)
 
 void txn_mem_dump(const struct txn_mem *m, FILE *out)
 {
-	static const char *const tables[] = {"data", "txn", "queue", "reply", "state"};
+	static const char *const tables[] = {"data", "txn", "queue", "reply",
+					     "state", "history", "copies"};
 	struct rec *r;
 
 	RB_FOREACH(r, recs, (struct recs *)(uintptr_t)&m->recs) {

@@ -1,0 +1,295 @@
+/* What users ask of snapshots. They write their wish into the catalog, and wait for meta's leader. */
+#include <inttypes.h>
+
+#include "kv/client/snap_internal.h"
+
+#define LOOK_NS	     (1 * NS_PER_S)
+#define CREATE_NS    (900 * NS_PER_S) /* longer than meta's leader tries */
+#define DROP_NS	     (20 * NS_PER_S)
+#define NAME_SYMBOLS "._-:@+"
+
+static bool name_is_valid(const char *name)
+{
+	size_t len = strlen(name);
+
+	for (const char *p = name; *p; p++)
+		if (!(*p >= 'a' && *p <= 'z') && !(*p >= 'A' && *p <= 'Z') &&
+		    !(*p >= '0' && *p <= '9') && !strchr(NAME_SYMBOLS, *p))
+			return false;
+	return len > 0 && len <= KV_SNAP_NAME_MAX && name[0] != '.' && name[0] != '-';
+}
+
+static int explain(struct msg *m, int err, const char *name)
+{
+	switch (err) {
+	case 0:
+		return 0;
+	case ERR_NOT_FOUND:
+		return msg_set(m, err, "no snapshot is named \"%s\"; `paxfs snapshot ls` lists them",
+			       name);
+	case ERR_EXISTS:
+		return msg_set(m, err, "a snapshot named \"%s\" exists already", name);
+	case ERR_ACCESS:
+	case ERR_OUTCOME:
+		return msg_set(m, ERR_ACCESS, "permission denied: this needs the admin role");
+	case ERR_LIMIT:
+		return msg_set(m, err, "the store has %u snapshots; remove one first", KV_SNAPS_MAX);
+	case ERR_TIMEOUT:
+		return msg_set(m, err, "group 0 does not answer; see `paxfs health`");
+	default:
+		return msg_set(m, err, "%s", err_text(err));
+	}
+}
+
+/* A command without effect: meta refuses it below level 3. */
+static int check_level(struct kv_client *c)
+{
+	return kv__pin_call(c, 0, (struct tsm_pin_command){.op = TSM_PIN_ABANDON}, kv__deadline(c), NULL);
+}
+
+/* ---- reading ---- */
+
+int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m)
+{
+	struct snap_head head;
+
+	return explain(m, kv__snaps_read(c, kv__deadline(c), out, &head), "");
+}
+
+int kv_snaps_measure(struct kv_client *c, struct kv_snaps *l, struct msg *m)
+{
+	struct snap_survey s = {0};
+	int err = l->version ? kv__snap_survey(c, &s) : 0;
+
+	l->loose_bytes = 0;
+	for (uint32_t i = 0; i < l->count; i++)
+		l->items[i].bytes = 0;
+	for (uint32_t g = 0; g < s.count; g++) {
+		l->loose_bytes += s.groups[g].pins.loose_bytes;
+		for (uint32_t i = 0; i < l->count; i++) {
+			const struct tsm_pin *p = tsm_pins_find(&s.groups[g].pins, l->items[i].id);
+
+			l->items[i].bytes += p ? p->bytes : 0;
+		}
+	}
+	if (err)
+		msg_set(m, err, "the sizes lack group %" PRIu32 ": %s", kv__snap_culprit(&s),
+			err_text(err));
+	kv__snap_survey_release(&s);
+	return err;
+}
+
+static int check_readable(const struct snap_edit *e)
+{
+	if (e->exists && e->snap.state == KV_SNAP_BROKEN)
+		return ERR_STALE;
+	return e->exists && e->snap.state == KV_SNAP_READY ? 0 : ERR_NOT_FOUND;
+}
+
+static int explain_broken(struct msg *m, const char *name)
+{
+	return msg_set(m, ERR_STALE, "snapshot \"%s\" is broken: a rescue has lost a part of it", name);
+}
+
+int kv_snap_find(struct kv_client *c, const char *name, struct kv_snap *out, struct msg *m)
+{
+	struct snap_edit e = {0};
+	int err = name_is_valid(name) ? kv__snap_get(c, name, kv__deadline(c), &e) : ERR_NOT_FOUND;
+
+	if (!err)
+		err = check_readable(&e);
+	if (!err)
+		*out = e.snap;
+	return err == ERR_STALE ? explain_broken(m, name) : explain(m, err, name);
+}
+
+/* ---- waiting ---- */
+
+/* Returns when @s has left its state. ERR_NOT_FOUND: it is gone. ERR_WOULD_BLOCK: not after @ns. */
+static int await(struct kv_client *c, struct kv_snap *s, uint64_t ns, const struct kv_snap_request *q)
+{
+	uint64_t begin = env_mono_ns(c->cfg.env), told = 0, version;
+	struct snap_edit e;
+
+	for (;;) {
+		int err = kv__snap_get(c, s->name, kv__deadline(c), &e);
+		uint64_t waited = env_mono_ns(c->cfg.env) - begin;
+
+		if (err || !e.exists || e.snap.token != s->token)
+			return err ? err : ERR_NOT_FOUND;
+		if (e.snap.state != s->state) {
+			*s = e.snap;
+			return 0;
+		}
+		if (waited >= ns)
+			return ERR_WOULD_BLOCK;
+		if (q && q->waiting && waited >= told + LOOK_NS) {
+			told = waited;
+			q->waiting(q->ctx, waited);
+		}
+		err = kv_snaps_watch(c, e.version, LOOK_NS, &version);
+		if (err && err != ERR_TIMEOUT)
+			return err;
+	}
+}
+
+/* ---- dropping ---- */
+
+/* @ctx: the snapshot. Without a token, it is whichever has the name. */
+static int mark_dropping(struct snap_edit *e, void *ctx)
+{
+	struct kv_snap *s = ctx;
+
+	if (!e->exists || (s->token && s->token != e->snap.token))
+		return s->token ? SNAP_UNCHANGED : ERR_NOT_FOUND;
+	e->snap.state = KV_SNAP_DROPPING;
+	*s = e->snap;
+	return 0;
+}
+
+int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m)
+{
+	struct kv_snap s = {0};
+	int err = name_is_valid(name) ? kv__snap_edit(c, name, kv__deadline(c), mark_dropping, &s)
+				      : ERR_NOT_FOUND;
+
+	if (err)
+		return explain(m, err, name);
+	err = await(c, &s, DROP_NS, NULL);
+	if (err == ERR_WOULD_BLOCK)
+		return msg_set(m, ERR_TIMEOUT,
+			       "a group does not answer (see `paxfs health`); the store finishes "
+			       "removing \"%s\" when it does",
+			       name);
+	return explain(m, err == ERR_NOT_FOUND ? 0 : err, name);
+}
+
+/* ---- creating ---- */
+
+static int add_wish(struct snap_edit *e, void *ctx)
+{
+	const struct kv_snap *s = ctx;
+
+	if (e->exists && e->snap.token == s->token)
+		return SNAP_UNCHANGED;
+	if (e->exists && e->snap.state != KV_SNAP_FAILED && e->snap.state != KV_SNAP_DROPPING)
+		return ERR_EXISTS;
+	if (e->exists && e->snap.id) /* its pins need their record until they are gone */
+		return ERR_WOULD_BLOCK;
+	if (e->head.records >= KV_SNAPS_MAX)
+		return ERR_LIMIT;
+	e->exists = true;
+	e->snap = *s;
+	return 0;
+}
+
+static int wish(struct kv_client *c, struct kv_snap *s)
+{
+	int err = kv__snap_edit(c, s->name, kv__deadline(c), add_wish, s);
+	struct snap_edit old;
+
+	if (err != ERR_WOULD_BLOCK)
+		return err;
+	err = kv__snap_get(c, s->name, kv__deadline(c), &old);
+	if (!err && old.exists && old.snap.state == KV_SNAP_FAILED)
+		err = kv__snap_edit(c, s->name, kv__deadline(c), mark_dropping, &old.snap);
+	if (!err && old.exists && old.snap.state == KV_SNAP_DROPPING)
+		err = await(c, &old.snap, DROP_NS, NULL);
+	if (!err || err == ERR_NOT_FOUND)
+		err = kv__snap_edit(c, s->name, kv__deadline(c), add_wish, s);
+	return err == ERR_WOULD_BLOCK ? ERR_EXISTS : err;
+}
+
+static int explain_failure(struct msg *m, const struct kv_snap *s)
+{
+	if (s->err == ERR_WOULD_BLOCK)
+		return msg_set(m, ERR_TIMEOUT, "a large transaction does not end; see `paxfs health`");
+	if (s->err != ERR_TIMEOUT && s->err != ERR_ABORTED)
+		return msg_set(m, s->err, "group %" PRIu32 ": %s", s->group, err_text(s->err));
+	return msg_set(m, ERR_TIMEOUT, "group %" PRIu32 " does not answer in time; see `paxfs health`",
+		       s->group);
+}
+
+static int await_ready(struct kv_client *c, struct kv_snap *s, const struct kv_snap_request *q,
+		       struct msg *m)
+{
+	int err = await(c, s, CREATE_NS, q);
+
+	if (err == ERR_NOT_FOUND || (!err && s->state == KV_SNAP_DROPPING))
+		return msg_set(m, ERR_CANCELED, "somebody has removed \"%s\" meanwhile", s->name);
+	if (err)
+		return explain(m, err == ERR_WOULD_BLOCK ? ERR_TIMEOUT : err, s->name);
+	if (s->state == KV_SNAP_FAILED)
+		return explain_failure(m, s);
+	return s->state == KV_SNAP_BROKEN ? explain_broken(m, s->name) : 0;
+}
+
+int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct kv_snap *out,
+		   struct msg *m)
+{
+	struct kv_snap s = {.time_ns = env_wall_ns(c->cfg.env), .token = env_random(c->cfg.env) | 1};
+	int err;
+
+	if (!name_is_valid(q->name))
+		return msg_set(m, ERR_INVAL,
+			       "\"%s\" cannot name a snapshot: use 1 to %u letters, digits and %s, and "
+			       "do not begin with . or -",
+			       q->name, KV_SNAP_NAME_MAX, NAME_SYMBOLS);
+	memcpy(s.name, q->name, strlen(q->name));
+	err = check_level(c);
+	if (!err && q->temporary) {
+		err = kv__session_open(c, kv__deadline(c));
+		s.kind = KV_SNAP_TEMPORARY;
+		s.owner = c->id;
+	}
+	if (err)
+		return explain(m, err, s.name);
+	err = explain(m, wish(c, &s), s.name);
+	if (!err)
+		err = await_ready(c, &s, q, m);
+	if (!err) {
+		*out = s;
+		return 0;
+	}
+	fiber_interrupt_clear();
+	(void)kv__snap_edit(c, q->name, env_mono_ns(c->cfg.env) + SNAP_CALL_NS, mark_dropping, &s);
+	return err;
+}
+
+/* ---- settings ---- */
+
+static int set_published(struct snap_edit *e, void *ctx)
+{
+	int err = check_readable(e);
+
+	e->snap.published = *(const bool *)ctx;
+	return err;
+}
+
+int kv_snap_publish(struct kv_client *c, const char *name, bool published, struct msg *m)
+{
+	int err = name_is_valid(name)
+			  ? kv__snap_edit(c, name, kv__deadline(c), set_published, &published)
+			  : ERR_NOT_FOUND;
+
+	return err == ERR_STALE ? explain_broken(m, name) : explain(m, err, name);
+}
+
+static int set_schedule(struct snap_edit *e, void *ctx)
+{
+	e->head.schedule = *(const struct kv_snap_schedule *)ctx;
+	return 0;
+}
+
+int kv_snaps_schedule(struct kv_client *c, struct kv_snap_schedule s, struct msg *m)
+{
+	int err;
+
+	if ((uint64_t)s.hourly + s.daily > SNAP_SCHEDULED_MAX)
+		return msg_set(m, ERR_LIMIT, "a schedule can keep at most %u snapshots in all",
+			       SNAP_SCHEDULED_MAX);
+	err = check_level(c);
+	if (!err)
+		err = kv__snap_edit(c, "", kv__deadline(c), set_schedule, &s);
+	return explain(m, err, "");
+}

@@ -1,0 +1,97 @@
+/* Snapshots that the store takes and expires by itself: one in each hour or day of UTC. */
+#include <time.h>
+
+#include "kv/client/snap_internal.h"
+
+#define HOUR_S	 3600u
+#define DAY_S	 (24u * HOUR_S)
+#define RETRY_NS (60 * NS_PER_S) /* after a failure, within the same period */
+
+struct series {
+	struct kv_client *c;
+	enum kv_snap_kind kind;
+	uint64_t now_ns, period;
+	char name[KV_SNAP_NAME_MAX + 1]; /* for this period */
+};
+
+static void series_init(struct series *s, struct kv_client *c, enum kv_snap_kind kind)
+{
+	time_t now_s;
+	struct tm tm = {0};
+
+	*s = (struct series){.c = c, .kind = kind, .now_ns = env_wall_ns(c->cfg.env)};
+	now_s = (time_t)(s->now_ns / NS_PER_S);
+	s->period = (uint64_t)now_s / (kind == KV_SNAP_HOURLY ? HOUR_S : DAY_S);
+	(void)gmtime_r(&now_s, &tm);
+	(void)strftime(s->name, sizeof(s->name),
+		       kind == KV_SNAP_HOURLY ? "hourly-%Y-%m-%dT%H" : "daily-%Y-%m-%d", &tm);
+}
+
+static uint32_t to_keep(const struct series *s, const struct snap_head *h)
+{
+	return s->kind == KV_SNAP_HOURLY ? h->schedule.hourly : h->schedule.daily;
+}
+
+static bool is_due(const struct series *s, const struct snap_head *h)
+{
+	return to_keep(s, h) > 0 && s->period != (s->kind == KV_SNAP_HOURLY ? h->hour : h->day);
+}
+
+static int ask(struct snap_edit *e, void *ctx)
+{
+	const struct series *s = ctx;
+
+	if (!is_due(s, &e->head))
+		return SNAP_UNCHANGED;
+	*(s->kind == KV_SNAP_HOURLY ? &e->head.hour : &e->head.day) = s->period;
+	if (e->exists || e->head.records >= SNAP_RECORDS_MAX)
+		return 0;
+	e->exists = true;
+	e->snap.kind = s->kind;
+	e->snap.time_ns = s->now_ns;
+	e->snap.token = env_random(s->c->cfg.env);
+	return 0;
+}
+
+/* @newer: ready snapshots of the series. Only those make an older one expire. */
+static enum kv_snap_state next_state(const struct series *s, const struct kv_snap *x, uint32_t keep,
+				     uint32_t newer)
+{
+	if (x->state == KV_SNAP_FAILED && (keep == 0 || strcmp(x->name, s->name) != 0))
+		return KV_SNAP_DROPPING;
+	if (x->state == KV_SNAP_FAILED && s->now_ns - x->time_ns >= RETRY_NS)
+		return KV_SNAP_PENDING;
+	if ((x->state == KV_SNAP_READY || x->state == KV_SNAP_BROKEN) && keep > 0 && newer >= keep)
+		return KV_SNAP_DROPPING;
+	return x->state;
+}
+
+static void follow(struct series *s, const struct kv_snaps *l, const struct snap_head *head)
+{
+	uint32_t newer = 0;
+	int err = 0;
+
+	if (is_due(s, head))
+		err = kv__snap_edit(s->c, s->name, env_mono_ns(s->c->cfg.env) + SNAP_CALL_NS, ask, s);
+	for (uint32_t i = l->count; !err && i-- > 0;) {
+		struct kv_snap now = l->items[i];
+
+		if (now.kind != s->kind)
+			continue;
+		now.state = next_state(s, &now, to_keep(s, head), newer);
+		newer += now.state == KV_SNAP_READY;
+		if (now.state != l->items[i].state)
+			err = kv__snap_move(s->c, &l->items[i], &now);
+	}
+}
+
+void kv__snaps_follow_schedule(struct kv_client *c, const struct kv_snaps *l,
+			       const struct snap_head *head)
+{
+	struct series s;
+
+	series_init(&s, c, KV_SNAP_HOURLY);
+	follow(&s, l, head);
+	series_init(&s, c, KV_SNAP_DAILY);
+	follow(&s, l, head);
+}

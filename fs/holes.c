@@ -53,7 +53,8 @@ static int tell(struct fs_op *op, struct walk *w, uint64_t end, fs_run_fn *fn, v
 }
 
 /* The blocks from w->at on that one request can tell of; all lie in one stripe. */
-static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, fs_run_fn *fn, void *ctx, bool *go)
+static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, fs_run_fn *fn, void *ctx,
+		     bool *go)
 {
 	struct fs_key from, to, end;
 	uint64_t stop;

@@ -72,10 +72,10 @@ struct fs_tree_maker;
  * gets its attributes. Copies @name, and sends no request. @fs outlives the maker. */
 struct fs_tree_maker *fs_tree_maker_new(struct fs *fs, fs_ino dir, struct slice name);
 /* Makes a new inode, or another name for one. Entries come in the order of a walk; those with `link`
- * name the earlier one by attr.ino. Takes all data from @read before it returns, and keeps no pointer.
+ * name the earlier one by attr.ino. Takes all data from @pull before it returns, and keeps no pointer.
  * The work goes on in the background, so an error may be that of an earlier entry. It never replaces
  * anything: ERR_EXISTS. ERR_INVAL: a name such as "..", or a depth or a link that leads nowhere. */
-int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree_read_fn *read,
+int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree_read_fn *pull,
 		 void *ctx, struct msg *m);
 /* Waits for all work, and gives the last directories their attributes. */
 int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m);

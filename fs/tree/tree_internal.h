@@ -47,7 +47,7 @@ struct tree_list {
 
 	/* of the walk */
 	struct tree_list *up;
-	size_t next, listed; /* children before them are given out, and have had their chance of `below` */
+	size_t next, listed; /* children before them are given out; are listed ahead, or never */
 	uint32_t depth, ahead;
 };
 

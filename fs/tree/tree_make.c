@@ -263,7 +263,7 @@ static int queue_piece(struct node *n, uint64_t offset, struct slice data)
 	return 0;
 }
 
-static void feed(struct node *n, fs_tree_read_fn *read, void *ctx)
+static void feed(struct node *n, fs_tree_read_fn *pull, void *ctx)
 {
 	struct tree_crew *c = &n->k->crew;
 	struct slice data;
@@ -271,7 +271,7 @@ static void feed(struct node *n, fs_tree_read_fn *read, void *ctx)
 	struct msg m;
 
 	while (!c->err) {
-		int err = read(ctx, &offset, &data, &m);
+		int err = pull(ctx, &offset, &data, &m);
 
 		if (err && !c->err)
 			c->err = msg_set(&c->m, err, "%s", m.text);
@@ -307,7 +307,7 @@ static int check_entry(const struct fs_tree_maker *k, const struct fs_tree_entry
 	return e->name.len == 0 || fs__name_is_dot(e->name) ? ERR_INVAL : 0;
 }
 
-static void begin_node(struct node *n, const struct fs_tree_entry *e, fs_tree_read_fn *read, void *ctx)
+static void begin_node(struct node *n, const struct fs_tree_entry *e, fs_tree_read_fn *pull, void *ctx)
 {
 	struct fs_tree_maker *k = n->k;
 
@@ -320,14 +320,14 @@ static void begin_node(struct node *n, const struct fs_tree_entry *e, fs_tree_re
 	}
 	tree__start(&k->crew, make_other, n);
 	if (e->run_count > 0 && !e->link)
-		feed(n, read, ctx);
+		feed(n, pull, ctx);
 	n->fed = true;
 	fs__wake_all(&n->waiters);
 	if (--n->holds == 0)
 		free_node(n);
 }
 
-int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree_read_fn *read,
+int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree_read_fn *pull,
 		 void *ctx, struct msg *m)
 {
 	struct node *n;
@@ -351,7 +351,7 @@ int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree
 	if (tree__fail(&k->crew, err, e->path))
 		free_node(n);
 	else
-		begin_node(n, e, read, ctx);
+		begin_node(n, e, pull, ctx);
 	return tree__result(&k->crew, m);
 }
 

@@ -44,7 +44,9 @@ static int explain(struct msg *m, int err, const char *name)
 /* A command without effect: meta refuses it below level 3. */
 static int check_level(struct kv_client *c)
 {
-	return kv__pin_call(c, 0, (struct tsm_pin_command){.op = TSM_PIN_ABANDON}, kv__deadline(c), NULL);
+	const struct tsm_pin_command nothing = {.op = TSM_PIN_ABANDON};
+
+	return kv__pin_call(c, 0, nothing, kv__deadline(c), NULL);
 }
 
 /* ---- reading ---- */

@@ -5,6 +5,8 @@
 
 #define ITEMS_MAX 4u
 
+uint32_t fuzz_txn_group;
+
 struct key {
 	uint8_t b[TXN_KEY_HEAD + 2];
 	uint8_t len;
@@ -160,7 +162,7 @@ static void make_request(struct fuzz_in *in, struct buf *out)
 		q.lock = 0;
 	}
 	for (uint32_t i = 0; i < q.part_count; i++) {
-		parts[i].group = i;
+		parts[i].group = i ^ fuzz_txn_group;
 		fuzz_txn_part(in, &parts[i].body, true);
 	}
 	tsm_request_encode(&q, out);
@@ -219,6 +221,17 @@ static void make_large(struct fuzz_in *in, enum command_kind kind, struct buf *o
 	buf_release(&part);
 }
 
+static void make_pin(struct fuzz_in *in, struct buf *out)
+{
+	uint8_t how = fuzz_u8(in);
+	struct tsm_pin_command c = {.op = (enum tsm_pin_op)(1 + how % TSM_PIN_SHORT),
+				    .sequence = how >> 7,
+				    .id = how >> 3 & 7};
+
+	c.number = c.op == TSM_PIN_RELEASE ? 1000u * (c.id + 1) : how;
+	tsm_command_pin(out, &c);
+}
+
 void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 {
 	enum command_kind kind = (enum command_kind)(1 + fuzz_below(in, CMD_LAST));
@@ -233,6 +246,10 @@ void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 	}
 	if (kind == CMD_PREPARE) {
 		make_prepare(in, out);
+		return;
+	}
+	if (kind == CMD_PIN) {
+		make_pin(in, out);
 		return;
 	}
 	if (kind >= CMD_BEGIN) {

@@ -8,7 +8,9 @@
 
 #define FUZZ_TXN_FOREIGN 1000u /* keys with this place or above belong to other groups */
 
-/* A txn_mem_owns_fn: what group 0 owns. */
+extern uint32_t fuzz_txn_group; /* 0 or 1: requests are for this one */
+
+/* A txn_mem_owns_fn: what that group owns. */
 bool fuzz_txn_owns(void *ctx, struct slice key, struct slice to);
 
 void fuzz_txn_part(struct fuzz_in *in, struct buf *out, bool writes);

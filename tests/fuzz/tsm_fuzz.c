@@ -24,6 +24,7 @@ static void open_one(struct machine *m, int i)
 	struct tsm_config cfg;
 
 	tsm_config_default(&cfg);
+	cfg.group = fuzz_txn_group;
 	cfg.store = txn_mem_store(m->mem[i]);
 	CHECK(tsm_open(&cfg, &m->tsm[i]) == 0);
 }
@@ -104,6 +105,8 @@ static void ask(struct machine *m, struct fuzz_in *in, bool raw)
 {
 	struct buf part = BUF_INIT;
 
+	if (fuzz_txn_group != 0 && m->slot % 2)
+		tsm_read_at(&part, fuzz_u8(in) & 7, (struct slice){0});
 	if (raw)
 		buf_add_slice(&part, fuzz_item(in));
 	else
@@ -187,6 +190,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct machine m = {.now_ns = 1000000000, .clock_ns = 1000};
 	size_t described = 0;
 
+	fuzz_txn_group = size % 2; /* meta has large commits, and the others have pins */
 	for (int i = 0; i < 2; i++) {
 		m.mem[i] = txn_mem_new();
 		txn_mem_set_owner(m.mem[i], fuzz_txn_owns, NULL);

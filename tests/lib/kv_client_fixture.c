@@ -24,7 +24,7 @@ static uint64_t mono_ns(struct env *e)
 
 static uint64_t wall_ns(struct env *e)
 {
-	return of_env(e)->now_ns + 1000 * NS_PER_S;
+	return of_env(e)->now_ns + 1000 * NS_PER_S + of_env(e)->wall_ahead_ns;
 }
 
 static uint64_t random_bits(struct env *e)

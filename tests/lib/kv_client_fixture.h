@@ -60,6 +60,7 @@ struct kcf_reply {
 struct kcf {
 	struct env env;
 	uint64_t now_ns, seed, order;
+	uint64_t wall_ahead_ns;
 	struct env_timer *timers; /* sorted by time */
 	struct fiber_sched *fibers;
 	struct kv_transport transport;

@@ -263,6 +263,22 @@ static void a_reader_leaves_few_replies(void)
 	CHECK_INT_EQ(w.kind, KV_WARRANT_IGNORE);
 }
 
+static void only_admins_touch_snapshots(void)
+{
+	const struct tsm_pin_command drop = {.op = TSM_PIN_DROP, .sequence = 1, .id = 1};
+
+	txn_delete(&m, meta(KV_KEY_SNAPSHOTS "/monday"));
+	CHECK_OK(send_as(admin, 0));
+	CHECK_INT_EQ(send_as(mount, 0), ERR_ACCESS);
+	expect_refusal(mount);
+	tsm_command_pin(&command, &drop);
+	CHECK_OK(judge(admin));
+	tsm_command_pin(&command, &drop);
+	CHECK_INT_EQ(judge(mount), ERR_ACCESS);
+	tsm_command_pin(&command, &drop);
+	CHECK_INT_EQ(judge(reader), ERR_ACCESS);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -274,6 +290,7 @@ static const struct check_test tests[] = {
 	T(anonymous_requests_only_delete_sessions),
 	T(records_of_others_are_safe),
 	T(the_counter_is_safe),
+	T(only_admins_touch_snapshots),
 	T(a_reader_writes_only_its_record),
 	T(a_reader_keeps_no_locks),
 	T(a_reader_holds_up_no_renewal),

@@ -1,0 +1,302 @@
+/* The catalog of snapshots and its keeper, on virtual time, before three real state machines. */
+#include "kv/client/snap_internal.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_client_fixture.h"
+#include "tests/lib/txn_store_mem.h"
+
+#define GROUPS	3u
+#define HOUR_NS (3600 * NS_PER_S)
+
+struct group {
+	struct txn_mem *mem;
+	struct tsm *tsm;
+	uint64_t slot;
+	bool down;
+};
+
+static struct kcf k;
+static struct kv_transport transport;
+static struct group groups[GROUPS];
+static struct kv_snap_keeper keeper;
+static bool keeps, stopping, loses_answers;
+static struct msg m;
+
+/* ---- the groups ---- */
+
+static void execute(struct group *g, struct slice command)
+{
+	txn_mem_begin(g->mem);
+	tsm_begin_entry(g->tsm, ++g->slot, env_wall_ns(&k.env));
+	CHECK_OK(tsm_apply(g->tsm, command));
+	CHECK_OK(tsm_end_entry(g->tsm));
+	txn_mem_commit(g->mem);
+}
+
+/* A watch ends soon, as if its key had changed. */
+static int answer(uint8_t type, const struct kv_group_request *q, struct buf *body)
+{
+	struct group *g = &groups[q->group];
+	struct tsm_output o;
+
+	if (g->down)
+		return ERR_UNREACHABLE;
+	if (type == KV_EXEC)
+		execute(g, q->body);
+	else if (type == KV_READ)
+		tsm_read(g->tsm, 1, q->body, k.now_ns);
+	else if (type == KV_WATCH && fiber_sleep(20 * NS_PER_MS) == 0)
+		kv_watch_reply_encode(body, 0);
+	while (tsm_output_next(g->tsm, &o))
+		CHECK_OK(buf_set(body, o.bytes));
+	return type == KV_EXEC && loses_answers && g->slot % 2 ? ERR_CLOSED : 0;
+}
+
+static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
+		unsigned count, uint64_t deadline_ns, struct buf *reply)
+{
+	struct buf request = BUF_INIT, body = BUF_INIT;
+	struct kv_group_request q;
+	int err;
+
+	if (type == KV_MAP || type == KV_OPEN)
+		return k.transport.call(&k.transport, address, type, parts, count, deadline_ns, reply);
+	(void)t;
+	for (unsigned i = 0; i < count; i++)
+		buf_add_slice(&request, parts[i]);
+	err = kv_group_request_decode(buf_slice(&request), &q);
+	if (!err)
+		err = answer(type, &q, &body);
+	buf_reset(reply);
+	kv_envelope_encode(reply, 0, 0, k.layout.version, buf_slice(&body));
+	buf_release(&request);
+	buf_release(&body);
+	return err;
+}
+
+static void group_open(uint32_t id)
+{
+	struct tsm_config cfg;
+
+	groups[id] = (struct group){.mem = txn_mem_new()};
+	tsm_config_default(&cfg);
+	cfg.group = id;
+	cfg.store = txn_mem_store(groups[id].mem);
+	CHECK_OK(tsm_open(&cfg, &groups[id].tsm));
+	tsm_set_leading(groups[id].tsm, true, k.now_ns);
+}
+
+static void group_close(uint32_t id)
+{
+	tsm_close(groups[id].tsm);
+	txn_mem_free(groups[id].mem);
+}
+
+static uint64_t pins_of(uint32_t id)
+{
+	struct tsm_stats s;
+
+	tsm_stats_get(groups[id].tsm, &s);
+	return s.pins;
+}
+
+static void rescue_losing(uint32_t id)
+{
+	group_close(id);
+	group_open(id);
+	k.layout.version = KV_FIRST_VERSION(KV_CLUSTER_NUMBER(k.layout.version) + 1);
+}
+
+/* ---- stories ---- */
+
+static void keeper_main(void *arg)
+{
+	while (!stopping)
+		kv_snaps_keep(k.client, arg);
+	keeps = false;
+}
+
+static void (*story)(void);
+
+static void with_keeper(struct kcf *f)
+{
+	f->cfg.transport = &transport;
+	kcf_client(f, false);
+	keeps = true;
+	CHECK_OK(fiber_start(f->fibers, keeper_main, &keeper));
+	story();
+	for (stopping = true; keeps;)
+		(void)fiber_sleep(NS_PER_S);
+}
+
+static void tell(void (*fn)(void))
+{
+	kcf_open(&k);
+	transport.call = call;
+	keeper = (struct kv_snap_keeper){0};
+	stopping = loses_answers = false;
+	for (uint32_t id = 0; id < GROUPS; id++)
+		group_open(id);
+	story = fn;
+	kcf_run(&k, with_keeper);
+	for (uint32_t id = 0; id < GROUPS; id++)
+		group_close(id);
+	kcf_close(&k);
+}
+
+static int create(const char *name)
+{
+	struct kv_snap s;
+
+	return kv_snap_create(k.client, &(struct kv_snap_request){.name = name}, &s, &m);
+}
+
+/* Once the keeper has had its time. @want: names and the first letters of their states. */
+static void check_catalog(const char *want)
+{
+	struct msg got = {""};
+	struct kv_snaps l;
+
+	(void)fiber_sleep(NS_PER_S);
+	CHECK_OK(kv_snaps_list(k.client, &l, &m));
+	for (uint32_t i = 0; i < l.count; i++)
+		msg_add(&got, "%s%s=%c", i ? " " : "", l.items[i].name, "prbfd"[l.items[i].state]);
+	CHECK_STR_EQ(got.text, want);
+	kv_snaps_release(&l);
+}
+
+static void lost_answers(void)
+{
+	loses_answers = true;
+	CHECK_OK(create("b"));
+	CHECK_OK(create("a"));
+	CHECK_ERR(create("a"), ERR_EXISTS);
+	CHECK_ERR(create("a/b"), ERR_INVAL);
+	CHECK_OK(kv_snap_drop(k.client, "b", &m));
+	CHECK_ERR(kv_snap_drop(k.client, "b", &m), ERR_NOT_FOUND);
+	CHECK_OK(create("b"));
+	check_catalog("a=r b=r");
+	CHECK_TRUE(pins_of(0) == 0 && pins_of(1) == 2 && pins_of(2) == 2);
+}
+
+static void group_down(void)
+{
+	uint64_t slot;
+
+	CHECK_OK(create("old"));
+	groups[2].down = true;
+	slot = groups[1].slot;
+	CHECK_ERR(create("new"), ERR_TIMEOUT);
+	CHECK_CONTAINS(m.text, "group 2");
+	CHECK_U64_EQ(groups[1].slot, slot);
+	CHECK_ERR(kv_snap_drop(k.client, "old", &m), ERR_TIMEOUT);
+	CHECK_U64_EQ(pins_of(1), 0);
+	groups[2].down = false;
+	check_catalog("");
+	CHECK_U64_EQ(pins_of(2), 0);
+}
+
+static void rescues(void)
+{
+	CHECK_OK(create("a"));
+	CHECK_OK(create("b"));
+	rescue_losing(0);
+	check_catalog("found-0-1=r found-0-2=r");
+	CHECK_OK(kv_snap_drop(k.client, "found-0-1", &m));
+	rescue_losing(2);
+	check_catalog("found-0-2=b");
+	CHECK_OK(create("c"));
+	CHECK_OK(kv_snap_drop(k.client, "found-0-2", &m));
+	check_catalog("c=r");
+	CHECK_U64_EQ(pins_of(1), 1);
+}
+
+static void temporary(void)
+{
+	struct kv_snap s;
+
+	CHECK_OK(kv_snap_create(k.client, &(struct kv_snap_request){"t", .temporary = true}, &s, &m));
+	check_catalog("t=r");
+	CHECK_OK(kv__session_delete(k.client, s.owner, 0));
+	check_catalog("");
+	CHECK_U64_EQ(pins_of(1), 0);
+}
+
+/* The hours pass at once. */
+static void wall_at(uint64_t hour)
+{
+	k.wall_ahead_ns += hour * HOUR_NS - env_wall_ns(&k.env);
+	(void)fiber_sleep(NS_PER_S);
+}
+
+static void schedule(void)
+{
+	wall_at(46);
+	CHECK_OK(create("mine"));
+	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){2, 1}, &m));
+	check_catalog("mine=r daily-1970-01-02=r hourly-1970-01-02T22=r");
+	wall_at(47);
+	wall_at(48);
+	check_catalog("mine=r hourly-1970-01-02T23=r daily-1970-01-03=r hourly-1970-01-03T00=r");
+	CHECK_OK(kv_snap_drop(k.client, "daily-1970-01-03", &m));
+	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){0, 1}, &m));
+	wall_at(49);
+	check_catalog("mine=r hourly-1970-01-02T23=r hourly-1970-01-03T00=r");
+	CHECK_ERR(kv_snaps_schedule(k.client, (struct kv_snap_schedule){1000, 1}, &m), ERR_LIMIT);
+}
+
+static void failed_schedule(void)
+{
+	wall_at(1);
+	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){1, 0}, &m));
+	check_catalog("hourly-1970-01-01T01=r");
+	groups[1].down = true;
+	wall_at(2);
+	(void)fiber_sleep(30 * NS_PER_S);
+	check_catalog("hourly-1970-01-01T01=r hourly-1970-01-01T02=f");
+	CHECK_INT_EQ(keeper.failed_scheduled, 1);
+	groups[1].down = false;
+	(void)fiber_sleep(60 * NS_PER_S);
+	check_catalog("hourly-1970-01-01T02=r");
+	CHECK_INT_EQ(keeper.failed_scheduled, 0);
+}
+
+static void each_change_happens_once_although_answers_are_lost(void)
+{
+	tell(lost_answers);
+}
+
+static void no_group_is_held_while_another_is_down(void)
+{
+	tell(group_down);
+}
+
+static void a_rescue_leaves_found_and_broken_snapshots(void)
+{
+	tell(rescues);
+}
+
+static void a_temporary_snapshot_ends_with_its_session(void)
+{
+	tell(temporary);
+}
+
+static void the_schedule_takes_and_expires_only_its_own(void)
+{
+	tell(schedule);
+}
+
+static void a_failed_schedule_expires_nothing_and_tries_again(void)
+{
+	tell(failed_schedule);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(each_change_happens_once_although_answers_are_lost),
+	CHECK_TEST(no_group_is_held_while_another_is_down),
+	CHECK_TEST(a_rescue_leaves_found_and_broken_snapshots),
+	CHECK_TEST(a_temporary_snapshot_ends_with_its_session),
+	CHECK_TEST(the_schedule_takes_and_expires_only_its_own),
+	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),
+};
+
+CHECK_MAIN(tests)

@@ -39,6 +39,9 @@
 	X(moves, GAUGE, NULL, NULL, "Groups that are changing their members") \
 	X(snapshots, COUNTER, NULL, NULL, "Copies of a group that this node has fetched and installed") \
 	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of such copies, received and sent") \
+	X(scrub_read_bytes, COUNTER, NULL, NULL, "Bytes that this node has read for scrubs") \
+	X(scrub_findings, COUNTER, NULL, NULL, "Damaged copies that scrubs found while this node led") \
+	X(scrub_interval_seconds, GAUGE, NULL, NULL, "The option --scrub-interval") \
 	/* groups on a node */ \
 	X(group_leader, GAUGE, "group", NULL, "1 if this node leads and serves the group") \
 	X(group_leader_known, GAUGE, "group", NULL, "1 if this member knows a leader of the group") \
@@ -51,6 +54,11 @@
 	  "Chosen entries that this node has not applied yet") \
 	X(group_member_lag_entries, GAUGE, "group", "peer", \
 	  "Chosen entries that a member lacks, as the leader sees it") \
+	X(group_scrub_running, GAUGE, "group", NULL, "1 while a scrub checks the group") \
+	X(group_scrub_age_seconds, GAUGE, "group", NULL, \
+	  "Time since a scrub last checked all copies of the group") \
+	X(group_scrub_damaged, GAUGE, "group", NULL, \
+	  "1 if a scrub has found a damaged copy that is not repaired") \
 	X(transaction_conflicts, COUNTER, "group", NULL, \
 	  "Transactions that failed a condition while this node led") \
 	X(transaction_deadlocks, COUNTER, "group", NULL, \

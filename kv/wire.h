@@ -77,6 +77,11 @@ enum kv_frame {
 	KV_OBSERVE = 44, /* a topic -> JSON or text */
 	KV_DIGEST = 45,	 /* of a mount (observe/recording/digest.h) -> no body */
 	KV_VITALS = 46,	 /* seconds in digits, or no body -> the topic "vitals"; for users, too */
+
+	/* scrubbing, level 3; bodies: kv/scrub_wire.h */
+	KV_NODE_VOTE = 50, /* one-way, to the group's leader: kv_scrub_vote */
+	KV_SCRUB = 51,	   /* {group | number of the scrub to start}* -> {group | kv_scrub}*, for the
+			    * groups that the node leads */
 };
 
 struct kv_envelope {

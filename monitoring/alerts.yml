@@ -75,6 +75,27 @@ groups:
             Read the node's log. Run `paxfs nodes drain` for it, and replace its disk.
             See docs/troubleshooting.md#one-bad-disk
 
+      - alert: PaxfsScrubFinding
+        expr: max by (job) (paxfs_group_scrub_damaged) > 0 or sum by (job) (increase(paxfs_scrub_findings_total[1d])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A scrub has found a damaged copy"
+          description: >-
+            Run `paxfs scrub --status`: it names the node, and says whether the copy is repaired. Check that node's disk.
+            See docs/operations.md#scrubbing
+
+      - alert: PaxfsScrubOverdue
+        expr: >-
+          max by (job) (paxfs_group_scrub_age_seconds)
+            > 2 * max by (job) (paxfs_scrub_interval_seconds > 0)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "No scrub has checked all copies for {{ $value | humanizeDuration }}"
+          description: >-
+            Start all nodes, and run `paxfs scrub --wait`. If scrubs take too long, raise the nodes' --scrub-rate.
+            See docs/operations.md#scrubbing
+
       - alert: PaxfsClockOff
         expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
         for: 5m

@@ -38,6 +38,7 @@ static const struct cli_command commands[] = {
 	{"top", cmd_top, "show the load by mount, call, directory and group"},
 	{"slow", cmd_slow, "list slow calls, and where they waited"},
 	{"fsck", cmd_fsck, "check the file system while it is in use"},
+	{"scrub", cmd_scrub, "check all copies on the disks, and repair damaged ones"},
 	{"bundle", cmd_bundle, "pack status, logs and stacks of all nodes for a bug report"},
 	{"rescue", cmd_rescue, "go on after a majority of nodes is lost for good"},
 	{"bench", cmd_bench, "measure the speed of the key-value store"},

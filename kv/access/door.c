@@ -33,6 +33,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_FLUSH:
 	case KV_DESCRIBE:
 	case KV_CHECKSUM:
+	case KV_SCRUB:
 	case KV_STEER:
 	case KV_RESCUE:
 	case KV_VISITORS:

@@ -116,6 +116,28 @@ int engine_replace(struct engine_group *g, enum engine_table t, struct slice key
 /* CRC32C over all tables of the group in key order, for comparing replicas. Slow. */
 int engine_checksum(struct engine_group *g, uint32_t *out);
 
+/* A check of one range of a group, for scrubbing. It digests the records from (@table, @from) on, as
+ * committed at the call of new, until they count for @limit bytes. It also reads that range from the
+ * disk, past all caches, and adds nothing to the engine's cache. The writer calls new, which reads
+ * no record; the other functions may run on any one thread at a time, beside it. */
+#define ENGINE_CHECK_RECORD_BYTES 64u /* that a record counts for, beside its key and value */
+
+struct engine_checked {
+	uint32_t crc;
+	uint64_t bytes;
+	unsigned table;	  /* the next range begins here; TABLE_COUNT: there is none */
+	struct slice key; /* lives as long as the check */
+};
+
+struct engine_check;
+int engine_check_new(struct engine_group *g, unsigned table, struct slice from, uint64_t limit,
+		     struct engine_check **out);
+/* Reads about @budget bytes, and adds them to *read. ERR_BUSY: there is more. 0: @out is filled.
+ * ERR_CORRUPT: the range is damaged. Other errors say nothing about the data. */
+int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
+		      struct engine_checked *out);
+void engine_check_free(struct engine_check *c); /* takes NULL */
+
 struct engine_size {
 	uint64_t keys, bytes;
 	uint64_t blocks;  /* of these bytes, those in TABLE_BLOCK */

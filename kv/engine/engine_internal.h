@@ -5,6 +5,7 @@
  *   engine_iter.c      scans: several sources merged into one
  *   engine_snapshot.c  the snapshot stream, written; the digest of a state
  *   engine_install.c   the snapshot stream, checked and installed
+ *   engine_check.c     the digest of a range, for scrubbing
  *   engine_mem.c       implementation: one layer per group is all there is
  *   engine_rocks*.c    implementation: RocksDB
  */
@@ -36,6 +37,7 @@ struct engine_source {
 struct engine_source_ops {
 	void (*next)(struct engine_source *s);
 	void (*free)(struct engine_source *s);
+	void (*seek)(struct engine_source *s, struct engine_pos from); /* forgets an error, too */
 };
 
 /* A layer's records in [from, to). Takes a reference to @layer; the slices of @to are borrowed as
@@ -71,7 +73,8 @@ struct engine {
 	atomic_bool wants_room;	  /* so that what was deleted makes room */
 };
 
-/* One consistent state of a group, of all tables. Freed by ops->view_free. */
+/* One consistent state of a group, of all tables. Freed by ops->view_free. Its source is
+ * unusable before the first seek. */
 struct engine_view {
 	uint64_t applied;
 	struct engine_source *source;
@@ -90,7 +93,12 @@ struct engine_ops {
 	void (*commit)(struct engine_group *g, uint64_t applied);
 	int (*flush)(struct engine *e);
 	int (*view_new)(struct engine_group *g, struct engine_view **out);
+	/* The same for the group's writer only, and for one seek. NULL: view_new serves as well. */
+	int (*brief_view_new)(struct engine_group *g, struct engine_view **out);
 	void (*view_free)(struct engine_view *v);
+	/* The flushed state from @from on, read from the disk past all caches; any thread. NULL: views
+	 * have no cache. ERR_CORRUPT, also as the source's error, is the only word for damage. */
+	int (*disk_source)(struct engine_group *g, struct engine_pos from, struct engine_source **out);
 	/* A second state of the group, beside the live one: begin empties it, put adds in order,
 	 * write may be used to bound memory, finish swaps it in, durably, and sets applied and
 	 * durable. */

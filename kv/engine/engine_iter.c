@@ -30,6 +30,14 @@ static void layer_source_next(struct engine_source *base)
 	layer_source_show(s);
 }
 
+static void layer_source_seek(struct engine_source *base, struct engine_pos from)
+{
+	struct layer_source *s = container_of(base, struct layer_source, base);
+
+	s->node = engine_layer_seek(s->layer, from);
+	layer_source_show(s);
+}
+
 static void layer_source_free(struct engine_source *base)
 {
 	struct layer_source *s = container_of(base, struct layer_source, base);
@@ -41,14 +49,14 @@ static void layer_source_free(struct engine_source *base)
 struct engine_source *engine__layer_source(struct engine_layer *layer, struct engine_pos from,
 					   struct engine_pos to)
 {
-	static const struct engine_source_ops ops = {layer_source_next, layer_source_free};
+	static const struct engine_source_ops ops = {layer_source_next, layer_source_free,
+						     layer_source_seek};
 	struct layer_source *s = mem_must_alloc(sizeof(*s));
 
 	s->base.ops = &ops;
 	s->layer = engine_layer_ref(layer);
 	s->to = to;
-	s->node = engine_layer_seek(layer, from);
-	layer_source_show(s);
+	layer_source_seek(&s->base, from);
 	return &s->base;
 }
 

@@ -77,7 +77,7 @@ static void hex(char *out, size_t size, struct slice bytes)
 int rocks__error(struct rocks *r, char *text, const char *doing, unsigned family, struct slice key)
 {
 	static struct logger_limit limit;
-	int err = rocks__error_code(text);
+	int err = r->is_copy ? rocks__disk_error_code(text) : rocks__error_code(text);
 	char where[2 * 64 + 1];
 
 	hex(where, sizeof(where), key);

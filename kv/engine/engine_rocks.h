@@ -7,6 +7,7 @@
  *   engine_rocks_options.c  how RocksDB is set up
  *   engine_rocks_flush.c    writes, flushes, figures
  *   engine_rocks_scan.c     scans and views
+ *   engine_rocks_disk.c     scans past all caches
  *   engine_rocks_reserve.c  what is set aside for a full disk
  *   engine_rocks_blobs.c    blob files that are partly dead
  *   engine_rocks_room.c     room for what was deleted
@@ -36,6 +37,7 @@ struct rocks {
 	struct engine base;
 	char *dir;
 	rocksdb_t *db;
+	bool is_copy; /* of engine_rocks_disk.c: it has only dir, db, families and read */
 	rocksdb_cache_t *cache;
 	rocksdb_column_family_handle_t *families[ROCKS_FAMILIES];
 	rocksdb_writeoptions_t *write;	   /* without WAL */
@@ -191,10 +193,20 @@ void rocks__room_stop(struct rocks *r); /* ends what init and start began; befor
 
 /* ---- engine_rocks_scan.c ---- */
 
+/* Unusable before its first seek. @snapshot: NULL for what is there then. */
+struct engine_source *rocks__source_new(struct rocks *r, uint32_t group, uint32_t generation,
+					struct engine_pos to, const rocksdb_snapshot_t *snapshot,
+					bool fills_cache);
 unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			struct engine_source **out);
 int rocks__view_new(struct engine_group *g, struct engine_view **out);
+int rocks__brief_view_new(struct engine_group *g, struct engine_view **out);
 void rocks__view_free(struct engine_view *v);
+
+/* ---- engine_rocks_disk.c ---- */
+
+int rocks__disk_source(struct engine_group *g, struct engine_pos from, struct engine_source **out);
+int rocks__disk_error_code(const char *text); /* as rocks__error_code, but a failed read is damage */
 
 /* ---- engine_rocks_install.c ---- */
 

@@ -14,6 +14,7 @@ struct rocks_source {
 	struct engine_pos to;
 	rocksdb_readoptions_t *how; /* points to `upper` */
 	rocksdb_iterator_t *it;	    /* NULL: at the end */
+	rocksdb_iterator_t *ahead[TABLE_COUNT]; /* made by a brief view, and not used yet; or NULL */
 	uint8_t upper[ROCKS_KEY_MAX];
 	size_t upper_len;
 };
@@ -30,14 +31,19 @@ static void set_upper(struct rocks_source *s)
 	rocksdb_readoptions_set_iterate_upper_bound(s->how, (const char *)upper.p, upper.len);
 }
 
+static rocksdb_iterator_t *iterator_new(struct rocks_source *s, unsigned table)
+{
+	return rocksdb_create_iterator_cf(s->rocks->db, s->how, s->rocks->families[ROCKS_TABLE(table)]);
+}
+
 static void open_table(struct rocks_source *s, struct slice from)
 {
 	uint8_t key[ROCKS_KEY_MAX];
 	struct slice start = rocks__key(key, s->group, s->generation, from);
 
 	set_upper(s);
-	s->it = rocksdb_create_iterator_cf(s->rocks->db, s->how,
-					   s->rocks->families[ROCKS_TABLE(s->table)]);
+	s->it = s->ahead[s->table] ? s->ahead[s->table] : iterator_new(s, s->table);
+	s->ahead[s->table] = NULL;
 	rocksdb_iter_seek(s->it, (const char *)start.p, start.len);
 }
 
@@ -97,47 +103,61 @@ static void source_next(struct engine_source *base)
 	settle(s);
 }
 
+static void source_seek(struct engine_source *base, struct engine_pos from)
+{
+	struct rocks_source *s = container_of(base, struct rocks_source, base);
+
+	if (s->it)
+		rocksdb_iter_destroy(s->it);
+	s->it = NULL;
+	s->base.err = 0;
+	s->table = from.table;
+	if (has_table(s))
+		open_table(s, from.key);
+	settle(s);
+}
+
 static void source_free(struct engine_source *base)
 {
 	struct rocks_source *s = container_of(base, struct rocks_source, base);
 
 	if (s->it)
 		rocksdb_iter_destroy(s->it);
+	for (unsigned i = 0; i < TABLE_COUNT; i++)
+		if (s->ahead[i])
+			rocksdb_iter_destroy(s->ahead[i]);
 	rocksdb_readoptions_destroy(s->how);
 	mem_free(s);
 }
 
-/* @snapshot: NULL for what is there now. A scan of everything leaves the cache alone. */
-static struct engine_source *source_new(struct engine_group *g, uint32_t generation,
-					struct engine_pos from, struct engine_pos to,
-					const rocksdb_snapshot_t *snapshot)
+struct engine_source *rocks__source_new(struct rocks *r, uint32_t group, uint32_t generation,
+					struct engine_pos to, const rocksdb_snapshot_t *snapshot,
+					bool fills_cache)
 {
-	static const struct engine_source_ops ops = {source_next, source_free};
+	static const struct engine_source_ops ops = {source_next, source_free, source_seek};
 	struct rocks_source *s = mem_must_alloc(sizeof(*s));
 
 	s->base.ops = &ops;
-	s->rocks = rocks_of(g->engine);
-	s->group = g->id;
+	s->rocks = r;
+	s->group = group;
 	s->generation = generation;
-	s->table = from.table;
 	s->to = to;
 	s->how = rocksdb_readoptions_create();
-	rocksdb_readoptions_set_background_purge_on_iterator_cleanup(s->how, 1);
+	rocksdb_readoptions_set_background_purge_on_iterator_cleanup(s->how, !r->is_copy);
 	if (snapshot)
 		rocksdb_readoptions_set_snapshot(s->how, snapshot);
-	if (to.table >= from.table + 2)
-		rocksdb_readoptions_set_fill_cache(s->how, 0);
-	if (has_table(s))
-		open_table(s, from.key);
-	settle(s);
+	rocksdb_readoptions_set_fill_cache(s->how, fills_cache);
 	return &s->base;
 }
 
+/* A scan of everything leaves the cache alone. */
 unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			struct engine_source **out)
 {
 	rocks__write_held(g);
-	out[0] = source_new(g, rocks_group(g)->generation, from, to, NULL);
+	out[0] = rocks__source_new(rocks_of(g->engine), g->id, rocks_group(g)->generation, to, NULL,
+				   to.table < from.table + 2);
+	source_seek(out[0], from);
 	return 1;
 }
 
@@ -146,7 +166,7 @@ unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct e
 struct rocks_view {
 	struct engine_view base;
 	struct rocks *rocks;
-	const rocksdb_snapshot_t *snapshot;
+	const rocksdb_snapshot_t *snapshot; /* NULL in a brief one */
 };
 
 /* Everything is taken from the snapshot, the living generation too: commits and installs go on. */
@@ -172,8 +192,28 @@ int rocks__view_new(struct engine_group *g, struct engine_view **out)
 	v->rocks = r;
 	v->snapshot = snapshot;
 	v->base.applied = rec.applied;
-	v->base.source = source_new(g, rec.generation, (struct engine_pos){0},
-				    (struct engine_pos){.table = TABLE_COUNT}, snapshot);
+	v->base.source = rocks__source_new(r, g->id, rec.generation,
+					   (struct engine_pos){.table = TABLE_COUNT}, snapshot, false);
+	*out = &v->base;
+	return 0;
+}
+
+/* When a snapshot is released, RocksDB compacts old tables, and stops for good if one is damaged. A
+ * scrub must not bring that about. Iterators keep a state too, but hold on to memtables. */
+int rocks__brief_view_new(struct engine_group *g, struct engine_view **out)
+{
+	struct rocks_view *v = mem_must_alloc(sizeof(*v));
+	struct rocks_source *s;
+
+	rocks__write_held(g);
+	v->rocks = rocks_of(g->engine);
+	v->base.applied = engine_applied(g);
+	v->base.source = rocks__source_new(v->rocks, g->id, rocks_group(g)->generation,
+					   (struct engine_pos){.table = TABLE_COUNT}, NULL, false);
+	s = container_of(v->base.source, struct rocks_source, base);
+	set_upper(s); /* the same in all tables */
+	for (unsigned i = 0; i < TABLE_COUNT; i++)
+		s->ahead[i] = iterator_new(s, i);
 	*out = &v->base;
 	return 0;
 }
@@ -183,6 +223,7 @@ void rocks__view_free(struct engine_view *base)
 	struct rocks_view *v = container_of(base, struct rocks_view, base);
 
 	base->source->ops->free(base->source);
-	rocksdb_release_snapshot(v->rocks->db, v->snapshot);
+	if (v->snapshot)
+		rocksdb_release_snapshot(v->rocks->db, v->snapshot);
 	mem_free(v);
 }

@@ -70,6 +70,7 @@ int engine_snapshot_new(struct engine_group *g, struct engine_snapshot **out)
 	s = mem_must_alloc(sizeof(*s));
 	s->engine = g->engine;
 	s->view = view;
+	view->source->ops->seek(view->source, (struct engine_pos){0});
 	*out = s;
 	return 0;
 }

@@ -21,7 +21,9 @@ void kv_node_config_default(struct kv_node_config *c)
 	*c = (struct kv_node_config){.leases = true,
 				     .grants_max = KV_GRANTS_DEFAULT,
 				     .dead_after_ns = KV_DEAD_AFTER_NS_DEFAULT,
-				     .move_rate = KV_MOVE_RATE_DEFAULT};
+				     .move_rate = KV_MOVE_RATE_DEFAULT,
+				     .scrub_interval_ns = KV_SCRUB_INTERVAL_NS_DEFAULT,
+				     .scrub_rate = KV_SCRUB_RATE_DEFAULT};
 }
 
 uint32_t kv_node_id(const struct kv_node *n)

@@ -22,6 +22,8 @@ struct net_guard;
 #define KV_GRANTS_DEFAULT	 1000000u
 #define KV_DEAD_AFTER_NS_DEFAULT (600 * NS_PER_S)
 #define KV_MOVE_RATE_DEFAULT	 (16u * 1024u * 1024u)
+#define KV_SCRUB_INTERVAL_NS_DEFAULT (7 * 86400 * NS_PER_S)
+#define KV_SCRUB_RATE_DEFAULT	 (32u * 1024u * 1024u)
 
 struct kv_file_call { /* a KV_FILE from the role user; borrowed, but `conn` lives until `closed` */
 	struct kv_node *node;
@@ -62,6 +64,8 @@ struct kv_node_config {
 	const char *label;	/* "rack=a", shorter than KV_LABEL_SIZE; NULL: as before */
 	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
 	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
+	uint64_t scrub_interval_ns; /* between scrubs of the groups that it leads; 0: only on request */
+	uint64_t scrub_rate;	/* bytes a second that it reads for scrubs; 0: no limit */
 
 	/* docs/internals/access.md */
 	bool has_owner; /* the store is local, and belongs to the user `owner` */

@@ -47,6 +47,7 @@ static void job_done(struct kv_work *w)
 	if (job->roster.len > 0)
 		kv__roster_offer(g->node, buf_slice(&job->roster));
 	kv__count_job(g, job, t.mono_ns);
+	kv__scrub_job_done(g, job);
 	kv_replica_done(r, job, &t);
 	kv__touch(g);
 }

@@ -319,6 +319,9 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_VITALS:
 		on_vitals(n, c, body);
 		break;
+	case KV_SCRUB:
+		kv__scrub_request(n, c, body);
+		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);
 		break;
@@ -417,6 +420,8 @@ static void on_one_way(struct kv_node *n, struct node_conn *c, const struct net_
 		on_txn(n, c, f->body, kv__frame_trace(f));
 	else if (f->type == KV_NODE_HELD_UP)
 		kv__call_held_up(n, f);
+	else if (f->type == KV_NODE_VOTE)
+		kv__scrub_vote(n, c->peer, f->body);
 	else if (kv__steward_frame(n, c->peer, f->type, f->body) != 0)
 		refuse_conn(c, "malformed report or order");
 }
@@ -480,6 +485,7 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	case KV_NODE_REPORT:
 	case KV_NODE_ORDER:
 	case KV_NODE_HELD_UP:
+	case KV_NODE_VOTE:
 		on_one_way(n, c, f);
 		break;
 	case KV_DIGEST:

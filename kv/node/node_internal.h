@@ -14,6 +14,7 @@
 #include "kv/node/node_metrics.h"
 #include "kv/node/node_peers.h"
 #include "kv/node/node_rescue.h"
+#include "kv/node/node_scrub.h"
 #include "kv/node/node_sessions.h"
 #include "kv/node/node_status.h"
 #include "kv/node/node_transfer.h"
@@ -70,6 +71,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 
 	struct group_transfer transfer;
 	struct group_membership membership;
+	struct group_scrub scrub;
 };
 
 struct kv_node {
@@ -112,6 +114,7 @@ struct kv_node {
 	struct node_transfer transfer;
 	struct node_membership membership;
 	struct node_rescue rescue;
+	struct node_scrub scrub;
 	struct node_peers peers;
 	struct node_gate gate;
 	struct node_sessions sessions;

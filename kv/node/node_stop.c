@@ -61,6 +61,7 @@ static void close_all(struct kv_node *n)
 	kv__flush_free(n);
 	kv__status_free(n);
 	kv__source_free(n);
+	kv__scrub_free(n);
 	write_peers(n);
 	kv__peers_free(n);
 	kv__groups_free(n);

@@ -131,6 +131,7 @@ static void on_timer(struct env_timer *timer)
 		kv__join_start(n);
 		kv__bury_tend(n);
 		kv__snapshots_tend(n);
+		kv__scrub_tend(n);
 	}
 	at = kv__steward_tick(n);
 	if (kv__is_marked(n) && t.mono_ns + wait < at)

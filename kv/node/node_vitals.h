@@ -22,6 +22,17 @@ struct kv_vitals {
 };
 struct kv_vitals kv_node_vitals(struct kv_node *n);
 
+struct kv_scrub_vitals { /* of the groups that the node leads */
+	uint32_t running;
+	uint64_t age_ns;	/* the longest time since a complete scrub, or since the first began */
+	uint32_t age_group;
+	bool overdue;
+	bool incomplete;	/* some group has never had a complete scrub */
+	uint32_t damaged_node;	/* with a copy that is not repaired; or 0 */
+	uint32_t damaged_group;
+};
+struct kv_scrub_vitals kv_node_scrub_vitals(struct kv_node *n);
+
 struct kv_stalls { /* how long each thread has been at its present job */
 	uint64_t log_ns, apply_ns, flush_ns;
 };

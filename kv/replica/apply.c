@@ -10,6 +10,7 @@
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/apply_rescue.h"
+#include "kv/replica/apply_scrub.h"
 #include "kv/replica/apply_survey.h"
 #include "kv/replica/apply_watch.h"
 #include "kv/replica/store_engine.h"
@@ -59,6 +60,8 @@ void kv_job_free(struct kv_job *job)
 	buf_release(&job->wishes);
 	buf_release(&job->facts);
 	buf_release(&job->roster);
+	buf_release(&job->scrub);
+	engine_check_free(job->check);
 	mem_free(job);
 }
 
@@ -128,7 +131,7 @@ static void wrote(void *ctx, struct slice key)
 		kv_wish_encode(a->written, &(struct kv_wish){.key = key});
 }
 
-static int run_commands(struct kv_apply *a, const struct paxos_entry *e)
+static int run_commands(struct kv_apply *a, const struct paxos_entry *e, struct buf *scrub)
 {
 	struct dec d;
 	int err = 0;
@@ -139,7 +142,8 @@ static int run_commands(struct kv_apply *a, const struct paxos_entry *e)
 
 		if (d.err)
 			break; /* malformed: what is left is nothing, on every replica */
-		err = tsm_apply(a->tsm, command);
+		if (!apply_scrub_command(a->engine, command, scrub))
+			err = tsm_apply(a->tsm, command);
 	}
 	return err;
 }
@@ -154,8 +158,9 @@ void kv_apply_commit(struct kv_apply *a)
 	a->open_slot = 0;
 }
 
-static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave_open)
+static int run_entry(struct kv_apply *a, struct kv_job *job)
 {
+	const struct paxos_entry *e = job->entry;
 	uint32_t level = a->epoch.level;
 	int err = 0;
 
@@ -166,7 +171,7 @@ static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave
 		engine_begin(a->engine);
 	tsm_begin_entry(a->tsm, e->slot, e->clock_ns);
 	if (e->kind == PAXOS_COMMANDS)
-		err = run_commands(a, e);
+		err = run_commands(a, e, &job->scrub);
 	else if (e->kind == PAXOS_STOP)
 		apply_stop(a->engine, e, &a->epoch);
 	else if (e->kind == PAXOS_ROSTER)
@@ -178,8 +183,10 @@ static int run_entry(struct kv_apply *a, const struct paxos_entry *e, bool leave
 	if (err)
 		engine_abandon(a->engine);
 	a->open_slot = err ? 0 : e->slot;
-	if (!leave_open)
+	if (!job->leave_open || job->scrub.len) /* a check sees only what is committed */
 		kv_apply_commit(a);
+	if (!err && job->scrub.len)
+		job->check = apply_scrub_check(a->engine, buf_slice(&job->scrub));
 	FAILPOINT_IF(a->epoch.level > level, level_logged);
 	FAILPOINT_IF(e->kind == PAXOS_STOP, stop_applied);
 	a->failed = err;
@@ -330,7 +337,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 {
 	switch (job->kind) {
 	case KV_JOB_ENTRY:
-		return run_entry(a, job->entry, job->leave_open);
+		return run_entry(a, job);
 	case KV_JOB_READ:
 		tsm_read(a->tsm, job->token, buf_slice(&job->bytes), now_ns);
 		return 0;
@@ -351,6 +358,8 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 			a->leading = job->flag;
 			tsm_set_leading(a->tsm, job->flag, now_ns);
 		}
+		if (job->flag)
+			apply_scrub_load(a->engine, &job->scrub);
 		return 0;
 	case KV_JOB_INSTALL_BEGIN:
 		return install_begin(a);

@@ -84,6 +84,8 @@ struct kv_job {
 	uint64_t deadline_ns; /* next tick of the state machine */
 	struct buf out, facts;
 	struct buf roster; /* of meta, if the job may have changed it */
+	struct buf scrub;  /* the entry's CHECK command; of KV_JOB_LEADING: the one applied last */
+	struct engine_check *check; /* of that command's range, as of the entry; or NULL */
 	struct paxos_epoch epoch;
 	struct kv_apply_stats stats; /* `tsm`: after every job that is not fatal */
 	uint64_t apply_ns;	     /* the driver's: how long an entry took */

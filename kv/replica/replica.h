@@ -122,6 +122,8 @@ void kv_replica_slow(struct kv_replica *r, size_t bytes);
 void kv_replica_hand_to(struct kv_replica *r, uint32_t node, const struct kv_time *t);
 void kv_replica_change(struct kv_replica *r, const struct paxos_epoch *next, const struct kv_time *t);
 int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const struct kv_time *t);
+/* A command of the node's own, which nobody answers. It is lost with the leadership. */
+void kv_replica_propose(struct kv_replica *r, struct slice command, const struct kv_time *t);
 /* It takes part in nothing until kv_replica_installed; then its state may be deleted. */
 void kv_replica_retire(struct kv_replica *r, const struct kv_time *t);
 

@@ -47,6 +47,11 @@ int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const s
 	return kv__step(r, &ev, t, &up);
 }
 
+void kv_replica_propose(struct kv_replica *r, struct slice command, const struct kv_time *t)
+{
+	kv__enqueue_own(r, command, t);
+}
+
 void kv_replica_retire(struct kv_replica *r, const struct kv_time *t)
 {
 	struct paxos_update up;

@@ -10,6 +10,7 @@
 #define KV_LEVEL	3u /* the highest that this program speaks */
 #define KV_LEVEL_ROSTER 2u /* from here on members change, and a store can be closed */
 #define KV_LEVEL_LARGE	3u /* from here on a transaction may have pieces, and a group pins */
+#define KV_LEVEL_SCRUB	3u /* from here on a log may have CHECK commands */
 
 #define KV_LABEL_SIZE 64u /* "rack=a", NUL included */
 

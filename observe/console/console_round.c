@@ -133,7 +133,7 @@ static void take_node(struct round *r, uint32_t index, json_t *all_vitals)
 		kv_node_status_release(&n.status);
 }
 
-static void judge(struct round *r)
+static void judge(struct round *r, struct console_view *out)
 {
 	uint32_t count = r->answers[REPORT].count;
 	json_t *vitals = json_array();
@@ -146,6 +146,7 @@ static void judge(struct round *r)
 	for (uint32_t i = 0; i < count; i++)
 		take_node(r, i, vitals);
 	health_judge(&facts, &r->health);
+	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
 	json_decref(vitals);
 }
 
@@ -164,7 +165,7 @@ static void survey(struct round *r, struct console_view *out)
 
 	out->mounts = calls_newest_mounts(&r->answers[MOUNTS]);
 	out->slow = calls_join_slow(&r->answers[SLOW], out->mounts);
-	judge(r);
+	judge(r, out);
 	json_object_set_new(out->common, "nodes", console__nodes(c, &r->answers[DECISIONS]));
 	json_object_set_new(out->common, "groups", console__groups(c));
 	json_object_set_new(out->common, "balancer", console__balancer(c, &r->answers[DECISIONS]));

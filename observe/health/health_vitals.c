@@ -106,7 +106,36 @@ static void judge_files(const json_t *v, uint32_t node, struct health *h)
 			     most);
 }
 
+/* Of the groups that the node leads. */
+static void judge_scrubs(const json_t *v, struct health *h)
+{
+	uint32_t damaged = (uint32_t)get(v, "scrub_damaged_node");
+
+	if (damaged)
+		health__find(h, HEALTH_WARNING, HEALTH_SCRUB, damaged,
+			     "a scrub found the copy of group %lld on node %u damaged, and has not seen "
+			     "it repaired: see `paxfs scrub --status`",
+			     get(v, "scrub_damaged_group"), damaged);
+	if (get(v, "scrub_overdue"))
+		health__find(h, HEALTH_WARNING, HEALTH_SCRUB, 0,
+			     "no scrub has checked all copies of group %lld for %.1f days: run `paxfs "
+			     "scrub --wait`",
+			     get(v, "scrub_age_group"), (double)get(v, "scrub_age_s") / 86400);
+}
+
 /* ---- all nodes ---- */
+
+json_t *health_scrub_json(const json_t *vitals)
+{
+	bool known = json_object_get(json_array_get(vitals, 0), "scrub_age_s") &&
+		     !highest(vitals, "scrub_incomplete");
+	json_int_t running = 0, age = get(highest(vitals, "scrub_age_s"), "scrub_age_s");
+
+	for (size_t i = 0; i < json_array_size(vitals); i++)
+		running += get(json_array_get(vitals, i), "scrub_running") % (GROUPS_MAX + 1);
+	return json_pack("{s:I, s:o?}", "running", running, "age_seconds",
+			 known ? json_integer(age) : NULL);
+}
 
 static int by_value(const void *a, const void *b)
 {
@@ -265,6 +294,7 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 		judge_disk(v, node_of(v), h);
 		judge_progress(v, node_of(v), h);
 		judge_files(v, node_of(v), h);
+		judge_scrubs(v, h);
 	}
 	judge_clocks(f, h);
 	judge_leaders(f->vitals, h);

@@ -129,6 +129,8 @@ static int answer_settings(void *ctx, struct slice argument, struct buf *out)
 		      id, "machine", machine_json(), "memory_bytes", (json_int_t)c->memory_bytes,
 		      "leases", c->leases, "max_grants", (json_int_t)c->grants_max, "dead_after_seconds",
 		      (json_int_t)(c->dead_after_ns / NS_PER_S), "move_rate", (json_int_t)c->move_rate);
+	vitals_put(o, "scrub_interval_seconds", c->scrub_interval_ns / NS_PER_S);
+	vitals_put(o, "scrub_rate", c->scrub_rate);
 	vitals_put(o, "slow_ms", c->tracer->slow_ns / NS_PER_MS);
 	put_text(o, "listen", c->listen);
 	put_text(o, "advertise", c->advertise);

@@ -73,6 +73,19 @@ static void put_files(struct vitals *v, json_t *o)
 	vitals_put(o, "files_max", limit.rlim_cur);
 }
 
+static void put_scrubs(struct vitals *v, json_t *o)
+{
+	struct kv_scrub_vitals s = kv_node_scrub_vitals(v->node);
+
+	vitals_put(o, "scrub_running", s.running);
+	vitals_put(o, "scrub_incomplete", s.incomplete);
+	vitals_put(o, "scrub_age_s", s.age_ns / NS_PER_S);
+	vitals_put(o, "scrub_age_group", s.age_group);
+	vitals_put(o, "scrub_overdue", s.overdue);
+	vitals_put(o, "scrub_damaged_node", s.damaged_node);
+	vitals_put(o, "scrub_damaged_group", s.damaged_group);
+}
+
 json_t *vitals_json(struct vitals *v, uint32_t window_s)
 {
 	const struct vitals_second *then = back(v, window_s);
@@ -100,5 +113,6 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "doubt_s", now.doubt_ns / NS_PER_S);
 	vitals_put(o, "doubt_group", now.doubt_group);
 	put_files(v, o);
+	put_scrubs(v, o);
 	return o;
 }

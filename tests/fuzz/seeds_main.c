@@ -12,6 +12,7 @@
 #include "kv/node/node_wire.h"
 #include "kv/node/snapshot_wire.h"
 #include "kv/roster/steer.h"
+#include "kv/scrub_wire.h"
 #include "kv/wire.h"
 #include "net/net.h"
 #include "observe/recording/digest.h"
@@ -438,6 +439,18 @@ static void keys(void)
 	seed("kv_access", -1, &b);
 }
 
+static void scrubs(void)
+{
+	struct kv_scrub_command c = {.record = {.running = true, .note_count = 2}, .limit = 9};
+	struct buf b = BUF_INIT;
+
+	c.record.notes[1] = (struct kv_scrub_note){2, KV_SCRUB_DIVERGED, KV_SCRUB_AWAITED, true};
+	kv_scrub_command_encode(&b, &c);
+	seed("kv_scrub", -1, &b);
+	kv_scrub_vote_encode(&b, &(struct kv_scrub_vote){.kind = KV_VOTE_DIGEST, .end.len = 3});
+	seed("kv_scrub", -1, &b);
+}
+
 int main(int argc, char **argv)
 {
 	if (argc != 2) {
@@ -461,5 +474,6 @@ int main(int argc, char **argv)
 	passes();
 	keys();
 	digests();
+	scrubs();
 	return 0;
 }

@@ -10,7 +10,8 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	txn__store_put txn__store_del txn__carry_out txn__single_run \
 	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
-	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode
+	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
+	kv_scrubber_vote kv_scrubber_tick
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
 $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'

@@ -44,6 +44,8 @@ static void node_main(void *arg)
 		cfg.dead_after_ns = cc->dead_after_ns;
 	if (cc->move_rate)
 		cfg.move_rate = cc->move_rate;
+	cfg.scrub_interval_ns = cc->scrub_interval_ns;
+	cfg.scrub_rate = cc->scrub_rate;
 	cfg.listen = listen;
 	cfg.dir = dir;
 	cfg.leases = cc->leases;

@@ -26,6 +26,7 @@ struct sim_cluster_config {
 	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */
 	uint32_t segment_bytes;
 	uint64_t log_bytes, flush_bytes, retain_bytes; /* small: then logs are cut, snapshots sent */
+	uint64_t scrub_interval_ns, scrub_rate;	       /* as a node's options */
 
 	/* for changing members */
 	uint32_t members_min; /* that operators ask for, 1 or 3; 0: members never change */

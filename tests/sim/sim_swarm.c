@@ -8,6 +8,7 @@
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_scrub.h"
 #include "tests/sim/sim_watch.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_fs.h"
@@ -166,6 +167,11 @@ static enum sim_door draw_door(uint64_t seed, const struct sim_swarm_options *o)
 	return (enum sim_door)(seed % 3);
 }
 
+static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
+{
+	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
+}
+
 static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
 {
 	c->members_min = (uint32_t)ONE_OF(1, 3);
@@ -269,6 +275,7 @@ static void heal(void)
 			      (unsigned long long)(owed / NS_PER_S),
 			      (double)oldest_ns() / NS_PER_S);
 	}
+	sim_scrub_stop();
 	sim_nemesis_heal_all();
 	if (!sim_run_until(is_at_rest, REST_MAX_NS))
 		sim_violation("the cluster does not come to rest: %s", sim_roster_unrest());
@@ -277,14 +284,17 @@ static void heal(void)
 }
 
 /* One seed in ten; half of them have changed their members. */
-static void second_act(uint64_t seed, const struct sim_swarm_options *o)
+static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
 {
 	bool drawn = !o->members && !o->attack && o->profile == SIM_SWARM && o->load != SIM_LOAD_LEASES;
 
 	if (drawn ? seed % 10 != 9 : o->members != SIM_MEMBERS_RESCUED)
-		return;
+		return false;
+	if (scrubs(seed, o))
+		sim_scrub_draw(&sim_cluster.cfg);
 	start_faults(o, &(struct sim_fs_config){0});
 	sim_rescue_run();
+	return true;
 }
 
 static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judged)
@@ -353,6 +363,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		draw_views(&cluster, &fs);
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
+	if (scrubs(seed, o))
+		sim_scrub_draw(&cluster);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
@@ -378,7 +390,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		sim_violation("the file system cannot be checked");
 	judged = sim_load_judge();
 	fs_judged = sim_fs_judge();
-	second_act(seed, o);
+	if (!second_act(seed, o) && scrubs(seed, o))
+		sim_scrub_plant();
 	fill_result(out, judged, fs_judged);
 	out->leased_ns = leased;
 	out->changing_ns = cluster.members_min ? safety : 0;

@@ -48,6 +48,8 @@ echo "attacks on leases"
 run --load leases --from 1 --seeds 20 --jobs "$JOBS"
 echo "views"
 run --load views --from 1 --seeds 24 --seconds 15 --jobs "$JOBS"
+echo "scrubs"
+run --from 10000004 --seeds 4 --seconds 10 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"

@@ -95,6 +95,34 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_group_scrub_damaged{job="a",instance="n1",group="1"}'
+        values: 0x9 1x9 0x1500
+      - series: 'paxfs_scrub_findings_total{job="a",instance="n1"}'
+        values: 0x29 1x1480
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 11m, exp_samples: [{labels: '{alertname="PaxfsScrubFinding"}', value: 1}], expr: *firing }
+      - {eval_time: 25m, exp_samples: [], expr: *firing }
+      - {eval_time: 31m, exp_samples: [{labels: '{alertname="PaxfsScrubFinding"}', value: 1}], expr: *firing }
+      - {eval_time: 1475m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_group_scrub_age_seconds{job="a",instance="n1",group="1"}'
+        values: 1000x9 1300x69 0x10
+      - series: 'paxfs_scrub_interval_seconds{job="a",instance="n1"}'
+        values: 600x90
+      - series: 'paxfs_group_scrub_age_seconds{job="b",instance="n1",group="1"}'
+        values: 9999x90
+      - series: 'paxfs_scrub_interval_seconds{job="b",instance="n1"}'
+        values: 0x90
+    promql_expr_test:
+      - {eval_time: 65m, exp_samples: [], expr: *firing }
+      - {eval_time: 75m, exp_samples: [{labels: '{alertname="PaxfsScrubOverdue"}', value: 1}], expr: *firing }
+      - {eval_time: 85m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_clock_offset_seconds{job="a",instance="n1",peer="2"}'
         values: 0.5x9 -2x9 0x10
     promql_expr_test:

@@ -25,14 +25,14 @@ done
 
 export PROG=$BUILD/tests/system
 for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch badframes histload faultproxy \
-	aioburst pagerace pathswap faultio.so ../check/histcheck; do
+	aioburst pagerace pathswap diverge faultio.so ../check/histcheck; do
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 
 if [ $# -eq 0 ]; then # the long ones first
 	set -- kill_nodes tools pages package huge outage fsck nemesis locks clocks full_disk room txn_faults bad_disk partition slow unlinked acl coherence \
 		versions metrics closed txn rights rescue views elastic healing console pauses bundle troubles steer_input \
-		leases kill_mount catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly textbook benchmark embedded spelling advice stale
+		leases kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly textbook benchmark embedded spelling advice stale
 fi
 for name in "$@"; do
 	[ -f "$here/$name.sh" ] || cannot "no such test: $name"

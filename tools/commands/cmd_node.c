@@ -53,6 +53,11 @@ static const char help[] =
 	"      --dead-after TIME  replace a node that is silent so long (default 10m)\n"
 	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
 	"                         move to it (default 16M; 0: no limit)\n"
+	"      --scrub-interval TIME\n"
+	"                         scrub the groups that this node leads so often\n"
+	"                         (default 7d; 0: only on request)\n"
+	"      --scrub-rate SIZE  bytes a second that this node reads for scrubs\n"
+	"                         (default 32M; 0: no limit)\n"
 	"  -m, --memory SIZE      memory for caches and write buffers (default 96M)\n"
 	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
 	"                         SIGHUP reopens it\n"
@@ -391,6 +396,7 @@ static int take_value(int c, const char *arg, struct node_args *a)
 	static const struct parse_rule memory = {PARSE_SIZE, 16 << 20, .example = "1G"};
 	static const struct parse_rule rate = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true};
 	static const struct parse_rule dead = {PARSE_DURATION, NS_PER_S, .example = "10m"};
+	static const struct parse_rule scrub = {PARSE_DURATION, NS_PER_S, 0, "7d", .or_zero = true};
 	static const struct parse_rule slow = {PARSE_DURATION, 0, 86400 * NS_PER_S, .example = "500ms"};
 	uint64_t n = 0;
 	int rc;
@@ -399,6 +405,8 @@ static int take_value(int c, const char *arg, struct node_args *a)
 	case 'm': return cli_value("node", "--memory", arg, &memory, &a->cfg.memory_bytes);
 	case 'V': return cli_value("node", "--move-rate", arg, &rate, &a->cfg.move_rate);
 	case 'D': return cli_value("node", "--dead-after", arg, &dead, &a->cfg.dead_after_ns);
+	case 'I': return cli_value("node", "--scrub-interval", arg, &scrub, &a->cfg.scrub_interval_ns);
+	case 'U': return cli_value("node", "--scrub-rate", arg, &rate, &a->cfg.scrub_rate);
 	case 'y': return cli_value("node", "--slow", arg, &slow, &a->slow_ns);
 	case 'G': return cli_number("node", "--max-grants", arg, 0, UINT32_MAX, &a->cfg.grants_max);
 	case 'i':
@@ -447,6 +455,8 @@ static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
 				      {"label", required_argument, NULL, 'A'},
 				      {"dead-after", required_argument, NULL, 'D'},
 				      {"move-rate", required_argument, NULL, 'V'},
+				      {"scrub-interval", required_argument, NULL, 'I'},
+				      {"scrub-rate", required_argument, NULL, 'U'},
 				      {"memory", required_argument, NULL, 'm'},
 				      {"log", required_argument, NULL, 'L'},
 				      {"metrics", required_argument, NULL, 'E'},
@@ -498,6 +508,8 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'A':
 		case 'D':
 		case 'V':
+		case 'I':
+		case 'U':
 		case 'y':
 		case 'R':
 		case 'B':

@@ -29,6 +29,7 @@ int cmd_top(int argc, char **argv);
 int cmd_slow(int argc, char **argv);
 int cmd_clients(int argc, char **argv);
 int cmd_fsck(int argc, char **argv);
+int cmd_scrub(int argc, char **argv);
 int cmd_health(int argc, char **argv);
 int cmd_bundle(int argc, char **argv);
 int cmd_rescue(int argc, char **argv);

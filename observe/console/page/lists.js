@@ -21,13 +21,20 @@ function row(text, aside, below) {
 
 // ---- the state ----
 
-function totals({nodes, groups, mount_count}) {
+function lastScrub({running, age_seconds}) {
+	if (running > 0)
+		return 'running';
+	return age_seconds === null ? 'none yet' : ago(age_seconds);
+}
+
+function totals({nodes, groups, mount_count, scrub}) {
 	return facts({
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
 		mounts: mount_count,
 		'data (estimate)': size(sum(groups.map(group => group.bytes))),
 		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
+		...scrub && {'last scrub': lastScrub(scrub)},
 	});
 }
 

@@ -50,6 +50,10 @@ struct paxos_message;
 	X(NO_ROOM, "moves undone for lack of room")                                                 \
 	X(SLEPT, "clients that slept through a move")                                               \
 	X(CROWD, "blows while 20 groups moved")                                                     \
+	X(DIGESTS, "ranges that a replica digested")                                                \
+	X(SCRUBBED, "scrubs of a group that ended")                                                 \
+	X(CONVICTED, "replicas that a scrub stopped")                                               \
+	X(PLANTED, "planted divergences that were found")                                           \
 	X(UNCHOSEN, "starts with unchosen values below the state")
 
 enum sim_step {

@@ -255,6 +255,15 @@ static void rot_next(struct engine_source *base)
 	rot_show(s);
 }
 
+static void rot_seek(struct engine_source *base, struct engine_pos from)
+{
+	struct rot_source *s = container_of(base, struct rot_source, base);
+
+	s->inner->ops->seek(s->inner, from);
+	s->base.err = 0;
+	rot_show(s);
+}
+
 static void rot_free(struct engine_source *base)
 {
 	struct rot_source *s = container_of(base, struct rot_source, base);
@@ -267,7 +276,7 @@ static void rot_free(struct engine_source *base)
 static struct engine_source *source_new(struct live_group *g, struct engine_pos from,
 					struct engine_pos to)
 {
-	static const struct engine_source_ops ops = {rot_next, rot_free};
+	static const struct engine_source_ops ops = {rot_next, rot_free, rot_seek};
 	struct engine_source *inner = engine__layer_source(g->state, from, to);
 	struct rot_source *s;
 

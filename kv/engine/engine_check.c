@@ -1,0 +1,123 @@
+/* The check of a range. Two sources walk it side by side: a view, whose records make the digest, and
+ * the disk itself, which only has to be readable. The view alone would take cached blocks for sound. */
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/engine/engine_internal.h"
+
+struct engine_check {
+	struct engine_group *group;
+	struct engine_view *view;
+	struct engine_source *disk; /* NULL: not open, or the engine has none */
+	bool begun;
+	uint64_t limit;
+	struct engine_digest digest;
+	struct engine_pos from;
+	uint8_t key[]; /* of `from` */
+};
+
+int engine_check_new(struct engine_group *g, unsigned table, struct slice from, uint64_t limit,
+		     struct engine_check **out)
+{
+	const struct engine_ops *ops = g->engine->ops;
+	struct engine_view *view;
+	struct engine_check *c;
+	int err;
+
+	if (table >= TABLE_COUNT || from.len > ENGINE_KEY_SIZE_MAX || limit == 0)
+		return ERR_INVAL;
+	err = ops->brief_view_new ? ops->brief_view_new(g, &view) : ops->view_new(g, &view);
+	if (err)
+		return err;
+	c = mem_must_alloc(sizeof(*c) + from.len);
+	c->group = g;
+	c->view = view;
+	c->limit = limit;
+	if (from.len)
+		memcpy(c->key, from.p, from.len);
+	c->from = (struct engine_pos){table, slice_of(c->key, from.len)};
+	*out = c;
+	return 0;
+}
+
+static void close_disk(struct engine_check *c)
+{
+	if (c->disk)
+		c->disk->ops->free(c->disk);
+	c->disk = NULL;
+}
+
+void engine_check_free(struct engine_check *c)
+{
+	if (!c)
+		return;
+	close_disk(c);
+	c->group->engine->ops->view_free(c->view);
+	mem_free(c);
+}
+
+static int begin(struct engine_check *c)
+{
+	const struct engine_ops *ops = c->group->engine->ops;
+
+	c->begun = true;
+	c->view->source->ops->seek(c->view->source, c->from);
+	return ops->disk_source ? ops->disk_source(c->group, c->from, &c->disk) : 0;
+}
+
+static uint64_t digested(const struct engine_check *c)
+{
+	return c->digest.bytes + c->digest.records * ENGINE_CHECK_RECORD_BYTES;
+}
+
+/* The source that is to move next; NULL: the range has ended. */
+static struct engine_source *next_source(const struct engine_check *c)
+{
+	struct engine_source *view = c->view->source, *disk = c->disk;
+
+	if (disk && disk->valid && (!view->valid || engine_pos_cmp(disk->pos, view->pos) < 0))
+		return disk;
+	return view->valid && digested(c) < c->limit ? view : NULL;
+}
+
+static int source_error(const struct engine_check *c)
+{
+	return c->disk && c->disk->err ? c->disk->err : c->view->source->err;
+}
+
+/* Behind an I/O error of the view, the disk's source goes on: it tells damage from other causes. */
+static int walk(struct engine_check *c, uint64_t budget, uint64_t *read)
+{
+	struct engine_source *s;
+
+	for (uint64_t end = *read + budget; source_error(c) != ERR_CORRUPT && (s = next_source(c));) {
+		if (*read >= end)
+			return c->view->source->err ? c->view->source->err : ERR_BUSY;
+		if (s != c->disk)
+			engine__digest_add(&c->digest, s->pos, s->value);
+		*read += s->pos.key.len + s->value.len + ENGINE_CHECK_RECORD_BYTES;
+		s->ops->next(s);
+	}
+	return source_error(c);
+}
+
+int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
+		      struct engine_checked *out)
+{
+	const struct engine_source *view = c->view->source;
+	int err = c->begun ? 0 : begin(c);
+
+	CHECK(budget > 0);
+	if (!err)
+		err = walk(c, budget, read);
+	if (err != ERR_BUSY)
+		close_disk(c);
+	if (err)
+		return err;
+	*out = (struct engine_checked){.crc = c->digest.crc, .bytes = digested(c), .table = TABLE_COUNT};
+	if (view->valid) {
+		out->table = view->pos.table;
+		out->key = view->pos.key;
+	}
+	return 0;
+}

@@ -1,0 +1,351 @@
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+#include "kv/replica/scrubber.h"
+
+#define STEP_BYTES_MAX	(1u << 20)  /* then the background thread is free for a flush */
+#define STEPS_PER_S	8u	    /* at least, at a low rate */
+#define RANGE_BYTES_MAX (64u << 20) /* the engine deletes no files while it checks a range */
+#define RANGE_S		2u	    /* of the rate make a range, at most */
+#define FIRST_NS	(3600 * NS_PER_S) /* after a node's start, before a group's first scrub */
+#define TICK_NS		(250 * NS_PER_MS) /* while anything runs */
+
+struct scrub_check {
+	struct kv_work work;
+	struct scrub_check *next;
+	struct node_group *group;
+	struct engine_check *check;
+	bool stale; /* nobody waits for its vote */
+	uint64_t budget, read; /* of a step */
+	struct kv_scrub_vote vote;
+};
+
+static void on_timer(struct env_timer *t)
+{
+	kv__scrub_tend(container_of(t, struct kv_node, scrub.timer));
+}
+
+static void tend_at(struct kv_node *n, uint64_t at_ns)
+{
+	struct env_timer *t = &n->scrub.timer;
+
+	t->fire = on_timer;
+	if (!n->closed && (!t->armed || at_ns < t->at_ns))
+		env_timer_set(n->env, t, at_ns);
+}
+
+static uint64_t share_of_rate(const struct kv_node *n, uint64_t bytes, uint64_t most)
+{
+	if (n->cfg.scrub_rate == 0 || bytes > most)
+		return most;
+	return bytes > 0 ? bytes : 1;
+}
+
+/* ---- the checks of this node's replicas ---- */
+
+static bool takes_part(const struct node_group *g)
+{
+	return g->node->groups[g->id] && !kv_replica_refused(g->replica, NULL);
+}
+
+static void take_vote(struct kv_node *n, uint32_t from, const struct kv_scrub_vote *v)
+{
+	struct node_group *g = n->groups[v->group];
+
+	if (!g || !g->scrub.scrubber)
+		return;
+	kv_scrubber_vote(g->scrub.scrubber, from, v, env_mono_ns(n->env));
+	if (v->kind != KV_VOTE_BUSY)
+		tend_at(n, env_mono_ns(n->env));
+}
+
+void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body)
+{
+	struct kv_scrub_vote v;
+
+	if (kv_scrub_vote_decode(body, &v) == 0)
+		take_vote(n, from, &v);
+}
+
+static void send_vote(struct node_group *g, const struct kv_scrub_vote *v)
+{
+	struct kv_node *n = g->node;
+	uint32_t leader = PAXOS_BALLOT_NODE(v->id.ballot);
+	struct buf b = BUF_INIT;
+	struct slice part;
+
+	if (n->closed || !takes_part(g))
+		return;
+	if (leader == n->cfg.id) {
+		take_vote(n, leader, v);
+		return;
+	}
+	kv_scrub_vote_encode(&b, v);
+	part = buf_slice(&b);
+	if (buf_ok(&b))
+		(void)kv__peer_send(n, leader, KV_NODE_VOTE, &part, 1);
+	buf_release(&b);
+}
+
+static void send_beat(const struct scrub_check *c)
+{
+	send_vote(c->group, &(struct kv_scrub_vote){
+				    .group = c->group->id, .id = c->vote.id, .kind = KV_VOTE_BUSY});
+}
+
+static void run_step(struct kv_work *w)
+{
+	struct scrub_check *c = container_of(w, struct scrub_check, work);
+	struct kv_scrub_vote *v = &c->vote;
+	struct engine_checked found;
+	int err = engine_check_step(c->check, c->budget, &c->read, &found);
+
+	if (err == ERR_BUSY)
+		return;
+	v->kind = err == ERR_CORRUPT ? KV_VOTE_UNREADABLE : KV_VOTE_NONE;
+	if (!err && found.key.len <= sizeof(v->end.key)) {
+		v->kind = KV_VOTE_DIGEST;
+		v->crc = found.crc;
+		v->bytes = found.bytes;
+		v->end.table = found.table;
+		v->end.len = (uint32_t)found.key.len;
+		if (found.key.len)
+			memcpy(v->end.key, found.key.p, found.key.len);
+	}
+	engine_check_free(c->check);
+	c->check = NULL;
+}
+
+static void step_done(struct kv_work *w)
+{
+	struct scrub_check *c = container_of(w, struct scrub_check, work);
+	struct kv_node *n = c->group->node;
+
+	n->scrub.stepping = false;
+	n->scrub.read_bytes += c->read;
+	if (n->cfg.scrub_rate)
+		n->scrub.step_ns += c->read * NS_PER_S / n->cfg.scrub_rate;
+	if (!c->check && !c->stale)
+		send_vote(c->group, &c->vote);
+	c->stale |= !c->check;
+	tend_at(n, env_mono_ns(n->env));
+}
+
+static void drop_stale(struct kv_node *n)
+{
+	struct scrub_check **at = n->scrub.stepping ? &n->scrub.checks->next : &n->scrub.checks, *c;
+
+	while ((c = *at) != NULL) {
+		if (!n->closed && !c->stale && takes_part(c->group)) {
+			at = &c->next;
+			continue;
+		}
+		*at = c->next;
+		engine_check_free(c->check);
+		mem_free(c);
+	}
+}
+
+static void tend_checks(struct kv_node *n, uint64_t now_ns)
+{
+	struct node_scrub *s = &n->scrub;
+	struct scrub_check *c;
+
+	drop_stale(n);
+	if (!s->checks)
+		return;
+	tend_at(n, now_ns + TICK_NS);
+	if (now_ns >= s->beat_ns + KV_SCRUB_BEAT_NS) {
+		s->beat_ns = now_ns;
+		for (c = s->checks; c; c = c->next)
+			send_beat(c);
+	}
+	if (s->stepping)
+		return;
+	if (now_ns < s->step_ns) {
+		tend_at(n, s->step_ns);
+		return;
+	}
+	c = s->checks;
+	c->budget = share_of_rate(n, n->cfg.scrub_rate / STEPS_PER_S, STEP_BYTES_MAX);
+	c->read = 0;
+	s->stepping = true;
+	s->step_ns = now_ns;
+	kv_worker_push(n->back, &c->work);
+}
+
+/* Any CHECK ends the group's earlier ones. Learners have no vote. */
+static void queue_check(struct node_group *g, const struct kv_scrub_command *command,
+			struct kv_job *job)
+{
+	struct kv_node *n = g->node;
+	struct scrub_check **at = &n->scrub.checks, *c;
+	struct paxos_status s;
+
+	for (; *at; at = &(*at)->next)
+		(*at)->stale |= (*at)->group == g;
+	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
+	if (!job->check || !s.member)
+		return;
+	c = *at = mem_must_alloc(sizeof(*c));
+	c->work = (struct kv_work){.run = run_step, .done = step_done};
+	c->group = g;
+	c->check = job->check;
+	job->check = NULL;
+	c->vote.group = g->id;
+	c->vote.id = command->id;
+	send_beat(c);
+}
+
+/* ---- the groups that this node leads ---- */
+
+/* The core forgets at each epoch which peers are connected. */
+static void status_of(struct node_group *g, uint64_t now_ns, struct paxos_status *out)
+{
+	kv_replica_status(g->replica, now_ns, out);
+	for (uint32_t i = 0; i < out->member_count; i++) {
+		const struct node_peer *p = kv__peer(g->node, out->members[i].node);
+
+		out->members[i].connected |= p && p->up;
+	}
+}
+
+/* One group at a time, so that few views wait on each node. A repair holds no other group up. */
+static void tend_scrubbers(struct kv_node *n, const struct kv_time *t)
+{
+	struct kv_scrubber_facts f = {
+		.mono_ns = t->mono_ns,
+		.wall_ns = t->wall_ns,
+		.range_bytes = share_of_rate(n, n->cfg.scrub_rate * RANGE_S, RANGE_BYTES_MAX)};
+	uint64_t interval = n->cfg.scrub_interval_ns, up_ns = t->mono_ns - n->started_ns;
+	bool taken = false, is_settled = up_ns >= FIRST_NS || up_ns >= interval;
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct node_group *g = n->list[i];
+		struct kv_scrubber *s = g->scrub.scrubber;
+		const struct kv_scrub_command *c;
+		struct paxos_status status;
+		struct buf b = BUF_INIT;
+
+		if (!s || !kv_replica_serving(g->replica))
+			continue;
+		status_of(g, t->mono_ns, &status);
+		f.status = &status;
+		f.interval_ns = s->record.number || is_settled ? interval : 0;
+		f.may_check = !taken || kv_scrub_awaits_repair(&s->record);
+		c = status.level >= KV_LEVEL_SCRUB ? kv_scrubber_tick(s, &f) : NULL;
+		if (c) {
+			kv_scrub_command_encode(&b, c);
+			buf_must(&b);
+			kv_replica_propose(g->replica, buf_slice(&b), t);
+			kv__touch(g);
+			buf_release(&b);
+		}
+		if (s->record.running || s->step != KV_SCRUBBER_IDLE) {
+			taken |= !kv_scrub_awaits_repair(&s->record);
+			tend_at(n, t->mono_ns + TICK_NS);
+		}
+	}
+}
+
+void kv__scrub_tend(struct kv_node *n)
+{
+	struct kv_time t = kv__now(n);
+
+	if (n->stopping)
+		return;
+	tend_checks(n, t.mono_ns);
+	tend_scrubbers(n, &t);
+}
+
+/* ---- what the apply side has done ---- */
+
+static void stop_replica(struct node_group *g, const struct kv_scrub *r, const struct kv_time *t)
+{
+	struct msg why = {""};
+
+	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
+		if (note->node == g->node->cfg.id)
+			msg_set(&why, 0, "scrub: this copy %s", kv_scrub_fault_text(note->fault));
+	kv_replica_damaged(g->replica, why.text, t);
+}
+
+static void take_command(struct node_group *g, struct kv_job *job)
+{
+	struct kv_scrubber *s = g->scrub.scrubber;
+	struct kv_time t = kv__now(g->node);
+	struct kv_scrub_command c;
+
+	if (kv_scrub_command_decode(buf_slice(&job->scrub), &c) != 0)
+		return;
+	if (s) {
+		kv__scrub_log(g, &s->record, &c.record);
+		kv_scrubber_applied(s, &c, t.mono_ns);
+	}
+	queue_check(g, &c, job);
+	if (c.stop == g->node->cfg.id)
+		stop_replica(g, &c.record, &t);
+	tend_at(g->node, t.mono_ns);
+}
+
+void kv__scrub_job_done(struct node_group *g, struct kv_job *job)
+{
+	if (job->kind == KV_JOB_LEADING) {
+		mem_free(g->scrub.scrubber);
+		g->scrub.scrubber = NULL;
+	}
+	if (job->err || g->node->closed)
+		return;
+	if (job->kind == KV_JOB_LEADING && job->flag)
+		g->scrub.scrubber = kv_scrubber_new(buf_slice(&job->scrub), env_mono_ns(g->node->env));
+	else if (job->scrub.len)
+		take_command(g, job);
+}
+
+/* ---- KV_SCRUB ---- */
+
+static int take_requests(struct kv_node *n, struct slice body)
+{
+	struct dec d;
+
+	for (dec_init(&d, body); !d.err && dec_rest(&d).len > 0;) {
+		const struct node_group *g = n->groups[dec_u64_max(&d, GROUPS_MAX - 1)];
+		uint64_t number = dec_u64(&d), now = env_mono_ns(n->env);
+		struct paxos_status s;
+
+		if (d.err || !g || !g->scrub.scrubber)
+			continue;
+		kv_replica_status(g->replica, now, &s);
+		if (s.level < KV_LEVEL_SCRUB)
+			return ERR_LEVEL;
+		kv_scrubber_request(g->scrub.scrubber, number);
+		tend_at(n, now);
+	}
+	return d.err;
+}
+
+void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	struct buf b = BUF_INIT;
+	int err = n->has_layout ? take_requests(n, body) : ERR_NOT_READY;
+
+	for (uint32_t i = 0; !err && i < n->group_count; i++) {
+		const struct node_group *g = n->list[i];
+
+		if (!g->scrub.scrubber || !kv_replica_serving(g->replica))
+			continue;
+		enc_u64(&b, g->id);
+		kv_scrub_encode(&b, &g->scrub.scrubber->record);
+	}
+	buf_must(&b);
+	kv__answer(n, c, err, 0, buf_slice(&b));
+	buf_release(&b);
+}
+
+void kv__scrub_free(struct kv_node *n)
+{
+	env_timer_cancel(n->env, &n->scrub.timer);
+	drop_stale(n);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		mem_free(n->list[i]->scrub.scrubber);
+}

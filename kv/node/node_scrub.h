@@ -1,0 +1,40 @@
+/* A node's part in scrubbing (kv/replica/README.md): it drives the scrubbers of the groups that it
+ * leads, and runs the checks of all its replicas. Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_SCRUB_H
+#define PAXFS_KV_NODE_SCRUB_H
+
+#include "base/env.h"
+#include "base/list.h"
+#include "base/slice.h"
+
+struct kv_caller;
+struct kv_job;
+struct kv_node;
+struct kv_scrub;
+struct metrics;
+struct node_group;
+
+struct node_scrub {
+	struct env_timer timer;
+	struct scrub_check *checks; /* a list, the oldest first; only that one reads */
+	bool stepping;		    /* the background thread has it */
+	uint64_t step_ns;	    /* cfg.scrub_rate allows the next step then */
+	uint64_t beat_ns;	    /* when the leaders last heard of these checks */
+	uint64_t read_bytes, findings;
+};
+
+struct group_scrub {
+	struct kv_scrubber *scrubber; /* NULL unless the replica leads */
+};
+
+void kv__scrub_tend(struct kv_node *n); /* every KV_POLL_NS */
+void kv__scrub_job_done(struct node_group *g, struct kv_job *job); /* may take its check */
+void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body);
+void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
+void kv__scrub_free(struct kv_node *n); /* after the threads have ended */
+
+/* ---- node_scrub_status.c ---- */
+void kv__scrub_log(struct node_group *g, const struct kv_scrub *was, const struct kv_scrub *is);
+void kv__scrub_metrics(struct kv_node *n, struct metrics *m);
+
+#endif

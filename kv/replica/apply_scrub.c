@@ -1,0 +1,31 @@
+#include "kv/replica/apply_scrub.h"
+
+#include "kv/scrub_wire.h"
+
+bool apply_scrub_command(struct engine_group *g, struct slice command, struct buf *seen)
+{
+	if (!kv_scrub_is_command(command))
+		return false;
+	engine_put(g, TABLE_STATE, slice_str(STORE_KEY_SCRUB), command);
+	buf_reset(seen);
+	buf_add_slice(seen, command);
+	buf_must(seen);
+	return true;
+}
+
+struct engine_check *apply_scrub_check(struct engine_group *g, struct slice command)
+{
+	struct engine_check *check = NULL;
+	struct kv_scrub_command c;
+
+	if (kv_scrub_command_decode(command, &c) == 0 && c.limit > 0)
+		(void)engine_check_new(g, c.record.at.table, slice_of(c.record.at.key, c.record.at.len),
+				       c.limit, &check);
+	return check;
+}
+
+void apply_scrub_load(struct engine_group *g, struct buf *out)
+{
+	if (engine_get(g, TABLE_STATE, slice_str(STORE_KEY_SCRUB), out) != 0)
+		buf_reset(out);
+}

@@ -1,0 +1,147 @@
+#include "kv/scrub_wire.h"
+
+static void place_encode(struct buf *out, const struct kv_scrub_place *p)
+{
+	enc_u64(out, p->table);
+	enc_bytes(out, slice_of(p->key, p->len));
+}
+
+static void place_decode(struct dec *d, struct kv_scrub_place *out)
+{
+	struct slice key;
+
+	out->table = dec_u8(d);
+	key = dec_bytes(d, sizeof(out->key));
+	out->len = (uint32_t)key.len;
+	if (key.len)
+		memcpy(out->key, key.p, key.len);
+}
+
+static uint32_t node_decode(struct dec *d)
+{
+	return (uint32_t)dec_u64_max(d, NODES_MAX - 1);
+}
+
+/* ---- the record ---- */
+
+void kv_scrub_encode(struct buf *out, const struct kv_scrub *s)
+{
+	enc_u64(out, s->number);
+	enc_bool(out, s->running);
+	enc_u64(out, s->first_ns);
+	enc_u64(out, s->ended_ns);
+	enc_u64(out, s->complete_ns);
+	enc_u64(out, s->bytes);
+	place_encode(out, &s->at);
+	enc_u64(out, s->suspect);
+	enc_u64(out, s->note_count);
+	for (const struct kv_scrub_note *n = s->notes; n < s->notes + s->note_count; n++) {
+		enc_u64(out, n->node);
+		enc_u64(out, n->fault);
+		enc_u64(out, n->outcome);
+		enc_bool(out, n->stopped);
+	}
+}
+
+void kv_scrub_decode(struct dec *d, struct kv_scrub *out)
+{
+	*out = (struct kv_scrub){.number = dec_u64(d)};
+	out->running = dec_bool(d);
+	out->first_ns = dec_u64(d);
+	out->ended_ns = dec_u64(d);
+	out->complete_ns = dec_u64(d);
+	out->bytes = dec_u64(d);
+	place_decode(d, &out->at);
+	out->suspect = node_decode(d);
+	out->note_count = dec_count(d, KV_SCRUB_NOTES_MAX);
+	for (struct kv_scrub_note *n = out->notes; n < out->notes + out->note_count; n++) {
+		n->node = node_decode(d);
+		n->fault = (enum kv_scrub_fault)dec_u64_max(d, KV_SCRUB_DISPUTED);
+		n->outcome = (enum kv_scrub_outcome)dec_u64_max(d, KV_SCRUB_REPAIRED);
+		n->stopped = dec_bool(d);
+	}
+}
+
+bool kv_scrub_note_is_damage(const struct kv_scrub_note *n)
+{
+	return n->fault != KV_SCRUB_ABSENT && n->outcome != KV_SCRUB_REPAIRED;
+}
+
+uint32_t kv_scrub_damaged(const struct kv_scrub *s)
+{
+	for (uint32_t i = 0; i < s->note_count; i++)
+		if (kv_scrub_note_is_damage(&s->notes[i]))
+			return s->notes[i].node;
+	return s->suspect;
+}
+
+const char *kv_scrub_fault_text(enum kv_scrub_fault f)
+{
+	static const char *const texts[] = {
+		[KV_SCRUB_ABSENT] = "was not checked",
+		[KV_SCRUB_UNREADABLE] = "has damaged data on its disk",
+		[KV_SCRUB_DIVERGED] = "differs from the majority",
+		[KV_SCRUB_DISPUTED] = "differs from another, and no majority agrees"};
+
+	return texts[f];
+}
+
+/* ---- the command ---- */
+
+bool kv_scrub_is_command(struct slice bytes)
+{
+	return bytes.len > 0 && bytes.p[0] == KV_SCRUB_COMMAND; /* a small number is its own code */
+}
+
+void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c)
+{
+	enc_u64(out, KV_SCRUB_COMMAND);
+	enc_u64(out, c->id.ballot);
+	enc_u64(out, c->id.sequence);
+	kv_scrub_encode(out, &c->record);
+	enc_u64(out, c->limit);
+	enc_u64(out, c->stop);
+}
+
+int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
+{
+	struct dec d;
+
+	dec_init(&d, in);
+	if (dec_u64(&d) != KV_SCRUB_COMMAND)
+		dec_fail(&d);
+	out->id.ballot = dec_u64(&d);
+	out->id.sequence = dec_u64(&d);
+	kv_scrub_decode(&d, &out->record);
+	out->limit = dec_u64(&d);
+	out->stop = node_decode(&d);
+	return dec_end(&d);
+}
+
+/* ---- votes ---- */
+
+void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v)
+{
+	enc_u64(out, v->group);
+	enc_u64(out, v->id.ballot);
+	enc_u64(out, v->id.sequence);
+	enc_u64(out, v->kind);
+	enc_u64(out, v->crc);
+	enc_u64(out, v->bytes);
+	place_encode(out, &v->end);
+}
+
+int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out)
+{
+	struct dec d;
+
+	dec_init(&d, in);
+	out->group = (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1);
+	out->id.ballot = dec_u64(&d);
+	out->id.sequence = dec_u64(&d);
+	out->kind = (enum kv_vote_kind)dec_u64_max(&d, KV_VOTE_DIGEST);
+	out->crc = dec_u32(&d);
+	out->bytes = dec_u64(&d);
+	place_decode(&d, &out->end);
+	return dec_end(&d);
+}

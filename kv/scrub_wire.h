@@ -1,0 +1,85 @@
+/* Scrubbing (kv/replica/README.md): a group's record of it, the log command, and the votes. Pure. */
+#ifndef PAXFS_KV_SCRUB_WIRE_H
+#define PAXFS_KV_SCRUB_WIRE_H
+
+#include "base/buf.h"
+#include "base/codec.h"
+#include "base/limits.h"
+
+#define KV_SCRUB_COMMAND   40u	 /* the first number of CHECK; those of txn/ lie below */
+#define KV_SCRUB_KEY_MAX   1024u /* bytes */
+#define KV_SCRUB_NOTES_MAX (2 * GROUP_REPLICAS_MAX) /* members may change during a scrub */
+
+struct kv_scrub_place { /* among the records of a group */
+	uint32_t table;
+	uint32_t len;
+	uint8_t key[KV_SCRUB_KEY_MAX];
+};
+
+enum kv_scrub_fault {
+	KV_SCRUB_ABSENT,     /* it has missed a range, and nothing else is known against it */
+	KV_SCRUB_UNREADABLE,
+	KV_SCRUB_DIVERGED,   /* from a majority */
+	KV_SCRUB_DISPUTED,   /* copies differ, and no majority agrees */
+};
+
+enum kv_scrub_outcome {
+	KV_SCRUB_LEFT,	    /* it goes on serving */
+	KV_SCRUB_AWAITED,   /* it was stopped, and the scrub waits for its repair */
+	KV_SCRUB_REPAIRING, /* the scrub waits no more */
+	KV_SCRUB_REPAIRED,
+};
+
+struct kv_scrub_note { /* about one replica */
+	uint32_t node;
+	enum kv_scrub_fault fault;
+	enum kv_scrub_outcome outcome;
+	bool stopped; /* once in a scrub at most */
+};
+
+struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall clocks */
+	uint64_t number; /* of the one that runs, or ran last */
+	bool running;
+	uint64_t first_ns;    /* when the group's first began */
+	uint64_t ended_ns;    /* when the last one ended */
+	uint64_t complete_ns; /* the same, of the last one that no member missed */
+	uint64_t bytes;	      /* checked so far */
+	struct kv_scrub_place at; /* the next range begins here */
+	uint32_t suspect;     /* while it runs: a node whose copy the one before left damaged; or 0 */
+	uint32_t note_count;
+	struct kv_scrub_note notes[KV_SCRUB_NOTES_MAX];
+};
+void kv_scrub_encode(struct buf *out, const struct kv_scrub *s);
+void kv_scrub_decode(struct dec *d, struct kv_scrub *out);
+bool kv_scrub_note_is_damage(const struct kv_scrub_note *n); /* that is not known to be repaired */
+uint32_t kv_scrub_damaged(const struct kv_scrub *s);	     /* a node with such damage; or 0 */
+const char *kv_scrub_fault_text(enum kv_scrub_fault f);	     /* goes behind "the copy " */
+
+struct kv_scrub_id { /* of a command; never used twice in a group */
+	uint64_t ballot, sequence;
+};
+
+struct kv_scrub_command { /* CHECK */
+	struct kv_scrub_id id;
+	struct kv_scrub record; /* replaces the group's */
+	uint64_t limit;		/* each member checks so many bytes from record.at on; 0: none */
+	uint32_t stop;		/* the replica on this node is damaged; or 0 */
+};
+bool kv_scrub_is_command(struct slice bytes);
+void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c);
+int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out); /* ERR_PROTO */
+
+enum kv_vote_kind { KV_VOTE_NONE, KV_VOTE_BUSY, KV_VOTE_UNREADABLE, KV_VOTE_DIGEST };
+
+struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another will follow */
+	uint32_t group;
+	struct kv_scrub_id id;
+	enum kv_vote_kind kind;
+	uint32_t crc;
+	uint64_t bytes;
+	struct kv_scrub_place end;
+};
+void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v);
+int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out); /* ERR_PROTO */
+
+#endif

@@ -1,0 +1,49 @@
+/* diverge ENGINE_DIR GROUP: changes the last byte of a group's last block of file data, in a node that
+ * is stopped. The engine writes sound checksums: only a comparison with other replicas shows it. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "kv/engine/engine.h"
+
+static bool change_last_block(struct engine_group *g)
+{
+	struct engine_iter *it = engine_iter_new(g, TABLE_BLOCK, (struct slice){0}, (struct slice){0});
+	struct buf key = BUF_INIT, value = BUF_INIT;
+	bool found;
+
+	for (; engine_iter_valid(it); engine_iter_next(it))
+		if (buf_set(&key, engine_iter_key(it)) != 0 ||
+		    buf_set(&value, engine_iter_value(it)) != 0)
+			abort();
+	engine_iter_free(it);
+	found = value.len > 0;
+	if (found) {
+		value.data[value.len - 1] ^= 1;
+		engine_begin(g);
+		engine_put(g, TABLE_BLOCK, buf_slice(&key), buf_slice(&value));
+		engine_commit(g, engine_applied(g));
+	}
+	buf_release(&key);
+	buf_release(&value);
+	return found;
+}
+
+int main(int argc, char **argv)
+{
+	struct msg m = {"usage: diverge ENGINE_DIR GROUP"};
+	struct engine_group *g;
+	struct engine *e;
+	bool done;
+
+	if (argc != 3 || engine_rocks_open(&(struct engine_config){.dir = argv[1]}, &e, &m) != 0) {
+		fprintf(stderr, "%s\n", m.text);
+		return 2;
+	}
+	g = engine_group_open(e, (uint32_t)strtoul(argv[2], NULL, 10));
+	done = change_last_block(g) && engine_flush(e) == 0;
+	engine_group_close(g);
+	engine_close(e);
+	if (!done)
+		fprintf(stderr, "diverge: group %s has no block, or the flush failed\n", argv[2]);
+	return !done;
+}

@@ -1,0 +1,60 @@
+#!/bin/bash
+# Scrubs find flipped bytes that nobody reads, and a copy that differs; the nodes heal while calls go on.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+CLEANUP=fault_cleanup
+
+largest() { # largest N SUFFIX: of node N's engine
+	find "$T/data/n$1/engine" -name "*.$2" -printf '%s %p\n' | sort -n | tail -n 1 | cut -d' ' -f2
+}
+flip() { # flip FILE PERCENT
+	local at=$(($(stat -c %s "$1") * $2 / 100))
+	dd if="$1" bs=1 skip=$at count=16 status=none | tr '\000-\377' '\001-\377\000' >"$T/flipped"
+	dd if="$T/flipped" of="$1" bs=1 seek=$at conv=notrunc status=none
+}
+restart() { # restart N [OPTION...]: its engine is flushed then
+	node_kill "$1" TERM
+	serve "$@"
+	soon all_serving
+}
+scrubbed() { # scrubbed STATUS JQ_CONDITION
+	local rc=0
+	px scrub --wait -t 60 -o json >"$T/json" || rc=$?
+	jq -en "input | $rc == $1 and ($2)" "$T/json" >/dev/null || die "scrub: status $rc: $(cat "$T/json")"
+}
+all_clean() { scrubbed 0 '.findings == [] and .checked_bytes > 2000000 and all(.groups[]; .last_complete)'; }
+
+test_usage() {
+	exits 2 'either --wait or --status' px scrub --wait --status
+	exits 2 'unexpected argument "now"' px scrub now
+}
+test_a_sound_store() {
+	found 3 1
+	exits 0 'never.*no scrub has run yet' px scrub --status
+	head -c 2M /dev/urandom >"$T/large"
+	px put large -f "$T/large"
+	exits 0 'the scrub has begun' px scrub
+	all_clean
+	px scrub --status -o json | jq -c .groups >"$T/before"
+	for n in 1 2 3; do node_kill $n TERM; done
+	for n in 1 2 3; do serve $n; done
+	px scrub --status -t 60 -o json | jq -c .groups | cmp - "$T/before"
+	px access grant mount reader --make-key "$T/reader.key"
+	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px scrub
+	for n in 1 2 3; do node_kill $n; done
+}
+test_one_node_finds_damage_by_itself() {
+	rm -rf "$T/data" "$T"/pid.*
+	head -c 2M /dev/urandom >"$T/large"
+	found 1 1
+	px put large -f "$T/large"
+	restart 1 --scrub-interval 1s --metrics 127.0.0.1:7500
+	flip "$(largest 1 blob)" 50
+	soon exits 1 'scrub found the copy of group 1 on node 1 damaged' px health --all
+	curl -s http://127.0.0.1:7500/metrics | grep -x 'paxfs_group_scrub_damaged{group="1"} 1'
+	restart 1
+	exits 1 'group 1: the copy on node 1 has damaged data on its disk: NOT repaired.*no other copy.*backup' \
+		px scrub --wait -t 60
+	px put small value
+}
+run_tests

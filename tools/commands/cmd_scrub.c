@@ -1,0 +1,307 @@
+/* `paxfs scrub`: asks the leader of each group for a scrub, and tells what it has found. */
+#include <stdio.h>
+#include <time.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/scrub_wire.h"
+#include "kv/wire.h"
+#include "tools/ask/asking.h"
+#include "tools/cli/steering.h"
+#include "tools/commands/commands.h"
+#include "tools/output/status_text.h"
+
+static const char help[] =
+	"usage: paxfs scrub [--wait | --status]\n\n"
+	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
+	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
+	"If a scrub is running already, this command starts no other.\n\n"
+	"  -w, --wait             show the progress, and then the findings\n"
+	"      --status           start nothing; show the running or the last scrub\n" CLI_CLIENT_HELP
+	"\nWith --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
+	"not checked.\n";
+
+struct scrubbed { /* a group */
+	struct kv_scrub record;
+	bool known;	 /* a leader has told the record */
+	bool led;	 /* in the last round */
+	uint64_t number; /* of the scrub that this command wants; 0: not chosen yet */
+};
+
+struct scrubbing {
+	struct scrubbed groups[GROUPS_MAX];
+	uint32_t count;
+	uint64_t led_ns; /* when the command last had no reason to give up */
+	int refusal;
+};
+
+/* ---- asking ---- */
+
+static void take_answer(struct scrubbing *x, struct slice answer, bool starts)
+{
+	struct dec d;
+
+	for (dec_init(&d, answer); !d.err && dec_rest(&d).len > 0;) {
+		struct scrubbed *g = &x->groups[dec_u64_max(&d, GROUPS_MAX - 1)];
+		struct kv_scrub r;
+
+		kv_scrub_decode(&d, &r);
+		if (d.err || r.number < g->record.number) /* of a deposed leader */
+			continue;
+		g->record = r;
+		g->known = g->led = true;
+		if (starts && !g->number)
+			g->number = r.number + !r.running;
+	}
+}
+
+static void ask(struct steering *s)
+{
+	struct reach_way way = cli_way(s->session);
+	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
+	char *addresses = census_addresses(s->census);
+	struct scrubbing *x = s->ctx;
+	struct buf body = BUF_INIT;
+
+	for (uint32_t i = 0; i < x->count; i++) {
+		x->groups[i].led = false;
+		if (x->groups[i].number > x->groups[i].record.number) {
+			enc_u64(&body, i);
+			enc_u64(&body, x->groups[i].number);
+		}
+	}
+	buf_must(&body);
+	a.body = buf_slice(&body);
+	asking_add(&a, addresses);
+	(void)asking_run(&a); /* the next sleep ends an interrupted command */
+	for (const struct asked *q = a.items; q < a.items + a.count; q++) {
+		if (!q->err)
+			take_answer(x, buf_slice(&q->reply), !s->looks);
+		else if (q->err == ERR_ACCESS || q->err == ERR_LEVEL)
+			x->refusal = q->err;
+	}
+	asking_release(&a);
+	buf_release(&body);
+	mem_free(addresses);
+}
+
+static bool is_settled(const struct steering *s, const struct scrubbed *g)
+{
+	return g->known && g->record.number >= g->number &&
+	       !(s->waits && g->record.number == g->number && g->record.running);
+}
+
+static void tell_repairs(const struct kv_scrub *r, uint32_t group, struct msg *text)
+{
+	for (const struct kv_scrub_note *n = r->notes; n < r->notes + r->note_count; n++)
+		if (n->outcome == KV_SCRUB_AWAITED)
+			msg_add(text, "; node %u repairs group %u", n->node, group);
+}
+
+/* It ends when all that is left are groups that have been without a leader for too long. */
+static int look(struct steering *s, struct msg *text)
+{
+	uint64_t now = env_mono_ns(loop_env(s->session->loop)), bytes = 0;
+	struct scrubbing *x = s->ctx;
+	uint32_t settled = 0;
+	char size[16];
+
+	ask(s);
+	for (const struct scrubbed *g = x->groups; g < x->groups + x->count; g++) {
+		settled += is_settled(s, g);
+		bytes += g->record.number >= g->number ? g->record.bytes : 0;
+		if (g->led && !is_settled(s, g) && g->record.running)
+			x->led_ns = now;
+	}
+	status_size(size, bytes);
+	msg_add(text, "scrubbing: %u of %u groups done, %s checked", settled, x->count, size);
+	for (uint32_t i = 0; i < x->count; i++)
+		tell_repairs(&x->groups[i].record, i, text);
+	return settled == x->count || x->refusal ||
+			       (s->options.timeout_ns && now - x->led_ns > s->options.timeout_ns)
+		       ? CLI_OK
+		       : STEERING_GO_ON;
+}
+
+/* ---- telling ---- */
+
+struct sums {
+	uint64_t bytes;
+	uint32_t running, never, unsettled;
+	uint32_t repaired, damaged, missed; /* copies */
+	uint32_t only_copies;		    /* of the damaged ones */
+};
+
+static const char *time_text(uint64_t wall_ns, char out[32])
+{
+	time_t t = (time_t)(wall_ns / NS_PER_S);
+	struct tm tm;
+
+	if (!wall_ns || !gmtime_r(&t, &tm) || !strftime(out, 32, "%Y-%m-%dT%H:%M:%SZ", &tm))
+		return NULL;
+	return out;
+}
+
+static json_t *note_json(const struct kv_scrub_note *n, uint32_t group, bool prints, struct sums *sum)
+{
+	static const char *const faults[] = {"unchecked", "unreadable", "diverged", "disputed"};
+	static const char *const outcomes[] = {"unrepaired", "repairing", "repairing", "repaired"};
+	bool missed = n->fault == KV_SCRUB_ABSENT;
+	struct msg line;
+
+	sum->missed += missed;
+	sum->damaged += kv_scrub_note_is_damage(n);
+	sum->repaired += n->outcome == KV_SCRUB_REPAIRED;
+	msg_set(&line, 0, "group %u: the copy on node %u %s", group, n->node,
+		kv_scrub_fault_text(n->fault));
+	if (!missed)
+		msg_add(&line, ": %s",
+			n->outcome == KV_SCRUB_LEFT ? "NOT repaired" : outcomes[n->outcome]);
+	if (prints)
+		status_wrapped(stdout, line.text, 2);
+	return json_pack("{s:i, s:i, s:s, s:s?}", "group", (int)group, "node", (int)n->node, "fault",
+			 faults[n->fault], "outcome", missed ? NULL : outcomes[n->outcome]);
+}
+
+static const char *state_name(const struct scrubbed *g)
+{
+	if (!g->known)
+		return "unknown";
+	return g->record.running ? "running" : g->record.number ? "done" : "never";
+}
+
+static json_t *list_groups(const struct steering *s, struct sums *sum)
+{
+	const struct scrubbing *x = s->ctx;
+	bool prints = s->looks && !s->options.json;
+	json_t *list = json_array();
+
+	if (prints)
+		puts("group state   checked last complete scrub");
+	for (uint32_t i = 0; i < x->count; i++) {
+		const struct scrubbed *g = &x->groups[i];
+		char size[16], when[32];
+		const char *complete = time_text(g->record.complete_ns, when);
+
+		sum->bytes += g->record.bytes;
+		sum->running += g->record.running;
+		sum->never += g->record.number == 0;
+		sum->unsettled += !is_settled(s, g);
+		status_size(size, g->record.bytes);
+		if (prints)
+			printf("%-5u %-7s %7s %s\n", i, state_name(g), size, complete ? complete : "-");
+		json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:s?}", "group", (int)i, "state",
+						      state_name(g), "checked_bytes",
+						      (json_int_t)g->record.bytes, "last_complete",
+						      complete));
+	}
+	return list;
+}
+
+static json_t *list_findings(const struct steering *s, struct sums *sum)
+{
+	const struct scrubbing *x = s->ctx;
+	json_t *list = json_array();
+
+	for (uint32_t i = 0; i < x->count; i++) {
+		const struct kv_scrub *r = &x->groups[i].record;
+		uint32_t before = sum->damaged;
+
+		for (const struct kv_scrub_note *n = r->notes; n < r->notes + r->note_count; n++)
+			json_array_append_new(list, note_json(n, i, !s->options.json, sum));
+		if (s->census->roster.groups[i].members.count == 1)
+			sum->only_copies += sum->damaged - before;
+	}
+	return list;
+}
+
+static void add_copies(struct msg *m, uint32_t count, const char *one, const char *many)
+{
+	if (count > 0)
+		msg_add(m, "; %u %s", count, count == 1 ? one : many);
+}
+
+static void sum_up(const struct steering *s, const struct sums *sum, struct msg *m)
+{
+	const struct scrubbing *x = s->ctx;
+	char size[16];
+
+	status_size(size, sum->bytes);
+	if (sum->never == x->count) {
+		msg_add(m, "no scrub has run yet");
+		return;
+	}
+	msg_add(m, "%s checked in %u groups", size, x->count - sum->never);
+	if (sum->running)
+		msg_add(m, ", of which %u still run%s", sum->running, sum->running == 1 ? "s" : "");
+	if (sum->repaired + sum->damaged == 0)
+		msg_add(m, "; no damage found");
+	add_copies(m, sum->repaired, "damaged copy is repaired", "damaged copies are repaired");
+	add_copies(m, sum->missed, "copy was not checked", "copies were not checked");
+	add_copies(m, sum->damaged, "copy is still damaged", "copies are still damaged");
+	if (sum->only_copies)
+		msg_add(m, ". There is no other copy to repair from: check the disk, and restore the "
+			   "files that cannot be read from a backup");
+	else if (sum->damaged || sum->missed)
+		msg_add(m, ". See `paxfs health`, and scrub again when all nodes are up");
+}
+
+static int tell(struct steering *s)
+{
+	struct sums sum = {0};
+	json_t *groups = list_groups(s, &sum), *findings = list_findings(s, &sum);
+	bool judges = s->waits || s->looks;
+	struct msg m = {""};
+	int rc;
+
+	if (sum.unsettled)
+		msg_add(&m, "%u group%s not answer or make progress: see `paxfs health`", sum.unsettled,
+			sum.unsettled == 1 ? " does" : "s do");
+	else if (judges)
+		sum_up(s, &sum, &m);
+	else
+		msg_add(&m, "the scrub has begun; `paxfs scrub --status` shows how far it is");
+	rc = steering_tell(s,
+			   json_pack("{s:b, s:I, s:o, s:o}", "running", sum.running > 0, "checked_bytes",
+				     (json_int_t)sum.bytes, "groups", groups, "findings", findings),
+			   "%s", m.text);
+	if (sum.unsettled)
+		return CLI_UNREACHABLE;
+	return judges && sum.damaged + sum.missed > 0 ? CLI_FAILED : rc;
+}
+
+static int run(struct steering *s)
+{
+	struct scrubbing *x;
+	int rc;
+
+	if (census_level(s->census) < KV_LEVEL_SCRUB)
+		return cli_error(CLI_FAILED, "scrub: %s", err_text(ERR_LEVEL));
+	x = s->ctx = mem_must_alloc(sizeof(*x));
+	x->count = s->census->roster.group_count;
+	x->led_ns = env_mono_ns(loop_env(s->session->loop));
+	rc = steering_await(s, look);
+	if (rc == CLI_OK)
+		rc = x->refusal ? cli_failure(s->session, x->refusal, &(struct msg){""}) : tell(s);
+	mem_free(x);
+	return rc;
+}
+
+static int words(struct steering *s, int count, char **word)
+{
+	s->run = run;
+	if (s->looks && s->waits)
+		return cli_usage("scrub", "give either --wait or --status");
+	return count ? cli_unexpected("scrub", word[0]) : STEERING_GO_ON;
+}
+
+int cmd_scrub(int argc, char **argv)
+{
+	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'},
+					      {"status", no_argument, NULL, 'n'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	static const struct steering_command command = {help, longs, "w" CLI_CLIENT_SHORT, NULL, words};
+
+	return steering_main(&command, argc, argv);
+}

@@ -43,6 +43,17 @@ _paxfs_mount_options() {
 		-- "${cur##*,}")
 }
 
+_paxfs_snapshot_names() {
+	_paxfs_words "$(_paxfs_run "$program" snapshot ls -t 1 -o json | grep -o '"name":"[^"]*' | cut -c9-)"
+}
+
+_paxfs_snapshot() {
+	case $COMP_CWORD:${COMP_WORDS[2]} in
+	2:*) _paxfs_words 'ls create rm publish schedule' ;;
+	*:rm | *:publish) _paxfs_snapshot_names ;;
+	esac
+}
+
 # The value of option $prev: false if $prev takes none.
 _paxfs_value() {
 	case $command:$prev in
@@ -53,6 +64,7 @@ _paxfs_value() {
 	get:-s | get:--max-stale) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
+	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
@@ -109,6 +121,7 @@ _paxfs() {
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'lead members' ;;
+	snapshot:*) _paxfs_snapshot ;;
 	txn:*)
 		case " ${COMP_WORDS[*]:2:COMP_CWORD-2} " in
 		*\ diff\ * | *\ commit\ * | *\ abort\ *) # .paxfs is in no listing

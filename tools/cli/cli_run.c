@@ -138,6 +138,8 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	kv_client_allow_stale(s->client, s->options->max_stale_ns);
 	s->role = s->keyring->trust.who.role;
 	s->door = s->keyring->trust.who.door;
+	if (need == CLI_ADMIN)
+		return s->role < KV_ROLE_ADMIN ? cli_lacks_role(s, "admin") : CLI_OK;
 	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
 		return cli_lacks_role(s, "mount or admin");
 	if (s->role == KV_ROLE_USER || need == CLI_CLIENT)

@@ -9,6 +9,7 @@ int cmd_access(int argc, char **argv);
 int cmd_local(int argc, char **argv);
 int cmd_mount(int argc, char **argv);
 int cmd_txn(int argc, char **argv);
+int cmd_snapshot(int argc, char **argv);
 int cmd_status(int argc, char **argv);
 int cmd_nodes(int argc, char **argv);
 int cmd_groups(int argc, char **argv);

@@ -125,11 +125,38 @@ static void seat_enter(struct serve_seat *seat, enum serve_seat_state state, uin
 
 /* ---- a call ---- */
 
+/* Each call asks the catalog, so a revoke takes effect at once. A user cannot tell a private snapshot
+ * from a missing one. */
+static int run_at_snapshot(struct serve_seat *seat, struct fs_answer *a)
+{
+	struct serve *s = seat->serve;
+	struct fs_backend backend;
+	struct kv_pinned pinned;
+	struct kv_snap snap;
+	struct fs *fs = NULL;
+	struct msg m;
+	int err = kv_snap_find(s->client, seat->request.snapshot, &snap, &m);
+
+	if (err == ERR_NOT_FOUND || err == ERR_INVAL || (!err && !snap.published))
+		return ERR_STALE;
+	if (err)
+		return err;
+	kv_pinned_init(&pinned, s->client, snap.id);
+	fs_backend_pinned(&backend, &pinned, s->env, loop_fibers(s->loop));
+	err = fs_open(&backend, &(struct fs_options){.observer = true}, &fs, &m);
+	if (!err)
+		err = fs_call_run_as(fs, &seat->user.fs, &seat->request.call, a);
+	fs_close(fs);
+	return err;
+}
+
 static void run_call(struct serve_seat *seat)
 {
 	struct serve *s = seat->serve;
 	struct fs_answer a = {.ino = 0};
-	int err = fs_call_run_as(s->fs, &seat->user.fs, &seat->request.call, &a);
+	int err = seat->request.snapshot[0]
+			  ? run_at_snapshot(seat, &a)
+			  : fs_call_run_as(s->fs, &seat->user.fs, &seat->request.call, &a);
 
 	if (!err && seat->request.call.verb == FS_WHERE)
 		a.leader = kv_client_leader(s->client, a.inode_group);

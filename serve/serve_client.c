@@ -79,6 +79,7 @@ static int exchange(struct attempt *t, struct serve_request *q, uint64_t limit_n
 	int err = ERR_NOMEM;
 
 	q->user = c->user;
+	snprintf(q->snapshot, sizeof(q->snapshot), "%s", c->snapshot ? c->snapshot : "");
 	q->limit_ns = u64_min(limit_ns, SERVE_CALL_NS_MAX);
 	serve_request_encode(&body, q);
 	part = buf_slice(&body);

@@ -92,6 +92,18 @@ void serve_request_encode(struct buf *out, const struct serve_request *q)
 	enc_u64(out, q->limit_ns);
 	enc_u64(out, q->before);
 	enc_u64(out, q->behind);
+	if (q->snapshot[0]) /* older nodes refuse a request that goes on */
+		enc_bytes(out, slice_str(q->snapshot));
+}
+
+static void decode_snapshot(struct dec *d, struct serve_request *q)
+{
+	struct slice name = dec_bytes(d, KV_SNAP_NAME_MAX);
+
+	if (name.len == 0 || memchr(name.p, '\0', name.len) || q->call.verb > FS_LIST)
+		dec_fail(d);
+	else
+		memcpy(q->snapshot, name.p, name.len);
 }
 
 int serve_request_decode(struct slice in, struct serve_room *room, struct serve_request *out)
@@ -108,6 +120,8 @@ int serve_request_decode(struct slice in, struct serve_room *room, struct serve_
 		others = SERVE_PUT_MAX - room->items[0].value.len;
 	q.before = (uint32_t)dec_u64_max(&d, others);
 	q.behind = (uint32_t)dec_u64_max(&d, others - q.before);
+	if (dec_rest(&d).len > 0)
+		decode_snapshot(&d, &q);
 	if (dec_end(&d) != 0 || (q.behind && room->items[0].value.len != FS_CALL_PART))
 		return ERR_PROTO;
 	*out = q;

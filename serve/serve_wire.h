@@ -3,6 +3,7 @@
 #define PAXFS_SERVE_WIRE_H
 
 #include "fs/file_call.h"
+#include "kv/snapshots.h"
 
 #define SERVE_PUT_MAX	  (64u << 20) /* bytes of a value */
 #define SERVE_GROUPS_MAX  1024u	      /* of the user whom a call names */
@@ -13,6 +14,7 @@ struct serve_request {
 	struct fs_call call;
 	struct fs_user user; /* as the caller says; without prefix and read_only */
 	uint64_t limit_ns;   /* the node gives up after this time */
+	char snapshot[KV_SNAP_NAME_MAX + 1]; /* that the call reads; "": the live tree */
 	uint32_t before, behind; /* FS_PUT: bytes of the value that other requests carry */
 };
 

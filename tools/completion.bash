@@ -64,6 +64,7 @@ _paxfs_value() {
 	get:-s | get:--max-stale) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
+	*:--at | get:-A | mget:-A | ls:-A) _paxfs_snapshot_names ;;
 	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | node:--slow) COMPREPLY=() ;;

@@ -13,6 +13,7 @@ static int code_request(struct slice in, struct buf *out)
 	CHECK(q.call.count >= (q.call.verb == FS_SWAP ? 2u : 1u));
 	CHECK(q.call.verb == FS_PUT || (q.before == 0 && q.behind == 0));
 	CHECK(q.call.items[0].value.len + q.before + q.behind <= SERVE_PUT_MAX);
+	CHECK(!q.snapshot[0] || q.call.verb <= FS_LIST);
 	CHECK(q.user.prefix.len == 0 && q.user.cred.umask <= 0777);
 	serve_request_encode(out, &q);
 	return 0;

@@ -355,6 +355,9 @@ static void file_calls(void)
 		serve_request_encode(&b, &q);
 		seed("file_call", -1, &b);
 	}
+	q = (struct serve_request){.call = {FS_GET, items, 1}, .snapshot = "s"};
+	serve_request_encode(&b, &q);
+	seed("file_call", -1, &b);
 	serve_reply_encode(&b, 0, &(struct fs_answer){.ino = 1});
 	seed("file_call", -1, &b);
 }

@@ -95,6 +95,7 @@ struct cli_session {
 	struct fs *fs;		  /* with CLI_FS */
 	struct fs_backend backend;
 	struct serve_client files; /* of kv_call(), without `fs` */
+	const char *at;		   /* the snapshot that kv_call() reads; NULL: the live tree */
 	char *endpoints; /* numeric; owned */
 	bool local;	 /* they are those of the store in CLI_LOCAL_DATA */
 	struct kv_memory *memory; /* or NULL */
@@ -105,6 +106,7 @@ struct cli_session {
 	const struct cli_client_options *options;
 };
 struct reach_way cli_way(const struct cli_session *s);
+struct kv_client_config cli_client_config(const struct cli_session *s);
 
 /* KEYS: FS, but CLIENT for a user. ADMIN: CLIENT, for the role admin only. */
 enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS, CLI_KEYS, CLI_ADMIN };

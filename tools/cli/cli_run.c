@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
+#include "tools/cli/snapshot_use.h"
 #include "tools/ask/interrupt.h"
 #include "tools/local/local_store.h"
 #include "tools/ask/reach.h"
@@ -101,6 +102,12 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 	what = what ? what : "";
 	if (s->keyring->trust.trouble >= KV_TROUBLE_ROLE && tell_refusal(s, err))
 		return code;
+	if (err == ERR_NOSPACE) {
+		struct msg m = {"no space left in the store"};
+
+		snapshot_advise(s, &m);
+		return cli_error(code, "%s%s%s", what, colon, m.text);
+	}
 	if (code != CLI_UNREACHABLE)
 		return cli_error(code, "%s%s%s", what, colon, err_text(err));
 	if (cli_store_trouble(s) != CLI_OK)
@@ -110,16 +117,21 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 			 what, colon, (double)s->options->timeout_ns / 1e9);
 }
 
+struct kv_client_config cli_client_config(const struct cli_session *s)
+{
+	return (struct kv_client_config){.endpoints = s->endpoints,
+					 .memory = s->memory,
+					 .transport = s->transport,
+					 .env = loop_env(s->loop),
+					 .fibers = loop_fibers(s->loop),
+					 .timeout_ns = s->options->timeout_ns,
+					 .connect_timeout_ns = s->options->timeout_ns,
+					 .name = "paxfs command"};
+}
+
 int cli_connect(struct cli_session *s, enum cli_need need)
 {
-	struct kv_client_config cfg = {.endpoints = s->endpoints,
-				       .memory = s->memory,
-				       .transport = s->transport,
-				       .env = loop_env(s->loop),
-				       .fibers = loop_fibers(s->loop),
-				       .timeout_ns = s->options->timeout_ns,
-				       .connect_timeout_ns = s->options->timeout_ns,
-				       .name = "paxfs command"};
+	struct kv_client_config cfg = cli_client_config(s);
 	struct msg m = {""};
 	int err;
 

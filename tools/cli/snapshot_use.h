@@ -8,4 +8,15 @@
 /* The one line for an error of kv/snapshots.h, with its message. Returns the exit code. */
 int snapshot_failure(struct cli_session *s, int err, const struct msg *m);
 
+struct snapshot_tree { /* must not move while it is open */
+	struct kv_pinned pinned;
+	struct fs *fs; /* the caller's to fs_close; NULL after a failure */
+};
+/* CLI_OK, or told why not. */
+int snapshot_open(struct cli_session *s, const char *name, struct snapshot_tree *out);
+
+/* For a full store: adds to @m which snapshots hold the most space, and how to delete them. Adds
+ * nothing if there are none, or the store does not say so within a few seconds. */
+void snapshot_advise(struct cli_session *s, struct msg *m);
+
 #endif

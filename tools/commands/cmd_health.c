@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "observe/recording/vitals.h"
 #include "tools/ask/checkup.h"
-#include "tools/cli/cli.h"
+#include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 
@@ -25,6 +25,22 @@ struct health_args {
 	struct checkup checkup;
 };
 
+/* Only callers who may list snapshots learn their names, so the shared judgement lacks them. */
+static void advise_on_space(struct cli_session *s, struct health *h)
+{
+	for (uint32_t i = 0; i < h->count; i++) {
+		struct msg advice = {""};
+
+		if (h->findings[i].trouble != HEALTH_FULL)
+			continue;
+		snapshot_advise(s, &advice);
+		msg_add(&h->findings[i].what, "%s", advice.text);
+		if (i == 0)
+			msg_add(&h->sentence, "%s", advice.text);
+		return;
+	}
+}
+
 static int run(struct cli_session *s, void *ctx)
 {
 	struct reach_way way = cli_way(s);
@@ -38,6 +54,7 @@ static int run(struct cli_session *s, void *ctx)
 		health_unknown(m.text[0] ? m.text : err_text(err), &a->checkup.health);
 	else
 		checkup_release(&a->checkup);
+	advise_on_space(s, &a->checkup.health);
 	return CLI_OK;
 }
 

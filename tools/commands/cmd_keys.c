@@ -15,7 +15,7 @@ static const char help_mget[] =
 	"usage: paxfs mget KEY...\n\n"
 	"Reads several keys as they were at one moment. Prints one line per key:\n"
 	"KEY=VALUE, or KEY (absent). Control characters and backslashes are "
-	"escaped.\n\n" CLI_CLIENT_HELP;
+	"escaped.\n\n" KV_AT_HELP CLI_CLIENT_HELP;
 static const char help_mput[] =
 	"usage: paxfs mput KEY=VALUE... | KEY=@FILE... | -KEY...\n\n"
 	"Changes several keys in one transaction, all or none. KEY=@FILE stores the\n"

@@ -15,7 +15,7 @@ static const char help_get[] =
 	"Prints the value of KEY, or writes it to FILE.\n\n"
 	"  -s, --max-stale TIME   accept a value that was current up to TIME ago, so that\n"
 	"                         a follower may answer, even without a leader\n"
-	"  -f, --file FILE        write the value to FILE\n" CLI_CLIENT_HELP;
+	"  -f, --file FILE        write the value to FILE\n" KV_AT_HELP CLI_CLIENT_HELP;
 static const char help_put[] =
 	"usage: paxfs put KEY [VALUE | -f FILE]\n\n"
 	"Stores VALUE, the content of FILE, or standard input under KEY, and creates\n"
@@ -27,7 +27,7 @@ static const char help_del[] = "usage: paxfs del KEY...\n\n"
 static const char help_ls[] =
 	"usage: paxfs ls [-l] [KEY]\n\n"
 	"Lists the keys in a directory (default: the root).\n\n"
-	"  -l, --long             show type, size and time, too\n" CLI_CLIENT_HELP;
+	"  -l, --long             show type, size and time, too\n" KV_AT_HELP CLI_CLIENT_HELP;
 
 /* ---- get ---- */
 

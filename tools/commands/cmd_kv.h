@@ -7,17 +7,21 @@
 #define KV_ARG_MAX (64u * 1024 * 1024) /* bytes of one value on the command line; larger: a mount  \
 					*/
 
+#define KV_AT_HELP "  -A, --at NAME          read the snapshot NAME, not the live tree\n"
+
+typedef int kv_fn(struct cli_session *s, void *ctx); /* @ctx: struct kv_args */
+
 struct kv_args {
 	struct cli_client_options o;
 	const char *name; /* of the command */
+	kv_fn *run;
+	const char *at; /* a snapshot; NULL: the live tree */
 	const char *file;
 	const char *expect;
 	bool absent, longer;
 	char **words;
 	int word_count;
 };
-
-typedef int kv_fn(struct cli_session *s, void *ctx); /* @ctx: struct kv_args */
 
 /* Parses what all of them take, runs fn in a file system, returns the exit code. The first line of
  * @help is told to who leaves out a word. */

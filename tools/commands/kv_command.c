@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/cli/snapshot_use.h"
 #include "tools/commands/cmd_kv.h"
 #include "tools/ask/interrupt.h"
 
@@ -22,6 +23,7 @@ static void begin_file_calls(struct cli_session *s)
 	c->env = loop_env(s->loop);
 	c->layout = kv_client_layout(s->client);
 	c->timeout_ns = s->options->timeout_ns;
+	c->snapshot = s->at;
 	for (uint32_t i = 0; i < c->layout->node_count; i++)
 		if (slice_eq(slice_str(c->layout->nodes[i].address), first))
 			c->node = i;
@@ -74,6 +76,7 @@ static const struct option own_options[] = {{"file", required_argument, NULL, 'f
 					    {"expect", required_argument, NULL, 'x'},
 					    {"max-stale", required_argument, NULL, 's'},
 					    {"absent", no_argument, NULL, 'a'},
+					    {"at", required_argument, NULL, 'A'},
 					    {"long", no_argument, NULL, 'l'}};
 #define OWN_COUNT (sizeof(own_options) / sizeof(own_options[0]))
 
@@ -82,9 +85,11 @@ static const char *letters_of(const char *name)
 	if (strcmp(name, "cas") == 0)
 		return "x:a";
 	if (strcmp(name, "ls") == 0)
-		return "l";
+		return "lA:";
+	if (strcmp(name, "mget") == 0)
+		return "A:";
 	if (strcmp(name, "get") == 0)
-		return "f:s:";
+		return "f:s:A:";
 	return strcmp(name, "put") == 0 ? "f:" : "";
 }
 
@@ -107,6 +112,9 @@ static int option(struct kv_args *a, char **argv, const char *help, const struct
 	case 's':
 		return cli_value(a->name, "--max-stale", optarg, &age, &a->o.max_stale_ns) ? CLI_USAGE
 											   : -1;
+	case 'A':
+		a->at = optarg;
+		return -1;
 	case 'x':
 		a->expect = optarg;
 		return -1;
@@ -156,9 +164,27 @@ static int wrong_words(const struct kv_args *a, const char *help, int words_max)
 			 form);
 }
 
+/* A node opens the snapshot for a user. */
+static int run_at(struct cli_session *s, void *ctx)
+{
+	struct kv_args *a = ctx;
+	struct fs *live = s->fs;
+	struct snapshot_tree tree = {.fs = NULL};
+	int rc = live ? snapshot_open(s, a->at, &tree) : CLI_OK;
+
+	if (rc != CLI_OK)
+		return rc;
+	s->at = a->at;
+	s->fs = tree.fs;
+	rc = a->run(s, a);
+	s->fs = live;
+	fs_close(tree.fs);
+	return rc;
+}
+
 int kv_command(int argc, char **argv, const char *help, int words_min, int words_max, kv_fn *fn)
 {
-	struct kv_args a = {.name = argv[0]};
+	struct kv_args a = {.name = argv[0], .run = fn};
 	int rc;
 
 	cli_client_options_init(&a.o);
@@ -169,8 +195,13 @@ int kv_command(int argc, char **argv, const char *help, int words_min, int words
 			       a.words[0]);
 	if (rc < 0 && (a.word_count < words_min || a.word_count > words_max))
 		rc = wrong_words(&a, help, words_max);
+	if (rc < 0 && a.at && a.o.max_stale_ns)
+		rc = cli_usage(a.name, "give --at or --max-stale, not both");
+	if (rc < 0 && a.at && (!a.at[0] || strlen(a.at) > KV_SNAP_NAME_MAX))
+		rc = cli_usage(a.name, "--at takes the name of a snapshot, of 1 to %u characters",
+			       KV_SNAP_NAME_MAX);
 	if (rc < 0)
-		rc = cli_run(&a.o, CLI_KEYS, fn, &a);
+		rc = cli_run(&a.o, CLI_KEYS, a.at ? run_at : fn, &a);
 	cli_client_options_release(&a.o);
 	return rc;
 }
@@ -197,6 +228,16 @@ int kv_fail(struct cli_session *s, const char *key, int err)
 
 	if (!key[0])
 		return cli_error(CLI_FAILED, "the key is empty");
+	if (s->at && err == ERR_NOT_FOUND)
+		return cli_error(CLI_FAILED, "%s: no such key in snapshot %s", key, s->at);
+	if (s->at && err == ERR_STALE)
+		return cli_error(CLI_FAILED,
+				 s->fs ? "snapshot %s was deleted meanwhile"
+				       : "there is no published snapshot %s; ask an admin "
+					 "(`paxfs snapshot publish`)",
+				 s->at);
+	if (s->at && err == ERR_PROTO && !s->fs)
+		return cli_error(CLI_FAILED, "--at: the nodes run an older paxfs, without snapshots");
 	if (file)
 		return cli_error(CLI_FAILED, "%s: %.*s is a file, not a directory", key, (int)file,
 				 key);
@@ -208,8 +249,6 @@ int kv_fail(struct cli_session *s, const char *key, int err)
 	case ERR_NAME_TOO_LONG:
 		return cli_error(CLI_FAILED, "%.40s...: a name in this key is longer than %u bytes",
 				 key, FS_NAME_MAX);
-	case ERR_NOSPACE:
-		return cli_error(CLI_FAILED, "%s: no space left in the store", key);
 	default:
 		return cli_store_error(s, key, err);
 	}

@@ -49,8 +49,9 @@ _paxfs_snapshot_names() {
 
 _paxfs_snapshot() {
 	case $COMP_CWORD:${COMP_WORDS[2]} in
-	2:*) _paxfs_words 'ls create rm publish schedule' ;;
-	*:rm | *:publish) _paxfs_snapshot_names ;;
+	2:*) _paxfs_words 'ls create rm publish schedule diff restore' ;;
+	*:rm | *:publish | *:diff | 3:restore) _paxfs_snapshot_names ;;
+	*:restore) _paxfs_files ;;
 	esac
 }
 
@@ -65,6 +66,7 @@ _paxfs_value() {
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
 	*:--at | get:-A | mget:-A | ls:-A) _paxfs_snapshot_names ;;
+	snapshot:--path | snapshot:--to) _paxfs_files ;;
 	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | node:--slow) COMPREPLY=() ;;

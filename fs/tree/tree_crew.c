@@ -53,7 +53,7 @@ int tree__fail(struct tree_crew *c, int err, const char *path)
 {
 	size_t len = err ? strlen(path) : 0;
 
-	if (!err || c->err)
+	if (!err || c->err || (c->changing && err == ERR_STALE))
 		return c->err;
 	if (len == 0)
 		c->err = msg_set(&c->m, err, "%s", err_text(err));

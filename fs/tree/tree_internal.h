@@ -13,6 +13,7 @@ struct tree_crew {
 	uint32_t count;
 	struct fs_waiters waiters; /* woken when a job ends */
 	struct fiber *closer;
+	bool changing; /* the tree is live: an inode that has gone is no failure, and has mode 0 */
 	int err; /* the first one; jobs do no more work then */
 	struct msg m;
 };
@@ -56,6 +57,12 @@ struct tree_list *tree__list_start(struct tree_crew *c, fs_ino dir, fs_ino only,
 				   size_t *held);
 void tree__list_free(struct tree_list *l); /* with `below` of its children; without jobs */
 char *tree__path(const char *dir, const char *name);
+
+/* ---- tree_make.c ---- */
+
+/* Owner, mode and times, and then the extended attributes. */
+int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
+			 const struct fs_tree_xattr *xattrs, uint32_t count);
 
 /* ---- the walk ---- */
 

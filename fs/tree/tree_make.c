@@ -81,22 +81,25 @@ static int make_name(struct node *n)
 	return c->err ? c->err : make_inode(n, n->up ? n->up->ino : n->k->parent);
 }
 
+int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
+			 const struct fs_tree_xattr *xattrs, uint32_t count)
+{
+	unsigned set = FS_SET_UID | FS_SET_GID | FS_SET_ATIME | FS_SET_MTIME;
+	int err = fs_setattr(fs, ino, S_ISLNK(attr->mode) ? set : set | FS_SET_MODE, attr, NULL);
+
+	for (uint32_t i = 0; i < count && !err; i++)
+		err = fs_setxattr(fs, ino, xattrs[i].name, xattrs[i].value, 0);
+	return err;
+}
+
 static int set_attributes(const struct node *n)
 {
 	struct fs *fs = n->k->crew.fs;
-	unsigned set = FS_SET_UID | FS_SET_GID | FS_SET_ATIME | FS_SET_MTIME;
 	int err = 0;
 
-	if (!S_ISLNK(n->attr.mode)) {
-		set |= FS_SET_MODE;
-		if (!n->up)
-			err = fs_removexattr(fs, n->ino, slice_str(FS_X_ACL_ACCESS));
-	}
-	if (!err)
-		err = fs_setattr(fs, n->ino, set, &n->attr, NULL);
-	for (uint32_t i = 0; i < n->xattr_count && !err; i++)
-		err = fs_setxattr(fs, n->ino, n->xattrs[i].name, n->xattrs[i].value, 0);
-	return err;
+	if (!n->up && !S_ISLNK(n->attr.mode))
+		err = fs_removexattr(fs, n->ino, slice_str(FS_X_ACL_ACCESS));
+	return err ? err : tree__set_attributes(fs, n->ino, &n->attr, n->xattrs, n->xattr_count);
 }
 
 static void free_chunk(struct fs_tree_maker *k, struct chunk *c)

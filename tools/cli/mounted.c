@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <mntent.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include "base/mem.h"
 #include "mount/mount.h"
 #include "tools/cli/cli.h"
+#include "tools/cli/mount_row.h"
 
 /* As realpath(), which asks for each prefix of the path anew: that takes minutes at a depth of 500. */
 static bool resolve(const char *path, char out[PATH_MAX])
@@ -79,6 +81,46 @@ char *mounted_key(const char *path, char **endpoints)
 		*endpoints = mem_must_strdup(e->mnt_fsname);
 	}
 	endmntent(mounts);
+	return key;
+}
+
+/* What is missing of @path is appended as it stands. */
+static char *real_or_missing(const char *path)
+{
+	char real[PATH_MAX], *part = mem_must_strdup(path), *whole = NULL;
+	bool found;
+
+	while (!(found = real_name(part, real)) && strchr(part + 1, '/'))
+		*strrchr(part, '/') = '\0';
+	if (found)
+		whole = mem_must_printf("%s%s", real, path + strlen(part));
+	mem_free(part);
+	return whole;
+}
+
+char *mounted_place(const char *path, char **endpoints)
+{
+	char *real = real_or_missing(path), *line = NULL, *key = NULL;
+	FILE *mounts = real ? fopen("/proc/self/mountinfo", "re") : NULL;
+	size_t size = 0, best = 0;
+	struct mount_row row;
+
+	while (mounts && getline(&line, &size, mounts) > 0) {
+		size_t n = mount_row_parse(line, &row) && row.paxfs ? strlen(row.place) : 0;
+
+		if (n == 0 || n < best || strncmp(real, row.place, n) != 0 ||
+		    (real[n] != '/' && real[n] != '\0'))
+			continue;
+		best = n;
+		mem_free(key);
+		mem_free(*endpoints);
+		key = mem_must_printf("%s%s", row.root, real + n);
+		*endpoints = mem_must_strdup(row.source);
+	}
+	if (mounts)
+		fclose(mounts);
+	free(line);
+	mem_free(real);
 	return key;
 }
 

@@ -4,30 +4,49 @@
 #include <limits.h>
 #include <stdio.h>
 
+#include "base/mem.h"
+#include "tools/cli/mounted.h"
 #include "tools/commands/commands.h"
 
-#define GO_ON (-1)
+#define GO_ON	       (-1)
+#define MEMORY_DEFAULT (1ull << 30)
 
 static const char help[] =
 	"usage: paxfs snapshot [ls]\n"
 	"       paxfs snapshot create NAME\n"
 	"       paxfs snapshot rm NAME...\n"
 	"       paxfs snapshot publish NAME [--revoke]\n"
-	"       paxfs snapshot schedule [--hourly N] [--daily N]\n\n"
+	"       paxfs snapshot schedule [--hourly N] [--daily N]\n"
+	"       paxfs snapshot diff NAME [LATER-NAME] [--path PATH]\n"
+	"       paxfs snapshot restore NAME PATH [--to NEW-PATH] [--dry-run | --yes]\n\n"
 	"A snapshot is the whole store at one moment, read-only. Taking one copies\n"
 	"nothing. Mounts show it at MNT/.paxfs/snapshots/NAME.\n\n"
 	"  ls        lists the snapshots, and estimates the space that they hold.\n"
 	"  create    takes one. NAME consists of letters, digits and . _ - : @ +\n"
 	"  rm        deletes snapshots. Their space returns in the background.\n"
 	"  publish   lets all users in, with the permissions that the files had then.\n"
-	"  schedule  shows or sets how many the store takes and keeps by itself.\n\n"
+	"  schedule  shows or sets how many the store takes and keeps by itself.\n"
+	"  diff      lists what has changed since, up to now or up to a later snapshot.\n"
+	"  restore   makes a file or tree as it was, in one transaction. It deletes and\n"
+	"            overwrites what is newer; at a terminal it asks first.\n\n"
+	"PATH is a path inside a mount, or a key; / is the whole store.\n\n"
 	"      --revoke           with `publish`: make the snapshot private again\n"
 	"      --hourly N         take one each hour, and keep the last N (0: stop)\n"
-	"      --daily N          take one each day, and keep the last N (0: stop)\n" CLI_CLIENT_HELP;
+	"      --daily N          take one each day, and keep the last N (0: stop)\n"
+	"      --path PATH        with `diff`: compare only this file or directory\n"
+	"      --to NEW-PATH      restore to this new name, and leave PATH alone\n"
+	"  -n, --dry-run          list what `restore` would change\n"
+	"  -y, --yes              restore without asking\n"
+	"      --memory SIZE      for the transaction of `restore` (default 1G)\n" CLI_CLIENT_HELP;
 
 static const struct option longs[] = {{"revoke", no_argument, NULL, 'R'},
 				      {"hourly", required_argument, NULL, 'H'},
 				      {"daily", required_argument, NULL, 'D'},
+				      {"path", required_argument, NULL, 'P'},
+				      {"to", required_argument, NULL, 'T'},
+				      {"dry-run", no_argument, NULL, 'n'},
+				      {"yes", no_argument, NULL, 'y'},
+				      {"memory", required_argument, NULL, 'M'},
 				      CLI_CLIENT_OPTIONS,
 				      {0}};
 
@@ -43,6 +62,8 @@ static const struct subcommand {
 	{"rm", "", 1, INT_MAX, "the names of snapshots", CLI_ADMIN, snapshot_rm},
 	{"publish", "R", 1, 1, "the name of one snapshot", CLI_ADMIN, snapshot_publish},
 	{"schedule", "HD", 0, 0, "--hourly N and --daily N", CLI_CLIENT, snapshot_schedule},
+	{"diff", "P", 1, 2, "the names of one or two snapshots", CLI_CLIENT, snapshot_diff},
+	{"restore", "TnyM", 2, 2, "the name of a snapshot, and a path", CLI_CLIENT, snapshot_restore},
 };
 
 static int take_count(const char *name, const char *text, uint32_t *out)
@@ -57,6 +78,8 @@ static int take_count(const char *name, const char *text, uint32_t *out)
 
 static int take_option(struct snapshot_args *a, char **argv, int c)
 {
+	static const struct parse_rule memory = {PARSE_SIZE, .min = 64u << 10, .example = "4G"};
+
 	if (c == '?')
 		return cli_bad_option("snapshot", argv, longs, c);
 	if (!snapshot_given(a, (char)c))
@@ -65,6 +88,12 @@ static int take_option(struct snapshot_args *a, char **argv, int c)
 		return take_count("--hourly", optarg, &a->schedule.hourly);
 	if (c == 'D')
 		return take_count("--daily", optarg, &a->schedule.daily);
+	if (c == 'M')
+		return cli_value("snapshot", "--memory", optarg, &memory, &a->memory);
+	if (c == 'P')
+		a->path = optarg;
+	if (c == 'T')
+		a->to = optarg;
 	return CLI_OK;
 }
 
@@ -72,7 +101,7 @@ static int parse(struct snapshot_args *a, int argc, char **argv)
 {
 	int c;
 
-	while ((c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+	while ((c = getopt_long(argc, argv, "ny" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
 		int handled = cli_client_option("snapshot", &a->o, c, optarg);
 
 		if (c == 'h')
@@ -83,16 +112,78 @@ static int parse(struct snapshot_args *a, int argc, char **argv)
 	return GO_ON;
 }
 
+/* ---- paths ---- */
+
+/* Drops surplus slashes. false: it has "." or "..", whose meaning only a mount could tell. */
+static bool make_plain(char *key)
+{
+	char *to = key;
+
+	for (const char *at = key + strspn(key, "/"); *at; at += strspn(at, "/")) {
+		size_t n = strcspn(at, "/");
+
+		if (n <= 2 && strspn(at, ".") == n)
+			return false;
+		if (to != key)
+			*to++ = '/';
+		memmove(to, at, n);
+		to += n;
+		at += n;
+	}
+	*to = '\0';
+	return true;
+}
+
+/* Sets *@key, and *@store if a mount has the path. Both are the caller's, also after a failure. */
+static int take_path(const char *path, char **key, char **store)
+{
+	if (!path[0])
+		return cli_usage("snapshot", "the path is empty; / is the whole store");
+	*key = mounted_place(path, store);
+	if (!*key && mounted_is_dead(path))
+		return CLI_FAILED;
+	if (!*key)
+		*key = mem_must_strdup(path);
+	if (!make_plain(*key))
+		return cli_usage("snapshot",
+				 "\"%s\" leads into no mount of paxfs, and a key has no . or ..", path);
+	return CLI_OK;
+}
+
+static int take_paths(struct snapshot_args *a)
+{
+	char *store = NULL, *other = NULL;
+	int rc = take_path(a->path ? a->path : "/", &a->key, &store);
+
+	if (rc == CLI_OK && a->to)
+		rc = take_path(a->to, &a->to_key, &other);
+	if (rc == CLI_OK && store && other && strcmp(store, other) != 0)
+		rc = cli_usage("snapshot", "%s and %s must lie in one mount", a->path, a->to);
+	if (rc == CLI_OK && !a->o.endpoints && (store || other))
+		a->o.endpoints = cli_resolve_list(store ? store : other, &(struct msg){""});
+	mem_free(store);
+	mem_free(other);
+	return rc;
+}
+
+/* ---- running ---- */
+
 static int start(struct snapshot_args *a, const struct subcommand *sub)
 {
 	bool sets_schedule = sub->run == snapshot_schedule && a->given[0];
+	int rc;
 
 	for (const struct option *o = longs; o->name; o++)
 		if (snapshot_given(a, (char)o->val) && !strchr(sub->options, o->val))
 			return cli_usage("snapshot", "`%s` does not take --%s", sub->name, o->name);
 	if (a->word_count < sub->words_min || a->word_count > sub->words_max)
 		return cli_usage("snapshot", "`%s` takes %s", sub->name, sub->words);
-	a->o.finishes = sub->run == snapshot_create;
+	if (sub->run == snapshot_restore)
+		a->path = a->words[1];
+	rc = take_paths(a);
+	if (rc != CLI_OK)
+		return rc;
+	a->o.finishes = sub->run == snapshot_create || sub->run == snapshot_restore;
 	return cli_run(&a->o, sets_schedule ? CLI_ADMIN : sub->need, sub->run, a);
 }
 
@@ -101,14 +192,13 @@ static int dispatch(struct snapshot_args *a, const char *name)
 	for (size_t i = 0; i < sizeof(subcommands) / sizeof(subcommands[0]); i++)
 		if (parse_is(name, subcommands[i].name))
 			return start(a, &subcommands[i]);
-	return cli_usage("snapshot",
-			 "the first argument must be ls, create, rm, publish or schedule, not \"%s\"",
-			 name);
+	return cli_usage("snapshot", "the first argument must be ls, create, rm, publish, schedule, "
+			 "diff or restore, not \"%s\"", name);
 }
 
 int cmd_snapshot(int argc, char **argv)
 {
-	struct snapshot_args a = {.word_count = 0};
+	struct snapshot_args a = {.memory = MEMORY_DEFAULT};
 	int rc;
 
 	cli_client_options_init(&a.o);
@@ -120,6 +210,8 @@ int cmd_snapshot(int argc, char **argv)
 		a.word_count = argc - optind;
 		rc = dispatch(&a, name);
 	}
+	mem_free(a.key);
+	mem_free(a.to_key);
 	cli_client_options_release(&a.o);
 	return rc;
 }

@@ -9,6 +9,9 @@ struct snapshot_args {
 	struct cli_client_options o;
 	char given[16]; /* the letters of its own options that were given */
 	struct kv_snap_schedule schedule;
+	uint64_t memory;
+	const char *path, *to; /* as typed; may be NULL */
+	char *key, *to_key;    /* owned: the same as paths of fs/tree/; `key` is "" by default */
 	char **words; /* behind the subcommand */
 	int word_count;
 };
@@ -25,5 +28,7 @@ int snapshot_create(struct cli_session *s, void *ctx);
 int snapshot_rm(struct cli_session *s, void *ctx);
 int snapshot_publish(struct cli_session *s, void *ctx);
 int snapshot_schedule(struct cli_session *s, void *ctx);
+int snapshot_diff(struct cli_session *s, void *ctx);
+int snapshot_restore(struct cli_session *s, void *ctx);
 
 #endif

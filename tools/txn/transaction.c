@@ -9,6 +9,7 @@
 #include "fs/view/fs_view.h"
 #include "mount/control_protocol.h"
 #include "tools/cli/cli.h"
+#include "tools/output/change_out.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
 #include "tools/txn/signals.h"
@@ -119,48 +120,22 @@ struct listing {
 	uint64_t count;
 };
 
-static void keep_change(struct listing *l, char kind, bool dir, const char *path)
-{
-	json_t *o = json_pack("{s:s, s:s}", "change",
-			      kind == 'A'   ? "added"
-			      : kind == 'D' ? "deleted"
-			      : kind == 'R' ? "renamed"
-					    : "modified",
-			      "type", dir ? "directory" : "file");
-
-	json_put_text(o, "path", path);
-	if (l->from)
-		json_put_text(o, "from", l->from);
-	json_array_append_new(l->all, o);
-}
-
-static void print_change(const struct listing *l, char kind, bool dir, const char *path)
-{
-	fprintf(l->to, "%c ", kind);
-	if (l->from) {
-		screen_put(l->to, l->from, SCREEN_ANY);
-		fputs(dir ? "/ -> " : " -> ", l->to);
-	}
-	screen_put(l->to, path, SCREEN_ANY);
-	fputs(dir ? "/\n" : "\n", l->to);
-}
-
 static void on_change(void *ctx, const char *kind, char *fields)
 {
 	struct listing *l = ctx;
-	char letter;
-	bool dir;
+	struct fs_view_change c = {.from = l->from};
 
 	if (strcmp(kind, "from") == 0 && !l->from)
 		l->from = mem_must_strdup(fields);
 	if (strcmp(kind, "change") != 0)
 		return;
-	letter = *channel_field(&fields);
-	dir = *channel_field(&fields) == 'd';
+	c.kind = *channel_field(&fields);
+	c.dir = *channel_field(&fields) == 'd';
+	c.path = fields;
 	if (l->to)
-		print_change(l, letter, dir, fields);
+		change_print(l->to, &c);
 	else
-		keep_change(l, letter, dir, fields);
+		json_array_append_new(l->all, change_json(&c));
 	l->count++;
 	mem_free(l->from);
 	l->from = NULL;

@@ -1,0 +1,36 @@
+/* Two states of one file system: what differs, and the way back (README.md). The rules of fs_tree.h
+ * hold. Paths lead from the root, which is "", and have no ".", ".." or empty names. */
+#ifndef PAXFS_FS_TREE_FS_TREE_COMPARE_H
+#define PAXFS_FS_TREE_FS_TREE_COMPARE_H
+
+#include "fs/view/fs_view.h"
+
+enum fs_tree_phase { FS_TREE_COMPARING, FS_TREE_DELETING, FS_TREE_COPYING };
+
+struct fs_tree_pair {
+	struct fs *old;	  /* a snapshot */
+	struct fs *new;	  /* a snapshot, a view, or the live tree */
+	bool new_is_live; /* it changes meanwhile: an entry that vanishes counts as absent */
+	const char *path; /* only this is looked at */
+
+	/* Both may be NULL, and must not block. Changes come in the order of a walk. @done counts
+	 * entries, for FS_TREE_COPYING also bytes; @total is 0 while it is not known. */
+	fs_view_change_fn *change;
+	void (*progress)(void *ctx, enum fs_tree_phase phase, uint64_t done, uint64_t total);
+	void *ctx;
+};
+
+/* Reports the changes that lead from `old` to `new`. ERR_NOT_FOUND: neither has the path. */
+int fs_tree_diff(const struct fs_tree_pair *p, struct msg *m);
+
+struct fs_tree_restore {
+	const char *to; /* NULL: the path itself. Else ERR_EXISTS unless it is free */
+	bool dry_run;
+	struct fs_cred cred; /* of missing parents of `to` */
+};
+/* Makes the path in `new` equal to that in `old`, and reports the changes before it makes them. Only a
+ * view makes that atomic: after an error, a part is done. ERR_NOT_FOUND: `old` lacks the path.
+ * ERR_NOT_DIR: a parent is something else now. */
+int fs_tree_restore(const struct fs_tree_pair *p, const struct fs_tree_restore *how, struct msg *m);
+
+#endif

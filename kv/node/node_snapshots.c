@@ -1,10 +1,15 @@
 /* While a node leads meta at level 3, a fiber of it takes and drops snapshots (kv/snapshots.h). */
 #include "kv/node/node_internal.h"
 
-static bool is_in_office(const struct kv_node *n)
+static bool is_in_office(struct kv_node *n)
 {
-	return !n->stopping && n->roster.level >= KV_LEVEL_LARGE &&
-	       kv_replica_serving(n->list[0]->replica);
+	const struct kv_replica *meta = n->list[0]->replica;
+	struct paxos_status s;
+
+	if (n->stopping || !kv_replica_serving(meta))
+		return false;
+	kv_replica_status(meta, kv__now(n).mono_ns, &s);
+	return s.level >= KV_LEVEL_LARGE; /* the roster's level stops at 2 */
 }
 
 static void keep_main(struct kv_node *n, struct kv_client *c)

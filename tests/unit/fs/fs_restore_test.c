@@ -10,7 +10,7 @@
 struct story {
 	struct fsx_mount *m;
 	struct fsx_mount frozen; /* borrows the clock and the fibers of `m` */
-	struct fsx *records;
+	struct fsx records;	 /* only its tree is its own */
 	fs_ino top;
 	struct msg changes;
 };
@@ -18,7 +18,7 @@ struct story {
 static int frozen_exec(struct txn_executor *x, const struct txn_mini *mini, struct txn_result *r)
 {
 	txn_result_prepare(r, mini);
-	return fsx_run_mini(container_of(x, struct story, frozen.executor)->records, mini, r);
+	return fsx_run_mini(&container_of(x, struct story, frozen.executor)->records, mini, r);
 }
 
 static void freeze(struct story *s)
@@ -26,9 +26,10 @@ static void freeze(struct story *s)
 	struct fs_backend b = s->m->b;
 	struct fsx_rec *r;
 
-	s->records = fsx_new(4, 1);
+	s->records = *s->m->x;
+	RB_INIT(&s->records.tree);
 	RB_FOREACH(r, fsx_tree, &s->m->x->tree)
-		fsx_put(s->records, buf_slice(&r->key), buf_slice(&r->value));
+		fsx_put(&s->records, buf_slice(&r->key), buf_slice(&r->value));
 	s->frozen.executor.exec = frozen_exec;
 	b.executor = &s->frozen.executor;
 	b.on_session = NULL;
@@ -43,8 +44,11 @@ static void begin(struct story *s, struct fsx_mount *m)
 
 static void end(struct story *s)
 {
+	struct fsx_rec *r;
+
 	fs_close(s->frozen.fs);
-	fsx_free(s->records);
+	while ((r = RB_MIN(fsx_tree, &s->records.tree)) != NULL)
+		fsx_delete(&s->records, buf_slice(&r->key));
 }
 
 static void note(void *ctx, const struct fs_view_change *c)
@@ -181,7 +185,7 @@ FSC_CASE(a_file_may_vanish_during_a_diff)
 	fs__key_inode(&k, at(&s, "t/up"));
 	m->x->before = delete_during_diff;
 	CHECK_TRUE(strstr(diff(&s), " t/up;") != NULL);
-	fsx_put(m->x, fs__key_slice(&k), buf_slice(&fsx_find(s.records, fs__key_slice(&k))->value));
+	fsx_put(m->x, fs__key_slice(&k), buf_slice(&fsx_find(&s.records, fs__key_slice(&k))->value));
 	end(&s);
 }
 

@@ -3,7 +3,7 @@
 #include "kv/node/node_internal.h"
 #include "kv/replica/scrubber.h"
 
-#define STEP_BYTES_MAX	(1u << 20)  /* then the background thread is free for a flush */
+#define STEP_BYTES_MAX	(1u << 20)  /* that are read without a pause */
 #define STEPS_PER_S	8u	    /* at least, at a low rate */
 #define RANGE_BYTES_MAX (64u << 20) /* the engine deletes no files while it checks a range */
 #define RANGE_S		2u	    /* of the rate make a range, at most */
@@ -16,7 +16,8 @@ struct scrub_check {
 	struct node_group *group;
 	struct engine_check *check;
 	bool stale; /* nobody waits for its vote */
-	uint64_t budget, read; /* of a step */
+	bool begun; /* it has files open, and only the thread frees it */
+	uint64_t budget, read; /* of a step; budget 0 ends the check */
 	struct kv_scrub_vote vote;
 };
 
@@ -98,7 +99,7 @@ static void run_step(struct kv_work *w)
 	struct scrub_check *c = container_of(w, struct scrub_check, work);
 	struct kv_scrub_vote *v = &c->vote;
 	struct engine_checked found;
-	int err = engine_check_step(c->check, c->budget, &c->read, &found);
+	int err = c->budget ? engine_check_step(c->check, c->budget, &c->read, &found) : ERR_CANCELED;
 
 	if (err == ERR_BUSY)
 		return;
@@ -128,6 +129,7 @@ static void step_done(struct kv_work *w)
 	if (!c->check && !c->stale)
 		send_vote(c->group, &c->vote);
 	c->stale |= !c->check;
+	c->begun = c->check != NULL;
 	tend_at(n, env_mono_ns(n->env));
 }
 
@@ -136,7 +138,8 @@ static void drop_stale(struct kv_node *n)
 	struct scrub_check **at = n->scrub.stepping ? &n->scrub.checks->next : &n->scrub.checks, *c;
 
 	while ((c = *at) != NULL) {
-		if (!n->closed && !c->stale && takes_part(c->group)) {
+		c->stale |= !takes_part(c->group);
+		if (!n->closed && (!c->stale || c->begun)) {
 			at = &c->next;
 			continue;
 		}
@@ -158,20 +161,21 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 	if (now_ns >= s->beat_ns + KV_SCRUB_BEAT_NS) {
 		s->beat_ns = now_ns;
 		for (c = s->checks; c; c = c->next)
-			send_beat(c);
+			if (!c->stale)
+				send_beat(c);
 	}
-	if (s->stepping)
+	if (s->stepping || (!s->worker && kv_worker_new(n->loop, "scrub", &s->worker) != 0))
 		return;
 	if (now_ns < s->step_ns) {
 		tend_at(n, s->step_ns);
 		return;
 	}
 	c = s->checks;
-	c->budget = share_of_rate(n, n->cfg.scrub_rate / STEPS_PER_S, STEP_BYTES_MAX);
+	c->budget = c->stale ? 0 : share_of_rate(n, n->cfg.scrub_rate / STEPS_PER_S, STEP_BYTES_MAX);
 	c->read = 0;
 	s->stepping = true;
 	s->step_ns = now_ns;
-	kv_worker_push(n->back, &c->work);
+	kv_worker_push(s->worker, &c->work);
 }
 
 /* Any CHECK ends the group's earlier ones. Learners have no vote. */
@@ -344,6 +348,7 @@ void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slic
 
 void kv__scrub_free(struct kv_node *n)
 {
+	kv_worker_free(n->scrub.worker);
 	env_timer_cancel(n->env, &n->scrub.timer);
 	drop_stale(n);
 	for (uint32_t i = 0; i < n->group_count; i++)

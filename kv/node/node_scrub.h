@@ -16,8 +16,11 @@ struct node_group;
 
 struct node_scrub {
 	struct env_timer timer;
+	/* NULL before the first check. Not the thread that flushes: on a full disk, a flush waits for
+	 * the files that a check holds. */
+	struct kv_worker *worker;
 	struct scrub_check *checks; /* a list, the oldest first; only that one reads */
-	bool stepping;		    /* the background thread has it */
+	bool stepping;		    /* the worker has it */
 	uint64_t step_ns;	    /* cfg.scrub_rate allows the next step then */
 	uint64_t beat_ns;	    /* when the leaders last heard of these checks */
 	uint64_t read_bytes, findings;

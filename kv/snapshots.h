@@ -38,6 +38,7 @@ struct kv_snap {
 	bool published;
 	uint64_t owner;
 	uint64_t token; /* random: tells requests for one name apart */
+	uint32_t number; /* of the cluster, when it became pending */
 	int err;
 	uint32_t group;
 	uint64_t bytes; /* see kv_snaps_measure */

@@ -27,6 +27,8 @@ struct txn_store {
 	/* Does this group own all of [key, to) (just @key when @to is empty), by its replicated
 	 * state? */
 	bool (*owns)(struct txn_store *s, struct slice key, struct slice to);
+	/* A key of DATA counts as deleted now, but stays for a pin. May be NULL. */
+	void (*hidden)(struct txn_store *s, struct slice key);
 };
 
 #endif

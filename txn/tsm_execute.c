@@ -159,7 +159,7 @@ static void saw_range(struct tsm *t, struct slice from, struct slice to)
 struct range_check {
 	uint32_t count, limit;
 	uint64_t hash;
-	bool damaged;
+	bool damaged, paused;
 };
 
 static bool range_key(void *ctx, struct slice key, struct slice value)
@@ -168,7 +168,8 @@ static bool range_key(void *ctx, struct slice key, struct slice value)
 	uint64_t version = 0;
 
 	if (!tsm_stored_value(value, &version).p) {
-		r->damaged = true;
+		r->paused = !value.p;
+		r->damaged = !r->paused;
 		return false;
 	}
 	r->count++;
@@ -179,7 +180,7 @@ static bool range_key(void *ctx, struct slice key, struct slice value)
 static int cond_range(struct tsm *t, const struct txn_cond *c, uint32_t index)
 {
 	struct range_check r = {.limit = c->kind == TXN_RANGE_EMPTY ? 0 : c->count};
-	int err = txn__data_scan(t, c->key, c->to, false, range_key, &r);
+	int err = txn__data_scan(t, c->key, c->to, range_key, &r);
 
 	saw_range(t, c->key, c->to);
 	if (!err && r.damaged)
@@ -188,6 +189,8 @@ static int cond_range(struct tsm *t, const struct txn_cond *c, uint32_t index)
 		txn__fail(t, err);
 		return fail_whole(t, err);
 	}
+	if (r.paused)
+		return fail_item(t, ERR_TOO_BIG, index, NULL);
 	if (c->kind == TXN_RANGE_EMPTY ? r.count == 0 : r.count == c->count && r.hash == c->number)
 		return 0;
 	return fail_item(t, ERR_CONDITION, index, NULL);
@@ -334,7 +337,7 @@ struct scan {
 	uint32_t count, limit;
 	size_t end; /* of the reply: no item begins behind */
 	size_t passed; /* bytes of values that are not in the reply */
-	bool more, damaged;
+	bool more, damaged, paused;
 };
 
 static bool scan_item(void *ctx, struct slice key, struct slice stored)
@@ -347,7 +350,7 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 		s->more = true;
 		return false;
 	}
-	s->more = !stored.p; /* it pauses here */
+	s->more = s->paused = !stored.p;
 	v.value = tsm_stored_value(stored, &v.version);
 	if (!v.value.p && !s->more) {
 		s->damaged = true;
@@ -362,6 +365,7 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 	enc_u64(&t->reply, v.version);
 	enc_bytes(&t->reply, v.value);
 	if (s->read->kind == TXN_SCAN_REF) {
+		v.status = s->paused ? ERR_NOT_FOUND : 0;
 		read_ref(t, s->read, &v, &ref);
 		if (ref.status != 0)
 			ref.value = (struct slice){0};
@@ -382,13 +386,15 @@ static int do_scan(struct tsm *t, uint32_t i)
 	enc_u64(&t->reply, t->part.read_index[i]);
 	s.end = t->reply.len + REPLY_SIZE_MAX / 2 < room ? t->reply.len + REPLY_SIZE_MAX / 2 : room;
 	saw_range(t, r->key, r->to);
-	err = txn__data_scan(t, r->key, r->to, r->kind != TXN_SCAN_REF, scan_item, &s);
+	err = txn__data_scan(t, r->key, r->to, scan_item, &s);
 	if (!err && s.damaged)
 		err = ERR_CORRUPT;
 	if (err) {
 		txn__fail(t, err);
 		return fail_whole(t, err);
 	}
+	if (s.paused && !t->pins.unkept)
+		return fail_item(t, ERR_TOO_BIG, t->part.read_index[i], NULL);
 	enc_u64(&t->reply, s.more ? REPLY_MORE : REPLY_DONE);
 	return 0;
 }
@@ -571,6 +577,7 @@ static int mutate_bytes(struct overlay_node *n, const struct txn_mut *u)
 struct range_delete {
 	struct tsm *t;
 	uint32_t count;
+	bool paused;
 };
 
 static bool range_delete_key(void *ctx, struct slice key, struct slice stored)
@@ -578,6 +585,9 @@ static bool range_delete_key(void *ctx, struct slice key, struct slice stored)
 	struct range_delete *r = ctx;
 	struct overlay_node *n = node_find(r->t, key);
 
+	r->paused = !stored.p;
+	if (r->paused)
+		return false;
 	if (n && !n->exists)
 		return true; /* deleted earlier in this transaction */
 	if (r->count == TXN_SCAN_ITEMS_MAX)
@@ -607,11 +617,11 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t *number
 			r.count++;
 		}
 	}
-	err = txn__data_scan(t, u->key, u->to, false, range_delete_key, &r);
+	err = txn__data_scan(t, u->key, u->to, range_delete_key, &r);
 	if (err)
 		txn__fail(t, err);
 	*number = r.count;
-	return err;
+	return !err && r.paused ? ERR_TOO_BIG : err;
 }
 
 static int mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number)
@@ -677,9 +687,11 @@ static bool adds_history(struct tsm *t)
 	for (struct overlay_node *n = RB_MIN(overlay, &t->overlay); n;
 	     n = RB_NEXT(overlay, &t->overlay, n)) {
 		int kind = n->key.len < TXN_KEY_HEAD ? 0 : n->key.p[TXN_KEY_HEAD - 1];
+		const char *exempt = n->exists ? TXN_KEY_KINDS_BOOKKEEPING
+					       : TXN_KEY_KINDS_BOOKKEEPING TXN_KEY_KINDS_REAPED;
 
 		if (n->existed && txn__pins_see(t, n->old.written, UINT64_MAX) &&
-		    !(kind && strchr(TXN_KEY_KINDS_BOOKKEEPING, kind)))
+		    !(kind && strchr(exempt, kind)))
 			return true;
 	}
 	return false;
@@ -690,7 +702,7 @@ int txn__evaluate(struct tsm *t, uint64_t stamp)
 	struct looked l = {.key = {0}};
 	int status = t->part.mut_count > 0 && txn__holds_writes(t) ? fail_whole(t, ERR_BUSY) : 0;
 
-	t->seen = 0;
+	t->seen = t->pins.passed = 0;
 	for (uint32_t i = 0; i < t->part.cond_count && !status; i++)
 		status = cond_check(t, &t->part.conds[i], t->part.cond_index[i], &l);
 	if (status)
@@ -710,6 +722,7 @@ int txn__evaluate_again(struct tsm *t, uint64_t stamp)
 	txn__changes_drop(t);
 	buf_reset(&t->reply);
 	txn__reply_head(&t->reply, &h);
+	t->pins.passed = 0;
 	status = do_reads(t);
 	if (!status)
 		status = do_mutations(t, stamp);
@@ -721,9 +734,12 @@ int txn__evaluate_again(struct tsm *t, uint64_t stamp)
 
 int txn__evaluate_read(struct tsm *t)
 {
-	int status = txn__evaluate(t, 0);
+	int status;
 
-	if (t->err || status || t->seen == 0)
+	t->pins.unkept = true;
+	status = txn__evaluate(t, 0);
+	t->pins.unkept = false;
+	if (t->err || status || t->seen == 0 || t->pins.at != PIN_LIVE)
 		return status;
 	enc_u64(&t->reply, REPLY_SEEN);
 	enc_u64(&t->reply, t->seen);
@@ -755,6 +771,7 @@ void txn__carry_out(struct tsm *t, uint64_t stamp)
 
 	txn__changes_drop(t);
 	buf_reset(&t->reply);
+	t->pins.passed = 0;
 	status = do_mutations(t, stamp);
 	if (t->err) {
 		txn__changes_drop(t);

@@ -10,6 +10,7 @@
 #define KEY_TAIL     10u /* bytes behind the escaped key */
 #define RECORD_HEAD  20u
 #define MERGE_ITEMS  256u /* records that a scan at a pin looks at in one go */
+#define PASS_CHARGE  64u  /* bytes that a scan counts for each record that it does not show */
 #define SWEEP_ITEMS  512u /* and one SWEEP */
 #define OBJECT_BYTES (TXN_KEY_HEAD - 1u)
 
@@ -177,49 +178,65 @@ struct merge {
 	int err;
 	bool stopped;	   /* by fn */
 	bool may_pause;	   /* see txn__data_scan */
-	size_t passed;	   /* bytes of values that it does not show */
 	uint32_t looked;   /* records of HISTORY, in this round */
-	struct buf last;   /* the escaped key of the last one */
+	struct buf last;   /* the key of the last one */
 	struct buf upto;   /* the round ends before this key; empty: with the scan */
 	struct buf found;  /* the keys of those that the pin sees: enc_bytes */
 	struct dec next;   /* in `found` */
 	struct buf key, value;
 };
 
+static bool same_user_key(struct slice a, struct slice b)
+{
+	return a.len == b.len && memcmp(a.p, b.p, a.len - KEY_TAIL) == 0;
+}
+
 static bool collect(void *ctx, struct slice key, struct slice record)
 {
 	struct merge *m = ctx;
-	struct slice escaped;
+	struct pins *p = &m->t->pins;
 	struct kept k;
 
 	m->err = kept_decode(key, record, &k);
 	if (m->err)
 		return false;
-	escaped = slice_of(key.p, key.len - KEY_TAIL);
-	if (m->looked++ >= MERGE_ITEMS && !slice_eq(escaped, buf_slice(&m->last))) {
-		(void)user_key(&m->upto, key);
+	if (m->looked++ >= MERGE_ITEMS && !same_user_key(key, buf_slice(&m->last))) {
+		(void)user_key(&m->upto, buf_slice(&m->last));
+		buf_add_u8(&m->upto, 0);
+		buf_must(&m->upto);
 		return false;
 	}
-	if (!k.hidden && k.written <= m->t->pins.at && m->t->pins.at < k.until)
+	if (!k.hidden && k.written <= p->at && p->at < k.until)
 		enc_bytes(&m->found, key);
-	m->err = buf_set(&m->last, escaped);
+	else
+		p->passed += record.len + PASS_CHARGE;
+	m->err = buf_set(&m->last, key);
 	return !m->err;
 }
 
-/* Shows the kept values before @key, or all if it is empty. False: the scan is over. */
+/* Shows the kept values up to @key, or all if it is empty. False: the scan is over. */
 static bool show_kept(struct merge *m, struct slice key)
 {
 	while (!m->err && !m->stopped && dec_rest(&m->next).len > 0) {
 		struct dec d = m->next;
 		struct slice kept = dec_bytes(&d, SIZE_MAX), own = user_key(&m->key, kept);
 
-		if (key.len > 0 && slice_cmp(own, key) >= 0)
+		if (key.len > 0 && slice_cmp(own, key) > 0)
 			break;
 		m->next = d;
 		m->err = kept_value(m->t, own, kept, &m->value);
 		m->stopped = !m->err && !m->fn(m->ctx, own, buf_slice(&m->value));
 	}
 	return !m->err && !m->stopped;
+}
+
+/* All keys up to @key are done. */
+static void pause_if_long(struct merge *m, struct slice key)
+{
+	if (!m->may_pause || m->t->pins.passed < TXN_SCAN_PASSED_MAX)
+		return;
+	(void)m->fn(m->ctx, key, (struct slice){0});
+	m->stopped = true;
 }
 
 static bool show_live(void *ctx, struct slice key, struct slice stored)
@@ -230,13 +247,14 @@ static bool show_live(void *ctx, struct slice key, struct slice stored)
 	if (!show_kept(m, key))
 		return false;
 	err = shows(m->t, key, stored, m->t->pins.at);
-	m->passed += err ? stored.len : 0;
-	if (err && err != ERR_NOT_FOUND)
+	if (err == ERR_NOT_FOUND) {
+		m->t->pins.passed += m->may_pause ? stored.len + PASS_CHARGE : 0;
+		pause_if_long(m, key);
+	} else if (err) {
 		m->err = err;
-	else if (!err)
+	} else {
 		m->stopped = !m->fn(m->ctx, key, stored);
-	else if (m->may_pause && m->passed >= TXN_SCAN_PASSED_MAX)
-		m->stopped = !m->fn(m->ctx, key, (struct slice){0});
+	}
 	return !m->err && !m->stopped;
 }
 
@@ -256,8 +274,8 @@ static int merge_round(struct merge *m, struct slice from, struct slice to)
 		return err ? err : m->err ? m->err : ERR_NOMEM;
 	dec_init(&m->next, buf_slice(&m->found));
 	err = s->scan(s, TXN_TABLE_DATA, from, m->upto.len ? buf_slice(&m->upto) : to, show_live, m);
-	if (!err)
-		(void)show_kept(m, (struct slice){0});
+	if (!err && show_kept(m, (struct slice){0}) && m->upto.len > 0)
+		pause_if_long(m, slice_of(m->upto.data, m->upto.len - 1));
 	return err ? err : m->err;
 }
 
@@ -267,8 +285,7 @@ static bool spans_objects(struct slice from, struct slice to)
 	       memcmp(from.p, to.p, OBJECT_BYTES) != 0;
 }
 
-int txn__data_scan(struct tsm *t, struct slice from, struct slice to, bool may_pause,
-		   txn_data_fn *fn, void *ctx)
+int txn__data_scan(struct tsm *t, struct slice from, struct slice to, txn_data_fn *fn, void *ctx)
 {
 	struct merge m = {.t = t, .fn = fn, .ctx = ctx};
 	struct buf at = BUF_INIT;
@@ -276,7 +293,7 @@ int txn__data_scan(struct tsm *t, struct slice from, struct slice to, bool may_p
 
 	if (t->pins.at == PIN_LIVE && t->pins.hidden == 0)
 		return t->cfg.store->scan(t->cfg.store, TXN_TABLE_DATA, from, to, fn, ctx);
-	m.may_pause = may_pause && !t->in_entry && t->pins.at == PIN_LIVE && spans_objects(from, to);
+	m.may_pause = t->pins.at != PIN_LIVE || spans_objects(from, to);
 	do {
 		err = merge_round(&m, from, to);
 		buf_move(&at, &m.upto);
@@ -306,6 +323,8 @@ static void kept_put(struct tsm *t, struct slice key, const struct kept *k)
 	else if (!k->hidden)
 		txn__store_put(t, TXN_TABLE_COPIES, kept, buf_slice(&t->value));
 	txn__store_put(t, TXN_TABLE_HISTORY, kept, buf_slice(&t->enc));
+	if (k->hidden && t->cfg.store->hidden)
+		t->cfg.store->hidden(t->cfg.store, key);
 	t->pins.hidden += k->hidden;
 	txn__pins_charge(t, k->until, (int64_t)k->size);
 }

@@ -286,7 +286,9 @@ struct pins {
 	uint64_t hold_due_ns, sweep_due_ns; /* leader; 0: not armed */
 
 	/* scratch */
-	uint64_t at; /* the stamp at which the machine reads */
+	uint64_t at;   /* the stamp at which the machine reads */
+	size_t passed; /* by the scans of this part */
+	bool unkept;   /* its reply is never stored or made again, so they may end early */
 	struct buf key, record;
 };
 
@@ -652,12 +654,12 @@ void txn__pins_load(struct tsm *t, struct slice key, struct slice value); /* tak
 void txn__pins_release(struct tsm *t);
 
 /* ---- tsm_history.c ---- */
-/* Both read DATA at t->pins.at, and return as the store does. With @may_pause, a long run of hidden
- * blocks may lead to a call of @fn with an empty value, which is to end the scan at that key. */
+/* Both read DATA at t->pins.at, and return as the store does. At a pin, or over several objects, a part
+ * may pass over TXN_SCAN_PASSED_MAX bytes that it does not see. Then the scan *pauses*: it ends with a
+ * call of @fn that has the last key it came to, and a value without bytes (p is NULL). */
 typedef bool txn_data_fn(void *ctx, struct slice key, struct slice stored);
 int txn__data_get(struct tsm *t, struct slice key, struct buf *out);
-int txn__data_scan(struct tsm *t, struct slice from, struct slice to, bool may_pause,
-		   txn_data_fn *fn, void *ctx);
+int txn__data_scan(struct tsm *t, struct slice from, struct slice to, txn_data_fn *fn, void *ctx);
 
 struct replaced {
 	uint64_t written; /* its stamp */

@@ -78,7 +78,7 @@ static bool want_scan_item(void *ctx, struct slice key, struct slice stored)
 static void want_scan_refs(struct tsm *t, const struct txn_read *r)
 {
 	struct want_scan s = {.t = t, .read = r};
-	int err = txn__data_scan(t, r->key, r->to, false, want_scan_item, &s);
+	int err = txn__data_scan(t, r->key, r->to, want_scan_item, &s);
 
 	if (err)
 		txn__fail(t, err);
@@ -123,6 +123,7 @@ void txn__wants(struct tsm *t, bool lock_only)
 	const struct part *p = &t->part;
 
 	t->wants.count = 0;
+	t->pins.passed = 0;
 	txn__arena_reset(&t->wants.keys);
 	for (uint32_t i = 0; i < p->cond_count; i++)
 		want(&t->wants, p->conds[i].key, p->conds[i].to, cond_mode(&p->conds[i]), false);

@@ -120,10 +120,12 @@ static void piece_prepared(struct tsm *t, struct tx *tx, uint64_t stamp)
 void txn__piece_run(struct tsm *t, struct tx *tx)
 {
 	uint64_t stamp = txn__stamp_next(t);
-	int status = ERR_INVAL;
+	int status = t->overlap ? ERR_INVAL : ERR_BUSY;
 
 	CHECK(tx->role == TX_PIECE && !tx->waiting);
-	if (t->overlap) { /* each was tried alone: together they might fail when they are carried out */
+	/* Pieces that overlap were each tried alone: together they might fail when they are carried out.
+	 * For a hold, a piece without mutations is a writer, too. */
+	if (t->overlap || txn__holds_writes(t)) {
 		buf_reset(&t->reply);
 		txn__status_reply(&t->reply, status);
 	} else {

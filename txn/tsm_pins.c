@@ -12,6 +12,7 @@
 #define MS_NS	      1000000ull
 #define SWEEP_NS      (10 * MS_NS) /* between two steps */
 #define HOLD_MS_MAX   60000u
+#define STAMP_MAX     (3ull << 62) /* far above any that a client can give a commit */
 #define CURSOR_MAX    (2 * KEY_SIZE_MAX + 16u)
 #define PIN_KEY_SIZE  10u
 
@@ -33,7 +34,7 @@ void txn__dec_pin(struct dec *d, struct command *c)
 	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_SHORT);
 	p->sequence = c->id.sequence = dec_u64_max(d, TSM_READ_SEQ_BIT - 1);
 	p->id = dec_u64(d);
-	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : INT64_MAX);
+	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : STAMP_MAX);
 	if (p->op == 0)
 		dec_fail(d);
 }
@@ -287,7 +288,7 @@ static int on_release(struct tsm *t, const struct tsm_pin_command *c)
 		return 0;
 	if (is_meta(t) || c->id != s->hold_id || s->hold != HOLD_DRAINED || c->number < s->drained_clock)
 		return ERR_ABORTED;
-	CHECK(!writer_is_prepared(t) && !txn__pins_see(t, c->number, UINT64_MAX));
+	CHECK(!txn__pins_see(t, c->number, UINT64_MAX));
 	hold_set(t, HOLD_FREE, c->id);
 	if (s->list.count >= TSM_PINS_MAX)
 		return ERR_LIMIT;
@@ -420,7 +421,7 @@ static int read_at(struct tsm *t, uint64_t id, struct slice part)
 	if (!p)
 		return ERR_STALE;
 	t->pins.at = p->stamp;
-	(void)txn__evaluate(t, 0);
+	(void)txn__evaluate_read(t);
 	t->pins.at = PIN_LIVE;
 	return 0;
 }

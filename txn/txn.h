@@ -20,7 +20,10 @@
  * that, for references. place = bits 62-48 of the number for most kinds. */
 #define TXN_KEY_HEAD	   11u /* bytes before the rest */
 #define TXN_KEY_KIND_BLOCK 'B' /* lives in the engine's block table */
-#define TXN_KEY_KINDS_BOOKKEEPING "GHLMQ" /* of locks, mounts and garbage: a full store changes them */
+/* A full store with snapshots still changes the records of locks, mounts and garbage, and deletes
+ * the parts of files that have no name any more. */
+#define TXN_KEY_KINDS_BOOKKEEPING "GHLMQ"
+#define TXN_KEY_KINDS_REAPED	  "BISX"
 
 /* A fixed-width little-endian field of a record. */
 struct txn_field {
@@ -180,7 +183,7 @@ struct txn_read_result {
 	struct txn_value value; /* GET, GET_REF */
 	struct txn_item *items; /* SCAN */
 	uint32_t item_count;
-	/* The range has further keys: go on behind the last item. If the range spans several objects,
+	/* The range has further keys: go on behind the last item. If a live range spans objects,
 	 * that item may have version 0. It is no record then, and says how far the scan has come. */
 	bool more;
 };

@@ -322,7 +322,8 @@ static int scan_page(struct ck *c, struct fs_op *op, struct fs_key *at, const st
 	c->keys += r->item_count;
 	if (r->more && r->item_count > 0)
 		/* later rounds want to know who uses a data id, not each of its blocks */
-		fs__key_behind(at, r->items[r->item_count - 1].key, c->round > 0);
+		fs__key_behind(at, r->items[r->item_count - 1].key,
+			       c->round > 0 && r->items[r->item_count - 1].version != 0);
 	else
 		*at = end;
 	tell_progress(c, at);

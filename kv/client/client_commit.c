@@ -279,7 +279,9 @@ static int run(struct commit *k)
 	c->stats.cross_group++;
 	TAILQ_INSERT_TAIL(&c->inflight, &self, link);
 	err = send_begin(k);
-	if (err != ERR_LEVEL) {
+	if (err == ERR_BUSY) {
+		err = ERR_WOULD_BLOCK; /* for a snapshot; the refusal is kept */
+	} else if (err != ERR_LEVEL) {
 		if (!err)
 			err = prepare(k, false);
 		if (!err)
@@ -332,10 +334,10 @@ static int commit_in_pieces(struct kv_client *c, const struct txn_large *l, stru
 
 		txn_result_release(r);
 		err = attempt(c, l, id, r);
-		deadline = deadline ? deadline : kv__deadline(c);
+		deadline = deadline && err != ERR_WOULD_BLOCK ? deadline : kv__deadline(c);
 		if (err == ERR_WRONG_SHARD)
 			err = kv__map_was_stale(c, version, &backoff, deadline);
-		else if (kv__worth_another_try(err))
+		else if (kv__worth_another_try(err) || err == ERR_WOULD_BLOCK)
 			err = kv__pause(c, &backoff, deadline);
 		else
 			break;

@@ -4,7 +4,7 @@
 #include "kv/client/snap_internal.h"
 
 #define LOOK_NS	     (1 * NS_PER_S)
-#define CREATE_NS    (900 * NS_PER_S) /* longer than meta's leader tries */
+#define CREATE_NS    (300 * NS_PER_S) /* longer than meta's leader tries */
 #define DROP_NS	     (20 * NS_PER_S)
 #define NAME_SYMBOLS "._-:@+"
 

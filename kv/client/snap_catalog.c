@@ -60,6 +60,7 @@ static struct slice record_encode(struct buf *out, const struct kv_snap *s)
 	enc_bool(out, s->published);
 	enc_u64(out, s->owner);
 	enc_u64(out, s->token);
+	enc_u64(out, s->number);
 	enc_u64(out, (uint64_t)-s->err);
 	enc_u64(out, s->group);
 	buf_must(out);
@@ -80,6 +81,7 @@ static int record_decode(struct slice in, struct kv_snap *s)
 	s->published = dec_bool(&d);
 	s->owner = dec_u64(&d);
 	s->token = dec_u64(&d);
+	s->number = dec_u32(&d);
 	s->err = -(int)dec_u64_max(&d, ERR_NUMBER_MAX);
 	s->group = dec_u32(&d);
 	return dec_end(&d) ? ERR_CORRUPT : 0;
@@ -202,6 +204,7 @@ int kv__snap_edit(struct kv_client *c, const char *name, uint64_t deadline_ns, s
 {
 	uint64_t backoff = BACKOFF_NS_MIN;
 	struct snap_edit e;
+	bool pending;
 	int err = 0;
 
 	while (!err) {
@@ -209,10 +212,13 @@ int kv__snap_edit(struct kv_client *c, const char *name, uint64_t deadline_ns, s
 		if (err)
 			break;
 		e.head.records -= e.exists;
+		pending = e.exists && e.snap.state == KV_SNAP_PENDING;
 		err = fn(&e, ctx);
 		if (err)
 			return err == SNAP_UNCHANGED ? 0 : err;
 		e.head.records += e.exists;
+		if (!pending)
+			e.snap.number = c->number;
 		err = store(c, &e, deadline_ns);
 		if (err != ERR_CONDITION)
 			break;

@@ -11,7 +11,7 @@
 #define BACKOFF_NS     (100 * NS_PER_MS) /* likewise */
 #define TRIES_MIN      6u
 #define TRY_NS	       (10 * NS_PER_S)	/* a snapshot fails after both of these */
-#define LARGE_WAIT_NS  (600 * NS_PER_S) /* or when large commits have kept it waiting so long */
+#define LARGE_WAIT_NS  (120 * NS_PER_S) /* or when large commits have kept it waiting so long */
 #define FAILED_NS      (600 * NS_PER_S) /* then nobody waits for the failure any more */
 #define SURVEY_NS      (60 * NS_PER_S)
 #define IDLE_NS	       (5 * NS_PER_S)
@@ -111,6 +111,17 @@ static int add_found(struct snap_edit *e, void *ctx)
 	e->exists = true;
 	e->snap = f->snap;
 	return 0;
+}
+
+/* Meta may have lost the news that it was taken. Taking it again would give its name another moment. */
+static void settle(struct round *r, const struct kv_snap *s)
+{
+	const struct snap_group *lacks = group_without(r, s->id);
+
+	if (lacks)
+		move_to(r, s, KV_SNAP_BROKEN, 0, lacks->id);
+	else if (!r->survey_err)
+		move_to(r, s, KV_SNAP_READY, 0, 0);
 }
 
 /* Meta has lost its record. It is a whole snapshot if every group has the pin. */
@@ -248,6 +259,8 @@ static void reconcile(struct round *r)
 			(void)kv__snap_move(r->c, s, NULL);
 		else if (s->state == KV_SNAP_READY && (lacks = group_without(r, s->id)) != NULL)
 			move_to(r, s, KV_SNAP_BROKEN, 0, lacks->id);
+		else if (s->state == KV_SNAP_PENDING && s->number < r->number)
+			settle(r, s);
 		else if (s->state == KV_SNAP_PENDING && (!pending || s->token == r->k->token))
 			pending = s;
 	}
@@ -281,7 +294,7 @@ static bool count(struct round *r)
 		if (s->state == KV_SNAP_READY)
 			k->newest_ns = s->time_ns;
 		temporary |= s->kind == KV_SNAP_TEMPORARY;
-		if (s->state == KV_SNAP_DROPPING)
+		if (s->state == KV_SNAP_DROPPING || s->state == KV_SNAP_PENDING)
 			k->survey_ns = 0;
 	}
 	return temporary;

@@ -71,6 +71,11 @@ static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
 	engine_del(self(s)->group, table_of(t, key), engine_key(self(s), t, key));
 }
 
+static void store_hidden(struct txn_store *s, struct slice key)
+{
+	note_write(self(s), TXN_TABLE_DATA, key);
+}
+
 /* ---- scans ---- */
 
 typedef bool store_scan_fn(void *ctx, struct slice key, struct slice value);
@@ -181,6 +186,7 @@ void store_engine_init(struct store_engine *s, struct engine_group *g)
 	s->base.del = store_del;
 	s->base.scan = store_scan;
 	s->base.owns = store_owns;
+	s->base.hidden = store_hidden;
 }
 
 void store_engine_on_write(struct store_engine *s, void (*wrote)(void *ctx, struct slice key),

@@ -211,6 +211,28 @@ static void a_prepared_reader_does_not_delay_the_answer(void)
 	pin(1);
 }
 
+static void a_hold_refuses_a_piece_that_only_checks(void)
+{
+	struct buf part, b = BUF_INIT;
+
+	CHECK_OK(pin_command(TSM_PIN_HOLD, 1, HOLD_MS));
+	txn_if_absent(&m, key('T', "a"));
+	part = txh_part(&m);
+	tsm_command_piece(&b, &(struct tsm_large){CLIENT, 100, .age = 1}, 102, buf_slice(&part));
+	txh_apply(&h, &b);
+	buf_release(&part);
+	CHECK_ERR(txh_reply(&h, CLIENT, 102), ERR_BUSY);
+	CHECK_OK(pin_command(TSM_PIN_RELEASE, 1, clock_told));
+}
+
+static void the_largest_stamp_of_a_commit_can_be_pinned(void)
+{
+	txn_put(&m, key('T', "a"), slice_str("far ahead"));
+	CHECK_OK(prepare(1));
+	commit(1, INT64_MAX);
+	pin(1);
+}
+
 static void a_release_pins_only_the_attempt_that_still_holds(void)
 {
 	uint64_t clock;
@@ -346,7 +368,9 @@ static void a_full_group_refuses_only_what_adds_history(void)
 {
 	CHECK_OK(put(key('T', "pinned"), "1"));
 	CHECK_OK(put(key('L', "lock"), "1"));
+	CHECK_OK(put(key('B', "block"), "1"));
 	pin(1);
+	CHECK_OK(when_short(del, key('B', "block")));
 	CHECK_OK(put(key('T', "later"), "1"));
 	CHECK_ERR(when_short(del, key('T', "pinned")), ERR_NOSPACE);
 	CHECK_OK(when_short(del, key('T', "later")));
@@ -379,6 +403,10 @@ static void a_scan_over_objects_pauses_among_many_hidden_blocks(void)
 	CHECK_OK(read_at(0));
 	CHECK_TRUE(r.reads[0].item_count == 0 && !r.reads[0].more);
 	CHECK_TRUE(r.reads[1].item_count == 1 && r.reads[1].more && r.reads[1].items[0].version == 0);
+	txn_delete_range(&m, key('A', ""), key_of(2, 'A', slice_str("")));
+	CHECK_ERR(request(), ERR_TOO_BIG);
+	txn_if_range_empty(&m, key('A', ""), key_of(2, 'A', slice_str("")));
+	CHECK_ERR(read_at(0), ERR_TOO_BIG);
 }
 
 static void long_histories_are_scanned_and_swept_in_steps(void)
@@ -504,6 +532,8 @@ static void pins_agree_with_copies_and_leave_nothing_behind(void)
 static const struct check_test tests[] = {
 	T(a_hold_refuses_new_writes_and_lets_reads_and_decisions_pass),
 	T(a_prepared_reader_does_not_delay_the_answer),
+	T(a_hold_refuses_a_piece_that_only_checks),
+	T(the_largest_stamp_of_a_commit_can_be_pinned),
 	T(a_release_pins_only_the_attempt_that_still_holds),
 	T(writes_after_a_release_are_later_than_any_clock),
 	T(every_leader_abandons_a_hold_that_lasts),

@@ -210,6 +210,69 @@ static void rescues(void)
 	CHECK_U64_EQ(pins_of(1), 1);
 }
 
+static int forget_that_it_is_ready(struct snap_edit *e, void *ctx)
+{
+	(void)ctx;
+	e->snap.state = KV_SNAP_PENDING;
+	return 0;
+}
+
+static void rescue_before_ready(void)
+{
+	struct kv_snap before, after;
+
+	CHECK_OK(kv_snap_create(k.client, &(struct kv_snap_request){.name = "a"}, &before, &m));
+	CHECK_OK(kv__snap_edit(k.client, "a", UINT64_MAX, forget_that_it_is_ready, NULL));
+	k.layout.version = KV_FIRST_VERSION(1);
+	check_catalog("a=r");
+	CHECK_OK(kv_snap_find(k.client, "a", &after, &m));
+	CHECK_U64_EQ(after.id, before.id);
+}
+
+static void put_large(const char *name)
+{
+	static const uint8_t value[VALUE_SIZE_MAX];
+	struct txn_result r;
+	struct txn_mini q;
+	uint8_t key[64];
+
+	txn_mini_init(&q);
+	txn_result_init(&r);
+	txn_put(&q, kcf_key(&k, 1, name, key), slice_of(value, sizeof(value)));
+	CHECK_OK(kv__exec_as(k.client, &q, 0, UINT64_MAX, &r));
+	txn_result_release(&r);
+	txn_mini_release(&q);
+}
+
+static void long_scan(void)
+{
+	uint8_t from[64], to[64];
+	struct kv_pinned pinned;
+	struct txn_result r;
+	struct txn_mini q;
+	struct kv_snap s;
+	uint64_t reads;
+
+	put_large("old");
+	CHECK_OK(kv_snap_create(k.client, &(struct kv_snap_request){.name = "a"}, &s, &m));
+	for (unsigned i = 0; i < 3 * TXN_SCAN_PASSED_MAX / VALUE_SIZE_MAX; i++) {
+		msg_set(&m, 0, "new%u", i);
+		put_large(m.text);
+	}
+	put_large("old");
+	kv_pinned_init(&pinned, k.client, s.id);
+	txn_mini_init(&q);
+	txn_result_init(&r);
+	txn_scan(&q, kcf_key(&k, 1, "a", from), kcf_key(&k, 1, "z", to), 10);
+	reads = k.client->stats.reads;
+	CHECK_OK(txn_exec(&pinned.executor, &q, &r));
+	CHECK_TRUE(k.client->stats.reads >= reads + 3);
+	CHECK_TRUE(r.reads[0].item_count == 1 &&
+		   slice_eq(r.reads[0].items[0].key, kcf_key(&k, 1, "old", from)));
+	txn_result_release(&r);
+	txn_mini_release(&q);
+}
+
 static void temporary(void)
 {
 	struct kv_snap s;
@@ -275,6 +338,16 @@ static void a_rescue_leaves_found_and_broken_snapshots(void)
 	tell(rescues);
 }
 
+static void a_rescue_gives_no_name_another_moment(void)
+{
+	tell(rescue_before_ready);
+}
+
+static void a_scan_at_a_pin_goes_on_behind_its_pauses(void)
+{
+	tell(long_scan);
+}
+
 static void a_temporary_snapshot_ends_with_its_session(void)
 {
 	tell(temporary);
@@ -294,6 +367,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(each_change_happens_once_although_answers_are_lost),
 	CHECK_TEST(no_group_is_held_while_another_is_down),
 	CHECK_TEST(a_rescue_leaves_found_and_broken_snapshots),
+	CHECK_TEST(a_rescue_gives_no_name_another_moment),
+	CHECK_TEST(a_scan_at_a_pin_goes_on_behind_its_pauses),
 	CHECK_TEST(a_temporary_snapshot_ends_with_its_session),
 	CHECK_TEST(the_schedule_takes_and_expires_only_its_own),
 	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),

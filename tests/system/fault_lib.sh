@@ -138,7 +138,9 @@ fault_cleanup() {
 		[ -f "$f" ] || continue
 		kill -CONT "$(cat "$f")" 2>/dev/null
 		kill -KILL "$(cat "$f")" 2>/dev/null
-		until_true 10 gone "$(cat "$f")"
+	done
+	for f in "$T"/pid.*; do
+		[ ! -f "$f" ] || until_true 10 gone "$(cat "$f")"
 	done
 	for f in "$T"/data/n*; do
 		if grep -q " $f tmpfs" /proc/mounts; then umount -l "$f"; fi

@@ -201,6 +201,11 @@ roll() { # roll BINARY NODE...
 many_files() { # many_files NAME COUNT: as one transaction
 	px txn --mount "$MNT2" -- sh -c "mkdir '$MNT2/$1' && cd '$MNT2/$1' && seq $2 | xargs touch"
 }
+as_nobody() { # a node runs his calls
+	chmod 755 "$T"
+	install "$PAXFS" "$T/paxfs"
+	PAXFS_KEY_DIR=$T/none PAXFS_CACHE_DIR='' setpriv --reuid 65534 --regid 65534 --clear-groups "$T/paxfs" "$@"
+}
 has_files() { [ "$(find "$MNT/$1" -type f | wc -l)" = "$2" ]; }
 unfinished='upgrade is unfinished.*large +transactions'
 test_level_2_changes_in_a_mixed_store() {
@@ -210,6 +215,11 @@ test_level_2_changes_in_a_mixed_store() {
 	head -c 1M /dev/urandom >"$T/random"
 	mkdir "$MNT/d"
 	users_start "$MNT" "$MNT2"
+	px put key live
+	[ "$(as_nobody get key)" = live ]
+	exits 1 'older paxfs' as_nobody get --at none key
+	exits 1 'upgrade --finish' px snapshot create early
+	exits 0 'no snapshots' px snapshot
 	roll "$PAXFS" 1
 	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
 	px balance --off
@@ -230,6 +240,9 @@ test_level_2_stays_until_it_is_asked() {
 	exits 0 "$unfinished" px local up --data "$T/data"
 	exits 1 'upgrade --finish' many_files large 2000
 	[ ! -e "$MNT/large" ]
+	exits 1 'upgrade --finish' px snapshot create early
+	exits 1 'upgrade --finish' px snapshot schedule --daily 1
+	exits 1 'no published snapshot' as_nobody get --at early key
 	many_files small 3
 	has_files small 3
 }

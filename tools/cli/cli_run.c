@@ -150,11 +150,9 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	kv_client_allow_stale(s->client, s->options->max_stale_ns);
 	s->role = s->keyring->trust.who.role;
 	s->door = s->keyring->trust.who.door;
-	if (need == CLI_ADMIN)
-		return s->role < KV_ROLE_ADMIN ? cli_lacks_role(s, "admin") : CLI_OK;
 	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
-		return cli_lacks_role(s, "mount or admin");
-	if (s->role == KV_ROLE_USER || need == CLI_CLIENT)
+		return cli_lacks_role(s, need == CLI_ADMIN ? "admin" : "mount or admin");
+	if (s->role == KV_ROLE_USER || need == CLI_CLIENT || need == CLI_ADMIN)
 		return CLI_OK;
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&s->backend, &(struct fs_options){.observer = s->role == KV_ROLE_READER}, &s->fs,

@@ -11,8 +11,14 @@
 
 int snapshot_failure(struct cli_session *s, int err, const struct msg *m)
 {
-	int code = cli_failure(s, err, m);
+	int code;
 
+	if (err == ERR_ACCESS && s->role < KV_ROLE_ADMIN &&
+	    s->keyring->trust.trouble == KV_TROUBLE_ROLE) {
+		s->told_refusal = true;
+		return cli_lacks_role(s, "admin");
+	}
+	code = cli_failure(s, err, m);
 	if (code == CLI_UNREACHABLE)
 		(void)cli_store_trouble(s);
 	return code;

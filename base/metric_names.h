@@ -36,6 +36,10 @@
 	X(lease_grants, COUNTER, NULL, NULL, "Leases that this node has granted") \
 	X(lease_recalls, COUNTER, NULL, NULL, "Recalls that this node has sent") \
 	X(lease_wait_seconds, HISTOGRAM, NULL, NULL, "Time that a write waited for recalls") \
+	X(store_snapshots, GAUGE, "state", NULL, "Snapshots of the store") \
+	X(store_snapshot_bytes, GAUGE, NULL, NULL, "Old data that snapshots hold, counting one copy") \
+	X(store_snapshot_age_seconds, GAUGE, NULL, NULL, "Age of the newest snapshot that is ready") \
+	X(store_snapshots_failing, GAUGE, NULL, NULL, "Scheduled snapshots whose last attempt failed") \
 	X(moves, GAUGE, NULL, NULL, "Groups that are changing their members") \
 	X(snapshots, COUNTER, NULL, NULL, "Copies of a group that this node has fetched and installed") \
 	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of such copies, received and sent") \

@@ -96,6 +96,25 @@ groups:
             Start all nodes, and run `paxfs scrub --wait`. If scrubs take too long, raise the nodes' --scrub-rate.
             See docs/operations.md#scrubbing
 
+      - alert: PaxfsSnapshotScheduleFailing
+        expr: max by (job) (max_over_time(paxfs_store_snapshots_failing[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has failed to take a scheduled snapshot"
+          description: >-
+            Run `paxfs snapshot ls` to see why, and `paxfs health` to find the group that does not serve.
+            See docs/troubleshooting.md#failed-schedule
+
+      - alert: PaxfsSnapshotBroken
+        expr: max by (job) (paxfs_store_snapshots{state="broken"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A rescue has broken {{ $value }} snapshots of {{ $labels.job }}"
+          description: >-
+            Run `paxfs snapshot ls`, delete the broken ones with `paxfs snapshot rm`, and take a new one.
+            See docs/troubleshooting.md#broken-snapshot
+
       - alert: PaxfsClockOff
         expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
         for: 5m

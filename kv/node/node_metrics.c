@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "kv/node/node_internal.h"
+#include "kv/node/node_vitals.h"
 
 #define ID_SIZE	     12u
 #define SILENT_NS_MAX (2 * NS_PER_S) /* of a member that counts as up */
@@ -218,6 +219,21 @@ static void put_changes(const struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_snapshot_bytes, "sent", NULL, n->counts.snapshot_bytes_out);
 }
 
+static void put_snapshots(struct kv_node *n, struct metrics *m)
+{
+	struct kv_snap_vitals s = kv_node_snap_vitals(n);
+
+	if (!s.known)
+		return;
+	metrics_put(m, METRIC_store_snapshots, "ready", NULL, s.ready);
+	metrics_put(m, METRIC_store_snapshots, "broken", NULL, s.broken);
+	metrics_put(m, METRIC_store_snapshots_failing, NULL, NULL, s.failing);
+	metrics_put(m, METRIC_store_snapshot_bytes, NULL, NULL, s.bytes);
+	if (s.ready)
+		metrics_put_seconds(m, METRIC_store_snapshot_age_seconds, NULL,
+				    metric_seconds(s.age_ns));
+}
+
 void kv_node_metrics(struct kv_node *n, struct metrics *out)
 {
 	char id[ID_SIZE], store[ID_SIZE] = "";
@@ -229,6 +245,7 @@ void kv_node_metrics(struct kv_node *n, struct metrics *out)
 	put_connections(n, out);
 	put_storage(n, out);
 	put_queues(n, out);
+	put_snapshots(n, out);
 	put_leases(n, out);
 	put_changes(n, out);
 	kv__scrub_metrics(n, out);

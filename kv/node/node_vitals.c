@@ -36,6 +36,21 @@ struct kv_vitals kv_node_vitals(struct kv_node *n)
 	return v;
 }
 
+struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n)
+{
+	const struct kv_snap_keeper *k = &n->sessions.snapshots;
+	uint64_t now = env_wall_ns(n->env), age_ns = now > k->newest_ns ? now - k->newest_ns : 0;
+
+	if (n->group_count == 0 || !kv_replica_serving(n->list[0]->replica))
+		return (struct kv_snap_vitals){0};
+	return (struct kv_snap_vitals){.known = true,
+				       .ready = k->ready,
+				       .broken = k->broken,
+				       .failing = k->failed_scheduled,
+				       .bytes = k->bytes,
+				       .age_ns = k->ready ? age_ns : 0};
+}
+
 struct kv_stalls kv_node_stalls(struct kv_node *n)
 {
 	uint64_t now = env_mono_ns(n->env);

@@ -13,6 +13,14 @@ struct kv_tallies { /* since the start */
 	uint64_t damages;   /* failed checksums on disk */
 };
 
+struct kv_snap_vitals {
+	bool known; /* the node leads meta; else all are 0 */
+	uint32_t ready, broken, failing;
+	uint64_t bytes;
+	uint64_t age_ns; /* of the newest one that is ready */
+};
+struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n);
+
 struct kv_vitals {
 	struct kv_tallies tallies;
 	uint64_t reserve_used;	 /* bytes of those that were set aside for a full disk */

@@ -18,6 +18,8 @@ static const struct {
 	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "docs/troubleshooting.md#one-bad-mount"},
 	[HEALTH_STUCK] = {"stuck", "docs/troubleshooting.md#stuck"},
 	[HEALTH_LAGGING] = {"lagging", "docs/troubleshooting.md#lagging"},
+	[HEALTH_SCHEDULE] = {"failed-schedule", "docs/troubleshooting.md#failed-schedule"},
+	[HEALTH_BROKEN_SNAPSHOT] = {"broken-snapshot", "docs/troubleshooting.md#broken-snapshot"},
 	[HEALTH_CLOCK] = {"clock", "docs/troubleshooting.md#clock"},
 	[HEALTH_FILES] = {"too-many-files", "docs/troubleshooting.md#too-many-files"},
 	[HEALTH_SLOW] = {"slow", "docs/troubleshooting.md#slow"},

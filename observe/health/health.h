@@ -26,6 +26,8 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_BAD_MOUNT,
 	HEALTH_STUCK,
 	HEALTH_LAGGING,
+	HEALTH_SCHEDULE,
+	HEALTH_BROKEN_SNAPSHOT,
 	HEALTH_CLOCK,
 	HEALTH_FILES,
 	HEALTH_SLOW,
@@ -62,6 +64,9 @@ void health_judge(const struct health_facts *facts, struct health *out);
  * The caller's. */
 json_t *health_scrub_json(const json_t *vitals);
 void health_unknown(const char *why, struct health *out); /* there are no facts */
+
+/* {"ready", "broken", "bytes", "age_seconds"}, the caller's; NULL: meta's leader has sent none. */
+json_t *health_snapshots_json(const json_t *vitals);
 
 const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
 /* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out"};

@@ -271,6 +271,32 @@ static void judge_mapped(const json_t *all, struct health *h)
 	json_decref(firsts);
 }
 
+static void judge_snapshots(const json_t *all, struct health *h)
+{
+	json_int_t broken = get(highest(all, "snapshots_broken"), "snapshots_broken");
+
+	if (highest(all, "snapshots_failing"))
+		health__find(h, HEALTH_WARNING, HEALTH_SCHEDULE, 0,
+			     "the store has failed to take a scheduled snapshot: `paxfs snapshot ls` "
+			     "says why");
+	if (broken)
+		health__find(h, HEALTH_WARNING, HEALTH_BROKEN_SNAPSHOT, 0,
+			     "a rescue has broken %lld snapshot%s: see `paxfs snapshot ls`, and free "
+			     "the space with `paxfs snapshot rm NAME`",
+			     broken, broken == 1 ? "" : "s");
+}
+
+json_t *health_snapshots_json(const json_t *vitals)
+{
+	const json_t *v = highest(vitals, "snapshots_known");
+
+	if (!v)
+		return NULL;
+	return json_pack("{s:I, s:I, s:I, s:I}", "ready", get(v, "snapshots"), "broken",
+			 get(v, "snapshots_broken"), "bytes", get(v, "snapshot_bytes"), "age_seconds",
+			 get(v, "snapshot_age_s"));
+}
+
 /* A mount may tell anything, so its calls never make a store critical. */
 static void judge_calls(const json_t *all, struct health *h)
 {
@@ -301,4 +327,5 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 	judge_mounts(f->vitals, h);
 	judge_mapped(f->vitals, h);
 	judge_calls(f->vitals, h);
+	judge_snapshots(f->vitals, h);
 }

@@ -47,6 +47,18 @@ static json_t *takeovers_json(const struct vitals *v, uint64_t later, uint32_t w
 	return ages;
 }
 
+static void put_snapshots(struct vitals *v, json_t *o)
+{
+	struct kv_snap_vitals s = kv_node_snap_vitals(v->node);
+
+	vitals_put(o, "snapshots_known", s.known);
+	vitals_put(o, "snapshots", s.ready);
+	vitals_put(o, "snapshots_broken", s.broken);
+	vitals_put(o, "snapshots_failing", s.failing);
+	vitals_put(o, "snapshot_bytes", s.bytes);
+	vitals_put(o, "snapshot_age_s", s.age_ns / NS_PER_S);
+}
+
 static uint64_t count_files(uint64_t limit)
 {
 	DIR *fds = opendir("/proc/self/fd");
@@ -108,6 +120,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "lapsed_session", now.lapsed_session);
 	vitals_put(o, "paused_ms", since(then->paused_ns, v->paused_ns) / NS_PER_MS);
 	json_object_set_new(o, "takeovers", takeovers_json(v, now.tallies.takeovers, window_s));
+	put_snapshots(v, o);
 	vitals_put(o, "log_stall_s", stalls.log_ns / NS_PER_S);
 	vitals_put(o, "apply_stall_s", stalls.apply_ns / NS_PER_S);
 	vitals_put(o, "doubt_s", now.doubt_ns / NS_PER_S);

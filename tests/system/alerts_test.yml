@@ -202,6 +202,28 @@ tests:
       - {eval_time: 38m, exp_samples: [], expr: *firing }
 
   - interval: 1m
+    input_series: # meta's leader changes while the schedule fails
+      - series: 'paxfs_store_snapshots_failing{job="a",instance="n1"}'
+        values: 0x4 1 0x3 1x2 stale
+      - series: 'paxfs_store_snapshots_failing{job="a",instance="n2"}'
+        values: _x13 1x6 0x10
+    promql_expr_test:
+      - {eval_time: 5m, exp_samples: [], expr: *firing }
+      - {eval_time: 16m, exp_samples: [{labels: '{alertname="PaxfsSnapshotScheduleFailing"}', value: 1}], expr: *firing }
+      - {eval_time: 23m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_store_snapshots{job="a",instance="n1",state="ready"}'
+        values: 3x20
+      - series: 'paxfs_store_snapshots{job="a",instance="n1",state="broken"}'
+        values: 0x4 2x4 0x10
+    promql_expr_test:
+      - {eval_time: 4m, exp_samples: [], expr: *firing }
+      - {eval_time: 6m, exp_samples: [{labels: '{alertname="PaxfsSnapshotBroken"}', value: 1}], expr: *firing }
+      - {eval_time: 11m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
     input_series:
       - series: 'paxfs_client_sessions_lost_total{job="a",instance="n1"}'
         values: 0x9 1x20

@@ -56,6 +56,9 @@ test_content() {
 		sees "all('#node-$leader .leads').some(chip => chip.textContent === '$group')"
 	done
 	sees 'all("#nodes .chip.leads").length === 5 && all("#nodes .chip.follows").length === 10'
+	shows '#health' 'snapshotsnone'
+	px snapshot create first
+	sees '/snapshots1 · .*newest snapshot(now|[0-9])/.test(text("#health"))'
 	shows '#balancer' 'off, except for repairs'
 	sees '/cached inodes[1-9]/.test(text("#mounts"))'
 	sees 'one("#chart-write .line0").getAttribute("d") && one("#chart-sync .line1").getAttribute("d")'

@@ -82,6 +82,18 @@ test_calls_and_bytes() {
 	finds "min(paxfs_disk_size_bytes) == $(df -B1 --output=size "$T" | tail -n 1)"
 }
 
+test_snapshots() {
+	endpoints
+	finds 'count(paxfs_store_snapshots == 0) == 2 unless on () paxfs_store_snapshot_age_seconds'
+	px snapshot create first
+	px put f short
+	px snapshot create second # the figure of bytes is renewed now, or within a minute
+	becomes 'sum(paxfs_store_snapshots{state="ready"}) == 2'
+	becomes 'paxfs_store_snapshot_bytes >= 5 * 65536 < 10 * 65536'
+	finds 'paxfs_store_snapshot_age_seconds > 0 < 300'
+	finds 'paxfs_store_snapshots_failing == 0'
+}
+
 quarrel() { # quarrel EXPRESSION: both mounts change the same names
 	local mount i
 	for mount in "$MNT" "$MNT2"; do

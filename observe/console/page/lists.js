@@ -27,7 +27,14 @@ function lastScrub({running, age_seconds}) {
 	return age_seconds === null ? 'none yet' : ago(age_seconds);
 }
 
-function totals({nodes, groups, mount_count, scrub}) {
+function snapshotFacts({ready, broken, bytes, age_seconds}) {
+	return {
+		snapshots: ready + broken ? `${ready}${broken ? ` + ${broken} broken` : ''} · ${size(bytes)}` : 'none',
+		'newest snapshot': ready > 0 && ago(age_seconds),
+	};
+}
+
+function totals({nodes, groups, mount_count, scrub, snapshots}) {
 	return facts({
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
@@ -35,6 +42,7 @@ function totals({nodes, groups, mount_count, scrub}) {
 		'data (estimate)': size(sum(groups.map(group => group.bytes))),
 		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
 		...scrub && {'last scrub': lastScrub(scrub)},
+		...snapshots && snapshotFacts(snapshots),
 	});
 }
 

@@ -127,6 +127,15 @@ static void disks_that_fill(void)
 	expect("", HEALTH_CRITICAL, "node 2 is full");
 }
 
+static void snapshots_that_fail(void)
+{
+	expect_ok("{'snapshots':3,'snapshots_broken':0,'snapshots_failing':0}");
+	expect("{},{'snapshots_failing':1}", HEALTH_WARNING, "failed to take a scheduled snapshot");
+	expect("{},{'snapshots_broken':2}", HEALTH_WARNING, "a rescue has broken 2 snapshots");
+	nodes[2].err = ERR_TIMEOUT; /* the cause comes first */
+	expect("{'snapshots_failing':1}", HEALTH_WARNING, "node 3 at there is down");
+}
+
 static void replicas_that_lag(void)
 {
 	replicas[1].applied = 4000;
@@ -197,6 +206,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_withhold_facts),
 	CHECK_TEST_WITH(make_well, NULL, disks_that_fill),
+	CHECK_TEST_WITH(make_well, NULL, snapshots_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, replicas_that_lag),
 	CHECK_TEST_WITH(make_well, NULL, vitals_at_their_limits),
 	CHECK_TEST_WITH(make_well, NULL, the_mildest_findings_give_way),

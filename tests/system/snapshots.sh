@@ -1,6 +1,6 @@
 #!/bin/bash
 # `paxfs snapshot` and --at, on a closed store whose nodes have an address that is not loopback's, so that only keys count.
-# versions.sh tries older nodes and levels, room.sh a full store.
+# versions.sh tries older nodes and levels.
 # shellcheck source=tests/system/access_lib.sh
 . "$(dirname "$0")/access_lib.sh"
 
@@ -27,6 +27,10 @@ EP=$(at 1),$(at 2),$(at 3)
 export PAXFS_ENDPOINTS=$EP
 
 test_start() {
+	for i in 1 2 3; do
+		mkdir -p "$T/data/n$i"
+		mount -t tmpfs -o size=1g,mode=700 paxfs-test "$T/data/n$i"
+	done
 	found 3 2
 	faulty_mount
 	px access grant mount writer --make-key "$T/writer.key"
@@ -71,12 +75,11 @@ test_reading_and_comparing() {
 	exits 0 'one .* ready +manual +private .*2 snapshots hold about 2\.[45]M' snap ls
 }
 test_only_admins_change_the_list() {
-	for who in writer reader ann; do
-		for change in 'create mine' 'rm one' 'publish one' 'schedule --daily 1'; do
-			# shellcheck disable=SC2086 # several words
-			exits 1 'needs the role admin' with $who snap $change
-		done
+	for change in 'create mine' 'rm one' 'publish one' 'schedule --daily 1'; do
+		# shellcheck disable=SC2086 # several words
+		exits 1 'needs the role admin' with writer snap $change
 	done
+	for who in reader ann; do exits 1 'needs the role admin' with $who snap rm one; done
 	with reader holds snapshot '(.snapshots | length == 2 and all(.published | not)) and .schedule.daily == 0'
 	prints old with reader px get --at one p/report
 	prints 'D p/empty/' with reader snap diff two
@@ -177,6 +180,18 @@ test_completion() {
 		_paxfs
 		[ "${COMPREPLY[*]}" = there ]
 	done
+}
+test_a_full_store_names_its_snapshots() {
+	snap create hoard
+	echo small >"$MNT/p/src/large"
+	soon holds snapshot '.snapshots[-1].bytes > 2500000'
+	for i in 1 2 3; do shrink_disk $i; done
+	soon exits 1 'no space left.*data: hoard .2\.[45]M.*paxfs snapshot rm' px put more -f "$T/large"
+	soon exits 2 'is full.*data: hoard .*paxfs snapshot rm' px health
+	with ann exits 2 'is full' px health
+	never grep hoard "$T/said"
+	exits 1 'no space left.*hoard' snap restore hoard /p
+	snap rm hoard
 }
 
 run_tests

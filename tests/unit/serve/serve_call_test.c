@@ -31,6 +31,25 @@ static void only_a_machine_names_its_user(void)
 	buf_release(&u.groups);
 }
 
+static void only_reads_name_a_snapshot(void)
+{
+	struct fs_kv_item it = {.path = slice_str("f")};
+	struct serve_request q = {.call = {.items = &it, .count = 1}, .snapshot = "old"}, got;
+	struct buf b = BUF_INIT;
+	struct serve_room room;
+
+	for (q.call.verb = FS_STAT; q.call.verb < FS_SWAP; q.call.verb++) {
+		int err;
+
+		buf_reset(&b);
+		serve_request_encode(&b, &q);
+		err = serve_request_decode(buf_slice(&b), &room, &got);
+		CHECK_ERR(err, q.call.verb <= FS_LIST ? 0 : ERR_PROTO);
+		CHECK_TRUE(err || strcmp(got.snapshot, "old") == 0);
+	}
+	buf_release(&b);
+}
+
 /* ---- two nodes that follow a script, with a letter for each request ---- */
 
 static struct fs *store;
@@ -114,6 +133,7 @@ FSC_CASE(a_change_begins_at_most_once)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(only_a_machine_names_its_user),
+	CHECK_TEST(only_reads_name_a_snapshot),
 	CHECK_TEST(reads_go_to_the_next_node),
 	CHECK_TEST(parts_of_two_values_never_mix),
 	CHECK_TEST(a_change_begins_at_most_once),

@@ -8,14 +8,14 @@ packages=(
 	# build
 	gcc make pkg-config git
 	libfuse3-dev libuv1-dev libmsgpack-dev librocksdb-dev libssl-dev libbsd-dev uthash-dev
-	libjansson-dev libmicrohttpd-dev zlib1g-dev
+	libjansson-dev libmicrohttpd-dev zlib1g-dev libarchive-dev
 	# run
 	fuse3
 )
 packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck dpkg-dev lintian mmdebstrap tmux
 	libcunit1-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
-	chromium chromium-driver
+	chromium chromium-driver libarchive-tools
 	curl prometheus
 )
 

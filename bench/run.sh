@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared day failover (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared day backup failover (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -17,6 +17,7 @@ usage() {
 		fs        the file system, beside the other PEERS
 		shared    two mounts create and stat in one directory
 		day       npm ci and dpkg -x, beside the other PEERS
+		backup    paxfs backup and restore, beside tar over a mount
 		failover  what a writer sees while a leader is killed, then frozen
 
 		SECTIONS     sections, when none are named
@@ -34,6 +35,7 @@ usage() {
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		SHARED_STATS stats for each create ("1 4 32")
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
+		BACKUP_FILES small files that backup makes (20000)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after a quarter
 	E
 }
@@ -268,6 +270,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/shared.sh"
 # shellcheck source=bench/day.sh
 . "$here/day.sh"
+# shellcheck source=bench/backup.sh
+. "$here/backup.sh"
 # shellcheck source=bench/compare.sh
 . "$here/compare.sh"
 # shellcheck source=bench/failover.sh
@@ -280,11 +284,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared day failover)
+	sections=(kv txn paxos cost access fs shared day backup failover)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | day | failover) ;;
+	kv | txn | paxos | cost | access | fs | shared | day | backup | failover) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -314,6 +318,7 @@ for s in "${sections[@]}"; do
 	fs) section_fs ;;
 	shared) section_shared ;;
 	day) section_day ;;
+	backup) section_backup ;;
 	failover) section_failover ;;
 	esac
 done

@@ -63,9 +63,11 @@ _paxfs_value() {
 	*:--data | *:--mount | local:-d | local:-m | node:-d | txn:-m) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	get:-s | get:--max-stale) COMPREPLY=() ;;
+	backup:-b | backup:--base) _paxfs_files ;;
+	backup:-t | restore:-[it] | restore:--into) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
-	*:--at | get:-A | mget:-A | ls:-A) _paxfs_snapshot_names ;;
+	*:--at | get:-A | mget:-A | ls:-A | backup:-s | backup:--snapshot) _paxfs_snapshot_names ;;
 	snapshot:--path | snapshot:--to) _paxfs_files ;;
 	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
@@ -135,7 +137,7 @@ _paxfs() {
 		esac
 		;;
 	mount:* | slow:*) _paxfs_files -d ;;
-	where:* | watch:*) _paxfs_files ;;
+	where:* | watch:* | backup:* | restore:*) _paxfs_files ;;
 	mput:*) # KEY=@FILE is several words to readline, but @ stays with the last one
 		[[ $prev == *@ ]] && mapfile -t COMPREPLY < <(compgen -P @ -f -- "$cur")
 		;;

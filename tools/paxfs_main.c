@@ -38,6 +38,8 @@ static const struct cli_command commands[] = {
 	{"clients", cmd_clients, "list sessions, or close one"},
 	{"top", cmd_top, "show the load by mount, call, directory and group"},
 	{"slow", cmd_slow, "list slow calls, and where they waited"},
+	{"backup", cmd_backup, "write all files to an archive, or check one"},
+	{"restore", cmd_restore, "make the files of a backup in an empty directory"},
 	{"fsck", cmd_fsck, "check the file system while it is in use"},
 	{"scrub", cmd_scrub, "check all copies on the disks, and repair damaged ones"},
 	{"bundle", cmd_bundle, "pack status, logs and stacks of all nodes for a bug report"},

@@ -20,6 +20,7 @@
 #include "tests/fuzz/fuzz_txn.h"
 #include "tests/lib/lease_text.h"
 #include "tests/lib/txn_hand.h"
+#include "tools/backup/backup_internal.h"
 
 static const char *root;
 
@@ -454,6 +455,25 @@ static void scrubs(void)
 	seed("kv_scrub", -1, &b);
 }
 
+static void manifests(void)
+{
+	const struct fs_tree_run runs[] = {{0, 100}, {65536, 7}};
+	const struct fs_tree_xattr x = {slice_str("user.a"), slice_str("b")};
+	const struct fs_tree_entry all[] = {
+		{.attr.mode = S_IFDIR},
+		{.name = slice_str("d"), 1, .attr.mode = S_IFDIR, .xattrs = &x, 1},
+		{.name = slice_str("f"), 2, .attr = {.mode = S_IFREG, .size = 70000}, .runs = runs, 2},
+		{.name = slice_str("g"), 2, .attr.mode = S_IFREG, .link = ""},
+		{.name = slice_str("l"), 1, .attr.mode = S_IFLNK, .target = slice_str("..")},
+	};
+	struct buf b = BUF_INIT;
+
+	backup__put_head(&b, &(struct backup_head){.id = 2, .base = 1, .sequence = 1, .entries = 5});
+	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
+		backup__put_entry(&b, &all[i], (struct backup_place){1, 0});
+	seed("manifest", -1, &b);
+}
+
 int main(int argc, char **argv)
 {
 	if (argc != 2) {
@@ -478,5 +498,6 @@ int main(int argc, char **argv)
 	keys();
 	digests();
 	scrubs();
+	manifests();
 	return 0;
 }

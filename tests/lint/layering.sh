@@ -37,6 +37,7 @@ declare -A may=(
 	[tools/keys]="$below_tools|^tools/keys/"
 	[tools/ask]="$below_tools|^tools/(keys|ask)/"
 	[tools/output]="$below_tools|^tools/(keys|ask|output)/"
+	[tools/backup]="$below_tools|^tools/backup/"
 	[tools/cli]="$below_tools|^tools/(keys|ask|output|cli)/"
 	[tools/local]="$below_tools|^tools/(keys|ask|output|cli|local)/"
 	[tools/txn]="$below_tools|^tools/(keys|ask|output|cli|txn)/"
@@ -58,6 +59,7 @@ only_in=(
 	'^openssl/ ^(net|tests)/'
 	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
 	'^zlib\.h ^tools/output/tarball\.c'
+	'^archive(_entry)?\.h ^tools/backup/pax_writer\.c'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'

@@ -29,6 +29,8 @@ int cmd_locks(int argc, char **argv);
 int cmd_top(int argc, char **argv);
 int cmd_slow(int argc, char **argv);
 int cmd_clients(int argc, char **argv);
+int cmd_backup(int argc, char **argv);
+int cmd_restore(int argc, char **argv);
 int cmd_fsck(int argc, char **argv);
 int cmd_scrub(int argc, char **argv);
 int cmd_health(int argc, char **argv);

@@ -1,0 +1,186 @@
+#!/bin/bash
+# paxfs backup and paxfs restore: a chain into a store of another shape, two tars, bad archives, interruptions.
+# shellcheck source=tests/system/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+OTHER=$T/other
+export TMPDIR=$T LC_ALL=C
+restore() { "$PAXFS" restore --endpoints "$(cat "$OTHER/data/endpoints")" "$@"; }
+snapshots() { "$PAXFS" snapshot ls -o json | jq -r '.snapshots[].name'; }
+no_snapshot() { [ -z "$(snapshots)" ]; }
+has_snapshot() { snapshots | grep -q '^backup-'; }
+cleanup_both() {
+	[ ! -d "$OTHER/data" ] || "$PAXFS" local down --force --data "$OTHER/data" >/dev/null 2>&1
+	umount "$T/small" 2>/dev/null
+	cleanup
+}
+CLEANUP=cleanup_both
+
+refused() { # refused TEXT COMMAND...
+	local rc=0
+
+	"${@:2}" >"$T/out" 2>&1 || rc=$?
+	[ $rc -eq 1 ] && grep -q "$1" "$T/out" && return
+	die "${*:2}: status $rc, and not \"$1\": $(cat "$T/out")"
+}
+
+describe() ( # describe DIR: all that tar keeps too. A sparse file of 64 GiB is read only at its data
+	cd "$1"
+	names() { find . ! -name .paxfs-manifest ! -type s "$@" -print0 | sort -z; }
+	names ! -type d | xargs -0 stat -c '%N %f %h %u:%g %t:%T %s %.9Y'
+	names -type d | xargs -0 stat -c '%N %f %u:%g %.9Y'
+	names ! -type l | xargs -0 getfattr -d -m - -e hex
+	names -type f ! -name sparse | xargs -0 md5sum
+	dd if=sparse bs=64K skip=$((1 << 19)) count=2 status=none | md5sum
+	[ "$(du -ck sparse hole | tail -n 1 | cut -f1)" -lt 1024 ] || echo "the holes are filled"
+)
+same() { diff -a <(describe "$1") <(describe "$2"); }
+
+test_start() {
+	command -v bsdtar || die "bsdtar is missing: run ./deps.sh"
+	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
+	store_up 3 4
+	wait $!
+	cd "$MNT"
+	mkdir -p acl/heir "d/$(printf 'long%.0s' {1..60})/deep"
+	head -c 5000000 /dev/urandom >big
+	truncate -s 64G sparse
+	echo middle | dd of=sparse bs=64K seek=$((1 << 19)) conv=notrunc status=none
+	truncate -s 3M hole
+	for name in $'new\nline' $'\xff\xfe' 'é ü' -dash 'back\slash' empty; do echo "$name" >"d/$name"; done
+	: >d/empty
+	echo tool >tool
+	chown 70000:3000000000 tool
+	chmod 4751 tool
+	setcap cap_net_raw+p tool
+	setfattr -n user.binary -v 0x000aff tool
+	ln tool d/second
+	ln -s ../../nowhere d/symlink
+	mknod d/null c 1 3
+	mkfifo d/fifo
+	perl -MSocket -e 'socket(S, AF_UNIX, SOCK_STREAM, 0); bind(S, pack_sockaddr_un("d/socket")) or die'
+	echo old >acl/old
+	setfacl -m u:1234:rw-,g:5678:r--,d:u:1234:rwx acl
+	echo new >acl/new
+	touch -d '1969-07-20 20:17:40 UTC' big
+	touch -a -d '2001-02-03 04:05:06.789 UTC' d/empty
+}
+export_store() {
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	export PAXFS_ENDPOINTS
+}
+
+test_tar_unpacks_a_full_backup() {
+	export_store
+	"$PAXFS" backup "$T/full" -o json | jq -e '.kind == "full" and .stored_bytes < 6000000'
+	no_snapshot
+	[ "$(stat -c %a "$T/full")" = 600 ]
+	mkdir "$T/gnu" "$T/bsd"
+	tar -xpf "$T/full" -C "$T/gnu" --numeric-owner --acls --xattrs --xattrs-include='*'
+	LC_ALL=C.UTF-8 bsdtar -xpf "$T/full" -C "$T/bsd" --numeric-owner
+	touch -r "$T/gnu" "$T/bsd" # bsdtar leaves the time of a directory that exists
+	same "$MNT" "$T/gnu"
+	same "$MNT" "$T/bsd"
+}
+
+test_a_chain_restores_into_another_shape() {
+	export_store
+	cd "$MNT"
+	mv d moved
+	touch -r tool "$T/time"
+	echo TOOL | dd of=tool conv=notrunc status=none
+	touch -r "$T/time" tool
+	"$PAXFS" backup - --base "$T/full" 2>"$T/out" | cat >"$T/one"
+	grep "incremental backup number 1 .* 1 changed files" "$T/out"
+	rm acl/new
+	chmod 600 big
+	echo late >moved/late
+	touch -a -d '2001-02-03 04:05:06.789 UTC' moved/empty
+	"$PAXFS" snapshot create named
+	tar -xOf "$T/one" .paxfs-manifest >"$T/one.manifest"
+	"$PAXFS" backup "$T/two" --base "$T/one.manifest" --snapshot named
+	"$PAXFS" snapshot rm named
+	[ "$(stat -c %s "$T/two")" -lt 20000 ]
+
+	PAXFS_ENDPOINTS='' "$PAXFS" backup --verify "$T"/{full,one,two} -o json | jq -e '.archives[2].sequence == 2'
+	restore "$T/full" <(cat "$T/one") "$T/two"
+	[ "$(stat -c %.3X "$OTHER/mnt/moved/empty")" = 981173106.789 ]
+	[ -S "$OTHER/mnt/moved/socket" ]
+	[ "$OTHER/mnt/tool" -ef "$OTHER/mnt/moved/second" ]
+	same "$MNT" "$OTHER/mnt"
+	restore "$T/full" --into /acl/first
+	same "$T/bsd" "$OTHER/mnt/acl/first"
+	"$PAXFS" fsck --endpoints "$(cat "$OTHER/data/endpoints")"
+}
+
+test_bad_archives_change_nothing() {
+	export_store
+	head -c 3000000 "$T/full" >"$T/cut"
+	cp "$T/one" "$T/flipped"
+	echo x | dd of="$T/flipped" bs=1 seek=1536 conv=notrunc status=none
+	refused "cut short" restore "$T/cut" --into new
+	refused "flipped is damaged" restore "$T"/{full,flipped,two} --into new
+	refused "flipped is damaged" "$PAXFS" backup --verify "$T/flipped"
+	refused "number 1 must follow" restore "$T"/{full,two,one} --into new
+	refused "name its full backup first" restore "$T/one" --into new
+	refused "compressed" restore <(gzip <"$T/one") --into new
+	refused "only the manifest" restore "$T"/{full,one.manifest} --into new
+	refused "parent does not exist" restore "$T/full" --into new/below
+	[ ! -e "$OTHER/mnt/new" ]
+	refused "store is not empty" restore "$T/full"
+	refused "not a directory" restore "$T/full" --into big
+	refused "full exists" "$PAXFS" backup "$T/full"
+	refused "cut short" "$PAXFS" backup "$T/no" --base "$T/cut"
+	refused "another store" "$PAXFS" backup "$T/no" --base "$T/full" -e "$(cat "$OTHER/data/endpoints")"
+	[ ! -e "$T/no" ]
+}
+
+stalled_backup() { # its reader takes one byte and no more: sets pid
+	rm -f "$T/fifo"
+	mkfifo "$T/fifo"
+	env --default-signal=INT "$PAXFS" backup "$T/fifo" &
+	pid=$!
+	exec 5<"$T/fifo"
+	timeout 60 head -c 1 <&5 >/dev/null
+	has_snapshot
+}
+ends_with() {
+	local rc=0
+
+	wait "$pid" || rc=$?
+	[ $rc -eq "$1" ] || die "status $rc, not $1"
+}
+
+test_an_interrupted_backup_leaves_nothing() {
+	export_store
+	for signal in INT TERM; do
+		stalled_backup
+		kill -$signal "$pid"
+		ends_with $((128 + $(kill -l $signal)))
+		no_snapshot
+	done
+	stalled_backup
+	exec 5<&-
+	ends_with 1
+	no_snapshot
+
+	mkdir "$T/small"
+	mount -t tmpfs -o size=2m none "$T/small"
+	refused "No space left" "$PAXFS" backup "$T/small/b"
+	[ -z "$(ls -A "$T/small")" ]
+	no_snapshot
+	# A mount has no files without names.
+	(ulimit -f 2048 && refused "File too large" "$PAXFS" backup "$OTHER/mnt/acl/heir/b")
+	"$PAXFS" backup "$OTHER/mnt/acl/heir/c"
+	[ "$(ls -A "$OTHER/mnt/acl/heir")" = c ]
+
+	stalled_backup
+	kill -KILL "$pid"
+	ends_with 137
+	has_snapshot
+	# This spares the minute until the session expires.
+	"$PAXFS" clients --evict "$("$PAXFS" clients -o json | jq -r '.[] | select(.name == "paxfs command").id')"
+	until_true 60 no_snapshot
+}
+
+run_tests

@@ -1,0 +1,306 @@
+#include "tools/backup/archive_files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "tools/backup/backup_internal.h"
+
+struct archive_output {
+	const char *path; /* for messages too */
+	char *dir;	  /* NULL: it is a stream */
+	char *partial;	  /* the file's name so far, where it needs one */
+	int fd, scratch;
+	struct buf filling;
+	struct loop_async *wake;
+	struct fiber *waiter;
+	pthread_t thread;
+	bool has_thread;
+
+	/* The thread's, until it has set `done`. */
+	struct buf writing;
+	bool last;
+	int error;
+	atomic_bool done;
+};
+
+static int cannot(const char *verb, const char *what, int error, struct msg *m)
+{
+	return msg_set(m, ERR_IO, "cannot %s %s: %s", verb, what, strerror(error));
+}
+
+static int write_all(int fd, const uint8_t *p, size_t len) /* 0 or an errno */
+{
+	while (len > 0) {
+		ssize_t n = write(fd, p, len);
+
+		if (n < 0 && errno == EAGAIN)
+			(void)poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, -1);
+		else if (n < 0 && errno != EINTR)
+			return errno;
+		p += n > 0 ? n : 0;
+		len -= n > 0 ? (size_t)n : 0;
+	}
+	return 0;
+}
+
+static const char *temporary_dir(void)
+{
+	const char *dir = getenv("TMPDIR");
+
+	return dir && *dir ? dir : "/var/tmp";
+}
+
+static int open_scratch(const char *dir, int *fd, struct msg *m)
+{
+	char *path = mem_must_printf("%s/.paxfs-XXXXXX", dir);
+	int err = 0;
+
+	*fd = mkostemp(path, O_CLOEXEC);
+	if (*fd < 0 || unlink(path) != 0)
+		err = cannot("make a temporary file in", dir, errno, m);
+	mem_free(path);
+	return err;
+}
+
+/* ---- input ---- */
+
+static int copy_stream(int from, const char *path, int *fd, struct msg *m)
+{
+	uint8_t *chunk = mem_must_alloc(BACKUP_CHUNK);
+	int err = open_scratch(temporary_dir(), fd, m);
+	ssize_t n;
+
+	while (!err && (n = read(from, chunk, BACKUP_CHUNK)) != 0) {
+		int error = n < 0 ? errno : write_all(*fd, chunk, (size_t)n);
+
+		if (error)
+			err = n < 0 ? cannot("read", path, error, m)
+				    : cannot("copy the archive to", temporary_dir(), error, m);
+	}
+	if (err && *fd >= 0)
+		close(*fd);
+	mem_free(chunk);
+	return err;
+}
+
+int archive_input_open(const char *path, int *fd, struct msg *m)
+{
+	int from = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+	struct stat st;
+	int err;
+
+	if (from < 0)
+		return cannot("open", path, errno, m);
+	if (fstat(from, &st) == 0 && S_ISREG(st.st_mode)) {
+		*fd = from;
+		return 0;
+	}
+	err = isatty(from) ? msg_set(m, ERR_USAGE, "cannot read an archive from a terminal")
+			   : copy_stream(from, path, fd, m);
+	close(from);
+	return err;
+}
+
+/* ---- output ---- */
+
+static int open_file(struct archive_output *o, struct msg *m)
+{
+	char *copy = mem_must_strdup(o->path);
+
+	o->dir = mem_must_strdup(dirname(copy));
+	mem_free(copy);
+	if (access("/proc/self/fd", F_OK) == 0)
+		o->fd = open(o->dir, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+	if (o->fd >= 0)
+		return 0;
+	o->partial = mem_must_printf("%s.partial-XXXXXX", o->path);
+	o->fd = mkostemp(o->partial, O_CLOEXEC);
+	if (o->fd >= 0)
+		return 0;
+	(void)cannot("create", o->path, errno, m);
+	mem_free(o->partial);
+	o->partial = NULL;
+	return ERR_IO;
+}
+
+static int open_target(struct archive_output *o, struct msg *m)
+{
+	struct stat st;
+
+	if (strcmp(o->path, "-") == 0) {
+		o->path = "standard output";
+		o->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+		if (o->fd >= 0)
+			(void)dup2(STDERR_FILENO, STDOUT_FILENO);
+	} else if (lstat(o->path, &st) != 0) {
+		return errno == ENOENT && *o->path && o->path[strlen(o->path) - 1] != '/'
+			       ? open_file(o, m)
+			       : cannot("create", o->path, errno, m);
+	} else if (stat(o->path, &st) == 0 && (S_ISFIFO(st.st_mode) || S_ISCHR(st.st_mode))) {
+		o->fd = open(o->path, O_WRONLY | O_CLOEXEC | O_NOCTTY);
+	} else {
+		return msg_set(m, ERR_EXISTS, "%s exists: remove it, or choose another name", o->path);
+	}
+	if (o->fd < 0)
+		return cannot("open", o->path, errno, m);
+	return isatty(o->fd) ? msg_set(m, ERR_USAGE, "will not write an archive to a terminal") : 0;
+}
+
+int archive_output_open(const char *path, struct archive_output **out, struct msg *m)
+{
+	struct archive_output *o = mem_must_alloc(sizeof(*o));
+	int err;
+
+	signal(SIGXFSZ, SIG_IGN);
+	o->path = path;
+	o->fd = o->scratch = -1;
+	err = open_target(o, m);
+	if (!err)
+		err = open_scratch(o->dir ? o->dir : temporary_dir(), &o->scratch, m);
+	if (err)
+		archive_output_free(o);
+	else
+		*out = o;
+	return err;
+}
+
+int archive_output_scratch(const struct archive_output *o)
+{
+	return o->scratch;
+}
+
+static void on_written(void *ctx)
+{
+	struct archive_output *o = ctx;
+
+	if (o->waiter)
+		fiber_wake(o->waiter);
+}
+
+int archive_output_begin(struct archive_output *o, struct loop *loop, struct msg *m)
+{
+	int err = loop_async_new(loop, on_written, o, &o->wake);
+
+	return err ? msg_set(m, err, "%s", err_text(err)) : 0;
+}
+
+static void *write_thread(void *arg)
+{
+	struct archive_output *o = arg;
+
+	o->error = write_all(o->fd, o->writing.data, o->writing.len);
+	if (!o->error && o->last && fsync(o->fd) != 0 && errno != EINVAL && errno != EROFS)
+		o->error = errno;
+	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
+	atomic_store(&o->done, true);
+	loop_async_send(o->wake);
+	return NULL;
+}
+
+static int await_thread(struct archive_output *o, struct msg *m)
+{
+	o->waiter = fiber_self();
+	while (o->has_thread && !atomic_load(&o->done) && !fiber_interrupted())
+		fiber_park();
+	o->waiter = NULL;
+	if (fiber_interrupted())
+		return msg_set(m, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
+	if (o->has_thread)
+		(void)pthread_join(o->thread, NULL);
+	o->has_thread = false;
+	return o->error ? cannot("write to", o->path, o->error, m) : 0;
+}
+
+static int hand_over(struct archive_output *o, bool last, struct msg *m)
+{
+	struct buf full = o->filling;
+	int error, err = await_thread(o, m);
+
+	if (err || !buf_ok(&full))
+		return err ? err : cannot("write to", o->path, ENOMEM, m);
+	o->filling = o->writing;
+	buf_reset(&o->filling);
+	o->writing = full;
+	o->last = last;
+	atomic_store(&o->done, false);
+	error = pthread_create(&o->thread, NULL, write_thread, o);
+	o->has_thread = error == 0;
+	return error ? cannot("write to", o->path, error, m) : 0;
+}
+
+int archive_output_write(void *output, struct slice data, struct msg *m)
+{
+	struct archive_output *o = output;
+
+	buf_add_slice(&o->filling, data);
+	return o->filling.len >= BACKUP_CHUNK || !buf_ok(&o->filling) ? hand_over(o, false, m) : 0;
+}
+
+static int give_name(struct archive_output *o) /* 0, or -1 and errno */
+{
+	char self[32];
+
+	if (!o->partial) {
+		snprintf(self, sizeof(self), "/proc/self/fd/%d", o->fd);
+		return linkat(AT_FDCWD, self, AT_FDCWD, o->path, AT_SYMLINK_FOLLOW);
+	}
+	if (renameat2(AT_FDCWD, o->partial, AT_FDCWD, o->path, RENAME_NOREPLACE) == 0)
+		return 0;
+	if (errno != EINVAL) /* NFS, and many file systems on FUSE, lack that flag */
+		return -1;
+	if (access(o->path, F_OK) != 0)
+		return rename(o->partial, o->path);
+	errno = EEXIST;
+	return -1;
+}
+
+int archive_output_commit(struct archive_output *o, struct msg *m)
+{
+	int dir, err = hand_over(o, true, m);
+
+	if (!err)
+		err = await_thread(o, m);
+	if (err || !o->dir)
+		return err;
+	if (give_name(o) != 0)
+		return cannot("create", o->path, errno, m);
+	dir = open(o->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (dir < 0) /* one may write to it, but not read it */
+		return 0;
+	if (fsync(dir) != 0 && errno != EINVAL)
+		err = cannot("write to", o->dir, errno, m);
+	close(dir);
+	return err;
+}
+
+void archive_output_free(struct archive_output *o)
+{
+	if (!o)
+		return;
+	if (o->partial)
+		(void)unlink(o->partial);
+	if (o->has_thread) {
+		(void)pthread_cancel(o->thread);
+		(void)pthread_join(o->thread, NULL);
+	}
+	if (o->fd >= 0)
+		close(o->fd);
+	if (o->scratch >= 0)
+		close(o->scratch);
+	loop_async_free(o->wake);
+	buf_release(&o->filling);
+	buf_release(&o->writing);
+	mem_free(o->partial);
+	mem_free(o->dir);
+	mem_free(o);
+}

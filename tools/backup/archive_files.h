@@ -1,0 +1,25 @@
+/* The files that backups go to and come from. "-" is standard input or output. */
+#ifndef PAXFS_TOOLS_BACKUP_ARCHIVE_FILES_H
+#define PAXFS_TOOLS_BACKUP_ARCHIVE_FILES_H
+
+#include "base/msg.h"
+#include "base/slice.h"
+#include "net/loop.h"
+
+/* A descriptor that can seek, for the caller to close. A pipe is copied to a file in $TMPDIR first. */
+int archive_input_open(const char *path, int *fd, struct msg *m);
+
+/* A file gets its name only when it is complete and durable, and never replaces one. A thread writes,
+ * so that a slow reader does not stop the loop, and with it the session. */
+struct archive_output;
+
+/* @path is borrowed. With "-", whatever the program prints from now on goes to standard error. */
+int archive_output_open(const char *path, struct archive_output **out, struct msg *m);
+int archive_output_scratch(const struct archive_output *o); /* an empty file without a name; borrowed */
+/* These are for a fiber of @loop. ERR_INTERRUPTED, ERR_IO. */
+int archive_output_begin(struct archive_output *o, struct loop *loop, struct msg *m);
+int archive_output_write(void *output, struct slice data, struct msg *m);
+int archive_output_commit(struct archive_output *o, struct msg *m);
+void archive_output_free(struct archive_output *o); /* removes an incomplete file; takes NULL */
+
+#endif

@@ -1,0 +1,78 @@
+/* What the files of tools/backup/ share. */
+#ifndef PAXFS_TOOLS_BACKUP_BACKUP_INTERNAL_H
+#define PAXFS_TOOLS_BACKUP_BACKUP_INTERNAL_H
+
+#include "base/err.h"
+#include "fs/tree/fs_tree.h"
+#include "tools/backup/backup.h"
+
+#define BACKUP_CHUNK	    (1024u * 1024u) /* of reads and writes of files */
+#define BACKUP_TAR_BLOCK    512u
+#define BACKUP_TAR_END	    1024u /* zeros behind the last member */
+#define BACKUP_TRAILER_SIZE 48u
+
+static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint64_t bytes,
+			       struct msg *m)
+{
+	int err;
+
+	p->entries += entries;
+	p->bytes += bytes;
+	err = p->tick ? p->tick(p) : 0;
+	return err ? msg_set(m, err, "%s", err_text(err)) : 0;
+}
+
+/* ---- manifest.c ---- */
+
+struct backup_place { /* where the runs of a file are, one behind the other */
+	uint32_t sequence;
+	uint64_t offset;
+};
+
+uint64_t backup__data_bytes(const struct fs_tree_entry *e);
+/* These append one record. */
+void backup__put_head(struct buf *b, const struct backup_head *h);
+void backup__put_entry(struct buf *b, const struct fs_tree_entry *e, struct backup_place place);
+
+struct backup_trailer {
+	uint64_t manifest_at;  /* bytes of the archive before the manifest */
+	uint64_t records_len;  /* zeros follow, so that the trailer ends a block */
+	uint32_t archive_crc;  /* of those before */
+	uint32_t manifest_crc; /* of the records */
+};
+uint64_t backup__manifest_size(uint64_t records_len);
+void backup__put_trailer(struct buf *b, const struct backup_trailer *t); /* with the zeros */
+
+/* Replaces @out. */
+int backup__read(const struct backup_file *f, uint64_t at, size_t len, struct buf *out, struct msg *m);
+int backup__crc(const struct backup_file *f, uint64_t at, uint64_t end, struct backup_progress *p,
+		uint32_t *crc, struct msg *m);
+
+/* Gives only entries that form a tree in the order of a walk. Zero-initialise, and set `file`. */
+struct backup_reader {
+	const struct backup_file *file;
+	struct fs_tree_entry e; /* `link` is "" or NULL */
+	struct backup_place place;
+
+	/* private */
+	uint64_t done, count; /* bytes and records */
+	struct buf window, path, xattrs, runs;
+	size_t used; /* of the window */
+};
+int backup__next(struct backup_reader *r, bool *end, struct msg *m);
+void backup__reader_release(struct backup_reader *r);
+
+/* ---- pax_writer.c ---- */
+
+struct pax_writer;
+
+/* ERR_UNSUPPORTED without libarchive. All bytes go to @write at once; its errors are returned. */
+int pax__open(int (*write)(void *ctx, struct slice data, struct msg *m), void *ctx,
+	      struct pax_writer **out, struct msg *m);
+int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *m);
+/* The pieces of the runs, in order; and at last no bytes at the file's size. */
+int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
+int pax__finish(struct pax_writer *p, struct msg *m);
+void pax__free(struct pax_writer *p); /* writes nothing more; takes NULL */
+
+#endif

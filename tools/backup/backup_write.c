@@ -1,0 +1,259 @@
+/* Writing a backup: a member and a record for each entry of a walk, and then the records. */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "tools/backup/backup_internal.h"
+
+#define WHOLE UINT32_MAX
+
+struct known { /* contents that an earlier archive has */
+	uint64_t data_id, data_version, size, offset;
+	size_t first_run;
+	uint32_t sequence, run_count; /* WHOLE: there is no hole, and the run is not kept */
+};
+
+struct writing {
+	struct backup_job *job;
+	struct known *known; /* by data id */
+	size_t known_count;
+	struct buf known_runs;
+	struct fs_tree_walk *walk;
+	struct pax_writer *pax;
+	uint32_t crc;	    /* of the job's `size` bytes */
+	struct buf records; /* those that are not in the scratch file yet */
+	uint64_t spilled;
+};
+
+static int no_memory(struct msg *m)
+{
+	return msg_set(m, ERR_NOMEM, "%s", err_text(ERR_NOMEM));
+}
+
+/* ---- the base ---- */
+
+static int by_data_id(const void *a, const void *b)
+{
+	uint64_t x = ((const struct known *)a)->data_id, y = ((const struct known *)b)->data_id;
+
+	return x < y ? -1 : x > y;
+}
+
+static void remember(struct writing *w, const struct backup_reader *r)
+{
+	const struct fs_attr *a = &r->e.attr;
+	bool whole = backup__data_bytes(&r->e) == a->size;
+
+	w->known[w->known_count++] =
+		(struct known){.data_id = a->data_id,
+			       .data_version = a->data_version,
+			       .size = a->size,
+			       .offset = r->place.offset,
+			       .first_run = w->known_runs.len / sizeof(*r->e.runs),
+			       .sequence = r->place.sequence,
+			       .run_count = whole ? WHOLE : r->e.run_count};
+	if (!whole)
+		buf_add(&w->known_runs, r->e.runs, r->e.run_count * sizeof(*r->e.runs));
+}
+
+static int load_base(struct writing *w, struct msg *m)
+{
+	struct backup_reader r = {.file = w->job->base};
+	const struct backup_head *base = &r.file->head;
+	struct backup_head *h = &w->job->head;
+	bool end = false;
+	int err;
+
+	if (memcmp(base->store, h->store, sizeof(h->store)) != 0)
+		return msg_set(m, ERR_IDENTITY, "%s is a backup of another store", r.file->name);
+	if (base->cluster_number != h->cluster_number) /* versions recur after a rescue */
+		return 0;
+	h->base = base->id;
+	h->sequence = base->sequence + 1;
+	w->known = mem_try_alloc(base->entries * sizeof(*w->known));
+	if (!w->known)
+		return no_memory(m);
+	while ((err = backup__next(&r, &end, m)) == 0 && !end) {
+		if (S_ISREG(r.e.attr.mode) && !r.e.link && r.e.attr.size > 0)
+			remember(w, &r);
+		err = backup__tick(w->job->progress, 0, 0, m);
+		if (err)
+			break;
+	}
+	backup__reader_release(&r);
+	qsort(w->known, w->known_count, sizeof(*w->known), by_data_id);
+	return err || buf_ok(&w->known_runs) ? err : no_memory(m);
+}
+
+static const struct known *find_known(const struct writing *w, const struct fs_tree_entry *e)
+{
+	const struct known *k = NULL;
+
+	if (w->known && S_ISREG(e->attr.mode) && !e->link)
+		k = bsearch(&(struct known){.data_id = e->attr.data_id}, w->known, w->known_count,
+			    sizeof(*k), by_data_id);
+	return k && k->data_version == e->attr.data_version && k->size == e->attr.size ? k : NULL;
+}
+
+static unsigned wants(void *ctx, const struct fs_tree_entry *e)
+{
+	return find_known(ctx, e) ? FS_TREE_DETAILS : FS_TREE_ALL;
+}
+
+/* ---- entries ---- */
+
+static int on_output(void *ctx, struct slice data, struct msg *m)
+{
+	struct writing *w = ctx;
+
+	w->crc = crc32c(w->crc, data.p, data.len);
+	w->job->size += data.len;
+	return w->job->write(w->job->ctx, data, m);
+}
+
+static int spill(struct writing *w, struct msg *m)
+{
+	if (!buf_ok(&w->records))
+		return no_memory(m);
+	for (size_t at = 0; at < w->records.len;) {
+		ssize_t n = write(w->job->scratch, w->records.data + at, w->records.len - at);
+
+		if (n < 0 && errno != EINTR)
+			return msg_set(m, ERR_IO, "cannot write a temporary file for the manifest: %s",
+				       strerror(errno));
+		at += n > 0 ? (size_t)n : 0;
+	}
+	w->spilled += w->records.len;
+	buf_reset(&w->records);
+	return 0;
+}
+
+static int put_data(struct writing *w, const struct fs_tree_entry *e, uint64_t *at, struct msg *m)
+{
+	struct backup_job *j = w->job;
+	uint64_t done = 0, offset;
+	struct slice data;
+	int err;
+
+	while ((err = fs_tree_read(w->walk, &offset, &data, m)) == 0 && data.len > 0) {
+		err = pax__data(w->pax, offset, data, m);
+		if (!err)
+			err = backup__tick(j->progress, 0, data.len, m);
+		if (err)
+			return err;
+		if (done == 0)
+			*at = j->size - data.len;
+		done += data.len;
+		if (j->size != *at + done) /* a restore would read other bytes */
+			return msg_set(m, ERR_UNSUPPORTED, "libarchive has not written %s in one piece",
+				       e->path);
+	}
+	j->head.stored_files += done > 0;
+	j->head.stored_bytes += done;
+	return err ? err : pax__data(w->pax, e->attr.size, (struct slice){0}, m);
+}
+
+static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
+{
+	struct backup_head *h = &w->job->head;
+	struct backup_place place = {.sequence = h->sequence};
+	struct fs_tree_run whole = {.len = e.attr.size};
+	const struct known *k = find_known(w, &e);
+	int err = 0;
+
+	if (k) {
+		const struct fs_tree_run *runs = (void *)w->known_runs.data;
+
+		place = (struct backup_place){k->sequence, k->offset};
+		e.run_count = k->run_count == WHOLE ? 1 : k->run_count;
+		e.runs = k->run_count == WHOLE || !runs ? &whole : runs + k->first_run;
+	} else if (h->base ? e.run_count > 0 : !S_ISSOCK(e.attr.mode)) { /* tar has no sockets */
+		err = pax__begin(w->pax, &e, m);
+		if (!err && S_ISREG(e.attr.mode) && !e.link)
+			err = put_data(w, &e, &place.offset, m);
+	}
+	if (err)
+		return err;
+	h->entries++;
+	h->bytes += backup__data_bytes(&e);
+	backup__put_entry(&w->records, &e, place);
+	return w->records.len >= BACKUP_CHUNK ? spill(w, m) : 0;
+}
+
+static int put_entries(struct writing *w, struct msg *m)
+{
+	for (;;) {
+		const struct fs_tree_entry *e;
+		int err = fs_tree_next(w->walk, &e, m);
+
+		if (err || !e)
+			return err ? err : spill(w, m);
+		err = put_entry(w, *e, m);
+		if (!err)
+			err = backup__tick(w->job->progress, 1, 0, m);
+		if (err)
+			return err;
+	}
+}
+
+/* ---- the manifest ---- */
+
+static int put_manifest(struct writing *w, struct msg *m)
+{
+	const struct backup_file scratch = {.name = "the temporary manifest", .fd = w->job->scratch};
+	struct fs_tree_entry e = {.path = BACKUP_MANIFEST, .depth = 1, .run_count = 1};
+	struct backup_trailer t = {0};
+	struct buf *b = &w->records;
+	uint64_t read = 0;
+	int err;
+
+	backup__put_head(b, &w->job->head);
+	t.records_len = b->len + w->spilled;
+	e.attr = (struct fs_attr){.mode = S_IFREG | 0600,
+				  .size = backup__manifest_size(t.records_len),
+				  .atime_ns = (int64_t)w->job->head.time_ns,
+				  .mtime_ns = (int64_t)w->job->head.time_ns};
+	e.runs = &(struct fs_tree_run){.len = e.attr.size};
+	err = buf_ok(b) ? pax__begin(w->pax, &e, m) : no_memory(m);
+	t.manifest_at = w->job->size;
+	t.archive_crc = w->crc;
+	w->crc = 0;
+	for (; !err && b->len > 0; read += b->len) {
+		err = pax__data(w->pax, 0, buf_slice(b), m);
+		if (!err)
+			err = backup__read(&scratch, read, u64_min(w->spilled - read, BACKUP_CHUNK),
+					   b, m);
+	}
+	if (err)
+		return err;
+	t.manifest_crc = w->crc;
+	backup__put_trailer(b, &t);
+	return buf_ok(b) ? pax__data(w->pax, 0, buf_slice(b), m) : no_memory(m);
+}
+
+int backup_write(struct backup_job *j, struct msg *m)
+{
+	struct writing w = {.job = j};
+	int err = j->base ? load_base(&w, m) : 0;
+
+	if (!err)
+		err = pax__open(on_output, &w, &w.pax, m);
+	if (!err) {
+		w.walk = fs_tree_walk_new(j->fs, j->top, wants, &w);
+		err = put_entries(&w, m);
+		fs_tree_walk_free(w.walk);
+	}
+	if (!err)
+		err = put_manifest(&w, m);
+	if (!err)
+		err = pax__finish(w.pax, m);
+	pax__free(w.pax);
+	mem_free(w.known);
+	buf_release(&w.known_runs);
+	buf_release(&w.records);
+	return err;
+}

@@ -1,0 +1,438 @@
+/* The manifest: its records and its trailer (README.md has the format). */
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/bytes.h"
+#include "base/codec.h"
+#include "base/crc32c.h"
+#include "base/u64.h"
+#include "tools/backup/backup_internal.h"
+
+#define MAGIC	      "paxfs backup"
+#define MAGIC_LEN     12u
+#define FORMAT	      1u
+#define HEAD_SIZE_MAX 256u
+#define FILE_SIZE_MAX (1ull << 53)
+
+enum { /* offsets in the trailer */
+       AT_MANIFEST = 0,
+       AT_RECORDS_LEN = 8,
+       AT_ARCHIVE_CRC = 16,
+       AT_MAGIC = 28,
+       AT_FORMAT = 40,
+       AT_MANIFEST_CRC = 44,
+};
+
+/* ---- writing ---- */
+
+uint64_t backup__data_bytes(const struct fs_tree_entry *e)
+{
+	uint64_t sum = 0;
+
+	for (uint32_t i = 0; i < e->run_count; i++)
+		sum += e->runs[i].len;
+	return sum;
+}
+
+static size_t begin_record(struct buf *b)
+{
+	buf_add_be32(b, 0);
+	return b->len;
+}
+
+static void end_record(struct buf *b, size_t from)
+{
+	b->failed = b->failed || b->len - from > UINT32_MAX;
+	if (buf_ok(b))
+		be32_put(b->data + from - 4, (uint32_t)(b->len - from));
+}
+
+void backup__put_head(struct buf *b, const struct backup_head *h)
+{
+	const uint64_t numbers[] = {h->cluster_number, h->time_ns, h->id,    h->base,
+				    h->sequence,       h->entries, h->bytes, h->stored_files,
+				    h->stored_bytes};
+	size_t from = begin_record(b);
+
+	enc_bytes(b, slice_of(h->store, sizeof(h->store)));
+	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+		enc_u64(b, numbers[i]);
+	end_record(b, from);
+}
+
+static void put_inode(struct buf *b, const struct fs_tree_entry *e, struct backup_place place)
+{
+	const struct fs_attr *a = &e->attr;
+
+	enc_u64(b, a->nlink);
+	enc_u64(b, a->uid);
+	enc_u64(b, a->gid);
+	enc_u64(b, a->rdev);
+	enc_u64(b, a->size);
+	enc_i64(b, a->atime_ns);
+	enc_i64(b, a->mtime_ns);
+	enc_bytes(b, e->target);
+	enc_u64(b, e->xattr_count);
+	for (uint32_t i = 0; i < e->xattr_count; i++) {
+		enc_bytes(b, e->xattrs[i].name);
+		enc_bytes(b, e->xattrs[i].value);
+	}
+	if (!S_ISREG(a->mode))
+		return;
+	enc_u64(b, a->data_id);
+	enc_u64(b, a->data_version);
+	enc_u64(b, place.sequence);
+	enc_u64(b, place.offset);
+	enc_u64(b, e->run_count);
+	for (uint32_t i = 0; i < e->run_count; i++) {
+		enc_u64(b, e->runs[i].offset);
+		enc_u64(b, e->runs[i].len);
+	}
+}
+
+void backup__put_entry(struct buf *b, const struct fs_tree_entry *e, struct backup_place place)
+{
+	size_t from = begin_record(b);
+
+	enc_u64(b, e->depth);
+	enc_bytes(b, e->name);
+	enc_u64(b, e->attr.ino);
+	enc_u64(b, e->attr.mode);
+	enc_bool(b, e->link != NULL);
+	if (!e->link)
+		put_inode(b, e, place);
+	end_record(b, from);
+}
+
+uint64_t backup__manifest_size(uint64_t records_len)
+{
+	return (records_len + BACKUP_TRAILER_SIZE + BACKUP_TAR_BLOCK - 1) / BACKUP_TAR_BLOCK *
+	       BACKUP_TAR_BLOCK;
+}
+
+void backup__put_trailer(struct buf *b, const struct backup_trailer *t)
+{
+	size_t len = backup__manifest_size(t->records_len) - t->records_len;
+	uint8_t *p;
+
+	buf_add_zeros(b, len);
+	if (!buf_ok(b))
+		return;
+	p = b->data + b->len - BACKUP_TRAILER_SIZE;
+	be64_put(p + AT_MANIFEST, t->manifest_at);
+	be64_put(p + AT_RECORDS_LEN, t->records_len);
+	be32_put(p + AT_ARCHIVE_CRC, t->archive_crc);
+	memcpy(p + AT_MAGIC, MAGIC, MAGIC_LEN);
+	be32_put(p + AT_FORMAT, FORMAT);
+	be32_put(p + AT_MANIFEST_CRC, crc32c(t->manifest_crc, b->data + b->len - len, len - 4));
+}
+
+/* ---- finding it ---- */
+
+static int damaged(const struct backup_file *f, const char *what, struct msg *m)
+{
+	return msg_set(m, ERR_CORRUPT, "%s is damaged: %s", f->name, what);
+}
+
+int backup__read(const struct backup_file *f, uint64_t at, size_t len, struct buf *out, struct msg *m)
+{
+	buf_reset(out);
+	if (buf_reserve(out, len))
+		return msg_set(m, ERR_NOMEM, "%s: %s", f->name, err_text(ERR_NOMEM));
+	while (out->len < len) {
+		ssize_t n = pread(f->fd, out->data + out->len, len - out->len, (off_t)(at + out->len));
+
+		if (n == 0)
+			return damaged(f, "it has become shorter", m);
+		if (n < 0 && errno != EINTR)
+			return msg_set(m, ERR_IO, "cannot read %s: %s", f->name, strerror(errno));
+		out->len += n > 0 ? (size_t)n : 0;
+	}
+	return 0;
+}
+
+int backup__crc(const struct backup_file *f, uint64_t at, uint64_t end, struct backup_progress *p,
+		uint32_t *crc, struct msg *m)
+{
+	struct buf b = BUF_INIT;
+	int err = 0;
+
+	for (*crc = 0; !err && at < end; at += b.len) {
+		err = backup__read(f, at, u64_min(end - at, BACKUP_CHUNK), &b, m);
+		*crc = crc32c(*crc, b.data, b.len);
+		if (!err)
+			err = backup__tick(p, 0, b.len, m);
+	}
+	buf_release(&b);
+	return err;
+}
+
+static int no_trailer(const struct backup_file *f, struct buf *b, struct msg *m)
+{
+	static const char *const packers[] = {"\x1f\x8b", "\x28\xb5\x2f\xfd", "\3757zXZ", "BZh"};
+
+	if (backup__read(f, 0, u64_min(f->size, 8), b, m))
+		buf_reset(b);
+	for (size_t i = 0; i < sizeof(packers) / sizeof(packers[0]); i++)
+		if (slice_has_prefix(buf_slice(b), slice_str(packers[i])))
+			return msg_set(m, ERR_CORRUPT, "%s is compressed: decompress it first", f->name);
+	return msg_set(m, ERR_CORRUPT,
+		       "%s does not end with a manifest: it is cut short, damaged, or not a backup of "
+		       "paxfs", f->name);
+}
+
+/* Leaves it at the front of @b, and says where it ends. */
+static int find_trailer(struct backup_file *f, struct buf *b, uint64_t *end, struct msg *m)
+{
+	static const uint8_t zeros[BACKUP_TAR_END];
+
+	for (size_t behind = 0; behind <= BACKUP_TAR_END; behind += BACKUP_TAR_END) {
+		size_t len = BACKUP_TRAILER_SIZE + behind;
+		int err;
+
+		if (f->size < BACKUP_TAR_BLOCK + behind)
+			break;
+		err = backup__read(f, f->size - len, len, b, m);
+		if (err)
+			return err;
+		f->bare = behind == 0;
+		*end = f->size - behind;
+		if (memcmp(b->data + AT_MAGIC, MAGIC, MAGIC_LEN) == 0 &&
+		    memcmp(b->data + BACKUP_TRAILER_SIZE, zeros, behind) == 0)
+			return 0;
+	}
+	return no_trailer(f, b, m);
+}
+
+static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
+			 struct backup_progress *p, struct msg *m)
+{
+	uint64_t len = be64_get(t + AT_RECORDS_LEN);
+	uint32_t crc;
+	int err;
+
+	if (be32_get(t + AT_FORMAT) != FORMAT)
+		return msg_set(m, ERR_UNSUPPORTED,
+			       "%s has format %u: it needs a newer paxfs, or is damaged", f->name,
+			       be32_get(t + AT_FORMAT));
+	if (len > end || backup__manifest_size(len) > end)
+		return damaged(f, "a part is missing", m);
+	f->manifest_at = end - backup__manifest_size(len);
+	f->records_end = f->manifest_at + len;
+	f->crc = be32_get(t + AT_ARCHIVE_CRC);
+	err = backup__crc(f, f->manifest_at, end - 4, p, &crc, m);
+	if (err)
+		return err;
+	if (crc != be32_get(t + AT_MANIFEST_CRC))
+		return damaged(f, "its manifest has a wrong checksum", m);
+	if (f->bare && f->manifest_at > 0)
+		return msg_set(m, ERR_CORRUPT, "%s is cut short: its last %u bytes are missing", f->name,
+			       BACKUP_TAR_END);
+	if (!f->bare && f->manifest_at != be64_get(t + AT_MANIFEST))
+		return damaged(f, "bytes are missing or have been added", m);
+	return 0;
+}
+
+static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
+{
+	struct backup_head *h = &f->head;
+	struct dec d;
+	int err = backup__read(f, f->manifest_at,
+			       u64_min(f->records_end - f->manifest_at, HEAD_SIZE_MAX), b, m);
+
+	if (err)
+		return err;
+	if (b->len < 4 || be32_get(b->data) > b->len - 4)
+		return damaged(f, "its manifest has no head", m);
+	dec_init(&d, slice_of(b->data + 4, be32_get(b->data)));
+	f->records_at = f->manifest_at + 4 + d.in.len;
+	dec_exactly(&d, h->store, sizeof(h->store));
+	h->cluster_number = dec_u32(&d);
+	h->time_ns = dec_u64(&d);
+	h->id = dec_u64(&d);
+	h->base = dec_u64(&d);
+	h->sequence = (uint32_t)dec_u64_max(&d, UINT32_MAX - 1);
+	h->entries = dec_u64_max(&d, f->records_end - f->records_at);
+	h->bytes = dec_u64(&d);
+	h->stored_files = dec_u64(&d);
+	h->stored_bytes = dec_u64(&d);
+	if (dec_end(&d) || h->id == 0 || h->entries == 0 || (h->base == 0) != (h->sequence == 0))
+		return damaged(f, "the head of its manifest is invalid", m);
+	return 0;
+}
+
+int backup_open(struct backup_file *f, int fd, const char *name, struct backup_progress *p,
+		struct msg *m)
+{
+	off_t size = lseek(fd, 0, SEEK_END);
+	struct buf b = BUF_INIT;
+	uint64_t end = 0;
+	int err;
+
+	if (size < 0)
+		return msg_set(m, ERR_IO, "cannot read %s: %s", name, strerror(errno));
+	*f = (struct backup_file){.name = name, .fd = fd, .size = (uint64_t)size};
+	err = find_trailer(f, &b, &end, m);
+	if (!err)
+		err = check_trailer(f, b.data, end, p, m);
+	if (!err)
+		err = read_head(f, &b, m);
+	buf_release(&b);
+	return err;
+}
+
+/* ---- its entries ---- */
+
+static int bad_entry(const struct backup_reader *r, struct msg *m)
+{
+	return msg_set(m, ERR_CORRUPT, "%s is damaged: entry %llu of its manifest is invalid",
+		       r->file->name, (unsigned long long)r->count + 1);
+}
+
+static int take(struct backup_reader *r, size_t len, struct slice *out, struct msg *m)
+{
+	uint64_t at = r->file->records_at + r->done, left = r->file->records_end - at;
+
+	if (len > left || len == 0)
+		return bad_entry(r, m);
+	if (len > r->window.len - r->used) {
+		int err = backup__read(r->file, at, u64_min(left, u64_max(len, BACKUP_CHUNK)),
+				       &r->window, m);
+
+		r->used = 0;
+		if (err)
+			return err;
+	}
+	*out = slice_of(r->window.data + r->used, len);
+	r->used += len;
+	r->done += len;
+	return 0;
+}
+
+static bool is_name(struct slice s)
+{
+	return s.len > 0 && !memchr(s.p, '/', s.len) && !memchr(s.p, 0, s.len) &&
+	       !slice_eq(s, slice_str(".")) && !slice_eq(s, slice_str(".."));
+}
+
+/* Moves the path from the entry before, r->e, to the next one. False: that cannot follow it. */
+static bool follow(struct backup_reader *r, uint32_t depth, struct slice name)
+{
+	struct buf *path = &r->path;
+	struct slice sibling = {0};
+
+	if (r->count == 0)
+		return depth == 0 && name.len == 0;
+	if (depth == 0 || depth > r->e.depth + (S_ISDIR(r->e.attr.mode) ? 1ull : 0) || !is_name(name))
+		return false;
+	for (uint32_t d = r->e.depth; d >= depth; d--) {
+		const uint8_t *slash = memrchr(path->data, '/', path->len);
+		size_t from = slash ? (size_t)(slash - path->data) + 1 : 0;
+
+		sibling = slice_of(path->data + from, path->len - from);
+		path->len = from ? from - 1 : 0;
+	}
+	if (slice_cmp(sibling, name) >= 0)
+		return false;
+	if (depth > 1)
+		buf_add_u8(path, '/');
+	buf_add_slice(path, name);
+	return true;
+}
+
+static void get_runs(struct backup_reader *r, struct dec *d)
+{
+	struct fs_tree_entry *e = &r->e;
+	uint64_t end = 0;
+
+	e->attr.data_id = dec_u64(d);
+	e->attr.data_version = dec_u64(d);
+	r->place.sequence = (uint32_t)dec_u64_max(d, r->file->head.sequence);
+	r->place.offset = dec_u64_max(d, INT64_MAX);
+	e->run_count = dec_count(d, UINT32_MAX);
+	for (uint32_t i = 0; i < e->run_count && !d->err; i++) {
+		struct fs_tree_run run = {.offset = dec_u64_max(d, e->attr.size)};
+
+		run.len = dec_u64_max(d, e->attr.size - run.offset);
+		if (run.offset < end || run.len == 0)
+			dec_fail(d);
+		end = run.offset + run.len;
+		buf_add(&r->runs, &run, sizeof(run));
+	}
+	e->runs = (void *)r->runs.data;
+}
+
+static void get_inode(struct backup_reader *r, struct dec *d)
+{
+	struct fs_tree_entry *e = &r->e;
+
+	e->attr.nlink = dec_u32(d);
+	e->attr.uid = dec_u32(d);
+	e->attr.gid = dec_u32(d);
+	e->attr.rdev = dec_u64(d);
+	e->attr.size = dec_u64_max(d, FILE_SIZE_MAX);
+	e->attr.atime_ns = dec_i64(d);
+	e->attr.mtime_ns = dec_i64(d);
+	e->target = dec_bytes(d, FS_SYMLINK_MAX);
+	e->xattr_count = dec_count(d, UINT32_MAX);
+	for (uint32_t i = 0; i < e->xattr_count && !d->err; i++) {
+		struct fs_tree_xattr x = {.name = dec_bytes(d, FS_XATTR_NAME_MAX)};
+
+		x.value = dec_bytes(d, FS_XATTR_SIZE_MAX);
+		buf_add(&r->xattrs, &x, sizeof(x));
+	}
+	e->xattrs = (void *)r->xattrs.data;
+	if (S_ISREG(e->attr.mode))
+		get_runs(r, d);
+}
+
+static int get_entry(struct backup_reader *r, struct slice record, struct msg *m)
+{
+	struct fs_tree_entry e = {0};
+	struct dec d;
+
+	dec_init(&d, record);
+	e.depth = dec_u32(&d);
+	e.name = dec_bytes(&d, FS_NAME_MAX);
+	e.attr.ino = dec_u64(&d);
+	e.attr.mode = (uint32_t)dec_u64_max(&d, S_IFMT | 07777);
+	e.link = dec_bool(&d) ? "" : NULL;
+	if (d.err || !follow(r, e.depth, e.name) || (e.depth == 0 && !S_ISDIR(e.attr.mode)))
+		return bad_entry(r, m);
+	r->e = e;
+	buf_reset(&r->xattrs);
+	buf_reset(&r->runs);
+	if (!e.link)
+		get_inode(r, &d);
+	if (buf_reserve(&r->path, 1) || !buf_ok(&r->path) || !buf_ok(&r->xattrs) || !buf_ok(&r->runs))
+		return msg_set(m, ERR_NOMEM, "%s: %s", r->file->name, err_text(ERR_NOMEM));
+	r->path.data[r->path.len] = 0;
+	r->e.path = (const char *)r->path.data;
+	return dec_end(&d) ? bad_entry(r, m) : 0;
+}
+
+int backup__next(struct backup_reader *r, bool *end, struct msg *m)
+{
+	struct slice s = {0};
+	int err;
+
+	*end = r->count == r->file->head.entries;
+	if (*end)
+		return r->file->records_at + r->done == r->file->records_end ? 0 : bad_entry(r, m);
+	err = take(r, 4, &s, m);
+	if (!err)
+		err = take(r, be32_get(s.p), &s, m);
+	if (!err)
+		err = get_entry(r, s, m);
+	r->count++;
+	return err;
+}
+
+void backup__reader_release(struct backup_reader *r)
+{
+	buf_release(&r->window);
+	buf_release(&r->path);
+	buf_release(&r->xattrs);
+	buf_release(&r->runs);
+}

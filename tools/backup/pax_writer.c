@@ -1,0 +1,225 @@
+/* Members of a pax archive, written by libarchive. It is loaded at first use: linking it, and the
+ * libraries that it needs, would slow the start of every command. */
+#include <archive.h>
+#include <archive_entry.h>
+#include <dlfcn.h>
+#include <locale.h>
+#include <stdio.h>
+#include <sys/mman.h>
+
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "tools/backup/backup_internal.h"
+
+#define ZEROS_SIZE (1u << 30) /* of address space: libarchive takes a hole as data, and skips it */
+
+/* clang-format off */
+#define FUNCTIONS(X) \
+	X(write_new) X(write_set_format_pax) X(write_set_options) X(write_set_bytes_per_block) \
+	X(write_open) X(write_header) X(write_data) X(write_close) X(write_free) X(error_string) \
+	X(entry_new) X(entry_clear) X(entry_free) X(entry_copy_pathname) X(entry_copy_hardlink) \
+	X(entry_copy_symlink) X(entry_set_mode) X(entry_set_uid) X(entry_set_gid) X(entry_set_rdev) \
+	X(entry_set_size) X(entry_set_mtime) X(entry_set_atime) X(entry_sparse_add_entry) \
+	X(entry_xattr_add_entry) X(entry_acl_add_entry)
+/* clang-format on */
+
+#define POINTER(name) __typeof__(&archive_##name)(name);
+struct pax_writer {
+	FUNCTIONS(POINTER)
+	struct archive *archive;
+	struct archive_entry *entry;
+	int (*write)(void *ctx, struct slice data, struct msg *m);
+	void *ctx;
+	int err; /* of `write`, with its message */
+	struct msg m;
+	locale_t utf8, before;
+	void *zeros;
+	uint64_t at; /* in the present file */
+};
+
+static int load(struct pax_writer *p, struct msg *m)
+{
+	void *library = dlopen("libarchive.so.13", RTLD_NOW | RTLD_NODELETE), *symbol = library;
+
+#define FIND(name)                                                                                 \
+	symbol = symbol ? dlsym(library, "archive_" #name) : NULL;                                 \
+	memcpy((void *)&p->name, (void *)&symbol, sizeof(symbol));
+	FUNCTIONS(FIND)
+	if (!symbol)
+		msg_set(m, 0, "%s; install the package libarchive13", dlerror());
+	if (library)
+		dlclose(library);
+	return symbol ? 0 : ERR_UNSUPPORTED;
+}
+
+static la_ssize_t on_write(struct archive *a, void *ctx, const void *data, size_t len)
+{
+	struct pax_writer *p = ctx;
+
+	(void)a;
+	if (!p->err)
+		p->err = p->write(p->ctx, slice_of(data, len), &p->m);
+	return p->err ? -1 : (la_ssize_t)len;
+}
+
+/* A warning says that a name is not UTF-8, and is stored as it is. */
+static int result(struct pax_writer *p, bool ok, struct msg *m)
+{
+	const char *text = ok ? NULL : p->error_string(p->archive);
+
+	if (p->err)
+		return msg_set(m, p->err, "%s", p->m.text);
+	return ok ? 0 : msg_set(m, ERR_IO, "libarchive: %s", text ? text : "no reason given");
+}
+
+static int start(struct pax_writer *p, struct msg *m)
+{
+	void *zeros = mmap(NULL, ZEROS_SIZE, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+	p->zeros = zeros == MAP_FAILED ? NULL : zeros;
+	/* In the C locale each name beyond ASCII would be marked as binary, which GNU tar warns of. */
+	p->utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+	p->before = uselocale(p->utf8);
+	p->archive = p->write_new();
+	p->entry = p->entry_new();
+	if (!p->zeros || !p->archive || !p->entry)
+		return msg_set(m, ERR_NOMEM, "%s", err_text(ERR_NOMEM));
+	return result(p,
+		      p->write_set_format_pax(p->archive) == ARCHIVE_OK &&
+			      p->write_set_options(p->archive, "xattrheader=SCHILY") == ARCHIVE_OK &&
+			      p->write_set_bytes_per_block(p->archive, 0) == ARCHIVE_OK &&
+			      p->write_open(p->archive, p, NULL, on_write, NULL) == ARCHIVE_OK,
+		      m);
+}
+
+int pax__open(int (*write)(void *ctx, struct slice data, struct msg *m), void *ctx,
+	      struct pax_writer **out, struct msg *m)
+{
+	struct pax_writer *p = mem_must_alloc(sizeof(*p));
+	int err = load(p, m);
+
+	p->write = write;
+	p->ctx = ctx;
+	if (!err)
+		err = start(p, m);
+	if (err)
+		pax__free(p);
+	else
+		*out = p;
+	return err;
+}
+
+/* From the form of Linux: version u32, then entries of tag u16, permissions u16, id u32. */
+static void add_acl(struct pax_writer *p, int type, struct slice v)
+{
+	static const int tags[] = {ARCHIVE_ENTRY_ACL_USER_OBJ,	ARCHIVE_ENTRY_ACL_USER,
+				   ARCHIVE_ENTRY_ACL_GROUP_OBJ, ARCHIVE_ENTRY_ACL_GROUP,
+				   ARCHIVE_ENTRY_ACL_MASK,	ARCHIVE_ENTRY_ACL_OTHER};
+
+	for (size_t at = 4; at + 8 <= v.len; at += 8) {
+		for (unsigned bit = 0; bit < sizeof(tags) / sizeof(tags[0]); bit++) {
+			char id[16]; /* as the name too: libarchive takes ids for signed */
+
+			if (le16_get(v.p + at) != 1u << bit)
+				continue;
+			snprintf(id, sizeof(id), "%u", le32_get(v.p + at + 4));
+			p->entry_acl_add_entry(p->entry, type, le16_get(v.p + at + 2) & 7, tags[bit],
+					       (int)le32_get(v.p + at + 4),
+					       bit == 1 || bit == 3 ? id : NULL);
+		}
+	}
+}
+
+static void add_xattr(struct pax_writer *p, const struct fs_tree_xattr *x)
+{
+	char name[FS_XATTR_NAME_MAX + 1];
+
+	snprintf(name, sizeof(name), "%.*s", (int)x->name.len, (const char *)x->name.p);
+	if (strcmp(name, "system.posix_acl_access") == 0)
+		add_acl(p, ARCHIVE_ENTRY_ACL_TYPE_ACCESS, x->value);
+	else if (strcmp(name, "system.posix_acl_default") == 0)
+		add_acl(p, ARCHIVE_ENTRY_ACL_TYPE_DEFAULT, x->value);
+	else
+		p->entry_xattr_add_entry(p->entry, name, x->value.p, x->value.len);
+}
+
+static void add_contents(struct pax_writer *p, const struct fs_tree_entry *e)
+{
+	char target[FS_SYMLINK_MAX + 1];
+
+	if (S_ISLNK(e->attr.mode)) {
+		snprintf(target, sizeof(target), "%.*s", (int)e->target.len, (const char *)e->target.p);
+		p->entry_copy_symlink(p->entry, target);
+	}
+	if (!S_ISREG(e->attr.mode))
+		return;
+	p->entry_set_size(p->entry, (la_int64_t)e->attr.size);
+	if (e->run_count == 0 && e->attr.size > 0)
+		p->entry_sparse_add_entry(p->entry, 0, 0);
+	for (uint32_t i = 0; i < e->run_count && e->runs[i].len < e->attr.size; i++)
+		p->entry_sparse_add_entry(p->entry, (la_int64_t)e->runs[i].offset,
+					  (la_int64_t)e->runs[i].len);
+}
+
+int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *m)
+{
+	struct timespec mtime = fs_time_split(e->attr.mtime_ns), atime = fs_time_split(e->attr.atime_ns);
+	int err;
+
+	p->at = 0;
+	p->entry_clear(p->entry);
+	p->entry_copy_pathname(p->entry, e->depth ? e->path : ".");
+	p->entry_set_mode(p->entry, e->attr.mode);
+	p->entry_set_uid(p->entry, e->attr.uid);
+	p->entry_set_gid(p->entry, e->attr.gid);
+	p->entry_set_rdev(p->entry, e->attr.rdev);
+	p->entry_set_mtime(p->entry, mtime.tv_sec, mtime.tv_nsec);
+	p->entry_set_atime(p->entry, atime.tv_sec, atime.tv_nsec);
+	if (e->link)
+		p->entry_copy_hardlink(p->entry, e->link);
+	else
+		add_contents(p, e);
+	for (uint32_t i = 0; i < e->xattr_count; i++)
+		add_xattr(p, &e->xattrs[i]);
+	err = result(p, p->write_header(p->archive, p->entry) >= ARCHIVE_WARN, m);
+	return err && !p->err ? msg_wrap(m, err, "%.300s", e->path) : err;
+}
+
+static bool put(struct pax_writer *p, const void *data, size_t len)
+{
+	p->at += len;
+	return len == 0 || p->write_data(p->archive, data, len) == (la_ssize_t)len;
+}
+
+int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m)
+{
+	bool ok = true;
+
+	while (ok && p->at < offset)
+		ok = put(p, p->zeros, u64_min(offset - p->at, ZEROS_SIZE));
+	return result(p, ok && put(p, data.p, data.len), m);
+}
+
+int pax__finish(struct pax_writer *p, struct msg *m)
+{
+	return result(p, p->write_close(p->archive) == ARCHIVE_OK, m);
+}
+
+void pax__free(struct pax_writer *p)
+{
+	if (!p)
+		return;
+	p->err = ERR_CANCELED;
+	if (p->archive)
+		p->write_free(p->archive);
+	if (p->entry)
+		p->entry_free(p->entry);
+	if (p->utf8) {
+		uselocale(p->before);
+		freelocale(p->utf8);
+	}
+	if (p->zeros)
+		munmap(p->zeros, ZEROS_SIZE);
+	mem_free(p);
+}

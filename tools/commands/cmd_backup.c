@@ -1,0 +1,479 @@
+/* `paxfs backup` and `paxfs restore`. */
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/list.h"
+#include "base/mem.h"
+#include "kv/snapshots.h"
+#include "observe/health/status_size.h"
+#include "tools/backup/archive_files.h"
+#include "tools/backup/backup.h"
+#include "tools/cli/snapshot_use.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/output/progress_line.h"
+
+#define PROGRESS_HELP                                                                              \
+	"  -q, --quiet            show no progress and no summary\n"                               \
+	"  -P, --progress         show progress even if stderr is not a terminal\n"
+
+static const char backup_help[] =
+	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
+	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
+	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
+	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n\n"
+	"  -b, --base FILE        store only the contents that changed since this backup\n"
+	"  -s, --snapshot NAME    read this snapshot, and not a temporary one\n"
+	"      --verify           check archives, and their order; needs no store\n" PROGRESS_HELP
+		CLI_CLIENT_HELP;
+
+static const char restore_help[] =
+	"usage: paxfs restore FULL [INCREMENTAL...] [--into PATH]\n\n"
+	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
+	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
+	"snapshot.\n\n"
+	"  -i, --into PATH        an empty or new directory, as a path within the store\n"
+	"                         (default: the root)\n" PROGRESS_HELP CLI_CLIENT_HELP;
+
+#define TICK_NS	   (100 * NS_PER_MS)
+#define SILENCE_NS NS_PER_S /* before the first line of progress */
+
+struct backup_args {
+	struct cli_client_options o;
+	const char *command, *target, *base, *snapshot, *into;
+	bool verify, quiet, shows;
+	struct backup_file *files; /* that are read */
+	uint32_t count;
+	struct archive_output *output;
+
+	struct backup_progress progress;
+	struct progress_line line;
+	const char *doing;
+	uint64_t total; /* bytes of that; 0: unknown */
+	uint64_t began_ns, ticked_ns;
+};
+
+/* ---- progress and results ---- */
+
+static uint64_t now_ns(void)
+{
+	struct timespec t;
+
+	clock_gettime(CLOCK_MONOTONIC, &t);
+	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+}
+
+static void show_progress(struct backup_args *a, const struct msg *text)
+{
+	if (a->shows && now_ns() - a->began_ns >= SILENCE_NS)
+		progress_line_show(&a->line, text, now_ns());
+}
+
+static int tick(struct backup_progress *p)
+{
+	struct backup_args *a = container_of(p, struct backup_args, progress);
+	char size[16];
+	struct msg text;
+
+	if (now_ns() - a->ticked_ns < TICK_NS)
+		return 0;
+	a->ticked_ns = now_ns();
+	status_size(size, p->bytes);
+	msg_set(&text, 0, "%s: %s", a->doing, size);
+	status_size(size, a->total);
+	if (a->total)
+		msg_add(&text, " of %s", size);
+	if (p->entries)
+		msg_add(&text, ", %llu entries", (unsigned long long)p->entries);
+	show_progress(a, &text);
+	return fiber_self() ? fiber_sleep(1) : 0; /* the loop renews the session, and hears signals */
+}
+
+static struct backup_progress *phase(struct backup_args *a, const char *doing, uint64_t total)
+{
+	a->progress = (struct backup_progress){.tick = tick};
+	a->doing = doing;
+	a->total = total;
+	return &a->progress;
+}
+
+static json_t *describe_json(const struct backup_file *f)
+{
+	const struct backup_head *h = &f->head;
+	char store[33], id[17], base[17];
+	json_t *o;
+
+	cluster_id_text(h->store, store);
+	snprintf(id, sizeof(id), "%016llx", (unsigned long long)h->id);
+	snprintf(base, sizeof(base), "%016llx", (unsigned long long)h->base);
+	o = json_pack("{ss ss ss? sI ss sI sI sI sI sI sI sI}", "kind", h->base ? "incremental" : "full",
+		      "id", id, "base", h->base ? base : NULL, "sequence", (json_int_t)h->sequence,
+		      "store", store, "cluster_number", (json_int_t)h->cluster_number, "time_ns",
+		      (json_int_t)h->time_ns, "entries", (json_int_t)h->entries, "bytes",
+		      (json_int_t)h->bytes, "stored_files", (json_int_t)h->stored_files, "stored_bytes",
+		      (json_int_t)h->stored_bytes, "archive_bytes", (json_int_t)f->size);
+	json_put_text(o, "file", f->name);
+	return o;
+}
+
+static void describe(const struct backup_file *f, const char *verdict)
+{
+	const struct backup_head *h = &f->head;
+	time_t seconds = (time_t)(h->time_ns / NS_PER_S);
+	char time[32], all[16], stored[16];
+	struct tm tm;
+
+	strftime(time, sizeof(time), "%Y-%m-%d %H:%M:%S", localtime_r(&seconds, &tm));
+	status_size(all, h->bytes);
+	status_size(stored, h->stored_bytes);
+	if (h->base)
+		printf("%s: %sincremental backup number %u", f->name, verdict, h->sequence);
+	else
+		printf("%s: %sfull backup", f->name, verdict);
+	printf(" of %s: %llu entries, %s of data", time, (unsigned long long)h->entries, all);
+	if (h->base)
+		printf("; %llu changed files with %s", (unsigned long long)h->stored_files, stored);
+	putchar('\n');
+}
+
+static json_t *archives_json(const struct backup_args *a)
+{
+	json_t *all = json_array();
+
+	for (uint32_t i = 0; i < a->count; i++)
+		json_array_append_new(all, describe_json(&a->files[i]));
+	return json_pack("{so}", "archives", all);
+}
+
+/* @s may be NULL. */
+static int failure(struct backup_args *a, struct cli_session *s, int err, const struct msg *m)
+{
+	progress_line_clear(&a->line);
+	if (!s)
+		return cli_error(err == ERR_USAGE ? CLI_USAGE : CLI_FAILED, "%s", m->text);
+	return snapshot_failure(s, err, m);
+}
+
+/* ---- archives that are read ---- */
+
+static int open_archives(struct backup_args *a, const char *const *paths, uint32_t count, struct msg *m)
+{
+	a->files = mem_must_alloc(count * sizeof(*a->files));
+	for (; a->count < count; a->count++) {
+		const char *path = paths[a->count];
+		int fd, err = archive_input_open(path, &fd, m);
+
+		if (err)
+			return err;
+		err = backup_open(&a->files[a->count], fd, strcmp(path, "-") ? path : "standard input",
+				  phase(a, "checking the manifest", 0), m);
+		if (err) {
+			close(fd);
+			return err;
+		}
+	}
+	return 0;
+}
+
+static int check_archives(struct backup_args *a, struct msg *m)
+{
+	uint64_t total = 0;
+
+	for (uint32_t i = 0; i < a->count; i++)
+		total += a->files[i].size;
+	return backup_verify(a->files, a->count, phase(a, "checking", total), m);
+}
+
+static int verify(struct backup_args *a)
+{
+	struct msg m = {""};
+	int err = a->count > 1 ? backup_check_order(a->files, a->count, &m) : 0;
+
+	if (!err)
+		err = check_archives(a, &m);
+	if (err)
+		return failure(a, NULL, err, &m);
+	progress_line_clear(&a->line);
+	if (a->o.json)
+		return cli_flush(json_print(archives_json(a), JSON_COMPACT));
+	for (uint32_t i = 0; i < a->count && !a->quiet; i++)
+		describe(&a->files[i], "intact ");
+	return cli_flush(CLI_OK);
+}
+
+/* ---- backup ---- */
+
+static int write_archive(struct cli_session *s, const struct kv_snap *snap, struct backup_job *j,
+			 struct msg *m)
+{
+	struct fs_backend backend;
+	struct kv_pinned pinned;
+	int err;
+
+	memcpy(j->head.store, kv_client_layout(s->client)->cluster, sizeof(j->head.store));
+	j->head.cluster_number = KV_CLUSTER_NUMBER(snap->id);
+	j->head.time_ns = snap->time_ns;
+	kv_pinned_init(&pinned, s->client, snap->id);
+	fs_backend_pinned(&backend, &pinned, loop_env(s->loop), loop_fibers(s->loop));
+	err = fs_open(&backend, &(struct fs_options){.observer = true}, &j->fs, m);
+	if (!err)
+		err = backup_write(j, m);
+	fs_close(j->fs);
+	if (err == ERR_STALE)
+		msg_set(m, err, "snapshot %s was removed during the backup", snap->name);
+	return err;
+}
+
+static void waiting(void *ctx, uint64_t waited_ns)
+{
+	(void)waited_ns;
+	show_progress(ctx, &(struct msg){"waiting for the snapshot"});
+}
+
+static int write_from_temporary(struct backup_args *a, struct cli_session *s, struct backup_job *j,
+				struct msg *m)
+{
+	char name[32];
+	struct kv_snap_request q = {.name = name, .temporary = true, .waiting = waiting, .ctx = a};
+	struct kv_snap snap;
+	struct msg why;
+	int err, dropped;
+
+	snprintf(name, sizeof(name), "backup-%016llx", (unsigned long long)j->head.id);
+	err = kv_snap_create(s->client, &q, &snap, m);
+	if (err)
+		return err;
+	err = write_archive(s, &snap, j, m);
+	if (!err)
+		err = archive_output_commit(a->output, m);
+	fiber_interrupt_clear();
+	dropped = kv_snap_drop(s->client, name, &why);
+	progress_line_clear(&a->line);
+	if (dropped && dropped != ERR_NOT_FOUND)
+		cli_error(0, "the store will remove snapshot %s later: %s", name, why.text);
+	return err;
+}
+
+static int write_from_named(struct backup_args *a, struct cli_session *s, struct backup_job *j,
+			    struct msg *m)
+{
+	struct kv_snap snap;
+	int err = kv_snap_find(s->client, a->snapshot, &snap, m);
+
+	if (!err)
+		err = write_archive(s, &snap, j, m);
+	return err ? err : archive_output_commit(a->output, m);
+}
+
+static int run_backup(struct cli_session *s, void *ctx)
+{
+	struct backup_args *a = ctx;
+	struct backup_job j = {.top = FS_ROOT_INO,
+			       .head.id = env_random(loop_env(s->loop)) | 1,
+			       .base = a->files,
+			       .scratch = archive_output_scratch(a->output),
+			       .write = archive_output_write,
+			       .ctx = a->output,
+			       .progress = phase(a, "backing up", 0)};
+	struct backup_file made = {.name = a->target};
+	struct msg m = {""};
+	int err = archive_output_begin(a->output, s->loop, &m);
+
+	if (!err)
+		err = a->snapshot ? write_from_named(a, s, &j, &m) : write_from_temporary(a, s, &j, &m);
+	archive_output_free(a->output);
+	a->output = NULL;
+	if (err)
+		return failure(a, s, err, &m);
+	progress_line_clear(&a->line);
+	if (a->base && !j.head.base)
+		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
+			  a->base);
+	made.head = j.head;
+	made.size = j.size;
+	if (a->o.json)
+		return json_print(describe_json(&made), JSON_COMPACT);
+	if (!a->quiet)
+		describe(&made, "");
+	return CLI_OK;
+}
+
+/* ---- restore ---- */
+
+static bool note_entry(void *ctx, const struct fs_dirent *d)
+{
+	bool *used = ctx;
+
+	*used = !slice_eq(d->name, slice_str(".")) && !slice_eq(d->name, slice_str(".."));
+	return !*used;
+}
+
+/* As fs_tree_maker_new takes it. */
+static int find_target(struct fs *fs, const char *into, fs_ino *dir, struct slice *name, struct msg *m)
+{
+	struct slice path = slice_str(into);
+	struct fs_attr a;
+	bool used = false;
+	int err;
+
+	while (path.len > 1 && into[path.len - 1] == '/')
+		path.len--;
+	err = fs_path_lookup(fs, path, true, &a);
+	if (err == ERR_NOT_FOUND) {
+		const char *slash = memrchr(into, '/', path.len);
+		size_t from = slash ? (size_t)(slash - into) + 1 : 0;
+
+		*name = slice_of(into + from, path.len - from);
+		err = fs_path_lookup(fs, from ? slice_of(into, from) : slice_str("/"), true, &a);
+	} else if (!err) {
+		err = fs_readdir(fs, a.ino, 0, false, note_entry, &used);
+	}
+	if (err == ERR_NOT_FOUND)
+		return msg_set(m, err, "%s: its parent does not exist; --into takes a path within the "
+			       "store, without the mount point", into);
+	if (err)
+		return msg_set(m, err, "%s: %s", into, err_text(err));
+	*dir = a.ino;
+	return used ? msg_set(m, ERR_NOT_EMPTY, "%s is not empty: name a new directory with --into",
+			      strcmp(into, "/") ? into : "the store")
+		    : 0;
+}
+
+static int run_restore(struct cli_session *s, void *ctx)
+{
+	struct backup_args *a = ctx;
+	const struct backup_file *last = &a->files[a->count - 1];
+	struct slice name = {0};
+	struct msg m = {""};
+	fs_ino dir = 0;
+	json_t *o;
+	int err;
+
+	if (s->role == KV_ROLE_READER)
+		return cli_lacks_role(s, "mount or admin");
+	err = find_target(s->fs, a->into, &dir, &name, &m);
+	if (!err)
+		err = check_archives(a, &m);
+	if (err)
+		return failure(a, s, err, &m);
+	err = backup_restore(s->fs, dir, name, a->files, a->count,
+			     phase(a, "restoring", last->head.bytes), &m);
+	if (err)
+		return failure(a, s, msg_wrap(&m, err, "restore into %s is incomplete", a->into), &m);
+	progress_line_clear(&a->line);
+	if (!a->o.json) {
+		if (!a->quiet)
+			describe(last, "restored ");
+		return CLI_OK;
+	}
+	o = archives_json(a);
+	json_put_text(o, "into", a->into);
+	return json_print(o, JSON_COMPACT);
+}
+
+/* ---- options ---- */
+
+/* -1: go on; else the exit status. */
+static int parse(struct backup_args *a, int argc, char **argv, const char *shorts,
+		 const struct option *longs, const char *help)
+{
+	int c;
+
+	cli_client_options_init(&a->o);
+	a->began_ns = now_ns();
+	a->shows = isatty(STDERR_FILENO);
+	while ((c = getopt_long(argc, argv, shorts, longs, NULL)) != -1) {
+		int handled = cli_client_option(a->command, &a->o, c, optarg);
+
+		if (c == 'h')
+			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
+		if (c == 'b')
+			a->base = optarg;
+		else if (c == 's')
+			a->snapshot = optarg;
+		else if (c == 'i')
+			a->into = optarg;
+		else if (c == 'V')
+			a->verify = true;
+		else if (c == 'q')
+			a->quiet = true;
+		else if (c == 'P')
+			a->shows = true;
+		else if (handled <= 0)
+			return handled ? CLI_USAGE : cli_bad_option(a->command, argv, longs, c);
+	}
+	a->shows = a->shows && !a->quiet;
+	return optind < argc ? -1 : cli_usage(a->command, "name an archive");
+}
+
+static int release(struct backup_args *a, int rc)
+{
+	archive_output_free(a->output);
+	for (uint32_t i = 0; i < a->count; i++)
+		close(a->files[i].fd);
+	mem_free(a->files);
+	cli_client_options_release(&a->o);
+	return rc;
+}
+
+static int backup(struct backup_args *a, const char *const *words, uint32_t count)
+{
+	struct msg m = {""};
+	int err = 0;
+
+	if (a->verify && (a->base || a->snapshot))
+		return cli_usage("backup", "--verify takes neither --base nor --snapshot");
+	if (a->verify) {
+		err = open_archives(a, words, count, &m);
+		return err ? failure(a, NULL, err, &m) : verify(a);
+	}
+	if (count > 1)
+		return cli_unexpected("backup", words[1]);
+	a->target = words[0];
+	a->o.finishes = true;
+	if (a->base)
+		err = open_archives(a, &a->base, 1, &m);
+	if (!err)
+		err = archive_output_open(a->target, &a->output, &m);
+	return err ? failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
+}
+
+int cmd_backup(int argc, char **argv)
+{
+	static const struct option longs[] = {{"base", required_argument, NULL, 'b'},
+					      {"snapshot", required_argument, NULL, 's'},
+					      {"verify", no_argument, NULL, 'V'},
+					      {"quiet", no_argument, NULL, 'q'},
+					      {"progress", no_argument, NULL, 'P'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct backup_args a = {.command = "backup"};
+	int rc = parse(&a, argc, argv, "b:s:qP" CLI_CLIENT_SHORT, longs, backup_help);
+
+	if (rc < 0)
+		rc = backup(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind));
+	return release(&a, rc);
+}
+
+int cmd_restore(int argc, char **argv)
+{
+	static const struct option longs[] = {{"into", required_argument, NULL, 'i'},
+					      {"quiet", no_argument, NULL, 'q'},
+					      {"progress", no_argument, NULL, 'P'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct backup_args a = {.command = "restore", .into = "/"};
+	int err, rc = parse(&a, argc, argv, "i:qP" CLI_CLIENT_SHORT, longs, restore_help);
+	struct msg m = {""};
+
+	if (rc < 0 && !*a.into)
+		rc = cli_usage("restore", "--into needs a path");
+	if (rc >= 0)
+		return release(&a, rc);
+	err = open_archives(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind), &m);
+	if (!err)
+		err = backup_check_order(a.files, a.count, &m);
+	return release(&a, err ? failure(&a, NULL, err, &m) : cli_run(&a.o, CLI_FS, run_restore, &a));
+}

@@ -95,6 +95,7 @@ static void audit_state(const struct paxos *p)
 	CHECK(p->leader == 0 || PAXOS_BALLOT_NODE(p->promised) == p->leader);
 	CHECK(p->state == PAXOS_ST_LEADING || !p->serving);
 	CHECK(p->state == PAXOS_ST_LEADING || p->reads.count == 0);
+	CHECK(!p->damaged || p->state == PAXOS_ST_FOLLOWER);
 	CHECK(p->max_round >= PAXOS_BALLOT_ROUND(p->promised));
 	switch (p->state) {
 	case PAXOS_ST_FOLLOWER:

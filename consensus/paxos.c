@@ -229,6 +229,12 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		return 0;
 	case PAXOS_EV_DICTATE:
 		return paxos__dictate(p, ev->entry);
+	case PAXOS_EV_DAMAGED:
+		paxos__damaged(p);
+		return 0;
+	case PAXOS_EV_RESUME:
+		paxos__resume(p, ev->slot);
+		return 0;
 	}
 	return ERR_INVAL;
 }
@@ -259,7 +265,7 @@ static int settle(struct paxos *p)
 	paxos__learner_settle(p);
 	paxos__emit_committed(p);
 	paxos__window_trim(p);
-	CHECK(p->emitted == p->commit || p->persisted < p->seq);
+	CHECK(p->emitted == p->commit || p->persisted < p->seq || p->damaged);
 	return err;
 }
 

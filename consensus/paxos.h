@@ -183,6 +183,8 @@ enum paxos_event_kind {
 	PAXOS_EV_RETIRE, /* the state will be deleted: take part in nothing until the next snapshot */
 	PAXOS_EV_HALT,	 /* below: take part in no epoch below that one, until the next HALT */
 	PAXOS_EV_DICTATE, /* entry: while halted, the next slot is chosen so. ERR_BUSY, ERR_INVAL */
+	PAXOS_EV_DAMAGED, /* the state is damaged: go on as an acceptor, but neither lead nor emit */
+	PAXOS_EV_RESUME,  /* slot: ends that; the state machine has, or has been given, all up to here */
 };
 
 struct paxos_event {
@@ -193,7 +195,7 @@ struct paxos_event {
 	union {
 		const struct paxos_message *message;
 		uint64_t seq;	  /* PERSISTED */
-		uint64_t slot;	  /* APPLIED, DURABLE, SNAPSHOT_INSTALLED */
+		uint64_t slot;	  /* APPLIED, DURABLE, SNAPSHOT_INSTALLED, RESUME */
 		uint32_t node;	  /* PEER_DOWN, PEER_UP, HAND_OVER */
 		uint64_t read_id; /* READ */
 		uint64_t below;	  /* HALT */
@@ -254,6 +256,9 @@ void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners);
 void paxos_restore_promise(struct paxos *p, paxos_ballot ballot);
 void paxos_restore_entry(struct paxos *p, struct paxos_entry *e);
 void paxos_restore_mark(struct paxos *p, uint64_t log_start);
+/* It starts as after PAXOS_EV_DAMAGED, and in the epoch @e. Its slot may be too high and its level
+ * wrong: the next snapshot corrects them. */
+void paxos_restore_damaged(struct paxos *p, const struct paxos_epoch *e);
 
 /* @applied: what the engine has (everything <= applied is chosen). After a restart the node
  * promises nothing for a full lease from @now_ns. @fresh: first start ever of this group: no such

@@ -50,6 +50,8 @@ static void arm(struct paxos *p, uint64_t wait_ns)
 
 	wait = u64_add(wait, rank(p) * p->cfg.timing.succession_step);
 	p->election_ns = u64_max(u64_add(p->now_ns, wait), p->stand_back_ns);
+	if (p->damaged)
+		p->election_ns = UINT64_MAX;
 }
 
 void paxos__leader_heard(struct paxos *p)
@@ -65,7 +67,7 @@ void paxos__leader_heard(struct paxos *p)
 void paxos__rearm_election(struct paxos *p)
 {
 	p->leader_heard_ns = 0;
-	if (!paxos__is_member(p))
+	if (!paxos__is_member(p) || p->damaged)
 		p->election_ns = UINT64_MAX;
 	else if (p->cfg.member_count == 1)
 		p->election_ns = p->now_ns;

@@ -40,6 +40,16 @@ void paxos__seat_members(struct paxos *p)
 
 /* ---- entering ---- */
 
+void paxos__epoch_set(struct paxos *p, const struct paxos_epoch *e)
+{
+	p->cfg.epoch = e->number;
+	p->cfg.epoch_slot = e->slot;
+	p->cfg.level = e->level;
+	p->cfg.member_count = e->member_count;
+	memcpy(p->cfg.members, e->members, sizeof(p->cfg.members));
+	paxos__seat_members(p);
+}
+
 void paxos__epoch_switch(struct paxos *p, const struct paxos_epoch *e)
 {
 	uint64_t last = p->commit;
@@ -47,12 +57,7 @@ void paxos__epoch_switch(struct paxos *p, const struct paxos_epoch *e)
 	CHECK(p->state == PAXOS_ST_FOLLOWER);
 	CHECK(e->number > p->cfg.epoch && e->slot <= p->commit);
 	p->stopped = false;
-	p->cfg.epoch = e->number;
-	p->cfg.epoch_slot = e->slot;
-	p->cfg.level = e->level;
-	p->cfg.member_count = e->member_count;
-	memcpy(p->cfg.members, e->members, sizeof(p->cfg.members));
-	paxos__seat_members(p);
+	paxos__epoch_set(p, e);
 	while (last < p->window.last &&
 	       paxos_ballot_epoch(paxos__slot(p, last + 1)->entry->ballot) >= e->number)
 		last++;
@@ -100,6 +105,8 @@ void paxos__epoch_settle(struct paxos *p)
 	CHECK(p->commit == p->next.slot);
 	enter(p, &p->next);
 	if (p->next.founder != p->cfg.self || p->next.founder_boot != p->boot)
+		return;
+	if (p->damaged)
 		return;
 	p->ballot = p->promised;
 	p->state = PAXOS_ST_PROMISING;
@@ -173,6 +180,10 @@ void paxos__on_new_state(struct paxos *p, uint64_t slot, const struct paxos_epoc
 	CHECK(!wakes || slot >= p->applied);
 	p->cfg.dormant = false;
 	paxos__on_snapshot_installed(p, slot);
+	if (p->damaged && e != NULL && e->number == p->cfg.epoch) { /* it may have had to guess */
+		p->cfg.epoch_slot = e->slot;
+		p->cfg.level = e->level;
+	}
 	if (e != NULL && e->number > p->cfg.epoch)
 		enter(p, e);
 	else if (wakes)

@@ -148,6 +148,8 @@ void paxos__emit_committed(struct paxos *p)
 
 	CHECK(p->emitted <= p->commit);
 	CHECK(p->emitted >= p->applied);
+	if (p->damaged)
+		return;
 	while (p->emitted < p->commit && may_emit(p, p->emitted + 1)) {
 		o->committed = paxos__grow(o->committed, o->committed_count, &o->committed_cap,
 					   sizeof(*o->committed));

@@ -211,6 +211,7 @@ struct paxos {
 	bool stopped;		 /* within a step: the entry at `commit` is the STOP for `next` */
 	struct paxos_epoch next;
 	uint64_t halted_below; /* paxos_rescue.c */
+	bool damaged;	       /* paxos_damage.c */
 
 	/* asking replicas that do not stream to this one: paxos_learner.c */
 	struct {
@@ -387,6 +388,7 @@ bool paxos__members_ok(const uint32_t *members, uint32_t count);
 /* ---- paxos_epoch.c ---- */
 bool paxos__is_member(const struct paxos *p);
 void paxos__seat_members(struct paxos *p); /* peers, `me` and quorum for cfg.members */
+void paxos__epoch_set(struct paxos *p, const struct paxos_epoch *e); /* only config and members */
 void paxos__epoch_switch(struct paxos *p, const struct paxos_epoch *e); /* without any output */
 void paxos__epoch_settle(struct paxos *p);
 bool paxos__is_founding(const struct paxos *p);
@@ -406,6 +408,10 @@ bool paxos__is_halted(const struct paxos *p);
 void paxos__halt(struct paxos *p, uint64_t below);
 void paxos__halted_settle(struct paxos *p);
 int paxos__dictate(struct paxos *p, struct paxos_entry *e);
+
+/* ---- paxos_damage.c ---- */
+void paxos__damaged(struct paxos *p);
+void paxos__resume(struct paxos *p, uint64_t slot);
 
 /* ---- paxos_hand_over.c ---- */
 void paxos__hand_over(struct paxos *p);

@@ -104,7 +104,7 @@ void paxos__on_durable(struct paxos *p, uint64_t slot)
 	p->durable = u64_max(p->durable, u64_min(slot, p->applied));
 	CHECK(p->durable <= p->applied);
 	below = u64_min(p->durable + 1, u64_max(retained_from(p), needed_from(p)));
-	if (below > p->log_start)
+	if (below > p->log_start && !p->damaged) /* the last sound replica may need it */
 		truncate(p, below);
 }
 

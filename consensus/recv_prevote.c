@@ -9,7 +9,7 @@ static uint64_t objection(struct paxos *p, const struct paxos_message *m)
 	if (bar == 0 && p->leader != m->from && paxos__leader_alive(p, &alive))
 		bar = alive;
 	/* It would have to fetch a snapshot while nobody leads; this replica can lead at once. */
-	if (bar == 0 && m->commit + 1 < p->log_start && p->now_ns >= p->stand_back_ns)
+	if (bar == 0 && m->commit + 1 < p->log_start && p->now_ns >= p->stand_back_ns && !p->damaged)
 		bar = p->cfg.timing.suspect_max;
 	return bar;
 }

@@ -9,7 +9,7 @@ int paxos__recv_timeout_now(struct paxos *p, struct paxos_peer *q, const struct 
 		return 0;
 	if (m->token == 0 || m->token != p->promised || PAXOS_BALLOT_NODE(m->token) != q->node)
 		return 0;
-	if (paxos__lease_bar(p, p->cfg.self, m->token) > 0)
+	if (paxos__lease_bar(p, p->cfg.self, m->token) > 0 || p->damaged)
 		return 0;
 	CHECK(p->ballot == 0 || p->ballot != p->promised);
 	p->cause = PAXOS_CAUSE_HANDED_OVER;

@@ -46,6 +46,8 @@
 	X(scrub_read_bytes, COUNTER, NULL, NULL, "Bytes that this node has read for scrubs") \
 	X(scrub_findings, COUNTER, NULL, NULL, "Damaged copies that scrubs found while this node led") \
 	X(scrub_interval_seconds, GAUGE, NULL, NULL, "The option --scrub-interval") \
+	X(repairs, COUNTER, NULL, NULL, "Damaged replicas that this node has replaced by a sound copy") \
+	X(replicas_damaged, GAUGE, NULL, NULL, "Replicas on this node that wait for their repair") \
 	/* groups on a node */ \
 	X(group_leader, GAUGE, "group", NULL, "1 if this node leads and serves the group") \
 	X(group_leader_known, GAUGE, "group", NULL, "1 if this member knows a leader of the group") \

@@ -216,6 +216,7 @@ void engine_stats_get(struct engine *e, struct engine_stats *out)
 
 struct estimate {
 	uint64_t keys, bytes, guessed;
+	int err;
 };
 
 /* Bytes stored of the whole range, over those of the counted part, at least 1; 0: not known. */
@@ -253,6 +254,7 @@ static struct estimate estimate_table(struct engine_group *g, struct engine_pos 
 		e.keys++;
 		e.bytes += engine_iter_key(it).len + engine_iter_value(it).len;
 	}
+	e.err = engine_iter_err(it);
 	engine_iter_free(it);
 	if (limit && (double)e.bytes * factor > (double)limit)
 		factor = (double)limit / (double)e.bytes;
@@ -264,11 +266,12 @@ static struct estimate estimate_table(struct engine_group *g, struct engine_pos 
 	return e;
 }
 
-void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
-		     struct engine_size *sum)
+int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
+		    struct engine_size *sum)
 {
 	static const enum engine_table tables[] = {TABLE_DATA, TABLE_BLOCK};
 	struct engine_stats stats;
+	int err = 0;
 
 	engine_stats_get(g->engine, &stats);
 	for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
@@ -284,7 +287,9 @@ void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 		sum->bytes += e.bytes;
 		sum->blocks += blocks ? e.bytes : 0;
 		sum->guessed += blocks ? e.guessed : 0;
+		err = err ? err : e.err;
 	}
+	return err;
 }
 
 void engine_size_add(struct engine_size *all, const struct engine_size *one)

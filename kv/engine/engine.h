@@ -32,6 +32,11 @@ struct engine_config {
 	const char *dir;              /* created if missing */
 	uint64_t memory_bytes;        /* block cache + write buffers; 0 = default 96 MiB */
 	uint64_t reserve_bytes;	      /* of the disk, set aside for when it is full; 0: none */
+	/* RocksDB takes no more writes once a compaction or a flush has met damage. Then the engine
+	 * calls this, on any thread; if it returns, or is NULL, the process ends. */
+	void (*broken)(void *ctx, const char *why);
+	void *ctx;
+	bool no_compaction; /* for such an engine: it works, but slows down and frees no space */
 };
 
 int engine_rocks_open(const struct engine_config *cfg, struct engine **out, struct msg *m);
@@ -144,9 +149,10 @@ struct engine_size {
 	uint64_t guessed; /* of those, the part that is extrapolated and not counted */
 };
 
-/* Adds the rough size of [from, to) in TABLE_DATA and TABLE_BLOCK to @sum, for status. */
-void engine_estimate(struct engine_group *g, struct slice from, struct slice to,
-		     struct engine_size *sum);
+/* Adds the rough size of [from, to) in TABLE_DATA and TABLE_BLOCK to @sum, for status. ERR_CORRUPT,
+ * ERR_IO: it has counted only up to a damaged record. */
+int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
+		    struct engine_size *sum);
 
 struct engine_stats {
 	uint64_t memory_bytes;  /* memtables + cache in use */

@@ -36,6 +36,9 @@
 struct rocks {
 	struct engine base;
 	char *dir;
+	void (*broken)(void *ctx, const char *why); /* these three: as in struct engine_config */
+	void *ctx;
+	bool no_compaction;
 	rocksdb_t *db;
 	bool is_copy; /* of engine_rocks_disk.c: it has only dir, db, families and read */
 	rocksdb_cache_t *cache;
@@ -156,6 +159,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
  * disk. Any other failure is fatal: the log has the entry, and replays it. */
 void rocks__write(struct rocks *r, rocksdb_writebatch_t *writes);
 int rocks__flush(struct engine *e);
+void rocks__check_broken(struct rocks *r); /* does not return if damage has stopped RocksDB */
 /* Flushes, then writes the tables anew that have this stored key. Any thread, beside commits and
  * flushes; waits. An error means nothing: they are as before. */
 void rocks__compact_at(struct rocks *r, unsigned family, struct slice key);

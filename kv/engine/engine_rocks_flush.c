@@ -17,6 +17,13 @@
 
 #define RECORD_OVERHEAD 32u /* of a record in a memtable, beside its place in a batch: more than it is */
 
+static _Noreturn void broken(struct rocks *r, const char *why)
+{
+	if (r->broken)
+		r->broken(r->ctx, why);
+	logger_die("engine %s: " LOG_NAME, r->dir, why);
+}
+
 /* ---- flush ---- */
 
 /* A key that is put and removed at once: until the next flush the family is not empty. */
@@ -39,6 +46,8 @@ static void write_or_die(struct rocks *r, rocksdb_writebatch_t *writes)
 		rocksdb_write(r->db, r->write, writes, &text);
 		if (!text)
 			break;
+		if (rocks__error_code(text) == ERR_CORRUPT)
+			broken(r, text);
 		if (rocks__error_code(text) != ERR_NOSPACE)
 			logger_die("engine %s: write: %s", r->dir, text);
 		rocksdb_free(text);
@@ -113,6 +122,19 @@ static char *refusal(struct rocks *r)
 	return text;
 }
 
+void rocks__check_broken(struct rocks *r)
+{
+	uint64_t errors = 0;
+	char *why;
+
+	if (rocksdb_property_int(r->db, "rocksdb.background-errors", &errors) != 0 || errors == 0)
+		return;
+	why = refusal(r);
+	if (why && rocks__error_code(why) == ERR_CORRUPT)
+		broken(r, why);
+	rocksdb_free(why);
+}
+
 /* Is the last flush on disk? */
 static int look(struct rocks *r, bool *landed)
 {
@@ -159,6 +181,8 @@ static int flush_failed(struct rocks *r, char *why)
 	rocksdb_flushoptions_destroy(how);
 	if (why)
 		err = rocks__error(r, why, "flush", ROCKS_META, (struct slice){0});
+	if (err == ERR_CORRUPT)
+		return err;
 	if (err == ERR_NOSPACE || atomic_load(&r->full_tries) > 0)
 		return ERR_NOSPACE;
 	return ERR_IO;
@@ -256,6 +280,8 @@ int rocks__flush(struct engine *e)
 	rocks__reserve_tend(r);
 	err = flush_locked(r);
 	pthread_mutex_unlock(&r->flush_lock);
+	if (err == ERR_CORRUPT && r->broken)
+		broken(r, "a flush has met damaged data");
 	return err;
 }
 

@@ -63,6 +63,10 @@ int rocks__install_begin(struct engine_group *base)
 	if (g->staged == UINT32_MAX)
 		return ERR_UNSUPPORTED;
 	g->staged++;
+	if (r->no_compaction) { /* the open has not looked for leftovers */
+		remove_generation(r, g->writes, base->id, g->staged);
+		rocks__write(r, g->writes);
+	}
 	return 0;
 }
 

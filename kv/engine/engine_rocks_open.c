@@ -153,7 +153,7 @@ static int load(struct rocks *r, struct msg *m)
 	}
 	if (!err)
 		err = settle_format(r, version, m);
-	return err ? err : rocks__remove_leftovers(r, m);
+	return err || r->no_compaction ? err : rocks__remove_leftovers(r, m);
 }
 
 static void rocks_close(struct engine *e)
@@ -234,11 +234,14 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	CHECK(pthread_mutex_init(&r->reserve.lock, NULL) == 0);
 	CHECK(pthread_mutex_init(&r->blobs.lock, NULL) == 0);
 	r->dir = mem_must_strdup(cfg->dir);
+	r->no_compaction = cfg->no_compaction;
 	rocks__room_init(r);
 	err = rocks__open_db(r, cfg, m);
 	if (!err)
 		err = load(r, m);
-	if (!err && (err = rocks__room_start(r)) != 0)
+	r->broken = cfg->broken; /* until here, damage is an error of the open */
+	r->ctx = cfg->ctx;
+	if (!err && !r->no_compaction && (err = rocks__room_start(r)) != 0)
 		(void)msg_set(m, err, "engine %s: start a thread: %s", r->dir, err_text(err));
 	if (err) {
 		rocks_close(&r->base);

@@ -326,6 +326,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 	r->cache = cache_new((size_t)(memory / 2));
 	make_call_options(r);
 	base = options_new(r->write_buffer, r->cache);
+	rocksdb_options_set_disable_auto_compactions(base, cfg->no_compaction);
 	err = open_families(r, base, m);
 	rocksdb_options_destroy(base);
 	return err;

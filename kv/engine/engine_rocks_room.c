@@ -92,6 +92,7 @@ static void *keeper(void *arg)
 	pthread_mutex_lock(&r->room.lock);
 	while (!r->room.stop) {
 		pthread_mutex_unlock(&r->room.lock);
+		rocks__check_broken(r);
 		look(r, &room);
 		pthread_mutex_lock(&r->room.lock);
 		if (r->room.stop)

@@ -152,20 +152,6 @@ static int make_subdir(struct kv_node *n, const char *name, char **path, struct 
 	return 0;
 }
 
-static int open_engine(struct kv_node *n, struct msg *m)
-{
-	struct engine_config ec = {.memory_bytes = n->cfg.memory_bytes,
-				   .reserve_bytes = engine_rocks_reserve(n->cfg.memory_bytes)};
-	char *path;
-	int err = make_subdir(n, "engine", &path, m);
-
-	ec.dir = path;
-	if (!err)
-		err = engine_rocks_open(&ec, &n->engine, m);
-	mem_free(path);
-	return err;
-}
-
 /* What the engine gave up on a full disk is not for the log. Any thread. */
 static uint64_t spared(void *ctx)
 {
@@ -228,9 +214,7 @@ static void advise_on_damage(const struct kv_node *n, struct msg *m)
 	const struct kv_roster *r = &n->roster;
 
 	for (uint32_t i = 0; i < r->group_count; i++) {
-		const struct kv_members *members = &r->groups[i].members;
-
-		if (members->count == 1 && kv_members_have(members, n->cfg.id)) {
+		if (kv__is_only_copy(n, i)) {
 			msg_add(m, "; it has the only copy of group %u: restore a backup of %s", i,
 				n->dir.path);
 			return;
@@ -245,7 +229,7 @@ static void advise_on_damage(const struct kv_node *n, struct msg *m)
 
 static int recover(struct kv_node *n, struct msg *m)
 {
-	int err = open_engine(n, m);
+	int err = kv__engine_open(n, m);
 
 	if (!err && n->has_layout)
 		err = kv__groups_make(n, m);
@@ -267,6 +251,8 @@ static int recover(struct kv_node *n, struct msg *m)
 		err = kv__groups_start(n, m);
 	if (!err && n->has_layout)
 		err = kv__fence_load(n, m);
+	if (!err && n->has_layout)
+		err = kv__repair_load(n, m);
 	return err;
 }
 

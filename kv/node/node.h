@@ -77,6 +77,9 @@ struct kv_node_config {
 	/* May be NULL. Called on the loop when a blank node has joined (@err is 0), and each time that
 	 * the cluster refuses it for a reason that an operator has to remove. */
 	void (*on_join)(void *ctx, int err, const struct msg *why);
+	/* May be NULL. Replaces the process by a new one with the same options, as after a crash;
+	 * returns only if it cannot. Called on any thread, when the engine has to be rebuilt. */
+	void (*restart)(void *ctx);
 	void *ctx;
 
 	struct kv_file_hook *files; /* borrowed; NULL: the node refuses file calls */

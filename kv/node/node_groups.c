@@ -117,6 +117,8 @@ static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 	err = kv_apply_open(&ac, &g->apply, m);
 	if (err)
 		return err;
+	if (kv_apply_failed(g->apply))
+		log_error("%s", m->text);
 	paxos_config_of(n, g, &rc.paxos);
 	rc.apply = g->apply;
 	rc.no_batching = n->cfg.no_batching;
@@ -155,7 +157,7 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 	struct kv_time t = kv__now(n);
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
-		int err = kv_replica_start(n->list[i]->replica, &t);
+		int err = kv__repair_start(n->list[i], &t);
 
 		if (err)
 			return msg_set(m, err,

@@ -13,6 +13,7 @@
 #include "kv/node/node_membership.h"
 #include "kv/node/node_metrics.h"
 #include "kv/node/node_peers.h"
+#include "kv/node/node_repair.h"
 #include "kv/node/node_rescue.h"
 #include "kv/node/node_scrub.h"
 #include "kv/node/node_sessions.h"
@@ -72,6 +73,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	struct group_transfer transfer;
 	struct group_membership membership;
 	struct group_scrub scrub;
+	struct group_repair repair;
 };
 
 struct kv_node {
@@ -113,6 +115,7 @@ struct kv_node {
 	struct node_flush flush;
 	struct node_transfer transfer;
 	struct node_membership membership;
+	struct node_repair repair;
 	struct node_rescue rescue;
 	struct node_scrub scrub;
 	struct node_peers peers;

@@ -225,7 +225,7 @@ static void io_changed(void *ctx, struct kv_replica *r)
 	struct paxos_status s;
 	const char *why;
 
-	if (kv_replica_refused(r, &why)) {
+	if (kv_replica_refused(r, &why) && !kv_replica_damage(r, NULL)) {
 		if (n->groups[g->id])
 			log_error("group=%u: this replica no longer takes part: %s", g->id, why);
 	} else {
@@ -238,6 +238,8 @@ static void io_changed(void *ctx, struct kv_replica *r)
 		log_role(g, &s);
 	}
 	kv__touch(g);
+	if (kv_replica_damage(r, NULL) != g->repair.noted)
+		kv__repair_soon(n);
 	if (kv__is_marked(n) && (g->id == 0 || n->roster.groups[g->id].move != KV_MOVE_STEADY))
 		kv__tend_soon(n);
 	kv__stop_check(n);
@@ -245,7 +247,8 @@ static void io_changed(void *ctx, struct kv_replica *r)
 
 static void io_snapshot(void *ctx, struct kv_replica *r, uint32_t from)
 {
-	kv__fetch_start(ctx, kv_replica_user(r), from);
+	if (!kv_replica_damage(r, NULL)) /* else its repair fetches one */
+		kv__fetch_start(ctx, kv_replica_user(r), from);
 }
 
 const struct kv_replica_io kv__node_io = {

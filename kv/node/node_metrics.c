@@ -214,6 +214,8 @@ static void put_changes(const struct kv_node *n, struct metrics *m)
 	for (uint32_t i = 0; i < n->group_count; i++)
 		moves += n->roster.groups[i].move != KV_MOVE_STEADY;
 	metrics_put(m, METRIC_moves, NULL, NULL, moves);
+	metrics_put(m, METRIC_repairs, NULL, NULL, n->repair.repairs);
+	metrics_put(m, METRIC_replicas_damaged, NULL, NULL, kv__repair_count(n));
 	metrics_put(m, METRIC_snapshots, NULL, NULL, n->counts.snapshots);
 	metrics_put(m, METRIC_snapshot_bytes, "received", NULL, n->counts.snapshot_bytes_in);
 	metrics_put(m, METRIC_snapshot_bytes, "sent", NULL, n->counts.snapshot_bytes_out);

@@ -226,6 +226,7 @@ static bool has_forgotten(struct kv_node *n, const struct kv_hello *h, uint32_t 
 			raise(&slot, a->slot);
 		}
 		kv_replica_restored(g->replica, &promised, &last);
+		raise(&last, g->installed); /* chosen slots that only a lost engine may have had */
 		if (ballot > promised || slot > last) {
 			*group = a->group;
 			return true;

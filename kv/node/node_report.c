@@ -95,6 +95,8 @@ bool kv__is_settled(const struct node_group *g, const struct paxos_status *s)
 
 static enum kv_holding holding(const struct node_group *g)
 {
+	if (kv_replica_damage(g->replica, NULL) == KV_LOST && !kv__repair_stage(g))
+		return g->membership.has_rubbish || g->transfer.fetch ? KV_HOLDS_PART : KV_HOLDS_NOTHING;
 	if (kv_replica_refused(g->replica, NULL))
 		return KV_HOLDS_DAMAGED;
 	if (g->membership.no_room)
@@ -111,6 +113,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 
 	kv_replica_status(g->replica, now_ns, &s);
 	*out = (struct kv_group_report){.holds = holding(g),
+					.repair = kv__repair_stage(g),
 					.bytes = kv__group_bytes(g),
 					.copied = kv__fetch_copied(g),
 					.epoch = s.epoch,

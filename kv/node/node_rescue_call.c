@@ -70,7 +70,7 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	kv_replica_tail(g->replica, &tail);
-	x->damaged = kv_replica_refused(g->replica, NULL) != 0;
+	x->damaged = kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL);
 	x->sound &= !x->damaged;
 	x->epoch = s.epoch;
 	for (x->members.count = 0; x->members.count < s.member_count; x->members.count++)
@@ -96,7 +96,7 @@ static void examined(struct kv_job *job)
 	(void)kv_remains_decode(buf_slice(&job->out), &x); /* none without a state */
 	/* A state that was about to be deleted may be the last one. */
 	if (x.sound && kv__is_halted(n) && !n->groups[g->id] && !g->membership.deleting &&
-	    !g->transfer.fetch && !g->founding)
+	    !g->transfer.fetch && !g->founding && !kv_replica_refused(g->replica, NULL))
 		kv__take_state(g, job->applied, &t);
 	add_log(g, &x);
 	kv_remains_encode(&b, &x);

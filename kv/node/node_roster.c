@@ -177,7 +177,9 @@ int kv__roster_load_meta(struct kv_node *n, struct msg *m)
 	struct buf b = BUF_INIT;
 	int err = apply_roster_load(kv_apply_engine(n->list[0]->apply), &b);
 
-	if (err)
+	if (err == ERR_CORRUPT) /* the file has one; this replica stops when it needs the record */
+		err = 0;
+	else if (err)
 		msg_set(m, err, "group 0: cannot read the membership record: %s", err_text(err));
 	else
 		err = take(n, buf_slice(&b), m);

@@ -266,12 +266,17 @@ void kv__scrub_tend(struct kv_node *n)
 
 static void stop_replica(struct node_group *g, const struct kv_scrub *r, const struct kv_time *t)
 {
+	enum kv_scrub_fault fault = KV_SCRUB_UNREADABLE;
 	struct msg why = {""};
 
 	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
 		if (note->node == g->node->cfg.id)
-			msg_set(&why, 0, "scrub: this copy %s", kv_scrub_fault_text(note->fault));
-	kv_replica_damaged(g->replica, why.text, t);
+			fault = note->fault;
+	msg_set(&why, 0, "scrub: this copy %s", kv_scrub_fault_text(fault));
+	if (fault == KV_SCRUB_UNREADABLE)
+		kv_replica_damaged(g->replica, why.text, t);
+	else
+		kv_replica_diverged(g->replica, why.text, t);
 }
 
 static void take_command(struct node_group *g, struct kv_job *job)

@@ -52,6 +52,9 @@ static void make_note(const struct node_group *g, const struct paxos_status *s,
 	const char *why;
 
 	out[0] = '\0';
+	kv__repair_note(g, out, size);
+	if (out[0])
+		return;
 	if (kv_replica_refused(g->replica, &why)) {
 		snprintf(out, size, "does not serve: %s", why);
 		return;
@@ -150,6 +153,8 @@ static bool is_member(const struct node_group *g)
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	if (kv_replica_damage(g->replica, NULL) == KV_LOST) /* its core may not know */
+		return kv_members_have(&g->node->roster.groups[g->id].members, g->node->cfg.id);
 	return s.member;
 }
 

@@ -53,6 +53,7 @@ static void close_all(struct kv_node *n)
 	env_timer_cancel(n->env, &n->membership.tend_timer);
 	env_timer_cancel(n->env, &n->sessions.look_timer);
 	env_timer_cancel(n->env, &n->gate.catch_up);
+	env_timer_cancel(n->env, &n->repair.timer);
 	if (n->apply.worker)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply.worker);

@@ -36,6 +36,8 @@ static void retired(struct kv_job *job)
 	log_info("group=%u: its replica on this node is deleted", g->id);
 	g->membership.has_rubbish = g->membership.retiring = false;
 	g->stats = (struct kv_apply_stats){0};
+	if (kv_replica_damage(g->replica, NULL) && kv_replica_damage(g->replica, NULL) != KV_LOST)
+		kv_replica_cleared(g->replica, &t);
 	kv_replica_durable(g->replica, job->applied, &t);
 }
 
@@ -90,9 +92,13 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	struct kv_node *n = g->node;
 	const struct kv_roster_group *r = &n->roster.groups[g->id];
 	bool held = n->groups[g->id] != NULL, placed = kv_roster_places(r, n->cfg.id);
+	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
 	struct paxos_status s;
 
-	if (kv_replica_refused(g->replica, NULL) || g->membership.deleting || kv__is_halted(n))
+	if (damage)
+		kv__repair_soon(n); /* the group may have been placed here again */
+	if ((!damage && kv_replica_refused(g->replica, NULL)) || g->membership.deleting ||
+	    kv__is_halted(n))
 		return g->membership.deleting;
 	kv_replica_status(g->replica, t->mono_ns, &s);
 	g->membership.no_room &= placed && !s.member;
@@ -100,6 +106,8 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 		retire(g, t);
 		return true;
 	}
+	if (damage)
+		return false;
 	if ((!held || s.epoch < n->roster.rescue.epoch) && placed) {
 		learn(g);
 		return true;

@@ -25,6 +25,7 @@ struct snapshot_fetch {
 	uint32_t from;
 	struct fiber *fiber;
 	bool canceled;
+	bool repair;  /* the state replaces a damaged one */
 	bool job_out; /* a job of the apply thread is under way */
 	bool waiting; /* the fiber waits for it */
 	int job_err;
@@ -78,6 +79,7 @@ static int push_job(struct snapshot_fetch *f, enum kv_job_kind kind, struct slic
 	job = kv_job_new(kind, f->group->apply);
 	job->owner = f->group->replica;
 	job->slot = f->applied;
+	job->flag = f->repair;
 	job->done = job_done;
 	job->ctx = f;
 	if (buf_set(&job->bytes, bytes) != 0) {
@@ -137,7 +139,7 @@ static int call(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_
 
 	for (unsigned i = 0; i < CALL_TRIES && !f->canceled; i++) {
 		err = call_once(f, reply, out);
-		if (!worth_asking_again(err))
+		if (!worth_asking_again(err) || (f->repair && f->transfer == 0))
 			return err;
 		(void)fiber_sleep(backoff);
 		backoff = backoff * 2 < BACKOFF_NS_MAX ? backoff * 2 : BACKOFF_NS_MAX;
@@ -156,6 +158,8 @@ static int pace(struct snapshot_fetch *f, size_t bytes)
 	struct kv_node *n = f->group->node;
 	uint64_t now = env_mono_ns(n->env);
 
+	if (f->repair && engine_reserve_missing(n->engine) > 0)
+		return ERR_NOSPACE;
 	if (!is_learner(f->group))
 		return 0;
 	f->group->membership.no_room =
@@ -174,26 +178,45 @@ static int pace(struct snapshot_fetch *f, size_t bytes)
 /* The last job flushes, and holds up all groups meanwhile. A flush before it leaves it little to do. */
 static int finish(struct snapshot_fetch *f)
 {
+	struct paxos_status s;
 	struct kv_node *n = f->group->node;
 	int err = await_job(f);
 	uint64_t ticket = kv__flush_soon(n), until = env_mono_ns(n->env) + CALL_NS;
 
 	while (!err && n->flush.begun < ticket && env_mono_ns(n->env) < until)
 		err = fiber_sleep(BACKOFF_NS_MIN); /* for the flush that runs */
+	if (!err && f->repair) /* entries may have been under way when it began */
+		err = kv_replica_may_repair(f->group->replica, f->applied);
 	if (err)
 		return err;
+	kv_replica_status(f->group->replica, 0, &s);
+	if (f->repair && f->applied == s.applied) /* all of its log up to there is chosen */
+		return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});
 	f->job_out = true;
 	kv__installed_write(f->group, f->applied, work_done, f); /* behind that flush */
 	return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});
 }
 
+/* A repair asks again and again, and touches the engine only when it has a source. */
+static int begin_repair(struct snapshot_fetch *f, uint64_t slot)
+{
+	int err = kv__repair_offered(f->group, slot);
+
+	if (err)
+		return err;
+	log_info("group=%u: repairing this replica from node %u", f->group->id, f->from);
+	return push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
+}
+
 static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 {
 	struct kv_snapshot_reply r;
-	int err = push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
+	int err = f->repair ? 0 : push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
 
 	while (!err) {
 		err = call(f, reply, &r);
+		if (!err && f->repair && f->transfer == 0)
+			err = begin_repair(f, r.applied);
 		if (err)
 			break;
 		f->heard_ns = env_mono_ns(f->group->node->env);
@@ -203,6 +226,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		f->bytes += r.data.len;
 		f->group->node->counts.snapshot_bytes_in += r.data.len;
 		f->chunk++;
+		if (r.data.len == 0 && f->repair)
+			f->group->node->repair.copied_ns[f->group->id] = f->heard_ns;
 		if (r.data.len == 0)
 			return finish(f);
 		FAILPOINT_IF(f->chunk > 1 && is_learner(f->group), learner_chunk);
@@ -258,13 +283,16 @@ static void fetch_main(void *arg)
 	int err = ERR_CANCELED;
 
 	f->fiber = fiber_self();
-	for (unsigned i = 0; i < FETCH_TRIES && err && !f->canceled; i++)
+	for (unsigned i = 0; i < (f->repair ? 1 : FETCH_TRIES) && err && !f->canceled; i++)
 		err = fetch_once(f);
-	log_end(f, err);
+	if (!f->repair || f->transfer)
+		log_end(f, err);
 	f->group->node->counts.snapshots += !err;
 	t = kv__now(n);
 	g->membership.no_room = err == ERR_NOSPACE && is_learner(g);
-	if (!err)
+	if (f->repair)
+		kv__repair_fetched(g, f->applied, err);
+	else if (!err)
 		kv__take_state(g, f->applied, &t);
 	else if (!f->canceled)
 		g->transfer.fetch_after_ns = t.mono_ns + REST_NS;
@@ -309,6 +337,7 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 	f = mem_must_alloc(sizeof(*f));
 	f->group = g;
 	f->from = from;
+	f->repair = kv_replica_damage(g->replica, NULL) != KV_SOUND;
 	f->heard_ns = env_mono_ns(n->env);
 	if (fiber_start(loop_fibers(n->loop), fetch_main, f) != 0) {
 		mem_free(f);
@@ -316,6 +345,8 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 	}
 	g->transfer.fetch = f;
 	n->transfer.fetch_count++;
+	if (f->repair)
+		return;
 	g->membership.has_rubbish = !n->groups[g->id];
 	if (g->membership.has_rubbish)
 		log_info("group=%u: placed on this node; fetching a snapshot", g->id);

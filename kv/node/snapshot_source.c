@@ -87,16 +87,12 @@ static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 	buf_release(&b);
 }
 
-/* Learners copy from the leader, so another member must lead. This one goes on voting: the group may
- * need that until it is repaired. */
-static void leave_to_others(struct node_group *g)
+static void note_damage(struct node_group *g)
 {
 	struct kv_time t = kv__now(g->node);
 
-	if (g->node->stopping || !kv_replica_serving(g->replica))
-		return;
-	kv_replica_hand_over(g->replica, &t);
-	kv__touch(g);
+	if (!g->node->closed && g->node->groups[g->id])
+		kv_replica_damaged(g->replica, "found by a state transfer", &t);
 }
 
 static void chunk_read(struct kv_work *w)
@@ -111,7 +107,7 @@ static void chunk_read(struct kv_work *w)
 			  err_text(s->err));
 		kv__answer(n, &s->caller, s->err, 0, (struct slice){0});
 		if (s->err == ERR_CORRUPT || s->err == ERR_IO)
-			leave_to_others(s->group);
+			note_damage(s->group);
 		source_end(s);
 		return;
 	}
@@ -194,6 +190,19 @@ static int check_learner(struct node_group *g, uint32_t peer)
 	return 0;
 }
 
+/* Members get a state one at a time, so that the group has its second sound replica soon. */
+static bool serves_a_member(const struct node_group *g, uint32_t but)
+{
+	uint64_t now = env_mono_ns(g->node->env);
+	const struct snapshot_source *s;
+
+	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
+		if (s->group == g && s->peer != but && !is_learner(g, s->peer) && !s->all_sent &&
+		    (s->busy || now - s->used_ns < INSTALL_NS))
+			return true;
+	return false;
+}
+
 static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 		       struct snapshot_source **out)
 {
@@ -204,8 +213,10 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 
 	if (!g)
 		return ERR_NO_GROUP;
-	if (kv_replica_refused(g->replica, NULL))
+	if (kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL))
 		return ERR_AMNESIA;
+	if (!is_learner(g, peer) && serves_a_member(g, peer))
+		return ERR_BUSY;
 	if (is_learner(g, peer) && (err = check_learner(g, peer)) != 0)
 		return err;
 	drop_earlier(n, g, peer);

@@ -211,14 +211,14 @@ static int reopen(struct kv_apply *a)
 }
 
 /* The group's own log may have overtaken the snapshot meanwhile: then it is dropped. */
-static int install_finish(struct kv_apply *a, uint64_t slot)
+static int install_finish(struct kv_apply *a, uint64_t slot, bool repair)
 {
 	int err;
 
 	if (!a->installing)
 		return ERR_INVAL;
 	a->installing = false;
-	if (engine_applied(a->engine) >= slot && !a->vacant)
+	if (engine_applied(a->engine) >= slot && !a->vacant && !repair)
 		return 0;
 	FAILPOINT(install_finish_before);
 	err = engine_install_finish(a->engine, slot);
@@ -327,8 +327,8 @@ static void stats(struct kv_apply *a, struct kv_job *job)
 	if (job->flag) {
 		a->size = (struct engine_size){0};
 		for (uint32_t i = 0; i < a->store.range_count; i++)
-			engine_estimate(a->engine, a->store.ranges[i].from, a->store.ranges[i].to,
-					&a->size);
+			job->unreadable |= engine_estimate(a->engine, a->store.ranges[i].from,
+							   a->store.ranges[i].to, &a->size) != 0;
 	}
 	job->stats.size = a->size;
 }
@@ -366,7 +366,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_INSTALL_CHUNK:
 		return install_chunk(a, buf_slice(&job->bytes));
 	case KV_JOB_INSTALL_FINISH:
-		return install_finish(a, job->slot);
+		return install_finish(a, job->slot, job->flag);
 	case KV_JOB_RETIRE:
 		return retire(a);
 	case KV_JOB_CHECKSUM:
@@ -396,15 +396,31 @@ static int damage(const struct kv_apply *a)
 	return err == ERR_NOMEM ? 0 : err;
 }
 
+static bool replaces_state(const struct kv_job *job)
+{
+	return job->kind == KV_JOB_INSTALL_BEGIN || job->kind == KV_JOB_INSTALL_CHUNK ||
+	       (job->kind == KV_JOB_INSTALL_FINISH && job->flag) || job->kind == KV_JOB_RETIRE;
+}
+
+/* A job that only reads has left the stored state as it was, so a new state machine can go on. */
+static void after_damage(struct kv_apply *a, struct kv_job *job)
+{
+	if (job->kind == KV_JOB_ENTRY)
+		return;
+	kv_apply_commit(a);
+	a->failed = reopen(a);
+}
+
 void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 {
 	struct kv_apply *a = job->apply;
-	int err;
+	int err = 0;
 
 	job->deadline_ns = UINT64_MAX;
 	job->err = a->failed;
-	if (!a->failed) {
-		tsm_set_time(a->tsm, now_ns);
+	if (!a->failed || replaces_state(job)) {
+		if (!a->failed)
+			tsm_set_time(a->tsm, now_ns);
 		a->written = job->kind == KV_JOB_ENTRY && job->flag ? &job->wishes : NULL;
 		job->err = execute(a, job, now_ns);
 		a->written = NULL;
@@ -413,10 +429,14 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		if (err)
 			job->err = a->failed = err;
 	}
+	if (err)
+		after_damage(a, job);
 	job->applied = kv_apply_applied(a);
 	job->epoch = a->epoch;
-	job->fatal = a->failed != 0;
-	if (a->failed)
+	job->unreadable |= job->kind == KV_JOB_CHECKSUM && job->err == ERR_CORRUPT;
+	job->stuck = a->failed != 0;
+	job->fatal = job->stuck || err;
+	if (job->fatal)
 		return;
 	collect(a, job);
 	collect_written(a, job);
@@ -484,7 +504,10 @@ int kv_apply_open(const struct kv_apply_config *cfg, struct kv_apply **out, stru
 	a->tsm_cfg.group = cfg->group;
 	a->tsm_cfg.store = &a->store.base;
 	err = load(a, cfg, m);
-	if (err) {
+	if (err == ERR_CORRUPT) {
+		a->failed = err;
+		a->vacant = true;
+	} else if (err) {
 		kv_apply_close(a);
 		return err;
 	}
@@ -506,6 +529,11 @@ void kv_apply_close(struct kv_apply *a)
 uint64_t kv_apply_applied(const struct kv_apply *a)
 {
 	return a->open_slot ? a->open_slot : engine_applied(a->engine);
+}
+
+int kv_apply_failed(const struct kv_apply *a)
+{
+	return a->failed;
 }
 
 bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out)

@@ -22,7 +22,7 @@ enum kv_job_kind {
 	KV_JOB_LEADING, /* flag */
 	KV_JOB_INSTALL_BEGIN,
 	KV_JOB_INSTALL_CHUNK,  /* bytes */
-	KV_JOB_INSTALL_FINISH, /* slot -> epoch */
+	KV_JOB_INSTALL_FINISH, /* slot -> epoch; flag: it replaces a damaged state, even of that slot */
 	KV_JOB_RETIRE,	       /* leaves only a tombstone */
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */
@@ -78,6 +78,8 @@ struct kv_job {
 
 	int err;
 	bool fatal; /* the state is damaged (ERR_CORRUPT, ERR_IO): the replica must stop */
+	bool stuck; /* with `fatal`: no further entry can be applied to this state */
+	bool unreadable; /* it has met damage that the state machine has not */
 	bool waiters; /* somebody waits for locks in this group */
 	STAILQ_HEAD(, kv_result) results;
 	uint64_t applied;     /* the slot applied when the job was done */
@@ -103,7 +105,7 @@ struct kv_apply_config {
 };
 
 /* Opens the group's part of the engine, writes its initial state if it has none, opens the state
- * machine. ERR_CORRUPT, ERR_NOMEM, ERR_IO with a message. */
+ * machine. ERR_NOMEM, ERR_IO with a message. So has a damaged state, which opens: kv_apply_failed. */
 int kv_apply_open(const struct kv_apply_config *cfg, struct kv_apply **out, struct msg *m);
 void kv_apply_close(struct kv_apply *a); /* takes NULL */
 
@@ -116,6 +118,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns);
 void kv_apply_commit(struct kv_apply *a);
 
 uint64_t kv_apply_applied(const struct kv_apply *a); /* the apply thread only, or when it is idle */
+int kv_apply_failed(const struct kv_apply *a); /* the same; non-zero: only an install helps */
 /* The same: the epoch of the state. False: there is no state, or only a tombstone. */
 bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out);
 struct engine_group *kv_apply_engine(struct kv_apply *a); /* for what engine.h allows elsewhere */

@@ -109,12 +109,17 @@ static void follow_role(struct kv_replica *r, const struct kv_time *t)
 	r->io->changed(r->io_ctx, r);
 }
 
+static bool votes(const struct kv_replica *r)
+{
+	return r->started && !r->silent;
+}
+
 int kv__step(struct kv_replica *r, struct paxos_event *ev, const struct kv_time *t,
 	     struct paxos_update *up)
 {
 	int err;
 
-	if (r->refused)
+	if (r->refused && !votes(r))
 		return r->refused;
 	ev->now_ns = t->mono_ns;
 	ev->wall_ns = t->wall_ns;
@@ -168,6 +173,7 @@ int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 	int err;
 
 	r->group = pc.group;
+	r->self = pc.self;
 	r->apply = cfg->apply;
 	r->io = cfg->io;
 	r->io_ctx = cfg->io_ctx;
@@ -214,6 +220,7 @@ int kv_replica_restore(struct kv_replica *r, const struct wal_record *rec)
 	int err;
 
 	r->restored_any = true;
+	kv__damage_restore(r, rec);
 	switch (rec->type) {
 	case WAL_PROMISE:
 		if (rec->ballot > r->restored_promise)
@@ -254,6 +261,8 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t)
 		r->restored_slot = applied;
 	err = paxos_start(r->paxos, applied, fresh, t->mono_ns);
 	paxos_status(r->paxos, t->mono_ns, &s);
+	if (!err && s.log_start > r->restored_cut + 1) /* if the engine is lost, the log must say so */
+		r->io->log_truncate(r->io_ctx, r->group, s.log_start);
 	if (s.member_count == 1 && !fresh) /* larger groups elect nobody for so long */
 		r->quiet_until_ns = t->mono_ns + KV_LEASE_NS;
 	return err;
@@ -280,7 +289,7 @@ void kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
 	struct paxos_message bare = *m;
 	struct paxos_event ev = {.kind = PAXOS_EV_MESSAGE, .message = m};
 
-	if (!r->refused && !can_take(r, m)) {
+	if (votes(r) && !can_take(r, m)) {
 		if (m->type == PAXOS_LEARN)
 			return;
 		bare.count = 0;
@@ -308,7 +317,7 @@ void kv_replica_tick(struct kv_replica *r, const struct kv_time *t)
 {
 	struct paxos_event ev = {.kind = PAXOS_EV_TICK};
 
-	if (r->refused)
+	if (!votes(r))
 		return;
 	kv__watch_tick(r, t);
 	if (r->lessor)
@@ -325,7 +334,7 @@ uint64_t kv_replica_deadline(const struct kv_replica *r)
 {
 	uint64_t a = r->tick_scheduled ? UINT64_MAX : r->apply_deadline_ns, p, w;
 
-	if (r->refused)
+	if (!votes(r))
 		return UINT64_MAX;
 	p = paxos_next_deadline(r->paxos);
 	w = kv__watch_deadline(r);
@@ -416,17 +425,6 @@ static void take_result(struct kv_replica *r, const struct kv_result *res, struc
 	}
 }
 
-/* A damaged state: this replica cannot go on. Other errors are those of one job. */
-static void take_error(struct kv_replica *r, const struct kv_job *job)
-{
-	char why[sizeof(r->why)];
-
-	if (!job->fatal)
-		return;
-	snprintf(why, sizeof(why), "engine: %s: check this node's disk", err_text(job->err));
-	kv_replica_refuse(r, job->err, why);
-}
-
 void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_time *t)
 {
 	struct kv_result *res;
@@ -453,7 +451,8 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 	kv__keep_taken(r, h);
 	if (r->lessor)
 		kv_lessor_flush(r->lessor);
-	take_error(r, job);
+	if (job->fatal || (job->unreadable && !r->damage))
+		kv__damage_met(r, job, t);
 	if (job->kind == KV_JOB_ENTRY && !job->err)
 		note_applied(r, job->entry->slot, t);
 	if (job->done)
@@ -487,12 +486,9 @@ void kv_replica_fail_calls(struct kv_replica *r, int err)
 	kv__watch_fail(r, err);
 }
 
-void kv_replica_refuse(struct kv_replica *r, int code, const char *why)
+void kv__stop_serving(struct kv_replica *r, int code)
 {
-	if (r->refused)
-		return;
 	r->refused = code;
-	snprintf(r->why, sizeof(r->why), "%s", why);
 	if (r->serving) {
 		struct kv_job *job = kv_job_new(KV_JOB_LEADING, r->apply);
 
@@ -501,13 +497,16 @@ void kv_replica_refuse(struct kv_replica *r, int code, const char *why)
 	r->serving = r->leading = false;
 	kv_replica_fail_calls(r, ERR_AMNESIA);
 	kv__lease_end(r);
-	r->io->changed(r->io_ctx, r);
 }
 
-void kv_replica_damaged(struct kv_replica *r, const char *why, const struct kv_time *t)
+void kv_replica_refuse(struct kv_replica *r, int code, const char *why)
 {
-	(void)t;
-	kv_replica_refuse(r, ERR_CORRUPT, why);
+	if (r->silent)
+		return;
+	r->silent = true;
+	snprintf(r->why, sizeof(r->why), "%s", why);
+	kv__stop_serving(r, code);
+	r->io->changed(r->io_ctx, r);
 }
 
 /* ---- looking in ---- */
@@ -541,7 +540,7 @@ uint32_t kv_replica_leader(const struct kv_replica *r, uint64_t now_ns)
 {
 	struct paxos_status s;
 
-	if (r->refused)
+	if (!votes(r))
 		return 0;
 	paxos_status(r->paxos, now_ns, &s);
 	return s.leader;

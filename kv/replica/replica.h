@@ -165,10 +165,39 @@ void kv_replica_fail_calls(struct kv_replica *r, int err);
 /* From now on it takes part in nothing: @why is the status note. @code: ERR_AMNESIA, ERR_CORRUPT. */
 void kv_replica_refuse(struct kv_replica *r, int code, const char *why);
 
-/* Reports that this replica's state is damaged, or differs from that of the others: a confirmed finding.
- * The replica stops applying and serving, and the node repairs it (README.md, "Damage"). @why is copied,
- * and ends up in the log and the status note. Loop side; reporting twice does no harm. */
+/* ---- damage: replica_damage.c; README.md, "Damage" ---- */
+
+enum kv_damage { /* stored in the file `damaged` */
+	KV_SOUND,
+	KV_UNREADABLE, /* a part of the state fails its checksum; what can be read is right */
+	KV_DIVERGED,   /* the state differs from that of the others: nothing of it is to be trusted */
+	KV_LOST,       /* the state is gone, or cannot be opened */
+};
+
+/* Report a confirmed finding. The replica stops applying and serving, but goes on voting, and the node
+ * repairs it. @why is copied into the log and the status note. Reporting twice does no harm. */
 void kv_replica_damaged(struct kv_replica *r, const char *why, const struct kv_time *t);
+void kv_replica_diverged(struct kv_replica *r, const char *why, const struct kv_time *t);
+
+/* KV_SOUND also for a replica that takes part in nothing: no repair helps that one. */
+enum kv_damage kv_replica_damage(const struct kv_replica *r, const char **why);
+
+/* Between restore and start: the log does not continue the state, or there is no usable state. */
+bool kv_replica_is_lost(const struct kv_replica *r);
+/* Then this replaces kv_replica_start. @known: number and members of an epoch of the group. @installed:
+ * the slot of the last install that was begun. True: it votes; otherwise only after its repair. */
+bool kv_replica_start_lost(struct kv_replica *r, const struct paxos_epoch *known, uint64_t installed,
+			   const struct kv_time *t);
+
+/* May a state of @slot replace the damaged one? ERR_BUSY: no, but its owner can catch up from this
+ * replica's log. ERR_STALE: it cannot. */
+int kv_replica_may_repair(const struct kv_replica *r, uint64_t slot);
+/* The state of @slot has replaced the damaged one. */
+void kv_replica_repaired(struct kv_replica *r, uint64_t slot, const struct kv_time *t);
+/* For want of a sound replica, this one applies and serves again, still damaged. False: it cannot. */
+bool kv_replica_resume(struct kv_replica *r, const struct kv_time *t);
+/* The damage is gone: all of a resumed state was read, or a tombstone has replaced the state. */
+void kv_replica_cleared(struct kv_replica *r, const struct kv_time *t);
 
 /* ---- looking in ---- */
 
@@ -179,7 +208,7 @@ struct kv_apply *kv_replica_apply(const struct kv_replica *r);
 bool kv_replica_serving(const struct kv_replica *r);
 uint32_t kv_replica_leader(const struct kv_replica *r, uint64_t now_ns); /* 0: unknown */
 void kv_replica_status(const struct kv_replica *r, uint64_t now_ns, struct paxos_status *out);
-int kv_replica_refused(const struct kv_replica *r, const char **why); /* 0: it takes part */
+int kv_replica_refused(const struct kv_replica *r, const char **why); /* 0: it may serve */
 bool kv_replica_wants_turn(const struct kv_replica *r);
 void kv_replica_lease_status(const struct kv_replica *r, uint64_t now_ns, struct kv_lease_status *sum,
 			     struct kv_lessor_totals *totals); /* adds to both */

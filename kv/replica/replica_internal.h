@@ -7,6 +7,8 @@
 
 #include "kv/replica/replica.h"
 
+#define BAD_READS_MAX 16u
+
 enum command_from { COMMAND_CLIENT, COMMAND_OWN, COMMAND_ADMIN };
 
 struct command { /* waits to be proposed */
@@ -77,7 +79,7 @@ struct persist_mark { /* records up to `seq` are in the log's batch */
 };
 
 struct kv_replica {
-	uint32_t group;
+	uint32_t group, self;
 	struct paxos *paxos;
 	struct kv_apply *apply;
 	const struct kv_replica_io *io;
@@ -85,7 +87,8 @@ struct kv_replica {
 	void *user;
 
 	bool started, leading, serving; /* leading: role; serving: as told to the apply side */
-	int refused;
+	int refused; /* it serves no call */
+	bool silent; /* nor does it vote, for good */
 	char why[96];
 	bool dormant;
 	size_t slowed_bytes;
@@ -134,12 +137,19 @@ struct kv_replica {
 	bool tick_scheduled;
 	size_t message_count, message_bytes; /* jobs under way */
 
+	/* damage: replica_damage.c */
+	enum kv_damage damage;
+	bool stuck; /* as in struct kv_job */
+	uint32_t bad_reads[BAD_READS_MAX], bad_read_count; /* CRCs of the last that met damage */
+
 	uint64_t read_calls, write_calls, watch_calls; /* while leading */
 
 	/* what the log held */
 	bool restored_any;
 	paxos_ballot restored_promise;
 	uint64_t restored_slot;
+	uint64_t restored_cut;		     /* the log lacks the slots up to here */
+	uint64_t restored_epoch, epoch_first; /* of its latest entries; the first slot of these */
 };
 
 /* Steps the core and carries out what it says. 0, or the core's error. */
@@ -148,6 +158,12 @@ int kv__step(struct kv_replica *r, struct paxos_event *ev, const struct kv_time 
 
 void kv__reply(struct kv_replica *r, const struct kv_caller *c, int err, struct slice body);
 void kv__schedule(struct kv_replica *r, struct kv_job *job);
+
+void kv__stop_serving(struct kv_replica *r, int code);
+
+/* ---- replica_damage.c ---- */
+void kv__damage_restore(struct kv_replica *r, const struct wal_record *rec);
+void kv__damage_met(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t);
 
 /* ---- replica_exec.c ---- */
 /* @leased: what came before it; NULL: nothing */
@@ -174,6 +190,7 @@ void kv__read_scheduled(struct kv_replica *r); /* r->scheduled has grown */
 void kv__read_done(struct kv_replica *r, uint64_t token, struct slice body,
 		   const struct kv_time *t);
 void kv__read_fail(struct kv_replica *r, int err);
+void kv__read_fail_one(struct kv_replica *r, uint64_t token, int err);
 /* A read on behalf of @k: its end is told by kv__watch_looked or kv__watch_failed, maybe before this
  * returns. */
 void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part,

@@ -216,6 +216,14 @@ void kv__read_done(struct kv_replica *r, uint64_t token, struct slice body,
 	read_begin(r, q, t);
 }
 
+void kv__read_fail_one(struct kv_replica *r, uint64_t token, int err)
+{
+	struct read *q = read_find(r, token);
+
+	if (q)
+		read_fail(r, q, err);
+}
+
 void kv__read_fail(struct kv_replica *r, int err)
 {
 	struct read *q, *next;

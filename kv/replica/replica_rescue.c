@@ -50,6 +50,8 @@ int kv_replica_dictate(struct kv_replica *r, uint64_t slot, struct slice page, c
 	struct dec d;
 	int err = 0;
 
+	if (r->refused)
+		return r->refused;
 	paxos_status(r->paxos, t->mono_ns, &s);
 	dec_init(&d, page);
 	for (; !err && kv_relic_next(&d, &relic); slot++) {

@@ -8,12 +8,21 @@ enum kv_holding {
 	KV_HOLDS_NOTHING,
 	KV_HOLDS_PART,	  /* a snapshot is arriving, or the state is being deleted */
 	KV_HOLDS_NO_ROOM, /* it should learn the group, but its disk is full */
-	KV_HOLDS_DAMAGED, /* the replica takes part in nothing */
+	KV_HOLDS_DAMAGED, /* the replica neither applies nor serves */
 	KV_HOLDS_STATE,
+};
+
+enum kv_repair { /* of a damaged replica that can heal by itself */
+	KV_REPAIR_NONE,	   /* it is sound, or cannot */
+	KV_REPAIR_RUNS,	   /* it copies the state of a sound replica, or is about to */
+	KV_REPAIR_NO_ROOM, /* the disk is too full for that */
+	KV_REPAIR_WAITS,   /* it finds no sound replica */
+	KV_REPAIR_SERVES,  /* the same, and it serves what it can read: with KV_HOLDS_STATE */
 };
 
 struct kv_group_report {
 	enum kv_holding holds;
+	enum kv_repair repair;
 	uint64_t bytes;	 /* of the state, rough */
 	uint64_t copied; /* bytes of a snapshot so far */
 

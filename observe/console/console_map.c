@@ -78,7 +78,7 @@ static json_t *copy_json(const struct census *c, uint32_t group, uint32_t leader
 
 	if (!r)
 		role = "down";
-	else if (r->fenced || own->holds == KV_HOLDS_DAMAGED)
+	else if (r->fenced || own->holds == KV_HOLDS_DAMAGED || own->repair)
 		role = "damaged";
 	else if (node == leader)
 		role = "leads";

@@ -88,7 +88,7 @@ static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
 	const struct kv_report *r = c->survey.of[node];
 
 	return r && !r->fenced && !census_is_cut_off(c, node) &&
-	       r->groups[group].holds != KV_HOLDS_DAMAGED &&
+	       r->groups[group].holds != KV_HOLDS_DAMAGED && !r->groups[group].repair &&
 	       r->groups[group].epoch >= c->roster.rescue.epoch; /* else it is halted */
 }
 
@@ -107,11 +107,46 @@ static bool is_frozen(const struct census *c, uint32_t node)
 	return !c->survey.of[node] && strcmp(c->nodes[node].why, REACH_FROZEN) == 0;
 }
 
+static enum kv_repair repair_of(const struct census *c, uint32_t node, uint32_t group)
+{
+	const struct kv_report *r = c->survey.of[node];
+
+	return r && !r->fenced ? r->groups[group].repair : KV_REPAIR_NONE;
+}
+
+/* A damaged replica keeps its votes, so it is no reason for a rescue. False: it says nothing. */
+static bool advise_on_damage(const struct census *c, uint32_t group, struct msg *m)
+{
+	const struct kv_members *members = &c->roster.groups[group].members;
+	uint32_t sound = census_copies(c, group), damaged = 0, silent = 0, full = 0;
+
+	for (uint32_t i = 0; i < members->count; i++) {
+		enum kv_repair repair = repair_of(c, members->ids[i], group);
+
+		damaged += repair != KV_REPAIR_NONE;
+		silent += !c->survey.of[members->ids[i]];
+		full = repair == KV_REPAIR_NO_ROOM ? members->ids[i] : full;
+	}
+	if (damaged == 0 || 2 * (sound + damaged) <= members->count)
+		return false;
+	if (sound == 0 && silent > 0)
+		msg_add(m, "start the missing nodes, so that the damaged copies can be repaired");
+	else if (sound == 0)
+		msg_add(m, "no sound copy is left: save what is readable, and restore a backup");
+	else if (full)
+		msg_add(m, "free space on node %u for its repair", full);
+	else
+		msg_add(m, "wait for the repair%s", silent ? ", and start the missing nodes" : "");
+	return true;
+}
+
 static void advise(const struct census *c, uint32_t group, struct msg *m)
 {
 	const struct kv_members *members = &c->roster.groups[group].members;
 	uint32_t at = 0, id;
 
+	if (advise_on_damage(c, group, m))
+		return;
 	while (is_sound(c, members->ids[at], group))
 		at++;
 	id = members->ids[at];
@@ -320,6 +355,12 @@ static void tell_leaving(const struct census *c, uint32_t id, const struct censu
 
 bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 {
+	static const char *const repairs[] = {
+		[KV_REPAIR_NONE] = "",
+		[KV_REPAIR_RUNS] = ", and is repairing it",
+		[KV_REPAIR_NO_ROOM] = ", and lacks free space to repair it",
+		[KV_REPAIR_WAITS] = ", and waits for a sound one",
+		[KV_REPAIR_SERVES] = ", and serves what it can read until it finds a sound one"};
 	const struct kv_report *r = c->survey.of[id];
 
 	if (!r || r->fenced) {
@@ -331,11 +372,12 @@ bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 		return true;
 	}
 	for (uint32_t i = 0; i < r->group_count; i++) {
-		enum kv_holding holds = r->groups[i].holds;
+		enum kv_holding holds = r->groups[i].repair ? KV_HOLDS_DAMAGED : r->groups[i].holds;
 
 		if (holds == KV_HOLDS_DAMAGED || holds == KV_HOLDS_NO_ROOM) {
-			msg_add(m, "has %s group %u",
-				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no space for", i);
+			msg_add(m, "has %s group %u%s",
+				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no space for", i,
+				repairs[r->groups[i].repair]);
 			return true;
 		}
 	}

@@ -56,7 +56,7 @@ static void judge_replicas(const struct census *c, uint32_t id, struct health *h
 		return;
 	damaged = r->fenced;
 	for (uint32_t i = 0; i < r->group_count; i++)
-		damaged |= r->groups[i].holds == KV_HOLDS_DAMAGED;
+		damaged |= r->groups[i].holds == KV_HOLDS_DAMAGED || r->groups[i].repair;
 	trouble = census_is_cut_off(c, id) ? HEALTH_VERSIONS : HEALTH_FULL;
 	health__find(h, HEALTH_WARNING, damaged ? HEALTH_BAD_DISK : trouble, id, "node %u %s", id,
 		     m.text);

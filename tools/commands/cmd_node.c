@@ -28,6 +28,7 @@
 #include "serve/serve.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/cli_admin.h"
+#include "tools/cli/restart.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/probe_port.h"
 
@@ -308,6 +309,16 @@ static void on_join(void *ctx, int err, const struct msg *why)
 	} else if (!r->args.cfg.id) {
 		begin_service(r);
 	}
+}
+
+/* The number of --ready-fd may belong to another file by now: the last such option counts. */
+static void restart(void *ctx)
+{
+	char fd[16];
+
+	(void)ctx;
+	snprintf(fd, sizeof(fd), "%d", open("/dev/null", O_WRONLY));
+	restart_process("--ready-fd", fd);
 }
 
 /* A node has two sockets for each other node, and one for each client. */
@@ -627,6 +638,7 @@ int cmd_node(int argc, char **argv)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	tag_log(r.args.cfg.id);
 	r.args.cfg.on_join = on_join;
+	r.args.cfg.restart = r.args.mountpoint ? NULL : restart; /* a mount would not survive it */
 	r.args.cfg.ctx = &r;
 	rc = start(&r);
 	kv_token_release(&r.args.token);

@@ -1,0 +1,294 @@
+/* An engine that cannot go on (README.md, "A broken engine"). The node restarts, and copies each group
+ * that it can read into a new engine. It gives up a group only if a peer has shown a whole copy. */
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+
+#define ENGINE	  "engine"
+#define NEW	  "engine.new"
+#define ASIDE	  "engine.damaged" /* old engines, until all groups are repaired */
+#define BROKEN	  "engine/BROKEN"  /* a byte for each group: 1 if a peer has shown a whole copy */
+#define RECENT_NS (600 * NS_PER_S) /* for so long, that counts */
+
+/* ---- directories ---- */
+
+static int remove_one(const char *path, const struct stat *st, int type, struct FTW *at)
+{
+	(void)st;
+	(void)type;
+	(void)at;
+	return remove(path);
+}
+
+static void remove_tree(const struct kv_node *n, const char *name)
+{
+	char *path = datadir_path(&n->dir, name);
+
+	if (nftw(path, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 && errno != ENOENT)
+		log_warn("cannot remove %s: %s", path, strerror(errno));
+	mem_free(path);
+}
+
+static int move(const struct kv_node *n, const char *from, const char *to, struct msg *m)
+{
+	if (renameat(n->dir.fd, from, n->dir.fd, to) != 0 || fsync(n->dir.fd) != 0)
+		return msg_set(m, err_from_errno(errno), "cannot rename %s/%s to %s: %s", n->dir.path,
+			       from, to, strerror(errno));
+	return 0;
+}
+
+/* A crash between the two renames leaves only the new engine, and the next start goes on. */
+static int swap(struct kv_node *n, struct msg *m)
+{
+	char name[64];
+	int err;
+
+	snprintf(name, sizeof(name), ASIDE "/%llu", (unsigned long long)env_wall_ns(n->env));
+	(void)mkdirat(n->dir.fd, ASIDE, 0700); /* else the rename says why */
+	err = move(n, ENGINE, name, m);
+	if (!err)
+		err = move(n, NEW, ENGINE, m);
+	if (!err)
+		log_warn("rebuilt the engine; the old one stays in %s/%s until all is repaired",
+			 n->dir.path, name);
+	return err;
+}
+
+/* ---- breaking ---- */
+
+static bool was_copied(struct kv_node *n, uint32_t group)
+{
+	uint64_t at = n->repair.copied_ns[group];
+
+	return at && (n->repair.broken || env_mono_ns(n->env) - at < RECENT_NS);
+}
+
+/* Any thread. */
+static void restart(struct kv_node *n)
+{
+	uint8_t copied[GROUPS_MAX];
+	struct msg m;
+
+	for (uint32_t i = 0; i < GROUPS_MAX; i++)
+		copied[i] = was_copied(n, i);
+	if (datadir_write(&n->dir, BROKEN, slice_of(copied, sizeof(copied)), &m) != 0)
+		log_error("%s", m.text);
+	else if (n->cfg.restart)
+		n->cfg.restart(n->cfg.ctx);
+	log_error("restart this node: it rebuilds its engine then");
+}
+
+static void on_broken(void *ctx, const char *why)
+{
+	static pthread_mutex_t first = PTHREAD_MUTEX_INITIALIZER;
+
+	pthread_mutex_lock(&first); /* for good: this process ends */
+	log_error("the engine has stopped, and needs a rebuild: " LOG_NAME, why);
+	restart(ctx);
+}
+
+/* ---- rebuilding ---- */
+
+static int open_at(struct kv_node *n, const char *name, struct engine_config ec, struct engine **out,
+		   struct msg *m)
+{
+	char *path = datadir_path(&n->dir, name);
+	int err;
+
+	ec.dir = path;
+	ec.memory_bytes = n->cfg.memory_bytes;
+	if (mkdir(path, 0700) != 0 && errno != EEXIST)
+		err = msg_set(m, err_from_errno(errno), "cannot create %s: %s", path, strerror(errno));
+	else
+		err = engine_rocks_open(&ec, out, m);
+	mem_free(path);
+	return err;
+}
+
+/* *@unreadable: the error is one of reading. */
+static int copy_state(struct engine_group *from, struct engine_group *to, bool *unreadable)
+{
+	struct engine_snapshot *s = NULL;
+	struct buf chunk = BUF_INIT;
+	int read_err = engine_snapshot_new(from, &s), err = engine_install_begin(to);
+
+	while (!err && !read_err) {
+		read_err = engine_snapshot_next(s, PAXOS_SNAPSHOT_CHUNK, &chunk);
+		if (read_err || chunk.len == 0)
+			break;
+		err = engine_install_chunk(to, buf_slice(&chunk));
+	}
+	if (!err && !read_err)
+		err = engine_install_finish(to, engine_snapshot_applied(s));
+	engine_snapshot_free(s);
+	buf_release(&chunk);
+	*unreadable = read_err == ERR_CORRUPT || read_err == ERR_IO;
+	return err ? err : read_err;
+}
+
+/* ERR_CORRUPT: a group that must not be given up is unreadable. */
+static int copy_groups(struct kv_node *n, struct engine *fresh, struct msg *m)
+{
+	int result = 0;
+
+	for (uint32_t i = 0; i < n->roster.group_count; i++) {
+		struct engine_group *from = engine_group_open(n->engine, i);
+		struct engine_group *to = engine_group_open(fresh, i);
+		bool unreadable;
+		int err = copy_state(from, to, &unreadable);
+
+		engine_group_close(to);
+		engine_group_close(from);
+		if (err && !unreadable)
+			return msg_set(m, err, "group %u: %s", i, err_text(err));
+		if (!err || n->repair.copied_ns[i] ||
+		    !kv_members_have(&n->roster.groups[i].members, n->cfg.id))
+			continue;
+		n->repair.unreadable[i] = true;
+		result = msg_set(m, ERR_CORRUPT, "group %u must be repaired first", i);
+	}
+	return result;
+}
+
+static int check_space(struct kv_node *n, struct msg *m)
+{
+	struct kv_node_status disk = {0};
+	struct engine_stats old;
+	uint64_t need;
+
+	engine_stats_get(n->engine, &old);
+	kv__node_disk(n->dir.path, &disk);
+	need = old.disk_bytes + engine_rocks_reserve(n->cfg.memory_bytes);
+	if (disk.disk_free >= need || disk.disk_total == 0)
+		return 0;
+	return msg_set(m, ERR_NOSPACE, "a second engine needs %llu MiB: free space, and restart",
+		       (unsigned long long)(need >> 20));
+}
+
+/* Fills NEW, from the old engine if that is open. */
+static int build(struct kv_node *n, struct msg *m)
+{
+	struct engine *fresh = NULL;
+	int err = n->engine ? check_space(n, m) : 0;
+
+	remove_tree(n, NEW);
+	if (!err)
+		err = open_at(n, NEW, (struct engine_config){0}, &fresh, m);
+	if (!err && n->engine)
+		err = copy_groups(n, fresh, m);
+	engine_close(fresh);
+	if (err)
+		remove_tree(n, NEW);
+	return err;
+}
+
+static void load_copied(struct kv_node *n)
+{
+	struct buf b = BUF_INIT;
+	struct msg m;
+
+	if (datadir_read(&n->dir, BROKEN, &b, &m) == 0)
+		for (size_t i = 0; i < b.len && i < GROUPS_MAX; i++)
+			n->repair.copied_ns[i] = b.data[i];
+	buf_release(&b);
+}
+
+/* Leaves n->engine open if the node has to go on with the old one. */
+static int rebuild(struct kv_node *n, struct engine_config ec, struct msg *m)
+{
+	int err;
+
+	ec.no_compaction = true;
+	err = open_at(n, ENGINE, ec, &n->engine, m);
+	for (uint32_t i = 0; err && i < n->roster.group_count; i++)
+		if (err != ERR_CORRUPT || kv__is_only_copy(n, i))
+			return err;
+	if (err)
+		log_error("%s", m->text);
+	log_warn("rebuilding the engine in %s", n->dir.path);
+	load_copied(n);
+	err = build(n, m);
+	if (err && n->engine) {
+		log_warn("cannot rebuild the engine yet, and runs it without compaction: %s", m->text);
+		n->repair.broken = true;
+		return 0;
+	}
+	engine_close(n->engine);
+	n->engine = NULL;
+	for (uint32_t i = 0; i < GROUPS_MAX; i++)
+		n->repair.copied_ns[i] = 0;
+	return err ? err : swap(n, m);
+}
+
+int kv__engine_open(struct kv_node *n, struct msg *m)
+{
+	struct engine_config ec = {.reserve_bytes = engine_rocks_reserve(n->cfg.memory_bytes)};
+	struct engine_config usual = {.reserve_bytes = ec.reserve_bytes, .broken = on_broken, .ctx = n};
+	bool broken = n->has_layout && datadir_has(&n->dir, BROKEN);
+	int err = 0;
+
+	if (datadir_has(&n->dir, NEW) && !datadir_has(&n->dir, ENGINE))
+		err = move(n, NEW, ENGINE, m);
+	if (!err && !broken)
+		err = open_at(n, ENGINE, usual, &n->engine, m);
+	if (broken || (err == ERR_CORRUPT && n->has_layout))
+		err = rebuild(n, ec, m);
+	if (!err && !n->engine)
+		err = open_at(n, ENGINE, usual, &n->engine, m);
+	n->repair.has_aside = datadir_has(&n->dir, ASIDE);
+	return err;
+}
+
+/* ---- afterwards ---- */
+
+struct removal {
+	struct kv_work work;
+	struct kv_node *node;
+};
+
+static void remove_aside(struct kv_work *w)
+{
+	remove_tree(container_of(w, struct removal, work)->node, ASIDE);
+}
+
+static void aside_removed(struct kv_work *w)
+{
+	log_info("no group is damaged any more: removed the old engine");
+	mem_free(container_of(w, struct removal, work));
+}
+
+void kv__rebuild_tend(struct kv_node *n)
+{
+	bool damaged = n->fenced, awaited = false, needed = false;
+	struct removal *r;
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		bool due = kv__repair_stage(n->list[i]) != KV_REPAIR_NONE;
+
+		if (n->repair.unreadable[i] && !due && !n->groups[i]) /* there is nothing to lose */
+			n->repair.copied_ns[i] = 1;
+		damaged |= due;
+		awaited |= n->repair.unreadable[i];
+		needed |= due && (!was_copied(n, i) || n->list[i]->transfer.fetch);
+	}
+	if (awaited && !needed && !n->fenced) {
+		log_warn("no damaged group depends on the old engine any more");
+		memset(n->repair.unreadable, 0, sizeof(n->repair.unreadable));
+		restart(n);
+	}
+	if (damaged || !n->repair.has_aside)
+		return;
+	n->repair.has_aside = false;
+	r = mem_must_alloc(sizeof(*r));
+	*r = (struct removal){.work = {.run = remove_aside, .done = aside_removed}, .node = n};
+	kv_worker_push(n->back, &r->work);
+}

@@ -1,0 +1,297 @@
+/* The node repairs its damaged replicas: it notes the damage on disk, and asks the other members in turn
+ * for their state. It looks from a timer, never from within a step. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/u64.h"
+#include "kv/node/node_internal.h"
+
+#define DAMAGED	     "damaged" /* by group: enum kv_damage, and why */
+#define LOOK_NS	     (100 * NS_PER_MS)
+#define ALONE_NS     (2 * NS_PER_S) /* without a sound replica: then the damaged one serves again */
+#define PAUSE_NS_MAX (60 * NS_PER_S) /* between transfers that do not help */
+#define HELPED_NS    (10 * NS_PER_S) /* without another one: the last has helped */
+
+static const struct kv_roster_group *listed(const struct node_group *g)
+{
+	return &g->node->roster.groups[g->id];
+}
+
+bool kv__is_only_copy(const struct kv_node *n, uint32_t group)
+{
+	const struct kv_members *m = &n->roster.groups[group].members;
+
+	return m->count == 1 && m->ids[0] == n->cfg.id;
+}
+
+/* A lost state of a group that has moved away is no loss. */
+static bool needs_repair(const struct node_group *g)
+{
+	return kv_replica_damage(g->replica, NULL) && kv_roster_places(listed(g), g->node->cfg.id);
+}
+
+/* For others, a learner without a state is like any learner. */
+static bool shows_damage(const struct node_group *g)
+{
+	return needs_repair(g) && (kv_replica_damage(g->replica, NULL) != KV_LOST ||
+				   kv_members_have(&listed(g)->members, g->node->cfg.id));
+}
+
+static bool is_alone(const struct node_group *g)
+{
+	return !g->repair.copying &&
+	       (kv__is_only_copy(g->node, g->id) ||
+		env_mono_ns(g->node->env) >= g->repair.source_ns + ALONE_NS);
+}
+
+/* ---- the note ---- */
+
+static void written(void *ctx, int err)
+{
+	struct kv_node *n = ctx;
+
+	n->repair.writing = false;
+	n->repair.dirty |= err != 0;
+}
+
+static void write_note(struct kv_node *n)
+{
+	struct buf b = BUF_INIT;
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		const char *why;
+
+		(void)kv_replica_damage(n->list[i]->replica, &why);
+		enc_u64(&b, n->list[i]->repair.noted);
+		enc_bytes(&b, slice_str(n->list[i]->repair.noted ? why : ""));
+	}
+	buf_must(&b);
+	n->repair.dirty = false;
+	n->repair.writing = true;
+	kv__file_write(n, DAMAGED, buf_slice(&b), written, n);
+	buf_release(&b);
+}
+
+static void note(struct node_group *g)
+{
+	const char *why;
+	enum kv_damage damage = kv_replica_damage(g->replica, &why);
+
+	if (damage == g->repair.noted || (!damage && kv_replica_refused(g->replica, NULL)))
+		return;
+	if (shows_damage(g))
+		log_error("group=%u: this replica is damaged (%s): check this node's disk", g->id, why);
+	if (damage == KV_DIVERGED)
+		(void)kv__source_close(g);
+	g->repair.noted = damage;
+	g->repair.source_ns = u64_max(g->repair.source_ns, env_mono_ns(g->node->env));
+	g->repair.alone = false;
+	g->repair.check_ns = 0;
+	g->node->repair.dirty = true;
+}
+
+int kv__repair_load(struct kv_node *n, struct msg *m)
+{
+	struct kv_time t = kv__now(n);
+	struct buf b = BUF_INIT;
+	struct dec d;
+	int err = datadir_read(&n->dir, DAMAGED, &b, m);
+
+	dec_init(&d, buf_slice(&b));
+	for (uint32_t i = 0; !err && i < n->group_count; i++) {
+		uint64_t damage = dec_u64_max(&d, KV_LOST);
+		struct slice text = dec_bytes(&d, 95);
+		char why[96];
+
+		snprintf(why, sizeof(why), "%.*s", (int)text.len, text.len ? (const char *)text.p : "");
+		if (damage == KV_DIVERGED && n->groups[i])
+			kv_replica_diverged(n->list[i]->replica, why, &t);
+		else if (damage && n->groups[i])
+			kv_replica_damaged(n->list[i]->replica, why, &t);
+		n->repair.dirty |= damage != KV_SOUND;
+	}
+	if (!err && dec_end(&d) != 0)
+		err = msg_set(m, ERR_CORRUPT, "%s/" DAMAGED ": malformed", n->dir.path);
+	buf_release(&b);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->repair.unreadable[i] && n->groups[i])
+			kv_replica_damaged(n->list[i]->replica, "engine: stored data is damaged", &t);
+	kv__repair_soon(n);
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+int kv__repair_start(struct node_group *g, const struct kv_time *t)
+{
+	const struct kv_roster_group *r = listed(g);
+	struct paxos_epoch e = {
+		.number = r->epoch, .member_count = r->members.count, .level = g->node->roster.level};
+
+	if (!kv_replica_is_lost(g->replica) ||
+	    (kv__is_only_copy(g->node, g->id) && !kv_apply_failed(g->apply)))
+		return kv_replica_start(g->replica, t);
+	memcpy(e.members, r->members.ids, sizeof(e.members));
+	g->node->groups[g->id] = kv_replica_start_lost(g->replica, &e, g->installed, t) ? g : NULL;
+	g->membership.has_rubbish = kv_apply_failed(g->apply) || kv_apply_epoch(g->apply, &e);
+	kv__groups_share(g->node);
+	return 0;
+}
+
+/* ---- fetching ---- */
+
+/* The leader first: its state is the newest. */
+static void ask_next(struct node_group *g, const struct kv_time *t)
+{
+	const struct kv_members *m = &listed(g)->members;
+
+	for (uint32_t i = 0; i <= m->count; i++) {
+		uint32_t turn = g->repair.turn++ % (m->count + 1);
+		uint32_t id = turn ? m->ids[turn - 1] : kv_replica_leader(g->replica, t->mono_ns);
+		const struct node_peer *p = id ? kv__peer(g->node, id) : NULL;
+
+		if (p && p->up) {
+			kv__fetch_start(g->node, g, id);
+			return;
+		}
+	}
+}
+
+int kv__repair_offered(struct node_group *g, uint64_t slot)
+{
+	struct kv_time t = kv__now(g->node);
+	int err = kv_replica_damage(g->replica, NULL) ? kv_replica_may_repair(g->replica, slot)
+						      : ERR_CANCELED;
+
+	if (err && err != ERR_BUSY)
+		return err;
+	kv_replica_damaged(g->replica, "", &t); /* a resumed one would outrun every source */
+	kv__touch(g);
+	if (t.mono_ns > g->repair.next_ns + HELPED_NS)
+		g->repair.pause_ns = 0;
+	g->repair.copying = !err;
+	g->repair.alone = false;
+	return err;
+}
+
+void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
+{
+	struct kv_node *n = g->node;
+	struct group_repair *x = &g->repair;
+	struct kv_time t = kv__now(n);
+
+	if (x->copying || err == ERR_BUSY)
+		x->source_ns = t.mono_ns;
+	if (x->copying && err != ERR_BUSY) /* also after a success: the new state may fail at once */
+		x->pause_ns = u64_min(2 * x->pause_ns + LOOK_NS, PAUSE_NS_MAX);
+	if (x->copying || err == ERR_NOSPACE)
+		x->no_room = err == ERR_NOSPACE;
+	x->next_ns = t.mono_ns + (x->copying ? x->pause_ns : LOOK_NS);
+	x->copying = false;
+	if (err)
+		return;
+	n->groups[g->id] = g;
+	g->membership.has_rubbish = false;
+	g->estimated_ns = 0;
+	kv__groups_share(n);
+	kv_replica_repaired(g->replica, slot, &t);
+	if (n->rescue.halted_below) /* a core that has just started does not know */
+		kv_replica_halt(g->replica, n->rescue.halted_below, &t);
+	x->turn = 0;
+	n->repair.repairs++;
+	log_info("group=%u: this replica is repaired", g->id);
+}
+
+/* ---- the timer ---- */
+
+static void tend(struct node_group *g, const struct kv_time *t)
+{
+	struct group_repair *x = &g->repair;
+
+	if (shows_damage(g) && is_alone(g)) {
+		bool resumed = kv_replica_resume(g->replica, t) || !kv_replica_refused(g->replica, NULL);
+
+		if (!x->alone)
+			log_error("group=%u: no repair is possible now; this replica %s", g->id,
+				  resumed ? "serves what it can read" : "cannot serve");
+		x->alone = true;
+		kv__touch(g);
+	}
+	if (!g->transfer.fetch && t->mono_ns >= x->next_ns && !g->membership.retiring &&
+	    !kv__is_halted(g->node))
+		ask_next(g, t);
+}
+
+static void on_timer(struct env_timer *timer)
+{
+	struct kv_node *n = container_of(timer, struct kv_node, repair.timer);
+	struct kv_time t = kv__now(n);
+	bool any = false;
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct node_group *g = n->list[i];
+		bool due = needs_repair(g) && !n->stopping;
+
+		note(g);
+		kv__recheck_tend(g, due && !kv_replica_refused(g->replica, NULL));
+		if (due)
+			tend(g, &t);
+		any |= due;
+	}
+	if (n->repair.dirty && !n->repair.writing)
+		write_note(n);
+	if (!n->repair.writing && !n->stopping)
+		kv__rebuild_tend(n);
+	if ((any || n->repair.writing) && !timer->armed)
+		env_timer_set(n->env, timer, t.mono_ns + LOOK_NS);
+}
+
+void kv__repair_soon(struct kv_node *n)
+{
+	bool due = n->repair.dirty || n->repair.has_aside;
+
+	for (uint32_t i = 0; i < n->group_count; i++)
+		due |= n->list[i]->repair.noted || kv_replica_damage(n->list[i]->replica, NULL);
+	if (!due || n->closed)
+		return;
+	n->repair.timer.fire = on_timer;
+	env_timer_set(n->env, &n->repair.timer, env_mono_ns(n->env));
+}
+
+/* ---- telling ---- */
+
+enum kv_repair kv__repair_stage(const struct node_group *g)
+{
+	if (!shows_damage(g))
+		return KV_REPAIR_NONE;
+	if (!kv_replica_refused(g->replica, NULL))
+		return KV_REPAIR_SERVES;
+	if (g->repair.no_room)
+		return KV_REPAIR_NO_ROOM;
+	return g->repair.alone ? KV_REPAIR_WAITS : KV_REPAIR_RUNS;
+}
+
+uint32_t kv__repair_count(const struct kv_node *n)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < n->group_count; i++)
+		count += shows_damage(n->list[i]);
+	return count;
+}
+
+void kv__repair_note(const struct node_group *g, char *out, size_t size)
+{
+	static const char *const doing[] = {[KV_REPAIR_RUNS] = "repairing",
+					    [KV_REPAIR_NO_ROOM] = "no free space for the repair",
+					    [KV_REPAIR_WAITS] = "waits for a sound copy",
+					    [KV_REPAIR_SERVES] = "serves what it can read"};
+	enum kv_repair stage = kv__repair_stage(g);
+	const char *why;
+
+	(void)kv_replica_damage(g->replica, &why);
+	if (g->repair.copying)
+		snprintf(out, size, "damaged; repairing, %llu KiB so far (%s)",
+			 (unsigned long long)(kv__fetch_copied(g) / 1024), why);
+	else if (stage != KV_REPAIR_NONE)
+		snprintf(out, size, "damaged; %s (%s)", doing[stage], why);
+}

@@ -1,0 +1,57 @@
+/* Damaged replicas and engines (README.md, "Repair"). Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_REPAIR_H
+#define PAXFS_KV_NODE_REPAIR_H
+
+#include "base/env.h"
+#include "kv/replica/replica.h"
+#include "kv/roster/report.h"
+
+struct kv_node;
+struct node_group;
+struct repair_check;
+
+struct node_repair {
+	struct env_timer timer;
+	bool dirty, writing; /* the file `damaged` */
+	uint64_t repairs;    /* that are complete, since the start */
+
+	/* node_rebuild.c */
+	bool has_aside;		       /* an old engine is kept */
+	bool broken;		       /* this one is, and runs without compaction, */
+	bool unreadable[GROUPS_MAX];   /* until these groups are repaired */
+	_Atomic uint64_t copied_ns[GROUPS_MAX]; /* when a peer last sent a whole state; 0: never */
+};
+
+struct group_repair {
+	enum kv_damage noted;
+	uint64_t source_ns; /* when a sound replica was last heard of, or the damage noted */
+	uint64_t next_ns;   /* when to ask again */
+	uint64_t pause_ns;  /* after the last transfer */
+	uint32_t turn;	    /* among the members */
+	bool copying;	    /* a source has been accepted, and the replica must stay stopped */
+	bool alone;	    /* it has logged that there is no source */
+	bool no_room;
+	struct repair_check *check; /* reads the whole state; NULL: nothing does */
+	uint64_t check_ns;	    /* the next one is due */
+};
+
+/* ---- node_repair.c ---- */
+int kv__repair_start(struct node_group *g, const struct kv_time *t); /* as kv_replica_start */
+bool kv__is_only_copy(const struct kv_node *n, uint32_t group);
+int kv__repair_load(struct kv_node *n, struct msg *m);		     /* after all have started */
+void kv__repair_soon(struct kv_node *n); /* a replica has changed; from anywhere on the loop */
+enum kv_repair kv__repair_stage(const struct node_group *g);
+uint32_t kv__repair_count(const struct kv_node *n); /* of replicas that need a repair */
+void kv__repair_note(const struct node_group *g, char *out, size_t size); /* if it is damaged */
+/* From a fetch for a damaged replica: its source has a state of @slot (0: go on); it has ended. */
+int kv__repair_offered(struct node_group *g, uint64_t slot);
+void kv__repair_fetched(struct node_group *g, uint64_t slot, int err);
+
+/* ---- node_rebuild.c ---- */
+int kv__engine_open(struct kv_node *n, struct msg *m);
+void kv__rebuild_tend(struct kv_node *n); /* a repair has begun or ended */
+
+/* ---- node_recheck.c ---- */
+void kv__recheck_tend(struct node_group *g, bool resumed);
+
+#endif

@@ -189,7 +189,9 @@ bool sim_node_well(const struct sim_node *n)
 	if (!sim_node_up(n))
 		return false;
 	for (uint32_t i = 0; i < n->kv->group_count; i++)
-		if (kv_replica_refused(n->kv->list[i]->replica, &why) != 0)
+		if (kv_replica_refused(n->kv->list[i]->replica, &why) != 0 &&
+		    (kv_replica_damage(n->kv->list[i]->replica, NULL) != KV_LOST ||
+		     kv__repair_stage(n->kv->list[i]))) /* else the group has moved away */
 			return false;
 	return true;
 }

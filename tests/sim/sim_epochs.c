@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "consensus/paxos_private.h"
 #include "kv/replica/apply_epoch.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
@@ -64,7 +65,7 @@ static const struct sim_disk *disk_of(uint32_t node)
 {
 	const struct sim_node *n = sim_node_of(node);
 
-	return n && !n->damaged ? n->machine.disk : NULL;
+	return n && !n->damaged && !sim_rot_lost_engine(n) ? n->machine.disk : NULL;
 }
 
 static bool has_tombstone(const struct sim_disk *d, uint32_t group)
@@ -181,7 +182,7 @@ static bool check_epoch(const struct paxos *p)
 		begin_epoch(p);
 		return true;
 	}
-	if (!e || e->slot != p->cfg.epoch_slot || e->level != p->cfg.level ||
+	if (!e || (!p->damaged && (e->slot != p->cfg.epoch_slot || e->level != p->cfg.level)) ||
 	    e->members.count != p->cfg.member_count ||
 	    memcmp(e->members.ids, p->cfg.members, sizeof(uint32_t) * e->members.count) != 0)
 		sim_violation("group %u: two truths about epoch %" PRIu64, p->cfg.group, p->cfg.epoch);
@@ -203,7 +204,7 @@ void sim_epochs_on_start(const struct paxos *p)
 	if (births[self] && births[self] != sim_node_identity(n).birth)
 		sim_violation("a second data directory runs as node %u", self);
 	births[self] = sim_node_identity(n).birth;
-	if (has_state == p->cfg.dormant)
+	if (has_state == p->cfg.dormant && !p->damaged)
 		sim_violation("group %u starts %s a replica, against its disk", group,
 			      has_state ? "without" : "with");
 	(void)check_epoch(p);

@@ -6,6 +6,7 @@
 #include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_scrub.h"
@@ -244,7 +245,7 @@ static uint64_t oldest_ns(void)
 
 static bool is_converged(void)
 {
-	return sim_cluster_converged() == 1;
+	return sim_rot_is_over() && sim_cluster_converged() == 1;
 }
 
 static bool is_at_rest(void)

@@ -14,6 +14,7 @@
 #include "kv/replica/apply.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_lease.h"
@@ -422,6 +423,7 @@ static void on_committed(struct sim_disk *d, uint32_t group, uint64_t slot, uint
 static void on_installed(struct sim_disk *d, uint32_t group, uint64_t slot)
 {
 	sim_watch_stats.snapshots++;
+	sim_rot_on_installed(d, group);
 	sim_trace("disk %s: group %u installed at slot %llu", sim_disk_name(d), group,
 		  (unsigned long long)slot);
 	if (!sim_rescue_forked)

@@ -50,10 +50,12 @@ echo "views"
 run --load views --from 1 --seeds 24 --seconds 15 --jobs "$JOBS"
 echo "scrubs"
 run --from 10000004 --seeds 4 --seconds 10 --jobs "$JOBS"
+echo "repairs"
+run --attack rot --from 1 --seeds 12 --seconds 15 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"
-for attack in upgrade finish steps minority return target replace damage address churn; do
+for attack in upgrade finish steps minority return target replace damage address churn decay; do
 	run --attack "$attack" --from 1 --seeds 3 --seconds 15 --jobs "$JOBS"
 done
 run --attack crowd --seed 1 --seconds 8

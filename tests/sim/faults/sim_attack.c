@@ -4,6 +4,7 @@
 
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
@@ -42,6 +43,7 @@ static const struct {
 	uint32_t traps, ppm;
 } plots[SIM_ATTACK_COUNT] = {
 	[SIM_ATTACK_uncut] = {0, 0, TRAP(UNCUT) | TRAP(STILL_UNCUT), 900000},
+	[SIM_ATTACK_decay] = {TASK(MEMBERS) | TASK(LEAD) | TASK(UNDO), 1000, 0, 0},
 	[SIM_ATTACK_upgrade] = {TASK(JOIN), 2000, TRAP(BLOW), 300000},
 	[SIM_ATTACK_finish] = {TASK(FINISH) | TASK(MEMBERS), 500, TRAP(BLOW), 300000},
 	[SIM_ATTACK_steps] = {TASK(MEMBERS) | TASK(UNDO) | TASK(DRAIN), 300, TRAP(BLOW), 150000},
@@ -86,7 +88,7 @@ static void configure_changes(enum sim_attack a, struct sim_cluster_config *c)
 	c->level_1_ppm = a == SIM_ATTACK_upgrade ? 400000 : 0;
 	if (a == SIM_ATTACK_upgrade || a == SIM_ATTACK_finish)
 		c->level_2_ppm = a == SIM_ATTACK_finish ? 300000 : 0;
-	if (a == SIM_ATTACK_replace || a == SIM_ATTACK_damage)
+	if (a == SIM_ATTACK_replace || a == SIM_ATTACK_damage || a == SIM_ATTACK_decay)
 		c->members_min = 3;
 	if (a == SIM_ATTACK_crowd) {
 		c->groups = 23;
@@ -117,6 +119,8 @@ void sim_attack_configure(enum sim_attack a, struct sim_cluster_config *c, struc
 		c->retain_bytes = a == SIM_ATTACK_uncut ? 1 : 1024 * 1024;
 		l->think_max_ns = 100 * NS_PER_MS;
 	}
+	if (a == SIM_ATTACK_rot)
+		l->think_max_ns = 100 * NS_PER_MS;
 	if (a != SIM_ATTACK_snapshot && a != SIM_ATTACK_recycle && a != SIM_ATTACK_all)
 		return;
 	c->segment_bytes = 256 * 1024;
@@ -396,7 +400,7 @@ static uint64_t (*const blows[SIM_ATTACK_COUNT])(void) = {
 	[SIM_ATTACK_client] = blow_client,     [SIM_ATTACK_snapshot] = blow_snapshot,
 	[SIM_ATTACK_handover] = blow_handover, [SIM_ATTACK_recycle] = blow_recycle,
 	[SIM_ATTACK_full] = blow_full,	       [SIM_ATTACK_uncut] = blow_uncut,
-	[SIM_ATTACK_outrun] = blow_outrun,
+	[SIM_ATTACK_outrun] = blow_outrun,     [SIM_ATTACK_rot] = blow_none,
 };
 
 /* ---- decision ---- */
@@ -449,6 +453,8 @@ void sim_attack_start(enum sim_attack a)
 	sim_traps_set(plots[a].traps, plots[a].ppm);
 	if (a == SIM_ATTACK_damage)
 		sim_nemesis_start_damage();
+	if (a == SIM_ATTACK_rot || a == SIM_ATTACK_decay)
+		sim_rot_start();
 	if (plots[a].tasks)
 		sim_operator_start(plots[a].tasks, plots[a].gap_ms * NS_PER_MS);
 	else
@@ -458,4 +464,5 @@ void sim_attack_start(enum sim_attack a)
 void sim_attack_stop(void)
 {
 	at.on = false;
+	sim_rot_stop();
 }

@@ -25,6 +25,8 @@ struct sim_load_config;
 	X(all, "all of the above in turn")                                                          \
 	X(uncut, "a deposed leader dies between a snapshot's install and the cut of its log")       \
 	X(outrun, "a deposed leader dies when its engine has entries that its log has not")         \
+	X(rot, "replicas are damaged and engines lost, beside other faults; all must heal")         \
+	X(decay, "the same while groups move")                                                      \
 	X(upgrade, "blows at each step of the upgrade and of joining, among nodes of level 1")      \
 	X(finish, "the same from level 2 to 3, among nodes of level 2 and moves")                   \
 	X(steps, "kills, freezes and power cuts at each step of a move")                            \

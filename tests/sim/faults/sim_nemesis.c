@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_watch.h"
@@ -546,7 +547,7 @@ bool sim_nemesis_has_room(void)
 	return damaged_count() == 0;
 }
 
-void sim_nemesis_start(void)
+static void draw_faults(void)
 {
 	for (unsigned i = 0; i < ACT_COUNT; i++)
 		nem.enabled[i] = sim_chance(500000);
@@ -558,6 +559,19 @@ void sim_nemesis_start(void)
 	for (uint32_t i = 1; i <= node_count(); i++)
 		if (sim_chance(700000))
 			draw_disk(sim_disk_faults(sim_cluster.nodes[i].machine.disk));
+}
+
+void sim_nemesis_start(void)
+{
+	draw_faults();
+	next(NULL);
+}
+
+void sim_nemesis_start_harmless(void)
+{
+	draw_faults();
+	nem.enabled[ACT_ROT] = false;
+	nem.gap_ns *= 10; /* or the nodes are seldom all up */
 	next(NULL);
 }
 
@@ -607,6 +621,8 @@ void sim_nemesis_heal_quorum(void)
 
 	nem.on = false;
 	heal_network();
+	if (!sim_rot_is_over()) /* any node may have the only sound replica */
+		away = 0;
 	for (uint32_t i = 1; i <= node_count(); i++)
 		if (sim_cluster.nodes[i].damaged && away > 0)
 			away--;

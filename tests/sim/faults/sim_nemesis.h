@@ -15,6 +15,7 @@
 
 bool sim_nemesis_has_room(void); /* for faults of others: no disk is damaged */
 void sim_nemesis_start(void);	    /* draws kinds and rates */
+void sim_nemesis_start_harmless(void); /* only faults that a restart or time repairs */
 void sim_nemesis_start_damage(void); /* only the faults that destroy data */
 void sim_nemesis_strike(void); /* now, at a commit: at its coordinator, or at all nodes */
 void sim_nemesis_spare_data(void);  /* no more faults that destroy data */

@@ -164,6 +164,8 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(MISDIRECTED_WRITE, "log writes misdirected")                                              \
 	X(LOG_ROT, "bits flipped in logs")                                                          \
 	X(ENGINE_ROT, "records damaged in engines")                                                 \
+	X(ENGINE_LOST, "engines lost")                                                              \
+	X(FINDING, "replicas reported as damaged")                                                  \
 	X(SLOW_DISK, "disks slow for a while")                                                      \
 	X(SLOW_SYNC, "single slow writes")                                                          \
 	X(SYNC_FAIL, "writes failed")                                                               \

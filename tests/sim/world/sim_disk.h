@@ -50,6 +50,7 @@ void sim_disk_crash(struct sim_disk *d);
  * brings them about. */
 bool sim_disk_rot_log(struct sim_disk *d);    /* flips bits in a record that is synced, or a header */
 bool sim_disk_rot_engine(struct sim_disk *d); /* a flushed record cannot be read any more: ERR_CORRUPT */
+void sim_disk_lose_engine(struct sim_disk *d); /* as after a rebuild that could copy nothing */
 bool sim_disk_lose_write(struct sim_disk *d); /* the newest write of the log never happened */
 bool sim_disk_misdirect(struct sim_disk *d);  /* an older write went elsewhere in the log, over others */
 struct sim_disk *sim_disk_copy(const struct sim_disk *d); /* as it is; has no name, holds no lock */

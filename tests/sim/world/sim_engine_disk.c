@@ -277,3 +277,10 @@ bool sim_disk_rot_engine(struct sim_disk *d)
 		  sim_disk_name(d), g->id, n->table);
 	return true;
 }
+
+void sim_disk_lose_engine(struct sim_disk *d)
+{
+	sim_engine__clear(d);
+	sim_fault_note(SIM_FAULT_ENGINE_LOST);
+	sim_trace("disk %s: the engine is lost", sim_disk_name(d));
+}

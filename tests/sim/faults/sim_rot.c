@@ -1,0 +1,218 @@
+#include "tests/sim/faults/sim_rot.h"
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+#include "tests/sim/faults/sim_attack.h"
+#include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/sim_cluster.h"
+#include "tests/sim/sim_members.h"
+#include "tests/sim/world/sim_disk.h"
+#include "tests/sim/world/sim_internal.h"
+
+#define LOOK_NS (200 * NS_PER_MS)
+
+enum blow { BLOW_FINDING, BLOW_DIVERGENCE, BLOW_ENGINE, BLOW_RECORDS };
+
+static struct {
+	bool on;
+	bool lost[SIM_NODES_MAX + 1]; /* an engine, ever */
+	struct victim {
+		bool is;
+		bool hidden; /* it may have unreadable records that nobody has met */
+		bool diverged[GROUPS_MAX], noted[GROUPS_MAX]; /* until an install; on its disk */
+	} victims[SIM_NODES_MAX + 1];
+} rot;
+
+/* ---- what happens on a node's loop ---- */
+
+struct visit {
+	struct sim_item item;
+	struct sim_node *node;
+	uint32_t group;
+	enum blow blow; /* BLOW_RECORDS: look for unreadable ones, as a scrub does */
+};
+
+static void scrub(struct sim_node *n, const struct kv_time *t)
+{
+	bool clean = true;
+	uint32_t crc;
+
+	for (uint32_t i = 0; i < n->kv->group_count; i++) {
+		struct node_group *g = n->kv->groups[i];
+
+		if (g && engine_checksum(kv_apply_engine(g->apply), &crc) != 0) {
+			kv_replica_damaged(g->replica, "found by a scrub", t);
+			clean = false;
+		}
+	}
+	rot.victims[n->id].hidden &= !clean;
+}
+
+static void visit_run(struct sim_item *item)
+{
+	struct visit v = *container_of(item, struct visit, item);
+	struct kv_node *kv = v.node->kv;
+	struct node_group *g = kv && !kv->closed ? kv->groups[v.group] : NULL;
+	struct kv_time t;
+
+	mem_free(container_of(item, struct visit, item));
+	if (!kv || kv->closed)
+		return;
+	t = kv__now(kv);
+	if (v.blow == BLOW_RECORDS)
+		scrub(v.node, &t);
+	else if (g && v.blow == BLOW_FINDING)
+		kv_replica_damaged(g->replica, "found by a scrub", &t);
+	else if (g)
+		kv_replica_diverged(g->replica, "found by a scrub", &t);
+	if (g && v.blow == BLOW_DIVERGENCE && !sim_cluster.cfg.members_min)
+		rot.victims[v.node->id].diverged[v.group] = true;
+}
+
+static void visit(struct sim_node *n, uint32_t group, enum blow blow)
+{
+	struct visit *v = mem_must_alloc(sizeof(*v));
+
+	*v = (struct visit){.item.run = visit_run, .node = n, .group = group, .blow = blow};
+	sim__loop_post(n->loop, &v->item, sim_now());
+}
+
+/* ---- checks ---- */
+
+void sim_rot_on_installed(const struct sim_disk *d, uint32_t group)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (sim_cluster.nodes[i].machine.disk == d)
+			rot.victims[i].diverged[group] = rot.victims[i].noted[group] = false;
+}
+
+/* Only a crash before the note is written may forget a divergence. */
+static void check_diverged(const struct sim_node *n, struct victim *v)
+{
+	for (uint32_t i = 0; i < n->kv->group_count; i++) {
+		const struct node_group *g = n->kv->list[i];
+
+		if (v->noted[i] && !kv_replica_refused(g->replica, NULL))
+			sim_violation("group %u: node %u uses a state that has diverged", i, n->id);
+		v->noted[i] |= v->diverged[i] && g->repair.noted == KV_DIVERGED &&
+			       !n->kv->repair.dirty && !n->kv->repair.writing;
+	}
+}
+
+static bool is_repaired(const struct sim_node *n)
+{
+	if (!sim_node_belongs(n))
+		return true;
+	if (!sim_node_up(n) || rot.victims[n->id].hidden || n->kv->repair.dirty ||
+	    n->kv->repair.writing)
+		return false;
+	return kv__repair_count(n->kv) == 0;
+}
+
+bool sim_rot_lost_engine(const struct sim_node *n)
+{
+	return rot.lost[n->id];
+}
+
+bool sim_rot_is_over(void)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (rot.victims[i].is)
+			return false;
+	return true;
+}
+
+/* ---- blows ---- */
+
+/* Could @n go on from its own disk and the logs of the others? */
+static bool is_current(const struct sim_node *n)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct sim_node *o = &sim_cluster.nodes[i];
+
+		for (uint32_t group = 0; !o->spare && group <= sim_cluster.cfg.groups; group++) {
+			struct paxos_status s;
+
+			if (!sim_node_up(o) || o->kv->group_count == 0)
+				return false;
+			kv_replica_status(o->kv->list[group]->replica, 0, &s);
+			if (sim_disk_engine_slot(n->machine.disk, group) + 1 < s.log_start)
+				return false;
+		}
+	}
+	return true;
+}
+
+/* One node at a time; or all but one, if that one is current and the others stop at once. */
+static bool may_strike(const struct sim_node *n, enum blow blow)
+{
+	bool keeper = false;
+
+	if (sim_rot_is_over())
+		return !sim_cluster.cfg.members_min || sim_roster_may_damage(n);
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct sim_node *o = &sim_cluster.nodes[i];
+
+		if (rot.victims[i].hidden)
+			return false;
+		keeper |= o != n && !rot.victims[i].is && is_current(o);
+	}
+	return keeper && blow != BLOW_RECORDS && !sim_cluster.cfg.members_min;
+}
+
+static void strike(struct sim_node *n, enum blow blow)
+{
+	struct victim *v = &rot.victims[n->id];
+
+	if (!sim_node_up(n) || n->kv->group_count == 0 || !may_strike(n, blow))
+		return;
+	/* With a lagging log, it acknowledges what only its engine has. Losing that is amnesia. */
+	if (blow >= BLOW_ENGINE && (wal_busy(n->kv->wal) || n->kv->appended))
+		return;
+	v->is = true;
+	if (blow == BLOW_FINDING || blow == BLOW_DIVERGENCE) {
+		sim_fault_note(SIM_FAULT_FINDING);
+		visit(n, (uint32_t)sim_below(n->kv->group_count), blow);
+		return;
+	}
+	sim_attack_kill(n->id, sim_between(5 * NS_PER_MS, NS_PER_S));
+	if (blow == BLOW_ENGINE) {
+		sim_disk_lose_engine(n->machine.disk);
+		*v = (struct victim){.is = true};
+		rot.lost[n->id] = true;
+	}
+	for (uint64_t k = sim_between(1, 8); blow == BLOW_RECORDS && k > 0; k--)
+		v->hidden |= sim_disk_rot_engine(n->machine.disk);
+}
+
+static void look(void *ctx)
+{
+	(void)ctx;
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		struct sim_node *n = &sim_cluster.nodes[i];
+		struct victim *v = &rot.victims[i];
+
+		if (sim_node_up(n))
+			check_diverged(n, v);
+		if (sim_node_up(n) && v->hidden && sim_chance(200000))
+			visit(n, 0, BLOW_RECORDS);
+		v->is &= !is_repaired(n);
+	}
+	for (unsigned k = 0; rot.on && k < 3 && sim_chance(400000); k++)
+		strike(sim_node_any(), (enum blow)sim_below(BLOW_RECORDS + 1));
+	sim_at(sim_now() + LOOK_NS, look, NULL);
+}
+
+void sim_rot_start(void)
+{
+	rot.on = true;
+	if (sim_chance(700000))
+		sim_nemesis_start_harmless();
+	look(NULL);
+}
+
+void sim_rot_stop(void)
+{
+	rot.on = false;
+}

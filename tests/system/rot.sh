@@ -1,0 +1,94 @@
+#!/bin/bash
+# Flipped bytes in the files of engines: the nodes repair themselves while a client writes.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+
+KEYS=12
+
+flip() { # flip FILE: 16 bytes in its middle, or at OFFSET
+	local at=${2:-$(($(stat -c %s "$1") / 2))}
+	dd if="$1" bs=1 skip="$at" count=16 status=none | tr '\0-\377' '\200-\377\0-\177' |
+		dd of="$1" bs=1 seek="$at" conv=notrunc status=none
+}
+largest() { find "$T/data/n$1/engine" -name "$2" -printf '%s %p\n' | sort -n | tail -n 1 | cut -d' ' -f2; }
+stop() { # stop N: its log begins anew
+	node_kill "$1" TERM
+	: >"$T/data/n$1.log"
+}
+says() { grep -qE -- "$2" "$T/data/n$1.log" || die "node $1 does not say: $2"; }
+# shellcheck disable=SC2317 # called by soon
+healed() { px nodes -o json | jq -e 'all(.nodes[]; .up)' && ! px nodes | grep damaged && px status; }
+intact() {
+	local i
+	for i in $(seq $KEYS); do px get "f$i" | cmp - "$T/value"; done
+}
+settled() {
+	soon healed
+	"$PROG/replicasame" "$EP" 60
+	intact
+}
+# shellcheck disable=SC2317 # called by soon
+reads_all() { # reads_all N: a checksum reads every record, and is the only reader
+	"$PROG/replicasame" "$EP" 1 || true
+	says "$1" "$2"
+}
+
+test_start() {
+	found 3 1
+	px balance --off
+	head -c 200K /dev/urandom >"$T/value"
+	for i in $(seq $KEYS); do px put "f$i" -f "$T/value"; done
+	faulty_mount
+	mkdir "$MNT/acked"
+	writer_start "$MNT/acked" 60
+}
+test_a_damaged_blob_file() {
+	endpoints
+	stop 3
+	flip "$(largest 3 '*.blob')"
+	serve 3
+	soon reads_all 3 'this replica is repaired'
+	settled
+}
+test_a_damaged_manifest() {
+	endpoints
+	stop 2
+	flip "$(largest 2 'MANIFEST-*')"
+	serve 2
+	soon says 2 'removed the old engine'
+	[ ! -e "$T/data/n2/engine.damaged" ]
+	settled
+}
+test_damaged_tables() {
+	endpoints
+	stop 1
+	find "$T/data/n1/engine" -name '*.sst' | while read -r file; do flip "$file" 20; done
+	serve 1
+	soon says 1 'removed the old engine'
+	settled
+}
+test_nothing_was_lost() {
+	endpoints
+	writer_stop "$MNT/acked"
+	note "the longest pause of the writer: $PAUSE_MS ms"
+}
+# Node 1 has the only sound copy, and is away at first.
+test_two_damaged_copies() {
+	endpoints
+	for n in 1 2 3; do stop $n; done
+	flip "$(largest 2 '*.blob')" 300000
+	flip "$(largest 3 '*.blob')" 900000
+	serve 2
+	serve 3
+	for n in 2 3; do soon reads_all $n 'serves what it can read'; done
+	soon px put while-damaged yes
+	exits 1 'start the missing nodes, so that' px health --all
+	if grep rescue "$T/said"; then die "a rescue is not needed"; fi
+	stop 3
+	serve 3
+	exits 1 'has a damaged copy of group 1' px nodes
+	serve 1
+	settled
+	[ "$(px get while-damaged)" = yes ]
+}
+run_tests

@@ -238,7 +238,7 @@ static void io_changed(void *ctx, struct kv_replica *r)
 		log_role(g, &s);
 	}
 	kv__touch(g);
-	if (kv_replica_damage(r, NULL) != g->repair.noted)
+	if (kv_replica_damage(r, NULL) != g->repair.noted || g->repair.alone)
 		kv__repair_soon(n);
 	if (kv__is_marked(n) && (g->id == 0 || n->roster.groups[g->id].move != KV_MOVE_STEADY))
 		kv__tend_soon(n);

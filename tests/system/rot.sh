@@ -3,7 +3,7 @@
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 
-KEYS=12
+KEYS=3
 
 flip() { # flip FILE: 16 bytes in its middle, or at OFFSET
 	local at=${2:-$(($(stat -c %s "$1") / 2))}
@@ -36,10 +36,11 @@ reads_all() { # reads_all N: a checksum reads every record, and is the only read
 test_start() {
 	found 3 1
 	px balance --off
-	head -c 200K /dev/urandom >"$T/value"
+	head -c 800K /dev/urandom >"$T/value"
 	for i in $(seq $KEYS); do px put "f$i" -f "$T/value"; done
 	faulty_mount
-	mkdir "$MNT/acked"
+	mkdir "$MNT/acked" "$MNT/small"
+	split -b 2000 -a 3 <(head -c 200K "$T/value") "$MNT/small/" # these lie in tables
 	writer_start "$MNT/acked" 60
 }
 test_a_damaged_blob_file() {
@@ -50,21 +51,30 @@ test_a_damaged_blob_file() {
 	soon reads_all 3 'this replica is repaired'
 	settled
 }
-test_a_damaged_manifest() {
+# shellcheck disable=SC2317 # called by soon
+compacts() { # compacts N: each flush adds a table
+	head -c 2000 /dev/urandom >"$MNT/more"
+	"$PROG/replicasame" "$EP" 5 flush || true
+	says "$1" 'removed the old engine'
+}
+test_a_compaction_meets_damage() {
 	endpoints
 	stop 2
-	flip "$(largest 2 'MANIFEST-*')"
+	flip "$(largest 2 '*.sst')"
 	serve 2
-	soon says 2 'removed the old engine'
-	[ ! -e "$T/data/n2/engine.damaged" ]
+	soon compacts 2
+	says 2 'the engine has stopped'
+	node_alive 2
 	settled
+	cat "$MNT"/small/* | cmp - <(head -c 200K "$T/value")
 }
-test_damaged_tables() {
+test_a_damaged_manifest() {
 	endpoints
 	stop 1
-	find "$T/data/n1/engine" -name '*.sst' | while read -r file; do flip "$file" 20; done
+	flip "$(largest 1 'MANIFEST-*')"
 	serve 1
 	soon says 1 'removed the old engine'
+	[ ! -e "$T/data/n1/engine.damaged" ]
 	settled
 }
 test_nothing_was_lost() {

@@ -52,9 +52,13 @@ test_one_node_finds_damage_by_itself() {
 	flip "$(largest 1 blob)" 50
 	soon exits 1 'scrub found the copy of group 1 on node 1 damaged' px health --all
 	curl -s http://127.0.0.1:7500/metrics | grep -x 'paxfs_group_scrub_damaged{group="1"} 1'
-	restart 1
+	node_kill 1 TERM
+	serve 1
+	soon px put small value
 	exits 1 'group 1: the copy on node 1 has damaged data on its disk: NOT repaired.*no other copy.*backup' \
 		px scrub --wait -t 60
 	px put small value
+	exits 1 'damaged' px get large
+	soon exits 1 'serves what it can read.*no sound copy is left' px health --all
 }
 run_tests

@@ -93,6 +93,7 @@ struct fs_options {
 	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
 	bool observer; /* read-only, and writes no record at all: takes no locks, holds no orphans */
+	bool frozen;   /* the backend never changes, so hints answer without a request */
 	bool atime; /* default: relatime */
 	bool noatime;
 	bool keep_found; /* an inode stays usable for a moment after a lookup, even without a name */
@@ -106,6 +107,8 @@ int fs_format(const struct fs_backend *b, const struct fs_cred *owner);
 /* From a fiber: checks the format version, and raises an older one unless read-only. ERR_NOT_READY
  * when not formatted, ERR_UNSUPPORTED of a later version. */
 int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **out, struct msg *m);
+/* A snapshot of @live, as a frozen observer, without a request. @b: of fs_backend_pinned. */
+struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b);
 /* Finishes the reaping of what this mount holds; from a fiber. Takes NULL. */
 void fs_close(struct fs *fs);
 

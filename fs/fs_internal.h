@@ -53,6 +53,10 @@ struct fs_dentry_hint {
 struct fs_hints {
 	struct fs_inode_hint *inodes;
 	struct fs_dentry_hint *dentries;
+	struct { /* if frozen: the last lookup, and how many before it went in the order of a listing */
+		fs_ino dir;
+		uint64_t hash, run;
+	} last;
 };
 
 /* ---- counted blocks of files with holes (holes.c) ---- */
@@ -300,6 +304,8 @@ void fs__name_set(struct fs *fs, struct fs_name *n, uint64_t version, const stru
 uint32_t fs__name_read(struct fs_op *op, const struct fs_name *n);
 /* What they found; a file's inode goes to the hints. ERR_CORRUPT. */
 int fs__name_take(struct fs_op *op, struct fs_name *n, uint32_t read);
+/* If frozen: the hints get this name and the next ones of a listing, with their inodes. A request. */
+void fs__names_ahead(struct fs *fs, const struct fs_name *n);
 int fs__name_get(struct fs *fs, struct fs_name *n); /* a request; sets `present` */
 /* The condition under which the name may be made. */
 uint32_t fs__if_free(struct fs_op *op, const struct fs_name *n);

@@ -241,6 +241,17 @@ int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **
 	return 0;
 }
 
+struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b)
+{
+	struct fs *fs = fs__new(b, &(struct fs_options){.read_ahead_bytes = live->o.read_ahead_bytes,
+							.observer = true,
+							.frozen = true});
+
+	fs->hash_mask = live->hash_mask;
+	memcpy(fs->hash_key, live->hash_key, sizeof(live->hash_key));
+	return fs;
+}
+
 static void wake_sleepers(struct fs *fs, bool all)
 {
 	struct fs_task *t;

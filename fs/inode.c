@@ -31,6 +31,8 @@ int fs__inode_get(struct fs *fs, fs_ino ino, struct fs_inode *rec)
 	struct fs_op op;
 	int err;
 
+	if (fs->o.frozen && fs__hint_inode(fs, ino, rec))
+		return 0;
 	fs__op_begin(&op, fs);
 	fs__key_inode(&k, ino);
 	txn_get(&op.m, fs__key_slice(&k));

@@ -1,6 +1,8 @@
 /* From a name to an inode. */
 #include "fs/fs_internal.h"
 
+#define IN_ORDER_MIN 4u /* steps; by chance, one lookup in 120 ends such a run */
+
 /* "." and "..", which no kernel asks for but handles do. */
 static int lookup_dot(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)
 {
@@ -18,15 +20,17 @@ static bool named_here(const struct fs_inode *rec, const struct fs_name *n)
 }
 
 /* A directory that was found under this name before: one request instead of two. Equal hashes of
- * two names are out of the question unless tests have shortened them. ERR_STALE: not so. */
-static int lookup_known_dir(struct fs *fs, struct fs_name *n, struct fs_inode *rec)
+ * two names are out of the question unless tests have shortened them. ERR_STALE: not so.
+ * If nothing changes, any name is still what it was. */
+static int lookup_known(struct fs *fs, struct fs_name *n, struct fs_inode *rec)
 {
 	int err;
 
-	if (fs->hash_mask != UINT64_MAX || !fs__name_hint(fs, n) || n->entry.type != FS_T_DIR)
+	if (fs->hash_mask != UINT64_MAX || !fs__name_hint(fs, n) ||
+	    (n->entry.type != FS_T_DIR && !fs->o.frozen))
 		return ERR_STALE;
 	err = fs__inode_get(fs, n->entry.ino, rec);
-	if (err)
+	if (err || fs->o.frozen)
 		return err;
 	return rec->type == FS_T_DIR && named_here(rec, n) ? 0 : ERR_STALE;
 }
@@ -67,6 +71,18 @@ static int lookup_once(struct fs_op *op, struct fs_name *n, struct fs_inode *rec
 	return fs__inode_decode(fs__op_value(op, 1)->value, rec);
 }
 
+/* Programs such as tar list a whole directory first, and the hints hold only a part of a large one. */
+static void look_ahead(struct fs *fs, struct fs_name *n)
+{
+	struct fs_hints *h = &fs->hints;
+
+	h->last.run = h->last.dir == n->dir && h->last.hash < n->hash ? h->last.run + 1 : 0;
+	h->last.dir = n->dir;
+	h->last.hash = n->hash;
+	if (h->last.run >= IN_ORDER_MIN && !fs__name_hint(fs, n))
+		fs__names_ahead(fs, n);
+}
+
 static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)
 {
 	uint64_t dangling = 0;
@@ -78,7 +94,9 @@ static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct f
 	err = fs__name_init(fs, parent, name, &n);
 	if (err)
 		return err;
-	err = lookup_known_dir(fs, &n, &rec);
+	if (fs->o.frozen)
+		look_ahead(fs, &n);
+	err = lookup_known(fs, &n, &rec);
 	fs__op_begin(&op, fs);
 	while (err == ERR_STALE || err == ERR_ABORTED) {
 		err = lookup_once(&op, &n, &rec, &dangling);

@@ -4,6 +4,7 @@
 
 #define PAGE_FIRST 256u /* entries of the first request; more than there can be ties */
 #define PAGE_MAX   1024u
+#define PAGE_AHEAD 64u
 #define COOKIE_DOT    1u
 #define COOKIE_DOTDOT 2u
 
@@ -61,8 +62,11 @@ static int give_item(struct listing *l, const struct txn_item *it, const struct 
 	struct slice name = slice_of(it->key.p + FS_DENTRY_HEAD, it->key.len - FS_DENTRY_HEAD);
 	struct fs_inode rec;
 	struct fs_attr a;
+	struct fs_name n;
 	bool have = l->with_attr && it->ref.status == 0;
 
+	if (l->fs->o.frozen && fs__name_init(l->fs, l->dir, name, &n) == 0)
+		fs__name_set(l->fs, &n, it->version, d);
 	if (have && fs__inode_take(l->fs, d->ino, &it->ref, &rec))
 		have = false; /* damaged: the name is still listed */
 	if (have)
@@ -159,6 +163,29 @@ static int give_entries(struct listing *l)
 	}
 	fs__op_end(&op);
 	return err;
+}
+
+static bool take_ahead(void *ctx, const struct fs_dirent *d)
+{
+	uint32_t *left = ctx;
+
+	(void)d;
+	return --*left > 0;
+}
+
+/* Errors do not matter: the lookup then asks for itself. */
+void fs__names_ahead(struct fs *fs, const struct fs_name *n)
+{
+	uint32_t left = PAGE_AHEAD - 1; /* the last entry of a page waits for the next one */
+	struct listing l = {.fs = fs,
+			    .dir = n->dir,
+			    .with_attr = true,
+			    .fn = take_ahead,
+			    .ctx = &left,
+			    .cookie = n->hash - 1,
+			    .page = PAGE_AHEAD};
+
+	(void)give_entries(&l);
 }
 
 int fs_readdir(struct fs *fs, fs_ino dir, uint64_t cookie, bool with_attr, fs_readdir_fn *fn,

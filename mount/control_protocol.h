@@ -5,6 +5,7 @@
  *     control         anybody may open it; each open is a channel of its own
  *     txn/ID          mode 0700, belongs to the user who began the view
  *     txn/ID/root     the view's root directory
+ *     snapshots/NAME  the root directory of a snapshot
  *
  * A client writes one request with one write(2), and reads records up to "end". The request runs in the
  * background meanwhile. A read waits for the next record, returns whole ones, and needs a buffer of
@@ -44,6 +45,7 @@
 #define CONTROL_DIR	  ".paxfs"	  /* unless -o control_dir says otherwise */
 #define CONTROL_FILE	  "control"
 #define CONTROL_VIEWS	  "txn"
+#define CONTROL_SNAPSHOTS "snapshots"
 #define CONTROL_VIEW_ROOT "root"
 #define CONTROL_READ_MIN  (16u * 1024u) /* bytes; no record is longer */
 #define CONTROL_LABEL_MAX 200u		/* bytes; a longer label is cut */

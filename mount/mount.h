@@ -29,6 +29,7 @@ struct mount_options {
 	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */
 	uint32_t txn_memory_mib; /* of one view */
 	uint32_t txn_max;	 /* views of one user */
+	char *snapshot;	       /* owned; the name of the one to mount, or NULL */
 	char *control_dir;     /* owned; or NULL */
 	char *key_file;	       /* owned; or NULL */
 	char *metrics;	       /* owned; where to serve them, or NULL */

@@ -53,7 +53,7 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 				.gid = v ? v->gid : getegid(),
 				.blksize = CONTROL_READ_MIN};
 	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
-	return v || node <= NODE_VIEWS;
+	return v || node <= NODE_SNAPSHOTS;
 }
 
 /* 0: there is none. */
@@ -67,6 +67,8 @@ static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
 		return NODE_CHANNEL;
 	if (parent == NODE_CONTROL && strcmp(name, CONTROL_VIEWS) == 0)
 		return NODE_VIEWS;
+	if (parent == NODE_CONTROL && strcmp(name, CONTROL_SNAPSHOTS) == 0)
+		return NODE_SNAPSHOTS;
 	return v ? NODE_OF_VIEW(v->id) : 0;
 }
 
@@ -94,9 +96,10 @@ struct control_listing {
 	bool full;
 };
 
+/* @node: of the control directory, or the inode number to show. */
 static void add_entry(struct control_listing *l, uint64_t position, const char *name, uint64_t node)
 {
-	struct fuse_dirent d = {.ino = node == FS_ROOT_INO ? node : SHOWN_BASE + (node - NODE_CONTROL),
+	struct fuse_dirent d = {.ino = node < NODE_CONTROL ? node : SHOWN_BASE + (node - NODE_CONTROL),
 				.off = position,
 				.namelen = (uint32_t)strlen(name),
 				.type = node == NODE_CHANNEL ? DT_REG : DT_DIR};
@@ -114,6 +117,7 @@ static void list(const struct mount_request *r)
 {
 	struct control_listing l = {.in = body_of(r)};
 	uint64_t node = head_of(r)->nodeid;
+	const struct mount_snapshot *s;
 	const struct mount_view *v;
 	char name[24];
 
@@ -122,6 +126,11 @@ static void list(const struct mount_request *r)
 		add_entry(&l, 2, "..", FS_ROOT_INO);
 		add_entry(&l, 3, CONTROL_FILE, NODE_CHANNEL);
 		add_entry(&l, 4, CONTROL_VIEWS, NODE_VIEWS);
+		add_entry(&l, 5, CONTROL_SNAPSHOTS, NODE_SNAPSHOTS);
+	} else if (node == NODE_SNAPSHOTS) {
+		add_entry(&l, 2, "..", NODE_CONTROL);
+		for (s = r->mount->views->snapshots.named; s; s = s->hh.next)
+			add_entry(&l, s->view.id, s->name, mount__snapshot_ino(s, FS_ROOT_INO));
 	} else if (node == NODE_VIEWS) {
 		add_entry(&l, 2, "..", NODE_CONTROL);
 		TAILQ_FOREACH(v, &r->mount->views->all, link) {
@@ -187,10 +196,13 @@ bool mount__control_interrupt(struct mount *mt, uint64_t unique)
 	const struct mount_request *r;
 
 	TAILQ_FOREACH(r, &mt->requests, link) {
-		if (r->fiber && head_of(r)->unique == unique && head_of(r)->nodeid == NODE_CHANNEL) {
+		if (!r->fiber || head_of(r)->unique != unique || head_of(r)->nodeid < NODE_CONTROL)
+			continue;
+		if (head_of(r)->nodeid == NODE_CHANNEL)
 			fiber_interrupt(r->fiber);
-			return true;
-		}
+		else
+			mount__interrupted(mt, r->fiber);
+		return true;
 	}
 	return false;
 }

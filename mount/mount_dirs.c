@@ -135,14 +135,14 @@ static bool add_entry(void *ctx, const struct fs_dirent *e)
 	static struct logger_limit limit;
 	struct listing *l = ctx;
 	char name[FS_NAME_MAX + 1];
-	struct stat st = {.st_ino = fs_ino_shown(e->ino), .st_mode = (mode_t)e->type << 12};
+	struct stat st = {.st_ino = mount__ino_shown(e->ino), .st_mode = (mode_t)e->type << 12};
 	uint64_t position;
 	size_t n;
 
 	CHECK(e->name.len <= FS_NAME_MAX);
 	memcpy(name, e->name.p, e->name.len);
 	name[e->name.len] = '\0';
-	if (mount__hides(fuse_req_userdata(l->req), l->ino, e->name)) {
+	if (!mount__snapshot() && mount__hides(fuse_req_userdata(l->req), l->ino, e->name)) {
 		logger_write_limited(&limit, 1, LOG_WARN_,
 				     "the control directory hides the entry %s of the root directory: "
 				     "mount again, or use the mount option control_dir",
@@ -169,7 +169,8 @@ static int list(struct listing *l, fs_ino ino, uint64_t position)
 
 	if (!cookie_at(l, position, &cookie))
 		return ERR_INVAL;
-	err = fs_readdir(mount__fs(l->req), ino, cookie, false, add_entry, l);
+	/* In a snapshot, the attributes that come along answer the next lookups. */
+	err = fs_readdir(mount__fs(l->req), ino, cookie, mount__snapshot() != NULL, add_entry, l);
 	return !err && old ? mount__root_recheck(mt, &root) : err;
 }
 

@@ -169,6 +169,10 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	bool live = !mount__view(); /* a view has only this kernel's pages */
 	int err = 0;
 
+	if (mount__snapshot()) { /* without exclusive locks, shared ones never conflict */
+		reply_lock(req, want->mode == FS_LOCK_EXCLUSIVE ? ERR_READ_ONLY : 0);
+		return;
+	}
 	(void)mount__fs_of(req);
 	if (live && held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
 		err = mount__pages_write_back(mount__pages_of(mt, ino));
@@ -215,7 +219,7 @@ void mount__op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 	struct fs_lock want = posix_lock(fi, l);
 
 	(void)ino;
-	if (want.mode != FS_LOCK_NONE)
+	if (want.mode != FS_LOCK_NONE && !mount__snapshot())
 		note_user(mount_of(req), fi->fh, fi->lock_owner, mount__fs(req));
 	want.no_cycle = sleep && waits_as_description(req);
 	set_lock(req, fi, &want, sleep && want.mode != FS_LOCK_NONE);
@@ -223,10 +227,10 @@ void mount__op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 
 void mount__op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *l)
 {
-	struct fs_lock want = posix_lock(fi, l), found;
+	struct fs_lock want = posix_lock(fi, l), found = {0};
 	struct fs *fs = mount__fs_of(req);
 	struct flock out = {.l_type = F_UNLCK, .l_whence = SEEK_SET};
-	int err = fs_file_lock_get(mount__file_of(fi), &want, &found);
+	int err = mount__snapshot() ? 0 : fs_file_lock_get(mount__file_of(fi), &want, &found);
 
 	(void)ino;
 	if (err) {

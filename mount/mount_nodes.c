@@ -29,7 +29,8 @@ uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a)
 		n->ino = a->ino;
 		mount__inode_add(v->mount->inodes, &n->known);
 		HASH_ADD(hh, v->nodes, ino, sizeof(n->ino), n);
-		buf_add(&v->seen, &n->ino, sizeof(n->ino));
+		if (!v->snapshot)
+			buf_add(&v->seen, &n->ino, sizeof(n->ino));
 		buf_must(&v->seen);
 	}
 	n->known.mode = a->mode;

@@ -59,7 +59,7 @@ void mount__reply_err(fuse_req_t req, int err)
 static void stat_of(const struct fs_attr *a, struct stat *st)
 {
 	memset(st, 0, sizeof(*st));
-	st->st_ino = fs_ino_shown(a->ino);
+	st->st_ino = mount__ino_shown(a->ino);
 	st->st_mode = a->mode;
 	st->st_nlink = a->nlink;
 	st->st_uid = a->uid;
@@ -78,6 +78,13 @@ static double timeout_s(uint64_t live_ns)
 	return mount__view() ? VIEW_CACHE_S : (double)live_ns / 1e9;
 }
 
+/* The GETATTR of a snapshot's root decides who may enter. */
+static double attr_timeout_s(const struct mount *mt, const struct fs_attr *a)
+{
+	return a->ino == FS_ROOT_INO && mount__snapshot() ? 0
+							  : timeout_s(mt->cfg->options->attr_timeout_ns);
+}
+
 /* Counts the reference that the answer gives to the kernel. */
 static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entry_param *e)
 {
@@ -85,7 +92,7 @@ static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entr
 	memset(e, 0, sizeof(*e));
 	e->ino = a->ino;
 	e->entry_timeout = timeout_s(mt->cfg->options->entry_timeout_ns);
-	e->attr_timeout = timeout_s(mt->cfg->options->attr_timeout_ns);
+	e->attr_timeout = attr_timeout_s(mt, a);
 	stat_of(a, &e->attr);
 	if (mount__view())
 		e->ino = mount__node_given(mount__view(), a);
@@ -128,7 +135,7 @@ static void reply_attr(fuse_req_t req, int err, const struct fs_attr *a)
 		return;
 	}
 	stat_of(a, &st);
-	fuse_reply_attr(req, &st, timeout_s(mount_of(req)->cfg->options->attr_timeout_ns));
+	fuse_reply_attr(req, &st, attr_timeout_s(mount_of(req), a));
 }
 
 /* Before an answer with attributes; see mount__pages_answer. */

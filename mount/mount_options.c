@@ -34,7 +34,8 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->key_file);
 	mem_free(o->metrics);
 	mem_free(o->control_dir);
-	o->fsname = o->kernel = o->key_file = o->metrics = o->control_dir = NULL;
+	mem_free(o->snapshot);
+	o->fsname = o->kernel = o->key_file = o->metrics = o->control_dir = o->snapshot = NULL;
 }
 
 static bool is_one_of(const char *name, const char *const *names, size_t count)
@@ -216,6 +217,8 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 	}
 	if (take_text(item, "control_dir=", &o->control_dir))
 		return check_control_dir(o->control_dir, m);
+	if (take_text(item, "snapshot=", &o->snapshot))
+		return o->snapshot[0] ? 0 : msg_set(m, ERR_USAGE, "option snapshot needs a name");
 	if (take_text(item, "keyfile=", &o->key_file) || take_text(item, "fsname=", &o->fsname) ||
 	    take_text(item, "metrics=", &o->metrics))
 		return 0;
@@ -235,6 +238,10 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 		parse_fold(item, strcspn(item, "="));
 		err = parse_one(o, item, m);
 		mem_free(item);
+	}
+	if (o->snapshot) { /* whatever the others say: mount(8) always passes rw */
+		o->read_only = o->local_locks = true;
+		o->suid = o->dev = false;
 	}
 	return err;
 }

@@ -61,6 +61,11 @@ static int translate(struct mount *mt, uint64_t *id, struct mount_view **view)
 	const struct mount_node *n;
 
 	*view = NULL;
+	if (*id == FS_ROOT_INO && mt->cfg->options->snapshot) {
+		if (!mt->views->snapshots.mounted)
+			return ESTALE;
+		*view = &mt->views->snapshots.mounted->view;
+	}
 	if (*id < NODE_PRIVATE)
 		return 0;
 	if (*id >= NODE_CONTROL)
@@ -101,6 +106,25 @@ static void note_names(struct mount_view *v, const struct parts *p)
 		note_unnamed(v, *p->other, p->other_name);
 }
 
+/* Names and listings are as new as the catalog. */
+static enum mount_route route_snapshots(struct mount_request *r, const struct parts *p, int *errnum)
+{
+	struct fuse_in_header *h = p->head;
+
+	if (h->opcode == FUSE_LOOKUP ||
+	    (h->opcode == FUSE_READDIR && ((const struct fuse_read_in *)(h + 1))->offset == 0))
+		*errnum = mount__errno(mount__snapshots_refresh(r->mount));
+	else
+		*errnum = p->name ? EROFS : 0;
+	if (*errnum)
+		return ROUTE_REFUSED;
+	r->view = p->name ? mount__snapshot_named(r->mount, p->name) : NULL;
+	if (!r->view)
+		return ROUTE_CONTROL;
+	h->nodeid = NODE_ABOVE_ROOT;
+	return ROUTE_OPS;
+}
+
 static enum mount_route route_control(struct mount_request *r, const struct parts *p)
 {
 	if (p->head->opcode != FUSE_LOOKUP || strcmp(p->name, CONTROL_VIEW_ROOT) != 0)
@@ -120,6 +144,8 @@ static int check(struct mount *mt, const struct parts *p, struct mount_view *vie
 
 	if (errnum || other != view)
 		return errnum ? errnum : EXDEV;
+	if (view && view->snapshot)
+		return mount__snapshot_admits(view->snapshot, p->head) ? 0 : EACCES;
 	if (is_reserved(mt, p->head->nodeid, p->name))
 		return p->head->opcode == FUSE_LOOKUP ? ENOENT : EPERM;
 	if (p->other && is_reserved(mt, *p->other, p->other_name))
@@ -139,9 +165,12 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	if (h->opcode == FUSE_INTERRUPT &&
 	    mount__control_interrupt(mt, ((const struct fuse_interrupt_in *)(h + 1))->unique))
 		return ROUTE_CONTROL;
+	if (h->nodeid == NODE_SNAPSHOTS)
+		return route_snapshots(r, &p, errnum);
 	if (h->nodeid >= NODE_CONTROL)
 		return route_control(r, &p);
-	if (h->opcode == FUSE_LOOKUP && is_reserved(mt, h->nodeid, p.name))
+	if (h->opcode == FUSE_LOOKUP && is_reserved(mt, h->nodeid, p.name) &&
+	    !mt->cfg->options->snapshot)
 		return ROUTE_CONTROL;
 	if (translate(mt, &h->nodeid, &view) != 0) {
 		*errnum = answer_for_ended(h);
@@ -151,7 +180,7 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	if (*errnum)
 		return ROUTE_REFUSED;
 	r->view = view;
-	if (view && mt->cfg->options->entry_timeout_ns > 0)
+	if (view && !view->snapshot && mt->cfg->options->entry_timeout_ns > 0)
 		note_names(view, &p);
 	return ROUTE_OPS;
 }

@@ -384,18 +384,18 @@ static int connect_store(struct mount *mt)
 		return msg_wrap(mt->msg, err, "the store at %s", mt->cfg->endpoints);
 	if (mt->cfg->admitted)
 		mt->cfg->admitted(mt->ready_ctx);
-	o.observer = mt->cfg->options->observer;
+	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
 	err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
 	if (err)
 		return err;
 	err = mount__root_begin(mt);
-	if (!err)
+	if (!err && !mt->cfg->options->snapshot)
 		err = mount__views_start(mt);
 	if (err)
 		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
 	fs_statfs_ask(mt->fs);
-	return 0;
+	return mt->cfg->options->snapshot ? mount__snapshot_mount(mt, mt->cfg->options->snapshot) : 0;
 }
 
 /* Commas separate mount options; inside the name they are escaped. */

@@ -2,8 +2,6 @@
  * sizes and names are true without refreshes. This file covers the changes that the kernel does not
  * notice, the commit, and the end. */
 #include <fcntl.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <sys/uio.h>
 
 #include "base/mem.h"
@@ -95,6 +93,7 @@ static void drop_pages(struct mount *mt, uint64_t id, uint64_t offset, size_t le
 void mount__view_open(const struct mount_view *v, struct fuse_file_info *fi)
 {
 	fi->keep_cache = true;
+	fi->noflush = v->snapshot != NULL; /* it has no locks to release */
 	fi->direct_io = v->mount->direct_mmap && (fi->flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
 }
 
@@ -119,6 +118,10 @@ void mount__view_attr(struct mount_view *v, struct fs_attr *a)
 
 	if (S_ISREG(a->mode) && a->size > 0 && fs_stat(v->fs, a->ino, &counted) == 0)
 		*a = counted;
+	if (mount__view_hides_privileges(v) && !S_ISDIR(a->mode)) {
+		a->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
+		a->rdev = 0; /* no driver has it */
+	}
 	n = mount__node_of(v, a->ino);
 	if (n)
 		n->known.mode = a->mode;
@@ -192,20 +195,21 @@ void mount__view_refresh_live(struct mount_view *v)
 
 /* Without the view's name, the kernel frees all that nobody uses. The rest loses its pages and
  * attributes. So a walk from a directory that is still open ends at the check of its permissions. */
-void mount__view_invalidate(struct mount_view *v)
+void mount__view_invalidate(struct mount_view *v, uint64_t parent, const char *name)
 {
-	struct {
-		uint64_t parent;
-		char name[24];
-	} entry = {.parent = NODE_VIEWS};
-	size_t len = (size_t)snprintf(entry.name, sizeof(entry.name), "%" PRIu64, v->id);
 	uint64_t own = NODE_OF_VIEW(v->id);
-	struct buf ids = BUF_INIT;
+	struct buf entry = BUF_INIT, ids = BUF_INIT;
 
-	buf_add(&ids, &own, sizeof(own));
+	if (name) {
+		buf_add(&entry, &parent, sizeof(parent));
+		buf_add(&entry, name, strlen(name) + 1);
+	}
+	if (!v->snapshot)
+		buf_add(&ids, &own, sizeof(own));
 	mount__nodes_drop(v, &ids);
+	buf_must(&entry);
 	buf_must(&ids);
-	tell_kernel(v->mount, (struct notice){.names = slice_of(&entry, sizeof(uint64_t) + len + 1),
-					      .ids = buf_slice(&ids)});
+	tell_kernel(v->mount, (struct notice){.names = buf_slice(&entry), .ids = buf_slice(&ids)});
+	buf_release(&entry);
 	buf_release(&ids);
 }

@@ -159,6 +159,8 @@ static void check_memory(struct mount_view *v)
 
 void mount__view_use(struct mount_view *v, struct mount_view_use *u)
 {
+	if (v->snapshot)
+		mount__snapshot_use(v->snapshot);
 	u->fiber = fiber_self();
 	LIST_INSERT_HEAD(&v->uses, u, link);
 }
@@ -168,11 +170,24 @@ void mount__view_done(struct mount_view *v, struct mount_view_use *u)
 	LIST_REMOVE(u, link);
 	if (v->waiter)
 		fiber_wake(v->waiter);
-	if (v->state != VIEW_OPEN)
+	if (v->snapshot)
+		mount__snapshots_trim(v->mount);
+	if (v->snapshot || v->state != VIEW_OPEN)
 		return;
 	check_memory(v);
 	if (mount__view_doomed(v))
 		log_failure(v, mount__view_doomed(v));
+}
+
+void mount__view_await_uses(struct mount_view *v)
+{
+	struct mount_view_use *u;
+
+	LIST_FOREACH(u, &v->uses, link)
+		fiber_interrupt(u->fiber);
+	v->waiter = fiber_self();
+	while (!LIST_EMPTY(&v->uses))
+		fiber_park();
 }
 
 /* ---- beginning and end ---- */
@@ -221,18 +236,15 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 {
 	struct mount *mt = v->mount;
 	struct mount_views *all = mt->views;
-	struct mount_view_use *u;
+	char name[24];
 
 	v->state = VIEW_ENDED;
 	v->holder = NULL;
 	all->counts[outcome]++;
 	all->counts[DIGEST_TXN_STAGED_BYTES] += stats_of(v).staged_bytes;
-	LIST_FOREACH(u, &v->uses, link)
-		fiber_interrupt(u->fiber);
-	v->waiter = fiber_self();
-	while (!LIST_EMPTY(&v->uses))
-		fiber_park();
-	mount__view_invalidate(v);
+	mount__view_await_uses(v);
+	snprintf(name, sizeof(name), "%" PRIu64, v->id);
+	mount__view_invalidate(v, NODE_VIEWS, name);
 	mount__locks_drop(mt, v->fs);
 	TAILQ_REMOVE(&all->all, v, link);
 	fs_view_free(v->view);
@@ -352,6 +364,7 @@ void mount__views_new(struct mount *mt)
 
 	snprintf(all->name, sizeof(all->name), "%s", name ? name : CONTROL_DIR);
 	TAILQ_INIT(&all->all);
+	mount__snapshots_init(&all->snapshots);
 	/* A script that outlives a mount must not hit another's view with its old id. */
 	all->last_id = VIEW_ID_MIN + env_random(loop_env(mt->loop)) % (8ull * VIEW_ID_MIN);
 	all->started_s = time(NULL);
@@ -400,6 +413,7 @@ void mount__views_stop(struct mount *mt)
 	mount__channels_close(mt);
 	while (!LIST_EMPTY(&mt->views->channels))
 		fiber_park();
+	mount__snapshots_stop(mt);
 	while ((v = TAILQ_FIRST(&mt->views->all)) != NULL) {
 		log_warn("transaction %" PRIu64 " of user %u is aborted: the mount ends", v->id, v->uid);
 		end(v, DIGEST_TXN_ABORTS);

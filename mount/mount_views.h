@@ -6,6 +6,7 @@
 
 #include "base/metric.h"
 #include "fs/view/fs_view.h"
+#include "kv/snapshots.h"
 #include "mount/control_protocol.h"
 #include "mount/mount_internal.h"
 #include "observe/recording/digest.h"
@@ -15,6 +16,7 @@
 #define NODE_CONTROL	 (3ull << 62)	    /* the control directory */
 #define NODE_CHANNEL	 (NODE_CONTROL + 1) /* its file */
 #define NODE_VIEWS	 (NODE_CONTROL + 2) /* its directory of views */
+#define NODE_SNAPSHOTS	 (NODE_CONTROL + 3) /* and of snapshots */
 #define NODE_OF_VIEW(id) (NODE_CONTROL + (id))
 #define NODE_ABOVE_ROOT	 0u /* what LOOKUP gets as the parent of a view's root */
 
@@ -22,6 +24,11 @@
 #define VIEW_CACHE_S	   1000000000u /* the kernel's timeouts: without end */
 #define USER_MEMORY_VIEWS  4u /* all views of a user may need as much as this many full ones */
 #define USER_CHANNELS_VIEW 4u /* channels of a user, for each view that it may have */
+
+/* st_ino in a snapshot: the base, then its slot, then the low bits of the live number. */
+#define SNAPSHOT_INO_BASE (2 * (FS_COUNTER_MASK + 1)) /* above live files and the control directory */
+#define SNAPSHOT_INO_BITS 41
+#define SNAPSHOT_SLOTS	  3840u
 
 /* An inode of a view that the kernel knows. */
 struct mount_node {
@@ -35,6 +42,7 @@ enum mount_view_state { VIEW_OPEN, VIEW_COMMITTING, VIEW_ENDED };
 
 struct mount_view {
 	struct mount *mount;
+	struct mount_snapshot *snapshot; /* that it is part of; NULL: it is a transaction */
 	uint64_t id, begun_ns;
 	uint32_t uid, gid, pid;
 	char label[CONTROL_LABEL_MAX + 1];
@@ -57,10 +65,33 @@ struct mount_view {
 	TAILQ_ENTRY(mount_view) link;
 };
 
+struct mount_snapshot {
+	struct mount_view view; /* `id` is its position in listings; `fs` is NULL unless it is open */
+	char name[KV_SNAP_NAME_MAX + 1];
+	struct kv_pinned pinned;
+	uint32_t slot;
+	bool published;
+	bool stays; /* while the catalog is mirrored */
+	UT_hash_handle hh;
+};
+
+struct mount_snapshots {
+	struct mount_snapshot *named;	/* in the order of their positions */
+	struct mount_snapshot *mounted; /* by -o snapshot; NULL once it is dropped */
+	TAILQ_HEAD(, mount_view) open;	/* the least recently used one first */
+	TAILQ_HEAD(, mount_view) dropped;
+	uint32_t open_count;
+	uint64_t version, last_position; /* of the catalog that `named` mirrors */
+	struct fiber *watcher;
+	bool watching; /* that fiber lives */
+	bool taken[SNAPSHOT_SLOTS];
+};
+
 struct mount_views {
 	char name[FS_NAME_MAX + 1]; /* of the control directory */
 	TAILQ_HEAD(, mount_view) all;
 	LIST_HEAD(, mount_channel) channels;
+	struct mount_snapshots snapshots;
 	struct fiber_mutex diffing;
 	uint64_t last_id, last_node;
 	int64_t started_s; /* since 1970 */
@@ -95,7 +126,8 @@ int mount__view_read(struct mount_view *v, const struct fuse_file_info *fi, uint
 int mount__view_write(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,
 		      struct slice data, const struct fs_writer *w);
 void mount__view_refresh_live(struct mount_view *v); /* after its commit */
-void mount__view_invalidate(struct mount_view *v);   /* after its end; drops its nodes */
+/* After its end. Drops its nodes, and its @name in @parent unless that is NULL. */
+void mount__view_invalidate(struct mount_view *v, uint64_t parent, const char *name);
 
 /* ---- mount_views.c ---- */
 void mount__views_new(struct mount *mt);
@@ -110,6 +142,7 @@ int mount__view_doomed(const struct mount_view *v); /* why; 0: it is not */
 /* The view lives until the running fiber is done with it. Its end interrupts that fiber. */
 void mount__view_use(struct mount_view *v, struct mount_view_use *u);
 void mount__view_done(struct mount_view *v, struct mount_view_use *u);
+void mount__view_await_uses(struct mount_view *v); /* at its end */
 
 /* These: from a fiber; @m gets the text for the user. */
 int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *label,
@@ -119,6 +152,36 @@ int mount__view_busy(const struct mount_view *v, struct msg *m); /* the refusal 
 /* Both free @v, unless they return ERR_BUSY. */
 int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
 int mount__view_abort(struct mount_view *v, struct msg *m);
+
+/* ---- mount_snapshots.c ---- */
+void mount__snapshots_init(struct mount_snapshots *all);
+int mount__snapshot_mount(struct mount *mt, const char *name); /* for -o snapshot; sets mt->msg */
+void mount__snapshots_stop(struct mount *mt);		       /* from the drainer */
+int mount__snapshots_refresh(struct mount *mt); /* asks the store whether the catalog has changed */
+struct mount_view *mount__snapshot_named(struct mount *mt, const char *name); /* or NULL */
+/* @h has an inode number of the snapshot. */
+bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h);
+uint64_t mount__snapshot_ino(const struct mount_snapshot *s, fs_ino ino);
+/* Before and after a request; neither waits. */
+void mount__snapshot_use(struct mount_snapshot *s);
+void mount__snapshots_trim(struct mount *mt);
+
+/* From an operation: the snapshot that it reads, or NULL. */
+static inline struct mount_snapshot *mount__snapshot(void)
+{
+	return mount__view() ? mount__view()->snapshot : NULL;
+}
+
+static inline uint64_t mount__ino_shown(fs_ino ino)
+{
+	return mount__snapshot() ? mount__snapshot_ino(mount__snapshot(), ino) : fs_ino_shown(ino);
+}
+
+/* Below the control directory, the mount's own suid and dev would apply to a snapshot. */
+static inline bool mount__view_hides_privileges(const struct mount_view *v)
+{
+	return v && v->snapshot && !v->mount->cfg->options->snapshot;
+}
 
 /* ---- mount_channel.c: control_protocol.h. Errors are positive errno values. ---- */
 int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mount_channel **out);

@@ -154,7 +154,8 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 	} else if (ino == FS_ROOT_INO && strcmp(name, CONTROL_XATTR) == 0) {
 		err = buf_set(&value, slice_str(mount_of(req)->views->name));
 		reply_xattr(req, mount__view() ? ERR_NO_DATA : err, &value, size);
-	} else if (size == 0 && is_capability(name) && fs_capability_known_absent(fs, ino))
+	} else if (is_capability(name) && (mount__view_hides_privileges(mount__view()) ||
+					   (size == 0 && fs_capability_known_absent(fs, ino))))
 		mount__reply_err(req, ERR_NO_DATA);
 	else
 		reply_xattr(req, fs_getxattr(fs, ino, slice_str(name), &value), &value, size);
@@ -167,22 +168,23 @@ static bool is_trusted(const char *name)
 }
 
 /* Only who may read them sees the names of trusted attributes. */
-static void hide_trusted(fuse_req_t req, struct buf *names)
+static void hide_names(fuse_req_t req, struct buf *names)
 {
 	char status[STATUS_MAX];
-	bool asked = false;
+	bool asked = false, admin = false;
 	size_t to = 0, n;
 
 	for (size_t at = 0; at < names->len; at += n) {
 		const char *name = (const char *)names->data + at;
 
 		n = strlen(name) + 1;
-		if (is_trusted(name)) {
-			if (!asked && has_capability(caller_status(req, status), CAP_SYS_ADMIN))
-				return;
+		if (is_trusted(name) && !asked) {
+			admin = has_capability(caller_status(req, status), CAP_SYS_ADMIN);
 			asked = true;
-			continue;
 		}
+		if ((is_trusted(name) && !admin) ||
+		    (is_capability(name) && mount__view_hides_privileges(mount__view())))
+			continue;
 		memmove(names->data + to, name, n);
 		to += n;
 	}
@@ -195,7 +197,7 @@ void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 	int err = fs_listxattr(mount__fs_of(req), ino, &names);
 
 	if (!err)
-		hide_trusted(req, &names);
+		hide_names(req, &names);
 	reply_xattr(req, err, &names, size);
 	buf_release(&names);
 }

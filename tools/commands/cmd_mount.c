@@ -30,7 +30,7 @@ static const char help[] =
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
 	"once the mount works. umount(8) ends it.\n\n"
 	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=TIME,\n"
-	"                       nolease, max_inodes=N, metrics=HOST:PORT and others;\n"
+	"                       nolease, snapshot=NAME, metrics=HOST:PORT and others;\n"
 	"                       see mount.paxfs(8)\n"
 	"  -f, --foreground     stay in the foreground\n"
 	"  -t, --timeout TIME   how long to try to reach the store (default 30s; 0: for\n"

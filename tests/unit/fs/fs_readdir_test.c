@@ -319,12 +319,58 @@ static void short_hashes(void)
 	with_mask(0x1full << 58, short_hashes_in);
 }
 
+static struct fs *open_frozen(struct fsx_mount *m)
+{
+	struct fs_backend b = m->fs->b;
+
+	b.on_session = NULL;
+	return fs_open_snapshot(m->fs, &b);
+}
+
+static bool look_up(void *frozen, const struct fs_dirent *d)
+{
+	struct fs_attr a;
+
+	CHECK_OK(fs_lookup(frozen, ROOT, d->name, &a));
+	CHECK_U64_EQ(a.ino, d->ino);
+	return true;
+}
+
+FSC_CASE(in_a_snapshot_a_listing_answers_lookups)
+{
+	struct fs *frozen = open_frozen(m);
+	struct fs_attr a;
+
+	(void)fsc_file(m, ROOT, "f", "text");
+	CHECK_OK(fs_readdir(frozen, ROOT, 0, true, look_up, frozen));
+	CHECK_U64_EQ(frozen->stats.requests, 2); /* the root, and one page */
+	CHECK_ERR(fs_lookup(frozen, ROOT, slice_str("g"), &a), ERR_NOT_FOUND);
+	CHECK_ERR(fs_unlink(frozen, ROOT, slice_str("f")), ERR_READ_ONLY);
+	fs_close(frozen);
+}
+
+FSC_CASE(in_a_snapshot_lookups_in_order_fetch_ahead)
+{
+	struct fs *frozen = open_frozen(m);
+	char name[16];
+
+	for (unsigned i = 0; i < 300; i++) {
+		snprintf(name, sizeof(name), "f%u", i);
+		(void)fsc_file(m, ROOT, name, "");
+	}
+	CHECK_OK(fs_readdir(m->fs, ROOT, 0, false, look_up, frozen));
+	CHECK_TRUE(frozen->stats.requests < 30);
+	fs_close(frozen);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(an_empty_directory_has_two_entries),
 	CHECK_TEST(what_cannot_be_listed),
 	CHECK_TEST(all_once_in_pieces_of_any_size),
 	CHECK_TEST(few_requests_for_many_entries),
 	CHECK_TEST(attributes_come_along_where_they_can),
+	CHECK_TEST(in_a_snapshot_a_listing_answers_lookups),
+	CHECK_TEST(in_a_snapshot_lookups_in_order_fetch_ahead),
 	CHECK_TEST(names_come_and_go_meanwhile),
 	CHECK_TEST(removing_while_listing),
 	CHECK_TEST(over_several_groups),

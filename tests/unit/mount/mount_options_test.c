@@ -169,6 +169,17 @@ static void takes_the_options_of_transactions(void)
 		CHECK_ERR(mount_options_parse(&o, bad[i], &m), ERR_USAGE);
 }
 
+static void a_snapshot_overrules_other_options(void)
+{
+	struct msg m = {""};
+
+	CHECK_OK(mount_options_parse(&o, "snapshot=Daily-1:2", &m));
+	CHECK_OK(mount_options_parse(&o, "rw,suid,dev", &m));
+	CHECK_STR_EQ(o.snapshot, "Daily-1:2");
+	CHECK_TRUE(o.read_only && o.local_locks && !o.suid && !o.dev);
+	CHECK_ERR(mount_options_parse(&o, "snapshot=", &m), ERR_USAGE);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),
@@ -178,6 +189,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, refuses_the_unknown_by_name),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_leases),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_transactions),
+	CHECK_TEST_WITH(setup, teardown, a_snapshot_overrules_other_options),
 	CHECK_TEST(names_what_is_wrong_with_a_mount_point),
 };
 CHECK_MAIN(tests)

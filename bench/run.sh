@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared day backup failover (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared day backup failover snapshots (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -19,6 +19,7 @@ usage() {
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
 		failover  what a writer sees while a leader is killed, then frozen
+		snapshots taking one; writes beside 100; reading one
 
 		SECTIONS     sections, when none are named
 		BUILD        build directory (build); PAXFS: the binary (BUILD/paxfs)
@@ -30,13 +31,14 @@ usage() {
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
 		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared and access compare with
-		REPS         rounds of paxos, cost, fs, shared and day (1); SCALE: of counts and sizes of fs (1)
+		REPS         rounds of paxos, cost, fs, shared, day and snapshots (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		SHARED_STATS stats for each create ("1 4 32")
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		BACKUP_FILES small files that backup makes (20000)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after a quarter
+		SNAPSHOTS    how many the store keeps while writes are measured (100)
 	E
 }
 
@@ -276,6 +278,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/compare.sh"
 # shellcheck source=bench/failover.sh
 . "$here/failover.sh"
+# shellcheck source=bench/snapshots.sh
+. "$here/snapshots.sh"
 
 sections=("$@")
 if [ ${#sections[@]} -eq 0 ] && [ -n "${SECTIONS:-}" ]; then
@@ -284,11 +288,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared day backup failover)
+	sections=(kv txn paxos cost access fs shared day backup failover snapshots)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | day | backup | failover) ;;
+	kv | txn | paxos | cost | access | fs | shared | day | backup | failover | snapshots) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -320,6 +324,7 @@ for s in "${sections[@]}"; do
 	day) section_day ;;
 	backup) section_backup ;;
 	failover) section_failover ;;
+	snapshots) section_snapshots ;;
 	esac
 done
 exit $failed

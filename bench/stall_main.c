@@ -12,6 +12,8 @@
 
 #include "bench/bench_clock.h"
 
+#define WINDOW_S 0.1
+
 struct file {
 	char name[32];
 	unsigned char data[4096];
@@ -47,10 +49,24 @@ static void file_verify(const struct file *f)
 	close(fd);
 }
 
+static int by_size(const void *a, const void *b)
+{
+	return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+}
+
+/* Of the longest call in each window. Frees them. */
+static void print_pause(double *windows, size_t count)
+{
+	qsort(windows, count, sizeof(*windows), by_size);
+	printf("pause_p99 %.1f ms\n", windows[(count - 1) * 99 / 100] * 1e3);
+	free(windows);
+}
+
 int main(int argc, char **argv)
 {
 	double seconds, begin, longest = 0, longest_at = 0, stalled = 0;
-	size_t files = 0;
+	size_t files = 0, window_count;
+	double *windows;
 	struct file f;
 	char *end;
 
@@ -61,13 +77,20 @@ int main(int argc, char **argv)
 		errx(2, "SECONDS is not a positive number: %s", argv[2]);
 	if (chdir(argv[1]) != 0)
 		err(1, "%s", argv[1]);
+	window_count = (size_t)(seconds / WINDOW_S) + 1;
+	windows = calloc(window_count, sizeof(*windows));
+	if (!windows)
+		err(1, "%s seconds", argv[2]);
 	begin = now_s();
 	while (now_s() - begin < seconds) {
 		double start = now_s(), took;
+		double *window = &windows[(size_t)((start - begin) / WINDOW_S) % window_count];
 
 		file_init(&f, files++);
 		file_write(&f);
 		took = now_s() - start;
+		if (took > *window)
+			*window = took;
 		if (took > longest) {
 			longest = took;
 			longest_at = start - begin;
@@ -81,5 +104,6 @@ int main(int argc, char **argv)
 	}
 	printf("ops %zu count\nlongest_stall %.0f ms\n", files, longest * 1e3);
 	printf("longest_stall_at %.1f s\nstalled_over_100ms %.0f ms\n", longest_at, stalled * 1e3);
+	print_pause(windows, window_count);
 	return 0;
 }

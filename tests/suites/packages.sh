@@ -16,6 +16,10 @@ for suite in "$@"; do
 	pjdfstest) packages+=(perl acl) ;;
 	postgres) packages+=(postgresql-15) ;;
 	rsync) packages+=(rsync acl attr libcap2-bin) ;;
+	snapshots)
+		packages+=(sqlite3)
+		[ "${QUICK:-}" ] || packages+=(postgresql-15)
+		;;
 	sqlite) packages+=(sqlite3) ;;
 	stress) packages+=(stress-ng) ;;
 	txn)

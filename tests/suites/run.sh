@@ -13,8 +13,8 @@ export PAXFS=${PAXFS:-$BUILD/paxfs}
 export PROG=$BUILD/tests/suites
 unset MAKEFLAGS MFLAGS # those of the make that started this are not for the makes that are tested
 
-ALL="rsync archive editor git sqlite fio mapped txn build dbench stress postgres pjdfstest ltp"
-SHORT="rsync archive editor git sqlite fio mapped txn"
+ALL="rsync archive editor git sqlite fio mapped txn snapshots build dbench stress postgres pjdfstest ltp"
+SHORT="rsync archive editor git sqlite fio mapped txn snapshots"
 export QUICK='' MODES="one two"
 while getopts qdv opt; do
 	case $opt in

@@ -83,4 +83,20 @@ test_room_after_every_second_file_was_deleted() {
 	cmp "$T/mib" "$MNT/c/f1"
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 }
+hoards() { # hoards MIB: the snapshot has about so much that the live tree lacks
+	"$PAXFS" snapshot ls --endpoints "$(store_endpoints)" -o json |
+		jq -e --argjson mib "$1" '.snapshots[0].bytes / 1048576 | . > $mib * 0.9 and . < $mib * 2'
+}
+test_room_after_the_snapshot_that_filled_it_was_removed() {
+	local held
+	held=$(find "$MNT/c" -type f | wc -l)
+	"$PAXFS" snapshot create --endpoints "$(store_endpoints)" hoard
+	rm "$MNT/new"
+	until_true "$SOON" rm -rf "${MNT:?}/c"
+	fill "$MNT/d"
+	until_true "$SOON" hoards "$held"
+	"$PAXFS" get --endpoints "$(store_endpoints)" --at hoard c/f1 | cmp - "$T/mib"
+	"$PAXFS" snapshot rm --endpoints "$(store_endpoints)" hoard
+	until_true "$SOON" writes $((held / 2))
+}
 run_tests

@@ -15,6 +15,9 @@ test_start() {
 	echo "$EP" >"$T/first"
 	second_mount
 	echo kept >"$MNT/kept"
+	head -c 300K /dev/urandom | tee "$T/gone" >"$MNT/gone"
+	px snapshot create first
+	rm "$MNT/gone"
 	users_start "$MNT2" "$MNT2"
 	[ ! -e "$PAXFS_CACHE_DIR" ]
 }
@@ -66,6 +69,11 @@ test_none_of_the_first_is_left() {
 	retire 1
 	all_on 6,7,8
 	load_goes_on 1 20
+}
+test_the_snapshot_has_moved_along() {
+	endpoints
+	[ "$(px get --at first kept)" = kept ]
+	px get --at first gone | cmp - "$T/gone"
 }
 test_users_met_no_error() { users_stop "$MNT"; }
 test_new_clients_remember_the_way() {

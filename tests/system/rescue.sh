@@ -36,6 +36,7 @@ test_refusals() {
 	mkdir "$MNT/d" # node 1 must take part in these
 	overwrite "$MNT/page" old
 	head -c 300K /dev/urandom | tee "$T/random" >"$MNT/d/kept"
+	px snapshot create before
 	serve 3
 }
 test_fewer_copies_by_mistake() {
@@ -80,6 +81,7 @@ test_the_mount_goes_on() {
 	overwrite "$MNT2/page" new
 	[ "$(cat "$MNT/page")" = new ]
 	[ ! -e "$MNT/d/lost" ]
+	[ "$(px get --at before page)" = old ]
 	cmp "$T/random" "$MNT2/d/kept"
 	touch "$MNT/d/f"
 	[ "$(stat -c %i "$MNT/d/f")" -gt $(($(cat "$T/lost.ino") + 1000000)) ]
@@ -122,6 +124,7 @@ test_groups_without_a_survivor() {
 	[ -z "$(ls "$PAXFS_CACHE_DIR")" ]
 	mkdir "$MNT"/d{1..12}
 	echo kept | tee "$MNT"/d{1..12}/f
+	px snapshot create doomed
 	dead=$(leader_of 0),$(leader_of 1) # meta, and the root directory
 	for node in ${dead/,/ }; do node_kill "$node"; done
 	exits 1 'ALL ITS DATA.*with --empty 0,1' rescue --dead "$dead" --empty 1 --yes
@@ -131,6 +134,7 @@ test_groups_without_a_survivor() {
 	repaired
 	px mount "$EP" "$MNT"
 	grep -r kept "$MNT/lost+found"
+	soon holds snapshot '[.snapshots[] | .name[:6], .state] == ["found-", "broken"]'
 }
 test_a_local_store_twice() {
 	umount "$MNT"

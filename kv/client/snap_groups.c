@@ -34,20 +34,29 @@ int kv__pin_call(struct kv_client *c, uint32_t group, struct tsm_pin_command com
 
 /* ---- the survey ---- */
 
+/* After a change of members, a node answers any read with ERR_WRONG_SHARD once. */
 static int list_pins(void *ctx, uint32_t i)
 {
 	struct snap_survey *s = ctx;
 	struct snap_group *g = &s->groups[i];
+	uint64_t deadline_ns = env_mono_ns(s->c->cfg.env) + SNAP_CALL_NS, backoff = BACKOFF_NS_MIN;
 	struct buf request = BUF_INIT, reply = BUF_INIT;
 	struct slice body = {0};
 	bool unknown = false;
 
 	tsm_read_at(&request, 0, body);
 	buf_must(&request);
-	g->err = kv__call_group(s->c, g->id, KV_READ, buf_slice(&request),
-				env_mono_ns(s->c->cfg.env) + SNAP_CALL_NS, &unknown, &reply, &body);
-	if (!g->err)
-		g->err = tsm_pins_decode(body, &g->pins);
+	do {
+		uint64_t version = s->c->layout.version;
+
+		g->err = kv__call_group(s->c, g->id, KV_READ, buf_slice(&request), deadline_ns, &unknown,
+					&reply, &body);
+		if (!g->err)
+			g->err = tsm_pins_decode(body, &g->pins);
+		if (g->err != ERR_WRONG_SHARD)
+			break;
+		g->err = kv__map_was_stale(s->c, version, &backoff, deadline_ns);
+	} while (!g->err);
 	buf_release(&request);
 	buf_release(&reply);
 	return g->err;

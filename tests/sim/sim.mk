@@ -7,7 +7,7 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \
 	tsm_request_encode tsm_command_commit txn__reply txn__client_close getpid fopen \
 	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
-	txn__store_put txn__store_del txn__carry_out txn__single_run \
+	txn__store_put txn__store_del txn__carry_out txn__single_run txn__history_keep \
 	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
 	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
@@ -29,7 +29,7 @@ SEEDS ?=
 LOAD ?=
 HOURS ?= 1
 SIM_SHAPE = $(LOAD:%=--load %) $(MEMBERS:%=--members %) $(ATTACK:%=--attack %) $(LENGTH:%=--seconds %) \
-	$(DOOR:%=--door %)
+	$(DOOR:%=--door %) $(if $(SNAPSHOTS),--snapshots)
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
 	@$(BUILD)/paxfs-sim $(SIM_SHAPE) \
 		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))

@@ -12,6 +12,7 @@
 #include "kv/engine/engine_layer.h"
 #include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_cluster.h"
+#include "tests/sim/sim_moments.h"
 #include "txn/tsm_internal.h"
 
 #define HOLDERS_MAX 8u
@@ -185,8 +186,10 @@ SIM_WRAP(void, txn__store_put,
 	 (struct tsm *t, enum txn_table table, struct slice key, struct slice value))
 {
 	__real_txn__store_put(t, table, key, value);
-	if (table == TXN_TABLE_DATA)
-		written(t, key, value, false);
+	if (table != TXN_TABLE_DATA)
+		return;
+	written(t, key, value, false);
+	sim_moments_on_put(t, key, value);
 }
 
 SIM_WRAP(void, txn__store_del, (struct tsm *t, enum txn_table table, struct slice key))

@@ -81,6 +81,7 @@ static void usage(FILE *f)
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
 	      "                     10000000, then each in turn)\n"
+	      "      --snapshots    admins take them (default: in half of the seeds above 20000000)\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -157,7 +158,8 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
-enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS, DOOR };
+enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS, DOOR,
+       SNAPSHOTS };
 static const struct option longs[] = {
 	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
 	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
@@ -168,7 +170,8 @@ static const struct option longs[] = {
 	{"load", required_argument, NULL, LOAD},   {"attack", required_argument, NULL, ATTACK},
 	{"first", no_argument, NULL, FIRST},	   {"help", no_argument, NULL, 'h'},
 	{"model-only", no_argument, NULL, MODEL},  {"members", required_argument, NULL, MEMBERS},
-	{"door", required_argument, NULL, DOOR},   {0}};
+	{"door", required_argument, NULL, DOOR},   {"snapshots", no_argument, NULL, SNAPSHOTS},
+	{0}};
 
 static void parse_shape(int c, struct options *o)
 {
@@ -185,6 +188,10 @@ static void parse_shape(int c, struct options *o)
 		o->swarm.has_door = true;
 		o->swarm.door = door(optarg);
 		msg_add(&o->replay, " DOOR=%s", optarg);
+		break;
+	case SNAPSHOTS:
+		o->swarm.snapshots = true;
+		msg_add(&o->replay, " SNAPSHOTS=1");
 		break;
 	case MEMBERS:
 		o->swarm.members = membership(optarg);

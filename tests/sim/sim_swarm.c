@@ -14,6 +14,7 @@
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
+#include "tests/sim/workloads/sim_snaps.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
 
@@ -173,6 +174,22 @@ static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
 }
 
+/* By the seed alone: every second one above the first seeds. Snapshots need level 3. */
+static void draw_snapshots(uint64_t seed, const struct sim_swarm_options *o,
+			   struct sim_cluster_config *c, const struct sim_load_config *l)
+{
+	bool drawn = seed > 2ull * OPEN_SEEDS && !o->members && !o->attack &&
+		     o->profile == SIM_SWARM && (seed * 0x9e3779b97f4a7c15ull) >> 63;
+
+	if (!drawn && !o->snapshots)
+		return;
+	if (!o->attack && !(c->members_min && sim_chance(300000))) {
+		c->old_store = false;
+		c->level_1_ppm = c->level_2_ppm = 0;
+	}
+	sim_snaps_enable(l);
+}
+
 static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
 {
 	c->members_min = (uint32_t)ONE_OF(1, 3);
@@ -202,6 +219,7 @@ static void start_changes(void)
 static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_config *fs)
 {
 	sim_door_set_busy(true);
+	sim_snaps_start();
 	if (o->attack)
 		sim_attack_start(o->attack);
 	if (o->attack || o->profile == SIM_QUIET)
@@ -263,6 +281,7 @@ static void heal(void)
 	sim_traps_set(0, 0);
 	sim_operator_stop();
 	sim_door_set_busy(false);
+	sim_snaps_stop();
 	sim_nemesis_heal_quorum();
 	sim_load_finish();
 	sim_fs_finish();
@@ -296,6 +315,15 @@ static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
 	start_faults(o, &(struct sim_fs_config){0});
 	sim_rescue_run();
 	return true;
+}
+
+static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
+{
+	bool struck = second_act(seed, o);
+
+	sim_snaps_end(struck);
+	if (!struck && scrubs(seed, o))
+		sim_scrub_plant();
 }
 
 static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judged)
@@ -366,6 +394,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		lighten(&load, &fs);
 	if (scrubs(seed, o))
 		sim_scrub_draw(&cluster);
+	draw_snapshots(seed, o, &cluster, &load);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
@@ -386,13 +415,13 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	sim_run(sim_now() + safety);
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;
 	heal();
+	sim_snaps_audit();
 	sim_fs_inspect();
 	if (!sim_run_until(sim_fs_inspected, INSPECT_MAX_NS))
 		sim_violation("the file system cannot be checked");
 	judged = sim_load_judge();
 	fs_judged = sim_fs_judge();
-	if (!second_act(seed, o) && scrubs(seed, o))
-		sim_scrub_plant();
+	last_acts(seed, o);
 	fill_result(out, judged, fs_judged);
 	out->leased_ns = leased;
 	out->changing_ns = cluster.members_min ? safety : 0;

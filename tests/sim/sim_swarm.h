@@ -37,6 +37,7 @@ struct sim_swarm_options {
 	bool no_clients;    /* QUIET: an idle cluster */
 	enum sim_load load;
 	enum sim_membership members;
+	bool snapshots; /* else they are drawn */
 	bool has_door; /* else it is drawn */
 	enum sim_door door;
 	enum sim_attack attack; /* instead of random faults */

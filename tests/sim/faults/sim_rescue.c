@@ -8,6 +8,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/workloads/sim_snaps.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
 
@@ -299,6 +300,7 @@ void sim_rescue_run(void)
 	if (sim_rescue_forked)
 		recover();
 	sim_door_set_busy(false);
+	sim_snaps_stop();
 	sim_rescue_load_finish();
 	await(sim_rescue_load_finished, "the store does not serve after the disaster");
 	if (!sim_rescue_forked)

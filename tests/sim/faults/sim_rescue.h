@@ -26,6 +26,7 @@ void sim_rescue_on_gathered(const struct kv_rescue *r);
 
 void sim_rescue_load_start(void);
 void sim_rescue_load_excuse(uint32_t group); /* the operator was told that it may lose changes */
+bool sim_rescue_load_is_excused(uint32_t group);
 void sim_rescue_load_finish(void);	     /* each mount writes to all groups once more */
 bool sim_rescue_load_finished(void);
 void sim_rescue_inspect(struct sim_client_env *e);

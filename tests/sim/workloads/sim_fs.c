@@ -770,6 +770,7 @@ uint64_t sim_fs_judge(void)
 		return vsim_judge();
 	fsim__replay();
 	fsim__judge_calls();
+	fsim__judge_past();
 	fsim__judge_tree();
 	return fsim_call_count + fsim__files_judge() + fsim__locks_judge();
 }

@@ -272,6 +272,13 @@ struct fsim_tree {
 extern struct fsim_tree fsim_tree;
 int fsim__fsck_beside(struct fsim_worker *w); /* while others work; 0, or an outage */
 void fsim__inspect(struct sim_client_env *e);
+void fsim__beside_report(void *ctx, const char *line); /* of fsck: only garbage may be there */
+bool fsim__add_entry(void *ctx, const struct fs_dirent *d); /* @ctx: inodes by name */
+int fsim__take_file(struct fs *fs, uint64_t ino, struct buf *b);
+
+/* ---- sim_fs_past.c: snapshots ---- */
+int fsim__read_past(const struct fs_backend *b, uint64_t at_ns); /* @b shows that moment */
+void fsim__judge_past(void);
 
 /* ---- sim_fs_model.c ---- */
 
@@ -335,6 +342,7 @@ const struct fsim_version *fsim__now(enum fsim_what what, uint64_t ino, uint32_t
 uint64_t fsim__model_each(void (*fn)(const struct fsim_inode *i)); /* how many */
 
 /* ---- sim_fs_judge.c ---- */
+void fsim__judge_call(const struct fsim_call *c);
 void fsim__judge_calls(void);
 void fsim__judge_tree(void);
 

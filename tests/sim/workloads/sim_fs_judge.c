@@ -639,7 +639,7 @@ static void judge_later(const struct fsim_call *c)
 	judge_attr(&moment);
 }
 
-static void judge(const struct fsim_call *c)
+void fsim__judge_call(const struct fsim_call *c)
 {
 	if (c->kind == CALL_COPY && c->stamp)
 		judge_copied(c);
@@ -672,7 +672,7 @@ static void judge(const struct fsim_call *c)
 void fsim__judge_calls(void)
 {
 	for (uint32_t i = 0; i < fsim_call_count; i++)
-		judge(fsim_calls[i]);
+		fsim__judge_call(fsim_calls[i]);
 }
 
 /* ---- the last tree ---- */

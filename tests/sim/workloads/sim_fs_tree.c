@@ -154,7 +154,7 @@ static void await_reaping(struct fs *fs)
 	}
 }
 
-static void beside_report(void *ctx, const char *line)
+void fsim__beside_report(void *ctx, const char *line)
 {
 	(void)ctx;
 	if (!is_foreign(line) && !is_lock(line))
@@ -163,7 +163,7 @@ static void beside_report(void *ctx, const char *line)
 
 int fsim__fsck_beside(struct fsim_worker *w)
 {
-	struct fs_fsck_options o = {.report = beside_report};
+	struct fs_fsck_options o = {.report = fsim__beside_report};
 	struct fs_fsck_result r = {0};
 	struct msg m = {""};
 	int err;
@@ -200,7 +200,7 @@ static bool is_seen(uint64_t ino)
 	return false;
 }
 
-static bool add_entry(void *ctx, const struct fs_dirent *d)
+bool fsim__add_entry(void *ctx, const struct fs_dirent *d)
 {
 	uint64_t *entries = ctx;
 
@@ -210,7 +210,7 @@ static bool add_entry(void *ctx, const struct fs_dirent *d)
 	return true;
 }
 
-static int take_file(struct fs *fs, uint64_t ino, struct buf *b)
+int fsim__take_file(struct fs *fs, uint64_t ino, struct buf *b)
 {
 	struct fs_file *f;
 	int err = fs_file_open(fs, ino, FS_O_READ, &f);
@@ -243,11 +243,11 @@ static void look_at(struct fs *fs, struct fsim_seen *s)
 
 	ok(fs_stat(fs, s->ino, &s->attr), "attributes", s->ino);
 	if (S_ISREG(s->attr.mode))
-		ok(take_file(fs, s->ino, &b), "contents", s->ino);
+		ok(fsim__take_file(fs, s->ino, &b), "contents", s->ino);
 	if (S_ISLNK(s->attr.mode))
 		ok(fs_readlink(fs, s->ino, &b), "target", s->ino);
 	if (S_ISDIR(s->attr.mode))
-		ok(fs_readdir(fs, s->ino, 0, false, add_entry, s->entries), "entries", s->ino);
+		ok(fs_readdir(fs, s->ino, 0, false, fsim__add_entry, s->entries), "entries", s->ino);
 	s->data = taken(&b);
 	for (unsigned x = 0; x < FSIM_XATTRS; x++) {
 		err = fs_getxattr(fs, s->ino, fsim__xattr_name(x), &b);

@@ -106,9 +106,8 @@ static void judge_tallies(const struct look *l, uint64_t min)
 			      (unsigned long long)count_max, (long long)sum);
 }
 
-static int look(struct kv_client *kv, struct look *l)
+static int look_with(struct txn_executor *x, struct look *l, uint64_t depth_min, uint64_t min)
 {
-	uint64_t depth_min = depth_of(newest), min = count_min;
 	struct txn_mini m;
 	struct key a, b;
 	int err;
@@ -120,12 +119,26 @@ static int look(struct kv_client *kv, struct look *l)
 	for (uint32_t i = 0; i < TALLIES; i++)
 		txn_get(&m, key_of(TALLY, i, &a));
 	txn_scan(&m, key_of(NAME, 0, &a), key_of(NAME, UINT64_MAX, &b), 2 * NAMES);
-	err = txn_exec(kv_client_executor(kv), &m, &l->r);
+	err = txn_exec(x, &m, &l->r);
 	txn_mini_release(&m);
 	if (!err) {
 		judge_edition(l, depth_min);
 		judge_tallies(l, min);
 	}
+	return err;
+}
+
+static int look(struct kv_client *kv, struct look *l)
+{
+	return look_with(kv_client_executor(kv), l, depth_of(newest), count_min);
+}
+
+int sim_large_read_past(struct txn_executor *x)
+{
+	struct look l;
+	int err = look_with(x, &l, 0, 0);
+
+	txn_result_release(&l.r);
 	return err;
 }
 

@@ -6,11 +6,14 @@
 #include <stdint.h>
 
 struct kv_client;
+struct txn_executor;
 
 #define SIM_LARGE_PIECE_ITEMS 3u /* for kv_client_config */
 
 /* On a fiber: one call of some kind; a read of all keys. */
 void sim_large_call(struct kv_client *kv);
 void sim_large_read(struct kv_client *kv);
+/* The same of a snapshot: it may be old. Errors: those of @x. */
+int sim_large_read_past(struct txn_executor *x);
 
 #endif

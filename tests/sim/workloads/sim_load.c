@@ -14,6 +14,7 @@
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/workloads/sim_bells.h"
 #include "tests/sim/workloads/sim_large.h"
+#include "tests/sim/workloads/sim_load_keys.h"
 
 #define CLIENTS_MAX    8u
 #define FIBERS_MAX     8u
@@ -22,9 +23,6 @@
 #define REPLACE_MAX_NS (3 * NS_PER_S)
 #define BALANCE_EACH   100
 #define LIST_MAX       512u
-#define KEY_KIND       'Z' /* of no file system's */
-
-enum what { REGISTER = 1, LIST, ACCOUNT, COUNTER, SET, BELL };
 
 struct client {
 	struct sim_machine machine;
@@ -55,23 +53,6 @@ static uint32_t last_worker;
 static uint64_t last_value;
 
 /* ---- keys and values ---- */
-
-/* Spread over places, so over groups. */
-static struct slice key_of(enum what what, uint64_t n, uint64_t rest, uint8_t out[64])
-{
-	uint64_t place = ((uint64_t)what * 7919 + n * 104729) % 0x8000;
-	uint64_t number = place << 48 | (uint64_t)what << 32 | (n + 1);
-	size_t len = TXN_KEY_HEAD;
-
-	be16_put(out, (uint16_t)place);
-	be64_put(out + 2, number);
-	out[10] = KEY_KIND;
-	if (what == SET) {
-		be64_put(out + len, rest);
-		len += 8;
-	}
-	return slice_of(out, len);
-}
 
 static const struct txn_field value_field = {.offset = 0, .width = 8};
 

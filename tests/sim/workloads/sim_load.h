@@ -32,6 +32,10 @@ void sim_load_finish(void);
 bool sim_load_finished(void); /* every client process that lives has ended */
 uint64_t sim_load_oldest_ns(void); /* since when the oldest call is under way; 0: none is */
 
+/* Reads all keys of a snapshot through @x, and notes that as calls at @at_ns. Errors: those of @x. */
+struct txn_executor;
+int sim_load_read_past(const struct sim_load_config *cfg, struct txn_executor *x, uint64_t at_ns);
+
 /* Runs all checkers; a violation if they find something wrong. Operations judged. */
 uint64_t sim_load_judge(void);
 

@@ -59,6 +59,11 @@ void sim_rescue_load_excuse(uint32_t group)
 	ledgers[group].excused = true;
 }
 
+bool sim_rescue_load_is_excused(uint32_t group)
+{
+	return ledgers[group].excused;
+}
+
 /* @client: 0 for the mount's own session. */
 static int add_one(struct mount *m, uint32_t group, uint64_t client, uint64_t *count)
 {

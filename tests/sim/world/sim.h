@@ -196,6 +196,18 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(RESCUE_DOUBT, "rescues with commits in doubt")                                            \
 	X(RESCUE_DAMAGE, "repairs by fsck after rescues")                                           \
 	X(RESCUE_RETURN, "dead nodes back after rescues")                                           \
+	X(SNAP_TAKEN, "snapshots taken under faults")                                               \
+	X(SNAP_CALM, "snapshots taken afterwards")                                                  \
+	X(SNAP_SCHEDULED, "snapshots of a schedule")                                                \
+	X(SNAP_FAILED, "snapshots that failed")                                                     \
+	X(SNAP_DROPPED, "snapshots dropped")                                                        \
+	X(SNAP_RESCUED, "snapshots that survived a rescue")                                         \
+	X(SNAP_BROKEN, "snapshots broken by a rescue")                                              \
+	X(SNAP_FOUND, "snapshots found after a rescue")                                             \
+	X(SNAP_MODELLED, "snapshots that models judged")                                            \
+	X(SNAP_READ, "reads of snapshots")                                                          \
+	X(SNAP_STALE, "reads of snapshots that are gone")                                           \
+	X(SNAP_BLOW, "blows amid a cut")                                                            \
 	X(CREATE, "stores created closed")                                                          \
 	X(CLOSE, "stores closed under faults")                                                      \
 	X(NODE_TOKEN, "tokens for nodes")                                                           \

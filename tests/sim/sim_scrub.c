@@ -7,6 +7,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/sim_watch.h"
+#include "tests/sim/world/sim_disk.h"
 
 #define PLANTED	    "sim/planted" /* a key that only scrubs and state transfers read */
 #define FIND_MAX_NS (120 * NS_PER_S)
@@ -14,6 +15,7 @@
 static struct {
 	uint32_t group, node; /* node 0: nothing is planted */
 	bool found;
+	uint64_t repairs; /* of that node, before */
 } plant;
 
 static uint32_t bad_votes[NODES_MAX]; /* by node: unreadable ranges, and digests of the plant */
@@ -96,6 +98,14 @@ static bool is_found(void)
 	return plant.found;
 }
 
+static bool is_repaired(void)
+{
+	const struct sim_node *n = sim_node_of(plant.node);
+
+	return sim_node_well(n) && !sim_disk_engine_has(n->machine.disk, plant.group, PLANTED) &&
+	       n->kv->repair.repairs > plant.repairs;
+}
+
 static bool may_plant(const struct kv_members *m)
 {
 	for (uint32_t i = 0; i < m->count; i++) {
@@ -122,6 +132,7 @@ void sim_scrub_plant(void)
 	plant.node = m->ids[sim_below(m->count)];
 	sim_trace("node %u gets a record in group %u that no other has", plant.node, group);
 	g = kv_apply_engine(sim_node_of(plant.node)->kv->groups[group]->apply);
+	plant.repairs = sim_node_of(plant.node)->kv->repair.repairs;
 	engine_begin(g);
 	engine_put(g, TABLE_STATE, slice_str(PLANTED), slice_str("x"));
 	engine_commit(g, engine_applied(g));
@@ -132,6 +143,8 @@ void sim_scrub_plant(void)
 		sim_attack_freeze(leader, NS_PER_S);
 	if (!sim_run_until(is_found, FIND_MAX_NS))
 		sim_violation("no scrub finds the divergence of node %u in group %u", plant.node, group);
-	sim_tally.feats[SIM_FEAT_PLANTED]++;
 	sim_scrub_stop();
+	if (!sim_run_until(is_repaired, FIND_MAX_NS) || !sim_run_until(is_converged, FIND_MAX_NS))
+		sim_violation("the divergence of node %u in group %u is not repaired", plant.node, group);
+	sim_tally.feats[SIM_FEAT_PLANTED]++;
 }

@@ -59,6 +59,9 @@ test_content() {
 	shows '#health' 'snapshotsnone'
 	px snapshot create first
 	sees '/snapshots1 · .*newest snapshot(now|[0-9])/.test(text("#health"))'
+	shows '#health' 'last scrubnone yet'
+	px scrub --wait
+	sees '/last scrub(now|.* ago)/.test(text("#health"))'
 	shows '#balancer' 'off, except for repairs'
 	sees '/cached inodes[1-9]/.test(text("#mounts"))'
 	sees 'one("#chart-write .line0").getAttribute("d") && one("#chart-sync .line1").getAttribute("d")'

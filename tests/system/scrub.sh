@@ -23,6 +23,21 @@ scrubbed() { # scrubbed STATUS JQ_CONDITION
 	jq -en "input | $rc == $1 and ($2)" "$T/json" >/dev/null || die "scrub: status $rc: $(cat "$T/json")"
 }
 all_clean() { scrubbed 0 '.findings == [] and .checked_bytes > 2000000 and all(.groups[]; .last_complete)'; }
+found_on() { echo "[.findings[] | [.node, .fault, .outcome]] | unique == [$1]"; }
+calls_start() { # they touch no damaged data
+	touch "$T/working"
+	while [ -e "$T/working" ] && px put -t 60 beat "$RANDOM" && px get -t 60 beat; do
+		pass_seconds 0.1
+	done >"$T/calls" 2>&1 3>&- &
+	remember calls $!
+}
+calls_stop() {
+	kill -0 "$(pid_of calls)" || die "a call failed: $(tail -n 1 "$T/calls")"
+	rm "$T/working"
+	until_true 60 gone "$(pid_of calls)"
+	rm "$T/pid.calls"
+}
+data_is_whole() { px get large | cmp - "$T/large"; }
 
 test_usage() {
 	exits 2 'either --wait or --status' px scrub --wait --status
@@ -41,6 +56,37 @@ test_a_sound_store() {
 	px scrub --status -t 60 -o json | jq -c .groups | cmp - "$T/before"
 	px access grant mount reader --make-key "$T/reader.key"
 	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px scrub
+}
+test_flipped_bytes_on_two_nodes() {
+	endpoints
+	calls_start
+	flip "$(largest 2 blob)" 30
+	flip "$(largest 3 blob)" 70
+	scrubbed 0 "$(found_on '[2, "unreadable", "repaired"], [3, "unreadable", "repaired"]')"
+	calls_stop
+	all_clean
+	data_is_whole
+}
+test_a_flipped_table_that_is_in_the_cache() {
+	endpoints
+	calls_start
+	flip "$(largest 1 sst)" 5
+	scrubbed 0 "$(found_on '[1, "unreadable", "repaired"]')"
+	calls_stop
+	all_clean
+}
+test_a_leader_that_differs() {
+	endpoints
+	node_kill 2 TERM
+	"$PROG/diverge" "$T/data/n2/engine" 1
+	exits 1 'node 2 was not checked' px scrub --wait -t 60
+	serve 2
+	soon px groups lead 1 2
+	calls_start
+	scrubbed 0 "$(found_on '[2, "diverged", "repaired"]')"
+	calls_stop
+	soon px groups lead 1 2
+	data_is_whole
 	for n in 1 2 3; do node_kill $n; done
 }
 test_one_node_finds_damage_by_itself() {

@@ -53,7 +53,7 @@ struct paxos_message;
 	X(DIGESTS, "ranges that a replica digested")                                                \
 	X(SCRUBBED, "scrubs of a group that ended")                                                 \
 	X(CONVICTED, "replicas that a scrub stopped")                                               \
-	X(PLANTED, "planted divergences that were found")                                           \
+	X(PLANTED, "planted divergences that were repaired")                                        \
 	X(UNCHOSEN, "starts with unchosen values below the state")
 
 enum sim_step {

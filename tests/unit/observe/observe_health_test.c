@@ -159,6 +159,8 @@ static void vitals_at_their_limits(void)
 		{"{'apply_stall_s':9}", "{'apply_stall_s':10}", "applied nothing for 10 s"},
 		{"{'evictions':999}", "{'evictions':1000}", "--max-grants"},
 		{"{'files':89,'files_max':100}", "{'files':90,'files_max':100}", "90 files"},
+		{"{'scrub_age_s':999999}", "{'scrub_overdue':1,'scrub_age_s':1296000}", "15.0 days"},
+		{"{'scrub_running':1}", "{'scrub_damaged_node':2}", "group 0 on node 2 damaged"},
 		{"{'lapses':2}", "{},{'lapses':3,'lapsed_session':7}", "session 7 answers late"},
 		{"{'silent_s':{'7':9}},{'silent_s':{'7':0}}",
 		 "{'silent_s':{'7':4,'8':0}},{'silent_s':{'7':9}}", "7 has been silent for 4 s"},

@@ -162,17 +162,17 @@ static bool is_connected(const struct paxos_status *p, uint32_t node)
 	return false;
 }
 
+/* A member that says nothing has missed the slot, or lags: each try gives it more time to begin. */
 static bool is_expected(struct kv_scrubber *s, const struct kv_scrubber_voter *v,
 			const struct kv_scrubber_facts *f)
 {
+	uint32_t doublings = s->tries < KV_SCRUB_TRIES ? s->tries : KV_SCRUB_TRIES;
+
 	if (!is_connected(f->status, v->node))
 		return false;
 	if (v->heard_ns)
 		return v->vote.kind == KV_VOTE_BUSY && f->mono_ns < v->heard_ns + KV_SCRUB_SILENCE_NS;
-	return f->mono_ns <
-	       s->step_ns + (is_excused(&s->record, v->node) && !is_left_damaged(&s->record, v->node)
-				     ? KV_SCRUB_BEAT_NS
-				     : KV_SCRUB_SILENCE_NS);
+	return f->mono_ns < s->step_ns + (KV_SCRUB_BEAT_NS << doublings);
 }
 
 /* ---- judging a check; each function below changes s->next ---- */
@@ -288,7 +288,7 @@ static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 	CHECK(s->step == KV_SCRUBBER_VOTING && s->next.limit > 0);
 	s->tries++;
 	if (follow_repairs(s, &t, f) || wait_for_absent(s) || t.answers == 0) {
-		s->not_before_ns = f->mono_ns + KV_SCRUB_PAUSE_NS;
+		s->not_before_ns = s->step_ns + KV_SCRUB_PAUSE_NS;
 	} else if (narrow(s, &t)) {
 		same_range = false;
 	} else if (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES) {

@@ -9,7 +9,7 @@
 
 #define KV_SCRUB_BEAT_NS    (1 * NS_PER_S)   /* a replica that is still busy says so this often */
 #define KV_SCRUB_SILENCE_NS (10 * NS_PER_S)  /* then a member has missed the check */
-#define KV_SCRUB_PAUSE_NS   (1 * NS_PER_S)   /* before a check that a member missed is repeated */
+#define KV_SCRUB_PAUSE_NS   (1 * NS_PER_S)   /* from a check that a member missed to the next */
 #define KV_SCRUB_TRIES	    4u		     /* of a range, for missing members or fickle findings */
 #define KV_SCRUB_REPAIR_NS  (600 * NS_PER_S) /* a scrub waits so long for a repair */
 #define KV_SCRUB_RESTART_NS (30 * NS_PER_S)  /* and so long while that node is away */

@@ -1,22 +1,24 @@
-/* diverge ENGINE_DIR GROUP: changes the last byte of a group's last block of file data, in a node that
- * is stopped. The engine writes sound checksums: only a comparison with other replicas shows it. */
+/* diverge ENGINE_DIR GROUP: changes the last byte of a group's first large block of file data, in a
+ * node that is stopped. The engine writes sound checksums: only other replicas show it. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "kv/engine/engine.h"
 
-static bool change_last_block(struct engine_group *g)
+#define LARGE 4096u
+
+static bool change_block(struct engine_group *g)
 {
 	struct engine_iter *it = engine_iter_new(g, TABLE_BLOCK, (struct slice){0}, (struct slice){0});
 	struct buf key = BUF_INIT, value = BUF_INIT;
 	bool found;
 
-	for (; engine_iter_valid(it); engine_iter_next(it))
+	for (; engine_iter_valid(it) && value.len < LARGE; engine_iter_next(it))
 		if (buf_set(&key, engine_iter_key(it)) != 0 ||
 		    buf_set(&value, engine_iter_value(it)) != 0)
 			abort();
 	engine_iter_free(it);
-	found = value.len > 0;
+	found = value.len >= LARGE;
 	if (found) {
 		value.data[value.len - 1] ^= 1;
 		engine_begin(g);
@@ -40,10 +42,10 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	g = engine_group_open(e, (uint32_t)strtoul(argv[2], NULL, 10));
-	done = change_last_block(g) && engine_flush(e) == 0;
+	done = change_block(g) && engine_flush(e) == 0;
 	engine_group_close(g);
 	engine_close(e);
 	if (!done)
-		fprintf(stderr, "diverge: group %s has no block, or the flush failed\n", argv[2]);
+		fprintf(stderr, "diverge: group %s has no large block, or the flush failed\n", argv[2]);
 	return !done;
 }

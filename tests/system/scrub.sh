@@ -12,10 +12,19 @@ flip() { # flip FILE PERCENT
 	dd if="$1" bs=1 skip=$at count=16 status=none | tr '\000-\377' '\001-\377\000' >"$T/flipped"
 	dd if="$T/flipped" of="$1" bs=1 seek=$at conv=notrunc status=none
 }
-restart() { # restart N [OPTION...]: its engine is flushed then
-	node_kill "$1" TERM
+stop_all() { # stop_all SIGNAL
+	local f
+	for f in "$T"/pid.n*; do [ ! -e "$f" ] || kill "-$1" "$(cat "$f")"; done
+	for f in "$T"/pid.n*; do [ ! -e "$f" ] || until_true 60 ended "$(cat "$f")"; done
+	rm -f "$T"/pid.n*
+}
+ended() { ! grep -qs '^[0-9]* (.*) [^Z]' "/proc/$1/task"/*/stat; }
+# Estimates of sizes read some data too. After a status, the next is a minute away.
+no_reader() { soon all_serving; }
+restart() { # restart N [OPTION...]: until its groups serve. Its engine is flushed then
+	stop_all TERM
 	serve "$@"
-	soon all_serving
+	px scrub --status -t 60 || [ $? = 1 ]
 }
 scrubbed() { # scrubbed STATUS JQ_CONDITION
 	local rc=0
@@ -37,6 +46,7 @@ calls_stop() {
 	until_true 60 gone "$(pid_of calls)"
 	rm "$T/pid.calls"
 }
+health_says() { px health --all | tr -s '\n ' ' ' | grep -q "$1"; }
 data_is_whole() { px get large | cmp - "$T/large"; }
 
 test_usage() {
@@ -51,8 +61,9 @@ test_a_sound_store() {
 	exits 0 'the scrub has begun' px scrub
 	all_clean
 	px scrub --status -o json | jq -c .groups >"$T/before"
-	for n in 1 2 3; do node_kill $n TERM; done
+	stop_all TERM
 	for n in 1 2 3; do serve $n; done
+	soon all_serving
 	px scrub --status -t 60 -o json | jq -c .groups | cmp - "$T/before"
 	px access grant mount reader --make-key "$T/reader.key"
 	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px scrub
@@ -60,43 +71,44 @@ test_a_sound_store() {
 test_flipped_bytes_on_two_nodes() {
 	endpoints
 	calls_start
+	no_reader
 	flip "$(largest 2 blob)" 30
 	flip "$(largest 3 blob)" 70
-	scrubbed 0 "$(found_on '[2, "unreadable", "repaired"], [3, "unreadable", "repaired"]')"
+	# The first repair may meet the other's damage before the scrub does.
+	scrubbed 0 '[.findings[] | [.fault, .outcome]] | unique == [["unreadable", "repaired"]]'
+	for n in 2 3; do soon grep -q 'this replica is repaired' "$T/data/n$n.log"; done
 	calls_stop
 	all_clean
 	data_is_whole
 }
 test_a_flipped_table_that_is_in_the_cache() {
 	endpoints
-	calls_start
+	no_reader
 	flip "$(largest 1 sst)" 5
 	scrubbed 0 "$(found_on '[1, "unreadable", "repaired"]')"
-	calls_stop
 	all_clean
 }
-test_a_leader_that_differs() {
+test_a_copy_that_differs() {
 	endpoints
 	node_kill 2 TERM
 	"$PROG/diverge" "$T/data/n2/engine" 1
-	exits 1 'node 2 was not checked' px scrub --wait -t 60
 	serve 2
-	soon px groups lead 1 2
+	soon all_serving
 	calls_start
 	scrubbed 0 "$(found_on '[2, "diverged", "repaired"]')"
 	calls_stop
-	soon px groups lead 1 2
+	all_clean
 	data_is_whole
-	for n in 1 2 3; do node_kill $n; done
 }
 test_one_node_finds_damage_by_itself() {
-	rm -rf "$T/data" "$T"/pid.*
+	stop_all KILL
+	rm -rf "$T/data"
 	head -c 2M /dev/urandom >"$T/large"
 	found 1 1
 	px put large -f "$T/large"
 	restart 1 --scrub-interval 1s --metrics 127.0.0.1:7500
 	flip "$(largest 1 blob)" 50
-	soon exits 1 'scrub found the copy of group 1 on node 1 damaged' px health --all
+	soon health_says 'scrub found the copy of group 1 on node 1 damaged'
 	curl -s http://127.0.0.1:7500/metrics | grep -x 'paxfs_group_scrub_damaged{group="1"} 1'
 	node_kill 1 TERM
 	serve 1

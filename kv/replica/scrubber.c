@@ -177,7 +177,8 @@ static bool is_expected(struct kv_scrubber *s, const struct kv_scrubber_voter *v
 
 /* ---- judging a check; each function below changes s->next ---- */
 
-/* Notes the repairs that have ended. True: one is worth another check of this range. */
+/* Notes the repairs that have ended. True: one is worth another check of this range. A repaired replica
+ * may fail for a while yet: a damaged table goes only when all groups in it are repaired. */
 static bool follow_repairs(struct kv_scrubber *s, const struct tally *t,
 			   const struct kv_scrubber_facts *f)
 {
@@ -186,17 +187,17 @@ static bool follow_repairs(struct kv_scrubber *s, const struct tally *t,
 	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++) {
 		struct kv_scrub_note *n = note_of(r, v->node);
 
-		if (n && n->outcome != KV_SCRUB_LEFT && t->agreed >= t->majority &&
-		    agree(&v->vote, t->best))
+		if (!n || n->outcome == KV_SCRUB_LEFT)
+			continue;
+		if (t->agreed >= t->majority && agree(&v->vote, t->best))
 			n->outcome = KV_SCRUB_REPAIRED;
-		else if (n && n->outcome == KV_SCRUB_AWAITED && has_answered(v))
-			n->outcome = KV_SCRUB_REPAIRING;
+		else if (n->outcome == KV_SCRUB_AWAITED && !has_answered(v) &&
+			 is_connected(f->status, v->node))
+			s->seen_ns = f->mono_ns;
 	}
 	for (struct kv_scrub_note *n = r->notes; n < r->notes + r->note_count; n++) {
 		if (n->outcome != KV_SCRUB_AWAITED)
 			continue;
-		if (is_connected(f->status, n->node))
-			s->seen_ns = f->mono_ns;
 		if (f->mono_ns >= s->awaited_ns + KV_SCRUB_REPAIR_NS ||
 		    f->mono_ns >= s->seen_ns + KV_SCRUB_RESTART_NS)
 			n->outcome = KV_SCRUB_REPAIRING;

@@ -12,7 +12,7 @@
 #define KV_SCRUB_PAUSE_NS   (1 * NS_PER_S)   /* from a check that a member missed to the next */
 #define KV_SCRUB_TRIES	    4u		     /* of a range, for missing members or fickle findings */
 #define KV_SCRUB_REPAIR_NS  (600 * NS_PER_S) /* a scrub waits so long for a repair */
-#define KV_SCRUB_RESTART_NS (30 * NS_PER_S)  /* and so long while that node is away */
+#define KV_SCRUB_RESTART_NS (60 * NS_PER_S) /* and so long if it is away, or fails again */
 #define KV_SCRUB_SOONER	    7u /* a scrub that left something open is repeated so many times sooner */
 
 _Static_assert(KV_SCRUB_SILENCE_NS >= 4 * KV_SCRUB_BEAT_NS, "a lost beat is no silence");
@@ -37,7 +37,7 @@ struct kv_scrubber {
 	uint64_t step_ns;      /* when that began */
 	uint64_t not_before_ns;
 	uint64_t awaited_ns;   /* since when a repair is awaited */
-	uint64_t seen_ns;      /* when that node was last connected */
+	uint64_t seen_ns;      /* when that replica last seemed to be at it */
 	uint64_t wanted;       /* the number of a scrub that was asked for */
 	uint64_t narrowed;     /* bytes of a range, while that is less than usual; else 0 */
 	uint32_t tries;	       /* of this range */

@@ -232,6 +232,17 @@ static void a_repair_that_does_not_help_is_not_repeated(void)
 	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_LEFT);
 }
 
+static void a_repair_may_take_effect_later(void)
+{
+	nodes[2] = (struct model){.rotten = 100, .incurable = true};
+	kv_scrubber_request(s, 1);
+	for (uint64_t end = facts.mono_ns + 2 * REPAIR_S * NS_PER_S; facts.mono_ns < end;)
+		tick();
+	nodes[2].rotten = 0; /* another group's repair has freed the table */
+	run_to_its_end();
+	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_REPAIRED);
+}
+
 static void a_single_replica_reports_and_goes_on(void)
 {
 	status.member_count = 1;
@@ -273,6 +284,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, two_that_differ_decide_nothing),
 	CHECK_TEST_WITH(setup, teardown, who_misses_a_check_abstains),
 	CHECK_TEST_WITH(setup, teardown, a_repair_that_does_not_help_is_not_repeated),
+	CHECK_TEST_WITH(setup, teardown, a_repair_may_take_effect_later),
 	CHECK_TEST_WITH(setup, teardown, a_single_replica_reports_and_goes_on),
 	CHECK_TEST_WITH(setup, teardown, a_new_leader_goes_on_and_keeps_the_schedule),
 };

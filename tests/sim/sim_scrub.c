@@ -145,6 +145,6 @@ void sim_scrub_plant(void)
 		sim_violation("no scrub finds the divergence of node %u in group %u", plant.node, group);
 	sim_scrub_stop();
 	if (!sim_run_until(is_repaired, FIND_MAX_NS) || !sim_run_until(is_converged, FIND_MAX_NS))
-		sim_violation("the divergence of node %u in group %u is not repaired", plant.node, group);
+		sim_violation("node %u still differs in group %u", plant.node, group);
 	sim_tally.feats[SIM_FEAT_PLANTED]++;
 }

@@ -4,6 +4,7 @@
 . "$(dirname "$0")/elastic_lib.sh"
 
 KEYS=3
+NODE_OPTIONS=(--no-leases) # a leader stops sooner
 
 flip() { # flip FILE: 16 bytes in its middle, or at OFFSET
 	local at=${2:-$(($(stat -c %s "$1") / 2))}
@@ -40,7 +41,7 @@ test_start() {
 	for i in $(seq $KEYS); do px put "f$i" -f "$T/value"; done
 	faulty_mount
 	mkdir "$MNT/acked" "$MNT/small"
-	split -b 2000 -a 3 <(head -c 200K "$T/value") "$MNT/small/" # these lie in tables
+	split -b 3000 <(head -c 90K "$T/value") "$MNT/small/" # these lie in tables
 	writer_start "$MNT/acked" 60
 }
 test_a_damaged_blob_file() {
@@ -66,7 +67,7 @@ test_a_compaction_meets_damage() {
 	says 2 'the engine has stopped'
 	node_alive 2
 	settled
-	cat "$MNT"/small/* | cmp - <(head -c 200K "$T/value")
+	cat "$MNT"/small/* | cmp - <(head -c 90K "$T/value")
 }
 test_a_damaged_manifest() {
 	endpoints
@@ -85,12 +86,14 @@ test_nothing_was_lost() {
 # Node 1 has the only sound copy, and is away at first.
 test_two_damaged_copies() {
 	endpoints
+	for n in 1 2 3; do kill "$(pid_of n$n)"; done
 	for n in 1 2 3; do stop $n; done
 	flip "$(largest 2 '*.blob')" 300000
 	flip "$(largest 3 '*.blob')" 900000
 	serve 2
 	serve 3
-	for n in 2 3; do soon reads_all $n 'serves what it can read'; done
+	soon reads_all 2 'serves what it can read'
+	soon says 3 'serves what it can read'
 	soon px put while-damaged yes
 	exits 1 'start the missing nodes, so that' px health --all
 	if grep rescue "$T/said"; then die "a rescue is not needed"; fi

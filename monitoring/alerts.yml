@@ -72,8 +72,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has read damaged data from its {{ $labels.part }}"
           description: >-
-            Read the node's log. Run `paxfs nodes drain` for it, and replace its disk.
+            The node repairs its engine by itself. Read its log. If the disk fails, run `paxfs nodes drain`.
             See docs/troubleshooting.md#one-bad-disk
+
+      - alert: PaxfsRepairStuck
+        expr: paxfs_replicas_damaged > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has had a damaged copy for 30 minutes"
+          description: >-
+            Run `paxfs nodes`: it says what the repair waits for.
+            See docs/operations.md#repair-of-damaged-copies
 
       - alert: PaxfsScrubFinding
         expr: max by (job) (paxfs_group_scrub_damaged) > 0 or sum by (job) (increase(paxfs_scrub_findings_total[1d])) > 0

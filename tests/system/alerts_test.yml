@@ -95,6 +95,15 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_replicas_damaged{job="a",instance="n1"}'
+        values: 1x39 0x10
+    promql_expr_test:
+      - {eval_time: 29m, exp_samples: [], expr: *firing }
+      - {eval_time: 31m, exp_samples: [{labels: '{alertname="PaxfsRepairStuck"}', value: 1}], expr: *firing }
+      - {eval_time: 45m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_group_scrub_damaged{job="a",instance="n1",group="1"}'
         values: 0x9 1x9 0x1500
       - series: 'paxfs_scrub_findings_total{job="a",instance="n1"}'

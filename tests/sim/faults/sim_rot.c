@@ -161,6 +161,19 @@ static bool may_strike(const struct sim_node *n, enum blow blow)
 	return keeper && blow != BLOW_RECORDS && !sim_cluster.cfg.members_min;
 }
 
+static void restart(void *ctx)
+{
+	if (rot.on)
+		sim_attack_kill(((struct sim_node *)ctx)->id, 5 * NS_PER_MS);
+}
+
+/* Otherwise a repair is over before anything can happen to it. */
+static void hold_up(struct sim_node *n)
+{
+	sim_attack_cut(n->id, true, true, sim_between(NS_PER_S, 4 * NS_PER_S));
+	sim_at(sim_now() + sim_between(LOOK_NS, NS_PER_S), restart, n);
+}
+
 static void strike(struct sim_node *n, enum blow blow)
 {
 	struct victim *v = &rot.victims[n->id];
@@ -174,6 +187,8 @@ static void strike(struct sim_node *n, enum blow blow)
 	if (blow == BLOW_FINDING || blow == BLOW_DIVERGENCE) {
 		sim_fault_note(SIM_FAULT_FINDING);
 		visit(n, (uint32_t)sim_below(n->kv->group_count), blow);
+		if (sim_chance(300000))
+			hold_up(n);
 		return;
 	}
 	sim_attack_kill(n->id, sim_between(5 * NS_PER_MS, NS_PER_S));

@@ -93,7 +93,8 @@ static const char *text_of(int err)
 		       ": run `paxfs upgrade --finish`, or split the transaction";
 	case ERR_NOSPACE:
 		return "the store has no space for the transaction" UNCHANGED
-		       ": free some space, and run it again";
+		       ": free some space (`paxfs snapshot ls` shows how much snapshots hold), and run "
+		       "it again";
 	case ERR_SESSION:
 		return "the store closed the mount's session during the transaction" UNCHANGED
 		       ": run it again";

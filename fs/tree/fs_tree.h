@@ -9,6 +9,9 @@
 
 #include "fs/fs.h"
 
+/* Bytes of a directory's path; a walk fails below one with more. Its memory grows with their square. */
+#define FS_TREE_PATH_MAX 16384u
+
 struct fs_tree_xattr { /* ACLs and capabilities too, in the form in which Linux passes them */
 	struct slice name, value;
 };

@@ -244,7 +244,7 @@ static int same_bytes(const struct fs_tree_pair *p, const struct tree_state *old
 	if (err != ERR_STALE || !p->new_is_live)
 		return err;
 	*same = false;
-	return 0;
+	return fs_getattr(p->old, old->ino, &(struct fs_attr){.ino = 0}); /* unless that side is gone */
 }
 
 /* Equal times prove nothing. Different ones only spare the reading: the files differ anyway. */

@@ -68,8 +68,9 @@ static int add_step(struct tree_plan *plan, const struct tree_meeting *x, enum t
 	return 0;
 }
 
-/* An inode stays only under the same first name, so two old files never become one. Its attributes
- * change only if it has no other name, which might lie outside the tree. */
+/* An inode stays only under the same first name, so two old files never become one. Only a directory
+ * gets other attributes in place. A file may have a name outside the tree, or be open for a user who
+ * must not get its old owner's rights. */
 static int judge(const struct planner *pl, const struct tree_meeting *x, enum tree_verdict *out)
 {
 	int err;
@@ -83,7 +84,7 @@ static int judge(const struct planner *pl, const struct tree_meeting *x, enum tr
 		return 0;
 	}
 	err = tree__judge(pl->pair, x->old, x->new, out);
-	if (*out == TREE_OTHER_ATTRIBUTES && !S_ISDIR(x->new->mode) && x->new->nlink > 1)
+	if (*out == TREE_OTHER_ATTRIBUTES && !S_ISDIR(x->new->mode))
 		*out = TREE_OTHER_CONTENTS;
 	return err;
 }

@@ -8,6 +8,7 @@ struct restore {
 	const struct fs_tree_restore *how;
 	const char *top; /* its path in the new tree */
 	fs_ino dir;	 /* has the top; 0: not yet */
+	size_t made;	 /* the length of the path of the first parent that it has remade; or 0 */
 	struct tree_plan plan;
 	struct tree_crew crew;
 	size_t next; /* the steps before it have a copier */
@@ -108,8 +109,27 @@ static int make_parent(struct restore *r, size_t len, struct slice name, struct 
 
 	if (err || r->how->to)
 		return err;
+	r->made = r->made ? r->made : len;
 	err = tree__resolve(p->old, FS_ROOT_INO, p->path, len, &old);
 	return err ? err : adjust(p, old.ino, a->ino);
+}
+
+/* Each has got an entry since it was made. */
+static int stamp_parents(const struct restore *r)
+{
+	int err = 0;
+
+	for (size_t len = r->made; !err && len > 0 && r->top[len];
+	     len += 1 + strcspn(r->top + len + 1, "/")) {
+		struct fs_attr old, new;
+
+		err = tree__resolve(r->pair->old, FS_ROOT_INO, r->top, len, &old);
+		if (!err)
+			err = tree__resolve(r->pair->new, FS_ROOT_INO, r->top, len, &new);
+		if (!err)
+			err = fs_setattr(r->pair->new, new.ino, FS_SET_MTIME, &old, NULL);
+	}
+	return err;
 }
 
 /* A symlink is not followed: whoever has planted it would choose where the files go. */
@@ -281,6 +301,8 @@ static int carry_out(struct restore *r, struct msg *m)
 			(void)note(r, make_link(r, &plan->steps[i]), plan->steps[i].path);
 	for (size_t i = 0; i < plan->stamp_count && !r->crew.err; i++)
 		(void)note(r, set_mtime(r, &plan->stamps[i]), plan->stamps[i].path);
+	if (!r->crew.err)
+		(void)note(r, stamp_parents(r), "");
 	err = tree__result(&r->crew, m);
 	tree__crew_stop(&r->crew);
 	return err;

@@ -227,6 +227,10 @@ static void take_child(struct fs_tree_walk *w, struct tree_list *l)
 	bool enters = add_item(w, c)->wanted & FS_TREE_BELOW && c->rec.type == FS_T_DIR;
 	struct tree_list *below = c->below;
 
+	if (enters && !w->crew.err && strlen(l->path) > FS_TREE_PATH_MAX)
+		w->crew.err = msg_set(&w->crew.m, ERR_NAME_TOO_LONG,
+				      "%.300s...: the path of this directory has more than %u bytes",
+				      l->path, FS_TREE_PATH_MAX);
 	if (below)
 		l->ahead--;
 	else if (enters)

@@ -129,6 +129,9 @@ test_bad_archives_change_nothing() {
 	[ ! -e "$OTHER/mnt/new" ]
 	refused "store is not empty" restore "$T/full"
 	refused "not a directory" restore "$T/full" --into big
+	ln -s acl "$OTHER/mnt/planted"
+	refused "planted is a symbolic link" restore "$T/full" --into planted/new
+	rm "$OTHER/mnt/planted"
 	refused "full exists" "$PAXFS" backup "$T/full"
 	refused "cut short" "$PAXFS" backup "$T/no" --base "$T/cut"
 	refused "another store" "$PAXFS" backup "$T/no" --base "$T/full" -e "$(cat "$OTHER/data/endpoints")"

@@ -122,16 +122,15 @@ test_restoring_beside_and_in_place() {
 	echo no | exits 1 'overwrites 3 and deletes 3.*nothing was changed' at_a_terminal restore one .
 	exits 1 'too large for one transaction.*nothing was changed.*--memory' snap restore one / --memory 64K
 	prints 'D p/empty/' snap diff two --path .
-	kept=$(stat -c %i private)
 	echo yes | exits 0 'restored /p from snapshot one: 4 added, 3 modified, 3 deleted' at_a_terminal restore one .
 	as_planted .
-	[ "$(stat -c %i private)" = "$kept" ]
 	prints '' snap diff one --path .
 }
 test_restoring_after_everything_was_deleted() {
 	rm -r "${MNT:?}"/*
 	snap restore one "$MNT/p/src/deep/" -o json | jq -e '.outcome == "committed" and .path == "p/src/deep" and .added == 2'
 	[ "$(ls "$MNT/p/src")" = deep ]
+	[ "$(stat -c %y "$MNT/p/src")" = "$(stat -c %y "$MNT/.paxfs/snapshots/one/p/src")" ]
 	mkdir "$T/view"
 	mount --bind "$MNT/p" "$T/view"
 	snap restore one "$T/view/report"
@@ -139,7 +138,16 @@ test_restoring_after_everything_was_deleted() {
 	[ "$(cat "$MNT/p/report")" = old ]
 	mv "$MNT/p/src" "$MNT/elsewhere"
 	ln -s ../elsewhere "$MNT/p/src"
-	exits 1 'p/src is a symbolic link' snap restore one /p/src/large
+	for top in '' "$MNT"; do exits 1 'p/src is a symbolic link' snap restore one "$top/p/src/large"; done
+	exits 2 'must lie in one mount' snap restore one "$MNT/p" --to "$T/local"
+	touch "$MNT/elsewhere/newer"
+	snap restore one "$MNT/p/src/"
+	[ ! -L "$MNT/p/src" ]
+	[ -e "$MNT/elsewhere/newer" ]
+	chown 1000 "$MNT/p/report"
+	inode=$(stat -c %i "$MNT/p/report")
+	(cd "$MNT/p/src" && snap restore one ../report)
+	[ "$(stat -c %i "$MNT/p/report")" != "$inode" ]
 	snap restore one /
 	prints '' snap diff one
 	snap rm one two

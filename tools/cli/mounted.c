@@ -84,24 +84,10 @@ char *mounted_key(const char *path, char **endpoints)
 	return key;
 }
 
-/* What is missing of @path is appended as it stands. */
-static char *real_or_missing(const char *path)
+static char *place_of(const char *real, char **endpoints)
 {
-	char real[PATH_MAX], *part = mem_must_strdup(path), *whole = NULL;
-	bool found;
-
-	while (!(found = real_name(part, real)) && strchr(part + 1, '/'))
-		*strrchr(part, '/') = '\0';
-	if (found)
-		whole = mem_must_printf("%s%s", real, path + strlen(part));
-	mem_free(part);
-	return whole;
-}
-
-char *mounted_place(const char *path, char **endpoints)
-{
-	char *real = real_or_missing(path), *line = NULL, *key = NULL;
-	FILE *mounts = real ? fopen("/proc/self/mountinfo", "re") : NULL;
+	FILE *mounts = fopen("/proc/self/mountinfo", "re");
+	char *line = NULL, *key = NULL;
 	size_t size = 0, best = 0;
 	struct mount_row row;
 
@@ -118,9 +104,39 @@ char *mounted_place(const char *path, char **endpoints)
 		*endpoints = mem_must_strdup(row.source);
 	}
 	if (mounts)
-		fclose(mounts);
+		(void)fclose(mounts);
 	free(line);
-	mem_free(real);
+	return key;
+}
+
+/* The kernel resolves names until they lead into a mount, and then only "." and "..". Any user may have
+ * planted a symlink there. */
+char *mounted_place(const char *path, char **endpoints)
+{
+	char real[PATH_MAX], *next, *key;
+	bool found = resolve(path[0] == '/' ? "/" : ".", real);
+
+	for (path += strspn(path, "/"); found && *path; path += strspn(path, "/")) {
+		size_t n = strcspn(path, "/");
+		bool stops;
+
+		key = place_of(real, endpoints);
+		stops = key && (n > 2 || strspn(path, ".") != n);
+		mem_free(key);
+		if (stops)
+			break;
+		next = mem_must_printf("%s/%.*s", real, (int)n, path);
+		found = resolve(next, real);
+		mem_free(next);
+		path += n;
+	}
+	next = mem_must_printf("%s/%s", real, path);
+	key = found ? place_of(next, endpoints) : NULL;
+	mem_free(next);
+	if (!key) {
+		mem_free(*endpoints);
+		*endpoints = NULL;
+	}
 	return key;
 }
 

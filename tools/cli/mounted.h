@@ -9,8 +9,8 @@
  * symlink, its own place is meant. */
 char *mounted_key(const char *path, char **endpoints);
 
-/* As mounted_key(), for a command that changes files: @path may lack any number of its last
- * components, and the key is right below a bind mount of a subdirectory, too. */
+/* As mounted_key(), for a command that changes files: within the mount, @path may be missing and no
+ * symlink is followed. The key is right below a bind mount of a subdirectory, too. */
 char *mounted_place(const char *path, char **endpoints);
 
 /* The endpoints, numeric, of the mount that holds @path: it names its store, unless it was given another

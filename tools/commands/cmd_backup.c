@@ -310,26 +310,33 @@ static bool note_entry(void *ctx, const struct fs_dirent *d)
 	return !*used;
 }
 
-/* As fs_tree_maker_new takes it. */
+/* As fs_tree_maker_new takes it. Follows no symlink: any user may have planted one. */
 static int find_target(struct fs *fs, const char *into, fs_ino *dir, struct slice *name, struct msg *m)
 {
-	struct slice path = slice_str(into);
-	struct fs_attr a;
+	struct fs_attr a = {.ino = FS_ROOT_INO, .mode = S_IFDIR};
+	const char *at = into + strspn(into, "/");
 	bool used = false;
-	int err;
+	int err = 0;
 
-	while (path.len > 1 && into[path.len - 1] == '/')
-		path.len--;
-	err = fs_path_lookup(fs, path, true, &a);
-	if (err == ERR_NOT_FOUND) {
-		const char *slash = memrchr(into, '/', path.len);
-		size_t from = slash ? (size_t)(slash - into) + 1 : 0;
+	while (!err && *at) {
+		struct slice part = slice_of(at, strcspn(at, "/"));
+		struct fs_attr below = a;
 
-		*name = slice_of(into + from, path.len - from);
-		err = fs_path_lookup(fs, from ? slice_of(into, from) : slice_str("/"), true, &a);
-	} else if (!err) {
-		err = fs_readdir(fs, a.ino, 0, false, note_entry, &used);
+		at += part.len + strspn(at + part.len, "/");
+		if (!slice_eq(part, slice_str(".")))
+			err = fs_lookup(fs, a.ino, part, &below);
+		if (err == ERR_NOT_FOUND && !*at) {
+			*dir = a.ino;
+			*name = part;
+			return 0;
+		}
+		if (!err && !S_ISDIR(below.mode))
+			return msg_set(m, ERR_NOT_DIR, "%s: %.*s is %s", into, (int)part.len, part.p,
+				       S_ISLNK(below.mode) ? "a symbolic link" : "not a directory");
+		a = below;
 	}
+	if (!err)
+		err = fs_readdir(fs, a.ino, 0, false, note_entry, &used);
 	if (err == ERR_NOT_FOUND)
 		return msg_set(m, err, "%s: its parent does not exist; --into takes a path within the "
 			       "store, without the mount point", into);

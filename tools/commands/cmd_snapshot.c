@@ -146,7 +146,7 @@ static int take_path(const char *path, char **key, char **store)
 		*key = mem_must_strdup(path);
 	if (!make_plain(*key))
 		return cli_usage("snapshot",
-				 "\"%s\" leads into no mount of paxfs, and a key has no . or ..", path);
+				 "\"%s\" leads into no mount of paxfs, or has . or .. below one", path);
 	return CLI_OK;
 }
 
@@ -157,7 +157,7 @@ static int take_paths(struct snapshot_args *a)
 
 	if (rc == CLI_OK && a->to)
 		rc = take_path(a->to, &a->to_key, &other);
-	if (rc == CLI_OK && store && other && strcmp(store, other) != 0)
+	if (rc == CLI_OK && store && a->to && (!other || strcmp(store, other) != 0))
 		rc = cli_usage("snapshot", "%s and %s must lie in one mount", a->path, a->to);
 	if (rc == CLI_OK && !a->o.endpoints && (store || other))
 		a->o.endpoints = cli_resolve_list(store ? store : other, &(struct msg){""});

@@ -218,7 +218,7 @@ FSC_CASE(a_restore_is_exact_and_keeps_what_is_equal)
 	m->x->delay_ns = NS_PER_MS;
 	CHECK_OK(restore(&s, "", NULL));
 	m->x->delay_ns = 0;
-	CHECK_TRUE(at(&s, "t/big") == big && at(&s, "t/acl.txt") == text);
+	CHECK_TRUE(at(&s, "t/big") != big && at(&s, "t/acl.txt") == text);
 	CHECK_TRUE(at(&s, "t/sparse") != sparse);
 	CHECK_STR_EQ(diff(&s), "");
 	CHECK_OK(restore(&s, "t", NULL));

@@ -158,7 +158,23 @@ FSC_CASE(a_copy_can_be_interrupted_anywhere)
 	CHECK_INT_EQ(m->fs->stats.open_files, 0);
 }
 
+FSC_CASE(a_walk_refuses_paths_without_end)
+{
+	struct fs_attr top = {.ino = 0}, a = {.ino = ROOT};
+	char name[FS_NAME_MAX];
+
+	memset(name, 'n', sizeof(name));
+	for (unsigned i = 0; i < FS_TREE_PATH_MAX / FS_NAME_MAX + 4; i++) {
+		CHECK_OK(fs_mkdir(m->fs, &(struct fs_cred){0}, a.ino, slice_of(name, sizeof(name)), 0755,
+				  &a));
+		if (i == 0)
+			top = a;
+	}
+	CHECK_ERR(copy(m->fs, top.ino, m->fs, ROOT, "copy"), ERR_NAME_TOO_LONG);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_walk_refuses_paths_without_end),
 	CHECK_TEST(a_copy_is_equal_and_inherits_nothing),
 	CHECK_TEST(a_copy_goes_into_a_view),
 	CHECK_TEST(entries_come_in_order_and_data_may_be_left),

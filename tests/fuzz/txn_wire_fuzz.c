@@ -70,6 +70,9 @@ static void encode_command(const struct command *c, struct buf *out)
 	case CMD_DECIDE:
 		txn__enc_decide(out, c->id, c->commit, c->stamp, c->body);
 		break;
+	case CMD_PIN:
+		tsm_command_pin(out, &c->pin);
+		break;
 	case CMD_DROP:
 		txn__enc_drop(out, c->number, c->index);
 		break;

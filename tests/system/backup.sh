@@ -38,6 +38,7 @@ same() { diff -a <(describe "$1") <(describe "$2"); }
 
 test_start() {
 	command -v bsdtar || die "bsdtar is missing: run ./deps.sh"
+	! ldd "$PAXFS" | grep libarchive || die "libarchive is linked, which slows the start of every command"
 	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
 	store_up 3 4
 	wait $!

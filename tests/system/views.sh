@@ -109,7 +109,7 @@ test_the_control_directory_is_no_file() {
 	channel "$MNT"
 	view_begin
 	is "$(find "$MNT" "$V" -maxdepth 1 -name .paxfs)" ""
-	is "$(cd "$CONTROL" && echo * "txn/$ID"/*)" "control txn txn/$ID/root"
+	is "$(cd "$CONTROL" && echo * "txn/$ID"/*)" "control snapshots txn txn/$ID/root"
 	absent "$V/.paxfs"
 	touch "$V/f"
 	fails_with 'not permitted' rmdir "$CONTROL"

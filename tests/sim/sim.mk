@@ -8,7 +8,7 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	tsm_request_encode tsm_command_commit txn__reply txn__client_close getpid fopen \
 	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
 	txn__store_put txn__store_del txn__carry_out txn__single_run txn__history_keep \
-	kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
+	kv__snap_survey kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
 	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
 	kv_scrubber_vote kv_scrubber_tick

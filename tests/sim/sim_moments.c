@@ -30,6 +30,7 @@ static struct {
 	uint64_t slot;
 	uint32_t writers;
 	enum hold_state hold;
+	struct tsm_pins pins;
 } groups[GROUPS_MAX];
 
 /* ---- recording ---- */
@@ -134,6 +135,9 @@ void sim_moments_on_entry(const struct tsm *t)
 	now.writers += groups[group].writers;
 	groups[group].slot = t->slot;
 	note_moment();
+	mem_free(groups[group].pins.items);
+	groups[group].pins.items = mem_must_dup(pins->items, pins->count * sizeof(*pins->items));
+	groups[group].pins.count = pins->count;
 	if (pins->count > 0)
 		last_pinned = u64_max(last_pinned, pins->items[pins->count - 1].id);
 	if (groups[group].hold != t->pins.hold)
@@ -166,6 +170,14 @@ uint64_t sim_moment_of(uint64_t state, uint64_t from_ns, uint64_t to_ns, const c
 bool sim_moments_cover(uint64_t id)
 {
 	return !sim_rescue_forked || id <= last_pinned;
+}
+
+uint32_t sim_moments_group_with(uint64_t id)
+{
+	for (uint32_t group = 1; group <= sim_cluster.cfg.groups; group++)
+		if (tsm_pins_find(&groups[group].pins, id))
+			return group;
+	return 0;
 }
 
 struct slice sim_moments_any_key(void)

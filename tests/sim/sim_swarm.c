@@ -183,7 +183,8 @@ static void draw_snapshots(uint64_t seed, const struct sim_swarm_options *o,
 
 	if (!drawn && !o->snapshots)
 		return;
-	if (!o->attack && !(c->members_min && sim_chance(300000))) {
+	if (o->attack ? o->attack != SIM_ATTACK_upgrade && o->attack != SIM_ATTACK_finish
+		      : !(c->members_min && sim_chance(300000))) {
 		c->old_store = false;
 		c->level_1_ppm = c->level_2_ppm = 0;
 	}

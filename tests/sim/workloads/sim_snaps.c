@@ -1,8 +1,10 @@
 /* The admins, and the blows at their snapshots. Each admin has a few names of his own. */
 #include <inttypes.h>
 
+#include "kv/client/snap_internal.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_snaps_internal.h"
 
@@ -101,8 +103,14 @@ int snaps__drop(struct snaps_admin *a, const char *name)
 		snaps__must_be_outage(err, "drop");
 		return err;
 	}
-	for (size_t i = 0; i < count && !sim_rescue_forked; i++)
-		snaps.known[i]->dropped |= strcmp(snaps.known[i]->snap.name, name) == 0;
+	for (size_t i = 0; i < count && !sim_rescue_forked; i++) {
+		struct snaps_known *k = snaps.known[i];
+
+		k->dropped |= strcmp(k->snap.name, name) == 0;
+		if (k->dropped && sim_moments_group_with(k->snap.id))
+			sim_violation("snapshot %s is dropped, and group %u has it", k->snap.name,
+				      sim_moments_group_with(k->snap.id));
+	}
 	if (!err)
 		sim_fault_note(SIM_FAULT_SNAP_DROPPED);
 	return 0;
@@ -255,6 +263,19 @@ void sim_snaps_on_hold(uint32_t group)
 		sim_at(sim_now() + sim_below(NS_PER_MS), blow, (void *)(uintptr_t)group);
 }
 
+/* The keeper freezes between its looks at the catalog and at the pins, until it has a successor. */
+SIM_WRAP(int, kv__snap_survey, (struct kv_client *c, struct snap_survey *s))
+{
+	const struct sim_node *n = sim_self()->user;
+
+	if (n && plan.busy && sim_nemesis_has_room() && sim_chance(plan.blow_ppm)) {
+		sim_fault_note(SIM_FAULT_SNAP_BLOW);
+		sim_attack_freeze(n->id, sim_between(2, 6) * NS_PER_S);
+		(void)fiber_sleep(NS_PER_MS);
+	}
+	return __real_kv__snap_survey(c, s);
+}
+
 /* ---- life ---- */
 
 void sim_snaps_enable(const struct sim_load_config *load)
@@ -274,6 +295,9 @@ void sim_snaps_start(void)
 	plan.think_ns = sim_between(100, snaps.models_are_open ? 1500 : 400) * NS_PER_MS;
 	plan.blow_ppm = (uint32_t)sim_below(3) * 15000;
 	revive(NULL);
+	/* A disaster is near. If this node alone survives, it has pins that its catalog lacks. */
+	if (!snaps.models_are_open && sim_nemesis_has_room() && sim_chance(500000))
+		sim_traps_mute(0, sim_node_identity(sim_node_any()).id, 6 * NS_PER_S);
 }
 
 void sim_snaps_stop(void)

@@ -103,7 +103,7 @@ static bool is_repaired(void)
 	const struct sim_node *n = sim_node_of(plant.node);
 
 	return sim_node_well(n) && !sim_disk_engine_has(n->machine.disk, plant.group, PLANTED) &&
-	       n->kv->repair.repairs > plant.repairs;
+	       (n->kv->repair.repairs > plant.repairs || !n->kv->groups[plant.group]);
 }
 
 static bool may_plant(const struct kv_members *m)

@@ -242,7 +242,7 @@ static void blow(void *ctx)
 {
 	uint32_t leader = sim_cluster_leader(sim_chance(500000) ? (uint32_t)(uintptr_t)ctx : 0);
 	struct snaps_admin *a = &admins[sim_below(ADMINS)];
-	uint64_t kind = sim_below(5), ns = sim_below(4 * NS_PER_S);
+	uint64_t kind = sim_below(6), ns = sim_below(4 * NS_PER_S);
 
 	if (!plan.busy || !leader || !sim_nemesis_has_room())
 		return;
@@ -253,6 +253,8 @@ static void blow(void *ctx)
 		sim_attack_cut(leader, true, true, ns);
 	else if (kind == 2 && is_alive(a))
 		sim_proc_kill(a->proc);
+	else if (kind == 3)
+		sim_traps_mute((uint32_t)(uintptr_t)ctx, 0, 2 * ns);
 	else
 		sim_attack_freeze(leader, ns);
 }

@@ -94,9 +94,11 @@ static void examined(struct kv_job *job)
 	struct buf b = BUF_INIT;
 
 	(void)kv_remains_decode(buf_slice(&job->out), &x); /* none without a state */
-	/* A state that was about to be deleted may be the last one. */
-	if (x.sound && kv__is_halted(n) && !n->groups[g->id] && !g->membership.deleting &&
-	    !g->transfer.fetch && !g->founding && !kv_replica_refused(g->replica, NULL))
+	/* A state that was about to be deleted may be the last one. A node that closes has given its
+	 * founding up, and that state may not be on disk. */
+	if (x.sound && kv__is_halted(n) && !n->closed && !n->groups[g->id] &&
+	    !g->membership.deleting && !g->transfer.fetch && !g->founding &&
+	    !kv_replica_refused(g->replica, NULL))
 		kv__take_state(g, job->applied, &t);
 	add_log(g, &x);
 	kv_remains_encode(&b, &x);

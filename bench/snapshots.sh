@@ -70,6 +70,7 @@ snap_round() {
 	wait $writer || exit 1
 	snap_take create_filled filled $((SNAPSHOTS > i ? SNAPSHOTS - i + 3 : 3))
 	snap_writes kept "$mib"
+	snap_reads warming . "$mib" # the nodes' caches, for both
 	snap_reads live . "$mib"
 	snap_reads snapshot .paxfs/snapshots/filled1 "$mib"
 	peer_down

@@ -237,6 +237,13 @@ static void revive(void *ctx)
 
 /* ---- blows amid a cut ---- */
 
+/* Nobody could tell a damaged node meanwhile that it has forgotten something. */
+static void mute(uint32_t group, uint32_t node, uint64_t ns)
+{
+	sim_nemesis_spare_data();
+	sim_traps_mute(group, node, ns);
+}
+
 /* @ctx: a group. A frozen or cut-off keeper goes on beside its successor. */
 static void blow(void *ctx)
 {
@@ -254,7 +261,7 @@ static void blow(void *ctx)
 	else if (kind == 2 && is_alive(a))
 		sim_proc_kill(a->proc);
 	else if (kind == 3)
-		sim_traps_mute((uint32_t)(uintptr_t)ctx, 0, 2 * ns);
+		mute((uint32_t)(uintptr_t)ctx, 0, 2 * ns);
 	else
 		sim_attack_freeze(leader, ns);
 }
@@ -299,7 +306,7 @@ void sim_snaps_start(void)
 	revive(NULL);
 	/* A disaster is near. If this node alone survives, it has pins that its catalog lacks. */
 	if (!snaps.models_are_open && sim_nemesis_has_room() && sim_chance(500000))
-		sim_traps_mute(0, sim_node_identity(sim_node_any()).id, 6 * NS_PER_S);
+		mute(0, sim_node_identity(sim_node_any()).id, 6 * NS_PER_S);
 }
 
 void sim_snaps_stop(void)

@@ -75,17 +75,29 @@ static const char *judge_record(const struct kv_snap *s)
 	return err == ERR_STALE ? NULL : about(s, "is broken, and can be read");
 }
 
+static uint32_t data_groups_cut(void)
+{
+	uint32_t cut = 0;
+
+	for (uint32_t group = 1; group <= sim_cluster.cfg.groups; group++)
+		cut += sim_rescue_load_is_excused(group);
+	return cut;
+}
+
+/* Then a rescue may have lost anything, the level too. */
+static bool all_are_cut(void)
+{
+	return sim_rescue_load_is_excused(0) && data_groups_cut() == sim_cluster.cfg.groups;
+}
+
 /* Only a rescue that has cut a group may lose what that group had. */
 static const char *judge_kept(const struct kv_snaps *l, const struct snaps_known *k)
 {
 	const struct kv_snap *s = snaps__listed(l, k->snap.id);
 	bool old = KV_CLUSTER_NUMBER(k->snap.id) == 0, meta_cut = old && sim_rescue_load_is_excused(0);
-	uint32_t cut = 0;
 
-	for (uint32_t group = 1; old && group <= sim_cluster.cfg.groups; group++)
-		cut += sim_rescue_load_is_excused(group);
 	if (!s)
-		return meta_cut && cut == sim_cluster.cfg.groups ? NULL : about(&k->snap, "is lost");
+		return old && all_are_cut() ? NULL : about(&k->snap, "is lost");
 	if (!meta_cut && strcmp(s->name, k->snap.name) != 0)
 		return about(&k->snap, "has another name");
 	if (s->state == KV_SNAP_BROKEN && old && sim_rescue_load_is_excused(s->group) && s->group != 0)
@@ -136,7 +148,7 @@ static void take_last(void)
 	struct snaps_known *k = NULL;
 	int err = snaps__create(&auditor, "last", false, &k);
 
-	if (err == ERR_LEVEL && sim_level_in_force() < KV_LEVEL_LARGE)
+	if (err == ERR_LEVEL && (sim_level_in_force() < KV_LEVEL_LARGE || all_are_cut()))
 		return;
 	if (err || snaps__read_all(&auditor, k) != 0)
 		sim_violation("a store without faults gives no snapshot: %s", err_text(err));

@@ -164,6 +164,10 @@ int kv__repair_offered(struct node_group *g, uint64_t slot)
 
 	if (err && err != ERR_BUSY)
 		return err;
+	if (err && slot < g->repair.lag_slot)
+		return ERR_STALE; /* it does not catch up, and must not keep this replica stopped */
+	if (err)
+		g->repair.lag_slot = slot + 1;
 	kv_replica_damaged(g->replica, "", &t); /* a resumed one would outrun every source */
 	kv__touch(g);
 	if (t.mono_ns > g->repair.next_ns + HELPED_NS)

@@ -27,6 +27,7 @@ struct group_repair {
 	uint64_t source_ns; /* when a sound replica was last heard of, or the damage noted */
 	uint64_t next_ns;   /* when to ask again */
 	uint64_t pause_ns;  /* after the last transfer */
+	uint64_t lag_slot;  /* sources that lag have offered all slots below this one */
 	uint32_t turn;	    /* among the members */
 	bool copying;	    /* a source has been accepted, and the replica must stay stopped */
 	bool alone;	    /* it has logged that there is no source */

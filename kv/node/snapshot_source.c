@@ -22,6 +22,7 @@ struct snapshot_source {
 	uint64_t used_ns;
 	uint64_t log_bytes; /* of the group, when it began */
 	uint64_t sent;
+	bool accepted; /* its receiver has asked for more than the first chunk */
 	bool all_sent;
 	struct kv_caller caller; /* while busy */
 	bool busy;		 /* the background thread has it */
@@ -197,8 +198,8 @@ static bool serves_a_member(const struct node_group *g, uint32_t but)
 	const struct snapshot_source *s;
 
 	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
-		if (s->group == g && s->peer != but && !is_learner(g, s->peer) && !s->all_sent &&
-		    (s->busy || now - s->used_ns < INSTALL_NS))
+		if (s->group == g && s->peer != but && !is_learner(g, s->peer) && s->accepted &&
+		    !s->all_sent && (s->busy || now - s->used_ns < INSTALL_NS))
 			return true;
 	return false;
 }
@@ -259,6 +260,7 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		return err;
 	FAILPOINT_IF(q->chunk > 0 && is_learner(s->group, peer), learner_served);
 	s->used_ns = env_mono_ns(n->env);
+	s->accepted |= q->chunk > 0;
 	if (s->reader && q->chunk == s->chunk_number)
 		answer_chunk(s, c);
 	else

@@ -71,7 +71,7 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	kv_replica_tail(g->replica, &tail);
 	x->damaged = kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL);
-	x->sound &= !x->damaged;
+	x->sound &= !kv_replica_refused(g->replica, NULL);
 	x->epoch = s.epoch;
 	for (x->members.count = 0; x->members.count < s.member_count; x->members.count++)
 		x->members.ids[x->members.count] = s.members[x->members.count].node;

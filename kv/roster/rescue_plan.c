@@ -23,8 +23,8 @@ static bool has_majority(const struct kv_rescue *r, uint32_t group, const struct
 	return 2 * count > m->count;
 }
 
-/* The state with the most chosen slots, a member's if there is a choice. Without any state, a node that
- * can make one. Equals take turns. */
+/* The state with the most chosen slots, a member's if there is a choice, a damaged one if there is no
+ * other. Without any state, a node that can make one. Equals take turns. */
 static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t group)
 {
 	const struct kv_survivor *heir = NULL;
@@ -37,6 +37,8 @@ static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t g
 
 		if (x->sound)
 			rank = 2 * (x->commit + 1) + kv_members_have(&x->members, s->look.node);
+		if (x->sound && !x->damaged)
+			rank += 4 * KV_RESCUE_SLOT_MAX;
 		if (rank > best) {
 			best = rank;
 			heir = s;
@@ -105,6 +107,9 @@ static void plan_group(struct kv_rescue *r, uint32_t group)
 	*g = (struct kv_rescue_group){
 		.fate = KV_FATE_EMPTY, .heir = heir ? heir->look.node : 0, .chosen = g->chosen};
 	g->members = (struct kv_members){heir != NULL, {g->heir}};
+	RESCUE_FOR_EACH(r, s)
+		if (s->remains[group].damaged && !(heir && heir->remains[group].damaged))
+			s->remains[group].sound = false; /* it will copy the heir's state */
 	if (heir && heir->remains[group].sound)
 		inherit(r, group, &heir->remains[group], g);
 	rescue__raise(&r->epoch, r->roster.groups[group].epoch + KV_RESCUE_EPOCH_LEAP);
@@ -140,6 +145,13 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 			continue;
 		msg_add(&list, "%s%u", list.text[0] ? "," : "", i);
 		allowed = allowed && r->cfg.empty.has[i];
+		RESCUE_FOR_EACH(r, s)
+			if (s->remains[i].damaged && !r->cfg.empty.has[i])
+				return msg_set(m, ERR_CONDITION,
+					       "group %u has only a damaged copy, on node %u, that does "
+					       "not serve now: try again; or copy that node's directory, "
+					       "and delete the group's data with --empty %u",
+					       i, s->look.node, i);
 	}
 	if (allowed)
 		return 0;

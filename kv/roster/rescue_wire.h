@@ -64,7 +64,7 @@ int kv_look_decode(struct slice in, struct kv_look *out); /* ERR_PROTO */
 
 struct kv_remains { /* what a node has of a group */
 	bool sound;	/* a whole state */
-	bool damaged;
+	bool damaged;	/* with `sound`: parts are unreadable, and it serves the rest */
 	uint64_t epoch;
 	struct kv_members members;
 	struct kv_members next; /* of a STOP that it has only accepted; or none */

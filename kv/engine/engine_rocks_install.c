@@ -59,6 +59,8 @@ int rocks__install_begin(struct engine_group *base)
 	if (g->staged != g->generation) { /* one that was not finished */
 		remove_generation(r, g->writes, base->id, g->staged);
 		rocks__write(r, g->writes);
+		if (rocks__flush(base->engine) == 0)
+			reclaim(r, base->id, g->staged);
 	}
 	if (g->staged == UINT32_MAX)
 		return ERR_UNSUPPORTED;

@@ -32,7 +32,7 @@ static void chunk_read(struct kv_work *w)
 	struct node_group *g = c->group;
 	struct kv_time t = kv__now(g->node);
 
-	c->dropped |= g->node->closed || kv__repair_stage(g) != KV_REPAIR_SERVES;
+	c->dropped |= g->node->closed || !kv__repair_stage(g) || kv_replica_refused(g->replica, NULL);
 	if (!c->dropped && !c->err && c->chunk.len > 0) {
 		kv_worker_push(g->node->back, w);
 		return;

@@ -86,7 +86,7 @@ static void note(struct node_group *g)
 		(void)kv__source_close(g);
 	g->repair.noted = damage;
 	g->repair.source_ns = u64_max(g->repair.source_ns, env_mono_ns(g->node->env));
-	g->repair.alone = false;
+	g->repair.alone = g->repair.no_room = false;
 	g->repair.check_ns = 0;
 	g->node->repair.dirty = true;
 }
@@ -156,7 +156,16 @@ static void ask_next(struct node_group *g, const struct kv_time *t)
 	}
 }
 
-int kv__repair_offered(struct node_group *g, uint64_t slot)
+static bool has_space(struct kv_node *n, uint64_t bytes)
+{
+	struct kv_node_status disk = {0};
+
+	kv__node_disk(n->dir.path, &disk);
+	return engine_reserve_missing(n->engine) == 0 &&
+	       (disk.disk_total == 0 || disk.disk_free >= bytes + bytes / 8);
+}
+
+int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes)
 {
 	struct kv_time t = kv__now(g->node);
 	int err = kv_replica_damage(g->replica, NULL) ? kv_replica_may_repair(g->replica, slot)
@@ -164,6 +173,8 @@ int kv__repair_offered(struct node_group *g, uint64_t slot)
 
 	if (err && err != ERR_BUSY)
 		return err;
+	if (!has_space(g->node, bytes))
+		return ERR_NOSPACE;
 	if (err && slot < g->repair.lag_slot)
 		return ERR_STALE; /* it does not catch up, and must not keep this replica stopped */
 	if (err)
@@ -173,7 +184,7 @@ int kv__repair_offered(struct node_group *g, uint64_t slot)
 	if (t.mono_ns > g->repair.next_ns + HELPED_NS)
 		g->repair.pause_ns = 0;
 	g->repair.copying = !err;
-	g->repair.alone = false;
+	g->repair.alone = g->repair.no_room = false;
 	return err;
 }
 
@@ -187,9 +198,10 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 		x->source_ns = t.mono_ns;
 	if (x->copying && err != ERR_BUSY) /* also after a success: the new state may fail at once */
 		x->pause_ns = u64_min(2 * x->pause_ns + LOOK_NS, PAUSE_NS_MAX);
-	if (x->copying || err == ERR_NOSPACE)
-		x->no_room = err == ERR_NOSPACE;
-	x->next_ns = t.mono_ns + (x->copying ? x->pause_ns : LOOK_NS);
+	if (err == ERR_NOSPACE && !x->no_room)
+		log_error("group=%u: too little free space to repair this replica", g->id);
+	x->no_room |= err == ERR_NOSPACE;
+	x->next_ns = t.mono_ns + (x->copying ? x->pause_ns : x->no_room ? NS_PER_S : LOOK_NS);
 	x->copying = false;
 	if (err)
 		return;
@@ -267,10 +279,10 @@ enum kv_repair kv__repair_stage(const struct node_group *g)
 {
 	if (!shows_damage(g))
 		return KV_REPAIR_NONE;
-	if (!kv_replica_refused(g->replica, NULL))
-		return KV_REPAIR_SERVES;
 	if (g->repair.no_room)
 		return KV_REPAIR_NO_ROOM;
+	if (!kv_replica_refused(g->replica, NULL))
+		return KV_REPAIR_SERVES;
 	return g->repair.alone ? KV_REPAIR_WAITS : KV_REPAIR_RUNS;
 }
 

@@ -44,8 +44,8 @@ void kv__repair_soon(struct kv_node *n); /* a replica has changed; from anywhere
 enum kv_repair kv__repair_stage(const struct node_group *g);
 uint32_t kv__repair_count(const struct kv_node *n); /* of replicas that need a repair */
 void kv__repair_note(const struct node_group *g, char *out, size_t size); /* if it is damaged */
-/* From a fetch for a damaged replica: its source has a state of @slot (0: go on); it has ended. */
-int kv__repair_offered(struct node_group *g, uint64_t slot);
+/* From a fetch for a damaged replica: its source has such a state (0: go on); it has ended. */
+int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes);
 void kv__repair_fetched(struct node_group *g, uint64_t slot, int err);
 
 /* ---- node_rebuild.c ---- */

@@ -198,9 +198,9 @@ static int finish(struct snapshot_fetch *f)
 }
 
 /* A repair asks again and again, and touches the engine only when it has a source. */
-static int begin_repair(struct snapshot_fetch *f, uint64_t slot)
+static int begin_repair(struct snapshot_fetch *f, const struct kv_snapshot_reply *r)
 {
-	int err = kv__repair_offered(f->group, slot);
+	int err = kv__repair_offered(f->group, r->applied, r->bytes_total);
 
 	if (err)
 		return err;
@@ -216,7 +216,7 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 	while (!err) {
 		err = call(f, reply, &r);
 		if (!err && f->repair && f->transfer == 0)
-			err = begin_repair(f, r.applied);
+			err = begin_repair(f, &r);
 		if (err)
 			break;
 		f->heard_ns = env_mono_ns(f->group->node->env);
@@ -247,6 +247,10 @@ static int fetch_once(struct snapshot_fetch *f)
 	f->transfer = f->chunk = f->bytes = 0;
 	err = fetch_chunks(f, &reply);
 	job_err = await_job(f);
+	/* The next source may be far away, and a new beginning removes what is staged. */
+	if ((err || job_err) && f->repair && f->transfer && !f->canceled &&
+	    push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0}) == 0)
+		(void)await_job(f);
 	buf_release(&reply);
 	return err ? err : job_err;
 }

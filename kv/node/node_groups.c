@@ -119,6 +119,7 @@ static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 		return err;
 	if (kv_apply_failed(g->apply))
 		log_error("%s", m->text);
+	kv__scrub_load(g);
 	paxos_config_of(n, g, &rc.paxos);
 	rc.apply = g->apply;
 	rc.no_batching = n->cfg.no_batching;

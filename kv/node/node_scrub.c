@@ -1,6 +1,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
+#include "kv/replica/apply_scrub.h"
 #include "kv/replica/scrubber.h"
 
 #define STEP_BYTES_MAX	(1u << 20)  /* that are read without a pause */
@@ -279,6 +280,30 @@ static void stop_replica(struct node_group *g, const struct kv_scrub *r, const s
 		kv_replica_diverged(g->replica, why.text, t);
 }
 
+/* A new scrub begins without notes, so only a complete one ends a dispute. */
+static void follow_dispute(struct node_group *g, const struct kv_scrub *r)
+{
+	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++) {
+		if (note->node != g->node->cfg.id)
+			continue;
+		g->scrub.disputed = note->outcome == KV_SCRUB_LEFT &&
+				    (g->scrub.disputed || note->fault >= KV_SCRUB_DIVERGED);
+		return;
+	}
+	g->scrub.disputed &= r->running || r->complete_ns != r->ended_ns;
+}
+
+void kv__scrub_load(struct node_group *g)
+{
+	struct kv_scrub_command c;
+	struct buf stored = BUF_INIT;
+
+	apply_scrub_load(kv_apply_engine(g->apply), &stored);
+	if (kv_scrub_command_decode(buf_slice(&stored), &c) == 0)
+		follow_dispute(g, &c.record);
+	buf_release(&stored);
+}
+
 static void take_command(struct node_group *g, struct kv_job *job)
 {
 	struct kv_scrubber *s = g->scrub.scrubber;
@@ -292,6 +317,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 		kv_scrubber_applied(s, &c, t.mono_ns);
 	}
 	queue_check(g, &c, job);
+	follow_dispute(g, &c.record);
 	if (c.stop == g->node->cfg.id)
 		stop_replica(g, &c.record, &t);
 	tend_at(g->node, t.mono_ns);

@@ -28,8 +28,10 @@ struct node_scrub {
 
 struct group_scrub {
 	struct kv_scrubber *scrubber; /* NULL unless the replica leads */
+	bool disputed; /* its state differs from another, and may be the wrong one: no member copies it */
 };
 
+void kv__scrub_load(struct node_group *g); /* before its first job */
 void kv__scrub_tend(struct kv_node *n); /* every KV_POLL_NS */
 void kv__scrub_job_done(struct node_group *g, struct kv_job *job); /* may take its check */
 void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body);

@@ -216,6 +216,8 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 		return ERR_NO_GROUP;
 	if (kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL))
 		return ERR_AMNESIA;
+	if (!is_learner(g, peer) && g->scrub.disputed)
+		return ERR_CORRUPT; /* the copy would outvote the other state */
 	if (!is_learner(g, peer) && serves_a_member(g, peer))
 		return ERR_BUSY;
 	if (is_learner(g, peer) && (err = check_learner(g, peer)) != 0)

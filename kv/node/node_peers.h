@@ -28,6 +28,8 @@ struct node_peer { /* another node of the roster */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
 	struct kv_acks *acks; /* by index in kv_node.list: what it acknowledged here */
 	struct peer_probe probe;
+	uint64_t report_ns; /* for a rebuild of this node's engine: when its last report came, */
+	uint8_t stands_in[GROUPS_MAX]; /* and what that said: enum stand_in of node_rebuild.c */
 };
 
 struct node_peers {

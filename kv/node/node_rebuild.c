@@ -1,5 +1,6 @@
-/* An engine that cannot go on (README.md, "A broken engine"). The node restarts, and copies each group
- * that it can read into a new engine. It gives up a group only if a peer has shown a whole copy. */
+/* An engine that cannot go on (README.md, "A broken engine"). The node restarts without compaction.
+ * When the others can spare it, it copies each group that it can read into a new engine. It gives up a
+ * group only if a peer has shown a whole copy. */
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -16,8 +17,12 @@
 #define ENGINE	  "engine"
 #define NEW	  "engine.new"
 #define ASIDE	  "engine.damaged" /* old engines, until all groups are repaired */
-#define BROKEN	  "engine/BROKEN"  /* a byte for each group: 1 if a peer has shown a whole copy */
-#define RECENT_NS (600 * NS_PER_S) /* for so long, that counts */
+/* A byte for each group: 1 if a peer has shown a whole copy. Then one more: 1 if it is this node's turn. */
+#define BROKEN	  "engine/BROKEN"
+#define RECENT_NS (600 * NS_PER_S) /* for so long, those count */
+#define REPORT_NS (500 * NS_PER_MS) /* and so long a peer's report */
+
+enum stand_in { STAND_IN_NONE, STAND_IN_DAMAGED, STAND_IN_SOUND }; /* a peer, for one group */
 
 /* ---- directories ---- */
 
@@ -73,9 +78,9 @@ static bool was_copied(struct kv_node *n, uint32_t group)
 }
 
 /* Any thread. */
-static void restart(struct kv_node *n)
+static void restart(struct kv_node *n, bool has_turn)
 {
-	uint8_t copied[GROUPS_MAX];
+	uint8_t copied[GROUPS_MAX + 1] = {[GROUPS_MAX] = has_turn};
 	struct msg m;
 
 	for (uint32_t i = 0; i < GROUPS_MAX; i++)
@@ -93,7 +98,7 @@ static void on_broken(void *ctx, const char *why)
 
 	pthread_mutex_lock(&first); /* for good: this process ends */
 	log_error("the engine has stopped, and needs a rebuild: " LOG_NAME, why);
-	restart(ctx);
+	restart(ctx, false);
 }
 
 /* ---- rebuilding ---- */
@@ -191,15 +196,23 @@ static int build(struct kv_node *n, struct msg *m)
 	return err;
 }
 
-static void load_copied(struct kv_node *n)
+/* Returns whether it is this node's turn. The cluster may have changed since an older file. */
+static bool load_broken(struct kv_node *n)
 {
 	struct buf b = BUF_INIT;
+	bool has_turn = false;
+	struct stat st;
 	struct msg m;
 
-	if (datadir_read(&n->dir, BROKEN, &b, &m) == 0)
-		for (size_t i = 0; i < b.len && i < GROUPS_MAX; i++)
-			n->repair.copied_ns[i] = b.data[i];
+	if (fstatat(n->dir.fd, BROKEN, &st, 0) == 0 &&
+	    env_wall_ns(n->env) - (uint64_t)st.st_mtime * NS_PER_S < RECENT_NS &&
+	    datadir_read(&n->dir, BROKEN, &b, &m) == 0 && b.len == GROUPS_MAX + 1) {
+		for (uint32_t i = 0; i < n->roster.group_count; i++)
+			n->repair.copied_ns[i] = b.data[i] && !kv__is_only_copy(n, i);
+		has_turn = b.data[GROUPS_MAX];
+	}
 	buf_release(&b);
+	return has_turn;
 }
 
 /* Leaves n->engine open if the node has to go on with the old one. */
@@ -214,12 +227,17 @@ static int rebuild(struct kv_node *n, struct engine_config ec, struct msg *m)
 			return err;
 	if (err)
 		log_error("%s", m->text);
+	if (!load_broken(n) && n->engine && n->cfg.restart) {
+		log_warn("the engine runs without compaction until the other nodes can spare this one");
+		n->repair.broken = n->repair.rebuild_due = true;
+		return 0;
+	}
 	log_warn("rebuilding the engine in %s", n->dir.path);
-	load_copied(n);
 	err = build(n, m);
 	if (err && n->engine) {
 		log_warn("cannot rebuild the engine yet, and runs it without compaction: %s", m->text);
 		n->repair.broken = true;
+		n->repair.rebuild_due = err == ERR_CORRUPT;
 		return 0;
 	}
 	engine_close(n->engine);
@@ -248,6 +266,72 @@ int kv__engine_open(struct kv_node *n, struct msg *m)
 	return err;
 }
 
+/* ---- taking turns ---- */
+
+void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r)
+{
+	p->report_ns = env_mono_ns(p->node->env);
+	for (uint32_t i = 0; i < p->node->group_count; i++) {
+		if (r && (r->groups[i].holds != KV_HOLDS_STATE ||
+			  (r->rebuilds && p->id < p->node->cfg.id)))
+			p->stands_in[i] = STAND_IN_NONE;
+		else
+			p->stands_in[i] = r && r->groups[i].repair ? STAND_IN_DAMAGED : STAND_IN_SOUND;
+	}
+}
+
+static uint32_t count_stand_ins(struct kv_node *n, uint32_t group, enum stand_in least)
+{
+	const struct kv_members *m = &n->roster.groups[group].members;
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct node_peer *p = kv__peer(n, m->ids[i]);
+
+		count += p && p->up && env_mono_ns(n->env) < p->report_ns + REPORT_NS &&
+			 p->stands_in[group] >= least;
+	}
+	return count;
+}
+
+/* Each group keeps a majority, or all its other members. Of nodes that are ready together, the lowest
+ * goes first, once the others' reports of it are new. */
+static bool can_be_spared(struct kv_node *n)
+{
+	bool spared = env_mono_ns(n->env) >= n->repair.ready_ns + 2 * REPORT_NS;
+
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
+		struct net_conn *c = p->up ? net_peer_conn(p->net) : NULL;
+
+		if (c)
+			(void)net_send(c, KV_REPORT, 0, NET_ID_NO_CALL, NULL, 0);
+	}
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		const struct kv_members *m = &n->roster.groups[i].members;
+		uint32_t others = count_stand_ins(n, i, STAND_IN_DAMAGED);
+
+		spared &= !kv_members_have(m, n->cfg.id) || 2 * others > m->count ||
+			  others + 1 == m->count;
+	}
+	return spared;
+}
+
+static void await_turn(struct kv_node *n, bool ready)
+{
+	if (!ready || !n->repair.ready_ns)
+		n->repair.ready_ns = ready ? env_mono_ns(n->env) : 0;
+	if (!ready || !can_be_spared(n))
+		return;
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->groups[i] && count_stand_ins(n, i, STAND_IN_SOUND) == 0)
+			n->repair.copied_ns[i] = 0; /* that copy is gone */
+	log_warn("the other nodes can spare this one: it restarts, and rebuilds its engine");
+	restart(n, true);
+	n->repair.rebuild_due = false;
+	n->repair.ready_ns = 0;
+}
+
 /* ---- afterwards ---- */
 
 struct removal {
@@ -268,7 +352,7 @@ static void aside_removed(struct kv_work *w)
 
 void kv__rebuild_tend(struct kv_node *n)
 {
-	bool damaged = n->fenced, awaited = false, needed = false;
+	bool damaged = n->fenced, needed = false;
 	struct removal *r;
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
@@ -276,15 +360,12 @@ void kv__rebuild_tend(struct kv_node *n)
 
 		if (n->repair.unreadable[i] && !due && !n->groups[i]) /* there is nothing to lose */
 			n->repair.copied_ns[i] = 1;
-		damaged |= due;
-		awaited |= n->repair.unreadable[i];
-		needed |= due && (!was_copied(n, i) || n->list[i]->transfer.fetch);
+		damaged |= due || (kv_replica_refused(n->list[i]->replica, NULL) &&
+				   kv_members_have(&n->roster.groups[i].members, n->cfg.id));
+		needed |= due && (!was_copied(n, i) || kv__is_only_copy(n, i) ||
+				  n->list[i]->transfer.fetch);
 	}
-	if (awaited && !needed && !n->fenced) {
-		log_warn("no damaged group depends on the old engine any more");
-		memset(n->repair.unreadable, 0, sizeof(n->repair.unreadable));
-		restart(n);
-	}
+	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));
 	if (damaged || !n->repair.has_aside)
 		return;
 	n->repair.has_aside = false;

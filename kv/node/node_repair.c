@@ -241,7 +241,7 @@ static void on_timer(struct env_timer *timer)
 {
 	struct kv_node *n = container_of(timer, struct kv_node, repair.timer);
 	struct kv_time t = kv__now(n);
-	bool any = false;
+	bool any = n->repair.rebuild_due && !n->stopping;
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
@@ -263,7 +263,7 @@ static void on_timer(struct env_timer *timer)
 
 void kv__repair_soon(struct kv_node *n)
 {
-	bool due = n->repair.dirty || n->repair.has_aside;
+	bool due = n->repair.dirty || n->repair.has_aside || n->repair.rebuild_due;
 
 	for (uint32_t i = 0; i < n->group_count; i++)
 		due |= n->list[i]->repair.noted || kv_replica_damage(n->list[i]->replica, NULL);

@@ -8,6 +8,7 @@
 
 struct kv_node;
 struct node_group;
+struct node_peer;
 struct repair_check;
 
 struct node_repair {
@@ -17,8 +18,10 @@ struct node_repair {
 
 	/* node_rebuild.c */
 	bool has_aside;		       /* an old engine is kept */
-	bool broken;		       /* this one is, and runs without compaction, */
-	bool unreadable[GROUPS_MAX];   /* until these groups are repaired */
+	bool broken;		       /* this one is, and runs without compaction */
+	bool rebuild_due;	       /* as soon as the repairs and the other nodes allow it */
+	uint64_t ready_ns;	       /* since when it waits only for those nodes; else 0 */
+	bool unreadable[GROUPS_MAX];   /* a rebuild has failed for these groups */
 	_Atomic uint64_t copied_ns[GROUPS_MAX]; /* when a peer last sent a whole state; 0: never */
 };
 
@@ -50,7 +53,8 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err);
 
 /* ---- node_rebuild.c ---- */
 int kv__engine_open(struct kv_node *n, struct msg *m);
-void kv__rebuild_tend(struct kv_node *n); /* a repair has begun or ended */
+void kv__rebuild_tend(struct kv_node *n); /* a repair has begun or ended, or a rebuild is due */
+void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r); /* NULL: one of level 1 */
 
 /* ---- node_recheck.c ---- */
 void kv__recheck_tend(struct node_group *g, bool resumed);

@@ -142,6 +142,7 @@ void kv__report_encode(struct kv_node *n, struct buf *out)
 			      .roster_version = n->roster.version,
 			      .roster_saved = n->membership.roster_saved,
 			      .fenced = n->fenced,
+			      .rebuilds = n->repair.ready_ns != 0,
 			      .group_count = n->group_count};
 
 	memcpy(r.cluster, n->roster.cluster, sizeof(r.cluster));

@@ -63,6 +63,7 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 		enc_u64(out, r->groups[i].level);
 	for (uint32_t i = 0; i < r->group_count; i++)
 		enc_u64(out, r->groups[i].repair);
+	enc_bool(out, r->rebuilds);
 }
 
 int kv_report_decode(struct slice in, struct kv_report *out)
@@ -91,6 +92,7 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 			r.groups[i].level = dec_u32(&d);
 		for (uint32_t i = 0; i < r.group_count; i++)
 			r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
+		r.rebuilds = dec_bool(&d);
 	}
 	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
 		kv_report_release(&r);

@@ -45,6 +45,7 @@ struct kv_report {
 	uint64_t roster_version, roster_saved; /* in memory, on disk */
 	uint64_t disk_total, disk_free;	       /* bytes; both 0: not known */
 	bool fenced;			       /* it has lost data, and votes no more */
+	bool rebuilds;			       /* it is about to go down for a new engine */
 	struct kv_group_report *groups;	       /* by id, all of the cluster; owned */
 	uint32_t group_count;
 };

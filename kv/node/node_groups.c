@@ -158,7 +158,9 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 	struct kv_time t = kv__now(n);
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
+		bool blank = kv_apply_applied(n->list[i]->apply) == 0;
 		int err = kv__repair_start(n->list[i], &t);
+		struct paxos_status s;
 
 		if (err)
 			return msg_set(m, err,
@@ -166,6 +168,8 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 				       "the engine has applied; empty the directory and start a new "
 				       "node with --join",
 				       n->list[i]->id);
+		kv_replica_status(n->list[i]->replica, t.mono_ns, &s);
+		n->list[i]->scrub.replayed = blank ? s.last : 0;
 		kv_replica_set_boot(n->list[i]->replica, n->boot);
 		kv__touch(n->list[i]);
 	}

@@ -318,7 +318,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	}
 	queue_check(g, &c, job);
 	follow_dispute(g, &c.record);
-	if (c.stop == g->node->cfg.id)
+	if (c.stop == g->node->cfg.id && job->applied > g->scrub.replayed)
 		stop_replica(g, &c.record, &t);
 	tend_at(g->node, t.mono_ns);
 }

@@ -17,7 +17,7 @@
 #define ENGINE	  "engine"
 #define NEW	  "engine.new"
 #define ASIDE	  "engine.damaged" /* old engines, until all groups are repaired */
-/* A byte for each group: 1 if a peer has shown a whole copy. Then one more: 1 if it is this node's turn. */
+/* A byte for each group: 1 if a peer has shown a whole copy. Then 1 if it is this node's turn. */
 #define BROKEN	  "engine/BROKEN"
 #define RECENT_NS (600 * NS_PER_S) /* for so long, those count */
 #define REPORT_NS (500 * NS_PER_MS) /* and so long a peer's report */

@@ -28,7 +28,7 @@ struct node_scrub {
 
 struct group_scrub {
 	struct kv_scrubber *scrubber; /* NULL unless the replica leads */
-	bool disputed; /* its state differs from another, and may be the wrong one: no member copies it */
+	bool disputed; /* its state differs from another, and may be wrong: no member copies it */
 	uint64_t replayed; /* verdicts up to this slot are about an engine that is gone */
 };
 

@@ -148,9 +148,9 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 		RESCUE_FOR_EACH(r, s)
 			if (s->remains[i].damaged && !r->cfg.empty.has[i])
 				return msg_set(m, ERR_CONDITION,
-					       "group %u has only a damaged copy, on node %u, that does "
-					       "not serve now: try again; or copy that node's directory, "
-					       "and delete the group's data with --empty %u",
+					       "group %u has only a damaged copy, on node %u, that "
+					       "does not serve now: try again; or copy that node's "
+					       "directory, and give up the group with --empty %u",
 					       i, s->look.node, i);
 	}
 	if (allowed)

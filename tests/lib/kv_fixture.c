@@ -61,6 +61,13 @@ static void on_term(void *ctx, int signum)
 	kv_node_stop(c->node, 500 * NS_PER_MS, on_stopped, c);
 }
 
+/* The test starts it again. */
+static void on_restart(void *ctx)
+{
+	(void)ctx;
+	_exit(0);
+}
+
 static void tell(int fd, int code, const char *text)
 {
 	char line[MSG_SIZE + 32];
@@ -80,6 +87,7 @@ static int child_main(const struct kv_node_config *given, int fd)
 	int err;
 
 	cfg.observe = &c.hook;
+	cfg.restart = on_restart;
 	if (loop_new(&c.loop, &m) != 0)
 		return 2;
 	err = loop_signal_new(c.loop, SIGTERM, on_term, &c, &term);

@@ -2,6 +2,7 @@
 # Flipped bytes in the files of engines: the nodes repair themselves while a client writes.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
+CLEANUP=fault_cleanup
 
 KEYS=3
 NODE_OPTIONS=(--no-leases) # a leader stops sooner
@@ -103,5 +104,34 @@ test_two_damaged_copies() {
 	serve 1
 	settled
 	[ "$(px get while-damaged)" = yes ]
+}
+# Node 1 gets a disk without space for a second copy.
+test_a_repair_waits_for_space() {
+	endpoints
+	head -c 8M /dev/urandom >"$T/large"
+	px put large -f "$T/large"
+	"$PROG/replicasame" "$EP" 60
+	for n in 1 2 3; do kill "$(pid_of n$n)"; done
+	for n in 1 2 3; do stop $n; done
+	mv "$T/data/n1" "$T/data/moved"
+	mkdir "$T/data/n1"
+	mount -t tmpfs -o size=1g paxfs-test "$T/data/n1"
+	cp -a "$T/data/moved/." "$T/data/n1"
+	for n in 1 2 3; do serve $n; done
+	soon all_serving
+	shrink_disk 1
+	flip "$(largest 1 '*.blob')"
+	soon reads_all 1 'too little free space'
+	soon says 1 'serves what it can read'
+	exits 1 'lacks free space to repair it' px nodes
+	if grep 'repairing this replica' "$T/data/n1.log"; then die "it has begun all the same"; fi
+}
+test_a_rescue_keeps_the_last_copy() {
+	endpoints
+	for n in 2 3; do node_kill $n; done
+	mount -o remount,size=1g "$T/data/n1"
+	px rescue --dead 2,3 --yes
+	soon intact
+	exits 1 'has a damaged copy of group 1' px nodes
 }
 run_tests

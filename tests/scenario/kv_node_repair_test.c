@@ -1,0 +1,350 @@
+/* Real nodes with damaged replicas and broken engines, whose peers cannot help, or not yet. */
+#include <fcntl.h>
+#include <glob.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "kv/engine/engine.h"
+#include "kv/node/datadir.h"
+#include "kv/replica/replica.h"
+#include "kv/roster/rescue.h"
+#include "kv/scrub_wire.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_guest.h"
+
+#define RESUMED "group=1: no repair is possible now; this replica serves"
+#define WAITS	"runs without compaction until"
+#define GOES	"it restarts, and rebuilds"
+
+static struct kvf f;
+
+static void run(unsigned nodes, uint64_t retain_bytes, void (*story)(struct kvf *k))
+{
+	struct kv_node_config cfg;
+
+	kv_node_config_default(&cfg);
+	cfg.retain_bytes = retain_bytes;
+	cfg.leases = false; /* a leader stops sooner */
+	kvf_open(&f, nodes, &cfg);
+	kvf_run(&f, story);
+	kvf_close(&f);
+}
+
+static void put_some(unsigned count)
+{
+	static unsigned number;
+	uint8_t key[64], value[2000];
+	char name[32];
+
+	CHECK_OK(kvf_open_client(&f)); /* the last session may have expired */
+	for (unsigned i = 0; i < count; i++) {
+		snprintf(name, sizeof(name), "key-%06u", number++);
+		for (size_t k = 0; k < sizeof(value); k++)
+			value[k] = (uint8_t)rand();
+		CHECK_OK(kvf_put(&f, kvf_key(&f, 1, name, key), slice_of(value, sizeof(value))));
+	}
+}
+
+static void begin(void)
+{
+	CHECK_OK(kvf_create(&f, f.count));
+	put_some(10);
+	CHECK_TRUE(kvf_wait_equal(&f, 1));
+}
+
+static void stop_all(void)
+{
+	for (uint32_t id = 1; id <= f.count; id++)
+		kvf_signal(&f, id, SIGTERM);
+	for (uint32_t id = 1; id <= f.count; id++) {
+		int status = 0;
+
+		if (f.nodes[id].pid)
+			waitpid(f.nodes[id].pid, &status, 0);
+		f.nodes[id].pid = 0;
+		CHECK_OK(status);
+	}
+}
+
+static const char *path_of(uint32_t id, const char *name)
+{
+	static char path[256];
+
+	snprintf(path, sizeof(path), "%s/%s", f.nodes[id].dir, name);
+	return path;
+}
+
+static void write_file(uint32_t id, const char *name, struct slice bytes)
+{
+	struct datadir d = {0};
+
+	CHECK_OK(datadir_open(f.nodes[id].dir, id, 0, 0, &d, NULL));
+	CHECK_OK(datadir_write(&d, name, bytes, NULL));
+	datadir_close(&d);
+}
+
+static void start_damaged(uint32_t id, enum kv_damage damage)
+{
+	struct buf note = BUF_INIT;
+
+	for (uint32_t group = 0; group <= 1; group++) {
+		enc_u64(&note, group ? damage : KV_SOUND);
+		enc_bytes(&note, slice_str("a test"));
+	}
+	write_file(id, "damaged", buf_slice(&note));
+	buf_release(&note);
+	CHECK_OK(kvf_start(&f, id));
+}
+
+/* ---- sources ---- */
+
+static bool log_is_cut(struct kvf *k, void *ctx)
+{
+	uint32_t id = *(uint32_t *)ctx;
+	struct kv_node_status s;
+	bool cut;
+
+	(void)kvf_call(k, id, KV_FLUSH, (struct slice){0}, KVF_DEADLINE_NS, NULL, NULL);
+	if (kvf_status(k, id, &s) != 0)
+		return false;
+	cut = kvf_group(&s, 1)->log_start > 30;
+	kv_node_status_release(&s);
+	return cut;
+}
+
+static void stale_story(struct kvf *k)
+{
+	begin();
+	kvf_kill(k, 1);
+	put_some(50);
+	for (uint32_t id = 2; id <= 3; id++)
+		CHECK_TRUE(kvf_wait(k, log_is_cut, &id));
+	stop_all();
+	CHECK_OK(kvf_start(k, 1));
+	start_damaged(2, KV_DIVERGED);
+	CHECK_TRUE(kvf_wait_logged(k, 1, "group=1: node 2 fetches"));
+	start_damaged(3, KV_UNREADABLE);
+	CHECK_TRUE(kvf_wait_logged(k, 3, RESUMED));
+}
+
+static void a_rejected_state_holds_nobody_up(void)
+{
+	run(3, 4096, stale_story);
+}
+
+/* Two of five elect no leader, so node 1 cannot catch up. */
+static void stalled_story(struct kvf *k)
+{
+	begin();
+	CHECK_OK(kvf_stop(k, 1));
+	put_some(5);
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	stop_all();
+	CHECK_OK(kvf_start(k, 1));
+	start_damaged(2, KV_UNREADABLE);
+	CHECK_TRUE(kvf_wait_logged(k, 2, RESUMED));
+}
+
+static void a_stalled_source_holds_nobody_up(void)
+{
+	run(5, 0, stalled_story);
+}
+
+static void diverge(uint32_t id)
+{
+	struct engine_group *g;
+	struct engine *e;
+
+	CHECK_OK(kvf_stop(&f, id));
+	CHECK_OK(engine_rocks_open(&(struct engine_config){.dir = path_of(id, "engine")}, &e, NULL));
+	g = engine_group_open(e, 1);
+	engine_begin(g);
+	engine_put(g, TABLE_BLOCK, slice_str("only here"), slice_str("x"));
+	engine_commit(g, engine_applied(g));
+	CHECK_OK(engine_flush(e));
+	engine_group_close(g);
+	engine_close(e);
+	CHECK_OK(kvf_start(&f, id));
+}
+
+/* Asks for the first scrub of group 1. True: it has ended. */
+static bool is_scrubbed(struct kvf *k, void *ctx)
+{
+	struct buf reply = BUF_INIT;
+	bool ended = false;
+	struct dec d;
+
+	(void)ctx;
+	if (kvf_call(k, kvf_leader(k, 1), KV_SCRUB, slice_str("\1\1"), NS_PER_S, &reply, NULL) == 0)
+		for (dec_init(&d, buf_slice(&reply)); !d.err && dec_rest(&d).len > 0;) {
+			uint64_t group = dec_u64(&d);
+			struct kv_scrub s;
+
+			kv_scrub_decode(&d, &s);
+			ended |= group == 1 && s.number == 1 && !s.running;
+		}
+	buf_release(&reply);
+	return ended;
+}
+
+/* Node 1 knows of the dispute from the log, node 2 from its engine. */
+static void disputed_story(struct kvf *k)
+{
+	begin();
+	diverge(2);
+	CHECK_OK(kvf_stop(k, 3));
+	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait_equal(k, 0));
+	put_some(1);
+	CHECK_OK(kvf_stop(k, 2));
+	CHECK_OK(kvf_start(k, 2));
+	start_damaged(3, KV_UNREADABLE);
+	CHECK_TRUE(kvf_wait_logged(k, 3, RESUMED));
+	CHECK_U64_EQ(kvf_logged(k, 3, "repairing this replica"), 0);
+}
+
+static void a_disputed_state_is_not_copied(void)
+{
+	run(3, 0, disputed_story);
+}
+
+static void replay_story(struct kvf *k)
+{
+	begin();
+	diverge(2);
+	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	stop_all();
+	CHECK_U64_EQ(kvf_logged(k, 2, "this replica is damaged (scrub"), 1);
+	kvf_remove(path_of(2, "engine"));
+	kvf_start_all(k);
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	CHECK_U64_EQ(kvf_logged(k, 2, "this replica is damaged (scrub"), 1);
+}
+
+static void a_new_engine_has_no_old_verdict(void)
+{
+	run(3, 0, replay_story);
+}
+
+/* ---- rebuilds ---- */
+
+/* Its turn has come, and peers have sent whole copies of all groups. */
+static void allow_rebuild(uint32_t id)
+{
+	uint8_t ones[GROUPS_MAX + 1];
+
+	memset(ones, 1, sizeof(ones));
+	write_file(id, "engine/BROKEN", slice_of(ones, sizeof(ones)));
+}
+
+/* Their permissions have expired. */
+static void turns_story(struct kvf *k)
+{
+	const struct timespec long_ago[2] = {{.tv_sec = 1}, {.tv_sec = 1}};
+
+	begin();
+	stop_all();
+	for (uint32_t id = 2; id <= 3; id++) {
+		allow_rebuild(id);
+		CHECK_OK(utimensat(AT_FDCWD, path_of(id, "engine/BROKEN"), long_ago, 0));
+		CHECK_OK(kvf_start(k, id));
+		CHECK_TRUE(kvf_wait_logged(k, id, WAITS));
+	}
+	put_some(1);
+	CHECK_OK(kvf_start(k, 1));
+	for (uint32_t id = 2; id <= 3; id++) {
+		CHECK_TRUE(kvf_wait_logged(k, id, GOES));
+		put_some(1);
+		CHECK_U64_EQ(kvf_logged(k, 3, GOES), id == 3);
+		CHECK_OK(kvf_stop(k, id));
+		CHECK_OK(kvf_start(k, id));
+		CHECK_TRUE(kvf_wait_logged(k, id, "removed the old engine"));
+	}
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+}
+
+static void rebuilds_take_turns(void)
+{
+	run(3, 0, turns_story);
+}
+
+/* In the middle of the largest table. */
+static void flip(uint32_t id)
+{
+	struct stat st, largest = {0};
+	const char *path = "";
+	glob_t tables;
+	int fd;
+
+	CHECK_OK(glob(path_of(id, "engine/*.sst"), 0, NULL, &tables));
+	for (size_t i = 0; i < tables.gl_pathc; i++) {
+		if (stat(tables.gl_pathv[i], &st) == 0 && st.st_size > largest.st_size) {
+			largest = st;
+			path = tables.gl_pathv[i];
+		}
+	}
+	fd = open(path, O_WRONLY);
+	CHECK_TRUE(pwrite(fd, "these are wrong", 15, largest.st_size / 2) == 15);
+	close(fd);
+	globfree(&tables);
+}
+
+static void only_copy_story(struct kvf *k)
+{
+	begin();
+	put_some(50);
+	stop_all();
+	flip(1);
+	allow_rebuild(1);
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_U64_EQ(kvf_logged(k, 1, "group 1 must be repaired first"), 1);
+}
+
+static void a_rebuild_keeps_an_only_copy(void)
+{
+	run(1, 0, only_copy_story);
+}
+
+/* ---- rescues ---- */
+
+static void the_last_copy_is_the_heir_even_if_damaged(void)
+{
+	struct kv_remains none = {0}, sound = {.sound = true, .commit = 5};
+	struct kv_remains damaged = {.sound = true, .damaged = true, .commit = 9};
+	struct kv_survivor two[] = {{.look.node = 3, .remains = &none},
+				    {.look.node = 4, .remains = &damaged}};
+	struct kv_rescue r = {.survivors = two,
+			      .survivor_count = 2,
+			      .groups = &(struct kv_rescue_group){0},
+			      .roster = {.groups = &(struct kv_roster_group){0}, .group_count = 1}};
+	struct msg why = {""};
+
+	kv_rescue_plan(&r);
+	CHECK_U64_EQ(r.groups[0].heir, 4);
+	CHECK_U64_EQ(r.groups[0].fate, KV_FATE_CUT);
+	two[0].remains = &sound;
+	kv_rescue_plan(&r);
+	CHECK_U64_EQ(r.groups[0].heir, 3);
+	CHECK_TRUE(!damaged.sound);
+	two[0].remains = &none;
+	kv_rescue_plan(&r);
+	CHECK_ERR(kv_rescue_check(&r, &why), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "only a damaged copy, on node 4");
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(a_rejected_state_holds_nobody_up),
+	CHECK_TEST(a_stalled_source_holds_nobody_up),
+	CHECK_TEST(a_disputed_state_is_not_copied),
+	CHECK_TEST(a_new_engine_has_no_old_verdict),
+	CHECK_TEST(rebuilds_take_turns),
+	CHECK_TEST(a_rebuild_keeps_an_only_copy),
+	CHECK_TEST(the_last_copy_is_the_heir_even_if_damaged),
+};
+
+CHECK_MAIN(tests)

@@ -75,6 +75,9 @@ static void learn(struct node_group *g)
 	struct kv_node *n = g->node;
 	const struct kv_members *m = &n->roster.groups[g->id].members;
 
+	/* No turn passes during the pause: its fixed length could lead to one source each time. */
+	if (env_mono_ns(n->env) < g->transfer.fetch_after_ns)
+		return;
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct node_peer *p =
 			kv__peer(n, m->ids[g->membership.source_turn++ % m->count]);

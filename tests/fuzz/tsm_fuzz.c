@@ -16,7 +16,7 @@ struct machine {
 	struct buf commands[COMMANDS_MAX];
 	unsigned count;
 	struct buf kept[KEPT_MAX]; /* what [0] proposed; a ring */
-	uint64_t proposed;
+	uint64_t proposed, pins;
 };
 
 static void open_one(struct machine *m, int i)
@@ -126,6 +126,21 @@ static void lead(struct machine *m, uint8_t how)
 	take_outs(m, 0);
 }
 
+/* Chance rarely finds these two in a row. */
+static void pin(struct machine *m)
+{
+	struct tsm_pin_command c = {.op = TSM_PIN_HOLD, .id = ++m->pins};
+	struct buf b = BUF_INIT;
+
+	tsm_command_pin(&b, &c);
+	add(m, &b);
+	entry(m);
+	c.op = TSM_PIN_RELEASE;
+	c.number = tsm_clock(m->tsm[0]);
+	tsm_command_pin(&b, &c);
+	add(m, &b);
+}
+
 static void step(struct machine *m, struct fuzz_in *in)
 {
 	uint8_t op = fuzz_u8(in), how;
@@ -150,6 +165,8 @@ static void step(struct machine *m, struct fuzz_in *in)
 		}
 		break;
 	case 4:
+		if (op >= 128)
+			pin(m);
 		entry(m);
 		break;
 	case 5:

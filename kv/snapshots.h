@@ -92,6 +92,8 @@ int kv_snaps_schedule(struct kv_client *c, struct kv_snap_schedule s, struct msg
 /* ---- for meta's leader ---- */
 
 struct kv_snap_keeper { /* zero-initialise */
+	void (*changed)(const char *name, const struct kv_snap *now); /* NULL: it is gone. Optional */
+
 	/* What the last round found, for monitoring. */
 	uint32_t ready, broken;
 	uint32_t failed_scheduled; /* their last attempt has failed */

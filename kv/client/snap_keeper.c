@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/logger.h"
 #include "kv/client/snap_internal.h"
 
 #define HOLD_MS	       250u /* doubles with each failed attempt, for slow disks */
@@ -33,6 +32,15 @@ static uint64_t now_ns(const struct round *r)
 	return env_mono_ns(r->c->cfg.env);
 }
 
+static int move(struct round *r, const struct kv_snap *was, const struct kv_snap *now)
+{
+	int err = kv__snap_move(r->c, was, now);
+
+	if (!err && r->k->changed)
+		r->k->changed(was->name, now);
+	return err;
+}
+
 static void move_to(struct round *r, const struct kv_snap *s, enum kv_snap_state state, int err,
 		    uint32_t group)
 {
@@ -43,13 +51,7 @@ static void move_to(struct round *r, const struct kv_snap *s, enum kv_snap_state
 	now.group = group;
 	if (state == KV_SNAP_FAILED)
 		now.time_ns = env_wall_ns(r->c->cfg.env);
-	if (kv__snap_move(r->c, s, &now) != 0)
-		return;
-	if (state == KV_SNAP_FAILED)
-		log_warn("snapshot %s has failed: group %" PRIu32 ": %s", s->name, group,
-			 err == ERR_WOULD_BLOCK ? "a large transaction does not end" : err_text(err));
-	if (state == KV_SNAP_BROKEN)
-		log_warn("snapshot %s is broken: group %" PRIu32 " has lost its part", s->name, group);
+	(void)move(r, s, &now);
 }
 
 /* ---- pins that no snapshot needs ---- */
@@ -92,12 +94,6 @@ static int drop_garbage(void *ctx, uint32_t index)
 		g->err = kv__pin_call(r->c, g->id, drop, now_ns(r) + SNAP_CALL_NS, NULL);
 	}
 	return g->err;
-}
-
-static void forget(struct round *r, const struct kv_snap *s)
-{
-	if (kv__snap_move(r->c, s, NULL) == 0)
-		log_info("snapshot %s is deleted", s->name);
 }
 
 /* ---- what a rescue leaves ---- */
@@ -194,7 +190,7 @@ static int attempt(struct round *r, struct attempt *a, uint32_t doublings)
 	ready.err = 0;
 	ready.group = 0;
 	err = kv__snap_cut(&r->survey, ready.id, HOLD_MS << doublings, &ready.time_ns);
-	return err ? err : kv__snap_move(r->c, &a->snap, &ready);
+	return err ? err : move(r, &a->snap, &ready);
 }
 
 static void take(struct round *r, const struct kv_snap *s)
@@ -214,8 +210,6 @@ static void take(struct round *r, const struct kv_snap *s)
 	doublings = k->tries < DOUBLINGS_MAX ? k->tries : DOUBLINGS_MAX;
 	err = attempt(r, &a, doublings);
 	k->taken += err == 0;
-	if (!err)
-		log_info("snapshot %s is taken", s->name);
 	k->tries += err != ERR_WOULD_BLOCK;
 	k->retry_ns = err == ERR_WOULD_BLOCK ? 0 : now_ns(r) + (BACKOFF_NS << doublings);
 	if (!err || err == ERR_CONDITION || err == ERR_INTERRUPTED)
@@ -271,7 +265,7 @@ static void reconcile(struct round *r)
 	r->survey_err = kv_fan_out(r->survey.count, drop_garbage, r);
 	for (const struct kv_snap *s = r->list.items; s < r->list.items + r->list.count; s++) {
 		if (s->state == KV_SNAP_DROPPING && !r->survey_err)
-			forget(r, s);
+			(void)move(r, s, NULL);
 		else if (s->state == KV_SNAP_READY && (lacks = group_without(r, s->id)) != NULL)
 			move_to(r, s, KV_SNAP_BROKEN, 0, lacks->id);
 		else if (s->state == KV_SNAP_PENDING && s->number < r->number)

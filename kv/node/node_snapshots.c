@@ -1,4 +1,6 @@
 /* While a node leads meta at level 3, a fiber of it takes and drops snapshots (kv/snapshots.h). */
+#include "base/err.h"
+#include "base/logger.h"
 #include "kv/node/node_internal.h"
 
 static bool is_in_office(struct kv_node *n)
@@ -12,10 +14,25 @@ static bool is_in_office(struct kv_node *n)
 	return s.level >= KV_LEVEL_LARGE; /* the roster's level stops at 2 */
 }
 
+static void log_change(const char *name, const struct kv_snap *s)
+{
+	if (!s)
+		log_info("snapshot %s is deleted", name);
+	else if (s->state == KV_SNAP_READY)
+		log_info("snapshot %s is taken", name);
+	else if (s->state == KV_SNAP_BROKEN)
+		log_warn("snapshot %s is broken: group %u has lost its part", name, s->group);
+	else if (s->state == KV_SNAP_FAILED && s->err == ERR_WOULD_BLOCK)
+		log_warn("snapshot %s has failed: a large transaction does not end", name);
+	else if (s->state == KV_SNAP_FAILED)
+		log_warn("snapshot %s has failed: group %u: %s", name, s->group, err_text(s->err));
+}
+
 static void keep_main(struct kv_node *n, struct kv_client *c)
 {
 	uint32_t era = n->gate.era; /* its connections must not outlast a close */
 
+	n->sessions.snapshots.changed = log_change;
 	while (is_in_office(n) && era == n->gate.era)
 		kv_snaps_keep(c, &n->sessions.snapshots);
 	n->sessions.snapshots = (struct kv_snap_keeper){0};

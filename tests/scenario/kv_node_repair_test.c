@@ -10,8 +10,7 @@
 
 #include "base/err.h"
 #include "kv/engine/engine.h"
-#include "kv/node/datadir.h"
-#include "kv/replica/replica.h"
+#include "kv/node/node_internal.h"
 #include "kv/roster/rescue.h"
 #include "kv/scrub_wire.h"
 #include "tests/lib/check.h"
@@ -310,6 +309,33 @@ static void a_rebuild_keeps_an_only_copy(void)
 	run(1, 0, only_copy_story);
 }
 
+static void stopped_story(struct kvf *k)
+{
+	(void)k;
+	begin();
+	stop_all();
+	CHECK_OK(mkdir(path_of(1, "engine.damaged"), 0700));
+	write_file(1, "engine.damaged/old", slice_str("data"));
+}
+
+/* Such a replica reports no damage, because no repair would help it. */
+static void the_old_engine_stays_while_a_replica_refuses(void)
+{
+	struct kv_node *n;
+
+	kvf_open(&f, 1, NULL);
+	kvf_run(&f, stopped_story);
+	f.cfg.dir = f.nodes[1].dir;
+	f.cfg.listen = f.nodes[1].address;
+	if (kv_node_start(&f.cfg, f.loop, &n, NULL) != 0)
+		abort();
+	kv_replica_refuse(n->list[1]->replica, ERR_CORRUPT, "log entries are missing");
+	kv__rebuild_tend(n);
+	CHECK_TRUE(n->repair.has_aside);
+	kv_node_free(n);
+	kvf_close(&f);
+}
+
 /* ---- rescues ---- */
 
 static void the_last_copy_is_the_heir_even_if_damaged(void)
@@ -344,6 +370,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_new_engine_has_no_old_verdict),
 	CHECK_TEST(rebuilds_take_turns),
 	CHECK_TEST(a_rebuild_keeps_an_only_copy),
+	CHECK_TEST(the_old_engine_stays_while_a_replica_refuses),
 	CHECK_TEST(the_last_copy_is_the_heir_even_if_damaged),
 };
 

@@ -48,6 +48,7 @@ struct group {
 	uint64_t acked[NODES_MAX]; /* by node: slots that it said were on its disk, */
 	uint64_t acked_epoch[NODES_MAX];
 	paxos_ballot promised[NODES_MAX];
+	uint64_t heard[NODES_MAX]; /* of those slots, what has reached another node */
 };
 
 struct sim_watch_stats sim_watch_stats;
@@ -151,7 +152,8 @@ static void check_memory(const struct paxos *p)
 			      (unsigned long long)g->acked[p->cfg.self],
 			      (unsigned long long)p->promised,
 			      (unsigned long long)g->promised[p->cfg.self]);
-	forgot[p->cfg.self] = true;
+	forgot[p->cfg.self] |= last < u64_min(g->acked[p->cfg.self], g->heard[p->cfg.self]) ||
+			       p->promised < g->promised[p->cfg.self];
 }
 
 /* What a replica answers is what it must never forget. */
@@ -168,6 +170,14 @@ static void note_answers(const struct paxos *p, const struct paxos_update *up)
 		if (m->type == PAXOS_ACCEPTED || m->type == PAXOS_PROMISE)
 			raise(&g->promised[p->cfg.self], m->ballot, p->cfg.self);
 	}
+}
+
+/* Nobody can tell a node that it has lost what nobody has heard of. */
+static void note_heard(const struct paxos_message *m)
+{
+	uint64_t *heard = &groups[m->group].heard[m->from];
+
+	*heard = u64_max(*heard, m->last);
 }
 
 /* The highest slot up to @applied for which the log has a value that was not chosen; or 0. */
@@ -328,6 +338,8 @@ int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxo
 	check_silence(c, up);
 	sim_epochs_on_step(p, ev, up, led);
 	note_answers(p, up);
+	if (ev->kind == PAXOS_EV_MESSAGE && ev->message->type == PAXOS_ACCEPTED)
+		note_heard(ev->message);
 	for (size_t i = 0; i < up->persist_count; i++)
 		if (!up->persist[i].promise)
 			note_stored(p, up->persist[i].entry);

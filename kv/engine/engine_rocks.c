@@ -56,8 +56,9 @@ int rocks__error_code(const char *text)
 		return ERR_LOCKED;
 	if (begins(text, "IO error: No space left") || strstr(text, "No space left on device"))
 		return ERR_NOSPACE;
-	/* A file that the manifest names and that is gone. */
-	if (strstr(text, "No such file or directory") && !strstr(text, "/LOCK:"))
+	/* A file that the manifest names and that is gone. One that cannot be made is no damage. */
+	if (strstr(text, "No such file or directory") && !strstr(text, "/LOCK:") &&
+	    !strstr(text, "for appending"))
 		return ERR_CORRUPT;
 	/* Column families of another program, or a later version of this one. */
 	if (begins(text, "Invalid argument:") || begins(text, "Not implemented:"))

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -306,6 +307,21 @@ void kvf_copy(const char *from, const char *to)
 	run_tool("cp", "-r", from, to);
 }
 
+/* A socket that does not listen lets the node bind the port, and nobody get it by chance. */
+static void reserve_port(struct kvf_node *n)
+{
+	struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	socklen_t len = sizeof(a);
+
+	n->port_fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	if (n->port_fd < 0 ||
+	    setsockopt(n->port_fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) != 0 ||
+	    bind(n->port_fd, (struct sockaddr *)&a, len) != 0 ||
+	    getsockname(n->port_fd, (struct sockaddr *)&a, &len) != 0)
+		abort();
+	snprintf(n->address, sizeof(n->address), "127.0.0.1:%u", ntohs(a.sin_port));
+}
+
 void kvf_open(struct kvf *f, unsigned nodes, const struct kv_node_config *cfg)
 {
 	struct net_secret *key = net_secret_random();
@@ -322,6 +338,7 @@ void kvf_open(struct kvf *f, unsigned nodes, const struct kv_node_config *cfg)
 	f->count = nodes;
 	for (uint32_t id = 1; id <= nodes; id++) {
 		f->nodes[id].id = id;
+		reserve_port(&f->nodes[id]);
 		snprintf(f->nodes[id].dir, sizeof(f->nodes[id].dir), "%s/n%u", f->root, id);
 	}
 	kvf_start_all(f);
@@ -349,6 +366,9 @@ void kvf_close(struct kvf *f)
 	static unsigned shown;
 
 	kvf_kill_all(f);
+	for (uint32_t id = 1; id <= KVF_NODES_MAX; id++)
+		if (f->nodes[id].port_fd > 0)
+			close(f->nodes[id].port_fd);
 	kv_transport_net_free(f->transport);
 	loop_free(f->loop);
 	net_badge_free((struct net_badge *)f->guard.badge);

@@ -24,6 +24,7 @@ struct kvf_node {
 	uint32_t id;	  /* 1, 2, ... */
 	pid_t pid;	  /* 0: not running */
 	char address[64]; /* kept over restarts */
+	int port_fd;	  /* keeps other tests from its first port while it is down */
 	char dir[128];
 };
 

@@ -75,9 +75,9 @@ static int result(struct pax_writer *p, bool ok, struct msg *m)
 
 static int start(struct pax_writer *p, struct msg *m)
 {
-	void *zeros = mmap(NULL, ZEROS_SIZE, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-
-	p->zeros = zeros == MAP_FAILED ? NULL : zeros;
+	p->zeros = mmap(NULL, ZEROS_SIZE, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	if (p->zeros == MAP_FAILED)
+		p->zeros = NULL;
 	/* In the C locale each name beyond ASCII would be marked as binary, which GNU tar warns of. */
 	p->utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
 	p->before = uselocale(p->utf8);

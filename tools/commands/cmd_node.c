@@ -314,11 +314,14 @@ static void on_join(void *ctx, int err, const struct msg *why)
 /* The number of --ready-fd may belong to another file by now: the last such option counts. */
 static void restart(void *ctx)
 {
+	int null = open("/dev/null", O_WRONLY);
 	char fd[16];
 
 	(void)ctx;
-	snprintf(fd, sizeof(fd), "%d", open("/dev/null", O_WRONLY));
+	snprintf(fd, sizeof(fd), "%d", null);
 	restart_process("--ready-fd", fd);
+	if (null >= 0) /* it has failed */
+		close(null);
 }
 
 /* A node has two sockets for each other node, and one for each client. */

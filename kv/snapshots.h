@@ -99,7 +99,6 @@ struct kv_snap_keeper { /* zero-initialise */
 	uint32_t failed_scheduled; /* their last attempt has failed */
 	uint64_t bytes;		   /* of all snapshots */
 	uint64_t newest_ns;	   /* the time of the newest one that is ready; or 0 */
-	uint64_t attempts, taken;  /* by this keeper */
 
 	/* private */
 	uint64_t token, since_ns, retry_ns; /* of the snapshot that it tries to take */

@@ -574,7 +574,6 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out)
 	out->replies = t->reply_count;
 	out->reads_waiting = t->reading_count;
 	out->pins = t->pins.list.count;
-	out->history_bytes = t->pins.bytes;
 	for (const struct tx *tx = t->txs; tx && !out->oldest_prepared; tx = tx->hh.next)
 		out->oldest_prepared = tx->waiting ? 0 : tx->stamp;
 }

@@ -236,7 +236,7 @@ struct tsm_stats {
 	uint64_t commands, commits, aborts, conflicts, deadlocks, waits;
 	uint64_t prepared, waiting, locks, replies, reads_waiting;
 	uint64_t oldest_prepared; /* its stamp; 0: none */
-	uint64_t pins, history_bytes;
+	uint64_t pins;
 };
 void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 

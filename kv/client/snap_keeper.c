@@ -184,7 +184,6 @@ static int attempt(struct round *r, struct attempt *a, uint32_t doublings)
 		err = kv__snap_edit(r->c, a->snap.name, now_ns(r) + SNAP_CALL_NS, number_attempt, a);
 	if (err)
 		return err;
-	r->k->attempts++;
 	ready = a->snap;
 	ready.state = KV_SNAP_READY;
 	ready.err = 0;
@@ -209,7 +208,6 @@ static void take(struct round *r, const struct kv_snap *s)
 	}
 	doublings = k->tries < DOUBLINGS_MAX ? k->tries : DOUBLINGS_MAX;
 	err = attempt(r, &a, doublings);
-	k->taken += err == 0;
 	k->tries += err != ERR_WOULD_BLOCK;
 	k->retry_ns = err == ERR_WOULD_BLOCK ? 0 : now_ns(r) + (BACKOFF_NS << doublings);
 	if (!err || err == ERR_CONDITION || err == ERR_INTERRUPTED)

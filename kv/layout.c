@@ -9,12 +9,11 @@
 #include "base/mem.h"
 #include "base/random.h"
 
-#define PLACES	   0x8000u /* places of data: 15 bits; 0x8000 and up is meta's */
 #define META_INO   0x8000000000000000ull
 #define META_KIND  'M'
 
 _Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) + 1 <= SHARDS_MAX, "every map fits");
-_Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) <= PLACES, "no shard is empty");
+_Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) <= KV_PLACES, "no shard is empty");
 
 void kv_layout_release(struct kv_layout *l)
 {
@@ -171,10 +170,10 @@ static void deal_shards(struct kv_layout *l, uint32_t data_groups)
 
 		s->from_len = i == 0 ? 0 : 2;
 		if (i > 0)
-			be16_put(s->from, (uint16_t)((uint64_t)i * PLACES / n));
+			be16_put(s->from, (uint16_t)((uint64_t)i * KV_PLACES / n));
 		s->group = 1 + i % data_groups;
 	}
-	be16_put(l->shards[n].from, PLACES);
+	be16_put(l->shards[n].from, KV_PLACES);
 	l->shards[n].from_len = 2;
 	l->shards[n].group = 0;
 }
@@ -290,7 +289,7 @@ const struct kv_layout_node *kv_layout_node(const struct kv_layout *l, uint32_t 
 
 void kv_meta_key(struct buf *out, const char *name)
 {
-	buf_add_be16(out, PLACES);
+	buf_add_be16(out, KV_PLACES);
 	buf_add_be64(out, META_INO);
 	buf_add_u8(out, META_KIND);
 	buf_add(out, name, strlen(name));

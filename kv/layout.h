@@ -43,6 +43,7 @@ struct kv_layout {
 };
 
 #define KV_SHARDS_PER_GROUP 4u
+#define KV_PLACES	    0x8000u /* places of data: 15 bits; this one and all above are meta's */
 
 /* @nodes in any order. Groups 1..@data_groups get the places 0..0x7fff in KV_SHARDS_PER_GROUP *
  * data_groups equal ranges, dealt round; group 0 gets 0x8000 and up. Members are chosen by rendezvous

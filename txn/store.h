@@ -27,6 +27,9 @@ struct txn_store {
 	/* Does this group own all of [key, to) (just @key when @to is empty), by its replicated
 	 * state? */
 	bool (*owns)(struct txn_store *s, struct slice key, struct slice to);
+	/* From now on it owns the places [@from, @to), or it does not. Part of the open batch. */
+	void (*assign)(struct txn_store *s, uint32_t from, uint32_t to, bool owned);
+	bool (*owns_any)(struct txn_store *s); /* NULL: it does */
 	/* A key of DATA counts as deleted now, but stays for a pin. May be NULL. */
 	void (*hidden)(struct txn_store *s, struct slice key);
 };

@@ -89,7 +89,7 @@ void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx
 /* Of a client's command; slices point into it. Those of large commits look like requests that lock and
  * write. */
 struct tsm_outline {
-	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR, TSM_PIN } kind;
+	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR, TSM_PIN, TSM_MOVE } kind;
 	uint64_t client, sequence;
 
 	/* of a request */
@@ -174,6 +174,7 @@ struct tsm_pins {
 	struct tsm_pin *items; /* ids and stamps ascend; owned */
 	uint32_t count;
 	uint64_t loose_bytes; /* replaced before the first pin: a sweep frees them */
+	bool vacant;	      /* in a reply: the group owns no key, so no snapshot needs it */
 };
 
 /* Makes the body for tsm_read that reads @part at a pin. It waits for no lock. ERR_STALE: no such pin.
@@ -181,6 +182,78 @@ struct tsm_pins {
 void tsm_read_at(struct buf *out, uint64_t id, struct slice part);
 int tsm_pins_decode(struct slice reply, struct tsm_pins *out);	     /* ERR_PROTO; its status */
 struct tsm_pin *tsm_pins_find(const struct tsm_pins *l, uint64_t id); /* or NULL */
+
+/* ---- moves of places between groups (docs/internals/shards.md), in their wire form ---- */
+
+enum tsm_move_state {
+	TSM_MOVE_NONE,	  /* the group has had no move since its birth or the last rescue */
+	TSM_MOVE_GIVING,  /* of the source */
+	TSM_MOVE_FROZEN,
+	TSM_MOVE_GIVEN,	  /* it still has a complete copy */
+	TSM_MOVE_LEFT,	  /* it deletes that copy, or has done so */
+	TSM_MOVE_TAKING,  /* of the target */
+	TSM_MOVE_TAKEN,
+	TSM_MOVE_ABORTED, /* of either */
+};
+
+struct tsm_move { /* a group's last move */
+	uint64_t id;
+	enum tsm_move_state state;
+	uint32_t from, to; /* places */
+	bool cleaning;	   /* it deletes keys that it does not own, and begins no move meanwhile */
+	uint64_t bytes;	   /* TAKING: imported so far */
+};
+
+enum tsm_move_op {
+	TSM_MOVE_START = 1, /* to the source: from, to */
+	TSM_MOVE_FREEZE,    /* number: the limit in ms */
+	TSM_MOVE_THAW,
+	TSM_MOVE_GIVE,	  /* body: the target's position */
+	TSM_MOVE_ABORT,	  /* unless it is given */
+	TSM_MOVE_LEAVE,	  /* the target has taken it */
+	TSM_MOVE_EXPECT,  /* to the target: from, to; body: the source's parcel */
+	TSM_MOVE_IMPORT,  /* body: a page */
+	TSM_MOVE_TAKE,	  /* body: the source's parcel */
+	TSM_MOVE_DISCARD, /* the source has aborted it */
+	TSM_MOVE_CLEAN,	  /* only from the group's own leader */
+};
+
+struct tsm_move_command {
+	enum tsm_move_op op;
+	uint64_t sequence; /* as of an anonymous request; 0: nobody waits for a reply */
+	uint64_t id, number;
+	uint32_t from, to;
+	struct slice body;
+};
+void tsm_command_move(struct buf *out, const struct tsm_move_command *c);
+bool tsm_command_is_move(struct slice command); /* released replicas skip it */
+
+struct tsm_move_reply { /* to each of them; slices point into the reply */
+	struct tsm_move move;
+	struct slice position; /* TAKING: where the next page begins */
+	struct slice parcel;   /* of a source: its clock and its pins */
+};
+/* ERR_PROTO, or its status. ERR_STALE: the group has had a later move. ERR_BUSY: not now. */
+int tsm_move_reply_decode(struct slice reply, struct tsm_move_reply *out);
+
+/* Makes the body for tsm_read that exports the page at @position. If tsm_position_is_metas, meta has it,
+ * else the source. */
+void tsm_read_page(struct buf *out, uint64_t id, struct slice position);
+bool tsm_position_is_metas(struct slice position);
+
+struct tsm_page {
+	struct slice bytes; /* for IMPORT */
+	bool empty;	    /* the target has everything */
+	uint64_t backlog;   /* changes behind this page; UINT64_MAX while the first copy is made */
+};
+int tsm_page_decode(struct slice reply, struct tsm_page *out); /* ERR_PROTO, or its status */
+
+struct tsm_holdings {
+	struct tsm_move move;
+	uint8_t owned[TXN_PLACES / 8]; /* bit p % 8 of byte p / 8: place p */
+};
+void tsm_read_holdings(struct buf *out);			       /* the body for tsm_read */
+int tsm_holdings_decode(struct slice reply, struct tsm_holdings *out); /* ERR_PROTO, or its status */
 
 /* ---- execution ---- */
 
@@ -237,6 +310,7 @@ struct tsm_stats {
 	uint64_t prepared, waiting, locks, replies, reads_waiting;
 	uint64_t oldest_prepared; /* its stamp; 0: none */
 	uint64_t pins;
+	struct tsm_move move;
 };
 void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 
@@ -262,6 +336,12 @@ void tsm_waits(const struct tsm *t, struct buf *out); /* appends these structs *
 
 uint64_t tsm_clock(const struct tsm *t);	 /* the largest stamp so far */
 void tsm_clock_leap(struct tsm *t, uint64_t ns); /* inside an entry */
+
+void tsm_holdings_get(struct tsm *t, struct tsm_holdings *out);
+/* Inside an entry: the group owns the places of @h->owned, and deletes the keys of all others. It forgets
+ * its move, and refuses ids up to @h->move.id. @lost: it gets places without their history, so it drops
+ * its pins. Open the machine anew afterwards, because derived locks depend on ownership. */
+void tsm_holdings_set(struct tsm *t, const struct tsm_holdings *h, bool lost);
 
 struct tsm_unfinished { /* a two-phase commit that writes */
 	uint64_t client, sequence;

@@ -173,6 +173,7 @@ static int check_command(struct hearing *h)
 	case TSM_PIN:
 		return h->q.sequence < KV_NODE_SEQUENCES ? check_admin(h) : ERR_ACCESS;
 	case TSM_FLOOR:
+	case TSM_MOVE:
 		break;
 	}
 	return ERR_ACCESS;

@@ -1,5 +1,6 @@
 #include "kv/roster/roster.h"
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/mem.h"
 
@@ -58,6 +59,7 @@ void kv_roster_of_birth(struct kv_roster *out, const struct kv_layout *birth)
 		g->members.count = birth->groups[i].member_count;
 		memcpy(g->members.ids, birth->groups[i].members, sizeof(g->members.ids));
 	}
+	kv_roster_deal_shards(&r);
 	*out = r;
 }
 
@@ -66,6 +68,8 @@ void kv_roster_copy(struct kv_roster *to, const struct kv_roster *from)
 	*to = *from;
 	to->nodes = mem_must_dup(from->nodes, sizeof(*from->nodes) * from->node_count);
 	to->groups = mem_must_dup(from->groups, sizeof(*from->groups) * from->group_count);
+	to->shards = mem_must_dup(from->shards, sizeof(*from->shards) * from->shard_count);
+	to->moves = mem_must_dup(from->moves, sizeof(*from->moves) * from->move_count);
 	kv_access_copy(&to->access, &from->access);
 }
 
@@ -73,6 +77,8 @@ void kv_roster_release(struct kv_roster *r)
 {
 	mem_free(r->nodes);
 	mem_free(r->groups);
+	mem_free(r->shards);
+	mem_free(r->moves);
 	kv_access_release(&r->access);
 	*r = (struct kv_roster){0};
 }
@@ -133,9 +139,27 @@ void kv_roster_begin_move(struct kv_roster *r, uint32_t group, const struct kv_m
 	g->since = r->version + 1;
 }
 
+static void update_shards(const struct kv_roster *r, struct kv_layout *l)
+{
+	mem_free(l->shards);
+	l->shard_count = r->shard_count + 1;
+	l->shards = mem_must_alloc(sizeof(*l->shards) * l->shard_count);
+	for (uint32_t i = 0; i <= r->shard_count; i++) {
+		struct kv_shard s = i < r->shard_count ? r->shards[i] : (struct kv_shard){KV_PLACES, 0};
+
+		be16_put(l->shards[i].from, (uint16_t)s.from);
+		l->shards[i].from_len = i > 0 ? 2 : 0;
+		l->shards[i].group = s.group;
+	}
+}
+
 void kv_roster_update_layout(const struct kv_roster *r, struct kv_layout *l)
 {
-	CHECK(l->group_count == r->group_count);
+	if (l->group_count != r->group_count)
+		l->groups = mem_must_realloc(l->groups, sizeof(*l->groups) * r->group_count);
+	l->group_count = r->group_count;
+	if (r->reshaped)
+		update_shards(r, l);
 	l->version = r->version;
 	l->nodes = mem_must_realloc(l->nodes, sizeof(*l->nodes) * r->node_count);
 	l->node_count = 0;
@@ -146,6 +170,7 @@ void kv_roster_update_layout(const struct kv_roster *r, struct kv_layout *l)
 		memcpy(l->nodes[l->node_count++].address, n->address, ADDRESS_SIZE_MAX);
 	}
 	for (uint32_t i = 0; i < r->group_count; i++) {
+		l->groups[i].id = i;
 		l->groups[i].member_count = r->groups[i].members.count;
 		memcpy(l->groups[i].members, r->groups[i].members.ids, sizeof(l->groups[i].members));
 	}

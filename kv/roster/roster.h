@@ -10,6 +10,7 @@
 #define KV_LEVEL	3u /* the highest that this program speaks */
 #define KV_LEVEL_ROSTER 2u /* from here on members change, and a store can be closed */
 #define KV_LEVEL_LARGE	3u /* from here on a transaction may have pieces, and a group pins */
+#define KV_LEVEL_SHARDS 3u /* from here on groups are born, and shards move */
 #define KV_LEVEL_SCRUB	3u /* from here on a log may have CHECK commands */
 
 #define KV_LABEL_SIZE 64u /* "rack=a", NUL included */
@@ -61,6 +62,27 @@ struct kv_roster_group {
 	uint64_t since;		  /* the first version that had this target */
 	bool pinned;		  /* an operator chose the members: only repairs change them */
 	uint32_t leader;	  /* an operator chose it; 0: the balancer does */
+	struct kv_members founders; /* of its first epoch; none: `init` made it */
+	bool drains;		    /* by an operator's wish, its shards move away and it gets none */
+};
+
+struct kv_shard { /* the places from here to the next shard's, or to KV_PLACES */
+	uint32_t from, group;
+};
+
+/*  COPYING --> SWITCHED --> gone
+ *     '--> UNDOING --> gone, or SWITCHED if the source had given it already  */
+enum kv_shard_stage {
+	KV_SHARD_COPYING,
+	KV_SHARD_UNDOING,  /* the source is to abort it */
+	KV_SHARD_SWITCHED, /* the map names the target; the source deletes its copy */
+};
+
+struct kv_shard_move { /* of one whole shard; a group takes part in one at a time */
+	uint64_t id;   /* the first version that had it */
+	uint32_t from, to, source, target;
+	enum kv_shard_stage stage;
+	uint32_t joins; /* `from` or `to`: this boundary goes at the switch; 0: none */
 };
 
 struct kv_roster {
@@ -74,6 +96,12 @@ struct kv_roster {
 	uint32_t node_count;
 	struct kv_roster_group *groups; /* by id */
 	uint32_t group_count;
+	/* Groups or shards have changed since `init`. Only then are founders, drains, shards and moves
+	 * encoded, and released programs cannot read that. */
+	bool reshaped;
+	struct kv_shard *shards; /* ascending, from place 0; meta has none */
+	struct kv_shard_move *moves;
+	uint32_t shard_count, move_count;
 	struct { /* the last one; zeros while the cluster number is 0 */
 		uint64_t token;
 		uint64_t epoch;	  /* a replica of a lower one takes part in nothing */
@@ -97,8 +125,23 @@ bool kv_roster_was_replicated(const struct kv_roster *r); /* has any group ever 
 /* Begins a change of @group, in the roster that follows version r->version. */
 void kv_roster_begin_move(struct kv_roster *r, uint32_t group, const struct kv_members *target);
 
-/* Makes @l, a layout of the same groups, the one that clients get. It leaves out nodes that are not
- * active and hold nothing. */
+/* ---- shards: roster_shards.c; all that change something set `reshaped` ---- */
+
+void kv_roster_deal_shards(struct kv_roster *r); /* as `init` does for so many groups */
+uint32_t kv_roster_shard_of(const struct kv_roster *r, uint32_t place); /* an index */
+uint32_t kv_roster_shard_end(const struct kv_roster *r, uint32_t index);
+uint32_t kv_roster_count_shards(const struct kv_roster *r, uint32_t group);
+struct kv_shard_move *kv_roster_move_of(const struct kv_roster *r, uint32_t group); /* or NULL */
+struct kv_shard_move *kv_roster_move_at(const struct kv_roster *r, uint32_t place); /* or NULL */
+void kv_roster_split(struct kv_roster *r, uint32_t place); /* inside a shard that does not move */
+void kv_roster_merge(struct kv_roster *r, uint32_t place); /* between two such shards of one group */
+/* Begins the move of shard @index, in the roster that follows version r->version. */
+struct kv_shard_move *kv_roster_begin_shard_move(struct kv_roster *r, uint32_t index, uint32_t target);
+void kv_roster_switch_shard(struct kv_roster *r, struct kv_shard_move *move);
+void kv_roster_end_shard_move(struct kv_roster *r, struct kv_shard_move *move);
+
+/* Makes @l, an earlier layout of the cluster, the one that clients get. It leaves out nodes that are
+ * not active and hold nothing. */
 void kv_roster_update_layout(const struct kv_roster *r, struct kv_layout *l);
 
 #endif

@@ -17,6 +17,11 @@ void kv_steer_encode(struct buf *out, const struct kv_steer *q)
 	enc_u64(out, q->boot);
 	enc_str(out, q->address);
 	enc_str(out, q->label);
+	if (q->op < KV_STEER_SPLIT)
+		return;
+	enc_u64(out, q->from);
+	enc_u64(out, q->to);
+	enc_u64(out, q->move);
 }
 
 int kv_steer_decode(struct slice in, struct kv_steer *out)
@@ -25,7 +30,7 @@ int kv_steer_decode(struct slice in, struct kv_steer *out)
 	struct dec d;
 
 	dec_init(&d, in);
-	q.op = (enum kv_steer_op)dec_u64_max(&d, KV_STEER_REPLICAS);
+	q.op = (enum kv_steer_op)dec_u64_max(&d, KV_STEER_LAST);
 	dec_exactly(&d, q.cluster, sizeof(q.cluster));
 	q.node = dec_u32(&d);
 	q.group = dec_u32(&d);
@@ -38,6 +43,11 @@ int kv_steer_decode(struct slice in, struct kv_steer *out)
 	q.boot = dec_u64(&d);
 	dec_text(&d, q.address, sizeof(q.address));
 	dec_text(&d, q.label, sizeof(q.label));
+	if (q.op >= KV_STEER_SPLIT) {
+		q.from = dec_u32(&d);
+		q.to = dec_u32(&d);
+		q.move = dec_u64(&d);
+	}
 	if (dec_end(&d) != 0 || (q.op == KV_STEER_JOIN && (!q.birth || !q.address[0])))
 		return ERR_PROTO;
 	*out = q;

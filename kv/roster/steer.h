@@ -22,12 +22,24 @@ enum kv_steer_op {
 	KV_STEER_MEMBERS,  /* group, members; the present ones undo a move */
 	KV_STEER_BALANCE,  /* number: 0 is off; 1 is on, and frees what operators have pinned */
 	KV_STEER_REPLICAS, /* number */
+
+	/* Level 3. `from` and `to` are places, and name a shard as the caller has seen it. */
+	KV_STEER_SPLIT, /* from, to; number: the first place of the upper part */
+	KV_STEER_MERGE, /* from, to: of both; number: the boundary. If need be, one moves to the other */
+	KV_STEER_MOVE,	/* from, to, group; its present group undoes a move */
+	KV_STEER_GROUPS,      /* number: makes groups until the last one has this id */
+	KV_STEER_DRAIN_GROUP, /* group; number: 1 begins that, 0 ends it */
+	KV_STEER_SWITCHED,    /* from the source's leader: group, move. The target owns the shard */
+	KV_STEER_ENDED,	      /* likewise: both groups have finished that move */
+	KV_STEER_LAST = KV_STEER_ENDED,
 };
 
 struct kv_steer {
 	enum kv_steer_op op;
 	uint8_t cluster[KV_CLUSTER_ID_SIZE]; /* zeros: whichever it is */
 	uint32_t node, group, number;
+	uint32_t from, to;
+	uint64_t move; /* its id */
 	struct kv_members members;
 	uint32_t without[KV_WITHOUT_MAX], without_count;
 	uint64_t birth, boot;
@@ -77,5 +89,11 @@ int kv_steer_check_cluster(const struct kv_roster *r, const struct kv_steer *q,
  * ERR_BUSY (soon). */
 int kv_steer_apply(struct kv_roster *r, const struct kv_survey *s, const struct kv_steer *q,
 		   struct msg *m);
+
+/* ---- steer_shards.c ---- */
+int kv_steer_apply_shards(struct kv_roster *r, const struct kv_survey *s, const struct kv_steer *q,
+			  struct msg *m); /* its part for the requests of level 3 */
+int kv_steer_apply_progress(struct kv_roster *r, const struct kv_steer *q,
+			    struct msg *m); /* SWITCHED and ENDED need no survey */
 
 #endif

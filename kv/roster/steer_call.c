@@ -8,6 +8,7 @@
 #define ATTEMPT_NS (1 * NS_PER_S)
 #define PAUSE_NS   (20 * NS_PER_MS)
 #define PAUSE_NS_MAX (500 * NS_PER_MS) /* without a steward, all nodes search at once */
+#define HURRY_NS   (2 * NS_PER_MS)	  /* writers wait for the switch of a shard */
 #define HOPS_MAX   4u /* then the next endpoint is asked */
 
 struct search {
@@ -17,7 +18,7 @@ struct search {
 	const struct kv_steer_frame *frame;
 	unsigned hops;
 	unsigned refusals; /* since a node last let the caller in */
-	uint64_t pause_ns;
+	uint64_t pause_ns, step_ns;
 	int verdict; /* if the deadline came now */
 	struct msg *m;
 };
@@ -109,22 +110,31 @@ static int search(struct search *s, struct buf *reply, struct buf *papers)
 			return err;
 		if (is_refused(s))
 			break;
-		s->pause_ns = s->pause_ns < PAUSE_NS_MAX ? s->pause_ns * 5 / 4 + PAUSE_NS : s->pause_ns;
+		if (s->pause_ns < PAUSE_NS_MAX)
+			s->pause_ns = s->pause_ns * 5 / 4 + s->step_ns;
 		if (fiber_sleep(s->pause_ns) != 0)
 			return msg_set(s->m, ERR_INTERRUPTED, "interrupted");
 	} while (env_mono_ns(s->route->env) < s->route->deadline_ns);
 	return s->verdict;
 }
 
-int kv_steer_send(const struct kv_steer_route *route, const struct kv_steer_frame *f, struct buf *answer,
-		  struct msg *m)
+static int send_frame(const struct kv_steer_route *route, const struct kv_steer_frame *f, uint64_t step_ns,
+		struct buf *answer, struct msg *m)
 {
 	struct search s = {.route = route, .frame = f, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
 	struct buf reply = BUF_INIT;
-	int err = search(&s, &reply, answer);
+	int err;
 
+	s.step_ns = step_ns;
+	err = search(&s, &reply, answer);
 	buf_release(&reply);
 	return err;
+}
+
+int kv_steer_send(const struct kv_steer_route *route, const struct kv_steer_frame *f, struct buf *answer,
+		  struct msg *m)
+{
+	return send_frame(route, f, PAUSE_NS, answer, m);
 }
 
 int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
@@ -135,8 +145,8 @@ int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, 
 
 	kv_steer_encode(&request, q);
 	buf_must(&request);
-	err = kv_steer_send(route, &(struct kv_steer_frame){KV_STEER, {buf_slice(&request)}, 1}, papers,
-			    m);
+	err = send_frame(route, &(struct kv_steer_frame){KV_STEER, {buf_slice(&request)}, 1},
+			 q->op == KV_STEER_SWITCHED ? HURRY_NS : PAUSE_NS, papers, m);
 	buf_release(&request);
 	return err;
 }

@@ -290,6 +290,8 @@ int kv_steer_apply(struct kv_roster *r, const struct kv_survey *s, const struct 
 		return 0;
 	case KV_STEER_FINISH:
 		break;
+	default:
+		return kv_steer_apply_shards(r, s, q, m);
 	}
 	return msg_set(m, ERR_INVAL, "not a membership change");
 }

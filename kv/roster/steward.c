@@ -286,6 +286,11 @@ int kv_steward_amend(struct kv_steward *s, kv_amend_fn *amend, void *ctx, struct
 	return err;
 }
 
+static int note_move(void *ctx, struct kv_roster *next, struct msg *m)
+{
+	return kv_steer_apply_progress(next, ctx, m);
+}
+
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m)
 {
 	struct kv_roster next;
@@ -293,6 +298,11 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 
 	if (q->op != KV_STEER_FINISH && s->cfg.roster->level == 1)
 		return refuse_level_1(m);
+	if (q->op == KV_STEER_SWITCHED || q->op == KV_STEER_ENDED) {
+		struct kv_steer copy = *q;
+
+		return kv_steward_amend(s, note_move, &copy, m);
+	}
 	survey(s, now_ns);
 	if (q->op == KV_STEER_FINISH)
 		return steward__ask_finish(s, q, m);

@@ -1,17 +1,27 @@
-/* The planner says which leadership or replica moves next. It is a function of roster and survey
+/* The planner says which leadership, replica or shard moves next. It is a function of roster and survey
  * alone, so the steward and `paxfs balance --dry-run` come to the same plan. */
 #ifndef PAXFS_KV_PLAN_H
 #define PAXFS_KV_PLAN_H
 
 #include "kv/roster/report.h"
 
-enum kv_step_kind { KV_STEP_LEAD, KV_STEP_MEMBERS };
+enum kv_step_kind {
+	KV_STEP_LEAD,
+	KV_STEP_MEMBERS,
+	KV_STEP_SPLIT, /* the shard [from, to) at `place` */
+	KV_STEP_MERGE, /* two shards of `group`, which meet at `place` and cover [from, to) */
+	KV_STEP_MOVE,  /* the shard [from, to) to `target`; unless 0, the boundary `place` goes then */
+	KV_STEP_GROUP, /* makes `group` on `members`; a kv_step_fn gets no members before */
+	KV_STEP_KINDS,
+};
 
 struct kv_step {
 	enum kv_step_kind kind;
 	uint32_t group;		   /* steady, with a leader, and not resting */
 	uint32_t leader;	   /* LEAD */
-	struct kv_members members; /* MEMBERS */
+	struct kv_members members; /* MEMBERS, GROUP */
+	uint32_t from, to, place;  /* places */
+	uint32_t target;	   /* a group */
 	uint64_t bytes;		   /* to be copied */
 	char why[128];		   /* for people: "node 3 is draining" */
 };

@@ -41,6 +41,59 @@ static void decode_group(struct dec *d, struct kv_group_report *g)
 		dec_fail(d);
 }
 
+static void encode_shards(struct buf *out, const struct kv_report *r)
+{
+	for (uint32_t i = 0; i < r->group_count; i++)
+		enc_u64(out, r->groups[i].imported);
+	enc_u64(out, r->shard_count);
+	for (uint32_t i = 0; i < r->shard_count; i++) {
+		const struct kv_shard_report *x = &r->shards[i];
+
+		enc_u64(out, x->from);
+		enc_u64(out, x->to);
+		enc_u64(out, x->load);
+		enc_u64(out, x->bytes);
+		enc_u64(out, x->by_load.place);
+		enc_u64(out, x->by_load.below);
+		enc_u64(out, x->by_bytes.place);
+		enc_u64(out, x->by_bytes.below);
+		enc_u64(out, x->hot);
+	}
+}
+
+static uint32_t decode_place(struct dec *d, uint32_t from, uint32_t to)
+{
+	uint32_t place = dec_u32(d);
+
+	if (place != KV_NO_PLACE && (place < from || place >= to))
+		dec_fail(d);
+	return place;
+}
+
+static void decode_shards(struct dec *d, struct kv_report *r)
+{
+	uint32_t end = 0;
+
+	for (uint32_t i = 0; i < r->group_count; i++)
+		r->groups[i].imported = dec_u64(d);
+	r->shard_count = dec_count(d, KV_PLACES);
+	r->shards = mem_must_alloc(sizeof(*r->shards) * (r->shard_count + 1));
+	for (struct kv_shard_report *x = r->shards; x < r->shards + r->shard_count; x++) {
+		x->from = (uint32_t)dec_u64_max(d, KV_PLACES);
+		x->to = (uint32_t)dec_u64_max(d, KV_PLACES);
+		x->load = dec_u64(d);
+		x->bytes = dec_u64(d);
+		x->by_load.place = decode_place(d, x->from + 1, x->to);
+		x->by_load.below = dec_u64_max(d, x->load);
+		x->by_bytes.place = decode_place(d, x->from + 1, x->to);
+		x->by_bytes.below = dec_u64_max(d, x->bytes);
+		x->hot = decode_place(d, x->from, x->to);
+		if (x->from < end || x->from >= x->to)
+			dec_fail(d);
+		end = x->to;
+	}
+}
+
 void kv_report_encode(struct buf *out, const struct kv_report *r)
 {
 	enc_u64(out, r->level);
@@ -64,6 +117,7 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 	for (uint32_t i = 0; i < r->group_count; i++)
 		enc_u64(out, r->groups[i].repair);
 	enc_bool(out, r->rebuilds);
+	encode_shards(out, r);
 }
 
 int kv_report_decode(struct slice in, struct kv_report *out)
@@ -93,6 +147,7 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 		for (uint32_t i = 0; i < r.group_count; i++)
 			r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
 		r.rebuilds = dec_bool(&d);
+		decode_shards(&d, &r);
 	}
 	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
 		kv_report_release(&r);
@@ -105,6 +160,7 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 void kv_report_release(struct kv_report *r)
 {
 	mem_free(r->groups);
+	mem_free(r->shards);
 	*r = (struct kv_report){0};
 }
 
@@ -138,6 +194,26 @@ uint32_t kv_survey_leader(const struct kv_survey *s, const struct kv_roster *r, 
 		}
 	}
 	return leader;
+}
+
+const struct kv_shard_report *kv_survey_shard(const struct kv_survey *s, const struct kv_roster *r,
+					      uint32_t index)
+{
+	const struct kv_report *led = s->of[kv_survey_leader(s, r, r->shards[index].group)];
+	uint32_t from = r->shards[index].from, lo = 0, hi = led ? led->shard_count : 0;
+
+	while (lo < hi) {
+		uint32_t mid = lo + (hi - lo) / 2;
+		const struct kv_shard_report *x = &led->shards[mid];
+
+		if (x->from == from)
+			return x->to == kv_roster_shard_end(r, index) ? x : NULL;
+		if (x->from < from)
+			lo = mid + 1;
+		else
+			hi = mid;
+	}
+	return NULL;
 }
 
 uint32_t kv_survey_target(const struct kv_survey *s, const struct kv_roster *r)

@@ -34,6 +34,21 @@ struct kv_group_report {
 	bool serving;
 	uint64_t load; /* calls a second, over about the last 10 s */
 	uint64_t silent_ns[GROUP_REPLICAS_MAX]; /* of the members; only a leader knows */
+	uint64_t imported; /* bytes so far of the shard that moves to this group; likewise */
+};
+
+#define KV_NO_PLACE KV_PLACES
+
+struct kv_median { /* where a split halves a shard best */
+	uint32_t place; /* the first of the upper part; KV_NO_PLACE: one place has all */
+	uint64_t below; /* what the lower part gets */
+};
+
+struct kv_shard_report { /* from the leader of its group; all figures are estimates */
+	uint32_t from, to;
+	uint64_t load, bytes; /* calls a second, as of a group */
+	struct kv_median by_load, by_bytes;
+	uint32_t hot; /* this place has most of the load, and is hot by itself; or KV_NO_PLACE */
 };
 
 struct kv_report {
@@ -48,6 +63,8 @@ struct kv_report {
 	bool rebuilds;			       /* it is about to go down for a new engine */
 	struct kv_group_report *groups;	       /* by id, all of the cluster; owned */
 	uint32_t group_count;
+	struct kv_shard_report *shards; /* of the groups that it leads, ascending; owned */
+	uint32_t shard_count;
 };
 void kv_report_encode(struct buf *out, const struct kv_report *r);
 int kv_report_decode(struct slice in, struct kv_report *out); /* ERR_PROTO */
@@ -64,6 +81,9 @@ const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint3
 						uint32_t group);
 /* The member that serves @group in the roster's epoch; 0: none. */
 uint32_t kv_survey_leader(const struct kv_survey *s, const struct kv_roster *r, uint32_t group);
+/* What its group's leader says about shard @index. NULL: nothing, or it has another map. */
+const struct kv_shard_report *kv_survey_shard(const struct kv_survey *s, const struct kv_roster *r,
+					      uint32_t index);
 
 /* The highest level that a node is marked for, and so the level that the cluster has or heads for. */
 uint32_t kv_survey_target(const struct kv_survey *s, const struct kv_roster *r);

@@ -302,7 +302,7 @@ static void count_step(void *ctx, const struct kv_step *step, const struct kv_me
 
 bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 {
-	uint32_t planned[2] = {0}, steps;
+	uint32_t planned[KV_STEP_KINDS] = {0}, steps;
 	struct kv_step next;
 
 	if (c->roster.balance)

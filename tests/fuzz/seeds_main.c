@@ -335,9 +335,10 @@ static void add_reports(struct buf *b, uint64_t epoch, struct kv_members members
 		struct kv_group_report g = {KV_HOLDS_STATE, .epoch = epoch, .members = members,
 					    .level = (uint32_t)epoch, .settled = true,
 					    .serving = id == 1};
+		struct kv_shard_report shard = {0, KV_PLACES, 9, 9, {1, 4}, {KV_NO_PLACE, 0}, 1};
 		struct kv_report r = {.level = KV_LEVEL,   .mark = KV_LEVEL,  .node = id,
 				      .roster_version = 9, .roster_saved = 9, .groups = &g,
-				      .group_count = 1};
+				      .group_count = 1,	   .shards = &shard,  .shard_count = 1};
 		struct buf item = BUF_INIT;
 
 		kv_report_encode(&item, &r);

@@ -55,6 +55,13 @@ _paxfs_snapshot() {
 	esac
 }
 
+_paxfs_shards() {
+	case $COMP_CWORD:${COMP_WORDS[2]} in
+	2:*) _paxfs_words 'split merge move' ;;
+	3:* | 4:merge) _paxfs_words "$(_paxfs_run "$program" shards -t 1 | grep -o '^[0-9a-f]\{4\}')" ;;
+	esac
+}
+
 # The value of option $prev: false if $prev takes none.
 _paxfs_value() {
 	case $command:$prev in
@@ -67,6 +74,7 @@ _paxfs_value() {
 	backup:-t | restore:-[it] | restore:--into) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
+	shards:--at | shards:-t) COMPREPLY=() ;;
 	*:--at | get:-A | mget:-A | ls:-A | backup:-s | backup:--snapshot) _paxfs_snapshot_names ;;
 	snapshot:--path | snapshot:--to) _paxfs_files ;;
 	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
@@ -125,7 +133,8 @@ _paxfs() {
 		[ "$prev" = grant ] && _paxfs_words 'admin mount user node'
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
-	groups:*) [ "$prev" = groups ] && _paxfs_words 'lead members' ;;
+	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members' ;;
+	shards:*) _paxfs_shards ;;
 	snapshot:*) _paxfs_snapshot ;;
 	txn:*)
 		case " ${COMP_WORDS[*]:2:COMP_CWORD-2} " in

@@ -22,22 +22,33 @@ static bool is_shard(const struct kv_roster *r, uint32_t from, uint32_t to)
 static int changed(const struct request *x)
 {
 	return msg_set(x->m, ERR_CONDITION,
-		       "shard %04x has just changed: look at `paxfs shards` again", x->q->from);
+		       "another operator or the balancer has just changed shard %04x: look at "
+		       "`paxfs shards` again", x->q->from);
 }
 
+/* Only a copy takes long. */
 static int moving(const struct request *x, const struct kv_shard_move *move)
 {
-	return msg_set(x->m, move->stage == KV_SHARD_COPYING ? ERR_CONDITION : ERR_BUSY,
-		       "shard %04x is moving from group %u to group %u: wait until `paxfs shards` "
-		       "shows its end", move->from, move->source, move->target);
+	if (move->stage != KV_SHARD_COPYING)
+		return msg_set(x->m, ERR_BUSY,
+			       "groups %u and %u still clean up after the move of shard %04x: try again "
+			       "soon", move->source, move->target, move->from);
+	return msg_set(x->m, ERR_CONDITION,
+		       "shard %04x is moving from group %u to group %u: try again when `paxfs shards` "
+		       "shows no move of these groups", move->from, move->source, move->target);
 }
 
 static int check_group(const struct request *x, uint32_t group)
 {
 	if (group > 0 && group < x->roster->group_count)
 		return 0;
+	if (group == 0)
+		return msg_set(x->m, ERR_INVAL,
+			       "group 0 keeps the store's own records, and no shards: choose one "
+			       "of 1 to %u",
+			       x->roster->group_count - 1);
 	return msg_set(x->m, ERR_NOT_FOUND,
-		       "there is no data group %u: choose one of 1 to %u, or run `paxfs groups add`",
+		       "there is no group %u: choose one of 1 to %u, or run `paxfs groups add`",
 		       group, x->roster->group_count - 1);
 }
 
@@ -50,7 +61,8 @@ static int check_free(const struct request *x, uint32_t group)
 	if (x->roster->groups[group].move == KV_MOVE_STEADY)
 		return 0;
 	return msg_set(x->m, ERR_CONDITION,
-		       "group %u is changing its members: wait until `paxfs groups` shows the end", group);
+		       "group %u is changing its members: wait until `paxfs groups` shows the end",
+		       group);
 }
 
 static int begin_move(const struct request *x, uint32_t from, uint32_t target, uint32_t joins)
@@ -84,7 +96,18 @@ static int split(const struct request *x)
 	return 0;
 }
 
-/* The narrower one moves, unless the other's group is draining. */
+/* Of shard @index and the one before it: by bytes if both are known and differ, else by places. */
+static bool lower_is_smaller(const struct request *x, uint32_t index)
+{
+	const struct kv_shard_report *lower = kv_survey_shard(x->survey, x->roster, index - 1);
+	const struct kv_shard_report *upper = kv_survey_shard(x->survey, x->roster, index);
+
+	if (lower && upper && lower->bytes != upper->bytes)
+		return lower->bytes < upper->bytes;
+	return x->q->number - x->q->from < x->q->to - x->q->number;
+}
+
+/* The smaller one moves, unless the other's group is draining. */
 static int merge(const struct request *x)
 {
 	const struct kv_steer *q = x->q;
@@ -106,8 +129,7 @@ static int merge(const struct request *x)
 		kv_roster_merge(r, q->number);
 		return 0;
 	}
-	if (r->groups[lower].drains ||
-	    (!r->groups[upper].drains && q->number - q->from < q->to - q->number))
+	if (r->groups[lower].drains || (!r->groups[upper].drains && lower_is_smaller(x, i)))
 		return begin_move(x, q->from, upper, q->number);
 	return begin_move(x, q->number, lower, q->number);
 }
@@ -143,9 +165,10 @@ static int drain(const struct request *x)
 	for (uint32_t i = 1; i < r->group_count; i++)
 		others += i != x->q->group && !r->groups[i].drains;
 	if (x->q->number && others == 0)
-		return msg_set(x->m, ERR_CONDITION,
-			       "group %u is the last one that takes shards: run `paxfs groups add` first",
-			       x->q->group);
+		return msg_set(
+			x->m, ERR_CONDITION,
+			"group %u is the last one that takes shards: run `paxfs groups add` first",
+			x->q->group);
 	r->groups[x->q->group].drains = x->q->number != 0;
 	r->reshaped |= x->q->number != 0;
 	return 0;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "kv/roster/plan.h"
+#include "observe/health/census_shards.h"
 #include "observe/health/status_size.h"
 
 const char *members_text(const struct kv_members *m, char out[MEMBERS_TEXT_SIZE])
@@ -300,7 +301,7 @@ static void count_step(void *ctx, const struct kv_step *step, const struct kv_me
 	((uint32_t *)ctx)[step->kind]++;
 }
 
-bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
+bool census_at_rest(const struct census *c, bool all, struct msg *m)
 {
 	uint32_t planned[KV_STEP_KINDS] = {0}, steps;
 	struct kv_step next;
@@ -309,7 +310,9 @@ bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 		kv_plan_all(&c->roster, &c->survey, count_step, planned);
 	else if (kv_plan_next(&c->roster, &c->survey, &next))
 		planned[next.kind]++;
-	steps = planned[KV_STEP_MEMBERS] + (leaders_too ? planned[KV_STEP_LEAD] : 0);
+	steps = all ? c->roster.move_count : planned[KV_STEP_MEMBERS];
+	for (enum kv_step_kind kind = 0; all && kind < KV_STEP_KINDS; kind++)
+		steps += planned[kind];
 	for (uint32_t i = 0; i < c->roster.group_count; i++)
 		steps += c->roster.groups[i].move != KV_MOVE_STEADY ||
 			 !kv_survey_leader(&c->survey, &c->roster, i);
@@ -317,6 +320,10 @@ bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m)
 		return true;
 	msg_add(m, "%u step%s to go", steps, steps == 1 ? "" : "s");
 	tell_first_move(c, 0, m);
+	if (all && c->roster.move_count > 0) {
+		msg_add(m, "; shard %04x ", c->roster.moves[0].from);
+		census_tell_shard_move(c, &c->roster.moves[0], m);
+	}
 	return false;
 }
 

@@ -50,7 +50,8 @@ void census_tell_upgrade(const struct census *c, struct msg *m); /* that is not 
 bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m);
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m);
 void census_tell_move(const struct census *c, uint32_t group, struct msg *m);
-bool census_at_rest(const struct census *c, bool leaders_too, struct msg *m); /* else: what is left */
+/* Of replicas; with @all, of leaders and shards too. Else @m says what is left. */
+bool census_at_rest(const struct census *c, bool all, struct msg *m);
 
 #define MEMBERS_TEXT_SIZE 32u
 const char *members_text(const struct kv_members *m, char out[MEMBERS_TEXT_SIZE]); /* sorted: "1,2,4" */

@@ -210,7 +210,7 @@ test_exit_codes() {
 	[ "$(rc_of "$PAXFS" status -e 127.0.0.1:1 -t 1)" = 3 ]
 }
 test_every_command_has_help() {
-	for c in local node init mount health bundle status nodes groups balance upgrade get put del ls mget mput cas swap \
+	for c in local node init mount health bundle status nodes groups shards balance upgrade get put del ls mget mput cas swap \
 		where watch backup restore fsck scrub bench txn snapshot; do
 		"$PAXFS" $c --help | grep -q "^usage: paxfs $c"
 	done

@@ -14,6 +14,16 @@
 #define LOOK_NS_MIN (20 * NS_PER_MS)
 #define LOOK_NS_MAX (320 * NS_PER_MS)
 
+static uint64_t now_ns(const struct steering *s)
+{
+	return env_mono_ns(loop_env(s->session->loop));
+}
+
+static uint64_t deadline_ns(const struct steering *s)
+{
+	return s->options.timeout_ns ? now_ns(s) + s->options.timeout_ns : UINT64_MAX;
+}
+
 /* ---- the command line ---- */
 
 bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count)
@@ -59,6 +69,7 @@ static int with_census(struct cli_session *session, void *ctx)
 	if (err)
 		return cli_reach_error(session, err, &m);
 	s->session = session;
+	s->late_ns = deadline_ns(s);
 	rc = s->run(s);
 	census_free(s->census);
 	return rc;
@@ -88,14 +99,9 @@ int steering_main(const struct steering_command *command, int argc, char **argv)
 
 /* ---- asking and waiting ---- */
 
-static uint64_t now_ns(const struct steering *s)
+bool steering_is_late(const struct steering *s)
 {
-	return env_mono_ns(loop_env(s->session->loop));
-}
-
-static uint64_t deadline_ns(const struct steering *s)
-{
-	return s->options.timeout_ns ? now_ns(s) + s->options.timeout_ns : UINT64_MAX;
+	return now_ns(s) > s->late_ns;
 }
 
 static int interrupted(void)
@@ -111,7 +117,7 @@ int steering_warn(const struct steering *s, const struct msg *warning)
 	return cli_confirm("Type \"yes\" to delete these copies: ");
 }
 
-int steering_ask(struct steering *s)
+static int ask(struct steering *s)
 {
 	char *addresses = census_addresses(s->census);
 	struct kv_steer_route route = {s->session->transport, loop_env(s->session->loop), addresses,
@@ -134,6 +140,14 @@ int steering_ask(struct steering *s)
 	if (cli_exit_code(err) == CLI_UNREACHABLE && cli_store_trouble(s->session) != CLI_OK)
 		return CLI_UNREACHABLE;
 	return err ? cli_failure(s->session, err, &m) : CLI_OK;
+}
+
+/* An older steward could not even read the requests of level 3. */
+int steering_ask(struct steering *s)
+{
+	if (s->request.op >= KV_STEER_SPLIT && census_level(s->census) < KV_LEVEL_SHARDS)
+		return cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
+	return ask(s);
 }
 
 static bool meta_has_majority(const struct census *c)

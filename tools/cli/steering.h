@@ -23,6 +23,7 @@ struct steering {
 	/* while it runs */
 	struct cli_session *session;
 	struct census *census;
+	uint64_t late_ns; /* --timeout after its start */
 };
 
 struct steering_command {
@@ -45,6 +46,7 @@ int steering_ask(struct steering *s); /* until the roster has s->request */
 /* Refreshes the census until @look returns an exit code. Its @text is the progress, or the failure. */
 typedef int steering_look_fn(struct steering *s, struct msg *text);
 int steering_await(struct steering *s, steering_look_fn *look);
+bool steering_is_late(const struct steering *s); /* the command has run for longer than --timeout */
 
 /* Prints the outcome: the sentence, or @fields (taken over) with the sentence as "message". */
 int steering_tell(const struct steering *s, json_t *fields, const char *fmt, ...)

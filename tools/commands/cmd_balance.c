@@ -8,8 +8,8 @@
 
 static const char help[] =
 	"usage: paxfs balance [--off | --on | --replicas N] [--dry-run | --wait]\n\n"
-	"The store spreads leaders and replicas over its nodes by itself. This command\n"
-	"shows what it will move, how much, and why.\n\n"
+	"The store spreads leaders and replicas over its nodes, and shards over its\n"
+	"groups. This command shows what it will split, merge or move, and why.\n\n"
 	"      --off              move only what a drain or a repair needs\n"
 	"      --on               balance again, also what `paxfs groups` has pinned\n"
 	"  -r, --replicas N       keep 1, 3 or 5 copies of each group\n"
@@ -21,30 +21,81 @@ struct listing {
 	bool prints;
 	json_t *steps;
 	uint64_t bytes;
+	json_t *shard_steps; /* and births of groups */
+	uint64_t shard_bytes;
 };
 
-static void add_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
-		     uint32_t leader_before)
+static void print_step(const struct listing *l, const struct kv_step *step, const char *kind,
+		       const char *what, bool copies)
+{
+	char size[16] = "-";
+
+	if (!l->prints)
+		return;
+	if (copies)
+		status_size(size, step->bytes);
+	if (json_array_size(l->steps) + json_array_size(l->shard_steps) == 0)
+		puts("group change  from      to          copy why");
+	printf("%-5u %-7s %-19s %6s %s\n", step->group, kind, what, size, step->why);
+}
+
+static void add_shard_step(struct listing *l, const struct kv_step *step)
+{
+	static const char *const kinds[] = {[KV_STEP_SPLIT] = "split",
+					    [KV_STEP_MERGE] = "merge",
+					    [KV_STEP_MOVE] = "move",
+					    [KV_STEP_GROUP] = "add"};
+	json_t *o = json_pack("{s:s, s:i, s:I}", "kind", kinds[step->kind], "group", (int)step->group,
+			      "bytes", (json_int_t)step->bytes);
+	char members[MEMBERS_TEXT_SIZE];
+	struct msg what;
+
+	if (step->kind == KV_STEP_GROUP) {
+		json_object_set_new(o, "members", steering_members_json(&step->members));
+		msg_set(&what, 0, "group on %s", members_text(&step->members, members));
+	} else if (step->kind == KV_STEP_MOVE) {
+		json_object_set_new(o, "target", json_integer(step->target));
+		msg_set(&what, 0, "%04x to group %u", step->from, step->target);
+	} else {
+		json_object_set_new(o, "place", json_sprintf("%04x", step->place));
+		msg_set(&what, 0, "%04x %s %04x", step->from, step->kind == KV_STEP_SPLIT ? "at" : "and",
+			step->place);
+	}
+	if (step->kind != KV_STEP_GROUP)
+		json_object_set_new(o, "shard", json_sprintf("%04x", step->from));
+	json_put_text(o, "why", step->why);
+	print_step(l, step, kinds[step->kind], what.text, step->kind == KV_STEP_MOVE);
+	json_array_append_new(l->shard_steps, o);
+	l->shard_bytes += step->bytes;
+}
+
+static void add_group_step(struct listing *l, const struct kv_step *step,
+			   const struct kv_members *before, uint32_t leader_before)
 {
 	const struct kv_members leader = {1, {leader_before}}, heir = {1, {step->leader}};
 	bool leads = step->kind == KV_STEP_LEAD;
 	const struct kv_members *from = leads ? &leader : before, *to = leads ? &heir : &step->members;
 	const char *kind = leads ? "leader" : "members";
-	char from_text[MEMBERS_TEXT_SIZE], to_text[MEMBERS_TEXT_SIZE], size[16];
-	struct listing *l = ctx;
+	char from_text[MEMBERS_TEXT_SIZE], to_text[MEMBERS_TEXT_SIZE];
 	json_t *o = json_pack("{s:i, s:s, s:o, s:o, s:I}", "group", (int)step->group, "kind", kind,
 			      "from", steering_members_json(from), "to", steering_members_json(to),
 			      "bytes", (json_int_t)step->bytes);
+	struct msg what;
 
-	status_size(size, step->bytes);
-	if (l->prints && json_array_size(l->steps) == 0)
-		puts("group change  from      to          copy why");
-	if (l->prints)
-		printf("%-5u %-7s %-9s %-9s %6s %s\n", step->group, kind, members_text(from, from_text),
-		       members_text(to, to_text), leads ? "-" : size, step->why);
+	msg_set(&what, 0, "%-9s %s", members_text(from, from_text), members_text(to, to_text));
+	print_step(l, step, kind, what.text, !leads);
 	json_put_text(o, "why", step->why);
 	json_array_append_new(l->steps, o);
 	l->bytes += step->bytes;
+}
+
+static void add_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
+		     uint32_t leader_before)
+{
+	if (step->kind == KV_STEP_LEAD || step->kind == KV_STEP_MEMBERS)
+		add_group_step(ctx, step, before, leader_before);
+	else
+		add_shard_step(ctx, step);
 }
 
 /* What keeps the store from the balance that one would expect. */
@@ -62,6 +113,8 @@ static void tell_limits(const struct census *c, struct msg *m)
 	}
 	if (r->level == 1)
 		msg_add(m, "; moves need `paxfs upgrade --finish`");
+	else if (census_level(c) < KV_LEVEL_SHARDS)
+		msg_add(m, "; shards change only after `paxfs upgrade --finish`");
 	if (!r->balance)
 		msg_add(m, "; the balancer is off, except for repairs");
 	if (pinned)
@@ -74,7 +127,8 @@ static void tell_limits(const struct census *c, struct msg *m)
 static int show(const struct steering *s)
 {
 	const struct kv_roster *r = &s->census->roster;
-	struct listing l = {.prints = !s->options.json, .steps = json_array()};
+	struct listing l = {
+		.prints = !s->options.json, .steps = json_array(), .shard_steps = json_array()};
 	struct msg m = {"nothing to move"};
 	size_t steps;
 	int moving = 0;
@@ -83,17 +137,24 @@ static int show(const struct steering *s)
 	kv_plan_all(r, &s->census->survey, add_step, &l);
 	for (uint32_t i = 0; i < r->group_count; i++)
 		moving += r->groups[i].move != KV_MOVE_STEADY;
-	steps = json_array_size(l.steps);
-	status_size(size, l.bytes);
+	steps = json_array_size(l.steps) + json_array_size(l.shard_steps);
+	status_size(size, l.bytes + l.shard_bytes);
+	if (r->move_count)
+		msg_set(&m, 0, "nothing more planned");
 	if (steps || moving)
 		msg_set(&m, 0, "%zu step%s planned, %s to copy", steps, steps == 1 ? "" : "s", size);
 	if (moving)
 		msg_add(&m, "; %d under way (`paxfs groups`)", moving);
+	if (r->move_count)
+		msg_add(&m, "; %u shard%s under way (`paxfs shards`)", r->move_count,
+			r->move_count == 1 ? "" : "s");
 	tell_limits(s->census, &m);
 	return steering_tell(s,
-			     json_pack("{s:b, s:i, s:i, s:I, s:o}", "on", r->balance, "replicas",
-				       (int)r->replicas, "moving", moving, "bytes", (json_int_t)l.bytes,
-				       "steps", l.steps),
+			     json_pack("{s:b, s:i, s:i, s:I, s:o, s:i, s:I, s:o}", "on", r->balance,
+				       "replicas", (int)r->replicas, "moving", moving, "bytes",
+				       (json_int_t)l.bytes, "steps", l.steps, "shards_moving",
+				       (int)r->move_count, "shard_bytes", (json_int_t)l.shard_bytes,
+				       "shard_steps", l.shard_steps),
 			     "%s", m.text);
 }
 

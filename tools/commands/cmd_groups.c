@@ -1,20 +1,27 @@
-/* `paxfs groups`: lists the groups, and moves one by hand. */
+/* `paxfs groups`: lists the groups, adds and drains them, and moves one by hand. */
 #include <stdio.h>
 
+#include "observe/health/census_shards.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
 
 static const char help[] =
 	"usage: paxfs groups [-o json]\n"
+	"       paxfs groups add [N]\n"
+	"       paxfs groups drain ID [--wait] | resume ID\n"
 	"       paxfs groups lead ID NODE\n"
 	"       paxfs groups members ID A,B,C\n\n"
-	"Lists the groups: leader, members, epoch, estimated size, calls a second, and\n"
-	"the move under way. Exit status 1 if a group lacks a copy.\n\n"
+	"Lists the groups: leader, members, epoch, estimated size, calls a second, shards,\n"
+	"and the move under way. Exit status 1 if a group lacks a copy.\n\n"
+	"  add      makes N empty groups (default 1); the balancer does so when it must\n"
+	"  drain    moves all shards off group ID, and gives it no new ones\n"
+	"  resume   ends a drain\n"
 	"  lead     makes the member NODE the leader of group ID\n"
 	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n\n"
-	"Both wait for the result. They pin it: the balancer leaves it alone until\n"
-	"`paxfs balance --on`.\n\n"
+	"`lead` and `members` wait for the result. They pin it: the balancer leaves it\n"
+	"alone until `paxfs balance --on`.\n\n"
+	"  -w, --wait             show progress until the drained group is empty\n"
 	"  -y, --yes              do not ask before a group gets fewer copies\n" CLI_CLIENT_HELP;
 
 /* ---- the list ---- */
@@ -39,13 +46,14 @@ static json_t *group_json(const struct census *c, uint32_t id)
 					    [KV_MOVE_SETTLING] = "settling"};
 	const struct kv_roster_group *g = &c->roster.groups[id];
 
-	return json_pack("{s:i, s:i, s:o, s:i, s:I, s:I, s:I, s:s, s:o, s:b, s:i}", "group",
-			 (int)id, "leader", (int)leader_of(c, id), "members",
+	return json_pack("{s:i, s:i, s:o, s:i, s:I, s:I, s:I, s:s, s:o, s:b, s:i, s:i, s:b}",
+			 "group", (int)id, "leader", (int)leader_of(c, id), "members",
 			 steering_members_json(&g->members), "copies", (int)census_copies(c, id),
 			 "epoch", (json_int_t)g->epoch, "bytes",
 			 (json_int_t)census_group_bytes(c, id), "load", load_of(c, id), "move",
 			 moves[g->move], "target", steering_members_json(&g->target), "pinned",
-			 g->pinned, "pinned_leader", (int)g->leader);
+			 g->pinned, "pinned_leader", (int)g->leader, "shards",
+			 (int)kv_roster_count_shards(&c->roster, id), "draining", g->drains);
 }
 
 static void print_group(const struct census *c, uint32_t id)
@@ -58,12 +66,15 @@ static void print_group(const struct census *c, uint32_t id)
 		snprintf(leader, sizeof(leader), "%u", leader_of(c, id));
 	status_size(size, census_group_bytes(c, id));
 	census_tell_move(c, id, &note);
+	if (!note.text[0])
+		census_tell_group_shards(c, id, &note);
 	if (!note.text[0] && (g->pinned || g->leader))
 		msg_add(&note, "pinned: %s",
 			!g->pinned ? "leader" : g->leader ? "members, leader" : "members");
-	printf("%-5u %-6s %-11s %5llu %6s %5lld%s%s\n", id, leader, members_text(&g->members, members),
-	       (unsigned long long)g->epoch, size, (long long)load_of(c, id), note.text[0] ? " " : "",
-	       note.text);
+	printf("%-5u %-6s %-11s %5llu %6s %5lld %6u%s%s\n", id, leader,
+	       members_text(&g->members, members), (unsigned long long)g->epoch, size,
+	       (long long)load_of(c, id), kv_roster_count_shards(&c->roster, id),
+	       note.text[0] ? " " : "", note.text);
 }
 
 static int list(struct steering *s)
@@ -71,7 +82,7 @@ static int list(struct steering *s)
 	json_t *groups = json_array();
 
 	if (!s->options.json)
-		puts("group leader members     epoch  ~data  load");
+		puts("group leader members     epoch  ~data  load shards");
 	for (uint32_t id = 0; id < s->census->roster.group_count; id++) {
 		if (s->options.json)
 			json_array_append_new(groups, group_json(s->census, id));
@@ -150,6 +161,105 @@ static int change(struct steering *s)
 			     leads ? nodes : members_text(&q->members, nodes));
 }
 
+/* ---- adding and draining ---- */
+
+static int look_born(struct steering *s, struct msg *text)
+{
+	for (uint32_t id = s->request.from; id <= s->request.number; id++)
+		if (id >= s->census->roster.group_count || !leader_of(s->census, id))
+			return msg_set(text, STEERING_GO_ON, "the new group %u has no leader yet", id);
+	return CLI_OK;
+}
+
+static int add(struct steering *s)
+{
+	struct kv_steer *q = &s->request;
+	struct msg names;
+	json_t *groups;
+	int rc;
+
+	q->from = s->census->roster.group_count;
+	q->number += q->from - 1;
+	q->move = env_random(loop_env(s->session->loop)) | 1;
+	rc = steering_ask(s);
+	if (rc == CLI_OK)
+		rc = steering_await(s, look_born);
+	if (rc != CLI_OK)
+		return rc;
+	groups = json_array();
+	for (uint32_t id = q->from; id <= q->number; id++)
+		json_array_append_new(groups, group_json(s->census, id));
+	msg_set(&names, 0, "group%s %u", q->number > q->from ? "s" : "", q->from);
+	if (q->number > q->from)
+		msg_add(&names, "-%u", q->number);
+	return steering_tell(s, json_pack("{s:o}", "groups", groups), "added %s; %s", names.text,
+			     s->census->roster.balance
+				     ? "the balancer fills an empty group when others are busy or large"
+				     : "the balancer is off, so use `paxfs shards move`");
+}
+
+static int look_empty(struct steering *s, struct msg *text)
+{
+	const struct kv_roster *r = &s->census->roster;
+	uint32_t id = s->request.group;
+
+	if (!r->groups[id].drains)
+		return msg_set(text, CLI_FAILED,
+			       "somebody has resumed group %u: see `paxfs groups`", id);
+	if (kv_roster_count_shards(r, id) == 0 && !kv_roster_move_of(r, id))
+		return CLI_OK;
+	msg_set(text, 0, "group %u: ", id);
+	census_tell_group_shards(s->census, id, text);
+	return STEERING_GO_ON;
+}
+
+static int drain(struct steering *s)
+{
+	uint32_t id = s->request.group;
+	int rc = steering_ask(s);
+	json_t *group;
+
+	if (rc == CLI_OK && s->waits)
+		rc = steering_await(s, look_empty);
+	if (rc != CLI_OK)
+		return rc;
+	group = group_json(s->census, id);
+	if (!s->request.number)
+		return steering_tell(s, group, "group %u takes shards again", id);
+	if (kv_roster_count_shards(&s->census->roster, id) == 0)
+		return steering_tell(s, group, "group %u is empty until `paxfs groups resume %u`",
+				     id, id);
+	return steering_tell(s, group,
+			     "the shards of group %u move away; --wait shows the progress", id);
+}
+
+/* ---- the command line ---- */
+
+static int words_of_add(struct steering *s, int count, char **word)
+{
+	uint64_t n = 1;
+
+	if (count > 2 || (count == 2 && !cli_parse_u64(word[1], 1, GROUPS_MAX - 1, &n)))
+		return cli_usage("groups", "give the number of new groups, 1 to %u: paxfs groups add 2",
+				 GROUPS_MAX - 1);
+	s->request = (struct kv_steer){.op = KV_STEER_GROUPS, .number = (uint32_t)n};
+	s->run = add;
+	return STEERING_GO_ON;
+}
+
+static int words_of_drain(struct steering *s, int count, char **word)
+{
+	uint64_t group;
+
+	if (count != 2 || !cli_parse_u64(word[1], 0, UINT32_MAX, &group))
+		return cli_usage("groups", "give the id of one group: paxfs groups %s 7", word[0]);
+	s->request = (struct kv_steer){.op = KV_STEER_DRAIN_GROUP,
+				       .group = (uint32_t)group,
+				       .number = parse_is(word[0], "drain")};
+	s->run = drain;
+	return STEERING_GO_ON;
+}
+
 static int words(struct steering *s, int count, char **word)
 {
 	struct kv_steer *q = &s->request;
@@ -157,6 +267,12 @@ static int words(struct steering *s, int count, char **word)
 	uint32_t ids = 0;
 	bool ok = count == 3 && cli_parse_u64(word[1], 0, GROUPS_MAX - 1, &group);
 
+	if (s->waits && (count == 0 || !parse_is(word[0], "drain")))
+		return cli_usage("groups", "--wait works only with `drain`");
+	if (count > 0 && parse_is(word[0], "add"))
+		return words_of_add(s, count, word);
+	if (count > 0 && (parse_is(word[0], "drain") || parse_is(word[0], "resume")))
+		return words_of_drain(s, count, word);
 	s->run = count ? change : list;
 	q->group = (uint32_t)group;
 	if (count > 0 && parse_is(word[0], "lead")) {
@@ -179,8 +295,11 @@ static int words(struct steering *s, int count, char **word)
 
 int cmd_groups(int argc, char **argv)
 {
-	static const struct option longs[] = {{"yes", no_argument, NULL, 'y'}, CLI_CLIENT_OPTIONS, {0}};
-	static const struct steering_command command = {help, longs, "y" CLI_CLIENT_SHORT, NULL, words};
+	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'},
+					      {"yes", no_argument, NULL, 'y'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	static const struct steering_command command = {help, longs, "wy" CLI_CLIENT_SHORT, NULL, words};
 
 	return steering_main(&command, argc, argv);
 }

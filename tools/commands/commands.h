@@ -13,6 +13,7 @@ int cmd_snapshot(int argc, char **argv);
 int cmd_status(int argc, char **argv);
 int cmd_nodes(int argc, char **argv);
 int cmd_groups(int argc, char **argv);
+int cmd_shards(int argc, char **argv);
 int cmd_balance(int argc, char **argv);
 int cmd_upgrade(int argc, char **argv);
 int cmd_get(int argc, char **argv);

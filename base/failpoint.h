@@ -25,7 +25,7 @@
  * away; freeze: another leader stops and goes on; bounce: another node restarts; floor: sessions grow
  * old; ask: the node is asked for the layout; boot: it starts, and has missed entries; boot_elect: then
  * a leader is killed; behind: it starts, behind the others' logs; source: another one does; init: a
- * cluster is made. upgrade, move: tests/system/failpoints_change.sh. */
+ * cluster is made. upgrade, move: tests/system/failpoints_change.sh. shard: a shard moves. */
 #define FAILPOINTS(X)                                                                              \
 	/* the log */                                                                              \
 	X(log_promise, "LF", "hand_over", "a promise is in the log's memory, not on disk")         \
@@ -118,6 +118,18 @@
 	X(learner_served, "N", "move", "the source has answered a learner")                        \
 	X(learner_chunk, "N", "move", "a learner has a part of its snapshot")                      \
 	X(learner_installed, "N", "move", "it has all on disk, and has not said so")               \
+	X(apply_move_start, "N", "shard", "")                                                      \
+	X(apply_move_expect, "N", "shard", "")                                                     \
+	X(apply_move_import, "N", "shard", "")                                                     \
+	X(apply_move_freeze, "N", "shard", "")                                                     \
+	X(apply_move_give, "N", "shard", "")                                                       \
+	X(apply_move_take, "N", "shard", "")                                                       \
+	X(apply_move_leave, "N", "shard", "")                                                      \
+	X(apply_move_abort, "N", "shard", "")                                                      \
+	X(apply_move_discard, "N", "shard", "")                                                    \
+	X(apply_move_clean, "N", "shard", "")                                                      \
+	X(move_switch_before, "N", "shard", "the target serves, and the map does not say so")      \
+	X(move_end_before, "N", "shard", "both groups have cleaned up")                            \
 	X(stop_ordered, "N", "move", "the leader has the order, and has proposed nothing")         \
 	X(stop_sent, "N", "move", "the STOP is about to be sent")                                  \
 	X(stop_received, "N", "move", "it has arrived, and is not stored")                         \

@@ -15,6 +15,8 @@
 #define PART_ADDS_DATA 2u /* has mutations that may make data grow */
 #define PART_FREES     4u /* has mutations that delete or shorten */
 #define PART_AT_PIN    8u /* in no part: stands in their place in a read at a pin (tsm_read_at) */
+#define PART_PAGE      16u /* likewise: tsm_read_page */
+#define PART_HOLDINGS  32u /* tsm_read_holdings */
 
 /* A decoded part. The arrays are kept from one decoding to the next; slices point into the body. */
 struct part {

@@ -114,6 +114,7 @@ void tsm_close(struct tsm *t)
 	txn__changes_drop(t);
 	txn__part_release(&t->part);
 	txn__pins_release(t);
+	buf_release(&t->moves.position);
 	mem_free(t->wants.items);
 	txn__arena_release(&t->wants.keys);
 	buf_release(&t->value);
@@ -171,12 +172,16 @@ void txn__store_put(struct tsm *t, enum txn_table table, struct slice key, struc
 		txn__fail(t, ERR_NOMEM);
 	else
 		t->cfg.store->put(t->cfg.store, table, key, value);
+	if (txn__is_giving(&t->moves.last))
+		txn__journal_add(t, table, key, value);
 }
 
 void txn__store_del(struct tsm *t, enum txn_table table, struct slice key)
 {
 	CHECK(t->in_entry);
 	t->cfg.store->del(t->cfg.store, table, key);
+	if (txn__is_giving(&t->moves.last))
+		txn__journal_add(t, table, key, (struct slice){0});
 }
 
 /* ---- the group's clock ---- */
@@ -312,6 +317,9 @@ static void dispatch(struct tsm *t, struct slice bytes, const struct command *c)
 	case CMD_PIN:
 		txn__on_pin(t, c);
 		break;
+	case CMD_MOVE:
+		txn__on_move(t, c);
+		break;
 	case CMD_OWN: /* stands only in the queue */
 		break;
 	}
@@ -339,6 +347,7 @@ int tsm_end_entry(struct tsm *t)
 {
 	CHECK(t->in_entry);
 	txn__pins_save(t);
+	txn__moves_save(t);
 	if (t->last_dirty) {
 		buf_reset(&t->enc);
 		enc_u64(&t->enc, t->last);
@@ -351,7 +360,8 @@ int tsm_end_entry(struct tsm *t)
 
 bool tsm_has_waiters(const struct tsm *t)
 {
-	return !TAILQ_EMPTY(&t->waiting) || t->reading_count > 0 || t->pins.hold == HOLD_DRAINING;
+	return !TAILQ_EMPTY(&t->waiting) || t->reading_count > 0 || t->pins.hold == HOLD_DRAINING ||
+	       t->moves.last.state == TSM_MOVE_FROZEN;
 }
 
 int tsm_failed(const struct tsm *t)
@@ -458,6 +468,14 @@ void txn__arm(struct tsm *t, uint64_t *due_ns, uint64_t after_ns)
 		t->deadline_ns = *due_ns;
 }
 
+bool txn__due_again(struct tsm *t, uint64_t *due_ns, uint64_t first_ns)
+{
+	bool due = *due_ns != 0 && txn__due(t, *due_ns);
+
+	txn__arm(t, due_ns, due ? t->cfg.resend_ns : *due_ns ? *due_ns - t->now_ns : first_ns);
+	return due;
+}
+
 /* An object without a due time has come to be: a tick gives it one. That looks at all objects, so many
  * new ones share a tick. */
 void txn__look_soon(struct tsm *t)
@@ -513,6 +531,7 @@ void tsm_tick(struct tsm *t, uint64_t now_ns)
 	txn__participant_tick(t);
 	txn__shares_tick(t);
 	txn__pins_tick(t);
+	txn__moves_tick(t);
 	txn__reads_tick(t);
 }
 
@@ -574,6 +593,7 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out)
 	out->replies = t->reply_count;
 	out->reads_waiting = t->reading_count;
 	out->pins = t->pins.list.count;
+	out->move = t->moves.last;
 	for (const struct tx *tx = t->txs; tx && !out->oldest_prepared; tx = tx->hh.next)
 		out->oldest_prepared = tx->waiting ? 0 : tx->stamp;
 }

@@ -82,7 +82,7 @@ bool tsm_request_several(struct slice command);
 bool tsm_command_winds_up(struct slice command);
 
 /* Calls @fn with the mutations that @command, of any kind, may bring to this group, if it has any. They
- * are borrowed for the call. */
+ * are borrowed for the call. FREEZE counts as a write of all keys. */
 typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx);
 
@@ -283,12 +283,12 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
  * the read goes on as a command of the log, which may also end in ERR_BUSY or ERR_ABORTED. */
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
-/* May a prepared or waiting transaction write @key, or [@key, @to) if @to is not empty? */
+/* May a prepared or waiting transaction, or the next owner, write @key, or [@key, @to) if @to is not empty? */
 bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
 /* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);
 
-bool tsm_has_waiters(const struct tsm *t); /* parts or reads wait for locks, or a hold does */
+bool tsm_has_waiters(const struct tsm *t); /* for locks: parts, reads, a hold or a freeze */
 
 /* Not 0: what is stored could not be read. The machine must stop, and what it put out since the last
  * look is not to be believed. tsm_end_entry() says it too; reads and ticks have only this. */

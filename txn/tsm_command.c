@@ -238,6 +238,18 @@ int tsm_reply_head(struct slice reply, int *status, uint64_t *stamp, uint32_t *f
 	return 0;
 }
 
+int txn__reply_open(struct slice reply, struct dec *d)
+{
+	struct reply_head h;
+	struct slice items;
+	int err = txn__reply_decode_head(reply, &h, &items);
+
+	if (err || h.status)
+		return err ? err : h.status;
+	dec_init(d, items);
+	return 0;
+}
+
 bool tsm_command_is_large(struct slice command)
 {
 	int kind = txn__command_kind(command);
@@ -248,6 +260,11 @@ bool tsm_command_is_large(struct slice command)
 bool tsm_command_is_pin(struct slice command)
 {
 	return txn__command_kind(command) == CMD_PIN;
+}
+
+bool tsm_command_is_move(struct slice command)
+{
+	return txn__command_kind(command) == CMD_MOVE;
 }
 
 bool tsm_command_awaits(struct slice command)
@@ -391,6 +408,9 @@ static void dec_fields(struct dec *d, struct command *c)
 	case CMD_PIN:
 		txn__dec_pin(d, c);
 		break;
+	case CMD_MOVE:
+		txn__dec_move(d, c);
+		break;
 	}
 }
 
@@ -451,7 +471,11 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 		return ERR_PROTO; /* it would answer a read */
 	if (c.kind == CMD_PIN && (c.pin.op > TSM_PIN_DROP || c.pin.sequence == 0))
 		return ERR_PROTO;
-	if (c.kind == CMD_REQUEST || c.kind == CMD_PIN || tsm_command_is_large(command))
+	if (c.kind == CMD_MOVE && (c.move.op > TSM_MOVE_DISCARD || c.move.sequence == 0))
+		return ERR_PROTO;
+	if (c.kind == CMD_MOVE)
+		adds = c.move.op == TSM_MOVE_IMPORT;
+	else if (c.kind == CMD_REQUEST || c.kind == CMD_PIN || tsm_command_is_large(command))
 		adds = adds_data_of(&c, command.len);
 	else if (c.kind != CMD_CANCEL && c.kind != CMD_CLOSE && c.kind != CMD_FLOOR)
 		return ERR_PROTO;
@@ -478,11 +502,17 @@ bool tsm_command_winds_up(struct slice command)
 
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx)
 {
+	static const uint8_t ends[] = {0, TXN_PLACES >> 8};
+	const struct txn_mut everything = {
+		.kind = TXN_DELETE_RANGE, .key = slice_of(ends, 1), .to = slice_of(ends + 1, 1)};
 	struct part p = {0};
 	struct command c;
 
-	if (txn__command_decode(command, &c) != 0 ||
-	    (c.kind != CMD_REQUEST && c.kind != CMD_PREPARE && c.kind != CMD_PIECE))
+	if (txn__command_decode(command, &c) != 0)
+		return;
+	if (c.kind == CMD_MOVE && c.move.op == TSM_MOVE_FREEZE)
+		fn(ctx, 0, &everything, 1);
+	if (c.kind != CMD_REQUEST && c.kind != CMD_PREPARE && c.kind != CMD_PIECE)
 		return;
 	if (txn__part_decode(&p, c.kind == CMD_REQUEST ? c.parts[0].body : c.body) == 0 && p.mut_count)
 		fn(ctx, c.id.client, p.muts, p.mut_count);

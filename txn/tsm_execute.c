@@ -35,6 +35,12 @@ struct slice tsm_stored_value(struct slice stored, uint64_t *version)
 	return slice_of(stored.p + HEADER_SIZE, stored.len - HEADER_SIZE);
 }
 
+bool txn__stored_ok(struct slice stored)
+{
+	return stored.len >= HEADER_SIZE && stored.len <= HEADER_SIZE + VALUE_SIZE_MAX &&
+	       be64_get(stored.p) <= TSM_STAMP_MAX;
+}
+
 uint64_t txn__stored_stamp(struct slice stored)
 {
 	return stored.len < HEADER_SIZE ? 0 : be64_get(stored.p + 8);
@@ -57,30 +63,6 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 	if (err)
 		txn__fail(t, err);
 	return err;
-}
-
-/* ---- ownership ---- */
-
-static bool owned(struct tsm *t, struct slice key, struct slice to)
-{
-	return t->cfg.store->owns(t->cfg.store, key, to);
-}
-
-bool txn__part_owned(struct tsm *t)
-{
-	const struct part *p = &t->part;
-
-	for (uint32_t i = 0; i < p->cond_count; i++)
-		if (!owned(t, p->conds[i].key, p->conds[i].to))
-			return false;
-	for (uint32_t i = 0; i < p->read_count; i++)
-		if (p->reads[i].kind != TXN_GET_REF &&
-		    !owned(t, p->reads[i].key, p->reads[i].to))
-			return false;
-	for (uint32_t i = 0; i < p->mut_count; i++)
-		if (!owned(t, p->muts[i].key, p->muts[i].to))
-			return false;
-	return true;
 }
 
 /* ---- failures ---- */
@@ -276,8 +258,8 @@ bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, s
 
 static void read_key(struct tsm *t, struct slice key, struct reply_value *v)
 {
-	v->status = owned(t, key, (struct slice){0}) ? txn__get(t, key, &v->version, &v->value)
-						     : ERR_ELSEWHERE;
+	v->status = txn__owns(t, key, (struct slice){0}) ? txn__get(t, key, &v->version, &v->value)
+							 : ERR_ELSEWHERE;
 	if (v->status == ERR_NOT_FOUND)
 		saw_absence(t, key);
 }

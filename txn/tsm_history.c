@@ -385,6 +385,84 @@ bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *o
 	return k.hidden;
 }
 
+/* ---- moves ---- */
+
+struct slice txn__history_bound(uint8_t bytes[4], uint32_t place)
+{
+	size_t len = 0;
+
+	for (unsigned shift = place > 0 ? 16 : 0; shift > 0; shift -= 8) {
+		bytes[len] = (uint8_t)(place >> (shift - 8));
+		if (bytes[len++] == 0)
+			bytes[len++] = 0xff;
+	}
+	return slice_of(bytes, len);
+}
+
+bool txn__history_within(uint32_t from, uint32_t to, struct slice kept)
+{
+	uint8_t a[4], b[4];
+
+	return slice_cmp(kept, txn__history_bound(a, from)) >= 0 &&
+	       slice_cmp(kept, txn__history_bound(b, to)) < 0;
+}
+
+int txn__history_copy(struct tsm *t, struct slice kept, struct slice record, struct buf *out)
+{
+	struct kept k;
+	int err = kept_decode(kept, record, &k);
+
+	if (err || k.hidden || !is_block(user_key(&t->pins.key, kept)))
+		return err;
+	return store_must_get(t, TXN_TABLE_COPIES, kept, out);
+}
+
+static bool fits(struct tsm *t, struct slice kept, struct slice key, const struct kept *k,
+		 struct slice value)
+{
+	if (k->size == 0 || k->until > TSM_STAMP_MAX || !(k->hidden ? is_block(key) : txn__stored_ok(value)))
+		return false;
+	return slice_eq(kept, kept_key(&t->pins.key, key, k->hidden ? HIDDEN : k->until));
+}
+
+/* The clock passes the record, so that no later pin lies before it and changes its account. */
+static bool import(struct tsm *t, struct slice kept, struct slice key, struct slice record,
+		   struct slice block)
+{
+	struct kept old, k;
+	int err;
+
+	if (record.len > 0 && (kept_decode(kept, record, &k) != 0 ||
+			       !fits(t, kept, key, &k, is_block(key) ? block : k.value)))
+		return false;
+	err = store_get(t, TXN_TABLE_HISTORY, kept, &t->pins.record);
+	if (!err)
+		err = kept_decode(kept, buf_slice(&t->pins.record), &old);
+	if (!err)
+		kept_del(t, key, &old);
+	else if (err == ERR_NOT_FOUND)
+		err = 0;
+	if (!err && record.len > 0)
+		err = buf_set(&t->value, is_block(key) ? block : k.value);
+	if (err) {
+		txn__fail(t, err);
+	} else if (record.len > 0) {
+		txn__stamp_raise(t, k.until);
+		kept_put(t, key, &k);
+	}
+	return true;
+}
+
+bool txn__history_import(struct tsm *t, struct slice kept, struct slice record, struct slice block)
+{
+	struct buf key = BUF_INIT;
+	bool ok = kept.len > KEY_TAIL && user_key(&key, kept).len <= KEY_SIZE_MAX &&
+		  import(t, kept, buf_slice(&key), record, block);
+
+	buf_release(&key);
+	return ok;
+}
+
 /* ---- sweeping ---- */
 
 struct sweep {
@@ -398,12 +476,15 @@ struct sweep {
 static bool sweep_item(void *ctx, struct slice key, struct slice record)
 {
 	struct sweep *s = ctx;
+	const struct tsm_move *m = &s->t->moves.last;
 	struct kept k;
 
 	if (s->looked++ == SWEEP_ITEMS) {
 		s->err = buf_set(&s->next, key);
 		return false;
 	}
+	if (m->state == TSM_MOVE_TAKING && txn__history_within(m->from, m->to, key))
+		return true; /* these mirror the source's */
 	s->err = kept_decode(key, record, &k);
 	if (!s->err && !txn__pins_see(s->t, k.written, k.until)) {
 		enc_bytes(&s->garbage, key);

@@ -52,6 +52,9 @@ int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline
 	case CMD_PIN:
 		out->kind = TSM_PIN;
 		return 0;
+	case CMD_MOVE:
+		out->kind = TSM_MOVE;
+		return 0;
 	default:
 		return ERR_PROTO;
 	}

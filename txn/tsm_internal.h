@@ -16,6 +16,9 @@
  *   tsm_pieces.c       large commits, a group's side: PIECE, STEP, AWAIT
  *   tsm_pins.c         snapshots: the hold and the pins
  *   tsm_history.c      snapshots: old values, and reads at a pin
+ *   tsm_move.c         moves of places: states and commands
+ *   tsm_pages.c        moves of places: journal, pages, clean-up
+ *   tsm_holdings.c     the places that it owns
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
  *   tsm_waits.c        what requests wait for
@@ -47,6 +50,8 @@
 #define TSM_WAITING_BYTES_MAX (64ull * 1024 * 1024) /* parts in line; beyond it BUSY */
 #define TSM_DELETED	 256u
 #define TSM_LAZY_NS	 (20ull * 1000 * 1000)
+#define TSM_STAMP_MAX	 (3ull << 62) /* far above any that a client can give a commit */
+#define TSM_POSITION_MAX (2 * KEY_SIZE_MAX + 16u) /* bytes: a key of HISTORY, and a little more */
 #define TSM_READ_SEQ_BIT (1ull << 63) /* sequences of reads that this machine proposed itself */
 
 struct txn_id {
@@ -292,6 +297,26 @@ struct pins {
 	struct buf key, record;
 };
 
+/* ---- moves ---- */
+
+struct moves {
+	struct tsm_move last;
+	uint64_t start_clock, journal_end, freeze_ms; /* of a source */
+	struct buf position;			      /* of the next IMPORT, or of the clean-up */
+	uint32_t clean_from, clean_to;
+	uint32_t gained_from, gained_to; /* by the last TAKE, */
+	uint64_t gained_clock;		 /* and when */
+	bool dirty;
+
+	uint64_t thaw_due_ns, clean_due_ns; /* leader; 0: not armed */
+	bool before_gain;		    /* scratch: the part at hand was prepared before that TAKE */
+};
+
+static inline bool txn__is_giving(const struct tsm_move *m)
+{
+	return m->state == TSM_MOVE_GIVING || m->state == TSM_MOVE_FROZEN;
+}
+
 /* ---- the machine ---- */
 
 struct out_item {
@@ -332,6 +357,7 @@ struct tsm {
 	struct lock_range *ranges;
 	struct share *shares;
 	struct pins pins;
+	struct moves moves;
 	uint64_t share_bytes;
 	uint32_t ranges_waiting;
 	uint32_t waiting_count, prepared_count, lock_count, reply_count;
@@ -385,7 +411,8 @@ enum command_kind {
 	CMD_AWAIT,
 	CMD_STEP,
 	CMD_PIN,
-	CMD_LAST = CMD_PIN,
+	CMD_MOVE,
+	CMD_LAST = CMD_MOVE,
 };
 
 struct request_part {
@@ -405,6 +432,7 @@ struct command { /* decoded; which fields count depends on the kind */
 	uint32_t coordinator, index, notify; /* notify: group + 1; 0: nobody */
 	int why;
 	struct tsm_pin_command pin;
+	struct tsm_move_command move;
 	struct slice home, body; /* body: PREPARE's part, DECIDE's reply */
 	struct request_part parts[TXN_GROUPS_MAX];
 	uint32_t part_count;
@@ -413,6 +441,7 @@ struct command { /* decoded; which fields count depends on the kind */
 };
 
 int txn__command_decode(struct slice bytes, struct command *c); /* ERR_PROTO */
+int txn__reply_open(struct slice reply, struct dec *d);		/* ERR_PROTO, or its status */
 int txn__command_kind(struct slice bytes);			/* 0 when malformed */
 void txn__enc_prepare(struct buf *b, const struct command *c);
 void txn__enc_outcome(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
@@ -476,6 +505,8 @@ void txn__reply(struct tsm *t, struct txn_id id, struct slice reply);
 void txn__read_done(struct tsm *t, uint64_t token, struct slice reply);
 void txn__arm(struct tsm *t, uint64_t *due_ns, uint64_t after_ns);
 void txn__look_soon(struct tsm *t);
+/* For a tick: true after @first_ns, and then whenever a proposal may have been lost. */
+bool txn__due_again(struct tsm *t, uint64_t *due_ns, uint64_t first_ns);
 static inline bool txn__due(struct tsm *t, uint64_t due_ns)
 {
 	return due_ns <= t->now_ns;
@@ -489,8 +520,6 @@ void txn__store_put(struct tsm *t, enum txn_table table, struct slice key, struc
 void txn__store_del(struct tsm *t, enum txn_table table, struct slice key);
 
 /* ---- tsm_execute.c ---- */
-/* Does this group own every key of t->part? */
-bool txn__part_owned(struct tsm *t);
 /* Checks the conditions of t->part, does its reads, tries its mutations. Leaves the part's reply in
  * t->reply (with @stamp if it writes), and the changes in t->overlay. Returns its status. */
 int txn__evaluate(struct tsm *t, uint64_t stamp);
@@ -511,6 +540,7 @@ int txn__evaluate_nothing(struct tsm *t, uint64_t stamp);
 void txn__carry_out(struct tsm *t, uint64_t stamp);
 /* The value under @key without its header; 0, ERR_NOT_FOUND. */
 int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value);
+bool txn__stored_ok(struct slice stored);
 uint64_t txn__stored_stamp(struct slice stored); /* 0 if it is damaged */
 /* The key that a reference in @value names, appended to @key (emptied first); false: no number there. */
 bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, struct buf *key);
@@ -533,6 +563,8 @@ bool txn__line_full(struct tsm *t, size_t part_len);
 void txn__lock(struct tsm *t, struct tx *tx); /* registers t->wants for tx */
 void txn__unlock(struct tsm *t, struct tx *tx);
 void txn__changed(struct tsm *t); /* data has changed: references may lead elsewhere */
+/* Does anybody, or any piece, hold or await a lock in the places [@from, @to)? */
+bool txn__places_locked(struct tsm *t, uint32_t from, uint32_t to, bool by_pieces);
 struct lock_point *txn__point_next(struct lock_point *p);
 
 /* ---- tsm_ranges.c ---- */
@@ -647,7 +679,13 @@ void txn__on_pin(struct tsm *t, const struct command *c);
 bool txn__holds_writes(const struct tsm *t);
 bool txn__pins_see(const struct tsm *t, uint64_t written, uint64_t until); /* a value of that time */
 void txn__pins_charge(struct tsm *t, uint64_t until, int64_t bytes);
-bool txn__pins_read(struct tsm *t, uint64_t token, struct slice body); /* false: it is at no pin */
+int txn__pins_read(struct tsm *t, struct dec *d); /* behind PART_AT_PIN. 0: t->reply is the answer */
+/* The parcel that a source sends along with its range, and what the target does with it. ERR_PROTO. */
+void txn__pins_pack(struct tsm *t, struct buf *out);
+int txn__pins_adopt(struct tsm *t, struct slice parcel); /* while it owns nothing */
+int txn__pins_take(struct tsm *t, struct slice parcel);
+/* Drops the pins up to the id @upto that @kept lacks, and sweeps all history. */
+void txn__pins_keep_only(struct tsm *t, const struct tsm_pins *kept, uint64_t upto);
 void txn__pins_tick(struct tsm *t);
 void txn__pins_save(struct tsm *t);					 /* at the end of an entry */
 void txn__pins_load(struct tsm *t, struct slice key, struct slice value); /* takes all of STATE */
@@ -670,6 +708,44 @@ bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *o
 		       uint64_t stamp);
 /* One step: deletes what no pin sees, and moves @cursor on. It is empty at both ends. */
 void txn__history_sweep(struct tsm *t, struct buf *cursor);
+
+/* For moves; @kept is a key of HISTORY. */
+struct slice txn__history_bound(uint8_t bytes[4], uint32_t place); /* the first key of a place */
+bool txn__history_within(uint32_t from, uint32_t to, struct slice kept);
+int txn__history_copy(struct tsm *t, struct slice kept, struct slice record, struct buf *out);
+/* Replaces the record and its copied block; without @record, deletes them. False: malformed. */
+bool txn__history_import(struct tsm *t, struct slice kept, struct slice record, struct slice block);
+
+/* ---- tsm_move.c ---- */
+void txn__dec_move(struct dec *d, struct command *c);
+void txn__enc_last_move(struct buf *out, const struct tsm_move *m);
+void txn__dec_last_move(struct dec *d, struct tsm_move *m);
+void txn__on_move(struct tsm *t, const struct command *c);
+void txn__moves_tick(struct tsm *t);
+void txn__moves_save(struct tsm *t);					   /* at the end of an entry */
+void txn__moves_load(struct tsm *t, struct slice key, struct slice value); /* takes all of STATE */
+
+/* ---- tsm_pages.c ---- */
+void txn__journal_add(struct tsm *t, enum txn_table table, struct slice key, struct slice value);
+void txn__position_first(struct tsm *t, bool vacant);
+bool txn__position_is_end(const struct tsm *t, struct slice position);
+int txn__page_export(struct tsm *t, struct dec *d);	/* as txn__pins_read */
+int txn__page_import(struct tsm *t, struct slice page); /* one of another position does nothing */
+void txn__clean_begin(struct tsm *t, uint32_t from, uint32_t to);
+void txn__clean_step(struct tsm *t);
+
+/* ---- tsm_holdings.c ---- */
+struct slice txn__place_key(uint8_t bytes[2], uint32_t place); /* its first key */
+bool txn__places_meet(uint32_t first, uint32_t end, struct slice key, struct slice to);
+bool txn__owns_places(struct tsm *t, uint32_t from, uint32_t to);
+bool txn__is_vacant(struct tsm *t); /* it owns no place */
+bool txn__is_frozen(const struct tsm *t, struct slice key, struct slice to);
+bool txn__owns(struct tsm *t, struct slice key, struct slice to); /* as the part at hand sees it */
+/* Does this group own every key of t->part? */
+bool txn__part_owned(struct tsm *t);
+/* May t->part begin here? 0, ERR_WRONG_SHARD, or ERR_BUSY if it touches a frozen range. */
+int txn__part_refusal(struct tsm *t);
+int txn__holdings_export(struct tsm *t, struct dec *d); /* as txn__pins_read */
 
 /* ---- tsm_deadlock.c ---- */
 void txn__probe_start(struct tsm *t, struct tx *waiting);

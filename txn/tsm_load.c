@@ -216,6 +216,7 @@ int txn__load(struct tsm *t)
 	load_u64(t, "tf", &t->floor);
 	txn__deleted_load(t);
 	load_prefix(t, TXN_TABLE_STATE, 't', txn__pins_load);
+	load_prefix(t, TXN_TABLE_STATE, 't', txn__moves_load);
 	load_prefix(t, TXN_TABLE_REPLY, 'R', load_reply);
 	load_prefix(t, TXN_TABLE_REPLY, 'M', load_mark);
 	load_prefix(t, TXN_TABLE_REPLY, 'X', load_closed);

@@ -31,8 +31,7 @@ static void want_ref(struct tsm *t, const struct txn_read *r, struct slice value
 {
 	struct slice copy;
 
-	if (!txn__ref_key(t, r, value, key) ||
-	    !t->cfg.store->owns(t->cfg.store, buf_slice(key), (struct slice){0}))
+	if (!txn__ref_key(t, r, value, key) || !txn__owns(t, buf_slice(key), (struct slice){0}))
 		return;
 	copy = txn__arena_dup(&t->wants.keys, buf_slice(key));
 	if (!copy.p)
@@ -293,7 +292,35 @@ bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to)
 	struct asker a = {.holders_only = false};
 
 	CHECK(!t->in_entry);
-	return t->lock_count > 0 && ask_want(t, &a, &w);
+	return txn__is_frozen(t, key, to) || (t->lock_count > 0 && ask_want(t, &a, &w));
+}
+
+static bool has_lock(const struct lock_list *list, bool of_piece)
+{
+	const struct lock *l;
+
+	TAILQ_FOREACH(l, list, link)
+		if (!of_piece || l->owner->share)
+			return true;
+	return false;
+}
+
+static bool range_has_lock(void *ctx, const struct lock_range *r)
+{
+	return has_lock(&r->locks, *(const bool *)ctx);
+}
+
+bool txn__places_locked(struct tsm *t, uint32_t from, uint32_t to, bool by_pieces)
+{
+	uint8_t a[2], b[2];
+	struct slice first = txn__place_key(a, from), end = txn__place_key(b, to);
+
+	CHECK(from < to);
+	for (struct lock_point *p = point_from(t, first);
+	     p && slice_cmp(slice_of(p->key, p->key_len), end) < 0; p = txn__point_next(p))
+		if (has_lock(&p->locks, by_pieces))
+			return true;
+	return txn__ranges_meet(t->ranges, first, end, range_has_lock, &by_pieces);
 }
 
 bool txn__line_full(struct tsm *t, size_t part_len)

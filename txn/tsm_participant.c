@@ -83,9 +83,11 @@ void txn__prepared_again(struct tsm *t, struct tx *tx, uint64_t stamp)
 		txn__fail(t, ERR_CORRUPT);
 		return;
 	}
+	t->moves.before_gain = stamp <= t->moves.gained_clock;
 	txn__wants(t, tx->lock_only);
 	status = tx->lock_only ? txn__evaluate_nothing(t, stamp)
 			       : txn__evaluate_again(t, stamp);
+	t->moves.before_gain = false;
 	txn__changes_drop(t);
 	if (status)
 		txn__fail(t, t->err ? t->err : ERR_CORRUPT);
@@ -157,13 +159,10 @@ static struct tx *participant_new(struct tsm *t, struct slice bytes)
 static void prepare_begin(struct tsm *t, struct slice bytes, const struct command *c)
 {
 	struct tx *blocker, *tx;
+	int status = txn__decode_part(t, c->body) ? txn__part_refusal(t) : ERR_PROTO;
 
-	if (!txn__decode_part(t, c->body)) {
-		vote_no(t, c, ERR_PROTO);
-		return;
-	}
-	if (!txn__part_owned(t)) {
-		vote_no(t, c, ERR_WRONG_SHARD);
+	if (status) {
+		vote_no(t, c, status);
 		return;
 	}
 	txn__wants(t, c->lock_only);

@@ -152,6 +152,7 @@ void txn__piece_run(struct tsm *t, struct tx *tx)
 static int piece_check(struct tsm *t, const struct command *c)
 {
 	const struct share *s = share_find(t, txn_id_of(c->id.client, c->whole));
+	int status;
 
 	if (txn__client_closed(t, c->id.client))
 		return ERR_SESSION;
@@ -159,8 +160,9 @@ static int piece_check(struct tsm *t, const struct command *c)
 		return ERR_ABORTED;
 	if (txn__coord_find(t, c->id) || !txn__decode_part(t, c->body) || t->part.read_count)
 		return ERR_PROTO;
-	if (!txn__part_owned(t))
-		return ERR_WRONG_SHARD;
+	status = txn__part_refusal(t);
+	if (status)
+		return status;
 	if ((s ? s->bytes : 0) + charge(t, c->body) > t->cfg.large_bytes_max ||
 	    t->share_bytes + charge(t, c->body) > 2 * t->cfg.large_bytes_max)
 		return ERR_LIMIT;

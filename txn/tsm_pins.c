@@ -12,8 +12,6 @@
 #define MS_NS	      1000000ull
 #define SWEEP_NS      (10 * MS_NS) /* between two steps */
 #define HOLD_MS_MAX   60000u
-#define STAMP_MAX     (3ull << 62) /* far above any that a client can give a commit */
-#define CURSOR_MAX    (2 * KEY_SIZE_MAX + 16u)
 #define PIN_KEY_SIZE  10u
 
 /* ---- wire form ---- */
@@ -34,7 +32,7 @@ void txn__dec_pin(struct dec *d, struct command *c)
 	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_SHORT);
 	p->sequence = c->id.sequence = dec_u64_max(d, TSM_READ_SEQ_BIT - 1);
 	p->id = dec_u64(d);
-	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : STAMP_MAX);
+	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : TSM_STAMP_MAX);
 	if (p->op == 0)
 		dec_fail(d);
 }
@@ -46,33 +44,49 @@ void tsm_read_at(struct buf *out, uint64_t id, struct slice part)
 	buf_add_slice(out, part);
 }
 
-int tsm_pins_decode(struct slice reply, struct tsm_pins *out)
+static void list_encode(struct tsm *t, struct buf *out)
 {
-	struct tsm_pins l = {0};
-	struct reply_head h;
-	struct slice items;
-	struct dec d;
-	int err = txn__reply_decode_head(reply, &h, &items);
+	const struct tsm_pins *l = &t->pins.list;
 
-	if (err || h.status)
-		return err ? err : h.status;
-	dec_init(&d, items);
-	l.loose_bytes = dec_u64(&d);
-	l.count = dec_count(&d, TSM_PINS_MAX);
+	enc_bool(out, txn__is_vacant(t));
+	enc_u64(out, l->loose_bytes);
+	enc_u64(out, l->count);
+	for (uint32_t i = 0; i < l->count; i++) {
+		enc_u64(out, l->items[i].id);
+		enc_u64(out, l->items[i].stamp);
+		enc_u64(out, l->items[i].bytes);
+	}
+}
+
+static int list_decode(struct dec *d, struct tsm_pins *out)
+{
+	struct tsm_pins l = {.vacant = dec_bool(d)};
+	int err;
+
+	l.loose_bytes = dec_u64(d);
+	l.count = dec_count(d, TSM_PINS_MAX);
 	l.items = mem_must_alloc((l.count + 1) * sizeof(*l.items));
 	for (struct tsm_pin *p = l.items; p < l.items + l.count; p++) {
-		p->id = dec_u64(&d);
-		p->stamp = dec_u64(&d);
-		p->bytes = dec_u64(&d);
+		p->id = dec_u64(d);
+		p->stamp = dec_u64_max(d, TSM_STAMP_MAX);
+		p->bytes = dec_u64(d);
 		if (p->id <= (p > l.items ? p[-1].id : 0))
-			dec_fail(&d);
+			dec_fail(d);
 	}
-	err = dec_end(&d);
+	err = dec_end(d);
 	if (err)
 		mem_free(l.items);
 	else
 		*out = l;
 	return err;
+}
+
+int tsm_pins_decode(struct slice reply, struct tsm_pins *out)
+{
+	struct dec d;
+	int err = txn__reply_open(reply, &d);
+
+	return err ? err : list_decode(&d, out);
 }
 
 struct tsm_pin *tsm_pins_find(const struct tsm_pins *l, uint64_t id)
@@ -196,7 +210,7 @@ void txn__pins_load(struct tsm *t, struct slice key, struct slice value)
 		s->hidden = dec_u64(&d);
 		s->bytes = s->list.loose_bytes = dec_u64(&d);
 		s->sweeps = (uint32_t)dec_u64_max(&d, 2);
-		if (buf_set(&s->cursor, dec_bytes(&d, CURSOR_MAX)) != 0)
+		if (buf_set(&s->cursor, dec_bytes(&d, TSM_POSITION_MAX)) != 0)
 			txn__fail(t, ERR_NOMEM);
 	} else if (key.len == PIN_KEY_SIZE && key.p[1] == 'p') {
 		pin.id = be64_get(key.p + 2);
@@ -300,6 +314,13 @@ static int on_release(struct tsm *t, const struct tsm_pin_command *c)
 /* ---- dropping ---- */
 
 /* A sweep that is under way goes on, so that frequent drops cannot keep it from the end. */
+static void sweep_all(struct tsm *t)
+{
+	t->pins.sweeps = t->pins.cursor.len > 0 ? 2 : 1;
+	t->pins.dirty = true;
+	txn__arm(t, &t->pins.sweep_due_ns, 0);
+}
+
 static void on_drop(struct tsm *t, uint64_t id)
 {
 	struct pins *s = &t->pins;
@@ -315,15 +336,14 @@ static void on_drop(struct tsm *t, uint64_t id)
 		return;
 	s->bytes -= gone.bytes;
 	txn__pins_charge(t, gone.stamp, (int64_t)gone.bytes);
-	s->sweeps = s->cursor.len > 0 ? 2 : 1;
-	txn__arm(t, &s->sweep_due_ns, 0);
+	sweep_all(t);
 }
 
 static void on_sweep(struct tsm *t)
 {
 	struct pins *s = &t->pins;
 
-	if (s->sweeps == 0)
+	if (s->sweeps == 0 || t->moves.last.state == TSM_MOVE_FROZEN) /* the journal must come to rest */
 		return;
 	txn__history_sweep(t, &s->cursor);
 	s->sweeps -= s->cursor.len == 0;
@@ -362,21 +382,91 @@ void txn__on_pin(struct tsm *t, const struct command *cmd)
 		txn__answer(t, cmd->id, status, clock);
 }
 
+/* ---- moves ---- */
+
+/* An attempt that still holds the source may have pinned the target already. */
+void txn__pins_pack(struct tsm *t, struct buf *out)
+{
+	enc_u64(out, t->last);
+	enc_u64(out, t->pins.hold_id - (t->pins.hold != HOLD_FREE));
+	list_encode(t, out);
+}
+
+static int unpack(struct tsm *t, struct slice parcel, uint64_t *settled, struct tsm_pins *theirs)
+{
+	struct dec d;
+	uint64_t clock;
+	int err;
+
+	dec_init(&d, parcel);
+	clock = dec_u64_max(&d, TSM_STAMP_MAX);
+	*settled = dec_u64(&d);
+	err = list_decode(&d, theirs);
+	if (!err)
+		txn__stamp_raise(t, clock);
+	return err;
+}
+
+/* It has taken part in every cut since its birth, so it lacks only older pins. */
+int txn__pins_adopt(struct tsm *t, struct slice parcel)
+{
+	struct tsm_pins *l = &t->pins.list, theirs;
+	uint64_t settled;
+	int err = unpack(t, parcel, &settled, &theirs);
+
+	CHECK(t->pins.hold == HOLD_FREE);
+	if (err)
+		return err;
+	for (uint32_t i = theirs.count; i-- > 0 && l->count < TSM_PINS_MAX;) {
+		struct tsm_pin p = {.id = theirs.items[i].id, .stamp = theirs.items[i].stamp, .dirty = true};
+
+		if (p.stamp >= t->last ||
+		    (l->count > 0 && (p.id >= l->items[0].id || p.stamp >= l->items[0].stamp)))
+			continue;
+		pin_add(t, p);
+		memmove(l->items + 1, l->items, (l->count - 1) * sizeof(p));
+		l->items[0] = p;
+		hold_set(t, HOLD_FREE, p.id > t->pins.hold_id ? p.id : t->pins.hold_id);
+	}
+	mem_free(theirs.items);
+	return 0;
+}
+
+void txn__pins_keep_only(struct tsm *t, const struct tsm_pins *kept, uint64_t upto)
+{
+	const struct tsm_pins *l = &t->pins.list;
+
+	for (uint32_t i = l->count; i-- > 0;)
+		if (l->items[i].id <= upto && !tsm_pins_find(kept, l->items[i].id))
+			on_drop(t, l->items[i].id);
+	if (t->pins.bytes > 0)
+		sweep_all(t);
+}
+
+/* The range has no history for a pin that the source has dropped or lost. */
+int txn__pins_take(struct tsm *t, struct slice parcel)
+{
+	struct tsm_pins theirs;
+	uint64_t settled;
+	int err = unpack(t, parcel, &settled, &theirs);
+
+	if (err)
+		return err;
+	txn__pins_keep_only(t, &theirs, settled);
+	mem_free(theirs.items);
+	return 0;
+}
+
 /* ---- the leader ---- */
 
 static void propose_when_due(struct tsm *t, uint64_t *due_ns, uint64_t first_ns, enum tsm_pin_op op)
 {
 	struct buf b = BUF_INIT;
 
-	if (*due_ns == 0) {
-		txn__arm(t, due_ns, first_ns);
-	} else if (!txn__due(t, *due_ns)) {
-		txn__arm(t, due_ns, *due_ns - t->now_ns);
-	} else {
-		txn__arm(t, due_ns, t->cfg.resend_ns);
-		tsm_command_pin(&b, &(struct tsm_pin_command){.op = op, .id = t->pins.hold_id});
-		txn__propose(t, &b);
-	}
+	if (!txn__due_again(t, due_ns, first_ns))
+		return;
+	tsm_command_pin(&b, &(struct tsm_pin_command){.op = op, .id = t->pins.hold_id});
+	txn__propose(t, &b);
 }
 
 void txn__pins_tick(struct tsm *t)
@@ -391,27 +481,17 @@ void txn__pins_tick(struct tsm *t)
 
 /* ---- reads ---- */
 
-static void list_pins(struct tsm *t)
+int txn__pins_read(struct tsm *t, struct dec *d)
 {
-	const struct tsm_pins *l = &t->pins.list;
-
-	(void)txn__evaluate_nothing(t, 0);
-	enc_u64(&t->reply, l->loose_bytes);
-	enc_u64(&t->reply, l->count);
-	for (uint32_t i = 0; i < l->count; i++) {
-		enc_u64(&t->reply, l->items[i].id);
-		enc_u64(&t->reply, l->items[i].stamp);
-		enc_u64(&t->reply, l->items[i].bytes);
-	}
-}
-
-/* 0: t->reply is the answer. */
-static int read_at(struct tsm *t, uint64_t id, struct slice part)
-{
+	uint64_t id = dec_u64(d);
 	const struct tsm_pin *p = tsm_pins_find(&t->pins.list, id);
+	struct slice part = dec_rest(d);
 
+	if (d->err)
+		return d->err;
 	if (id == 0 && part.len == 0) {
-		list_pins(t);
+		(void)txn__evaluate_nothing(t, 0);
+		list_encode(t, &t->reply);
 		return 0;
 	}
 	if (!txn__decode_part(t, part) || t->part.mut_count)
@@ -424,27 +504,4 @@ static int read_at(struct tsm *t, uint64_t id, struct slice part)
 	(void)txn__evaluate_read(t);
 	t->pins.at = PIN_LIVE;
 	return 0;
-}
-
-bool txn__pins_read(struct tsm *t, uint64_t token, struct slice body)
-{
-	struct dec d;
-	uint64_t id;
-	int status;
-
-	dec_init(&d, body);
-	if (dec_u64(&d) != PART_AT_PIN || t->err)
-		return false;
-	id = dec_u64(&d);
-	status = d.err ? d.err : read_at(t, id, dec_rest(&d));
-	if (t->err == ERR_NOMEM || !buf_ok(&t->reply)) { /* the read's trouble, not the machine's */
-		t->err = t->err == ERR_NOMEM ? 0 : t->err;
-		status = ERR_NOMEM;
-	}
-	if (status) {
-		buf_reset(&t->reply);
-		txn__status_reply(&t->reply, status);
-	}
-	txn__read_done(t, token, buf_slice(&t->reply));
-	return true;
 }

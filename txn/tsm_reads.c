@@ -69,6 +69,34 @@ static bool try_read(struct tsm *t, uint64_t token, struct tx **blocker)
 	return true;
 }
 
+/* False: @body is an ordinary part. */
+static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
+{
+	struct dec d;
+	uint64_t kind;
+	int status;
+
+	dec_init(&d, body);
+	kind = t->err ? 0 : dec_u64(&d);
+	if (kind == PART_AT_PIN)
+		status = txn__pins_read(t, &d);
+	else if (kind == PART_PAGE)
+		status = txn__page_export(t, &d);
+	else if (kind == PART_HOLDINGS)
+		status = txn__holdings_export(t, &d);
+	else
+		return false;
+	if (t->err == ERR_NOMEM || (!status && !buf_ok(&t->reply))) { /* the read's trouble */
+		t->err = t->err == ERR_NOMEM ? 0 : t->err;
+		status = ERR_NOMEM;
+	}
+	if (status)
+		answer_status(t, token, status);
+	else
+		txn__read_done(t, token, buf_slice(&t->reply));
+	return true;
+}
+
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
 {
 	struct tx *blocker = NULL;
@@ -77,7 +105,7 @@ void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
 	CHECK(!t->in_entry);
 	if (now_ns > t->now_ns)
 		t->now_ns = now_ns;
-	if (txn__pins_read(t, token, part))
+	if (read_otherwise(t, token, part))
 		return;
 	if (t->err || !txn__decode_part(t, part) || t->part.mut_count) {
 		answer_status(t, token, t->err ? t->err : ERR_PROTO);

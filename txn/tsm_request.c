@@ -46,13 +46,15 @@ bool txn__client_admits(struct tsm *t, const struct command *c)
 static int check(struct tsm *t, const struct command *c)
 {
 	struct coord *lock;
+	int status;
 
 	if (!txn__decode_part(t, c->parts[0].body) || c->parts[0].group != t->cfg.group)
 		return ERR_PROTO;
-	if (!t->cfg.store->owns(t->cfg.store, c->home, (struct slice){0}) || !txn__part_owned(t))
+	if (!t->cfg.store->owns(t->cfg.store, c->home, (struct slice){0}))
 		return ERR_WRONG_SHARD;
-	if (!c->lock)
-		return 0;
+	status = txn__part_refusal(t);
+	if (status || !c->lock)
+		return status;
 	lock = txn__coord_find(t, txn_id_of(c->id.client, c->lock));
 	return lock && lock->state == COORD_LOCKED ? 0 : ERR_CONDITION;
 }
@@ -155,17 +157,20 @@ static void single_begin(struct tsm *t, struct slice bytes, const struct command
 void txn__on_request(struct tsm *t, struct slice bytes, const struct command *c)
 {
 	bool single = c->part_count == 1 && !c->lock_only;
+	bool has_moved = t->moves.last.id > 0; /* then a range may come back, or thaw */
 	int status;
 
 	if (!txn__client_admits(t, c))
 		return;
 	status = check(t, c);
-	if (status == ERR_PROTO || (status == ERR_WRONG_SHARD && single)) {
+	if (status == ERR_PROTO || (status == ERR_WRONG_SHARD && single && !has_moved)) {
 		refuse(t, c->id, status);
 	} else if (status) {
 		/* others may have been asked to prepare: that it never happens is on record */
 		txn__finish_status(t, c->id, c->home, status);
 		txn__coord_refused(t, c->id);
+		if (c->lock && has_moved)
+			txn__coord_unlock(t, txn_id_of(c->id.client, c->lock));
 	} else if (single) {
 		single_begin(t, bytes, c);
 	} else {

@@ -46,6 +46,7 @@ struct kv_client {
 	unsigned endpoint_count, endpoint_next;
 	struct kv_layout layout;
 	bool has_layout;
+	uint64_t version_told; /* the highest of a layout that an answer has named */
 	uint32_t number, session_number; /* the highest cluster number met; that of the session */
 	uint32_t node_number[NODES_MAX]; /* in each node's last answer */
 	bool fetching;		/* a fiber asks for the layout, */

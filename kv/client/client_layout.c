@@ -30,6 +30,8 @@ static int fetch_layout(struct kv_client *c, const char *address, uint64_t deadl
 /* A rescue may have undone what this client has seen, and it has closed every session. */
 bool kv__layout_meet(struct kv_client *c, uint64_t version)
 {
+	if (version > c->version_told)
+		c->version_told = version;
 	if (KV_CLUSTER_NUMBER(version) > c->number) {
 		c->number = KV_CLUSTER_NUMBER(version);
 		memset(c->leader, 0, sizeof(c->leader));

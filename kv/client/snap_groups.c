@@ -145,11 +145,23 @@ static void begin_step(struct cut *k, enum tsm_pin_op op, uint64_t number, uint6
 	k->deadline_ns = env_mono_ns(k->s->c->cfg.env) + within_ns;
 }
 
+/* A group that was born during the cut lacks the pin, and may have got a shard. One that is born later
+ * adopts it. Meta's last answer has told the version of the layout. */
+static int check_births(const struct snap_survey *s, uint64_t deadline_ns)
+{
+	uint64_t backoff = BACKOFF_NS_MIN, version = s->c->version_told;
+	int err = 0;
+
+	while (!err && s->c->layout.version < version)
+		err = kv__map_was_stale(s->c, s->c->layout.version, &backoff, deadline_ns);
+	return err || s->c->layout.group_count == s->count + 1 ? err : ERR_ABORTED;
+}
+
 int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t *time_ns)
 {
 	struct cut k = {.s = s, .command.id = id};
 	struct env *env = s->c->cfg.env;
-	int err;
+	int err, ended;
 
 	begin_step(&k, TSM_PIN_HOLD, LARGE_HOLD_MS, LARGE_WAIT_NS + SNAP_CALL_NS);
 	err = hold(&k, TSM_LARGE_GROUP, LARGE_POLL_NS, env_mono_ns(env) + LARGE_WAIT_NS);
@@ -165,6 +177,8 @@ int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t 
 	if (kv_fan_out(s->count, tell_group, &k) != 0 && !err)
 		err = ERR_ABORTED;
 	begin_step(&k, TSM_PIN_ABANDON, 0, SNAP_CALL_NS);
-	(void)kv__pin_call(s->c, TSM_LARGE_GROUP, k.command, k.deadline_ns, NULL);
-	return err;
+	ended = kv__pin_call(s->c, TSM_LARGE_GROUP, k.command, k.deadline_ns, NULL);
+	if (err || ended)
+		return err ? err : ended;
+	return check_births(s, k.deadline_ns);
 }

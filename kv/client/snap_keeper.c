@@ -101,7 +101,7 @@ static int drop_garbage(void *ctx, uint32_t index)
 static const struct snap_group *group_without(const struct round *r, uint64_t id)
 {
 	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++)
-		if (!g->err && !tsm_pins_find(&g->pins, id))
+		if (!g->err && !g->pins.vacant && !tsm_pins_find(&g->pins, id))
 			return g;
 	return NULL;
 }
@@ -151,7 +151,8 @@ static void adopt_one(struct round *r)
 {
 	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++)
 		for (const struct tsm_pin *p = g->pins.items; p < g->pins.items + g->pins.count; p++)
-			if (KV_CLUSTER_NUMBER(p->id) < r->number && !record_of(r, p->id)) {
+			if (KV_CLUSTER_NUMBER(p->id) < r->number && !record_of(r, p->id) &&
+			    !g->pins.vacant) {
 				adopt(r, p);
 				return;
 			}

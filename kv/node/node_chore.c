@@ -55,6 +55,9 @@ void kv__chore_start(struct kv_node *n, struct node_chore *k,
 
 void kv__chores_cancel(struct kv_node *n)
 {
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->list[i]->mover.chore.fiber)
+			fiber_interrupt(n->list[i]->mover.chore.fiber);
 	if (n->sessions.burier.fiber)
 		fiber_interrupt(n->sessions.burier.fiber);
 	if (n->sessions.inquirer.fiber)
@@ -65,5 +68,8 @@ void kv__chores_cancel(struct kv_node *n)
 
 bool kv__chores_run(const struct kv_node *n)
 {
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->list[i]->mover.chore.running)
+			return true;
 	return n->sessions.burier.running || n->sessions.inquirer.running || n->sessions.keeper.running;
 }

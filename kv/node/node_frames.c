@@ -123,6 +123,7 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 	struct kv_time t = kv__now(n);
 	struct kv_group_request q;
 	struct node_group *g;
+	size_t slowed;
 
 	if (kv_group_request_decode(body, &q) != 0) {
 		answer_err(n, c, ERR_PROTO);
@@ -140,7 +141,8 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 		return;
 	g->load.calls++;
 	kv__call_begin(g, c, q.body);
-	kv_replica_slow(g->replica, kv__source_slows(g));
+	slowed = kv__source_slows(g);
+	kv_replica_slow(g->replica, slowed ? slowed : kv__mover_slows(g));
 	switch (c->type) {
 	case KV_EXEC:
 		kv_replica_exec(g->replica, c, q.body, &t);

@@ -5,6 +5,7 @@
 
 #include <uthash.h>
 
+#include "kv/client/shard_mover.h"
 #include "kv/node/datadir.h"
 #include "kv/node/node.h"
 #include "kv/node/node_apply.h"
@@ -74,6 +75,11 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	struct group_membership membership;
 	struct group_scrub scrub;
 	struct group_repair repair;
+	struct {
+		struct node_chore chore;
+		struct kv_mover run;
+		uint32_t era; /* of the gate: its connections must not outlast a close */
+	} mover;
 };
 
 struct kv_node {
@@ -167,6 +173,10 @@ void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t 
 		struct slice body);
 void kv__send_news(void *ctx, uint64_t id, struct slice news); /* of struct kv_replica_io */
 void kv__answer_text(struct kv_node *n, const struct kv_caller *c, int err, const struct msg *m);
+
+/* ---- node_mover.c ---- */
+void kv__movers_tend(struct kv_node *n);
+size_t kv__mover_slows(const struct node_group *g); /* for kv_replica_slow */
 
 /* ---- node_stop.c ---- */
 void kv__stop_check(struct kv_node *n); /* something that a stop waits for has changed */

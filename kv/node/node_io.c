@@ -240,7 +240,8 @@ static void io_changed(void *ctx, struct kv_replica *r)
 	kv__touch(g);
 	if (kv_replica_damage(r, NULL) != g->repair.noted || g->repair.alone)
 		kv__repair_soon(n);
-	if (kv__is_marked(n) && (g->id == 0 || n->roster.groups[g->id].move != KV_MOVE_STEADY))
+	if (kv__is_marked(n) && (g->id == 0 || n->roster.groups[g->id].move != KV_MOVE_STEADY ||
+				 kv_roster_move_of(&n->roster, g->id)))
 		kv__tend_soon(n);
 	kv__stop_check(n);
 }

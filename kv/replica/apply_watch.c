@@ -20,14 +20,20 @@ static struct watched_key *find(struct apply_watch *w, struct slice key)
 	return k;
 }
 
-void apply_watch_wrote(struct apply_watch *w, struct slice key)
+static void note(struct apply_watch *w, struct watched_key *k)
 {
-	struct watched_key *k = find(w, key);
-
 	if (!k || k->written)
 		return;
 	k->written = true;
 	STAILQ_INSERT_TAIL(&w->written, k, link);
+}
+
+void apply_watch_wrote(struct apply_watch *w, struct slice key)
+{
+	if (key.len > 0)
+		note(w, find(w, key));
+	for (struct watched_key *k = w->keys; k && key.len == 0; k = k->hh.next)
+		note(w, k);
 }
 
 static void key_free(struct apply_watch *w, struct watched_key *k)

@@ -1,5 +1,7 @@
 #include "kv/replica/store_engine.h"
 
+#include "base/bytes.h"
+#include "base/check.h"
 #include "base/codec.h"
 #include "base/err.h"
 #include "base/list.h"
@@ -178,17 +180,6 @@ static bool store_owns(struct txn_store *base, struct slice key, struct slice to
 	return to.len == 0 || slice_cmp(to, s->ranges[lo - 1].to) <= 0;
 }
 
-void store_engine_init(struct store_engine *s, struct engine_group *g)
-{
-	*s = (struct store_engine){.group = g};
-	s->base.get = store_get;
-	s->base.put = store_put;
-	s->base.del = store_del;
-	s->base.scan = store_scan;
-	s->base.owns = store_owns;
-	s->base.hidden = store_hidden;
-}
-
 void store_engine_on_write(struct store_engine *s, void (*wrote)(void *ctx, struct slice key),
 			   void *ctx)
 {
@@ -205,19 +196,14 @@ void store_engine_release(struct store_engine *s)
 	s->range_count = 0;
 }
 
-int store_engine_load(struct store_engine *s)
+/* Takes the contents of @encoded. */
+static int ranges_adopt(struct store_engine *s, struct buf *encoded)
 {
-	struct buf encoded = BUF_INIT;
 	struct store_range *ranges;
 	struct dec d;
 	uint32_t n;
-	int err = engine_get(s->group, TABLE_STATE, slice_str(STORE_KEY_RANGES), &encoded);
 
-	if (err) {
-		buf_release(&encoded);
-		return err;
-	}
-	dec_init(&d, buf_slice(&encoded));
+	dec_init(&d, buf_slice(encoded));
 	n = dec_count(&d, SHARDS_MAX);
 	ranges = mem_must_alloc(sizeof(*ranges) * (n + 1));
 	for (uint32_t i = 0; i < n; i++) {
@@ -226,14 +212,91 @@ int store_engine_load(struct store_engine *s)
 	}
 	if (dec_end(&d) != 0) {
 		mem_free(ranges);
-		buf_release(&encoded);
+		buf_release(encoded);
 		return ERR_CORRUPT;
 	}
 	store_engine_release(s);
-	buf_move(&s->encoded, &encoded); /* the slices keep pointing to the same memory */
+	buf_move(&s->encoded, encoded); /* the slices keep pointing to the same memory */
 	s->ranges = ranges;
 	s->range_count = n;
 	return 0;
+}
+
+int store_engine_load(struct store_engine *s)
+{
+	struct buf encoded = BUF_INIT;
+	int err = engine_get(s->group, TABLE_STATE, slice_str(STORE_KEY_RANGES), &encoded);
+
+	if (!err)
+		return ranges_adopt(s, &encoded);
+	buf_release(&encoded);
+	return err;
+}
+
+struct joiner { /* of ascending ranges: those that touch become one */
+	struct buf body;
+	uint64_t count;
+	struct store_range open; /* empty: none */
+};
+
+static void join(struct joiner *j, struct slice from, struct slice to)
+{
+	if (to.len > 0 && slice_cmp(from, to) >= 0)
+		return;
+	if (j->open.to.len > 0 && !slice_eq(j->open.to, from)) {
+		enc_bytes(&j->body, j->open.from);
+		enc_bytes(&j->body, j->open.to);
+		j->count++;
+		j->open.to.len = 0;
+	}
+	j->open = (struct store_range){j->open.to.len > 0 ? j->open.from : from, to};
+}
+
+/* Only meta has a range without an end, and its ranges never change. */
+static void store_assign(struct txn_store *base, uint32_t from, uint32_t to, bool owned)
+{
+	struct store_engine *s = self(base);
+	struct buf encoded = BUF_INIT;
+	struct joiner j = {.body = BUF_INIT};
+	uint8_t a[2], b[2];
+	struct slice low = slice_of(a, from > 0 ? 2 : 0), high = slice_of(b, 2);
+
+	be16_put(a, (uint16_t)from);
+	be16_put(b, (uint16_t)to);
+	for (const struct store_range *r = s->ranges; from > 0 && r < s->ranges + s->range_count; r++)
+		join(&j, r->from, slice_cmp(r->to, low) < 0 ? r->to : low);
+	if (owned)
+		join(&j, low, high);
+	for (const struct store_range *r = s->ranges; r < s->ranges + s->range_count; r++)
+		join(&j, slice_cmp(r->from, high) > 0 ? r->from : high, r->to);
+	join(&j, (struct slice){0}, (struct slice){0});
+	enc_u64(&encoded, j.count);
+	buf_add_slice(&encoded, buf_slice(&j.body));
+	buf_must(&j.body);
+	buf_must(&encoded);
+	buf_release(&j.body);
+	engine_put(s->group, TABLE_STATE, slice_str(STORE_KEY_RANGES), buf_slice(&encoded));
+	CHECK(ranges_adopt(s, &encoded) == 0);
+	if (!owned)
+		note_write(s, TXN_TABLE_DATA, (struct slice){0});
+}
+
+static bool store_owns_any(struct txn_store *base)
+{
+	return self(base)->range_count > 0;
+}
+
+void store_engine_init(struct store_engine *s, struct engine_group *g)
+{
+	*s = (struct store_engine){.group = g};
+	s->base.get = store_get;
+	s->base.put = store_put;
+	s->base.del = store_del;
+	s->base.scan = store_scan;
+	s->base.owns = store_owns;
+	s->base.assign = store_assign;
+	s->base.owns_any = store_owns_any;
+	s->base.hidden = store_hidden;
 }
 
 void store_ranges_encode(struct buf *out, const struct kv_layout *l, uint32_t group)

@@ -28,7 +28,8 @@ struct store_engine {
 void store_engine_init(struct store_engine *s, struct engine_group *g);
 void store_engine_release(struct store_engine *s);
 
-/* Calls @wrote for each user key that is put or deleted from now on; NULL: for none. */
+/* Calls @wrote for each user key that is put or deleted from now on, and with an empty key when
+ * the group gives up places; NULL: for none. */
 void store_engine_on_write(struct store_engine *s, void (*wrote)(void *ctx, struct slice key),
 			   void *ctx);
 

@@ -1,0 +1,234 @@
+#include "kv/client/shard_mover.h"
+
+#include "base/err.h"
+#include "kv/client/client_internal.h"
+#include "txn/tsm.h"
+
+#define CALL_NS	      (2 * NS_PER_S)
+#define GIVE_UP_NS    (20 * NS_PER_S) /* without progress; the source's journal grows meanwhile */
+#define RETRY_NS      (20 * NS_PER_MS)
+#define POSTPONE_NS   (200 * NS_PER_MS) /* after a freeze that has failed */
+#define DRAIN_POLL_NS (1 * NS_PER_MS)
+#define FREEZE_MS     100u /* doubles after each thaw */
+#define DOUBLINGS_MAX 5u
+#define WINDOW_PAGES  8u /* the backlog must shrink over so many */
+
+enum urgency { PACED, UNPACED, SLOWING };
+
+struct answer {
+	struct buf bytes;
+	struct tsm_move_reply is; /* points into them */
+};
+
+struct run {
+	struct kv_client *c;
+	struct kv_mover *m;
+	struct answer source, target;
+	uint64_t progress_ns, pace_ns;
+	uint32_t freezes, pages;
+	enum urgency urgency;
+	uint64_t backlog; /* at the beginning of the window */
+};
+
+static uint64_t now_ns(const struct run *r)
+{
+	return env_mono_ns(r->c->cfg.env);
+}
+
+static int tell(struct run *r, enum tsm_move_op op, struct slice body)
+{
+	struct tsm_move_command command = {
+		.op = op, .id = r->m->id, .from = r->m->from, .to = r->m->to, .body = body};
+	struct answer *a = op >= TSM_MOVE_EXPECT ? &r->target : &r->source, next = {.bytes = BUF_INIT};
+	struct buf request = BUF_INIT;
+	bool unknown = false;
+	int err;
+
+	command.sequence = env_random(r->c->cfg.env) >> 2 | 1;
+	command.number = FREEZE_MS << (r->freezes < DOUBLINGS_MAX ? r->freezes : DOUBLINGS_MAX);
+	tsm_command_move(&request, &command);
+	err = buf_ok(&request) ? kv__call_group(r->c, a == &r->target ? r->m->target : r->m->source,
+						KV_EXEC, buf_slice(&request), now_ns(r) + CALL_NS,
+						&unknown, &next.bytes, &body)
+			       : ERR_NOMEM;
+	if (!err)
+		err = tsm_move_reply_decode(body, &next.is);
+	buf_release(&request);
+	buf_release(err ? &next.bytes : &a->bytes);
+	if (!err)
+		*a = next;
+	return err;
+}
+
+static int tell_plainly(struct run *r, enum tsm_move_op op)
+{
+	return tell(r, op, (struct slice){0});
+}
+
+/* ---- copying ---- */
+
+/* Copies the next page. @page tells what it was; its bytes are gone. */
+static int copy_page(struct run *r, struct tsm_page *page)
+{
+	struct slice position = r->target.is.position, body = {0};
+	struct buf request = BUF_INIT, reply = BUF_INIT;
+	bool unknown = false;
+	int err;
+
+	tsm_read_page(&request, r->m->id, position);
+	buf_must(&request);
+	err = kv__call_group(r->c, tsm_position_is_metas(position) ? 0 : r->m->source, KV_READ,
+			     buf_slice(&request), now_ns(r) + CALL_NS, &unknown, &reply, &body);
+	if (!err)
+		err = tsm_page_decode(body, page);
+	if (err == ERR_WRONG_SHARD) /* after a change of members, a node says so to any read once */
+		err = ERR_BUSY;
+	if (!err && !page->empty)
+		err = tell(r, TSM_MOVE_IMPORT, page->bytes);
+	if (!err && r->target.is.move.state != TSM_MOVE_TAKING)
+		err = ERR_STALE;
+	if (!err && !page->empty)
+		r->progress_ns = now_ns(r);
+	buf_release(&request);
+	buf_release(&reply);
+	return err;
+}
+
+/* While the backlog does not shrink, first the rate goes, then the writers get one turn in four. */
+static int keep_up(struct run *r, const struct tsm_page *page)
+{
+	uint64_t now = now_ns(r);
+
+	if (page->backlog != UINT64_MAX && r->pages++ % WINDOW_PAGES == 0) {
+		if (page->backlog >= r->backlog && r->urgency < SLOWING)
+			r->urgency++;
+		r->backlog = page->backlog;
+	}
+	r->m->slows = r->urgency == SLOWING && r->pages % 4 != 0;
+	if (r->urgency != PACED || r->m->rate == 0)
+		return 0;
+	r->pace_ns = (r->pace_ns > now ? r->pace_ns : now) + page->bytes.len * NS_PER_S / r->m->rate;
+	r->progress_ns = r->pace_ns;
+	return fiber_sleep(r->pace_ns - now);
+}
+
+/* ---- the switch ---- */
+
+/* Until the source has given the range, or has thawed. */
+static int freeze(struct run *r)
+{
+	struct tsm_page page;
+	int err = tell_plainly(r, TSM_MOVE_FREEZE);
+
+	r->m->slows = false;
+	if (err == ERR_BUSY) /* a large commit has locks there */
+		r->progress_ns = now_ns(r);
+	r->freezes += !err;
+	while (!err && r->source.is.move.state == TSM_MOVE_FROZEN) {
+		err = copy_page(r, &page);
+		if (err || page.backlog > 0)
+			continue;
+		err = tell(r, TSM_MOVE_GIVE, r->target.is.position);
+		if (!err && r->source.is.move.state == TSM_MOVE_FROZEN)
+			err = fiber_sleep(DRAIN_POLL_NS);
+	}
+	if (r->source.is.move.state == TSM_MOVE_FROZEN)
+		(void)tell_plainly(r, TSM_MOVE_THAW);
+	if (r->source.is.move.state == TSM_MOVE_GIVING && (!err || err == ERR_BUSY))
+		err = fiber_sleep(POSTPONE_NS);
+	return err;
+}
+
+static int give(struct run *r)
+{
+	struct tsm_page page;
+	int err = 0;
+
+	if (r->target.is.move.state != TSM_MOVE_TAKING)
+		err = tell(r, TSM_MOVE_EXPECT, r->source.is.parcel);
+	if (!err)
+		err = r->target.is.move.state == TSM_MOVE_TAKING ? copy_page(r, &page) : ERR_STALE;
+	if (err)
+		return err;
+	return page.backlog == 0 ? freeze(r) : keep_up(r, &page);
+}
+
+static int hand_over(struct run *r)
+{
+	int err = tell(r, TSM_MOVE_TAKE, r->source.is.parcel);
+
+	if (!err && r->target.is.move.state != TSM_MOVE_TAKEN)
+		err = ERR_STALE;
+	if (!err)
+		err = r->m->switched(r->m);
+	return err ? err : tell_plainly(r, TSM_MOVE_LEAVE);
+}
+
+/* ---- one step after another ---- */
+
+/* ERR_BUSY: a group still cleans up. */
+static int wind_up(struct run *r)
+{
+	bool aborted = r->source.is.move.state == TSM_MOVE_ABORTED;
+	int err = aborted ? tell_plainly(r, TSM_MOVE_DISCARD) : 0;
+
+	if (!err && (r->source.is.move.cleaning || (aborted && r->target.is.move.cleaning)))
+		err = ERR_BUSY;
+	return err;
+}
+
+static void judge(struct run *r, int err)
+{
+	if (err == ERR_NOSPACE || err == ERR_WRONG_SHARD || err == ERR_PROTO || err == ERR_LEVEL)
+		r->m->why = err;
+	else if (now_ns(r) >= r->progress_ns + GIVE_UP_NS)
+		r->m->why = ERR_TIMEOUT;
+}
+
+static bool is_over(const struct run *r)
+{
+	return r->source.is.move.state == TSM_MOVE_LEFT || r->source.is.move.state == TSM_MOVE_ABORTED;
+}
+
+/* @ask: the last step has failed, so the source may stand elsewhere. */
+static int step(struct run *r, bool undo, bool ask)
+{
+	enum tsm_move_state state = r->source.is.move.state;
+	int err = 0;
+
+	if (ask || (undo && (state == TSM_MOVE_GIVING || state == TSM_MOVE_FROZEN)))
+		err = tell_plainly(r, undo ? TSM_MOVE_ABORT : TSM_MOVE_START);
+	state = r->source.is.move.state;
+	if (!err && state == TSM_MOVE_GIVEN)
+		return hand_over(r);
+	if (!err && is_over(r))
+		return 0;
+	if (!err)
+		err = state == TSM_MOVE_GIVING || state == TSM_MOVE_FROZEN ? give(r) : ERR_STALE;
+	if (!undo && r->source.is.move.state < TSM_MOVE_GIVEN)
+		judge(r, err);
+	return err;
+}
+
+int kv_shard_move(struct kv_client *c, struct kv_mover *m)
+{
+	struct run r = {.c = c, .m = m, .backlog = UINT64_MAX};
+	enum kv_mover_wish wish;
+	int err = ERR_BUSY;
+
+	r.progress_ns = now_ns(&r);
+	while ((wish = m->wish(m)) != KV_MOVER_STOP) {
+		err = step(&r, wish == KV_MOVER_UNDO || m->why, err != 0);
+		if (!err && is_over(&r) && (err = wind_up(&r)) == 0)
+			break;
+		m->slows &= !err;
+		if (err == ERR_INTERRUPTED || err == ERR_STALE || (err && fiber_sleep(RETRY_NS) != 0))
+			break;
+	}
+	m->slows = false;
+	buf_release(&r.source.bytes);
+	buf_release(&r.target.bytes);
+	if (wish == KV_MOVER_STOP || err)
+		return err == ERR_STALE ? err : ERR_INTERRUPTED;
+	return r.source.is.move.state == TSM_MOVE_LEFT ? 0 : ERR_ABORTED;
+}

@@ -14,6 +14,7 @@
 #define HOLD_POLL_NS	  (1 * NS_PER_S)  /* with a backend that cannot watch */
 #define HOLD_PAGE	  16u		  /* batches read at once */
 #define HOLD_WRITE_MAX	  256u		  /* H records deleted in a transaction */
+#define HOLD_LET_GO_MAX	  (TXN_GROUPS_MAX - 1u) /* the same, with G records in any groups */
 /* Requests that a full store takes are small (txn_put_always): */
 #define HOLD_NOTE_MAX	  48u		  /* H records written in a transaction */
 #define HOLD_BATCH_MAX	  400u		  /* orphans in a batch */

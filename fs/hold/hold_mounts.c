@@ -6,7 +6,7 @@
 #include "kv/layout.h"
 
 #define SWEEP_NS   (10 * NS_PER_MS) /* between pages: it takes its time */
-#define SWEEP_MANY 128u
+#define SWEEP_MANY TXN_GROUPS_MAX /* G records of one read: each may lie in another group */
 
 /* ---- the records ---- */
 

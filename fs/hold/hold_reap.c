@@ -388,8 +388,8 @@ int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session)
 
 	if (err)
 		return err;
-	for (uint32_t i = 0; !err && i < inos->count; i += HOLD_GATHER_MAX) {
-		uint32_t n = inos->count - i < HOLD_GATHER_MAX ? inos->count - i : HOLD_GATHER_MAX;
+	for (uint32_t i = 0; !err && i < inos->count; i += HOLD_LET_GO_MAX) {
+		uint32_t n = inos->count - i < HOLD_LET_GO_MAX ? inos->count - i : HOLD_LET_GO_MAX;
 		struct hold_list piece = {.v = inos->v + i, .count = n};
 
 		err = give_up(fs, &piece, session, &asked);

@@ -261,6 +261,8 @@ static int find_conflicts(struct fs_view *v, const struct txn_mini *m, struct co
 			at += op.r.failed;
 			note_conflict(c, &m->conds[at++]);
 			err = 0;
+		} else if (err == ERR_TOO_BIG && run_length(v->live, m, at) < op.m.cond_count) {
+			err = 0; /* the map has changed */
 		} else {
 			at += op.m.cond_count;
 		}

@@ -11,7 +11,7 @@ _Static_assert(3 * BATCH_BLOCKS + 1 <= TXN_MUTS_MAX, "each block may bring a G r
 
 struct batch { /* blocks of one group; or of one stripe from 1 on, whose G lies elsewhere */
 	struct fs_op op; /* its first `count` mutations are the blocks */
-	uint32_t count, object_count, group;
+	uint32_t count, object_count, place_count, group;
 	uint64_t stripe, bytes;
 	uint64_t versions[BATCH_BLOCKS];
 	struct view_object *objects[BATCH_BLOCKS];
@@ -47,6 +47,14 @@ static bool has_object(const struct batch *b, const struct view_object *x)
 	return false;
 }
 
+static bool has_place(const struct batch *b, uint16_t place)
+{
+	for (uint32_t i = b->object_count; i > 0; i--)
+		if (fs__place(b->objects[i - 1]->number) == place)
+			return true;
+	return false;
+}
+
 /* Writes of one block go one after the other, and none before the G record is there. */
 static void try_add(struct fs_view *v, struct batch *b, struct txn_entry *e)
 {
@@ -60,6 +68,11 @@ static void try_add(struct fs_view *v, struct batch *b, struct txn_entry *e)
 	if (b->count > 0 &&
 	    (group != b->group || stripe != b->stripe || (stripe > 0 && x != b->objects[0])))
 		return;
+	if (!has_place(b, fs__place(x->number))) {
+		if (b->place_count == TXN_GROUPS_MAX) /* by a newer map, each may be in another group */
+			return;
+		b->place_count++;
+	}
 	if (!has_object(b, x))
 		b->objects[b->object_count++] = x;
 	b->group = group;
@@ -98,7 +111,7 @@ static bool fill(struct fs_view *v, struct batch *b)
 	struct txn_entry *e = TAILQ_FIRST(&v->stage.queue), *next;
 
 	fs__op_reset(&b->op);
-	b->count = b->object_count = 0;
+	b->count = b->object_count = b->place_count = 0;
 	b->bytes = 0;
 	for (uint32_t looks = 0; e && looks < BATCH_LOOKS; e = next, looks++) {
 		if (b->count == BATCH_BLOCKS || b->bytes >= WRITE_SIZE_MAX)

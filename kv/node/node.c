@@ -140,6 +140,8 @@ static int replay(void *ctx, const struct wal_record *rec)
 	struct kv_node *n = ctx;
 	struct node_group *g = rec->group < n->group_count ? n->list[rec->group] : NULL;
 
+	if (!g && n->has_layout) /* it has voted there, and would do so again without these records */
+		return ERR_AMNESIA;
 	return g ? kv_replica_restore(g->replica, rec) : 0;
 }
 
@@ -173,6 +175,10 @@ static int open_log(struct kv_node *n, struct msg *m)
 	wc.device = n->device;
 	if (!err) {
 		err = wal_open(&wc, replay, n, &n->wal, m);
+		if (err == ERR_AMNESIA)
+			msg_set(m, err,
+				"it has groups that the membership record lacks: restore the whole "
+				"directory, or empty it and start a new node with --join");
 		if (err)
 			msg_wrap(m, err, "%s", path);
 	}

@@ -195,6 +195,12 @@ void kv__apply_stop(struct kv_node *n)
 	hand_on(n);
 }
 
+void kv__apply_push(struct kv_node *n, struct kv_work *w)
+{
+	hand_on(n);
+	kv_worker_push(n->apply.worker, w);
+}
+
 void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 {
 	CHECK(job->owner != NULL);

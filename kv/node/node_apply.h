@@ -22,6 +22,7 @@ struct node_apply {
 };
 
 void kv__apply_init(struct kv_node *n);
+void kv__apply_push(struct kv_node *n, struct kv_work *w); /* for the thread: it writes to the engine */
 void kv__node_schedule(struct kv_node *n, struct kv_job *job);
 bool kv__apply_turn(struct kv_node *n);	  /* runs the loop's own jobs; false when there were none */
 void kv__apply_commit(struct kv_node *n); /* the engine gets all that the loop has executed */

@@ -48,6 +48,11 @@ void kv__file_write(struct kv_node *n, const char *name, struct slice bytes, kv_
 	kv_worker_push(n->back, &job->work);
 }
 
+bool kv__file_has(const struct kv_node *n, struct dec *d, uint32_t group)
+{
+	return group < n->birth.group_count || dec_rest(d).len > 0;
+}
+
 /* The log may hold values below a snapshot's slot that were never chosen, and can be cut only after the
  * install. A start that comes in between must not take them for the history of its state. */
 void kv__installed_write(struct node_group *g, uint64_t slot, kv_file_done_fn *done, void *ctx)
@@ -71,7 +76,7 @@ int kv__installed_load(struct kv_node *n, struct msg *m)
 	int err = datadir_read(&n->dir, INSTALLED, &b, m);
 
 	dec_init(&d, buf_slice(&b));
-	for (uint32_t i = 0; !err && i < n->group_count; i++) {
+	for (uint32_t i = 0; !err && i < n->group_count && kv__file_has(n, &d, i); i++) {
 		struct node_group *g = n->list[i];
 		struct wal_record mark = {.type = WAL_MARK, .group = i};
 		uint64_t applied = kv_apply_applied(g->apply);

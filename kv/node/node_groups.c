@@ -1,4 +1,4 @@
-/* The groups, made at start or at init. The engine says which of them have a state on this node. */
+/* The groups, made at start, at init, or at their birth. The engine says which of them have a state on this node. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -105,18 +105,27 @@ static void paxos_config_of(struct kv_node *n, const struct node_group *g,
 		out->timing.lease = 0;
 }
 
-static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
+/* It may write to the engine. @listed: the group in the roster. */
+static int open_state(struct node_group *g, const struct kv_roster_group *listed, struct msg *m)
 {
-	struct kv_apply_config ac = {.group = g->id, .engine = n->engine, .layout = &n->birth};
+	struct kv_node *n = g->node;
+	struct kv_apply_config ac = {
+		.group = g->id, .engine = n->engine, .layout = &n->birth, .born = listed};
+
+	ac.foreign = g->id < n->birth.group_count ? !is_member(&n->birth.groups[g->id], n->cfg.id)
+						  : !kv_members_have(&listed->founders, n->cfg.id);
+	tsm_config_default(&ac.tsm);
+	ac.tsm.lock_wait_ns_max = FAILPOINT_TUNE("PAXFS_LOCK_WAIT_NS", ac.tsm.lock_wait_ns_max);
+	return kv_apply_open(&ac, &g->apply, m);
+}
+
+/* @m: of open_state. */
+static int make_replica(struct node_group *g, struct msg *m)
+{
+	struct kv_node *n = g->node;
 	struct kv_replica_config rc = {.io = &kv__node_io, .io_ctx = n, .user = g};
 	int err;
 
-	ac.foreign = !is_member(&n->birth.groups[g->id], n->cfg.id);
-	tsm_config_default(&ac.tsm);
-	ac.tsm.lock_wait_ns_max = FAILPOINT_TUNE("PAXFS_LOCK_WAIT_NS", ac.tsm.lock_wait_ns_max);
-	err = kv_apply_open(&ac, &g->apply, m);
-	if (err)
-		return err;
 	if (kv_apply_failed(g->apply))
 		log_error("%s", m->text);
 	kv__scrub_load(g);
@@ -131,49 +140,124 @@ static int make_group(struct kv_node *n, struct node_group *g, struct msg *m)
 	return 0;
 }
 
+static struct node_group *group_new(struct kv_node *n, uint32_t id)
+{
+	struct node_group *g = mem_must_alloc(sizeof(*g));
+
+	g->node = n;
+	g->id = id;
+	g->timer.fire = on_group_timer;
+	return g;
+}
+
 int kv__groups_make(struct kv_node *n, struct msg *m)
 {
 	int err = 0;
 
 	n->group_count = n->layout.group_count;
-	n->list = mem_must_alloc(sizeof(struct node_group *) * n->group_count);
-	for (uint32_t i = 0; i < n->group_count; i++) {
-		struct node_group *g = mem_must_alloc(sizeof(*g));
-
-		g->node = n;
-		g->layout = &n->layout.groups[i];
-		g->id = i;
-		g->timer.fire = on_group_timer;
-		n->list[i] = g;
-	}
+	n->list = mem_must_alloc(sizeof(struct node_group *) * GROUPS_MAX);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		n->list[i] = group_new(n, i);
 	for (uint32_t i = 0; !err && i < n->group_count; i++)
-		err = make_group(n, n->list[i], m);
+		if ((err = open_state(n->list[i], &n->roster.groups[i], m)) == 0)
+			err = make_replica(n->list[i], m);
 	if (!err)
 		kv__groups_share(n);
 	return err;
 }
 
+static int start_group(struct node_group *g, struct msg *m)
+{
+	struct kv_time t = kv__now(g->node);
+	bool blank = kv_apply_applied(g->apply) == 0;
+	int err = kv__repair_start(g, &t);
+	struct paxos_status s;
+
+	if (err)
+		return msg_set(m, err,
+			       "group %u: log entries are missing after the last one that the engine "
+			       "has applied; empty the directory and start a new node with --join",
+			       g->id);
+	kv_replica_status(g->replica, t.mono_ns, &s);
+	g->scrub.replayed = blank ? s.last : 0;
+	kv_replica_set_boot(g->replica, g->node->boot);
+	kv__touch(g);
+	return 0;
+}
+
 int kv__groups_start(struct kv_node *n, struct msg *m)
 {
+	int err = 0;
+
+	for (uint32_t i = 0; !err && i < n->group_count; i++)
+		err = start_group(n->list[i], m);
+	return err ? err : kv__rescue_load(n, m);
+}
+
+/* ---- births (README.md, "New groups") ---- */
+
+struct birth { /* of one group; the apply thread opens its state */
+	struct kv_work work;
+	struct node_group *group;
+	struct kv_roster_group listed;
+	int err;
+	struct msg m;
+};
+
+static void open_born(struct kv_work *w)
+{
+	struct birth *b = container_of(w, struct birth, work);
+
+	b->err = open_state(b->group, &b->listed, &b->m);
+}
+
+static void start_born(struct birth *b)
+{
+	struct node_group *g = b->group;
+	struct kv_node *n = g->node;
 	struct kv_time t = kv__now(n);
 
-	for (uint32_t i = 0; i < n->group_count; i++) {
-		bool blank = kv_apply_applied(n->list[i]->apply) == 0;
-		int err = kv__repair_start(n->list[i], &t);
-		struct paxos_status s;
+	CHECK(g->id == n->group_count);
+	n->list[n->group_count++] = g;
+	if (b->err || make_replica(g, &b->m) != 0 || start_group(g, &b->m) != 0)
+		logger_die("%s", b->m.text);
+	kv__peers_add_group(n);
+	if (n->rescue.halted_below)
+		kv_replica_halt(g->replica, n->rescue.halted_below, &t);
+	if (n->fenced)
+		kv_replica_refuse(g->replica, ERR_AMNESIA, n->fence);
+	kv__groups_share(n);
+	kv__tend_soon(n);
+}
 
-		if (err)
-			return msg_set(m, err,
-				       "group %u: log entries are missing after the last one that "
-				       "the engine has applied; empty the directory and start a new "
-				       "node with --join",
-				       n->list[i]->id);
-		kv_replica_status(n->list[i]->replica, t.mono_ns, &s);
-		n->list[i]->scrub.replayed = blank ? s.last : 0;
-		kv_replica_set_boot(n->list[i]->replica, n->boot);
-		kv__touch(n->list[i]);
+static void born(struct kv_work *w)
+{
+	struct birth *b = container_of(w, struct birth, work);
+	struct kv_node *n = b->group->node;
+
+	n->growing = false;
+	if (n->closed) {
+		kv_apply_close(b->group->apply);
+		mem_free(b->group);
+	} else {
+		start_born(b);
+		kv__groups_grow(n);
 	}
-	return kv__rescue_load(n, m);
+	mem_free(b);
+}
+
+void kv__groups_grow(struct kv_node *n)
+{
+	struct birth *b;
+
+	if (n->growing || n->stopping || n->closed || n->group_count >= n->membership.groups_saved)
+		return;
+	b = mem_must_alloc(sizeof(*b));
+	b->work = (struct kv_work){.run = open_born, .done = born};
+	b->group = group_new(n, n->group_count);
+	b->listed = n->roster.groups[n->group_count];
+	n->growing = true;
+	kv__apply_push(n, &b->work);
 }
 
 /* The threads have ended, all callers were answered. */

@@ -48,7 +48,6 @@ struct node_conn { /* an incoming connection */
 struct node_group { /* each group of the cluster has one, with or without a state */
 	struct kv_node *node;
 	uint32_t id;
-	const struct kv_layout_group *layout;
 	struct kv_replica *replica;
 	struct kv_apply *apply;
 	struct env_timer timer;
@@ -107,7 +106,8 @@ struct kv_node {
 	struct buf birth_bytes, layout_bytes, roster_bytes;
 	struct node_group *groups[GROUPS_MAX]; /* by id; NULL: it has no state here */
 	struct node_group **list;	       /* by id, all */
-	uint32_t group_count;
+	uint32_t group_count;		       /* the roster may have more: see kv__groups_grow */
+	bool growing;
 	TAILQ_HEAD(, node_group) touched;
 	uint32_t hint[GROUPS_MAX];  /* leaders of groups, from where their messages came, */
 	uint64_t hint_ns[GROUPS_MAX]; /* and when */
@@ -152,6 +152,8 @@ uint32_t kv__leader_of(struct kv_node *n, uint32_t group); /* 0: unknown */
 /* ---- node_groups.c ---- */
 int kv__groups_make(struct kv_node *n, struct msg *m); /* for n->layout */
 int kv__groups_start(struct kv_node *n, struct msg *m);
+/* Begins to make the groups that the roster on disk has, and `list` has not. */
+void kv__groups_grow(struct kv_node *n);
 void kv__groups_free(struct kv_node *n);
 void kv__groups_share(struct kv_node *n); /* log and grants, among those that have a state */
 bool kv__is_birth(const struct kv_layout *l); /* could `init` have made it? */
@@ -164,6 +166,8 @@ int kv__init_cluster(struct kv_node *n, struct slice bytes, struct msg *m);
 typedef void kv_file_done_fn(void *ctx, int err);
 void kv__file_write(struct kv_node *n, const char *name, struct slice bytes, kv_file_done_fn *done,
 		    void *ctx); /* @name is static, @bytes are copied */
+/* Is the next record in @d, a file by group, that of @group? The file may be older than the group. */
+bool kv__file_has(const struct kv_node *n, struct dec *d, uint32_t group);
 void kv__installed_write(struct node_group *g, uint64_t slot, kv_file_done_fn *done, void *ctx);
 int kv__installed_load(struct kv_node *n, struct msg *m); /* between replay and start */
 

@@ -193,6 +193,16 @@ void kv__peers_make(struct kv_node *n)
 	}
 }
 
+void kv__peers_add_group(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
+
+		p->acks = mem_must_realloc(p->acks, sizeof(*p->acks) * n->group_count);
+		p->acks[n->group_count - 1] = (struct kv_acks){.group = n->group_count - 1};
+	}
+}
+
 /* Has it left its address to an active node? */
 static bool is_displaced(const struct kv_node *n, const struct kv_roster_node *node)
 {

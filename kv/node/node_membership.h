@@ -17,6 +17,7 @@ struct node_group;
 struct node_membership {
 	/* node_roster.c */
 	uint64_t roster_saved, roster_saving; /* versions */
+	uint32_t groups_saved, groups_saving; /* that these have */
 	bool outgrown; /* nodes or members are not those of birth, or once were not */
 
 	/* node_tend.c, node_steward.c, node_report.c */

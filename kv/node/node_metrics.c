@@ -80,7 +80,7 @@ static void put_group(const struct node_group *g, struct metrics *m)
 
 	snprintf(id, sizeof(id), "%u", g->id);
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
-	metrics_put(m, METRIC_group_members, id, NULL, g->layout->member_count);
+	metrics_put(m, METRIC_group_members, id, NULL, g->node->roster.groups[g->id].members.count);
 	if (!g->node->groups[g->id])
 		return;
 	metrics_put(m, METRIC_group_leader, id, NULL, serving);

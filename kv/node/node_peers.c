@@ -217,16 +217,16 @@ static bool has_forgotten(struct kv_node *n, const struct kv_hello *h, uint32_t 
 	for (uint32_t i = 0; i < h->count; i++) {
 		const struct kv_acks *a = &h->acks[i];
 		struct node_group *g = a->group < n->group_count ? n->list[a->group] : NULL;
-		uint64_t ballot = a->old_ballot, slot = a->old_slot, promised, last;
+		uint64_t ballot = a->old_ballot, slot = a->old_slot, promised = 0, last = 0;
 
-		if (!g)
-			continue;
 		if (h->to_boot != n->boot) {
 			raise(&ballot, a->ballot);
 			raise(&slot, a->slot);
 		}
-		kv_replica_restored(g->replica, &promised, &last);
-		raise(&last, g->installed); /* chosen slots that only a lost engine may have had */
+		if (g) { /* else the directory is older than the group */
+			kv_replica_restored(g->replica, &promised, &last);
+			raise(&last, g->installed); /* chosen slots that only a lost engine may have had */
+		}
 		if (ballot > promised || slot > last) {
 			*group = a->group;
 			return true;

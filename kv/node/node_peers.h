@@ -44,6 +44,7 @@ struct node_peers {
 void kv__peers_make(struct kv_node *n); /* their memory; then peers_load; then connect */
 int kv__peers_connect(struct kv_node *n);
 void kv__peers_follow(struct kv_node *n); /* the roster has changed */
+void kv__peers_add_group(struct kv_node *n); /* `list` has one more */
 void kv__peers_free(struct kv_node *n);
 struct node_peer *kv__peer(struct kv_node *n, uint32_t id); /* NULL: not another node */
 void kv__peer_move(struct node_peer *p, const char *address);

@@ -272,11 +272,12 @@ void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r)
 {
 	p->report_ns = env_mono_ns(p->node->env);
 	for (uint32_t i = 0; i < p->node->group_count; i++) {
-		if (r && (r->groups[i].holds != KV_HOLDS_STATE ||
+		if (r && (kv_report_group(r, i)->holds != KV_HOLDS_STATE ||
 			  (r->rebuilds && p->id < p->node->cfg.id)))
 			p->stands_in[i] = STAND_IN_NONE;
 		else
-			p->stands_in[i] = r && r->groups[i].repair ? STAND_IN_DAMAGED : STAND_IN_SOUND;
+			p->stands_in[i] =
+				r && kv_report_group(r, i)->repair ? STAND_IN_DAMAGED : STAND_IN_SOUND;
 	}
 }
 

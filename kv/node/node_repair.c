@@ -99,7 +99,7 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 	int err = datadir_read(&n->dir, DAMAGED, &b, m);
 
 	dec_init(&d, buf_slice(&b));
-	for (uint32_t i = 0; !err && i < n->group_count; i++) {
+	for (uint32_t i = 0; !err && i < n->group_count && kv__file_has(n, &d, i); i++) {
 		uint64_t damage = dec_u64_max(&d, KV_LOST);
 		struct slice text = dec_bytes(&d, 95);
 		char why[96];

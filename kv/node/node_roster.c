@@ -22,7 +22,7 @@ bool kv__lacks_mark(const struct kv_node *n, uint32_t mark)
 
 static bool has_changed(const struct kv_node *n)
 {
-	bool changed = n->roster.node_count != n->birth.node_count;
+	bool changed = n->roster.reshaped || n->roster.node_count != n->birth.node_count;
 
 	for (uint32_t i = 0; !changed && i < n->birth.node_count; i++)
 		changed = strcmp(n->roster.nodes[i].address, n->birth.nodes[i].address) != 0;
@@ -122,9 +122,21 @@ int kv__roster_mark(struct kv_node *n, uint32_t level, struct msg *m)
 	return 0;
 }
 
+/* Groups never end, and exactly those that `init` has not made have founders. */
+static bool continues(const struct kv_node *n, const struct kv_roster *r)
+{
+	bool fits = r->group_count >= n->roster.group_count && kv_roster_node(r, n->cfg.id) &&
+		    memcmp(r->cluster, n->roster.cluster, sizeof(r->cluster)) == 0;
+
+	for (uint32_t i = 0; fits && i < r->group_count; i++)
+		fits = (r->groups[i].founders.count > 0) == (i >= n->birth.group_count);
+	return fits;
+}
+
 static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 {
 	bool was_marked = kv__is_marked(n);
+	uint32_t mark = n->dir.level;
 	struct kv_roster r;
 	int err;
 
@@ -132,16 +144,17 @@ static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 		return 0;
 	if (kv_roster_decode(bytes, &r) != 0)
 		return msg_set(m, ERR_CORRUPT, "the membership record is malformed");
-	if (r.group_count != n->roster.group_count || !kv_roster_node(&r, n->cfg.id) ||
-	    memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) != 0)
+	if (!continues(n, &r))
 		err = msg_set(m, ERR_IDENTITY, "the membership record belongs to another cluster");
 	else
-		err = mark_directory(n, KV_LEVEL_ROSTER, m);
+		err = mark_directory(n, r.reshaped ? KV_LEVEL_SHARDS : KV_LEVEL_ROSTER, m);
 	kv_roster_release(err ? &r : &n->roster);
 	if (err)
 		return err;
 	n->roster = r;
 	follow(n, was_marked);
+	if (n->dir.level > mark && n->dir.level > KV_LEVEL_ROSTER)
+		kv__greet_all(n);
 	return 0;
 }
 
@@ -168,6 +181,7 @@ int kv__roster_load(struct kv_node *n, struct msg *m)
 	if (!err && (err = take(n, buf_slice(&b), m)) != 0)
 		msg_wrap(m, err, "%s/" ROSTER, n->dir.path);
 	n->membership.roster_saved = n->roster.version;
+	n->membership.groups_saved = n->roster.group_count;
 	buf_release(&b);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }
@@ -198,7 +212,9 @@ static void saved(void *ctx, int err)
 
 	if (!err) {
 		n->membership.roster_saved = n->membership.roster_saving;
+		n->membership.groups_saved = n->membership.groups_saving;
 		kv__rescue_restrain(n);
+		kv__groups_grow(n);
 		kv__tend_soon(n);
 	}
 	n->membership.roster_saving = 0;
@@ -211,6 +227,7 @@ void kv__roster_save(struct kv_node *n)
 		return;
 	FAILPOINT(roster_unsaved);
 	n->membership.roster_saving = n->roster.version;
+	n->membership.groups_saving = n->roster.group_count;
 	kv__file_write(n, ROSTER, buf_slice(&n->roster_bytes), saved, n);
 }
 

@@ -34,10 +34,11 @@ uint64_t kv_resident_bytes(void)
 
 static uint32_t members_up(const struct node_group *g)
 {
+	const struct kv_members *members = &g->node->roster.groups[g->id].members;
 	uint32_t up = 0;
 
-	for (uint32_t i = 0; i < g->layout->member_count; i++) {
-		uint32_t id = g->layout->members[i];
+	for (uint32_t i = 0; i < members->count; i++) {
+		uint32_t id = members->ids[i];
 		struct node_peer *p = kv__peer(g->node, id);
 
 		up += id == g->node->cfg.id || (p && p->up);
@@ -69,7 +70,7 @@ static void make_note(const struct node_group *g, const struct paxos_status *s,
 			 (unsigned long long)(oldest_write_ns / NS_PER_MS));
 	else if (s->leader == 0)
 		snprintf(out, size, "no leader known; %u of %u members connected", members_up(g),
-			 g->layout->member_count);
+			 g->node->roster.groups[g->id].members.count);
 	else if (s->role == PAXOS_LEADER && !s->serving)
 		snprintf(out, size, "elected, takes over at slot %llu",
 			 (unsigned long long)s->last);

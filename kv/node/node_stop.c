@@ -10,8 +10,10 @@
 /* Is there anybody to hand over to? */
 static bool may_hand_over(const struct node_group *g)
 {
-	for (uint32_t i = 0; i < g->layout->member_count; i++) {
-		struct node_peer *p = kv__peer(g->node, g->layout->members[i]);
+	const struct kv_members *members = &g->node->roster.groups[g->id].members;
+
+	for (uint32_t i = 0; i < members->count; i++) {
+		struct node_peer *p = kv__peer(g->node, members->ids[i]);
 
 		if (p && p->up)
 			return true;

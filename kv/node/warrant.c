@@ -186,7 +186,7 @@ int kv_warrant_of(const struct kv_access *a, struct kv_identity who, uint32_t gr
 	int err = tsm_command_outline(command, 0, &h.q);
 
 	if (!err && h.q.last_group >= group_count) /* its other parts would hold their locks */
-		err = ERR_PROTO;
+		err = ERR_BUSY;			   /* this node may lag */
 	if (!err)
 		err = check_command(&h);
 	*out = who.role < KV_ROLE_MOUNT ? h.warrant : (struct kv_warrant){.id = h.warrant.id};

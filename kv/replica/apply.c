@@ -449,17 +449,27 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 
 /* ---- opening ---- */
 
+static struct paxos_epoch first_epoch(const struct kv_apply_config *cfg)
+{
+	const struct kv_layout_group *g = kv_layout_group(cfg->layout, cfg->group);
+	struct paxos_epoch e = {.number = 1, .level = 1};
+
+	CHECK(g || (cfg->born && cfg->born->founders.count > 0));
+	if (!g) {
+		e.number = cfg->born->first_epoch;
+		e.level = KV_LEVEL_SHARDS;
+	}
+	e.member_count = g ? g->member_count : cfg->born->founders.count;
+	memcpy(e.members, g ? g->members : cfg->born->founders.ids, sizeof(e.members));
+	e.founder = e.members[0];
+	return e;
+}
+
 static int load_state(struct kv_apply *a, const struct kv_apply_config *cfg)
 {
-	const struct kv_layout_group *born = kv_layout_group(cfg->layout, a->group);
 	int err;
 
-	CHECK(born != NULL);
-	a->epoch = (struct paxos_epoch){.number = 1,
-					.member_count = born->member_count,
-					.founder = born->members[0],
-					.level = 1};
-	memcpy(a->epoch.members, born->members, sizeof(born->members));
+	a->epoch = first_epoch(cfg);
 	err = apply_epoch_load(a->engine, &a->epoch, &a->vacant);
 	if (err || a->vacant)
 		return err;

@@ -9,6 +9,7 @@
 #include "consensus/paxos.h"
 #include "kv/engine/engine.h"
 #include "kv/layout.h"
+#include "kv/roster/roster.h"
 #include "kv/work.h"
 #include "txn/tsm.h"
 
@@ -100,6 +101,7 @@ struct kv_apply_config {
 	uint32_t group;
 	struct engine *engine;		/* borrowed */
 	const struct kv_layout *layout; /* of birth, for the initial state; borrowed during the call */
+	const struct kv_roster_group *born; /* likewise, for a group that `layout` lacks */
 	bool foreign;			/* this node was not born a member: it gets no initial state */
 	struct tsm_config tsm;		/* group and store are filled in */
 };

@@ -44,4 +44,9 @@ int kv_plan_check_leaving(const struct kv_roster *r, const struct kv_survey *s, 
 int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uint32_t group,
 		       uint32_t node, struct msg *m);
 
+/* Appends an empty group to @r, with as many copies as the nodes allow, and no fewer than meta has. The
+ * caller has checked the level. ERR_CONDITION: @r is unchanged, and @m says why. */
+int kv_plan_add_group(struct kv_roster *r, const struct kv_survey *s, struct msg *m);
+int kv_plan_check_groups(uint64_t last, struct msg *m); /* may a group have this id? ERR_CONDITION */
+
 #endif

@@ -103,9 +103,9 @@ static enum plan_health examine(const struct plan *p, const struct plan_group *g
 	bool active = p->node[node]->state == KV_NODE_ACTIVE;
 	bool learns = !kv_members_have(&p->roster->groups[g->id].members, node);
 
-	if (report && (report->fenced || report->groups[g->id].holds == KV_HOLDS_DAMAGED))
+	if (report && (report->fenced || kv_report_group(report, g->id)->holds == KV_HOLDS_DAMAGED))
 		return PLAN_LOST;
-	if (!report || (!learns && report->groups[g->id].holds != KV_HOLDS_STATE))
+	if (!report || (!learns && kv_report_group(report, g->id)->holds != KV_HOLDS_STATE))
 		return active ? PLAN_SILENT : PLAN_LOST;
 	if (!active)
 		return PLAN_LEAVING;

@@ -69,7 +69,7 @@ static bool reports(const struct plan *p, const struct plan_group *g, const stru
 {
 	const struct kv_report *report = p->survey->of[n->id];
 
-	return report && report->groups[g->id].holds == what;
+	return report && kv_report_group(report, g->id)->holds == what;
 }
 
 bool plan__may_take(const struct plan *p, const struct plan_group *g, const struct plan_node *n)

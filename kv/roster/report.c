@@ -166,8 +166,14 @@ void kv_report_release(struct kv_report *r)
 
 bool kv_report_fits(const struct kv_report *r, const struct kv_roster *roster)
 {
-	return r->group_count == roster->group_count &&
-	       memcmp(r->cluster, roster->cluster, sizeof(r->cluster)) == 0;
+	return r->group_count > 0 && memcmp(r->cluster, roster->cluster, sizeof(r->cluster)) == 0;
+}
+
+const struct kv_group_report *kv_report_group(const struct kv_report *r, uint32_t group)
+{
+	static const struct kv_group_report unknown;
+
+	return group < r->group_count ? &r->groups[group] : &unknown;
 }
 
 const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint32_t node,
@@ -175,7 +181,7 @@ const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint3
 {
 	const struct kv_report *r = s->of[node];
 
-	return r && r->groups[group].holds == KV_HOLDS_STATE ? &r->groups[group] : NULL;
+	return r && kv_report_group(r, group)->holds == KV_HOLDS_STATE ? &r->groups[group] : NULL;
 }
 
 /* Reports differ in age: of two that claim to serve, the one with the longer log is the later. */
@@ -244,6 +250,8 @@ uint32_t kv_survey_level(const struct kv_survey *s, const struct kv_roster *r, u
 {
 	uint32_t lowest = UINT32_MAX;
 
+	if (r->reshaped && unheard < KV_LEVEL_SHARDS)
+		unheard = KV_LEVEL_SHARDS;
 	for (uint32_t group = 0; group < r->group_count; group++) {
 		uint32_t level = group_level(s, r, group, unheard);
 

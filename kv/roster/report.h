@@ -61,7 +61,7 @@ struct kv_report {
 	uint64_t disk_total, disk_free;	       /* bytes; both 0: not known */
 	bool fenced;			       /* it has lost data, and votes no more */
 	bool rebuilds;			       /* it is about to go down for a new engine */
-	struct kv_group_report *groups;	       /* by id, all of the cluster; owned */
+	struct kv_group_report *groups;	       /* by id; owned. Read by kv_report_group */
 	uint32_t group_count;
 	struct kv_shard_report *shards; /* of the groups that it leads, ascending; owned */
 	uint32_t shard_count;
@@ -69,7 +69,10 @@ struct kv_report {
 void kv_report_encode(struct buf *out, const struct kv_report *r);
 int kv_report_decode(struct slice in, struct kv_report *out); /* ERR_PROTO */
 void kv_report_release(struct kv_report *r);		      /* takes a zeroed one */
-bool kv_report_fits(const struct kv_report *r, const struct kv_roster *roster); /* cluster, groups */
+/* Is it of that cluster? It may have fewer or more groups than @roster: one of the two lags. */
+bool kv_report_fits(const struct kv_report *r, const struct kv_roster *roster);
+/* Never NULL: a node holds nothing of a group that it does not know yet. */
+const struct kv_group_report *kv_report_group(const struct kv_report *r, uint32_t group);
 
 struct kv_survey {
 	const struct kv_report *of[NODES_MAX]; /* by id; borrowed; each fits. NULL: it is silent */

@@ -63,6 +63,7 @@ struct kv_roster_group {
 	bool pinned;		  /* an operator chose the members: only repairs change them */
 	uint32_t leader;	  /* an operator chose it; 0: the balancer does */
 	struct kv_members founders; /* of its first epoch; none: `init` made it */
+	uint64_t first_epoch;	    /* with founders: its number */
 	bool drains;		    /* by an operator's wish, its shards move away and it gets none */
 };
 
@@ -127,6 +128,7 @@ void kv_roster_begin_move(struct kv_roster *r, uint32_t group, const struct kv_m
 
 /* ---- shards: roster_shards.c; all that change something set `reshaped` ---- */
 
+void kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders); /* it gets none */
 void kv_roster_deal_shards(struct kv_roster *r); /* as `init` does for so many groups */
 uint32_t kv_roster_shard_of(const struct kv_roster *r, uint32_t place); /* an index */
 uint32_t kv_roster_shard_end(const struct kv_roster *r, uint32_t index);

@@ -27,6 +27,8 @@ static void encode_shape(struct buf *out, const struct kv_roster *r)
 {
 	for (const struct kv_roster_group *g = r->groups; g < r->groups + r->group_count; g++) {
 		kv_members_encode(out, &g->founders);
+		if (g->founders.count > 0)
+			enc_u64(out, g->first_epoch);
 		enc_bool(out, g->drains);
 	}
 	enc_u64(out, r->shard_count);
@@ -187,6 +189,8 @@ static void decode_shape(struct dec *d, struct kv_roster *r)
 {
 	for (struct kv_roster_group *g = r->groups; g < r->groups + r->group_count; g++) {
 		decode_known(d, r, &g->founders);
+		if (g->founders.count > 0 && (g->first_epoch = dec_u64_max(d, g->epoch)) == 0)
+			dec_fail(d);
 		g->drains = dec_bool(d);
 	}
 	r->shard_count = dec_count(d, KV_PLACES);

@@ -3,6 +3,18 @@
 #include "base/mem.h"
 #include "kv/roster/roster.h"
 
+/* Epoch 1 takes no learners, and replicas below a rescue's epoch stay halted. */
+void kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders)
+{
+	uint64_t epoch = r->rescue.epoch > 1 ? r->rescue.epoch + 1 : 2;
+
+	CHECK(r->group_count < GROUPS_MAX && kv_members_ok(founders));
+	r->groups = mem_must_realloc(r->groups, sizeof(*r->groups) * (r->group_count + 1));
+	r->groups[r->group_count++] = (struct kv_roster_group){
+		.epoch = epoch, .members = *founders, .founders = *founders, .first_epoch = epoch};
+	r->reshaped = true;
+}
+
 void kv_roster_deal_shards(struct kv_roster *r)
 {
 	uint32_t groups = r->group_count > 0 ? r->group_count - 1 : 0;

@@ -1,5 +1,6 @@
 /* Requests that change the shard map. Each may be repeated, and finds its work done then. */
 #include "base/err.h"
+#include "kv/roster/plan.h"
 #include "kv/roster/steer.h"
 
 struct request {
@@ -174,6 +175,15 @@ static int drain(const struct request *x)
 	return 0;
 }
 
+static int add_groups(const struct request *x)
+{
+	int err = kv_plan_check_groups(x->q->number, x->m);
+
+	while (!err && x->roster->group_count <= x->q->number)
+		err = kv_plan_add_group(x->roster, x->survey, x->m);
+	return err;
+}
+
 int kv_steer_apply_progress(struct kv_roster *r, const struct kv_steer *q, struct msg *m)
 {
 	struct kv_shard_move *move = kv_roster_move_of(r, q->group);
@@ -196,6 +206,8 @@ int kv_steer_apply_shards(struct kv_roster *r, const struct kv_survey *s, const 
 
 	if (!r->reshaped && kv_survey_level(s, r, KV_LEVEL_ROSTER) < KV_LEVEL_SHARDS)
 		return msg_set(m, ERR_LEVEL, "%s", err_text(ERR_LEVEL));
+	if (q->op == KV_STEER_GROUPS)
+		return add_groups(&x);
 	if (q->op == KV_STEER_DRAIN_GROUP)
 		return drain(&x);
 	if (q->op > KV_STEER_MOVE)

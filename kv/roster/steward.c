@@ -42,8 +42,8 @@ static void note_progress(struct steward_node *n, const struct kv_roster *roster
 	bool learns = false;
 
 	for (uint32_t i = 0; i < roster->group_count; i++) {
-		copied += n->report.groups[i].copied;
-		learns |= n->report.groups[i].holds != KV_HOLDS_STATE &&
+		copied += kv_report_group(&n->report, i)->copied;
+		learns |= kv_report_group(&n->report, i)->holds != KV_HOLDS_STATE &&
 			  kv_members_have(&roster->groups[i].target, n->report.node);
 	}
 	if (!learns || copied != n->copied || n->copied_ns == 0)

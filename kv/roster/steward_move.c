@@ -118,11 +118,12 @@ static const char *trouble(const struct kv_steward *s, uint32_t node, uint32_t g
 
 	if (!r)
 		return steward__silence(s, node) >= GIVE_UP_NS ? "does not answer" : NULL;
-	if (r->fenced || r->groups[group].holds == KV_HOLDS_DAMAGED)
+	if (r->fenced || kv_report_group(r, group)->holds == KV_HOLDS_DAMAGED)
 		return "has damaged data";
-	if (r->groups[group].holds != KV_HOLDS_STATE && s->now_ns > s->nodes[node].copied_ns + STUCK_NS)
+	if (kv_report_group(r, group)->holds != KV_HOLDS_STATE &&
+	    s->now_ns > s->nodes[node].copied_ns + STUCK_NS)
 		return "gets no snapshot";
-	return r->groups[group].holds == KV_HOLDS_NO_ROOM ? "lacks free space" : NULL;
+	return kv_report_group(r, group)->holds == KV_HOLDS_NO_ROOM ? "lacks free space" : NULL;
 }
 
 static bool is_hopeless(struct kv_steward *s, const struct kv_roster *next, uint32_t group)

@@ -46,7 +46,7 @@ struct census_share census_share(const struct census *c, uint32_t node)
 		} else if (kv_members_have(&g->target, node)) {
 			s.arriving++;
 		} else if (g->move == KV_MOVE_SETTLING) {
-			s.settling += !r || r->groups[i].holds != KV_HOLDS_NOTHING;
+			s.settling += !r || kv_report_group(r, i)->holds != KV_HOLDS_NOTHING;
 		}
 		if (r && kv_survey_leader(&c->survey, &c->roster, i) == node) {
 			s.leaders++;
@@ -89,7 +89,8 @@ static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
 	const struct kv_report *r = c->survey.of[node];
 
 	return r && !r->fenced && !census_is_cut_off(c, node) &&
-	       r->groups[group].holds != KV_HOLDS_DAMAGED && !r->groups[group].repair &&
+	       kv_report_group(r, group)->holds != KV_HOLDS_DAMAGED &&
+	       !kv_report_group(r, group)->repair &&
 	       r->groups[group].epoch >= c->roster.rescue.epoch; /* else it is halted */
 }
 
@@ -112,7 +113,7 @@ static enum kv_repair repair_of(const struct census *c, uint32_t node, uint32_t 
 {
 	const struct kv_report *r = c->survey.of[node];
 
-	return r && !r->fenced ? r->groups[group].repair : KV_REPAIR_NONE;
+	return r && !r->fenced ? kv_report_group(r, group)->repair : KV_REPAIR_NONE;
 }
 
 /* A damaged replica keeps its votes, so it is no reason for a rescue. False: it says nothing. */
@@ -253,7 +254,7 @@ static void tell_copied(const struct census *c, uint32_t group, struct msg *m)
 
 		if (kv_members_have(&g->members, id) || kv_survey_replica(&c->survey, id, group))
 			continue;
-		if (!r || r->groups[group].holds == KV_HOLDS_NO_ROOM) {
+		if (!r || kv_report_group(r, group)->holds == KV_HOLDS_NO_ROOM) {
 			msg_add(m, ": node %u %s", id, r ? "lacks free space" : "does not answer");
 			return;
 		}
@@ -384,7 +385,7 @@ bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 		if (holds == KV_HOLDS_DAMAGED || holds == KV_HOLDS_NO_ROOM) {
 			msg_add(m, "has %s group %u%s",
 				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no space for", i,
-				repairs[r->groups[i].repair]);
+				repairs[kv_report_group(r, i)->repair]);
 			return true;
 		}
 	}

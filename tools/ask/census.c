@@ -73,7 +73,6 @@ bool census_offer(struct census *c, struct slice papers)
 	if (kv_papers_decode(papers, &p) != 0 || kv_roster_decode(p.roster, &r) != 0)
 		return false;
 	if ((c->has_papers && r.version <= c->roster.version) ||
-	    r.group_count != c->roster.group_count ||
 	    memcmp(r.cluster, c->roster.cluster, sizeof(r.cluster)) != 0) {
 		kv_roster_release(&r);
 		return false;
@@ -82,7 +81,7 @@ bool census_offer(struct census *c, struct slice papers)
 	c->roster = r;
 	c->has_papers = true;
 	if (c->way.memory && kv_layout_decode(p.birth, &l) == 0) {
-		if (l.group_count == r.group_count) {
+		if (l.group_count == r.group_count || r.reshaped) {
 			kv_roster_update_layout(&r, &l);
 			c->way.memory->learn(c->way.memory, &l);
 		}

@@ -235,7 +235,7 @@ static void a_reader_keeps_no_locks(void)
 	CHECK_INT_EQ(send_with(reader, (struct tsm_request){.client = id_of(reader), .lock_only = true}),
 		     ERR_ACCESS);
 	txn_get(&m, slice_str("3a"));
-	CHECK_INT_EQ(send_as(reader, id_of(reader)), ERR_PROTO);
+	CHECK_INT_EQ(send_as(reader, id_of(reader)), ERR_BUSY);
 }
 
 static void a_reader_holds_up_no_renewal(void)

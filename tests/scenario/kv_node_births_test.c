@@ -1,0 +1,230 @@
+/* Groups are born while real nodes run, stop and lose files. */
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "base/err.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_guest.h"
+
+static struct kvf f;
+
+/* ---- the operator ---- */
+
+struct wish { /* of one node about one group */
+	uint32_t node, group;
+	enum kv_holding holds;
+	uint64_t applied; /* at least */
+};
+
+static bool report_of(uint32_t node, struct kv_report *out)
+{
+	struct buf reply = BUF_INIT;
+	bool ok = kvf_call(&f, node, KV_REPORT, (struct slice){0}, NS_PER_S, &reply, NULL) == 0 &&
+		  kv_report_decode(buf_slice(&reply), out) == 0;
+
+	buf_release(&reply);
+	return ok;
+}
+
+static bool is_met(struct kvf *k, void *ctx)
+{
+	const struct wish *w = ctx;
+	struct kv_report r = {0};
+	bool ok = report_of(w->node, &r) && w->group < r.group_count &&
+		  r.groups[w->group].holds == w->holds && r.groups[w->group].applied >= w->applied;
+
+	(void)k;
+	kv_report_release(&r);
+	return ok;
+}
+
+static void await_state(uint32_t node, uint32_t group)
+{
+	CHECK_TRUE(kvf_wait(&f, is_met, &(struct wish){node, group, KV_HOLDS_STATE, 1}));
+}
+
+static void await_nothing(uint32_t node, uint32_t group)
+{
+	CHECK_TRUE(kvf_wait(&f, is_met, &(struct wish){node, group, KV_HOLDS_NOTHING, 0}));
+}
+
+static int add_up_to(uint32_t last)
+{
+	return kvf_steer(&f, &(struct kv_steer){KV_STEER_GROUPS, .number = last});
+}
+
+static bool is_granted(struct kvf *k, void *ctx)
+{
+	return kvf_steer(k, ctx) == 0;
+}
+
+static void place(uint32_t group, struct kv_members to)
+{
+	struct kv_steer q = {KV_STEER_MEMBERS, .group = group, .members = to};
+
+	CHECK_TRUE(kvf_wait(&f, is_granted, &q));
+}
+
+static void join(uint32_t id)
+{
+	char dir[sizeof(f.nodes[id].dir)] = "";
+
+	f.count = f.nodes[id].id = id;
+	snprintf(dir, sizeof(dir), "%s/n%u", f.root, id);
+	memcpy(f.nodes[id].dir, dir, sizeof(dir));
+	f.cfg.join = f.nodes[1].address;
+	CHECK_OK(kvf_start(&f, id));
+	f.cfg.join = NULL;
+}
+
+static void begin(void)
+{
+	CHECK_OK(kvf_create(&f, f.count));
+	CHECK_OK(kvf_steer(&f, &(struct kv_steer){.op = KV_STEER_BALANCE}));
+}
+
+static const char *file_of(uint32_t node, const char *name)
+{
+	static char paths[2][256];
+	static unsigned turn;
+	char *path = paths[turn++ % 2];
+
+	snprintf(path, sizeof(paths[0]), "%s%s", f.nodes[node].dir, name);
+	return path;
+}
+
+/* ---- stories ---- */
+
+static void birth_story(struct kvf *k)
+{
+	CHECK_OK(kvf_init(k, 1, 3));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_ROSTER}));
+	CHECK_ERR(add_up_to(2), ERR_LEVEL);
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){.op = KV_STEER_BALANCE}));
+	CHECK_ERR(add_up_to(GROUPS_MAX), ERR_CONDITION);
+	CHECK_OK(add_up_to(2));
+	place(2, (struct kv_members){1, {1}});
+	await_nothing(3, 2);
+	place(2, (struct kv_members){3, {1, 2, 3}}); /* node 3 writes the file `installed` */
+	await_state(3, 2);
+
+	kvf_kill(k, 3);
+	CHECK_OK(add_up_to(4));
+	CHECK_OK(add_up_to(4));
+	await_state(2, 4);
+	CHECK_OK(kvf_start(k, 3));
+	await_state(3, 3);
+	await_state(3, 4);
+
+	kvf_kill_all(k);
+	kvf_start_all(k);
+	for (uint32_t group = 2; group <= 4; group++)
+		CHECK_TRUE(kvf_leader(k, group) != 0);
+}
+
+static void replaced_story(struct kvf *k)
+{
+	k->stays_open = true;
+	begin();
+	kvf_kill(k, 3);
+	CHECK_OK(add_up_to(2));
+	join(4);
+	await_nothing(4, 2);
+	place(2, (struct kv_members){3, {1, 2, 4}});
+	await_state(4, 2);
+	CHECK_OK(kvf_start(k, 3));
+	await_nothing(3, 2);
+}
+
+/* Node 3 cannot write the roster. */
+static void unsaved_story(struct kvf *k)
+{
+	struct buf request = BUF_INIT, reply = BUF_INIT;
+	struct kv_report r = {0};
+
+	begin();
+	while (mkdir(file_of(3, "/roster.tmp"), 0700) != 0)
+		(void)fiber_sleep(NS_PER_MS); /* a write is under way */
+	CHECK_OK(add_up_to(2));
+	await_state(1, 2);
+	await_state(2, 2);
+	CHECK_TRUE(kvf_wait_logged(k, 3, "cannot write"));
+	CHECK_TRUE(report_of(3, &r));
+	CHECK_INT_EQ(r.group_count, 2);
+	kv_group_request_head(&request, 2, 0);
+	CHECK_ERR(kvf_call(k, 3, KV_READ_STALE, buf_slice(&request), NS_PER_S, &reply, NULL),
+		  ERR_NO_GROUP);
+
+	place(1, (struct kv_members){1, {3}}); /* the controller hears it all the same */
+	await_nothing(1, 1);
+	kvf_remove(file_of(3, "/roster.tmp"));
+	await_state(3, 2);
+	kv_report_release(&r);
+	buf_release(&request);
+	buf_release(&reply);
+}
+
+/* Node 3 votes only in the new group, so only that one can tell. */
+static void old_copy_story(struct kvf *k)
+{
+	begin();
+	for (uint32_t group = 0; group <= 1; group++) {
+		place(group, (struct kv_members){1, {1}});
+		await_nothing(3, group);
+	}
+	CHECK_INT_EQ(kvf_stop(k, 3), 0);
+	kvf_copy(file_of(3, ""), file_of(3, ".old"));
+	CHECK_OK(kvf_start(k, 3));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_REPLICAS, .number = 3}));
+	CHECK_OK(add_up_to(2));
+	await_state(3, 2);
+	kvf_kill(k, 2);
+	place(2, (struct kv_members){1, {1}}); /* it takes the vote of node 3 */
+	await_nothing(3, 2);
+	kvf_kill(k, 3);
+
+	kvf_copy(file_of(3, ".old/roster"), file_of(3, "/roster"));
+	CHECK_ERR(kvf_start(k, 3), ERR_AMNESIA);
+
+	kvf_remove(file_of(3, ""));
+	kvf_copy(file_of(3, ".old"), file_of(3, ""));
+	CHECK_OK(kvf_start(k, 3));
+	CHECK_TRUE(kvf_wait_logged(k, 3, "has seen newer data of group 2"));
+}
+
+static void tell(unsigned nodes, void (*story)(struct kvf *f))
+{
+	kvf_open(&f, nodes, NULL);
+	kvf_run(&f, story);
+	kvf_close(&f);
+}
+
+static void groups_are_born_while_a_founder_is_down(void)
+{
+	tell(3, birth_story);
+}
+
+static void a_founder_is_replaced_before_it_returns(void)
+{
+	tell(3, replaced_story);
+}
+
+static void a_node_votes_only_once_the_roster_is_on_disk(void)
+{
+	tell(3, unsaved_story);
+}
+
+static void a_directory_older_than_a_group_does_not_vote(void)
+{
+	tell(3, old_copy_story);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(groups_are_born_while_a_founder_is_down),
+	CHECK_TEST(a_founder_is_replaced_before_it_returns),
+	CHECK_TEST(a_node_votes_only_once_the_roster_is_on_disk),
+	CHECK_TEST(a_directory_older_than_a_group_does_not_vote),
+};
+
+CHECK_MAIN(tests)

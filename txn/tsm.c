@@ -12,6 +12,7 @@ void tsm_config_default(struct tsm_config *c)
 		.probe_after_ns = 10 * MS_NS,
 		.resend_ns = 200 * MS_NS,
 		.large_bytes_max = TXN_LARGE_BYTES_MAX,
+		.page_records = 512,
 	};
 }
 

@@ -25,6 +25,7 @@ struct tsm_config {
 	uint64_t probe_after_ns;     /* first deadlock probe of a waiting command */
 	uint64_t resend_ns;	     /* of PREPARE, vote, decision, until answered */
 	uint64_t large_bytes_max;    /* of one large commit's pieces; the same on all replicas */
+	uint32_t page_records;	     /* in one step of a move, or of its clean-up; likewise */
 };
 void tsm_config_default(struct tsm_config *c);
 

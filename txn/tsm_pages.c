@@ -8,7 +8,6 @@
 #include "txn/tsm_internal.h"
 
 #define PAGE_BYTES   (256u * 1024u) /* no record begins behind them: others wait for the apply thread */
-#define PAGE_RECORDS 512u
 #define CLEAN_BYTES  (1024u * 1024u) /* that one step passes over */
 #define HEAD_BYTES   8u /* of a value: its version. They tell that a later entry has the key, too */
 
@@ -114,7 +113,7 @@ static bool walk_item(void *ctx, struct slice key, struct slice value)
 {
 	struct walk *w = ctx;
 
-	if (w->count++ >= PAGE_RECORDS || w->bytes >= w->bytes_max) {
+	if (w->count++ >= w->t->cfg.page_records || w->bytes >= w->bytes_max) {
 		w->err = buf_set(&w->next, key);
 		return false;
 	}

@@ -196,6 +196,11 @@ bool sim_node_well(const struct sim_node *n)
 	return true;
 }
 
+uint32_t sim_groups(void)
+{
+	return sim_roster_newest()->group_count - 1;
+}
+
 uint32_t sim_cluster_leader(uint32_t group)
 {
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
@@ -428,7 +433,7 @@ static int sum_of(const struct sim_node *n, uint32_t group, struct sum *out)
 
 int sim_cluster_converged(void)
 {
-	for (uint32_t group = 0; group <= sim_cluster.cfg.groups; group++) {
+	for (uint32_t group = 0; group <= sim_groups(); group++) {
 		struct sum first = {0}, s;
 		uint32_t who = 0;
 

@@ -8,6 +8,7 @@
 #include "tests/sim/world/sim.h"
 
 #define SIM_NODES_MAX	   7u /* machines for nodes */
+#define SIM_GROUPS_MAX	   32u /* meta included */
 #define SIM_CLIENT_MACHINE 8u /* the first of them */
 #define SIM_PORT	   7000u
 
@@ -19,7 +20,7 @@ enum sim_door { SIM_DOOR_OPEN, SIM_DOOR_CLOSED, SIM_DOOR_CLOSING };
 
 struct sim_cluster_config {
 	enum sim_door door;
-	uint32_t nodes, groups, replicas; /* groups: of data, beside meta */
+	uint32_t nodes, groups, replicas; /* groups: of data, that `init` makes */
 	bool old_store; /* an older release has made it: it begins at level 1 */
 	bool leases;
 	uint64_t grants_max; /* of a node; 0: the default */
@@ -75,6 +76,7 @@ void sim_node_kill(struct sim_node *n);	 /* SIGKILL, or power */
 void sim_node_stop(struct sim_node *n);	 /* cleanly; it is down some time later */
 bool sim_node_up(const struct sim_node *n);
 bool sim_node_well(const struct sim_node *n); /* up, and no replica of it refuses */
+uint32_t sim_groups(void);		      /* of data, by now */
 uint32_t sim_cluster_leader(uint32_t group);  /* a machine that is up and serves it, or 0 */
 
 struct sim_identity { /* the file `node`; zeros: there is none */

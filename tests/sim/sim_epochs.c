@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "consensus/paxos_private.h"
 #include "kv/replica/apply_epoch.h"
+#include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_lease.h"
@@ -31,11 +32,15 @@ static struct kv_members members_of(const uint32_t *ids, uint32_t count)
 struct sim_epoch *sim_epoch_latest(uint32_t group)
 {
 	if (!groups[group].latest) {
-		const struct kv_layout_group *born = &sim_cluster.layout.groups[group];
-		struct sim_epoch e = {.number = 1,
-				      .level = 1,
-				      .members = members_of(born->members, born->member_count)};
+		const struct kv_layout_group *made = kv_layout_group(&sim_cluster.layout, group);
+		struct sim_epoch e = {.number = 1, .level = made ? 1 : KV_LEVEL_SHARDS};
 
+		if (made)
+			e.members = members_of(made->members, made->member_count);
+		else if (group < sim_roster()->group_count)
+			e.members = sim_roster()->groups[group].founders;
+		else if (!sim_rescue_forked)
+			sim_violation("group %u runs, and no roster has it", group);
 		groups[group].latest = mem_must_dup(&e, sizeof(e));
 	}
 	return groups[group].latest;

@@ -13,6 +13,7 @@
 #include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_moments.h"
+#include "tests/sim/sim_places.h"
 #include "txn/tsm_internal.h"
 
 #define HOLDERS_MAX 8u
@@ -61,7 +62,7 @@ bool sim_lease_is_out(uint32_t group)
 
 bool sim_lease_any_out(void)
 {
-	for (uint32_t group = 1; group <= sim_cluster.cfg.groups; group++)
+	for (uint32_t group = 1; group <= sim_groups(); group++)
 		if (sim_lease_is_out(group))
 			return true;
 	return false;
@@ -76,7 +77,7 @@ SIM_WRAP(void, kv__lease_open, (struct kv_client *c))
 		return;
 	while (h < holders + HOLDERS_MAX - 1 && is_alive(h))
 		h++;
-	CHECK(!is_alive(h) && sim_cluster.cfg.groups < sizeof(h->groups) / sizeof(h->groups[0]));
+	CHECK(!is_alive(h));
 	*h = (struct sim_holder){.client = c, .proc = sim_self()};
 }
 
@@ -186,7 +187,7 @@ SIM_WRAP(void, txn__store_put,
 	 (struct tsm *t, enum txn_table table, struct slice key, struct slice value))
 {
 	__real_txn__store_put(t, table, key, value);
-	if (table != TXN_TABLE_DATA)
+	if (table != TXN_TABLE_DATA || !sim_places_on_write(t, key))
 		return;
 	written(t, key, value, false);
 	sim_moments_on_put(t, key, value);
@@ -195,7 +196,7 @@ SIM_WRAP(void, txn__store_put,
 SIM_WRAP(void, txn__store_del, (struct tsm *t, enum txn_table table, struct slice key))
 {
 	__real_txn__store_del(t, table, key);
-	if (table == TXN_TABLE_DATA)
+	if (table == TXN_TABLE_DATA && sim_places_on_write(t, key))
 		written(t, key, (struct slice){0}, true);
 }
 

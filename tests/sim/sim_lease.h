@@ -4,7 +4,7 @@
 #define PAXFS_TESTS_SIM_SIM_LEASE_H
 
 #include "kv/lease_wire.h"
-#include "tests/sim/world/sim.h"
+#include "tests/sim/sim_cluster.h"
 
 struct kv_client;
 struct paxos;
@@ -21,7 +21,7 @@ struct sim_holder {		  /* a client that asks for leases */
 		struct kv_tenure tenure;
 		uint64_t seen, until_ns; /* on its own clock */
 		struct buf doubts;	 /* keys that changed while its lease had lapsed */
-	} groups[32];
+	} groups[SIM_GROUPS_MAX];
 };
 
 extern bool sim_lease_unchecked; /* leaves stale answers to the model of the file system */

@@ -28,7 +28,7 @@ struct options {
 	double hours; /* of real time; 0: count decides */
 	unsigned jobs;
 	unsigned limit_s; /* of processor time for one seed */
-	bool quiet, twice, first_only;
+	bool quiet, twice, first_only, all_steps;
 	struct msg replay; /* the options that shape a run, as variables of `make sim` */
 	struct sim_swarm_options swarm;
 };
@@ -82,6 +82,8 @@ static void usage(FILE *f)
 	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
 	      "                     10000000, then each in turn)\n"
 	      "      --snapshots    admins take them (default: in half of the seeds above 20000000)\n"
+	      "      --shards       operators move them (default: likewise)\n"
+	      "      --all-steps    fails unless the seeds reach every step of a shard's move\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -159,7 +161,7 @@ static enum sim_attack attack(const char *text)
 }
 
 enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS, DOOR,
-       SNAPSHOTS };
+       SNAPSHOTS, SHARDS, ALL_STEPS };
 static const struct option longs[] = {
 	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
 	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
@@ -171,6 +173,7 @@ static const struct option longs[] = {
 	{"first", no_argument, NULL, FIRST},	   {"help", no_argument, NULL, 'h'},
 	{"model-only", no_argument, NULL, MODEL},  {"members", required_argument, NULL, MEMBERS},
 	{"door", required_argument, NULL, DOOR},   {"snapshots", no_argument, NULL, SNAPSHOTS},
+	{"shards", no_argument, NULL, SHARDS},	   {"all-steps", no_argument, NULL, ALL_STEPS},
 	{0}};
 
 static void parse_shape(int c, struct options *o)
@@ -192,6 +195,10 @@ static void parse_shape(int c, struct options *o)
 	case SNAPSHOTS:
 		o->swarm.snapshots = true;
 		msg_add(&o->replay, " SNAPSHOTS=1");
+		break;
+	case SHARDS:
+		o->swarm.shards = true;
+		msg_add(&o->replay, " SHARDS=1");
 		break;
 	case MEMBERS:
 		o->swarm.members = membership(optarg);
@@ -239,6 +246,9 @@ static void parse(int argc, char **argv, struct options *o)
 			break;
 		case FIRST:
 			o->first_only = true;
+			break;
+		case ALL_STEPS:
+			o->all_steps = true;
 			break;
 		case TWICE:
 			o->twice = true;
@@ -331,6 +341,7 @@ static void add(struct totals *t, const struct sim_result *r)
 		s->sights[i] += r->sights[i];
 	s->leased_ns += r->leased_ns;
 	s->changing_ns += r->changing_ns;
+	s->moving_ns += r->moving_ns;
 	sim_tally_add(&s->tally, &r->tally);
 	t->hash = r->hash;
 }
@@ -469,6 +480,11 @@ static void print_totals(const struct totals *t, double took)
 		printf("%.2f hours of faults while members changed\n",
 		       (double)s->changing_ns / NS_PER_S / 3600);
 	sim_tally_print(&s->tally);
+	if (s->moving_ns) {
+		printf("%.2f hours of faults while shards moved\n",
+		       (double)s->moving_ns / NS_PER_S / 3600);
+		sim_tally_print_shards(&s->tally);
+	}
 	printf("%llu passed, %llu failed\n", (unsigned long long)t->passed,
 	       (unsigned long long)t->failed);
 }
@@ -496,6 +512,8 @@ int main(int argc, char **argv)
 	signal(SIGINT, on_signal);
 	signal(SIGTERM, on_signal);
 	run_all(&o, &t, begin);
+	if (o.all_steps)
+		t.failed += sim_tally_complain(&t.sum.tally);
 	print_totals(&t, now_s() - begin);
 	return t.failed ? 1 : 0;
 }

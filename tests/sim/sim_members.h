@@ -30,6 +30,7 @@ void sim_epochs_on_installed(uint32_t group); /* the running node has a snapshot
 /* ---- sim_roster.c: the latest roster, the atlas, and the end of a run ---- */
 
 const struct kv_roster *sim_roster(void); /* its arrays die when time passes */
+const struct kv_roster *sim_roster_newest(void); /* the same, but it follows a rescue */
 void sim_roster_on_chosen(struct slice bytes);
 bool sim_roster_may_damage(const struct sim_node *n);
 bool sim_roster_may_miss(const struct sim_node *n); /* for good */

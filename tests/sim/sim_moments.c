@@ -174,7 +174,7 @@ bool sim_moments_cover(uint64_t id)
 
 uint32_t sim_moments_group_with(uint64_t id)
 {
-	for (uint32_t group = 1; group <= sim_cluster.cfg.groups; group++)
+	for (uint32_t group = 1; group <= sim_groups(); group++)
 		if (tsm_pins_find(&groups[group].pins, id))
 			return group;
 	return 0;

@@ -6,8 +6,10 @@
 #include "kv/replica/apply_epoch.h"
 #include "kv/roster/plan.h"
 #include "kv/roster/steward_internal.h"
+#include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_places.h"
 #include "tests/sim/world/sim_disk.h"
 
 #define QUIET_NS    (2 * NS_PER_S)
@@ -21,6 +23,22 @@ const struct kv_roster *sim_roster(void)
 	if (!latest.groups)
 		kv_roster_of_birth(&latest, &sim_cluster.layout);
 	return &latest;
+}
+
+const struct kv_roster *sim_roster_newest(void)
+{
+	static struct kv_roster rescued;
+
+	for (uint32_t i = 1; sim_rescue_forked && i <= sim_cluster.machines; i++) {
+		const struct kv_node *kv = sim_cluster.nodes[i].kv;
+
+		if (kv && KV_CLUSTER_NUMBER(kv->roster.version) > 0 &&
+		    kv->roster.version > rescued.version) {
+			kv_roster_release(&rescued);
+			kv_roster_copy(&rescued, &kv->roster);
+		}
+	}
+	return rescued.version ? &rescued : sim_roster();
 }
 
 /* ---- from one version to the next ---- */
@@ -69,7 +87,7 @@ static void take_steps(void)
 		sim_fault_note(SIM_FAULT_JOIN);
 		sim_step(SIM_STEP_ID, 0, 0);
 	}
-	for (uint32_t group = 0; group < latest.group_count; group++) {
+	for (uint32_t group = 0; group < former.group_count; group++) {
 		const struct kv_roster_group *g = &latest.groups[group];
 		bool full = false;
 
@@ -78,7 +96,8 @@ static void take_steps(void)
 		for (uint32_t i = 0; g->move == KV_MOVE_UNDOING && i < g->target.count; i++) {
 			const struct sim_node *n = sim_node_of(g->target.ids[i]);
 
-			full |= n && n->kv && n->kv->list && n->kv->list[group]->membership.no_room;
+			full |= n && n->kv && group < n->kv->group_count &&
+				n->kv->list[group]->membership.no_room;
 		}
 		sim_tally.feats[SIM_FEAT_NO_ROOM] += full;
 		sim_step(steps[g->move], group, 0);
@@ -96,11 +115,13 @@ void sim_roster_on_chosen(struct slice bytes)
 	if (kv_roster_decode(bytes, &latest) != 0)
 		sim_violation("meta logs a malformed roster");
 	sim_trace("roster %" PRIu64 " is chosen", latest.version);
+	CHECK(latest.group_count >= former.group_count && latest.group_count <= SIM_GROUPS_MAX);
 	changed_ns = sim_now();
 	for (uint32_t i = 0; i < former.node_count; i++)
 		check_node(&former.nodes[i]);
 	for (uint32_t group = 0; group < former.group_count; group++)
 		check_group(group);
+	sim_places_on_roster(&former, &latest);
 	take_steps();
 }
 
@@ -169,6 +190,8 @@ static int group_unrest(uint32_t group, struct msg *m)
 
 	if (g->move != KV_MOVE_STEADY || g->epoch != sim_epoch_latest(group)->number)
 		return msg_set(m, ERR_BUSY, "group %u is in state %u of a move", group, g->move);
+	if (kv_roster_move_of(&latest, group))
+		return msg_set(m, ERR_BUSY, "a shard of group %u is moving", group);
 	if (!sim_cluster_leader(group))
 		return msg_set(m, ERR_BUSY, "group %u has no leader", group);
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {

@@ -119,7 +119,7 @@ static bool may_plant(const struct kv_members *m)
 
 void sim_scrub_plant(void)
 {
-	uint32_t group = (uint32_t)sim_below(sim_cluster.cfg.groups + 1), leader;
+	uint32_t group = (uint32_t)sim_below(sim_groups() + 1), leader;
 	const struct kv_members *m;
 	struct engine_group *g;
 

@@ -9,11 +9,13 @@
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_places.h"
 #include "tests/sim/sim_scrub.h"
 #include "tests/sim/sim_watch.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
+#include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
@@ -174,21 +176,26 @@ static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
 }
 
-/* By the seed alone: every second one above the first seeds. Snapshots need level 3. */
-static void draw_snapshots(uint64_t seed, const struct sim_swarm_options *o,
-			   struct sim_cluster_config *c, const struct sim_load_config *l)
+/* By the seed alone: snapshots in every second one above the first seeds. Both need level 3. */
+static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
+			 struct sim_cluster_config *c, const struct sim_load_config *l)
 {
-	bool drawn = seed > 2ull * OPEN_SEEDS && !o->members && !o->attack &&
-		     o->profile == SIM_SWARM && (seed * 0x9e3779b97f4a7c15ull) >> 63;
+	bool drawn = seed > 2ull * OPEN_SEEDS && !o->members && !o->attack && o->profile == SIM_SWARM;
+	uint64_t h = seed * 0x9e3779b97f4a7c15ull;
+	bool snapshots = o->snapshots || (drawn && h >> 63);
+	bool shards = o->shards;
 
-	if (!drawn && !o->snapshots)
+	if (!snapshots && !shards)
 		return;
 	if (o->attack ? o->attack != SIM_ATTACK_upgrade && o->attack != SIM_ATTACK_finish
 		      : !(c->members_min && sim_chance(300000))) {
 		c->old_store = false;
 		c->level_1_ppm = c->level_2_ppm = 0;
 	}
-	sim_snaps_enable(l);
+	if (snapshots)
+		sim_snaps_enable(l);
+	if (shards)
+		sim_shards_enable();
 }
 
 static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
@@ -221,6 +228,7 @@ static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_
 {
 	sim_door_set_busy(true);
 	sim_snaps_start();
+	sim_shards_start();
 	if (o->attack)
 		sim_attack_start(o->attack);
 	if (o->attack || o->profile == SIM_QUIET)
@@ -229,7 +237,7 @@ static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_
 		start_changes();
 	if (fs->interval_ns)
 		sim_blows_start();
-	if (o->load != SIM_LOAD_LEASES)
+	if (o->load != SIM_LOAD_LEASES && !sim_shards_alone())
 		sim_nemesis_start();
 }
 
@@ -283,6 +291,7 @@ static void heal(void)
 	sim_operator_stop();
 	sim_door_set_busy(false);
 	sim_snaps_stop();
+	sim_shards_stop();
 	sim_nemesis_heal_quorum();
 	sim_load_finish();
 	sim_fs_finish();
@@ -302,6 +311,7 @@ static void heal(void)
 		sim_violation("the cluster does not come to rest: %s", sim_roster_unrest());
 	if (!sim_run_until(is_converged, CONVERGE_MAX_NS))
 		sim_violation("replicas do not become equal");
+	sim_places_judge();
 }
 
 /* One seed in ten; half of them have changed their members. */
@@ -315,6 +325,8 @@ static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
 		sim_scrub_draw(&sim_cluster.cfg);
 	start_faults(o, &(struct sim_fs_config){0});
 	sim_rescue_run();
+	if (sim_rescue_forked)
+		sim_places_judge();
 	return true;
 }
 
@@ -395,7 +407,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		lighten(&load, &fs);
 	if (scrubs(seed, o))
 		sim_scrub_draw(&cluster);
-	draw_snapshots(seed, o, &cluster, &load);
+	draw_level_3(seed, o, &cluster, &load);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
@@ -425,5 +437,6 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	last_acts(seed, o);
 	fill_result(out, judged, fs_judged);
 	out->leased_ns = leased;
+	out->moving_ns = sim_tally.shard_taken[SIM_SHARD_RECORDED] ? safety : 0;
 	out->changing_ns = cluster.members_min ? safety : 0;
 }

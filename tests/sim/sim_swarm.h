@@ -37,7 +37,7 @@ struct sim_swarm_options {
 	bool no_clients;    /* QUIET: an idle cluster */
 	enum sim_load load;
 	enum sim_membership members;
-	bool snapshots; /* else they are drawn */
+	bool snapshots, shards; /* else they are drawn */
 	bool has_door; /* else it is drawn */
 	enum sim_door door;
 	enum sim_attack attack; /* instead of random faults */
@@ -52,6 +52,7 @@ struct sim_result {
 	uint64_t leased_ns; /* of the safety phase, if mounts answered from memory */
 	uint64_t sights[SIM_SIGHT_COUNT];
 	uint64_t changing_ns; /* of the safety phase, if operators were at work */
+	uint64_t moving_ns;   /* of the safety phase, if shards moved */
 	struct sim_tally tally;
 	struct sim_view_stats views;
 };

@@ -138,7 +138,7 @@ static uint32_t node_count(void)
 
 static uint32_t some_leader(void)
 {
-	return sim_cluster_leader((uint32_t)sim_below(sim_cluster.cfg.groups + 1));
+	return sim_cluster_leader((uint32_t)sim_below(sim_groups() + 1));
 }
 
 static uint32_t someone_but(uint32_t node)
@@ -422,7 +422,7 @@ void sim_attack_on_entry(struct tsm *t)
 	id = sim_self()->machine->id;
 	at.kill_at_ns = sim_now() + sim_between(20 * NS_PER_MS, 2 * NS_PER_S);
 	sim_at(sim_now() + sim_below(400 * NS_PER_US), kill_node, (void *)(uintptr_t)id);
-	for (uint32_t g = 0; g <= sim_cluster.cfg.groups; g++) {
+	for (uint32_t g = 0; g <= sim_groups(); g++) {
 		uint32_t leader = sim_cluster_leader(g);
 
 		if (leader && leader != id && sim_chance(500000))

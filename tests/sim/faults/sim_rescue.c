@@ -6,8 +6,10 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_places.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
@@ -68,6 +70,7 @@ static void strike(void)
 	}
 	sim_traps_set(0, 0);
 	sim_operator_stop();
+	sim_shards_stop();
 	sim_nemesis_spare_data();
 	do
 		spared = sim_node_any();
@@ -115,6 +118,8 @@ static int trapped_call(struct kv_transport *t, const char *address, uint8_t typ
 static void name_the_dead(struct kv_rescue_config *cfg, const struct kv_roster *r)
 {
 	memset(&cfg->dead, 0, sizeof(cfg->dead));
+	for (uint32_t group = 0; r->group_count > 0 && group < SIM_GROUPS_MAX; group++)
+		cfg->empty.has[group] = group < r->group_count;
 	for (uint32_t i = 0; i < r->node_count; i++) {
 		struct sim_node *n = sim_node_of(r->nodes[i].id);
 
@@ -144,6 +149,7 @@ static int carry_out(struct kv_rescue *r, struct msg *m)
 	}
 	if (r->doubts.len)
 		sim_fault_note(SIM_FAULT_RESCUE_DOUBT);
+	sim_tally.shard_feats[SIM_SHARD_FEAT_RESCUE] += sim_places_moving();
 	sim_rescue_on_gathered(r);
 	return kv_rescue_finish(r, m);
 }
@@ -280,7 +286,10 @@ static void recover(void)
 			sim_node_join(n, 0);
 		}
 	}
+	sim_shards_start();
+	sim_shard_traps_set(0);
 	sim_run(sim_now() + 2 * NS_PER_S);
+	sim_shards_stop();
 }
 
 void sim_rescue_run(void)
@@ -288,6 +297,7 @@ void sim_rescue_run(void)
 	sim_rescue_watch_start();
 	sim_rescue_load_start();
 	sim_run(sim_now() + sim_between(NS_PER_S, 5 * NS_PER_S));
+	sim_shard_traps_await(5 * NS_PER_S);
 	strike();
 	plot.trapped.call = trapped_call;
 	plot.trap_ppm = (uint32_t)sim_below(3) * 40000;

@@ -131,10 +131,10 @@ static bool is_current(const struct sim_node *n)
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		const struct sim_node *o = &sim_cluster.nodes[i];
 
-		for (uint32_t group = 0; !o->spare && group <= sim_cluster.cfg.groups; group++) {
+		for (uint32_t group = 0; !o->spare && group <= sim_groups(); group++) {
 			struct paxos_status s;
 
-			if (!sim_node_up(o) || o->kv->group_count == 0)
+			if (!sim_node_up(o) || o->kv->group_count <= group)
 				return false;
 			kv_replica_status(o->kv->list[group]->replica, 0, &s);
 			if (sim_disk_engine_slot(n->machine.disk, group) + 1 < s.log_start)

@@ -22,6 +22,8 @@ struct scene {
 #define X(name, text) text,
 static const char *const step_texts[] = {SIM_STEPS(X)};
 static const char *const feat_texts[] = {SIM_FEATS(X)};
+static const char *const shard_step_texts[] = {SIM_SHARD_STEPS(X)};
+static const char *const shard_feat_texts[] = {SIM_SHARD_FEATS(X)};
 #undef X
 
 struct sim_tally sim_tally;
@@ -36,6 +38,11 @@ static struct {
 	const struct sim_epoch *epoch; /* in which they fell asleep; NULL: nobody sleeps */
 	uint32_t count;
 } sleepers;
+static struct {
+	bool awaiting;
+	uint32_t ppm;
+	enum sim_shard_step awaited;
+} shard_traps;
 
 /* ---- counts ---- */
 
@@ -47,6 +54,12 @@ void sim_tally_add(struct sim_tally *sum, const struct sim_tally *t)
 	}
 	for (unsigned i = 0; i < SIM_FEAT_COUNT; i++)
 		sum->feats[i] += t->feats[i];
+	for (unsigned i = 0; i < SIM_SHARD_STEP_COUNT; i++) {
+		sum->shard_taken[i] += t->shard_taken[i];
+		sum->shard_struck[i] += t->shard_struck[i];
+	}
+	for (unsigned i = 0; i < SIM_SHARD_FEAT_COUNT; i++)
+		sum->shard_feats[i] += t->shard_feats[i];
 }
 
 void sim_tally_print(const struct sim_tally *t)
@@ -60,6 +73,29 @@ void sim_tally_print(const struct sim_tally *t)
 	printf("attacks on changes:\n");
 	for (unsigned i = 0; i < SIM_FEAT_COUNT; i++)
 		printf("  %-44s %" PRIu64 "\n", feat_texts[i], t->feats[i]);
+}
+
+void sim_tally_print_shards(const struct sim_tally *t)
+{
+	printf("steps of shards (struck, of all):\n");
+	for (unsigned i = 0; i < SIM_SHARD_STEP_COUNT; i++)
+		printf("  %-44s %" PRIu64 " of %" PRIu64 "\n", shard_step_texts[i], t->shard_struck[i],
+		       t->shard_taken[i]);
+	for (unsigned i = 0; i < SIM_SHARD_FEAT_COUNT; i++)
+		printf("  %-44s %" PRIu64 "\n", shard_feat_texts[i], t->shard_feats[i]);
+}
+
+unsigned sim_tally_complain(const struct sim_tally *t)
+{
+	unsigned missing = 0;
+
+	for (unsigned i = 0; i < SIM_SHARD_STEP_COUNT; i++) {
+		if (t->shard_taken[i] > 0)
+			continue;
+		printf("FAILED: no seed reaches this step: %s\n", shard_step_texts[i]);
+		missing++;
+	}
+	return missing;
 }
 
 /* ---- lost messages of one group ---- */
@@ -122,7 +158,7 @@ static bool hit(const struct sim_node *n, uint64_t ns)
 static void cut_power(void *ctx)
 {
 	(void)ctx;
-	if (!armed || !sim_nemesis_has_room())
+	if ((!armed && !shard_traps.ppm) || !sim_nemesis_has_room())
 		return;
 	sim_fault_note(SIM_FAULT_POWER_CUT);
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
@@ -327,6 +363,16 @@ void sim_traps_set(uint64_t set, uint32_t ppm)
 	muted.until_ns = 0;
 }
 
+static void die_if_hit(void)
+{
+	if (!actor_dies)
+		return;
+	actor_dies = false;
+	sim_fault_note(SIM_FAULT_CRASH);
+	sim_trace("dies in the trap");
+	sim_proc_die("trapped");
+}
+
 void sim_step(enum sim_step step, uint32_t group, uint32_t founder)
 {
 	const struct scene s = {group, founder, sim_self()->user};
@@ -343,10 +389,87 @@ void sim_step(enum sim_step step, uint32_t group, uint32_t founder)
 		sim_tally.struck[step]++;
 		break;
 	}
-	if (actor_dies) {
-		actor_dies = false;
-		sim_fault_note(SIM_FAULT_CRASH);
-		sim_trace("dies in the trap");
-		sim_proc_die("trapped");
-	}
+	die_if_hit();
+}
+
+/* ---- moves of shards ---- */
+
+static bool hit_leader(uint32_t group, uint64_t ns)
+{
+	return hit(&sim_cluster.nodes[sim_cluster_leader(group)], ns);
+}
+
+static bool fill_member(uint32_t group)
+{
+	const struct kv_members *m = &sim_roster_newest()->groups[group].members;
+	const struct sim_node *n = sim_node_of(m->ids[sim_below(m->count)]);
+
+	if (!n)
+		return false;
+	sim_tally.shard_feats[SIM_SHARD_FEAT_FULL]++;
+	sim_attack_fill(n->id, 0, sim_between(NS_PER_S / 2, 4 * NS_PER_S));
+	return true;
+}
+
+/* A source gives up on a target that is silent for 20 s. */
+static bool mute_group(uint32_t group)
+{
+	if (sim_traps_muting())
+		return false;
+	sim_nemesis_spare_data();
+	sim_traps_mute(group, 0, sim_chance(100000) ? 25 * NS_PER_S : a_while());
+	return true;
+}
+
+static bool shard_blow(enum sim_shard_step step, uint32_t group)
+{
+	const struct kv_shard_move *m = kv_roster_move_of(sim_roster_newest(), group);
+	uint32_t source = m ? m->source : group, target = m ? m->target : group;
+	uint64_t kind = sim_below(12);
+
+	if (target > sim_groups())
+		return false;
+	if (kind < 2 || (kind < 6 && step == SIM_SHARD_FREEZE))
+		return sim_chance(500000) ? hit_leader(target, a_while()) : mute_group(target);
+	if (kind < 5)
+		return hit_leader(source, a_while());
+	if (kind < 7)
+		return hit_leader(0, a_while());
+	if (kind < 9)
+		return hit(sim_self()->user, a_while());
+	if (kind == 9)
+		sim_at(sim_now() + sim_below(3 * NS_PER_MS), cut_power, NULL);
+	else if (kind == 10)
+		return lull_clients(&(struct scene){.group = source});
+	return kind == 9 || fill_member(target);
+}
+
+void sim_shard_traps_set(uint32_t ppm)
+{
+	shard_traps.ppm = ppm;
+}
+
+void sim_shard_step(enum sim_shard_step step, uint32_t group)
+{
+	bool seldom = step == SIM_SHARD_BORN || step == SIM_SHARD_FREEZE || step == SIM_SHARD_THAW;
+
+	sim_tally.shard_taken[step]++;
+	if (shard_traps.awaiting && step == shard_traps.awaited)
+		sim_stop();
+	if (!shard_traps.ppm || !sim_nemesis_has_room() ||
+	    !sim_chance(shard_traps.ppm * (seldom ? 4 : 1)) || !shard_blow(step, group))
+		return;
+	sim_trace("trap, group %u: %s", group, shard_step_texts[step]);
+	sim_tally.shard_struck[step]++;
+	die_if_hit();
+}
+
+void sim_shard_traps_await(uint64_t ns)
+{
+	if (!sim_roster()->reshaped)
+		return;
+	shard_traps.awaited = (enum sim_shard_step)sim_between(SIM_SHARD_BORN, SIM_SHARD_LEAVE);
+	shard_traps.awaiting = true;
+	sim_run(sim_now() + ns);
+	shard_traps.awaiting = false;
 }

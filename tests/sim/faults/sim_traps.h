@@ -1,4 +1,4 @@
-/* Faults that wait for a step of a move, of joining or of the upgrade, and strike just then. */
+/* Faults that wait for a step of a change of members, shards or level, and strike just then. */
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_TRAPS_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_TRAPS_H
 
@@ -56,6 +56,38 @@ struct paxos_message;
 	X(PLANTED, "planted divergences that were repaired")                                        \
 	X(UNCHOSEN, "starts with unchosen values below the state")
 
+#define SIM_SHARD_STEPS(X)                                                                          \
+	X(BORN, "a group is born")                                                                  \
+	X(RECORDED, "the roster records a move")                                                    \
+	X(START, "the source starts it")                                                            \
+	X(EXPECT, "the target expects it")                                                          \
+	X(IMPORT, "it imports a page")                                                              \
+	X(FREEZE, "the source freezes the shard")                                                   \
+	X(THAW, "it thaws the shard")                                                               \
+	X(GIVE, "it gives the shard away")                                                          \
+	X(TAKE, "the target takes it")                                                              \
+	X(SWITCHED, "the map names the target")                                                     \
+	X(LEAVE, "the source leaves the shard")                                                     \
+	X(UNDOING, "the move is to be undone")                                                      \
+	X(ABORT, "the source aborts it")                                                            \
+	X(DISCARD, "the target discards its copy")                                                  \
+	X(CLEAN, "a group has deleted its copy")                                                    \
+	X(ENDED, "the roster ends the move")
+
+#define SIM_SHARD_FEATS(X)                                                                          \
+	X(SPLIT, "splits granted")                                                                  \
+	X(MERGE, "merges granted")                                                                  \
+	X(MOVE, "moves granted")                                                                    \
+	X(BACK, "undos and moves back granted")                                                     \
+	X(ADD, "requests for groups granted")                                                       \
+	X(DRAIN, "drains and their ends granted")                                                   \
+	X(JOURNAL, "pages from the journal")                                                        \
+	X(PINS, "moves with pins")                                                                  \
+	X(FULL, "full disks at a target")                                                           \
+	X(RESCUE, "rescues amid a move")                                                            \
+	X(OLD_LIST, "sessions closed by an old list of groups")                                     \
+	X(GHOST, "their writes that a born group refused")
+
 enum sim_step {
 #define X(name, text) SIM_STEP_##name,
 	SIM_STEPS(X)
@@ -70,13 +102,31 @@ enum sim_feat {
 		SIM_FEAT_COUNT
 };
 
+enum sim_shard_step {
+#define X(name, text) SIM_SHARD_##name,
+	SIM_SHARD_STEPS(X)
+#undef X
+		SIM_SHARD_STEP_COUNT
+};
+
+enum sim_shard_feat {
+#define X(name, text) SIM_SHARD_FEAT_##name,
+	SIM_SHARD_FEATS(X)
+#undef X
+		SIM_SHARD_FEAT_COUNT
+};
+
 struct sim_tally {
 	uint64_t taken[SIM_STEP_COUNT], struck[SIM_STEP_COUNT];
 	uint64_t feats[SIM_FEAT_COUNT];
+	uint64_t shard_taken[SIM_SHARD_STEP_COUNT], shard_struck[SIM_SHARD_STEP_COUNT];
+	uint64_t shard_feats[SIM_SHARD_FEAT_COUNT];
 };
 extern struct sim_tally sim_tally;
 void sim_tally_add(struct sim_tally *sum, const struct sim_tally *t);
 void sim_tally_print(const struct sim_tally *t);
+void sim_tally_print_shards(const struct sim_tally *t);
+unsigned sim_tally_complain(const struct sim_tally *t); /* of each step of shards that is missing */
 
 enum sim_trap {
 	SIM_TRAP_BLOW,
@@ -96,6 +146,12 @@ enum sim_trap {
 void sim_traps_set(uint64_t traps, uint32_t ppm);
 /* The running node takes a step, and may die here. @founder: of the STOP in question, or 0. */
 void sim_step(enum sim_step step, uint32_t group, uint32_t founder);
+
+/* The same for moves of shards. @group: the source or the target. */
+void sim_shard_traps_set(uint32_t ppm);
+void sim_shard_step(enum sim_shard_step step, uint32_t group);
+/* If those traps are set: runs the world up to a step of its choice, for at most @ns. */
+void sim_shard_traps_await(uint64_t ns);
 
 /* For @ns, the Paxos messages of @group from and to @node (0: any) are lost. */
 void sim_traps_mute(uint32_t group, uint32_t node, uint64_t ns);

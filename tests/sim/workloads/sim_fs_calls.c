@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
 
@@ -665,11 +666,7 @@ static uint64_t made_dir(struct fsim_worker *w, enum fsim_name name)
 
 uint32_t fsim__group_of(uint64_t ino)
 {
-	uint8_t key[10];
-
-	be16_put(key, (uint16_t)(ino >> 48));
-	be64_put(key + 2, ino);
-	return kv_layout_group_of(&sim_cluster.layout, slice_of(key, sizeof(key)));
+	return sim_places_last_owner((uint32_t)(ino >> 48));
 }
 
 /* Makes it anew until it lies in another group than @other, if there is one. */

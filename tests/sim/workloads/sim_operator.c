@@ -90,7 +90,7 @@ static uint32_t some_count(void)
 
 static bool leads_some_group(const struct sim_node *n)
 {
-	for (uint32_t group = 0; group <= sim_cluster.cfg.groups; group++)
+	for (uint32_t group = 0; group <= sim_groups(); group++)
 		if (sim_cluster_leader(group) == n->id)
 			return true;
 	return false;

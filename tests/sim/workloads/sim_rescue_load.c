@@ -1,10 +1,12 @@
 /* Mounts that live through a rescue. They change a small tree across groups, and count up one ledger in
- * each group. Checked: a ledger goes back only at the first rescue, and only if the operator was told;
- * no inode number or session id comes twice; old sessions are closed; fsck repairs everything. */
+ * each group that `init` made; a ledger moves with its shard. Checked: a ledger goes back only at the
+ * first rescue, and only if the operator was told of its last owner; no inode number or session id comes
+ * twice; old sessions are closed; fsck repairs everything. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <uthash.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/fs.h"
@@ -12,6 +14,7 @@
 #include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/sim_places.h"
 
 #define MOUNTS	   3u
 #define TIMEOUT_NS (5 * NS_PER_S)
@@ -36,6 +39,7 @@ static struct {
 	uint64_t before, after; /* the highest count that was acknowledged, by the cluster number */
 	bool excused;
 } ledgers[GROUPS_MAX];
+static bool is_cut[GROUPS_MAX];
 static uint64_t old_session;
 static uint32_t finished;
 static bool finishing;
@@ -54,29 +58,37 @@ static void given_out(struct number **set, uint64_t value, const char *what)
 
 /* ---- ledgers ---- */
 
+static uint32_t place_of(uint32_t ledger)
+{
+	const struct kv_layout_shard *s = sim_cluster.layout.shards;
+
+	while (s->group != ledger)
+		s++;
+	return be16_get(s->from);
+}
+
 void sim_rescue_load_excuse(uint32_t group)
 {
-	ledgers[group].excused = true;
+	is_cut[group] = true;
+	for (uint32_t i = 0; i <= sim_cluster.cfg.groups; i++)
+		ledgers[i].excused |= sim_places_last_owner(place_of(i)) == group;
 }
 
 bool sim_rescue_load_is_excused(uint32_t group)
 {
-	return ledgers[group].excused;
+	return is_cut[group];
 }
 
 /* @client: 0 for the mount's own session. */
 static int add_one(struct mount *m, uint32_t group, uint64_t client, uint64_t *count)
 {
 	static const uint8_t zero[8];
-	const struct kv_layout_shard *s = sim_cluster.layout.shards;
 	uint8_t key[] = "\0\0\0\0\0\0\0\0\0\0Tledger";
 	struct txn_result r;
 	struct txn_mini t;
 	int err;
 
-	while (s->group != group)
-		s++;
-	memcpy(key, s->from, s->from_len);
+	be16_put(key, (uint16_t)place_of(group));
 	txn_mini_init(&t);
 	txn_result_init(&r);
 	txn_or(&t, slice_of(key, sizeof(key)), slice_of(zero, sizeof(zero))); /* creates it */

@@ -70,7 +70,7 @@ static const char *judge_record(const struct kv_snap *s)
 	if (s->state != KV_SNAP_BROKEN || s->id == 0)
 		return NULL;
 	kv_pinned_init(&p, auditor.kv, s->id);
-	err = snaps__scan(&p.executor, &c);
+	err = snaps__scan(auditor.kv, &p.executor, &c);
 	snaps__content_release(&c);
 	return err == ERR_STALE ? NULL : about(s, "is broken, and can be read");
 }
@@ -79,7 +79,7 @@ static uint32_t data_groups_cut(void)
 {
 	uint32_t cut = 0;
 
-	for (uint32_t group = 1; group <= sim_cluster.cfg.groups; group++)
+	for (uint32_t group = 1; group <= sim_groups(); group++)
 		cut += sim_rescue_load_is_excused(group);
 	return cut;
 }
@@ -87,7 +87,7 @@ static uint32_t data_groups_cut(void)
 /* Then a rescue may have lost anything, the level too. */
 static bool all_are_cut(void)
 {
-	return sim_rescue_load_is_excused(0) && data_groups_cut() == sim_cluster.cfg.groups;
+	return sim_rescue_load_is_excused(0) && data_groups_cut() == sim_groups();
 }
 
 /* Only a rescue that has cut a group may lose what that group had. */
@@ -134,7 +134,7 @@ static uint64_t live_state(void)
 	struct snaps_content c;
 	uint64_t state;
 
-	while (snaps__scan(kv_client_executor(auditor.kv), &c) != 0)
+	while (snaps__scan(auditor.kv, kv_client_executor(auditor.kv), &c) != 0)
 		fiber_sleep(LOOK_NS);
 	state = c.state;
 	snaps__content_release(&c);

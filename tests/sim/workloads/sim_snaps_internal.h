@@ -58,7 +58,7 @@ void snaps__must_be_outage(int err, const char *what); /* unless it is 0 */
 bool snaps__stopped(void);
 
 /* ---- sim_snaps_read.c: these judge what they read, and return 0, ERR_STALE or an outage ---- */
-int snaps__scan(struct txn_executor *x, struct snaps_content *out);
+int snaps__scan(struct kv_client *kv, struct txn_executor *x, struct snaps_content *out);
 void snaps__content_release(struct snaps_content *c);
 int snaps__read_all(struct snaps_admin *a, struct snaps_known *k);
 int snaps__read_some(struct snaps_admin *a, struct snaps_known *k);

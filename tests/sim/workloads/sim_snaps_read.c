@@ -2,6 +2,7 @@
  * other loads then judge reads as calls at that very moment. All later reads must give the same. */
 #include <inttypes.h>
 
+#include "base/check.h"
 #include "kv/session.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_large.h"
@@ -31,7 +32,17 @@ static void add_item(struct snaps_content *c, const struct txn_item *item)
 	c->state += hash;
 }
 
-/* Moves @from on, and empties it at the end. */
+/* No scan crosses the end of a group's range. */
+static struct slice scan_end(struct kv_client *kv, struct slice from, struct slice to, uint8_t out[2])
+{
+	struct slice end;
+
+	kv_client_range(kv, from, &end);
+	memcpy(out, end.len > 0 && slice_cmp(end, to) < 0 ? end.p : to.p, 2);
+	return slice_of(out, 2);
+}
+
+/* Moves @from on. */
 static int scan_page(struct txn_executor *x, struct buf *from, struct slice to, uint32_t limit,
 		     struct snaps_content *c)
 {
@@ -43,20 +54,21 @@ static int scan_page(struct txn_executor *x, struct buf *from, struct slice to, 
 	txn_result_init(&r);
 	txn_scan(&m, buf_slice(from), to, limit);
 	err = txn_exec(x, &m, &r);
-	buf_reset(from);
+	if (!err)
+		CHECK(buf_set(from, to) == 0);
 	for (uint32_t i = 0; !err && i < r.reads[0].item_count; i++) {
 		const struct txn_item *item = &r.reads[0].items[i];
 
 		if (item->version != 0)
 			add_item(c, item);
 		if (r.reads[0].more && i + 1 == r.reads[0].item_count) {
-			buf_add_slice(from, item->key);
+			CHECK(buf_set(from, item->key) == 0);
 			buf_add_u8(from, 0);
 		}
 	}
 	txn_result_release(&r);
 	txn_mini_release(&m);
-	return err;
+	return err == ERR_ELSEWHERE ? 0 : err; /* the map has just changed */
 }
 
 /* The last shard is meta's. */
@@ -67,10 +79,11 @@ static struct slice shard_end(uint32_t shard)
 	return slice_of(next->from, next->from_len);
 }
 
-int snaps__scan(struct txn_executor *x, struct snaps_content *out)
+int snaps__scan(struct kv_client *kv, struct txn_executor *x, struct snaps_content *out)
 {
 	uint32_t limit = (uint32_t)sim_between(30, 1000);
 	struct buf from = BUF_INIT;
+	uint8_t end[2];
 	int err = 0;
 
 	*out = (struct snaps_content){0};
@@ -79,10 +92,10 @@ int snaps__scan(struct txn_executor *x, struct snaps_content *out)
 
 		if (s->group == 0)
 			continue;
-		buf_add_slice(&from, slice_of(s->from, s->from_len ? s->from_len : 1));
-		do
-			err = scan_page(x, &from, shard_end(i), limit, out);
-		while (!err && from.len > 0);
+		CHECK(buf_set(&from, slice_of(s->from, s->from_len ? s->from_len : 1)) == 0);
+		while (!err && slice_cmp(buf_slice(&from), shard_end(i)) < 0)
+			err = scan_page(x, &from, scan_end(kv, buf_slice(&from), shard_end(i), end),
+					limit, out);
 	}
 	buf_release(&from);
 	if (err)
@@ -206,7 +219,7 @@ int snaps__read_all(struct snaps_admin *a, struct snaps_known *k)
 	int err;
 
 	kv_pinned_init(&p, a->kv, k->snap.id);
-	err = snaps__scan(&p.executor, &c);
+	err = snaps__scan(a->kv, &p.executor, &c);
 	if (err)
 		return judge_outcome(a, k, was_dropped, err);
 	if (k->is_read && c.state != k->content.state)
@@ -249,11 +262,12 @@ static bool agrees(const struct snaps_content *c, const struct txn_read *q,
 
 int snaps__read_some(struct snaps_admin *a, struct snaps_known *k)
 {
-	struct slice key = sim_moments_any_key();
+	struct slice key = sim_moments_any_key(), to;
 	bool was_dropped = k->dropped;
 	struct txn_result r;
 	struct kv_pinned p;
 	struct txn_mini m;
+	uint8_t end[2];
 	int err;
 
 	if (key.len == 0)
@@ -261,8 +275,8 @@ int snaps__read_some(struct snaps_admin *a, struct snaps_known *k)
 	kv_pinned_init(&p, a->kv, k->snap.id);
 	txn_mini_init(&m);
 	txn_result_init(&r);
-	txn_scan(&m, key, shard_end(kv_layout_shard_of(&sim_cluster.layout, key)),
-		 (uint32_t)sim_between(1, 8));
+	to = scan_end(a->kv, key, shard_end(kv_layout_shard_of(&sim_cluster.layout, key)), end);
+	txn_scan(&m, key, to, (uint32_t)sim_between(1, 8));
 	for (unsigned i = 0; i < GETS; i++)
 		txn_get(&m, sim_moments_any_key());
 	err = txn_exec(&p.executor, &m, &r);
@@ -272,5 +286,5 @@ int snaps__read_some(struct snaps_admin *a, struct snaps_known *k)
 				      i ? "key" : "range");
 	txn_result_release(&r);
 	txn_mini_release(&m);
-	return judge_outcome(a, k, was_dropped, err);
+	return err == ERR_ELSEWHERE ? 0 : judge_outcome(a, k, was_dropped, err);
 }

@@ -125,6 +125,9 @@ int kv_client_session_confirm(struct kv_client *c);
 /* Ends the session of another client, wherever it is: from then on every group refuses what it sends.
  * ERR_NOT_FOUND: there is no such session. */
 int kv_client_evict(struct kv_client *c, uint64_t id);
+/* For meta's leader: has the groups from @first up to, but without, @end log the CLOSE of session @id.
+ * ERR_STALE: the client's layout lacks some of them. */
+int kv_client_close_in(struct kv_client *c, uint64_t id, uint32_t first, uint32_t end);
 
 struct kv_burial {
 	/* Ends a session before its patience does. Asked for each, oldest first; may be NULL. */

@@ -101,6 +101,26 @@ int kv__tell_all(struct kv_client *c, struct slice command, const uint32_t *grou
 	return kv_fan_out(n, tell_group, &k);
 }
 
+int kv_client_close_in(struct kv_client *c, uint64_t id, uint32_t first, uint32_t end)
+{
+	struct telling k = {.c = c, .deadline_ns = kv__deadline(c)};
+	struct buf command = BUF_INIT;
+	uint32_t *groups;
+	int err;
+
+	if (end > c->layout.group_count)
+		return ERR_STALE;
+	k.groups = groups = mem_must_alloc(sizeof(*groups) * GROUPS_MAX);
+	for (uint32_t i = first; i < end; i++)
+		groups[i - first] = i;
+	tsm_command_close(&command, id);
+	k.command = buf_slice(&command);
+	err = buf_ok(&command) ? kv_fan_out(end - first, tell_group, &k) : ERR_NOMEM;
+	buf_release(&command);
+	mem_free(groups);
+	return err;
+}
+
 /* Deletes the record of @id, which has been closed: so anonymously. @renewed: only if nobody has renewed
  * it since. Twice is as good as once. */
 int kv__session_delete(struct kv_client *c, uint64_t id, uint64_t renewed)

@@ -64,6 +64,8 @@ void kv__chores_cancel(struct kv_node *n)
 		fiber_interrupt(n->sessions.inquirer.fiber);
 	if (n->sessions.keeper.fiber)
 		fiber_interrupt(n->sessions.keeper.fiber);
+	if (n->sessions.closer.fiber)
+		fiber_interrupt(n->sessions.closer.fiber);
 }
 
 bool kv__chores_run(const struct kv_node *n)
@@ -71,5 +73,6 @@ bool kv__chores_run(const struct kv_node *n)
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->mover.chore.running)
 			return true;
-	return n->sessions.burier.running || n->sessions.inquirer.running || n->sessions.keeper.running;
+	return n->sessions.burier.running || n->sessions.inquirer.running ||
+	       n->sessions.keeper.running || n->sessions.closer.running;
 }

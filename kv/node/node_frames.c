@@ -139,6 +139,8 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 	}
 	if (!kv__vet(n, c, &q))
 		return;
+	if (g->id == 0)
+		kv__close_note(n, c, q.body);
 	g->load.calls++;
 	kv__call_begin(g, c, q.body);
 	slowed = kv__source_slows(g);

@@ -1,4 +1,4 @@
-/* The groups, made at start, at init, or at their birth. The engine says which of them have a state on this node. */
+/* The groups, made at start, at init, or at their birth. The engine says which have a state here. */
 #include <stdio.h>
 
 #include "base/check.h"

@@ -41,6 +41,7 @@ struct node_conn { /* an incoming connection */
 	bool shunned;	  /* that is not this node's token: its one-way frames are dropped */
 	uint64_t layout_told, told_ns; /* when a read was last sent to fetch the layout, and which */
 	bool remembered; /* replicas may have watches or leases of it */
+	uint64_t client; /* the session that last sent meta a request on it */
 	struct node_inquiry inquiry;
 	UT_hash_handle hh;
 };

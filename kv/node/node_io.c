@@ -177,6 +177,8 @@ static void io_reply(void *ctx, struct kv_replica *r, const struct kv_caller *c,
 	struct buf out = BUF_INIT;
 	uint64_t id = 0;
 
+	if (c->closes && !err)
+		err = kv__close_applied(n, c->closes);
 	kv__call_end(n, c, err);
 	if (c->type == KV_OPEN && !err) {
 		err = kv__opened_id(n, c, body, &id);

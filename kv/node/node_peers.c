@@ -225,7 +225,7 @@ static bool has_forgotten(struct kv_node *n, const struct kv_hello *h, uint32_t 
 		}
 		if (g) { /* else the directory is older than the group */
 			kv_replica_restored(g->replica, &promised, &last);
-			raise(&last, g->installed); /* chosen slots that only a lost engine may have had */
+			raise(&last, g->installed); /* chosen slots that a lost engine may have had */
 		}
 		if (ballot > promised || slot > last) {
 			*group = a->group;

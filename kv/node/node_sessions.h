@@ -12,6 +12,7 @@
 #define KV_READER_SESSIONS_MAX 256u   /* of one pass; it may open so many at once, then one a second */
 #define KV_PACES	       251u   /* passes with the same remainder share one */
 #define KV_LEAVERS_MAX	       64u    /* then the oldest one is left to its patience */
+#define KV_CLOSINGS_MAX	       256u   /* that are under way; further ones get ERR_BUSY */
 
 struct kv_node;
 struct node_conn;
@@ -30,8 +31,13 @@ struct node_inquiry { /* a connection's last question to meta */
 	int verdict;
 };
 
+struct node_closing { /* meta has applied the CLOSE of this session */
+	uint64_t id;
+	uint32_t untold; /* the born groups below this id have yet to log it; 0: they have */
+};
+
 struct node_sessions {
-	struct node_chore inquirer, burier, keeper;
+	struct node_chore inquirer, burier, keeper, closer;
 	struct kv_snap_keeper snapshots; /* the keeper's, while it runs */
 	uint64_t issued; /* meta's count is at least this */
 	uint64_t pace_ns[KV_PACES];
@@ -42,6 +48,10 @@ struct node_sessions {
 	uint64_t roster_seen, roster_ns; /* its version, and since when */
 	uint64_t leavers[KV_LEAVERS_MAX];
 	uint32_t leaver_count;
+
+	/* node_close.c */
+	struct node_closing closings[KV_CLOSINGS_MAX];
+	uint32_t closing_count;
 };
 
 /* ---- node_chore.c ---- */
@@ -62,6 +72,10 @@ int kv__ask_meta(struct kv_node *n, struct kv_client *c, uint64_t id, bool *aliv
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q);
 bool kv__vet_pace(struct kv_node *n, struct kv_identity who); /* may it take a step to a new session? */
 struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c); /* NULL: it may all */
+
+/* ---- node_close.c ---- */
+void kv__close_note(struct kv_node *n, struct kv_caller *c, struct slice command); /* a call to meta */
+int kv__close_applied(struct kv_node *n, uint64_t id); /* the answer to its caller: 0 or ERR_BUSY */
 
 /* ---- node_snapshots.c ---- */
 void kv__snapshots_tend(struct kv_node *n);

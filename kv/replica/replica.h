@@ -47,6 +47,7 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	bool leased;  /* it came inside a KV_LEASED, and its answer renews the lease */
 	bool nameless; /* the session that its KV_LEASED names is not its own */
 	uint64_t trace; /* the id that it brought; or 0 */
+	uint64_t closes; /* the session of another client that its CLOSE ends; or 0 */
 	struct node_call *running; /* until it is answered; may be NULL */
 };
 

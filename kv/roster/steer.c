@@ -61,13 +61,35 @@ uint32_t kv_steer_level(const struct kv_steer *q)
 
 void kv_papers_encode(struct buf *out, const struct kv_papers *p)
 {
-	enc_bytes(out, p->birth);
-	enc_bytes(out, p->roster);
+	struct buf both = BUF_INIT;
+
+	if (p->plain.len > 0) {
+		enc_bytes(&both, (struct slice){0}); /* a layout has its cluster's id here */
+		enc_bytes(&both, p->birth);
+		enc_bytes(&both, p->roster);
+		buf_must(&both);
+	}
+	enc_bytes(out, p->plain.len > 0 ? buf_slice(&both) : p->birth);
+	enc_bytes(out, p->plain.len > 0 ? p->plain : p->roster);
+	buf_release(&both);
+}
+
+static void unwrap(struct kv_papers *p)
+{
+	struct kv_papers inner = {.plain = p->roster};
+	struct dec d;
+
+	dec_init(&d, p->birth);
+	(void)dec_bytes(&d, 0);
+	inner.birth = dec_bytes(&d, FRAME_SIZE_MAX);
+	inner.roster = dec_bytes(&d, FRAME_SIZE_MAX);
+	if (dec_end(&d) == 0 && inner.plain.len > 0)
+		*p = inner;
 }
 
 int kv_papers_decode(struct slice in, struct kv_papers *out)
 {
-	struct kv_papers p;
+	struct kv_papers p = {0};
 	struct dec d;
 
 	dec_init(&d, in);
@@ -75,6 +97,7 @@ int kv_papers_decode(struct slice in, struct kv_papers *out)
 	p.roster = dec_bytes(&d, FRAME_SIZE_MAX);
 	if (dec_end(&d) != 0)
 		return ERR_PROTO;
+	unwrap(&p);
 	*out = p;
 	return 0;
 }

@@ -193,6 +193,95 @@ static void old_copy_story(struct kvf *k)
 	CHECK_TRUE(kvf_wait_logged(k, 3, "has seen newer data of group 2"));
 }
 
+static uint64_t commit_of(uint32_t group)
+{
+	struct kv_report r = {0};
+	uint64_t commit = report_of(1, &r) ? kv_report_group(&r, group)->commit : 0;
+
+	kv_report_release(&r);
+	return commit;
+}
+
+/* As a client does that knows only the groups of `init`. */
+static int close_in_meta(uint64_t id)
+{
+	struct buf command = BUF_INIT, request = BUF_INIT, reply = BUF_INIT;
+	int err;
+
+	tsm_command_close(&command, id);
+	kv_group_request_head(&request, 0, command.len);
+	buf_add_slice(&request, buf_slice(&command));
+	err = kvf_call(&f, 1, KV_ADMIN, buf_slice(&request), KVF_DEADLINE_NS, &reply, NULL);
+	buf_release(&command);
+	buf_release(&request);
+	buf_release(&reply);
+	return err;
+}
+
+static bool is_closed(struct kvf *k, void *id)
+{
+	(void)k;
+	return close_in_meta(*(uint64_t *)id) == 0;
+}
+
+static void close_story(struct kvf *k)
+{
+	struct kv_client_config cfg = {.endpoints = k->nodes[1].address,
+				       .transport = k->transport,
+				       .env = loop_env(k->loop),
+				       .fibers = loop_fibers(k->loop),
+				       .timeout_ns = KVF_DEADLINE_NS,
+				       .session = true};
+	uint64_t other = 1000, commit;
+	struct kv_client *c = NULL;
+
+	k->stays_open = true;
+	begin();
+	CHECK_OK(add_up_to(2));
+	join(2);
+	await_state(1, 2);
+	commit = commit_of(2);
+	CHECK_OK(kv_client_open(&cfg, &c, NULL));
+	CHECK_OK(close_in_meta(kv_client_id(c)));
+	CHECK_INT_EQ(commit_of(2), commit);
+	CHECK_TRUE(kvf_wait(k, is_closed, &other));
+	CHECK_TRUE(commit_of(2) > commit);
+	kv_client_close(c);
+
+	place(2, (struct kv_members){1, {2}});
+	await_nothing(1, 2);
+	kvf_kill(k, 2);
+	other++;
+	for (uint32_t i = 0; i < 20; i++)
+		CHECK_ERR(close_in_meta(other), ERR_BUSY);
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_TRUE(kvf_wait(k, is_closed, &other));
+}
+
+/* They read the second field of the papers, and know no shape. */
+static void papers_story(struct kvf *k)
+{
+	struct kv_roster plain = {0}, whole = {0};
+	struct buf reply = BUF_INIT;
+	struct kv_papers p = {0};
+	struct kv_layout l;
+	struct dec d;
+
+	begin();
+	CHECK_OK(add_up_to(3));
+	CHECK_OK(kvf_call(k, 1, KV_PAPERS, (struct slice){0}, KVF_DEADLINE_NS, &reply, NULL));
+	dec_init(&d, buf_slice(&reply));
+	CHECK_ERR(kv_layout_decode(dec_bytes(&d, reply.len), &l), ERR_PROTO);
+	CHECK_OK(kv_roster_decode(dec_bytes(&d, reply.len), &plain));
+	CHECK_TRUE(dec_end(&d) == 0 && !plain.reshaped && plain.group_count == 4);
+	CHECK_OK(kv_papers_decode(buf_slice(&reply), &p));
+	CHECK_OK(kv_roster_decode(p.roster, &whole));
+	CHECK_TRUE(whole.reshaped && kv_roster_count_shards(&whole, 3) == 0);
+	kv_roster_release(&plain);
+	kv_roster_release(&whole);
+	buf_release(&reply);
+}
+
 static void tell(unsigned nodes, void (*story)(struct kvf *f))
 {
 	kvf_open(&f, nodes, NULL);
@@ -220,11 +309,23 @@ static void a_directory_older_than_a_group_does_not_vote(void)
 	tell(3, old_copy_story);
 }
 
+static void meta_confirms_a_close_after_the_born_groups(void)
+{
+	tell(1, close_story);
+}
+
+static void released_programs_can_read_the_papers(void)
+{
+	tell(1, papers_story);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(groups_are_born_while_a_founder_is_down),
 	CHECK_TEST(a_founder_is_replaced_before_it_returns),
 	CHECK_TEST(a_node_votes_only_once_the_roster_is_on_disk),
 	CHECK_TEST(a_directory_older_than_a_group_does_not_vote),
+	CHECK_TEST(meta_confirms_a_close_after_the_born_groups),
+	CHECK_TEST(released_programs_can_read_the_papers),
 };
 
 CHECK_MAIN(tests)

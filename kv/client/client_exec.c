@@ -56,6 +56,8 @@ int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_n
 	if (c->layout.version != version)
 		return 0;
 	kv__layout_fetch_soon(c, 0);
+	if (c->fetching && c->layout_source) /* it has grown during the freeze, which is over */
+		*backoff_ns = BACKOFF_NS_MIN;
 	do /* for the node that has a newer one, if its answer said so */
 		err = kv__pause(c, backoff_ns, deadline_ns);
 	while (!err && c->fetching && c->layout_source);

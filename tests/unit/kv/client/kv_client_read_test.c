@@ -262,6 +262,29 @@ static void a_move_under_way_is_waited_for(void)
 	kcf_run(&k, move_under_way_story);
 }
 
+static void frozen_then_moved(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->type == KV_EXEC && c->nth <= 6)
+		fate->status = ERR_BUSY;
+	else
+		wrong_shard(f, c, fate);
+}
+
+static void freeze_story(struct kcf *f)
+{
+	kcf_client(f, true);
+	kcf_forget(f);
+	f->script = frozen_then_moved;
+	CHECK_OK(kcf_write(f, 1, 0));
+	CHECK_U64_EQ(kcf_nth(f, KV_EXEC, 8)->group, 2);
+	CHECK_TRUE(kcf_nth(f, KV_EXEC, 8)->at_ns - kcf_nth(f, KV_EXEC, 7)->at_ns < 10 * KCF_LATENCY_NS);
+}
+
+static void a_new_map_is_used_at_once_after_a_freeze(void)
+{
+	kcf_run(&k, freeze_story);
+}
+
 /* ---- reads ---- */
 
 static void read_story(struct kcf *f)
@@ -501,6 +524,7 @@ static const struct check_test tests[] = {
 	T(no_room_is_not_said_when_nobody_knows),
 	T(a_stale_map_is_fetched_again),
 	T(a_move_under_way_is_waited_for),
+	T(a_new_map_is_used_at_once_after_a_freeze),
 	T(a_read_logs_nothing),
 	T(reads_of_several_groups_repeat_until_they_agree),
 	T(a_read_that_never_agrees_becomes_a_request),

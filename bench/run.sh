@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared day backup failover snapshots (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared day backup failover snapshots moves shard (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -20,6 +20,8 @@ usage() {
 		backup    paxfs backup and restore, beside tar over a mount
 		failover  what a writer sees while a leader is killed, then frozen
 		snapshots taking one; writes beside 100; reading one
+		moves     what writers see while a shard moves back and forth
+		shard     time, memory and disk space that the move of a large shard takes
 
 		SECTIONS     sections, when none are named
 		BUILD        build directory (build); PAXFS: the binary (BUILD/paxfs)
@@ -30,7 +32,7 @@ usage() {
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
-		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared and access compare with
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access and moves compare with
 		REPS         rounds of paxos, cost, fs, shared, day and snapshots (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
@@ -39,6 +41,7 @@ usage() {
 		BACKUP_FILES small files that backup makes (20000)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after a quarter
 		SNAPSHOTS    how many the store keeps while writes are measured (100)
+		MOVES        how often the shard moves (100); SHARD_MIB: size of the large one (2048)
 	E
 }
 
@@ -80,6 +83,7 @@ cleanup() {
 	store_down
 	paxos_down
 	access_down
+	shards_down
 	shared_down
 	failover_down
 	[ -z "$running_peer" ] || "$running_peer" down # interrupted
@@ -280,6 +284,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/failover.sh"
 # shellcheck source=bench/snapshots.sh
 . "$here/snapshots.sh"
+# shellcheck source=bench/shards.sh
+. "$here/shards.sh"
 
 sections=("$@")
 if [ ${#sections[@]} -eq 0 ] && [ -n "${SECTIONS:-}" ]; then
@@ -288,11 +294,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared day backup failover snapshots)
+	sections=(kv txn paxos cost access fs shared day backup failover snapshots moves shard)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | day | backup | failover | snapshots) ;;
+	kv | txn | paxos | cost | access | fs | shared | day | backup | failover | snapshots | moves | shard) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -325,6 +331,8 @@ for s in "${sections[@]}"; do
 	backup) section_backup ;;
 	failover) section_failover ;;
 	snapshots) section_snapshots ;;
+	moves) section_moves ;;
+	shard) section_shard ;;
 	esac
 done
 exit $failed

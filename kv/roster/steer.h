@@ -27,7 +27,9 @@ enum kv_steer_op {
 	KV_STEER_SPLIT, /* from, to; number: the first place of the upper part */
 	KV_STEER_MERGE, /* from, to: of both; number: the boundary. If need be, one moves to the other */
 	KV_STEER_MOVE,	/* from, to, group; its present group undoes a move */
-	KV_STEER_GROUPS,      /* number: makes groups until the last one has this id */
+	/* number: makes groups until the last one has this id. With a token in `move`, it fails if
+	 * another request has made the group `from`. */
+	KV_STEER_GROUPS,
 	KV_STEER_DRAIN_GROUP, /* group; number: 1 begins that, 0 ends it */
 	KV_STEER_SWITCHED,    /* from the source's leader: group, move. The target owns the shard */
 	KV_STEER_ENDED,	      /* likewise: both groups have finished that move */

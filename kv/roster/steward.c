@@ -291,6 +291,20 @@ static int note_move(void *ctx, struct kv_roster *next, struct msg *m)
 	return kv_steer_apply_progress(next, ctx, m);
 }
 
+/* Tells a repeated KV_STEER_GROUPS from that of a second operator, who would get no new group. */
+static int claim_groups(struct kv_steward *s, const struct kv_steer *q, struct msg *m)
+{
+	if (q->op != KV_STEER_GROUPS || q->move == 0 || q->from >= GROUPS_MAX)
+		return 0;
+	if (q->from >= s->cfg.roster->group_count)
+		s->groups[q->from].maker = q->move;
+	if (s->groups[q->from].maker == q->move)
+		return 0;
+	return msg_set(m, ERR_CONDITION,
+		       "another operator or the balancer has just added group %u: look at `paxfs "
+		       "groups`, and run the command again if you need more", q->from);
+}
+
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m)
 {
 	struct kv_roster next;
@@ -308,6 +322,9 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 		return steward__ask_finish(s, q, m);
 	if (is_writing(s) || (q->op != KV_STEER_JOIN && !steward__has_overview(s)))
 		return msg_set(m, ERR_BUSY, "the leader of group 0 is busy: try again");
+	err = claim_groups(s, q, m);
+	if (err)
+		return err;
 	kv_roster_copy(&next, s->cfg.roster);
 	err = kv_steer_apply(&next, &s->survey, q, m);
 	if (!err)

@@ -15,6 +15,7 @@ struct steward_node {
 };
 
 struct steward_group {
+	uint64_t maker;	      /* the token of the request that has made it */
 	uint64_t end, end_ns; /* the leader's chosen index, a moment ago */
 	uint64_t rest_ns, rest_until_ns;
 	uint32_t heir; /* who was last to become its leader */

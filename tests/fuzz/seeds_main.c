@@ -475,6 +475,61 @@ static void manifests(void)
 	seed("manifest", -1, &b);
 }
 
+static void add_all_serving(struct buf *b, const struct kv_roster *r)
+{
+	struct kv_group_report groups[4];
+	struct kv_report report = {.level = KV_LEVEL, .mark = KV_LEVEL, .node = 1, .groups = groups};
+	struct buf item = BUF_INIT;
+
+	for (; report.group_count < r->group_count; report.group_count++)
+		groups[report.group_count] =
+			(struct kv_group_report){KV_HOLDS_STATE, .epoch = 2, .members = {1, {1}},
+						 .level = KV_LEVEL, .serving = true};
+	kv_report_encode(&item, &report);
+	add_timed(b, &item);
+}
+
+/* Each request of level 3 meets a map with a born group and a merge under way. */
+static void reshaped_rosters(void)
+{
+	const struct kv_roster_group first = {.epoch = 2, .members = {1, {1}}};
+	struct kv_roster_group groups[] = {first, first, first, first};
+	struct kv_shard shards[] = {{0, 1}, {8, 2}, {16, 1}, {24, 1}};
+	struct kv_roster r = {.version = 9,
+			      .level = KV_LEVEL_ROSTER,
+			      .replicas = 1,
+			      .nodes = &(struct kv_roster_node){1, .address = "a"},
+			      .node_count = 1,
+			      .groups = groups,
+			      .group_count = 4,
+			      .reshaped = true,
+			      .shards = shards,
+			      .shard_count = 4,
+			      .moves = &(struct kv_shard_move){9, 8, 16, 2, 1, .joins = 8},
+			      .move_count = 1};
+	const struct kv_steer requests[] = {
+		{KV_STEER_SPLIT, .from = 16, .number = 20, .to = 24},
+		{KV_STEER_MERGE, .from = 16, .number = 20, .to = 24},
+		{KV_STEER_SWITCHED, .group = 2, .move = 9},
+		{KV_STEER_ENDED, .group = 2, .move = 9},
+		{KV_STEER_MOVE, .from = 16, .to = 24, .group = 3},
+		{KV_STEER_MOVE, .from = 16, .to = 24, .group = 1},
+		{KV_STEER_DRAIN_GROUP, .group = 2, .number = 1},
+		{KV_STEER_GROUPS, .from = 4, .number = 5, .move = 7}};
+	struct buf b = BUF_INIT, item = BUF_INIT;
+
+	groups[3].founders = first.members;
+	groups[3].first_epoch = 2;
+	kv_roster_encode(&item, &r);
+	add_item(&b, &item);
+	add_all_serving(&b, &r);
+	for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
+		kv_steer_encode(&item, &requests[i]);
+		add_timed(&b, &item);
+	}
+	seed("kv_roster", -1, &b);
+}
+
 int main(int argc, char **argv)
 {
 	if (argc != 2) {
@@ -500,5 +555,6 @@ int main(int argc, char **argv)
 	digests();
 	scrubs();
 	manifests();
+	reshaped_rosters();
 	return 0;
 }

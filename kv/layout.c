@@ -226,6 +226,11 @@ static struct slice shard_from(const struct kv_layout *l, uint32_t i)
 	return slice_of(l->shards[i].from, l->shards[i].from_len);
 }
 
+uint32_t kv_layout_place(const struct kv_layout_shard *s)
+{
+	return s->from_len < 2 ? 0 : be16_get(s->from);
+}
+
 uint32_t kv_layout_shard_of(const struct kv_layout *l, struct slice key)
 {
 	uint32_t lo = 0, hi = l->shard_count; /* from[lo] <= key < from[hi] */

@@ -58,6 +58,7 @@ int kv_layout_copy(struct kv_layout *to, const struct kv_layout *from); /* ERR_N
 void kv_layout_encode(struct buf *out, const struct kv_layout *l);
 int kv_layout_decode(struct slice in, struct kv_layout *out); /* validates everything; ERR_PROTO */
 
+uint32_t kv_layout_place(const struct kv_layout_shard *s); /* its first one */
 /* Index of the shard that holds @key (always exists). */
 uint32_t kv_layout_shard_of(const struct kv_layout *l, struct slice key);
 uint32_t kv_layout_group_of(const struct kv_layout *l, struct slice key);

@@ -63,6 +63,11 @@ uint32_t census_level(const struct census *c)
 	return kv_survey_level(&c->survey, &c->roster, kv_survey_target(&c->survey, &c->roster));
 }
 
+bool census_knows_shards(const struct census *c)
+{
+	return c->has_papers || kv_survey_target(&c->survey, &c->roster) < KV_LEVEL_SHARDS;
+}
+
 bool census_is_cut_off(const struct census *c, uint32_t id)
 {
 	const struct kv_report *r = c->survey.of[id];
@@ -91,7 +96,7 @@ static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
 	return r && !r->fenced && !census_is_cut_off(c, node) &&
 	       kv_report_group(r, group)->holds != KV_HOLDS_DAMAGED &&
 	       !kv_report_group(r, group)->repair &&
-	       r->groups[group].epoch >= c->roster.rescue.epoch; /* else it is halted */
+	       kv_report_group(r, group)->epoch >= c->roster.rescue.epoch; /* else it is halted */
 }
 
 uint32_t census_copies(const struct census *c, uint32_t group)
@@ -258,8 +263,8 @@ static void tell_copied(const struct census *c, uint32_t group, struct msg *m)
 			msg_add(m, ": node %u %s", id, r ? "lacks free space" : "does not answer");
 			return;
 		}
-		if (r->groups[group].copied < least)
-			least = r->groups[group].copied;
+		if (kv_report_group(r, group)->copied < least)
+			least = kv_report_group(r, group)->copied;
 	}
 	status_size(done, least);
 	status_size(all, bytes);

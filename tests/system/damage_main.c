@@ -4,7 +4,8 @@
  *
  * KIND: links PATH N, no-links PATH, parent PATH OTHER, no-inode PATH, short-inode PATH, version PATH,
  * no-name PATH, type PATH, beyond PATH, in-use PATH, marks PATH, misplaced PATH, shared PATH OTHER,
- * slash PATH, data N, counter, rename-order, unknown; known: takes back what unknown did.
+ * slash PATH, data N, counter, rename-order, unknown; known: takes back what unknown did;
+ * map PLACE: makes the shard map name the target of the move at PLACE, which has not got the shard.
  * Prints the inode's number.
  */
 #include <stdio.h>
@@ -15,6 +16,8 @@
 #include "base/mem.h"
 #include "fs/fs_internal.h"
 #include "kv/layout.h"
+#include "kv/roster/steer.h"
+#include "tools/ask/census.h"
 #include "tools/cli/cli.h"
 
 struct damage {
@@ -230,6 +233,31 @@ static int of_store(struct damage *d, const char *kind)
 	return strcmp(kind, "data") == 0 && d->path ? put_data(d) : ERR_USAGE;
 }
 
+static int wrong_map(struct cli_session *s, uint32_t place)
+{
+	struct env *env = loop_env(s->loop);
+	struct kv_steer_route route = {s->transport, env, s->endpoints,
+				       env_mono_ns(env) + 30 * NS_PER_S};
+	struct reach_way way = cli_way(s);
+	const struct kv_shard_move *move;
+	struct buf papers = BUF_INIT;
+	struct census *c;
+	struct msg m;
+	int err = census_take(&way, &c, &m);
+
+	if (err)
+		return err;
+	move = kv_roster_move_at(&c->roster, place);
+	err = move ? 0 : ERR_NOT_FOUND;
+	for (enum kv_steer_op op = KV_STEER_SWITCHED; !err && op <= KV_STEER_ENDED; op++)
+		err = kv_steer_call(&route,
+				    &(struct kv_steer){op, .group = move->source, .move = move->id},
+				    &papers, &m);
+	buf_release(&papers);
+	census_free(c);
+	return err;
+}
+
 /* ---- the command ---- */
 
 static int find(struct damage *d)
@@ -260,7 +288,10 @@ static int run(struct cli_session *s, void *ctx)
 	int err;
 
 	d->fs = s->fs;
-	err = of_store(d, d->kind);
+	if (strcmp(d->kind, "map") == 0 && d->path)
+		err = wrong_map(s, (uint32_t)strtoul(d->path, NULL, 16));
+	else
+		err = of_store(d, d->kind);
 	if (err == ERR_USAGE && d->path) {
 		err = find(d);
 		if (!err)

@@ -119,6 +119,7 @@ int cli_run(const struct cli_client_options *o, enum cli_need need,
 	    int (*fn)(struct cli_session *s, void *ctx), void *ctx);
 
 int cli_connect(struct cli_session *s, enum cli_need need); /* later, after CLI_NO_CLIENT */
+int cli_open_fs(struct cli_session *s);			    /* later, after CLI_CLIENT */
 int cli_flush(int code); /* standard output; returns @code, or CLI_FAILED */
 
 /* The one line for @err: @m, or after a refusal what to type. Returns the exit code. */

@@ -154,6 +154,14 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 		return cli_lacks_role(s, need == CLI_ADMIN ? "admin" : "mount or admin");
 	if (s->role == KV_ROLE_USER || need == CLI_CLIENT || need == CLI_ADMIN)
 		return CLI_OK;
+	return cli_open_fs(s);
+}
+
+int cli_open_fs(struct cli_session *s)
+{
+	struct msg m = {""};
+	int err;
+
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&s->backend, &(struct fs_options){.observer = s->role == KV_ROLE_READER}, &s->fs,
 		      &m);

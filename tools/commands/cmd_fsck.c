@@ -9,13 +9,14 @@
 #include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
+#include "tools/ask/map_check.h"
 #include "tools/output/json_out.h"
 
 static const char help[] =
 	"usage: paxfs fsck [--repair] [--quiet | --progress] [-o json]\n\n"
-	"Checks the whole file system while it is in use. Reports a problem only if a\n"
-	"second look confirms it. Each line names the problem and, in parentheses, its\n"
-	"group and path.\n\n"
+	"Checks the shard map against the groups, and then the whole file system, while\n"
+	"it is in use. Reports a problem only if a second look confirms it. Each line\n"
+	"names the problem and, in parentheses, its group and path.\n\n"
 	"  -R, --repair           repair what can be repaired; files that have lost their\n"
 	"                         name appear in /lost+found\n"
 	"  -q, --quiet            show no progress (default if stderr is not a terminal)\n"
@@ -93,6 +94,12 @@ static void problem(void *ctx, const struct fs_fsck_problem *p)
 		show(a, t, p->err);
 }
 
+static void map_problem(void *ctx, uint32_t group, const char *text)
+{
+	problem(ctx, &(struct fs_fsck_problem){
+			     .kind = "shard-map", .text = text, .path = "", .group = group});
+}
+
 static void progress(void *ctx, const struct fs_fsck_progress *p)
 {
 	struct fsck_args *a = ctx;
@@ -155,23 +162,46 @@ static void show_text(const struct fs_fsck_result *r)
 	       (unsigned long long)r->problems, (unsigned long long)r->repaired);
 }
 
-static int run(struct cli_session *s, void *ctx)
+static int tell_error(struct cli_session *s, struct fsck_args *a, int err, const struct msg *m)
 {
-	struct fsck_args *a = ctx;
+	a->rc = err == ERR_INTERRUPTED ? FSCK_CANCELED : FSCK_ERROR;
+	if (cli_exit_code(err) == CLI_UNREACHABLE)
+		return cli_store_error(s, "fsck", err);
+	return cli_error(CLI_FAILED, "fsck: %s", m->text[0] ? m->text : err_text(err));
+}
+
+static int check_files(struct cli_session *s, struct fsck_args *a, struct fs_fsck_result *r)
+{
 	struct fs_fsck_options o = {
 		.repair = a->repair, .problem = problem, .progress = progress, .ctx = a};
-	struct fs_fsck_result r = {0};
 	struct msg m = {""};
-	int rc = CLI_OK, err = fs_fsck(s->fs, &o, &r, &m);
+	int rc = cli_open_fs(s), err;
 
+	if (rc != CLI_OK)
+		return rc;
+	err = fs_fsck(s->fs, &o, r, &m);
 	if (a->shown)
 		fputc('\n', stderr);
-	if (err) {
-		a->rc = err == ERR_INTERRUPTED ? FSCK_CANCELED : FSCK_ERROR;
-		if (cli_exit_code(err) == CLI_UNREACHABLE)
-			return cli_store_error(s, "fsck", err);
-		return cli_error(CLI_FAILED, "fsck: %s", m.text[0] ? m.text : err_text(err));
-	}
+	return err ? tell_error(s, a, err, &m) : CLI_OK;
+}
+
+/* Under a wrong map, files seem lost that are not, so nothing is repaired. */
+static int run(struct cli_session *s, void *ctx)
+{
+	struct reach_way way = cli_way(s);
+	struct fsck_args *a = ctx;
+	struct fs_fsck_result r = {0};
+	struct msg m = {""};
+	int rc = CLI_OK, err = map_check(&way, s->client, map_problem, a, &m);
+
+	if (err)
+		return tell_error(s, a, err, &m);
+	r.problems = HASH_COUNT(a->told);
+	if (r.problems > 0)
+		cli_error(0, "the shard map is wrong, so no file was checked: keep all data "
+			  "directories, and report this with `paxfs bundle`");
+	else if ((rc = check_files(s, a, &r)) != CLI_OK)
+		return rc;
 	if (a->o.json)
 		rc = show_json(a, &r);
 	else
@@ -239,7 +269,7 @@ int cmd_fsck(int argc, char **argv)
 	rc = parse(&a, argc, argv);
 	a.quiet = a.quiet || (!a.progress && !isatty(STDERR_FILENO));
 	if (rc < 0) {
-		ran = cli_run(&a.o, CLI_FS, run, &a);
+		ran = cli_run(&a.o, CLI_CLIENT, run, &a);
 		rc = ran == CLI_USAGE ? (int)FSCK_USAGE : a.rc;
 		if (ran != CLI_OK && rc <= FSCK_LEFT) /* what it found could not be written */
 			rc = FSCK_ERROR;

@@ -52,7 +52,7 @@ static int list(struct steering *s)
 	const struct census *c = s->census;
 	json_t *shards;
 
-	if (!c->has_papers && kv_survey_target(&c->survey, &c->roster) >= KV_LEVEL_SHARDS)
+	if (!census_knows_shards(c))
 		return cli_error(CLI_UNREACHABLE, "no node has sent the shard map: try again");
 	shards = json_array();
 	if (!s->options.json)

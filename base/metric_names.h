@@ -41,6 +41,13 @@
 	X(store_snapshot_age_seconds, GAUGE, NULL, NULL, "Age of the newest snapshot that is ready") \
 	X(store_snapshots_failing, GAUGE, NULL, NULL, "Scheduled snapshots whose last attempt failed") \
 	X(moves, GAUGE, NULL, NULL, "Groups that are changing their members") \
+	X(shards, GAUGE, NULL, NULL, "Shards of the data groups") \
+	X(shard_moves, GAUGE, NULL, NULL, "Shards that are moving to another group") \
+	X(shard_moves_ended, COUNTER, "outcome", NULL, \
+	  "Moves of shards that this node drove to their end") \
+	X(shard_move_bytes, COUNTER, NULL, NULL, "Bytes that this node has copied for such moves") \
+	X(shard_move_stall_seconds, GAUGE, NULL, NULL, \
+	  "Longest time without progress among the moves that this node drives") \
 	X(snapshots, COUNTER, NULL, NULL, "Copies of a group that this node has fetched and installed") \
 	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of such copies, received and sent") \
 	X(scrub_read_bytes, COUNTER, NULL, NULL, "Bytes that this node has read for scrubs") \

@@ -145,6 +145,16 @@ groups:
             Run `paxfs status`, and bring back the group that does not serve. `paxfs slow` shows who waits.
             See docs/troubleshooting.md#stuck
 
+      - alert: PaxfsShardMoveStuck
+        expr: max by (job) (paxfs_shard_move_stall_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A shard's move in {{ $labels.job }} has made no progress for {{ $value | humanizeDuration }}"
+          description: >-
+            Run `paxfs shards` to see the move and what it waits for, and bring back the group that does not serve.
+            See docs/troubleshooting.md#stuck-move
+
       - alert: PaxfsVersionMix
         expr: |
           count by (job) (count by (job, version) (

@@ -1,6 +1,7 @@
 #include "kv/client/shard_mover.h"
 
 #include "base/err.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/tsm.h"
 
@@ -65,6 +66,13 @@ static int tell_plainly(struct run *r, enum tsm_move_op op)
 	return tell(r, op, (struct slice){0});
 }
 
+static void note_progress(struct run *r, size_t copied)
+{
+	r->progress_ns = now_ns(r);
+	if (r->m->progressed)
+		r->m->progressed(r->m, copied);
+}
+
 /* ---- copying ---- */
 
 /* Copies the next page. @page tells what it was; its bytes are gone. */
@@ -88,9 +96,20 @@ static int copy_page(struct run *r, struct tsm_page *page)
 	if (!err && r->target.is.move.state != TSM_MOVE_TAKING)
 		err = ERR_STALE;
 	if (!err && !page->empty)
-		r->progress_ns = now_ns(r);
+		note_progress(r, page->bytes.len);
 	buf_release(&request);
 	buf_release(&reply);
+	return err;
+}
+
+/* At a low rate one page takes seconds, and an operator may want to undo the move. */
+static int pace(struct run *r)
+{
+	uint64_t now;
+	int err = 0;
+
+	while (!err && (now = now_ns(r)) < r->pace_ns && r->m->wish(r->m) == KV_MOVER_GO_ON)
+		err = fiber_sleep(u64_min(r->pace_ns - now, POSTPONE_NS));
 	return err;
 }
 
@@ -109,7 +128,7 @@ static int keep_up(struct run *r, const struct tsm_page *page)
 		return 0;
 	r->pace_ns = (r->pace_ns > now ? r->pace_ns : now) + page->bytes.len * NS_PER_S / r->m->rate;
 	r->progress_ns = r->pace_ns;
-	return fiber_sleep(r->pace_ns - now);
+	return pace(r);
 }
 
 /* ---- the switch ---- */
@@ -172,9 +191,10 @@ static int wind_up(struct run *r)
 	bool aborted = r->source.is.move.state == TSM_MOVE_ABORTED;
 	int err = aborted ? tell_plainly(r, TSM_MOVE_DISCARD) : 0;
 
-	if (!err && (r->source.is.move.cleaning || (aborted && r->target.is.move.cleaning)))
-		err = ERR_BUSY;
-	return err;
+	if (err || !(r->source.is.move.cleaning || (aborted && r->target.is.move.cleaning)))
+		return err;
+	note_progress(r, 0);
+	return ERR_BUSY;
 }
 
 static void judge(struct run *r, int err)

@@ -1,5 +1,6 @@
-/* Drives the move of a shard between two groups (docs/internals/shards.md). The mover keeps nothing: it
- * asks the groups where they stand, so any mover can go on where another has stopped, or run beside it. */
+/* Drives the move of a shard between two groups (docs/internals/shards.md). The mover keeps
+ * nothing: it asks the groups where they stand, so any mover can go on where another has stopped,
+ * or run beside it. */
 #ifndef PAXFS_KV_SHARD_MOVER_H
 #define PAXFS_KV_SHARD_MOVER_H
 
@@ -14,6 +15,7 @@ struct kv_mover {
 
 	enum kv_mover_wish (*wish)(struct kv_mover *m); /* asked before each step */
 	int (*switched)(struct kv_mover *m);		/* blocks until the map names the target */
+	void (*progressed)(struct kv_mover *m, size_t copied); /* by a page or a clean-up; or NULL */
 
 	bool slows; /* out: the source is to refuse large writes for now */
 	int why;    /* out: what made this mover abort the move; or 0 */

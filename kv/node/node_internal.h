@@ -79,6 +79,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 		struct node_chore chore;
 		struct kv_mover run;
 		uint32_t era; /* of the gate: its connections must not outlast a close */
+		uint64_t progress_ns; /* the last one, or when this node began to drive the move */
 	} mover;
 };
 
@@ -181,6 +182,7 @@ void kv__answer_text(struct kv_node *n, const struct kv_caller *c, int err, cons
 
 /* ---- node_mover.c ---- */
 void kv__movers_tend(struct kv_node *n);
+void kv__mover_metrics(struct kv_node *n, struct metrics *m);
 size_t kv__mover_slows(const struct node_group *g); /* for kv_replica_slow */
 
 /* ---- node_stop.c ---- */

@@ -14,6 +14,7 @@ struct node_counts {
 	uint64_t no_room; /* writes that it has refused */
 	uint64_t reigns[PAXOS_CAUSES];
 	uint64_t snapshots, snapshot_bytes_in, snapshot_bytes_out;
+	uint64_t shards_moved, shard_moves_aborted, shard_move_bytes;
 };
 
 struct group_counts {

@@ -41,6 +41,12 @@ struct kv_scrub_vitals { /* of the groups that the node leads */
 };
 struct kv_scrub_vitals kv_node_scrub_vitals(struct kv_node *n);
 
+struct kv_move_vitals { /* of the node's moves of shards, the one longest without progress */
+	uint64_t stall_ns;
+	uint32_t shard, source, target;
+};
+struct kv_move_vitals kv_node_move_vitals(struct kv_node *n);
+
 struct kv_stalls { /* how long each thread has been at its present job */
 	uint64_t log_ns, apply_ns, flush_ns;
 };

@@ -23,6 +23,7 @@ void console__view_release(struct console_view *v);
 /* ---- console_map.c: pure ---- */
 json_t *console__nodes(const struct census *c, const struct topic_answers *any);
 json_t *console__groups(const struct census *c);
+json_t *console__shards(const struct census *c);
 json_t *console__balancer(const struct census *c, const struct topic_answers *decisions);
 
 /* ---- console_round.c ---- */

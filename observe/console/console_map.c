@@ -1,11 +1,13 @@
-/* A census as the page needs it: nodes, groups with the role of each copy, and the balancer. */
+/* A census as the page needs it: nodes, groups with the role of each copy, shards, and the balancer. */
 #include "base/err.h"
 #include "kv/roster/plan.h"
 #include "observe/console/console_internal.h"
+#include "observe/health/census_shards.h"
 #include "observe/recording/calls.h"
 #include "observe/recording/chronicle.h"
 
 #define STEPS_MAX 5u /* a whole plan for a large store would hold the node's loop up */
+#define LISTED_MAX 2048u /* of a larger map, the page gets only those that move */
 
 /* The roster's texts need not be UTF-8. */
 static json_t *text_json(const char *text)
@@ -72,7 +74,7 @@ static json_t *copy_json(const struct census *c, uint32_t group, uint32_t leader
 	const struct kv_roster_group *g = &c->roster.groups[group];
 	const struct kv_group_report *lead = kv_survey_replica(&c->survey, leader, group);
 	const struct kv_report *r = c->survey.of[node];
-	const struct kv_group_report *own = r ? &r->groups[group] : NULL;
+	const struct kv_group_report *own = r ? kv_report_group(r, group) : NULL;
 	uint64_t lag = own && lead && lead->commit > own->applied ? lead->commit - own->applied : 0;
 	const char *role = "follows";
 
@@ -98,7 +100,7 @@ static json_t *group_json(const struct census *c, uint32_t id)
 	uint32_t leader = kv_survey_leader(&c->survey, &c->roster, id);
 	const struct kv_group_report *lead = kv_survey_replica(&c->survey, leader, id);
 	json_t *copies = json_array();
-	struct msg move = {""};
+	struct msg move = {""}, shards = {""};
 
 	for (uint32_t i = 0; i < g->members.count; i++)
 		json_array_append_new(copies, copy_json(c, id, leader, g->members.ids[i]));
@@ -106,10 +108,13 @@ static json_t *group_json(const struct census *c, uint32_t id)
 		if (!kv_members_have(&g->members, g->target.ids[i]))
 			json_array_append_new(copies, copy_json(c, id, leader, g->target.ids[i]));
 	census_tell_move(c, id, &move);
-	return json_pack("{s:i, s:i, s:o, s:s, s:b, s:I, s:I}", "id", (int)id, "leader", (int)leader,
-			 "copies", copies, "move", move.text, "pinned", g->pinned || g->leader, "bytes",
-			 (json_int_t)census_group_bytes(c, id), "load",
-			 (json_int_t)(lead ? lead->load : 0));
+	census_tell_group_shards(c, id, &shards);
+	return json_pack("{s:i, s:i, s:o, s:s, s:b, s:I, s:I, s:i, s:b, s:s}", "id", (int)id, "leader",
+			 (int)leader, "copies", copies, "move", move.text, "pinned",
+			 g->pinned || g->leader, "bytes", (json_int_t)census_group_bytes(c, id), "load",
+			 (json_int_t)(lead ? lead->load : 0), "shards",
+			 (int)kv_roster_count_shards(&c->roster, id), "drains", g->drains, "note",
+			 shards.text);
 }
 
 json_t *console__groups(const struct census *c)
@@ -121,19 +126,47 @@ json_t *console__groups(const struct census *c)
 	return list;
 }
 
+json_t *console__shards(const struct census *c)
+{
+	const struct kv_roster *r = &c->roster;
+	json_t *list = json_array();
+
+	for (uint32_t i = 0; i < r->shard_count; i++)
+		if (r->shard_count <= LISTED_MAX || kv_roster_move_at(r, r->shards[i].from))
+			json_array_append_new(list, census_shard_json(c, i));
+	return list;
+}
+
 /* ---- the balancer ---- */
+
+static void tell_step(const struct kv_step *s, struct msg *m)
+{
+	char members[MEMBERS_TEXT_SIZE];
+
+	members_text(&s->members, members);
+	if (s->kind == KV_STEP_LEAD)
+		msg_set(m, 0, "Node %u will lead group %u", s->leader, s->group);
+	else if (s->kind == KV_STEP_MEMBERS)
+		msg_set(m, 0, "Group %u will move to the nodes %s", s->group, members);
+	else if (s->kind == KV_STEP_SPLIT)
+		msg_set(m, 0, "Shard %04x will split at %04x", s->from, s->place);
+	else if (s->kind == KV_STEP_MERGE)
+		msg_set(m, 0, "Shards %04x and %04x will merge", s->from, s->place);
+	else if (s->kind == KV_STEP_MOVE)
+		msg_set(m, 0, "Shard %04x will move to group %u", s->from, s->target);
+	else
+		msg_set(m, 0, "Group %u will begin on the nodes %s", s->group, members);
+}
 
 static void add_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
 		     uint32_t leader_before)
 {
-	int leader = step->kind == KV_STEP_LEAD ? (int)step->leader : 0;
-	char members[MEMBERS_TEXT_SIZE];
+	struct msg what;
 
 	(void)before;
 	(void)leader_before;
-	json_array_append_new(ctx, json_pack("{s:i, s:i, s:s, s:I, s:o}", "group", (int)step->group,
-					     "leader", leader, "members",
-					     members_text(&step->members, members), "bytes",
+	tell_step(step, &what);
+	json_array_append_new(ctx, json_pack("{s:s, s:I, s:o}", "what", what.text, "bytes",
 					     (json_int_t)step->bytes, "why", text_json(step->why)));
 }
 

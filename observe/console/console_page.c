@@ -20,6 +20,7 @@
 	X(dom, "/dom.js", "dom.js", "text/javascript") \
 	X(lists, "/lists.js", "lists.js", "text/javascript") \
 	X(map, "/map.js", "map.js", "text/javascript") \
+	X(shards, "/shards.js", "shards.js", "text/javascript") \
 	X(units, "/units.js", "units.js", "text/javascript")
 
 #define EMBED(id, path, file, type) \

@@ -169,6 +169,8 @@ static void survey(struct round *r, struct console_view *out)
 	judge(r, out);
 	json_object_set_new(out->common, "nodes", console__nodes(c, &r->answers[DECISIONS]));
 	json_object_set_new(out->common, "groups", console__groups(c));
+	json_object_set_new(out->common, "shards", console__shards(c));
+	json_object_set_new(out->common, "shard_count", json_integer(c->roster.shard_count));
 	json_object_set_new(out->common, "balancer", console__balancer(c, &r->answers[DECISIONS]));
 }
 

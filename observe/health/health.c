@@ -17,6 +17,7 @@ static const struct {
 	[HEALTH_FLAPPING] = {"flapping-leader", "docs/troubleshooting.md#flapping-leader"},
 	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "docs/troubleshooting.md#one-bad-mount"},
 	[HEALTH_STUCK] = {"stuck", "docs/troubleshooting.md#stuck"},
+	[HEALTH_STUCK_MOVE] = {"stuck-move", "docs/troubleshooting.md#stuck-move"},
 	[HEALTH_LAGGING] = {"lagging", "docs/troubleshooting.md#lagging"},
 	[HEALTH_SCHEDULE] = {"failed-schedule", "docs/troubleshooting.md#failed-schedule"},
 	[HEALTH_BROKEN_SNAPSHOT] = {"broken-snapshot", "docs/troubleshooting.md#broken-snapshot"},

@@ -25,6 +25,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_FLAPPING,
 	HEALTH_BAD_MOUNT,
 	HEALTH_STUCK,
+	HEALTH_STUCK_MOVE,
 	HEALTH_LAGGING,
 	HEALTH_SCHEDULE,
 	HEALTH_BROKEN_SNAPSHOT,

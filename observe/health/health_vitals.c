@@ -10,6 +10,7 @@
 #define SYNC_MS		100 /* on average; ten times that of a spinning disk */
 #define LOG_STALL_S	2
 #define STUCK_S		10
+#define MOVE_STALL_S	60 /* a mover gives up after 20 s, if it can */
 #define OFTEN		3 /* in a window; less is an incident, not a state */
 #define BURST_S		2 /* takeovers that lie so close together have one cause */
 #define CLOCK_MS	1000
@@ -90,6 +91,12 @@ static void judge_progress(const json_t *v, uint32_t node, struct health *h)
 		health__find(h, HEALTH_CRITICAL, HEALTH_STUCK, node,
 			     "a transaction of group %lld has been in doubt for %lld s",
 			     get(v, "doubt_group"), get(v, "doubt_s"));
+	if (get(v, "move_stall_s") >= MOVE_STALL_S)
+		health__find(h, HEALTH_WARNING, HEALTH_STUCK_MOVE, node,
+			     "the move of shard %04llx from group %lld to group %lld has made no "
+			     "progress for %lld s: see `paxfs shards`",
+			     (unsigned long long)get(v, "move_shard"), get(v, "move_source"),
+			     get(v, "move_target"), get(v, "move_stall_s"));
 }
 
 static void judge_files(const json_t *v, uint32_t node, struct health *h)

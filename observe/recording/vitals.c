@@ -98,6 +98,16 @@ static void put_scrubs(struct vitals *v, json_t *o)
 	vitals_put(o, "scrub_damaged_group", s.damaged_group);
 }
 
+static void put_moves(struct vitals *v, json_t *o)
+{
+	struct kv_move_vitals m = kv_node_move_vitals(v->node);
+
+	vitals_put(o, "move_stall_s", m.stall_ns / NS_PER_S);
+	vitals_put(o, "move_shard", m.shard);
+	vitals_put(o, "move_source", m.source);
+	vitals_put(o, "move_target", m.target);
+}
+
 json_t *vitals_json(struct vitals *v, uint32_t window_s)
 {
 	const struct vitals_second *then = back(v, window_s);
@@ -127,5 +137,6 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "doubt_group", now.doubt_group);
 	put_files(v, o);
 	put_scrubs(v, o);
+	put_moves(v, o);
 	return o;
 }

@@ -141,6 +141,15 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_shard_move_stall_seconds{job="a",instance="n1"}'
+        values: 20x9 70+60x9 0x10
+    promql_expr_test:
+      - {eval_time: 11m, exp_samples: [], expr: *firing }
+      - {eval_time: 13m, exp_samples: [{labels: '{alertname="PaxfsShardMoveStuck"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_transaction_doubt_seconds{job="a",instance="n1",group="1"}'
         values: 0.1x9 20+60x9 0x10
     promql_expr_test:

@@ -146,6 +146,20 @@ test_a_mount_shows_itself() {
 has_hung_up() { (($(sockets | comm -23 "$T/opened" - | wc -l) >= 4)); } # three nodes, and its own other end
 test_no_viewer_no_questions() { soon has_hung_up; }
 
+test_shards() {
+	local shard group
+	endpoints
+	visit "http://$(port 1)/"
+	shows '#shards' '16 shards · 0 moving'
+	read -r shard group < <(px where -o json "$MNT/large" | jq -r '"\(.shard_id) \(.group % 4 + 1)"')
+	px shards move "$shard" "$group"
+	shows '#shards li' "Moves to group $group"
+	shows '#moves' "Shard $shard moves to group $group"
+	sees 'all("#shards .bar").length === 32 && all("#shards .bar.leaves").length === 2 && one("#shards progress")'
+	looks_right shards
+	px shards move "$shard" "$(px where -o json "$MNT/large" | jq .group)" --wait
+}
+
 test_a_move() {
 	endpoints
 	visit "http://$(port 1)/"

@@ -3,6 +3,7 @@ import {charts} from './charts.js';
 import {h, patch} from './dom.js';
 import {balancer, gaps, health, mounts, slow} from './lists.js';
 import {map} from './map.js';
+import {shards} from './shards.js';
 import {clock} from './units.js';
 
 const POLL_MS = 2000;
@@ -42,6 +43,7 @@ function sections(view, isStale) {
 		health(view, isStale),
 		view.nodes && map(view, ui),
 		data.history && charts(data.history, ui),
+		view.shards && shards(view, ui),
 		slow(view),
 		view.balancer && balancer(view),
 		mounts(view),

@@ -1,7 +1,7 @@
 // Views describe elements with h(), and patch() makes the document match. Elements stay in place, so
 // focus, selection and scrolling survive a refresh. A string only ever becomes text.
 
-const SVG_TAGS = new Set(['svg', 'path']);
+const SVG_TAGS = new Set(['svg', 'path', 'title']);
 const described = new WeakMap(); // element -> its last description
 
 // `name` is "tag.class.class". Attributes and children that are null, undefined or false are left out.

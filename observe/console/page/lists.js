@@ -5,7 +5,7 @@ import {ago, count, duration, number, size, sum} from './units.js';
 const ROWS_MAX = 5; // the others fold away
 const LEVELS = {ok: '✓ Healthy', warning: '! Warning', critical: '× Critical', unknown: '? Unknown'};
 
-function rows(id, items, total = items.length) {
+export function rows(id, items, total = items.length) {
 	return [
 		items.length > 0 && h('ul.rows', {}, items.slice(0, ROWS_MAX)),
 		items.length > ROWS_MAX && h('details', {id: `${id}-rest`},
@@ -15,7 +15,7 @@ function rows(id, items, total = items.length) {
 	];
 }
 
-function row(text, aside, below) {
+export function row(text, aside, below) {
 	return h('li', {}, h('p.line', {}, h('span', {}, text), h('span.aside', {}, aside)), below);
 }
 
@@ -78,8 +78,7 @@ export function slow(view) {
 
 // ---- the balancer ----
 
-function plannedStep({group, leader, members, bytes, why}) {
-	const what = leader ? `Node ${leader} will lead group ${group}` : `Group ${group} will move to the nodes ${members}`;
+function plannedStep({what, bytes, why}) {
 	return row(what, bytes > 0 && size(bytes), h('p.soft', {}, sentence(why)));
 }
 
@@ -101,7 +100,9 @@ function restText({balancer, nodes, groups}) {
 
 export function balancer(view) {
 	const {on, steps, decisions} = view.balancer;
-	const moves = view.groups.filter(group => group.move).map(({id, move}) => row(`Group ${id} ${move}`));
+	const moves = [
+		...view.groups.filter(group => group.move).map(({id, move}) => row(`Group ${id} ${move}`)),
+		...view.shards.filter(shard => shard.move).map(({shard, note}) => row(`Shard ${shard} ${note}`))];
 	const part = (id, title, items) => items.length > 0 && h('div', {id}, h('h3.soft', {}, title), rows(id, items));
 	return section('balancer', 'Balancer', h('span.soft', {}, on ? 'on' : 'off, except for repairs'),
 		moves.length + steps.length === 0 && h('p.soft', {}, sentence(restText(view))),

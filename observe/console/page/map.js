@@ -106,7 +106,7 @@ function nodeDetail(node) {
 
 // ---- groups ----
 
-function groupState({leader, copies, move}) {
+function groupState({leader, copies, move, shards, drains}) {
 	const has = role => copies.some(copy => copy.role === role);
 	if (!leader)
 		return {role: 'down', word: 'without a leader'};
@@ -114,7 +114,9 @@ function groupState({leader, copies, move}) {
 		return {role: 'short', word: 'short of a copy'};
 	if (has('lags'))
 		return {role: 'lags', word: 'with a copy that lags'};
-	return move ? {role: 'leaves', word: 'on the move'} : {role: 'follows', word: 'healthy'};
+	if (move || (drains && shards > 0))
+		return {role: 'leaves', word: move ? 'on the move' : 'draining'};
+	return {role: 'follows', word: drains ? 'drained' : 'healthy'};
 }
 
 function groupButton({id, role, word}, attributes) {
@@ -131,11 +133,12 @@ function groupSummary(groups) {
 
 function groupDetail(group) {
 	return [
-		h('h3', {}, `Group ${group.id}${group.id ? '' : ' (meta)'}: ${group.move || group.word}`),
+		h('h3', {}, `Group ${group.id}${group.id ? '' : ' (meta)'}: ${group.move || group.note || group.word}`),
 		facts({
 			...Object.fromEntries(group.copies.map(copy => [`node ${copy.node}`, roleText(copy)])),
 			'calls/s': number(group.load),
 			'data (estimate)': size(group.bytes),
+			shards: group.id > 0 && group.shards,
 			pinned: group.pinned && 'by an operator',
 		}),
 	];

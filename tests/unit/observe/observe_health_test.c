@@ -157,6 +157,8 @@ static void vitals_at_their_limits(void)
 		{"{'syncs':2,'sync_ms':900}", "{'node':2,'damages':1}", "node 2 returns damaged"},
 		{"{'log_stall_s':1}", "{'log_stall_s':2}", "stalls"},
 		{"{'apply_stall_s':9}", "{'apply_stall_s':10}", "applied nothing for 10 s"},
+		{"{'move_stall_s':59}", "{'move_stall_s':60,'move_shard':2048,'move_target':3}",
+		 "shard 0800 from group 0 to group 3 has made no progress for 60 s"},
 		{"{'evictions':999}", "{'evictions':1000}", "--max-grants"},
 		{"{'files':89,'files_max':100}", "{'files':90,'files_max':100}", "90 files"},
 		{"{'scrub_age_s':999999}", "{'scrub_overdue':1,'scrub_age_s':1296000}", "15.0 days"},

@@ -207,6 +207,15 @@ as_nobody() { # a node runs his calls
 	PAXFS_KEY_DIR=$T/none PAXFS_CACHE_DIR='' setpriv --reuid 65534 --regid 65534 --clear-groups "$T/paxfs" "$@"
 }
 has_files() { [ "$(find "$MNT/$1" -type f | wc -l)" = "$2" ]; }
+shards_are_fixed() {
+	local words
+	holds shards '[.shards[].group] == [1, 2, 1, 2, 1, 2, 1, 2]'
+	for words in 'shards split 0' 'shards merge 0 1000' 'shards move 0 2' 'groups add' 'groups drain 1'; do
+		# shellcheck disable=SC2086 # several words
+		exits 1 'needs a finished upgrade' px $words
+	done
+	holds fsck '.files > 0 and all(.found[]; .kind != "shard-map")'
+}
 unfinished='upgrade is unfinished.*large +transactions'
 test_level_2_changes_in_a_mixed_store() {
 	afresh
@@ -220,6 +229,7 @@ test_level_2_changes_in_a_mixed_store() {
 	exits 1 'older paxfs' as_nobody get --at none key
 	exits 1 'upgrade --finish' px snapshot create early
 	exits 0 'no snapshots' px snapshot
+	shards_are_fixed
 	roll "$PAXFS" 1
 	for option in --check --finish; do exits 1 'node 2 runs an older paxfs' px upgrade $option; done
 	px balance --off
@@ -242,6 +252,7 @@ test_level_2_stays_until_it_is_asked() {
 	[ ! -e "$MNT/large" ]
 	exits 1 'upgrade --finish' px snapshot create early
 	exits 1 'upgrade --finish' px snapshot schedule --daily 1
+	shards_are_fixed
 	exits 1 'no published snapshot' as_nobody get --at early key
 	many_files small 3
 	has_files small 3

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/version.h"
+#include "observe/health/census_shards.h"
 #include "observe/recording/program.h"
 #include "observe/topic.h"
 #include "tools/output/json_out.h"
@@ -192,6 +193,18 @@ static void add_status(struct bundle *b)
 	free(text);
 }
 
+static void add_shards(struct bundle *b, const struct census *c)
+{
+	json_t *shards = json_array(), *draining = json_array();
+
+	for (uint32_t i = 0; i < c->roster.shard_count; i++)
+		json_array_append_new(shards, census_shard_json(c, i));
+	for (uint32_t i = 0; i < c->roster.group_count; i++)
+		if (c->roster.groups[i].drains)
+			json_array_append_new(draining, json_integer(i));
+	add_json(b, "shards.json", json_pack("{s:o, s:o}", "shards", shards, "draining", draining));
+}
+
 static json_t *about_json(const struct bundle *b)
 {
 	const struct census *c = b->checkup.census;
@@ -211,6 +224,8 @@ int bundle_fill(struct bundle *b)
 
 	cli_error(0, "asking %u node%s", count, count == 1 ? "" : "s");
 	add_status(b);
+	if (b->checkup.census && census_knows_shards(b->checkup.census))
+		add_shards(b, b->checkup.census);
 	add_json(b, "health.json", health_json(&b->checkup.health));
 	err = kv_fan_out(count, add_node, b);
 	add_json(b, "bundle.json", about_json(b));

@@ -31,6 +31,9 @@ struct bench {
 	struct cli_client_options o;
 	uint64_t clients, size, read_percent, keys, duration_ns, keys_per_txn;
 	struct cli_session *s;
+	struct kv_layout layout; /* at the start: the keys stay the same while shards change */
+	uint32_t owners[GROUPS_MAX], owner_count; /* its data groups that have shards */
+	uint32_t rank[GROUPS_MAX];		  /* of a group among these, from 1 */
 	uint64_t end_ns, live;
 	struct fiber *waiter;
 	struct samples {
@@ -50,29 +53,37 @@ static void add_sample(struct samples *s, uint64_t ns)
 		s->us10[s->count++] = v > UINT32_MAX ? UINT32_MAX : (uint32_t)v;
 }
 
-#define PLACES 0x8000u /* of data; what is above belongs to group 0 */
-
-static uint64_t shard_begin(const struct kv_layout *l, uint32_t shard)
+static int take_layout(struct bench *b)
 {
-	return l->shards[shard].from_len < 2 ? 0 : be16_get(l->shards[shard].from);
+	int err = kv_layout_copy(&b->layout, kv_client_layout(b->s->client));
+
+	for (uint32_t i = 0; !err && i + 1 < b->layout.shard_count; i++) {
+		uint32_t group = b->layout.shards[i].group;
+
+		if (b->rank[group] == 0) {
+			b->owners[b->owner_count++] = group;
+			b->rank[group] = b->owner_count;
+		}
+	}
+	return err;
 }
 
-/* place | number | 'K': places are spread over all shards, evenly. Key @slot of transaction @i lies
- * as many shards further; neighbours belong to different groups, where there are so many. */
+/* place | number | 'K': first keys are spread over all places, evenly. Key @slot of transaction @i lies
+ * as many groups further, in the next shard of that group. */
 static struct slice bench_key(const struct bench *b, uint8_t out[11], uint64_t i, uint64_t slot)
 {
-	const struct kv_layout *l = kv_client_layout(b->s->client);
-	uint64_t place = i * 2654435761u % PLACES, offset, end;
-	uint32_t shards = l->shard_count - 1, shard;
+	const struct kv_layout_shard *shards = b->layout.shards;
+	uint64_t place = i * 2654435761u % KV_PLACES, offset;
+	uint32_t shard, group;
 
 	be16_put(out, (uint16_t)place);
-	shard = kv_layout_shard_of(l, slice_of(out, 2));
-	offset = place - shard_begin(l, shard);
-	shard = (uint32_t)((shard + slot) % shards);
-	end = shard_begin(l, shard + 1);
-	place = shard_begin(l, shard) + offset;
-	if (place >= end)
-		place = end - 1;
+	shard = kv_layout_shard_of(&b->layout, slice_of(out, 2));
+	offset = place - kv_layout_place(&shards[shard]);
+	group = b->owners[(b->rank[shards[shard].group] - 1 + slot) % b->owner_count];
+	while (shards[shard].group != group)
+		shard = (shard + 1) % (b->layout.shard_count - 1);
+	place = kv_layout_place(&shards[shard]);
+	place += offset % (kv_layout_place(&shards[shard + 1]) - place);
 	be16_put(out, (uint16_t)place);
 	be64_put(out + 2, place << 48 | 0xbe0000000000ull | slot << 32 | i);
 	out[10] = 'K';
@@ -153,20 +164,26 @@ static json_t *report(const struct bench *b, const char *what, struct samples *s
 			 "p99_ms", percentile(s, 0.99), "max_ms", percentile(s, 1));
 }
 
+/* Of one transaction, which has at most TXN_GROUPS_MAX groups. */
+static uint64_t batch_keys(const struct bench *b, uint64_t wanted)
+{
+	return kv_client_layout(b->s->client)->group_count > TXN_GROUPS_MAX ? TXN_GROUPS_MAX : wanted;
+}
+
 static int clean_up(struct bench *b)
 {
 	uint64_t slots = b->keys_per_txn;
 	int err = 0;
 
-	for (uint64_t i = 0; i < b->keys * slots && !err; i += 256) {
+	for (uint64_t i = 0; i < b->keys * slots && !err;) {
 		struct txn_mini m;
 		struct txn_result r;
 		uint8_t k[11];
 
 		txn_mini_init(&m);
 		txn_result_init(&r);
-		for (uint64_t j = i; j < i + 256 && j < b->keys * slots; j++)
-			txn_delete(&m, bench_key(b, k, j / slots, j % slots));
+		for (uint64_t end = i + batch_keys(b, 256); i < end && i < b->keys * slots; i++)
+			txn_delete(&m, bench_key(b, k, i / slots, i % slots));
 		err = txn_exec(kv_client_executor(b->s->client), &m, &r);
 		txn_result_release(&r);
 		txn_mini_release(&m);
@@ -177,7 +194,7 @@ static int clean_up(struct bench *b)
 /* Reads need something to find. */
 static int fill(struct bench *b)
 {
-	for (uint64_t i = 0; b->read_percent && i < b->keys; i += 64) {
+	for (uint64_t i = 0; b->read_percent && i < b->keys;) {
 		struct txn_mini m;
 		struct txn_result r;
 		uint8_t k[11];
@@ -185,8 +202,8 @@ static int fill(struct bench *b)
 
 		txn_mini_init(&m);
 		txn_result_init(&r);
-		for (uint64_t j = i; j < i + 64 && j < b->keys; j++)
-			txn_put(&m, bench_key(b, k, j, 0), slice_of(b->value, (size_t)b->size));
+		for (uint64_t end = i + batch_keys(b, 64); i < end && i < b->keys; i++)
+			txn_put(&m, bench_key(b, k, i, 0), slice_of(b->value, (size_t)b->size));
 		err = txn_exec(kv_client_executor(b->s->client), &m, &r);
 		txn_result_release(&r);
 		txn_mini_release(&m);
@@ -237,10 +254,14 @@ static int measure(struct bench *b)
 static int run(struct cli_session *s, void *ctx)
 {
 	struct bench *b = ctx;
-	json_t *root = json_object();
+	json_t *root;
 	int err, err2, rc = CLI_OK;
 
 	b->s = s;
+	err = take_layout(b);
+	if (err)
+		return cli_store_error(s, "bench", err);
+	root = json_object();
 	b->value = mem_must_alloc((size_t)b->size + 1);
 	b->reads.us10 = mem_must_alloc(sizeof(uint32_t) * SAMPLES_MAX);
 	b->writes.us10 = mem_must_alloc(sizeof(uint32_t) * SAMPLES_MAX);
@@ -257,6 +278,7 @@ static int run(struct cli_session *s, void *ctx)
 	json_decref(root);
 	fiber_interrupt_clear(); /* the keys go in any case */
 	err2 = clean_up(b);
+	kv_layout_release(&b->layout);
 	mem_free(b->value);
 	mem_free(b->reads.us10);
 	mem_free(b->writes.us10);

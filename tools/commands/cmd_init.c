@@ -21,7 +21,8 @@ static const char help_init[] =
 	"to all who reach its ports; `paxfs create` makes a closed one. A second run\n"
 	"completes an interrupted one and changes nothing else.\n\n";
 static const char help_options[] =
-	"  -g, --groups N         Paxos groups for data (default 16), besides group 0\n"
+	"  -g, --groups N         data groups to begin with (default 16); the balancer\n"
+	"                         adds more when it needs them\n"
 	"  -r, --replicas N       copies of each group: 1, 3 or 5 (default 3, or 1 if\n"
 	"                         there are fewer than three nodes)\n"
 	"      --owner UID:GID    owner of the file system's top directory (default: you)\n"
@@ -58,7 +59,7 @@ static void tell_cluster(const struct cli_session *s, const struct init_args *a,
 {
 	char id[33];
 
-	tell_ignored("--groups", a->groups, res->groups - 1, "that cannot be changed");
+	tell_ignored("--groups", a->groups, res->groups - 1, "`paxfs groups add` makes more");
 	tell_ignored("--replicas", a->replicas, res->replicas,
 		     "`paxfs balance --replicas` changes that");
 	cluster_id_text(res->cluster, id);

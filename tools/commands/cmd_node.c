@@ -53,7 +53,7 @@ static const char help[] =
 	"                         so the copies of a group avoid sharing one\n"
 	"      --dead-after TIME  replace a node that is silent so long (default 10m)\n"
 	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
-	"                         move to it (default 16M; 0: no limit)\n"
+	"                         move to it, and sends shards (default 16M; 0: no limit)\n"
 	"      --scrub-interval TIME\n"
 	"                         scrub the groups that this node leads so often\n"
 	"                         (default 7d; 0: only on request)\n"

@@ -15,7 +15,7 @@ static const char help[] =
 	"Shows where files are stored: inode, shard, group, leader and replicas, and the\n"
 	"groups that have the file's name and the beginning of its data. PATH is a path\n"
 	"inside a mount, or a key. If PATH ends in a symbolic link, the command shows the\n"
-	"link itself.\n\n" CLI_CLIENT_HELP;
+	"link itself. The shard id at the end is the one that `paxfs shards` takes.\n\n" CLI_CLIENT_HELP;
 
 struct where_args {
 	struct cli_client_options o;
@@ -36,6 +36,7 @@ static int show(struct cli_session *s, const char *path, const struct fs_answer 
 {
 	const struct kv_layout *l = kv_client_layout(s->client);
 	uint32_t shard = kv_layout_shard_of(l, buf_slice(&w->data));
+	uint32_t id = kv_layout_place(&l->shards[shard]);
 	uint64_t ino = fs_ino_shown(w->ino);
 	char replicas[128];
 
@@ -46,6 +47,7 @@ static int show(struct cli_session *s, const char *path, const struct fs_answer 
 		json_put_text(o, "path", path);
 		json_object_set_new(o, "ino", json_integer((json_int_t)ino));
 		json_object_set_new(o, "shard", json_integer(shard));
+		json_object_set_new(o, "shard_id", json_sprintf("%04x", id));
 		json_object_set_new(o, "group", json_integer(w->inode_group));
 		json_object_set_new(o, "dentry_group", json_integer(w->dentry_group));
 		json_object_set_new(o, "data_group", json_integer(w->data_group));
@@ -54,9 +56,9 @@ static int show(struct cli_session *s, const char *path, const struct fs_answer 
 		return json_print(o, JSON_COMPACT);
 	}
 	printf("%s: inode %llu, shard %u, group %u (leader node %u, replicas %s); name in group "
-	       "%u, data in group %u\n",
+	       "%u, data in group %u; shard id %04x\n",
 	       path, (unsigned long long)ino, shard, w->inode_group, w->leader, replicas,
-	       w->dentry_group, w->data_group);
+	       w->dentry_group, w->data_group, id);
 	return CLI_OK;
 }
 

@@ -83,7 +83,8 @@ static int check_conflicts(const struct local_store *s, const struct local_args 
 			       a->nodes > s->node_count ? ", or use `paxfs local grow`" : "");
 	if (a->groups && a->groups != s->groups)
 		return msg_set(m, ERR_INVAL,
-			       "the store in %s has %u groups, not %llu; omit --groups to start it",
+			       "the store in %s began with %u groups, not %llu; omit --groups to "
+			       "start it",
 			       s->data, s->groups, (unsigned long long)a->groups);
 	return 0;
 }

@@ -338,27 +338,31 @@ static void forget_mount(struct local_run *u)
 		cli_error(0, "%s", m.text);
 }
 
-static int run_level(struct cli_session *cs, void *ctx)
+struct shape {
+	uint32_t level, groups; /* of data */
+};
+
+static int run_shape(struct cli_session *cs, void *ctx)
 {
 	struct reach_way way = cli_way(cs);
 	struct census *c;
 
 	if (census_take(&way, &c, NULL) != 0)
 		return CLI_OK;
-	*(uint32_t *)ctx = census_level(c);
+	*(struct shape *)ctx = (struct shape){census_level(c), c->roster.group_count - 1};
 	census_free(c);
 	return CLI_OK;
 }
 
-static bool awaits_finish(const struct local_store *s)
+static struct shape shape_of(const struct local_store *s)
 {
+	struct shape shape = {KV_LEVEL, s->groups};
 	struct cli_client_options o;
-	uint32_t level = KV_LEVEL;
 
 	local_store_options(s, local_store_members(s), &o);
-	(void)cli_run(&o, CLI_NO_CLIENT, run_level, &level);
+	(void)cli_run(&o, CLI_NO_CLIENT, run_shape, &shape);
 	cli_client_options_release(&o);
-	return level < KV_LEVEL;
+	return shape;
 }
 
 void local_tell_up(const struct local_store *s)
@@ -366,9 +370,10 @@ void local_tell_up(const struct local_store *s)
 	char *endpoints = local_store_endpoints(s), *command = caller_command();
 	char *data = caller_quoted(s->data);
 	const char *sudo = local_denied(s) ? "sudo " : caller_sudo();
+	struct shape shape = shape_of(s);
 
 	printf("paxfs is up: %u node%s, %u data groups, data in %s\n", s->node_count,
-	       s->node_count == 1 ? "" : "s", s->groups, s->data);
+	       s->node_count == 1 ? "" : "s", shape.groups, s->data);
 	printf("  endpoints  %s\n", endpoints);
 	if (s->mount)
 		printf("  mounted at %s\n", s->mount);
@@ -379,7 +384,7 @@ void local_tell_up(const struct local_store *s)
 		printf("  console    http://" LOCAL_METRICS "/\n", s->nodes[0].metrics_port);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
-	if (awaits_finish(s))
+	if (shape.level < KV_LEVEL)
 		printf("the upgrade is unfinished. This enables large transactions, for good:\n"
 		       "  %s%s upgrade --finish --endpoints %s\n", sudo, command, endpoints);
 	local_hint_owner(s);

@@ -405,6 +405,25 @@ int txn__part_decode(struct part *p, struct slice body)
 	return dec_end(&d);
 }
 
+/* Each list's first item begins with kind, index and key. */
+struct slice txn__part_first_key(struct slice body)
+{
+	struct slice key;
+	struct dec d;
+	uint64_t flags;
+
+	dec_init(&d, body);
+	flags = dec_u64(&d);
+	if (flags == PART_AT_PIN) {
+		(void)dec_u64(&d);
+		flags = dec_u64(&d);
+	}
+	for (unsigned i = 0; i < 5; i++) /* three counts, kind, index */
+		(void)dec_u64(&d);
+	key = dec_key(&d);
+	return d.err || flags >= PART_AT_PIN ? (struct slice){0} : key;
+}
+
 void txn__part_release(struct part *p)
 {
 	mem_free(p->conds);

@@ -31,6 +31,7 @@ struct part {
 
 void txn__part_release(struct part *p);
 int txn__part_decode(struct part *p, struct slice body); /* ERR_PROTO */
+struct slice txn__part_first_key(struct slice body);	/* also at a pin; empty: there is none */
 
 /* Encoding, item by item, after the head. */
 void txn__part_head(struct buf *b, uint32_t flags, uint32_t conds, uint32_t reads, uint32_t muts);

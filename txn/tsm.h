@@ -76,6 +76,11 @@ void tsm_request_encode(const struct tsm_request *q, struct buf *out);
  * whether it adds data (to be refused with ERR_NOSPACE when the log is short of room). */
 int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence, bool *adds_data);
 
+/* The place of the first key that a request, or the body for tsm_read, names. They check little, and
+ * give TXN_PLACES for meta's keys and for all else. */
+uint32_t tsm_command_place(struct slice command);
+uint32_t tsm_read_place(struct slice part);
+
 /* Is it a request of several parts (to be shown to tsm_request_proposed)? */
 bool tsm_request_several(struct slice command);
 

@@ -1,4 +1,5 @@
 /* Codecs of what goes through logs (commands) and between groups (messages). */
+#include "base/bytes.h"
 #include "txn/tsm_internal.h"
 
 #define CLIENT_MAX   (UINT64_MAX >> 1)
@@ -483,6 +484,22 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 	*sequence = c.id.sequence;
 	*adds_data = adds;
 	return 0;
+}
+
+uint32_t tsm_read_place(struct slice part)
+{
+	struct slice key = txn__part_first_key(part);
+
+	return key.len >= 2 && be16_get(key.p) < TXN_PLACES ? be16_get(key.p) : TXN_PLACES;
+}
+
+uint32_t tsm_command_place(struct slice command)
+{
+	struct command c;
+
+	if (txn__command_decode(command, &c) != 0 || (c.kind != CMD_REQUEST && c.kind != CMD_PIECE))
+		return TXN_PLACES;
+	return tsm_read_place(c.kind == CMD_REQUEST ? c.parts[0].body : c.body);
 }
 
 bool tsm_request_several(struct slice command)

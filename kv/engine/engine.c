@@ -292,6 +292,13 @@ int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 	return err;
 }
 
+uint64_t engine_stored(struct engine_group *g, enum engine_table table, struct slice from,
+		       struct slice to)
+{
+	return g->engine->ops->stored_bytes(g, (struct engine_pos){.table = table, .key = from},
+					    (struct engine_pos){.table = table, .key = to});
+}
+
 void engine_size_add(struct engine_size *all, const struct engine_size *one)
 {
 	all->blocks += one->blocks;

@@ -154,6 +154,10 @@ struct engine_size {
 int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 		    struct engine_size *sum);
 
+/* Bytes of [from, to) in the files of @table, without large values. It reads no record. */
+uint64_t engine_stored(struct engine_group *g, enum engine_table table, struct slice from,
+		       struct slice to);
+
 struct engine_stats {
 	uint64_t memory_bytes;  /* memtables + cache in use */
 	uint64_t disk_bytes;

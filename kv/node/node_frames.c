@@ -29,6 +29,7 @@ void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t 
 	uint8_t type = c->leased ? KV_LEASED : c->type;
 	struct slice parts[2];
 
+	n->load.unanswered = false;
 	if (!conn || !kv__gate_has_room(n, conn))
 		return; /* the caller is gone */
 	if (!err)
@@ -141,7 +142,7 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 		return;
 	if (g->id == 0)
 		kv__close_note(n, c, q.body);
-	g->load.calls++;
+	kv__load_count(g, c->type, q.body);
 	kv__call_begin(g, c, q.body);
 	slowed = kv__source_slows(g);
 	kv_replica_slow(g->replica, slowed ? slowed : kv__mover_slows(g));

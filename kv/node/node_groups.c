@@ -273,6 +273,8 @@ void kv__groups_free(struct kv_node *n)
 		mem_free(g);
 	}
 	mem_free(n->list);
+	mem_free(n->load.shards);
+	n->load = (struct node_load){0};
 	n->list = NULL;
 	n->group_count = 0;
 	TAILQ_INIT(&n->touched);

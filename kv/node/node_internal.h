@@ -11,6 +11,7 @@
 #include "kv/node/node_apply.h"
 #include "kv/node/node_flush.h"
 #include "kv/node/node_gate.h"
+#include "kv/node/node_load.h"
 #include "kv/node/node_membership.h"
 #include "kv/node/node_metrics.h"
 #include "kv/node/node_peers.h"
@@ -63,9 +64,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	struct kv_apply_stats stats; /* of the last STATS job */
 	struct group_counts counts;
 	uint64_t estimated_ns, estimated_log_bytes;
-	struct {
-		uint64_t calls, ms;
-	} load;
+	struct group_load load;
 	uint64_t installed;		   /* see kv__installed_write */
 	uint64_t retain_bytes, move_bytes; /* of the log: in all, and for its learners */
 	uint64_t flush_ticket;
@@ -122,6 +121,7 @@ struct kv_node {
 	struct node_apply apply;
 	struct node_flush flush;
 	struct node_transfer transfer;
+	struct node_load load;
 	struct node_membership membership;
 	struct node_repair repair;
 	struct node_rescue rescue;

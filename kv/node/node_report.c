@@ -2,26 +2,11 @@
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 
-#define LOAD_WINDOW_MS	10000u
 #define ESTIMATE_NS_MIN (10 * NS_PER_S) /* between estimates of a group that has grown much, */
 #define ESTIMATE_NS_MAX (60 * NS_PER_S) /* or changed at all */
 #define GROWN_BYTES	(1024u * 1024u)
 
 /* ---- measuring ---- */
-
-/* A new leader knows only its own reign, and takes the mean over that. */
-static void measure_load(struct node_group *g, uint64_t ms)
-{
-	if (!kv_replica_serving(g->replica)) {
-		g->load.calls = g->load.ms = 0;
-		return;
-	}
-	g->load.ms += ms;
-	if (g->load.ms > LOAD_WINDOW_MS) {
-		g->load.calls = g->load.calls * LOAD_WINDOW_MS / g->load.ms;
-		g->load.ms = LOAD_WINDOW_MS;
-	}
-}
 
 static void keep_stats(struct kv_job *job)
 {
@@ -42,14 +27,19 @@ void kv__estimate_size(struct node_group *g)
 	kv__node_schedule(g->node, job);
 }
 
-uint64_t kv__group_bytes(const struct node_group *g)
+uint64_t kv__size_bytes(const struct kv_node *n, const struct engine_size *size)
 {
 	struct engine_size all = {0};
 
-	for (uint32_t i = 0; g->stats.size.guessed && i < g->node->group_count; i++)
-		if (g->node->groups[i])
-			engine_size_add(&all, &g->node->groups[i]->stats.size);
-	return engine_size_bytes(&all, &g->stats.size, &g->node->membership.engine_stats);
+	for (uint32_t i = 0; size->guessed && i < n->group_count; i++)
+		if (n->groups[i])
+			engine_size_add(&all, &n->groups[i]->stats.size);
+	return all.guessed ? engine_size_bytes(&all, size, &n->membership.engine_stats) : size->bytes;
+}
+
+uint64_t kv__group_bytes(const struct node_group *g)
+{
+	return kv__size_bytes(g->node, &g->stats.size);
 }
 
 /* An estimate reads a few MiB, so each round makes one at most; first ones do not count. */
@@ -79,11 +69,10 @@ void kv__report_measure(struct kv_node *n)
 		return;
 	n->membership.measured_ns = now;
 	engine_stats_get(n->engine, &n->membership.engine_stats);
-	for (uint32_t i = 0; i < n->group_count; i++) {
-		measure_load(n->list[i], ms);
+	kv__load_measure(n, ms);
+	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->groups[i] && !estimated)
 			estimated = measure_size(n->list[i], now);
-	}
 }
 
 /* ---- reporting ---- */
@@ -108,7 +97,6 @@ static enum kv_holding holding(const struct node_group *g)
 
 static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_group_report *out)
 {
-	uint64_t ms = g->load.ms + (now_ns - g->node->membership.measured_ns) / NS_PER_MS;
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, now_ns, &s);
@@ -122,8 +110,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 					.applied = s.applied,
 					.members.count = s.member_count,
 					.settled = kv__is_settled(g, &s),
-					.serving = kv_replica_serving(g->replica),
-					.load = g->load.calls * 1000 / (ms + 1)};
+					.serving = kv_replica_serving(g->replica)};
 	for (uint32_t i = 0; i < s.member_count; i++) {
 		out->members.ids[i] = s.members[i].node;
 		out->silent_ns[i] = s.members[i].silent_ns;
@@ -137,6 +124,7 @@ void kv__report_encode(struct kv_node *n, struct buf *out)
 	struct kv_report r = {.level = KV_LEVEL,
 			      .mark = n->dir.level,
 			      .node = n->cfg.id,
+			      .first_nodes = n->birth.node_count,
 			      .boot = n->boot,
 			      .uptime_ns = now - n->started_ns,
 			      .roster_version = n->roster.version,
@@ -152,6 +140,7 @@ void kv__report_encode(struct kv_node *n, struct buf *out)
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++)
 		fill_group(n->list[i], now, &r.groups[i]);
+	kv__load_report(n, now, &r);
 	kv_report_encode(out, &r);
 	buf_must(out);
 	kv_report_release(&r);

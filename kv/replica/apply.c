@@ -11,6 +11,7 @@
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/apply_rescue.h"
 #include "kv/replica/apply_scrub.h"
+#include "kv/replica/apply_weigh.h"
 #include "kv/replica/apply_survey.h"
 #include "kv/replica/apply_watch.h"
 #include "kv/replica/store_engine.h"
@@ -379,6 +380,9 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		return 0;
 	case KV_JOB_STATS:
 		stats(a, job);
+		return 0;
+	case KV_JOB_WEIGH:
+		job->unreadable |= apply_weigh(a->engine, &job->weight) != 0;
 		return 0;
 	case KV_JOB_EXAMINE:
 		return a->vacant ? 0 : apply_examine(a->engine, a->tsm, a->group, job->flag, &job->out);

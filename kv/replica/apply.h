@@ -29,6 +29,7 @@ enum kv_job_kind {
 	KV_JOB_DESCRIBE,       /* -> out: lines */
 	KV_JOB_WAITS,	       /* -> out: tsm_waits */
 	KV_JOB_STATS,	       /* -> stats; flag: estimate keys and bytes too */
+	KV_JOB_WEIGH,	       /* weight.from, weight.to -> weight */
 	KV_JOB_EXAMINE,	       /* flag -> out, if there is a state: apply_examine */
 	KV_JOB_FOUND,	       /* founding -> epoch */
 };
@@ -54,6 +55,13 @@ struct kv_result { /* one output of the state machine; a write that somebody wat
 struct kv_apply_stats {
 	struct tsm_stats tsm;
 	struct engine_size size; /* rough; of the last estimate */
+};
+
+struct kv_weight { /* of the places [from, to); rough */
+	uint32_t from, to;
+	struct engine_size size;
+	uint32_t median; /* a split before this place halves them best; TXN_PLACES: none does */
+	double below;	 /* the part of the bytes that lies before it */
 };
 
 struct kv_apply;
@@ -91,6 +99,7 @@ struct kv_job {
 	struct engine_check *check; /* of that command's range, as of the entry; or NULL */
 	struct paxos_epoch epoch;
 	struct kv_apply_stats stats; /* `tsm`: after every job that is not fatal */
+	struct kv_weight weight;
 	uint64_t apply_ns;	     /* the driver's: how long an entry took */
 };
 

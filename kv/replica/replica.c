@@ -438,8 +438,12 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 	}
 	r->apply_deadline_ns = job->deadline_ns;
 	r->state_epoch = job->epoch;
-	if (!job->fatal)
-		r->pinned = job->stats.tsm.pins > 0;
+	if (!job->fatal) {
+		const struct tsm_stats *s = &job->stats.tsm;
+
+		r->pinned = s->pins > 0;
+		r->imported = s->move.state == TSM_MOVE_TAKING ? s->move.bytes : 0;
+	}
 	if (job->waiters)
 		r->contended_until_ns = t->mono_ns + KV_CONTENDED_NS;
 	kv__lease_surveyed(r, job, t);
@@ -566,5 +570,6 @@ struct kv_replica_load kv_replica_load(const struct kv_replica *r)
 					.watches = r->watch_calls,
 					.queued_commands = r->queue_count,
 					.queued_bytes = r->queue_bytes,
+					.imported = r->imported,
 					.queued_reads = HASH_COUNT(r->reads)};
 }

@@ -217,6 +217,7 @@ void kv_replica_lease_status(const struct kv_replica *r, uint64_t now_ns, struct
 struct kv_replica_load {
 	uint64_t reads, writes, watches;		       /* calls that came while it led */
 	uint64_t queued_commands, queued_bytes, queued_reads; /* now */
+	uint64_t imported; /* bytes so far of a shard that moves to this group */
 };
 struct kv_replica_load kv_replica_load(const struct kv_replica *r);
 

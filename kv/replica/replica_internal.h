@@ -109,6 +109,7 @@ struct kv_replica {
 	uint64_t hold_until_ns; /* the queue only winds up, and waits for company; else 0 */
 	uint64_t contended_until_ns;
 	bool pinned; /* the group has a part of a snapshot */
+	uint64_t imported; /* see struct kv_replica_load */
 	bool no_batching, no_pipelining;
 
 	/* reads */

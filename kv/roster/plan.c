@@ -6,7 +6,6 @@
 #include "kv/roster/plan_internal.h"
 
 #define LEVEL_OF_MOVES 2u
-#define MIB	       1048576.0
 
 bool plan__because(struct kv_step *step, const char *fmt, ...)
 {
@@ -22,9 +21,10 @@ static bool next_step(const struct plan *p, bool balance, struct kv_step *out)
 {
 	if (p->roster->level < LEVEL_OF_MOVES)
 		return false;
-	if (plan__repair_leaders(p, out) || plan__repair_members(p, out))
+	if (plan__repair_leaders(p, out) || plan__repair_members(p, out) || plan__drain_groups(p, out))
 		return true;
-	return balance && (plan__balance_leaders(p, out) || plan__balance_replicas(p, out));
+	return balance && (plan__balance_leaders(p, out) || plan__balance_replicas(p, out) ||
+			   plan__balance_shards(p, out));
 }
 
 bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct kv_step *out)
@@ -32,29 +32,63 @@ bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct k
 	struct plan *p = plan__new(r, s);
 	bool found = next_step(p, r->balance, out);
 
-	CHECK(!found || p->groups[out->group].calm);
+	CHECK(!found || out->kind == KV_STEP_GROUP || p->groups[out->group].calm);
 	plan__free(p);
 	return found;
+}
+
+struct walk {
+	struct plan *plan;
+	uint64_t left; /* steps to tell */
+	kv_step_fn *fn;
+	void *ctx;
+};
+
+static void take(struct walk *w, const struct kv_step *step)
+{
+	static const struct kv_members none;
+	struct plan_group *g = step->kind == KV_STEP_GROUP ? NULL : &w->plan->groups[step->group];
+
+	if (w->left == 0)
+		return;
+	w->left--;
+	w->fn(w->ctx, step, g ? &g->members : &none, g ? g->leader : 0);
+	if (g && step->kind == KV_STEP_LEAD)
+		g->leader = step->leader;
+	else if (g && step->kind == KV_STEP_MEMBERS)
+		plan__set_members(w->plan, g, &step->members);
+	else
+		plan__change_map(w->plan, step);
+	plan__tally(w->plan);
+}
+
+static void split_for(struct walk *w, const struct kv_step *move)
+{
+	const struct plan_shard *s = plan__shard_at(w->plan, move->from);
+	struct kv_step split = {.kind = KV_STEP_SPLIT,
+				.group = move->group,
+				.from = s->from,
+				.to = s->to,
+				.place = move->from > s->from ? move->from : move->to};
+
+	memcpy(split.why, move->why, sizeof(split.why));
+	if (split.place < s->to)
+		take(w, &split);
 }
 
 static void walk(const struct kv_roster *r, const struct kv_survey *s, bool balance, uint64_t max,
 		 kv_step_fn *fn, void *ctx)
 {
-	struct plan *p = plan__new(r, s);
+	struct walk w = {.plan = plan__new(r, s), .left = max, .fn = fn, .ctx = ctx};
 	struct kv_step step;
 
-	plan__skip_waits(p);
-	while (max-- > 0 && next_step(p, balance, &step)) {
-		struct plan_group *g = &p->groups[step.group];
-
-		fn(ctx, &step, &g->members, g->leader);
-		if (step.kind == KV_STEP_LEAD)
-			g->leader = step.leader;
-		else
-			plan__set_members(p, g, &step.members);
-		plan__tally(p);
+	plan__skip_waits(w.plan);
+	while (w.left > 0 && next_step(w.plan, balance, &step)) {
+		if (step.kind == KV_STEP_MOVE)
+			split_for(&w, &step);
+		take(&w, &step);
 	}
-	plan__free(p);
+	plan__free(w.plan);
 }
 
 void kv_plan_all(const struct kv_roster *r, const struct kv_survey *s, kv_step_fn *fn, void *ctx)
@@ -78,7 +112,7 @@ static int refuse_leaving(const struct plan *p, const struct plan_group *g, uint
 			return msg_set(m, ERR_NOSPACE,
 				       "no other node has space for group %u (%.0f MiB) of node %u: "
 				       "add a node, or free disk space",
-				       g->id, (double)g->bytes / MIB, node);
+				       g->id, (double)g->bytes / PLAN_MIB, node);
 	if (g->members.count == 1)
 		return msg_set(
 			m, ERR_CONDITION,
@@ -160,7 +194,27 @@ int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uin
 		err = msg_set(m, ERR_NOSPACE,
 			      "node %u lacks free space for group %u (%.0f MiB): free disk space, or "
 			      "choose another",
-			      node, group, (double)p->groups[group].bytes / MIB);
+			      node, group, (double)p->groups[group].bytes / PLAN_MIB);
+	plan__free(p);
+	return err;
+}
+
+int kv_plan_check_shard(const struct kv_roster *r, const struct kv_survey *s, uint32_t index,
+			uint32_t target, struct msg *m)
+{
+	struct plan *p = plan__new(r, s);
+	uint32_t source = r->shards[index].group, idle = p->groups[source].leader ? target : source;
+	double bytes = p->shards[index].has[PLAN_BYTES];
+	uint32_t full = plan__lacks_room(p, &p->groups[target], bytes);
+	int err = 0;
+
+	if (!p->groups[idle].leader) /* as for a moment after its birth or a hand-over */
+		err = msg_set(m, ERR_BUSY, "group %u has no leader: see `paxfs status`", idle);
+	else if (full)
+		err = msg_set(m, ERR_NOSPACE,
+			      "node %u of group %u lacks free space for shard %04x (%.0f MiB): free "
+			      "disk space, or choose another group",
+			      full, target, r->shards[index].from, bytes / PLAN_MIB);
 	plan__free(p);
 	return err;
 }

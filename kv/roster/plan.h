@@ -8,7 +8,7 @@
 enum kv_step_kind {
 	KV_STEP_LEAD,
 	KV_STEP_MEMBERS,
-	KV_STEP_SPLIT, /* the shard [from, to) at `place` */
+	KV_STEP_SPLIT, /* the shard [from, to) at `place`; only told to a kv_step_fn, before a MOVE */
 	KV_STEP_MERGE, /* two shards of `group`, which meet at `place` and cover [from, to) */
 	KV_STEP_MOVE,  /* the shard [from, to) to `target`; unless 0, the boundary `place` goes then */
 	KV_STEP_GROUP, /* makes `group` on `members`; a kv_step_fn gets no members before */
@@ -22,12 +22,15 @@ struct kv_step {
 	struct kv_members members; /* MEMBERS, GROUP */
 	uint32_t from, to, place;  /* places */
 	uint32_t target;	   /* a group */
+	bool fills;		   /* MOVE: the target lacks its share even then */
 	uint64_t bytes;		   /* to be copied */
 	char why[128];		   /* for people: "node 3 is draining" */
 };
 
 /* The step to begin now, beside the moves that are under way. False: there is none. */
 bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct kv_step *out);
+/* Records in @r such a step, unless it is a hand-over. A MOVE splits a shard as it needs. */
+void kv_plan_apply(struct kv_roster *r, const struct kv_step *step);
 
 /* Calls @fn for all steps from here to rest, as if each succeeded and the balancer were on. */
 typedef void kv_step_fn(void *ctx, const struct kv_step *step, const struct kv_members *before,
@@ -43,6 +46,10 @@ int kv_plan_check_leaving(const struct kv_roster *r, const struct kv_survey *s, 
 			  struct msg *m);
 int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uint32_t group,
 		       uint32_t node, struct msg *m);
+/* Have both groups a leader, and has each member of @target room for shard @index? Likewise. */
+int kv_plan_check_shard(const struct kv_roster *r, const struct kv_survey *s, uint32_t index,
+			uint32_t target, struct msg *m);
+bool kv_plan_is_full(const struct kv_report *report); /* its free space is within the margin */
 
 /* Appends an empty group to @r, with as many copies as the nodes allow, and no fewer than meta has. The
  * caller has checked the level. ERR_CONDITION: @r is unchanged, and @m says why. */

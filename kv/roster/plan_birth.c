@@ -16,7 +16,7 @@ static uint32_t choose_silent(const struct plan *p, const struct kv_members *m)
 /* Returns how many of *out answer. */
 static uint32_t choose_founders(const struct plan *p, struct kv_members *out)
 {
-	const struct plan_group g = {.id = p->roster->group_count};
+	const struct plan_group g = {.id = plan__group_count(p)};
 	struct kv_members m = {0};
 	uint32_t answering = 0;
 
@@ -56,6 +56,19 @@ static void put_leader_first(const struct plan *p, struct kv_members *m, uint32_
 	}
 }
 
+static uint32_t least_copies(const struct kv_roster *r)
+{
+	return (uint32_t)u64_min(r->replicas, r->groups[0].members.count);
+}
+
+bool plan__choose_founders(const struct plan *p, struct kv_members *out)
+{
+	uint32_t answering = choose_founders(p, out);
+
+	put_leader_first(p, out, answering);
+	return out->count >= least_copies(p->roster) && 2 * answering > out->count;
+}
+
 int kv_plan_check_groups(uint64_t last, struct msg *m)
 {
 	if (last < GROUPS_MAX)
@@ -66,18 +79,18 @@ int kv_plan_check_groups(uint64_t last, struct msg *m)
 
 int kv_plan_add_group(struct kv_roster *r, const struct kv_survey *s, struct msg *m)
 {
-	uint32_t least = (uint32_t)u64_min(r->replicas, r->groups[0].members.count), answering;
+	uint32_t least = least_copies(r);
 	struct kv_members founders;
 	struct plan *p;
+	bool found;
 	int err = kv_plan_check_groups(r->group_count, m);
 
 	if (err)
 		return err;
 	p = plan__new(r, s);
-	answering = choose_founders(p, &founders);
-	put_leader_first(p, &founders, answering);
+	found = plan__choose_founders(p, &founders);
 	plan__free(p);
-	if (founders.count < least || 2 * answering <= founders.count)
+	if (!found)
 		return msg_set(m, ERR_CONDITION,
 			       "a new group needs %u active %s with free space: see `paxfs nodes`",
 			       least, least == 1 ? "node" : "nodes");

@@ -4,13 +4,11 @@
 #include "base/mem.h"
 #include "kv/roster/plan_internal.h"
 
-#define NOISE 1.5 /* 1.2 / 0.8 */
 #define LOAD_HEAVY                                                                                 \
 	24000.0 /* calls a second; more than a single caller makes through a mount */
-#define LOAD_LIGHT (LOAD_HEAVY / NOISE)
+#define LOAD_LIGHT (LOAD_HEAVY / PLAN_NOISE)
 #define LOAD_RATIO                                                                                 \
 	2.0 /* between the load that a node keeps and that of the node that relieves it */
-#define RELIEF_MIN 0.05 /* of a node's load */
 
 static void hand_over(const struct plan_group *g, uint32_t to, struct kv_step *out)
 {
@@ -76,7 +74,7 @@ struct choices {
 /* Meta is left out: it is nearly idle, and the steward would move with it. */
 static void list_choices(const struct plan *p, struct choices *c)
 {
-	c->all = mem_must_alloc(sizeof(*c->all) * p->roster->group_count * GROUP_REPLICAS_MAX);
+	c->all = mem_must_alloc(sizeof(*c->all) * plan__group_count(p) * GROUP_REPLICAS_MAX);
 	c->end = c->all;
 	for (const struct plan_group *g = p->groups + 1; g < p->groups_end; g++) {
 		if (!g->calm || g->wish == g->leader)
@@ -96,7 +94,7 @@ static double load_kept(const struct handover *h)
 static bool adds_no_overload(const struct handover *h)
 {
 	return h->group->load == 0 || h->to->load + h->group->load < LOAD_LIGHT ||
-	       h->to->load * NOISE <= load_kept(h);
+	       h->to->load * PLAN_NOISE <= load_kept(h);
 }
 
 /* By how much the busier of the two nodes gets less busy; 0 if that is not worth a step. */
@@ -109,7 +107,7 @@ static double relief(const struct handover *h)
 	if (h->from->load <= LOAD_HEAVY || load_kept(h) < h->to->load * LOAD_RATIO)
 		return 0;
 	gain = gain < h->group->load ? gain : h->group->load;
-	return gain < h->from->load * RELIEF_MIN ? 0 : gain;
+	return gain < h->from->load * PLAN_RELIEF_MIN ? 0 : gain;
 }
 
 /* How many more groups the giver leads; 0 if the step would not even that out. */
@@ -173,7 +171,7 @@ static const struct handover *next_link(const struct plan *p, const struct choic
 			return NULL;
 		occurs[n->leads] |= n->usable;
 	}
-	for (uint32_t few = 0; few < p->roster->group_count; few++) {
+	for (uint32_t few = 0; few < plan__group_count(p); few++) {
 		const struct handover *h = occurs[few] ? chain_to(p, c, few) : NULL;
 
 		if (h)

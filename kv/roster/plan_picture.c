@@ -34,6 +34,11 @@ static double room_of(const struct kv_report *report)
 	       (double)(margin < MARGIN_BYTES_MAX ? margin : MARGIN_BYTES_MAX);
 }
 
+bool kv_plan_is_full(const struct kv_report *report)
+{
+	return room_of(report) < 0;
+}
+
 static void draw_nodes(struct plan *p)
 {
 	double sum = 0;
@@ -173,9 +178,14 @@ bool plan__votes(enum plan_health h)
 	return h != PLAN_SILENT && h != PLAN_LOST;
 }
 
-double plan__room_needed(const struct plan_group *g)
+double plan__room_needed(double bytes)
 {
-	return (double)g->bytes * SIZE_DOUBT;
+	return bytes * SIZE_DOUBT;
+}
+
+uint32_t plan__group_count(const struct plan *p)
+{
+	return (uint32_t)(p->groups_end - p->groups);
 }
 
 /* ---- the whole ---- */
@@ -215,6 +225,7 @@ struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
 		if (r->groups[id].move == KV_MOVE_COPYING || r->groups[id].move == KV_MOVE_UNDOING)
 			draw_transfers(p, &p->groups[id]);
 	}
+	plan__draw_map(p);
 	plan__tally(p);
 	return p;
 }
@@ -223,6 +234,7 @@ void plan__free(struct plan *p)
 {
 	mem_free(p->nodes);
 	mem_free(p->groups);
+	mem_free(p->shards);
 	mem_free(p);
 }
 
@@ -250,6 +262,7 @@ void plan__skip_waits(struct plan *p)
 				g->health[i] = PLAN_FIT;
 		keep_a_leader(g);
 		g->calm = g->leader != 0;
+		g->trades = g->shunned = false;
 	}
 	plan__tally(p);
 }

@@ -78,9 +78,15 @@ bool plan__may_take(const struct plan *p, const struct plan_group *g, const stru
 	       !reports(p, g, n, KV_HOLDS_DAMAGED);
 }
 
+bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
+			double bytes)
+{
+	return n->room >= plan__room_needed(bytes) && !reports(p, g, n, KV_HOLDS_NO_ROOM);
+}
+
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
 {
-	return n->room >= plan__room_needed(g) && !reports(p, g, n, KV_HOLDS_NO_ROOM);
+	return plan__has_room_for(p, g, n, (double)g->bytes);
 }
 
 static bool can_join(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
@@ -230,7 +236,7 @@ static bool lowers_imbalance(const struct replica_at *x, const struct plan_node 
 static void list_offers(const struct plan *p, struct market *k)
 {
 	k->offers =
-		mem_must_alloc(sizeof(*k->offers) * p->roster->group_count * GROUP_REPLICAS_MAX);
+		mem_must_alloc(sizeof(*k->offers) * plan__group_count(p) * GROUP_REPLICAS_MAX);
 	for (const struct plan_group *g = p->groups; k->taker_count > 0 && g < p->groups_end; g++) {
 		if (!may_spread(p, g))
 			continue;
@@ -253,7 +259,7 @@ static bool move(const struct plan *p, const struct replica_at *x, uint32_t node
 	struct kv_members to = x->group->members;
 
 	to.ids[x->at] = node;
-	return plan__change(p, x->group, &to, out);
+	return !x->group->trades && plan__change(p, x->group, &to, out);
 }
 
 static bool part_labels(const struct plan *p, const struct market *k, struct kv_step *out)

@@ -43,8 +43,15 @@ static void decode_group(struct dec *d, struct kv_group_report *g)
 
 static void encode_shards(struct buf *out, const struct kv_report *r)
 {
-	for (uint32_t i = 0; i < r->group_count; i++)
-		enc_u64(out, r->groups[i].imported);
+	enc_u64(out, r->first_nodes);
+	for (const struct kv_group_report *g = r->groups; g < r->groups + r->group_count; g++) {
+		if (g->holds != KV_HOLDS_STATE || !g->serving)
+			continue;
+		enc_u64(out, g->imported);
+		enc_bool(out, g->measured);
+		enc_bool(out, g->hot);
+		enc_bool(out, g->stable);
+	}
 	enc_u64(out, r->shard_count);
 	for (uint32_t i = 0; i < r->shard_count; i++) {
 		const struct kv_shard_report *x = &r->shards[i];
@@ -74,8 +81,15 @@ static void decode_shards(struct dec *d, struct kv_report *r)
 {
 	uint32_t end = 0;
 
-	for (uint32_t i = 0; i < r->group_count; i++)
-		r->groups[i].imported = dec_u64(d);
+	r->first_nodes = (uint32_t)dec_u64_max(d, NODES_MAX);
+	for (struct kv_group_report *g = r->groups; g < r->groups + r->group_count; g++) {
+		if (!g->serving)
+			continue;
+		g->imported = dec_u64(d);
+		g->measured = dec_bool(d);
+		g->hot = dec_bool(d);
+		g->stable = dec_bool(d);
+	}
 	r->shard_count = dec_count(d, KV_PLACES);
 	r->shards = mem_must_alloc(sizeof(*r->shards) * (r->shard_count + 1));
 	for (struct kv_shard_report *x = r->shards; x < r->shards + r->shard_count; x++) {

@@ -35,7 +35,12 @@ struct kv_group_report {
 	uint64_t load; /* calls a second, over about the last 10 s */
 	uint64_t silent_ns[GROUP_REPLICAS_MAX]; /* of the members; only a leader knows */
 	uint64_t imported; /* bytes so far of the shard that moves to this group; likewise */
+	bool measured;	   /* it has led these places long enough to know their load */
+	bool hot;	   /* for a while, it has KV_LOAD_HOT or more, and calls queue at the node */
+	bool stable;	   /* it has neither got nor lost places lately */
 };
+
+#define KV_LOAD_HOT 100u /* calls a second */
 
 #define KV_NO_PLACE KV_PLACES
 
@@ -56,6 +61,7 @@ struct kv_report {
 	uint32_t mark;	/* the level that its directory needs; 0 from a program below level 3 */
 	uint32_t node;
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
+	uint32_t first_nodes; /* that `init` was given; 0 from a program below level 3 */
 	uint64_t boot, uptime_ns;
 	uint64_t roster_version, roster_saved; /* in memory, on disk */
 	uint64_t disk_total, disk_free;	       /* bytes; both 0: not known */
@@ -77,6 +83,7 @@ const struct kv_group_report *kv_report_group(const struct kv_report *r, uint32_
 struct kv_survey {
 	const struct kv_report *of[NODES_MAX]; /* by id; borrowed; each fits. NULL: it is silent */
 	bool rests[GROUPS_MAX]; /* the last step for this group is young, or has failed: plan none */
+	bool shunned[GROUPS_MAX]; /* a shard's move to this group has just failed: plan none */
 };
 
 /* The report of @node about its whole and sound replica of @group; else NULL. */

@@ -65,6 +65,8 @@ struct kv_roster_group {
 	struct kv_members founders; /* of its first epoch; none: `init` made it */
 	uint64_t first_epoch;	    /* with founders: its number */
 	bool drains;		    /* by an operator's wish, its shards move away and it gets none */
+	bool held;		    /* an operator has just changed its shards: the balancer waits */
+	bool fills;		    /* it was empty, and still lacks its share of the places */
 };
 
 struct kv_shard { /* the places from here to the next shard's, or to KV_PLACES */

@@ -30,6 +30,8 @@ static void encode_shape(struct buf *out, const struct kv_roster *r)
 		if (g->founders.count > 0)
 			enc_u64(out, g->first_epoch);
 		enc_bool(out, g->drains);
+		enc_bool(out, g->held);
+		enc_bool(out, g->fills);
 	}
 	enc_u64(out, r->shard_count);
 	for (uint32_t i = 0; i < r->shard_count; i++) {
@@ -192,6 +194,8 @@ static void decode_shape(struct dec *d, struct kv_roster *r)
 		if (g->founders.count > 0 && (g->first_epoch = dec_u64_max(d, g->epoch)) == 0)
 			dec_fail(d);
 		g->drains = dec_bool(d);
+		g->held = dec_bool(d);
+		g->fills = dec_bool(d);
 	}
 	r->shard_count = dec_count(d, KV_PLACES);
 	r->shards = mem_must_alloc(sizeof(*r->shards) * (r->shard_count + 1));

@@ -259,7 +259,7 @@ static void balance(struct kv_roster *r, bool on)
 {
 	r->balance = on;
 	for (uint32_t i = 0; on && i < r->group_count; i++) {
-		r->groups[i].pinned = false;
+		r->groups[i].pinned = r->groups[i].held = false;
 		r->groups[i].leader = 0;
 	}
 }

@@ -66,6 +66,11 @@ static int check_free(const struct request *x, uint32_t group)
 		       group);
 }
 
+static void hold(const struct request *x, uint32_t place)
+{
+	x->roster->groups[x->roster->shards[kv_roster_shard_of(x->roster, place)].group].held = true;
+}
+
 static int begin_move(const struct request *x, uint32_t from, uint32_t target, uint32_t joins)
 {
 	uint32_t i = kv_roster_shard_of(x->roster, from);
@@ -78,8 +83,13 @@ static int begin_move(const struct request *x, uint32_t from, uint32_t target, u
 			      "group %u is draining: choose another, or run `paxfs groups resume %u`",
 			      target, target);
 	if (!err)
-		kv_roster_begin_shard_move(x->roster, i, target)->joins = joins;
-	return err;
+		err = kv_plan_check_shard(x->roster, x->survey, i, target, x->m);
+	if (err)
+		return err;
+	kv_roster_begin_shard_move(x->roster, i, target)->joins = joins;
+	hold(x, from);
+	x->roster->groups[target].held = true;
+	return 0;
 }
 
 static int split(const struct request *x)
@@ -94,6 +104,7 @@ static int split(const struct request *x)
 	if (move)
 		return moving(x, move);
 	kv_roster_split(x->roster, q->number);
+	hold(x, q->number);
 	return 0;
 }
 
@@ -128,6 +139,7 @@ static int merge(const struct request *x)
 	upper = r->shards[i].group;
 	if (lower == upper) {
 		kv_roster_merge(r, q->number);
+		hold(x, q->number);
 		return 0;
 	}
 	if (r->groups[lower].drains || (!r->groups[upper].drains && lower_is_smaller(x, i)))
@@ -146,8 +158,10 @@ static int move_shard(const struct request *x)
 	if (!is_shard(x->roster, q->from, q->to))
 		return changed(x);
 	if (x->roster->shards[kv_roster_shard_of(x->roster, q->from)].group == q->group) {
-		if (move && move->stage == KV_SHARD_COPYING)
+		if (move && move->stage == KV_SHARD_COPYING) {
 			move->stage = KV_SHARD_UNDOING;
+			hold(x, q->from);
+		}
 		return 0;
 	}
 	if (move && move->target == q->group && move->stage == KV_SHARD_COPYING)

@@ -90,8 +90,10 @@ static void survey(struct kv_steward *s, uint64_t now_ns)
 		s->survey.of[id] =
 			n->report.groups && steward__silence(s, id) < KV_SILENT_NS ? &n->report : NULL;
 	}
-	for (uint32_t i = 0; i < r->group_count; i++)
+	for (uint32_t i = 0; i < r->group_count; i++) {
 		s->survey.rests[i] = now_ns < s->groups[i].rest_until_ns;
+		s->survey.shunned[i] = now_ns < s->groups[i].shun_until_ns;
+	}
 }
 
 bool steward__has_overview(const struct kv_steward *s)
@@ -201,6 +203,7 @@ static void decide(struct kv_steward *s)
 		steward__drive(s, &next, i);
 	if (s->cfg.roster->level > 1 && steward__has_overview(s))
 		steward__plan(s, &next);
+	steward__tend_shards(s, &next);
 	(void)record(s, &next, NULL); /* the next round finds the same again */
 	kv_roster_release(&next);
 }
@@ -315,6 +318,7 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 	if (q->op == KV_STEER_SWITCHED || q->op == KV_STEER_ENDED) {
 		struct kv_steer copy = *q;
 
+		steward__hear_progress(s, q, now_ns);
 		return kv_steward_amend(s, note_move, &copy, m);
 	}
 	survey(s, now_ns);
@@ -329,6 +333,8 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 	err = kv_steer_apply(&next, &s->survey, q, m);
 	if (!err)
 		err = record(s, &next, m);
+	if (!err)
+		steward__renew_holds(s, q);
 	if (!err && q->op == KV_STEER_LEAD)
 		s->groups[q->group].rest_until_ns = s->groups[q->group].rest_ns = 0;
 	kv_roster_release(&next);

@@ -19,6 +19,8 @@ struct steward_group {
 	uint64_t end, end_ns; /* the leader's chosen index, a moment ago */
 	uint64_t rest_ns, rest_until_ns;
 	uint32_t heir; /* who was last to become its leader */
+	uint64_t shun_ns, shun_until_ns; /* after failed moves of shards to it */
+	uint64_t held_ns;		 /* since when it is held; or 0 */
 };
 
 struct kv_steward {
@@ -44,6 +46,12 @@ const struct kv_group_report *steward__newest(const struct kv_steward *s, uint32
 void steward__order_change(struct kv_steward *s, uint32_t group, const struct kv_members *to);
 void steward__drive(struct kv_steward *s, struct kv_roster *next, uint32_t group);
 void steward__plan(struct kv_steward *s, struct kv_roster *next);
+
+/* ---- steward_shards.c ---- */
+void steward__tend_shards(struct kv_steward *s, struct kv_roster *next);
+/* Takes note of @q, which is about to be applied to the roster. */
+void steward__hear_progress(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns);
+void steward__renew_holds(struct kv_steward *s, const struct kv_steer *q);
 
 /* ---- steward_finish.c ---- */
 int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct msg *m);

@@ -250,7 +250,14 @@ void steward__plan(struct kv_steward *s, struct kv_roster *next)
 		hand_over(s, next, &step);
 		return;
 	}
-	steward__note(s, "group=%u: moves to the nodes %s: %s", step.group,
-		      members_text(&step.members, &text), step.why);
-	kv_roster_begin_move(next, step.group, &step.members);
+	if (step.kind == KV_STEP_MEMBERS || step.kind == KV_STEP_GROUP)
+		steward__note(s, "group=%u: %s the nodes %s: %s", step.group,
+			      step.kind == KV_STEP_GROUP ? "is added on" : "moves to",
+			      members_text(&step.members, &text), step.why);
+	else if (step.kind == KV_STEP_MOVE)
+		steward__note(s, "group=%u: shard %04x moves to group %u: %s", step.group, step.from,
+			      step.target, step.why);
+	else
+		steward__note(s, "group=%u: two shards merge: %s", step.group, step.why);
+	kv_plan_apply(next, &step);
 }

@@ -1,0 +1,62 @@
+#include "kv/replica/apply_weigh.h"
+
+#include "base/bytes.h"
+
+/* The empty key is below that of place 0. */
+static struct slice key_of(uint32_t place, uint8_t key[2])
+{
+	be16_put(key, (uint16_t)place);
+	return slice_of(key, place ? 2 : 0);
+}
+
+/* The part of @table's bytes in @w that lies before @place. Records that are only in memory count as
+ * lying evenly. */
+static double part_below(struct engine_group *g, enum engine_table table, const struct kv_weight *w,
+			 uint32_t place)
+{
+	uint8_t from[2], at[2], to[2];
+	uint64_t all = engine_stored(g, table, key_of(w->from, from), key_of(w->to, to));
+	uint64_t below = engine_stored(g, table, key_of(w->from, from), key_of(place, at));
+
+	if (all == 0)
+		return (double)(place - w->from) / (w->to - w->from);
+	return below < all ? (double)below / (double)all : 1;
+}
+
+static double bytes_below(struct engine_group *g, const struct kv_weight *w, uint32_t place)
+{
+	double blocks = (double)w->size.blocks / (double)w->size.bytes;
+
+	return blocks * part_below(g, TABLE_BLOCK, w, place) +
+	       (1 - blocks) * part_below(g, TABLE_DATA, w, place);
+}
+
+static void find_median(struct engine_group *g, struct kv_weight *w)
+{
+	uint32_t lo = w->from, hi = w->to;
+	double at_lo = 0, at_hi = 1;
+
+	while (hi - lo > 1) {
+		uint32_t mid = lo + (hi - lo) / 2;
+		double below = bytes_below(g, w, mid);
+
+		*(below < 0.5 ? &lo : &hi) = mid;
+		*(below < 0.5 ? &at_lo : &at_hi) = below;
+	}
+	if (at_lo <= 0 && at_hi >= 1)
+		return;
+	w->median = at_lo > 1 - at_hi ? lo : hi;
+	w->below = w->median == lo ? at_lo : at_hi;
+}
+
+int apply_weigh(struct engine_group *g, struct kv_weight *w)
+{
+	uint8_t from[2], to[2];
+	int err;
+
+	*w = (struct kv_weight){.from = w->from, .to = w->to, .median = TXN_PLACES};
+	err = engine_estimate(g, key_of(w->from, from), key_of(w->to, to), &w->size);
+	if (w->size.bytes > 0)
+		find_median(g, w);
+	return err;
+}

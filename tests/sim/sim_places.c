@@ -24,7 +24,7 @@ struct gift { /* what a source had when it gave its places away */
 };
 
 struct group {
-	uint64_t slot;
+	uint64_t slot, clock; /* behind its last entry */
 	struct buf ranges; /* as stored */
 	struct tsm_move move;
 	struct gift gift;
@@ -105,7 +105,7 @@ static void check_give(const struct tsm *t, struct book *b, uint32_t from, uint3
 	if (b == &first && (!m || m->source != t->cfg.group || m->from != from || m->to != to))
 		sim_violation("group %u gives %04x-%04x away, and the roster has no such move",
 			      t->cfg.group, from, to);
-	*gift = (struct gift){.from = from, .to = to, .clock = tsm_clock(t)};
+	*gift = (struct gift){.from = from, .to = to, .clock = b->groups[t->cfg.group].clock};
 	gift->has_digest = sim_places_digest(store_of(t)->group, from, to, &gift->digest);
 }
 
@@ -279,6 +279,7 @@ void sim_places_on_entry(struct tsm *t)
 	g->slot = t->slot;
 	if (!slice_eq(buf_slice(&g->ranges), buf_slice(&store_of(t)->encoded)))
 		note_ranges(t, b);
+	g->clock = tsm_clock(t);
 	tsm_stats_get(t, &stats);
 	was = g->move;
 	g->move = stats.move;

@@ -242,7 +242,8 @@ SIM_WRAP(int, tsm_page_decode, (struct slice reply, struct tsm_page *out))
 {
 	int err = __real_tsm_page_decode(reply, out);
 
-	sim_tally.shard_feats[SIM_SHARD_FEAT_JOURNAL] += !err && !out->empty && out->backlog != UINT64_MAX;
+	if (!err && !out->empty && out->backlog != UINT64_MAX)
+		sim_tally.shard_feats[SIM_SHARD_FEAT_JOURNAL]++;
 	return err;
 }
 

@@ -138,6 +138,7 @@ void sim_moments_on_entry(const struct tsm *t)
 	mem_free(groups[group].pins.items);
 	groups[group].pins.items = mem_must_dup(pins->items, pins->count * sizeof(*pins->items));
 	groups[group].pins.count = pins->count;
+	groups[group].pins.vacant = !t->cfg.store->owns_any(t->cfg.store);
 	if (pins->count > 0)
 		last_pinned = u64_max(last_pinned, pins->items[pins->count - 1].id);
 	if (groups[group].hold != t->pins.hold)
@@ -175,7 +176,7 @@ bool sim_moments_cover(uint64_t id)
 uint32_t sim_moments_group_with(uint64_t id)
 {
 	for (uint32_t group = 1; group <= sim_groups(); group++)
-		if (tsm_pins_find(&groups[group].pins, id))
+		if (!groups[group].pins.vacant && tsm_pins_find(&groups[group].pins, id))
 			return group;
 	return 0;
 }

@@ -18,7 +18,7 @@ uint64_t sim_record_hash(struct slice key, uint64_t version, struct slice value)
  * prepared. A violation about @what if there is none. */
 uint64_t sim_moment_of(uint64_t state, uint64_t from_ns, uint64_t to_ns, const char *what);
 bool sim_moments_cover(uint64_t id); /* was this snapshot pinned before any rescue? */
-uint32_t sim_moments_group_with(uint64_t id); /* that has this pin now; 0: none */
+uint32_t sim_moments_group_with(uint64_t id); /* that has this pin and owns places; 0: none */
 struct slice sim_moments_any_key(void); /* that exists or has existed; empty: there is none */
 
 /* What some replica still has of snapshots, in a static buffer; NULL: nothing. */

@@ -201,7 +201,8 @@ static void make_ghost(struct operator *o)
 	if (kv__session_open(o->kv, kv__deadline(o->kv)) != 0)
 		return;
 	id = kv_client_id(o->kv);
-	if (kv_client_evict(o->kv, id) == 0)
+	kv__session_refused(o->kv, id); /* it is another's session now */
+	if (kv__session_open(o->kv, kv__deadline(o->kv)) == 0 && kv_client_evict(o->kv, id) == 0)
 		o->ghost = id;
 }
 

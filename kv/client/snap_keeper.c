@@ -96,6 +96,30 @@ static int drop_garbage(void *ctx, uint32_t index)
 	return g->err;
 }
 
+/* A vacant group may adopt a pin between the survey and the drop. The next survey finds it then. */
+static bool may_be_adopted(const struct round *r)
+{
+	bool vacant = false, dropped = false;
+
+	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++) {
+		vacant |= g->pins.vacant;
+		for (uint32_t i = 0; i < g->pins.count; i++)
+			dropped |= is_garbage(r, g->pins.items[i].id);
+	}
+	return vacant && dropped;
+}
+
+static void collect_garbage(struct round *r)
+{
+	for (;;) {
+		(void)kv__snap_survey(r->c, &r->survey);
+		r->survey_err = kv_fan_out(r->survey.count, drop_garbage, r);
+		if (r->survey_err || !may_be_adopted(r))
+			return;
+		kv__snap_survey_release(&r->survey);
+	}
+}
+
 /* ---- what a rescue leaves ---- */
 
 static const struct snap_group *group_without(const struct round *r, uint64_t id)
@@ -260,8 +284,7 @@ static void reconcile(struct round *r)
 	const struct snap_group *lacks;
 	uint64_t bytes = 0;
 
-	(void)kv__snap_survey(r->c, &r->survey);
-	r->survey_err = kv_fan_out(r->survey.count, drop_garbage, r);
+	collect_garbage(r);
 	for (const struct kv_snap *s = r->list.items; s < r->list.items + r->list.count; s++) {
 		if (s->state == KV_SNAP_DROPPING && !r->survey_err)
 			(void)move(r, s, NULL);

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/u64.h"
 
 /* ---- encoding ---- */
 
@@ -156,8 +157,12 @@ uint64_t dec_u64(struct dec *d)
 
 uint64_t dec_u64_max(struct dec *d, uint64_t max)
 {
-	msgpack_object o = next_scalar(d);
+	msgpack_object o;
 
+	/* Most numbers are their own single byte, and the library takes long to find that out. */
+	if (d->err == 0 && left(d) > 0 && d->in.p[d->off] <= u64_min(max, MP_POSITIVE_FIXINT_LAST))
+		return d->in.p[d->off++];
+	o = next_scalar(d);
 	if (o.type == MSGPACK_OBJECT_POSITIVE_INTEGER && o.via.u64 <= max)
 		return o.via.u64;
 	dec_fail(d);

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared day backup failover snapshots moves shard (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared day backup failover snapshots moves shard idle (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -22,6 +22,7 @@ usage() {
 		snapshots taking one; writes beside 100; reading one
 		moves     what writers see while a shard moves back and forth
 		shard     time, memory and disk space that the move of a large shard takes
+		idle      CPU time, memory and file descriptors of nodes that nobody calls
 
 		SECTIONS     sections, when none are named
 		BUILD        build directory (build); PAXFS: the binary (BUILD/paxfs)
@@ -42,6 +43,7 @@ usage() {
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after a quarter
 		SNAPSHOTS    how many the store keeps while writes are measured (100)
 		MOVES        how often the shard moves (100); SHARD_MIB: size of the large one (2048)
+		IDLE_GROUPS  data groups of the stores that idle measures ("16 256"); IDLE_SECONDS: for how long (20)
 	E
 }
 
@@ -286,6 +288,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/snapshots.sh"
 # shellcheck source=bench/shards.sh
 . "$here/shards.sh"
+# shellcheck source=bench/idle.sh
+. "$here/idle.sh"
 
 sections=("$@")
 if [ ${#sections[@]} -eq 0 ] && [ -n "${SECTIONS:-}" ]; then
@@ -294,11 +298,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared day backup failover snapshots moves shard)
+	sections=(kv txn paxos cost access fs shared day backup failover snapshots moves shard idle)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | day | backup | failover | snapshots | moves | shard) ;;
+	kv | txn | paxos | cost | access | fs | shared | day | backup | failover | snapshots | moves | shard | idle) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -333,6 +337,7 @@ for s in "${sections[@]}"; do
 	snapshots) section_snapshots ;;
 	moves) section_moves ;;
 	shard) section_shard ;;
+	idle) section_idle ;;
 	esac
 done
 exit $failed

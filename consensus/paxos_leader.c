@@ -361,7 +361,11 @@ static uint64_t beat_ns(const struct paxos *p, const struct paxos_peer *q)
 	CHECK(q->sent_ns <= p->now_ns);
 	if (p->reads.count > 0) /* it waits for the echo of a round */
 		span = u64_min(span, p->cfg.timing.retransmit);
-	at = u64_min(u64_add(q->sent_ns, span), tell_ns(p, q));
+	at = u64_add(q->sent_ns, span);
+	/* The idle groups of a node beat at the same moments, and so share wake-ups and packets. */
+	if (q->sent_ns >= u64_add(q->entries_ns, p->cfg.timing.stall))
+		at -= at % span;
+	at = u64_min(at, tell_ns(p, q));
 	if (q->want < q->next && q->probe_ns > q->sent_ns)
 		at = u64_min(at, q->probe_ns);
 	return at;

@@ -305,6 +305,25 @@ static void silent_follower_gets_heartbeats_only(void)
 	check_accept(3, 3, 1, 2);
 }
 
+static void idle_leaders_beat_at_common_moments(void)
+{
+	uint64_t span = h.cfg.timing.heartbeat;
+
+	hand_run(&h, 7 * HAND_MS);
+	CHECK_OK(hand_propose(&h, "x"));
+	hand_persist(&h);
+	for (unsigned i = 0; i < 20; i++) {
+		hand_ack(&h, 2, hand_status(&h).last);
+		hand_ack(&h, 3, hand_status(&h).last);
+		hand_apply(&h);
+		hand_clear(&h);
+		hand_run(&h, span);
+		CHECK_TRUE(hand_count(&h, PAXOS_ACCEPT, 2) > 0);
+	}
+	CHECK_U64_EQ(hand_count(&h, PAXOS_ACCEPT, 2), 1);
+	CHECK_U64_EQ(paxos_next_deadline(h.p) % span, 0);
+}
+
 /* "a lagging follower": no more than two pages of it are on their way. */
 static void catch_up_in_pages(void)
 {
@@ -462,6 +481,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, lost_accept_is_sent_again),
 	CHECK_TEST_WITH(setup, teardown, what_is_chosen_goes_as_learn),
 	CHECK_TEST_WITH(setup, teardown, silent_follower_gets_heartbeats_only),
+	CHECK_TEST_WITH(setup, teardown, idle_leaders_beat_at_common_moments),
 	CHECK_TEST_WITH(setup, teardown, catch_up_in_pages),
 	CHECK_TEST_WITH(setup, teardown, steps_down_when_a_majority_is_silent),
 	CHECK_TEST_WITH(setup, teardown, one_of_two_followers_suffices),

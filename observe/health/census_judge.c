@@ -390,7 +390,7 @@ bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m)
 		if (holds == KV_HOLDS_DAMAGED || holds == KV_HOLDS_NO_ROOM) {
 			msg_add(m, "has %s group %u%s",
 				holds == KV_HOLDS_DAMAGED ? "a damaged copy of" : "no space for", i,
-				repairs[kv_report_group(r, i)->repair]);
+				repairs[r->groups[i].repair]);
 			return true;
 		}
 	}

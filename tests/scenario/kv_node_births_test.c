@@ -1,8 +1,10 @@
 /* Groups are born while real nodes run, stop and lose files. */
 #include <stdio.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/err.h"
+#include "net/frame.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
@@ -97,44 +99,31 @@ static const char *file_of(uint32_t node, const char *name)
 
 static void birth_story(struct kvf *k)
 {
+	k->stays_open = true;
 	CHECK_OK(kvf_init(k, 1, 3));
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_ROSTER}));
 	CHECK_ERR(add_up_to(2), ERR_LEVEL);
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){.op = KV_STEER_BALANCE}));
 	CHECK_ERR(add_up_to(GROUPS_MAX), ERR_CONDITION);
-	CHECK_OK(add_up_to(2));
-	place(2, (struct kv_members){1, {1}});
-	await_nothing(3, 2);
-	place(2, (struct kv_members){3, {1, 2, 3}}); /* node 3 writes the file `installed` */
-	await_state(3, 2);
 
 	kvf_kill(k, 3);
-	CHECK_OK(add_up_to(4));
-	CHECK_OK(add_up_to(4));
-	await_state(2, 4);
+	CHECK_OK(add_up_to(3));
+	CHECK_OK(add_up_to(3));
+	join(4);
+	await_nothing(4, 3);
+	place(3, (struct kv_members){3, {1, 2, 4}});
+	await_state(4, 3); /* it has written the file `installed` */
 	CHECK_OK(kvf_start(k, 3));
-	await_state(3, 3);
-	await_state(3, 4);
+	await_state(3, 2);
+	await_nothing(3, 3);
 
+	CHECK_OK(add_up_to(4));
+	await_state(4, 4);
 	kvf_kill_all(k);
 	kvf_start_all(k);
 	for (uint32_t group = 2; group <= 4; group++)
 		CHECK_TRUE(kvf_leader(k, group) != 0);
-}
-
-static void replaced_story(struct kvf *k)
-{
-	k->stays_open = true;
-	begin();
-	kvf_kill(k, 3);
-	CHECK_OK(add_up_to(2));
-	join(4);
-	await_nothing(4, 2);
-	place(2, (struct kv_members){3, {1, 2, 4}});
-	await_state(4, 2);
-	CHECK_OK(kvf_start(k, 3));
-	await_nothing(3, 2);
 }
 
 /* Node 3 cannot write the roster. */
@@ -169,14 +158,13 @@ static void unsaved_story(struct kvf *k)
 static void old_copy_story(struct kvf *k)
 {
 	begin();
-	for (uint32_t group = 0; group <= 1; group++) {
-		place(group, (struct kv_members){1, {1}});
-		await_nothing(3, group);
-	}
+	place(1, (struct kv_members){1, {1}});
+	place(0, (struct kv_members){1, {1}});
+	await_nothing(3, 0);
+	await_nothing(3, 1);
 	CHECK_INT_EQ(kvf_stop(k, 3), 0);
 	kvf_copy(file_of(3, ""), file_of(3, ".old"));
 	CHECK_OK(kvf_start(k, 3));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_REPLICAS, .number = 3}));
 	CHECK_OK(add_up_to(2));
 	await_state(3, 2);
 	kvf_kill(k, 2);
@@ -258,7 +246,28 @@ static void close_story(struct kvf *k)
 	CHECK_TRUE(kvf_wait(k, is_closed, &other));
 }
 
-/* They read the second field of the papers, and know no shape. */
+/* Gives node 1 a newer roster without its last group. */
+static void offer_fewer(struct kv_roster r)
+{
+	struct buf body = BUF_INIT, frames = BUF_INIT;
+	int fd = kvf_socket(&f, 1, false, geteuid());
+	struct kv_report report = {0};
+
+	r.version += 100;
+	r.group_count--;
+	enc_str(&body, f.nodes[1].address);
+	kv_roster_encode(&body, &r);
+	net_frame_encode(&frames, KV_NODE_INTRO, 0, 0, buf_slice(&body));
+	CHECK_INT_EQ(write(fd, frames.data, frames.len), frames.len);
+	CHECK_OK(kvf_socket_call(fd, KV_IDENTITY, (struct slice){0}, &frames));
+	CHECK_TRUE(report_of(1, &report) && report.roster_version < r.version);
+	kv_report_release(&report);
+	buf_release(&body);
+	buf_release(&frames);
+	close(fd);
+}
+
+/* Released programs read the second field of the papers, and know no shape. */
 static void papers_story(struct kvf *k)
 {
 	struct kv_roster plain = {0}, whole = {0};
@@ -267,6 +276,7 @@ static void papers_story(struct kvf *k)
 	struct kv_layout l;
 	struct dec d;
 
+	k->stays_open = true;
 	begin();
 	CHECK_OK(add_up_to(3));
 	CHECK_OK(kvf_call(k, 1, KV_PAPERS, (struct slice){0}, KVF_DEADLINE_NS, &reply, NULL));
@@ -277,6 +287,7 @@ static void papers_story(struct kvf *k)
 	CHECK_OK(kv_papers_decode(buf_slice(&reply), &p));
 	CHECK_OK(kv_roster_decode(p.roster, &whole));
 	CHECK_TRUE(whole.reshaped && kv_roster_count_shards(&whole, 3) == 0);
+	offer_fewer(whole);
 	kv_roster_release(&plain);
 	kv_roster_release(&whole);
 	buf_release(&reply);
@@ -294,11 +305,6 @@ static void groups_are_born_while_a_founder_is_down(void)
 	tell(3, birth_story);
 }
 
-static void a_founder_is_replaced_before_it_returns(void)
-{
-	tell(3, replaced_story);
-}
-
 static void a_node_votes_only_once_the_roster_is_on_disk(void)
 {
 	tell(3, unsaved_story);
@@ -314,18 +320,17 @@ static void meta_confirms_a_close_after_the_born_groups(void)
 	tell(1, close_story);
 }
 
-static void released_programs_can_read_the_papers(void)
+static void groups_never_end_and_released_programs_see_them(void)
 {
 	tell(1, papers_story);
 }
 
 static const struct check_test tests[] = {
 	CHECK_TEST(groups_are_born_while_a_founder_is_down),
-	CHECK_TEST(a_founder_is_replaced_before_it_returns),
 	CHECK_TEST(a_node_votes_only_once_the_roster_is_on_disk),
 	CHECK_TEST(a_directory_older_than_a_group_does_not_vote),
 	CHECK_TEST(meta_confirms_a_close_after_the_born_groups),
-	CHECK_TEST(released_programs_can_read_the_papers),
+	CHECK_TEST(groups_never_end_and_released_programs_see_them),
 };
 
 CHECK_MAIN(tests)

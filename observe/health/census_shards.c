@@ -54,6 +54,10 @@ bool census_tell_obstacle(const struct census *c, const struct kv_shard_move *mo
 			msg_add(m, "group %u has no leader", groups[i]);
 			return true;
 		}
+		if (c->roster.groups[groups[i]].move == KV_MOVE_COPYING) {
+			msg_add(m, "group %u is changing its members", groups[i]);
+			return true;
+		}
 	}
 	return false;
 }

@@ -25,7 +25,7 @@ static const char help[] =
 struct change {
 	uint32_t ids[2];
 	struct kv_shard_move move; /* that is awaited, as last seen; id 0: none */
-	struct msg obstacle;	   /* the last one seen */
+	struct msg obstacle;	   /* the last one before an undo */
 };
 
 /* ---- the list ---- */
@@ -175,12 +175,10 @@ static int tell_failure(const struct steering *s, const struct change *x, struct
 			move->target, move->from);
 	msg_set(text, 0, "the move was undone, and shard %04x stays in group %u: ", move->from,
 		move->source);
-	if (move->stage == KV_SHARD_UNDOING)
-		msg_add(text, "another operator or a repair came between; see `paxfs groups`");
-	else if (x->obstacle.text[0] || census_tell_obstacle(s->census, move, text))
+	if (x->obstacle.text[0] || census_tell_obstacle(s->census, move, text))
 		msg_add(text, "%s; see `paxfs nodes`, then try again", x->obstacle.text);
 	else
-		msg_add(text, "the log of the leader of group %u says why", move->source);
+		msg_add(text, "another operator came between, or else the nodes' logs say why");
 	return CLI_FAILED;
 }
 
@@ -192,9 +190,10 @@ static int look_moved(struct steering *s, struct msg *text)
 
 	if (!move || move->id != x->move.id)
 		return is_done(s, &x->move) ? CLI_OK : tell_failure(s, x, text);
-	x->move = *move;
-	if (census_tell_obstacle(s->census, move, &obstacle))
+	if (x->move.stage == KV_SHARD_COPYING &&
+	    (census_tell_obstacle(s->census, move, &obstacle) || move->stage == KV_SHARD_UNDOING))
 		x->obstacle = obstacle;
+	x->move = *move;
 	msg_set(text, 0, "shard %04x ", move->from);
 	census_tell_shard_move(s->census, move, text);
 	return STEERING_GO_ON;

@@ -1,9 +1,9 @@
 #include "observe/health/census_shards.h"
 
+#include "kv/roster/plan.h"
 #include "observe/health/status_size.h"
 
-#define BUSY_LOAD   10u			   /* calls a second; with fewer, the size decides a cut */
-#define SCARCE_FREE (256u * 1024u * 1024u) /* bytes; with less, a node may refuse imports */
+#define BUSY_LOAD 10u /* calls a second; with fewer, the size decides a cut */
 
 struct census_shard census_shard(const struct census *c, uint32_t index)
 {
@@ -44,7 +44,7 @@ bool census_tell_obstacle(const struct census *c, const struct kv_shard_move *mo
 	for (uint32_t i = 0; move->stage != KV_SHARD_SWITCHED && i < members->count; i++) {
 		const struct kv_report *r = c->survey.of[members->ids[i]];
 
-		if (r && r->disk_total > 0 && r->disk_free < SCARCE_FREE) {
+		if (r && kv_plan_is_full(r)) {
 			msg_add(m, "node %u is short of free space", r->node);
 			return true;
 		}

@@ -77,7 +77,7 @@ test_two_operators_move_a_shard() {
 	other=$((GROUP % 3 + 1))
 	px shards move "$SHARD" $other --wait 2>"$T/first" &
 	job=$!
-	until_true 30 grep -q "shard $SHARD moves to group $other: " "$T/first"
+	until_true 30 grep -q "shard $SHARD moves to group $other: [0-9.]*[BKM] of [0-9.]*M" "$T/first"
 	soon metric 'shard_move_bytes_total [0-9]{6,}'
 	metric 'shard_moves 1'
 	exits 0 "receives shard $SHARD" px groups
@@ -93,11 +93,11 @@ test_two_operators_move_a_shard() {
 test_other_commands_with_many_groups() {
 	endpoints
 	px groups add 32
+	px shards move 2000 35 --wait
 	exits 0 'group 35 is empty' px groups drain 35 --wait
 	exits 0 '35 .* 0 drained' px groups
 	refuses 'draining: .*paxfs groups resume 35' shards move 2000 35
 	px groups resume 35
-	px shards move 2000 35 --wait
 	px bench -d 1 -k 40 -T 4 &
 	px shards split 6000 --at 6001
 	px shards move 6000 4 --wait

@@ -130,7 +130,8 @@ static int make_request(struct steering *s, const struct change *x)
 
 /* ---- waiting ---- */
 
-/* A group that is finishing an earlier move will be free soon. The steward tells other refusals. */
+/* A group that finishes a move or elects a leader will be free soon. The steward tells other
+ * refusals. */
 static int look_turn(struct steering *s, struct msg *text)
 {
 	struct kv_roster trial;
@@ -230,7 +231,7 @@ static int change(struct steering *s)
 	const struct kv_shard_move *move;
 	int rc = make_request(s, x);
 
-	if (rc == CLI_OK && s->census->roster.move_count > 0)
+	if (rc == CLI_OK)
 		rc = steering_await(s, look_turn);
 	if (rc == CLI_OK)
 		rc = steering_ask(s);

@@ -299,7 +299,7 @@ static void impossible_maps_do_not_decode(void)
 	begin();
 	CHECK_OK(ask((struct kv_steer){KV_STEER_GROUPS, .number = 4}));
 	CHECK_OK(move(0, 2));
-	CHECK_OK(move(2, 4));
+	kv_roster_begin_shard_move(&pw.roster, 2, 4);
 	for (unsigned i = 0;; i++) {
 		kv_roster_copy(&r, &pw.roster);
 		const struct {

@@ -47,7 +47,7 @@ test_a_top_directory_of_root_can_be_taken_over() {
 }
 test_other_numbers_and_mount_points_are_refused() {
 	says 'has 1 nodes, not 3' "$PAXFS" local up --data "$T/data" --nodes 3
-	says 'has 1 groups, not 4' "$PAXFS" local up --data "$T/data" --groups 4
+	says 'began with 1 groups, not 4' "$PAXFS" local up --data "$T/data" --groups 4
 	says "mounted at $MNT" "$PAXFS" local up --data "$T/data" --mount "$T/other"
 	"$PAXFS" local down --data "$T/data"
 	mkdir "$T/full"

@@ -17,6 +17,16 @@ static int code_roster(struct slice in, struct buf *out)
 	return err;
 }
 
+static int code_papers(struct slice in, struct buf *out)
+{
+	struct kv_papers p;
+	int err = kv_papers_decode(in, &p);
+
+	if (!err)
+		kv_papers_encode(out, &p);
+	return err;
+}
+
 static int code_report(struct slice in, struct buf *out)
 {
 	struct kv_report r = {0};
@@ -89,6 +99,7 @@ static void feed(struct kv_steward *s, struct slice item, uint64_t now_ns)
 	fuzz_round_trip(code_report, item);
 	fuzz_round_trip(code_steer, item);
 	fuzz_round_trip(code_order, item);
+	fuzz_round_trip(code_papers, item);
 	if (kv_report_decode(item, &r) == 0)
 		kv_steward_report(s, &r, now_ns);
 	if (kv_steer_decode(item, &q) == 0)

@@ -177,6 +177,7 @@ static void old_copy_story(struct kvf *k)
 
 	kvf_remove(file_of(3, ""));
 	kvf_copy(file_of(3, ".old"), file_of(3, ""));
+	CHECK_OK(mkdir(file_of(3, "/roster.tmp"), 0700)); /* the greeting comes before the group */
 	CHECK_OK(kvf_start(k, 3));
 	CHECK_TRUE(kvf_wait_logged(k, 3, "has seen newer data of group 2"));
 }

@@ -90,30 +90,35 @@ test_two_operators_move_a_shard() {
 	metric 'shard_moves_ended_total\{outcome="aborted"\} 1'
 	px del large
 }
-test_other_commands_with_many_groups() {
+test_other_commands_on_an_uneven_map() {
 	endpoints
-	px groups add 32
-	px shards move 2000 35 --wait
-	exits 0 'group 35 is empty' px groups drain 35 --wait
-	exits 0 '35 .* 0 drained' px groups
-	refuses 'draining: .*paxfs groups resume 35' shards move 2000 35
-	px groups resume 35
+	px groups add 2
+	px shards move 2000 5 --wait
+	exits 0 'group 5 is empty' px groups drain 5 --wait
+	exits 0 '5 +1 .* 0 drained' px groups
+	refuses 'draining: .*paxfs groups resume 5' shards move 2000 5
+	px groups resume 5
 	px bench -d 1 -k 40 -T 4 &
 	px shards split 6000 --at 6001
 	px shards move 6000 4 --wait
 	wait $!
 	px fsck # bench has deleted all its keys, although the map has changed
-	px top -n 1 -d 0.1 -o json | jq -e '.groups | length == 36'
+	px top -n 1 -d 0.1 -o json | jq -e '.groups | length == 6'
 	px bundle "$T/bundle.tgz"
 	tar -xzOf "$T/bundle.tgz" --wildcards '*/shards.json' | jq -e '.shards[0].shard == "0000"'
 }
 test_fsck_finds_a_wrong_map() {
 	endpoints
 	slow_shard
-	px shards move "$SHARD" 34
+	px shards move "$SHARD" 4
 	"$PROG/damage" "$EP" map "$SHARD"
-	exits 4 "places $SHARD-.... to group 34, but group $GROUP owns them" px fsck --repair
-	grep "to group 34, which does not own them (group 34): not repaired" "$T/said"
+	exits 4 "places $SHARD-.... to group 4, but group $GROUP owns them" px fsck --repair
+	grep "to group 4, which does not own them (group 4): not repaired" "$T/said"
 	holds fsck '.problems == 2 and .found[0].kind == "shard-map"'
+}
+test_bench_with_more_groups_than_a_transaction_has() {
+	node_kill 1
+	serve 7 --id 7 --bootstrap 33
+	px bench -e "$(at 7)" -d 0.1 -k 300 -r 50
 }
 run_tests

@@ -344,10 +344,11 @@ uint64_t tsm_clock(const struct tsm *t);	 /* the largest stamp so far */
 void tsm_clock_leap(struct tsm *t, uint64_t ns); /* inside an entry */
 
 void tsm_holdings_get(struct tsm *t, struct tsm_holdings *out);
-/* Inside an entry: the group owns the places of @h->owned, and deletes the keys of all others. It forgets
- * its move, and refuses ids up to @h->move.id. @lost: it gets places without their history, so it drops
- * its pins. Open the machine anew afterwards, because derived locks depend on ownership. */
-void tsm_holdings_set(struct tsm *t, const struct tsm_holdings *h, bool lost);
+/* Inside an entry: the group owns the places of @h->owned, and deletes the keys of all others. Places of
+ * which it has no complete copy begin empty. It drops the pins that are wrong for a place that it gains.
+ * It forgets its move, and refuses ids up to @h->move.id. Open the machine anew afterwards, because
+ * derived locks depend on ownership. */
+void tsm_holdings_set(struct tsm *t, const struct tsm_holdings *h);
 
 struct tsm_unfinished { /* a two-phase commit that writes */
 	uint64_t client, sequence;
@@ -356,6 +357,8 @@ struct tsm_unfinished { /* a two-phase commit that writes */
 };
 typedef void tsm_unfinished_fn(void *ctx, const struct tsm_unfinished *u);
 void tsm_unfinished(const struct tsm *t, tsm_unfinished_fn *fn, void *ctx);
+/* No transaction here, also none that only reads, waits for a group from this id on. */
+uint32_t tsm_groups_needed(const struct tsm *t);
 
 /* Aborts when an invariant is broken (tests, simulator). */
 void tsm_audit(const struct tsm *t);

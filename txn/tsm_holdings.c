@@ -100,17 +100,44 @@ void tsm_holdings_get(struct tsm *t, struct tsm_holdings *out)
 			out->owned[place / 8] |= (uint8_t)(1u << place % 8);
 }
 
-void tsm_holdings_set(struct tsm *t, const struct tsm_holdings *h, bool lost)
+enum origin { NOT_OWNED, OWNED, LEFTOVER, LOST };
+
+static enum origin origin_of(struct tsm *t, const struct tsm_holdings *h, uint32_t place)
 {
+	const struct tsm_move *m = &t->moves.last;
+
+	if (!has(h, place))
+		return NOT_OWNED;
+	if (txn__owns_places(t, place, place + 1))
+		return OWNED;
+	return m->state == TSM_MOVE_GIVEN && m->from <= place && place < m->to ? LEFTOVER : LOST;
+}
+
+void tsm_holdings_set(struct tsm *t, const struct tsm_holdings *h)
+{
+	struct tsm_pins sound = t->pins.list;
+
 	CHECK(t->in_entry && t->cfg.group != TSM_LARGE_GROUP);
 	for (uint32_t from = 0, to; from < TXN_PLACES; from = to) {
-		for (to = from + 1; to < TXN_PLACES && has(h, to) == has(h, from);)
+		enum origin origin = origin_of(t, h, from);
+
+		for (to = from + 1; to < TXN_PLACES && origin_of(t, h, to) == origin;)
 			to++;
-		t->cfg.store->assign(t->cfg.store, from, to, has(h, from));
+		while (origin == LEFTOVER && sound.count > 0 &&
+		       sound.items[sound.count - 1].stamp >= t->moves.given_clock)
+			sound.count--;
+		if (origin == LOST) {
+			sound.count = 0;
+			txn__clean_at_once(t, from, to);
+		}
+		if (origin != OWNED)
+			t->cfg.store->assign(t->cfg.store, from, to, origin != NOT_OWNED);
 	}
+	if (txn__is_vacant(t)) /* it may lack some; EXPECT adopts only older ones than it has */
+		sound.count = 0;
 	t->moves.last = (struct tsm_move){.id = h->move.id};
 	txn__clean_begin(t, 0, TXN_PLACES);
-	txn__pins_keep_only(t, lost ? &(struct tsm_pins){0} : &t->pins.list, UINT64_MAX);
+	txn__pins_keep_only(t, &sound, UINT64_MAX);
 }
 
 void tsm_read_holdings(struct buf *out)

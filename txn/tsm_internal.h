@@ -302,6 +302,7 @@ struct pins {
 struct moves {
 	struct tsm_move last;
 	uint64_t start_clock, journal_end, freeze_ms; /* of a source */
+	uint64_t given_clock;			      /* later pins may lack the target's writes */
 	struct buf position;			      /* of the next IMPORT, or of the clean-up */
 	uint32_t clean_from, clean_to;
 	uint32_t gained_from, gained_to; /* by the last TAKE, */
@@ -733,6 +734,7 @@ int txn__page_export(struct tsm *t, struct dec *d);	/* as txn__pins_read */
 int txn__page_import(struct tsm *t, struct slice page); /* one of another position does nothing */
 void txn__clean_begin(struct tsm *t, uint32_t from, uint32_t to);
 void txn__clean_step(struct tsm *t);
+void txn__clean_at_once(struct tsm *t, uint32_t from, uint32_t to);
 
 /* ---- tsm_holdings.c ---- */
 struct slice txn__place_key(uint8_t bytes[2], uint32_t place); /* its first key */

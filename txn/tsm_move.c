@@ -99,6 +99,7 @@ void txn__moves_save(struct tsm *t)
 	enc_u64(&t->enc, s->gained_from);
 	enc_u64(&t->enc, s->gained_to);
 	enc_u64(&t->enc, s->gained_clock);
+	enc_u64(&t->enc, s->given_clock);
 	txn__store_put(t, TXN_TABLE_STATE, slice_str("tm"), buf_slice(&t->enc));
 }
 
@@ -121,6 +122,7 @@ void txn__moves_load(struct tsm *t, struct slice key, struct slice value)
 	s->gained_from = (uint32_t)dec_u64_max(&d, TXN_PLACES);
 	s->gained_to = (uint32_t)dec_u64_max(&d, TXN_PLACES);
 	s->gained_clock = dec_u64(&d);
+	s->given_clock = dec_u64(&d);
 	if (dec_end(&d) != 0)
 		txn__fail(t, ERR_CORRUPT);
 }
@@ -186,6 +188,7 @@ static void on_give(struct tsm *t, struct slice position)
 		return;
 	t->cfg.store->assign(t->cfg.store, m->from, m->to, false);
 	enter(t, TSM_MOVE_GIVEN);
+	t->moves.given_clock = t->last;
 	txn__changed(t);
 }
 

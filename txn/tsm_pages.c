@@ -357,6 +357,26 @@ static void delete_noted(struct tsm *t, const struct walk *w)
 	}
 }
 
+/* Remains of a copy would show files with wrong contents. Locks mean that no clean-up has begun. */
+void txn__clean_at_once(struct tsm *t, uint32_t from, uint32_t to)
+{
+	struct buf next = BUF_INIT;
+
+	for (enum stage stage = STAGE_HISTORY;
+	     stage >= STAGE_DATA && !t->err && !txn__places_locked(t, from, to, false);) {
+		struct walk w = {.t = t, .stage = stage, .visit = note_key, .bytes_max = CLEAN_BYTES};
+		int err = walk(&w, from, to, buf_slice(&next));
+
+		if (err)
+			txn__fail(t, err);
+		delete_noted(t, &w);
+		buf_move(&next, &w.next);
+		stage -= next.len == 0;
+		walk_release(&w);
+	}
+	buf_release(&next);
+}
+
 /* Moves clean_from to the next run, and returns its end. */
 static uint32_t next_run(struct tsm *t)
 {

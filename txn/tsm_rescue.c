@@ -1,4 +1,5 @@
 /* What a rescue (rescue-protocol.md) needs of the state machine, beside ordinary commands. */
+#include "base/u64.h"
 #include "txn/tsm_internal.h"
 
 uint64_t tsm_clock(const struct tsm *t)
@@ -35,4 +36,18 @@ void tsm_unfinished(const struct tsm *t, tsm_unfinished_fn *fn, void *ctx)
 							 s->state == SHARE_COMMITTED});
 	for (const struct outcome *o = t->outcomes; o; o = o->hh.next)
 		fn(ctx, &(struct tsm_unfinished){o->id.client, o->id.sequence, o->coordinator, true});
+}
+
+uint32_t tsm_groups_needed(const struct tsm *t)
+{
+	uint64_t last = 0;
+
+	for (const struct coord *c = t->coords; c; c = c->hh.next)
+		for (uint32_t i = 0; i < c->part_count; i++)
+			last = u64_max(last, c->parts[i].group);
+	for (const struct tx *tx = t->txs; tx; tx = tx->hh.next)
+		last = u64_max(last, tx->coordinator);
+	for (const struct outcome *o = t->outcomes; o; o = o->hh.next)
+		last = u64_max(last, o->coordinator);
+	return (uint32_t)u64_min(last + 1, GROUPS_MAX);
 }

@@ -263,10 +263,13 @@ static int check_number(struct attempt *a, uint64_t version)
 static int try_nodes(struct attempt *a, uint8_t type, struct slice request, struct buf *reply,
 		     struct slice *body)
 {
+	bool was_listed = kv_layout_group(&a->c->layout, a->group);
 	struct kv_envelope e;
 	int err;
 
 	for (;;) {
+		if (was_listed && !kv_layout_group(&a->c->layout, a->group))
+			return ERR_SESSION; /* only the dead of a rescue knew the group */
 		a->node = pick_node(a->c, a->group);
 		trace_move(&a->span, place_of(a, TRACE_NETWORK));
 		err = call_node(a, type, request, reply);

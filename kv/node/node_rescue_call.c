@@ -87,8 +87,25 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 		x->clock_ns = tail.clock_ns;
 }
 
+struct examination {
+	struct kv_caller caller;
+	uint64_t slot;
+	bool is_marked;
+};
+
+/* A command of level 2 would leave each place with all who have it. */
+static int verdict(const struct kv_job *job, const struct examination *e, bool has_state)
+{
+	if (job->fatal || job->err || !has_state)
+		return job->fatal ? 0 : job->err;
+	if (!e->is_marked)
+		return job->stats.tsm.move.id ? ERR_UNSUPPORTED : 0;
+	return job->applied < e->slot ? ERR_BUSY : 0;
+}
+
 static void examined(struct kv_job *job)
 {
+	const struct examination *e = job->ctx;
 	struct node_group *g = kv_replica_user(job->owner);
 	struct kv_node *n = g->node;
 	struct kv_time t = kv__now(n);
@@ -103,24 +120,27 @@ static void examined(struct kv_job *job)
 	    !kv_replica_refused(g->replica, NULL))
 		kv__take_state(g, job->applied, &t);
 	add_log(g, &x);
+	if (!e->is_marked)
+		x.holdings.len = 0;
 	kv_remains_encode(&b, &x);
 	buf_must(&b);
 	n->job_calls--;
-	kv__answer(n, job->ctx, job->fatal ? 0 : job->err, 0, buf_slice(&b));
+	kv__answer(n, &e->caller, verdict(job, e, x.sound), 0, buf_slice(&b));
 	buf_release(&b);
 	mem_free(job->ctx);
 }
 
-static int examine(struct node_group *g, const struct kv_caller *c, bool inodes)
+static int examine(struct node_group *g, const struct kv_caller *c, const struct kv_rescue_request *q)
 {
+	const struct examination e = {*c, q->slot, q->mark != 0};
 	struct kv_job *job;
 
 	if (g->node->job_calls >= KV_JOB_CALLS_MAX)
 		return ERR_BUSY;
 	g->node->job_calls++;
 	job = kv_job_new(KV_JOB_EXAMINE, g->apply);
-	job->flag = inodes;
-	job->ctx = mem_must_dup(c, sizeof(*c));
+	job->flag = q->flag;
+	job->ctx = mem_must_dup(&e, sizeof(e));
 	schedule(g, job, examined);
 	return 0;
 }
@@ -170,10 +190,11 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 					     .slot = q->slot,
 					     .member_count = q->members.count,
 					     .founder = q->members.ids[0],
-					     .level = KV_LEVEL_ROSTER},
+					     .level = q->bytes.len ? KV_LEVEL_SHARDS : KV_LEVEL_ROSTER},
 				   .floor = n->rescue.halt.number * KV_IDS_PER_NUMBER,
 				   .inodes = q->inodes,
-				   .birth = q->flag ? &n->birth : NULL};
+				   .birth = q->flag ? &n->birth : NULL,
+				   .has_places = q->bytes.len > 0};
 	struct paxos_status s;
 	struct kv_job *job;
 
@@ -191,6 +212,8 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 	if (s.level > f.epoch.level)
 		f.epoch.level = s.level;
 	memcpy(f.epoch.members, q->members.ids, sizeof(f.epoch.members));
+	if (f.has_places)
+		memcpy(f.places, q->bytes.p, sizeof(f.places));
 	g->founding = q->slot;
 	g->flush_ticket = 0;
 	job = kv_job_new(KV_JOB_FOUND, g->apply);
@@ -269,10 +292,10 @@ void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice 
 	int err = n->has_layout ? kv_rescue_request_decode(body, &q) : ERR_NOT_READY;
 
 	if (!err && q.group >= n->group_count)
-		err = ERR_NO_GROUP;
+		err = q.group < n->roster.group_count ? ERR_BUSY : ERR_NO_GROUP;
 	if (!err && !may_rescue(n, &q))
 		err = ERR_UNSUPPORTED;
-	if (!err && q.op == KV_RESCUE_EXAMINE && (err = examine(n->list[q.group], c, q.flag)) == 0)
+	if (!err && q.op == KV_RESCUE_EXAMINE && (err = examine(n->list[q.group], c, &q)) == 0)
 		return;
 	if (!err && q.op == KV_RESCUE_LOOK)
 		look(n, &q, &out);

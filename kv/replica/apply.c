@@ -267,7 +267,7 @@ static int found(struct kv_apply *a, const struct apply_founding *f)
 	}
 	engine_commit(a->engine, f->epoch.slot);
 	a->epoch = f->epoch;
-	return 0;
+	return a->failed = f->has_places ? reopen(a) : 0;
 }
 
 /* The node must hear of every roster that meta's state has. */

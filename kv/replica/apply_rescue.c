@@ -10,6 +10,8 @@
 #define CLOCK_LEAP_NS (100 * NS_PER_MS) /* a clock that is ahead has given one ns to each lost change */
 #define NUMBER_BITS   48u		/* of an object; its place stands above them */
 
+_Static_assert(KV_PLACES == TXN_PLACES, "sets of places are copied");
+
 /* ---- examining ---- */
 
 struct doubts {
@@ -58,7 +60,26 @@ static uint64_t highest_number(struct engine_group *g)
 	return highest;
 }
 
-int apply_examine(struct engine_group *g, const struct tsm *t, uint32_t group, bool inodes,
+static void add_holdings(struct tsm *t, struct buf *out)
+{
+	static const enum kv_reached reached[TSM_MOVE_ABORTED + 1] = {
+		[TSM_MOVE_TAKING] = KV_REACHED_TAKING,
+		[TSM_MOVE_GIVEN] = KV_REACHED_GIVEN,
+		[TSM_MOVE_TAKEN] = KV_REACHED_TAKEN};
+	struct tsm_holdings own;
+	struct kv_holdings h;
+
+	tsm_holdings_get(t, &own);
+	h = (struct kv_holdings){.move = own.move.id,
+				 .reached = reached[own.move.state],
+				 .from = own.move.from,
+				 .to = own.move.to,
+				 .group_count = tsm_groups_needed(t)};
+	memcpy(h.owned, own.owned, sizeof(h.owned));
+	kv_holdings_encode(out, &h);
+}
+
+int apply_examine(struct engine_group *g, struct tsm *t, uint32_t group, bool inodes,
 		  struct buf *out)
 {
 	struct kv_remains x = {.sound = true, .clock_ns = tsm_clock(t)};
@@ -69,6 +90,7 @@ int apply_examine(struct engine_group *g, const struct tsm *t, uint32_t group, b
 	x.doubts = buf_slice(&d.bytes);
 	x.inodes = inodes ? highest_number(g) : 0;
 	kv_remains_encode(out, &x);
+	add_holdings(t, out); /* the last field */
 	buf_release(&d.bytes);
 	return buf_ok(out) ? 0 : ERR_NOMEM;
 }
@@ -146,6 +168,14 @@ static int end_holds(struct tsm *t, const struct apply_founding *f)
 	return err;
 }
 
+static void take_places(struct tsm *t, const struct apply_founding *f)
+{
+	struct tsm_holdings h = {.move.id = KV_FIRST_VERSION(f->floor / KV_IDS_PER_NUMBER)};
+
+	memcpy(h.owned, f->places, sizeof(h.owned));
+	tsm_holdings_set(t, &h);
+}
+
 int apply_found(struct engine_group *g, struct tsm *t, uint32_t group, const struct apply_founding *f)
 {
 	struct buf epoch = BUF_INIT, floor = BUF_INIT;
@@ -163,6 +193,8 @@ int apply_found(struct engine_group *g, struct tsm *t, uint32_t group, const str
 		err = end_holds(t, f);
 	if (!err && group == 0)
 		err = found_meta(t, f);
+	if (!err && f->has_places)
+		take_places(t, f);
 	buf_release(&epoch);
 	buf_release(&floor);
 	return err ? err : tsm_end_entry(t);

@@ -25,18 +25,19 @@ static int halt_all(struct kv_rescue *r, struct msg *m)
 /* Only what halted nodes say is final. It must not be worse than what the operator has agreed to. */
 static int plan_again(struct kv_rescue *r, struct msg *m)
 {
-	struct kv_rescue_group *agreed =
-		mem_must_dup(r->groups, sizeof(*r->groups) * r->roster.group_count);
-	int err = rescue__take_stock(r, m);
+	enum kv_fate agreed[GROUPS_MAX];
+	int err;
 
+	for (uint32_t i = 0; i < GROUPS_MAX; i++)
+		agreed[i] = r->groups[i].fate;
+	err = rescue__take_stock(r, m);
 	RESCUE_FOR_EACH(r, s)
 		if (!err && s->look.halt.token != r->halt.token)
 			err = msg_set(m, ERR_STALE, "node %u is new, or another rescue has begun",
 				      s->look.node);
 	for (uint32_t i = 0; !err && i < r->roster.group_count; i++)
-		if (r->groups[i].fate > agreed[i].fate)
+		if (r->groups[i].fate > agreed[i])
 			err = msg_set(m, ERR_STALE, "group %u would lose more than was shown", i);
-	mem_free(agreed);
 	return err ? err : kv_rescue_check(r, m);
 }
 
@@ -124,8 +125,9 @@ void rescue__keep_doubts(struct kv_rescue *r, struct slice all)
 
 	dec_init(&d, all);
 	while (kv_doubt_next(&d, &x))
-		if (x.group < r->roster.group_count && x.other < r->roster.group_count &&
+		if (x.group < r->roster.group_count &&
 		    (r->resumed || r->groups[x.group].fate != KV_FATE_INTACT ||
+		     x.other >= r->roster.group_count ||
 		     r->groups[x.other].fate != KV_FATE_INTACT))
 			kv_doubt_encode(&r->doubts, &x);
 	buf_must(&r->doubts);
@@ -136,15 +138,16 @@ static int gather_group(struct kv_rescue *r, uint32_t group, struct msg *m)
 	struct kv_rescue_group *g = &r->groups[group];
 	struct kv_survivor *heir = kv_rescue_survivor(r, g->heir);
 	bool leaps = r->groups[0].fate != KV_FATE_INTACT;
+	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .group = group, .flag = leaps};
 	struct buf doubts = BUF_INIT;
 	int err = 0;
 
 	if (g->fate != KV_FATE_EMPTY) {
 		err = complete_log(r, heir, group, m);
-		g->kept = heir->remains[group].commit;
+		q.slot = g->kept = heir->remains[group].commit;
 	}
 	if (!err)
-		err = rescue__examine(r, heir, group, leaps, &doubts, m);
+		err = rescue__examine_heir(r, q, &doubts, m);
 	if (leaps)
 		rescue__raise(&r->inodes, heir->remains[group].inodes + KV_RESCUE_INODE_LEAP);
 	buf_must(&doubts);
@@ -154,6 +157,21 @@ static int gather_group(struct kv_rescue *r, uint32_t group, struct msg *m)
 		if (!err && s != heir && s->remains[group].sound &&
 		    kv_members_have(&g->members, s->look.node))
 			err = complete_log(r, s, group, m);
+	return err;
+}
+
+/* Only completed logs tell who owns what. */
+static int plan_shards_again(struct kv_rescue *r, struct msg *m)
+{
+	struct kv_rescue_place *agreed = r->places;
+	int err = 0;
+
+	r->places = NULL;
+	kv_rescue_plan_shards(r);
+	for (uint32_t p = 0; r->places && !err && p < KV_PLACES; p++)
+		if (r->places[p].fate > (agreed ? agreed[p].fate : KV_SHARD_KEPT))
+			err = msg_set(m, ERR_STALE, "shard %04x would lose more than was shown", p);
+	mem_free(agreed);
 	return err;
 }
 
@@ -172,7 +190,7 @@ int kv_rescue_gather(struct kv_rescue *r, struct msg *m)
 	buf_reset(&r->doubts); /* completed logs may have settled those of the survey */
 	for (uint32_t group = 0; !err && group < r->roster.group_count; group++)
 		err = gather_group(r, group, m);
-	return err;
+	return err ? err : plan_shards_again(r, m);
 }
 
 /* ---- founding and releasing ---- */
@@ -189,8 +207,13 @@ static int found_group(const struct kv_rescue *r, uint32_t group, struct msg *m)
 				      .inodes = r->inodes,
 				      .members = g->members,
 				      .flag = g->fate == KV_FATE_EMPTY};
+	uint8_t places[KV_PLACES_SIZE];
 	int err = 0;
 
+	if (r->places && group > 0) {
+		kv_rescue_places_of(r, group, places);
+		q.bytes = slice_of(places, sizeof(places));
+	}
 	RESCUE_FOR_EACH(r, s) {
 		const struct kv_remains *x = &s->remains[group];
 		bool ready = kv_members_have(&g->members, s->look.node) && x->sound &&

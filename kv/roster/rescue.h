@@ -35,13 +35,31 @@ struct kv_rescue_group {
 	uint64_t clock_ns; /* wall clock of the last change that stays; 0: there is none */
 	uint64_t slot;	   /* the new epoch begins behind it */
 	struct kv_members members; /* of that epoch */
+	struct kv_holdings holdings; /* of the heir */
+};
+
+enum kv_shard_fate {
+	KV_SHARD_KEPT,	   /* it shares the fate of its group */
+	KV_SHARD_OUTDATED, /* a copy from before a move takes its place */
+	KV_SHARD_LOST,	   /* no survivor has a complete copy */
+};
+
+struct kv_rescue_place {
+	uint32_t group;
+	enum kv_shard_fate fate;
+};
+
+struct kv_rescue_shard {
+	uint32_t from, to, group;
+	enum kv_shard_fate fate;
 };
 
 struct kv_survivor {
 	char address[ADDRESS_SIZE_MAX]; /* at which it answers */
 	struct kv_look look;		/* without the roster */
 	uint64_t rescued_by;		/* the token in its roster */
-	struct kv_remains *remains;	/* by group; without the doubts */
+	uint32_t group_count;		/* in its roster; it has nothing of later groups */
+	struct kv_remains *remains;	/* by group; without doubts and holdings */
 };
 
 struct kv_rescue {
@@ -50,6 +68,8 @@ struct kv_rescue {
 	struct kv_survivor *survivors;
 	uint32_t survivor_count;
 	struct kv_rescue_group *groups; /* by id */
+	struct kv_rescue_place *places; /* NULL: the store has the shards that `init` made */
+	uint32_t group_count;		/* with those that only the dead and transactions know */
 	bool needed;			/* else gather and finish must not follow */
 	bool resumed;			/* an earlier run has not finished */
 	bool repeated;			/* an earlier run has given up all of these dead */
@@ -77,5 +97,12 @@ void kv_rescue_free(struct kv_rescue *r); /* takes NULL */
 void kv_rescue_plan(struct kv_rescue *r); /* groups, epoch and needed, from roster and survivors */
 void kv_rescue_roster(const struct kv_rescue *r, struct kv_roster *out); /* that follows */
 struct kv_survivor *kv_rescue_survivor(const struct kv_rescue *r, uint32_t node); /* or NULL */
+
+/* ---- rescue_shards.c: pure ---- */
+
+void kv_rescue_plan_shards(struct kv_rescue *r); /* places and group_count, from roster and groups */
+/* The shard of the new map that follows @s, which begins zeroed. False: the end, or no `places`. */
+bool kv_rescue_next_shard(const struct kv_rescue *r, struct kv_rescue_shard *s);
+void kv_rescue_places_of(const struct kv_rescue *r, uint32_t group, uint8_t out[KV_PLACES_SIZE]);
 
 #endif

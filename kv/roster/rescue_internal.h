@@ -18,11 +18,12 @@ static inline void rescue__raise(uint64_t *to, uint64_t value)
 /* Repeats @q while @s is busy. @reply may be NULL. */
 int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct kv_rescue_request q,
 		 struct buf *reply, struct msg *m);
-/* Renews s->remains[group]. Appends to @doubts, which may be NULL. */
-int rescue__examine(const struct kv_rescue *r, struct kv_survivor *s, uint32_t group, bool inodes,
-		    struct buf *doubts, struct msg *m);
+/* Renews the remains and holdings of @q's group at its heir, and appends to @doubts. */
+int rescue__examine_heir(struct kv_rescue *r, struct kv_rescue_request q, struct buf *doubts,
+			 struct msg *m);
 void rescue__keep_doubts(struct kv_rescue *r, struct slice all); /* those that a loss may affect */
 int rescue__roll_call(struct kv_rescue *r, struct msg *m); /* finds roster and survivors anew */
 int rescue__take_stock(struct kv_rescue *r, struct msg *m); /* the same, then examines and plans */
+void rescue__reshape(const struct kv_rescue *r, struct kv_roster *next); /* as r->places say */
 
 #endif

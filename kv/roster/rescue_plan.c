@@ -33,7 +33,7 @@ static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t g
 	for (uint32_t i = 0; i < r->survivor_count; i++) {
 		const struct kv_survivor *s = &r->survivors[(i + group) % r->survivor_count];
 		const struct kv_remains *x = &s->remains[group];
-		uint64_t rank = !x->damaged;
+		uint64_t rank = !x->damaged && group < s->group_count;
 
 		if (x->sound)
 			rank = 2 * (x->commit + 1) + kv_members_have(&x->members, s->look.node);
@@ -122,8 +122,8 @@ static void plan_group(struct kv_rescue *r, uint32_t group)
 
 void kv_rescue_plan(struct kv_rescue *r)
 {
-	if (!r->groups)
-		r->groups = mem_must_alloc(sizeof(*r->groups) * r->roster.group_count);
+	if (!r->groups) /* a later roster may have more */
+		r->groups = mem_must_alloc(sizeof(*r->groups) * GROUPS_MAX);
 	r->needed = r->resumed;
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		plan_group(r, i);
@@ -182,11 +182,15 @@ void kv_rescue_roster(const struct kv_rescue *r, struct kv_roster *out)
 		const struct kv_members *members = &r->groups[i].members;
 		struct kv_roster_group *g = &out->groups[i];
 
-		*g = (struct kv_roster_group){
-			.epoch = r->epoch,
-			.members = *members,
-			.pinned = g->pinned && kv_members_same(members, &g->members)};
+		g->pinned = g->pinned && kv_members_same(members, &g->members);
+		g->epoch = r->epoch;
+		g->members = *members;
+		g->move = KV_MOVE_STEADY;
+		g->target = (struct kv_members){0};
+		g->since = g->leader = 0;
 	}
+	if (r->places)
+		rescue__reshape(r, out);
 	for (struct kv_roster_node *n = out->nodes; n < out->nodes + out->node_count; n++) {
 		const struct kv_survivor *s = kv_rescue_survivor(r, n->id);
 

@@ -53,18 +53,30 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 	return err ? msg_set(m, err, "node %u at %s: %s", s->look.node, s->address, trouble(err)) : 0;
 }
 
-int rescue__examine(const struct kv_rescue *r, struct kv_survivor *s, uint32_t group, bool inodes,
-		    struct buf *doubts, struct msg *m)
+/* The slices of s->remains point into @reply. */
+static int examine(const struct kv_rescue *r, struct kv_survivor *s, struct kv_rescue_request q,
+		   struct buf *reply, struct msg *m)
 {
-	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .group = group, .flag = inodes};
-	struct buf reply = BUF_INIT;
-	int err = rescue__call(r, s, q, &reply, m);
+	int err = rescue__call(r, s, q, reply, m);
 
-	if (!err && (err = kv_remains_decode(buf_slice(&reply), &s->remains[group])) != 0)
+	if (!err && (err = kv_remains_decode(buf_slice(reply), &s->remains[q.group])) != 0)
 		msg_set(m, err, "node %u: %s", s->look.node, err_text(err));
-	if (!err && doubts)
-		buf_add_slice(doubts, s->remains[group].doubts);
-	s->remains[group].doubts = (struct slice){0};
+	return err;
+}
+
+int rescue__examine_heir(struct kv_rescue *r, struct kv_rescue_request q, struct buf *doubts,
+			 struct msg *m)
+{
+	struct kv_rescue_group *g = &r->groups[q.group];
+	struct kv_survivor *heir = kv_rescue_survivor(r, g->heir);
+	const struct kv_remains *x = &heir->remains[q.group];
+	struct buf reply = BUF_INIT;
+	int err = examine(r, heir, q, &reply, m);
+
+	if (!err && x->holdings.len > 0 && (err = kv_holdings_decode(x->holdings, &g->holdings)) != 0)
+		msg_set(m, err, "node %u: %s", g->heir, err_text(err));
+	if (!err)
+		buf_add_slice(doubts, x->doubts);
 	buf_release(&reply);
 	return err;
 }
@@ -83,8 +95,7 @@ static int meet(struct kv_rescue *r, struct kv_survivor *s, const struct kv_rost
 {
 	const struct kv_survivor *twin = kv_rescue_survivor(r, s->look.node);
 
-	if (r->roster.version && (memcmp(roster->cluster, r->roster.cluster, KV_CLUSTER_ID_SIZE) != 0 ||
-				  roster->group_count != r->roster.group_count))
+	if (r->roster.version && memcmp(roster->cluster, r->roster.cluster, KV_CLUSTER_ID_SIZE) != 0)
 		return msg_set(m, ERR_IDENTITY, "%s belongs to another cluster: check --endpoints",
 			       s->address);
 	if (s->look.fenced) /* it is as good as dead */
@@ -102,7 +113,8 @@ static int meet(struct kv_rescue *r, struct kv_survivor *s, const struct kv_rost
 		r->mark = s->look.mark;
 	s->look.roster = (struct slice){0};
 	s->rescued_by = roster->rescue.token;
-	s->remains = mem_must_alloc(sizeof(*s->remains) * roster->group_count);
+	s->group_count = roster->group_count;
+	s->remains = mem_must_alloc(sizeof(*s->remains) * GROUPS_MAX);
 	r->survivors[r->survivor_count++] = *s;
 	if (roster->version > r->roster.version) {
 		kv_roster_release(&r->roster);
@@ -256,27 +268,32 @@ int rescue__roll_call(struct kv_rescue *r, struct msg *m)
 
 int rescue__take_stock(struct kv_rescue *r, struct msg *m)
 {
+	struct kv_rescue_request q = {.op = KV_RESCUE_EXAMINE};
+	struct buf reply = BUF_INIT;
 	int err = rescue__roll_call(r, m);
 
 	RESCUE_FOR_EACH(r, s) {
 		r->resumed |= s->look.halted && s->look.halt.token != r->halt.token;
-		for (uint32_t group = 0; !err && group < r->roster.group_count; group++)
-			err = rescue__examine(r, s, group, false, NULL, m);
+		for (q.group = 0; !err && q.group < s->group_count; q.group++)
+			err = examine(r, s, q, &reply, m);
 	}
+	buf_release(&reply);
 	if (!err)
 		kv_rescue_plan(r);
 	return err;
 }
 
-static int foresee_doubts(struct kv_rescue *r, struct msg *m)
+/* Completed logs may yet change doubts and shards. */
+static int foresee(struct kv_rescue *r, struct msg *m)
 {
+	struct kv_rescue_request q = {.op = KV_RESCUE_EXAMINE};
 	struct buf doubts = BUF_INIT;
 	int err = 0;
 
-	RESCUE_FOR_EACH(r, s)
-		for (uint32_t group = 0; !err && group < r->roster.group_count; group++)
-			if (r->groups[group].heir == s->look.node)
-				err = rescue__examine(r, s, group, false, &doubts, m);
+	for (; !err && q.group < r->roster.group_count; q.group++)
+		if (r->groups[q.group].heir)
+			err = rescue__examine_heir(r, q, &doubts, m);
+	kv_rescue_plan_shards(r);
 	buf_must(&doubts);
 	rescue__keep_doubts(r, buf_slice(&doubts));
 	buf_release(&doubts);
@@ -293,7 +310,7 @@ int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out,
 	r->survivors = mem_must_alloc(sizeof(*r->survivors) * NODES_MAX);
 	err = rescue__take_stock(r, m);
 	if (!err && r->needed)
-		err = foresee_doubts(r, m);
+		err = foresee(r, m);
 	r->repeated = true;
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++) {
 		r->repeated &= !cfg->dead.has[id] || was_given_up(r, id);
@@ -314,5 +331,6 @@ void kv_rescue_free(struct kv_rescue *r)
 	buf_release(&r->silent);
 	mem_free(r->survivors);
 	mem_free(r->groups);
+	mem_free(r->places);
 	mem_free(r);
 }

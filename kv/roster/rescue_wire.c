@@ -75,7 +75,9 @@ int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out)
 	q.flag = dec_bool(&d);
 	q.bytes = dec_bytes(&d, FRAME_SIZE_MAX);
 	q.mark = dec_mark(&d, KV_LEVEL_LARGE);
-	if (dec_end(&d) != 0 || (q.op >= KV_RESCUE_HALT && q.halt.token == 0))
+	if (dec_end(&d) != 0 || (q.op >= KV_RESCUE_HALT && q.halt.token == 0) ||
+	    (q.op == KV_RESCUE_FOUND && q.bytes.len > 0 &&
+	     (q.bytes.len != KV_PLACES_SIZE || q.group == 0 || !q.mark)))
 		return ERR_PROTO;
 	*out = q;
 	return 0;
@@ -132,6 +134,7 @@ void kv_remains_encode(struct buf *out, const struct kv_remains *x)
 	enc_u64(out, x->clock_ns);
 	enc_u64(out, x->inodes);
 	enc_bytes(out, x->doubts);
+	buf_add_slice(out, x->holdings);
 }
 
 int kv_remains_decode(struct slice in, struct kv_remains *out)
@@ -152,9 +155,38 @@ int kv_remains_decode(struct slice in, struct kv_remains *out)
 	x.clock_ns = dec_u64(&d);
 	x.inodes = dec_u64_max(&d, KV_RESCUE_INODES_MAX);
 	x.doubts = dec_bytes(&d, FRAME_SIZE_MAX);
-	if (dec_end(&d) != 0)
+	x.holdings = dec_rest(&d);
+	if (d.err)
 		return ERR_PROTO;
 	*out = x;
+	return 0;
+}
+
+void kv_holdings_encode(struct buf *out, const struct kv_holdings *h)
+{
+	enc_u64(out, h->move);
+	enc_u64(out, h->reached);
+	enc_u64(out, h->from);
+	enc_u64(out, h->to);
+	enc_u64(out, h->group_count);
+	enc_bytes(out, slice_of(h->owned, sizeof(h->owned)));
+}
+
+int kv_holdings_decode(struct slice in, struct kv_holdings *out)
+{
+	struct kv_holdings h;
+	struct dec d;
+
+	dec_init(&d, in);
+	h.move = dec_u64(&d);
+	h.reached = (enum kv_reached)dec_u64_max(&d, KV_REACHED_TAKEN);
+	h.from = (uint32_t)dec_u64_max(&d, KV_PLACES);
+	h.to = (uint32_t)dec_u64_max(&d, KV_PLACES);
+	h.group_count = (uint32_t)dec_u64_max(&d, GROUPS_MAX);
+	dec_exactly(&d, h.owned, sizeof(h.owned));
+	if (dec_end(&d) != 0)
+		return ERR_PROTO;
+	*out = h;
 	return 0;
 }
 

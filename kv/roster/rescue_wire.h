@@ -26,11 +26,13 @@ void kv_halt_decode(struct dec *d, struct kv_halt *out);
 enum kv_rescue_op {
 	KV_RESCUE_LOOK,	   /* halt.dead; flag: call these nodes anew; slot: the caller's
 			      KV_LEVEL, or 0 below level 3 -> kv_look */
-	KV_RESCUE_EXAMINE, /* group; flag: find `inodes`, too -> kv_remains */
+	KV_RESCUE_EXAMINE, /* group; flag: find `inodes`, too; slot: a state must have applied it
+			      -> kv_remains */
 	KV_RESCUE_HALT,	   /* from here on with halt and boot */
 	KV_RESCUE_READ,	   /* group, slot -> a page of kv_relic from there on */
 	KV_RESCUE_DICTATE, /* group, slot, bytes: such a page; it counts as chosen */
-	KV_RESCUE_FOUND,   /* group, kept, slot, epoch, members, inodes; flag: from an empty state */
+	KV_RESCUE_FOUND,   /* group, kept, slot, epoch, members, inodes; flag: from an empty state;
+			      bytes: the places that it is to own, or empty if shards never changed */
 	KV_RESCUE_RELEASE, /* bytes: the new roster */
 };
 
@@ -73,9 +75,35 @@ struct kv_remains { /* what a node has of a group */
 	uint64_t clock_ns; /* of its last change; 0: there was none */
 	uint64_t inodes;   /* the highest inode number in use or reserved */
 	struct slice doubts; /* kv_doubt, one after the other */
+	struct slice holdings; /* kv_holdings; empty without a state, or if the request has no mark */
 };
 void kv_remains_encode(struct buf *out, const struct kv_remains *x);
 int kv_remains_decode(struct slice in, struct kv_remains *out); /* ERR_PROTO */
+
+#define KV_PLACES_SIZE (KV_PLACES / 8) /* bytes of a set of places */
+
+static inline bool kv_places_have(const uint8_t set[KV_PLACES_SIZE], uint32_t place)
+{
+	return set[place / 8] >> place % 8 & 1;
+}
+
+static inline void kv_places_add(uint8_t set[KV_PLACES_SIZE], uint32_t place)
+{
+	set[place / 8] |= (uint8_t)(1u << place % 8);
+}
+
+/* How far a group has come in its last move, in the order of time. */
+enum kv_reached { KV_REACHED_OTHER, KV_REACHED_TAKING, KV_REACHED_GIVEN, KV_REACHED_TAKEN };
+
+struct kv_holdings { /* of a group's state */
+	uint64_t move; /* the id of its last one, or the first version of its last rescue; or 0 */
+	enum kv_reached reached;
+	uint32_t from, to;    /* of that move; GIVEN: it has a complete copy of these places */
+	uint32_t group_count; /* its unfinished transactions need no group from here on */
+	uint8_t owned[KV_PLACES_SIZE];
+};
+void kv_holdings_encode(struct buf *out, const struct kv_holdings *h);
+int kv_holdings_decode(struct slice in, struct kv_holdings *out); /* ERR_PROTO */
 
 struct kv_doubt { /* a two-phase commit that `group` has not finished with `other` */
 	uint64_t client, sequence;

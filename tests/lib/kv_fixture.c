@@ -445,7 +445,7 @@ static int call_leader(struct kvf *f, uint32_t group, uint8_t type, struct slice
 		}
 		if (err != ERR_NOT_LEADER && err != ERR_BUSY && err != ERR_TIMEOUT &&
 		    err != ERR_CLOSED && err != ERR_UNREACHABLE && err != ERR_NOT_READY &&
-		    err != ERR_AMNESIA)
+		    err != ERR_AMNESIA && err != ERR_NO_GROUP)
 			return err;
 		if (now_ns(f) > deadline)
 			return ERR_TIMEOUT;

@@ -8,6 +8,9 @@
 static const char *const fates[] = {
 	[KV_FATE_INTACT] = "intact", [KV_FATE_CUT] = "cut", [KV_FATE_EMPTY] = "empty"};
 
+static const char *const shard_fates[] = {
+	[KV_SHARD_KEPT] = "kept", [KV_SHARD_OUTDATED] = "outdated", [KV_SHARD_LOST] = "lost"};
+
 static uint64_t slots_lost(const struct kv_rescue_group *g)
 {
 	return g->chosen > g->kept ? g->chosen - g->kept : 0;
@@ -35,6 +38,27 @@ static void print_loss(FILE *to, const struct kv_rescue *r, const struct kv_resc
 		fprintf(to, "; at least up to slot %" PRIu64, g->chosen);
 }
 
+static void print_shards(FILE *to, const struct kv_rescue *r)
+{
+	struct kv_rescue_shard s = {0};
+	bool any = false, any_lost = false;
+
+	while (kv_rescue_next_shard(r, &s)) {
+		if (s.fate == KV_SHARD_KEPT)
+			continue;
+		if (!any)
+			fputs("shard  places     fate      new group  may lose\n", to);
+		fprintf(to, " %04x  %04x-%04x  %-8s  %-9u  %s\n", s.from, s.from, s.to - 1,
+			shard_fates[s.fate], s.group,
+			s.fate == KV_SHARD_LOST ? "ALL ITS DATA"
+						: "changes since this group last had it");
+		any = true;
+		any_lost |= s.fate == KV_SHARD_LOST;
+	}
+	if (any_lost)
+		fputs("A lost shard breaks all snapshots.\n", to);
+}
+
 void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 {
 	if (r->resumed || !r->needed)
@@ -51,6 +75,7 @@ void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 		print_loss(to, r, g);
 		fputc('\n', to);
 	}
+	print_shards(to, r);
 	if (r->needed)
 		fputs("A transaction of several groups may stay in only some, even in intact ones.\n",
 		      to);
@@ -101,6 +126,20 @@ static json_t *group_json(const struct kv_rescue_group *g, uint32_t id)
 			 (json_int_t)slots_lost(g));
 }
 
+static json_t *shards_json(const struct kv_rescue *r)
+{
+	struct kv_rescue_shard s = {0};
+	json_t *all = json_array();
+
+	while (kv_rescue_next_shard(r, &s))
+		if (s.fate != KV_SHARD_KEPT)
+			json_array_append_new(all, json_pack("{s:o, s:i, s:i, s:i, s:s}", "shard",
+							     json_sprintf("%04x", s.from), "from",
+							     (int)s.from, "to", (int)s.to, "group",
+							     (int)s.group, "fate", shard_fates[s.fate]));
+	return all;
+}
+
 static json_t *doubts_json(const struct kv_rescue *r)
 {
 	json_t *all = json_array();
@@ -126,9 +165,10 @@ int rescue_print_json(const struct kv_rescue *r, bool rescued)
 		json_array_append_new(groups, group_json(&r->groups[i], i));
 	for (uint32_t i = 0; i < r->survivor_count; i++)
 		json_array_append_new(survivors, json_integer(r->survivors[i].look.node));
-	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o}", "needed", r->needed,
-				    "resumed", r->resumed, "rescued", rescued, "fsck_required", rescued,
-				    "cluster_number", (int)number, "survivors", survivors, "groups",
-				    groups, "in_doubt", doubts_json(r)),
+	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o, s:o}", "needed",
+				    r->needed, "resumed", r->resumed, "rescued", rescued,
+				    "fsck_required", rescued, "cluster_number", (int)number,
+				    "survivors", survivors, "groups", groups, "in_doubt",
+				    doubts_json(r), "shards", shards_json(r)),
 			  JSON_COMPACT);
 }

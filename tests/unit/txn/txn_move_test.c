@@ -354,7 +354,7 @@ static void set_holdings(struct txm_group *g, const struct tsm_holdings *holding
 	for (unsigned i = 0; i < 2; i++) {
 		txn_mem_begin(g->h.mem[i]);
 		tsm_begin_entry(g->h.tsm[i], g->h.slot, g->h.clock_ns);
-		tsm_holdings_set(g->h.tsm[i], holdings, false);
+		tsm_holdings_set(g->h.tsm[i], holdings);
 		CHECK_OK(tsm_end_entry(g->h.tsm[i]));
 		txn_mem_commit(g->h.mem[i]);
 	}
@@ -383,6 +383,69 @@ static void places_that_a_rescue_takes_are_cleaned_after_their_last_lock(void)
 	CHECK_ERR(txm_tell(TSM_MOVE_START), ERR_STALE);
 }
 
+static void rescue_with(struct txm_group *g, uint8_t places)
+{
+	set_holdings(g, &(struct tsm_holdings){.move.id = 9, .owned = {places}});
+}
+
+static uint64_t pins(const struct txm_group *g)
+{
+	struct tsm_stats s;
+
+	tsm_stats_get(g->h.tsm[0], &s);
+	return s.pins;
+}
+
+static void a_leftover_keeps_only_the_pins_from_before_it_was_given(void)
+{
+	CHECK_OK(txm_put(S, key("a"), "pinned"));
+	txm_pin(1, true);
+	CHECK_OK(txm_put(S, key("a"), "given"));
+	txm_begin();
+	txm_give();
+	CHECK_OK(txm_tell(TSM_MOVE_TAKE));
+	CHECK_OK(txm_put(T, key("a"), "lost"));
+	txm_pin(2, true);
+	rescue_with(S, 0x0f);
+	txm_settle(S);
+	txm_check_value(S, 0, key("a"), "given");
+	txm_check_value(S, 1, key("a"), "pinned");
+	CHECK_U64_EQ(pins(S), 1);
+}
+
+static void a_lost_place_begins_empty_and_without_pins(void)
+{
+	for (unsigned i = 0; i < 600; i++) /* more than a step of the clean-up takes */
+		CHECK_OK(txm_put(S, key((char[]){'a' + i / 26, 'a' + i % 26, 0}), "old"));
+	CHECK_OK(txm_put(T, txm_key(4, 'T', "a"), "own"));
+	txm_pin(1, true);
+	CHECK_OK(txm_put(S, key("aa"), "new"));
+	txm_begin();
+	txm_catch_up();
+	rescue_with(T, 0xf6);
+	CHECK_U64_EQ(records(T, TXN_TABLE_DATA), 1);
+	CHECK_U64_EQ(records(T, TXN_TABLE_HISTORY), 0);
+	CHECK_U64_EQ(pins(T), 0);
+	txm_check_value(T, 0, key("aa"), NULL);
+}
+
+static void a_group_keeps_its_pins_unless_it_is_left_without_places(void)
+{
+	txm_pin(1, true);
+	rescue_with(S, 0x01);
+	CHECK_U64_EQ(pins(S), 1);
+	rescue_with(S, 0);
+	CHECK_U64_EQ(pins(S), 0);
+}
+
+static void a_part_that_only_reads_needs_its_coordinator(void)
+{
+	CHECK_U64_EQ(tsm_groups_needed(S->h.tsm[0]), 1);
+	txn_get(&txm.m, key("a"));
+	(void)txm_apply(S, txh_prepare(txn_id_of(TXM_CLIENT, 1), 40, 0, false, &txm.m));
+	CHECK_U64_EQ(tsm_groups_needed(S->h.tsm[0]), 41);
+}
+
 #define TEST(fn) CHECK_TEST_WITH(txm_setup, txm_teardown, fn)
 static const struct check_test tests[] = {
 	TEST(a_range_moves_with_its_versions_and_leaves_nothing),
@@ -403,6 +466,10 @@ static const struct check_test tests[] = {
 	TEST(a_given_range_cannot_be_aborted),
 	TEST(only_the_owner_starts_and_only_another_expects),
 	TEST(places_that_a_rescue_takes_are_cleaned_after_their_last_lock),
+	TEST(a_leftover_keeps_only_the_pins_from_before_it_was_given),
+	TEST(a_lost_place_begins_empty_and_without_pins),
+	TEST(a_group_keeps_its_pins_unless_it_is_left_without_places),
+	TEST(a_part_that_only_reads_needs_its_coordinator),
 };
 
 CHECK_MAIN(tests)

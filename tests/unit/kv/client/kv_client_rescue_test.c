@@ -24,6 +24,8 @@ static struct node {
 	char log[32];
 	struct kv_remains x;
 	struct kv_look look;
+	const struct kv_roster *roster;
+	uint64_t asked_slot; /* by the last EXAMINE */
 } nodes[NODES + 1];
 
 /* ---- the nodes ---- */
@@ -48,11 +50,12 @@ static void answer(struct node *n, const struct kv_rescue_request *q, struct buf
 
 	switch (q->op) {
 	case KV_RESCUE_LOOK:
-		kv_roster_encode(&bytes, &roster);
+		kv_roster_encode(&bytes, n->roster);
 		n->look.roster = buf_slice(&bytes);
 		kv_look_encode(out, &n->look);
 		break;
 	case KV_RESCUE_EXAMINE:
+		n->asked_slot = q->slot;
 		kv_remains_encode(out, &n->x);
 		break;
 	case KV_RESCUE_HALT:
@@ -93,6 +96,7 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 	CHECK_OK(kv_rescue_request_decode(parts[0], &q));
 	if (!n->up)
 		return ERR_REFUSED;
+	CHECK_TRUE(q.group < n->roster->group_count);
 	answer(n, &q, &body);
 	kv_envelope_encode(reply, 0, 0, roster.version, buf_slice(&body));
 	buf_release(&body);
@@ -113,6 +117,7 @@ static void setup(void)
 	cfg = (struct kv_rescue_config){&transport, &k.env, .endpoints = "1,2,3,4,5"};
 	for (uint32_t id = 1; id <= NODES; id++) {
 		nodes[id] = (struct node){.look = {.node = id, .address = {'0' + id}}};
+		nodes[id].roster = &roster;
 		strcpy(roster.nodes[id - 1].address, nodes[id].look.address);
 		cfg.dead.has[id] = true;
 	}
@@ -318,6 +323,90 @@ static void all_survivors_take_the_highest_mark(void)
 	CHECK_U64_EQ(founding.mark, KV_LEVEL_LARGE);
 }
 
+/* ---- shards: groups 0 and 1 have the same remains ---- */
+
+static struct kv_roster older;
+static struct buf holdings;
+
+static void add_group_1(void)
+{
+	older = roster;
+	roster.version++;
+	roster.group_count = 2;
+	roster.groups[1] = roster.groups[0];
+	roster.reshaped = true;
+	roster.shard_count = 1;
+}
+
+static void node_1_owns(uint8_t places)
+{
+	struct kv_holdings h = {.move = 1};
+
+	memset(h.owned, places, sizeof(h.owned));
+	buf_reset(&holdings);
+	kv_holdings_encode(&holdings, &h);
+	nodes[1].x.holdings = buf_slice(&holdings);
+	nodes[1].look.mark = KV_LEVEL_SHARDS;
+}
+
+static void its_log_gives_places_away(void)
+{
+	node_1_owns(0x0f);
+}
+
+static void rule_14_no_shard_loses_more_than_was_shown(void)
+{
+	add_group_1();
+	survives(1, 2, "1a 1b");
+	node_1_owns(0xff);
+	meanwhile = its_log_gives_places_away;
+	CHECK_ERR(rescue(), ERR_STALE);
+	CHECK_CONTAINS(why.text, "shard 0004 would lose more than was shown");
+	CHECK_U64_EQ(nodes[1].asked_slot, 2);
+	CHECK_OK(rescue());
+	CHECK_INT_EQ(r->places[4].fate, KV_SHARD_LOST);
+	CHECK_TRUE(founding.bytes.len == KV_PLACES_SIZE);
+	buf_release(&holdings);
+}
+
+static void rule_17_a_survivor_may_not_know_a_group(void)
+{
+	add_group_1();
+	survives(4, 0, "")->sound = false;
+	survives(5, 0, "")->sound = false;
+	nodes[4].look.mark = nodes[5].look.mark = KV_LEVEL_SHARDS;
+	nodes[5].roster = &older;
+	cfg.empty.has[0] = cfg.empty.has[1] = true;
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "4! 4! ");
+	CHECK_U64_EQ(released.group_count, 2);
+}
+
+static void group_2_vanishes(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->type != KV_EXEC || c->group != 2)
+		return;
+	fate->after = ERR_CLOSED;
+	f->layout.version = KV_FIRST_VERSION(1);
+	f->layout.group_count = 2;
+	for (uint32_t i = 0; i < f->layout.shard_count; i++)
+		f->layout.shards[i].group = f->layout.shards[i].group > 0;
+}
+
+static void write_to_group_2(struct kcf *f)
+{
+	f->cfg.timeout_ns = 60 * NS_PER_S;
+	kcf_client(f, true);
+	f->script = group_2_vanishes;
+	CHECK_ERR(kcf_write(f, 2, 0), ERR_OUTCOME);
+	CHECK_OK(kcf_write(f, 1, 0));
+}
+
+static void rule_18_a_call_to_a_vanished_group_ends(void)
+{
+	kcf_run(&k, write_to_group_2);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	T(rule_01_the_dead_must_be_silent),
@@ -329,6 +418,9 @@ static const struct check_test tests[] = {
 	T(rule_06_a_majority_keeps_its_members),
 	T(rule_06_the_dead_may_have_gone_on_behind_a_stop),
 	T(rule_07_all_numbers_leap_above_tombstones),
+	T(rule_14_no_shard_loses_more_than_was_shown),
+	T(rule_17_a_survivor_may_not_know_a_group),
+	T(rule_18_a_call_to_a_vanished_group_ends),
 	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),
 	T(an_empty_group_needs_consent_and_a_sound_node),

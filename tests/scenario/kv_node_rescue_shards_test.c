@@ -1,0 +1,269 @@
+/* Real nodes are rescued after their groups and shards have changed, and amid a move. */
+#include "base/err.h"
+#include "kv/client/shard_mover.h"
+#include "kv/roster/rescue.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_guest.h"
+
+#define SHARD_END (KV_PLACES / KV_SHARDS_PER_GROUP) /* of the first one, which has `key` */
+
+static struct kvf f;
+static struct slice key;
+static uint32_t doomed_founding; /* the group at which the command dies; 0: none */
+
+/* ---- the operator ---- */
+
+static bool is_granted(struct kvf *k, void *ctx)
+{
+	return kvf_steer(k, ctx) == 0;
+}
+
+static void steer(struct kv_steer q)
+{
+	CHECK_TRUE(kvf_wait(&f, is_granted, &q));
+}
+
+/* Takes the layout of node 1, too. */
+static bool is_steady(struct kvf *k, void *ctx)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_roster r = {0};
+	struct kv_papers papers;
+	bool steady = kvf_call(k, 1, KV_PAPERS, (struct slice){0}, NS_PER_S, &reply, NULL) == 0 &&
+		      kv_papers_decode(buf_slice(&reply), &papers) == 0 &&
+		      kv_roster_decode(papers.roster, &r) == 0;
+
+	if (steady)
+		kv_roster_update_layout(&r, &k->layout);
+	steady = steady && r.move_count == 0 && r.shards[0].group == *(const uint32_t *)ctx;
+	kv_roster_release(&r);
+	buf_release(&reply);
+	return steady;
+}
+
+static void await_owner(uint32_t group)
+{
+	CHECK_TRUE(kvf_wait(&f, is_steady, &group));
+}
+
+static void move_to(uint32_t group)
+{
+	steer((struct kv_steer){KV_STEER_MOVE, .to = SHARD_END, .group = group});
+	await_owner(group);
+}
+
+static bool is_placed(struct kvf *k, void *ctx)
+{
+	const struct kv_steer *q = ctx;
+	const struct kv_layout_group *g;
+
+	await_owner(1);
+	g = kv_layout_group(&k->layout, q->group);
+	return g && g->member_count == q->members.count &&
+	       memcmp(g->members, q->members.ids, sizeof(*g->members) * g->member_count) == 0;
+}
+
+static void place(uint32_t group, struct kv_members members)
+{
+	struct kv_steer q = {KV_STEER_MEMBERS, .group = group, .members = members};
+
+	steer(q);
+	CHECK_TRUE(kvf_wait(&f, is_placed, &q));
+}
+
+static void put(const char *value)
+{
+	int err;
+
+	while ((err = kvf_put(&f, key, slice_str(value))) == ERR_WRONG_SHARD)
+		; /* once after each change of the layout */
+	CHECK_OK(err);
+}
+
+static bool is_served(struct kvf *k, void *ctx)
+{
+	return kvf_get(k, key, ctx) == 0;
+}
+
+static void check_value(const char *want)
+{
+	struct buf value = BUF_INIT;
+
+	CHECK_TRUE(kvf_wait(&f, is_served, &value));
+	CHECK_SLICE_EQ(buf_slice(&value), slice_str(want));
+	buf_release(&value);
+}
+
+/* Group 2 is born, and only node @alone has it. */
+static void begin(uint32_t alone)
+{
+	static uint8_t bytes[64];
+
+	f.stays_open = true;
+	kv_transport_net_fail_fast(f.transport);
+	CHECK_OK(kvf_init(&f, 1, 3));
+	steer((struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL});
+	steer((struct kv_steer){.op = KV_STEER_BALANCE});
+	key = kvf_key(&f, 1, "k", bytes);
+	put("old");
+	steer((struct kv_steer){KV_STEER_GROUPS, .number = 2});
+	place(2, (struct kv_members){1, {alone}});
+	f.leader[2] = alone;
+}
+
+static int call_until_doom(struct kv_transport *t, const char *address, uint8_t type,
+			   const struct slice *parts, unsigned count, uint64_t deadline_ns,
+			   struct buf *reply)
+{
+	struct kv_rescue_request q;
+
+	(void)t;
+	CHECK_OK(kv_rescue_request_decode(parts[0], &q));
+	if (doomed_founding && q.op == KV_RESCUE_FOUND && q.group == doomed_founding)
+		return ERR_INTERRUPTED;
+	return f.transport->call(f.transport, address, type, parts, count, deadline_ns, reply);
+}
+
+/* Of nodes 2 and 3. Returns what the operator is told about the first shard. */
+static struct kv_rescue_shard rescue(void)
+{
+	struct kv_transport mortal = {.call = call_until_doom};
+	struct kv_rescue_config cfg = {&mortal, loop_env(f.loop), f.nodes[1].address, KVF_DEADLINE_NS,
+				       .dead.has = {[2] = true, true}, .empty.has[2] = true};
+	struct kv_rescue_shard shown = {0};
+	struct kv_rescue *r;
+
+	CHECK_OK(kv_rescue_survey(&cfg, &r, NULL));
+	CHECK_TRUE(kv_rescue_next_shard(r, &shown));
+	CHECK_OK(kv_rescue_gather(r, NULL));
+	CHECK_ERR(kv_rescue_finish(r, NULL), doomed_founding ? ERR_INTERRUPTED : 0);
+	kv_rescue_free(r);
+	return shown;
+}
+
+/* ---- stories ---- */
+
+static bool is_taken;
+
+static enum kv_mover_wish until_taken(struct kv_mover *m)
+{
+	(void)m;
+	return is_taken ? KV_MOVER_STOP : KV_MOVER_GO_ON;
+}
+
+static int taken(struct kv_mover *m)
+{
+	(void)m;
+	is_taken = true;
+	return ERR_INTERRUPTED;
+}
+
+/* No roster has this move. */
+static int move_until_taken(void)
+{
+	struct kv_client_config cfg = {.endpoints = f.nodes[1].address,
+				       .transport = f.transport,
+				       .env = loop_env(f.loop),
+				       .fibers = loop_fibers(f.loop),
+				       .timeout_ns = KVF_DEADLINE_NS,
+				       .connect_timeout_ns = KVF_DEADLINE_NS,
+				       .name = "mover"};
+	struct kv_mover m = {1000, 0, SHARD_END, 1, 2, .wish = until_taken, .switched = taken};
+	struct kv_client *c;
+	int err;
+
+	is_taken = false;
+	CHECK_OK(kv_client_open(&cfg, &c, NULL));
+	err = kv_shard_move(c, &m);
+	kv_client_close(c);
+	return err;
+}
+
+static int examine_as_level_2(void)
+{
+	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .halt.dead.has = {[2] = true, true},
+				      .group = 1};
+	struct buf b = BUF_INIT;
+	int err;
+
+	kv_rescue_request_encode(&b, &q);
+	err = kvf_call(&f, 1, KV_RESCUE, buf_slice(&b), KVF_DEADLINE_NS, NULL, NULL);
+	buf_release(&b);
+	return err;
+}
+
+static void leftover_story(struct kvf *k)
+{
+	struct kv_rescue_shard s;
+
+	begin(2);
+	CHECK_ERR(move_until_taken(), ERR_INTERRUPTED);
+	f.layout.shards[0].group = 2;
+	put("new");
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	CHECK_ERR(examine_as_level_2(), ERR_UNSUPPORTED);
+
+	doomed_founding = 2;
+	s = rescue();
+	CHECK_TRUE(s.to == SHARD_END && s.group == 1 && s.fate == KV_SHARD_OUTDATED);
+	doomed_founding = 0;
+	CHECK_U64_EQ(rescue().group, 1);
+	await_owner(1);
+	check_value("old");
+	CHECK_ERR(move_until_taken(), ERR_STALE);
+	move_to(2);
+	check_value("old");
+}
+
+static void a_leftover_replaces_a_lost_target(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, leftover_story);
+	kvf_close(&f);
+}
+
+static void stale_story(struct kvf *k)
+{
+	struct kv_rescue_shard s;
+	struct kvf_node stale;
+
+	begin(4);
+	place(0, (struct kv_members){3, {2, 3, 4}});
+	place(1, (struct kv_members){3, {1, 2, 3}});
+	CHECK_TRUE(kvf_leader(k, 1) != 0);
+	kvf_kill(k, 1);
+	stale = f.nodes[1]; /* node 4 stands in as the operator's endpoint */
+	memcpy(f.nodes[1].address, f.nodes[4].address, sizeof(stale.address));
+	move_to(2);
+	put("new");
+	f.nodes[1] = stale;
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	CHECK_OK(kvf_start(k, 1));
+
+	s = rescue();
+	CHECK_TRUE(s.to == SHARD_END && s.group == 2 && s.fate == KV_SHARD_KEPT);
+	await_owner(2);
+	check_value("new");
+	f.layout.shards[0].group = 1;
+	for (int i = 0; i < 2; i++)
+		CHECK_ERR(kvf_get(k, key, NULL), ERR_WRONG_SHARD);
+	move_to(1);
+	check_value("new");
+}
+
+static void a_stale_source_gives_its_shard_up(void)
+{
+	kvf_open(&f, 4, NULL);
+	kvf_run(&f, stale_story);
+	kvf_close(&f);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(a_leftover_replaces_a_lost_target),
+	CHECK_TEST(a_stale_source_gives_its_shard_up),
+};
+
+CHECK_MAIN(tests)

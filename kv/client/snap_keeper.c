@@ -99,9 +99,10 @@ static int drop_garbage(void *ctx, uint32_t index)
 /* A vacant group may adopt a pin between the survey and the drop. The next survey finds it then. */
 static bool may_be_adopted(const struct round *r)
 {
+	const struct snap_survey *s = &r->survey;
 	bool vacant = false, dropped = false;
 
-	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++) {
+	for (const struct snap_group *g = s->groups; g < s->groups + s->count; g++) {
 		vacant |= g->pins.vacant;
 		for (uint32_t i = 0; i < g->pins.count; i++)
 			dropped |= is_garbage(r, g->pins.items[i].id);

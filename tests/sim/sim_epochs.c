@@ -29,18 +29,29 @@ static struct kv_members members_of(const uint32_t *ids, uint32_t count)
 	return m;
 }
 
+static struct sim_epoch first_epoch(uint32_t group)
+{
+	const struct kv_layout_group *made = kv_layout_group(&sim_cluster.layout, group);
+	const struct kv_roster *r = sim_roster();
+
+	if (made)
+		return (struct sim_epoch){.number = 1,
+					  .level = 1,
+					  .members = members_of(made->members, made->member_count)};
+	if (group < r->group_count)
+		return (struct sim_epoch){.number = r->groups[group].first_epoch,
+					  .level = KV_LEVEL_SHARDS,
+					  .members = r->groups[group].founders};
+	if (!sim_rescue_forked)
+		sim_violation("group %u runs, and no roster has it", group);
+	return (struct sim_epoch){.level = KV_LEVEL_SHARDS};
+}
+
 struct sim_epoch *sim_epoch_latest(uint32_t group)
 {
 	if (!groups[group].latest) {
-		const struct kv_layout_group *made = kv_layout_group(&sim_cluster.layout, group);
-		struct sim_epoch e = {.number = 1, .level = made ? 1 : KV_LEVEL_SHARDS};
+		struct sim_epoch e = first_epoch(group);
 
-		if (made)
-			e.members = members_of(made->members, made->member_count);
-		else if (group < sim_roster()->group_count)
-			e.members = sim_roster()->groups[group].founders;
-		else if (!sim_rescue_forked)
-			sim_violation("group %u runs, and no roster has it", group);
 		groups[group].latest = mem_must_dup(&e, sizeof(e));
 	}
 	return groups[group].latest;
@@ -203,7 +214,8 @@ void sim_epochs_on_start(const struct paxos *p)
 	static uint64_t births[NODES_MAX];
 	const struct sim_node *n = sim_self()->user;
 	uint32_t group = p->cfg.group, self = p->cfg.self;
-	bool born = kv_members_have(&sim_epoch_find(group, 1)->members, self);
+	struct sim_epoch first = first_epoch(group);
+	bool born = kv_members_have(&first.members, self);
 	bool has_state = !has_tombstone(n->machine.disk, group) && (born || p->applied > 0);
 
 	if (births[self] && births[self] != sim_node_identity(n).birth)

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim seeds fuzz mutants lint-c nemesis pages troubles closed failpoints}
+PARTS=${PARTS:-sim shards seeds fuzz mutants lint-c nemesis pages troubles closed failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -21,6 +21,12 @@ part build "${make_part[@]}" all helpers || { parts_end || exit 1; }
 for name in $PARTS; do
 	case $name in
 	sim) part sim "${make_part[@]}" sim-fresh || true ;;
+	shards)
+		part shards "$BUILD/paxfs-sim" --quiet --jobs "$JOBS" --fresh --seeds 200 --shards \
+			--all-steps || true
+		part shards-rescued "$BUILD/paxfs-sim" --quiet --jobs "$JOBS" --fresh --seeds 100 --shards \
+			--snapshots --members rescued --seconds 4 || true
+		;;
 	seeds) part seeds env FRESH=1 PAXFS_ALL_FRAMES=1 "${make_part[@]}" test-unit \
 		TEST_BIN="$(printf "$BUILD/tests/%s_test " "${seeded[@]}")" || true ;;
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;

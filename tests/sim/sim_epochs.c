@@ -215,7 +215,8 @@ void sim_epochs_on_start(const struct paxos *p)
 	const struct sim_node *n = sim_self()->user;
 	uint32_t group = p->cfg.group, self = p->cfg.self;
 	struct sim_epoch first = first_epoch(group);
-	bool born = kv_members_have(&first.members, self);
+	bool born = kv_members_have(&first.members, self) || /* or it has a snapshot of slot 0 */
+		    (first.number > 1 && sim_disk_engine_has(n->machine.disk, group, STORE_KEY_EPOCH));
 	bool has_state = !has_tombstone(n->machine.disk, group) && (born || p->applied > 0);
 
 	if (births[self] && births[self] != sim_node_identity(n).birth)

@@ -176,14 +176,14 @@ static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
 }
 
-/* By the seed alone: snapshots in every second one above the first seeds. Both need level 3. */
+/* By the seed alone: each of the two in every second one above the first seeds. Both need level 3. */
 static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
 			 struct sim_cluster_config *c, const struct sim_load_config *l)
 {
 	bool drawn = seed > 2ull * OPEN_SEEDS && !o->members && !o->attack && o->profile == SIM_SWARM;
 	uint64_t h = seed * 0x9e3779b97f4a7c15ull;
 	bool snapshots = o->snapshots || (drawn && h >> 63);
-	bool shards = o->shards;
+	bool shards = o->shards || (drawn && h >> 62 & 1);
 
 	if (!snapshots && !shards)
 		return;

@@ -79,15 +79,21 @@ static uint32_t data_groups_cut(void)
 {
 	uint32_t cut = 0;
 
-	for (uint32_t group = 1; group <= sim_groups(); group++)
+	for (uint32_t group = 1; group < SIM_GROUPS_MAX; group++)
 		cut += sim_rescue_load_is_excused(group);
 	return cut;
+}
+
+/* A group that takes a shard without its history drops its own pins, too. */
+static bool loss_may_spread(void)
+{
+	return data_groups_cut() > 0 && (sim_roster()->reshaped || sim_roster_newest()->reshaped);
 }
 
 /* Then a rescue may have lost anything, the level too. */
 static bool all_are_cut(void)
 {
-	return sim_rescue_load_is_excused(0) && data_groups_cut() == sim_groups();
+	return sim_rescue_load_is_excused(0) && data_groups_cut() >= sim_cluster.cfg.groups;
 }
 
 /* Only a rescue that has cut a group may lose what that group had. */
@@ -97,10 +103,12 @@ static const char *judge_kept(const struct kv_snaps *l, const struct snaps_known
 	bool old = KV_CLUSTER_NUMBER(k->snap.id) == 0, meta_cut = old && sim_rescue_load_is_excused(0);
 
 	if (!s)
-		return old && all_are_cut() ? NULL : about(&k->snap, "is lost");
+		return meta_cut && (all_are_cut() || loss_may_spread()) ? NULL
+									: about(&k->snap, "is lost");
 	if (!meta_cut && strcmp(s->name, k->snap.name) != 0)
 		return about(&k->snap, "has another name");
-	if (s->state == KV_SNAP_BROKEN && old && sim_rescue_load_is_excused(s->group) && s->group != 0)
+	if (s->state == KV_SNAP_BROKEN && old && s->group != 0 &&
+	    (sim_rescue_load_is_excused(s->group) || loss_may_spread()))
 		return NULL;
 	return s->state == KV_SNAP_READY ? NULL : about(s, "is not ready, though no part is lost");
 }

@@ -8,7 +8,7 @@ $(BUILD)/paxfs-scale: $(SCALE_SRC:%.c=$(BUILD)/%.o) $(call libs_of,kv_node) $(BU
 
 .PHONY: sim-scale
 COSTS ?= tests/sim/scale/measured.txt
-sim-scale: $(BUILD)/paxfs-scale ## Predict the throughput of 16 nodes (COSTS=file of `bench/run.sh cost`)
+sim-scale: $(BUILD)/paxfs-scale ## Predict the throughput of 16 and 100 nodes (COSTS=file of `bench/run.sh cost`)
 	@$(BUILD)/paxfs-scale $(COSTS)
 
 sim-test: $(BUILD)/paxfs-scale

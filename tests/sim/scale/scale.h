@@ -7,7 +7,7 @@
 #include "tests/sim/world/sim.h"
 
 #define SCALE_CORES	2u /* of each machine, as of the measured one */
-#define SCALE_NODES_MAX 16u
+#define SCALE_NODES_MAX 100u
 #define SCALE_ROWS_MAX	256u
 
 enum scale_event {		  /* that takes a node's CPU time */
@@ -75,6 +75,7 @@ struct scale_setup {
 	struct scale_load load;
 	bool apart; /* a machine for each process, and clients for each node; else one for all */
 	bool local; /* each client calls one group, as in one directory; else all groups */
+	uint32_t joining; /* of the nodes: they join after `init`, and the balancer adds their groups */
 	uint32_t calls; /* that are measured */
 };
 
@@ -83,6 +84,7 @@ struct scale_result {
 	double cpu_us;	    /* of the nodes' machines, for one call */
 	double busiest;	    /* share of its cores that the busiest of them uses */
 	uint32_t leads_max; /* data groups of one node */
+	double widest;	    /* the places of the group that has most, over the mean */
 };
 
 /* Makes the one world of this process. */

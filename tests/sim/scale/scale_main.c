@@ -1,5 +1,5 @@
-/* paxfs-scale: fits the cost model, compares it with the measured throughput, and predicts 16
- * nodes. */
+/* paxfs-scale: fits the cost model, compares it with the measured throughput, and predicts larger
+ * clusters. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +12,8 @@
 #define TOLERANCE   0.2
 #define LINEAR_MIN  0.8
 #define BASE_NODES  3u /* the fewest that keep three copies */
+#define MANY_NODES  16u
+#define QUICK_GROWN 7u /* nodes */
 #define VALUE_BYTES 256u
 #define SATURATING  256u /* callers */
 
@@ -117,8 +119,8 @@ static struct scale_result run_apart(uint32_t nodes, const struct forecast *f,
 static void predict(const struct forecast *f, const struct scale_costs *costs)
 {
 	struct scale_result few = run_apart(BASE_NODES, f, costs);
-	struct scale_result many = run_apart(SCALE_NODES_MAX, f, costs);
-	double linear = many.per_second / SCALE_NODES_MAX / (few.per_second / BASE_NODES);
+	struct scale_result many = run_apart(MANY_NODES, f, costs);
+	double linear = many.per_second / MANY_NODES / (few.per_second / BASE_NODES);
 
 	printf("| %s | %u | %.0f | %.0f | %.1f, %.1f | %.2f, %.2f | %u, %u | %.2f%s |\n", f->name,
 	       f->callers, few.per_second, many.per_second, few.cpu_us, many.cpu_us, few.busiest,
@@ -135,16 +137,35 @@ static void predict_all(const struct scale_costs *costs)
 		predict(&forecasts[i], costs);
 }
 
+static void predict_growth(uint32_t nodes, const struct scale_costs *costs)
+{
+	const struct forecast *f = &forecasts[0];
+	struct scale_setup setup = {{nodes, BASE_NODES, f->reads, f->callers, VALUE_BYTES},
+				    .apart = true,
+				    .joining = nodes - BASE_NODES,
+				    .calls = nodes * 800};
+	struct scale_result few = run_apart(BASE_NODES, f, costs), many = simulate(&setup, costs);
+	double linear = many.per_second / nodes / (few.per_second / BASE_NODES);
+
+	puts("\n| grown to nodes | puts, 3 nodes | puts, grown | CPU us a call | busiest machine "
+	     "| widest group | of linear |");
+	printf("| %u | %.0f | %.0f | %.1f, %.1f | %.2f, %.2f | %.2f | %.2f%s |\n", nodes,
+	       few.per_second, many.per_second, few.cpu_us, many.cpu_us, few.busiest, many.busiest,
+	       many.widest, linear, judge(true, linear >= LINEAR_MIN));
+}
+
 int main(int argc, char **argv)
 {
 	static struct scale_rows rows;
 	struct scale_costs costs;
 	struct msg m = {""};
+	bool grown;
 
 	quick = argc == 3 && strcmp(argv[1], "--quick") == 0;
-	if (argc != 2 + quick || argv[argc - 1][0] == '-') {
-		fputs("usage: paxfs-scale [--quick] FILE\nFILE has the rows of `bench/run.sh "
-		      "cost`.\n",
+	grown = argc == 3 && strcmp(argv[1], "--grown") == 0;
+	if (argc != 2 + (quick || grown) || argv[argc - 1][0] == '-') {
+		fputs("usage: paxfs-scale [--quick | --grown] FILE\nFILE has the rows of "
+		      "`bench/run.sh cost`.\n",
 		      stderr);
 		return 2;
 	}
@@ -153,10 +174,14 @@ int main(int argc, char **argv)
 		return 1;
 	}
 	print_costs(&costs);
-	puts("\n| nodes | groups | call | callers | bytes | rounds | measured | model | ratio |");
-	for (uint32_t i = 0; i < rows.count; i++)
-		reproduce(&rows, &rows.at[i], &costs);
-	predict_all(&costs);
+	if (!grown) {
+		puts("\n| nodes | groups | call | callers | bytes | rounds | measured | model "
+		     "| ratio |");
+		for (uint32_t i = 0; i < rows.count; i++)
+			reproduce(&rows, &rows.at[i], &costs);
+		predict_all(&costs);
+	}
+	predict_growth(quick ? QUICK_GROWN : SCALE_NODES_MAX, &costs);
 	printf("%u passed, %u failed\n", passed, failed);
 	return failed != 0;
 }

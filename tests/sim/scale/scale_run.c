@@ -18,6 +18,7 @@
 #define PLACES		 0x8000u
 #define SEGMENT_BYTES	 (4u << 20) /* simulated logs are in memory */
 #define PATIENCE_NS	 (120 * NS_PER_S)
+#define GROWTH_NS	 (600 * NS_PER_S)
 #define LOOK_NS		 (100 * NS_PER_MS)
 
 struct process {
@@ -34,7 +35,7 @@ static struct {
 	struct scale_setup setup;
 	struct kv_layout layout;
 	struct process processes[PROCESSES_MAX]; /* nodes first */
-	uint32_t clients;
+	uint32_t nodes, clients;
 	uint64_t begin_ns; /* of the calls; 0: not known yet */
 	uint64_t calls, stop_at;
 	uint8_t *value;
@@ -46,16 +47,30 @@ static void must(int err, const char *what)
 		sim_violation("%s: %s", what, err_text(err));
 }
 
+static void address_of(uint32_t node, char out[ADDRESS_SIZE_MAX])
+{
+	snprintf(out, ADDRESS_SIZE_MAX, "10.0.0.%u:7000", node);
+}
+
+static const struct kv_roster *roster(void)
+{
+	return &run.processes[0].node->roster;
+}
+
 static void node_main(void *arg)
 {
 	struct process *p = arg;
+	char address[ADDRESS_SIZE_MAX];
 	struct kv_node_config cfg;
 	struct msg m = {""};
 
 	kv_node_config_default(&cfg);
 	cfg.no_keys = true;
 	cfg.id = p->machine.id;
-	cfg.listen = run.layout.nodes[cfg.id - 1].address;
+	address_of(cfg.id, address);
+	cfg.listen = address;
+	if (cfg.id > run.layout.node_count)
+		cfg.join = run.layout.nodes[0].address;
 	cfg.dir = mem_must_printf("/sim/%s", sim_disk_name(p->machine.disk));
 	cfg.segment_bytes = SEGMENT_BYTES;
 	must(loop_new(&p->loop, &m), m.text);
@@ -65,9 +80,9 @@ static void node_main(void *arg)
 
 /* ---- clients ---- */
 
-static void call(struct process *p, uint64_t number, bool reads)
+static void call(struct process *p, uint64_t place, bool reads)
 {
-	uint64_t place = number * PLACES / KEYS;
+	uint64_t number = place * KEYS / PLACES;
 	uint8_t key[11] = {[10] = 'K'};
 	struct txn_result result;
 	struct txn_mini mini;
@@ -86,15 +101,23 @@ static void call(struct process *p, uint64_t number, bool reads)
 	txn_mini_release(&mini);
 }
 
-static void caller(void *arg)
+/* A grown store has narrow shards, so its calls go to all places. */
+static uint64_t next_place(const struct process *p)
 {
-	struct process *p = arg;
 	uint32_t shards = run.layout.shard_count - 1;
 	uint32_t home = (uint32_t)(p - run.processes) % run.setup.load.groups * KEYS / shards + 1;
 
+	if (run.setup.joining)
+		return sim_below(PLACES);
+	return PLACES / KEYS * (run.setup.local ? home + sim_below(KEYS / shards - 1) : sim_below(KEYS));
+}
+
+static void caller(void *arg)
+{
+	struct process *p = arg;
+
 	for (;;) {
-		call(p, run.setup.local ? home + sim_below(KEYS / shards - 1) : sim_below(KEYS),
-		     run.setup.load.reads);
+		call(p, next_place(p), run.setup.load.reads);
 		if (++run.calls == run.stop_at)
 			sim_stop();
 	}
@@ -105,6 +128,7 @@ static void init_cluster(struct process *p)
 	struct buf body = BUF_INIT, reply = BUF_INIT;
 	struct kv_steer_route route = {p->transport, loop_env(p->loop), run.layout.nodes[0].address,
 				       env_mono_ns(loop_env(p->loop)) + PATIENCE_NS};
+	struct kv_steer finish = {.op = KV_STEER_FINISH, .number = KV_LEVEL};
 	struct msg m = {""};
 
 	kv_layout_encode(&body, &run.layout);
@@ -112,15 +136,28 @@ static void init_cluster(struct process *p)
 		must(kv_client_admin(p->transport, loop_env(p->loop), run.layout.nodes[i].address,
 				     KV_INIT, buf_slice(&body), PATIENCE_NS, &reply),
 		     "init");
-	must(kv_steer_call(&route, &(struct kv_steer){.op = KV_STEER_FINISH}, &reply, &m), m.text);
+	must(kv_steer_call(&route, &finish, &reply, &m), m.text);
 	buf_release(&body);
 	buf_release(&reply);
+}
+
+static void find_leaders(struct process *p)
+{
+	bool found[GROUPS_MAX] = {false};
+
+	for (uint32_t i = 0; i < roster()->shard_count; i++) {
+		struct kv_shard shard = roster()->shards[i];
+
+		if (!found[shard.group])
+			call(p, shard.from, true);
+		found[shard.group] = true;
+	}
 }
 
 static void client_fiber(void *arg)
 {
 	struct process *p = arg;
-	uint32_t index = (uint32_t)(p - run.processes) - run.layout.node_count;
+	uint32_t index = (uint32_t)(p - run.processes) - run.nodes;
 	struct kv_client_config cfg = {.endpoints = run.layout.nodes[0].address,
 				       .session = true,
 				       .transport = p->transport,
@@ -134,9 +171,8 @@ static void client_fiber(void *arg)
 		fiber_sleep(LOOK_NS);
 	must(kv_client_open(&cfg, &p->client, &m), m.text);
 	for (uint32_t key = index; key < KEYS; key += run.clients)
-		call(p, key, false);
-	for (uint32_t shard = 0; shard < run.setup.load.groups; shard++) /* finds all leaders */
-		call(p, shard * KEYS / (run.layout.shard_count - 1) + 1, true);
+		call(p, (uint64_t)key * (PLACES / KEYS), false);
+	find_leaders(p);
 	CHECK(sim_now() < run.begin_ns);
 	fiber_sleep(run.begin_ns - sim_now());
 	for (uint32_t i = 0; i < run.setup.load.callers; i++)
@@ -158,7 +194,7 @@ static void client_main(void *arg)
 static void start_process(uint32_t index)
 {
 	struct process *p = &run.processes[index];
-	bool is_client = index >= run.layout.node_count;
+	bool is_client = index >= run.nodes;
 	char name[24];
 
 	snprintf(name, sizeof(name), "%s%u", is_client ? "client" : "node", index + 1);
@@ -176,16 +212,16 @@ static void start_cluster(const struct scale_load *load)
 {
 	const uint8_t cluster[KV_CLUSTER_ID_SIZE] = {1};
 	struct kv_layout_node nodes[SCALE_NODES_MAX] = {0};
+	uint32_t first = load->nodes - run.setup.joining;
 
 	CHECK(load->nodes <= SCALE_NODES_MAX);
-	for (uint32_t id = 1; id <= load->nodes; id++) {
+	for (uint32_t id = 1; id <= first; id++) {
 		nodes[id - 1].id = id;
-		snprintf(nodes[id - 1].address, ADDRESS_SIZE_MAX, "10.0.0.%u:7000", id);
+		address_of(id, nodes[id - 1].address);
 	}
-	must(kv_layout_make(&run.layout, cluster, nodes, load->nodes, load->groups,
-			    load->nodes < 3 ? 1 : 3, NULL),
+	must(kv_layout_make(&run.layout, cluster, nodes, first, load->groups, first < 3 ? 1 : 3, NULL),
 	     "the layout");
-	for (uint32_t i = 0; i < load->nodes; i++)
+	for (uint32_t i = 0; i < first; i++)
 		start_process(i);
 	sim_run(sim_now() + LOOK_NS);
 	for (uint32_t i = 0; i < run.clients; i++)
@@ -196,15 +232,47 @@ static uint32_t leads_max(void)
 {
 	uint32_t most = 0;
 
-	for (uint32_t i = 0; i < run.layout.node_count; i++) {
+	for (uint32_t i = 0; i < run.nodes; i++) {
 		const struct kv_node *n = run.processes[i].node;
 		uint32_t leads = 0;
 
-		for (uint32_t id = 1; id < run.layout.group_count; id++)
+		for (uint32_t id = 1; id < n->group_count; id++)
 			leads += n->groups[id] && kv_replica_serving(n->groups[id]->replica);
 		most = leads > most ? leads : most;
 	}
 	return most;
+}
+
+static double widest(void)
+{
+	const struct kv_roster *r = roster();
+	uint32_t spans[GROUPS_MAX] = {0}, most = 0;
+
+	for (uint32_t i = 0; i < r->shard_count; i++) {
+		uint32_t *span = &spans[r->shards[i].group];
+
+		*span += kv_roster_shard_end(r, i) - r->shards[i].from;
+		most = *span > most ? *span : most;
+	}
+	return (double)most * (r->group_count - 1) / PLACES;
+}
+
+/* The nodes join one after another. All else is the balancer's work. */
+static void grow(void)
+{
+	uint64_t version = 0, end_ns;
+
+	for (uint32_t i = run.layout.node_count; i < run.nodes; i++) {
+		start_process(i);
+		sim_run(sim_now() + LOOK_NS);
+	}
+	end_ns = sim_now() + GROWTH_NS;
+	while (roster()->group_count <= run.nodes || roster()->version != version) {
+		if (sim_now() > end_ns)
+			sim_violation("the store does not come to rest with a group for each node");
+		version = roster()->version;
+		sim_run(sim_now() + 3 * NS_PER_S);
+	}
 }
 
 static void run_calls(uint64_t count)
@@ -220,13 +288,14 @@ static void measure(struct scale_result *out)
 	uint64_t begin_ns = sim_now(), before = run.calls;
 	double ns, calls;
 
-	for (uint32_t i = 0; i < run.layout.node_count; i++)
+	for (uint32_t i = 0; i < run.nodes; i++)
 		run.processes[i].own.busy_ns = 0;
 	run_calls(run.setup.calls);
 	ns = (double)(sim_now() - begin_ns);
 	calls = (double)(run.calls - before);
-	*out = (struct scale_result){.per_second = calls * NS_PER_S / ns, .leads_max = leads_max()};
-	for (uint32_t i = 0; i < run.layout.node_count; i++) {
+	*out = (struct scale_result){
+		.per_second = calls * NS_PER_S / ns, .leads_max = leads_max(), .widest = widest()};
+	for (uint32_t i = 0; i < run.nodes; i++) {
 		double busy_ns = (double)run.processes[i].own.busy_ns;
 
 		out->cpu_us += busy_ns / NS_PER_US / calls;
@@ -240,12 +309,15 @@ void scale_run(const struct scale_setup *setup, const struct scale_costs *costs,
 {
 	sim_world_init(1);
 	run.setup = *setup;
+	run.nodes = setup->load.nodes;
 	run.clients = setup->apart ? CLIENTS_PER_NODE * setup->load.nodes : 1;
 	run.value = mem_must_alloc(setup->load.bytes);
 	start_cluster(&setup->load);
 	sim_run(sim_now() + 2 * NS_PER_S);
+	if (setup->joining)
+		grow();
 	while (setup->apart && leads_max() > 1) {
-		if (sim_now() > PATIENCE_NS)
+		if (sim_now() > GROWTH_NS + PATIENCE_NS)
 			sim_violation("the balancer leaves a node with %u leaderships",
 				      leads_max());
 		sim_run(sim_now() + NS_PER_S);

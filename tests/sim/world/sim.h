@@ -70,13 +70,14 @@ struct sim_clock { /* of a machine; world time at `ref_ns` is mono_ns there, the
 };
 
 struct sim_machine { /* zeroed, then sim_machine_init */
-	uint32_t id; /* 1 .. SIM_MACHINES_MAX - 1 */
+	uint32_t id; /* 1 .. SIM_WORLD_MAX - 1 */
 	struct sim_clock clock;
 	struct sim_disk *disk; /* NULL: none */
 	char address[32];      /* "10.0.0.ID": the port is the process's business */
 };
 
-#define SIM_MACHINES_MAX 32u
+#define SIM_MACHINES_MAX 32u  /* in the runs with faults */
+#define SIM_WORLD_MAX	 104u /* in any: the cost model has more */
 
 struct sim_proc {
 	char name[24]; /* "node 2", "client 7" */

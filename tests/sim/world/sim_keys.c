@@ -83,7 +83,7 @@ struct tls {
 /* They take no time here, but a real machine would do nothing else. */
 static void count_handshake(uint32_t machine)
 {
-	static uint64_t second[SIM_MACHINES_MAX], count[SIM_MACHINES_MAX];
+	static uint64_t second[SIM_WORLD_MAX], count[SIM_WORLD_MAX];
 
 	if (second[machine] != sim_now() / NS_PER_S)
 		count[machine] = 0;

@@ -74,9 +74,9 @@ struct net_listener {
 };
 
 static struct sim_net_faults faults = {.delay_min_ns = 20 * NS_PER_US, .delay_max_ns = 120 * NS_PER_US};
-static struct link links[SIM_MACHINES_MAX][SIM_MACHINES_MAX];
+static struct link links[SIM_WORLD_MAX][SIM_WORLD_MAX];
 static TAILQ_HEAD(, pipe) pipes = TAILQ_HEAD_INITIALIZER(pipes);
-static struct net_listener *listeners[SIM_MACHINES_MAX]; /* one a machine */
+static struct net_listener *listeners[SIM_WORLD_MAX]; /* one a machine */
 
 struct sim_net_faults *sim_net_faults(void)
 {
@@ -343,7 +343,7 @@ void sim_net_cut(uint32_t from, uint32_t to, bool cut)
 {
 	struct pipe *p;
 
-	CHECK(from < SIM_MACHINES_MAX && to < SIM_MACHINES_MAX);
+	CHECK(from < SIM_WORLD_MAX && to < SIM_WORLD_MAX);
 	if (links[from][to].cut == cut || from == to)
 		return;
 	links[from][to].cut = cut;
@@ -368,8 +368,8 @@ void sim_net_slow(uint32_t from, uint32_t to, uint64_t ns)
 
 void sim_net_heal(void)
 {
-	for (uint32_t i = 0; i < SIM_MACHINES_MAX; i++)
-		for (uint32_t k = 0; k < SIM_MACHINES_MAX; k++) {
+	for (uint32_t i = 0; i < SIM_WORLD_MAX; i++)
+		for (uint32_t k = 0; k < SIM_WORLD_MAX; k++) {
 			sim_net_cut(i, k, false);
 			links[i][k].slow_ns = 0;
 		}
@@ -690,7 +690,7 @@ int stream_connect(struct hub *h, const struct address *to, enum shortcut_kind k
 	*out = stream_new(h, ops, ctx, p, 0);
 	p->machine[0] = (*out)->proc->machine->id;
 	p->machine[1] = machine_of(to);
-	CHECK(p->machine[1] < SIM_MACHINES_MAX);
+	CHECK(p->machine[1] < SIM_WORLD_MAX);
 	sim_at(sim_now() + travel_ns(p->machine[0], p->machine[1]), knock, p);
 	return 0;
 }

@@ -296,7 +296,7 @@ static void *run_entry(void *arg)
 
 void sim_machine_init(struct sim_machine *m, uint32_t id, struct sim_disk *disk)
 {
-	CHECK(id > 0 && id < SIM_MACHINES_MAX);
+	CHECK(id > 0 && id < SIM_WORLD_MAX);
 	memset(m, 0, sizeof(*m));
 	m->id = id;
 	m->disk = disk;

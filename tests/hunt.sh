@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim shards seeds fuzz mutants lint-c nemesis pages troubles closed failpoints}
+PARTS=${PARTS:-sim shards seeds fuzz mutants lint-c nemesis pages troubles closed spread failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -32,11 +32,11 @@ for name in $PARTS; do
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
 	lint-c) part lint-c "${make_part[@]}" lint-c || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | pages | troubles | closed | failpoints)
+	nemesis | pages | troubles | closed | spread | failpoints)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
-		elif [ "$name" = nemesis ]; then
-			part nemesis env BUILD="$BUILD" tests/system/run.sh nemesis || true
+		elif [ "$name" = nemesis ] || [ "$name" = spread ]; then
+			part "$name" env BUILD="$BUILD" tests/system/run.sh "$name" || true
 		elif [ "$name" = pages ]; then
 			seconds=${PAGES_SECONDS:-120}
 			part pages env BUILD="$BUILD" PAGES_SECONDS="$seconds" PAGES_SEED="${PAGES_SEED:-$SRANDOM}" \

@@ -29,7 +29,7 @@ void kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t 
 	uint8_t type = c->leased ? KV_LEASED : c->type;
 	struct slice parts[2];
 
-	n->load.unanswered = false;
+	n->load.traffic.unanswered = false;
 	if (!conn || !kv__gate_has_room(n, conn))
 		return; /* the caller is gone */
 	if (!err)

@@ -1,14 +1,11 @@
 /* How much load and how many bytes the shards of this node's groups have (balancing.md). */
 #include "base/failpoint.h"
 #include "base/mem.h"
-#include "base/u64.h"
 #include "kv/lease_wire.h"
 #include "kv/node/node_internal.h"
 
 #define MEASURED_MS (KV_LOAD_WINDOW_MS / 2)
-#define HOT_MS	    FAILPOINT_TUNE("PAXFS_HOT_MS", 30000)
 #define STABLE_NS   (FAILPOINT_TUNE("PAXFS_STABLE_MS", 90000) * NS_PER_MS)
-#define QUEUE_PART  4u /* calls queue if one in so many follows another, with no answer between */
 
 /* ---- calls ---- */
 
@@ -36,35 +33,25 @@ static bool is_work(uint8_t type, struct slice body)
 
 void kv__load_count(struct node_group *g, uint8_t type, struct slice body)
 {
-	struct node_load *l = &g->node->load;
 	uint16_t *sample = kv_load_count(&g->load.recent);
 
 	if (sample)
 		*sample = (uint16_t)place_of(type, body);
 	if (!is_work(type, body))
 		return;
-	g->load.calls++;
-	l->calls++;
-	l->queued += l->unanswered;
-	l->unanswered = true;
+	g->load.heat.calls++;
+	kv_traffic_count(&g->node->load.traffic);
 }
 
-/* One caller that waits for each answer makes no group hot, however fast it is. */
+/* A new leader knows only its own reign. */
 static void measure_load(struct node_group *g, uint64_t ms)
 {
-	const struct node_load *all = &g->node->load;
-	struct group_load *l = &g->load;
-
-	kv_load_age(&l->recent, ms);
-	if (all->queued * QUEUE_PART > all->calls && l->calls * 1000 >= KV_LOAD_HOT * ms)
-		l->heat_ms = u64_min(l->heat_ms + ms, HOT_MS + HOT_MS / 4);
-	else
-		l->heat_ms -= u64_min(l->heat_ms, ms);
-	l->calls = 0;
+	kv_load_age(&g->load.recent, ms);
+	kv_heat_end_round(&g->load.heat, &g->node->load.traffic, ms);
 	if (kv_replica_serving(g->replica))
 		return;
-	kv_load_forget(&l->recent); /* a new leader knows only its own reign */
-	l->heat_ms = 0;
+	kv_load_forget(&g->load.recent);
+	g->load.heat.ms = 0;
 }
 
 /* ---- the map ---- */
@@ -75,9 +62,9 @@ static void note_span(struct node_group *g, uint32_t span, uint64_t now_ns)
 
 	if (span == l->span)
 		return;
-	if (span > l->span && g->node->load.shards) { /* it may have got more than it can serve */
+	if (span > l->span && g->node->load.shards) {
 		kv_load_forget(&l->recent);
-		l->heat_ms = u64_max(l->heat_ms, HOT_MS / 2);
+		kv_heat_inherit(&l->heat);
 	}
 	l->span = span;
 	l->changed_ns = now_ns;
@@ -177,7 +164,7 @@ void kv__load_measure(struct kv_node *n, uint64_t ms)
 {
 	for (uint32_t i = 0; i < n->group_count; i++)
 		measure_load(n->list[i], ms);
-	n->load.calls = n->load.queued = 0;
+	n->load.traffic = (struct kv_traffic){0};
 	follow_map(n);
 	measure_bytes(n);
 }
@@ -207,7 +194,7 @@ static void describe(const struct node_group *g, uint64_t now_ns, struct kv_repo
 	kv_load_view(&g->load.recent, (now_ns - g->node->membership.measured_ns) / NS_PER_MS, &v);
 	out->load = kv_load_between(&v, g->id ? KV_NO_PLACE : 0, KV_NO_PLACE + 1);
 	out->measured = g->load.recent.ms >= MEASURED_MS;
-	out->hot = g->load.heat_ms >= HOT_MS;
+	out->hot = kv_heat_is_hot(&g->load.heat);
 	out->stable = now_ns - g->load.changed_ns >= STABLE_NS;
 	out->imported = kv_replica_load(g->replica).imported;
 	for (uint32_t i = 0; i < g->node->load.shard_count; i++) {

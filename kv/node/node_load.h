@@ -10,8 +10,7 @@ struct node_group;
 
 struct group_load {
 	struct kv_load recent;
-	uint64_t calls;	     /* reads and writes of this round */
-	uint64_t heat_ms;    /* grows while it is hot, and shrinks while it is not */
+	struct kv_heat heat;
 	uint32_t span;	     /* its number of places, */
 	uint64_t changed_ns; /* since then */
 	bool weighs;	     /* a KV_JOB_WEIGH runs */
@@ -24,8 +23,7 @@ struct node_shard {
 };
 
 struct node_load {
-	uint64_t calls, queued; /* reads and writes of this round; those that found `unanswered` */
-	bool unanswered;	/* no answer has left since the last of them came */
+	struct kv_traffic traffic;
 	uint64_t version;	/* of the roster that these shards are from */
 	struct node_shard *shards; /* owned */
 	uint32_t shard_count, group_count; /* the node may make a group later than it hears of it */

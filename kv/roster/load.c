@@ -4,8 +4,12 @@
 
 #include <stdlib.h>
 
+#include "base/failpoint.h"
 #include "base/random.h"
 #include "base/u64.h"
+
+#define HOT_MS	   FAILPOINT_TUNE("PAXFS_HOT_MS", 30000)
+#define QUEUE_PART 4u /* calls queue if one in so many follows another, with no answer between */
 
 uint16_t *kv_load_count(struct kv_load *l)
 {
@@ -28,6 +32,33 @@ void kv_load_age(struct kv_load *l, uint64_t ms)
 void kv_load_forget(struct kv_load *l)
 {
 	l->calls = l->ms = 0;
+}
+
+void kv_traffic_count(struct kv_traffic *t)
+{
+	t->calls++;
+	t->queued += t->unanswered;
+	t->unanswered = true;
+}
+
+/* One caller that waits for each answer makes no group hot, however fast it is. */
+void kv_heat_end_round(struct kv_heat *h, const struct kv_traffic *t, uint64_t ms)
+{
+	if (t->queued * QUEUE_PART > t->calls && h->calls * 1000 >= KV_LOAD_HOT * ms)
+		h->ms = u64_min(h->ms + ms, HOT_MS + HOT_MS / 4);
+	else
+		h->ms -= u64_min(h->ms, ms);
+	h->calls = 0;
+}
+
+void kv_heat_inherit(struct kv_heat *h)
+{
+	h->ms = u64_max(h->ms, HOT_MS / 2);
+}
+
+bool kv_heat_is_hot(const struct kv_heat *h)
+{
+	return h->ms >= HOT_MS;
 }
 
 static int ascending(const void *a, const void *b)

@@ -19,6 +19,20 @@ uint16_t *kv_load_count(struct kv_load *l);
 void kv_load_age(struct kv_load *l, uint64_t ms);
 void kv_load_forget(struct kv_load *l);
 
+struct kv_traffic { /* reads and writes at a node, in one round of measuring */
+	uint64_t calls, queued;
+	bool unanswered; /* since the last of them came; the node clears it with any answer */
+};
+void kv_traffic_count(struct kv_traffic *t);
+
+struct kv_heat { /* of a group */
+	uint64_t calls; /* reads and writes of this round */
+	uint64_t ms;	/* grows while it is busy and calls queue at the node, else shrinks */
+};
+void kv_heat_end_round(struct kv_heat *h, const struct kv_traffic *t, uint64_t ms);
+void kv_heat_inherit(struct kv_heat *h); /* it has got places, perhaps hot ones */
+bool kv_heat_is_hot(const struct kv_heat *h);
+
 struct kv_load_view {
 	double each; /* calls a second that a sample stands for */
 	uint32_t count;

@@ -33,3 +33,7 @@ test-debian13: ## Build and test in a Debian 13 root (as root; DEBIAN_ROOT=dir k
 .PHONY: test-arm64
 test-arm64: ## Build with a cross compiler, and test checksums and fibers under qemu-user (as root)
 	@$(GIVE_BACK) BUILD=$(BUILD) JOBS=$(JOBS) tests/system/arm64.sh
+
+.PHONY: spread
+spread: all helpers ## Let the balancer spread the load of one group, rest, and merge shards (as root)
+	@BUILD=$(BUILD) tests/system/run.sh spread

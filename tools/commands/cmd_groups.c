@@ -194,7 +194,7 @@ static int add(struct steering *s)
 		msg_add(&names, "-%u", q->number);
 	return steering_tell(s, json_pack("{s:o}", "groups", groups), "added %s; %s", names.text,
 			     s->census->roster.balance
-				     ? "the balancer fills an empty group when others are busy or large"
+				     ? "the balancer gives each its share of the keys"
 				     : "the balancer is off, so use `paxfs shards move`");
 }
 

@@ -1,0 +1,146 @@
+/* The steward beside moves of shards: it undoes them, waits after failures, and ends holds. */
+#include "base/err.h"
+#include "kv/roster/steward.h"
+#include "tests/lib/check.h"
+#include "tests/lib/shard_world.h"
+
+static struct kv_steward *steward;
+static uint64_t now_ns;
+
+static void on_poll(void *ctx, uint32_t node, bool with_roster)
+{
+	(void)ctx;
+	(void)node;
+	(void)with_roster;
+}
+
+static void on_order(void *ctx, uint32_t node, const struct kv_order *o)
+{
+	(void)ctx;
+	(void)node;
+	(void)o;
+}
+
+static int on_propose(void *ctx, struct slice roster)
+{
+	(void)ctx;
+	kv_roster_release(&pw.roster);
+	return kv_roster_decode(roster, &pw.roster);
+}
+
+static void on_note(void *ctx, const char *line)
+{
+	(void)ctx;
+	CHECK_TRUE(line[0]);
+}
+
+static void second(void)
+{
+	now_ns += NS_PER_S;
+	sw_report();
+	for (uint32_t id = 1; id <= pw.roster.node_count; id++) {
+		struct buf b = BUF_INIT;
+		struct kv_report r;
+
+		kv_report_encode(&b, &pw.reports[id]);
+		CHECK_OK(kv_report_decode(buf_slice(&b), &r));
+		kv_steward_report(steward, &r, now_ns);
+		buf_release(&b);
+	}
+	(void)kv_steward_tick(steward, now_ns);
+}
+
+static void begin(void)
+{
+	static const struct kv_steward_io io = {
+		.poll = on_poll, .order = on_order, .propose = on_propose, .note = on_note};
+
+	sw_begin(4, 2);
+	pw.roster.version = 9;
+	pw.roster.balance = false;
+	kv_steward_free(steward);
+	steward = kv_steward_new(&(struct kv_steward_config){.roster = &pw.roster, .io = &io}, now_ns);
+	second();
+}
+
+static void ask(struct kv_steer q)
+{
+	CHECK_INT_EQ(kv_steward_steer(steward, &q, now_ns, NULL), ERR_BUSY);
+	CHECK_OK(kv_steward_steer(steward, &q, now_ns, NULL));
+}
+
+static void begin_moving(void)
+{
+	begin();
+	ask((struct kv_steer){.op = KV_STEER_DRAIN_GROUP, .group = 1, .number = 1});
+	second();
+	second();
+	CHECK_TRUE(pw.roster.move_count == 1 && pw.roster.moves->stage == KV_SHARD_COPYING);
+}
+
+static void tell(enum kv_steer_op op)
+{
+	ask((struct kv_steer){.op = op, .group = 1, .move = pw.roster.moves->id});
+}
+
+static void a_repair_undoes_a_move(void)
+{
+	begin_moving();
+	pw_node(pw.roster.groups[2].members.ids[1])->state = KV_NODE_REPLACED;
+	for (unsigned i = 0; i < 3; i++)
+		second();
+	CHECK_INT_EQ(pw.roster.groups[2].move, KV_MOVE_COPYING);
+	CHECK_INT_EQ(pw.roster.moves->stage, KV_SHARD_UNDOING);
+}
+
+static void a_full_member_of_the_target_undoes_it(void)
+{
+	begin_moving();
+	pw.reports[pw.roster.groups[2].members.ids[2]].disk_free = PW_GIB;
+	second();
+	CHECK_INT_EQ(pw.roster.moves->stage, KV_SHARD_UNDOING);
+}
+
+static uint32_t seconds_to_the_next_move(void)
+{
+	uint32_t seconds = 0;
+
+	tell(KV_STEER_ENDED);
+	for (; pw.roster.move_count == 0 && seconds < 100; seconds++)
+		second();
+	return seconds;
+}
+
+static void failed_moves_come_less_and_less_often(void)
+{
+	begin_moving();
+	for (uint32_t wait = 2; wait <= 128; wait *= 2)
+		CHECK_INT_EQ(seconds_to_the_next_move(), wait < 64 ? wait : 64);
+	tell(KV_STEER_SWITCHED);
+	CHECK_INT_EQ(seconds_to_the_next_move(), 1);
+	CHECK_INT_EQ(seconds_to_the_next_move(), 2);
+}
+
+static void a_hold_ends_five_minutes_after_the_last_change(void)
+{
+	begin();
+	for (uint32_t place = 200; place > 0; place -= 100) {
+		ask((struct kv_steer){.op = KV_STEER_SPLIT,
+				      .to = kv_roster_shard_end(&pw.roster, 0),
+				      .number = place});
+		for (unsigned i = 0; i < 290; i++)
+			second();
+		CHECK_TRUE(pw.roster.groups[1].held);
+	}
+	for (unsigned i = 0; i < 20; i++)
+		second();
+	CHECK_FALSE(pw.roster.groups[1].held);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(a_repair_undoes_a_move),
+	CHECK_TEST(a_full_member_of_the_target_undoes_it),
+	CHECK_TEST(failed_moves_come_less_and_less_often),
+	CHECK_TEST(a_hold_ends_five_minutes_after_the_last_change),
+};
+CHECK_MAIN(tests)

@@ -227,6 +227,7 @@ static void a_leftover_replaces_a_lost_target(void)
 static void stale_story(struct kvf *k)
 {
 	struct kv_rescue_shard s;
+	struct buf value = BUF_INIT;
 	struct kvf_node stale;
 
 	begin(4);
@@ -249,7 +250,8 @@ static void stale_story(struct kvf *k)
 	check_value("new");
 	f.layout.shards[0].group = 1;
 	for (int i = 0; i < 2; i++)
-		CHECK_ERR(kvf_get(k, key, NULL), ERR_WRONG_SHARD);
+		CHECK_ERR(kvf_get(k, key, &value), ERR_WRONG_SHARD);
+	buf_release(&value);
 	move_to(1);
 	check_value("new");
 }

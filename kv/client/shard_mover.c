@@ -2,6 +2,7 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/tsm.h"
 
@@ -13,6 +14,9 @@
 #define FREEZE_MS     100u /* doubles after each thaw */
 #define DOUBLINGS_MAX 5u
 #define WINDOW_PAGES  8u /* the backlog must shrink over so many */
+#define GAIN_CHANGES  4u /* of each page, while writers are slowed: half of its blocks */
+#define SLACK_CHANGES 32u /* the blocks of one large write */
+#define TURN_PAGES    256u /* slowed writers get a turn, even if others keep the backlog up */
 
 enum urgency { PACED, UNPACED, SLOWING };
 
@@ -29,6 +33,7 @@ struct run {
 	uint32_t freezes, pages;
 	enum urgency urgency;
 	uint64_t backlog; /* at the beginning of the window */
+	uint64_t ceiling; /* slowed writers wait while the backlog is not below it */
 };
 
 static uint64_t now_ns(const struct run *r)
@@ -113,7 +118,8 @@ static int pace(struct run *r)
 	return err;
 }
 
-/* While the backlog does not shrink, first the rate goes, then the writers get one turn in four. */
+/* While the backlog does not shrink, first the rate goes, then large writes wait. They get what the
+ * mover copies beyond a fixed gain, so the move ends however much they write in one turn. */
 static int keep_up(struct run *r, const struct tsm_page *page)
 {
 	uint64_t now = now_ns(r);
@@ -123,7 +129,10 @@ static int keep_up(struct run *r, const struct tsm_page *page)
 			r->urgency++;
 		r->backlog = page->backlog;
 	}
-	r->m->slows = r->urgency == SLOWING && r->pages % 4 != 0;
+	if (r->urgency == SLOWING)
+		r->ceiling = u64_min(r->ceiling - u64_min(r->ceiling, GAIN_CHANGES),
+				     page->backlog + SLACK_CHANGES);
+	r->m->slows = r->urgency == SLOWING && page->backlog >= r->ceiling && r->pages % TURN_PAGES != 0;
 	if (r->urgency != PACED || r->m->rate == 0)
 		return 0;
 	r->pace_ns = (r->pace_ns > now ? r->pace_ns : now) + page->bytes.len * NS_PER_S / r->m->rate;
@@ -232,7 +241,7 @@ static int step(struct run *r, bool undo, bool ask)
 
 int kv_shard_move(struct kv_client *c, struct kv_mover *m)
 {
-	struct run r = {.c = c, .m = m, .backlog = UINT64_MAX};
+	struct run r = {.c = c, .m = m, .backlog = UINT64_MAX, .ceiling = UINT64_MAX};
 	enum kv_mover_wish wish;
 	int err = ERR_BUSY;
 

@@ -25,7 +25,7 @@
  * away; freeze: another leader stops and goes on; bounce: another node restarts; floor: sessions grow
  * old; ask: the node is asked for the layout; boot: it starts, and has missed entries; boot_elect: then
  * a leader is killed; behind: it starts, behind the others' logs; source: another one does; init: a
- * cluster is made. upgrade, move: tests/system/failpoints_change.sh. shard: a shard moves. */
+ * cluster is made. upgrade, move: tests/system/failpoints_change.sh. shard: failpoints_shards.sh. */
 #define FAILPOINTS(X)                                                                              \
 	/* the log */                                                                              \
 	X(log_promise, "LF", "hand_over", "a promise is in the log's memory, not on disk")         \

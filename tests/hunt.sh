@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim shards seeds fuzz mutants lint-c nemesis pages troubles closed spread failpoints}
+PARTS=${PARTS:-sim shards seeds fuzz mutants lint-c nemesis pages troubles closed spread growth failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -32,7 +32,7 @@ for name in $PARTS; do
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
 	lint-c) part lint-c "${make_part[@]}" lint-c || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | pages | troubles | closed | spread | failpoints)
+	nemesis | pages | troubles | closed | spread | growth | failpoints)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
 		elif [ "$name" = nemesis ] || [ "$name" = spread ]; then
@@ -48,6 +48,11 @@ for name in $PARTS; do
 			DOOR=closed part closed-suites "${make_part[@]}" suites-quick || true
 			DOOR=closed part closed-system env BUILD="$BUILD" KILLS=15 tests/system/run.sh \
 				kill_nodes kill_mount locks two_mounts || true
+		elif [ "$name" = growth ]; then
+			for door in open closed; do
+				part growth-$door env BUILD="$BUILD" DOOR=$door ELASTIC=full LIMIT_S=3600 \
+					tests/system/run.sh shards || true
+			done
 		else
 			part failpoints "${make_part[@]}" failpoints || true
 		fi

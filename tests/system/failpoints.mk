@@ -16,7 +16,8 @@ failpoints-compile: ## Compile the files that have failpoints, with them
 			sed 's|\(.*\)c$$|$(BUILD_FP)/\1o|' | sort -u)
 
 failpoints: all helpers failpoints-build ## Hit every failpoint (a fresh few; ALL=1 all; POINTS="..." these)
-	@BUILD=$(BUILD) BUILD_FP=$(BUILD_FP) tests/system/run.sh failpoints failpoints_change
+	@BUILD=$(BUILD) BUILD_FP=$(BUILD_FP) \
+		tests/system/run.sh failpoints failpoints_change failpoints_shards
 
 failover: all helpers failpoints-build ## Measure the stall that a lost leader causes (FAILOVER_KILLS=100)
 	@BUILD=$(BUILD) BUILD_FP=$(BUILD_FP) tests/system/run.sh failover

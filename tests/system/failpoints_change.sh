@@ -3,46 +3,8 @@
 # The change completes by itself, and users notice no error.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
-FP=$(cd "$SOURCES" && realpath "${BUILD_FP:-${PROG%/tests/system}-fp}")
-PAXFS=$FP/paxfs
-export PAXFS_FAILPOINT_DIR=$T/fp
-mkdir -p "$T/fp" "$T/data"
-
-points() { "$FP/tests/system/fp_list" | awk -F'\t' -v t="$1" '$3 == t {print $1}'; }
-deaths() { cat "$T"/fp/*.fired 2>/dev/null | grep -o "$1" | wc -l; }
-launch() { # launch N OPTION...
-	"$PAXFS" node --data "$T/data/n$1" --listen "$(at "$1")" --token-file "$T/token.$1" "${@:2}" \
-		</dev/null >>"$T/data/n$1.log" 2>&1 3>&- &
-	remember "n$1" $!
-}
-revive() { # only a failpoint may end a node
-	local n
-	for n in "${alive[@]}"; do
-		gone "$(pid_of "n$n")" || continue
-		[ -e "$T/fp/$(pid_of "n$n").fired" ] || die "node $n has died by itself" || return
-		launch "$n" --join "$(at "${alive[0]}"),$(at "${alive[1]}")"
-	done
-}
-reviving() { # reviving COMMAND...
-	local pid
-	"$@" &
-	pid=$!
-	until gone $pid; do
-		revive
-		pass_seconds 0.2
-	done
-	wait $pid
-	revive
-}
-arm() { # arm POINT: the nodes of `alive`
-	local n
-	for n in "${alive[@]}"; do
-		echo "$1" >"$T/fp/$(pid_of "n$n")"
-		kill -USR2 "$(pid_of "n$n")"
-	done
-}
-hit() { [ "$(deaths "$1")" -gt 0 ]; }
-all_answer() { holds nodes "[.nodes[] | select(.up)] | length == ${#alive[@]}"; }
+# shellcheck source=tests/system/failpoints_lib.sh
+. "$(dirname "$0")/failpoints_lib.sh"
 
 test_upgrades() {
 	local point n alive=(1 2 3)

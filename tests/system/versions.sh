@@ -6,20 +6,8 @@
 . "$(dirname "$0")/elastic_lib.sh"
 
 unset DOOR
-OLD=${OLD:-$T/e8a9d79/build/paxfs}
-LAST=${LAST:-$T/8326efc/build/paxfs}
 
-build() { # build COMMIT
-	git -c safe.directory='*' -C "$SOURCES" archive -o "$T/$1.tar" "$1" ||
-		die "this test needs commit $1: use a clone with its whole history"
-	mkdir "$T/$1"
-	tar -C "$T/$1" -xf "$T/$1.tar"
-	make -s -C "$T/$1" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all
-}
-test_build_the_releases() {
-	[ -x "$OLD" ] || build e8a9d79
-	[ -x "$LAST" ] || build 8326efc
-}
+test_build_the_releases() { build_releases; }
 see_each_other() { # see_each_other WRITER READER
 	local i
 	for i in $(seq 6); do
@@ -134,6 +122,25 @@ test_an_old_mount_follows_all_members() {
 	at 4 >"$T/data/endpoints"
 	[ "/proc/$(mount_pid)/exe" -ef "$OLD" ]
 	all_agree
+}
+empty_a_group() { # empty_a_group ID: into one that the old mounts do not know
+	local shard new
+	px balance --off
+	new=$(px groups add -o json | jq -e '.groups[0].group')
+	for shard in $(px shards -o json | jq -er ".shards[] | select(.group == $1).shard"); do
+		px shards move "$shard" "$new" --wait
+	done
+}
+test_old_mounts_follow_shards() {
+	endpoints
+	mkdir "$T/mnt4"
+	"$LAST" mount "$EP" "$T/mnt4"
+	empty_a_group "$(group_of "$MNT2/d")" &
+	job=$!
+	until gone $job; do see_each_other "$T/mnt4" "$MNT"; done
+	wait $job
+	see_each_other "$MNT" "$T/mnt4"
+	umount "$T/mnt4"
 	users_stop "$MNT"
 }
 test_both_find_it_clean() {

@@ -289,7 +289,8 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
  * the read goes on as a command of the log, which may also end in ERR_BUSY or ERR_ABORTED. */
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
-/* May a prepared or waiting transaction, or the next owner, write @key, or [@key, @to) if @to is not empty? */
+/* May a prepared or waiting transaction, or the next owner, write @key, or [@key, @to) if @to is
+ * not empty? */
 bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
 /* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);

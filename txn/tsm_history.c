@@ -420,7 +420,8 @@ int txn__history_copy(struct tsm *t, struct slice kept, struct slice record, str
 static bool fits(struct tsm *t, struct slice kept, struct slice key, const struct kept *k,
 		 struct slice value)
 {
-	if (k->size == 0 || k->until > TSM_STAMP_MAX || !(k->hidden ? is_block(key) : txn__stored_ok(value)))
+	if (k->size == 0 || k->until > TSM_STAMP_MAX ||
+	    !(k->hidden ? is_block(key) : txn__stored_ok(value)))
 		return false;
 	return slice_eq(kept, kept_key(&t->pins.key, key, k->hidden ? HIDDEN : k->until));
 }

@@ -234,7 +234,8 @@ int txn__page_export(struct tsm *t, struct dec *d)
 	int err;
 
 	w.stage = stage_of(position, &from);
-	if (dec_end(d) != 0 || !w.stage || (w.stage == STAGE_CLOSED) != (t->cfg.group == TSM_LARGE_GROUP))
+	if (dec_end(d) != 0 || !w.stage ||
+	    (w.stage == STAGE_CLOSED) != (t->cfg.group == TSM_LARGE_GROUP))
 		return ERR_PROTO;
 	if (w.stage != STAGE_CLOSED && (id != m->id || !txn__is_giving(m)))
 		return ERR_STALE;
@@ -406,7 +407,8 @@ void txn__clean_step(struct tsm *t)
 	w.stage = stage_of(buf_slice(&s->position), &from);
 	if (w.stage != STAGE_JOURNAL && s->clean_from == end)
 		s->last.cleaning = false;
-	if (!s->last.cleaning || (s->clean_from < end && txn__places_locked(t, s->clean_from, end, false)))
+	if (!s->last.cleaning ||
+	    (s->clean_from < end && txn__places_locked(t, s->clean_from, end, false)))
 		return;
 	err = w.stage > STAGE_CLOSED ? walk(&w, s->clean_from, end, from) : ERR_CORRUPT;
 	if (err)

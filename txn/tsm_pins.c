@@ -418,7 +418,7 @@ int txn__pins_adopt(struct tsm *t, struct slice parcel)
 	if (err)
 		return err;
 	for (uint32_t i = theirs.count; i-- > 0 && l->count < TSM_PINS_MAX;) {
-		struct tsm_pin p = {.id = theirs.items[i].id, .stamp = theirs.items[i].stamp, .dirty = true};
+		struct tsm_pin p = {theirs.items[i].id, theirs.items[i].stamp, .dirty = true};
 
 		if (p.stamp >= t->last ||
 		    (l->count > 0 && (p.id >= l->items[0].id || p.stamp >= l->items[0].stamp)))

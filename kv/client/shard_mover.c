@@ -1,4 +1,4 @@
-#include "kv/client/shard_mover.h"
+#include "kv/shard_mover.h"
 
 #include "base/err.h"
 #include "base/u64.h"

@@ -5,7 +5,6 @@
 
 #include <uthash.h>
 
-#include "kv/client/shard_mover.h"
 #include "kv/node/datadir.h"
 #include "kv/node/node.h"
 #include "kv/node/node_apply.h"
@@ -22,6 +21,7 @@
 #include "kv/node/node_status.h"
 #include "kv/node/node_transfer.h"
 #include "kv/replica/replica.h"
+#include "kv/shard_mover.h"
 #include "kv/wire.h"
 #include "net/net.h"
 

@@ -196,7 +196,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	if (!err)
 		err = cannot_take(r, command.len, adds_data);
 	if (!err && r->state_epoch.level < KV_LEVEL_LARGE &&
-	    (tsm_command_is_large(command) || tsm_command_is_pin(command) || tsm_command_is_move(command)))
+	    (tsm_command_is_large(command) || tsm_command_is_pin(command) ||
+	     tsm_command_is_move(command)))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY; /* it may not have applied the level yet */
 	if (!err) {
 		cmd = command_new(COMMAND_CLIENT, command);

@@ -118,8 +118,8 @@ static int search(struct search *s, struct buf *reply, struct buf *papers)
 	return s->verdict;
 }
 
-static int send_frame(const struct kv_steer_route *route, const struct kv_steer_frame *f, uint64_t step_ns,
-		struct buf *answer, struct msg *m)
+static int send_frame(const struct kv_steer_route *route, const struct kv_steer_frame *f,
+		      uint64_t step_ns, struct buf *answer, struct msg *m)
 {
 	struct search s = {.route = route, .frame = f, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
 	struct buf reply = BUF_INIT;

@@ -19,7 +19,7 @@
 #include "serve/serve_wire.h"
 #include "tests/fuzz/fuzz_txn.h"
 #include "tests/lib/lease_text.h"
-#include "tests/lib/txn_hand.h"
+#include "tests/lib/txn_movers.h"
 #include "tools/backup/backup_internal.h"
 
 static const char *root;
@@ -532,6 +532,31 @@ static void reshaped_rosters(void)
 	seed("kv_roster", -1, &b);
 }
 
+static void pages(void)
+{
+	struct buf b = BUF_INIT;
+	struct dec d;
+
+	txm_setup();
+	txm_vacate_target();
+	for (unsigned i = 0; i < 2; i++) {
+		(void)txm_put(txm.source, txm_key(TXM_FROM, 'T', "a"), "value");
+		(void)txm_put(txm.source, txm_key(TXM_FROM, TXN_KEY_KIND_BLOCK, "a"), "block");
+		(void)txm_put(txm.source, txm_key(TXM_FROM, TXN_KEY_KIND_BLOCK, "b"), i ? NULL : "gone");
+		txm_pin(i + 1, false);
+	}
+	txm_begin();
+	fuzz_put_item(&b, txm.source->is.parcel);
+	while (txm_read_page() == 0 && !txm.page.empty && txm_tell(TSM_MOVE_IMPORT) == 0) {
+		dec_init(&d, txm.page.bytes);
+		(void)dec_bytes(&d, SIZE_MAX);
+		(void)dec_bytes(&d, SIZE_MAX);
+		fuzz_put_item(&b, dec_rest(&d));
+	}
+	seed("tsm_move", -1, &b);
+	txm_teardown();
+}
+
 int main(int argc, char **argv)
 {
 	if (argc != 2) {
@@ -558,5 +583,6 @@ int main(int argc, char **argv)
 	scrubs();
 	manifests();
 	reshaped_rosters();
+	pages();
 	return 0;
 }

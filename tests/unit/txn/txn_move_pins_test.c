@@ -14,8 +14,9 @@ static struct slice block(const char *name)
 
 static uint64_t kept(const struct txm_group *g)
 {
-	return txn_mem_count(g->h.mem[0], TXN_TABLE_HISTORY) + txn_mem_count(g->h.mem[0], TXN_TABLE_COPIES) +
-	       g->h.tsm[0]->pins.bytes + g->h.tsm[0]->pins.hidden;
+	return txn_mem_count(g->h.mem[0], TXN_TABLE_HISTORY) +
+	       txn_mem_count(g->h.mem[0], TXN_TABLE_COPIES) + g->h.tsm[0]->pins.bytes +
+	       g->h.tsm[0]->pins.hidden;
 }
 
 static void move(void)

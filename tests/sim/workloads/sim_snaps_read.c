@@ -168,7 +168,7 @@ static int noting_exec(struct txn_executor *x, const struct txn_mini *m, struct 
 	struct noting *n = container_of(x, struct noting, pinned.executor);
 	int err = n->err ? n->err : n->exec(x, m, r);
 
-	if (err != ERR_CONDITION)
+	if (err != ERR_CONDITION && err != ERR_ELSEWHERE) /* the map has just changed */
 		n->err = err;
 	return err;
 }

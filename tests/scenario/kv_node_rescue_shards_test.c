@@ -1,6 +1,6 @@
 /* Real nodes are rescued after their groups and shards have changed, and amid a move. */
 #include "base/err.h"
-#include "kv/client/shard_mover.h"
+#include "kv/shard_mover.h"
 #include "kv/roster/rescue.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"

@@ -73,6 +73,9 @@ static void encode_command(const struct command *c, struct buf *out)
 	case CMD_PIN:
 		tsm_command_pin(out, &c->pin);
 		break;
+	case CMD_MOVE:
+		tsm_command_move(out, &c->move);
+		break;
 	case CMD_DROP:
 		txn__enc_drop(out, c->number, c->index);
 		break;
@@ -109,6 +112,7 @@ static int command(struct slice in, struct buf *out)
 	check = tsm_request_check(in, &client, &sequence, &adds);
 	CHECK(check == 0 || check == ERR_PROTO);
 	CHECK(err == 0 || check != 0);
+	CHECK(tsm_command_place(in) <= TXN_PLACES && tsm_read_place(in) <= TXN_PLACES);
 	CHECK(tsm_command_outline(in, 0, &(struct tsm_outline){0}) == 0 || check != 0);
 	if (err) {
 		CHECK(!tsm_request_several(in));

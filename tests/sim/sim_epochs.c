@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "consensus/paxos_private.h"
 #include "kv/replica/apply_epoch.h"
+#include "kv/replica/store_engine.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
@@ -216,7 +217,7 @@ void sim_epochs_on_start(const struct paxos *p)
 	uint32_t group = p->cfg.group, self = p->cfg.self;
 	struct sim_epoch first = first_epoch(group);
 	bool born = kv_members_have(&first.members, self) || /* or it has a snapshot of slot 0 */
-		    (first.number > 1 && sim_disk_engine_has(n->machine.disk, group, STORE_KEY_EPOCH));
+		    (first.number > 1 && sim_disk_engine_has(n->machine.disk, group, STORE_KEY_RANGES));
 	bool has_state = !has_tombstone(n->machine.disk, group) && (born || p->applied > 0);
 
 	if (births[self] && births[self] != sim_node_identity(n).birth)

@@ -10,6 +10,7 @@
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/world/sim_disk.h"
 
 #define QUIET_NS    (2 * NS_PER_S)
@@ -104,10 +105,17 @@ static void take_steps(void)
 	}
 }
 
-void sim_roster_on_chosen(struct slice bytes)
+/* A new leader may adopt a proposal that another reign has overtaken. Replicas ignore it. */
+void sim_roster_on_chosen(struct slice bytes, paxos_ballot ballot)
 {
-	if (kv_roster_version_of(bytes) <= sim_roster()->version)
-		sim_violation("meta logs roster %" PRIu64 " twice", kv_roster_version_of(bytes));
+	static paxos_ballot reign;
+
+	if (kv_roster_version_of(bytes) <= sim_roster()->version) {
+		if (ballot == reign)
+			sim_violation("meta logs roster %" PRIu64 " twice", kv_roster_version_of(bytes));
+		return;
+	}
+	reign = ballot;
 	if (sim_epoch_latest(0)->number == 1)
 		sim_violation("meta logs a roster before the level");
 	kv_roster_release(&former);
@@ -165,6 +173,8 @@ bool sim_roster_may_damage(const struct sim_node *n)
 
 bool sim_roster_may_miss(const struct sim_node *n)
 {
+	if (!n->damaged && sim_cluster.cfg.members_min == 1 && sim_shards_enabled())
+		return false; /* it may be chosen as the only founder of a group */
 	return n->damaged || !any_set(kv_members_have, sim_node_identity(n).id) ||
 	       sim_roster_may_damage(n);
 }

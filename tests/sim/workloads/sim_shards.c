@@ -273,6 +273,11 @@ void sim_shards_enable(void)
 	plan.old_list_ppm = (uint32_t)sim_below(3) * 500000;
 }
 
+bool sim_shards_enabled(void)
+{
+	return plan.enabled;
+}
+
 bool sim_shards_alone(void)
 {
 	return plan.alone;

@@ -8,6 +8,7 @@
 void sim_shards_enable(void); /* before the cluster starts */
 void sim_shards_start(void);  /* when faults begin; sets their traps too */
 void sim_shards_stop(void);
+bool sim_shards_enabled(void);
 bool sim_shards_alone(void); /* their traps are the only faults of this run, so that many moves end */
 
 #endif

@@ -137,7 +137,8 @@ section_moves() {
 
 # ---- one large shard ----
 
-shard_disk() { du -sm "$PEER_WORK"/data/n*/ 2>/dev/null | cut -f1 | quantile 1; } # of the fullest node
+# Of the fullest node. Its log has a limit of its own, and keeps spare segments.
+shard_disk() { du -sm "$PEER_WORK"/data/n*/engine 2>/dev/null | cut -f1 | quantile 1; }
 shard_memory() { # the largest peak of a node since the last call
 	local file pid
 
@@ -210,7 +211,7 @@ section_shard() {
 		shard_row "during the move" longest_move longest_rest
 		shard_row "a node's peak memory before, MiB" memory_before
 		shard_row "during the move" memory_move memory_before
-		shard_row "a node's disk before, MiB" disk_before
+		shard_row "a node's engine on disk before, MiB" disk_before
 		shard_row "when the move ends" disk_end disk_before
 		shard_row "when the space is back, or after 300 s" disk_after disk_before
 		shard_row "that took, s" return

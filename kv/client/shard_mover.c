@@ -2,7 +2,6 @@
 
 #include "base/err.h"
 #include "base/u64.h"
-#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/tsm.h"
 
@@ -10,9 +9,12 @@
 #define GIVE_UP_NS    (20 * NS_PER_S) /* without progress; the source's journal grows meanwhile */
 #define RETRY_NS      (20 * NS_PER_MS)
 #define POSTPONE_NS   (200 * NS_PER_MS) /* after a freeze that has failed */
+#define LARGE_POLL_NS (1 * NS_PER_S)	/* each FREEZE recalls all leases, also a refused one */
+#define LARGE_WAIT_NS (120 * NS_PER_S)	/* for large commits that have locks in the range */
 #define DRAIN_POLL_NS (1 * NS_PER_MS)
 #define FREEZE_MS     100u /* doubles after each thaw */
 #define DOUBLINGS_MAX 5u
+#define FREEZES_MAX   8u
 #define WINDOW_PAGES  8u /* the backlog must shrink over so many */
 #define GAIN_CHANGES  4u /* of each page, while writers are slowed: half of its blocks */
 #define SLACK_CHANGES 32u /* the blocks of one large write */
@@ -30,9 +32,11 @@ struct run {
 	struct kv_mover *m;
 	struct answer source, target;
 	uint64_t progress_ns, pace_ns;
+	uint64_t postponed_ns; /* since when large commits refuse the freeze; or 0 */
 	uint32_t freezes, pages;
 	enum urgency urgency;
 	uint64_t backlog; /* at the beginning of the window */
+	uint64_t least;	  /* backlog since the last freeze */
 	uint64_t ceiling; /* slowed writers wait while the backlog is not below it */
 };
 
@@ -71,9 +75,13 @@ static int tell_plainly(struct run *r, enum tsm_move_op op)
 	return tell(r, op, (struct slice){0});
 }
 
-static void note_progress(struct run *r, size_t copied)
+/* Once the writers are slowed, only a smaller backlog is progress: not all of them can be slowed. */
+static void note_progress(struct run *r, size_t copied, uint64_t backlog)
 {
-	r->progress_ns = now_ns(r);
+	if (r->urgency != SLOWING || backlog < r->least)
+		r->progress_ns = now_ns(r);
+	if (r->urgency == SLOWING)
+		r->least = u64_min(r->least, backlog);
 	if (r->m->progressed)
 		r->m->progressed(r->m, copied);
 }
@@ -101,7 +109,7 @@ static int copy_page(struct run *r, struct tsm_page *page)
 	if (!err && r->target.is.move.state != TSM_MOVE_TAKING)
 		err = ERR_STALE;
 	if (!err && !page->empty)
-		note_progress(r, page->bytes.len);
+		note_progress(r, page->bytes.len, page->backlog);
 	buf_release(&request);
 	buf_release(&reply);
 	return err;
@@ -135,26 +143,50 @@ static int keep_up(struct run *r, const struct tsm_page *page)
 	r->m->slows = r->urgency == SLOWING && page->backlog >= r->ceiling && r->pages % TURN_PAGES != 0;
 	if (r->urgency != PACED || r->m->rate == 0)
 		return 0;
-	r->pace_ns = (r->pace_ns > now ? r->pace_ns : now) + page->bytes.len * NS_PER_S / r->m->rate;
+	r->pace_ns = u64_max(r->pace_ns + page->bytes.len * NS_PER_S / r->m->rate, now);
 	r->progress_ns = r->pace_ns;
 	return pace(r);
 }
 
 /* ---- the switch ---- */
 
-/* Until the source has given the range, or has thawed. */
-static int freeze(struct run *r)
+/* Clients find the range again only when meta has published the map. */
+static int ask_meta(struct run *r)
 {
-	struct tsm_page page;
-	int err = tell_plainly(r, TSM_MOVE_FREEZE);
+	struct buf request = BUF_INIT, reply = BUF_INIT;
+	struct slice body = {0};
+	bool unknown = false;
+	int err;
 
-	r->m->slows = false;
-	if (err == ERR_BUSY) /* a large commit has locks there */
-		r->progress_ns = now_ns(r);
-	r->freezes += !err;
+	tsm_read_at(&request, 0, body);
+	buf_must(&request);
+	err = kv__call_group(r->c, 0, KV_READ, buf_slice(&request), now_ns(r) + CALL_NS, &unknown,
+			     &reply, &body);
+	buf_release(&request);
+	buf_release(&reply);
+	return err;
+}
+
+static int postpone(struct run *r)
+{
+	if (!r->postponed_ns)
+		r->postponed_ns = now_ns(r);
+	if (now_ns(r) - r->postponed_ns >= LARGE_WAIT_NS)
+		r->m->why = ERR_TIMEOUT;
+	r->progress_ns = now_ns(r);
+	return fiber_sleep(LARGE_POLL_NS);
+}
+
+/* Until the source has given the range, or has thawed. A GIVE that comes too early tells which. */
+static int drain(struct run *r)
+{
+	uint64_t thaw_ns = now_ns(r) + FREEZE_MS * NS_PER_MS;
+	struct tsm_page page;
+	int err = 0;
+
 	while (!err && r->source.is.move.state == TSM_MOVE_FROZEN) {
 		err = copy_page(r, &page);
-		if (err || page.backlog > 0)
+		if (err || (page.backlog > 0 && now_ns(r) < thaw_ns))
 			continue;
 		err = tell(r, TSM_MOVE_GIVE, r->target.is.position);
 		if (!err && r->source.is.move.state == TSM_MOVE_FROZEN)
@@ -162,9 +194,22 @@ static int freeze(struct run *r)
 	}
 	if (r->source.is.move.state == TSM_MOVE_FROZEN)
 		(void)tell_plainly(r, TSM_MOVE_THAW);
-	if (r->source.is.move.state == TSM_MOVE_GIVING && (!err || err == ERR_BUSY))
-		err = fiber_sleep(POSTPONE_NS);
 	return err;
+}
+
+static int freeze(struct run *r)
+{
+	int err = ask_meta(r);
+
+	if (!err)
+		err = tell_plainly(r, TSM_MOVE_FREEZE);
+	r->m->slows = false;
+	r->least = UINT64_MAX;
+	if (err)
+		return err == ERR_BUSY ? postpone(r) : err;
+	r->freezes++;
+	err = drain(r);
+	return err || r->source.is.move.state != TSM_MOVE_GIVING ? err : fiber_sleep(POSTPONE_NS);
 }
 
 static int give(struct run *r)
@@ -202,7 +247,7 @@ static int wind_up(struct run *r)
 
 	if (err || !(r->source.is.move.cleaning || (aborted && r->target.is.move.cleaning)))
 		return err;
-	note_progress(r, 0);
+	note_progress(r, 0, 0);
 	return ERR_BUSY;
 }
 
@@ -210,7 +255,7 @@ static void judge(struct run *r, int err)
 {
 	if (err == ERR_NOSPACE || err == ERR_WRONG_SHARD || err == ERR_PROTO || err == ERR_LEVEL)
 		r->m->why = err;
-	else if (now_ns(r) >= r->progress_ns + GIVE_UP_NS)
+	else if (now_ns(r) >= r->progress_ns + GIVE_UP_NS || r->freezes >= FREEZES_MAX)
 		r->m->why = ERR_TIMEOUT;
 }
 
@@ -241,11 +286,12 @@ static int step(struct run *r, bool undo, bool ask)
 
 int kv_shard_move(struct kv_client *c, struct kv_mover *m)
 {
-	struct run r = {.c = c, .m = m, .backlog = UINT64_MAX, .ceiling = UINT64_MAX};
+	struct run r = {.c = c, .m = m, .backlog = UINT64_MAX, .least = UINT64_MAX,
+			.ceiling = UINT64_MAX};
 	enum kv_mover_wish wish;
 	int err = ERR_BUSY;
 
-	r.progress_ns = now_ns(&r);
+	r.progress_ns = r.pace_ns = now_ns(&r);
 	while ((wish = m->wish(m)) != KV_MOVER_STOP) {
 		err = step(&r, wish == KV_MOVER_UNDO || m->why, err != 0);
 		if (!err && is_over(&r) && (err = wind_up(&r)) == 0)

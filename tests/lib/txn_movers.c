@@ -111,6 +111,7 @@ struct buf txm_request(struct txm_group *g, uint64_t lock, bool lock_only)
 	struct txn_part part = {.group = g->h.cfg.group, .body = txh_part(&txm.m)};
 	struct tsm_request q = {.client = TXM_CLIENT,
 				.sequence = ++txm.sequence,
+				.mark = txm.mark,
 				.home = txm.m.mut_count ? txm.m.muts[0].key : txm.m.reads[0].key,
 				.parts = &part,
 				.part_count = 1,
@@ -159,6 +160,19 @@ int txm_prepare(struct txm_group *g, uint64_t sequence)
 	(void)txm_apply(g, txh_prepare(txn_id_of(TXM_CLIENT + 1, sequence), OTHER, 0, false, &txm.m));
 	txn_mini_reset(&txm.m);
 	return txh_last_message(&g->h, MSG_VOTE, &vote) ? status_of(vote.body) : 1;
+}
+
+int txm_piece(uint64_t sequence)
+{
+	struct buf part, b = BUF_INIT;
+
+	txn_put(&txm.m, txm_key(TXM_FROM, 'T', sequence % 2 ? "odd" : "even"), slice_str("large"));
+	part = txh_part(&txm.m);
+	tsm_command_piece(&b, &(struct tsm_large){.client = TXM_CLIENT + 2, .sequence = 100}, sequence,
+			  buf_slice(&part));
+	txn_mini_reset(&txm.m);
+	buf_release(&part);
+	return txm_apply(txm.source, b);
 }
 
 void txm_commit(struct txm_group *g, uint64_t sequence)

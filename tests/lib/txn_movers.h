@@ -20,7 +20,7 @@ struct txm_group {
 
 struct txm {
 	struct txm_group groups[3], *meta, *source, *target;
-	uint64_t id, sequence;
+	uint64_t id, sequence, mark;
 	uint64_t stamp; /* of the last vote, or of the last answer to HOLD */
 	struct txn_mini m;
 	struct txn_result r;
@@ -43,6 +43,7 @@ int txm_prepare(struct txm_group *g, uint64_t sequence);
 int txm_read(struct txm_group *g, uint64_t pin); /* into txm.r; @pin 0: now */
 
 int txm_put(struct txm_group *g, struct slice key, const char *value); /* NULL: deletes */
+int txm_piece(uint64_t sequence); /* for the source, of the large commit 100 */
 void txm_commit(struct txm_group *g, uint64_t sequence);
 void txm_check_value(struct txm_group *g, uint64_t pin, struct slice key, const char *want);
 int txm_pin_command(struct txm_group *g, enum tsm_pin_op op, uint64_t id, uint64_t number);

@@ -222,26 +222,13 @@ static void every_leader_thaws_a_freeze_that_lasts(void)
 	check_give(TSM_MOVE_GIVING);
 }
 
-static int piece(uint64_t sequence)
-{
-	struct buf part, b = BUF_INIT;
-
-	txn_put(&txm.m, key(sequence % 2 ? "odd" : "even"), slice_str("large"));
-	part = txh_part(&txm.m);
-	tsm_command_piece(&b, &(struct tsm_large){.client = TXM_CLIENT, .sequence = 100}, sequence,
-			  buf_slice(&part));
-	txn_mini_reset(&txm.m);
-	buf_release(&part);
-	return txm_apply(S, b);
-}
-
 static void a_freeze_and_a_large_commit_exclude_each_other(void)
 {
 	txm_begin();
 	CHECK_OK(txm_tell(TSM_MOVE_FREEZE));
-	CHECK_ERR(piece(102), ERR_BUSY);
+	CHECK_ERR(txm_piece(102), ERR_BUSY);
 	CHECK_OK(txm_tell(TSM_MOVE_THAW));
-	CHECK_OK(piece(103));
+	CHECK_OK(txm_piece(103));
 	CHECK_ERR(txm_tell(TSM_MOVE_FREEZE), ERR_BUSY);
 }
 

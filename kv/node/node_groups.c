@@ -191,7 +191,9 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 
 	for (uint32_t i = 0; !err && i < n->group_count; i++)
 		err = start_group(n->list[i], m);
-	return err ? err : kv__rescue_load(n, m);
+	if (!err)
+		kv__rescue_restrain(n);
+	return err;
 }
 
 /* ---- births (README.md, "New groups") ---- */
@@ -219,9 +221,9 @@ static void start_born(struct birth *b)
 
 	CHECK(g->id == n->group_count);
 	n->list[n->group_count++] = g;
+	kv__peers_add_group(n);
 	if (b->err || make_replica(g, &b->m) != 0 || start_group(g, &b->m) != 0)
 		logger_die("%s", b->m.text);
-	kv__peers_add_group(n);
 	if (n->rescue.halted_below)
 		kv_replica_halt(g->replica, n->rescue.halted_below, &t);
 	if (n->fenced)

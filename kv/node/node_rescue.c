@@ -48,10 +48,7 @@ int kv__rescue_load(struct kv_node *n, struct msg *m)
 			err = msg_set(m, ERR_CORRUPT, "%s/" HALT ": malformed", n->dir.path);
 	}
 	buf_release(&b);
-	if (err && err != ERR_NOT_FOUND)
-		return err;
-	kv__rescue_restrain(n);
-	return 0;
+	return err == ERR_NOT_FOUND ? 0 : err;
 }
 
 /* The mark comes first: an older program would not know that it is halted. */

@@ -1,7 +1,9 @@
 /* Real nodes are rescued after their groups and shards have changed, and amid a move. */
+#include <stdio.h>
+
 #include "base/err.h"
-#include "kv/shard_mover.h"
 #include "kv/roster/rescue.h"
+#include "kv/shard_mover.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
@@ -263,9 +265,62 @@ static void a_stale_source_gives_its_shard_up(void)
 	kvf_close(&f);
 }
 
+static bool tells_version(struct kvf *k, void *ctx)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_papers papers;
+	bool told = kvf_call(k, 1, KV_PAPERS, (struct slice){0}, NS_PER_S, &reply, NULL) == 0 &&
+		    kv_papers_decode(buf_slice(&reply), &papers) == 0;
+
+	if (told)
+		*(uint64_t *)ctx = kv_roster_version_of(papers.roster);
+	buf_release(&reply);
+	return told;
+}
+
+static uint64_t roster_version(void)
+{
+	uint64_t version = 0;
+
+	CHECK_TRUE(kvf_wait(&f, tells_version, &version));
+	return version;
+}
+
+/* An older file stands for a roster that meta applies while the node is halted. */
+static void halted_story(struct kvf *k)
+{
+	char file[256], older[256];
+	uint64_t newest;
+
+	begin(2);
+	snprintf(file, sizeof(file), "%s/roster", f.nodes[1].dir);
+	snprintf(older, sizeof(older), "%s/older", f.root);
+	kvf_copy(file, older);
+	steer((struct kv_steer){KV_STEER_SPLIT, .number = 1, .to = SHARD_END});
+	CHECK_TRUE(kvf_wait_equal(k, 0));
+	newest = roster_version();
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	doomed_founding = 1;
+	(void)rescue();
+	doomed_founding = 0;
+	kvf_kill(k, 1);
+	kvf_copy(older, file);
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_TRUE(roster_version() < newest);
+}
+
+static void a_halted_node_takes_no_roster_from_metas_state(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, halted_story);
+	kvf_close(&f);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_leftover_replaces_a_lost_target),
 	CHECK_TEST(a_stale_source_gives_its_shard_up),
+	CHECK_TEST(a_halted_node_takes_no_roster_from_metas_state),
 };
 
 CHECK_MAIN(tests)

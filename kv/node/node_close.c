@@ -16,7 +16,7 @@ void kv__close_note(struct kv_node *n, struct kv_caller *c, struct slice command
 		is_command = kv_leased_decode(command, &q, &command) == 0 && q.op == KV_LEASED_EXEC;
 	if (!is_command || !conn || tsm_command_outline(command, 0, &o) != 0)
 		return;
-	if (o.kind == TSM_REQUEST && o.client)
+	if (o.kind == TSM_REQUEST && o.client > conn->client) /* a late one may be of a lost session */
 		conn->client = o.client;
 	else if (o.kind == TSM_CLOSE && c->type == KV_ADMIN && o.client != conn->client)
 		c->closes = o.client;

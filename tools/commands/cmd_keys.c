@@ -9,7 +9,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 
-#define MANY_LIMITS "too big: at most 64 keys and 1 MiB of values together"
+#define MANY_LIMITS "too big: at most 64 keys in 32 groups, and 1 MiB of values together"
 
 static const char help_mget[] =
 	"usage: paxfs mget KEY...\n\n"

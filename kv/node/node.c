@@ -241,7 +241,7 @@ static int recover(struct kv_node *n, struct msg *m)
 		err = kv__groups_make(n, m);
 	if (!err && n->has_layout)
 		err = kv__rescue_load(n, m);
-	if (!err && n->has_layout && !kv__is_halted(n)) /* the rescue may have planned without that one */
+	if (!err && n->has_layout && !kv__is_halted(n)) /* the rescue may have planned without it */
 		err = kv__roster_load_meta(n, m);
 	if (!err)
 		err = open_log(n, m);

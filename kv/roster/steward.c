@@ -159,6 +159,19 @@ static void note_owner(const struct kv_steward *s, struct kv_access *a)
 	a->owner = s->cfg.owner;
 }
 
+/* A group that is born on lost nodes never gets a leader. The survey drops a silent node soon. */
+static bool founders_answer(const struct kv_steward *s, const struct kv_roster *next)
+{
+	for (uint32_t group = s->cfg.roster->group_count; group < next->group_count; group++) {
+		const struct kv_members *founders = &next->groups[group].founders;
+
+		for (uint32_t i = 0; i < founders->count; i++)
+			if (steward__silence(s, founders->ids[i]) > KV_POLL_NS + KV_POLL_NS / 4)
+				return false;
+	}
+	return true;
+}
+
 /* Proposes @next if it differs from the roster. 0: it does not; ERR_BUSY: it is under way. */
 static int record(struct kv_steward *s, struct kv_roster *next, struct msg *m)
 {
@@ -166,6 +179,8 @@ static int record(struct kv_steward *s, struct kv_roster *next, struct msg *m)
 	int err = 0;
 
 	CHECK(!is_writing(s));
+	if (!founders_answer(s, next))
+		return msg_set(m, ERR_BUSY, "a node has just fallen silent: try again");
 	/* In a closed store, the option of one node gives no rights on the machines of others. */
 	if (s->cfg.has_owner && next->level > 1 && s->cfg.roster->access.door != KV_DOOR_CLOSED)
 		note_owner(s, &next->access);

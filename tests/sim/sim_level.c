@@ -85,6 +85,17 @@ SIM_WRAP(int, kv_steer_decode, (struct slice in, struct kv_steer *out))
 	return err;
 }
 
+SIM_WRAP(void, kv__roster_offer, (struct kv_node *n, struct slice bytes))
+{
+	struct kv_roster r = {0};
+	bool unreadable = ((const struct sim_node *)sim_self()->user)->level_2 &&
+			  kv_roster_decode(bytes, &r) == 0 && r.reshaped;
+
+	kv_roster_release(&r);
+	if (!unreadable)
+		__real_kv__roster_offer(n, bytes);
+}
+
 static bool has_mark(struct slice greeting)
 {
 	struct kv_hello h = {0};

@@ -83,6 +83,19 @@ static void tell(enum kv_steer_op op)
 	ask((struct kv_steer){.op = op, .group = 1, .move = pw.roster.moves->id});
 }
 
+static void no_group_is_born_on_nodes_that_have_missed_a_poll(void)
+{
+	struct kv_steer q = {.op = KV_STEER_GROUPS, .number = 3};
+
+	begin();
+	now_ns += 2 * NS_PER_S;
+	CHECK_INT_EQ(kv_steward_steer(steward, &q, now_ns, NULL), ERR_BUSY);
+	CHECK_INT_EQ(pw.roster.group_count, 3);
+	second();
+	CHECK_INT_EQ(kv_steward_steer(steward, &q, now_ns, NULL), ERR_BUSY);
+	CHECK_INT_EQ(pw.roster.group_count, 4);
+}
+
 static void a_repair_undoes_a_move(void)
 {
 	begin_moving();
@@ -138,6 +151,7 @@ static void a_hold_ends_five_minutes_after_the_last_change(void)
 }
 
 static const struct check_test tests[] = {
+	CHECK_TEST(no_group_is_born_on_nodes_that_have_missed_a_poll),
 	CHECK_TEST(a_repair_undoes_a_move),
 	CHECK_TEST(a_full_member_of_the_target_undoes_it),
 	CHECK_TEST(failed_moves_come_less_and_less_often),

@@ -201,8 +201,7 @@ void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
 	struct kv_steer q;
 	int err = check_request(n, body, &q, &m);
 
-	if (!err && conn->identity.role != KV_ROLE_NODE &&
-	    (q.op == KV_STEER_JOIN || q.op == KV_STEER_SWITCHED || q.op == KV_STEER_ENDED)) {
+	if (!err && q.op == KV_STEER_JOIN && conn->identity.role != KV_ROLE_NODE) {
 		kv__refuse(n, c, KV_REFUSED_ROLE);
 		return;
 	}

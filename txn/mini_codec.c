@@ -421,7 +421,9 @@ struct slice txn__part_first_key(struct slice body)
 	for (unsigned i = 0; i < 5; i++) /* three counts, kind, index */
 		(void)dec_u64(&d);
 	key = dec_key(&d);
-	return d.err || flags >= PART_AT_PIN ? (struct slice){0} : key;
+	if (d.err || flags >= PART_AT_PIN)
+		key.len = 0;
+	return key;
 }
 
 void txn__part_release(struct part *p)

@@ -39,7 +39,7 @@ static void assign(struct txn_store *s, uint32_t from, uint32_t to, bool owned)
 
 static bool owns_any(struct txn_store *s)
 {
-	return memchr(owned_by(s), true, TXM_PLACES) != NULL;
+	return memchr(owned_by(s), 1, TXM_PLACES) != NULL;
 }
 
 static void assign_both(struct txm_group *g, uint32_t from, uint32_t to, bool owned)

@@ -342,8 +342,8 @@ static void the_last_copy_is_the_heir_even_if_damaged(void)
 {
 	struct kv_remains none = {0}, sound = {.sound = true, .commit = 5};
 	struct kv_remains damaged = {.sound = true, .damaged = true, .commit = 9};
-	struct kv_survivor two[] = {{.look.node = 3, .remains = &none},
-				    {.look.node = 4, .remains = &damaged}};
+	struct kv_survivor two[] = {{.look.node = 3, .remains = &none, .group_count = 1},
+				    {.look.node = 4, .remains = &damaged, .group_count = 1}};
 	struct kv_rescue r = {.survivors = two,
 			      .survivor_count = 2,
 			      .groups = &(struct kv_rescue_group){0},

@@ -5,6 +5,7 @@
  *  - at most one replica of a group holds a valid lease at any moment;
  *  - no node whose disk was left alone starts with less than it had acknowledged or promised.
  */
+#include "kv/node/node_internal.h"
 #include "tests/sim/sim_watch.h"
 
 #include "base/check.h"
@@ -49,6 +50,7 @@ struct group {
 	uint64_t acked[NODES_MAX]; /* by node: slots that it said were on its disk, */
 	uint64_t acked_epoch[NODES_MAX];
 	paxos_ballot promised[NODES_MAX];
+	uint64_t lost[NODES_MAX];  /* the highest of them that was gone at a start */
 	uint64_t heard[NODES_MAX]; /* of those slots, what has reached another node */
 };
 
@@ -106,9 +108,15 @@ void __wrap_paxos_free(struct paxos *p);
 int __real_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up);
 int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_update *up);
 
+/* A state that it has installed since may hold the lost slots, before anybody could tell it. */
 bool sim_watch_forgot(const struct sim_node *n)
 {
-	return forgot[sim_node_identity(n).id];
+	uint32_t id = sim_node_identity(n).id;
+
+	for (uint32_t i = 0; n->kv && i < n->kv->group_count; i++)
+		if (groups[i].lost[id] > n->kv->list[i]->installed)
+			return true;
+	return forgot[id];
 }
 
 uint64_t sim_watch_answered_ns(const struct sim_node *n)
@@ -140,7 +148,7 @@ static void leave_epoch(const struct paxos *p, uint64_t now_in)
 
 static void check_memory(const struct paxos *p)
 {
-	const struct group *g = &groups[p->cfg.group];
+	struct group *g = &groups[p->cfg.group];
 	uint64_t last = p->window.last > p->applied ? p->window.last : p->applied;
 
 	leave_epoch(p, p->cfg.epoch);
@@ -153,8 +161,9 @@ static void check_memory(const struct paxos *p)
 			      (unsigned long long)g->acked[p->cfg.self],
 			      (unsigned long long)p->promised,
 			      (unsigned long long)g->promised[p->cfg.self]);
-	forgot[p->cfg.self] |= last < u64_min(g->acked[p->cfg.self], g->heard[p->cfg.self]) ||
-			       p->promised < g->promised[p->cfg.self];
+	if (last < u64_min(g->acked[p->cfg.self], g->heard[p->cfg.self]))
+		g->lost[p->cfg.self] = u64_min(g->acked[p->cfg.self], g->heard[p->cfg.self]);
+	forgot[p->cfg.self] |= p->promised < g->promised[p->cfg.self];
 }
 
 /* What a replica answers is what it must never forget. */

@@ -6,7 +6,7 @@
 export CLEANUP=room_cleanup
 
 SIZE=${ROOM_SIZE:-1100m} # an empty store takes half of that
-SOON=20			 # seconds, on a machine that does other things, too
+SOON=60			 # seconds, on a machine that does other things, too
 
 room_cleanup() {
 	set +e

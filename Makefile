@@ -5,11 +5,12 @@ JOBS ?= $(shell nproc 2>/dev/null || echo 2)
 PREFIX ?= /usr/local
 DESTDIR ?=
 VERSION := $(shell sed -n 's/^.define PAXFS_VERSION "\(.*\)"/\1/p' base/version.h)
-# For `up` and `down`. NODES and GROUPS: 3 and 16 for a new store, then what it has.
+# For `up` and `down`. NODES, GROUPS and MOUNT_OPTIONS: 3, 16 and none for a new store, then what it has.
 DATA ?= ./run/data
 MNT ?= ./run/mnt
 NODES ?=
 GROUPS ?=
+MOUNT_OPTIONS ?=
 ifeq ($(origin CC),default)
 CC := gcc
 endif
@@ -195,11 +196,11 @@ deps: ## Install missing Debian packages (asks sudo when not root)
 	@./deps.sh
 
 # It calls make again: libraries that were just installed are looked up when a Makefile is read.
-up: ## Start NODES=3 nodes, GROUPS=16 groups in DATA=dir, mounted at MNT=dir (sudo make up)
+up: ## Start NODES=3 nodes, GROUPS=16 groups in DATA=dir, mounted at MNT=dir with MOUNT_OPTIONS=a,b (sudo make up)
 	@./deps.sh build
 	@$(GIVE_BACK) $(MAKE) --no-print-directory -j$(JOBS) BUILD=$(BUILD) all
 	@$(BUILD)/paxfs local up --data $(DATA) --mount $(MNT) $(if $(NODES),--nodes $(NODES)) \
-		$(if $(GROUPS),--groups $(GROUPS))
+		$(if $(GROUPS),--groups $(GROUPS)) $(if $(MOUNT_OPTIONS),--mount-options '$(MOUNT_OPTIONS)')
 
 down: ## Unmount and stop what `make up` started; the data stays
 	@$(BUILD)/paxfs local down --data $(DATA)

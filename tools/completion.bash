@@ -65,7 +65,7 @@ _paxfs_shards() {
 # The value of option $prev: false if $prev takes none.
 _paxfs_value() {
 	case $command:$prev in
-	mount:-o | mount:--options | node:--mount-options) _paxfs_mount_options ;;
+	mount:-o | mount:--options | *:--mount-options) _paxfs_mount_options ;;
 	*:-o | *:--output) _paxfs_words 'text json' ;;
 	*:--data | *:--mount | local:-d | local:-m | node:-d | txn:-m) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;

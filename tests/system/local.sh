@@ -55,6 +55,33 @@ test_other_numbers_and_mount_points_are_refused() {
 	says 'not empty' "$PAXFS" local up --data "$T/data" --mount "$T/full"
 	"$PAXFS" local up --data "$T/data" | grep "mounted at $MNT"
 }
+options_on() { # options_on NODES
+	local data=$T/options$1 at=$T/options$1.mnt
+	local up=("$PAXFS" local up --data "$data" --mount "$at" --nodes "$1" --groups 1)
+	local down=("$PAXFS" local down --data "$data")
+
+	says 'unknown mount option "nonsense"' "${up[@]}" --mount-options noexec,nonsense
+	says 'chooses the mount options metrics' "${up[@]}" --mount-options metrics=127.0.0.1:0
+	[ ! -e "$data" ]
+	says 'add --mount' "$PAXFS" local up --data "$data" --mount-options noexec
+	"${up[@]}" --mount-options noexec,noatime | grep 'mounted at .* with noexec,noatime$'
+	"${up[@]}" --mount-options noexec,noatime
+	says 'with the options "noexec,noatime".*local down' "${up[@]}" --mount-options ro
+	"${down[@]}"
+	says 'snapshot.*missing' "${up[@]}" --mount-options snapshot=missing
+	if ls "$data"/*.pid; then die "left a process behind"; fi
+	"${up[@]}"
+	findmnt -no OPTIONS "$at" | grep '^rw.*noexec,noatime'
+	"${down[@]}"
+	"${up[@]}" --mount-options defaults
+	findmnt -no OPTIONS "$at" | grep -v noexec
+	"${down[@]}"
+	rm -r "$data"
+}
+test_mount_options_last_until_others_replace_them() {
+	options_on 1
+	options_on 2
+}
 in_new_directory() { # whose store ends with the test
 	mkdir "$T/$1"
 	cd "$T/$1" || return

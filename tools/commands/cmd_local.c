@@ -13,6 +13,7 @@
 
 static const char help[] =
 	"usage: paxfs local up     [--nodes N] [--groups G] [--data DIR] [--mount MNT]\n"
+	"                          [--mount-options O]\n"
 	"       paxfs local down   [--data DIR] [--force]\n"
 	"       paxfs local grow   [--data DIR] [--nodes N]\n"
 	"       paxfs local status [--data DIR] [-o json]\n"
@@ -35,6 +36,8 @@ static const char help[] =
 	"  -m, --mount MNT      mount the store on this directory; later runs mount it\n"
 	"                       there again without this option (default for a new store\n"
 	"                       without --data: ./run/mnt)\n"
+	"      --mount-options O  options of that mount, see mount.paxfs(8); later runs\n"
+	"                       keep them, and `defaults` clears them\n"
 	"  -f, --force          with `down`: neither ask nor wait\n"
 	"  -o, --output FORMAT  with `status`: text (default) or json\n"
 	"  -h, --help           print this summary\n";
@@ -87,7 +90,8 @@ static void advise_up(const struct local_store *s, const json_t *list)
 	for (size_t i = 0; i < json_array_size(list); i++)
 		if (json_is_true(json_object_get(json_array_get(list, i), "frozen")))
 			cli_error(0, "process %lld is frozen by a signal",
-				  json_integer_value(json_object_get(json_array_get(list, i), "pid")));
+				  json_integer_value(
+					  json_object_get(json_array_get(list, i), "pid")));
 	cli_error(0, "not all processes run: use `%s%s local up --data %s`", caller_sudo(), command,
 		  data);
 	mem_free(command);
@@ -140,11 +144,16 @@ static int status(const struct local_args *a)
 
 static int parse(int argc, char **argv, struct local_args *a)
 {
-	static const struct option longs[] = {
-		{"nodes", required_argument, NULL, 'n'}, {"groups", required_argument, NULL, 'g'},
-		{"data", required_argument, NULL, 'd'},	 {"mount", required_argument, NULL, 'm'},
-		{"force", no_argument, NULL, 'f'},	 {"output", required_argument, NULL, 'o'},
-		{"help", no_argument, NULL, 'h'},	 {0}};
+	static const struct option longs[] = {{"nodes", required_argument, NULL, 'n'},
+					      {"groups", required_argument, NULL, 'g'},
+					      {"data", required_argument, NULL, 'd'},
+					      {"mount", required_argument, NULL, 'm'},
+					      {"force", no_argument, NULL, 'f'},
+					      {"output", required_argument, NULL, 'o'},
+					      {"mount-options", required_argument, NULL, 'O'},
+					      {"help", no_argument, NULL, 'h'},
+					      {0}};
+	struct msg m = {""};
 	int c, rc = CLI_OK;
 
 	while (!rc && (c = getopt_long(argc, argv, "n:g:d:m:fo:h", longs, NULL)) != -1) {
@@ -156,6 +165,10 @@ static int parse(int argc, char **argv, struct local_args *a)
 			a->default_mount = NULL;
 		} else if (c == 'm') {
 			a->mount = optarg;
+		} else if (c == 'O') {
+			a->mount_options = optarg;
+			if (local_check_options(optarg, &m) != 0)
+				rc = cli_usage("local", "%s", m.text);
 		} else if (c == 'f') {
 			a->force = true;
 		} else if (c == 'o') {
@@ -180,17 +193,21 @@ int cmd_local(int argc, char **argv)
 	if (rc)
 		return rc - 1;
 	if (optind + 1 != argc)
-		return cli_usage("local", "the first argument must be up, down, grow, status or chown");
+		return cli_usage("local",
+				 "the first argument must be up, down, grow, status or chown");
 	word = argv[optind];
 	if (a.force && !parse_is(word, "down"))
 		return cli_usage("local", "--force works only with `down`");
+	if (a.mount_options && !parse_is(word, "up"))
+		return cli_usage("local", "--mount-options works only with `up`");
 	if (parse_is(word, "up"))
 		return local_up(&a);
 	if (parse_is(word, "grow") && !a.groups && !a.mount)
 		return local_grow(&a);
 	if (a.nodes || a.groups || a.mount)
-		return cli_usage("local", "--nodes, --groups and --mount work only with `up`; `grow` "
-					  "takes --nodes");
+		return cli_usage("local",
+				 "--nodes, --groups and --mount work only with `up`; `grow` "
+				 "takes --nodes");
 	if (parse_is(word, "down"))
 		return local_down(&a);
 	if (parse_is(word, "status"))
@@ -198,5 +215,6 @@ int cmd_local(int argc, char **argv)
 	if (parse_is(word, "chown"))
 		return local_chown(&a);
 	return cli_usage("local",
-			 "the first argument must be up, down, grow, status or chown, not \"%s\"", word);
+			 "the first argument must be up, down, grow, status or chown, not \"%s\"",
+			 word);
 }

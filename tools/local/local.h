@@ -7,6 +7,7 @@
 struct local_args {
 	uint64_t nodes, groups; /* 0: not given */
 	const char *data, *mount;
+	const char *mount_options; /* NULL: those of the last run; "": none */
 	const char *default_mount; /* of a new store without @mount, or NULL */
 	bool json, force;
 };
@@ -20,10 +21,13 @@ int local_chown(const struct local_args *a);
 /* One `up`. */
 struct local_run {
 	struct local_store store;
-	char *old_mount;				      /* of the last run, or NULL; owned */
+	char *old_mount, *old_options; /* of the last run, or NULL; owned */
 	bool mounted, interrupted;
 	uint32_t started[LOCAL_NODES_MAX + 1], started_count; /* ids; 0: the mount */
 };
+void local_run_release(struct local_run *u);
+/* ERR_USAGE for a list that a mount would refuse, or with an option that `up` sets itself. */
+int local_check_options(const char *list, struct msg *m);
 /* Reads or invents the store at @data. Everything that can be refused is refused here, before
  * anything is written or started. @u is zeroed, and to be released whatever the result. */
 int local_prepare(struct local_run *u, const char *data, const struct local_args *a, struct msg *m);

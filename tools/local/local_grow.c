@@ -1,5 +1,5 @@
-/* `paxfs local grow`: more nodes join a local store. Each stands in local.json before it starts, so the
- * next `up` or `grow` goes on after an interruption. */
+/* `paxfs local grow`: more nodes join a local store. Each stands in local.json before it starts, so
+ * the next `up` or `grow` goes on after an interruption. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -36,8 +36,10 @@ static int finish_upgrade(struct steering *s)
 
 	for (uint32_t id = 1; id < NODES_MAX; id++)
 		if (s->census->nodes[id].report.level == 1)
-			return cli_error(CLI_FAILED, "node %u still runs an older paxfs: run `paxfs "
-					 "local down`, and then this command again", id);
+			return cli_error(CLI_FAILED,
+					 "node %u still runs an older paxfs: run `paxfs "
+					 "local down`, and then this command again",
+					 id);
 	s->request = (struct kv_steer){.op = KV_STEER_FINISH, .number = KV_LEVEL_ROSTER};
 	rc = steering_ask(s);
 	if (rc == CLI_OK)
@@ -54,7 +56,8 @@ static int invite(struct steering *s, const struct local_store *store, uint32_t 
 	char *path = local_store_token_path(store, id), token[KV_TOKEN_SIZE];
 	int rc;
 
-	snprintf(pass.name, sizeof(pass.name), "node%u-%u", id, (uint32_t)s->census->roster.version);
+	snprintf(pass.name, sizeof(pass.name), "node%u-%u", id,
+		 (uint32_t)s->census->roster.version);
 	passes_token(&s->census->roster, secret, token);
 	net_secret_free(secret);
 	(void)unlink(path);
@@ -117,8 +120,8 @@ static int look_joined(const struct census *c, const struct local_store *store, 
 	if (c->survey.of[id] || local_store_has_lost(store, id))
 		return CLI_OK;
 	if (!runs)
-		return msg_set(text, CLI_FAILED, "node %u has ended: see %s/n%u.log", id, store->data,
-			       id);
+		return msg_set(text, CLI_FAILED, "node %u has ended: see %s/n%u.log", id,
+			       store->data, id);
 	if (kv_roster_node(&c->roster, id) && kv_roster_node(&c->roster, id)->state == KV_NODE_GONE)
 		return CLI_OK;
 	return msg_set(text, STEERING_GO_ON, "node %u joins", id);
@@ -141,8 +144,10 @@ static int await_shares(struct steering *s)
 
 	for (uint32_t i = 0; rc == CLI_OK && i < r->group_count; i++)
 		if (r->groups[i].members.count < COPIES && r->replicas >= COPIES)
-			rc = cli_error(CLI_FAILED, "group %u still has one copy: it is pinned, or the "
-				       "disk is too full; see `paxfs balance` and `paxfs nodes`", i);
+			rc = cli_error(CLI_FAILED,
+				       "group %u still has one copy: it is pinned, or the "
+				       "disk is too full; see `paxfs balance` and `paxfs nodes`",
+				       i);
 	return rc;
 }
 
@@ -169,8 +174,7 @@ int local_grow(const struct local_args *a)
 		rc = steer(&g, await_shares);
 	if (rc == CLI_OK)
 		local_tell_up(&g.run.store);
-	mem_free(g.run.old_mount);
-	local_store_release(&g.run.store);
+	local_run_release(&g.run);
 	local_store_release(&before);
 	return rc;
 }

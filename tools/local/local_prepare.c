@@ -123,6 +123,7 @@ static int open_or_create(struct local_run *u, const char *data, const struct lo
 	if (err)
 		return err;
 	u->old_mount = s->mount ? mem_must_strdup(s->mount) : NULL;
+	u->old_options = s->mount_options ? mem_must_strdup(s->mount_options) : NULL;
 	local_store_drop_dead_mount(s); /* its mount point could not be looked at */
 	return check_conflicts(s, a, m);
 }
@@ -156,6 +157,42 @@ static int set_mount(struct local_run *u, const char *path, struct msg *m)
 	return ERR_INVAL;
 }
 
+int local_check_options(const char *list, struct msg *m)
+{
+	struct mount_options o;
+	int err;
+
+	mount_options_default(&o, false);
+	err = mount_options_parse(&o, list, m);
+	if (!err && (o.metrics || o.key_file || o.store_owner != KV_NO_UID))
+		err = msg_set(m, ERR_USAGE,
+			      "a local store chooses the mount options metrics, keyfile and "
+			      "store_owner itself");
+	mount_options_release(&o);
+	return err;
+}
+
+/* A mount cannot change its options, and only `down` takes it away from its users. */
+static int set_options(struct local_run *u, const char *list, struct msg *m)
+{
+	struct local_store *s = &u->store;
+
+	if (list && parse_is(list, "defaults"))
+		list = "";
+	if (!list || strcmp(list, s->mount_options ? s->mount_options : "") == 0)
+		return 0;
+	if (!s->mount)
+		return msg_set(m, ERR_INVAL, "--mount-options needs a mount: add --mount MNT");
+	if (u->mounted)
+		return msg_set(m, ERR_INVAL,
+			       "the store is already mounted with the options \"%s\"; to change "
+			       "them, run `paxfs local down` first",
+			       s->mount_options ? s->mount_options : "defaults");
+	mem_free(s->mount_options);
+	s->mount_options = list[0] ? mem_must_strdup(list) : NULL;
+	return 0;
+}
+
 /* Its data, as far as a look at the directories tells. */
 static int check_access(const struct local_store *s, struct msg *m)
 {
@@ -185,10 +222,19 @@ int local_prepare(struct local_run *u, const char *data, const struct local_args
 	u->mounted = local_store_mount_runs(s) && local_store_connection(s) != 0;
 	err = set_mount(u, a->mount, m);
 	if (!err)
+		err = set_options(u, a->mount_options, m);
+	if (!err)
 		err = check_access(s, m);
 	if (!err && s->mount && !u->mounted && local_store_mount_runs(s) && local_store_embedded(s))
 		return 0; /* unmounted, and about to end: looked at again once it has */
 	if (!err && s->mount && !u->mounted)
 		err = mount_check_point(s->mount, m);
 	return err;
+}
+
+void local_run_release(struct local_run *u)
+{
+	mem_free(u->old_mount);
+	mem_free(u->old_options);
+	local_store_release(&u->store);
 }

@@ -112,7 +112,8 @@ void local_store_release(struct local_store *s)
 {
 	mem_free(s->data);
 	mem_free(s->mount);
-	s->data = s->mount = NULL;
+	mem_free(s->mount_options);
+	s->data = s->mount = s->mount_options = NULL;
 }
 
 static int load_nodes(struct local_store *s, const json_t *nodes)
@@ -150,13 +151,20 @@ static uint32_t find_owner(const struct local_store *s, const json_t *root)
 		return st.st_uid;
 	if (found && json_is_false(json_object_get(root, "by_root")))
 		recorded = NULL; /* root has copied or taken a user's store */
-	return json_is_integer(recorded) ? (uint32_t)json_integer_value(recorded) : caller_cred().uid;
+	return json_is_integer(recorded) ? (uint32_t)json_integer_value(recorded)
+					 : caller_cred().uid;
+}
+
+static char *load_text(const json_t *root, const char *key)
+{
+	const char *text = json_string_value(json_object_get(root, key));
+
+	return text && text[0] ? mem_must_strdup(text) : NULL;
 }
 
 int local_store_load(struct local_store *s, const char *data, struct msg *m)
 {
 	char *path = mem_must_printf("%s/local.json", data);
-	const char *mount;
 	char *real;
 	json_error_t je;
 	json_t *root;
@@ -179,8 +187,8 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	real = realpath(data, NULL);
 	s->data = mem_must_strdup(real ? real : data);
 	free(real);
-	mount = json_string_value(json_object_get(root, "mount"));
-	s->mount = mount ? mem_must_strdup(mount) : NULL;
+	s->mount = load_text(root, "mount");
+	s->mount_options = load_text(root, "mount_options");
 	groups = json_integer_value(json_object_get(root, "groups"));
 	if (groups < 1 || groups >= GROUPS_MAX)
 		err = ERR_CORRUPT;
@@ -234,6 +242,8 @@ static json_t *to_json(const struct local_store *s)
 	json_object_set_new(root, "owner", json_integer(s->owner));
 	json_object_set_new(root, "by_root", json_boolean(geteuid() == 0));
 	json_object_set_new(root, "mount", s->mount ? json_string(s->mount) : json_null());
+	if (s->mount_options)
+		json_object_set_new(root, "mount_options", json_string(s->mount_options));
 	json_object_set_new(root, "metrics_port", json_integer(s->mount_metrics_port));
 	if (s->changed)
 		json_object_set_new(root, "embedded", json_boolean(s->embedded));

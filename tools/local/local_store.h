@@ -13,13 +13,14 @@ struct local_node {
 };
 
 struct local_store {
-	char *data;  /* absolute; owned */
-	char *mount; /* absolute, or NULL; owned */
+	char *data;	     /* absolute; owned */
+	char *mount;	     /* absolute, or NULL; owned */
+	char *mount_options; /* never "", or NULL; owned */
 	uint32_t groups;
 	uint16_t mount_metrics_port;
 	uint32_t owner; /* has all rights, as root has */
-	bool changed;  /* it has gained or lost nodes */
-	bool embedded; /* then: the first node's process is from before, and still has the mount */
+	bool changed;	/* it has gained or lost nodes */
+	bool embedded;	/* then: the first node's process is from before, and still has the mount */
 	uint32_t node_count;
 	struct local_node nodes[LOCAL_NODES_MAX];
 };
@@ -39,12 +40,13 @@ char *local_store_endpoints(const struct local_store *s);
 char *local_store_members(const struct local_store *s); /* those of them that know the cluster */
 
 /* Initialises @o for a command on the store at @endpoints, which it takes over. */
-void local_store_options(const struct local_store *s, char *endpoints, struct cli_client_options *o);
+void local_store_options(const struct local_store *s, char *endpoints,
+			 struct cli_client_options *o);
 
 bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file);
-bool local_store_is_marked(const struct local_store *s);		/* so `init` is over */
+bool local_store_is_marked(const struct local_store *s);	     /* so `init` is over */
 bool local_store_has_lost(const struct local_store *s, uint32_t id); /* that node's directory */
-void local_store_change(struct local_store *s);			/* before nodes come or go */
+void local_store_change(struct local_store *s);			     /* before nodes come or go */
 
 /* One node and a mount: one process holds both. */
 static inline bool local_store_embedded(const struct local_store *s)

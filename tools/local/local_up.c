@@ -3,7 +3,7 @@
  * It can end at any point, by a signal or by an error, and be run again. What it needs for that:
  * - local.json is there before the first process is; a process has its pid file before it begins;
  * - a node whose port was never written down is started anew (port 0: the one that it had, if any);
- * - a mount point is kept only once it is mounted.
+ * - a mount point and its options are kept only once it is mounted.
  * Signals that can be caught take back what this run has started. */
 #include <signal.h>
 #include <stdio.h>
@@ -23,8 +23,8 @@
 #include "tools/local/local_metrics.h"
 #include "tools/local/process.h"
 
-#define START_NS (60 * NS_PER_S)
-#define STOP_NS	 (15 * NS_PER_S)
+#define START_NS   (60 * NS_PER_S)
+#define STOP_NS	   (15 * NS_PER_S)
 #define PORT_TRIES 4u /* for metrics; then the process starts without them */
 
 /* ---- processes ---- */
@@ -40,7 +40,8 @@ static int stop_first(const char *pid, struct msg *m)
 }
 
 /* Adds the option for metrics to @argv, which has room for it. */
-static int launch(struct local_store *s, uint32_t id, const char **argv, char line[256], struct msg *m)
+static int launch(struct local_store *s, uint32_t id, const char **argv, char line[256],
+		  struct msg *m)
 {
 	char *pid = local_store_pid_path(s, id), *log = local_store_log_path(s, id), option[64];
 	uint16_t *port = local_metrics_port(s, id), wanted = *port;
@@ -50,14 +51,16 @@ static int launch(struct local_store *s, uint32_t id, const char **argv, char li
 	while (argv[argc])
 		argc++;
 	for (unsigned tries = 1; !err; tries++) {
-		snprintf(option, sizeof(option), "%smetrics=" LOCAL_METRICS, id ? "--" : "-o", *port);
+		snprintf(option, sizeof(option), "%smetrics=" LOCAL_METRICS, id ? "--" : "-o",
+			 *port);
 		argv[argc] = *port ? option : NULL;
 		err = process_start((char *const *)(uintptr_t)argv, log, pid, START_NS, line, m);
 		if (!err || !*port || !strstr(m->text, EXPORTER_FAILED))
 			break;
 		if (*port == wanted || tries == PORT_TRIES)
 			cli_error(0, "%s%.0u: %s; %s", id ? "node " : "mount", id, m->text,
-				  tries < PORT_TRIES ? "trying another port" : "starting without them");
+				  tries < PORT_TRIES ? "trying another port"
+						     : "starting without them");
 		m->text[0] = '\0';
 		*port = 0;
 		err = tries < PORT_TRIES ? local_metrics_move(s, port, m) : local_store_save(s, m);
@@ -71,20 +74,23 @@ static int launch(struct local_store *s, uint32_t id, const char **argv, char li
 static int resume(pid_t pid, uint32_t id, struct msg *m)
 {
 	if (kill(pid, SIGCONT) != 0)
-		return msg_set(m, ERR_ACCESS, "its process is frozen: run `sudo kill -CONT %d`", pid);
+		return msg_set(m, ERR_ACCESS, "its process is frozen: run `sudo kill -CONT %d`",
+			       pid);
 	printf("%s%.0u was frozen, and is resumed\n", id ? "node " : "the mount", id);
 	return 0;
 }
 
 /* The node's own advice is for nodes that are started by hand. */
-static void advise_replacing(const struct local_store *s, uint32_t id, const char *dir, struct msg *m)
+static void advise_replacing(const struct local_store *s, uint32_t id, const char *dir,
+			     struct msg *m)
 {
 	char *advice = strstr(m->text, KV_ADVICE_REPLACE), *endpoints = local_store_members(s);
 	char *command = caller_command(), *data = caller_quoted(s->data), *old = caller_quoted(dir);
 
 	if (advice) {
 		*advice = '\0';
-		cli_error(0, "%s; replace it:\n  %smv %s %s.damaged\n"
+		cli_error(0,
+			  "%s; replace it:\n  %smv %s %s.damaged\n"
 			  "  %s%s local grow --data %s --nodes %u\n"
 			  "  %s nodes replace %u --wait --endpoints %s",
 			  m->text, caller_sudo(), old, old, caller_sudo(), command, data,
@@ -98,8 +104,8 @@ static void advise_replacing(const struct local_store *s, uint32_t id, const cha
 }
 
 /* One that runs is left alone, unless it is of no use: @useful says what only the caller knows. */
-static int start(struct local_run *u, uint32_t id, bool useful, const char **argv,
-		 char line[256], struct msg *m)
+static int start(struct local_run *u, uint32_t id, bool useful, const char **argv, char line[256],
+		 struct msg *m)
 {
 	char *pid = local_store_pid_path(&u->store, id);
 	pid_t runs = process_running(pid);
@@ -130,7 +136,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	char *groups = mem_must_printf("%u", s->groups);
 	char *owner = mem_must_printf("%u:%u", c.uid, c.gid), *members = local_store_members(s);
 	char *token = local_store_token_path(s, n->id), *master = mem_must_printf("%u", s->owner);
-	const char *argv[20] = {
+	const char *argv[22] = {
 		"paxfs",  "node", "--id",     id,
 		"--data", dir,	  "--listen", n->address[0] ? n->address : "127.0.0.1:0"};
 	bool useful = n->address[0] && (n->id != local_store_mounter(s) || u->mounted);
@@ -158,6 +164,8 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	if (n->id == local_store_mounter(s)) {
 		argv[argc++] = "--mount";
 		argv[argc++] = s->mount;
+		argv[argc] = s->mount_options ? "--mount-options" : NULL;
+		argv[argc + 1] = s->mount_options;
 	}
 	err = start(u, n->id, useful, argv, line, m);
 	if (err) {
@@ -179,7 +187,9 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 static int start_mount(struct local_run *u, struct msg *m)
 {
 	char *endpoints = local_store_endpoints(&u->store);
-	char *options = mem_must_printf("store_owner=%u,keyfile=", u->store.owner);
+	const char *more = u->store.mount_options;
+	char *options = mem_must_printf("store_owner=%u,keyfile=%s%s", u->store.owner,
+					more ? "," : "", more ? more : "");
 	const char *argv[9] = {"paxfs", "mount", "-f", endpoints, u->store.mount, "-o", options};
 	int err = start(u, 0, u->mounted, argv, NULL, m);
 
@@ -191,12 +201,14 @@ static int start_mount(struct local_run *u, struct msg *m)
 }
 
 /* The cluster has forgotten it, or has given its id to another node before it could join. */
-static bool has_left(const struct local_store *s, const struct local_node *n, const struct kv_roster *r)
+static bool has_left(const struct local_store *s, const struct local_node *n,
+		     const struct kv_roster *r)
 {
 	const struct kv_roster_node *known = kv_roster_node(r, n->id);
 
-	return known && (known->state == KV_NODE_GONE || (!local_store_node_has(s, n->id, "cluster") &&
-							  strcmp(known->address, n->address) != 0));
+	return known &&
+	       (known->state == KV_NODE_GONE || (!local_store_node_has(s, n->id, "cluster") &&
+						 strcmp(known->address, n->address) != 0));
 }
 
 static void drop_node(struct local_store *s, uint32_t at)
@@ -210,7 +222,8 @@ static void drop_node(struct local_store *s, uint32_t at)
 	if (!err) {
 		local_store_change(s);
 		s->node_count--;
-		memmove(s->nodes + at, s->nodes + at + 1, sizeof(s->nodes[0]) * (s->node_count - at));
+		memmove(s->nodes + at, s->nodes + at + 1,
+			sizeof(s->nodes[0]) * (s->node_count - at));
 		err = local_store_save(s, &m);
 	}
 	if (err)
@@ -233,8 +246,11 @@ static void follow_roster(struct cli_session *cs, struct local_store *s)
 			if (s->node_count > 1 && id != local_store_mounter(s))
 				drop_node(s, i);
 		} else if (local_store_has_lost(s, id)) {
-			cli_error(0, "node %u has lost its directory: restore it, or add a node (`paxfs "
-				  "local grow --nodes N`) and run `paxfs nodes replace %u`", id, id);
+			cli_error(
+				0,
+				"node %u has lost its directory: restore it, or add a node (`paxfs "
+				"local grow --nodes N`) and run `paxfs nodes replace %u`",
+				id, id);
 		}
 	}
 	census_free(c);
@@ -315,7 +331,8 @@ int local_start_all(struct local_run *u, struct msg *m)
 /* The last one first: the mount ends while its store still answers. */
 static void take_back(struct local_run *u)
 {
-	fputs("interrupted: stopping the processes that were started\n", stderr);
+	if (u->interrupted)
+		fputs("interrupted: stopping the processes that were started\n", stderr);
 	while (u->started_count > 0) {
 		char *pid = local_store_pid_path(&u->store, u->started[--u->started_count]);
 
@@ -324,7 +341,7 @@ static void take_back(struct local_run *u)
 	}
 }
 
-/* The next run without --mount is not to meet again what has been refused now. */
+/* The next run without options is not to meet again what has been refused now. */
 static void forget_mount(struct local_run *u)
 {
 	struct msg m = {""};
@@ -333,7 +350,9 @@ static void forget_mount(struct local_run *u)
 		return;
 	mem_free(u->store.mount);
 	u->store.mount = u->old_mount;
-	u->old_mount = NULL;
+	mem_free(u->store.mount_options);
+	u->store.mount_options = u->old_options;
+	u->old_mount = u->old_options = NULL;
 	if (local_store_save(&u->store, &m) != 0)
 		cli_error(0, "%s", m.text);
 }
@@ -376,7 +395,8 @@ void local_tell_up(const struct local_store *s)
 	       s->node_count == 1 ? "" : "s", shape.groups, s->data);
 	printf("  endpoints  %s\n", endpoints);
 	if (s->mount)
-		printf("  mounted at %s\n", s->mount);
+		printf("  mounted at %s%s%s\n", s->mount, s->mount_options ? " with " : "",
+		       s->mount_options ? s->mount_options : "");
 	else
 		printf("  mount it   %s%s local up --data %s --mount %s.mnt\n", sudo, command, data,
 		       data);
@@ -386,7 +406,8 @@ void local_tell_up(const struct local_store *s)
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
 	if (shape.level < KV_LEVEL)
 		printf("the upgrade is unfinished. This enables large transactions, for good:\n"
-		       "  %s%s upgrade --finish --endpoints %s\n", sudo, command, endpoints);
+		       "  %s%s upgrade --finish --endpoints %s\n",
+		       sudo, command, endpoints);
 	local_hint_owner(s);
 	mem_free(endpoints);
 	mem_free(command);
@@ -402,7 +423,7 @@ static int up_locked(const char *data, const struct local_args *a)
 	if (!err) {
 		rc = local_start_all(&u, &m);
 		u.interrupted = u.interrupted || process_interrupted();
-		if (u.interrupted && rc != CLI_OK)
+		if (rc != CLI_OK && (u.interrupted || a->mount_options))
 			take_back(&u);
 		if (rc != CLI_OK && (a->mount || !u.interrupted)) /* else the default mount stays */
 			forget_mount(&u);
@@ -412,8 +433,7 @@ static int up_locked(const char *data, const struct local_args *a)
 		local_tell_up(&u.store);
 	else if (!u.interrupted && m.text[0])
 		cli_error(0, "%s", m.text);
-	mem_free(u.old_mount);
-	local_store_release(&u.store);
+	local_run_release(&u);
 	return rc;
 }
 

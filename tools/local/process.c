@@ -240,7 +240,8 @@ enum process_end process_stop(const char *pid_path, uint64_t timeout_ns,
 
 /* ---- starting ---- */
 
-static void last_log_line(const char *path, char *out, size_t size)
+/* Behind the offset @from. A node whose mount fails says why, and then logs that it stops. */
+static void last_log_line(const char *path, off_t from, char *out, size_t size)
 {
 	char line[MSG_SIZE];
 	FILE *f = fopen(path, "re");
@@ -248,8 +249,10 @@ static void last_log_line(const char *path, char *out, size_t size)
 	out[0] = '\0';
 	if (!f)
 		return;
+	(void)fseeko(f, from, SEEK_SET);
 	while (fgets(line, sizeof(line), f))
-		if (line[0] != '\n')
+		if (line[0] != '\n' &&
+		    !(strstr(line, "Z info ") && strncmp(out, "paxfs: ", 7) == 0))
 			snprintf(out, size, "%.*s", (int)size - 1, line);
 	fclose(f);
 	out[strcspn(out, "\n")] = '\0';
@@ -345,7 +348,8 @@ static void undo_start(pid_t pid, const char *pid_path)
 	unlink(pid_path);
 }
 
-/* A log may name files of the store. Older versions let everybody read it; sudo's caller still may. */
+/* A log may name files of the store. Older versions let everybody read it; sudo's caller still may.
+ */
 static int open_log(const char *path)
 {
 	int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
@@ -366,6 +370,7 @@ int process_start(char *const *argv, const char *log_path, const char *pid_path,
 {
 	int fds[2], err, log = open_log(log_path);
 	char text[256], last[MSG_SIZE - 64];
+	off_t from;
 	pid_t pid;
 
 	if (log < 0)
@@ -374,6 +379,7 @@ int process_start(char *const *argv, const char *log_path, const char *pid_path,
 		close(log);
 		return msg_set(m, ERR_IO, "cannot start a process: %s", strerror(errno));
 	}
+	from = lseek(log, 0, SEEK_END);
 	fflush(NULL);
 	block_signals(SIG_BLOCK); /* the child must not take one in the handler of this program */
 	pid = fork();
@@ -397,7 +403,7 @@ int process_start(char *const *argv, const char *log_path, const char *pid_path,
 		undo_start(pid, pid_path);
 		return msg_set(m, err, "interrupted");
 	}
-	last_log_line(log_path, last, sizeof(last));
+	last_log_line(log_path, from, last, sizeof(last));
 	if (err == ERR_CLOSED) {
 		waitpid(pid, NULL, 0);
 		unlink(pid_path);

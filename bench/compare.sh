@@ -25,6 +25,21 @@ compare_table() { # compare_table PEER...
 	done
 }
 
+# Without the setting, Debian's package would make a database cluster in /var/lib.
+postgres_install() (
+	local setting=/etc/postgresql-common/createcluster.d/paxfs-bench.conf
+
+	[ -z "$(compgen -G '/usr/lib/postgresql/*/bin/initdb')" ] || return 0
+	# shellcheck source=bench/peers/common.sh
+	. "$here/peers/common.sh"
+	packages=(postgresql)
+	echo 'create_main_cluster = false' | install -D -m 644 /dev/stdin $setting
+	(install_packages)
+	set -- $?
+	rm $setting
+	return "$1"
+)
+
 section_fs() {
 	local peer round
 	local -a peers
@@ -34,6 +49,10 @@ section_fs() {
 	need_helper fsbench
 	read -ra peers <<<"$PEERS"
 	peers_install "${peers[@]}"
+	if [[ ${PARTS:-} == *postgres* ]]; then
+		postgres_install >"$T/install.log" 2>&1 || die "PostgreSQL cannot be installed: $(tail -n 1 "$T/install.log")"
+		chmod 711 "$T" # for its user
+	fi
 	mkdir -p "$OUT/fs"
 	rm -f "$OUT"/fs/* "$T/fs.txt"
 	for round in $(seq "$REPS"); do

@@ -3,6 +3,7 @@
 # to DAY_CACHE. The measurement uses no network, and runs no code of the packages.
 
 DAY_CACHE=${DAY_CACHE:-$BUILD/bench-cache}
+DAY_PARTS=${DAY_PARTS:-npm dpkg}
 DAY_NPM=(jest@29.7.0 koa@2.15.3) # with what they need, about 300 packages
 DAY_DEBS=(bash coreutils curl git libc6-dev make openssh-client perl-base rsync tar)
 
@@ -41,8 +42,8 @@ day_measure() { # day_measure PEER
 	mkdir "$dir/project"
 	cp "$DAY_CACHE"/project/package{,-lock}.json "$dir/project"
 	find "$DAY_CACHE"/{npm,debs} -type f -exec cat {} + >/dev/null # into the page cache
-	day_time "$1_npm_ci" day_npm "$dir/project" ci --offline
-	day_time "$1_dpkg_x" day_unpack "$dir/root"
+	[[ $DAY_PARTS != *npm* ]] || day_time "$1_npm_ci" day_npm "$dir/project" ci --offline
+	[[ $DAY_PARTS != *dpkg* ]] || day_time "$1_dpkg_x" day_unpack "$dir/root"
 	peer_down
 }
 

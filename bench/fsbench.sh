@@ -1,9 +1,10 @@
 #!/bin/bash
 # fsbench.sh DIR: the file system benchmark on any directory. Prints lines "name value unit" (see README.md).
 #
-#   PARTS        the parts to run ("meta io tree sqlite git bulk")
+#   PARTS        the parts to run ("meta io dd tree sqlite git bulk"); there are also large and postgres
 #   SCALE        multiplies counts and sizes (1)
 #   FILEMB       MiB of the large file, before SCALE (512)
+#   LARGEMB      MiB of the file of the part large, whatever SCALE is (2048)
 #   COLD         1: drop the machine's page cache for the cold figures; 0: leave them out (1 if allowed)
 #   LIMIT        seconds after which a loop of meta or io ends early (25)
 #   CMD_LIMIT    seconds after which a program such as cp counts as failed (120)
@@ -42,7 +43,7 @@ separate_groups() {
 
 	mkdir "$1/c0"
 	from=$(group_of "$1/c0")
-	for _ in {1..20}; do # a store may have only one group
+	for _ in {1..400}; do # most directories stay near their parent, and a store may have only one group
 		mkdir "$1/x0"
 		to=$(group_of "$1/x0")
 		[ "$to" = "$from" ] || break
@@ -60,6 +61,31 @@ part_meta() {
 
 part_io() {
 	"$FSBENCH_BIN" io "$1"
+}
+
+part_large() {
+	SCALE=1 FILEMB=${LARGEMB:-2048} "$FSBENCH_BIN" io "$1" | sed 's/^/large_/'
+}
+
+scaled() { awk -v count="$1" -v scale="${SCALE:-1}" 'BEGIN { print count * scale < 1 ? 1 : int(count * scale) }'; }
+
+# Small writes may be a hundred times slower than large ones, so dd gets a few seconds, and the rate covers what it wrote.
+part_dd() {
+	local size begin micros bytes
+
+	head -c "$(scaled "${FILEMB:-512}")M" /dev/urandom >"$tmp/noise"
+	for size in 4k 1M; do
+		sync
+		begin=${EPOCHREALTIME/./}
+		timeout --foreground "$(scaled 8)" dd if="$tmp/noise" of="$1/$size" bs=$size status=none ||
+			[ $? -eq 124 ] || die "dd_$size failed"
+		sync "$1/$size"
+		micros=$((${EPOCHREALTIME/./} - begin))
+		bytes=$(stat -c %s "$1/$size")
+		cmp -n "$bytes" "$tmp/noise" "$1/$size" >&2 || die "dd_$size: the file differs"
+		awk -v name="dd_$size" -v bytes="$bytes" -v micros=$micros 'BEGIN { printf "%s %.2f MB/s\n", name, bytes / micros }'
+	done
+	rm "$tmp/noise"
 }
 
 # tar would skip the reading if it wrote to /dev/null.
@@ -86,7 +112,7 @@ part_tree() {
 part_sqlite() {
 	local rows
 
-	rows=$(awk -v scale="${SCALE:-1}" 'BEGIN { print scale < 0.002 ? 1 : int(500 * scale) }')
+	rows=$(scaled 500)
 	{
 		echo "create table t(id integer primary key, v text);"
 		seq -f "begin; insert into t(v) values('value number %g, and some padding to make a row'); commit;" "$rows"
@@ -95,6 +121,37 @@ part_sqlite() {
 	sync
 	timed sqlite sqlite3 "$1/db" <"$tmp/sql" | awk -v rows="$rows" '{ printf "sqlite_tx %.1f tx/s\n", rows / $2 }'
 	[ "$(cat "$tmp/out")" = "$rows" ] || die "sqlite: the table has $(cat "$tmp/out") rows, not $rows"
+}
+
+pg() { # pg PROGRAM ARGUMENT...: PostgreSQL refuses to run as root
+	local programs=(/usr/lib/postgresql/*/bin/"$1") user=()
+
+	[ -x "${programs[-1]}" ] || die "$1 is missing: install the package postgresql"
+	[ "$(id -u)" -ne 0 ] || user=(setpriv --reuid postgres --regid postgres --clear-groups)
+	PGHOST=$tmp/pg "${user[@]}" env -C / timeout --foreground "${CMD_LIMIT:-120}" "${programs[-1]}" "${@:2}" \
+		>"$tmp/out" 2>&1 || die "$1: exit status $? $(tail -n 1 "$tmp/out")"
+}
+
+stop_postgres() {
+	[ ! -e "$dir/postgres/postmaster.pid" ] || pg pg_ctl stop -D "$dir/postgres" -m immediate
+}
+
+# The server listens only on a Unix socket, in a directory that only its user can enter.
+part_postgres() {
+	local clients
+
+	mkdir -m 700 "$tmp/pg"
+	chmod 711 "$dir" "$tmp"
+	[ "$(id -u)" -ne 0 ] || chown postgres: "$1" "$tmp/pg"
+	pg initdb --no-sync -A trust "$1"
+	pg pg_ctl start -D "$1" -l "$tmp/pg/log" -o "-c listen_addresses= -k '$tmp/pg'"
+	pg pgbench -i -s "$(scaled 4)" postgres
+	for clients in 1 4; do
+		sync
+		pg pgbench -c $clients -T "$(scaled 8)" postgres
+		awk -v name="pgbench_c$clients" '$1 == "tps" { printf "%s %.1f tx/s\n", name, $3 }' "$tmp/out"
+	done
+	stop_postgres
 }
 
 part_git() {
@@ -158,9 +215,9 @@ if [ $# -ne 1 ] || [ ! -d "$1" ]; then
 	exit 2
 fi
 [ -x "$FSBENCH_BIN" ] || die "$FSBENCH_BIN is missing: run make helpers"
-read -ra parts <<<"${PARTS:-meta io tree sqlite git bulk}"
+read -ra parts <<<"${PARTS:-meta io dd tree sqlite git bulk}"
 for part in "${parts[@]}"; do
-	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io tree sqlite git bulk)"
+	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io dd tree sqlite git bulk large postgres)"
 done
 if [ -z "${COLD:-}" ] && [ ! -w /proc/sys/vm/drop_caches ]; then
 	echo "fsbench.sh: cannot drop the page cache, so no cold figures" >&2
@@ -168,9 +225,9 @@ if [ -z "${COLD:-}" ] && [ ! -w /proc/sys/vm/drop_caches ]; then
 fi
 export COLD=${COLD:-1}
 [[ $COLD == [01] ]] || die "COLD must be 0 or 1: $COLD"
-dir=$(mktemp -d "$1/fsbench.XXXXXX")
+dir=$(mktemp -d "$(realpath "$1")/fsbench.XXXXXX")
 tmp=$(mktemp -d)
-trap 'rm -rf "$dir" "$tmp"' EXIT
+trap '(stop_postgres) || true; rm -rf "$dir" "$tmp"' EXIT
 trap 'exit 1' INT TERM
 for part in "${parts[@]}"; do
 	mkdir "$dir/$part"

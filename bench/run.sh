@@ -39,6 +39,7 @@ usage() {
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		SHARED_STATS stats for each create ("1 4 32")
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
+		DAY_PARTS    what day measures ("npm dpkg")
 		BACKUP_FILES small files that backup makes (20000)
 		FAILOVER_SECONDS  length of a failover run (20); the leader goes after a quarter
 		SNAPSHOTS    how many the store keeps while writes are measured (100)

@@ -16,7 +16,7 @@ left_nothing() {
 
 test_fs_has_each_figure_for_each_peer() {
 	PEERS="ext4 paxfs" bench fs
-	for figure in create_8proc rename_2dirs seqwrite_fsync tree_rm sqlite_tx git_fsck; do
+	for figure in create_8proc rename_2dirs seqwrite_fsync dd_4k dd_1M tree_rm sqlite_tx git_fsck; do
 		grep -E "^\| $figure \| [a-zA-Z/]+ \| [0-9.]+ \| [0-9.]+ \(" "$T/out/fs/table.md"
 	done
 	grep -E 'from group (1 to group 2|2 to group 1)' "$T/out/fs/paxfs.1.err"

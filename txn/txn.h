@@ -114,6 +114,7 @@ struct txn_mini {
 	struct txn_arena_chunk *arena;
 	int err;
 	bool large; /* for txn_executor.commit: conditions and mutations beyond TXN_*_MAX */
+	bool no_deadline; /* for txn_executor.exec: the client's timeout does not apply */
 };
 
 void txn_mini_init(struct txn_mini *m); /* allocates nothing */

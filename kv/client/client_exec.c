@@ -270,7 +270,7 @@ int kv__exec_as(struct kv_client *c, const struct txn_mini *m, uint64_t client, 
 int kv__exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct kv_client *c = container_of(x, struct kv_client, executor);
-	uint64_t deadline = kv__deadline(c);
+	uint64_t deadline = m->no_deadline ? UINT64_MAX : kv__deadline(c);
 	int err = m->err, again;
 
 	if (!err && m->mut_count)

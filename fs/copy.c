@@ -1,6 +1,6 @@
 /* copy_file_range(2): from file to file without the kernel in between. */
 #include "base/u64.h"
-#include "fs/fs_internal.h"
+#include "fs/pending.h"
 
 /* The part of a hole that is looked for at once; the rest is another piece. */
 #define HOLE_MAX (16 * STRIPE_SIZE)
@@ -147,6 +147,10 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
 		err = fs_file_lost_lock(from);
 	if (!err)
 		err = fs_file_lost_lock(to);
+	if (!err)
+		err = fs__settle(from->fs, from->node->ino);
+	if (!err)
+		err = fs__settle_writer(to);
 	if (!err)
 		err = clamp(&c);
 	if (!err)

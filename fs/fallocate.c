@@ -1,6 +1,6 @@
 /* fallocate(2). Blocks are never there before they are written, so room cannot be kept: the calls that
  * would are those that only look whether there is any. What is zeroed is deleted, a stripe at a time. */
-#include "fs/fs_internal.h"
+#include "fs/pending.h"
 
 struct punch {
 	fs_ino ino;
@@ -326,6 +326,8 @@ static int allocate(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t o
 		err = ERR_INVAL;
 	if (!err && (offset > FS_FILE_SIZE_MAX || len > FS_FILE_SIZE_MAX - offset))
 		err = ERR_FILE_TOO_BIG;
+	if (!err)
+		err = fs__settle_writer(f);
 	if (err)
 		return err;
 	if (what & ~(FS_FALLOC_PUNCH_HOLE | FS_FALLOC_ZERO_RANGE) ||

@@ -1,5 +1,6 @@
 /* Reading: inode and blocks of one moment. */
 #include "base/u64.h"
+#include "fs/pending.h"
 #include "fs/read_ahead.h"
 
 #define READ_SIZE_MAX  WRITE_SIZE_MAX
@@ -163,19 +164,22 @@ static int read_with_ahead(struct fs_file *f, struct fs_inode *rec, uint64_t off
 	return fs__read_stripe(f->fs, ino, rec, offset, len, out);
 }
 
+/* And the store has what this mount has written. */
 static int readable(const struct fs_file *f)
 {
 	if (!(f->flags & FS_O_READ))
 		return ERR_BAD_HANDLE;
 	if (f->node->seen.type == FS_T_DIR)
 		return ERR_IS_DIR;
-	return f->node->seen.type == FS_T_FILE ? 0 : ERR_INVAL;
+	if (f->node->seen.type != FS_T_FILE)
+		return ERR_INVAL;
+	return f->node->pending ? fs__settle(f->fs, f->node->ino) : 0;
 }
 
 static int read_range(struct fs_file *f, uint64_t offset, size_t len, struct buf *out)
 {
-	struct fs_inode rec = f->node->seen;
 	int err = readable(f);
+	struct fs_inode rec = f->node->seen;
 
 	if (err)
 		return err;
@@ -281,11 +285,11 @@ static int fetch_into_cache(struct fs_file *f, struct fs_inode *rec, uint64_t fr
 /* An inode that was read during the call says which blocks are true. */
 static int read_cached(struct fs_file *f, uint64_t offset, size_t len, struct fs_data *out)
 {
-	struct fs_inode rec = f->node->seen;
 	uint64_t to = fs__blocks_end(offset + len);
 	bool fits = f->fs->o.cache_bytes > 0 && len <= READ_SIZE_MAX && offset < FS_FILE_SIZE_MAX &&
 		    offset % STRIPE_SIZE + len <= STRIPE_SIZE;
 	int err = readable(f);
+	struct fs_inode rec = f->node->seen;
 
 	for (unsigned i = 0; !err && fits && i < CACHE_TRIES; i++) {
 		uint64_t from = take_cached(f, &rec, offset, len, out);

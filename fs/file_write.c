@@ -1,6 +1,6 @@
 /* Writing: blocks, size and times in one transaction. */
 #include "base/u64.h"
-#include "fs/fs_internal.h"
+#include "fs/pending.h"
 
 #define GAP_TRIES_MAX 3u /* to learn the exact end, before a file is marked that may have no gap */
 
@@ -280,8 +280,13 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 	while (data.len > 0) {
 		size_t n = data.len < WRITE_SIZE_MAX ? data.len : WRITE_SIZE_MAX;
 		uint64_t from = at;
-		int err = write_piece(f, epoch, at, slice_of(data.p, n), how, &at);
+		bool pending = false;
+		int err = fs__pending_write(f, epoch, at, slice_of(data.p, n), how, &pending);
 
+		if (pending)
+			at += n;
+		else if (!err)
+			err = write_piece(f, epoch, at, slice_of(data.p, n), how, &at);
 		if (err)
 			return err;
 		if (how->within && at - from < n)

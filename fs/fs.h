@@ -85,10 +85,20 @@ struct fs_cred {
 	uint32_t uid, gid, umask;
 };
 
+/* Of a file with pending changes. The events of one inode alternate: BEGUN, then one of the others. */
+enum fs_flush_event {
+	FS_FLUSH_BEGUN,
+	FS_FLUSH_WROTE,	 /* one transaction has raised the data version by one */
+	FS_FLUSH_SET,	 /* one has changed attributes only */
+	FS_FLUSH_FAILED, /* with @err; it may have happened, and all later changes are dropped */
+};
+typedef void fs_flush_fn(void *ctx, fs_ino ino, enum fs_flush_event event, int err);
+
 struct fs_options {
 	fs_session_fn *session_ended; /* in a fiber, once what is lost is known; may be NULL */
 	void (*rescued)(void *ctx);   /* cached contents are void; must not block; may be NULL */
-	void *session_ctx;
+	fs_flush_fn *flushing;	      /* must not block; may be NULL */
+	void *session_ctx;	      /* of these three */
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
 	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
@@ -98,6 +108,8 @@ struct fs_options {
 	bool noatime;
 	bool keep_found; /* an inode stays usable for a moment after a lookup, even without a name */
 	bool keep_locks; /* decide alone about locks of inodes that no other mount locks */
+	bool cache_close; /* changes of open files gather here: see "pending changes" below */
+	uint64_t flush_wait_ns; /* a call waits so long for a flush, then ERR_TIMEOUT; 0: no limit */
 };
 
 /* Makes the root directory, which belongs to @owner, etc.; conditional, so that a second run finds
@@ -168,6 +180,7 @@ int fs_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in
 struct fs_writer {
 	bool (*in_group)(void *ctx, uint32_t gid); /* asked only where it matters */
 	void *ctx;
+	uint32_t uid, gid; /* a pending change keeps these, and nothing else */
 };
 /* As fs_setattr; a change of the size is one by @w. */
 int fs_setattr_by(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in,
@@ -233,8 +246,8 @@ struct fs_data { /* bytes of a file in pieces; zero-initialise, and release `own
 int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out);
 void fs_uncache(struct fs *fs, fs_ino ino); /* frees the file's blocks in that cache */
 
-/* All of it, durable and visible to every mount when it returns; one transaction per WRITE_SIZE_MAX.
- * With FS_O_APPEND @offset is ignored: the transaction chooses it. */
+/* All of it, durable and visible to every mount when it returns (but see "pending changes"); one
+ * transaction per WRITE_SIZE_MAX. With FS_O_APPEND @offset is ignored: the transaction chooses it. */
 int fs_write(struct fs_file *f, uint64_t offset, struct slice data, uint64_t *end);
 
 #define FS_EXTENTS_MAX 256u /* of one write */
@@ -252,12 +265,13 @@ struct fs_write_how {
 	const struct fs_extent *extents; /* only these parts of the data are written; NULL: all */
 	uint32_t extent_count;
 	uint64_t if_version; /* ERR_CONDITION unless the file has this data version; 0: any */
+	bool through;  /* it must not stay pending: O_SYNC, O_DSYNC, O_DIRECT */
+	bool *pending; /* set to true if it stays pending; may be NULL */
 };
 /* As fs_write, but for what @how says instead of the flags of the open. *end: where what was written
  * ends; with `within` it is @offset when nothing was. */
 int fs_write_how(struct fs_file *f, uint64_t offset, struct slice data,
 		 const struct fs_write_how *how, uint64_t *end);
-int fs_fsync(struct fs_file *f);
 void fs_file_close(struct fs_file *f); /* from a fiber: reaps an orphan at its last close */
 fs_ino fs_file_ino(const struct fs_file *f);
 /* ERR_LOCK_LOST, once, when a lock that was taken through the file (fs_file_lock) was lost with a
@@ -283,6 +297,35 @@ int fs_fallocate(struct fs_file *f, unsigned mode, uint64_t offset, uint64_t len
  * are equal within a block. ERR_INVAL: the ranges overlap. */
 int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uint64_t to_offset,
 		  uint64_t len, const struct fs_writer *w, uint64_t *copied);
+
+/* ---- pending changes: only with fs_options.cache_close (README.md, "Pending changes") ----
+ *
+ * These calls may return before the store has their change: writes (but not appends, nor with `through`,
+ * `within` or `sparse`); and, while the file is open for writing, fs_setattr without a size and an ACL
+ * that only says the mode. Calls by inode number on this file system see the change at once. Other
+ * mounts, snapshots and calls by path see it after its flush. Flushes keep the order of an inode's calls.
+ *
+ * If a flush fails, it may or may not have happened, and all later pending changes of the inode are
+ * dropped. Every file that is open for writing on it has then *failed* until it is closed: its writes,
+ * fs_fsync and fs_flush give ERR_NOSPACE or ERR_IO. While such a file is open, fs_fsync through any
+ * other file, fs_link and fs_rename of the inode give that error, too.
+ *
+ * After ERR_INTERRUPTED or ERR_TIMEOUT from a call that waits for a flush, the flush goes on. An unlock
+ * that ends so has not given its lock up.
+ */
+#define FS_PENDING_NS	     NS_PER_S	   /* after the first change, a flush is due */
+#define FS_PENDING_BYTES_MAX (64ull << 20) /* of a mount; an inode has at most 2 * WRITE_SIZE_MAX */
+#define FS_PENDING_FILES_MAX 1024u
+
+/* 0: all earlier changes of the inode, through any file, are durable. */
+int fs_fsync(struct fs_file *f);
+/* For close(2), before fs_file_close, which only starts a flush. Waits as fs_fsync does, but reports a
+ * failure only if @f itself has failed, which a reader never does. */
+int fs_flush(struct fs_file *f);
+/* Before fs_close, which would do it silently: flushes everything, for at most @wait_ns (0: no limit) or
+ * until an interrupt, and then drops the rest. Returns how many inodes have lost changes, now or while
+ * a writer that is still open had them. */
+uint32_t fs_flush_last(struct fs *fs, uint64_t wait_ns);
 
 /* ---- directories ---- */
 
@@ -352,7 +395,8 @@ int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs
 int fs_lock_get(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock *found);
 /* May there be anything to give up? From memory, on the loop's thread, also outside of fibers. */
 bool fs_lock_may_hold(const struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
-/* Gives up all that the owner holds of the inode; no request when that is nothing. */
+/* Gives up all that the owner holds of the inode; no request when that is nothing.
+ * ERR_WOULD_BLOCK: it has given nothing up, because the wait for pending changes has ended early. */
 int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
 
 /* fs_lock_set and fs_lock_get, through an open file: it is told when the lock is lost. */
@@ -455,6 +499,8 @@ struct fs_stats {
 	uint64_t requests, conflicts, retries, open_files, orphans_held;
 	uint64_t ahead_bytes; /* of memory for read-ahead */
 	uint64_t cache_bytes; /* and for cached blocks */
+	uint64_t pending_bytes, pending_files; /* now */
+	uint64_t flushes, lost_files;	       /* that succeeded; that failed */
 };
 void fs_stats_get(const struct fs *fs, struct fs_stats *out);
 

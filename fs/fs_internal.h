@@ -22,6 +22,7 @@
 #define FS_REAP_WAITING_MAX  256u
 #define FS_ATIME_WAITING_MAX 4096u
 #define FS_CONFLICTS_MAX     1000u /* of one call; each one means that another call got through */
+#define FS_LANDINGS	     256u  /* direct-mapped */
 #define FS_DELETE_NOW_MAX    (4ull << 20) /* bytes of a file that go with its last name at once */
 
 /* ---- waiting between fibers, interruptible ---- */
@@ -87,6 +88,10 @@ struct fs_node {
 	uint64_t looks; /* how often it was seen, and not just supposed to be so after a write */
 	uint64_t marked_id, marked_stripe; /* its bit in S is known to be set */
 	uint64_t lost_epoch; /* when locks of it were lost last; 0: never */
+	struct fs_pending *pending; /* pending.h; owned; NULL: nothing is */
+	bool gathers;		    /* changes of attributes may stay pending: a close will follow */
+	uint32_t failed;	    /* writers that a flush has failed */
+	int failure;		    /* what they are told */
 	struct fs_waiters waiters;
 	UT_hash_handle hh;
 };
@@ -154,6 +159,7 @@ struct fs {
 		uint64_t since_ns; /* when it was asked for */
 		bool asking;
 		bool refused; /* a write has found no space since then */
+		uint64_t refused_ns; /* when a write found no space; 0: never */
 		int err; /* of the last time */
 	} space;
 	struct fs_node *nodes;
@@ -185,6 +191,13 @@ struct fs {
 		uint32_t pieces; /* with dropped ones that are still under way */
 		uint32_t flights_max;
 	} ahead;
+	struct { /* pending.h */
+		TAILQ_HEAD(, fs_batch) batches; /* the oldest first */
+		LIST_HEAD(, fs_flush_wait) waits;
+		uint64_t last;		      /* number of the newest batch */
+		uint64_t landed[FS_LANDINGS]; /* by inode: stats.flushes after its last flush */
+		bool given_up;
+	} pending;
 	LIST_HEAD(fs_tasks, fs_task) tasks;
 	bool closing;
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */
@@ -271,6 +284,26 @@ bool fs__touched(int64_t *time, uint64_t stamp);
 /* What a change of contents has made of @rec, which came with it, as it was before; @perm: the bits that
  * are left, NULL: all. False: as fs__touched says, of one of the times. */
 bool fs__inode_written(struct fs_inode *rec, const uint16_t *perm, uint64_t stamp);
+
+/* A change of attributes other than the size. */
+struct fs_change {
+	fs_ino ino;
+	unsigned set;
+	const struct fs_attr *in;
+	uint16_t killed; /* FS_KILL_SUID: the permission bits to go to */
+	struct fs_inode known; /* if what to do depends on it: the change is made under its conditions */
+	struct buf acl;	       /* owned; chmod: the access list of `known`, empty if it has none */
+};
+/* chmod also changes an access list, chown takes capabilities away. */
+#define FS_SET_OWNERS	   (FS_SET_UID | FS_SET_GID)
+#define FS_SET_PERMISSIONS (FS_SET_MODE | FS_SET_OWNERS | FS_KILL_SUID)
+/* Adds its conditions and all its mutations but that of ctime. May read the ACL, and `known` with it. */
+int fs__change_add(struct fs_op *op, struct fs_change *c);
+/* What the record is after those, given that their times of now are @stamp. */
+void fs__change_apply(struct fs_inode *rec, const struct fs_change *c, uint64_t stamp);
+
+/* From memory: may the store have less than @bytes free? Renews old figures in the background. */
+bool fs__space_is_short(struct fs *fs, uint64_t bytes);
 
 /* ---- inode numbers ---- */
 
@@ -377,6 +410,7 @@ struct fs_file {
 	struct fs *fs;
 	struct fs_node *node;
 	unsigned flags;
+	bool failed;	/* a flush has lost changes of the inode since it was opened for writing */
 	bool lock_lost; /* and its next call will say so */
 	uint64_t vain_from, vain_to; /* of which pages were refused for that (fs_read_pages) */
 	struct fs_locker *lockers; /* owned */
@@ -397,6 +431,8 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 int fs__check_system(struct fs *fs); /* ERR_STALE: it is replaced. Blocks only after a rescue. */
 void fs__rescued(struct fs *fs); /* before that, if the store may have gone back in time */
 int fs__session_confirm(struct fs *fs);
+/* As fs_lock_set, for locks that guard no pending change. */
+int fs__lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w);
 /* Were locks of it lost since then? A call that began before must not change what they protected. */
 bool fs__locks_lost(struct fs *fs, fs_ino ino, uint64_t epoch);
 /* Around a call that works on a file. ERR_LOCK_LOST: of it, or of what went before. */

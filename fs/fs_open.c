@@ -203,6 +203,7 @@ struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o)
 	TAILQ_INIT(&fs->reap.jobs);
 	TAILQ_INIT(&fs->reap.handed);
 	TAILQ_INIT(&fs->ahead.readers);
+	TAILQ_INIT(&fs->pending.batches);
 	TAILQ_INIT(&fs->closers);
 	LIST_INIT(&fs->tasks);
 	LIST_INIT(&fs->files);
@@ -269,6 +270,7 @@ void fs_close(struct fs *fs)
 
 	if (!fs)
 		return;
+	(void)fs_flush_last(fs, 0);
 	while ((f = LIST_FIRST(&fs->files)) != NULL) { /* not closed by the kernel: a lazy umount */
 		fs_file_close(f);
 		fs->abandoned = fs->abandoned || fiber_interrupted();

@@ -3,6 +3,7 @@
 #include "fs/fs_internal.h"
 #include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
+#include "fs/pending.h"
 #include "fs/read_ahead.h"
 
 #define RENEW_NS (1 * NS_PER_S)
@@ -288,6 +289,8 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 	*r = (struct fs_session_report){.was = was, .now = now, .calls = calls};
 	fs->epoch++;
 	lose_locks(fs, r); /* while it is known what they were */
+	if (r->locks > 0 || fs->rescues != fs->rescues_checked)
+		fs__pending_doom(fs);
 	fs->b.session = fs->o.observer ? 0 : now;
 	fs->holds->lost = fs->holds->session != 0;
 	lock__session_changed(fs);

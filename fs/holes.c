@@ -1,7 +1,7 @@
 /* Where a file holds data: SEEK_DATA and SEEK_HOLE, and the count for st_blocks. Only the keys of blocks
  * are looked at, and only in stripes that S says may hold any. */
 #include "base/bytes.h"
-#include "fs/fs_internal.h"
+#include "fs/pending.h"
 
 #define KEYS_PER_SCAN  128u /* the store reads the values, though it does not send them: 4 MiB */
 #define LOOKS_MAX      4u    /* at a file that others change all the time; then what was seen counts */
@@ -230,8 +230,10 @@ int fs_seek(struct fs *fs, fs_ino ino, uint64_t offset, bool hole, uint64_t *out
 {
 	uint64_t at = 0;
 	struct fs_op op;
-	int err;
+	int err = fs__settle(fs, ino);
 
+	if (err)
+		return err;
 	fs__op_begin(&op, fs);
 	err = seek(&op, ino, offset, hole, &at);
 	fs__op_end(&op);
@@ -404,7 +406,7 @@ int fs__unmarked_gap(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool *gap)
 int fs_stat(struct fs *fs, fs_ino ino, struct fs_attr *a)
 {
 	struct fs_inode rec;
-	uint64_t blocks = 0;
+	uint64_t blocks = 0, flushes = fs->stats.flushes;
 	int err = fs__inode_get(fs, ino, &rec);
 	bool counted;
 
@@ -417,6 +419,6 @@ int fs_stat(struct fs *fs, fs_ino ino, struct fs_attr *a)
 		return err;
 	fs__attr(fs, ino, &rec, a);
 	if (counted)
-		a->blocks = blocks;
-	return 0;
+		a->blocks = blocks + fs__pending_blocks(fs, ino);
+	return fs__pending_recheck(fs, flushes, a);
 }

@@ -1,5 +1,6 @@
 /* Inodes: reading, attributes, changing them. */
 #include "fs/acl.h"
+#include "fs/pending.h"
 
 int fs__inode_take(struct fs *fs, fs_ino ino, const struct txn_value *v, struct fs_inode *rec)
 {
@@ -88,16 +89,20 @@ void fs__attr(const struct fs *fs, fs_ino ino, const struct fs_inode *rec, struc
 		.data_version = rec->data_version,
 		.parent = rec->type == FS_T_DIR ? rec->parent : 0,
 	};
+	if (fs->stats.pending_files > 0)
+		fs__pending_show(fs, a);
 }
 
 int fs_getattr(struct fs *fs, fs_ino ino, struct fs_attr *a)
 {
+	uint64_t flushes = fs->stats.flushes;
 	struct fs_inode rec;
 	int err = fs__inode_get(fs, ino, &rec);
 
-	if (!err)
-		fs__attr(fs, ino, &rec, a);
-	return err;
+	if (err)
+		return err;
+	fs__attr(fs, ino, &rec, a);
+	return fs__pending_recheck(fs, flushes, a);
 }
 
 int fs_readlink(struct fs *fs, fs_ino ino, struct buf *target)
@@ -132,24 +137,12 @@ out_op:
 
 /* ---- setattr ---- */
 
-struct change {
-	fs_ino ino;
-	unsigned set;
-	const struct fs_attr *in;
-	uint16_t killed; /* FS_KILL_SUID: the permission bits to go to */
-	struct fs_inode known; /* if what to do depends on it: the change is made under its conditions */
-	struct buf acl;	       /* owned; chmod: the access list of `known`, empty if it has none */
-};
-
-/* chmod also changes an access list, chown takes capabilities away. */
-#define PERMISSIONS (FS_SET_MODE | FS_SET_UID | FS_SET_GID | FS_KILL_SUID)
-
 static bool changes_permissions(unsigned set)
 {
-	return set & PERMISSIONS;
+	return set & FS_SET_PERMISSIONS;
 }
 
-static void add_time(struct fs_op *op, const struct change *c, unsigned now, unsigned given,
+static void add_time(struct fs_op *op, const struct fs_change *c, unsigned now, unsigned given,
 		     struct txn_field f, int64_t v)
 {
 	if (c->set & now)
@@ -163,10 +156,8 @@ static bool changes_atime(unsigned set)
 	return set & (FS_SET_ATIME | FS_SET_ATIME_NOW);
 }
 
-static void add_change(struct fs_op *op, void *ctx)
+static void add_fields(struct fs_op *op, const struct fs_change *c)
 {
-	const struct change *c = ctx;
-
 	if (c->set & FS_SET_MODE)
 		fs__set_inode(op, c->ino, FS_F_PERM, c->in->mode & 07777);
 	else if (c->set & FS_KILL_SUID)
@@ -181,13 +172,19 @@ static void add_change(struct fs_op *op, void *ctx)
 	add_time(op, c, FS_SET_MTIME_NOW, FS_SET_MTIME, FS_F_MTIME, c->in->mtime_ns);
 	if (changes_permissions(c->set))
 		fs__set_inode_now(op, c->ino, FS_F_PERM_VERSION);
+}
+
+static void add_change(struct fs_op *op, void *ctx)
+{
+	const struct fs_change *c = ctx;
+
+	add_fields(op, c);
 	add_time(op, c, 0, FS_SET_CTIME, FS_F_CTIME, c->in->ctime_ns);
 	if (!(c->set & FS_SET_CTIME))
 		fs__touch_ctime(op, c->ino);
 }
 
-/* What the record is after the change, given that its times of now are @stamp. False: but for ctime. */
-static bool apply_change(struct fs_inode *rec, const struct change *c, uint64_t stamp)
+void fs__change_apply(struct fs_inode *rec, const struct fs_change *c, uint64_t stamp)
 {
 	if (c->set & FS_SET_MODE)
 		rec->perm = c->in->mode & 07777;
@@ -209,6 +206,12 @@ static bool apply_change(struct fs_inode *rec, const struct change *c, uint64_t 
 		rec->perm_version = stamp;
 	if (changes_atime(c->set))
 		rec->atime_set = stamp;
+}
+
+/* With ctime. False: that is not known. */
+static bool apply_change(struct fs_inode *rec, const struct fs_change *c, uint64_t stamp)
+{
+	fs__change_apply(rec, c, stamp);
 	if (!(c->set & FS_SET_CTIME))
 		return fs__touched(&rec->ctime_ns, stamp);
 	rec->ctime_ns = c->in->ctime_ns;
@@ -223,7 +226,7 @@ static uint16_t without_suid(uint16_t perm)
 }
 
 /* The conditions, and what changes beside the record's fields. */
-static int add_known(struct fs_op *op, struct change *c)
+static int add_known(struct fs_op *op, struct fs_change *c)
 {
 	if (!changes_permissions(c->set)) {
 		fs__if_inode_exists(op, c->ino);
@@ -244,7 +247,7 @@ static int add_known(struct fs_op *op, struct change *c)
 }
 
 /* Everything but the size. The record before the change comes with it: one request. */
-static int try_change(struct fs_op *op, struct change *c, struct fs_inode *rec)
+static int try_change(struct fs_op *op, struct fs_change *c, struct fs_inode *rec)
 {
 	struct fs_key k;
 	int err;
@@ -272,7 +275,7 @@ static int try_change(struct fs_op *op, struct change *c, struct fs_inode *rec)
 }
 
 /* chmod of what has an access list needs to see it. */
-static int know_acl(struct fs *fs, struct change *c)
+static int know_acl(struct fs *fs, struct fs_change *c)
 {
 	buf_reset(&c->acl);
 	if (!(c->set & FS_SET_MODE) || !(c->known.xattrs & FS_HAS_ACCESS_ACL))
@@ -280,7 +283,18 @@ static int know_acl(struct fs *fs, struct change *c)
 	return fs__xattr_read(fs, c->ino, slice_str(FS_X_ACL_ACCESS), &c->known, &c->acl);
 }
 
-static int change_fields(struct fs *fs, struct change *c, struct fs_inode *rec)
+int fs__change_add(struct fs_op *op, struct fs_change *c)
+{
+	int err = know_acl(op->fs, c);
+
+	if (!err)
+		err = add_known(op, c);
+	if (!err)
+		add_fields(op, c);
+	return err;
+}
+
+static int change_fields(struct fs *fs, struct fs_change *c, struct fs_inode *rec)
 {
 	struct fs_op op;
 	int err = 0;
@@ -307,20 +321,23 @@ static int change_fields(struct fs *fs, struct change *c, struct fs_inode *rec)
 int fs_setattr_by(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in,
 		  const struct fs_writer *w, struct fs_attr *out)
 {
-	struct change c = {.ino = ino, .set = set, .in = in};
+	struct fs_change c = {.ino = ino, .set = set, .in = in};
 	struct fs_inode rec;
 	uint64_t epoch = fs->epoch, stamp;
+	bool pending = false;
 	int err = FS_READ_ONLY_CHECK(fs);
 
-	if (err)
+	if (!err)
+		err = fs__pending_setattr(fs, ino, set, in, w, out, &pending);
+	if (err || pending)
 		return err;
 	if (set & FS_SET_SIZE && changes_permissions(set)) {
 		/* they need conditions of their own: first these, then the size */
-		c.set = set & (unsigned)PERMISSIONS;
+		c.set = set & (unsigned)FS_SET_PERMISSIONS;
 		err = change_fields(fs, &c, &rec);
 		if (err)
 			return err;
-		c.set = set & ~(unsigned)PERMISSIONS;
+		c.set = set & ~(unsigned)FS_SET_PERMISSIONS;
 	}
 	if (set & FS_SET_SIZE) {
 		err = fs__set_size(fs, ino, epoch, in->size, w, add_change, &c, &rec, &stamp);

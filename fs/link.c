@@ -1,5 +1,5 @@
 /* Another name for a file. */
-#include "fs/fs_internal.h"
+#include "fs/pending.h"
 
 #define NLINK_MAX 0x7fffffffu
 
@@ -82,6 +82,8 @@ int fs_link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct 
 		err = ERR_EXISTS;
 	if (!err)
 		err = fs__name_init(fs, parent, name, &n);
+	if (!err)
+		err = fs__sync(fs, ino);
 	if (!err)
 		err = fs__parent_known(fs, &p);
 	if (!err)

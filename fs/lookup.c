@@ -1,5 +1,5 @@
 /* From a name to an inode. */
-#include "fs/fs_internal.h"
+#include "fs/pending.h"
 
 #define IN_ORDER_MIN 4u /* steps; by chance, one lookup in 120 ends such a run */
 
@@ -85,7 +85,7 @@ static void look_ahead(struct fs *fs, struct fs_name *n)
 
 static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)
 {
-	uint64_t dangling = 0;
+	uint64_t dangling = 0, flushes = fs->stats.flushes;
 	struct fs_inode rec;
 	struct fs_name n;
 	struct fs_op op;
@@ -107,9 +107,10 @@ static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct f
 			err = ERR_ABORTED;
 	}
 	fs__op_end(&op);
-	if (!err)
-		fs__attr(fs, n.entry.ino, &rec, a);
-	return err;
+	if (err)
+		return err;
+	fs__attr(fs, n.entry.ino, &rec, a);
+	return fs__pending_recheck(fs, flushes, a);
 }
 
 int fs_lookup(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)

@@ -1,4 +1,5 @@
 /* Nodes (inodes that this mount holds open or is busy with) and open files. */
+#include "fs/pending.h"
 #include "fs/read_ahead.h"
 
 struct fs_node *fs__node_find(struct fs *fs, fs_ino ino)
@@ -118,7 +119,10 @@ int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_w
 	LIST_INSERT_HEAD(&fs->files, f, link);
 	fs->stats.open_files++;
 	fs->writers += (flags & FS_O_WRITE) != 0;
-	if (flags & FS_O_TRUNC) {
+	n->gathers |= fs->o.cache_close && (flags & (FS_O_WRITE | FS_O_APPEND)) == FS_O_WRITE;
+	if (flags & FS_O_TRUNC)
+		err = fs__settle(fs, ino);
+	if (!err && flags & FS_O_TRUNC) {
 		struct fs_inode rec;
 		uint64_t stamp;
 
@@ -149,6 +153,7 @@ void fs_file_close(struct fs_file *f)
 	n->opens--;
 	n->writers -= (f->flags & FS_O_WRITE) != 0;
 	fs->stats.open_files--;
+	fs__pending_close(f);
 	fs__hold_unused(fs, n);
 	fs__node_put(fs, n);
 	mem_free(f->lockers);
@@ -158,10 +163,4 @@ void fs_file_close(struct fs_file *f)
 fs_ino fs_file_ino(const struct fs_file *f)
 {
 	return f->node->ino;
-}
-
-int fs_fsync(struct fs_file *f)
-{
-	(void)f; /* every write was durable when it returned */
-	return 0;
 }

@@ -1,4 +1,5 @@
 /* rename(2): one transaction over up to four inodes and two names. */
+#include "fs/pending.h"
 #include "fs/rights.h"
 
 struct move {
@@ -216,6 +217,12 @@ static int try_move(struct fs_op *op, struct move *v)
 	return whose < 0 ? whose : err;
 }
 
+/* Nobody must find a file under its new path without the changes that came before. */
+static int flush_moved(struct fs *fs, const struct fs_name *n)
+{
+	return is_dir(n) ? fs__sync_all(fs) : fs__sync(fs, n->entry.ino);
+}
+
 static int move_known(struct fs_op *op, struct move *v)
 {
 	struct fs *fs = op->fs;
@@ -223,7 +230,10 @@ static int move_known(struct fs_op *op, struct move *v)
 
 	if (err || v->nothing)
 		return err;
-	if (!v->parent_known) { /* what the kernel has seen; the walk below sees more */
+	err = flush_moved(fs, &v->from);
+	if (!err && exchange(v))
+		err = flush_moved(fs, &v->to);
+	if (!err && !v->parent_known) { /* what the kernel has seen; the walk below sees more */
 		err = fs__parent_known(fs, &v->parent);
 		v->parent_known = err == 0;
 	}

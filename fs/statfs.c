@@ -80,6 +80,17 @@ static bool too_old(const struct fs *fs)
 	       env_mono_ns(fs->b.env) - fs->space.at_ns > STATFS_OLD;
 }
 
+bool fs__space_is_short(struct fs *fs, uint64_t bytes)
+{
+	uint64_t now = env_mono_ns(fs->b.env);
+
+	if (fs->b.space && (!fs->space.since_ns || now - fs->space.since_ns > STATFS_OLD))
+		fs_statfs_ask(fs);
+	if (fs->space.refused_ns && now < fs->space.refused_ns + STATFS_OLD)
+		return true;
+	return fs->space.at_ns && fs->space.last.blocks_free < bytes / STATFS_BLOCK;
+}
+
 /* While a majority is down, df tells what was so before: it is what one looks at then. Who asks again
  * meanwhile does not wait anew. */
 int fs_statfs(struct fs *fs, struct fs_statfs *out)

@@ -1,6 +1,7 @@
 /* Extended attributes: X keys beside the inode. Those that Linux gives a meaning (access lists,
  * file capabilities) are marked in the inode's record, and change together with it. */
 #include "fs/acl.h"
+#include "fs/pending.h"
 
 #define LIST_SIZE_MAX (64u * 1024u) /* XATTR_LIST_MAX of Linux */
 #define LIST_PAGE     256u
@@ -161,8 +162,10 @@ static int try_change(struct fs_op *op, struct change *c)
 static int run(struct fs *fs, struct change *c)
 {
 	struct fs_op op;
-	int err;
+	int err = fs__settle(fs, c->ino);
 
+	if (err)
+		return err;
 	fs__op_begin(&op, fs);
 	for (;;) {
 		err = try_change(&op, c);
@@ -217,6 +220,18 @@ static int check_value(struct change *c)
 	return is_acl(c->kind) ? take_acl(c) : 0;
 }
 
+/* Where there is no list, one that only says the mode is a chmod (cp -a). */
+static int set_pending(struct fs *fs, const struct change *c, bool *pending)
+{
+	struct fs_attr a;
+
+	if (!c->chmods || c->store || c->rec.xattrs & FS_HAS_ACCESS_ACL)
+		return 0;
+	fs__attr(fs, c->ino, &c->rec, &a);
+	a.mode = (a.mode & 07000) | c->mode;
+	return fs__pending_setattr(fs, c->ino, FS_SET_MODE, &a, c->writer, NULL, pending);
+}
+
 int fs_setxattr_by(struct fs *fs, fs_ino ino, struct slice name, struct slice value, unsigned flags,
 		   const struct fs_writer *w)
 {
@@ -226,6 +241,7 @@ int fs_setxattr_by(struct fs *fs, fs_ino ino, struct slice name, struct slice va
 			   .flags = flags,
 			   .writer = w,
 			   .store = true};
+	bool pending = false;
 	int err = FS_READ_ONLY_CHECK(fs);
 
 	if (!err)
@@ -236,7 +252,9 @@ int fs_setxattr_by(struct fs *fs, fs_ino ino, struct slice name, struct slice va
 		err = fs__inode_known(fs, ino, &c.rec);
 	if (!err)
 		err = check_holder(&c);
-	return err ? err : run(fs, &c);
+	if (!err)
+		err = set_pending(fs, &c, &pending);
+	return err || pending ? err : run(fs, &c);
 }
 
 int fs_setxattr(struct fs *fs, fs_ino ino, struct slice name, struct slice value, unsigned flags)

@@ -1,6 +1,7 @@
 /* The lock calls (README.md). */
 #include "base/trace.h"
 #include "fs/lock/lock_internal.h"
+#include "fs/pending.h"
 
 void fs_lock_interrupt(struct fs_lock_wait *w)
 {
@@ -284,7 +285,7 @@ static int give_up(struct lock_call *c)
 
 /* ---- the calls ---- */
 
-int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w)
+int fs__lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w)
 {
 	struct lock_call c = {
 		.fs = fs, .want = *want, .wait = w, .begin_ns = env_mono_ns(fs->b.env)};
@@ -315,6 +316,35 @@ int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs
 	}
 	lock__node_put(fs, c.n);
 	return err;
+}
+
+/* flock gives the old lock up before it takes a stronger one. */
+static bool weakens(struct fs *fs, fs_ino ino, const struct fs_lock *want)
+{
+	const struct lock_node *n = lock__node_find(fs, ino);
+
+	for (uint32_t i = 0; n && i < n->mine.held.count; i++) {
+		const struct fs_lock *l = &n->mine.held.v[i];
+
+		if (l->kind == want->kind && l->owner == want->owner && l->start <= want->end &&
+		    want->start <= l->end &&
+		    (l->kind == FS_LOCK_FLOCK ? l->mode != want->mode : l->mode > want->mode))
+			return true;
+	}
+	return false;
+}
+
+/* A lock often guards other files than its own. */
+static int settle_guarded(struct fs *fs, fs_ino ino, const struct fs_lock *want)
+{
+	return fs->stats.pending_files > 0 && weakens(fs, ino, want) ? fs__settle_all(fs) : 0;
+}
+
+int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w)
+{
+	int err = settle_guarded(fs, ino, want);
+
+	return err ? err : fs__lock_set(fs, ino, want, w);
 }
 
 /* The record as it is, once nobody has it for himself, or with a delegation whose holder is silent. */
@@ -398,7 +428,7 @@ int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner)
 
 	if (fs->b.session == 0 || !fs->locks || !lock__node_find(fs, ino))
 		return 0;
-	return fs_lock_set(fs, ino, &all, NULL);
+	return settle_guarded(fs, ino, &all) ? ERR_WOULD_BLOCK : fs__lock_set(fs, ino, &all, NULL);
 }
 
 uint64_t fs_session(const struct fs *fs)

@@ -1,6 +1,7 @@
 /* A view's life, and the executor under its file system: the overlay, and what it fetches. */
 #include "base/bytes.h"
 #include "base/u64.h"
+#include "fs/pending.h"
 #include "fs/view/view_internal.h"
 
 /* ---- objects ---- */
@@ -454,15 +455,19 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 			       .group_of = live->b.group_of,
 			       .ctx = live->b.ctx,
 			       .env = live->b.env,
-			       .fibers = live->b.fibers,
-			       .session = live->b.session};
+			       .fibers = live->b.fibers};
 	struct fs_view *v;
+	int err;
 
 	CHECK(!live->view);
 	if (live->o.read_only)
 		return ERR_READ_ONLY;
 	if (live->b.session == 0)
 		return ERR_UNSUPPORTED;
+	err = fs__settle_all(live); /* the view reads the store */
+	if (err)
+		return err;
+	b.session = live->b.session;
 	v = mem_must_alloc(sizeof(*v));
 	v->executor.exec = view_exec;
 	v->live = live;

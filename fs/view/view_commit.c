@@ -1,5 +1,6 @@
 /* From a view's entries to one transaction: conditions on what it has used, and its changes. */
 #include "base/u64.h"
+#include "fs/pending.h"
 #include "fs/view/view_internal.h"
 #include "kv/layout.h"
 
@@ -301,10 +302,9 @@ static int for_locks(struct fs_view *v, bool take, const struct fs_view_report *
 		for (l.kind = FS_LOCK_FLOCK; !x->fresh && l.kind <= FS_LOCK_POSIX; l.kind++) {
 			int err = 0;
 
-			l.mode = x->locked[l.kind];
-			if (l.mode != FS_LOCK_NONE)
-				err = take ? fs_lock_set(v->live, x->number, &l, NULL)
-					   : fs_lock_release(v->live, x->number, l.kind, l.owner);
+			l.mode = take ? x->locked[l.kind] : FS_LOCK_NONE;
+			if (x->locked[l.kind] != FS_LOCK_NONE)
+				err = fs__lock_set(v->live, x->number, &l, NULL);
 			if (!err || !take) /* a release that fails is repeated in the background */
 				continue;
 			if (err != ERR_WOULD_BLOCK && err != ERR_STALE)
@@ -405,6 +405,8 @@ int fs_view_commit(struct fs_view *v, const struct fs_view_report *r)
 		return ERR_BUSY;
 	v->ended = true;
 	err = s.doomed ? fs_view_validate(v, r) : settle(v);
+	if (!err) /* so that the conditions see what this mount has written meanwhile */
+		err = fs__settle_all(v->live);
 	if (!err) {
 		err = for_locks(v, true, r);
 		if (!err)

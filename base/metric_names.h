@@ -85,6 +85,10 @@
 	X(fs_call_seconds, HISTOGRAM, "call", NULL, "Time from reading a call to answering it") \
 	X(fs_calls_running, GAUGE, NULL, NULL, "File system calls in progress") \
 	X(fs_bytes, COUNTER, "way", NULL, "Bytes of files, read and written") \
+	X(fs_pending_bytes, GAUGE, NULL, NULL, "Written bytes that wait in a mount with cache=close") \
+	X(fs_pending_files, GAUGE, NULL, NULL, "Files with changes that wait there") \
+	X(fs_flushes, COUNTER, NULL, NULL, "Transactions that have stored such changes") \
+	X(fs_lost_files, COUNTER, NULL, NULL, "Times that a file has lost such changes") \
 	X(cached_inodes, GAUGE, NULL, NULL, "Inodes of this mount that the kernel knows") \
 	X(cached_inodes_limit, GAUGE, NULL, NULL, "The mount option max_inodes") \
 	X(transaction_restarts, COUNTER, NULL, NULL, \

@@ -12,6 +12,7 @@ struct mount_options {
 	bool read_only, allow_other, default_permissions, suid, dev, exec;
 	bool noatime, strictatime;
 	bool local_locks; /* flock and fcntl locks between the processes of this mount alone */
+	bool cache_close; /* changes of open files gather in the mount */
 	bool debug;	       /* libfuse's own trace */
 	uint64_t timeout_ns;   /* of a call while a majority is down; 0 = wait (interruptible) */
 	uint64_t session_ns; /* after so long a silence others close this mount's session */
@@ -62,7 +63,7 @@ struct mount_config {
  * @ready is called once, after INIT and the first quorum read have succeeded: only then is a mount
  * reported as done. Checks beforehand, each with a clear message: mount point missing, not a
  * directory, not empty, mounted already; no /dev/fuse; no permission; endpoints unreachable; store
- * not initialised or not formatted. Returns 0 after a clean unmount. Creates its own loop on the
+ * not initialised or not formatted. Returns 0 after a clean unmount that lost nothing. Creates its own loop on the
  * calling thread. @handle_signals: false when embedded in a node process. */
 struct mount;
 int mount_run(const struct mount_config *cfg, bool handle_signals,

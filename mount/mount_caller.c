@@ -40,11 +40,13 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 				      const struct fuse_file_info *fi)
 {
 	const struct mount *mt = fuse_req_userdata(req);
+	const struct fuse_ctx *who = fuse_req_ctx(req);
 
 	if (fi && fi->writepage)
 		return NULL; /* nobody's: what is mapped was let through when it was opened */
-	if (fuse_req_ctx(req)->uid == 0 && !asked_to_kill(mt->current))
+	if (who->uid == 0 && !asked_to_kill(mt->current))
 		return NULL;
-	*c = (struct mount_caller){.req = req, .writer = {.in_group = in_group, .ctx = c}};
+	c->req = req;
+	c->writer = (struct fs_writer){.in_group = in_group, .ctx = c, .uid = who->uid, .gid = who->gid};
 	return &c->writer;
 }

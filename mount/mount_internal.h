@@ -23,6 +23,8 @@
 #define MOUNT_PATIENCE_NS	(1 * NS_PER_S)
 #define MOUNT_LEAVE_NS		(3 * NS_PER_S) /* the end of a mount waits so long for the store */
 
+#define MOUNT_DIR_NS NS_PER_S /* -o cache=close: the kernel keeps directories so long */
+
 /* df and its like look at every mounted root: they must not hang where the store is away. */
 #define MOUNT_ROOT_NS	  (2 * NS_PER_S)
 #define MOUNT_ROOT_AGAIN_NS (100 * NS_PER_MS) /* the next looks, until there is an answer again */
@@ -58,6 +60,7 @@ struct mount {
 	struct fs *fs;
 	struct fuse_session *session;
 	bool mounted, inited, stopping;
+	bool last_flush;   /* the drainer waits for pending changes */
 	bool several_cpus; /* a caller can run while the loop stays awake */
 	uint64_t device; /* st_dev, once mounted */
 	bool acl; /* the kernel checks access lists */
@@ -139,6 +142,12 @@ static inline struct fs_file *mount__file_of(const struct fuse_file_info *fi)
 {
 	return (struct fs_file *)(uintptr_t)fi->fh;
 }
+
+/* ---- mount_flush.c ---- */
+void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
+void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err);
+void mount__flush_last(struct mount *mt); /* from the drainer; a loss goes to mt->err */
 
 /* ---- mount_metrics.c ---- */
 int mount__metrics_start(struct mount *mt);

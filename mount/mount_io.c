@@ -115,9 +115,12 @@ static int write_in_turn(struct mount_pages *p, struct fs_file *f, uint64_t offs
 {
 	struct mount_transfer t = {.range = {offset, offset + data.len}, .writes = true};
 	struct mount_inode *e = p->inode;
+	struct fs_write_how telling = *how;
+	bool pending = false; /* then its flush counts the version up */
 	uint64_t end = 0;
 	int err;
 
+	telling.pending = &pending;
 	t.buffered = buffered;
 	if (how->append)
 		t.range = MOUNT_WHOLE_FILE;
@@ -128,11 +131,11 @@ static int write_in_turn(struct mount_pages *p, struct fs_file *f, uint64_t offs
 		mount__copies_update(p, offset, data);
 	}
 	if (!err)
-		err = fs_write_how(f, offset, data, how, &end);
+		err = fs_write_how(f, offset, data, &telling, &end);
 	/* After fcntl has set O_APPEND, the kernel may have cached the record at another place. */
 	if (err || (buffered && end != offset + data.len))
 		e->version = 0;
-	else if (e->version != 0)
+	else if (e->version != 0 && !pending)
 		e->version++;
 	if (!err && !buffered)
 		mount__refresh_mark(p, (struct mount_range){end - data.len, end});
@@ -163,6 +166,7 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 	struct mount_pages *p = mount__pages_of(mt, ino);
 	struct mount_caller caller;
 	struct fs_write_how how = {.append = fi->flags & O_APPEND,
+				   .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),
 				   .writer = mount__writer(&caller, req, fi)};
 	struct fs_file *f = mount__file_of(fi);
 	struct slice data = slice_of(bytes, size);

@@ -36,7 +36,7 @@ static void catch_up(struct mount_pages *p)
 {
 	uint64_t ticket = mount__refresh_ask(p);
 
-	while (p->done < ticket && p->writes == 0 && !fiber_interrupted())
+	while (p->done < ticket && p->writes == 0 && !p->flushing && !fiber_interrupted())
 		mount__pages_wait(p);
 }
 

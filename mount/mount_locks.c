@@ -90,8 +90,18 @@ void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_i
 	(void)forget_user(mt, fi->fh, fi->lock_owner);
 	if (!fs_lock_may_hold(mount__fs(req), ino, FS_LOCK_POSIX, fi->lock_owner))
 		return;
-	/* one that has no answer is mended in the background, and the session's end ends all */
-	(void)fs_lock_release(mount__fs_of(req), ino, FS_LOCK_POSIX, fi->lock_owner);
+	/* One that has no answer is mended in the background, and the session's end ends all. One that
+	 * gave up waiting for pending changes is left to RELEASE. */
+	if (fs_lock_release(mount__fs_of(req), ino, FS_LOCK_POSIX, fi->lock_owner) == ERR_WOULD_BLOCK)
+		note_user(mt, fi->fh, fi->lock_owner, mount__fs(req));
+}
+
+/* No later request would do it, and no program waits for this one. */
+static void release_at_last(fuse_req_t req, fuse_ino_t ino, uint8_t kind, uint64_t owner)
+{
+	while (fs_lock_release(mount__fs(req), ino, kind, owner) == ERR_WOULD_BLOCK &&
+	       !fiber_interrupted())
+		;
 }
 
 void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi)
@@ -101,14 +111,14 @@ void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file
 	uint64_t owner;
 
 	if (fi->flock_release)
-		(void)fs_lock_release(mount__fs(req), ino, FS_LOCK_FLOCK, fi->lock_owner);
+		release_at_last(req, ino, FS_LOCK_FLOCK, fi->lock_owner);
 again:
 	HASH_ITER(hh, mt->lock_users, u, next) {
 		if (u->key.fh != fi->fh)
 			continue;
 		owner = u->key.owner;
 		(void)forget_user(mt, fi->fh, owner);
-		(void)fs_lock_release(mount__fs(req), ino, FS_LOCK_POSIX, owner);
+		release_at_last(req, ino, FS_LOCK_POSIX, owner);
 		goto again; /* others may have come and gone */
 	}
 }

@@ -56,6 +56,10 @@ static void put_all(void *ctx, struct metrics *m)
 	metrics_put(m, METRIC_memory_bytes, "lease_cache", NULL, client.lease_bytes);
 	metrics_put(m, METRIC_memory_bytes, "read_ahead", NULL, fs.ahead_bytes);
 	metrics_put(m, METRIC_memory_bytes, "data_cache", NULL, fs.cache_bytes + mt->copies.bytes);
+	metrics_put(m, METRIC_fs_pending_bytes, NULL, NULL, fs.pending_bytes);
+	metrics_put(m, METRIC_fs_pending_files, NULL, NULL, fs.pending_files);
+	metrics_put(m, METRIC_fs_flushes, NULL, NULL, fs.flushes);
+	metrics_put(m, METRIC_fs_lost_files, NULL, NULL, fs.lost_files);
 	metrics_put(m, METRIC_transaction_restarts, NULL, NULL, fs.retries);
 	metrics_put(m, METRIC_client_requests, NULL, NULL, client.calls);
 	metrics_put(m, METRIC_client_retries, NULL, NULL, client.retries);

@@ -1,5 +1,5 @@
 /* The FUSE operations. Each runs in the fiber of its request (mount_session.c) and replies exactly
- * once. Kernel timeouts are 0 unless the user asks for others, so the kernel asks for every answer again
+ * once. Kernel timeouts are 0 unless options ask for others, so the kernel asks for every answer again
  * and two mounts always agree. In a view they have no end. */
 #include <errno.h>
 #include <stdlib.h>
@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
 #include "mount/mount_views.h"
@@ -73,16 +74,20 @@ static void stat_of(const struct fs_attr *a, struct stat *st)
 	st->st_ctim = fs_time_split(a->ctime_ns);
 }
 
-static double timeout_s(uint64_t live_ns)
+/* Files get no timeout from cache=close, so that an open sees the last close of any mount. */
+static double timeout_s(const struct mount *mt, const struct fs_attr *a, uint64_t live_ns)
 {
+	if (mt->cfg->options->cache_close && S_ISDIR(a->mode) && !mt->root.old)
+		live_ns = u64_max(live_ns, MOUNT_DIR_NS);
 	return mount__view() ? VIEW_CACHE_S : (double)live_ns / 1e9;
 }
 
 /* The GETATTR of a snapshot's root decides who may enter. */
 static double attr_timeout_s(const struct mount *mt, const struct fs_attr *a)
 {
-	return a->ino == FS_ROOT_INO && mount__snapshot() ? 0
-							  : timeout_s(mt->cfg->options->attr_timeout_ns);
+	if (a->ino == FS_ROOT_INO && mount__snapshot())
+		return 0;
+	return timeout_s(mt, a, mt->cfg->options->attr_timeout_ns);
 }
 
 /* Counts the reference that the answer gives to the kernel. */
@@ -91,7 +96,7 @@ static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entr
 	mount__call_found(a);
 	memset(e, 0, sizeof(*e));
 	e->ino = a->ino;
-	e->entry_timeout = timeout_s(mt->cfg->options->entry_timeout_ns);
+	e->entry_timeout = timeout_s(mt, a, mt->cfg->options->entry_timeout_ns);
 	e->attr_timeout = attr_timeout_s(mt, a);
 	stat_of(a, &e->attr);
 	if (mount__view())
@@ -157,6 +162,19 @@ static void impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 
 /* ---- names and attributes ---- */
 
+/* The kernel may have come through the cached name of a directory that another mount has removed, and
+ * perhaps made anew. After ESTALE it walks the path again. */
+static bool came_through_removed(struct mount *mt, fs_ino dir)
+{
+	struct fs_attr a;
+	int err;
+
+	if (!mt->cfg->options->cache_close || mount__view() || dir == FS_ROOT_INO)
+		return false;
+	err = fs_getattr(mt->fs, dir, &a);
+	return err ? err == ERR_STALE : a.nlink == 0;
+}
+
 static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	struct fs_attr a, root;
@@ -167,6 +185,8 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 					    : fs_lookup(fs, parent, slice_str(name), &a);
 
 	if (old && (!err || err == ERR_NOT_FOUND) && mount__root_recheck(mount_of(req), &root) != 0)
+		err = ERR_STALE;
+	if (err == ERR_NOT_FOUND && came_through_removed(mount_of(req), parent))
 		err = ERR_STALE;
 	if (!err)
 		err = offer(req, &a, changes, false);
@@ -441,24 +461,6 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		close_file(mt, ino, fi);
 }
 
-/* WRITE is answered after its transaction, so there is nothing left to flush. */
-/* Every change is durable when it is answered: flush, fsync and fsyncdir have nothing to do here. ENOSYS
- * tells the kernel so, once; it goes on writing mapped pages back, and never asks again. */
-static void reply_nothing_to_do(fuse_req_t req)
-{
-	fuse_reply_err(req, ENOSYS);
-}
-
-static void op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
-{
-	if (mount_of(req)->cfg->options->local_locks) {
-		reply_nothing_to_do(req);
-		return;
-	}
-	mount__locks_flush(req, ino, fi); /* what was written is durable already */
-	fuse_reply_err(req, 0);
-}
-
 static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	mount__locks_release(req, ino, fi); /* before anything else that a next request may overtake */
@@ -466,22 +468,15 @@ static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	fuse_reply_err(req, 0);
 }
 
-static void op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
-{
-	(void)ino;
-	(void)datasync;
-	(void)fi;
-	reply_nothing_to_do(req);
-}
-
 /* ---- what belongs to no file ---- */
 
+/* Names are durable when their call returns. After ENOSYS, the kernel never asks again. */
 static void op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
 	(void)ino;
 	(void)datasync;
 	(void)fi;
-	reply_nothing_to_do(req);
+	fuse_reply_err(req, ENOSYS);
 }
 
 static void op_statfs(fuse_req_t req, fuse_ino_t ino)
@@ -524,12 +519,12 @@ const struct fuse_lowlevel_ops mount__ops = {
 	.open = op_open,
 	.read = mount__read,
 	.write = mount__write,
-	.flush = op_flush,
+	.flush = mount__op_flush,
 	.getlk = mount__op_getlk,
 	.setlk = mount__op_setlk,
 	.flock = mount__op_flock,
 	.release = op_release,
-	.fsync = op_fsync,
+	.fsync = mount__op_fsync,
 	.opendir = mount__opendir,
 	.readdir = mount__readdir,
 	.releasedir = mount__releasedir,

@@ -195,6 +195,15 @@ static int check_control_dir(const char *name, struct msg *m)
 		       name);
 }
 
+static int set_cache(struct mount_options *o, const char *value, struct msg *m)
+{
+	static const char *const modes[] = {"strict", "close", NULL};
+	int mode = parse_keyword(modes, "option cache", value, m);
+
+	o->cache_close = mode == 1;
+	return mode < 0 ? ERR_USAGE : 0;
+}
+
 static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 {
 	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
@@ -215,6 +224,8 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 		if (strncmp(item, numbers[i].name, len) == 0 && item[len] == '=')
 			return parse_number(o, &numbers[i], item + len + 1, m);
 	}
+	if (strcmp(item, "cache") == 0 || strncmp(item, "cache=", 6) == 0)
+		return set_cache(o, item[5] ? item + 6 : "", m);
 	if (take_text(item, "control_dir=", &o->control_dir))
 		return check_control_dir(o->control_dir, m);
 	if (take_text(item, "snapshot=", &o->snapshot))

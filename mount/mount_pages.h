@@ -33,6 +33,8 @@ struct mount_pages {
 	struct env_timer imposed;	  /* runs for a moment after each of them */
 	TAILQ_HEAD(, mount_transfer) transfers;
 	uint32_t writes; /* among them */
+	bool flushing;	 /* pending changes are on their way to the store */
+	uint64_t flushes; /* that have begun */
 	LIST_HEAD(, mount_waiter) waiters;
 
 	/* mount_refresh.c */

@@ -36,6 +36,21 @@ void mount__refresh_mark(struct mount_pages *p, struct mount_range stale)
 	p->stale.to = u64_max(p->stale.to, stale.to);
 }
 
+/* The store may or may not have a flush that is under way. No write can add another one meanwhile. */
+static int read_between_flushes(struct mount_pages *p, struct fs_attr *a)
+{
+	uint64_t flushes;
+	int err;
+
+	do {
+		while (p->flushing && !fiber_interrupted())
+			mount__pages_wait(p);
+		flushes = p->flushes;
+		err = p->flushing ? ERR_INTERRUPTED : fs_getattr(p->mount->fs, p->inode->ino, a);
+	} while (!err && p->flushes != flushes);
+	return err;
+}
+
 /* Each write of this mount counts the version up. While none runs, any other version is another
  * mount's change. */
 static int look(struct mount_pages *p, struct fs_attr *a, uint64_t *size_max)
@@ -46,7 +61,7 @@ static int look(struct mount_pages *p, struct fs_attr *a, uint64_t *size_max)
 
 	*size_max = p->inode->size_max;
 	if (!err)
-		err = fs_getattr(p->mount->fs, e->ino, a);
+		err = read_between_flushes(p, a);
 	if (!err && a->data_version != e->version) {
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
 		e->version = a->data_version;

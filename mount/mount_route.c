@@ -180,7 +180,8 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	if (*errnum)
 		return ROUTE_REFUSED;
 	r->view = view;
-	if (view && !view->snapshot && mt->cfg->options->entry_timeout_ns > 0)
+	if (view && !view->snapshot &&
+	    (mt->cfg->options->entry_timeout_ns > 0 || mt->cfg->options->cache_close))
 		note_names(view, &p);
 	return ROUTE_OPS;
 }

@@ -249,6 +249,7 @@ static void drain_main(void *arg)
 			fiber_interrupt(r->fiber);
 	while (mt->request_count > 0)
 		fiber_park();
+	mount__flush_last(mt);
 	mount__metrics_stop(mt);
 	mount__views_stop(mt);
 	mount__pages_stop(mt);
@@ -280,6 +281,8 @@ static void on_stop(void *ctx)
 {
 	struct mount *mt = ctx;
 
+	if (mt->last_flush) /* asked again: it gives up */
+		fiber_interrupt(mt->drainer);
 	if (mt->stopping)
 		return;
 	if (mt->connecting) { /* start_main() ends it */
@@ -356,7 +359,10 @@ static int connect_store(struct mount *mt)
 				       .session_ns = mt->cfg->options->session_ns};
 	struct fs_options o = {.session_ended = session_ended,
 			       .rescued = rescued,
+			       .flushing = mount__flushing,
 			       .session_ctx = mt,
+			       .cache_close = mt->cfg->options->cache_close,
+			       .flush_wait_ns = mt->cfg->options->timeout_ns,
 			       .read_ahead_bytes = (uint64_t)mt->cfg->options->read_ahead_mib << 20,
 			       .cache_bytes = (uint64_t)mt->cfg->options->data_cache_mib << 20,
 			       .read_only = mt->cfg->options->read_only,

@@ -188,7 +188,7 @@ void mount__view_refresh_live(struct mount_view *v)
 		(void)mount__pages_refresh(mt, ino_at(&v->seen, at));
 		mount__view_pause(1 + at / sizeof(fs_ino));
 	}
-	if (mt->cfg->options->attr_timeout_ns > 0)
+	if (mt->cfg->options->attr_timeout_ns > 0 || mt->cfg->options->cache_close)
 		n.ids = buf_slice(&v->seen);
 	tell_kernel(mt, n);
 }

@@ -99,7 +99,8 @@ static bool may_keep_setgid(void *ctx, uint32_t gid)
 void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,
 		     size_t size, int flags)
 {
-	const struct fs_writer w = {.in_group = may_keep_setgid, .ctx = req};
+	const struct fs_writer w = {
+		.in_group = may_keep_setgid, .ctx = req, .uid = fuse_req_ctx(req)->uid};
 	struct fs *fs = mount__fs_of(req);
 	unsigned f = 0;
 

@@ -37,7 +37,7 @@ _paxfs_mount_options() {
 	[[ $cur == *,* ]] && before=${cur%,*},
 	compopt -o nospace 2>/dev/null
 	mapfile -t COMPREPLY < <(compgen -P "$before" -W "ro rw noatime relatime timeout= allow_other
-		slow= nolease lease_cache= entry_timeout= attr_timeout=
+		cache=close cache=strict slow= nolease lease_cache= entry_timeout= attr_timeout=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
 		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= debug" \
 		-- "${cur##*,}")

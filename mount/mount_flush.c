@@ -1,0 +1,91 @@
+/* FLUSH and FSYNC, and what the flushes of -o cache=close mean for the kernel's pages. */
+#include <errno.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "mount/mount_calls.h"
+#include "mount/mount_pages.h"
+
+/* By default every change is durable when it is answered. ENOSYS tells the kernel so, once: it goes
+ * on writing mapped pages back, and never asks again, for any file of the mount. */
+void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	const struct mount_options *o = ((struct mount *)fuse_req_userdata(req))->cfg->options;
+	int err = 0;
+
+	if (o->cache_close) {
+		(void)mount__fs_of(req);
+		err = fs_flush(mount__file_of(fi));
+	} else if (o->local_locks) {
+		fuse_reply_err(req, ENOSYS);
+		return;
+	}
+	mount__locks_flush(req, ino, fi);
+	mount__reply_err(req, err);
+}
+
+void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
+{
+	const struct mount *mt = fuse_req_userdata(req);
+
+	(void)ino;
+	(void)datasync;
+	if (!mt->cfg->options->cache_close) {
+		fuse_reply_err(req, ENOSYS);
+		return;
+	}
+	(void)mount__fs_of(req);
+	mount__reply_err(req, fs_fsync(mount__file_of(fi)));
+}
+
+static void log_loss(struct mount *mt, fs_ino ino, int err)
+{
+	char path[TRACE_PATH_SIZE];
+
+	busy_path(&mt->calls->busy, ino, NULL, path);
+	log_error("lost the pending changes of " LOG_NAME " (inode %llu): %s", path,
+		  (unsigned long long)fs_ino_shown(ino), err_text(err));
+}
+
+/* A flush counts as a write of this mount. If the file was opened after it began, the expected
+ * version may include it already. */
+void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err)
+{
+	struct mount *mt = mount;
+	struct mount_inode *e = mount__inode_find(mt->inodes, ino);
+	struct mount_pages *p = e ? e->pages : NULL;
+
+	if (err)
+		log_loss(mt, ino, err);
+	if (e && event != FS_FLUSH_BEGUN && (err || !p || !p->flushing))
+		e->version = 0;
+	else if (e && event == FS_FLUSH_WROTE && e->version != 0)
+		e->version++;
+	if (!p)
+		return;
+	p->flushing = event == FS_FLUSH_BEGUN;
+	p->flushes += p->flushing;
+	mount__pages_wake(p);
+	if (p->flushing || mt->stopping)
+		return;
+	mount__pages_changed(p, 0);
+	if (err && p->readers > 0)
+		(void)mount__refresh_ask(p);
+}
+
+/* After a session's time without the store, others may have taken the mount's locks. */
+void mount__flush_last(struct mount *mt)
+{
+	const struct mount_options *o = mt->cfg->options;
+	uint32_t lost;
+
+	if (!mt->fs)
+		return;
+	mt->last_flush = true;
+	lost = fs_flush_last(mt->fs, o->timeout_ns ? o->timeout_ns : o->session_ns);
+	mt->last_flush = false;
+	if (lost > 0)
+		mt->err = msg_set(mt->msg, ERR_IO,
+				  "the mount has lost pending changes of %u %s; its log names %s",
+				  lost, lost == 1 ? "file" : "files", lost == 1 ? "it" : "them");
+}

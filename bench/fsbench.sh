@@ -49,6 +49,8 @@ separate_groups() {
 		[ "$to" = "$from" ] || break
 		rmdir "$1/x0"
 	done
+	[ "$to" != "$from" ] || [ "$("$PAXFS" groups -e "$(findmnt -no SOURCE -T "$1")" -o json | jq '.groups | length')" -le 2 ] ||
+		die "rename_2dirs: no new directory lies outside group $from"
 	echo "rename_2dirs: from group $from to group $to" >&2
 }
 

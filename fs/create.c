@@ -2,10 +2,34 @@
 #include "fs/acl.h"
 #include "fs/rights.h"
 
-/* A file lives at its directory's place, a directory at a place of its own. */
-fs_ino fs__new_number(uint64_t counter, fs_ino parent, uint32_t mode)
+#define WINDOW_PLACES 64u /* a power of two; windows begin at its multiples */
+#define FAR_ONE_IN    16u
+
+static uint32_t group_at(const struct fs *fs, uint16_t place)
 {
-	return fs__number(S_ISDIR(mode) ? fs__place_hash(counter, 0) : fs__place(parent), counter);
+	struct fs_key k;
+
+	fs__key_inode(&k, fs__number(place, 0));
+	return fs->b.group_of(fs->b.ctx, fs__key_slice(&k));
+}
+
+/* README.md, "Where directories lie". The choice hashes the counter, and counts nothing of this
+ * mount: one that makes a single directory has the same odds. */
+static uint16_t dir_place(const struct fs *fs, uint64_t counter, fs_ino parent)
+{
+	uint16_t home = fs__place(parent), lot = fs__place_hash(counter, 1);
+	uint16_t near = home ^ (uint16_t)(1 + lot / FAR_ONE_IN % (WINDOW_PLACES - 1));
+
+	if (fs->scatter || parent == FS_ROOT_INO || lot % FAR_ONE_IN == 0 ||
+	    group_at(fs, near) != group_at(fs, home))
+		return fs__place_hash(counter, 0);
+	return near;
+}
+
+fs_ino fs__new_number(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode)
+{
+	return fs__number(S_ISDIR(mode) ? dir_place(fs, counter, parent) : fs__place(parent),
+			  counter);
 }
 
 void fs__new_inode(const struct fs_make *q, const struct fs_inode *parent, fs_ino ino,
@@ -83,7 +107,7 @@ int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inod
 		err = fs__ino_next(fs, &counter);
 	if (err)
 		return err;
-	*ino = fs__new_number(counter, q->parent, q->mode);
+	*ino = fs__new_number(fs, counter, q->parent, q->mode);
 	fs__op_begin(&op, fs);
 	for (;;) {
 		err = try_make(&op, q, &p, &d, &n, *ino, rec);
@@ -94,8 +118,7 @@ int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inod
 			break;
 	}
 	if (!err) {
-		rec->atime_ns = rec->mtime_ns = rec->ctime_ns = rec->btime_ns =
-			(int64_t)op.r.stamp;
+		rec->atime_ns = rec->mtime_ns = rec->ctime_ns = rec->btime_ns = (int64_t)op.r.stamp;
 		fs__hint_inode_set(fs, *ino, rec);
 	}
 	fs__op_end(&op);

@@ -149,6 +149,7 @@ struct fs {
 	uint32_t rescues, rescues_checked; /* the key is in doubt while they differ */
 	bool replaced;			   /* a rescue has lost the file system that was opened */
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
+	bool scatter; /* for tests of two-phase commit: no new directory stays near its parent */
 	uint64_t epoch; /* how many sessions of this mount have ended */
 	struct fs_hints hints;
 	struct block_cache cache; /* by inode, tagged with the data version */
@@ -581,7 +582,7 @@ struct fs_make {
 int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inode *rec);
 void fs__new_inode(const struct fs_make *q, const struct fs_inode *parent, fs_ino ino,
 		   struct fs_inode *rec);
-fs_ino fs__new_number(uint64_t counter, fs_ino parent, uint32_t mode);
+fs_ino fs__new_number(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode);
 
 /* ---- directory moves ---- */
 

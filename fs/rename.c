@@ -152,7 +152,7 @@ static void add_whiteout(struct fs_op *op, const struct move *v)
 {
 	struct fs_inode none = {.perm = 0}, rec; /* it inherits nothing: nobody uses it */
 	struct fs_make q = {.cred = v->cred, .parent = v->from.dir, .mode = S_IFCHR};
-	fs_ino ino = fs__new_number(v->counter, v->from.dir, q.mode);
+	fs_ino ino = fs__new_number(op->fs, v->counter, v->from.dir, q.mode);
 
 	fs__new_inode(&q, &none, ino, &rec);
 	fs__put_dentry(op, &v->from, ino, rec.type, v->from.entry.tie);

@@ -487,6 +487,7 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	v->fs->view = v;
 	v->fs->live = live;
 	v->fs->hash_mask = live->hash_mask;
+	v->fs->scatter = live->scatter;
 	memcpy(v->fs->hash_key, live->hash_key, sizeof(live->hash_key));
 	*out = v;
 	return 0;

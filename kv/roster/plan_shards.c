@@ -1,5 +1,5 @@
 /* Which shards move or merge, and when a group is added. A group's span is the number of its places.
- * New directories and stripes are hashed over all places, so the span is its share of future work. */
+ * New subtrees and stripes are hashed over all places, so the span is its share of future work. */
 #include "base/check.h"
 #include "base/env.h"
 #include "kv/roster/plan_internal.h"

@@ -429,6 +429,7 @@ struct fsx_mount *fsx_mount_with(struct fsx *x, const struct fs_options *o)
 	LIST_INSERT_HEAD(&x->mounts, m, link);
 	fsx_call(x, open_fiber, &op);
 	m->fs->hash_mask = x->hash_mask;
+	m->fs->scatter = !x->near;
 	return m;
 }
 

@@ -54,6 +54,7 @@ struct fsx {
 	uint64_t lag_ns; /* the stamps of changes are that much behind the groups' clocks, as those of
 			  * a change in several groups may be */
 	uint64_t hash_mask; /* of new mounts (struct fs): fewer bits make ties */
+	bool near; /* new mounts place directories as real ones do; else anywhere, the harder case */
 	LIST_HEAD(fsx_mounts, fsx_mount) mounts;
 	LIST_HEAD(, fsx_watcher) watchers;
 

@@ -264,6 +264,7 @@ static void run_world(uint64_t seed, unsigned fault_percent, bool no_timeouts, u
 	struct actor actors[FIBERS];
 
 	w.x->hash_mask = mask;
+	w.x->near = seed % 3 == 0;
 	for (unsigned i = 0; i < MOUNTS; i++)
 		w.mounts[i] = fsx_mount(w.x);
 	fsx_call(w.x, dirs_fiber, &w);

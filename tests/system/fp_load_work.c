@@ -334,10 +334,10 @@ void load_floor_main(void *arg)
 
 static void path_of(char out[32], uint32_t dir)
 {
-	snprintf(out, 32, "fp/d%u/f", dir);
+	snprintf(out, 32, "fp%u/f", dir); /* at the top level, directories lie anywhere */
 }
 
-static uint32_t other_dir; /* its names are in another group than those of fp/d0 */
+static uint32_t other_dir; /* its names are in another group than those of fp0 */
 
 static int files_make(struct load *l)
 {

@@ -24,7 +24,7 @@ churn() { # churn DIR: until $T/stop is there, and never an error
 	until [ -e "$T/stop" ]; do
 		i=$((i + 1))
 		if ! { echo "line $i" >"$1/a" && cp "$1/a" "$1/b" && ln "$1/b" "$1/c" && mv "$1/c" "$1/d" &&
-			mkdir "$1/e" && mv "$1/d" "$1/e/f" && truncate -s 100000 "$1/e/f" &&
+			mkdir_anywhere "$1/e" && mv "$1/d" "$1/e/f" && truncate -s 100000 "$1/e/f" &&
 			setfattr -n user.x -v "$i" "$1/a" && rm "$1/e/f" "$1/b" && rmdir "$1/e"; }; then
 			echo "churn $1 failed at $i" >>"$T/errors"
 			return 1
@@ -178,7 +178,7 @@ test_a_node_dies_in_the_middle() {
 test_progress_and_interrupt() {
 	store
 	for i in $(seq 12); do
-		mkdir "$MNT/many/d$i"
+		mkdir_anywhere "$MNT/many/d$i"
 		(cd "$MNT/many/d$i" && seq 1000 | xargs touch)
 	done
 	"$PAXFS" fsck --progress >/dev/null 2>"$T/progress"

@@ -10,10 +10,10 @@ no_locks() {
 	"$PAXFS" status -o json | tr -d ' \n' | grep -q '"prepared":[1-9]' && return 1
 	"$PAXFS" status
 }
-churn() { # until the mount dies: mkdir, create, rename across, remove
+churn() { # until the mount dies: mkdir at the top level, so in any group; create, rename across, remove
 	local i=0
-	while mkdir "$MNT/churn/$1.$i" && echo x >"$MNT/churn/$1.$i/f" &&
-		mv "$MNT/churn/$1.$i/f" "$MNT/target/$1.$i" && rmdir "$MNT/churn/$1.$i" &&
+	while mkdir "$MNT/churn.$1.$i" && echo x >"$MNT/churn.$1.$i/f" &&
+		mv "$MNT/churn.$1.$i/f" "$MNT/target/$1.$i" && rmdir "$MNT/churn.$1.$i" &&
 		{ [ $((i % 3)) -ne 0 ] || rm "$MNT/target/$1.$i"; }; do
 		i=$((i + 1))
 		echo "$i" >"$T/progress.$1"
@@ -23,7 +23,7 @@ reached() { [ "$(cat "$1" 2>/dev/null || echo 0)" -ge "$2" ]; }
 test_kill_in_the_middle_of_renames() {
 	EP=$(store_endpoints)
 	export PAXFS_ENDPOINTS=$EP
-	mkdir "$MNT/churn" "$MNT/target"
+	mkdir "$MNT/target"
 	for round in 1 2 3 4 5; do
 		rm -f "$T"/progress.*
 		for w in 1 2 3 4; do churn "$round.$w" 2>/dev/null & done

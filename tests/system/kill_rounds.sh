@@ -28,7 +28,7 @@ percentile() { # percentile P FILE of sorted numbers
 
 one_round() { # one_round NUMBER: files of its own
 	local t0 n pids p w
-	mkdir "$MNT/rounds/$1"
+	mkdir_anywhere "$MNT/rounds/$1"
 	: >"$T/acks"
 	"$PROG/ackwriter" write "$MNT/rounds/$1" "$T/acks" 36000 <"$T/hold" >"$T/writer.out" &
 	w=$!

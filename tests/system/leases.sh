@@ -109,7 +109,9 @@ test_failover_under_many_grants() {
 	local n=${LEASED:-320} signal
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	export PAXFS_ENDPOINTS
-	mkdir -p "$MNT"/held/{1..16}
+	mkdir "$MNT/held"
+	mkdir_anywhere "$MNT"/held/{1..16}
+	spans_groups 2 "$MNT"/held/*
 	printf '%s\n' "$MNT"/held/* | xargs -P 16 -n 1 "$PROG/hugeplay" create $((n / 16)) 1
 	mkfifo "$T/hold"
 	for signal in STOP KILL; do

@@ -79,12 +79,26 @@ leader_of() { # the node that leads a group
 group_of() { # the group of a file's inode
 	"$PAXFS" where -o json "$1" | sed 's/.*"group": *\([0-9]*\).*/\1/'
 }
+# A new directory mostly stays in its parent's group. One of the top level lies anywhere, and a move keeps its place.
+mkdir_anywhere() { # mkdir_anywhere DIR...
+	local dir top
+	top=$(stat -c %m "${1%/*}")
+	for dir in "$@"; do
+		mkdir "$top/anywhere.$BASHPID"
+		mv -T "$top/anywhere.$BASHPID" "$dir"
+	done
+}
+spans_groups() { # spans_groups COUNT PATH...: they lie in at least so many groups
+	local path found
+	found=$(for path in "${@:2}"; do group_of "$path"; done | sort -u | wc -l)
+	[ "$found" -ge "$1" ] || die "$2 and the others lie in $found groups, not in $1"
+}
 # two directories below $1 whose own inodes are in different groups: sets D1 D2
 two_groups() {
 	local i g first=
 	mkdir -p "$1"
 	for i in $(seq 40); do
-		mkdir "$1/d$i"
+		mkdir_anywhere "$1/d$i"
 		g=$(group_of "$1/d$i")
 		if [ -z "$first" ]; then
 			first=$g

@@ -43,7 +43,7 @@ test_two_mounts_cannot_make_a_cycle() {
 	prepare
 	mkdir -p "$MNT/cycle"
 	for i in $(seq 20); do
-		mkdir "$MNT/cycle/a" "$MNT/cycle/b"
+		mkdir_anywhere "$MNT/cycle/a" "$MNT/cycle/b"
 		mv "$MNT/cycle/a" "$MNT/cycle/b/" 2>/dev/null &
 		p=$!
 		mv "$MNT2/cycle/b" "$MNT2/cycle/a/" 2>/dev/null || true

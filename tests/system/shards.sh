@@ -11,10 +11,11 @@ if full && [ "${DOOR:-}" != closed ]; then MOUNTS+=("$T/mnt3" "$T/mnt4"); fi
 sessions() { px clients -o json | jq -c '[.[] | select(.name | test("mnt")).id] | sort'; }
 many_groups_at_once() { # many_groups_at_once MOUNT COUNT: it closes so many removed files together
 	local i fd fds=() dir=wide.${1##*/}
-	px txn -q --mount "$MNT" -- sh -ec "mkdir '$MNT/$dir'; cd '$MNT/$dir'
-		seq 100 | xargs mkdir; seq -f %g/f 100 | xargs touch"
+	px txn -q --mount "$MNT" -- sh -ec "cd '$MNT'; mkdir $dir
+		seq -f $dir.%g 100 | xargs mkdir; seq -f $dir.%g/f 100 | xargs touch; mv $dir.* $dir"
+	spans_groups $((GROUP_COUNT / 2 + 1)) "$MNT/$dir"/*
 	for i in $(seq "$2"); do
-		exec {fd}<"$1/$dir/$i/f"
+		exec {fd}<"$1/$dir/$dir.$i/f"
 		fds+=("$fd")
 	done
 	[ "$(find "$1/$dir" -type f -ls | wc -l)" = 100 ]

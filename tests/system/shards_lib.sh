@@ -11,8 +11,9 @@ no_move() { holds shards 'all(.shards[]; .move == null)'; }
 digest() { (cd "$1" && find . -type f -print0 | sort -z | xargs -0 sha1sum | sha1sum); }
 scatter() { # scatter DIR COUNT: files of 70 KiB in so many directories
 	local i
+	mkdir -p "$1"
 	for i in $(seq "$2"); do
-		mkdir -p "$1/$i"
+		[ -d "$1/$i" ] || mkdir_anywhere "$1/$i"
 		head -c 70K /dev/urandom >"$1/$i/f"
 	done
 }
@@ -61,7 +62,7 @@ transfer() { # transfer MOUNT
 }
 sharer() { # sharer MOUNT ALL_MOUNTS...
 	local name=${1##*/} n=0 all=("${@:2}")
-	mkdir "$1/shared/$name"
+	mkdir_anywhere "$1/shared/$name"
 	until [ $n -gt 0 ] && [ ! -e "$T/sharing" ]; do
 		n=$((n + 1))
 		count_under_a_lock "$1/shared"
@@ -74,7 +75,8 @@ sharer() { # sharer MOUNT ALL_MOUNTS...
 }
 sharers_start() { # sharers_start MOUNT...: only $MNT and $MNT2 run transactions
 	local mount name
-	mkdir -p "$1"/shared/{lock,count,turns,appends,from,to}
+	mkdir "$1/shared"
+	mkdir_anywhere "$1"/shared/{lock,count,turns,appends,from,to}
 	for name in count from to; do echo 0 >"$1/shared/$name/f"; done
 	touch "$1/shared/turns/f" "$T/sharing"
 	for mount in "$@"; do

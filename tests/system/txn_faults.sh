@@ -43,9 +43,9 @@ now_us() { echo "${EPOCHREALTIME/./}"; }
 begin_replacing() { # sets TXN; $T/ran appears when the commit begins
 	make_tree "$T/new"
 	rm -f "$T/ran"
-	# shellcheck disable=SC2016 # for the inner shell
-	"$PAXFS" txn --mount "$MNT2" -- sh -c 'rm -rf "$0/site" && cp -r "$1/new" "$0/site" && touch "$1/ran"' \
-		"$MNT2" "$T" 2>"$T/txn.err" &
+	# shellcheck disable=SC2016 # for the inner shell; directories made at the top level lie in any group
+	"$PAXFS" txn --mount "$MNT2" -- sh -ec 'rm -rf "$0/site"; cp -r "$1"/new/* "$0"; mkdir "$0/site"
+		mv "$0"/d? "$0/big" "$0/site"; touch "$1/ran"' "$MNT2" "$T" 2>"$T/txn.err" &
 	TXN=$!
 }
 
@@ -108,6 +108,7 @@ test_start() {
 		echo "$((ran - began)) $(($(now_us) - ran))" >"$T/times"
 		judge 0
 	done
+	PAXFS_ENDPOINTS=$(store_endpoints) spans_groups 2 "$MNT/site" "$MNT"/site/*
 }
 
 kill_command() { kill -KILL "$TXN" || true; }

@@ -12,7 +12,7 @@ see_each_other() { # see_each_other WRITER READER
 	local i
 	for i in $(seq 6); do
 		[ ! -e "$2/d/$i" ]
-		mkdir "$1/d/$i"
+		mkdir_anywhere "$1/d/$i"
 		[ -z "$(ls -A "$2/d/$i")" ]
 		echo "$i" >"$1/d/f"
 		[ "$(cat "$2/d/f")" = "$i" ]

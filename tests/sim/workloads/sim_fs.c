@@ -448,6 +448,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 		m->kv = NULL;
 		return err;
 	}
+	(*out)->scatter = true;
 	m->hears = *out;
 	kv_client_on_session(m->kv, session_changed, m);
 	return 0;

@@ -9,7 +9,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "fs/fs.h"
+#include "fs/fs_internal.h"
 #include "kv/client/client_internal.h"
 #include "kv/session.h"
 #include "net/loop.h"
@@ -203,6 +203,7 @@ static void mount_store(struct mount *m, struct sim_client_env *e)
 		fs_backend_kv(&b, m->kv, cfg.env, cfg.fibers);
 		(void)fs_format(&b, &root); /* as `paxfs rescue` does */
 	} while (fs_open(&b, NULL, &m->fs, &why) != 0);
+	m->fs->scatter = true;
 }
 
 static void note_session(struct mount *m)

@@ -114,7 +114,7 @@ FSC_CASE(a_name_in_it_ends_a_directorys_future)
 	CHECK_TRUE(is_now(m, fsc_attr(m, dir).mtime_ns));
 	set_times(m, dir, FS_SET_MTIME, Y2100);
 	later(m, 10);
-	fsc_mkdir(m, dir, "sub"); /* over two groups, as a rule */
+	fsc_mkdir_far(m, dir, "sub", dir);
 	CHECK_TRUE(is_now(m, fsc_attr(m, dir).mtime_ns));
 }
 

@@ -63,7 +63,8 @@ else
 	: "${since:=$(git rev-list --max-parents=0 HEAD | tail -n 1)}"
 	files=$(new_code_since "$since" | grep -vxF $flawed)
 fi
+count=$(wc -w <<<"$files")
 out=$(run_clang_tidy <<<"$files")
-verdict "clang-tidy ($(wc -w <<<"$files") files)" "$out" $?
+verdict "clang-tidy ($count files)" "$out" $?
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

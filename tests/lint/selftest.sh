@@ -70,6 +70,12 @@ selects_new_code() (
 )
 selects_new_code || failures=$((failures + 1))
 
+# A finding reaches the exit status. `make check` does without the analysers.
+if command -v clang-tidy >/dev/null && "$here/analyse.sh" tests/lint/model/flawed.c >/dev/null; then
+	echo "analyse.sh: accepted a flawed file"
+	failures=$((failures + 1))
+fi
+
 many_lines=$(printf '%0.s\\tx = 1;\\n' $(seq 71))
 
 sees layering.sh 'base may not include "kv/k.h"' base/b.c '#include "kv/k.h"\n'

@@ -8,7 +8,10 @@
 struct hash_place {
 	void *next;
 };
-#define UT_hash_handle struct hash_place
+#define UT_hash_handle		 struct hash_place
+#define UT_hash_table		 struct hash_place
+#define UT_hash_bucket		 struct hash_place
+#define HASH_INITIAL_NUM_BUCKETS 32U
 
 void *hash_find(const void *head, const void *key, size_t len);
 void hash_change(void *head, void *element);

@@ -6,7 +6,7 @@
 export CLEANUP=room_cleanup
 
 SIZE=${ROOM_SIZE:-1100m} # an empty store takes half of that
-SOON=60			 # seconds, on a machine that does other things, too
+SOON=30			 # seconds, on a machine that does other things, too
 
 room_cleanup() {
 	set +e
@@ -30,10 +30,10 @@ fill() {
 		die "a write failed, and not for want of space"
 	}
 }
-# writes MIB: so much fits at once
+# writes MIB: so much fits at once. Each write is a commit: in the 4 KiB of tr, one try would outlast the wait.
 writes() {
 	rm -f "$MNT/new"
-	head -c "$1M" /dev/zero | tr '\0' x >"$MNT/new"
+	head -c "$1M" /dev/zero | tr '\0' x | dd of="$MNT/new" bs=1M iflag=fullblock status=none
 }
 has_room() { [ "$(available)" -ge "$1" ]; } # has_room MIB
 looks_full() { ! has_room 50; }
@@ -76,6 +76,7 @@ test_room_after_every_second_file_was_deleted() {
 	local i
 	fill "$MNT/c"
 	overwrite &
+	trap 'touch "$T/stop"' EXIT
 	(cd "$MNT/c" && for ((i = 0; i < FILES; i += 2)); do echo "f$i"; done | xargs rm)
 	until_true "$SOON" writes $((FILES / 4))
 	touch "$T/stop"

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim shards seeds fuzz mutants lint-c nemesis pages troubles closed spread growth failpoints}
+PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages troubles closed spread growth failpoints}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -30,7 +30,7 @@ for name in $PARTS; do
 	seeds) part seeds env FRESH=1 PAXFS_ALL_FRAMES=1 "${make_part[@]}" test-unit \
 		TEST_BIN="$(printf "$BUILD/tests/%s_test " "${seeded[@]}")" || true ;;
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
-	lint-c) part lint-c "${make_part[@]}" lint-c || true ;;
+	asan | lint | lint-c | models) part "$name" "${make_part[@]}" "$name" || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
 	nemesis | pages | troubles | closed | spread | growth | failpoints)
 		if [ "$(id -u)" -ne 0 ]; then

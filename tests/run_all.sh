@@ -12,6 +12,11 @@ MAKE=${MAKE:-make}
 not_run=()
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 
+# Analysers, shellcheck and spin say the same of the same file. So they get what changed since a commit that passed.
+since=${SINCE-$(cat .ci/passed)}
+unset SINCE
+git rev-parse -q --verify "$since^{commit}" >/dev/null 2>&1 || since=
+
 mkdir -p "$BUILD"
 parts_begin "$BUILD/test-results.txt"
 if [ "$(id -u)" -ne 0 ]; then
@@ -23,16 +28,16 @@ part build "${make_part[@]}" all tests helpers "$BUILD"/paxfs-{sim,scale} || { p
 
 # Tests on mounts mostly wait. Beside them runs what needs processors: tests of the code, some of which have
 # deadlines, before what may take any time.
-lane_add code lint "${make_part[@]}" lint
+lane_add code lint env SINCE="$since" "${make_part[@]}" lint
 lane_add code unit "${make_part[@]}" test-unit
 # Recording the callers of each allocation is slow. With fewer than two frames, ASan reports no leaks.
-lane_add code asan env ASAN_OPTIONS="malloc_context_size=2:${ASAN_OPTIONS:-}" "${make_part[@]}" asan
+lane_add code asan env SAMPLE=1 ASAN_OPTIONS="malloc_context_size=2:${ASAN_OPTIONS:-}" "${make_part[@]}" asan
 lane_add code fuzz-regress "${make_part[@]}" fuzz-regress
 lane_add sim sim "${make_part[@]}" sim-test
 lane_add sim mutants "${make_part[@]}" mutants-quick
-lane_add models models "${make_part[@]}" models
+lane_add models models env SINCE="$since" "${make_part[@]}" models
 lane_add analysis failpoints-compile "${make_part[@]}" failpoints-compile
-lane_add analysis lint-c env DAYS="${DAYS:-0}" TIDY_STEPS="${TIDY_STEPS:-15000}" "${make_part[@]}" lint-c
+lane_add analysis lint-c env SINCE="$since" TIDY_STEPS="${TIDY_STEPS:-15000}" "${make_part[@]}" lint-c
 lane_start code nice -n 10
 for lane in sim models analysis; do # side by side, because some use only one processor
 	lane_start $lane chrt --idle 0
@@ -43,7 +48,8 @@ else
 	lane_add mounts posix "${make_part[@]}" test-posix
 	lane_add mounts suites "${make_part[@]}" suites-quick
 	lane_start mounts
-	part system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system || true
+	part system env NEMESIS_SEED="${NEMESIS_SEED:-1}" SPARE_AFTER="$logs/sim.status" \
+		"${make_part[@]}" test-system || true
 fi
 lanes_end
 parts_end "${not_run[@]}"

@@ -5,6 +5,7 @@
 #
 #   analyse.sh [FILE...]
 #
+# SINCE        a commit: both look only at the code that is new since then; cppcheck at all, if its settings changed
 # TIDY_STEPS   how many states clang-tidy explores in each function (225000, its own default)
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
@@ -57,11 +58,17 @@ verdict "clang-tidy sees a flaw" "" $?
 if [ $# -gt 0 ]; then
 	files=$(printf '%s\n' "$@")
 else
-	out=$(git ls-files '*.c' ":!$flawed" | run_cppcheck)
-	verdict cppcheck "$out" $?
-	since=$(git rev-list -n 1 --before="$(($(git log -1 --format=%ct) - ${DAYS:-3} * 86400))" HEAD)
+	since=${SINCE:-$(git rev-list -n 1 --before="$(($(git log -1 --format=%ct) - ${DAYS:-3} * 86400))" HEAD)}
 	: "${since:=$(git rev-list --max-parents=0 HEAD | tail -n 1)}"
-	files=$(new_code_since "$since" | grep -vxF $flawed)
+	git rev-parse --verify "$since^{commit}" >/dev/null || verdict "find the commit $since" "" 1
+	files=$(to_analyse_since "$since" | grep -vxF $flawed)
+	checked=$files
+	if [ -z "${SINCE:-}" ] || [ -n "$(changed_since "$since" 'tests/lint/cppcheck.*')" ]; then
+		checked=$(git ls-files '*.c' ":!$flawed")
+	fi
+	count=$(wc -w <<<"$checked")
+	out=$([ "$count" -eq 0 ] || run_cppcheck <<<"$checked")
+	verdict "cppcheck ($count files)" "$out" $?
 fi
 count=$(wc -w <<<"$files")
 out=$(run_clang_tidy <<<"$files")

@@ -35,6 +35,26 @@ new_code_since() {
 	in_hunks && /^[-+]./ && !/^.#include/ && !seen[file]++ { print file }'
 }
 
+# changed_since COMMIT PATTERN...: the files that differ from that commit, and new ones that git does not know yet.
+changed_since() {
+	git diff --no-ext-diff --name-only --no-renames --diff-filter=d "$1" -- "${@:2}" &&
+		git ls-files --others --exclude-standard -- "${@:2}"
+}
+
+# The .c files that show an analyser all new code since the commit $1. For a header, that is its own .c file, or
+# else the first that includes it.
+to_analyse_since() {
+	local header
+
+	{
+		new_code_since "$1"
+		git ls-files --others --exclude-standard -- '*.c'
+		for header in $(changed_since "$1" '*.h'); do
+			ls "${header%h}c" 2>/dev/null || git grep -lF "#include \"$header\"" -- '*.c' | sed -n 1p
+		done
+	} | sort -u
+}
+
 # Reads lines of problems.
 problems_from() {
 	local line

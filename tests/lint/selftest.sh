@@ -6,6 +6,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 failures=0
+unset SINCE
 
 # A small tree without flaws.
 fresh_tree() {
@@ -48,9 +49,9 @@ accepts() {
 	fi
 }
 
-# Which files analyse.sh gives to clang-tidy after moves and edits.
+# Which files the analysers and shellcheck get after moves and edits.
 selects_new_code() (
-	local name got
+	local name got tree
 
 	# shellcheck source=tests/lint/common.sh
 	. "$here/common.sh"
@@ -66,7 +67,17 @@ selects_new_code() (
 	echo 'int added;' >added.c
 	rm deleted.c && mv moved*.c to/ && git add . || exit
 	got=$(new_code_since "$got" | sort | xargs)
-	[ "$got" = "added.c edited.c shortened.c to/moved_edited.c" ] || ! echo "new_code_since selects: $got"
+	[ "$got" = "added.c edited.c shortened.c to/moved_edited.c" ] || ! echo "new_code_since selects: $got" || exit
+
+	printf '#!/bin/bash\necho $1\n' | tee old.sh >lib.sh
+	printf '#!/bin/bash\n# shellcheck source=lib.sh\n. lib.sh\necho $1\n' >user.sh
+	git add . && tree=$(git write-tree) || exit
+	echo 'int f(void);' | tee same.h b.h a.h >untracked.c
+	got=$(to_analyse_since "$tree" | xargs)
+	[ "$got" = "edited.c same.c untracked.c" ] || ! echo "to_analyse_since selects: $got" || exit
+	echo true >>lib.sh
+	got=$(SINCE=$tree "$here/shell.sh" . | sed -n 's/^In \(.*\) line.*/\1/p' | xargs)
+	[ "$got" = "./lib.sh ./user.sh" ] || ! echo "shell.sh selects: $got"
 )
 selects_new_code || failures=$((failures + 1))
 

@@ -167,9 +167,11 @@ tests: $(TEST_BIN) ## Build the test binaries
 helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks use
 
 # The same sources in build directories of their own.
+# -g1 gives stack traces their lines; a debugger wants ASAN_OPT="-O1 -g".
+ASAN_OPT ?= -O1 -g1
 .PHONY: asan ubsan tsan coverage
 asan: ## The unit tests with AddressSanitizer and UndefinedBehaviorSanitizer
-	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="-O1 -g" \
+	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" \
 		SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined" test-unit
 
 ubsan: ## The unit tests with UndefinedBehaviorSanitizer

@@ -35,7 +35,7 @@ fuzz-build: ## Build the fuzzers with clang, in build-fuzz/
 		FUZZ_ENGINE=-fsanitize=fuzzer fuzz-bins
 
 fuzz-regress: ## Replay every committed fuzz input under ASan and UBSan (gcc)
-	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="-O1 -g" SAN="$(FUZZ_SAN)" fuzz-replay
+	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" SAN="$(FUZZ_SAN)" fuzz-replay
 
 fuzz-smoke: fuzz-build ## Run each fuzzer for FUZZ_SECONDS=60, JOBS at a time
 	@FUZZ_SECONDS=$(FUZZ_SECONDS) JOBS=$(JOBS) tests/fuzz/smoke.sh $(BUILD)-fuzz $(FUZZ_TARGETS)
@@ -47,6 +47,6 @@ fuzz-merge: fuzz-build ## Minimise what was found into the committed corpora: TA
 	@tests/fuzz/merge.sh $(BUILD)-fuzz $(or $(TARGET),$(FUZZ_TARGETS))
 
 fuzz-seeds: ## Write the seeds into the corpora (tests/fuzz/seeds_main.c)
-	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="-O1 -g" SAN="$(FUZZ_SAN)" \
+	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" SAN="$(FUZZ_SAN)" \
 		$(BUILD)-asan/tests/fuzz/seeds
 	@$(BUILD)-asan/tests/fuzz/seeds tests/fuzz/corpus

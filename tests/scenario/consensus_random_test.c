@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "tests/lib/check.h"
 #include "tests/lib/paxos_cluster.h"
+#include "tests/lib/sample.h"
 
 enum { FIXED_SEEDS = 240, MORE_SEEDS = 20 };
 
@@ -239,7 +240,7 @@ static void fixed_seeds(void)
 	if (one)
 		histories(strtoull(one, NULL, 10), 1);
 	else
-		histories(1, FIXED_SEEDS);
+		histories(1, sample_of(FIXED_SEEDS));
 }
 
 static void more_seeds(void)
@@ -253,7 +254,7 @@ static void more_seeds(void)
 	else if (count || getenv("FRESH"))
 		from = (uint64_t)time(NULL) * 1000;
 	fprintf(stderr, "seeds from %llu\n", (unsigned long long)from);
-	histories(from, count ? strtoull(count, NULL, 10) : MORE_SEEDS);
+	histories(from, count ? strtoull(count, NULL, 10) : sample_of(MORE_SEEDS));
 }
 
 static const struct check_test tests[] = {

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "tests/lib/fs_case.h"
+#include "tests/lib/sample.h"
 
 #define ROOT   FS_ROOT_INO
 #define MOUNTS 2u
@@ -308,27 +309,27 @@ static void run_seeds(uint64_t seeds, unsigned fault_percent, bool no_timeouts, 
 
 static void the_tree_stays_whole(void)
 {
-	run_seeds(80, 0, false, UINT64_MAX, false);
+	run_seeds(sample_of(80), 0, false, UINT64_MAX, false);
 }
 
 static void with_equal_hashes(void)
 {
-	run_seeds(30, 0, false, 0, false);
+	run_seeds(sample_of(30), 0, false, 0, false);
 }
 
 static void with_aborted_transactions(void)
 {
-	run_seeds(40, 15, true, UINT64_MAX, false);
+	run_seeds(sample_of(40), 15, true, UINT64_MAX, false);
 }
 
 static void with_lost_requests_and_replies(void)
 {
-	run_seeds(60, 10, false, UINT64_MAX, false);
+	run_seeds(sample_of(60), 10, false, UINT64_MAX, false);
 }
 
 static void while_shards_are_split(void)
 {
-	run_seeds(40, 0, false, UINT64_MAX, true);
+	run_seeds(sample_of(40), 0, false, UINT64_MAX, true);
 }
 
 static const struct check_test tests[] = {

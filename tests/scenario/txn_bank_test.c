@@ -18,10 +18,11 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tests/lib/sample.h"
 #include "tests/lib/txn_fixture.h"
 
-#define SEEDS	    500u
-#define MORE	    100u
+#define SEEDS	    sample_of(500)
+#define MORE	    sample_of(100)
 #define ACCOUNTS    8u
 #define COUNTERS    4u /* changed by ADDs that nobody reads at once */
 #define CLIENTS	    5u

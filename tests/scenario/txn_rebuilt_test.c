@@ -4,13 +4,14 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/random.h"
+#include "tests/lib/sample.h"
 #include "tests/lib/txn_hand.h"
 
 #define KEYS	 6u
 #define CLIENTS	 6u
 #define RECENT	 24u
 #define ENTRIES	 150u
-#define SEEDS	 40u
+#define SEEDS	 sample_of(40)
 #define LATE	 1000000u /* a commit's stamp is above any vote's so far by less than this */
 
 static struct txh h;

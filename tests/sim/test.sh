@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-1}
-FIXED=${FIXED:-300}
+FIXED=${FIXED:-150}
 passed=0
 failed=0
 

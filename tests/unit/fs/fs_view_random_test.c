@@ -3,9 +3,10 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "tests/lib/sample.h"
 #include "tests/lib/view_case.h"
 
-#define SEEDS  150u
+#define SEEDS  sample_of(150)
 #define ROUNDS 6u
 #define CALLS  60u
 

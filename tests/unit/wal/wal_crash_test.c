@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "tests/lib/check.h"
+#include "tests/lib/sample.h"
 #include "tests/lib/wal_fault.h"
 #include "tests/lib/wal_fixture.h"
 
@@ -164,13 +165,13 @@ static uint64_t runs(uint64_t otherwise)
 
 static void many_lives(void)
 {
-	for (uint64_t s = 1000, n = runs(150); n > 0; s++, n--)
+	for (uint64_t s = 1000, n = runs(sample_of(150)); n > 0; s++, n--)
 		life(s, false);
 }
 
 static void many_lives_with_threads(void)
 {
-	for (uint64_t s = 50000, n = runs(60); n > 0; s++, n--)
+	for (uint64_t s = 50000, n = runs(sample_of(60)); n > 0; s++, n--)
 		life(s, true);
 }
 

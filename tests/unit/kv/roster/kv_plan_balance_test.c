@@ -6,8 +6,9 @@
 #include "base/random.h"
 #include "tests/lib/check.h"
 #include "tests/lib/plan_world.h"
+#include "tests/lib/sample.h"
 
-#define CLUSTERS      1000u
+#define CLUSTERS      sample_of(1000)
 #define QUIET_SURVEYS 40u
 #define LATE_MAX      16u
 #define OVERLOAD      20000u /* calls a second of one node */

@@ -22,9 +22,9 @@ die() {
 	return 1
 }
 
-# until SECONDS COMMAND...: polls a condition; fails with a clear line
+# until SECONDS COMMAND...: polls a condition, less often after the first second; fails with a clear line
 until_true() {
-	local seconds=$1 end
+	local seconds=$1 end tries=0
 	shift
 	end=$((SECONDS + seconds))
 	until "$@" >/dev/null 2>&1; do
@@ -32,7 +32,7 @@ until_true() {
 			die "waited ${seconds}s for: $*"
 			return 1
 		fi
-		read -r -t 0.05 <> <(:) || true
+		read -r -t "0.$((++tries <= 15 ? 0 : 2))5" <> <(:) || true
 	done
 }
 

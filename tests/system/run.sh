@@ -30,8 +30,8 @@ for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch b
 done
 
 if [ $# -eq 0 ]; then # the long ones first
-	set -- kill_nodes tools pages package huge outage fsck nemesis locks clocks full_disk room txn_faults bad_disk partition slow unlinked acl coherence \
-		versions metrics closed snapshots txn rights rescue views snapshot_mount elastic shards healing rot console pauses bundle troubles steer_input shards_input \
+	set -- versions kill_nodes tools pages package huge outage fsck nemesis locks clocks full_disk room txn_faults bad_disk partition slow unlinked acl coherence \
+		metrics closed snapshots txn rights rescue views snapshot_mount elastic shards healing rot console pauses bundle troubles steer_input shards_input \
 		leases kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup textbook benchmark embedded spelling advice stale
 fi
 for name in "$@"; do
@@ -39,6 +39,7 @@ for name in "$@"; do
 done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
+# One more lane begins once the file SPARE_AFTER exists: other work has left the processors.
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
 trap 'rm -rf "$work"' EXIT
@@ -67,7 +68,12 @@ lane() {
 		mkdir "$work/$name.taken" 2>/dev/null && run_one "$name"
 	done
 }
+spare_lane() {
+	until [ -e "$SPARE_AFTER" ] || [ -d "$work/${*: -1}.taken" ] || [ ! -d "$work" ]; do sleep 1; done
+	lane "$@"
+}
 for _ in $(seq "$LANES"); do lane "$@" & done
+[ -z "${SPARE_AFTER:-}" ] || spare_lane "$@" &
 wait
 
 for name in "$@"; do

@@ -252,12 +252,14 @@ struct paxos {
 	struct paxos_out out;
 };
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): q is the name of a new variable */
 #define PAXOS_FOR_EACH_PEER(p, q)                                                                  \
 	for (struct paxos_peer *q = (p)->peers; q < (p)->peers + (p)->cfg.member_count; q++)       \
 		if (q != &(p)->peers[(p)->me])
 #define PAXOS_FOR_EACH_PEER_CONST(p, q)                                                            \
 	for (const struct paxos_peer *q = (p)->peers; q < (p)->peers + (p)->cfg.member_count; q++) \
 		if (q != &(p)->peers[(p)->me])
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* a + b, stopping at the end of time. */
 static inline uint64_t u64_add(uint64_t a, uint64_t b)

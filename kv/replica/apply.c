@@ -162,7 +162,7 @@ void kv_apply_commit(struct kv_apply *a)
 static int run_entry(struct kv_apply *a, struct kv_job *job)
 {
 	const struct paxos_entry *e = job->entry;
-	uint32_t level = a->epoch.level;
+	uint32_t level = a->epoch.level; /* NOLINT(*DeadStores): for a failpoint */
 	int err = 0;
 
 	if (e->slot <= kv_apply_applied(a))

@@ -7,8 +7,10 @@
 #include "base/mem.h"
 #include "kv/roster/rescue.h"
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): s is the name of a new variable */
 #define RESCUE_FOR_EACH(r, s)                                                                      \
 	for (struct kv_survivor *s = (r)->survivors; s < (r)->survivors + (r)->survivor_count; s++)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static inline void rescue__raise(uint64_t *to, uint64_t value)
 {

@@ -88,7 +88,7 @@ static json_t *list_json(const struct listing *l, const json_t *items, bool name
 	size_t count = json_array_size(items);
 
 	for (size_t i = 0; i < 2 * count && json_array_size(list) < l->max; i++) {
-		const json_t *item = json_array_get(items, i % count);
+		const json_t *item = json_array_get(items, i < count ? i : i - count);
 		bool is_first_pass = i < count;
 		json_t *copy;
 

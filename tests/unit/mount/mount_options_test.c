@@ -155,6 +155,20 @@ static void takes_the_options_of_leases(void)
 	CHECK_U64_EQ(o.attr_timeout_ns, 2000000000u);
 }
 
+static void takes_a_cache_mode(void)
+{
+	struct msg m;
+
+	CHECK_FALSE(o.cache_close);
+	CHECK_OK(mount_options_parse(&o, "cache=Close", &m));
+	CHECK_TRUE(o.cache_close);
+	CHECK_OK(mount_options_parse(&o, "cache=strict", &m));
+	CHECK_FALSE(o.cache_close);
+	CHECK_ERR(mount_options_parse(&o, "cache", &m), ERR_USAGE);
+	CHECK_ERR(mount_options_parse(&o, "cache=loose", &m), ERR_USAGE);
+	CHECK_CONTAINS(m.text, "option cache must be strict or close, not \"loose\"");
+}
+
 static void takes_the_options_of_transactions(void)
 {
 	static const char *const bad[] = {"txn_memory=0",  "txn_max=0",	     "control_dir=",
@@ -188,6 +202,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_last_word_on_access_times_counts),
 	CHECK_TEST_WITH(setup, teardown, refuses_the_unknown_by_name),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_leases),
+	CHECK_TEST_WITH(setup, teardown, takes_a_cache_mode),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_transactions),
 	CHECK_TEST_WITH(setup, teardown, a_snapshot_overrules_other_options),
 	CHECK_TEST(names_what_is_wrong_with_a_mount_point),

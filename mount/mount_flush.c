@@ -77,10 +77,15 @@ void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err
 void mount__flush_last(struct mount *mt)
 {
 	const struct mount_options *o = mt->cfg->options;
+	struct fs_stats stats;
 	uint32_t lost;
 
 	if (!mt->fs)
 		return;
+	fs_stats_get(mt->fs, &stats);
+	if (stats.pending_files > 0)
+		log_info("flushing files with pending changes: %llu; a second signal drops them",
+			 (unsigned long long)stats.pending_files);
 	mt->last_flush = true;
 	lost = fs_flush_last(mt->fs, o->timeout_ns ? o->timeout_ns : o->session_ns);
 	mt->last_flush = false;

@@ -59,7 +59,7 @@ struct mount {
 	struct fs_backend backend;
 	struct fs *fs;
 	struct fuse_session *session;
-	bool mounted, inited, stopping;
+	bool mounted, inited, stopping, asked_to_stop;
 	bool last_flush;   /* the drainer waits for pending changes */
 	bool several_cpus; /* a caller can run while the loop stays awake */
 	uint64_t device; /* st_dev, once mounted */

@@ -281,8 +281,9 @@ static void on_stop(void *ctx)
 {
 	struct mount *mt = ctx;
 
-	if (mt->last_flush) /* asked again: it gives up */
+	if (mt->last_flush && mt->asked_to_stop) /* the first request may follow a forced umount */
 		fiber_interrupt(mt->drainer);
+	mt->asked_to_stop = true;
 	if (mt->stopping)
 		return;
 	if (mt->connecting) { /* start_main() ends it */

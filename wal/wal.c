@@ -199,7 +199,7 @@ bool wal_busy(const struct wal *w)
 	bool busy;
 
 	wal__lock(locked);
-	busy = w->writing || w->submitted;
+	busy = w->writing || w->submitted || w->stalled;
 	wal__unlock(locked);
 	return busy;
 }

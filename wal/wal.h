@@ -63,7 +63,7 @@ typedef int wal_replay_fn(void *ctx, const struct wal_record *r);
  * (format version), ERR_INVAL (sizes), ERR_IO, ERR_NOMEM, ERR_NOSPACE. A torn tail is cut and logged. */
 int wal_open(const struct wal_config *cfg, wal_replay_fn *replay, void *replay_ctx,
 	     struct wal **out, struct msg *m);
-void wal_close(struct wal *w); /* waits for the writer; takes NULL */
+void wal_close(struct wal *w); /* waits for the writer, unless that waits for space; takes NULL */
 
 /* Adds a record to the open batch; the payload is copied. Returns the number of the batch that it
  * will be in (1, 2, ... strictly growing). Never fails (reserve space with wal_has_room). A record
@@ -71,7 +71,8 @@ void wal_close(struct wal *w); /* waits for the writer; takes NULL */
 uint64_t wal_append(struct wal *w, const struct wal_record *r);
 
 /* Hands the open batch to the writer if the writer is idle or not; empty batches are nothing. When
- * several batches wait, the writer joins them into one write and one sync. */
+ * several batches wait, the writer joins them into one write and one sync. A batch whose segment
+ * cannot be created waits: the writer tries again each second, or with inline_io at each call. */
 void wal_submit(struct wal *w);
 
 /* Number of this start of the log: higher than those of all starts before, and on disk. (A log that was

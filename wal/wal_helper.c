@@ -111,8 +111,9 @@ static void created(struct wal *w, bool creates, bool ok)
 
 /* A file that cannot be created is an operating error: the log has room no more. A header that
  * cannot be written is a failed write, and fatal like any. */
-static void prepare_or_fail(struct wal *w, struct wal_segment *s)
+bool wal__prepare_or_fail(struct wal *w, struct wal_segment *s)
 {
+	static struct logger_limit limit;
 	bool creates = s->file == NULL;
 	struct msg m = {{0}};
 	int err = ERR_NOSPACE;
@@ -121,16 +122,17 @@ static void prepare_or_fail(struct wal *w, struct wal_segment *s)
 		err = wal__prepare(w, s, &m);
 	if (err == 0) {
 		created(w, creates, true);
-		return;
+		return true;
 	}
 	if (s->file != NULL)
 		logger_die("%s", m.text);
 	if (m.text[0] != '\0')
-		log_error("%s", m.text);
+		logger_write_limited(&limit, 1, LOG_ERROR_, "%s", m.text);
 	created(w, creates, false);
 	wal__lock(w);
 	s->failed = true;
 	wal__unlock(w);
+	return false;
 }
 
 /* Under lock, which is released meanwhile. */
@@ -144,7 +146,7 @@ static void job_run(struct wal *w)
 	if (load)
 		wal__rewrite_load(w, s);
 	else
-		prepare_or_fail(w, s);
+		(void)wal__prepare_or_fail(w, s);
 	wal__lock(w);
 	s->load = false;
 	s->queued = false;

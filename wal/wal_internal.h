@@ -126,6 +126,7 @@ struct wal {
 	bool create_failed; /* the last attempt to make a file; when: */
 	uint64_t create_failed_ns;
 	bool submitted, writing;
+	bool stalled; /* `flight` waits for a segment that cannot be created */
 	bool writer_waits;
 	bool stop, stop_helper;
 	struct wal_jobs jobs;
@@ -133,6 +134,7 @@ struct wal {
 	struct wal_stats stats;
 
 	struct wal_move *move; /* the helper's while RUNNING, else the owner's; one allocation */
+	size_t flight_written; /* units; the writer's */
 	_Atomic uint64_t synced;
 	_Atomic uint64_t write_since_ns; /* 0: no write in progress */
 	bool threads;
@@ -177,6 +179,7 @@ struct wal_segment *wal__segment_add(struct wal *w); /* the next file number; no
 struct wal_segment *wal__space_next(struct wal *w);  /* under lock: takes the spare, or another */
 struct wal_segment *wal__space_pick(struct wal *w, bool beyond_limits); /* under lock */
 void wal__space_tend(struct wal *w); /* sees to a spare */
+bool wal__on_disk(const struct wal *w, const struct wal_segment *s); /* all that concerns @s */
 bool wal__space_short(struct wal *w);		     /* little is left to be written to */
 bool wal__space_present(struct wal *w, uint64_t bytes); /* in segments that are there */
 bool wal__space_takes(struct wal *w, uint64_t bytes);	/* or in those that can be made */
@@ -195,6 +198,7 @@ void wal__writer_stop(struct wal *w);
 
 /* wal_helper.c */
 int wal__prepare(struct wal *w, struct wal_segment *s, struct msg *m);
+bool wal__prepare_or_fail(struct wal *w, struct wal_segment *s); /* false: no file yet */
 void wal__job_add(struct wal *w, struct wal_segment *s); /* under lock */
 void wal__jobs_run(struct wal *w);			  /* inline_io; on the caller */
 int wal__helper_start(struct wal *w, struct msg *m);

@@ -29,27 +29,26 @@ struct wal_move {
 	struct wal_place places[];
 };
 
-static bool on_disk(const struct wal *w, const struct wal_segment *s)
-{
-	return s->free_after <= atomic_load(&w->synced);
-}
-
 static bool has_few(const struct wal *w, const struct wal_segment *s)
 {
 	return s->live_bytes <= w->segment_size / LIVE_SHARE;
 }
 
 /* A small move may use the margin: it gives a segment back, and may be a full log's only way out. */
+static bool fits_the_margin(struct wal *w, const struct wal_segment *s)
+{
+	return has_few(w, s) && wal__space_barely(w, s->live_bytes);
+}
+
 static bool has_room_for(struct wal *w, const struct wal_segment *s)
 {
-	return (has_few(w, s) && wal__space_barely(w, s->live_bytes)) ||
-	       wal__space_takes(w, s->live_bytes);
+	return fits_the_margin(w, s) || wal__space_takes(w, s->live_bytes);
 }
 
 static bool pays_near_the_limit(struct wal *w, const struct wal_segment *s)
 {
 	return s->live_bytes <= w->segment_size - w->segment_size / PRESSED_GAIN &&
-	       wal__space_short(w) && wal__space_present(w, s->live_bytes);
+	       wal__space_short(w) && (fits_the_margin(w, s) || wal__space_present(w, s->live_bytes));
 }
 
 static struct wal_segment *victim_find(struct wal *w)
@@ -64,7 +63,7 @@ static struct wal_segment *victim_find(struct wal *w)
 			continue;
 		sealed++;
 		live += s->live_bytes;
-		if (!s->unreadable && on_disk(w, s) &&
+		if (!s->unreadable && wal__on_disk(w, s) &&
 		    (best == NULL || s->live_bytes < best->live_bytes))
 			best = s;
 	}

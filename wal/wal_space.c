@@ -65,11 +65,16 @@ void wal__space_count(void *ctx, const struct wal_place *at, bool live)
 	s->free_after = wal__max(s->free_after, w->cause);
 }
 
+bool wal__on_disk(const struct wal *w, const struct wal_segment *s)
+{
+	return s->free_after <= atomic_load(&w->synced);
+}
+
 /* Under lock. */
 static bool is_free(const struct wal *w, const struct wal_segment *s)
 {
 	return s->role == WAL_SEALED && s->live_count == 0 && s != w->victim && s->file != NULL &&
-	       s->free_after <= atomic_load(&w->synced);
+	       wal__on_disk(w, s);
 }
 
 static struct wal_segment *free_find(const struct wal *w)
@@ -87,7 +92,7 @@ static struct wal_segment *file_next(struct wal *w)
 	for (uint32_t i = 0; i < w->segment_count; i++) {
 		struct wal_segment *s = w->segments[i];
 
-		if (s->role == WAL_SEALED && s->file == NULL && !s->queued)
+		if (s->role == WAL_SEALED && s->file == NULL && !s->queued && wal__on_disk(w, s))
 			return s;
 	}
 	return wal__segment_add(w);
@@ -195,6 +200,8 @@ static uint64_t present_room(struct wal *w, uint64_t enough, bool spare)
 	uint64_t capacity = wal__limit(w) - WAL_DATA_START;
 	uint64_t room = 0;
 
+	if (w->stalled)
+		return 0;
 	if (w->active != NULL && w->cut == 0 && wal__position(w) < wal__limit(w))
 		room += wal__limit(w) - wal__position(w);
 	if (w->spare != NULL && !w->spare->failed && (spare || w->spare->file != NULL))
@@ -210,7 +217,8 @@ static uint64_t present_room(struct wal *w, uint64_t enough, bool spare)
  * room was taken a moment ago. Under lock. */
 static bool is_blocked(const struct wal *w)
 {
-	return w->spare != NULL && (w->spare->failed || (w->spare->file == NULL && w->create_failed));
+	return w->stalled ||
+	       (w->spare != NULL && (w->spare->failed || (w->spare->file == NULL && w->create_failed)));
 }
 
 bool wal__space_short(struct wal *w)

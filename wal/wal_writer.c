@@ -1,5 +1,6 @@
 /* The writer: takes the units that were submitted, writes and syncs them one after another. */
 #include <inttypes.h>
+#include <time.h>
 
 #include "base/check.h"
 #include "base/err.h"
@@ -7,10 +8,9 @@
 #include "base/logger.h"
 #include "wal/wal_internal.h"
 
-/* The header of @s with @generation is on disk when this returns. */
-static void wait_prepared(struct wal *w, struct wal_segment *s)
+/* True: the header of @s with its generation is on disk. False: its file cannot be created now. */
+static bool wait_prepared(struct wal *w, struct wal_segment *s)
 {
-	struct msg m = {{0}};
 	bool ready;
 
 	if (!w->threads)
@@ -20,8 +20,7 @@ static void wait_prepared(struct wal *w, struct wal_segment *s)
 		pthread_cond_wait(&w->prepared, &w->lock);
 	ready = s->durable == s->generation;
 	wal__unlock(w);
-	if (!ready && wal__prepare(w, s, &m) != 0)
-		logger_die("%s", m.text);
+	return ready || wal__prepare_or_fail(w, s);
 }
 
 static uint64_t unit_finish(const struct wal_fill *f, const struct wal_unit *u)
@@ -52,15 +51,17 @@ static void stats_add(struct wal *w, const struct wal_unit *u, uint64_t records,
 	wal__unlock(w);
 }
 
-static void unit_write(struct wal *w, const struct wal_fill *f, const struct wal_unit *u)
+static bool unit_write(struct wal *w, const struct wal_fill *f, const struct wal_unit *u)
 {
 	struct msg m = {{0}};
 	uint64_t records, start, end;
 	int err;
 
-	wait_prepared(w, u->segment);
-	if (u->next != NULL)
-		wait_prepared(w, u->next);
+	if (!wait_prepared(w, u->segment) || (u->next != NULL && !wait_prepared(w, u->next))) {
+		if (atomic_load(&w->write_since_ns) == 0)
+			atomic_store(&w->write_since_ns, wal__now_ns());
+		return false;
+	}
 	records = unit_finish(f, u);
 	start = wal__now_ns();
 	atomic_store(&w->write_since_ns, start);
@@ -81,10 +82,10 @@ static void unit_write(struct wal *w, const struct wal_fill *f, const struct wal
 	if (w->on_synced != NULL)
 		w->on_synced(w->ctx);
 	FAILPOINT(log_after_told);
+	return true;
 }
 
-/* Under lock, which is released while writing. */
-static void take_and_write(struct wal *w)
+static void take(struct wal *w)
 {
 	struct wal_fill taken;
 
@@ -93,22 +94,45 @@ static void take_and_write(struct wal *w)
 	taken = w->fill;
 	w->fill = w->flight;
 	w->flight = taken;
+	w->flight_written = 0;
 	w->submitted = false;
+}
+
+/* Under lock, which is released while writing. A stalled flight goes on where it stopped. */
+static void take_and_write(struct wal *w)
+{
+	if (!w->stalled)
+		take(w);
 	w->writing = true;
 	wal__unlock(w);
-	for (size_t i = 0; i < taken.count; i++)
-		unit_write(w, &taken, &taken.units[i]);
+	while (w->flight_written < w->flight.count &&
+	       unit_write(w, &w->flight, &w->flight.units[w->flight_written]))
+		w->flight_written++;
 	wal__lock(w);
-	wal__fill_reset(&w->flight);
+	w->stalled = w->flight_written < w->flight.count;
+	if (!w->stalled)
+		wal__fill_reset(&w->flight);
 	w->writing = false;
 }
 
 void wal__write_submitted(struct wal *w)
 {
 	wal__lock(w);
-	while (w->submitted && !w->writing)
+	if (w->stalled && !w->writing)
+		take_and_write(w);
+	while (w->submitted && !w->writing && !w->stalled)
 		take_and_write(w);
 	wal__unlock(w);
+}
+
+/* Submits do not end the pause: `writer_waits` is false. */
+static void pause_for_space(struct wal *w)
+{
+	struct timespec until;
+
+	clock_gettime(CLOCK_MONOTONIC, &until);
+	until.tv_sec++;
+	(void)pthread_cond_clockwait(&w->work, &w->lock, CLOCK_MONOTONIC, &until);
 }
 
 static void *writer_main(void *arg)
@@ -116,8 +140,10 @@ static void *writer_main(void *arg)
 	struct wal *w = arg;
 
 	wal__lock(w);
-	while (!w->stop || w->submitted) {
-		if (w->submitted) {
+	while (!w->stop || (w->submitted && !w->stalled)) {
+		if (w->stalled)
+			pause_for_space(w);
+		if (w->submitted || w->stalled) {
 			take_and_write(w);
 			continue;
 		}

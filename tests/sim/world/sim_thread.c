@@ -392,6 +392,8 @@ int __wrap_pthread_join(pthread_t thread, void **result);
 int __wrap_pthread_setname_np(pthread_t thread, const char *name);
 int __wrap_pthread_mutex_lock(pthread_mutex_t *m);
 int __wrap_pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m);
+int __wrap_pthread_cond_clockwait(pthread_cond_t *c, pthread_mutex_t *m, clockid_t clock,
+				  const struct timespec *until);
 int __wrap_pthread_cond_signal(pthread_cond_t *c);
 int __wrap_malloc_trim(size_t pad);
 
@@ -431,7 +433,7 @@ int __wrap_pthread_mutex_lock(pthread_mutex_t *m)
 	return 0;
 }
 
-int __wrap_pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m)
+static int wait_until(pthread_cond_t *c, pthread_mutex_t *m, uint64_t until_ns)
 {
 	struct sim_thread *t = running;
 
@@ -442,9 +444,27 @@ int __wrap_pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m)
 		t->cond = NULL;
 		sim_sleep(sim_below(WAKE_MAX_NS));
 	}
-	while (t->cond)
-		sim_park_until(UINT64_MAX);
+	while (t->cond && sim_now() < until_ns)
+		sim_park_until(until_ns);
+	t->cond = NULL;
 	return __wrap_pthread_mutex_lock(m);
+}
+
+int __wrap_pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m)
+{
+	return wait_until(c, m, UINT64_MAX);
+}
+
+/* The end of the time looks like a spurious wake-up. */
+int __wrap_pthread_cond_clockwait(pthread_cond_t *c, pthread_mutex_t *m, clockid_t clock,
+				  const struct timespec *until)
+{
+	struct timespec now;
+	int64_t ns;
+
+	CHECK(clock_gettime(clock, &now) == 0);
+	ns = (until->tv_sec - now.tv_sec) * (int64_t)NS_PER_S + until->tv_nsec - now.tv_nsec;
+	return wait_until(c, m, sim_now() + (uint64_t)(ns > 0 ? ns : 0));
 }
 
 int __wrap_pthread_cond_signal(pthread_cond_t *c)

@@ -1,5 +1,7 @@
 /* Segments: made ahead, recycled once nothing in them is needed, emptied when little is; and what
  * happens when the disk is full. */
+#include <sched.h>
+
 #include "base/err.h"
 #include "base/logger.h"
 #include "tests/lib/check.h"
@@ -469,6 +471,75 @@ static void a_segment_that_cannot_be_made_is_heeded(void)
 	check_restart();
 }
 
+/* Records that nobody asked for outgrow all segments: an election writes its open entries again. */
+static uint64_t outgrow_a_full_disk(bool threads)
+{
+	uint64_t last;
+
+	wal_fixture_close(&f);
+	f.cfg.inline_io = !threads;
+	CHECK_OK(wal_fixture_open(&f));
+	logger_set_level(LOG_ERROR_ + 1);
+	wal_fault_capacity(fault, 0);
+	for (unsigned i = 0; i < 300; i++)
+		entry(0, 1000);
+	last = f.appends[f.count - 1].number;
+	while (wal_can_take(f.wal, 1000)) /* until the writer has tried */
+		sched_yield();
+	CHECK_TRUE(wal_synced(f.wal) < last);
+	CHECK_TRUE(wal_busy(f.wal));
+	CHECK_FALSE(wal_has_room(f.wal, 1000));
+	return last;
+}
+
+static void a_record_without_a_place_waits_for_space(void)
+{
+	for (int threads = 0; threads < 2; threads++) {
+		uint64_t last;
+
+		teardown();
+		setup();
+		last = outgrow_a_full_disk(threads);
+		wal_fault_capacity(fault, UINT64_MAX);
+		wal_submit(f.wal);
+		wal_fixture_wait(&f, last);
+		entry(1, 1000);
+		wal_fixture_wait(&f, f.appends[f.count - 1].number);
+		check_restart();
+	}
+}
+
+static void a_log_that_waits_for_space_closes(void)
+{
+	for (int threads = 0; threads < 2; threads++) {
+		teardown();
+		setup();
+		(void)outgrow_a_full_disk(threads);
+		wal_fixture_close(&f);
+		wal_fault_capacity(fault, UINT64_MAX);
+		CHECK_OK(wal_fixture_open(&f));
+		CHECK_TRUE(wal_fixture_verify(&f) == NULL);
+	}
+}
+
+/* A promise keeps the first of two segments, and marks use up the second. */
+static void marks_alone_do_not_fill_a_short_log(void)
+{
+	teardown();
+	setup_segments(256 << 10, 16 << 20);
+	wal_fixture_append(&f, WAL_PROMISE, 1, 1, 0, 0);
+	entry(0, 1000);
+	wal_fault_capacity(fault, 0);
+	for (unsigned i = 0; wal_can_take(f.wal, 1000); i++)
+		entry(0, 1000);
+	for (unsigned i = 0; i < 300; i++) {
+		(void)wal_can_take(f.wal, 1000);
+		truncate(0, ++f.slot[0]);
+	}
+	CHECK_FALSE(wal_busy(f.wal));
+	CHECK_TRUE(wal_can_take(f.wal, 1000));
+}
+
 /* On a full disk the log turns in the segments it has. */
 static void a_full_disk_does_not_stop_a_log_that_is_truncated(void)
 {
@@ -570,6 +641,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, what_lives_as_a_whole_is_not_moved),
 	CHECK_TEST_WITH(setup, teardown, space_that_is_gone_may_come_back),
 	CHECK_TEST_WITH(setup, teardown, a_segment_that_cannot_be_made_is_heeded),
+	CHECK_TEST_WITH(setup, teardown, a_record_without_a_place_waits_for_space),
+	CHECK_TEST_WITH(setup, teardown, a_log_that_waits_for_space_closes),
+	CHECK_TEST_WITH(setup, teardown, marks_alone_do_not_fill_a_short_log),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_does_not_stop_a_log_that_is_truncated),
 	CHECK_TEST_WITH(setup, teardown, a_spare_that_failed_is_not_insisted_on),
 	CHECK_TEST_WITH(setup, teardown, files_are_created_in_order),

@@ -296,9 +296,12 @@ static void heal(void)
 	sim_load_finish();
 	sim_fs_finish();
 	owed = OWED_MAX_NS;
-	if (sim_fault_count(SIM_FAULT_CLIENT_CRASH) || sim_fs_was_cut_off())
+	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
+	    (sim_fault_count(SIM_FAULT_CLIENT_CRASH) || sim_fs_was_cut_off())) {
+		(void)sim_run_until(is_finished, DEAD_MAX_NS);
 		owed += DEAD_MAX_NS;
-	if (!sim_run_until(is_finished, owed)) {
+	}
+	if (!is_finished()) {
 		sim_fs_tell();
 		sim_violation("calls have not returned %llu s after a quorum was healed; oldest since "
 			      "%.3f",

@@ -38,6 +38,12 @@ static bool shows_damage(const struct node_group *g)
 				   kv_members_have(&listed(g)->members, g->node->cfg.id));
 }
 
+bool kv__has_only_moved(const struct node_group *g)
+{
+	return kv_replica_damage(g->replica, NULL) == KV_LOST && !shows_damage(g) &&
+	       !g->membership.has_rubbish;
+}
+
 static bool is_alone(const struct node_group *g)
 {
 	return !g->repair.copying &&
@@ -210,8 +216,6 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 	g->estimated_ns = 0;
 	kv__groups_share(n);
 	kv_replica_repaired(g->replica, slot, &t);
-	if (n->rescue.halted_below) /* a core that has just started does not know */
-		kv_replica_halt(g->replica, n->rescue.halted_below, &t);
 	x->turn = 0;
 	n->repair.repairs++;
 	log_info("group=%u: this replica is repaired", g->id);

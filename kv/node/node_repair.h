@@ -42,6 +42,8 @@ struct group_repair {
 /* ---- node_repair.c ---- */
 int kv__repair_start(struct node_group *g, const struct kv_time *t); /* as kv_replica_start */
 bool kv__is_only_copy(const struct kv_node *n, uint32_t group);
+/* Its state counts as lost, but only a tombstone is left, and the node is no member. */
+bool kv__has_only_moved(const struct node_group *g);
 int kv__repair_load(struct kv_node *n, struct msg *m);		     /* after all have started */
 void kv__repair_soon(struct kv_node *n); /* a replica has changed; from anywhere on the loop */
 enum kv_repair kv__repair_stage(const struct node_group *g);

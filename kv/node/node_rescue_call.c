@@ -72,7 +72,8 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	kv_replica_tail(g->replica, &tail);
-	x->damaged = kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL);
+	x->damaged = !kv__has_only_moved(g) &&
+		     (kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL));
 	x->sound &= !kv_replica_refused(g->replica, NULL);
 	x->epoch = s.epoch;
 	for (x->members.count = 0; x->members.count < s.member_count; x->members.count++)
@@ -82,6 +83,8 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 	x->log_start = s.log_start;
 	x->commit = s.commit;
 	x->last = s.last;
+	if (kv__has_only_moved(g)) /* its core has not started */
+		kv_replica_restored(g->replica, &s.ballot, &x->last);
 	x->chosen = tail.chosen;
 	if (tail.clock_ns > x->clock_ns)
 		x->clock_ns = tail.clock_ns;
@@ -179,8 +182,11 @@ void kv__rescue_flushed(struct node_group *g, const struct kv_time *t)
 		return;
 	log_warn("group=%u: a rescue begins a new epoch behind slot %llu", g->id,
 		 (unsigned long long)g->founding);
-	kv__take_state(g, g->founding, t);
-	g->founding = 0;
+	if (kv_replica_damage(g->replica, NULL) == KV_LOST)
+		kv__repair_fetched(g, g->founding, 0);
+	else
+		kv__take_state(g, g->founding, t);
+	g->founding = g->flush_ticket = 0;
 }
 
 static int found(struct node_group *g, const struct kv_rescue_request *q)
@@ -199,7 +205,8 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 	struct kv_job *job;
 
 	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
-	if (kv_replica_refused(g->replica, NULL))
+	if (kv_replica_refused(g->replica, NULL) &&
+	    (!kv__has_only_moved(g) || kv_replica_may_repair(g->replica, q->slot) != 0))
 		return ERR_CORRUPT;
 	if (s.epoch == q->epoch && s.epoch_slot == q->slot)
 		return 0;

@@ -132,6 +132,8 @@ static int start_at(struct kv_replica *r, const struct paxos_epoch *e, const str
 	r->started = !err;
 	if (err)
 		kv_replica_refuse(r, err, "log entries are missing: check this node's disk");
+	else if (r->halted_below) /* a core that had not started does not know */
+		kv_replica_halt(r, r->halted_below, t);
 	return err;
 }
 

@@ -150,6 +150,7 @@ struct kv_replica {
 	paxos_ballot restored_promise;
 	uint64_t restored_slot;
 	uint64_t restored_cut;		     /* the log lacks the slots up to here */
+	uint64_t halted_below;		     /* as of the last kv_replica_halt */
 	uint64_t restored_epoch, epoch_first; /* of its latest entries; the first slot of these */
 };
 

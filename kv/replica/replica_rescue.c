@@ -9,6 +9,7 @@ void kv_replica_halt(struct kv_replica *r, uint64_t below, const struct kv_time 
 {
 	struct paxos_update up;
 
+	r->halted_below = below;
 	(void)kv__step(r, &(struct paxos_event){.kind = PAXOS_EV_HALT, .below = below}, t, &up);
 }
 

@@ -2,10 +2,13 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "consensus/paxos.h"
 #include "kv/roster/rescue.h"
 #include "kv/shard_mover.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
+#include "wal/wal.h"
+#include "wal/wal_device.h"
 
 #define SHARD_END (KV_PLACES / KV_SHARDS_PER_GROUP) /* of the first one, which has `key` */
 
@@ -181,10 +184,10 @@ static int move_until_taken(void)
 	return err;
 }
 
-static int examine_as_level_2(void)
+static int examine_as_level_2(uint32_t group)
 {
 	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .halt.dead.has = {[2] = true, true},
-				      .group = 1};
+				      .group = group};
 	struct buf b = BUF_INIT;
 	int err;
 
@@ -205,7 +208,7 @@ static void leftover_story(struct kvf *k)
 	CHECK_TRUE(kvf_wait_equal(k, 1));
 	kvf_kill(k, 2);
 	kvf_kill(k, 3);
-	CHECK_ERR(examine_as_level_2(), ERR_UNSUPPORTED);
+	CHECK_ERR(examine_as_level_2(1), ERR_UNSUPPORTED);
 
 	doomed_founding = 2;
 	s = rescue();
@@ -317,7 +320,65 @@ static void a_halted_node_takes_no_roster_from_metas_state(void)
 	kvf_close(&f);
 }
 
+/* A state that has had a move would be refused. */
+static bool has_no_group_2(struct kvf *k, void *ctx)
+{
+	(void)k, (void)ctx;
+	return examine_as_level_2(2) == 0;
+}
+
+static int ignore_record(void *ctx, const struct wal_record *r)
+{
+	(void)ctx, (void)r;
+	return 0;
+}
+
+/* As if node 1 had heard the leader of the next epoch before it applied the STOP. */
+static void promise_in_a_later_epoch(void)
+{
+	struct wal_config cfg = {.segment_size = f.cfg.segment_bytes, .size_max = UINT64_MAX};
+	struct wal_record promise = {WAL_PROMISE, .group = 2,
+				     .ballot = PAXOS_BALLOT(20ULL << PAXOS_EPOCH_SHIFT, 2)};
+	char path[sizeof(f.nodes[1].dir) + 8];
+	struct wal *w;
+
+	snprintf(path, sizeof(path), "%s/log", f.nodes[1].dir);
+	CHECK_OK(wal_device_dir(path, &cfg.device, NULL));
+	CHECK_OK(wal_open(&cfg, ignore_record, NULL, &w, NULL));
+	(void)wal_append(w, &promise);
+	wal_close(w);
+	wal_device_free(cfg.device);
+}
+
+static void tombstone_story(struct kvf *k)
+{
+	begin(1);
+	move_to(2);
+	move_to(1);
+	place(2, (struct kv_members){1, {2}});
+	CHECK_TRUE(kvf_wait(k, has_no_group_2, NULL));
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	CHECK_INT_EQ(kvf_stop(k, 1), 0);
+	kvf_kill(k, 2);
+	kvf_kill(k, 3);
+	promise_in_a_later_epoch();
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_TRUE(kvf_wait(k, has_no_group_2, NULL));
+
+	CHECK_U64_EQ(rescue().group, 1);
+	move_to(2);
+	check_value("old");
+}
+
+static void a_group_starts_anew_over_its_tombstone(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, tombstone_story);
+	kvf_close(&f);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_group_starts_anew_over_its_tombstone),
 	CHECK_TEST(a_leftover_replaces_a_lost_target),
 	CHECK_TEST(a_stale_source_gives_its_shard_up),
 	CHECK_TEST(a_halted_node_takes_no_roster_from_metas_state),

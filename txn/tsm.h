@@ -91,6 +91,7 @@ bool tsm_command_winds_up(struct slice command);
  * are borrowed for the call. FREEZE counts as a write of all keys. */
 typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx);
+uint64_t tsm_prepare_sequence(struct slice command); /* of its transaction; 0: it is no PREPARE */
 
 /* Of a client's command; slices point into it. Those of large commits look like requests that lock and
  * write. */

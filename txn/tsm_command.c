@@ -536,6 +536,15 @@ void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx
 	txn__part_release(&p);
 }
 
+uint64_t tsm_prepare_sequence(struct slice command)
+{
+	struct command c;
+
+	if (txn__command_kind(command) != CMD_PREPARE || txn__command_decode(command, &c) != 0)
+		return 0;
+	return c.id.sequence;
+}
+
 void tsm_reply_encode_error(struct buf *out, int err)
 {
 	txn__status_reply(out, err);

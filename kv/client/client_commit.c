@@ -120,7 +120,7 @@ static int encode_piece(struct commit *k, const struct kv_piece *p, struct call 
 		err = txn_split(&m, to_one_group, &q->group, &part, &parts);
 	if (!err) {
 		tsm_command_piece(&q->command, &k->id, ++k->c->sequence, buf_slice(&part.body));
-		kv__lease_for_write(k->c, q->group, &m, &q->leased);
+		kv__lease_for_write(k->c, &part, 1, &m, &q->leased);
 		txn_parts_release(&part, parts);
 	}
 	txn_mini_release(&m);

@@ -104,7 +104,7 @@ static int send_request(struct kv_write *w, const struct tsm_request *q, struct 
 	int err, fate;
 
 	tsm_request_encode(q, &request);
-	kv__lease_for_write(w->c, group, w->m, &leased);
+	kv__lease_for_write(w->c, w->parts, w->part_count, w->m, &leased);
 	call.request = buf_slice(&request);
 	call.leased = buf_slice(&leased);
 	err = buf_ok(&request) ? kv__call(w->c, &call, w->deadline_ns, &unknown, reply, body)

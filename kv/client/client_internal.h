@@ -187,8 +187,8 @@ bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_
  * forgets what that may change. */
 void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
 			struct buf *head);
-void kv__lease_for_write(struct kv_client *c, uint32_t group, const struct txn_mini *m,
-			struct buf *head);
+void kv__lease_for_write(struct kv_client *c, const struct txn_part *parts, uint32_t part_count,
+			 const struct txn_mini *m, struct buf *head); /* to the group of parts[0] */
 
 /* ---- client_wish.c ---- */
 /* Appends the wishes that go with the reads of @m. False: none of them can be leased. */

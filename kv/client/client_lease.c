@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
+#include "kv/waiver.h"
 
 #define RENEW_BEFORE_NS (KV_LEASE_NS / 4) /* a use so shortly before the end renews the lease */
 
@@ -193,11 +194,21 @@ void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mi
 	buf_release(&wishes);
 }
 
-/* The head says after which news the client forgot: the leader need not recall what it told before.
- */
-void kv__lease_for_write(struct kv_client *c, uint32_t group, const struct txn_mini *m,
-			 struct buf *head)
+/* A participant waits for no holder whose lease has ended, so that needs no waiver. */
+static void waive(struct kv_client *c, const struct txn_part *p, struct buf *waivers)
 {
+	const struct kv_lease *l = &c->leases[p->group];
+
+	if (p->writes && l->until_ns > env_mono_ns(c->cfg.env))
+		kv_waiver_encode(waivers, &(struct kv_waiver){p->group, l->tenure, l->seen});
+}
+
+/* The head says after which news the client forgot: the leaders need not recall what they told
+ * before. */
+void kv__lease_for_write(struct kv_client *c, const struct txn_part *parts, uint32_t part_count,
+			 const struct txn_mini *m, struct buf *head)
+{
+	struct buf waivers = BUF_INIT;
 	bool any = false;
 
 	for (uint32_t i = 0; c->leasing && i < m->mut_count; i++) {
@@ -208,8 +219,11 @@ void kv__lease_for_write(struct kv_client *c, uint32_t group, const struct txn_m
 		known_learn(&c->known, kv_layout_group_of(&c->layout, f.key), &f);
 		any = true;
 	}
-	if (any)
-		encode(c, group, KV_LEASED_EXEC, (struct slice){0}, head);
+	for (uint32_t i = 1; any && i < part_count; i++)
+		waive(c, &parts[i], &waivers);
+	if (any && buf_ok(&waivers))
+		encode(c, parts[0].group, KV_LEASED_EXEC, buf_slice(&waivers), head);
+	buf_release(&waivers);
 }
 
 /* ---- life ---- */

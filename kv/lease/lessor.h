@@ -11,7 +11,7 @@
 #define PAXFS_KV_LESSOR_H
 
 #include "base/metric.h"
-#include "kv/lease_wire.h"
+#include "kv/waiver.h"
 
 #define KV_WAIT_BUCKETS 32u
 
@@ -62,6 +62,9 @@ bool kv_lessor_has_holders(const struct kv_lessor *l);
 
 /* ---- commands ---- */
 
+/* For the PREPARE of that transaction, which follows. */
+void kv_lessor_waive(struct kv_lessor *l, uint64_t client, uint64_t sequence,
+		     const struct kv_waiver *w);
 /* Bars and recalls what @command may write. @q: how @conn sent it; NULL: not as KV_LEASED. True: it
  * may be proposed now; otherwise io->cleared follows, unless it is settled before. */
 bool kv_lessor_admit(struct kv_lessor *l, struct kv_lessor_write *w, struct slice command,

@@ -12,12 +12,17 @@
 
 #define LESSOR_BARS	2048u /* objects share them by hash; the one behind them bars all */
 #define LESSOR_CONTESTS 512u
+#define LESSOR_WAIVERS	16u /* of a holder; its transactions share them by sequence */
 
 struct recall { /* a command waits for a holder */
 	TAILQ_ENTRY(recall) link;
 	struct kv_lessor_write *write;
 	uint64_t number;   /* of the news to be acknowledged */
 	uint64_t until_ns; /* the end of the lease that earlier news gave */
+};
+
+struct waived { /* the holder forgot the keys of this transaction after news `seen` */
+	uint64_t client, sequence, seen;
 };
 
 struct holder {
@@ -33,6 +38,7 @@ struct holder {
 	bool due, awaited; /* of the news that gathers */
 	struct buf facts;
 	TAILQ_HEAD(recall_list, recall) recalls; /* by number, and so by time */
+	struct waived waived[LESSOR_WAIVERS];
 };
 
 /*  (none) --facts, own write--> held --FORGET_OBJECT--> leaving --KV_LEASE_NS--> (none)

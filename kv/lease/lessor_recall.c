@@ -16,6 +16,7 @@ struct admission {
 	struct holder *sender; /* NULL: no holder */
 	uint64_t forgot; /* the sender forgot the command's keys after this news; 0: it did not */
 	uint64_t contested_ns; /* until when an object of the command is contested */
+	uint64_t sequence;     /* of a PREPARE; else 0 */
 };
 
 /* ---- bars ---- */
@@ -166,6 +167,24 @@ static struct holder *holder_of_client(struct kv_lessor *l, uint64_t client)
 	return newest;
 }
 
+void kv_lessor_waive(struct kv_lessor *l, uint64_t client, uint64_t sequence,
+		     const struct kv_waiver *w)
+{
+	struct holder *h = holder_of_client(l, client);
+	struct kv_leased q = {.tenure = w->tenure, .seen = w->seen};
+
+	if (h && w->group == l->cfg.group && lessor__is_tenure(l, h, &q))
+		h->waived[sequence % LESSOR_WAIVERS] = (struct waived){client, sequence, w->seen};
+}
+
+static void heed_waiver(struct admission *a, uint64_t client)
+{
+	const struct waived *w = &a->sender->waived[a->sequence % LESSOR_WAIVERS];
+
+	if (w->client == client && w->sequence == a->sequence)
+		a->forgot = w->seen;
+}
+
 static void note_writer(struct admission *a, uint64_t object)
 {
 	struct grant *g;
@@ -212,6 +231,8 @@ static void admit_mutations(void *ctx, uint64_t client, const struct txn_mut *mu
 
 	if (!a->sender)
 		a->sender = holder_of_client(a->lessor, client);
+	if (a->sender && a->sequence)
+		heed_waiver(a, client);
 	for (uint32_t i = 0; i < count; i++)
 		if (i == 0 || !repeats(&muts[i - 1], &muts[i]))
 			admit_mutation(a, &muts[i]);
@@ -220,8 +241,10 @@ static void admit_mutations(void *ctx, uint64_t client, const struct txn_mut *mu
 bool kv_lessor_admit(struct kv_lessor *l, struct kv_lessor_write *w, struct slice command,
 		     uint64_t conn, const struct kv_leased *q, uint64_t now_ns)
 {
-	struct admission a = {
-		.lessor = l, .write = w, .sender = q ? lessor__holder(l, conn) : NULL};
+	struct admission a = {.lessor = l,
+			      .write = w,
+			      .sender = q ? lessor__holder(l, conn) : NULL,
+			      .sequence = tsm_prepare_sequence(command)};
 
 	CHECK(w->waits == 0 && w->bars.len == 0);
 	w->since_ns = now_ns;

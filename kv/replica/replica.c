@@ -468,6 +468,8 @@ void kv_replica_txn(struct kv_replica *r, struct slice bytes)
 {
 	struct kv_job *job;
 
+	if (kv__lease_take_waiver(r, bytes))
+		return;
 	if (!r->serving || r->refused || r->message_count >= KV_MESSAGES_MAX ||
 	    r->message_bytes + bytes.len > KV_MESSAGE_BYTES_MAX)
 		return;

@@ -182,6 +182,7 @@ void kv__exec_fail(struct kv_replica *r, int err); /* all waiting calls and the 
 /* ---- replica_lease.c ---- */
 void kv__lease_begin(struct kv_replica *r, paxos_ballot ballot);
 void kv__lease_end(struct kv_replica *r); /* after kv__exec_fail */
+bool kv__lease_take_waiver(struct kv_replica *r, struct slice message); /* false: it is none */
 void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t);
 
 /* ---- replica_read.c ---- */

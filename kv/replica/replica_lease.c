@@ -63,6 +63,41 @@ void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const st
 				t->mono_ns);
 }
 
+/* The waivers leave before the request is proposed, and so ahead of its PREPAREs. Their session is the
+ * request's, which the node has checked against the caller's key. */
+static void pass_waivers_on(struct kv_replica *r, struct slice waivers, struct slice request)
+{
+	uint64_t client, sequence;
+	struct kv_waiver w;
+	bool adds_data;
+	struct dec d;
+
+	if (!r->serving || waivers.len == 0 ||
+	    tsm_request_check(request, &client, &sequence, &adds_data) != 0)
+		return;
+	dec_init(&d, waivers);
+	for (unsigned n = 1; n < TXN_GROUPS_MAX && kv_waiver_next(&d, &w); n++) {
+		struct buf message = BUF_INIT;
+
+		kv_waiver_message_encode(&message, client, sequence, &w);
+		if (buf_ok(&message) && w.group != r->group)
+			r->io->send_txn(r->io_ctx, r->group, w.group, buf_slice(&message));
+		buf_release(&message);
+	}
+}
+
+bool kv__lease_take_waiver(struct kv_replica *r, struct slice message)
+{
+	uint64_t client, sequence;
+	struct kv_waiver w;
+
+	if (!kv_waiver_message_decode(message, &client, &sequence, &w))
+		return false;
+	if (r->lessor)
+		kv_lessor_waive(r->lessor, client, sequence, &w);
+	return true;
+}
+
 void kv_replica_leased(struct kv_replica *r, const struct kv_caller *caller, struct slice body,
 		       const struct kv_time *t)
 {
@@ -86,6 +121,7 @@ void kv_replica_leased(struct kv_replica *r, const struct kv_caller *caller, str
 		kv__read_call(r, &c, call, q.wishes, t);
 	} else if (q.op == KV_LEASED_EXEC) {
 		c.type = KV_EXEC;
+		pass_waivers_on(r, q.wishes, call);
 		kv__exec_call(r, &c, call, &q, t);
 	} else {
 		kv__reply(r, &c, 0, (struct slice){0});

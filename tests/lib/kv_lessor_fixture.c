@@ -2,9 +2,8 @@
 
 #include "tests/lib/txn_hand.h"
 
-#define PLAIN_CLIENT	  7u
-#define OTHER_GROUP	  2u
-#define PREPARED_SEQUENCE 1000u
+#define PLAIN_CLIENT 7u
+#define OTHER_GROUP  2u
 
 struct klf klf;
 
@@ -54,7 +53,7 @@ static uint64_t send_call(enum klf_who who, enum kv_leased_op op, const char *wi
 			      .seen = klf.holders[who].last.number,
 			      .sent_ns = t.mono_ns + KLF_AHEAD_NS,
 			      .client = who,
-			      .wishes = lease_wishes(wishes)};
+			      .wishes = op == KV_LEASED_EXEC ? klf.waivers : lease_wishes(wishes)};
 	struct buf body = BUF_INIT;
 
 	if (who == PLAIN) {
@@ -147,7 +146,7 @@ static void from_coordinator(enum klf_who who, struct message *m)
 	struct buf b = BUF_INIT;
 
 	m->from = OTHER_GROUP;
-	m->id = txn_id_of(client_of(who), PREPARED_SEQUENCE);
+	m->id = txn_id_of(client_of(who), KLF_PREPARED);
 	txn__enc_message(&b, m);
 	kv_replica_txn(klf.leader->replica, buf_slice(&b));
 	buf_release(&b);

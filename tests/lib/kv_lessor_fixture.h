@@ -9,6 +9,7 @@
 #include "tests/lib/lease_text.h"
 
 #define KLF_AHEAD_NS (77 * NS_PER_S) /* the holders' clocks, of the leader's */
+#define KLF_PREPARED 1000u	     /* the sequence of klf_prepare */
 
 enum klf_who { PLAIN, ANN, BOB }; /* PLAIN sends no KV_LEASED */
 
@@ -21,6 +22,7 @@ struct klf {
 	struct krf group;
 	struct krf_member *leader;
 	struct klf_holder holders[BOB + 1];
+	struct slice waivers; /* that klf_write sends along; borrowed */
 };
 extern struct klf klf;
 

@@ -117,8 +117,8 @@ static void send_txn(void *ctx, uint32_t from_group, uint32_t to_group, struct s
 	const struct krf_member *m = ctx;
 
 	(void)from_group;
-	(void)to_group;
-	(void)bytes;
+	if (m->f->on_txn)
+		m->f->on_txn(to_group, bytes);
 	if (m->f->others)
 		return;
 	CHECK_FAIL("one group alone has nobody to talk to");

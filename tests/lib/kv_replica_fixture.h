@@ -73,6 +73,7 @@ struct krf {
 	bool no_batching, no_pipelining, no_stable_leader; /* for members that start from now on */
 	uint64_t grants_max;
 	void (*on_news)(uint64_t conn, struct slice news); /* needed once there are holders */
+	void (*on_txn)(uint32_t to_group, struct slice message); /* may be NULL */
 	bool (*divert)(struct krf_packet *p); /* true: the test has taken it; may be NULL */
 	struct kv_layout layout;
 	STAILQ_HEAD(, krf_packet) net;

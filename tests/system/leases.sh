@@ -77,6 +77,15 @@ test_renames_under_a_reader() {
 	note "$(cat "$T/watch")"
 	same_views renames
 }
+test_own_renames_across_groups_need_no_recall() {
+	local before
+	PAXFS_ENDPOINTS=$(store_endpoints) two_groups "$MNT/waived"
+	(cd "$D1" && seq 0 99 | xargs truncate -s 0)
+	before=$(mount_figure "$MNT" recalls)
+	"$PROG/renamewatch" move "$D1" "$D2" 100
+	at_most $(($(mount_figure "$MNT" recalls) - before)) 30 # news may cross a waiver
+	same_views waived
+}
 test_a_frozen_mount_delays_nobody_for_long() {
 	local rc=0
 	until_true 20 answered_from_memory c

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "kv/waiver.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
 #include "tests/lib/lease_text.h"
@@ -16,6 +17,8 @@ static struct {
 	unsigned calls[KV_LEASED_LEAVE + 1];
 	struct kv_leased last;
 	char wishes[128];
+	struct kv_waiver waiver; /* the last of the last write */
+	unsigned waivers;
 	uint64_t objects; /* that the client knew when it sent the last one */
 	bool old;	  /* they do not know KV_LEASED */
 } nodes;
@@ -26,6 +29,16 @@ static struct kv_client_stats stats(void)
 
 	kv_client_stats_get(k.client, &s);
 	return s;
+}
+
+static void note_waivers(struct slice waivers)
+{
+	struct dec d;
+
+	dec_init(&d, waivers);
+	for (nodes.waivers = 0; kv_waiver_next(&d, &nodes.waiver); nodes.waivers++)
+		;
+	CHECK_OK(d.err);
 }
 
 static int call(struct kv_transport *t, const char *address, uint8_t type,
@@ -46,6 +59,8 @@ static int call(struct kv_transport *t, const char *address, uint8_t type,
 	nodes.calls[nodes.last.op]++;
 	nodes.objects = stats().lease_objects;
 	snprintf(nodes.wishes, sizeof(nodes.wishes), "%s", lease_wishes_text(nodes.last.wishes));
+	if (nodes.last.op == KV_LEASED_EXEC)
+		note_waivers(nodes.last.wishes);
 	if (nodes.old || rest.len == 0) {
 		buf_reset(reply);
 		kv_envelope_encode(reply, nodes.old ? ERR_UNSUPPORTED : 0, 0, 1, (struct slice){0});
@@ -216,6 +231,46 @@ STORY(rule_12_a_retry_names_the_news_after_which_it_forgot)
 	run("6I=d");
 	CHECK_U64_EQ(nodes.calls[KV_LEASED_EXEC], 2);
 	CHECK_U64_EQ(nodes.last.seen, 1);
+}
+
+static void hear_from_a_participant(void)
+{
+	speak_for("9I");
+	news.tenure = (struct kv_tenure){20, 30};
+	tell("9I=p");
+	tell("9Dx=q");
+}
+
+STORY(rule_18_a_writer_forgets_in_all_groups_and_waives)
+{
+	hear_from_a_participant();
+	run("6I=d 9I=e");
+	CHECK_U64_EQ(nodes.last.seen, 1);
+	CHECK_U64_EQ(nodes.waivers, 1);
+	CHECK_U64_EQ(nodes.waiver.group, news.group);
+	CHECK_INT_EQ(kv_tenure_cmp(nodes.waiver.tenure, news.tenure), 0);
+	CHECK_U64_EQ(nodes.waiver.seen, 2);
+	CHECK_STR_EQ(run("9I"), "asked");
+	CHECK_STR_EQ(run("9Dx"), "q");
+}
+
+STORY(rule_18_a_retry_has_the_same_waivers)
+{
+	hear_from_a_participant();
+	k.script = news_crosses_a_lost_call;
+	run("5I=d 9I=e");
+	CHECK_U64_EQ(nodes.calls[KV_LEASED_EXEC], 2);
+	CHECK_U64_EQ(news.number, 3);
+	CHECK_U64_EQ(nodes.waiver.seen, 2);
+}
+
+STORY(only_a_participant_that_could_wait_gets_a_waiver)
+{
+	run("6I=d 9I=e");
+	CHECK_U64_EQ(nodes.waivers, 0); /* no lease there */
+	hear_from_a_participant();
+	run("6I=d 9I");
+	CHECK_U64_EQ(nodes.waivers, 0); /* it only reads there */
 }
 
 STORY(rule_14_old_news_is_ignored)
@@ -411,6 +466,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST(rule_15_a_new_tenure_ends_all_of_that_group),
 	CHECK_TEST(rule_16_only_news_prolongs_a_lease),
 	CHECK_TEST(rule_17_an_acknowledgement_names_tenure_and_number),
+	CHECK_TEST(rule_18_a_writer_forgets_in_all_groups_and_waives),
+	CHECK_TEST(rule_18_a_retry_has_the_same_waivers),
+	CHECK_TEST(only_a_participant_that_could_wait_gets_a_waiver),
 	CHECK_TEST(malformed_facts_end_all_of_that_group),
 	CHECK_TEST(wishes_follow_the_reads),
 	CHECK_TEST(the_least_recently_used_objects_go),

@@ -256,7 +256,7 @@ static void rule_12_a_writer_of_another_tenure_is_not_spared(void)
 	check_waits_for_ack(klf_write(ANN, "5I=c"), ANN);
 }
 
-static void rule_12_a_participant_recalls_the_sender(void)
+static void rule_12_without_a_waiver_a_participant_recalls_the_sender(void)
 {
 	check_prepare_recalls(ANN);
 	klf_commit(ANN);
@@ -384,7 +384,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, rule_10_a_lapsed_holder_is_told_but_not_awaited),
 	CHECK_TEST_WITH(setup, teardown, rule_12_a_writer_is_spared_unless_it_was_told_since),
 	CHECK_TEST_WITH(setup, teardown, rule_12_a_writer_of_another_tenure_is_not_spared),
-	CHECK_TEST_WITH(setup, teardown, rule_12_a_participant_recalls_the_sender),
+	CHECK_TEST_WITH(setup, teardown, rule_12_without_a_waiver_a_participant_recalls_the_sender),
 	CHECK_TEST_WITH(setup, teardown, rule_13_a_closed_connection_keeps_its_grants),
 	CHECK_TEST_WITH(setup, teardown,
 			rule_13_a_grant_that_was_taken_back_counts_until_acknowledged),

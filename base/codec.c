@@ -9,10 +9,15 @@
 
 /* ---- encoding ---- */
 
-static int pack_write(void *data, const char *bytes, size_t len)
+static inline int pack_write(void *data, const char *bytes, size_t len)
 {
 	struct buf *b = data;
 
+	if (!b->failed && len <= b->cap - b->len) { /* inlined, this is one store */
+		memcpy(b->data + b->len, bytes, len);
+		b->len += len;
+		return 0;
+	}
 	buf_add(b, bytes, len);
 	return b->failed ? -1 : 0;
 }
@@ -126,6 +131,21 @@ static size_t left(const struct dec *d)
 	return d->in.len - d->off;
 }
 
+/* The library takes long to set itself up for one value. So the common ones are read here. */
+static bool plain_scalar(const uint8_t *p, size_t size, msgpack_object *out)
+{
+	if (p[0] == MP_FALSE || p[0] == MP_TRUE) {
+		*out = (msgpack_object){MSGPACK_OBJECT_BOOLEAN, {.boolean = p[0] == MP_TRUE}};
+		return true;
+	}
+	if (p[0] < MP_UINT8 || p[0] > MP_UINT64)
+		return false;
+	*out = (msgpack_object){MSGPACK_OBJECT_POSITIVE_INTEGER, {.u64 = 0}};
+	for (size_t i = 1; i < size; i++)
+		out->via.u64 = out->via.u64 << 8 | p[i];
+	return true;
+}
+
 /* The next scalar; the type is MSGPACK_OBJECT_NIL when there is none. */
 static msgpack_object next_scalar(struct dec *d)
 {
@@ -138,11 +158,12 @@ static msgpack_object next_scalar(struct dec *d)
 	size = scalar_size(d->in.p[off]);
 	if (size == 0 || size > left(d))
 		goto out_fail;
-	if (msgpack_unpack_next(&u, (const char *)d->in.p, off + size, &off) !=
-		    MSGPACK_UNPACK_SUCCESS ||
-	    off != d->off + size)
+	if (!plain_scalar(d->in.p + off, size, &u.data) &&
+	    (msgpack_unpack_next(&u, (const char *)d->in.p, off + size, &off) !=
+		     MSGPACK_UNPACK_SUCCESS ||
+	     off != d->off + size))
 		goto out_fail;
-	d->off = off;
+	d->off += size;
 	return u.data;
 
 out_fail:

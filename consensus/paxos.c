@@ -1,4 +1,5 @@
 /* Life of a replica, one step, and what it looks like from outside. */
+#include "base/prefetch.h"
 #include "base/random.h"
 #include "consensus/paxos_private.h"
 
@@ -321,6 +322,17 @@ int paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxos_updat
 }
 
 /* ---- from outside ---- */
+
+void paxos_prefetch(const struct paxos *p)
+{
+	prefetch(p, offsetof(struct paxos, marks));
+	prefetch(p->peers, 3 * sizeof(p->peers[0])); /* most groups have three members */
+	prefetch(&p->out, sizeof(p->out));
+	if (p->out.messages) {
+		prefetch(p->out.messages, 2 * sizeof(p->out.messages[0]));
+		prefetch(p->out.entries_at, 1);
+	}
+}
 
 uint64_t paxos_next_deadline(const struct paxos *p)
 {

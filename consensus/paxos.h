@@ -346,4 +346,7 @@ struct paxos_audit {
 #define PAXOS_AUDIT_ALL 128u
 void paxos_audit(const struct paxos *p, struct paxos_audit *prev);
 
+/* Fetches what a heartbeat needs into the processor's cache. It changes nothing. */
+void paxos_prefetch(const struct paxos *p);
+
 #endif

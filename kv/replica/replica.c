@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/prefetch.h"
 #include "kv/replica/replica_internal.h"
 
 #define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
@@ -270,6 +271,15 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t)
 
 /* ---- events ---- */
 
+/* With hundreds of groups, each heartbeat finds its replica out of the processor's cache. */
+static void warm_up(const struct kv_replica *r)
+{
+	prefetch(r, offsetof(struct kv_replica, bad_reads));
+	if (r->lessor)
+		prefetch(r->lessor, 2 * CACHE_LINE_BYTES);
+	paxos_prefetch(r->paxos);
+}
+
 static bool can_take(struct kv_replica *r, const struct paxos_message *m)
 {
 	uint64_t bytes = 0;
@@ -289,6 +299,7 @@ void kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
 	struct paxos_message bare = *m;
 	struct paxos_event ev = {.kind = PAXOS_EV_MESSAGE, .message = m};
 
+	warm_up(r);
 	if (votes(r) && !can_take(r, m)) {
 		if (m->type == PAXOS_LEARN)
 			return;
@@ -317,6 +328,7 @@ void kv_replica_tick(struct kv_replica *r, const struct kv_time *t)
 {
 	struct paxos_event ev = {.kind = PAXOS_EV_TICK};
 
+	warm_up(r);
 	if (!votes(r))
 		return;
 	kv__watch_tick(r, t);

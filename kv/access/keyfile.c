@@ -22,8 +22,8 @@ bool kv__hex_get(struct slice text, uint8_t *out, size_t count)
 	if (text.len != 2 * count)
 		return false;
 	for (size_t i = 0; i < count; i++) {
-		const char *high = memchr(digits, text.p[2 * i], 16);
-		const char *low = memchr(digits, text.p[2 * i + 1], 16);
+		const char *high = memchr(digits, text.p[2 * i], sizeof(digits) - 1);
+		const char *low = memchr(digits, text.p[2 * i + 1], sizeof(digits) - 1);
 
 		if (!high || !low)
 			return false;

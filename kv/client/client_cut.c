@@ -124,6 +124,7 @@ static void piece_add(struct cutter *k, struct kv_queue *q, const struct run *r)
 	if (q->first == KV_CUT_NONE)
 		q->first = cut->piece_count;
 	else
+		/* NOLINTNEXTLINE(*NullDereference): the queue has a piece */
 		cut->pieces[q->last].next = cut->piece_count;
 	q->last = cut->piece_count++;
 	cut->pieces[q->last] = r->p;

@@ -198,7 +198,7 @@ void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
 	const struct node_conn *conn = kv__conn_of(n, c);
-	struct kv_steer q;
+	struct kv_steer q = {0};
 	int err = check_request(n, body, &q, &m);
 
 	if (!err && q.op == KV_STEER_JOIN && conn->identity.role != KV_ROLE_NODE) {

@@ -78,7 +78,7 @@ static json_t *copy_json(const struct census *c, uint32_t group, uint32_t leader
 	uint64_t lag = own && lead && lead->commit > own->applied ? lead->commit - own->applied : 0;
 	const char *role = "follows";
 
-	if (!r)
+	if (!own)
 		role = "down";
 	else if (r->fenced || own->holds == KV_HOLDS_DAMAGED || own->repair)
 		role = "damaged";

@@ -77,6 +77,7 @@ static int take_word(struct txn_args *a, const char *word)
 
 static int check_args(const struct txn_args *a)
 {
+	/* NOLINTNEXTLINE(*NullDereference): no word stands for RUN */
 	if (a->verb == RUN && !a->command[0])
 		return cli_usage("txn", "a command must follow --");
 	if (a->retries > 0 && a->verb != RUN)

@@ -200,9 +200,10 @@ static int dir_create(struct wal_device *d, const char *name, uint64_t size, str
 		(void)unlinkat(dd->fd, tmp, 0);
 		return err;
 	}
-	if (fsync(dd->fd) != 0)
-		return failed(m, "sync", dd->path, ".");
-	return dir_open(d, name, out, m);
+	err = fsync(dd->fd) != 0 ? failed(m, "sync", dd->path, ".") : dir_open(d, name, out, m);
+	if (err != 0) /* the next attempt needs the name */
+		(void)unlinkat(dd->fd, name, 0);
+	return err;
 }
 
 static void dir_close(struct wal_file *file)

@@ -34,6 +34,20 @@ int renameat2(int from_fd, const char *from, int to_fd, const char *to, unsigned
 	return (int)syscall(SYS_renameat2, from_fd, from, to_fd, to, flags);
 }
 
+static bool no_sync;
+
+int fsync(int fd)
+{
+	if (no_sync) {
+		struct stat st;
+
+		errno = ENOSPC;
+		if (fstat(fd, &st) != 0 || S_ISDIR(st.st_mode))
+			return -1;
+	}
+	return (int)syscall(SYS_fsync, fd);
+}
+
 static char *path_of(const char *name)
 {
 	static char path[512];
@@ -167,6 +181,17 @@ static void files_are_made_where_rename_knows_no_flags(void)
 }
 
 /* Of overlayfs and others the kernel does not say on which disk they lie; tmpfs is one of these. */
+static void a_failed_creation_can_be_repeated(void)
+{
+	struct wal_file *file = NULL;
+
+	no_sync = true;
+	CHECK_ERR(device->ops->create(device, "a", SIZE, &file, &m), ERR_NOSPACE);
+	no_sync = false;
+	CHECK_OK(device->ops->create(device, "a", SIZE, &file, &m));
+	device->ops->close(file);
+}
+
 static void an_unknown_disk_may_have_large_sectors(void)
 {
 	char path[] = "/dev/shm/wal_dir_test.XXXXXX";
@@ -249,6 +274,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, errors_are_told_with_the_path),
 	CHECK_TEST_WITH(setup, teardown, the_block_suits_direct_writes),
 	CHECK_TEST_WITH(setup, teardown, files_are_made_where_rename_knows_no_flags),
+	CHECK_TEST_WITH(setup, teardown, a_failed_creation_can_be_repeated),
 	CHECK_TEST_WITH(setup, teardown, an_unknown_disk_may_have_large_sectors),
 	CHECK_TEST_WITH(setup, teardown, other_files_are_left_alone),
 	CHECK_TEST_WITH(setup, teardown, a_shortened_file_is_damage),

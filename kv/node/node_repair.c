@@ -41,7 +41,7 @@ static bool shows_damage(const struct node_group *g)
 bool kv__has_only_moved(const struct node_group *g)
 {
 	return kv_replica_damage(g->replica, NULL) == KV_LOST && !shows_damage(g) &&
-	       !g->membership.has_rubbish;
+	       !g->membership.has_rubbish && !g->node->groups[g->id];
 }
 
 static bool is_alone(const struct node_group *g)
@@ -111,11 +111,13 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 		char why[96];
 
 		snprintf(why, sizeof(why), "%.*s", (int)text.len, text.len ? (const char *)text.p : "");
+		n->repair.dirty |= damage != KV_SOUND;
+		if (damage == KV_LOST && !kv_roster_places(listed(n->list[i]), n->cfg.id))
+			continue; /* a state that is here now comes from a rescue */
 		if (damage == KV_DIVERGED && n->groups[i])
 			kv_replica_diverged(n->list[i]->replica, why, &t);
 		else if (damage && n->groups[i])
 			kv_replica_damaged(n->list[i]->replica, why, &t);
-		n->repair.dirty |= damage != KV_SOUND;
 	}
 	if (!err && dec_end(&d) != 0)
 		err = msg_set(m, ERR_CORRUPT, "%s/" DAMAGED ": malformed", n->dir.path);

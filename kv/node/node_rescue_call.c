@@ -65,6 +65,21 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 	kv_look_encode(out, &l);
 }
 
+/* The core of a lost state may not have started, and then knows nothing of its log. */
+static void add_restored(const struct node_group *g, struct kv_remains *x)
+{
+	paxos_ballot promise;
+	uint64_t slot;
+
+	kv_replica_restored(g->replica, &promise, &slot);
+	if (slot > x->last) {
+		x->last = slot;
+		x->log_start = slot + 1; /* none of it can be read */
+	}
+	if (paxos_ballot_epoch(promise) > x->epoch)
+		x->epoch = paxos_ballot_epoch(promise);
+}
+
 static void add_log(const struct node_group *g, struct kv_remains *x)
 {
 	struct paxos_status s;
@@ -83,8 +98,8 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 	x->log_start = s.log_start;
 	x->commit = s.commit;
 	x->last = s.last;
-	if (kv__has_only_moved(g)) /* its core has not started */
-		kv_replica_restored(g->replica, &s.ballot, &x->last);
+	if (kv__has_only_moved(g))
+		add_restored(g, x);
 	x->chosen = tail.chosen;
 	if (tail.clock_ns > x->clock_ns)
 		x->clock_ns = tail.clock_ns;

@@ -1,5 +1,6 @@
 /* Real nodes are rescued after their groups and shards have changed, and amid a move. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "consensus/paxos.h"
@@ -15,6 +16,7 @@
 static struct kvf f;
 static struct slice key;
 static uint32_t doomed_founding; /* the group at which the command dies; 0: none */
+#define AFTER_ALL_GROUPS GROUPS_MAX
 
 /* ---- the operator ---- */
 
@@ -125,6 +127,8 @@ static int call_until_doom(struct kv_transport *t, const char *address, uint8_t 
 	(void)t;
 	CHECK_OK(kv_rescue_request_decode(parts[0], &q));
 	if (doomed_founding && q.op == KV_RESCUE_FOUND && q.group == doomed_founding)
+		return ERR_INTERRUPTED;
+	if (doomed_founding == AFTER_ALL_GROUPS && q.op == KV_RESCUE_RELEASE)
 		return ERR_INTERRUPTED;
 	return f.transport->call(f.transport, address, type, parts, count, deadline_ns, reply);
 }
@@ -350,6 +354,36 @@ static void promise_in_a_later_epoch(void)
 	wal_device_free(cfg.device);
 }
 
+static bool exists(struct kvf *k, void *path)
+{
+	(void)k;
+	return access(path, F_OK) == 0;
+}
+
+static bool answers(struct kvf *k, void *ctx)
+{
+	(void)k, (void)ctx;
+	return examine_as_level_2(0) == 0;
+}
+
+/* Node 1 dies when the new state is on its disk, and the note of the lost one still is. */
+static void die_after_founding(void)
+{
+	char note[sizeof(f.nodes[1].dir) + 16], copy[sizeof(f.root) + 16];
+
+	snprintf(note, sizeof(note), "%s/damaged", f.nodes[1].dir);
+	snprintf(copy, sizeof(copy), "%s/damaged", f.root);
+	CHECK_TRUE(kvf_wait(&f, exists, note));
+	kvf_copy(note, copy);
+	doomed_founding = AFTER_ALL_GROUPS;
+	CHECK_U64_EQ(rescue().group, 1);
+	doomed_founding = 0;
+	kvf_kill(&f, 1);
+	kvf_copy(copy, note);
+	CHECK_OK(kvf_start(&f, 1));
+	CHECK_TRUE(kvf_wait(&f, answers, NULL));
+}
+
 static void tombstone_story(struct kvf *k)
 {
 	begin(1);
@@ -363,8 +397,9 @@ static void tombstone_story(struct kvf *k)
 	kvf_kill(k, 3);
 	promise_in_a_later_epoch();
 	CHECK_OK(kvf_start(k, 1));
-	CHECK_TRUE(kvf_wait(k, has_no_group_2, NULL));
+	CHECK_TRUE(kvf_wait(k, answers, NULL));
 
+	die_after_founding();
 	CHECK_U64_EQ(rescue().group, 1);
 	move_to(2);
 	check_value("old");

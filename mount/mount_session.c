@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_calls.h"
@@ -48,7 +49,7 @@ static void trim_later(struct mount *mt)
 }
 
 /* By itself malloc returns only the top of its heap, and one small block there keeps all the buffers
- * of a burst below it. A busy mount needs them again (keep_free_memory). */
+ * of a burst below it. A busy mount needs them again (heap_keep_free). */
 static void trim_if_idle(struct env_timer *t)
 {
 	struct mount *mt = container_of(t, struct mount, trim);
@@ -575,21 +576,13 @@ static void release(struct mount *mt)
 	mem_free(mt);
 }
 
-/* By default malloc returns the buffers of large reads and writes to the kernel as soon as they are
- * free, and each next one costs page faults. */
-static void keep_free_memory(void)
-{
-	(void)mallopt(M_MMAP_THRESHOLD, (int)REPLY_SIZE_MAX);
-	(void)mallopt(M_TRIM_THRESHOLD, (int)(4 * REPLY_SIZE_MAX));
-}
-
 int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m)
 {
 	struct mount *mt = mem_must_alloc(sizeof(*mt));
 	int err = mount_check_point(cfg->mountpoint, m);
 
-	keep_free_memory();
+	heap_keep_free();
 	mt->cfg = cfg;
 	mt->handle_signals = handle_signals;
 	mt->ready = ready;

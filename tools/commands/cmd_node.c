@@ -11,6 +11,7 @@
 #include "admin/cluster_init.h"
 #include "base/address_list.h"
 #include "base/err.h"
+#include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/trace.h"
@@ -621,6 +622,7 @@ int cmd_node(int argc, char **argv)
 	int rc;
 
 	signal(SIGPIPE, SIG_IGN);
+	heap_keep_free();
 	kv_node_config_default(&r.args.cfg);
 	r.args.slow_ns = TRACE_SLOW_NS;
 	rc = parse(argc, argv, &r.args);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "base/codec_head.h"
 #include "base/err.h"
 #include "base/u64.h"
 
@@ -51,15 +52,19 @@ void enc_bool(struct buf *b, bool v)
 	(void)(v ? msgpack_pack_true(&p) : msgpack_pack_false(&p));
 }
 
-void enc_bytes(struct buf *b, struct slice s)
+void enc_bytes_head(struct buf *b, size_t len)
 {
 	msgpack_packer p = packer_of(b);
 
-	if (s.len > UINT32_MAX) {
+	if (len > UINT32_MAX)
 		b->failed = true;
-		return;
-	}
-	(void)msgpack_pack_bin(&p, s.len);
+	else
+		(void)msgpack_pack_bin(&p, len);
+}
+
+void enc_bytes(struct buf *b, struct slice s)
+{
+	enc_bytes_head(b, s.len);
 	buf_add_slice(b, s);
 }
 

@@ -57,6 +57,8 @@ void paxos_entry_unref(struct paxos_entry *e); /* takes NULL */
 
 /* Stored form of an entry (the payload of a WAL_ENTRY record, whose header has ballot and slot). */
 void paxos_entry_encode(const struct paxos_entry *e, struct buf *out);
+/* The same without a copy of the data: the returned bytes, borrowed from @e, must follow @out. */
+struct slice paxos_entry_encode_head(const struct paxos_entry *e, struct buf *out);
 int paxos_entry_decode(paxos_ballot ballot, uint64_t slot, struct slice in,
 		       struct paxos_entry **out); /* ERR_PROTO, ERR_NOMEM */
 
@@ -161,6 +163,8 @@ struct paxos_message {
 };
 
 void paxos_message_encode(const struct paxos_message *m, struct buf *out);
+/* As paxos_entry_encode_head: it returns the data of the last entry, if there is one. */
+struct slice paxos_message_encode_head(const struct paxos_message *m, struct buf *out);
 int paxos_message_decode(struct slice in, struct paxos_message *out); /* ERR_PROTO, ERR_NOMEM */
 void paxos_message_release(struct paxos_message *m);
 

@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "base/codec_head.h"
+
 struct paxos_entry *paxos_entry_new(enum paxos_kind kind, paxos_ballot ballot, uint64_t slot,
 				    uint64_t clock_ns, struct slice data)
 {
@@ -46,14 +48,20 @@ void paxos_entry_unref(struct paxos_entry *e)
 
 /* ---- stored form: kind, clock_ns, chosen, data ---- */
 
-void paxos_entry_encode(const struct paxos_entry *e, struct buf *out)
+struct slice paxos_entry_encode_head(const struct paxos_entry *e, struct buf *out)
 {
 	CHECK(e->kind <= PAXOS_KIND_LAST);
 	CHECK(e->len <= ENTRY_SIZE_MAX);
 	enc_u64(out, e->kind);
 	enc_u64(out, e->clock_ns);
 	enc_u64(out, e->chosen);
-	enc_bytes(out, slice_of(e->data, e->len));
+	enc_bytes_head(out, e->len);
+	return slice_of(e->data, e->len);
+}
+
+void paxos_entry_encode(const struct paxos_entry *e, struct buf *out)
+{
+	buf_add_slice(out, paxos_entry_encode_head(e, out));
 }
 
 int paxos__entry_decode_next(struct dec *d, paxos_ballot ballot, uint64_t slot,

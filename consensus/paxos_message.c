@@ -26,17 +26,26 @@ static void encode_header(const struct paxos_message *m, struct buf *out)
 	enc_bool(out, m->ok);
 }
 
-void paxos_message_encode(const struct paxos_message *m, struct buf *out)
+struct slice paxos_message_encode_head(const struct paxos_message *m, struct buf *out)
 {
+	struct slice data = {0};
+
 	CHECK(m->type >= PAXOS_PREVOTE && m->type <= PAXOS_TIMEOUT_NOW);
 	CHECK(m->count <= PAXOS_PAGE_ENTRIES_MAX);
 	encode_header(m, out);
 	enc_u64(out, m->count);
 	for (uint32_t i = 0; i < m->count; i++) {
 		CHECK(m->entries[i]->slot == m->first + i);
+		buf_add_slice(out, data);
 		enc_u64(out, m->entries[i]->ballot);
-		paxos_entry_encode(m->entries[i], out);
+		data = paxos_entry_encode_head(m->entries[i], out);
 	}
+	return data;
+}
+
+void paxos_message_encode(const struct paxos_message *m, struct buf *out)
+{
+	buf_add_slice(out, paxos_message_encode_head(m, out));
 }
 
 static void decode_header(struct dec *d, struct paxos_message *m)

@@ -19,6 +19,9 @@ struct txn_store {
 	/* 0, ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO */
 	int (*get)(struct txn_store *s, enum txn_table t, struct slice key, struct buf *out);
 	void (*put)(struct txn_store *s, enum txn_table t, struct slice key, struct slice value);
+	/* A put of @head followed by @tail, which saves a copy of large values. May be NULL. */
+	void (*put_joined)(struct txn_store *s, enum txn_table t, struct slice key,
+			   struct slice head, struct slice tail);
 	void (*del)(struct txn_store *s, enum txn_table t, struct slice key);
 	/* Calls fn for each key of [from, to) in order until it returns false; an empty @to is "to
 	 * the end". fn must not write. */

@@ -177,6 +177,19 @@ void txn__store_put(struct tsm *t, enum txn_table table, struct slice key, struc
 		txn__journal_add(t, table, key, value);
 }
 
+void txn__store_put_tail(struct tsm *t, enum txn_table table, struct slice key, struct slice tail)
+{
+	struct txn_store *s = t->cfg.store;
+
+	CHECK(t->in_entry);
+	if (s->put_joined && buf_ok(&t->enc) && !txn__is_giving(&t->moves.last)) {
+		s->put_joined(s, table, key, buf_slice(&t->enc), tail);
+		return;
+	}
+	buf_add_slice(&t->enc, tail);
+	txn__store_put(t, table, key, buf_slice(&t->enc));
+}
+
 void txn__store_del(struct tsm *t, enum txn_table table, struct slice key)
 {
 	CHECK(t->in_entry);

@@ -1,5 +1,6 @@
 /* Two-phase commit, the coordinator's side: a group, so its state is replicated. Votes are the leader's
  * memory and are collected again by the next one; the first DECIDE in the log is the decision. */
+#include "base/codec_head.h"
 #include "txn/tsm_internal.h"
 
 #define TRIES_MAX 4u /* the pauses between grow so often */
@@ -8,6 +9,7 @@
 
 static void record_put(struct tsm *t, const struct coord *c)
 {
+	struct slice request = {0};
 	uint64_t writers = 0;
 
 	CHECK(c->state != COORD_PROPOSED);
@@ -16,7 +18,8 @@ static void record_put(struct tsm *t, const struct coord *c)
 	enc_bool(&t->enc, c->own && !c->own->waiting);
 	enc_u64(&t->enc, c->own ? c->own->stamp : c->stamp);
 	if (c->state != COORD_COMMITTED) {
-		enc_bytes(&t->enc, buf_slice(&c->command));
+		request = buf_slice(&c->command);
+		enc_bytes_head(&t->enc, request.len);
 	} else {
 		for (uint32_t i = 1; i < c->part_count; i++)
 			writers += c->parts[i].writes;
@@ -25,7 +28,7 @@ static void record_put(struct tsm *t, const struct coord *c)
 			if (c->parts[i].writes)
 				enc_u64(&t->enc, c->parts[i].group);
 	}
-	txn__store_put(t, TXN_TABLE_TXN, txn__key_id(t, 'C', c->id), buf_slice(&t->enc));
+	txn__store_put_tail(t, TXN_TABLE_TXN, txn__key_id(t, 'C', c->id), request);
 }
 
 static void record_del(struct tsm *t, struct txn_id id)

@@ -478,11 +478,7 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		buf_reset(&t->enc);
 		buf_add_be64(&t->enc, version);
 		buf_add_be64(&t->enc, stamp);
-		buf_add_slice(&t->enc, n->value);
-		if (!buf_ok(&t->enc))
-			txn__fail(t, ERR_NOMEM);
-		else
-			txn__store_put(t, TXN_TABLE_DATA, n->key, buf_slice(&t->enc));
+		txn__store_put_tail(t, TXN_TABLE_DATA, n->key, n->value);
 		txn__stamp_raise(t, version);
 	}
 	txn__stamp_raise(t, stamp);

@@ -518,6 +518,8 @@ struct slice txn__key_id(struct tsm *t, char kind, struct txn_id id);
 struct slice txn__key_u64(struct tsm *t, char kind, uint64_t v);
 struct slice txn__key_place(struct tsm *t, uint64_t slot, uint32_t index);
 void txn__store_put(struct tsm *t, enum txn_table table, struct slice key, struct slice value);
+/* Puts what t->enc holds, followed by @tail. */
+void txn__store_put_tail(struct tsm *t, enum txn_table table, struct slice key, struct slice tail);
 void txn__store_del(struct tsm *t, enum txn_table table, struct slice key);
 
 /* ---- tsm_execute.c ---- */

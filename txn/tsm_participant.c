@@ -1,6 +1,7 @@
 /* Two-phase commit, the participant's side. In the store: P | id -> PREPARED, stamp, the PREPARE
  * command; or OUTCOME, coordinator: committed, kept until the coordinator says END. An abort leaves
  * nothing. */
+#include "base/codec_head.h"
 #include "txn/tsm_internal.h"
 
 #define ASK_AFTER_PROBES 3u
@@ -100,8 +101,8 @@ static void record_prepared(struct tsm *t, const struct tx *tx)
 	buf_reset(&t->enc);
 	enc_u64(&t->enc, RECORD_PREPARED);
 	enc_u64(&t->enc, tx->stamp);
-	enc_bytes(&t->enc, buf_slice(&tx->command));
-	txn__store_put(t, TXN_TABLE_TXN, txn__key_id(t, 'P', tx->id), buf_slice(&t->enc));
+	enc_bytes_head(&t->enc, tx->command.len);
+	txn__store_put_tail(t, TXN_TABLE_TXN, txn__key_id(t, 'P', tx->id), buf_slice(&tx->command));
 }
 
 static void record_outcome(struct tsm *t, const struct outcome *o)

@@ -148,6 +148,7 @@ uint64_t wal_append(struct wal *w, const struct wal_record *r)
 		.ballot = r->ballot,
 		.slot = r->slot,
 		.payload = r->payload,
+		.tail = r->tail,
 	};
 	struct wal_place at;
 	uint64_t number;

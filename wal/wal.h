@@ -34,6 +34,7 @@ struct wal_record {
 	uint64_t ballot;
 	uint64_t slot;
 	struct slice payload;
+	struct slice tail; /* for wal_append only: the rest of the payload */
 };
 
 struct wal;

@@ -24,10 +24,10 @@ enum {
 
 void wal__record_put(uint8_t *at, const struct wal_frame *f)
 {
-	uint32_t len = (uint32_t)f->payload.len;
+	uint32_t len = (uint32_t)wal__frame_length(f);
 	uint32_t end = WAL_RECORD_HEADER + len;
 
-	CHECK(f->payload.len <= UINT32_MAX - WAL_RECORD_HEADER - WAL_RECORD_ALIGN);
+	CHECK(wal__frame_length(f) <= UINT32_MAX - WAL_RECORD_HEADER - WAL_RECORD_ALIGN);
 	le32_put(at + R_CRC, 0);
 	le32_put(at + R_LENGTH, len);
 	le64_put(at + R_GENERATION, f->generation);
@@ -38,8 +38,10 @@ void wal__record_put(uint8_t *at, const struct wal_frame *f)
 	le32_put(at + R_GROUP, f->group);
 	le64_put(at + R_BALLOT, f->ballot);
 	le64_put(at + R_SLOT, f->slot);
-	if (len > 0)
-		memcpy(at + WAL_RECORD_HEADER, f->payload.p, len);
+	if (f->payload.len > 0)
+		memcpy(at + WAL_RECORD_HEADER, f->payload.p, f->payload.len);
+	if (f->tail.len > 0)
+		memcpy(at + WAL_RECORD_HEADER + f->payload.len, f->tail.p, f->tail.len);
 	memset(at + end, 0, wal__record_size(len) - end);
 }
 

@@ -33,7 +33,13 @@ struct wal_frame {
 	uint32_t group;
 	uint64_t ballot, slot;
 	struct slice payload;
+	struct slice tail; /* when writing: it follows the payload, as part of it */
 };
+
+static inline size_t wal__frame_length(const struct wal_frame *f)
+{
+	return f->payload.len + f->tail.len;
+}
 
 static inline uint32_t wal__align(uint32_t v, uint32_t to)
 {

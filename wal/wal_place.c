@@ -50,7 +50,7 @@ uint32_t wal__limit(const struct wal *w)
 static uint64_t record_add(struct wal *w, struct wal_frame f, struct wal_place *at)
 {
 	struct wal_unit *u = wal__fill_last(&w->fill);
-	uint32_t size = wal__record_size((uint32_t)f.payload.len);
+	uint32_t size = wal__record_size((uint32_t)wal__frame_length(&f));
 
 	CHECK(w->open && u != NULL);
 	f.generation = u->generation;
@@ -58,7 +58,7 @@ static uint64_t record_add(struct wal *w, struct wal_frame f, struct wal_place *
 	*at = (struct wal_place){
 		.segment = u->segment->number,
 		.offset = u->offset + u->used,
-		.length = (uint32_t)f.payload.len,
+		.length = (uint32_t)wal__frame_length(&f),
 	};
 	wal__record_put(wal__fill_grow(&w->fill, size), &f);
 	u->used += size;
@@ -140,8 +140,8 @@ uint64_t wal__place(struct wal *w, const struct wal_frame *f, struct wal_place *
 	struct wal_unit *u = wal__fill_last(&w->fill);
 	uint32_t size;
 
-	CHECK(f->payload.len <= w->segment_size);
-	size = wal__record_size((uint32_t)f->payload.len);
+	CHECK(wal__frame_length(f) <= w->segment_size);
+	size = wal__record_size((uint32_t)wal__frame_length(f));
 	if (w->open && u->used + size > w->unit_max)
 		wal__close_unit(w);
 	if (w->active == NULL || w->cut != 0 || !fits(w, size))

@@ -123,17 +123,23 @@ void engine_begin(struct engine_group *g)
 	g->in_batch = true;
 }
 
-void engine_put(struct engine_group *g, enum engine_table t, struct slice key, struct slice value)
+void engine_put_joined(struct engine_group *g, enum engine_table t, struct slice key,
+		       struct slice head, struct slice tail)
 {
 	CHECK(g->in_batch && t < TABLE_COUNT && key.len <= ENGINE_KEY_SIZE_MAX);
-	engine_layer_write(g->batch, (struct engine_pos){.table = t, .key = key}, value, false);
+	engine_layer_write(g->batch, (struct engine_pos){.table = t, .key = key}, head, tail, false);
+}
+
+void engine_put(struct engine_group *g, enum engine_table t, struct slice key, struct slice value)
+{
+	engine_put_joined(g, t, key, value, (struct slice){0});
 }
 
 void engine_del(struct engine_group *g, enum engine_table t, struct slice key)
 {
 	CHECK(g->in_batch && t < TABLE_COUNT && key.len <= ENGINE_KEY_SIZE_MAX);
 	engine_layer_write(g->batch, (struct engine_pos){.table = t, .key = key}, (struct slice){0},
-			   true);
+			   (struct slice){0}, true);
 }
 
 void engine_commit(struct engine_group *g, uint64_t applied_slot)

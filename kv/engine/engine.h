@@ -53,6 +53,8 @@ void engine_group_close(struct engine_group *g);
  * Writes outside a batch are forbidden. A failed write is fatal to the process (logger_die). */
 void engine_begin(struct engine_group *g);
 void engine_put(struct engine_group *g, enum engine_table t, struct slice key, struct slice value);
+void engine_put_joined(struct engine_group *g, enum engine_table t, struct slice key,
+		       struct slice head, struct slice tail); /* of one value */
 void engine_del(struct engine_group *g, enum engine_table t, struct slice key);
 void engine_commit(struct engine_group *g, uint64_t applied_slot);
 void engine_abandon(struct engine_group *g);

@@ -20,22 +20,31 @@ static struct engine_node probe_at(struct engine_pos pos)
 
 /* ---- nodes ---- */
 
-struct engine_node *engine_node_new(struct engine_pos pos, struct slice value, bool deleted)
+static struct engine_node *node_of(struct engine_pos pos, struct slice head, struct slice tail,
+				   bool deleted)
 {
+	size_t len = head.len + tail.len;
 	struct engine_node *n;
 
-	CHECK(pos.key.len <= UINT32_MAX && value.len <= UINT32_MAX);
-	n = mem_must_realloc(NULL, sizeof(*n) + pos.key.len + value.len);
+	CHECK(pos.key.len <= UINT32_MAX && len <= UINT32_MAX);
+	n = mem_must_realloc(NULL, sizeof(*n) + pos.key.len + len);
 	n->key = n->data;
 	n->key_len = (uint32_t)pos.key.len;
-	n->value_len = (uint32_t)value.len;
+	n->value_len = (uint32_t)len;
 	n->table = (uint8_t)pos.table;
 	n->deleted = deleted;
 	if (pos.key.len)
 		memcpy(n->data, pos.key.p, pos.key.len);
-	if (value.len)
-		memcpy(n->data + pos.key.len, value.p, value.len);
+	if (head.len)
+		memcpy(n->data + pos.key.len, head.p, head.len);
+	if (tail.len)
+		memcpy(n->data + pos.key.len + head.len, tail.p, tail.len);
 	return n;
+}
+
+struct engine_node *engine_node_new(struct engine_pos pos, struct slice value, bool deleted)
+{
+	return node_of(pos, value, (struct slice){0}, deleted);
 }
 
 void engine_node_free(struct engine_node *node)
@@ -152,10 +161,10 @@ struct engine_node *engine_layer_remove(struct engine_layer *l, const struct eng
 	return n;
 }
 
-void engine_layer_write(struct engine_layer *l, struct engine_pos pos, struct slice value,
-			bool deleted)
+void engine_layer_write(struct engine_layer *l, struct engine_pos pos, struct slice head,
+			struct slice tail, bool deleted)
 {
-	struct engine_node *n = engine_node_new(pos, value, deleted);
+	struct engine_node *n = node_of(pos, head, tail, deleted);
 	struct engine_node *old = engine_layer_add(l, n);
 
 	if (old) {

@@ -49,9 +49,9 @@ struct engine_layer *engine_layer_new(void); /* one reference */
 struct engine_layer *engine_layer_ref(struct engine_layer *l);
 void engine_layer_unref(struct engine_layer *l); /* takes NULL */
 
-/* Writes a record, or that it is gone; the last write of a position counts. */
-void engine_layer_write(struct engine_layer *l, struct engine_pos pos, struct slice value,
-			bool deleted);
+/* Writes the value @head + @tail, or that it is gone; the last write of a position counts. */
+void engine_layer_write(struct engine_layer *l, struct engine_pos pos, struct slice head,
+			struct slice tail, bool deleted);
 void engine_layer_clear(struct engine_layer *l);
 
 /* Empties @from, which only engine_layer_write has filled: each node goes to @take, in an order

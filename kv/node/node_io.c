@@ -14,7 +14,7 @@ static uint64_t io_log_append(void *ctx, const struct wal_record *r)
 	struct kv_node *n = ctx;
 
 	n->appended = true;
-	kv__flush_note_append(n, r->payload.len);
+	kv__flush_note_append(n, r->payload.len + r->tail.len);
 	return wal_append(n->wal, r);
 }
 
@@ -82,17 +82,17 @@ static void io_send(void *ctx, const struct paxos_message *m)
 {
 	struct kv_node *n = ctx;
 	struct node_peer *p = kv__peer(n, m->to);
-	struct slice part;
+	struct slice parts[2];
 
 	if (!p || !p->up)
 		return;
 	buf_reset(&n->scratch);
-	paxos_message_encode(m, &n->scratch);
+	parts[1] = paxos_message_encode_head(m, &n->scratch);
 	if (!buf_ok(&n->scratch))
 		return; /* as if lost */
 	failpoints_of(m);
-	part = buf_slice(&n->scratch);
-	(void)net_peer_send(p->net, KV_PAXOS, &part, 1);
+	parts[0] = buf_slice(&n->scratch);
+	(void)net_peer_send(p->net, KV_PAXOS, parts, 2);
 }
 
 uint32_t kv__leader_of(struct kv_node *n, uint32_t group)

@@ -92,14 +92,14 @@ static void collect(struct kv_apply *a, struct kv_job *job)
 
 		if (!a->leading && o.kind != TSM_READ_DONE)
 			continue;
-		r = mem_must_alloc(sizeof(*r) + o.bytes.len);
-		r->kind = result_kind(o.kind);
-		r->group = o.group;
-		r->client = o.client;
-		r->sequence = o.sequence;
-		r->token = o.token;
-		r->space = o.space;
-		r->len = o.bytes.len;
+		r = mem_must_realloc(NULL, sizeof(*r) + o.bytes.len); /* the data needs no zeroing */
+		*r = (struct kv_result){.kind = result_kind(o.kind),
+					.group = o.group,
+					.client = o.client,
+					.sequence = o.sequence,
+					.token = o.token,
+					.space = o.space,
+					.len = o.bytes.len};
 		if (o.bytes.len)
 			memcpy(r->data, o.bytes.p, o.bytes.len);
 		STAILQ_INSERT_TAIL(&job->results, r, link);

@@ -61,10 +61,16 @@ static void note_write(struct store_engine *s, enum txn_table t, struct slice ke
 		s->wrote(s->wrote_ctx, key);
 }
 
-static void store_put(struct txn_store *s, enum txn_table t, struct slice key, struct slice value)
+static void store_put_joined(struct txn_store *s, enum txn_table t, struct slice key,
+			     struct slice head, struct slice tail)
 {
 	note_write(self(s), t, key);
-	engine_put(self(s)->group, table_of(t, key), engine_key(self(s), t, key), value);
+	engine_put_joined(self(s)->group, table_of(t, key), engine_key(self(s), t, key), head, tail);
+}
+
+static void store_put(struct txn_store *s, enum txn_table t, struct slice key, struct slice value)
+{
+	store_put_joined(s, t, key, value, (struct slice){0});
 }
 
 static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
@@ -291,6 +297,7 @@ void store_engine_init(struct store_engine *s, struct engine_group *g)
 	*s = (struct store_engine){.group = g};
 	s->base.get = store_get;
 	s->base.put = store_put;
+	s->base.put_joined = store_put_joined;
 	s->base.del = store_del;
 	s->base.scan = store_scan;
 	s->base.owns = store_owns;

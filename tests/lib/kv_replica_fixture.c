@@ -39,11 +39,13 @@ static uint64_t log_append(void *ctx, const struct wal_record *rec)
 	r->rec = *rec;
 	mem_fail_pause(true); /* the fixture has its memory, when a replica runs out of it */
 	buf_add_slice(&r->payload, rec->payload);
+	buf_add_slice(&r->payload, rec->tail);
 	mem_fail_pause(false);
 	r->rec.payload = buf_slice(&r->payload);
+	r->rec.tail = (struct slice){0};
 	r->batch = m->batch + 1;
 	STAILQ_INSERT_TAIL(&m->log, r, link);
-	m->entries += rec->type == WAL_ENTRY && rec->payload.len > 64;
+	m->entries += rec->type == WAL_ENTRY && r->payload.len > 64;
 	return r->batch;
 }
 

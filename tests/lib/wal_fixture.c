@@ -167,6 +167,8 @@ uint64_t wal_fixture_append(struct wal_fixture *f, enum wal_type type, uint32_t 
 	payload_make(&b, f->count, len);
 	r.payload = buf_slice(&b);
 	i = note(f, &r);
+	r.payload.len = len / 2 * (i % 3); /* none, half or about all of it; the rest is the tail */
+	r.tail = slice_of(b.data + r.payload.len, b.len - r.payload.len);
 	f->appends[i].number = wal_append(f->wal, &r);
 	for (size_t k = i; k > f->run_first && f->appends[k - 1].number == UINT64_MAX; k--)
 		f->appends[k - 1].number = f->appends[i].number;

@@ -17,9 +17,21 @@ idle_sample() { # prints for each node: CPU time in ticks, resident KiB, file de
 	done
 }
 
+# Waits for elections, the balancer, the first flush and the return of freed memory: 10 s without a log line.
+idle_settle() {
+	local before
+
+	for _ in $(seq 12); do
+		before=$(cat "$T"/data/n*.log | wc -c)
+		sleep 10
+		[ "$(cat "$T"/data/n*.log | wc -c)" != "$before" ] || return 0
+	done
+	die "idle: the nodes still write to their logs after two minutes"
+}
+
 idle_measure() { # idle_measure GROUPS
 	DATA_GROUPS=$1 store_up
-	sleep 10 # elections, the first flush, and the return of freed memory
+	idle_settle
 	idle_sample >"$T/idle.before"
 	sleep "$IDLE_SECONDS"
 	idle_sample >"$T/idle.after"

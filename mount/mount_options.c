@@ -136,7 +136,7 @@ struct number { /* an option with a value */
 };
 
 #define VALUE(name, member, ...) {name, offsetof(struct mount_options, member), {__VA_ARGS__}}
-#define NUMBER(name, member, least, most) VALUE(name, member, PARSE_NUMBER, least, .max = most)
+#define NUMBER(name, member, least, most) VALUE(name, member, PARSE_NUMBER, least, .max = (most))
 #define MEBIBYTES(name, member, least, most)                                                       \
 	VALUE(name, member, PARSE_SIZE, least, most, "64M; a bare number is MiB", .unit = 1 << 20)
 #define SECONDS(name, member, least, most)                                                         \

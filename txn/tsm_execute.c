@@ -29,7 +29,7 @@ RB_GENERATE_INTERNAL(overlay, overlay_node, node, overlay_cmp, static __attribut
 
 struct slice tsm_stored_value(struct slice stored, uint64_t *version)
 {
-	if (stored.len < HEADER_SIZE)
+	if (!stored.p || stored.len < HEADER_SIZE)
 		return (struct slice){0};
 	*version = be64_get(stored.p);
 	return slice_of(stored.p + HEADER_SIZE, stored.len - HEADER_SIZE);

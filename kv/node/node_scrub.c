@@ -172,6 +172,7 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 		return;
 	}
 	c = s->checks;
+	/* NOLINTNEXTLINE(*NullDereference): there is a check, see above */
 	c->budget = c->stale ? 0 : share_of_rate(n, n->cfg.scrub_rate / STEPS_PER_S, STEP_BYTES_MAX);
 	c->read = 0;
 	s->stepping = true;

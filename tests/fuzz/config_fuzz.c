@@ -57,6 +57,7 @@ static void address(const char *s)
 		return;
 	address_format(&a.sock.any, text);
 	CHECK(address_parse(text, &b, NULL) == 0 && address_port(&b) == address_port(&a));
+	/* NOLINTNEXTLINE(*memory-comparison): parsing zeroes the rest */
 	CHECK(memcmp(&a.sock, &b.sock, sizeof(a.sock)) == 0);
 	CHECK(net_resolve(text, numeric, NULL) == 0 && strcmp(numeric, text) == 0);
 }

@@ -16,7 +16,7 @@ static const char *const plain_fields[] = {
 };
 
 /* The length of what stands before the first @a or @b, from @at on. */
-static size_t span(struct slice text, size_t at, char a, char b)
+static size_t span(struct slice text, size_t at, uint8_t a, uint8_t b)
 {
 	size_t end = at;
 

@@ -75,8 +75,8 @@ static void usage(FILE *f)
 	      "  -t, --trace        prints every event to stderr\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views (default: drawn); leases: their load and "
-	      "faults only\n"
+	      "      --load KIND    kv, fs, both, views, close (default: drawn); leases: their load "
+	      "and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
@@ -121,7 +121,9 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_LEASES;
 	if (strcmp(text, "views") == 0)
 		return SIM_LOAD_VIEWS;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views or leases, not %s\n", text);
+	if (strcmp(text, "close") == 0)
+		return SIM_LOAD_CLOSE;
+	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close or leases, not %s\n", text);
 	exit(2);
 }
 
@@ -330,6 +332,10 @@ static void add(struct totals *t, const struct sim_result *r)
 	s->views.conflicts += r->views.conflicts;
 	s->views.unknown += r->views.unknown;
 	s->views.validated += r->views.validated;
+	s->close.buffered += r->close.buffered;
+	s->close.acked += r->close.acked;
+	s->close.flushes += r->close.flushes;
+	s->close.failed += r->close.failed;
 	s->steps += r->steps;
 	s->entries += r->entries;
 	s->batches += r->batches;
@@ -468,6 +474,10 @@ static void print_totals(const struct totals *t, double took)
 		       (unsigned long long)s->views.committed, (unsigned long long)s->views.staged,
 		       (unsigned long long)s->views.pieces, (unsigned long long)s->views.conflicts,
 		       (unsigned long long)s->views.unknown, (unsigned long long)s->views.validated);
+	if (s->close.buffered)
+		printf("cache=close: changes taken %llu, acknowledged %llu; flushes %llu, failed %llu\n",
+		       (unsigned long long)s->close.buffered, (unsigned long long)s->close.acked,
+		       (unsigned long long)s->close.flushes, (unsigned long long)s->close.failed);
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		if (s->faults[i])
 			printf("  %-34s %llu\n", sim_fault_text(i), (unsigned long long)s->faults[i]);
@@ -505,7 +515,7 @@ int main(int argc, char **argv)
 		return 1;
 	}
 	if (o.fresh) {
-		o.first >>= 20; /* easier to read */
+		o.first = o.first >> 20 | SIM_FRESH_SEEDS; /* short, to be easy to read */
 		printf("fresh seeds from %llu on\n", (unsigned long long)o.first);
 	}
 	setvbuf(stdout, NULL, _IOLBF, 0);

@@ -83,6 +83,8 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 		return o->load ? o->load : SIM_LOAD_KV;
 	if (seed > OPEN_SEEDS && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
+	if (seed >= SIM_FRESH_SEEDS && !o->attack && (h >> 42) % 5 == 1)
+		return SIM_LOAD_CLOSE;
 	switch ((h ^ h >> 29) % 5) {
 	case 0:
 	case 1:
@@ -148,6 +150,16 @@ static void draw_views(struct sim_cluster_config *c, struct sim_fs_config *f)
 	f->mounts = (uint32_t)sim_between(2, 4);
 	f->fibers = (uint32_t)sim_between(1, 2);
 	f->think_max_ns = ONE_OF(20, 100, 500) * NS_PER_MS;
+	f->interval_ns = 0;
+}
+
+static void draw_close(struct sim_fs_config *f, const struct sim_swarm_options *o)
+{
+	f->close = true;
+	f->strikes = o->profile == SIM_SWARM && sim_chance(700000);
+	f->mounts = (uint32_t)sim_between(2, 4);
+	f->fibers = (uint32_t)sim_between(1, 3);
+	f->think_max_ns = ONE_OF(50, 200, 500) * NS_PER_MS;
 	f->interval_ns = 0;
 }
 
@@ -364,6 +376,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 		.hash = sim_trace_hash(),
 		.tally = sim_tally,
 		.views = sim_fs_stats.views,
+		.close = sim_fs_stats.close,
 	};
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		r->faults[i] = sim_fault_count(i);
@@ -406,6 +419,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		draw_leases(&cluster, &fs);
 	if (kind == SIM_LOAD_VIEWS)
 		draw_views(&cluster, &fs);
+	if (kind == SIM_LOAD_CLOSE)
+		draw_close(&fs, o);
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
 	if (scrubs(seed, o))
@@ -425,7 +440,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	sim_fs_start(&fs);
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
-	if (fs.views) /* most conflicts come while all goes fast */
+	if (fs.views || fs.close) /* most conflicts come while all goes fast */
 		sim_run(sim_now() + VIEWS_CALM_NS);
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);

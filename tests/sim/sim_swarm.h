@@ -15,6 +15,8 @@
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
 
+#define SIM_FRESH_SEEDS (1ull << 44) /* the first one; lower seeds never draw SIM_LOAD_CLOSE */
+
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
 	SIM_QUIET, /* none: for measuring */
@@ -27,6 +29,7 @@ enum sim_load {
 	SIM_LOAD_BOTH,
 	SIM_LOAD_LEASES, /* scenes and their blows, few other calls, no other faults */
 	SIM_LOAD_VIEWS,
+	SIM_LOAD_CLOSE, /* mounts with and without cache=close */
 };
 
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
@@ -55,6 +58,7 @@ struct sim_result {
 	uint64_t moving_ns;   /* of the safety phase, if shards moved */
 	struct sim_tally tally;
 	struct sim_view_stats views;
+	struct sim_close_stats close;
 };
 
 /* Runs until @done says so; false when that takes longer than @max_ns. */

@@ -16,6 +16,7 @@
 #include "net/loop.h"
 #include "tests/sim/faults/sim_evict.h"
 #include "tests/sim/sim_lease.h"
+#include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
 #include "tests/sim/workloads/sim_views.h"
@@ -188,7 +189,7 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	if (fsim_cfg.views && !w && m->mut_count && sim_chance(200000)) /* batches overtake it */
 		(void)fiber_sleep(sim_below(10 * NS_PER_MS));
 	if (!c)
-		return txn_exec(e->real, m, r);
+		return fsim_cfg.close ? csim_exec(e->real, m, r) : txn_exec(e->real, m, r);
 	if (!changes_tree(m, &c->made))
 		return exec_other(w, m, r);
 	if (c->stepwise && c->commits > 0)
@@ -328,7 +329,7 @@ bool fsim__is_outage(int err)
 	case ERR_FORGOTTEN:
 		return true;
 	case ERR_ACCESS: /* from a node that has missed the close; the other load has real refusals */
-		return fsim_cfg.views && sim_cluster.cfg.door == SIM_DOOR_CLOSING;
+		return (fsim_cfg.views || fsim_cfg.close) && sim_cluster.cfg.door == SIM_DOOR_CLOSING;
 	default:
 		return false;
 	}
@@ -439,6 +440,8 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	if (err)
 		return err;
 	fs_backend_kv(&b, m->kv, loop_env(e->loop), loop_fibers(e->loop));
+	if (fsim_cfg.close)
+		csim_options(m, &b, &o);
 	m->executor.real = b.executor;
 	m->executor.x = (struct txn_executor){.exec = exec, .commit = commit};
 	b.executor = &m->executor.x;
@@ -469,6 +472,8 @@ static void one_call(struct fsim_worker *w)
 
 	if (fsim_cfg.views)
 		vsim_call(w);
+	else if (fsim_cfg.close)
+		csim_call(w);
 	else if (sim_below(100) < fsim_cfg.locks)
 		fsim__locks_call(w);
 	else if (n < 55)
@@ -491,7 +496,9 @@ static void worker_fiber(void *arg)
 		int err = ERR_BUSY;
 
 		if (w == &mounts[0].workers[0])
-			err = fsim_cfg.views ? vsim_make_first(w) : fsim__make_first(w);
+			err = fsim_cfg.views   ? vsim_make_first(w)
+			      : fsim_cfg.close ? csim_make_first(w)
+					       : fsim__make_first(w);
 		if (err) {
 			(void)fiber_sleep(RETRY_NS);
 			continue;
@@ -539,6 +546,8 @@ static void mount_fn(struct sim_client_env *e)
 	while (m->fibers_left > 0)
 		fiber_park();
 	fs_close(m->fs);
+	if (m->cache_close && !m->failed_flushes)
+		csim_unmounted(m->incarnation);
 	m->fs = NULL;
 	kv_client_close(m->kv);
 	m->kv = NULL;
@@ -646,9 +655,12 @@ static void evicted(uint64_t session, bool closed)
 
 void sim_fs_evict_one(void)
 {
-	struct fsim_mount *m = some_mount();
+	fsim__evict(some_mount());
+}
 
-	if (!m || !m->fs || m->evicted || evicting || sim_evict_busy())
+void fsim__evict(struct fsim_mount *m)
+{
+	if (!m || !m->proc || finishing || !m->fs || m->evicted || evicting || sim_evict_busy())
 		return;
 	evicting = m->evicted = true;
 	sim_trace("the session of mount %u is closed", m->number);
@@ -769,6 +781,8 @@ uint64_t sim_fs_judge(void)
 		return 0;
 	if (fsim_cfg.views)
 		return vsim_judge();
+	if (fsim_cfg.close)
+		return csim_judge();
 	fsim__replay();
 	fsim__judge_calls();
 	fsim__judge_past();

@@ -26,6 +26,8 @@ struct sim_fs_config {
 	uint64_t lease_bytes;  /* of the others */
 	uint64_t interval_ns;  /* between two scenes (sim_fs_scenes.c), at most; 0: there are none */
 	bool views;	       /* the load of sim_views.h instead */
+	bool close;	       /* the load of sim_close.h instead */
+	bool strikes;	       /* that load kills and evicts its mounts, and fails flushes */
 	uint32_t pieces_ppm;   /* of mounts: they commit in tiny pieces */
 };
 
@@ -34,9 +36,15 @@ struct sim_view_stats {
 	uint64_t conflicts, unknown, validated;
 };
 
+struct sim_close_stats {
+	uint64_t buffered, acked; /* changes that mounts with cache=close took; of those */
+	uint64_t flushes, failed;
+};
+
 struct sim_fs_stats {
 	uint64_t calls, ok, failed, unknown; /* failed: refused; unknown: given up, or the mount died */
 	struct sim_view_stats views;
+	struct sim_close_stats close;
 };
 
 extern struct sim_fs_stats sim_fs_stats;

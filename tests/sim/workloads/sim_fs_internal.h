@@ -179,6 +179,8 @@ struct fsim_mount {
 	uint32_t piece_items;
 	bool replacing;
 	bool keeps_locks; /* decides alone where it can */
+	bool cache_close;
+	uint32_t failed_flushes;
 	bool evicted;	  /* somebody closes its session, or has */
 	bool lost;	  /* it has heard so: it makes way */
 };
@@ -201,6 +203,7 @@ bool fsim__holder_left_hastily(uint64_t ino);
 bool fsim__may_need_repair(void);
 int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out); /* also m->kv */
 void fsim__kill(struct fsim_mount *m); /* unless it is dead, or the faults are over */
+void fsim__evict(struct fsim_mount *m); /* likewise */
 void fsim__note_dir(uint64_t ino);
 void fsim__forget_handles(struct fsim_worker *w, bool close);
 

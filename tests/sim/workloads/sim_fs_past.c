@@ -97,7 +97,7 @@ int fsim__read_past(const struct fs_backend *b, uint64_t at_ns)
 	if (err)
 		return err;
 	err = fs_fsck(w.fs, &check, &r, &m);
-	if (!err && !fsim_cfg.views)
+	if (!err && !fsim_cfg.views && !fsim_cfg.close)
 		err = visit(&w, ino);
 	for (size_t at = 0; !err && at < w.inodes.len; at += sizeof(ino)) {
 		memcpy(&ino, w.inodes.data + at, sizeof(ino));

@@ -7,6 +7,7 @@
 #include "kv/client/client_internal.h"
 #include "kv/kv.h"
 #include "net/loop.h"
+#include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_views.h"
 
@@ -300,6 +301,9 @@ void fsim__inspect(struct sim_client_env *e)
 			await_reaping(fs);
 		check_all(fs);
 		vsim_read_all(&m, fs);
+	} else if (fsim_cfg.close) {
+		check_all(fs);
+		csim_read_all(&m, fs);
 	} else {
 		look_at_all(fs);
 		check_all(fs);

@@ -47,6 +47,8 @@ if [ "$(id -u)" -ne 0 ]; then
 else
 	lane_add mounts posix "${make_part[@]}" test-posix
 	lane_add mounts suites "${make_part[@]}" suites-quick
+	lane_add mounts posix-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" test-posix
+	lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES="editor git"
 	lane_start mounts
 	part system env NEMESIS_SEED="${NEMESIS_SEED:-1}" SPARE_AFTER="$logs/sim.status" \
 		"${make_part[@]}" test-system || true

@@ -53,7 +53,9 @@ probe() { # probe NAME DIR [SAME_DIR]
 		failed=$((failed + 1))
 	fi
 }
-if [ "$(stat -f -c %T "$T")" = ext2/ext3 ]; then # what the cases say of other file systems holds there
+if [ -n "${MOUNT_OPTIONS:-}" ]; then
+	echo "mounted with $MOUNT_OPTIONS; not run on the disk"
+elif [ "$(stat -f -c %T "$T")" = ext2/ext3 ]; then # what the cases say of other file systems holds there
 	local_only=-l
 	probe ext4 "$T/ext4"
 	local_only=
@@ -61,8 +63,10 @@ else
 	echo "not run on the disk: $T is not on ext4"
 fi
 probe one_mount "$MNT/one"
-probe two_mounts "$MNT/two" "$MNT2/two"
-probe back "$MNT2/back" "$MNT/back"
+if ! mounts_buffer; then # the cases expect the other mount to see each call at once
+	probe two_mounts "$MNT/two" "$MNT2/two"
+	probe back "$MNT2/back" "$MNT/back"
+fi
 bound_begin && probe view "$T/view/view" && bound_commit || failed=$((failed + 1))
 exec 7>&-
 echo "$passed passed, $failed failed"

@@ -2,6 +2,7 @@
  * succeeded; later checks that everything logged is there.
  *
  *   ackwriter write DIR LOG SECONDS [PAUSE_MS] -> "writes N longest_ms X"; exit 1 at the first error
+ *   ackwriter save  DIR LOG SECONDS [PAUSE_MS] -> the same, with close and rename instead of fsync
  *   ackwriter check DIR LOG                    -> "checked N"; exit 1 for a missing or wrong file
  *
  * LOG is outside of the file system under test. Ends early, cleanly, when standard input closes.
@@ -14,6 +15,8 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+static int by_rename;
 
 static double now_s(void)
 {
@@ -30,19 +33,20 @@ static size_t contents(char *out, size_t size, long i)
 
 static int write_one(const char *dir, long i)
 {
-	char path[4096], text[128];
+	char path[4096], new_path[4096], text[128];
 	size_t len = contents(text, sizeof(text), i);
 	int fd;
 
 	snprintf(path, sizeof(path), "%s/f%ld", dir, i);
-	fd = open(path, O_WRONLY | O_CREAT | O_EXCL, 0644);
+	snprintf(new_path, sizeof(new_path), "%s/new%ld", dir, i);
+	fd = open(by_rename ? new_path : path, O_WRONLY | O_CREAT | O_EXCL, 0644);
 	if (fd < 0)
 		goto failed;
-	if (write(fd, text, len) != (ssize_t)len || fsync(fd) != 0) {
+	if (write(fd, text, len) != (ssize_t)len || (!by_rename && fsync(fd) != 0)) {
 		close(fd);
 		goto failed;
 	}
-	if (close(fd) == 0)
+	if (close(fd) == 0 && (!by_rename || rename(new_path, path) == 0))
 		return 0;
 failed:
 	fprintf(stderr, "ackwriter: %s: %s\n", path, strerror(errno));
@@ -121,10 +125,11 @@ static int do_check(const char *dir, const char *log_path)
 
 int main(int argc, char **argv)
 {
-	if ((argc == 5 || argc == 6) && strcmp(argv[1], "write") == 0)
+	by_rename = argc > 1 && strcmp(argv[1], "save") == 0;
+	if ((argc == 5 || argc == 6) && (by_rename || strcmp(argv[1], "write") == 0))
 		return do_write(argv[2], argv[3], atof(argv[4]), argc > 5 ? atoi(argv[5]) : 0);
 	if (argc == 4 && strcmp(argv[1], "check") == 0)
 		return do_check(argv[2], argv[3]);
-	fputs("usage: ackwriter write DIR LOG SECONDS [PAUSE_MS] | check DIR LOG\n", stderr);
+	fputs("usage: ackwriter write|save DIR LOG SECONDS [PAUSE_MS] | check DIR LOG\n", stderr);
 	return 2;
 }

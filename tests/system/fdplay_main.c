@@ -6,6 +6,8 @@
  *     map KEY TEXT (a shared mapping of the first page; the text is put to its start, and msync)
  *     close KEY                append KEY PATH (as open, with O_APPEND)
  *     peek KEY LENGTH          poke KEY TEXT            unmap KEY
+ *     fsync KEY                fill KEY KIB (at the position, in writes of 4 KiB)
+ *     sync KEY PATH (as open, with O_SYNC)
  * peek and poke use a shared mapping of the first page, which stays until unmap.
  * Locks: fcntl on the whole file; R, W: as r and w, but waiting. end: lseek to the end.
  */
@@ -42,6 +44,14 @@ static void answer_number(long rc, long long n)
 	answer(rc, text);
 }
 
+static void do_stat(int fd, const char *verb)
+{
+	struct stat st = {.st_size = 0};
+	int rc = fstat(fd, &st);
+
+	answer_number(rc, strcmp(verb, "size") == 0 ? (long long)st.st_size : (long long)st.st_nlink);
+}
+
 static void do_lock(int fd, const char *how)
 {
 	struct flock l = {.l_whence = SEEK_SET};
@@ -75,6 +85,17 @@ static void do_write(int fd, const char *rest)
 	while (*text == ' ')
 		text++;
 	answer(pwrite(fd, text, strlen(text), offset), NULL);
+}
+
+static void do_fill(int fd, long kib)
+{
+	char page[4096];
+	ssize_t n = 0;
+
+	memset(page, 'x', sizeof(page));
+	for (; kib > 0 && n >= 0; kib -= 4)
+		n = write(fd, page, sizeof(page));
+	answer(n, NULL);
 }
 
 static void do_map(int fd, const char *text)
@@ -114,20 +135,22 @@ static void do_mapped(const char *verb, const int *fd, const char *rest)
 
 static void obey(const char *verb, int *fd, const char *rest)
 {
-	struct stat st = {.st_size = 0};
-
 	if (strcmp(verb, "open") == 0)
 		answer(*fd = open(rest, O_RDWR | O_CREAT | O_CLOEXEC, 0644), NULL);
 	else if (strcmp(verb, "append") == 0)
 		answer(*fd = open(rest, O_RDWR | O_APPEND | O_CLOEXEC), NULL);
+	else if (strcmp(verb, "sync") == 0)
+		answer(*fd = open(rest, O_RDWR | O_SYNC | O_CLOEXEC), NULL);
+	else if (strcmp(verb, "fsync") == 0)
+		answer(fsync(*fd), NULL);
+	else if (strcmp(verb, "fill") == 0)
+		do_fill(*fd, strtol(rest, NULL, 10));
 	else if (strcmp(verb, "write") == 0)
 		do_write(*fd, rest);
 	else if (strcmp(verb, "read") == 0)
 		do_read(*fd, rest);
-	else if (strcmp(verb, "size") == 0)
-		answer_number(fstat(*fd, &st), (long long)st.st_size);
-	else if (strcmp(verb, "links") == 0)
-		answer_number(fstat(*fd, &st), (long long)st.st_nlink);
+	else if (strcmp(verb, "size") == 0 || strcmp(verb, "links") == 0)
+		do_stat(*fd, verb);
 	else if (strcmp(verb, "end") == 0)
 		answer(lseek(*fd, 0, SEEK_END), NULL);
 	else if (strcmp(verb, "lock") == 0)

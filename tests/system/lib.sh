@@ -4,6 +4,7 @@
 # A test file defines functions test_*; each runs in a subshell with `set -e` in the order of
 # definition; its output is shown only when it fails. PAXFS is the binary, T the scratch directory.
 # ONLY="start git" runs these alone. With DOOR=closed, store_up closes its store: all use keys and TLS.
+# MOUNT_OPTIONS=a,b go to the mounts of store_up and second_mount.
 
 set -u
 PAXFS=${PAXFS:?set by run.sh}
@@ -37,7 +38,8 @@ until_true() {
 }
 
 store_up() { # store_up [NODES [GROUPS]]
-	"$PAXFS" local up --data "$T/data" --mount "$MNT" --nodes "${1:-3}" --groups "${2:-4}"
+	"$PAXFS" local up --data "$T/data" --mount "$MNT" --nodes "${1:-3}" --groups "${2:-4}" \
+		${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"}
 	EP=$(cat "$T/data/endpoints")
 	export PAXFS_ENDPOINTS=$EP
 	[ "${DOOR:-}" != closed ] || store_close
@@ -67,8 +69,9 @@ kill_node() { # kill_node ID [SIGNAL]
 restart_nodes() { "$PAXFS" local up --data "$T/data" >/dev/null; }
 second_mount() {
 	mkdir -p "$MNT2"
-	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$MNT2"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$MNT2" ${MOUNT_OPTIONS:+-o "$MOUNT_OPTIONS"}
 }
+mounts_buffer() { [[ ,${MOUNT_OPTIONS:-}, == *,cache=close,* ]]; }
 mount_figure() { # mount_figure MOUNT NAME: one of its statistics
 	getfattr --absolute-names -n paxfs.mount --only-values "$1" | sed "s/.*\\<$2 \\([0-9]*\\).*/\\1/"
 }

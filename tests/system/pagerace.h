@@ -97,7 +97,7 @@ struct state { /* of KIND_CUT after one change */
 struct growth { /* the clock of the kinds that change size: it counts their changes */
 	_Atomic uint32_t begun, acked;
 	_Atomic uint32_t extensions_begun, extensions_acked;
-	_Atomic uint32_t certain[MOUNTS_MAX];
+	_Atomic uint32_t visible[MOUNTS_MAX], certain[MOUNTS_MAX];
 	_Atomic bool taken; /* somebody has the turn */
 	_Atomic uint32_t last;
 };
@@ -131,7 +131,7 @@ struct race { /* in memory that all processes share */
 	uint64_t seed, seconds, stuck_s, violations_max;
 	uint32_t without, round;
 	enum plant plant;
-	bool strict, faults;
+	bool strict, faults, cache_close;
 	pid_t id;
 	_Atomic uint64_t counts[OPS], violations, excused, lagged;
 	struct call calls[RACERS_MAX + 1]; /* the last: of the process that runs the rounds */
@@ -151,7 +151,7 @@ struct racer {
 	uint64_t random;
 	struct handle kept[KINDS][MODES], fresh[KINDS][MODES];
 	int pipe[2], sink;
-	uint32_t unsynced[CELLS]; /* versions stored that other mounts need not see yet */
+	uint32_t unsynced[CELLS]; /* versions put that other mounts need not see yet */
 };
 
 struct view { /* one look at a file */
@@ -189,6 +189,7 @@ void io_put(struct racer *r, enum kind kind, enum op op, uint32_t offset, const 
 	    uint32_t length);
 void io_truncate(struct racer *r, uint32_t size);
 void io_msync(struct racer *r, enum kind kind);
+void io_flush(struct racer *r, enum kind kind); /* fsync or close, of any writable descriptor */
 void io_lock(struct racer *r, int fd, int command, short type, uint32_t cell);
 
 /* pagerace_check.c */

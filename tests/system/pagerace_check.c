@@ -104,7 +104,7 @@ void view_begin(struct racer *r, struct view *v)
 
 	v->extensions_acked = m->growth[v->kind].extensions_acked;
 	v->clock_certain = m->growth[v->kind].certain[r->cache];
-	v->clock_min = m->growth[v->kind].acked;
+	v->clock_min = m->growth[v->kind].visible[r->cache];
 	if (v->kind != KIND_CELLS)
 		return;
 	for (uint32_t c = v->offset / CELL; c < CELLS && c * CELL < v->offset + v->length; c++) {

@@ -283,6 +283,15 @@ void io_msync(struct racer *r, enum kind kind)
 	io_end(r, msync(at, CELLS * CELL, MS_SYNC));
 }
 
+void io_flush(struct racer *r, enum kind kind)
+{
+	int fd = handle_of(r, kind, modes_for(OP_WRITE))->fd;
+	bool by_close = racer_draw(r, 2);
+
+	io_begin(r, by_close ? "close of a duplicate" : "fsync", 0, 0);
+	io_end(r, by_close ? close(dup(fd)) : fsync(fd));
+}
+
 /* @command is one of fcntl's for the bytes of @cell, or 0 for flock. */
 void io_lock(struct racer *r, int fd, int command, short type, uint32_t cell)
 {

@@ -33,6 +33,7 @@ static _Noreturn void usage(FILE *to, int status)
 	      "  --without OP,...  leave these operations out\n"
 	      "  --strict          allow none of the exceptions: growing-end and lagged\n"
 	      "  --faults          nodes fail meanwhile, so pages may lag at any time\n"
+	      "  --cache-close     other mounts need see a write only after fsync, close or unlock\n"
 	      "  --violations N    stop after so many (3)\n"
 	      "  --stuck N         seconds that a call may take (60)\n"
 	      "  --plant FAULT     commit a fault, to test the checker\n"
@@ -98,6 +99,9 @@ static void take_option(struct race *race, int option, char *text)
 	case 'f':
 		race->faults = true;
 		break;
+	case 'c':
+		race->cache_close = true;
+		break;
 	case 'p':
 		race->plant = index_of(plant_names, PLANTS, text, "no such fault");
 		break;
@@ -125,6 +129,7 @@ static void take_arguments(struct race *race, int argc, char **argv)
 						{"without", 1, NULL, 'w'},
 						{"strict", 0, NULL, 'x'},
 						{"faults", 0, NULL, 'f'},
+						{"cache-close", 0, NULL, 'c'},
 						{"stuck", 1, NULL, 'k'},
 						{"violations", 1, NULL, 'v'},
 						{"plant", 1, NULL, 'p'},

@@ -81,7 +81,7 @@ static void put_cell(struct racer *r, enum op op, uint32_t cell)
 	r->race->model.written_on[KIND_CELLS][r->cache] = true;
 	io_put(r, KIND_CELLS, op, cell * CELL, words, CELL);
 	clock_raise(&c->certain[r->cache], version);
-	if (op == OP_WRITE) {
+	if (op == OP_WRITE && !r->race->cache_close) {
 		publish(r, cell, version);
 	} else {
 		clock_raise(&c->visible[r->cache], version);
@@ -96,6 +96,10 @@ static void put_own_cell(struct racer *r, enum op op)
 	for (uint32_t n = op == OP_STORE && !racer_draw(r, 4) ? 20 : 1; n; n--)
 		put_cell(r, op, cell);
 	look_back(r, KIND_CELLS, cell * CELL, CELL);
+	if (r->race->cache_close && op == OP_WRITE && !racer_draw(r, 4)) {
+		io_flush(r, KIND_CELLS);
+		publish(r, cell, r->unsynced[cell]);
+	}
 }
 
 static void sync_stores(struct racer *r)
@@ -136,6 +140,12 @@ static void count(struct racer *r, enum op op)
 	}
 }
 
+static void publish_growth(struct growth *g, uint32_t clock)
+{
+	for (uint32_t i = 0; i < MOUNTS_MAX; i++)
+		clock_raise(&g->visible[i], clock);
+}
+
 static void append(struct racer *r)
 {
 	struct model *m = &r->race->model;
@@ -149,7 +159,7 @@ static void append(struct racer *r)
 	g->begun++;
 	m->written_on[KIND_LOG][r->cache] = true;
 	io_put(r, KIND_LOG, OP_APPEND, 0, words, RECORD);
-	g->acked++;
+	publish_growth(g, ++g->acked);
 	g->extensions_acked++;
 }
 
@@ -165,7 +175,6 @@ static void extend(struct racer *r, struct growth *g)
 	g->begun++;
 	io_put(r, KIND_TAIL, OP_WRITE, offset, words, RECORD);
 	g->acked++;
-	g->extensions_acked++;
 }
 
 /* Truncates to @first cells, or puts @cells there. The change's number is their version. */
@@ -192,7 +201,6 @@ static void change(struct racer *r, struct growth *g, enum op op, uint32_t first
 	if (op == OP_STORE)
 		io_msync(r, KIND_CUT);
 	g->acked++;
-	g->extensions_acked += extends;
 }
 
 static void change_somewhere(struct racer *r, struct growth *g, enum op op)
@@ -208,6 +216,21 @@ static void change_somewhere(struct racer *r, struct growth *g, enum op op)
 		       1 + racer_draw(r, limit - first) / (racer_draw(r, 2) ? 1 : 16));
 }
 
+/* With cache=close, a turn has several changes, which only its own mount must see before it ends. */
+static bool change_more(struct racer *r, enum kind kind, enum op *op)
+{
+	uint32_t ops = r->role.ops & ops_of[kind];
+
+	if (ops & READS && racer_draw(r, 2))
+		look_somewhere(r, kind, racer_pick(r, ops & READS));
+	if (racer_draw(r, 3)) {
+		*op = racer_pick(r, BIT(*op) | (ops & (BIT(OP_WRITE) | BIT(OP_TRUNCATE))));
+		return true;
+	}
+	io_flush(r, kind);
+	return false;
+}
+
 /* The turn passes through shared memory, so that the file system learns nothing from it. */
 static void take_turn(struct racer *r, enum kind kind, enum op op)
 {
@@ -217,10 +240,15 @@ static void take_turn(struct racer *r, enum kind kind, enum op op)
 		usleep(50);
 		return;
 	}
-	if (kind == KIND_TAIL)
-		extend(r, g);
-	else
-		change_somewhere(r, g, op);
+	do {
+		if (kind == KIND_TAIL)
+			extend(r, g);
+		else
+			change_somewhere(r, g, op);
+		clock_raise(&g->visible[r->cache], g->acked);
+	} while (r->race->cache_close && change_more(r, kind, &op));
+	publish_growth(g, g->acked);
+	g->extensions_acked = g->extensions_begun;
 	g->last = r->number;
 	g->taken = false;
 }

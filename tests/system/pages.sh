@@ -5,6 +5,7 @@
 # PAGES_SECONDS  of the four runs that mix everything, together (20); the fixed patterns take as long again
 # PAGES_SEED     of the choices (1)
 # PAGES_KILL=1   kills and restarts one node after the other meanwhile
+# MOUNT_OPTIONS  of all mounts; with cache=close, pagerace judges by that contract
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 
@@ -23,7 +24,7 @@ CLEANUP=leave
 
 mount_at() { # mount_at DIR [OPTION...]
 	mkdir -p "$1"
-	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$@"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$@" ${MOUNT_OPTIONS:+-o "$MOUNT_OPTIONS"}
 }
 kill_until_gone() { # kill_until_gone PID: counts in `kills`
 	until gone "$1"; do
@@ -38,6 +39,7 @@ race() { # race MIX SHARE_OF_TOTAL DIR...
 	local mix=$1 seconds=$(((TOTAL + $2 - 1) / $2)) round_ms=500 kills=0 pid
 	shift 2
 	[ -z "${PAGES_KILL:-}" ] || round_ms=3000 # files must outlive an election
+	! mounts_buffer || set -- --cache-close "$@"
 	"$PROG/pagerace" --seed "$SEED" --mix "$mix" --seconds $seconds --round-ms $round_ms \
 		${PAGES_KILL:+--faults} "$@" >"$T/out" &
 	pid=$!

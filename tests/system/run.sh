@@ -30,7 +30,7 @@ for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch b
 done
 
 if [ $# -eq 0 ]; then # the long ones first
-	set -- versions kill_nodes tools pages package huge outage fsck nemesis locks clocks full_disk room txn_faults bad_disk partition slow unlinked acl coherence \
+	set -- versions kill_nodes tools pages package huge outage cache_close fsck nemesis locks clocks full_disk room txn_faults bad_disk partition slow unlinked acl coherence \
 		metrics closed snapshots txn rights rescue views snapshot_mount elastic shards healing rot console pauses bundle troubles steer_input shards_input \
 		leases kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup textbook benchmark embedded spelling advice stale
 fi

@@ -23,6 +23,9 @@ static fs_ino inos[CSIM_FILES], lock_ino;
 static uint64_t last_value = 1;
 static struct buf saved; /* uint64_t: the numbers in public names */
 
+/* Mounts that have just made a promise, which the next worker of another mount checks; 0: none. */
+static uint32_t has_saved, has_downgraded;
+
 static struct holder { /* of the lock, or the last one */
 	uint32_t mount;
 	uint64_t granted, held; /* ticks; until the latter, it knew of no loss */
@@ -32,7 +35,7 @@ static int ended(struct fsim_worker *w, int err, const char *what)
 {
 	fsim__other_end(w, err);
 	sim_note("close: mount %u: %s: %s", w->m->incarnation, what, err ? err_text(err) : "ok");
-	if (err && !fsim__is_outage(err) && err != ERR_IO)
+	if (err && !fsim__is_outage(err) && err != ERR_IO && err != ERR_WOULD_BLOCK)
 		sim_violation("mount %u: %s: %s", w->m->incarnation, what, err_text(err));
 	return err;
 }
@@ -45,8 +48,9 @@ static void think(void)
 }
 
 /* Gives the other mounts time to look, before a close flushes anyway. */
-static void linger(void)
+static void linger(const struct fsim_worker *w, uint32_t *promise)
 {
+	*promise = w->m->incarnation;
 	(void)fiber_sleep(sim_below(sim_chance(500000) ? 2 * fsim_cfg.think_max_ns : NS_PER_MS));
 }
 
@@ -261,9 +265,9 @@ static void play(struct fsim_worker *w)
 		close_shared(w, &handles[i]);
 }
 
-static void watch(struct fsim_worker *w)
+static void watch(struct fsim_worker *w, unsigned n)
 {
-	struct csim_handle h = open_shared(w, (unsigned)sim_below(CSIM_FILES), FS_O_READ);
+	struct csim_handle h = open_shared(w, n, FS_O_READ);
 
 	if (!h.file)
 		return;
@@ -281,7 +285,7 @@ static bool take_lock(struct fsim_worker *w, struct fs_file *f, const struct fs_
 
 	fsim__other_begin(w);
 	err = fs_file_lock(f, l, NULL);
-	if (ended(w, err == ERR_WOULD_BLOCK ? ERR_BUSY : err, "lock") || w->m->lost)
+	if (ended(w, err, "lock") || w->m->lost)
 		return false;
 	if (holder.granted > invoked) /* this grant may be older, and void */
 		return false;
@@ -300,7 +304,7 @@ static uint8_t give_lock(struct fsim_worker *w, struct fs_file *f, struct fs_loc
 	fsim__other_begin(w);
 	err = how < 2 ? fs_file_lock(f, &l, NULL)
 		      : fs_lock_release(w->m->fs, lock_ino, l.kind, l.owner);
-	if (!ended(w, err == ERR_WOULD_BLOCK ? ERR_BUSY : err, "unlock") && !w->m->lost)
+	if (!ended(w, err, "unlock") && !w->m->lost)
 		csim_settled(w->m->incarnation, invoked);
 	return l.mode;
 }
@@ -337,7 +341,7 @@ static void guard(struct fsim_worker *w)
 	if (take_lock(w, f, &l)) {
 		work_under_lock(w, &h);
 		if (give_lock(w, f, l) == FS_LOCK_SHARED)
-			linger();
+			linger(w, &has_downgraded);
 	}
 	fsim__other_begin(w);
 	ended(w, fs_lock_release(w->m->fs, lock_ino, l.kind, l.owner), "release");
@@ -445,7 +449,7 @@ static int save(struct fsim_worker *w)
 	if (!err && how == BY_DIRECTORY && w->m->failed_flushes == failures)
 		note_saved(value); /* its rename does not report what failed earlier */
 	invite(w, kill_mount);
-	linger();
+	linger(w, &has_saved);
 	fs_file_close(f);
 	return err == ERR_STALE && how == BY_NOTHING && w->m->lost ? ERR_SESSION : err;
 }
@@ -479,6 +483,8 @@ static void on_flush(void *ctx, fs_ino ino, enum fs_flush_event event, int err)
 		return;
 	sim_note("close: mount %u has lost changes of %" PRIx64 ": %s", m->incarnation, ino,
 		 err_text(err));
+	if (err == ERR_CANCELED || err == ERR_INTERRUPTED)
+		sim_violation("mount %u has given a flush up", m->incarnation);
 	m->failed_flushes++;
 	sim_fs_stats.close.failed++;
 }
@@ -525,23 +531,33 @@ int csim_make_first(struct fsim_worker *w)
 	return 0;
 }
 
+static bool takes_up(const struct fsim_worker *w, uint32_t *promise)
+{
+	if (!*promise || *promise == w->m->incarnation)
+		return false;
+	*promise = 0;
+	return true;
+}
+
 void csim_call(struct fsim_worker *w)
 {
 	size_t count = saved.len / sizeof(uint64_t);
 	uint64_t n = sim_below(10);
 
-	if (n < 3) {
+	if (count > 0 && takes_up(w, &has_saved)) {
+		fsim__other_begin(w);
+		ended(w, check_saved(w->m->fs, count - 1), "read saved");
+	} else if (takes_up(w, &has_downgraded)) {
+		watch(w, GUARDED);
+	} else if (n < 3) {
 		play(w);
 	} else if (n < 5) {
-		watch(w);
+		watch(w, (unsigned)sim_below(CSIM_FILES));
 	} else if (n < 8) {
 		guard(w);
 	} else {
 		fsim__other_begin(w);
-		if (n == 8 || count < 2)
-			ended(w, save(w), "save");
-		else
-			ended(w, check_saved(w->m->fs, count - 1 - sim_below(2)), "read saved");
+		ended(w, save(w), "save");
 	}
 }
 

@@ -183,14 +183,32 @@ static void written(const struct tsm *t, struct slice key, struct slice stored, 
 		compare(h, t->cfg.group, key, "when a write is applied");
 }
 
-SIM_WRAP(void, txn__store_put,
-	 (struct tsm *t, enum txn_table table, struct slice key, struct slice value))
+static void was_put(struct tsm *t, enum txn_table table, struct slice key, struct slice value)
 {
-	__real_txn__store_put(t, table, key, value);
 	if (table != TXN_TABLE_DATA || !sim_places_on_write(t, key))
 		return;
 	written(t, key, value, false);
 	sim_moments_on_put(t, key, value);
+}
+
+SIM_WRAP(void, txn__store_put,
+	 (struct tsm *t, enum txn_table table, struct slice key, struct slice value))
+{
+	__real_txn__store_put(t, table, key, value);
+	was_put(t, table, key, value);
+}
+
+SIM_WRAP(void, txn__store_put_tail,
+	 (struct tsm *t, enum txn_table table, struct slice key, struct slice tail))
+{
+	struct buf value = BUF_INIT;
+
+	buf_add_slice(&value, buf_slice(&t->enc));
+	buf_add_slice(&value, tail);
+	buf_must(&value);
+	__real_txn__store_put_tail(t, table, key, tail);
+	was_put(t, table, key, buf_slice(&value));
+	buf_release(&value);
 }
 
 SIM_WRAP(void, txn__store_del, (struct tsm *t, enum txn_table table, struct slice key))

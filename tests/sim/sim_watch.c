@@ -409,6 +409,14 @@ void __wrap_engine_put(struct engine_group *g, enum engine_table t, struct slice
 	__real_engine_put(g, t, key, value);
 }
 
+SIM_WRAP(void, engine_put_joined,
+	 (struct engine_group *g, enum engine_table t, struct slice key, struct slice head,
+	  struct slice tail))
+{
+	running.sum += crc32c(crc32c(~crc32c(t, key.p, key.len), head.p, head.len), tail.p, tail.len);
+	__real_engine_put_joined(g, t, key, head, tail);
+}
+
 void __wrap_engine_del(struct engine_group *g, enum engine_table t, struct slice key)
 {
 	running.sum += crc32c(t, key.p, key.len);

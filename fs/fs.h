@@ -308,7 +308,9 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
  * If a flush fails, it may or may not have happened, and all later pending changes of the inode are
  * dropped. Every file that is open for writing on it has then *failed* until it is closed: its writes,
  * fs_fsync and fs_flush give ERR_NOSPACE or ERR_IO. While such a file is open, fs_fsync through any
- * other file, fs_link and fs_rename of the inode give that error, too.
+ * other file, fs_link, fs_rename and changes of the inode's attributes give that error, too. If none of
+ * these has reported it by then, the next one does, once; unless the file was truncated to 0. An unlock
+ * or downgrade reports the failure of a flush that it waited for; the unlock happens all the same.
  *
  * After ERR_INTERRUPTED or ERR_TIMEOUT from a call that waits for a flush, the flush goes on. An unlock
  * that ends so has not given its lock up.
@@ -322,6 +324,7 @@ int fs_fsync(struct fs_file *f);
 /* For close(2), before fs_file_close, which only starts a flush. Waits as fs_fsync does, but reports a
  * failure only if @f itself has failed, which a reader never does. */
 int fs_flush(struct fs_file *f);
+int fs_flush_all(struct fs *fs); /* waits for all that is pending now, and reports no failure */
 /* Before fs_close, which would do it silently: flushes everything, for at most @wait_ns (0: no limit) or
  * until an interrupt, and then drops the rest. Returns how many inodes have lost changes, now or while
  * a writer that is still open had them. */
@@ -391,12 +394,14 @@ void fs_lock_interrupt(struct fs_lock_wait *w);
  * (POSIX only), ERR_STALE, ERR_TOO_BIG (too many locks of one inode), ERR_UNSUPPORTED (no session),
  * ERR_SESSION. After an error the owner holds what it held before (flock: perhaps nothing). */
 int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w);
+/* The same without waiting for a lock or a flush: for a lock under which nothing was written. */
+int fs_lock_set_now(struct fs *fs, fs_ino ino, const struct fs_lock *want);
 /* A lock that is in the way of @want; its mode is FS_LOCK_NONE when there is none. */
 int fs_lock_get(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock *found);
 /* May there be anything to give up? From memory, on the loop's thread, also outside of fibers. */
 bool fs_lock_may_hold(const struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
 /* Gives up all that the owner holds of the inode; no request when that is nothing.
- * ERR_WOULD_BLOCK: it has given nothing up, because the wait for pending changes has ended early. */
+ * ERR_WOULD_BLOCK: it has given nothing up, because an interrupt ended the wait for pending changes. */
 int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
 
 /* fs_lock_set and fs_lock_get, through an open file: it is told when the lock is lost. */

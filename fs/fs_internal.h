@@ -197,6 +197,7 @@ struct fs {
 		LIST_HEAD(, fs_flush_wait) waits;
 		uint64_t last;		      /* number of the newest batch */
 		uint64_t landed[FS_LANDINGS]; /* by inode: stats.flushes after its last flush */
+		struct fs_loss *losses;	      /* owned ring of FS_PENDING_FILES_MAX; or NULL */
 		bool given_up;
 	} pending;
 	LIST_HEAD(fs_tasks, fs_task) tasks;
@@ -432,8 +433,6 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 int fs__check_system(struct fs *fs); /* ERR_STALE: it is replaced. Blocks only after a rescue. */
 void fs__rescued(struct fs *fs); /* before that, if the store may have gone back in time */
 int fs__session_confirm(struct fs *fs);
-/* As fs_lock_set, for locks that guard no pending change. */
-int fs__lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w);
 /* Were locks of it lost since then? A call that began before must not change what they protected. */
 bool fs__locks_lost(struct fs *fs, fs_ino ino, uint64_t epoch);
 /* Around a call that works on a file. ERR_LOCK_LOST: of it, or of what went before. */

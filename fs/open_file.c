@@ -121,7 +121,7 @@ int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_w
 	fs->writers += (flags & FS_O_WRITE) != 0;
 	n->gathers |= fs->o.cache_close && (flags & (FS_O_WRITE | FS_O_APPEND)) == FS_O_WRITE;
 	if (flags & FS_O_TRUNC)
-		err = fs__settle(fs, ino);
+		err = fs__settle_to_empty(fs, ino);
 	if (!err && flags & FS_O_TRUNC) {
 		struct fs_inode rec;
 		uint64_t stamp;

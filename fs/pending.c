@@ -246,7 +246,7 @@ int fs__pending_write(struct fs_file *f, uint64_t epoch, uint64_t offset, struct
 static bool setattr_may_wait(struct fs *fs, const struct fs_node *n, unsigned set,
 			     const struct fs_attr *in)
 {
-	if (!n || !n->gathers || n->writers == n->failed || n->seen.type != FS_T_FILE ||
+	if (!n || !n->gathers || n->writers == 0 || n->failed > 0 || n->seen.type != FS_T_FILE ||
 	    set & (FS_SET_SIZE | FS_SET_CTIME))
 		return false;
 	if (set & FS_SET_MODE && (in->mode & SET_IDS || n->seen.xattrs & FS_HAS_ACCESS_ACL))
@@ -277,6 +277,15 @@ static void add_setattr(struct fs *fs, struct fs_batch *b, unsigned set, const s
 	b->set |= set & (FS_SET_MTIME | FS_SET_MTIME_NOW) ? FS_SET_MTIME : 0;
 }
 
+/* No change may follow a lost one: a set-id mode would land without the chown before it. But a file
+ * can always be emptied. */
+static int before_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in)
+{
+	if (set & FS_SET_SIZE && in->size == 0 && !(set & FS_SET_PERMISSIONS))
+		return fs__settle_to_empty(fs, ino);
+	return fs__sync(fs, ino);
+}
+
 int fs__pending_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in,
 			const struct fs_writer *w, struct fs_attr *out, bool *pending)
 {
@@ -289,13 +298,13 @@ int fs__pending_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs
 	if (!fs->o.cache_close)
 		return 0;
 	if (!setattr_may_wait(fs, fs__node_find(fs, ino), set, in))
-		return fs__settle(fs, ino);
+		return before_setattr(fs, ino, set, in);
 	err = fs_getattr(fs, ino, &a); /* for the answer, and for a fresh node->seen */
 	if (err)
 		return err;
 	n = fs__node_find(fs, ino);
 	if (!setattr_may_wait(fs, n, set, in) || fs->epoch != epoch)
-		return fs__settle(fs, ino);
+		return before_setattr(fs, ino, set, in);
 	b = filling(n) ? filling(n) : fs__batch_new(fs, n, epoch);
 	add_setattr(fs, b, set, in, w);
 	show_batch(b, &a);

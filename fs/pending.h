@@ -43,6 +43,11 @@ struct fs_pending { /* of an inode; keeps its node open */
 	struct fiber *flusher;		 /* ... and has begun */
 };
 
+struct fs_loss {    /* that no fs__sync has reported; shells ignore the result of close */
+	fs_ino ino; /* 0: a free place */
+	int failure;
+};
+
 /* ---- pending.c ---- */
 
 /* Both either keep the change and set *@pending, or return when the caller may send it itself. */
@@ -63,16 +68,17 @@ struct fs_batch *fs__batch_new(struct fs *fs, struct fs_node *n, uint64_t epoch)
 void fs__batch_due(struct fs_batch *b);
 void fs__pending_hurry(struct fs *fs); /* all are due */
 
-/* These wait until the present batches have landed or are dropped: the first one of an inode, all
- * of an inode, all of the mount. ERR_INTERRUPTED, ERR_TIMEOUT. */
+/* These wait until the present batches have landed or are dropped: the first one of an inode, or
+ * all of an inode. ERR_INTERRUPTED, ERR_TIMEOUT. */
 int fs__settle_first(struct fs *fs, struct fs_node *n);
 int fs__settle(struct fs *fs, fs_ino ino);
-int fs__settle_all(struct fs *fs);
-int fs__settle_writer(struct fs_file *f); /* and the failure, if @f has failed */
+int fs__settle_writer(struct fs_file *f);	    /* and the failure, if @f has failed */
+int fs__settle_to_empty(struct fs *fs, fs_ino ino); /* and forgets a loss: the contents go anyway */
 /* The same, but a dropped batch is an error. For one inode, so is a failed writer that is still
- * open. */
+ * open, and a loss that is not reported yet. */
 int fs__sync(struct fs *fs, fs_ino ino);
 int fs__sync_all(struct fs *fs);
+int fs__outlast_all(struct fs *fs); /* as fs_flush_all, without ERR_TIMEOUT */
 
 void fs__pending_close(struct fs_file *f); /* it counts as closed already */
 void fs__pending_doom(struct fs *fs);	   /* no batch of an earlier epoch may be sent any more */

@@ -200,6 +200,29 @@ static void end_first(struct fs_pending *p, int failure)
 	mem_free(b);
 }
 
+/* Returns the failure of the inode's loss, or 0, and forgets it. */
+static int take_loss(struct fs *fs, fs_ino ino)
+{
+	uint64_t count = u64_min(fs->stats.lost_files, FS_PENDING_FILES_MAX);
+
+	for (uint64_t i = 0; i < count; i++) {
+		if (fs->pending.losses[i].ino != ino)
+			continue;
+		fs->pending.losses[i].ino = 0;
+		return fs->pending.losses[i].failure;
+	}
+	return 0;
+}
+
+static void note_loss(struct fs *fs, fs_ino ino, int failure)
+{
+	if (!fs->pending.losses)
+		fs->pending.losses = mem_must_alloc(FS_PENDING_FILES_MAX * sizeof(struct fs_loss));
+	(void)take_loss(fs, ino);
+	fs->pending.losses[fs->stats.lost_files++ % FS_PENDING_FILES_MAX] =
+		(struct fs_loss){ino, failure};
+}
+
 /* Calls repeat or reinterpret most other errors, so only these two are passed on. */
 static void fail(struct fs *fs, struct fs_node *n, int err)
 {
@@ -211,7 +234,7 @@ static void fail(struct fs *fs, struct fs_node *n, int err)
 	f->failed |= f->node == n && f->flags & FS_O_WRITE;
 	while (n->pending->first)
 		end_first(n->pending, n->failure);
-	fs->stats.lost_files++;
+	note_loss(fs, n->ino, n->failure);
 }
 
 static void flush_first(struct fs *fs, struct fs_node *n)
@@ -374,9 +397,23 @@ int fs__settle(struct fs *fs, fs_ino ino)
 	return n && n->pending ? await(fs, newest(n), fs->o.flush_wait_ns, NULL) : 0;
 }
 
-int fs__settle_all(struct fs *fs)
+int fs_flush_all(struct fs *fs)
 {
 	return await(fs, NULL, fs->o.flush_wait_ns, NULL);
+}
+
+int fs__outlast_all(struct fs *fs)
+{
+	return await(fs, NULL, 0, NULL);
+}
+
+int fs__settle_to_empty(struct fs *fs, fs_ino ino)
+{
+	int err = fs__settle(fs, ino);
+
+	if (!err)
+		(void)take_loss(fs, ino);
+	return err;
 }
 
 int fs__settle_writer(struct fs_file *f)
@@ -392,9 +429,11 @@ int fs__sync(struct fs *fs, fs_ino ino)
 	int err = 0, failure = 0;
 
 	if (n && n->failed > 0)
-		return n->failure;
-	if (n && n->pending)
+		failure = n->failure;
+	else if (n && n->pending)
 		err = await(fs, newest(n), fs->o.flush_wait_ns, &failure);
+	if (!err)
+		err = take_loss(fs, ino);
 	return err ? err : failure;
 }
 
@@ -428,7 +467,7 @@ static void give_up(struct fs *fs)
 		fiber_interrupt(b->node->pending->flusher);
 	do
 		fiber_interrupt_clear();
-	while (await(fs, NULL, 0, NULL) != 0);
+	while (fs__outlast_all(fs) != 0);
 	if (interrupted)
 		fiber_interrupt(fiber_self());
 }

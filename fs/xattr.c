@@ -162,7 +162,7 @@ static int try_change(struct fs_op *op, struct change *c)
 static int run(struct fs *fs, struct change *c)
 {
 	struct fs_op op;
-	int err = fs__settle(fs, c->ino);
+	int err = fs__sync(fs, c->ino);
 
 	if (err)
 		return err;

@@ -6,6 +6,22 @@
 #include "mount/mount_calls.h"
 #include "mount/mount_pages.h"
 
+/* Programs take EINTR from close for success, so only a fatal signal ends the wait. The kernel
+ * reports just the first signal: from then on, the mount looks again and again. */
+static int flush_for_close(fuse_req_t req, struct fs_file *f)
+{
+	struct mount *mt = fuse_req_userdata(req);
+	int err;
+
+	(void)mount__fs_of(req);
+	while ((err = fs_flush(f)) == ERR_INTERRUPTED && !mt->stopping &&
+	       mount__caller_survives(req)) {
+		fiber_interrupt_clear();
+		mount__interrupted(mt, fiber_self());
+	}
+	return err == ERR_INTERRUPTED ? ERR_IO : err;
+}
+
 /* By default every change is durable when it is answered. ENOSYS tells the kernel so, once: it goes
  * on writing mapped pages back, and never asks again, for any file of the mount. */
 void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -14,14 +30,12 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	int err = 0;
 
 	if (o->cache_close) {
-		(void)mount__fs_of(req);
-		err = fs_flush(mount__file_of(fi));
+		err = flush_for_close(req, mount__file_of(fi));
 	} else if (o->local_locks) {
 		fuse_reply_err(req, ENOSYS);
 		return;
 	}
-	mount__locks_flush(req, ino, fi);
-	mount__reply_err(req, err);
+	mount__locks_flush(req, ino, fi, err);
 }
 
 void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)

@@ -159,6 +159,7 @@ void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const cha
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size);
 void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
+bool mount__caller_survives(fuse_req_t req); /* it is known that no fatal signal waits for it */
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
@@ -200,8 +201,8 @@ void mount__op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 void mount__op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *l,
 		     int sleep);
 void mount__op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op);
-/* What a FLUSH, or a RELEASE, gives up. */
-void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi);
+/* What a FLUSH, or a RELEASE, gives up. The first one also replies, with the code @answer. */
+void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi, int answer);
 void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi);
 void mount__locks_drop(struct mount *mt, const struct fs *fs); /* before a view is freed */
 void mount__locks_free(struct mount *mt);

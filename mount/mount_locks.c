@@ -83,25 +83,27 @@ void mount__locks_free(struct mount *mt)
 
 /* ---- closing ---- */
 
-void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi)
+/* No later request would do it, and no program waits for this one. A release without an answer is
+ * mended in the background, and the session's end ends all. */
+static void release_at_last(struct mount *mt, struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner)
 {
-	struct mount *mt = mount_of(req);
-
-	(void)forget_user(mt, fi->fh, fi->lock_owner);
-	if (!fs_lock_may_hold(mount__fs(req), ino, FS_LOCK_POSIX, fi->lock_owner))
-		return;
-	/* One that has no answer is mended in the background, and the session's end ends all. One that
-	 * gave up waiting for pending changes is left to RELEASE. */
-	if (fs_lock_release(mount__fs_of(req), ino, FS_LOCK_POSIX, fi->lock_owner) == ERR_WOULD_BLOCK)
-		note_user(mt, fi->fh, fi->lock_owner, mount__fs(req));
+	while (fs_lock_release(fs, ino, kind, owner) == ERR_WOULD_BLOCK && !mt->stopping)
+		fiber_interrupt_clear();
 }
 
-/* No later request would do it, and no program waits for this one. */
-static void release_at_last(fuse_req_t req, fuse_ino_t ino, uint8_t kind, uint64_t owner)
+void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi, int answer)
 {
-	while (fs_lock_release(mount__fs(req), ino, kind, owner) == ERR_WOULD_BLOCK &&
-	       !fiber_interrupted())
-		;
+	struct mount *mt = mount_of(req);
+	struct fs *fs = mount__fs(req);
+	bool late = false; /* the program has stopped waiting for pending changes */
+
+	(void)forget_user(mt, fi->fh, fi->lock_owner);
+	if (fs_lock_may_hold(fs, ino, FS_LOCK_POSIX, fi->lock_owner))
+		late = fs_flush_all(mount__fs_of(req)) != 0 ||
+		       fs_lock_release(fs, ino, FS_LOCK_POSIX, fi->lock_owner) == ERR_WOULD_BLOCK;
+	mount__reply_err(req, answer);
+	if (late)
+		release_at_last(mt, fs, ino, FS_LOCK_POSIX, fi->lock_owner);
 }
 
 void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi)
@@ -111,14 +113,14 @@ void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file
 	uint64_t owner;
 
 	if (fi->flock_release)
-		release_at_last(req, ino, FS_LOCK_FLOCK, fi->lock_owner);
+		release_at_last(mt, mount__fs(req), ino, FS_LOCK_FLOCK, fi->lock_owner);
 again:
 	HASH_ITER(hh, mt->lock_users, u, next) {
 		if (u->key.fh != fi->fh)
 			continue;
 		owner = u->key.owner;
 		(void)forget_user(mt, fi->fh, owner);
-		release_at_last(req, ino, FS_LOCK_POSIX, owner);
+		release_at_last(mt, mount__fs(req), ino, FS_LOCK_POSIX, owner);
 		goto again; /* others may have come and gone */
 	}
 }
@@ -194,7 +196,7 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		err = mount__pages_refresh(mt, ino);
 		undo.mode = FS_LOCK_NONE;
 		if (err && held == FS_LOCK_NONE) /* else the owner will unlock the range anyway */
-			(void)fs_lock_set(mt->fs, ino, &undo, NULL);
+			(void)fs_lock_set_now(mt->fs, ino, &undo);
 	}
 	reply_lock(req, err);
 }

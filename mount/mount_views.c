@@ -207,18 +207,20 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 		return msg_set(m, ERR_UNSUPPORTED,
 			       "a commit could not see the file locks of this mount: use a mount "
 			       "without the option locallocks");
-	TAILQ_FOREACH(v, &mt->views->all, link)
-		count += v->uid == who->uid;
-	if (count >= o->txn_max)
-		return msg_set(m, ERR_LIMIT,
-			       "user %u has %u open transactions on this mount: end one (`paxfs txn ls` "
-			       "lists them), or raise the mount option txn_max",
-			       who->uid, count);
-	err = fs_view_begin(mt->fs, &options, &view);
+	err = fs_view_begin(mt->fs, &options, &view); /* may wait, so the count comes after it */
 	if (err == ERR_READ_ONLY)
 		return msg_set(m, err, "the mount is read-only: use a mount that can write");
 	if (err)
 		return msg_set(m, err, "cannot begin a transaction: %s", err_text(err));
+	TAILQ_FOREACH(v, &mt->views->all, link)
+		count += v->uid == who->uid;
+	if (count >= o->txn_max) {
+		fs_view_free(view);
+		return msg_set(m, ERR_LIMIT,
+			       "user %u has %u open transactions on this mount: end one (`paxfs txn ls` "
+			       "lists them), or raise the mount option txn_max",
+			       who->uid, count);
+	}
 	v = mem_must_alloc(sizeof(*v));
 	*v = (struct mount_view){.mount = mt,
 				 .id = ++mt->views->last_id,

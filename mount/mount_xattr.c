@@ -1,6 +1,7 @@
 /* Extended attributes: what of them depends on the caller, and what is answered from memory. */
 #include <fcntl.h>
 #include <linux/capability.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -61,6 +62,15 @@ static bool has_capability(const char *status, unsigned cap)
 	const char *line = strstr(status, "\nCapEff:");
 
 	return line && strtoull(line + 8, NULL, 16) >> cap & 1;
+}
+
+/* The kernel turns a fatal signal into SIGKILL for each thread. */
+bool mount__caller_survives(fuse_req_t req)
+{
+	char status[STATUS_MAX];
+	const char *line = strstr(caller_status(req, status), "\nSigPnd:");
+
+	return line && !(strtoull(line + 8, NULL, 16) >> (SIGKILL - 1) & 1);
 }
 
 static bool in_group(fuse_req_t req, const char *status, uint32_t gid)

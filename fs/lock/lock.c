@@ -285,7 +285,26 @@ static int give_up(struct lock_call *c)
 
 /* ---- the calls ---- */
 
-int fs__lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w)
+/* Would it weaken a lock while changes are pending? flock gives the old lock up before it takes a
+ * stronger one. */
+static bool needs_flush(struct fs *fs, fs_ino ino, const struct fs_lock *want)
+{
+	const struct lock_node *n = fs->stats.pending_files > 0 ? lock__node_find(fs, ino) : NULL;
+
+	for (uint32_t i = 0; n && i < n->mine.held.count; i++) {
+		const struct fs_lock *l = &n->mine.held.v[i];
+
+		if (l->kind == want->kind && l->owner == want->owner && l->start <= want->end &&
+		    want->start <= l->end &&
+		    (l->kind == FS_LOCK_FLOCK ? l->mode != want->mode : l->mode > want->mode))
+			return true;
+	}
+	return false;
+}
+
+/* @closes: it waits for pending changes within its turn, so that no later call overtakes it. */
+static int set_lock(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w,
+		    bool closes)
 {
 	struct lock_call c = {
 		.fs = fs, .want = *want, .wait = w, .begin_ns = env_mono_ns(fs->b.env)};
@@ -303,7 +322,10 @@ int fs__lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct f
 		w->fiber = fiber_self();
 	if (want->mode == FS_LOCK_NONE) { /* a close is not asked again */
 		lock__turn_must_take(c.n);
-		err = give_up(&c);
+		if (closes && needs_flush(fs, ino, want) && fs__outlast_all(fs) != 0)
+			err = ERR_WOULD_BLOCK;
+		else
+			err = give_up(&c);
 		lock__turn_give(c.n);
 	} else {
 		err = lock__turn_take(c.n, w);
@@ -318,33 +340,24 @@ int fs__lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct f
 	return err;
 }
 
-/* flock gives the old lock up before it takes a stronger one. */
-static bool weakens(struct fs *fs, fs_ino ino, const struct fs_lock *want)
+int fs_lock_set_now(struct fs *fs, fs_ino ino, const struct fs_lock *want)
 {
-	const struct lock_node *n = lock__node_find(fs, ino);
-
-	for (uint32_t i = 0; n && i < n->mine.held.count; i++) {
-		const struct fs_lock *l = &n->mine.held.v[i];
-
-		if (l->kind == want->kind && l->owner == want->owner && l->start <= want->end &&
-		    want->start <= l->end &&
-		    (l->kind == FS_LOCK_FLOCK ? l->mode != want->mode : l->mode > want->mode))
-			return true;
-	}
-	return false;
+	return set_lock(fs, ino, want, NULL, false);
 }
 
 /* A lock often guards other files than its own. */
-static int settle_guarded(struct fs *fs, fs_ino ino, const struct fs_lock *want)
-{
-	return fs->stats.pending_files > 0 && weakens(fs, ino, want) ? fs__settle_all(fs) : 0;
-}
-
 int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w)
 {
-	int err = settle_guarded(fs, ino, want);
+	uint64_t epoch = fs->epoch;
+	int err, failure = needs_flush(fs, ino, want) ? fs__sync_all(fs) : 0;
 
-	return err ? err : fs__lock_set(fs, ino, want, w);
+	if (fs->epoch != epoch)
+		return ERR_SESSION;
+	if (failure == ERR_INTERRUPTED || failure == ERR_TIMEOUT ||
+	    (failure && want->mode != FS_LOCK_NONE))
+		return failure;
+	err = set_lock(fs, ino, want, w, false);
+	return err ? err : failure;
 }
 
 /* The record as it is, once nobody has it for himself, or with a delegation whose holder is silent. */
@@ -428,7 +441,7 @@ int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner)
 
 	if (fs->b.session == 0 || !fs->locks || !lock__node_find(fs, ino))
 		return 0;
-	return settle_guarded(fs, ino, &all) ? ERR_WOULD_BLOCK : fs__lock_set(fs, ino, &all, NULL);
+	return set_lock(fs, ino, &all, NULL, true);
 }
 
 uint64_t fs_session(const struct fs *fs)

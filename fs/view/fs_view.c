@@ -1,7 +1,6 @@
 /* A view's life, and the executor under its file system: the overlay, and what it fetches. */
 #include "base/bytes.h"
 #include "base/u64.h"
-#include "fs/pending.h"
 #include "fs/view/view_internal.h"
 
 /* ---- objects ---- */
@@ -464,7 +463,7 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 		return ERR_READ_ONLY;
 	if (live->b.session == 0)
 		return ERR_UNSUPPORTED;
-	err = fs__settle_all(live); /* the view reads the store */
+	err = fs_flush_all(live); /* the view reads the store */
 	if (err)
 		return err;
 	b.session = live->b.session;

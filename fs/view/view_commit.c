@@ -1,6 +1,5 @@
 /* From a view's entries to one transaction: conditions on what it has used, and its changes. */
 #include "base/u64.h"
-#include "fs/pending.h"
 #include "fs/view/view_internal.h"
 #include "kv/layout.h"
 
@@ -304,7 +303,7 @@ static int for_locks(struct fs_view *v, bool take, const struct fs_view_report *
 
 			l.mode = take ? x->locked[l.kind] : FS_LOCK_NONE;
 			if (x->locked[l.kind] != FS_LOCK_NONE)
-				err = fs__lock_set(v->live, x->number, &l, NULL);
+				err = fs_lock_set_now(v->live, x->number, &l);
 			if (!err || !take) /* a release that fails is repeated in the background */
 				continue;
 			if (err != ERR_WOULD_BLOCK && err != ERR_STALE)
@@ -406,7 +405,7 @@ int fs_view_commit(struct fs_view *v, const struct fs_view_report *r)
 	v->ended = true;
 	err = s.doomed ? fs_view_validate(v, r) : settle(v);
 	if (!err) /* so that the conditions see what this mount has written meanwhile */
-		err = fs__settle_all(v->live);
+		err = fs_flush_all(v->live);
 	if (!err) {
 		err = for_locks(v, true, r);
 		if (!err)

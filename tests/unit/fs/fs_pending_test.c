@@ -1,4 +1,5 @@
-/* Pending changes of a mount with cache_close. `m` is a default mount, and shows what the store has. */
+/* Pending changes of a mount with cache_close. `m` is a default mount, and shows what the store
+ * has. */
 #include <stdio.h>
 
 #include "base/bytes.h"
@@ -119,7 +120,8 @@ static void check_same(struct fs_attr a, struct fs_attr b)
 	CHECK_U64_EQ(a.size, b.size);
 	CHECK_U64_EQ(a.mode, b.mode);
 	CHECK_TRUE(a.uid == b.uid && a.gid == b.gid);
-	CHECK_TRUE(a.atime_ns == b.atime_ns && a.mtime_ns == b.mtime_ns && a.ctime_ns == b.ctime_ns);
+	CHECK_TRUE(a.atime_ns == b.atime_ns && a.mtime_ns == b.mtime_ns &&
+		   a.ctime_ns == b.ctime_ns);
 }
 
 /* ---- a call in a fiber of its own ---- */
@@ -190,7 +192,8 @@ PENDING_CASE(cp_a_is_one_transaction)
 	check_same(fsc_attr(m, r.ino), shown);
 	CHECK_U64_EQ(fsc_attr(m, r.ino).data_version, version + 1);
 	CHECK_TRUE(r.events[FS_FLUSH_BEGUN] == 1 && r.events[FS_FLUSH_WROTE] == 1);
-	CHECK_TRUE(stats().pending_bytes == 0 && stats().pending_files == 0 && stats().flushes == 1);
+	CHECK_TRUE(stats().pending_bytes == 0 && stats().pending_files == 0 &&
+		   stats().flushes == 1);
 	fsc_contents(m, r.ino, "one two");
 }
 
@@ -509,11 +512,55 @@ PENDING_CASE(no_lock_weakens_before_all_files_are_flushed)
 	CHECK_OK(put(r.f, 0, "c"));
 	r.hold_flushes = true;
 	r.c->fs->o.flush_wait_ns = NS_PER_S;
-	CHECK_ERR(fs_lock_release(r.c->fs, guard, FS_LOCK_POSIX, 1), ERR_WOULD_BLOCK);
+	CHECK_ERR(set(r.c, guard, posix(1, NONE, 0, 9)), ERR_TIMEOUT);
 	CHECK_ERR(set(m, guard, posix(3, EX, 0, 9)), ERR_WOULD_BLOCK);
 	r.hold_flushes = false;
 	CHECK_OK(fs_lock_release(r.c->fs, guard, FS_LOCK_POSIX, 1));
 	fsc_contents(m, r.ino, "c");
+}
+
+static int release_flock(void)
+{
+	return fs_lock_release(r.c->fs, r.ino, FS_LOCK_FLOCK, 1);
+}
+
+static int take_flock(void)
+{
+	return flock_as(r.c, r.ino, 1, EX);
+}
+
+/* The kernel gives a new open file the lock owner of one that it has just freed. */
+PENDING_CASE(no_lock_overtakes_the_release_at_a_close)
+{
+	struct call closing, locking;
+
+	CHECK_OK(take_flock());
+	CHECK_OK(put(r.f, 0, "x"));
+	r.hold_flushes = true;
+	begin_blocked(&closing, release_flock);
+	begin_blocked(&locking, take_flock);
+	r.hold_flushes = false;
+	CHECK_OK(result_of(&closing));
+	CHECK_OK(result_of(&locking));
+	CHECK_ERR(flock_as(m, r.ino, 2, SH), ERR_WOULD_BLOCK);
+}
+
+PENDING_CASE(an_unlock_tells_what_became_of_its_flush)
+{
+	const struct fs_lock take = posix(1, EX, 0, 9), drop = posix(1, NONE, 0, 9);
+	struct fs_file *other = dirty_file(ROOT, "other");
+
+	CHECK_OK(fs_file_lock(r.f, &take, NULL));
+	fsx_end_session(r.c);
+	CHECK_ERR(fs_file_lock(r.f, &drop, NULL), ERR_LOCK_LOST);
+	fs_file_close(other);
+	fsc_idle(m);
+	CHECK_OK(fs_file_lock(r.f, &take, NULL));
+	CHECK_OK(put(r.f, 0, "x"));
+	m->x->full = true;
+	CHECK_ERR(fs_file_lock(r.f, &drop, NULL), ERR_NOSPACE);
+	m->x->full = false;
+	CHECK_OK(set(m, r.ino, take));
 }
 
 PENDING_CASE(a_new_name_shows_the_data)
@@ -590,6 +637,37 @@ PENDING_CASE(a_failure_stays_with_every_open_writer)
 	fs_file_close(second);
 	fs_file_close(r.f);
 	CHECK_OK(fs_fsync(late));
+}
+
+PENDING_CASE(no_set_id_mode_follows_a_lost_chown)
+{
+	const struct fs_attr setid = {.mode = 04755, .size = 9};
+
+	change(r.c, FS_SET_UID, (struct fs_attr){.uid = 3});
+	r.c->lose_outcome = 1;
+	CHECK_ERR(fs_setattr(r.c->fs, r.ino, FS_SET_MODE, &setid, NULL), ERR_IO);
+	CHECK_ERR(fs_setattr(r.c->fs, r.ino, FS_SET_SIZE, &setid, NULL), ERR_IO);
+	CHECK_ERR(fs_setxattr(r.c->fs, r.ino, slice_str(FS_X_CAPABILITY), slice_str("c"), 0),
+		  ERR_IO);
+	CHECK_U64_EQ(fsc_attr(m, r.ino).mode & 07777, 0644);
+	change(r.c, FS_SET_SIZE, (struct fs_attr){.size = 0});
+}
+
+PENDING_CASE(a_loss_outlives_its_writer)
+{
+	struct fs_file *again = dirty_file(ROOT, "again");
+	fs_ino emptied = fs_file_ino(again);
+
+	CHECK_OK(put(r.f, 0, "x"));
+	m->x->full = true;
+	CHECK_ERR(fs_flush(r.f), ERR_NOSPACE);
+	CHECK_ERR(fs_flush(again), ERR_NOSPACE);
+	m->x->full = false;
+	fs_file_close(r.f);
+	fs_file_close(again);
+	CHECK_ERR(fsc_rename(r.c, ROOT, "f", ROOT, "g", 0), ERR_NOSPACE);
+	CHECK_OK(fsc_rename(r.c, ROOT, "f", ROOT, "g", 0));
+	CHECK_OK(fs_fsync(fsc_open(r.c, emptied, RW | FS_O_TRUNC)));
 }
 
 PENDING_CASE(a_rename_fails_with_its_flush)
@@ -692,10 +770,14 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_files_of_a_mount_are_bounded),
 	CHECK_TEST(a_flush_outlives_those_who_wait),
 	CHECK_TEST(no_lock_weakens_before_all_files_are_flushed),
+	CHECK_TEST(no_lock_overtakes_the_release_at_a_close),
+	CHECK_TEST(an_unlock_tells_what_became_of_its_flush),
 	CHECK_TEST(a_new_name_shows_the_data),
 	CHECK_TEST(nobody_reaps_a_file_with_pending_changes),
 	CHECK_TEST(a_view_sees_them_and_conflicts_with_them),
 	CHECK_TEST(a_failure_stays_with_every_open_writer),
+	CHECK_TEST(no_set_id_mode_follows_a_lost_chown),
+	CHECK_TEST(a_loss_outlives_its_writer),
 	CHECK_TEST(a_rename_fails_with_its_flush),
 	CHECK_TEST(near_a_full_disk_writes_go_through),
 	CHECK_TEST(nothing_follows_an_unknown_outcome),

@@ -345,7 +345,7 @@ test_pending_data_is_bounded() {
 	done
 	wait $i
 	note "90 MB in 100 open files: at most $((most >> 20)) MiB pending"
-	[ $most -gt 0 ] && [ $most -le $((64 << 20)) ] || die "$most bytes were pending"
+	((most > 0 && most <= 64 << 20)) || die "$most bytes were pending"
 	metric_is pending_files -eq 0
 	same "$(cat "$S"/* | wc -c)" 90000000
 	rm -r "$H"

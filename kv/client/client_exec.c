@@ -121,6 +121,8 @@ static int send_request(struct kv_write *w, const struct tsm_request *q, struct 
 	fate = settle(w, group, err, reply, body);
 	if (fate == 0) {
 		w->undecided = false;
+		if (err == ERR_INTERRUPTED && w->m->no_deadline) /* nothing else would end its retries */
+			fiber_interrupt(fiber_self());
 		return 0;
 	}
 	if (err == ERR_INTERRUPTED)

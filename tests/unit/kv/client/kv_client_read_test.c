@@ -57,6 +57,39 @@ static void an_interrupted_request_that_was_executed_succeeds(void)
 	kcf_run(&k, interrupt_executed_story);
 }
 
+static void abort_and_interrupt(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->command != KCF_REQUEST || f->counter++ > 0)
+		return;
+	fate->status = ERR_ABORTED;
+	fate->after = ERR_INTERRUPTED;
+}
+
+static void interrupt_aborted_story(struct kcf *f)
+{
+	struct txn_result r;
+	struct txn_mini m;
+	uint8_t key[64];
+
+	kcf_client(f, true);
+	f->script = abort_and_interrupt;
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	m.no_deadline = true;
+	txn_put(&m, kcf_key(f, 1, "a", key), slice_str("1"));
+	CHECK_ERR(txn_exec(kv_client_executor(f->client), &m, &r), ERR_INTERRUPTED);
+	CHECK_NOT_NULL(kcf_last_cancel(f));
+	CHECK_U64_EQ(f->counter, 1);
+	fiber_interrupt_clear();
+	txn_result_release(&r);
+	txn_mini_release(&m);
+}
+
+static void an_interrupt_ends_the_retries_of_a_request_without_deadline(void)
+{
+	kcf_run(&k, interrupt_aborted_story);
+}
+
 static void requests_of_group_1_vanish(struct kcf *f, const struct kcf_call *c,
 				       struct kcf_fate *fate)
 {
@@ -517,6 +550,7 @@ static void an_interrupt_reaches_all_parts_of_a_read(void)
 
 static const struct check_test tests[] = {
 	T(an_interrupted_request_that_was_executed_succeeds),
+	T(an_interrupt_ends_the_retries_of_a_request_without_deadline),
 	T(an_interrupted_request_that_was_lost_is_cancelled),
 	T(an_interrupt_ends_the_wait_for_a_dead_group),
 	T(what_was_never_sent_needs_no_cancel),

@@ -114,7 +114,7 @@ static void answer_client(void)
 
 static void read_certificate(struct slice der)
 {
-	X509 *x = d2i_X509(NULL, &der.p, der.len);
+	X509 *x = d2i_X509(NULL, &der.p, (long)der.len);
 	struct net_who who = {0};
 
 	if (badge_read(x, &who) && net_public_same(&who.signer, &own_key))

@@ -325,7 +325,7 @@ static void phase_1_counts_the_own_value(void)
 /* "S consisting of a majority of acceptors": without one nothing is proposed. */
 static void phase_1_needs_a_majority(void)
 {
-	struct hand *h = node(1);
+	struct hand *h;
 
 	teardown();
 	open_cluster(5);

@@ -394,7 +394,7 @@ static void lock_story(struct kvf *k)
 	struct kv_client *holder;
 	struct txn_lock lock;
 	struct blocked b;
-	uint64_t values[2];
+	uint64_t values[2] = {0};
 
 	begin(k, 2);
 	holder = open_client(k, KVF_DEADLINE_NS);

@@ -113,7 +113,7 @@ static void walk_key(struct guest *g, const char *may, enum kv_refusal why, cons
 
 static struct kv_pass admit(struct guest *g, enum kv_role role)
 {
-	struct kv_pass pass = {.role = role, .name = {'a' + role}};
+	struct kv_pass pass = {.role = role, .name = {(char)('a' + role)}};
 
 	guest_open(g, &kvf, NULL);
 	pass.key = g->key;

@@ -138,7 +138,7 @@ static void line_free(struct line **slot, bool reset)
 
 static void line_accept(int target)
 {
-	struct sockaddr_in who;
+	struct sockaddr_in who = {0};
 	socklen_t len = sizeof(who);
 	int fd = accept4(nodes[target].listener, (struct sockaddr *)&who, &len,
 			 SOCK_NONBLOCK | SOCK_CLOEXEC);

@@ -56,7 +56,7 @@ static void do_lock(int fd, const char *how)
 {
 	struct flock l = {.l_whence = SEEK_SET};
 
-	l.l_type = strchr("rR", *how) ? F_RDLCK : strchr("wW", *how) ? F_WRLCK : F_UNLCK;
+	l.l_type = (short)(strchr("rR", *how) ? F_RDLCK : strchr("wW", *how) ? F_WRLCK : F_UNLCK);
 	answer(fcntl(fd, *how == 'R' || *how == 'W' ? F_SETLKW : F_SETLK, &l), NULL);
 }
 

@@ -31,7 +31,7 @@ static void tell(struct load *l, const char *word)
 			longest = now - w->busy_since_ns;
 	}
 	printf("%s %llu ok %llu failed %llu unknown %llu longest_ms %llu%s%s\n", word,
-	       (unsigned long long)(l->ok + l->failed + l->unknown), (unsigned long long)l->ok,
+	       (unsigned long long)l->ok + l->failed + l->unknown, (unsigned long long)l->ok,
 	       (unsigned long long)l->failed, (unsigned long long)l->unknown,
 	       (unsigned long long)(longest / NS_PER_MS), l->last_error ? " last: " : "",
 	       l->last_error ? err_text(l->last_error) : "");

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/codec.h"
 #include "base/crc32c.h"
 #include "base/u64.h"
@@ -123,6 +124,7 @@ void backup__put_trailer(struct buf *b, const struct backup_trailer *t)
 	be64_put(p + AT_MANIFEST, t->manifest_at);
 	be64_put(p + AT_RECORDS_LEN, t->records_len);
 	be32_put(p + AT_ARCHIVE_CRC, t->archive_crc);
+	/* NOLINTNEXTLINE(*not-null-terminated-result): the format has no NUL there */
 	memcpy(p + AT_MAGIC, MAGIC, MAGIC_LEN);
 	be32_put(p + AT_FORMAT, FORMAT);
 	be32_put(p + AT_MANIFEST_CRC, crc32c(t->manifest_crc, b->data + b->len - len, len - 4));
@@ -421,6 +423,7 @@ int backup__next(struct backup_reader *r, bool *end, struct msg *m)
 	if (*end)
 		return r->file->records_at + r->done == r->file->records_end ? 0 : bad_entry(r, m);
 	err = take(r, 4, &s, m);
+	CHECK(err || s.p);
 	if (!err)
 		err = take(r, be32_get(s.p), &s, m);
 	if (!err)

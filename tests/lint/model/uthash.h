@@ -7,6 +7,7 @@
 
 struct hash_place {
 	void *next;
+	unsigned keylen;
 };
 #define UT_hash_handle		 struct hash_place
 #define UT_hash_table		 struct hash_place

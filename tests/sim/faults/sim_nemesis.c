@@ -629,7 +629,7 @@ void sim_nemesis_heal_quorum(void)
 	for (uint32_t i = 1; i <= node_count(); i++) {
 		struct sim_node *n = &sim_cluster.nodes[i];
 
-		if (n->damaged && !n->forgetful) {
+		if (n->damaged && !n->forgetful) { /* NOLINT(*branch-clone) */
 			heal_node(n);
 		} else if (n->damaged) {
 			if (n->proc)

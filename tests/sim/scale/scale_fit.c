@@ -25,7 +25,8 @@ static bool parse_row(char *line, struct scale_row *out)
 		v[n++] = strcmp(word, "get") == 0 ? 1 : strtod(word, NULL);
 	if (n < COLUMNS || (v[0] != 1 && v[0] != 3) || v[5] <= 0 || v[16] > FOREIGN_CORES_MAX)
 		return false;
-	*out = (struct scale_row){{v[0], v[1], v[2] != 0, v[3], v[4]},
+	*out = (struct scale_row){{(uint32_t)v[0], (uint32_t)v[1], v[2] != 0, (uint32_t)v[3],
+				   (uint32_t)v[4]},
 				  v[5],
 				  v[6],
 				  v[7],

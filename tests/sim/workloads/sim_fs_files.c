@@ -344,7 +344,7 @@ static void judge_records(const struct log *l)
 		if (r->return_ns != FSIM_NEVER && r->end != at + RECORD)
 			sim_violation("record %llu of worker %llu ends at %llu, the call said %llu",
 				      (unsigned long long)r->number, (unsigned long long)r->worker,
-				      (unsigned long long)(at + RECORD), (unsigned long long)r->end);
+				      (unsigned long long)at + RECORD, (unsigned long long)r->end);
 		for (uint64_t b = 0; b < at; b += RECORD)
 			if (record_at(l, b) == r)
 				sim_violation("record %llu of worker %llu is there twice",

@@ -37,6 +37,7 @@ static struct state state_of(const struct paxos *p)
 
 static bool same_state(const struct state *a, const struct state *b)
 {
+	/* NOLINTNEXTLINE(*memory-comparison): one is a copy of the other */
 	return memcmp(&a->core, &b->core, sizeof(a->core)) == 0 &&
 	       (a->core.window.cap == 0 ||
 		memcmp(a->slots, b->slots, a->core.window.cap * sizeof(*a->slots)) == 0);

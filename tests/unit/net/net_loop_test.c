@@ -260,7 +260,7 @@ static void a_turn_can_take_itself_and_the_next_one_off(void)
 static void sleeper(void *arg)
 {
 	CHECK_OK(fiber_sleep(*(uint64_t *)arg));
-	note('0' + (char)(*(uint64_t *)arg / NS_PER_MS));
+	note((char)('0' + *(uint64_t *)arg / NS_PER_MS));
 }
 
 static void fibers_sleep_by_the_loops_timers(void)

@@ -62,9 +62,9 @@ static void levels(void)
 	static struct census c = {
 		.roster = {.version = 3, .level = 2, .replicas = 3, .nodes = listed, 3, &g, 1},
 		.has_papers = true};
-	struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = 2};
-	struct kv_report today = {.level = KV_LEVEL, .mark = 2, .groups = &x, .group_count = 1};
-	struct kv_report older = {.level = 2, .groups = &x, .group_count = 1};
+	static struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = 2};
+	static struct kv_report today = {.level = KV_LEVEL, .mark = 2, .groups = &x, .group_count = 1};
+	static struct kv_report older = {.level = 2, .groups = &x, .group_count = 1};
 
 	census = &c;
 	c.survey.of[1] = c.survey.of[2] = &today;

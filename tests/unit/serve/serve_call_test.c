@@ -66,7 +66,7 @@ static void fill_file(uint8_t byte)
 static int node_call(struct kv_transport *t, const char *address, uint8_t type,
 		     const struct slice *parts, unsigned count, uint64_t deadline_ns, struct buf *reply)
 {
-	char fate = *script ? *script++ : '.';
+	char fate = (char)(*script ? *script++ : '.');
 	struct fs_answer a = {.ino = 0};
 	struct buf body = BUF_INIT;
 	struct serve_request q;

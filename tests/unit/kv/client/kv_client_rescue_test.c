@@ -116,7 +116,7 @@ static void setup(void)
 	roster.groups[0] = (struct kv_roster_group){.epoch = 7, .members = {3, {1, 2, 3}}};
 	cfg = (struct kv_rescue_config){&transport, &k.env, .endpoints = "1,2,3,4,5"};
 	for (uint32_t id = 1; id <= NODES; id++) {
-		nodes[id] = (struct node){.look = {.node = id, .address = {'0' + id}}};
+		nodes[id] = (struct node){.look = {.node = id, .address = {(char)('0' + id)}}};
 		nodes[id].roster = &roster;
 		strcpy(roster.nodes[id - 1].address, nodes[id].look.address);
 		cfg.dead.has[id] = true;

@@ -11,11 +11,13 @@
 static int flush_for_close(fuse_req_t req, struct fs_file *f)
 {
 	struct mount *mt = fuse_req_userdata(req);
+	uint64_t timeout_ns = mt->cfg->options->timeout_ns;
+	uint64_t end_ns = timeout_ns ? env_mono_ns(loop_env(mt->loop)) + timeout_ns : UINT64_MAX;
 	int err;
 
 	(void)mount__fs_of(req);
 	while ((err = fs_flush(f)) == ERR_INTERRUPTED && !mt->stopping &&
-	       mount__caller_survives(req)) {
+	       env_mono_ns(loop_env(mt->loop)) < end_ns && mount__caller_survives(req)) {
 		fiber_interrupt_clear();
 		mount__interrupted(mt, fiber_self());
 	}

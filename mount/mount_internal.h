@@ -159,7 +159,7 @@ void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const cha
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size);
 void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
-bool mount__caller_survives(fuse_req_t req); /* it is known that no fatal signal waits for it */
+bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed nor exiting */
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);

@@ -64,13 +64,15 @@ static bool has_capability(const char *status, unsigned cap)
 	return line && strtoull(line + 8, NULL, 16) >> cap & 1;
 }
 
-/* The kernel turns a fatal signal into SIGKILL for each thread. */
+/* The kernel turns a fatal signal into SIGKILL for each thread. A thread that has taken it
+ * closes its files after it has given up its memory. */
 bool mount__caller_survives(fuse_req_t req)
 {
 	char status[STATUS_MAX];
 	const char *line = strstr(caller_status(req, status), "\nSigPnd:");
 
-	return line && !(strtoull(line + 8, NULL, 16) >> (SIGKILL - 1) & 1);
+	return line && strstr(status, "\nVmSize:") &&
+	       !(strtoull(line + 8, NULL, 16) >> (SIGKILL - 1) & 1);
 }
 
 static bool in_group(fuse_req_t req, const char *status, uint32_t gid)

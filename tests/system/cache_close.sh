@@ -110,13 +110,13 @@ test_close_and_fsync_flush_every_handle() { # the kernel would never ask again a
 	local i
 	begin locallocks
 	hear ok "open a $H/f"
+	hear ok "open b $H/f"
 	for i in 1 2 3; do
-		hear ok "open b $H/f"
 		hear ok "write a 0 fsync$i"
 		hear ok "fsync b"
 		holds "$S/f" fsync$i
 		hear ok "write a 0 close$i"
-		hear ok "close b"
+		hear ok "flush b"
 		holds "$S/f" close$i
 	done
 }
@@ -174,25 +174,21 @@ test_own_calls_see_pending_changes() {
 	printf 'g123e\0' | cmp - "$S/f"
 	cmp "$S/f" "$S/copy"
 }
-test_own_flush_hides_no_foreign_write() { # three writes are one version
+foreign_writes() { # a flush is one version of the data, however many writes it has
 	local i
-	begin
 	echo -n ...... >"$H/f"
 	hear ok "open a $H/f"
 	for i in 1 2 3; do
 		ask "peek a 6"
-		hear ok "write a 0 $i"
-		hear ok "write a 1 $i"
-		hear ok "write a 2 $i"
-		hear "ok $i$i$i" "peek a 3"
-		hear ok "fsync a"
-		hear "ok $i$i$i" "peek a 3"
+		for _ in $(seq $i); do hear ok "write a 0 $i$i$i"; done
 		for _ in $(seq $i); do echo -n "$i$i$i" | dd of="$S/f" bs=3 seek=1 conv=notrunc status=none; done
+		hear "ok $i$i$i$i$i$i" "read a 0 9"
+		hear ok "fsync a"
 		holds "$H/f" "$i$i$i$i$i$i"
+		hear "ok $i$i$i$i$i$i" "peek a 6"
 	done
 }
-test_a_mapping_beside_pending_writes() { # its page lies behind the end that the store knows
-	begin
+mapping() { # it changes bytes behind the end that the store knows
 	hear ok "open a $H/f"
 	hear ok "write a 0 written"
 	hear "ok written" "peek a 7"
@@ -205,10 +201,17 @@ test_a_mapping_beside_pending_writes() { # its page lies behind the end that the
 	hear ok "close a"
 	holds "$S/f" WRITTEN-MORE-END
 }
+# With nodirectmmap, as before Linux 6.6, writes stay in the kernel's pages. So no read flushes them.
+test_direct_writes_hide_no_foreign_write() { begin; foreign_writes; }
+test_cached_writes_hide_no_foreign_write() { begin nodirectmmap; foreign_writes; }
+test_a_mapping_beside_direct_writes() { begin; mapping; }
+test_a_mapping_beside_cached_writes() { begin nodirectmmap; mapping; }
 race() { "$PROG/pagerace" --cache-close --seconds 2 --round-ms 400 "$@" >"$T/out" || die "$(cat "$T/out")"; }
 test_races_in_the_page_cache() { # the long form is pages.sh with MOUNT_OPTIONS
 	begin
 	race "$C"
+	player_end
+	close_mount nodirectmmap
 	race "$C" "$MNT2" "$MNT"
 }
 test_times_stay_as_they_were_shown() {

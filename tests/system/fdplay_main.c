@@ -7,7 +7,7 @@
  *     close KEY                append KEY PATH (as open, with O_APPEND)
  *     peek KEY LENGTH          poke KEY TEXT            unmap KEY
  *     fsync KEY                fill KEY KIB (at the position, in writes of 4 KiB)
- *     sync KEY PATH (as open, with O_SYNC)
+ *     sync KEY PATH (as open, with O_SYNC)    flush KEY (closes a duplicate)
  * peek and poke use a shared mapping of the first page, which stays until unmap.
  * Locks: fcntl on the whole file; R, W: as r and w, but waiting. end: lseek to the end.
  */
@@ -143,6 +143,8 @@ static void obey(const char *verb, int *fd, const char *rest)
 		answer(*fd = open(rest, O_RDWR | O_SYNC | O_CLOEXEC), NULL);
 	else if (strcmp(verb, "fsync") == 0)
 		answer(fsync(*fd), NULL);
+	else if (strcmp(verb, "flush") == 0)
+		answer(close(dup(*fd)), NULL);
 	else if (strcmp(verb, "fill") == 0)
 		do_fill(*fd, strtol(rest, NULL, 10));
 	else if (strcmp(verb, "write") == 0)

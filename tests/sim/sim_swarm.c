@@ -153,8 +153,10 @@ static void draw_views(struct sim_cluster_config *c, struct sim_fs_config *f)
 	f->interval_ns = 0;
 }
 
-static void draw_close(struct sim_fs_config *f, const struct sim_swarm_options *o)
+static void draw_close(struct sim_cluster_config *c, struct sim_fs_config *f,
+		       const struct sim_swarm_options *o)
 {
+	c->segment_bytes = 2 << 20; /* its files have whole blocks, and a move's page must fit */
 	f->close = true;
 	f->strikes = o->profile == SIM_SWARM && sim_chance(700000);
 	f->mounts = (uint32_t)sim_between(2, 4);
@@ -420,7 +422,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (kind == SIM_LOAD_VIEWS)
 		draw_views(&cluster, &fs);
 	if (kind == SIM_LOAD_CLOSE)
-		draw_close(&fs, o);
+		draw_close(&cluster, &fs, o);
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
 	if (scrubs(seed, o))

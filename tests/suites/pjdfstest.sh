@@ -45,6 +45,10 @@ suite() {
 		skip "PJDFSTEST=dir is not set"
 		return
 	fi
+	if [ "$MODE" = two ] && mounts_buffer; then
+		skip "with cache=close, each mount caches directories for a second"
+		return
+	fi
 	[ -x "$dir/pjdfstest" ] || {
 		check "$dir/pjdfstest is built" false
 		return

@@ -174,14 +174,18 @@ test_own_calls_see_pending_changes() {
 	printf 'g123e\0' | cmp - "$S/f"
 	cmp "$S/f" "$S/copy"
 }
-foreign_writes() { # a flush is one version of the data, however many writes it has
+foreign_writes() { # a pending write is no new version of the data, but the other mount's is
 	local i
 	echo -n ...... >"$H/f"
 	hear ok "open a $H/f"
+	hear ok "open b $S/f"
 	for i in 1 2 3; do
 		ask "peek a 6"
-		for _ in $(seq $i); do hear ok "write a 0 $i$i$i"; done
-		for _ in $(seq $i); do echo -n "$i$i$i" | dd of="$S/f" bs=3 seek=1 conv=notrunc status=none; done
+		printf '%s\n' "write a 0 $i$i$i" "write b 3 $i$i$i" >&5 # no refresh comes between them
+		for _ in a b; do
+			read -r -t 60 got <&6
+			same "$got" ok
+		done
 		hear "ok $i$i$i$i$i$i" "read a 0 9"
 		hear ok "fsync a"
 		holds "$H/f" "$i$i$i$i$i$i"

@@ -186,10 +186,10 @@ foreign_writes() { # a pending write is no new version of the data, but the othe
 			read -r -t 60 got <&6
 			same "$got" ok
 		done
+		until_true 10 hear "ok $i$i$i$i$i$i" "peek a 6" # a read would drop the page for its new mtime
 		hear "ok $i$i$i$i$i$i" "read a 0 9"
 		hear ok "fsync a"
 		holds "$H/f" "$i$i$i$i$i$i"
-		hear "ok $i$i$i$i$i$i" "peek a 6"
 	done
 }
 mapping() { # it changes bytes behind the end that the store knows

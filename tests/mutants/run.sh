@@ -12,7 +12,7 @@ LIMIT=${LIMIT:-600}
 PICK=${PICK:-0}
 QUICK="ack-before-sync log-recycled vote-without-locks reply-forgotten lock-no-recall watch-not-told"
 QUICK+=" grant-deposed-votes grant-while-queued grant-stale-model"
-QUICK+=" view-lost-update view-write-skew view-phantom"
+QUICK+=" view-lost-update view-write-skew view-phantom close-unlock-own-file"
 QUICK_SEEDS=40
 seeds=1000000
 SIM_JOBS=${SIM_JOBS:-1}
@@ -31,16 +31,16 @@ build() {
 	make -C "$work/tree" --no-print-directory -s BUILD=build WARN="-std=c11 -w" CONVERSION= OPT=-O2 "$1"
 }
 
-folders=(base net wal consensus txn kv fs admin)
+folders=(base net wal consensus txn kv fs admin observe serve mount tools)
 
 # With what has been compiled already, if the names in it are the same there.
 copy_tree() {
 	rm -rf "$work/tree"
 	mkdir -p "$work/tree/tests" "$work/tree/build"
-	cp -a Makefile "${folders[@]}" observe serve mount tools "$work/tree/"
+	cp -a Makefile "${folders[@]}" "$work/tree/"
 	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$work/tree/tests/"
 	if [ "$BUILD" = build ]; then
-		(cd build && find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0) |
+		{ env -C build find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0 2>/dev/null || true; } |
 			tar -C build --null -T - -c | tar -C "$work/tree/build" -x
 	fi
 	build build/paxfs-sim >"$work/base.log" 2>&1 || fail "the copy does not build: $(tail -1 "$work/base.log")"
@@ -86,25 +86,35 @@ unit_test() {
 	"$work/tree/build/$path" "$3" >"$work/$1.out" 2>&1
 }
 
+# system_test NAME FILE TEST: builds paxfs, and runs that test with the helper programs of this tree.
+system_test() {
+	build build/paxfs >"$work/$1.log" 2>&1 || fail "paxfs does not build with $1"
+	PAXFS=$work/tree/build/paxfs BUILD=$BUILD ONLY="start $3" tests/system/run.sh "$2" >"$work/$1.out" 2>&1
+}
+
 # The bug's name is the patch's, its description the patch's first line. The second may be "options: " and
 # what the simulator is to be told, for bugs that only a directed attack finds soon; or "test: FILE WORD",
-# for bugs out of the simulator's reach.
+# for bugs out of the simulator's reach; or "system: FILE TEST", for those that need a kernel, and root.
 run_one() {
-	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test
+	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test runner=unit_test
 
 	text=$(head -1 "$patch")
 	read -ra options < <(sed -n '2s/^options: //p' "$patch") || options=()
 	read -ra test < <(sed -n '2s/^test: //p' "$patch") || test=()
+	if [[ $(sed -n 2p "$patch") == system:* ]]; then
+		runner=system_test
+		read -ra test < <(sed -n '2s/^system: //p' "$patch")
+	fi
 	if ! patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		failed=$((failed + 1))
 		echo "| $name | $text | **does not apply any more**: $(tail -1 "$work/$name.log") | |"
 		return
 	fi
-	[ ${#test[@]} -eq 0 ] || unit_test "$name" "${test[@]}" || fail "${test[*]} fails without $name"
+	[ ${#test[@]} -eq 0 ] || $runner "$name" "${test[@]}" || fail "${test[*]} fails without $name"
 	apply "$patch" >"$work/$name.log" 2>&1
 	start=$SECONDS
 	if [ ${#test[@]} -gt 0 ]; then
-		unit_test "$name" "${test[@]}" || by=${test[*]}
+		$runner "$name" "${test[@]}" || by=${test[*]}
 	elif build build/paxfs-sim >"$work/$name.log" 2>&1; then
 		by=$(simulate "$name" "${options[@]}")
 	else
@@ -146,6 +156,7 @@ fi
 names=("$@")
 if [ ${#names[@]} -eq 0 ]; then
 	for patch in tests/mutants/*.patch; do
+		[ "$(id -u)" -eq 0 ] || ! grep -q '^system: ' "$patch" || continue
 		names+=("$(basename "$patch" .patch)")
 	done
 fi

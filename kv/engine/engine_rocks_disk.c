@@ -108,10 +108,27 @@ static void disk_seek(struct engine_source *base, struct engine_pos from)
 	show(s);
 }
 
+/* RocksDB 9 has dropped the argument `force`, and its C header tells no version. */
+static void enable_deletions(rocksdb_t *db)
+{
+	void (*with_force)(rocksdb_t *, unsigned char, char **) =
+		_Generic(&rocksdb_enable_file_deletions, void (*)(rocksdb_t *, char **): NULL,
+			 default: rocksdb_enable_file_deletions);
+	void (*without)(rocksdb_t *, char **) =
+		_Generic(&rocksdb_enable_file_deletions,
+			 void (*)(rocksdb_t *, char **): rocksdb_enable_file_deletions, default: NULL);
+	char *text = NULL;
+
+	if (with_force)
+		with_force(db, 0, &text);
+	if (without)
+		without(db, &text);
+	CHECK(text == NULL);
+}
+
 static void disk_free(struct engine_source *base)
 {
 	struct disk_source *s = container_of(base, struct disk_source, base);
-	char *text = NULL;
 
 	if (s->scan)
 		s->scan->ops->free(s->scan);
@@ -120,8 +137,7 @@ static void disk_free(struct engine_source *base)
 			rocksdb_column_family_handle_destroy(s->copy.families[i]);
 		rocksdb_close(s->copy.db);
 	}
-	rocksdb_enable_file_deletions(s->rocks->db, 0, &text);
-	CHECK(text == NULL);
+	enable_deletions(s->rocks->db);
 	mem_free(s);
 }
 

@@ -303,7 +303,8 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
  * These calls may return before the store has their change: writes (but not appends, nor with `through`,
  * `within` or `sparse`); and, while the file is open for writing, fs_setattr without a size and an ACL
  * that only says the mode. Calls by inode number on this file system see the change at once. Other
- * mounts, snapshots and calls by path see it after its flush. Flushes keep the order of an inode's calls.
+ * mounts, snapshots and calls by path see it after its flush. Flushes keep the order of an inode's
+ * calls.
  *
  * If a flush fails, it may or may not have happened, and all later pending changes of the inode are
  * dropped. Every file that is open for writing on it has then *failed* until it is closed: its writes,

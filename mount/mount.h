@@ -63,8 +63,8 @@ struct mount_config {
  * @ready is called once, after INIT and the first quorum read have succeeded: only then is a mount
  * reported as done. Checks beforehand, each with a clear message: mount point missing, not a
  * directory, not empty, mounted already; no /dev/fuse; no permission; endpoints unreachable; store
- * not initialised or not formatted. Returns 0 after a clean unmount that lost nothing. Creates its own loop on the
- * calling thread. @handle_signals: false when embedded in a node process. */
+ * not initialised or not formatted. Returns 0 after a clean unmount that lost nothing. Creates its
+ * own loop on the calling thread. @handle_signals: false when embedded in a node process. */
 struct mount;
 int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m);

@@ -385,6 +385,20 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 	memcpy(r->sights, sim_sights, sizeof(r->sights));
 }
 
+static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c,
+		       struct sim_load_config *load)
+{
+	if (c->door == SIM_DOOR_CLOSED)
+		c->level_1_ppm = 0;
+	else
+		c->old_store = o->attack ? o->attack != SIM_ATTACK_finish
+					 : seed <= OPEN_SEEDS || seed / 30 % 2;
+	load->large = o->attack ? o->attack == SIM_ATTACK_finish
+				: seed % 3 == 0 && o->profile == SIM_SWARM;
+	if (load->large && seed % 7 != 0) /* an old store refuses them */
+		c->old_store = false;
+}
+
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
 {
 	struct sim_cluster_config cluster = {.door = draw_door(seed, o)};
@@ -403,15 +417,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		kind = SIM_LOAD_KV;
 	if (o->attack)
 		sim_attack_configure(o->attack, &cluster, &load);
-	if (cluster.door == SIM_DOOR_CLOSED)
-		cluster.level_1_ppm = 0;
-	else
-		cluster.old_store = o->attack ? o->attack != SIM_ATTACK_finish
-					      : seed <= OPEN_SEEDS || seed / 30 % 2;
-	load.large = o->attack ? o->attack == SIM_ATTACK_finish
-			       : seed % 3 == 0 && o->profile == SIM_SWARM;
-	if (load.large && seed % 7 != 0) /* an old store refuses them */
-		cluster.old_store = false;
+	choose_age(seed, o, &cluster, &load);
 	if (kind != SIM_LOAD_KV && kind != SIM_LOAD_BOTH)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);

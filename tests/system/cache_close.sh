@@ -19,10 +19,11 @@ CLEANUP=close_cleanup
 
 close_cleanup() {
 	set +e
+	nodes CONT 2>/dev/null
 	[ ! -f "$T/close.pid" ] || close_signal CONT
 	unmount_quietly "$C"
 	unmount_quietly "$MNT2"
-	[ ! -f "$T/data/local.json" ] || { nodes CONT; "$PAXFS" local down --force --data "$T/data"; } >/dev/null 2>&1
+	[ ! -f "$T/data/local.json" ] || "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
 	unmount_quietly "$MNT"
 	! grep -q " $T/data tmpfs" /proc/mounts || umount -l "$T/data"
 	cleanup

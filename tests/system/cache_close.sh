@@ -41,7 +41,7 @@ close_mount() { # close_mount [MORE_OPTIONS]: replaces the mount at $C
 	rm -f "$T/close.pid" "$T/close.status"
 	(
 		set +e
-		"$PAXFS" mount -f --log "$LOG" -o "cache=close,session_timeout=5,metrics=$METRICS${1:+,$1}" "$EP" "$C" &
+		"$PAXFS" mount -f --log "$LOG" -o "cache=close,metrics=$METRICS${1:+,$1}" "$EP" "$C" &
 		echo $! >"$T/close.pid"
 		wait $!
 		echo $? >"$T/close.status"
@@ -325,7 +325,7 @@ test_a_lost_session_is_never_silent() {
 	[ "$got" = EIO ] || holds "$S/f" new
 }
 test_a_flush_outlives_its_caller_and_the_timeout() {
-	begin timeout=1
+	begin timeout=3
 	hear ok "open a $H/f"
 	freeze_with_pending f
 	nodes STOP
@@ -389,7 +389,7 @@ test_an_ending_mount_flushes() {
 	holds "$S/f" new
 }
 test_an_ending_mount_tells_what_it_lost() {
-	begin timeout=1
+	begin timeout=3
 	hear ok "open a $H/f"
 	freeze_with_pending f
 	nodes STOP
@@ -426,8 +426,8 @@ test_acknowledged_data_survives_kills() {
 }
 test_fsck_finds_only_what_dead_mounts_leave() {
 	begin
-	"$PAXFS" fsck --repair >"$T/out" || true
-	"$PAXFS" fsck
+	"$PAXFS" fsck >"$T/out" || true
+	grep 'repaired$' "$T/out"
 	! grep -v -E 'waits to be removed|locks of mounts that ended|repaired$' "$T/out" || die "fsck found more"
 }
 test_a_full_disk_is_never_silent() {

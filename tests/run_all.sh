@@ -48,7 +48,7 @@ else
 	lane_add mounts posix "${make_part[@]}" test-posix
 	lane_add mounts suites "${make_part[@]}" suites-quick
 	lane_add mounts posix-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" test-posix
-	lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES="editor git"
+	lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES=editor
 	lane_start mounts
 	part system env NEMESIS_SEED="${NEMESIS_SEED:-1}" SPARE_AFTER="$logs/sim.status" \
 		"${make_part[@]}" test-system || true

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -175,13 +176,27 @@ static unsigned count_found_flips(const char *pattern, unsigned places)
 	return found;
 }
 
+static long rocksdb_major(void)
+{
+	static const char name[] = "rocksdb_version=";
+	int fd = open_largest("OPTIONS-*");
+	char head[1024] = "";
+	const char *at;
+
+	CHECK_TRUE(read(fd, head, sizeof(head) - 1) > 0);
+	close(fd);
+	at = strstr(head, name);
+	CHECK_NOT_NULL(at);
+	return at ? strtol(at + strlen(name), NULL, 10) : 0;
+}
+
 /* The table is so small that filter, index and properties get their share. RocksDB does without a
- * filter whose few bytes of index are damaged, and says nothing. */
+ * filter whose few bytes of index are damaged, and says nothing; version 9 does so for all of it. */
 static void cached_tables_hide_no_damage(void)
 {
 	fill(TABLE_HISTORY, 200, 8);
 	read_through_the_cache(TABLE_HISTORY);
-	CHECK_TRUE(count_found_flips("*.sst", 40) >= 39);
+	CHECK_TRUE(count_found_flips("*.sst", 40) >= (rocksdb_major() < 9 ? 39 : 37));
 	ef_commit_put(g, 2, TABLE_HISTORY, "no compaction has", "met the damage");
 	CHECK_OK(engine_flush(fx.engine));
 }

@@ -24,6 +24,7 @@ static struct operator {
 	struct sim_proc *proc;
 	struct kv_client *kv;
 	uint64_t ghost;	      /* a session of its own that it has closed */
+	uint32_t leader;      /* of meta, before the session after that began */
 	uint32_t place, home; /* it moved the shard of this place last, from that group */
 } operators[OPERATORS_MAX];
 
@@ -151,6 +152,16 @@ static void balance(struct operator *o)
 
 /* ---- closed sessions ---- */
 
+/* A leader that has heard an operator only under its former session takes that CLOSE for the client's
+ * own. Rightly so: the list of a real client has all groups that it has used. */
+static bool may_seem_its_own(const struct kv_client *c)
+{
+	for (const struct operator *o = operators; o < operators + OPERATORS_MAX; o++)
+		if (o->kv == c)
+			return o->leader != sim_cluster_leader(0);
+	return false;
+}
+
 /* A released client may know only the groups of `init`. */
 SIM_WRAP(int, kv__session_end,
 	 (struct kv_client *c, uint64_t id, const uint32_t *groups, uint32_t n, uint64_t deadline_ns))
@@ -158,6 +169,8 @@ SIM_WRAP(int, kv__session_end,
 	bool old = plan.enabled && n > sim_cluster.cfg.groups && sim_chance(plan.old_list_ppm);
 	int err = __real_kv__session_end(c, id, groups, old ? sim_cluster.cfg.groups : n, deadline_ns);
 
+	if (!err && old && may_seem_its_own(c))
+		err = __real_kv__session_end(c, id, groups, n, deadline_ns);
 	if (!err)
 		sim_places_on_closed(id);
 	sim_tally.shard_feats[SIM_SHARD_FEAT_OLD_LIST] += old && !err;
@@ -201,6 +214,7 @@ static void make_ghost(struct operator *o)
 	if (kv__session_open(o->kv, kv__deadline(o->kv)) != 0)
 		return;
 	id = kv_client_id(o->kv);
+	o->leader = sim_cluster_leader(0);
 	kv__session_refused(o->kv, id); /* it is another's session now */
 	if (kv__session_open(o->kv, kv__deadline(o->kv)) == 0 && kv_client_evict(o->kv, id) == 0)
 		o->ghost = id;

@@ -25,7 +25,7 @@ const char *__tsan_default_options(void)
 
 void ef_open_mem(struct engine_fixture *f)
 {
-	f->dir[0] = '\0';
+	*f = (struct engine_fixture){0};
 	CHECK_OK(engine_mem_open(&f->engine));
 }
 
@@ -38,7 +38,7 @@ int ef_try_open(struct engine_fixture *f, struct msg *m)
 
 void ef_open_rocks(struct engine_fixture *f)
 {
-	snprintf(f->dir, sizeof(f->dir), "/tmp/paxfs-engine-XXXXXX");
+	*f = (struct engine_fixture){.dir = "/tmp/paxfs-engine-XXXXXX"};
 	if (!mkdtemp(f->dir))
 		abort();
 	ef_reopen(f);

@@ -38,7 +38,7 @@ copy_tree() {
 	rm -rf "$work/tree"
 	mkdir -p "$work/tree/tests" "$work/tree/build"
 	cp -a Makefile "${folders[@]}" "$work/tree/"
-	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$work/tree/tests/"
+	cp -a tests/sim tests/check tests/lib tests/unit "$work/tree/tests/"
 	if [ "$BUILD" = build ]; then
 		{ env -C build find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0 2>/dev/null || true; } |
 			tar -C build --null -T - -c | tar -C "$work/tree/build" -x
@@ -73,19 +73,6 @@ simulate() {
 	echo "${seed%%:*}: ${what:-$seed}"
 }
 
-test_path() {
-	find tests/unit tests/scenario -name "$1.c" | sed 's/\.c$//' | grep .
-}
-
-# unit_test NAME FILE WORD: builds that unit or scenario test, and runs the tests whose names contain WORD.
-unit_test() {
-	local path
-
-	path=$(test_path "$2") || fail "$1 names $2, which does not exist"
-	build "build/$path" >"$work/$1.log" 2>&1 || fail "$2 does not build with $1"
-	"$work/tree/build/$path" "$3" >"$work/$1.out" 2>&1
-}
-
 # system_test NAME FILE TEST: builds paxfs, and runs that test with the helper programs of this tree.
 system_test() {
 	build build/paxfs >"$work/$1.log" 2>&1 || fail "paxfs does not build with $1"
@@ -93,28 +80,24 @@ system_test() {
 }
 
 # The bug's name is the patch's, its description the patch's first line. The second may be "options: " and
-# what the simulator is to be told, for bugs that only a directed attack finds soon; or "test: FILE WORD",
-# for bugs out of the simulator's reach; or "system: FILE TEST", for those that need a kernel, and root.
+# what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
+# for those that need a kernel, and root.
 run_one() {
-	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test runner=unit_test
+	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test
 
 	text=$(head -1 "$patch")
 	read -ra options < <(sed -n '2s/^options: //p' "$patch") || options=()
-	read -ra test < <(sed -n '2s/^test: //p' "$patch") || test=()
-	if [[ $(sed -n 2p "$patch") == system:* ]]; then
-		runner=system_test
-		read -ra test < <(sed -n '2s/^system: //p' "$patch")
-	fi
+	read -ra test < <(sed -n '2s/^system: //p' "$patch") || test=()
 	if ! patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		failed=$((failed + 1))
 		echo "| $name | $text | **does not apply any more**: $(tail -1 "$work/$name.log") | |"
 		return
 	fi
-	[ ${#test[@]} -eq 0 ] || $runner "$name" "${test[@]}" || fail "${test[*]} fails without $name"
+	[ ${#test[@]} -eq 0 ] || system_test "$name" "${test[@]}" || fail "${test[*]} fails without $name"
 	apply "$patch" >"$work/$name.log" 2>&1
 	start=$SECONDS
 	if [ ${#test[@]} -gt 0 ]; then
-		$runner "$name" "${test[@]}" || by=${test[*]}
+		system_test "$name" "${test[@]}" || by=${test[*]}
 	elif build build/paxfs-sim >"$work/$name.log" 2>&1; then
 		by=$(simulate "$name" "${options[@]}")
 	else
@@ -132,11 +115,9 @@ run_one() {
 }
 
 apply_all() {
-	local patch test bad=0
+	local patch bad=0
 
 	for patch in tests/mutants/*.patch; do
-		test=$(sed -n '2s/^test: \([^ ]*\).*/\1/p' "$patch")
-		[ -z "$test" ] || test_path "$test" >/dev/null || fail "$patch names $test, which does not exist"
 		patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/apply.log" 2>&1 && continue
 		echo "$(basename "$patch" .patch) does not apply any more: $(tail -1 "$work/apply.log")"
 		bad=$((bad + 1))

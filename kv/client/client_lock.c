@@ -1,4 +1,4 @@
-/* Locks taken up front, for interactive transactions that lost too often (txn/txn.h): a request of its
+/* Lock transactions (txn/README.md) take their locks up front: a request of its
  * own sequence that changes nothing and holds its locks until the request that names it is decided, or
  * until it is cancelled, or its session is closed. */
 #include "base/err.h"

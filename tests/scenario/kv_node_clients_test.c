@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_fixture.h"
+#include "tests/lib/txn_interactive.h"
 
 #define WORKERS 8u
 #define ROUNDS	25u

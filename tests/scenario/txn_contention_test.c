@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "tests/lib/txn_fixture.h"
+#include "tests/lib/txn_interactive.h"
 
 #define SEEDS	100u
 #define KEYS	3u

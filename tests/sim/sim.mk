@@ -1,5 +1,6 @@
 # The simulator: the product's own objects, but for what it replaces; see README.md.
-SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c)
+SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c) \
+	tests/lib/txn_interactive.c
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
 SIM_FOLDERS := admin fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a

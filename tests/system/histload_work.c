@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tests/lib/txn_interactive.h"
 #include "tests/system/histload.h"
 
 #define FIELD ((struct txn_field){.offset = 0, .width = 8})

@@ -7,7 +7,7 @@ $(PRELOADED): $(BUILD)/%.so: %.c
 helpers: $(PRELOADED)
 
 # histload records with the code that the checkers read with.
-HISTLOAD_OBJ := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/histload_[!m]*.c) \
+HISTLOAD_OBJ := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/histload_[!m]*.c) tests/lib/txn_interactive.c \
 	$(filter-out %_main.c %_test.c,$(wildcard tests/check/history*.c)))
 $(BUILD)/tests/system/histload: $(HISTLOAD_OBJ)
 

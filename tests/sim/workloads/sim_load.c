@@ -10,6 +10,7 @@
 #include "kv/kv.h"
 #include "net/loop.h"
 #include "tests/check/judge.h"
+#include "tests/lib/txn_interactive.h"
 #include "tests/sim/faults/sim_evict.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/workloads/sim_bells.h"

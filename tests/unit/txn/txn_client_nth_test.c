@@ -7,6 +7,7 @@
 #include "tests/lib/fault_every.h"
 #include "tests/lib/txn_executor_mem.h"
 #include "tests/lib/txn_fixture.h"
+#include "tests/lib/txn_interactive.h"
 #include "txn/reply_codec.h"
 
 static const struct txn_field n8 = {.offset = 0, .width = 8};

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "tests/lib/check.h"
 #include "tests/lib/txn_executor_mem.h"
+#include "tests/lib/txn_interactive.h"
 #include "txn/mini_codec.h"
 #include "txn/txn.h"
 

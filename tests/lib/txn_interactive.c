@@ -22,7 +22,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "txn/txn.h"
+#include "tests/lib/txn_interactive.h"
 
 #define GATE_KIND 0u
 

@@ -43,8 +43,10 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
 FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs admin serve observe mount
 ROOMS_fs := fs/*/*.c
-ROOMS_kv := kv/roster/*.c kv/access/*.c
+ROOMS_txn := txn/machine/*.c
+ROOMS_kv := kv/roster/*.c kv/roster/plan/*.c kv/access/*.c
 ROOMS_observe := observe/*/*.c
+ROOMS_mount := mount/*/*.c
 DEPS_base :=
 DEPS_net := base
 DEPS_wal := base
@@ -96,7 +98,7 @@ $(BUILD)/paxfs: $(BUILD)/tools/paxfs_main.o $(call libs_of,tools)
 	$(call LINK,)
 
 # Helpers of the system tests and benchmarks: one program per *_main.c.
-HELPER_BIN := $(patsubst %_main.c,$(BUILD)/%,$(wildcard tests/system/*_main.c bench/*_main.c))
+HELPER_BIN := $(patsubst %_main.c,$(BUILD)/%,$(wildcard tests/system/programs/*_main.c bench/*_main.c))
 $(HELPER_BIN): $(BUILD)/%: $(BUILD)/%_main.o $(call libs_of,tools)
 	$(call LINK,)
 

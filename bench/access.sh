@@ -56,7 +56,7 @@ access_crowded() { # access_crowded FIGURE
 	local leader
 
 	leader=$("$PAXFS" status 2>/dev/null | awk '/^group/ {groups = 1} groups && $1 == 1 {print $2}')
-	"$BUILD/tests/system/crowd" $((port + leader)) 1000 3600 >"$T/crowd" &
+	"$BUILD/tests/system/programs/crowd" $((port + leader)) 1000 3600 >"$T/crowd" &
 	crowd_pid=$!
 	read -r -t 30 _ <"$T/crowd" || die "$kind: the crowd did not connect"
 	access_calls crowd "$1" $CROWD_SECONDS
@@ -80,7 +80,7 @@ access_table() { # access_table TITLE FIGURES BASE NAME...
 section_access() {
 	local each figure kinds=(tcp unix tls ${OTHER_PAXFS:+other})
 
-	if [ "$(id -u)" -ne 0 ] || [ ! -x "$BUILD/tests/system/crowd" ]; then
+	if [ "$(id -u)" -ne 0 ] || [ ! -x "$BUILD/tests/system/programs/crowd" ]; then
 		skip "access needs root and the test programs; use: sudo make bench"
 		return
 	fi

@@ -138,7 +138,7 @@ struct kv_burial {
  * within which to call it again. */
 uint64_t kv_client_bury(struct kv_client *c, struct kv_burial *b);
 
-/* Which places @group owns by its own word (txn/tsm.h), at any level. Errors as of a read. */
+/* Which places @group owns by its own word (txn/machine/tsm.h), at any level. Errors as of a read. */
 struct tsm_holdings;
 int kv_client_holdings(struct kv_client *c, uint32_t group, struct tsm_holdings *out);
 

@@ -7,8 +7,8 @@
 
 #include "base/err.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_pages.h"
-#include "mount/mount_views.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
 
 /* False: a mode that there is not here (COLLAPSE_RANGE, INSERT_RANGE, ...). */
 static bool falloc_mode(int mode, unsigned *out)

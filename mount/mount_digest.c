@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/version.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_views.h"
+#include "mount/views/mount_views.h"
 
 #define ANSWER_NS (300 * NS_PER_MS)
 #define TRIES	  3u

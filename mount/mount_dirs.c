@@ -11,7 +11,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "mount/mount_views.h"
+#include "mount/views/mount_views.h"
 
 #define POSITIONS_MAX (1u << 20) /* of one open directory; what comes behind has its own 63 bits */
 #define POSITIONS_MIN 64u

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_pages.h"
+#include "mount/pages/mount_pages.h"
 
 /* Programs take EINTR from close for success, so only a fatal signal ends the wait. The kernel
  * reports just the first signal: from then on, the mount looks again and again. */

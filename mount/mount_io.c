@@ -6,8 +6,8 @@
 #include "base/err.h"
 #include "base/u64.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_pages.h"
-#include "mount/mount_views.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
 
 /* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
  * for, so they must not take all of them. */

@@ -16,8 +16,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "mount/mount_pages.h"
-#include "mount/mount_views.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
 
 #define WHOLE_FILE_END ((uint64_t)INT64_MAX) /* what the kernel calls the end: OFFSET_MAX */
 #define OFD_SETLKW     38			/* F_OFD_SETLKW */

@@ -2,7 +2,7 @@
 #include <linux/fuse.h>
 
 #include "mount/mount_calls.h"
-#include "mount/mount_views.h"
+#include "mount/views/mount_views.h"
 #include "observe/console/console.h"
 #include "observe/exporter.h"
 

@@ -11,8 +11,8 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_pages.h"
-#include "mount/mount_views.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
 
 static struct mount *mount_of(fuse_req_t req)
 {

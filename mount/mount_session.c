@@ -26,8 +26,8 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_pages.h"
-#include "mount/mount_views.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
 
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
 

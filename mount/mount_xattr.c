@@ -8,7 +8,7 @@
 
 #include "base/err.h"
 #include "mount/mount_calls.h"
-#include "mount/mount_views.h"
+#include "mount/views/mount_views.h"
 
 #define STATUS_MAX                                                                                 \
 	4096u /* of /proc/PID/status, as far as it is read; the groups' line may be long */

@@ -4,7 +4,7 @@
  * reads and mutations over any keys of any groups, checked and applied atomically: if every
  * condition holds, all reads are done, then all mutations; else nothing, and the result names the
  * first condition that failed with the current value. Mutations of one key apply in list order,
- * each seeing the one before. Reads see the state before the mutations. See README.md.
+ * each seeing the one before. Reads see the state before the mutations. See machine/README.md.
  */
 #ifndef PAXFS_TXN_TXN_H
 #define PAXFS_TXN_TXN_H
@@ -87,8 +87,8 @@ enum txn_mut_kind {
 	TXN_MAX,    /* field = max(field, number), unsigned */
 	TXN_SET,    /* field = value */
 	TXN_TOUCH,  /* an automatic time, in an 8-byte field: max(field, min(stamp, number)); but a
-		     * field beyond the group's clock has been set by hand, and gives way (README.md,
-		     * "Time") */
+		     * field beyond the group's clock has been set by hand, and gives way
+		     * (machine/README.md, "Time") */
 };
 
 struct txn_mut {

@@ -4,7 +4,7 @@
 
 #include "fs/hold/hold.h"
 #include "fs/view/fs_view.h"
-#include "txn/overlay.h"
+#include "txn/machine/overlay.h"
 
 #define VIEW_STAGE_BYTES  (8ull << 20)	/* the default of fs_view_options.stage_bytes */
 #define VIEW_AHEAD_BYTES  (16ull << 20) /* for read-ahead, at most */

@@ -18,7 +18,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define FLOOR_STEP 64u	 /* ids: the floor is told when it has moved so far */
 #define PAGE	   1024u /* records of a scan */

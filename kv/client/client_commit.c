@@ -1,9 +1,9 @@
-/* Commits of any size (txn_executor.commit; txn/README.md, "Large commits"). */
+/* Commits of any size (txn_executor.commit; txn/machine/README.md, "Large commits"). */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_cut.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define BEAT_NS		(TSM_SILENCE_NS / 5)
 #define GROUPS_AT_ONCE	32u

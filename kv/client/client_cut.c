@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 /* Groups share the nodes' threads and disks, so other commands wait behind one piece of each group. The
  * groups divide these items by their shares. Only the items of one key exceed a piece. */

@@ -1,9 +1,9 @@
 /* Executing mini-transactions: split by group, read-only ones directly (client_read.c), others through
- * the leader of the home key's group, exactly once (txn/README.md). */
+ * the leader of the home key's group, exactly once (txn/machine/README.md). */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 uint64_t kv__deadline(const struct kv_client *c)
 {

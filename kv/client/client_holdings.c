@@ -2,7 +2,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 struct asking {
 	struct kv_client *c;

@@ -1,10 +1,10 @@
-/* Lock transactions (txn/README.md) take their locks up front: a request of its
- * own sequence that changes nothing and holds its locks until the request that names it is decided, or
- * until it is cancelled, or its session is closed. */
+/* A lock transaction (txn/README.md) is a request with its own sequence that changes nothing. It
+ * holds its locks until the request that names it is decided, or until it is cancelled, or its
+ * session is closed. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 /* The first mutation's key, else the first read's, else the first condition's. */
 static int home_of(const struct txn_mini *m, struct slice *home)

@@ -2,7 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 struct pinned_read {
 	const struct kv_pinned *p;

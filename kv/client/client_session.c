@@ -7,7 +7,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define FIELD_OPENED ((struct txn_field){.offset = 8, .width = 8})
 #define LEAVE_NS     (2 * NS_PER_S) /* a clean end waits so long for a cluster that is away */

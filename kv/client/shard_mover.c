@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "base/u64.h"
 #include "kv/client/client_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define CALL_NS	      (2 * NS_PER_S)
 #define GIVE_UP_NS    (20 * NS_PER_S) /* without progress; the source's journal grows meanwhile */

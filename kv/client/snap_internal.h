@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
 #include "kv/snapshots.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define SNAP_SCHEDULED_MAX 1000u /* hourly and daily ones together */
 #define SNAP_RECORDS_MAX   4000u /* with those, and with what a rescue leaves */

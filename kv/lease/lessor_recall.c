@@ -1,7 +1,7 @@
 /* A command arrives: its objects are barred, and their holders forget what it may write. */
 #include "base/bytes.h"
 #include "kv/lease/lessor_internal.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define CONTEST_SOON_NS	 (50 * NS_PER_MS) /* a grant that is recalled sooner was not worth it */
 #define CONTEST_AGAIN_NS (1 * NS_PER_S)	  /* a contest so soon after the last is twice as long */

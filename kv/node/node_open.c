@@ -5,7 +5,7 @@
 #include "base/failpoint.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/meta_request.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define FIRST_LOOK_NS (500 * NS_PER_MS) /* at the new record: its patience may be the shortest */
 

@@ -3,7 +3,7 @@
 #define PAXFS_KV_NODE_WIRE_H
 
 #include "kv/layout.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 /* What the receiver of a HELLO acknowledged to its sender, of one group: in earlier boots, and in the
  * boot that the sender knew last. */

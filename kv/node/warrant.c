@@ -3,7 +3,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "kv/layout.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 struct hearing {
 	const struct kv_access *access;

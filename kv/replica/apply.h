@@ -11,7 +11,7 @@
 #include "kv/layout.h"
 #include "kv/roster/roster.h"
 #include "kv/work.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 enum kv_job_kind {
 	KV_JOB_ENTRY,	 /* entry: a chosen one, the next in order; flag -> facts of what it wrote */

@@ -3,7 +3,7 @@
 #ifndef PAXFS_KV_APPLY_SURVEY_H
 #define PAXFS_KV_APPLY_SURVEY_H
 
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 /* Appends to @facts. Keys that a waiting or prepared transaction may write, and those that cannot
  * be read, are to be forgotten. @of_client: names bring their inodes along, and the size is

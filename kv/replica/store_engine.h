@@ -1,11 +1,11 @@
-/* txn/store.h on one group of the engine, with the group's owned ranges. Belongs to the apply
+/* txn/machine/store.h on one group of the engine, with the group's owned ranges. Belongs to the apply
  * thread. */
 #ifndef PAXFS_KV_STORE_ENGINE_H
 #define PAXFS_KV_STORE_ENGINE_H
 
 #include "kv/engine/engine.h"
 #include "kv/layout.h"
-#include "txn/store.h"
+#include "txn/machine/store.h"
 
 /* In TABLE_STATE: count u64 | {from bytes | to bytes}*, ascending; an empty `to` is "to the end". */
 #define STORE_KEY_RANGES "kv/ranges"

@@ -1,7 +1,7 @@
 /* What each request does to the roster, or why it is refused. */
 #include "base/err.h"
 #include "kv/roster/access_rules.h"
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "kv/roster/steer.h"
 
 struct request {

@@ -1,6 +1,6 @@
 /* Requests that change the shard map. Each may be repeated, and finds its work done then. */
 #include "base/err.h"
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "kv/roster/steer.h"
 
 struct request {

@@ -1,5 +1,5 @@
 /* A group's way to other members, or to another leader. roster.h has the states. */
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "kv/roster/steward_internal.h"
 
 #define CLOSE_NS    (200 * NS_PER_MS) /* a replica that lags no more is close to the end */

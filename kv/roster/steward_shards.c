@@ -1,7 +1,7 @@
 /* The steward's part in moves of shards. The source's leader drives them (docs/internals/shards.md). */
 #include "base/failpoint.h"
 #include "base/u64.h"
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "kv/roster/steward_internal.h"
 
 #define HOLD_NS	    (FAILPOINT_TUNE("PAXFS_HOLD_MS", 300000) * NS_PER_MS)

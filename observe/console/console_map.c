@@ -1,6 +1,6 @@
 /* A census as the page needs it: nodes, groups with the role of each copy, shards, and the balancer. */
 #include "base/err.h"
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "observe/console/console_internal.h"
 #include "observe/health/census_shards.h"
 #include "observe/recording/calls.h"

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "observe/health/census_shards.h"
 #include "observe/health/status_size.h"
 

@@ -1,6 +1,6 @@
 #include "observe/health/census_shards.h"
 
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "observe/health/status_size.h"
 
 #define BUSY_LOAD 10u /* calls a second; with fewer, the size decides a cut */

@@ -4,7 +4,7 @@
 #define PAXFS_TESTS_FUZZ_FUZZ_TXN_H
 
 #include "tests/fuzz/fuzz.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define FUZZ_TXN_FOREIGN 1000u /* keys with this place or above belong to other groups */
 

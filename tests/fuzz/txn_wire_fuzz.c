@@ -1,7 +1,7 @@
 /* Wire forms of txn/: commands, messages between groups, parts. Byte 0 picks one. Beside the round trip:
  * what clients may send (tsm_request_check) are commands that decode. */
 #include "tests/fuzz/fuzz.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 static void encode_request(const struct command *c, struct buf *out)
 {

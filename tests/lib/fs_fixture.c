@@ -8,7 +8,7 @@
 #include "fs/fs_internal.h"
 #include "kv/layout.h"
 #include "tests/lib/check.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 struct env_timer_box {
 	struct env_timer *t;

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/check.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define HANG_NS (3600 * NS_PER_S)
 

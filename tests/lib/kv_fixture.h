@@ -16,7 +16,7 @@
 #include "kv/wire.h"
 #include "net/guard.h"
 #include "net/net.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define KVF_NODES_MAX	7u
 #define KVF_DEADLINE_NS (20 * NS_PER_S) /* nothing here takes longer, unless it hangs */

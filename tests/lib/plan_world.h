@@ -2,7 +2,7 @@
 #ifndef PAXFS_TESTS_LIB_PLAN_WORLD_H
 #define PAXFS_TESTS_LIB_PLAN_WORLD_H
 
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 
 #define PW_GIB	      (1ull << 30)
 #define PW_DISK_BYTES (1000 * PW_GIB)

@@ -19,7 +19,7 @@
 #include "base/list.h"
 #include "tests/lib/check.h"
 #include "tests/lib/txn_store_mem.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 #include "txn/txn.h"
 
 #define TXF_GROUPS_MAX	 8u

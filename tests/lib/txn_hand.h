@@ -10,7 +10,7 @@
 
 #include "tests/lib/check.h"
 #include "tests/lib/txn_fixture.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define TXH_OUTS_MAX 512u
 

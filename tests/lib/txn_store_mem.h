@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#include "txn/store.h"
+#include "txn/machine/store.h"
 
 struct txn_mem;
 

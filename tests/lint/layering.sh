@@ -16,16 +16,18 @@ declare -A may=(
 	[net]='^(base|net)/'
 	[wal]='^(base|wal)/'
 	[consensus]='^(base|consensus)/'
-	[txn]='^(base|txn)/'
+	[txn]='^base/|^txn/[^/]*$'
+	[txn/machine]='^(base|txn)/'
 	[kv]='^(base/|txn/txn\.h$|kv/[^/]*$)'
 	[kv/access]='^base/|^net/(key|guard)\.h$|^kv/(access/)?[^/]*$'
-	[kv/roster]='^base/|^kv/(roster/|access/)?[^/]*$'
+	[kv/roster]='^base/|^kv/(roster/|access/)?[^/]*$|^kv/roster/plan/plan\.h$'
+	[kv/roster/plan]='^base/|^kv/(roster/(plan/)?|access/)?[^/]*$'
 	[kv/client]='^(base|net|txn)/|^kv/(client/|access/)?[^/]*$'
 	[kv/engine]='^(base|kv/engine)/'
 	[kv/lease]='^(base|txn)/|^kv/(lease/)?[^/]*$'
 	[kv/replica]='^(base|consensus|txn)/|^wal/wal\.h$|^kv/(replica/|roster/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
 	[kv/node]='^(base|net|wal|consensus|txn)/|^kv/(node/|replica/|roster/|access/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
-	[fs]='^(base/|fs/|kv/(kv|layout)\.h$|txn/(txn|overlay)\.h$)'
+	[fs]='^(base/|fs/|kv/(kv|layout)\.h$|txn/(txn|machine/overlay)\.h$)'
 	[admin]='^(base|admin)/|^fs/fs\.h$|^kv/([^/]*|(access|roster)/.*|client/trust\.h)$'
 	[serve]='^(base/|serve/|net/(net|guard)\.h$|fs/file_call\.h$|kv/([^/]*|access/access\.h|node/node\.h)$)'
 	[observe]='^(base|net|kv)/|^observe/[^/]*$'
@@ -79,7 +81,8 @@ check_own() {
 
 	[ -n "${may[$folder]:-}" ] || folder=${folder%%/*}
 	if [[ $header == *_internal.h && ${header%/*} != "${file%/*}" && $file != tests/* ]]; then
-		[[ $file == fs/* && $header == fs/* ]] || problem "$where: \"$header\" is internal to its folder"
+		[[ ${file%%/*} == @(fs|mount) && ${file%%/*} == "${header%%/*}" ]] ||
+			problem "$where: \"$header\" is internal to its folder"
 	fi
 	[ -f "$header" ] || problem "$where: \"$header\" is not a file of this tree (folder/file.h)"
 	[ -z "${excepted[$file $header]:-}" ] || return 0

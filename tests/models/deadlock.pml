@@ -1,4 +1,4 @@
-/* Lock queues and edge-chasing probes by way of coordinators (txn/tsm_locks.c, tsm_queue.c,
+/* Lock queues and edge-chasing probes by way of coordinators (txn/machine/tsm_locks.c, tsm_queue.c,
  * tsm_deadlock.c).
  *
  * Transactions 0 .. T-1, the larger the younger. Keys 0 and 1 are of group 0, keys 2 and 3 of group 1.

@@ -2,7 +2,7 @@
  * the call says so (ERR_NOMEM: the driver ends the process, which goes on from its log), or the process
  * ends itself, or it does not matter: then all replicas are equal and every client gets its answer.
  *
- * Linked with --wrap for the calls of txn/tsm.h: whatever drives a machine comes by here. */
+ * Linked with --wrap for the calls of txn/machine/tsm.h: whatever drives a machine comes by here. */
 #include <stdio.h>
 #include <stdlib.h>
 

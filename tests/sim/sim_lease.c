@@ -14,7 +14,7 @@
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_moments.h"
 #include "tests/sim/sim_places.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define HOLDERS_MAX 8u
 

@@ -5,7 +5,7 @@
 #include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_fs.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define LONG_NS (100 * NS_PER_MS)
 

@@ -8,7 +8,7 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/workloads/sim_snaps.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 struct record {
 	UT_hash_handle hh;

@@ -12,7 +12,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/world/sim_disk.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define HOT_PLACES 64u
 #define END_MAX_NS (240 * NS_PER_S)

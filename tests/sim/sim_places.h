@@ -4,7 +4,7 @@
 #define PAXFS_TESTS_SIM_SIM_PLACES_H
 
 #include "kv/roster/roster.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 struct engine_group;
 

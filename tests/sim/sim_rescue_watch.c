@@ -9,7 +9,7 @@
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/world/sim_disk.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 struct chosen { /* by a majority; the epoch tells the histories apart */
 	uint64_t key[3];

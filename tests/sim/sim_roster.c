@@ -4,7 +4,7 @@
 
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_epoch.h"
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "kv/roster/steward_internal.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_traps.h"

@@ -1,5 +1,5 @@
 /* Checked here:
- *  - consensus/invariants.c after each step of a core, txn/tsm_audit.c after each entry;
+ *  - consensus/invariants.c after each step of a core, txn/machine/tsm_audit.c after each entry;
  *  - agreement: all replicas of a group are given the same entry for a slot;
  *  - all replicas come to the same state: the engine's batch of a slot is the same bytes everywhere;
  *  - at most one replica of a group holds a valid lease at any moment;
@@ -24,7 +24,7 @@
 #include "tests/sim/sim_places.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define CORES_MAX 512u
 #define LATE_NS	  (5 * NS_PER_S)

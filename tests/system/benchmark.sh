@@ -7,7 +7,7 @@ BENCH=$(dirname "$0")/../../bench
 
 # COLD=0 leaves the page cache to the tests that run beside this one.
 bench() { # bench SECTION...
-	BUILD=$(realpath -m "$PROG/../..") WORK=$T OUT=$T/out SCALE=0.01 COLD=0 DATA_GROUPS=2 "$BENCH/run.sh" "$@"
+	BUILD=$(realpath -m "$PROG/../../..") WORK=$T OUT=$T/out SCALE=0.01 COLD=0 DATA_GROUPS=2 "$BENCH/run.sh" "$@"
 }
 
 left_nothing() {

@@ -63,7 +63,7 @@ if part deps 'apt-get update -q; ./deps.sh build
 		apt-get install -qy --no-install-recommends libcunit1-dev dpkg-dev acl attr faketime iproute2 jq procps sqlite3
 		apt-get install --simulate --no-install-recommends $(./deps.sh --check 2>&1 | sed "s/.*: //") >/dev/null' &&
 	part build 'make -sk -j$JOBS OPT=-O2 all helpers tests >/dev/null'; then
-	system='PAXFS=$PWD/build/paxfs PROG=$PWD/build/tests/system timeout --foreground -k 60 600 bash tests/system'
+	system='PAXFS=$PWD/build/paxfs PROG=$PWD/build/tests/system/programs timeout --foreground -k 60 600 bash tests/system'
 	part unit 'make -s OPT=-O2 test-unit'
 	part closed "$system/closed.sh"
 	part mounts "DOOR=closed $system/two_mounts.sh"

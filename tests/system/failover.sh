@@ -10,7 +10,7 @@ if [ -z "${PAXFS_NETNS:-}" ]; then
 fi
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
-FP=${BUILD_FP:-${PROG%/tests/system}-fp}
+FP=${BUILD_FP:-${PROG%/tests/system/programs}-fp}
 case $FP in /*) ;; *) FP=$(cd "$(dirname "$0")/../.." && pwd)/$FP ;; esac
 PAXFS=$FP/paxfs
 KILLS=${FAILOVER_KILLS:-5}
@@ -66,7 +66,7 @@ ask() { # sets `answer`
 }
 load_start() {
 	local line
-	coproc LOAD { exec "$FP/tests/system/fp_load" "$EP" calm 2>"$T/load.err"; }
+	coproc LOAD { exec "$FP/tests/system/programs/fp_load" "$EP" calm 2>"$T/load.err"; }
 	read -r -t 30 line <&"${LOAD[0]}" && [ "$line" = ready ]
 }
 some_leader() { # of a data group picked afresh: sets `node`

@@ -1,13 +1,13 @@
 # The failpoint build: the same sources with -DPAXFS_FAILPOINTS (base/failpoint.h), in a directory of its own.
-FP_LOAD_OBJ := $(BUILD)/tests/system/fp_load_work.o $(BUILD)/tests/system/fp_load_checks.o
-$(BUILD)/tests/system/fp_load: $(FP_LOAD_OBJ)
+FP_LOAD_OBJ := $(BUILD)/tests/system/programs/fp_load_work.o $(BUILD)/tests/system/programs/fp_load_checks.o
+$(BUILD)/tests/system/programs/fp_load: $(FP_LOAD_OBJ)
 
 BUILD_FP ?= $(BUILD)-fp
 
 .PHONY: failpoints-build failpoints-compile failpoints failover kill-rounds
 failpoints-build: ## Build paxfs with failpoints, in build-fp/
 	@$(MAKE) --no-print-directory BUILD=$(BUILD_FP) OPT="$(OPT) -DPAXFS_FAILPOINTS" \
-		$(BUILD_FP)/paxfs $(BUILD_FP)/tests/system/fp_load $(BUILD_FP)/tests/system/fp_list
+		$(BUILD_FP)/paxfs $(BUILD_FP)/tests/system/programs/fp_load $(BUILD_FP)/tests/system/programs/fp_list
 
 # What differs between the two builds.
 failpoints-compile: ## Compile the files that have failpoints, with them

@@ -5,7 +5,7 @@
 # SEED picks the few that a run takes (POINTS_MAX, 20); ALL=1 takes all; POINTS="name name" these.
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
-FP=${BUILD_FP:-${PROG%/tests/system}-fp}
+FP=${BUILD_FP:-${PROG%/tests/system/programs}-fp}
 case $FP in /*) ;; *) FP=$(cd "$(dirname "$0")/../.." && pwd)/$FP ;; esac
 SRC=$(cd "$(dirname "$0")/../.." && pwd)
 PAXFS=$FP/paxfs
@@ -25,7 +25,7 @@ pause() { read -r -t "$1" <> <(:) || true; } # between two looks
 # ---- the load: one process for all points ----
 
 load_start() {
-	coproc LOAD { exec "$FP/tests/system/fp_load" "$(store_endpoints)" 2>"$T/load.err"; }
+	coproc LOAD { exec "$FP/tests/system/programs/fp_load" "$(store_endpoints)" 2>"$T/load.err"; }
 	local line
 	read -r -t 30 line <&"${LOAD[0]}" || { cat "$T/load.err"; die "no load"; return 1; }
 	[ "$line" = ready ] || die "load: $line"
@@ -228,7 +228,7 @@ hit_point() { # hit_point POINT ROLE TRIGGER: prints a line of the table
 
 # ---- tests ----
 
-list() { "$FP/tests/system/fp_list"; }
+list() { "$FP/tests/system/programs/fp_list"; }
 
 # What is in the list is in the code, too (the reverse does not compile).
 test_list_and_code_agree() {

@@ -2,12 +2,12 @@
 # Sourced after elastic_lib.sh: nodes of the failpoint build, which are started again when they have died.
 # The caller lists their ids in `alive`.
 alive=()
-FP=$(cd "$SOURCES" && realpath "${BUILD_FP:-${PROG%/tests/system}-fp}")
+FP=$(cd "$SOURCES" && realpath "${BUILD_FP:-${PROG%/tests/system/programs}-fp}")
 PAXFS=$FP/paxfs
 export PAXFS_FAILPOINT_DIR=$T/fp
 mkdir -p "$T/fp" "$T/data"
 
-points() { "$FP/tests/system/fp_list" | awk -F'\t' -v t="$1" '$3 == t {print $1}'; }
+points() { "$FP/tests/system/programs/fp_list" | awk -F'\t' -v t="$1" '$3 == t {print $1}'; }
 deaths() { cat "$T"/fp/*.fired 2>/dev/null | grep -o "$1" | wc -l; }
 launch() { # launch N OPTION...
 	"$PAXFS" node --data "$T/data/n$1" --listen "$(at "$1")" --token-file "$T/token.$1" \

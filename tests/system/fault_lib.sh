@@ -9,8 +9,8 @@ FAULTIO=$PROG/faultio.so
 export CLEANUP=fault_cleanup
 NODES=${NODES:-3}
 NODE_OPTIONS=() # more options of `paxfs node`
-CHECK=${PROG%/system}/check
-BUILD_LOGS=${PROG%/tests/system}/test-logs/histories
+CHECK=${PROG%/system/programs}/check
+BUILD_LOGS=${PROG%/tests/system/programs}/test-logs/histories
 
 # Kept across the subshells of tests: files, no variables.
 remember() { echo "$2" >"$T/pid.$1"; }

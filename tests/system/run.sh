@@ -23,9 +23,9 @@ for tool in sqlite3 jq git setfattr getfattr setfacl setcap rsync gcc make curl 
 	command -v "$tool" >/dev/null || cannot "$tool is missing: run ./deps.sh"
 done
 
-export PROG=$BUILD/tests/system
+export PROG=$BUILD/tests/system/programs
 for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch badframes histload faultproxy \
-	aioburst pagerace pathswap diverge faultio.so latejobs.so ../check/histcheck; do
+	aioburst pagerace pathswap diverge faultio.so latejobs.so ../../check/histcheck; do
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Snapshots below the control directory, and -o snapshot (mount/README.md, "Snapshots").
+# Snapshots below the control directory, and -o snapshot (mount/views/README.md, "Snapshots").
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 

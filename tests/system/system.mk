@@ -1,5 +1,5 @@
 # A library to be preloaded is built as one; no sanitizer in it, for it must come before theirs.
-PRELOADED := $(BUILD)/tests/system/faultio.so $(BUILD)/tests/system/latejobs.so
+PRELOADED := $(BUILD)/tests/system/programs/faultio.so $(BUILD)/tests/system/programs/latejobs.so
 $(PRELOADED): $(BUILD)/%.so: %.c
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
@@ -7,15 +7,15 @@ $(PRELOADED): $(BUILD)/%.so: %.c
 helpers: $(PRELOADED)
 
 # histload records with the code that the checkers read with.
-HISTLOAD_OBJ := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/histload_[!m]*.c) tests/lib/txn_interactive.c \
+HISTLOAD_OBJ := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/histload_[!m]*.c) tests/lib/txn_interactive.c \
 	$(filter-out %_main.c %_test.c,$(wildcard tests/check/history*.c)))
-$(BUILD)/tests/system/histload: $(HISTLOAD_OBJ)
+$(BUILD)/tests/system/programs/histload: $(HISTLOAD_OBJ)
 
-$(BUILD)/tests/system/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/pagerace_*.c))
+$(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/pagerace_*.c))
 
 .PHONY: huge
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)
-	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system tests/system/huge.sh
+	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system/programs tests/system/huge.sh
 
 .PHONY: txn-huge
 txn-huge: all helpers ## Transactions of 100,000 files and 10 GB; 12 kills of each kind in others (as root)

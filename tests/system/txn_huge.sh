@@ -15,7 +15,7 @@ at_most() { [ "$2" -le "$3" ] || die "$1: $2, at most $3"; } # at_most WHAT VALU
 
 write_while() { # write_while PID DIR: prints the longest pause of each second
 	while ! gone "$1"; do
-		"$PROG/../../bench/stall" "$(mktemp -d "$2/others.XXXXXX")" 1 | awk '$1 == "longest_stall" { print int($2) }'
+		"$PROG/../../../bench/stall" "$(mktemp -d "$2/others.XXXXXX")" 1 | awk '$1 == "longest_stall" { print int($2) }'
 	done
 }
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Views on real mounts, through the control file (mount/README.md, "Views").
+# Views on real mounts, through the control file (mount/views/README.md, "Views").
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 # shellcheck source=tests/system/player_lib.sh

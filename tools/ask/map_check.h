@@ -5,7 +5,7 @@
 #define PAXFS_TOOLS_ASK_MAP_CHECK_H
 
 #include "tools/ask/census.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 typedef void map_fault_fn(void *ctx, uint32_t group, const char *text); /* borrows @text */
 

@@ -1,7 +1,7 @@
 /* `paxfs balance`: the planner's next steps, and its two settings. */
 #include <stdio.h>
 
-#include "kv/roster/plan.h"
+#include "kv/roster/plan/plan.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"

@@ -11,7 +11,7 @@
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define LEASE_NS (250 * NS_PER_MS)
 

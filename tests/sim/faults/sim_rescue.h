@@ -6,7 +6,7 @@
 #include "consensus/paxos.h"
 #include "kv/roster/rescue.h"
 #include "tests/sim/sim_cluster.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define SIM_RESCUE_MACHINE (SIM_CLIENT_MACHINE + 12u) /* the operator's */
 

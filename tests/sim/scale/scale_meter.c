@@ -5,7 +5,7 @@
 #include "kv/replica/apply.h"
 #include "net/frame.h"
 #include "tests/sim/scale/scale.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define SLICE_US     1500.0
 #define THREAD_SLOTS 1021u

@@ -21,8 +21,8 @@
 #include "tests/sim/workloads/sim_fs_locks.h"
 #include "tests/sim/workloads/sim_views.h"
 #include "txn/reply_codec.h"
-#include "txn/tsm.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm.h"
+#include "txn/machine/tsm_internal.h"
 
 #define FIRST_MACHINE  (SIM_CLIENT_MACHINE + 4u)
 #define LAST_MACHINE   (SIM_MACHINES_MAX - 2u)

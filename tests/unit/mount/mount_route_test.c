@@ -1,7 +1,7 @@
 /* Which tree a request is for, and the node ids of views. */
 #include <errno.h>
 
-#include "mount/mount_views.h"
+#include "mount/views/mount_views.h"
 #include "tests/lib/check.h"
 
 static const struct mount_options options;

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/txn_fixture.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define MUTATIONS 200u /* of each */
 

@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "tests/lib/check.h"
 #include "txn/mini_codec.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 #include "txn/txn.h"
 
 static struct txn_mini m;

@@ -3,7 +3,7 @@
 #include "kv/layout.h"
 #include "kv/node/warrant.h"
 #include "tests/lib/check.h"
-#include "txn/tsm.h"
+#include "txn/machine/tsm.h"
 
 #define GROUPS	3u
 #define ADOPTED 41u

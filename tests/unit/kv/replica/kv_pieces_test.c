@@ -2,7 +2,7 @@
 #include "base/err.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_replica_fixture.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define KEEPER 5u
 

@@ -5,7 +5,7 @@
 #include "base/random.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_replica_fixture.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define BOUND_NS NS_PER_S
 #define FRESH_NS (300 * NS_PER_MS) /* enough for a proof */

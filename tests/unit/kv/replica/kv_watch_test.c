@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_replica_fixture.h"
-#include "txn/tsm_internal.h"
+#include "txn/machine/tsm_internal.h"
 
 #define CLIENT	    9u
 #define OTHER_GROUP 2u

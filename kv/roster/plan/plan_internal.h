@@ -1,0 +1,138 @@
+/* The planner's picture of a cluster. balancing.md has the rules, and why they come to rest.
+ */
+#ifndef PAXFS_KV_PLAN_INTERNAL_H
+#define PAXFS_KV_PLAN_INTERNAL_H
+
+#include "kv/roster/plan/plan.h"
+
+#define PLAN_TRANSFERS_MAX                                                                         \
+	2u /* a node that sends or receives so many snapshots begins no other                      \
+	    */
+
+#define PLAN_NOISE	1.5  /* 1.2 / 0.8: each measured load or size may be off by a fifth */
+#define PLAN_RELIEF_MIN 0.05 /* of a load or size: less is not worth a step */
+#define PLAN_MIB	1048576.0
+
+enum plan_measure { PLAN_LOAD, PLAN_BYTES, PLAN_MEASURES };
+
+enum plan_health {		 /* of a member, from best to worst */
+		   PLAN_FIT,	 /* it may become leader */
+		   PLAN_YOUNG,	 /* its node has just started */
+		   PLAN_BEHIND,	 /* it votes, but does not keep up */
+		   PLAN_SILENT,	 /* it may come back */
+		   PLAN_LEAVING, /* it votes, but has to go */
+		   PLAN_LOST,	 /* it does not vote, and has to go */
+};
+
+struct plan_node {
+	uint32_t id;
+	enum kv_node_state state;
+	bool usable;	/* active, answering and not fenced */
+	uint32_t label; /* equal for equal labels; unique for a node without one */
+	double weight;
+	uint32_t transfers;
+	double room; /* bytes above the margin, after the moves under way */
+
+	/* counted by plan__tally() */
+	uint32_t replicas; /* after the moves under way */
+	bool has_meta;
+	uint32_t leads;	   /* calm data groups */
+	uint32_t may_lead; /* other data groups of which it is a member */
+	double load;	   /* calls a second to the groups that it leads */
+};
+
+struct plan_group {
+	uint32_t id;
+	struct kv_members members; /* after the move under way */
+	enum plan_health health[GROUP_REPLICAS_MAX];
+	uint32_t leader; /* 0: none */
+	uint32_t wish;	 /* the leader that an operator chose */
+	bool pinned;
+	bool calm; /* steady, with a leader, and not resting: it may take a step */
+	uint64_t bytes;
+	double load;
+
+	/* of data groups; as in the roster and the leader's report */
+	bool drains, held, fills, shunned, hot, stable;
+	bool measured;		   /* its leader knows the load of each of its shards */
+	bool trades;		   /* a shard moves from or to it */
+	uint32_t span, shards;	   /* its places, and its shards */
+	double has[PLAN_MEASURES]; /* their sums */
+};
+
+struct plan_shard {
+	uint32_t from, to;
+	uint32_t group; /* after the move under way */
+	double has[PLAN_MEASURES];
+	struct kv_median median[PLAN_MEASURES];
+};
+
+struct plan {
+	const struct kv_roster *roster;
+	const struct kv_survey *survey;
+	struct plan_node *nodes, *nodes_end;
+	struct plan_group *groups, *groups_end;
+	struct plan_shard *shards, *shards_end;
+	uint32_t share;			   /* the mean span of the groups that do not drain */
+	double mean_load;		   /* likewise */
+	struct plan_node *node[NODES_MAX]; /* by id */
+	bool silence;			   /* an active node does not answer */
+	uint32_t dead;			   /* the dead node that moves under way replace; or 0 */
+};
+
+/* plan_picture.c. The picture borrows @r and @s. */
+struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s);
+void plan__free(struct plan *p);
+void plan__tally(struct plan *p);
+void plan__skip_waits(
+	struct plan *p); /* as if moves, rests and young nodes' first seconds were over */
+void plan__set_members(struct plan *p, struct plan_group *g, const struct kv_members *to);
+enum plan_health plan__health(const struct plan_group *g,
+			      uint32_t node); /* FIT if it is no member */
+bool plan__votes(enum plan_health h);
+double plan__room_needed(double bytes);
+uint32_t plan__group_count(const struct plan *p);
+const char *plan__trouble(const struct plan *p, uint32_t node); /* why its replica has to go */
+
+/* plan_map.c */
+void plan__draw_map(struct plan *p);
+void plan__change_map(struct plan *p, const struct kv_step *step); /* moves p->groups, p->shards */
+struct plan_shard *plan__shard_at(const struct plan *p, uint32_t place);
+struct plan_shard plan__part(const struct plan_shard *s, uint32_t place, bool upper); /* of a split */
+
+/* plan_shards.c: a member of @g that has no room for so many more bytes; 0: none */
+uint32_t plan__lacks_room(const struct plan *p, const struct plan_group *g, double bytes);
+
+/* plan_birth.c. False: too few nodes answer and have room. */
+bool plan__choose_founders(const struct plan *p, struct kv_members *out);
+
+/* plan_place.c */
+bool plan__may_take(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
+bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
+bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
+			double bytes);
+/* How many of @m, bar the one at index @at, have the label of @n. */
+uint32_t plan__clashes(const struct plan *p, const struct kv_members *m, uint32_t at,
+		       const struct plan_node *n);
+double
+plan__fullness(const struct plan_node *n); /* by how much its last replica adds to imbalance */
+/* The best new member for index @at of @m, which may be m->count; 0: there is none. */
+uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
+		      uint32_t at);
+/* Fills all of @out but `why`. False: this change cannot begin now. */
+bool plan__change(const struct plan *p, const struct plan_group *g, const struct kv_members *to,
+		  struct kv_step *out);
+
+/* The rules, by rank. Each returns whether it has put a step into @out. */
+bool plan__repair_leaders(const struct plan *p, struct kv_step *out);
+bool plan__repair_members(const struct plan *p, struct kv_step *out);
+bool plan__drain_groups(const struct plan *p, struct kv_step *out);
+bool plan__balance_leaders(const struct plan *p, struct kv_step *out);
+bool plan__balance_replicas(const struct plan *p, struct kv_step *out);
+bool plan__balance_shards(const struct plan *p, struct kv_step *out);
+
+/* Sets step->why, and returns true. */
+bool plan__because(struct kv_step *step, const char *fmt, ...)
+	__attribute__((format(printf, 2, 3)));
+
+#endif

@@ -1,0 +1,285 @@
+/* Condenses roster and survey into what the planner's rules ask about. */
+#include <float.h>
+
+#include "base/env.h"
+#include "base/mem.h"
+#include "kv/roster/plan/plan_internal.h"
+
+#define YOUNG_NS	 (10 * NS_PER_S)
+#define BEHIND_NS	 NS_PER_S
+#define BEHIND_SLOTS	 4096u /* wide, because reports differ in age */
+#define MARGIN_PART	 20u   /* of a disk stays free */
+#define MARGIN_BYTES_MAX (4ull << 30)
+#define SIZE_DOUBT	 1.5 /* a group's size is rough, and grows during the copy */
+
+/* ---- nodes ---- */
+
+static uint32_t label_number(const struct kv_roster *r, uint32_t index)
+{
+	const char *label = r->nodes[index].label;
+
+	for (uint32_t i = 0; label[0] && i < index; i++)
+		if (strcmp(r->nodes[i].label, label) == 0)
+			return i;
+	return index;
+}
+
+static double room_of(const struct kv_report *report)
+{
+	uint64_t margin = report->disk_total / MARGIN_PART;
+
+	if (report->disk_total == 0)
+		return DBL_MAX;
+	return (double)report->disk_free -
+	       (double)(margin < MARGIN_BYTES_MAX ? margin : MARGIN_BYTES_MAX);
+}
+
+bool kv_plan_is_full(const struct kv_report *report)
+{
+	return room_of(report) < 0;
+}
+
+static void draw_nodes(struct plan *p)
+{
+	double sum = 0;
+	uint32_t known = 0;
+
+	for (uint32_t i = 0; i < p->roster->node_count; i++) {
+		const struct kv_roster_node *listed = &p->roster->nodes[i];
+		const struct kv_report *report = p->survey->of[listed->id];
+		struct plan_node *n = &p->nodes[i];
+
+		p->node[listed->id] = n;
+		n->id = listed->id;
+		n->state = listed->state;
+		n->label = label_number(p->roster, i);
+		if (!report) {
+			p->silence |= n->state == KV_NODE_ACTIVE;
+			continue;
+		}
+		n->usable = n->state == KV_NODE_ACTIVE && !report->fenced;
+		n->room = room_of(report);
+		n->weight = n->usable ? (double)report->disk_total : 0;
+		sum += n->weight;
+		known += n->weight > 0;
+	}
+	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++)
+		if (n->weight == 0)
+			n->weight = known ? sum / known : 1;
+}
+
+const char *plan__trouble(const struct plan *p, uint32_t node)
+{
+	const struct kv_report *report = p->survey->of[node];
+
+	switch (p->node[node]->state) {
+	case KV_NODE_ACTIVE:
+		return report && report->fenced ? "has lost data" : "has a damaged replica";
+	case KV_NODE_DRAINING:
+		return "is draining";
+	case KV_NODE_DEAD:
+		return "is dead";
+	default:
+		return "is being replaced";
+	}
+}
+
+/* ---- groups ---- */
+
+static bool keeps_up(const struct plan *p, const struct plan_group *g, uint32_t node)
+{
+	const struct kv_group_report *own = kv_survey_replica(p->survey, node, g->id);
+	const struct kv_group_report *lead = kv_survey_replica(p->survey, g->leader, g->id);
+
+	if (node == g->leader)
+		return true;
+	if (!own || !lead || own->epoch != lead->epoch ||
+	    own->applied + BEHIND_SLOTS < lead->commit)
+		return false;
+	for (uint32_t i = 0; i < lead->members.count; i++)
+		if (lead->members.ids[i] == node && lead->silent_ns[i] > BEHIND_NS)
+			return false;
+	return true;
+}
+
+static enum plan_health examine(const struct plan *p, const struct plan_group *g, uint32_t node)
+{
+	const struct kv_report *report = p->survey->of[node];
+	bool active = p->node[node]->state == KV_NODE_ACTIVE;
+	bool learns = !kv_members_have(&p->roster->groups[g->id].members, node);
+
+	if (report && (report->fenced || kv_report_group(report, g->id)->holds == KV_HOLDS_DAMAGED))
+		return PLAN_LOST;
+	if (!report || (!learns && kv_report_group(report, g->id)->holds != KV_HOLDS_STATE))
+		return active ? PLAN_SILENT : PLAN_LOST;
+	if (!active)
+		return PLAN_LEAVING;
+	if (!learns && !keeps_up(p, g, node))
+		return PLAN_BEHIND;
+	return report->uptime_ns < YOUNG_NS ? PLAN_YOUNG : PLAN_FIT;
+}
+
+static void draw_group(struct plan *p, uint32_t id)
+{
+	const struct kv_roster_group *listed = &p->roster->groups[id];
+	struct plan_group *g = &p->groups[id];
+
+	g->id = id;
+	g->members = listed->move == KV_MOVE_COPYING ? listed->target : listed->members;
+	g->leader = kv_survey_leader(p->survey, p->roster, id);
+	g->wish = listed->leader;
+	g->pinned = listed->pinned;
+	g->calm = listed->move == KV_MOVE_STEADY && g->leader && !p->survey->rests[id];
+	for (uint32_t i = 0; i < listed->members.count; i++) {
+		const struct kv_group_report *x =
+			kv_survey_replica(p->survey, listed->members.ids[i], id);
+
+		if (!x)
+			continue;
+		g->bytes = x->bytes > g->bytes ? x->bytes : g->bytes;
+		g->load += (double)x->load;
+	}
+	for (uint32_t i = 0; i < g->members.count; i++)
+		g->health[i] = examine(p, g, g->members.ids[i]);
+}
+
+static void draw_transfers(struct plan *p, const struct plan_group *g)
+{
+	const struct kv_roster_group *listed = &p->roster->groups[g->id];
+
+	for (uint32_t i = 0; i < listed->target.count; i++) {
+		struct plan_node *n = p->node[listed->target.ids[i]];
+
+		if (kv_members_have(&listed->members, n->id))
+			continue;
+		n->room -= (double)g->bytes;
+		n->transfers++;
+		if (g->leader)
+			p->node[g->leader]->transfers++;
+	}
+	for (uint32_t i = 0; g->leader && i < listed->members.count; i++) {
+		uint32_t id = listed->members.ids[i];
+
+		if (p->node[id]->state == KV_NODE_DEAD && !kv_members_have(&g->members, id))
+			p->dead = id;
+	}
+}
+
+enum plan_health plan__health(const struct plan_group *g, uint32_t node)
+{
+	for (uint32_t i = 0; i < g->members.count; i++)
+		if (g->members.ids[i] == node)
+			return g->health[i];
+	return PLAN_FIT;
+}
+
+bool plan__votes(enum plan_health h)
+{
+	return h != PLAN_SILENT && h != PLAN_LOST;
+}
+
+double plan__room_needed(double bytes)
+{
+	return bytes * SIZE_DOUBT;
+}
+
+uint32_t plan__group_count(const struct plan *p)
+{
+	return (uint32_t)(p->groups_end - p->groups);
+}
+
+/* ---- the whole ---- */
+
+void plan__tally(struct plan *p)
+{
+	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
+		n->replicas = n->leads = n->may_lead = 0;
+		n->load = 0;
+		n->has_meta = kv_members_have(&p->groups[0].members, n->id);
+	}
+	for (const struct plan_group *g = p->groups; g < p->groups_end; g++) {
+		for (uint32_t i = 0; i < g->members.count; i++) {
+			p->node[g->members.ids[i]]->replicas++;
+			p->node[g->members.ids[i]]->may_lead += g->id != 0 && !g->calm;
+		}
+		if (g->id != 0 && g->leader) {
+			p->node[g->leader]->leads += g->calm;
+			p->node[g->leader]->load += g->load;
+		}
+	}
+}
+
+struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
+{
+	struct plan *p = mem_must_alloc(sizeof(*p));
+
+	p->roster = r;
+	p->survey = s;
+	p->nodes = mem_must_alloc(sizeof(*p->nodes) * r->node_count);
+	p->nodes_end = p->nodes + r->node_count;
+	p->groups = mem_must_alloc(sizeof(*p->groups) * r->group_count);
+	p->groups_end = p->groups + r->group_count;
+	draw_nodes(p);
+	for (uint32_t id = 0; id < r->group_count; id++) {
+		draw_group(p, id);
+		if (r->groups[id].move == KV_MOVE_COPYING || r->groups[id].move == KV_MOVE_UNDOING)
+			draw_transfers(p, &p->groups[id]);
+	}
+	plan__draw_map(p);
+	plan__tally(p);
+	return p;
+}
+
+void plan__free(struct plan *p)
+{
+	mem_free(p->nodes);
+	mem_free(p->groups);
+	mem_free(p->shards);
+	mem_free(p);
+}
+
+/* ---- looking ahead ---- */
+
+/* A guess: the group chooses the successor of a leader that leaves. */
+static void keep_a_leader(struct plan_group *g)
+{
+	if (!g->leader || kv_members_have(&g->members, g->leader))
+		return;
+	g->leader = 0;
+	for (uint32_t i = 0; !g->leader && i < g->members.count; i++)
+		if (plan__votes(g->health[i]))
+			g->leader = g->members.ids[i];
+}
+
+void plan__skip_waits(struct plan *p)
+{
+	p->dead = 0;
+	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++)
+		n->transfers = 0;
+	for (struct plan_group *g = p->groups; g < p->groups_end; g++) {
+		for (uint32_t i = 0; i < g->members.count; i++)
+			if (g->health[i] == PLAN_YOUNG)
+				g->health[i] = PLAN_FIT;
+		keep_a_leader(g);
+		g->calm = g->leader != 0;
+		g->trades = g->shunned = false;
+	}
+	plan__tally(p);
+}
+
+void plan__set_members(struct plan *p, struct plan_group *g, const struct kv_members *to)
+{
+	const struct plan_group before = *g;
+
+	for (uint32_t i = 0; i < before.members.count; i++) {
+		p->node[before.members.ids[i]]->room += (double)g->bytes;
+		p->node[before.members.ids[i]]->replicas--;
+	}
+	g->members = *to;
+	for (uint32_t i = 0; i < to->count; i++) {
+		p->node[to->ids[i]]->room -= (double)g->bytes;
+		p->node[to->ids[i]]->replicas++;
+		g->health[i] = plan__health(&before, to->ids[i]);
+	}
+	keep_a_leader(g);
+}

@@ -1,0 +1,330 @@
+/* Where replicas go. The imbalance is the sum of replicas^2 / weight over all nodes; it is least
+ * when replicas are proportional to weights. Meta is small and nearly idle: it counts half, and
+ * stays. */
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "base/random.h"
+#include "kv/roster/plan/plan_internal.h"
+
+#define THRESHOLD                                                                                  \
+	1.03 /* disks of nearly one size are equal, and some file systems vary their size */
+#define LOG_BITS 16u
+
+/* ---- measures ---- */
+
+double plan__fullness(const struct plan_node *n)
+{
+	return (2.0 * n->replicas - n->has_meta - 1) / n->weight;
+}
+
+/* By how much one more replica would add to the imbalance. */
+static double price(const struct plan_node *n)
+{
+	return (2.0 * n->replicas - n->has_meta + 1) / n->weight;
+}
+
+/* For 0 < @x < 1. Unlike the C library's, it gives the same bits everywhere. */
+static double minus_log2(double x)
+{
+	double result = 0, bit = 1;
+
+	while (x < 1) {
+		x *= 2;
+		result++;
+	}
+	for (uint32_t i = 0; i < LOG_BITS; i++) {
+		x *= x;
+		bit /= 2;
+		if (x >= 2) {
+			x /= 2;
+			result -= bit;
+		}
+	}
+	return result;
+}
+
+/* Weighted rendezvous hashing (Schindelhauer, Schomaker 2005): the highest score wins. */
+static double score(const struct plan_group *g, const struct plan_node *n)
+{
+	uint64_t state = (uint64_t)g->id << 32 | n->id;
+
+	return n->weight / minus_log2(((double)(splitmix64(&state) >> 32) + 0.5) / 0x1p32);
+}
+
+uint32_t plan__clashes(const struct plan *p, const struct kv_members *m, uint32_t at,
+		       const struct plan_node *n)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < m->count; i++)
+		count += i != at && p->node[m->ids[i]]->label == n->label;
+	return count;
+}
+
+/* ---- new members ---- */
+
+static bool reports(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
+		    enum kv_holding what)
+{
+	const struct kv_report *report = p->survey->of[n->id];
+
+	return report && kv_report_group(report, g->id)->holds == what;
+}
+
+bool plan__may_take(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
+{
+	return n->usable && !kv_members_have(&g->members, n->id) &&
+	       !reports(p, g, n, KV_HOLDS_DAMAGED);
+}
+
+bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
+			double bytes)
+{
+	return n->room >= plan__room_needed(bytes) && !reports(p, g, n, KV_HOLDS_NO_ROOM);
+}
+
+bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
+{
+	return plan__has_room_for(p, g, n, (double)g->bytes);
+}
+
+static bool can_join(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
+		     const struct plan_node *n)
+{
+	return plan__has_room(p, g, n) && plan__may_take(p, g, n) && !kv_members_have(m, n->id);
+}
+
+static bool busy(const struct plan_node *n)
+{
+	return n->transfers >= PLAN_TRANSFERS_MAX;
+}
+
+/* Labels come first. The hash chooses among the nodes that the balancer would leave the replica on.
+ */
+uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
+		      uint32_t at)
+{
+	uint32_t fewest = UINT32_MAX, best = 0;
+	double lowest = 0, highest = 0;
+
+	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
+		uint32_t clashes = plan__clashes(p, m, at, n);
+
+		if ((clashes < fewest || (clashes == fewest && price(n) < lowest)) &&
+		    can_join(p, g, m, n)) {
+			fewest = clashes;
+			lowest = price(n);
+			best = n->id;
+		}
+	}
+	for (const struct plan_node *n = p->nodes; best && n < p->nodes_end; n++) {
+		if (busy(n) || price(n) > lowest * THRESHOLD ||
+		    plan__clashes(p, m, at, n) != fewest)
+			continue;
+		if (score(g, n) > highest && can_join(p, g, m, n)) {
+			highest = score(g, n);
+			best = n->id;
+		}
+	}
+	return best;
+}
+
+bool plan__change(const struct plan *p, const struct plan_group *g, const struct kv_members *to,
+		  struct kv_step *out)
+{
+	uint32_t votes = 0, added = 0;
+
+	if (!g->calm)
+		return false;
+	for (uint32_t i = 0; i < to->count; i++) {
+		votes += plan__votes(plan__health(g, to->ids[i]));
+		if (kv_members_have(&g->members, to->ids[i]))
+			continue;
+		if (busy(p->node[to->ids[i]]) || busy(p->node[g->leader]))
+			return false;
+		added++;
+	}
+	if (votes <= to->count / 2)
+		return false;
+	*out = (struct kv_step){
+		.kind = KV_STEP_MEMBERS, .group = g->id, .members = *to, .bytes = g->bytes * added};
+	return true;
+}
+
+/* ---- balance ---- */
+
+static bool may_spread(const struct plan *p, const struct plan_group *g)
+{
+	bool waits_for_nodes = g->members.count == 1 && p->roster->replicas > 1;
+
+	for (uint32_t i = 0; i < g->members.count; i++)
+		if (g->health[i] >= PLAN_SILENT)
+			return false;
+	return g->leader && !g->pinned && !waits_for_nodes;
+}
+
+struct replica_at { /* a replica that the balancer may move */
+	const struct plan_group *group;
+	const struct plan_node *node;
+	uint32_t at, clashes;
+	double fullness;
+};
+
+static int fullest_first(const void *a, const void *b)
+{
+	const struct replica_at *x = a, *y = b;
+
+	if (x->fullness != y->fullness)
+		return x->fullness > y->fullness ? -1 : 1;
+	if (x->group != y->group)
+		return x->group < y->group ? -1 : 1;
+	return (int)x->at - (int)y->at;
+}
+
+static int cheapest_first(const void *a, const void *b)
+{
+	const struct plan_node *x = a, *y = b;
+
+	if (price(x) != price(y))
+		return price(x) < price(y) ? -1 : 1;
+	return (int)x->id - (int)y->id;
+}
+
+struct market {
+	struct replica_at *offers; /* fullest first */
+	struct plan_node *takers;  /* cheapest first */
+	uint32_t offer_count, taker_count;
+	uint32_t labels[GROUP_REPLICAS_MAX], label_count; /* some different ones of the takers */
+};
+
+static void list_takers(const struct plan *p, struct market *k)
+{
+	k->takers = mem_must_alloc(sizeof(*k->takers) * p->roster->node_count);
+	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
+		uint32_t i = 0;
+
+		if (!n->usable || busy(n) || n->room < 0)
+			continue;
+		k->takers[k->taker_count++] = *n;
+		while (i < k->label_count && k->labels[i] != n->label)
+			i++;
+		if (i == k->label_count && i < GROUP_REPLICAS_MAX)
+			k->labels[k->label_count++] = n->label;
+	}
+	qsort(k->takers, k->taker_count, sizeof(*k->takers), cheapest_first);
+}
+
+/* Saves the search over all nodes in clusters that have fewer labels than replicas. */
+static bool has_better_label(const struct plan *p, const struct market *k,
+			     const struct replica_at *x)
+{
+	for (uint32_t i = 0; x->clashes > 0 && i < k->label_count; i++) {
+		const struct plan_node any = {.label = k->labels[i]};
+
+		if (plan__clashes(p, &x->group->members, x->at, &any) < x->clashes)
+			return true;
+	}
+	return false;
+}
+
+static bool lowers_imbalance(const struct replica_at *x, const struct plan_node *to)
+{
+	return x->fullness > price(to) * THRESHOLD;
+}
+
+static void list_offers(const struct plan *p, struct market *k)
+{
+	k->offers =
+		mem_must_alloc(sizeof(*k->offers) * plan__group_count(p) * GROUP_REPLICAS_MAX);
+	for (const struct plan_group *g = p->groups; k->taker_count > 0 && g < p->groups_end; g++) {
+		if (!may_spread(p, g))
+			continue;
+		for (uint32_t i = 0; i < g->members.count; i++) {
+			const struct plan_node *n = p->node[g->members.ids[i]];
+			struct replica_at x = {g, n, i, plan__clashes(p, &g->members, i, n),
+					       plan__fullness(n)};
+
+			if (n->id != g->wish &&
+			    (lowers_imbalance(&x, k->takers) || has_better_label(p, k, &x)))
+				k->offers[k->offer_count++] = x;
+		}
+	}
+	qsort(k->offers, k->offer_count, sizeof(*k->offers), fullest_first);
+}
+
+static bool move(const struct plan *p, const struct replica_at *x, uint32_t node,
+		 struct kv_step *out)
+{
+	struct kv_members to = x->group->members;
+
+	to.ids[x->at] = node;
+	return !x->group->trades && plan__change(p, x->group, &to, out);
+}
+
+static bool part_labels(const struct plan *p, const struct market *k, struct kv_step *out)
+{
+	for (const struct replica_at *x = k->offers; x < k->offers + k->offer_count; x++) {
+		const struct plan_group *g = x->group;
+		uint32_t to;
+
+		if (!g->calm || busy(p->node[g->leader]) || !has_better_label(p, k, x))
+			continue;
+		to = plan__choose(p, g, &g->members, x->at);
+		if (to && plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
+		    move(p, x, to, out))
+			return plan__because(out, "%u replicas have the label %s", x->clashes + 1,
+					     p->roster->nodes[x->node->label].label);
+	}
+	return false;
+}
+
+/* Only the fullest nodes give, even if @to must wait for them: another one would need a replica
+ * back. */
+static bool fill(const struct plan *p, const struct market *k, const struct plan_node *to,
+		 struct kv_step *out)
+{
+	const struct plan_node *from = NULL;
+	double fullest = 0, highest = -1;
+
+	for (const struct replica_at *x = k->offers; x < k->offers + k->offer_count; x++) {
+		const struct plan_group *g = x->group;
+		double liking;
+
+		if (x->fullness < fullest || !lowers_imbalance(x, to))
+			break;
+		if (plan__clashes(p, &g->members, x->at, to) > x->clashes)
+			continue;
+		if (g->id == 0 || !can_join(p, g, &g->members, to))
+			continue;
+		fullest = x->fullness;
+		if (!g->calm || busy(p->node[g->leader]))
+			continue;
+		liking = score(g, to) / score(g, x->node);
+		if (liking > highest && move(p, x, to->id, out)) {
+			highest = liking;
+			from = x->node;
+		}
+	}
+	return from &&
+	       plan__because(out, "node %u holds %u of the replicas, node %u holds %u%s", from->id,
+			     from->replicas, to->id, to->replicas,
+			     to->weight > from->weight * THRESHOLD ? " on a larger disk" : "");
+}
+
+bool plan__balance_replicas(const struct plan *p, struct kv_step *out)
+{
+	struct market k = {0};
+	bool found;
+
+	if (p->silence)
+		return false;
+	list_takers(p, &k);
+	list_offers(p, &k);
+	found = part_labels(p, &k, out);
+	for (uint32_t i = 0; !found && i < k.taker_count; i++)
+		found = fill(p, &k, &k.takers[i], out);
+	mem_free(k.takers);
+	mem_free(k.offers);
+	return found;
+}

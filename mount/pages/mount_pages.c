@@ -1,0 +1,346 @@
+/* What this mount knows about an open file: who uses its pages, which transfers run, and whether an
+ * answer with attributes has to wait for a refresh. */
+#include "mount/pages/mount_pages.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/u64.h"
+
+#define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
+
+struct mount_waiter {
+	struct fiber *fiber;
+	LIST_ENTRY(mount_waiter) link;
+};
+
+void mount__pages_wait(struct mount_pages *p)
+{
+	struct mount_waiter w = {.fiber = fiber_self()};
+
+	LIST_INSERT_HEAD(&p->waiters, &w, link);
+	fiber_park();
+	LIST_REMOVE(&w, link);
+}
+
+void mount__pages_wake(struct mount_pages *p)
+{
+	struct mount_waiter *w;
+
+	LIST_FOREACH(w, &p->waiters, link)
+	fiber_wake(w->fiber);
+}
+
+/* ---- transfers ---- */
+
+static bool overlap(const struct mount_transfer *a, const struct mount_transfer *b)
+{
+	return a->range.from < b->range.to && b->range.from < a->range.to;
+}
+
+int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t)
+{
+	const struct mount_transfer *before;
+
+	TAILQ_INSERT_TAIL(&p->transfers, t, link);
+	p->writes += t->writes;
+	if (t->writes)
+		mount__pages_wake(p); /* the keeper stops waiting */
+	before = TAILQ_FIRST(&p->transfers);
+	while (before != t) {
+		if (!overlap(before, t) || (!before->writes && !t->writes)) {
+			before = TAILQ_NEXT(before, link);
+			continue;
+		}
+		if (fiber_interrupted())
+			return ERR_INTERRUPTED;
+		mount__pages_wait(p);
+		before = TAILQ_FIRST(&p->transfers);
+	}
+	return 0;
+}
+
+void mount__transfer_end(struct mount_pages *p, struct mount_transfer *t)
+{
+	TAILQ_REMOVE(&p->transfers, t, link);
+	p->writes -= t->writes;
+	mount__pages_wake(p);
+}
+
+bool mount__transfer_crossed(const struct mount_transfer *t)
+{
+	for (const struct mount_transfer *x = TAILQ_NEXT(t, link); x; x = TAILQ_NEXT(x, link))
+		if (x->buffered && overlap(x, t))
+			return true;
+	return false;
+}
+
+/* ---- the kernel's size, and answers ---- */
+
+struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino)
+{
+	const struct mount_inode *e = mount__inode_find(mt->inodes, ino);
+
+	return e ? e->pages : NULL;
+}
+
+void mount__pages_changed(struct mount_pages *p, uint64_t end)
+{
+	p->changed = ++p->mount->pages.changes;
+	p->inode->size_max = u64_max(p->inode->size_max, end);
+	mount__keep_written(p);
+}
+
+bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a)
+{
+	return a->mode == e->mode && a->uid == e->uid && a->gid == e->gid;
+}
+
+static void note_mode(struct mount_inode *e, const struct fs_attr *a)
+{
+	e->mode = a->mode;
+	e->uid = a->uid;
+	e->gid = a->gid;
+}
+
+static void imposed_ends(struct env_timer *t)
+{
+	struct mount_pages *p = container_of(t, struct mount_pages, imposed);
+
+	if (p->readers > 0)
+		(void)mount__refresh_ask(p);
+}
+
+/* The caller's thread sets this size when it runs again, and may undo a refresh with it. */
+static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
+{
+	struct mount_pages *p = e->pages;
+	struct env *env;
+
+	e->size_min = e->size_max = size;
+	if (!p)
+		return;
+	env = loop_env(p->mount->loop);
+	env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
+	mount__size_note_thread(p, -fuse_req_ctx(req)->pid);
+	p->resizes++;
+	mount__pages_changed(p, size);
+}
+
+void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates)
+{
+	struct mount *mt = fuse_req_userdata(req);
+	bool refreshed = !truncates && mount__pages_refresh(mt, a->ino) == 0;
+	struct mount_inode *e;
+
+	if (truncates)
+		mount__size_cut(mt, a->ino, a->size);
+	e = mount__inode_find(mt->inodes, a->ino);
+	if (!e || !S_ISREG(a->mode))
+		return;
+	if (refreshed && e->pages && e->pages->readers > 0 && e->size_min == e->size_max)
+		a->size = e->size_min;
+	note_mode(e, a);
+	impose_size(req, e, a->size);
+}
+
+/* A write of this mount that ended after @a was read could hide another mount's in the count. */
+static bool shows(const struct mount_pages *p, const struct fs_attr *a, uint64_t changes)
+{
+	const struct mount_inode *e = p->inode;
+
+	if (p->asked != p->done || a->size != e->size_min || a->size != e->size_max ||
+	    !mount__pages_have_mode(e, a))
+		return false;
+	return !e->filled ||
+	       (a->data_version == e->version && p->changed <= changes && p->stale.to == 0);
+}
+
+/* The kernel ignores an answer if a notification came after its request. Without file handles, no
+ * refresh can give it new permissions or a smaller size, so it must not ignore those. */
+static bool must_be_taken(const struct mount_pages *p, const struct fs_attr *a, bool reads)
+{
+	return p->mount->pages.no_handles && ((!reads && !mount__pages_have_mode(p->inode, a)) ||
+					      (a->size < p->inode->size_max && p->asked == p->done));
+}
+
+/* The kernel may take this answer, or keep another one. */
+static void may_take(struct mount_inode *e, const struct fs_attr *a)
+{
+	bool is_new = e->lookups == 0 && !e->pages;
+
+	e->size_min = is_new ? a->size : u64_min(e->size_min, a->size);
+	e->size_max = is_new ? a->size : u64_max(e->size_max, a->size);
+	if (is_new)
+		note_mode(e, a);
+	else if (!mount__pages_have_mode(e, a))
+		e->mode = 0;
+}
+
+static void taken(struct mount_pages *p, const struct fs_attr *a, uint64_t changes)
+{
+	may_take(p->inode, a);
+	note_mode(p->inode, a);
+	if (p->changed <= changes)
+		p->inode->size_max = a->size;
+}
+
+int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads)
+{
+	struct mount *mt = fuse_req_userdata(req);
+	pid_t thread = fuse_req_ctx(req)->pid;
+	struct mount_inode *e;
+	struct mount_pages *p;
+	int err = 0;
+
+	if (!S_ISREG(a->mode))
+		return 0;
+	e = mount__inode_get(mt->inodes, a->ino);
+	p = e->pages;
+	if (!p || p->readers == 0) {
+		may_take(e, a);
+	} else if (thread && thread == p->asker) {
+		a->size = u64_min(a->size, e->size_max); /* the next round raises it */
+		taken(p, a, changes);
+	} else if (must_be_taken(p, a, reads)) {
+		taken(p, a, changes);
+	} else if (!shows(p, a, changes)) {
+		err = mount__pages_refresh(mt, a->ino);
+	}
+	if (reads && !err && p && p->reads_pages) /* the descriptor keeps it */
+		mount__size_note_thread(p, thread);
+	return err;
+}
+
+/* ---- opening and closing ---- */
+
+/* Before Linux 6.6, programs cannot map a file that bypasses the pages. An append must bypass them
+ * all the same: the kernel would cache the record at the end that it believes in. */
+static bool is_direct(const struct mount *mt, int flags)
+{
+	if ((flags & O_ACCMODE) == O_WRONLY || flags & O_APPEND)
+		return true;
+	return mt->direct_mmap && ((flags & O_ACCMODE) != O_RDONLY || flags & O_DIRECT);
+}
+
+static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
+				     const struct fs_attr *a)
+{
+	struct mount_pages *p = mem_must_alloc(sizeof(*p));
+
+	p->mount = mt;
+	p->inode = e;
+	p->imposed.fire = imposed_ends;
+	TAILQ_INIT(&p->transfers);
+	LIST_INSERT_HEAD(&mt->pages.all, p, link);
+	if (!e->filled)
+		e->version = a->data_version;
+	return p;
+}
+
+static void begin_reading(struct mount_pages *p, const struct fuse_file_info *fi)
+{
+	bool writes = (fi->flags & O_ACCMODE) != O_RDONLY;
+
+	p->readers++;
+	p->mappers += writes;
+	p->reads_pages |= !fi->direct_io;
+	if (writes && p->inode->uncopied && !fi->direct_io) /* else mmap drops the pages */
+		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
+	if (p->watch <= WATCH_YOUNG && fs_is_leased(p->mount->fs, p->inode->ino))
+		mount__keep_soon(p);
+	else
+		(void)mount__keep_now(p);
+}
+
+void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes,
+		       struct fuse_file_info *fi)
+{
+	struct mount *mt = fuse_req_userdata(req);
+	struct mount_inode *e = mount__inode_get(mt->inodes, a->ino);
+
+	if (e->lookups == 0) /* CREATE */
+		may_take(e, a);
+	if (!e->pages)
+		e->pages = pages_new(mt, e, a);
+	e->pages->opens++;
+	fi->direct_io = is_direct(mt, fi->flags);
+	fi->keep_cache = !mt->cfg->options->strictatime; /* there, each open has to read anew */
+	if ((fi->flags & O_ACCMODE) != O_WRONLY)
+		begin_reading(e->pages, fi);
+	if (fi->flags & O_TRUNC) {
+		mount__size_cut(mt, a->ino, 0);
+		impose_size(req, e, 0);
+	} else if (!shows(e->pages, a, changes)) {
+		(void)mount__pages_refresh(mt, a->ino); /* after an error, the next answer refreshes */
+	}
+}
+
+void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi)
+{
+	struct mount_pages *p = mount__pages_of(mt, ino);
+	int mode = fi->flags & O_ACCMODE;
+
+	CHECK(p && p->opens > 0);
+	p->mappers -= mode != O_WRONLY && mode != O_RDONLY;
+	if (mode != O_WRONLY && --p->readers == 0)
+		mount__keep_end(p);
+	p->opens--;
+	mount__pages_settle(p);
+}
+
+void mount__pages_settle(struct mount_pages *p)
+{
+	struct mount_inode *e = p->inode;
+
+	if (p->opens > 0 || p->kept || p->asked != p->done || !LIST_EMPTY(&p->waiters))
+		return;
+	CHECK(TAILQ_EMPTY(&p->transfers) && p->watch == WATCH_NONE);
+	env_timer_cancel(loop_env(p->mount->loop), &p->imposed);
+	if (p->stale.to != 0)
+		e->version = 0;
+	e->pages = NULL;
+	mount__inode_settle(p->mount->inodes, e);
+	LIST_REMOVE(p, link);
+	mem_free(p);
+}
+
+/* ---- the mount ---- */
+
+void mount__pages_init(struct mount *mt)
+{
+	mt->pages.no_handles = geteuid() != 0;
+	block_cache_init(&mt->copies, (uint64_t)mt->cfg->options->data_cache_mib << 20);
+	mount__keep_new(mt);
+}
+
+/* After a lazy umount, the kernel has not closed the files. */
+void mount__pages_stop(struct mount *mt)
+{
+	struct mount_pages *p;
+
+	LIST_FOREACH(p, &mt->pages.all, link)
+	{
+		p->opens = 1;
+		p->readers = 0;
+		env_timer_cancel(loop_env(mt->loop), &p->imposed);
+		mount__keep_end(p);
+		if (p->refresher)
+			fiber_interrupt(p->refresher);
+	}
+	while ((p = LIST_FIRST(&mt->pages.all)) != NULL) {
+		while (p->kept || p->asked != p->done)
+			mount__pages_wait(p);
+		p->opens = 0;
+		mount__pages_settle(p);
+	}
+}
+
+void mount__pages_release(struct mount *mt)
+{
+	mount__keep_free(mt);
+	block_cache_clear(&mt->copies);
+}

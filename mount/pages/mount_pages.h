@@ -1,0 +1,132 @@
+/* Keeps the kernel's pages and size of open files true (README.md). */
+#ifndef PAXFS_MOUNT_MOUNT_PAGES_H
+#define PAXFS_MOUNT_MOUNT_PAGES_H
+
+#include <stdatomic.h>
+
+#include "mount/mount_internal.h"
+
+#define MOUNT_THREADS_MAX 64u /* that are remembered for one file */
+
+struct mount_range {
+	uint64_t from, to; /* bytes, without @to; empty if they are equal */
+};
+#define MOUNT_WHOLE_FILE ((struct mount_range){0, UINT64_MAX})
+
+/* A read or write of the store. Those that overlap run in order, unless both read. */
+struct mount_transfer {
+	struct mount_range range;
+	bool writes;
+	bool buffered; /* the kernel has put the data into its pages already */
+	TAILQ_ENTRY(mount_transfer) link;
+};
+
+/* An open file, for all its descriptors. It lives until its fibers have ended, too. */
+struct mount_pages {
+	struct mount *mount;
+	struct mount_inode *inode;
+	LIST_ENTRY(mount_pages) link;
+	uint32_t opens, readers, mappers; /* all; for reading; for reading and writing */
+	bool reads_pages;		  /* one of them was not direct */
+	uint64_t changed;		  /* mount.pages.changes after its last change here */
+	uint64_t resizes;		  /* answers that set the kernel's size */
+	struct env_timer imposed;	  /* runs for a moment after each of them */
+	TAILQ_HEAD(, mount_transfer) transfers;
+	uint32_t writes; /* among them */
+	bool flushing;	 /* pending changes are on their way to the store */
+	uint64_t flushes; /* that have begun */
+	LIST_HEAD(, mount_waiter) waiters;
+
+	/* mount_refresh.c */
+	struct mount_range stale; /* pages that miss a change, for the next round to drop */
+	bool flush;		  /* the next round drops all pages, to write dirty ones back */
+	bool dropping;		  /* this round drops pages that miss a change */
+	uint64_t asked, done;	  /* a fiber runs rounds while they differ */
+	int err;		  /* of the last round */
+	struct fiber *refresher;
+	_Atomic pid_t asker; /* the thread of this process that calls stat on the file; or 0 */
+	_Atomic uint64_t raise_to; /* the size that a thread is about to give the kernel; or 0 */
+	pid_t threads[MOUNT_THREADS_MAX]; /* that may read the pages; negated: may set the size */
+	uint32_t thread_count;
+
+	/* mount_keep.c */
+	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
+	bool kept;	      /* the keeper's fiber exists */
+	struct fiber *keeper; /* NULL until that fiber runs */
+	uint64_t watch_ns;    /* when it became YOUNG, or STARTING */
+	TAILQ_ENTRY(mount_pages) keep_link;
+};
+
+/* ---- mount_pages.c ---- */
+void mount__pages_init(struct mount *mt);
+void mount__pages_stop(
+	struct mount *mt); /* from a fiber, without requests: ends all other fibers */
+void mount__pages_release(struct mount *mt);
+struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino); /* NULL: it is not open */
+
+/* In these two, @changes is mount.pages.changes from before the caller read @a. Both may wait. */
+/* Before the answer to OPEN or CREATE. Chooses in @fi whether the descriptor uses the pages. */
+void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes,
+		       struct fuse_file_info *fi);
+/* Before an answer with attributes. @reads: the kernel asks for a descriptor, and may then read. */
+int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads);
+void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi);
+void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it any more */
+
+/* This mount may have changed the file, and the kernel will raise its size to @end. */
+void mount__pages_changed(struct mount_pages *p, uint64_t end);
+/* Before the answer to SETATTR, LINK or CREATE, which the kernel always takes. Unless it @truncates,
+ * this waits, and puts the kernel's own size into @a. */
+void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates);
+bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a); /* and owners */
+
+/* Parks once, until mount__pages_wake or an interrupt: callers loop over their condition. */
+void mount__pages_wait(struct mount_pages *p);
+void mount__pages_wake(struct mount_pages *p);
+/* Waits for its turn. The caller ends the transfer after ERR_INTERRUPTED, too. */
+int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t);
+void mount__transfer_end(struct mount_pages *p, struct mount_transfer *t);
+bool mount__transfer_crossed(const struct mount_transfer *t); /* by a later buffered write */
+
+/* ---- mount_refresh.c ---- */
+void mount__refresh_mark(struct mount_pages *p, struct mount_range stale);
+uint64_t mount__refresh_ask(struct mount_pages *p); /* over when `done` has reached the result */
+/* These return when pages and size show every change that was made before the call. The first one
+ * takes any inode. Never call them for a request whose pages the kernel has locked, nor while it
+ * truncates. ERR_INTERRUPTED, errors of the store. */
+int mount__pages_refresh(struct mount *mt, fs_ino ino);
+int mount__pages_write_back(struct mount_pages *p); /* and the store has all dirty pages */
+
+/* ---- mount_size.c: from the refresher ---- */
+void mount__size_raise(struct mount_pages *p, uint64_t size);
+void mount__size_stat(struct mount_pages *p); /* gives the kernel permissions, and a smaller size */
+void mount__size_note_thread(struct mount_pages *p, pid_t thread); /* from anywhere */
+/* From a truncation, before its answer: no raise that began earlier undoes it. */
+void mount__size_cut(struct mount *mt, fs_ino ino, uint64_t size);
+
+/* ---- mount_keep.c: watches for other mounts' changes ---- */
+void mount__keep_new(struct mount *mt);
+void mount__keep_free(struct mount *mt);
+void mount__keep_soon(struct mount_pages *p);
+int mount__keep_now(struct mount_pages *p); /* returns when the watch stands; ERR_INTERRUPTED */
+void mount__keep_written(struct mount_pages *p); /* by this mount */
+void mount__keep_end(struct mount_pages *p);
+void mount__keep_hurry(void *mount); /* starts those that would start soon */
+
+/* ---- mount_io.c ---- */
+void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
+		 struct fuse_file_info *fi);
+void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size, off_t offset,
+		  struct fuse_file_info *fi);
+
+/* ---- mount_write_back.c: copies of the pages that programs can change through a mapping ---- */
+/* The kernel fills @len bytes of pages with @data and then zeros. */
+void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, struct slice data);
+void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice data);
+/* Finds the bytes of @data that differ from their copies, from *@at on, which moves behind the last
+ * extent or to the end. Bytes without a copy differ. Returns the number of extents. */
+uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
+			    struct fs_extent out[FS_EXTENTS_MAX]);
+int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset, struct slice data);
+
+#endif

@@ -1,0 +1,142 @@
+/* The kernel writes a dirty page back whole, though others may have written parts of it meanwhile.
+ * So the mount keeps a copy of each page that a program could change through a mapping, and stores
+ * only the bytes that differ from that copy. */
+#include <string.h>
+
+#include "base/err.h"
+#include "base/u64.h"
+#include "mount/pages/mount_pages.h"
+
+#define COPY_SIZE 4096u /* a page, or a part of a larger one */
+
+/* ---- copies ---- */
+
+void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, struct slice data)
+{
+	p->inode->uncopied |= p->mappers == 0;
+	for (size_t at = 0; p->mappers > 0 && at < len; at += COPY_SIZE) {
+		uint8_t page[COPY_SIZE] = {0};
+
+		if (at < data.len)
+			memcpy(page, data.p + at, u64_min(COPY_SIZE, data.len - at));
+		block_cache_put(&p->mount->copies, p->inode->ino, 0, (offset + at) / COPY_SIZE,
+				slice_of(page, COPY_SIZE));
+	}
+}
+
+/* The copy of the byte at @offset, or NULL; *@len shrinks to what is left of its page. */
+static uint8_t *copy_at(struct mount_pages *p, uint64_t offset, size_t *len)
+{
+	size_t size;
+	uint8_t *page =
+		block_cache_get(&p->mount->copies, p->inode->ino, 0, offset / COPY_SIZE, &size);
+
+	*len = u64_min(*len, COPY_SIZE - offset % COPY_SIZE);
+	return page ? page + offset % COPY_SIZE : NULL;
+}
+
+void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice data)
+{
+	for (size_t at = 0, n; at < data.len; at += n) {
+		uint8_t *copy;
+
+		n = data.len - at;
+		copy = copy_at(p, offset + at, &n);
+		if (copy)
+			memcpy(copy, data.p + at, n);
+		else if (n == COPY_SIZE)
+			mount__copies_fill(p, offset + at, n, slice_of(data.p + at, n));
+	}
+}
+
+uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
+			    struct fs_extent out[FS_EXTENTS_MAX])
+{
+	uint32_t count = 0;
+
+	while (*at < data.len) {
+		size_t n = data.len - *at;
+		const uint8_t *copy = copy_at(p, offset + *at, &n);
+
+		for (size_t i = 0; i < n; i++, ++*at) {
+			if (copy && copy[i] == data.p[*at])
+				continue;
+			if (count > 0 && out[count - 1].at + out[count - 1].len == *at)
+				out[count - 1].len++;
+			else if (count < FS_EXTENTS_MAX)
+				out[count++] = (struct fs_extent){(uint32_t)*at, 1};
+			else
+				return count;
+		}
+	}
+	return count;
+}
+
+/* ---- writing ---- */
+
+static int write_within(struct mount_pages *p, struct fs_file *f, uint64_t offset,
+			struct slice data, const struct fs_write_how *how)
+{
+	struct mount_inode *e = p->inode;
+	uint64_t end = offset;
+	int err = fs_write_how(f, offset, data, how, &end);
+
+	if (err && err != ERR_CONDITION)
+		e->version = 0;
+	else if (end != offset && e->version != 0)
+		e->version++;
+	mount__pages_changed(p, 0);
+	return err;
+}
+
+/* Pages with scattered changes would need many transactions. If they miss no change of the file,
+ * one that writes them whole does the same. ERR_CONDITION: they may miss one. */
+static int write_whole(struct mount_pages *p, struct fs_file *f, uint64_t offset, struct slice data)
+{
+	struct fs_write_how how = {.within = true, .if_version = p->inode->version};
+
+	if (how.if_version == 0 || p->dropping || p->stale.to != 0)
+		return ERR_CONDITION;
+	return write_within(p, f, offset, data, &how);
+}
+
+static int write_changes(struct mount_pages *p, struct fs_file *f, uint64_t offset,
+			 struct slice data)
+{
+	struct fs_extent extents[FS_EXTENTS_MAX];
+	struct fs_write_how how = {.within = true, .extents = extents};
+	size_t at = 0;
+	int err = 0;
+
+	while (!err && (how.extent_count = mount__copies_diff(p, offset, data, &at, extents)) > 0)
+		err = write_within(p, f, offset, data, &how);
+	return err;
+}
+
+static bool is_scattered(struct mount_pages *p, uint64_t offset, struct slice data)
+{
+	struct fs_extent extents[FS_EXTENTS_MAX];
+	size_t at = 0;
+
+	(void)mount__copies_diff(p, offset, data, &at, extents);
+	return at < data.len;
+}
+
+int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset, struct slice data)
+{
+	struct mount_transfer t = {.range = {offset, offset + data.len}, .writes = true};
+	bool scattered = is_scattered(p, offset, data);
+	int err;
+
+	if (scattered) /* no other write may count the version up */
+		t.range = MOUNT_WHOLE_FILE;
+	err = mount__transfer_begin(p, &t);
+	if (!err)
+		err = scattered ? write_whole(p, f, offset, data) : ERR_CONDITION;
+	if (err == ERR_CONDITION)
+		err = write_changes(p, f, offset, data);
+	if (!err)
+		mount__copies_update(p, offset, data);
+	mount__transfer_end(p, &t);
+	return err;
+}

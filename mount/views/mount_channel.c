@@ -1,0 +1,331 @@
+/* The mount's side of control_protocol.h. Each channel has a fiber that carries out its requests. No
+ * request of the kernel waits for that work but a READ, which holds no lock and can be interrupted. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "mount/views/mount_views.h"
+
+#define PROGRESS_NS (100 * NS_PER_MS) /* between two records */
+#define HEAD_MAX    192u	      /* bytes of a record before its last field */
+
+struct mount_channel {
+	struct mount *mount;
+	struct fuse_ctx who;
+	char *request; /* owned; NULL once its "end" is written */
+	struct buf records;
+	size_t taken;	 /* of them, by reads */
+	size_t room;	 /* for more of them */
+	bool overflowed; /* a record found no room */
+	uint64_t progress_ns;
+	struct fiber *worker, *reader; /* NULL until it runs; NULL unless one waits */
+	bool closed;
+	LIST_ENTRY(mount_channel) link;
+};
+
+/* ---- records ---- */
+
+static void put(struct mount_channel *c, const char *last, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+
+static void put(struct mount_channel *c, const char *last, const char *format, ...)
+{
+	const size_t last_max = CONTROL_READ_MIN - HEAD_MAX - sizeof("...");
+	size_t len = strlen(last);
+	char head[HEAD_MAX];
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(head, sizeof(head), format, args);
+	va_end(args);
+	buf_add(&c->records, head, strlen(head));
+	if (len > last_max) {
+		buf_add(&c->records, "...", 3);
+		last += len - last_max;
+		len = last_max;
+	}
+	buf_add(&c->records, last, len + 1);
+	buf_must(&c->records);
+	if (c->reader)
+		fiber_wake(c->reader);
+}
+
+static void put_view(struct mount_channel *c, const struct mount_view *v)
+{
+	const char *state = v->state == VIEW_COMMITTING ? "committing"
+			    : mount__view_doomed(v)	? "doomed"
+							: "open";
+	struct fs_view_stats s;
+
+	fs_view_stats_get(v->view, &s);
+	put(c, v->label, "view %" PRIu64 " %u %u %" PRIu64 " %s %" PRIu64 " %" PRIu64 " %" PRIu64 " ",
+	    v->id, v->uid, v->pid, env_mono_ns(loop_env(c->mount->loop)) - v->begun_ns, state,
+	    s.changed_keys, mount__view_bytes(v), s.staged_bytes);
+}
+
+static void put_change(void *ctx, const struct fs_view_change *change)
+{
+	struct mount_channel *c = ctx;
+
+	c->overflowed |= c->records.len > c->room;
+	if (c->overflowed)
+		return;
+	if (change->from)
+		put(c, change->from, "from ");
+	put(c, change->path, "change %c %c ", change->kind, change->dir ? 'd' : 'f');
+}
+
+static void put_conflict(void *ctx, const char *path, bool locked)
+{
+	put(ctx, path, "conflict %s ", locked ? "locked" : "changed");
+}
+
+static void put_progress(void *ctx, uint64_t done, uint64_t total)
+{
+	struct mount_channel *c = ctx;
+	uint64_t now = env_mono_ns(loop_env(c->mount->loop));
+
+	if (now - c->progress_ns < PROGRESS_NS || c->records.len > CONTROL_READ_MIN)
+		return;
+	c->progress_ns = now;
+	put(c, "", "progress %" PRIu64 " %" PRIu64, done, total);
+}
+
+/* ---- requests ---- */
+
+static bool may_use(const struct mount_channel *c, const struct mount_view *v)
+{
+	return v->state != VIEW_ENDED && (c->who.uid == 0 || c->who.uid == v->uid);
+}
+
+/* What follows the first words of the request; NULL if it begins otherwise. */
+static const char *after(const struct mount_channel *c, const char *words)
+{
+	size_t len = strlen(words);
+
+	if (strncmp(c->request, words, len) != 0 || (c->request[len] && c->request[len] != ' '))
+		return NULL;
+	return c->request + len + (c->request[len] == ' ');
+}
+
+static int begin(struct mount_channel *c, const char *label, bool held, struct msg *m)
+{
+	static struct logger_limit limit;
+	struct mount_view *v;
+	int err = mount__view_begin(c->mount, &c->who, label, &v, m);
+
+	if (err == ERR_LIMIT)
+		logger_write_limited(&limit, 1, LOG_WARN_, "%s", m->text);
+	if (err)
+		return err;
+	v->holder = held ? c : NULL;
+	v->pid = held ? (uint32_t)c->who.pid : 0;
+	put_view(c, v);
+	return 0;
+}
+
+static int list(struct mount_channel *c)
+{
+	const struct mount_view *v;
+
+	TAILQ_FOREACH(v, &c->mount->views->all, link)
+		if (may_use(c, v))
+			put_view(c, v);
+	return 0;
+}
+
+/* A user's unread records may take as much memory as one view, and so may the mount's one diff. */
+static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
+{
+	struct mount_view_use use = {0};
+	const struct mount_channel *x;
+	int err;
+
+	if (v->state != VIEW_OPEN)
+		return mount__view_busy(v, m);
+	mount__view_use(v, &use);
+	fiber_mutex_lock(&c->mount->views->diffing);
+	c->room = (size_t)c->mount->cfg->options->txn_memory_mib << 20;
+	c->overflowed = false;
+	LIST_FOREACH(x, &c->mount->views->channels, link)
+		if (x->who.uid == c->who.uid)
+			c->room -= x->records.len < c->room ? x->records.len : c->room;
+	err = fs_view_diff(v->view, put_change, c);
+	fiber_mutex_unlock(&c->mount->views->diffing);
+	mount__view_done(v, &use);
+	if (err == ERR_LIMIT || (!err && c->overflowed))
+		return msg_set(m, ERR_LIMIT, "the list of changes is too long: raise the mount "
+					     "option txn_memory");
+	return err ? msg_set(m, err, "cannot list the changes: %s", err_text(err)) : 0;
+}
+
+static int run_on_view(struct mount_channel *c, struct msg *m)
+{
+	enum { DIFF, VALIDATE, COMMIT, ABORT };
+	static const char *const verbs[] = {
+		[DIFF] = "diff", [VALIDATE] = "validate", [COMMIT] = "commit", [ABORT] = "abort"};
+	const struct fs_view_report report = {put_conflict, put_progress, c};
+	const char *id = NULL;
+	struct mount_view *v;
+	size_t verb = 0;
+
+	while (verb < sizeof(verbs) / sizeof(verbs[0]) && !(id = after(c, verbs[verb])))
+		verb++;
+	if (!id)
+		return msg_set(m, ERR_USAGE, "the mount does not know the request \"%.40s\"",
+			       c->request);
+	v = mount__view_named(c->mount, id);
+	if (!v || !may_use(c, v))
+		return msg_set(m, ERR_NOT_FOUND,
+			       "you have no open transaction \"%.40s\" on this mount: "
+			       "see `paxfs txn ls`",
+			       id);
+	if (verb == COMMIT && v->holder && v->holder != c)
+		return msg_set(m, ERR_PERM,
+			       "transaction %" PRIu64 " belongs to process %u, which commits it "
+			       "when its command has ended: wait for that, or abort it",
+			       v->id, v->pid);
+	switch (verb) {
+	case DIFF: return diff(c, v, m);
+	case VALIDATE: return mount__view_validate(v, &report, m);
+	case COMMIT: return mount__view_commit(v, &report, m);
+	default: return mount__view_abort(v, m);
+	}
+}
+
+static int run(struct mount_channel *c, struct msg *m)
+{
+	const char *held = after(c, "begin held"), *kept = after(c, "begin kept");
+
+	c->progress_ns = env_mono_ns(loop_env(c->mount->loop));
+	if (held || kept)
+		return begin(c, held ? held : kept, held != NULL, m);
+	return strcmp(c->request, "list") == 0 ? list(c) : run_on_view(c, m);
+}
+
+static struct mount_view *first_held(const struct mount_channel *c)
+{
+	struct mount_view *v;
+
+	TAILQ_FOREACH(v, &c->mount->views->all, link)
+		if (v->holder == c)
+			return v;
+	return NULL;
+}
+
+static void worker_main(void *arg)
+{
+	struct mount_channel *c = arg;
+	struct mount *mt = c->mount;
+	struct mount_view *v;
+
+	c->worker = fiber_self();
+	while (!c->closed) {
+		struct msg m = {""};
+		int err;
+
+		if (!c->request) {
+			fiber_park();
+			continue;
+		}
+		fiber_interrupt_clear(); /* by the end of a view that the last request used */
+		err = run(c, &m);
+		put(c, err ? m.text : "", "end %d ", -err);
+		mem_free(c->request);
+		c->request = NULL;
+	}
+	fiber_interrupt_clear();
+	while ((v = first_held(c)) != NULL) {
+		v->holder = NULL;
+		v->abandoned = true;
+		(void)mount__view_abort(v, NULL);
+	}
+	LIST_REMOVE(c, link);
+	buf_release(&c->records);
+	mem_free(c->request);
+	mem_free(c);
+	if (mt->drainer)
+		fiber_wake(mt->drainer);
+}
+
+/* ---- the file ---- */
+
+int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mount_channel **out)
+{
+	struct mount_channel *c;
+	uint32_t count = 0;
+
+	LIST_FOREACH(c, &mt->views->channels, link)
+		count += c->who.uid == who->uid;
+	if (count >= USER_CHANNELS_VIEW * mt->cfg->options->txn_max)
+		return EMFILE;
+	c = mem_must_alloc(sizeof(*c));
+	*c = (struct mount_channel){.mount = mt, .who = *who};
+	if (fiber_start(loop_fibers(mt->loop), worker_main, c) != 0) {
+		mem_free(c);
+		return ENOMEM;
+	}
+	LIST_INSERT_HEAD(&mt->views->channels, c, link);
+	*out = c;
+	return 0;
+}
+
+int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice request)
+{
+	if (request.len == 0 || request.len > CONTROL_READ_MIN ||
+	    memchr(request.p, 0, request.len) != request.p + request.len - 1)
+		return EINVAL;
+	if (c->request || c->records.len > 0)
+		return EBUSY;
+	c->request = mem_must_dup(request.p, request.len);
+	c->who.pid = (pid_t)pid;
+	if (c->worker)
+		fiber_wake(c->worker);
+	return 0;
+}
+
+int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out)
+{
+	size_t len;
+
+	if (size < CONTROL_READ_MIN)
+		return EINVAL;
+	if (c->reader)
+		return EBUSY;
+	c->reader = fiber_self();
+	while (c->records.len == 0 && c->request && !fiber_interrupted())
+		fiber_park();
+	c->reader = NULL;
+	if (c->records.len == 0)
+		return c->request ? EINTR : 0;
+	len = c->records.len - c->taken < size ? c->records.len - c->taken : size;
+	while (c->records.data[c->taken + len - 1] != '\0')
+		len--;
+	if (buf_set(out, slice_of(c->records.data + c->taken, len)) != 0)
+		return ENOMEM;
+	c->taken += len;
+	if (c->taken == c->records.len) {
+		buf_release(&c->records);
+		c->taken = 0;
+	}
+	return 0;
+}
+
+void mount__channel_close(struct mount_channel *c)
+{
+	c->closed = true;
+	if (c->worker)
+		fiber_interrupt(c->worker);
+}
+
+void mount__channels_close(struct mount *mt)
+{
+	struct mount_channel *c;
+
+	LIST_FOREACH(c, &mt->views->channels, link)
+		mount__channel_close(c);
+}

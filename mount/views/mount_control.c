@@ -1,0 +1,246 @@
+/* The control directory (control_protocol.h). It belongs to no `struct fs`, so its requests bypass
+ * libfuse and the operations. The kernel checks the permissions that it shows. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "mount/mount_calls.h"
+#include "mount/views/mount_views.h"
+
+#define SHOWN_BASE (FS_COUNTER_MASK + 1) /* of st_ino: above those of all files */
+
+static const struct fuse_in_header *head_of(const struct mount_request *r)
+{
+	return r->buf.mem;
+}
+
+static const void *body_of(const struct mount_request *r)
+{
+	return head_of(r) + 1;
+}
+
+static bool send_reply(const struct mount_request *r, int errnum, const void *body, size_t size)
+{
+	struct fuse_out_header head = {.error = -errnum, .unique = head_of(r)->unique};
+	struct iovec iov[] = {{&head, sizeof(head)}, {(void *)(uintptr_t)body, errnum ? 0 : size}};
+
+	head.len = (uint32_t)(iov[0].iov_len + iov[1].iov_len);
+	return writev(fuse_session_fd(r->mount->session), iov, 2) >= 0;
+}
+
+void mount__reply_errno(const struct mount_request *r, int errnum)
+{
+	(void)send_reply(r, errnum, NULL, 0);
+}
+
+/* ---- names and attributes ---- */
+
+/* False: it is the directory of a view that has ended. */
+static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
+{
+	const struct mount_view *v = mount__view_find(mt, node - NODE_CONTROL);
+
+	*a = (struct fuse_attr){.ino = SHOWN_BASE + (node - NODE_CONTROL),
+				.mode = node == NODE_CHANNEL ? S_IFREG | 0666
+					: v		     ? S_IFDIR | 0700
+							     : S_IFDIR | 0755,
+				.nlink = 1,
+				.uid = v ? v->uid : geteuid(),
+				.gid = v ? v->gid : getegid(),
+				.blksize = CONTROL_READ_MIN};
+	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
+	return v || node <= NODE_SNAPSHOTS;
+}
+
+/* 0: there is none. */
+static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
+{
+	const struct mount_view *v = parent == NODE_VIEWS ? mount__view_named(mt, name) : NULL;
+
+	if (parent == FS_ROOT_INO)
+		return NODE_CONTROL;
+	if (parent == NODE_CONTROL && strcmp(name, CONTROL_FILE) == 0)
+		return NODE_CHANNEL;
+	if (parent == NODE_CONTROL && strcmp(name, CONTROL_VIEWS) == 0)
+		return NODE_VIEWS;
+	if (parent == NODE_CONTROL && strcmp(name, CONTROL_SNAPSHOTS) == 0)
+		return NODE_SNAPSHOTS;
+	return v ? NODE_OF_VIEW(v->id) : 0;
+}
+
+static void lookup(const struct mount_request *r)
+{
+	struct fuse_entry_out e = {.nodeid = child_of(r->mount, head_of(r)->nodeid, body_of(r)),
+				   .entry_valid = VIEW_CACHE_S,
+				   .attr_valid = VIEW_CACHE_S};
+
+	(void)send_reply(r, e.nodeid && attr_of(r->mount, e.nodeid, &e.attr) ? 0 : ENOENT, &e,
+			 sizeof(e));
+}
+
+static void getattr(const struct mount_request *r)
+{
+	struct fuse_attr_out a = {.attr_valid = VIEW_CACHE_S};
+
+	(void)send_reply(r, attr_of(r->mount, head_of(r)->nodeid, &a.attr) ? 0 : ESTALE, &a,
+			 sizeof(a));
+}
+
+struct control_listing {
+	const struct fuse_read_in *in;
+	struct buf out;
+	bool full;
+};
+
+/* @node: of the control directory, or the inode number to show. */
+static void add_entry(struct control_listing *l, uint64_t position, const char *name, uint64_t node)
+{
+	struct fuse_dirent d = {.ino = node < NODE_CONTROL ? node : SHOWN_BASE + (node - NODE_CONTROL),
+				.off = position,
+				.namelen = (uint32_t)strlen(name),
+				.type = node == NODE_CHANNEL ? DT_REG : DT_DIR};
+	size_t end = l->out.len + FUSE_DIRENT_SIZE(&d);
+
+	l->full |= end > l->in->size;
+	if (position <= l->in->offset || l->full)
+		return;
+	buf_add(&l->out, &d, FUSE_NAME_OFFSET);
+	buf_add(&l->out, name, d.namelen);
+	buf_resize(&l->out, end);
+}
+
+static void list(const struct mount_request *r)
+{
+	struct control_listing l = {.in = body_of(r)};
+	uint64_t node = head_of(r)->nodeid;
+	const struct mount_snapshot *s;
+	const struct mount_view *v;
+	char name[24];
+
+	add_entry(&l, 1, ".", node);
+	if (node == NODE_CONTROL) {
+		add_entry(&l, 2, "..", FS_ROOT_INO);
+		add_entry(&l, 3, CONTROL_FILE, NODE_CHANNEL);
+		add_entry(&l, 4, CONTROL_VIEWS, NODE_VIEWS);
+		add_entry(&l, 5, CONTROL_SNAPSHOTS, NODE_SNAPSHOTS);
+	} else if (node == NODE_SNAPSHOTS) {
+		add_entry(&l, 2, "..", NODE_CONTROL);
+		for (s = r->mount->views->snapshots.named; s; s = s->hh.next)
+			add_entry(&l, s->view.id, s->name, mount__snapshot_ino(s, FS_ROOT_INO));
+	} else if (node == NODE_VIEWS) {
+		add_entry(&l, 2, "..", NODE_CONTROL);
+		TAILQ_FOREACH(v, &r->mount->views->all, link) {
+			snprintf(name, sizeof(name), "%" PRIu64, v->id);
+			if (v->state != VIEW_ENDED)
+				add_entry(&l, v->id, name, NODE_OF_VIEW(v->id));
+		}
+	} else {
+		add_entry(&l, 2, "..", NODE_VIEWS);
+		add_entry(&l, 3, CONTROL_VIEW_ROOT, FS_ROOT_INO);
+	}
+	(void)send_reply(r, buf_ok(&l.out) ? 0 : ENOMEM, l.out.data, l.out.len);
+	buf_release(&l.out);
+}
+
+/* ---- channels ---- */
+
+static struct mount_channel *channel_of(uint64_t fh)
+{
+	return (struct mount_channel *)(uintptr_t)fh;
+}
+
+static void open_channel(const struct mount_request *r)
+{
+	const struct fuse_ctx who = {.uid = head_of(r)->uid, .gid = head_of(r)->gid};
+	struct fuse_open_out out = {.open_flags = FOPEN_DIRECT_IO | FOPEN_NONSEEKABLE | FOPEN_STREAM};
+	struct mount_channel *c = NULL;
+	int errnum = mount__channel_open(r->mount, &who, &c);
+
+	out.fh = (uint64_t)(uintptr_t)c;
+	if (!send_reply(r, errnum, &out, sizeof(out)) && c)
+		mount__channel_close(c);
+}
+
+/* All channels share the file's pages, so records never go into them. A read with O_DIRECT may be
+ * asynchronous, and would wait in one of the mount's few background slots. */
+static void read_channel(const struct mount_request *r)
+{
+	const struct fuse_read_in *in = body_of(r);
+	struct buf out = BUF_INIT;
+	int errnum = in->read_flags & FUSE_READ_LOCKOWNER && !(in->flags & O_DIRECT)
+			     ? mount__channel_read(channel_of(in->fh), in->size, &out)
+			     : EINVAL;
+
+	(void)send_reply(r, errnum, out.data, out.len);
+	buf_release(&out);
+}
+
+static void write_channel(const struct mount_request *r)
+{
+	const struct fuse_write_in *in = body_of(r);
+	const struct fuse_write_out out = {.size = in->size};
+	int errnum = in->write_flags & FUSE_WRITE_CACHE
+			     ? EINVAL
+			     : mount__channel_write(channel_of(in->fh), head_of(r)->pid,
+						    slice_of(in + 1, in->size));
+
+	(void)send_reply(r, errnum, &out, sizeof(out));
+}
+
+bool mount__control_interrupt(struct mount *mt, uint64_t unique)
+{
+	const struct mount_request *r;
+
+	TAILQ_FOREACH(r, &mt->requests, link) {
+		if (!r->fiber || head_of(r)->unique != unique || head_of(r)->nodeid < NODE_CONTROL)
+			continue;
+		if (head_of(r)->nodeid == NODE_CHANNEL)
+			fiber_interrupt(r->fiber);
+		else
+			mount__interrupted(mt, r->fiber);
+		return true;
+	}
+	return false;
+}
+
+/* The kernel never again sends an operation that got ENOSYS, for any file of the mount. So only those
+ * get it that libfuse answers in that way, too. */
+static int errno_of(uint32_t opcode)
+{
+	switch (opcode) {
+	case FUSE_FLUSH:
+	case FUSE_FSYNC:
+	case FUSE_FSYNCDIR:
+	case FUSE_RELEASEDIR: return 0;
+	case FUSE_GETXATTR: return ENODATA;
+	case FUSE_LISTXATTR: return EOPNOTSUPP;
+	case FUSE_COPY_FILE_RANGE: return EXDEV;
+	case FUSE_RENAME2: return EPERM;
+	default: return opcode < MOUNT_KINDS && mount__kind_name(opcode) ? EPERM : ENOSYS;
+	}
+}
+
+void mount__control_serve(struct mount_request *r)
+{
+	const struct fuse_open_out no_handle = {0};
+
+	switch (head_of(r)->opcode) {
+	case FUSE_INTERRUPT: break; /* has no answer */
+	case FUSE_LOOKUP: lookup(r); break;
+	case FUSE_GETATTR: getattr(r); break;
+	case FUSE_OPENDIR: (void)send_reply(r, 0, &no_handle, sizeof(no_handle)); break;
+	case FUSE_READDIR: list(r); break;
+	case FUSE_OPEN: open_channel(r); break;
+	case FUSE_READ: read_channel(r); break;
+	case FUSE_WRITE: write_channel(r); break;
+	case FUSE_RELEASE:
+		mount__channel_close(channel_of(((const struct fuse_release_in *)body_of(r))->fh));
+		mount__reply_errno(r, 0);
+		break;
+	default: mount__reply_errno(r, errno_of(head_of(r)->opcode)); break;
+	}
+}

@@ -1,0 +1,187 @@
+/* Decides for each request whether it is for the live tree, a view or the control directory. A view's
+ * node ids are replaced by inode numbers before libfuse reads the request, so the operations serve
+ * all trees alike. */
+#include <errno.h>
+
+#include "mount/views/mount_views.h"
+
+struct parts { /* of a request; what it lacks is NULL */
+	struct fuse_in_header *head;
+	const char *name; /* in the header's node */
+	uint64_t *other;  /* a second node id */
+	const char *other_name;
+};
+
+static struct parts parts_of(struct mount_request *r)
+{
+	struct parts p = {.head = r->buf.mem};
+	void *body = p.head + 1;
+
+	switch (p.head->opcode) {
+	case FUSE_LOOKUP:
+	case FUSE_SYMLINK:
+	case FUSE_UNLINK:
+	case FUSE_RMDIR: p.name = body; break;
+	case FUSE_MKNOD: p.name = (char *)body + sizeof(struct fuse_mknod_in); break;
+	case FUSE_MKDIR: p.name = (char *)body + sizeof(struct fuse_mkdir_in); break;
+	case FUSE_CREATE: p.name = (char *)body + sizeof(struct fuse_create_in); break;
+	case FUSE_LINK:
+		p.name = (char *)body + sizeof(struct fuse_link_in);
+		p.other = &((struct fuse_link_in *)body)->oldnodeid;
+		break;
+	case FUSE_RENAME:
+	case FUSE_RENAME2:
+		p.name = (char *)body + (p.head->opcode == FUSE_RENAME
+						 ? sizeof(struct fuse_rename_in)
+						 : sizeof(struct fuse_rename2_in));
+		p.other = &((struct fuse_rename_in *)body)->newdir;
+		p.other_name = p.name + strlen(p.name) + 1;
+		break;
+	case FUSE_COPY_FILE_RANGE:
+		p.other = &((struct fuse_copy_file_range_in *)body)->nodeid_out;
+		break;
+	default: break;
+	}
+	return p;
+}
+
+bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name)
+{
+	return parent == FS_ROOT_INO && slice_eq(name, slice_str(mt->views->name));
+}
+
+static bool is_reserved(const struct mount *mt, fs_ino parent, const char *name)
+{
+	return name && parent == FS_ROOT_INO && mount__hides(mt, parent, slice_str(name));
+}
+
+/* Turns *@id into an inode number of *@view, which is NULL for the live tree. Returns an errno. */
+static int translate(struct mount *mt, uint64_t *id, struct mount_view **view)
+{
+	const struct mount_node *n;
+
+	*view = NULL;
+	if (*id == FS_ROOT_INO && mt->cfg->options->snapshot) {
+		if (!mt->views->snapshots.mounted)
+			return ESTALE;
+		*view = &mt->views->snapshots.mounted->view;
+	}
+	if (*id < NODE_PRIVATE)
+		return 0;
+	if (*id >= NODE_CONTROL)
+		return EXDEV;
+	n = mount__node_find(mt, *id);
+	if (!n || n->view->state == VIEW_ENDED)
+		return ESTALE;
+	*view = n->view;
+	*id = n->ino;
+	return 0;
+}
+
+static bool closes(uint32_t opcode)
+{
+	return opcode == FUSE_FLUSH || opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR;
+}
+
+/* The view has closed its files itself. */
+static int answer_for_ended(const struct fuse_in_header *h)
+{
+	if (h->opcode == FUSE_RELEASEDIR)
+		mount__dir_abandon(((const struct fuse_release_in *)(h + 1))->fh);
+	return closes(h->opcode) ? 0 : ESTALE;
+}
+
+static void note_unnamed(struct mount_view *v, fs_ino parent, const char *name)
+{
+	buf_add(&v->unnamed, &parent, sizeof(parent));
+	buf_add(&v->unnamed, name, strlen(name) + 1);
+	buf_must(&v->unnamed);
+}
+
+static void note_names(struct mount_view *v, const struct parts *p)
+{
+	if (p->head->opcode == FUSE_UNLINK || p->head->opcode == FUSE_RMDIR || p->other_name)
+		note_unnamed(v, p->head->nodeid, p->name);
+	if (p->other_name)
+		note_unnamed(v, *p->other, p->other_name);
+}
+
+/* Names and listings are as new as the catalog. */
+static enum mount_route route_snapshots(struct mount_request *r, const struct parts *p, int *errnum)
+{
+	struct fuse_in_header *h = p->head;
+
+	if (h->opcode == FUSE_LOOKUP ||
+	    (h->opcode == FUSE_READDIR && ((const struct fuse_read_in *)(h + 1))->offset == 0))
+		*errnum = mount__errno(mount__snapshots_refresh(r->mount));
+	else
+		*errnum = p->name ? EROFS : 0;
+	if (*errnum)
+		return ROUTE_REFUSED;
+	r->view = p->name ? mount__snapshot_named(r->mount, p->name) : NULL;
+	if (!r->view)
+		return ROUTE_CONTROL;
+	h->nodeid = NODE_ABOVE_ROOT;
+	return ROUTE_OPS;
+}
+
+static enum mount_route route_control(struct mount_request *r, const struct parts *p)
+{
+	if (p->head->opcode != FUSE_LOOKUP || strcmp(p->name, CONTROL_VIEW_ROOT) != 0)
+		return ROUTE_CONTROL;
+	r->view = mount__view_find(r->mount, p->head->nodeid - NODE_CONTROL);
+	if (!r->view)
+		return ROUTE_CONTROL;
+	p->head->nodeid = NODE_ABOVE_ROOT;
+	return ROUTE_OPS;
+}
+
+/* An errno if the request must not reach @view. */
+static int check(struct mount *mt, const struct parts *p, struct mount_view *view)
+{
+	struct mount_view *other = view;
+	int errnum = p->other ? translate(mt, p->other, &other) : 0;
+
+	if (errnum || other != view)
+		return errnum ? errnum : EXDEV;
+	if (view && view->snapshot)
+		return mount__snapshot_admits(view->snapshot, p->head) ? 0 : EACCES;
+	if (is_reserved(mt, p->head->nodeid, p->name))
+		return p->head->opcode == FUSE_LOOKUP ? ENOENT : EPERM;
+	if (p->other && is_reserved(mt, *p->other, p->other_name))
+		return EPERM;
+	return view && view->over_limit && !closes(p->head->opcode) ? EDQUOT : 0;
+}
+
+enum mount_route mount__route(struct mount_request *r, int *errnum)
+{
+	struct parts p = parts_of(r);
+	struct fuse_in_header *h = p.head;
+	struct mount *mt = r->mount;
+	struct mount_view *view;
+
+	if (h->opcode == FUSE_FORGET || h->opcode == FUSE_BATCH_FORGET || h->opcode == FUSE_STATFS)
+		return ROUTE_OPS;
+	if (h->opcode == FUSE_INTERRUPT &&
+	    mount__control_interrupt(mt, ((const struct fuse_interrupt_in *)(h + 1))->unique))
+		return ROUTE_CONTROL;
+	if (h->nodeid == NODE_SNAPSHOTS)
+		return route_snapshots(r, &p, errnum);
+	if (h->nodeid >= NODE_CONTROL)
+		return route_control(r, &p);
+	if (h->opcode == FUSE_LOOKUP && is_reserved(mt, h->nodeid, p.name) &&
+	    !mt->cfg->options->snapshot)
+		return ROUTE_CONTROL;
+	if (translate(mt, &h->nodeid, &view) != 0) {
+		*errnum = answer_for_ended(h);
+		return ROUTE_REFUSED;
+	}
+	*errnum = check(mt, &p, view);
+	if (*errnum)
+		return ROUTE_REFUSED;
+	r->view = view;
+	if (view && !view->snapshot &&
+	    (mt->cfg->options->entry_timeout_ns > 0 || mt->cfg->options->cache_close))
+		note_names(view, &p);
+	return ROUTE_OPS;
+}

@@ -1,0 +1,271 @@
+/* Snapshots as views (README.md, "Snapshots"). The mount mirrors the catalog: a view for each snapshot
+ * that is ready.
+ *
+ *     listed --a request--> open --many others are open--> listed
+ *        `--------+----------'
+ *                 `--the catalog lacks it--> dropped --the watcher--> invalidated, freed
+ */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "mount/views/mount_views.h"
+
+#define OPEN_MAX   16u /* file systems, unless more are in use; each has about 1 MiB of hints */
+#define WATCH_NS   (3600 * NS_PER_S)
+#define RETRY_NS   NS_PER_S
+#define NO_VERSION UINT64_MAX /* a watch of it answers at once */
+
+_Static_assert(SNAPSHOT_SLOTS > KV_SNAPS_MAX, "each snapshot finds a free slot");
+_Static_assert(SNAPSHOT_INO_BASE + ((uint64_t)SNAPSHOT_SLOTS << SNAPSHOT_INO_BITS) <= 1ull << 53,
+	       "a double holds every inode number");
+
+/* ---- the catalog ---- */
+
+static struct mount_snapshot *find(struct mount_snapshots *all, const char *name)
+{
+	struct mount_snapshot *s;
+
+	HASH_FIND_STR(all->named, name, s);
+	return s;
+}
+
+static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+	struct mount_snapshot *s = mem_must_alloc(sizeof(*s));
+
+	s->view = (struct mount_view){.mount = mt, .id = ++all->last_position, .snapshot = s};
+	snprintf(s->name, sizeof(s->name), "%s", k->name);
+	kv_pinned_init(&s->pinned, mt->client, k->id);
+	s->slot = (uint32_t)k->id % SNAPSHOT_SLOTS;
+	while (all->taken[s->slot])
+		s->slot = (s->slot + 1) % SNAPSHOT_SLOTS;
+	all->taken[s->slot] = true;
+	HASH_ADD_STR(all->named, name, s);
+	return s;
+}
+
+static void drop(struct mount_snapshots *all, struct mount_snapshot *s)
+{
+	HASH_DEL(all->named, s);
+	all->taken[s->slot] = false;
+	if (all->mounted == s)
+		all->mounted = NULL;
+	if (s->view.fs) {
+		TAILQ_REMOVE(&all->open, &s->view, link);
+		all->open_count--;
+	}
+	s->view.state = VIEW_ENDED;
+	TAILQ_INSERT_TAIL(&all->dropped, &s->view, link);
+}
+
+/* Drops first, so that names and slots are free. */
+static void mirror(struct mount *mt, const struct kv_snaps *list)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+	struct mount_snapshot *s, *next;
+
+	all->version = list->version;
+	for (const struct kv_snap *k = list->items; k != list->items + list->count; k++) {
+		s = find(all, k->name);
+		if (s && k->state == KV_SNAP_READY && s->pinned.id == k->id)
+			s->stays = true;
+	}
+	HASH_ITER(hh, all->named, s, next) {
+		if (!s->stays)
+			drop(all, s);
+		s->stays = false;
+	}
+	for (const struct kv_snap *k = list->items; k != list->items + list->count; k++) {
+		if (k->state != KV_SNAP_READY)
+			continue;
+		s = find(all, k->name);
+		(s ? s : add(mt, k))->published = k->published;
+	}
+}
+
+/* If another fiber has mirrored a different list meanwhile, nobody knows which one is newer. */
+static int read_catalog(struct mount *mt)
+{
+	const struct mount_snapshots *all = &mt->views->snapshots;
+	struct kv_snaps list;
+	struct msg m;
+
+	for (bool done = false; !done; kv_snaps_release(&list)) {
+		uint64_t was = all->version;
+		int err = kv_snaps_list(mt->client, &list, &m);
+
+		if (err)
+			return err;
+		if (all->version == was)
+			mirror(mt, &list);
+		done = all->version == list.version;
+	}
+	return 0;
+}
+
+/* Never from a request: the kernel holds the directory's lock for it, and the notice needs that. */
+static void free_dropped(struct mount_snapshots *all)
+{
+	struct mount_view *v;
+
+	while ((v = TAILQ_FIRST(&all->dropped)) != NULL) {
+		TAILQ_REMOVE(&all->dropped, v, link);
+		mount__view_await_uses(v);
+		mount__view_invalidate(v, NODE_SNAPSHOTS,
+				       find(all, v->snapshot->name) ? NULL : v->snapshot->name);
+		fs_close(v->fs);
+		mount__trim_soon(v->mount);
+		mem_free(v->snapshot);
+	}
+}
+
+/* Programs inside a snapshot never look its name up. */
+static void watcher_main(void *arg)
+{
+	struct mount *mt = arg;
+	struct mount_snapshots *all = &mt->views->snapshots;
+	uint64_t now;
+
+	all->watcher = fiber_self();
+	while (!mt->stopping) {
+		int err = kv_snaps_watch(mt->client, all->version, WATCH_NS, &now);
+
+		if (!err)
+			err = read_catalog(mt);
+		if (err && !mt->stopping)
+			(void)fiber_sleep(RETRY_NS);
+		free_dropped(all);
+	}
+	all->watcher = NULL;
+	all->watching = false;
+	if (mt->drainer)
+		fiber_wake(mt->drainer);
+}
+
+int mount__snapshots_refresh(struct mount *mt)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+	uint64_t now;
+	int err = 0;
+
+	if (kv_snaps_watch(mt->client, NO_VERSION, 0, &now) != 0 || now != all->version)
+		err = read_catalog(mt);
+	if (!err && !all->watching)
+		err = fiber_start(loop_fibers(mt->loop), watcher_main, mt);
+	all->watching |= !err;
+	return err;
+}
+
+struct mount_view *mount__snapshot_named(struct mount *mt, const char *name)
+{
+	struct mount_snapshot *s = find(&mt->views->snapshots, name);
+
+	return s ? &s->view : NULL;
+}
+
+/* ---- requests ---- */
+
+uint64_t mount__snapshot_ino(const struct mount_snapshot *s, fs_ino ino)
+{
+	if (s->view.mount->cfg->options->snapshot) /* the device tells it from the live tree */
+		return fs_ino_shown(ino);
+	return SNAPSHOT_INO_BASE + ((uint64_t)s->slot << SNAPSHOT_INO_BITS) +
+	       (ino & ((1ull << SNAPSHOT_INO_BITS) - 1));
+}
+
+/* The kernel asks for the root's attributes whenever a path passes through it. */
+bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h)
+{
+	switch (h->opcode) {
+	case FUSE_GETATTR:
+		if (h->nodeid != FS_ROOT_INO)
+			return true;
+		break;
+	case FUSE_LOOKUP:
+	case FUSE_OPEN:
+	case FUSE_OPENDIR:
+	case FUSE_READLINK:
+	case FUSE_GETXATTR:
+	case FUSE_LISTXATTR: break;
+	default: return true; /* a change, or the use of an open file */
+	}
+	return s->published || h->uid == 0 || h->uid == geteuid();
+}
+
+void mount__snapshot_use(struct mount_snapshot *s)
+{
+	struct mount *mt = s->view.mount;
+	struct mount_snapshots *all = &mt->views->snapshots;
+
+	if (s->view.fs) {
+		TAILQ_REMOVE(&all->open, &s->view, link);
+	} else {
+		struct fs_backend b;
+
+		fs_backend_pinned(&b, &s->pinned, loop_env(mt->loop), loop_fibers(mt->loop));
+		s->view.fs = fs_open_snapshot(mt->fs, &b);
+		all->open_count++;
+	}
+	TAILQ_INSERT_TAIL(&all->open, &s->view, link);
+}
+
+/* Without requests, open files and read-ahead, fs_close does not wait. */
+void mount__snapshots_trim(struct mount *mt)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+	struct mount_view *v, *next;
+	struct fs_stats stats;
+
+	for (v = TAILQ_FIRST(&all->open); v && all->open_count > OPEN_MAX; v = next) {
+		next = TAILQ_NEXT(v, link);
+		fs_stats_get(v->fs, &stats);
+		if (!LIST_EMPTY(&v->uses) || stats.open_files > 0 || stats.ahead_bytes > 0)
+			continue;
+		TAILQ_REMOVE(&all->open, v, link);
+		all->open_count--;
+		fs_close(v->fs);
+		v->fs = NULL;
+		mount__trim_soon(mt);
+	}
+}
+
+/* ---- the mount ---- */
+
+void mount__snapshots_init(struct mount_snapshots *all)
+{
+	all->version = NO_VERSION;
+	all->last_position = 2; /* of ".." */
+	TAILQ_INIT(&all->open);
+	TAILQ_INIT(&all->dropped);
+}
+
+int mount__snapshot_mount(struct mount *mt, const char *name)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+	struct kv_snap k;
+	int err = kv_snap_find(mt->client, name, &k, mt->msg);
+
+	if (err)
+		return err;
+	err = mount__snapshots_refresh(mt);
+	all->mounted = find(all, name);
+	if (!err && !all->mounted)
+		err = ERR_NOT_FOUND;
+	return err ? msg_set(mt->msg, err, "cannot mount snapshot %s: %s", name, err_text(err)) : 0;
+}
+
+void mount__snapshots_stop(struct mount *mt)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+
+	if (all->watcher)
+		fiber_interrupt(all->watcher);
+	while (all->watching)
+		fiber_park();
+	while (all->named)
+		drop(all, all->named);
+	free_dropped(all);
+}

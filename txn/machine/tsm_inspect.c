@@ -1,0 +1,77 @@
+/* Shows a client's command to a driver that has to decide whether the client may send it. */
+#include "txn/machine/tsm_internal.h"
+
+static void outline_request(const struct command *c, uint32_t group, struct tsm_outline *out)
+{
+	out->mark = c->mark;
+	out->home = c->home;
+	out->lock_only = c->lock_only;
+	out->lock = c->lock;
+	out->part_count = c->part_count;
+	for (const struct request_part *p = c->parts; p < c->parts + c->part_count; p++) {
+		out->writes |= p->writes;
+		if (p->group > out->last_group)
+			out->last_group = p->group;
+		if (p->group == group)
+			out->part = p->body;
+	}
+}
+
+int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline *out)
+{
+	struct command c;
+
+	if (command.len > COMMAND_SIZE_MAX)
+		return ERR_TOO_BIG;
+	if (txn__command_decode(command, &c) != 0)
+		return ERR_PROTO;
+	*out = (struct tsm_outline){.client = c.id.client, .sequence = c.id.sequence};
+	switch (c.kind) {
+	case CMD_REQUEST:
+		out->kind = TSM_REQUEST;
+		outline_request(&c, group, out);
+		return 0;
+	case CMD_BEGIN:
+	case CMD_PIECE:
+	case CMD_COMMIT:
+	case CMD_AWAIT:
+		out->kind = TSM_REQUEST;
+		out->lock_only = out->writes = true;
+		out->last_group = c.last_group;
+		out->part = c.kind == CMD_PIECE ? c.body : (struct slice){0};
+		return 0;
+	case CMD_CANCEL:
+		out->kind = TSM_CANCEL;
+		return 0;
+	case CMD_CLOSE:
+		out->kind = TSM_CLOSE;
+		return 0;
+	case CMD_FLOOR:
+		out->kind = TSM_FLOOR;
+		return 0;
+	case CMD_PIN:
+		out->kind = TSM_PIN;
+		return 0;
+	case CMD_MOVE:
+		out->kind = TSM_MOVE;
+		return 0;
+	default:
+		return ERR_PROTO;
+	}
+}
+
+int tsm_part_show(struct slice part, tsm_part_fn *fn, void *ctx)
+{
+	struct part p = {0};
+	int err = txn__part_decode(&p, part);
+
+	if (!err)
+		err = fn(ctx, &(struct txn_mini){.conds = p.conds,
+						 .reads = p.reads,
+						 .muts = p.muts,
+						 .cond_count = p.cond_count,
+						 .read_count = p.read_count,
+						 .mut_count = p.mut_count});
+	txn__part_release(&p);
+	return err;
+}

@@ -1,0 +1,769 @@
+/* Shared inside txn/ only: the transaction state machine's memory. All of it is a cache of the store,
+ * rebuilt by tsm_open, except what is marked "leader". README.md has the protocol.
+ *
+ *   tsm.c              life, entries, outputs, time
+ *   tsm_command.c      codecs of commands and messages
+ *   tsm_inspect.c      a client's command, as its driver may see it
+ *   tsm_execute.c      conditions, reads and mutations of one part
+ *   tsm_locks.c        what a part locks, who holds it, who waits
+ *   tsm_ranges.c       the interval tree of range locks
+ *   tsm_queue.c        waiting commands
+ *   tsm_clients.c      marks, closed clients, replies
+ *   tsm_request.c      requests, CANCEL, CLOSE, FLOOR
+ *   tsm_participant.c  two-phase commit: PREPARE, OUTCOME, FORGET
+ *   tsm_coordinator.c  two-phase commit: votes, DECIDE, END
+ *   tsm_large.c        large commits, the coordinator's side: BEGIN, COMMIT
+ *   tsm_pieces.c       large commits, a group's side: PIECE, STEP, AWAIT
+ *   tsm_pins.c         snapshots: the hold and the pins
+ *   tsm_history.c      snapshots: old values, and reads at a pin
+ *   tsm_move.c         moves of places: states and commands
+ *   tsm_pages.c        moves of places: journal, pages, clean-up
+ *   tsm_holdings.c     the places that it owns
+ *   tsm_deadlock.c     probes
+ *   tsm_reads.c        local reads
+ *   tsm_waits.c        what requests wait for
+ *   tsm_load.c         rebuilding from the store
+ *   tsm_rescue.c       clock and unfinished transactions, for a rescue
+ *   tsm_audit.c        invariants, and lines for people
+ */
+#ifndef PAXFS_TXN_TSM_INTERNAL_H
+#define PAXFS_TXN_TSM_INTERNAL_H
+
+#include <uthash.h>
+#include <bsd/sys/tree.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/codec.h"
+#include "base/err.h"
+#include "base/list.h"
+#include "base/mem.h"
+#include "txn/arena.h"
+#include "txn/mini_codec.h"
+#include "txn/reply_codec.h"
+#include "txn/machine/tsm.h"
+
+#define TSM_LAZY_MAX	 64u /* ENDs and FORGETs that share a command */
+#define TSM_PROBES_SEEN	 1024u /* probes that were passed on already and are remembered */
+#define TSM_PROBE_HOPS	 32u
+#define TSM_VOTE_SIZE_MAX (COMMAND_SIZE_MAX - 4096u) /* DECIDE carries the reply */
+#define TSM_WAITING_BYTES_MAX (64ull * 1024 * 1024) /* parts in line; beyond it BUSY */
+#define TSM_DELETED	 256u
+#define TSM_LAZY_NS	 (20ull * 1000 * 1000)
+#define TSM_STAMP_MAX	 (3ull << 62) /* far above any that a client can give a commit */
+#define TSM_POSITION_MAX (2 * KEY_SIZE_MAX + 16u) /* bytes: a key of HISTORY, and a little more */
+#define TSM_READ_SEQ_BIT (1ull << 63) /* sequences of reads that this machine proposed itself */
+
+struct txn_id {
+	uint64_t client, sequence;
+};
+
+static inline struct txn_id txn_id_of(uint64_t client, uint64_t sequence)
+{
+	return (struct txn_id){.client = client, .sequence = sequence};
+}
+
+static inline bool txn_id_eq(struct txn_id a, struct txn_id b)
+{
+	return a.client == b.client && a.sequence == b.sequence;
+}
+
+/* ---- locks ---- */
+
+enum lock_mode { LOCK_E, LOCK_S, LOCK_I, LOCK_X };
+
+static inline bool lock_modes_compatible(enum lock_mode a, enum lock_mode b)
+{
+	if (a == LOCK_X || b == LOCK_X)
+		return false;
+	return a == b || a == LOCK_E || b == LOCK_E;
+}
+
+struct want { /* one lock that a part needs */
+	struct slice key, to; /* to.len: a range */
+	enum lock_mode mode;
+	bool derived; /* by a reference, from a value: not waited in line for */
+};
+
+struct want_set {
+	struct want *items;
+	uint32_t count, cap;
+	struct txn_arena_chunk *keys; /* of derived ones */
+};
+
+struct lock { /* of one transaction: held, or asked for by a waiting one */
+	TAILQ_ENTRY(lock) link;	  /* of its point or range */
+	struct lock_point *point; /* one of these two */
+	struct lock_range *range;
+	enum lock_mode mode;
+	bool counted; /* among those who wait there: each transaction once */
+	struct tx *owner;
+};
+
+TAILQ_HEAD(lock_list, lock);
+
+struct lock_point {
+	RB_ENTRY(lock_point) node;
+	struct lock_list locks;
+	uint32_t waiting;
+	uint32_t key_len;
+	uint8_t key[];
+};
+
+RB_HEAD(lock_points, lock_point);
+
+struct lock_range { /* a node of an AVL tree, by key and end */
+	struct lock_range *child[2];
+	struct slice key, to; /* in bytes */
+	struct slice reach;   /* the largest end in its subtree */
+	int height;
+	struct lock_list locks;
+	uint8_t bytes[];
+};
+
+/* ---- transactions in this group ---- */
+
+enum tx_role {
+	TX_SINGLE,	/* a request of one part */
+	TX_COORDINATOR, /* own part of a transaction that this group coordinates */
+	TX_PARTICIPANT, /* a part of another group's */
+	TX_PIECE,	/* of a large commit */
+};
+
+TAILQ_HEAD(tx_list, tx);
+TAILQ_HEAD(readings, reading);
+
+struct tx { /* a part that waits for its locks, or holds them (is prepared) */
+	UT_hash_handle hh; /* by id, not for anonymous ones */
+	TAILQ_ENTRY(tx) link; /* waiting ones, in the order of their places; or asking ones */
+	struct txn_id id;
+	uint64_t slot;
+	uint32_t index; /* with slot: its place */
+	enum tx_role role;
+	bool waiting; /* else prepared */
+	bool lock_only, writes;
+	uint32_t coordinator;
+	uint64_t age, stamp;
+	uint64_t lock; /* sequence of the lock transaction whose locks do not bar it; 0: none */
+	struct buf command; /* SINGLE: the request, PARTICIPANT: the PREPARE, COORDINATOR: empty */
+	struct slice body;  /* points into the command of the tx or of its coord */
+	bool adds_data;	    /* PIECE */
+	uint64_t charge;    /* PIECE: bytes that it counts towards the cap */
+	struct buf vote;    /* prepared: the reply of its part */
+	struct lock *locks;
+	uint32_t lock_count;
+	struct share *share; /* PIECE */
+	TAILQ_ENTRY(tx) sibling;
+	struct tx *blocker; /* waiting: one that bars it. A note, see README */
+	bool candidate;	    /* waiting: to be examined */
+	TAILQ_ENTRY(tx) note; /* of blocker->barred or of the candidates, in their order */
+	struct tx_list barred; /* those with this one as their blocker */
+	struct readings barred_reads; /* leader: likewise */
+	bool by_reference;  /* and that only by where a reference leads: data may change that */
+
+	/* leader */
+	uint64_t due_ns;   /* waiting: next probe; prepared participant: next ASK. 0: not armed */
+	uint64_t since_ns; /* waiting: since when */
+	uint32_t tries;
+};
+
+enum share_state { SHARE_OPEN, SHARE_COMMITTED, SHARE_ABORTED };
+
+struct share { /* the pieces of one large commit in this group; at least one */
+	UT_hash_handle hh;
+	struct txn_id id;
+	enum share_state state;
+	struct tx_list pieces; /* by sequence */
+	uint32_t count;
+	uint64_t bytes;
+	uint64_t stamp;	 /* of the commit */
+	uint64_t due_ns; /* leader: next ASK or STEP; 0: not armed */
+};
+
+/* The transaction that its coordinator knows. */
+static inline struct txn_id txn__whole(const struct tx *tx)
+{
+	return tx->share ? tx->share->id : tx->id;
+}
+
+static inline bool txn__only_reads(const struct tx *tx)
+{
+	return !tx->writes && !tx->lock_only && !tx->share;
+}
+
+/* ---- two-phase commit ---- */
+
+enum coord_state {
+	COORD_PROPOSED, /* leader only: PREPAREs have left, the request is not executed yet */
+	COORD_PREPARING,
+	COORD_LOCKED,	 /* a lock transaction, granted */
+	COORD_COMMITTED, /* decided; writers have not all acknowledged */
+	COORD_OPEN,	 /* a large commit, undecided */
+};
+
+struct part_ref {
+	uint32_t group;
+	bool writes;
+	struct slice body; /* in the command */
+	uint32_t pieces;   /* of a large commit */
+	/* leader */
+	bool voted, acked;
+	struct buf reply;
+};
+
+struct coord {
+	UT_hash_handle hh;
+	struct txn_id id;
+	enum coord_state state;
+	struct buf command; /* the request */
+	uint64_t age, lock;
+	bool lock_only;
+	struct slice home;
+	struct part_ref *parts; /* [0] is this group's own */
+	uint32_t part_count;
+	struct tx *own;	 /* NULL once decided */
+	uint64_t stamp; /* of the commit */
+
+	/* leader */
+	bool deciding; /* DECIDE is on its way through the log */
+	bool ending;
+	uint64_t due_ns;
+	uint32_t tries;
+};
+
+struct outcome { /* of a participant that wrote: committed; kept until the coordinator says END */
+	UT_hash_handle hh;
+	struct txn_id id;
+	uint32_t coordinator;
+	bool ending;	 /* leader: its FORGET is on its way */
+	uint64_t due_ns; /* leader: next ACK; 0: not armed */
+	uint32_t tries;
+};
+
+/* ---- clients ---- */
+
+struct kept_reply {
+	RB_ENTRY(kept_reply) node;
+	uint64_t sequence;
+};
+
+RB_HEAD(kept_replies, kept_reply);
+
+struct client {
+	UT_hash_handle hh;
+	uint64_t id, mark;
+	bool closed;
+	struct kept_replies replies;
+	uint32_t reply_count;
+};
+
+/* ---- local reads ---- */
+
+struct reading {
+	UT_hash_handle hh; /* by sequence, once proposed */
+	TAILQ_ENTRY(reading) link;
+	TAILQ_ENTRY(reading) note; /* of blocker->barred_reads, or of those to be tried */
+	uint64_t token;
+	struct buf part;
+	struct tx *blocker; /* one that bars it; NULL: try it */
+	uint64_t due_ns;    /* when to propose it, again */
+	uint64_t sequence; /* as proposed; 0: not yet */
+};
+
+/* ---- snapshots ---- */
+
+#define PIN_LIVE 0u /* in place of a pin's stamp: the present state */
+
+enum hold_state { HOLD_FREE, HOLD_DRAINING, HOLD_DRAINED };
+
+struct pins {
+	struct tsm_pins list;
+	enum hold_state hold;
+	uint64_t hold_id; /* the highest so far */
+	uint64_t hold_ms, drained_clock;
+	uint64_t bytes;	   /* of all history */
+	uint64_t hidden;   /* blocks */
+	uint32_t sweeps;   /* passes over the history that are still needed */
+	struct buf cursor; /* of the present one */
+	bool dirty;
+	bool short_of_space; /* in this entry */
+
+	uint64_t hold_due_ns, sweep_due_ns; /* leader; 0: not armed */
+
+	/* scratch */
+	uint64_t at;   /* the stamp at which the machine reads */
+	size_t passed; /* by the scans of this part */
+	bool unkept;   /* its reply is never stored or made again, so they may end early */
+	struct buf key, record;
+};
+
+/* ---- moves ---- */
+
+struct moves {
+	struct tsm_move last;
+	uint64_t start_clock, journal_end, freeze_ms; /* of a source */
+	uint64_t given_clock;			      /* later pins may lack the target's writes */
+	struct buf position;			      /* of the next IMPORT, or of the clean-up */
+	uint32_t clean_from, clean_to;
+	uint32_t gained_from, gained_to; /* by the last TAKE, */
+	uint64_t gained_clock;		 /* and when */
+	bool dirty;
+
+	uint64_t thaw_due_ns, clean_due_ns; /* leader; 0: not armed */
+	bool before_gain;		    /* scratch: the part at hand was prepared before that TAKE */
+};
+
+static inline bool txn__is_giving(const struct tsm_move *m)
+{
+	return m->state == TSM_MOVE_GIVING || m->state == TSM_MOVE_FROZEN;
+}
+
+/* ---- the machine ---- */
+
+struct out_item {
+	STAILQ_ENTRY(out_item) link;
+	struct tsm_output out;
+	struct buf bytes;
+};
+
+struct lazy { /* ids that wait to be put into one command */
+	struct txn_id ids[TSM_LAZY_MAX];
+	uint32_t count;
+	uint64_t due_ns;
+};
+
+struct overlay_node;
+RB_HEAD(overlay, overlay_node);
+
+struct tsm {
+	struct tsm_config cfg;
+
+	/* the entry that is being executed */
+	uint64_t slot, entry_clock;
+	uint32_t index;
+	bool in_entry;
+	int err; /* of the store: sticky, the replica must stop */
+
+	/* replicated, and in the store */
+	uint64_t last; /* the group's clock: largest stamp given */
+	bool last_dirty;
+	uint64_t floor; /* client ids below are closed */
+	struct tx *txs;
+	struct tx_list waiting, candidates;
+	struct tx_list asking; /* prepared participants: a tick looks at no piece */
+	struct coord *coords;
+	struct outcome *outcomes;
+	struct client *clients;
+	struct lock_points points;
+	struct lock_range *ranges;
+	struct share *shares;
+	struct pins pins;
+	struct moves moves;
+	uint64_t share_bytes;
+	uint32_t ranges_waiting;
+	uint32_t waiting_count, prepared_count, lock_count, reply_count;
+	uint64_t waiting_bytes; /* of the parts in line */
+	bool any_by_reference; /* some who wait may be barred only by_reference */
+
+	/* Stamps of the last deletions, or later ones (each replica's own bounds): of all, and by what
+	 * the keys begin with. */
+	uint64_t deleted, deleted_near[TSM_DELETED];
+
+	/* leader */
+	bool leading;
+	uint64_t now_ns, deadline_ns;
+	struct readings readings, readings_free; /* all; those to be tried */
+	struct reading *readings_proposed;
+	uint32_t reading_count;
+	uint64_t read_sequence, probe_serial;
+	uint64_t probes_seen[TSM_PROBES_SEEN]; /* hashes of probe and transaction */
+	struct lazy ends, forgets;
+
+	/* scratch */
+	struct part part;
+	struct want_set wants;
+	bool by_reference, overlap; /* of the last txn__blocker */
+	struct buf value, reply, enc, store_key;
+	struct overlay overlay;
+	uint64_t seen; /* of the last evaluation, see txn__evaluate_read */
+
+	STAILQ_HEAD(, out_item) outs;
+	struct out_item *taken; /* the one that the driver looks at */
+	struct tsm_stats stats;
+};
+
+/* ---- tsm_command.c ---- */
+
+enum command_kind {
+	CMD_REQUEST = 1,
+	CMD_CANCEL,
+	CMD_CLOSE,
+	CMD_FLOOR,
+	CMD_PREPARE,
+	CMD_OUTCOME,
+	CMD_FORGET,
+	CMD_DECIDE,
+	CMD_END,
+	CMD_DROP, /* a waiting anonymous request, by its place */
+	CMD_OWN,  /* only in the queue: the own part of a transaction that is coordinated here */
+	CMD_BEGIN,
+	CMD_PIECE,
+	CMD_COMMIT,
+	CMD_AWAIT,
+	CMD_STEP,
+	CMD_PIN,
+	CMD_MOVE,
+	CMD_LAST = CMD_MOVE,
+};
+
+struct request_part {
+	uint32_t group;
+	bool writes;
+	struct slice body;
+};
+
+struct command { /* decoded; which fields count depends on the kind */
+	enum command_kind kind;
+	struct txn_id id;
+	bool lock_only, commit;
+	uint64_t mark, age, lock, stamp, number;
+	uint64_t whole;	 /* PIECE: the sequence of its large commit */
+	uint32_t pieces; /* STEP */
+	uint32_t groups, last_group; /* BEGIN: of those in its body */
+	uint32_t coordinator, index, notify; /* notify: group + 1; 0: nobody */
+	int why;
+	struct tsm_pin_command pin;
+	struct tsm_move_command move;
+	struct slice home, body; /* body: PREPARE's part, DECIDE's reply */
+	struct request_part parts[TXN_GROUPS_MAX];
+	uint32_t part_count;
+	struct txn_id ids[TSM_LAZY_MAX];
+	uint32_t id_count;
+};
+
+int txn__command_decode(struct slice bytes, struct command *c); /* ERR_PROTO */
+int txn__reply_open(struct slice reply, struct dec *d);		/* ERR_PROTO, or its status */
+int txn__command_kind(struct slice bytes);			/* 0 when malformed */
+void txn__enc_prepare(struct buf *b, const struct command *c);
+void txn__enc_outcome(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
+		      uint32_t coordinator);
+void txn__enc_ids(struct buf *b, enum command_kind kind, const struct lazy *l);
+void txn__enc_decide(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
+		     struct slice reply);
+void txn__enc_cancel(struct buf *b, struct txn_id id, int why, uint32_t notify);
+void txn__enc_drop(struct buf *b, uint64_t slot, uint32_t index);
+void txn__enc_own(struct buf *b, struct txn_id id);
+void txn__enc_step(struct buf *b, struct txn_id id, bool commit, uint64_t stamp, uint32_t pieces);
+bool txn__dec_share(struct dec *d, uint32_t *group, uint32_t *pieces); /* next in BEGIN's body */
+
+enum message_kind {
+	MSG_PREPARE = 1,
+	MSG_VOTE,
+	MSG_DECISION,
+	MSG_ACK,
+	MSG_END,
+	MSG_ASK,
+	MSG_PROBE,     /* to the coordinator of `id` */
+	MSG_PROBE_ON,  /* to a participant of `id` that has not voted */
+	MSG_CANCEL,    /* to the coordinator of `id`: it is the victim */
+	MSG_LAST = MSG_CANCEL,
+};
+
+struct probe {
+	struct txn_id initiator;
+	uint32_t initiator_group; /* its coordinator */
+	uint64_t initiator_lock, serial;
+	uint32_t hops;
+	struct txn_id victim; /* the youngest so far */
+	uint64_t victim_age;
+	uint32_t victim_group;
+};
+
+struct message {
+	enum message_kind kind;
+	uint32_t from;
+	struct txn_id id;
+	bool commit, lock_only;
+	uint64_t stamp, age, lock;
+	uint32_t pieces; /* DECISION: that the group has of a large commit */
+	int why;
+	struct slice body; /* PREPARE: the part, VOTE: the reply */
+	struct probe probe;
+};
+
+void txn__enc_message(struct buf *b, const struct message *m);
+int txn__message_decode(struct slice bytes, struct message *m); /* ERR_PROTO */
+
+/* ---- tsm.c ---- */
+uint64_t txn__stamp_next(struct tsm *t);
+void txn__stamp_raise(struct tsm *t, uint64_t stamp);
+void txn__fail(struct tsm *t, int err); /* the store failed */
+/* Outputs; @b is emptied. Those of a leader are dropped when this replica does not lead. */
+void txn__propose(struct tsm *t, struct buf *b);
+void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space); /* tsm_output.space */
+void txn__send(struct tsm *t, uint32_t group, const struct message *m);
+void txn__reply(struct tsm *t, struct txn_id id, struct slice reply);
+void txn__read_done(struct tsm *t, uint64_t token, struct slice reply);
+void txn__arm(struct tsm *t, uint64_t *due_ns, uint64_t after_ns);
+void txn__look_soon(struct tsm *t);
+/* For a tick: true after @first_ns, and then whenever a proposal may have been lost. */
+bool txn__due_again(struct tsm *t, uint64_t *due_ns, uint64_t first_ns);
+static inline bool txn__due(struct tsm *t, uint64_t due_ns)
+{
+	return due_ns <= t->now_ns;
+}
+
+/* Keys of the machine's own tables, in t->store_key. */
+struct slice txn__key_id(struct tsm *t, char kind, struct txn_id id);
+struct slice txn__key_u64(struct tsm *t, char kind, uint64_t v);
+struct slice txn__key_place(struct tsm *t, uint64_t slot, uint32_t index);
+void txn__store_put(struct tsm *t, enum txn_table table, struct slice key, struct slice value);
+/* Puts what t->enc holds, followed by @tail. */
+void txn__store_put_tail(struct tsm *t, enum txn_table table, struct slice key, struct slice tail);
+void txn__store_del(struct tsm *t, enum txn_table table, struct slice key);
+
+/* ---- tsm_execute.c ---- */
+/* Checks the conditions of t->part, does its reads, tries its mutations. Leaves the part's reply in
+ * t->reply (with @stamp if it writes), and the changes in t->overlay. Returns its status. */
+int txn__evaluate(struct tsm *t, uint64_t stamp);
+/* The same for a part of several: what no DECIDE could hold is ERR_TOO_BIG. */
+int txn__evaluate_vote(struct tsm *t, uint64_t stamp);
+void txn__deleted_load(struct tsm *t); /* after t->last */
+/* As txn__evaluate, of a part that only reads; the reply ends with what was SEEN. Never to be stored. */
+int txn__evaluate_read(struct tsm *t);
+/* The same for a part whose conditions held when it got its locks. They are not looked at: a client may
+ * have said of a field that nobody adds to it, and somebody has. */
+int txn__evaluate_again(struct tsm *t, uint64_t stamp);
+/* Writes the changes of the last evaluation, or forgets them. */
+void txn__changes_write(struct tsm *t, uint64_t stamp);
+void txn__changes_drop(struct tsm *t);
+/* A part that only takes locks: an empty reply. */
+int txn__evaluate_nothing(struct tsm *t, uint64_t stamp);
+/* Carries out the mutations of t->part, whose locks guarantee that they can be. */
+void txn__carry_out(struct tsm *t, uint64_t stamp);
+/* The value under @key without its header; 0, ERR_NOT_FOUND. */
+int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value);
+bool txn__stored_ok(struct slice stored);
+uint64_t txn__stored_stamp(struct slice stored); /* 0 if it is damaged */
+/* The key that a reference in @value names, appended to @key (emptied first); false: no number there. */
+bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, struct buf *key);
+
+/* ---- tsm_locks.c ---- */
+/* What t->part needs, into t->wants. Lock transactions take no derived locks: the request that uses them
+ * may change where a reference leads, and then a restart would find other locks than before. */
+void txn__wants(struct tsm *t, bool lock_only);
+/* Somebody who bars t->wants for a transaction at the place: a holder, or one that waits before it.
+ * NULL: nobody. @self may be NULL. Sets t->by_reference: only a derived want is barred. If nobody
+ * bars a piece, t->overlap says whether a prepared sibling writes a key that it writes. */
+struct tx *txn__blocker(struct tsm *t, const struct tx *self, struct txn_id id, uint64_t lock,
+			bool holders_only);
+/* Calls fn for each holder that bars, perhaps several times. */
+typedef void txn_holder_fn(void *ctx, const struct tx *holder);
+void txn__holders(struct tsm *t, const struct tx *self, struct txn_id id, uint64_t lock,
+		  txn_holder_fn *fn, void *ctx);
+/* Is there no room in line for t->wants and a part of this size? */
+bool txn__line_full(struct tsm *t, size_t part_len);
+void txn__lock(struct tsm *t, struct tx *tx); /* registers t->wants for tx */
+void txn__unlock(struct tsm *t, struct tx *tx);
+void txn__changed(struct tsm *t); /* data has changed: references may lead elsewhere */
+/* Does anybody, or any piece, hold or await a lock in the places [@from, @to)? */
+bool txn__places_locked(struct tsm *t, uint32_t from, uint32_t to, bool by_pieces);
+struct lock_point *txn__point_next(struct lock_point *p);
+
+/* ---- tsm_ranges.c ---- */
+struct lock_range *txn__range_get(struct lock_range **root, struct slice key, struct slice to);
+void txn__range_free(struct lock_range **root, struct lock_range *r);
+/* Calls @fn, in order, for the ranges that meet [@key, @to), or @key if @to is empty, until it returns
+ * true. Returns whether it did. */
+typedef bool txn_range_fn(void *ctx, const struct lock_range *r);
+bool txn__ranges_meet(const struct lock_range *root, struct slice key, struct slice to,
+		      txn_range_fn *fn, void *ctx);
+
+/* ---- tsm_queue.c ---- */
+struct tx *txn__tx_find(struct tsm *t, struct txn_id id);
+struct tx *txn__tx_new(struct tsm *t, struct txn_id id, enum tx_role role);
+void txn__tx_free(struct tsm *t, struct tx *tx); /* with its locks */
+bool txn__decode_part(struct tsm *t, struct slice body); /* into t->part */
+/* Puts it in line at the present place, with its locks (t->wants). */
+void txn__enqueue(struct tsm *t, struct tx *tx);
+void txn__barred(struct tsm *t, struct tx *tx, struct tx *blocker); /* notes it */
+void txn__unnote(struct tsm *t, struct tx *tx);
+void txn__freed(struct tsm *t, struct tx *blocker); /* it bars nobody any longer */
+void txn__candidate(struct tsm *t, struct tx *tx);
+void txn__dequeue(struct tsm *t, struct tx *tx); /* it no longer waits; its locks are given back */
+void txn__examine(struct tsm *t);		 /* runs those that nobody bars any longer */
+void txn__requeue(struct tsm *t, struct tx *tx); /* after a restart, at t->slot, t->index */
+
+/* ---- tsm_clients.c ---- */
+struct client *txn__client(struct tsm *t, uint64_t id); /* made when missing */
+struct client *txn__client_find(struct tsm *t, uint64_t id);
+bool txn__client_closed(struct tsm *t, uint64_t id);
+void txn__client_mark(struct tsm *t, struct client *c, uint64_t mark);
+void txn__client_close(struct tsm *t, struct client *c);
+void txn__client_drop(struct tsm *t, struct client *c);
+bool txn__reply_kept(struct tsm *t, struct txn_id id);
+/* Fetches a kept reply; the slice is valid until the store is read again. */
+int txn__reply_get(struct tsm *t, struct txn_id id, struct slice *reply);
+/* Keeps the reply and sends it. Anonymous: sends only. */
+void txn__finish(struct tsm *t, struct txn_id id, struct slice home, struct slice reply);
+void txn__finish_status(struct tsm *t, struct txn_id id, struct slice home, int status);
+void txn__status_reply(struct buf *b, int status);
+void txn__answer(struct tsm *t, struct txn_id id, int status, uint64_t stamp); /* is not kept */
+void txn__clients_load_reply(struct tsm *t, struct txn_id id);
+
+/* ---- tsm_request.c ---- */
+bool txn__client_admits(struct tsm *t, const struct command *c); /* else it has been answered */
+void txn__on_request(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_cancel(struct tsm *t, const struct command *c);
+void txn__on_close(struct tsm *t, const struct command *c);
+void txn__on_floor(struct tsm *t, const struct command *c);
+void txn__on_drop(struct tsm *t, const struct command *c);
+void txn__single_run(struct tsm *t, struct tx *tx); /* nobody bars it */
+void txn__single_waits(struct tsm *t, struct slice command); /* from the queue */
+
+/* ---- tsm_participant.c ---- */
+void txn__on_prepare(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_outcome(struct tsm *t, const struct command *c);
+void txn__on_forget(struct tsm *t, const struct command *c);
+void txn__participant_run(struct tsm *t, struct tx *tx);
+void txn__vote_send(struct tsm *t, uint32_t to, struct txn_id id, struct slice reply);
+void txn__participant_load(struct tsm *t, struct slice record, struct txn_id id);
+void txn__participant_again(struct tsm *t, struct slice command, uint64_t stamp);
+void txn__participant_waits(struct tsm *t, struct slice command);
+void txn__participant_message(struct tsm *t, const struct message *m);
+void txn__participant_lead(struct tsm *t);
+void txn__participant_tick(struct tsm *t);
+/* Grants t->wants: the transaction is prepared, its reply t->reply. */
+void txn__prepared(struct tsm *t, struct tx *tx, uint64_t stamp);
+void txn__prepared_again(struct tsm *t, struct tx *tx, uint64_t stamp);
+
+/* ---- tsm_coordinator.c ---- */
+struct coord *txn__coord_find(struct tsm *t, struct txn_id id); /* not PROPOSED ones */
+struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state state);
+void txn__decision_send(struct tsm *t, uint32_t group, struct txn_id id, bool commit, uint64_t stamp);
+void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__coord_own_run(struct tsm *t, struct tx *tx);
+void txn__coord_abort(struct tsm *t, struct coord *c, struct slice reply);
+void txn__coord_abort_status(struct tsm *t, struct coord *c, int status);
+void txn__coord_unlock(struct tsm *t, struct txn_id lock); /* a lock transaction ends, if there */
+void txn__coord_refused(struct tsm *t, struct txn_id id); /* a request that had been proposed */
+void txn__coord_load(struct tsm *t, struct slice record, struct txn_id id);
+void txn__coord_free(struct tsm *t, struct coord *c);
+void txn__on_decide(struct tsm *t, const struct command *c);
+void txn__on_end(struct tsm *t, const struct command *c);
+void txn__coord_message(struct tsm *t, const struct message *m);
+void txn__coord_proposed(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__coord_lead(struct tsm *t, bool leading);
+void txn__coord_tick(struct tsm *t);
+void txn__lazy_add(struct tsm *t, struct lazy *l, enum command_kind kind, struct txn_id id);
+void txn__lazy_flush(struct tsm *t, struct lazy *l, enum command_kind kind);
+
+/* ---- tsm_large.c ---- */
+void txn__on_begin(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_commit(struct tsm *t, const struct command *c);
+void txn__large_silent(struct tsm *t, const struct coord *c);
+void txn__large_load(struct tsm *t, struct slice begin, struct txn_id id, uint64_t stamp);
+
+/* ---- tsm_pieces.c ---- */
+void txn__on_piece(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_step(struct tsm *t, const struct command *c);
+void txn__on_await(struct tsm *t, const struct command *c);
+void txn__piece_run(struct tsm *t, struct tx *tx); /* nobody bars it */
+bool txn__share_decision(struct tsm *t, const struct message *m); /* false: of no large commit */
+void txn__shares_tick(struct tsm *t);
+void txn__shares_release(struct tsm *t); /* after their pieces */
+void txn__piece_load(struct tsm *t, struct slice record, struct txn_id id);
+void txn__piece_waits(struct tsm *t, struct slice command); /* from the queue */
+void txn__share_load(struct tsm *t, struct slice record, struct txn_id id);
+
+/* ---- tsm_pins.c ---- */
+void txn__dec_pin(struct dec *d, struct command *c);
+void txn__on_pin(struct tsm *t, const struct command *c);
+bool txn__holds_writes(const struct tsm *t);
+bool txn__pins_see(const struct tsm *t, uint64_t written, uint64_t until); /* a value of that time */
+void txn__pins_charge(struct tsm *t, uint64_t until, int64_t bytes);
+int txn__pins_read(struct tsm *t, struct dec *d); /* behind PART_AT_PIN. 0: t->reply is the answer */
+/* The parcel that a source sends along with its range, and what the target does with it. ERR_PROTO. */
+void txn__pins_pack(struct tsm *t, struct buf *out);
+int txn__pins_adopt(struct tsm *t, struct slice parcel); /* while it owns nothing */
+int txn__pins_take(struct tsm *t, struct slice parcel);
+/* Drops the pins up to the id @upto that @kept lacks, and sweeps all history. */
+void txn__pins_keep_only(struct tsm *t, const struct tsm_pins *kept, uint64_t upto);
+void txn__pins_tick(struct tsm *t);
+void txn__pins_save(struct tsm *t);					 /* at the end of an entry */
+void txn__pins_load(struct tsm *t, struct slice key, struct slice value); /* takes all of STATE */
+void txn__pins_release(struct tsm *t);
+
+/* ---- tsm_history.c ---- */
+/* Both read DATA at t->pins.at, and return as the store does. At a pin, or over several objects, a part
+ * may pass over TXN_SCAN_PASSED_MAX bytes that it does not see. Then the scan *pauses*: it ends with a
+ * call of @fn that has the last key it came to, and a value without bytes (p is NULL). */
+typedef bool txn_data_fn(void *ctx, struct slice key, struct slice stored);
+int txn__data_get(struct tsm *t, struct slice key, struct buf *out);
+int txn__data_scan(struct tsm *t, struct slice from, struct slice to, txn_data_fn *fn, void *ctx);
+
+struct replaced {
+	uint64_t written; /* its stamp */
+	uint32_t size;	  /* as stored */
+};
+/* Before a write of @key, which has no value if @old is NULL. True: the deletion is done. */
+bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *old, bool deletes,
+		       uint64_t stamp);
+/* One step: deletes what no pin sees, and moves @cursor on. It is empty at both ends. */
+void txn__history_sweep(struct tsm *t, struct buf *cursor);
+
+/* For moves; @kept is a key of HISTORY. */
+struct slice txn__history_bound(uint8_t bytes[4], uint32_t place); /* the first key of a place */
+bool txn__history_within(uint32_t from, uint32_t to, struct slice kept);
+int txn__history_copy(struct tsm *t, struct slice kept, struct slice record, struct buf *out);
+/* Replaces the record and its copied block; without @record, deletes them. False: malformed. */
+bool txn__history_import(struct tsm *t, struct slice kept, struct slice record, struct slice block);
+
+/* ---- tsm_move.c ---- */
+void txn__dec_move(struct dec *d, struct command *c);
+void txn__enc_last_move(struct buf *out, const struct tsm_move *m);
+void txn__dec_last_move(struct dec *d, struct tsm_move *m);
+void txn__on_move(struct tsm *t, const struct command *c);
+void txn__moves_tick(struct tsm *t);
+void txn__moves_save(struct tsm *t);					   /* at the end of an entry */
+void txn__moves_load(struct tsm *t, struct slice key, struct slice value); /* takes all of STATE */
+
+/* ---- tsm_pages.c ---- */
+void txn__journal_add(struct tsm *t, enum txn_table table, struct slice key, struct slice value);
+void txn__position_first(struct tsm *t, bool vacant);
+bool txn__position_is_end(const struct tsm *t, struct slice position);
+int txn__page_export(struct tsm *t, struct dec *d);	/* as txn__pins_read */
+int txn__page_import(struct tsm *t, struct slice page); /* one of another position does nothing */
+void txn__clean_begin(struct tsm *t, uint32_t from, uint32_t to);
+void txn__clean_step(struct tsm *t);
+void txn__clean_at_once(struct tsm *t, uint32_t from, uint32_t to);
+
+/* ---- tsm_holdings.c ---- */
+struct slice txn__place_key(uint8_t bytes[2], uint32_t place); /* its first key */
+bool txn__places_meet(uint32_t first, uint32_t end, struct slice key, struct slice to);
+bool txn__owns_places(struct tsm *t, uint32_t from, uint32_t to);
+bool txn__is_vacant(struct tsm *t); /* it owns no place */
+bool txn__is_frozen(const struct tsm *t, struct slice key, struct slice to);
+bool txn__owns(struct tsm *t, struct slice key, struct slice to); /* as the part at hand sees it */
+/* Does this group own every key of t->part? */
+bool txn__part_owned(struct tsm *t);
+/* May t->part begin here? 0, ERR_WRONG_SHARD, or ERR_BUSY if it touches a frozen range. */
+int txn__part_refusal(struct tsm *t);
+int txn__holdings_export(struct tsm *t, struct dec *d); /* as txn__pins_read */
+
+/* ---- tsm_deadlock.c ---- */
+void txn__probe_start(struct tsm *t, struct tx *waiting);
+void txn__probe_message(struct tsm *t, const struct message *m);
+
+/* ---- tsm_reads.c ---- */
+void txn__reads_examine(struct tsm *t);
+void txn__reads_freed(struct tsm *t, struct tx *blocker);
+void txn__reads_lead(struct tsm *t);
+void txn__reads_tick(struct tsm *t);
+void txn__reads_fail(struct tsm *t, int err);
+bool txn__reads_answer(struct tsm *t, uint64_t sequence, struct slice reply);
+
+/* ---- tsm_load.c ---- */
+int txn__load(struct tsm *t);
+
+#endif

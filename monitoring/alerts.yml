@@ -83,7 +83,7 @@ groups:
           summary: "{{ $labels.instance }} has had a damaged copy for 30 minutes"
           description: >-
             Run `paxfs nodes`: it says what the repair waits for.
-            See docs/operations.md#repair-of-damaged-copies
+            See docs/scrubbing.md#repair-of-damaged-copies
 
       - alert: PaxfsScrubFinding
         expr: max by (job) (paxfs_group_scrub_damaged) > 0 or sum by (job) (increase(paxfs_scrub_findings_total[1d])) > 0
@@ -92,7 +92,7 @@ groups:
           summary: "A scrub has found a damaged copy"
           description: >-
             Run `paxfs scrub --status`: it names the node, and says whether the copy is repaired. Check that node's disk.
-            See docs/operations.md#scrubbing
+            See docs/scrubbing.md#scrubbing
 
       - alert: PaxfsScrubOverdue
         expr: >-
@@ -104,7 +104,7 @@ groups:
           summary: "No scrub has checked all copies for {{ $value | humanizeDuration }}"
           description: >-
             Start all nodes, and run `paxfs scrub --wait`. If scrubs take too long, raise the nodes' --scrub-rate.
-            See docs/operations.md#scrubbing
+            See docs/scrubbing.md#scrubbing
 
       - alert: PaxfsSnapshotScheduleFailing
         expr: max by (job) (max_over_time(paxfs_store_snapshots_failing[2m])) > 0

@@ -25,7 +25,7 @@ static const struct {
 	[HEALTH_FILES] = {"too-many-files", "docs/troubleshooting.md#too-many-files"},
 	[HEALTH_SLOW] = {"slow", "docs/troubleshooting.md#slow"},
 	[HEALTH_VERSIONS] = {"versions", "docs/upgrading.md#rolling-upgrade"},
-	[HEALTH_SCRUB] = {"scrub", "docs/operations.md#scrubbing"},
+	[HEALTH_SCRUB] = {"scrub", "docs/scrubbing.md#scrubbing"},
 };
 
 const char *health_level_name(enum health_level level)

@@ -5,7 +5,8 @@
 #
 #   analyse.sh [FILE...]
 #
-# SINCE        a commit: both look only at the code that is new since then; cppcheck at all, if its settings changed
+# SINCE        a commit: both look only at the code that is new since then. If its settings have changed,
+#              cppcheck looks at all files, and clang-tidy at all that were written since the checks began
 # TIDY_STEPS   how many states clang-tidy explores in each function (225000, its own default)
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
@@ -61,8 +62,8 @@ else
 	since=${SINCE:-$(git rev-list -n 1 --before="$(($(git log -1 --format=%ct) - ${DAYS:-3} * 86400))" HEAD)}
 	: "${since:=$(git rev-list --max-parents=0 HEAD | tail -n 1)}"
 	git rev-parse --verify "$since^{commit}" >/dev/null || verdict "find the commit $since" "" 1
-	files=$(to_analyse_since "$since" | grep -vxF $flawed)
-	checked=$files
+	files=$(to_tidy_since "$since" | grep -vxF $flawed)
+	checked=$(to_analyse_since "$since" | grep -vxF $flawed)
 	if [ -z "${SINCE:-}" ] || [ -n "$(changed_since "$since" 'tests/lint/cppcheck.*')" ]; then
 		checked=$(git ls-files '*.c' ":!$flawed")
 	fi

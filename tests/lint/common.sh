@@ -55,6 +55,22 @@ to_analyse_since() {
 	} | sort -u
 }
 
+# The .c files that were written since the commit that brought .clang-tidy. Older ones get no lint pass.
+written_since_the_checks() {
+	local first
+
+	first=$(git log --format=%H --diff-filter=A -- .clang-tidy | tail -n 1)
+	git diff --no-ext-diff --name-only -M30% -l0 --diff-filter=A "$first" -- '*.c'
+}
+
+# The .c files for clang-tidy: new code since the commit $1, and more if its settings have changed since.
+to_tidy_since() {
+	{
+		to_analyse_since "$1"
+		[ -z "$(changed_since "$1" .clang-tidy)" ] || written_since_the_checks
+	} | sort -u
+}
+
 # Reads lines of problems.
 problems_from() {
 	local line

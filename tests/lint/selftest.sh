@@ -81,6 +81,20 @@ selects_new_code() (
 )
 selects_new_code || failures=$((failures + 1))
 
+new_settings_select_more() (
+	mkdir "$tmp/tidy" && cd "$tmp/tidy" && git init -q || exit
+	# shellcheck source=tests/lint/common.sh
+	. "$here/common.sh"
+	commit() { git add . && git -c user.name=t -c user.email=t@localhost commit -qm "$1"; }
+	seq 20 >old.c && echo 'Checks: a' >.clang-tidy && commit checks || exit
+	echo 'int young;' >young.c && mv old.c moved.c && commit code || exit
+	[ -z "$(to_tidy_since HEAD)" ] || ! echo "to_tidy_since selects unchanged files" || exit
+	echo 'Checks: b' >.clang-tidy
+	got=$(to_tidy_since HEAD | xargs)
+	[ "$got" = young.c ] || ! echo "with new settings, to_tidy_since selects: $got"
+)
+new_settings_select_more || failures=$((failures + 1))
+
 # A finding reaches the exit status. `make check` does without the analysers.
 if command -v clang-tidy >/dev/null && "$here/analyse.sh" tests/lint/model/flawed.c >/dev/null; then
 	echo "analyse.sh: accepted a flawed file"

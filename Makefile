@@ -27,6 +27,8 @@ CPPFLAGS += -I. -D_GNU_SOURCE -MMD -MP -DFUSE_USE_VERSION=314
 HARDEN := -fPIE -fstack-protector-strong -fstack-clash-protection \
 	$(if $(SAN)$(filter -O0,$(OPT)),,-D_FORTIFY_SOURCE=2)
 CFLAGS += $(OPT) $(WARN) $(HARDEN) -fno-omit-frame-pointer $(SAN)
+# A variable that nobody initialised then holds the same wild value on every machine.
+CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-ftrivial-auto-var-init=pattern)
 CONVERSION := -Wconversion
 LDFLAGS += $(SAN) -pie -Wl,--as-needed,-z,relro,-z,now,-z,noexecstack
 
@@ -145,18 +147,25 @@ GIVE_BACK = trap 'test "$$(stat -c %u .)" != "$$SUDO_UID" || chown -hR --from=0 
 # ---- tests ----
 
 # Parts end with a line `N passed, N failed`; tests/run_all.sh adds them up.
-.PHONY: check test test-unit test-system lint tests helpers
-check: ## For the edit loop: lints, unit tests, 20 simulator seeds (no root, under 3 minutes)
-	@BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_check.sh
+RUN_ALL = BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
+.PHONY: check test test-full test-unit test-system test-system-quick lint tests helpers
+check: ## For the edit loop: lints, unit tests, some simulator seeds (no root)
+	@$(RUN_ALL) check
 
-test: ## Install what is missing, build, run every test (sudo make test)
-	@$(GIVE_BACK) BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
+test: ## Install what is missing, build, and test each promise and feature in under 15 minutes (as root)
+	@$(GIVE_BACK) $(RUN_ALL) quick
+
+test-full: ## The same with sanitizers, mutants, models and all system tests (as root)
+	@$(GIVE_BACK) $(RUN_ALL) full
 
 test-unit: $(TEST_BIN) ## Run the unit, paper and scenario tests
 	@JOBS=$(JOBS) tests/run_units.sh $(BUILD) $(TEST_BIN)
 
-test-system: all helpers ## Run the system tests: real mounts, real processes (as root)
+test-system: all helpers releases ## Run the system tests: real mounts, real processes (as root)
 	@BUILD=$(BUILD) tests/system/run.sh
+
+test-system-quick: all helpers ## Run the system tests of tests/system/quick.list (as root)
+	@BUILD=$(BUILD) tests/system/run.sh --quick
 
 lint: ## Check layering, sizes, names, purity, READMEs, this list and shell scripts
 	@tests/lint/run.sh
@@ -171,10 +180,14 @@ helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks us
 # The same sources in build directories of their own.
 # -g1 gives stack traces their lines; a debugger wants ASAN_OPT="-O1 -g".
 ASAN_OPT ?= -O1 -g1
-.PHONY: asan ubsan tsan coverage
+ASAN_BUILD = --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" \
+	SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
+.PHONY: asan asan-build ubsan tsan valgrind coverage
 asan: ## The unit tests with AddressSanitizer and UndefinedBehaviorSanitizer
-	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" \
-		SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined" test-unit
+	@$(MAKE) $(ASAN_BUILD) test-unit
+
+asan-build: ## Build them, in build-asan/
+	@$(MAKE) $(ASAN_BUILD) tests
 
 ubsan: ## The unit tests with UndefinedBehaviorSanitizer
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-ubsan OPT="-O1 -g" \
@@ -183,6 +196,12 @@ ubsan: ## The unit tests with UndefinedBehaviorSanitizer
 tsan: ## The unit tests with ThreadSanitizer
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-tsan OPT="-O1 -g" \
 		SAN="-fsanitize=thread" test-unit
+
+# Fibers have small stacks side by side: a larger step of the stack pointer is a switch between them.
+valgrind: $(TEST_BIN) ## The unit tests under valgrind, which sees reads of uninitialised memory
+	@command -v valgrind >/dev/null || { echo "valgrind is missing: run ./deps.sh"; exit 1; }
+	@SAMPLE=1 UNIT_TIMEOUT=3600 UNDER="valgrind -q --error-exitcode=99 --max-stackframe=100000" \
+		JOBS=$(JOBS) tests/run_units.sh $(BUILD) $(TEST_BIN)
 
 coverage: ## Line coverage of the unit tests, per folder
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-coverage OPT="-O0 -g" SAN="--coverage" test-unit

@@ -45,7 +45,7 @@ part() { # part NAME COMMAND...
 	return "$status"
 }
 
-# Parts that run beside the others: each lane has some, one after the other, in the time that others leave.
+# Parts that run side by side: each lane has some, one after the other.
 lanes=()
 lane_parts=()
 lane_add() { # lane_add LANE NAME COMMAND...
@@ -54,19 +54,18 @@ lane_add() { # lane_add LANE NAME COMMAND...
 	lane_parts+=("$2")
 }
 
-lane_start() { # lane_start LANE [COMMAND-THAT-LOWERS-THE-PRIORITY...]
-	local lane=$1 name status
+lane_start() { # lane_start FILE: of the names of its parts
+	local name status
 
-	shift
 	set -m
 	(
 		while read -r name; do
 			status=0
-			{ time "$@" bash "$logs/$name.cmd" >"$logs/$name.log" 2>&1 </dev/null; } \
+			{ time bash "$logs/$name.cmd" >"$logs/$name.log" 2>&1 </dev/null; } \
 				2>"$logs/$name.time" || status=$?
 			echo "$status" >"$logs/$name.status"
-			echo "(beside: $name: $(tail -n 1 "$logs/$name.log"))"
-		done <"$logs/$lane.lane"
+			echo "($name: $(tail -n 1 "$logs/$name.log"))"
+		done <"$1"
 	) &
 	lanes+=($!)
 	set +m
@@ -81,16 +80,22 @@ lanes_kill() {
 }
 trap 'lanes_kill; exit 1' INT TERM # ended early, it takes them along
 
-lanes_end() {
-	local name
+lanes_run() { # runs what lane_add has added, and waits for it
+	local lane name
 
-	[ ${#lanes[@]} -eq 0 ] || wait "${lanes[@]}" || true
+	echo "==== side by side: ${lane_parts[*]}"
+	for lane in "$logs"/*.lane; do
+		lane_start "$lane"
+	done
+	wait "${lanes[@]}" || true
+	rm "$logs"/*.lane
 	for name in "${lane_parts[@]}"; do
 		echo "==== $name"
 		cat "$logs/$name.log"
 		note "$name" "$(cat "$logs/$name.status")"
 	done
 	lanes=()
+	lane_parts=()
 }
 
 parts_end() { # parts_end [REASON...]: what was not run, and why; then it is a failure
@@ -98,7 +103,7 @@ parts_end() { # parts_end [REASON...]: what was not run, and why; then it is a f
 
 	echo "==== results"
 	cat "$results"
-	printf 'seconds (of processors): %s\n' "$(printf '%s, ' "${times[@]}" | sed 's/, $//')"
+	printf 'seconds (of processors): %s\n' "$(printf '%s, ' "${times[@]}")in all $SECONDS"
 	for name in "${failures[@]}"; do
 		grep -a -m 3 FAIL "$logs/$name.log" | tr -s ' ' | sed "s/^ */$name: /" || true
 	done

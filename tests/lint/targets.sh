@@ -1,6 +1,6 @@
 #!/bin/bash
 # `make help` lists every phony target: each has `## what it does` behind its rule. And every system test runs:
-# the default list of tests/system/run.sh names it, or a target does.
+# the default list of tests/system/run.sh names it, or a target does. The cases of quick.list exist.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
@@ -19,5 +19,11 @@ if [ -d tests/system ]; then
 		case $name in run | lib | *_lib) continue ;; esac
 		grep -qw "$name" <<<"$named" || problem "$script is not in the list of tests/system/run.sh"
 	done
+	while read -r name cases; do
+		for case in $cases; do
+			grep -q "^test_$case()" "tests/system/$name.sh" ||
+				problem "tests/system/quick.list: $name.sh has no case $case"
+		done
+	done < <(grep '^[a-z]' tests/system/quick.list)
 fi
 finish

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Seeded bugs: applies each patch of this folder to a copy of the sources, builds the simulator from it
 # and runs seeds until one fails. A mutant that survives LIMIT seconds of one core is a failure of the
-# tests. run.sh [NAME...] runs those; PICK=n runs n of them, picked afresh. --quick (`make test`): all patches must
+# tests. run.sh [NAME...] runs those; PICK=n runs n of them, picked afresh. --quick (`make test-full`): all patches must
 # apply, and those in QUICK be caught by the first QUICK_SEEDS seeds, whatever time they take.
 # Ends in `N passed, N failed`.
 set -euo pipefail

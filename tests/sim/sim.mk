@@ -26,7 +26,7 @@ $(BUILD)/paxfs-sim: $(SIM_OBJ) $(SIM_LIBS)
 	$(Q)$(CC) $(LDFLAGS) $(foreach w,$(SIM_WRAP),-Wl,--wrap=$(w)) -o $@ $(SIM_OBJ) \
 		-Wl,--start-group $(SIM_LIBS) -Wl,--end-group -lssl -lcrypto -lpthread $(LIBS_base) -lm
 
-.PHONY: sim sim-long sim-test sim-fresh hunt
+.PHONY: sim sim-long sim-quick sim-test sim-fresh hunt
 SEED ?=
 SEEDS ?=
 LOAD ?=
@@ -43,7 +43,10 @@ sim-long: $(BUILD)/paxfs-sim ## Simulate fresh seeds for HOURS=h
 sim-fresh: $(BUILD)/paxfs-sim ## Simulate SEEDS=300 fresh seeds; each that fails says how to replay it
 	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --fresh --seeds $(or $(SEEDS),300)
 
-sim-test: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: known seeds, and fixed ones
+sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 40 fixed seeds
+	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/test.sh --quick
+
+sim-test: $(BUILD)/paxfs-sim ## The simulator's part of `make test-full`: known seeds, and fixed ones
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/test.sh
 
 hunt: ## Look for bugs with fresh seeds, fuzzers, mutants, faults (as root; PARTS="sim fuzz ..." some)

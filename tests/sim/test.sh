@@ -1,7 +1,7 @@
 #!/bin/bash
-# The simulator in `make test`: seeds that once showed something (seeds.txt), two runs of the same seeds that
+# The simulator in `make test-full`: seeds that once showed something (seeds.txt), two runs of the same seeds that
 # must be the same, and FIXED seeds from 1 on, views, and attacks on leases and on changes of members. No
-# fresh ones: those are `make sim-fresh`.
+# fresh ones: those are `make sim-fresh`. With --quick (`make test`), a few seeds of the main kinds.
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -31,6 +31,20 @@ count() {
 run() {
 	count "$BUILD/paxfs-sim" --quiet "$@"
 }
+
+finish() {
+	echo "$passed passed, $failed failed"
+	exit $((failed > 0))
+}
+
+if [ "${1:-}" = --quick ]; then
+	run --from 1 --seeds 20 --jobs "$JOBS"
+	for kind in '--load leases' '--load views' '--load close' '--door closed' '--shards --snapshots'; do
+		# shellcheck disable=SC2086 # several words
+		run $kind --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
+	done
+	finish
+fi
 
 echo "seeds that once showed something"
 while read -ra seed; do
@@ -67,5 +81,4 @@ for attack in upgrade finish steps minority return target replace damage address
 	run --attack "$attack" --from 1 --seeds 3 --seconds 15 --jobs "$JOBS"
 done
 run --attack crowd --seed 1 --seconds 8
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+finish

@@ -34,19 +34,13 @@ exits() { # exits STATUS PATTERN COMMAND...
 
 # ---- releases ----
 
-OLD=${OLD:-$T/e8a9d79/build/paxfs}
-LAST=${LAST:-$T/8326efc/build/paxfs}
+RELEASES=${PROG%/tests/system/programs}/releases
+OLD=${OLD:-$RELEASES/e8a9d79/paxfs}
+LAST=${LAST:-$RELEASES/8326efc/paxfs}
 
-build() { # build COMMIT
-	git -c safe.directory='*' -C "$SOURCES" archive -o "$T/$1.tar" "$1" ||
-		die "this test needs commit $1: use a clone with its whole history"
-	mkdir "$T/$1"
-	tar -C "$T/$1" -xf "$T/$1.tar"
-	make -s -C "$T/$1" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all
-}
-build_releases() {
-	[ -x "$OLD" ] || build e8a9d79
-	[ -x "$LAST" ] || build 8326efc
+need_releases() {
+	[ -x "$OLD" ] || die "$OLD is not built: run make releases"
+	[ -x "$LAST" ] || die "$LAST is not built: run make releases"
 }
 
 # ---- nodes ----

@@ -1,5 +1,6 @@
 #!/bin/bash
-# System tests: real processes, a real FUSE mount. run.sh [NAME...] runs tests/system/NAME.sh, three at a time.
+# System tests: real processes, a real FUSE mount. run.sh [NAME...] runs tests/system/NAME.sh, three at a time;
+# run.sh --quick runs the cases of quick.list.
 # Ends in `N passed, N failed`; leaves nothing behind.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
@@ -29,7 +30,14 @@ for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch b
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 
-if [ $# -eq 0 ]; then # the long ones first
+declare -A cases=()
+if [ "$*" = --quick ]; then
+	set --
+	while read -r name only; do
+		set -- "$@" "$name"
+		cases[$name]=$only
+	done < <(grep '^[a-z]' "$here/quick.list")
+elif [ $# -eq 0 ]; then # the long ones first
 	set -- versions kill_nodes tools pages package huge outage cache_close fsck nemesis locks clocks full_disk room txn_faults bad_disk partition slow unlinked acl coherence \
 		metrics closed snapshots txn rights rescue views snapshot_mount elastic shards healing rot console pauses bundle troubles steer_input shards_input \
 		leases kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup textbook benchmark embedded spelling advice stale
@@ -39,7 +47,7 @@ for name in "$@"; do
 done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
-# One more lane begins once the file SPARE_AFTER exists: other work has left the processors.
+# `package` runs after the others, because its compressors and lintian would take their processors.
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
 trap 'rm -rf "$work"' EXIT
@@ -49,7 +57,8 @@ run_one() { # its output, and its verdict for the sum
 	local name=$1 out begin=$SECONDS
 
 	# A test that hangs is a failure.
-	out=$(timeout -k 60 "${LIMIT_S:-1200}" env ${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "$here/$name.sh" 2>&1)
+	out=$(timeout -k 60 "${LIMIT_S:-1200}" env ONLY="${cases[$name]:-${ONLY:-}}" \
+		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "$here/$name.sh" 2>&1)
 	{
 		echo "$name"
 		echo "  ($((SECONDS - begin)) s)"
@@ -66,16 +75,12 @@ run_one() { # its output, and its verdict for the sum
 }
 lane() {
 	for name in "$@"; do
-		mkdir "$work/$name.taken" 2>/dev/null && run_one "$name"
+		if [ "$name" != package ] && mkdir "$work/$name.taken" 2>/dev/null; then run_one "$name"; fi
 	done
 }
-spare_lane() {
-	until [ -e "$SPARE_AFTER" ] || [ -d "$work/${*: -1}.taken" ] || [ ! -d "$work" ]; do sleep 1; done
-	lane "$@"
-}
 for _ in $(seq "$LANES"); do lane "$@" & done
-[ -z "${SPARE_AFTER:-}" ] || spare_lane "$@" &
 wait
+[[ " $* " != *" package "* ]] || run_one package
 
 for name in "$@"; do
 	read -r p _ f _ <"$work/$name.verdict" || f=1

@@ -28,7 +28,7 @@ test_start() {
 	px balance --off
 	second_mount
 	if [ ${#MOUNTS[@]} -gt 2 ]; then
-		build_releases
+		need_releases
 		mkdir "$T/mnt3" "$T/mnt4"
 		"$LAST" mount "$EP" "$T/mnt3"
 		"$OLD" mount "$EP" "$T/mnt4"

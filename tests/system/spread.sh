@@ -1,6 +1,6 @@
 #!/bin/bash
 # The balancer spreads the load of one group's directories, rests, and merges cold shards. It runs with the
-# product's own thresholds and takes five minutes, so `make test` leaves it out.
+# product's own thresholds and takes five minutes, so `make test-full` leaves it out.
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 

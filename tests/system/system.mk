@@ -13,6 +13,20 @@ $(BUILD)/tests/system/programs/histload: $(HISTLOAD_OBJ)
 
 $(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/pagerace_*.c))
 
+# Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
+RELEASES := e8a9d79 8326efc
+.PHONY: releases
+releases: $(RELEASES:%=$(BUILD)/releases/%/paxfs) ## Build the released versions that tests run beside this one
+
+$(BUILD)/releases/%/paxfs:
+	@echo "  MAKE  $@"
+	$(Q)mkdir -p $(@D) && tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && \
+		{ git -c safe.directory='*' archive -o "$$tree/tar" $* || \
+			! echo "commit $* is missing: use a clone with its whole history"; } && \
+		tar -C "$$tree" -xf "$$tree/tar" && \
+		$(MAKE) -s -C "$$tree" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all >/dev/null && \
+		mv "$$tree/build/paxfs" $@
+
 .PHONY: huge
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)
 	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system/programs tests/system/huge.sh
@@ -22,7 +36,7 @@ txn-huge: all helpers ## Transactions of 100,000 files and 10 GB; 12 kills of ea
 	@TXN_KILLS=12 LANES=1 LIMIT_S=3600 BUILD=$(BUILD) tests/system/run.sh txn_huge txn_faults
 
 .PHONY: elastic
-elastic: all helpers ## The long forms of the tests of stores that change: 5 GiB, 50 changes (as root)
+elastic: all helpers releases ## The long forms of the tests of stores that change: 5 GiB, 50 changes (as root)
 	@ELASTIC=full LANES=1 LIMIT_S=3600 BUILD=$(BUILD) \
 		tests/system/run.sh pauses move_rate elastic versions healing
 

@@ -1,13 +1,13 @@
 #!/bin/bash
 # Nodes, mounts and commands of earlier releases beside those of this tree: the nodes are replaced one by one,
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
-# Stores of a release grow. Builds the releases from git, unless OLD (level 1) and LAST (level 2) name binaries.
+# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1) and LAST (level 2) name binaries.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 
 unset DOOR
 
-test_build_the_releases() { build_releases; }
+test_the_releases_are_built() { need_releases; }
 see_each_other() { # see_each_other WRITER READER
 	local i
 	for i in $(seq 6); do

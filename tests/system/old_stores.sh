@@ -30,7 +30,8 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	cp -a "$MNT/docs" "$MNT/copy"
 	"$PAXFS" local down --data "$T/data"
-	up | grep 'upgrade --finish'
+	up >"$T/said"
+	[ "$3" = 3 ] || grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $3 is in force"
 	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 3 is in force'
 	diff -r "$MNT/docs" "$MNT/copy"
@@ -43,4 +44,5 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 test_format1() { opens_whole format1 '"kind":"holes-unmarked" ' 1; }
 test_format2() { opens_whole format2 '' 1; }
 test_level2() { opens_whole level2 '' 2; }
+test_level3() { opens_whole level3 '' 3; }
 run_tests

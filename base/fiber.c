@@ -88,6 +88,12 @@ struct fiber_sched *fiber_sched_self(void)
 	return fiber_self() != NULL ? running_sched : NULL;
 }
 
+struct env *fiber_env(void)
+{
+	CHECK(fiber_self() != NULL);
+	return running_sched->env;
+}
+
 struct trace *fiber_trace(const struct fiber *f)
 {
 	return f != NULL ? f->trace : NULL;

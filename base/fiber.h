@@ -34,6 +34,7 @@ int fiber_start(struct fiber_sched *s, fiber_fn *fn, void *arg);
 
 struct fiber *fiber_self(void);                   /* NULL outside of fibers */
 struct fiber_sched *fiber_sched_self(void);       /* of the running fiber; NULL outside */
+struct env *fiber_env(void);                      /* of its scheduler; only from a fiber */
 void fiber_park(void);                            /* only from a fiber */
 void fiber_wake(struct fiber *f);                 /* same thread only */
 void fiber_yield(void);                           /* let the other ready fibers run once */

@@ -7,6 +7,7 @@
 #include "base/block_cache.h"
 #include "base/check.h"
 #include "base/err.h"
+#include "base/fiber_group.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "fs/file_call.h"
@@ -27,16 +28,13 @@
 
 /* ---- waiting between fibers, interruptible ---- */
 
-struct fs_waiter {
-	struct fiber *fiber;
-	TAILQ_ENTRY(fs_waiter) link;
-};
-TAILQ_HEAD(fs_waiters, fs_waiter);
+/* As fiber_cond_wait(); the call's trace shows the time as spent in a queue. */
+int fs__wait_until(struct fiber_cond *c, uint64_t deadline_ns);
 
-/* Parks once, until fs__wake_all or anything else wakes the fiber: callers loop over their own
- * condition. ERR_INTERRUPTED. */
-int fs__wait(struct fs_waiters *q);
-void fs__wake_all(struct fs_waiters *q);
+static inline int fs__wait(struct fiber_cond *c)
+{
+	return fs__wait_until(c, FIBER_NO_DEADLINE);
+}
 
 /* ---- hints ---- */
 
@@ -92,7 +90,7 @@ struct fs_node {
 	bool gathers;		    /* changes of attributes may stay pending: a close will follow */
 	uint32_t failed;	    /* writers that a flush has failed */
 	int failure;		    /* what they are told */
-	struct fs_waiters waiters;
+	struct fiber_cond waiters;
 	UT_hash_handle hh;
 };
 
@@ -108,7 +106,7 @@ struct fs_ahead { /* of an open file */
 	struct fs_contents of; /* as known before any of the pieces was asked for */
 	TAILQ_HEAD(fs_pieces, fs_piece) pieces;
 	uint32_t count, flights; /* pieces; those of them that have not arrived */
-	struct fs_waiters waiters;
+	struct fiber_cond waiters;
 	bool reading; /* it is one of the readers, which share the memory */
 	uint64_t read_ns;
 	TAILQ_ENTRY(fs_ahead) link;
@@ -120,10 +118,8 @@ struct fs_task { /* a background fiber */
 	struct fs *fs;
 	void (*run)(struct fs *fs, struct fs_task *t);
 	uint64_t arg;
-	struct fiber *fiber;
 	bool stop; /* set by fs_close */
 	bool sleeping;
-	LIST_ENTRY(fs_task) link;
 };
 
 struct fs_reap_job {
@@ -173,7 +169,7 @@ struct fs {
 		bool filling;
 		struct tracer *tracer; /* of the call that began the filling; or NULL */
 		int err; /* of the last filling */
-		struct fs_waiters waiters;
+		struct fiber_cond waiters;
 	} pool;
 	struct {
 		TAILQ_HEAD(fs_reap_jobs, fs_reap_job) jobs;
@@ -200,10 +196,9 @@ struct fs {
 		struct fs_loss *losses;	      /* owned ring of FS_PENDING_FILES_MAX; or NULL */
 		bool given_up;
 	} pending;
-	LIST_HEAD(fs_tasks, fs_task) tasks;
+	struct fiber_group tasks; /* the argument of each member is its struct fs_task */
 	bool closing;
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */
-	struct fs_waiters closers;
 	struct fs_stats stats;
 };
 

@@ -7,27 +7,17 @@
 #define BACKOFF_MAX   (20 * NS_PER_MS)
 #define BACKOFF_STEPS 8u
 
-int fs__wait(struct fs_waiters *q)
+int fs__wait_until(struct fiber_cond *c, uint64_t deadline_ns)
 {
-	struct fs_waiter w = {.fiber = fiber_self()};
 	struct trace_span span;
+	int err;
 
 	if (fiber_interrupted())
 		return ERR_INTERRUPTED;
-	TAILQ_INSERT_TAIL(q, &w, link);
 	trace_enter(&span, (struct trace_place){.where = TRACE_QUEUE});
-	fiber_park();
+	err = fiber_cond_wait(c, deadline_ns);
 	trace_leave(&span);
-	TAILQ_REMOVE(q, &w, link);
-	return fiber_interrupted() ? ERR_INTERRUPTED : 0;
-}
-
-void fs__wake_all(struct fs_waiters *q)
-{
-	struct fs_waiter *w;
-
-	TAILQ_FOREACH(w, q, link)
-		fiber_wake(w->fiber);
+	return err;
 }
 
 void fs__op_begin(struct fs_op *op, struct fs *fs)
@@ -180,13 +170,9 @@ int fs__op_current_inode(struct fs_op *op, fs_ino ino, struct fs_inode *rec)
 static void task_fiber(void *arg)
 {
 	struct fs_task *t = arg;
-	struct fs *fs = t->fs;
 
-	t->fiber = fiber_self();
-	t->run(fs, t);
-	LIST_REMOVE(t, link);
+	t->run(t->fs, t);
 	mem_free(t);
-	fs__wake_all(&fs->closers);
 }
 
 int fs__background(struct fs *fs, void (*run)(struct fs *fs, struct fs_task *t), uint64_t arg)
@@ -198,13 +184,10 @@ int fs__background(struct fs *fs, void (*run)(struct fs *fs, struct fs_task *t),
 		return ERR_CANCELED;
 	t = mem_must_alloc(sizeof(*t));
 	*t = (struct fs_task){.fs = fs, .run = run, .arg = arg};
-	err = fiber_start(fs->b.fibers, task_fiber, t);
-	if (err) {
+	err = fiber_group_start(&fs->tasks, fs->b.fibers, task_fiber, t);
+	if (err)
 		mem_free(t);
-		return err;
-	}
-	LIST_INSERT_HEAD(&fs->tasks, t, link);
-	return 0;
+	return err;
 }
 
 bool fs__task_sleep(struct fs_task *t, uint64_t ns)

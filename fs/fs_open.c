@@ -199,20 +199,17 @@ struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o)
 	fs__hints_init(&fs->hints);
 	block_cache_init(&fs->cache, fs->o.cache_bytes);
 	fs__holds_init(fs);
-	TAILQ_INIT(&fs->pool.waiters);
 	TAILQ_INIT(&fs->reap.jobs);
 	TAILQ_INIT(&fs->reap.handed);
 	TAILQ_INIT(&fs->ahead.readers);
 	TAILQ_INIT(&fs->pending.batches);
-	TAILQ_INIT(&fs->closers);
-	LIST_INIT(&fs->tasks);
 	LIST_INIT(&fs->files);
 	return fs;
 }
 
 static void fs_free(struct fs *fs)
 {
-	CHECK(fs->nodes == NULL && LIST_EMPTY(&fs->tasks) && TAILQ_EMPTY(&fs->reap.jobs));
+	CHECK(fs->nodes == NULL && fs->tasks.count == 0 && TAILQ_EMPTY(&fs->reap.jobs));
 	CHECK(fs->atime.count == 0 && fs->ahead.pieces == 0);
 	lock__free(fs);
 	fs__holds_free(fs);
@@ -256,12 +253,14 @@ struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b)
 
 static void wake_sleepers(struct fs *fs, bool all)
 {
-	struct fs_task *t;
+	struct fiber_member *m;
 
-	LIST_FOREACH(t, &fs->tasks, link) {
+	TAILQ_FOREACH(m, &fs->tasks.members, link) {
+		struct fs_task *t = m->arg;
+
 		t->stop = true;
-		if (t->fiber && (all || t->sleeping))
-			fiber_interrupt(t->fiber);
+		if (m->fiber && (all || t->sleeping))
+			fiber_interrupt(m->fiber);
 	}
 }
 
@@ -279,8 +278,8 @@ void fs_close(struct fs *fs)
 	lock__drop_all(fs);
 	fs->closing = true;
 	wake_sleepers(fs, false);
-	while (!LIST_EMPTY(&fs->tasks)) {
-		if (fs__wait(&fs->closers)) { /* an interrupt: the rest is left */
+	while (fs->tasks.count > 0) {
+		if (fs__wait(&fs->tasks.ended)) { /* an interrupt: the rest is left */
 			fs->abandoned = true;
 			wake_sleepers(fs, true);
 			fiber_interrupt_clear();

@@ -71,7 +71,7 @@ static void fill(struct fs *fs, struct fs_task *t)
 		fs->pool.spare_end = end;
 	}
 	fs->pool.filling = false;
-	fs__wake_all(&fs->pool.waiters);
+	fiber_cond_broadcast(&fs->pool.waiters);
 }
 
 static int start_filling(struct fs *fs)

@@ -17,7 +17,6 @@ struct fs_node *fs__node_get(struct fs *fs, fs_ino ino)
 	if (!n) {
 		n = mem_must_alloc(sizeof(*n));
 		n->ino = ino;
-		TAILQ_INIT(&n->waiters);
 		HASH_ADD(hh, fs->nodes, ino, sizeof(n->ino), n);
 	}
 	n->refs++;
@@ -50,7 +49,7 @@ void fs__node_unlock(struct fs_node *n)
 {
 	CHECK(n->busy);
 	n->busy = false;
-	fs__wake_all(&n->waiters);
+	fiber_cond_broadcast(&n->waiters);
 }
 
 /* ---- open files ---- */
@@ -115,7 +114,6 @@ int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_w
 	f = mem_must_alloc(sizeof(*f));
 	*f = (struct fs_file){.fs = fs, .node = n, .flags = flags};
 	TAILQ_INIT(&f->ahead.pieces);
-	TAILQ_INIT(&f->ahead.waiters);
 	LIST_INSERT_HEAD(&fs->files, f, link);
 	fs->stats.open_files++;
 	fs->writers += (flags & FS_O_WRITE) != 0;

@@ -10,8 +10,7 @@ struct fs_flush_wait {		    /* for all batches up to a number */
 	uint64_t number;
 	uint32_t left;
 	int failure;
-	struct fiber *fiber;
-	struct env_timer timer;
+	struct fiber_cond flushed;
 	LIST_ENTRY(fs_flush_wait) link;
 };
 
@@ -189,7 +188,7 @@ static void end_first(struct fs_pending *p, int failure)
 			continue;
 		w->failure = failure ? failure : w->failure;
 		if (--w->left == 0)
-			fiber_wake(w->fiber);
+			fiber_cond_broadcast(&w->flushed);
 	}
 	p->first = p->second;
 	p->second = NULL;
@@ -363,18 +362,15 @@ void fs__pending_close(struct fs_file *f)
 
 /* ---- waiting ---- */
 
-static void wait_is_late(struct env_timer *t)
-{
-	fiber_wake(container_of(t, struct fs_flush_wait, timer)->fiber);
-}
-
 /* For @last and the earlier batches of its inode; NULL: for all. *@failure: of one that was
  * dropped. */
 static int await(struct fs *fs, struct fs_batch *last, uint64_t wait_ns, int *failure)
 {
-	struct fs_flush_wait w = {.number = fs->pending.last, .fiber = fiber_self()};
+	struct fs_flush_wait w = {.number = fs->pending.last};
+	uint64_t deadline_ns = FIBER_NO_DEADLINE;
 	struct trace_span span;
 	struct fs_batch *b;
+	int err = 0;
 
 	if (last) {
 		w.node = last->node;
@@ -388,19 +384,17 @@ static int await(struct fs *fs, struct fs_batch *last, uint64_t wait_ns, int *fa
 	}
 	if (w.left == 0)
 		return 0;
-	w.timer.fire = wait_is_late;
 	if (wait_ns)
-		env_timer_set(fs->b.env, &w.timer, env_mono_ns(fs->b.env) + wait_ns);
+		deadline_ns = env_mono_ns(fs->b.env) + wait_ns;
 	LIST_INSERT_HEAD(&fs->pending.waits, &w, link);
 	trace_enter(&span, (struct trace_place){.where = TRACE_QUEUE});
-	while (w.left > 0 && !fiber_interrupted() && (!wait_ns || w.timer.armed))
-		fiber_park();
+	while (w.left > 0 && !err)
+		err = fiber_cond_wait(&w.flushed, deadline_ns);
 	trace_leave(&span);
 	LIST_REMOVE(&w, link);
-	env_timer_cancel(fs->b.env, &w.timer);
 	if (failure)
 		*failure = w.failure;
-	return w.left == 0 ? 0 : fiber_interrupted() ? ERR_INTERRUPTED : ERR_TIMEOUT;
+	return w.left == 0 ? 0 : err;
 }
 
 int fs__settle_first(struct fs *fs, struct fs_node *n)

@@ -34,7 +34,7 @@ static void piece_drop(struct fs_ahead *a, struct fs_piece *p)
 	}
 	p->reader = NULL;
 	a->flights--;
-	fs__wake_all(&a->waiters);
+	fiber_cond_broadcast(&a->waiters);
 }
 
 static void keep_first(struct fs_ahead *a, uint64_t count)
@@ -138,7 +138,7 @@ static void fetch(struct fs *fs, struct fs_task *t)
 	}
 	p->arrived = true;
 	a->flights--;
-	fs__wake_all(&a->waiters);
+	fiber_cond_broadcast(&a->waiters);
 	if (err) /* a read that needs these blocks asks for them itself, and gets its own error */
 		leave(fs, a);
 }

@@ -54,7 +54,7 @@ int hold__turn_take(struct fs *fs)
 void hold__turn_give(struct fs *fs)
 {
 	fs->holds->busy = false;
-	fs__wake_all(&fs->holds->turn);
+	fiber_cond_broadcast(&fs->holds->turn);
 }
 
 static fs_ino *gone_slot(const struct fs *fs, fs_ino ino)
@@ -242,16 +242,13 @@ int hold__join(struct fs *fs)
 	h->queue = (struct fs_queue){.head = q.head};
 	h->version = HOLD_VERSION_ANY;
 	h->others = true; /* till it is known better */
-	fs__wake_all(&h->renewed);
+	fiber_cond_broadcast(&h->renewed);
 	return 0;
 }
 
 void fs__holds_init(struct fs *fs)
 {
 	fs->holds = mem_must_alloc(sizeof(*fs->holds));
-	TAILQ_INIT(&fs->holds->turn);
-	TAILQ_INIT(&fs->holds->room);
-	TAILQ_INIT(&fs->holds->renewed);
 	TAILQ_INIT(&fs->holds->batches);
 	TAILQ_INIT(&fs->holds->found);
 }

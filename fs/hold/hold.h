@@ -43,7 +43,7 @@ struct fs_holds {
 	uint64_t session; /* has joined with it; 0: not */
 	bool lost;	  /* that session is over: until fs__holds_renew */
 	uint32_t vanished; /* open files that this did not find any more */
-	struct fs_waiters renewed;
+	struct fiber_cond renewed;
 	bool unsure;	  /* there may be H records of it that nobody here knows of */
 	uint64_t cursor;  /* batches up to it have been looked at, and it is stored */
 	uint64_t version; /* of Q, as seen last; or HOLD_VERSION_ANY */
@@ -52,14 +52,14 @@ struct fs_holds {
 	uint64_t look_ns; /* when the dead are to be looked for */
 
 	bool busy; /* H records are being written or deleted */
-	struct fs_waiters turn;
+	struct fiber_cond turn;
 
 	struct hold_list pending; /* held, and H to be written */
 
 	struct hold_list fresh;	   /* orphans that nobody was asked for yet */
 	struct hold_list released; /* held ones that are closed now */
 	bool listing;	       /* a fiber works them off */
-	struct fs_waiters room; /* for `fresh` to get shorter */
+	struct fiber_cond room; /* for `fresh` to get shorter */
 	TAILQ_HEAD(, hold_batch) batches;
 	bool finishing; /* a fiber waits for their grace periods */
 	bool cleaning;	/* one clears up after a dead mount */

@@ -449,7 +449,7 @@ static void lister(struct fs *fs, struct fs_task *t)
 		err = work_off(fs, &h->released, &now, HOLD_WRITE_MAX, let_go);
 		if (!err)
 			err = work_off(fs, &h->fresh, &now, HOLD_BATCH_MAX, settle_unopened);
-		fs__wake_all(&h->room);
+		fiber_cond_broadcast(&h->room);
 		if (!hold__may_work_later(err))
 			continue;
 		fiber_interrupt_clear();
@@ -460,7 +460,7 @@ static void lister(struct fs *fs, struct fs_task *t)
 	fiber_interrupt_clear();
 	hold__release(&now);
 	h->listing = false;
-	fs__wake_all(&h->room);
+	fiber_cond_broadcast(&h->room);
 }
 
 void hold__kick(struct fs *fs)

@@ -34,7 +34,7 @@ struct lock_node {
 	uint32_t users; /* calls */
 	bool busy;	/* one call changes the record at a time */
 	bool closing;	/* that call is a close, and waits for pending changes */
-	struct fs_waiters turn;
+	struct fiber_cond turn;
 	struct fiber *task; /* in the background, that has the turn; NULL: none has */
 	uint64_t version;	 /* of the record when `table` was read; FS_LOCK_VERSION_ANY */
 	struct lock_table table; /* the record as seen last, a guess */

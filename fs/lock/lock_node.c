@@ -56,7 +56,6 @@ struct lock_node *lock__node_get(struct fs *fs, fs_ino ino)
 		n = mem_must_alloc(sizeof(*n));
 		n->ino = ino;
 		n->version = FS_LOCK_VERSION_ANY;
-		TAILQ_INIT(&n->turn);
 		LIST_INIT(&n->queued);
 		HASH_ADD(hh, fs->locks->nodes, ino, sizeof(n->ino), n);
 	}
@@ -71,55 +70,41 @@ void lock__node_put(struct fs *fs, struct lock_node *n)
 		lock__node_free(fs->locks, n);
 }
 
-struct turn_limit {
-	struct env_timer timer;
-	struct lock_node *node;
-	bool late;
-};
-
-static int take_turn(struct lock_node *n, struct fs_lock_wait *w, const struct turn_limit *limit)
+/* After @deadline_ns, the call gives up as soon as it finds n->closing set. */
+static int take_turn(struct lock_node *n, struct fs_lock_wait *w, uint64_t deadline_ns)
 {
-	int err = 0;
+	bool late = false;
 
-	while (n->busy && !err) {
+	while (n->busy) {
+		int err;
+
 		if (w && w->interrupted)
 			return ERR_INTERRUPTED;
-		if (limit && limit->late && n->closing)
+		if (late && n->closing)
 			return ERR_TIMEOUT;
 		if (w)
 			w->waiting = true;
-		err = fs__wait(&n->turn);
+		err = fs__wait_until(&n->turn, late ? FIBER_NO_DEADLINE : deadline_ns);
 		if (w)
 			w->waiting = false;
+		if (err == ERR_INTERRUPTED)
+			return err;
+		late = late || err == ERR_TIMEOUT;
 	}
-	if (!err)
-		n->busy = true;
-	return err;
+	n->busy = true;
+	return 0;
 }
 
 int lock__turn_take(struct lock_node *n, struct fs_lock_wait *w)
 {
-	return take_turn(n, w, NULL);
-}
-
-static void turn_is_late(struct env_timer *t)
-{
-	struct turn_limit *limit = container_of(t, struct turn_limit, timer);
-
-	limit->late = true;
-	fs__wake_all(&limit->node->turn);
+	return take_turn(n, w, FIBER_NO_DEADLINE);
 }
 
 int lock__turn_take_in_time(struct fs *fs, struct lock_node *n, struct fs_lock_wait *w)
 {
-	struct turn_limit limit = {.timer.fire = turn_is_late, .node = n};
-	int err;
-
-	if (n->busy && fs->o.flush_wait_ns)
-		env_timer_set(fs->b.env, &limit.timer, env_mono_ns(fs->b.env) + fs->o.flush_wait_ns);
-	err = take_turn(n, w, &limit);
-	env_timer_cancel(fs->b.env, &limit.timer);
-	return err;
+	if (!n->busy || !fs->o.flush_wait_ns)
+		return lock__turn_take(n, w);
+	return take_turn(n, w, env_mono_ns(fs->b.env) + fs->o.flush_wait_ns);
 }
 
 /* A background fiber may have the turn, and be at it for as long as the store is away: it is told to
@@ -155,7 +140,7 @@ void lock__turn_give(struct lock_node *n)
 {
 	n->task = NULL;
 	n->busy = false;
-	fs__wake_all(&n->turn);
+	fiber_cond_broadcast(&n->turn);
 }
 
 /* ---- the record ---- */

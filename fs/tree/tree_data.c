@@ -156,7 +156,7 @@ int fs_tree_read(struct fs_tree_walk *w, uint64_t *offset, struct slice *data, s
 			f->taken_len += p->len;
 			return 0;
 		}
-	} while (!tree__wait(&w->crew, &w->crew.waiters));
+	} while (!tree__wait(&w->crew, &w->crew.jobs.ended));
 	return tree__result(&w->crew, m);
 }
 

@@ -9,10 +9,7 @@
 
 struct tree_crew {
 	struct fs *fs;
-	LIST_HEAD(, tree_job) jobs;
-	uint32_t count;
-	struct fs_waiters waiters; /* woken when a job ends */
-	struct fiber *closer;
+	struct fiber_group jobs;
 	bool changing; /* the tree is live: an inode that has gone is no failure, and has mode 0 */
 	int err; /* the first one; jobs do no more work then */
 	struct msg m;
@@ -22,7 +19,7 @@ void tree__crew_init(struct tree_crew *c, struct fs *fs);
 /* Runs @fn exactly once: in a new fiber, or after a failure of the crew in the caller's. */
 void tree__start(struct tree_crew *c, fiber_fn *fn, void *arg);
 int tree__fail(struct tree_crew *c, int err, const char *path); /* 0 is no failure. Returns c->err */
-int tree__wait(struct tree_crew *c, struct fs_waiters *q); /* once; returns c->err */
+int tree__wait(struct tree_crew *c, struct fiber_cond *q); /* once; returns c->err */
 int tree__result(const struct tree_crew *c, struct msg *m);
 void tree__crew_stop(struct tree_crew *c); /* interrupts the jobs, and waits for them */
 

@@ -33,7 +33,7 @@ struct node {
 	uint64_t holds;
 	TAILQ_HEAD(chunks, chunk) chunks;
 	bool fed; /* no more chunks will come */
-	struct fs_waiters waiters;
+	struct fiber_cond waiters;
 };
 
 struct fs_tree_maker {
@@ -107,7 +107,7 @@ static void free_chunk(struct fs_tree_maker *k, struct chunk *c)
 	k->queued -= c->data.len;
 	buf_release(&c->data);
 	mem_free(c);
-	fs__wake_all(&k->crew.waiters);
+	fiber_cond_broadcast(&k->crew.jobs.ended);
 }
 
 /* One write at a time: a write beyond the end would mark the file as one with holes. */
@@ -172,7 +172,7 @@ static void make_dir(void *arg)
 	struct node *n = arg;
 
 	(void)tree__fail(&n->k->crew, make_name(n), n->path);
-	fs__wake_all(&n->waiters);
+	fiber_cond_broadcast(&n->waiters);
 	let_go(n);
 }
 
@@ -237,7 +237,7 @@ static int join_names(struct fs_tree_maker *k, struct node *n, const struct fs_t
 		return 0;
 	}
 	while (!s->ino)
-		if (tree__wait(&k->crew, &k->crew.waiters))
+		if (tree__wait(&k->crew, &k->crew.jobs.ended))
 			return k->crew.err;
 	n->link = s->ino;
 	if (--s->left == 0) {
@@ -257,7 +257,7 @@ static int queue_piece(struct node *n, uint64_t offset, struct slice data)
 		c = mem_must_alloc(sizeof(*c));
 		c->offset = offset;
 		TAILQ_INSERT_TAIL(&n->chunks, c, chain);
-		fs__wake_all(&n->waiters);
+		fiber_cond_broadcast(&n->waiters);
 	}
 	buf_add_slice(&c->data, data);
 	if (!buf_ok(&c->data))
@@ -282,7 +282,7 @@ static void feed(struct node *n, fs_tree_read_fn *pull, void *ctx)
 			return;
 		(void)tree__fail(c, queue_piece(n, offset, data), n->path);
 		while (n->k->queued > QUEUED_MAX && !c->err)
-			(void)tree__wait(c, &c->waiters);
+			(void)tree__wait(c, &c->jobs.ended);
 	}
 }
 
@@ -325,7 +325,7 @@ static void begin_node(struct node *n, const struct fs_tree_entry *e, fs_tree_re
 	if (e->run_count > 0 && !e->link)
 		feed(n, pull, ctx);
 	n->fed = true;
-	fs__wake_all(&n->waiters);
+	fiber_cond_broadcast(&n->waiters);
 	if (--n->holds == 0)
 		free_node(n);
 }
@@ -336,8 +336,8 @@ int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree
 	struct node *n;
 	int err;
 
-	while (k->crew.count >= JOBS_MAX && !k->crew.err)
-		(void)tree__wait(&k->crew, &k->crew.waiters);
+	while (k->crew.jobs.count >= JOBS_MAX && !k->crew.err)
+		(void)tree__wait(&k->crew, &k->crew.jobs.ended);
 	if (tree__fail(&k->crew, check_entry(k, e), e->path))
 		return tree__result(&k->crew, m);
 	k->begun = true;
@@ -345,7 +345,6 @@ int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree
 	n = mem_must_alloc(sizeof(*n));
 	*n = (struct node){.k = k, .up = k->dir, .path = mem_must_strdup(e->path), .attr = e->attr};
 	TAILQ_INIT(&n->chunks);
-	TAILQ_INIT(&n->waiters);
 	if (n->up)
 		n->up->holds++;
 	err = copy_details(n, e);
@@ -371,8 +370,8 @@ struct fs_tree_maker *fs_tree_maker_new(struct fs *fs, fs_ino dir, struct slice 
 int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m)
 {
 	leave_dirs(k, 0);
-	while (k->crew.count > 0 && !k->crew.err)
-		(void)tree__wait(&k->crew, &k->crew.waiters);
+	while (k->crew.jobs.count > 0 && !k->crew.err)
+		(void)tree__wait(&k->crew, &k->crew.jobs.ended);
 	return tree__result(&k->crew, m);
 }
 

@@ -262,8 +262,8 @@ static void copy_all(struct restore *r)
 		r->total += r->plan.steps[i].cost;
 	for (unsigned i = 0; i < COPIERS; i++)
 		tree__start(&r->crew, copier, r);
-	while (r->crew.count > 0 && !r->crew.err)
-		(void)tree__wait(&r->crew, &r->crew.waiters);
+	while (r->crew.jobs.count > 0 && !r->crew.err)
+		(void)tree__wait(&r->crew, &r->crew.jobs.ended);
 }
 
 static int make_link(const struct restore *r, const struct tree_step *s)

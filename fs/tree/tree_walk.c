@@ -211,7 +211,7 @@ static void list_ahead(struct fs_tree_walk *w, struct tree_list *l)
 	if (l->listed < l->next)
 		l->listed = l->next;
 	while (l->listed < l->count && l->ahead < LISTS_AHEAD_MAX && w->held < HELD_MAX &&
-	       w->crew.count < JOBS_MAX) {
+	       w->crew.jobs.count < JOBS_MAX) {
 		struct tree_child *c = &l->children[l->listed++];
 
 		if (c->rec.type == FS_T_DIR) {
@@ -258,7 +258,7 @@ static void fill(struct fs_tree_walk *w)
 	if (w->item_count > ITEMS_MAX / 2)
 		return;
 	while (!w->crew.err && w->list && w->list->jobs == 0 && w->item_count < ITEMS_MAX &&
-	       w->crew.count < JOBS_MAX) {
+	       w->crew.jobs.count < JOBS_MAX) {
 		if (w->list->next < w->list->count)
 			take_child(w, w->list);
 		else
@@ -311,7 +311,7 @@ int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct 
 			*e = it ? &it->e : NULL;
 			return 0;
 		}
-	} while (!tree__wait(&w->crew, &w->crew.waiters));
+	} while (!tree__wait(&w->crew, &w->crew.jobs.ended));
 	return tree__result(&w->crew, m);
 }
 

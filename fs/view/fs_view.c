@@ -89,7 +89,7 @@ int view__doom(struct fs_view *v, int why)
 	CHECK(why < 0);
 	if (!v->doomed)
 		v->doomed = why;
-	fs__wake_all(&v->stage.waiters);
+	fiber_cond_broadcast(&v->stage.waiters);
 	return v->doomed;
 }
 
@@ -476,9 +476,7 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	v->o.stage_bytes =
 		u64_min(o->stage_bytes ? o->stage_bytes : VIEW_STAGE_BYTES, o->bytes_max / 8);
 	v->stage.keep = v->o.stage_bytes;
-	TAILQ_INIT(&v->diff_waiters);
 	TAILQ_INIT(&v->stage.queue);
-	TAILQ_INIT(&v->stage.waiters);
 	owner.ctx = v;
 	v->overlay = txn_overlay_new(&owner);
 	b.executor = &v->executor;

@@ -38,7 +38,7 @@ struct fs_view {
 	int doomed;
 	bool ended;	/* only the commit changes the overlay from then on */
 	uint32_t diffs; /* under way: calls wait for them */
-	struct fs_waiters diff_waiters;
+	struct fiber_cond diff_waiters;
 	/* Fresh files that have lost their last name; a fiber deletes them. */
 	struct hold_list dying;
 	struct {
@@ -47,7 +47,7 @@ struct fs_view {
 		uint64_t queued, flying, sent; /* bytes */
 		uint64_t keep;		       /* staging stops at so many queued bytes */
 		uint32_t fibers;
-		struct fs_waiters waiters;
+		struct fiber_cond waiters;
 	} stage;
 };
 

@@ -240,7 +240,7 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
 	if (!err)
 		view__for_entries(v, &d, diff_entry);
 	v->diffs--;
-	fs__wake_all(&v->diff_waiters);
+	fiber_cond_broadcast(&v->diff_waiters);
 	if (!buf_ok(&d.changes))
 		err = ERR_NOMEM;
 	if (d.bytes > v->o.bytes_max)

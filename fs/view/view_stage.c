@@ -175,12 +175,12 @@ static void stager(struct fs *fs, struct fs_task *t)
 		if (b->op.m.err) /* it lacks keys */
 			b->count = 0;
 		finish(v, b, send_batch(b));
-		fs__wake_all(&v->stage.waiters);
+		fiber_cond_broadcast(&v->stage.waiters);
 	}
 	fs__op_end(&b->op);
 	mem_free(b);
 	v->stage.fibers--;
-	fs__wake_all(&v->stage.waiters);
+	fiber_cond_broadcast(&v->stage.waiters);
 }
 
 /* ---- when ---- */

@@ -23,9 +23,7 @@ static void split_endpoints(struct kv_client *c, const char *list)
 static void await_background(struct kv_client *c)
 {
 	c->closing = true;
-	c->closer = fiber_self();
-	while (c->background > 0)
-		fiber_park();
+	fiber_group_join(&c->background);
 }
 
 static void client_free(struct kv_client *c)
@@ -86,18 +84,7 @@ out_free:
 
 int kv__background_start(struct kv_client *c, fiber_fn *fn, void *arg)
 {
-	int err = fiber_start(c->cfg.fibers, fn, arg);
-
-	c->background += err == 0;
-	return err;
-}
-
-void kv__background_end(struct kv_client *c)
-{
-	CHECK(c->background > 0);
-	c->background--;
-	if (c->closer)
-		fiber_wake(c->closer);
+	return fiber_group_start(&c->background, c->cfg.fibers, fn, arg);
 }
 
 void kv_client_close(struct kv_client *c)

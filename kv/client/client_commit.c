@@ -21,8 +21,7 @@ struct commit { /* one attempt */
 	bool hot;
 	uint32_t lanes; /* fibers that send them */
 	int err;	/* the first */
-	struct fiber *beater;
-	struct env_timer beat;
+	struct fiber_cond lane_ended;
 	uint64_t beat_ns; /* when the next one is due */
 };
 
@@ -159,12 +158,7 @@ static void lane(struct commit *k, uint32_t index)
 		}
 	}
 	k->lanes--;
-	fiber_wake(k->beater);
-}
-
-static void beat_due(struct env_timer *t)
-{
-	fiber_wake(container_of(t, struct commit, beat)->beater);
+	fiber_cond_broadcast(&k->lane_ended);
 }
 
 /* In the caller's fiber, while the lanes work. */
@@ -176,19 +170,16 @@ static void keep_alive(struct commit *k)
 	while (k->lanes > 0 && !k->err) {
 		int err = fiber_interrupted() ? ERR_INTERRUPTED : 0;
 
-		if (!err && env_mono_ns(env) >= k->beat_ns) {
+		if (!err && env_mono_ns(env) >= k->beat_ns)
 			err = send_begin(k);
-		} else if (!err) {
-			env_timer_set(env, &k->beat, k->beat_ns);
-			fiber_park();
-			env_timer_cancel(env, &k->beat);
-		}
+		else if (!err)
+			(void)fiber_cond_wait(&k->lane_ended, k->beat_ns);
 		k->err = k->err ? k->err : err;
 	}
 	if (fiber_interrupted())
 		k->err = ERR_INTERRUPTED;
 	if (k->err) /* kv_fan_out passes it on to lanes that wait */
-		fiber_interrupt(k->beater);
+		fiber_interrupt(fiber_self());
 }
 
 static int prepare_main(void *ctx, uint32_t index)
@@ -210,8 +201,6 @@ static int prepare(struct commit *k, bool hot)
 	int err;
 
 	k->hot = hot;
-	k->beater = fiber_self();
-	k->beat.fire = beat_due;
 	err = kv_fan_out(1 + groups_at_once(k), prepare_main, k);
 	return k->err ? k->err : err;
 }

@@ -2,6 +2,7 @@
 #ifndef PAXFS_KV_CLIENT_INTERNAL_H
 #define PAXFS_KV_CLIENT_INTERNAL_H
 
+#include "base/fiber_group.h"
 #include "base/list.h"
 #include "kv/client/known.h"
 #include "kv/kv.h"
@@ -80,13 +81,11 @@ struct kv_client {
 	uint64_t sequence;
 	struct kv_inflight_list inflight; /* ascending */
 	bool closing;
-	bool keeping;	      /* the keep-alive fiber has been started and has not ended */
-	struct fiber *keeper; /* NULL before it runs */
+	struct fiber_group keeper; /* the keep-alive fiber, or none */
 	bool keeper_sleeps;
 	kv_session_fn *session_fn;
 	void *session_ctx;
-	uint32_t background;  /* fibers of this client that nobody waits for, but close */
-	struct fiber *closer; /* waits for them to end */
+	struct fiber_group background; /* fibers of this client that nobody waits for, but close */
 	struct kv_client_stats stats;
 };
 
@@ -205,9 +204,8 @@ void kv__unlock(struct txn_executor *x, const struct txn_lock *lock);
 
 /* ---- fibers: client_fan.c, client.c ---- */
 
-/* A fiber that nobody waits for but kv_client_close; it calls kv__background_end last. ERR_NOMEM. */
+/* A fiber that nobody waits for but kv_client_close. ERR_NOMEM. */
 int kv__background_start(struct kv_client *c, fiber_fn *fn, void *arg);
-void kv__background_end(struct kv_client *c);
 
 /* ---- sessions: client_session.c ---- */
 /* Opens the session if there is none, or if it was lost. */

@@ -138,7 +138,6 @@ static void fetch_main(void *arg)
 	if (fetch_layout(c, address, UINT64_MAX, &l) == 0)
 		adopt_layout(c, &l);
 	c->fetching = false;
-	kv__background_end(c);
 }
 
 void kv__layout_fetch_soon(struct kv_client *c, uint32_t node)

@@ -53,7 +53,6 @@ static void errand_main(void *arg)
 	kv__call_once(c, &call, c->leases[e->group].node, KV_LEASE_NS);
 	buf_release(&head);
 	mem_free(e);
-	kv__background_end(c);
 }
 
 static void errand(struct kv_client *c, uint32_t group, enum kv_leased_op op)

@@ -52,7 +52,6 @@ static void unlock_main(void *arg)
 	buf_release(&cancel);
 	buf_release(&reply);
 	mem_free(u);
-	kv__background_end(c);
 }
 
 static void give_up(struct kv_client *c, uint64_t session, uint64_t sequence, struct slice home)

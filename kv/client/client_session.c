@@ -234,7 +234,6 @@ static void keeper_main(void *arg)
 	struct kv_client *c = arg;
 	int err;
 
-	c->keeper = fiber_self();
 	while (!c->closing) {
 		uint64_t ns = kv__look_period(c) / 2;
 
@@ -250,10 +249,6 @@ static void keeper_main(void *arg)
 		if (!err && !c->closing)
 			kv__bury_dead(c);
 	}
-	c->keeper = NULL;
-	c->keeping = false;
-	if (c->closer)
-		fiber_wake(c->closer);
 }
 
 void kv__session_refused(struct kv_client *c, uint64_t client)
@@ -262,7 +257,7 @@ void kv__session_refused(struct kv_client *c, uint64_t client)
 		return;
 	c->session_lost = true;
 	if (c->keeper_sleeps)
-		fiber_interrupt(c->keeper);
+		fiber_group_interrupt(&c->keeper);
 }
 
 /* ---- opening ---- */
@@ -299,11 +294,10 @@ static int open_new(struct kv_client *c, uint64_t deadline_ns)
 		err = put_record(c, id, deadline_ns);
 	if (err)
 		return err; /* a record that was written after all is buried by others */
-	if (!c->keeping) {
-		err = fiber_start(c->cfg.fibers, keeper_main, c);
+	if (c->keeper.count == 0) {
+		err = fiber_group_start(&c->keeper, c->cfg.fibers, keeper_main, c);
 		if (err)
 			return err;
-		c->keeping = true;
 	}
 	adopt(c, id, begin_ns);
 	return 0;
@@ -357,10 +351,9 @@ void kv__session_close(struct kv_client *c)
 	uint32_t n;
 	uint64_t deadline;
 
-	while (c->keeping) {
-		if (c->keeper)
-			fiber_interrupt(c->keeper);
-		fiber_park();
+	while (c->keeper.count > 0) { /* each interrupt of the caller goes to the keeper too */
+		fiber_group_interrupt(&c->keeper);
+		fiber_cond_wait_uninterruptible(&c->keeper.ended);
 	}
 	if (!c->id || c->session_lost)
 		return;

@@ -19,8 +19,8 @@ struct mount_calls {
 
 	/* mount_digest.c */
 	struct digest digest;
-	struct fiber *reporter;
-	bool reporting, leaving;
+	struct fiber_group reporter; /* one fiber, or none */
+	bool leaving;
 	bool is_cut_off; /* no node answered the last digest */
 	uint32_t target; /* index of the node to tell */
 

@@ -88,7 +88,6 @@ static void reporter_main(void *arg)
 	struct mount_calls *c = mt->calls;
 	uint64_t due_ns = 0;
 
-	c->reporter = fiber_self();
 	while (!c->leaving) {
 		uint64_t now = env_mono_ns(c->tracer.env);
 
@@ -102,8 +101,6 @@ static void reporter_main(void *arg)
 	}
 	fiber_interrupt_clear();
 	tell(mt, 1);
-	c->reporting = false;
-	fiber_wake(mt->drainer);
 }
 
 void mount__digest_start(struct mount *mt)
@@ -113,7 +110,7 @@ void mount__digest_start(struct mount *mt)
 	snprintf(c->digest.version, sizeof(c->digest.version), "%s", PAXFS_VERSION);
 	c->digest.instance = env_random(c->tracer.env) >> 12; /* JavaScript has 53 bits */
 	c->target = (uint32_t)c->digest.instance;
-	c->reporting = fiber_start(loop_fibers(mt->loop), reporter_main, mt) == 0;
+	(void)fiber_group_start(&c->reporter, loop_fibers(mt->loop), reporter_main, mt);
 }
 
 void mount__digest_stop(struct mount *mt)
@@ -121,8 +118,6 @@ void mount__digest_stop(struct mount *mt)
 	struct mount_calls *c = mt->calls;
 
 	c->leaving = true;
-	if (c->reporter)
-		fiber_interrupt(c->reporter);
-	while (c->reporting)
-		fiber_park();
+	fiber_group_interrupt(&c->reporter);
+	fiber_group_join(&c->reporter);
 }

@@ -81,7 +81,7 @@ void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err
 		return;
 	p->flushing = event == FS_FLUSH_BEGUN;
 	p->flushes += p->flushing;
-	mount__pages_wake(p);
+	fiber_cond_broadcast(&p->progress);
 	if (p->flushing || mt->stopping)
 		return;
 	mount__pages_changed(p, 0);

@@ -7,6 +7,7 @@
 #include <uthash.h>
 
 #include "base/block_cache.h"
+#include "base/fiber_group.h"
 #include "base/list.h"
 #include "base/trace.h"
 #include "fs/fs.h"
@@ -89,11 +90,12 @@ struct mount {
 
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
 	uint64_t request_count;
+	struct fiber_cond drained; /* request_count has fallen to 0 */
 	const struct mount_request *current; /* while libfuse reads it: valid when an operation begins */
 	struct env_timer patience; /* with requests that were interrupted */
 	struct fiber *connecting; /* opens the store; NULL before and after */
 	struct fiber *starter; /* waits for INIT */
-	struct fiber *drainer; /* waits for request_count == 0 */
+	struct fiber *drainer; /* ends the mount */
 	struct env_timer hurry; /* interrupts what the drainer waits for */
 	char *large[MOUNT_LARGE_BUFFERS];
 	unsigned large_count;

@@ -74,7 +74,7 @@ static const struct digest *look(void *ctx, bool *is_cut_off)
 	struct mount *mt = ctx;
 
 	*is_cut_off = mt->calls->is_cut_off;
-	return mt->calls->reporting ? mount__digest(mt) : NULL;
+	return mt->calls->reporter.count > 0 ? mount__digest(mt) : NULL;
 }
 
 /* A wait for a file lock is no latency of the store. */

@@ -99,8 +99,8 @@ static void request_done(struct mount_request *r)
 	mt->request_count--;
 	if (mt->request_count == 0 && mt->several_cpus)
 		loop_stay_awake(mt->loop, AWAKE_NS);
-	if (mt->request_count == 0 && mt->drainer)
-		fiber_wake(mt->drainer);
+	if (mt->request_count == 0)
+		fiber_cond_broadcast(&mt->drained);
 }
 
 static void run_operation(struct mount_request *r)
@@ -250,7 +250,7 @@ static void drain_main(void *arg)
 	mt->hurry.fire = hurry;
 	hurry(&mt->hurry);
 	while (mt->request_count > 0)
-		fiber_park();
+		fiber_cond_wait_uninterruptible(&mt->drained);
 	env_timer_cancel(loop_env(mt->loop), &mt->hurry);
 	mount__flush_last(mt);
 	mount__metrics_stop(mt);

@@ -37,7 +37,7 @@ static void catch_up(struct mount_pages *p)
 	uint64_t ticket = mount__refresh_ask(p);
 
 	while (p->done < ticket && p->writes == 0 && !p->flushing && !fiber_interrupted())
-		mount__pages_wait(p);
+		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
 }
 
 static void keeper_main(void *arg)
@@ -52,7 +52,7 @@ static void keeper_main(void *arg)
 
 		if (p->watch == WATCH_STARTING && !fiber_interrupted()) {
 			p->watch = WATCH_ON;
-			mount__pages_wake(p);
+			fiber_cond_broadcast(&p->progress);
 		}
 		if (err == ERR_UNSUPPORTED) {
 			mt->keep->unsupported = true;
@@ -72,7 +72,7 @@ static void keeper_main(void *arg)
 	}
 	p->keeper = NULL;
 	p->kept = false;
-	mount__pages_wake(p);
+	fiber_cond_broadcast(&p->progress);
 	mount__pages_settle(p);
 }
 
@@ -89,7 +89,7 @@ void mount__keep_end(struct mount_pages *p)
 	if (p->keeper)
 		fiber_interrupt(p->keeper);
 	p->watch = WATCH_NONE;
-	mount__pages_wake(p);
+	fiber_cond_broadcast(&p->progress);
 }
 
 /* A file without pages needs no watch, and the next page that it fills starts one. */
@@ -145,19 +145,8 @@ void mount__keep_soon(struct mount_pages *p)
 		env_timer_set(env, &k->next, p->watch_ns + KEEP_AFTER_NS);
 }
 
-struct start_wait {
-	struct env_timer timer;
-	struct mount_pages *pages;
-};
-
-static void start_is_late(struct env_timer *t)
-{
-	mount__pages_wake(container_of(t, struct start_wait, timer)->pages);
-}
-
 int mount__keep_now(struct mount_pages *p)
 {
-	struct start_wait w = {.timer = {.fire = start_is_late}, .pages = p};
 	struct env *env = loop_env(p->mount->loop);
 	uint64_t end_ns = env_mono_ns(env) + KEEP_START_NS;
 
@@ -170,9 +159,7 @@ int mount__keep_now(struct mount_pages *p)
 			return 0;
 		if (fiber_interrupted())
 			return ERR_INTERRUPTED;
-		env_timer_set(env, &w.timer, end_ns);
-		mount__pages_wait(p);
-		env_timer_cancel(env, &w.timer);
+		(void)fiber_cond_wait(&p->progress, end_ns);
 	}
 }
 

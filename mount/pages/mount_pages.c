@@ -12,28 +12,6 @@
 
 #define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
 
-struct mount_waiter {
-	struct fiber *fiber;
-	LIST_ENTRY(mount_waiter) link;
-};
-
-void mount__pages_wait(struct mount_pages *p)
-{
-	struct mount_waiter w = {.fiber = fiber_self()};
-
-	LIST_INSERT_HEAD(&p->waiters, &w, link);
-	fiber_park();
-	LIST_REMOVE(&w, link);
-}
-
-void mount__pages_wake(struct mount_pages *p)
-{
-	struct mount_waiter *w;
-
-	LIST_FOREACH(w, &p->waiters, link)
-	fiber_wake(w->fiber);
-}
-
 /* ---- transfers ---- */
 
 static bool overlap(const struct mount_transfer *a, const struct mount_transfer *b)
@@ -48,7 +26,7 @@ int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t)
 	TAILQ_INSERT_TAIL(&p->transfers, t, link);
 	p->writes += t->writes;
 	if (t->writes)
-		mount__pages_wake(p); /* the keeper stops waiting */
+		fiber_cond_broadcast(&p->progress); /* the keeper stops waiting */
 	before = TAILQ_FIRST(&p->transfers);
 	while (before != t) {
 		if (!overlap(before, t) || (!before->writes && !t->writes)) {
@@ -57,7 +35,7 @@ int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t)
 		}
 		if (fiber_interrupted())
 			return ERR_INTERRUPTED;
-		mount__pages_wait(p);
+		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
 		before = TAILQ_FIRST(&p->transfers);
 	}
 	return 0;
@@ -67,7 +45,7 @@ void mount__transfer_end(struct mount_pages *p, struct mount_transfer *t)
 {
 	TAILQ_REMOVE(&p->transfers, t, link);
 	p->writes -= t->writes;
-	mount__pages_wake(p);
+	fiber_cond_broadcast(&p->progress);
 }
 
 bool mount__transfer_crossed(const struct mount_transfer *t)
@@ -234,6 +212,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 	p->mount = mt;
 	p->inode = e;
 	p->imposed.fire = imposed_ends;
+	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
@@ -296,7 +275,7 @@ void mount__pages_settle(struct mount_pages *p)
 {
 	struct mount_inode *e = p->inode;
 
-	if (p->opens > 0 || p->kept || p->asked != p->done || !LIST_EMPTY(&p->waiters))
+	if (p->opens > 0 || p->kept || p->asked != p->done || fiber_cond_has_waiters(&p->progress))
 		return;
 	CHECK(TAILQ_EMPTY(&p->transfers) && p->watch == WATCH_NONE);
 	env_timer_cancel(loop_env(p->mount->loop), &p->imposed);
@@ -333,7 +312,7 @@ void mount__pages_stop(struct mount *mt)
 	}
 	while ((p = LIST_FIRST(&mt->pages.all)) != NULL) {
 		while (p->kept || p->asked != p->done)
-			mount__pages_wait(p);
+			fiber_cond_wait_uninterruptible(&p->progress);
 		p->opens = 0;
 		mount__pages_settle(p);
 	}

@@ -35,7 +35,7 @@ struct mount_pages {
 	uint32_t writes; /* among them */
 	bool flushing;	 /* pending changes are on their way to the store */
 	uint64_t flushes; /* that have begun */
-	LIST_HEAD(, mount_waiter) waiters;
+	struct fiber_cond progress; /* of transfers, flushes, rounds or the watch */
 
 	/* mount_refresh.c */
 	struct mount_range stale; /* pages that miss a change, for the next round to drop */
@@ -80,9 +80,6 @@ void mount__pages_changed(struct mount_pages *p, uint64_t end);
 void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates);
 bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a); /* and owners */
 
-/* Parks once, until mount__pages_wake or an interrupt: callers loop over their condition. */
-void mount__pages_wait(struct mount_pages *p);
-void mount__pages_wake(struct mount_pages *p);
 /* Waits for its turn. The caller ends the transfer after ERR_INTERRUPTED, too. */
 int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t);
 void mount__transfer_end(struct mount_pages *p, struct mount_transfer *t);

@@ -44,7 +44,7 @@ static int read_between_flushes(struct mount_pages *p, struct fs_attr *a)
 
 	do {
 		while (p->flushing && !fiber_interrupted())
-			mount__pages_wait(p);
+			(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
 		flushes = p->flushes;
 		err = p->flushing ? ERR_INTERRUPTED : fs_getattr(p->mount->fs, p->inode->ino, a);
 	} while (!err && p->flushes != flushes);
@@ -135,7 +135,7 @@ static void refresher_main(void *arg)
 
 		p->err = run_round(p);
 		p->done = asked;
-		mount__pages_wake(p);
+		fiber_cond_broadcast(&p->progress);
 	}
 	p->refresher = NULL;
 	mount__pages_settle(p);
@@ -160,7 +160,7 @@ int mount__pages_refresh(struct mount *mt, fs_ino ino)
 	ticket = mount__refresh_ask(p);
 	trace_enter(&span, (struct trace_place){.where = TRACE_KERNEL});
 	while (p->done < ticket && !fiber_interrupted())
-		mount__pages_wait(p);
+		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
 	trace_leave(&span);
 	err = p->done < ticket ? ERR_INTERRUPTED : p->err;
 	mount__pages_settle(p); /* the caller may have no descriptor */

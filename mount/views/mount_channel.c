@@ -220,7 +220,6 @@ static struct mount_view *first_held(const struct mount_channel *c)
 static void worker_main(void *arg)
 {
 	struct mount_channel *c = arg;
-	struct mount *mt = c->mount;
 	struct mount_view *v;
 
 	c->worker = fiber_self();
@@ -248,8 +247,6 @@ static void worker_main(void *arg)
 	buf_release(&c->records);
 	mem_free(c->request);
 	mem_free(c);
-	if (mt->drainer)
-		fiber_wake(mt->drainer);
 }
 
 /* ---- the file ---- */
@@ -265,7 +262,7 @@ int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mou
 		return EMFILE;
 	c = mem_must_alloc(sizeof(*c));
 	*c = (struct mount_channel){.mount = mt, .who = *who};
-	if (fiber_start(loop_fibers(mt->loop), worker_main, c) != 0) {
+	if (fiber_group_start(&mt->views->workers, loop_fibers(mt->loop), worker_main, c) != 0) {
 		mem_free(c);
 		return ENOMEM;
 	}

@@ -129,7 +129,6 @@ static void watcher_main(void *arg)
 	struct mount_snapshots *all = &mt->views->snapshots;
 	uint64_t now;
 
-	all->watcher = fiber_self();
 	while (!mt->stopping) {
 		int err = kv_snaps_watch(mt->client, all->version, WATCH_NS, &now);
 
@@ -139,10 +138,6 @@ static void watcher_main(void *arg)
 			(void)fiber_sleep(RETRY_NS);
 		free_dropped(all);
 	}
-	all->watcher = NULL;
-	all->watching = false;
-	if (mt->drainer)
-		fiber_wake(mt->drainer);
 }
 
 int mount__snapshots_refresh(struct mount *mt)
@@ -153,9 +148,8 @@ int mount__snapshots_refresh(struct mount *mt)
 
 	if (kv_snaps_watch(mt->client, NO_VERSION, 0, &now) != 0 || now != all->version)
 		err = read_catalog(mt);
-	if (!err && !all->watching)
-		err = fiber_start(loop_fibers(mt->loop), watcher_main, mt);
-	all->watching |= !err;
+	if (!err && all->watcher.count == 0)
+		err = fiber_group_start(&all->watcher, loop_fibers(mt->loop), watcher_main, mt);
 	return err;
 }
 
@@ -261,10 +255,8 @@ void mount__snapshots_stop(struct mount *mt)
 {
 	struct mount_snapshots *all = &mt->views->snapshots;
 
-	if (all->watcher)
-		fiber_interrupt(all->watcher);
-	while (all->watching)
-		fiber_park();
+	fiber_group_interrupt(&all->watcher);
+	fiber_group_join(&all->watcher);
 	while (all->named)
 		drop(all, all->named);
 	free_dropped(all);

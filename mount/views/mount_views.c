@@ -169,8 +169,7 @@ void mount__view_use(struct mount_view *v, struct mount_view_use *u)
 void mount__view_done(struct mount_view *v, struct mount_view_use *u)
 {
 	LIST_REMOVE(u, link);
-	if (v->waiter)
-		fiber_wake(v->waiter);
+	fiber_cond_broadcast(&v->use_ended);
 	if (v->snapshot)
 		mount__snapshots_trim(v->mount);
 	if (v->snapshot || v->state != VIEW_OPEN)
@@ -186,9 +185,8 @@ void mount__view_await_uses(struct mount_view *v)
 
 	LIST_FOREACH(u, &v->uses, link)
 		fiber_interrupt(u->fiber);
-	v->waiter = fiber_self();
 	while (!LIST_EMPTY(&v->uses))
-		fiber_park();
+		fiber_cond_wait_uninterruptible(&v->use_ended);
 }
 
 /* ---- beginning and end ---- */
@@ -289,24 +287,14 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 
 /* ---- the commit ---- */
 
-static void wait_ends(struct env_timer *t)
-{
-	fiber_wake(container_of(t, struct mount_view, waited)->waiter);
-}
-
 /* A mapping keeps its file open until its dirty pages are written back. */
 static int await_writers(struct mount_view *v)
 {
 	uint64_t end_ns = now_ns(v->mount) + RELEASE_NS;
-	struct env *env = loop_env(v->mount->loop);
+	int err = 0;
 
-	v->waiter = fiber_self();
-	v->waited.fire = wait_ends;
-	env_timer_set(env, &v->waited, end_ns);
-	while (stats_of(v).writers > 0 && v->waited.armed && !fiber_interrupted())
-		fiber_park();
-	env_timer_cancel(env, &v->waited);
-	v->waiter = NULL;
+	while (stats_of(v).writers > 0 && !err)
+		err = fiber_cond_wait(&v->use_ended, end_ns);
 	if (fiber_interrupted())
 		return ERR_CANCELED;
 	return stats_of(v).writers > 0 ? ERR_BUSY : 0;
@@ -414,8 +402,7 @@ void mount__views_stop(struct mount *mt)
 
 	env_timer_set(loop_env(mt->loop), &h.timer, late_ns);
 	mount__channels_close(mt);
-	while (!LIST_EMPTY(&mt->views->channels))
-		fiber_park();
+	fiber_group_join(&mt->views->workers);
 	mount__snapshots_stop(mt);
 	while ((v = TAILQ_FIRST(&mt->views->all)) != NULL) {
 		log_warn("transaction %" PRIu64 " of user %u is aborted: the mount ends", v->id, v->uid);

@@ -59,9 +59,8 @@ struct mount_view {
 	struct buf unnamed;	  /* with -o entry_timeout: parent and name of removed entries */
 	uint64_t bytes_checked;	  /* its memory when its user's was last added up */
 	LIST_HEAD(, mount_view_use) uses;
-	struct fiber *waiter; /* for the end of a use */
+	struct fiber_cond use_ended;
 	struct fiber *committer; /* while an abort may interrupt it */
-	struct env_timer waited;
 	TAILQ_ENTRY(mount_view) link;
 };
 
@@ -82,8 +81,7 @@ struct mount_snapshots {
 	TAILQ_HEAD(, mount_view) dropped;
 	uint32_t open_count;
 	uint64_t version, last_position; /* of the catalog that `named` mirrors */
-	struct fiber *watcher;
-	bool watching; /* that fiber lives */
+	struct fiber_group watcher; /* one fiber, or none */
 	bool taken[SNAPSHOT_SLOTS];
 };
 
@@ -91,6 +89,7 @@ struct mount_views {
 	char name[FS_NAME_MAX + 1]; /* of the control directory */
 	TAILQ_HEAD(, mount_view) all;
 	LIST_HEAD(, mount_channel) channels;
+	struct fiber_group workers; /* one for each channel */
 	struct mount_snapshots snapshots;
 	struct fiber_mutex diffing;
 	uint64_t last_id, last_node;
@@ -189,7 +188,7 @@ int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice req
 /* Waits for records, and moves them to @out. None: no request runs. */
 int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out);
 void mount__channel_close(struct mount_channel *c); /* frees it in the background */
-void mount__channels_close(struct mount *mt);	    /* all; each then wakes the drainer */
+void mount__channels_close(struct mount *mt);	    /* all; their workers then end */
 
 /* ---- mount_control.c ---- */
 void mount__control_serve(struct mount_request *r);

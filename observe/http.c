@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/fiber_group.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "net/address.h"
@@ -47,10 +48,11 @@ struct http {
 	char address[ADDRESS_SIZE_MAX];
 	uint32_t owner;
 	struct route routes[HTTP_ROUTES_MAX];
-	unsigned route_count, running;
+	unsigned route_count;
 	uint64_t booked_ns; /* the calls so far have used up the time until then */
 	TAILQ_HEAD(, visit) visits;
-	struct fiber *closer;
+	struct fiber_group calls;
+	bool closing;
 };
 
 /* ---- driving the library ---- */
@@ -224,15 +226,12 @@ static void call_main(void *arg)
 	struct http *h = v->http;
 
 	v->fiber = fiber_self();
-	if (!h->closer && await_turn(h) == 0)
+	if (!h->closing && await_turn(h) == 0)
 		v->route->fn(v->route->ctx, &v->call);
 	v->fiber = NULL;
 	v->state = ANSWERED;
-	h->running--;
 	h->mhd.resume_connection(v->conn);
 	run_after(h, 0);
-	if (h->closer)
-		fiber_wake(h->closer);
 }
 
 static enum MHD_Result start_call(struct visit *v, const char *path)
@@ -243,7 +242,7 @@ static enum MHD_Result start_call(struct visit *v, const char *path)
 
 	while (i < h->route_count && strcmp(h->routes[i].path, path) != 0)
 		i++;
-	if (fiber_start(loop_fibers(h->loop), call_main, v) != 0)
+	if (fiber_group_start(&h->calls, loop_fibers(h->loop), call_main, v) != 0)
 		return MHD_NO;
 	v->route = i < h->route_count ? &h->routes[i] : &nowhere;
 	v->call = (struct http_call){.path = v->route->path,
@@ -252,7 +251,6 @@ static enum MHD_Result start_call(struct visit *v, const char *path)
 				     .status = MHD_HTTP_OK,
 				     .type = PLAIN_TEXT};
 	v->state = RUNNING;
-	h->running++;
 	h->mhd.suspend_connection(v->conn);
 	return MHD_YES;
 }
@@ -270,7 +268,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *conn, const 
 	(void)user;
 	if (v->state == RUNNING)
 		return MHD_YES;
-	if (h->closer || *upload_size > 0)
+	if (h->closing || *upload_size > 0)
 		return MHD_NO;
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
 		return refuse(v, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
@@ -375,12 +373,11 @@ void http_close(struct http *h)
 
 	if (!h)
 		return;
-	h->closer = fiber_self();
+	h->closing = true;
 	TAILQ_FOREACH(v, &h->visits, link)
 		if (v->fiber)
 			fiber_interrupt(v->fiber);
-	while (h->running > 0)
-		fiber_park();
+	fiber_group_join(&h->calls);
 	loop_poll_free(h->poll);
 	if (h->daemon)
 		h->mhd.stop_daemon(h->daemon);

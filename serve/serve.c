@@ -349,6 +349,7 @@ struct serve *serve_new(struct loop *l)
 	s->env = loop_env(l);
 	s->tick.fire = on_tick;
 	LIST_INIT(&s->seats);
+	s->state_changed.newest_first = true;
 	return s;
 }
 

@@ -3,6 +3,7 @@
 #define PAXFS_SERVE_INTERNAL_H
 
 #include "base/err.h"
+#include "base/fiber_cond.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/trace.h"
@@ -60,6 +61,7 @@ struct serve {
 
 	enum serve_store_state state;
 	uint64_t state_ns;    /* since when */
+	struct fiber_cond state_changed;
 	struct fiber *keeper; /* opens and closes what follows */
 	struct kv_client *client;
 	struct fs *fs;

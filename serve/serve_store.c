@@ -15,13 +15,9 @@ static uint32_t cluster_number(const struct serve *s)
 
 static void enter(struct serve *s, enum serve_store_state state)
 {
-	struct serve_seat *seat;
-
 	s->state = state;
 	s->state_ns = env_mono_ns(s->env);
-	LIST_FOREACH(seat, &s->seats, link)
-		if (seat->fiber)
-			fiber_wake(seat->fiber);
+	fiber_cond_broadcast(&s->state_changed);
 }
 
 static int open_store(struct serve *s, struct kv_transport *transport, struct msg *m)
@@ -77,7 +73,7 @@ int serve__store_await(struct serve *s)
 	if (s->state == STORE_CLOSED && fiber_start(loop_fibers(s->loop), keeper_main, s) == 0)
 		s->state = STORE_OPENING;
 	while (s->state == STORE_OPENING && !fiber_interrupted())
-		fiber_park();
+		(void)fiber_cond_wait(&s->state_changed, FIBER_NO_DEADLINE);
 	return s->state == STORE_OPEN ? 0 : ERR_NOT_READY;
 }
 

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/fiber_group.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "observe/console/console_internal.h"
@@ -13,20 +14,12 @@
 #define PATIENCE_NS	     (200 * NS_PER_MS) /* then a viewer gets the view before */
 #define IDLE_NS		     (10 * NS_PER_S)   /* without a viewer: connections and copies go */
 
-struct waiter {
-	LIST_ENTRY(waiter) link;
-	struct fiber *fiber;
-	struct env_timer timer;
-};
-
 struct console {
 	struct loop *loop;
 	struct console_way way;
 	struct console_view view;
 	uint64_t next_ns; /* no round begins earlier */
-	bool is_asking;
-	LIST_HEAD(, waiter) waiters;
-	struct fiber *asker; /* once it runs */
+	struct fiber_group asker; /* the fiber of a round, or none */
 	struct env_timer idle;
 };
 
@@ -64,9 +57,7 @@ static void asker_main(void *arg)
 	struct console *c = arg;
 	struct console_view view = {.taken_ns = now_ns(c)};
 	uint64_t interval;
-	struct waiter *w;
 
-	c->asker = fiber_self();
 	env_timer_cancel(c->way.env, &c->idle);
 	if (!c->way.transport) {
 		CHECK(kv_transport_net_new(c->loop, &c->way.transport) == 0);
@@ -80,30 +71,20 @@ static void asker_main(void *arg)
 			    json_integer((json_int_t)(interval / NS_PER_MS)));
 	console__view_release(&c->view);
 	c->view = view;
-	c->asker = NULL;
-	c->is_asking = false;
 	env_timer_set(c->way.env, &c->idle, now_ns(c) + interval + IDLE_NS);
-	LIST_FOREACH(w, &c->waiters, link)
-		fiber_wake(w->fiber);
-}
-
-static void lose_patience(struct env_timer *t)
-{
-	fiber_wake(container_of(t, struct waiter, timer)->fiber);
 }
 
 static void refresh(struct console *c)
 {
-	struct waiter w = {.fiber = fiber_self(), .timer.fire = lose_patience};
+	uint64_t deadline_ns = now_ns(c) + PATIENCE_NS;
+	int err = 0;
 
-	if (!c->is_asking && now_ns(c) >= c->next_ns)
-		c->is_asking = fiber_start(loop_fibers(c->loop), asker_main, c) == 0;
-	LIST_INSERT_HEAD(&c->waiters, &w, link);
-	env_timer_set(c->way.env, &w.timer, now_ns(c) + PATIENCE_NS);
-	while (c->is_asking && (w.timer.armed || !c->view.common) && !fiber_interrupted())
-		fiber_park();
-	env_timer_cancel(c->way.env, &w.timer);
-	LIST_REMOVE(&w, link);
+	if (c->asker.count == 0 && now_ns(c) >= c->next_ns)
+		(void)fiber_group_start(&c->asker, loop_fibers(c->loop), asker_main, c);
+	while (c->asker.count > 0 && !err)
+		err = fiber_cond_wait(&c->asker.ended, deadline_ns);
+	while (c->asker.count > 0 && !c->view.common && !fiber_interrupted())
+		(void)fiber_cond_wait(&c->asker.ended, FIBER_NO_DEADLINE);
 }
 
 /* ---- routes ---- */
@@ -155,6 +136,7 @@ struct console *console_open(struct loop *l, struct http *h, struct kv_node *n)
 	c->way.env = loop_env(l);
 	c->way.node = n;
 	c->idle.fire = forget;
+	c->asker.ended.newest_first = true;
 	console__route(h, serve_state, serve_history, c);
 	return c;
 }
@@ -163,9 +145,8 @@ void console_close(struct console *c)
 {
 	if (!c)
 		return;
-	while (c->is_asking) { /* interrupted calls end without an event */
-		if (c->asker)
-			fiber_interrupt(c->asker);
+	while (c->asker.count > 0) { /* interrupted calls end without an event */
+		fiber_group_interrupt(&c->asker);
 		fiber_yield();
 	}
 	env_timer_cancel(c->way.env, &c->idle);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/fiber_group.h"
 #include "base/mem.h"
 #include "kv/wire.h"
 #include "observe/health/reach_judge.h"
@@ -40,47 +41,26 @@ static int call(const struct asking *a, struct asked *q)
 static void ask_one(void *arg)
 {
 	struct asked *q = arg;
-	struct asking *a = q->all;
 
-	q->fiber = fiber_self();
-	if (a->interrupted)
-		fiber_interrupt(q->fiber);
-	q->err = call(a, q);
-	q->fiber = NULL;
-	if (--a->left == 0)
-		fiber_wake(a->waiter);
-}
-
-static void pass_interrupt(struct asking *a)
-{
-	a->interrupted = true;
-	for (uint32_t i = 0; i < a->count; i++)
-		if (a->items[i].fiber)
-			fiber_interrupt(a->items[i].fiber);
+	q->err = call(q->all, q);
 }
 
 /* Those first that take a connection: a call to any other would only wait for its time to pass. */
 int asking_run(struct asking *a)
 {
+	struct fiber_group calls = {0};
+
 	probe_all(a->probes, a->count, (int)(a->wait_ns / NS_PER_MS));
 	a->items = mem_must_alloc(sizeof(*a->items) * (a->count + 1));
-	a->waiter = fiber_self();
-	a->left = 0;
 	for (uint32_t i = 0; i < a->count; i++) {
 		struct asked *q = &a->items[i];
 
 		*q = (struct asked){.all = a, .at = &a->probes[i], .err = ERR_UNREACHABLE};
-		if (q->at->error)
-			continue;
-		q->err = fiber_start(loop_fibers(a->loop), ask_one, q);
-		a->left += q->err == 0;
+		if (!q->at->error)
+			q->err = fiber_group_start(&calls, loop_fibers(a->loop), ask_one, q);
 	}
-	while (a->left > 0) { /* the others use this frame */
-		if (fiber_interrupted() && !a->interrupted)
-			pass_interrupt(a);
-		fiber_park();
-	}
-	return a->interrupted || fiber_interrupted() || interrupt_came() ? ERR_INTERRUPTED : 0;
+	fiber_group_join_forwarding(&calls);
+	return fiber_interrupted() || interrupt_came() ? ERR_INTERRUPTED : 0;
 }
 
 void asking_release(struct asking *a)

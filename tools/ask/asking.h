@@ -8,7 +8,6 @@
 
 struct asked {
 	struct asking *all;
-	struct fiber *fiber; /* NULL before it runs, and when it is done */
 	struct probe *at;
 	int err;
 	struct buf reply;
@@ -24,9 +23,7 @@ struct asking { /* the caller sets the first five, and zeroes the rest */
 
 	struct probe *probes;
 	struct asked *items; /* in the order of the addresses */
-	uint32_t count, left;
-	struct fiber *waiter;
-	bool interrupted;
+	uint32_t count;
 };
 
 void asking_add(struct asking *a, const char *addresses); /* comma-separated */

@@ -7,6 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/fiber_group.h"
 #include "base/mem.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
@@ -34,8 +35,8 @@ struct bench {
 	struct kv_layout layout; /* at the start: the keys stay the same while shards change */
 	uint32_t owners[GROUPS_MAX], owner_count; /* its data groups that have shards */
 	uint32_t rank[GROUPS_MAX];		  /* of a group among these, from 1 */
-	uint64_t end_ns, live;
-	struct fiber *waiter;
+	uint64_t end_ns;
+	struct fiber_group running; /* the clients */
 	struct samples {
 		uint32_t *us10; /* tenths of a microsecond */
 		uint32_t count;
@@ -130,8 +131,6 @@ static void client_main(void *arg)
 			add_sample(read ? &b->reads : &b->writes, env_mono_ns(env) - t0);
 		}
 	}
-	if (--b->live == 0)
-		fiber_wake(b->waiter);
 }
 
 static int compare(const void *a, const void *b)
@@ -219,12 +218,12 @@ static void wait_for_clients(struct bench *b, uint64_t begin_ns)
 {
 	struct env *env = loop_env(b->s->loop);
 
-	while (b->live > 0) {
+	while (b->running.count > 0) {
 		if (fiber_interrupted()) { /* perhaps since before the clients started */
 			fiber_interrupt_clear();
 			b->end_ns = env_mono_ns(env);
 		}
-		fiber_park();
+		fiber_cond_wait_uninterruptible(&b->running.emptied);
 	}
 	b->duration_ns = env_mono_ns(env) - begin_ns;
 }
@@ -236,16 +235,14 @@ static int measure(struct bench *b)
 
 	if (err)
 		return err;
-	b->waiter = fiber_self();
 	begin_ns = env_mono_ns(loop_env(b->s->loop));
 	b->end_ns = begin_ns + b->duration_ns;
 	for (uint64_t i = 0; i < b->clients; i++) {
-		err = fiber_start(loop_fibers(b->s->loop), client_main, b);
+		err = fiber_group_start(&b->running, loop_fibers(b->s->loop), client_main, b);
 		if (err) {
 			b->first_error = err;
 			break;
 		}
-		b->live++;
 	}
 	wait_for_clients(b, begin_ns);
 	return b->first_error;

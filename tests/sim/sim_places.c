@@ -56,8 +56,10 @@ static struct book *book_of(const struct tsm *t)
 		return &first;
 	version = kv_roster_version_of(sim_disk_small(sim_self()->machine->disk, "roster"));
 	number = t->floor ? t->floor / KV_IDS_PER_NUMBER : KV_CLUSTER_NUMBER(version);
-	if (number > rescued.number && t->floor)
-		rescued = (struct book){.number = (uint32_t)number};
+	if (number > rescued.number && t->floor) {
+		memset(&rescued, 0, sizeof(rescued)); /* a literal would not fit on a fiber's stack */
+		rescued.number = (uint32_t)number;
+	}
 	if (number == 0)
 		return &first;
 	return number == rescued.number ? &rescued : NULL;

@@ -100,7 +100,7 @@ timed_tar() { # timed_tar FIGURE DIR BYTES
 part_tree() {
 	local source=${TREE_SRC:-$tmp/tree} bytes
 
-	[ -n "${TREE_SRC:-}" ] || { mkdir -p "$source" && "$FSBENCH_BIN" mktree "$source" 4000 1; }
+	[ -n "${TREE_SRC:-}" ] || { mkdir -p "$source"; "$FSBENCH_BIN" mktree "$source" 4000 1; }
 	bytes=$(tar -cf - -C "$source" . | wc -c) # also brings the source into the page cache
 	sync
 	timed tree_copy cp -a "$source/." "$1"

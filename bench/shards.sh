@@ -131,7 +131,7 @@ section_moves() {
 	shards_down
 	shared_down
 	peer_down
-	{ moves_figures rest && moves_figures move; } >"$OUT/moves.txt"
+	{ moves_figures rest; moves_figures move; } >"$OUT/moves.txt"
 	moves_table | tee "$OUT/moves.md"
 }
 

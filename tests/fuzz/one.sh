@@ -13,7 +13,7 @@ found=$build/fuzz-found/$target
 mkdir -p "$found" "$build/fuzz-crashes"
 dirs=()
 for dir in "$here/corpus/$target" "$here/regress/$target"; do
-	[ -d "$dir" ] && dirs+=("$dir")
+	[ ! -d "$dir" ] || dirs+=("$dir")
 done
 exec nice -n 10 "$build/tests/fuzz/${target}_fuzz" -max_len=4096 -malloc_limit_mb=64 -rss_limit_mb=2048 \
 	-timeout=20 -artifact_prefix="$build/fuzz-crashes/$target-" "$found" "${dirs[@]}"

@@ -13,7 +13,7 @@ for target in "$@"; do
 	inputs=("$here"/corpus/"$target"/* "$here"/regress/"$target"/*)
 	files=()
 	for input in "${inputs[@]}"; do
-		[ -f "$input" ] && files+=("$input")
+		[ ! -f "$input" ] || files+=("$input")
 	done
 	if [ ${#files[@]} -eq 0 ]; then
 		printf 'fuzz %s: no inputs in corpus/%s\n' "$target" "$target"

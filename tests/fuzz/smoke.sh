@@ -16,7 +16,7 @@ run_one() {
 
 	mkdir -p "$found"
 	for dir in "$here/corpus/$target" "$here/regress/$target"; do
-		[ -d "$dir" ] && dirs+=("$dir")
+		[ ! -d "$dir" ] || dirs+=("$dir")
 	done
 	if ! nice -n 10 "$build/tests/fuzz/${target}_fuzz" -max_total_time="$FUZZ_SECONDS" \
 		-max_len=4096 -malloc_limit_mb=64 -rss_limit_mb=2048 -timeout=120 \

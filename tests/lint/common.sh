@@ -22,7 +22,7 @@ c_files() {
 	local folder
 
 	for folder in "$@"; do
-		[ -d "$folder" ] && find "$folder" -name '*.[ch]' -type f
+		[ ! -d "$folder" ] || find "$folder" -name '*.[ch]' -type f
 	done | sort
 }
 

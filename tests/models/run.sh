@@ -51,7 +51,7 @@ compile() {
 search() {
 	local options=(-m2000000 -w22)
 
-	[ "$1" = live ] && options+=(-l)
+	[ "$1" != live ] || options+=(-l)
 	GLIBC_TUNABLES=glibc.malloc.hugetlb=1 ./pan "${options[@]}"
 }
 
@@ -94,7 +94,7 @@ check() {
 		$((seconds / 100)) $((seconds % 100)) "$found"
 	if [ "$found" = "$expect" ]; then
 		passed=$((passed + 1))
-		[ "$expect" = fails ] && printf ', as it must'
+		[ "$expect" != fails ] || printf ', as it must'
 		printf '\n'
 		rm -f "$dir"/pan "$dir"/pan.* "$dir"/_spin*
 	else

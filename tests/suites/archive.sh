@@ -72,7 +72,7 @@ remove() { # by one mount, while the other still knows it all
 
 suite() {
 	local tree=$REAL_TREE
-	[ "$QUICK" ] && tree=/usr/include/linux/netfilter
+	[ ! "$QUICK" ] || tree=/usr/include/linux/netfilter
 	make_source "$tree"
 	check "tar: extract" extract
 	check "tar: compare" compare

@@ -26,7 +26,7 @@ with_backupcopy() { # with_backupcopy WAY: what others see, who has the inode, w
 	vim_saves "$B/$f" "nobackup writebackup backupcopy=$1"
 	printf 'first\nsaved\nsaved\n' | diff - "$A/$f"
 	rm "$A/$f~"
-	[ "$(ls -A "$B")" = "$f" ] || { ls -A "$B" && false; } # neither swap files nor 4913 stay
+	[ "$(ls -A "$B")" = "$f" ] || { ls -A "$B"; false; } # neither swap files nor 4913 stay
 	rm "$B/$f"
 }
 through_a_link() {
@@ -89,7 +89,7 @@ save_by_rename() {
 
 suite() {
 	local n=300
-	[ "$QUICK" ] && n=60
+	[ ! "$QUICK" ] || n=60
 	check "vim, backupcopy=yes" with_backupcopy yes
 	check "vim, backupcopy=no" with_backupcopy no
 	check "vim, through a symbolic link" through_a_link

@@ -42,7 +42,7 @@ run_half() { # run_half DIR OFFSET SIZE ARGUMENT
 
 suite() {
 	local odd=20000000 big=256M mid=64M small=32M
-	[ "$QUICK" ] && odd=2000000 big=16M mid=4M small=2M
+	[ ! "$QUICK" ] || odd=2000000 big=16M mid=4M small=2M
 	check "sequential, $big, 1 MiB" cross seq --rw=write --bs=1M --size=$big --ioengine=psync
 	check "random, $mid, 4 KiB, fsync each 64" cross rnd4 --rw=randwrite --bs=4k --size=$mid \
 		--ioengine=psync --fsync=64

@@ -94,7 +94,7 @@ git_packs() { # git maps packs and their indexes; small windows make it map them
 
 suite() {
 	local n=100
-	[ "$QUICK" ] && n=20
+	[ ! "$QUICK" ] || n=20
 	check "SQLite, two connections in turn" sqlite_in_turns $((2 * n))
 	check "SQLite, 3 writers, rollback journal" sqlite_at_once delete $((n / 2))
 	if [ "$MODE" != two ]; then # these two keep their locks and indexes in shared memory

@@ -58,6 +58,6 @@ indexes() {
 	grep -q 'PostgreSQL database cluster dump complete' "$DISK/dump.sql"
 }
 end_server() { # after a failure
-	[ -s "$A/pg/postmaster.pid" ] && kill_server >/dev/null 2>&1
+	[ ! -s "$A/pg/postmaster.pid" ] || kill_server >/dev/null 2>&1
 	return 0
 }

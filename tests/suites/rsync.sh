@@ -48,7 +48,8 @@ again() { # changes, through the other mount, in several ways of writing
 	echo three >>"$s/odd/name with  spaces"
 	printf changed | dd of="$s/odd/random" bs=1 seek=2500000 conv=notrunc 2>/dev/null
 	rm -r "$s/odd/a/b/c"
-	rm "$s/odd/link" && mkdir "$s/odd/link"
+	rm "$s/odd/link"
+	mkdir "$s/odd/link"
 	mv "$s/real" "$s/moved"
 	chmod 600 "$s/odd/capable"
 	rsync -aHAXS --numeric-ids --delete "$s/" "$B/copy/"
@@ -65,7 +66,7 @@ back() {
 
 suite() {
 	local tree=$REAL_TREE
-	[ "$QUICK" ] && tree=/usr/include/linux/netfilter
+	[ ! "$QUICK" ] || tree=/usr/include/linux/netfilter
 	make_source "$tree"
 	check there there
 	check "holes stay holes" holes_stay

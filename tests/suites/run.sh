@@ -32,7 +32,7 @@ cannot() {
 	exit 1
 }
 [ $# -gt 0 ] || {
-	[ "$QUICK" ] && ALL=$SHORT
+	[ ! "$QUICK" ] || ALL=$SHORT
 	# shellcheck disable=SC2086 # words
 	set -- $ALL
 }

@@ -90,7 +90,7 @@ killed_writer() { # a hot journal, which who comes next rolls back, on the other
 
 suite() {
 	local n=40
-	[ "$QUICK" ] && n=10
+	[ ! "$QUICK" ] || n=10
 	check "4 writers, rollback journal" busy delete 4 $n
 	check "4 writers, truncated journal" busy truncate 4 $n
 	check "4 writers, persistent journal" busy persist 4 $n

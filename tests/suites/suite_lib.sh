@@ -79,7 +79,10 @@ mode_dirs() {
 	disk) A=$T/here B=$T/here ;;
 	one) A=$MNT/one B=$MNT/one ;;
 	two) A=$MNT/two B=$MNT2/two ;;
-	view) bound_begin && A=$T/view/one B=$T/view/one ;;
+	view)
+		bound_begin || exit 1
+		A=$T/view/one B=$T/view/one
+		;;
 	esac
 	mkdir "$A"
 	export A B DISK MODE
@@ -88,7 +91,7 @@ mode_dirs() {
 tell_processes() { # the last lines of nodes and mounts, when something failed
 	local l
 	for l in "$T"/data/*.log; do
-		[ -f "$l" ] && { echo "        --- ${l##*/}"; tail -n 8 "$l" | sed 's/^/        /'; }
+		[ ! -f "$l" ] || { echo "        --- ${l##*/}"; tail -n 8 "$l" | sed 's/^/        /'; }
 	done
 	return 0
 }

@@ -30,7 +30,8 @@ sources() { # sources HEADERS C_FILES
 	git init -q -b one ../repo
 	cd ../repo
 	cp -r "$1" a
-	git add . && git commit -qm one
+	git add .
+	git commit -qm one
 	git checkout -qb two
 	git mv a b
 	find b -name '[a-m]*.h' -exec sed -i '1i/* two */' {} +
@@ -114,7 +115,7 @@ suite() {
 		skip "transactions do not nest"
 		return
 	fi
-	[ "$QUICK" ] && headers=/usr/include/linux/netfilter_bridge files=2
+	[ ! "$QUICK" ] || headers=/usr/include/linux/netfilter_bridge files=2
 	[ -d "$SOURCE" ] || check "sources" sources $headers $files
 	check "tar -x" step_with_times x 'mkdir x; tar --xattrs --acls -C x -xf "$SOURCE/tree.tar"'
 	check "cp -a" step_with_times copy 'cp -a x copy'

@@ -264,7 +264,7 @@ test_the_check_finds_nothing() {
 	"$PAXFS" fsck --endpoints "$(store_endpoints)" | tee /dev/stderr | grep ': 0 problems'
 }
 clean_up() {
-	grep -q " $T/ref tmpfs" /proc/mounts && umount "$T/ref"
+	! grep -q " $T/ref tmpfs" /proc/mounts || umount "$T/ref"
 	cleanup
 }
 CLEANUP=clean_up

@@ -9,7 +9,7 @@ on_two() {
 	local rc=0
 	timeout -k 1 60 "$PROG/coherence" "$1" "$MNT2" "$MNT" || rc=$?
 	[ $rc -eq 0 ] && return 0
-	[ $rc -ge 124 ] && umount -f "$MNT2"
+	[ $rc -lt 124 ] || umount -f "$MNT2"
 	die "coherence $1: exit $rc"
 }
 mount3() { "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o "$1"; }
@@ -80,13 +80,15 @@ test_remount() {
 	exec 7>"$MNT3/f"
 	rc=0
 	remount ro 2>"$T/err" || rc=$?
-	[ $rc -eq 32 ] && grep -q 'open for writing' "$T/err"
+	[ $rc -eq 32 ]
+	grep -q 'open for writing' "$T/err"
 	exec 7>&-
 	umount "$MNT3"
 	mount3 ro
 	rc=0
 	remount rw 2>"$T/err" || rc=$?
-	[ $rc -eq 32 ] && grep -q 'mounted read-only' "$T/err"
+	[ $rc -eq 32 ]
+	grep -q 'mounted read-only' "$T/err"
 	[[ $(shown) == ro,* ]]
 	umount "$MNT3"
 	rc=0

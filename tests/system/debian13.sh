@@ -51,7 +51,9 @@ part() { # part NAME COMMAND: one test, unless COMMAND ends with a verdict
 	# `exit` keeps bash as process 1, which must reap the nodes that tests kill.
 	in_root "${network[@]}" bash -ec "cd /paxfs; export JOBS=${JOBS:-2}; $2; exit" 2>&1 | tee "$work/out" || rc=$?
 	[ $rc -eq 0 ] || p=0 f=1
-	last=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$work/out" | tail -n 1) && read -r p _ f _ <<<"$last"
+	if last=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$work/out" | tail -n 1); then
+		read -r p _ f _ <<<"$last"
+	fi
 	passed=$((passed + p))
 	failed=$((failed + (f ? f : rc != 0)))
 	return $rc

@@ -35,7 +35,8 @@ test_mount_helper() {
 	umount "$MNT2"
 	rc=0
 	"$T/mount.paxfs" "$EP" "$MNT2" -o rw,frobnicate 2>"$T/err" || rc=$?
-	[ $rc -eq 1 ] && grep -q frobnicate "$T/err"
+	[ $rc -eq 1 ]
+	grep -q frobnicate "$T/err"
 	rc=0
 	"$T/mount.paxfs" "$EP" "$T/nowhere" 2>"$T/err" || rc=$?
 	[ $rc -eq 32 ]

@@ -73,7 +73,7 @@ some_leader() { # of a data group picked afresh: sets `node`
 	local pair g=$((RANDOM % 3 + 1))
 	for _ in $(seq 100); do
 		ask leaders
-		for pair in $answer; do [ "${pair%%:*}" = $g ] && node=${pair##*:}; done
+		for pair in $answer; do [ "${pair%%:*}" != $g ] || node=${pair##*:}; done
 		[ "$node" != 0 ] && return 0
 		pause 0.05
 	done
@@ -141,7 +141,7 @@ measure() { # measure WAY
 	max=$(percentile 100 "$T/stalls.$1")
 	note "$(printf '%-9s %3d times: p50 %4d ms  p99 %4d ms  max %4d ms (aims 300, 1000, 2000)' "$1" "$KILLS" \
 		"$p50" "$p99" "$max")"
-	[ "$1" = slow_disk ] && note "$(printf '%13s still leads after %s s: %d' '' "$SLOW_SECONDS" $kept)"
+	[ "$1" != slow_disk ] || note "$(printf '%13s still leads after %s s: %d' '' "$SLOW_SECONDS" $kept)"
 	[ "$max" -le $LIMIT_MS ]
 }
 

@@ -61,7 +61,7 @@ look_at_leaders() { # leads[GROUP]=NODE
 count_led() { # count_led NODE GROUP...: how many of these it leads
 	local node=$1 n=0 g
 	shift
-	for g in "$@"; do [ "${leads[$g]}" = "$node" ] && n=$((n + 1)); done
+	for g in "$@"; do [ "${leads[$g]}" != "$node" ] || n=$((n + 1)); done
 	echo "$n"
 }
 all_led() {
@@ -73,22 +73,22 @@ all_led() {
 choose() { # choose ROLE POINT
 	local n g
 	for _ in $(seq 40); do
-		until_true 10 all_led && all_led
+		if until_true 10 all_led; then all_led; fi
 		node=
 		for n in 1 2 3; do
 			case $1 in
 			L)
 				case $2 in
-				*_open | *_drop_*) [ "${leads[0]}" = "$n" ] && node=$n ;;
-				*) [ "$(count_led "$n" 1 2 3)" -gt 0 ] && node=$n ;;
+				*_open | *_drop_*) [ "${leads[0]}" != "$n" ] || node=$n ;;
+				*) [ "$(count_led "$n" 1 2 3)" -eq 0 ] || node=$n ;;
 				esac
 				;;
-			F) [ "$(count_led "$n" 0 1 2 3)" -eq 0 ] && node=$n ;;
+			F) [ "$(count_led "$n" 0 1 2 3)" -ne 0 ] || node=$n ;;
 			C | P)
 				case $(count_led "$n" 1 2 3) in
 				1 | 2)
 					ask "aim $n $1"
-					[ "$answer" = aimed ] && node=$n
+					[ "$answer" != aimed ] || node=$n
 					;;
 				esac
 				;;
@@ -102,7 +102,7 @@ choose() { # choose ROLE POINT
 		if [ "$1" = F ]; then
 			n=$(for n in 1 2 3; do echo "$(count_led $n 0 1 2 3) $n"; done | sort -n | head -1 |
 				cut -d' ' -f2)
-			for g in 0 1 2 3; do [ "${leads[$g]}" = "$n" ] && ask "give $g"; done
+			for g in 0 1 2 3; do [ "${leads[$g]}" != "$n" ] || ask "give $g"; done
 		else
 			ask "give $g"
 		fi

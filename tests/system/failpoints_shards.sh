@@ -70,9 +70,11 @@ die_at() { # die_at POINT NODE SHARD SOURCE
 	mover=$(leader "$4")
 	victim=$(pid_of "n$2")
 	if [[ $1 == apply_* ]] || [ "$2" = "$mover" ]; then
-		alive=("$2") && arm "$1"
+		alive=("$2")
+		arm "$1"
 	else
-		alive=("$mover") && arm "$1:1:stop"
+		alive=("$mover")
+		arm "$1:1:stop"
 	fi
 	alive=(1 2 3)
 	begin_move "$1" "$3" $((3 - $4)) &
@@ -146,7 +148,8 @@ test_rescue() {
 		source=$(owner "$shard")
 		"$PROG/replicasame" "$EP" 60
 		unleash
-		alive=(2 3) && arm "$point"
+		alive=(2 3)
+		arm "$point"
 		(PAXFS_ENDPOINTS=$(at 1) begin_move "$point" "$shard" $((3 - source))) &
 		job=$!
 		soon hit "$point"

@@ -55,7 +55,8 @@ test_unmounting_without_a_store_ends() {
 	pid=$(pgrep -f "paxfs mount .* $MNT2\$")
 	for i in $(seq 400); do echo "$i" >"$MNT2/orphan$i"; done
 	cat "$MNT2"/orphan* >/dev/null                  # access times to be written
-	exec 7<"$MNT2/orphan1" && rm "$MNT2"/orphan*    # something to be reaped
+	exec 7<"$MNT2/orphan1"
+	rm "$MNT2"/orphan*                              # something to be reaped
 	for n in 1 2 3; do kill_node $n; done
 	exec 7<&-
 	umount -l "$MNT2"

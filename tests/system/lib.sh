@@ -63,7 +63,7 @@ kill_node() { # kill_node ID [SIGNAL]
 	local pid
 	pid=$(node_pid "$1")
 	kill "-${2:-KILL}" "$pid"
-	[ "${2:-KILL}" = KILL ] && until_true 10 gone "$pid"
+	[ "${2:-KILL}" != KILL ] || until_true 10 gone "$pid"
 	return 0
 }
 restart_nodes() { "$PAXFS" local up --data "$T/data" >/dev/null; }
@@ -145,7 +145,7 @@ leave_free() { # leave_free MIB TMPFS: resizes it; with 0, this fails if somebod
 stored_as() { dd if="$2" iflag=direct bs=1M status=none | cmp "$1" -; }
 
 unmount_quietly() {
-	grep -q " $1 fuse" /proc/mounts && { umount "$1" || umount -l "$1"; } 2>/dev/null
+	! grep -q " $1 fuse" /proc/mounts || { umount "$1" || umount -l "$1"; } 2>/dev/null
 	return 0
 }
 cleanup() {
@@ -153,9 +153,9 @@ cleanup() {
 	unmount_quietly "$T/view"
 	unmount_quietly "$MNT2"
 	for p in "$T"/data/n*.pid "$T"/data/mount.pid; do
-		[ -f "$p" ] && kill -CONT "$(cut -d' ' -f1 "$p")" 2>/dev/null
+		[ ! -f "$p" ] || kill -CONT "$(cut -d' ' -f1 "$p")" 2>/dev/null
 	done
-	[ -f "$T/data/local.json" ] && "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
+	[ ! -f "$T/data/local.json" ] || "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
 	unmount_quietly "$MNT"
 	if grep -q " $T/" /proc/mounts; then
 		echo "    a mount is left below $T"
@@ -191,7 +191,7 @@ run_tests() {
 			echo "  FAIL  ${0##*/}: ${name#test_} (exit $rc)"
 			tail -n 30 "$log" | sed 's/^/        /'
 			for l in "$T"/data/*.log; do
-				[ -f "$l" ] && { echo "        --- ${l##*/}"; tail -n 8 "$l" | sed 's/^/        /'; }
+				[ ! -f "$l" ] || { echo "        --- ${l##*/}"; tail -n 8 "$l" | sed 's/^/        /'; }
 			done
 		fi
 	done

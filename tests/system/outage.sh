@@ -11,7 +11,7 @@ LOG=$T/second.log
 SHORT=5 # seconds: the least that there is
 
 outage_cleanup() {
-	[ -f "$T/second.pid" ] && kill -CONT "$(cat "$T/second.pid")" 2>/dev/null
+	[ ! -f "$T/second.pid" ] || kill -CONT "$(cat "$T/second.pid")" 2>/dev/null
 	cleanup
 }
 store() { # each test is a shell of its own

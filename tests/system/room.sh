@@ -11,9 +11,9 @@ SOON=30			 # seconds, on a machine that does other things, too
 room_cleanup() {
 	set +e
 	unmount_quietly "$MNT2"
-	[ -f "$T/data/local.json" ] && "$PAXFS" local down --data "$T/data" >/dev/null 2>&1
+	[ ! -f "$T/data/local.json" ] || "$PAXFS" local down --data "$T/data" >/dev/null 2>&1
 	unmount_quietly "$MNT"
-	grep -q " $T/data tmpfs" /proc/mounts && umount "$T/data"
+	! grep -q " $T/data tmpfs" /proc/mounts || umount "$T/data"
 	cleanup
 }
 # fill DIR: files of 1 MiB until there is no room; FILES is how many were whole

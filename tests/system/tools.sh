@@ -68,21 +68,34 @@ test_small_things() {
 	cp -a /etc/passwd /bin/cat "$MNT/" # modes, owners, times
 	[ "$(stat -c '%a %u %g %Y' "$MNT/passwd")" = "$(stat -c '%a %u %g %Y' /etc/passwd)" ]
 	[ "$(stat -c '%a %u %g %Y' "$MNT/cat")" = "$(stat -L -c '%a %u %g %Y' /bin/cat)" ]
-	ln -s target "$MNT/sym" && [ "$(readlink "$MNT/sym")" = target ]
-	echo x >"$MNT/h1" && ln "$MNT/h1" "$MNT/h2" && [ "$(stat -c %h "$MNT/h2")" = 2 ]
-	mkfifo "$MNT/fifo" && [ -p "$MNT/fifo" ]
+	ln -s target "$MNT/sym"
+	[ "$(readlink "$MNT/sym")" = target ]
+	echo x >"$MNT/h1"
+	ln "$MNT/h1" "$MNT/h2"
+	[ "$(stat -c %h "$MNT/h2")" = 2 ]
+	mkfifo "$MNT/fifo"
+	[ -p "$MNT/fifo" ]
 	setfattr -n user.colour -v blue "$MNT/h1"
 	[ "$(getfattr --only-values -n user.colour "$MNT/h2")" = blue ]
-	chmod 751 "$MNT/h1" && chown 12:34 "$MNT/h1" && [ "$(stat -c '%a %u %g' "$MNT/h1")" = '751 12 34' ]
+	chmod 751 "$MNT/h1"
+	chown 12:34 "$MNT/h1"
+	[ "$(stat -c '%a %u %g' "$MNT/h1")" = '751 12 34' ]
 	touch -d '2001-02-03 04:05:06.789' "$MNT/h1"
 	[ "$(stat -c %y "$MNT/h1" | cut -c1-23)" = "$(date -d '2001-02-03 04:05:06.789' '+%F %T.789')" ]
-	truncate -s 1000000 "$MNT/h1" && [ "$(head -c 2 "$MNT/h1" | head -c 1)" = x ]
-	truncate -s 1 "$MNT/h1" && truncate -s 10 "$MNT/h1"
+	truncate -s 1000000 "$MNT/h1"
+	[ "$(head -c 2 "$MNT/h1" | head -c 1)" = x ]
+	truncate -s 1 "$MNT/h1"
+	truncate -s 10 "$MNT/h1"
 	[ "$(od -An -c "$MNT/h1" | tr -d ' \n')" = 'x\0\0\0\0\0\0\0\0\0' ]
-	mkdir "$MNT/full" && touch "$MNT/full/f"
+	mkdir "$MNT/full"
+	touch "$MNT/full/f"
 	if rmdir "$MNT/full" 2>/dev/null; then die "removed a full directory"; fi
-	mkdir -p "$MNT/a/b/c" && ! mv "$MNT/a" "$MNT/a/b/c/" 2>/dev/null
-	exec 5<"$MNT/h2" && rm "$MNT/h1" "$MNT/h2" && [ "$(head -c 1 <&5)" = x ] && exec 5<&-
+	mkdir -p "$MNT/a/b/c"
+	if mv "$MNT/a" "$MNT/a/b/c/" 2>/dev/null; then die "moved a directory below itself"; fi
+	exec 5<"$MNT/h2"
+	rm "$MNT/h1" "$MNT/h2"
+	[ "$(head -c 1 <&5)" = x ]
+	exec 5<&-
 	seq 1000 | xargs -P 4 -I{} sh -c "echo {} >>'$MNT/appended'"
 	[ "$(sort -n "$MNT/appended" | md5sum)" = "$(seq 1000 | md5sum)" ]
 }

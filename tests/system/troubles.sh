@@ -51,7 +51,7 @@ well() { soon exits 0 '^OK: ' px health --window 2; }
 metric() { curl -sS --noproxy '*' "http://127.0.0.1:940$1/metrics" | grep "^$2"; } # metric NODE PATTERN
 shows() { # shows STATUS PATTERN COMMAND...
 	soon exits "$@"
-	[ -z "${SHOW:-}" ] || { echo "\$ ${*:3}" && cat "$T/said"; } >&3
+	[ -z "${SHOW:-}" ] || { echo "\$ ${*:3}"; cat "$T/said"; } >&3
 	sed -n "/^## $HEADING\$/,/^#/p" "$SOURCES/docs/troubleshooting.md" | tr '\n' ' ' | grep -qE -- "$2" ||
 		die "the section $HEADING does not show: $2"
 }

@@ -23,7 +23,8 @@ test_stat_and_names_at_once() {
 		touch "$MNT2/d$i/x"
 		[ "$(ls "$MNT/d$i")" = x ]
 		mv "$MNT/d$i/x" "$MNT/d$i/y"
-		[ ! -e "$MNT2/d$i/x" ] && [ -e "$MNT2/d$i/y" ]
+		[ ! -e "$MNT2/d$i/x" ]
+		[ -e "$MNT2/d$i/y" ]
 		rm "$MNT2/d$i/y"
 		rmdir "$MNT/d$i"
 		[ ! -e "$MNT2/d$i" ]
@@ -50,7 +51,7 @@ test_appends_from_two_mounts_lose_nothing() {
 test_exclusive_create_has_one_winner() {
 	for i in $(seq 50); do
 		(set -C; : >"$MNT/lock$i") 2>/dev/null && echo one >>"$T/winners" &
-		(set -C; : >"$MNT2/lock$i") 2>/dev/null && echo two >>"$T/winners"
+		if (set -C; : >"$MNT2/lock$i") 2>/dev/null; then echo two >>"$T/winners"; fi
 		wait || true
 	done
 	note "exclusive creates won: $(sort "$T/winners" | uniq -c | tr '\n' ' ')"

@@ -119,7 +119,7 @@ test_input_comes_again() {
 
 	fresh
 	seq 20000 >"$T/numbers"
-	{ read -r _ && sh_txn "cat >got; $once" --retry 1; } <"$T/numbers"
+	{ read -r _; sh_txn "cat >got; $once" --retry 1; } <"$T/numbers"
 	seq 2 20000 | cmp - got
 	rm "$OUT/ran"
 	seq 20000 | sh_txn "cat >got; $once" --retry 1
@@ -309,7 +309,12 @@ binds() {
 	cd /
 	# The kernel unmounts what covers a directory that has lost its name.
 	mkfifo -m 666 "$OUT/fifo"
-	{ : <"$OUT/fifo" && mv "$THERE/sub" "$THERE/moved" && [ ! -e "$HERE/sub" ]; : >"$OUT/fifo"; } &
+	{
+		trap ': >"$OUT/fifo"' EXIT
+		: <"$OUT/fifo"
+		mv "$THERE/sub" "$THERE/moved"
+		[ ! -e "$HERE/sub" ]
+	} &
 	ODD=$odd ends 75 conflict sh_txn ': >"$OUT/fifo"; : <"$OUT/fifo"; echo 1 >"$ODD/escaped"' -m "$odd"
 	wait $!
 	[ ! -e "$THERE/moved/escaped" ] || die "a write has escaped"

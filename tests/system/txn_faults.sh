@@ -14,9 +14,9 @@ BIG_MIB=12 # enough to be staged
 faults_cleanup() {
 	set +e
 	unmount_quietly "$MNT2"
-	[ -f "$T/data/local.json" ] && "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
+	[ ! -f "$T/data/local.json" ] || "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
 	unmount_quietly "$MNT"
-	grep -q " $T/data tmpfs" /proc/mounts && umount "$T/data"
+	! grep -q " $T/data tmpfs" /proc/mounts || umount "$T/data"
 	cleanup
 }
 
@@ -148,7 +148,7 @@ holds_only_the_tree() {
 		jq -e --argjson blocks $((FILES + BIG_MIB * 32)) '.blocks == $blocks and .orphans == 0'
 }
 test_nothing_stays() {
-	until_true 120 holds_only_the_tree || { cat "$T/fsck.json" && false; }
+	until_true 120 holds_only_the_tree || { cat "$T/fsck.json"; false; }
 	"$PAXFS" fsck -e "$(store_endpoints)"
 }
 

@@ -58,7 +58,7 @@ selects_new_code() (
 	unset "${!GIT_@}" # a hook of git names its own repository there
 	mkdir -p "$tmp/repo/to" && cd "$tmp/repo" && git init -q || exit
 	for name in same moved includes moved_includes edited moved_edited shortened deleted; do
-		{ echo '#include "a.h"' && seq -f "int ${name}_%g;" 40; } >$name.c
+		{ echo '#include "a.h"'; seq -f "int ${name}_%g;" 40; } >$name.c
 	done
 	git add . && got=$(git write-tree) || exit
 	sed -i '1c #include "to/a.h"\n\n#include <b.h>' ./*includes.c
@@ -165,6 +165,24 @@ sees words.sh '"room": write free space' tools/b.c '\t"usage:\\nroom is short"\n
 accepts words.sh docs/a.md 'The field `door` of [it](../kv/roster/README.md). Tests pass.\n'
 accepts words.sh docs/internals/a.md 'The roster lists them.\n'
 accepts words.sh tools/b.c '\tput(o, "door", door, "a b"); /* the door */\n'
+lost='set -e ignores the failure of'
+sees errexit.sh "t.sh:2: $lost A in" tests/system/t.sh 'f() {\n\t[ a ] && b\n\tc\n}\n'
+sees errexit.sh "t.sh:1: $lost A in" bench/t.sh 'a "$(b)" && [ c ]; d\n'
+sees errexit.sh "t.sh:1: $lost A in" tests/t.sh '[[ a || b ]] && # why\n\tc \\\n\td\ne\n'
+sees errexit.sh "t.sh:1: $lost A in" tests/t.sh 'a || b && c\nd\n'
+sees errexit.sh "t.sh:1: $lost A in" tests/t.sh 'a || { b && c; } >d\ne\n'
+sees errexit.sh "t.sh:1: $lost A in" tests/t.sh 'f() { for a in b; do c && d; done; }\n'
+sees errexit.sh "t.sh:1: $lost A in" tests/t.sh 'if a; then b && c; else d; fi\ne\n'
+sees errexit.sh "t.sh:2: $lost A in" tests/t.sh 'case a in\nb | c) d && e ;;\nesac\nf\n'
+sees errexit.sh "t.sh:1: $lost A in" tests/t.sh 'a=$(b && c; d)\n'
+sees errexit.sh "t.sh:4: $lost A in" tests/t.sh 'a <<-"END"\n\tit\047s\n\tEND\nb && c\nd\n'
+sees errexit.sh "t.sh:1: $lost \`! A" tests/t.sh '! a | b\nc\n'
+sees errexit.sh "t.sh:1: $lost \`! A" tests/t.sh 'a || ! b\nc\n'
+sees errexit.sh 't.sh:1: cannot parse' tests/t.sh 'a; fi\n'
+accepts errexit.sh tests/t.sh 'f() { a && b; }\ng() { if a; then ! b; else c && d; fi; }\n(a && b)\nc\n'
+accepts errexit.sh tests/t.sh 'a && b ||\n\tdie c\n! a || b\n{ a && b; } || c\na && b &\na && return 0\nc\n'
+accepts errexit.sh tests/t.sh 'if a && ! b; then c; fi\nwhile ! a && b; do c; done\n[[ a && ! b ]]\n((a && b))\nc\n'
+accepts errexit.sh tests/t.sh 'a "b && c" \047d && e\047 ${#f} $((g && h)) # i && j\na <<END\nb && c\nd\nEND\ne\n'
 sees shell.sh 'SC2086' tools/s.sh '#!/bin/bash\necho $1\n'
 accepts shell.sh tools/s.sh '#!/bin/bash\necho "$1"\n'
 [ "$failures" -eq 0 ]

@@ -27,10 +27,10 @@ while_a_leader_dies() {
 	local node
 	node=$(leader_of 1)
 	in_background bench "$BENCH_SECONDS"
-	read -r -t $((BENCH_SECONDS / 3)) <> <(:) || true # in the midst of it
+	pass_seconds $((BENCH_SECONDS / 3)) # in the midst of it
 	kill_node "$node"
 	echo "    note  node $node, leader of group 1, is killed" >&3
-	read -r -t $((BENCH_SECONDS / 3)) <> <(:) || true
+	pass_seconds $((BENCH_SECONDS / 3))
 	restart_nodes
 	wait_all
 	until_true 60 all_serving

@@ -23,8 +23,6 @@ export PAXFS_FAILPOINT_DIR=$T/fp
 mkdir -p "$PAXFS_FAILPOINT_DIR" "$T/data"
 EP=10.77.0.1:7000,10.77.0.2:7000,10.77.0.3:7000
 
-pause() { read -r -t "$1" <> <(:) || true; }
-
 # ---- nodes ----
 
 network_up() {
@@ -75,7 +73,7 @@ some_leader() { # of a data group picked afresh: sets `node`
 		ask leaders
 		for pair in $answer; do [ "${pair%%:*}" != $g ] || node=${pair##*:}; done
 		[ "$node" != 0 ] && return 0
-		pause 0.05
+		pass_seconds 0.05
 	done
 	die "group $g has no leader"
 }
@@ -94,7 +92,7 @@ lose() { # lose WAY NODE
 	slow_disk)
 		echo log_before_write:1:delay=1000 >"$PAXFS_FAILPOINT_DIR/${pids[$2]}"
 		kill -USR2 "${pids[$2]}"
-		pause "$SLOW_SECONDS"
+		pass_seconds "$SLOW_SECONDS"
 		;;
 	esac
 }

@@ -20,7 +20,6 @@ export PAXFS_LOCK_WAIT_NS=500000000
 mkdir -p "$PAXFS_FAILPOINT_DIR"
 
 now_ms() { echo $(($(date +%s%N) / 1000000)); }
-pause() { read -r -t "$1" <> <(:) || true; } # between two looks
 
 # ---- the load: one process for all points ----
 
@@ -106,7 +105,7 @@ choose() { # choose ROLE POINT
 		else
 			ask "give $g"
 		fi
-		pause 0.1
+		pass_seconds 0.1
 	done
 	die "no node is $1"
 }
@@ -140,21 +139,21 @@ fire() { # fire TRIGGER NODE PID: once more what makes it happen
 	freeze)
 		n=$(other_leader "$2")
 		kill -STOP "$(node_pid "$n")"
-		pause 1.2
+		pass_seconds 1.2
 		kill -CONT "$(node_pid "$n")"
 		look_at_leaders
 		;;
 	bounce)
 		n=$(other_leader "$2")
 		kill_node "$n"
-		pause 0.3
+		pass_seconds 0.3
 		restart_others "$2"
 		;;
 	floor) ask floor ;;
 	source)
 		n=$(other_leader "$2")
 		kill_node "$n"
-		pause 5
+		pass_seconds 5
 		restart_others "$2"
 		;;
 	esac
@@ -168,7 +167,7 @@ restart_others() {
 }
 boots() { # boots NODE POINT SECONDS_DOWN: the node starts with the point armed; sets `pid`
 	kill_node "$1"
-	pause "$3"
+	pass_seconds "$3"
 	PAXFS_FAILPOINT=$2 timeout 3 "$PAXFS" local up --data "$T/data" >/dev/null 2>&1 || true
 	pid=$(node_pid "$1")
 }
@@ -192,7 +191,7 @@ hit_in_time() { # hit_in_time TRIGGER NODE PID
 			fire "$1" "$2" "$3"
 			next=$((SECONDS + again))
 		fi
-		pause 0.02
+		pass_seconds 0.02
 	done
 }
 dead() { # whoever is to take note of it may take its time

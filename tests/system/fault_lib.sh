@@ -174,4 +174,3 @@ load_goes_on() {
 	until_true "${3:-30}" load_reached "$1" "$target"
 }
 load_reached() { [ "$(load_count "$1")" -ge "$2" ]; }
-pass_seconds() { read -r -t "$1" <> <(:) || true; } # how long a fault lasts

@@ -16,7 +16,7 @@ test_a_stopped_copy_goes_on() {
 	while [ $stops -lt 20 ] && kill -STOP $p 2>/dev/null; do
 		kill -CONT $p
 		stops=$((stops + 1))
-		read -r -t 0.02 <> <(:) || true
+		pass_seconds 0.02
 	done
 	wait $p
 	[ $stops -gt 1 ]

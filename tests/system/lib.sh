@@ -23,6 +23,10 @@ die() {
 	return 1
 }
 
+# Reads from a pipe that stays silent. It starts no process: so `$!` stays, and a killed caller leaves no child
+# that holds a mount. The pipe is open only during the read.
+pass_seconds() { read -r -d '' -t "$1" _ <<<'' <>/dev/stdin || [ $? -gt 128 ]; }
+
 # until SECONDS COMMAND...: polls a condition, less often after the first second; fails with a clear line
 until_true() {
 	local seconds=$1 end tries=0
@@ -33,7 +37,7 @@ until_true() {
 			die "waited ${seconds}s for: $*"
 			return 1
 		fi
-		read -r -t "0.$((++tries <= 15 ? 0 : 2))5" <> <(:) || true
+		pass_seconds "0.$((++tries <= 15 ? 0 : 2))5"
 	done
 }
 

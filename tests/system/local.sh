@@ -107,7 +107,7 @@ slow_writer() { # writes for two seconds
 	exec >"$MNT/slow"
 	for _ in $(seq 20); do
 		echo line || exit 1
-		read -r -t 0.1 <> <(:) || true
+		pass_seconds 0.1
 	done
 }
 test_down_waits_for_programs_and_names_them() {

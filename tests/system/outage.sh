@@ -41,7 +41,6 @@ settled() { # the second mount has a session: its first one, or one that it has 
 	s=$(session_id "$MNT2")
 	[ -n "$s" ] && { [ "$s" = "$(cat "$T/first")" ] || last_line | grep -q "continues with session $s;"; }
 }
-pass_seconds() { read -r -t "$1" <> <(:) || true; }
 
 freeze_until_closed() { # by the other mount, which sees it silent
 	local id

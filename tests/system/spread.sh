@@ -8,7 +8,6 @@ GROUP_COUNT=${SPREAD_GROUPS:-8}
 DIRS=32
 WRITERS=16
 
-pause() { read -r -t "$1" <> <(:) || true; }
 px() { "$PAXFS" "$@" --endpoints "$(store_endpoints)"; }
 map() { px shards -o json | jq -cn '[input.shards[] | [.shard, .group, .move != null]]'; }
 loads() { px groups -o json | jq -cn '[input.groups[1:][].load]'; }
@@ -18,7 +17,7 @@ within() { # within SECONDS COMMAND...
 	local end=$((SECONDS + $1))
 	until "${@:2}" >/dev/null; do
 		[ $SECONDS -lt $end ] || die "not after $1 s: ${*:2}: loads $(loads): $(px balance -n)"
-		pause 2
+		pass_seconds 2
 	done
 }
 
@@ -47,7 +46,7 @@ test_one_caller_moves_nothing() {
 	touch "$T/busy"
 	write_to "$MNT"/hot* &
 	job=$!
-	pause 45
+	pass_seconds 45
 	note "one caller: loads $(loads)"
 	rm "$T/busy"
 	wait $job
@@ -58,7 +57,7 @@ test_one_caller_moves_nothing() {
 stays_for() { # stays_for SECONDS
 	local before
 	before=$(map)
-	pause "$1"
+	pass_seconds "$1"
 	[ "$(map)" = "$before" ]
 }
 
@@ -70,7 +69,7 @@ test_load_spreads_and_rests() {
 		write_to "${dirs[@]:i*each:each}" &
 		pids+=($!)
 	done
-	pause 10
+	pass_seconds 10
 	if is_even; then die "the load is even from the start: $(loads)"; fi
 	note "at first: loads $(loads)"
 	within 110 is_even

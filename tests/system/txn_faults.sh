@@ -50,7 +50,7 @@ begin_replacing() { # sets TXN; $T/ran appears when the commit begins
 }
 
 commit_began() { # polls faster than until_true
-	while [ ! -e "$T/ran" ] && ! gone "$TXN"; do read -r -t 0.002 <> <(:) || true; done
+	while [ ! -e "$T/ran" ] && ! gone "$TXN"; do pass_seconds 0.002; done
 }
 
 is_settled() {

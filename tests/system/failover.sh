@@ -17,7 +17,6 @@ KILLS=${FAILOVER_KILLS:-5}
 SEED=${SEED:-$RANDOM}
 SLOW_SECONDS=3
 LIMIT_MS=5000 # no call waits longer, whatever the machine is doing
-RANDOM=$SEED
 
 export PAXFS_FAILPOINT_DIR=$T/fp
 mkdir -p "$PAXFS_FAILPOINT_DIR" "$T/data"

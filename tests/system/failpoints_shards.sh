@@ -1,21 +1,25 @@
 #!/bin/bash
 # Faults at each step of a shard's move: the leader of the source, of the target or of meta dies; two nodes of
 # three are lost for good. And a target's disk fills up. The move completes or is undone by itself.
-# The stores are closed ones. Three steps are picked at random; ALL=1 takes all, POINTS="..." these.
+# The stores are closed ones. Three steps are picked at random (SEED); ALL=1 takes all, POINTS="..." these.
 # shellcheck source=tests/system/shards_lib.sh
 . "$(dirname "$0")/shards_lib.sh"
 # shellcheck source=tests/system/failpoints_lib.sh
 . "$(dirname "$0")/failpoints_lib.sh"
 
+SEED=${SEED:-$RANDOM}
 NODE_OPTIONS=(--move-rate 4M)
 alive=(1 2 3)
 head -c 40M /dev/urandom >"$T/random"
 
-steps() {
+pick() { # pick COUNT WORD...: so many lines of the input, the same ones for the same SEED and words
+	sort -R --random-source=<(md5sum <<<"$SEED ${*:2}") | sed -n "1,$1p"
+}
+steps() { # steps WORD: another word picks other steps
 	if [ -n "${POINTS:-}${ALL:-}" ]; then
 		points shard | grep -xE "$(tr ' ' '|' <<<"${POINTS:-.*}")" || true
 	else
-		points shard | shuf -n 3
+		points shard | pick 3 "$1"
 	fi
 }
 owner() { px shards -o json | jq -e ".shards[] | select(.shard == \"$1\").group"; }
@@ -43,11 +47,11 @@ begin_move() { # begin_move POINT SHARD TARGET
 		px shards move "$2" $((3 - $3))
 	fi
 }
-choose() { # choose POINT: a shard
+choose() { # choose POINT [ROLE]: a shard
 	if is_undone_at "$1"; then
 		shard_of "$MNT/large"
 	else
-		px shards -o json | jq -r '.shards[].shard' | grep -vx "$(shard_of "$MNT/large")" | shuf -n 1
+		px shards -o json | jq -r '.shards[].shard' | grep -vx "$(shard_of "$MNT/large")" | pick 1 "$@"
 	fi
 }
 is_whole() {
@@ -88,13 +92,14 @@ die_at() { # die_at POINT NODE SHARD SOURCE
 
 test_leaders_die() {
 	local point role group shard source
+	note "SEED=$SEED"
 	new_store
 	second_mount
 	users_start "$MNT" "$MNT2"
 	sharers_start "$MNT" "$MNT2"
-	for point in $(steps); do
+	for point in $(steps leaders); do
 		for role in source target meta; do
-			shard=$(choose "$point")
+			shard=$(choose "$point" $role)
 			source=$(owner "$shard")
 			case $role in source) group=$source ;; target) group=$((3 - source)) ;; meta) group=0 ;; esac
 			echo "$point: the leader of $role dies"
@@ -141,7 +146,7 @@ test_the_target_fills_up() {
 
 test_rescue() {
 	local point group shard source job
-	for point in $(steps); do
+	for point in $(steps rescue); do
 		new_store
 		for group in 0 1 2; do px groups lead $group $((group + 1)); done
 		shard=$(choose "$point")

@@ -5,6 +5,7 @@
 # definition; its output is shown only when it fails. PAXFS is the binary, T the scratch directory.
 # ONLY="start git" runs these alone. With DOOR=closed, store_up closes its store: all use keys and TLS.
 # MOUNT_OPTIONS=a,b go to the mounts of store_up and second_mount.
+# If a file sets SEED, that seeds the $RANDOM of each test, though not of the test's own subshells.
 
 set -u
 PAXFS=${PAXFS:?set by run.sh}
@@ -168,6 +169,9 @@ cleanup() {
 	fi
 }
 
+# bash seeds each subshell anew. With a sequence of its own, a test draws the same numbers under ONLY.
+seed_random() { [ -z "${SEED:-}" ] || RANDOM=$(cksum <<<"$SEED $1" | cut -d' ' -f1); }
+
 run_tests() {
 	local name log rc
 	exec 3>&1
@@ -183,6 +187,7 @@ run_tests() {
 		log=$T/$name.log
 		(
 			set -e
+			seed_random "$name"
 			trap '[ $? -eq 0 ] || echo "FAILED at: $BASH_COMMAND"' EXIT
 			"$name"
 		) >"$log" 2>&1
@@ -192,7 +197,7 @@ run_tests() {
 			echo "  ok    ${0##*/}: ${name#test_}"
 		else
 			failed=$((failed + 1))
-			echo "  FAIL  ${0##*/}: ${name#test_} (exit $rc)"
+			echo "  FAIL  ${0##*/}: ${name#test_} (exit $rc${SEED:+, seed $SEED})"
 			tail -n 30 "$log" | sed 's/^/        /'
 			for l in "$T"/data/*.log; do
 				[ ! -f "$l" ] || { echo "        --- ${l##*/}"; tail -n 8 "$l" | sed 's/^/        /'; }

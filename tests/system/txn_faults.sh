@@ -3,11 +3,13 @@
 # Another mount sees the old tree or the new one, as the exit status says. No lock and no staged data stays.
 #
 #   TXN_KILLS  rounds for each victim (1). Each third kills during the command, the others during the commit
+#   TXN_SEED   of the moments and of the node that is killed (1)
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 export CLEANUP=faults_cleanup
 
 KILLS=${TXN_KILLS:-1}
+SEED=${TXN_SEED:-1}
 FILES=600 # too many for one request
 BIG_MIB=12 # enough to be staged
 
@@ -89,7 +91,7 @@ rounds() { # rounds KILLER: at moments that are spread over the command and over
 		wait "$TXN" && status=0 || status=$?
 		judge "$status"
 	done
-	note "status/tree: $(sort "$T/outcomes" | uniq -c | xargs)"
+	note "TXN_SEED=$SEED, status/tree: $(sort "$T/outcomes" | uniq -c | xargs)"
 }
 
 test_start() {

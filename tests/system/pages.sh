@@ -71,6 +71,14 @@ test_checker_catches_planted_faults() {
 	caught no-lock 'got the lock that|allowed: versions' --mix locked-store
 	caught stuck '^STUCK.*read' --mix follow --stuck 1
 }
+test_a_stall_excuses_only_its_own_time() { # each round of both runs has a stall
+	mkdir -p "$T/planted"
+	caught stale-page '(sendfile|splice).*saw version .*allowed: versions' --mix sendfile-rdwr --round-ms 500 \
+		"$T/planted"
+	"$PROG/pagerace" --plant late-page --seconds 1 --round-ms 2000 --mix sendfile-rdwr "$T/planted" "$T/planted" |
+		tee "$T/out"
+	grep -q '^ok: .* lagged [1-9]' "$T/out"
+}
 
 test_start() {
 	store_up 3 4

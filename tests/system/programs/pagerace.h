@@ -17,7 +17,8 @@
 #define RECORDS	   40000u
 #define STATES	   1024u
 #define READ_MAX   (4u * PAGE)
-#define STALL_NS   50000000u /* half the time that a write waits for other mounts */
+#define STALL_NS   50000000u  /* half the time that a write waits for other mounts */
+#define REJOIN_NS  100000000u /* after a stall, until writes wait for the slow mount again */
 #define BIT(n)	   (1u << (n))
 
 enum kind {
@@ -61,6 +62,8 @@ enum plant {
 	PLANT_OLD_BYTES,
 	PLANT_NO_LOCK,
 	PLANT_STUCK,
+	PLANT_STALE_PAGE, /* long after a stall */
+	PLANT_LATE_PAGE,  /* no fault: a stall lies between the write and the look */
 	PLANTS
 };
 
@@ -85,7 +88,7 @@ struct mix {
 struct cell {
 	_Atomic uint32_t begun, visible[MOUNTS_MAX];
 	_Atomic uint32_t certain[MOUNTS_MAX]; /* visible even to pages that lag */
-	_Atomic uint32_t holder; /* of its lock: a racer's number + 1 */
+	_Atomic uint32_t holder;	      /* of its lock: a racer's number + 1 */
 };
 
 struct state { /* of KIND_CUT after one change */
@@ -102,6 +105,11 @@ struct growth { /* the clock of the kinds that change size: it counts their chan
 	_Atomic uint32_t last;
 };
 
+struct stall { /* the last call that took STALL_NS: it excuses all that earlier ones do */
+	_Atomic uint64_t ended_ns;
+	_Atomic uint32_t cells[CELLS], growth[KINDS]; /* the changes that had begun by then */
+};
+
 struct model { /* of one round's files */
 	struct cell cells[CELLS];
 	struct growth growth[KINDS];
@@ -109,7 +117,7 @@ struct model { /* of one round's files */
 	_Atomic uint32_t appends[RACERS_MAX];		/* begun */
 	_Atomic uint32_t records[RECORDS + RACERS_MAX]; /* what the first reader saw in the log */
 	_Atomic bool written_on[KINDS][MOUNTS_MAX];	/* without turns */
-	_Atomic bool stalled;				/* a call took STALL_NS */
+	struct stall stall;
 	_Atomic bool over;
 };
 
@@ -157,6 +165,7 @@ struct racer {
 struct view { /* one look at a file */
 	enum kind kind;
 	enum op op;
+	uint64_t begun_ns;
 	uint32_t offset, length, got;
 	uint32_t clock_min, clock_max, size_min, size_max;
 	uint32_t extensions_acked;
@@ -181,6 +190,7 @@ void racer_path(const struct racer *r, const char *name, char path[PAGE]);
 void io_begin(struct racer *r, const char *name, uint32_t offset, uint32_t length);
 long io_end(struct racer *r, long result);
 bool io_planted(struct racer *r, enum plant plant);
+void io_stall(struct racer *r);
 struct handle *io_handle(struct racer *r, enum kind kind, enum op op);
 void io_close(struct racer *r, struct handle handles[KINDS][MODES]);
 void io_read(struct racer *r, struct view *v);
@@ -202,6 +212,7 @@ void view_begin(struct racer *r, struct view *v);
 void view_check(struct racer *r, struct view *v);
 uint32_t view_size(struct racer *r, enum kind kind); /* asks for it, and checks it */
 void clock_raise(_Atomic uint32_t *clock, uint32_t version);
+void stall_note(struct model *m); /* before the slow call counts as ended */
 void check_log_order(struct racer *r);
 
 /* pagerace_work.c */

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/random.h"
 #include "tests/system/programs/pagerace.h"
@@ -102,6 +103,7 @@ void view_begin(struct racer *r, struct view *v)
 {
 	const struct model *m = &r->race->model;
 
+	v->begun_ns = race_now_ns();
 	v->extensions_acked = m->growth[v->kind].extensions_acked;
 	v->clock_certain = m->growth[v->kind].certain[r->cache];
 	v->clock_min = m->growth[v->kind].visible[r->cache];
@@ -295,32 +297,90 @@ static bool fits(struct racer *r, struct view *v, char why[3 * TEXT_MAX])
 	return (v->got >= least && v->got % WORD == 0) || !judged(r, v);
 }
 
+void stall_note(struct model *m)
+{
+	uint64_t old_ns = m->stall.ended_ns, now_ns = race_now_ns();
+
+	for (uint32_t c = 0; c < CELLS; c++)
+		clock_raise(&m->stall.cells[c], m->cells[c].begun);
+	for (uint32_t kind = 0; kind < KINDS; kind++)
+		clock_raise(&m->stall.growth[kind], m->growth[kind].begun);
+	while (old_ns < now_ns &&
+	       !atomic_compare_exchange_weak(&m->stall.ended_ns, &old_ns, now_ns))
+		continue;
+}
+
+/* The bound for pages that show what is certain, and all that was visible of a stall's changes. */
+static uint32_t bound_at_stall(uint32_t certain, uint32_t visible, uint32_t begun)
+{
+	uint32_t bound = begun < visible ? begun : visible;
+
+	return bound > certain ? bound : certain;
+}
+
+/* Whether @seen, which shows all that is certain, misses a change that began before a stall ended.
+ */
+static bool misses_stalled_change(struct racer *r, const struct view *seen)
+{
+	const struct stall *s = &r->race->model.stall;
+	static struct view v;
+	char why[3 * TEXT_MAX];
+
+	v = *seen;
+	v.clock_min = bound_at_stall(v.clock_certain, v.clock_min, s->growth[v.kind]);
+	for (uint32_t c = 0; c < CELLS; c++)
+		v.oldest[c] = bound_at_stall(v.certain[c], v.oldest[c], s->cells[c]);
+	return !fits(r, &v, why);
+}
+
+static bool misses_certain_change(struct racer *r, const struct view *seen)
+{
+	static struct view v;
+	char why[3 * TEXT_MAX];
+
+	v = *seen;
+	v.clock_min = v.clock_certain;
+	memcpy(v.oldest, v.certain, sizeof(v.oldest));
+	return !fits(r, &v, why);
+}
+
+/* Whether a stall overlaps the look, or ended just before it. A write that has waited in vain for
+ * a mount leaves that mount behind: later writes do not wait until the mount watches again. */
+static bool meets_stall(struct racer *r, const struct view *v)
+{
+	const struct race *race = r->race;
+	uint64_t looked_ns = race_now_ns(), ended_ns;
+
+	for (uint32_t i = 0; i < RACERS_MAX; i++) { /* calls under way may yet become stalls */
+		uint64_t since_ns = race->calls[i].since_ns;
+
+		while (since_ns && since_ns <= looked_ns && race->calls[i].since_ns == since_ns) {
+			if (race_now_ns() - since_ns >= STALL_NS)
+				return true;
+			usleep(1000);
+		}
+	}
+	ended_ns = race->model.stall.ended_ns;
+	return ended_ns && ended_ns + REJOIN_NS >= v->begun_ns;
+}
+
 /* Loads, sendfile and splice do not ask the mount. They may miss another mount's write for a moment
  * if this mount writes the file too, if a mount stalls, or if a leader changes. They never miss
  * what a stat or a lock has made certain. */
-static bool lags(struct racer *r, struct view *v)
+static bool lags(struct racer *r, const struct view *v)
 {
-	const struct model *m = &r->race->model;
 	struct call call = *r->call;
-	char why[3 * TEXT_MAX];
 	bool shared = false, may;
 
 	for (uint32_t i = 0; i < r->race->mounts; i++)
 		shared |= r->race->cache_of[i] != r->cache;
-	if (!shared || v->op == OP_READ || r->race->strict)
+	if (!shared || v->op == OP_READ || r->race->strict || misses_certain_change(r, v))
 		return false;
-	v->clock_min = v->clock_certain;
-	memcpy(v->oldest, v->certain, sizeof(v->oldest));
-	if (!fits(r, v, why))
-		return false;
+	may = misses_stalled_change(r, v);
 	(void)view_size(r, v->kind); /* a mount that stalls shows now */
 	*r->call = call;
-	may = r->race->faults || m->stalled || m->written_on[v->kind][r->cache];
-	for (uint32_t i = 0; i < RACERS_MAX; i++) {
-		uint64_t since_ns = r->race->calls[i].since_ns;
-
-		may |= since_ns && race_now_ns() - since_ns >= STALL_NS;
-	}
+	may = may || r->race->faults || r->race->model.written_on[v->kind][r->cache] ||
+	      meets_stall(r, v);
 	r->race->lagged += may;
 	return may;
 }

@@ -53,7 +53,7 @@ long io_end(struct racer *r, long result)
 	if (result < 0)
 		give_up(r, strerror(errno));
 	if (race_now_ns() - r->call->since_ns >= STALL_NS)
-		r->race->model.stalled = true;
+		stall_note(&r->race->model);
 	r->call->since_ns = 0;
 	return result;
 }
@@ -61,6 +61,12 @@ long io_end(struct racer *r, long result)
 bool io_planted(struct racer *r, enum plant plant)
 {
 	return r->race->plant == plant && !racer_draw(r, 8);
+}
+
+void io_stall(struct racer *r)
+{
+	io_begin(r, "planted stall", 0, 0);
+	io_end(r, usleep(STALL_NS / 1000));
 }
 
 void racer_init(struct racer *r, struct race *race, uint32_t number, struct role role)
@@ -204,6 +210,17 @@ static long read_by_call(struct racer *r, int fd, struct view *v)
 	return got > 0 ? pread(r->sink, v->words, (size_t)got, 0) : got;
 }
 
+/* Takes back the last write of each cell, unless that write is certain. */
+static void make_stale(struct racer *r, struct view *v)
+{
+	for (uint32_t i = 0; v->kind == KIND_CELLS && i < v->got / WORD; i++) {
+		uint32_t at = v->offset + i * WORD, version = v->oldest[at / CELL];
+
+		if (version > v->certain[at / CELL])
+			words_make(r->race, v->kind, at, version - 1, &v->words[i], WORD);
+	}
+}
+
 /* The view begins after open and mmap, which may take long: its window is as small as can be. */
 void io_read(struct racer *r, struct view *v)
 {
@@ -211,6 +228,11 @@ void io_read(struct racer *r, struct view *v)
 	int fd = at ? -1 : io_handle(r, v->kind, v->op)->fd;
 
 	view_begin(r, v);
+	if (r->race->plant == PLANT_LATE_PAGE) {
+		io_stall(r);
+		usleep(racer_draw(r, 2) * 2 * REJOIN_NS / 1000);
+		v->begun_ns = race_now_ns();
+	}
 	io_begin(r, op_names[v->op], v->offset, v->length);
 	while (io_planted(r, PLANT_STUCK))
 		pause();
@@ -220,6 +242,8 @@ void io_read(struct racer *r, struct view *v)
 		((uint8_t *)v->words)[racer_draw(r, v->got)] = 0;
 	if (v->got && io_planted(r, PLANT_SHORT_READ))
 		v->got -= WORD;
+	if (r->race->plant == PLANT_LATE_PAGE || io_planted(r, PLANT_STALE_PAGE))
+		make_stale(r, v);
 }
 
 uint32_t io_size(struct racer *r, enum kind kind)

@@ -33,7 +33,8 @@ static _Noreturn void usage(FILE *to, int status)
 	      "  --without OP,...  leave these operations out\n"
 	      "  --strict          allow none of the exceptions: growing-end and lagged\n"
 	      "  --faults          nodes fail meanwhile, so pages may lag at any time\n"
-	      "  --cache-close     other mounts need see a write only after fsync, close or unlock\n"
+	      "  --cache-close     other mounts need see a write only after fsync, close or "
+	      "unlock\n"
 	      "  --violations N    stop after so many (3)\n"
 	      "  --stuck N         seconds that a call may take (60)\n"
 	      "  --plant FAULT     commit a fault, to test the checker\n"
@@ -148,6 +149,8 @@ static void take_arguments(struct race *race, int argc, char **argv)
 			refuse("not a directory", race->dirs[i]);
 		while (st[race->cache_of[i]].st_dev != st[i].st_dev)
 			race->cache_of[i]++;
+		if (race->plant == PLANT_STALE_PAGE || race->plant == PLANT_LATE_PAGE)
+			race->cache_of[i] = i; /* only pages of another mount may lag */
 	}
 }
 

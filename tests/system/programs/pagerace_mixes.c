@@ -11,7 +11,7 @@ const char *const mode_names[MODES] = {"O_RDONLY", "O_WRONLY", "O_RDWR", "O_WRON
 				       "O_RDWR|O_APPEND"};
 const char *const plant_names[PLANTS] = {"none",       "lost-write", "lost-store",    "zeros",
 					 "short-read", "old-size",   "double-append", "old-bytes",
-					 "no-lock",    "stuck"};
+					 "no-lock",    "stuck",	     "stale-page",    "late-page"};
 
 #define RO     BIT(MODE_RDONLY)
 #define RW     BIT(MODE_RDWR)

@@ -216,7 +216,8 @@ static void change_somewhere(struct racer *r, struct growth *g, enum op op)
 		       1 + racer_draw(r, limit - first) / (racer_draw(r, 2) ? 1 : 16));
 }
 
-/* With cache=close, a turn has several changes, which only its own mount must see before it ends. */
+/* With cache=close, a turn has several changes, which only its own mount must see before it ends.
+ */
 static bool change_more(struct racer *r, enum kind kind, enum op *op)
 {
 	uint32_t ops = r->role.ops & ops_of[kind];
@@ -277,6 +278,8 @@ void racer_run(struct racer *r)
 
 	io_begin(r, "pipe and memfd_create", 0, 0);
 	r->sink = (int)io_end(r, pipe(r->pipe) ? -1 : memfd_create("sink", 0));
+	if (r->race->plant == PLANT_STALE_PAGE)
+		io_stall(r);
 	while (!r->race->model.over) {
 		enum kind kind = racer_pick(r, mix->kinds);
 		uint32_t ops = r->role.ops & (mix->locked ? LOCKS : ops_of[kind]);

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages cache-close troubles closed spread growth failpoints late-jobs}
+PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages cache-close txn-faults troubles closed spread growth failpoints late-jobs}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -30,9 +30,9 @@ for name in $PARTS; do
 	seeds) part seeds env FRESH=1 PAXFS_ALL_FRAMES=1 "${make_part[@]}" test-unit \
 		TEST_BIN="$(printf "$BUILD/tests/%s_test " "${seeded[@]}")" || true ;;
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
-	asan | lint | lint-c | models) part "$name" "${make_part[@]}" "$name" || true ;;
+	asan | valgrind | lint | lint-c | models) part "$name" "${make_part[@]}" "$name" || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | pages | cache-close | troubles | closed | spread | growth | failpoints | late-jobs)
+	nemesis | pages | cache-close | txn-faults | troubles | closed | spread | growth | failpoints | late-jobs)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
 		elif [ "$name" = nemesis ] || [ "$name" = spread ]; then
@@ -46,6 +46,9 @@ for name in $PARTS; do
 			MOUNT_OPTIONS=cache=close part close-pages env BUILD="$BUILD" PAGES_SECONDS=60 \
 				PAGES_SEED="${PAGES_SEED:-$SRANDOM}" PAGES_KILL=1 tests/system/run.sh pages || true
 			MOUNT_OPTIONS=cache=close part close-suites "${make_part[@]}" suites || true
+		elif [ "$name" = txn-faults ]; then
+			part txn-faults env BUILD="$BUILD" TXN_SEED="${TXN_SEED:-$SRANDOM}" \
+				tests/system/run.sh txn_faults || true
 		elif [ "$name" = troubles ]; then
 			part troubles env BUILD="$BUILD" TROUBLES=all tests/system/run.sh troubles || true
 		elif [ "$name" = late-jobs ]; then

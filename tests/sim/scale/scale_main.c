@@ -65,7 +65,7 @@ static void print_costs(const struct scale_costs *c)
 }
 
 /* Compares the model with the mean of all rounds of a load, if @row is the first of them. Only
- * small puts can fail: docs/internals/balancing.md lists the known misses of other loads. */
+ * small puts can fail: docs/internals/balancing.md gives the model's error for other loads. */
 static void reproduce(const struct scale_rows *rows, const struct scale_row *row,
 		      const struct scale_costs *costs)
 {

@@ -9,6 +9,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/random.h"
+#include "wal/wal_format.h"
 
 #define SECTOR	  512u
 #define FILES_MAX 1024u
@@ -242,7 +243,8 @@ static int fault_pwrite_sync(struct wal_file *file, const void *p, size_t len, u
 	CHECK(offset % f->device.block == 0 && len % f->device.block == 0 && len > 0);
 	CHECK((uintptr_t)p % SECTOR == 0);
 	pthread_mutex_lock(&f->lock);
-	wait_while_held(f);
+	if (offset >= 2 * WAL_HEADER_SLOT) /* another thread writes the headers of segments */
+		wait_while_held(f);
 	d = disk_find(f, container_of(file, struct open_file, file)->name);
 	if (d != NULL) {
 		CHECK(offset + len <= d->size);

@@ -121,7 +121,7 @@ $(BUILD)/libtest.a: $(OBJ_testlib)
 	@echo "  AR    $@"
 	$(Q)rm -f $@ && ar rcs $@ $^
 
-TEST_SRC := $(sort $(shell find tests/unit -name '*_test.c')) $(wildcard tests/paper/*_test.c tests/scenario/*_test.c)
+TEST_SRC := $(wildcard tests/scenario/*_test.c tests/paper/*_test.c) $(sort $(shell find tests/unit -name '*_test.c'))
 TEST_BIN := $(TEST_SRC:%.c=$(BUILD)/%)
 library_of = $(subst /,_,$(or $(filter $(1),$(FOLDERS)),$(firstword $(subst /, ,$(1)))))
 test_folder = $(strip $(if $(filter tests/unit/%/,$(dir $(1))),\
@@ -158,8 +158,9 @@ test: ## Install what is missing, build, and test each promise and feature in un
 test-full: ## The same with sanitizers, mutants, models and all system tests (as root)
 	@$(GIVE_BACK) $(RUN_ALL) full
 
+# Two for each processor, because they wait for disks and timeouts about half of the time.
 test-unit: $(TEST_BIN) ## Run the unit, paper and scenario tests
-	@JOBS=$(JOBS) tests/run_units.sh $(BUILD) $(TEST_BIN)
+	@JOBS=$$((2 * $(JOBS))) tests/run_units.sh $(BUILD) $(TEST_BIN)
 
 test-system: all helpers releases ## Run the system tests: real mounts, real processes (as root)
 	@BUILD=$(BUILD) tests/system/run.sh

@@ -1,7 +1,7 @@
 /* Interactive transactions, on the client: reads are remembered with their versions, writes kept
  * until the commit, which is one mini-transaction with the reads as conditions.
  *
- *     OPEN -- get, scan, put, delete --> OPEN -- txn_commit --> DONE
+ *     OPEN ------ get, scan, put ------> OPEN -- txn_commit --> DONE
  *       ^                                  |                      |
  *       +----------- txn_retry ------------+------- conflict -----+
  *
@@ -26,7 +26,7 @@
 
 #define GATE_KIND 0u
 
-enum own_write { OWN_NONE, OWN_PUT, OWN_DELETE };
+enum own_write { OWN_NONE, OWN_PUT };
 
 /* What is known of a key. */
 struct entry {
@@ -288,7 +288,7 @@ static int answer(const struct entry *e, struct buf *value, uint64_t *version)
 {
 	int err = 0;
 
-	if (e->own == OWN_DELETE || (e->own == OWN_NONE && e->version == 0))
+	if (e->own == OWN_NONE && e->version == 0)
 		return ERR_NOT_FOUND;
 	CHECK(e->own == OWN_PUT || e->read);
 	if (value)
@@ -454,7 +454,7 @@ static int take_item(struct scan *s, const struct txn_item *it)
 		return ERR_CONDITION; /* the commit could only fail */
 	if (!e || e->own == OWN_NONE)
 		return hand_out(s, it->key, it->value);
-	return e->own == OWN_PUT ? hand_out_put(s, e) : 0;
+	return hand_out_put(s, e);
 }
 
 static int take_page(struct scan *s, const struct txn_read_result *rr)
@@ -562,22 +562,6 @@ int txn_i_put(struct txn_interactive *t, struct slice key, struct slice value)
 	return 0;
 }
 
-int txn_i_delete(struct txn_interactive *t, struct slice key)
-{
-	struct entry *e;
-	int err = check_key(key);
-
-	CHECK(t->state == STATE_OPEN);
-	if (err)
-		return err;
-	e = entry_get(t, key);
-	if (!e)
-		return ERR_NOMEM;
-	buf_reset(&e->put);
-	e->own = OWN_DELETE;
-	return 0;
-}
-
 /* ---- commit ---- */
 
 static void commit_build(struct txn_interactive *t, struct txn_mini *m)
@@ -594,8 +578,6 @@ static void commit_build(struct txn_interactive *t, struct txn_mini *m)
 			(void)txn_if_version(m, entry_key(e), e->version);
 		if (e->own == OWN_PUT)
 			(void)txn_put_ref(m, entry_key(e), buf_slice(&e->put));
-		else if (e->own == OWN_DELETE)
-			(void)txn_delete(m, entry_key(e));
 	}
 	if (t->locked) /* so that the coordinator of the locks has a part */
 		(void)txn_get(m, slice_of(t->lock.home, t->lock.home_len));

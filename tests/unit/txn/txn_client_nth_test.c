@@ -196,7 +196,7 @@ static int step(struct story *s, unsigned i)
 	case 2:
 		s->items = 0;
 		return txn_i_scan(s->t, slice_str("a"), slice_str("z"), 0, count_items, &s->items);
-	case 3: return txn_i_delete(s->t, slice_str("c"));
+	case 3: return txn_i_put(s->t, slice_str("c"), slice_str("own"));
 	case 4: return txn_i_put(s->t, slice_str("a"), slice_str("a longer value than before"));
 	case 5: return txn_i_get(s->t, slice_str("a"), &s->value, NULL);
 	default: return txn_commit(s->t, &s->stamp);
@@ -236,7 +236,7 @@ static void interactive(struct fault *f)
 	CHECK_SLICE_EQ(buf_slice(&s.value), slice_str("a longer value than before"));
 	version = txn_mem_executor_version(&s.ex, slice_str("a"));
 	CHECK_U64_EQ(version, txn_mem_executor_version(&s.ex, slice_str("b")));
-	CHECK_U64_EQ(txn_mem_executor_version(&s.ex, slice_str("c")), 0);
+	CHECK_U64_EQ(version, txn_mem_executor_version(&s.ex, slice_str("c")));
 	txn_rollback(s.t);
 	buf_release(&s.value);
 	txn_mem_executor_release(&s.ex);

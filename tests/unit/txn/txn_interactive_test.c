@@ -55,11 +55,6 @@ static void put(const char *key, const char *bytes)
 	CHECK_OK(txn_i_put(t, slice_str(key), slice_str(bytes)));
 }
 
-static void del(const char *key)
-{
-	CHECK_OK(txn_i_delete(t, slice_str(key)));
-}
-
 static void check_get(const char *key, const char *want)
 {
 	CHECK_OK(get(key));
@@ -109,8 +104,6 @@ static void own_writes_are_seen(void)
 	outside_put("a", "old");
 	put("a", "new");
 	check_get("a", "new");
-	del("a");
-	CHECK_ERR(get("a"), ERR_NOT_FOUND);
 	put("a", "again");
 	check_get("a", "again");
 	CHECK_INT_EQ(ex.execs, 0); /* blind writes read nothing */
@@ -209,11 +202,9 @@ static void bad_arguments_are_refused(void)
 
 	CHECK_ERR(txn_i_get(t, none, NULL, NULL), ERR_INVAL);
 	CHECK_ERR(txn_i_put(t, none, none), ERR_INVAL);
-	CHECK_ERR(txn_i_delete(t, none), ERR_INVAL);
 	CHECK_ERR(txn_i_scan(t, none, none, 1, see, NULL), ERR_INVAL);
 	CHECK_ERR(txn_i_get(t, key, NULL, NULL), ERR_NAME_TOO_LONG);
 	CHECK_ERR(txn_i_put(t, key, none), ERR_NAME_TOO_LONG);
-	CHECK_ERR(txn_i_delete(t, key), ERR_NAME_TOO_LONG);
 	CHECK_ERR(txn_i_scan(t, slice_str("a"), key, 1, see, NULL), ERR_NAME_TOO_LONG);
 	CHECK_ERR(txn_i_put(t, slice_str("a"), slice_of(bytes, sizeof(bytes))), ERR_TOO_BIG);
 	CHECK_OK(txn_commit(t, NULL));
@@ -276,15 +267,13 @@ static void scans_merge_own_writes(void)
 	fill();
 	put("b", "2");
 	put("c", "three");
-	del("e");
 	put("g", "7");
-	del("h");
-	check_scan("a", "z", 0, "a=1 b=2 c=three g=7 ");
+	check_scan("a", "z", 0, "a=1 b=2 c=three e=5 g=7 ");
 	check_scan("b", "c", 0, "b=2 ");
-	check_scan("d", "f", 0, "");
+	check_scan("d", "e", 0, "");
 	check_scan("a", "z", 3, "a=1 b=2 c=three ");
 	CHECK_OK(txn_commit(t, NULL));
-	check_stored("e", NULL);
+	check_stored("c", "three");
 }
 
 static void an_empty_end_scans_to_the_end(void)
@@ -361,11 +350,8 @@ static void pages_make_one_scan(void)
 		outside_put((char[]){c, '\0'}, "v");
 	ex.page = 3;
 	put("bb", "own");
-	del("c");
-	del("d");
-	del("e"); /* hides most of the second page */
-	check_scan("a", "z", 0, "a=v b=v bb=own f=v g=v h=v i=v j=v ");
-	check_scan("a", "z", 5, "a=v b=v bb=own f=v g=v ");
+	check_scan("a", "z", 0, "a=v b=v bb=own c=v d=v e=v f=v g=v h=v i=v j=v ");
+	check_scan("a", "z", 5, "a=v b=v bb=own c=v d=v ");
 	outside_put("hh", "new");
 	CHECK_ERR(txn_commit(t, NULL), ERR_CONDITION);
 }

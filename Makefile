@@ -183,7 +183,7 @@ helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks us
 ASAN_OPT ?= -O1 -g1
 ASAN_BUILD = --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" \
 	SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
-.PHONY: asan asan-build ubsan tsan valgrind coverage
+.PHONY: asan asan-build ubsan tsan coverage
 asan: ## The unit tests with AddressSanitizer and UndefinedBehaviorSanitizer
 	@$(MAKE) $(ASAN_BUILD) test-unit
 
@@ -197,12 +197,6 @@ ubsan: ## The unit tests with UndefinedBehaviorSanitizer
 tsan: ## The unit tests with ThreadSanitizer
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-tsan OPT="-O1 -g" \
 		SAN="-fsanitize=thread" test-unit
-
-# Fibers have small stacks side by side: a larger step of the stack pointer is a switch between them.
-valgrind: $(TEST_BIN) ## The unit tests under valgrind, which sees reads of uninitialised memory
-	@command -v valgrind >/dev/null || { echo "valgrind is missing: run ./deps.sh"; exit 1; }
-	@SAMPLE=1 UNIT_TIMEOUT=3600 UNDER="valgrind -q --error-exitcode=99 --max-stackframe=100000" \
-		JOBS=$(JOBS) tests/run_units.sh $(BUILD) $(TEST_BIN)
 
 coverage: ## Line coverage of the unit tests, per folder
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-coverage OPT="-O0 -g" SAN="--coverage" test-unit

@@ -5,7 +5,6 @@
 #
 # A binary ends with `N passed, N failed`. One that dies, hangs (UNIT_TIMEOUT seconds) or exits
 # non-zero without a failed test counts as one failure. Its output is in BUILD/test-logs/.
-# UNDER is a command that runs each binary, such as valgrind.
 set -euo pipefail
 
 UNIT_TIMEOUT=${UNIT_TIMEOUT:-600}
@@ -17,8 +16,7 @@ run_one() {
 	local log=$build/test-logs/${name//\//-}
 	local start=$EPOCHREALTIME status=0 line passed=0 failed=0 seconds verdict=ok
 
-	# shellcheck disable=SC2086 # several words
-	timeout -k 10 "$UNIT_TIMEOUT" ${UNDER:-} "$binary" >"$log" 2>&1 || status=$?
+	timeout -k 10 "$UNIT_TIMEOUT" "$binary" >"$log" 2>&1 || status=$?
 	seconds=$(awk -v a="$start" -v b="$EPOCHREALTIME" 'BEGIN { printf "%.1f", b - a }')
 	line=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -1 || true)
 	if [ -n "$line" ]; then

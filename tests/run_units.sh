@@ -16,7 +16,7 @@ run_one() {
 	local log=$build/test-logs/${name//\//-}
 	local start=$EPOCHREALTIME status=0 line passed=0 failed=0 seconds verdict=ok
 
-	timeout -k 10 "$UNIT_TIMEOUT" "$binary" >"$log" 2>&1 || status=$?
+	timeout -k 10 "$UNIT_TIMEOUT" "${own_network[@]}" "$binary" >"$log" 2>&1 || status=$?
 	seconds=$(awk -v a="$start" -v b="$EPOCHREALTIME" 'BEGIN { printf "%.1f", b - a }')
 	line=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -1 || true)
 	if [ -n "$line" ]; then
@@ -41,6 +41,10 @@ run_one() {
 }
 
 if [ "${1:-}" = --one ]; then
+	# Tests stop servers and start them again on the same port. In a network namespace of its own, which needs
+	# root, no other test can take a port meanwhile.
+	own_network=(unshare -n sh -c 'ip link set lo up && exec "$@"' sh)
+	"${own_network[@]}" true 2>/dev/null || own_network=()
 	run_one "$2" "$3"
 	exit 0
 fi

@@ -318,6 +318,11 @@ static void stopped_story(struct kvf *k)
 	write_file(1, "engine.damaged/old", slice_str("data"));
 }
 
+static void stop_loop(void *loop)
+{
+	loop_stop(loop);
+}
+
 /* Such a replica reports no damage, because no repair would help it. */
 static void the_old_engine_stays_while_a_replica_refuses(void)
 {
@@ -332,6 +337,8 @@ static void the_old_engine_stays_while_a_replica_refuses(void)
 	kv_replica_refuse(n->list[1]->replica, ERR_CORRUPT, "log entries are missing");
 	kv__rebuild_tend(n);
 	CHECK_TRUE(n->repair.has_aside);
+	kv_node_stop(n, 0, stop_loop, f.loop);
+	loop_run(f.loop);
 	kv_node_free(n);
 	kvf_close(&f);
 }

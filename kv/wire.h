@@ -58,7 +58,7 @@ enum kv_frame {
 			     * enough; else ERR_NOT_LEADER. Older nodes: ERR_UNSUPPORTED, ERR_ACCESS */
 
 	/* calls of level 2 (kv/roster/); a node of level 1 answers ERR_UNSUPPORTED */
-	KV_REPORT = 32, /* no body -> kv_report */
+	KV_REPORT = 32, /* no body, or KV_REPORT_ACCOUNT -> kv_report */
 	KV_PAPERS = 33, /* no body -> kv_papers, as this node knows them */
 	KV_STEER = 34,	/* kv_steer, to the leader of group 0 -> kv_papers */
 	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
@@ -123,6 +123,7 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 
 #define KV_STATUS_LEASES      "leases" /* asks for that field, which older callers refuse */
 #define KV_STATUS_ACCESS      "access" /* asks for leases, door and refusals */
+#define KV_REPORT_ACCOUNT     "account" /* asks for that field, which older callers refuse */
 #define KV_STATUS_SPACE	      "space"  /* the caller needs no fresh figures of groups */
 #define KV_STATUS_MEMBERS_MAX 5u
 struct kv_group_status {

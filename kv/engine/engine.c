@@ -16,6 +16,8 @@ void engine__init(struct engine *e, const struct engine_ops *ops)
 	atomic_init(&e->wants_flush, false);
 	atomic_init(&e->wants_room, false);
 	atomic_init(&e->reserve_missing, 0);
+	atomic_init(&e->promised, 0);
+	atomic_init(&e->stops_waiting, false);
 }
 
 void engine__release(struct engine *e)
@@ -187,6 +189,28 @@ int engine_flush(struct engine *e)
 uint64_t engine_reserve_missing(struct engine *e)
 {
 	return atomic_load(&e->reserve_missing);
+}
+
+void engine_space(struct engine *e, struct engine_space *out)
+{
+	*out = (struct engine_space){0};
+	if (e->ops->space)
+		e->ops->space(e, out);
+}
+
+void engine_promise(struct engine *e, uint64_t bytes)
+{
+	atomic_store(&e->promised, bytes);
+}
+
+bool engine_lend(struct engine *e, uint64_t bytes)
+{
+	return e->ops->lend && e->ops->lend(e, bytes);
+}
+
+void engine_stop_waiting(struct engine *e)
+{
+	atomic_store(&e->stops_waiting, true);
 }
 
 bool engine_wants_flush(struct engine *e)

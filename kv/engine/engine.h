@@ -88,6 +88,36 @@ int engine_flush(struct engine *e);
  * should take them. Any thread. */
 uint64_t engine_reserve_missing(struct engine *e);
 
+/* The disk under the engine, in bytes. All is zero if the engine has no disk. */
+struct engine_space {
+	uint64_t disk;		  /* the same for two engines exactly if they share a file system */
+	uint64_t total, free;	  /* as statvfs says */
+	uint64_t reserve;	  /* the size of a whole reserve */
+	uint64_t reserve_missing; /* given up on a full disk, and wanted back: nobody else may take it */
+	/* What flushes have yet to take of `free` for all that is committed. Too high rather than too
+	 * low, but a flush that runs counts only with the part that it has not written. */
+	uint64_t unflushed;
+	uint64_t merging; /* of `free`, compactions need so much for a while, to free any garbage */
+	uint64_t garbage; /* on the disk, and the engine frees it by itself once space is short */
+	bool freeing;	  /* it frees space now, or will after the next flush */
+	bool starved;	  /* a flush waits for free space */
+};
+
+/* Any thread. It never waits for the engine, and costs about one system call. */
+void engine_space(struct engine *e, struct engine_space *out);
+
+/* The driver cannot use @bytes of the free space for new data. So the engine is short of space, and
+ * frees all garbage, that much earlier. Any thread. */
+void engine_promise(struct engine *e, uint64_t bytes);
+
+/* Shortens the reserve until the disk has @bytes free, for a file without which the node cannot go on.
+ * False: the reserve is too small. Any thread. */
+bool engine_lend(struct engine *e, uint64_t bytes);
+
+/* The node stops: from now on, nothing waits long for free space. A flush that lacks it fails with
+ * ERR_NOSPACE, and later commits may be dropped; the log has them. Any thread. */
+void engine_stop_waiting(struct engine *e);
+
 /* Bytes committed since the last flush, all groups: the driver flushes on a threshold. */
 uint64_t engine_unflushed_bytes(struct engine *e);
 

@@ -69,6 +69,8 @@ struct engine {
 	_Atomic uint64_t unflushed_bytes; /* without held_bytes */
 	_Atomic uint64_t held_bytes;	  /* of batches that the implementation holds: see commit */
 	_Atomic uint64_t reserve_missing;
+	_Atomic uint64_t promised;
+	atomic_bool stops_waiting;
 	atomic_bool wants_flush;  /* memory fills */
 	atomic_bool wants_room;	  /* so that what was deleted makes room */
 };
@@ -110,6 +112,8 @@ struct engine_ops {
 	uint64_t (*stored_bytes)(struct engine_group *g, struct engine_pos from,
 				 struct engine_pos to);
 	void (*stats)(struct engine *e, struct engine_stats *out);
+	void (*space)(struct engine *e, struct engine_space *out); /* NULL: there is no disk */
+	bool (*lend)(struct engine *e, uint64_t bytes);		   /* NULL: there is no reserve */
 };
 
 void engine__init(struct engine *e, const struct engine_ops *ops);

@@ -132,6 +132,8 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 		enc_u64(out, r->groups[i].repair);
 	enc_bool(out, r->rebuilds);
 	encode_shards(out, r);
+	if (r->account.known)
+		kv_account_encode(out, &r->account);
 }
 
 int kv_report_decode(struct slice in, struct kv_report *out)
@@ -162,6 +164,8 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 			r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
 		r.rebuilds = dec_bool(&d);
 		decode_shards(&d, &r);
+		if (!d.err && r.level <= KV_LEVEL && dec_rest(&d).len > 0)
+			kv_account_decode(&d, &r.account);
 	}
 	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
 		kv_report_release(&r);

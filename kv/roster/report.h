@@ -2,6 +2,7 @@
 #ifndef PAXFS_KV_REPORT_H
 #define PAXFS_KV_REPORT_H
 
+#include "kv/account.h"
 #include "kv/roster/roster.h"
 
 enum kv_holding {
@@ -71,6 +72,7 @@ struct kv_report {
 	uint32_t group_count;
 	struct kv_shard_report *shards; /* of the groups that it leads, ascending; owned */
 	uint32_t shard_count;
+	struct kv_account account; /* only for who asks with KV_REPORT_ACCOUNT */
 };
 void kv_report_encode(struct buf *out, const struct kv_report *r);
 int kv_report_decode(struct slice in, struct kv_report *out); /* ERR_PROTO */

@@ -16,7 +16,7 @@ static const struct {
 	uint8_t type;
 	const char *body;
 } questions[HISTORY] = {
-	[REPORT] = {KV_REPORT, ""},
+	[REPORT] = {KV_REPORT, KV_REPORT_ACCOUNT},
 	[STATUS] = {KV_STATUS, KV_STATUS_SPACE}, /* a full one reads the disk */
 	[VITALS] = {KV_OBSERVE, "vitals"},
 	[SLOW] = {KV_OBSERVE, "slow 10"},

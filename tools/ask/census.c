@@ -47,6 +47,8 @@ static int ask_nodes(struct census *c, uint8_t type,
 	uint32_t ids[NODES_MAX] = {0};
 	int err;
 
+	if (type == KV_REPORT)
+		a.body = slice_str(KV_REPORT_ACCOUNT);
 	for (uint32_t i = 0; i < c->roster.node_count; i++) {
 		ids[a.count] = c->roster.nodes[i].id;
 		if (is_asked(c, &c->roster.nodes[i], type))

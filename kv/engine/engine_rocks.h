@@ -36,6 +36,7 @@
 struct rocks {
 	struct engine base;
 	char *dir;
+	uint64_t disk_id;
 	void (*broken)(void *ctx, const char *why); /* these three: as in struct engine_config */
 	void *ctx;
 	bool no_compaction;
@@ -186,6 +187,11 @@ void rocks__reserve_give(struct rocks *r, uint64_t need); /* unless its share of
 /* RocksDB found no space: gives it what it wants to go on, if the disk has less, and lets some time
  * pass. Ends the process if that has been too long. Any thread. */
 void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns);
+
+/* ---- engine_rocks_space.c ---- */
+
+uint64_t rocks__disk_id(const char *dir); /* 0: not known */
+void rocks__space(struct engine *e, struct engine_space *out);
 
 /* ---- engine_rocks_room.c ---- */
 

@@ -204,6 +204,7 @@ static const struct engine_ops rocks_ops = {
 	.install_finish = rocks__install_finish,
 	.stored_bytes = rocks__stored_bytes,
 	.stats = rocks__stats,
+	.space = rocks__space,
 };
 
 /* Writes come all the time; a flush that begins must come through. */

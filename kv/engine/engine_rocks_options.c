@@ -320,6 +320,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 		err = check_current(r->dir, m);
 	if (err)
 		return err;
+	r->disk_id = rocks__disk_id(r->dir);
 	r->memtable_max = memtable_max(memory);
 	r->write_buffer = write_buffer(memory);
 	rocks__reserve_open(r, cfg->reserve_bytes);

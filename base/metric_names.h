@@ -25,6 +25,8 @@
 	X(refusals, COUNTER, "reason", NULL, "Callers that the node has refused") \
 	X(disk_size_bytes, GAUGE, NULL, NULL, "Size of the file system under the data directory") \
 	X(disk_free_bytes, GAUGE, NULL, NULL, "Free space of that file system") \
+	X(disk_writable_bytes, GAUGE, NULL, NULL, "New data that the node can still take") \
+	X(disk_exhausted, GAUGE, NULL, NULL, "1 if the node counts as down for lack of space") \
 	X(stored_bytes, GAUGE, "part", NULL, "Disk space that the log and the engine use") \
 	X(log_written_bytes, COUNTER, NULL, NULL, "Bytes written to the log") \
 	X(log_sync_seconds, HISTOGRAM, NULL, NULL, "Time to write and sync one batch of the log") \

@@ -171,6 +171,8 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(SLOW_SYNC, "single slow writes")                                                          \
 	X(SYNC_FAIL, "writes failed")                                                               \
 	X(DISK_FULL, "disks full")                                                                  \
+	X(RESERVE_SPENT, "writes paid from a reserve")                                              \
+	X(FLUSH_STARVED, "flushes that waited for space")                                           \
 	X(ENGINE_STALL, "engine stalls")                                                            \
 	X(UNFLUSHED_LOST, "engine batches lost in crashes")                                         \
 	X(STEER, "requests of operators")                                                           \

@@ -130,8 +130,11 @@ int datadir_read(const struct datadir *d, const char *name, struct buf *out, str
 int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m)
 {
 	struct sim_disk *disk = disk_of(d);
-	struct sim_op *op = sim_disk__begin(disk, SIM_OP_SMALL, name, 0, payload.p, payload.len);
+	struct sim_op *op;
 
+	if (!sim_disk__fits(disk, 1))
+		return msg_set(m, ERR_NOSPACE, "write %s/%s: no space", d->path, name);
+	op = sim_disk__begin(disk, SIM_OP_SMALL, name, 0, payload.p, payload.len);
 	sim_disk__wait(disk, 2); /* the file, the directory */
 	if (sim_disk__fails(disk, "a small file")) {
 		sim_disk__drop(disk, op);

@@ -96,11 +96,6 @@ struct sim_disk *sim_disk_find(const char *path)
 	return d;
 }
 
-uint64_t sim_disk_used(const struct sim_disk *d)
-{
-	return sim_disk__log_bytes(d) + sim_engine__bytes(d);
-}
-
 /* ---- time and failure ---- */
 
 void sim_disk__wait(struct sim_disk *d, unsigned times)
@@ -119,6 +114,7 @@ void sim_disk__wait(struct sim_disk *d, unsigned times)
 	}
 	if (ns > 0)
 		sim_sleep(ns);
+	sim_disk__feed_greed(d);
 }
 
 bool sim_disk__fails(struct sim_disk *d, const char *what)

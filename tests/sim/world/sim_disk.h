@@ -29,8 +29,8 @@ struct sim_disk_faults { /* may be changed at any time; all 0: a quick, perfect 
 	uint32_t auto_flush_ppm;  /* engine commits that are flushed by themselves, all before too */
 	uint32_t engine_stall_ppm; /* engine batches, off the main thread, that take stall_ns */
 	uint64_t engine_stall_ns;
-	uint64_t capacity; /* bytes of log files and engine; 0: unlimited. Beyond: ERR_NOSPACE of
-			    * create, and free_bytes says how much is left */
+	uint64_t capacity; /* something outside leaves the node only so many bytes; 0: all */
+	bool greedy;	   /* it also takes each byte that is free while a write is under way */
 };
 
 struct sim_disk *sim_disk_new(const char *name);
@@ -38,7 +38,15 @@ void sim_disk_free(struct sim_disk *d);
 struct sim_disk_faults *sim_disk_faults(struct sim_disk *d);
 struct sim_disk *sim_disk_find(const char *path); /* NULL: none */
 const char *sim_disk_name(const struct sim_disk *d);
-uint64_t sim_disk_used(const struct sim_disk *d);
+
+/* A new disk does not tell its size: its engine has no reserve and no garbage, and `capacity` refuses
+ * only files of the log. With a size, the engine sets eight of the log's segments aside, flushes wait
+ * for space, and small files need a free byte. */
+void sim_disk_set_size(struct sim_disk *d, uint64_t size, uint32_t segment_bytes);
+uint64_t sim_disk_size(const struct sim_disk *d);
+uint64_t sim_disk_used(const struct sim_disk *d); /* by log, engine, garbage and reserve */
+uint64_t sim_disk_free_bytes(const struct sim_disk *d);
+uint64_t sim_disk_reserve_spent(const struct sim_disk *d); /* bytes that the reserve ever gave up */
 
 /* The process that used it is gone, or its power: what was under way is torn or done or not begun, of
  * the engine's unflushed batches a random prefix survives (often none), the lock is free again. */

@@ -1,9 +1,10 @@
-/* Shared inside sim_{disk,disk_log,disk_damage,datadir,engine,engine_disk}.c only: what lies
+/* Shared inside sim_{disk,disk_*,datadir,engine,engine_disk}.c only: what lies
  * on a disk. All of it is the disk's own memory: a process that is killed leaves pointers into its
  * stacks nowhere in here.
  *
  *   sim_disk.c         disks by name, how long things take, what is under way, crashes, copies
  *   sim_disk_log.c     files of the log, as a wal_device
+ *   sim_disk_space.c   free space, the engine's reserve and garbage
  *   sim_disk_damage.c  rot, lost and misdirected writes of the log
  *   sim_datadir.c      small files, mkdir
  *   sim_engine_disk.c  the engine's part of the disk
@@ -67,6 +68,7 @@ struct sim_batch { /* committed, not flushed */
 	uint64_t number;
 	struct sim_group *group;
 	uint64_t slot;
+	uint64_t bytes; /* that a flush writes for it */
 	size_t count;
 	struct engine_node *nodes[];
 };
@@ -84,6 +86,13 @@ struct sim_disk {
 	struct sim_disk_faults faults;
 	uint32_t block;
 
+	uint64_t size;	  /* 0: it does not tell */
+	uint32_t segment; /* of the log: the measure of the reserve */
+	uint64_t reserve, reserve_spent;
+	uint64_t staged;       /* flushed bytes of states that are being installed */
+	uint64_t garbage;      /* flushed bytes that are deleted or replaced */
+	uint64_t collected_ns; /* a compaction frees the garbage then; 0: none runs */
+
 	bool made, made_log, made_engine; /* directories */
 	bool locked;
 	struct sim_files files;
@@ -95,6 +104,7 @@ struct sim_disk {
 	struct sim_groups groups;
 	struct sim_batches batches;
 	uint64_t batch_number; /* of the newest */
+	uint64_t batch_bytes;  /* of all */
 	struct sim_engine *engine; /* that a process has open; NULL: none */
 };
 
@@ -123,6 +133,18 @@ bool sim_disk__tear(struct sim_disk *d, struct sim_file *f, uint64_t offset, con
 		    size_t len);
 void sim_disk__past_free(struct sim_disk *d, struct sim_past *p);
 uint64_t sim_disk__log_bytes(const struct sim_disk *d);
+
+/* ---- sim_disk_space.c ---- */
+
+bool sim_disk__fits(const struct sim_disk *d, uint64_t bytes); /* always, on a disk without a size */
+void sim_disk__feed_greed(struct sim_disk *d);
+uint64_t sim_disk__reserve_size(const struct sim_disk *d);
+/* Shortens the reserve until @bytes fit, but not below @keep. False: it gave up nothing. */
+bool sim_disk__spend(struct sim_disk *d, uint64_t bytes, uint64_t keep);
+void sim_disk__regrow(struct sim_disk *d);
+void sim_disk__discard(struct sim_disk *d, uint64_t bytes); /* they become garbage */
+/* Begins a compaction if space is short or most is garbage, and ends one whose time is over. */
+void sim_disk__collect(struct sim_disk *d, bool is_short);
 
 /* ---- sim_datadir.c ---- */
 

@@ -173,19 +173,6 @@ static int log_open(struct wal_device *dev, const char *name, struct wal_file **
 	return 0;
 }
 
-static uint64_t room(struct sim_disk *d)
-{
-	uint64_t used = sim_disk_used(d), capacity = d->faults.capacity;
-	const struct sim_op *op;
-
-	if (capacity == 0)
-		return UINT64_MAX / 2;
-	TAILQ_FOREACH(op, &d->ops, link)
-		if (op->kind == SIM_OP_CREATE)
-			used += op->len;
-	return used >= capacity ? 0 : capacity - used;
-}
-
 static int no_space(struct sim_disk *d, const char *name, struct msg *m)
 {
 	sim_trace("disk %s: no space for %s", sim_disk_name(d), name);
@@ -199,7 +186,7 @@ static int log_create(struct wal_device *dev, const char *name, uint64_t size,
 	struct sim_op *op;
 
 	CHECK(size % WAL_DEVICE_BLOCK_MAX == 0 && strlen(name) < SIM_NAME_MAX);
-	if (size > room(d))
+	if (size > sim_disk_free_bytes(d))
 		return no_space(d, name, m);
 	op = sim_disk__begin(d, SIM_OP_CREATE, name, 0, NULL, size);
 	sim_disk__wait(d, 4); /* zeros are written */
@@ -276,7 +263,7 @@ static int log_remove(struct wal_device *dev, const char *name, struct msg *m)
 
 static uint64_t log_free_bytes(struct wal_device *dev)
 {
-	return room(disk_of(dev));
+	return sim_disk_free_bytes(disk_of(dev));
 }
 
 static uint64_t log_random(struct wal_device *dev)

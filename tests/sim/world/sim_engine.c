@@ -1,6 +1,8 @@
 /* The engine of a node, as its process sees it: a layer per group with all that is committed. Beside
  * it each batch goes to the disk, where it waits for a flush (sim_engine_disk.c). What a process has
  * open begins as the flushed state itself and becomes a copy at the first commit. */
+#include <string.h>
+
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
@@ -8,11 +10,15 @@
 #include "kv/engine/engine_internal.h"
 #include "tests/sim/world/sim_disk_internal.h"
 
+#define STARVED_NS (20 * NS_PER_MS) /* between two looks for free space */
+
 struct sim_engine {
 	struct engine base;
 	struct sim_disk *disk;
 	pthread_mutex_t flush_lock;
 	bool dirty; /* something was written since the last flush began */
+	bool starved;
+	uint64_t deleted; /* bytes that commits have deleted, and that are not garbage yet */
 };
 
 struct live_group {
@@ -22,6 +28,7 @@ struct live_group {
 	struct engine_layer *rot;    /* NULL: all can be read */
 	struct engine_layer *staged; /* NULL: nothing is being installed */
 	uint64_t staged_bytes;	     /* counted as unflushed so far */
+	uint64_t staged_flushed;     /* of these */
 	struct sim_batch *batch;     /* while a commit fills it */
 };
 
@@ -35,6 +42,112 @@ static struct sim_engine *engine_of(struct engine *e)
 static struct live_group *live_of(struct engine_group *g)
 {
 	return container_of(g, struct live_group, base);
+}
+
+/* ---- space ---- */
+
+static uint64_t staged_unflushed(struct sim_engine *se)
+{
+	struct engine_group *g;
+	uint64_t sum = 0;
+
+	SLIST_FOREACH(g, &se->base.groups, link)
+		sum += live_of(g)->staged_bytes - live_of(g)->staged_flushed;
+	return sum;
+}
+
+/* What a flush of the batches up to @number writes. */
+static uint64_t flush_bytes(struct sim_engine *se, uint64_t number)
+{
+	uint64_t sum = staged_unflushed(se);
+	const struct sim_batch *b;
+
+	TAILQ_FOREACH(b, &se->disk->batches, link)
+		if (b->number <= number)
+			sum += b->bytes;
+	return sum;
+}
+
+/* Does the work of the engine's own threads. */
+static void tend(struct sim_engine *se)
+{
+	struct sim_disk *d = se->disk;
+	uint64_t missing = sim_disk__reserve_size(d) - d->reserve;
+	bool is_short = !sim_disk__fits(d, missing + atomic_load(&se->base.promised) + d->batch_bytes +
+						   staged_unflushed(se) + d->segment);
+
+	sim_disk__collect(d, is_short);
+	atomic_store(&se->base.reserve_missing, missing);
+	atomic_store(&se->base.wants_room, is_short && se->deleted >= d->segment / 16);
+}
+
+static void sim_space(struct engine *e, struct engine_space *out)
+{
+	struct sim_engine *se = engine_of(e);
+	const struct sim_disk *d = se->disk;
+
+	if (d->size == 0)
+		return;
+	tend(se);
+	*out = (struct engine_space){
+		.disk = crc32c(0, d->name, strlen(d->name)),
+		.total = d->size,
+		.free = sim_disk_free_bytes(d),
+		.reserve = sim_disk__reserve_size(d),
+		.reserve_missing = atomic_load(&e->reserve_missing),
+		.unflushed = d->batch_bytes + staged_unflushed(se),
+		.garbage = d->garbage,
+		.freeing = d->collected_ns != 0 || atomic_load(&e->wants_room),
+		.starved = se->starved,
+	};
+}
+
+static bool sim_lend(struct engine *e, uint64_t bytes)
+{
+	struct sim_disk *d = engine_of(e)->disk;
+
+	sim_disk__spend(d, bytes, 0);
+	tend(engine_of(e));
+	return bytes <= sim_disk_free_bytes(d);
+}
+
+/* The last segment and a half of the reserve are for a start, and for engine_lend(). */
+static int await_space(struct sim_engine *se, uint64_t number)
+{
+	struct sim_disk *d = se->disk;
+	int err = 0;
+
+	while (!err && !sim_disk__fits(d, flush_bytes(se, number))) {
+		if (sim_disk__spend(d, flush_bytes(se, number), d->segment + d->segment / 2)) {
+			tend(se);
+			sim_disk__wait(d, 1);
+		} else if (atomic_load(&se->base.stops_waiting)) {
+			err = ERR_NOSPACE;
+		} else {
+			if (!se->starved)
+				sim_fault_note(SIM_FAULT_FLUSH_STARVED);
+			se->starved = true;
+			sim_sleep(STARVED_NS);
+			tend(se);
+		}
+	}
+	se->starved = false;
+	return err;
+}
+
+/* The memory for commits is full, because a flush waits. */
+static void await_memory(struct sim_engine *se)
+{
+	while (se->starved && se->disk->batch_bytes > sim_disk__reserve_size(se->disk) / 2 &&
+	       !atomic_load(&se->base.stops_waiting))
+		sim_sleep(STARVED_NS);
+}
+
+static void discard_staged(struct sim_disk *d, struct live_group *g)
+{
+	d->staged -= g->staged_flushed;
+	sim_disk__discard(d, g->staged_flushed);
+	g->staged_bytes = g->staged_flushed = 0;
 }
 
 /* ---- groups ---- */
@@ -76,6 +189,7 @@ static void sim_close(struct engine *e)
 	CHECK(se->disk->engine == se);
 	se->disk->engine = NULL;
 	SLIST_FOREACH_SAFE(g, &e->groups, link, next) {
+		discard_staged(se->disk, live_of(g));
 		live_release(live_of(g));
 		mem_free(live_of(g));
 	}
@@ -96,6 +210,7 @@ void sim_engine__abandon(struct sim_disk *d)
 	SLIST_FOREACH(g, &se->base.groups, link) {
 		struct live_group *lg = live_of(g);
 
+		discard_staged(d, lg);
 		engine_layer_unref(lg->state);
 		engine_layer_unref(lg->rot);
 		engine_layer_unref(lg->staged);
@@ -136,6 +251,7 @@ static void take_node(void *ctx, struct engine_node *node)
 {
 	struct live_group *g = ctx;
 
+	g->batch->bytes += engine_node_bytes(node);
 	g->batch->nodes[g->batch->count++] = engine_node_new(
 		engine_node_pos(node), engine_node_value(node), node->deleted);
 	if (g->rot != NULL)
@@ -151,7 +267,8 @@ static void take_node(void *ctx, struct engine_node *node)
 /* RocksDB's own flush, when its memory is used up. The process learns of it at its next one. */
 static void flush_by_itself(struct sim_disk *d)
 {
-	if (d->faults.auto_flush_ppm > 0 && sim_chance(d->faults.auto_flush_ppm))
+	if (d->faults.auto_flush_ppm > 0 && sim_chance(d->faults.auto_flush_ppm) &&
+	    sim_disk__fits(d, d->batch_bytes))
 		sim_engine__fold(d, d->batch_number);
 }
 
@@ -160,8 +277,10 @@ static void sim_commit(struct engine_group *base, uint64_t applied)
 	struct sim_engine *se = engine_of(base->engine);
 	struct live_group *g = live_of(base);
 	uint32_t crc = batch_crc(base->batch);
+	uint64_t before;
 
 	stall(se);
+	await_memory(se);
 	g->batch = mem_must_alloc(sizeof(*g->batch) +
 				  base->batch->count * sizeof(g->batch->nodes[0]));
 	g->batch->group = g->stored;
@@ -169,7 +288,10 @@ static void sim_commit(struct engine_group *base, uint64_t applied)
 	sim_layer_own(&g->state);
 	if (g->rot != NULL)
 		sim_layer_own(&g->rot);
+	before = g->state->bytes;
 	engine_layer_drain(base->batch, take_node, g);
+	if (g->state->bytes < before)
+		se->deleted += before - g->state->bytes;
 	sim_engine__add(se->disk, g->batch);
 	g->batch = NULL;
 	se->dirty = true;
@@ -178,25 +300,33 @@ static void sim_commit(struct engine_group *base, uint64_t applied)
 	if (sim_engine_watch != NULL && sim_engine_watch->committed != NULL)
 		sim_engine_watch->committed(se->disk, base->id, applied, crc);
 	flush_by_itself(se->disk);
+	tend(se);
 }
 
 static int flush_locked(struct sim_engine *se)
 {
 	struct sim_disk *d = se->disk;
 	uint64_t bytes = atomic_load(&se->base.unflushed_bytes), number = d->batch_number;
+	uint64_t deleted = se->deleted;
 	struct engine_group *g;
+	int err;
 
 	if (!se->dirty)
 		return 0;
 	se->dirty = false;
 	sim_disk__wait(d, 10);
-	if (sim_disk__fails(d, "a flush")) {
+	err = sim_disk__fails(d, "a flush") ? ERR_IO : await_space(se, number);
+	if (err) {
 		se->dirty = true;
-		return ERR_IO;
+		return err;
 	}
 	sim_engine__fold(d, number);
-	for (g = engine__group_first(&se->base); g; g = engine__group_next(g))
+	d->staged += staged_unflushed(se);
+	for (g = engine__group_first(&se->base); g; g = engine__group_next(g)) {
+		live_of(g)->staged_flushed = live_of(g)->staged_bytes;
 		engine__durable_raise(g, live_of(g)->stored->slot);
+	}
+	se->deleted -= deleted;
 	atomic_fetch_sub(&se->base.unflushed_bytes, bytes);
 	return 0;
 }
@@ -208,6 +338,8 @@ static int sim_flush(struct engine *e)
 
 	pthread_mutex_lock(&se->flush_lock);
 	err = flush_locked(se);
+	sim_disk__regrow(se->disk);
+	tend(se);
 	pthread_mutex_unlock(&se->flush_lock);
 	return err;
 }
@@ -322,7 +454,7 @@ static int sim_install_begin(struct engine_group *base)
 
 	engine_layer_unref(g->staged);
 	g->staged = engine_layer_new();
-	g->staged_bytes = 0;
+	discard_staged(engine_of(base->engine)->disk, g);
 	return 0;
 }
 
@@ -350,6 +482,9 @@ static int sim_install_finish(struct engine_group *base, uint64_t applied)
 	if (err)
 		return err;
 	sim_engine__fold(d, d->batch_number);
+	sim_disk__discard(d, g->stored->state->bytes);
+	d->staged -= g->staged_flushed;
+	g->staged_bytes = g->staged_flushed = 0;
 	sim_engine__replace(g->stored, g->staged, applied);
 	engine_layer_unref(g->state);
 	engine_layer_unref(g->rot);
@@ -397,13 +532,26 @@ static const struct engine_ops sim_ops = {
 	.install_finish = sim_install_finish,
 	.stored_bytes = sim_stored_bytes,
 	.stats = sim_stats,
+	.space = sim_space,
+	.lend = sim_lend,
 };
 
-/* The disk's own capacity refuses; nothing is set aside. */
+/* The disk knows the size of its reserve: sim_disk_set_size(). */
 uint64_t engine_rocks_reserve(uint64_t memory_bytes)
 {
 	(void)memory_bytes;
 	return 0;
+}
+
+/* An engine writes a few files when it opens. */
+static void pay_for_start(struct sim_engine *se)
+{
+	struct sim_disk *d = se->disk;
+	uint64_t bytes = d->segment / 32;
+
+	sim_disk__regrow(d);
+	if (sim_lend(&se->base, bytes))
+		sim_disk__discard(d, bytes);
 }
 
 int engine_rocks_open(const struct engine_config *cfg, struct engine **out, struct msg *m)
@@ -426,6 +574,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	TAILQ_FOREACH(g, &d->groups, link)
 		engine__group_add(&se->base, &live_new(se, g)->base);
 	d->engine = se;
+	pay_for_start(se);
 	*out = &se->base;
 	return 0;
 }

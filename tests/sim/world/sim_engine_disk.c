@@ -67,6 +67,7 @@ static void group_free(struct sim_disk *d, struct sim_group *g)
 static void batch_drop(struct sim_disk *d, struct sim_batch *b)
 {
 	TAILQ_REMOVE(&d->batches, b, link);
+	d->batch_bytes -= b->bytes;
 	for (size_t i = 0; i < b->count; i++)
 		engine_node_free(b->nodes[i]);
 	mem_free(b);
@@ -75,6 +76,7 @@ static void batch_drop(struct sim_disk *d, struct sim_batch *b)
 void sim_engine__add(struct sim_disk *d, struct sim_batch *b)
 {
 	b->number = ++d->batch_number;
+	d->batch_bytes += b->bytes;
 	TAILQ_INSERT_TAIL(&d->batches, b, link);
 }
 
@@ -95,11 +97,13 @@ static void fold_node(struct sim_group *g, struct engine_node *n)
 static void fold_batch(struct sim_disk *d, struct sim_batch *b)
 {
 	struct sim_group *g = b->group;
+	uint64_t written = g->state->bytes + b->bytes;
 
 	CHECK(b->slot >= g->slot);
 	sim_layer_own(&g->state);
 	for (size_t i = 0; i < b->count; i++)
 		fold_node(g, b->nodes[i]);
+	sim_disk__discard(d, written - g->state->bytes);
 	g->slot = b->slot;
 	b->count = 0;
 	batch_drop(d, b);
@@ -143,8 +147,9 @@ void sim_engine__settle(struct sim_disk *d)
 		count++;
 	keep = count > 0 ? survivors(count) : 0;
 	lost = count - keep;
-	while (keep-- > 0)
+	for (; keep > 0 && sim_disk__fits(d, TAILQ_FIRST(&d->batches)->bytes); keep--)
 		fold_batch(d, TAILQ_FIRST(&d->batches));
+	lost += keep;
 	while ((b = TAILQ_FIRST(&d->batches)) != NULL) {
 		batch_drop(d, b);
 		sim_fault_note(SIM_FAULT_UNFLUSHED_LOST);
@@ -165,6 +170,7 @@ void sim_engine__clear(struct sim_disk *d)
 		batch_drop(d, TAILQ_FIRST(&d->batches));
 	while (!TAILQ_EMPTY(&d->groups))
 		group_free(d, TAILQ_FIRST(&d->groups));
+	d->staged = d->garbage = d->collected_ns = 0;
 }
 
 /* ---- copies, figures ---- */

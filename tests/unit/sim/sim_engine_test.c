@@ -476,6 +476,92 @@ static void a_stop_without_a_flush_may_lose_batches(void)
 	CHECK_TRUE(slots > 20 * 10 && slots < 20 * 20);
 }
 
+/* ---- space ---- */
+
+#define SEGMENT ((uint64_t)4096)
+
+static struct engine_space space(void)
+{
+	struct engine_space s;
+
+	engine_space(engine, &s);
+	return s;
+}
+
+static void start_with_size(void)
+{
+	start(1);
+	CHECK_U64_EQ(space().total, 0);
+	shut();
+	sim_disk_set_size(disk, 64 * SEGMENT, SEGMENT);
+	open_engine();
+}
+
+static void put(const char *key, size_t bytes)
+{
+	static const uint8_t zeros[16 * SEGMENT];
+
+	engine_begin(groups[0]);
+	engine_put(groups[0], TABLE_DATA, slice_str(key), slice_of(zeros, bytes));
+	engine_commit(groups[0], engine_applied(groups[0]) + 1);
+}
+
+static void free_the_disk(void)
+{
+	if (!space().starved) {
+		sim_fake.on_sleep = free_the_disk;
+		return;
+	}
+	CHECK_U64_EQ(space().reserve_missing, 13 * SEGMENT / 2);
+	sim_disk_faults(disk)->capacity = 0;
+}
+
+static void a_flush_takes_the_reserve_and_then_waits(void)
+{
+	start_with_size();
+	sim_disk_faults(disk)->capacity = sim_disk_used(disk);
+	put("a", 2 * SEGMENT);
+	CHECK_TRUE(space().unflushed > 2 * SEGMENT && space().free == 0);
+	CHECK_OK(engine_flush(engine));
+	CHECK_TRUE(space().reserve_missing > 2 * SEGMENT && space().unflushed == 0);
+	put("b", 5 * SEGMENT);
+	sim_fake.on_sleep = free_the_disk;
+	CHECK_OK(engine_flush(engine));
+	CHECK_U64_EQ(sim_disk_faults(disk)->capacity, 0);
+	CHECK_TRUE(space().reserve_missing == 0 && !space().starved);
+}
+
+static void a_stopping_engine_does_not_wait(void)
+{
+	start_with_size();
+	sim_disk_faults(disk)->capacity = sim_disk_used(disk);
+	sim_disk_faults(disk)->greedy = true;
+	put("a", SEGMENT);
+	engine_stop_waiting(engine);
+	CHECK_ERR(engine_flush(engine), ERR_NOSPACE);
+	CHECK_U64_EQ(engine_durable(groups[0]), 0);
+	CHECK_TRUE(engine_lend(engine, SEGMENT));
+	CHECK_U64_EQ(space().free, SEGMENT);
+	CHECK_TRUE(!engine_lend(engine, 2 * SEGMENT));
+}
+
+static void garbage_goes_once_space_is_short(void)
+{
+	uint64_t before;
+
+	start_with_size();
+	put("a", 8 * SEGMENT);
+	put("b", 4 * SEGMENT);
+	put("b", 0);
+	CHECK_OK(engine_flush(engine));
+	CHECK_TRUE(space().garbage > 4 * SEGMENT && !space().freeing);
+	before = space().free;
+	engine_promise(engine, before);
+	CHECK_TRUE(space().freeing);
+	sim_sleep(NS_PER_S);
+	CHECK_TRUE(space().free > before + 4 * SEGMENT && space().garbage == 0);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(NULL, stop, a_crash_leaves_a_prefix_of_all_commits),
 	CHECK_TEST_WITH(NULL, stop, flushes_of_its_own_are_a_prefix_too),
@@ -490,6 +576,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(NULL, stop, what_is_written_anew_can_be_read),
 	CHECK_TEST_WITH(NULL, stop, a_state_is_told_copied_and_restored),
 	CHECK_TEST_WITH(NULL, stop, a_stop_without_a_flush_may_lose_batches),
+	CHECK_TEST_WITH(NULL, stop, a_flush_takes_the_reserve_and_then_waits),
+	CHECK_TEST_WITH(NULL, stop, a_stopping_engine_does_not_wait),
+	CHECK_TEST_WITH(NULL, stop, garbage_goes_once_space_is_short),
 };
 
 CHECK_MAIN(tests)

@@ -99,7 +99,9 @@ void sim_disk__discard(struct sim_disk *d, uint64_t bytes)
 
 void sim_disk__collect(struct sim_disk *d, bool is_short)
 {
-	if (d->collected_ns == 0 && d->garbage > 0 && (is_short || d->garbage > sim_engine__bytes(d)))
+	uint64_t tolerated = is_short ? 0 : sim_engine__bytes(d) + d->segment;
+
+	if (d->collected_ns == 0 && d->garbage > tolerated)
 		d->collected_ns = sim_now() + COLLECT_NS;
 	if (d->collected_ns == 0 || sim_now() < d->collected_ns)
 		return;

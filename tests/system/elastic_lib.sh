@@ -37,10 +37,13 @@ exits() { # exits STATUS PATTERN COMMAND...
 RELEASES=${PROG%/tests/system/programs}/releases
 OLD=${OLD:-$RELEASES/e8a9d79/paxfs}
 LAST=${LAST:-$RELEASES/8326efc/paxfs}
+LEVEL3=${LEVEL3:-$RELEASES/564c833a/paxfs}
 
 need_releases() {
-	[ -x "$OLD" ] || die "$OLD is not built: run make releases"
-	[ -x "$LAST" ] || die "$LAST is not built: run make releases"
+	local release
+	for release in "$OLD" "$LAST" "$LEVEL3"; do
+		[ -x "$release" ] || die "$release is not built: run make releases"
+	done
 }
 
 # ---- nodes ----
@@ -76,6 +79,17 @@ retire() { # retire N: it is killed and loses its disk as soon as the command al
 	if [ -e "$T/pid.n$1" ]; then node_kill "$1"; else kill_node "$1"; fi
 	rm -rf "$T/data/n$1" "$T/pid.n$1"
 	px nodes forget "$1"
+}
+clear_away() { # the processes, mounts and disks of the last store
+	local f pid
+	for f in "$T"/pid.*; do
+		[ -f "$f" ] || continue
+		pid=$(cat "$f")
+		kill -KILL "$pid" 2>/dev/null || true
+		until_true 20 gone "$pid"
+	done
+	for f in "$MNT" "$MNT2" "$T"/data/n?; do umount -l "$f" 2>/dev/null || true; done
+	rm -rf "$T"/{data,pid.*,n?.*,proxy.*,cache}
 }
 shrink_disk() { leave_free 4 "$T/data/n$1"; }
 copying() { holds groups 'any(.groups[]; .move == "copying")'; }

@@ -147,7 +147,7 @@ fault_cleanup() {
 		[ ! -f "$f" ] || until_true 10 gone "$(cat "$f")"
 	done
 	for f in "$T"/data/n*; do
-		if grep -q " $f tmpfs" /proc/mounts; then umount -l "$f"; fi
+		if grep -q " $f " /proc/mounts; then umount -l "$f"; fi
 	done
 	cleanup
 }

@@ -1,115 +1,148 @@
 #!/bin/bash
-# Disks that get full: the nodes' data lie on small file systems of their own. Whoever writes is told ENOSPC,
-# reads and deletes go on, no node ends, and all is well again when there is room. On all nodes, on a leader,
-# on a follower; under a load whose history is judged.
-# shellcheck source=tests/system/lib.sh
-. "$(dirname "$0")/lib.sh"
-# shellcheck source=tests/system/fault_lib.sh
-. "$(dirname "$0")/fault_lib.sh"
+# Other programs take the space of the nodes' disks, and a member lacks the space to catch up. No node ends, a majority
+# with free space goes on, reads and deletes work without one, and all is well again when the space returns.
+# shellcheck source=tests/system/space_lib.sh
+. "$(dirname "$0")/space_lib.sh"
+# shellcheck source=tests/system/view_lib.sh
+. "$(dirname "$0")/view_lib.sh"
 
-# FULL_DISK_MIB=n: how much is written beside a full leader or follower.
-SIZE=${FULL_DISK_SIZE:-600m}
-MIB=${FULL_DISK_MIB:-40}
-# The disk shrinks in one step. A program that fills it would also take what a node releases of its reserve.
-fill() { until_true 20 leave_free 0 "$T/data/n$1"; }
-empty() { mount -o "remount,size=$SIZE" "$T/data/n$1"; }
-has_reserve() { [ "$(stat -c %s "$T/data/n$1/engine.reserve")" -ge $((128 << 20)) ]; }
-all_alive() { for i in $(seq "$NODES"); do node_alive "$i" || die "node $i has ended: $(tail -n 2 "$T/data/n$i.log")"; done; }
-# writes_until_full MIB: makes files of 1 MiB until one fails; that must be for want of space
-writes_until_full() {
-	local i
-	for i in $(seq "$1"); do
-		if ! dd if="$T/mib" of="$MNT/full$i" bs=1M conv=fsync 2>"$T/dd.out"; then
-			grep -q 'No space left on device' "$T/dd.out" || {
-				cat "$T/dd.out"
-				die "a write failed, and not for want of space"
-			}
-			FULL_AT=$i
-			return 0
-		fi
-	done
-	return 1
+load_begins() {
+	load_start 1 1 0 1 60 20
+	until_true 20 load_reached 1 10
 }
-writes_well() { dd if="$T/mib" of="$MNT/well" bs=1M conv=fsync; }
-reads_well() { stored_as "$T/mib" "$MNT/kept"; }
-
-prepare() { # what an earlier test left behind must not fail the next ones
-	local i
-	endpoints
-	for i in $(seq "$NODES"); do empty "$i"; done
-	heal_all
-	for i in $(seq "$NODES"); do until_true 60 has_reserve "$i"; done
-	until_true 30 writes_well
-}
-
-test_start() {
-	for i in $(seq "$NODES"); do
-		mkdir -p "$T/data/n$i"
-		mount -t tmpfs -o "size=$SIZE" paxfs-test "$T/data/n$i"
-	done
-	faulty_store 1 2
-	faulty_mount
-	head -c 1048576 /dev/urandom >"$T/mib"
-	cp "$T/mib" "$MNT/kept"
-	sync "$MNT/kept"
-	load_start 1 1 0 1
-	until_true 20 load_reached 1 100
-}
-test_full_on_all() {
-	prepare
-	for i in $(seq "$NODES"); do fill "$i"; done
-	writes_until_full 600 || die "600 MiB went into nothing"
-	note "all disks full: ENOSPC at MiB $FULL_AT"
+is_needed() { # is_needed NODE OTHER: it makes a majority while the other one is dead
+	soon all_count
+	until_true 60 has_reserve "$1"
+	"$PROG/replicasame" "$EP" 60
 	all_alive
-	reads_well
-	ls "$MNT" >/dev/null
-	rm -f "$MNT"/full*
-	all_alive
-	reads_well
-	for i in $(seq "$NODES"); do empty "$i"; done
-	until_true 60 writes_well
-	load_goes_on 1 100
-	all_alive
+	node_kill "$2"
+	put "$MNT" d0/needed 1
+	nothing_lost
+	serve "$2"
 }
-test_full_on_a_leader() {
-	prepare
-	n=$(leader_of 1)
-	fill "$n"
-	if writes_until_full "$MIB"; then
-		note "leader's disk full: ENOSPC at MiB $FULL_AT"
-	else
-		note "leader's disk full: $MIB MiB written"
-	fi
-	all_alive
-	reads_well
-	rm -f "$MNT"/full*
-	empty "$n"
-	until_true 60 writes_well
-	until_true 60 all_serving
-}
-leads_anything() { "$PAXFS" status | awk '/^group/ {on = 1; next} on {print $2}' | grep -qx "$1"; }
-test_full_on_a_follower() {
-	prepare
-	n=1
-	while [ "$n" -le "$NODES" ] && leads_anything "$n"; do n=$((n + 1)); done
-	[ "$n" -le "$NODES" ] || n=$(($(leader_of 1) % NODES + 1))
-	fill "$n"
-	if writes_until_full "$MIB"; then
-		note "a follower's disk full: ENOSPC at MiB $FULL_AT"
-	else
-		note "a follower's disk full: $MIB MiB written"
-	fi
-	all_alive
-	reads_well
-	rm -f "$MNT"/full*
-	empty "$n"
-	until_true 60 writes_well
-	until_true 60 all_serving
-}
-test_histories() {
-	prepare
+load_is_right() {
+	load_goes_on 1 10
 	load_stop 1
-	judge "full disks:"
+	rm "$T/pid.load1"
+	judge "history:"
 	same_and_clean
+}
+
+test_a_leader_hands_over() {
+	new_store 2 tmpfs:400 tmpfs:500 tmpfs:600
+	put_many before 16
+	n=$(leader_of 1)
+	take_disk "$n"
+	soon counts_as_down "$n"
+	soon leads_nothing "$n"
+	put_many during 16
+	give_back "$n"
+	is_needed "$n" $((n % 3 + 1))
+}
+test_a_leader_loses_each_byte_that_it_frees() {
+	new_store 2 ext4:420 tmpfs:600 tmpfs:700
+	load_begins
+	put_many before 32
+	lead_all 1
+	keep_taking 1
+	soon counts_as_down 1
+	soon leads_nothing 1
+	put_many during 160 # more than its log and its reserve hold
+	remove during
+	all_alive
+	for signal in TERM KILL; do
+		node_kill 1 $signal
+		serve 1
+		soon counts_as_down 1
+		put_many "after_$signal" 16
+		load_goes_on 1 10
+		all_alive
+	done
+	give_back 1
+	is_needed 1 2
+	load_is_right
+}
+test_all_disks_are_taken() {
+	new_store 2 tmpfs:420 ext4:500 tmpfs:600
+	load_begins
+	put_many kept 16
+	put_many first 16
+	put_many second 16
+	px snapshot create early
+	put_many third 16
+	for i in 1 2 3; do take_disk $i; done
+	fill "$MNT"
+	looks_full "$MNT"
+	nothing_lost
+	remove third
+	px snapshot rm early
+	soon holds snapshot '.snapshots == []'
+	for i in 1 2 3; do take_disk $i; done
+	remove first
+	all_alive
+	for i in 1 2 3; do node_kill $i; done
+	for i in 1 2 3; do take_disk $i; done
+	for i in 1 2 3; do serve $i; done
+	nothing_lost
+	remove second
+	for i in 1 2 3; do give_back $i; done
+	writes_again
+	is_needed 1 2
+	load_is_right
+}
+test_a_member_lacks_the_space_to_catch_up() {
+	new_store 4 tmpfs:700 tmpfs:800 tmpfs:360
+	put_many before 16
+	node_kill 3
+	put_many missed 288
+	serve 3
+	soon counts_as_down 3
+	put_many during 64
+	all_alive
+	nothing_lost
+	remove missed
+	remove during
+	is_needed 3 1
+	same_and_clean
+}
+
+second_write_has_begun() { # reads the progress of a commit on the channel
+	local more
+	while more=$(timeout 120 dd bs=16k count=1 status=none <&7 | tr '\0' '\n') && [ -n "$more" ]; do
+		if grep '^end ' <<<"$more"; then break; fi
+		if awk '$1 == "progress" && $2 * 2 > $3 {found = 1} END {exit !found}' <<<"$more"; then return; fi
+	done
+	die "the commit ended before its second write was seen"
+}
+test_a_disk_is_taken_during_a_large_commit() {
+	new_store 2 tmpfs:900
+	put "$MNT" d0/large 150
+	px snapshot create hoard # the commit frees nothing
+	: >"$T/acked"
+	put "$MNT" d1/kept 1
+	put_many junk 32
+	channel "$MNT"
+	view_begin held
+	dd if="$T/pool" of="$V/d0/large" bs=1M count=150 conv=notrunc status=none
+	send commit "$ID"
+	second_write_has_begun
+	node_kill 1 STOP
+	until_true 20 leave_free 0 "$T/data/n1"
+	node_kill 1 CONT
+	soon counts_as_down 1
+	timeout -s KILL 30 ls "$MNT"/d?
+	nothing_lost
+	remove junk
+	all_alive
+	node_kill 1
+	serve 1
+	nothing_lost
+	mount -o remount,size=900M "$T/data/n1"
+	receive || die "$records"
+	acknowledged d0/large 0 $((150 << 20))
+	nothing_lost
+	writes_again
+	all_alive
+	px fsck
 }
 run_tests

@@ -1,11 +1,11 @@
 #!/bin/bash
-# A store that was full has room again soon after something was deleted; and one that is full starts, is mounted
-# and emptied. Its three nodes share a small disk.
+# Three nodes share one small disk, as after `make up`. `df` shows what fits; a full store starts, is mounted and
+# emptied; and the space of scattered deletes returns soon. space.sh gives each node a disk of its own.
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 export CLEANUP=room_cleanup
 
-SIZE=${ROOM_SIZE:-1100m} # an empty store takes half of that
+SIZE=${ROOM_SIZE:-1100m} # the nodes keep two thirds of that back
 SOON=30			 # seconds, on a machine that does other things, too
 
 room_cleanup() {
@@ -36,23 +36,23 @@ writes() {
 	head -c "$1M" /dev/zero | tr '\0' x | dd of="$MNT/new" bs=1M iflag=fullblock status=none
 }
 has_room() { [ "$(free_mib "$MNT")" -ge "$1" ]; } # has_room MIB
-looks_full() { ! has_room 50; }
 
 test_start() {
 	mkdir -p "$T/data"
 	mount -t tmpfs -o "size=$SIZE" paxfs-test "$T/data"
 	head -c 1048576 /dev/urandom >"$T/mib"
 	store_up 3
-	free_mib "$MNT" >"$T/at_first"
 }
-test_room_after_everything_was_deleted() {
+test_df_counts_the_disk_once() {
+	local first
+	first=$(free_mib "$MNT")
 	fill "$MNT/a"
-	until_true "$SOON" looks_full
-	note "full after $FILES MiB; df says $(free_mib "$MNT") of $(cat "$T/at_first")"
+	note "df showed $first MiB, and $FILES MiB fitted"
+	[ "$first" -le $((FILES + 16)) ]
+	[ "$first" -ge $((FILES - 16)) ]
+	[ "$(free_mib "$MNT")" -le 16 ]
 	rm -rf "${MNT:?}/a"
-	until_true "$SOON" writes $((FILES / 2))
-	rm "$MNT/new"
-	until_true "$SOON" has_room $(($(cat "$T/at_first") / 2))
+	until_true "$SOON" has_room $((first - first / 10))
 }
 test_a_full_store_starts_and_is_emptied() {
 	fill "$MNT/b"
@@ -86,22 +86,5 @@ test_room_after_every_second_file_was_deleted() {
 	wait
 	cmp "$T/mib" "$MNT/c/f1"
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
-}
-hoards() { # hoards MIB: the snapshot has about so much that the live tree lacks
-	"$PAXFS" snapshot ls --endpoints "$(store_endpoints)" -o json |
-		jq -e --argjson mib "$1" '.snapshots[0].bytes / 1048576 | . > $mib * 0.9 and . < $mib * 2'
-}
-test_room_after_the_snapshot_that_filled_it_was_removed() {
-	local held
-	held=$(find "$MNT/c" -type f | wc -l)
-	# The store is nearly full, and then it would refuse to delete what a snapshot has.
-	leave_free $(($(free_mib "$T/data") + 300)) "$T/data"
-	until_true "$SOON" "$PAXFS" snapshot create --endpoints "$(store_endpoints)" hoard
-	until_true "$SOON" rm -rf "$MNT/new" "${MNT:?}/c"
-	fill "$MNT/d"
-	until_true "$SOON" hoards "$held"
-	"$PAXFS" get --endpoints "$(store_endpoints)" --at hoard c/f1 | cmp - "$T/mib"
-	"$PAXFS" snapshot rm --endpoints "$(store_endpoints)" hoard
-	until_true "$SOON" writes $((held / 2))
 }
 run_tests

@@ -14,7 +14,7 @@ $(BUILD)/tests/system/programs/histload: $(HISTLOAD_OBJ)
 $(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/pagerace_*.c))
 
 # Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
-RELEASES := e8a9d79 8326efc
+RELEASES := e8a9d79 8326efc 564c833a
 .PHONY: releases
 releases: $(RELEASES:%=$(BUILD)/releases/%/paxfs) ## Build the released versions that tests run beside this one
 

@@ -6,17 +6,6 @@
 
 [ "${TROUBLES:-}" = all ] || ONLY=${ONLY:-clock lost_majority}
 
-clear_away() {
-	local f pid
-	for f in "$T"/pid.*; do
-		[ -f "$f" ] || continue
-		pid=$(cat "$f")
-		kill -KILL "$pid" 2>/dev/null || true
-		until_true 20 gone "$pid"
-	done
-	for f in "$MNT" "$MNT2" "$T"/data/n?; do umount -l "$f" 2>/dev/null || true; done
-	rm -rf "$T"/{data,pid.*,n?.*,proxy.*,cache}
-}
 start() { # start ID [OPTION...]
 	local NODE_OPTIONS=(--metrics "127.0.0.1:940$1" "${@:2}")
 	node_start "$1" 3>&-

@@ -1,9 +1,10 @@
 #!/bin/bash
 # Nodes, mounts and commands of earlier releases beside those of this tree: the nodes are replaced one by one,
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
-# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1) and LAST (level 2) name binaries.
-# shellcheck source=tests/system/elastic_lib.sh
-. "$(dirname "$0")/elastic_lib.sh"
+# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2) and LEVEL3 name
+# binaries.
+# shellcheck source=tests/system/space_lib.sh
+. "$(dirname "$0")/space_lib.sh"
 
 unset DOOR
 
@@ -377,5 +378,72 @@ test_killed_with_a_full_log() {
 	grows
 	cmp -n "$written" "$T/random" "$MNT/full"
 	same_and_clean
+}
+
+# ---- beside the release of level 3, whose nodes tell nobody how much they can take ----
+
+switch() { # switch NODE BINARY
+	node_kill "$1" TERM
+	PAXFS=$2 serve "$1"
+	until_true 30 all_serving
+}
+both_versions_serve() { # the mount at $MNT is of the release, that at $MNT2 of this tree
+	local program mount
+	see_each_other "$MNT" "$MNT2"
+	see_each_other "$MNT2" "$MNT"
+	for program in "$LEVEL3" "$PAXFS"; do
+		PAXFS=$program soon holds health '.status != "critical" and all(.findings[]; .trouble != "full")'
+		for command in status nodes groups; do until_true 30 "$program" $command; done
+	done
+	for mount in "$MNT" "$MNT2"; do
+		put "$mount" "d0/$SRANDOM" 4
+		[ "$(free_mib "$mount")" -gt 64 ]
+		[ "$(free_mib "$mount")" -lt 900 ]
+	done
+	nothing_lost
+	has_all "$MNT2" "$T/acked"
+}
+test_level_3_in_every_mix() {
+	px local down --force --data "$T/data" || true
+	PAXFS=$LEVEL3 new_store 2 tmpfs:440 tmpfs:800 tmpfs:900
+	another_mount rw
+	head -c 1M /dev/urandom >"$T/random"
+	mkdir "$MNT/d"
+	users_start "$MNT" "$MNT2"
+	both_versions_serve
+	switch 1 "$PAXFS"
+	for leader in 1 2; do
+		lead_all $leader
+		both_versions_serve
+	done
+	for node in 2 3; do switch $node "$PAXFS"; done
+	both_versions_serve
+	for node in 2 3; do switch $node "$LEVEL3"; done
+	users_stop "$MNT"
+}
+test_a_new_leader_keeps_its_small_disk_from_overfilling() {
+	endpoints
+	lead_all 1
+	fill "$MNT"
+	not_overfilled
+	until_true 10 looks_full "$MNT2"
+	nothing_lost
+	empty
+	writes_again
+}
+test_an_old_leader_overfills_a_new_node_which_stays() {
+	endpoints
+	lead_all 2
+	put_many much 320
+	soon counts_as_down 1
+	all_alive
+	nothing_lost
+	empty
+	soon all_count
+	"$PROG/replicasame" "$EP" 60
+	all_alive
+	switch 1 "$LEVEL3"
+	same_and_clean
+	"$LEVEL3" fsck
 }
 run_tests

@@ -99,6 +99,9 @@ void steward__order_change(struct kv_steward *s, uint32_t group, const struct kv
 			return;
 		if (!x || x->applied < seen->end)
 			continue;
+		if (kv_account_is_down(&s->nodes[to->ids[i]].report.account, group) &&
+		    !kv_members_same(to, &g->members))
+			continue;
 		near++;
 		if (to->ids[i] == leader || x->applied >= best) {
 			o.leader = to->ids[i];
@@ -120,6 +123,8 @@ static const char *trouble(const struct kv_steward *s, uint32_t node, uint32_t g
 		return steward__silence(s, node) >= GIVE_UP_NS ? "does not answer" : NULL;
 	if (r->fenced || kv_report_group(r, group)->holds == KV_HOLDS_DAMAGED)
 		return "has damaged data";
+	if (kv_account_is_down(&r->account, group))
+		return "lacks free space";
 	if (kv_report_group(r, group)->holds != KV_HOLDS_STATE &&
 	    s->now_ns > s->nodes[node].copied_ns + STUCK_NS)
 		return "gets no snapshot";

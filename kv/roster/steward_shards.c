@@ -25,7 +25,7 @@ static bool must_undo(struct kv_steward *s, const struct kv_roster *next,
 	for (uint32_t i = 0; i < takers->count; i++) {
 		const struct kv_report *r = s->survey.of[takers->ids[i]];
 
-		if (!r || !kv_plan_is_full(r))
+		if (!r || (!kv_plan_is_full(r) && !kv_account_is_down(&r->account, move->target)))
 			continue;
 		steward__note(s, "group=%u: the move of shard %04x is undone: node %u lacks free space",
 			      move->source, move->from, r->node);

@@ -23,8 +23,8 @@ static bool next_step(const struct plan *p, bool balance, struct kv_step *out)
 		return false;
 	if (plan__repair_leaders(p, out) || plan__repair_members(p, out) || plan__drain_groups(p, out))
 		return true;
-	return balance && (plan__balance_leaders(p, out) || plan__balance_replicas(p, out) ||
-			   plan__balance_shards(p, out));
+	return balance && (plan__balance_space(p, out) || plan__balance_leaders(p, out) ||
+			   plan__balance_replicas(p, out) || plan__balance_shards(p, out));
 }
 
 bool kv_plan_next(const struct kv_roster *r, const struct kv_survey *s, struct kv_step *out)
@@ -189,7 +189,7 @@ int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uin
 	p = plan__new(r, s);
 	if (!plan__may_take(p, &p->groups[group], p->node[node]))
 		err = msg_set(m, ERR_CONDITION, "node %u %s: choose another", node,
-			      plan__trouble(p, node));
+			      plan__trouble(p, &p->groups[group], node));
 	else if (!plan__has_room(p, &p->groups[group], p->node[node]))
 		err = msg_set(m, ERR_NOSPACE,
 			      "node %u lacks free space for group %u (%.0f MiB): free disk space, or "

@@ -49,7 +49,7 @@ int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uin
 /* Have both groups a leader, and has each member of @target room for shard @index? Likewise. */
 int kv_plan_check_shard(const struct kv_roster *r, const struct kv_survey *s, uint32_t index,
 			uint32_t target, struct msg *m);
-bool kv_plan_is_full(const struct kv_report *report); /* its free space is within the margin */
+bool kv_plan_is_full(const struct kv_report *report); /* the node takes no new data */
 
 /* Appends an empty group to @r, with as many copies as the nodes allow, and no fewer than meta has. The
  * caller has checked the level. ERR_CONDITION: @r is unchanged, and @m says why. */

@@ -16,7 +16,7 @@ static uint32_t choose_silent(const struct plan *p, const struct kv_members *m)
 /* Returns how many of *out answer. */
 static uint32_t choose_founders(const struct plan *p, struct kv_members *out)
 {
-	const struct plan_group g = {.id = plan__group_count(p)};
+	const struct plan_group g = {.id = plan__group_count(p), .span = p->share};
 	struct kv_members m = {0};
 	uint32_t answering = 0;
 

@@ -24,6 +24,11 @@ enum plan_health {		 /* of a member, from best to worst */
 		   PLAN_LOST,	 /* it does not vote, and has to go */
 };
 
+struct plan_disk { /* after the moves under way */
+	double free; /* bytes that are certain; may be negative */
+	double pace; /* bytes that it gets for each byte that is written to the store */
+};
+
 struct plan_node {
 	uint32_t id;
 	enum kv_node_state state;
@@ -31,9 +36,14 @@ struct plan_node {
 	uint32_t label; /* equal for equal labels; unique for a node without one */
 	double weight;
 	uint32_t transfers;
-	double room; /* bytes above the margin, after the moves under way */
+	double room;	/* bytes that it can take, beside the copies under way */
+	double vacated; /* bytes of the replicas that are leaving it */
+	double doubt;	/* bytes by which `room` may be off when it is nearly 0 */
+	bool full;	/* or down in a group for lack of space: it takes nothing */
+	struct plan_disk *disk; /* the `own_disk` of the first node on its file system */
 
 	/* counted by plan__tally() */
+	struct plan_disk own_disk;
 	uint32_t replicas; /* after the moves under way */
 	bool has_meta;
 	uint32_t leads;	   /* calm data groups */
@@ -75,6 +85,7 @@ struct plan {
 	struct plan_shard *shards, *shards_end;
 	uint32_t share;			   /* the mean span of the groups that do not drain */
 	double mean_load;		   /* likewise */
+	double ample;			   /* a disk with this reach is not short of space */
 	struct plan_node *node[NODES_MAX]; /* by id */
 	bool silence;			   /* an active node does not answer */
 	uint32_t dead;			   /* the dead node that moves under way replace; or 0 */
@@ -92,7 +103,8 @@ enum plan_health plan__health(const struct plan_group *g,
 bool plan__votes(enum plan_health h);
 double plan__room_needed(double bytes);
 uint32_t plan__group_count(const struct plan *p);
-const char *plan__trouble(const struct plan *p, uint32_t node); /* why its replica has to go */
+/* Why the replica of @g on @node has to go. */
+const char *plan__trouble(const struct plan *p, const struct plan_group *g, uint32_t node);
 
 /* plan_map.c */
 void plan__draw_map(struct plan *p);
@@ -106,7 +118,20 @@ uint32_t plan__lacks_room(const struct plan *p, const struct plan_group *g, doub
 /* plan_birth.c. False: too few nodes answer and have room. */
 bool plan__choose_founders(const struct plan *p, struct kv_members *out);
 
+/* plan_space.c */
+void plan__tally_disks(struct plan *p);
+/* May a replica of @g move so for the sake of balance? Not if a disk then fills sooner than before. */
+bool plan__keeps_reach(const struct plan *p, const struct plan_group *g, const struct plan_node *from,
+		       const struct plan_node *to);
+/* The id of @n as the new member at index @at of @m, or of a node that the replica would soon go to. */
+uint32_t plan__prefer_space(const struct plan *p, const struct plan_group *g,
+			    const struct kv_members *m, uint32_t at, const struct plan_node *n);
+
 /* plan_place.c */
+bool plan__is_busy(const struct plan_node *n);
+bool plan__may_spread(const struct plan *p, const struct plan_group *g);
+bool plan__can_join(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
+		    const struct plan_node *n);
 bool plan__may_take(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
@@ -127,6 +152,7 @@ bool plan__change(const struct plan *p, const struct plan_group *g, const struct
 bool plan__repair_leaders(const struct plan *p, struct kv_step *out);
 bool plan__repair_members(const struct plan *p, struct kv_step *out);
 bool plan__drain_groups(const struct plan *p, struct kv_step *out);
+bool plan__balance_space(const struct plan *p, struct kv_step *out);
 bool plan__balance_leaders(const struct plan *p, struct kv_step *out);
 bool plan__balance_replicas(const struct plan *p, struct kv_step *out);
 bool plan__balance_shards(const struct plan *p, struct kv_step *out);

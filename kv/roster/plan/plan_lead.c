@@ -54,7 +54,7 @@ bool plan__repair_leaders(const struct plan *p, struct kv_step *out)
 		if (plan__health(g, g->leader) >= PLAN_LEAVING && successor(p, g)) {
 			hand_over(g, successor(p, g), out);
 			return plan__because(out, "node %u %s", g->leader,
-					     plan__trouble(p, g->leader));
+					     plan__trouble(p, g, g->leader));
 		}
 	}
 	return false;

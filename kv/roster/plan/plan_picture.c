@@ -3,13 +3,16 @@
 
 #include "base/env.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/roster/plan/plan_internal.h"
 
 #define YOUNG_NS	 (10 * NS_PER_S)
 #define BEHIND_NS	 NS_PER_S
 #define BEHIND_SLOTS	 4096u /* wide, because reports differ in age */
-#define MARGIN_PART	 20u   /* of a disk stays free */
+#define MARGIN_PART	 20u   /* of a disk stays free, if its node has no account */
 #define MARGIN_BYTES_MAX (4ull << 30)
+#define DOUBT_PART	 64u /* of a disk */
+#define DOUBT_BYTES_MAX	 (16ull << 20)
 #define SIZE_DOUBT	 1.5 /* a group's size is rough, and grows during the copy */
 
 /* ---- nodes ---- */
@@ -28,6 +31,8 @@ static double room_of(const struct kv_report *report)
 {
 	uint64_t margin = report->disk_total / MARGIN_PART;
 
+	if (report->account.known)
+		return (double)kv_account_free(&report->account);
 	if (report->disk_total == 0)
 		return DBL_MAX;
 	return (double)report->disk_free -
@@ -36,7 +41,22 @@ static double room_of(const struct kv_report *report)
 
 bool kv_plan_is_full(const struct kv_report *report)
 {
+	if (report->account.known)
+		return report->account.exhausted || kv_account_free(&report->account) == 0;
 	return room_of(report) < 0;
+}
+
+static struct plan_disk *disk_of(const struct plan *p, struct plan_node *n)
+{
+	const struct kv_report *own = p->survey->of[n->id];
+
+	for (struct plan_node *first = p->nodes; own && own->account.known && first < n; first++) {
+		const struct kv_report *other = p->survey->of[first->id];
+
+		if (other && other->account.known && other->account.disk == own->account.disk)
+			return first->disk;
+	}
+	return &n->own_disk;
 }
 
 static void draw_nodes(struct plan *p)
@@ -53,12 +73,15 @@ static void draw_nodes(struct plan *p)
 		n->id = listed->id;
 		n->state = listed->state;
 		n->label = label_number(p->roster, i);
+		n->disk = disk_of(p, n);
 		if (!report) {
 			p->silence |= n->state == KV_NODE_ACTIVE;
 			continue;
 		}
 		n->usable = n->state == KV_NODE_ACTIVE && !report->fenced;
 		n->room = room_of(report);
+		n->doubt = (double)u64_min(report->disk_total / DOUBT_PART, DOUBT_BYTES_MAX);
+		n->full = kv_plan_is_full(report);
 		n->weight = n->usable ? (double)report->disk_total : 0;
 		sum += n->weight;
 		known += n->weight > 0;
@@ -68,13 +91,17 @@ static void draw_nodes(struct plan *p)
 			n->weight = known ? sum / known : 1;
 }
 
-const char *plan__trouble(const struct plan *p, uint32_t node)
+const char *plan__trouble(const struct plan *p, const struct plan_group *g, uint32_t node)
 {
 	const struct kv_report *report = p->survey->of[node];
 
 	switch (p->node[node]->state) {
 	case KV_NODE_ACTIVE:
-		return report && report->fenced ? "has lost data" : "has a damaged replica";
+		if (report && report->fenced)
+			return "has lost data";
+		if (report && kv_report_group(report, g->id)->holds != KV_HOLDS_DAMAGED)
+			return "has run out of free space";
+		return "has a damaged replica";
 	case KV_NODE_DRAINING:
 		return "is draining";
 	case KV_NODE_DEAD:
@@ -102,6 +129,11 @@ static bool keeps_up(const struct plan *p, const struct plan_group *g, uint32_t 
 	return true;
 }
 
+static bool lacks_space(const struct plan *p, const struct plan_group *g, uint32_t node)
+{
+	return p->survey->of[node] && kv_account_is_down(&p->survey->of[node]->account, g->id);
+}
+
 static enum plan_health examine(const struct plan *p, const struct plan_group *g, uint32_t node)
 {
 	const struct kv_report *report = p->survey->of[node];
@@ -109,6 +141,8 @@ static enum plan_health examine(const struct plan *p, const struct plan_group *g
 	bool learns = !kv_members_have(&p->roster->groups[g->id].members, node);
 
 	if (report && (report->fenced || kv_report_group(report, g->id)->holds == KV_HOLDS_DAMAGED))
+		return PLAN_LOST;
+	if (lacks_space(p, g, node))
 		return PLAN_LOST;
 	if (!report || (!learns && kv_report_group(report, g->id)->holds != KV_HOLDS_STATE))
 		return active ? PLAN_SILENT : PLAN_LOST;
@@ -139,8 +173,37 @@ static void draw_group(struct plan *p, uint32_t id)
 		g->bytes = x->bytes > g->bytes ? x->bytes : g->bytes;
 		g->load += (double)x->load;
 	}
-	for (uint32_t i = 0; i < g->members.count; i++)
-		g->health[i] = examine(p, g, g->members.ids[i]);
+	for (uint32_t i = 0; i < g->members.count; i++) {
+		uint32_t node = g->members.ids[i];
+
+		g->health[i] = examine(p, g, node);
+		p->node[node]->full |= lacks_space(p, g, node);
+	}
+}
+
+/* A node deletes its replica some time after the move. Until then, it must not give one more for it. */
+static void draw_vacated(const struct plan *p, struct plan_node *n)
+{
+	const struct kv_report *report = p->survey->of[n->id];
+
+	for (uint32_t id = 0; report && report->account.known && id < plan__group_count(p); id++) {
+		const struct kv_group_report *x = kv_report_group(report, id);
+
+		if (x->holds == KV_HOLDS_STATE && !kv_members_have(&p->groups[id].members, n->id))
+			n->vacated += (double)x->bytes;
+	}
+}
+
+/* The part of @g that the free space of @node does not show yet. */
+static uint64_t yet_to_copy(const struct plan *p, const struct plan_group *g, uint32_t node)
+{
+	const struct kv_report *report = p->survey->of[node];
+	const struct kv_group_report *x;
+
+	if (!report || !report->account.known)
+		return g->bytes;
+	x = kv_report_group(report, g->id);
+	return x->holds == KV_HOLDS_STATE || x->copied > 0 ? 0 : g->bytes;
 }
 
 static void draw_transfers(struct plan *p, const struct plan_group *g)
@@ -152,7 +215,7 @@ static void draw_transfers(struct plan *p, const struct plan_group *g)
 
 		if (kv_members_have(&listed->members, n->id))
 			continue;
-		n->room -= (double)g->bytes;
+		n->room -= (double)yet_to_copy(p, g, n->id);
 		n->transfers++;
 		if (g->leader)
 			p->node[g->leader]->transfers++;
@@ -207,6 +270,7 @@ void plan__tally(struct plan *p)
 			p->node[g->leader]->load += g->load;
 		}
 	}
+	plan__tally_disks(p);
 }
 
 struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
@@ -225,6 +289,8 @@ struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
 		if (r->groups[id].move == KV_MOVE_COPYING || r->groups[id].move == KV_MOVE_UNDOING)
 			draw_transfers(p, &p->groups[id]);
 	}
+	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++)
+		draw_vacated(p, n);
 	plan__draw_map(p);
 	plan__tally(p);
 	return p;

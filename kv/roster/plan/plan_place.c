@@ -81,7 +81,7 @@ bool plan__may_take(const struct plan *p, const struct plan_group *g, const stru
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
 			double bytes)
 {
-	return n->room >= plan__room_needed(bytes) && !reports(p, g, n, KV_HOLDS_NO_ROOM);
+	return !n->full && n->room >= plan__room_needed(bytes) && !reports(p, g, n, KV_HOLDS_NO_ROOM);
 }
 
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
@@ -89,13 +89,13 @@ bool plan__has_room(const struct plan *p, const struct plan_group *g, const stru
 	return plan__has_room_for(p, g, n, (double)g->bytes);
 }
 
-static bool can_join(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
-		     const struct plan_node *n)
+bool plan__can_join(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
+		    const struct plan_node *n)
 {
 	return plan__has_room(p, g, n) && plan__may_take(p, g, n) && !kv_members_have(m, n->id);
 }
 
-static bool busy(const struct plan_node *n)
+bool plan__is_busy(const struct plan_node *n)
 {
 	return n->transfers >= PLAN_TRANSFERS_MAX;
 }
@@ -112,22 +112,22 @@ uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const st
 		uint32_t clashes = plan__clashes(p, m, at, n);
 
 		if ((clashes < fewest || (clashes == fewest && price(n) < lowest)) &&
-		    can_join(p, g, m, n)) {
+		    plan__can_join(p, g, m, n)) {
 			fewest = clashes;
 			lowest = price(n);
 			best = n->id;
 		}
 	}
 	for (const struct plan_node *n = p->nodes; best && n < p->nodes_end; n++) {
-		if (busy(n) || price(n) > lowest * THRESHOLD ||
+		if (plan__is_busy(n) || price(n) > lowest * THRESHOLD ||
 		    plan__clashes(p, m, at, n) != fewest)
 			continue;
-		if (score(g, n) > highest && can_join(p, g, m, n)) {
+		if (score(g, n) > highest && plan__can_join(p, g, m, n)) {
 			highest = score(g, n);
 			best = n->id;
 		}
 	}
-	return best;
+	return best ? plan__prefer_space(p, g, m, at, p->node[best]) : 0;
 }
 
 bool plan__change(const struct plan *p, const struct plan_group *g, const struct kv_members *to,
@@ -141,7 +141,7 @@ bool plan__change(const struct plan *p, const struct plan_group *g, const struct
 		votes += plan__votes(plan__health(g, to->ids[i]));
 		if (kv_members_have(&g->members, to->ids[i]))
 			continue;
-		if (busy(p->node[to->ids[i]]) || busy(p->node[g->leader]))
+		if (plan__is_busy(p->node[to->ids[i]]) || plan__is_busy(p->node[g->leader]))
 			return false;
 		added++;
 	}
@@ -154,7 +154,7 @@ bool plan__change(const struct plan *p, const struct plan_group *g, const struct
 
 /* ---- balance ---- */
 
-static bool may_spread(const struct plan *p, const struct plan_group *g)
+bool plan__may_spread(const struct plan *p, const struct plan_group *g)
 {
 	bool waits_for_nodes = g->members.count == 1 && p->roster->replicas > 1;
 
@@ -204,7 +204,7 @@ static void list_takers(const struct plan *p, struct market *k)
 	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
 		uint32_t i = 0;
 
-		if (!n->usable || busy(n) || n->room < 0)
+		if (!n->usable || plan__is_busy(n) || n->full || n->room < 0)
 			continue;
 		k->takers[k->taker_count++] = *n;
 		while (i < k->label_count && k->labels[i] != n->label)
@@ -238,7 +238,7 @@ static void list_offers(const struct plan *p, struct market *k)
 	k->offers =
 		mem_must_alloc(sizeof(*k->offers) * plan__group_count(p) * GROUP_REPLICAS_MAX);
 	for (const struct plan_group *g = p->groups; k->taker_count > 0 && g < p->groups_end; g++) {
-		if (!may_spread(p, g))
+		if (!plan__may_spread(p, g))
 			continue;
 		for (uint32_t i = 0; i < g->members.count; i++) {
 			const struct plan_node *n = p->node[g->members.ids[i]];
@@ -268,7 +268,7 @@ static bool part_labels(const struct plan *p, const struct market *k, struct kv_
 		const struct plan_group *g = x->group;
 		uint32_t to;
 
-		if (!g->calm || busy(p->node[g->leader]) || !has_better_label(p, k, x))
+		if (!g->calm || plan__is_busy(p->node[g->leader]) || !has_better_label(p, k, x))
 			continue;
 		to = plan__choose(p, g, &g->members, x->at);
 		if (to && plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
@@ -295,10 +295,11 @@ static bool fill(const struct plan *p, const struct market *k, const struct plan
 			break;
 		if (plan__clashes(p, &g->members, x->at, to) > x->clashes)
 			continue;
-		if (g->id == 0 || !can_join(p, g, &g->members, to))
+		if (g->id == 0 || !plan__can_join(p, g, &g->members, to) ||
+		    !plan__keeps_reach(p, g, x->node, to))
 			continue;
 		fullest = x->fullness;
-		if (!g->calm || busy(p->node[g->leader]))
+		if (!g->calm || plan__is_busy(p->node[g->leader]))
 			continue;
 		liking = score(g, to) / score(g, x->node);
 		if (liking > highest && move(p, x, to->id, out)) {

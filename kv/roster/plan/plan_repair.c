@@ -95,7 +95,7 @@ static bool repair(const struct plan *p, const struct plan_group *g, struct kv_s
 	if ((!replaced && to.count == g->members.count) || !plan__change(p, g, &to, out))
 		return false;
 	if (replaced)
-		return plan__because(out, "node %u %s", replaced, plan__trouble(p, replaced));
+		return plan__because(out, "node %u %s", replaced, plan__trouble(p, g, replaced));
 	return plan__because(out, "the group has %u %s and should have %u", g->members.count,
 			     g->members.count == 1 ? "copy" : "copies", wanted);
 }

@@ -23,6 +23,7 @@ static const struct kv_roster roster = {.version = VERSION,
 					.group_count = 1};
 static struct kv_group_report replicas[NODES + 1];
 static uint64_t saved[NODES + 1];
+static bool exhausted[NODES + 1];
 
 static void on_poll(void *ctx, uint32_t node, bool with_roster)
 {
@@ -48,7 +49,8 @@ static bool orders_the_stop(void)
 				      .roster_version = VERSION,
 				      .roster_saved = saved[id],
 				      .groups = mem_must_dup(&replicas[id], sizeof(replicas[id])),
-				      .group_count = 1};
+				      .group_count = 1,
+				      .account = {.known = true, .exhausted = exhausted[id]}};
 
 		kv_steward_report(s, &r, NS_PER_S);
 	}
@@ -62,6 +64,7 @@ static void make_all_ready(void)
 	for (uint32_t id = 1; id <= NODES; id++) {
 		nodes[id - 1].id = id;
 		saved[id] = VERSION;
+		exhausted[id] = false;
 		replicas[id] = (struct kv_group_report){.holds = KV_HOLDS_STATE,
 							.epoch = group.epoch,
 							.commit = END,
@@ -96,10 +99,20 @@ static void it_waits_while_a_majority_lags(void)
 	CHECK_FALSE(orders_the_stop());
 }
 
+static void a_member_without_space_counts_as_lagging(void)
+{
+	make_all_ready();
+	exhausted[1] = true;
+	CHECK_TRUE(orders_the_stop());
+	replicas[4].applied--;
+	CHECK_FALSE(orders_the_stop());
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(it_waits_for_each_state_on_disk),
 	CHECK_TEST(it_waits_for_each_roster_on_disk),
 	CHECK_TEST(it_waits_while_a_majority_lags),
+	CHECK_TEST(a_member_without_space_counts_as_lagging),
 };
 
 CHECK_MAIN(tests)

@@ -114,6 +114,34 @@ static void a_full_member_of_the_target_undoes_it(void)
 	CHECK_INT_EQ(pw.roster.moves->stage, KV_SHARD_UNDOING);
 }
 
+static void fall_behind(uint32_t node, uint32_t group)
+{
+	pw.reports[node].account = (struct kv_account){.known = true, .sharers = 1, .writable = PW_GIB};
+	kv_account_set_behind(&pw.reports[node].account, group);
+	second();
+}
+
+static void a_member_that_falls_behind_undoes_a_move(void)
+{
+	uint32_t spare = 1;
+	struct kv_members to;
+
+	begin_moving();
+	fall_behind(pw.roster.groups[2].members.ids[2], 2);
+	CHECK_INT_EQ(pw.roster.moves->stage, KV_SHARD_UNDOING);
+
+	begin();
+	to = pw.roster.groups[1].members;
+	while (kv_members_have(&to, spare))
+		spare++;
+	to.ids[2] = spare;
+	kv_roster_begin_move(&pw.roster, 1, &to);
+	second();
+	CHECK_INT_EQ(pw.roster.groups[1].move, KV_MOVE_COPYING);
+	fall_behind(spare, 1);
+	CHECK_INT_EQ(pw.roster.groups[1].move, KV_MOVE_UNDOING);
+}
+
 static uint32_t seconds_to_the_next_move(void)
 {
 	uint32_t seconds = 0;
@@ -154,6 +182,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(no_group_is_born_on_nodes_that_have_missed_a_poll),
 	CHECK_TEST(a_repair_undoes_a_move),
 	CHECK_TEST(a_full_member_of_the_target_undoes_it),
+	CHECK_TEST(a_member_that_falls_behind_undoes_a_move),
 	CHECK_TEST(failed_moves_come_less_and_less_often),
 	CHECK_TEST(a_hold_ends_five_minutes_after_the_last_change),
 };

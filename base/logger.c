@@ -90,6 +90,10 @@ int logger_open(const char *path, struct msg *m)
 	int fd = open_file(path);
 	int old;
 
+	if (fd < 0 && err_from_errno(errno) == ERR_NOSPACE) {
+		log_warn("no space for the log file %s: logging to standard error until SIGHUP", path);
+		fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+	}
 	if (fd < 0) {
 		int errnum = errno;
 

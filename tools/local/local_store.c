@@ -20,6 +20,8 @@
 #include "tools/local/local_store.h"
 #include "tools/local/process.h"
 
+#define SMALL_FILE_SIZE 4096u
+
 char *local_store_pid_path(const struct local_store *s, uint32_t id)
 {
 	return id ? mem_must_printf("%s/n%u.pid", s->data, id)
@@ -208,21 +210,51 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	return err;
 }
 
+static int write_text(int fd, const char *text)
+{
+	size_t len = strlen(text);
+
+	errno = ENOSPC; /* of a short write */
+	return write(fd, text, len) == (ssize_t)len && fsync(fd) == 0 ? 0 : err_from_errno(errno);
+}
+
 static int replace_file(const char *path, const char *text)
 {
 	char *tmp = mem_must_printf("%s.new", path);
-	size_t len = strlen(text);
-	int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644), err = 0;
+	int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+	int err = fd < 0 ? err_from_errno(errno) : write_text(fd, text);
 
-	if (fd < 0) {
-		err = err_from_errno(errno);
-	} else {
-		if (write(fd, text, len) != (ssize_t)len || fsync(fd) != 0)
-			err = ERR_IO;
-		if (close(fd) != 0 || (!err && rename(tmp, path) != 0))
+	if (fd >= 0 && (close(fd) != 0 || (!err && rename(tmp, path) != 0)))
+		err = ERR_IO;
+	if (err)
+		(void)unlink(tmp);
+	mem_free(tmp);
+	return err;
+}
+
+/* For a full disk: within the file's own first block. Until the file is cut, newlines hide the old
+ * text's end. */
+static int overwrite_file(const char *path, const char *text)
+{
+	int fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC), err = ERR_NOSPACE;
+	char block[SMALL_FILE_SIZE + 1] = "";
+	size_t len = strlen(text);
+	ssize_t old;
+
+	if (fd < 0)
+		return err;
+	old = pread(fd, block, SMALL_FILE_SIZE, 0);
+	if (strcmp(block, text) == 0) {
+		err = 0;
+	} else if (old > 0 && (size_t)old < SMALL_FILE_SIZE && len < SMALL_FILE_SIZE) {
+		memset(block, '\n', (size_t)old);
+		/* NOLINTNEXTLINE(bugprone-not-null-terminated-result): the block ends with zeros */
+		memcpy(block, text, len);
+		err = write_text(fd, block);
+		if (!err && ftruncate(fd, (off_t)len) != 0)
 			err = ERR_IO;
 	}
-	mem_free(tmp);
+	close(fd);
 	return err;
 }
 
@@ -256,6 +288,8 @@ static int save_text(const struct local_store *s, const char *name, const char *
 	char *path = mem_must_printf("%s/%s", s->data, name);
 	int err = text ? replace_file(path, text) : ERR_NOMEM;
 
+	if (err == ERR_NOSPACE)
+		err = overwrite_file(path, text);
 	if (err)
 		msg_set(m, err, "%s: %s", path, err_text(err));
 	mem_free(path);

@@ -9,11 +9,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/crc32c.h"
 #include "base/env.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -127,6 +129,39 @@ static bool write_pid_file(const char *path, pid_t pid)
 	return ok;
 }
 
+/* A full disk takes no pid file. The process then locks a byte of the file's directory instead, which
+ * needs no space. Returns the directory's descriptor, or -1. */
+static int open_stand_in(const char *pid_path, short type, struct flock *lock)
+{
+	const char *slash = strrchr(pid_path, '/'), *name = slash ? slash + 1 : pid_path;
+	char *dir = mem_must_printf("%.*s.", (int)(name - pid_path), pid_path);
+	int fd = open(dir, O_RDONLY | O_DIRECTORY);
+
+	mem_free(dir);
+	*lock = (struct flock){.l_type = type, .l_start = crc32c(0, name, strlen(name)), .l_len = 1};
+	return fd;
+}
+
+static bool lock_stand_in(const char *pid_path)
+{
+	struct flock lock;
+	int fd = open_stand_in(pid_path, F_RDLCK, &lock); /* stays open for the process's life */
+
+	(void)unlink(pid_path);
+	return fd >= 0 && fcntl(fd, F_SETLK, &lock) == 0;
+}
+
+static pid_t holder_of_stand_in(const char *pid_path)
+{
+	struct flock lock;
+	int fd = open_stand_in(pid_path, F_WRLCK, &lock);
+	bool held = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+
+	if (fd >= 0)
+		close(fd);
+	return held && lock.l_pid > 1 ? lock.l_pid : 0;
+}
+
 /* With hidepid, /proc hides a process that holds a key even from its own user. */
 static bool runs_hidden(pid_t pid, int pid_file)
 {
@@ -145,7 +180,7 @@ pid_t process_running(const char *pid_path)
 	unsigned long long started = 0;
 
 	if (!f)
-		return 0;
+		return holder_of_stand_in(pid_path);
 	if (fscanf(f, "%d %llu", &pid, &started) != 2 || pid <= 1 || started == 0 ||
 	    (start_time(pid) != started && !runs_hidden(pid, fileno(f))))
 		pid = 0;
@@ -285,7 +320,8 @@ static _Noreturn void child(char *const *argv, int log, const char *pid_path, in
 	if (null < 0 || dup2(null, 0) < 0 || dup2(log, 1) < 0 || dup2(log, 2) < 0)
 		_exit(127);
 	close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* what the caller has open is not the daemon's */
-	if (!write_pid_file(pid_path, getpid())) {
+	if (!write_pid_file(pid_path, getpid()) &&
+	    (err_from_errno(errno) != ERR_NOSPACE || !lock_stand_in(pid_path))) {
 		dprintf(2, "%s: %s\n", pid_path, strerror(errno));
 		_exit(127);
 	}
@@ -355,6 +391,10 @@ static int open_log(const char *path)
 	int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0600);
 	struct stat st;
 
+	if (fd < 0 && err_from_errno(errno) == ERR_NOSPACE) {
+		dprintf(2, "paxfs: %s: %s; starting without this log\n", path, strerror(errno));
+		return open("/dev/null", O_WRONLY | O_CLOEXEC);
+	}
 	if (fd < 0) /* the target of a link keeps its mode and owner */
 		return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
 	if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink != 1)
@@ -363,6 +403,15 @@ static int open_log(const char *path)
 	if (st.st_uid == 0)
 		(void)!fchown(fd, caller_cred().uid, (gid_t)-1);
 	return fd;
+}
+
+static const char *tell_silence(const char *log_path)
+{
+	struct statvfs disk;
+
+	return statvfs(log_path, &disk) == 0 && disk.f_bavail == 0
+		       ? "the process ended, and the full disk did not take its message: free some space"
+		       : "the process ended without a message";
 }
 
 int process_start(char *const *argv, const char *log_path, const char *pid_path,
@@ -407,8 +456,7 @@ int process_start(char *const *argv, const char *log_path, const char *pid_path,
 	if (err == ERR_CLOSED) {
 		waitpid(pid, NULL, 0);
 		unlink(pid_path);
-		return msg_set(m, ERR_IO, "%s",
-			       last[0] ? last : "the process ended without a message");
+		return msg_set(m, ERR_IO, "%s", last[0] ? last : tell_silence(log_path));
 	}
 	return msg_set(m, err, "not ready in time; last log line: %s", last);
 }

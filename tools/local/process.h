@@ -18,9 +18,9 @@ bool process_interrupted(void);
 /* Starts this very program with @argv (argv[0] is replaced, "--ready-fd N" appended) in a session
  * of its own, output to @log_path, and waits until it writes a line to its ready descriptor. The
  * line goes to @line (may be NULL). @pid_path ("pid starttime\n") is there before the program
- * begins: whenever the caller dies, the process can be found. ERR_TIMEOUT: it still runs.
- * ERR_INTERRUPTED: it has been stopped. ERR_IO; the message has the last line of the log when the
- * child ended early. */
+ * begins, or on a full disk a lock in its place: whenever the caller dies, the process can be found.
+ * ERR_TIMEOUT: it still runs. ERR_INTERRUPTED: it has been stopped. ERR_IO; the message has the last
+ * line of the log when the child ended early. */
 int process_start(char *const *argv, const char *log_path, const char *pid_path,
 		  uint64_t timeout_ns, char line[256], struct msg *m);
 

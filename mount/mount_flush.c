@@ -73,6 +73,8 @@ void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err
 
 	if (err)
 		log_loss(mt, ino, err);
+	if (err == ERR_NOSPACE)
+		mount__tell_full(mt);
 	if (e && event != FS_FLUSH_BEGUN && (err || !p || !p->flushing))
 		e->version = 0;
 	else if (e && event == FS_FLUSH_WROTE && e->version != 0)

@@ -77,6 +77,10 @@ struct mount {
 	struct mount_lock_user *lock_users; /* mount_locks.c */
 	struct mount_root root;
 	struct mount_metrics metrics;
+	struct { /* mount_full.c */
+		struct fiber_group teller;
+		uint64_t next_ns;
+	} full;
 	struct mount_keep *keep; /* mount_keep.c */
 	struct { /* mount_pages.c */
 		LIST_HEAD(, mount_pages) all;
@@ -150,6 +154,10 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
 void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err);
 void mount__flush_last(struct mount *mt); /* from the drainer; a loss goes to mt->err */
+
+/* ---- mount_full.c ---- */
+void mount__tell_full(struct mount *mt); /* a change got ERR_NOSPACE; never waits */
+void mount__full_stop(struct mount *mt); /* from the drainer */
 
 /* ---- mount_metrics.c ---- */
 int mount__metrics_start(struct mount *mt);

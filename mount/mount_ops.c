@@ -54,6 +54,8 @@ void mount__reply_err(fuse_req_t req, int err)
 		e = ESTALE;
 	if (e == EIO)
 		logger_write_limited(&limit, 5, LOG_ERROR_, "a request failed: %s", err_text(err));
+	if (e == ENOSPC)
+		mount__tell_full(fuse_req_userdata(req));
 	fuse_reply_err(req, e);
 }
 

@@ -257,6 +257,7 @@ static void drain_main(void *arg)
 	mount__views_stop(mt);
 	mount__pages_stop(mt);
 	mount__digest_stop(mt);
+	mount__full_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
 	mt->client = NULL;

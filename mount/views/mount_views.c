@@ -6,6 +6,7 @@
  *                `--------------abort-------------'
  */
 #include "mount/views/mount_views.h"
+#include "observe/health/snapshot_advice.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -93,8 +94,7 @@ static const char *text_of(int err)
 		       ": run `paxfs upgrade --finish`, or split the transaction";
 	case ERR_NOSPACE:
 		return "the store has no space for the transaction" UNCHANGED
-		       ": free some space (`paxfs snapshot ls` shows how much snapshots hold), and run "
-		       "it again";
+		       ": free some space, and run it again";
 	case ERR_SESSION:
 		return "the store closed the mount's session during the transaction" UNCHANGED
 		       ": run it again";
@@ -342,6 +342,8 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 		metric_observe(&mt->views->commit_times, now_ns(mt) - begun_ns);
 	else if (err != ERR_CONFLICT && err != ERR_CANCELED)
 		log_failure(v, err);
+	if (err == ERR_NOSPACE && !mt->stopping) /* every user may list .paxfs/snapshots */
+		snapshot_advice_ask(mt->client, mt->cfg->endpoints, m);
 	end(v, outcome_of(err));
 	return err;
 }

@@ -368,7 +368,11 @@ static int run_restore(struct cli_session *s, void *ctx)
 	err = backup_restore(s->fs, dir, name, a->files, a->count,
 			     phase(a, "restoring", last->head.bytes), &m);
 	if (err)
-		return failure(a, s, msg_wrap(&m, err, "restore into %s is incomplete", a->into), &m);
+		msg_wrap(&m, err, "restore into %s is incomplete", a->into);
+	if (err == ERR_NOSPACE)
+		snapshot_advise(s, &m);
+	if (err)
+		return failure(a, s, err, &m);
 	progress_line_clear(&a->line);
 	if (!a->o.json) {
 		if (!a->quiet)

@@ -14,7 +14,7 @@
 static const char help[] =
 	"usage: paxfs snapshot [ls]\n"
 	"       paxfs snapshot create NAME\n"
-	"       paxfs snapshot rm NAME...\n"
+	"       paxfs snapshot rm [--with-older] NAME...\n"
 	"       paxfs snapshot publish NAME [--revoke]\n"
 	"       paxfs snapshot schedule [--hourly N] [--daily N]\n"
 	"       paxfs snapshot diff NAME [LATER-NAME] [--path PATH]\n"
@@ -30,6 +30,7 @@ static const char help[] =
 	"  restore   makes a file or tree as it was, in one transaction. It deletes and\n"
 	"            overwrites what is newer; at a terminal it asks first.\n\n"
 	"PATH is a path inside a mount, or a key; / is the whole store.\n\n"
+	"      --with-older       with `rm`: delete all older snapshots, too\n"
 	"      --revoke           with `publish`: make the snapshot private again\n"
 	"      --hourly N         take one each hour, and keep the last N (0: stop)\n"
 	"      --daily N          take one each day, and keep the last N (0: stop)\n"
@@ -39,7 +40,8 @@ static const char help[] =
 	"  -y, --yes              restore without asking\n"
 	"      --memory SIZE      for the transaction of `restore` (default 1G)\n" CLI_CLIENT_HELP;
 
-static const struct option longs[] = {{"revoke", no_argument, NULL, 'R'},
+static const struct option longs[] = {{"with-older", no_argument, NULL, 'O'},
+				      {"revoke", no_argument, NULL, 'R'},
 				      {"hourly", required_argument, NULL, 'H'},
 				      {"daily", required_argument, NULL, 'D'},
 				      {"path", required_argument, NULL, 'P'},
@@ -59,7 +61,7 @@ static const struct subcommand {
 } subcommands[] = {
 	{"ls", "", 0, 0, "no argument", CLI_CLIENT, snapshot_ls},
 	{"create", "", 1, 1, "one name", CLI_ADMIN, snapshot_create},
-	{"rm", "", 1, INT_MAX, "the names of snapshots", CLI_ADMIN, snapshot_rm},
+	{"rm", "O", 1, INT_MAX, "the names of snapshots", CLI_ADMIN, snapshot_rm},
 	{"publish", "R", 1, 1, "the name of one snapshot", CLI_ADMIN, snapshot_publish},
 	{"schedule", "HD", 0, 0, "--hourly N and --daily N", CLI_CLIENT, snapshot_schedule},
 	{"diff", "P", 1, 2, "the names of one or two snapshots", CLI_CLIENT, snapshot_diff},

@@ -193,6 +193,35 @@ int snapshot_create(struct cli_session *s, void *ctx)
 	return CLI_OK;
 }
 
+static int drop(struct cli_session *s, const char *name, json_t *deleted, struct msg *m)
+{
+	int err = kv_snap_drop(s->client, name, m);
+
+	if (!err)
+		json_array_append_new(deleted, json_string(name));
+	return err;
+}
+
+/* The oldest first. It deletes none if no snapshot has @name, or if that one is not taken yet. */
+static int drop_older(struct cli_session *s, const char *name, json_t *deleted, struct msg *m)
+{
+	struct kv_snaps all;
+	uint32_t older = 0;
+	int err = kv_snaps_list(s->client, &all, m);
+
+	if (err)
+		return err;
+	for (uint32_t i = 0; i < all.count; i++)
+		if (all.items[i].id && strcmp(all.items[i].name, name) == 0)
+			older = i;
+	for (uint32_t i = 0; i < older && !err; i++) {
+		err = drop(s, all.items[i].name, deleted, m);
+		err = err == ERR_NOT_FOUND ? 0 : err; /* it has expired meanwhile */
+	}
+	kv_snaps_release(&all);
+	return err;
+}
+
 int snapshot_rm(struct cli_session *s, void *ctx)
 {
 	const struct snapshot_args *a = ctx;
@@ -202,11 +231,11 @@ int snapshot_rm(struct cli_session *s, void *ctx)
 	for (int i = 0; i < a->word_count && (!err || err == ERR_NOT_FOUND); i++) {
 		struct msg m = {""};
 
-		err = kv_snap_drop(s->client, a->words[i], &m);
+		err = snapshot_given(a, 'O') ? drop_older(s, a->words[i], deleted, &m) : 0;
+		if (!err)
+			err = drop(s, a->words[i], deleted, &m);
 		if (err)
 			rc = snapshot_failure(s, err, &m);
-		else
-			json_array_append_new(deleted, json_string(a->words[i]));
 	}
 	if (a->o.json && json_print(json_pack("{s:O}", "deleted", deleted), JSON_COMPACT) && !rc)
 		rc = CLI_FAILED;

@@ -32,20 +32,22 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n,
 	const struct kv_report *r = &c->nodes[n->id].report;
 	struct census_share s = census_share(c, n->id);
 	struct msg note = {""};
+	json_t *o;
 
 	if (n->state == KV_NODE_ACTIVE && s.replicas + s.arriving == 0)
 		(void)census_tell_trouble(c, n->id, &note); /* to say why would take a plan a group */
 	else
 		census_tell_node(c, n, &note);
-	return json_pack("{s:i, s:o, s:o, s:s, s:b, s:b, s:o, s:o, s:I, s:I, s:I, s:I, s:I, s:I}",
-			 "id", (int)n->id, "address", text_json(n->address), "label",
-			 text_json(n->label), "state", census_state_name(n->state), "up",
-			 c->survey.of[n->id] != NULL, "older", older, "note", text_json(note.text),
-			 "version", text_json(c->nodes[n->id].version), "uptime_seconds",
-			 (json_int_t)(r->uptime_ns / NS_PER_S), "disk_total_bytes",
-			 (json_int_t)r->disk_total, "disk_free_bytes", (json_int_t)r->disk_free, "bytes",
-			 (json_int_t)s.bytes, "load", (json_int_t)s.load, "disk_used_bytes",
-			 (json_int_t)c->nodes[n->id].disk_used);
+	o = json_pack("{s:i, s:o, s:o, s:s, s:b, s:b, s:o, s:o, s:I, s:I, s:I, s:I, s:I, s:I}", "id",
+		      (int)n->id, "address", text_json(n->address), "label", text_json(n->label),
+		      "state", census_state_name(n->state), "up", c->survey.of[n->id] != NULL, "older",
+		      older, "note", text_json(note.text), "version", text_json(c->nodes[n->id].version),
+		      "uptime_seconds", (json_int_t)(r->uptime_ns / NS_PER_S), "disk_total_bytes",
+		      (json_int_t)r->disk_total, "disk_free_bytes", (json_int_t)r->disk_free, "bytes",
+		      (json_int_t)s.bytes, "load", (json_int_t)s.load, "disk_used_bytes",
+		      (json_int_t)c->nodes[n->id].disk_used);
+	health_put_space(o, r);
+	return o;
 }
 
 json_t *console__nodes(const struct census *c, const struct topic_answers *any)
@@ -86,6 +88,8 @@ static json_t *copy_json(const struct census *c, uint32_t group, uint32_t leader
 		role = "leads";
 	else if (!kv_members_have(&g->members, node))
 		role = "learns";
+	else if (census_counts_as_down(c, node, group))
+		role = "down";
 	else if (own->holds != KV_HOLDS_STATE || lag > HEALTH_LAG_SLOTS ||
 		 (lag > 0 && is_unheard(lead, node)))
 		role = "lags";

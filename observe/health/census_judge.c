@@ -99,13 +99,28 @@ static bool is_sound(const struct census *c, uint32_t node, uint32_t group)
 	       kv_report_group(r, group)->epoch >= c->roster.rescue.epoch; /* else it is halted */
 }
 
-uint32_t census_copies(const struct census *c, uint32_t group)
+uint32_t census_voters(const struct census *c, uint32_t group)
 {
 	const struct kv_members *m = &c->roster.groups[group].members;
 	uint32_t count = 0;
 
 	for (uint32_t i = 0; i < m->count; i++)
 		count += is_sound(c, m->ids[i], group);
+	return count;
+}
+
+static bool lacks_space(const struct census *c, uint32_t node, uint32_t group)
+{
+	return is_sound(c, node, group) && census_counts_as_down(c, node, group);
+}
+
+uint32_t census_copies(const struct census *c, uint32_t group)
+{
+	const struct kv_members *m = &c->roster.groups[group].members;
+	uint32_t count = census_voters(c, group);
+
+	for (uint32_t i = 0; i < m->count; i++)
+		count -= lacks_space(c, m->ids[i], group);
 	return count;
 }
 
@@ -125,7 +140,7 @@ static enum kv_repair repair_of(const struct census *c, uint32_t node, uint32_t 
 static bool advise_on_damage(const struct census *c, uint32_t group, struct msg *m)
 {
 	const struct kv_members *members = &c->roster.groups[group].members;
-	uint32_t sound = census_copies(c, group), damaged = 0, silent = 0, full = 0;
+	uint32_t sound = census_voters(c, group), damaged = 0, silent = 0, full = 0;
 
 	for (uint32_t i = 0; i < members->count; i++) {
 		enum kv_repair repair = repair_of(c, members->ids[i], group);
@@ -147,17 +162,31 @@ static bool advise_on_damage(const struct census *c, uint32_t group, struct msg 
 	return true;
 }
 
+/* A member without space keeps its data and its votes. False: it says nothing. */
+static bool advise_on_space(const struct census *c, uint32_t group, struct msg *m)
+{
+	const struct kv_members *members = &c->roster.groups[group].members;
+
+	for (uint32_t i = 0; 2 * census_voters(c, group) > members->count && i < members->count; i++) {
+		if (lacks_space(c, members->ids[i], group)) {
+			msg_add(m, "free space on node %u, which stores no new data", members->ids[i]);
+			return true;
+		}
+	}
+	return false;
+}
+
 static void advise(const struct census *c, uint32_t group, struct msg *m)
 {
 	const struct kv_members *members = &c->roster.groups[group].members;
 	uint32_t at = 0, id;
 
-	if (advise_on_damage(c, group, m))
+	if (advise_on_space(c, group, m) || advise_on_damage(c, group, m))
 		return;
 	while (is_sound(c, members->ids[at], group))
 		at++;
 	id = members->ids[at];
-	if (2 * census_copies(c, group) <= members->count) {
+	if (2 * census_voters(c, group) <= members->count) {
 		msg_add(m, "%s the missing nodes, or see `paxfs rescue --help`",
 			is_frozen(c, id) ? "resume or restart" : "start");
 		return;
@@ -412,10 +441,21 @@ static void tell_idle(const struct census *c, uint32_t id, struct msg *m)
 		msg_add(m, "has no share yet: see `paxfs balance`");
 }
 
+static bool tell_space(const struct census *c, uint32_t id, struct msg *m)
+{
+	if (census_tell_down(c, id, m))
+		msg_add(m, ": its disk is full");
+	else if (census_is_full(c, id))
+		msg_add(m, "its disk is full: writes to its groups fail");
+	else
+		return false;
+	return true;
+}
+
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m)
 {
 	struct census_share s = census_share(c, n->id);
-	bool troubled = census_tell_trouble(c, n->id, m);
+	bool troubled = census_tell_trouble(c, n->id, m) || tell_space(c, n->id, m);
 
 	if (n->state != KV_NODE_ACTIVE) {
 		msg_add(m, "%s", troubled ? "; " : "");

@@ -28,6 +28,13 @@ void census_use_status(struct census *c, const struct kv_node_status *s); /* aft
 uint64_t census_disk_used(const struct kv_node_status *s);
 void census_drop_reports(struct census *c);
 
+/* ---- census_space.c ---- */
+uint32_t census_full_percent(const struct kv_report *r); /* of its disk, rounded up */
+uint64_t census_writable(const struct kv_report *r);	 /* bytes; 0 without an account */
+bool census_is_full(const struct census *c, uint32_t id); /* it makes writes to its groups fail */
+bool census_counts_as_down(const struct census *c, uint32_t id, uint32_t group); /* for lack of space */
+bool census_tell_down(const struct census *c, uint32_t id, struct msg *m); /* adds where it does */
+
 /* ---- census_judge.c ---- */
 uint32_t census_level(const struct census *c); /* in force */
 bool census_knows_shards(const struct census *c); /* else its map may be a wrong guess */
@@ -42,7 +49,8 @@ struct census_share {
 };
 struct census_share census_share(const struct census *c, uint32_t node);
 uint64_t census_group_bytes(const struct census *c, uint32_t group);
-uint32_t census_copies(const struct census *c, uint32_t group); /* sound members that answer */
+uint32_t census_voters(const struct census *c, uint32_t group); /* sound members that answer */
+uint32_t census_copies(const struct census *c, uint32_t group); /* those that do not count as down */
 
 /* Each adds a sentence to @m, if there is something to say. */
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */

@@ -1,4 +1,4 @@
-/* The list of findings. health_status.c and health_vitals.c have the rules. */
+/* The list of findings. The other files health_*.c have the rules. */
 #include <stdarg.h>
 #include <stdio.h>
 

@@ -12,6 +12,8 @@
 #define HEALTH_LAG_SLOTS      1000u /* the nodes answer at slightly different times */
 #define HEALTH_LAG_SILENCE_NS (3 * NS_PER_S)
 
+#define HEALTH_DELETE_FILES "delete files" /* in each finding for which deleting snapshots helps */
+
 enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }; /* exit statuses */
 
 enum health_trouble { /* causes stand before their effects */
@@ -68,6 +70,9 @@ void health_unknown(const char *why, struct health *out); /* there are no facts 
 
 /* {"ready", "broken", "bytes", "age_seconds"}, the caller's; NULL: meta's leader has sent none. */
 json_t *health_snapshots_json(const json_t *vitals);
+
+/* Adds "disk_full_percent", "disk_writable_bytes" and "disk_exhausted", as far as they are known. */
+void health_put_space(json_t *node, const struct kv_report *r);
 
 const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
 /* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out"};

@@ -3,11 +3,6 @@
 
 #include "base/err.h"
 #include "observe/health/health_internal.h"
-#include "observe/health/status_size.h"
-
-#define FULL_BYTES	(32u * 1024u * 1024u) /* free; a flush of the engine needs so much */
-#define SCARCE_PERCENT	10u
-#define SCARCE_BYTES	(16ull << 30)		/* more is enough, however large the disk */
 
 static void judge_groups(const struct health_facts *f, struct health *h)
 {
@@ -29,22 +24,6 @@ static void judge_groups(const struct health_facts *f, struct health *h)
 		health__find(h, HEALTH_WARNING, HEALTH_COPIES, 0, "%s", m.text);
 }
 
-/* A node that gives up its reserve has free space again, and still refuses writes. */
-static void judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h)
-{
-	bool full = s->disk_free < FULL_BYTES || health__vital(f, s->node, "no_room");
-	bool scarce = s->disk_free < SCARCE_BYTES && s->disk_free < s->disk_total / 100 * SCARCE_PERCENT;
-	char left[16], all[16];
-
-	if (s->disk_total == 0 || (!full && !scarce && !health__vital(f, s->node, "reserve_used")))
-		return;
-	status_size(left, s->disk_free);
-	status_size(all, s->disk_total);
-	health__find(h, full ? HEALTH_CRITICAL : HEALTH_WARNING, HEALTH_FULL, s->node,
-		     "the disk of node %u is %sfull: %s of %s free", s->node, full ? "" : "nearly ",
-		     left, all);
-}
-
 static void judge_replicas(const struct census *c, uint32_t id, struct health *h)
 {
 	const struct kv_report *r = c && id < NODES_MAX ? c->survey.of[id] : NULL;
@@ -58,6 +37,8 @@ static void judge_replicas(const struct census *c, uint32_t id, struct health *h
 	for (uint32_t i = 0; i < r->group_count; i++)
 		damaged |= r->groups[i].holds == KV_HOLDS_DAMAGED || r->groups[i].repair;
 	trouble = census_is_cut_off(c, id) ? HEALTH_VERSIONS : HEALTH_FULL;
+	if (!damaged && trouble == HEALTH_FULL)
+		msg_add(&m, ": " HEALTH_DELETE_FILES ", or enlarge its disk");
 	health__find(h, HEALTH_WARNING, damaged ? HEALTH_BAD_DISK : trouble, id, "node %u %s", id,
 		     m.text);
 }
@@ -133,7 +114,7 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 				     "node %u answers, but sends no health data (%s), so problems "
 				     "may be hidden: ask again, and read its log if this stays",
 				     n->id, err_text(n->vitals_err));
-		judge_space(f, &n->status, h);
+		health__judge_space(f, &n->status, h);
 		judge_replicas(f->census, n->id, h);
 		judge_lag(r, &n->status, h);
 	}

@@ -152,7 +152,7 @@ int steering_ask(struct steering *s)
 
 static bool meta_has_majority(const struct census *c)
 {
-	return 2 * census_copies(c, 0) > c->roster.groups[0].members.count;
+	return 2 * census_voters(c, 0) > c->roster.groups[0].members.count;
 }
 
 int steering_await(struct steering *s, steering_look_fn *look)

@@ -29,14 +29,15 @@ struct health_args {
 static void advise_on_space(struct cli_session *s, struct health *h)
 {
 	for (uint32_t i = 0; i < h->count; i++) {
-		struct msg advice = {""};
+		struct health_finding *f = &h->findings[i];
+		struct msg *longer = i == 0 ? &h->sentence : &f->what;
+		size_t len = strlen(longer->text);
 
-		if (h->findings[i].trouble != HEALTH_FULL)
+		if (f->trouble != HEALTH_FULL || !strstr(f->what.text, HEALTH_DELETE_FILES))
 			continue;
-		snapshot_advise(s, &advice);
-		msg_add(&h->findings[i].what, "%s", advice.text);
+		snapshot_advise(s, longer);
 		if (i == 0)
-			msg_add(&h->sentence, "%s", advice.text);
+			msg_add(&f->what, "%s", longer->text + len);
 		return;
 	}
 }

@@ -1,6 +1,7 @@
 /* `paxfs nodes`: lists the nodes, and lets them leave. */
 #include <stdio.h>
 
+#include "observe/health/health.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
@@ -10,8 +11,9 @@ static const char help[] =
 	"       paxfs nodes drain|replace ID [--wait]\n"
 	"       paxfs nodes resume|forget ID\n\n"
 	"Lists the nodes: state, address, version, replicas, the groups that each leads,\n"
-	"stored data (an estimate), used and free disk space, and calls a second. Exit\n"
-	"status 1 if a group lacks a copy. `paxfs node --join` adds a node.\n\n"
+	"stored data (an estimate), used and free disk space, calls a second, how full\n"
+	"the disk is, and how much new data the node can take. Exit status 1 if a group\n"
+	"lacks a copy. `paxfs node --join` adds a node.\n\n"
 	"  drain    moves all replicas off a running node\n"
 	"  replace  gives a dead node up now: other nodes get copies of its groups\n"
 	"  resume   ends a drain or a replacement; the node gets its share again\n"
@@ -47,6 +49,7 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n)
 		json_object_set_new(o, "disk_used_bytes",
 				    json_integer((json_int_t)c->nodes[n->id].disk_used));
 		json_object_set_new(o, "disk_free_bytes", json_integer((json_int_t)r->disk_free));
+		health_put_space(o, r);
 	}
 	if (n->state != KV_NODE_GONE)
 		census_tell_node(c, n, &why);
@@ -58,7 +61,7 @@ static void print_node(const struct census *c, const struct kv_roster_node *n, i
 {
 	const struct kv_report *r = c->survey.of[n->id];
 	struct census_share s = census_share(c, n->id);
-	char data[16], disk[16] = "-", room[16] = "-";
+	char data[16], disk[16] = "-", room[16] = "-", full[16] = "-", writable[16] = "-";
 	struct msg why = {""};
 
 	status_size(data, s.bytes);
@@ -66,9 +69,13 @@ static void print_node(const struct census *c, const struct kv_roster_node *n, i
 		status_size(disk, c->nodes[n->id].disk_used);
 		status_size(room, r->disk_free);
 	}
-	printf("%-4u %-8s %-*s %-9s %8u %5u %6s %6s %6s %5llu%s%s\n", n->id, state_text(c, n),
+	if (r && r->disk_total)
+		snprintf(full, sizeof(full), "%u%%", census_full_percent(r));
+	if (r && r->account.known)
+		status_size(writable, census_writable(r));
+	printf("%-4u %-8s %-*s %-9s %8u %5u %6s %6s %6s %5llu %4s %8s%s%s\n", n->id, state_text(c, n),
 	       width, n->address, r ? c->nodes[n->id].version : "-", s.replicas, s.leaders, data, disk,
-	       room, (unsigned long long)s.load, n->label[0] ? " " : "", n->label);
+	       room, (unsigned long long)s.load, full, writable, n->label[0] ? " " : "", n->label);
 	msg_add(&why, "     ");
 	census_tell_node(c, n, &why);
 	if (why.text[5])
@@ -86,7 +93,8 @@ static int list(struct steering *s)
 		if (n->state != KV_NODE_GONE && (int)strlen(n->address) > width)
 			width = (int)strlen(n->address);
 	if (!s->options.json)
-		printf("node state    %-*s version   replicas leads  ~data   disk   free  load\n",
+		printf("node state    %-*s version   replicas leads  ~data   disk   free  load"
+		       " full writable\n",
 		       width, "address");
 	for (n = r->nodes; n < end; n++) {
 		if (n->state == KV_NODE_GONE)

@@ -59,6 +59,8 @@ function nodeState(node) {
 	const role = ['damaged', 'lags', 'learns'].find(role => node.copies.some(copy => copy.role === role));
 	if (node.state !== 'active')
 		return {role: node.up ? 'leaves' : 'down', word: node.state};
+	if (node.up && (node.disk_exhausted || node.copies.some(copy => copy.role === 'down')))
+		return {role: 'down', word: 'no space'};
 	return node.up ? {role: role ?? 'follows', word: role ?? 'up'} : {role: 'down', word: 'down'};
 }
 
@@ -74,6 +76,13 @@ function copyChips(copies, isSmall, ui) {
 		shown.length < copies.length && h('span.soft', {}, '…'));
 }
 
+// A released program does not say what it can still take.
+function diskText(node) {
+	const left = node.disk_writable_bytes === undefined ? `${size(node.disk_free_bytes)} free`
+		: `${size(node.disk_writable_bytes)} writable`;
+	return `disk ${node.disk_full_percent ?? '?'}\u00a0% full · ${left}`;
+}
+
 function nodeCard(node, isSmall, ui, attributes) {
 	const share = `leads ${node.copies.filter(copy => copy.role === 'leads').length} of ${node.copies.length}`;
 	return h(`button.node.${node.role}`, {...attributes, 'aria-label': `Node ${node.id}, ${node.word}, ${share}`},
@@ -82,8 +91,11 @@ function nodeCard(node, isSmall, ui, attributes) {
 		!isSmall && h('span.soft', {}, userText(node.address), node.label && [' · ', userText(node.label)]),
 		copyChips(node.copies, isSmall, ui),
 		!isSmall && node.note && h('span', {}, sentence(node.note)),
-		!isSmall && node.up && h('span.soft.foot', {},
-			`${share} · ${number(node.load)} calls/s · ${size(node.disk_free_bytes)} free`));
+		!isSmall && node.up && h('span.soft.foot', {}, `${share} · ${number(node.load)} calls/s`),
+		!isSmall && node.up && h('span.soft', {}, diskText(node)),
+		node.up && node.disk_full_percent !== undefined && h('meter', {
+			max: 100, high: 85, optimum: 0, value: node.disk_full_percent, title: diskText(node),
+		}));
 }
 
 function nodeDetail(node) {
@@ -99,6 +111,7 @@ function nodeDetail(node) {
 			'data (estimate)': size(node.bytes),
 			'on disk': node.up && size(node.disk_used_bytes),
 			free: node.up && `${size(node.disk_free_bytes)} of ${size(node.disk_total_bytes)}`,
+			writable: node.disk_writable_bytes !== undefined && size(node.disk_writable_bytes),
 			...Object.fromEntries(ROLES.map(role => [role, groupsAs(role) || null])),
 		}),
 	];

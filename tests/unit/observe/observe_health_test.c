@@ -114,17 +114,119 @@ static void disks_that_fill(void)
 	struct kv_node_status *s = &nodes[1].status;
 
 	s->disk_total = 1000 * GIB;
-	s->disk_free = 16 * GIB;
+	s->disk_free = 64 * GIB;
 	expect_ok("");
+	s->disk_free--;
+	expect("", HEALTH_WARNING, "node 2 is nearly full");
 	s->disk_total = 100 * GIB;
-	s->disk_free = 10 * GIB;
+	s->disk_free = 15 * GIB;
 	expect_ok("");
 	expect("{'node':2,'reserve_used':1}", HEALTH_WARNING, "node 2 is nearly full");
 	expect("{'node':2,'no_room':1}", HEALTH_CRITICAL, "node 2 is full");
 	s->disk_free--;
-	expect("", HEALTH_WARNING, "node 2 is nearly full: 10.0G of 100.0G free");
+	expect("", HEALTH_WARNING, "node 2 is nearly full: 15.0G of 100.0G free; delete files");
 	s->disk_free = 4096;
 	expect("", HEALTH_CRITICAL, "node 2 is full");
+}
+
+/* ---- accounts of space: three nodes with two groups, and a fourth without any ---- */
+
+static struct kv_report reports[5];
+static struct census counted;
+
+static void make_accounts(void)
+{
+	static struct kv_roster_node listed[4] = {{.id = 1}, {.id = 2}, {.id = 3}, {.id = 4}};
+	static struct kv_roster_group g[2] = {{.epoch = 2, .members = {3, {1, 2, 3}}},
+					      {.epoch = 2, .members = {3, {1, 2, 3}}}};
+	static struct kv_group_report x[2];
+
+	make_well();
+	counted = (struct census){
+		.roster = {.version = 3, .level = 2, .replicas = 3, .nodes = listed, 4, g, 2},
+		.has_papers = true};
+	census = &counted;
+	x[0] = x[1] = (struct kv_group_report){KV_HOLDS_STATE, .epoch = 2, .level = KV_LEVEL};
+	for (uint32_t id = 1; id <= 4; id++) {
+		reports[id] = (struct kv_report){.level = KV_LEVEL,
+						 .mark = KV_LEVEL,
+						 .groups = x,
+						 .group_count = 2,
+						 .account = {.known = true, .writable = 40 * GIB}};
+		counted.survey.of[id] = &reports[id];
+	}
+	for (uint32_t i = 0; i < 3; i++) {
+		nodes[i].status.disk_total = 100 * GIB;
+		nodes[i].status.disk_free = 50 * GIB;
+	}
+}
+
+static void the_account_says_which_node_is_full(void)
+{
+	struct kv_account *a = &reports[2].account;
+
+	expect_ok("{'node':1,'no_room':1}"); /* a leader refuses writes for its members, too */
+	nodes[1].status.disk_free = 10 * GIB;
+	a->writable = 8 * GIB;
+	expect("", HEALTH_WARNING, "2 is nearly full: 10.0G of 100.0G free; it takes 8.0G more: delete");
+	a->garbage = 5 * GIB;
+	expect_ok("");
+	nodes[1].status.disk_free = 50 * GIB;
+	a->writable = 0;
+	expect_ok("");
+	a->garbage = 8u << 20;
+	expect("", HEALTH_WARNING, "node 2 is nearly full");
+	a->garbage--;
+	expect("", HEALTH_CRITICAL, "2 is full: 50.0G of 100.0G free; writes to its groups fail: delete");
+	a->freeing = true;
+	expect("", HEALTH_WARNING, "node 2 is nearly full");
+	reports[4].account.writable = 0;
+	CHECK_TRUE(!census_is_full(census, 4));
+}
+
+static void a_node_without_space_counts_as_down(void)
+{
+	struct msg note = {""};
+
+	reports[3].account.exhausted = true;
+	expect("", HEALTH_WARNING, "the node counts as down: free space outside the store");
+	CHECK_INT_EQ(health.count, 2);
+	CHECK_CONTAINS(health.findings[1].what.text, "2 of 3 copies: free space on node 3");
+	kv_account_set_behind(&reports[2].account, 1);
+	expect("", HEALTH_CRITICAL, "counts as down in group 1, and writes to group 1 fail: delete files");
+	CHECK_CONTAINS(health.findings[2].what.text, "1 of 3 copies: free space on node 2");
+	CHECK_INT_EQ(census_voters(census, 1), 3);
+	census_tell_node(census, &counted.roster.nodes[1], &note);
+	CHECK_CONTAINS(note.text, "counts as down in group 1: its disk is full");
+}
+
+static void a_full_and_a_silent_node_need_no_rescue(void)
+{
+	reports[3].account.exhausted = true;
+	counted.survey.of[1] = NULL;
+	expect("", HEALTH_CRITICAL, "counts as down, and writes to groups 0, 1 fail");
+	CHECK_CONTAINS(health.findings[1].what.text, "1 of 3 copies: free space on node 3");
+	counted.survey.of[2] = NULL;
+	expect("", HEALTH_CRITICAL, "node 3 is full");
+	CHECK_CONTAINS(health.findings[1].what.text, "start the missing nodes");
+}
+
+static void figures_of_a_disk(void)
+{
+	struct kv_report r = {.disk_total = 1000, .disk_free = 9};
+	json_t *node = json_object();
+
+	health_put_space(node, &r);
+	CHECK_INT_EQ(json_object_size(node), 1);
+	CHECK_INT_EQ(json_integer_value(json_object_get(node, "disk_full_percent")), 100);
+	r.disk_free = 500;
+	r.account = (struct kv_account){.known = true, .writable = 300, .garbage = 20};
+	health_put_space(node, &r);
+	CHECK_INT_EQ(json_integer_value(json_object_get(node, "disk_full_percent")), 50);
+	CHECK_INT_EQ(json_integer_value(json_object_get(node, "disk_writable_bytes")), 320);
+	r.account.exhausted = true;
+	CHECK_INT_EQ(census_writable(&r), 0);
+	json_decref(node);
 }
 
 static void snapshots_that_fail(void)
@@ -210,6 +312,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_withhold_facts),
 	CHECK_TEST_WITH(make_well, NULL, disks_that_fill),
+	CHECK_TEST_WITH(make_accounts, NULL, the_account_says_which_node_is_full),
+	CHECK_TEST_WITH(make_accounts, NULL, a_node_without_space_counts_as_down),
+	CHECK_TEST_WITH(make_accounts, NULL, a_full_and_a_silent_node_need_no_rescue),
+	CHECK_TEST(figures_of_a_disk),
 	CHECK_TEST_WITH(make_well, NULL, snapshots_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, replicas_that_lag),
 	CHECK_TEST_WITH(make_well, NULL, vitals_at_their_limits),

@@ -1,0 +1,98 @@
+/* The trouble "full". A node's account of space decides it; a released program has none. */
+#include "observe/health/health_internal.h"
+#include "observe/health/status_size.h"
+
+#define FLUSH_BYTES    (32u << 20) /* a flush of the engine needs so much */
+#define SCARCE_PERCENT 15u
+#define SCARCE_BYTES   (64ull << 30) /* more is enough, however large the disk */
+
+#define FREE_SPACE HEALTH_DELETE_FILES ", enlarge the disk, or add nodes"
+
+static void find(struct health *h, bool critical, const struct kv_node_status *s, const char *state,
+		 const char *step)
+{
+	char left[16], all[16];
+
+	status_size(left, s->disk_free);
+	status_size(all, s->disk_total);
+	health__find(h, critical ? HEALTH_CRITICAL : HEALTH_WARNING, HEALTH_FULL, s->node,
+		     "the disk of node %u is %s: %s of %s free; %s", s->node, state, left, all, step);
+}
+
+static bool is_scarce(const struct health_facts *f, const struct kv_node_status *s, uint64_t garbage)
+{
+	uint64_t left = s->disk_free + garbage;
+
+	return (left < SCARCE_BYTES && left < s->disk_total / 100 * SCARCE_PERCENT) ||
+	       health__vital(f, s->node, "reserve_used");
+}
+
+/* Such a node may give up its reserve, have free space again, and still refuse writes. */
+static void judge_without_account(const struct health_facts *f, const struct kv_node_status *s,
+				  struct health *h)
+{
+	if (s->disk_free < FLUSH_BYTES || health__vital(f, s->node, "no_room"))
+		find(h, true, s, "full", FREE_SPACE);
+	else if (is_scarce(f, s, 0))
+		find(h, false, s, "nearly full", FREE_SPACE);
+}
+
+/* False: the node counts as down nowhere. */
+static bool judge_down(const struct census *c, const struct kv_node_status *s, struct health *h)
+{
+	const struct kv_account *a = &c->survey.of[s->node]->account;
+	uint32_t stopped[GROUPS_MAX], count = 0;
+	struct msg text = {"the node "};
+	char ranges[64];
+
+	if (!census_tell_down(c, s->node, &text))
+		return false;
+	for (uint32_t i = 0; i < c->roster.group_count; i++) {
+		const struct kv_members *members = &c->roster.groups[i].members;
+
+		if (kv_members_have(members, s->node) && kv_account_is_down(a, i) &&
+		    2 * census_copies(c, i) <= members->count)
+			stopped[count++] = i;
+	}
+	if (count > 0) {
+		reach_ranges(stopped, count, ranges, sizeof(ranges));
+		msg_add(&text, ", and writes to group%s %s fail", count == 1 ? "" : "s", ranges);
+	}
+	msg_add(&text, ": %s, or enlarge the disk",
+		a->exhausted ? "free space outside the store" : HEALTH_DELETE_FILES);
+	find(h, count > 0, s, "full", text.text);
+	return true;
+}
+
+void health__judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h)
+{
+	const struct kv_report *r = f->census && s->node < NODES_MAX ? f->census->survey.of[s->node]
+								     : NULL;
+	struct msg step;
+	char size[16];
+
+	if (s->disk_total == 0)
+		return;
+	if (!r || !r->account.known) {
+		judge_without_account(f, s, h);
+		return;
+	}
+	if (judge_down(f->census, s, h))
+		return;
+	status_size(size, census_writable(r));
+	msg_set(&step, 0, "it takes %s more: " FREE_SPACE, size);
+	if (census_is_full(f->census, s->node))
+		find(h, true, s, "full", "writes to its groups fail: " FREE_SPACE);
+	else if (census_writable(r) < FLUSH_BYTES || is_scarce(f, s, r->account.garbage))
+		find(h, false, s, "nearly full", step.text);
+}
+
+void health_put_space(json_t *node, const struct kv_report *r)
+{
+	if (r->disk_total)
+		json_object_set_new(node, "disk_full_percent", json_integer(census_full_percent(r)));
+	if (!r->account.known)
+		return;
+	json_object_set_new(node, "disk_writable_bytes", json_integer((json_int_t)census_writable(r)));
+	json_object_set_new(node, "disk_exhausted", json_boolean(r->account.exhausted));
+}

@@ -32,7 +32,7 @@ SEEDS ?=
 LOAD ?=
 HOURS ?= 1
 SIM_SHAPE = $(LOAD:%=--load %) $(MEMBERS:%=--members %) $(ATTACK:%=--attack %) $(LENGTH:%=--seconds %) \
-	$(DOOR:%=--door %) $(if $(SNAPSHOTS),--snapshots) $(if $(SHARDS),--shards)
+	$(DOOR:%=--door %) $(DISKS:%=--disks %) $(if $(SNAPSHOTS),--snapshots) $(if $(SHARDS),--shards)
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
 	@$(BUILD)/paxfs-sim $(SIM_SHAPE) \
 		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))

@@ -10,6 +10,7 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/world/sim_disk.h"
@@ -60,8 +61,8 @@ static void node_main(void *arg)
 	err = kv_node_start(&cfg, n->loop, &kv, &m);
 	if (err) {
 		sim_trace("does not start: %s", m.text);
-		if (!n->damaged && err != ERR_IO && err != ERR_NOSPACE)
-			sim_violation("an undamaged node does not start: %s", m.text);
+		if (err == ERR_NOSPACE ? cc->disks != SIM_DISKS_UNKNOWN : !n->damaged && err != ERR_IO)
+			sim_violation("a node must start, and does not: %s", m.text);
 		n->refused = err == ERR_CORRUPT || err == ERR_AMNESIA || err == ERR_IDENTITY;
 		sim_proc_die("start failed");
 	}
@@ -279,10 +280,13 @@ bool sim_node_all_up(void)
 static struct sim_disk *blank_disk(void)
 {
 	static unsigned count;
+	struct sim_disk *d;
 	char name[16];
 
 	snprintf(name, sizeof(name), "n%u", ++count);
-	return sim_disk_new(name);
+	d = sim_disk_new(name);
+	sim_space_equip(d);
+	return d;
 }
 
 void sim_node_join(struct sim_node *spare, uint32_t id)
@@ -403,6 +407,7 @@ void sim_cluster_start(const struct sim_cluster_config *cfg)
 		sim_machine_init(&n->machine, i, blank_disk());
 		sim_node_start(n);
 	}
+	sim_space_watch();
 	sim_machine_init(&machine, SIM_ADMIN_MACHINE, NULL);
 	sim_proc_start("init", &machine, sim_client_main, &init);
 }

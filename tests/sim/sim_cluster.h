@@ -17,9 +17,11 @@ struct kv_transport;
 struct loop;
 
 enum sim_door { SIM_DOOR_OPEN, SIM_DOOR_CLOSED, SIM_DOOR_CLOSING };
+enum sim_disks { SIM_DISKS_UNKNOWN, SIM_DISKS_HUGE, SIM_DISKS_SMALL }; /* their sizes */
 
 struct sim_cluster_config {
 	enum sim_door door;
+	enum sim_disks disks;
 	uint32_t nodes, groups, replicas; /* groups: of data, that `init` makes */
 	bool old_store; /* an older release has made it: it begins at level 1 */
 	bool leases;

@@ -81,6 +81,8 @@ static void usage(FILE *f)
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
 	      "                     10000000, then each in turn)\n"
+	      "      --disks SIZE   unknown, huge, or small: a client fills them (default: unknown\n"
+	      "                     below seed 2^45, then drawn)\n"
 	      "      --snapshots    admins take them (default: in half of the seeds above 20000000)\n"
 	      "      --shards       operators move them (default: likewise)\n"
 	      "      --all-steps    fails unless the seeds reach every step of a shard's move\n"
@@ -138,6 +140,17 @@ static enum sim_door door(const char *text)
 	exit(2);
 }
 
+static enum sim_disks disks(const char *text)
+{
+	static const char *const names[] = {"unknown", "huge", "small"};
+
+	for (enum sim_disks d = SIM_DISKS_UNKNOWN; d <= SIM_DISKS_SMALL; d++)
+		if (strcmp(text, names[d]) == 0)
+			return d;
+	fprintf(stderr, "paxfs-sim: --disks: unknown, huge or small, not %s\n", text);
+	exit(2);
+}
+
 static enum sim_membership membership(const char *text)
 {
 	if (strcmp(text, "fixed") == 0)
@@ -163,7 +176,7 @@ static enum sim_attack attack(const char *text)
 }
 
 enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS, DOOR,
-       SNAPSHOTS, SHARDS, ALL_STEPS };
+       SNAPSHOTS, SHARDS, ALL_STEPS, DISKS };
 static const struct option longs[] = {
 	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
 	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
@@ -176,7 +189,7 @@ static const struct option longs[] = {
 	{"model-only", no_argument, NULL, MODEL},  {"members", required_argument, NULL, MEMBERS},
 	{"door", required_argument, NULL, DOOR},   {"snapshots", no_argument, NULL, SNAPSHOTS},
 	{"shards", no_argument, NULL, SHARDS},	   {"all-steps", no_argument, NULL, ALL_STEPS},
-	{0}};
+	{"disks", required_argument, NULL, DISKS}, {0}};
 
 static void parse_shape(int c, struct options *o)
 {
@@ -193,6 +206,11 @@ static void parse_shape(int c, struct options *o)
 		o->swarm.has_door = true;
 		o->swarm.door = door(optarg);
 		msg_add(&o->replay, " DOOR=%s", optarg);
+		break;
+	case DISKS:
+		o->swarm.has_disks = true;
+		o->swarm.disks = disks(optarg);
+		msg_add(&o->replay, " DISKS=%s", optarg);
 		break;
 	case SNAPSHOTS:
 		o->swarm.snapshots = true;

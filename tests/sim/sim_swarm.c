@@ -11,8 +11,10 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/sim_scrub.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/sim_watch.h"
 #include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/workloads/sim_filler.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/workloads/sim_shards.h"
@@ -31,6 +33,8 @@
 #define REST_MAX_NS	(240 * NS_PER_S) /* until all changes have ended: a group may rest for 64 s */
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
 #define OPEN_SEEDS	10000000u	 /* mutants rely on the schedules of the first seeds */
+#define CLOSE_SEEDS	(1ull << 44)	 /* lower seeds never draw SIM_LOAD_CLOSE */
+#define ADDED_BYTES	(4ull << 20)	 /* to disks that snapshots may have filled */
 #define LOOK_NS		(100 * NS_PER_MS)
 
 static uint64_t one_of(const uint64_t *list, size_t n)
@@ -83,7 +87,7 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 		return o->load ? o->load : SIM_LOAD_KV;
 	if (seed > OPEN_SEEDS && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
-	if (seed >= SIM_FRESH_SEEDS && !o->attack && (h >> 42) % 5 == 1)
+	if (seed >= CLOSE_SEEDS && !o->attack && (h >> 42) % 5 == 1)
 		return SIM_LOAD_CLOSE;
 	switch ((h ^ h >> 29) % 5) {
 	case 0:
@@ -185,6 +189,23 @@ static enum sim_door draw_door(uint64_t seed, const struct sim_swarm_options *o)
 	return (enum sim_door)(seed % 3);
 }
 
+/* By the seed alone, so that `--disks unknown` changes no other run. */
+static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c)
+{
+	static const enum sim_disks kinds[] = {SIM_DISKS_UNKNOWN, SIM_DISKS_HUGE, SIM_DISKS_HUGE,
+					       SIM_DISKS_SMALL};
+	bool drawn = !o->has_disks && seed >= SIM_FRESH_SEEDS && o->profile == SIM_SWARM &&
+		     o->load != SIM_LOAD_LEASES;
+
+	c->disks = drawn ? kinds[seed * 0x9e3779b97f4a7c15ull >> 32 & 3] : o->disks;
+	if (c->disks == SIM_DISKS_SMALL ? c->segment_bytes < 2 << 20 : c->disks && !c->segment_bytes)
+		c->segment_bytes = 512 * 1024; /* a page of the filler's values must fit */
+	if (c->disks == SIM_DISKS_SMALL && !o->attack && sim_chance(800000)) {
+		c->old_store = false;
+		c->level_1_ppm = c->level_2_ppm = 0;
+	}
+}
+
 static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 {
 	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
@@ -274,7 +295,7 @@ static bool is_ready(void)
 
 static bool is_finished(void)
 {
-	return sim_load_finished() && sim_fs_finished();
+	return sim_load_finished() && sim_fs_finished() && sim_filler_finished();
 }
 
 static uint64_t oldest_ns(void)
@@ -309,6 +330,9 @@ static void heal(void)
 	sim_nemesis_heal_quorum();
 	sim_load_finish();
 	sim_fs_finish();
+	sim_filler_finish();
+	if (sim_snaps_are_enabled())
+		sim_space_enlarge(ADDED_BYTES);
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
 	    (sim_fault_count(SIM_FAULT_CLIENT_CRASH) || sim_fs_was_cut_off())) {
@@ -352,6 +376,8 @@ static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
 	bool struck = second_act(seed, o);
 
 	sim_snaps_end(struck);
+	if (!struck)
+		sim_filler_trial();
 	if (!struck && scrubs(seed, o))
 		sim_scrub_plant();
 }
@@ -434,6 +460,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (scrubs(seed, o))
 		sim_scrub_draw(&cluster);
 	draw_level_3(seed, o, &cluster, &load);
+	draw_disks(seed, o, &cluster);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
@@ -450,6 +477,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		sim_violation("the first directories could not be made");
 	if (fs.views || fs.close) /* most conflicts come while all goes fast */
 		sim_run(sim_now() + VIEWS_CALM_NS);
+	sim_filler_start();
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;

@@ -15,7 +15,7 @@
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
 
-#define SIM_FRESH_SEEDS (1ull << 44) /* the first one; lower seeds never draw SIM_LOAD_CLOSE */
+#define SIM_FRESH_SEEDS (1ull << 45) /* the first one; the disks of lower seeds have no size */
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
@@ -43,6 +43,8 @@ struct sim_swarm_options {
 	bool snapshots, shards; /* else they are drawn */
 	bool has_door; /* else it is drawn */
 	enum sim_door door;
+	bool has_disks; /* likewise */
+	enum sim_disks disks;
 	enum sim_attack attack; /* instead of random faults */
 };
 

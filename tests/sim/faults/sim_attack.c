@@ -8,6 +8,7 @@
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
@@ -314,20 +315,6 @@ static uint64_t blow_recycle(void)
 	return sim_between(400 * NS_PER_MS, 3 * NS_PER_S);
 }
 
-static void room_again(void *ctx)
-{
-	sim_disk_faults(ctx)->capacity = 0;
-}
-
-void sim_attack_fill(uint32_t id, uint64_t room, uint64_t ns)
-{
-	struct sim_disk *d = sim_cluster.nodes[id].machine.disk;
-
-	sim_fault_note(SIM_FAULT_DISK_FULL);
-	sim_disk_faults(d)->capacity = sim_disk_used(d) + room;
-	sim_at(sim_now() + ns, room_again, d);
-}
-
 static uint64_t blow_full(void)
 {
 	uint32_t leader = some_leader();
@@ -338,7 +325,7 @@ static uint64_t blow_full(void)
 
 		if (sim_disk_faults(d)->capacity || sim_chance(300000))
 			continue;
-		sim_attack_fill(i, sim_below(3) * 512 * 1024, ns);
+		sim_space_fill(&sim_cluster.nodes[i], sim_below(3) * 512 * 1024, ns);
 	}
 	if (leader && sim_chance(700000))
 		sim_attack_cut(leader, true, true, sim_between(100 * NS_PER_MS, NS_PER_S));

@@ -63,7 +63,6 @@ void sim_attack_kill(uint32_t id, uint64_t ns);
 void sim_attack_cut(uint32_t id, bool there, bool back, uint64_t ns);
 void sim_attack_freeze(uint32_t id, uint64_t ns);
 void sim_attack_stall(uint32_t id, uint64_t ns); /* its log; engine and small files go on */
-void sim_attack_fill(uint32_t id, uint64_t room, uint64_t ns); /* its disk, but for @room bytes */
 
 /* Called behind each entry that a state machine has executed. */
 void sim_attack_on_entry(struct tsm *t);

@@ -6,6 +6,7 @@
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/sim_watch.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
@@ -305,19 +306,17 @@ static void act_slow_disk(void)
 	f->slow_ns = sim_between(5 * NS_PER_MS, 2 * NS_PER_S);
 }
 
-static void room_again(void *ctx)
-{
-	sim_disk_faults(ctx)->capacity = 0;
-}
-
 static void act_disk_full(void)
 {
-	struct sim_disk *d = sim_node_any()->machine.disk;
+	struct sim_node *n = sim_node_any();
+	uint64_t room = sim_below(2) * 1024 * 1024;
 
-	sim_fault_note(SIM_FAULT_DISK_FULL);
-	sim_trace("disk %s is full", sim_disk_name(d));
-	sim_disk_faults(d)->capacity = sim_disk_used(d) + sim_below(2) * 1024 * 1024;
-	sim_at(sim_now() + some_time(), room_again, d);
+	sim_trace("disk %s is full", sim_disk_name(n->machine.disk));
+	sim_space_fill(n, room, some_time());
+	if (sim_disk_size(n->machine.disk) > 0 && !n->damaged && sim_chance(200000)) {
+		crash(n);
+		sim_at(sim_now() + some_time() / 4, start_later, n);
+	}
 }
 
 static bool may_damage(const struct sim_node *n)

@@ -8,6 +8,7 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/world/sim_disk.h"
@@ -256,7 +257,7 @@ static bool fill_target(const struct scene *s)
 	const struct sim_node *n = some_target(s->group);
 
 	if (n)
-		sim_attack_fill(n->id, 0, sim_between(NS_PER_S, 6 * NS_PER_S));
+		sim_space_fill(n, 0, sim_between(NS_PER_S, 6 * NS_PER_S));
 	return n != NULL;
 }
 
@@ -407,7 +408,7 @@ static bool fill_member(uint32_t group)
 	if (!n)
 		return false;
 	sim_tally.shard_feats[SIM_SHARD_FEAT_FULL]++;
-	sim_attack_fill(n->id, 0, sim_between(NS_PER_S / 2, 4 * NS_PER_S));
+	sim_space_fill(n, 0, sim_between(NS_PER_S / 2, 4 * NS_PER_S));
 	return true;
 }
 

@@ -295,6 +295,11 @@ void sim_snaps_enable(const struct sim_load_config *load)
 		sim_machine_init(&admins[i].machine, SNAPS_MACHINE + 1 + i, NULL);
 }
 
+bool sim_snaps_are_enabled(void)
+{
+	return snaps.enabled;
+}
+
 void sim_snaps_start(void)
 {
 	if (!snaps.enabled)

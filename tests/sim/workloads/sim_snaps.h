@@ -6,6 +6,7 @@
 #include "tests/sim/workloads/sim_load.h"
 
 void sim_snaps_enable(const struct sim_load_config *load); /* before the cluster starts */
+bool sim_snaps_are_enabled(void);
 void sim_snaps_start(void);				   /* when faults begin */
 void sim_snaps_stop(void);				   /* no more calls */
 void sim_snaps_on_hold(uint32_t group);			   /* its hold has another state */

@@ -171,6 +171,10 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(SLOW_SYNC, "single slow writes")                                                          \
 	X(SYNC_FAIL, "writes failed")                                                               \
 	X(DISK_FULL, "disks full")                                                                  \
+	X(STORE_FULL, "stores filled from inside")                                                  \
+	X(LARGE_FITTED, "large commits that had space")                                             \
+	X(LARGE_REFUSED, "large commits that lacked it")                                            \
+	X(MEMBER_FULL, "trials beside a full member")                                               \
 	X(RESERVE_SPENT, "writes paid from a reserve")                                              \
 	X(FLUSH_STARVED, "flushes that waited for space")                                           \
 	X(ENGINE_STALL, "engine stalls")                                                            \

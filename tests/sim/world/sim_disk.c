@@ -123,7 +123,13 @@ bool sim_disk__fails(struct sim_disk *d, const char *what)
 		return false;
 	sim_fault_note(SIM_FAULT_SYNC_FAIL);
 	sim_trace("disk %s: %s fails", sim_disk_name(d), what);
+	d->has_failed = true;
 	return true;
+}
+
+bool sim_disk_has_failed(const struct sim_disk *d)
+{
+	return d->has_failed;
 }
 
 /* ---- what is under way ---- */
@@ -209,7 +215,7 @@ void sim_disk_crash(struct sim_disk *d)
 			op_apply(d, op);
 		op_free(d, op);
 	}
-	d->locked = false;
+	d->locked = d->has_failed = false;
 	sim_engine__abandon(d);
 	sim_engine__settle(d);
 }

@@ -46,7 +46,14 @@ void sim_disk_set_size(struct sim_disk *d, uint64_t size, uint32_t segment_bytes
 uint64_t sim_disk_size(const struct sim_disk *d);
 uint64_t sim_disk_used(const struct sim_disk *d); /* by log, engine, garbage and reserve */
 uint64_t sim_disk_free_bytes(const struct sim_disk *d);
+uint64_t sim_disk_garbage(const struct sim_disk *d);
 uint64_t sim_disk_reserve_spent(const struct sim_disk *d); /* bytes that the reserve ever gave up */
+bool sim_disk_has_log(const struct sim_disk *d);
+
+/* Something outside takes all free bytes but @room, until `capacity` is 0 again. */
+void sim_disk_fill(struct sim_disk *d, uint64_t room, bool greedy);
+bool sim_disk_was_filled(const struct sim_disk *d); /* ever */
+bool sim_disk_has_failed(const struct sim_disk *d); /* with ERR_IO, since the last crash */
 
 /* The process that used it is gone, or its power: what was under way is torn or done or not begun, of
  * the engine's unflushed batches a random prefix survives (often none), the lock is free again. */

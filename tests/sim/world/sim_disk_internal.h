@@ -89,6 +89,7 @@ struct sim_disk {
 	uint64_t size;	  /* 0: it does not tell */
 	uint32_t segment; /* of the log: the measure of the reserve */
 	uint64_t reserve, reserve_spent;
+	bool was_filled, has_failed;
 	uint64_t staged;       /* flushed bytes of states that are being installed */
 	uint64_t garbage;      /* flushed bytes that are deleted or replaced */
 	uint64_t collected_ns; /* a compaction frees the garbage then; 0: none runs */

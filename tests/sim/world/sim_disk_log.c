@@ -68,6 +68,11 @@ void sim_disk__file_remove(struct sim_disk *d, struct sim_file *f)
 	mem_free(f);
 }
 
+bool sim_disk_has_log(const struct sim_disk *d)
+{
+	return !TAILQ_EMPTY(&d->files);
+}
+
 uint64_t sim_disk__log_bytes(const struct sim_disk *d)
 {
 	const struct sim_file *f;

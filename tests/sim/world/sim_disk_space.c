@@ -52,6 +52,18 @@ bool sim_disk__fits(const struct sim_disk *d, uint64_t bytes)
 	return d->size == 0 || bytes <= sim_disk_free_bytes(d);
 }
 
+void sim_disk_fill(struct sim_disk *d, uint64_t room, bool greedy)
+{
+	d->faults.capacity = sim_disk_used(d) + room;
+	d->faults.greedy = greedy;
+	d->was_filled = true;
+}
+
+bool sim_disk_was_filled(const struct sim_disk *d)
+{
+	return d->was_filled;
+}
+
 void sim_disk__feed_greed(struct sim_disk *d)
 {
 	if (d->faults.greedy && d->faults.capacity > 0 && claimed(d) > 0)
@@ -90,6 +102,11 @@ uint64_t sim_disk_reserve_spent(const struct sim_disk *d)
 }
 
 /* ---- garbage ---- */
+
+uint64_t sim_disk_garbage(const struct sim_disk *d)
+{
+	return d->garbage;
+}
 
 void sim_disk__discard(struct sim_disk *d, uint64_t bytes)
 {

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
 
 #define LINE_MAX_ 200
@@ -42,16 +43,17 @@ void logger_write_limited(struct logger_limit *l, unsigned per_s, enum log_level
 	va_end(ap);
 }
 
-/* Operating errors that a process is meant not to survive; anything else that dies is a bug. */
+/* A process is meant not to survive an I/O error of its disk; any other death is a bug. */
 void logger_die(const char *fmt, ...)
 {
+	const struct sim_disk *disk = sim_self() ? sim_self()->machine->disk : NULL;
 	char text[LINE_MAX_];
 	va_list ap;
 
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	if (!sim_self() || sim_fault_count(SIM_FAULT_SYNC_FAIL) == 0)
+	if (!disk || !sim_disk_has_failed(disk))
 		sim_violation("died: %s", text);
 	sim_trace("died: %s", text);
 	sim_proc_die(text);

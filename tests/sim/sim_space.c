@@ -1,0 +1,82 @@
+#include "tests/sim/sim_space.h"
+
+#include "kv/node/node_internal.h"
+#include "tests/sim/world/sim_disk.h"
+
+#define MIB	       (1ull << 20)
+#define HUGE_BYTES     (1ull << 40)
+#define FIXED_SEGMENTS 16u /* for the engine's reserve, the log's least budget, and the margin */
+#define LOOK_NS	       (50 * NS_PER_MS)
+
+static uint64_t added; /* to each small disk, also to later ones */
+
+void sim_space_equip(struct sim_disk *blank)
+{
+	const struct sim_cluster_config *c = &sim_cluster.cfg;
+	uint64_t size = c->disks == SIM_DISKS_HUGE ? HUGE_BYTES : 0;
+
+	if (c->disks == SIM_DISKS_SMALL)
+		size = (uint64_t)FIXED_SEGMENTS * c->segment_bytes + sim_between(3 * MIB, 9 * MIB) + added;
+	sim_disk_set_size(blank, size, c->segment_bytes);
+}
+
+void sim_space_enlarge(uint64_t bytes)
+{
+	if (sim_cluster.cfg.disks != SIM_DISKS_SMALL)
+		return;
+	sim_trace("all disks grow");
+	added += bytes;
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		struct sim_disk *d = sim_cluster.nodes[i].machine.disk;
+
+		sim_disk_set_size(d, sim_disk_size(d) + bytes, sim_cluster.cfg.segment_bytes);
+	}
+}
+
+/* ---- from outside ---- */
+
+static void room_again(void *ctx)
+{
+	sim_disk_faults(ctx)->capacity = 0;
+}
+
+void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns)
+{
+	struct sim_disk *d = n->machine.disk;
+	bool sized = sim_disk_size(d) > 0;
+
+	if (sized && !sim_disk_has_log(d)) /* a new node needs space for its reserve */
+		return;
+	sim_fault_note(SIM_FAULT_DISK_FULL);
+	sim_disk_fill(d, room, sized && sim_chance(400000));
+	sim_at(sim_now() + ns, room_again, d);
+}
+
+/* ---- the judge ---- */
+
+static void judge(const struct sim_node *n)
+{
+	const struct sim_disk *d = n->machine.disk;
+
+	if (n->damaged || sim_disk_was_filled(d))
+		return;
+	if (sim_disk_reserve_spent(d) > 0)
+		sim_violation("the store has overfilled the disk of machine %u: it spends its reserve",
+			      n->id);
+}
+
+static void look(void *ctx)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		judge(&sim_cluster.nodes[i]);
+	sim_at(sim_now() + LOOK_NS, look, ctx);
+}
+
+/* Older programs tell no account, so leaders cannot spare their disks. */
+void sim_space_watch(void)
+{
+	const struct sim_cluster_config *c = &sim_cluster.cfg;
+
+	if (c->disks != SIM_DISKS_UNKNOWN && !c->level_1_ppm && !c->level_2_ppm)
+		look(NULL);
+}

@@ -1,0 +1,16 @@
+/* The sizes of the nodes' disks, and the judge of the promise that the store never overfills one. */
+#ifndef PAXFS_TESTS_SIM_SIM_SPACE_H
+#define PAXFS_TESTS_SIM_SIM_SPACE_H
+
+#include "tests/sim/sim_cluster.h"
+
+void sim_space_equip(struct sim_disk *blank); /* gives it a size, as the cluster's `disks` says */
+void sim_space_watch(void);		      /* from now until the end of the run */
+
+/* Something outside takes all but @room bytes of the node's disk, for @ns. It may be greedy. */
+void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);
+
+/* Operators add so many bytes to each small disk. */
+void sim_space_enlarge(uint64_t bytes);
+
+#endif

@@ -145,6 +145,33 @@ interrupt() { # interrupt NODES SIGNAL SYSCALL COUNT
 	"$PAXFS" local down --data "$T/cut"
 	rm -r "$T/cut"
 }
+CLEANUP=cleanup_disk
+cleanup_disk() {
+	if grep -q " $T/disk tmpfs" /proc/mounts; then
+		"$PAXFS" local down --force --data "$T/disk/data" >/dev/null
+		umount "$T/disk"
+	fi
+	cleanup
+}
+test_a_store_starts_on_a_disk_without_a_free_byte() {
+	local disk=$T/disk up
+	up=(env "PAXFS_KEY_DIR=$disk/keys" "PAXFS_CACHE_DIR=$disk/cache" "$PAXFS" local up --data "$disk/data")
+	mkdir "$disk"
+	mount -t tmpfs -o size=2g paxfs-test "$disk"
+	"${up[@]}" --mount "$T/diskmnt" --nodes 3 --groups 1
+	echo kept >"$T/diskmnt/file"
+	"$PAXFS" local down --data "$disk/data"
+	rm -rf "$disk"/{keys,cache,data/mount.log}
+	leave_free 0 "$disk"
+	"${up[@]}" --mount-options noatime
+	grep " $T/diskmnt fuse.*noatime" /proc/mounts
+	jq -e '.mount_options == "noatime"' "$disk/data/local.json"
+	[ "$(cat "$T/diskmnt/file")" = kept ]
+	"${up[@]}" # finds all processes, and starts none twice
+	rm "$T/diskmnt/file"
+	"$PAXFS" local down --data "$disk/data"
+	says 'refused' "$PAXFS" status --endpoints "$(cat "$disk/data/endpoints")"
+}
 test_an_interrupted_start_can_be_repeated() {
 	local at
 	strace -o "$T/calls" "$PAXFS" local up --data "$T/cut" --mount "$T/cutmnt" --nodes 3 --groups 1

@@ -25,6 +25,7 @@
 #define KILLED_NS (5 * NS_PER_S) /* for the kernel to end it */
 #define UNDO_NS	  (15 * NS_PER_S)
 #define LOOK_MS	  100 /* a signal between a look at the flag and poll() is seen after that */
+#define STAND_IN  "pids.lock"
 #define STOPPING  "stopping\n" /* appended to the pid file before SIGTERM */
 
 static uint64_t now_ns(void)
@@ -129,32 +130,38 @@ static bool write_pid_file(const char *path, pid_t pid)
 	return ok;
 }
 
-/* A full disk takes no pid file. The process then locks a byte of the file's directory instead, which
- * needs no space. Returns the directory's descriptor, or -1. */
-static int open_stand_in(const char *pid_path, short type, struct flock *lock)
+/* A full disk takes no pid file. The process then locks a byte of an empty file beside it, which needs
+ * no space. Returns that file's descriptor, or -1. */
+static int open_stand_in(const char *pid_path, int flags, struct flock *lock)
 {
 	const char *slash = strrchr(pid_path, '/'), *name = slash ? slash + 1 : pid_path;
-	char *dir = mem_must_printf("%.*s.", (int)(name - pid_path), pid_path);
-	int fd = open(dir, O_RDONLY | O_DIRECTORY);
+	char *path = mem_must_printf("%.*s" STAND_IN, (int)(name - pid_path), pid_path);
+	int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | flags, 0644);
 
-	mem_free(dir);
-	*lock = (struct flock){.l_type = type, .l_start = crc32c(0, name, strlen(name)), .l_len = 1};
+	mem_free(path);
+	lock->l_start = crc32c(0, name, strlen(name));
+	lock->l_len = 1;
 	return fd;
 }
 
-static bool lock_stand_in(const char *pid_path)
+/* Every start makes the stand-in, because some file systems create no file once they are full. */
+static bool make_findable(const char *pid_path)
 {
-	struct flock lock;
-	int fd = open_stand_in(pid_path, F_RDLCK, &lock); /* stays open for the process's life */
+	struct flock lock = {.l_type = F_RDLCK};
+	int fd = open_stand_in(pid_path, O_CREAT | O_CLOEXEC, &lock);
 
+	if (write_pid_file(pid_path, getpid()))
+		return true;
+	if (fd < 0 || err_from_errno(errno) != ERR_NOSPACE)
+		return false;
 	(void)unlink(pid_path);
-	return fd >= 0 && fcntl(fd, F_SETLK, &lock) == 0;
+	return fcntl(fd, F_SETFD, 0) == 0 && fcntl(fd, F_SETLK, &lock) == 0;
 }
 
 static pid_t holder_of_stand_in(const char *pid_path)
 {
-	struct flock lock;
-	int fd = open_stand_in(pid_path, F_WRLCK, &lock);
+	struct flock lock = {.l_type = F_WRLCK};
+	int fd = open_stand_in(pid_path, O_CLOEXEC, &lock);
 	bool held = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 
 	if (fd >= 0)
@@ -320,8 +327,7 @@ static _Noreturn void child(char *const *argv, int log, const char *pid_path, in
 	if (null < 0 || dup2(null, 0) < 0 || dup2(log, 1) < 0 || dup2(log, 2) < 0)
 		_exit(127);
 	close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* what the caller has open is not the daemon's */
-	if (!write_pid_file(pid_path, getpid()) &&
-	    (err_from_errno(errno) != ERR_NOSPACE || !lock_stand_in(pid_path))) {
+	if (!make_findable(pid_path)) {
 		dprintf(2, "%s: %s\n", pid_path, strerror(errno));
 		_exit(127);
 	}

@@ -44,14 +44,38 @@ groups:
             Run `paxfs top` to find the writer. Delete files, enlarge the disk, or add a node.
             See docs/troubleshooting.md#full
 
+      - alert: PaxfsDiskNearlyFull
+        expr: |
+          paxfs_disk_free_bytes < 64 * 1024 * 1024 * 1024
+          and paxfs_disk_free_bytes < 0.15 * paxfs_disk_size_bytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free"
+          description: >-
+            Run `paxfs health`. Delete files or snapshots, enlarge the disk, or add nodes.
+            See docs/troubleshooting.md#full
+
       - alert: PaxfsDiskFull
-        expr: paxfs_disk_free_bytes < 256 * 1024 * 1024
+        expr: |
+          (paxfs_disk_writable_bytes < 8 * 1024 * 1024 or paxfs_disk_free_bytes < 256 * 1024 * 1024)
+          unless paxfs_disk_exhausted == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left"
           description: >-
-            Delete files or enlarge the disk now. Run `paxfs nodes` to see the space of the others.
+            Run `paxfs health`: it names the snapshots that hold space. Delete files or enlarge the disk now.
+            See docs/troubleshooting.md#full
+
+      - alert: PaxfsDiskExhausted
+        expr: paxfs_disk_exhausted == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} counts as down, because its disk is full"
+          description: >-
+            Run `paxfs health`. Free space on that disk outside the store, or enlarge the disk.
             See docs/troubleshooting.md#full
 
       - alert: PaxfsSyncSlow

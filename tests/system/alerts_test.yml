@@ -62,6 +62,33 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_disk_writable_bytes{job="a",instance="n1"}'
+        values: 9e6x9 8e6x4 0x4 9e6x10
+      - series: 'paxfs_disk_exhausted{job="a",instance="n1"}'
+        values: 0x14 1x4 0x10
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 12m, exp_samples: [{labels: '{alertname="PaxfsDiskFull"}', value: 1}], expr: *firing }
+      - {eval_time: 17m, exp_samples: [{labels: '{alertname="PaxfsDiskExhausted"}', value: 1}], expr: *firing }
+      - {eval_time: 21m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_disk_size_bytes{job="a",instance="n1"}'
+        values: 1e11x60
+      - series: 'paxfs_disk_free_bytes{job="a",instance="n1"}'
+        values: 1.501e10x19 1.499e10x19 1.501e10x20
+      - series: 'paxfs_disk_size_bytes{job="a",instance="n2"}'
+        values: 1e12x60
+      - series: 'paxfs_disk_free_bytes{job="a",instance="n2"}'
+        values: 7e10x60
+    promql_expr_test:
+      - {eval_time: 19m, exp_samples: [], expr: *firing }
+      - {eval_time: 32m, exp_samples: [{labels: '{alertname="PaxfsDiskNearlyFull"}', value: 1}], expr: *firing }
+      - {eval_time: 41m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_log_sync_seconds_bucket{job="a",instance="n1",le="0.25"}'
         values: 0+100x9 990+90x9 1900+100x10
       - series: 'paxfs_log_sync_seconds_bucket{job="a",instance="n1",le="1.0"}'

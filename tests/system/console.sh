@@ -56,6 +56,9 @@ test_content() {
 		sees "all('#node-$leader .leads').some(chip => chip.textContent === '$group')"
 	done
 	sees 'all("#nodes .chip.leads").length === 5 && all("#nodes .chip.follows").length === 10'
+	sees '/disk [0-9]+.% full · [0-9.,]+.[MGT]iB writable/.test(text("#node-1"))'
+	state 1 ".view.nodes[0].disk_full_percent - $(px nodes -o json | jq '.nodes[0].disk_full_percent') | fabs <= 1"
+	sees 'one("#node-1 meter").value > 0'
 	shows '#health' 'snapshotsnone'
 	px snapshot create first
 	sees '/snapshots1 · .*newest snapshot(now|[0-9])/.test(text("#health"))'

@@ -189,17 +189,53 @@ test_completion() {
 		[ "${COMPREPLY[*]}" = there ]
 	done
 }
+test_deleting_older_snapshots_too() {
+	snap rm --with-older "$(snap ls -o json | jq -r '.snapshots[-1].name')"
+	for name in c a b; do snap create $name; done
+	exits 1 'no snapshot is named' snap rm --with-older absent
+	prints '{"deleted":["c","a"]}' snap rm --with-older a -o json
+	holds snapshot '[.snapshots[].name] == ["b"]'
+	snap rm b
+}
+follow_advice() { # follow_advice FILE: runs its last advice as typed
+	local words
+	read -ra words < <(grep -o 'paxfs snapshot rm [^`]*' "$1" | tail -n 1)
+	px "${words[@]:1}"
+}
+fill_store() { never dd if=/dev/urandom of="$MNT/$1" bs=1M status=none; }
 test_a_full_store_names_its_snapshots() {
+	head -c 60M /dev/urandom >"$MNT/shared"
+	snap create early
 	snap create hoard
-	echo small >"$MNT/p/src/large"
-	soon holds snapshot '.snapshots[-1].bytes > 2500000'
-	for i in 1 2 3; do shrink_disk $i; done
-	soon exits 1 'no space left.*data: hoard .2\.[45]M.*paxfs snapshot rm' px put more -f "$T/large"
-	soon exits 2 'is full.*data: hoard .*paxfs snapshot rm' px health
+	rm "$MNT/shared"
+	soon holds snapshot '.snapshots[-1].bytes > 60000000'
+	snap create late
+	for i in 1 2 3; do leave_free 200 "$T/data/n$i"; done
+	fill_store filler
+	advice='data: hoard .[56][0-9]\..M.*paxfs snapshot rm --with-older hoard.* deletes 2 snapshots and frees'
+	soon exits 1 "no space left.*$advice" px put more -f "$T/large"
+	soon exits 2 "is full.*$advice" px health
 	with ann exits 2 'is full' px health
 	never grep hoard "$T/said"
-	exits 1 'no space left.*hoard' snap restore hoard /p
-	snap rm hoard
+	exits 1 "no space left.*$advice" snap restore hoard /shared
+	soon grep -E "no space left.*$advice" "$T/data/mount.log"
+	(cd "$MNT" && exits 1 "no space for the transaction.*$advice" px txn -- cp "$T/large" copy)
+	PAXFS_ENDPOINTS='' follow_advice "$T/said"
+	soon px put more -f "$T/large"
+}
+test_a_full_store_lets_users_in_and_frees_its_files() {
+	snap create last
+	fill_store rest
+	mkdir -p "$MNT2"
+	PAXFS_KEY_FILE=$(mount_key) px mount "$EP" "$MNT2"
+	ls -l "$MNT2"
+	cmp "$MNT2/more" "$T/large"
+	soon exits 2 'with-older last. deletes 2 snapshots and lets you free space by deleting files' px health
+	follow_advice "$T/said"
+	rm "$MNT2/filler"
+	px del rest
+	umount "$MNT2"
+	soon px put again -f "$T/large"
 }
 
 run_tests

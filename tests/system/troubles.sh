@@ -98,8 +98,31 @@ test_stuck_behind_inode_numbers() {
 test_full() {
 	trouble Full
 	shows 1 'No space left on device' dd if=/dev/urandom of="$MNT/big" bs=1M status=none
-	shows 2 'CRITICAL: the disk of node . is full' px health
+	shows 2 'CRITICAL: the disk of node . is full: .* writes to its groups fail: delete files' px health
+	holds nodes 'any(.nodes[]; .disk_writable_bytes < 8 * 1048576 and (.why | test("disk is full")))'
 	rm "$MNT/big"
+	soon write
+	well
+}
+test_nearly_full() {
+	trouble Full
+	mount -o remount,size=4g "$T/data/n3"
+	fallocate -l "$(($(free_mib "$T/data/n3") - 550))M" "$T/data/n3/other"
+	shows 1 'WARNING: the disk of node 3 is nearly full: .* enlarge the disk' px health
+	exits 0 ' 87% +[0-9.]+M' px nodes
+	mount -o remount,size=5g "$T/data/n3"
+	well
+}
+test_filled_from_outside() {
+	trouble Full
+	never dd if=/dev/zero of="$T/data/n3/other" bs=1M status=none
+	shows 1 'WARNING: the disk of node 3 is full: .* counts as down: free space outside the store' px health
+	exits 1 '2 of 3 copies: free space on node 3' px nodes
+	shows 0 'paxfs_disk_exhausted 1' metric 3 paxfs_disk_exhausted
+	write
+	never dd if=/dev/zero of="$T/data/n2/other" bs=1M status=none
+	soon exits 2 'the disk of node 2 is full: .* writes to groups 0-2 fail' px health --all
+	rm "$T"/data/n{2,3}/other
 	soon write
 	well
 }

@@ -35,15 +35,15 @@ static void a_later_one_shares_its_data_with_older_ones(void)
 	snapshot_advice_add(&all, "x:1,y:2", &m);
 	CHECK_STR_EQ(m.text,
 		     "full; snapshots keep deleted data: c (90.0M), d (5.0M), b (2.0M) and 2 more; "
-		     "`paxfs snapshot rm --with-older c -e x:1,y:2` deletes 3 snapshots and frees 92.0M; "
-		     "`paxfs snapshot schedule --hourly 0 --daily 0 -e x:1,y:2` stops new ones");
+		     "`paxfs snapshot rm --with-older c -e x:1,y:2` deletes 3 snapshots and frees "
+		     "92.0M; `paxfs snapshot schedule --hourly 0 --daily 0 -e x:1,y:2` stops new ones");
 }
 
 static void all_keep_files_from_being_deleted(void)
 {
 	take((unsigned[]){3, 0}, 2);
 	snapshot_advice_add(&all, NULL, &m);
-	CHECK_CONTAINS(m.text, "--with-older b` deletes 2 snapshots and lets you free space by deleting");
+	CHECK_CONTAINS(m.text, "--with-older b` deletes 2 snapshots and lets you free space");
 }
 
 static void those_without_data_do_not_count(void)

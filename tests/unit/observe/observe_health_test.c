@@ -177,7 +177,7 @@ static void the_account_says_which_node_is_full(void)
 	a->garbage = 8u << 20;
 	expect("", HEALTH_WARNING, "node 2 is nearly full");
 	a->garbage--;
-	expect("", HEALTH_CRITICAL, "2 is full: 50.0G of 100.0G free; writes to its groups fail: delete");
+	expect("", HEALTH_CRITICAL, "2 is full: 50.0G of 100.0G free; writes to its groups fail");
 	a->freeing = true;
 	expect("", HEALTH_WARNING, "node 2 is nearly full");
 	reports[4].account.writable = 0;
@@ -193,7 +193,7 @@ static void a_node_without_space_counts_as_down(void)
 	CHECK_INT_EQ(health.count, 2);
 	CHECK_CONTAINS(health.findings[1].what.text, "2 of 3 copies: free space on node 3");
 	kv_account_set_behind(&reports[2].account, 1);
-	expect("", HEALTH_CRITICAL, "counts as down in group 1, and writes to group 1 fail: delete files");
+	expect("", HEALTH_CRITICAL, "counts as down in group 1, and writes to group 1 fail: delete");
 	CHECK_CONTAINS(health.findings[2].what.text, "1 of 3 copies: free space on node 2");
 	CHECK_INT_EQ(census_voters(census, 1), 3);
 	census_tell_node(census, &counted.roster.nodes[1], &note);

@@ -82,6 +82,16 @@ void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners)
 	p->has_learners = for_learners;
 }
 
+void paxos_stand_back(struct paxos *p, uint64_t until_ns)
+{
+	p->stand_back_ns = u64_max(p->stand_back_ns, until_ns);
+}
+
+uint64_t paxos_backlog_bytes(const struct paxos *p)
+{
+	return p->window.backlog_bytes;
+}
+
 /* ---- helpers ---- */
 
 struct paxos_peer *paxos__peer(struct paxos *p, uint32_t node)

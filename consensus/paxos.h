@@ -255,6 +255,11 @@ void paxos_free(struct paxos *p);				   /* takes NULL */
 void paxos_set_boot(struct paxos *p, uint64_t boot);
 /* Replaces cfg.retain_bytes. @for_learners: keep so much even if no member needs it. */
 void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners);
+/* It stands for no election before @until_ns, once it hears of its leader again. */
+void paxos_stand_back(struct paxos *p, uint64_t until_ns);
+/* Bytes of the entries that @node has not received from this leader; rather too many. */
+uint64_t paxos_lag_bytes(const struct paxos *p, uint32_t node);
+uint64_t paxos_backlog_bytes(const struct paxos *p); /* of entries that are not applied yet */
 
 /* Replay, in any order, before paxos_start. Entries are referenced. */
 void paxos_restore_promise(struct paxos *p, paxos_ballot ballot);

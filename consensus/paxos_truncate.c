@@ -58,6 +58,30 @@ static uint64_t retained_from(struct paxos *p)
 	return p->window.last + 1;
 }
 
+/* Bytes from the last mark at or before @slot on; of all the log, if there is none. */
+static uint64_t bytes_from(const struct paxos *p, uint64_t slot)
+{
+	uint64_t before = p->log_bytes;
+
+	for (uint32_t i = 0; i < p->mark_count; i++) {
+		const struct paxos_mark *k = &p->marks[(p->mark_head + i) % PAXOS_MARKS_MAX];
+
+		if (i > 0 && k->slot > slot)
+			break;
+		before = k->bytes;
+	}
+	CHECK(before <= p->log_bytes);
+	return p->log_bytes - before;
+}
+
+uint64_t paxos_lag_bytes(const struct paxos *p, uint32_t node)
+{
+	PAXOS_FOR_EACH_PEER_CONST(p, q)
+		if (q->node == node && q->want <= p->window.last)
+			return bytes_from(p, q->want);
+	return 0;
+}
+
 /* The first slot that some other member may still ask for. Only a leader knows; the others keep
  * what they may, in case they lead one day. What a follower has accepted it may still have to
  * learn: it does not know that it is chosen, and if it leads next, only this replica can say. */

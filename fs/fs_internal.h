@@ -157,6 +157,7 @@ struct fs {
 		bool asking;
 		bool refused; /* a write has found no space since then */
 		uint64_t refused_ns; /* when a write found no space; 0: never */
+		uint64_t written; /* bytes that this mount has sent since `last` was asked for */
 		int err; /* of the last time */
 	} space;
 	struct fs_node *nodes;

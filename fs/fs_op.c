@@ -61,6 +61,8 @@ int fs__op_exec(struct fs_op *op)
 		return ERR_SESSION;
 	fs->stats.requests++;
 	err = txn_exec(fs->b.executor, &op->m, &op->r);
+	for (uint32_t i = 0; i < op->m.mut_count; i++)
+		fs->space.written += op->m.muts[i].key.len + op->m.muts[i].value.len;
 	if (err == ERR_SESSION && fs->epoch != epoch && !op->session)
 		err = ERR_ABORTED; /* nothing was done: built anew, under the present session */
 	if (err == ERR_CONDITION)

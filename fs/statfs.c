@@ -1,11 +1,15 @@
 /* statfs(2): what room there is, as the store says, and inode numbers. */
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "fs/fs_internal.h"
 #include "kv/layout.h"
 
 #define STATFS_BLOCK 4096u
 #define STATFS_BYTES (1ull << 50) /* of a store that does not say what it can hold */
 #define STATFS_OLD   (3 * NS_PER_S)
+#define STATFS_BRIEF (100 * NS_PER_MS) /* the same, while figures change or little is left */
+#define OTHERS_MAX   (1ull << 30)      /* bytes that other mounts may have written since the figures */
+#define OTHERS_NS    4u		       /* in which they may write one */
 #define STATFS_WAIT  (2 * NS_PER_S) /* for newer figures */
 #define STATFS_STEP  (2 * NS_PER_MS)
 
@@ -50,6 +54,7 @@ static int ask(struct fs *fs, struct fs_statfs *out)
 
 static void ask_task(struct fs *fs, struct fs_task *t)
 {
+	uint64_t written = fs->space.written;
 	struct fs_statfs s;
 
 	t->sleeping = true; /* closing does not wait for it */
@@ -59,6 +64,7 @@ static void ask_task(struct fs *fs, struct fs_task *t)
 		uint64_t now = env_mono_ns(fs->b.env);
 
 		fs->space.last = s;
+		fs->space.written -= written;
 		fs->space.at_ns = now ? now : 1;
 	}
 	fs->space.asking = false;
@@ -77,18 +83,21 @@ void fs_statfs_ask(struct fs *fs)
 static bool too_old(const struct fs *fs)
 {
 	return !fs->space.at_ns || fs->space.refused ||
-	       env_mono_ns(fs->b.env) - fs->space.at_ns > STATFS_OLD;
+	       env_mono_ns(fs->b.env) - fs->space.at_ns > (fs->space.written ? STATFS_BRIEF : STATFS_OLD);
 }
 
 bool fs__space_is_short(struct fs *fs, uint64_t bytes)
 {
-	uint64_t now = env_mono_ns(fs->b.env);
+	uint64_t now = env_mono_ns(fs->b.env), free = fs->space.last.blocks_free * STATFS_BLOCK;
+	uint64_t gone = fs->space.written + u64_min((now - fs->space.at_ns) / OTHERS_NS, OTHERS_MAX);
+	uint64_t age = now - fs->space.since_ns;
 
-	if (fs->b.space && (!fs->space.since_ns || now - fs->space.since_ns > STATFS_OLD))
+	if (fs->b.space && (!fs->space.since_ns || age > STATFS_OLD ||
+			    (age > STATFS_BRIEF && free < 2 * (bytes + gone))))
 		fs_statfs_ask(fs);
 	if (fs->space.refused_ns && now < fs->space.refused_ns + STATFS_OLD)
 		return true;
-	return fs->space.at_ns && fs->space.last.blocks_free < bytes / STATFS_BLOCK;
+	return fs->space.at_ns && free < bytes + gone;
 }
 
 /* While a majority is down, df tells what was so before: it is what one looks at then. Who asks again

@@ -18,12 +18,10 @@ void kv_account_encode(struct buf *out, const struct kv_account *a)
 	enc_u64(out, a->leaders);
 	enc_u64(out, a->writable);
 	enc_u64(out, a->spare);
+	enc_u64(out, a->intake);
 	enc_u64(out, a->garbage);
 	enc_bytes(out, slice_of(a->behind, len));
 }
-
-/* Sums of a few figures must not wrap. */
-#define BYTES_MAX (UINT64_MAX / 8)
 
 void kv_account_decode(struct dec *d, struct kv_account *out)
 {
@@ -35,9 +33,10 @@ void kv_account_decode(struct dec *d, struct kv_account *out)
 	a.disk = dec_u64(d);
 	a.sharers = (uint32_t)dec_u64_max(d, NODES_MAX);
 	a.leaders = (uint32_t)dec_u64_max(d, NODES_MAX);
-	a.writable = dec_u64_max(d, BYTES_MAX);
-	a.spare = dec_u64_max(d, BYTES_MAX);
-	a.garbage = dec_u64_max(d, BYTES_MAX);
+	a.writable = dec_u64_max(d, KV_ACCOUNT_BYTES_MAX);
+	a.spare = dec_u64_max(d, KV_ACCOUNT_BYTES_MAX);
+	a.intake = dec_u64_max(d, KV_ACCOUNT_BYTES_MAX);
+	a.garbage = dec_u64_max(d, KV_ACCOUNT_BYTES_MAX);
 	behind = dec_bytes(d, sizeof(a.behind));
 	if (a.sharers == 0)
 		dec_fail(d);

@@ -5,15 +5,18 @@
 #include "base/codec.h"
 #include "base/limits.h"
 
+#define KV_ACCOUNT_BYTES_MAX (UINT64_MAX / 8) /* sums of a few figures do not wrap */
+
 struct kv_account {
 	bool known;	   /* false: a released program, or a disk of unknown size. The rest is zero */
 	bool exhausted;	   /* it cannot keep what it has promised, and counts as down in all groups */
 	bool freeing;	   /* deleted data is being freed: `writable` is about to grow */
 	uint64_t disk;	   /* the same for the nodes that share a file system */
 	uint32_t sharers;  /* those nodes, with this one. Each counts only its part of the free space */
-	uint32_t leaders;  /* nodes that lead its groups. Each may spend a part of `writable` */
+	uint32_t leaders;  /* nodes that admit writes for it. Each may spend a part of each figure */
 	uint64_t writable; /* bytes of new data that it can take */
-	uint64_t spare;	   /* bytes that it can take in all: for decided commits, and for deletes */
+	uint64_t spare;	   /* bytes that it can write a second time: decided commits, and history */
+	uint64_t intake;   /* bytes that its log takes before it must be cut */
 	uint64_t garbage;  /* bytes of deleted data that it frees by itself when it needs them */
 	uint8_t behind[GROUPS_MAX / 8]; /* a bit for each group that it lacks the space to catch up in */
 };

@@ -102,8 +102,8 @@ const struct kv_layout *kv_client_layout(struct kv_client *c);
  * a slice of the layout; empty: to the end of the key space. */
 void kv_client_range(struct kv_client *c, struct slice from, struct slice *end);
 
-/* What the disks under the nodes' data hold, a disk that several nodes use once, divided by the number
- * of replicas: what a user could store if the cluster were empty, and can store yet. Asks every node;
+/* The size of the store's disks, as far as its data can use them, and what a user can store yet. The
+ * member that is full first bounds both. Asks every node;
  * those that do not answer within a second are left out. ERR_UNREACHABLE when none does,
  * ERR_INTERRUPTED. */
 struct kv_space {

@@ -29,9 +29,9 @@ static struct wal *wal_new(const struct wal_config *cfg)
 	w->device = cfg->device;
 	w->segment_size = cfg->segment_size > 0 ? cfg->segment_size : WAL_SEGMENT_SIZE_DEFAULT;
 	w->size_max = cfg->size_max;
+	w->size_limit = UINT64_MAX;
 	w->inline_io = cfg->inline_io;
 	w->on_synced = cfg->on_synced;
-	w->spared = cfg->spared;
 	w->ctx = cfg->ctx;
 	w->number_next = w->number_first = 1;
 	wal_index_init(&w->index, wal__space_count, w);
@@ -79,16 +79,20 @@ static int threads_start(struct wal *w, struct msg *m)
 }
 
 /* The first append needs a segment: made here, so that a full or bad disk is told to the caller. */
-static int first_segment(struct wal *w, struct msg *m)
+static int first_segment(struct wal *w, const struct wal_config *cfg, struct msg *m)
 {
 	struct wal_segment *s;
+	int err;
 
 	wal__lock(w);
 	s = wal__space_pick(w, true);
 	w->spare = s;
 	w->run = s->generation;
 	wal__unlock(w);
-	return wal__prepare(w, s, m);
+	do
+		err = wal__prepare(w, s, m);
+	while (err == ERR_NOSPACE && cfg->no_space != NULL && cfg->no_space(w->ctx, w->segment_size));
+	return err;
 }
 
 int wal_open(const struct wal_config *cfg, wal_replay_fn *replay, void *replay_ctx,
@@ -101,7 +105,7 @@ int wal_open(const struct wal_config *cfg, wal_replay_fn *replay, void *replay_c
 		err = wal__recover(w, replay, replay_ctx, m);
 	w->unit_max = w->segment_size / UNITS_PER_SEGMENT;
 	if (err == 0)
-		err = first_segment(w, m);
+		err = first_segment(w, cfg, m);
 	if (err == 0)
 		err = threads_start(w, m);
 	if (err != 0) {

@@ -22,6 +22,8 @@
 #include "base/metric.h"
 #include "base/msg.h"
 
+#define WAL_SEGMENT_SIZE_DEFAULT (16u * 1024u * 1024u)
+
 enum wal_type {
 	WAL_PROMISE = 1, /* ballot; slot = 0; payload: opaque to the wal */
 	WAL_ENTRY = 2,   /* an accepted entry: ballot, slot, payload */
@@ -49,9 +51,8 @@ struct wal_config {
 	/* Called on the WRITER thread after batch @batch is on disk: only wake the owner there
 	 * (loop_async_send), which then calls wal_synced(). With inline_io: on the caller. */
 	void (*on_synced)(void *ctx);
-	/* Bytes of the device's free space that the log leaves to others, beside what it leaves anyway.
-	 * Any thread; NULL: none. */
-	uint64_t (*spared)(void *ctx);
+	/* wal_open() finds no space for a segment of @bytes. True: it tries again. May be NULL. */
+	bool (*no_space)(void *ctx, uint64_t bytes);
 	void *ctx;
 };
 
@@ -93,8 +94,15 @@ int wal_read(struct wal *w, uint32_t group, uint64_t slot, uint64_t *ballot, str
  * records are rewritten, and synced before their segment is recycled. */
 void wal_truncate(struct wal *w, uint32_t group, uint64_t slot);
 
-/* Room for @bytes of payload beside what is reserved for decisions and truncation; the answer for
- * commands that add data is ERR_NOSPACE when false. Looks at the device's free space too. */
+/* Replaces cfg.size_max. wal_can_take() lets the log grow further, up to @size_limit, which is
+ * unlimited at first. The log never shrinks. */
+void wal_set_budget(struct wal *w, uint64_t size_max, uint64_t size_limit);
+uint64_t wal_size(const struct wal *w); /* bytes of its files */
+uint32_t wal_segment_size(const struct wal *w);
+
+/* Bytes of payload that fit beside what is reserved for decisions and truncation. Commands that add
+ * data wait for that room. Looks at the device's free space too. */
+uint64_t wal_room(struct wal *w);
 bool wal_has_room(struct wal *w, uint64_t bytes);
 
 /* Could @bytes of payload be appended, reserve included? For what this node has no say in: entries

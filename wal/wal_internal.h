@@ -16,7 +16,6 @@
 #include "wal/wal_format.h"
 #include "wal/wal_index.h"
 
-#define WAL_SEGMENT_SIZE_DEFAULT (16u * 1024u * 1024u)
 #define WAL_SEGMENT_SIZE_MIN	 (20u * 1024u)
 #define WAL_SEGMENT_SIZE_LIMIT	 (1u << 30)
 #define WAL_FILES_MAX		 65536u
@@ -89,10 +88,9 @@ struct wal {
 	struct wal_device *device;
 	uint32_t segment_size;
 	uint32_t unit_max; /* bytes; a unit with one record may be longer */
-	uint64_t size_max;
+	uint64_t size_max, size_limit; /* the owner's; see wal_set_budget */
 	bool inline_io;
 	void (*on_synced)(void *ctx);
-	uint64_t (*spared)(void *ctx);
 	void *ctx;
 
 	/* owner */

@@ -9,11 +9,6 @@
 
 #define FREE_BYTES_AGE_NS 100000000u /* the device is asked for its free space this often */
 #define TRY_AGAIN_NS	  1000000000u /* after a segment could not be made */
-/* The log does not grow into the last segments' worth of the device's space. What draws on the
- * reserve may, and still the log has room again once it is truncated: below the low mark only does
- * nobody write data here any more, for the sake of everything else on the device. */
-#define FREE_SEGMENTS_LEFT 8u
-#define FREE_SEGMENTS_LOW  4u
 #define SEGMENTS_SHORT	   4u /* fewer free ones, or ones that may be made, than this are few */
 #define TAKE_MARGIN	   4u /* this part of a segment is kept for promises and marks */
 
@@ -101,25 +96,45 @@ static struct wal_segment *file_next(struct wal *w)
 static uint64_t device_free(struct wal *w)
 {
 	uint64_t now = wal__now_ns();
-	uint64_t spared = w->spared != NULL ? w->spared(w->ctx) : 0;
 
 	if (w->inline_io || w->free_bytes_at_ns == 0 || now - w->free_bytes_at_ns > FREE_BYTES_AGE_NS) {
 		w->free_bytes = w->device->ops->free_bytes(w->device);
 		w->free_bytes_at_ns = now;
 	}
-	return w->free_bytes > spared ? w->free_bytes - spared : 0;
+	return w->free_bytes;
 }
 
-/* Segments that could be created. */
+/* Segments that could be created before the log has @size bytes. One segment's worth of the device stays
+ * free, because its figure may be old. */
+static uint64_t growth_to(struct wal *w, uint64_t size)
+{
+	uint64_t total = wal_size(w);
+	uint64_t device = device_free(w);
+	uint64_t allowed = size > total ? size - total : 0;
+
+	device = device > w->segment_size ? device - w->segment_size : 0;
+	return (device < allowed ? device : allowed) / w->segment_size;
+}
+
 static uint64_t growth(struct wal *w)
 {
-	uint64_t total = (uint64_t)w->segment_count * w->segment_size;
-	uint64_t left = (uint64_t)FREE_SEGMENTS_LEFT * w->segment_size;
-	uint64_t device = device_free(w);
-	uint64_t allowed = w->size_max > total ? w->size_max - total : 0;
+	return growth_to(w, w->size_max);
+}
 
-	device = device > left ? device - left : 0;
-	return (device < allowed ? device : allowed) / w->segment_size;
+void wal_set_budget(struct wal *w, uint64_t size_max, uint64_t size_limit)
+{
+	w->size_max = size_max;
+	w->size_limit = size_limit;
+}
+
+uint64_t wal_size(const struct wal *w)
+{
+	return (uint64_t)w->segment_count * w->segment_size;
+}
+
+uint32_t wal_segment_size(const struct wal *w)
+{
+	return w->segment_size;
 }
 
 struct wal_segment *wal__space_pick(struct wal *w, bool beyond_limits)
@@ -186,7 +201,7 @@ void wal__space_tend(struct wal *w)
 		if (w->spare != NULL)
 			wal__job_add(w, w->spare);
 	} else if (w->spare != NULL && w->spare->failed && may_prepare(w) && may_try_again(w) &&
-		   device_free(w) > (uint64_t)(1 + FREE_SEGMENTS_LEFT) * w->segment_size) {
+		   device_free(w) > 2 * (uint64_t)w->segment_size) {
 		w->spare->failed = false;
 		wal__job_add(w, w->spare);
 	}
@@ -280,31 +295,41 @@ static bool refused(struct wal *w)
 	return false;
 }
 
-bool wal_has_room(struct wal *w, uint64_t bytes)
+/* Beside the reserve; more than @enough does not matter. */
+static uint64_t room_up_to(struct wal *w, uint64_t enough)
 {
-	uint64_t want = bytes + moving(w) + w->segment_size; /* the reserve */
-	uint64_t room;
+	uint64_t reserve = moving(w) + w->segment_size, room;
 
-	if (device_free(w) < (uint64_t)FREE_SEGMENTS_LOW * w->segment_size)
-		return false;
 	wal__lock(w);
 	room = is_blocked(w) ? 0 : growth(w) * (wal__limit(w) - WAL_DATA_START);
-	if (room < want)
-		room += present_room(w, want - room, true);
+	if (room < enough + reserve)
+		room += present_room(w, enough + reserve - room, true);
 	wal__unlock(w);
-	return want <= room || refused(w);
+	return room > reserve ? room - reserve : 0;
 }
 
-/* A spare that is still being created may fail to be: it does not count. Nor does the limit of the log's
- * size: the leader keeps to its own. */
+uint64_t wal_room(struct wal *w)
+{
+	uint64_t room = room_up_to(w, wal_size(w) + w->size_max);
+
+	if (room < w->segment_size)
+		(void)refused(w);
+	return room;
+}
+
+bool wal_has_room(struct wal *w, uint64_t bytes)
+{
+	return room_up_to(w, bytes + 1) > bytes || refused(w);
+}
+
+/* A spare that is still being created may fail to be: it does not count. */
 bool wal__space_takes(struct wal *w, uint64_t bytes)
 {
 	uint64_t want = bytes + w->segment_size / TAKE_MARGIN;
-	uint64_t left = (uint64_t)FREE_SEGMENTS_LEFT * w->segment_size;
 	bool takes;
 
 	wal__lock(w);
-	takes = (!is_blocked(w) && device_free(w) >= left + 2 * want) ||
+	takes = (!is_blocked(w) && growth_to(w, w->size_limit) * w->segment_size >= 2 * want) ||
 		present_room(w, want, false) >= want;
 	wal__unlock(w);
 	return takes;

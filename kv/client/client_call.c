@@ -75,7 +75,7 @@ struct attempt {
 	uint64_t refused_ns;
 	bool *unknown;
 	struct slice leased; /* as in struct kv_call */
-	bool sent_leased, late;
+	bool sent_leased, late, paused;
 	struct trace_span span;
 };
 
@@ -194,6 +194,8 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 		break;
 	case ERR_ACCESS:
 		return after_refusal(a, ++a->refusals >= REFUSED_TRIES);
+	case ERR_NOSPACE:
+		return kv__space_pause(a->c, &a->paused, a->deadline_ns);
 	case ERR_UNSUPPORTED:
 		if (!a->sent_leased)
 			return e->err;

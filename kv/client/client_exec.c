@@ -229,6 +229,14 @@ static int try_once(struct kv_write *w, struct txn_result *r)
 	return err;
 }
 
+static bool deletes(const struct txn_mini *m)
+{
+	for (uint32_t i = 0; i < m->mut_count; i++)
+		if (m->muts[i].kind == TXN_DELETE || m->muts[i].kind == TXN_DELETE_RANGE)
+			return true;
+	return false;
+}
+
 static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		uint64_t deadline_ns, struct txn_result *r)
 {
@@ -238,6 +246,7 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 			     .client = client,
 			     .age = env_wall_ns(c->cfg.env),
 			     .deadline_ns = deadline_ns};
+	bool paused = false;
 	int err;
 
 	w.parts = mem_must_alloc(sizeof(*w.parts) * TXN_GROUPS_MAX);
@@ -252,11 +261,13 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		else if (kv__worth_another_try(r->status) ||
 			 (r->status == ERR_NOT_LEADER && m->mut_count == 0)) /* it waited there */
 			err = kv__pause(c, &backoff, deadline_ns);
-		else
+		else if (r->status != ERR_NOSPACE || kv__space_pause(c, &paused, deadline_ns) != 0)
 			break;
 		if (err)
 			break;
 	}
+	if (!err && !r->status && deletes(m))
+		c->full_until_ns = 0;
 	mem_free(w.parts);
 	return err ? err : r->status;
 }

@@ -1,87 +1,147 @@
-/* How much room the cluster has: of the disks that its nodes' data lies on, by what the nodes say. */
+/* How much the store can hold, by the nodes' accounts (kv/node/README.md, "Free space"). */
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
+#include "kv/roster/report.h"
+
+#define DELETE_NS (250 * NS_PER_MS) /* then a delete that was under way shows in the accounts */
+#define FULL_NS	  (1 * NS_PER_S)    /* so long, a refusal needs no second opinion */
 
 struct disk {
 	bool known;
-	uint64_t id, total, free;
+	uint64_t total;
+	struct kv_account account; /* of a released program, only `disk` and `writable` are set */
+	uint32_t places;	   /* that its node stores */
 };
 
 struct space_call {
 	struct kv_client *c;
-	struct kv_layout_node *nodes; /* a copy: the layout may change while we wait */
-	struct disk *disks;	      /* one a node */
+	struct kv_layout layout; /* a copy: the client's may change while we wait */
+	struct disk *disks;	 /* one a node */
 };
+
+static int ask(const struct space_call *s, uint32_t i, uint8_t type, const char *word, struct buf *reply)
+{
+	return kv_client_admin(s->c->cfg.transport, s->c->cfg.env, s->layout.nodes[i].address, type,
+			       slice_str(word), SPACE_NS, reply);
+}
 
 static int ask_node(void *ctx, uint32_t i)
 {
 	struct space_call *s = ctx;
-	struct kv_node_status status;
+	struct kv_node_status status = {0};
+	struct kv_report report = {0};
 	struct buf reply = BUF_INIT;
-	int err = kv_client_admin(s->c->cfg.transport, s->c->cfg.env, s->nodes[i].address, KV_STATUS,
-				  slice_str(KV_STATUS_SPACE), SPACE_NS, &reply);
+	int err = ask(s, i, KV_REPORT, KV_REPORT_ACCOUNT, &reply);
 
-	if (!err)
-		err = kv_node_status_decode(buf_slice(&reply), &status);
-	buf_release(&reply);
-	if (err == ERR_INTERRUPTED)
-		return err;
-	if (err)
-		return 0; /* a node that is down: what the others have is told */
-	s->disks[i] = (struct disk){.known = true,
-				    .id = status.disk_id,
-				    .total = status.disk_total,
-				    .free = status.disk_free};
+	if (!err && kv_report_decode(buf_slice(&reply), &report) == 0 && report.account.known) {
+		s->disks[i] = (struct disk){true, report.disk_total, report.account, 0};
+	} else if (!err || err == ERR_UNSUPPORTED) {
+		err = ask(s, i, KV_STATUS, KV_STATUS_SPACE, &reply);
+		if (!err && kv_node_status_decode(buf_slice(&reply), &status) == 0)
+			s->disks[i] = (struct disk){
+				true, status.disk_total,
+				(struct kv_account){.disk = status.disk_id, .writable = status.disk_free}, 0};
+	}
 	kv_node_status_release(&status);
+	kv_report_release(&report);
+	buf_release(&reply);
+	return err == ERR_INTERRUPTED ? err : 0; /* a node that is down bounds nothing */
+}
+
+/* Gives the places of a group to its members that are up. False: for lack of space, they are too few. */
+static bool add_places(struct space_call *s, const struct kv_layout_group *g, uint32_t places)
+{
+	uint32_t up = 0, down = 0;
+
+	for (uint32_t i = 0; i < g->member_count; i++) {
+		const struct kv_layout_node *n = kv_layout_node(&s->layout, g->members[i]);
+		struct disk *d = n ? &s->disks[n - s->layout.nodes] : NULL;
+
+		if (d && d->known && kv_account_is_down(&d->account, g->id)) {
+			down++;
+		} else if (d && d->known) {
+			d->places += places;
+			up++;
+		}
+	}
+	return down == 0 || 2 * up > g->member_count;
+}
+
+static uint32_t count_sharers(const struct space_call *s, const struct disk *d, uint32_t end)
+{
+	uint32_t count = 0;
+
+	for (const struct disk *x = s->disks; x < s->disks + end; x++)
+		count += x->known && x->account.disk == d->account.disk;
+	return count;
+}
+
+/* Keys spread evenly over the places, so the first member that is full ends the writing. */
+static int add_up(struct space_call *s, struct kv_space *out)
+{
+	const struct kv_layout *l = &s->layout;
+	struct kv_space sum = {.total = UINT64_MAX, .free = UINT64_MAX};
+	uint64_t largest = 0;
+
+	for (const struct kv_layout_shard *x = l->shards; x < l->shards + l->shard_count; x++) {
+		uint32_t to = x + 1 < l->shards + l->shard_count ? kv_layout_place(x + 1) : KV_PLACES;
+
+		if (!add_places(s, kv_layout_group(l, x->group),
+				(uint32_t)(u64_min(to, KV_PLACES) - u64_min(kv_layout_place(x), KV_PLACES))))
+			sum.free = 0;
+	}
+	for (uint32_t i = 0; i < l->node_count; i++) {
+		const struct disk *d = &s->disks[i];
+		uint64_t sharers, free;
+
+		if (!d->known)
+			continue;
+		sum.disks += count_sharers(s, d, i) == 0;
+		sharers = u64_max(count_sharers(s, d, l->node_count), u64_max(d->account.sharers, 1));
+		free = d->account.known ? kv_account_free(&d->account) : d->account.writable / sharers;
+		largest = u64_max(largest, d->total / sharers);
+		if (d->places == 0)
+			continue;
+		sum.total = u64_min(sum.total, d->total / sharers / d->places * KV_PLACES);
+		sum.free = u64_min(sum.free, free / d->places * KV_PLACES);
+	}
+	if (sum.disks == 0)
+		return ERR_UNREACHABLE;
+	if (sum.total == UINT64_MAX) /* no node that stores data is up */
+		sum = (struct kv_space){.total = largest, .disks = sum.disks};
+	sum.free = u64_min(sum.free, sum.total);
+	*out = sum;
 	return 0;
-}
-
-/* Nodes on one disk share it. */
-static bool counted(const struct disk *disks, uint32_t i)
-{
-	for (uint32_t j = 0; j < i; j++)
-		if (disks[j].known && disks[j].id == disks[i].id)
-			return true;
-	return false;
-}
-
-/* Every byte is stored by all members of a group; data groups have equally many. */
-static uint64_t replicas(const struct kv_layout *l)
-{
-	uint64_t n = 1;
-
-	for (uint32_t i = 0; i < l->group_count; i++)
-		n = l->groups[i].member_count > n ? l->groups[i].member_count : n;
-	return n;
 }
 
 int kv_client_space(struct kv_client *c, struct kv_space *out)
 {
-	uint32_t n = c->layout.node_count;
 	struct space_call s = {.c = c};
-	struct kv_space sum = {0};
-	int err;
+	int err = kv_layout_copy(&s.layout, &c->layout);
 
-	s.nodes = mem_must_alloc(sizeof(*s.nodes) * (n + 1));
-	s.disks = mem_must_alloc(sizeof(*s.disks) * (n + 1));
-	memcpy(s.nodes, c->layout.nodes, sizeof(*s.nodes) * n);
-	err = kv_fan_out(n, ask_node, &s);
-	for (uint32_t i = 0; i < n; i++) {
-		if (!s.disks[i].known || counted(s.disks, i))
-			continue;
-		sum.total += s.disks[i].total;
-		sum.free += s.disks[i].free;
-		sum.disks++;
-	}
-	mem_free(s.nodes);
-	mem_free(s.disks);
 	if (err)
 		return err;
-	if (sum.disks == 0)
-		return ERR_UNREACHABLE;
-	sum.total /= replicas(&c->layout);
-	sum.free /= replicas(&c->layout);
-	*out = sum;
-	return 0;
+	s.disks = mem_must_alloc(sizeof(*s.disks) * (s.layout.node_count + 1));
+	err = kv_fan_out(s.layout.node_count, ask_node, &s);
+	if (!err)
+		err = add_up(&s, out);
+	mem_free(s.disks);
+	kv_layout_release(&s.layout);
+	return err;
+}
+
+/* Leaders let writers wait while their disks free space. But a mount deletes the data of a file only
+ * after the unlink has returned. */
+int kv__space_pause(struct kv_client *c, bool *paused, uint64_t deadline_ns)
+{
+	uint64_t now = env_mono_ns(c->cfg.env);
+
+	if (*paused)
+		c->full_until_ns = now + FULL_NS;
+	if (now < c->full_until_ns || now + 2 * DELETE_NS >= deadline_ns)
+		return ERR_NOSPACE;
+	*paused = true;
+	return fiber_sleep(DELETE_NS);
 }

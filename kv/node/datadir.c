@@ -291,7 +291,9 @@ static int lock(struct datadir *d, struct msg *m)
 	if (fstat(d->lock_fd, &st) != 0 || st.st_nlink == 0)
 		return msg_set(m, ERR_LOCKED, "%s was removed a moment ago: try again", d->path);
 	n = snprintf(text, sizeof(text), "%ld\n", (long)getpid());
-	if (ftruncate(d->lock_fd, 0) != 0 || pwrite(d->lock_fd, text, (size_t)n, 0) != n)
+	/* The pid is only for the message above: a full disk must not stop a start. */
+	if ((pwrite(d->lock_fd, text, (size_t)n, 0) != n || ftruncate(d->lock_fd, n) != 0) &&
+	    err_from_errno(errno) != ERR_NOSPACE)
 		return sys_error(m, "write LOCK in", d->path);
 	return 0;
 }

@@ -154,17 +154,11 @@ static int make_subdir(struct kv_node *n, const char *name, char **path, struct 
 	return 0;
 }
 
-/* What the engine gave up on a full disk is not for the log. Any thread. */
-static uint64_t spared(void *ctx)
-{
-	return engine_reserve_missing(((struct kv_node *)ctx)->engine);
-}
-
 static int open_log(struct kv_node *n, struct msg *m)
 {
 	struct wal_config wc = {.segment_size = n->cfg.segment_bytes,
 				.size_max = n->cfg.log_bytes,
-				.spared = spared,
+				.no_space = kv__space_for_log,
 				.on_synced = on_synced_thread,
 				.ctx = n};
 	char *path;
@@ -332,6 +326,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	TAILQ_INIT(&n->status.waits);
 	kv__apply_init(n);
 	kv__flush_init(n);
+	kv__space_init(n);
 	kv__source_init(n);
 	kv__calls_new(n);
 	n->turn.run = on_turn;
@@ -368,6 +363,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 	}
 	n->online = true;
 	kv__flush_begin(n);
+	kv__space_begin(n);
 	if (n->cfg.id)
 		log_info("node %u listens on %s, data in %s%s", n->cfg.id, n->address, n->dir.path,
 			 n->has_layout ? "" : ", not initialised");

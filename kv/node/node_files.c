@@ -21,7 +21,7 @@ static void run(struct kv_work *w)
 {
 	struct file_job *job = container_of(w, struct file_job, work);
 
-	job->err = datadir_write(&job->node->dir, job->name, buf_slice(&job->bytes), &job->m);
+	job->err = kv__dir_write(job->node, job->name, buf_slice(&job->bytes), &job->m);
 }
 
 static void finish(struct kv_work *w)

@@ -9,7 +9,7 @@
 #include "kv/node/node_internal.h"
 
 #define LOOK_NS (1 * NS_PER_S)	   /* while anything is unflushed */
-#define ROOM_NS (200 * NS_PER_MS) /* between flushes for the sake of a full log */
+#define ROOM_NS (100 * NS_PER_MS) /* between flushes for the sake of a full log or disk */
 
 struct flush_wait {
 	STAILQ_ENTRY(flush_wait) link;
@@ -43,7 +43,7 @@ static void run(struct kv_work *w)
 	}
 	FAILPOINT_IF(job->engine, flush_after);
 	if (job->peers.len)
-		job->err = datadir_write(&job->node->dir, "peers", buf_slice(&job->peers), &job->m);
+		job->err = kv__dir_write(job->node, "peers", buf_slice(&job->peers), &job->m);
 	job->took_ns = env_mono_ns(job->node->env) - begin;
 	if (job->quiet)
 		(void)malloc_trim(0); /* what a burst, or a long log at the start, has left behind */
@@ -154,7 +154,7 @@ static void start(struct kv_node *n, bool engine)
  * that is down makes it keep more; a flush does not change that.) */
 static bool log_is_long(const struct kv_node *n)
 {
-	return n->flush.appended_bytes >= n->cfg.log_bytes / 8;
+	return n->flush.appended_bytes >= n->space.budget / 8;
 }
 
 static bool memory_fills(const struct kv_node *n)
@@ -222,17 +222,16 @@ uint64_t kv__flush_soon(struct kv_node *n)
 	return ticket;
 }
 
-bool kv__flush_make_room(struct kv_node *n)
+void kv__flush_make_room(struct kv_node *n)
 {
 	uint64_t now = env_mono_ns(n->env);
 
 	n->appended = true; /* nothing was, but a submit looks for room */
-	if (n->flush.running || !n->online || now - n->flush.room_ns < ROOM_NS ||
-	    engine_unflushed_bytes(n->engine) == 0)
-		return false;
+	if (n->flush.running || !n->online || now < n->flush.not_before_ns ||
+	    now - n->flush.room_ns < (engine_unflushed_bytes(n->engine) > 0 ? ROOM_NS : LOOK_NS))
+		return;
 	n->flush.room_ns = now;
 	start(n, true);
-	return false;
 }
 
 void kv__flush_peers(struct kv_node *n)

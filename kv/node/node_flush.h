@@ -30,8 +30,8 @@ void kv__flush_note_entry(struct kv_node *n); /* an entry was applied */
 void kv__flush_note_append(struct kv_node *n, size_t bytes);
 void kv__flush_request(struct kv_node *n, const struct kv_caller *c); /* c may be NULL */
 uint64_t kv__flush_soon(struct kv_node *n); /* a ticket, which flush.done reaches */
-/* The log lacks room: a flush lets it be cut. False: not yet. */
-bool kv__flush_make_room(struct kv_node *n);
+/* The log or the disk lacks space: a flush lets the log be cut, and deletes take effect. */
+void kv__flush_make_room(struct kv_node *n);
 void kv__flush_peers(struct kv_node *n); /* writes the file `peers` soon */
 void kv__flush_free(struct kv_node *n);
 

@@ -195,11 +195,11 @@ static void answer_identity(struct kv_node *n, const struct kv_caller *c)
 	buf_release(&b);
 }
 
-static void answer_report(struct kv_node *n, const struct kv_caller *c)
+static void answer_report(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct buf b = BUF_INIT;
 
-	kv__report_encode(n, &b);
+	kv__report_encode(n, slice_eq(body, slice_str(KV_REPORT_ACCOUNT)), &b);
 	kv__answer(n, c, 0, 0, buf_slice(&b));
 	buf_release(&b);
 }
@@ -297,7 +297,7 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 		kv__source_request(n, c, body);
 		break;
 	case KV_REPORT:
-		answer_report(n, c);
+		answer_report(n, c, body);
 		break;
 	case KV_PAPERS:
 		kv__answer_papers(n, c);

@@ -6,6 +6,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 
 #define CACHE_BYTES_ALL (16u * 1024u * 1024u) /* entries kept in memory, over all groups */
@@ -40,12 +41,12 @@ static bool has_learners(const struct kv_node *n, uint32_t group)
 /* A group's part never shrinks while it moves: its learner and its writers have counted on it. */
 static void share_among_movers(struct kv_node *n, uint32_t moving)
 {
-	uint64_t left = n->cfg.log_bytes / 8 * LEARNER_EIGHTHS, fair = left / (moving > 2 ? moving : 2);
+	uint64_t left = n->space.budget / 8 * LEARNER_EIGHTHS, fair = left / (moving > 2 ? moving : 2);
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		if (!has_learners(n, i))
 			n->list[i]->move_bytes = 0;
-		left -= n->list[i]->move_bytes;
+		left -= u64_min(left, n->list[i]->move_bytes);
 	}
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		uint64_t *bytes = &n->list[i]->move_bytes;
@@ -72,7 +73,7 @@ void kv__groups_share(struct kv_node *n)
 					      .for_learners = has_learners(n, i)};
 
 		if (!s.retain_bytes)
-			s.retain_bytes = n->cfg.log_bytes / (moving ? 8 : RETAINED_SHARE) / held;
+			s.retain_bytes = n->space.budget / (moving ? 8 : RETAINED_SHARE) / held;
 		s.retain_bytes += n->list[i]->move_bytes;
 		if (n->groups[i] && n->cfg.leases)
 			s.grants_max = n->cfg.grants_max / held;

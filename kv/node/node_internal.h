@@ -18,6 +18,7 @@
 #include "kv/node/node_rescue.h"
 #include "kv/node/node_scrub.h"
 #include "kv/node/node_sessions.h"
+#include "kv/node/node_space.h"
 #include "kv/node/node_status.h"
 #include "kv/node/node_transfer.h"
 #include "kv/replica/replica.h"
@@ -74,6 +75,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	struct group_membership membership;
 	struct group_scrub scrub;
 	struct group_repair repair;
+	struct group_space space;
 	struct {
 		struct node_chore chore;
 		struct kv_mover run;
@@ -120,6 +122,7 @@ struct kv_node {
 
 	struct node_apply apply;
 	struct node_flush flush;
+	struct node_space space;
 	struct node_transfer transfer;
 	struct node_load load;
 	struct node_membership membership;

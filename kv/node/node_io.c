@@ -14,6 +14,7 @@ static uint64_t io_log_append(void *ctx, const struct wal_record *r)
 	struct kv_node *n = ctx;
 
 	n->appended = true;
+	n->space.balance -= (int64_t)(r->payload.len + r->tail.len);
 	kv__flush_note_append(n, r->payload.len + r->tail.len);
 	return wal_append(n->wal, r);
 }
@@ -25,21 +26,14 @@ static bool io_log_busy(void *ctx)
 	return wal_busy(n->wal);
 }
 
-static bool io_log_has_room(void *ctx, uint64_t bytes)
-{
-	struct kv_node *n = ctx;
-
-	if (wal_has_room(n->wal, bytes) || kv__flush_make_room(n))
-		return true;
-	n->counts.no_room++;
-	return false;
-}
-
 static bool io_log_can_take(void *ctx, uint64_t bytes)
 {
 	struct kv_node *n = ctx;
 
-	return wal_can_take(n->wal, bytes) || kv__flush_make_room(n);
+	if (wal_can_take(n->wal, bytes))
+		return true;
+	kv__flush_make_room(n);
+	return false;
 }
 
 static int io_log_read(void *ctx, uint32_t group, uint64_t slot, uint64_t *ballot,
@@ -276,8 +270,8 @@ static void io_snapshot(void *ctx, struct kv_replica *r, uint32_t from)
 const struct kv_replica_io kv__node_io = {
 	.log_append = io_log_append,
 	.log_busy = io_log_busy,
-	.log_has_room = io_log_has_room,
 	.log_can_take = io_log_can_take,
+	.admit = kv__admit,
 	.log_read = io_log_read,
 	.log_truncate = io_log_truncate,
 	.send = io_send,

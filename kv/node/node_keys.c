@@ -189,7 +189,7 @@ static void save_owner(struct kv_node *n)
 
 	enc_u64(&b, n->gate.owner);
 	buf_must(&b);
-	if (datadir_write(&n->dir, OWNER, buf_slice(&b), &m) != 0)
+	if (kv__dir_write(n, OWNER, buf_slice(&b), &m) != 0)
 		log_warn("%s", m.text);
 	buf_release(&b);
 }

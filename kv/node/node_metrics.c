@@ -144,16 +144,15 @@ static void put_leases(struct kv_node *n, struct metrics *m)
 
 static void put_storage(struct kv_node *n, struct metrics *m)
 {
-	struct kv_node_status disk = {0};
+	const struct kv_account *account = kv__space_look(n, KV_SPACE_OLD_NS);
 	struct engine_stats engine;
 	struct wal_stats wal;
 
-	kv__node_disk(n->dir.path, &disk);
 	engine_stats_get(n->engine, &engine);
 	wal_stats_get(n->wal, &wal);
-	if (disk.disk_total) {
-		metrics_put(m, METRIC_disk_size_bytes, NULL, NULL, disk.disk_total);
-		metrics_put(m, METRIC_disk_free_bytes, NULL, NULL, disk.disk_free);
+	if (account->known) {
+		metrics_put(m, METRIC_disk_size_bytes, NULL, NULL, n->space.total);
+		metrics_put(m, METRIC_disk_free_bytes, NULL, NULL, n->space.free);
 	}
 	metrics_put(m, METRIC_stored_bytes, "log", NULL, wal.bytes_live);
 	metrics_put(m, METRIC_stored_bytes, "engine", NULL, engine.disk_bytes);

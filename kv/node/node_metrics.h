@@ -39,6 +39,7 @@ void kv__count_reign(struct node_group *g, const struct paxos_status *s);
 /* ---- node_probe.c ---- */
 /* False: the KV_OBSERVE is no probe. */
 bool kv__probe_answer(struct kv_node *n, const struct kv_caller *c, struct slice request);
+void kv__probe_ask(struct node_peer *p); /* unless an answer is due */
 void kv__probe_hear(struct node_peer *p, struct slice answer);
 /* The link to node @id is down, or a probe is overdue. It sends one if the last answer is old. */
 bool kv__probe_fails(struct kv_node *n, uint32_t id);

@@ -184,7 +184,7 @@ static void remember(struct kv_node *n)
 	struct msg m;
 
 	if (!datadir_has(&n->dir, FENCED) &&
-	    datadir_write(&n->dir, FENCED, slice_str(n->fence), &m) != 0)
+	    kv__dir_write(n, FENCED, slice_str(n->fence), &m) != 0)
 		log_warn("%s", m.text);
 }
 

@@ -4,6 +4,7 @@
 #define PAXFS_KV_NODE_PEERS_H
 
 #include "kv/node/node_metrics.h"
+#include "kv/node/node_space.h"
 #include "kv/node/node_wire.h"
 #include "net/net.h"
 
@@ -29,6 +30,9 @@ struct node_peer { /* another node of the roster */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
 	struct kv_acks *acks; /* by index in kv_node.list: what it acknowledged here */
 	struct peer_probe probe;
+	struct space_credit credit; /* of this connection */
+	uint64_t disk;		    /* in its last account */
+	uint64_t asks_ns;	    /* when it last asked for this node's account; or 0 */
 	uint64_t report_ns; /* for a rebuild of this node's engine: when its last report came, */
 	uint8_t stands_in[GROUPS_MAX]; /* and what that said: enum stand_in of node_rebuild.c */
 };

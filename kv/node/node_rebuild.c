@@ -85,7 +85,7 @@ static void restart(struct kv_node *n, bool has_turn)
 
 	for (uint32_t i = 0; i < GROUPS_MAX; i++)
 		copied[i] = was_copied(n, i);
-	if (datadir_write(&n->dir, BROKEN, slice_of(copied, sizeof(copied)), &m) != 0)
+	if (kv__dir_write(n, BROKEN, slice_of(copied, sizeof(copied)), &m) != 0)
 		log_error("%s", m.text);
 	else if (n->cfg.restart)
 		n->cfg.restart(n->cfg.ctx);
@@ -166,14 +166,14 @@ static int copy_groups(struct kv_node *n, struct engine *fresh, struct msg *m)
 
 static int check_space(struct kv_node *n, struct msg *m)
 {
-	struct kv_node_status disk = {0};
+	struct engine_space disk;
 	struct engine_stats old;
 	uint64_t need;
 
 	engine_stats_get(n->engine, &old);
-	kv__node_disk(n->dir.path, &disk);
+	engine_space(n->engine, &disk);
 	need = old.disk_bytes + engine_rocks_reserve(n->cfg.memory_bytes);
-	if (disk.disk_free >= need || disk.disk_total == 0)
+	if (disk.free >= need || disk.total == 0)
 		return 0;
 	return msg_set(m, ERR_NOSPACE, "a second engine needs %llu MiB: free space, and restart",
 		       (unsigned long long)(need >> 20));

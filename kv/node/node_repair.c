@@ -164,15 +164,6 @@ static void ask_next(struct node_group *g, const struct kv_time *t)
 	}
 }
 
-static bool has_space(struct kv_node *n, uint64_t bytes)
-{
-	struct kv_node_status disk = {0};
-
-	kv__node_disk(n->dir.path, &disk);
-	return engine_reserve_missing(n->engine) == 0 &&
-	       (disk.disk_total == 0 || disk.disk_free >= bytes + bytes / 8);
-}
-
 int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes)
 {
 	struct kv_time t = kv__now(g->node);
@@ -181,7 +172,7 @@ int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes)
 
 	if (err && err != ERR_BUSY)
 		return err;
-	if (!has_space(g->node, bytes))
+	if (!kv__space_fits(g, false, bytes))
 		return ERR_NOSPACE;
 	if (err && slot < g->repair.lag_slot)
 		return ERR_STALE; /* it does not catch up, and must not keep this replica stopped */

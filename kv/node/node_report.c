@@ -117,10 +117,10 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 	}
 }
 
-void kv__report_encode(struct kv_node *n, struct buf *out)
+void kv__report_encode(struct kv_node *n, bool with_account, struct buf *out)
 {
+	const struct kv_account *account = kv__space_look(n, NS_PER_MS);
 	uint64_t now = env_mono_ns(n->env);
-	struct kv_node_status disk = {0};
 	struct kv_report r = {.level = KV_LEVEL,
 			      .mark = n->dir.level,
 			      .node = n->cfg.id,
@@ -134,9 +134,10 @@ void kv__report_encode(struct kv_node *n, struct buf *out)
 			      .group_count = n->group_count};
 
 	memcpy(r.cluster, n->roster.cluster, sizeof(r.cluster));
-	kv__node_disk(n->dir.path, &disk);
-	r.disk_total = disk.disk_total;
-	r.disk_free = disk.disk_free;
+	r.disk_total = n->space.total;
+	r.disk_free = n->space.free;
+	if (with_account)
+		r.account = *account;
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++)
 		fill_group(n->list[i], now, &r.groups[i]);

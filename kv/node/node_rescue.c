@@ -61,7 +61,7 @@ static int store_halt(struct kv_node *n, const struct kv_halt *h)
 	kv_halt_encode(&b, h);
 	buf_must(&b);
 	if (!err)
-		err = datadir_write(&n->dir, HALT, buf_slice(&b), &m);
+		err = kv__dir_write(n, HALT, buf_slice(&b), &m);
 	if (err)
 		log_error("%s", m.text);
 	buf_release(&b);

@@ -203,7 +203,7 @@ int kv__roster_load_meta(struct kv_node *n, struct msg *m)
 
 int kv__roster_write_first(struct kv_node *n, struct slice bytes, struct msg *m)
 {
-	return datadir_write(&n->dir, ROSTER, bytes, m);
+	return kv__dir_write(n, ROSTER, bytes, m);
 }
 
 static void saved(void *ctx, int err)

@@ -134,7 +134,9 @@ static void fill_node(struct kv_node *n, const struct wal_stats *w, struct kv_no
 				       .bytes_in = net.bytes_in,
 				       .bytes_out = net.bytes_out,
 				       .bad_frames = net.bad_frames};
-	kv__node_disk(n->dir.path, out);
+	out->disk_id = kv__space_look(n, NS_PER_MS)->disk;
+	out->disk_total = n->space.total;
+	out->disk_free = n->space.free;
 	snprintf(out->address, sizeof(out->address), "%s", n->address);
 }
 

@@ -19,7 +19,6 @@ struct status_calls { /* that wait for the apply thread */
 };
 
 void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
-void kv__node_disk(const char *dir, struct kv_node_status *out); /* node_disk.c */
 void kv__status_free(struct kv_node *n);
 
 #endif

@@ -17,12 +17,13 @@ static void deliver(struct kv_node *n, uint32_t to, uint8_t type, struct slice b
 
 static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 {
+	const struct node_peer *p = kv__peer(n, from);
 	struct buf b = BUF_INIT;
 
 	kv__roster_offer(n, roster);
 	n->hint[0] = from;
 	n->membership.polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
-	kv__report_encode(n, &b);
+	kv__report_encode(n, !p || p->credit.account.known, &b); /* else it may be a released program */
 	deliver(n, from, KV_NODE_REPORT, buf_slice(&b));
 	buf_release(&b);
 }

@@ -37,7 +37,7 @@ static void write_peers(struct kv_node *n)
 	if (!n->has_layout || !n->online) /* what was not read must not be replaced */
 		return;
 	kv__peers_encode(n, &b);
-	if (buf_ok(&b) && datadir_write(&n->dir, "peers", buf_slice(&b), &m) != 0)
+	if (buf_ok(&b) && kv__dir_write(n, "peers", buf_slice(&b), &m) != 0)
 		log_warn("%s", m.text);
 	buf_release(&b);
 }
@@ -56,6 +56,9 @@ static void close_all(struct kv_node *n)
 	env_timer_cancel(n->env, &n->sessions.look_timer);
 	env_timer_cancel(n->env, &n->gate.catch_up);
 	env_timer_cancel(n->env, &n->repair.timer);
+	env_timer_cancel(n->env, &n->space.timer);
+	if (n->engine)
+		engine_stop_waiting(n->engine);
 	if (n->apply.worker)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply.worker);
@@ -121,6 +124,7 @@ void kv_node_stop(struct kv_node *n, uint64_t hand_over_ns, void (*done)(void *c
 	n->stop_ctx = ctx;
 	n->stop_deadline_ns = t.mono_ns + hand_over_ns;
 	n->stop_timer.fire = on_timer;
+	engine_stop_waiting(n->engine);
 	kv__fetch_cancel_all(n);
 	kv__join_cancel(n);
 	kv__chores_cancel(n);

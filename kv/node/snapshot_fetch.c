@@ -155,20 +155,17 @@ static bool is_learner(const struct node_group *g)
 	return !kv_members_have(&g->node->roster.groups[g->id].members, g->node->cfg.id);
 }
 
-/* A learner leaves room and bandwidth to the groups that serve. A member that lags is needed at once. */
+/* A learner leaves space and bandwidth to the groups that serve. A member that lags is needed at once. */
 static int pace(struct snapshot_fetch *f, size_t bytes)
 {
 	struct kv_node *n = f->group->node;
 	uint64_t now = env_mono_ns(n->env);
 
-	if (f->repair && engine_reserve_missing(n->engine) > 0)
+	if (!kv__space_fits(f->group, is_learner(f->group), 0))
 		return ERR_NOSPACE;
-	if (!is_learner(f->group))
+	f->group->membership.no_room = false;
+	if (!is_learner(f->group) || n->cfg.move_rate == 0)
 		return 0;
-	f->group->membership.no_room =
-		!wal_has_room(n->wal, bytes) || engine_reserve_missing(n->engine) > 0;
-	if (f->group->membership.no_room || n->cfg.move_rate == 0)
-		return f->group->membership.no_room ? ERR_NOSPACE : 0;
 	if (n->transfer.move_ns + PACE_CREDIT_NS < now)
 		n->transfer.move_ns = now - PACE_CREDIT_NS;
 	n->transfer.move_ns += bytes * NS_PER_S / n->cfg.move_rate;
@@ -211,15 +208,27 @@ static int begin_repair(struct snapshot_fetch *f, const struct kv_snapshot_reply
 	return push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
 }
 
+/* The source's reader keeps deleted data on its disk. */
+static void give_up(const struct snapshot_fetch *f, uint64_t transfer, struct buf *reply)
+{
+	struct snapshot_fetch last = {
+		.group = f->group, .from = f->from, .transfer = transfer, .chunk = KV_SNAPSHOT_NO_MORE};
+	struct kv_snapshot_reply unused;
+
+	(void)call_once(&last, reply, &unused);
+}
+
 static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 {
-	struct kv_snapshot_reply r;
+	struct kv_snapshot_reply r = {0};
 	int err = f->repair ? 0 : push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
 
 	while (!err) {
 		err = call(f, reply, &r);
 		if (!err && f->repair && f->transfer == 0)
 			err = begin_repair(f, &r);
+		else if (!err && f->transfer == 0)
+			err = kv__space_fits(f->group, is_learner(f->group), r.bytes_total) ? 0 : ERR_NOSPACE;
 		if (err)
 			break;
 		f->heard_ns = env_mono_ns(f->group->node->env);
@@ -239,6 +248,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		if (!err)
 			err = push_job(f, KV_JOB_INSTALL_CHUNK, r.data);
 	}
+	if (err == ERR_NOSPACE && r.transfer)
+		give_up(f, r.transfer, reply);
 	return err;
 }
 
@@ -251,7 +262,8 @@ static int fetch_once(struct snapshot_fetch *f)
 	err = fetch_chunks(f, &reply);
 	job_err = await_job(f);
 	/* The next source may be far away, and a new beginning removes what is staged. */
-	if ((err || job_err) && f->repair && f->transfer && (!f->canceled || f->gave_way) &&
+	if ((err || job_err) && (f->repair || err == ERR_NOSPACE || job_err == ERR_NOSPACE) &&
+	    f->transfer && (!f->canceled || f->gave_way) &&
 	    push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0}) == 0)
 		(void)await_job(f);
 	buf_release(&reply);
@@ -291,7 +303,8 @@ static void fetch_main(void *arg)
 
 	f->fiber = fiber_self();
 	for (unsigned i = 0; i < (f->repair ? 1 : FETCH_TRIES) && err && !f->canceled; i++)
-		err = fetch_once(f);
+		if ((err = fetch_once(f)) == ERR_NOSPACE)
+			break;
 	if (!f->repair || f->transfer)
 		log_end(f, err);
 	f->group->node->counts.snapshots += !err;
@@ -400,6 +413,13 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 uint64_t kv__fetch_copied(const struct node_group *g)
 {
 	return g->transfer.fetch ? g->transfer.fetch->bytes : 0;
+}
+
+uint64_t kv__fetch_rest(const struct node_group *g)
+{
+	const struct snapshot_fetch *f = g->transfer.fetch;
+
+	return f && f->transfer && f->bytes_total > f->bytes ? f->bytes_total - f->bytes : 0;
 }
 
 void kv__fetch_cancel(struct node_group *g)

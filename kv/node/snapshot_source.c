@@ -258,6 +258,8 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		err = ERR_BUSY;
 	else if (q->chunk != s->chunk_number && q->chunk != s->chunk_number + 1)
 		err = ERR_INVAL;
+	if (err == ERR_INVAL && q->chunk == KV_SNAPSHOT_NO_MORE)
+		source_end(s);
 	if (err)
 		return err;
 	FAILPOINT_IF(q->chunk > 0 && is_learner(s->group, peer), learner_served);

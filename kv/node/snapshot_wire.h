@@ -4,6 +4,8 @@
 
 #include "base/buf.h"
 
+#define KV_SNAPSHOT_NO_MORE UINT64_MAX /* as a chunk: the source ends the transfer, with ERR_INVAL */
+
 struct kv_snapshot_request {
 	uint32_t group;
 	uint64_t transfer; /* 0: open one (chunk must be 0) */

@@ -8,8 +8,6 @@
 #include "base/prefetch.h"
 #include "kv/replica/replica_internal.h"
 
-#define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
-
 void kv__reply(struct kv_replica *r, const struct kv_caller *c, int err, struct slice body)
 {
 	if (c->leased && r->lessor)
@@ -280,17 +278,6 @@ static void warm_up(const struct kv_replica *r)
 	paxos_prefetch(r->paxos);
 }
 
-static bool can_take(struct kv_replica *r, const struct paxos_message *m)
-{
-	uint64_t bytes = 0;
-
-	if (m->count == 0 || (m->type != PAXOS_ACCEPT && m->type != PAXOS_LEARN))
-		return true;
-	for (uint32_t i = 0; i < m->count; i++)
-		bytes += m->entries[i]->len + ENTRY_OVERHEAD;
-	return r->io->log_can_take(r->io_ctx, bytes);
-}
-
 /* Entries that the disk has no room for count as lost on the way; the leader is heard all the same. It
  * sends them again. */
 void kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
@@ -300,7 +287,7 @@ void kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
 	struct paxos_event ev = {.kind = PAXOS_EV_MESSAGE, .message = m};
 
 	warm_up(r);
-	if (votes(r) && !can_take(r, m)) {
+	if (votes(r) && !kv__space_for_message(r, m, t)) {
 		if (m->type == PAXOS_LEARN)
 			return;
 		bare.count = 0;
@@ -413,7 +400,7 @@ static void take_result(struct kv_replica *r, const struct kv_result *res, struc
 
 	switch (res->kind) {
 	case KV_RESULT_PROPOSE:
-		if (!res->space || r->io->log_has_room(r->io_ctx, res->space))
+		if (kv__space_for_own(r, bytes, res->space))
 			kv__enqueue_own(r, bytes, t);
 		break;
 	case KV_RESULT_SEND:
@@ -454,6 +441,7 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 		const struct tsm_stats *s = &job->stats.tsm;
 
 		r->pinned = s->pins > 0;
+		r->prepared_bytes = s->prepared_bytes;
 		r->imported = s->move.state == TSM_MOVE_TAKING ? s->move.bytes : 0;
 	}
 	if (job->waiters)
@@ -585,5 +573,13 @@ struct kv_replica_load kv_replica_load(const struct kv_replica *r)
 					.queued_commands = r->queue_count,
 					.queued_bytes = r->queue_bytes,
 					.imported = r->imported,
+					.unapplied_bytes = paxos_backlog_bytes(r->paxos),
+					.prepared_bytes = r->prepared_bytes,
+					.starved_ns = r->starved_ns,
 					.queued_reads = HASH_COUNT(r->reads)};
+}
+
+uint64_t kv_replica_lag_bytes(const struct kv_replica *r, uint32_t node)
+{
+	return paxos_lag_bytes(r->paxos, node);
 }

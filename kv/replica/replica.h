@@ -51,6 +51,13 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	struct node_call *running; /* until it is answered; may be NULL */
 };
 
+enum kv_need { /* of space */
+	KV_NEED_NEW,	 /* new data, on all members */
+	KV_NEED_AGAIN,	 /* a second copy of stored data, which replaces the first */
+	KV_NEED_HISTORY, /* only a question: may writes keep old versions for a snapshot? */
+	KV_NEED_SENT,	 /* new data that the leader has sent, on this node */
+};
+
 struct kv_replica;
 
 /* None of these may call back into the replica before it has returned to its caller; a driver that
@@ -58,8 +65,9 @@ struct kv_replica;
 struct kv_replica_io {
 	uint64_t (*log_append)(void *ctx, const struct wal_record *r); /* -> batch number */
 	bool (*log_busy)(void *ctx);
-	bool (*log_has_room)(void *ctx, uint64_t bytes); /* beside the reserve */
 	bool (*log_can_take)(void *ctx, uint64_t bytes); /* reserve and all */
+	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
+	int (*admit)(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes);
 	int (*log_read)(void *ctx, uint32_t group, uint64_t slot, uint64_t *ballot,
 			struct buf *payload);
 	void (*log_truncate)(void *ctx, uint32_t group, uint64_t slot);
@@ -218,8 +226,11 @@ struct kv_replica_load {
 	uint64_t reads, writes, watches;		       /* calls that came while it led */
 	uint64_t queued_commands, queued_bytes, queued_reads; /* now */
 	uint64_t imported; /* bytes so far of a shard that moves to this group */
+	uint64_t unapplied_bytes, prepared_bytes; /* that the engine has yet to store */
+	uint64_t starved_ns; /* when it last refused its leader's entries for a full disk; or 0 */
 };
 struct kv_replica_load kv_replica_load(const struct kv_replica *r);
+uint64_t kv_replica_lag_bytes(const struct kv_replica *r, uint32_t node); /* as paxos_lag_bytes */
 
 struct kv_waiter {
 	const struct kv_caller *caller; /* NULL: it is the transaction that follows */

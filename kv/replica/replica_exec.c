@@ -154,8 +154,6 @@ static int cannot_take(struct kv_replica *r, size_t len, bool adds_data)
 		return ERR_BUSY;
 	if (adds_data && r->slowed_bytes && len >= r->slowed_bytes)
 		return ERR_BUSY;
-	if (adds_data && !r->io->log_has_room(r->io_ctx, len))
-		return ERR_NOSPACE;
 	return 0;
 }
 
@@ -199,6 +197,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	    (tsm_command_is_large(command) || tsm_command_is_pin(command) ||
 	     tsm_command_is_move(command)))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY; /* it may not have applied the level yet */
+	if (!err)
+		err = kv__space_for_call(r, command, adds_data);
 	if (!err) {
 		cmd = command_new(COMMAND_CLIENT, command);
 		err = cmd ? join_waiters(r, c, &key, command, t->mono_ns, &queue_it) : ERR_NOMEM;
@@ -269,7 +269,7 @@ static void warn_if_short(struct kv_replica *r, struct buf *data)
 {
 	struct buf command = BUF_INIT;
 
-	if (!r->pinned || r->io->log_has_room(r->io_ctx, 0))
+	if (!r->pinned || r->io->admit(r->io_ctx, r->group, KV_NEED_HISTORY, 0) == 0)
 		return;
 	tsm_command_pin(&command, &(struct tsm_pin_command){.op = TSM_PIN_SHORT});
 	enc_bytes(data, buf_slice(&command));

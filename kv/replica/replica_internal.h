@@ -109,7 +109,7 @@ struct kv_replica {
 	uint64_t hold_until_ns; /* the queue only winds up, and waits for company; else 0 */
 	uint64_t contended_until_ns;
 	bool pinned; /* the group has a part of a snapshot */
-	uint64_t imported; /* see struct kv_replica_load */
+	uint64_t imported, prepared_bytes, starved_ns; /* see struct kv_replica_load */
 	bool no_batching, no_pipelining;
 
 	/* reads */
@@ -198,6 +198,13 @@ void kv__read_fail_one(struct kv_replica *r, uint64_t token, int err);
  * returns. */
 void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part,
 		    const struct kv_time *t);
+
+/* ---- replica_space.c ---- */
+int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data); /* as io->admit */
+/* For a command of the state machine, which stores @bytes. False: it is to be dropped. */
+bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t bytes);
+bool kv__space_for_message(struct kv_replica *r, const struct paxos_message *m,
+			   const struct kv_time *t);
 
 /* ---- replica_keep.c ---- */
 void kv__keep_init(struct kv_keep *k);

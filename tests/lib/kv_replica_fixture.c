@@ -56,12 +56,12 @@ static bool log_busy(void *ctx)
 	return m->busy;
 }
 
-static bool log_has_room(void *ctx, uint64_t bytes)
+static int admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 {
 	const struct krf_member *m = ctx;
 
-	(void)bytes;
-	return !m->full;
+	(void)group, (void)bytes;
+	return (need == KV_NEED_SENT ? m->exhausted : m->full) ? ERR_NOSPACE : 0;
 }
 
 static bool log_can_take(void *ctx, uint64_t bytes)
@@ -174,7 +174,7 @@ static void snapshot(void *ctx, struct kv_replica *r, uint32_t from_node)
 static const struct kv_replica_io io = {
 	.log_append = log_append,
 	.log_busy = log_busy,
-	.log_has_room = log_has_room,
+	.admit = admit,
 	.log_can_take = log_can_take,
 	.log_read = log_read,
 	.log_truncate = log_truncate,

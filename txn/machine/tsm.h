@@ -40,7 +40,7 @@ struct tsm_output {
 	enum tsm_output_kind kind;
 	uint32_t group;
 	uint64_t client, sequence, token;
-	uint64_t space;	    /* PROPOSE: drop it while the disk lacks space for so many bytes of data */
+	uint64_t space;	    /* PROPOSE: bytes of data that it stores; see tsm_prepare_refuse */
 	struct slice bytes; /* borrowed until the next call that may produce outputs */
 };
 
@@ -73,8 +73,16 @@ void tsm_request_encode(const struct tsm_request *q, struct buf *out);
 
 /* Cheap checks before a command from a client is proposed (shape, sizes, kind: clients may send
  * only requests, and CANCELs and locks of their own id). ERR_PROTO, ERR_TOO_BIG. Fills the id, and
- * whether it adds data (to be refused with ERR_NOSPACE when the log is short of room). */
+ * whether it adds data (to be refused with ERR_NOSPACE when a disk is full). */
 int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence, bool *adds_data);
+
+bool tsm_command_adds_data(struct slice command); /* the same of any kind; a small PREPARE does not */
+/* The groups, beside its coordinator, that a request adds data to. Returns how many. */
+uint32_t tsm_request_fills(struct slice command, uint32_t groups[TXN_GROUPS_MAX]);
+/* A proposal that lacks space is dropped, and made again later. But a PREPARE gets the vote @status:
+ * this makes that message of @group, for the leader of *@to. False: @command is no PREPARE. */
+bool tsm_prepare_refuse(struct slice command, uint32_t group, int status, struct buf *out,
+			uint32_t *to);
 
 /* The place of the first key that a request, or the body for tsm_read, names. They check little, and
  * give TXN_PLACES for meta's keys and for all else. */
@@ -316,6 +324,7 @@ void tsm_command_floor(struct buf *out, uint64_t lowest_live);
 struct tsm_stats {
 	uint64_t commands, commits, aborts, conflicts, deadlocks, waits;
 	uint64_t prepared, waiting, locks, replies, reads_waiting;
+	uint64_t prepared_bytes;  /* of those that write: their commits store them a second time */
 	uint64_t oldest_prepared; /* its stamp; 0: none */
 	uint64_t pins;
 	struct tsm_move move;

@@ -448,10 +448,14 @@ static bool adds_data_of(const struct command *c, size_t size)
 	uint32_t flags = 0;
 
 	dec_init(&none, (struct slice){0});
+	if (c->kind == CMD_MOVE)
+		return c->move.op == TSM_MOVE_IMPORT;
 	for (uint32_t i = 0; i < c->part_count; i++)
 		flags |= part_flags(&none, c->parts[i].body);
 	if (c->kind == CMD_PIECE) /* the rest of its commit may be large */
 		return (part_flags(&none, c->body) & PART_ADDS_DATA) != 0;
+	if (c->kind == CMD_PREPARE) /* its coordinator has judged a small one, and knows the rest */
+		return size > SMALL_REQUEST && part_flags(&none, c->body) & PART_ADDS_DATA;
 	if (flags & PART_FREES && size <= SMALL_REQUEST)
 		return false;
 	return (flags & PART_ADDS_DATA) != 0;
@@ -474,9 +478,8 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 		return ERR_PROTO;
 	if (c.kind == CMD_MOVE && (c.move.op > TSM_MOVE_DISCARD || c.move.sequence == 0))
 		return ERR_PROTO;
-	if (c.kind == CMD_MOVE)
-		adds = c.move.op == TSM_MOVE_IMPORT;
-	else if (c.kind == CMD_REQUEST || c.kind == CMD_PIN || tsm_command_is_large(command))
+	if (c.kind == CMD_REQUEST || c.kind == CMD_PIN || c.kind == CMD_MOVE ||
+	    tsm_command_is_large(command))
 		adds = adds_data_of(&c, command.len);
 	else if (c.kind != CMD_CANCEL && c.kind != CMD_CLOSE && c.kind != CMD_FLOOR)
 		return ERR_PROTO;
@@ -484,6 +487,28 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 	*sequence = c.id.sequence;
 	*adds_data = adds;
 	return 0;
+}
+
+bool tsm_command_adds_data(struct slice command)
+{
+	struct command c;
+
+	return txn__command_decode(command, &c) == 0 && adds_data_of(&c, command.len);
+}
+
+uint32_t tsm_request_fills(struct slice command, uint32_t groups[TXN_GROUPS_MAX])
+{
+	uint32_t count = 0;
+	struct command c;
+	struct dec none;
+
+	dec_init(&none, (struct slice){0});
+	if (txn__command_decode(command, &c) != 0)
+		return 0;
+	for (uint32_t i = 1; i < c.part_count; i++)
+		if (part_flags(&none, c.parts[i].body) & PART_ADDS_DATA)
+			groups[count++] = c.parts[i].group;
+	return count;
 }
 
 uint32_t tsm_read_place(struct slice part)

@@ -71,6 +71,8 @@ void txn__prepared(struct tsm *t, struct tx *tx, uint64_t stamp)
 	txn__lock(t, tx);
 	buf_move(&tx->vote, &t->reply);
 	t->prepared_count++;
+	tx->promised = t->part.flags & PART_ADDS_DATA ? tx->body.len : 0;
+	t->stats.prepared_bytes += tx->promised;
 	if (tx->role == TX_PARTICIPANT)
 		TAILQ_INSERT_TAIL(&t->asking, tx, link);
 }
@@ -289,7 +291,28 @@ static void on_prepare_message(struct tsm *t, const struct message *m)
 	c.lock_only = m->lock_only;
 	c.body = m->body;
 	txn__enc_prepare(&b, &c);
-	txn__propose(t, &b);
+	txn__propose_if_space(t, &b, tsm_command_adds_data(buf_slice(&b)) ? 2 * b.len : 0);
+}
+
+/* No log needs a vote against: the coordinator decides by the first vote that it gets. */
+bool tsm_prepare_refuse(struct slice command, uint32_t group, int status, struct buf *out,
+			uint32_t *to)
+{
+	struct buf reply = BUF_INIT;
+	struct command c;
+
+	if (txn__command_decode(command, &c) != 0 || c.kind != CMD_PREPARE)
+		return false;
+	txn__status_reply(&reply, status);
+	buf_must(&reply);
+	txn__enc_message(out, &(struct message){.kind = MSG_VOTE,
+						.from = group,
+						.id = c.id,
+						.body = buf_slice(&reply)});
+	buf_must(out);
+	buf_release(&reply);
+	*to = c.coordinator;
+	return true;
 }
 
 static void on_decision_message(struct tsm *t, const struct message *m)

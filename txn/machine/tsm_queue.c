@@ -39,6 +39,7 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 		line_leave(t, tx);
 	} else if (tx->vote.len) { /* it was prepared */
 		t->prepared_count--;
+		t->stats.prepared_bytes -= tx->promised;
 		if (tx->role == TX_PARTICIPANT)
 			TAILQ_REMOVE(&t->asking, tx, link);
 	}

@@ -1,0 +1,266 @@
+/* Admission: a leader takes a command only if the disks of the group's members have space for it.
+ *
+ * The leader has each member's last account, and counts what it has admitted since. Several leaders do
+ * so at once, so each spends only its part of an account, and asks for the next one in time. */
+#include "base/err.h"
+#include "kv/node/node_internal.h"
+
+#define AMPLE_OLD_NS (1 * NS_PER_S)	  /* as KV_SPACE_OLD_NS, for an account that has much left */
+#define TRUSTED_NS   (2 * KV_SPACE_OLD_NS) /* an older account refuses nothing for good */
+#define SILENT_NS    (1 * NS_PER_S)	  /* then a member that owes its account is not up */
+#define SLOW_NS	     (3 * NS_PER_S)	  /* a member whose log holds writers up longer is left behind */
+#define WAIT_NS	     (8 * NS_PER_S)	  /* for space that is being freed; commands time out at 10 s */
+#define CALM_NS	     (1 * NS_PER_S)	  /* without a refusal; then the next wait is a new one */
+#define COMMAND_PART 512u /* of a segment, for each command: a small patch rewrites a whole block */
+
+enum verdict { TAKES, ABSENT, DOWN, WAITS, FULL, VERDICTS };
+
+struct member {
+	struct space_credit *credit; /* NULL: it is not up */
+	struct node_peer *peer;	     /* NULL: this node */
+};
+
+/* ---- accounts ---- */
+
+void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c)
+{
+	uint64_t queued = 0;
+
+	c->lag = 0;
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		const struct kv_replica *r = n->list[i]->replica;
+
+		if (!kv_replica_serving(r) || !kv_members_have(&n->roster.groups[i].members, id))
+			continue;
+		queued += kv_replica_load(r).queued_bytes;
+		c->lag += kv_replica_lag_bytes(r, id);
+	}
+	c->asked = (struct space_cost){queued + c->lag, queued + c->lag};
+}
+
+void kv__credit_heard(struct kv_node *n, struct space_credit *c, const struct kv_account *a)
+{
+	c->account = *a;
+	c->heard_ns = env_mono_ns(n->env);
+	c->owed = c->asked;
+}
+
+static uint64_t part_of(const struct kv_account *a, uint64_t bytes)
+{
+	return bytes / (a->leaders + 1); /* one more may begin at any time */
+}
+
+static bool wants_account(const struct kv_node *n, const struct space_credit *c, uint64_t now_ns)
+{
+	const struct kv_account *a = &c->account;
+
+	if (now_ns - c->heard_ns >= (kv__space_is_ample(n, a) ? AMPLE_OLD_NS : KV_SPACE_OLD_NS))
+		return true;
+	return a->known && (c->owed.stored > part_of(a, a->writable) / 2 ||
+			    c->owed.logged > part_of(a, a->intake) / 2);
+}
+
+static struct member member_of(struct kv_node *n, uint32_t id)
+{
+	uint64_t now = env_mono_ns(n->env);
+	struct node_peer *p;
+
+	if (id == n->cfg.id) {
+		if (wants_account(n, &n->space.own, now))
+			(void)kv__space_look(n, NS_PER_MS);
+		return (struct member){&n->space.own, NULL};
+	}
+	p = kv__peer(n, id);
+	if (!p || !p->up || (p->probe.sent_ns && now - p->probe.sent_ns >= SILENT_NS))
+		return (struct member){NULL, p};
+	if (!p->credit.untold && wants_account(n, &p->credit, now))
+		kv__probe_ask(p);
+	return (struct member){&p->credit, p};
+}
+
+/* It also counts as down if it could not take the entries that it has missed. */
+static bool is_down(const struct space_credit *c, uint32_t group)
+{
+	return kv_account_is_down(&c->account, group) ||
+	       (c->account.known && c->lag > c->account.spare + c->account.writable &&
+		!c->account.freeing);
+}
+
+static bool is_fit(struct member m, uint32_t group)
+{
+	return m.credit && !is_down(m.credit, group);
+}
+
+uint32_t kv__fit_successor(struct node_group *g)
+{
+	const struct paxos_member_status *best = NULL;
+	struct paxos_status s;
+
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	for (const struct paxos_member_status *x = s.members; x < s.members + s.member_count; x++) {
+		struct member m = member_of(g->node, x->node);
+
+		if (m.peer && is_fit(m, g->id) &&
+		    (m.credit->untold || env_mono_ns(g->node->env) - m.credit->heard_ns < TRUSTED_NS) &&
+		    (!best || x->accepted > best->accepted))
+			best = x;
+	}
+	return best ? best->node : 0;
+}
+
+/* ---- verdicts ---- */
+
+static uint64_t blocked_for(struct space_wait *w, uint64_t now_ns)
+{
+	if (w->since_ns == 0 || now_ns - w->last_ns >= CALM_NS)
+		w->since_ns = now_ns;
+	w->last_ns = now_ns;
+	return now_ns - w->since_ns;
+}
+
+/* The member lacks the space. Is it worth waiting? */
+static enum verdict lacking(struct space_credit *c, uint64_t now_ns)
+{
+	if (now_ns - c->heard_ns >= TRUSTED_NS)
+		return WAITS;
+	if (c->account.freeing)
+		return blocked_for(&c->wait, now_ns) < WAIT_NS ? WAITS : FULL;
+	c->wait.since_ns = 0;
+	return FULL;
+}
+
+static enum verdict judge_new(struct member m, struct space_cost cost, uint64_t now_ns)
+{
+	struct space_credit *c = m.credit;
+	const struct kv_account *a = &c->account;
+
+	if (a->writable < cost.stored)
+		return lacking(c, now_ns);
+	if (c->owed.stored + cost.stored <= a->writable && c->owed.stored <= part_of(a, a->writable) &&
+	    c->owed.logged + cost.logged <= a->intake && c->owed.logged <= part_of(a, a->intake)) {
+		c->wait.since_ns = 0;
+		return TAKES;
+	}
+	if (blocked_for(&c->wait, now_ns) < (m.peer ? SLOW_NS : WAIT_NS))
+		return WAITS;
+	return m.peer ? ABSENT : FULL;
+}
+
+static bool has_spare(const struct space_credit *c)
+{
+	return c->account.spare > 0 && c->owed.stored <= part_of(&c->account, c->account.spare);
+}
+
+static enum verdict judge(struct member m, uint32_t group, enum kv_need need, struct space_cost cost,
+			  uint64_t now_ns)
+{
+	if (!m.credit)
+		return ABSENT;
+	if (!m.credit->account.known)
+		return TAKES;
+	if (need == KV_NEED_AGAIN)
+		return has_spare(m.credit) ? TAKES : is_down(m.credit, group) ? DOWN : WAITS;
+	if (is_down(m.credit, group))
+		return DOWN;
+	if (need == KV_NEED_NEW)
+		return judge_new(m, cost, now_ns);
+	return need == KV_NEED_HISTORY && m.credit->account.writable < cost.stored ? FULL : TAKES;
+}
+
+/* Members that are down leave no majority, or this node is one of them, and hands over. */
+static enum verdict without_majority(struct member *members, uint32_t count, uint32_t group,
+				     bool hands_over, uint64_t now_ns)
+{
+	enum verdict v = FULL;
+
+	for (struct member *m = members; m < members + count; m++) {
+		if (!m->credit || !is_down(m->credit, group))
+			continue;
+		if (hands_over ? !m->peer && blocked_for(&m->credit->wait, now_ns) < WAIT_NS
+			       : lacking(m->credit, now_ns) == WAITS)
+			v = WAITS;
+	}
+	return v;
+}
+
+static void charge(struct space_credit *c, struct space_cost cost)
+{
+	c->owed.stored += cost.stored;
+	c->owed.logged += cost.logged;
+	c->asked.stored += cost.stored;
+	c->asked.logged += cost.logged;
+}
+
+static struct space_cost cost_of(const struct kv_node *n, enum kv_need need, uint64_t bytes)
+{
+	return (struct space_cost){bytes + n->space.segment / COMMAND_PART,
+				   need == KV_NEED_NEW ? bytes : 0};
+}
+
+static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need need, uint64_t bytes)
+{
+	const struct kv_members *ids = &n->roster.groups[group].members;
+	struct space_cost cost = cost_of(n, need, bytes);
+	struct member members[GROUP_REPLICAS_MAX];
+	uint64_t now = env_mono_ns(n->env);
+	uint32_t said[VERDICTS] = {0};
+	bool too_few, hands_over;
+
+	for (uint32_t i = 0; i < ids->count; i++) {
+		members[i] = member_of(n, ids->ids[i]);
+		said[judge(members[i], group, need, cost, now)]++;
+	}
+	too_few = said[DOWN] > 0 && 2 * (ids->count - said[DOWN] - said[ABSENT]) <= ids->count;
+	hands_over = !too_few && n->space.own.account.exhausted &&
+		     kv_replica_serving(n->list[group]->replica);
+	if (said[FULL] || said[WAITS])
+		return said[FULL] ? FULL : WAITS;
+	if (need == KV_NEED_NEW && (too_few || hands_over))
+		return without_majority(members, ids->count, group, hands_over, now);
+	if (too_few)
+		return need == KV_NEED_AGAIN ? WAITS : FULL;
+	for (uint32_t i = 0; need != KV_NEED_HISTORY && i < ids->count; i++)
+		if (members[i].credit)
+			charge(members[i].credit, cost);
+	return TAKES;
+}
+
+/* Do the other members lack a majority without this node? */
+static bool is_needed(struct kv_node *n, uint32_t group)
+{
+	const struct kv_members *ids = &n->roster.groups[group].members;
+	uint32_t fit = 0;
+
+	for (uint32_t i = 0; i < ids->count; i++)
+		fit += ids->ids[i] != n->cfg.id && is_fit(member_of(n, ids->ids[i]), group);
+	return kv_members_have(ids, n->cfg.id) && 2 * fit <= ids->count;
+}
+
+/* Its own log must be cut first. */
+static enum verdict judge_log(struct kv_node *n, uint64_t bytes)
+{
+	if (wal_has_room(n->wal, bytes)) {
+		n->space.log.since_ns = 0;
+		return TAKES;
+	}
+	kv__flush_make_room(n);
+	return blocked_for(&n->space.log, env_mono_ns(n->env)) < WAIT_NS ? WAITS : FULL;
+}
+
+int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
+{
+	struct kv_node *n = ctx;
+	enum verdict v;
+
+	if (group >= n->group_count)
+		return 0;
+	if (need == KV_NEED_SENT)
+		return kv__space_takes(n, bytes, false) || kv__space_takes(n, bytes, is_needed(n, group))
+			       ? 0
+			       : ERR_NOSPACE;
+	v = judge_group(n, group, need, bytes);
+	if (v == TAKES && need == KV_NEED_NEW && bytes > 0)
+		v = judge_log(n, bytes);
+	n->counts.no_room += v == FULL && need == KV_NEED_NEW;
+	return v == TAKES ? 0 : v == WAITS ? ERR_BUSY : ERR_NOSPACE;
+}

@@ -1,0 +1,273 @@
+/* This node's account of space, and what it does by itself when the disk is full. */
+#include <time.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/u64.h"
+#include "kv/node/node_internal.h"
+
+/* In log segments. */
+#define MARGIN	   3  /* stays free on a full disk: for deletes, and for what leaders misjudge */
+#define RECOVERED  2  /* with this balance, a node is exhausted no more */
+#define FLOOR	   1  /* below it, the node is exhausted */
+#define BUDGET_MIN 5u /* of the log */
+#define AMPLE	   64u
+
+#define BUDGET_PART 16u		    /* of the free space */
+#define SECOND_NS   (1 * NS_PER_S)  /* between looks at an ample disk; so long, events count */
+#define LACKS_NS    (10 * NS_PER_S) /* so long, a transfer that did not fit counts */
+#define FETCH_NS    (2 * NS_PER_S)  /* between attempts to replace a log that does not fit */
+
+struct promises { /* of the replicas on this node */
+	uint64_t logged; /* not applied yet */
+	uint64_t later;	 /* second writes of transactions, and the rest of state transfers */
+	bool starved;	 /* one of them refuses entries */
+	bool lacks;	 /* one of them cannot fetch a state */
+	bool fetches;
+};
+
+static bool is_recent(uint64_t then_ns, uint64_t now_ns, uint64_t span_ns)
+{
+	return then_ns != 0 && now_ns - then_ns < span_ns;
+}
+
+static uint64_t positive(int64_t n)
+{
+	return n > 0 ? (uint64_t)n : 0;
+}
+
+static int64_t segments(const struct kv_node *n, int count)
+{
+	return count * (int64_t)n->space.segment;
+}
+
+/* ---- the account ---- */
+
+static struct promises count_promises(struct kv_node *n, uint64_t now_ns, struct kv_account *a)
+{
+	struct promises p = {0};
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct node_group *g = n->list[i];
+		struct kv_replica_load load = kv_replica_load(g->replica);
+
+		p.logged += load.unapplied_bytes;
+		p.later += load.prepared_bytes + kv__fetch_rest(g);
+		p.starved |= is_recent(load.starved_ns, now_ns, SECOND_NS);
+		p.fetches |= g->transfer.fetch && n->groups[i];
+		if (is_recent(g->space.lacks_ns, now_ns, LACKS_NS)) {
+			kv_account_set_behind(a, i);
+			p.lacks = true;
+		}
+	}
+	return p;
+}
+
+static void count_peers(struct kv_node *n, uint64_t now_ns, struct kv_account *a)
+{
+	a->sharers = a->leaders = 1;
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		const struct node_peer *p = n->peers.list[i];
+
+		a->sharers += p->net && p->disk == a->disk && p->disk != 0;
+		a->leaders += is_recent(p->asks_ns, now_ns, 2 * SECOND_NS);
+	}
+}
+
+/* Returns the growth that the log may still claim. The log of a large disk may outgrow its budget for
+ * the sake of a leader, so that a slow follower holds nobody up. */
+static uint64_t plan_log(struct kv_node *n, uint64_t share, struct kv_account *a)
+{
+	struct node_space *s = &n->space;
+	uint64_t size = wal_size(n->wal), most = size + positive(s->balance - segments(n, FLOOR));
+	uint64_t budget = u64_max((share + size) / BUDGET_PART, BUDGET_MIN * s->segment);
+	bool is_small;
+
+	budget = u64_max(u64_min(budget, most) / s->segment * s->segment, size);
+	is_small = budget < n->cfg.log_bytes || most < size + AMPLE * s->segment;
+	budget = u64_min(budget, n->cfg.log_bytes);
+	wal_set_budget(n->wal, budget, is_small ? budget : most);
+	if (budget != s->budget) {
+		s->budget = budget;
+		kv__groups_share(n);
+	}
+	a->intake = is_small ? wal_room(n->wal) : KV_ACCOUNT_BYTES_MAX;
+	if (a->intake < s->segment)
+		kv__flush_make_room(n);
+	return budget > size ? budget - size : 0;
+}
+
+static void log_state(const struct kv_node *n, bool exhausted)
+{
+	static struct logger_limit limit;
+
+	if (exhausted)
+		logger_write_limited(&limit, 2, LOG_WARN_,
+				     "the disk of %s is full: this node counts as down until it has space",
+				     n->dir.path);
+	else
+		logger_write_limited(&limit, 2, LOG_INFO_, "the disk of %s has free space again",
+				     n->dir.path);
+}
+
+/* What is written a second time frees its first copy. So it can always go on, but in step with that. */
+static uint64_t spare(const struct kv_node *n, const struct kv_account *a)
+{
+	const struct node_space *s = &n->space;
+
+	if (a->freeing)
+		return positive(s->balance - segments(n, RECOVERED));
+	return a->exhausted ? positive(s->balance + (int64_t)s->reserve) : positive(s->balance / 2);
+}
+
+static void make_account(struct kv_node *n, const struct engine_space *e, struct kv_account *a)
+{
+	struct node_space *s = &n->space;
+	uint64_t now = env_mono_ns(n->env), share, pending, kept;
+	bool was_exhausted = s->own.account.exhausted, unsure;
+	struct promises p;
+
+	*a = (struct kv_account){.known = true, .disk = e->disk, .garbage = e->garbage};
+	p = count_promises(n, now, a);
+	count_peers(n, now, a);
+	share = e->free / a->sharers;
+	pending = e->unflushed + p.logged;
+	s->reserve = e->reserve / 2;
+	s->balance = (int64_t)share - (int64_t)(e->reserve_missing + pending);
+	kept = MARGIN * s->segment + plan_log(n, share, a) + e->merging + p.later;
+	s->surplus = s->balance - (int64_t)kept;
+	a->writable = positive(s->surplus);
+	engine_promise(n->engine, e->free - u64_min(a->writable, e->free));
+
+	/* Unflushed data may compress, or replace other data: only a flush tells. */
+	unsure = pending > s->segment / 16 && a->writable < pending;
+	if (unsure)
+		kv__flush_make_room(n);
+	a->freeing = e->freeing || unsure || p.fetches;
+	a->exhausted = s->balance < segments(n, was_exhausted ? RECOVERED : FLOOR) || e->starved ||
+		       p.starved || (p.lacks && a->writable < s->segment);
+	a->spare = spare(n, a);
+	if (a->exhausted != was_exhausted)
+		log_state(n, a->exhausted);
+}
+
+const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns)
+{
+	struct node_space *s = &n->space;
+	struct kv_account a = {0};
+	struct engine_space e;
+
+	if (!n->online || n->closed || is_recent(s->own.heard_ns, env_mono_ns(n->env), age_ns))
+		return &s->own.account;
+	kv__credit_asked(n, n->cfg.id, &s->own);
+	engine_space(n->engine, &e);
+	s->total = e.total;
+	s->free = e.free;
+	if (e.total)
+		make_account(n, &e, &a);
+	kv__credit_heard(n, &s->own, &a);
+	return &s->own.account;
+}
+
+bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a)
+{
+	return !a->known || a->writable >= AMPLE * n->space.segment;
+}
+
+/* ---- what others send ---- */
+
+bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed)
+{
+	struct node_space *s = &n->space;
+	int64_t least = (int64_t)bytes + (needed ? -(int64_t)s->reserve : segments(n, FLOOR));
+
+	return !kv__space_look(n, KV_SPACE_OLD_NS)->known || s->balance >= least ||
+	       (kv__space_look(n, NS_PER_MS) && s->balance >= least);
+}
+
+/* A learner takes only what writers could. A member may use the margin, for its old state goes then. */
+bool kv__space_fits(struct node_group *g, bool learner, uint64_t total)
+{
+	struct kv_node *n = g->node;
+	const struct node_space *s = &n->space;
+	int64_t least = learner ? segments(n, RECOVERED) : segments(n, 1) / 4;
+	bool fits = !kv__space_look(n, NS_PER_MS)->known ||
+		    (learner && total ? s->surplus >= (int64_t)total
+				      : s->balance - least >= (int64_t)total);
+
+	if (!learner)
+		g->space.lacks_ns = fits ? 0 : env_mono_ns(n->env);
+	return fits;
+}
+
+/* ---- going on without space ---- */
+
+/* A replica that cannot log its leader's entries never learns of the deletes behind them. The leader's
+ * state may be small enough by now. */
+static void look_after(struct node_group *g, const struct kv_time *t)
+{
+	uint64_t starved_ns = kv_replica_load(g->replica).starved_ns;
+	uint32_t leader = kv_replica_leader(g->replica, t->mono_ns), next;
+
+	if (leader == g->node->cfg.id && (next = kv__fit_successor(g)) != 0) {
+		kv_replica_hand_to(g->replica, next, t);
+		kv__touch(g);
+	} else if (is_recent(starved_ns, t->mono_ns, SECOND_NS) &&
+		   !is_recent(g->space.lacks_ns, t->mono_ns, FETCH_NS) &&
+		   !kv_replica_damage(g->replica, NULL)) {
+		kv__fetch_start(g->node, g, leader);
+	}
+}
+
+static void on_timer(struct env_timer *timer)
+{
+	struct kv_node *n = container_of(timer, struct kv_node, space.timer);
+	const struct kv_account *a = kv__space_look(n, NS_PER_MS);
+	struct kv_time t = kv__now(n);
+
+	for (uint32_t i = 0; a->exhausted && !n->stopping && i < n->group_count; i++)
+		if (n->groups[i])
+			look_after(n->groups[i], &t);
+	env_timer_set(n->env, timer, t.mono_ns + (kv__space_is_ample(n, a) ? SECOND_NS : KV_SPACE_OLD_NS));
+}
+
+bool kv__space_for_log(void *ctx, uint64_t bytes)
+{
+	static struct logger_limit limit;
+	struct kv_node *n = ctx;
+
+	if (!n->has_layout)
+		return false; /* it has nothing to lose, and its user waits */
+	if (engine_lend(n->engine, bytes) && !n->space.lent) {
+		n->space.lent = true;
+		return true;
+	}
+	logger_write_limited(&limit, 1, LOG_ERROR_,
+			     "the disk of %s is full: waiting for %llu MiB of free space to start",
+			     n->dir.path, (unsigned long long)(bytes >> 20));
+	(void)nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
+	return true;
+}
+
+int kv__dir_write(struct kv_node *n, const char *name, struct slice payload, struct msg *m)
+{
+	int err = datadir_write(&n->dir, name, payload, m);
+
+	if (err == ERR_NOSPACE && n->engine &&
+	    engine_lend(n->engine, payload.len + n->space.segment / 64))
+		err = datadir_write(&n->dir, name, payload, m);
+	return err;
+}
+
+void kv__space_init(struct kv_node *n)
+{
+	n->space.timer.fire = on_timer;
+	n->space.budget = n->cfg.log_bytes;
+	n->space.segment = n->cfg.segment_bytes ? n->cfg.segment_bytes : WAL_SEGMENT_SIZE_DEFAULT;
+}
+
+void kv__space_begin(struct kv_node *n)
+{
+	n->space.segment = wal_segment_size(n->wal);
+	on_timer(&n->space.timer);
+}

@@ -1,0 +1,72 @@
+/* The account of space, and admission by it (README.md, "Free space"). Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_SPACE_H
+#define PAXFS_KV_NODE_SPACE_H
+
+#include "kv/account.h"
+#include "kv/replica/replica.h"
+
+#define KV_SPACE_OLD_NS (100 * NS_PER_MS) /* then an account that has little left is made anew */
+
+struct kv_node;
+struct node_group;
+struct node_peer;
+
+struct space_cost {
+	uint64_t stored; /* bytes in the engine */
+	uint64_t logged;
+};
+
+struct space_wait {
+	uint64_t since_ns; /* new data is held up; 0: it is not */
+	uint64_t last_ns;
+};
+
+struct space_credit { /* what this node knows of a member's disk, also of its own */
+	struct kv_account account;
+	uint64_t heard_ns;
+	struct space_cost owed;	 /* admitted here, and not in the account */
+	struct space_cost asked; /* the same for the account that is on its way */
+	uint64_t lag;		 /* of `owed`, bytes of entries that it had not received */
+	struct space_wait wait;
+	bool untold; /* it has answered without an account */
+};
+
+struct node_space {
+	struct space_credit own;
+	struct space_wait log; /* for its own log */
+	struct env_timer timer;
+	bool lent; /* the reserve has paid for the log at this start */
+	int64_t balance;   /* less what was appended since the last look */
+	int64_t surplus;   /* `writable`, or how much is lacking */
+	uint64_t reserve;  /* the part of the engine's that a majority may need for chosen entries */
+	uint64_t budget;   /* of the log */
+	uint64_t segment;  /* bytes of one; the unit of all margins */
+	uint64_t total, free; /* of the disk; both 0: not known */
+};
+
+struct group_space {
+	uint64_t lacks_ns; /* when a state transfer last found too little space; 0: it has not */
+};
+
+/* ---- node_space.c: this node's disk ---- */
+void kv__space_init(struct kv_node *n);
+void kv__space_begin(struct kv_node *n); /* the node is up */
+/* The account, at most @age_ns old. */
+const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns);
+bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a);
+/* May this node log @bytes of new data that a leader sends? @needed: the group's majority needs it. */
+bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed);
+/* May a state transfer go on? @total: its size, before its first chunk is staged; later 0. */
+bool kv__space_fits(struct node_group *g, bool learner, uint64_t total);
+bool kv__space_for_log(void *ctx, uint64_t bytes); /* of struct wal_config */
+/* datadir_write, at the reserve's expense if the disk is full. Any thread. */
+int kv__dir_write(struct kv_node *n, const char *name, struct slice payload, struct msg *m);
+
+/* ---- node_admit.c: the members' disks ---- */
+int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes); /* of kv_replica_io */
+/* An account of node @id is being made: all that is admitted from now on is not in it. */
+void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c);
+void kv__credit_heard(struct kv_node *n, struct space_credit *c, const struct kv_account *a);
+uint32_t kv__fit_successor(struct node_group *g); /* another member that is not down; or 0 */
+
+#endif

@@ -1,0 +1,98 @@
+/* What commands and entries need of the members' disks (kv/node/README.md, "Free space"). */
+#include "base/err.h"
+#include "kv/replica/replica_internal.h"
+
+#define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
+#define RANGE_BYTES    ((uint64_t)TXN_SCAN_ITEMS_MAX * BLOCK_SIZE) /* that one delete may remove */
+#define STAND_BACK_NS  (2 * NS_PER_S) /* a replica that refuses entries could not lead */
+
+static void count_ranges(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
+{
+	uint64_t *bytes = ctx;
+
+	(void)client;
+	for (uint32_t i = 0; i < count; i++)
+		if (muts[i].kind == TXN_DELETE_RANGE)
+			*bytes = RANGE_BYTES;
+}
+
+/* A delete copies the values that a snapshot holds. */
+static int admit_delete(struct kv_replica *r, struct slice command)
+{
+	uint64_t bytes = 0;
+
+	if (r->pinned && !tsm_command_is_move(command))
+		tsm_command_mutations(command, count_ranges, &bytes);
+	return bytes ? r->io->admit(r->io_ctx, r->group, KV_NEED_AGAIN, bytes) : 0;
+}
+
+/* A participant cannot tell a small write from the bookkeeping of a delete, so the coordinator asks for
+ * it. Prepared transactions and pieces are stored twice. */
+int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data)
+{
+	uint32_t others[TXN_GROUPS_MAX], count = 0;
+	bool several;
+	int err = 0;
+
+	if (!adds_data)
+		return admit_delete(r, command);
+	several = tsm_request_several(command);
+	if (several)
+		count = tsm_request_fills(command, others);
+	for (uint32_t i = 0; i < count && !err; i++)
+		err = r->io->admit(r->io_ctx, others[i], KV_NEED_NEW, 0);
+	return err ? err
+		   : r->io->admit(r->io_ctx, r->group, KV_NEED_NEW,
+				  (several || tsm_command_is_large(command) ? 2 : 1) * command.len);
+}
+
+bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t bytes)
+{
+	struct buf vote = BUF_INIT;
+	uint32_t coordinator;
+	int err;
+
+	if (!r->serving || (bytes == 0 && !r->pinned))
+		return true;
+	if (bytes == 0)
+		err = admit_delete(r, command);
+	else
+		err = r->io->admit(r->io_ctx, r->group,
+				   tsm_prepare_sequence(command) ? KV_NEED_NEW : KV_NEED_AGAIN, bytes);
+	if (err && tsm_prepare_refuse(command, r->group, err, &vote, &coordinator))
+		r->io->send_txn(r->io_ctx, r->group, coordinator, buf_slice(&vote));
+	buf_release(&vote);
+	return !err;
+}
+
+static bool adds_data(const struct paxos_entry *e)
+{
+	struct dec d;
+
+	dec_init(&d, slice_of(e->data, e->len));
+	while (e->kind == PAXOS_COMMANDS && !d.err && dec_rest(&d).len > 0)
+		if (tsm_command_adds_data(dec_bytes(&d, COMMAND_SIZE_MAX)))
+			return true;
+	return false;
+}
+
+bool kv__space_for_message(struct kv_replica *r, const struct paxos_message *m,
+			   const struct kv_time *t)
+{
+	uint64_t bytes = 0;
+
+	if (m->count == 0 || (m->type != PAXOS_ACCEPT && m->type != PAXOS_LEARN))
+		return true;
+	for (uint32_t i = 0; i < m->count; i++)
+		bytes += m->entries[i]->len + ENTRY_OVERHEAD;
+	if (r->io->admit(r->io_ctx, r->group, KV_NEED_SENT, bytes) != 0) {
+		for (uint32_t i = 0; i < m->count; i++) {
+			if (m->entries[i]->slot > r->scheduled && adds_data(m->entries[i])) {
+				r->starved_ns = t->mono_ns;
+				paxos_stand_back(r->paxos, t->mono_ns + STAND_BACK_NS);
+				return false;
+			}
+		}
+	}
+	return r->io->log_can_take(r->io_ctx, bytes);
+}

@@ -141,12 +141,17 @@ void blob_map_release(struct blob_map *m)
 
 /* ---- when ---- */
 
+bool blob_garbage_matters(uint64_t garbage, uint64_t room)
+{
+	return garbage >= GARBAGE_MIN && garbage >= room / ROOM_PART;
+}
+
 bool blob_watch_look(struct blob_watch *w, uint64_t total, uint64_t garbage, uint64_t room,
 		     uint64_t now_ns)
 {
 	uint64_t lives = total - garbage;
 
-	if (garbage >= GARBAGE_MIN && garbage >= room / ROOM_PART)
+	if (blob_garbage_matters(garbage, room))
 		return true;
 	if (garbage < GARBAGE_MIN || garbage <= lives / (w->busy ? GARBAGE_LEFT : GARBAGE_MAX)) {
 		*w = (struct blob_watch){0};
@@ -230,16 +235,29 @@ size_t blob_plan(const struct blob_map *m, uint64_t room, bool urgent)
 	return h.tables > cost_max * files ? 0 : n; /* little room, many small values */
 }
 
-size_t blob_plan_shared(const struct blob_map *m, uint64_t free_bytes, unsigned sharers, bool urgent,
-			uint64_t *lacks)
+/* Plans go on while the next files are worth their cost. So they end at the heap with the most profit. */
+struct blob_yield blob_yield(const struct blob_map *m)
 {
-	size_t n = blob_plan(m, free_bytes / sharers, urgent);
+	struct blob_yield y = {0};
+	struct heap h = {0};
+	double most = 0;
 
-	*lacks = 0;
-	if (n > 0 || blob_plan(m, free_bytes / 2, urgent) == 0)
-		return n;
-	*lacks = m->files[0].bytes - m->files[0].garbage + largest_table(m);
-	return 1;
+	if (m->file_count == 0)
+		return y;
+	y.needs = m->files[0].bytes - m->files[0].garbage + largest_table(m);
+	if (blob_plan(m, y.needs, true) == 0)
+		return y;
+	for (size_t i = 0; i < m->file_count; i++) {
+		double profit;
+
+		heap_add(&h, &m->files[i]);
+		profit = (double)h.garbage * COST_MAX_URGENT - (double)(h.lives + h.tables);
+		if (profit >= most) {
+			most = profit;
+			y.frees = h.garbage;
+		}
+	}
+	return y;
 }
 
 const struct blob_table *blob_next_table(const struct blob_map *m, uint64_t below)

@@ -45,6 +45,9 @@ struct blob_watch { /* zeroed at first */
 	bool busy;	   /* files are being emptied, until there is clearly less */
 };
 
+/* Is @garbage worth freeing at once, on a short disk with @room bytes free? */
+bool blob_garbage_matters(uint64_t garbage, uint64_t room);
+
 /* Garbage may wait: more of the same files may die, and whole files cost nothing. Not if the disk is
  * short, and garbage counts beside what is free: @room bytes; UINT64_MAX: it is not short. */
 bool blob_watch_look(struct blob_watch *w, uint64_t total, uint64_t garbage, uint64_t room,
@@ -56,10 +59,11 @@ bool blob_watch_look(struct blob_watch *w, uint64_t total, uint64_t garbage, uin
  * room, or it would write too much for what it frees. */
 size_t blob_plan(const struct blob_map *m, uint64_t room, bool urgent);
 
-/* The same on a disk with @free_bytes, where @sharers nodes may plan alike at the same moment. If
- * its share holds no file, it takes one all the same: the node must bring *lacks bytes itself. */
-size_t blob_plan_shared(const struct blob_map *m, uint64_t free_bytes, unsigned sharers, bool urgent,
-			uint64_t *lacks);
+struct blob_yield {
+	uint64_t frees; /* bytes that urgent plans free, one after the other, until none is left */
+	uint64_t needs; /* bytes of free disk, for the first of them */
+};
+struct blob_yield blob_yield(const struct blob_map *m);
 
 /* A table that refers to files with lower numbers than @below; NULL: those files are empty. */
 const struct blob_table *blob_next_table(const struct blob_map *m, uint64_t below);

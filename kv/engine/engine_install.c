@@ -167,6 +167,9 @@ int engine_install_chunk(struct engine_group *g, struct slice chunk)
 	err = kind == CHUNK_END ? check_totals(in, chunk) : check_records(in, chunk);
 	if (err)
 		return err;
+	if (kind == CHUNK_RECORDS && g->engine->ops->install_room &&
+	    (err = g->engine->ops->install_room(g, chunk.len)) != 0)
+		return msg_set(&in->why, err, "chunk %u: %s", in->index, err_text(err));
 	in->applied = le64_get(chunk.p + 16);
 	if (kind == CHUNK_END)
 		in->ended = true;

@@ -108,6 +108,8 @@ struct engine_ops {
 	void (*install_put)(struct engine_group *g, struct engine_pos pos, struct slice value);
 	void (*install_write)(struct engine_group *g);
 	int (*install_finish)(struct engine_group *g, uint64_t applied);
+	/* ERR_NOSPACE: the disk cannot take @bytes more of the second state. NULL: it always can. */
+	int (*install_room)(struct engine_group *g, uint64_t bytes);
 	/* Stored bytes of [from, to), for extrapolation; 0 when unknown. */
 	uint64_t (*stored_bytes)(struct engine_group *g, struct engine_pos from,
 				 struct engine_pos to);

@@ -8,7 +8,10 @@
  *   engine_rocks_flush.c    writes, flushes, figures
  *   engine_rocks_scan.c     scans and views
  *   engine_rocks_disk.c     scans past all caches
+ *   engine_rocks_calls.c    the calls by which RocksDB takes disk space
  *   engine_rocks_reserve.c  what is set aside for a full disk
+ *   engine_rocks_space.c    figures of the disk
+ *   engine_rocks_worker.c   threads
  *   engine_rocks_blobs.c    blob files that are partly dead
  *   engine_rocks_room.c     room for what was deleted
  *   engine_rocks_install.c  second states, and what crashes leave of them
@@ -33,6 +36,31 @@
 #define ROCKS_KEY_MAX	 (ROCKS_PREFIX + ENGINE_KEY_SIZE_MAX)
 #define ROCKS_FIRST_GENERATION 1u
 
+#define ROCKS_BLOB_MIN	 4096u		       /* bytes; smaller values stay in tables */
+#define ROCKS_HELD_MAX	 (8u * 1024u * 1024u) /* bytes of held batches, of all groups */
+#define ROCKS_LARGE_KEYS 2048u
+#define ROCKS_PAUSE_NS	 10000000
+
+struct rocks_worker {
+	pthread_t thread;
+	bool runs;	      /* the owner's */
+	pthread_mutex_t lock; /* of what follows */
+	pthread_cond_t changed;
+	bool woken, stop;
+};
+
+struct rocks_blobs { /* of one family */
+	/* The collector's, under blobs_lock. */
+	struct blob_watch watch;
+	uint64_t below; /* files with lower numbers are being emptied; 0: none */
+	uint64_t last;	/* table that was compacted for it */
+	unsigned share; /* of all files, in billionths, that RocksDB empties now */
+	/* The keeper's. */
+	struct blob_yield yield;
+	uint64_t yield_of;	/* the garbage that it was computed for */
+	uint64_t yield_next_ns; /* it is not computed again earlier */
+};
+
 struct rocks {
 	struct engine base;
 	char *dir;
@@ -51,35 +79,43 @@ struct rocks {
 	rocksdb_compactoptions_t *compact_all; /* the lowest level, too */
 	pthread_mutex_t flush_lock;
 	uint64_t flushes; /* counted in ROCKS_META; under flush_lock */
-	uint64_t begun; /* memtable_bytes when the last flush began, until it is on disk; so, too */
 	atomic_bool dirty; /* something was written since the last flush began */
 	pthread_rwlock_t begin_lock; /* shared: a write; alone: the begin of a flush */
 	_Atomic uint64_t memtable_bytes; /* of all families, not less than there are */
 	uint64_t memtable_max; /* before more is written, they are flushed */
 	_Atomic uint64_t compacting; /* number of the flush that a compaction begins with; 0: none */
-	atomic_int full_tries; /* flushes that may fail without a reason, since the disk was full */
 	_Atomic(rocksdb_writebatch_t *) spare; /* for the next commit; NULL: none, or in use */
-	uint64_t write_buffer; /* bytes of one family at which RocksDB flushes by itself */
 	struct {
-		pthread_mutex_t lock;
-		char *path;
-		uint64_t size; /* bytes; 0: none is kept */
+		struct rocks_worker worker;	 /* the thread that waits inside RocksDB */
+		struct rocks_worker caller;	 /* no thread: whoever has flush_lock sleeps on it */
+		atomic_bool busy;		 /* the worker has a flush to do */
+		_Atomic uint64_t bytes;		 /* memtable_bytes when it began, until it is on disk */
+		_Atomic uint64_t written_before; /* rocks__flush_written() when the flush began */
+	} flusher;
+	struct {
+		SLIST_ENTRY(rocks) link; /* among the open engines of the process */
+		char *path, *real_dir;
+		uint64_t size;	      /* bytes; 0: none is kept */
+		pthread_mutex_t lock; /* of the file, and needed_ns */
+		uint64_t needed_ns;   /* when somebody last asked for a part of it */
+		atomic_bool opening;
+		atomic_bool closing; /* calls wait no longer */
+		atomic_uint starved; /* calls that wait for space, and hold up flushes */
+		atomic_uint compactions_waiting;
 	} reserve;
+	pthread_mutex_t blobs_lock; /* of a step */
+	struct rocks_blobs blobs[ROCKS_FAMILIES];
 	struct {
-		pthread_mutex_t lock; /* of a step, and what follows */
-		struct blob_watch watch;
-		uint64_t below;	    /* files with lower numbers are being emptied; 0: none */
-		uint64_t last;	    /* table that was compacted for it */
-		unsigned share;	    /* of all files, in billionths, that RocksDB empties now */
-	} blobs;
-	struct {
-		pthread_t thread;
-		pthread_mutex_t lock; /* of what follows */
-		pthread_cond_t wake;
-		bool stop;
-		bool runs;		  /* the owner's */
-		bool merges_all;	  /* the thread's: new tables are merged at once */
-		_Atomic uint64_t deletes; /* records deleted since the last flush began */
+		struct rocks_worker keeper, collector;
+		bool merges_all[ROCKS_FAMILIES]; /* the keeper's: new tables are merged at once */
+		_Atomic uint64_t deleted;	 /* bytes, roughly, since the last flush began */
+		/* Hash and size of large records of transactions: a delete does not tell the size. */
+		_Atomic uint64_t large[ROCKS_LARGE_KEYS];
+		_Atomic uint64_t changes; /* counts events after which compactions may free space */
+		_Atomic uint64_t settled; /* `changes`, as of the last time that they had done so */
+		_Atomic uint64_t usable;  /* of a short disk's free space; UINT64_MAX: not short */
+		_Atomic uint64_t merging, garbage; /* as in struct engine_space */
+		atomic_bool collects;		   /* the collector is in a step */
 	} room;
 };
 
@@ -100,6 +136,21 @@ static inline struct rocks *rocks_of(struct engine *e)
 static inline struct rocks_group *rocks_group(struct engine_group *g)
 {
 	return container_of(g, struct rocks_group, base);
+}
+
+static inline uint64_t rocks__least(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+static inline uint64_t rocks__less(uint64_t a, uint64_t b) /* a - b, or 0 */
+{
+	return a > b ? a - b : 0;
+}
+
+static inline bool rocks__starved(const struct rocks *r)
+{
+	return atomic_load(&r->reserve.starved) > 0;
 }
 
 /* A stored key; the slice points into the buffer. */
@@ -147,59 +198,86 @@ bool rocks__record_key(struct slice key, uint32_t *group); /* false: another key
 
 const char *rocks__family_name(unsigned family);
 
-/* Of an open family. False: not now. RocksDB writes all options to disk, and stops if it cannot: so
- * there must be some room. */
-bool rocks__set_option(struct rocks *r, unsigned family, const char *name, const char *value);
+/* Of an open family. False: not now. RocksDB writes all options to disk, and commits wait meanwhile: so
+ * there must be some space. */
+bool rocks__set_options(struct rocks *r, unsigned family, unsigned count, const char *const *names,
+			const char *const *values);
 
 /* Opens the database with its families. */
 int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg *m);
 
 /* ---- engine_rocks_flush.c ---- */
 
-/* Applies the writes and empties them; flushes first if memory is used up. Waits for room on a full
- * disk. Any other failure is fatal: the log has the entry, and replays it. */
+/* Applies the writes and empties them; flushes first if memory is used up. If that flush lacks space,
+ * the writes take more memory. Any other failure is fatal: the log has the entry, and replays it. */
 void rocks__write(struct rocks *r, rocksdb_writebatch_t *writes);
+/* Flushes if memory has no place for @bytes. Waits for free space, until engine_stop_waiting(). */
+void rocks__await_memory(struct rocks *r, uint64_t bytes);
+int rocks__flusher_start(struct rocks *r); /* ERR_NOMEM, ERR_IO */
 int rocks__flush(struct engine *e);
 void rocks__check_broken(struct rocks *r); /* does not return if damage has stopped RocksDB */
 /* Flushes, then writes the tables anew that have this stored key. Any thread, beside commits and
  * flushes; waits. An error means nothing: they are as before. */
 void rocks__compact_at(struct rocks *r, unsigned family, struct slice key);
 int rocks__flushes_read(struct rocks *r, const rocksdb_readoptions_t *how, uint64_t *out);
+uint64_t rocks__property(struct rocks *r, unsigned family, const char *name); /* 0: not known */
 uint64_t rocks__stored_bytes(struct engine_group *g, struct engine_pos from, struct engine_pos to);
 void rocks__stats(struct engine *e, struct engine_stats *out);
 
 /* ---- engine_rocks_blobs.c ---- */
 
+bool rocks__has_blobs(unsigned family);
 /* A step towards less garbage in blob files, if there is too much. It waits for a compaction: of some
- * seconds, mostly. @short_of_room: any garbage is too much. True: there is more to do at once; otherwise
- * it wants to be called now and then. Any thread but one that flushes. */
-bool rocks__blobs_tend(struct rocks *r, bool short_of_room);
+ * seconds, mostly. @usable: bytes of a short disk; UINT64_MAX: it is not short. True: there is more to
+ * do at once; otherwise it wants to be called now and then. Any thread but one that flushes. */
+bool rocks__blobs_tend(struct rocks *r, uint64_t usable);
+bool rocks__blobs_survey(struct rocks *r); /* sets room.garbage. False: from old figures. The keeper */
 
 /* ---- engine_rocks_reserve.c ---- */
 
+enum rocks_purpose { /* each one may take less of the reserve than the one before */
+	ROCKS_FOR_OPEN,
+	ROCKS_FOR_LOAN,
+	ROCKS_FOR_MANIFEST, /* and the other files that hold no records */
+	ROCKS_FOR_SMALL,    /* the beginning of any table or blob file */
+	ROCKS_FOR_FLUSH,
+	ROCKS_FOR_COMPACTION,
+};
+
 uint64_t rocks__free_bytes(const struct rocks *r); /* of the disk */
+/* From now on, calls in the engine's directory do not fail for lack of space. */
 void rocks__reserve_open(struct rocks *r, uint64_t size);
-void rocks__reserve_tend(struct rocks *r); /* takes back what was given up, if there is room */
-/* Is there room for a flush? Gives up part of the reserve for it. */
-bool rocks__reserve_covers_flush(struct rocks *r);
-#define ROCKS_SHARERS 4u /* nodes on one disk that may flush or compact at the same moment */
-void rocks__reserve_give(struct rocks *r, uint64_t need); /* unless its share of the disk has it */
-/* RocksDB found no space: gives it what it wants to go on, if the disk has less, and lets some time
- * pass. Ends the process if that has been too long. Any thread. */
-void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns);
+void rocks__reserve_close(struct rocks *r); /* after the database; also if it was never opened */
+uint64_t rocks__reserve_offers(const struct rocks *r, enum rocks_purpose purpose); /* bytes */
+/* Takes back what was given up, as far as @leave bytes stay free. */
+void rocks__reserve_tend(struct rocks *r, uint64_t leave);
+bool rocks__lend(struct engine *e, uint64_t bytes);
 
 /* ---- engine_rocks_space.c ---- */
 
 uint64_t rocks__disk_id(const char *dir); /* 0: not known */
+uint64_t rocks__unflushed(struct rocks *r); /* as in struct engine_space */
 void rocks__space(struct engine *e, struct engine_space *out);
+/* The same, and all of @seen but the time. False: nothing is known of the disk. */
+bool rocks__space_seen(struct rocks *r, struct engine_space *out, struct engine_room_seen *seen);
 
 /* ---- engine_rocks_room.c ---- */
 
-bool rocks__holds_user_data(unsigned family); /* it is looked up often, and its deletes free space */
-void rocks__options_room(rocksdb_options_t *o); /* of a family of many records */
-void rocks__room_init(struct rocks *r);
-int rocks__room_start(struct rocks *r); /* with the database open; ERR_NOMEM, ERR_IO */
-void rocks__room_stop(struct rocks *r); /* ends what init and start began; before the database closes */
+bool rocks__holds_user_data(unsigned family); /* its deletes free space */
+void rocks__options_room(rocksdb_options_t *o, unsigned family);
+int rocks__room_start(struct rocks *r);	   /* with the database open; ERR_NOMEM, ERR_IO */
+void rocks__room_changed(struct rocks *r); /* compactions may now free space. Any thread */
+
+/* ---- engine_rocks_worker.c ---- */
+
+uint64_t rocks__now_ns(void);
+void rocks__pause(void); /* between two looks for something that sends no signal */
+void rocks__worker_init(struct rocks_worker *w);
+void rocks__worker_release(struct rocks_worker *w);
+int rocks__worker_start(struct rocks_worker *w, void *(*run)(void *arg), void *arg);
+void rocks__worker_stop(struct rocks_worker *w); /* waits for its end, if it was started */
+void rocks__worker_wake(struct rocks_worker *w); /* ends its sleep, or the next one. Any thread */
+bool rocks__worker_sleep(struct rocks_worker *w, uint64_t ns); /* false: it is to end */
 
 /* ---- engine_rocks_scan.c ---- */
 
@@ -221,6 +299,7 @@ int rocks__disk_error_code(const char *text); /* as rocks__error_code, but a fai
 /* ---- engine_rocks_install.c ---- */
 
 int rocks__install_begin(struct engine_group *g);
+int rocks__install_room(struct engine_group *g, uint64_t bytes);
 void rocks__install_put(struct engine_group *g, struct engine_pos pos, struct slice value);
 void rocks__install_write(struct engine_group *g);
 int rocks__install_finish(struct engine_group *g, uint64_t applied);

@@ -8,7 +8,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/env.h"
@@ -16,46 +15,113 @@
 #include "base/logger.h"
 #include "kv/engine/engine_rocks.h"
 
-#define FAMILY	ROCKS_TABLE(TABLE_BLOCK)
-#define BILLION 1000000000u
+#define BILLION	     1000000000u
+#define SURVEY_PAUSE 50u /* times as long as a survey took: it holds the lock of RocksDB */
 
-static uint64_t now_ns(void)
+/* Pieces of large commits and waiting commands carry file data, too. */
+bool rocks__has_blobs(unsigned family)
 {
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+	return family == ROCKS_TABLE(TABLE_BLOCK) || family == ROCKS_TABLE(TABLE_TXN) ||
+	       family == ROCKS_TABLE(TABLE_QUEUE);
 }
 
-static uint64_t figure(struct rocks *r, const char *name)
+static uint64_t garbage_of(struct rocks *r, unsigned family)
 {
-	uint64_t n = 0;
-
-	(void)rocksdb_property_int_cf(r->db, r->families[FAMILY], name, &n);
-	return n;
+	return rocks__property(r, family, "rocksdb.live-blob-file-garbage-size");
 }
 
-static bool is_wanted(struct rocks *r, bool short_of_room)
+/* Returns the text that @m points into, to be freed. The map is empty if that text is not understood. */
+static char *map_read(struct rocks *r, unsigned family, struct blob_map *m)
 {
-	uint64_t room = short_of_room ? rocks__free_bytes(r) : UINT64_MAX;
-	uint64_t total = figure(r, "rocksdb.live-blob-file-size");
-	uint64_t garbage = figure(r, "rocksdb.live-blob-file-garbage-size");
+	static struct logger_limit limit;
+	char *text = rocksdb_property_value_cf(r->db, r->families[family], "rocksdb.sstables");
+
+	*m = (struct blob_map){0};
+	if (!text || blob_map_parse(m, text) != 0)
+		logger_write_limited(&limit, 1, LOG_WARN_,
+				     "engine %s: RocksDB describes its files in an unknown way: "
+				     "space of overwritten data comes back late",
+				     r->dir);
+	return text;
+}
+
+/* For a step of a single file. Other nodes on the disk may take one at the same moment. */
+static uint64_t room_at_most(struct rocks *r)
+{
+	return rocks__free_bytes(r) / 2 + rocks__reserve_offers(r, ROCKS_FOR_COMPACTION);
+}
+
+/* ---- how much would come back ---- */
+
+static bool survey(struct rocks *r, unsigned family)
+{
+	struct rocks_blobs *b = &r->blobs[family];
+	uint64_t garbage = garbage_of(r, family), begin = rocks__now_ns(), end;
+	struct blob_map m;
+	char *text;
+
+	if (!blob_garbage_matters(garbage, 0)) {
+		b->yield = (struct blob_yield){0};
+		b->yield_of = 0;
+		return true;
+	}
+	if (garbage == b->yield_of && !atomic_load(&r->room.collects) &&
+	    atomic_load(&r->room.settled) == atomic_load(&r->room.changes))
+		return true;
+	if (begin < b->yield_next_ns)
+		return false;
+	text = map_read(r, family, &m);
+	b->yield = blob_yield(&m);
+	b->yield_of = garbage;
+	blob_map_release(&m);
+	rocksdb_free(text);
+	end = rocks__now_ns();
+	b->yield_next_ns = end + (end - begin) * SURVEY_PAUSE;
+	return true;
+}
+
+bool rocks__blobs_survey(struct rocks *r)
+{
+	bool fresh = true, stuck = atomic_load(&r->reserve.compactions_waiting) > 0;
+	uint64_t sum = 0;
+
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
+		const struct blob_yield *y = &r->blobs[i].yield;
+
+		if (!rocks__has_blobs(i))
+			continue;
+		fresh &= survey(r, i);
+		if (!stuck && blob_garbage_matters(y->frees, 0) &&
+		    (atomic_load(&r->room.collects) || y->needs <= room_at_most(r)))
+			sum += y->frees;
+	}
+	atomic_store(&r->room.garbage, sum);
+	return fresh;
+}
+
+/* ---- steps ---- */
+
+static bool is_wanted(struct rocks *r, unsigned family, uint64_t usable)
+{
+	uint64_t total = rocks__property(r, family, "rocksdb.live-blob-file-size");
+	uint64_t garbage = garbage_of(r, family);
 
 	return garbage <= total &&
-	       blob_watch_look(&r->blobs.watch, total, garbage, room, now_ns());
+	       blob_watch_look(&r->blobs[family].watch, total, garbage, usable, rocks__now_ns());
 }
 
 /* RocksDB takes floor(share * files) of them. */
-static bool set_share(struct rocks *r, unsigned share)
+static bool set_share(struct rocks *r, unsigned family, unsigned share)
 {
 	char text[32];
+	const char *name = "blob_garbage_collection_age_cutoff", *value = text;
 
-	if (share == r->blobs.share)
+	if (share == r->blobs[family].share)
 		return true;
 	snprintf(text, sizeof(text), "%u.%09u", share / BILLION, share % BILLION);
-	if (!rocks__set_option(r, FAMILY, "blob_garbage_collection_age_cutoff", text))
+	if (!rocks__set_options(r, family, 1, &name, &value))
 		return false;
-	r->blobs.share = share;
+	r->blobs[family].share = share;
 	return true;
 }
 
@@ -83,67 +149,75 @@ static struct slice stored_key(const struct blob_table *t, uint8_t out[ROCKS_KEY
 	return slice_of(out, len);
 }
 
-/* The next table to compact; plans anew when the last plan is carried out. */
-static const struct blob_table *next_table(struct rocks *r, const struct blob_map *m, bool urgent)
+/* As many files as fit into space that nobody counts on; else one, if it can be finished. */
+static size_t plan(struct rocks *r, const struct blob_map *m, uint64_t usable)
 {
-	const struct blob_table *t = blob_next_table(m, r->blobs.below);
-	uint64_t lacks = 0;
+	bool urgent = usable != UINT64_MAX;
+	uint64_t most = room_at_most(r);
+	size_t n = blob_plan(m, rocks__least(usable, most) / 2, urgent);
+
+	return n == 0 && blob_plan(m, most, urgent) > 0 ? 1 : n;
+}
+
+/* The next table to compact; plans anew when the last plan is carried out. */
+static const struct blob_table *next_table(struct rocks *r, struct rocks_blobs *b,
+					   const struct blob_map *m, uint64_t usable)
+{
+	const struct blob_table *t = blob_next_table(m, b->below);
 	size_t n;
 
-	if (t && t->number != r->blobs.last)
+	if (t && t->number != b->last)
 		return t;
-	n = t ? 0 : blob_plan_shared(m, rocks__free_bytes(r), ROCKS_SHARERS, urgent, &lacks);
-	rocks__reserve_give(r, lacks);
-	r->blobs.below = n == 0 ? 0 : n < m->file_count ? m->files[n].number : UINT64_MAX;
-	return blob_next_table(m, r->blobs.below);
+	n = t ? 0 : plan(r, m, usable);
+	/* Never beyond the newest file: the copies get higher numbers. */
+	b->below = n == 0 ? 0 : m->files[n - 1].number + 1;
+	return blob_next_table(m, b->below);
 }
 
-static bool step(struct rocks *r, const struct blob_map *m, bool urgent)
+static bool step(struct rocks *r, unsigned family, uint64_t usable)
 {
-	const struct blob_table *t = next_table(r, m, urgent);
+	struct rocks_blobs *b = &r->blobs[family];
+	struct blob_map m;
+	char *text = map_read(r, family, &m);
+	const struct blob_table *t = next_table(r, b, &m, usable);
+	bool goes = t && set_share(r, family, share_below(&m, b->below));
 	uint8_t key[ROCKS_KEY_MAX];
 
-	if (!t || !set_share(r, share_below(m, r->blobs.below)))
-		return false;
-	r->blobs.last = t->number;
-	rocks__compact_at(r, FAMILY, stored_key(t, key));
-	return true;
-}
-
-static bool look_and_step(struct rocks *r, bool urgent)
-{
-	static struct logger_limit limit;
-	char *text = rocksdb_property_value_cf(r->db, r->families[FAMILY], "rocksdb.sstables");
-	struct blob_map m = {0};
-	bool done = false;
-
-	if (text && blob_map_parse(&m, text) == 0)
-		done = step(r, &m, urgent);
-	else
-		logger_write_limited(&limit, 1, LOG_WARN_,
-				     "engine %s: RocksDB describes its files in an unknown way: "
-				     "space of overwritten data comes back late",
-				     r->dir);
+	if (goes) {
+		b->last = t->number;
+		atomic_store(&r->room.collects, true);
+		rocks__compact_at(r, family, stored_key(t, key));
+		rocks__room_changed(r);
+		atomic_store(&r->room.collects, false);
+	}
 	blob_map_release(&m);
 	rocksdb_free(text);
-	return done;
+	return goes;
 }
 
-bool rocks__blobs_tend(struct rocks *r, bool short_of_room)
+static bool tend(struct rocks *r, unsigned family, uint64_t usable)
+{
+	struct rocks_blobs *b = &r->blobs[family];
+
+	if (!rocks__starved(r) && atomic_load(&r->reserve.compactions_waiting) == 0 &&
+	    is_wanted(r, family, usable)) {
+		if (step(r, family, usable))
+			return true;
+		b->watch = (struct blob_watch){0}; /* another look after some time */
+	}
+	b->below = 0;
+	(void)set_share(r, family, 0);
+	return false;
+}
+
+bool rocks__blobs_tend(struct rocks *r, uint64_t usable)
 {
 	bool more = false;
 
-	pthread_mutex_lock(&r->blobs.lock);
-	/* While RocksDB gets over a full disk it is left alone: see rocks__wait_for_room. */
-	if (atomic_load(&r->full_tries) == 0 && is_wanted(r, short_of_room)) {
-		more = look_and_step(r, short_of_room);
-		if (!more) /* another look after some time */
-			r->blobs.watch = (struct blob_watch){0};
-	}
-	if (!more) {
-		r->blobs.below = 0;
-		(void)set_share(r, 0);
-	}
-	pthread_mutex_unlock(&r->blobs.lock);
+	pthread_mutex_lock(&r->blobs_lock);
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
+		if (rocks__has_blobs(i))
+			more |= tend(r, i, usable);
+	pthread_mutex_unlock(&r->blobs_lock);
 	return more;
 }

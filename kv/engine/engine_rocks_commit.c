@@ -3,12 +3,16 @@
  * "Held batches"). */
 #include <rocksdb/c.h>
 
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "kv/engine/engine_rocks.h"
 
 #define LARGE_BYTES	(64u * 1024u)	     /* of a record or a batch */
-#define HELD_BYTES_MAX	(8u * 1024u * 1024u) /* of all groups */
 #define SPARE_BYTES_MAX (4u * 1024u * 1024u) /* a larger WriteBatch is not kept */
+
+/* What a delete frees, at a guess. */
+#define DELETED_BLOCK  (32u * 1024u)
+#define DELETED_RECORD 128u
 
 /* ---- writing ---- */
 
@@ -16,9 +20,34 @@ struct writing {
 	struct rocks_group *g;
 	rocksdb_writebatch_t *writes;
 	struct engine_layer *newer; /* its records replace those that are added now; may be NULL */
-	uint64_t deletes;	    /* of data */
+	uint64_t deleted;	    /* bytes, roughly */
 	uint64_t bytes;		    /* of the nodes that were added */
 };
+
+/* Most records of transactions are tiny, and come and go all the time. So the engine remembers the large
+ * ones, as far as its table has a place for them. Returns the size of the one that @key had. */
+static uint64_t replace_large(struct rocks *r, struct slice key, size_t size)
+{
+	uint64_t hash = crc32c(0, key.p, key.len);
+	_Atomic uint64_t *place = &r->room.large[hash % ROCKS_LARGE_KEYS];
+	uint64_t was = atomic_load(place);
+	bool known = was >> 32 == hash;
+
+	if (size >= ROCKS_BLOB_MIN)
+		atomic_store(place, hash << 32 | (uint32_t)size);
+	else if (known)
+		atomic_store(place, 0);
+	return known ? (uint32_t)was : 0;
+}
+
+static uint64_t bytes_deleted(struct rocks *r, const struct engine_node *node, struct slice key)
+{
+	if (node->table == TABLE_TXN || node->table == TABLE_QUEUE) /* 1: to be flushed some time */
+		return replace_large(r, key, node->value_len) + node->deleted;
+	if (!node->deleted || !rocks__holds_user_data(ROCKS_TABLE(node->table)))
+		return 0;
+	return node->table == TABLE_BLOCK ? DELETED_BLOCK : DELETED_RECORD;
+}
 
 static void add_node(struct writing *w, const struct engine_node *node)
 {
@@ -30,13 +59,12 @@ static void add_node(struct writing *w, const struct engine_node *node)
 	struct slice v = engine_node_value(node);
 
 	w->bytes += engine_node_bytes(node);
-	if (node->deleted) {
+	w->deleted += bytes_deleted(r, node, k);
+	if (node->deleted)
 		rocksdb_writebatch_delete_cf(w->writes, family, (const char *)k.p, k.len);
-		w->deletes += rocks__holds_user_data(ROCKS_TABLE(node->table));
-	} else {
+	else
 		rocksdb_writebatch_put_cf(w->writes, family, (const char *)k.p, k.len,
 					  (const char *)v.p, v.len);
-	}
 }
 
 static void take_node(void *ctx, struct engine_node *node)
@@ -82,7 +110,7 @@ static void write_out(struct rocks_group *g, struct engine_layer *batch, uint64_
 	rocks__write(r, w.writes);
 	atomic_fetch_add(&r->base.unflushed_bytes, not_replaced);
 	atomic_fetch_sub(&r->base.held_bytes, held_bytes);
-	atomic_fetch_add(&r->room.deletes, w.deletes);
+	atomic_fetch_add(&r->room.deleted, w.deleted);
 	spare_return(r, w.writes, size);
 }
 
@@ -103,7 +131,7 @@ static bool worth_holding(struct rocks *r, struct engine_layer *batch)
 	const struct engine_node *n;
 
 	if (batch->bytes < LARGE_BYTES ||
-	    atomic_load(&r->base.held_bytes) + batch->bytes > HELD_BYTES_MAX)
+	    atomic_load(&r->base.held_bytes) + batch->bytes > ROCKS_HELD_MAX)
 		return false;
 	n = engine_layer_seek(batch, (struct engine_pos){.table = TABLE_TXN});
 	for (; n && n->table == TABLE_TXN; n = engine_layer_next(n))
@@ -118,6 +146,7 @@ void rocks__commit(struct engine_group *base, uint64_t applied)
 	struct rocks *r = rocks_of(base->engine);
 	struct engine_layer *batch = base->batch;
 
+	rocks__await_memory(r, batch->bytes); /* without the lock: readers need it */
 	pthread_mutex_lock(&g->held_lock);
 	if (g->held->count == 0 && worth_holding(r, batch)) {
 		atomic_fetch_add(&r->base.held_bytes, batch->bytes);

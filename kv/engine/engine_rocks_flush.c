@@ -2,18 +2,16 @@
 #include <rocksdb/c.h>
 
 #include <string.h>
-#include <time.h>
 
 #include "base/check.h"
+#include "base/env.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "kv/engine/engine_rocks.h"
+#include "kv/engine/engine_rocks_calls.h"
 
 #define KEY_FLUSHES "flushes"
 #define KEY_TICK    "tick"
-
-#define FLUSH_LOOK_NS 5000000u	    /* between two looks whether a flush has ended */
-#define FLUSH_WAIT_NS 120000000000u /* then it was lost */
 
 #define RECORD_OVERHEAD 32u /* of a record in a memtable, beside its place in a batch: more than it is */
 
@@ -39,21 +37,12 @@ static void add_tick(struct rocks *r, rocksdb_writebatch_t *writes, unsigned fam
 static void write_or_die(struct rocks *r, rocksdb_writebatch_t *writes)
 {
 	char *text = NULL;
-	uint64_t since = 0;
 
-	/* What is refused for want of space was not begun. */
-	for (;;) {
-		rocksdb_write(r->db, r->write, writes, &text);
-		if (!text)
-			break;
-		if (rocks__error_code(text) == ERR_CORRUPT)
-			broken(r, text);
-		if (rocks__error_code(text) != ERR_NOSPACE)
-			logger_die("engine %s: write: %s", r->dir, text);
-		rocksdb_free(text);
-		text = NULL;
-		rocks__wait_for_room(r, &since);
-	}
+	rocksdb_write(r->db, r->write, writes, &text);
+	if (text && rocks__error_code(text) == ERR_CORRUPT)
+		broken(r, text);
+	if (text)
+		logger_die("engine %s: write: %s", r->dir, text);
 	rocksdb_writebatch_clear(writes);
 }
 
@@ -79,16 +68,32 @@ static void begin_flush(struct rocks *r, unsigned family, struct slice tick)
 		add_tick(r, w, i, i == family ? tick : slice_str(KEY_TICK));
 	CHECK(pthread_rwlock_wrlock(&r->begin_lock) == 0);
 	write_or_die(r, w); /* no reason for another flush */
-	r->begun = atomic_load(&r->memtable_bytes);
+	atomic_store(&r->flusher.written_before, rocks__flush_written());
+	atomic_store(&r->flusher.bytes, atomic_load(&r->memtable_bytes));
 	pthread_rwlock_unlock(&r->begin_lock);
 	rocksdb_writebatch_destroy(w);
 }
 
-static void flush_families(struct rocks *r)
+/* The call lasts as long as the flush waits for space. So a thread of its own makes it, and the caller
+ * of a flush can give up. */
+static void *flusher(void *arg)
 {
-	begin_flush(r, ROCKS_TICK, slice_str(KEY_TICK));
-	rocksdb_compact_range_cf_opt(r->db, r->families[ROCKS_TICK], r->compact, KEY_TICK,
-				     strlen(KEY_TICK), KEY_TICK, strlen(KEY_TICK));
+	struct rocks *r = arg;
+
+	while (rocks__worker_sleep(&r->flusher.worker, 3600 * NS_PER_S)) {
+		if (!atomic_load(&r->flusher.busy))
+			continue;
+		rocksdb_compact_range_cf_opt(r->db, r->families[ROCKS_TICK], r->compact, KEY_TICK,
+					     strlen(KEY_TICK), KEY_TICK, strlen(KEY_TICK));
+		atomic_store(&r->flusher.busy, false);
+		rocks__worker_wake(&r->flusher.caller);
+	}
+	return NULL;
+}
+
+int rocks__flusher_start(struct rocks *r)
+{
+	return rocks__worker_start(&r->flusher.worker, flusher, r);
 }
 
 int rocks__flushes_read(struct rocks *r, const rocksdb_readoptions_t *how, uint64_t *out)
@@ -138,65 +143,32 @@ void rocks__check_broken(struct rocks *r)
 /* Is the last flush on disk? */
 static int look(struct rocks *r, bool *landed)
 {
-	uint64_t on_disk;
+	uint64_t on_disk, bytes;
 	int err = rocks__flushes_read(r, r->read_disk, &on_disk);
 
 	*landed = !err && on_disk == r->flushes;
 	if (!*landed)
 		return err;
-	account(r, atomic_fetch_sub(&r->memtable_bytes, r->begun) - r->begun);
-	r->begun = 0;
+	bytes = atomic_exchange(&r->flusher.bytes, 0);
+	if (bytes >= ENGINE_ROOM_WRITTEN || atomic_load(&r->room.deleted) >= ENGINE_ROOM_DELETED)
+		rocks__room_changed(r);
+	account(r, atomic_fetch_sub(&r->memtable_bytes, bytes) - bytes);
 	return 0;
 }
 
-/* RocksDB (7.8) waits for no flush any more once it has gone on after a full disk: it does not take
- * back that it had stopped. As long as it takes writes the flush is on its way. After one that failed it
- * takes none, and *why says so. */
-static int await_flush(struct rocks *r, bool *landed, char **why)
-{
-	const struct timespec pause = {.tv_nsec = FLUSH_LOOK_NS};
-	int err;
-
-	*why = NULL;
-	for (uint64_t waited = 0;; waited += FLUSH_LOOK_NS) {
-		err = look(r, landed);
-		if (err || *landed || waited >= FLUSH_WAIT_NS)
-			return err;
-		*why = refusal(r);
-		if (*why)
-			return 0;
-		(void)nanosleep(&pause, NULL);
-	}
-}
-
-/* @why: frees it. NULL: the flush was lost; another one may know more, but would disturb RocksDB while
- * it gets over a full disk. */
-static int flush_failed(struct rocks *r, char *why)
+/* After a flush that failed RocksDB takes no writes, and says why. If it does take them, another flush
+ * may know more. ENOSPC comes only from calls that cannot be repeated, such as fsync: the disk fails. */
+static int flush_failed(struct rocks *r)
 {
 	rocksdb_flushoptions_t *how = rocksdb_flushoptions_create();
-	int err = ERR_IO;
+	char *why = refusal(r);
 
-	if (!why && atomic_load(&r->full_tries) == 0)
+	if (!why)
 		rocksdb_flush_cf(r->db, how, r->families[ROCKS_TICK], &why);
 	rocksdb_flushoptions_destroy(how);
-	if (why)
-		err = rocks__error(r, why, "flush", ROCKS_META, (struct slice){0});
-	if (err == ERR_CORRUPT)
-		return err;
-	if (err == ERR_NOSPACE || atomic_load(&r->full_tries) > 0)
-		return ERR_NOSPACE;
+	if (why && rocks__error(r, why, "flush", ROCKS_META, (struct slice){0}) == ERR_CORRUPT)
+		return ERR_CORRUPT;
 	return ERR_IO;
-}
-
-static int flush_all(struct rocks *r)
-{
-	bool landed;
-	char *why;
-	int err;
-
-	flush_families(r);
-	err = await_flush(r, &landed, &why);
-	return err || landed ? err : flush_failed(r, why);
 }
 
 static int raise_durable(struct rocks *r)
@@ -223,49 +195,61 @@ static bool compaction_has_flushed(struct rocks *r)
 	       on_disk >= number;
 }
 
-/* Before another flush begins. One that failed may have been carried out by RocksDB since then. */
-static void settle(struct rocks *r)
+/* Until no flush runs. ERR_NOSPACE: one waits for free space, and goes on by itself. */
+static int await_flush(struct rocks *r)
 {
-	const struct timespec pause = {.tv_nsec = FLUSH_LOOK_NS};
-	bool landed = false;
+	while (atomic_load(&r->flusher.busy) || !compaction_has_flushed(r)) {
+		if (rocks__starved(r))
+			return ERR_NOSPACE;
+		(void)rocks__worker_sleep(&r->flusher.caller, ROCKS_PAUSE_NS / 2);
+	}
+	return 0;
+}
 
-	for (uint64_t waited = 0; waited < FLUSH_WAIT_NS && !compaction_has_flushed(r);
-	     waited += FLUSH_LOOK_NS)
-		(void)nanosleep(&pause, NULL);
-	if (r->begun > 0)
+/* Before another flush begins. One whose caller gave up may have ended since then. */
+static int settle(struct rocks *r)
+{
+	bool landed = false;
+	int err = await_flush(r);
+
+	if (!err && atomic_load(&r->flusher.bytes) > 0)
 		(void)look(r, &landed);
 	if (landed)
 		(void)raise_durable(r);
+	return err;
+}
+
+static int flush_all(struct rocks *r)
+{
+	bool landed = false;
+	int err = settle(r);
+
+	if (err)
+		return err;
+	begin_flush(r, ROCKS_TICK, slice_str(KEY_TICK));
+	atomic_store(&r->flusher.busy, true);
+	rocks__worker_wake(&r->flusher.worker);
+	err = await_flush(r);
+	if (!err)
+		err = look(r, &landed);
+	if (err)
+		return err;
+	return landed ? raise_durable(r) : flush_failed(r);
 }
 
 static int flush_locked(struct rocks *r)
 {
 	struct engine *e = &r->base;
-	uint64_t bytes = atomic_load(&e->unflushed_bytes), deletes;
-	int err;
+	uint64_t bytes = atomic_load(&e->unflushed_bytes), deleted = atomic_load(&r->room.deleted);
+	int err = atomic_exchange(&r->dirty, false) ? flush_all(r) : 0;
 
 	atomic_store(&e->wants_room, false);
-	if (!atomic_exchange(&r->dirty, false))
-		return 0;
-	deletes = atomic_load(&r->room.deletes);
-	settle(r);
-	if (!rocks__reserve_covers_flush(r)) {
-		atomic_store(&r->dirty, true);
-		return ERR_NOSPACE;
-	}
-	err = flush_all(r);
-	if (!err)
-		atomic_store(&r->full_tries, 0);
-	else if (atomic_load(&r->full_tries) > 0)
-		atomic_fetch_sub(&r->full_tries, 1);
-	if (!err)
-		err = raise_durable(r);
 	if (err) {
 		atomic_store(&r->dirty, true);
 		return err;
 	}
 	atomic_fetch_sub(&e->unflushed_bytes, bytes);
-	atomic_fetch_sub(&r->room.deletes, deletes);
+	atomic_fetch_sub(&r->room.deleted, deleted);
 	return 0;
 }
 
@@ -277,7 +261,6 @@ int rocks__flush(struct engine *e)
 	for (struct engine_group *g = engine__group_first(e); g; g = engine__group_next(g))
 		rocks__write_held(g);
 	pthread_mutex_lock(&r->flush_lock);
-	rocks__reserve_tend(r);
 	err = flush_locked(r);
 	pthread_mutex_unlock(&r->flush_lock);
 	if (err == ERR_CORRUPT && r->broken)
@@ -313,16 +296,39 @@ static bool write_if_it_fits(struct rocks *r, rocksdb_writebatch_t *writes, uint
 	return fits;
 }
 
-/* Under the lock of flushes: see begin_flush. An error is for the next one who asks for a flush; if
- * it is one to stay, no write succeeds any more. (While RocksDB gets over a full disk, nothing is
- * flushed here.) */
+static bool memory_lacks(struct rocks *r, uint64_t bytes)
+{
+	return atomic_load(&r->memtable_bytes) + bytes > r->memtable_max;
+}
+
+/* Under the lock of flushes. An error other than ERR_NOSPACE is for the next one who asks for a flush;
+ * if it is one to stay, no write succeeds any more. */
+static int free_memory(struct rocks *r, uint64_t bytes)
+{
+	int err = settle(r);
+
+	return !err && memory_lacks(r, bytes) ? flush_locked(r) : err;
+}
+
+void rocks__await_memory(struct rocks *r, uint64_t bytes)
+{
+	while (memory_lacks(r, bytes)) {
+		int err;
+
+		pthread_mutex_lock(&r->flush_lock);
+		err = free_memory(r, bytes);
+		pthread_mutex_unlock(&r->flush_lock);
+		if (err != ERR_NOSPACE || atomic_load(&r->base.stops_waiting))
+			return;
+		rocks__pause();
+	}
+}
+
+/* Under the lock of flushes: see begin_flush. */
 static void write_behind_a_flush(struct rocks *r, rocksdb_writebatch_t *writes, uint64_t bytes)
 {
 	pthread_mutex_lock(&r->flush_lock);
-	settle(r);
-	if (atomic_load(&r->memtable_bytes) + bytes > r->memtable_max &&
-	    atomic_load(&r->full_tries) == 0)
-		(void)flush_locked(r);
+	(void)free_memory(r, bytes);
 	atomic_fetch_add(&r->memtable_bytes, bytes);
 	write_or_die(r, writes);
 	pthread_mutex_unlock(&r->flush_lock);
@@ -348,8 +354,7 @@ void rocks__compact_at(struct rocks *r, unsigned family, struct slice key)
 	CHECK(key.len <= ROCKS_KEY_MAX);
 	memcpy(end, key.p, key.len);
 	pthread_mutex_lock(&r->flush_lock);
-	settle(r);
-	if (!rocks__reserve_covers_flush(r)) {
+	if (settle(r) != 0) {
 		pthread_mutex_unlock(&r->flush_lock);
 		return;
 	}
@@ -385,7 +390,7 @@ uint64_t rocks__stored_bytes(struct engine_group *base, struct engine_pos from,
 	return size;
 }
 
-static uint64_t property(struct rocks *r, unsigned family, const char *name)
+uint64_t rocks__property(struct rocks *r, unsigned family, const char *name)
 {
 	uint64_t n = 0;
 
@@ -398,18 +403,18 @@ void rocks__stats(struct engine *e, struct engine_stats *out)
 {
 	struct rocks *r = rocks_of(e);
 	unsigned blocks = ROCKS_TABLE(TABLE_BLOCK);
-	uint64_t garbage = property(r, blocks, "rocksdb.live-blob-file-garbage-size");
+	uint64_t garbage = rocks__property(r, blocks, "rocksdb.live-blob-file-garbage-size");
 	uint64_t held = atomic_load(&e->held_bytes);
 
-	held += property(r, blocks, "rocksdb.cur-size-all-mem-tables");
-	held += property(r, blocks, "rocksdb.live-sst-files-size");
-	held += property(r, blocks, "rocksdb.live-blob-file-size");
+	held += rocks__property(r, blocks, "rocksdb.cur-size-all-mem-tables");
+	held += rocks__property(r, blocks, "rocksdb.live-sst-files-size");
+	held += rocks__property(r, blocks, "rocksdb.live-blob-file-size");
 	out->block_bytes = held > garbage ? held - garbage : 0;
 	out->block_slack = 2 * r->memtable_max; /* four flushes, then their tables are merged */
 	out->memory_bytes = rocksdb_cache_get_usage(r->cache) + atomic_load(&e->held_bytes);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
-		out->memory_bytes += property(r, i, "rocksdb.cur-size-all-mem-tables");
-		out->disk_bytes += property(r, i, "rocksdb.total-sst-files-size");
-		out->disk_bytes += property(r, i, "rocksdb.total-blob-file-size");
+		out->memory_bytes += rocks__property(r, i, "rocksdb.cur-size-all-mem-tables");
+		out->disk_bytes += rocks__property(r, i, "rocksdb.total-sst-files-size");
+		out->disk_bytes += rocks__property(r, i, "rocksdb.total-blob-file-size");
 	}
 }

@@ -8,6 +8,8 @@
 #include "base/mem.h"
 #include "kv/engine/engine_rocks.h"
 
+#define SWAP_BYTES (256u << 10) /* more than the flush of a swap writes */
+
 /* All keys with this prefix, in one family. */
 static void remove_prefix(struct rocks *r, rocksdb_writebatch_t *writes, unsigned family,
 			  const uint8_t prefix[ROCKS_PREFIX])
@@ -47,21 +49,50 @@ static void reclaim(struct rocks *r, uint32_t group, uint32_t generation)
 						 (const char *)to, sizeof(to), &text);
 		rocksdb_free(text);
 	}
+	rocks__room_changed(r);
+}
+
+/* Counts as a delete of much, whatever it held. */
+static void write_removal(struct rocks *r, rocksdb_writebatch_t *writes)
+{
+	rocks__write(r, writes);
+	atomic_fetch_add(&r->room.deleted, ENGINE_ROOM_DELETED);
+	atomic_fetch_add(&r->base.unflushed_bytes, ROCKS_PREFIX);
+}
+
+/* Of a generation that no record names. */
+static void drop_generation(struct rocks *r, uint32_t group, uint32_t generation)
+{
+	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
+
+	remove_generation(r, w, group, generation);
+	write_removal(r, w);
+	rocksdb_writebatch_destroy(w);
+	if (rocks__flush(&r->base) == 0)
+		reclaim(r, group, generation);
 }
 
 /* ---- installing ---- */
+
+/* A second state is new data: the reserve does not pay for it. */
+int rocks__install_room(struct engine_group *base, uint64_t bytes)
+{
+	struct rocks *r = rocks_of(base->engine);
+	struct engine_space s = {0};
+
+	rocks__space(base->engine, &s);
+	return rocks__starved(r) || (s.total > 0 && s.free < s.unflushed + bytes) ? ERR_NOSPACE : 0;
+}
 
 int rocks__install_begin(struct engine_group *base)
 {
 	struct rocks_group *g = rocks_group(base);
 	struct rocks *r = rocks_of(base->engine);
 
-	if (g->staged != g->generation) { /* one that was not finished */
-		remove_generation(r, g->writes, base->id, g->staged);
-		rocks__write(r, g->writes);
-		if (rocks__flush(base->engine) == 0)
-			reclaim(r, base->id, g->staged);
-	}
+	if (rocks__starved(r))
+		return ERR_NOSPACE;
+	if (g->staged != g->generation) /* one that was not finished */
+		drop_generation(r, base->id, g->staged);
 	if (g->staged == UINT32_MAX)
 		return ERR_UNSUPPORTED;
 	g->staged++;
@@ -100,18 +131,20 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 	struct rocks_group *g = rocks_group(base);
 	struct rocks *r = rocks_of(base->engine);
 	uint32_t old = g->generation;
-	uint64_t since = 0;
 	int err = rocks__flush(base->engine);
 
 	if (err)
 		return err;
+	if (rocks__free_bytes(r) + rocks__reserve_offers(r, ROCKS_FOR_SMALL) < SWAP_BYTES)
+		return ERR_NOSPACE;
 	remove_generation(r, g->writes, base->id, old);
 	rocks__record_put(r, g->writes, base->id, (struct rocks_record){g->staged, applied});
-	rocks__write(r, g->writes);
+	write_removal(r, g->writes);
 	g->generation = g->staged;
 	atomic_store_explicit(&base->applied, applied, memory_order_release);
-	while ((err = rocks__flush(base->engine)) == ERR_NOSPACE)
-		rocks__wait_for_room(r, &since);
+	while ((err = rocks__flush(base->engine)) == ERR_NOSPACE &&
+	       !atomic_load(&base->engine->stops_waiting))
+		rocks__pause();
 	if (err)
 		logger_die("engine %s: group %u: flush of an installed snapshot: %s", r->dir,
 			   base->id, err_text(err));
@@ -129,8 +162,7 @@ static bool lives(struct rocks *r, struct slice key)
 }
 
 /* One seek per prefix. */
-static int remove_dead(struct rocks *r, unsigned family, rocksdb_writebatch_t *writes,
-		       struct msg *m)
+static int remove_dead(struct rocks *r, unsigned family, struct msg *m)
 {
 	rocksdb_iterator_t *it =
 		rocksdb_create_iterator_cf(r->db, r->read, r->families[family]);
@@ -149,7 +181,7 @@ static int remove_dead(struct rocks *r, unsigned family, rocksdb_writebatch_t *w
 		}
 		memcpy(prefix, key.p, sizeof(prefix));
 		if (!lives(r, key))
-			remove_prefix(r, writes, family, prefix);
+			drop_generation(r, be32_get(prefix), be32_get(prefix + 4));
 		CHECK(rocks__prefix_end(prefix));
 		rocksdb_iter_seek(it, (const char *)prefix, sizeof(prefix));
 	}
@@ -163,13 +195,9 @@ static int remove_dead(struct rocks *r, unsigned family, rocksdb_writebatch_t *w
 
 int rocks__remove_leftovers(struct rocks *r, struct msg *m)
 {
-	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
 	int err = 0;
 
 	for (unsigned t = 0; t < TABLE_COUNT && !err; t++)
-		err = remove_dead(r, ROCKS_TABLE(t), w, m);
-	if (!err && rocksdb_writebatch_count(w) > 0)
-		rocks__write(r, w);
-	rocksdb_writebatch_destroy(w);
+		err = remove_dead(r, ROCKS_TABLE(t), m);
 	return err;
 }

@@ -156,11 +156,26 @@ static int load(struct rocks *r, struct msg *m)
 	return err || r->no_compaction ? err : rocks__remove_leftovers(r, m);
 }
 
+/* The threads may be inside RocksDB, and RocksDB may wait for space. */
+static void stop_threads(struct rocks *r)
+{
+	struct rocks_worker *all[] = {&r->room.keeper, &r->room.collector, &r->flusher.worker,
+				      &r->flusher.caller};
+
+	atomic_store(&r->reserve.closing, true);
+	if (r->db)
+		rocksdb_disable_manual_compaction(r->db);
+	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
+		rocks__worker_stop(all[i]);
+	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
+		rocks__worker_release(all[i]);
+}
+
 static void rocks_close(struct engine *e)
 {
 	struct rocks *r = rocks_of(e);
 
-	rocks__room_stop(r);
+	stop_threads(r);
 	free_groups(r);
 	if (atomic_load(&r->spare))
 		rocksdb_writebatch_destroy(atomic_load(&r->spare));
@@ -179,9 +194,8 @@ static void rocks_close(struct engine *e)
 	}
 	pthread_mutex_destroy(&r->flush_lock);
 	pthread_rwlock_destroy(&r->begin_lock);
-	pthread_mutex_destroy(&r->reserve.lock);
-	pthread_mutex_destroy(&r->blobs.lock);
-	mem_free(r->reserve.path);
+	pthread_mutex_destroy(&r->blobs_lock);
+	rocks__reserve_close(r);
 	engine__release(e);
 	mem_free(r->dir);
 	mem_free(r);
@@ -202,9 +216,11 @@ static const struct engine_ops rocks_ops = {
 	.install_put = rocks__install_put,
 	.install_write = rocks__install_write,
 	.install_finish = rocks__install_finish,
+	.install_room = rocks__install_room,
 	.stored_bytes = rocks__stored_bytes,
 	.stats = rocks__stats,
 	.space = rocks__space,
+	.lend = rocks__lend,
 };
 
 /* Writes come all the time; a flush that begins must come through. */
@@ -219,6 +235,11 @@ static void begin_lock_init(pthread_rwlock_t *lock)
 	pthread_rwlockattr_destroy(&attr);
 }
 
+static int started(const struct rocks *r, int err, struct msg *m)
+{
+	return err ? msg_set(m, err, "engine %s: start a thread: %s", r->dir, err_text(err)) : 0;
+}
+
 int engine_rocks_open(const struct engine_config *cfg, struct engine **out, struct msg *m)
 {
 	struct rocks *r = mem_must_alloc(sizeof(*r));
@@ -231,19 +252,23 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	atomic_init(&r->spare, NULL);
 	atomic_init(&r->dirty, false);
 	atomic_init(&r->compacting, 0);
-	atomic_init(&r->full_tries, 0);
-	CHECK(pthread_mutex_init(&r->reserve.lock, NULL) == 0);
-	CHECK(pthread_mutex_init(&r->blobs.lock, NULL) == 0);
+	CHECK(pthread_mutex_init(&r->blobs_lock, NULL) == 0);
 	r->dir = mem_must_strdup(cfg->dir);
 	r->no_compaction = cfg->no_compaction;
-	rocks__room_init(r);
-	err = rocks__open_db(r, cfg, m);
+	rocks__worker_init(&r->room.keeper);
+	rocks__worker_init(&r->room.collector);
+	rocks__worker_init(&r->flusher.worker);
+	rocks__worker_init(&r->flusher.caller);
+	err = started(r, rocks__flusher_start(r), m);
+	if (!err)
+		err = rocks__open_db(r, cfg, m);
 	if (!err)
 		err = load(r, m);
+	atomic_store(&r->reserve.opening, false);
 	r->broken = cfg->broken; /* until here, damage is an error of the open */
 	r->ctx = cfg->ctx;
-	if (!err && !r->no_compaction && (err = rocks__room_start(r)) != 0)
-		(void)msg_set(m, err, "engine %s: start a thread: %s", r->dir, err_text(err));
+	if (!err)
+		err = started(r, rocks__room_start(r), m);
 	if (err) {
 		rocks_close(&r->base);
 		return err;

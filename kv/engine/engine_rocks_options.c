@@ -22,17 +22,16 @@
 #define MEMORY_DEFAULT	 (96u * MIB)
 #define MEMORY_MIN	 (8u * MIB) /* less than that only makes many tiny files */
 #define RESERVE_MIN	 (128u * MIB)
-#define RESERVE_MORE	 (8u * MIB) /* than what is in memory, and what RocksDB wants to see free */
+#define RESERVE_MORE	 (8u * MIB) /* than five quarters of the memory */
 #define ARENA_BLOCK	 (64u * KIB) /* most families are small: not a megabyte for each */
 #define BLOOM_BITS	 10		/* per key: 1 % of the files looked at in vain */
 #define OPEN_FILES_MAX	 512
-#define BLOB_SIZE_MIN	 (4u * KIB) /* smaller blocks stay in the tree */
 #define BLOB_FILE_SIZE	 (32u * MIB) /* to empty one takes as much room as lives in it */
 #define TABLE_FILE_SIZE	 (32u * MIB)
 #define CACHE_PART_MIN	 (8u * MIB)
 #define LEVEL_BASE_SIZE	 (128u * MIB)
 #define BACKGROUND_JOBS	 4 /* a flush must not wait for compactions */
-#define ROOM_TO_SET	 (8u * MIB)
+#define ROOM_TO_SET	 (256u * KIB)
 #define INFO_LOG_WARN	 2
 #define READ_TIER_DISK	 2 /* kPersistedTier */
 #define FORCE_OPTIMIZED	 3 /* the lowest level, but what was written by the same call */
@@ -69,15 +68,16 @@ __attribute__((weak)) uint32_t rocks__crc32c(uint32_t crc, const char *p, size_t
 
 /* ---- options ---- */
 
-/* A close without a flush loses nothing that the log does not have, and ends at once. The C API has
- * no setter for it. */
+/* A close without a flush loses nothing that the log does not have, and ends at once. A file takes no
+ * space before it is written. The C API has no setters for these. */
 static rocksdb_options_t *options_base(void)
 {
 	rocksdb_options_t *plain = rocksdb_options_create();
 	rocksdb_options_t *o = rocksdb_options_create();
 	char *text = NULL;
 
-	rocksdb_get_options_from_string(plain, "avoid_flush_during_shutdown=true", o, &text);
+	rocksdb_get_options_from_string(plain, "avoid_flush_during_shutdown=true;allow_fallocate=false",
+					o, &text);
 	CHECK(text == NULL);
 	rocksdb_options_destroy(plain);
 	return o;
@@ -150,7 +150,7 @@ static void set_lookups(rocksdb_options_t *o)
 static void set_blobs(rocksdb_options_t *o)
 {
 	rocksdb_options_set_enable_blob_files(o, 1);
-	rocksdb_options_set_min_blob_size(o, BLOB_SIZE_MIN);
+	rocksdb_options_set_min_blob_size(o, ROCKS_BLOB_MIN);
 	rocksdb_options_set_blob_file_size(o, BLOB_FILE_SIZE);
 	rocksdb_options_set_blob_compression_type(o, rocksdb_no_compression);
 	rocksdb_options_set_enable_blob_gc(o, 1);
@@ -162,23 +162,24 @@ static rocksdb_options_t *family_options(const rocksdb_options_t *base, unsigned
 {
 	rocksdb_options_t *o = rocksdb_options_create_copy((rocksdb_options_t *)base);
 
-	if (rocks__holds_user_data(family)) {
+	if (family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK) ||
+	    family == ROCKS_TABLE(TABLE_HISTORY))
 		set_lookups(o);
-		rocks__options_room(o);
-	}
-	if (family == ROCKS_TABLE(TABLE_BLOCK))
+	if (rocks__has_blobs(family))
 		set_blobs(o);
+	rocks__options_room(o, family);
 	return o;
 }
 
-bool rocks__set_option(struct rocks *r, unsigned family, const char *name, const char *value)
+bool rocks__set_options(struct rocks *r, unsigned family, unsigned count, const char *const *names,
+			const char *const *values)
 {
 	char *text = NULL;
 
-	if (rocks__free_bytes(r) < ROOM_TO_SET)
+	if (rocks__free_bytes(r) + rocks__reserve_offers(r, ROCKS_FOR_MANIFEST) < ROOM_TO_SET)
 		return false;
-	rocksdb_set_options_cf(r->db, r->families[family], 1, &name, &value, &text);
-	return !text || rocks__error(r, text, name, family, (struct slice){0}) == 0;
+	rocksdb_set_options_cf(r->db, r->families[family], (int)count, names, values, &text);
+	return !text || rocks__error(r, text, names[0], family, (struct slice){0}) == 0;
 }
 
 /* ---- opening ---- */
@@ -295,17 +296,16 @@ static uint64_t memtable_max(uint64_t memory)
 	return memory / 2;
 }
 
-/* RocksDB would flush by itself when one family has that: what is not flushed, and what memtables waste
- * at the ends of their blocks. */
+/* RocksDB would flush by itself when one family has that: what is not flushed, held batches, and what
+ * memtables waste at the ends of their blocks. */
 static uint64_t write_buffer(uint64_t memory)
 {
-	return memtable_max(memory) / 2 * 3;
+	return (memtable_max(memory) + ROCKS_HELD_MAX) / 2 * 3;
 }
 
 uint64_t engine_rocks_reserve(uint64_t memory_bytes)
 {
-	uint64_t memory = memory_of(memory_bytes);
-	uint64_t need = memtable_max(memory) + write_buffer(memory) + RESERVE_MORE;
+	uint64_t need = memory_of(memory_bytes) / 4 * 5 + RESERVE_MORE;
 
 	return need > RESERVE_MIN ? need : RESERVE_MIN;
 }
@@ -322,11 +322,10 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 		return err;
 	r->disk_id = rocks__disk_id(r->dir);
 	r->memtable_max = memtable_max(memory);
-	r->write_buffer = write_buffer(memory);
 	rocks__reserve_open(r, cfg->reserve_bytes);
 	r->cache = cache_new((size_t)(memory / 2));
 	make_call_options(r);
-	base = options_new(r->write_buffer, r->cache);
+	base = options_new(write_buffer(memory), r->cache);
 	rocksdb_options_set_disable_auto_compactions(base, cfg->no_compaction);
 	err = open_families(r, base, m);
 	rocksdb_options_destroy(base);

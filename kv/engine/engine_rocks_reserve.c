@@ -1,48 +1,60 @@
-/* Space set aside for a disk that gets full: a file of allocated blocks beside the database. What is
- * in memory must reach the disk, or the log is never cut and nothing can be deleted any more; so where
- * there is less room than a flush needs, the file is shortened first. Not earlier: whoever fills the
- * disk would take that, too. It is made whole when there is room for it twice over; meanwhile
- * engine_reserve_missing() has the log leave that room alone.
- *
- *   whole --(too little for a flush)--> shorter, in steps, down to nothing --(room)--> whole
- *
- * If RocksDB finds no space nevertheless it refuses writes, looks every 5 s whether what a write buffer
- * takes is free, then flushes by itself and goes on: whoever writes waits for that. */
+/* The reserve: a file of allocated blocks beside the database. RocksDB does not recover reliably from
+ * ENOSPC, so it never sees that error: a call that finds no space shortens the reserve and tries again.
+ * When the call has had its part of the reserve, it waits. docs/internals/engine.md, "A full disk". */
 #include <rocksdb/c.h>
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "base/err.h"
+#include "base/check.h"
+#include "base/env.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/stack_signal.h"
 #include "kv/engine/engine_rocks.h"
+#include "kv/engine/engine_rocks_calls.h"
 
-#define WAIT_NS	 20000000u     /* between two looks for room */
-#define WAIT_MAX 30000000000u  /* then there is none */
-#define FULL_TRIES 60
-#define FLUSH_MORE (4u << 20)  /* bytes: what RocksDB has to note about a flush */
-#define STEP_MORE  (8u << 20)
+#define BLOCK_BYTES 4096u
+#define TAKE_MORE   (64u << 10) /* than a call writes: other programs may take what it leaves */
+#define GROW_BYTES  (4u << 20)
+#define GROW_NS	    NS_PER_S /* after the last call that needed space */
+
+/* In 128ths of the reserve, so in MiB of the usual one. */
+#define SMALL_FILE 4u
+#define LEFT_FREE  8u /* by growth: other nodes on the disk may just have given that up */
+static const unsigned untouched[] = {
+	[ROCKS_FOR_OPEN] = 0,	[ROCKS_FOR_LOAN] = 2,	[ROCKS_FOR_MANIFEST] = 22,
+	[ROCKS_FOR_SMALL] = 24, [ROCKS_FOR_FLUSH] = 40, [ROCKS_FOR_COMPACTION] = 88,
+};
+
+static pthread_mutex_t engines_lock = PTHREAD_MUTEX_INITIALIZER;
+static SLIST_HEAD(, rocks) engines = SLIST_HEAD_INITIALIZER(engines);
+
+/* ---- the file ---- */
 
 uint64_t rocks__free_bytes(const struct rocks *r)
 {
 	struct statvfs v;
 
-	if (statvfs(r->dir, &v) != 0)
-		return UINT64_MAX; /* then writes tell */
-	return (uint64_t)v.f_bavail * v.f_frsize;
+	return statvfs(r->dir, &v) == 0 ? (uint64_t)v.f_bavail * v.f_frsize : 0;
 }
 
-static uint64_t missing(const struct rocks *r)
+static uint64_t part(const struct rocks *r, unsigned n)
 {
-	return atomic_load(&r->base.reserve_missing);
+	return r->reserve.size / 128 * n;
+}
+
+static uint64_t kept(const struct rocks *r)
+{
+	return r->reserve.size - atomic_load(&r->base.reserve_missing);
 }
 
 static void set_kept(struct rocks *r, uint64_t bytes)
@@ -50,133 +62,239 @@ static void set_kept(struct rocks *r, uint64_t bytes)
 	atomic_store(&r->base.reserve_missing, r->reserve.size - bytes);
 }
 
-/* A file that a crash left half made, or that was copied without its blocks, reserves nothing. */
-static bool is_whole(const struct rocks *r)
+uint64_t rocks__reserve_offers(const struct rocks *r, enum rocks_purpose purpose)
 {
-	struct stat st;
-
-	return stat(r->reserve.path, &st) == 0 && (uint64_t)st.st_size == r->reserve.size &&
-	       (uint64_t)st.st_blocks * 512 >= r->reserve.size;
+	return rocks__less(kept(r), part(r, untouched[purpose]));
 }
 
-/* Bytes of the file that are more than its name, of those that are wanted. */
-static uint64_t blocks_there(const struct rocks *r)
+/* ext4 counts freed blocks only after a commit of its journal, hence the sync. */
+static bool cut_file(const struct rocks *r, uint64_t bytes)
 {
-	struct stat st;
-	uint64_t n;
+	int fd = open(r->reserve.path, O_WRONLY | O_CLOEXEC);
+	bool cut;
 
-	if (stat(r->reserve.path, &st) != 0 || !S_ISREG(st.st_mode))
-		return 0;
-	n = (uint64_t)st.st_blocks * 512;
-	if (n > (uint64_t)st.st_size)
-		n = (uint64_t)st.st_size;
-	return n < r->reserve.size ? n : r->reserve.size;
+	if (fd < 0)
+		return errno == ENOENT;
+	cut = lseek(fd, 0, SEEK_END) <= (off_t)bytes || ftruncate(fd, (off_t)bytes) == 0;
+	(void)fsync(fd);
+	close(fd);
+	return cut;
+}
+
+/* Gives up @bytes, or as many as are left for @purpose. False: none. */
+static bool take(struct rocks *r, enum rocks_purpose purpose, uint64_t bytes)
+{
+	static struct logger_limit limit;
+	uint64_t before, step;
+
+	pthread_mutex_lock(&r->reserve.lock);
+	r->reserve.needed_ns = rocks__now_ns();
+	before = kept(r);
+	step = rocks__least((bytes + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES,
+			    rocks__reserve_offers(r, purpose));
+	set_kept(r, before - step); /* first: the node must not count it as free */
+	if (step > 0 && !cut_file(r, before - step)) {
+		set_kept(r, before);
+		step = 0;
+	}
+	pthread_mutex_unlock(&r->reserve.lock);
+	if (step > 0)
+		logger_write_limited(&limit, 1, LOG_WARN_,
+				     "engine %s: the disk is full: %" PRIu64 " of %" PRIu64
+				     " reserved MiB are left",
+				     r->dir, (before - step) >> 20, r->reserve.size >> 20);
+	return step > 0;
+}
+
+bool rocks__lend(struct engine *e, uint64_t bytes)
+{
+	struct rocks *r = rocks_of(e);
+	uint64_t lacks;
+
+	(void)take(r, ROCKS_FOR_LOAN, 0); /* the reserve must not grow into these bytes, either */
+	while ((lacks = rocks__less(bytes, rocks__free_bytes(r))) > 0)
+		if (lacks > rocks__reserve_offers(r, ROCKS_FOR_LOAN) || !take(r, ROCKS_FOR_LOAN, lacks))
+			return false;
+	return true;
 }
 
 /* Under the lock. */
-static bool make_file(struct rocks *r)
+static bool grow(struct rocks *r, uint64_t leave)
 {
-	int fd = open(r->reserve.path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-	int err;
+	uint64_t room = rocks__less(rocks__free_bytes(r), leave + part(r, LEFT_FREE));
+	uint64_t step = rocks__least(room / BLOCK_BYTES * BLOCK_BYTES, GROW_BYTES);
+	uint64_t end = rocks__least(kept(r) + step, r->reserve.size);
+	int fd, err;
 
+	if (end == kept(r) ||
+	    (r->reserve.needed_ns && rocks__now_ns() - r->reserve.needed_ns < GROW_NS))
+		return false;
+	fd = open(r->reserve.path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return false;
+	if (lseek(fd, 0, SEEK_END) < (off_t)kept(r)) { /* somebody has removed the file */
+		set_kept(r, 0);
+		end = rocks__least(step, end);
+	}
 	stack_signal_hold();
-	err = posix_fallocate(fd, 0, (off_t)r->reserve.size);
+	err = posix_fallocate(fd, (off_t)kept(r), (off_t)(end - kept(r)));
 	stack_signal_allow();
 	close(fd);
 	if (err)
-		(void)unlink(r->reserve.path);
+		(void)cut_file(r, kept(r));
+	else
+		set_kept(r, end);
 	return err == 0;
 }
 
-/* Under the lock. Shortens the file by @need bytes, if it can, unless there is plenty: other nodes may
- * lie on the same disk, and find it full for the same reason at the same moment. Each brings its own. */
-static void give_up(struct rocks *r, uint64_t need)
+static void grow_fully(struct rocks *r, uint64_t leave)
 {
-	uint64_t kept = r->reserve.size - missing(r), step;
-
-	if (kept == 0 || rocks__free_bytes(r) / ROCKS_SHARERS >= need)
-		return;
-	step = need + STEP_MORE < kept ? need + STEP_MORE : kept;
-	set_kept(r, kept - step); /* first: nobody else is to take it */
-	if (truncate(r->reserve.path, (off_t)(kept - step)) != 0)
-		log_warn("engine %s: shorten %s: %s", r->dir, r->reserve.path, strerror(errno));
-	log_warn("engine %s: the disk is full: %" PRIu64 " of %" PRIu64 " reserved MiB are left",
-		 r->dir, (kept - step) >> 20, r->reserve.size >> 20);
-}
-
-void rocks__reserve_give(struct rocks *r, uint64_t need)
-{
-	pthread_mutex_lock(&r->reserve.lock);
-	give_up(r, need);
-	pthread_mutex_unlock(&r->reserve.lock);
-}
-
-bool rocks__reserve_covers_flush(struct rocks *r)
-{
-	uint64_t need = atomic_load(&r->memtable_bytes) + FLUSH_MORE;
-
-	if (r->reserve.size == 0)
-		return true;
-	rocks__reserve_give(r, need);
-	return rocks__free_bytes(r) >= need;
-}
-
-void rocks__reserve_tend(struct rocks *r)
-{
-	if (missing(r) == 0)
-		return;
-	pthread_mutex_lock(&r->reserve.lock);
-	if (rocks__free_bytes(r) / 2 >= r->reserve.size && make_file(r)) {
-		log_info("engine %s: the disk has free space again", r->dir);
-		set_kept(r, r->reserve.size);
+	for (bool more = true; more;) {
+		pthread_mutex_lock(&r->reserve.lock);
+		more = grow(r, leave);
+		pthread_mutex_unlock(&r->reserve.lock);
 	}
-	pthread_mutex_unlock(&r->reserve.lock);
+}
+
+void rocks__reserve_tend(struct rocks *r, uint64_t leave)
+{
+	if (kept(r) == r->reserve.size)
+		return;
+	grow_fully(r, leave);
+	if (kept(r) == r->reserve.size)
+		log_info("engine %s: the disk has free space again", r->dir);
+}
+
+/* ---- calls that find no space ---- */
+
+static const char *name_in(const char *dir, const char *path)
+{
+	size_t n = strlen(dir);
+
+	return strncmp(path, dir, n) == 0 && path[n] == '/' ? path + n + 1 : NULL;
+}
+
+/* The engine that has @path in its directory. It stays open until the call of RocksDB returns. */
+static struct rocks *engine_of(const char *path, const char **name)
+{
+	struct rocks *r;
+
+	pthread_mutex_lock(&engines_lock);
+	SLIST_FOREACH(r, &engines, reserve.link)
+		if ((*name = name_in(r->dir, path)) || (*name = name_in(r->reserve.real_dir, path)))
+			break;
+	pthread_mutex_unlock(&engines_lock);
+	return r;
+}
+
+/* Small tables hold deletes, or references to blob files: writing them frees space. */
+static enum rocks_purpose purpose_of(struct rocks *r, const struct rocks_call *c, bool has_records,
+				     bool compacts)
+{
+	off_t size = c->path ? 0 : lseek(c->fd, 0, SEEK_CUR);
+
+	if (!compacts && atomic_load(&r->reserve.opening))
+		return ROCKS_FOR_OPEN;
+	if (!has_records)
+		return ROCKS_FOR_MANIFEST;
+	if ((uint64_t)size < part(r, SMALL_FILE))
+		return ROCKS_FOR_SMALL;
+	return compacts ? ROCKS_FOR_COMPACTION : ROCKS_FOR_FLUSH;
+}
+
+static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *name)
+{
+	static struct logger_limit limit;
+	bool has_records = strstr(name, ".sst") || strstr(name, ".blob");
+	bool compacts = has_records && rocks__thread_compacts(), waits = false;
+	enum rocks_purpose purpose = purpose_of(r, c, has_records, compacts);
+	atomic_uint *waiting = compacts ? &r->reserve.compactions_waiting : &r->reserve.starved;
+	uint64_t said_ns = 0;
+	ssize_t result;
+
+	do {
+		if (!take(r, purpose, c->len + TAKE_MORE)) {
+			if (!waits)
+				atomic_fetch_add(waiting, 1);
+			waits = true;
+			if (said_ns == 0 || rocks__now_ns() - said_ns >= 60 * NS_PER_S) {
+				logger_write_limited(&limit, 1, LOG_ERROR_,
+						     "engine %s: no space left; waiting for free space",
+						     r->dir);
+				said_ns = rocks__now_ns();
+			}
+			rocks__pause();
+		}
+		result = c->run(c);
+	} while (rocks__lacks_space(result) && !atomic_load(&r->reserve.closing));
+	if (waits)
+		atomic_fetch_sub(waiting, 1);
+	return result;
+}
+
+static ssize_t on_no_space(const struct rocks_call *c)
+{
+	char link[32], path[PATH_MAX] = "";
+	const char *name = NULL;
+	int errnum = errno;
+	struct rocks *r;
+
+	if (!c->path) {
+		snprintf(link, sizeof(link), "/proc/self/fd/%d", c->fd);
+		(void)!readlink(link, path, sizeof(path) - 1);
+	}
+	r = engine_of(c->path ? c->path : path, &name);
+	errno = errnum;
+	if (!r)
+		return -1;
+	if (!c->path && strcmp(name, "LOG") == 0) /* RocksDB logs under its lock: drop the line */
+		return (ssize_t)c->len;
+	return insist(r, c, name);
+}
+
+/* ---- opening and closing ---- */
+
+/* A file that was copied without its blocks reserves nothing. */
+static uint64_t bytes_there(const struct rocks *r)
+{
+	struct stat st;
+
+	if (stat(r->reserve.path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_blocks * 512 < st.st_size)
+		return 0;
+	return rocks__least((uint64_t)st.st_size, r->reserve.size);
 }
 
 void rocks__reserve_open(struct rocks *r, uint64_t size)
 {
+	char real[PATH_MAX];
+
+	CHECK(pthread_mutex_init(&r->reserve.lock, NULL) == 0);
 	r->reserve.size = size;
 	r->reserve.path = mem_must_printf("%s.reserve", r->dir);
-	if (r->reserve.size == 0)
-		return;
-	if (is_whole(r)) {
-		(void)rocks__reserve_covers_flush(r); /* opening needs room, too */
-		return;
+	r->reserve.real_dir = mem_must_strdup(realpath(r->dir, real) ? real : r->dir);
+	atomic_store(&r->reserve.opening, true);
+	if (size > 0) {
+		set_kept(r, bytes_there(r));
+		(void)cut_file(r, kept(r));
+		grow_fully(r, 0);
 	}
-	if (rocks__free_bytes(r) / 2 >= r->reserve.size) {
-		(void)unlink(r->reserve.path);
-		if (make_file(r))
-			return;
-	}
-	set_kept(r, blocks_there(r));
-	log_warn("engine %s: no free space to reserve %" PRIu64 " MiB: %" PRIu64 " are reserved",
-		 r->dir, r->reserve.size >> 20, (r->reserve.size - missing(r)) >> 20);
-	(void)rocks__reserve_covers_flush(r);
+	if (kept(r) < size)
+		log_warn("engine %s: no free space to reserve %" PRIu64 " MiB: %" PRIu64 " are reserved",
+			 r->dir, size >> 20, kept(r) >> 20);
+	pthread_mutex_lock(&engines_lock);
+	SLIST_INSERT_HEAD(&engines, r, reserve.link);
+	pthread_mutex_unlock(&engines_lock);
+	rocks__calls_handle(on_no_space);
 }
 
-static uint64_t now_ns(void)
+void rocks__reserve_close(struct rocks *r)
 {
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
-void rocks__wait_for_room(struct rocks *r, uint64_t *since_ns)
-{
-	static struct logger_limit limit;
-	const struct timespec pause = {.tv_nsec = WAIT_NS};
-
-	if (*since_ns == 0)
-		*since_ns = now_ns();
-	if (r->reserve.size == 0 || now_ns() - *since_ns >= WAIT_MAX)
-		logger_die("engine %s: no space left on the disk or in the reserve; free disk space "
-			   "and start again", r->dir);
-	atomic_store(&r->full_tries, FULL_TRIES);
-	rocks__reserve_give(r, atomic_load(&r->memtable_bytes) + r->write_buffer);
-	logger_write_limited(&limit, 1, LOG_ERROR_, "engine %s: no space left; waiting for free space",
-			     r->dir);
-	(void)nanosleep(&pause, NULL);
+	if (!r->reserve.path)
+		return;
+	pthread_mutex_lock(&engines_lock);
+	SLIST_REMOVE(&engines, r, rocks, reserve.link);
+	pthread_mutex_unlock(&engines_lock);
+	pthread_mutex_destroy(&r->reserve.lock);
+	mem_free(r->reserve.real_dir);
+	mem_free(r->reserve.path);
 }

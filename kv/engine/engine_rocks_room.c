@@ -1,146 +1,153 @@
-/* Room comes back after deletes. RocksDB frees what a tombstone hides when it merges the tables of both,
+/* Space comes back after deletes. RocksDB frees what a tombstone hides when it merges the tables of both,
  * and merges new tables when there are four of them: after the last delete of many that is never. So
  *
  * - a table that is full of tombstones is merged at once, on every level (rocks__options_room);
- * - when the disk is short of room, every new table is;
- * - a thread looks once a second whether deletes are to be flushed (the driver does it, for it then cuts
- *   the log), and has live data moved out of files that are partly dead.
+ * - when the disk is short of space, every new table is;
+ * - the keeper thread asks the driver to flush deletes (the driver then cuts the log), lets the reserve
+ *   grow, and updates the figures of engine_space(). It waits for no flush and no compaction;
+ * - the collector thread moves live data out of blob files that are partly dead.
  *
- * Nothing waits for that thread but a close. */
+ * Only a close waits for these threads. */
 #include <rocksdb/c.h>
 
-#include <signal.h>
-#include <sys/statvfs.h>
-#include <time.h>
-
-#include "base/check.h"
-#include "base/err.h"
-#include "base/stack_signal.h"
+#include "base/env.h"
 #include "kv/engine/engine_rocks.h"
 
-#define LOOK_S 1
-#define NS_PER_SECOND 1000000000ull
+#define LOOK_NS	     NS_PER_S
+#define LOOK_SOON_NS (40 * NS_PER_MS)
+#define MERGING_MAX  (1024ull << 20) /* a compaction reads at most 25 tables */
 
 /* So many of so many records that follow each other are tombstones: the table is merged. */
 #define TOMBSTONES 32u
 #define AMONG	   128u
 
-#define TABLES_USUAL "4" /* new ones before they are merged */
-#define TABLES_SHORT "1"
+/* On a short disk, a compaction may wait for space. It must stall no write, and no other compaction:
+ * without a soft limit, RocksDB runs several at a time. */
+#define MERGE_OPTIONS 4u
+static const char *const merge_names[MERGE_OPTIONS] = {
+	"level0_file_num_compaction_trigger", "level0_slowdown_writes_trigger",
+	"level0_stop_writes_trigger", "soft_pending_compaction_bytes_limit"};
+static const char *const merge_usual[MERGE_OPTIONS] = {"4", "20", "36", "68719476736"};
+static const char *const merge_short[MERGE_OPTIONS] = {"1", "1000000", "1000000", "0"};
+#define TABLES_NO_STALL 1000000
 
 bool rocks__holds_user_data(unsigned family)
 {
-	return family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK) ||
-	       family == ROCKS_TABLE(TABLE_HISTORY);
+	return family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_HISTORY) ||
+	       rocks__has_blobs(family);
 }
 
-void rocks__options_room(rocksdb_options_t *o)
+void rocks__options_room(rocksdb_options_t *o, unsigned family)
 {
-	rocksdb_options_add_compact_on_deletion_collector_factory(o, AMONG, TOMBSTONES);
+	if (rocks__holds_user_data(family)) {
+		rocksdb_options_add_compact_on_deletion_collector_factory(o, AMONG, TOMBSTONES);
+		return;
+	}
+	rocksdb_options_set_level0_slowdown_writes_trigger(o, TABLES_NO_STALL);
+	rocksdb_options_set_level0_stop_writes_trigger(o, TABLES_NO_STALL);
 }
+
+/* ---- the keeper ---- */
 
 /* If it fails, the next look tries again. */
 static void merge_tables(struct rocks *r, bool all)
 {
-	bool set = true;
-
-	if (r->room.merges_all == all)
-		return;
-	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
-		if (rocks__holds_user_data(i))
-			set &= rocks__set_option(r, i, "level0_file_num_compaction_trigger",
-						 all ? TABLES_SHORT : TABLES_USUAL);
-	if (set)
-		r->room.merges_all = all;
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
+		if (!rocks__holds_user_data(i) || r->room.merges_all[i] == all ||
+		    !rocks__set_options(r, i, MERGE_OPTIONS, merge_names,
+					all ? merge_short : merge_usual))
+			continue;
+		r->room.merges_all[i] = all;
+		atomic_fetch_add(&r->room.changes, 1);
+	}
 }
 
-static uint64_t now_ns(void)
+/* Does a compaction make progress, or is one about to begin? RocksDB counts a compaction as running
+ * until it has deleted its files. */
+static bool merges(struct rocks *r)
 {
-	struct timespec t;
+	unsigned waiting = atomic_load(&r->reserve.compactions_waiting);
 
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_SECOND + (uint64_t)t.tv_nsec;
+	for (unsigned i = 0; i < ROCKS_FAMILIES && !waiting && !r->no_compaction; i++)
+		if (rocks__holds_user_data(i) && rocks__property(r, i, "rocksdb.compaction-pending"))
+			return true;
+	return rocks__property(r, ROCKS_META, "rocksdb.num-running-compactions") > waiting;
+}
+
+/* Returns whether RocksDB merges. `settled` comes last: see rocks__space. */
+static bool update_figures(struct rocks *r)
+{
+	uint64_t changes = atomic_load(&r->room.changes), tables = 0;
+	bool busy = merges(r);
+
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
+		tables += rocks__property(r, i, "rocksdb.live-sst-files-size");
+	atomic_store(&r->room.merging, rocks__least(tables, MERGING_MAX));
+	if (!r->no_compaction && !rocks__blobs_survey(r))
+		return busy;
+	if (!busy)
+		atomic_store(&r->room.settled, changes);
+	return busy;
 }
 
 static void look(struct rocks *r, struct engine_room *room)
 {
-	struct engine_room_seen seen = {.now_ns = now_ns(),
-					.deletes = atomic_load(&r->room.deletes)};
+	struct engine_room_seen seen;
 	struct engine_room_todo todo;
-	struct statvfs v;
-	uint64_t missing = engine_reserve_missing(&r->base);
+	struct engine_space space = {0};
+	bool busy = update_figures(r);
 
-	if (statvfs(r->dir, &v) != 0)
+	if (!rocks__space_seen(r, &space, &seen))
 		return;
-	seen.disk_total = (uint64_t)v.f_blocks * v.f_frsize;
-	seen.disk_free = (uint64_t)v.f_bavail * v.f_frsize;
-	seen.disk_free -= missing < seen.disk_free ? missing : seen.disk_free;
+	rocks__reserve_tend(r, space.unflushed + (busy ? space.merging : 0));
+	if (r->no_compaction)
+		return;
+	rocks__check_broken(r);
+	seen.now_ns = rocks__now_ns();
 	todo = engine_room_look(room, &seen);
 	merge_tables(r, room->is_short);
 	if (todo.flush)
 		atomic_store(&r->base.wants_room, true);
+	atomic_store(&r->room.usable, room->is_short ? seen.disk_free : UINT64_MAX);
 	if (todo.move)
-		room->more = rocks__blobs_tend(r, room->is_short);
+		rocks__worker_wake(&r->room.collector);
 }
 
 static void *keeper(void *arg)
 {
 	struct rocks *r = arg;
 	struct engine_room room = {0};
-	struct timespec until;
+	bool soon;
 
-	pthread_mutex_lock(&r->room.lock);
-	while (!r->room.stop) {
-		pthread_mutex_unlock(&r->room.lock);
-		rocks__check_broken(r);
+	do {
 		look(r, &room);
-		pthread_mutex_lock(&r->room.lock);
-		if (r->room.stop)
-			break;
-		clock_gettime(CLOCK_MONOTONIC, &until);
-		until.tv_sec += LOOK_S;
-		(void)pthread_cond_timedwait(&r->room.wake, &r->room.lock, &until);
-	}
-	pthread_mutex_unlock(&r->room.lock);
+		soon = room.is_short || atomic_load(&r->room.settled) != atomic_load(&r->room.changes);
+	} while (rocks__worker_sleep(&r->room.keeper, soon ? LOOK_SOON_NS : LOOK_NS));
 	return NULL;
 }
 
-void rocks__room_init(struct rocks *r)
+static void *collector(void *arg)
 {
-	pthread_condattr_t attr;
+	struct rocks *r = arg;
+	bool more = false;
 
-	atomic_init(&r->room.deletes, 0);
-	CHECK(pthread_mutex_init(&r->room.lock, NULL) == 0);
-	CHECK(pthread_condattr_init(&attr) == 0);
-	CHECK(pthread_condattr_setclock(&attr, CLOCK_MONOTONIC) == 0);
-	CHECK(pthread_cond_init(&r->room.wake, &attr) == 0);
-	pthread_condattr_destroy(&attr);
+	while (rocks__worker_sleep(&r->room.collector, more ? 0 : 60 * NS_PER_S))
+		more = rocks__blobs_tend(r, atomic_load(&r->room.usable));
+	return NULL;
+}
+
+void rocks__room_changed(struct rocks *r)
+{
+	atomic_fetch_add(&r->room.changes, 1);
+	rocks__worker_wake(&r->room.keeper);
 }
 
 int rocks__room_start(struct rocks *r)
 {
-	sigset_t all, before;
-	int errnum;
+	int err;
 
-	sigfillset(&all);
-	sigdelset(&all, STACK_SIGNAL);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	errnum = pthread_create(&r->room.thread, NULL, keeper, r);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	r->room.runs = errnum == 0;
-	return errnum ? err_from_errno(errnum) : 0;
-}
-
-void rocks__room_stop(struct rocks *r)
-{
-	if (r->room.runs) {
-		pthread_mutex_lock(&r->room.lock);
-		r->room.stop = true;
-		pthread_cond_signal(&r->room.wake);
-		pthread_mutex_unlock(&r->room.lock);
-		rocksdb_disable_manual_compaction(r->db); /* it may be in one */
-		CHECK(pthread_join(r->room.thread, NULL) == 0);
-	}
-	pthread_cond_destroy(&r->room.wake);
-	pthread_mutex_destroy(&r->room.lock);
+	atomic_store(&r->room.usable, UINT64_MAX);
+	(void)update_figures(r);
+	err = rocks__worker_start(&r->room.keeper, keeper, r);
+	return err || r->no_compaction ? err : rocks__worker_start(&r->room.collector, collector, r);
 }

@@ -125,6 +125,22 @@ static void large_tables_are_not_rewritten_for_a_few_files(void)
 	CHECK_U64_EQ(blob_plan(&m, 10000ull * MIB, false), 6);
 }
 
+static uint64_t yield_mib(const char *garbage)
+{
+	struct blob_map m;
+
+	map_of(&m, garbage);
+	return blob_yield(&m).frees / MIB;
+}
+
+static void the_yield_leaves_out_garbage_that_costs_too_much(void)
+{
+	CHECK_U64_EQ(yield_mib("16 0 16 0"), 32);
+	CHECK_U64_EQ(yield_mib("1 1 1 1"), 0);
+	CHECK_U64_EQ(yield_mib("20 0 0 0 0 0 0 10"), 20);
+	CHECK_U64_EQ(yield_mib("20 0 0 0 0 0 0 30"), 50);
+}
+
 /* ---- RocksDB's words ---- */
 
 #define TEXT_TABLE                                                                                 \
@@ -376,10 +392,10 @@ static void half_dead_files_go_at_little_cost(void)
 	change(2, del_one); /* every second one: no file dies as a whole */
 	merge_deletes();
 	CHECK_TRUE(on_disk() > stored / 10 * 9);
-	pthread_mutex_lock(&r->blobs.lock);
-	r->blobs.watch = (struct blob_watch){.since_ns = 1, .busy = true}; /* it has waited */
-	pthread_mutex_unlock(&r->blobs.lock);
-	while (rocks__blobs_tend(r, false))
+	pthread_mutex_lock(&r->blobs_lock); /* as if it had waited */
+	r->blobs[ROCKS_TABLE(TABLE_BLOCK)].watch = (struct blob_watch){.since_ns = 1, .busy = true};
+	pthread_mutex_unlock(&r->blobs_lock);
+	while (rocks__blobs_tend(r, UINT64_MAX))
 		CHECK_TRUE(++steps < 100);
 	CHECK_TRUE(on_disk() < lives / 10 * 13);
 	CHECK_TRUE(written() - before < stored / 10 * 17);
@@ -484,27 +500,7 @@ static void what_is_flushed_beside_compactions_is_whole(void)
 	CHECK_TRUE(whole);
 }
 
-/* Replicas have the same garbage at the same moment. */
-static void nodes_on_one_disk_leave_each_other_room(void)
-{
-	const uint64_t mib = 1u << 20, lives = 16 * mib;
-	struct blob_file files[4];
-	struct blob_map m = {.files = files, .file_count = 4};
-	uint64_t lacks;
-
-	for (unsigned i = 0; i < 4; i++)
-		files[i] = (struct blob_file){
-			.number = i + 1, .bytes = lives + (8 + i) * mib, .garbage = (8 + i) * mib};
-	for (uint64_t room = 2 * lives; room < 20 * lives; room += mib) {
-		size_t n = blob_plan_shared(&m, room, 4, true, &lacks);
-
-		CHECK_TRUE(n > 0);
-		CHECK_TRUE(4 * n * lives <= room + 4 * lacks);
-	}
-}
-
 static const struct check_test tests[] = {
-	CHECK_TEST(nodes_on_one_disk_leave_each_other_room),
 	CHECK_TEST(garbage_may_wait_for_more),
 	CHECK_TEST(garbage_that_went_by_itself_is_forgotten),
 	CHECK_TEST(it_goes_on_until_there_is_clearly_less),
@@ -514,6 +510,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(it_takes_no_more_room_than_there_is),
 	CHECK_TEST(a_short_disk_pays_more),
 	CHECK_TEST(large_tables_are_not_rewritten_for_a_few_files),
+	CHECK_TEST(the_yield_leaves_out_garbage_that_costs_too_much),
 	CHECK_TEST(files_are_read_from_text),
 	CHECK_TEST(other_text_is_refused),
 	CHECK_TEST_WITH(setup, teardown, estimates_stay_within_what_is_stored),

@@ -37,20 +37,20 @@ static void without_deletes_nothing_is_flushed(void)
 
 static void with_room_deletes_wait_a_minute(void)
 {
-	seen.deletes = 1;
+	seen.deleted = 1;
 	CHECK_FALSE(look_after(S).flush);
 	CHECK_FALSE(look_after(59 * S).flush);
 	CHECK_TRUE(look_after(S).flush);
-	seen.deletes = 0; /* it was */
+	seen.deleted = 0; /* it was */
 	CHECK_FALSE(look_after(S).flush);
-	seen.deletes = 5;
+	seen.deleted = 5;
 	CHECK_FALSE(look_after(S).flush); /* a new minute */
 	CHECK_TRUE(look_after(60 * S).flush);
 }
 
 static void short_of_room_they_do_not(void)
 {
-	seen.deletes = 1;
+	seen.deleted = 1;
 	seen.disk_free = 4000 * MIB;
 	CHECK_TRUE(look_after(S).flush);
 	CHECK_TRUE(room.is_short);
@@ -61,7 +61,7 @@ static void deletes_without_end_share_flushes(void)
 {
 	unsigned flushes = 0;
 
-	seen.deletes = 1;
+	seen.deleted = 1;
 	for (int i = 0; i < 600; i++)
 		flushes += look_after(S).flush;
 	CHECK_INT_EQ(flushes, 9);
@@ -91,16 +91,35 @@ static void what_is_short_depends_on_the_disk(void)
 	CHECK_FALSE(room.is_short);
 }
 
-static void data_is_moved_now_and_then_and_while_there_is_more(void)
+static void data_is_moved_now_and_then_and_at_once_when_short(void)
 {
+	seen.garbage = 100 * MIB;
 	CHECK_TRUE(look_after(S).move);
 	CHECK_FALSE(look_after(S).move);
 	CHECK_TRUE(look_after(9 * S).move);
-	room.more = true;
+	seen.disk_free = 0;
 	CHECK_TRUE(look_after(S).move);
 	CHECK_TRUE(look_after(S).move);
-	room.more = false;
+	seen.garbage = 0;
 	CHECK_FALSE(look_after(S).move);
+}
+
+static void short_of_room_large_deletes_are_flushed_several_times_a_second(void)
+{
+	seen.disk_free = 100 * MIB;
+	seen.deleted = MIB;
+	CHECK_TRUE(look_after(S).flush);
+	CHECK_FALSE(look_after(S / 20).flush);
+	CHECK_TRUE(look_after(S / 10).flush);
+}
+
+static void writes_are_flushed_once_they_fill_the_disk(void)
+{
+	seen.disk_free = 10 * MIB;
+	seen.unflushed = 9 * MIB;
+	CHECK_FALSE(look_after(S).flush);
+	seen.unflushed = 11 * MIB;
+	CHECK_TRUE(look_after(S).flush);
 }
 
 /* ---- that it comes ---- */
@@ -171,7 +190,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(look_setup, NULL, short_of_room_they_do_not),
 	CHECK_TEST_WITH(look_setup, NULL, deletes_without_end_share_flushes),
 	CHECK_TEST_WITH(look_setup, NULL, what_is_short_depends_on_the_disk),
-	CHECK_TEST_WITH(look_setup, NULL, data_is_moved_now_and_then_and_while_there_is_more),
+	CHECK_TEST_WITH(look_setup, NULL, data_is_moved_now_and_then_and_at_once_when_short),
+	CHECK_TEST_WITH(look_setup, NULL,
+			short_of_room_large_deletes_are_flushed_several_times_a_second),
+	CHECK_TEST_WITH(look_setup, NULL, writes_are_flushed_once_they_fill_the_disk),
 	CHECK_TEST_WITH(engine_setup, engine_teardown,
 			deleted_data_leaves_the_disk_without_other_writes),
 };

@@ -1,0 +1,156 @@
+/* Every program that links the engine's library gets this file, also one without RocksDB. So it needs
+ * nothing but the C library. The definitions are weak: a test may bring its own. */
+#undef _FORTIFY_SOURCE /* it defines open() */
+#include "kv/engine/engine_rocks_calls.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/prctl.h>
+
+enum call { CALL_WRITE, CALL_PWRITE, CALL_OPEN, CALL_RENAME, CALL_COUNT };
+
+union function {
+	void *found;
+	ssize_t (*write)(int, const void *, size_t);
+	ssize_t (*pwrite)(int, const void *, size_t, off_t);
+	int (*open)(const char *, int, ...);
+	int (*rename)(const char *, const char *);
+};
+
+static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
+static _Atomic uint64_t flush_written;
+static _Thread_local bool flushes;
+
+/* The next definition: of a sanitizer, a preloaded library, or the C library. */
+static union function next(enum call call)
+{
+	static const char *const names[CALL_COUNT] = {"write", "pwrite", "open", "rename"};
+	static void *_Atomic known[CALL_COUNT];
+	union function f = {atomic_load_explicit(&known[call], memory_order_relaxed)};
+
+	if (!f.found) {
+		f.found = dlsym(RTLD_NEXT, names[call]);
+		atomic_store_explicit(&known[call], f.found, memory_order_relaxed);
+	}
+	return f;
+}
+
+/* Signal handlers write, and must not call dlsym(). */
+__attribute__((constructor)) static void find_all(void)
+{
+	for (enum call call = 0; call < CALL_COUNT; call++)
+		(void)next(call);
+}
+
+void rocks__calls_handle(ssize_t (*handler)(const struct rocks_call *c))
+{
+	atomic_store(&on_no_space, handler);
+}
+
+bool rocks__lacks_space(ssize_t result)
+{
+	return result < 0 && (errno == ENOSPC || errno == EDQUOT);
+}
+
+static ssize_t make(const struct rocks_call *c)
+{
+	ssize_t result = c->run(c);
+	ssize_t (*handler)(const struct rocks_call *);
+
+	if (!rocks__lacks_space(result))
+		return result;
+	handler = atomic_load(&on_no_space);
+	return handler ? handler(c) : result;
+}
+
+/* ---- threads ---- */
+
+/* RocksDB names its threads after their pool. */
+static bool thread_is(const char *pool)
+{
+	char name[16] = "";
+
+	return prctl(PR_GET_NAME, name) == 0 && strncmp(name, pool, strlen(pool)) == 0;
+}
+
+bool rocks__thread_compacts(void)
+{
+	return thread_is("rocksdb:low") || thread_is("rocksdb:bottom");
+}
+
+uint64_t rocks__flush_written(void)
+{
+	return atomic_load(&flush_written);
+}
+
+/* ---- the calls ---- */
+
+static ssize_t run_write(const struct rocks_call *c)
+{
+	return next(CALL_WRITE).write(c->fd, c->data, c->len);
+}
+
+static ssize_t run_pwrite(const struct rocks_call *c)
+{
+	return next(CALL_PWRITE).pwrite(c->fd, c->data, c->len, c->at);
+}
+
+static ssize_t run_open(const struct rocks_call *c)
+{
+	return next(CALL_OPEN).open(c->path, c->flags, c->mode);
+}
+
+static ssize_t run_rename(const struct rocks_call *c)
+{
+	return next(CALL_RENAME).rename(c->data, c->path);
+}
+
+ssize_t rocks__libc_write(int fd, const void *p, size_t len) __asm__("write");
+ssize_t rocks__libc_pwrite(int fd, const void *p, size_t len, off_t at) __asm__("pwrite");
+int rocks__libc_open(const char *path, int flags, ...) __asm__("open") __attribute__((nonnull));
+int rocks__libc_rename(const char *from, const char *to) __asm__("rename");
+
+__attribute__((weak)) ssize_t rocks__libc_write(int fd, const void *p, size_t len)
+{
+	ssize_t n = make(&(struct rocks_call){.run = run_write, .fd = fd, .data = p, .len = len});
+
+	if (flushes && n > 0)
+		atomic_fetch_add(&flush_written, (uint64_t)n);
+	return n;
+}
+
+__attribute__((weak)) ssize_t rocks__libc_pwrite(int fd, const void *p, size_t len, off_t at)
+{
+	return make(&(struct rocks_call){.run = run_pwrite, .fd = fd, .data = p, .len = len, .at = at});
+}
+
+__attribute__((weak)) int rocks__libc_open(const char *path, int flags, ...)
+{
+	struct rocks_call c = {.run = run_open, .path = path, .flags = flags};
+
+	if ((flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE) {
+		va_list ap;
+
+		va_start(ap, flags);
+		c.mode = va_arg(ap, mode_t);
+		va_end(ap);
+		flushes = thread_is("rocksdb:high");
+	}
+	return (int)make(&c);
+}
+
+__attribute__((weak)) int rocks__libc_rename(const char *from, const char *to)
+{
+	return (int)make(&(struct rocks_call){.run = run_rename, .path = to, .data = from});
+}
+
+/* A RocksDB that was built with _FILE_OFFSET_BITS=64 calls these. */
+_Static_assert(sizeof(off_t) == sizeof(off64_t), "both names mean the same call");
+ssize_t rocks__libc_pwrite64(int fd, const void *p, size_t len, off_t at) __asm__("pwrite64")
+	__attribute__((weak, alias("pwrite")));
+int rocks__libc_open64(const char *path, int flags, ...) __asm__("open64")
+	__attribute__((weak, nonnull, alias("open")));

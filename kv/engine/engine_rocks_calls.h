@@ -1,0 +1,31 @@
+/* The calls of the C library by which RocksDB takes disk space. The program defines them itself, so
+ * the shared library calls these. Each one calls the C library, and asks a handler after ENOSPC or
+ * EDQUOT. All other code of the process calls them, too. */
+#ifndef PAXFS_KV_ENGINE_ROCKS_CALLS_H
+#define PAXFS_KV_ENGINE_ROCKS_CALLS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+struct rocks_call {
+	ssize_t (*run)(const struct rocks_call *c); /* makes the call again; -1 with errno */
+	const char *path;			    /* NULL: the call names @fd */
+	int fd;
+	const void *data; /* of a write; of a rename: the old path */
+	size_t len;	  /* of a write */
+	off_t at;
+	int flags;
+	mode_t mode;
+};
+
+/* The result of @handler, with its errno, becomes the result of a call that found no space. */
+void rocks__calls_handle(ssize_t (*handler)(const struct rocks_call *c));
+bool rocks__lacks_space(ssize_t result); /* of a call; reads errno */
+
+bool rocks__thread_compacts(void); /* the caller is a compaction thread of RocksDB */
+/* Bytes that the flush thread of RocksDB has written so far, for all engines of the process. */
+uint64_t rocks__flush_written(void);
+
+#endif

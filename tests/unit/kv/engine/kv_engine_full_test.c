@@ -1,0 +1,455 @@
+/* The engine on a small disk that gets full: a tmpfs in a mount namespace of this program. FULL_DISK=DIR
+ * uses the empty file system of about 96 MiB at DIR instead. */
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <sched.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mount.h>
+#include <unistd.h>
+
+#include <rocksdb/c.h>
+
+#include "base/bytes.h"
+#include "base/env.h"
+#include "base/err.h"
+#include "kv/engine/engine_rocks.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_engine_fixture.h"
+#include "tests/lib/scratch.h"
+
+#define KIB	1024ull
+#define MIB	(1024 * KIB)
+#define BLOCK	(32 * KIB)
+#define PER_MIB 32u /* blocks */
+#define MEMORY	(24 * MIB)
+#define RESERVE (16 * MIB) /* a flush may take 11 MiB of it, a compaction 5 */
+
+static char disk[128], dir[160], other[160], reserve[160];
+static struct engine *e;
+static struct engine_group *g;
+static uint64_t first_free;
+
+static struct engine_space space(void)
+{
+	struct engine_space s;
+
+	engine_space(e, &s);
+	return s;
+}
+
+/* Flushes when the engine asks for it, as a node does. */
+static bool goes_on(uint64_t since_ns)
+{
+	if (engine_wants_flush(e))
+		(void)engine_flush(e);
+	rocks__pause();
+	return rocks__now_ns() - since_ns < 30 * NS_PER_S;
+}
+
+#define UNTIL(cond)                                                                                \
+	for (uint64_t since = rocks__now_ns(); !(cond);)                                           \
+	check_true(CHECK_AT("UNTIL(" #cond ")"), goes_on(since))
+
+static void open_engine(void)
+{
+	struct engine_config cfg = {.dir = dir, .memory_bytes = MEMORY, .reserve_bytes = RESERVE};
+	struct msg m;
+
+	if (engine_rocks_open(&cfg, &e, &m) != 0)
+		CHECK_FAIL("%s", m.text);
+	g = engine_group_open(e, 1);
+}
+
+static void close_engine(void)
+{
+	engine_close(e);
+	e = NULL;
+}
+
+static void setup(void)
+{
+	open_engine();
+	first_free = space().free;
+}
+
+static void teardown(void)
+{
+	close_engine();
+	scratch_remove(dir);
+	(void)unlink(other);
+	(void)unlink(reserve);
+}
+
+/* Another program takes the last byte. */
+static void fill(void)
+{
+	int fd = open(other, O_WRONLY | O_CREAT, 0600);
+
+	CHECK_TRUE(fd >= 0);
+	for (off_t step = 16 * MIB; step >= 4096;)
+		if (fallocate(fd, 0, lseek(fd, 0, SEEK_END), step) != 0)
+			step /= 2;
+	close(fd);
+}
+
+static void unfill(void)
+{
+	CHECK_INT_EQ(unlink(other), 0);
+}
+
+/* Each @step-th of the keys [first, first + count). A @size of 0 deletes. */
+static void change(enum engine_table t, uint32_t first, uint32_t count, uint32_t step, size_t size)
+{
+	static uint8_t value[MIB];
+	uint64_t seed = first + 1;
+	uint8_t key[4];
+
+	for (uint32_t i = first; i < first + count; i += step) {
+		for (size_t at = 0; at < size && at < 4 * KIB; at += 8) /* tables compress */
+			le64_put(value + at, ef_random(&seed));
+		be32_put(key, i);
+		engine_begin(g);
+		if (size)
+			engine_put(g, t, slice_of(key, 4), slice_of(value, size));
+		else
+			engine_del(g, t, slice_of(key, 4));
+		engine_commit(g, engine_applied(g) + 1);
+	}
+}
+
+static void put_mib(uint32_t first, uint32_t count)
+{
+	change(TABLE_BLOCK, first * PER_MIB, count * PER_MIB, 1, BLOCK);
+}
+
+static void del_mib(uint32_t first, uint32_t count)
+{
+	change(TABLE_BLOCK, first * PER_MIB, count * PER_MIB, 1, 0);
+}
+
+static void flush_and_settle(void)
+{
+	CHECK_OK(engine_flush(e));
+	UNTIL(!space().freeing);
+}
+
+static int64_t used(void)
+{
+	struct engine_space s = space();
+
+	return (int64_t)(first_free + s.reserve_missing - s.free);
+}
+
+/* The flush of 10 MiB takes all that it may of what the first one has left. */
+static void starve(void)
+{
+	fill();
+	put_mib(0, 5);
+	CHECK_OK(engine_flush(e));
+	put_mib(5, 10);
+	CHECK_ERR(engine_flush(e), ERR_NOSPACE);
+	CHECK_TRUE(space().starved);
+}
+
+/* ---- flushes ---- */
+
+static void the_reserve_pays_for_a_flush_and_grows_again(void)
+{
+	uint64_t promised;
+
+	fill();
+	put_mib(0, 8);
+	promised = space().unflushed;
+	CHECK_OK(engine_flush(e));
+	CHECK_U64_EQ(engine_durable(g), engine_applied(g));
+	CHECK_TRUE(space().reserve_missing >= 8 * MIB && promised < 9 * MIB);
+	CHECK_TRUE(space().reserve_missing - space().free <= promised + 256 * KIB); /* and options */
+	CHECK_U64_EQ(space().unflushed, 0);
+	unfill();
+	UNTIL(space().reserve_missing == 0);
+}
+
+static void *commit_much(void *done)
+{
+	put_mib(15, 8);
+	atomic_store((atomic_bool *)done, true);
+	return NULL;
+}
+
+static void a_starved_flush_goes_on_by_itself(void)
+{
+	struct engine_snapshot *reader;
+	atomic_bool done = false;
+	pthread_t thread;
+	uint32_t sum;
+
+	starve();
+	CHECK_TRUE(space().unflushed < 7 * MIB); /* it has written the rest */
+	CHECK_FALSE(space().freeing);
+	CHECK_INT_EQ(pthread_create(&thread, NULL, commit_much, &done), 0);
+	UNTIL(engine_applied(g) > 16 * PER_MIB); /* memory has a place for these */
+	CHECK_OK(engine_snapshot_new(g, &reader));
+	engine_snapshot_free(reader);
+	CHECK_ERR(engine_flush(e), ERR_NOSPACE);
+	CHECK_FALSE(atomic_load(&done));
+	unfill();
+	pthread_join(thread, NULL);
+	UNTIL(engine_flush(e) == 0);
+	CHECK_FALSE(space().starved);
+	sum = ef_checksum(g);
+	close_engine();
+	open_engine();
+	CHECK_U64_EQ(engine_applied(g), 23 * PER_MIB);
+	CHECK_INT_EQ(ef_checksum(g), sum);
+}
+
+static void a_starved_engine_stops_and_opens_again_and_again(void)
+{
+	starve();
+	engine_stop_waiting(e);
+	put_mib(15, 5); /* more than memory has a place for */
+	CHECK_ERR(engine_flush(e), ERR_NOSPACE);
+	for (int i = 0; i < 10; i++) {
+		close_engine();
+		fill();
+		open_engine();
+		CHECK_U64_EQ(engine_applied(g), 5 * PER_MIB);
+	}
+}
+
+/* Each kind of file, at several places in it. */
+static void a_close_ends_any_wait(void)
+{
+	for (unsigned i = 0; i < 12; i++) {
+		fill();
+		CHECK_TRUE(engine_lend(e, space().free + RESERVE - 3 * MIB - i * 70 * KIB));
+		fill();
+		change(i % 2 ? TABLE_BLOCK : TABLE_DATA, 0, 700, 1, i % 2 ? 4 * KIB : 3 * KIB);
+		CHECK_ERR(engine_flush(e), ERR_NOSPACE);
+		close_engine();
+		unfill();
+		open_engine();
+		CHECK_U64_EQ(engine_applied(g), 0);
+	}
+}
+
+static void a_loan_leaves_enough_to_open(void)
+{
+	starve();
+	CHECK_TRUE(engine_lend(e, 0));
+	CHECK_FALSE(engine_lend(e, RESERVE));
+	close_engine();
+	fill();
+	open_engine();
+	CHECK_TRUE(engine_lend(e, 2 * MIB));
+	CHECK_TRUE(space().free >= 2 * MIB);
+	for (fill(); engine_lend(e, 64 * KIB);)
+		fill();
+	close_engine();
+	fill();
+	open_engine();
+}
+
+/* ---- space comes back ---- */
+
+static void deletes_free_a_disk_on_which_a_compaction_waits(void)
+{
+	struct rocks *r = rocks_of(e);
+
+	put_mib(0, 20);
+	change(TABLE_DATA, 0, 3000, 1, 3 * KIB);
+	flush_and_settle();
+	fill();
+	change(TABLE_DATA, 0, 3000, 1000, 3 * KIB);
+	CHECK_OK(engine_flush(e));
+	UNTIL(atomic_load(&r->reserve.compactions_waiting) > 0);
+	for (unsigned i = 0; i < 40; i++) { /* RocksDB would stop writes at 36 new tables */
+		change(TABLE_DATA, i, 1, 1, 100);
+		CHECK_OK(engine_flush(e));
+	}
+	CHECK_FALSE(space().starved);
+	del_mib(0, 20);
+	UNTIL(space().free > 10 * MIB);
+}
+
+static void a_close_ends_a_compaction_that_waits(void)
+{
+	uint32_t sum;
+
+	change(TABLE_DATA, 0, 3000, 1, 3 * KIB);
+	flush_and_settle();
+	fill();
+	change(TABLE_DATA, 0, 3000, 1000, 3 * KIB);
+	CHECK_OK(engine_flush(e));
+	UNTIL(atomic_load(&rocks_of(e)->reserve.compactions_waiting) > 0);
+	UNTIL(!space().freeing);
+	sum = ef_checksum(g);
+	close_engine();
+	open_engine();
+	CHECK_INT_EQ(ef_checksum(g), sum);
+}
+
+static void freeing_lasts_from_the_delete_until_the_space_is_back(void)
+{
+	for (unsigned turn = 0; turn < 3; turn++) {
+		put_mib(0, 20);
+		flush_and_settle();
+		del_mib(0, 20);
+		UNTIL(!space().freeing);
+		CHECK_TRUE(used() < (int64_t)MIB);
+	}
+}
+
+static void pieces_of_large_commits_leave_nothing(void)
+{
+	static const enum engine_table tables[] = {TABLE_TXN, TABLE_QUEUE};
+
+	for (unsigned i = 0; i < 2; i++) {
+		change(tables[i], 0, 20, 1, MIB);
+		flush_and_settle();
+		CHECK_TRUE(used() > (int64_t)(20 * MIB) && space().merging < MIB);
+		change(tables[i], 100, 500, 1, 100);
+		change(tables[i], 100, 500, 1, 0);
+		CHECK_FALSE(space().freeing); /* small records come and go all the time */
+		change(tables[i], 0, 20, 1, 0);
+		UNTIL(!space().freeing);
+		CHECK_TRUE(used() < (int64_t)MIB);
+	}
+}
+
+static void half_dead_files_are_emptied_on_a_full_disk(void)
+{
+	put_mib(0, 24);
+	flush_and_settle();
+	fill();
+	change(TABLE_BLOCK, 0, 24 * PER_MIB, 2, 0);
+	change(TABLE_BLOCK, 1, 24 * PER_MIB, 4, 0);
+	UNTIL(!space().freeing);
+	unfill();
+	sync();
+	CHECK_TRUE(used() < (int64_t)(11 * MIB)); /* less than 4 MiB of garbage may stay */
+}
+
+static void garbage_is_freed_once_the_space_is_promised(void)
+{
+	put_mib(0, 6);
+	flush_and_settle();
+	change(TABLE_BLOCK, 0, 5 * PER_MIB, 1, 0);
+	flush_and_settle();
+	CHECK_U64_EQ(space().garbage / MIB, 5);
+	CHECK_TRUE(used() > (int64_t)(6 * MIB));
+	engine_promise(e, space().free);
+	CHECK_TRUE(space().freeing);
+	UNTIL(!space().freeing);
+	CHECK_TRUE(used() < (int64_t)(2 * MIB) && space().garbage == 0);
+}
+
+/* ---- second states ---- */
+
+static void a_full_disk_refuses_a_state_and_drops_one(void)
+{
+	struct engine_group *h = engine_group_open(e, 2);
+	struct buf *chunks;
+	size_t count;
+	int err;
+
+	put_mib(0, 20);
+	flush_and_settle();
+	chunks = ef_chunks(g, MIB, &count);
+	fill();
+	CHECK_OK(engine_install_begin(h));
+	err = engine_install_chunk(h, buf_slice(&chunks[0]));
+	ef_chunks_free(chunks, count);
+	CHECK_ERR(err, ERR_NOSPACE);
+	CHECK_OK(engine_replace(g, TABLE_STATE, slice_str("gone"), slice_str("")));
+	UNTIL(!space().freeing);
+	CHECK_TRUE(space().free > 19 * MIB);
+}
+
+static void a_starved_engine_refuses_to_replace(void)
+{
+	starve();
+	CHECK_ERR(engine_replace(g, TABLE_STATE, slice_str("gone"), slice_str("")), ERR_NOSPACE);
+	CHECK_STR_EQ(ef_get(g, TABLE_STATE, "gone"), "(none)");
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, the_reserve_pays_for_a_flush_and_grows_again),
+	CHECK_TEST_WITH(setup, teardown, a_starved_flush_goes_on_by_itself),
+	CHECK_TEST_WITH(setup, teardown, a_starved_engine_stops_and_opens_again_and_again),
+	CHECK_TEST_WITH(setup, teardown, a_close_ends_any_wait),
+	CHECK_TEST_WITH(setup, teardown, a_loan_leaves_enough_to_open),
+	CHECK_TEST_WITH(setup, teardown, deletes_free_a_disk_on_which_a_compaction_waits),
+	CHECK_TEST_WITH(setup, teardown, a_close_ends_a_compaction_that_waits),
+	CHECK_TEST_WITH(setup, teardown, freeing_lasts_from_the_delete_until_the_space_is_back),
+	CHECK_TEST_WITH(setup, teardown, pieces_of_large_commits_leave_nothing),
+	CHECK_TEST_WITH(setup, teardown, half_dead_files_are_emptied_on_a_full_disk),
+	CHECK_TEST_WITH(setup, teardown, garbage_is_freed_once_the_space_is_promised),
+	CHECK_TEST_WITH(setup, teardown, a_full_disk_refuses_a_state_and_drops_one),
+	CHECK_TEST_WITH(setup, teardown, a_starved_engine_refuses_to_replace),
+};
+
+/* ---- the disk ---- */
+
+static bool write_map(const char *path, const char *text)
+{
+	FILE *f = fopen(path, "w");
+	bool written = f && fputs(text, f) >= 0;
+
+	return f && fclose(f) == 0 && written;
+}
+
+static bool become_root(void)
+{
+	char user[32], group[32];
+
+	snprintf(user, sizeof(user), "0 %u 1", (unsigned)geteuid());
+	snprintf(group, sizeof(group), "0 %u 1", (unsigned)getegid());
+	return unshare(CLONE_NEWUSER | CLONE_NEWNS) == 0 && write_map("/proc/self/setgroups", "deny") &&
+	       write_map("/proc/self/uid_map", user) && write_map("/proc/self/gid_map", group);
+}
+
+static bool mount_disk(void)
+{
+	return (unshare(CLONE_NEWNS) == 0 || become_root()) &&
+	       mount("none", "/", "none", MS_REC | MS_PRIVATE, NULL) == 0 &&
+	       mount("disk", disk, "tmpfs", 0, "size=96m") == 0;
+}
+
+/* Where nothing can be mounted. */
+static void an_engine_in_memory_has_no_disk(void)
+{
+	CHECK_OK(engine_mem_open(&e));
+	CHECK_U64_EQ(space().total, 0);
+	CHECK_FALSE(engine_lend(e, 1));
+	close_engine();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct check_test without_disk[] = {CHECK_TEST(an_engine_in_memory_has_no_disk)};
+	const char *given = getenv("FULL_DISK");
+	int status;
+
+	if (given)
+		snprintf(disk, sizeof(disk), "%s", given);
+	else
+		scratch_make(disk, sizeof(disk), "full");
+	snprintf(dir, sizeof(dir), "%s/engine", disk);
+	snprintf(other, sizeof(other), "%s/other", disk);
+	snprintf(reserve, sizeof(reserve), "%s/engine.reserve", disk);
+	if (given || mount_disk()) {
+		status = check_main(tests, sizeof(tests) / sizeof(tests[0]), argc, argv);
+	} else {
+		printf("     skipped: cannot mount a tmpfs: %s\n", strerror(errno));
+		status = check_main(without_disk, 1, argc, argv);
+	}
+	if (!given) {
+		(void)umount2(disk, MNT_DETACH);
+		(void)rmdir(disk);
+	}
+	return status;
+}

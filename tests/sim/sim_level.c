@@ -65,6 +65,29 @@ uint32_t sim_level_in_force(void)
 	return level;
 }
 
+/* ---- accounts of space: older programs neither tell nor read them ---- */
+
+static bool is_older(void)
+{
+	const struct sim_proc *p = sim_self();
+	const struct sim_node *n = p->machine->disk ? p->user : NULL;
+
+	return n && (n->level_1 || n->level_2);
+}
+
+SIM_WRAP(void, kv_account_encode, (struct buf *out, const struct kv_account *a))
+{
+	if (!is_older())
+		__real_kv_account_encode(out, a);
+}
+
+SIM_WRAP(void, kv_account_decode, (struct dec *d, struct kv_account *out))
+{
+	__real_kv_account_decode(d, out);
+	if (is_older())
+		*out = (struct kv_account){0};
+}
+
 /* ---- programs of level 2 ---- */
 
 SIM_WRAP(void, kv_report_encode, (struct buf *out, const struct kv_report *r))

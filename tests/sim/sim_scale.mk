@@ -1,6 +1,6 @@
 # The cost model: the simulator's world without its faults and checks; see scale/README.md.
 SCALE_SRC := $(wildcard tests/sim/scale/*.c tests/sim/world/*.c)
-SCALE_WRAP := $(filter pthread_%,$(SIM_WRAP)) malloc_trim clock_gettime mkdir getpid fopen \
+SCALE_WRAP := $(filter pthread_%,$(SIM_WRAP)) malloc_trim clock_gettime mkdir getpid fopen nanosleep \
 	tsm_begin_entry tsm_apply tsm_read kv_apply_run
 
 $(BUILD)/paxfs-scale: $(SCALE_SRC:%.c=$(BUILD)/%.o) $(call libs_of,kv_node) $(BUILD)/libkv_client.a

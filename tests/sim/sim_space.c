@@ -63,6 +63,8 @@ static void judge(const struct sim_node *n)
 	if (sim_disk_reserve_spent(d) > 0)
 		sim_violation("the store has overfilled the disk of machine %u: it spends its reserve",
 			      n->id);
+	if (n->kv && n->kv->space.own.account.exhausted)
+		sim_violation("the store has overfilled the disk of machine %u: it is exhausted", n->id);
 }
 
 static void look(void *ctx)

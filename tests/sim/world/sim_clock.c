@@ -75,3 +75,11 @@ int __wrap_clock_gettime(clockid_t id, struct timespec *out)
 	out->tv_nsec = (long)(ns % NS_PER_S);
 	return 0;
 }
+
+SIM_WRAP(int, nanosleep, (const struct timespec *span, struct timespec *left))
+{
+	if (!sim_thread_self())
+		return __real_nanosleep(span, left);
+	sim_sleep((uint64_t)span->tv_sec * NS_PER_S + (uint64_t)span->tv_nsec);
+	return 0;
+}

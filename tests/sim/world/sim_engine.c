@@ -118,7 +118,9 @@ static int await_space(struct sim_engine *se, uint64_t number)
 	int err = 0;
 
 	while (!err && !sim_disk__fits(d, flush_bytes(se, number))) {
-		if (sim_disk__spend(d, flush_bytes(se, number), d->segment + d->segment / 2)) {
+		uint64_t bytes = flush_bytes(se, number) + d->segment / 4; /* it shrinks in steps */
+
+		if (sim_disk__spend(d, bytes, d->segment + d->segment / 2)) {
 			tend(se);
 			sim_disk__wait(d, 1);
 		} else if (atomic_load(&se->base.stops_waiting)) {

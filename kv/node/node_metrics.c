@@ -153,6 +153,9 @@ static void put_storage(struct kv_node *n, struct metrics *m)
 	if (account->known) {
 		metrics_put(m, METRIC_disk_size_bytes, NULL, NULL, n->space.total);
 		metrics_put(m, METRIC_disk_free_bytes, NULL, NULL, n->space.free);
+		metrics_put(m, METRIC_disk_writable_bytes, NULL, NULL,
+			    account->exhausted ? 0 : kv_account_free(account));
+		metrics_put(m, METRIC_disk_exhausted, NULL, NULL, account->exhausted);
 	}
 	metrics_put(m, METRIC_stored_bytes, "log", NULL, wal.bytes_live);
 	metrics_put(m, METRIC_stored_bytes, "engine", NULL, engine.disk_bytes);

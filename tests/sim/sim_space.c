@@ -1,5 +1,8 @@
 #include "tests/sim/sim_space.h"
 
+#include <stdio.h>
+#include <string.h>
+
 #include "kv/node/node_internal.h"
 #include "tests/sim/world/sim_disk.h"
 
@@ -67,18 +70,39 @@ static void judge(const struct sim_node *n)
 		sim_violation("the store has overfilled the disk of machine %u: it is exhausted", n->id);
 }
 
-static void look(void *ctx)
+static void note(const struct sim_node *n)
 {
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		judge(&sim_cluster.nodes[i]);
-	sim_at(sim_now() + LOOK_NS, look, ctx);
+	static char last[SIM_NODES_MAX + 1][200];
+	const struct node_space *s = &n->kv->space;
+	const struct kv_account *a = &s->own.account;
+	char text[sizeof(last[0])];
+
+	snprintf(text, sizeof(text),
+		 "KiB free %lld, balance %lld, surplus %lld, garbage %lld, log %lld of %lld%s%s",
+		 (long long)s->free / 1024, (long long)s->balance / 1024, (long long)s->surplus / 1024,
+		 (long long)a->garbage / 1024, (long long)wal_size(n->kv->wal) / 1024,
+		 (long long)s->budget / 1024, a->freeing ? ", freeing" : "",
+		 a->exhausted ? ", exhausted" : "");
+	if (strcmp(text, last[n->id]) != 0)
+		sim_note("machine %u: %s", n->id, text);
+	strcpy(last[n->id], text);
 }
 
-/* Older programs tell no account, so leaders cannot spare their disks. */
-void sim_space_watch(void)
+static void look(void *ctx)
 {
 	const struct sim_cluster_config *c = &sim_cluster.cfg;
 
-	if (c->disks != SIM_DISKS_UNKNOWN && !c->level_1_ppm && !c->level_2_ppm)
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		if (sim_trace_on && c->disks == SIM_DISKS_SMALL && sim_cluster.nodes[i].kv)
+			note(&sim_cluster.nodes[i]);
+		if (!c->level_1_ppm && !c->level_2_ppm) /* leaders cannot spare older programs */
+			judge(&sim_cluster.nodes[i]);
+	}
+	sim_at(sim_now() + LOOK_NS, look, ctx);
+}
+
+void sim_space_watch(void)
+{
+	if (sim_cluster.cfg.disks != SIM_DISKS_UNKNOWN)
 		look(NULL);
 }

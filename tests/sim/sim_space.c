@@ -9,9 +9,11 @@
 #define MIB	       (1ull << 20)
 #define HUGE_BYTES     (1ull << 40)
 #define FIXED_SEGMENTS 16u /* for the engine's reserve, the log's least budget, and the margin */
+#define LAGS_NS	       (12 * NS_PER_S)
 #define LOOK_NS	       (50 * NS_PER_MS)
 
 static uint64_t added; /* to each small disk, also to later ones */
+static bool calm;
 
 void sim_space_equip(struct sim_disk *blank)
 {
@@ -57,6 +59,23 @@ void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns)
 
 /* ---- the judge ---- */
 
+/* A member that lacks the space to catch up counts as down, and its account says so for a while. */
+static bool has_lagged(const struct sim_node *n)
+{
+	static uint64_t until_ns[SIM_NODES_MAX + 1];
+	uint64_t now = sim_clock_mono(&n->machine.clock);
+
+	for (uint32_t i = 0; i < n->kv->group_count; i++) {
+		const struct node_group *g = n->kv->list[i];
+		uint64_t starved_ns = kv_replica_load(g->replica).starved_ns;
+
+		if (g->transfer.fetch || (starved_ns && now - starved_ns < NS_PER_S) ||
+		    (g->space.lacks_ns && now - g->space.lacks_ns < NS_PER_S))
+			until_ns[n->id] = sim_now() + LAGS_NS;
+	}
+	return sim_now() < until_ns[n->id];
+}
+
 static void judge(const struct sim_node *n)
 {
 	const struct sim_disk *d = n->machine.disk;
@@ -66,7 +85,7 @@ static void judge(const struct sim_node *n)
 	if (sim_disk_reserve_spent(d) > 0)
 		sim_violation("the store has overfilled the disk of machine %u: it spends its reserve",
 			      n->id);
-	if (n->kv && n->kv->space.own.account.exhausted)
+	if (n->kv && (calm || !has_lagged(n)) && n->kv->space.own.account.exhausted)
 		sim_violation("the store has overfilled the disk of machine %u: it is exhausted", n->id);
 }
 
@@ -99,6 +118,11 @@ static void look(void *ctx)
 			judge(&sim_cluster.nodes[i]);
 	}
 	sim_at(sim_now() + LOOK_NS, look, ctx);
+}
+
+void sim_space_set_calm(bool is_calm)
+{
+	calm = is_calm;
 }
 
 void sim_space_watch(void)

@@ -404,7 +404,9 @@ static void trial(struct sim_client_env *e)
 	struct sim_node *n = dispensable_node();
 
 	open_client(e);
+	sim_space_set_calm(true);
 	fill_from_inside();
+	sim_space_set_calm(false);
 	if (n && sim_chance(500000))
 		fill_from_outside(n);
 	kv_client_close(filler.kv);

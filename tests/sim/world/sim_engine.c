@@ -78,7 +78,8 @@ static void tend(struct sim_engine *se)
 
 	sim_disk__collect(d, is_short);
 	atomic_store(&se->base.reserve_missing, missing);
-	atomic_store(&se->base.wants_room, is_short && se->deleted >= d->segment / 16);
+	atomic_store(&se->base.wants_room,
+		     d->size > 0 && se->deleted >= d->segment / (is_short ? 16 : 2));
 }
 
 static void sim_space(struct engine *e, struct engine_space *out)

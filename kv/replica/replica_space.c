@@ -6,14 +6,24 @@
 #define RANGE_BYTES    ((uint64_t)TXN_SCAN_ITEMS_MAX * BLOCK_SIZE) /* that one delete may remove */
 #define STAND_BACK_NS  (2 * NS_PER_S) /* a replica that refuses entries could not lead */
 
-static void count_ranges(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
+static bool is_bookkeeping(struct slice key)
+{
+	return key.len >= TXN_KEY_HEAD &&
+	       memchr(TXN_KEY_KINDS_BOOKKEEPING, key.p[TXN_KEY_HEAD - 1],
+		      sizeof(TXN_KEY_KINDS_BOOKKEEPING) - 1);
+}
+
+static void count_deletes(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
 {
 	uint64_t *bytes = ctx;
 
 	(void)client;
-	for (uint32_t i = 0; i < count; i++)
+	for (uint32_t i = 0; i < count; i++) {
 		if (muts[i].kind == TXN_DELETE_RANGE)
-			*bytes = RANGE_BYTES;
+			*bytes += RANGE_BYTES;
+		else if (muts[i].kind == TXN_DELETE && !is_bookkeeping(muts[i].key))
+			*bytes += VALUE_SIZE_MAX;
+	}
 }
 
 /* A delete copies the values that a snapshot holds. */
@@ -22,7 +32,7 @@ static int admit_delete(struct kv_replica *r, struct slice command)
 	uint64_t bytes = 0;
 
 	if (r->pinned && !tsm_command_is_move(command))
-		tsm_command_mutations(command, count_ranges, &bytes);
+		tsm_command_mutations(command, count_deletes, &bytes);
 	return bytes ? r->io->admit(r->io_ctx, r->group, KV_NEED_AGAIN, bytes) : 0;
 }
 

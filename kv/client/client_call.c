@@ -72,10 +72,10 @@ struct attempt {
 	unsigned nomem;	    /* answers that did not fit memory */
 	unsigned refusals;  /* of the request */
 	unsigned shut_out;  /* bits: members that refuse the client */
-	uint64_t refused_ns;
+	uint64_t refused_ns, full_ns;
 	bool *unknown;
 	struct slice leased; /* as in struct kv_call */
-	bool sent_leased, late, paused;
+	bool sent_leased, late;
 	struct trace_span span;
 };
 
@@ -195,7 +195,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_ACCESS:
 		return after_refusal(a, ++a->refusals >= REFUSED_TRIES);
 	case ERR_NOSPACE:
-		return kv__space_pause(a->c, &a->paused, a->deadline_ns);
+		return kv__space_pause(a->c, &a->full_ns, a->deadline_ns);
 	case ERR_UNSUPPORTED:
 		if (!a->sent_leased)
 			return e->err;

@@ -240,13 +240,12 @@ static bool deletes(const struct txn_mini *m)
 static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		uint64_t deadline_ns, struct txn_result *r)
 {
-	uint64_t backoff = BACKOFF_NS_MIN;
+	uint64_t backoff = BACKOFF_NS_MIN, full_ns = 0;
 	struct kv_write w = {.c = c,
 			     .m = m,
 			     .client = client,
 			     .age = env_wall_ns(c->cfg.env),
 			     .deadline_ns = deadline_ns};
-	bool paused = false;
 	int err;
 
 	w.parts = mem_must_alloc(sizeof(*w.parts) * TXN_GROUPS_MAX);
@@ -261,7 +260,7 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		else if (kv__worth_another_try(r->status) ||
 			 (r->status == ERR_NOT_LEADER && m->mut_count == 0)) /* it waited there */
 			err = kv__pause(c, &backoff, deadline_ns);
-		else if (r->status != ERR_NOSPACE || kv__space_pause(c, &paused, deadline_ns) != 0)
+		else if (r->status != ERR_NOSPACE || kv__space_pause(c, &full_ns, deadline_ns) != 0)
 			break;
 		if (err)
 			break;

@@ -130,8 +130,8 @@ void kv__layout_fetch_soon(struct kv_client *c, uint32_t node);
 
 /* Waits a little, doubling *backoff; ERR_TIMEOUT past the deadline, ERR_INTERRUPTED. */
 int kv__pause(struct kv_client *c, uint64_t *backoff_ns, uint64_t deadline_ns);
-/* After ERR_NOSPACE. 0: it has waited, once for each *paused, and another try may work. */
-int kv__space_pause(struct kv_client *c, bool *paused, uint64_t deadline_ns);
+/* After ERR_NOSPACE. 0: it has waited, and another try may work. *since_ns: of the call, 0 at first. */
+int kv__space_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns);
 
 int kv__exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
 

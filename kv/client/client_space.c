@@ -5,8 +5,9 @@
 #include "kv/client/client_internal.h"
 #include "kv/roster/report.h"
 
-#define DELETE_NS (250 * NS_PER_MS) /* then a delete that was under way shows in the accounts */
-#define FULL_NS	  (1 * NS_PER_S)    /* so long, a refusal needs no second opinion */
+#define DELETE_NS (2 * NS_PER_S) /* then the accounts show a file that was deleted before */
+#define PAUSE_NS  (100 * NS_PER_MS)
+#define FULL_NS	  (1 * NS_PER_S) /* after a refusal, the next one is final at once */
 
 struct disk {
 	bool known;
@@ -133,15 +134,15 @@ int kv_client_space(struct kv_client *c, struct kv_space *out)
 }
 
 /* Leaders let writers wait while their disks free space. But a mount deletes the data of a file only
- * after the unlink has returned. */
-int kv__space_pause(struct kv_client *c, bool *paused, uint64_t deadline_ns)
+ * a second after the unlink (fs/hold/README.md). */
+int kv__space_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns)
 {
 	uint64_t now = env_mono_ns(c->cfg.env);
 
-	if (*paused)
-		c->full_until_ns = now + FULL_NS;
-	if (now < c->full_until_ns || now + 2 * DELETE_NS >= deadline_ns)
-		return ERR_NOSPACE;
-	*paused = true;
-	return fiber_sleep(DELETE_NS);
+	if (*since_ns == 0)
+		*since_ns = now;
+	if (now >= c->full_until_ns && now < *since_ns + DELETE_NS && now + 2 * PAUSE_NS < deadline_ns)
+		return fiber_sleep(PAUSE_NS);
+	c->full_until_ns = now + FULL_NS;
+	return ERR_NOSPACE;
 }

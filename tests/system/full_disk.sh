@@ -21,11 +21,10 @@ is_needed() { # is_needed NODE OTHER: it makes a majority while the other one is
 	serve "$2"
 }
 load_is_right() {
-	load_goes_on 1 10
+	load_goes_on 1 100
 	load_stop 1
 	rm "$T/pid.load1"
 	judge "history:"
-	same_and_clean
 }
 
 test_a_leader_hands_over() {
@@ -59,8 +58,9 @@ test_a_leader_loses_each_byte_that_it_frees() {
 		all_alive
 	done
 	give_back 1
-	is_needed 1 2
 	load_is_right
+	is_needed 1 2
+	same_and_clean
 }
 test_all_disks_are_taken() {
 	new_store 2 tmpfs:420 ext4:500 tmpfs:600
@@ -87,8 +87,9 @@ test_all_disks_are_taken() {
 	remove second
 	for i in 1 2 3; do give_back $i; done
 	writes_again
-	is_needed 1 2
 	load_is_right
+	is_needed 1 2
+	same_and_clean
 }
 test_a_member_lacks_the_space_to_catch_up() {
 	new_store 4 tmpfs:700 tmpfs:800 tmpfs:360

@@ -65,7 +65,7 @@ not_overfilled() {
 # $T/acked has a line "NAME OFFSET BYTES" for each file: so many bytes of the pool were acknowledged.
 acknowledged() { echo "$1 $2 $3" >>"$T/acked"; }
 some_offset() { echo $((SRANDOM % ((POOL_MIB - $1) << 20))); } # some_offset MIB
-no_space() { grep -qi 'no space left' "$1" || die "a failure, and not for lack of space: $(cat "$1")"; }
+no_space() { grep -qEi 'no space (left|for)' "$1" || die "a failure, and not for lack of space: $(cat "$1")"; }
 
 put() { # put MOUNT NAME MIB: fails as dd does, whose output is in $T/dd.out
 	local offset bytes rc=0

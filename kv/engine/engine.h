@@ -80,8 +80,8 @@ uint64_t engine_applied(struct engine_group *g);
 uint64_t engine_durable(struct engine_group *g);
 
 /* Blocks until everything committed before the call is on disk, all groups (atomic flush over
- * tables). Any thread. ERR_NOSPACE: all is as before, to be tried again later; ERR_IO is fatal by the
- * caller's choice. Tends the reserve, too, even if there is nothing to flush. */
+ * tables). Any thread. ERR_NOSPACE, at once: a flush waits for free space, and goes on by itself; call
+ * again later. ERR_IO is fatal by the caller's choice. */
 int engine_flush(struct engine *e);
 
 /* Bytes of the reserve that were given up on a full disk and that the engine wants back: nobody else
@@ -114,8 +114,7 @@ void engine_promise(struct engine *e, uint64_t bytes);
  * False: the reserve is too small. Any thread. */
 bool engine_lend(struct engine *e, uint64_t bytes);
 
-/* The node stops: from now on, nothing waits long for free space. A flush that lacks it fails with
- * ERR_NOSPACE, and later commits may be dropped; the log has them. Any thread. */
+/* The node stops: from now on, commits wait for no free space, but take more memory. Any thread. */
 void engine_stop_waiting(struct engine *e);
 
 /* Bytes committed since the last flush, all groups: the driver flushes on a threshold. */
@@ -139,7 +138,8 @@ void engine_snapshot_free(struct engine_snapshot *s); /* takes NULL */
  * group's whole state atomically and durably (flushed) and sets the applied slot. A
  * half-received one is never visible and is removed at the next begin or open. ERR_CORRUPT for a
  * bad chunk: nothing of it was taken, the right one may follow. Finishing an incomplete stream
- * is ERR_CORRUPT; another slot than the stream's, or one behind the applied one, ERR_INVAL. */
+ * is ERR_CORRUPT; another slot than the stream's, or one behind the applied one, ERR_INVAL.
+ * ERR_NOSPACE: nothing was taken or replaced. */
 int engine_install_begin(struct engine_group *g);
 int engine_install_chunk(struct engine_group *g, struct slice chunk);
 int engine_install_finish(struct engine_group *g, uint64_t applied_slot);

@@ -20,6 +20,7 @@
 #define PAXFS_KV_ENGINE_ROCKS_H
 
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "kv/engine/engine_blobs.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/engine/engine_room.h"
@@ -136,11 +137,6 @@ static inline struct rocks *rocks_of(struct engine *e)
 static inline struct rocks_group *rocks_group(struct engine_group *g)
 {
 	return container_of(g, struct rocks_group, base);
-}
-
-static inline uint64_t rocks__least(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
 }
 
 static inline uint64_t rocks__less(uint64_t a, uint64_t b) /* a - b, or 0 */

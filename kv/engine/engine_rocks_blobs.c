@@ -154,7 +154,7 @@ static size_t plan(struct rocks *r, const struct blob_map *m, uint64_t usable)
 {
 	bool urgent = usable != UINT64_MAX;
 	uint64_t most = room_at_most(r);
-	size_t n = blob_plan(m, rocks__least(usable, most) / 2, urgent);
+	size_t n = blob_plan(m, u64_min(usable, most) / 2, urgent);
 
 	return n == 0 && blob_plan(m, most, urgent) > 0 ? 1 : n;
 }

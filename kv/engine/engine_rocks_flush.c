@@ -150,7 +150,7 @@ static int look(struct rocks *r, bool *landed)
 	if (!*landed)
 		return err;
 	bytes = atomic_exchange(&r->flusher.bytes, 0);
-	if (bytes >= ENGINE_ROOM_WRITTEN || atomic_load(&r->room.deleted) >= ENGINE_ROOM_DELETED)
+	if (bytes >= ENGINE_ROOM_WRITTEN)
 		rocks__room_changed(r);
 	account(r, atomic_fetch_sub(&r->memtable_bytes, bytes) - bytes);
 	return 0;
@@ -243,13 +243,15 @@ static int flush_locked(struct rocks *r)
 	uint64_t bytes = atomic_load(&e->unflushed_bytes), deleted = atomic_load(&r->room.deleted);
 	int err = atomic_exchange(&r->dirty, false) ? flush_all(r) : 0;
 
-	atomic_store(&e->wants_room, false);
 	if (err) {
 		atomic_store(&r->dirty, true);
 		return err;
 	}
+	if (deleted >= ENGINE_ROOM_DELETED)
+		rocks__room_changed(r);
 	atomic_fetch_sub(&e->unflushed_bytes, bytes);
 	atomic_fetch_sub(&r->room.deleted, deleted);
+	atomic_store(&e->wants_room, false);
 	return 0;
 }
 

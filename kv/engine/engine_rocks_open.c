@@ -162,6 +162,8 @@ static void stop_threads(struct rocks *r)
 	struct rocks_worker *all[] = {&r->room.keeper, &r->room.collector, &r->flusher.worker,
 				      &r->flusher.caller};
 
+	if (r->db)
+		rocksdb_cancel_all_background_work(r->db, 0);
 	atomic_store(&r->reserve.closing, true);
 	if (r->db)
 		rocksdb_disable_manual_compaction(r->db);

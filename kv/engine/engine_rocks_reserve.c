@@ -31,7 +31,7 @@
 #define SMALL_FILE 4u
 #define LEFT_FREE  8u /* by growth: other nodes on the disk may just have given that up */
 static const unsigned untouched[] = {
-	[ROCKS_FOR_OPEN] = 0,	[ROCKS_FOR_LOAN] = 2,	[ROCKS_FOR_MANIFEST] = 22,
+	[ROCKS_FOR_OPEN] = 0,	[ROCKS_FOR_LOAN] = 2,	[ROCKS_FOR_MANIFEST] = 20,
 	[ROCKS_FOR_SMALL] = 24, [ROCKS_FOR_FLUSH] = 40, [ROCKS_FOR_COMPACTION] = 88,
 };
 
@@ -90,8 +90,8 @@ static bool take(struct rocks *r, enum rocks_purpose purpose, uint64_t bytes)
 	pthread_mutex_lock(&r->reserve.lock);
 	r->reserve.needed_ns = rocks__now_ns();
 	before = kept(r);
-	step = rocks__least((bytes + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES,
-			    rocks__reserve_offers(r, purpose));
+	step = u64_min((bytes + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES,
+		       rocks__reserve_offers(r, purpose));
 	set_kept(r, before - step); /* first: the node must not count it as free */
 	if (step > 0 && !cut_file(r, before - step)) {
 		set_kept(r, before);
@@ -122,8 +122,8 @@ bool rocks__lend(struct engine *e, uint64_t bytes)
 static bool grow(struct rocks *r, uint64_t leave)
 {
 	uint64_t room = rocks__less(rocks__free_bytes(r), leave + part(r, LEFT_FREE));
-	uint64_t step = rocks__least(room / BLOCK_BYTES * BLOCK_BYTES, GROW_BYTES);
-	uint64_t end = rocks__least(kept(r) + step, r->reserve.size);
+	uint64_t step = u64_min(room / BLOCK_BYTES * BLOCK_BYTES, GROW_BYTES);
+	uint64_t end = u64_min(kept(r) + step, r->reserve.size);
 	int fd, err;
 
 	if (end == kept(r) ||
@@ -134,7 +134,7 @@ static bool grow(struct rocks *r, uint64_t leave)
 		return false;
 	if (lseek(fd, 0, SEEK_END) < (off_t)kept(r)) { /* somebody has removed the file */
 		set_kept(r, 0);
-		end = rocks__least(step, end);
+		end = u64_min(step, end);
 	}
 	stack_signal_hold();
 	err = posix_fallocate(fd, (off_t)kept(r), (off_t)(end - kept(r)));
@@ -229,6 +229,8 @@ static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *n
 	} while (rocks__lacks_space(result) && !atomic_load(&r->reserve.closing));
 	if (waits)
 		atomic_fetch_sub(waiting, 1);
+	if (rocks__lacks_space(result))
+		errno = EIO; /* the engine closes, and ENOSPC would start a recovery */
 	return result;
 }
 
@@ -247,7 +249,8 @@ static ssize_t on_no_space(const struct rocks_call *c)
 	errno = errnum;
 	if (!r)
 		return -1;
-	if (!c->path && strcmp(name, "LOG") == 0) /* RocksDB logs under its lock: drop the line */
+	/* RocksDB writes its log under its lock, and fails an assertion after an error: drop the line. */
+	if (!c->path && strcmp(name, "LOG") == 0)
 		return (ssize_t)c->len;
 	return insist(r, c, name);
 }
@@ -261,7 +264,7 @@ static uint64_t bytes_there(const struct rocks *r)
 
 	if (stat(r->reserve.path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_blocks * 512 < st.st_size)
 		return 0;
-	return rocks__least((uint64_t)st.st_size, r->reserve.size);
+	return u64_min((uint64_t)st.st_size, r->reserve.size);
 }
 
 void rocks__reserve_open(struct rocks *r, uint64_t size)

@@ -82,7 +82,7 @@ static bool update_figures(struct rocks *r)
 
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
 		tables += rocks__property(r, i, "rocksdb.live-sst-files-size");
-	atomic_store(&r->room.merging, rocks__least(tables, MERGING_MAX));
+	atomic_store(&r->room.merging, u64_min(tables, MERGING_MAX));
 	if (!r->no_compaction && !rocks__blobs_survey(r))
 		return busy;
 	if (!busy)
@@ -106,8 +106,8 @@ static void look(struct rocks *r, struct engine_room *room)
 	seen.now_ns = rocks__now_ns();
 	todo = engine_room_look(room, &seen);
 	merge_tables(r, room->is_short);
-	if (todo.flush)
-		atomic_store(&r->base.wants_room, true);
+	if (todo.flush || seen.unflushed == 0)
+		atomic_store(&r->base.wants_room, todo.flush);
 	atomic_store(&r->room.usable, room->is_short ? seen.disk_free : UINT64_MAX);
 	if (todo.move)
 		rocks__worker_wake(&r->room.collector);

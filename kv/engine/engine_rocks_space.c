@@ -49,7 +49,7 @@ uint64_t rocks__unflushed(struct rocks *r)
 
 	if (bytes == 0)
 		return 0;
-	return rocks__less(bytes, rocks__least(written, running)) + bytes / FLUSH_MORE_PART +
+	return rocks__less(bytes, u64_min(written, running)) + bytes / FLUSH_MORE_PART +
 	       FLUSH_MORE_BYTES;
 }
 

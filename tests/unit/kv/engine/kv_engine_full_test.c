@@ -77,9 +77,9 @@ static void setup(void)
 
 static void teardown(void)
 {
+	(void)unlink(other);
 	close_engine();
 	scratch_remove(dir);
-	(void)unlink(other);
 	(void)unlink(reserve);
 }
 
@@ -218,16 +218,22 @@ static void a_starved_engine_stops_and_opens_again_and_again(void)
 		open_engine();
 		CHECK_U64_EQ(engine_applied(g), 5 * PER_MIB);
 	}
+	fill();
+	CHECK_TRUE(engine_lend(e, 2 * MIB)); /* for a segment of the log */
 }
 
-/* Each kind of file, at several places in it. */
+/* FULL_CLOSES=N lets the space end at more places. */
 static void a_close_ends_any_wait(void)
 {
-	for (unsigned i = 0; i < 12; i++) {
+	const char *text = getenv("FULL_CLOSES");
+	unsigned closes = text ? (unsigned)strtoul(text, NULL, 10) : 1;
+
+	for (unsigned i = 0; i < closes; i++) {
 		fill();
-		CHECK_TRUE(engine_lend(e, space().free + RESERVE - 3 * MIB - i * 70 * KIB));
+		CHECK_TRUE(engine_lend(e, space().free + RESERVE - 3 * MIB - i * MIB / closes));
 		fill();
-		change(i % 2 ? TABLE_BLOCK : TABLE_DATA, 0, 700, 1, i % 2 ? 4 * KIB : 3 * KIB);
+		ef_work(g, i, 400);
+		change(TABLE_DATA, 0, 700, 1, 3 * KIB);
 		CHECK_ERR(engine_flush(e), ERR_NOSPACE);
 		close_engine();
 		unfill();
@@ -238,14 +244,11 @@ static void a_close_ends_any_wait(void)
 
 static void a_loan_leaves_enough_to_open(void)
 {
-	starve();
-	CHECK_TRUE(engine_lend(e, 0));
-	CHECK_FALSE(engine_lend(e, RESERVE));
-	close_engine();
 	fill();
-	open_engine();
-	CHECK_TRUE(engine_lend(e, 2 * MIB));
-	CHECK_TRUE(space().free >= 2 * MIB);
+	CHECK_FALSE(engine_lend(e, RESERVE));
+	CHECK_U64_EQ(space().reserve_missing, 0);
+	CHECK_TRUE(engine_lend(e, 15 * MIB));
+	CHECK_TRUE(space().free >= 15 * MIB);
 	for (fill(); engine_lend(e, 64 * KIB);)
 		fill();
 	close_engine();

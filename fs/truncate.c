@@ -112,6 +112,7 @@ static int step(struct fs_op *op, struct resize *z, uint64_t size)
 static int start_over(struct fs_op *op, struct resize *z)
 {
 	uint64_t old = z->rec.data_id, counter;
+	struct fs_key reap;
 	bool kills;
 	int err = 0;
 
@@ -129,6 +130,8 @@ static int start_over(struct fs_op *op, struct resize *z)
 	add_marks(op, z, 0);
 	fs__set_inode(op, z->ino, FS_F_SIZE, 0);
 	fs__add_write_times(op, z->ino);
+	fs__key_reap(&reap, old, FS_REAP_DATA);
+	txn_delete(&op->m, fs__key_slice(&reap)); /* a full store takes it then, as txn_put_always */
 	fs__put_reap(op, old, FS_REAP_DATA);
 	if (z->also)
 		z->also(op, z->ctx);

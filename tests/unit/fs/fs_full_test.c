@@ -64,6 +64,18 @@ FSC_CASE(many_files_that_are_open_elsewhere_are_kept)
 	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_INODE), 1);
 }
 
+FSC_CASE(a_large_file_is_truncated)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "text");
+	struct fs_attr large = {.size = 1u << 30}, empty = {0}, out;
+
+	CHECK_OK(fs_setattr(m->fs, f, FS_SET_SIZE, &large, &out));
+	m->x->full = true;
+	CHECK_OK(fs_setattr(m->fs, f, FS_SET_SIZE, &empty, &out));
+	fsc_idle(m);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_REAP), 0);
+}
+
 FSC_CASE(files_are_locked)
 {
 	struct fs_lock l = {.kind = FS_LOCK_POSIX, .mode = FS_LOCK_EXCLUSIVE, .end = UINT64_MAX,
@@ -81,6 +93,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(it_refuses_data),
 	CHECK_TEST(it_is_mounted_and_emptied),
 	CHECK_TEST(many_files_that_are_open_elsewhere_are_kept),
+	CHECK_TEST(a_large_file_is_truncated),
 	CHECK_TEST(files_are_locked),
 };
 CHECK_MAIN(tests)

@@ -25,7 +25,8 @@ bool census_is_full(const struct census *c, uint32_t id)
 
 bool census_counts_as_down(const struct census *c, uint32_t id, uint32_t group)
 {
-	return c->survey.of[id] && kv_account_is_down(&c->survey.of[id]->account, group);
+	return id < NODES_MAX && group < GROUPS_MAX && c->survey.of[id] &&
+	       kv_account_is_down(&c->survey.of[id]->account, group);
 }
 
 bool census_tell_down(const struct census *c, uint32_t id, struct msg *m)

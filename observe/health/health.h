@@ -12,8 +12,6 @@
 #define HEALTH_LAG_SLOTS      1000u /* the nodes answer at slightly different times */
 #define HEALTH_LAG_SILENCE_NS (3 * NS_PER_S)
 
-#define HEALTH_DELETE_FILES "delete files" /* in each finding for which deleting snapshots helps */
-
 enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }; /* exit statuses */
 
 enum health_trouble { /* causes stand before their effects */

@@ -6,7 +6,7 @@
 #define SCARCE_PERCENT 15u
 #define SCARCE_BYTES   (64ull << 30) /* more is enough, however large the disk */
 
-#define FREE_SPACE HEALTH_DELETE_FILES ", enlarge the disk, or add nodes"
+#define FREE_SPACE "delete files, enlarge the disk, or add nodes"
 
 static void find(struct health *h, bool critical, const struct kv_node_status *s, const char *state,
 		 const char *step)
@@ -58,8 +58,7 @@ static bool judge_down(const struct census *c, const struct kv_node_status *s, s
 		reach_ranges(stopped, count, ranges, sizeof(ranges));
 		msg_add(&text, ", and writes to group%s %s fail", count == 1 ? "" : "s", ranges);
 	}
-	msg_add(&text, ": %s, or enlarge the disk",
-		a->exhausted ? "free space outside the store" : HEALTH_DELETE_FILES);
+	msg_add(&text, ": free space outside the store, delete files in it, or enlarge the disk");
 	find(h, count > 0, s, "full", text.text);
 	return true;
 }

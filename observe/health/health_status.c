@@ -38,7 +38,7 @@ static void judge_replicas(const struct census *c, uint32_t id, struct health *h
 		damaged |= r->groups[i].holds == KV_HOLDS_DAMAGED || r->groups[i].repair;
 	trouble = census_is_cut_off(c, id) ? HEALTH_VERSIONS : HEALTH_FULL;
 	if (!damaged && trouble == HEALTH_FULL)
-		msg_add(&m, ": " HEALTH_DELETE_FILES ", or enlarge its disk");
+		msg_add(&m, ": delete files, or enlarge its disk");
 	health__find(h, HEALTH_WARNING, damaged ? HEALTH_BAD_DISK : trouble, id, "node %u %s", id,
 		     m.text);
 }
@@ -52,8 +52,9 @@ static bool is_unheard(const struct kv_group_status *by, uint32_t node)
 	return false;
 }
 
-static void judge_lag(const struct reach *r, const struct kv_node_status *s, struct health *h)
+static void judge_lag(const struct health_facts *f, const struct kv_node_status *s, struct health *h)
 {
+	const struct reach *r = f->reach;
 	struct msg m = {""};
 	uint64_t most = 0;
 
@@ -65,6 +66,8 @@ static void judge_lag(const struct reach *r, const struct kv_node_status *s, str
 
 		if (lag <= most || !lead->serving)
 			continue;
+		if (f->census && census_counts_as_down(f->census, s->node, g->group))
+			continue; /* its disk has a finding */
 		unheard = is_unheard(lead, s->node) || is_unheard(g, leader);
 		if (lag <= HEALTH_LAG_SLOTS && !unheard)
 			continue;
@@ -116,7 +119,7 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 				     n->id, err_text(n->vitals_err));
 		health__judge_space(f, &n->status, h);
 		judge_replicas(f->census, n->id, h);
-		judge_lag(r, &n->status, h);
+		judge_lag(f, &n->status, h);
 	}
 	judge_versions(r, h);
 }

@@ -172,6 +172,23 @@ test_a_store_starts_on_a_disk_without_a_free_byte() {
 	"$PAXFS" local down --data "$disk/data"
 	says 'refused' "$PAXFS" status --endpoints "$(cat "$disk/data/endpoints")"
 }
+test_a_node_starts_without_its_log_file() {
+	local pid
+	mkdir "$T/logs"
+	mount -t tmpfs -o nr_inodes=1 paxfs-test "$T/logs"
+	"$PAXFS" node --id 1 --listen 127.0.0.1:0 --data "$T/lone" --log "$T/logs/log" --ready-fd 9 \
+		9>"$T/ready" 2>"$T/stderr" 3>&- &
+	pid=$!
+	until_true 20 test -s "$T/ready"
+	mount -o remount,nr_inodes=9 "$T/logs"
+	kill -HUP $pid
+	until_true 20 test -e "$T/logs/log"
+	kill $pid
+	wait $pid
+	grep 'no space for the log file' "$T/stderr"
+	grep stopped "$T/logs/log"
+	umount "$T/logs"
+}
 test_an_interrupted_start_can_be_repeated() {
 	local at
 	strace -o "$T/calls" "$PAXFS" local up --data "$T/cut" --mount "$T/cutmnt" --nodes 3 --groups 1

@@ -95,12 +95,14 @@ test_stuck_behind_inode_numbers() {
 	links 'heal * *'
 	ends_well writer
 }
+fill_up() { exits 1 'No space' dd if=/dev/urandom of="$MNT/big" bs=1k oflag=append conv=notrunc status=none; }
 test_full() {
 	trouble Full
 	shows 1 'No space left on device' dd if=/dev/urandom of="$MNT/big" bs=1M status=none
 	shows 2 'CRITICAL: the disk of node . is full: .* writes to its groups fail: delete files' px health
 	holds nodes 'any(.nodes[]; .disk_writable_bytes < 8 * 1048576 and (.why | test("disk is full")))'
-	rm "$MNT/big"
+	fill_up
+	: >"$MNT/big"
 	soon write
 	well
 }
@@ -115,12 +117,12 @@ test_nearly_full() {
 }
 test_filled_from_outside() {
 	trouble Full
-	never dd if=/dev/zero of="$T/data/n3/other" bs=1M status=none
+	exits 1 'No space' dd if=/dev/zero of="$T/data/n3/other" bs=1M status=none
 	shows 1 'WARNING: the disk of node 3 is full: .* counts as down: free space outside the store' px health
 	exits 1 '2 of 3 copies: free space on node 3' px nodes
 	shows 0 'paxfs_disk_exhausted 1' metric 3 paxfs_disk_exhausted
 	write
-	never dd if=/dev/zero of="$T/data/n2/other" bs=1M status=none
+	exits 1 'No space' dd if=/dev/zero of="$T/data/n2/other" bs=1M status=none
 	soon exits 2 'the disk of node 2 is full: .* writes to groups 0-2 fail' px health --all
 	rm "$T"/data/n{2,3}/other
 	soon write

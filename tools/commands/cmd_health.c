@@ -33,7 +33,7 @@ static void advise_on_space(struct cli_session *s, struct health *h)
 		struct msg *longer = i == 0 ? &h->sentence : &f->what;
 		size_t len = strlen(longer->text);
 
-		if (f->trouble != HEALTH_FULL || !strstr(f->what.text, HEALTH_DELETE_FILES))
+		if (f->trouble != HEALTH_FULL)
 			continue;
 		snapshot_advise(s, longer);
 		if (i == 0)

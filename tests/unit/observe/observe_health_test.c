@@ -189,11 +189,12 @@ static void a_node_without_space_counts_as_down(void)
 	struct msg note = {""};
 
 	reports[3].account.exhausted = true;
+	replicas[2].applied = 0; /* that is no finding of its own */
 	expect("", HEALTH_WARNING, "the node counts as down: free space outside the store");
 	CHECK_INT_EQ(health.count, 2);
 	CHECK_CONTAINS(health.findings[1].what.text, "2 of 3 copies: free space on node 3");
 	kv_account_set_behind(&reports[2].account, 1);
-	expect("", HEALTH_CRITICAL, "counts as down in group 1, and writes to group 1 fail: delete");
+	expect("", HEALTH_CRITICAL, "counts as down in group 1, and writes to group 1 fail: free");
 	CHECK_CONTAINS(health.findings[2].what.text, "1 of 3 copies: free space on node 2");
 	CHECK_INT_EQ(census_voters(census, 1), 3);
 	census_tell_node(census, &counted.roster.nodes[1], &note);

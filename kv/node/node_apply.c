@@ -143,6 +143,12 @@ static bool may_run_here(struct kv_node *n)
 
 /* ---- what is put off ---- */
 
+/* The account misses what is put off, and a tiny delete may copy much for a snapshot. */
+static bool may_put_off(const struct kv_node *n)
+{
+	return kv__space_is_ample(n, &n->space.own.account);
+}
+
 static void arm_timer(struct kv_node *n)
 {
 	if (!n->apply.timer.armed)
@@ -153,7 +159,8 @@ static bool may_wait(struct kv_node *n, const struct kv_job *job)
 {
 	uint32_t leader;
 
-	if (job->kind != KV_JOB_ENTRY || n->apply.later.bytes + entry_bytes(job) > LATER_BYTES_MAX)
+	if (job->kind != KV_JOB_ENTRY || !may_put_off(n) ||
+	    n->apply.later.bytes + entry_bytes(job) > LATER_BYTES_MAX)
 		return false;
 	leader = kv_replica_leader(job->owner, env_mono_ns(n->env));
 	return leader != 0 && leader != n->cfg.id;
@@ -244,7 +251,7 @@ bool kv__apply_turn(struct kv_node *n)
 		run_job(&job->work);
 		STAILQ_INSERT_TAIL(&done, &job->work, link);
 	}
-	if (n->apply.open_bytes > OPEN_BYTES_MAX)
+	if (n->apply.open_bytes > OPEN_BYTES_MAX || !may_put_off(n))
 		kv__apply_commit(n);
 	else if (n->apply.open_bytes > 0)
 		arm_timer(n);

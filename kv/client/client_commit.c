@@ -331,6 +331,8 @@ static int commit_in_pieces(struct kv_client *c, const struct txn_large *l, stru
 		else
 			break;
 	}
+	if (err == ERR_NOSPACE)
+		c->full_until_ns = 0; /* its pieces are being freed */
 	if (err == ERR_SESSION)
 		kv__session_refused(c, id.client);
 	if (c->session_lost)

@@ -95,13 +95,15 @@ static void note(const struct sim_node *n)
 	const struct node_space *s = &n->kv->space;
 	const struct kv_account *a = &s->own.account;
 	char text[sizeof(last[0])];
+	struct wal_stats log;
 
+	wal_stats_get(n->kv->wal, &log);
 	snprintf(text, sizeof(text),
-		 "KiB free %lld, balance %lld, surplus %lld, garbage %lld, log %lld of %lld%s%s",
+		 "KiB free %lld, balance %lld, surplus %lld, garbage %lld, log %lld live, %lld of %lld%s%s",
 		 (long long)s->free / 1024, (long long)s->balance / 1024, (long long)s->surplus / 1024,
-		 (long long)a->garbage / 1024, (long long)wal_size(n->kv->wal) / 1024,
-		 (long long)s->budget / 1024, a->freeing ? ", freeing" : "",
-		 a->exhausted ? ", exhausted" : "");
+		 (long long)a->garbage / 1024, (long long)log.bytes_live / 1024,
+		 (long long)wal_size(n->kv->wal) / 1024, (long long)s->budget / 1024,
+		 a->freeing ? ", freeing" : "", a->exhausted ? ", exhausted" : "");
 	if (strcmp(text, last[n->id]) != 0)
 		sim_note("machine %u: %s", n->id, text);
 	strcpy(last[n->id], text);

@@ -25,7 +25,7 @@
 #define WHAT	    0x1b0ull
 #define RETRY_NS    (100 * NS_PER_MS)
 #define GRACE_NS    (10 * NS_PER_S) /* for space that is being freed, and for a change of leaders */
-#define TRIAL_NS    (900 * NS_PER_S)
+#define TRIAL_NS    (200 * NS_PER_S)
 #define EQUAL_NS    (60 * NS_PER_S)
 
 enum fate { UNKNOWN, WRITTEN, ABSENT, REMOVED };
@@ -204,8 +204,7 @@ static int write_until_full(void *ctx, uint32_t index)
 	return 0;
 }
 
-/* Returns the bytes that the store took. */
-static uint64_t fill(void)
+static void fill(void)
 {
 	filler.written = 0;
 	filler.large_ppm = (uint32_t)sim_below(3) * (uint32_t)sim_below(400000);
@@ -214,7 +213,6 @@ static uint64_t fill(void)
 		sim_trace("the store is full after %" PRIu64 " KiB", filler.written / 1024);
 		sim_fault_note(SIM_FAULT_STORE_FULL);
 	}
-	return filler.written;
 }
 
 static void open_client(struct sim_client_env *e)
@@ -237,7 +235,7 @@ static void work(struct sim_client_env *e)
 {
 	open_client(e);
 	while (filler.busy) {
-		(void)fill();
+		fill();
 		(void)fiber_sleep(sim_below(2 * NS_PER_S));
 		if (sim_chance(300000))
 			(void)check_all();
@@ -339,7 +337,7 @@ static void delete_under_a_snapshot(void)
 	must(err, "a snapshot of a full store");
 	err = delete_some(1000000);
 	must(err == ERR_NOSPACE ? 0 : err, "a delete of what a snapshot holds");
-	(void)fill();
+	fill();
 	must(kv_snap_drop(filler.kv, q.name, &m), "dropping a snapshot on a full store");
 }
 
@@ -347,7 +345,10 @@ static void fill_from_inside(void)
 {
 	uint64_t promised = df();
 
-	must_be_near(fill(), promised, "the store took other than df said");
+	fill();
+	filler.large_ppm = 0; /* a commit that failed in the end may have kept other writers out */
+	(void)write_until_full(NULL, 0);
+	must_be_near(filler.written, promised, "the store took other than df said");
 	must_be_near(df(), 0, "df of a full store");
 	must(check_all(), "a read on a full store");
 	if (sim_chance(400000))

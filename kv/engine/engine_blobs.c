@@ -235,7 +235,7 @@ size_t blob_plan(const struct blob_map *m, uint64_t room, bool urgent)
 	return h.tables > cost_max * files ? 0 : n; /* little room, many small values */
 }
 
-/* Plans go on while the next files are worth their cost. So they end at the heap with the most profit. */
+/* Plans go on while the next files are worth their cost. They end at the most profitable heap. */
 struct blob_yield blob_yield(const struct blob_map *m)
 {
 	struct blob_yield y = {0};

@@ -249,7 +249,7 @@ static ssize_t on_no_space(const struct rocks_call *c)
 	errno = errnum;
 	if (!r)
 		return -1;
-	/* RocksDB writes its log under its lock, and fails an assertion after an error: drop the line. */
+	/* RocksDB logs under its lock, and fails an assertion after an error: drop the line. */
 	if (!c->path && strcmp(name, "LOG") == 0)
 		return (ssize_t)c->len;
 	return insist(r, c, name);

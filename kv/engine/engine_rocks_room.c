@@ -1,5 +1,5 @@
-/* Space comes back after deletes. RocksDB frees what a tombstone hides when it merges the tables of both,
- * and merges new tables when there are four of them: after the last delete of many that is never. So
+/* Space comes back after deletes. RocksDB frees what a tombstone hides when it merges the tables of
+ * both, and merges new tables when there are four: after the last delete of many that is never. So
  *
  * - a table that is full of tombstones is merged at once, on every level (rocks__options_room);
  * - when the disk is short of space, every new table is;

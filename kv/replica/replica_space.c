@@ -4,6 +4,7 @@
 
 #define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
 #define RANGE_BYTES    ((uint64_t)TXN_SCAN_ITEMS_MAX * BLOCK_SIZE) /* that one delete may remove */
+#define NEARLY_FULL_BYTES (32ull * COMMAND_SIZE_MAX) /* a leader's part may be one command */
 #define STAND_BACK_NS  (2 * NS_PER_S) /* a replica that refuses entries could not lead */
 
 static bool is_bookkeeping(struct slice key)
@@ -69,6 +70,11 @@ bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t byte
 	else
 		err = r->io->admit(r->io_ctx, r->group,
 				   tsm_prepare_sequence(command) ? KV_NEED_NEW : KV_NEED_AGAIN, bytes);
+	/* The coordinator may have spent this leader's part of an account, and would at each new try.
+	 * Then the PREPARE waits until it is sent again. */
+	if (err == ERR_BUSY &&
+	    (bytes == 0 || r->io->admit(r->io_ctx, r->group, KV_NEED_HISTORY, NEARLY_FULL_BYTES) != 0))
+		return false;
 	if (err && tsm_prepare_refuse(command, r->group, err, &vote, &coordinator))
 		r->io->send_txn(r->io_ctx, r->group, coordinator, buf_slice(&vote));
 	buf_release(&vote);

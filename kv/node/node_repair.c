@@ -172,7 +172,7 @@ int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes)
 
 	if (err && err != ERR_BUSY)
 		return err;
-	if (!kv__space_fits(g, false, bytes))
+	if (!kv__space_fits(g, false, true, bytes))
 		return ERR_NOSPACE;
 	if (err && slot < g->repair.lag_slot)
 		return ERR_STALE; /* it does not catch up, and must not keep this replica stopped */

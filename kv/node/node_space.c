@@ -20,7 +20,8 @@
 
 struct promises { /* of the replicas on this node */
 	uint64_t logged; /* not applied yet */
-	uint64_t later;	 /* second writes of transactions, and the rest of state transfers */
+	uint64_t prepared; /* transactions write it a second time */
+	uint64_t fetching; /* the rest of state transfers */
 	bool starved;	 /* one of them refuses entries */
 	bool lacks;	 /* one of them cannot fetch a state */
 	bool fetches;
@@ -52,7 +53,8 @@ static struct promises count_promises(struct kv_node *n, uint64_t now_ns, struct
 		struct kv_replica_load load = kv_replica_load(g->replica);
 
 		p.logged += load.unapplied_bytes;
-		p.later += load.prepared_bytes + kv__fetch_rest(g);
+		p.prepared += load.prepared_bytes;
+		p.fetching += kv__fetch_rest(g);
 		p.starved |= is_recent(load.starved_ns, now_ns, SECOND_NS);
 		p.fetches |= g->transfer.fetch && n->groups[i];
 		if (is_recent(g->space.lacks_ns, now_ns, LACKS_NS)) {
@@ -134,7 +136,9 @@ static void make_account(struct kv_node *n, const struct engine_space *e, struct
 	pending = e->unflushed + p.logged;
 	s->reserve = e->reserve / 2;
 	s->balance = (int64_t)share - (int64_t)(e->reserve_missing + pending);
-	kept = MARGIN * s->segment + plan_log(n, share, a) + e->merging + p.later;
+	s->prepared = p.prepared;
+	s->fetching = p.fetching;
+	kept = MARGIN * s->segment + plan_log(n, share, a) + e->merging + p.prepared + p.fetching;
 	s->surplus = s->balance - (int64_t)kept;
 	a->writable = positive(s->surplus);
 	engine_promise(n->engine, e->free - u64_min(a->writable, e->free));
@@ -176,24 +180,30 @@ bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a)
 
 /* ---- what others send ---- */
 
+static bool has_balance_for(const struct kv_node *n, uint64_t bytes, bool needed)
+{
+	const struct node_space *s = &n->space;
+
+	if (needed)
+		return s->balance + (int64_t)s->reserve >= (int64_t)bytes;
+	return s->balance - segments(n, FLOOR) >= (int64_t)(bytes + s->prepared);
+}
+
 bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed)
 {
-	struct node_space *s = &n->space;
-	int64_t least = (int64_t)bytes + (needed ? -(int64_t)s->reserve : segments(n, FLOOR));
-
-	return !kv__space_look(n, KV_SPACE_OLD_NS)->known || s->balance >= least ||
-	       (kv__space_look(n, NS_PER_MS) && s->balance >= least);
+	return !kv__space_look(n, KV_SPACE_OLD_NS)->known || has_balance_for(n, bytes, needed) ||
+	       (kv__space_look(n, NS_PER_MS) && has_balance_for(n, bytes, needed));
 }
 
 /* A learner takes only what writers could. A member may use the margin, for its old state goes then. */
-bool kv__space_fits(struct node_group *g, bool learner, uint64_t total)
+bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t bytes)
 {
 	struct kv_node *n = g->node;
 	const struct node_space *s = &n->space;
 	int64_t least = learner ? segments(n, RECOVERED) : segments(n, 1) / 4;
-	bool fits = !kv__space_look(n, NS_PER_MS)->known ||
-		    (learner && total ? s->surplus >= (int64_t)total
-				      : s->balance - least >= (int64_t)total);
+	bool fits = !kv__space_look(n, 0)->known ||
+		    (learner && begins ? s->surplus >= (int64_t)bytes
+				       : s->balance - least >= (int64_t)(bytes + s->fetching));
 
 	if (!learner)
 		g->space.lacks_ns = fits ? 0 : env_mono_ns(n->env);

@@ -39,6 +39,8 @@ struct node_space {
 	int64_t balance;   /* less what was appended since the last look */
 	int64_t surplus;   /* `writable`, or how much is lacking */
 	uint64_t reserve;  /* the part of the engine's that a majority may need for chosen entries */
+	uint64_t prepared; /* that transactions will write a second time */
+	uint64_t fetching; /* that state transfers have yet to bring */
 	uint64_t budget;   /* of the log */
 	uint64_t segment;  /* bytes of one; the unit of all margins */
 	uint64_t total, free; /* of the disk; both 0: not known */
@@ -56,8 +58,8 @@ const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns);
 bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a);
 /* May this node log @bytes of new data that a leader sends? @needed: the group's majority needs it. */
 bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed);
-/* May a state transfer go on? @total: its size, before its first chunk is staged; later 0. */
-bool kv__space_fits(struct node_group *g, bool learner, uint64_t total);
+/* May a state transfer go on? @bytes: its size if it @begins; later the next chunk's. */
+bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t bytes);
 bool kv__space_for_log(void *ctx, uint64_t bytes); /* of struct wal_config */
 /* datadir_write, at the reserve's expense if the disk is full. Any thread. */
 int kv__dir_write(struct kv_node *n, const char *name, struct slice payload, struct msg *m);

@@ -161,7 +161,7 @@ static int pace(struct snapshot_fetch *f, size_t bytes)
 	struct kv_node *n = f->group->node;
 	uint64_t now = env_mono_ns(n->env);
 
-	if (!kv__space_fits(f->group, is_learner(f->group), 0))
+	if (!kv__space_fits(f->group, is_learner(f->group), false, bytes))
 		return ERR_NOSPACE;
 	f->group->membership.no_room = false;
 	if (!is_learner(f->group) || n->cfg.move_rate == 0)
@@ -227,8 +227,9 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		err = call(f, reply, &r);
 		if (!err && f->repair && f->transfer == 0)
 			err = begin_repair(f, &r);
-		else if (!err && f->transfer == 0)
-			err = kv__space_fits(f->group, is_learner(f->group), r.bytes_total) ? 0 : ERR_NOSPACE;
+		else if (!err && f->transfer == 0 &&
+			 !kv__space_fits(f->group, is_learner(f->group), true, r.bytes_total))
+			err = ERR_NOSPACE;
 		if (err)
 			break;
 		f->heard_ns = env_mono_ns(f->group->node->env);

@@ -75,10 +75,12 @@ static void read_chunk(struct kv_work *w)
 static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 {
 	struct kv_node *n = s->group->node;
+	/* The estimate lacks what is prepared, and the receiver will write that twice. */
+	uint64_t prepared = kv_replica_load(s->group->replica).prepared_bytes;
 	struct kv_snapshot_reply r = {.transfer = s->transfer,
 				      .chunk = s->chunk_number,
 				      .applied = s->applied,
-				      .bytes_total = kv__group_bytes(s->group),
+				      .bytes_total = kv__group_bytes(s->group) + 2 * prepared,
 				      .data = buf_slice(&s->chunk)};
 	struct buf b = BUF_INIT;
 

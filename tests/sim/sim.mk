@@ -43,7 +43,7 @@ sim-long: $(BUILD)/paxfs-sim ## Simulate fresh seeds for HOURS=h
 sim-fresh: $(BUILD)/paxfs-sim ## Simulate SEEDS=300 fresh seeds; each that fails says how to replay it
 	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --fresh --seeds $(or $(SEEDS),300)
 
-sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 40 fixed seeds
+sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 44 fixed seeds
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/test.sh --quick
 
 sim-test: $(BUILD)/paxfs-sim ## The simulator's part of `make test-full`: known seeds, and fixed ones

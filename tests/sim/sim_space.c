@@ -13,7 +13,6 @@
 #define LOOK_NS	       (50 * NS_PER_MS)
 
 static uint64_t added; /* to each small disk, also to later ones */
-static bool calm;
 
 void sim_space_equip(struct sim_disk *blank)
 {
@@ -62,14 +61,17 @@ void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns)
 /* A member that lacks the space to catch up counts as down, and its account says so for a while. */
 static bool has_lagged(const struct sim_node *n)
 {
-	static uint64_t until_ns[SIM_NODES_MAX + 1];
+	static uint64_t until_ns[SIM_NODES_MAX + 1], fetched[SIM_NODES_MAX + 1];
 	uint64_t now = sim_clock_mono(&n->machine.clock);
 
+	if (fetched[n->id] != n->kv->counts.snapshot_bytes_in && n->kv->counts.snapshot_bytes_in > 0)
+		until_ns[n->id] = sim_now() + LAGS_NS;
+	fetched[n->id] = n->kv->counts.snapshot_bytes_in;
 	for (uint32_t i = 0; i < n->kv->group_count; i++) {
 		const struct node_group *g = n->kv->list[i];
 		uint64_t starved_ns = kv_replica_load(g->replica).starved_ns;
 
-		if (g->transfer.fetch || (starved_ns && now - starved_ns < NS_PER_S) ||
+		if ((starved_ns && now - starved_ns < NS_PER_S) ||
 		    (g->space.lacks_ns && now - g->space.lacks_ns < NS_PER_S))
 			until_ns[n->id] = sim_now() + LAGS_NS;
 	}
@@ -85,7 +87,7 @@ static void judge(const struct sim_node *n)
 	if (sim_disk_reserve_spent(d) > 0)
 		sim_violation("the store has overfilled the disk of machine %u: it spends its reserve",
 			      n->id);
-	if (n->kv && (calm || !has_lagged(n)) && n->kv->space.own.account.exhausted)
+	if (n->kv && !has_lagged(n) && n->kv->space.own.account.exhausted)
 		sim_violation("the store has overfilled the disk of machine %u: it is exhausted", n->id);
 }
 
@@ -120,11 +122,6 @@ static void look(void *ctx)
 			judge(&sim_cluster.nodes[i]);
 	}
 	sim_at(sim_now() + LOOK_NS, look, ctx);
-}
-
-void sim_space_set_calm(bool is_calm)
-{
-	calm = is_calm;
 }
 
 void sim_space_watch(void)

@@ -6,7 +6,6 @@
 
 void sim_space_equip(struct sim_disk *blank); /* gives it a size, as the cluster's `disks` says */
 void sim_space_watch(void);		      /* from now until the end of the run */
-void sim_space_set_calm(bool is_calm);	      /* without faults, no member has a reason to lag */
 
 /* Something outside takes all but @room bytes of the node's disk, for @ns. It may be greedy. */
 void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);

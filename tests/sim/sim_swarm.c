@@ -200,9 +200,13 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 	c->disks = drawn ? kinds[seed * 0x9e3779b97f4a7c15ull >> 32 & 3] : o->disks;
 	if (c->disks == SIM_DISKS_SMALL ? c->segment_bytes < 2 << 20 : c->disks && !c->segment_bytes)
 		c->segment_bytes = 512 * 1024; /* a page of the filler's values must fit */
-	if (c->disks == SIM_DISKS_SMALL && c->retain_bytes > 4096)
+	if (c->disks != SIM_DISKS_SMALL)
+		return;
+	if (c->retain_bytes > 4096)
 		c->retain_bytes = 0; /* it follows the log's budget */
-	if (c->disks == SIM_DISKS_SMALL && !o->attack && sim_chance(800000)) {
+	if (c->move_rate)
+		c->move_rate = 4 << 20;
+	if (!o->attack && sim_chance(800000)) {
 		c->old_store = false;
 		c->level_1_ppm = c->level_2_ppm = 0;
 	}

@@ -39,7 +39,8 @@ finish() {
 
 if [ "${1:-}" = --quick ]; then
 	run --from 1 --seeds 20 --jobs "$JOBS"
-	for kind in '--load leases' '--load views' '--load close' '--door closed' '--shards --snapshots'; do
+	for kind in '--load leases' '--load views' '--load close' '--door closed' '--shards --snapshots' \
+		'--disks small'; do
 		# shellcheck disable=SC2086 # several words
 		run $kind --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
 	done
@@ -64,6 +65,10 @@ echo "views"
 run --load views --from 1 --seeds 24 --seconds 15 --jobs "$JOBS"
 echo "cache=close"
 run --load close --from 1 --seeds 20 --seconds 8 --jobs "$JOBS"
+echo "disks with a size"
+run --disks huge --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
+run --disks small --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
+run --disks small --shards --snapshots --from 1 --seeds 8 --seconds 8 --jobs "$JOBS"
 echo "scrubs"
 run --from 10000004 --seeds 4 --seconds 10 --jobs "$JOBS"
 echo "repairs"

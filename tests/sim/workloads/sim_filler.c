@@ -10,7 +10,6 @@
 #include "kv/snapshots.h"
 #include "net/loop.h"
 #include "tests/sim/sim_members.h"
-#include "tests/sim/sim_space.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_large.h"
 #include "tests/sim/world/sim_disk.h"
@@ -347,6 +346,7 @@ static void fill_from_inside(void)
 
 	fill();
 	filler.large_ppm = 0; /* a commit that failed in the end may have kept other writers out */
+	(void)fiber_sleep(2 * NS_PER_S);
 	(void)write_until_full(NULL, 0);
 	must_be_near(filler.written, promised, "the store took other than df said");
 	must_be_near(df(), 0, "df of a full store");
@@ -405,9 +405,7 @@ static void trial(struct sim_client_env *e)
 	struct sim_node *n = dispensable_node();
 
 	open_client(e);
-	sim_space_set_calm(true);
 	fill_from_inside();
-	sim_space_set_calm(false);
 	if (n && sim_chance(500000))
 		fill_from_outside(n);
 	kv_client_close(filler.kv);

@@ -195,6 +195,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_ACCESS:
 		return after_refusal(a, ++a->refusals >= REFUSED_TRIES);
 	case ERR_NOSPACE:
+		trace_move(&a->span, place_of(a, TRACE_QUEUE));
 		return kv__space_pause(a->c, &a->full_ns, a->deadline_ns);
 	case ERR_UNSUPPORTED:
 		if (!a->sent_leased)

@@ -179,7 +179,8 @@ static int tell_failure(const struct steering *s, const struct change *x, struct
 	if (x->obstacle.text[0] || census_tell_obstacle(s->census, move, text))
 		msg_add(text, "%s; see `paxfs nodes`, then try again", x->obstacle.text);
 	else
-		msg_add(text, "another operator came between, or else the nodes' logs say why");
+		msg_add(text, "a member of group %u was full, or another operator came between; the "
+			      "nodes' logs say why", move->target);
 	return CLI_FAILED;
 }
 

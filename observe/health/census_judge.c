@@ -169,7 +169,8 @@ static bool advise_on_space(const struct census *c, uint32_t group, struct msg *
 
 	for (uint32_t i = 0; 2 * census_voters(c, group) > members->count && i < members->count; i++) {
 		if (lacks_space(c, members->ids[i], group)) {
-			msg_add(m, "free space on node %u, which stores no new data", members->ids[i]);
+			msg_add(m, "free space on node %u, which has its data but takes no more",
+				members->ids[i]);
 			return true;
 		}
 	}

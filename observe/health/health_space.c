@@ -6,7 +6,9 @@
 #define SCARCE_PERCENT 15u
 #define SCARCE_BYTES   (64ull << 30) /* more is enough, however large the disk */
 
-#define FREE_SPACE "delete files, enlarge the disk, or add nodes"
+/* A new node may be of no help later: each of its groups still has a member that is full. */
+#define EARLY_STEP "delete files, enlarge the disk, or add nodes"
+#define LATE_STEP  "delete files, or enlarge the disk"
 
 static void find(struct health *h, bool critical, const struct kv_node_status *s, const char *state,
 		 const char *step)
@@ -32,9 +34,9 @@ static void judge_without_account(const struct health_facts *f, const struct kv_
 				  struct health *h)
 {
 	if (s->disk_free < FLUSH_BYTES || health__vital(f, s->node, "no_room"))
-		find(h, true, s, "full", FREE_SPACE);
+		find(h, true, s, "full", LATE_STEP);
 	else if (is_scarce(f, s, 0))
-		find(h, false, s, "nearly full", FREE_SPACE);
+		find(h, false, s, "nearly full", EARLY_STEP);
 }
 
 /* False: the node counts as down nowhere. */
@@ -79,9 +81,9 @@ void health__judge_space(const struct health_facts *f, const struct kv_node_stat
 	if (judge_down(f->census, s, h))
 		return;
 	status_size(size, census_writable(r));
-	msg_set(&step, 0, "it takes %s more: " FREE_SPACE, size);
+	msg_set(&step, 0, "it takes %s more: " EARLY_STEP, size);
 	if (census_is_full(f->census, s->node))
-		find(h, true, s, "full", "writes to its groups fail: " FREE_SPACE);
+		find(h, true, s, "full", "writes to its groups fail: " LATE_STEP);
 	else if (census_writable(r) < FLUSH_BYTES || is_scarce(f, s, r->account.garbage))
 		find(h, false, s, "nearly full", step.text);
 }

@@ -169,8 +169,8 @@ static const struct blob_table *next_table(struct rocks *r, struct rocks_blobs *
 	if (t && t->number != b->last)
 		return t;
 	n = t ? 0 : plan(r, m, usable);
-	/* Never beyond the newest file: the copies get higher numbers. */
-	b->below = n == 0 ? 0 : m->files[n - 1].number + 1;
+	CHECK(n <= m->file_count);
+	b->below = n == 0 ? 0 : m->files[n - 1].number + 1; /* the copies get higher numbers */
 	return blob_next_table(m, b->below);
 }
 

@@ -258,37 +258,39 @@ static void a_loan_leaves_enough_to_open(void)
 
 /* ---- space comes back ---- */
 
-static void deletes_free_a_disk_on_which_a_compaction_waits(void)
+/* RocksDB has three threads for them. */
+static void block_compactions(unsigned count)
 {
-	struct rocks *r = rocks_of(e);
+	static const enum engine_table tables[] = {TABLE_DATA, TABLE_HISTORY, TABLE_TXN};
 
-	put_mib(0, 20);
-	change(TABLE_DATA, 0, 3000, 1, 3 * KIB);
+	for (unsigned i = 0; i < count; i++)
+		change(tables[i], 0, 3000, 1, 3 * KIB);
 	flush_and_settle();
 	fill();
-	change(TABLE_DATA, 0, 3000, 1000, 3 * KIB);
+	for (unsigned i = 0; i < count; i++)
+		change(tables[i], 0, 3000, 2999, 3 * KIB);
 	CHECK_OK(engine_flush(e));
-	UNTIL(atomic_load(&r->reserve.compactions_waiting) > 0);
-	for (unsigned i = 0; i < 40; i++) { /* RocksDB would stop writes at 36 new tables */
-		change(TABLE_DATA, i, 1, 1, 100);
-		CHECK_OK(engine_flush(e));
-	}
-	CHECK_FALSE(space().starved);
+	UNTIL(atomic_load(&rocks_of(e)->reserve.compactions_waiting) == count);
+}
+
+static void deletes_free_a_disk_on_which_a_compaction_waits(void)
+{
+	put_mib(0, 20);
+	block_compactions(1);
 	del_mib(0, 20);
 	UNTIL(space().free > 10 * MIB);
 }
 
-static void a_close_ends_a_compaction_that_waits(void)
+static void compactions_that_wait_hold_up_no_flush_and_no_close(void)
 {
 	uint32_t sum;
 
-	change(TABLE_DATA, 0, 3000, 1, 3 * KIB);
-	flush_and_settle();
-	fill();
-	change(TABLE_DATA, 0, 3000, 1000, 3 * KIB);
-	CHECK_OK(engine_flush(e));
-	UNTIL(atomic_load(&rocks_of(e)->reserve.compactions_waiting) > 0);
+	block_compactions(3);
 	UNTIL(!space().freeing);
+	for (unsigned i = 0; i < 40; i++) { /* RocksDB would stop writes at 36 new tables */
+		change(TABLE_DATA, i, 1, 1, 100);
+		CHECK_OK(engine_flush(e));
+	}
 	sum = ef_checksum(g);
 	close_engine();
 	open_engine();
@@ -386,7 +388,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_close_ends_any_wait),
 	CHECK_TEST_WITH(setup, teardown, a_loan_leaves_enough_to_open),
 	CHECK_TEST_WITH(setup, teardown, deletes_free_a_disk_on_which_a_compaction_waits),
-	CHECK_TEST_WITH(setup, teardown, a_close_ends_a_compaction_that_waits),
+	CHECK_TEST_WITH(setup, teardown, compactions_that_wait_hold_up_no_flush_and_no_close),
 	CHECK_TEST_WITH(setup, teardown, freeing_lasts_from_the_delete_until_the_space_is_back),
 	CHECK_TEST_WITH(setup, teardown, pieces_of_large_commits_leave_nothing),
 	CHECK_TEST_WITH(setup, teardown, half_dead_files_are_emptied_on_a_full_disk),

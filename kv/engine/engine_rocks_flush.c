@@ -356,7 +356,7 @@ void rocks__compact_at(struct rocks *r, unsigned family, struct slice key)
 	CHECK(key.len <= ROCKS_KEY_MAX);
 	memcpy(end, key.p, key.len);
 	pthread_mutex_lock(&r->flush_lock);
-	if (settle(r) != 0) {
+	if (atomic_load(&r->reserve.closing) || settle(r) != 0) {
 		pthread_mutex_unlock(&r->flush_lock);
 		return;
 	}

@@ -162,9 +162,11 @@ static void stop_threads(struct rocks *r)
 	struct rocks_worker *all[] = {&r->room.keeper, &r->room.collector, &r->flusher.worker,
 				      &r->flusher.caller};
 
+	pthread_mutex_lock(&r->flush_lock); /* RocksDB is about to refuse the collector's writes */
 	if (r->db)
 		rocksdb_cancel_all_background_work(r->db, 0);
 	atomic_store(&r->reserve.closing, true);
+	pthread_mutex_unlock(&r->flush_lock);
 	if (r->db)
 		rocksdb_disable_manual_compaction(r->db);
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)

@@ -341,6 +341,7 @@ static void add_reports(struct buf *b, uint64_t epoch, struct kv_members members
 				      .group_count = 1,	   .shards = &shard,  .shard_count = 1};
 		struct buf item = BUF_INIT;
 
+		r.account = (struct kv_account){.known = id == 1, .sharers = 1, .writable = 1 << 30};
 		kv_report_encode(&item, &r);
 		add_timed(b, &item);
 	}

@@ -58,10 +58,14 @@ static bool log_busy(void *ctx)
 
 static int admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 {
-	const struct krf_member *m = ctx;
+	struct krf_member *m = ctx;
 
-	(void)group, (void)bytes;
-	return (need == KV_NEED_SENT ? m->exhausted : m->full) ? ERR_NOSPACE : 0;
+	if (need == KV_NEED_SENT)
+		return m->exhausted ? ERR_NOSPACE : 0;
+	if (m->full || group == m->f->full_group)
+		return ERR_NOSPACE;
+	m->admitted += bytes;
+	return 0;
 }
 
 static bool log_can_take(void *ctx, uint64_t bytes)

@@ -55,6 +55,7 @@ struct krf_member {
 	STAILQ_HEAD(, krf_record) log;
 	uint64_t batch, synced;
 	bool hold_log, busy, full, damaged; /* of the log */
+	uint64_t admitted; /* bytes */
 	bool exhausted; /* takes no entries of others that add data */
 	bool brimful; /* takes no entries of others either */
 
@@ -73,6 +74,7 @@ struct krf {
 	bool others; /* there are other groups, which hear nothing: the test speaks for them */
 	bool no_batching, no_pipelining, no_stable_leader; /* for members that start from now on */
 	uint64_t grants_max;
+	uint32_t full_group; /* of the others; 0: none */
 	void (*on_news)(uint64_t conn, struct slice news); /* needed once there are holders */
 	void (*on_txn)(uint32_t to_group, struct slice message); /* may be NULL */
 	bool (*divert)(struct krf_packet *p); /* true: the test has taken it; may be NULL */

@@ -533,6 +533,23 @@ PENDING_CASE(near_a_full_disk_writes_go_through)
 	fsc_contents(m, r.ino, "ab");
 }
 
+/* Others may have filled the disk since. */
+PENDING_CASE(old_figures_of_a_small_disk_are_not_trusted)
+{
+	struct fs_statfs s;
+
+	r.c->fs->b.space = space;
+	r.free_bytes = 4 * FS_PENDING_BYTES_MAX;
+	CHECK_OK(fs_statfs(r.c->fs, &s));
+	CHECK_FALSE(fs__space_is_short(r.c->fs, FS_PENDING_BYTES_MAX));
+	r.c->fs->space.written += r.free_bytes;
+	CHECK_TRUE(fs__space_is_short(r.c->fs, FS_PENDING_BYTES_MAX));
+	r.c->fs->space.written = 0;
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	CHECK_OK(put(r.f, 0, "a"));
+	fsc_contents(m, r.ino, "a");
+}
+
 PENDING_CASE(nothing_follows_an_unknown_outcome)
 {
 	struct call k;
@@ -600,6 +617,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_truncation_that_fails_forgets_no_loss),
 	CHECK_TEST(a_rename_fails_with_its_flush),
 	CHECK_TEST(near_a_full_disk_writes_go_through),
+	CHECK_TEST(old_figures_of_a_small_disk_are_not_trusted),
 	CHECK_TEST(nothing_follows_an_unknown_outcome),
 	CHECK_TEST(a_rescue_drops_them),
 	CHECK_TEST(the_end_flushes_or_counts_the_loss),

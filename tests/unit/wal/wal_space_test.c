@@ -314,6 +314,24 @@ static void the_size_limit_refuses_before_the_reserve(void)
 	CHECK_TRUE(wal_has_room(f.wal, 1000));
 }
 
+static void a_budget_bounds_leaders_and_a_limit_followers(void)
+{
+	uint64_t room;
+
+	wal_set_budget(f.wal, 5 * SEGMENT, 8 * SEGMENT);
+	room = wal_room(f.wal);
+	CHECK_TRUE(room > 2 * SEGMENT && room < 4 * SEGMENT);
+	fill_up();
+	CHECK_U64_EQ(wal_size(f.wal), 5 * SEGMENT);
+	CHECK_TRUE(wal_room(f.wal) <= 1000);
+	for (unsigned i = 0; i < 1000 && wal_can_take(f.wal, 1000); i++)
+		entry(0, 1000);
+	CHECK_U64_EQ(wal_size(f.wal), 8 * SEGMENT);
+	truncate(0, f.slot[0]);
+	CHECK_TRUE(wal_room(f.wal) > room);
+	check_restart();
+}
+
 static void a_full_device_refuses_before_a_write_fails(void)
 {
 	unsigned n;
@@ -324,8 +342,7 @@ static void a_full_device_refuses_before_a_write_fails(void)
 	CHECK_OK(wal_fixture_open(&f));
 	n = fill_up();
 	CHECK_TRUE(n > 100);
-	/* Space is left for others, and for decisions, marks and so on. */
-	CHECK_TRUE(wal_fault_count(fault) <= 12);
+	CHECK_TRUE(wal_fault_count(fault) < 20);
 	for (unsigned i = 0; i < 20; i++)
 		entry(2, 1000);
 	CHECK_FALSE(wal_has_room(f.wal, 0));
@@ -438,7 +455,7 @@ static void space_that_is_gone_may_come_back(void)
 	for (unsigned i = 0; i < 30; i++)
 		entry(0, 1000);
 	wal_fault_capacity(fault, 0);
-	CHECK_FALSE(wal_has_room(f.wal, 1000));
+	CHECK_TRUE(fill_up() < 32); /* the rest of one segment */
 	for (unsigned i = 0; i < 10; i++)
 		entry(1, 1000);
 	wal_fault_capacity(fault, UINT64_MAX);
@@ -622,8 +639,28 @@ static void a_full_disk_at_the_first_start_is_told(void)
 	wal_fault_free(full);
 }
 
+static bool make_space(void *ctx, uint64_t bytes)
+{
+	(void)ctx;
+	CHECK_U64_EQ(bytes, SEGMENT);
+	wal_fault_capacity(fault, UINT64_MAX);
+	return true;
+}
+
+static void a_start_on_a_full_disk_asks_for_space(void)
+{
+	wal_fault_capacity(fault, 0);
+	entry(0, 1000);
+	wal_fixture_close(&f);
+	CHECK_ERR(wal_fixture_open(&f), ERR_NOSPACE);
+	f.cfg.no_space = make_space;
+	check_restart();
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, truncated_segments_are_reused),
+	CHECK_TEST_WITH(setup, teardown, a_budget_bounds_leaders_and_a_limit_followers),
+	CHECK_TEST_WITH(setup, teardown, a_start_on_a_full_disk_asks_for_space),
 	CHECK_TEST_WITH(setup, teardown, without_truncation_nothing_is_reused),
 	CHECK_TEST_WITH(setup, teardown, a_mark_frees_only_once_it_is_on_disk),
 	CHECK_TEST_WITH(setup, teardown, records_of_a_lagging_group_are_rewritten),

@@ -322,7 +322,7 @@ static void fails_as_told(struct kcf *f, const struct kcf_call *c, struct kcf_fa
 
 static void final_error_story(struct kcf *f)
 {
-	static const int final[] = {ERR_PROTO, ERR_TOO_BIG, ERR_NOSPACE, ERR_SESSION, ERR_NOMEM};
+	static const int final[] = {ERR_PROTO, ERR_TOO_BIG, ERR_SESSION, ERR_NOMEM};
 
 	kcf_client(f, true);
 	f->script = fails_as_told;

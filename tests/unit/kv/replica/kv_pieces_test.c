@@ -115,6 +115,7 @@ static void a_full_disk_takes_and_carries_out_only_deletions(void)
 {
 	finish_upgrade();
 	CHECK_OK(piece(3, TXN_PUT, "a"));
+	CHECK_TRUE(kv_replica_load(f.members[id].replica).prepared_bytes > 0);
 	f.members[id].full = true;
 	CHECK_ERR(piece(4, TXN_PUT, "b"), ERR_NOSPACE);
 	CHECK_OK(piece(5, TXN_DELETE, "c"));

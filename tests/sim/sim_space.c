@@ -9,10 +9,14 @@
 #define MIB	       (1ull << 20)
 #define HUGE_BYTES     (1ull << 40)
 #define FIXED_SEGMENTS 16u /* for the engine's reserve, the log's least budget, and the margin */
+#define DATA_MIN       (3 * MIB)
+#define DATA_MAX       (9 * MIB)
+#define PINNED_BYTES   (4 * MIB) /* are added to disks that snapshots may have filled */
 #define LAGS_NS	       (12 * NS_PER_S)
 #define LOOK_NS	       (50 * NS_PER_MS)
 
 static uint64_t added; /* to each small disk, also to later ones */
+static bool may_aid;
 
 void sim_space_equip(struct sim_disk *blank)
 {
@@ -20,14 +24,13 @@ void sim_space_equip(struct sim_disk *blank)
 	uint64_t size = c->disks == SIM_DISKS_HUGE ? HUGE_BYTES : 0;
 
 	if (c->disks == SIM_DISKS_SMALL)
-		size = (uint64_t)FIXED_SEGMENTS * c->segment_bytes + sim_between(3 * MIB, 9 * MIB) + added;
+		size = (uint64_t)FIXED_SEGMENTS * c->segment_bytes + added +
+		       sim_between(DATA_MIN, DATA_MAX);
 	sim_disk_set_size(blank, size, c->segment_bytes);
 }
 
-void sim_space_enlarge(uint64_t bytes)
+static void enlarge(uint64_t bytes)
 {
-	if (sim_cluster.cfg.disks != SIM_DISKS_SMALL)
-		return;
 	sim_trace("all disks grow");
 	added += bytes;
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
@@ -35,6 +38,38 @@ void sim_space_enlarge(uint64_t bytes)
 
 		sim_disk_set_size(d, sim_disk_size(d) + bytes, sim_cluster.cfg.segment_bytes);
 	}
+}
+
+static bool cannot_catch_up(const struct sim_node *n)
+{
+	for (uint32_t i = 0; n->kv && i < n->kv->group_count; i++)
+		if (kv_account_is_behind(&n->kv->space.own.account, i))
+			return true;
+	return false;
+}
+
+/* Such a member counts as down. With a node that stays away, that is more than a majority can bear. */
+static void aid(void)
+{
+	bool away = false, behind = false;
+
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		away |= n->away || (n->damaged && !sim_node_well(n));
+		behind |= cannot_catch_up(n);
+	}
+	if (!away || !behind)
+		return;
+	may_aid = false;
+	enlarge(DATA_MAX + PINNED_BYTES);
+}
+
+void sim_space_heal(bool has_snapshots)
+{
+	may_aid = sim_cluster.cfg.disks == SIM_DISKS_SMALL;
+	if (may_aid && has_snapshots)
+		enlarge(PINNED_BYTES);
 }
 
 /* ---- from outside ---- */
@@ -121,6 +156,8 @@ static void look(void *ctx)
 		if (!c->level_1_ppm && !c->level_2_ppm) /* leaders cannot spare older programs */
 			judge(&sim_cluster.nodes[i]);
 	}
+	if (may_aid)
+		aid();
 	sim_at(sim_now() + LOOK_NS, look, ctx);
 }
 

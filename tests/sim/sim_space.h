@@ -10,7 +10,8 @@ void sim_space_watch(void);		      /* from now until the end of the run */
 /* Something outside takes all but @room bytes of the node's disk, for @ns. It may be greedy. */
 void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);
 
-/* Operators add so many bytes to each small disk. */
-void sim_space_enlarge(uint64_t bytes);
+/* The faults are over. Operators enlarge small disks that snapshots may have filled, or that keep a
+ * member from catching up while another node is away. */
+void sim_space_heal(bool has_snapshots);
 
 #endif

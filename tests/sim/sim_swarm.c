@@ -34,7 +34,6 @@
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
 #define OPEN_SEEDS	10000000u	 /* mutants rely on the schedules of the first seeds */
 #define CLOSE_SEEDS	(1ull << 44)	 /* lower seeds never draw SIM_LOAD_CLOSE */
-#define ADDED_BYTES	(4ull << 20)	 /* to disks that snapshots may have filled */
 #define LOOK_NS		(100 * NS_PER_MS)
 
 static uint64_t one_of(const uint64_t *list, size_t n)
@@ -337,8 +336,7 @@ static void heal(void)
 	sim_load_finish();
 	sim_fs_finish();
 	sim_filler_finish();
-	if (sim_snaps_are_enabled())
-		sim_space_enlarge(ADDED_BYTES);
+	sim_space_heal(sim_snaps_are_enabled());
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
 	    (sim_fault_count(SIM_FAULT_CLIENT_CRASH) || sim_fs_was_cut_off())) {

@@ -127,6 +127,7 @@ static int step(const struct lot *l, uint64_t first, bool deletes)
 	for (uint64_t n = first; n < first + STEP && n < l->first + l->count; n++)
 		(void)(deletes ? txn_delete(&m, key_of(n, &k)) : txn_get(&m, key_of(n, &k)));
 	err = txn_exec(kv_client_executor(filler.kv), &m, &r);
+	sim_note("%s from %" PRIu64 ": %s", deletes ? "delete" : "read", first, err_text(err));
 	for (uint32_t i = 0; !err && i < m.read_count; i++)
 		judge_value(l, first + i, &r.reads[i].value);
 	txn_result_release(&r);

@@ -57,6 +57,14 @@ int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_dat
 				  (several || tsm_command_is_large(command) ? 2 : 1) * command.len);
 }
 
+/* The members have space for @bytes, but little more. Then a PREPARE waits until it is sent again: its
+ * coordinator may have spent this leader's part of their accounts, and would at each new try. */
+static bool is_last_part(struct kv_replica *r, uint64_t bytes)
+{
+	return r->io->admit(r->io_ctx, r->group, KV_NEED_HISTORY, bytes) == 0 &&
+	       r->io->admit(r->io_ctx, r->group, KV_NEED_HISTORY, NEARLY_FULL_BYTES) != 0;
+}
+
 bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t bytes)
 {
 	struct buf vote = BUF_INIT;
@@ -70,10 +78,7 @@ bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t byte
 	else
 		err = r->io->admit(r->io_ctx, r->group,
 				   tsm_prepare_sequence(command) ? KV_NEED_NEW : KV_NEED_AGAIN, bytes);
-	/* The coordinator may have spent this leader's part of an account, and would at each new try.
-	 * Then the PREPARE waits until it is sent again. */
-	if (err == ERR_BUSY &&
-	    (bytes == 0 || r->io->admit(r->io_ctx, r->group, KV_NEED_HISTORY, NEARLY_FULL_BYTES) != 0))
+	if (err == ERR_BUSY && (bytes == 0 || is_last_part(r, bytes)))
 		return false;
 	if (err && tsm_prepare_refuse(command, r->group, err, &vote, &coordinator))
 		r->io->send_txn(r->io_ctx, r->group, coordinator, buf_slice(&vote));

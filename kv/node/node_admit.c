@@ -71,10 +71,12 @@ static struct member member_of(struct kv_node *n, uint32_t id)
 		return (struct member){&n->space.own, NULL};
 	}
 	p = kv__peer(n, id);
-	if (!p || !p->up || (p->probe.sent_ns && now - p->probe.sent_ns >= SILENT_NS))
+	if (!p || !p->up)
 		return (struct member){NULL, p};
 	if (!p->credit.untold && wants_account(n, &p->credit, now))
 		kv__probe_ask(p);
+	if (p->probe.sent_ns && now - p->probe.sent_ns >= SILENT_NS)
+		return (struct member){NULL, p};
 	return (struct member){&p->credit, p};
 }
 

@@ -25,6 +25,7 @@ struct group_counts {
 };
 
 struct peer_probe {	  /* of one connection */
+	uint64_t repeated_ns; /* when the unanswered probe was last sent */
 	uint64_t sent_ns; /* 0: no answer is due */
 	uint64_t heard_ns;
 	char version[32]; /* "": not known */
@@ -39,7 +40,7 @@ void kv__count_reign(struct node_group *g, const struct paxos_status *s);
 /* ---- node_probe.c ---- */
 /* False: the KV_OBSERVE is no probe. */
 bool kv__probe_answer(struct kv_node *n, const struct kv_caller *c, struct slice request);
-void kv__probe_ask(struct node_peer *p); /* unless an answer is due */
+void kv__probe_ask(struct node_peer *p); /* unless it has just asked */
 void kv__probe_hear(struct node_peer *p, struct slice answer);
 /* The link to node @id is down, or a probe is overdue. It sends one if the last answer is old. */
 bool kv__probe_fails(struct kv_node *n, uint32_t id);

@@ -13,16 +13,22 @@
 #define PROBE		  "probe"
 #define ROUND_TRIP_NS_MAX (500 * NS_PER_MS) /* an offset may be wrong by half the round trip */
 #define FRESH_NS	  (500 * NS_PER_MS) /* so long, an answer vouches for the link */
+#define REPEAT_NS	  (1 * NS_PER_S)    /* a probe or its answer may be lost */
 #define OVERDUE_NS	  (250 * NS_PER_MS)
 
 void kv__probe_ask(struct node_peer *p)
 {
 	struct slice word = slice_str(PROBE);
 	struct net_conn *c = p->up ? net_peer_conn(p->net) : NULL;
+	uint64_t now = env_mono_ns(p->node->env);
 
-	if (!c || p->probe.sent_ns || net_send(c, KV_OBSERVE, 0, NET_ID_NO_CALL, &word, 1) != 0)
+	if (!c || (p->probe.sent_ns && now - p->probe.repeated_ns < REPEAT_NS) ||
+	    net_send(c, KV_OBSERVE, 0, NET_ID_NO_CALL, &word, 1) != 0)
 		return;
-	p->probe.sent_ns = env_mono_ns(p->node->env);
+	p->probe.repeated_ns = now;
+	if (p->probe.sent_ns)
+		return;
+	p->probe.sent_ns = now;
 	kv__credit_asked(p->node, p->id, &p->credit);
 }
 

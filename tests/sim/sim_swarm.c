@@ -201,8 +201,7 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 		c->segment_bytes = 512 * 1024; /* a page of the filler's values must fit */
 	if (c->disks != SIM_DISKS_SMALL)
 		return;
-	if (c->retain_bytes > 4096)
-		c->retain_bytes = 0; /* it follows the log's budget */
+	c->retain_bytes = 0; /* it follows the log's budget */
 	if (c->move_rate)
 		c->move_rate = 4 << 20;
 	if (!o->attack && sim_chance(800000)) {

@@ -31,7 +31,8 @@
 #define CACHE_PART_MIN	 (8u * MIB)
 #define LEVEL_BASE_SIZE	 (128u * MIB)
 #define BACKGROUND_JOBS	 4 /* a flush must not wait for compactions */
-#define ROOM_TO_SET	 (256u * KIB)
+#define ROOM_TO_SET	 (8u * MIB)   /* free: others may take most of it meanwhile */
+#define RESERVED_TO_SET	 (256u * KIB) /* or so much of the reserve */
 #define INFO_LOG_WARN	 2
 #define READ_TIER_DISK	 2 /* kPersistedTier */
 #define FORCE_OPTIMIZED	 3 /* the lowest level, but what was written by the same call */
@@ -176,7 +177,8 @@ bool rocks__set_options(struct rocks *r, unsigned family, unsigned count, const 
 {
 	char *text = NULL;
 
-	if (rocks__free_bytes(r) + rocks__reserve_offers(r, ROCKS_FOR_MANIFEST) < ROOM_TO_SET)
+	if (rocks__reserve_offers(r, ROCKS_FOR_MANIFEST) < RESERVED_TO_SET &&
+	    rocks__free_bytes(r) < ROOM_TO_SET)
 		return false;
 	rocksdb_set_options_cf(r->db, r->families[family], (int)count, names, values, &text);
 	return !text || rocks__error(r, text, names[0], family, (struct slice){0}) == 0;

@@ -406,6 +406,8 @@ static void trial(struct sim_client_env *e)
 	struct sim_node *n = dispensable_node();
 
 	open_client(e);
+	if (sim_chance(500000)) /* it must not fall so far behind that it lacks the space to catch up */
+		sim_disk_faults(sim_node_any()->machine.disk)->sync_max_ns = 30 * NS_PER_MS;
 	fill_from_inside();
 	if (n && sim_chance(500000))
 		fill_from_outside(n);

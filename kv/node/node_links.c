@@ -99,8 +99,6 @@ static void peer_open(void *ctx, struct net_conn *c)
 	p->up = true;
 	p->probe = (struct peer_probe){0};
 	p->credit = (struct space_credit){0};
-	if (p->node->space.own.account.known) /* they may share a disk */
-		kv__probe_ask(p);
 	if (!p->is_older)
 		logger_write_limited(&limit, 10, LOG_INFO_, "node %u is up at %s", p->id,
 				     net_peer_address(p->net));

@@ -235,6 +235,10 @@ static void on_timer(struct env_timer *timer)
 	const struct kv_account *a = kv__space_look(n, NS_PER_MS);
 	struct kv_time t = kv__now(n);
 
+	/* They may share the disk. Not as a link opens: any answer, also a refusal, ends its backoff. */
+	for (uint32_t i = 0; a->known && i < n->peers.count; i++)
+		if (n->peers.list[i]->probe.heard_ns == 0)
+			kv__probe_ask(n->peers.list[i]);
 	for (uint32_t i = 0; a->exhausted && !n->stopping && i < n->group_count; i++)
 		if (n->groups[i])
 			look_after(n->groups[i], &t);

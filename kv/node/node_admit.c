@@ -140,7 +140,8 @@ static enum verdict judge_new(struct member m, struct space_cost cost, uint64_t 
 		return lacking(c, now_ns);
 	if (c->owed.stored + cost.stored <= a->writable && c->owed.stored <= part_of(a, a->writable) &&
 	    c->owed.logged + cost.logged <= a->intake && c->owed.logged <= part_of(a, a->intake)) {
-		c->wait.since_ns = 0;
+		if (cost.logged > 0) /* else it was only a question */
+			c->wait.since_ns = 0;
 		return TAKES;
 	}
 	if (blocked_for(&c->wait, now_ns) < (m.peer ? SLOW_NS : WAIT_NS))

@@ -16,7 +16,7 @@
 #define LOOK_NS	       (50 * NS_PER_MS)
 
 static uint64_t added; /* to each small disk, also to later ones */
-static bool may_aid;
+static bool may_aid, pinned;
 
 void sim_space_equip(struct sim_disk *blank)
 {
@@ -48,18 +48,19 @@ static bool cannot_catch_up(const struct sim_node *n)
 	return false;
 }
 
-/* Such a member counts as down. With a node that stays away, that is more than a majority can bear. */
+/* Such a member counts as down. With a node that stays away, the group lacks a majority. With snapshots,
+ * the filler's deletes do not help. */
 static void aid(void)
 {
-	bool away = false, behind = false;
+	bool stuck = pinned, behind = false;
 
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
-		away |= n->away || (n->damaged && !sim_node_well(n));
+		stuck |= n->away || (n->damaged && !sim_node_well(n));
 		behind |= cannot_catch_up(n);
 	}
-	if (!away || !behind)
+	if (!stuck || !behind)
 		return;
 	may_aid = false;
 	enlarge(DATA_MAX + PINNED_BYTES);
@@ -68,7 +69,8 @@ static void aid(void)
 void sim_space_heal(bool has_snapshots)
 {
 	may_aid = sim_cluster.cfg.disks == SIM_DISKS_SMALL;
-	if (may_aid && has_snapshots)
+	pinned = has_snapshots;
+	if (may_aid && pinned)
 		enlarge(PINNED_BYTES);
 }
 

@@ -11,7 +11,7 @@ void sim_space_watch(void);		      /* from now until the end of the run */
 void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);
 
 /* The faults are over. Operators enlarge small disks that snapshots may have filled, or that keep a
- * member from catching up while another node is away. */
+ * member from catching up for good. */
 void sim_space_heal(bool has_snapshots);
 
 #endif

@@ -35,6 +35,14 @@ static void run_job(struct kv_work *w)
 		job->apply_ns = env_mono_ns(g->node->env) - start;
 }
 
+static void run_paced(struct kv_work *w)
+{
+	const struct node_group *g = kv_replica_user(container_of(w, struct kv_job, work)->owner);
+
+	kv__space_await(g->node);
+	run_job(w);
+}
+
 static void job_done(struct kv_work *w)
 {
 	struct kv_job *job = container_of(w, struct kv_job, work);
@@ -210,12 +218,15 @@ void kv__apply_push(struct kv_node *n, struct kv_work *w)
 
 void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 {
+	bool paced;
+
 	CHECK(job->owner != NULL);
 	if (n->closed) { /* the threads have ended: nobody waits for it */
 		kv_job_free(job);
 		return;
 	}
-	job->work.run = run_job;
+	paced = job->kind == KV_JOB_ENTRY && !may_put_off(n) && !kv_replica_serving(job->owner);
+	job->work.run = paced ? run_paced : run_job;
 	job->work.done = job_done;
 	if (may_wait(n, job)) {
 		group_of(job)->has_later = true;
@@ -227,7 +238,7 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 	if (group_of(job)->has_later)
 		end_waiting(n);
 	jobs_add(&n->apply.here, job);
-	if (!is_small(job) || n->apply.here.count > HERE_MAX ||
+	if (paced || !is_small(job) || n->apply.here.count > HERE_MAX ||
 	    n->apply.here.bytes > 2 * HERE_BYTES_MAX || !may_run_here(n))
 		hand_on(n);
 }

@@ -16,6 +16,7 @@
 #define BUDGET_PART 16u		    /* of the free space */
 #define SECOND_NS   (1 * NS_PER_S)  /* between looks at an ample disk; so long, events count */
 #define LACKS_NS    (10 * NS_PER_S) /* so long, a transfer that did not fit counts */
+#define AWAIT_NS    (5 * NS_PER_S)  /* that one entry waits for freed space */
 #define FETCH_NS    (2 * NS_PER_S)  /* between attempts to replace a log that does not fit */
 
 struct promises { /* of the replicas on this node */
@@ -208,6 +209,24 @@ bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t by
 	if (!learner)
 		g->space.lacks_ns = fits ? 0 : env_mono_ns(n->env);
 	return fits;
+}
+
+/* Its leader has paced these entries by the accounts of other members. A small one may write much, for
+ * a snapshot or a large commit, and frees as much only after a flush. */
+void kv__space_await(struct kv_node *n)
+{
+	uint64_t until = env_mono_ns(n->env) + AWAIT_NS;
+	struct engine_space e;
+
+	while (env_mono_ns(n->env) < until) {
+		engine_space(n->engine, &e);
+		if (!e.total || e.reserve_missing > 0 || e.free < e.unflushed ||
+		    e.free >= e.unflushed + RECOVERED * n->space.segment)
+			return;
+		if (e.unflushed > n->space.segment / 8 ? engine_flush(n->engine) != 0 : !e.freeing)
+			return;
+		(void)nanosleep(&(struct timespec){.tv_nsec = 10 * NS_PER_MS}, NULL);
+	}
 }
 
 /* ---- going on without space ---- */

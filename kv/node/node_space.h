@@ -60,6 +60,8 @@ bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a);
 bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed);
 /* May a state transfer go on? @bytes: its size if it @begins; later the next chunk's. */
 bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t bytes);
+/* On the apply thread, before an entry of another leader: waits while a full disk frees space. */
+void kv__space_await(struct kv_node *n);
 bool kv__space_for_log(void *ctx, uint64_t bytes); /* of struct wal_config */
 /* datadir_write, at the reserve's expense if the disk is full. Any thread. */
 int kv__dir_write(struct kv_node *n, const char *name, struct slice payload, struct msg *m);

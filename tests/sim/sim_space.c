@@ -17,6 +17,7 @@
 
 static uint64_t added; /* to each small disk, also to later ones */
 static bool may_aid, pinned;
+static uint64_t healed_ns;
 
 void sim_space_equip(struct sim_disk *blank)
 {
@@ -40,16 +41,20 @@ static void enlarge(uint64_t bytes)
 	}
 }
 
-static bool cannot_catch_up(const struct sim_node *n)
+static bool needs_space(const struct sim_node *n)
 {
+	/* A shard that snapshots have swollen moves to a group on the same disk. */
+	if (pinned && n->kv && sim_now() > healed_ns + LAGS_NS &&
+	    n->kv->space.surplus < sim_cluster.cfg.segment_bytes)
+		return true;
 	for (uint32_t i = 0; n->kv && i < n->kv->group_count; i++)
 		if (kv_account_is_behind(&n->kv->space.own.account, i))
 			return true;
 	return false;
 }
 
-/* Such a member counts as down. With a node that stays away, the group lacks a majority. With snapshots,
- * the filler's deletes do not help. */
+/* A member that is behind counts as down. With a node that stays away, the group lacks a majority.
+ * With snapshots, the filler's deletes do not help. */
 static void aid(void)
 {
 	bool stuck = pinned, behind = false;
@@ -58,7 +63,7 @@ static void aid(void)
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
 		stuck |= n->away || (n->damaged && !sim_node_well(n));
-		behind |= cannot_catch_up(n);
+		behind |= needs_space(n);
 	}
 	if (!stuck || !behind)
 		return;
@@ -70,8 +75,14 @@ void sim_space_heal(bool has_snapshots)
 {
 	may_aid = sim_cluster.cfg.disks == SIM_DISKS_SMALL;
 	pinned = has_snapshots;
+	healed_ns = sim_now();
 	if (may_aid && pinned)
 		enlarge(PINNED_BYTES);
+}
+
+void sim_space_end_aid(void)
+{
+	may_aid = false;
 }
 
 /* ---- from outside ---- */

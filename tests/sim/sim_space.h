@@ -11,7 +11,8 @@ void sim_space_watch(void);		      /* from now until the end of the run */
 void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);
 
 /* The faults are over. Operators enlarge small disks that snapshots may have filled, or that keep a
- * member from catching up for good. */
+ * member from catching up, or a shard from moving, for good. */
 void sim_space_heal(bool has_snapshots);
+void sim_space_end_aid(void); /* from now on the sizes stay */
 
 #endif

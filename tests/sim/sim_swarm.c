@@ -379,6 +379,7 @@ static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
 	bool struck = second_act(seed, o);
 
 	sim_snaps_end(struck);
+	sim_space_end_aid();
 	if (!struck)
 		sim_filler_trial();
 	if (!struck && scrubs(seed, o))

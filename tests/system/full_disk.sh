@@ -91,6 +91,33 @@ test_all_disks_are_taken() {
 	is_needed 1 2
 	same_and_clean
 }
+overwrite() { while [ -e "$T/working" ]; do head -c 4M "$T/pool" >"$MNT/d0/busy" || pass_seconds 0.1; done; }
+test_the_only_node_goes_on_after_a_flush_without_space() {
+	new_store 2 tmpfs:420
+	put_many kept 16
+	touch "$T/working"
+	overwrite 2>/dev/null 3>&- &
+	remember writer $!
+	for _ in $(seq 20); do # until it had data to flush
+		until_true 30 test -s "$MNT/d0/busy"
+		keep_taking 1
+		soon counts_as_down 1
+		nothing_lost
+		has_reserve 1 || break
+		give_back 1
+		writes_again
+	done
+	if has_reserve 1; then die "no flush needed the reserve"; fi
+	give_back 1
+	rm "$T/working"
+	wait "$(pid_of writer)"
+	rm "$T/pid.writer"
+	writes_again
+	put_many after 40
+	until_true 60 has_reserve 1
+	not_overfilled
+	nothing_lost
+}
 test_a_member_lacks_the_space_to_catch_up() {
 	new_store 4 tmpfs:700 tmpfs:800 tmpfs:360
 	put_many before 16

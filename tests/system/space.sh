@@ -86,7 +86,8 @@ with_a_shard_move() {
 	px shards move "$shard" "$from" --wait >"$T/move" 2>&1 &
 	move=$!
 	fill "$MNT"
-	wait $move || grep -E 'lacks? (the )?free space' "$T/move" || die "$(cat "$T/move")"
+	wait $move || grep -E 'free space|was full' "$T/move" || die "$(cat "$T/move")"
+	if grep 'its move .* has failed' "$T"/data/n?.log | grep -v 'no space left'; then false; fi
 }
 
 test_fill_and_empty() {

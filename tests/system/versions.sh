@@ -433,9 +433,15 @@ test_a_new_leader_keeps_its_small_disk_from_overfilling() {
 }
 test_an_old_leader_overfills_a_new_node_which_stays() {
 	endpoints
-	lead_all 2
-	put_many much 320
+	for round in $(seq 12); do
+		lead_all 2
+		if ! put_many "much$round." 32; then # on a busy machine, node 1 may win an election, and refuse
+			no_space "$T/dd.out"
+		fi
+		if counts_as_down 1 2>/dev/null; then break; fi
+	done
 	soon counts_as_down 1
+	put_many more 32
 	all_alive
 	nothing_lost
 	empty

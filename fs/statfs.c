@@ -82,8 +82,10 @@ void fs_statfs_ask(struct fs *fs)
 
 static bool too_old(const struct fs *fs)
 {
+	uint64_t lasts_ns = fs->space.written ? STATFS_BRIEF : STATFS_OLD;
+
 	return !fs->space.at_ns || fs->space.refused ||
-	       env_mono_ns(fs->b.env) - fs->space.at_ns > (fs->space.written ? STATFS_BRIEF : STATFS_OLD);
+	       env_mono_ns(fs->b.env) - fs->space.at_ns > lasts_ns;
 }
 
 bool fs__space_is_short(struct fs *fs, uint64_t bytes)

@@ -124,6 +124,9 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 #define KV_STATUS_LEASES      "leases" /* asks for that field, which older callers refuse */
 #define KV_STATUS_ACCESS      "access" /* asks for leases, door and refusals */
 #define KV_REPORT_ACCOUNT     "account" /* asks for that field, which older callers refuse */
+/* In place of the report: 0 | size of the disk | kv_account, if it has one. Released programs send their
+ * report, which begins with a level. */
+#define KV_REPORT_SPACE	      "space"
 #define KV_STATUS_SPACE	      "space"  /* the caller needs no fresh figures of groups */
 #define KV_STATUS_MEMBERS_MAX 5u
 struct kv_group_status {

@@ -27,6 +27,7 @@ struct part {
 	uint32_t *cond_index, *read_index, *mut_index; /* places in the whole */
 	uint32_t cond_count, read_count, mut_count;
 	uint32_t cond_cap, read_cap, mut_cap;
+	uint64_t rewritten; /* bytes that its patches store beside their own, by its last evaluation */
 };
 
 void txn__part_release(struct part *p);

@@ -2,8 +2,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "kv/account.h"
 #include "kv/client/client_internal.h"
-#include "kv/roster/report.h"
 
 #define DELETE_NS (2 * NS_PER_S) /* then the accounts show a file that was deleted before */
 #define PAUSE_NS  (100 * NS_PER_MS)
@@ -28,25 +28,42 @@ static int ask(const struct space_call *s, uint32_t i, uint8_t type, const char 
 			       slice_str(word), SPACE_NS, reply);
 }
 
+static bool take_account(struct slice reply, struct disk *out)
+{
+	struct disk disk = {.known = true};
+	struct dec d;
+
+	dec_init(&d, reply);
+	if (dec_u64(&d) != 0)
+		return false;
+	disk.total = dec_u64_max(&d, KV_ACCOUNT_BYTES_MAX);
+	kv_account_decode(&d, &disk.account);
+	if (!d.err)
+		*out = disk;
+	return !d.err;
+}
+
+static void take_status(struct slice reply, struct disk *out)
+{
+	struct kv_node_status s;
+
+	if (kv_node_status_decode(reply, &s) != 0)
+		return;
+	*out = (struct disk){true, s.disk_total, {.disk = s.disk_id, .writable = s.disk_free}, 0};
+	kv_node_status_release(&s);
+}
+
 static int ask_node(void *ctx, uint32_t i)
 {
 	struct space_call *s = ctx;
-	struct kv_node_status status = {0};
-	struct kv_report report = {0};
 	struct buf reply = BUF_INIT;
-	int err = ask(s, i, KV_REPORT, KV_REPORT_ACCOUNT, &reply);
+	int err = ask(s, i, KV_REPORT, KV_REPORT_SPACE, &reply);
 
-	if (!err && kv_report_decode(buf_slice(&reply), &report) == 0 && report.account.known) {
-		s->disks[i] = (struct disk){true, report.disk_total, report.account, 0};
-	} else if (!err || err == ERR_UNSUPPORTED) {
+	if (err == ERR_UNSUPPORTED || (!err && !take_account(buf_slice(&reply), &s->disks[i]))) {
 		err = ask(s, i, KV_STATUS, KV_STATUS_SPACE, &reply);
-		if (!err && kv_node_status_decode(buf_slice(&reply), &status) == 0)
-			s->disks[i] = (struct disk){
-				true, status.disk_total,
-				(struct kv_account){.disk = status.disk_id, .writable = status.disk_free}, 0};
+		if (!err)
+			take_status(buf_slice(&reply), &s->disks[i]);
 	}
-	kv_node_status_release(&status);
-	kv_report_release(&report);
 	buf_release(&reply);
 	return err == ERR_INTERRUPTED ? err : 0; /* a node that is down bounds nothing */
 }
@@ -88,9 +105,9 @@ static int add_up(struct space_call *s, struct kv_space *out)
 
 	for (const struct kv_layout_shard *x = l->shards; x < l->shards + l->shard_count; x++) {
 		uint32_t to = x + 1 < l->shards + l->shard_count ? kv_layout_place(x + 1) : KV_PLACES;
+		uint64_t places = u64_min(to, KV_PLACES) - u64_min(kv_layout_place(x), KV_PLACES);
 
-		if (!add_places(s, kv_layout_group(l, x->group),
-				(uint32_t)(u64_min(to, KV_PLACES) - u64_min(kv_layout_place(x), KV_PLACES))))
+		if (!add_places(s, kv_layout_group(l, x->group), (uint32_t)places))
 			sum.free = 0;
 	}
 	for (uint32_t i = 0; i < l->node_count; i++) {
@@ -101,7 +118,8 @@ static int add_up(struct space_call *s, struct kv_space *out)
 			continue;
 		sum.disks += count_sharers(s, d, i) == 0;
 		sharers = u64_max(count_sharers(s, d, l->node_count), u64_max(d->account.sharers, 1));
-		free = d->account.known ? kv_account_free(&d->account) : d->account.writable / sharers;
+		/* A node does not know the released programs on its disk. */
+		free = kv_account_free(&d->account) / sharers * u64_max(d->account.sharers, 1);
 		largest = u64_max(largest, d->total / sharers);
 		if (d->places == 0)
 			continue;

@@ -3,6 +3,7 @@
  * The leader has each member's last account, and counts what it has admitted since. Several leaders do
  * so at once, so each spends only its part of an account, and asks for the next one in time. */
 #include "base/err.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 
 #define AMPLE_OLD_NS (1 * NS_PER_S)	  /* as KV_SPACE_OLD_NS, for an account that has much left */
@@ -35,7 +36,7 @@ void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c)
 		queued += kv_replica_load(r).queued_bytes;
 		c->lag += kv_replica_lag_bytes(r, id);
 	}
-	c->asked = (struct space_cost){queued + c->lag, queued + c->lag};
+	c->asked = (struct space_cost){queued + c->lag, queued};
 }
 
 void kv__credit_heard(struct kv_node *n, struct space_credit *c, const struct kv_account *a)
@@ -56,7 +57,7 @@ static bool wants_account(const struct kv_node *n, const struct space_credit *c,
 
 	if (now_ns - c->heard_ns >= (kv__space_is_ample(n, a) ? AMPLE_OLD_NS : KV_SPACE_OLD_NS))
 		return true;
-	return a->known && (c->owed.stored > part_of(a, a->writable) / 2 ||
+	return a->known && (c->owed.stored > part_of(a, u64_min(a->writable, a->spare)) / 2 ||
 			    c->owed.logged > part_of(a, a->intake) / 2);
 }
 
@@ -140,13 +141,16 @@ static enum verdict judge_new(struct member m, struct space_cost cost, uint64_t 
 		return lacking(c, now_ns);
 	if (c->owed.stored + cost.stored <= a->writable && c->owed.stored <= part_of(a, a->writable) &&
 	    c->owed.logged + cost.logged <= a->intake && c->owed.logged <= part_of(a, a->intake)) {
-		if (cost.logged > 0) /* else it was only a question */
+		if (cost.logged > 0) { /* else it was only a question */
 			c->wait.since_ns = 0;
+			c->is_slow = false;
+		}
 		return TAKES;
 	}
-	if (blocked_for(&c->wait, now_ns) < (m.peer ? SLOW_NS : WAIT_NS))
-		return WAITS;
-	return m.peer ? ABSENT : FULL;
+	if (!m.peer)
+		return blocked_for(&c->wait, now_ns) < WAIT_NS ? WAITS : FULL;
+	c->is_slow |= blocked_for(&c->wait, now_ns) >= SLOW_NS;
+	return c->is_slow ? ABSENT : WAITS;
 }
 
 static bool has_spare(const struct space_credit *c)
@@ -194,10 +198,11 @@ static void charge(struct space_credit *c, struct space_cost cost)
 	c->asked.logged += cost.logged;
 }
 
+/* @bytes count what a command stores. The log needs at most one entry for it. */
 static struct space_cost cost_of(const struct kv_node *n, enum kv_need need, uint64_t bytes)
 {
 	return (struct space_cost){bytes + n->space.segment / COMMAND_PART,
-				   need == KV_NEED_NEW ? bytes : 0};
+				   need == KV_NEED_NEW ? u64_min(bytes, n->space.segment / 4) : 0};
 }
 
 static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need need, uint64_t bytes)
@@ -263,7 +268,7 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 			       : ERR_NOSPACE;
 	v = judge_group(n, group, need, bytes);
 	if (v == TAKES && need == KV_NEED_NEW && bytes > 0)
-		v = judge_log(n, bytes);
+		v = judge_log(n, cost_of(n, need, bytes).logged);
 	n->counts.no_room += v == FULL && need == KV_NEED_NEW;
 	return v == TAKES ? 0 : v == WAITS ? ERR_BUSY : ERR_NOSPACE;
 }

@@ -199,7 +199,10 @@ static void answer_report(struct kv_node *n, const struct kv_caller *c, struct s
 {
 	struct buf b = BUF_INIT;
 
-	kv__report_encode(n, slice_eq(body, slice_str(KV_REPORT_ACCOUNT)), &b);
+	if (slice_eq(body, slice_str(KV_REPORT_SPACE)))
+		kv__space_encode(n, &b);
+	else
+		kv__report_encode(n, slice_eq(body, slice_str(KV_REPORT_ACCOUNT)), &b);
 	kv__answer(n, c, 0, 0, buf_slice(&b));
 	buf_release(&b);
 }

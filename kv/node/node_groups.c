@@ -38,7 +38,7 @@ static bool has_learners(const struct kv_node *n, uint32_t group)
 	return n->groups[group] && n->roster.groups[group].move != KV_MOVE_STEADY;
 }
 
-/* A group's part never shrinks while it moves: its learner and its writers have counted on it. */
+/* A group's part shrinks only with the budget: its learner and its writers have counted on it. */
 static void share_among_movers(struct kv_node *n, uint32_t moving)
 {
 	uint64_t left = n->space.budget / 8 * LEARNER_EIGHTHS, fair = left / (moving > 2 ? moving : 2);
@@ -46,7 +46,8 @@ static void share_among_movers(struct kv_node *n, uint32_t moving)
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		if (!has_learners(n, i))
 			n->list[i]->move_bytes = 0;
-		left -= u64_min(left, n->list[i]->move_bytes);
+		n->list[i]->move_bytes = u64_min(left, n->list[i]->move_bytes);
+		left -= n->list[i]->move_bytes;
 	}
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		uint64_t *bytes = &n->list[i]->move_bytes;

@@ -106,7 +106,7 @@ static void log_state(const struct kv_node *n, bool exhausted)
 
 	if (exhausted)
 		logger_write_limited(&limit, 2, LOG_WARN_,
-				     "the disk of %s is full: this node counts as down until it has space",
+				     "the disk of %s is full: this node counts as down for now",
 				     n->dir.path);
 	else
 		logger_write_limited(&limit, 2, LOG_INFO_, "the disk of %s has free space again",
@@ -172,6 +172,17 @@ const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns)
 		make_account(n, &e, &a);
 	kv__credit_heard(n, &s->own, &a);
 	return &s->own.account;
+}
+
+void kv__space_encode(struct kv_node *n, struct buf *out)
+{
+	const struct kv_account *a = kv__space_look(n, NS_PER_MS);
+
+	enc_u64(out, 0);
+	enc_u64(out, n->space.total);
+	if (a->known)
+		kv_account_encode(out, a);
+	buf_must(out);
 }
 
 bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a)
@@ -253,6 +264,7 @@ static void on_timer(struct env_timer *timer)
 	struct kv_node *n = container_of(timer, struct kv_node, space.timer);
 	const struct kv_account *a = kv__space_look(n, NS_PER_MS);
 	struct kv_time t = kv__now(n);
+	bool is_calm;
 
 	/* They may share the disk. Not as a link opens: any answer, also a refusal, ends its backoff. */
 	for (uint32_t i = 0; a->known && i < n->peers.count; i++)
@@ -261,7 +273,8 @@ static void on_timer(struct env_timer *timer)
 	for (uint32_t i = 0; a->exhausted && !n->stopping && i < n->group_count; i++)
 		if (n->groups[i])
 			look_after(n->groups[i], &t);
-	env_timer_set(n->env, timer, t.mono_ns + (kv__space_is_ample(n, a) ? SECOND_NS : KV_SPACE_OLD_NS));
+	is_calm = kv__space_is_ample(n, a) && t.mono_ns - n->started_ns >= 2 * SECOND_NS;
+	env_timer_set(n->env, timer, t.mono_ns + (is_calm ? SECOND_NS : KV_SPACE_OLD_NS));
 }
 
 bool kv__space_for_log(void *ctx, uint64_t bytes)

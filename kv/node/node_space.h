@@ -28,6 +28,7 @@ struct space_credit { /* what this node knows of a member's disk, also of its ow
 	struct space_cost asked; /* the same for the account that is on its way */
 	uint64_t lag;		 /* of `owed`, bytes of entries that it had not received */
 	struct space_wait wait;
+	bool is_slow; /* writers no longer wait for it */
 	bool untold; /* it has answered without an account */
 };
 
@@ -55,6 +56,7 @@ void kv__space_init(struct kv_node *n);
 void kv__space_begin(struct kv_node *n); /* the node is up */
 /* The account, at most @age_ns old. */
 const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns);
+void kv__space_encode(struct kv_node *n, struct buf *out); /* answers KV_REPORT_SPACE */
 bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a);
 /* May this node log @bytes of new data that a leader sends? @needed: the group's majority needs it. */
 bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed);

@@ -3,7 +3,7 @@
 #include "kv/replica/replica_internal.h"
 
 #define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
-#define RANGE_BYTES    ((uint64_t)TXN_SCAN_ITEMS_MAX * BLOCK_SIZE) /* that one delete may remove */
+#define RANGE_BYTES    (8ull * VALUE_SIZE_MAX) /* a guess: a file's attributes, or its hidden blocks */
 #define NEARLY_FULL_BYTES (32ull * COMMAND_SIZE_MAX) /* a leader's part may be one command */
 #define STAND_BACK_NS  (2 * NS_PER_S) /* a replica that refuses entries could not lead */
 
@@ -27,7 +27,7 @@ static void count_deletes(void *ctx, uint64_t client, const struct txn_mut *muts
 	}
 }
 
-/* A delete copies the values that a snapshot holds. */
+/* A delete copies the values that a snapshot holds; blocks it only hides. */
 static int admit_delete(struct kv_replica *r, struct slice command)
 {
 	uint64_t bytes = 0;
@@ -43,6 +43,7 @@ static int admit_delete(struct kv_replica *r, struct slice command)
 int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data)
 {
 	uint32_t others[TXN_GROUPS_MAX], count = 0;
+	uint64_t bytes;
 	bool several;
 	int err = 0;
 
@@ -53,9 +54,10 @@ int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_dat
 		count = tsm_request_fills(command, others);
 	for (uint32_t i = 0; i < count && !err; i++)
 		err = r->io->admit(r->io_ctx, others[i], KV_NEED_NEW, 0);
+	bytes = (several ? 3 : tsm_command_is_large(command) ? 2 : 1) * command.len;
 	return err ? err
 		   : r->io->admit(r->io_ctx, r->group, KV_NEED_NEW,
-				  (several ? 3 : tsm_command_is_large(command) ? 2 : 1) * command.len);
+				  bytes + tsm_command_rewrites(command));
 }
 
 /* The members have space for @bytes, but little more. Then a PREPARE waits until it is sent again: its

@@ -45,6 +45,7 @@ static bool judge_down(const struct census *c, const struct kv_node_status *s, s
 	const struct kv_account *a = &c->survey.of[s->node]->account;
 	uint32_t stopped[GROUPS_MAX], count = 0;
 	struct msg text = {"the node "};
+	bool is_behind = false;
 	char ranges[64];
 
 	if (!census_tell_down(c, s->node, &text))
@@ -52,6 +53,7 @@ static bool judge_down(const struct census *c, const struct kv_node_status *s, s
 	for (uint32_t i = 0; i < c->roster.group_count; i++) {
 		const struct kv_members *members = &c->roster.groups[i].members;
 
+		is_behind |= kv_account_is_behind(a, i);
 		if (kv_members_have(members, s->node) && kv_account_is_down(a, i) &&
 		    2 * census_copies(c, i) <= members->count)
 			stopped[count++] = i;
@@ -61,6 +63,8 @@ static bool judge_down(const struct census *c, const struct kv_node_status *s, s
 		msg_add(&text, ", and writes to group%s %s fail", count == 1 ? "" : "s", ranges);
 	}
 	msg_add(&text, ": free space outside the store, delete files in it, or enlarge the disk");
+	if (count == 0 && is_behind)
+		msg_add(&text, "; if it stays behind, replace the node with an empty one");
 	find(h, count > 0, s, "full", text.text);
 	return true;
 }

@@ -77,6 +77,8 @@ void tsm_request_encode(const struct tsm_request *q, struct buf *out);
 int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence, bool *adds_data);
 
 bool tsm_command_adds_data(struct slice command); /* the same of any kind; a small PREPARE does not */
+/* Bytes that its patches of blocks may store in this group, beside their own. 0 if they are few. */
+uint64_t tsm_command_rewrites(struct slice command);
 /* The groups, beside its coordinator, that a request adds data to. Returns how many. */
 uint32_t tsm_request_fills(struct slice command, uint32_t groups[TXN_GROUPS_MAX]);
 /* A proposal that lacks space is dropped, and made again later. But a PREPARE gets the vote @status:

@@ -5,6 +5,7 @@
 #define CLIENT_MAX   (UINT64_MAX >> 1)
 #define WHY_MAX	     4095
 #define SMALL_REQUEST 4096u /* bytes */
+#define FEW_MUTATIONS 8u
 #define REPLY_LEN_MAX COMMAND_SIZE_MAX
 
 static void enc_id(struct buf *b, struct txn_id id)
@@ -494,6 +495,33 @@ bool tsm_command_adds_data(struct slice command)
 	struct command c;
 
 	return txn__command_decode(command, &c) == 0 && adds_data_of(&c, command.len);
+}
+
+static void count_patches(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
+{
+	uint64_t *bytes = ctx;
+
+	(void)client;
+	for (const struct txn_mut *u = muts; u < muts + count; u++)
+		if (u->kind == TXN_PATCH && u->value.len < BLOCK_SIZE && u->key.len >= TXN_KEY_HEAD &&
+		    u->key.p[TXN_KEY_HEAD - 1] == TXN_KEY_KIND_BLOCK)
+			*bytes += BLOCK_SIZE - u->value.len;
+}
+
+uint64_t tsm_command_rewrites(struct slice command)
+{
+	uint64_t bytes = 0, mutations = 0;
+	struct command c;
+	struct dec d;
+
+	if (txn__command_decode(command, &c) != 0)
+		return 0;
+	dec_init(&d, c.part_count > 0 ? c.parts[0].body : c.body);
+	for (unsigned i = 0; i < 4; i++) /* flags, conditions, reads, mutations */
+		mutations = dec_u64(&d);
+	if (mutations > FEW_MUTATIONS)
+		tsm_command_mutations(command, count_patches, &bytes);
+	return bytes;
 }
 
 uint32_t tsm_request_fills(struct slice command, uint32_t groups[TXN_GROUPS_MAX])

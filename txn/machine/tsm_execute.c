@@ -531,7 +531,7 @@ static int mutate_field(struct tsm *t, struct overlay_node *n, const struct txn_
 	return 0;
 }
 
-static int mutate_bytes(struct overlay_node *n, const struct txn_mut *u)
+static int mutate_bytes(struct tsm *t, struct overlay_node *n, const struct txn_mut *u)
 {
 	size_t at = u->kind == TXN_PATCH ? (size_t)u->number : 0;
 	size_t end = at + u->value.len;
@@ -549,6 +549,7 @@ static int mutate_bytes(struct overlay_node *n, const struct txn_mut *u)
 		n->copy.data[i] |= u->value.p[i];
 	if (u->kind == TXN_PATCH && u->value.len)
 		memcpy(n->copy.data + at, u->value.p, u->value.len);
+	t->part.rewritten += n->copy.len - u->value.len;
 	return 0;
 }
 
@@ -620,7 +621,7 @@ static int mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64
 	if (n->value.p != n->copy.data && buf_set(&n->copy, n->value) != 0)
 		return ERR_NOMEM;
 	if (u->kind == TXN_PATCH || u->kind == TXN_OR)
-		err = mutate_bytes(n, u);
+		err = mutate_bytes(t, n, u);
 	else if (u->kind != TXN_CUT)
 		err = mutate_field(t, n, u, stamp, number);
 	else if (n->copy.len > u->number)
@@ -701,6 +702,7 @@ int txn__evaluate_again(struct tsm *t, uint64_t stamp)
 	buf_reset(&t->reply);
 	txn__reply_head(&t->reply, &h);
 	t->pins.passed = 0;
+	t->part.rewritten = 0;
 	status = do_reads(t);
 	if (!status)
 		status = do_mutations(t, stamp);

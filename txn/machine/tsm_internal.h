@@ -147,7 +147,6 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	uint64_t lock; /* sequence of the lock transaction whose locks do not bar it; 0: none */
 	struct buf command; /* SINGLE: the request, PARTICIPANT: the PREPARE, COORDINATOR: empty */
 	struct slice body;  /* points into the command of the tx or of its coord */
-	bool adds_data;	    /* PIECE */
 	uint64_t promised;  /* prepared: bytes that its commit stores a second time */
 	uint64_t charge;    /* PIECE: bytes that it counts towards the cap */
 	struct buf vote;    /* prepared: the reply of its part */

@@ -71,7 +71,7 @@ void txn__prepared(struct tsm *t, struct tx *tx, uint64_t stamp)
 	txn__lock(t, tx);
 	buf_move(&tx->vote, &t->reply);
 	t->prepared_count++;
-	tx->promised = t->part.flags & PART_ADDS_DATA ? tx->body.len : 0;
+	tx->promised = t->part.flags & PART_ADDS_DATA ? tx->body.len + t->part.rewritten : 0;
 	t->stats.prepared_bytes += tx->promised;
 	if (tx->role == TX_PARTICIPANT)
 		TAILQ_INSERT_TAIL(&t->asking, tx, link);
@@ -278,6 +278,7 @@ static void on_prepare_message(struct tsm *t, const struct message *m)
 	const struct tx *tx = txn__tx_find(t, m->id);
 	struct command c = {.id = m->id, .coordinator = m->from, .age = m->age, .lock = m->lock};
 	struct buf b = BUF_INIT;
+	uint64_t space;
 
 	if (outcome_find(t, m->id)) {
 		send_plain(t, m->from, m->id, MSG_ACK);
@@ -291,7 +292,11 @@ static void on_prepare_message(struct tsm *t, const struct message *m)
 	c.lock_only = m->lock_only;
 	c.body = m->body;
 	txn__enc_prepare(&b, &c);
-	txn__propose_if_space(t, &b, tsm_command_adds_data(buf_slice(&b)) ? 2 * b.len : 0);
+	buf_must(&b);
+	space = tsm_command_rewrites(buf_slice(&b));
+	if (space || tsm_command_adds_data(buf_slice(&b)))
+		space += 2 * b.len;
+	txn__propose_if_space(t, &b, space);
 }
 
 /* No log needs a vote against: the coordinator decides by the first vote that it gets. */

@@ -80,7 +80,6 @@ static struct tx *piece_new(struct tsm *t, struct slice bytes, const struct comm
 	else
 		TAILQ_INSERT_HEAD(&s->pieces, tx, sibling);
 	s->count++;
-	tx->adds_data = t->part.flags & PART_ADDS_DATA;
 	tx->charge = charge(t, tx->body);
 	s->bytes += tx->charge;
 	t->share_bytes += tx->charge;
@@ -213,7 +212,7 @@ static void next_step(struct tsm *t, struct share *s)
 	const struct tx *tx = TAILQ_LAST(&s->pieces, tx_list);
 	bool commit = s->state == SHARE_COMMITTED;
 
-	propose_step(t, s->id, commit, s->stamp, s->count, commit && tx->adds_data ? tx->body.len : 0);
+	propose_step(t, s->id, commit, s->stamp, s->count, commit ? tx->promised : 0);
 	txn__arm(t, &s->due_ns, t->cfg.resend_ns);
 }
 

@@ -54,6 +54,7 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 
 bool txn__decode_part(struct tsm *t, struct slice body)
 {
+	t->part.rewritten = 0;
 	return txn__part_decode(&t->part, body) == 0;
 }
 

@@ -18,7 +18,8 @@ static struct {
 	bool is_down;
 } nodes[NODES + 1];
 static int (*cluster_call)(struct kv_transport *t, const char *address, uint8_t type,
-			   const struct slice *parts, unsigned n, uint64_t deadline_ns, struct buf *reply);
+			   const struct slice *parts, unsigned n, uint64_t deadline_ns,
+			   struct buf *reply);
 
 static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
 		unsigned n, uint64_t deadline_ns, struct buf *reply)
@@ -30,15 +31,18 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 		return cluster_call(t, address, type, parts, n, deadline_ns, reply);
 	if (nodes[id].is_down)
 		return ERR_UNREACHABLE;
-	if (type == KV_REPORT)
-		kv_report_encode(&body, &(struct kv_report){.level = KV_LEVEL,
-							    .disk_total = nodes[id].total,
-							    .account = nodes[id].account});
-	else
+	if (type == KV_STATUS) {
 		kv_node_status_encode(&body,
 				      &(struct kv_node_status){.disk_id = nodes[id].account.disk,
 							       .disk_total = nodes[id].total,
 							       .disk_free = nodes[id].account.writable});
+	} else if (nodes[id].account.known) {
+		enc_u64(&body, 0);
+		enc_u64(&body, nodes[id].total);
+		kv_account_encode(&body, &nodes[id].account);
+	} else {
+		kv_report_encode(&body, &(struct kv_report){.level = KV_LEVEL});
+	}
 	buf_reset(reply);
 	kv_envelope_encode(reply, 0, 0, k.layout.version, buf_slice(&body));
 	buf_release(&body);

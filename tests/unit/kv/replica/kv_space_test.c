@@ -49,20 +49,47 @@ static void make_part(struct buf *part, enum txn_mut_kind kind, const char *key,
 	txn__part_mut(part, &u, 0);
 }
 
-/* Returns its vote. */
-static int prepare(uint64_t sequence, const char *key, size_t len)
+/* Returns its vote, and releases @part. */
+static int prepare_part(uint64_t sequence, struct buf *part)
 {
-	struct buf part = BUF_INIT, b = BUF_INIT;
+	struct buf b = BUF_INIT;
 
-	make_part(&part, TXN_PUT, key, len);
 	txn__enc_message(&b, &(struct message){MSG_PREPARE, OTHER, {9, sequence}, .age = 1,
-					       .body = buf_slice(&part)});
+					       .body = buf_slice(part)});
 	vote = 1;
 	kv_replica_txn(f.members[id].replica, buf_slice(&b));
 	buf_release(&b);
-	buf_release(&part);
+	buf_release(part);
 	krf_pass(&f, 20 * NS_PER_MS);
 	return vote;
+}
+
+static int prepare(uint64_t sequence, const char *key, size_t len)
+{
+	struct buf part = BUF_INIT;
+
+	make_part(&part, TXN_PUT, key, len);
+	return prepare_part(sequence, &part);
+}
+
+static void small_patches_count_as_whole_blocks(void)
+{
+	const uint32_t count = 20;
+	struct buf part = BUF_INIT;
+
+	txn__part_head(&part, PART_WRITES | PART_ADDS_DATA, 0, 0, count);
+	for (uint32_t i = 0; i < count; i++) {
+		const char name[] = {(char)('a' + i), '\0'};
+		uint8_t k[64];
+		struct txn_mut u = {TXN_PATCH, krf_key(name, k), .number = BLOCK_SIZE - 1,
+				    .value = slice_str("x")};
+
+		k[TXN_KEY_HEAD - 1] = TXN_KEY_KIND_BLOCK;
+		txn__part_mut(&part, &u, i);
+	}
+	CHECK_OK(prepare_part(1, &part));
+	CHECK_TRUE(f.members[id].admitted >= (uint64_t)count * BLOCK_SIZE);
+	CHECK_TRUE(kv_replica_load(f.members[id].replica).prepared_bytes >= (uint64_t)count * BLOCK_SIZE);
 }
 
 static void a_full_participant_votes_against_new_data(void)
@@ -96,7 +123,8 @@ static void all_members_count_the_second_write_until_the_outcome(void)
 /* The own part is of @kind, and the other one puts. Returns 1 if the request waits for its vote. */
 static int coordinate(uint64_t sequence, enum txn_mut_kind kind, const char *key)
 {
-	struct txn_part parts[2] = {{.group = KRF_GROUP, .writes = true}, {.group = OTHER, .writes = true}};
+	struct txn_part parts[2] = {{.group = KRF_GROUP, .writes = true},
+				    {.group = OTHER, .writes = true}};
 	struct buf b = BUF_INIT;
 	uint8_t k[64];
 	uint64_t call;
@@ -104,7 +132,8 @@ static int coordinate(uint64_t sequence, enum txn_mut_kind kind, const char *key
 	make_part(&parts[0].body, kind, key, 0);
 	make_part(&parts[1].body, TXN_PUT, "other", 16);
 	tsm_request_encode(&(struct tsm_request){.client = 9, .sequence = sequence, .age = 1,
-						 .home = krf_key(key, k), .parts = parts, .part_count = 2},
+						 .home = krf_key(key, k), .parts = parts,
+						 .part_count = 2},
 			   &b);
 	call = krf_exec_bytes(&f, id, buf_slice(&b));
 	buf_release(&b);
@@ -166,6 +195,7 @@ static void a_starved_follower_lets_the_other_one_lead(void)
 static const struct check_test tests[] = {
 	T(a_full_participant_votes_against_new_data),
 	T(all_members_count_the_second_write_until_the_outcome),
+	T(small_patches_count_as_whole_blocks),
 	T(a_coordinator_asks_for_the_groups_that_it_fills),
 	T(an_exhausted_follower_takes_deletes_but_no_data),
 	T(a_starved_follower_lets_the_other_one_lead),

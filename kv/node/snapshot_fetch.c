@@ -155,7 +155,7 @@ static bool is_learner(const struct node_group *g)
 	return !kv_members_have(&g->node->roster.groups[g->id].members, g->node->cfg.id);
 }
 
-/* A learner leaves space and bandwidth to the groups that serve. A member that lags is needed at once. */
+/* A learner leaves space and bandwidth to the groups that serve. A lagging member is needed at once. */
 static int pace(struct snapshot_fetch *f, size_t bytes)
 {
 	struct kv_node *n = f->group->node;

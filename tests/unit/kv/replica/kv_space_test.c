@@ -75,6 +75,7 @@ static int prepare(uint64_t sequence, const char *key, size_t len)
 static void small_patches_count_as_whole_blocks(void)
 {
 	const uint32_t count = 20;
+	const uint64_t bytes = (uint64_t)count * BLOCK_SIZE;
 	struct buf part = BUF_INIT;
 
 	txn__part_head(&part, PART_WRITES | PART_ADDS_DATA, 0, 0, count);
@@ -88,8 +89,8 @@ static void small_patches_count_as_whole_blocks(void)
 		txn__part_mut(&part, &u, i);
 	}
 	CHECK_OK(prepare_part(1, &part));
-	CHECK_TRUE(f.members[id].admitted >= (uint64_t)count * BLOCK_SIZE);
-	CHECK_TRUE(kv_replica_load(f.members[id].replica).prepared_bytes >= (uint64_t)count * BLOCK_SIZE);
+	CHECK_TRUE(f.members[id].admitted >= bytes);
+	CHECK_TRUE(kv_replica_load(f.members[id].replica).prepared_bytes >= bytes);
 }
 
 static void a_full_participant_votes_against_new_data(void)

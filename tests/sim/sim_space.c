@@ -149,7 +149,8 @@ static void note(const struct sim_node *n)
 
 	wal_stats_get(n->kv->wal, &log);
 	snprintf(text, sizeof(text),
-		 "KiB free %lld, balance %lld, surplus %lld, garbage %lld, log %lld live, %lld of %lld%s%s",
+		 "KiB free %lld, balance %lld, surplus %lld, garbage %lld, "
+		 "log %lld live, %lld of %lld%s%s",
 		 (long long)s->free / 1024, (long long)s->balance / 1024, (long long)s->surplus / 1024,
 		 (long long)a->garbage / 1024, (long long)log.bytes_live / 1024,
 		 (long long)wal_size(n->kv->wal) / 1024, (long long)s->budget / 1024,

@@ -341,10 +341,23 @@ static void delete_under_a_snapshot(void)
 	must(kv_snap_drop(filler.kv, q.name, &m), "dropping a snapshot on a full store");
 }
 
+/* A large commit reserves its second write before it votes. */
+static void commit_most_of(uint64_t writable)
+{
+	int err = write_lot((uint32_t)(writable / 4 * 3 / VALUE_BYTES));
+
+	if (!err)
+		sim_violation("a large commit had no space for its second write, and was decided");
+	must(err == ERR_NOSPACE || err == ERR_LEVEL ? 0 : err, "a commit that is too large");
+	(void)fiber_sleep(2 * NS_PER_S);
+}
+
 static void fill_from_inside(void)
 {
 	uint64_t promised = df();
 
+	if (is_mirrored() && promised > 2 * segment() && sim_chance(300000))
+		commit_most_of(promised);
 	fill();
 	filler.large_ppm = 0; /* a commit that failed in the end may have kept other writers out */
 	(void)fiber_sleep(2 * NS_PER_S);

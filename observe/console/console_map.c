@@ -80,7 +80,8 @@ static json_t *copy_json(const struct census *c, uint32_t group, uint32_t leader
 	uint64_t lag = own && lead && lead->commit > own->applied ? lead->commit - own->applied : 0;
 	const char *role = "follows";
 
-	if (!own)
+	if (!own || (!r->fenced && !own->repair && kv_members_have(&g->members, node) &&
+		     node != leader && census_counts_as_down(c, node, group)))
 		role = "down";
 	else if (r->fenced || own->holds == KV_HOLDS_DAMAGED || own->repair)
 		role = "damaged";
@@ -88,8 +89,6 @@ static json_t *copy_json(const struct census *c, uint32_t group, uint32_t leader
 		role = "leads";
 	else if (!kv_members_have(&g->members, node))
 		role = "learns";
-	else if (census_counts_as_down(c, node, group))
-		role = "down";
 	else if (own->holds != KV_HOLDS_STATE || lag > HEALTH_LAG_SLOTS ||
 		 (lag > 0 && is_unheard(lead, node)))
 		role = "lags";

@@ -76,7 +76,7 @@ static struct member member_of(struct kv_node *n, uint32_t id)
 		return (struct member){NULL, p};
 	if (!p->credit.untold && wants_account(n, &p->credit, now))
 		kv__probe_ask(p);
-	if (p->probe.sent_ns && now - p->probe.sent_ns >= SILENT_NS)
+	if (p->probe.sent_ns && now >= p->probe.sent_ns + SILENT_NS)
 		return (struct member){NULL, p};
 	return (struct member){&p->credit, p};
 }
@@ -124,7 +124,7 @@ static uint64_t blocked_for(struct space_wait *w, uint64_t now_ns)
 /* The member lacks the space. Is it worth waiting? */
 static enum verdict lacking(struct space_credit *c, uint64_t now_ns)
 {
-	if (now_ns - c->heard_ns >= TRUSTED_NS)
+	if (now_ns >= c->heard_ns + TRUSTED_NS)
 		return WAITS;
 	if (c->account.freeing)
 		return blocked_for(&c->wait, now_ns) < WAIT_NS ? WAITS : FULL;

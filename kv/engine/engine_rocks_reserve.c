@@ -209,11 +209,13 @@ static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *n
 	bool compacts = has_records && rocks__thread_compacts(), waits = false;
 	enum rocks_purpose purpose = purpose_of(r, c, has_records, compacts);
 	atomic_uint *waiting = compacts ? &r->reserve.compactions_waiting : &r->reserve.starved;
-	uint64_t said_ns = 0;
+	uint64_t said_ns = 0, step = c->len + TAKE_MORE;
 	ssize_t result;
 
 	do {
-		if (!take(r, purpose, c->len + TAKE_MORE)) {
+		if (take(r, purpose, step)) {
+			step = u64_min(2 * step, GROW_BYTES); /* if this one does not help */
+		} else {
 			if (!waits)
 				atomic_fetch_add(waiting, 1);
 			waits = true;

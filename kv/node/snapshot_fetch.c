@@ -29,7 +29,7 @@ struct snapshot_fetch {
 	bool job_out; /* a job of the apply thread is under way */
 	bool waiting; /* the fiber waits for it */
 	bool unanswered; /* its last call */
-	bool gave_way;	 /* canceled for another group's sake */
+	bool gave_way;	 /* canceled for another source or group */
 	int job_err;
 
 	uint64_t heard_ns; /* when it began, or the last chunk came */
@@ -262,9 +262,8 @@ static int fetch_once(struct snapshot_fetch *f)
 	f->transfer = f->chunk = f->bytes = 0;
 	err = fetch_chunks(f, &reply);
 	job_err = await_job(f);
-	/* The next source may be far away, and a new beginning removes what is staged. */
-	if ((err || job_err) && (f->repair || err == ERR_NOSPACE || job_err == ERR_NOSPACE) &&
-	    f->transfer && (!f->canceled || f->gave_way) &&
+	/* There may be no next transfer, and a new beginning removes what is staged. */
+	if ((err || job_err) && f->transfer && (!f->canceled || f->gave_way) &&
 	    push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0}) == 0)
 		(void)await_job(f);
 	buf_release(&reply);
@@ -341,7 +340,8 @@ static void reconsider(struct snapshot_fetch *f, uint32_t from)
 
 	if (f->from == from || f->canceled)
 		return;
-	if (!p || !p->up || env_mono_ns(n->env) >= f->heard_ns + patience)
+	f->gave_way = !p || !p->up || env_mono_ns(n->env) >= f->heard_ns + patience;
+	if (f->gave_way)
 		cancel(f);
 }
 
@@ -372,7 +372,6 @@ static void make_room(struct kv_node *n, const struct node_group *g, uint32_t fr
 		if (!counts_against(f, g) || !f->unanswered || f->canceled)
 			continue;
 		reconsider(f, from);
-		f->gave_way = f->canceled;
 		if (f->gave_way)
 			f->group->transfer.fetch_after_ns = env_mono_ns(n->env) + SILENT_NS;
 	}

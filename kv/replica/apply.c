@@ -220,7 +220,7 @@ static int install_finish(struct kv_apply *a, uint64_t slot, bool repair)
 		return ERR_INVAL;
 	a->installing = false;
 	if (engine_applied(a->engine) >= slot && !a->vacant && !repair)
-		return 0;
+		return engine_install_begin(a->engine); /* frees its space */
 	FAILPOINT(install_finish_before);
 	err = engine_install_finish(a->engine, slot);
 	FAILPOINT(install_finish_after);

@@ -233,13 +233,11 @@ void engine_stats_get(struct engine *e, struct engine_stats *out)
 	*out = s;
 }
 
-/* A range that ends within so many records or bytes is counted; a longer one is extrapolated. */
+/* A range that ends within so many records, or bytes of tables, is counted; a longer one is
+ * extrapolated. Stored bytes are known in whole blocks of a table, so the sample covers many. */
 #define SAMPLE_RECORDS 1024u
-#define SAMPLE_BYTES   (2u * 1024u * 1024u)
-
-/* Stored bytes are known in whole blocks of a table, and one block has references to hundreds of
- * large values. A sample of few records must cover several blocks, or it underrates the range. */
-#define SAMPLE_STORED_MIN (64u * 1024u)
+#define SAMPLE_STORED  (128u * 1024u)
+#define SAMPLE_STEP    32u /* records between two looks at these limits */
 
 /* Nothing to extrapolate from: the range is in memory. Counted, with a bound all the same. */
 #define COUNT_RECORDS_MAX 200000u
@@ -254,10 +252,11 @@ static double share_counted(struct engine_group *g, struct engine_pos from, stru
 			    struct engine_pos to, uint64_t counted_min)
 {
 	uint64_t counted = g->engine->ops->stored_bytes(g, from, at);
-	uint64_t all = g->engine->ops->stored_bytes(g, from, to);
+	uint64_t all;
 
-	if (counted < counted_min || all == 0)
+	if (counted < counted_min)
 		return 0;
+	all = g->engine->ops->stored_bytes(g, from, to);
 	return all > counted ? (double)all / (double)counted : 1;
 }
 
@@ -266,18 +265,17 @@ static double share_counted(struct engine_group *g, struct engine_pos from, stru
 static struct estimate estimate_table(struct engine_group *g, struct engine_pos from,
 				      struct engine_pos to, uint64_t limit)
 {
-	struct engine_iter *it = engine__iter_new(g, from, to, false);
+	struct engine_iter *it = engine__iter_new(g, from, to, SCAN_SIZES);
 	struct estimate e = {0};
 	double factor = 1;
-	bool sampled = false;
 
 	for (; engine_iter_valid(it); engine_iter_next(it)) {
 		if (e.keys == COUNT_RECORDS_MAX)
 			break;
-		if (e.keys == SAMPLE_RECORDS || (e.bytes >= SAMPLE_BYTES && !sampled)) {
-			sampled = true;
+		if (e.keys % (e.keys < SAMPLE_RECORDS ? SAMPLE_STEP : SAMPLE_RECORDS) == 0 &&
+		    (e.keys >= SAMPLE_RECORDS || e.bytes >= SAMPLE_STORED)) {
 			factor = share_counted(g, from, engine__iter_pos(it), to,
-					       e.keys < SAMPLE_RECORDS ? SAMPLE_STORED_MIN : 1);
+					       e.keys < SAMPLE_RECORDS ? SAMPLE_STORED : 1);
 			if (factor > 0)
 				break;
 		}

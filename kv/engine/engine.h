@@ -181,8 +181,8 @@ struct engine_size {
 	uint64_t guessed; /* of those, the part that is extrapolated and not counted */
 };
 
-/* Adds the rough size of [from, to) in TABLE_DATA and TABLE_BLOCK to @sum, for status. ERR_CORRUPT,
- * ERR_IO: it has counted only up to a damaged record. */
+/* Adds the rough size of [from, to) in TABLE_DATA and TABLE_BLOCK to @sum, for status. It reads no
+ * large value. ERR_CORRUPT, ERR_IO: it has counted only up to a damaged block of a table. */
 int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 		    struct engine_size *sum);
 

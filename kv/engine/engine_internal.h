@@ -45,9 +45,15 @@ struct engine_source_ops {
 struct engine_source *engine__layer_source(struct engine_layer *layer, struct engine_pos from,
 					   struct engine_pos to);
 
-/* All of [from, to) of the group, over tables. @batch: with the open batch's own writes. */
+enum engine_scan {
+	SCAN_COMMITTED,
+	SCAN_WITH_BATCH, /* with the open batch's own writes */
+	SCAN_SIZES,	 /* committed, within one table; of a value, only the length is right */
+};
+
+/* All of [from, to) of the group, over tables. */
 struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos from,
-				     struct engine_pos to, bool batch);
+				     struct engine_pos to, enum engine_scan scan);
 struct engine_pos engine__iter_pos(const struct engine_iter *it);
 
 /* ---- implementations ---- */
@@ -90,6 +96,9 @@ struct engine_ops {
 	int (*get)(struct engine_group *g, struct engine_pos pos, struct buf *out);
 	unsigned (*sources)(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			    struct engine_source **out); /* newest first */
+	/* For SCAN_SIZES: it reads no large value. NULL: `sources` serves as well. */
+	struct engine_source *(*size_source)(struct engine_group *g, struct engine_pos from,
+					     struct engine_pos to);
 	/* Takes all nodes of g->batch and sets g->applied. It may hold the whole layer and leave
 	 * an empty one; then it counts these bytes itself. */
 	void (*commit)(struct engine_group *g, uint64_t applied);

@@ -112,7 +112,7 @@ static void settle(struct engine_iter *it)
 }
 
 struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos from,
-				     struct engine_pos to, bool batch)
+				     struct engine_pos to, enum engine_scan scan)
 {
 	struct engine_iter *it = mem_must_realloc(NULL, sizeof(*it));
 
@@ -123,9 +123,12 @@ struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos f
 	if (to.key.len)
 		memcpy(it->to, to.key.p, to.key.len);
 	to.key.p = it->to;
-	if (batch && g->batch->count)
+	if (scan == SCAN_WITH_BATCH && g->batch->count)
 		it->sources[it->count++] = engine__layer_source(g->batch, from, to);
-	it->count += g->engine->ops->sources(g, from, to, it->sources + it->count);
+	if (scan == SCAN_SIZES && g->engine->ops->size_source)
+		it->sources[it->count++] = g->engine->ops->size_source(g, from, to);
+	else
+		it->count += g->engine->ops->sources(g, from, to, it->sources + it->count);
 	CHECK(it->count <= ENGINE_SOURCES_MAX);
 	settle(it);
 	return it;
@@ -139,7 +142,7 @@ struct engine_iter *engine_iter_new(struct engine_group *g, enum engine_table t,
 	CHECK(g->opened && t < TABLE_COUNT);
 	if (to.len == 0)
 		hi.table++;
-	return engine__iter_new(g, lo, hi, true);
+	return engine__iter_new(g, lo, hi, SCAN_WITH_BATCH);
 }
 
 bool engine_iter_valid(const struct engine_iter *it)

@@ -23,6 +23,7 @@
 #include "base/u64.h"
 #include "kv/engine/engine_blobs.h"
 #include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_rocks_calls.h"
 #include "kv/engine/engine_room.h"
 
 /* Column families: one per table, and two of the engine's own. The first is RocksDB's "default". */
@@ -37,7 +38,6 @@
 #define ROCKS_KEY_MAX	 (ROCKS_PREFIX + ENGINE_KEY_SIZE_MAX)
 #define ROCKS_FIRST_GENERATION 1u
 
-#define ROCKS_BLOB_MIN	 4096u		       /* bytes; smaller values stay in tables */
 #define ROCKS_HELD_MAX	 (8u * 1024u * 1024u) /* bytes of held batches, of all groups */
 #define ROCKS_LARGE_KEYS 2048u
 #define ROCKS_PAUSE_NS	 10000000
@@ -283,6 +283,8 @@ struct engine_source *rocks__source_new(struct rocks *r, uint32_t group, uint32_
 					bool fills_cache);
 unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			struct engine_source **out);
+struct engine_source *rocks__size_source(struct engine_group *g, struct engine_pos from,
+					 struct engine_pos to);
 int rocks__view_new(struct engine_group *g, struct engine_view **out);
 int rocks__brief_view_new(struct engine_group *g, struct engine_view **out);
 void rocks__view_free(struct engine_view *v);

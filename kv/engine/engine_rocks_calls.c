@@ -6,12 +6,15 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <unistd.h>
 
-enum call { CALL_WRITE, CALL_PWRITE, CALL_OPEN, CALL_RENAME, CALL_COUNT };
+enum call { CALL_WRITE, CALL_PWRITE, CALL_OPEN, CALL_RENAME, CALL_PREAD, CALL_UNLINK, CALL_COUNT };
 
 union function {
 	void *found;
@@ -19,16 +22,20 @@ union function {
 	ssize_t (*pwrite)(int, const void *, size_t, off_t);
 	int (*open)(const char *, int, ...);
 	int (*rename)(const char *, const char *);
+	ssize_t (*pread)(int, void *, size_t, off_t);
+	int (*unlink)(const char *);
 };
 
 static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
 static _Atomic uint64_t flush_written;
-static _Thread_local bool flushes;
+static _Thread_local bool flushes, was_refused, keeps_files;
+static _Thread_local enum rocks_reads may_read;
 
 /* The next definition: of a sanitizer, a preloaded library, or the C library. */
 static union function next(enum call call)
 {
-	static const char *const names[CALL_COUNT] = {"write", "pwrite", "open", "rename"};
+	static const char *const names[CALL_COUNT] = {"write", "pwrite", "open",
+						      "rename", "pread", "unlink"};
 	static void *_Atomic known[CALL_COUNT];
 	union function f = {atomic_load_explicit(&known[call], memory_order_relaxed)};
 
@@ -87,7 +94,33 @@ uint64_t rocks__flush_written(void)
 	return atomic_load(&flush_written);
 }
 
+void rocks__thread_reads(enum rocks_reads reads)
+{
+	may_read = reads;
+	was_refused = false;
+}
+
+bool rocks__thread_was_refused(void)
+{
+	return was_refused;
+}
+
+void rocks__thread_keeps_files(bool keeps)
+{
+	keeps_files = keeps;
+}
+
 /* ---- the calls ---- */
+
+static bool is_blob_file(int fd)
+{
+	char link[32], path[PATH_MAX];
+	ssize_t len;
+
+	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+	len = readlink(link, path, sizeof(path));
+	return len > 5 && memcmp(path + len - 5, ".blob", 5) == 0;
+}
 
 static ssize_t run_write(const struct rocks_call *c)
 {
@@ -113,6 +146,8 @@ ssize_t rocks__libc_write(int fd, const void *p, size_t len) __asm__("write");
 ssize_t rocks__libc_pwrite(int fd, const void *p, size_t len, off_t at) __asm__("pwrite");
 int rocks__libc_open(const char *path, int flags, ...) __asm__("open") __attribute__((nonnull));
 int rocks__libc_rename(const char *from, const char *to) __asm__("rename");
+ssize_t rocks__libc_pread(int fd, void *p, size_t len, off_t at) __asm__("pread");
+int rocks__libc_unlink(const char *path) __asm__("unlink");
 
 __attribute__((weak)) ssize_t rocks__libc_write(int fd, const void *p, size_t len)
 {
@@ -148,9 +183,33 @@ __attribute__((weak)) int rocks__libc_rename(const char *from, const char *to)
 	return (int)make(&(struct rocks_call){.run = run_rename, .path = to, .data = from});
 }
 
+/* Header and footer of a blob file are shorter than any value. */
+__attribute__((weak)) ssize_t rocks__libc_pread(int fd, void *p, size_t len, off_t at)
+{
+	bool blob = may_read != ROCKS_READS_ALL && is_blob_file(fd);
+
+	if (blob ? len < ROCKS_BLOB_MIN : may_read != ROCKS_READS_NONE)
+		return next(CALL_PREAD).pread(fd, p, len, at);
+	if (blob && may_read == ROCKS_READS_NONE)
+		return (ssize_t)len;
+	was_refused = true;
+	errno = EIO;
+	return -1;
+}
+
+__attribute__((weak)) int rocks__libc_unlink(const char *path)
+{
+	if (!keeps_files)
+		return next(CALL_UNLINK).unlink(path);
+	errno = EROFS;
+	return -1;
+}
+
 /* A RocksDB that was built with _FILE_OFFSET_BITS=64 calls these. */
 _Static_assert(sizeof(off_t) == sizeof(off64_t), "both names mean the same call");
 ssize_t rocks__libc_pwrite64(int fd, const void *p, size_t len, off_t at) __asm__("pwrite64")
 	__attribute__((weak, alias("pwrite")));
+ssize_t rocks__libc_pread64(int fd, void *p, size_t len, off_t at) __asm__("pread64")
+	__attribute__((weak, alias("pread")));
 int rocks__libc_open64(const char *path, int flags, ...) __asm__("open64")
 	__attribute__((weak, nonnull, alias("open")));

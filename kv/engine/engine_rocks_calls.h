@@ -1,6 +1,7 @@
 /* The calls of the C library by which RocksDB takes disk space. The program defines them itself, so
  * the shared library calls these. Each one calls the C library, and asks a handler after ENOSPC or
- * EDQUOT. All other code of the process calls them, too. */
+ * EDQUOT. All other code of the process calls them, too. A thread can also keep RocksDB from reading
+ * or deleting files, where RocksDB has no option for that. */
 #ifndef PAXFS_KV_ENGINE_ROCKS_CALLS_H
 #define PAXFS_KV_ENGINE_ROCKS_CALLS_H
 
@@ -27,5 +28,16 @@ bool rocks__lacks_space(ssize_t result); /* of a call; reads errno */
 bool rocks__thread_compacts(void); /* the caller is a compaction thread of RocksDB */
 /* Bytes that the flush thread of RocksDB has written so far, for all engines of the process. */
 uint64_t rocks__flush_written(void);
+
+#define ROCKS_BLOB_MIN 4096u /* bytes; smaller values stay in tables */
+
+enum rocks_reads { /* what pread() does in the calling thread */
+	ROCKS_READS_ALL,
+	ROCKS_READS_TABLES, /* a read of a value in a blob file is refused */
+	ROCKS_READS_NONE,   /* such a read succeeds but fills nothing; a read of a table is refused */
+};
+void rocks__thread_reads(enum rocks_reads reads);
+bool rocks__thread_was_refused(void);	    /* a read, with EIO, since the last call of that */
+void rocks__thread_keeps_files(bool keeps); /* its unlink() then fails with EROFS */
 
 #endif

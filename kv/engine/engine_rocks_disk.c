@@ -126,17 +126,25 @@ static void enable_deletions(rocksdb_t *db)
 	CHECK(text == NULL);
 }
 
+/* Some releases of RocksDB 11.1 to 11.5 delete the writer's new files when a read-only database closes
+ * (its pull request 14881). Such a database refuses to disable its deletions. */
+static void close_copy(struct rocks *copy)
+{
+	rocks__thread_keeps_files(true);
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
+		rocksdb_column_family_handle_destroy(copy->families[i]);
+	rocksdb_close(copy->db);
+	rocks__thread_keeps_files(false);
+}
+
 static void disk_free(struct engine_source *base)
 {
 	struct disk_source *s = container_of(base, struct disk_source, base);
 
 	if (s->scan)
 		s->scan->ops->free(s->scan);
-	if (s->copy.db) {
-		for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
-			rocksdb_column_family_handle_destroy(s->copy.families[i]);
-		rocksdb_close(s->copy.db);
-	}
+	if (s->copy.db)
+		close_copy(&s->copy);
 	enable_deletions(s->rocks->db);
 	mem_free(s);
 }

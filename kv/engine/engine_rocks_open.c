@@ -210,6 +210,7 @@ static const struct engine_ops rocks_ops = {
 	.group_new = rocks_group_new,
 	.get = rocks__get,
 	.sources = rocks__sources,
+	.size_source = rocks__size_source,
 	.commit = rocks__commit,
 	.flush = rocks__flush,
 	.view_new = rocks__view_new,

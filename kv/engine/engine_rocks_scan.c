@@ -17,6 +17,8 @@ struct rocks_source {
 	rocksdb_iterator_t *ahead[TABLE_COUNT]; /* made by a brief view, and not used yet; or NULL */
 	uint8_t upper[ROCKS_KEY_MAX];
 	size_t upper_len;
+	enum rocks_reads reads; /* of a scan of sizes */
+	bool seeks_behind;	/* a seek passes over its own key */
 };
 
 /* The end of the range in the table, or of all keys of the group. */
@@ -38,9 +40,11 @@ static rocksdb_iterator_t *iterator_new(struct rocks_source *s, unsigned table)
 
 static void open_table(struct rocks_source *s, struct slice from)
 {
-	uint8_t key[ROCKS_KEY_MAX];
+	uint8_t key[ROCKS_KEY_MAX + 1];
 	struct slice start = rocks__key(key, s->group, s->generation, from);
 
+	if (s->seeks_behind)
+		key[start.len++] = 0;
 	set_upper(s);
 	s->it = s->ahead[s->table] ? s->ahead[s->table] : iterator_new(s, s->table);
 	s->ahead[s->table] = NULL;
@@ -57,7 +61,9 @@ static bool table_done(struct rocks_source *s)
 {
 	char *text = NULL;
 
-	if (rocksdb_iter_valid(s->it))
+	if (rocks__thread_was_refused()) /* the iterator may not say so, and leave out a level */
+		s->base.err = ERR_BUSY;
+	if (s->base.err || rocksdb_iter_valid(s->it))
 		return false;
 	rocksdb_iter_get_error(s->it, &text);
 	if (text)
@@ -159,6 +165,62 @@ unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct e
 				   to.table < from.table + 2);
 	source_seek(out[0], from);
 	return 1;
+}
+
+/* ---- sizes ---- */
+
+/* An iterator of RocksDB reads each value that it stops at. To spare the blob files, pread() only
+ * pretends to read them, so checksums must be off. But RocksDB must never parse a block of a table
+ * without its checksum. So two kinds of iterators take turns: one checks the blocks, puts them into the
+ * cache, and fails at a blob; the other reads no table, and fails where the cached blocks end. Only if
+ * the cache loses the blocks in between does the last turn read one blob. */
+static void size_seek(struct engine_source *base, struct engine_pos from)
+{
+	static const enum rocks_reads turns[] = {ROCKS_READS_NONE, ROCKS_READS_TABLES, ROCKS_READS_NONE,
+						 ROCKS_READS_TABLES, ROCKS_READS_NONE, ROCKS_READS_ALL};
+	struct rocks_source *s = container_of(base, struct rocks_source, base);
+	const enum rocks_reads *turn = turns;
+
+	do {
+		s->reads = *turn++;
+		rocksdb_readoptions_set_verify_checksums(s->how, s->reads != ROCKS_READS_NONE);
+		rocks__thread_reads(s->reads);
+		source_seek(base, from);
+	} while (base->err == ERR_BUSY);
+	rocks__thread_reads(ROCKS_READS_ALL);
+}
+
+static void size_next(struct engine_source *base)
+{
+	struct rocks_source *s = container_of(base, struct rocks_source, base);
+	uint8_t key[ENGINE_KEY_SIZE_MAX];
+	struct engine_pos last = {base->pos.table, slice_of(key, base->pos.key.len)};
+
+	CHECK(last.key.len <= sizeof(key));
+	memcpy(key, base->pos.key.p, last.key.len);
+	if (s->reads == ROCKS_READS_ALL)
+		s->reads = ROCKS_READS_TABLES;
+	rocks__thread_reads(s->reads);
+	source_next(base);
+	rocks__thread_reads(ROCKS_READS_ALL);
+	s->seeks_behind = true;
+	if (base->err == ERR_BUSY)
+		size_seek(base, last);
+	s->seeks_behind = false;
+}
+
+struct engine_source *rocks__size_source(struct engine_group *g, struct engine_pos from,
+					 struct engine_pos to)
+{
+	static const struct engine_source_ops ops = {size_next, source_free, size_seek};
+	struct engine_source *s;
+
+	CHECK(to.table == from.table || (to.table == from.table + 1 && to.key.len == 0));
+	rocks__write_held(g);
+	s = rocks__source_new(rocks_of(g->engine), g->id, rocks_group(g)->generation, to, NULL, true);
+	s->ops = &ops;
+	size_seek(s, from);
+	return s;
 }
 
 /* ---- views ---- */

@@ -35,7 +35,7 @@ void engine__digest_add(struct engine_digest *d, struct engine_pos pos, struct s
 int engine_checksum(struct engine_group *g, uint32_t *out)
 {
 	struct engine_pos end = {.table = TABLE_COUNT};
-	struct engine_iter *it = engine__iter_new(g, (struct engine_pos){0}, end, false);
+	struct engine_iter *it = engine__iter_new(g, (struct engine_pos){0}, end, SCAN_COMMITTED);
 	struct engine_digest d = {0};
 	int err;
 

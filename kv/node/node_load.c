@@ -139,7 +139,7 @@ static void weigh(struct node_group *g, const struct node_shard *s)
 	kv__node_schedule(g->node, job);
 }
 
-/* Shards are estimated anew when their group has been. That reads a few MiB, so a round takes the
+/* Shards are estimated anew when their group has been. That scans many keys, so a round takes the
  * oldest one only, and of each group one that has no estimate yet. */
 static void measure_bytes(struct kv_node *n)
 {

@@ -42,7 +42,7 @@ uint64_t kv__group_bytes(const struct node_group *g)
 	return kv__size_bytes(g->node, &g->stats.size);
 }
 
-/* An estimate reads a few MiB, so each round makes one at most; first ones do not count. */
+/* An estimate scans many keys, so each round makes one at most; first ones do not count. */
 static bool measure_size(struct node_group *g, uint64_t now_ns)
 {
 	uint64_t age = now_ns - g->estimated_ns, grown;

@@ -1,4 +1,5 @@
 /* Checks of ranges: what their digests cover, and that no cache hides damage from them. */
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <glob.h>
 #include <pthread.h>
@@ -248,6 +249,36 @@ static void files_that_compactions_delete_are_no_damage(void)
 	CHECK_OK(err);
 }
 
+static char doomed[128]; /* a file that the next close deletes */
+
+/* Stands for a RocksDB 11.1.1, which deletes the writer's new files when a reader closes. */
+void rocksdb_close(void *db);
+void rocksdb_close(void *db)
+{
+	union {
+		void *found;
+		void (*close)(void *);
+	} real = {dlsym(RTLD_NEXT, "rocksdb_close")};
+
+	if (doomed[0])
+		unlink(doomed);
+	doomed[0] = '\0';
+	real.close(db);
+}
+
+static void the_end_of_a_check_deletes_no_file(void)
+{
+	struct engine_checked sum;
+	char path[sizeof(doomed)];
+
+	fill(TABLE_BLOCK, 20, 8192);
+	snprintf(path, sizeof(path), "%s/CURRENT", fx.dir);
+	memcpy(doomed, path, sizeof(path));
+	CHECK_OK(check_all(g, UINT64_MAX, &sum));
+	CHECK_STR_EQ(doomed, "");
+	CHECK_INT_EQ(unlink(path), 0);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, ranges_cover_all_tables_once),
 	CHECK_TEST_WITH(setup, teardown, a_check_sees_the_state_of_its_making),
@@ -255,5 +286,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, damage_in_blob_files_is_found),
 	CHECK_TEST_WITH(setup, teardown, a_check_leaves_the_cache_alone),
 	CHECK_TEST_WITH(setup, teardown, files_that_compactions_delete_are_no_damage),
+	CHECK_TEST_WITH(setup, teardown, the_end_of_a_check_deletes_no_file),
 };
 CHECK_MAIN(tests)

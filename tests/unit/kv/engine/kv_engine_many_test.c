@@ -1,6 +1,7 @@
-/* kv/engine on disk with more small records than its cache holds: looking one up reads little. */
+/* kv/engine on disk with more records than its cache holds: lookups and estimates read little. */
 #include <dirent.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -112,7 +113,101 @@ static void lookups_read_little(void)
 	ef_close(&fx);
 }
 
+static struct slice block_key(uint32_t i, uint8_t key[4])
+{
+	be32_put(key, i);
+	return slice_of(key, 4);
+}
+
+/* Blocks from 0 on, of random bytes: each @nth has @other bytes. Returns their size. */
+static uint64_t store_blocks(uint32_t count, uint32_t size, uint32_t nth, uint32_t other)
+{
+	static uint64_t value[4096];
+	uint64_t dice = 1, bytes = 0;
+	struct engine_group *g;
+	uint8_t key[4];
+
+	ef_open_rocks(&fx);
+	g = engine_group_open(fx.engine, 1);
+	for (uint32_t i = 0; i < count; i++) {
+		uint32_t len = i % nth ? size : other;
+
+		for (unsigned k = 0; k < 512; k++)
+			value[k] = ef_random(&dice);
+		engine_begin(g);
+		engine_put(g, TABLE_BLOCK, block_key(i, key), slice_of(value, len));
+		engine_commit(g, i + 1);
+		bytes += sizeof(key) + len;
+	}
+	CHECK_OK(engine_flush(fx.engine));
+	ef_reopen(&fx);
+	return bytes;
+}
+
+/* Returns the bytes that it read. */
+static uint64_t estimate_all(struct engine_size *size)
+{
+	struct engine_group *g = engine_group_open(fx.engine, 1);
+	uint64_t before = bytes_read(), bytes;
+	struct buf value = BUF_INIT;
+	uint8_t key[4];
+
+	CHECK_OK(engine_estimate(g, (struct slice){0}, (struct slice){0}, size));
+	bytes = bytes_read() - before;
+	CHECK_OK(engine_get(g, TABLE_BLOCK, block_key(1, key), &value)); /* reads work again */
+	buf_release(&value);
+	ef_close(&fx);
+	return bytes;
+}
+
+static void an_estimate_counts_large_values_without_reading_them(void)
+{
+	uint64_t stored = store_blocks(900, 32768, 30, 2000);
+	struct engine_size size = {0};
+
+	CHECK_TRUE(estimate_all(&size) < 128 * 1024);
+	CHECK_U64_EQ(size.keys, 900);
+	CHECK_U64_EQ(size.bytes, stored);
+}
+
+static void an_estimate_reads_few_small_values(void)
+{
+	uint64_t stored = store_blocks(4000, 3000, 100, 32768);
+	struct engine_size size = {0};
+
+	CHECK_TRUE(estimate_all(&size) < 320 * 1024);
+	CHECK_TRUE(size.bytes > stored / 10 * 8 && size.bytes < stored / 10 * 12);
+}
+
+/* Its iterators without checksums must parse none of it. */
+static void an_estimate_reports_a_damaged_table(void)
+{
+	struct engine_size size = {0};
+	char pattern[128];
+	glob_t tables;
+
+	(void)store_blocks(60, 1000, 2, 8192);
+	snprintf(pattern, sizeof(pattern), "%s/*.sst", fx.dir);
+	CHECK_INT_EQ(glob(pattern, 0, NULL, &tables), 0);
+	for (size_t i = 0; i < tables.gl_pathc; i++) {
+		int fd = open(tables.gl_pathv[i], O_WRONLY);
+
+		if (lseek(fd, 0, SEEK_END) > 30000)
+			CHECK_INT_EQ(pwrite(fd, "damage", 6, 20000), 6);
+		close(fd);
+	}
+	globfree(&tables);
+	CHECK_ERR(engine_estimate(engine_group_open(fx.engine, 1), (struct slice){0}, (struct slice){0},
+				  &size),
+		  ERR_CORRUPT);
+	CHECK_TRUE(size.keys > 0 && size.keys < 60);
+	ef_close(&fx);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(lookups_read_little),
+	CHECK_TEST(an_estimate_counts_large_values_without_reading_them),
+	CHECK_TEST(an_estimate_reads_few_small_values),
+	CHECK_TEST(an_estimate_reports_a_damaged_table),
 };
 CHECK_MAIN(tests)

@@ -332,6 +332,65 @@ binds_of_both() {
 }
 test_binds_and_mounts_below() { in_namespace binds_of_both; }
 
+stale_binds() {
+	local place
+
+	mkdir -p "$T/site" "$T/deep" site up/deep below
+	chmod 777 site up/deep
+	touch "$T/conf" conf inner
+	run sh -c 'echo old >site/page'
+	mount --bind site "$T/site"
+	mount --bind site below
+	mount --bind up/deep "$T/deep"
+	mount --bind conf "$T/conf"
+	mount --bind conf inner
+	(cd "$THERE" && mv site site.old && cp -a site.old site && echo new >site/page)
+	(cd "$THERE" && mv up up.old && ln -s "$HERE/up.old" up)
+	chmod 666 conf
+	sed -i 1d conf
+	export T
+	ends 0 "bind mount on $T/site was moved.*cannot write there" sh_txn 'echo 1 >n
+		[ "$(cat "$T/site/page")" = old ]
+		for f in "$T/site/page" below/page "$T/deep/x" "$T/conf" inner; do
+			if (echo mine >"$f"); then exit 1; fi
+		done'
+	is "$(cd "$THERE" && cat n site/page site.old/page conf inner | xargs)/$(ls "$THERE/up.old/deep")" '1 new old/'
+	ends 0 '^$' txn -q -- true
+	ends 1 'was moved.*did not run' txn -m "$T/site" -- true
+	ends 1 'was moved.*no view has a path' txn begin -m "$T/site"
+	ends 1 'was moved.*no view has a path' txn ls -m "$T/site" -o json
+	no_views
+	for place in "$T/site" below "$T/deep" "$T/conf" inner; do umount "$place"; done
+}
+unreachable_bind() {
+	fresh
+	install -d -m 700 private
+	install -d -m 777 private/open "$T/open"
+	mount --bind private/open "$T/open"
+	as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --clear-groups)
+	ends 0 "$T/open .Permission denied.*Read-only" sh_txn "touch mine; ! touch $T/open/x"
+	is "$(echo *)/$(ls private/open)" 'mine n private/'
+}
+test_binds_that_the_view_lacks_are_read_only() { in_namespace 'both stale_binds; unreachable_bind'; }
+
+late_binds() { # one comes during the first run, and so before the second
+	install -d -m 777 "$T/late"
+	mkfifo -m 666 "$OUT/fifo"
+	{
+		trap ': >"$OUT/fifo"' EXIT
+		: <"$OUT/fifo"
+		mount --bind "$HERE" "$T/late"
+		echo 1 >"$THERE/n"
+	} &
+	LATE=$T/late ends 0 'retry 1 of 1' sh_txn 'if [ "$(cat n)" = 0 ]; then : >"$OUT/fifo"; : <"$OUT/fifo"; fi
+		echo 1 >"$LATE/x"' --dry-run --retry 1
+	wait $!
+	is "$(cat "$T/stdout") $(ls "$THERE")" "A $NAME/x n"
+	umount "$T/late"
+	rm "$T/late/x"
+}
+test_late_binds_do_not_escape() { in_namespace both late_binds; }
+
 test_what_escapes_is_named() {
 	fresh
 	ends 0 "^paxfs: the transaction does not cover writes through the mount on $MNT2 \$" txn -- true 4<n

@@ -49,6 +49,7 @@ bool mount_row_parse(char *line, struct mount_row *out)
 {
 	struct mount_row r = {.line = line};
 	char *rest = line, *tail = strstr(line, " - "), *minor;
+	const char *type;
 	unsigned major;
 
 	r.id = (unsigned)strtoul(next_field(&rest), NULL, 10);
@@ -61,7 +62,9 @@ bool mount_row_parse(char *line, struct mount_row *out)
 	r.place = next_field(&rest);
 	r.flags = flags_of(next_field(&rest));
 	rest = tail + strlen(" - ");
-	r.paxfs = strcmp(next_field(&rest), "fuse.paxfs") == 0;
+	type = next_field(&rest);
+	r.paxfs = strcmp(type, "fuse.paxfs") == 0;
+	r.autofs = strcmp(type, "autofs") == 0;
 	r.source = next_field(&rest);
 	r.flags |= flags_of(next_field(&rest)) & ST_RDONLY;
 	*out = r;

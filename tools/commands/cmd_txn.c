@@ -144,6 +144,22 @@ static json_t *view_json(const struct transaction *t, const char *id)
 	return o;
 }
 
+/* The path of a view ends with that of the bind in use. If the view @id (NULL: the live tree) has
+ * another directory there, this says so. */
+static bool path_is_right(const struct mount_table *m, const char *id)
+{
+	int fd;
+
+	if (m->used == m->whole)
+		return true;
+	fd = mount_table_open_source(m, m->used, id);
+	if (fd < 0)
+		(void)mount_table_tell_source(m->used, "no view has a path for it");
+	else
+		close(fd);
+	return fd >= 0;
+}
+
 static int begin(struct transaction *t)
 {
 	int rc, err = transaction_begin(t, false, "begin");
@@ -151,6 +167,10 @@ static int begin(struct transaction *t)
 
 	if (err)
 		return transaction_end(t, err, "failed", CLI_FAILED);
+	if (!path_is_right(&t->mounts, t->id)) {
+		transaction_ask(t, "abort");
+		return transaction_end(t, 0, "failed", CLI_FAILED);
+	}
 	path = mount_table_view_path(&t->mounts, t->mounts.used, t->id);
 	if (t->json)
 		json_print(view_json(t, t->id), JSON_COMPACT);
@@ -294,7 +314,7 @@ static int dispatch(struct transaction *t, const struct txn_args *a)
 	case BEGIN:
 		return begin(t);
 	case LS:
-		return list(t);
+		return t->json && !path_is_right(&t->mounts, NULL) ? CLI_FAILED : list(t);
 	default:
 		return on_kept_view(t, a->verb);
 	}

@@ -91,7 +91,7 @@ static void back_off(unsigned conflicts, uint64_t took_ns)
 int attempts_run(struct transaction *t, char *const *argv, unsigned retries, bool dry_run)
 {
 	struct replay input;
-	struct supervised s = {.argv = argv, .mounts = &t->mounts, .input = &input};
+	struct supervised s = {.argv = argv, .mounts = &t->mounts, .input = &input, .quiet = t->quiet};
 	const char *no_retry = NULL;
 	int err, status;
 
@@ -174,7 +174,8 @@ int attempts_shell(struct transaction *t, bool dry_run)
 	static char fallback[] = "/bin/sh";
 	char *shell = getenv("SHELL"), *argv[] = {shell && *shell ? shell : fallback, NULL};
 	struct replay input;
-	struct supervised s = {.argv = argv, .mounts = &t->mounts, .input = &input, .shell = true};
+	struct supervised s = {
+		.argv = argv, .mounts = &t->mounts, .input = &input, .quiet = t->quiet, .shell = true};
 	const char *outcome = NULL;
 	int status = 0, err = transaction_begin(t, true, argv[0]);
 

@@ -21,7 +21,8 @@
 /* A mount point that gets something on top: the view, or again the mount that the view hides. */
 struct cover {
 	const struct mount_row *row;
-	bool view;
+	bool live; /* the row shows the live tree, or a part of it */
+	bool view; /* and the view has that part */
 	int source;
 };
 
@@ -71,6 +72,32 @@ static int make_namespace(bool *as_user)
 	return CLI_OK;
 }
 
+static bool holds_autofs(const struct mount_table *t, const char *dir)
+{
+	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
+		if (r->autofs && path_below(r->place, dir))
+			return true;
+	return false;
+}
+
+/* A bind of the live tree that came in later would have no cover. Only autofs goes on receiving
+ * mounts: its daemon makes them outside. A place that we cannot reach, the command cannot either. */
+static int stop_propagation(void)
+{
+	struct mount_table t = {0};
+	int rc = mount_table_read(&t);
+
+	for (const struct mount_row *r = t.rows; r < t.rows + t.count; r++) {
+		const struct mount_row *parent = mount_table_parent(&t, r);
+
+		if (!r->autofs && (!parent || holds_autofs(&t, parent->place)))
+			(void)mount(NULL, r->place, NULL,
+				    MS_PRIVATE | (holds_autofs(&t, r->place) ? 0 : MS_REC), NULL);
+	}
+	mount_table_release(&t);
+	return rc;
+}
+
 static int drop_capabilities(void)
 {
 	struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
@@ -86,10 +113,9 @@ static bool shows_live_tree(const struct mount_table *t, const struct mount_row 
 
 static bool lies_on_live_tree(const struct mount_table *t, const struct mount_row *r)
 {
-	for (const struct mount_row *p = t->rows; p < t->rows + t->count; p++)
-		if (p->id == r->parent)
-			return shows_live_tree(t, p) && strcmp(p->place, r->place) != 0;
-	return false;
+	const struct mount_row *p = mount_table_parent(t, r);
+
+	return p && shows_live_tree(t, p) && strcmp(p->place, r->place) != 0;
 }
 
 static int outer_first(const void *a, const void *b)
@@ -103,51 +129,77 @@ static size_t plan(const struct mount_table *t, struct cover *covers)
 	size_t n = 0;
 
 	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++) {
-		bool view = shows_live_tree(t, r);
+		bool live = shows_live_tree(t, r);
 
-		if ((view || lies_on_live_tree(t, r)) && mount_row_is_visible(r))
-			covers[n++] = (struct cover){.row = r, .view = view};
+		if ((live || lies_on_live_tree(t, r)) && mount_row_is_visible(r))
+			covers[n++] = (struct cover){.row = r, .live = live};
 	}
 	qsort(covers, n, sizeof(*covers), outer_first);
 	return n;
 }
 
-/* The kernel unmounts a cover whose directory loses its name in the live tree. Writes must then fail,
- * not escape. EINVAL: an outer cover hides this bind already. */
-static bool seal(const struct mount_row *r)
+static bool set_flags(const char *place, unsigned long flags)
 {
-	return strcmp(r->root, "/") == 0 ||
-	       mount(NULL, r->place, NULL, MS_REMOUNT | MS_BIND | MS_RDONLY | r->flags, NULL) == 0 ||
-	       errno == EINVAL;
+	return mount(NULL, place, NULL, MS_REMOUNT | MS_BIND | flags, NULL) == 0;
+}
+
+static bool bind_from(int fd, const char *place, unsigned long flags)
+{
+	char source[32];
+
+	snprintf(source, sizeof(source), "/proc/self/fd/%d", fd);
+	return mount(source, place, NULL, MS_BIND | flags, NULL) == 0;
+}
+
+/* A bind of a part becomes read-only: the view may lack that part, and the kernel unmounts a cover
+ * whose directory loses its name in the live tree. Writes must then fail, not escape. */
+static int prepare(const struct mount_table *t, const char *id, struct cover *c, bool quiet)
+{
+	const struct mount_row *r = c->row;
+	bool part = c->live && strcmp(r->root, "/") != 0;
+
+	c->source = c->live ? mount_table_open_source(t, r, id) : -1;
+	c->view = c->source >= 0;
+	if (c->live && !c->view && (!part || r == t->used))
+		return mount_table_tell_source(r, "the command did not run");
+	if (c->live && !c->view && !quiet)
+		(void)mount_table_tell_source(r, "the transaction cannot write there");
+	if (!c->view)
+		c->source = open(r->place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	if (c->source < 0 || (part && !set_flags(r->place, MS_RDONLY | r->flags)))
+		return cannot("prepare the mount on ", r->place);
+	return CLI_OK;
+}
+
+/* The kernel binds nothing that has lost its name. The command must not take the file below the
+ * mount point for the one that was bound there. */
+static bool block(const char *place)
+{
+	return (mount("/dev/null", place, NULL, MS_BIND, NULL) == 0 ||
+		mount(place, place, NULL, MS_BIND, NULL) == 0) &&
+	       set_flags(place, MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC);
 }
 
 /* A bind has the flags of its source, and gets those of the mount that it covers as well. */
 static bool attach(const struct mount_table *t, const struct cover *c)
 {
 	unsigned long flags = c->row->flags | t->whole->flags;
-	char source[32];
+	const char *place = c->row->place;
 
-	if (c->view && !seal(c->row))
-		return false;
-	snprintf(source, sizeof(source), "/proc/self/fd/%d", c->source);
-	if (mount(source, c->row->place, NULL, MS_BIND | (c->view ? 0 : MS_REC), NULL) != 0)
-		return false;
-	return !c->view || flags == t->whole->flags ||
-	       mount(NULL, c->row->place, NULL, MS_REMOUNT | MS_BIND | flags, NULL) == 0;
+	if (c->view)
+		return bind_from(c->source, place, 0) &&
+		       (flags == t->whole->flags || set_flags(place, flags));
+	return mount_row_is_visible(c->row) || bind_from(c->source, place, MS_REC) ||
+	       (errno == ENOENT && block(place));
 }
 
 /* All sources are opened first: the first cover hides them. */
-static int cover_all(const struct mount_table *t, const char *id, struct cover *covers, size_t n)
+static int cover_all(const struct mount_table *t, const char *id, struct cover *covers, size_t n,
+		     bool quiet)
 {
-	for (struct cover *c = covers; c < covers + n; c++) {
-		char *path = c->view ? mount_table_view_path(t, c->row, id)
-				     : mem_must_strdup(c->row->place);
-
-		c->source = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-		mem_free(path);
-		if (c->source < 0)
-			return cannot("open the transaction's view of ", c->row->place);
-	}
+	for (struct cover *c = covers; c < covers + n; c++)
+		if (prepare(t, id, c, quiet) != CLI_OK)
+			return CLI_FAILED;
 	for (const struct cover *c = covers; c < covers + n; c++) {
 		errno = EINVAL; /* a process does not see what is mounted over its root */
 		if (strcmp(c->row->place, "/") == 0 || !attach(t, c))
@@ -179,24 +231,36 @@ static int enter_directory(const struct mount_table *t, const struct cover *cove
 			 strerror(why));
 }
 
-int enter_view(const struct mount_table *t, const char *id)
+static int enter_covers(const struct mount_table *t, const char *id, bool as_user, bool quiet)
 {
 	struct cover *covers = mem_must_alloc(t->count * sizeof(*covers));
-	size_t n = plan(t, covers); /* before mounts get other ids */
-	bool as_user = false, covered = false;
-	int rc;
+	size_t n = plan(t, covers);
+	int rc = cover_all(t, id, covers, n, quiet);
 
-	for (size_t i = 0; i < n; i++)
-		covered |= covers[i].row == t->used;
-	rc = covered ? make_namespace(&as_user)
-		     : cli_error(CLI_FAILED, "cannot reach the mount by its path %s",
-				 t->used->place);
-	if (!rc)
-		rc = cover_all(t, id, covers, n);
 	if (!rc && as_user)
 		rc = drop_capabilities();
 	if (!rc)
 		rc = enter_directory(t, covers, n);
 	mem_free(covers);
+	return rc;
+}
+
+/* Binds may have come since @outside was read, so the plan follows the namespace's own table. */
+int enter_view(const struct mount_table *outside, const char *id, bool quiet)
+{
+	const struct mount_row *used = outside->used;
+	struct mount_table t = {0};
+	bool as_user = false;
+	int rc = shows_live_tree(outside, used) && mount_row_is_visible(used)
+			 ? make_namespace(&as_user)
+			 : cli_error(CLI_FAILED, "cannot reach the mount by its path %s", used->place);
+
+	if (!rc)
+		rc = stop_propagation();
+	if (!rc)
+		rc = mount_table_find(&t, used->place);
+	if (!rc)
+		rc = enter_covers(&t, id, as_user, quiet);
+	mount_table_release(&t);
 	return rc;
 }

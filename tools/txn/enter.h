@@ -6,6 +6,6 @@
 
 /* For a child that will exec or exit: it leaves descriptors open.
  * Returns an exit code, and tells why not. */
-int enter_view(const struct mount_table *t, const char *id);
+int enter_view(const struct mount_table *t, const char *id, bool quiet);
 
 #endif

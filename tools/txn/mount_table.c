@@ -20,7 +20,7 @@
 
 #define VIEWS_PART "/" CONTROL_VIEWS "/"
 
-static int read_table(struct mount_table *t)
+int mount_table_read(struct mount_table *t)
 {
 	FILE *f = fopen("/proc/self/mountinfo", "re");
 	char *line = NULL;
@@ -69,6 +69,14 @@ bool mount_row_is_visible(const struct mount_row *r)
 	unsigned id;
 
 	return mount_id(r->place, &id) && id == r->id;
+}
+
+const struct mount_row *mount_table_parent(const struct mount_table *t, const struct mount_row *r)
+{
+	for (const struct mount_row *p = t->rows; p < t->rows + t->count; p++)
+		if (p->id == r->parent && p != r)
+			return p;
+	return NULL;
 }
 
 const char *path_below(const char *path, const char *dir)
@@ -147,7 +155,7 @@ int mount_table_find(struct mount_table *t, const char *path)
 	const char *at = path ? path : ".";
 	char real[PATH_MAX];
 	unsigned id;
-	int rc = read_table(t);
+	int rc = mount_table_read(t);
 
 	if (rc || mounted_is_dead(at))
 		return CLI_FAILED;
@@ -191,7 +199,7 @@ int mount_table_find_view(struct mount_table *t, const char *path, char **id)
 		realpath(path, real) || (strcmp(path, ".") == 0 && getcwd(real, PATH_MAX)) ? real
 											   : path;
 	const char *views = text, *name;
-	int rc = read_table(t);
+	int rc = mount_table_read(t);
 
 	while (!rc && !mount && *views && (views = strstr(views + 1, VIEWS_PART)) != NULL)
 		mount = mount_before(t, text, views);
@@ -222,6 +230,49 @@ char *mount_table_view_path(const struct mount_table *t, const struct mount_row 
 {
 	return mem_must_printf("%s" VIEWS_PART "%s/" CONTROL_VIEW_ROOT "%s", t->control, id,
 			       strcmp(r->root, "/") == 0 ? "" : r->root);
+}
+
+static bool inode_number(int dir, const char *path, uint64_t *ino)
+{
+	struct statx sx;
+
+	if (statx(dir, path, AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_INO, &sx) != 0)
+		return false;
+	*ino = sx.stx_ino;
+	return true;
+}
+
+/* The kernel does not learn of renames by other mounts. A symlink could lead out of the view. */
+int mount_table_open_source(const struct mount_table *t, const struct mount_row *r, const char *id)
+{
+	char *path = id ? mount_table_view_path(t, r, id)
+			: mem_must_printf("%s%s", path_below(t->whole->place, "/"), r->root);
+	char *real = realpath(path, NULL);
+	int why = real || errno == ENOTDIR ? ENOENT : errno, fd = -1;
+	uint64_t shown, found;
+
+	if (real && path_below(path, real) && !*path_below(path, real))
+		fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	if (fd >= 0 && !(inode_number(AT_FDCWD, r->place, &shown) && inode_number(fd, "", &found) &&
+			 shown == found)) {
+		close(fd);
+		fd = -1;
+	}
+	free(real);
+	mem_free(path);
+	errno = why;
+	return fd;
+}
+
+int mount_table_tell_source(const struct mount_row *r, const char *consequence)
+{
+	if (errno == ENOENT)
+		return cli_error(CLI_FAILED,
+				 "the source of the bind mount on %s was moved, replaced or deleted, "
+				 "so %s; bind it again",
+				 r->place, consequence);
+	return cli_error(CLI_FAILED, "cannot reach the source of the mount on %s (%s), so %s",
+			 r->place, strerror(errno), consequence);
 }
 
 /* ---- what escapes ---- */

@@ -17,10 +17,14 @@ struct mount_table {
 };
 
 bool mount_row_is_visible(const struct mount_row *r); /* no other mount hides it */
+/* NULL: @t lacks it. */
+const struct mount_row *mount_table_parent(const struct mount_table *t, const struct mount_row *r);
 
 /* What follows the directory @dir in @path: "" or "/...". NULL: @path does not lie there. */
 const char *path_below(const char *path, const char *dir);
 
+/* Fills only `rows`. Returns an exit code, and tells why not. Release @t in either case. */
+int mount_table_read(struct mount_table *t);
 /* Finds the mount that holds @path (NULL: the working directory). Returns an exit code, and tells
  * why not. Release @t in either case. */
 int mount_table_find(struct mount_table *t, const char *path);
@@ -30,6 +34,11 @@ void mount_table_release(struct mount_table *t);
 
 /* The directory of the view @id that stands for the mount point of @r. Owned. */
 char *mount_table_view_path(const struct mount_table *t, const struct mount_row *r, const char *id);
+/* Opens that with O_PATH, or its counterpart in the live tree if @id is NULL. -1 with errno; ENOENT
+ * also if the path that the kernel remembers for @r leads to another file now. */
+int mount_table_open_source(const struct mount_table *t, const struct mount_row *r, const char *id);
+/* Tells why that has failed, by errno, and then @consequence. Returns CLI_FAILED. */
+int mount_table_tell_source(const struct mount_row *r, const char *consequence);
 
 /* One line about inherited descriptors and other mounts through which writes escape, if any. */
 void mount_table_warn(const struct mount_table *t);

@@ -19,7 +19,7 @@ static _Noreturn void become_command(const struct supervised *s, pid_t parent, i
 {
 	int why;
 
-	if (enter_view(s->mounts, s->view) != CLI_OK)
+	if (enter_view(s->mounts, s->view, s->quiet) != CLI_OK)
 		_exit(write(refusal, "", 1) == 1 ? CLI_FAILED : 126);
 	/* SIGKILL cannot be passed on. After the change of credentials, which clears this. */
 	if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)

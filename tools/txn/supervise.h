@@ -10,6 +10,7 @@ struct supervised { /* all borrowed */
 	const struct mount_table *mounts;
 	const char *view; /* its id */
 	struct replay *input;
+	bool quiet;
 	bool shell; /* the keys of the terminal are the shell's, and do not interrupt us */
 };
 

@@ -30,7 +30,8 @@
  *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT: one
  *                                 sentence for the user that says what to do, or empty
  *
- * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. On a read-only mount,
+ * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. A held view has an
+ * empty directory of that name, as a mount point; with older mounts it has none. On a read-only mount,
  * opening the file gives EROFS. EMFILE: the user has too many channels. A write gives EINVAL unless it
  * is one request, and EBUSY before the last "end" was read. A read gives EINTR for any signal, and may
  * be repeated; it returns 0 when no request runs. Numbers are decimal, and ERROR has no sign.

@@ -53,7 +53,7 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 				.gid = v ? v->gid : getegid(),
 				.blksize = CONTROL_READ_MIN};
 	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
-	return v || node <= NODE_SNAPSHOTS;
+	return v || node <= NODE_SNAPSHOTS || node >= NODE_STUBS;
 }
 
 /* 0: there is none. */
@@ -74,10 +74,10 @@ static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
 
 static void lookup(const struct mount_request *r)
 {
-	struct fuse_entry_out e = {.nodeid = child_of(r->mount, head_of(r)->nodeid, body_of(r)),
-				   .entry_valid = VIEW_CACHE_S,
-				   .attr_valid = VIEW_CACHE_S};
+	struct fuse_entry_out e = {.entry_valid = VIEW_CACHE_S, .attr_valid = VIEW_CACHE_S};
 
+	e.nodeid = r->view ? NODE_STUBS + r->view->id
+			   : child_of(r->mount, head_of(r)->nodeid, body_of(r));
 	(void)send_reply(r, e.nodeid && attr_of(r->mount, e.nodeid, &e.attr) ? 0 : ENOENT, &e,
 			 sizeof(e));
 }
@@ -138,6 +138,8 @@ static void list(const struct mount_request *r)
 			if (v->state != VIEW_ENDED)
 				add_entry(&l, v->id, name, NODE_OF_VIEW(v->id));
 		}
+	} else if (node >= NODE_STUBS) {
+		add_entry(&l, 2, "..", FS_ROOT_INO);
 	} else {
 		add_entry(&l, 2, "..", NODE_VIEWS);
 		add_entry(&l, 3, CONTROL_VIEW_ROOT, FS_ROOT_INO);

@@ -18,6 +18,8 @@
 #define NODE_VIEWS	 (NODE_CONTROL + 2) /* its directory of views */
 #define NODE_SNAPSHOTS	 (NODE_CONTROL + 3) /* and of snapshots */
 #define NODE_OF_VIEW(id) (NODE_CONTROL + (id))
+/* Plus a view's id: the empty directory that has the control directory's name in the view's root. */
+#define NODE_STUBS	 (NODE_CONTROL + (1ull << 40))
 #define NODE_ABOVE_ROOT	 0u /* what LOOKUP gets as the parent of a view's root */
 
 #define VIEW_ID_MIN	   100000u

@@ -391,6 +391,20 @@ late_binds() { # one comes during the first run, and so before the second
 }
 test_late_binds_do_not_escape() { in_namespace both late_binds; }
 
+from_a_snapshot() {
+	"$PAXFS" snapshot create "$NAME" -e "$(store_endpoints)"
+	"$PAXFS" snapshot publish "$NAME" -e "$(store_endpoints)"
+	export OLD=$MNT/.paxfs/snapshots/$NAME/$NAME
+	echo damaged >n
+	sh_txn 'cp -a "$OLD/n" n; [ "$(cat "$THERE/n")" = damaged ]; [ -z "$(ls -A .. | grep paxfs)" ]
+		[ ! -w "$MNT/.paxfs/control" ]'
+	is "$(cat "$THERE/n")" 0
+	(cd "$OLD" && sh_txn 'cp n "$HERE/copy"')
+	is "$(cat "$THERE/copy")" 0
+	"$PAXFS" snapshot rm "$NAME" -e "$(store_endpoints)"
+}
+test_snapshots_can_be_read() { both from_a_snapshot; }
+
 test_what_escapes_is_named() {
 	fresh
 	ends 0 "^paxfs: the transaction does not cover writes through the mount on $MNT2 \$" txn -- true 4<n

@@ -108,6 +108,11 @@ test_nothing_crosses_between_trees() {
 test_the_control_directory_is_no_file() {
 	channel "$MNT"
 	view_begin
+	is "$(find "$V" -maxdepth 1 -name .paxfs)/$(ls -A "$V/.paxfs")" /
+	fails_with 'not permitted' touch "$V/.paxfs/f"
+	fails_with 'not permitted' rmdir "$V/.paxfs"
+	must abort "$ID"
+	view_begin kept
 	is "$(find "$MNT" "$V" -maxdepth 1 -name .paxfs)" ""
 	is "$(cd "$CONTROL" && echo * "txn/$ID"/*)" "control snapshots txn txn/$ID/root"
 	absent "$V/.paxfs"

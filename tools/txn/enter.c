@@ -193,10 +193,26 @@ static bool attach(const struct mount_table *t, const struct cover *c)
 	       (errno == ENOENT && block(place));
 }
 
+/* For the snapshots. An older mount has no place for it. */
+static bool attach_control(const struct mount_table *t, const struct cover *c, int control)
+{
+	char *place = mem_must_printf("%s%s", c->row->place, strrchr(t->control, '/'));
+	bool ok = bind_from(control, place, 0)
+			  ? set_flags(place, MS_RDONLY | c->row->flags | t->whole->flags)
+			  : errno == ENOENT;
+
+	mem_free(place);
+	return ok;
+}
+
 /* All sources are opened first: the first cover hides them. */
 static int cover_all(const struct mount_table *t, const char *id, struct cover *covers, size_t n,
 		     bool quiet)
 {
+	int control = open(t->control, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+
+	if (control < 0)
+		return cannot("open ", t->control);
 	for (struct cover *c = covers; c < covers + n; c++)
 		if (prepare(t, id, c, quiet) != CLI_OK)
 			return CLI_FAILED;
@@ -204,6 +220,8 @@ static int cover_all(const struct mount_table *t, const char *id, struct cover *
 		errno = EINVAL; /* a process does not see what is mounted over its root */
 		if (strcmp(c->row->place, "/") == 0 || !attach(t, c))
 			return cannot("mount the transaction on ", c->row->place);
+		if (c->view && strcmp(c->row->root, "/") == 0 && !attach_control(t, c, control))
+			return cannot("mount the snapshots below ", c->row->place);
 	}
 	return CLI_OK;
 }

@@ -153,6 +153,7 @@ static const struct mount_row *paxfs_row(const struct mount_table *t, unsigned i
 int mount_table_find(struct mount_table *t, const char *path)
 {
 	const char *at = path ? path : ".";
+	const char *rest = NULL;
 	char real[PATH_MAX];
 	unsigned id;
 	int rc = mount_table_read(t);
@@ -172,7 +173,8 @@ int mount_table_find(struct mount_table *t, const char *path)
 	if (rc)
 		return rc;
 	if (path ? realpath(path, real) : getcwd(real, sizeof(real)))
-		t->in_view = path_below(real, t->control) != NULL;
+		rest = path_below(real, t->control);
+	t->in_view = rest && !path_below(rest, "/" CONTROL_SNAPSHOTS);
 	return CLI_OK;
 }
 

@@ -13,7 +13,7 @@ struct mount_table {
 	const struct mount_row *used;  /* holds the path that was asked for */
 	const struct mount_row *whole; /* the same, or for a bind of a part: a mount of the root */
 	char *control;		       /* absolute path of the control directory */
-	bool in_view;		       /* the path lies below it */
+	bool in_view;		       /* the path lies below it, and in no snapshot */
 };
 
 bool mount_row_is_visible(const struct mount_row *r); /* no other mount hides it */

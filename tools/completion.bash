@@ -79,7 +79,7 @@ _paxfs_value() {
 	snapshot:--path | snapshot:--to) _paxfs_files ;;
 	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
-	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | node:--slow) COMPREPLY=() ;;
+	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | txn:--wait | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
 	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \

@@ -405,6 +405,34 @@ from_a_snapshot() {
 }
 test_snapshots_can_be_read() { both from_a_snapshot; }
 
+left_behind() { # as by `git commit`: a detached child holds a lock file
+	local how
+	mkfifo -m 666 "$OUT/go"
+	for how in ':' 'exec 4<n; cd /'; do
+		start "$PAXFS" txn --wait 2m -- sh -ec "touch lock; $how
+			setsid -f sh -c 'cat \"\$OUT/go\"; rm \"\$HERE/lock\"; echo 1 >>\"\$HERE/done\"'"
+		until_true 60 grep -q 'waiting for background .*: sh ([0-9]*), cat' "$T/stderr"
+		: >"$OUT/go"
+		job_ends 0
+	done
+	is "$(cd "$THERE" && echo * && xargs <'done')" $'done n\n1 1'
+
+	ends 0 'no longer waiting for cat' sh_txn 'echo 1 >n; cat "$OUT/go" &
+		until [ "$(cat /proc/$!/comm)" = cat ]; do :; done' --wait 50ms
+	: >"$OUT/go"
+	is "$(cat "$THERE/n")" 1
+	# This one has only an inherited descriptor of the mount.
+	run timeout 60 "$PAXFS" txn --wait 2m -- sh -c 'cd /; cat "$OUT/go" &' 4<n
+	: >"$OUT/go"
+	start "$PAXFS" txn --wait 2m -- sh -c 'echo 2 >n; cat "$OUT/go" &'
+	until_true 60 grep -q 'waiting for background' "$T/stderr"
+	kill -TERM $job
+	job_ends 143
+	: >"$OUT/go"
+	is "$(cat "$THERE/n")" 1
+}
+test_descendants_are_awaited() { both left_behind; }
+
 test_what_escapes_is_named() {
 	fresh
 	ends 0 "^paxfs: the transaction does not cover writes through the mount on $MNT2 \$" txn -- true 4<n
@@ -418,7 +446,8 @@ test_refusals() {
 	local words
 
 	fresh
-	for words in '--' 'make' '--retry x -- true' '--retry 1 begin' '-n ls' 'commit' 'ls x' '-o xml ls' '--nope'; do
+	for words in '--' 'make' '--retry x -- true' '--retry 1 begin' '-n ls' 'commit' 'ls x' '-o xml ls' '--nope' \
+		'--wait x -- true' '--wait 1 begin'; do
 		# shellcheck disable=SC2086 # words
 		ends 2 'see paxfs txn --help' txn $words
 	done
@@ -428,7 +457,7 @@ test_refusals() {
 	ends 1 'No such file' txn -m "$T/none" -- true
 	ends 1 'older paxfs' strace -o /dev/null -e inject=getxattr:error=ENODATA "$PAXFS" txn -- true
 	mkfifo "$OUT/hold"
-	ends 1 'background processes.*nothing was changed' sh_txn 'exec 4>log; cat "$OUT/hold" >/dev/null 2>&1 &'
+	ends 1 'background processes.*nothing was changed' sh_txn 'exec 4>log; cat "$OUT/hold" >/dev/null 2>&1 &' --wait 0
 	: >"$OUT/hold"
 	unchanged
 	cd "$T"

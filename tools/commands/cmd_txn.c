@@ -18,6 +18,7 @@
 #include "tools/txn/signals.h"
 
 #define RETRIES_MAX 1000000u
+#define WAIT_NS	    (10 * NS_PER_S)
 
 static const char help[] =
 	"usage: paxfs txn [--retry N] [--dry-run] -- COMMAND [ARGUMENT...]\n"
@@ -34,6 +35,8 @@ static const char help[] =
 	"  ls          list the views of the mount; their ids can stand for DIR\n\n"
 	"  -m, --mount MNT      the mount (default: that of the working directory)\n"
 	"  -r, --retry N        after a conflict, run COMMAND again, up to N times\n"
+	"      --wait TIME      wait so long for processes that COMMAND leaves in the\n"
+	"                       view (default 10s; 0: not at all)\n"
 	"  -n, --dry-run        list what would change, and change nothing\n"
 	"  -q, --quiet          no warnings, progress or lines about retries\n"
 	"  -o, --output FORMAT  text (default) or json\n"
@@ -43,12 +46,14 @@ static const char help[] =
 enum verb { BEGIN, LS, DIFF, COMMIT, ABORT, SHELL, RUN };
 static const char *const verbs[] = {"begin", "ls", "diff", "commit", "abort", NULL};
 
+enum { OPTION_WAIT = 256 };
+
 struct txn_args {
 	enum verb verb;
 	const char *mount, *view;
 	char **command;
 	uint64_t retries;
-	bool dry_run, help;
+	bool dry_run, waits, help;
 };
 
 static bool takes_view(enum verb v)
@@ -84,6 +89,8 @@ static int check_args(const struct txn_args *a)
 		return cli_usage("txn", "--retry needs a command: paxfs txn --retry N -- COMMAND");
 	if (a->dry_run && a->verb < SHELL)
 		return cli_usage("txn", "--dry-run does not go with %s", verbs[a->verb]);
+	if (a->waits && a->verb < SHELL)
+		return cli_usage("txn", "--wait does not go with %s", verbs[a->verb]);
 	if (takes_view(a->verb) && (!a->view || !*a->view))
 		return cli_usage("txn", "%s needs the directory that `paxfs txn begin` printed",
 				 verbs[a->verb]);
@@ -97,11 +104,13 @@ static int parse_args(int argc, char **argv, struct txn_args *a, struct transact
 {
 	static const struct option longs[] = {{"mount", required_argument, NULL, 'm'},
 					      {"retry", required_argument, NULL, 'r'},
+					      {"wait", required_argument, NULL, OPTION_WAIT},
 					      {"dry-run", no_argument, NULL, 'n'},
 					      {"quiet", no_argument, NULL, 'q'},
 					      {"output", required_argument, NULL, 'o'},
 					      {"help", no_argument, NULL, 'h'},
 					      {NULL, 0, NULL, 0}};
+	static const struct parse_rule wait = {PARSE_DURATION, .example = "30s"};
 	int c, rc = CLI_OK, seen = 1;
 
 	while (!rc && !a->help && (c = getopt_long(argc, argv, "-m:r:nqo:h", longs, NULL)) != -1) {
@@ -112,11 +121,14 @@ static int parse_args(int argc, char **argv, struct txn_args *a, struct transact
 			a->mount = optarg;
 		else if (c == 'r')
 			rc = cli_number("txn", "--retry", optarg, 0, RETRIES_MAX, &a->retries);
+		else if (c == OPTION_WAIT)
+			rc = cli_value("txn", "--wait", optarg, &wait, &t->wait_ns);
 		else if (c == 'o')
 			rc = cli_output("txn", optarg, &t->json);
 		else if (c == '?')
 			rc = cli_bad_option("txn", argv, longs, c);
 		a->dry_run |= c == 'n';
+		a->waits |= c == OPTION_WAIT;
 		a->help |= c == 'h';
 		t->quiet |= c == 'q';
 	}
@@ -323,7 +335,7 @@ static int dispatch(struct transaction *t, const struct txn_args *a)
 int cmd_txn(int argc, char **argv)
 {
 	struct txn_args a = {.verb = SHELL};
-	struct transaction t = {.channel.fd = -1};
+	struct transaction t = {.channel.fd = -1, .wait_ns = WAIT_NS};
 	int flushed, rc = parse_args(argc, argv, &a, &t);
 
 	if (!rc && a.help)

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/random.h"
 #include "tools/cli/cli.h"
+#include "tools/txn/descendants.h"
 #include "tools/txn/signals.h"
 #include "tools/txn/supervise.h"
 
@@ -41,7 +42,7 @@ static int conclude(struct transaction *t, int err, int status, const char *outc
 	if (err == ERR_BUSY && t->committing)
 		msg_set(&t->channel.why, err,
 			"background processes of the command still have files open for writing, so "
-			"nothing was changed; let the command wait for them");
+			"nothing was changed; let the command wait for them, or raise --wait");
 	if (!err && status > 0 && !t->quiet)
 		cli_error(0, "the command failed with status %d; nothing was changed", status);
 	if (status == SUPERVISE_NOT_RUN)
@@ -65,6 +66,8 @@ static int attempt(struct transaction *t, struct supervised *s, bool dry_run, in
 	s->view = t->id;
 	t->attempts++;
 	*status = supervise(s);
+	if (*status == 0)
+		descendants_await(t);
 	if (signals_interrupt())
 		return ERR_INTERRUPTED;
 	err = transaction_ask(t, *status == 0 && !dry_run ? "commit" : "validate");
@@ -146,9 +149,11 @@ static char ask(uint64_t changes)
 static int visit(struct transaction *t, bool dry_run, const char **outcome)
 {
 	uint64_t changes = 0;
-	int err = transaction_ask(t, "validate");
 	char answer;
+	int err;
 
+	descendants_await(t);
+	err = transaction_ask(t, "validate");
 	if (!err)
 		err = transaction_diff(t,
 				       dry_run && t->json ? NULL

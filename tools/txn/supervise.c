@@ -46,6 +46,17 @@ static void pass_on(const struct supervised *s, pid_t child, struct witness *w,
 		kill(child, info->si_signo);
 }
 
+/* The command's orphans are our children, too. */
+static bool reaped(pid_t child, struct witness *w, int *status)
+{
+	pid_t pid;
+
+	while ((pid = waitpid(-1, status, WNOHANG)) > 0 && pid != child)
+		if (pid == w->pid)
+			w->pid = -1;
+	return pid != 0;
+}
+
 static int await(const struct supervised *s, pid_t child, const sigset_t *blocked, int signals)
 {
 	struct witness w;
@@ -53,7 +64,7 @@ static int await(const struct supervised *s, pid_t child, const sigset_t *blocke
 	int status = 0;
 
 	witness_start(&w);
-	while (waitpid(child, &status, WNOHANG) == 0) {
+	while (!reaped(child, &w, &status)) {
 		struct pollfd fds[2] = {{.fd = signals, .events = POLLIN},
 					replay_waits_for(s->input)};
 
@@ -83,6 +94,7 @@ int supervise(const struct supervised *s)
 	sigset_t blocked;
 	char byte;
 
+	prctl(PR_SET_CHILD_SUBREAPER, 1); /* see descendants.h */
 	signals_block(&blocked);
 	signals = signalfd(-1, &blocked, SFD_CLOEXEC);
 	fflush(NULL);

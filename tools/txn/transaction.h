@@ -16,6 +16,7 @@ struct transaction {
 	struct channel channel;
 	char *id; /* of the view; owned */
 	bool json, quiet;
+	uint64_t wait_ns;  /* for the command's descendants */
 	unsigned attempts; /* runs of the command; 0: there is none */
 	json_t *conflicts; /* of the last validation or commit */
 	json_t *changes;   /* with `json`, after transaction_diff() */

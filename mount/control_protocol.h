@@ -18,6 +18,7 @@
  *     list               view...    those of the caller; root gets all
  *     diff ID            change...
  *     validate ID        conflict... progress...
+ *     touch ID                      its commit gives changed files its own time; older mounts: USAGE
  *     commit ID          conflict... progress...    ends the view, unless the error is BUSY
  *     abort ID
  *

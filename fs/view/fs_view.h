@@ -56,6 +56,10 @@ struct fs_view_report { /* neither function may block; both may be NULL */
  * with paths; why it is doomed; errors of the store. */
 int fs_view_validate(struct fs_view *v, const struct fs_view_report *r);
 
+/* The commit will give its own time to all that the view has changed: as ctime, and as mtime where
+ * the contents or the mtime are new. Otherwise files keep the times that the view showed. */
+void fs_view_touch(struct fs_view *v);
+
 /* Ends the view, whatever the result: calls that have not changed it yet fail with ERR_STALE.
  * 0: committed and carried out. The caller's own kernel may still have pages of changed files.
  * ERR_OUTCOME: unknown. Any other error: nothing has changed. ERR_CONFLICT comes with paths.

@@ -125,6 +125,25 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 	}
 }
 
+void fs_view_touch(struct fs_view *v)
+{
+	v->touch = true;
+}
+
+/* Follows add_change, because the mutations of a key apply in their order. */
+static void add_touch(struct fs_view *v, void *ctx, const struct txn_entry *e)
+{
+	struct fs_op *op = ctx;
+
+	(void)v;
+	if (!e->dirty || e->version == 0 || view__parts(e->key).kind != FS_KIND_INODE ||
+	    is_existing_dir(e))
+		return;
+	if (!e->base_version || differs(e, FS_F_DATA_VERSION) || differs(e, FS_F_MTIME))
+		txn_touch(&op->m, e->key, FS_F_MTIME);
+	txn_touch(&op->m, e->key, FS_F_CTIME);
+}
+
 /* Others may have changed its names meanwhile, so counts and automatic times are relative. */
 static void add_dir_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
@@ -151,9 +170,9 @@ static void add_dir_change(struct fs_view *v, void *ctx, const struct txn_entry 
 	if (now.data_version != base.data_version)
 		txn_add(&op->m, e->key, FS_F_DATA_VERSION, 1, false);
 	x = view__find(v, view__parts(e->key).number);
-	if (x && x->mtime_set)
+	if (x && x->mtime_set && !v->touch)
 		txn_set(&op->m, e->key, FS_F_MTIME, field_of(e->value, FS_F_MTIME));
-	else if (now.data_version != base.data_version)
+	else if (now.data_version != base.data_version || (x && x->mtime_set))
 		txn_touch(&op->m, e->key, FS_F_MTIME);
 	txn_touch(&op->m, e->key, FS_F_CTIME);
 }
@@ -363,6 +382,8 @@ static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 	fs__op_begin(&op, v->live);
 	add_conditions(v, &op);
 	view__for_entries(v, &op, add_change);
+	if (v->touch)
+		view__for_entries(v, &op, add_touch);
 	adopt_staged(v, &op);
 	hot = op.m.mut_count;
 	view__for_entries(v, &op, add_dir_change);

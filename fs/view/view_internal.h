@@ -36,6 +36,7 @@ struct fs_view {
 	struct txn_overlay *overlay;
 	struct view_object *objects;
 	int doomed;
+	bool touch;	/* fs_view_touch */
 	bool ended;	/* only the commit changes the overlay from then on */
 	uint32_t diffs; /* under way: calls wait for them */
 	struct fiber_cond diff_waiters;

@@ -163,11 +163,18 @@ static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 	return err ? msg_set(m, err, "cannot list the changes: %s", err_text(err)) : 0;
 }
 
+static int touch(struct mount_view *v, struct msg *m)
+{
+	if (v->state != VIEW_OPEN)
+		return mount__view_busy(v, m);
+	fs_view_touch(v->view);
+	return 0;
+}
+
 static int run_on_view(struct mount_channel *c, struct msg *m)
 {
-	enum { DIFF, VALIDATE, COMMIT, ABORT };
-	static const char *const verbs[] = {
-		[DIFF] = "diff", [VALIDATE] = "validate", [COMMIT] = "commit", [ABORT] = "abort"};
+	enum { DIFF, VALIDATE, TOUCH, COMMIT, ABORT };
+	static const char *const verbs[] = {"diff", "validate", "touch", "commit", "abort"};
 	const struct fs_view_report report = {put_conflict, put_progress, c};
 	const char *id = NULL;
 	struct mount_view *v;
@@ -184,7 +191,7 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 			       "you have no open transaction \"%.40s\" on this mount: "
 			       "see `paxfs txn ls`",
 			       id);
-	if (verb == COMMIT && v->holder && v->holder != c)
+	if ((verb == TOUCH || verb == COMMIT) && v->holder && v->holder != c)
 		return msg_set(m, ERR_PERM,
 			       "transaction %" PRIu64 " belongs to process %u, which commits it "
 			       "when its command has ended: wait for that, or abort it",
@@ -192,6 +199,7 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 	switch (verb) {
 	case DIFF: return diff(c, v, m);
 	case VALIDATE: return mount__view_validate(v, &report, m);
+	case TOUCH: return touch(v, m);
 	case COMMIT: return mount__view_commit(v, &report, m);
 	default: return mount__view_abort(v, m);
 	}

@@ -433,6 +433,19 @@ left_behind() { # as by `git commit`: a detached child holds a lock file
 }
 test_descendants_are_awaited() { both left_behind; }
 
+test_touch_gives_the_time_of_the_commit() {
+	local d
+
+	fresh
+	sh_txn 'echo 1 >n; seq 300 | xargs touch; touch "$THERE/stamp"' --touch # too large for one request
+	is "$(find "$THERE" -type f -newer stamp -cnewer stamp | wc -l)" 301
+	d=$(txn begin)
+	echo 2 >"$d/$NAME/n"
+	touch stamp
+	txn commit --touch "$d"
+	is "$(find . -type f -newer stamp)" ./n
+}
+
 test_what_escapes_is_named() {
 	fresh
 	ends 0 "^paxfs: the transaction does not cover writes through the mount on $MNT2 \$" txn -- true 4<n
@@ -447,7 +460,7 @@ test_refusals() {
 
 	fresh
 	for words in '--' 'make' '--retry x -- true' '--retry 1 begin' '-n ls' 'commit' 'ls x' '-o xml ls' '--nope' \
-		'--wait x -- true' '--wait 1 begin'; do
+		'--wait x -- true' '--wait 1 begin' '--touch begin'; do
 		# shellcheck disable=SC2086 # words
 		ends 2 'see paxfs txn --help' txn $words
 	done

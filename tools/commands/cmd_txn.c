@@ -37,6 +37,7 @@ static const char help[] =
 	"  -r, --retry N        after a conflict, run COMMAND again, up to N times\n"
 	"      --wait TIME      wait so long for processes that COMMAND leaves in the\n"
 	"                       view (default 10s; 0: not at all)\n"
+	"      --touch          give changed files the time of the commit\n"
 	"  -n, --dry-run        list what would change, and change nothing\n"
 	"  -q, --quiet          no warnings, progress or lines about retries\n"
 	"  -o, --output FORMAT  text (default) or json\n"
@@ -46,7 +47,7 @@ static const char help[] =
 enum verb { BEGIN, LS, DIFF, COMMIT, ABORT, SHELL, RUN };
 static const char *const verbs[] = {"begin", "ls", "diff", "commit", "abort", NULL};
 
-enum { OPTION_WAIT = 256 };
+enum { OPTION_WAIT = 256, OPTION_TOUCH };
 
 struct txn_args {
 	enum verb verb;
@@ -80,7 +81,7 @@ static int take_word(struct txn_args *a, const char *word)
 	return CLI_OK;
 }
 
-static int check_args(const struct txn_args *a)
+static int check_args(const struct txn_args *a, const struct transaction *t)
 {
 	/* NOLINTNEXTLINE(*NullDereference): no word stands for RUN */
 	if (a->verb == RUN && !a->command[0])
@@ -91,6 +92,8 @@ static int check_args(const struct txn_args *a)
 		return cli_usage("txn", "--dry-run does not go with %s", verbs[a->verb]);
 	if (a->waits && a->verb < SHELL)
 		return cli_usage("txn", "--wait does not go with %s", verbs[a->verb]);
+	if (t->touch && a->verb < SHELL && a->verb != COMMIT)
+		return cli_usage("txn", "--touch goes with commit, not with %s", verbs[a->verb]);
 	if (takes_view(a->verb) && (!a->view || !*a->view))
 		return cli_usage("txn", "%s needs the directory that `paxfs txn begin` printed",
 				 verbs[a->verb]);
@@ -105,6 +108,7 @@ static int parse_args(int argc, char **argv, struct txn_args *a, struct transact
 	static const struct option longs[] = {{"mount", required_argument, NULL, 'm'},
 					      {"retry", required_argument, NULL, 'r'},
 					      {"wait", required_argument, NULL, OPTION_WAIT},
+					      {"touch", no_argument, NULL, OPTION_TOUCH},
 					      {"dry-run", no_argument, NULL, 'n'},
 					      {"quiet", no_argument, NULL, 'q'},
 					      {"output", required_argument, NULL, 'o'},
@@ -130,6 +134,7 @@ static int parse_args(int argc, char **argv, struct txn_args *a, struct transact
 		a->dry_run |= c == 'n';
 		a->waits |= c == OPTION_WAIT;
 		a->help |= c == 'h';
+		t->touch |= c == OPTION_TOUCH;
 		t->quiet |= c == 'q';
 	}
 	if (rc || a->help)
@@ -140,7 +145,7 @@ static int parse_args(int argc, char **argv, struct txn_args *a, struct transact
 	}
 	for (int i = optind; !rc && a->verb != RUN && i < argc; i++)
 		rc = take_word(a, argv[i]);
-	return rc ? rc : check_args(a);
+	return rc ? rc : check_args(a, t);
 }
 
 /* ---- views that stay ---- */
@@ -274,9 +279,11 @@ static int list(struct transaction *t)
 static int on_kept_view(struct transaction *t, enum verb verb)
 {
 	uint64_t changes;
-	int err = verb == DIFF ? transaction_diff(t, t->json ? NULL : stdout, &changes)
-			       : transaction_ask(t, verbs[verb]);
+	int err = transaction_touch(t);
 
+	if (!err)
+		err = verb == DIFF ? transaction_diff(t, t->json ? NULL : stdout, &changes)
+				   : transaction_ask(t, verbs[verb]);
 	if (!err && verb == DIFF)
 		return t->json ? json_print(json_incref(t->changes), JSON_COMPACT) : CLI_OK;
 	if (err && err != ERR_OUTCOME && signals_interrupt())

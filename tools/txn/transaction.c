@@ -49,7 +49,21 @@ int transaction_begin(struct transaction *t, bool held, const char *label)
 	t->id = NULL;
 	err = channel_ask(&t->channel, "begin", argument, on_view, t);
 	mem_free(argument);
-	return err || t->id ? err : msg_set(&t->channel.why, ERR_PROTO, "the mount named no view");
+	if (!err && !t->id)
+		return msg_set(&t->channel.why, ERR_PROTO, "the mount named no view");
+	return err ? err : transaction_touch(t);
+}
+
+int transaction_touch(struct transaction *t)
+{
+	int err = t->touch ? channel_ask(&t->channel, "touch", t->id, NULL, NULL) : 0;
+
+	if (err != ERR_USAGE)
+		return err;
+	return msg_set(&t->channel.why, err,
+		       "the mount on %s has no --touch: an older paxfs serves it; unmount it, and "
+		       "mount again with this version",
+		       t->mounts.whole->place);
 }
 
 static void show_progress(struct transaction *t)

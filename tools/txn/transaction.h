@@ -15,7 +15,7 @@ struct transaction {
 	struct mount_table mounts;
 	struct channel channel;
 	char *id; /* of the view; owned */
-	bool json, quiet;
+	bool json, quiet, touch;
 	uint64_t wait_ns;  /* for the command's descendants */
 	unsigned attempts; /* runs of the command; 0: there is none */
 	json_t *conflicts; /* of the last validation or commit */
@@ -31,6 +31,7 @@ void transaction_release(struct transaction *t);
 
 /* These return 0, or an error with `channel.why`. */
 int transaction_begin(struct transaction *t, bool held, const char *label);
+int transaction_touch(struct transaction *t); /* if `touch`, tells the mount; begin does this */
 int transaction_ask(struct transaction *t, const char *verb); /* validate, commit or abort */
 /* Prints the changes to @to, or with NULL keeps them in `changes`. */
 int transaction_diff(struct transaction *t, FILE *to, uint64_t *count);

@@ -68,6 +68,38 @@ FSC_CASE(changes_appear_with_one_write)
 	fsc_contents(m, made, "3");
 }
 
+FSC_CASE(touch_gives_changes_the_time_of_the_commit)
+{
+	fs_ino dir = fsc_mkdir(m, ROOT, "d"), written = fsc_file(m, ROOT, "written", "1");
+	fs_ino mode = fsc_file(m, ROOT, "mode", "1"), read = fsc_file(m, ROOT, "read", "1");
+	struct fs_attr mode_before = fsc_attr(m, mode), read_before = fsc_attr(m, read);
+	const struct fs_attr long_ago = {.mtime_ns = 5};
+	fs_ino touched[4] = {dir, written};
+	struct view_case c;
+	int64_t meanwhile;
+
+	vc_begin(&c, m);
+	rewrite(&c.in, fsc_ino(&c.in, ROOT, "written"), "2");
+	set_mode(&c.in, fsc_ino(&c.in, ROOT, "mode"), 0600);
+	fsc_contents(&c.in, fsc_ino(&c.in, ROOT, "read"), "1");
+	touched[2] = fsc_file(&c.in, ROOT, "made", "3");
+	touched[3] = fsc_mkdir(&c.in, ROOT, "made.d");
+	CHECK_OK(fs_setattr(c.in.fs, touched[2], FS_SET_MTIME, &long_ago, NULL));
+	CHECK_OK(fs_setattr(c.in.fs, fsc_ino(&c.in, ROOT, "d"), FS_SET_MTIME, &long_ago, NULL));
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	meanwhile = fsc_attr(m, fsc_file(m, ROOT, "stamp", "")).mtime_ns;
+	CHECK_OK(fiber_sleep(NS_PER_MS));
+	fs_view_touch(c.view);
+	CHECK_OK(vc_commit(&c));
+	CHECK_TRUE(fsc_attr(m, mode).ctime_ns > meanwhile);
+	for (size_t i = 0; i < 4; i++) {
+		CHECK_INT_EQ(fsc_attr(m, touched[i]).mtime_ns, fsc_attr(m, mode).ctime_ns);
+		CHECK_INT_EQ(fsc_attr(m, touched[i]).ctime_ns, fsc_attr(m, mode).ctime_ns);
+	}
+	CHECK_INT_EQ(fsc_attr(m, mode).mtime_ns, mode_before.mtime_ns);
+	CHECK_INT_EQ(fsc_attr(m, read).ctime_ns, read_before.ctime_ns);
+}
+
 FSC_CASE(a_lost_update_is_a_conflict)
 {
 	fs_ino dir = fsc_mkdir(m, ROOT, "d"), n = fsc_file(m, dir, "n", "1");
@@ -532,6 +564,7 @@ FSC_CASE(a_diff_has_a_limit)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(changes_appear_with_one_write),
+	CHECK_TEST(touch_gives_changes_the_time_of_the_commit),
 	CHECK_TEST(a_lost_update_is_a_conflict),
 	CHECK_TEST(a_first_attribute_conflicts_without_a_new_ctime),
 	CHECK_TEST(phantoms_are_conflicts),

@@ -54,13 +54,17 @@ void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_f
 	mount__reply_err(req, fs_fsync(mount__file_of(fi)));
 }
 
+/* A lost lock on any file drops the changes of all files, and so does a rescue. */
 static void log_loss(struct mount *mt, fs_ino ino, int err)
 {
+	static const char fenced[] =
+		"the session ended while the mount held a lock on this or another file, or the "
+		"store was rescued";
 	char path[TRACE_PATH_SIZE];
 
 	busy_path(&mt->calls->busy, ino, NULL, path);
 	log_error("lost the pending changes of " LOG_NAME " (inode %llu): %s", path,
-		  (unsigned long long)fs_ino_shown(ino), err_text(err));
+		  (unsigned long long)fs_ino_shown(ino), err == ERR_LOCK_LOST ? fenced : err_text(err));
 }
 
 /* A flush counts as a write of this mount. If the file was opened after it began, the expected

@@ -315,6 +315,7 @@ test_nothing_lands_after_a_lost_lock() {
 	holds "$S/f" thief
 	holds "$H/f" thief
 	metric_is lost_files_total -eq 1
+	grep 'nothing_lands_after_a_lost_lock/f .*a lock on this or another file' "$LOG"
 }
 test_a_lost_session_is_never_silent() {
 	begin

@@ -114,6 +114,21 @@ conflicts() {
 }
 test_conflicts_and_retries() { both conflicts; }
 
+test_a_closed_session_is_retried() { # as after a suspend
+	local rest evict='[ -e "$OUT/ran" ] || { : >"$OUT/ran"; "$PAXFS" clients --evict "$SESSION"; }'
+
+	fresh
+	cd "$THERE"
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	export PAXFS_ENDPOINTS
+	for rest in 'true' 'cat n'; do # the commit learns of it; the command fails
+		rm -f "$OUT/ran"
+		SESSION=$("$PAXFS" clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1) \
+			ends 0 "session; retry 1 of 3" sh_txn "echo 1 >>new; $evict; $rest" --retry 3
+	done
+	is "$(xargs <"$HERE/new")" '1 1'
+}
+
 test_input_comes_again() {
 	local once='cat n >/dev/null; [ -e "$OUT/ran" ] || { : >"$OUT/ran"; echo 1 >"$THERE/n"; }'
 

@@ -99,11 +99,12 @@ int attempts_run(struct transaction *t, char *const *argv, unsigned retries, boo
 	int err, status;
 
 	replay_init(&input, retries > 0);
-	for (;;) {
+	for (unsigned tries = 1;; tries++) { /* a begin that fails is no attempt */
 		uint64_t begin = transaction_now_ns();
 
 		err = attempt(t, &s, dry_run, &status);
-		if (err != ERR_CONFLICT || t->attempts > retries || signals_interrupt())
+		if ((err != ERR_CONFLICT && err != ERR_SESSION) || tries > retries ||
+		    signals_interrupt())
 			break;
 		no_retry = replay_rewind(&input);
 		if (no_retry)
@@ -111,10 +112,13 @@ int attempts_run(struct transaction *t, char *const *argv, unsigned retries, boo
 		discard(t);
 		if (!t->quiet) {
 			fputs("paxfs: ", stderr);
-			transaction_put_conflict(t);
-			fprintf(stderr, "; retry %u of %u\n", t->attempts, retries);
+			if (err == ERR_CONFLICT)
+				transaction_put_conflict(t);
+			else
+				fputs("the store closed the mount's session", stderr);
+			fprintf(stderr, "; retry %u of %u\n", tries, retries);
 		}
-		back_off(t->attempts, transaction_now_ns() - begin);
+		back_off(tries, transaction_now_ns() - begin);
 	}
 	replay_release(&input);
 	if (no_retry)

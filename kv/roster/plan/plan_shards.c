@@ -365,7 +365,7 @@ static bool move_to_merge(const struct plan *p, const struct plan_shard *s,
 	return true;
 }
 
-static bool merge(const struct plan *p, struct kv_step *out)
+static bool merge(const struct plan *p, bool may_move, struct kv_step *out)
 {
 	for (const struct plan_shard *s = p->shards; s + 1 < p->shards_end; s++) {
 		if (!is_cold(p, s) || !is_cold(p, s + 1) ||
@@ -376,8 +376,8 @@ static bool merge(const struct plan *p, struct kv_step *out)
 					.from = s->from,
 					.to = s[1].to,
 					.place = s->to};
-		if (s[0].group == s[1].group || move_to_merge(p, s, s + 1, out) ||
-		    move_to_merge(p, s + 1, s, out))
+		if (s[0].group == s[1].group ||
+		    (may_move && (move_to_merge(p, s, s + 1, out) || move_to_merge(p, s + 1, s, out))))
 			return plan__because(out, "the shards %04x and %04x are cold and small", s->from,
 					     s->to);
 	}
@@ -390,6 +390,8 @@ bool plan__balance_shards(const struct plan *p, struct kv_step *out)
 	if (!p->roster->reshaped &&
 	    kv_survey_level(p->survey, p->roster, KV_LEVEL_ROSTER) < KV_LEVEL_SHARDS)
 		return false;
+	if (count_usable(p) == 1) /* a move would relieve no disk and no processor */
+		return fill(p, out) || (p->roster->reshaped && merge(p, false, out));
 	return add_for_nodes(p, out) || relieve(p, PLAN_BYTES, out) || relieve(p, PLAN_LOAD, out) ||
-	       fill(p, out) || add_for_relief(p, out) || (p->roster->reshaped && merge(p, out));
+	       fill(p, out) || add_for_relief(p, out) || (p->roster->reshaped && merge(p, true, out));
 }

@@ -173,6 +173,24 @@ static void a_large_group_fills_an_empty_one_before_another_is_made(void)
 	CHECK_TRUE(groups() <= 12);
 }
 
+static void one_node_only_fills_the_groups_that_an_operator_adds(void)
+{
+	sw_begin(1, 2);
+	heat_first_shard(96);
+	sw_spread(0, 100, 20, 0, 2 * PW_GIB);
+	CHECK_INT_EQ(sw_settle(), 0);
+	sw_add_group();
+	sw_settle();
+	check_even_spans(1.15);
+	CHECK_INT_EQ(groups(), 3);
+
+	sw_begin(1, 3);
+	kv_roster_split(&pw.roster, 100);
+	pw.roster.shards[0].group = 3;
+	sw.stable = true;
+	CHECK_INT_EQ(sw_settle(), 0);
+}
+
 /* ---- merging ---- */
 
 static void cold_neighbours_merge(void)
@@ -341,6 +359,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_hot_place_stays),
 	CHECK_TEST(a_hot_store_gets_a_group_for_each_node),
 	CHECK_TEST(a_large_group_fills_an_empty_one_before_another_is_made),
+	CHECK_TEST(one_node_only_fills_the_groups_that_an_operator_adds),
 	CHECK_TEST(cold_neighbours_merge),
 	CHECK_TEST(a_cold_sliver_goes_home_if_it_is_small),
 	CHECK_TEST(an_operators_change_is_not_undone_at_once),

@@ -53,10 +53,25 @@ int kv_layout_copy(struct kv_layout *to, const struct kv_layout *from)
 	return 0;
 }
 
+struct slice kv_machine_at(const char *address)
+{
+	const char *host = address, *end = strrchr(address, ':');
+
+	if (!end || strncmp(address, "unix:", 5) == 0)
+		return slice_str("127.0.0.1");
+	if (host[0] == '[' && end[-1] == ']') {
+		host += strncmp(host, "[::ffff:", 8) == 0 && strchr(host, '.') ? 8 : 1;
+		end--;
+	}
+	return slice_of(host, (size_t)(end - host));
+}
+
 /* ---- making one ---- */
 
 struct candidate { /* a node, while members are dealt out */
 	uint32_t id;
+	struct slice machine;
+	uint32_t neighbours;   /* members of the group at hand on its machine */
 	uint32_t load;	       /* groups it has so far */
 	uint32_t firsts;       /* successions in which it comes first */
 	uint64_t score;	       /* for the group at hand */
@@ -71,10 +86,12 @@ static uint64_t mix(uint64_t x)
 }
 
 /* Rendezvous hashing with a bound: among the least loaded, the highest score. Taking the least loaded
- * each time keeps all loads within one of each other. Meta is nearly idle, so its members take the
- * odd replicas. */
+ * each time keeps all loads within one of each other, unless machines have unequal numbers of nodes.
+ * Meta is nearly idle, so its members take the odd replicas. */
 static bool member_before(const struct candidate *a, const struct candidate *b)
 {
+	if (a->neighbours != b->neighbours)
+		return a->neighbours < b->neighbours;
 	if (a->load != b->load)
 		return a->load < b->load;
 	if (a->has_meta != b->has_meta)
@@ -97,6 +114,7 @@ static void deal_members(struct kv_layout_group *g, struct candidate *c, uint32_
 	for (uint32_t i = 0; i < n; i++) {
 		c[i].score = mix(mix(g->id) ^ c[i].id);
 		c[i].member = false;
+		c[i].neighbours = 0;
 	}
 	for (uint32_t k = 0; k < replicas; k++) {
 		struct candidate *best = NULL;
@@ -108,6 +126,8 @@ static void deal_members(struct kv_layout_group *g, struct candidate *c, uint32_
 		best->member = true;
 		best->has_meta |= g->id == 0;
 		best->load++;
+		for (uint32_t i = 0; i < n; i++)
+			c[i].neighbours += slice_eq(c[i].machine, best->machine);
 		g->members[k] = best->id;
 		if (!first || first_before(best, first))
 			first = best;
@@ -182,8 +202,10 @@ static void deal_groups(struct kv_layout *l, uint32_t replicas)
 {
 	struct candidate *c = mem_must_alloc(sizeof(*c) * l->node_count);
 
-	for (uint32_t i = 0; i < l->node_count; i++)
+	for (uint32_t i = 0; i < l->node_count; i++) {
 		c[i].id = l->nodes[i].id;
+		c[i].machine = kv_machine_at(l->nodes[i].address);
+	}
 	for (uint32_t g = 0; g < l->group_count; g++) {
 		l->groups[g].id = g;
 		deal_members(&l->groups[g], c, l->node_count, replicas);

@@ -47,8 +47,9 @@ struct kv_layout {
 
 /* @nodes in any order. Groups 1..@data_groups get the places 0..0x7fff in KV_SHARDS_PER_GROUP *
  * data_groups equal ranges, dealt round; group 0 gets 0x8000 and up. Members are chosen by rendezvous
- * hashing, balanced within one; successions are rotated so that first leaders spread. Deterministic
- * in its arguments. ERR_INVAL with a message (replicas not 1, 3 or 5; fewer nodes than replicas;
+ * hashing: on different machines, then balanced within one. Successions are rotated so that first
+ * leaders spread. Deterministic in its arguments.
+ * ERR_INVAL with a message (replicas not 1, 3 or 5; fewer nodes than replicas;
  * duplicate ids or addresses; too many groups). */
 int kv_layout_make(struct kv_layout *out, const uint8_t cluster[KV_CLUSTER_ID_SIZE],
 		   const struct kv_layout_node *nodes, uint32_t node_count, uint32_t data_groups,
@@ -57,6 +58,9 @@ void kv_layout_release(struct kv_layout *l);
 int kv_layout_copy(struct kv_layout *to, const struct kv_layout *from); /* ERR_NOMEM */
 void kv_layout_encode(struct buf *out, const struct kv_layout *l);
 int kv_layout_decode(struct slice in, struct kv_layout *out); /* validates everything; ERR_PROTO */
+
+/* The machine of a node without --machine: its IP address. It points into @address, or is static. */
+struct slice kv_machine_at(const char *address);
 
 uint32_t kv_layout_place(const struct kv_layout_shard *s); /* its first one */
 /* Index of the shard that holds @key (always exists). */

@@ -89,7 +89,7 @@ _paxfs_value() {
 		init:-t | status:-t | get:-t | put:-t | del:-t | ls:-t | mget:-t | mput:-t | cas:-t | \
 		swap:-t | where:-t | watch:-[tnk] | *:--count | *:--stored-key | locks:-t | clients:-t | fsck:-t | \
 		*:--label | *:--dead-after | *:--move-rate | *:--without | nodes:-t | groups:-t | \
-		*:--scrub-interval | *:--scrub-rate | scrub:-t | \
+		*:--machine | *:--scrub-interval | *:--scrub-rate | scrub:-t | \
 		*:--dead | *:--empty | rescue:-[dEt] | balance:-t | upgrade:-t | bench:-t) COMPREPLY=() ;;
 	*) return 1 ;;
 	esac

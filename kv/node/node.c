@@ -308,6 +308,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	n->cfg.dir = copy_string(cfg->dir);
 	n->cfg.join = copy_string(cfg->join);
 	n->cfg.label = copy_string(cfg->label);
+	n->cfg.machine = copy_string(cfg->machine);
 	n->cfg.log_bytes = FAILPOINT_TUNE("PAXFS_LOG_BYTES", n->cfg.log_bytes);
 	n->cfg.flush_bytes = FAILPOINT_TUNE("PAXFS_FLUSH_BYTES", n->cfg.flush_bytes);
 	n->cfg.retain_bytes = FAILPOINT_TUNE("PAXFS_RETAIN_BYTES", n->cfg.retain_bytes);

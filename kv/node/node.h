@@ -62,6 +62,7 @@ struct kv_node_config {
 	bool leases;		/* default true in kv_node_config_default */
 	uint64_t grants_max;	/* objects that clients may lease, of all groups; 0: none */
 	const char *label;	/* "rack=a", shorter than KV_LABEL_SIZE; NULL: as before */
+	const char *machine;	/* likewise short; NULL: the IP address names the machine */
 	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
 	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
 	uint64_t scrub_interval_ns; /* between scrubs of the groups that it leads; 0: only on request */

@@ -1,4 +1,6 @@
 /* What this node tells the steward and operators about its replicas. It answers from memory. */
+#include <stdio.h>
+
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 
@@ -138,6 +140,7 @@ void kv__report_encode(struct kv_node *n, bool with_account, struct buf *out)
 	r.disk_free = n->space.free;
 	if (with_account)
 		r.account = *account;
+	snprintf(r.machine, sizeof(r.machine), "%s", n->cfg.machine ? n->cfg.machine : "");
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++)
 		fill_group(n->list[i], now, &r.groups[i]);

@@ -17,12 +17,16 @@ static void deliver(struct kv_node *n, uint32_t to, uint8_t type, struct slice b
 
 static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 {
-	const struct node_peer *p = kv__peer(n, from);
+	struct node_peer *p = kv__peer(n, from);
 	struct buf b = BUF_INIT;
 
 	kv__roster_offer(n, roster);
 	n->hint[0] = from;
 	n->membership.polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
+	if (n->cfg.machine && p && !p->credit.account.known && !p->credit.untold) {
+		kv__probe_ask(p); /* a report without the machine's name would mislead the planner */
+		return;
+	}
 	kv__report_encode(n, !p || p->credit.account.known, &b); /* else it may be a released program */
 	deliver(n, from, KV_NODE_REPORT, buf_slice(&b));
 	buf_release(&b);

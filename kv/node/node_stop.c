@@ -151,5 +151,6 @@ void kv_node_free(struct kv_node *n)
 	mem_free((char *)n->cfg.dir);
 	mem_free((char *)n->cfg.join);
 	mem_free((char *)n->cfg.label);
+	mem_free((char *)n->cfg.machine);
 	mem_free(n);
 }

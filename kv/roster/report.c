@@ -108,6 +108,21 @@ static void decode_shards(struct dec *d, struct kv_report *r)
 	}
 }
 
+bool kv_is_plain_name(const char *text)
+{
+	for (const char *p = text; *p; p++)
+		if (*p <= ' ' || *p > '~')
+			return false;
+	return text[0] && strlen(text) < KV_LABEL_SIZE;
+}
+
+static void decode_machine(struct dec *d, struct kv_report *r)
+{
+	dec_text(d, r->machine, sizeof(r->machine));
+	if (!kv_is_plain_name(r->machine))
+		dec_fail(d);
+}
+
 void kv_report_encode(struct buf *out, const struct kv_report *r)
 {
 	enc_u64(out, r->level);
@@ -134,6 +149,8 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 	encode_shards(out, r);
 	if (r->account.known)
 		kv_account_encode(out, &r->account);
+	if (r->account.known && r->machine[0])
+		enc_str(out, r->machine);
 }
 
 int kv_report_decode(struct slice in, struct kv_report *out)
@@ -166,6 +183,8 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 		decode_shards(&d, &r);
 		if (!d.err && r.level <= KV_LEVEL && dec_rest(&d).len > 0)
 			kv_account_decode(&d, &r.account);
+		if (!d.err && r.level <= KV_LEVEL && dec_rest(&d).len > 0)
+			decode_machine(&d, &r);
 	}
 	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
 		kv_report_release(&r);
@@ -192,6 +211,13 @@ const struct kv_group_report *kv_report_group(const struct kv_report *r, uint32_
 	static const struct kv_group_report unknown;
 
 	return group < r->group_count ? &r->groups[group] : &unknown;
+}
+
+struct slice kv_survey_machine(const struct kv_survey *s, const struct kv_roster_node *n)
+{
+	const struct kv_report *r = s->of[n->id];
+
+	return r && r->machine[0] ? slice_str(r->machine) : kv_machine_at(n->address);
 }
 
 const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint32_t node,

@@ -73,7 +73,9 @@ struct kv_report {
 	struct kv_shard_report *shards; /* of the groups that it leads, ascending; owned */
 	uint32_t shard_count;
 	struct kv_account account; /* only for who asks with KV_REPORT_ACCOUNT */
+	char machine[KV_LABEL_SIZE]; /* of --machine, or ""; only with an account */
 };
+bool kv_is_plain_name(const char *text); /* fit for a machine or a label: visible ASCII, and short */
 void kv_report_encode(struct buf *out, const struct kv_report *r);
 int kv_report_decode(struct slice in, struct kv_report *out); /* ERR_PROTO */
 void kv_report_release(struct kv_report *r);		      /* takes a zeroed one */
@@ -88,6 +90,8 @@ struct kv_survey {
 	bool shunned[GROUPS_MAX]; /* a shard's move to this group has just failed: plan none */
 };
 
+/* The name of its machine; borrowed from @s or @n. Of a silent node, only the address is known. */
+struct slice kv_survey_machine(const struct kv_survey *s, const struct kv_roster_node *n);
 /* The report of @node about its whole and sound replica of @group; else NULL. */
 const struct kv_group_report *kv_survey_replica(const struct kv_survey *s, uint32_t node,
 						uint32_t group);

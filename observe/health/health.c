@@ -25,6 +25,7 @@ static const struct {
 	[HEALTH_FILES] = {"too-many-files", "docs/troubleshooting.md#too-many-files"},
 	[HEALTH_SLOW] = {"slow", "docs/troubleshooting.md#slow"},
 	[HEALTH_VERSIONS] = {"versions", "docs/upgrading.md#rolling-upgrade"},
+	[HEALTH_PLACEMENT] = {"placement", "docs/troubleshooting.md#placement"},
 	[HEALTH_SCRUB] = {"scrub", "docs/scrubbing.md#scrubbing"},
 };
 
@@ -88,6 +89,9 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	memset(out, 0, sizeof(*out));
 	health__judge_status(facts, out);
 	health__judge_vitals(facts, out);
+	if (facts->census)
+		health__judge_placement(facts->census, out);
+	make_plain(out->note.text);
 	if (out->count > 0)
 		tell_worst(out);
 	else
@@ -96,6 +100,8 @@ void health_judge(const struct health_facts *facts, struct health *out)
 			r->layout.group_count);
 	if (out->count == 0 && facts->census) /* no finding: the store works, and may want to go back */
 		census_tell_upgrade(facts->census, &out->sentence);
+	if (out->count == 0 && out->note.text[0])
+		msg_add(&out->sentence, "; note: %s", out->note.text);
 }
 
 void health_unknown(const char *why, struct health *out)
@@ -114,10 +120,13 @@ static json_t *finding_json(const struct health_finding *f)
 
 json_t *health_json(const struct health *h)
 {
-	json_t *findings = json_array();
+	json_t *findings = json_array(), *notes = json_array();
 
 	for (uint32_t i = 0; i < h->count; i++)
 		json_array_append_new(findings, finding_json(&h->findings[i]));
-	return json_pack("{s:s, s:s, s:o, s:i}", "status", health_level_name(h->level), "summary",
-			 h->sentence.text, "findings", findings, "left_out", (int)h->left_out);
+	if (h->note.text[0])
+		json_array_append_new(notes, json_string(h->note.text));
+	return json_pack("{s:s, s:s, s:o, s:i, s:o}", "status", health_level_name(h->level), "summary",
+			 h->sentence.text, "findings", findings, "left_out", (int)h->left_out, "notes",
+			 notes);
 }

@@ -33,6 +33,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_FILES,
 	HEALTH_SLOW,
 	HEALTH_VERSIONS,
+	HEALTH_PLACEMENT,
 	HEALTH_SCRUB,
 };
 
@@ -54,6 +55,7 @@ struct health_finding {
 struct health { /* large: not for a fiber's stack */
 	enum health_level level;
 	struct msg sentence; /* the worst finding, or that all is well */
+	struct msg note;     /* a risk that no move can lessen; "": none. It raises no level */
 	struct health_finding findings[HEALTH_FINDINGS_MAX]; /* the worst first */
 	uint32_t count, left_out;
 };
@@ -73,8 +75,8 @@ json_t *health_snapshots_json(const json_t *vitals);
 void health_put_space(json_t *node, const struct kv_report *r);
 
 const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
-/* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out"};
- * the caller's. */
+/* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out",
+ * "notes": [text]}; the caller's. */
 json_t *health_json(const struct health *h);
 
 #endif

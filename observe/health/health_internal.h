@@ -9,6 +9,7 @@ void health__find(struct health *h, enum health_level level, enum health_trouble
 
 void health__judge_status(const struct health_facts *f, struct health *h);
 void health__judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h);
+void health__judge_placement(const struct census *c, struct health *h);
 void health__judge_vitals(const struct health_facts *f, struct health *h);
 json_int_t health__vital(const struct health_facts *f, uint32_t node, const char *field); /* or 0 */
 

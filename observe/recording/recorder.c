@@ -134,6 +134,7 @@ static int answer_settings(void *ctx, struct slice argument, struct buf *out)
 	vitals_put(o, "slow_ms", c->tracer->slow_ns / NS_PER_MS);
 	put_text(o, "listen", c->listen);
 	put_text(o, "advertise", c->advertise);
+	put_text(o, "machine", c->machine);
 	put_text(o, "join", c->join);
 	put_text(o, "data", c->dir);
 	put_text(o, "label", c->label);

@@ -52,7 +52,7 @@ uint32_t pw_join(void)
 {
 	uint32_t id = pw.roster.node_count + 1;
 
-	kv_roster_add_node(&pw.roster, id);
+	snprintf(kv_roster_add_node(&pw.roster, id)->address, ADDRESS_SIZE_MAX, "127.0.0.1:%u", id);
 	add_report(id);
 	return id;
 }

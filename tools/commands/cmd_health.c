@@ -80,6 +80,8 @@ static int judge(struct health_args *a)
 	else
 		for (uint32_t i = 0; i < h->count; i++)
 			print_line(h->findings[i].level, &h->findings[i].what);
+	if (!a->o.json && a->all && h->count > 0 && h->note.text[0])
+		printf("NOTE: %s\n", h->note.text);
 	return (int)(cli_flush(rc) == CLI_OK ? h->level : HEALTH_UNKNOWN);
 }
 

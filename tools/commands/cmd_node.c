@@ -50,6 +50,8 @@ static const char help[] =
 	"                         store; later starts do not need it\n"
 	"      --store-owner UID  make the store local: only root, this user and the\n"
 	"                         node's own user have all rights\n"
+	"      --machine NAME     the machine of this node (default: its IP address);\n"
+	"                         the copies of a group avoid sharing one\n"
 	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
 	"                         so the copies of a group avoid sharing one\n"
 	"      --dead-after TIME  replace a node that is silent so long (default 10m)\n"
@@ -400,10 +402,7 @@ static bool is_label(const char *text)
 {
 	const char *equals = strchr(text, '=');
 
-	for (const char *p = text; *p; p++)
-		if (*p <= ' ' || *p > '~')
-			return false;
-	return equals && equals != text && equals[1] && strlen(text) < KV_LABEL_SIZE;
+	return kv_is_plain_name(text) && equals && equals != text && equals[1];
 }
 
 static int take_value(int c, const char *arg, struct node_args *a)
@@ -434,6 +433,13 @@ static int take_value(int c, const char *arg, struct node_args *a)
 					 "give one --label like rack=a, of at most %u characters",
 					 KV_LABEL_SIZE - 1);
 		a->cfg.label = arg;
+		return 0;
+	case 'H':
+		if (a->cfg.machine || !kv_is_plain_name(arg))
+			return cli_usage("node",
+					 "give one --machine like host1, of at most %u characters",
+					 KV_LABEL_SIZE - 1);
+		a->cfg.machine = arg;
 		return 0;
 	case 'R':
 		rc = cli_number("node", "--ready-fd", arg, 0, 65535, &n);
@@ -468,6 +474,7 @@ static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
 				      {"join", required_argument, NULL, 'j'},
 				      {"token-file", required_argument, NULL, 'T'},
 				      {"label", required_argument, NULL, 'A'},
+				      {"machine", required_argument, NULL, 'H'},
 				      {"dead-after", required_argument, NULL, 'D'},
 				      {"move-rate", required_argument, NULL, 'V'},
 				      {"scrub-interval", required_argument, NULL, 'I'},
@@ -521,6 +528,7 @@ static int parse(int argc, char **argv, struct node_args *a)
 		case 'm':
 		case 'G':
 		case 'A':
+		case 'H':
 		case 'D':
 		case 'V':
 		case 'I':

@@ -38,9 +38,12 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n)
 	json_t *o = json_pack("{s:i, s:s, s:b, s:i, s:i, s:I, s:I}", "id", (int)n->id, "state",
 			      state_text(c, n), "up", r != NULL, "replicas", (int)s.replicas, "leaders",
 			      (int)s.leaders, "bytes", (json_int_t)s.bytes, "load", (json_int_t)s.load);
-	struct msg why = {""};
+	struct slice machine = kv_survey_machine(&c->survey, n);
+	struct msg why = {""}, name;
 
+	msg_set(&name, 0, "%.*s", (int)machine.len, machine.p);
 	json_put_text(o, "address", n->address);
+	json_put_text(o, "machine", name.text);
 	json_put_text(o, "label", n->label);
 	if (r) {
 		json_put_text(o, "version", c->nodes[n->id].version);
@@ -73,9 +76,12 @@ static void print_node(const struct census *c, const struct kv_roster_node *n, i
 		snprintf(full, sizeof(full), "%u%%", census_full_percent(r));
 	if (r && r->account.known)
 		status_size(writable, census_writable(r));
-	printf("%-4u %-8s %-*s %-9s %8u %5u %6s %6s %6s %5llu %4s %8s%s%s\n", n->id, state_text(c, n),
+	printf("%-4u %-8s %-*s %-9s %8u %5u %6s %6s %6s %5llu %4s %8s%s%s", n->id, state_text(c, n),
 	       width, n->address, r ? c->nodes[n->id].version : "-", s.replicas, s.leaders, data, disk,
 	       room, (unsigned long long)s.load, full, writable, n->label[0] ? " " : "", n->label);
+	if (r && r->machine[0])
+		printf(" on %s", r->machine);
+	putchar('\n');
 	msg_add(&why, "     ");
 	census_tell_node(c, n, &why);
 	if (why.text[5])

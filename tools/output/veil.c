@@ -12,7 +12,7 @@ static const char *const plain_fields[] = {
 	/* programs */
 	"version", "build_id", "kernel", "architecture",
 	/* settings of nodes, which their logs show anyway */
-	"listen", "advertise", "join", "metrics", "data", "label",
+	"listen", "advertise", "join", "metrics", "data", "label", "machine",
 };
 
 /* The length of what stands before the first @a or @b, from @at on. */

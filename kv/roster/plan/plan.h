@@ -51,6 +51,18 @@ int kv_plan_check_shard(const struct kv_roster *r, const struct kv_survey *s, ui
 			uint32_t target, struct msg *m);
 bool kv_plan_is_full(const struct kv_report *report); /* the node takes no new data */
 
+enum kv_domain { KV_MACHINE, KV_LABEL, KV_DOMAINS }; /* nodes that fail together; the gravest first */
+
+struct kv_crowd { /* one machine or label has the majority of a group with several copies */
+	uint32_t group;
+	enum kv_domain domain;
+	struct slice name; /* borrowed from roster or survey */
+	bool avoidable;	   /* another node can take one of these copies, and that is better */
+};
+/* Calls @fn for each, by domain and then by group. */
+void kv_plan_find_crowds(const struct kv_roster *r, const struct kv_survey *s,
+			 void (*fn)(void *ctx, const struct kv_crowd *c), void *ctx);
+
 /* Appends an empty group to @r, with as many copies as the nodes allow, and no fewer than meta has. The
  * caller has checked the level. ERR_CONDITION: @r is unchanged, and @m says why. */
 int kv_plan_add_group(struct kv_roster *r, const struct kv_survey *s, struct msg *m);

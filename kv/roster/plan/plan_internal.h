@@ -33,7 +33,7 @@ struct plan_node {
 	uint32_t id;
 	enum kv_node_state state;
 	bool usable;	/* active, answering and not fenced */
-	uint32_t label; /* equal for equal labels; unique for a node without one */
+	uint32_t domain[KV_DOMAINS]; /* index of the first node with that name; else its own */
 	double weight;
 	uint32_t transfers;
 	double room;	/* bytes that it can take, beside the copies under way */
@@ -127,6 +127,17 @@ bool plan__keeps_reach(const struct plan *p, const struct plan_group *g, const s
 uint32_t plan__prefer_space(const struct plan *p, const struct plan_group *g,
 			    const struct kv_members *m, uint32_t at, const struct plan_node *n);
 
+/* plan_apart.c */
+#define PLAN_CLASHES_MAX (GROUP_REPLICAS_MAX * GROUP_REPLICAS_MAX) /* exclusive */
+void plan__draw_domains(struct plan *p);
+struct slice plan__domain_name(const struct plan *p, const struct plan_node *n, enum kv_domain d);
+/* How many of @m, bar the one at index @at, have the machine or the label of @n. */
+uint32_t plan__sharers(const struct plan *p, const struct kv_members *m, uint32_t at,
+		       const struct plan_node *n, enum kv_domain d);
+/* Both in one number. One sharer of the machine outweighs all sharers of the label. */
+uint32_t plan__clashes(const struct plan *p, const struct kv_members *m, uint32_t at,
+		       const struct plan_node *n);
+
 /* plan_place.c */
 bool plan__is_busy(const struct plan_node *n);
 bool plan__may_spread(const struct plan *p, const struct plan_group *g);
@@ -136,9 +147,6 @@ bool plan__may_take(const struct plan *p, const struct plan_group *g, const stru
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
 			double bytes);
-/* How many of @m, bar the one at index @at, have the label of @n. */
-uint32_t plan__clashes(const struct plan *p, const struct kv_members *m, uint32_t at,
-		       const struct plan_node *n);
 double
 plan__fullness(const struct plan_node *n); /* by how much its last replica adds to imbalance */
 /* The best new member for index @at of @m, which may be m->count; 0: there is none. */

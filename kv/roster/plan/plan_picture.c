@@ -17,16 +17,6 @@
 
 /* ---- nodes ---- */
 
-static uint32_t label_number(const struct kv_roster *r, uint32_t index)
-{
-	const char *label = r->nodes[index].label;
-
-	for (uint32_t i = 0; label[0] && i < index; i++)
-		if (strcmp(r->nodes[i].label, label) == 0)
-			return i;
-	return index;
-}
-
 static double room_of(const struct kv_report *report)
 {
 	uint64_t margin = report->disk_total / MARGIN_PART;
@@ -72,7 +62,6 @@ static void draw_nodes(struct plan *p)
 		p->node[listed->id] = n;
 		n->id = listed->id;
 		n->state = listed->state;
-		n->label = label_number(p->roster, i);
 		n->disk = disk_of(p, n);
 		if (!report) {
 			p->silence |= n->state == KV_NODE_ACTIVE;
@@ -284,6 +273,7 @@ struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
 	p->groups = mem_must_alloc(sizeof(*p->groups) * r->group_count);
 	p->groups_end = p->groups + r->group_count;
 	draw_nodes(p);
+	plan__draw_domains(p);
 	for (uint32_t id = 0; id < r->group_count; id++) {
 		draw_group(p, id);
 		if (r->groups[id].move == KV_MOVE_COPYING || r->groups[id].move == KV_MOVE_UNDOING)

@@ -52,16 +52,6 @@ static double score(const struct plan_group *g, const struct plan_node *n)
 	return n->weight / minus_log2(((double)(splitmix64(&state) >> 32) + 0.5) / 0x1p32);
 }
 
-uint32_t plan__clashes(const struct plan *p, const struct kv_members *m, uint32_t at,
-		       const struct plan_node *n)
-{
-	uint32_t count = 0;
-
-	for (uint32_t i = 0; i < m->count; i++)
-		count += i != at && p->node[m->ids[i]]->label == n->label;
-	return count;
-}
-
 /* ---- new members ---- */
 
 static bool reports(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
@@ -100,8 +90,8 @@ bool plan__is_busy(const struct plan_node *n)
 	return n->transfers >= PLAN_TRANSFERS_MAX;
 }
 
-/* Labels come first. The hash chooses among the nodes that the balancer would leave the replica on.
- */
+/* Machines come first, then labels. The hash chooses among the nodes that the balancer would leave the
+ * replica on. */
 uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
 		      uint32_t at)
 {
@@ -195,35 +185,46 @@ struct market {
 	struct replica_at *offers; /* fullest first */
 	struct plan_node *takers;  /* cheapest first */
 	uint32_t offer_count, taker_count;
-	uint32_t labels[GROUP_REPLICAS_MAX], label_count; /* some different ones of the takers */
+	struct { /* some takers that differ in this domain */
+		const struct plan_node *nodes[GROUP_REPLICAS_MAX];
+		uint32_t count;
+	} some[KV_DOMAINS];
 };
+
+static void note_domain(struct market *k, const struct plan_node *n, enum kv_domain d)
+{
+	uint32_t i = 0;
+
+	while (i < k->some[d].count && k->some[d].nodes[i]->domain[d] != n->domain[d])
+		i++;
+	if (i == k->some[d].count && i < GROUP_REPLICAS_MAX)
+		k->some[d].nodes[k->some[d].count++] = n;
+}
 
 static void list_takers(const struct plan *p, struct market *k)
 {
 	k->takers = mem_must_alloc(sizeof(*k->takers) * p->roster->node_count);
 	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
-		uint32_t i = 0;
-
 		if (!n->usable || plan__is_busy(n) || n->full || n->room < 0)
 			continue;
 		k->takers[k->taker_count++] = *n;
-		while (i < k->label_count && k->labels[i] != n->label)
-			i++;
-		if (i == k->label_count && i < GROUP_REPLICAS_MAX)
-			k->labels[k->label_count++] = n->label;
+		for (enum kv_domain d = 0; d < KV_DOMAINS; d++)
+			note_domain(k, n, d);
 	}
 	qsort(k->takers, k->taker_count, sizeof(*k->takers), cheapest_first);
 }
 
-/* Saves the search over all nodes in clusters that have fewer labels than replicas. */
-static bool has_better_label(const struct plan *p, const struct market *k,
-			     const struct replica_at *x)
+/* Saves the search over all nodes in clusters that have fewer machines or labels than replicas. */
+static bool may_clash_less(const struct plan *p, const struct market *k, const struct replica_at *x)
 {
-	for (uint32_t i = 0; x->clashes > 0 && i < k->label_count; i++) {
-		const struct plan_node any = {.label = k->labels[i]};
+	const struct kv_members *m = &x->group->members;
 
-		if (plan__clashes(p, &x->group->members, x->at, &any) < x->clashes)
-			return true;
+	for (enum kv_domain d = 0; x->clashes > 0 && d < KV_DOMAINS; d++) {
+		uint32_t now = plan__sharers(p, m, x->at, x->node, d);
+
+		for (uint32_t i = 0; i < k->some[d].count; i++)
+			if (plan__sharers(p, m, x->at, k->some[d].nodes[i], d) < now)
+				return true;
 	}
 	return false;
 }
@@ -246,7 +247,7 @@ static void list_offers(const struct plan *p, struct market *k)
 					       plan__fullness(n)};
 
 			if (n->id != g->wish &&
-			    (lowers_imbalance(&x, k->takers) || has_better_label(p, k, &x)))
+			    (lowers_imbalance(&x, k->takers) || may_clash_less(p, k, &x)))
 				k->offers[k->offer_count++] = x;
 		}
 	}
@@ -262,19 +263,31 @@ static bool move(const struct plan *p, const struct replica_at *x, uint32_t node
 	return !x->group->trades && plan__change(p, x->group, &to, out);
 }
 
-static bool part_labels(const struct plan *p, const struct market *k, struct kv_step *out)
+static bool tell_clash(const struct plan *p, const struct replica_at *x, const struct plan_node *to,
+		       struct kv_step *out)
+{
+	const struct kv_members *m = &x->group->members;
+	bool machine = plan__sharers(p, m, x->at, to, KV_MACHINE) <
+		       plan__sharers(p, m, x->at, x->node, KV_MACHINE);
+	enum kv_domain d = machine ? KV_MACHINE : KV_LABEL;
+	struct slice name = plan__domain_name(p, x->node, d);
+
+	return plan__because(out, "%u replicas %s %.*s", plan__sharers(p, m, x->at, x->node, d) + 1,
+			     machine ? "are on the machine" : "have the label", (int)name.len, name.p);
+}
+
+static bool separate(const struct plan *p, const struct market *k, struct kv_step *out)
 {
 	for (const struct replica_at *x = k->offers; x < k->offers + k->offer_count; x++) {
 		const struct plan_group *g = x->group;
 		uint32_t to;
 
-		if (!g->calm || plan__is_busy(p->node[g->leader]) || !has_better_label(p, k, x))
+		if (!g->calm || plan__is_busy(p->node[g->leader]) || !may_clash_less(p, k, x))
 			continue;
 		to = plan__choose(p, g, &g->members, x->at);
 		if (to && plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
 		    move(p, x, to, out))
-			return plan__because(out, "%u replicas have the label %s", x->clashes + 1,
-					     p->roster->nodes[x->node->label].label);
+			return tell_clash(p, x, p->node[to], out);
 	}
 	return false;
 }
@@ -322,7 +335,7 @@ bool plan__balance_replicas(const struct plan *p, struct kv_step *out)
 		return false;
 	list_takers(p, &k);
 	list_offers(p, &k);
-	found = part_labels(p, &k, out);
+	found = separate(p, &k, out);
 	for (uint32_t i = 0; !found && i < k.taker_count; i++)
 		found = fill(p, &k, &k.takers[i], out);
 	mem_free(k.takers);

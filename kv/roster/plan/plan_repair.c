@@ -19,7 +19,7 @@ static uint32_t dislike(const struct plan *p, const struct plan_group *g,
 	enum plan_health health = plan__health(g, id);
 	uint32_t rank = health > PLAN_YOUNG ? (uint32_t)health : id != g->wish;
 
-	return rank * GROUP_REPLICAS_MAX + plan__clashes(p, m, at, p->node[id]);
+	return rank * PLAN_CLASHES_MAX + plan__clashes(p, m, at, p->node[id]);
 }
 
 static void drop_worst(const struct plan *p, const struct plan_group *g, struct kv_members *m)

@@ -65,7 +65,7 @@ bool plan__keeps_reach(const struct plan *p, const struct plan_group *g,
 /* ---- takers ---- */
 
 /* The new member for index @at of @m that has the longest reach afterwards, if that is clearly
- * longer than @least. It is on another disk than @rival, and its label is no worse. */
+ * longer than @least. It is on another disk than @rival, and it clashes no more. */
 static const struct plan_node *roomiest(const struct plan *p, const struct plan_group *g,
 					const struct kv_members *m, uint32_t at,
 					const struct plan_node *rival, double least)

@@ -64,6 +64,26 @@ static void members_are_balanced_within_one(void)
 	check_balance(64, 200, 3);
 }
 
+static void members_lie_on_different_machines(void)
+{
+	static const struct kv_layout_node nodes[] = {
+		{1, "10.0.0.1:1"}, {2, "[fd00::1]:1"}, {3, "unix:/a"},
+		{4, "[::ffff:10.0.0.1]:2"}, {5, "[fd00::1]:2"}, {6, "127.0.0.1:1"},
+	};
+	uint32_t load[7] = {0};
+	struct kv_layout l;
+
+	CHECK_OK(kv_layout_make(&l, cluster, nodes, 6, 15, 3, NULL));
+	for (uint32_t g = 0; g < l.group_count; g++) {
+		const uint32_t *ids = l.groups[g].members;
+
+		CHECK_INT_EQ(1 << ids[0] % 3 | 1 << ids[1] % 3 | 1 << ids[2] % 3, 7);
+		for (uint32_t k = 0; k < 3; k++)
+			CHECK_TRUE(++load[ids[k]] <= 8);
+	}
+	kv_layout_release(&l);
+}
+
 static void first_leaders_spread(void)
 {
 	uint32_t first[4] = {0};
@@ -320,6 +340,7 @@ static void survives_lack_of_memory(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(members_are_balanced_within_one),
+	CHECK_TEST(members_lie_on_different_machines),
 	CHECK_TEST(first_leaders_spread),
 	CHECK_TEST(is_a_function_of_its_arguments),
 	CHECK_TEST(refuses_bad_arguments),

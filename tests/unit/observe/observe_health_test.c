@@ -77,6 +77,45 @@ static void levels(void)
 	CHECK_TRUE(strstr(health.sentence.text, "upgrade") == NULL);
 }
 
+static void a_majority_on_one_machine_or_label(void)
+{
+	static struct kv_roster_node listed[4] = {{1, .address = "10.0.0.1:1"},
+						  {2, .address = "10.0.0.1:2"},
+						  {3, .address = "10.0.0.2:1"},
+						  {4, .address = "10.0.0.2:2"}};
+	static struct kv_roster_group g = {.epoch = 2, .members = {3, {1, 2, 3}}};
+	static struct census c = {
+		.roster = {.version = 3, .level = 2, .replicas = 3, .nodes = listed, 4, &g, 1},
+		.has_papers = true};
+	static struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = KV_LEVEL};
+	static struct kv_report member = {KV_LEVEL, KV_LEVEL, .groups = &x, .group_count = 1};
+	static struct kv_report spare = {.level = KV_LEVEL, .mark = KV_LEVEL};
+
+	census = &c;
+	c.survey.of[1] = c.survey.of[2] = c.survey.of[3] = &member;
+	c.survey.of[4] = &spare;
+	expect("", HEALTH_OK, "; note: the machine 10.0.0.1 holds most copies of group 0");
+	strcpy(spare.machine, "third");
+	expect("", HEALTH_WARNING, "group 0: let the copies move apart with `paxfs balance --on`");
+	c.roster.balance = true;
+	g.move = KV_MOVE_COPYING;
+	g.target = (struct kv_members){3, {1, 3, 4}};
+	expect("", HEALTH_WARNING, "10.0.0.1 holds most copies of group 0: the copies will move apart");
+	g = (struct kv_roster_group){.epoch = 2, .members = g.members};
+	spare.disk_total = GIB; /* and full */
+	expect("", HEALTH_OK, "; note: the machine");
+	strcpy(listed[1].address, "10.0.0.3:1");
+	expect_ok("");
+	CHECK_STR_EQ(health.note.text, "");
+	strcpy(listed[0].label, "rack=a");
+	strcpy(listed[2].label, "rack=a");
+	expect("", HEALTH_OK, "; note: the label rack=a holds most copies of group 0");
+	spare.disk_total = 0;
+	expect("", HEALTH_WARNING, "the label rack=a holds most copies of group 0");
+	strcpy(spare.machine, "10.0.0.3"); /* there it would share a machine */
+	expect("", HEALTH_OK, "; note: the label");
+}
+
 static void nodes_that_fail(void)
 {
 	expect_ok("");
@@ -310,6 +349,7 @@ static void the_mildest_findings_give_way(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_well, NULL, levels),
+	CHECK_TEST_WITH(make_well, NULL, a_majority_on_one_machine_or_label),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_withhold_facts),
 	CHECK_TEST_WITH(make_well, NULL, disks_that_fill),

@@ -238,6 +238,73 @@ static void labels_count_more_than_balance(void)
 	CHECK_INT_EQ(pw_holds(7), 0);
 }
 
+static void set_host(uint32_t id, uint32_t host)
+{
+	snprintf(pw_node(id)->address, ADDRESS_SIZE_MAX, "10.0.0.%u:%u", host, id);
+}
+
+static void count_crowd(void *ctx, const struct kv_crowd *c)
+{
+	((uint32_t *)ctx)[c->domain] += 1;
+}
+
+static uint32_t crowded_groups(enum kv_domain domain)
+{
+	uint32_t count[KV_DOMAINS] = {0};
+
+	kv_plan_find_crowds(&pw.roster, &pw.survey, count_crowd, count);
+	return count[domain];
+}
+
+static void check_hosts_differ(void) /* node N is on host N % 3 */
+{
+	for (uint32_t g = 0; g < pw.roster.group_count; g++) {
+		const uint32_t *ids = pw.roster.groups[g].members.ids;
+
+		CHECK_INT_EQ(1 << ids[0] % 3 | 1 << ids[1] % 3 | 1 << ids[2] % 3, 7);
+	}
+	CHECK_INT_EQ(crowded_groups(KV_MACHINE), 0);
+}
+
+static void machines_count_more_than_labels(void)
+{
+	pw_begin(6, 16, 3);
+	for (uint32_t id = 1; id <= 6; id++)
+		set_host(id, id % 3);
+	CHECK_TRUE(crowded_groups(KV_MACHINE) > 0);
+	while (pw_next() && pw.step.kind == KV_STEP_LEAD)
+		pw_start();
+	CHECK_CONTAINS(pw.step.why, "2 replicas are on the machine 10.0.0.");
+	pw_settle();
+	check_hosts_differ();
+	CHECK_TRUE(spread_of(pw_holds) <= 1);
+	for (uint32_t id = 1; id <= 6; id++) /* only the nodes of host 0 have other labels */
+		set_rack(id, id % 3 ? 0 : id);
+	pw.copies = 0;
+	pw_settle();
+	CHECK_INT_EQ(pw.copies, 0);
+	pw_lose(4, KV_NODE_DEAD);
+	pw_settle();
+	check_hosts_differ();
+	pw.roster.replicas = 5;
+	pw_settle();
+	pw.roster.replicas = 3;
+	pw.roster.balance = false;
+	pw_settle();
+	check_hosts_differ();
+}
+
+static void a_name_overrides_the_address(void)
+{
+	pw_begin(6, 16, 3);
+	CHECK_INT_EQ(crowded_groups(KV_MACHINE), 17);
+	for (uint32_t id = 1; id <= 6; id++)
+		if (id % 3)
+			snprintf(pw.reports[id].machine, KV_LABEL_SIZE, "host%u", id % 3);
+	pw_settle();
+	check_hosts_differ();
+}
+
 /* ---- rest ---- */
 
 static void draw_nodes(void)
@@ -334,6 +401,30 @@ static bool check_rest(void)
 	return late > 0;
 }
 
+static void refuse_avoidable(void *ctx, const struct kv_crowd *c)
+{
+	const struct kv_roster_group *g = &pw.roster.groups[c->group];
+
+	(void)ctx;
+	CHECK_TRUE(!c->avoidable || g->pinned || g->leader);
+}
+
+/* So `health` warns of nothing that the balancer would leave as it is. */
+static void random_machines_end_without_avoidable_majorities(void)
+{
+	for (uint32_t seed = 0; seed < 300; seed++) {
+		uint32_t hosts;
+
+		draw_cluster(seed);
+		hosts = 1 + below(6);
+		for (uint32_t id = 1; id <= pw.roster.node_count; id++)
+			set_host(id, below(hosts));
+		pw_settle();
+		if (pw.survey.of[1])
+			kv_plan_find_crowds(&pw.roster, &pw.survey, refuse_avoidable, NULL);
+	}
+}
+
 static void random_clusters_come_to_rest(void)
 {
 	uint32_t late = 0;
@@ -390,7 +481,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST(nothing_spreads_while_a_node_is_awaited),
 	CHECK_TEST(an_operators_choices_stay),
 	CHECK_TEST(labels_count_more_than_balance),
+	CHECK_TEST(machines_count_more_than_labels),
+	CHECK_TEST(a_name_overrides_the_address),
 	CHECK_TEST(random_clusters_come_to_rest),
+	CHECK_TEST(random_machines_end_without_avoidable_majorities),
 	CHECK_TEST(a_dry_run_foresees_the_steps),
 };
 CHECK_MAIN(tests)

@@ -1,0 +1,45 @@
+#!/bin/bash
+# Several nodes on one machine: the copies of a group lie apart, or `health` says that they do not.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+
+apart() { holds groups 'all(.groups[]; [.members[] % 3] | unique | length == 3)'; }
+
+test_addresses() { # node N is on the machine N % 3
+	at() { echo "127.0.0.$((11 + $1 % 3)):$((7400 + $1))"; }
+	found 6 4
+	apart
+	holds nodes '[.nodes[].machine] | .[0] == "127.0.0.12" and .[0] == .[3]'
+	soon holds health '.status == "ok" and .notes == []'
+	px groups members 1 1,2,4
+	soon exits 1 'machine 127.0.0.12 holds most copies of group 1: .*paxfs balance --on' px health --all
+	px balance --on
+	soon apart
+	soon holds health '.status == "ok" and .notes == []'
+	clear_away
+}
+test_names() {
+	found 3 1
+	soon exits 0 '^OK: .*; note: the machine 127.0.0.1 holds most copies of groups 0, 1 $' px health
+	join 4 --machine b
+	join 5 --machine c
+	holds nodes '[.nodes[].machine] == ["127.0.0.1", "127.0.0.1", "127.0.0.1", "b", "c"]'
+	soon holds groups 'all(.groups[]; .members[1:] == [4, 5])'
+	soon holds health '.status == "ok" and .notes == []'
+	exits 2 'one --machine' px node --machine 'two words'
+	clear_away
+}
+test_beside_a_release() {
+	need_releases
+	PAXFS=$LEVEL3 serve 1 --id 1
+	serve 2 --id 2 --machine b
+	serve 3 --id 3 --machine c
+	echo "$(at 1),$(at 2),$(at 3)" >"$T/data/endpoints"
+	endpoints
+	store_create --groups 1
+	px groups lead 0 1
+	px groups lead 1 3
+	holds nodes '[.nodes[].machine] == ["127.0.0.1", "b", "c"]'
+	PAXFS=$LEVEL3 holds nodes 'all(.nodes[]; .up)'
+}
+run_tests

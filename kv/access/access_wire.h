@@ -45,7 +45,8 @@ int kv_visitors_decode(struct slice in, struct kv_visitor **out, uint32_t *count
 /* Secrets travel as raw bytes, so that no encoder copies them.
  *   KV_ENROL   the cluster's secret | the creator's public key -> no body
  *   KV_SECRET  no body -> the cluster's secret
- *   KV_CLAIM   the token's secret | kv_claim -> no body */
+ *   KV_CLAIM   the token's secret | kv_claim -> no body
+ *              ... | kv_steer: binds nothing, and says whether that join would be refused */
 struct kv_claim {
 	uint8_t cluster[KV_CLUSTER_ID_SIZE]; /* zeros: whichever it is */
 	uint8_t as_node;		     /* 1: a node shows it, 0: a client */

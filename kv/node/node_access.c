@@ -124,10 +124,12 @@ static int on_claim(struct request *x)
 	struct kv_steer named = {0};
 	const struct kv_pass *pass;
 	struct net_secret *secret;
+	struct slice join;
 	struct kv_claim claim;
+	const size_t size = NET_KEY_SIZE + sizeof(claim);
 
 	x->why = KV_REFUSED_TOKEN;
-	if (x->who->proof != NET_PROOF_TLS || x->body.len != NET_KEY_SIZE + sizeof(claim))
+	if (x->who->proof != NET_PROOF_TLS || x->body.len < size)
 		return ERR_ACCESS;
 	secret = net_secret_of(x->body.p);
 	x->token = net_secret_public(secret);
@@ -143,6 +145,9 @@ static int on_claim(struct request *x)
 		return msg_set(&x->m, ERR_INVAL, "the token has the role %s: give it to `paxfs %s`",
 			       kv_role_name(pass->role),
 			       claim.as_node ? "access use" : "node --token-file");
+	join = slice_of(x->body.p + size, x->body.len - size);
+	if (join.len > 0)
+		return claim.as_node ? kv__steer_check_join(x->node, join, &x->m) : ERR_ACCESS;
 	return pass->state == KV_PASS_VALID ? 0 : kv__steward_amend(x->node, bind_token, x, &x->m);
 }
 

@@ -1,6 +1,6 @@
 /* A fiber by which the node finds its cluster, and makes itself known there.
  *
- * - A node with a token first shows it, and fetches the cluster's key.
+ * - A node with a token asks whether it may join, then claims the token and fetches the cluster's key.
  * - A blank node (--join) asks the steward for an id and for the cluster's papers.
  * - If it has an id and the cluster has never changed, an init has not reached it. It takes the
  * layout once another node has greeted it: the greeting says whether this directory is the known
@@ -202,6 +202,27 @@ static void explain_door(const struct kv_node *n, struct msg *m)
 			n->cfg.id && !n->has_layout ? ", unless `paxfs create` is under way" : "");
 }
 
+static bool is_refusal(int err)
+{
+	return err == ERR_IDENTITY || err == ERR_CONDITION || err == ERR_INVAL ||
+	       err == ERR_UNSUPPORTED || err == ERR_ACCESS;
+}
+
+static struct kv_steer join_request(const struct kv_node *n)
+{
+	struct kv_steer q = {.op = KV_STEER_JOIN,
+			     .node = n->cfg.id,
+			     .number = KV_LEVEL,
+			     .birth = n->dir.birth,
+			     .boot = n->boot};
+
+	memcpy(q.cluster, n->roster.cluster, sizeof(q.cluster));
+	snprintf(q.address, sizeof(q.address), "%s", n->address);
+	snprintf(q.label, sizeof(q.label), "%s", n->cfg.label ? n->cfg.label : "");
+	return q;
+}
+
+/* A claim binds the token to this directory's key, and a refused node may need another directory. */
 static void show_token(struct join *j)
 {
 	struct kv_node *n = j->node;
@@ -210,11 +231,14 @@ static void show_token(struct join *j)
 	struct net_secret *token = net_secret_of(n->gate.token.secret->bytes), *secret = NULL;
 	struct kv_claim claim = {.as_node = 1};
 	char address[ADDRESS_SIZE_MAX];
+	struct kv_steer join = join_request(n);
 	struct msg m;
-	int err;
+	int err = n->has_layout ? 0 : kv_claim_check_call(&route, token, &join, &m);
 
 	memcpy(claim.cluster, n->roster.cluster, sizeof(claim.cluster));
-	err = kv_claim_call(&route, token, &claim, &m);
+	route.deadline_ns = env_mono_ns(n->env) + STEER_NS;
+	if (!err && !n->stopping)
+		err = kv_claim_call(&route, token, &claim, &m);
 	if (!err && !n->stopping) {
 		snprintf(address, sizeof(address), "%s", net_peer_address(j->peer));
 		route.deadline_ns = env_mono_ns(n->env) + CALL_NS;
@@ -224,7 +248,7 @@ static void show_token(struct join *j)
 		err = kv__keys_enrol(n, secret->bytes, &(struct net_public){0}, &m);
 		kv__gate_follow(n);
 	}
-	if (!n->stopping && !n->has_layout && n->cfg.on_join && (err == ERR_ACCESS || err == ERR_INVAL))
+	if (!n->stopping && !n->has_layout && n->cfg.on_join && is_refusal(err))
 		n->cfg.on_join(n->cfg.ctx, err, &m);
 	else if (!n->stopping && err)
 		complain(j, &m);
@@ -275,30 +299,17 @@ static char *endpoints_of(const struct kv_node *n)
 			       n->cfg.join ? n->cfg.join : "");
 }
 
-static bool is_refusal(int err)
-{
-	return err == ERR_IDENTITY || err == ERR_CONDITION || err == ERR_INVAL ||
-	       err == ERR_UNSUPPORTED || err == ERR_ACCESS;
-}
-
 static void register_self(struct join *j)
 {
 	struct kv_node *n = j->node;
 	char *endpoints = endpoints_of(n);
 	struct kv_steer_route route = {&j->transport, n->env, endpoints, env_mono_ns(n->env) + STEER_NS};
-	struct kv_steer q = {.op = KV_STEER_JOIN,
-			     .node = n->cfg.id,
-			     .number = KV_LEVEL,
-			     .birth = n->dir.birth,
-			     .boot = n->boot};
+	struct kv_steer q = join_request(n);
 	struct buf answer = BUF_INIT;
 	struct kv_papers papers;
 	struct msg m = {"its answer is malformed"};
 	int err;
 
-	memcpy(q.cluster, n->roster.cluster, sizeof(q.cluster));
-	snprintf(q.address, sizeof(q.address), "%s", n->address);
-	snprintf(q.label, sizeof(q.label), "%s", n->cfg.label ? n->cfg.label : "");
 	err = check_door(j, &m);
 	if (!err && (err = kv_steer_call(&route, &q, &answer, &m)) == ERR_ACCESS)
 		explain_door(n, &m);

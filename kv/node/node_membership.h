@@ -81,6 +81,7 @@ bool kv__is_settled(const struct node_group *g, const struct paxos_status *s);
 uint64_t kv__steward_tick(struct kv_node *n); /* returns when to tick again */
 int kv__steward_frame(struct kv_node *n, uint32_t from, uint8_t type, struct slice body);
 /* As kv_steward_amend(); or ERR_NOT_LEADER, which kv__steward_redirect() answers. */
+int kv__steer_check_join(struct kv_node *n, struct slice body, struct msg *m); /* changes nothing */
 int kv__steward_amend(struct kv_node *n, kv_amend_fn *amend, void *ctx, struct msg *m);
 void kv__steward_redirect(struct kv_node *n, const struct kv_caller *c);
 void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body);

@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
+#include "base/mem.h"
 #include "kv/node/node_internal.h"
 #include "net/address.h"
 
@@ -197,6 +198,24 @@ static int check_request(struct kv_node *n, struct slice body, struct kv_steer *
 			       "the store has level %u, and this paxfs is too old: start the node with "
 			       "a newer one", n->dir.level);
 	return kv_steer_check_cluster(&n->roster, q, m);
+}
+
+/* Any node can tell: a refusal that does not depend on who answers now stays one in newer rosters. */
+int kv__steer_check_join(struct kv_node *n, struct slice body, struct msg *m)
+{
+	struct kv_steer q = {0};
+	struct kv_survey *nobody;
+	struct kv_roster trial;
+	int err = check_request(n, body, &q, m);
+
+	if (err || q.op != KV_STEER_JOIN)
+		return err ? err : ERR_PROTO;
+	nobody = mem_must_alloc(sizeof(*nobody));
+	kv_roster_copy(&trial, &n->roster);
+	err = kv_steer_apply(&trial, nobody, &q, m);
+	kv_roster_release(&trial);
+	mem_free(nobody);
+	return err;
 }
 
 void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)

@@ -83,6 +83,24 @@ int kv_access_call(const struct kv_steer_route *route, const struct kv_access_re
 	return err;
 }
 
+int kv_claim_check_call(const struct kv_steer_route *route, const struct net_secret *token,
+			const struct kv_steer *join, struct msg *m)
+{
+	struct kv_steer_frame f = {KV_CLAIM, {{token->bytes, NET_KEY_SIZE}}, 2};
+	const struct kv_claim claim = {.as_node = 1};
+	struct buf request = BUF_INIT, answer = BUF_INIT;
+	int err;
+
+	buf_add(&request, &claim, sizeof(claim));
+	kv_steer_encode(&request, join);
+	buf_must(&request);
+	f.parts[1] = buf_slice(&request);
+	err = kv_steer_send(route, &f, &answer, m);
+	buf_release(&request);
+	buf_release(&answer);
+	return err == ERR_ACCESS ? 0 : err;
+}
+
 int kv_claim_call(const struct kv_steer_route *route, const struct net_secret *token,
 		  const struct kv_claim *claim, struct msg *m)
 {

@@ -60,7 +60,10 @@ struct kv_scrub_vitals kv_node_scrub_vitals(struct kv_node *n)
 		if (!r)
 			continue;
 		v.running += r->running;
-		v.incomplete |= r->complete_ns == 0;
+		v.incomplete += r->complete_ns == 0;
+		v.complete += r->complete_ns != 0;
+		if (r->complete_ns && age_ns(n, r) > v.complete_age_ns)
+			v.complete_age_ns = age_ns(n, r);
 		if (age_ns(n, r) > v.age_ns) {
 			v.age_ns = age_ns(n, r);
 			v.age_group = i;

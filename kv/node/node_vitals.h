@@ -35,7 +35,9 @@ struct kv_scrub_vitals { /* of the groups that the node leads */
 	uint64_t age_ns;	/* the longest time since a complete scrub, or since the first began */
 	uint32_t age_group;
 	bool overdue;
-	bool incomplete;	/* some group has never had a complete scrub */
+	uint32_t incomplete;	/* groups that have never had a complete scrub */
+	uint32_t complete;	/* the others, */
+	uint64_t complete_age_ns; /* and the longest time since theirs */
 	uint32_t damaged_node;	/* with a copy that is not repaired; or 0 */
 	uint32_t damaged_group;
 };

@@ -63,8 +63,8 @@ struct health { /* large: not for a fiber's stack */
 /* Adds a node's @answer to the array @all, unless the call gave @err. Returns that node's vitals_err. */
 int health_take_vitals(json_t *all, int err, struct slice answer);
 void health_judge(const struct health_facts *facts, struct health *out);
-/* {"running", "age_seconds"}: groups under a scrub, and the time since all were last checked, or null.
- * The caller's. */
+/* {"running", "unchecked", "age_seconds"}: groups under a scrub, groups that no scrub has checked yet,
+ * and the time since all the others were last checked, or null. The caller's. */
 json_t *health_scrub_json(const json_t *vitals);
 void health_unknown(const char *why, struct health *out); /* there are no facts */
 

@@ -134,13 +134,17 @@ static void judge_scrubs(const json_t *v, struct health *h)
 
 json_t *health_scrub_json(const json_t *vitals)
 {
-	bool known = json_object_get(json_array_get(vitals, 0), "scrub_age_s") &&
-		     !highest(vitals, "scrub_incomplete");
-	json_int_t running = 0, age = get(highest(vitals, "scrub_age_s"), "scrub_age_s");
+	bool partial = highest(vitals, "scrub_incomplete") != NULL;
+	const char *field = partial ? "scrub_complete_age_s" : "scrub_age_s";
+	bool known = partial ? highest(vitals, "scrub_complete") != NULL
+			     : json_object_get(json_array_get(vitals, 0), field) != NULL;
+	json_int_t running = 0, unchecked = 0, age = get(highest(vitals, field), field);
 
-	for (size_t i = 0; i < json_array_size(vitals); i++)
+	for (size_t i = 0; i < json_array_size(vitals); i++) {
 		running += get(json_array_get(vitals, i), "scrub_running") % (GROUPS_MAX + 1);
-	return json_pack("{s:I, s:o?}", "running", running, "age_seconds",
+		unchecked += get(json_array_get(vitals, i), "scrub_incomplete") % (GROUPS_MAX + 1);
+	}
+	return json_pack("{s:I, s:I, s:o?}", "running", running, "unchecked", unchecked, "age_seconds",
 			 known ? json_integer(age) : NULL);
 }
 

@@ -91,6 +91,8 @@ static void put_scrubs(struct vitals *v, json_t *o)
 
 	vitals_put(o, "scrub_running", s.running);
 	vitals_put(o, "scrub_incomplete", s.incomplete);
+	vitals_put(o, "scrub_complete", s.complete);
+	vitals_put(o, "scrub_complete_age_s", s.complete_age_ns / NS_PER_S);
 	vitals_put(o, "scrub_age_s", s.age_ns / NS_PER_S);
 	vitals_put(o, "scrub_age_group", s.age_group);
 	vitals_put(o, "scrub_overdue", s.overdue);

@@ -175,6 +175,12 @@ test_a_move() {
 	picture move
 }
 
+test_new_groups_keep_the_last_scrub() {
+	endpoints
+	px groups add 2
+	sees '/last scrub(now|.* ago) · 2 groups not yet/.test(text("#health"))'
+}
+
 test_a_killed_node_of_a_closed_store() {
 	endpoints
 	px access close --yes

@@ -21,10 +21,12 @@ export function row(text, aside, below) {
 
 // ---- the state ----
 
-function lastScrub({running, age_seconds}) {
+function lastScrub({running, unchecked, age_seconds}) {
 	if (running > 0)
 		return 'running';
-	return age_seconds === null ? 'none yet' : ago(age_seconds);
+	if (age_seconds === null)
+		return 'none yet';
+	return ago(age_seconds) + (unchecked ? ` · ${unchecked} group${unchecked > 1 ? 's' : ''} not yet` : '');
 }
 
 function snapshotFacts({ready, broken, bytes, age_seconds}) {

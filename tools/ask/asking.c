@@ -25,9 +25,13 @@ static int call(const struct asking *a, struct asked *q)
 {
 	struct buf raw = BUF_INIT;
 	struct kv_envelope e;
-	int err = a->transport->call(a->transport, q->at->address, a->type, &a->body, 1,
-				     env_mono_ns(loop_env(a->loop)) + a->wait_ns, &raw);
+	struct env *env = loop_env(a->loop);
+	uint64_t deadline_ns = env_mono_ns(env) + a->wait_ns;
+	int err = a->transport->call(a->transport, q->at->address, a->type, &a->body, 1, deadline_ns,
+				     &raw);
 
+	/* A frozen node ends no handshake, so the call never leaves. Other servers fail it early. */
+	q->silent = err == ERR_UNREACHABLE && env_mono_ns(env) >= deadline_ns;
 	if (!err)
 		err = kv_envelope_decode(buf_slice(&raw), &e);
 	if (!err) {
@@ -77,7 +81,7 @@ void asking_explain(const struct asked *q, char out[64])
 		snprintf(out, 64, "no answer");
 	else if (q->at->error)
 		snprintf(out, 64, "%s", strerror(q->at->error));
-	else if (q->err == ERR_TIMEOUT)
+	else if (q->silent || q->err == ERR_TIMEOUT)
 		snprintf(out, 64, REACH_FROZEN);
 	else if (q->err == ERR_CLOSED || q->err == ERR_PROTO || q->err == ERR_UNREACHABLE)
 		snprintf(out, 64, "answers, but not like a paxfs node");

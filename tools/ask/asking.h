@@ -10,6 +10,7 @@ struct asked {
 	struct asking *all;
 	struct probe *at;
 	int err;
+	bool silent; /* the handshake took all the time */
 	struct buf reply;
 	uint64_t map_version; /* that the node has */
 };

@@ -32,6 +32,17 @@ bool parse_is(const char *text, const char *keyword)
 	return same_word(text, strlen(text), keyword);
 }
 
+bool parse_is_verb(const char *text, const char *verb)
+{
+	static const char *const synonyms[][2] = {
+		{"ls", "list"}, {"del", "delete"}, {"rm", "delete"}, {"rm", "del"}, {"rm", "remove"}};
+
+	for (size_t i = 0; i < sizeof(synonyms) / sizeof(synonyms[0]); i++)
+		if (strcmp(verb, synonyms[i][0]) == 0 && parse_is(text, synonyms[i][1]))
+			return true;
+	return parse_is(text, verb);
+}
+
 void parse_fold(char *text, size_t len)
 {
 	for (size_t i = 0; i < len; i++)
@@ -41,7 +52,7 @@ void parse_fold(char *text, size_t len)
 int parse_keyword(const char *const *keywords, const char *name, const char *text, struct msg *m)
 {
 	for (int i = 0; keywords[i]; i++)
-		if (parse_is(text, keywords[i]))
+		if (parse_is_verb(text, keywords[i]))
 			return i;
 	msg_set(m, 0, "%s must be %s", name, keywords[0]);
 	for (int i = 1; keywords[i]; i++)
@@ -64,7 +75,8 @@ static const struct unit size_units[] = {{1ull << 40, {"T", "TB", "TiB", "Ti"}},
 					 {1ull << 20, {"M", "MB", "MiB", "Mi"}},
 					 {1ull << 10, {"K", "KB", "KiB", "Ki"}},
 					 {1, {"B"}}};
-static const struct unit time_units[] = {{86400 * NS_PER_S, {"d"}},
+static const struct unit time_units[] = {{604800 * NS_PER_S, {"w"}},
+					 {86400 * NS_PER_S, {"d"}},
 					 {3600 * NS_PER_S, {"h"}},
 					 {60 * NS_PER_S, {"m", "min"}},
 					 {NS_PER_S, {"s", "sec"}},

@@ -28,6 +28,8 @@ int parse_value(const struct parse_rule *r, const char *name, const char *text, 
 
 /* Is @text this keyword, in any case? */
 bool parse_is(const char *text, const char *keyword);
+/* The same for a command, which may also be written out: "list" for ls, "delete" for del and rm. */
+bool parse_is_verb(const char *text, const char *verb);
 
 void parse_fold(char *text, size_t len); /* to lower case, for tables that match exactly */
 

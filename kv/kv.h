@@ -13,6 +13,11 @@
 
 struct kv_client;
 
+/* For ERR_NOT_READY; takes the endpoints twice. */
+#define KV_ADVICE_CREATE                                                                           \
+	"the store at %s is not initialised: if these are all its nodes, run `paxfs create "       \
+	"--endpoints %s`; otherwise add the others to that list"
+
 /* The session was closed by others, and a new one has taken its place (client/README.md, "Sessions"). */
 struct kv_session_change {
 	uint64_t was, now; /* ids */

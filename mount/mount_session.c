@@ -389,8 +389,7 @@ static int connect_store(struct mount *mt)
 	err = kv_client_open(&cfg, &mt->client, mt->msg);
 	mem_free(name);
 	if (err == ERR_NOT_READY)
-		return msg_set(mt->msg, err, "the store at %s is not initialised: run `paxfs create`",
-			       mt->cfg->endpoints);
+		return msg_set(mt->msg, err, KV_ADVICE_CREATE, mt->cfg->endpoints, mt->cfg->endpoints);
 	if (err)
 		return msg_wrap(mt->msg, err, "the store at %s", mt->cfg->endpoints);
 	if (mt->cfg->admitted)

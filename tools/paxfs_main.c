@@ -74,9 +74,9 @@ static const char *base_name(const char *path)
 static const struct {
 	const char *word, *meant;
 } elsewhere[] = {
-	{"cat", "get"},	    {"read", "get"},	   {"set", "put"},	   {"write", "put"},
-	{"rm", "del"},	    {"delete", "del"},	   {"list", "ls"},	   {"mv", "swap"},
-	{"up", "local up"}, {"start", "local up"}, {"down", "local down"}, {"stop", "local down"},
+	{"cat", "get"},		{"read", "get"},       {"set", "put"},	   {"write", "put"},
+	{"rm", "del"},		{"mv", "swap"},	       {"up", "local up"}, {"start", "local up"},
+	{"down", "local down"}, {"stop", "local down"},
 };
 
 static int no_command(const char *name)
@@ -103,6 +103,21 @@ static int no_command(const char *name)
 	return cli_error(CLI_USAGE, "there is no command \"%s\"; see paxfs --help", name);
 }
 
+/* argv[0] names the command. */
+static int run_command(int argc, char **argv)
+{
+	static char own_name[16];
+
+	for (size_t i = 0; i < COMMAND_COUNT; i++) {
+		if (!parse_is_verb(argv[0], commands[i].name))
+			continue;
+		snprintf(own_name, sizeof(own_name), "%s", commands[i].name);
+		argv[0] = own_name; /* commands look at their name */
+		return interrupt_end(commands[i].main(argc, argv));
+	}
+	return no_command(argv[0]);
+}
+
 int main(int argc, char **argv)
 {
 	const char *name;
@@ -113,21 +128,18 @@ int main(int argc, char **argv)
 		return interrupt_end(cmd_mount_helper(argc, argv));
 	name = argc > 1 ? argv[1] : "";
 	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || parse_is(name, "help")) {
+		if (argc > 2 && argv[2][0] != '-' && !parse_is(argv[2], "help") &&
+		    !parse_is(argv[2], "version"))
+			return run_command(2, (char *[]){argv[2], (char[]){"--help"}, NULL});
 		help(stdout);
 		return CLI_OK;
 	}
-	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0) {
+	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0 || parse_is(name, "version")) {
 		puts("paxfs " PAXFS_VERSION);
 		return CLI_OK;
 	}
-	for (size_t i = 0; i < COMMAND_COUNT; i++) {
-		if (!parse_is(name, commands[i].name))
-			continue;
-		parse_fold(argv[1], strlen(name)); /* commands look at their name */
-		return interrupt_end(commands[i].main(argc - 1, argv + 1));
-	}
 	if (*name)
-		return no_command(name);
+		return run_command(argc - 1, argv + 1);
 	help(stderr);
 	return CLI_USAGE;
 }

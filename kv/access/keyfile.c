@@ -1,6 +1,7 @@
 #include "kv/access/keyfile.h"
 
 #include "base/err.h"
+#include "base/utf8.h"
 
 #define HEAD "paxfs-key 1"
 
@@ -132,8 +133,10 @@ static bool take_line(struct kv_keyfile *k, struct slice line)
 int kv_keyfile_parse(struct slice text, struct kv_keyfile *out)
 {
 	struct kv_keyfile k = {0};
-	bool ok = slice_eq(next_line(&text), slice_str(HEAD));
+	bool ok;
 
+	(void)skip(&text, UTF8_BOM);
+	ok = slice_eq(next_line(&text), slice_str(HEAD));
 	while (ok && text.len > 0)
 		ok = take_line(&k, next_line(&text));
 	if (ok && k.cluster_secret) {

@@ -24,15 +24,11 @@ size_t kv_token_format(const struct kv_token *t, char out[KV_TOKEN_SIZE])
 	return len;
 }
 
-int kv_token_parse(struct slice text, struct kv_token *out)
+static int parse_word(struct slice text, struct kv_token *out)
 {
 	struct kv_token t = {0};
 	uint8_t crc[4];
 
-	while (text.len > 0 && text.p[0] <= ' ')
-		text = slice_of(text.p + 1, text.len - 1);
-	while (text.len > 0 && text.p[text.len - 1] <= ' ')
-		text.len--;
 	if (text.len <= AT_ENDPOINTS || !slice_has_prefix(text, slice_str(HEAD)) ||
 	    text.p[AT_ENDPOINTS - 1] != '@' ||
 	    !kv__hex_get(slice_of(text.p + AT_CRC, 2 * sizeof(crc)), crc, sizeof(crc)) ||
@@ -48,6 +44,21 @@ int kv_token_parse(struct slice text, struct kv_token *out)
 		return ERR_INVAL;
 	*out = t;
 	return 0;
+}
+
+/* Editors and mail add only bytes that no token has, and the checksum guards the rest. */
+int kv_token_parse(struct slice text, struct kv_token *out)
+{
+	uint8_t word[KV_TOKEN_SIZE];
+	size_t len = 0;
+	int err;
+
+	for (size_t i = 0; i < text.len && len < sizeof(word); i++)
+		if (text.p[i] > ' ' && text.p[i] <= '~')
+			word[len++] = text.p[i];
+	err = len ? parse_word(slice_of(word, len), out) : ERR_NOT_FOUND;
+	explicit_bzero(word, len);
+	return err;
 }
 
 void kv_token_release(struct kv_token *t)

@@ -14,7 +14,9 @@ struct kv_token {
 
 /* Returns the length of the text, which gets a NUL and no newline. The caller wipes it after use. */
 size_t kv_token_format(const struct kv_token *t, char out[KV_TOKEN_SIZE]);
-int kv_token_parse(struct slice text, struct kv_token *out); /* skips spaces around it; ERR_INVAL */
-void kv_token_release(struct kv_token *t);		     /* takes a zeroed one */
+/* Skips all but visible ASCII, wherever it stands: blanks, line ends, a byte order mark, the zeros of
+ * UTF-16. ERR_NOT_FOUND: there is nothing else. ERR_INVAL. */
+int kv_token_parse(struct slice text, struct kv_token *out);
+void kv_token_release(struct kv_token *t); /* takes a zeroed one */
 
 #endif

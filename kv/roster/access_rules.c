@@ -34,7 +34,8 @@ static int release_key(struct kv_roster *r, const struct net_public *key, struct
 		return msg_set(m, ERR_INVAL, "that is the key of a forgotten node: use a new key");
 	if (p && p->state != KV_PASS_REVOKED)
 		return msg_set(m, ERR_EXISTS,
-			       "that key has the credential \"%s\" already: revoke it first", p->name);
+			       "that key has the credential \"%s\" already, and can have only one: use "
+			       "another key, or revoke that credential if it is not your own", p->name);
 	if (p)
 		drop(&r->access, p);
 	return 0;
@@ -52,7 +53,7 @@ static int check_wish(const struct kv_roster *r, const struct kv_pass *wish, str
 {
 	if (!kv_access_name_ok(wish->name))
 		return msg_set(m, ERR_INVAL,
-			       "a name has 1 to %u printable characters, no space and no '-' in front",
+			       "a name has 1 to %u ASCII characters, no space and no '-' in front",
 			       KV_ACCESS_NAME_SIZE - 1);
 	if (wish->role == KV_ROLE_NONE ||
 	    net_public_is_set(&wish->key) == net_public_is_set(&wish->token))

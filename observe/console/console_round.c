@@ -196,7 +196,7 @@ void console__round(struct console_way *w, struct console_view *out)
 	w->calls = w->bytes = 0;
 	out->common = json_pack("{s:o}", "of", json_sprintf("node %u", kv_node_id(w->node)));
 	if (!layout)
-		health_unknown("this node belongs to no store yet: see `paxfs create`", &r->health);
+		health_unknown("this node belongs to no store yet: see `paxfs help create`", &r->health);
 	else if (kv_layout_copy(&r->reach.layout, layout) != 0)
 		health_unknown(err_text(ERR_NOMEM), &r->health);
 	else

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/utf8.h"
 #include "observe/health/health_internal.h"
 
 static const struct {
@@ -44,9 +45,13 @@ static bool is_worse(const struct health_finding *a, const struct health_finding
 /* Parts of a text come from nodes. A monitoring system takes all behind "|" for figures. */
 static void make_plain(char *text)
 {
-	for (; *text; text++)
-		if (*text < ' ' || *text > '~' || *text == '|')
-			*text = '?';
+	while (*text) {
+		size_t n = *text == '|' ? 0 : utf8_printable(slice_str(text));
+
+		if (n == 0)
+			*text++ = '?';
+		text += n;
+	}
 }
 
 void health__find(struct health *h, enum health_level level, enum health_trouble trouble, uint32_t node,

@@ -5,6 +5,7 @@
 
 #include "base/logger.h"
 #include "base/metric.h"
+#include "base/utf8.h"
 
 #define LINES_PER_S 5u
 #define LOGGED_WAITS 3u
@@ -75,16 +76,11 @@ static void put_number(json_t *o, const char *field, uint64_t v)
 	json_object_set_new(o, field, json_integer((json_int_t)(v & INT64_MAX)));
 }
 
-/* In a name that is no UTF-8, each byte above 127 becomes \xNN. */
 static void put_name(json_t *o, const char *field, const char name[TRACE_PATH_SIZE])
 {
-	char text[4 * TRACE_PATH_SIZE], *end = text;
+	char text[UTF8_ESCAPED_SIZE(TRACE_PATH_SIZE)];
 
-	if (json_object_set_new(o, field, json_string(name)) == 0)
-		return;
-	for (const unsigned char *p = (const unsigned char *)name; *p; p++)
-		end += *p > 127 ? snprintf(end, 5, "\\x%02x", *p) : snprintf(end, 2, "%c", *p);
-	*end = '\0';
+	utf8_escape(slice_str(name), utf8_valid, text);
 	json_object_set_new(o, field, json_string(text));
 }
 

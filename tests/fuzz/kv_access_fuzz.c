@@ -43,7 +43,12 @@ static void try_texts(struct slice in)
 	struct kv_token t;
 
 	if (kv_token_parse(in, &t) == 0) {
-		CHECK(memmem(in.p, in.len, text, kv_token_format(&t, text)) != NULL);
+		size_t len = kv_token_format(&t, text), at = 0;
+
+		for (size_t i = 0; i < in.len; i++) /* the input's visible ASCII is the token */
+			if (in.p[i] > ' ' && in.p[i] <= '~')
+				CHECK(at < len && in.p[i] == (uint8_t)text[at++]);
+		CHECK(at == len);
 		kv_token_release(&t);
 	}
 	if (kv_keyfile_parse(in, &k) == 0) {

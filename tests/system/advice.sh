@@ -5,11 +5,6 @@
 PATH=$(dirname "$PAXFS"):$PATH
 cd "$T" || exit 1
 
-follow() { # follow PATTERN [SED_SCRIPT]: runs the first `command` of the last message that begins so
-	local step
-	step=$(tr '\n' ' ' <"$T/said" | grep -oE "\`$1[^\`]*\`" | head -n 1 | tr -d '`' | sed "${2:-}")
-	timeout 120 bash -ec "${step:?no step begins with $1}"
-}
 listed_steps() { grep -E '^ +(mv|[^ ]*paxfs) ' "$T/said"; }
 damage_log() { # damage_log NODE: in the first records, which later ones follow
 	local segment
@@ -17,8 +12,6 @@ damage_log() { # damage_log NODE: in the first records, which later ones follow
 		head -c 512 /dev/urandom | dd of="$segment" bs=512 seek=16 conv=notrunc status=none
 	done
 }
-is_frozen() { [ "$(cut -d' ' -f3 "/proc/$1/stat")" = T ]; }
-freeze() { kill -STOP "$1" && until_true 10 is_frozen "$1"; }
 
 test_start() {
 	store_up 3 1

@@ -31,6 +31,13 @@ exits() { # exits STATUS PATTERN COMMAND...
 		die "${*:3}: status $rc: $(cat "$T/said")"
 	fi
 }
+follow() { # follow PATTERN [SED_SCRIPT]: runs the first `command` of the last message that begins so
+	local step
+	step=$(tr '\n' ' ' <"$T/said" | grep -oE "\`$1[^\`]*\`" | head -n 1 | tr -d '`' | sed "${2:-}")
+	timeout 120 bash -ec "${step:?no step begins with $1}"
+}
+is_frozen() { [ "$(cut -d' ' -f3 "/proc/$1/stat")" = T ]; }
+freeze() { kill -STOP "$1" && until_true 10 is_frozen "$1"; }
 
 # ---- releases ----
 

@@ -40,7 +40,7 @@ test_errors_name_option_value_and_example() {
 	exits 2 '--output must be text or json, not "xml"' px local status -o xml
 	exits 2 '--by must be mount, call, directory, group or transaction, not "x"' px top --by x
 	exits 2 '--dead must be a list of node ids, not "1;2" .example' px rescue --dead '1;2'
-	exits 2 '--uid must be a number from 0 to .*, not "anna"' px access grant user a --uid anna
+	exits 2 '--uid must be a number from 0 to .*, not "no-such"' px access grant user a --uid no-such
 	PAXFS_ENDPOINTS=nonsense exits 2 'PAXFS_ENDPOINTS: nonsense: not an address' px status
 }
 test_the_own_name_gets_a_warning() {

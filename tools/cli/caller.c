@@ -1,6 +1,7 @@
 /* See caller.h. */
 #include "tools/cli/caller.h"
 
+#include <grp.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -35,15 +36,83 @@ bool caller_of_sudo(const char *uid, const char *gid, struct fs_cred *out)
 	return true;
 }
 
+static bool find_user(const char *text, uint32_t *uid, uint32_t *gid)
+{
+	const struct passwd *user;
+	uint64_t n;
+
+	if (cli_parse_u64(text, 0, ID_MAX, &n)) {
+		*uid = (uint32_t)n;
+		return true;
+	}
+	user = getpwnam(text);
+	if (user)
+		*uid = user->pw_uid;
+	if (user && gid)
+		*gid = user->pw_gid;
+	return user != NULL;
+}
+
+static bool find_group(const char *text, uint32_t *gid)
+{
+	const struct group *group;
+	uint64_t n;
+
+	if (cli_parse_u64(text, 0, ID_MAX, &n)) {
+		*gid = (uint32_t)n;
+		return true;
+	}
+	group = getgrnam(text);
+	if (group)
+		*gid = group->gr_gid;
+	return group != NULL;
+}
+
 bool caller_parse(const char *text, struct fs_cred *out)
 {
-	char uid[16];
-	const char *colon = strchr(text, ':');
+	char *user = mem_must_strdup(text), *group = user;
+	struct fs_cred c = {.gid = UINT32_MAX};
+	bool ok = find_user(strsep(&group, ":"), &c.uid, &c.gid) &&
+		  (group ? find_group(group, &c.gid) : c.gid != UINT32_MAX);
 
-	if (!colon || (size_t)(colon - text) >= sizeof(uid))
-		return false;
-	snprintf(uid, sizeof(uid), "%.*s", (int)(colon - text), text);
-	return parse_ids(uid, colon + 1, out);
+	if (ok)
+		*out = c;
+	mem_free(user);
+	return ok;
+}
+
+/* Options take numbers in more spellings than ids have: "+7", " 7". */
+static int take_number(const char *command, const char *name, const char *text, const char *kind,
+		       uint32_t *id)
+{
+	static const struct parse_rule rule = {PARSE_NUMBER, .max = ID_MAX};
+	uint64_t n;
+
+	if (parse_value(&rule, name, text, &n, NULL) != 0)
+		return cli_usage(command,
+				 "%s must be a number from 0 to %llu or a %s of this machine, not "
+				 "\"%s\"", name, ID_MAX, kind, text);
+	*id = (uint32_t)n;
+	return CLI_OK;
+}
+
+int caller_take_user(const char *command, const char *name, const char *text, uint32_t *uid,
+		     uint32_t *gid)
+{
+	return find_user(text, uid, gid) ? CLI_OK : take_number(command, name, text, "user", uid);
+}
+
+int caller_take_group(const char *command, const char *name, const char *text, uint32_t *gid)
+{
+	return find_group(text, gid) ? CLI_OK : take_number(command, name, text, "group", gid);
+}
+
+int caller_take_owner(const char *command, const char *text, struct fs_cred *out)
+{
+	if (caller_parse(text, out))
+		return CLI_OK;
+	return cli_usage(command, "--owner must be UID:GID, as numbers or as names of this machine, not "
+			 "\"%s\"", text);
 }
 
 struct fs_cred caller_cred(void)

@@ -11,7 +11,15 @@ struct fs_cred caller_cred(void);
 /* @uid and @gid as sudo leaves them in the environment (may be NULL). false, and @out untouched:
  * they are no numbers, or nobody has this one. */
 bool caller_of_sudo(const char *uid, const char *gid, struct fs_cred *out);
-bool caller_parse(const char *text, struct fs_cred *out); /* "UID:GID" */
+/* "USER:GROUP", each a number or a name of this machine; or a user's name, for his primary group. */
+bool caller_parse(const char *text, struct fs_cred *out);
+
+/* These take a number or a name as the value @text of the option @name: CLI_OK, or CLI_USAGE after the
+ * one line about it. A user's name also sets *@gid, which may be NULL, to his primary group. */
+int caller_take_user(const char *command, const char *name, const char *text, uint32_t *uid,
+		     uint32_t *gid);
+int caller_take_group(const char *command, const char *name, const char *text, uint32_t *gid);
+int caller_take_owner(const char *command, const char *text, struct fs_cred *out); /* --owner */
 
 /* For hints that work as typed, in any directory: "paxfs" if the shell finds this very program
  * under that name, else its path. Owned by the caller. */

@@ -13,6 +13,7 @@
 #include "tools/cli/cli.h"
 #include "tools/ask/interrupt.h"
 #include "tools/cli/suggest.h"
+#include "tools/output/screen.h"
 
 int cli_error(int code, const char *fmt, ...)
 {
@@ -20,7 +21,7 @@ int cli_error(int code, const char *fmt, ...)
 
 	fputs("paxfs: ", stderr);
 	va_start(ap, fmt);
-	vfprintf(stderr, fmt, ap);
+	screen_vprintf(stderr, fmt, ap);
 	va_end(ap);
 	fputc('\n', stderr);
 	return code;
@@ -32,7 +33,7 @@ int cli_usage(const char *command, const char *fmt, ...)
 
 	fprintf(stderr, "paxfs %s: ", command);
 	va_start(ap, fmt);
-	vfprintf(stderr, fmt, ap);
+	screen_vprintf(stderr, fmt, ap);
 	va_end(ap);
 	fprintf(stderr, "; see paxfs %s --help\n", command);
 	return CLI_USAGE;

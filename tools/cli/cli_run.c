@@ -68,8 +68,7 @@ int cli_lacks_role(const struct cli_session *s, const char *needed)
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
 {
 	if (err == ERR_NOT_READY)
-		return cli_error(CLI_FAILED, "the store at %s is not initialised: run "
-				 "`paxfs create`", s->endpoints);
+		return cli_error(CLI_FAILED, KV_ADVICE_CREATE, s->endpoints, s->endpoints);
 	if (tell_refusal(s, err))
 		return CLI_FAILED;
 	if (err != ERR_UNREACHABLE)

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -101,6 +102,31 @@ void passes_token(const struct kv_roster *r, struct net_secret *secret, char out
 
 	passes_endpoints(r, t.endpoints);
 	kv_token_format(&t, out);
+}
+
+int passes_read_token(int fd, struct kv_token *out)
+{
+	char text[4 * KV_TOKEN_SIZE];
+	size_t len = 0, line = 0;
+	int err = ERR_NOT_FOUND;
+	ssize_t got = 0;
+
+	while (err && len < sizeof(text) && (got = read(fd, text + len, 1)) > 0) {
+		if (text[len++] != '\n')
+			continue;
+		err = kv_token_parse(slice_of(text, len), out);
+		if (err == ERR_INVAL && isatty(fd)) {
+			if (len == line + 1)
+				break;
+			if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0) == 0)
+				fputs("Paste the rest, or end with an empty line: ", stderr);
+		}
+		line = len;
+	}
+	if (err)
+		err = got < 0 ? ERR_IO : kv_token_parse(slice_of(text, len), out);
+	explicit_bzero(text, len);
+	return err;
 }
 
 int passes_write_secret(const char *path, char *text)

@@ -25,4 +25,8 @@ void passes_token(const struct kv_roster *r, struct net_secret *secret, char out
 void passes_endpoints(const struct kv_roster *r, char out[KV_ENDPOINTS_SIZE]); /* as many as fit */
 int passes_write_secret(const char *path, char *text); /* a new file, mode 0600; wipes @text */
 
+/* Reads lines until they make a token; at a terminal, an empty line gives up. The errors of
+ * kv_token_parse(), or ERR_IO with errno. */
+int passes_read_token(int fd, struct kv_token *out);
+
 #endif

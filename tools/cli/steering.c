@@ -89,6 +89,8 @@ int steering_main(const struct steering_command *command, int argc, char **argv)
 	while (rc == STEERING_GO_ON &&
 	       (c = getopt_long(argc, argv, command->shorts, command->longs, NULL)) != -1)
 		rc = option(command, &s, argv, c);
+	if (command->lists && optind == argc - 1 && parse_is_verb(argv[optind], "ls"))
+		optind++;
 	if (rc == STEERING_GO_ON)
 		rc = command->words(&s, argc - optind, argv + optind);
 	if (rc == STEERING_GO_ON)

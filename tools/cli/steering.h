@@ -32,6 +32,7 @@ struct steering_command {
 	const char *shorts;
 	int (*option)(struct steering *s, int c, const char *arg); /* its others; or NULL */
 	int (*words)(struct steering *s, int count, char **words); /* sets s->run */
+	bool lists; /* without a word; then `ls` does the same */
 };
 int steering_main(const struct steering_command *command, int argc, char **argv);
 int steering_run(struct steering *s); /* calls s->run in a fiber */

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "tools/commands/cmd_access.h"
 
 #define KEYS_FILE_MAX (KV_PASSES_MAX * 256u)
@@ -23,6 +24,7 @@ static int change(struct access_args *a, const struct kv_access_request *q)
 
 static void show_export(const struct access_args *a, const struct kv_export *x, json_t *o)
 {
+	char prefix[UTF8_ESCAPED_SIZE(sizeof(x->prefix))];
 	json_t *groups = json_array();
 
 	if (x->uid == KV_NO_UID) {
@@ -36,7 +38,8 @@ static void show_export(const struct access_args *a, const struct kv_export *x, 
 		access_say(a, ",%u", x->groups[i]);
 		json_array_append_new(groups, json_integer(x->groups[i]));
 	}
-	access_say(a, "%s%s%s\n", x->prefix[0] ? ", in " : "", x->prefix,
+	utf8_escape(slice_str(x->prefix), utf8_printable, prefix);
+	access_say(a, "%s%s%s\n", x->prefix[0] ? ", in " : "", prefix,
 		   x->read_only ? ", read-only" : "");
 	json_object_set_new(o, "groups", groups);
 	json_object_set_new(o, "root_squash", json_boolean(x->root_squash));
@@ -118,6 +121,8 @@ static int read_keys(const struct access_args *a, struct kv_access *to)
 	buf_add_u8(&text, 0);
 	buf_must(&text);
 	rest = (char *)text.data;
+	if (slice_has_prefix(buf_slice(&text), slice_str(UTF8_BOM)))
+		rest += strlen(UTF8_BOM);
 	for (unsigned number = 1; rc == CLI_OK && rest; number++)
 		if (!take_line(strsep(&rest, "\n"), &a->pass, to))
 			rc = cli_error(CLI_FAILED, "%s, line %u: expected a key and a name, as `paxfs "
@@ -203,7 +208,7 @@ static const char *wrong_grant(const struct access_args *a)
 	if (a->word_count != (a->keys ? 1 : 2))
 		return "give either a name or --keys";
 	if (!a->keys && !kv_access_name_ok(a->words[1]))
-		return "a name has 1 to 63 printable characters, no space and no '-' in front";
+		return "a name has 1 to 63 ASCII characters, no space and no '-' in front";
 	if (role != KV_ROLE_USER && strpbrk(a->given, "ugGSp"))
 		return "only the role user takes --uid, --gid, --groups, --no-root-squash and --prefix";
 	if (role > KV_ROLE_MOUNT && x->read_only)

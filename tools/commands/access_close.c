@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "tools/cli/sessions.h"
 #include "tools/commands/cmd_access.h"
+#include "tools/output/screen.h"
 
 struct closing {
 	struct cluster_close close;
@@ -73,15 +74,15 @@ static void show_sessions(const struct closing *c)
 	json_t *cut = json_array();
 
 	for (uint32_t i = 0; i < c->sessions.count; i++) {
-		struct session_entry *e = &c->sessions.v[i];
+		const struct session_entry *e = &c->sessions.v[i];
 		const struct kv_visitor *v = visitor_of(&c->close, NULL, e->id);
 		bool stays = v && (v->stays || kv_access_by_key(&c->close.with, &v->present.key));
 
-		for (char *p = e->name; *p; p++) /* a stranger must not redraw the list */
-			if (*p < ' ' || *p > '~')
-				*p = '?';
-		fprintf(c->out, "%s  %" PRIu64 " %s: %s\n", i ? "" : "Sessions:\n", e->id, e->name,
-			stays ? "goes on" : v ? "CUT OFF by --without" : "CUT OFF, it shows no key");
+		fputs(i ? "" : "Sessions:\n", c->out);
+		screen_printf(c->out, "  %" PRIu64 " %s: %s\n", e->id, e->name,
+			      stays ? "goes on"
+			      : v   ? "CUT OFF by --without"
+				    : "CUT OFF, it shows no key");
 		if (!stays)
 			json_array_append_new(cut, json_integer((json_int_t)e->id));
 	}

@@ -36,6 +36,26 @@ struct usage {
 	struct kv_token token;
 };
 
+/* An admin cannot revoke his own credential, and may be the only one. */
+static void explain_second_credential(struct cli_session *s, struct msg *m)
+{
+	const struct kv_who *who = &s->keyring->trust.who;
+	struct reach_way way = cli_way(s);
+	struct kv_layout layout;
+
+	if (reach_layout(&way, &layout, NULL) != 0) /* its greeting fills in @who */
+		return;
+	kv_layout_release(&layout);
+	msg_set(m, 0,
+		"your key has the credential \"%s\" (role %s), and can have only one. The token is "
+		"still unused: use it as another user or on another machine, or give it a second key "
+		"here with `%sPAXFS_KEY_DIR=~/.config/paxfs-2 paxfs access use < TOKEN`",
+		who->pass.name, kv_role_name(who->role), s->keyring->named ? "PAXFS_KEY_FILE= " : "");
+	if (who->role < KV_ROLE_ADMIN)
+		msg_add(m, ". To change your role, ask an admin to run `paxfs access revoke %s`",
+			who->pass.name);
+}
+
 static int show_token(struct cli_session *s, const struct kv_token *token, struct msg *m)
 {
 	static const struct net_secret none;
@@ -46,8 +66,11 @@ static int show_token(struct cli_session *s, const struct kv_token *token, struc
 
 	if (!err)
 		err = keyring_key(s->keyring, &own, m);
-	if (!err && memcmp(token->secret, &none, sizeof(none)) != 0)
-		err = kv_claim_call(&route, token->secret, &(struct kv_claim){.as_node = 0}, m);
+	if (err || memcmp(token->secret, &none, sizeof(none)) == 0)
+		return err;
+	err = kv_claim_call(&route, token->secret, &(struct kv_claim){.as_node = 0}, m);
+	if (err == ERR_EXISTS)
+		explain_second_credential(s, m);
 	if (err == ERR_UNTRUSTED)
 		msg_set(m, err, "the token is for another cluster than the one at %s", s->endpoints);
 	return err;
@@ -85,15 +108,12 @@ static int use(struct cli_session *s, void *ctx)
 int access_use(struct access_args *a)
 {
 	struct usage u = {.args = a};
-	char line[KV_TOKEN_SIZE] = "";
 	int err, rc;
 
 	(void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
-	setbuf(stdin, NULL);
 	if (isatty(STDIN_FILENO))
 		fputs("Paste the token: ", stderr);
-	err = fgets(line, sizeof(line), stdin) ? kv_token_parse(slice_str(line), &u.token) : ERR_INVAL;
-	explicit_bzero(line, sizeof(line));
+	err = passes_read_token(STDIN_FILENO, &u.token);
 	if (err)
 		return cli_error(CLI_FAILED, "that is no token, or not all of one: give the line that "
 					     "`paxfs access grant` has printed");

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/address_list.h"
+#include "tools/cli/caller.h"
 #include "tools/commands/commands.h"
 
 #define GO_ON (-1)
@@ -33,9 +34,10 @@ static const char help[] =
 	"      --keys FILE        the same for each line of `paxfs access key` in FILE\n"
 	"      --make-key FILE    write a ready key file for PAXFS_KEY_FILE; no token\n"
 	"      --read-only        a mount or user that cannot write\n"
-	"      --uid UID          the user as whom the key acts (default: the key is a\n"
-	"                         machine's, and acts as whoever runs the command)\n"
-	"      --gid GID          that user's group\n"
+	"      --uid USER         the user as whom the key acts, by number or name\n"
+	"                         (default: the key is a machine's, and acts as whoever\n"
+	"                         runs the command)\n"
+	"      --gid GROUP        that user's group (default for a name: the primary one)\n"
 	"      --groups A,B,C     that user's further groups\n"
 	"      --no-root-squash   let root of that machine act as root, not as nobody\n"
 	"      --prefix DIR       the user sees only this directory of the store\n"
@@ -117,27 +119,15 @@ int access_as_admin(struct access_args *a, int (*run)(struct access_args *a))
 
 /* ---- the command line ---- */
 
-static int take_id(const char *name, const char *text, uint32_t *out)
-{
-	uint64_t n;
-
-	if (cli_number("access", name, text, 0, KV_NO_UID - 1, &n))
-		return CLI_USAGE;
-	*out = (uint32_t)n;
-	return CLI_OK;
-}
-
 static int take_groups(const char *list, struct kv_export *x)
 {
 	char item[ADDRESS_SIZE_MAX];
-	uint64_t gid;
 
 	for (const char *rest = list; address_list_next(&rest, item);) {
 		if (x->group_count == KV_MEMBERS_OF_MAX)
 			return cli_usage("access", "--groups takes at most %u ids", KV_MEMBERS_OF_MAX);
-		if (!cli_parse_u64(item, 0, KV_NO_UID - 1, &gid))
-			return cli_bad_list("access", "--groups", list, "numeric group ids");
-		x->groups[x->group_count++] = (uint32_t)gid;
+		if (caller_take_group("access", "each of --groups", item, &x->groups[x->group_count++]))
+			return CLI_USAGE;
 	}
 	return CLI_OK;
 }
@@ -145,15 +135,15 @@ static int take_groups(const char *list, struct kv_export *x)
 static int take_option(struct access_args *a, char **argv, int c, const char *arg)
 {
 	struct kv_export *x = &a->pass.export;
-	bool ok = true;
+	bool ok = true, has_gid = strchr(a->given, 'g') != NULL;
 
 	if (!strchr(a->given, c))
 		a->given[strlen(a->given)] = (char)c;
 	else if (arg)
 		return cli_bad_option("access", argv, longs, c); /* the first value would get lost */
 	switch (c) {
-	case 'u': return take_id("--uid", arg, &x->uid);
-	case 'g': return take_id("--gid", arg, &x->gid);
+	case 'u': return caller_take_user("access", "--uid", arg, &x->uid, has_gid ? NULL : &x->gid);
+	case 'g': return caller_take_group("access", "--gid", arg, &x->gid);
 	case 'G': return take_groups(arg, x);
 	case 'k': ok = net_public_parse(arg, &a->pass.key); break;
 	case 'p': ok = arg && arg[0] && memccpy(x->prefix, arg, '\0', sizeof(x->prefix)); break;
@@ -189,7 +179,7 @@ static int dispatch(struct access_args *a, const char *name)
 	for (size_t i = 0; i < sizeof(subcommands) / sizeof(subcommands[0]); i++) {
 		const struct subcommand *sub = &subcommands[i];
 
-		if (!parse_is(name, sub->name))
+		if (!parse_is_verb(name, sub->name))
 			continue;
 		for (const struct option *o = longs; o->name; o++)
 			if (strchr(a->given, o->val) && !strchr(sub->options, o->val))

@@ -227,8 +227,8 @@ int cmd_balance(int argc, char **argv)
 					      {"yes", no_argument, NULL, 'y'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	static const struct steering_command command = {help, longs, "r:nwy" CLI_CLIENT_SHORT, option,
-							words};
+	static const struct steering_command command = {
+		help, longs, "r:nwy" CLI_CLIENT_SHORT, option, words, .lists = false};
 
 	return steering_main(&command, argc, argv);
 }

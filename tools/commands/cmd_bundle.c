@@ -9,6 +9,7 @@
 #include "tools/commands/bundle.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
+#include "tools/output/screen.h"
 
 static const char help[] =
 	"usage: paxfs bundle [--names] [FILE]\n\n"
@@ -30,7 +31,8 @@ static int tell(const struct bundle_args *a, const char *path)
 	json_t *o;
 
 	if (!a->o.json) {
-		printf("wrote %s, %s\n", path, a->names ? "with names" : "with hashes for names");
+		screen_printf(stdout, "wrote %s, with %s\n", path,
+			      a->names ? "names" : "hashes for names");
 		return CLI_OK;
 	}
 	o = json_pack("{s:b, s:O}", "names", a->names, "missing", a->bundle.missing);

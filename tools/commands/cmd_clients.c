@@ -1,5 +1,4 @@
 /* `paxfs clients`: who has a session with the store, and the end of one. */
-#include <ctype.h>
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdio.h>
@@ -10,6 +9,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/sessions.h"
+#include "tools/output/screen.h"
 
 static const char help[] =
 	"usage: paxfs clients [-o json]\n"
@@ -72,9 +72,7 @@ static void show_text(struct cli_session *s, const struct session_list *l, const
 		       seconds_since(s, e->opened_ns), seconds_since(s, e->renewed_ns));
 		if (c)
 			printf("%-16s  ", pass ? pass->name : "-");
-		for (const char *p = e->name; *p; p++) /* a client must not redraw the list */
-			putchar(iscntrl((unsigned char)*p) ? '?' : *p);
-		putchar('\n');
+		screen_printf(stdout, "%s\n", e->name);
 	}
 }
 
@@ -136,6 +134,8 @@ int cmd_clients(int argc, char **argv)
 			rc = handled ? CLI_USAGE : cli_bad_option("clients", argv, longs, c);
 		}
 	}
+	if (optind == argc - 1 && parse_is_verb(argv[optind], "ls"))
+		optind++;
 	if (rc < 0 && optind < argc)
 		rc = cli_unexpected("clients", argv[optind]);
 	if (rc < 0)

@@ -11,6 +11,7 @@
 #include "tools/ask/interrupt.h"
 #include "tools/ask/map_check.h"
 #include "tools/output/json_out.h"
+#include "tools/output/screen.h"
 
 static const char help[] =
 	"usage: paxfs fsck [--repair] [--quiet | --progress] [-o json]\n\n"
@@ -74,7 +75,8 @@ static struct told *told_of(struct fsck_args *a, const struct fs_fsck_problem *p
 
 static void show(const struct fsck_args *a, const struct told *t, int err)
 {
-	printf("%s (group %u%s%s)", t->text, (unsigned)t->group, t->path[0] ? ", " : "", t->path);
+	screen_printf(stdout, "%s (group %u%s%s)", t->text, (unsigned)t->group, t->path[0] ? ", " : "",
+		      t->path);
 	if (a->repair && err)
 		printf(": not repaired: %s", err_text(err));
 	else if (a->repair)

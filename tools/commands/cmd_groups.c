@@ -299,7 +299,8 @@ int cmd_groups(int argc, char **argv)
 					      {"yes", no_argument, NULL, 'y'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	static const struct steering_command command = {help, longs, "wy" CLI_CLIENT_SHORT, NULL, words};
+	static const struct steering_command command = {
+		help, longs, "wy" CLI_CLIENT_SHORT, NULL, words, .lists = true};
 
 	return steering_main(&command, argc, argv);
 }

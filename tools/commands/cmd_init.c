@@ -181,8 +181,9 @@ static int make_cluster(int argc, char **argv, bool closed)
 			a.replicas = a.options.replicas = (uint32_t)n;
 		} else if (c == 'x') {
 			a.expect = optarg;
-		} else if (c == 'O' && caller_parse(optarg, &a.options.owner)) {
-			continue;
+		} else if (c == 'O') {
+			if (caller_take_owner(argv[0], optarg, &a.options.owner))
+				goto out;
 		} else {
 			rc = cli_bad_option(argv[0], argv, longs, c);
 			goto out;

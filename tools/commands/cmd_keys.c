@@ -1,15 +1,15 @@
 /* Several keys at once, or one under a condition: mget mput cas swap. */
 #include <ctype.h>
 #include <jansson.h>
+#include <limits.h>
 #include <stdio.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "tools/commands/cmd_kv.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
-
-#define MANY_LIMITS "too big: at most 64 keys in 32 groups, and 1 MiB of values together"
 
 static const char help_mget[] =
 	"usage: paxfs mget KEY...\n\n"
@@ -35,17 +35,16 @@ static const char help_swap[] = "usage: paxfs swap KEY1 KEY2\n\n"
 
 static void print_escaped(struct slice v)
 {
-	for (size_t i = 0; i < v.len; i++) {
-		uint8_t ch = v.p[i];
-
-		if (ch == '\\')
+	for (size_t at = 0, n; at < v.len; at += n ? n : 1) {
+		n = utf8_printable(slice_of(v.p + at, v.len - at));
+		if (v.p[at] == '\\')
 			fputs("\\\\", stdout);
-		else if (ch == '\n')
+		else if (v.p[at] == '\n')
 			fputs("\\n", stdout);
-		else if (ch < 0x20 || ch == 0x7f)
-			printf("\\x%02x", ch);
+		else if (n == 0)
+			printf("\\x%02x", v.p[at]);
 		else
-			putchar(ch);
+			fwrite(v.p + at, 1, n, stdout);
 	}
 }
 
@@ -68,6 +67,39 @@ static int show(const struct kv_args *a, const char *key, const struct fs_entry 
 	else
 		json_put_value(o, "value", it->bytes);
 	return json_print(o, JSON_COMPACT);
+}
+
+/* The call does not say which limit it has hit. @limit is the likely one; the others are named only if
+ * this store and this caller can hit them. */
+static int too_big(struct cli_session *s, const struct kv_args *a, const char *limit, const char *advice)
+{
+	struct msg m = {""};
+
+	if (a->word_count > (int)FS_CALL_ITEMS_MAX)
+		return cli_error(CLI_FAILED, "%s: too big: %d keys, and one call takes at most %u",
+				 a->name, a->word_count, FS_CALL_ITEMS_MAX);
+	if (kv_client_layout(s->client)->group_count > TXN_GROUPS_MAX + 1)
+		msg_add(&m, ", or the keys lie in more than %u groups", TXN_GROUPS_MAX);
+	if (!s->fs)
+		msg_add(&m, ", or the paths pass too many directories");
+	return cli_error(CLI_FAILED, "%s: too big: %s%s; %s", a->name, limit, m.text, advice);
+}
+
+static int mput_too_big(struct cli_session *s, const struct kv_args *a, const struct fs_kv_item *items)
+{
+	size_t bytes = 0;
+
+	_Static_assert(TXN_MUTS_MAX == 512 && WRITE_SIZE_MAX == 1u << 20, "the texts name both");
+	for (int i = 0; i < a->word_count; i++)
+		bytes += items[i].value.len;
+	if (bytes > WRITE_SIZE_MAX)
+		return cli_error(CLI_FAILED,
+				 "mput: too big: the values have %zu bytes together, and one call takes "
+				 "at most 1 MiB; use `paxfs txn` on a mount", bytes);
+	return too_big(s, a,
+		       "the keys need more than the 512 changes of one transaction (7 for a small new "
+		       "key, and 3 for each directory that gains or loses keys)",
+		       "give fewer keys, or use `paxfs txn` on a mount");
 }
 
 /* The call does not say which of them it was. */
@@ -106,7 +138,8 @@ static int do_mget(struct cli_session *s, void *ctx)
 	fs_answer_release(&got);
 	mem_free(items);
 	if (err == ERR_TOO_BIG)
-		return cli_error(CLI_FAILED, "mget: " MANY_LIMITS);
+		return too_big(s, a, "the values have more than 1 MiB together",
+			       "give fewer keys, or use `paxfs get`");
 	if (err && cli_exit_code(err) == CLI_FAILED)
 		return kv_fail(s, culprit(s, a, err), err);
 	return err ? kv_fail(s, "mget", err) : rc;
@@ -114,7 +147,7 @@ static int do_mget(struct cli_session *s, void *ctx)
 
 int cmd_mget(int argc, char **argv)
 {
-	return kv_command(argc, argv, help_mget, 1, 100, do_mget);
+	return kv_command(argc, argv, help_mget, 1, INT_MAX, do_mget);
 }
 
 /* One word of mput. The value of =@FILE goes to @file. */
@@ -169,7 +202,7 @@ static int do_mput(struct cli_session *s, void *ctx)
 	if (rc == CLI_OK) {
 		err = kv_call(s, &(struct fs_call){.verb = FS_MPUT, .items = items, .count = n}, &done);
 		if (err == ERR_TOO_BIG)
-			rc = cli_error(CLI_FAILED, "mput: " MANY_LIMITS);
+			rc = mput_too_big(s, a, items);
 		else if (err)
 			rc = fail_item(s, a, done.failed ? done.failed - 1 : n, err);
 	}
@@ -183,7 +216,7 @@ static int do_mput(struct cli_session *s, void *ctx)
 
 int cmd_mput(int argc, char **argv)
 {
-	return kv_command(argc, argv, help_mput, 1, 100, do_mput);
+	return kv_command(argc, argv, help_mput, 1, INT_MAX, do_mput);
 }
 
 /* ---- cas, swap ---- */

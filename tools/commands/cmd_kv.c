@@ -9,6 +9,7 @@
 #include "tools/commands/cmd_kv.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
+#include "tools/output/screen.h"
 
 static const char help_get[] =
 	"usage: paxfs get KEY [-f FILE]\n\n"
@@ -193,12 +194,10 @@ static int print_entry(const struct kv_args *a, const struct fs_entry *d)
 
 		if (d->known && localtime_r(&t, &tm))
 			strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
-		printf("%-7s %12llu  %-19s  %.*s\n", type_name(d->type), (unsigned long long)d->size,
-		       when, (int)d->bytes.len, (const char *)d->bytes.p);
-	} else {
-		printf("%.*s%s\n", (int)d->bytes.len, (const char *)d->bytes.p,
-		       d->type == S_IFDIR >> 12 ? "/" : "");
+		printf("%-7s %12llu  %-19s  ", type_name(d->type), (unsigned long long)d->size, when);
 	}
+	screen_write(stdout, d->bytes);
+	puts(!a->longer && d->type == S_IFDIR >> 12 ? "/" : "");
 	return CLI_OK;
 }
 

@@ -12,6 +12,7 @@
 #include "tools/output/json_out.h"
 #include "tools/cli/mounted.h"
 #include "tools/cli/sessions.h"
+#include "tools/output/screen.h"
 
 static const char help[] =
 	"usage: paxfs locks [MNT] [-o json]\n\n"
@@ -79,13 +80,14 @@ static bool show(void *ctx, const struct fs_lock_item *it)
 		printf("%-5s  %-9s  %-5s  %-20s  %7s  %7s  %-24s  %s\n", "kind", "mode", "state",
 		       "bytes", "pid", "session", "client", "file");
 	range_text(it->lock, range);
-	printf("%-5s  %-9s  %-5s  %-20s  %7u  %7" PRIu64 "  %-24s  ", kind_text(it->lock),
+	printf("%-5s  %-9s  %-5s  %-20s  %7u  %7" PRIu64 "  ", kind_text(it->lock),
 	       mode_text(it->lock), it->waits ? "waits" : "held", range, it->lock->pid,
-	       it->lock->session, name);
+	       it->lock->session);
+	screen_put_padded(stdout, name, 24);
 	if (it->path[0])
-		printf("%s\n", it->path);
+		screen_printf(stdout, "  %s\n", it->path);
 	else
-		printf("inode %" PRIu64 "\n", fs_ino_shown(it->ino));
+		printf("  inode %" PRIu64 "\n", fs_ino_shown(it->ino));
 	return true;
 }
 

@@ -29,6 +29,7 @@
 #include "serve/serve.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/cli_admin.h"
+#include "tools/cli/passes.h"
 #include "tools/cli/restart.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/probe_port.h"
@@ -454,17 +455,10 @@ static int take_value(int c, const char *arg, struct node_args *a)
 
 static int parse_owner(int c, const char *arg, struct node_args *a)
 {
-	uint64_t uid;
-
 	if (c == 'W')
-		return caller_parse(arg, &a->owner)
-			       ? 0
-			       : cli_usage("node", "--owner must be UID:GID, not \"%s\"", arg);
-	if (cli_number("node", "--store-owner", arg, 0, KV_NO_UID - 1, &uid))
-		return CLI_USAGE;
+		return caller_take_owner("node", arg, &a->owner);
 	a->cfg.has_owner = true;
-	a->cfg.owner = (uint32_t)uid;
-	return 0;
+	return caller_take_user("node", "--store-owner", arg, &a->cfg.owner, NULL);
 }
 
 static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
@@ -561,25 +555,20 @@ static int parse(int argc, char **argv, struct node_args *a)
 /* Operators delete or empty the file once it has served, and leave the option where it is. */
 static int read_token(struct node_args *a)
 {
-	char text[KV_TOKEN_SIZE];
 	int fd = open(a->token_file, O_RDONLY | O_CLOEXEC), rc = CLI_OK;
-	ssize_t got = fd < 0 && errno != ENOENT ? -1 : 0;
-	size_t len = 0;
+	int err = fd >= 0 ? passes_read_token(fd, &a->token) : errno == ENOENT ? ERR_NOT_FOUND : ERR_IO;
 
 	a->cfg.never_open = true;
-	while (fd >= 0 && (got = read(fd, text + len, sizeof(text) - len)) > 0)
-		len += (size_t)got;
-	if (got < 0)
+	if (err == ERR_IO)
 		rc = cli_error(CLI_FAILED, "cannot read %s: %s", a->token_file, strerror(errno));
-	else if (len <= 1)
+	else if (err == ERR_NOT_FOUND)
 		log_info(LOG_NAME " is missing or empty", a->token_file);
-	else if (kv_token_parse(slice_of(text, len), &a->token) != 0)
+	else if (err)
 		rc = cli_error(CLI_FAILED, "%s holds no token of `paxfs access grant`", a->token_file);
 	else
 		a->cfg.token = &a->token;
 	if (a->cfg.token && (!a->cfg.join || !a->cfg.join[0]))
 		a->cfg.join = a->token.endpoints;
-	explicit_bzero(text, sizeof(text));
 	if (fd >= 0)
 		close(fd);
 	return rc;

@@ -179,7 +179,8 @@ static int words(struct steering *s, int count, char **word)
 int cmd_nodes(int argc, char **argv)
 {
 	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'}, CLI_CLIENT_OPTIONS, {0}};
-	static const struct steering_command command = {help, longs, "w" CLI_CLIENT_SHORT, NULL, words};
+	static const struct steering_command command = {
+		help, longs, "w" CLI_CLIENT_SHORT, NULL, words, .lists = true};
 
 	return steering_main(&command, argc, argv);
 }

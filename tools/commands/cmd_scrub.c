@@ -301,7 +301,8 @@ int cmd_scrub(int argc, char **argv)
 					      {"status", no_argument, NULL, 'n'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	static const struct steering_command command = {help, longs, "w" CLI_CLIENT_SHORT, NULL, words};
+	static const struct steering_command command = {
+		help, longs, "w" CLI_CLIENT_SHORT, NULL, words, .lists = false};
 
 	return steering_main(&command, argc, argv);
 }

@@ -316,8 +316,8 @@ int cmd_shards(int argc, char **argv)
 					      {"wait", no_argument, NULL, 'w'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	static const struct steering_command command = {help, longs, "w" CLI_CLIENT_SHORT, option,
-							words};
+	static const struct steering_command command = {
+		help, longs, "w" CLI_CLIENT_SHORT, option, words, .lists = true};
 
 	return steering_main(&command, argc, argv);
 }

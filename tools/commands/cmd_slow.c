@@ -1,6 +1,5 @@
 /* `paxfs slow`: the slow calls that nodes and mounts remember. */
 #include <errno.h>
-#include <locale.h>
 #include <pthread.h>
 #include <sys/xattr.h>
 
@@ -213,7 +212,6 @@ int cmd_slow(int argc, char **argv)
 	struct slow_args a = {.id = NULL};
 	int c, rc = -1;
 
-	setlocale(LC_CTYPE, "");
 	cli_client_options_init(&a.options);
 	while (rc < 0 && (c = getopt_long(argc, argv, "vi:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
 		int handled = cli_client_option("slow", &a.options, c, optarg);

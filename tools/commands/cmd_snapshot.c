@@ -192,7 +192,7 @@ static int start(struct snapshot_args *a, const struct subcommand *sub)
 static int dispatch(struct snapshot_args *a, const char *name)
 {
 	for (size_t i = 0; i < sizeof(subcommands) / sizeof(subcommands[0]); i++)
-		if (parse_is(name, subcommands[i].name))
+		if (parse_is_verb(name, subcommands[i].name))
 			return start(a, &subcommands[i]);
 	return cli_usage("snapshot", "the first argument must be ls, create, rm, publish, schedule, "
 			 "diff or restore, not \"%s\"", name);

@@ -1,5 +1,4 @@
 /* `paxfs top`: the load of a store, live or once. */
-#include <locale.h>
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -172,7 +171,6 @@ int cmd_top(int argc, char **argv)
 			.screen = {.on_key = on_key}};
 	int c, rc = -1;
 
-	setlocale(LC_CTYPE, "");
 	cli_client_options_init(&t.options);
 	while (rc < 0 && (c = getopt_long(argc, argv, "b:d:n:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
 		int handled = cli_client_option("top", &t.options, c, optarg);

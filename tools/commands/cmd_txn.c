@@ -1,7 +1,6 @@
 /* paxfs txn: any command as one transaction. Its parts are in tools/txn/. */
 #include <fcntl.h>
 #include <inttypes.h>
-#include <locale.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
@@ -358,7 +357,6 @@ int cmd_txn(int argc, char **argv)
 		if (now != fd)
 			return CLI_FAILED;
 	}
-	setlocale(LC_CTYPE, "");
 	rc = find_mount(&t, &a);
 	if (!rc)
 		rc = dispatch(&t, &a);

@@ -143,7 +143,8 @@ int cmd_upgrade(int argc, char **argv)
 					      {"without", required_argument, NULL, 'W'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	static const struct steering_command command = {help, longs, CLI_CLIENT_SHORT, option, words};
+	static const struct steering_command command = {
+		help, longs, CLI_CLIENT_SHORT, option, words, .lists = false};
 
 	return steering_main(&command, argc, argv);
 }

@@ -9,13 +9,14 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/mounted.h"
+#include "tools/output/screen.h"
 
 static const char help[] =
 	"usage: paxfs where PATH...\n\n"
 	"Shows where files are stored: inode, shard, group, leader and replicas, and the\n"
 	"groups that have the file's name and the beginning of its data. PATH is a path\n"
 	"inside a mount, or a key. If PATH ends in a symbolic link, the command shows the\n"
-	"link itself. The shard id at the end is the one that `paxfs shards` takes.\n\n" CLI_CLIENT_HELP;
+	"link itself. `paxfs shards` takes the shard as it is shown.\n\n" CLI_CLIENT_HELP;
 
 struct where_args {
 	struct cli_client_options o;
@@ -55,10 +56,11 @@ static int show(struct cli_session *s, const char *path, const struct fs_answer 
 		json_object_set_new(o, "replicas", json_string(replicas));
 		return json_print(o, JSON_COMPACT);
 	}
-	printf("%s: inode %llu, shard %u, group %u (leader node %u, replicas %s); name in group "
-	       "%u, data in group %u; shard id %04x\n",
-	       path, (unsigned long long)ino, shard, w->inode_group, w->leader, replicas,
-	       w->dentry_group, w->data_group, id);
+	screen_printf(stdout,
+		      "%s: inode %llu, shard %04x, group %u (leader node %u, replicas %s); name in "
+		      "group %u, data in group %u\n",
+		      path, (unsigned long long)ino, id, w->inode_group, w->leader, replicas,
+		      w->dentry_group, w->data_group);
 	return CLI_OK;
 }
 

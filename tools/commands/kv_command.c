@@ -259,9 +259,7 @@ int kv_fail_change(struct cli_session *s, const char *key, int err)
 	int rc = kv_fail(s, key, err);
 
 	if (err == ERR_TIMEOUT || err == ERR_INTERRUPTED)
-		fprintf(stderr,
-			"paxfs: %s may have changed nevertheless; check before you try again\n",
-			key);
+		cli_error(0, "%s may have changed nevertheless; check before you try again", key);
 	return rc;
 }
 

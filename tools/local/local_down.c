@@ -12,6 +12,7 @@
 #include "tools/local/local.h"
 #include "tools/local/mount_users.h"
 #include "tools/local/process.h"
+#include "tools/output/screen.h"
 
 #define STOP_NS	   (15 * NS_PER_S)
 #define FINISH_S   10  /* for programs that use the mount */
@@ -35,9 +36,9 @@ static unsigned users_of(const struct local_store *s, struct mount_user out[MOUN
 
 static void list_users(const struct mount_user *users, unsigned n, const char *mount)
 {
-	fprintf(stderr, "%s is in use by", mount);
+	screen_printf(stderr, "%s is in use by", mount);
 	for (unsigned i = 0; i < n; i++)
-		fprintf(stderr, "%s %s (%d)", i ? "," : "", users[i].name, (int)users[i].pid);
+		screen_printf(stderr, "%s %s (%d)", i ? "," : "", users[i].name, (int)users[i].pid);
 	fputs("\n", stderr);
 }
 

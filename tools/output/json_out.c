@@ -2,50 +2,16 @@
 
 #include <stdio.h>
 
-#include "base/buf.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "tools/cli/cli.h"
-
-/* Bytes of the character at the beginning of @v, or 0: there is none. */
-static size_t character(struct slice v)
-{
-	static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-	size_t n = v.p[0] < 0x80   ? 1
-		   : v.p[0] < 0xc0 ? 0
-		   : v.p[0] < 0xe0 ? 2
-		   : v.p[0] < 0xf0 ? 3
-				   : 4;
-	uint32_t c = v.p[0] & (0xffu >> (n + 1));
-
-	if (n <= 1)
-		return n;
-	if (n > v.len || v.p[0] >= 0xf8)
-		return 0;
-	for (size_t i = 1; i < n; i++) {
-		if ((v.p[i] & 0xc0) != 0x80)
-			return 0;
-		c = c << 6 | (v.p[i] & 0x3f);
-	}
-	return c < least[n] || c > 0x10ffff || (c >= 0xd800 && c < 0xe000) ? 0 : n;
-}
 
 static json_t *escaped(struct slice v)
 {
-	struct buf b = BUF_INIT;
-	json_t *s;
-	char hex[5];
+	char *text = mem_must_alloc(UTF8_ESCAPED_SIZE(v.len));
+	json_t *s = json_stringn(text, utf8_escape(v, utf8_valid, text));
 
-	while (v.len > 0) {
-		size_t n = character(v);
-
-		snprintf(hex, sizeof(hex), "\\x%02x", v.p[0]);
-		buf_add(&b, n ? (const void *)v.p : hex, n ? n : 4);
-		n = n ? n : 1;
-		v = slice_of(v.p + n, v.len - n);
-	}
-	buf_must(&b);
-	s = json_stringn((const char *)b.data, b.len);
-	buf_release(&b);
+	mem_free(text);
 	return s;
 }
 

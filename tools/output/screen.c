@@ -2,12 +2,17 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <locale.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 #include <wchar.h>
+
+#include "base/logger.h"
+#include "base/mem.h"
+#include "base/utf8.h"
 
 #define ENTER "\033[?1049h\033[?25l\033[?7l" /* second screen, no cursor, no wrapping */
 #define LEAVE "\033[?7h\033[?25h\033[?1049l"
@@ -17,44 +22,102 @@
 struct glyph {
 	size_t bytes;
 	unsigned columns;
-	bool escaped;
 };
 
-static bool turns_direction(wchar_t c)
+/* Widths are those of UTF-8, whatever the user's locale is. */
+static unsigned columns_of(uint32_t code)
 {
-	return (c >= 0x202a && c <= 0x202e) || (c >= 0x2066 && c <= 0x2069);
+	static _Thread_local locale_t utf8;
+	locale_t before;
+	int width;
+
+	if (code < 0x80)
+		return 1;
+	if (!utf8)
+		utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+	before = uselocale(utf8);
+	width = wcwidth((wchar_t)code);
+	uselocale(before);
+	return width < 0 ? 1 : (unsigned)width;
 }
 
-static struct glyph glyph_at(const char *text)
+static struct glyph glyph_at(struct slice text, size_t at)
 {
-	wchar_t c = 0;
-	size_t bytes = mbrtowc(&c, text, strnlen(text, 4), &(mbstate_t){0});
+	struct slice rest = slice_of(text.p + at, text.len - at);
+	size_t bytes = utf8_printable(rest);
+	uint32_t code = 0;
 
-	if (bytes > 4 || wcwidth(c) < 0 || turns_direction(c))
-		return (struct glyph){1, 4, true};
-	return (struct glyph){bytes, (unsigned)wcwidth(c), false};
+	if (bytes == 0)
+		return (struct glyph){1, 4};
+	(void)utf8_decode(rest, &code);
+	return (struct glyph){bytes, columns_of(code)};
+}
+
+static size_t measure_text(struct slice text)
+{
+	size_t columns = 0;
+	struct glyph g;
+
+	for (size_t at = 0; at < text.len; at += g.bytes) {
+		g = glyph_at(text, at);
+		columns += g.columns;
+	}
+	return columns;
+}
+
+void screen_write(FILE *to, struct slice text)
+{
+	char *plain = mem_must_alloc(UTF8_ESCAPED_SIZE(text.len));
+
+	fwrite(plain, 1, utf8_escape(text, utf8_printable, plain), to);
+	mem_free(plain);
 }
 
 void screen_put(FILE *to, const char *text, unsigned columns)
 {
-	unsigned needed = 0;
-	struct glyph g;
+	struct slice all = slice_str(text);
+	size_t needed = measure_text(all), at = 0;
 
-	for (const char *p = text; *p; p += g.bytes) {
-		g = glyph_at(p);
-		needed += g.columns;
-	}
 	if (needed > columns)
 		needed += (unsigned)fprintf(to, "...");
-	for (; *text; text += g.bytes) {
-		g = glyph_at(text);
-		if (needed > columns)
-			needed -= g.columns;
-		else if (g.escaped)
-			fprintf(to, "\\x%02x", (unsigned char)*text);
-		else
-			fwrite(text, 1, g.bytes, to);
+	while (needed > columns && at < all.len) {
+		struct glyph g = glyph_at(all, at);
+
+		needed -= g.columns;
+		at += g.bytes;
 	}
+	screen_write(to, slice_str(text + at));
+}
+
+void screen_put_padded(FILE *to, const char *text, unsigned columns)
+{
+	size_t used = measure_text(slice_str(text));
+
+	screen_write(to, slice_str(text));
+	fprintf(to, "%*s", used < columns ? (int)(columns - used) : 0, "");
+}
+
+void screen_vprintf(FILE *to, const char *fmt, va_list ap)
+{
+	bool ends_line = fmt[0] && fmt[strlen(fmt) - 1] == '\n';
+	char *text;
+	int len = vasprintf(&text, fmt, ap);
+
+	if (len < 0)
+		logger_die("out of memory");
+	screen_write(to, slice_of(text, (size_t)len - ends_line));
+	if (ends_line)
+		fputc('\n', to);
+	free(text);
+}
+
+void screen_printf(FILE *to, const char *fmt, ...)
+{
+	va_list ap;
+
+	va_start(ap, fmt);
+	screen_vprintf(to, fmt, ap);
+	va_end(ap);
 }
 
 /* ---- the terminal ---- */

@@ -2,16 +2,23 @@
 #ifndef PAXFS_TOOLS_OUTPUT_SCREEN_H
 #define PAXFS_TOOLS_OUTPUT_SCREEN_H
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <termios.h>
 
+#include "base/slice.h"
 #include "net/loop.h"
 
 #define SCREEN_ANY 100000u /* columns or rows: no limit */
 
-/* Prints @text so that it cannot steer a terminal: what the locale cannot print becomes \xNN. If that
- * takes more than @columns, "..." stands for its beginning. */
+/* These print text so that it cannot steer a terminal: what utf8_printable() refuses becomes \xNN. */
+void screen_write(FILE *to, struct slice text);
+/* If @text takes more than @columns, "..." stands for its beginning. */
 void screen_put(FILE *to, const char *text, unsigned columns);
+void screen_put_padded(FILE *to, const char *text, unsigned columns); /* at least so many */
+/* At most one line: the only newline that stays is one that ends @fmt. */
+void screen_printf(FILE *to, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void screen_vprintf(FILE *to, const char *fmt, va_list ap) __attribute__((format(printf, 2, 0)));
 
 #define SCREEN_REDRAW 0 /* in place of a key: size or contents have changed */
 

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "tools/output/screen.h"
 
 #define NODE_COLUMNS  51u /* of a node's line without its address */
 #define GROUP_COLUMNS 59u /* of a group's line without ballot and members */
@@ -20,7 +21,7 @@ void status_wrapped(FILE *to, const char *text, unsigned indent)
 			text += gap;
 			gap = 0;
 		}
-		fprintf(to, "%.*s", (int)(gap + len), text);
+		screen_write(to, slice_of(text, gap + len));
 		at += (unsigned)(gap + len);
 		text += gap + len;
 	}

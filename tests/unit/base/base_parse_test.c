@@ -66,7 +66,8 @@ static void durations(void)
 		{"0", 0},		    {"1.5", 1500 * NS_PER_MS}, {".1", 100 * NS_PER_MS},
 		{"1e3", 1000 * NS_PER_S},   {"0x1d", 29 * NS_PER_S},   {"30s", 30 * NS_PER_S},
 		{"10M", 600 * NS_PER_S},    {"2 min", 120 * NS_PER_S}, {"250ms", 250 * NS_PER_MS},
-		{"1h30m", 5400 * NS_PER_S}, {"1d", 86400 * NS_PER_S},  {"5us", 5000}};
+		{"1h30m", 5400 * NS_PER_S}, {"1d", 86400 * NS_PER_S},  {"5us", 5000},
+		{"1w", 604800 * NS_PER_S},  {"1W1d", 691200 * NS_PER_S}};
 	static const char *const bad[] = {"",	  "s",	 "-1",	   "nan",   "inf", "1e99",
 					  "1m30", "1 2", "1m -5s", "1.2.3", "1G"};
 

@@ -314,6 +314,7 @@ static void vitals_at_their_limits(void)
 		 "{'mapped':[{'inode':5,'instance':2,'session':8},{'inode':5,'instance':3}]}",
 		 "sessions 7 and 8 both write inode 5 "},
 		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'a\\n|b'}", "for 10 s: a??b"},
+		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'\\u00e4\\u202e'}", "10 s: \xc3\xa4???"},
 		{"{'slow':2},{'slow':2}", "{'slow':3,'slow_where':'disk'}", "wait: disk"},
 		{"{'takeovers':[1,2,9]},{'takeovers':[3,10]}",
 		 "{'takeovers':[1,9]},{'takeovers':[5]},{'node':3,'paused_ms':2500}",
@@ -347,6 +348,26 @@ static void the_mildest_findings_give_way(void)
 	CHECK_INT_EQ(health.findings[HEALTH_FINDINGS_MAX - 1].trouble, HEALTH_FILES);
 }
 
+static void new_groups_keep_the_last_scrub(void)
+{
+	static const char *const cases[][2] = {
+		{"[{\"scrub_incomplete\":2,\"scrub_age_s\":0}]", "2,\"age_seconds\":null"},
+		{"[{\"scrub_age_s\":7},{\"scrub_age_s\":9}]", "0,\"age_seconds\":9"},
+		{"[{\"scrub_incomplete\":1,\"scrub_age_s\":50},"
+		 "{\"scrub_incomplete\":2,\"scrub_complete\":1,\"scrub_complete_age_s\":7}]",
+		 "3,\"age_seconds\":7"}};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		json_t *vitals = json_loads(cases[i][0], 0, NULL), *scrub = health_scrub_json(vitals);
+		char text[100] = "";
+
+		json_dumpb(scrub, text, sizeof(text) - 1, JSON_COMPACT);
+		CHECK_CONTAINS(text, cases[i][1]);
+		json_decref(scrub);
+		json_decref(vitals);
+	}
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_well, NULL, levels),
 	CHECK_TEST_WITH(make_well, NULL, a_majority_on_one_machine_or_label),
@@ -357,6 +378,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_accounts, NULL, a_node_without_space_counts_as_down),
 	CHECK_TEST_WITH(make_accounts, NULL, a_full_and_a_silent_node_need_no_rescue),
 	CHECK_TEST(figures_of_a_disk),
+	CHECK_TEST(new_groups_keep_the_last_scrub),
 	CHECK_TEST_WITH(make_well, NULL, snapshots_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, replicas_that_lag),
 	CHECK_TEST_WITH(make_well, NULL, vitals_at_their_limits),

@@ -46,6 +46,10 @@ static void owners(void)
 	CHECK_TRUE(caller_parse("1000:100", &c));
 	CHECK_U64_EQ(c.uid, 1000);
 	CHECK_U64_EQ(c.gid, 100);
+	CHECK_TRUE(caller_parse("daemon:root", &c));
+	CHECK_TRUE(c.uid == 1 && c.gid == 0);
+	CHECK_TRUE(caller_parse("daemon", &c));
+	CHECK_TRUE(c.uid == 1 && c.gid == 1);
 }
 
 static void words_of_a_shell(void)

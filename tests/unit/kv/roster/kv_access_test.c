@@ -48,7 +48,7 @@ static void tokens_notice_each_slip(void)
 	size_t len = kv_token_format(&t, text);
 
 	for (size_t i = 0; i < len; i++) {
-		CHECK_ERR(kv_token_parse(slice_of(text, i), &got), ERR_INVAL);
+		CHECK_ERR(kv_token_parse(slice_of(text, i), &got), i ? ERR_INVAL : ERR_NOT_FOUND);
 		text[i] ^= 1;
 		CHECK_ERR(kv_token_parse(slice_of(text, len), &got), ERR_INVAL);
 		text[i] ^= 1;
@@ -59,6 +59,28 @@ static void tokens_notice_each_slip(void)
 	CHECK_TRUE(net_public_same(&got.cluster, &t.cluster));
 	CHECK_STR_EQ(got.endpoints, t.endpoints);
 	kv_token_release(&got);
+	kv_token_release(&t);
+}
+
+static void tokens_survive_editors_and_mail(void)
+{
+	static const char *const marks[] = {"\n", "\r\n\r\n", "\n\t ", "\xef\xbb\xbf", "\xc2\xa0"};
+	struct kv_token t = {CLUSTER, net_secret_random(), "[::1]:1,b:2"}, got;
+	char token[KV_TOKEN_SIZE], text[2 * KV_TOKEN_SIZE];
+	int len = (int)kv_token_format(&t, token);
+
+	for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
+		CHECK_ERR(kv_token_parse(slice_str(marks[i]), &got), ERR_NOT_FOUND);
+		for (int at = 0; at <= len; at++) {
+			snprintf(text, sizeof(text), "%.*s%s%s", at, token, marks[i], token + at);
+			CHECK_OK(kv_token_parse(slice_str(text), &got));
+			CHECK_MEM_EQ(got.secret, t.secret, NET_KEY_SIZE);
+			CHECK_STR_EQ(got.endpoints, t.endpoints);
+			kv_token_release(&got);
+		}
+	}
+	memset(text + len, 'a', sizeof(text) - (size_t)len);
+	CHECK_ERR(kv_token_parse(slice_of(text, sizeof(text)), &got), ERR_INVAL);
 	kv_token_release(&t);
 }
 
@@ -249,6 +271,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_visitor_cannot_redraw_the_list),
 	CHECK_TEST(key_files_come_back),
 	CHECK_TEST(tokens_notice_each_slip),
+	CHECK_TEST(tokens_survive_editors_and_mail),
 	CHECK_TEST_WITH(setup, teardown, closing_adopts_and_a_rescue_keeps_it),
 	CHECK_TEST_WITH(setup, teardown, names_and_keys_are_unique),
 	CHECK_TEST_WITH(setup, teardown, a_token_binds_once),

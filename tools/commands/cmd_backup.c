@@ -14,6 +14,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/output/progress_line.h"
+#include "tools/output/screen.h"
 
 #define PROGRESS_HELP                                                                              \
 	"  -q, --quiet            show no progress and no summary\n"                               \
@@ -128,10 +129,11 @@ static void describe(const struct backup_file *f, const char *verdict)
 	strftime(time, sizeof(time), "%Y-%m-%d %H:%M:%S", localtime_r(&seconds, &tm));
 	status_size(all, h->bytes);
 	status_size(stored, h->stored_bytes);
+	screen_put(stdout, f->name, SCREEN_ANY);
 	if (h->base)
-		printf("%s: %sincremental backup number %u", f->name, verdict, h->sequence);
+		printf(": %sincremental backup number %u", verdict, h->sequence);
 	else
-		printf("%s: %sfull backup", f->name, verdict);
+		printf(": %sfull backup", verdict);
 	printf(" of %s: %llu entries, %s of data", time, (unsigned long long)h->entries, all);
 	if (h->base)
 		printf("; %llu changed files with %s", (unsigned long long)h->stored_files, stored);

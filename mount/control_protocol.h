@@ -17,6 +17,7 @@
  *     begin kept LABEL   view       it stays until commit, abort or the end of the mount
  *     list               view...    those of the caller; root gets all
  *     diff ID            change...
+ *     regrouped ID       group...   older mounts: USAGE
  *     validate ID        conflict... progress...
  *     touch ID                      its commit gives changed files its own time; older mounts: USAGE
  *     commit ID          conflict... progress...    ends the view, unless the error is BUSY
@@ -26,6 +27,7 @@
  *                        PID: who holds it, or 0; STATE: open, committing or doomed
  *     from PATH          the old name of the rename that follows
  *     change KIND TYPE PATH       KIND: A, M, D or R; TYPE: d for a directory, else f
+ *     group GID COUNT PATH        new files of another group have replaced so many of this one
  *     conflict WHY PATH           WHY: changed or locked
  *     progress DONE TOTAL
  *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT: one

@@ -43,6 +43,13 @@ typedef void fs_view_change_fn(void *ctx, const struct fs_view_change *c);
  * on the view wait meanwhile. ERR_LIMIT: the paths need more than `bytes_max`. */
 int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx);
 
+#define FS_VIEW_GROUPS_MAX 16u /* that are reported */
+
+typedef void fs_view_group_fn(void *ctx, uint32_t gid, uint64_t count, const char *path);
+/* Calls @fn for each group whose files the view has replaced by new ones of another group, with
+ * their number and the path of one. Otherwise as fs_view_diff. */
+int fs_view_regrouped(struct fs_view *v, fs_view_group_fn *fn, void *ctx);
+
 #define FS_VIEW_CONFLICTS_MAX 20u /* paths that are reported */
 
 struct fs_view_report { /* neither function may block; both may be NULL */

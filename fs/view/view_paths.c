@@ -262,3 +262,59 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
 	buf_release(&d.names.items);
 	return err;
 }
+
+/* ---- files that lose their group ---- */
+
+struct regrouped {
+	struct {
+		uint32_t gid;
+		uint64_t count;
+		struct fs_key name; /* of the first */
+	} groups[FS_VIEW_GROUPS_MAX];
+	uint32_t count;
+};
+
+static void note_regrouped(struct fs_view *v, void *ctx, const struct txn_entry *e)
+{
+	const struct txn_entry *old, *made;
+	struct regrouped *r = ctx;
+	struct fs_inode was, now;
+	uint32_t i = 0;
+
+	if (!e->dirty || !e->base_version || !e->version ||
+	    view__parts(e->key).kind != FS_KIND_DENTRY)
+		return;
+	old = view__inode(v, dentry_of(e->base).ino);
+	made = view__inode(v, dentry_of(e->value).ino);
+	if (!old || !made || made->base_version || fs__inode_decode(old->base, &was) != 0 ||
+	    fs__inode_decode(made->value, &now) != 0 || was.gid == now.gid)
+		return;
+	while (i < r->count && r->groups[i].gid != was.gid)
+		i++;
+	if (i == FS_VIEW_GROUPS_MAX || r->groups[i].count++ > 0)
+		return;
+	r->groups[r->count++].gid = was.gid;
+	fs__key_bytes(&r->groups[i].name, e->key);
+}
+
+int fs_view_regrouped(struct fs_view *v, fs_view_group_fn *fn, void *ctx)
+{
+	struct regrouped r = {.count = 0};
+	struct view_names names = {0};
+	struct buf path = BUF_INIT;
+	int err;
+
+	v->diffs++;
+	view__for_entries(v, &r, note_regrouped);
+	err = r.count > 0 ? view__names_make(v, &names) : 0;
+	for (uint32_t i = 0; !err && i < r.count; i++) {
+		view__path_of_key(&names, fs__key_slice(&r.groups[i].name), &path);
+		fn(ctx, r.groups[i].gid, r.groups[i].count,
+		   buf_ok(&path) ? (const char *)path.data : "?");
+	}
+	v->diffs--;
+	fiber_cond_broadcast(&v->diff_waiters);
+	buf_release(&path);
+	buf_release(&names.items);
+	return err;
+}

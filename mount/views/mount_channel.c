@@ -79,6 +79,11 @@ static void put_change(void *ctx, const struct fs_view_change *change)
 	put(c, change->path, "change %c %c ", change->kind, change->dir ? 'd' : 'f');
 }
 
+static void put_group(void *ctx, uint32_t gid, uint64_t count, const char *path)
+{
+	put(ctx, path, "group %u %" PRIu64 " ", gid, count);
+}
+
 static void put_conflict(void *ctx, const char *path, bool locked)
 {
 	put(ctx, path, "conflict %s ", locked ? "locked" : "changed");
@@ -163,6 +168,19 @@ static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 	return err ? msg_set(m, err, "cannot list the changes: %s", err_text(err)) : 0;
 }
 
+static int regrouped(struct mount_channel *c, struct mount_view *v, struct msg *m)
+{
+	struct mount_view_use use = {0};
+	int err;
+
+	if (v->state != VIEW_OPEN)
+		return mount__view_busy(v, m);
+	mount__view_use(v, &use);
+	err = fs_view_regrouped(v->view, put_group, c);
+	mount__view_done(v, &use);
+	return err;
+}
+
 static int touch(struct mount_view *v, struct msg *m)
 {
 	if (v->state != VIEW_OPEN)
@@ -173,8 +191,9 @@ static int touch(struct mount_view *v, struct msg *m)
 
 static int run_on_view(struct mount_channel *c, struct msg *m)
 {
-	enum { DIFF, VALIDATE, TOUCH, COMMIT, ABORT };
-	static const char *const verbs[] = {"diff", "validate", "touch", "commit", "abort"};
+	enum { DIFF, REGROUPED, VALIDATE, TOUCH, COMMIT, ABORT };
+	static const char *const verbs[] = {"diff",  "regrouped", "validate",
+					    "touch", "commit",	  "abort"};
 	const struct fs_view_report report = {put_conflict, put_progress, c};
 	const char *id = NULL;
 	struct mount_view *v;
@@ -198,6 +217,7 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 			       v->id, v->pid);
 	switch (verb) {
 	case DIFF: return diff(c, v, m);
+	case REGROUPED: return regrouped(c, v, m);
 	case VALIDATE: return mount__view_validate(v, &report, m);
 	case TOUCH: return touch(v, m);
 	case COMMIT: return mount__view_commit(v, &report, m);

@@ -283,6 +283,24 @@ test_a_user_has_own_rights() {
 	"$PAXFS" txn abort "$d"
 }
 
+test_a_lost_group_is_named() {
+	local d
+
+	fresh
+	install -m 664 -o "$USER_ID" -g 4010 n a
+	install -m 664 -o "$USER_ID" -g 4010 n b
+	install -m 664 -o "$USER_ID" -g 4010 n c
+	install -m 664 -o "$USER_ID" -g 4011 n foreign # it would lose that outside, too
+	as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --groups 4010)
+	ends 0 "$NAME/a will lose the group 4010.*txn begin" txn --dry-run -- sed -i.bak s/0/1/ a
+	ends 0 "$NAME/[ab] and 1 more will lose the group 4010" txn -- sed -i s/0/1/ a b
+	ends 0 "$MNT2 \$" sh_txn 'sed -i s/0/1/ foreign; echo 1 >c'
+	d=$(txn begin)
+	run sed -i s/1/2/ "$d/$NAME/c"
+	ends 0 '^$' txn commit "$d"
+	is "$(cat c) $(stat -c %g c)" '2 4010'
+}
+
 test_a_users_own_mount() {
 	as=(setpriv --reuid daemon --regid daemon --clear-groups env PAXFS_KEY_DIR="$T/own/keys" PAXFS_CACHE_DIR=)
 	install -d -o daemon "$T/own"

@@ -66,8 +66,10 @@ static int attempt(struct transaction *t, struct supervised *s, bool dry_run, in
 	s->view = t->id;
 	t->attempts++;
 	*status = supervise(s);
-	if (*status == 0)
+	if (*status == 0) {
 		descendants_await(t);
+		transaction_warn_of_groups(t);
+	}
 	if (signals_interrupt())
 		return ERR_INTERRUPTED;
 	err = transaction_ask(t, *status == 0 && !dry_run ? "commit" : "validate");
@@ -157,6 +159,7 @@ static int visit(struct transaction *t, bool dry_run, const char **outcome)
 	int err;
 
 	descendants_await(t);
+	transaction_warn_of_groups(t);
 	err = transaction_ask(t, "validate");
 	if (!err)
 		err = transaction_diff(t,

@@ -1,8 +1,10 @@
 #include "tools/txn/transaction.h"
 
+#include <grp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -165,6 +167,34 @@ int transaction_diff(struct transaction *t, FILE *to, uint64_t *count)
 	t->changes = l.all;
 	*count = l.count;
 	return err;
+}
+
+static void on_group(void *ctx, const char *kind, char *fields)
+{
+	const char *number = channel_field(&fields);
+	unsigned long long count = strtoull(channel_field(&fields), NULL, 10);
+	gid_t gid = (gid_t)strtoul(number, NULL, 10);
+	const struct group *g;
+
+	(void)ctx;
+	if (strcmp(kind, "group") != 0 || gid == getegid() || !group_member(gid))
+		return;
+	g = getgrgid(gid);
+	fputs("paxfs: ", stderr);
+	screen_put(stderr, fields, SCREEN_ANY);
+	if (count > 1)
+		fprintf(stderr, " and %llu more", count - 1);
+	fprintf(stderr,
+		" will lose the group %s: in a user namespace, a command cannot give new files a "
+		"supplementary group. Set it again with chgrp, or use `paxfs txn begin`\n",
+		g ? g->gr_name : number);
+}
+
+/* The next request meets whatever error this one has. */
+void transaction_warn_of_groups(struct transaction *t)
+{
+	if (!t->quiet && geteuid() != 0 && getgroups(0, NULL) > 0)
+		(void)channel_ask(&t->channel, "regrouped", t->id, on_group, NULL);
 }
 
 /* ---- the end ---- */

@@ -36,6 +36,9 @@ int transaction_ask(struct transaction *t, const char *verb); /* validate, commi
 /* Prints the changes to @to, or with NULL keeps them in `changes`. */
 int transaction_diff(struct transaction *t, FILE *to, uint64_t *count);
 
+/* In a user namespace, `sed -i` cannot give its new file a supplementary group, and says nothing. */
+void transaction_warn_of_groups(struct transaction *t);
+
 void transaction_put_conflict(const struct transaction *t); /* the first path, on standard error */
 
 /* The last words: why it failed if @err, and with `json` one object, whose "outcome" is @outcome

@@ -15,6 +15,7 @@
 #define REPLY_SIZE_MAX      (4u * 1024u * 1024u)  /* a scan or read reply */
 #define TXN_LARGE_BYTES_MAX (512u * 1024u * 1024u) /* of all pieces of a commit: groups hold them in
 						    * memory */
+#define TXN_ITEM_BYTES      32u /* that a condition or mutation counts beside its keys and value */
 
 /* ---- counts ---- */
 #define GROUP_REPLICAS_MAX  5u    /* 1, 3 or 5 */

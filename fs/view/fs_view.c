@@ -3,6 +3,8 @@
 #include "base/u64.h"
 #include "fs/view/view_internal.h"
 
+#define MEASURES_MAX 32u /* of the commit, while the memory grows by the commit's limit */
+
 /* ---- objects ---- */
 
 struct view_object *view__find(const struct fs_view *v, uint64_t number)
@@ -421,11 +423,28 @@ static void unload_blocks(struct fs_view *v, const struct txn_mini *m)
 	}
 }
 
+/* A commit takes fewer bytes than the memory behind it. So it need not be measured again before the
+ * memory has grown by what the commit has left. */
+static void check_size(struct fs_view *v)
+{
+	uint64_t memory = bytes_of(v), max = v->o.commit_bytes_max, bytes;
+
+	if (memory < v->measure_at || v->ended || v->doomed)
+		return;
+	v->measure_at = UINT64_MAX; /* one call at a time */
+	bytes = view__commit_bytes(v);
+	if (bytes <= max)
+		v->measure_at = memory + u64_max(max - bytes, max / MEASURES_MAX);
+	else if (!v->doomed && !v->ended)
+		v->too_large = view__doom(v, ERR_LIMIT) == ERR_LIMIT;
+}
+
 static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fs_view *v = container_of(x, struct fs_view, executor);
 	int err = 0;
 
+	check_size(v);
 	if (m->mut_count > 0 && view__parts(m->muts[0].key).kind == FS_KIND_BLOCK)
 		err = view__stage_wait(v, 4 * v->o.stage_bytes);
 	if (!err)
@@ -476,6 +495,8 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	v->o.stage_bytes =
 		u64_min(o->stage_bytes ? o->stage_bytes : VIEW_STAGE_BYTES, o->bytes_max / 8);
 	v->stage.keep = v->o.stage_bytes;
+	v->o.commit_bytes_max = o->commit_bytes_max ? o->commit_bytes_max : TXN_LARGE_BYTES_MAX;
+	v->measure_at = v->o.commit_bytes_max;
 	TAILQ_INIT(&v->stage.queue);
 	owner.ctx = v;
 	v->overlay = txn_overlay_new(&owner);
@@ -530,7 +551,8 @@ void fs_view_stats_get(const struct fs_view *v, struct fs_view_stats *out)
 				      .changed_keys = txn_overlay_changes(v->overlay),
 				      .staged_bytes = v->stage.sent,
 				      .writers = v->fs->writers,
-				      .doomed = v->doomed};
+				      .doomed = v->doomed,
+				      .too_large = v->too_large};
 	if (!v->doomed && v->live->b.session != v->session)
 		out->doomed = ERR_SESSION;
 }

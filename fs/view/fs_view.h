@@ -5,7 +5,7 @@
  * A view is *doomed* once it cannot commit any more. Calls that need it then fail with the reason:
  *
  *     ERR_CONFLICT  others have changed what it used
- *     ERR_LIMIT     it needs more than `bytes_max`
+ *     ERR_LIMIT     it needs more than `bytes_max`, or its commit more than `commit_bytes_max`
  *     ERR_SESSION   the session of the live file system has ended
  *     others        the store did not take its data: ERR_NOSPACE, ERR_TIMEOUT, ...
  *
@@ -21,6 +21,7 @@ struct fs_view;
 struct fs_view_options {
 	uint64_t bytes_max;   /* of memory for what the view has read and changed */
 	uint64_t stage_bytes; /* new file data goes to the store beyond this much; 0: the default */
+	uint64_t commit_bytes_max; /* 0: TXN_LARGE_BYTES_MAX */
 };
 
 /* Sends no request. @live outlives the view. ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */
@@ -84,6 +85,7 @@ struct fs_view_stats {
 	uint64_t staged_bytes; /* sent to the store so far */
 	uint32_t writers;      /* files that are open for writing */
 	int doomed;	       /* why; 0: it is not */
+	bool too_large;	       /* for one commit; that has doomed it */
 };
 void fs_view_stats_get(const struct fs_view *v, struct fs_view_stats *out);
 

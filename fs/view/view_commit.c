@@ -373,6 +373,40 @@ static void hand_over(struct fs_view *v, void *ctx, const struct txn_entry *e)
 		fs__reap_handed(v->live, p.number, p.rest.p[0]);
 }
 
+static void add_bulk(struct fs_view *v, struct fs_op *op)
+{
+	add_conditions(v, op);
+	view__for_entries(v, op, add_change);
+	if (v->touch)
+		view__for_entries(v, op, add_touch);
+}
+
+/* Calls go on meanwhile, so only the lengths of the borrowed values are valid. New data may still be
+ * staged. */
+uint64_t view__commit_bytes(struct fs_view *v)
+{
+	uint64_t bytes = 0;
+	struct fs_op op;
+
+	fs__op_begin(&op, v->live);
+	add_bulk(v, &op);
+	view__for_entries(v, &op, add_dir_change);
+	for (uint32_t i = 0; i < op.m.cond_count; i++) {
+		const struct txn_cond *c = &op.m.conds[i];
+
+		bytes += c->key.len + c->to.len + c->value.len + TXN_ITEM_BYTES;
+	}
+	for (uint32_t i = 0; i < op.m.mut_count; i++) {
+		const struct txn_mut *u = &op.m.muts[i];
+		struct fs_key_parts p = view__parts(u->key);
+
+		if (p.kind != FS_KIND_BLOCK || !fs__view_is_fresh(v, p.number))
+			bytes += u->key.len + u->to.len + u->value.len + TXN_ITEM_BYTES;
+	}
+	fs__op_end(&op);
+	return bytes;
+}
+
 static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 {
 	struct fs_op op;
@@ -380,10 +414,7 @@ static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 	int err;
 
 	fs__op_begin(&op, v->live);
-	add_conditions(v, &op);
-	view__for_entries(v, &op, add_change);
-	if (v->touch)
-		view__for_entries(v, &op, add_touch);
+	add_bulk(v, &op);
 	adopt_staged(v, &op);
 	hot = op.m.mut_count;
 	view__for_entries(v, &op, add_dir_change);

@@ -36,6 +36,8 @@ struct fs_view {
 	struct txn_overlay *overlay;
 	struct view_object *objects;
 	int doomed;
+	bool too_large;
+	uint64_t measure_at; /* bytes of memory at which the size of the commit is checked next */
 	bool touch;	/* fs_view_touch */
 	bool ended;	/* only the commit changes the overlay from then on */
 	uint32_t diffs; /* under way: calls wait for them */
@@ -74,6 +76,9 @@ int view__stage_wait(struct fs_view *v, uint64_t bytes); /* until at most so man
 int view__stage_end(struct fs_view *v, uint64_t keep);	 /* stages all but @keep bytes, and stops */
 /* If @x is dropped and nothing of it is under way, the live file system deletes its staged data. */
 void view__unstage(struct fs_view *v, struct view_object *x);
+
+/* ---- view_commit.c ---- */
+uint64_t view__commit_bytes(struct fs_view *v); /* as the store counts them; pauses */
 
 /* ---- view_paths.c ---- */
 struct view_names { /* from inodes to their dentries; valid until the overlay executes again */

@@ -13,7 +13,6 @@
 #define PIECE_ITEMS_MAX 256u
 #define BYTES_PER_ITEM	2048u
 #define KEYS_PER_ITEM 4u     /* of a range: so many cost as much as one item */
-#define ITEM_BYTES    32u    /* what the wire form adds, at most */
 #define STEPS_AT_ONCE 8192u /* of sorting and cutting */
 
 struct cutter {
@@ -95,7 +94,7 @@ static void run_add(struct cutter *k, struct run *r, uint32_t item)
 		r->hot |= item - m->cond_count >= k->l->hot;
 	}
 	r->p.weight++;
-	r->p.bytes += (uint32_t)(key.len + to.len + value.len) + ITEM_BYTES;
+	r->p.bytes += (uint32_t)(key.len + to.len + value.len) + TXN_ITEM_BYTES;
 	k->cut->next[r->p.last] = item;
 	k->cut->next[item] = KV_CUT_NONE;
 	r->p.last = item;
@@ -190,7 +189,7 @@ int kv__cut(struct kv_cut *cut, struct kv_client *c, const struct txn_large *l)
 	uint64_t n = (uint64_t)l->m->cond_count + l->m->mut_count;
 	uint32_t *items;
 
-	if (n * ITEM_BYTES > TXN_LARGE_BYTES_MAX)
+	if (n * TXN_ITEM_BYTES > TXN_LARGE_BYTES_MAX)
 		return ERR_LIMIT;
 	cut->m = l->m;
 	for (uint32_t group = 0; group < GROUPS_MAX; group++)

@@ -74,13 +74,20 @@ static int explain_limit(const struct mount_view *v, struct msg *m)
 			       "mount's memory" UNCHANGED ": run fewer at once, or raise the mount "
 			       "option txn_memory",
 			       v->uid, USER_MEMORY_VIEWS * mib);
+	if (stats_of(v).too_large)
+		return msg_set(m, ERR_LIMIT,
+			       "the transaction needs more than the %u MiB of one commit" UNCHANGED
+			       ": split it, or replace large files instead of overwriting them",
+			       TXN_LARGE_BYTES_MAX >> 20);
 	if (stats_of(v).doomed == ERR_LIMIT)
 		return msg_set(m, ERR_LIMIT,
 			       "the transaction needs more than %u MiB of the mount's memory" UNCHANGED
 			       ": split it, or raise the mount option txn_memory",
 			       mib);
 	return msg_set(m, ERR_LIMIT,
-		       "the transaction is too large for the store" UNCHANGED ": split it");
+		       "the transaction is too large for the store, which takes %u MiB in one commit, "
+		       "and less while other large commits run" UNCHANGED ": split it",
+		       TXN_LARGE_BYTES_MAX >> 20);
 }
 
 static const char *text_of(int err)
@@ -89,9 +96,6 @@ static const char *text_of(int err)
 	case ERR_CONFLICT:
 		return "others have changed or locked files that the transaction used" UNCHANGED
 		       ": run it again";
-	case ERR_LEVEL:
-		return "the transaction is too large for a store whose upgrade is not finished" UNCHANGED
-		       ": run `paxfs upgrade --finish`, or split the transaction";
 	case ERR_NOSPACE:
 		return "the store has no space for the transaction" UNCHANGED
 		       ": free some space, and run it again";
@@ -116,6 +120,12 @@ static int explain(const struct mount_view *v, int err, struct msg *m)
 		return 0;
 	if (err == ERR_LIMIT)
 		return explain_limit(v, m);
+	if (err == ERR_LEVEL)
+		return msg_set(m, err,
+			       "the transaction is too large for a store whose upgrade is not finished "
+			       "(%u changed keys, %u checks, %u groups, %u MiB)" UNCHANGED
+			       ": run `paxfs upgrade --finish`, or split the transaction",
+			       TXN_MUTS_MAX, TXN_CONDS_MAX, TXN_GROUPS_MAX, COMMAND_SIZE_MAX >> 20);
 	if (text_of(err))
 		return msg_set(m, err, "%s", text_of(err));
 	return msg_set(m, err, "the transaction failed (%s)" UNCHANGED, err_text(err));

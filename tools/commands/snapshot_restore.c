@@ -36,10 +36,10 @@ static int tell_limit(const struct restoring *r)
 				 ": raise --memory, or restore its subdirectories one by one",
 				 r->target, size);
 	return cli_error(CLI_FAILED,
-			 "/%s is too large for one transaction" UNCHANGED
+			 "/%s is too large for one transaction of %u MiB" UNCHANGED
 			 ": restore its subdirectories one by one, or copy it from "
 			 "MNT/.paxfs/snapshots/%s with `cp -a`",
-			 r->target, r->a->words[0]);
+			 r->target, TXN_LARGE_BYTES_MAX >> 20, r->a->words[0]);
 }
 
 static int tell_conflict(const struct restoring *r)
@@ -132,7 +132,7 @@ static int cause_of(struct restoring *r, struct fs_view *v, const struct fs_view
 	struct fs_view_stats stats;
 
 	fs_view_stats_get(v, &stats);
-	r->out_of_memory = stats.doomed == ERR_LIMIT;
+	r->out_of_memory = stats.doomed == ERR_LIMIT && !stats.too_large;
 	if (stats.doomed && stats.doomed != ERR_CONFLICT)
 		return stats.doomed;
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)

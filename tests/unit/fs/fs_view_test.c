@@ -326,6 +326,43 @@ FSC_CASE(changed_blocks_beyond_the_cap_doom_the_view)
 	fsc_contents(m, file, "x");
 }
 
+FSC_CASE(a_commit_that_grows_too_large_dooms_the_view_at_once)
+{
+	const struct fs_view_options o = {.bytes_max = 256ull * MIB, .commit_bytes_max = 4ull * MIB};
+	fs_ino file = fsc_file(m, ROOT, "f", "x");
+	struct fs_view_stats stats;
+	struct view_case c;
+
+	vc_begin_with(&c, m, &o);
+	CHECK_OK(fill(&c.in, fsc_file(&c.in, ROOT, "new", ""), 0, 12)); /* it does not count */
+	CHECK_OK(fill(&c.in, fsc_ino(&c.in, ROOT, "f"), 1, 3));
+	CHECK_ERR(fill(&c.in, file, 4 * MIB, 3), ERR_LIMIT);
+	fs_view_stats_get(c.view, &stats);
+	CHECK_TRUE(stats.too_large);
+	CHECK_ERR(vc_commit(&c), ERR_LIMIT);
+	fsc_contents(m, file, "x");
+}
+
+FSC_CASE(names_count_towards_the_commit)
+{
+	const struct fs_view_options o = {.bytes_max = 256ull * MIB, .commit_bytes_max = MIB / 8};
+	const struct fs_cred root = {0};
+	struct view_case c;
+	struct fs_attr a;
+	unsigned made = 0;
+	char name[16];
+	int err = 0;
+
+	vc_begin_with(&c, m, &o);
+	for (; !err && made < 1000; made++) { /* about 300 bytes each */
+		snprintf(name, sizeof(name), "%u", made);
+		err = fs_mknod(c.in.fs, &root, ROOT, slice_str(name), S_IFREG | 0600, 0, &a);
+	}
+	CHECK_ERR(err, ERR_LIMIT);
+	CHECK_TRUE(made > 300);
+	CHECK_ERR(vc_commit(&c), ERR_LIMIT);
+}
+
 FSC_CASE(trouble_with_staged_data_dooms_the_view)
 {
 	static const int reasons[] = {ERR_NOSPACE, ERR_SESSION, ERR_CONFLICT};
@@ -578,6 +615,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(open_writers_delay_the_commit),
 	CHECK_TEST(new_contents_need_little_memory),
 	CHECK_TEST(changed_blocks_beyond_the_cap_doom_the_view),
+	CHECK_TEST(a_commit_that_grows_too_large_dooms_the_view_at_once),
+	CHECK_TEST(names_count_towards_the_commit),
 	CHECK_TEST(trouble_with_staged_data_dooms_the_view),
 	CHECK_TEST(the_end_of_the_session_dooms_the_view),
 	CHECK_TEST(a_commit_without_an_answer_is_no_conflict),

@@ -6,13 +6,10 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <unistd.h>
 
 enum call { CALL_WRITE, CALL_PWRITE, CALL_OPEN, CALL_RENAME, CALL_PREAD, CALL_UNLINK, CALL_COUNT };
 
@@ -112,14 +109,15 @@ void rocks__thread_keeps_files(bool keeps)
 
 /* ---- the calls ---- */
 
+/* open() marks the readers of blob files with a flag that means nothing to any reader. To ask for
+ * the path instead would double the time of an estimate. */
+#define BLOB_MARK O_APPEND
+
 static bool is_blob_file(int fd)
 {
-	char link[32], path[PATH_MAX];
-	ssize_t len;
+	int flags = fcntl(fd, F_GETFL);
 
-	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-	len = readlink(link, path, sizeof(path));
-	return len > 5 && memcmp(path + len - 5, ".blob", 5) == 0;
+	return flags >= 0 && (flags & BLOB_MARK);
 }
 
 static ssize_t run_write(const struct rocks_call *c)
@@ -166,7 +164,10 @@ __attribute__((weak)) ssize_t rocks__libc_pwrite(int fd, const void *p, size_t l
 __attribute__((weak)) int rocks__libc_open(const char *path, int flags, ...)
 {
 	struct rocks_call c = {.run = run_open, .path = path, .flags = flags};
+	const char *suffix = strrchr(path, '.');
 
+	if (flags == (O_RDONLY | O_CLOEXEC) && suffix && strcmp(suffix, ".blob") == 0)
+		c.flags |= BLOB_MARK;
 	if ((flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE) {
 		va_list ap;
 

@@ -8,7 +8,6 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
 
 #define SHOWN_BASE (FS_COUNTER_MASK + 1) /* of st_ino: above those of all files */
@@ -209,8 +208,8 @@ bool mount__control_interrupt(struct mount *mt, uint64_t unique)
 	return false;
 }
 
-/* The kernel never again sends an operation that got ENOSYS, for any file of the mount. So only those
- * get it that libfuse answers in that way, too. */
+/* The kernel never again sends an operation that got ENOSYS, for any file of the mount. So none gets
+ * it here. */
 static int errno_of(uint32_t opcode)
 {
 	switch (opcode) {
@@ -221,8 +220,7 @@ static int errno_of(uint32_t opcode)
 	case FUSE_GETXATTR: return ENODATA;
 	case FUSE_LISTXATTR: return EOPNOTSUPP;
 	case FUSE_COPY_FILE_RANGE: return EXDEV;
-	case FUSE_RENAME2: return EPERM;
-	default: return opcode < MOUNT_KINDS && mount__kind_name(opcode) ? EPERM : ENOSYS;
+	default: return EPERM;
 	}
 }
 

@@ -3,6 +3,7 @@
  * all trees alike. */
 #include <errno.h>
 
+#include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
 
 struct parts { /* of a request; what it lacks is NULL */
@@ -10,6 +11,7 @@ struct parts { /* of a request; what it lacks is NULL */
 	const char *name; /* in the header's node */
 	uint64_t *other;  /* a second node id */
 	const char *other_name;
+	bool unknown; /* it may have node ids that this file cannot find */
 };
 
 static struct parts parts_of(struct mount_request *r)
@@ -40,7 +42,11 @@ static struct parts parts_of(struct mount_request *r)
 	case FUSE_COPY_FILE_RANGE:
 		p.other = &((struct fuse_copy_file_range_in *)body)->nodeid_out;
 		break;
-	default: break;
+	case FUSE_INIT:
+	case FUSE_DESTROY:
+	case FUSE_INTERRUPT:
+	case FUSE_BATCH_FORGET: break;
+	default: p.unknown = p.head->opcode >= MOUNT_KINDS || !mount__kind_name(p.head->opcode); break;
 	}
 	return p;
 }
@@ -160,6 +166,10 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	struct mount *mt = r->mount;
 	struct mount_view *view;
 
+	if (p.unknown) { /* a newer libfuse would serve it; the kernel falls back on an older request */
+		*errnum = ENOSYS;
+		return ROUTE_REFUSED;
+	}
 	if (h->opcode == FUSE_FORGET || h->opcode == FUSE_BATCH_FORGET || h->opcode == FUSE_STATFS)
 		return ROUTE_OPS;
 	if (h->opcode == FUSE_INTERRUPT &&

@@ -104,11 +104,28 @@ static void an_ended_view_is_stale(void)
 	mount__node_back(&mt, id, 1); /* the kernel's FORGET comes later */
 }
 
+/* libfuse 3.18 hands COPY_FILE_RANGE_64 to the operations, with a second node id inside. */
+static void an_unknown_opcode_gets_enosys(void)
+{
+	const uint32_t opcodes[] = {FUSE_IOCTL, 53, 54, 4095};
+	const uint64_t nodes[] = {7, give(&a, 7), NODE_VIEWS, NODE_SNAPSHOTS};
+
+	request = (struct mount_request){.mount = &mt, .buf = {.mem = &sent, .size = sizeof(sent)}};
+	for (unsigned i = 0; i < 16; i++) {
+		int errnum = 0;
+
+		sent.head = (struct fuse_in_header){.opcode = opcodes[i / 4], .nodeid = nodes[i % 4]};
+		CHECK_INT_EQ(mount__route(&request, &errnum), ROUTE_REFUSED);
+		CHECK_INT_EQ(errnum, ENOSYS);
+	}
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, operations_get_inode_numbers),
 	CHECK_TEST_WITH(setup, teardown, no_request_spans_two_trees),
 	CHECK_TEST_WITH(setup, teardown, only_roots_reserve_the_name),
 	CHECK_TEST_WITH(setup, teardown, an_id_is_never_reused),
 	CHECK_TEST_WITH(setup, teardown, an_ended_view_is_stale),
+	CHECK_TEST_WITH(setup, teardown, an_unknown_opcode_gets_enosys),
 };
 CHECK_MAIN(tests)

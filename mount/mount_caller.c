@@ -5,10 +5,27 @@
  * write of somebody who may not keep them asks for it, and the transaction looks at the true mode.
  */
 #include <linux/fuse.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 #include "mount/mount_internal.h"
 
 #define GROUPS_LOOKED_AT 256
+
+bool mount__proc_is_ours(void)
+{
+	char self[16] = "";
+
+	return readlink("/proc/self", self, sizeof(self) - 1) > 0 && strtol(self, NULL, 10) == getpid();
+}
+
+/* Requests count threads as the mount's pid namespace does, and have 0 for those outside. */
+pid_t mount__caller_pid(fuse_req_t req)
+{
+	const struct mount *mt = fuse_req_userdata(req);
+
+	return mt->own_proc ? fuse_req_ctx(req)->pid : 0;
+}
 
 /* Direct writes say so, by the capabilities of the caller. libfuse does not hand that on: it is in the
  * request as it came. */
@@ -29,7 +46,7 @@ static bool in_group(void *ctx, uint32_t gid)
 
 	if (fuse_req_ctx(c->req)->gid == gid)
 		return true;
-	n = fuse_req_getgroups(c->req, GROUPS_LOOKED_AT, list);
+	n = mount__caller_pid(c->req) ? fuse_req_getgroups(c->req, GROUPS_LOOKED_AT, list) : 0;
 	for (int i = 0; i < n && i < GROUPS_LOOKED_AT; i++)
 		if (list[i] == gid)
 			return true;

@@ -85,11 +85,6 @@ static void path_of(struct trace *t, char out[TRACE_PATH_SIZE])
 	busy_path(&r->mount->calls->busy, head_of(r)->nodeid, name_of(r), out);
 }
 
-static struct mount_request *own_request(void)
-{
-	return container_of(fiber_trace(fiber_self()), struct mount_request, trace);
-}
-
 void mount__call_begin(struct mount_request *r)
 {
 	struct tracer *tr = &r->mount->calls->tracer;
@@ -101,7 +96,7 @@ void mount__call_begin(struct mount_request *r)
 
 void mount__call_found(const struct fs_attr *a)
 {
-	struct mount_request *r = own_request();
+	struct mount_request *r = mount__request();
 
 	r->found_dir = S_ISDIR(a->mode);
 	busy_learn(&r->mount->calls->busy, a->ino, head_of(r)->nodeid, name_of(r), r->found_dir);
@@ -109,7 +104,7 @@ void mount__call_found(const struct fs_attr *a)
 
 void mount__call_moved(uint64_t read_bytes, uint64_t written_bytes)
 {
-	struct mount_request *r = own_request();
+	struct mount_request *r = mount__request();
 
 	r->read_bytes = read_bytes;
 	r->written_bytes = written_bytes;

@@ -30,8 +30,6 @@
 #include <string.h>
 #include <sys/mount.h>
 #undef BLOCK_SIZE /* of <linux/fs.h> */
-#include <sys/stat.h>
-#include <sys/sysmacros.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -85,13 +83,10 @@ static int prune_listed(const struct mount_forget *f)
 
 static int remount_unchanged(const struct mount_forget *f)
 {
-	struct statx sx;
 	int fd, error = 0;
 
 	/* nothing is asked of this mount; and nothing is done to what may be below it */
-	if (statx(AT_FDCWD, f->mount->cfg->mountpoint, AT_STATX_DONT_SYNC, 0, &sx) != 0)
-		return errno;
-	if (makedev(sx.stx_dev_major, sx.stx_dev_minor) != f->mount->device)
+	if (!mount__is_at(f->mount, AT_FDCWD, f->mount->cfg->mountpoint))
 		return ENOENT;
 	fd = fspick(AT_FDCWD, f->mount->cfg->mountpoint, FSPICK_CLOEXEC);
 	if (fd < 0)

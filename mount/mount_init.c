@@ -1,8 +1,8 @@
 /* What the kernel and this mount agree on when the session begins: the answer to INIT.
  *
- * One flag lets files be mapped that are read and written past the page cache (O_APPEND, O_DIRECT).
- * libfuse has a capability for it from 3.17 on. With older versions the session sends through a function
- * of ours, which adds the flag to libfuse's answer on the way to the kernel.
+ * One flag lets files be mapped that are read and written past the page cache. Another one makes
+ * SETXATTR say whether its caller may keep set-group-id. libfuse has both from 3.17 on. With older
+ * versions the session sends through a function of ours, which adds them to libfuse's answer.
  */
 #include <linux/fuse.h>
 #include <string.h>
@@ -13,44 +13,49 @@
 #include "mount/mount_internal.h"
 
 #ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP
-static void ask_for_direct_mmap(struct mount *mt, struct fuse_conn_info *conn)
+#define LIBFUSE_READS_SETXATTR_EXT true
+
+static void ask_for_new_flags(struct mount *mt, struct fuse_conn_info *conn)
 {
-	conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	conn->want |= conn->capable & FUSE_CAP_SETXATTR_EXT;
+	if (!mt->cfg->options->no_direct_mmap)
+		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	mt->setxattr_ext = conn->want & FUSE_CAP_SETXATTR_EXT;
 	mt->direct_mmap = conn->want & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
 }
 #else
-#define DIRECT_IO_ALLOW_MMAP (1u << 4) /* FUSE_DIRECT_IO_ALLOW_MMAP, in flags2; from Linux 6.6 on */
+#define LIBFUSE_READS_SETXATTR_EXT false
+#define DIRECT_IO_ALLOW_MMAP	   (1ull << 36) /* FUSE_DIRECT_IO_ALLOW_MMAP, from Linux 6.6 on */
 
-/* Is the request that is being carried out an INIT that offers it? */
-static bool offers_direct_mmap(const struct mount_request *r)
+static uint64_t offered_flags(const struct mount_request *r)
 {
 	const struct fuse_in_header *h = r->buf.mem;
 	const struct fuse_init_in *in = (const void *)(h + 1);
 
-	return r->buf.size >= sizeof(*h) + sizeof(*in) && h->opcode == FUSE_INIT &&
-	       in->flags & FUSE_INIT_EXT && in->flags2 & DIRECT_IO_ALLOW_MMAP;
+	return in->flags | (in->flags & FUSE_INIT_EXT ? (uint64_t)in->flags2 << 32 : 0);
 }
 
 /* @iov: a header and the answer proper. */
-static void allow_direct_mmap(struct mount *mt, struct iovec *iov, int count)
+static void add_flags(struct mount *mt, struct iovec *iov, int count)
 {
 	struct fuse_init_out *out;
 
 	if (count != 2 || iov[1].iov_len < sizeof(*out))
 		return;
 	out = iov[1].iov_base;
-	out->flags |= FUSE_INIT_EXT;
-	out->flags2 |= DIRECT_IO_ALLOW_MMAP;
-	mt->direct_mmap = true;
+	mt->setxattr_ext = mt->init_flags & FUSE_SETXATTR_EXT;
+	mt->direct_mmap = mt->init_flags & DIRECT_IO_ALLOW_MMAP;
+	out->flags |= (uint32_t)mt->init_flags;
+	out->flags2 |= (uint32_t)(mt->init_flags >> 32);
 }
 
 static ssize_t send_answer(int fd, struct iovec *iov, int count, void *userdata)
 {
 	struct mount *mt = userdata;
 
-	if (mt->answers_init) { /* before anything else is sent, and so before there are other threads */
-		mt->answers_init = false;
-		allow_direct_mmap(mt, iov, count);
+	if (mt->init_flags) { /* before anything else is sent, and so before there are other threads */
+		add_flags(mt, iov, count);
+		mt->init_flags = 0;
 	}
 	return writev(fd, iov, count);
 }
@@ -61,21 +66,38 @@ static ssize_t receive(int fd, void *buf, size_t len, void *userdata)
 	return read(fd, buf, len);
 }
 
-static void ask_for_direct_mmap(struct mount *mt, struct fuse_conn_info *conn)
+static void ask_for_new_flags(struct mount *mt, struct fuse_conn_info *conn)
 {
 	static const struct fuse_custom_io io = {.writev = send_answer, .read = receive};
-	int err;
+	uint64_t want = FUSE_INIT_EXT | FUSE_SETXATTR_EXT;
+	int err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));
 
 	(void)conn;
-	if (!offers_direct_mmap(mt->current))
-		return;
-	err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));
+	if (!mt->cfg->options->no_direct_mmap)
+		want |= DIRECT_IO_ALLOW_MMAP;
 	if (err)
 		log_warn("libfuse refuses custom I/O (%s): continuing as with -o nodirectmmap",
 			 strerror(-err));
-	mt->answers_init = !err;
+	else
+		mt->init_flags = want & offered_flags(mt->current);
 }
 #endif
+
+void mount__shorten_setxattr(struct mount_request *r)
+{
+	const size_t extra = sizeof(struct fuse_setxattr_in) - FUSE_COMPAT_SETXATTR_IN_SIZE;
+	struct fuse_in_header *h = r->buf.mem;
+	struct fuse_setxattr_in *in = (void *)(h + 1);
+
+	if (h->opcode != FUSE_SETXATTR || !r->mount->setxattr_ext)
+		return;
+	r->kills_setgid = in->setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID;
+	if (LIBFUSE_READS_SETXATTR_EXT)
+		return;
+	memmove((char *)(in + 1) - extra, in + 1, r->buf.size - sizeof(*h) - sizeof(*in));
+	r->buf.size -= extra;
+	h->len -= (uint32_t)extra;
+}
 
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 {
@@ -90,8 +112,7 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 	if (!mt->cfg->options->local_locks)
 		want |= FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS;
 	conn->want = conn->capable & want;
-	if (!mt->cfg->options->no_direct_mmap)
-		ask_for_direct_mmap(mt, conn);
+	ask_for_new_flags(mt, conn);
 	mt->acl = conn->want & FUSE_CAP_POSIX_ACL;
 	conn->max_write = WRITE_SIZE_MAX;
 	conn->max_readahead = WRITE_SIZE_MAX;

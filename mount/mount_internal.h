@@ -64,10 +64,12 @@ struct mount {
 	bool last_flush;   /* the drainer waits for pending changes */
 	bool closing;	   /* it closes the file system */
 	bool several_cpus; /* a caller can run while the loop stays awake */
+	bool own_proc;	   /* see mount__proc_is_ours */
 	uint64_t device; /* st_dev, once mounted */
 	bool acl; /* the kernel checks access lists */
-	bool answers_init; /* the next answer is the one to INIT, and can allow ... */
-	bool direct_mmap;  /* ... shared mappings of files that are read past the page cache */
+	bool direct_mmap;    /* files that are read past the page cache can have shared mappings */
+	bool setxattr_ext;   /* SETXATTR says whether set-group-id has to go */
+	uint64_t init_flags; /* to be added to the next answer, which is the one to INIT */
 	struct loop_poll *poll;
 	struct loop_async *stop_async;
 	struct loop_signal *signals[3];
@@ -121,6 +123,7 @@ struct mount_request {
 	struct fiber *fiber;
 	struct fuse_buf buf; /* mem owned */
 	bool large;	     /* mem is one of the large buffers */
+	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
 	struct mount_view *view; /* NULL: the live tree */
 	struct mount_view_use use;
 	uint64_t interrupted_ns; /* when the kernel said so; 0: it has not */
@@ -130,10 +133,16 @@ struct mount_request {
 	bool found_dir;
 };
 
+/* From an operation: its request. */
+static inline struct mount_request *mount__request(void)
+{
+	return container_of(fiber_trace(fiber_self()), struct mount_request, trace);
+}
+
 /* From an operation: the view that it works in, or NULL. */
 static inline struct mount_view *mount__view(void)
 {
-	return container_of(fiber_trace(fiber_self()), struct mount_request, trace)->view;
+	return mount__request()->view;
 }
 
 /* ---- mount_ops.c ---- */
@@ -173,6 +182,11 @@ bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
+void mount__shorten_setxattr(struct mount_request *r); /* before libfuse reads any request */
+
+/* ---- mount_point.c ---- */
+bool mount__is_at(const struct mount *mt, int dir, const char *path); /* sends no request */
+void mount__unmount(struct mount *mt); /* if it is mounted; never another mount in its place */
 
 /* ---- mount_dirs.c ---- */
 void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
@@ -275,6 +289,8 @@ void mount__forget_free(struct mount_forget *f); /* after mount__inval_free; tak
 void mount__inodes_describe(const struct mount *mt, char *out, size_t size);
 
 /* ---- mount_caller.c ---- */
+bool mount__proc_is_ours(void);	     /* /proc shows the pid namespace of this process */
+pid_t mount__caller_pid(fuse_req_t req); /* its thread in /proc; 0: it has none there */
 /* Whether the caller of a write may leave set-id bits as they are; and who it is, if not. */
 struct mount_caller {
 	fuse_req_t req;

@@ -152,7 +152,7 @@ static bool read_fcntl(fuse_req_t req, unsigned long *fd, unsigned long *command
 	bool yes;
 	FILE *f;
 
-	snprintf(path, sizeof(path), "/proc/%d/syscall", (int)fuse_req_ctx(req)->pid);
+	snprintf(path, sizeof(path), "/proc/%d/syscall", (int)mount__caller_pid(req));
 	f = fopen(path, "re");
 	if (!f)
 		return false;
@@ -178,7 +178,7 @@ static bool lost_descriptor(fuse_req_t req, const struct fuse_file_info *fi)
 
 	if (find_user(mount_of(req), fi->fh, fi->lock_owner) || !read_fcntl(req, &fd, &command))
 		return false;
-	snprintf(path, sizeof(path), "/proc/%d/fd/%u", (int)fuse_req_ctx(req)->pid, (unsigned)fd);
+	snprintf(path, sizeof(path), "/proc/%d/fd/%u", (int)mount__caller_pid(req), (unsigned)fd);
 	return lstat(path, &st) != 0 && errno == ENOENT;
 }
 

@@ -1,14 +1,18 @@
-/* Can this directory be mounted on? */
+/* The mount point: can it be mounted on, and is this mount still there? */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <mntent.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
+#undef BLOCK_SIZE /* of <linux/fs.h> */
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <time.h>
 #include <unistd.h>
@@ -166,4 +170,63 @@ int mount_check_point(const char *path, struct msg *m)
 			       "mount point %s: you need write permission for this directory",
 			       path);
 	return check_empty(path, m);
+}
+
+/* ---- once it is mounted ---- */
+
+bool mount__is_at(const struct mount *mt, int dir, const char *path)
+{
+	struct statx sx;
+
+	return statx(dir, path, AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
+	       makedev(sx.stx_dev_major, sx.stx_dev_minor) == mt->device;
+}
+
+/* Ends the connection of a mount that no path leads to. Closing its descriptor does that too, but
+ * only when no thread is using the descriptor. */
+static void abort_connection(const struct mount *mt)
+{
+	char path[64];
+	int fd;
+
+	snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(mt->device));
+	fd = open(path, O_WRONLY | O_CLOEXEC);
+	if (fd < 0)
+		return;
+	(void)!write(fd, "1", 1);
+	close(fd);
+}
+
+/* libfuse unmounts whatever is at the mount point, unless the session's descriptor reports POLLERR.
+ * A pipe without a reader reports that. */
+static bool disconnect(int session_fd)
+{
+	int ends[2];
+	bool done;
+
+	if (pipe2(ends, O_CLOEXEC) != 0)
+		return false;
+	done = dup3(ends[1], session_fd, O_CLOEXEC) >= 0;
+	close(ends[0]);
+	close(ends[1]);
+	return done;
+}
+
+void mount__unmount(struct mount *mt)
+{
+	struct pollfd kernel = {.fd = mt->mounted ? fuse_session_fd(mt->session) : -1};
+	bool here, connected, busy = mount__inval_busy(mt->inval);
+
+	if (!mt->mounted)
+		return;
+	mt->mounted = false;
+	here = mount__is_at(mt, AT_FDCWD, mt->cfg->mountpoint);
+	connected = poll(&kernel, 1, 0) != 1; /* else a new mount may have got our device number */
+	/* The kernel may hold a thread until the loop answers a request, which it will not do. */
+	if (connected && busy && here)
+		(void)umount2(mt->cfg->mountpoint, MNT_FORCE | MNT_DETACH);
+	else if (connected && busy)
+		abort_connection(mt);
+	if (here || !connected || disconnect(kernel.fd))
+		fuse_session_unmount(mt->session);
 }

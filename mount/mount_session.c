@@ -14,8 +14,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mount.h>
-#undef BLOCK_SIZE /* of <linux/fs.h> */
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -108,6 +106,7 @@ static void run_operation(struct mount_request *r)
 	if (r->view)
 		mount__view_use(r->view, &r->use);
 	r->mount->current = r;
+	mount__shorten_setxattr(r);
 	mount__call_begin(r);
 	fuse_session_process_buf(r->mount->session, &r->buf);
 	mount__call_end(r);
@@ -295,12 +294,7 @@ static void on_stop(void *ctx)
 	if (!mt->session) /* start_main() ends it; it may not have begun yet */
 		return;
 	log_info("unmounting " LOG_NAME, mt->cfg->mountpoint);
-	/* what the kernel holds threads for is asked of the loop that ends: it gives that up first */
-	if (mt->mounted && mount__inval_busy(mt->inval))
-		(void)umount2(mt->cfg->mountpoint, MNT_FORCE | MNT_DETACH);
-	if (mt->mounted)
-		fuse_session_unmount(mt->session);
-	mt->mounted = false;
+	mount__unmount(mt);
 	begin_stop(mt);
 }
 
@@ -517,9 +511,7 @@ static void start_main(void *arg)
 		return;
 	}
 	mt->err = err;
-	if (mt->mounted)
-		fuse_session_unmount(mt->session);
-	mt->mounted = false;
+	mount__unmount(mt);
 	begin_stop(mt);
 }
 
@@ -554,14 +546,12 @@ static int start(struct mount *mt)
 static void release(struct mount *mt)
 {
 	mount__metrics_stop(mt);
+	mount__unmount(mt);
 	mount__inval_free(mt->inval);
 	mount__forget_free(mt->forget);
 	mount__pages_release(mt);
-	if (mt->session) {
-		if (mt->mounted)
-			fuse_session_unmount(mt->session);
+	if (mt->session)
 		fuse_session_destroy(mt->session);
-	}
 	loop_signal_free(mt->signals[0]);
 	loop_signal_free(mt->signals[1]);
 	loop_signal_free(mt->signals[2]);
@@ -590,6 +580,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	mt->ready = ready;
 	mt->ready_ctx = ctx;
 	mt->msg = m;
+	mt->own_proc = mount__proc_is_ours();
 	mt->inodes = mount__inodes_new();
 	TAILQ_INIT(&mt->requests);
 	mt->patience.fire = patience_ends;

@@ -39,15 +39,15 @@ static bool refused(fuse_req_t req, const char *name)
 
 /* ---- the caller ---- */
 
-/* The status of the calling thread: what its request's header does not tell. Empty when it is gone.
- */
+/* The status of the calling thread: what its request's header does not tell. Empty when it is gone,
+ * or outside the mount's pid namespace. */
 static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
 {
 	char path[64];
 	ssize_t n = 0;
 	int fd;
 
-	snprintf(path, sizeof(path), "/proc/%ld/status", (long)fuse_req_ctx(req)->pid);
+	snprintf(path, sizeof(path), "/proc/%ld/status", (long)mount__caller_pid(req));
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd >= 0) {
 		n = read(fd, text, STATUS_MAX - 1);
@@ -57,10 +57,13 @@ static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
 	return text;
 }
 
-static bool has_capability(const char *status, unsigned cap)
+/* Without a status, root is taken to have all. */
+static bool has_capability(fuse_req_t req, const char *status, unsigned cap)
 {
 	const char *line = strstr(status, "\nCapEff:");
 
+	if (!*status)
+		return fuse_req_ctx(req)->uid == 0;
 	return line && strtoull(line + 8, NULL, 16) >> cap & 1;
 }
 
@@ -95,15 +98,16 @@ static bool in_group(fuse_req_t req, const char *status, uint32_t gid)
 	return false;
 }
 
-/* May the caller keep set-group-id of that group? The kernel says so in a flag of the request, which
- * libfuse 3.14 does not pass on. */
+/* May the caller keep set-group-id of that group? The kernel's judgement comes second, because it
+ * goes by the group that the kernel saw last. */
 static bool may_keep_setgid(void *ctx, uint32_t gid)
 {
 	fuse_req_t req = ctx;
 	char status[STATUS_MAX];
 
-	caller_status(req, status);
-	return in_group(req, status, gid) || has_capability(status, CAP_FSETID);
+	if (!*caller_status(req, status) && mount_of(req)->setxattr_ext)
+		return !mount__request()->kills_setgid;
+	return in_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
 }
 
 /* ---- operations ---- */
@@ -192,7 +196,7 @@ static void hide_names(fuse_req_t req, struct buf *names)
 
 		n = strlen(name) + 1;
 		if (is_trusted(name) && !asked) {
-			admin = has_capability(caller_status(req, status), CAP_SYS_ADMIN);
+			admin = has_capability(req, caller_status(req, status), CAP_SYS_ADMIN);
 			asked = true;
 		}
 		if ((is_trusted(name) && !admin) ||

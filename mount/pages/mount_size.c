@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/sysmacros.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -156,12 +155,10 @@ static int open_by_number(const struct mount *mt, fs_ino ino)
 	} h = {.head = {.handle_bytes = sizeof(h.fid), .handle_type = 0x81},
 	       .fid = {(uint32_t)(ino >> 32), (uint32_t)ino, 0}};
 	int top = open(mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC), fd = -EXDEV;
-	struct statx sx;
 
 	if (top < 0)
 		return -errno;
-	if (statx(top, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
-	    makedev(sx.stx_dev_major, sx.stx_dev_minor) == mt->device) {
+	if (mount__is_at(mt, top, "")) {
 		fd = open_by_handle_at(top, &h.head, O_PATH | O_CLOEXEC);
 		fd = fd < 0 ? -errno : fd;
 	}

@@ -49,6 +49,23 @@ test_local_up_clears_a_dead_mount() {
 	"$PAXFS" local up --data "$T/data" --mount "$MNT" >/dev/null
 	ls "$MNT" >/dev/null
 }
+test_an_old_mount_leaves_the_new_one() {
+	local old
+	EP=$(store_endpoints)
+	second_mount
+	old=$(pgrep -f "paxfs mount .* $MNT2\$")
+	exec 7<"$MNT2" # keeps the old mount alive
+	umount -l "$MNT2"
+	second_mount 7<&-
+	kill "$old"
+	until_true 20 gone "$old"
+	mountpoint "$MNT2"
+	ls "$MNT2"
+	old=$(pgrep -f "paxfs mount .* $MNT2\$")
+	kill "$old"
+	until_true 20 gone "$old"
+	if grep " $MNT2 " /proc/mounts; then die "a mount in its place must unmount itself"; fi
+}
 test_unmounting_without_a_store_ends() {
 	EP=$(store_endpoints)
 	second_mount

@@ -22,6 +22,9 @@ struct fs_view_options {
 	uint64_t bytes_max;   /* of memory for what the view has read and changed */
 	uint64_t stage_bytes; /* new file data goes to the store beyond this much; 0: the default */
 	uint64_t commit_bytes_max; /* 0: TXN_LARGE_BYTES_MAX */
+	/* With more conditions than this, the commit locks only what it changes, and checks the rest by
+	 * reading it. That needs level 3. 0: it always locks all. */
+	uint32_t locks_max;
 };
 
 /* Sends no request. @live outlives the view. ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */

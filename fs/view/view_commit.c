@@ -262,6 +262,28 @@ static uint32_t run_length(struct fs *live, const struct txn_mini *m, uint32_t f
 	return n;
 }
 
+/* Checks conditions of @m from *@at on, with one request, and notes the first that fails. */
+static int check_run(struct fs_view *v, const struct txn_mini *m, uint32_t *at, struct conflicts *c)
+{
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, v->live);
+	op.m = (struct txn_mini){.conds = m->conds + *at, .cond_count = run_length(v->live, m, *at)};
+	err = fs__op_read(&op);
+	if (err == ERR_CONDITION && op.r.failed < op.m.cond_count) {
+		*at += op.r.failed;
+		note_conflict(c, &m->conds[(*at)++]);
+		err = 0;
+	} else if (err == ERR_TOO_BIG && run_length(v->live, m, *at) < op.m.cond_count) {
+		err = 0; /* the map has changed */
+	} else {
+		*at += op.m.cond_count;
+	}
+	txn_result_release(&op.r);
+	return err;
+}
+
 /* Notes the keys of those conditions of @m that fail now. */
 static int find_conflicts(struct fs_view *v, const struct txn_mini *m, struct conflicts *c,
 			  const struct fs_view_report *r)
@@ -270,22 +292,7 @@ static int find_conflicts(struct fs_view *v, const struct txn_mini *m, struct co
 	int err = m->err;
 
 	while (!err && at < m->cond_count && c->count < FS_VIEW_CONFLICTS_MAX) {
-		struct fs_op op;
-
-		fs__op_begin(&op, v->live);
-		op.m = (struct txn_mini){.conds = m->conds + at,
-					 .cond_count = run_length(v->live, m, at)};
-		err = fs__op_read(&op);
-		if (err == ERR_CONDITION && op.r.failed < op.m.cond_count) {
-			at += op.r.failed;
-			note_conflict(c, &m->conds[at++]);
-			err = 0;
-		} else if (err == ERR_TOO_BIG && run_length(v->live, m, at) < op.m.cond_count) {
-			err = 0; /* the map has changed */
-		} else {
-			at += op.m.cond_count;
-		}
-		txn_result_release(&op.r);
+		err = check_run(v, m, &at, c);
 		if (r->progress)
 			r->progress(r->ctx, at, m->cond_count);
 	}
@@ -334,6 +341,98 @@ static int for_locks(struct fs_view *v, bool take, const struct fs_view_report *
 	return 0;
 }
 
+/* ---- conditions without locks (README.md, "Commits that lock only their changes") ---- */
+
+struct commit {
+	struct txn_large l;
+	struct fs_view *view;
+	struct txn_mini unlocked; /* owns only `conds`: their bytes belong to the commit's list */
+	struct conflicts found;
+};
+
+static bool is_page(const struct txn_cond *c)
+{
+	return c->kind == TXN_RANGE_SAME && !is_one_hash(c);
+}
+
+/* A name that comes and goes leaves its page as it was, but not its directory. */
+static void add_listed_dirs(struct fs_view *v, struct fs_op *op)
+{
+	uint32_t count = op->m.cond_count;
+	fs_ino last = 0;
+
+	for (uint32_t i = 0; i < count; i++) {
+		fs_ino ino = view__parts(op->m.conds[i].key).number;
+		const struct txn_entry *e;
+
+		if (ino == last || !is_page(&op->m.conds[i]))
+			continue;
+		last = ino;
+		e = view__inode(v, ino);
+		if (e && is_existing_dir(e))
+			if_field(op, e, AFTER_ATIME);
+	}
+}
+
+/* A read would wait for the commit's own lock, or miss that the key has existed for a while. */
+static bool needs_lock(struct fs_view *v, const struct txn_cond *c)
+{
+	struct txn_entry *e = txn_overlay_seek(v->overlay, c->key);
+
+	if (c->kind != TXN_RANGE_SAME)
+		return c->kind == TXN_ABSENT || !e || e->dirty;
+	for (; e && slice_cmp(e->key, c->to) < 0; e = txn_overlay_next(e))
+		if (e->dirty)
+			return true;
+	return !is_page(c);
+}
+
+static void move_unlocked(struct commit *k, struct txn_mini *m)
+{
+	uint32_t kept = 1, calls = 0; /* a commit is never empty */
+
+	k->unlocked.conds = m->err ? NULL : mem_try_alloc(m->cond_count * sizeof(*m->conds));
+	if (!k->unlocked.conds) {
+		m->err = m->err ? m->err : ERR_NOMEM;
+		return;
+	}
+	for (uint32_t i = kept; i < m->cond_count; i++) {
+		if (needs_lock(k->view, &m->conds[i]))
+			m->conds[kept++] = m->conds[i];
+		else
+			k->unlocked.conds[k->unlocked.cond_count++] = m->conds[i];
+		(void)view__pause(&calls);
+	}
+	m->cond_count = kept;
+	k->l.check_count = k->unlocked.cond_count;
+}
+
+static int check_unlocked(const struct txn_large *l, uint32_t *done)
+{
+	struct commit *k = container_of((struct txn_large *)(uintptr_t)l, struct commit, l);
+	int err = check_run(k->view, &k->unlocked, done, &k->found);
+
+	return k->found.count > 0 ? ERR_CONDITION : err;
+}
+
+/* Others must not see this change after the check has begun. They may see old times and counts. */
+static bool changes_more_than_names(const struct txn_entry *e)
+{
+	return is_kept_dir(e) && (differs(e, DIR_IDENTITY) || differs(e, FS_F_XATTRS));
+}
+
+static void add_cold_dir_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
+{
+	if (e->dirty && changes_more_than_names(e))
+		add_dir_change(v, ctx, e);
+}
+
+static void add_hot_dir_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
+{
+	if (e->dirty && !changes_more_than_names(e))
+		add_dir_change(v, ctx, e);
+}
+
 /* ---- the commit ---- */
 
 static bool had_no_effect(int err)
@@ -343,25 +442,24 @@ static bool had_no_effect(int err)
 	       err == ERR_LIMIT || err == ERR_LEVEL;
 }
 
-static int send_commit(struct fs_view *v, struct fs_op *op, uint32_t hot,
-		       const struct fs_view_report *r)
+static int send_commit(struct commit *k, struct fs_op *op, const struct fs_view_report *r)
 {
-	struct txn_large l = {.m = &op->m, .hot = hot, .progress = r->progress, .ctx = r->ctx};
+	struct fs_view *v = k->view;
 	struct txn_executor *x = v->live->b.executor;
-	struct conflicts c = {.count = 0};
+	struct conflicts *c = &k->found;
 	int err = op->m.err ? op->m.err : fs__check_system(v->live);
 
 	if (!err)
 		err = fiber_interrupted() ? ERR_INTERRUPTED : view__state(v);
 	if (err || op->m.cond_count + op->m.mut_count == 0)
 		return err;
-	err = x->commit(x, &l, &op->r);
+	err = x->commit(x, &k->l, &op->r);
 	if (err != ERR_CONDITION && err != ERR_ABSENT_RECORD)
 		return !err || had_no_effect(err) || op->m.mut_count == 0 ? err : ERR_OUTCOME;
-	(void)find_conflicts(v, &op->m, &c, &(struct fs_view_report){0});
-	if (c.count == 0 && err == ERR_CONDITION && op->r.failed < op->m.cond_count)
-		note_conflict(&c, &op->m.conds[op->r.failed]); /* it has changed back */
-	return report(v, &c, false, r);
+	(void)find_conflicts(v, &op->m, c, &(struct fs_view_report){0});
+	if (c->count == 0 && err == ERR_CONDITION && op->r.failed < op->m.cond_count)
+		note_conflict(c, &op->m.conds[op->r.failed]); /* it has changed back */
+	return report(v, c, false, r);
 }
 
 static void hand_over(struct fs_view *v, void *ctx, const struct txn_entry *e)
@@ -375,7 +473,6 @@ static void hand_over(struct fs_view *v, void *ctx, const struct txn_entry *e)
 
 static void add_bulk(struct fs_view *v, struct fs_op *op)
 {
-	add_conditions(v, op);
 	view__for_entries(v, op, add_change);
 	if (v->touch)
 		view__for_entries(v, op, add_touch);
@@ -389,6 +486,7 @@ uint64_t view__commit_bytes(struct fs_view *v)
 	struct fs_op op;
 
 	fs__op_begin(&op, v->live);
+	add_conditions(v, &op);
 	add_bulk(v, &op);
 	view__for_entries(v, &op, add_dir_change);
 	for (uint32_t i = 0; i < op.m.cond_count; i++) {
@@ -407,19 +505,38 @@ uint64_t view__commit_bytes(struct fs_view *v)
 	return bytes;
 }
 
+static void build(struct commit *k, struct fs_op *op)
+{
+	struct fs_view *v = k->view;
+	bool unlocks;
+
+	add_conditions(v, op);
+	unlocks = v->o.locks_max > 0 && op->m.cond_count > v->o.locks_max;
+	if (unlocks) {
+		add_listed_dirs(v, op);
+		move_unlocked(k, &op->m);
+		view__for_entries(v, op, add_cold_dir_change);
+		add_rename_order(v, op);
+	}
+	add_bulk(v, op);
+	adopt_staged(v, op);
+	k->l.hot = op->m.mut_count;
+	view__for_entries(v, op, unlocks ? add_hot_dir_change : add_dir_change);
+	if (!unlocks)
+		add_rename_order(v, op);
+}
+
 static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 {
 	struct fs_op op;
-	uint32_t hot;
+	struct commit k = {.l = {&op.m, .progress = r->progress, .ctx = r->ctx, .check = check_unlocked},
+			   .view = v};
 	int err;
 
 	fs__op_begin(&op, v->live);
-	add_bulk(v, &op);
-	adopt_staged(v, &op);
-	hot = op.m.mut_count;
-	view__for_entries(v, &op, add_dir_change);
-	add_rename_order(v, &op);
-	err = send_commit(v, &op, hot, r);
+	build(&k, &op);
+	err = send_commit(&k, &op, r);
+	mem_free(k.unlocked.conds);
 	fs__op_end(&op);
 	if (err)
 		return err;

@@ -7,6 +7,7 @@
 
 #define BEAT_NS		(TSM_SILENCE_NS / 5)
 #define GROUPS_AT_ONCE	32u
+#define CHECK_WAIT_NS	(2 * NS_PER_S) /* of one read; then its key's holder may be waiting for us */
 
 struct commit { /* one attempt */
 	struct kv_client *c;
@@ -23,6 +24,7 @@ struct commit { /* one attempt */
 	int err;	/* the first */
 	struct fiber_cond lane_ended;
 	uint64_t beat_ns; /* when the next one is due */
+	uint64_t check_ns; /* when the check's present read began; 0: there is none */
 };
 
 static void progress(struct commit *k, uint32_t steps)
@@ -170,7 +172,9 @@ static void keep_alive(struct commit *k)
 	while (k->lanes > 0 && !k->err) {
 		int err = fiber_interrupted() ? ERR_INTERRUPTED : 0;
 
-		if (!err && env_mono_ns(env) >= k->beat_ns)
+		if (!err && k->check_ns && env_mono_ns(env) >= k->check_ns + CHECK_WAIT_NS)
+			err = ERR_DEADLOCK; /* no probe sees a cycle through a read */
+		else if (!err && env_mono_ns(env) >= k->beat_ns)
 			err = send_begin(k);
 		else if (!err)
 			(void)fiber_cond_wait(&k->lane_ended, k->beat_ns);
@@ -202,6 +206,35 @@ static int prepare(struct commit *k, bool hot)
 
 	k->hot = hot;
 	err = kv_fan_out(1 + groups_at_once(k), prepare_main, k);
+	return k->err ? k->err : err;
+}
+
+static int check_main(void *ctx, uint32_t index)
+{
+	struct commit *k = ctx;
+	uint32_t done = 0;
+
+	if (index == 0)
+		return prepare_main(k, 0);
+	k->lanes++;
+	while (!k->err && done < k->l->check_count) {
+		int err;
+
+		k->check_ns = env_mono_ns(k->c->cfg.env);
+		err = k->l->check(k->l, &done);
+		k->err = k->err ? k->err : err;
+	}
+	k->check_ns = 0;
+	k->lanes--;
+	fiber_cond_broadcast(&k->lane_ended);
+	return 0;
+}
+
+/* The commit takes its place in the serial order when this begins. */
+static int check(struct commit *k)
+{
+	int err = kv_fan_out(2, check_main, k);
+
 	return k->err ? k->err : err;
 }
 
@@ -273,6 +306,8 @@ static int run(struct commit *k)
 	} else if (err != ERR_LEVEL) {
 		if (!err)
 			err = prepare(k, false);
+		if (!err && k->l->check_count > 0)
+			err = check(k);
 		if (!err)
 			err = prepare(k, true);
 		err = err ? give_up(k, err) : decide(k);
@@ -363,7 +398,7 @@ int kv__commit(struct txn_executor *x, const struct txn_large *l, struct txn_res
 		bool fits = m->cond_count <= TXN_CONDS_MAX && m->mut_count <= TXN_MUTS_MAX &&
 			    (!c->cfg.piece_items || m->cond_count + m->mut_count <= c->cfg.piece_items);
 
-		err = fits ? commit_at_once(c, m, r) : ERR_TOO_BIG;
+		err = fits && !l->check_count ? commit_at_once(c, m, r) : ERR_TOO_BIG;
 		if (err == ERR_TOO_BIG)
 			err = commit_in_pieces(c, l, r);
 	}

@@ -286,6 +286,9 @@ static int commit(struct txn_executor *ex, const struct txn_large *l, struct txn
 	struct fsx_mount *mt = container_of(ex, struct fsx_mount, executor);
 	int err;
 
+	for (uint32_t done = 0; done < l->check_count;) /* this store has no locks to take first */
+		if ((err = l->check(l, &done)) != 0)
+			return err;
 	if (l->m->cond_count <= TXN_CONDS_MAX && l->m->mut_count <= TXN_MUTS_MAX) {
 		do
 			err = exec(ex, l->m, res);

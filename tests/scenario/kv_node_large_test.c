@@ -254,6 +254,45 @@ static void refusals_name_the_item_and_change_nothing(void)
 	kvf_run(&f, refusals_story);
 }
 
+static uint32_t checks;
+
+/* The first call reads a key of its own commit, and so waits for ever, as in a deadlock. */
+static int check_unlocked(const struct txn_large *l, uint32_t *checked)
+{
+	struct txn_result result;
+	struct txn_mini small;
+	uint8_t a[64];
+	int err;
+
+	txn_result_init(&result);
+	txn_mini_init(&small);
+	txn_get(&small, key(1, checks++ == 0 ? "name" : "dir", 0, a));
+	err = exec(&small, &result);
+	txn_result_release(&result);
+	CHECK_TRUE(err != 0 || checks > 1);
+	*checked += !err;
+	return err ? err : *checked == 3 && l->check_count == 3 ? ERR_CONDITION : 0;
+}
+
+static void check_story(struct kvf *k)
+{
+	(void)k;
+	files = 6;
+	begin();
+	large.check = check_unlocked;
+	large.check_count = 3;
+	CHECK_ERR(x->commit(x, &large, &r), ERR_CONDITION);
+	CHECK_TRUE(checks >= 4);
+	large.check_count = 2;
+	CHECK_OK(x->commit(x, &large, &r));
+	end(true);
+}
+
+static void a_check_runs_under_the_cold_locks_and_may_cancel(void)
+{
+	kvf_run(&f, check_story);
+}
+
 static void kill_all_twice(void)
 {
 	if (done != 3 && done != total / 2)
@@ -283,6 +322,7 @@ static void pieces_survive_the_death_of_all_nodes(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, all_groups_commit_beside_a_writer),
 	CHECK_TEST_WITH(setup, teardown, refusals_name_the_item_and_change_nothing),
+	CHECK_TEST_WITH(setup, teardown, a_check_runs_under_the_cold_locks_and_may_cancel),
 	CHECK_TEST_WITH(setup, teardown, pieces_survive_the_death_of_all_nodes),
 };
 

@@ -144,8 +144,9 @@ static int attempt(struct restoring *r, struct fs *live)
 {
 	struct fs_view_report report = {on_conflict, on_commit_progress, r};
 	struct fs_tree_pair pair = r->t.pair;
+	struct fs_view_options o = {.bytes_max = r->a->memory, .locks_max = TXN_CONDS_MAX};
 	struct fs_view *v;
-	int err = fs_view_begin(live, &(struct fs_view_options){.bytes_max = r->a->memory}, &v);
+	int err = fs_view_begin(live, &o, &v);
 
 	if (err)
 		return msg_set(&r->why, err, "%s", err_text(err));

@@ -252,7 +252,8 @@ static void view_begin(struct actor *a)
 {
 	static const uint64_t stage_bytes[] = {1, VSIM_CELL_BYTES, VSIM_CELL_BYTES, 0};
 	struct fs_view_options o = {.bytes_max = sim_chance(30000) ? 3000 : 1 << 24,
-				    .stage_bytes = stage_bytes[sim_below(4)]};
+				    .stage_bytes = stage_bytes[sim_below(4)],
+				    .locks_max = sim_seed() % 3 == 0 && last_value % 4 > 0};
 
 	a->begin_ns = sim_now();
 	CHECK(fs_view_begin(a->w->m->fs, &o, &a->view) == 0);

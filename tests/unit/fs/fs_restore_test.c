@@ -80,7 +80,7 @@ static int restore_in(struct story *s, struct view_case *c, const char *path, co
 {
 	struct fs_tree_pair p;
 
-	vc_begin(c, s->m);
+	vc_begin_with(c, s->m, &(struct fs_view_options){.bytes_max = 256u << 20, .locks_max = 1});
 	p = pair_of(s, c->in.fs, path);
 	return fs_tree_restore(&p, &(struct fs_tree_restore){.to = to}, NULL);
 }
@@ -283,6 +283,50 @@ FSC_CASE(a_change_to_a_file_that_stays_is_a_conflict)
 	end(&s);
 }
 
+FSC_CASE(a_name_that_came_and_went_is_a_conflict)
+{
+	struct view_case c;
+	struct story s;
+
+	begin(&s, m);
+	CHECK_OK(fsc_unlink(m, s.top, "plain"));
+	CHECK_OK(restore_in(&s, &c, "t", NULL));
+	fsc_file(m, at(&s, "t/many"), "brief", "");
+	CHECK_OK(fsc_unlink(m, at(&s, "t/many"), "brief"));
+	CHECK_ERR(vc_commit(&c), ERR_CONFLICT);
+	CHECK_STR_EQ(c.text, "t/many;");
+	end(&s);
+}
+
+static uint32_t locked;
+
+static int count_locks(struct txn_executor *x, const struct txn_large *l, struct txn_result *r)
+{
+	(void)x, (void)r;
+	locked = l->m->cond_count + l->m->mut_count;
+	return ERR_CANCELED;
+}
+
+static uint32_t locks_of_one_change(struct fsx_mount *m, const char *top, unsigned files)
+{
+	struct story s = {.m = m, .top = tc_plant(m, top, files)};
+
+	freeze(&s);
+	CHECK_OK(fsc_unlink(m, s.top, "plain"));
+	m->executor.commit = count_locks;
+	CHECK_ERR(restore(&s, top, NULL), ERR_CANCELED);
+	end(&s);
+	return locked;
+}
+
+FSC_CASE(files_that_stay_are_not_locked)
+{
+	uint32_t few = locks_of_one_change(m, "a", 3);
+
+	CHECK_TRUE(few > 0);
+	CHECK_INT_EQ(locks_of_one_change(m, "b", 600), few);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_diff_trusts_no_times),
 	CHECK_TEST(a_renamed_directory_is_one_change),
@@ -291,5 +335,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(hard_links_come_back_and_part_again),
 	CHECK_TEST(parents_come_back_but_symlinks_are_not_followed),
 	CHECK_TEST(a_change_to_a_file_that_stays_is_a_conflict),
+	CHECK_TEST(a_name_that_came_and_went_is_a_conflict),
+	CHECK_TEST(files_that_stay_are_not_locked),
 };
 CHECK_MAIN(tests)

@@ -138,10 +138,12 @@ test_restoring_after_everything_was_deleted() {
 	[ "$(cat "$MNT/p/report")" = old ]
 	mv "$MNT/p/src" "$MNT/elsewhere"
 	ln -s ../elsewhere "$MNT/p/src"
-	for top in '' "$MNT"; do exits 1 'p/src is a symbolic link' snap restore one "$top/p/src/large"; done
+	for top in '' "$MNT"; do exits 1 'src is a symbolic link' snap restore one "$top/p/src/large"; done
+	snap restore one "$MNT/p/src/large" --to "$MNT/large"
 	exits 2 'must lie in one mount' snap restore one "$MNT/p" --to "$T/local"
 	touch "$MNT/elsewhere/newer"
-	snap restore one "$MNT/p/src/"
+	exits 1 'src is a symbolic link' snap restore one "$MNT/p/src/"
+	snap restore one "$MNT/p/src"
 	[ ! -L "$MNT/p/src" ]
 	[ -e "$MNT/elsewhere/newer" ]
 	chown 1000 "$MNT/p/report"
@@ -153,6 +155,61 @@ test_restoring_after_everything_was_deleted() {
 	snap rm one two
 	as_planted "$MNT/p"
 	px fsck
+}
+test_paths_mean_what_they_mean_to_the_shell() {
+	mkdir -p "$MNT"/{src,q/src,q/gone/src,q/far/src,q/near/src} "$T/bound" "$T/gone" "$MNT2"
+	for dir in src q/src; do echo old >"$MNT/$dir/f"; done
+	ln -s "$MNT/q/src" "$MNT/link"
+	snap create paths
+	for dir in src q/src; do echo new >"$MNT/$dir/f"; done
+	PAXFS_KEY_FILE=$(mount_key) px mount "$EP" "$MNT2"
+	all_refuse() { # all_refuse STATUS TEXT PATH
+		exits "$1" "$2" snap restore paths "$3"
+		exits "$1" "$2" snap restore paths /src --to "$3/new"
+		exits "$1" "$2" snap diff paths --path "$3"
+		exits "$1" "$2" px where "$3"
+		exits "$1" "$2" px watch -n 1 "$3"
+	}
+	for dir in "$T/gone" "$MNT/q/gone"; do (cd "$dir" && rm -r "$dir" && all_refuse 1 'was removed' src); done
+	(cd "$MNT/q/far" && rm -r "$MNT2/q/far" && all_refuse 1 'was removed' src)
+	(cd "$MNT/q/near" && mv "$MNT2/q/near" "$MNT2/q/away" && mkdir -p "$MNT2/q/near/src" && all_refuse 1 'was moved' src)
+	(cd "$MNT/q" && all_refuse 2 'out of one' ../../src)
+	(cd "$MNT2/q" && umount -l "$MNT2" && all_refuse 1 detached src)
+	all_refuse 1 'f is not a directory' "$MNT/src/f/"
+	all_refuse 1 'No such file' "$MNT/q/none/../src"
+	all_refuse 1 'lies in a snapshot' "$MNT/.paxfs/snapshots/paths/src"
+	exits 1 'link is a symbolic link' snap restore paths "$MNT/link/"
+	exits 1 'not a directory in snapshot' snap restore paths "$MNT/src/f" --to "$MNT/new/"
+
+	mount --bind "$MNT/q" "$T/bound"
+	for path in "$T/bound/src/f" "$MNT/link/f" "$MNT/link/../src/./f"; do
+		exits 0 "inode $(stat -c %i "$path")," px where "$path"
+		prints "$(px watch -n 1 /q/src/f)" px watch -n 1 "$path"
+		prints 'M q/src/f' snap diff paths --path "$path"
+	done
+	umount "$T/bound"
+	prints 'M q/src/f' snap diff paths --path "$MNT/link/"
+	exits 0 "inode $(stat -c %i "$MNT/link")," px where "$MNT/link"
+	(cd "$MNT/q" && exits 0 "inode $(stat -c %i src/f)," px txn -- "$PAXFS" where src/f)
+	rm -r "$MNT/q/src"
+	ln -s "$MNT/q/src" "$T/src"
+	(cd "$T" && exits 0 'restored /q/src' snap restore paths src)
+	prints 'new;old' cat "$MNT/src/f" "$MNT/q/src/f"
+	snap rm paths
+}
+test_a_restore_costs_what_it_changes() {
+	entries() { px status -o json | jq '[.nodes[].groups[].commit] | add / 3 | floor'; }
+	mkdir "$MNT/many"
+	(cd "$MNT/many" && px txn -- sh -c 'seq 8000 | xargs touch')
+	snap create many
+	echo new >"$MNT/many/1"
+	before=$(entries)
+	exits 0 '0 added, 1 modified, 0 deleted' snap restore many "$MNT/many"
+	cost=$(($(entries) - before))
+	note "$cost log entries"
+	[ $cost -lt 100 ]
+	[ ! -s "$MNT/many/1" ]
+	snap rm many
 }
 test_bad_input() {
 	snap create there

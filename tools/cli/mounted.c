@@ -1,154 +1,316 @@
 #include "tools/cli/mounted.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <mntent.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/err.h"
 #include "base/mem.h"
+#include "mount/control_protocol.h"
 #include "mount/mount.h"
-#include "tools/cli/cli.h"
 #include "tools/cli/mount_row.h"
 
-/* As realpath(), which asks for each prefix of the path anew: that takes minutes at a depth of 500. */
-static bool resolve(const char *path, char out[PATH_MAX])
-{
-	char link[64];
-	struct stat st;
-	ssize_t n;
-	int fd = open(path, O_PATH | O_CLOEXEC);
+#define OPEN_NAME (O_PATH | O_NOFOLLOW | O_CLOEXEC)
+#define LINKS_MAX 40u /* as in Linux */
+#define ARRIVED	  (-1)
 
-	if (fd < 0)
-		return false;
-	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-	n = readlink(link, out, PATH_MAX);
-	if (n > 0 && (n == PATH_MAX || fstat(fd, &st) != 0 || st.st_nlink == 0))
-		n = 0; /* cut, or of what is removed */
-	close(fd);
-	out[n > 0 ? n : 0] = '\0';
-	return n > 0;
+/* One name at a time, because realpath() fails on a missing name, and takes minutes at a depth of 500. */
+struct walk {
+	enum mounted_links links;
+	int fd;		      /* a directory, or a file that is a mount point */
+	struct mount_row row; /* of `fd`; without a line if the kernel does not list it */
+	bool was_inside;
+	char *text;
+	const char *rest; /* of `text`, from `fd` on */
+	unsigned followed;
+};
+
+/* ---- mounts ---- */
+
+/* An empty mask asks the mount's process nothing, and needs no permission. */
+static unsigned mount_of(int fd)
+{
+	struct statx sx = {.stx_mnt_id = 0};
+
+	(void)statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx);
+	return (unsigned)sx.stx_mnt_id;
 }
 
-/* The last component is not followed. */
-static bool real_name(const char *path, char out[PATH_MAX])
-{
-	const char *slash = strrchr(path, '/'), *last = slash ? slash + 1 : path;
-	char *dir;
-	size_t n;
-	bool ok;
-
-	if (*last == '\0' || strcmp(last, ".") == 0 || strcmp(last, "..") == 0)
-		return resolve(path, out);
-	dir = slash ? mem_must_printf("%.*s/", (int)(slash - path), path) : mem_must_strdup(".");
-	ok = resolve(dir, out);
-	mem_free(dir);
-	n = ok ? strlen(out) : 0;
-	if (!ok || n + 1 + strlen(last) >= PATH_MAX)
-		return false;
-	snprintf(out + n, PATH_MAX - n, "%s%s", n > 1 ? "/" : "", last);
-	return true;
-}
-
-char *mounted_key(const char *path, char **endpoints)
-{
-	char real[PATH_MAX];
-	FILE *mounts;
-	struct mntent *e;
-	char *key = NULL;
-	size_t best = 0;
-
-	mounts = setmntent("/proc/self/mounts", "re");
-	if (!mounts)
-		return NULL;
-	if (!real_name(path, real)) {
-		endmntent(mounts);
-		return NULL;
-	}
-	while ((e = getmntent(mounts)) != NULL) {
-		size_t n = strlen(e->mnt_dir);
-
-		if (strcmp(e->mnt_type, "fuse.paxfs") != 0 || n < best ||
-		    strncmp(real, e->mnt_dir, n) != 0 || (real[n] != '/' && real[n] != '\0'))
-			continue;
-		best = n;
-		mem_free(key);
-		mem_free(*endpoints);
-		key = mem_must_strdup(real[n] ? real + n : "/");
-		*endpoints = mem_must_strdup(e->mnt_fsname);
-	}
-	endmntent(mounts);
-	return key;
-}
-
-static char *place_of(const char *real, char **endpoints)
+static void find_row(struct mount_row *row, unsigned id)
 {
 	FILE *mounts = fopen("/proc/self/mountinfo", "re");
-	char *line = NULL, *key = NULL;
-	size_t size = 0, best = 0;
-	struct mount_row row;
+	char *line = NULL;
+	size_t size = 0;
+	bool found = false;
 
-	while (mounts && getline(&line, &size, mounts) > 0) {
-		size_t n = mount_row_parse(line, &row) && row.paxfs ? strlen(row.place) : 0;
-
-		if (n == 0 || n < best || strncmp(real, row.place, n) != 0 ||
-		    (real[n] != '/' && real[n] != '\0'))
-			continue;
-		best = n;
-		mem_free(key);
-		mem_free(*endpoints);
-		key = mem_must_printf("%s%s", row.root, real + n);
-		*endpoints = mem_must_strdup(row.source);
-	}
+	free(row->line);
+	while (!found && mounts && getline(&line, &size, mounts) > 0)
+		found = mount_row_parse(line, row) && row->id == id;
 	if (mounts)
 		(void)fclose(mounts);
-	free(line);
-	return key;
+	if (!found) {
+		free(line);
+		*row = (struct mount_row){.id = id};
+	}
 }
 
-/* The kernel resolves names until they lead into a mount, and then only "." and "..". Any user may have
- * planted a symlink there. */
-char *mounted_place(const char *path, char **endpoints)
+static bool lies_on(int fd, long type)
 {
-	char real[PATH_MAX], *next, *key;
-	bool found = resolve(path[0] == '/' ? "/" : ".", real);
+	struct statfs fs;
 
-	for (path += strspn(path, "/"); found && *path; path += strspn(path, "/")) {
-		size_t n = strcspn(path, "/");
-		bool stops;
-
-		key = place_of(real, endpoints);
-		stops = key && (n > 2 || strspn(path, ".") != n);
-		mem_free(key);
-		if (stops)
-			break;
-		next = mem_must_printf("%s/%.*s", real, (int)n, path);
-		found = resolve(next, real);
-		mem_free(next);
-		path += n;
-	}
-	next = mem_must_printf("%s/%s", real, path);
-	key = found ? place_of(next, endpoints) : NULL;
-	mem_free(next);
-	if (!key) {
-		mem_free(*endpoints);
-		*endpoints = NULL;
-	}
-	return key;
+	return fstatfs(fd, &fs) == 0 ? fs.f_type == type : errno == ENOTCONN && type == FUSE_SUPER_MAGIC;
 }
 
-char *mounted_store(const char *path)
-{
-	char *source = NULL, *numeric;
-	struct msg m = {""};
+/* ---- the walk; its steps return 0, ARRIVED or an errno ---- */
 
-	mem_free(mounted_key(path, &source));
-	numeric = source ? cli_resolve_list(source, &m) : NULL;
-	mem_free(source);
-	return numeric;
+static int move_to(struct walk *w, int fd)
+{
+	unsigned id;
+
+	if (fd < 0)
+		return errno;
+	if (w->fd >= 0)
+		close(w->fd);
+	w->fd = fd;
+	id = mount_of(fd);
+	if (id != w->row.id)
+		find_row(&w->row, id);
+	w->was_inside |= w->row.paxfs;
+	return 0;
+}
+
+static int follow(struct walk *w, const char *name, const char *behind)
+{
+	char target[PATH_MAX], *text;
+	ssize_t n;
+
+	if (++w->followed > LINKS_MAX)
+		return ELOOP;
+	if (!w->row.paxfs && lies_on(w->fd, PROC_SUPER_MAGIC)) { /* the text of its links may mislead */
+		w->rest = behind;
+		return move_to(w, openat(w->fd, name, O_PATH | O_CLOEXEC));
+	}
+	if (faccessat(w->fd, name, F_OK, AT_EACCESS) != 0 && errno == EACCES)
+		return EACCES; /* fs.protected_symlinks */
+	n = readlinkat(w->fd, name, target, sizeof(target));
+	if (n <= 0)
+		return n < 0 ? errno : ENOENT;
+	text = mem_must_printf("%.*s%s", (int)n, target, behind);
+	mem_free(w->text);
+	w->rest = w->text = text;
+	return text[0] == '/' ? move_to(w, open("/", OPEN_NAME)) : 0;
+}
+
+static int pass_other_than_dir(struct walk *w, const char *name, const char *behind)
+{
+	int fd = openat(w->fd, name, OPEN_NAME);
+	struct stat st;
+
+	if (fd < 0)
+		return errno == ENOENT ? ARRIVED : errno;
+	if (mount_of(fd) != w->row.id && !*behind) {
+		w->rest = behind;
+		return move_to(w, fd);
+	}
+	if (fstat(fd, &st) != 0)
+		st.st_mode = 0;
+	close(fd);
+	if (w->row.paxfs && (!*behind || w->links == MOUNTED_AS_NAME))
+		return ARRIVED;
+	if (!S_ISLNK(st.st_mode))
+		return ENOTDIR;
+	return w->row.paxfs && w->links == MOUNTED_REFUSE ? EMLINK : follow(w, name, behind);
+}
+
+static int step(struct walk *w)
+{
+	char name[NAME_MAX + 1];
+	size_t n;
+	int fd;
+
+	w->rest += strspn(w->rest, "/");
+	n = strcspn(w->rest, "/");
+	if (n == 0 || n > NAME_MAX)
+		return n ? ENAMETOOLONG : ARRIVED;
+	snprintf(name, sizeof(name), "%.*s", (int)n, w->rest);
+	fd = openat(w->fd, name, OPEN_NAME | O_DIRECTORY);
+	if (fd < 0 && errno == ENOTDIR)
+		return pass_other_than_dir(w, name, w->rest + n);
+	if (fd < 0)
+		return errno == ENOENT ? ARRIVED : errno;
+	w->rest += n;
+	return move_to(w, fd);
+}
+
+/* ---- from the walk's end to a key ---- */
+
+/* Only the mount that has removed a directory tells the kernel. */
+static bool is_removed(int fd)
+{
+	struct stat st;
+
+	return fstat(fd, &st) == 0 ? st.st_nlink == 0 : errno == ESTALE || errno == ENOENT;
+}
+
+static const char *root_of(const struct walk *w)
+{
+	int n = 0;
+
+	if (w->links == MOUNTED_INSPECT)
+		(void)sscanf(w->row.root, "/%*[^/]/" CONTROL_VIEWS "/%*[^/]/" CONTROL_VIEW_ROOT "%n", &n);
+	return strcmp(w->row.root, "/") == 0 ? "" : w->row.root + n;
+}
+
+static int add_rest(struct buf *key, const char *rest)
+{
+	for (size_t n; (n = strcspn(rest += strspn(rest, "/"), "/")) > 0; rest += n) {
+		if (n == 2 && strncmp(rest, "..", n) == 0)
+			return ENOENT;
+		if (n > 1 || rest[0] != '.') {
+			buf_add_u8(key, '/');
+			buf_add(key, rest, n);
+		}
+	}
+	return 0;
+}
+
+static int make_key(const struct walk *w, struct mounted_path *p)
+{
+	size_t place = strcmp(w->row.place, "/") == 0 ? 0 : strlen(w->row.place);
+	const char *last = strrchr(p->typed, '/');
+	char link[32], real[PATH_MAX];
+	struct buf key = BUF_INIT;
+	struct stat st;
+	ssize_t n;
+	int error;
+
+	snprintf(link, sizeof(link), "/proc/self/fd/%d", w->fd);
+	n = readlink(link, real, sizeof(real));
+	if (n < 0 || fstat(w->fd, &st) != 0)
+		return errno;
+	if ((size_t)n < place || strncmp(real, w->row.place, place) != 0 || n == sizeof(real))
+		return n == sizeof(real) ? ENAMETOOLONG : ESTALE;
+	buf_add_slice(&key, slice_str(root_of(w)));
+	buf_add(&key, real + place, n > 1 ? (size_t)n - place : 0);
+	p->anchor_len = key.len;
+	p->anchor_ino = st.st_ino;
+	error = add_rest(&key, w->rest);
+	buf_add_u8(&key, 0);
+	buf_must(&key);
+	p->key = mem_must_strdup(key.len > 1 ? (const char *)key.data : "/");
+	p->source = mem_must_strdup(w->row.source);
+	p->wants_dir = last && (strcmp(last, "/") == 0 || strcmp(last, "/.") == 0);
+	buf_release(&key);
+	return error;
+}
+
+static int conclude(const struct walk *w, int error, struct mounted_path *p)
+{
+	const char *path = p->typed;
+	int name = (int)strcspn(w->rest, "/");
+
+	if (!w->row.line && lies_on(w->fd, FUSE_SUPER_MAGIC))
+		return cli_error(CLI_FAILED, "%s: its mount is detached, or lies outside this root "
+					     "directory or namespace", path);
+	if (!w->row.paxfs && w->was_inside)
+		return cli_error(CLI_USAGE, "\"%s\" leads into no mount of paxfs, but out of one", path);
+	if (!w->row.paxfs) {
+		p->key = mem_must_strdup(path);
+		return CLI_OK;
+	}
+	if (error == EMLINK)
+		return cli_error(CLI_FAILED,
+				 "%s: %.*s is a symbolic link, which this command does not follow: name "
+				 "the link's target, or end the path with the link",
+				 path, name, w->rest);
+	if (error == ENOTDIR)
+		return cli_error(CLI_FAILED, "%s: %.*s is not a directory", path, name, w->rest);
+	if (error == ARRIVED)
+		error = make_key(w, p);
+	if (error == ENOTCONN && mounted_is_dead(w->row.place))
+		return CLI_FAILED;
+	return error ? cli_error(CLI_FAILED, "%s: %s", path, strerror(error)) : CLI_OK;
+}
+
+int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out)
+{
+	struct walk w = {.links = links, .fd = -1, .rest = path};
+	bool relative = path[0] != '/';
+	/* "." would need the right to search the directory. */
+	int rc, error = move_to(&w, open(relative ? "/proc/self/cwd" : "/", O_PATH | O_CLOEXEC));
+
+	*out = (struct mounted_path){.typed = path};
+	if (error && relative)
+		error = move_to(&w, open(".", OPEN_NAME));
+	if (relative && (error ? error == ENOENT || error == ESTALE : is_removed(w.fd))) {
+		rc = cli_error(CLI_FAILED, "%s: the working directory was removed; change into "
+					   "another one, or give a full path", path);
+	} else {
+		while (!error)
+			error = *path ? step(&w) : ENOENT;
+		rc = conclude(&w, error, out);
+	}
+	if (w.fd >= 0)
+		close(w.fd);
+	free(w.row.line);
+	mem_free(w.text);
+	return rc;
+}
+
+void mounted_release(struct mounted_path *p)
+{
+	mem_free(p->key);
+	mem_free(p->source);
+}
+
+/* ---- the store ---- */
+
+void mounted_choose_store(const struct mounted_path *p, struct cli_client_options *o)
+{
+	if (p->source && !o->endpoints)
+		o->endpoints = cli_resolve_list(p->source, &(struct msg){""});
+}
+
+static int find_anchor(struct fs *fs, const struct mounted_path *p)
+{
+	struct fs_attr a = {.ino = FS_ROOT_INO};
+	int err = 0;
+
+	for (size_t at = 1, n; !err && at < p->anchor_len; at += n + 1) {
+		n = strcspn(p->key + at, "/");
+		err = fs_lookup(fs, a.ino, slice_of(p->key + at, n), &a);
+	}
+	return err || fs_ino_shown(a.ino) == p->anchor_ino ? err : ERR_NOT_FOUND;
+}
+
+int mounted_verify(struct cli_session *s, const struct mounted_path *p)
+{
+	struct fs_backend backend;
+	struct fs *own = NULL;
+	int err = 0;
+
+	if (p->anchor_len == 0 || s->role < KV_ROLE_READER)
+		return CLI_OK;
+	if (!s->fs) {
+		fs_backend_kv(&backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
+		err = fs_open(&backend, &(struct fs_options){.observer = true}, &own, NULL);
+	}
+	if (!err)
+		err = find_anchor(own ? own : s->fs, p);
+	fs_close(own);
+	if (err != ERR_NOT_FOUND && err != ERR_NOT_DIR && err != ERR_STALE)
+		return err ? cli_store_error(s, p->typed, err) : CLI_OK;
+	return cli_error(CLI_FAILED,
+			 "%s is not %s of the store: it was moved, or lies in a snapshot, a transaction "
+			 "or another store; give its present path from the store's root",
+			 p->typed, p->key);
 }
 
 bool mounted_is_dead(const char *path)

@@ -1,21 +1,40 @@
-/* Paths inside mounts of paxfs on this machine. */
+/* What a PATH on the command line means. All commands that take a path or a key ask here.
+ *
+ * A path that leads into a mount of paxfs means what it means to the shell, or is refused. Any other
+ * path is a key. The functions print their own failures, and return exit codes.
+ */
 #ifndef PAXFS_TOOLS_CLI_MOUNTED_H
 #define PAXFS_TOOLS_CLI_MOUNTED_H
 
-#include <stdbool.h>
+#include "tools/cli/cli.h"
 
-/* The key of @path when it lies inside a mount, and what the mount says of its endpoints (replaces
- * *endpoints); both owned by the caller. NULL if it does not. The last component is not followed: of a
- * symlink, its own place is meant. */
-char *mounted_key(const char *path, char **endpoints);
+/* What becomes of a symlink inside the mount. One at the end of a path means the link itself. */
+enum mounted_links {
+	MOUNTED_FOLLOW,
+	MOUNTED_INSPECT, /* the same, and a path in a transaction stands for the live file */
+	MOUNTED_REFUSE,	 /* for a command that changes files: any user may have planted the link */
+	MOUNTED_AS_NAME, /* for a path in a snapshot, where the link may be a directory */
+};
 
-/* As mounted_key(), for a command that changes files: within the mount, @path may be missing and no
- * symlink is followed. The key is right below a bind mount of a subdirectory, too. */
-char *mounted_place(const char *path, char **endpoints);
+struct mounted_path {
+	const char *typed; /* borrowed */
+	char *key;	   /* from a mount: begins with '/', and has no ".", ".." or empty names */
+	char *source;	   /* the mount's endpoints, or its fsname=; NULL: the path is a key */
+	bool wants_dir;	   /* it lies in a mount, and ends in "/" or "/." */
 
-/* The endpoints, numeric, of the mount that holds @path: it names its store, unless it was given another
- * name (fsname=). NULL if there is none. Owned. */
-char *mounted_store(const char *path);
+	/* private: the key's first bytes lead to this inode, if the kernel knows the present names */
+	size_t anchor_len;
+	uint64_t anchor_ino;
+};
+
+/* The end of @path may be missing. Release @out, also after a failure. */
+int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out);
+void mounted_release(struct mounted_path *p);
+/* Unless @o has endpoints, gives it those of the mount of @p, if there is one and it names them. */
+void mounted_choose_store(const struct mounted_path *p, struct cli_client_options *o);
+/* Does the key lead to the same place in the store? The kernel keeps the old name of a working
+ * directory or a bind mount that another mount has renamed. The role user cannot ask, and passes. */
+int mounted_verify(struct cli_session *s, const struct mounted_path *p);
 
 /* Does @path lead into a mount whose process has ended? Then tells that, and the remedy. */
 bool mounted_is_dead(const char *path);

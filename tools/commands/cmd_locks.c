@@ -1,10 +1,7 @@
 /* `paxfs locks`: who holds locks, and who waits for them. */
 #include <inttypes.h>
 #include <jansson.h>
-#include <limits.h>
-#include <mntent.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -112,32 +109,16 @@ static int run(struct cli_session *s, void *ctx)
 /* The store that is mounted there. false: told why not. */
 static bool store_of(struct locks_args *a)
 {
-	char real[PATH_MAX], *source = NULL;
-	FILE *mounts = setmntent("/proc/self/mounts", "re");
-	struct mntent *e;
+	struct mounted_path p;
 	struct msg m = {""};
+	int rc = mounted_resolve(a->mount, MOUNTED_INSPECT, &p);
 
-	if (!realpath(a->mount, real))
-		snprintf(real, sizeof(real), "%s", a->mount);
-	while (mounts && (e = getmntent(mounts)) != NULL) {
-		if (strcmp(e->mnt_type, "fuse.paxfs") != 0 || strcmp(e->mnt_dir, real) != 0)
-			continue;
-		mem_free(source);
-		source = mem_must_strdup(e->mnt_fsname);
-	}
-	if (mounts)
-		endmntent(mounts);
-	if (!source) {
-		if (!mounted_is_dead(a->mount))
-			cli_error(CLI_FAILED, "%s is not a mount of paxfs", a->mount);
-		return false;
-	}
-	if (!a->o.endpoints)
-		a->o.endpoints = cli_resolve_list(source, &m);
-	mem_free(source);
-	if (!a->o.endpoints)
-		cli_error(CLI_FAILED, "%s; give the store's addresses with --endpoints", m.text);
-	return a->o.endpoints != NULL;
+	if (rc == CLI_OK && !p.source)
+		rc = cli_error(CLI_FAILED, "%s is not a mount of paxfs", a->mount);
+	if (rc == CLI_OK && !a->o.endpoints && !(a->o.endpoints = cli_resolve_list(p.source, &m)))
+		rc = cli_error(CLI_FAILED, "%s; give the store's addresses with --endpoints", m.text);
+	mounted_release(&p);
+	return rc == CLI_OK;
 }
 
 int cmd_locks(int argc, char **argv)

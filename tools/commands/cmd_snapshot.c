@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "tools/cli/mounted.h"
 #include "tools/commands/commands.h"
 
 #define GO_ON	       (-1)
@@ -136,35 +135,39 @@ static bool make_plain(char *key)
 	return true;
 }
 
-/* Sets *@key, and *@store if a mount has the path. Both are the caller's, also after a failure. */
-static int take_path(const char *path, char **key, char **store)
+/* @found and *@key are the caller's, also after a failure. */
+static int take_path(const char *path, enum mounted_links links, struct mounted_path *found, char **key)
 {
+	int rc;
+
 	if (!path[0])
 		return cli_usage("snapshot", "the path is empty; / is the whole store");
-	*key = mounted_place(path, store);
-	if (!*key && mounted_is_dead(path))
-		return CLI_FAILED;
-	if (!*key)
-		*key = mem_must_strdup(path);
+	rc = mounted_resolve(path, links, found);
+	if (rc != CLI_OK)
+		return rc;
+	*key = mem_must_strdup(found->key);
 	if (!make_plain(*key))
-		return cli_usage("snapshot",
-				 "\"%s\" leads into no mount of paxfs, or has . or .. below one", path);
+		return cli_usage("snapshot", "\"%s\" leads into no mount of paxfs, and has . or ..",
+				 path);
 	return CLI_OK;
 }
 
-static int take_paths(struct snapshot_args *a)
+static int take_paths(struct snapshot_args *a, bool restores)
 {
-	char *store = NULL, *other = NULL;
-	int rc = take_path(a->path ? a->path : "/", &a->key, &store);
+	enum mounted_links links = !restores ? MOUNTED_FOLLOW : a->to ? MOUNTED_AS_NAME : MOUNTED_REFUSE;
+	const struct mounted_path *from = &a->found, *to = &a->to_found;
+	int rc = CLI_OK;
 
+	if (a->path)
+		rc = take_path(a->path, links, &a->found, &a->key);
+	else
+		a->key = mem_must_strdup("");
 	if (rc == CLI_OK && a->to)
-		rc = take_path(a->to, &a->to_key, &other);
-	if (rc == CLI_OK && store && a->to && (!other || strcmp(store, other) != 0))
+		rc = take_path(a->to, MOUNTED_REFUSE, &a->to_found, &a->to_key);
+	if (rc == CLI_OK && from->source && a->to &&
+	    (!to->source || strcmp(from->source, to->source) != 0))
 		rc = cli_usage("snapshot", "%s and %s must lie in one mount", a->path, a->to);
-	if (rc == CLI_OK && !a->o.endpoints && (store || other))
-		a->o.endpoints = cli_resolve_list(store ? store : other, &(struct msg){""});
-	mem_free(store);
-	mem_free(other);
+	mounted_choose_store(from->source ? from : to, &a->o);
 	return rc;
 }
 
@@ -182,7 +185,7 @@ static int start(struct snapshot_args *a, const struct subcommand *sub)
 		return cli_usage("snapshot", "`%s` takes %s", sub->name, sub->words);
 	if (sub->run == snapshot_restore)
 		a->path = a->words[1];
-	rc = take_paths(a);
+	rc = take_paths(a, sub->run == snapshot_restore);
 	if (rc != CLI_OK)
 		return rc;
 	a->o.finishes = sub->run == snapshot_create || sub->run == snapshot_restore;
@@ -212,6 +215,8 @@ int cmd_snapshot(int argc, char **argv)
 		a.word_count = argc - optind;
 		rc = dispatch(&a, name);
 	}
+	mounted_release(&a.found);
+	mounted_release(&a.to_found);
 	mem_free(a.key);
 	mem_free(a.to_key);
 	cli_client_options_release(&a.o);

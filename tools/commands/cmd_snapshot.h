@@ -3,7 +3,7 @@
 #define PAXFS_TOOLS_COMMANDS_CMD_SNAPSHOT_H
 
 #include "kv/snapshots.h"
-#include "tools/cli/cli.h"
+#include "tools/cli/mounted.h"
 
 struct snapshot_args {
 	struct cli_client_options o;
@@ -11,7 +11,8 @@ struct snapshot_args {
 	struct kv_snap_schedule schedule;
 	uint64_t memory;
 	const char *path, *to; /* as typed; may be NULL */
-	char *key, *to_key;    /* owned: the same as paths of fs/tree/; `key` is "" by default */
+	struct mounted_path found, to_found;
+	char *key, *to_key; /* owned: the same as paths of fs/tree/; `key` is "" by default */
 	char **words; /* behind the subcommand */
 	int word_count;
 };

@@ -35,7 +35,7 @@ static const char help[] =
 struct watch_args {
 	struct cli_client_options o;
 	const char *path; /* NULL: stored */
-	char *own_path;	  /* what it is in the store; NULL: as given */
+	struct mounted_path found;
 	struct buf stored;
 	uint64_t count; /* 0: no end */
 	bool timed;
@@ -94,7 +94,7 @@ static int step_path(struct watching *w, uint64_t wait_ns)
 {
 	struct fs_call q = {.verb = FS_WATCH, .ino = w->ino, .version = w->known, .wait_ns = wait_ns};
 	struct fs_answer now = {.ino = 0};
-	int err = kv_call_on(w->s, slice_str(w->a->own_path ? w->a->own_path : w->a->path), q, &now);
+	int err = kv_call_on(w->s, slice_str(w->a->found.key), q, &now);
 
 	if (err == ERR_NOT_FOUND) {
 		err = wait_for_it(w);
@@ -130,8 +130,10 @@ static int run(struct cli_session *s, void *ctx)
 {
 	const struct watch_args *a = ctx;
 	struct watching w = {.s = s, .a = a, .known = UNKNOWN, .until_ns = UINT64_MAX};
-	int err = 0;
+	int err = 0, rc = mounted_verify(s, &a->found);
 
+	if (rc != CLI_OK)
+		return rc;
 	if (a->timed)
 		w.until_ns = env_mono_ns(loop_env(s->loop)) + s->options->timeout_ns;
 	while (!err && (a->count == 0 || w.printed < a->count))
@@ -185,7 +187,7 @@ static int option(struct watch_args *a, char **argv, const struct option *longs,
 
 static int words(struct watch_args *a, int count, char **list)
 {
-	char *source = NULL;
+	int rc;
 
 	if (count > 1)
 		return cli_unexpected("watch", list[1]);
@@ -194,13 +196,9 @@ static int words(struct watch_args *a, int count, char **list)
 	if (count == 0)
 		return -1;
 	a->path = list[0];
-	a->own_path = mounted_key(a->path, &source);
-	mem_free(source);
-	if (!a->own_path && mounted_is_dead(a->path))
-		return CLI_FAILED;
-	if (!a->o.endpoints)
-		a->o.endpoints = mounted_store(a->path);
-	return -1;
+	rc = mounted_resolve(a->path, MOUNTED_INSPECT, &a->found);
+	mounted_choose_store(&a->found, &a->o);
+	return rc == CLI_OK ? -1 : rc;
 }
 
 int cmd_watch(int argc, char **argv)
@@ -220,7 +218,7 @@ int cmd_watch(int argc, char **argv)
 	if (rc < 0)
 		rc = cli_run(&a.o, a.path ? CLI_KEYS : CLI_FS, run, &a);
 	buf_release(&a.stored);
-	mem_free(a.own_path);
+	mounted_release(&a.found);
 	cli_client_options_release(&a.o);
 	return rc;
 }

@@ -21,6 +21,7 @@ static const char help[] =
 struct where_args {
 	struct cli_client_options o;
 	char **paths;
+	struct mounted_path *found; /* for each */
 	int count;
 };
 
@@ -70,11 +71,14 @@ static int run(struct cli_session *s, void *ctx)
 	int rc = CLI_OK;
 
 	for (int i = 0; i < a->count && rc != CLI_UNREACHABLE; i++) {
-		char *endpoints = NULL, *key = mounted_key(a->paths[i], &endpoints);
 		struct fs_answer w = {.ino = 0};
-		int err = kv_call_on(s, slice_str(key ? key : a->paths[i]),
-				     (struct fs_call){.verb = FS_WHERE}, &w);
+		int err, refused = mounted_verify(s, &a->found[i]);
 
+		if (refused) {
+			rc = refused;
+			continue;
+		}
+		err = kv_call_on(s, slice_str(a->found[i].key), (struct fs_call){.verb = FS_WHERE}, &w);
 		if (err == ERR_NOT_FOUND)
 			rc = cli_error(CLI_FAILED, "%s: no such file or key", a->paths[i]);
 		else if (err)
@@ -82,9 +86,23 @@ static int run(struct cli_session *s, void *ctx)
 		else if (show(s, a->paths[i], &w) != CLI_OK)
 			rc = CLI_FAILED;
 		fs_answer_release(&w);
-		mem_free(key);
-		mem_free(endpoints);
 	}
+	return rc;
+}
+
+static int resolve_and_run(struct where_args *a)
+{
+	int rc = CLI_OK;
+
+	a->found = mem_must_alloc((size_t)a->count * sizeof(*a->found));
+	for (int i = 0; rc == CLI_OK && i < a->count; i++)
+		rc = mounted_resolve(a->paths[i], MOUNTED_INSPECT, &a->found[i]);
+	mounted_choose_store(a->found, &a->o);
+	if (rc == CLI_OK)
+		rc = cli_run(&a->o, CLI_KEYS, run, a);
+	for (int i = 0; i < a->count; i++)
+		mounted_release(&a->found[i]);
+	mem_free(a->found);
 	return rc;
 }
 
@@ -109,18 +127,8 @@ int cmd_where(int argc, char **argv)
 	a.count = argc - optind;
 	if (rc < 0 && a.count == 0)
 		rc = cli_usage("where", "give a file or a key: paxfs where PATH...");
-	for (int i = 0; rc < 0 && i < a.count; i++) {
-		char *source = NULL, *key = mounted_key(a.paths[i], &source);
-
-		if (!key && mounted_is_dead(a.paths[i]))
-			rc = CLI_FAILED;
-		mem_free(key);
-		mem_free(source);
-	}
-	if (rc < 0 && !a.o.endpoints)
-		a.o.endpoints = mounted_store(a.paths[0]);
 	if (rc < 0)
-		rc = cli_run(&a.o, CLI_KEYS, run, &a);
+		rc = resolve_and_run(&a);
 	cli_client_options_release(&a.o);
 	return rc;
 }

@@ -1,5 +1,6 @@
 /* `paxfs snapshot restore`: one transaction, through a view of a session of its own. */
 #include <inttypes.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -209,6 +210,23 @@ static int rehearse(struct restoring *r)
 	return err ? tell_failure(r, err) : CLI_OK;
 }
 
+/* The question may have taken long, so this is repeated after it. */
+static int check_paths(struct restoring *r)
+{
+	const struct snapshot_args *a = r->a;
+	int rc = mounted_verify(r->t.s, &a->found);
+	struct fs_attr old;
+
+	if (rc == CLI_OK)
+		rc = mounted_verify(r->t.s, &a->to_found);
+	if (rc == CLI_OK && (a->found.wants_dir || a->to_found.wants_dir) &&
+	    fs_path_lookup(r->t.pair.old, slice_str(a->key), false, &old) == 0 && !S_ISDIR(old.mode))
+		return cli_error(CLI_FAILED,
+				 "/%s is not a directory in snapshot %s: leave out the last /",
+				 a->key, a->words[0]);
+	return rc;
+}
+
 static int ask(struct restoring *r)
 {
 	int rc = rehearse(r);
@@ -221,7 +239,8 @@ static int ask(struct restoring *r)
 		": it overwrites %" PRIu64 " and deletes %" PRIu64 " entries.\n"
 		"--dry-run lists them, and --to restores to a new place instead.\n",
 		r->t.modified, r->t.deleted);
-	return cli_confirm("Type \"yes\" to restore: ");
+	rc = cli_confirm("Type \"yes\" to restore: ");
+	return rc == CLI_OK ? check_paths(r) : rc;
 }
 
 int snapshot_restore(struct cli_session *s, void *ctx)
@@ -236,6 +255,8 @@ int snapshot_restore(struct cli_session *s, void *ctx)
 		return cli_lacks_role(s, "mount or admin");
 	rc = snapshot_trees_open(&r.t, s, a->words[0], NULL, a->key);
 	r.t.lists = r.how.dry_run;
+	if (rc == CLI_OK)
+		rc = check_paths(&r);
 	if (rc == CLI_OK && r.how.dry_run)
 		rc = rehearse(&r);
 	else if (rc == CLI_OK && !a->to_key && !snapshot_given(a, 'y') && isatty(STDIN_FILENO))

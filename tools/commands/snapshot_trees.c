@@ -111,6 +111,8 @@ int snapshot_diff(struct cli_session *s, void *ctx)
 
 	t.lists = true;
 	if (rc == CLI_OK)
+		rc = mounted_verify(s, &a->found);
+	if (rc == CLI_OK)
 		err = fs_tree_diff(&t.pair, &m);
 	progress_line_clear(&t.line);
 	if (err == ERR_NOT_FOUND)

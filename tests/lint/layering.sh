@@ -61,7 +61,7 @@ only_in=(
 	'^openssl/ ^(net|tests)/'
 	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
 	'^zlib\.h ^tools/output/tarball\.c'
-	'^archive(_entry)?\.h ^tools/backup/pax_writer\.c'
+	'^archive(_entry)?\.h ^tools/backup/(pax_writer|compression)\.c'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'

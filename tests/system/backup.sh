@@ -37,7 +37,7 @@ describe() ( # describe DIR: all that tar keeps too. A sparse file of 64 GiB is 
 same() { diff -a <(describe "$1") <(describe "$2"); }
 
 test_start() {
-	command -v bsdtar || die "bsdtar is missing: run ./deps.sh"
+	for tool in bsdtar zstd; do command -v $tool || die "$tool is missing: run ./deps.sh"; done
 	! ldd "$PAXFS" | grep libarchive || die "libarchive is linked, which slows the start of every command"
 	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
 	store_up 3 4
@@ -55,6 +55,7 @@ test_start() {
 	chmod 4751 tool
 	setcap cap_net_raw+p tool
 	setfattr -n user.binary -v 0x000aff tool
+	for name in 'two words' 'é\012' 50% 'a%20b'; do setfattr -n "user.$name" -v 0x2532300a tool sparse; done
 	ln tool d/second
 	ln -s ../../nowhere d/symlink
 	mknod d/null c 1 3
@@ -114,6 +115,38 @@ test_a_chain_restores_into_another_shape() {
 	"$PAXFS" fsck --endpoints "$(cat "$OTHER/data/endpoints")"
 }
 
+test_compressed_archives() {
+	export_store
+	cd "$T"
+	setfattr -n 'user.a\075b %25 %3D' -v 1 "$MNT/acl" # only GNU tar can unpack this name
+	"$PAXFS" backup full.tar.gz --compress gzip -o json 2>out | jq -e '.compression == "gzip"'
+	[ ! -s out ]
+	echo packed >"$MNT/packed"
+	"$PAXFS" backup - --compress zstd --base full.tar.gz | cat >one.tar.zst
+	gzip -t full.tar.gz
+	[ "$(zstd -dc one.tar.zst | tar -xO packed)" = packed ]
+	mkdir unpacked
+	tar -xzpf full.tar.gz -C unpacked --xattrs acl
+	diff <(cd "$MNT" && getfattr -d acl) <(cd unpacked && getfattr -d acl)
+	"$PAXFS" backup --verify <(zstd <full) one <(gzip <two) -o json |
+		jq -e '[.archives[].compression] == ["zstd", null, "gzip"]'
+	"$PAXFS" restore full.tar.gz - --into "$OTHER/mnt/acl/packed" <one.tar.zst
+	same "$MNT" "$OTHER/mnt/acl/packed"
+	"$PAXFS" backup -q plain.tgz --base two 2>&1 | grep 'not compressed with gzip: use --compress gzip'
+	"$PAXFS" backup -q odd.gz --base two --compress zstd 2>&1 | grep 'not compressed with gzip'
+	"$PAXFS" backup odd --compress xz 2>&1 | grep 'takes gzip or zstd'
+}
+
+test_messages_stay_out_of_the_archive() {
+	export_store
+	cd "$T"
+	"$PAXFS" backup --base two /dev/stdout 2>out | cat >piped
+	grep "incremental backup" out
+	"$PAXFS" backup --base two /dev/fd/1 -o json >redirected
+	"$PAXFS" backup --base two - 2>&1 | cat >joined
+	for archive in piped redirected joined; do "$PAXFS" backup --verify $archive; done
+}
+
 test_bad_archives_change_nothing() {
 	export_store
 	head -c 3000000 "$T/full" >"$T/cut"
@@ -124,7 +157,8 @@ test_bad_archives_change_nothing() {
 	refused "flipped is damaged" "$PAXFS" backup --verify "$T/flipped"
 	refused "number 1 must follow" restore "$T"/{full,two,one} --into new
 	refused "name its full backup first" restore "$T/one" --into new
-	refused "compressed" restore <(gzip <"$T/one") --into new
+	refused "compressed" restore <(printf 'BZh91AY') --into new
+	for method in gzip zstd; do refused "cut short" restore <($method <"$T/full" | head -c 3000000) --into new; done
 	refused "only the manifest" restore "$T"/{full,one.manifest} --into new
 	refused "parent does not exist" restore "$T/full" --into new/below
 	[ ! -e "$OTHER/mnt/new" ]
@@ -133,6 +167,7 @@ test_bad_archives_change_nothing() {
 	ln -s acl "$OTHER/mnt/planted"
 	refused "planted is a symbolic link" restore "$T/full" --into planted/new
 	rm "$OTHER/mnt/planted"
+	for dir in "$T" "$T/"; do refused "is a directory: .* $T/backup.tar" "$PAXFS" backup "$dir"; done
 	refused "full exists" "$PAXFS" backup "$T/full"
 	refused "cut short" "$PAXFS" backup "$T/no" --base "$T/cut"
 	refused "another store" "$PAXFS" backup "$T/no" --base "$T/full" -e "$(cat "$OTHER/data/endpoints")"

@@ -27,6 +27,7 @@ struct archive_output {
 	bool has_thread;
 
 	/* The thread's, until it has set `done`. */
+	struct compression *compression; /* or NULL */
 	struct buf writing;
 	bool last;
 	int error;
@@ -93,7 +94,7 @@ static int copy_stream(int from, const char *path, int *fd, struct msg *m)
 	return err;
 }
 
-int archive_input_open(const char *path, int *fd, struct msg *m)
+static int open_seekable(const char *path, int *fd, struct msg *m)
 {
 	int from = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
 	struct stat st;
@@ -108,6 +109,31 @@ int archive_input_open(const char *path, int *fd, struct msg *m)
 	err = isatty(from) ? msg_set(m, ERR_USAGE, "cannot read an archive from a terminal")
 			   : copy_stream(from, path, fd, m);
 	close(from);
+	return err;
+}
+
+static int put_plain(void *fd, struct slice data, struct msg *m)
+{
+	int error = write_all(*(int *)fd, data.p, data.len);
+
+	return error ? cannot("decompress the archive into $TMPDIR,", temporary_dir(), error, m) : 0;
+}
+
+int archive_input_open(const char *path, int *fd, const char **compression, struct msg *m)
+{
+	int packed, err = open_seekable(path, fd, m);
+
+	*compression = err ? NULL : compression__of_file(*fd);
+	if (!*compression)
+		return err;
+	packed = *fd;
+	err = open_scratch(temporary_dir(), fd, m);
+	if (!err)
+		err = compression__unpack(packed, strcmp(path, "-") ? path : "standard input", put_plain,
+					  fd, m);
+	if (err && *fd >= 0)
+		close(*fd);
+	close(packed);
 	return err;
 }
 
@@ -133,30 +159,76 @@ static int open_file(struct archive_output *o, struct msg *m)
 	return ERR_IO;
 }
 
-static int open_target(struct archive_output *o, struct msg *m)
+static bool is_open_as(const struct stat *st, int fd)
+{
+	struct stat other;
+
+	return fstat(fd, &other) == 0 && other.st_dev == st->st_dev && other.st_ino == st->st_ino;
+}
+
+static int open_existing(struct archive_output *o, bool is_link, struct msg *m)
+{
+	size_t len = strlen(o->path);
+	struct stat st;
+
+	if (stat(o->path, &st) != 0)
+		st = (struct stat){.st_mode = S_IFREG};
+	if (S_ISDIR(st.st_mode))
+		return msg_set(m, ERR_IS_DIR,
+			       "%s is a directory: name a new file, such as %s%sbackup.tar", o->path,
+			       o->path, o->path[len - 1] == '/' ? "" : "/");
+	if (S_ISFIFO(st.st_mode) || S_ISCHR(st.st_mode))
+		o->fd = open(o->path, O_WRONLY | O_CLOEXEC | O_NOCTTY);
+	else if (!is_link && S_ISREG(st.st_mode))
+		return msg_set(m, ERR_EXISTS, "%s exists: remove it, or choose another name", o->path);
+	else
+		return msg_set(m, ERR_EXISTS, "%s exists, and is not a pipe: choose another name",
+			       o->path);
+	return 0;
+}
+
+static void divert_messages(int archive)
 {
 	struct stat st;
+	int null;
+
+	if (fstat(archive, &st) != 0)
+		return;
+	if (is_open_as(&st, STDERR_FILENO) && (null = open("/dev/null", O_WRONLY | O_CLOEXEC)) >= 0) {
+		(void)dup2(null, STDERR_FILENO);
+		close(null);
+	}
+	if (is_open_as(&st, STDOUT_FILENO))
+		(void)dup2(STDERR_FILENO, STDOUT_FILENO);
+}
+
+static int open_target(struct archive_output *o, struct msg *m)
+{
+	struct stat name, st;
+	int err = 0;
 
 	if (strcmp(o->path, "-") == 0) {
 		o->path = "standard output";
 		o->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
-		if (o->fd >= 0)
-			(void)dup2(STDERR_FILENO, STDOUT_FILENO);
-	} else if (lstat(o->path, &st) != 0) {
+	} else if (lstat(o->path, &name) != 0) {
 		return errno == ENOENT && *o->path && o->path[strlen(o->path) - 1] != '/'
 			       ? open_file(o, m)
 			       : cannot("create", o->path, errno, m);
-	} else if (stat(o->path, &st) == 0 && (S_ISFIFO(st.st_mode) || S_ISCHR(st.st_mode))) {
-		o->fd = open(o->path, O_WRONLY | O_CLOEXEC | O_NOCTTY);
+	} else if (S_ISLNK(name.st_mode) && stat(o->path, &st) == 0 && is_open_as(&st, STDOUT_FILENO)) {
+		o->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1); /* /dev/stdout */
 	} else {
-		return msg_set(m, ERR_EXISTS, "%s exists: remove it, or choose another name", o->path);
+		err = open_existing(o, S_ISLNK(name.st_mode), m);
 	}
-	if (o->fd < 0)
-		return cannot("open", o->path, errno, m);
-	return isatty(o->fd) ? msg_set(m, ERR_USAGE, "will not write an archive to a terminal") : 0;
+	if (err || o->fd < 0)
+		return err ? err : cannot("open", o->path, errno, m);
+	if (isatty(o->fd))
+		return msg_set(m, ERR_USAGE, "will not write an archive to a terminal");
+	divert_messages(o->fd);
+	return 0;
 }
 
-int archive_output_open(const char *path, struct archive_output **out, struct msg *m)
+int archive_output_open(const char *path, const char *compression, struct archive_output **out,
+			struct msg *m)
 {
 	struct archive_output *o = mem_must_alloc(sizeof(*o));
 	int err;
@@ -167,6 +239,8 @@ int archive_output_open(const char *path, struct archive_output **out, struct ms
 	err = open_target(o, m);
 	if (!err)
 		err = open_scratch(o->dir ? o->dir : temporary_dir(), &o->scratch, m);
+	if (!err && compression)
+		err = compression__begin(compression, &o->compression, m);
 	if (err)
 		archive_output_free(o);
 	else
@@ -198,7 +272,10 @@ static void *write_thread(void *arg)
 {
 	struct archive_output *o = arg;
 
-	o->error = write_all(o->fd, o->writing.data, o->writing.len);
+	if (o->compression && !compression__pack(o->compression, &o->writing, o->last))
+		o->error = ENOMEM;
+	else
+		o->error = write_all(o->fd, o->writing.data, o->writing.len);
 	if (!o->error && o->last && fsync(o->fd) != 0 && errno != EINVAL && errno != EROFS)
 		o->error = errno;
 	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
@@ -297,6 +374,7 @@ void archive_output_free(struct archive_output *o)
 		close(o->fd);
 	if (o->scratch >= 0)
 		close(o->scratch);
+	compression__free(o->compression);
 	loop_async_free(o->wake);
 	buf_release(&o->filling);
 	buf_release(&o->writing);

@@ -6,15 +6,20 @@
 #include "base/slice.h"
 #include "net/loop.h"
 
-/* A descriptor that can seek, for the caller to close. A pipe is copied to a file in $TMPDIR first. */
-int archive_input_open(const char *path, int *fd, struct msg *m);
+/* A descriptor that can seek, for the caller to close. A pipe is copied to a file in $TMPDIR first, and
+ * so are the plain bytes of a compressed archive. *@compression: "gzip", "zstd" or NULL. */
+int archive_input_open(const char *path, int *fd, const char **compression, struct msg *m);
+
+const char *archive_name_promises(const char *path); /* the compression that its end names, or NULL */
 
 /* A file gets its name only when it is complete and durable, and never replaces one. A thread writes,
  * so that a slow reader does not stop the loop, and with it the session. */
 struct archive_output;
 
-/* @path is borrowed. With "-", whatever the program prints from now on goes to standard error. */
-int archive_output_open(const char *path, struct archive_output **out, struct msg *m);
+/* @path is borrowed. @compression: "gzip", "zstd" or NULL. From now on, nothing that the program prints
+ * goes into the archive: standard output yields to standard error, and that to /dev/null. */
+int archive_output_open(const char *path, const char *compression, struct archive_output **out,
+			struct msg *m);
 int archive_output_scratch(const struct archive_output *o); /* an empty file without a name; borrowed */
 /* These are for a fiber of @loop. ERR_INTERRUPTED, ERR_IO. */
 int archive_output_begin(struct archive_output *o, struct loop *loop, struct msg *m);

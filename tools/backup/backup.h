@@ -32,7 +32,8 @@ struct backup_file {
 	const char *name; /* borrowed, as is `fd` */
 	int fd;
 	struct backup_head head;
-	uint64_t size;
+	uint64_t size;		 /* without compression */
+	const char *compression; /* for the caller, who has removed it; or NULL */
 	bool bare; /* it is only a manifest, taken out of its archive: enough for a base */
 
 	/* private */

@@ -64,6 +64,9 @@ void backup__reader_release(struct backup_reader *r);
 
 /* ---- pax_writer.c ---- */
 
+/* Unless *@err is set, sets the function pointer at @pointer, or *@err: ERR_UNSUPPORTED. */
+void pax__load(void *pointer, const char *name, int *err, struct msg *m);
+
 struct pax_writer;
 
 /* ERR_UNSUPPORTED without libarchive. All bytes go to @write at once; its errors are returned. */
@@ -74,5 +77,19 @@ int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *
 int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
 int pax__finish(struct pax_writer *p, struct msg *m);
 void pax__free(struct pax_writer *p); /* writes nothing more; takes NULL */
+
+/* ---- compression.c ---- */
+
+struct compression;
+
+int compression__begin(const char *method, struct compression **out, struct msg *m);
+/* Replaces @data by the compressed bytes that are ready. Makes no I/O. false: out of memory. */
+bool compression__pack(struct compression *c, struct buf *data, bool last);
+void compression__free(struct compression *c); /* takes NULL */
+
+const char *compression__of_file(int fd); /* "gzip", "zstd" or NULL */
+/* Gives all plain bytes of the regular file @fd to @put. */
+int compression__unpack(int fd, const char *name, int (*put)(void *, struct slice, struct msg *),
+			void *ctx, struct msg *m);
 
 #endif

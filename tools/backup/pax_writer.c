@@ -5,6 +5,7 @@
 #include <dlfcn.h>
 #include <locale.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 
 #include "base/bytes.h"
@@ -14,6 +15,12 @@
 
 #define ZEROS_SIZE (1u << 30) /* of address space: libarchive takes a hole as data, and skips it */
 
+#define XATTR_KEY " SCHILY.xattr."
+/* Fields of a tar header. */
+#define AT_SIZE	    124u
+#define AT_CHECKSUM 148u
+#define AT_TYPE	    156u
+
 /* clang-format off */
 #define FUNCTIONS(X) \
 	X(write_new) X(write_set_format_pax) X(write_set_options) X(write_set_bytes_per_block) \
@@ -21,7 +28,7 @@
 	X(entry_new) X(entry_clear) X(entry_free) X(entry_copy_pathname) X(entry_copy_hardlink) \
 	X(entry_copy_symlink) X(entry_set_mode) X(entry_set_uid) X(entry_set_gid) X(entry_set_rdev) \
 	X(entry_set_size) X(entry_set_mtime) X(entry_set_atime) X(entry_sparse_add_entry) \
-	X(entry_xattr_add_entry) X(entry_acl_add_entry)
+	X(entry_xattr_add_entry) X(entry_acl_add_entry) X(write_finish_entry)
 /* clang-format on */
 
 #define POINTER(name) __typeof__(&archive_##name)(name);
@@ -35,22 +42,29 @@ struct pax_writer {
 	struct msg m;
 	locale_t utf8, before;
 	void *zeros;
-	uint64_t at; /* in the present file */
+	uint64_t at;	  /* in the present file */
+	struct buf *held; /* takes the output in place of `write`; or NULL */
 };
+
+void pax__load(void *pointer, const char *name, int *err, struct msg *m)
+{
+	void *library = *err ? NULL : dlopen("libarchive.so.13", RTLD_NOW | RTLD_NODELETE);
+	void *symbol = library ? dlsym(library, name) : NULL;
+
+	memcpy(pointer, (void *)&symbol, sizeof(symbol));
+	if (!symbol && !*err)
+		*err = msg_set(m, ERR_UNSUPPORTED, "%s; install the package libarchive13", dlerror());
+	if (library)
+		dlclose(library);
+}
 
 static int load(struct pax_writer *p, struct msg *m)
 {
-	void *library = dlopen("libarchive.so.13", RTLD_NOW | RTLD_NODELETE), *symbol = library;
+	int err = 0;
 
-#define FIND(name)                                                                                 \
-	symbol = symbol ? dlsym(library, "archive_" #name) : NULL;                                 \
-	memcpy((void *)&p->name, (void *)&symbol, sizeof(symbol));
+#define FIND(name) pax__load((void *)&p->name, "archive_" #name, &err, m);
 	FUNCTIONS(FIND)
-	if (!symbol)
-		msg_set(m, 0, "%s; install the package libarchive13", dlerror());
-	if (library)
-		dlclose(library);
-	return symbol ? 0 : ERR_UNSUPPORTED;
+	return err;
 }
 
 static la_ssize_t on_write(struct archive *a, void *ctx, const void *data, size_t len)
@@ -58,7 +72,9 @@ static la_ssize_t on_write(struct archive *a, void *ctx, const void *data, size_
 	struct pax_writer *p = ctx;
 
 	(void)a;
-	if (!p->err)
+	if (p->held)
+		buf_add(p->held, data, len);
+	else if (!p->err)
 		p->err = p->write(p->ctx, slice_of(data, len), &p->m);
 	return p->err ? -1 : (la_ssize_t)len;
 }
@@ -162,6 +178,105 @@ static void add_contents(struct pax_writer *p, const struct fs_tree_entry *e)
 					  (la_int64_t)e->runs[i].len);
 }
 
+/* ---- names of attributes ----
+ *
+ * libarchive writes them as in a URL. But GNU tar decodes only %25 and %3D, and bsdtar nothing. */
+
+static bool gets_escapes(const struct fs_tree_entry *e)
+{
+	for (const struct fs_tree_xattr *x = e->xattrs; x < e->xattrs + e->xattr_count; x++)
+		for (size_t i = 0; i < x->name.len; i++)
+			if (x->name.p[i] <= ' ' || x->name.p[i] > '~' || x->name.p[i] == '%')
+				return true;
+	return false;
+}
+
+static bool is_gnu_escape(const char *digits)
+{
+	return strncmp(digits, "25", 2) == 0 || strncmp(digits, "3D", 2) == 0;
+}
+
+/* @at: " KEY=VALUE\n". The length before it counts its own digits. */
+static void add_record(struct buf *out, const char *at, const char *end)
+{
+	bool is_xattr = strncmp(at, XATTR_KEY, strlen(XATTR_KEY)) == 0;
+	struct buf key = BUF_INIT;
+	size_t len, digits = 1;
+	char number[24];
+
+	for (; is_xattr && at < end && *at != '='; at++) {
+		char c = *at;
+
+		if (c == '%' && (!is_gnu_escape(at + 1) || (at[1] == '2' && !is_gnu_escape(at + 3)))) {
+			c = (char)strtoul((char[]){at[1], at[2], '\0'}, NULL, 16);
+			at += 2;
+		}
+		buf_add(&key, &c, 1);
+	}
+	buf_must(&key);
+	len = key.len + (size_t)(end - at);
+	while ((size_t)snprintf(number, sizeof(number), "%zu", len + digits) > digits)
+		digits++;
+	buf_add(out, number, digits);
+	buf_add_slice(out, buf_slice(&key));
+	buf_add(out, at, (size_t)(end - at));
+	buf_release(&key);
+}
+
+static size_t in_blocks(size_t len)
+{
+	return (len + BACKUP_TAR_BLOCK - 1) / BACKUP_TAR_BLOCK * BACKUP_TAR_BLOCK;
+}
+
+/* @in: an extended header, its records, and the member's own header. */
+static bool unescape(struct slice in, struct buf *out)
+{
+	static const uint8_t zeros[BACKUP_TAR_BLOCK];
+	const char *at = (const char *)in.p + BACKUP_TAR_BLOCK, *end;
+	size_t size = in.len > BACKUP_TAR_BLOCK ? strtoul((const char *)in.p + AT_SIZE, NULL, 8) : 0;
+	size_t behind = BACKUP_TAR_BLOCK + in_blocks(size);
+	unsigned sum = 0;
+
+	if (size == 0 || in.p[AT_TYPE] != 'x' || behind >= in.len)
+		return false;
+	buf_add(out, in.p, BACKUP_TAR_BLOCK);
+	for (end = at + size; at < end;) {
+		char *space;
+		size_t len = strtoul(at, &space, 10);
+
+		if (len <= (size_t)(space - at) || len > (size_t)(end - at))
+			return false;
+		add_record(out, space, at += len);
+	}
+	if (!buf_ok(out))
+		return false;
+	snprintf((char *)out->data + AT_SIZE, 12, "%011o", (unsigned)out->len - BACKUP_TAR_BLOCK);
+	memset(out->data + AT_CHECKSUM, ' ', 8);
+	for (size_t i = 0; i < BACKUP_TAR_BLOCK; i++)
+		sum += out->data[i];
+	snprintf((char *)out->data + AT_CHECKSUM, 7, "%06o", sum & 0777777u);
+	buf_add(out, zeros, in_blocks(out->len) - out->len);
+	buf_add(out, in.p + behind, in.len - behind);
+	return buf_ok(out);
+}
+
+static bool write_unescaped_header(struct pax_writer *p)
+{
+	struct buf held = BUF_INIT, mended = BUF_INIT;
+	bool ok = p->write_finish_entry(p->archive) == ARCHIVE_OK;
+
+	p->held = &held;
+	ok = ok && p->write_header(p->archive, p->entry) >= ARCHIVE_WARN && buf_ok(&held) &&
+	     unescape(buf_slice(&held), &mended);
+	p->held = NULL;
+	ok = ok && on_write(p->archive, p, mended.data, mended.len) > 0;
+	buf_release(&held);
+	buf_release(&mended);
+	return ok;
+}
+
+/* ---- members ---- */
+
 int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *m)
 {
 	struct timespec mtime = fs_time_split(e->attr.mtime_ns), atime = fs_time_split(e->attr.atime_ns);
@@ -182,7 +297,10 @@ int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *
 		add_contents(p, e);
 	for (uint32_t i = 0; i < e->xattr_count; i++)
 		add_xattr(p, &e->xattrs[i]);
-	err = result(p, p->write_header(p->archive, p->entry) >= ARCHIVE_WARN, m);
+	if (gets_escapes(e))
+		err = result(p, write_unescaped_header(p), m);
+	else
+		err = result(p, p->write_header(p->archive, p->entry) >= ARCHIVE_WARN, m);
 	return err && !p->err ? msg_wrap(m, err, "%.300s", e->path) : err;
 }
 

@@ -10,6 +10,7 @@
 #include "observe/health/status_size.h"
 #include "tools/backup/archive_files.h"
 #include "tools/backup/backup.h"
+#include "tools/cli/mounted.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -22,11 +23,13 @@
 
 static const char backup_help[] =
 	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
+	"                    [--compress gzip|zstd]\n"
 	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
 	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
 	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n\n"
 	"  -b, --base FILE        store only the contents that changed since this backup\n"
 	"  -s, --snapshot NAME    read this snapshot, and not a temporary one\n"
+	"      --compress METHOD  gzip or zstd; restore and --verify read both\n"
 	"      --verify           check archives, and their order; needs no store\n" PROGRESS_HELP
 		CLI_CLIENT_HELP;
 
@@ -35,15 +38,16 @@ static const char restore_help[] =
 	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
 	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
 	"snapshot.\n\n"
-	"  -i, --into PATH        an empty or new directory, as a path within the store\n"
-	"                         (default: the root)\n" PROGRESS_HELP CLI_CLIENT_HELP;
+	"  -i, --into PATH        an empty or new directory: a path inside a mount, or a\n"
+	"                         key (default: the root)\n" PROGRESS_HELP CLI_CLIENT_HELP;
 
 #define TICK_NS	   (100 * NS_PER_MS)
 #define SILENCE_NS NS_PER_S /* before the first line of progress */
 
 struct backup_args {
 	struct cli_client_options o;
-	const char *command, *target, *base, *snapshot, *into;
+	const char *command, *target, *base, *snapshot, *into, *compression;
+	struct mounted_path found; /* of `into` */
 	bool verify, quiet, shows;
 	struct backup_file *files; /* that are read */
 	uint32_t count;
@@ -116,6 +120,7 @@ static json_t *describe_json(const struct backup_file *f)
 		      (json_int_t)h->bytes, "stored_files", (json_int_t)h->stored_files, "stored_bytes",
 		      (json_int_t)h->stored_bytes, "archive_bytes", (json_int_t)f->size);
 	json_put_text(o, "file", f->name);
+	json_object_set_new(o, "compression", json_pack("s?", f->compression));
 	return o;
 }
 
@@ -164,8 +169,8 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 {
 	a->files = mem_must_alloc(count * sizeof(*a->files));
 	for (; a->count < count; a->count++) {
-		const char *path = paths[a->count];
-		int fd, err = archive_input_open(path, &fd, m);
+		const char *path = paths[a->count], *compression;
+		int fd, err = archive_input_open(path, &fd, &compression, m);
 
 		if (err)
 			return err;
@@ -175,6 +180,7 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 			close(fd);
 			return err;
 		}
+		a->files[a->count].compression = compression;
 	}
 	return 0;
 }
@@ -279,7 +285,7 @@ static int run_backup(struct cli_session *s, void *ctx)
 			       .write = archive_output_write,
 			       .ctx = a->output,
 			       .progress = phase(a, "backing up", 0)};
-	struct backup_file made = {.name = a->target};
+	struct backup_file made = {.name = a->target, .compression = a->compression};
 	struct msg m = {""};
 	int err = archive_output_begin(a->output, s->loop, &m);
 
@@ -340,8 +346,7 @@ static int find_target(struct fs *fs, const char *into, fs_ino *dir, struct slic
 	if (!err)
 		err = fs_readdir(fs, a.ino, 0, false, note_entry, &used);
 	if (err == ERR_NOT_FOUND)
-		return msg_set(m, err, "%s: its parent does not exist; --into takes a path within the "
-			       "store, without the mount point", into);
+		return msg_set(m, err, "%s: its parent does not exist in the store", into);
 	if (err)
 		return msg_set(m, err, "%s: %s", into, err_text(err));
 	*dir = a.ino;
@@ -358,11 +363,12 @@ static int run_restore(struct cli_session *s, void *ctx)
 	struct msg m = {""};
 	fs_ino dir = 0;
 	json_t *o;
-	int err;
+	int err, rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
+						: mounted_verify(s, &a->found);
 
-	if (s->role == KV_ROLE_READER)
-		return cli_lacks_role(s, "mount or admin");
-	err = find_target(s->fs, a->into, &dir, &name, &m);
+	if (rc != CLI_OK)
+		return rc;
+	err = find_target(s->fs, a->found.key, &dir, &name, &m);
 	if (!err)
 		err = check_archives(a, &m);
 	if (err)
@@ -408,6 +414,8 @@ static int parse(struct backup_args *a, int argc, char **argv, const char *short
 			a->snapshot = optarg;
 		else if (c == 'i')
 			a->into = optarg;
+		else if (c == 'Z')
+			a->compression = optarg;
 		else if (c == 'V')
 			a->verify = true;
 		else if (c == 'q')
@@ -427,8 +435,28 @@ static int release(struct backup_args *a, int rc)
 	for (uint32_t i = 0; i < a->count; i++)
 		close(a->files[i].fd);
 	mem_free(a->files);
+	mounted_release(&a->found);
 	cli_client_options_release(&a->o);
 	return rc;
+}
+
+static bool is_method(const char *name)
+{
+	return strcmp(name, "gzip") == 0 || strcmp(name, "zstd") == 0;
+}
+
+static void warn_of_name(const struct backup_args *a)
+{
+	const char *promised = archive_name_promises(a->target);
+
+	if (!promised || (a->compression && strcmp(promised, a->compression) == 0))
+		return;
+	if (is_method(promised))
+		cli_error(0, "warning: despite its name, %s is not compressed with %s: "
+			     "use --compress %s", a->target, promised, promised);
+	else
+		cli_error(0, "warning: despite its name, %s is not compressed with %s: "
+			     "--compress offers gzip and zstd", a->target, promised);
 }
 
 static int backup(struct backup_args *a, const char *const *words, uint32_t count)
@@ -436,8 +464,10 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 	struct msg m = {""};
 	int err = 0;
 
-	if (a->verify && (a->base || a->snapshot))
-		return cli_usage("backup", "--verify takes neither --base nor --snapshot");
+	if (a->verify && (a->base || a->snapshot || a->compression))
+		return cli_usage("backup", "--verify takes no --base, --snapshot or --compress");
+	if (a->compression && !is_method(a->compression))
+		return cli_usage("backup", "--compress takes gzip or zstd, not \"%s\"", a->compression);
 	if (a->verify) {
 		err = open_archives(a, words, count, &m);
 		return err ? failure(a, NULL, err, &m) : verify(a);
@@ -449,7 +479,9 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 	if (a->base)
 		err = open_archives(a, &a->base, 1, &m);
 	if (!err)
-		err = archive_output_open(a->target, &a->output, &m);
+		err = archive_output_open(a->target, a->compression, &a->output, &m);
+	if (!err)
+		warn_of_name(a);
 	return err ? failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
 }
 
@@ -457,6 +489,7 @@ int cmd_backup(int argc, char **argv)
 {
 	static const struct option longs[] = {{"base", required_argument, NULL, 'b'},
 					      {"snapshot", required_argument, NULL, 's'},
+					      {"compress", required_argument, NULL, 'Z'},
 					      {"verify", no_argument, NULL, 'V'},
 					      {"quiet", no_argument, NULL, 'q'},
 					      {"progress", no_argument, NULL, 'P'},
@@ -470,6 +503,23 @@ int cmd_backup(int argc, char **argv)
 	return release(&a, rc);
 }
 
+/* -1: go on. The working directory does not choose the store: backups often go into another one. */
+static int take_into(struct backup_args *a)
+{
+	int rc;
+
+	if (!a->into) {
+		a->into = a->found.key = mem_must_strdup("/");
+		return -1;
+	}
+	if (!*a->into)
+		return cli_usage("restore", "--into needs a path");
+	rc = mounted_resolve(a->into, MOUNTED_REFUSE, &a->found);
+	if (a->into[0] == '/')
+		mounted_choose_store(&a->found, &a->o);
+	return rc == CLI_OK ? -1 : rc;
+}
+
 int cmd_restore(int argc, char **argv)
 {
 	static const struct option longs[] = {{"into", required_argument, NULL, 'i'},
@@ -477,12 +527,12 @@ int cmd_restore(int argc, char **argv)
 					      {"progress", no_argument, NULL, 'P'},
 					      CLI_CLIENT_OPTIONS,
 					      {0}};
-	struct backup_args a = {.command = "restore", .into = "/"};
+	struct backup_args a = {.command = "restore"};
 	int err, rc = parse(&a, argc, argv, "i:qP" CLI_CLIENT_SHORT, longs, restore_help);
 	struct msg m = {""};
 
-	if (rc < 0 && !*a.into)
-		rc = cli_usage("restore", "--into needs a path");
+	if (rc < 0)
+		rc = take_into(&a);
 	if (rc >= 0)
 		return release(&a, rc);
 	err = open_archives(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind), &m);

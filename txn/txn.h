@@ -274,7 +274,8 @@ struct txn_large {
 	void *ctx;
 	/* Conditions that take no locks. While all items of @m but the hot ones hold theirs, `check` is
 	 * called until it has raised *@done from 0 to `check_count`. Each call may send one read, of no
-	 * key that @m changes. An error cancels the commit. With any, @m is not empty, and needs level 3. */
+	 * key that @m changes. An error cancels the commit. Checks need level 3, and an @m that is
+	 * not empty. */
 	uint32_t check_count;
 	int (*check)(const struct txn_large *l, uint32_t *done);
 };

@@ -21,7 +21,7 @@
 #define LINKS_MAX 40u /* as in Linux */
 #define ARRIVED	  (-1)
 
-/* One name at a time, because realpath() fails on a missing name, and takes minutes at a depth of 500. */
+/* One name at a time: realpath() fails on a missing name, and takes minutes at a depth of 500. */
 struct walk {
 	enum mounted_links links;
 	int fd;		      /* a directory, or a file that is a mount point */
@@ -164,7 +164,8 @@ static const char *root_of(const struct walk *w)
 	int n = 0;
 
 	if (w->links == MOUNTED_INSPECT)
-		(void)sscanf(w->row.root, "/%*[^/]/" CONTROL_VIEWS "/%*[^/]/" CONTROL_VIEW_ROOT "%n", &n);
+		(void)sscanf(w->row.root, "/%*[^/]/" CONTROL_VIEWS "/%*[^/]/" CONTROL_VIEW_ROOT "%n",
+			     &n);
 	return strcmp(w->row.root, "/") == 0 ? "" : w->row.root + n;
 }
 

@@ -229,7 +229,7 @@ test_bad_input() {
 	exits 2 'path is empty' snap restore there ''
 	exits 2 'takes the name of a snapshot, and a path' snap restore there
 	exits 2 'takes one name' snap create
-	exits 2 'must be ls, create' snap delete there
+	exits 2 'must be ls, create' snap destroy there
 	exits 2 'does not take --revoke' snap rm there --revoke
 	exits 2 '--hourly.*-1' snap schedule --hourly -1
 	exits 2 'name of a snapshot' px get --at '' p/report

@@ -60,6 +60,7 @@ void paxos__leader_heard(struct paxos *p)
 	CHECK(p->leader != 0);
 	note_gap(p);
 	p->cause = PAXOS_CAUSE_SILENT;
+	p->choosy_ns = 0;
 	p->leader_heard_ns = u64_max(p->now_ns, 1);
 	arm(p, paxos__suspect_after(p));
 }

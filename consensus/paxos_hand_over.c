@@ -3,7 +3,15 @@
  * not lost: its successor finds it in the promises. */
 #include "consensus/paxos_private.h"
 
-/* Better: has more of the log; of equals, earlier in succession. */
+/* A successor serves when it has stored and applied the log. Applying takes longer. */
+static bool is_better(const struct paxos_peer *q, const struct paxos_peer *than)
+{
+	if (u64_add(q->applied, PAXOS_LAG_SLOTS) < than->applied)
+		return false;
+	return u64_add(than->applied, PAXOS_LAG_SLOTS) < q->applied || q->acked > than->acked;
+}
+
+/* Of equals, the earlier one in succession. */
 static struct paxos_peer *best_follower(struct paxos *p, uint32_t skip)
 {
 	bool tried[GROUP_REPLICAS_MAX] = {false};
@@ -13,7 +21,7 @@ static struct paxos_peer *best_follower(struct paxos *p, uint32_t skip)
 	for (;;) {
 		best = NULL;
 		PAXOS_FOR_EACH_PEER(p, q) {
-			if (!tried[q - p->peers] && (best == NULL || q->acked > best->acked))
+			if (!tried[q - p->peers] && (best == NULL || is_better(q, best)))
 				best = q;
 		}
 		if (skip == 0 || best == NULL)

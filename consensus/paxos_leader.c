@@ -39,6 +39,7 @@ void paxos__reign_begin(struct paxos *p)
 	p->state = PAXOS_ST_LEADING;
 	p->reign_slot = p->window.last;
 	p->reign_ns = p->now_ns;
+	p->choosy_ns = 0;
 	p->serving = false;
 	paxos__learn_reset(p);
 	PAXOS_FOR_EACH_PEER(p, q)

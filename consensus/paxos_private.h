@@ -25,6 +25,7 @@
 #define PAXOS_SPAN_NS_MAX (60 * NS_PER_S) /* a longer span in a message is cut to this */
 #define PAXOS_LEASE_BAR 10u		 /* leases for which a peer does not count after a jump */
 #define PAXOS_HAND_OVER_TRIES 3u
+#define PAXOS_LAG_SLOTS 16u /* a replica lags if another one has applied over so many more */
 /* A follower that is sent nothing else hears of a chosen slot after so long: short enough to apply
  * soon, long enough that the next ACCEPT carries it for free under load. */
 #define PAXOS_COMMIT_DELAY_NS (5 * NS_PER_MS)
@@ -189,6 +190,7 @@ struct paxos {
 	paxos_ballot token;  /* of a hand-over */
 	uint64_t max_round;  /* seen anywhere */
 	uint64_t election_ns, attempt_ns, stand_back_ns;
+	uint64_t choosy_ns; /* it refuses candidates that lag until then; 0: none since the last leader */
 	uint64_t catch_up_to;	/* chosen according to the quorum of promises */
 	uint64_t catch_up_ns;	/* until when `commit` must have got beyond catch_up_from */
 	uint64_t catch_up_from;

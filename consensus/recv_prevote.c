@@ -1,5 +1,18 @@
 #include "consensus/paxos_private.h"
 
+/* The candidate would serve only after it has applied its backlog. This replica refuses it for a
+ * limited time, because it may be unable to reach a majority itself. */
+static bool refuses_lag(struct paxos *p, const struct paxos_message *m)
+{
+	CHECK(!p->damaged);
+	if (u64_add(m->applied, PAXOS_LAG_SLOTS) >= p->applied)
+		return false;
+	if (p->choosy_ns == 0)
+		p->choosy_ns = u64_add(p->now_ns, p->cfg.timing.suspect_max);
+	CHECK(p->choosy_ns > 0);
+	return p->now_ns < p->choosy_ns;
+}
+
 /* Would it be promised now? 0, or when to ask again. */
 static uint64_t objection(struct paxos *p, const struct paxos_message *m)
 {
@@ -8,10 +21,12 @@ static uint64_t objection(struct paxos *p, const struct paxos_message *m)
 
 	if (bar == 0 && p->leader != m->from && paxos__leader_alive(p, &alive))
 		bar = alive;
+	if (bar != 0 || p->now_ns < p->stand_back_ns || p->damaged)
+		return bar;
 	/* It would have to fetch a snapshot while nobody leads; this replica can lead at once. */
-	if (bar == 0 && m->commit + 1 < p->log_start && p->now_ns >= p->stand_back_ns && !p->damaged)
-		bar = p->cfg.timing.suspect_max;
-	return bar;
+	if (m->commit + 1 < p->log_start)
+		return p->cfg.timing.suspect_max;
+	return refuses_lag(p, m) ? p->cfg.timing.retransmit : 0;
 }
 
 int paxos__recv_prevote(struct paxos *p, struct paxos_peer *q, const struct paxos_message *m)

@@ -377,16 +377,58 @@ static void candidate_fetches_what_is_chosen_before_it_leads(void)
 	uint64_t chosen;
 
 	cluster_split(c, 1u << 1);
-	propose_chosen(0, 200);
+	propose_chosen(0, 10);
 	cluster_run(c, NS_PER_S);
 	chosen = cluster_chosen(c);
 	CHECK_TRUE(cluster_given(c, 1) < chosen);
 	cluster_crash(c, 0);
 	cluster_heal(c);
 	(void)until_other(0, 2 * NS_PER_S);
-	CHECK_TRUE(cluster_given(c, cluster_leader(c)) >= chosen);
-	CHECK_TRUE(cluster_await_slot(c, 1, chosen, NS_PER_S));
+	CHECK_U64_EQ(cluster_leader(c), 1);
+	CHECK_TRUE(cluster_given(c, 1) >= chosen);
 	CHECK_TRUE(cluster_await_slot(c, 2, chosen, NS_PER_S));
+}
+
+/* The first successor has the whole log, and needs seconds to apply it. */
+static void let_the_successor_lag(void)
+{
+	cluster_apply(c, 1, (struct cluster_range){5 * NS_PER_S, 5 * NS_PER_S});
+	propose_chosen(0, 200);
+	cluster_run(c, 100 * MS);
+}
+
+static void candidate_that_lags_lets_another_lead(void)
+{
+	let_the_successor_lag();
+	cluster_crash(c, 0);
+	CHECK_TRUE(until_other(0, NS_PER_S) < 400 * MS);
+	CHECK_U64_EQ(cluster_leader(c), 2);
+}
+
+static void leader_hands_over_to_a_follower_that_does_not_lag(void)
+{
+	let_the_successor_lag();
+	cluster_hand_over(c, 0);
+	CHECK_TRUE(until_other(0, NS_PER_S) < 50 * MS);
+	CHECK_U64_EQ(cluster_leader(c), 2);
+}
+
+/* Of five, 0 and 4 are dead. 2 and 3 reach only 1, which lags. */
+static void candidate_that_lags_leads_if_no_other_can(void)
+{
+	teardown();
+	start(5, 250 * MS);
+	CHECK_TRUE(cluster_await_leader(c, NS_PER_S));
+	cluster_split(c, 1u << 1);
+	propose_chosen(0, 200);
+	cluster_run(c, NS_PER_S);
+	cluster_crash(c, 0);
+	cluster_crash(c, 4);
+	cluster_heal(c);
+	cluster_cut(c, 2, 3, true);
+	cluster_cut(c, 3, 2, true);
+	(void)until_other(0, 1500 * MS);
+	CHECK_U64_EQ(cluster_leader(c), 1);
 }
 
 static void candidate_behind_the_log_lets_another_lead(void)
@@ -515,6 +557,9 @@ static const struct check_test tests[] = {
 	T(follower_has_nothing_to_hand_over),
 	T(forged_token_frees_no_promise),
 	T(candidate_fetches_what_is_chosen_before_it_leads),
+	T(candidate_that_lags_lets_another_lead),
+	T(leader_hands_over_to_a_follower_that_does_not_lag),
+	T(candidate_that_lags_leads_if_no_other_can),
 	T(candidate_behind_the_log_lets_another_lead),
 	T(entry_of_another_ballot_is_not_accepted),
 	T(nonsense_is_dropped_and_counted),

@@ -267,17 +267,17 @@ test_callers_outside_the_pid_namespace() {
 	unshare -pf --kill-child=TERM "$PAXFS" mount -f "$(store_endpoints)" "$T/boxed" 3>&- &
 	box=$!
 	until_true 20 mountpoint "$T/boxed"
-	mode_after_setfacl() { # mode_after_setfacl WHO COMMAND...
+	mode_after_setfacl() { # mode_after_setfacl WHO GROUPS COMMAND...
 		rm -rf "$T/boxed/shared"
 		install -d -o 1234 -g 4242 -m 2775 "$T/boxed/shared"
-		"${@:2}" setpriv --reuid "$1" --regid "$1" --groups "$groups" setfacl -m u:4243:rx "$T/boxed/shared"
+		"${@:3}" setpriv --reuid "$1" --regid "$1" --groups "$2" setfacl -m u:4243:rx "$T/boxed/shared"
 		stat -c %a "$T/boxed/shared"
 	}
 	for who in env "nsenter --pid=/proc/$box/ns/pid_for_children"; do
 		read -r -a enter <<<"$who"
-		[ "$(groups=0 mode_after_setfacl 0 "${enter[@]}")" = 2775 ]
-		[ "$(groups=4242 mode_after_setfacl 1234 "${enter[@]}")" = 2775 ]
-		[ "$(groups=1234 mode_after_setfacl 1234 "${enter[@]}")" = 775 ]
+		[ "$(mode_after_setfacl 0 0 "${enter[@]}")" = 2775 ]
+		[ "$(mode_after_setfacl 1234 4242 "${enter[@]}")" = 2775 ]
+		[ "$(mode_after_setfacl 1234 1234 "${enter[@]}")" = 775 ]
 		"${enter[@]}" getfattr -m - "$T/boxed/file" | grep '^trusted.a$'
 		refused grep trusted <("${enter[@]}" setpriv --reuid 1234 getfattr -m - "$T/boxed/file")
 	done

@@ -415,24 +415,6 @@ static int check_unlocked(const struct txn_large *l, uint32_t *done)
 	return k->found.count > 0 ? ERR_CONDITION : err;
 }
 
-/* Others must not see this change after the check has begun. They may see old times and counts. */
-static bool changes_more_than_names(const struct txn_entry *e)
-{
-	return is_kept_dir(e) && (differs(e, DIR_IDENTITY) || differs(e, FS_F_XATTRS));
-}
-
-static void add_cold_dir_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
-{
-	if (e->dirty && changes_more_than_names(e))
-		add_dir_change(v, ctx, e);
-}
-
-static void add_hot_dir_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
-{
-	if (e->dirty && !changes_more_than_names(e))
-		add_dir_change(v, ctx, e);
-}
-
 /* ---- the commit ---- */
 
 static bool had_no_effect(int err)
@@ -515,15 +497,14 @@ static void build(struct commit *k, struct fs_op *op)
 	if (unlocks) {
 		add_listed_dirs(v, op);
 		move_unlocked(k, &op->m);
-		view__for_entries(v, op, add_cold_dir_change);
-		add_rename_order(v, op);
 	}
 	add_bulk(v, op);
 	adopt_staged(v, op);
 	k->l.hot = op->m.mut_count;
-	view__for_entries(v, op, unlocks ? add_hot_dir_change : add_dir_change);
-	if (!unlocks)
-		add_rename_order(v, op);
+	view__for_entries(v, op, add_dir_change);
+	add_rename_order(v, op);
+	if (unlocks) /* nobody may see an old directory once the check has begun */
+		k->l.hot = op->m.mut_count;
 }
 
 static int commit_locked(struct fs_view *v, const struct fs_view_report *r)

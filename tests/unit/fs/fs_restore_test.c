@@ -303,6 +303,7 @@ static uint32_t locked;
 static int count_locks(struct txn_executor *x, const struct txn_large *l, struct txn_result *r)
 {
 	(void)x, (void)r;
+	CHECK_INT_EQ(l->hot, l->m->mut_count); /* the directory, too, is locked before the check */
 	locked = l->m->cond_count + l->m->mut_count;
 	return ERR_CANCELED;
 }

@@ -3,9 +3,14 @@
  * not lost: its successor finds it in the promises. */
 #include "consensus/paxos_private.h"
 
-/* A successor serves when it has stored and applied the log. Applying takes longer. */
-static bool is_better(const struct paxos_peer *q, const struct paxos_peer *than)
+/* A successor serves if it lives, once it has stored and applied the log. Applying takes longer. */
+static bool is_better(const struct paxos *p, const struct paxos_peer *q,
+		      const struct paxos_peer *than)
 {
+	if (u64_add(q->ack_ns, p->cfg.timing.suspect_min) < than->ack_ns)
+		return false;
+	if (u64_add(than->ack_ns, p->cfg.timing.suspect_min) < q->ack_ns)
+		return true;
 	if (u64_add(q->applied, PAXOS_LAG_SLOTS) < than->applied)
 		return false;
 	return u64_add(than->applied, PAXOS_LAG_SLOTS) < q->applied || q->acked > than->acked;
@@ -21,7 +26,7 @@ static struct paxos_peer *best_follower(struct paxos *p, uint32_t skip)
 	for (;;) {
 		best = NULL;
 		PAXOS_FOR_EACH_PEER(p, q) {
-			if (!tried[q - p->peers] && (best == NULL || is_better(q, best)))
+			if (!tried[q - p->peers] && (best == NULL || is_better(p, q, best)))
 				best = q;
 		}
 		if (skip == 0 || best == NULL)

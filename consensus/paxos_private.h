@@ -190,7 +190,7 @@ struct paxos {
 	paxos_ballot token;  /* of a hand-over */
 	uint64_t max_round;  /* seen anywhere */
 	uint64_t election_ns, attempt_ns, stand_back_ns;
-	uint64_t choosy_ns; /* it refuses candidates that lag until then; 0: none since the last leader */
+	uint64_t choosy_ns; /* it refuses lagging candidates until then; 0: not begun */
 	uint64_t catch_up_to;	/* chosen according to the quorum of promises */
 	uint64_t catch_up_ns;	/* until when `commit` must have got beyond catch_up_from */
 	uint64_t catch_up_from;

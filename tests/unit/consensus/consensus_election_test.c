@@ -413,6 +413,18 @@ static void leader_hands_over_to_a_follower_that_does_not_lag(void)
 	CHECK_U64_EQ(cluster_leader(c), 2);
 }
 
+static void leader_hands_over_to_a_lagging_follower_before_a_dead_one(void)
+{
+	paxos_ballot before = ballot_of(1);
+
+	let_the_successor_lag();
+	cluster_crash(c, 2);
+	cluster_run(c, 300 * MS);
+	cluster_hand_over(c, 0);
+	cluster_run(c, 50 * MS);
+	CHECK_TRUE(ballot_of(1) > before);
+}
+
 /* Of five, 0 and 4 are dead. 2 and 3 reach only 1, which lags. */
 static void candidate_that_lags_leads_if_no_other_can(void)
 {
@@ -559,6 +571,7 @@ static const struct check_test tests[] = {
 	T(candidate_fetches_what_is_chosen_before_it_leads),
 	T(candidate_that_lags_lets_another_lead),
 	T(leader_hands_over_to_a_follower_that_does_not_lag),
+	T(leader_hands_over_to_a_lagging_follower_before_a_dead_one),
 	T(candidate_that_lags_leads_if_no_other_can),
 	T(candidate_behind_the_log_lets_another_lead),
 	T(entry_of_another_ballot_is_not_accepted),

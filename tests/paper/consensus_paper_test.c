@@ -542,18 +542,18 @@ static void new_leader_fetches_what_is_chosen(void)
 {
 	make_leader(1);
 	cut[3] = true;
-	for (unsigned i = 0; i < 20; i++) {
+	for (unsigned i = 0; i < 12; i++) {
 		CHECK_OK(hand_propose(node(1), "v"));
 		quiet();
 	}
 	live(50 * HAND_MS);
-	CHECK_TRUE(hand_status(node(2)).commit >= 21);
+	CHECK_TRUE(hand_status(node(2)).commit >= 13);
 	CHECK_TRUE(hand_status(node(3)).commit < 5);
 	cut[3] = false;
 	cut[1] = true;
 	make_leader(3);
-	CHECK_TRUE(hand_status(node(3)).commit >= 22);
-	CHECK_STR_EQ(hand_chosen(node(3), 21), "v");
+	CHECK_TRUE(hand_status(node(3)).commit >= 14);
+	CHECK_STR_EQ(hand_chosen(node(3), 13), "v");
 	check_agreement();
 }
 

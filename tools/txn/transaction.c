@@ -179,6 +179,7 @@ static void on_group(void *ctx, const char *kind, char *fields)
 	(void)ctx;
 	if (strcmp(kind, "group") != 0 || gid == getegid() || !group_member(gid))
 		return;
+	/* cppcheck-suppress getgrgidCalled ; no other thread looks up groups */
 	g = getgrgid(gid);
 	fputs("paxfs: ", stderr);
 	screen_put(stderr, fields, SCREEN_ANY);

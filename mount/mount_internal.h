@@ -43,6 +43,12 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
+#define MOUNT_IO_FILES 16u
+struct mount_io_file { /* mount_threads.c: /proc/TID/io */
+	pid_t thread; /* 0: none */
+	int fd;
+};
+
 struct mount_metrics { /* mount_metrics.c */
 	struct exporter *exporter; /* of the option metrics=; or NULL */
 	struct console_mount *console;
@@ -89,6 +95,7 @@ struct mount {
 		uint64_t changes;	/* of files, by this mount; see mount__pages_answer */
 		uint32_t writes_waiting; /* for a refresh */
 		bool no_handles;	/* this process may not open files by number */
+		struct mount_io_file io_files[MOUNT_IO_FILES];
 	} pages;
 	struct block_cache copies; /* mount_write_back.c */
 	struct mount_calls *calls; /* mount_calls.h */
@@ -254,6 +261,7 @@ struct mount_inode {
 	struct mount_pages *pages; /* while it is open */
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */
 	uint64_t size_min, size_max; /* the kernel's size lies between them */
+	int64_t mtime_ns;	     /* that the kernel has */
 	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown */
 	bool filled;	  /* the kernel may have pages */
 	bool uncopied;	  /* some were filled while nobody could change them through a mapping */

@@ -16,7 +16,7 @@ static int refresh_pages(struct mount_pages *p)
 	struct mount *mt = p->mount;
 	int err;
 
-	if (p->readers == 0 || (!p->inode->filled && p->asked == p->done && p->thread_count == 0))
+	if (p->readers == 0 || (!p->inode->filled && p->asked == p->done && p->threads.len == 0))
 		return 0;
 	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2) {
 		(void)mount__refresh_ask(p);
@@ -61,6 +61,7 @@ static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	if (err)
 		return err;
 	mount__copies_fill(p, offset, size, buf_slice(out));
+	mount__overtaken_note_fill(p, t.range);
 	if (out->len < size) /* the kernel takes this for the end of the file */
 		p->inode->size_min = u64_min(p->inode->size_min, offset + out->len);
 	return 0;
@@ -110,82 +111,122 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 
 /* ---- writing ---- */
 
-static int write_in_turn(struct mount_pages *p, struct fs_file *f, uint64_t offset,
-			 struct slice data, const struct fs_write_how *how, bool buffered)
+struct write {
+	struct mount_pages *pages;
+	struct fs_file *file;
+	uint64_t offset;
+	struct slice data;
+	struct fs_write_how how;
+	bool buffered, overtaken;
+	struct mount_transfer done; /* its range: where the bytes went */
+};
+
+static int write_in_turn(struct write *w)
 {
-	struct mount_transfer t = {.range = {offset, offset + data.len}, .writes = true};
+	struct mount_transfer t = {.range = {w->offset, w->offset + w->data.len}, .writes = true};
+	struct mount_pages *p = w->pages;
 	struct mount_inode *e = p->inode;
-	struct fs_write_how telling = *how;
+	struct fs_write_how how = w->how;
 	bool pending = false; /* then its flush counts the version up */
 	uint64_t end = 0;
 	int err;
 
-	telling.pending = &pending;
-	t.buffered = buffered;
-	if (how->append)
+	how.pending = &pending;
+	t.buffered = w->buffered;
+	if (how.append)
 		t.range = MOUNT_WHOLE_FILE;
 	err = mount__transfer_begin(p, &t);
-	if (buffered) {
+	if (w->buffered) {
 		e->filled = true;
 		mount__keep_soon(p);
-		mount__copies_update(p, offset, data);
 	}
+	if (w->buffered && !w->overtaken)
+		mount__copies_update(p, w->offset, w->data);
 	if (!err)
-		err = fs_write_how(f, offset, data, &telling, &end);
+		err = fs_write_how(w->file, w->offset, w->data, &how, &end);
 	/* After fcntl has set O_APPEND, the kernel may have cached the record at another place. */
-	if (err || (buffered && end != offset + data.len))
+	if (err || (w->buffered && end != w->offset + w->data.len))
 		e->version = 0;
 	else if (e->version != 0 && !pending)
 		e->version++;
-	if (!err && !buffered)
-		mount__refresh_mark(p, (struct mount_range){end - data.len, end});
-	mount__pages_changed(p, err ? 0 : offset + data.len); /* as the kernel counts */
+	if (!err)
+		w->done.range = (struct mount_range){end - w->data.len, end};
+	if (!err && !w->buffered)
+		mount__refresh_mark(p, w->done.range);
+	mount__pages_changed(p, err ? 0 : w->offset + w->data.len); /* as the kernel counts */
 	mount__transfer_end(p, &t);
 	return err;
 }
 
-static int write_direct(struct mount_pages *p, struct fs_file *f, uint64_t offset,
-			struct slice data, const struct fs_write_how *how)
+static int write_direct(struct write *w)
 {
-	int err = how->append ? 0 : write_back_range(p, offset, data.len);
+	struct mount_pages *p = w->pages;
+	int err = w->how.append ? 0 : write_back_range(p, w->offset, w->data.len);
 
 	if (!err)
-		err = write_in_turn(p, f, offset, data, how, false);
+		err = write_in_turn(w);
 	if (err)
 		return err;
-	if (how->writer && p->inode->mode & (S_ISUID | S_ISGID)) /* -o attr_timeout would keep them */
+	if (w->how.writer && p->inode->mode & (S_ISUID | S_ISGID)) /* -o attr_timeout would keep them */
 		(void)fuse_lowlevel_notify_inval_inode(p->mount->session, p->inode->ino, -1, 0);
+	TAILQ_INSERT_TAIL(&p->unseen, &w->done, link);
 	(void)refresh_pages(p); /* the write has happened, however this ends */
+	TAILQ_REMOVE(&p->unseen, &w->done, link);
 	return 0;
+}
+
+static int write_buffered(fuse_req_t req, struct write *w, struct mount_redo *redo)
+{
+	struct mount_range range = {w->offset, w->offset + w->data.len};
+	struct mount_pages *p = w->pages;
+	int err;
+
+	w->buffered = true;
+	w->how.through |= p->lost_privileges; /* the kernel removes them first, by another request */
+	p->lost_privileges = false;
+	w->overtaken = mount__overtaken(p, fuse_req_ctx(req)->pid, range);
+	err = write_in_turn(w);
+	if (w->overtaken) {
+		TAILQ_INSERT_TAIL(&p->unseen, &w->done, link);
+		mount__overtaken_drop(p, range, redo);
+		TAILQ_REMOVE(&p->unseen, &w->done, link);
+	}
+	if (!err && range.to > p->inode->size_min) /* the kernel raises its size after the answer */
+		mount__threads_wait(p, mount__caller_pid(req));
+	p->fills.at_answer = p->fills.count;
+	return err;
 }
 
 void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size, off_t offset,
 		  struct fuse_file_info *fi)
 {
 	struct mount *mt = fuse_req_userdata(req);
-	struct mount_pages *p = mount__pages_of(mt, ino);
 	struct mount_caller caller;
-	struct fs_write_how how = {.append = fi->flags & O_APPEND,
-				   .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),
-				   .writer = mount__writer(&caller, req, fi)};
-	struct fs_file *f = mount__file_of(fi);
-	struct slice data = slice_of(bytes, size);
+	struct write w = {.pages = mount__pages_of(mt, ino),
+			  .file = mount__file_of(fi),
+			  .offset = (uint64_t)offset,
+			  .data = slice_of(bytes, size),
+			  .how = {.append = fi->flags & O_APPEND,
+				  .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),
+				  .writer = mount__writer(&caller, req, fi)}};
+	struct mount_redo redo = {0};
 	int err;
 
 	(void)mount__fs_of(req);
 	if (mount__view()) {
-		err = mount__view_write(mount__view(), fi, (uint64_t)offset, data, how.writer);
+		err = mount__view_write(mount__view(), fi, w.offset, w.data, w.how.writer);
 	} else if (fi->writepage) {
 		mount__mapped_write(mt, ino);
-		err = mount__write_back(p, f, (uint64_t)offset, data);
+		err = mount__write_back(w.pages, w.file, w.offset, w.data);
 	} else if (fi->lock_owner != 0) {
-		err = write_direct(p, f, (uint64_t)offset, data, &how);
+		err = write_direct(&w);
 	} else {
-		err = write_in_turn(p, f, (uint64_t)offset, data, &how, true);
+		err = write_buffered(req, &w, &redo);
 	}
 	if (err)
 		mount__reply_err(req, err);
 	else
 		fuse_reply_write(req, size);
 	mount__call_moved(0, err ? 0 : size);
+	mount__overtaken_finish(&redo);
 }

@@ -84,10 +84,13 @@ static double timeout_s(const struct mount *mt, const struct fs_attr *a, uint64_
 	return mount__view() ? VIEW_CACHE_S : (double)live_ns / 1e9;
 }
 
-/* The GETATTR of a snapshot's root decides who may enter. */
-static double attr_timeout_s(const struct mount *mt, const struct fs_attr *a)
+/* The GETATTR of a snapshot's root decides who may enter. Of a file that can be mapped for writing, the
+ * kernel has an old mtime. */
+static double attr_timeout_s(struct mount *mt, const struct fs_attr *a)
 {
-	if (a->ino == FS_ROOT_INO && mount__snapshot())
+	const struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, a->ino);
+
+	if ((a->ino == FS_ROOT_INO && mount__snapshot()) || (p && p->mappers > 0))
 		return 0;
 	return timeout_s(mt, a, mt->cfg->options->attr_timeout_ns);
 }
@@ -146,10 +149,10 @@ static void reply_attr(fuse_req_t req, int err, const struct fs_attr *a)
 }
 
 /* Before an answer with attributes; see mount__pages_answer. */
-static int offer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads)
+static int offer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks)
 {
 	if (!mount__view())
-		return mount__pages_answer(req, a, changes, reads);
+		return mount__pages_answer(req, a, changes, asks);
 	mount__view_attr(mount__view(), a);
 	return 0;
 }
@@ -191,7 +194,7 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (err == ERR_NOT_FOUND && came_through_removed(mount_of(req), parent))
 		err = ERR_STALE;
 	if (!err)
-		err = offer(req, &a, changes, false);
+		err = offer(req, &a, changes, MOUNT_ASKS_NAME);
 	if (err == ERR_NOT_FOUND && mount__view()) /* the kernel remembers that it is absent */
 		fuse_reply_entry(req, &(struct fuse_entry_param){.entry_timeout = VIEW_CACHE_S});
 	else
@@ -227,7 +230,7 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	if (!err && fi && S_ISREG(a.mode)) /* its pages may satisfy the read, which then does not come */
 		err = fs_file_lost_lock(mount__file_of(fi));
 	if (!err)
-		err = offer(req, &a, changes, fi != NULL);
+		err = offer(req, &a, changes, fi ? MOUNT_ASKS_TO_READ : MOUNT_ASKS_STAT);
 	reply_attr(req, err, &a);
 }
 

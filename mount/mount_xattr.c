@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "mount/mount_calls.h"
+#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define STATUS_MAX                                                                                 \
@@ -16,6 +17,11 @@
 static struct mount *mount_of(fuse_req_t req)
 {
 	return fuse_req_userdata(req);
+}
+
+static struct mount_pages *pages_of(fuse_req_t req, fuse_ino_t ino)
+{
+	return mount__view() ? NULL : mount__pages_of(mount_of(req), ino);
 }
 
 static bool is_capability(const char *name)
@@ -155,11 +161,14 @@ static int get_digest(fuse_req_t req, struct buf *out)
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
 {
 	struct fs *fs = mount__fs_of(req);
+	struct mount_pages *p = pages_of(req, ino);
 	struct buf value = BUF_INIT;
 	int err;
 
 	if (refused(req, name))
 		return;
+	if (p && size == 0 && is_capability(name))
+		mount__overtaken_note_writer(p, fuse_req_ctx(req)->pid);
 	if (ino == FS_ROOT_INO && strcmp(name, MOUNT_STATS_XATTR) == 0) {
 		char line[MOUNT_STATS_MAX];
 
@@ -222,11 +231,15 @@ void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 {
 	struct fs *fs = mount__fs_of(req);
+	struct mount_pages *p;
 	int err;
 
 	if (refused(req, name))
 		return;
 	err = fs_removexattr(fs, ino, slice_str(name));
+	p = pages_of(req, ino);
+	if (p && is_capability(name))
+		p->lost_privileges = true;
 	/* a write that takes it away through here comes second to one whose transaction already did
 	 */
 	if (err == ERR_NO_DATA && is_capability(name) && fs_written_here(fs, ino))

@@ -16,7 +16,7 @@
 
 static bool overlap(const struct mount_transfer *a, const struct mount_transfer *b)
 {
-	return a->range.from < b->range.to && b->range.from < a->range.to;
+	return mount__ranges_overlap(a->range, b->range);
 }
 
 int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t)
@@ -84,6 +84,21 @@ static void note_mode(struct mount_inode *e, const struct fs_attr *a)
 	e->gid = a->gid;
 }
 
+/* The kernel drops all pages when it takes an answer with another mtime. While programs can map the
+ * file for writing, the kernel therefore keeps its old one. Answers repeat that, unless they are
+ * @shown by stat. The kernel ignores those, because a notification comes first. */
+static void hold_mtime(struct mount_inode *e, struct fs_attr *a, bool shown)
+{
+	if (!e || a->mtime_ns == e->mtime_ns)
+		return;
+	if (!e->pages || e->pages->mappers == 0)
+		e->mtime_ns = a->mtime_ns;
+	else if (!shown)
+		a->mtime_ns = e->mtime_ns;
+	else
+		(void)fuse_lowlevel_notify_inval_inode(e->pages->mount->session, a->ino, -1, 0);
+}
+
 static void imposed_ends(struct env_timer *t)
 {
 	struct mount_pages *p = container_of(t, struct mount_pages, imposed);
@@ -103,7 +118,7 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 		return;
 	env = loop_env(p->mount->loop);
 	env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
-	mount__size_note_thread(p, -fuse_req_ctx(req)->pid);
+	mount__threads_note(p, mount__caller_pid(req), true);
 	p->resizes++;
 	mount__pages_changed(p, size);
 }
@@ -111,9 +126,12 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 {
 	struct mount *mt = fuse_req_userdata(req);
-	bool refreshed = !truncates && mount__pages_refresh(mt, a->ino) == 0;
-	struct mount_inode *e;
+	struct mount_inode *e = mount__inode_find(mt->inodes, a->ino);
+	bool refreshed;
 
+	if (e && e->pages && e->mode & ~a->mode & (S_ISUID | S_ISGID))
+		e->pages->lost_privileges = true;
+	refreshed = !truncates && mount__pages_refresh(mt, a->ino) == 0;
 	if (truncates)
 		mount__size_cut(mt, a->ino, a->size);
 	e = mount__inode_find(mt->inodes, a->ino);
@@ -122,6 +140,7 @@ void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 	if (refreshed && e->pages && e->pages->readers > 0 && e->size_min == e->size_max)
 		a->size = e->size_min;
 	note_mode(e, a);
+	hold_mtime(e, a, false);
 	impose_size(req, e, a->size);
 }
 
@@ -166,9 +185,10 @@ static void taken(struct mount_pages *p, const struct fs_attr *a, uint64_t chang
 		p->inode->size_max = a->size;
 }
 
-int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads)
+int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks)
 {
 	struct mount *mt = fuse_req_userdata(req);
+	bool reads = asks == MOUNT_ASKS_TO_READ, shown = asks == MOUNT_ASKS_STAT;
 	pid_t thread = fuse_req_ctx(req)->pid;
 	struct mount_inode *e;
 	struct mount_pages *p;
@@ -183,25 +203,30 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, boo
 	} else if (thread && thread == p->asker) {
 		a->size = u64_min(a->size, e->size_max); /* the next round raises it */
 		taken(p, a, changes);
+		shown = false;
 	} else if (must_be_taken(p, a, reads)) {
 		taken(p, a, changes);
+		e->mtime_ns = shown ? a->mtime_ns : e->mtime_ns;
 	} else if (!shows(p, a, changes)) {
 		err = mount__pages_refresh(mt, a->ino);
 	}
 	if (reads && !err && p && p->reads_pages) /* the descriptor keeps it */
-		mount__size_note_thread(p, thread);
+		mount__threads_note(p, mount__caller_pid(req), false);
+	if (!err)
+		hold_mtime(mount__inode_find(mt->inodes, a->ino), a, shown);
 	return err;
 }
 
 /* ---- opening and closing ---- */
 
-/* Before Linux 6.6, programs cannot map a file that bypasses the pages. An append must bypass them
- * all the same: the kernel would cache the record at the end that it believes in. */
+/* An append must bypass the pages: the kernel would cache the record at the end that it believes in.
+ * O_RDWR must not: each mmap of a direct descriptor drops all pages, and a direct read into a mapping
+ * is lost with them. Before Linux 6.6, programs cannot map a direct descriptor. */
 static bool is_direct(const struct mount *mt, int flags)
 {
 	if ((flags & O_ACCMODE) == O_WRONLY || flags & O_APPEND)
 		return true;
-	return mt->direct_mmap && ((flags & O_ACCMODE) != O_RDONLY || flags & O_DIRECT);
+	return mt->direct_mmap && flags & O_DIRECT;
 }
 
 static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
@@ -214,6 +239,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 	p->imposed.fire = imposed_ends;
 	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
+	TAILQ_INIT(&p->unseen);
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
 		e->version = a->data_version;
@@ -241,8 +267,10 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 	struct mount *mt = fuse_req_userdata(req);
 	struct mount_inode *e = mount__inode_get(mt->inodes, a->ino);
 
-	if (e->lookups == 0) /* CREATE */
+	if (e->lookups == 0) { /* CREATE */
 		may_take(e, a);
+		e->mtime_ns = a->mtime_ns;
+	}
 	if (!e->pages)
 		e->pages = pages_new(mt, e, a);
 	e->pages->opens++;
@@ -284,6 +312,7 @@ void mount__pages_settle(struct mount_pages *p)
 	e->pages = NULL;
 	mount__inode_settle(p->mount->inodes, e);
 	LIST_REMOVE(p, link);
+	buf_release(&p->threads);
 	mem_free(p);
 }
 
@@ -321,5 +350,6 @@ void mount__pages_stop(struct mount *mt)
 void mount__pages_release(struct mount *mt)
 {
 	mount__keep_free(mt);
+	mount__threads_release(mt);
 	block_cache_clear(&mt->copies);
 }

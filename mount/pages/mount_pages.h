@@ -6,12 +6,17 @@
 
 #include "mount/mount_internal.h"
 
-#define MOUNT_THREADS_MAX 64u /* that are remembered for one file */
+#define MOUNT_FILLS 32u /* that are remembered for one file */
 
 struct mount_range {
 	uint64_t from, to; /* bytes, without @to; empty if they are equal */
 };
 #define MOUNT_WHOLE_FILE ((struct mount_range){0, UINT64_MAX})
+
+static inline bool mount__ranges_overlap(struct mount_range a, struct mount_range b)
+{
+	return a.from < b.to && b.from < a.to;
+}
 
 /* A read or write of the store. Those that overlap run in order, unless both read. */
 struct mount_transfer {
@@ -28,11 +33,13 @@ struct mount_pages {
 	LIST_ENTRY(mount_pages) link;
 	uint32_t opens, readers, mappers; /* all; for reading; for reading and writing */
 	bool reads_pages;		  /* one of them was not direct */
+	bool lost_privileges;		  /* set-id bits or capabilities; until the next write */
 	uint64_t changed;		  /* mount.pages.changes after its last change here */
 	uint64_t resizes;		  /* answers that set the kernel's size */
 	struct env_timer imposed;	  /* runs for a moment after each of them */
 	TAILQ_HEAD(, mount_transfer) transfers;
 	uint32_t writes; /* among them */
+	TAILQ_HEAD(, mount_transfer) unseen; /* writes that are done, but that a page may still miss */
 	bool flushing;	 /* pending changes are on their way to the store */
 	uint64_t flushes; /* that have begun */
 	struct fiber_cond progress; /* of transfers, flushes, rounds or the watch */
@@ -46,8 +53,17 @@ struct mount_pages {
 	struct fiber *refresher;
 	_Atomic pid_t asker; /* the thread of this process that calls stat on the file; or 0 */
 	_Atomic uint64_t raise_to; /* the size that a thread is about to give the kernel; or 0 */
-	pid_t threads[MOUNT_THREADS_MAX]; /* that may read the pages; negated: may set the size */
-	uint32_t thread_count;
+
+	/* mount_threads.c */
+	struct buf threads;   /* that may be reading the pages, or setting the size */
+	size_t threads_swept; /* its length after the last look at them */
+	uint64_t notes;
+
+	struct { /* mount_overtaken.c */
+		struct mount_range last[MOUNT_FILLS];
+		uint64_t count, at_answer, at_writer; /* now; at the last buffered write; at @writer */
+		pid_t writer;			      /* the last thread that began a write */
+	} fills;
 
 	/* mount_keep.c */
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
@@ -68,8 +84,9 @@ struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino); /* NULL: it i
 /* Before the answer to OPEN or CREATE. Chooses in @fi whether the descriptor uses the pages. */
 void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes,
 		       struct fuse_file_info *fi);
-/* Before an answer with attributes. @reads: the kernel asks for a descriptor, and may then read. */
-int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, bool reads);
+/* Before an answer with attributes. Only for MOUNT_ASKS_STAT, the mtime in @a stays true. */
+enum mount_asks { MOUNT_ASKS_NAME, MOUNT_ASKS_STAT, MOUNT_ASKS_TO_READ };
+int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks);
 void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi);
 void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it any more */
 
@@ -97,9 +114,32 @@ int mount__pages_write_back(struct mount_pages *p); /* and the store has all dir
 /* ---- mount_size.c: from the refresher ---- */
 void mount__size_raise(struct mount_pages *p, uint64_t size);
 void mount__size_stat(struct mount_pages *p); /* gives the kernel permissions, and a smaller size */
-void mount__size_note_thread(struct mount_pages *p, pid_t thread); /* from anywhere */
 /* From a truncation, before its answer: no raise that began earlier undoes it. */
 void mount__size_cut(struct mount *mt, fs_ino ino, uint64_t size);
+
+/* ---- mount_threads.c: those that must get on before the size rises ---- */
+/* Before the answer after which @thread reads pages, or @sets the size. Takes 0. */
+void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets);
+void mount__threads_wait(struct mount_pages *p, pid_t caller); /* for all but @caller, or 0 */
+void mount__threads_sweep(struct mount_pages *p); /* from the refresher: shortens a long list */
+void mount__threads_release(struct mount *mt);
+bool mount__thread_runs(const struct mount *mt, pid_t thread); /* of this process; or waits for a CPU */
+
+/* ---- mount_overtaken.c: fills that miss a buffered write ---- */
+struct mount_redo { /* a drop of their pages; zero: none */
+	struct mount *mount;
+	fs_ino ino;
+	struct mount_range range;
+	_Atomic pid_t thread;
+	bool running;
+	struct fiber_cond ended;
+};
+void mount__overtaken_note_fill(struct mount_pages *p, struct mount_range range); /* at its answer */
+void mount__overtaken_note_writer(struct mount_pages *p, pid_t thread); /* it is about to write */
+bool mount__overtaken(const struct mount_pages *p, pid_t thread, struct mount_range range);
+/* Before the write's answer. @r is borrowed until mount__overtaken_finish, after that answer. */
+void mount__overtaken_drop(struct mount_pages *p, struct mount_range range, struct mount_redo *r);
+void mount__overtaken_finish(struct mount_redo *r);
 
 /* ---- mount_keep.c: watches for other mounts' changes ---- */
 void mount__keep_new(struct mount *mt);
@@ -121,7 +161,8 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, struct slice data);
 void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice data);
 /* Finds the bytes of @data that differ from their copies, from *@at on, which moves behind the last
- * extent or to the end. Bytes without a copy differ. Returns the number of extents. */
+ * extent or to the end. Bytes without a copy differ, unless a write in `unseen` covers them.
+ * Returns the number of extents. */
 uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
 			    struct fs_extent out[FS_EXTENTS_MAX]);
 int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset, struct slice data);

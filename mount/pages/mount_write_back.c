@@ -49,6 +49,17 @@ void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice d
 	}
 }
 
+/* A store to such a byte was at the same time as the write, so the write may win. */
+static bool is_unseen(const struct mount_pages *p, uint64_t offset)
+{
+	const struct mount_transfer *t;
+
+	TAILQ_FOREACH(t, &p->unseen, link)
+		if (t->range.from <= offset && offset < t->range.to)
+			return true;
+	return false;
+}
+
 uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
 			    struct fs_extent out[FS_EXTENTS_MAX])
 {
@@ -59,7 +70,7 @@ uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice
 		const uint8_t *copy = copy_at(p, offset + *at, &n);
 
 		for (size_t i = 0; i < n; i++, ++*at) {
-			if (copy && copy[i] == data.p[*at])
+			if (copy ? copy[i] == data.p[*at] : is_unseen(p, offset + *at))
 				continue;
 			if (count > 0 && out[count - 1].at + out[count - 1].len == *at)
 				out[count - 1].len++;
@@ -95,7 +106,7 @@ static int write_whole(struct mount_pages *p, struct fs_file *f, uint64_t offset
 {
 	struct fs_write_how how = {.within = true, .if_version = p->inode->version};
 
-	if (how.if_version == 0 || p->dropping || p->stale.to != 0)
+	if (how.if_version == 0 || p->dropping || p->stale.to != 0 || !TAILQ_EMPTY(&p->unseen))
 		return ERR_CONDITION;
 	return write_within(p, f, offset, data, &how);
 }

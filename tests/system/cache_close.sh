@@ -207,10 +207,10 @@ mapping() { # it changes bytes behind the end that the store knows
 	hear ok "close a"
 	holds "$S/f" WRITTEN-MORE-END
 }
-# With nodirectmmap, as before Linux 6.6, writes stay in the kernel's pages. So no read flushes them.
-test_direct_writes_hide_no_foreign_write() { begin; foreign_writes; }
+# With and without nodirectmmap (as before Linux 6.6), writes stay in the kernel's pages. No read flushes them.
+test_writes_hide_no_foreign_write() { begin; foreign_writes; }
 test_cached_writes_hide_no_foreign_write() { begin nodirectmmap; foreign_writes; }
-test_a_mapping_beside_direct_writes() { begin; mapping; }
+test_a_mapping_beside_writes() { begin; mapping; }
 test_a_mapping_beside_cached_writes() { begin nodirectmmap; mapping; }
 race() { "$PROG/pagerace" --cache-close --seconds 2 --round-ms 400 "$@" >"$T/out" || die "$(cat "$T/out")"; }
 test_races_in_the_page_cache() { # the long form is pages.sh with MOUNT_OPTIONS

@@ -41,7 +41,17 @@ test_pages_of_two_mounts() { on_two both_pages; }
 test_chmod_beside_appends() { on_two chmod_beside_appends; }
 test_utimens_beside_an_append() { on_two utimens_beside_an_append; }
 test_starved_utimens_beside_an_append() { on_two starved_utimens_beside_an_append; }
-test_read_into_a_mapping() { "$PROG/coherence" read_into_a_mapping "$MNT2"; }
+on_one() { # on_one CASE: in each mode
+	local o
+	for o in rw cache=close nodirectmmap; do
+		mount3 $o
+		"$PROG/coherence" "$1" "$MNT3"
+		umount "$MNT3"
+	done
+}
+test_read_into_a_mapping() { on_one read_into_a_mapping; }
+test_fault_overtakes_a_write() { on_one fault_overtakes_a_write; }
+test_append_beside_a_busy_reader() { "$PROG/coherence" append_beside_a_busy_reader "$MNT2"; }
 test_libfuse_had_nothing_to_say() { fails grep 'fuse:' "$T/data/mount.log"; }
 test_set_id_bits_as_elsewhere() {
 	mkdir -m 1777 "$T/here"

@@ -47,6 +47,17 @@ static void a_page_without_a_copy_differs_whole(void)
 	CHECK_TRUE(found[0].at == 2 * PAGE && found[0].len == PAGE);
 }
 
+static void without_a_copy_no_page_undoes_a_write_that_it_misses(void)
+{
+	struct mount_transfer write = {.range = {2 * PAGE + 10, 2 * PAGE + 20}};
+
+	TAILQ_INIT(&pages.unseen);
+	TAILQ_INSERT_TAIL(&pages.unseen, &write, link);
+	CHECK_U64_EQ(diff(3 * PAGE, &(size_t){0}), 2);
+	CHECK_TRUE(found[0].len == 10 && found[1].at == 2 * PAGE + 20);
+	TAILQ_INIT(&pages.unseen);
+}
+
 static void written_bytes_differ_no_more(void)
 {
 	memset(kernel + 100, 'w', 3 * PAGE - 100);
@@ -69,6 +80,7 @@ static void scattered_changes_come_in_several_lists(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, only_changed_bytes_differ),
 	CHECK_TEST_WITH(setup, teardown, a_page_without_a_copy_differs_whole),
+	CHECK_TEST_WITH(setup, teardown, without_a_copy_no_page_undoes_a_write_that_it_misses),
 	CHECK_TEST_WITH(setup, teardown, written_bytes_differ_no_more),
 	CHECK_TEST_WITH(setup, teardown, scattered_changes_come_in_several_lists),
 };

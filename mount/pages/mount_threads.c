@@ -1,0 +1,229 @@
+/* The threads whose system call must get on before a file's size rises (README.md, rule 2).
+ *
+ * A read takes a page, and looks at the size after that, without sleeping in between. If it holds the
+ * dropped last page, a larger size would show it the padding as data. Likewise, a thread sets the
+ * size of its answer to SETATTR before it sleeps.
+ *
+ * The kernel does not report the end of a call, but /proc counts each thread's finished reads and
+ * writes. The mount notes that count while the thread waits for its answer. A thread with another
+ * count has left the call, and nobody waits for it.
+ */
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "mount/pages/mount_pages.h"
+
+#define PAUSE_NS     50000  /* between two looks at a thread */
+#define LOOKS_MAX    10000u /* then a thread counts as stuck elsewhere */
+#define TICKS_ENOUGH 2u	    /* of CPU time: the thread has run for a whole one */
+#define SWEEP_MIN    64u    /* threads; the list grows with those that are still inside their call */
+
+struct mount_thread {
+	pid_t id;
+	bool sets;	/* the size; else it reads */
+	bool left;	/* its call is over */
+	uint64_t note;	/* mount_pages.notes */
+	uint64_t calls; /* finished reads and writes at the answer, plus 1; 0: unknown */
+	uint64_t ticks; /* of a thread that sets: its CPU time at the answer, plus 1; 0: unknown */
+};
+
+struct thread_times {
+	unsigned long user, system; /* in ticks */
+};
+
+struct thread_wait {
+	struct mount_thread *threads;
+	size_t count;
+	unsigned looks;
+};
+
+/* ---- /proc ---- */
+
+static int open_proc(pid_t thread, const char *name)
+{
+	char path[64];
+
+	snprintf(path, sizeof(path), "/proc/%d/task/%d/%s", thread, thread, name);
+	return open(path, O_RDONLY | O_CLOEXEC);
+}
+
+/* Plus 1; 0: unknown. */
+static uint64_t read_calls(int io_fd)
+{
+	char text[256];
+	ssize_t len = io_fd < 0 ? 0 : pread(io_fd, text, sizeof(text) - 1, 0);
+	const char *reads, *writes;
+
+	text[len > 0 ? len : 0] = '\0';
+	reads = strstr(text, "syscr:");
+	writes = strstr(text, "syscw:");
+	return reads && writes ? strtoull(reads + 6, NULL, 10) + strtoull(writes + 6, NULL, 10) + 1 : 0;
+}
+
+/* Each read from pages comes here, so the files of recent threads stay open. */
+static uint64_t calls_at_answer(struct mount *mt, pid_t thread)
+{
+	struct mount_io_file *f = &mt->pages.io_files[(unsigned)thread % MOUNT_IO_FILES];
+	uint64_t calls = f->thread == thread ? read_calls(f->fd) : 0;
+
+	if (calls)
+		return calls;
+	if (f->thread && f->fd >= 0)
+		close(f->fd);
+	*f = (struct mount_io_file){.thread = thread, .fd = open_proc(thread, "io")};
+	return read_calls(f->fd);
+}
+
+/* Returns the state of proc(5); 0 if the thread is gone. */
+static char read_state(pid_t thread, struct thread_times *t)
+{
+	char text[512], state;
+	int fd = open_proc(thread, "stat");
+	const char *rest;
+	ssize_t len;
+
+	if (fd < 0)
+		return 0;
+	len = read(fd, text, sizeof(text) - 1);
+	close(fd);
+	text[len > 0 ? len : 0] = '\0';
+	rest = strrchr(text, ')');
+	/* NOLINTNEXTLINE(cert-err34-c): the kernel wrote these numbers */
+	if (!rest || sscanf(rest, ") %c %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %lu %lu", &state,
+			    &t->user, &t->system) != 3)
+		return 0;
+	return state;
+}
+
+bool mount__thread_runs(const struct mount *mt, pid_t thread)
+{
+	return mt->own_proc && read_state(thread, &(struct thread_times){0}) == 'R';
+}
+
+/* ---- on a thread ---- */
+
+/* Some calls are not counted, such as lseek, chmod and those of io_uring. Their thread has got on if it
+ * sleeps or has used CPU time. True: its call has ended; else a read may take another page. */
+static bool wait_for(const struct mount_thread *t, int io_fd, unsigned looks)
+{
+	struct thread_times first = {0}, now = {0};
+	uint64_t since = t->ticks;
+
+	for (unsigned i = 0; i < looks; i++) {
+		char state;
+
+		if (i > 0)
+			(void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
+		if (t->calls && read_calls(io_fd) > t->calls)
+			return true;
+		state = read_state(t->id, &now);
+		if (i == 0)
+			first = now;
+		if (state == 0 || now.user != first.user)
+			return true;
+		if (since == 0)
+			since = now.user + now.system + 1;
+		if (state != 'R' || now.user + now.system + 1 >= since + TICKS_ENOUGH)
+			return t->sets;
+	}
+	return t->sets && looks == LOOKS_MAX;
+}
+
+static void wait_for_all(void *ctx)
+{
+	struct thread_wait *w = ctx;
+
+	for (struct mount_thread *t = w->threads; t < w->threads + w->count; t++) {
+		int io_fd = t->calls ? open_proc(t->id, "io") : -1;
+
+		t->left = wait_for(t, io_fd, w->looks);
+		if (io_fd >= 0)
+			close(io_fd);
+	}
+}
+
+/* ---- the list ---- */
+
+static struct mount_thread *list_of(const struct mount_pages *p, size_t *count)
+{
+	*count = p->threads.len / sizeof(struct mount_thread);
+	return (void *)p->threads.data;
+}
+
+/* Unless @note is 0, a thread that has asked again since then stays. */
+static void forget(struct mount_pages *p, pid_t thread, uint64_t note)
+{
+	size_t count;
+	struct mount_thread *all = list_of(p, &count);
+
+	for (size_t i = 0; i < count; i++) {
+		if (all[i].id != thread || (note && all[i].note != note))
+			continue;
+		all[i] = all[count - 1];
+		buf_resize(&p->threads, (count - 1) * sizeof(*all));
+		return;
+	}
+}
+
+static bool is_long(const struct mount_pages *p)
+{
+	return p->threads.len >= 2 * p->threads_swept + SWEEP_MIN * sizeof(struct mount_thread);
+}
+
+void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets)
+{
+	struct mount_thread t = {.id = thread, .sets = sets, .note = ++p->notes};
+	struct thread_times times;
+
+	if (thread == 0)
+		return;
+	if (p->readers > 0)
+		t.calls = calls_at_answer(p->mount, thread);
+	if (p->readers > 0 && sets && read_state(thread, &times) != 0)
+		t.ticks = times.user + times.system + 1;
+	forget(p, thread, 0);
+	buf_add(&p->threads, &t, sizeof(t));
+	buf_must(&p->threads);
+	if (is_long(p) && p->asked == p->done)
+		(void)mount__refresh_ask(p); /* which sweeps */
+}
+
+static void look_at_all(struct mount_pages *p, unsigned looks)
+{
+	struct thread_wait w = {.looks = looks};
+	const struct mount_thread *all = list_of(p, &w.count);
+
+	if (w.count == 0)
+		return;
+	w.threads = mem_must_dup(all, p->threads.len);
+	mount__inval_wait(p->mount->inval, wait_for_all, &w);
+	for (size_t i = 0; i < w.count; i++)
+		if (w.threads[i].left)
+			forget(p, w.threads[i].id, w.threads[i].note);
+	mem_free(w.threads);
+	p->threads_swept = p->threads.len;
+}
+
+void mount__threads_wait(struct mount_pages *p, pid_t caller)
+{
+	forget(p, caller, 0);
+	look_at_all(p, LOOKS_MAX);
+}
+
+void mount__threads_sweep(struct mount_pages *p)
+{
+	if (is_long(p))
+		look_at_all(p, 1);
+}
+
+void mount__threads_release(struct mount *mt)
+{
+	for (unsigned i = 0; i < MOUNT_IO_FILES; i++)
+		if (mt->pages.io_files[i].thread && mt->pages.io_files[i].fd >= 0)
+			close(mt->pages.io_files[i].fd);
+}

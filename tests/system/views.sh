@@ -127,6 +127,7 @@ test_the_control_directory_is_no_file() {
 	fails_with 'Invalid argument' dd of="$CONTROL/control" conv=notrunc <<<list
 	refused "does not know" frobnicate
 	refused "no open transaction" abort "${ID}x"
+	must abort "$ID"
 }
 
 test_a_view_belongs_to_its_user() {

@@ -50,12 +50,14 @@ test_names_are_printed_as_they_are() {
 	px snapshot create before
 	exits 1 "$shown: no such key" px get "$name"
 	px put "n/$name" 1
-	exits 0 "$shown" px ls n
-	exits 0 "$shown" px ls -l n
-	for command in mget where; do exits 0 "$shown" px $command "n/$name"; done
+	for command in 'ls n' 'ls -l n' "where 'n/$name'" locks; do
+		exits 0 "$shown" flock "$MNT/n/$name" script -qec "paxfs $command" /dev/null
+		flock "$MNT/n/$name" sh -c "paxfs $command" | grep -aF "$name"
+	done
+	exits 0 "$shown" script -qec "paxfs mget 'n/$name'" /dev/null
+	px mget "n/$name" | grep -aF "${name/$'\e'/\\x1b}"
 	exits 0 "$shown" px snapshot diff before
 	exits 0 "$shown" px snapshot restore before n --dry-run
-	exits 0 "$shown" flock "$MNT/n/$name" paxfs locks
 	exits 0 "$shown" env -C "$MNT" paxfs txn --dry-run -- rm "n/$name"
 	mkdir "$name"
 	px mount "$EP" "$name"
@@ -67,13 +69,15 @@ test_where_names_the_shard_to_move() {
 	px put w/k 1
 	read -r shard group < <(px where w/k | sed -E 's/[^:]*: inode [0-9]+, shard ([^,]*), group ([0-9]+).*/\1 \2/')
 	[ "$shard" = "$(px where w/k -o json | jq -r .shard_id)" ]
+	exits 0 "; shard id $shard \$" px where w/k
 	px shards move "$shard" $((3 - group)) --wait
 	[ "$(group_of w/k)" = $((3 - group)) ]
 }
 test_mput_names_the_limit_that_it_hit() {
 	local -a items
 	mapfile -t items < <(seq -f 'users/%g/name=x' 101)
-	exits 1 'too big: 101 keys, and one call takes at most 64 $' px mput "${items[@]}"
+	exits 1 'too big: 65 keys' px mput "${items[@]:0:65}"
+	exits 2 'too big: 101 keys, and one call takes at most 64 $' px mput "${items[@]}"
 	exits 1 'too big: the keys need more than the 512 changes .* directory .*keys\); give' px mput "${items[@]:0:52}"
 	px mput "${items[@]:0:51}" # 7 and 3 changes each, as the message says
 	head -c 600K /dev/zero >value

@@ -167,7 +167,7 @@ test_paths_mean_what_they_mean_to_the_shell() {
 		exits "$1" "$2" snap restore paths "$3"
 		exits "$1" "$2" snap restore paths /src --to "$3/new"
 		exits "$1" "$2" snap diff paths --path "$3"
-		exits "$1" "$2" px where "$3"
+		exits 1 "$2.* /src/f: inode" px where "$3" /src/f
 		exits "$1" "$2" px watch -n 1 "$3"
 	}
 	for dir in "$T/gone" "$MNT/q/gone"; do (cd "$dir" && rm -r "$dir" && all_refuse 1 'was removed' src); done

@@ -10,6 +10,9 @@
 #include "tools/commands/cmd_kv.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
+#include "tools/output/screen.h"
+
+#define WORDS_MAX 100 /* more are wrong usage */
 
 static const char help_mget[] =
 	"usage: paxfs mget KEY...\n\n"
@@ -37,6 +40,8 @@ static void print_escaped(struct slice v)
 {
 	for (size_t at = 0, n; at < v.len; at += n ? n : 1) {
 		n = utf8_printable(slice_of(v.p + at, v.len - at));
+		if (v.p[at] >= 0x80 && !screen_is_terminal())
+			n = 1;
 		if (v.p[at] == '\\')
 			fputs("\\\\", stdout);
 		else if (v.p[at] == '\n')
@@ -76,8 +81,9 @@ static int too_big(struct cli_session *s, const struct kv_args *a, const char *l
 	struct msg m = {""};
 
 	if (a->word_count > (int)FS_CALL_ITEMS_MAX)
-		return cli_error(CLI_FAILED, "%s: too big: %d keys, and one call takes at most %u",
-				 a->name, a->word_count, FS_CALL_ITEMS_MAX);
+		return cli_error(a->word_count > WORDS_MAX ? CLI_USAGE : CLI_FAILED,
+				 "%s: too big: %d keys, and one call takes at most %u", a->name,
+				 a->word_count, FS_CALL_ITEMS_MAX);
 	if (kv_client_layout(s->client)->group_count > TXN_GROUPS_MAX + 1)
 		msg_add(&m, ", or the keys lie in more than %u groups", TXN_GROUPS_MAX);
 	if (!s->fs)

@@ -196,7 +196,7 @@ static int print_entry(const struct kv_args *a, const struct fs_entry *d)
 			strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
 		printf("%-7s %12llu  %-19s  ", type_name(d->type), (unsigned long long)d->size, when);
 	}
-	screen_write(stdout, d->bytes);
+	screen_write_name(d->bytes);
 	puts(!a->longer && d->type == S_IFDIR >> 12 ? "/" : "");
 	return CLI_OK;
 }

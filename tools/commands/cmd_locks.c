@@ -81,10 +81,12 @@ static bool show(void *ctx, const struct fs_lock_item *it)
 	       mode_text(it->lock), it->waits ? "waits" : "held", range, it->lock->pid,
 	       it->lock->session);
 	screen_put_padded(stdout, name, 24);
+	fputs("  ", stdout);
 	if (it->path[0])
-		screen_printf(stdout, "  %s\n", it->path);
+		screen_write_name(slice_str(it->path));
 	else
-		printf("  inode %" PRIu64 "\n", fs_ino_shown(it->ino));
+		printf("inode %" PRIu64, fs_ino_shown(it->ino));
+	putchar('\n');
 	return true;
 }
 

@@ -21,8 +21,9 @@ static const char help[] =
 struct where_args {
 	struct cli_client_options o;
 	char **paths;
-	struct mounted_path *found; /* for each */
 	int count;
+	struct mounted_path *found; /* those that were not refused */
+	int found_count;
 };
 
 static void group_text(const struct kv_layout *l, uint32_t group, char out[128])
@@ -57,11 +58,11 @@ static int show(struct cli_session *s, const char *path, const struct fs_answer 
 		json_object_set_new(o, "replicas", json_string(replicas));
 		return json_print(o, JSON_COMPACT);
 	}
-	screen_printf(stdout,
-		      "%s: inode %llu, shard %04x, group %u (leader node %u, replicas %s); name in "
-		      "group %u, data in group %u\n",
-		      path, (unsigned long long)ino, id, w->inode_group, w->leader, replicas,
-		      w->dentry_group, w->data_group);
+	screen_write_name(slice_str(path));
+	printf(": inode %llu, shard %04x, group %u (leader node %u, replicas %s); name in group "
+	       "%u, data in group %u; shard id %04x\n", /* scripts read the last word */
+	       (unsigned long long)ino, id, w->inode_group, w->leader, replicas, w->dentry_group,
+	       w->data_group, id);
 	return CLI_OK;
 }
 
@@ -70,7 +71,8 @@ static int run(struct cli_session *s, void *ctx)
 	struct where_args *a = ctx;
 	int rc = CLI_OK;
 
-	for (int i = 0; i < a->count && rc != CLI_UNREACHABLE; i++) {
+	for (int i = 0; i < a->found_count && rc != CLI_UNREACHABLE; i++) {
+		const char *path = a->found[i].typed;
 		struct fs_answer w = {.ino = 0};
 		int err, refused = mounted_verify(s, &a->found[i]);
 
@@ -80,27 +82,36 @@ static int run(struct cli_session *s, void *ctx)
 		}
 		err = kv_call_on(s, slice_str(a->found[i].key), (struct fs_call){.verb = FS_WHERE}, &w);
 		if (err == ERR_NOT_FOUND)
-			rc = cli_error(CLI_FAILED, "%s: no such file or key", a->paths[i]);
+			rc = cli_error(CLI_FAILED, "%s: no such file or key", path);
 		else if (err)
-			rc = cli_store_error(s, a->paths[i], err);
-		else if (show(s, a->paths[i], &w) != CLI_OK)
+			rc = cli_store_error(s, path, err);
+		else if (show(s, path, &w) != CLI_OK)
 			rc = CLI_FAILED;
 		fs_answer_release(&w);
 	}
 	return rc;
 }
 
+/* A refused path does not hide the others. */
 static int resolve_and_run(struct where_args *a)
 {
 	int rc = CLI_OK;
 
 	a->found = mem_must_alloc((size_t)a->count * sizeof(*a->found));
-	for (int i = 0; rc == CLI_OK && i < a->count; i++)
-		rc = mounted_resolve(a->paths[i], MOUNTED_INSPECT, &a->found[i]);
-	mounted_choose_store(a->found, &a->o);
-	if (rc == CLI_OK)
+	for (int i = 0; i < a->count; i++) {
+		if (mounted_resolve(a->paths[i], MOUNTED_INSPECT, &a->found[a->found_count]) ==
+		    CLI_OK)
+			a->found_count++;
+		else
+			mounted_release(&a->found[a->found_count]);
+	}
+	if (a->found_count > 0) {
+		mounted_choose_store(a->found, &a->o);
 		rc = cli_run(&a->o, CLI_KEYS, run, a);
-	for (int i = 0; i < a->count; i++)
+	}
+	if (rc == CLI_OK && a->found_count < a->count)
+		rc = CLI_FAILED;
+	for (int i = 0; i < a->found_count; i++)
 		mounted_release(&a->found[i]);
 	mem_free(a->found);
 	return rc;

@@ -73,6 +73,23 @@ void screen_write(FILE *to, struct slice text)
 	mem_free(plain);
 }
 
+bool screen_is_terminal(void)
+{
+	static int known = -1;
+
+	if (known < 0)
+		known = isatty(STDOUT_FILENO);
+	return known;
+}
+
+void screen_write_name(struct slice name)
+{
+	if (screen_is_terminal())
+		screen_write(stdout, name);
+	else
+		fwrite(name.p, 1, name.len, stdout);
+}
+
 void screen_put(FILE *to, const char *text, unsigned columns)
 {
 	struct slice all = slice_str(text);

@@ -20,6 +20,10 @@ void screen_put_padded(FILE *to, const char *text, unsigned columns); /* at leas
 void screen_printf(FILE *to, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void screen_vprintf(FILE *to, const char *fmt, va_list ap) __attribute__((format(printf, 2, 0)));
 
+/* For names that scripts read, as in ls(1): only a terminal gets them escaped. */
+void screen_write_name(struct slice name);
+bool screen_is_terminal(void); /* standard output */
+
 #define SCREEN_REDRAW 0 /* in place of a key: size or contents have changed */
 
 struct screen { /* the caller sets the first, and zeroes the rest */

@@ -57,7 +57,7 @@ struct slice kv_machine_at(const char *address)
 {
 	const char *host = address, *end = strrchr(address, ':');
 
-	if (!end || strncmp(address, "unix:", 5) == 0)
+	if (!end || strncmp(address, "unix:", 5) == 0 || strncmp(address, "[::1]:", 6) == 0)
 		return slice_str("127.0.0.1");
 	if (host[0] == '[' && end[-1] == ']') {
 		host += strncmp(host, "[::ffff:", 8) == 0 && strchr(host, '.') ? 8 : 1;

@@ -43,15 +43,20 @@ static bool is_worse(const struct health_finding *a, const struct health_finding
 }
 
 /* Parts of a text come from nodes. A monitoring system takes all behind "|" for figures. */
-static void make_plain(char *text)
+static size_t plain_bytes(struct slice v)
 {
-	while (*text) {
-		size_t n = *text == '|' ? 0 : utf8_printable(slice_str(text));
+	return v.p[0] == '|' ? 0 : utf8_printable(v);
+}
 
-		if (n == 0)
-			*text++ = '?';
-		text += n;
-	}
+static void make_plain(struct msg *m)
+{
+	char plain[UTF8_ESCAPED_SIZE(sizeof(m->text))];
+	size_t len = utf8_escape(slice_str(m->text), plain_bytes, plain);
+
+	while (len >= sizeof(m->text) ||
+	       (plain[len] & 0xc0) == 0x80) /* JSON takes no half character */
+		len--;
+	msg_set(m, 0, "%.*s", (int)len, plain);
 }
 
 void health__find(struct health *h, enum health_level level, enum health_trouble trouble, uint32_t node,
@@ -64,7 +69,7 @@ void health__find(struct health *h, enum health_level level, enum health_trouble
 	va_start(ap, fmt);
 	vsnprintf(f.what.text, sizeof(f.what.text), fmt, ap);
 	va_end(ap);
-	make_plain(f.what.text);
+	make_plain(&f.what);
 	while (at > 0 && is_worse(&f, &h->findings[at - 1]))
 		at--;
 	if (h->count == HEALTH_FINDINGS_MAX)
@@ -96,7 +101,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	health__judge_vitals(facts, out);
 	if (facts->census)
 		health__judge_placement(facts->census, out);
-	make_plain(out->note.text);
+	make_plain(&out->note);
 	if (out->count > 0)
 		tell_worst(out);
 	else

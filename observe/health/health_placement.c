@@ -32,11 +32,13 @@ static void tell(const struct crowded *x, struct msg *m)
 		x->has_others ? ", and others hold majorities, too" : "");
 }
 
-static const char *advice(const struct kv_roster *r, uint32_t group)
+static const char *advice(const struct kv_roster *r, const struct kv_crowd *c)
 {
+	if (c->needs_upgrade)
+		return "copies move apart once all nodes run this version, see `paxfs upgrade`";
 	if (r->level < KV_LEVEL_ROSTER)
 		return "copies can move apart after `paxfs upgrade --finish`";
-	if (!r->balance || r->groups[group].pinned)
+	if (!r->balance || r->groups[c->group].pinned || r->groups[c->group].leader)
 		return "let the copies move apart with `paxfs balance --on`";
 	return "the copies will move apart, see `paxfs balance --wait`";
 }
@@ -53,5 +55,5 @@ void health__judge_placement(const struct census *c, struct health *h)
 		return;
 	tell(&found[true], &m);
 	health__find(h, HEALTH_WARNING, HEALTH_PLACEMENT, 0, "%s: %s", m.text,
-		     advice(&c->roster, found[true].first.group));
+		     advice(&c->roster, &found[true].first));
 }

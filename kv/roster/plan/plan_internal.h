@@ -88,6 +88,8 @@ struct plan {
 	double ample;			   /* a disk with this reach is not short of space */
 	struct plan_node *node[NODES_MAX]; /* by id */
 	bool silence;			   /* an active node does not answer */
+	bool mixed;			   /* a node answers that knows no machines */
+	bool blind;			   /* it leads meta: its steps are to be foreseen */
 	uint32_t dead;			   /* the dead node that moves under way replace; or 0 */
 };
 

@@ -263,12 +263,19 @@ static bool move(const struct plan *p, const struct replica_at *x, uint32_t node
 	return !x->group->trades && plan__change(p, x->group, &to, out);
 }
 
+static bool shares_less(const struct plan *p, const struct replica_at *x,
+			const struct plan_node *to, enum kv_domain d)
+{
+	const struct kv_members *m = &x->group->members;
+
+	return plan__sharers(p, m, x->at, to, d) < plan__sharers(p, m, x->at, x->node, d);
+}
+
 static bool tell_clash(const struct plan *p, const struct replica_at *x, const struct plan_node *to,
 		       struct kv_step *out)
 {
 	const struct kv_members *m = &x->group->members;
-	bool machine = plan__sharers(p, m, x->at, to, KV_MACHINE) <
-		       plan__sharers(p, m, x->at, x->node, KV_MACHINE);
+	bool machine = !p->mixed && shares_less(p, x, to, KV_MACHINE);
 	enum kv_domain d = machine ? KV_MACHINE : KV_LABEL;
 	struct slice name = plan__domain_name(p, x->node, d);
 
@@ -285,7 +292,10 @@ static bool separate(const struct plan *p, const struct market *k, struct kv_ste
 		if (!g->calm || plan__is_busy(p->node[g->leader]) || !may_clash_less(p, k, x))
 			continue;
 		to = plan__choose(p, g, &g->members, x->at);
-		if (to && plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
+		/* An older node would undo a move for machines whenever it leads meta. */
+		if (!to || (p->mixed && !shares_less(p, x, p->node[to], KV_LABEL)))
+			continue;
+		if (plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
 		    move(p, x, to, out))
 			return tell_clash(p, x, p->node[to], out);
 	}

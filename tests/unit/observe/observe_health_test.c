@@ -96,12 +96,18 @@ static void a_majority_on_one_machine_or_label(void)
 	c.survey.of[4] = &spare;
 	expect("", HEALTH_OK, "; note: the machine 10.0.0.1 holds most copies of group 0");
 	strcpy(spare.machine, "third");
+	expect("", HEALTH_WARNING, "group 0: copies move apart once all nodes run this version");
+	member.account = spare.account = (struct kv_account){.known = true, .writable = 100 * GIB};
 	expect("", HEALTH_WARNING, "group 0: let the copies move apart with `paxfs balance --on`");
 	c.roster.balance = true;
+	g.leader = 1;
+	expect("", HEALTH_WARNING, "`paxfs balance --on`");
+	g.leader = 0;
 	g.move = KV_MOVE_COPYING;
 	g.target = (struct kv_members){3, {1, 3, 4}};
 	expect("", HEALTH_WARNING, "10.0.0.1 holds most copies of group 0: the copies will move apart");
 	g = (struct kv_roster_group){.epoch = 2, .members = g.members};
+	spare.account.known = false;
 	spare.disk_total = GIB; /* and full */
 	expect("", HEALTH_OK, "; note: the machine");
 	strcpy(listed[1].address, "10.0.0.3:1");
@@ -313,8 +319,9 @@ static void vitals_at_their_limits(void)
 		 "{'mapped':[{'inode':5,'instance':1,'session':7}]},"
 		 "{'mapped':[{'inode':5,'instance':2,'session':8},{'inode':5,'instance':3}]}",
 		 "sessions 7 and 8 both write inode 5 "},
-		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'a\\n|b'}", "for 10 s: a??b"},
-		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'\\u00e4\\u202e'}", "10 s: \xc3\xa4???"},
+		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'a\\n|b'}", "10 s: a\\x0a\\x7cb"},
+		{"{'stuck_s':9}", "{'stuck_s':10,'stuck_where':'\\u00e4\\u202e'}",
+		 "\xc3\xa4\\xe2\\x80"},
 		{"{'slow':2},{'slow':2}", "{'slow':3,'slow_where':'disk'}", "wait: disk"},
 		{"{'takeovers':[1,2,9]},{'takeovers':[3,10]}",
 		 "{'takeovers':[1,9]},{'takeovers':[5]},{'node':3,'paused_ms':2500}",

@@ -241,6 +241,8 @@ static void labels_count_more_than_balance(void)
 static void set_host(uint32_t id, uint32_t host)
 {
 	snprintf(pw_node(id)->address, ADDRESS_SIZE_MAX, "10.0.0.%u:%u", host, id);
+	pw.reports[id].account = (struct kv_account){
+		.known = true, .disk = id, .sharers = 1, .writable = pw.reports[id].disk_free};
 }
 
 static void count_crowd(void *ctx, const struct kv_crowd *c)
@@ -297,12 +299,44 @@ static void machines_count_more_than_labels(void)
 static void a_name_overrides_the_address(void)
 {
 	pw_begin(6, 16, 3);
+	for (uint32_t id = 1; id <= 6; id++)
+		set_host(id, 1);
 	CHECK_INT_EQ(crowded_groups(KV_MACHINE), 17);
 	for (uint32_t id = 1; id <= 6; id++)
 		if (id % 3)
 			snprintf(pw.reports[id].machine, KV_LABEL_SIZE, "host%u", id % 3);
 	pw_settle();
 	check_hosts_differ();
+}
+
+static void copies_move_apart_only_after_the_upgrade(void)
+{
+	uint32_t older;
+
+	pw_begin(4, 16, 3);
+	pw_settle();
+	for (uint32_t id = 1; id <= 4; id++)
+		set_host(id, id % 3);
+	older = pw_leader(0) % 4 + 1;
+	pw.reports[older].account.known = false;
+	CHECK_INT_EQ(pw_settle(), 0);
+	set_host(older, older % 3);
+	pw_settle();
+	check_hosts_differ();
+	pw.reports[pw_leader(0)].account.known = false; /* it evens the nodes out */
+	pw_settle();
+	CHECK_TRUE(spread_of(pw_holds) <= 1);
+}
+
+static void addresses_name_machines(void)
+{
+	static const char *const cases[][2] = {{"unix:/run/a:1", "127.0.0.1"},
+					       {"[::1]:7400", "127.0.0.1"},
+					       {"[::ffff:10.0.0.1]:7400", "10.0.0.1"},
+					       {"[fd00::1]:7400", "fd00::1"}};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
+		CHECK_TRUE(slice_eq(kv_machine_at(cases[i][0]), slice_str(cases[i][1])));
 }
 
 /* ---- rest ---- */
@@ -483,6 +517,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(labels_count_more_than_balance),
 	CHECK_TEST(machines_count_more_than_labels),
 	CHECK_TEST(a_name_overrides_the_address),
+	CHECK_TEST(copies_move_apart_only_after_the_upgrade),
+	CHECK_TEST(addresses_name_machines),
 	CHECK_TEST(random_clusters_come_to_rest),
 	CHECK_TEST(random_machines_end_without_avoidable_majorities),
 	CHECK_TEST(a_dry_run_foresees_the_steps),

@@ -54,13 +54,6 @@ static bool told_before(struct ck *c)
 	return false;
 }
 
-static void clean(char *line) /* names are bytes; a line is a line */
-{
-	for (char *p = line; *p; p++)
-		if ((unsigned char)*p < 0x20 || *p == 0x7f)
-			*p = '?';
-}
-
 static void report(struct ck *c)
 {
 	char line[CK_LINE_MAX + CK_PATH_MAX + 32];
@@ -88,12 +81,10 @@ void ck__line(struct ck *c, const char *fmt, ...)
 	va_end(ap);
 	if (n < 0)
 		return;
-	clean(c->at.text);
 	c->at.path[0] = '\0';
 	if (told_before(c))
 		return;
 	ck__path(c, c->at.path);
-	clean(c->at.path);
 	report(c);
 }
 

@@ -653,7 +653,18 @@ RUN(links)
 RUN(inodes)
 RUN(keys)
 
+FSC_CASE(a_path_keeps_its_control_characters)
+{
+	struct fsd_told t;
+
+	fsd_set_field(m, fsc_file(m, FS_ROOT_INO, "a\tb", ""), FS_F_NLINK, 7);
+	fsd_fsck(m, true, &t);
+	CHECK_CONTAINS((const char *)t.text.data, "/a\tb");
+	fsd_release(&t);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_path_keeps_its_control_characters),
 	CHECK_TEST(damaged_names),
 	CHECK_TEST(damaged_links),
 	CHECK_TEST(damaged_inodes),

@@ -34,10 +34,13 @@
  *                                 sentence for the user that says what to do, or empty
  *
  * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. A held view has an
- * empty directory of that name, as a mount point; with older mounts it has none. On a read-only mount,
- * opening the file gives EROFS. EMFILE: the user has too many channels. A write gives EINVAL unless it
- * is one request, and EBUSY before the last "end" was read. A read gives EINTR for any signal, and may
- * be repeated; it returns 0 when no request runs. Numbers are decimal, and ERROR has no sign.
+ * empty directory of that name, as a mount point. Any other view has a symlink to the control
+ * directory. With older mounts, they have neither.
+ *
+ * On a read-only mount, opening the file gives EROFS.
+ * EMFILE: the user has too many channels. A write gives EINVAL unless it
+ * is one request, and EBUSY before the last "end" was read. A read gives EINTR for any signal, and
+ * may be repeated; it returns 0 when no request runs. Numbers are decimal, and ERROR has no sign.
  *
  * Only its owner and root may use a view; for others there is none (NOT_FOUND). Closing a channel
  * interrupts a commit that is not decided yet. So does "abort" on another channel, which gives BUSY.

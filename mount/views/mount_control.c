@@ -10,7 +10,8 @@
 
 #include "mount/views/mount_views.h"
 
-#define SHOWN_BASE (FS_COUNTER_MASK + 1) /* of st_ino: above those of all files */
+#define STUB_TARGET "../../.."		  /* from txn/ID/root */
+#define SHOWN_BASE  (FS_COUNTER_MASK + 1) /* of st_ino: above those of all files */
 
 static const struct fuse_in_header *head_of(const struct mount_request *r)
 {
@@ -38,6 +39,14 @@ void mount__reply_errno(const struct mount_request *r, int errnum)
 
 /* ---- names and attributes ---- */
 
+/* Nobody binds anything onto the stub of a view without a holder, so that stub is a symlink. */
+static bool is_link(struct mount *mt, uint64_t node)
+{
+	const struct mount_view *v = mount__view_find(mt, node - NODE_STUBS);
+
+	return v && !v->holder;
+}
+
 /* False: it is the directory of a view that has ended. */
 static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 {
@@ -52,6 +61,10 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 				.gid = v ? v->gid : getegid(),
 				.blksize = CONTROL_READ_MIN};
 	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
+	if (is_link(mt, node)) {
+		a->mode = S_IFLNK | 0777;
+		a->size = strlen(STUB_TARGET);
+	}
 	return v || node <= NODE_SNAPSHOTS || node >= NODE_STUBS;
 }
 
@@ -232,6 +245,7 @@ void mount__control_serve(struct mount_request *r)
 	case FUSE_INTERRUPT: break; /* has no answer */
 	case FUSE_LOOKUP: lookup(r); break;
 	case FUSE_GETATTR: getattr(r); break;
+	case FUSE_READLINK: (void)send_reply(r, 0, STUB_TARGET, strlen(STUB_TARGET)); break;
 	case FUSE_OPENDIR: (void)send_reply(r, 0, &no_handle, sizeof(no_handle)); break;
 	case FUSE_READDIR: list(r); break;
 	case FUSE_OPEN: open_channel(r); break;

@@ -186,8 +186,9 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 		*errnum = answer_for_ended(h);
 		return ROUTE_REFUSED;
 	}
-	/* A directory has one parent, so the holder binds the control directory onto a stub. */
-	if (view && view->holder && h->opcode == FUSE_LOOKUP && is_reserved(mt, h->nodeid, p.name)) {
+	/* A directory has one parent, so a stub stands for the control directory. */
+	if (view && !view->snapshot && h->opcode == FUSE_LOOKUP &&
+	    is_reserved(mt, h->nodeid, p.name)) {
 		r->view = view;
 		return ROUTE_CONTROL;
 	}

@@ -115,13 +115,13 @@ test_the_control_directory_is_no_file() {
 	view_begin kept
 	is "$(find "$MNT" "$V" -maxdepth 1 -name .paxfs)" ""
 	is "$(cd "$CONTROL" && echo * "txn/$ID"/*)" "control snapshots txn txn/$ID/root"
-	absent "$V/.paxfs"
+	[ "$V/.paxfs/snapshots" -ef "$CONTROL/snapshots" ]
 	touch "$V/f"
 	fails_with 'not permitted' rmdir "$CONTROL"
 	fails_with 'not permitted' mv "$CONTROL" "$MNT/elsewhere"
-	fails_with 'not permitted' mkdir "$V/.paxfs"
-	fails_with 'not permitted' mv "$V/f" "$V/.paxfs"
-	fails_with 'not permitted' ln "$V/f" "$V/.paxfs"
+	fails_with 'not permitted' rm "$V/.paxfs"
+	fails_with 'not permitted' mv -T "$V/f" "$V/.paxfs"
+	fails_with 'exists' ln -T "$V/f" "$V/.paxfs"
 	fails_with 'not permitted' chmod 777 "$CONTROL/txn/$ID"
 	fails_with 'not permitted' rm "$CONTROL/control"
 	fails_with 'Invalid argument' dd of="$CONTROL/control" conv=notrunc <<<list

@@ -272,10 +272,10 @@ struct txn_large {
 	/* @done of @total steps; on the loop's thread, and must not block. May be NULL. */
 	void (*progress)(void *ctx, uint64_t done, uint64_t total);
 	void *ctx;
-	/* Conditions that take no locks. While all items of @m but the hot ones hold theirs, `check` is
-	 * called until it has raised *@done from 0 to `check_count`. Each call may send one read, of no
-	 * key that @m changes. An error cancels the commit. Checks need level 3, and an @m that is
-	 * not empty. */
+	/* Conditions that take no locks. While all items of @m but the hot ones hold theirs,
+	 * `check` is called until it has raised *@done from 0 to `check_count`. Each call sends its
+	 * reads at once, of no key that @m changes. An error cancels the commit. Checks need level
+	 * 3, and an @m that is not empty. */
 	uint32_t check_count;
 	int (*check)(const struct txn_large *l, uint32_t *done);
 };

@@ -6,6 +6,7 @@
 #define INLINE_BYTES   (WRITE_SIZE_MAX / 2) /* of new blocks in a commit that may be one request */
 #define DELETE_NOW_MAX (2u * BLOCK_SIZE)    /* bytes of replaced contents that go with the commit */
 #define CHECK_KEYS     4096u		    /* that one request of a validation looks at */
+#define CHECKS_AT_ONCE 16u
 
 /* Of an inode record: all but atime, which readers write. */
 #define BEFORE_ATIME ((struct txn_field){.offset = 0, .width = 40, .commutes = true})
@@ -407,11 +408,42 @@ static void move_unlocked(struct commit *k, struct txn_mini *m)
 	k->l.check_count = k->unlocked.cond_count;
 }
 
+struct checker {
+	struct commit *commit;
+	struct txn_mini run; /* borrows from `unlocked` */
+	int err;
+};
+
+static void checker_main(void *arg)
+{
+	struct checker *x = arg;
+	struct conflicts *found = &x->commit->found;
+
+	_Static_assert(CHECKS_AT_ONCE <= FS_VIEW_CONFLICTS_MAX, "each may note a conflict");
+	for (uint32_t at = 0; !x->err && found->count == 0 && at < x->run.cond_count;)
+		x->err = check_run(x->commit->view, &x->run, &at, found);
+}
+
+/* Readers of the changed keys wait meanwhile, so several requests go out at once. */
 static int check_unlocked(const struct txn_large *l, uint32_t *done)
 {
 	struct commit *k = container_of((struct txn_large *)(uintptr_t)l, struct commit, l);
-	int err = check_run(k->view, &k->unlocked, done, &k->found);
+	struct checker all[CHECKS_AT_ONCE] = {0};
+	struct fs *live = k->view->live;
+	struct fiber_group group = {0};
+	int err = 0;
 
+	for (struct checker *x = all; !err && x < all + CHECKS_AT_ONCE && *done < l->check_count;
+	     x++) {
+		x->commit = k;
+		x->run.conds = k->unlocked.conds + *done;
+		x->run.cond_count = run_length(live, &k->unlocked, *done);
+		*done += x->run.cond_count;
+		err = fiber_group_start(&group, live->b.fibers, checker_main, x);
+	}
+	fiber_group_join_forwarding(&group);
+	for (uint32_t i = 0; !err && i < CHECKS_AT_ONCE; i++)
+		err = all[i].err;
 	return k->found.count > 0 ? ERR_CONDITION : err;
 }
 

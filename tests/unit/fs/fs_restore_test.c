@@ -1,4 +1,6 @@
 /* Diffs and restores. A second store with a copy of the first one's records is the snapshot. */
+#include <stdio.h>
+
 #include "fs/acl.h"
 #include "fs/tree/fs_tree.h"
 #include "fs/tree/fs_tree_compare.h"
@@ -283,6 +285,23 @@ FSC_CASE(a_change_to_a_file_that_stays_is_a_conflict)
 	end(&s);
 }
 
+FSC_CASE(a_check_of_many_requests_skips_none)
+{
+	struct story s = {.m = m, .top = tc_plant(m, "t", 3000)};
+	struct view_case c;
+	char path[32];
+
+	freeze(&s);
+	for (unsigned i = 1; i < 3000; i += 160) { /* a request checks 170 files */
+		CHECK_OK(restore_in(&s, &c, "t", NULL));
+		snprintf(path, sizeof(path), "t/many/f%u", i);
+		overwrite_keeping_time(&s, path, 0, "x");
+		CHECK_ERR(vc_commit(&c), ERR_CONFLICT);
+		CHECK_CONTAINS(c.text, path);
+	}
+	end(&s);
+}
+
 FSC_CASE(a_name_that_came_and_went_is_a_conflict)
 {
 	struct view_case c;
@@ -336,6 +355,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(hard_links_come_back_and_part_again),
 	CHECK_TEST(parents_come_back_but_symlinks_are_not_followed),
 	CHECK_TEST(a_change_to_a_file_that_stays_is_a_conflict),
+	CHECK_TEST(a_check_of_many_requests_skips_none),
 	CHECK_TEST(a_name_that_came_and_went_is_a_conflict),
 	CHECK_TEST(files_that_stay_are_not_locked),
 };

@@ -83,6 +83,19 @@ int kv_access_call(const struct kv_steer_route *route, const struct kv_access_re
 	return err;
 }
 
+/* 0 if a node knows @token. No version binds a claim for another cluster. */
+static int find_token(const struct kv_steer_route *route, const struct net_secret *token,
+		      struct msg *m)
+{
+	struct kv_claim foreign = {.as_node = 1};
+	int err;
+
+	memset(foreign.cluster, 0xff, sizeof(foreign.cluster));
+	err = kv_claim_call(route, token, &foreign, m);
+	return err == ERR_IDENTITY ? 0 : err;
+}
+
+/* A node refuses the question if it is too old, or if it has yet to learn of the token. */
 int kv_claim_check_call(const struct kv_steer_route *route, const struct net_secret *token,
 			const struct kv_steer *join, struct msg *m)
 {
@@ -96,9 +109,13 @@ int kv_claim_check_call(const struct kv_steer_route *route, const struct net_sec
 	buf_must(&request);
 	f.parts[1] = buf_slice(&request);
 	err = kv_steer_send(route, &f, &answer, m);
+	if (err == ERR_ACCESS && (err = find_token(route, token, m)) == 0) {
+		err = kv_steer_send(route, &f, &answer, m);
+		err = err == ERR_ACCESS ? 0 : err;
+	}
 	buf_release(&request);
 	buf_release(&answer);
-	return err == ERR_ACCESS ? 0 : err;
+	return err;
 }
 
 int kv_claim_call(const struct kv_steer_route *route, const struct net_secret *token,

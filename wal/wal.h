@@ -108,6 +108,8 @@ bool wal_has_room(struct wal *w, uint64_t bytes);
 /* Could @bytes of payload be appended, reserve included? For what this node has no say in: entries
  * that a leader sends. False: they must be refused; appending them could end the process. */
 bool wal_can_take(struct wal *w, uint64_t bytes);
+/* The log has no room because the device refuses it, whatever free space the device shows. */
+bool wal_starved(struct wal *w);
 
 struct wal_stats {
 	uint64_t batches, records, bytes, syncs;

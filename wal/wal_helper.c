@@ -94,7 +94,7 @@ static bool is_its_turn(struct wal *w, const struct wal_segment *s)
 	bool yes;
 
 	wal__lock(w);
-	yes = s->number == 1 || w->segments[s->number - 2]->file != NULL;
+	yes = s->number == 1 || s->file != NULL || w->segments[s->number - 2]->durable > 0;
 	wal__unlock(w);
 	return yes;
 }
@@ -109,8 +109,8 @@ static void created(struct wal *w, bool creates, bool ok)
 	wal__unlock(w);
 }
 
-/* A file that cannot be created is an operating error: the log has room no more. A header that
- * cannot be written is a failed write, and fatal like any. */
+/* A file that cannot be created is an operating error: the log has room no more. So is a header
+ * that lacks space. Any other failed write is fatal. */
 bool wal__prepare_or_fail(struct wal *w, struct wal_segment *s)
 {
 	static struct logger_limit limit;
@@ -124,7 +124,7 @@ bool wal__prepare_or_fail(struct wal *w, struct wal_segment *s)
 		created(w, creates, true);
 		return true;
 	}
-	if (s->file != NULL)
+	if (s->file != NULL && err != ERR_NOSPACE)
 		logger_die("%s", m.text);
 	if (m.text[0] != '\0')
 		logger_write_limited(&limit, 1, LOG_ERROR_, "%s", m.text);

@@ -124,7 +124,7 @@ struct wal {
 	bool create_failed; /* the last attempt to make a file; when: */
 	uint64_t create_failed_ns;
 	bool submitted, writing;
-	bool stalled; /* `flight` waits for a segment that cannot be created */
+	bool stalled; /* `flight` waits for space, or for a segment that cannot be created */
 	bool writer_waits;
 	bool stop, stop_helper;
 	struct wal_jobs jobs;

@@ -339,3 +339,13 @@ bool wal_can_take(struct wal *w, uint64_t bytes)
 {
 	return wal__space_takes(w, bytes) || refused(w);
 }
+
+bool wal_starved(struct wal *w)
+{
+	bool blocked;
+
+	wal__lock(w);
+	blocked = is_blocked(w);
+	wal__unlock(w);
+	return blocked && !wal_has_room(w, 0);
+}

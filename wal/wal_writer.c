@@ -8,7 +8,7 @@
 #include "base/logger.h"
 #include "wal/wal_internal.h"
 
-/* True: the header of @s with its generation is on disk. False: its file cannot be created now. */
+/* True: the header of @s with its generation is on disk. False: it cannot be prepared now. */
 static bool wait_prepared(struct wal *w, struct wal_segment *s)
 {
 	bool ready;
@@ -51,8 +51,11 @@ static void stats_add(struct wal *w, const struct wal_unit *u, uint64_t records,
 	wal__unlock(w);
 }
 
+/* False: the device lacks space. A file system that copies on write needs some for each write. The
+ * next try writes all bytes again, so it trusts nothing that a failed sync has left in a cache. */
 static bool unit_write(struct wal *w, const struct wal_fill *f, const struct wal_unit *u)
 {
+	static struct logger_limit limit;
 	struct msg m = {{0}};
 	uint64_t records, start, end;
 	int err;
@@ -64,11 +67,16 @@ static bool unit_write(struct wal *w, const struct wal_fill *f, const struct wal
 	}
 	records = unit_finish(f, u);
 	start = wal__now_ns();
-	atomic_store(&w->write_since_ns, start);
+	if (atomic_load(&w->write_since_ns) == 0)
+		atomic_store(&w->write_since_ns, start);
 	err = FAILPOINT_ERROR(log_before_write, ERR_IO);
 	if (err == 0)
 		err = w->device->ops->pwrite_sync(u->segment->file, f->data + u->start, u->len,
 						  u->offset, &m);
+	if (err == ERR_NOSPACE) {
+		logger_write_limited(&limit, 1, LOG_ERROR_, "%s; waiting for free space", m.text);
+		return false;
+	}
 	if (err != 0)
 		logger_die("log segment %08" PRIu32 ".wal: write of %" PRIu32
 			   " bytes at %" PRIu32 " failed: %s: %s",

@@ -150,7 +150,7 @@ static void make_account(struct kv_node *n, const struct engine_space *e, struct
 		kv__flush_make_room(n);
 	a->freeing = e->freeing || unsure || p.fetches;
 	a->exhausted = s->balance < segments(n, was_exhausted ? RECOVERED : FLOOR) || e->starved ||
-		       p.starved || (p.lacks && a->writable < s->segment);
+		       wal_starved(n->wal) || p.starved || (p.lacks && a->writable < s->segment);
 	a->spare = spare(n, a);
 	if (a->exhausted != was_exhausted)
 		log_state(n, a->exhausted);

@@ -29,6 +29,7 @@ struct wal_fault {
 	uint64_t seed;
 	uint64_t steps, cut_at, fail_at, fail_from;
 	bool created[STEPS_MAX + 1]; /* by step */
+	int write_err;		     /* 0: ERR_IO */
 	uint64_t capacity;
 	bool dead, no_create;
 	bool hold, held;
@@ -214,8 +215,9 @@ static int write_locked(struct wal_fault *f, struct disk_file *d, const uint8_t 
 		if (s == STEP_CUT || s == STEP_FAIL)
 			write_some(f, d->bytes + offset, p, len);
 		if (s == STEP_FAIL)
-			return msg_set(m, ERR_IO, phase == 0 ? "write was made to fail"
-							      : "sync was made to fail");
+			return msg_set(m, f->write_err ? f->write_err : ERR_IO,
+				       phase == 0 ? "write was made to fail"
+						  : "sync was made to fail");
 		if (s != STEP_GO)
 			return 0;
 	}
@@ -374,6 +376,11 @@ void wal_fault_cut(struct wal_fault *f)
 void wal_fault_fail_at(struct wal_fault *f, uint64_t at)
 {
 	f->fail_at = at;
+}
+
+void wal_fault_fail_with(struct wal_fault *f, int err)
+{
+	f->write_err = err;
 }
 
 void wal_fault_fail_from(struct wal_fault *f, uint64_t at)

@@ -23,7 +23,9 @@ uint64_t wal_fault_steps(const struct wal_fault *f);	  /* so far, since new or r
 void wal_fault_cut_at(struct wal_fault *f, uint64_t step); /* 0: never */
 void wal_fault_cut(struct wal_fault *f); /* now, between two writes */
 void wal_fault_fail_at(struct wal_fault *f, uint64_t step); /* that step returns ERR_IO */
-void wal_fault_fail_from(struct wal_fault *f, uint64_t step); /* writes and syncs from that step on */
+void wal_fault_fail_from(struct wal_fault *f,
+			 uint64_t step);		/* writes and syncs from that step on */
+void wal_fault_fail_with(struct wal_fault *f, int err); /* writes and syncs; instead of ERR_IO */
 bool wal_fault_was_create(const struct wal_fault *f, uint64_t step); /* of the first 4096 steps */
 void wal_fault_capacity(struct wal_fault *f, uint64_t bytes); /* create beyond: ERR_NOSPACE */
 void wal_fault_no_create(struct wal_fault *f, bool yes); /* ERR_NOSPACE, unforeseen */

@@ -1,4 +1,4 @@
-/* A write or sync that fails is never retried and never ignored: it ends the process. A file that
+/* A write or sync that fails ends the process, unless it only lacks space. A file that
  * cannot be created only means that there is no room. Each step of a run is made to fail. */
 #include <inttypes.h>
 
@@ -70,20 +70,23 @@ static void run_to_the_failure(void *arg)
 	wal_fixture_wait(&f, f.appends[f.count - 1].number);
 }
 
-static void survives(uint64_t step)
+static void survives(uint64_t step, int err)
 {
 	const char *wrong;
 
 	start(step, false);
+	wal_fault_fail_with(fault, err);
 	CHECK_OK(wal_fixture_open(&f));
 	run();
-	CHECK_TRUE(wal_fault_steps(fault) > step);
+	wal_submit(f.wal);
+	CHECK_TRUE(wal_synced(f.wal) >= f.appends[f.count - 1].number);
+	CHECK_TRUE(wal_fault_steps(fault) >= step);
 	wal_fixture_close(&f);
 	wal_fault_reboot(fault);
 	CHECK_OK(wal_fixture_open(&f));
 	wrong = wal_fixture_verify(&f);
 	if (wrong != NULL)
-		CHECK_FAIL("create at step %" PRIu64 " failed: %s", step, wrong);
+		CHECK_FAIL("step %" PRIu64 " failed: %s", step, wrong);
 	stop();
 }
 
@@ -105,9 +108,10 @@ static void every_step_fails_once(void)
 	for (uint64_t at = open_steps + 1; at <= steps; at++) {
 		if (wal_fault_was_create(plain, at)) {
 			creates++;
-			survives(at);
+			survives(at, ERR_IO);
 		} else {
 			writes++;
+			survives(at, ERR_NOSPACE);
 			CHECK_ABORTS(run_to_the_failure, &((struct plan){at, false}));
 		}
 	}

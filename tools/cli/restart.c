@@ -25,8 +25,13 @@ void restart_process(const char *option, const char *value)
 		size = 0;
 	}
 	free(argv[count]);
+	if (count > 2 && strcmp(argv[count - 2], option) == 0) { /* of an earlier restart */
+		free(argv[--count]);
+		free(argv[--count]);
+	}
 	argv[count] = (char *)option;
 	argv[count + 1] = (char *)value;
+	argv[count + 2] = NULL;
 	if (f && feof(f)) {
 		log_warn("restarting");
 		sigemptyset(&none);

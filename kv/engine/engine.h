@@ -35,6 +35,9 @@ struct engine_config {
 	/* RocksDB takes no more writes once a compaction or a flush has met damage. Then the engine
 	 * calls this, on any thread; if it returns, or is NULL, the process ends. */
 	void (*broken)(void *ctx, const char *why);
+	/* After a sync has lacked space, flushes wait until the engine is opened anew. The engine
+	 * calls this, on any thread, when the disk takes data again. May be NULL. */
+	void (*reopen)(void *ctx);
 	void *ctx;
 	bool no_compaction; /* for such an engine: it works, but slows down and frees no space */
 };
@@ -139,7 +142,8 @@ void engine_snapshot_free(struct engine_snapshot *s); /* takes NULL */
  * half-received one is never visible and is removed at the next begin or open. ERR_CORRUPT for a
  * bad chunk: nothing of it was taken, the right one may follow. Finishing an incomplete stream
  * is ERR_CORRUPT; another slot than the stream's, or one behind the applied one, ERR_INVAL.
- * ERR_NOSPACE: nothing was taken or replaced. */
+ * ERR_NOSPACE: nothing was taken or replaced. ERR_CANCELED, only after engine_stop_waiting: the
+ * next open finds the old state or the new one; do not use the group until then. */
 int engine_install_begin(struct engine_group *g);
 int engine_install_chunk(struct engine_group *g, struct slice chunk);
 int engine_install_finish(struct engine_group *g, uint64_t applied_slot);
@@ -147,8 +151,10 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot);
 const char *engine_install_why(const struct engine_group *g);
 
 /* Replaces the group's whole state, and a half-received one, by this one record: atomically and
- * durably. The applied slot stays. ERR_NOSPACE, ERR_IO: the state is as before. */
-int engine_replace(struct engine_group *g, enum engine_table t, struct slice key, struct slice value);
+ * durably. The applied slot stays. ERR_NOSPACE, ERR_IO: the state is as before.
+ * ERR_CANCELED: as above. */
+int engine_replace(struct engine_group *g, enum engine_table t, struct slice key,
+		   struct slice value);
 
 /* CRC32C over all tables of the group in key order, for comparing replicas. Slow. */
 int engine_checksum(struct engine_group *g, uint32_t *out);

@@ -66,7 +66,8 @@ struct rocks {
 	struct engine base;
 	char *dir;
 	uint64_t disk_id;
-	void (*broken)(void *ctx, const char *why); /* these three: as in struct engine_config */
+	void (*broken)(void *ctx, const char *why); /* these four: as in struct engine_config */
+	void (*reopen)(void *ctx);
 	void *ctx;
 	bool no_compaction;
 	rocksdb_t *db;
@@ -100,8 +101,9 @@ struct rocks {
 		pthread_mutex_t lock; /* of the file, and needed_ns */
 		uint64_t needed_ns;   /* when somebody last asked for a part of it */
 		atomic_bool opening;
-		atomic_bool closing; /* calls wait no longer */
-		atomic_uint starved; /* calls that wait for space, and hold up flushes */
+		atomic_bool open_failed; /* a sync has lacked space */
+		atomic_bool closing;	 /* calls wait no longer */
+		atomic_uint starved;	 /* calls that wait for space, and hold up flushes */
 		atomic_uint compactions_waiting;
 	} reserve;
 	pthread_mutex_t blobs_lock; /* of a step */

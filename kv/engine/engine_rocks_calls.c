@@ -11,7 +11,18 @@
 #include <string.h>
 #include <sys/prctl.h>
 
-enum call { CALL_WRITE, CALL_PWRITE, CALL_OPEN, CALL_RENAME, CALL_PREAD, CALL_UNLINK, CALL_COUNT };
+enum call {
+	CALL_WRITE,
+	CALL_PWRITE,
+	CALL_OPEN,
+	CALL_RENAME,
+	CALL_PREAD,
+	CALL_UNLINK,
+	CALL_FSYNC,
+	CALL_FDATASYNC,
+	CALL_SYNC_RANGE,
+	CALL_COUNT
+};
 
 union function {
 	void *found;
@@ -21,6 +32,8 @@ union function {
 	int (*rename)(const char *, const char *);
 	ssize_t (*pread)(int, void *, size_t, off_t);
 	int (*unlink)(const char *);
+	int (*sync)(int);
+	int (*sync_range)(int, off_t, off_t, unsigned);
 };
 
 static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
@@ -31,8 +44,9 @@ static _Thread_local enum rocks_reads may_read;
 /* The next definition: of a sanitizer, a preloaded library, or the C library. */
 static union function next(enum call call)
 {
-	static const char *const names[CALL_COUNT] = {"write", "pwrite", "open",
-						      "rename", "pread", "unlink"};
+	static const char *const names[CALL_COUNT] = {"write",	"pwrite",    "open",
+						      "rename", "pread",     "unlink",
+						      "fsync",	"fdatasync", "sync_file_range"};
 	static void *_Atomic known[CALL_COUNT];
 	union function f = {atomic_load_explicit(&known[call], memory_order_relaxed)};
 
@@ -60,15 +74,24 @@ bool rocks__lacks_space(ssize_t result)
 	return result < 0 && (errno == ENOSPC || errno == EDQUOT);
 }
 
-static ssize_t make(const struct rocks_call *c)
+static ssize_t handle(const struct rocks_call *c, ssize_t result)
 {
-	ssize_t result = c->run(c);
 	ssize_t (*handler)(const struct rocks_call *);
 
 	if (!rocks__lacks_space(result))
 		return result;
 	handler = atomic_load(&on_no_space);
 	return handler ? handler(c) : result;
+}
+
+static ssize_t make(const struct rocks_call *c)
+{
+	return handle(c, c->run(c));
+}
+
+static int synced(int fd, int result)
+{
+	return (int)handle(&(struct rocks_call){.fd = fd, .syncs = true}, result);
 }
 
 /* ---- threads ---- */
@@ -146,6 +169,9 @@ int rocks__libc_open(const char *path, int flags, ...) __asm__("open") __attribu
 int rocks__libc_rename(const char *from, const char *to) __asm__("rename");
 ssize_t rocks__libc_pread(int fd, void *p, size_t len, off_t at) __asm__("pread");
 int rocks__libc_unlink(const char *path) __asm__("unlink");
+int rocks__libc_fsync(int fd) __asm__("fsync");
+int rocks__libc_fdatasync(int fd) __asm__("fdatasync");
+int rocks__libc_sync_range(int fd, off_t at, off_t len, unsigned flags) __asm__("sync_file_range");
 
 __attribute__((weak)) ssize_t rocks__libc_write(int fd, const void *p, size_t len)
 {
@@ -204,6 +230,21 @@ __attribute__((weak)) int rocks__libc_unlink(const char *path)
 		return next(CALL_UNLINK).unlink(path);
 	errno = EROFS;
 	return -1;
+}
+
+__attribute__((weak)) int rocks__libc_fsync(int fd)
+{
+	return synced(fd, next(CALL_FSYNC).sync(fd));
+}
+
+__attribute__((weak)) int rocks__libc_fdatasync(int fd)
+{
+	return synced(fd, next(CALL_FDATASYNC).sync(fd));
+}
+
+__attribute__((weak)) int rocks__libc_sync_range(int fd, off_t at, off_t len, unsigned flags)
+{
+	return synced(fd, next(CALL_SYNC_RANGE).sync_range(fd, at, len, flags));
 }
 
 /* A RocksDB that was built with _FILE_OFFSET_BITS=64 calls these. */

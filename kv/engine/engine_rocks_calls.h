@@ -14,6 +14,7 @@ struct rocks_call {
 	ssize_t (*run)(const struct rocks_call *c); /* makes the call again; -1 with errno */
 	const char *path;			    /* NULL: the call names @fd */
 	int fd;
+	bool syncs;	  /* it must not be repeated: the kernel may have dropped the data */
 	const void *data; /* of a write; of a rename: the old path */
 	size_t len;	  /* of a write */
 	off_t at;

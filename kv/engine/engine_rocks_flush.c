@@ -156,8 +156,8 @@ static int look(struct rocks *r, bool *landed)
 	return 0;
 }
 
-/* After a flush that failed RocksDB takes no writes, and says why. If it does take them, another flush
- * may know more. ENOSPC comes only from calls that cannot be repeated, such as fsync: the disk fails. */
+/* After a flush that failed RocksDB takes no writes, and says why. If it does take them, another
+ * flush may know more. */
 static int flush_failed(struct rocks *r)
 {
 	rocksdb_flushoptions_t *how = rocksdb_flushoptions_create();

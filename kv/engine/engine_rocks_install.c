@@ -145,6 +145,8 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 	while ((err = rocks__flush(base->engine)) == ERR_NOSPACE &&
 	       !atomic_load(&base->engine->stops_waiting))
 		rocks__pause();
+	if (err == ERR_NOSPACE)
+		return ERR_CANCELED;
 	if (err)
 		logger_die("engine %s: group %u: flush of an installed snapshot: %s", r->dir,
 			   base->id, err_text(err));
@@ -180,7 +182,7 @@ static int remove_dead(struct rocks *r, unsigned family, struct msg *m)
 			break;
 		}
 		memcpy(prefix, key.p, sizeof(prefix));
-		if (!lives(r, key))
+		if (!lives(r, key) && !atomic_load(&r->reserve.open_failed))
 			drop_generation(r, be32_get(prefix), be32_get(prefix + 4));
 		CHECK(rocks__prefix_end(prefix));
 		rocksdb_iter_seek(it, (const char *)prefix, sizeof(prefix));

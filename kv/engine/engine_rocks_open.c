@@ -260,6 +260,8 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	CHECK(pthread_mutex_init(&r->blobs_lock, NULL) == 0);
 	r->dir = mem_must_strdup(cfg->dir);
 	r->no_compaction = cfg->no_compaction;
+	r->reopen = cfg->reopen;
+	r->ctx = cfg->ctx;
 	rocks__worker_init(&r->room.keeper);
 	rocks__worker_init(&r->room.collector);
 	rocks__worker_init(&r->flusher.worker);
@@ -270,8 +272,9 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	if (!err)
 		err = load(r, m);
 	atomic_store(&r->reserve.opening, false);
+	if (atomic_load(&r->reserve.open_failed))
+		err = msg_set(m, ERR_NOSPACE, "engine %s: sync: %s", r->dir, err_text(ERR_NOSPACE));
 	r->broken = cfg->broken; /* until here, damage is an error of the open */
-	r->ctx = cfg->ctx;
 	if (!err)
 		err = started(r, rocks__room_start(r), m);
 	if (err) {

@@ -25,7 +25,8 @@
 #define BLOCK_BYTES 4096u
 #define TAKE_MORE   (64u << 10) /* than a call writes: other programs may take what it leaves */
 #define GROW_BYTES  (4u << 20)
-#define GROW_NS	    NS_PER_S /* after the last call that needed space */
+#define PROBE_NS    (2 * NS_PER_S) /* between probes; enough to hand leaderships over */
+#define GROW_NS	    NS_PER_S	   /* after the last call that needed space */
 
 /* In 128ths of the reserve, so in MiB of the usual one. */
 #define SMALL_FILE 4u
@@ -171,6 +172,8 @@ static const char *name_in(const char *dir, const char *path)
 {
 	size_t n = strlen(dir);
 
+	if (strcmp(path, dir) == 0)
+		return ".";
 	return strncmp(path, dir, n) == 0 && path[n] == '/' ? path + n + 1 : NULL;
 }
 
@@ -236,6 +239,56 @@ static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *n
 	return result;
 }
 
+/* Does the disk take a flush of all memory? A file system that fails at a sync may show free space
+ * that it does not have. */
+static bool probe(const struct rocks *r)
+{
+	char *path = mem_must_printf("%s.probe", r->dir);
+	void *zeros = mem_must_alloc(GROW_BYTES);
+	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	bool takes = fd >= 0 && unlink(path) == 0 && rocks__free_bytes(r) > r->memtable_max;
+
+	for (uint64_t at = 0; takes && at < r->memtable_max; at += GROW_BYTES)
+		takes = write(fd, zeros, GROW_BYTES) == GROW_BYTES && fsync(fd) == 0;
+	if (fd >= 0)
+		close(fd);
+	mem_free(zeros);
+	mem_free(path);
+	return takes;
+}
+
+/* Only the node's log still has the data of a failed sync. Returns when the engine closes. */
+static void await_reopen(struct rocks *r)
+{
+	uint64_t probe_ns = rocks__now_ns() + PROBE_NS;
+
+	atomic_fetch_add(&r->reserve.starved, 1);
+	log_error("engine %s: no space left for a sync; waiting for free space", r->dir);
+	for (; !atomic_load(&r->reserve.closing); rocks__pause()) {
+		if (!r->reopen || rocks__now_ns() < probe_ns)
+			continue;
+		if (probe(r) && !atomic_load(&r->base.stops_waiting)) {
+			r->reopen(r->ctx);
+			probe_ns = UINT64_MAX;
+		} else {
+			probe_ns = rocks__now_ns() + PROBE_NS;
+		}
+	}
+}
+
+/* RocksDB holds up all writes while it stores its options, and goes on without that file. */
+static ssize_t fail_sync(struct rocks *r, const char *name)
+{
+	if (atomic_load(&r->reserve.opening) && !rocks__thread_compacts()) {
+		atomic_store(&r->reserve.open_failed, true);
+		(void)take(r, ROCKS_FOR_OPEN, part(r, 1));
+	} else if (!strstr(name, "OPTIONS")) {
+		await_reopen(r);
+	}
+	errno = EIO;
+	return -1;
+}
+
 static ssize_t on_no_space(const struct rocks_call *c)
 {
 	char link[32], path[PATH_MAX] = "";
@@ -251,6 +304,8 @@ static ssize_t on_no_space(const struct rocks_call *c)
 	errno = errnum;
 	if (!r)
 		return -1;
+	if (c->syncs)
+		return fail_sync(r, name);
 	/* RocksDB logs under its lock, and fails an assertion after an error: drop the line. */
 	if (!c->path && strcmp(name, "LOG") == 0)
 		return (ssize_t)c->len;

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "base/check.h"
 #include "base/err.h"
@@ -335,18 +336,12 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	return n;
 }
 
-int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_node **out,
-		  struct msg *m)
+static int open_all(struct kv_node *n, struct msg *m)
 {
-	struct kv_node *n;
-	int err;
+	int err =
+		datadir_open(n->cfg.dir, !n->cfg.id && n->cfg.join ? DATADIR_NODE_LATER : n->cfg.id,
+			     env_random(n->env), env_wall_ns(n->env), &n->dir, m);
 
-	if (!cfg->dir || !cfg->listen || cfg->id >= NODES_MAX)
-		return msg_set(m, ERR_INVAL, "a node needs an id below %u, a data directory and an "
-			       "address to listen on", NODES_MAX);
-	n = node_new(cfg, l);
-	err = datadir_open(n->cfg.dir, !cfg->id && cfg->join ? DATADIR_NODE_LATER : cfg->id,
-			   env_random(n->env), env_wall_ns(n->env), &n->dir, m);
 	n->cfg.id = n->dir.node;
 	if (!err)
 		err = open_identity(n, m);
@@ -354,13 +349,30 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 		err = open_threads(n, m);
 	if (!err)
 		err = recover(n, m);
-	if (!err)
-		err = go_online(n, m);
-	if (err) {
+	return err ? err : go_online(n, m);
+}
+
+int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_node **out,
+		  struct msg *m)
+{
+	struct kv_node *n;
+	int err;
+
+	if (!cfg->dir || !cfg->listen || cfg->id >= NODES_MAX)
+		return msg_set(m, ERR_INVAL,
+			       "a node needs an id below %u, a data directory and an "
+			       "address to listen on",
+			       NODES_MAX);
+	for (n = node_new(cfg, l); (err = open_all(n, m)) != 0; n = node_new(cfg, l)) {
+		bool waits = err == ERR_NOSPACE && n->has_layout; /* a new node tells its user */
+
 		n->dir.abandoned = true;
 		n->stopping = true;
 		kv_node_free(n);
-		return err;
+		if (!waits)
+			return err;
+		log_error("%s; waiting for free space to start", m->text);
+		(void)nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
 	}
 	n->online = true;
 	kv__flush_begin(n);

@@ -79,7 +79,7 @@ struct kv_node_config {
 	 * the cluster refuses it for a reason that an operator has to remove. */
 	void (*on_join)(void *ctx, int err, const struct msg *why);
 	/* May be NULL. Replaces the process by a new one with the same options, as after a crash;
-	 * returns only if it cannot. Called on any thread, when the engine has to be rebuilt. */
+	 * returns only if it cannot. Called on any thread, when the engine must be reopened. */
 	void (*restart)(void *ctx);
 	void *ctx;
 

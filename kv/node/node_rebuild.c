@@ -101,6 +101,16 @@ static void on_broken(void *ctx, const char *why)
 	restart(ctx, false);
 }
 
+static void on_reopen(void *ctx)
+{
+	const struct kv_node *n = ctx;
+
+	log_warn("the disk of %s has free space again", n->dir.path);
+	if (n->cfg.restart)
+		n->cfg.restart(n->cfg.ctx);
+	log_error("restart this node: it then recovers the data of the failed sync from its log");
+}
+
 /* ---- rebuilding ---- */
 
 static int open_at(struct kv_node *n, const char *name, struct engine_config ec, struct engine **out,
@@ -249,8 +259,13 @@ static int rebuild(struct kv_node *n, struct engine_config ec, struct msg *m)
 
 int kv__engine_open(struct kv_node *n, struct msg *m)
 {
-	struct engine_config ec = {.reserve_bytes = engine_rocks_reserve(n->cfg.memory_bytes)};
-	struct engine_config usual = {.reserve_bytes = ec.reserve_bytes, .broken = on_broken, .ctx = n};
+	struct engine_config ec = {.reserve_bytes = engine_rocks_reserve(n->cfg.memory_bytes),
+				   .reopen = on_reopen,
+				   .ctx = n};
+	struct engine_config usual = {.reserve_bytes = ec.reserve_bytes,
+				      .broken = on_broken,
+				      .reopen = on_reopen,
+				      .ctx = n};
 	bool broken = n->has_layout && datadir_has(&n->dir, BROKEN);
 	int err = 0;
 

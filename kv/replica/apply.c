@@ -224,6 +224,8 @@ static int install_finish(struct kv_apply *a, uint64_t slot, bool repair)
 	FAILPOINT(install_finish_before);
 	err = engine_install_finish(a->engine, slot);
 	FAILPOINT(install_finish_after);
+	if (err == ERR_CANCELED)
+		return a->failed = err;
 	if (err)
 		return err; /* nothing was replaced: the fetch starts over */
 	a->failed = reopen(a);
@@ -242,6 +244,8 @@ static int retire(struct kv_apply *a)
 	FAILPOINT(retire_after);
 	a->installing = false;
 	a->vacant = true;
+	if (err == ERR_CANCELED)
+		a->failed = err;
 	if (!err)
 		err = a->failed = reopen(a);
 	return err;

@@ -70,6 +70,10 @@ void kv__damage_met(struct kv_replica *r, const struct kv_job *job, const struct
 	if (r->stuck && r->refused)
 		return; /* every later job says the same */
 	r->stuck |= job->stuck;
+	if (job->err == ERR_CANCELED) { /* its state is sound, but may not be on disk */
+		kv_replica_refuse(r, ERR_NOSPACE, "the node stops, and its disk is full");
+		return;
+	}
 	if (job->kind == KV_JOB_READ)
 		end_repeated_read(r, job);
 	snprintf(why, sizeof(why), "engine: %s", err_text(job->err ? job->err : ERR_CORRUPT));

@@ -91,7 +91,7 @@ test_an_engine_that_cannot_write() {
 }
 # shellcheck disable=SC2317 # called by until_true
 flushes() { "$PROG/replicasame" "$EP" 20 flush | grep -qx "node $1: flush: done"; }
-# RocksDB gets over that by itself, and flushes go on to be flushes.
+# The engine gets over that by itself, and flushes go on to be flushes.
 test_an_engine_that_finds_no_space_for_a_while() {
 	prepare
 	n=$(leader_of 2)
@@ -109,6 +109,52 @@ test_an_engine_that_finds_no_space_for_a_while() {
 	done
 	node_alive "$n"
 	note "no space for a flush: $(new_log "$n" | grep -i 'no space' | head -n 1 | cut -d' ' -f2- | cut -c1-120)"
+}
+# shellcheck disable=SC2317 # called by until_true
+waits() { new_log "$1" | grep -q "waiting for free space$2"; }
+# shellcheck disable=SC2317 # called by until_true
+flush_waits() { ! flushes "$1" && waits "$1" ''; }
+goes_on_by_itself() {
+	load_goes_on 1 50
+	bad_disk "$1"
+	until_true 60 flushes "$1"
+	until_true 30 all_serving
+	node_alive "$1"
+}
+test_the_log_finds_no_space_at_a_sync() {
+	prepare
+	n=$(leader_of 1)
+	log_mark "$n"
+	bad_disk "$n" "fail=ENOSPC sync */n$n/log/* from=1"
+	until_true 20 waits "$n" ''
+	until_true 20 leads_nothing "$n"
+	goes_on_by_itself "$n"
+}
+test_the_engine_finds_no_space_at_a_sync() {
+	prepare
+	for files in 'engine/*.sst' 'engine/MANIFEST*' engine; do
+		n=$(leader_of 1)
+		log_mark "$n"
+		bad_disk "$n" "fail=ENOSPC sync */n$n/$files from=1" "fail=ENOSPC sync */n$n/engine.probe* from=1"
+		until_true 60 flush_waits "$n"
+		until_true 20 leads_nothing "$n"
+		if new_log "$n" | grep restarting; then die "it has not waited for space"; fi
+		goes_on_by_itself "$n"
+		says "$n" restarting
+	done
+}
+test_a_node_stops_and_starts_while_syncs_find_no_space() {
+	prepare
+	for files in '/engine*' '*'; do
+		log_mark 1
+		bad_disk 1 "fail=ENOSPC sync */n1$files from=1"
+		until_true 60 flush_waits 1
+		node_kill 1 TERM
+		says 1 stopped
+		node_start 1
+		until_true 20 waits 1 ' to start'
+		goes_on_by_itself 1
+	done
 }
 leads_nothing() { ! "$PAXFS" status | awk '/^group/ {on = 1; next} on {print $2}' | grep -qx "$1"; }
 # shellcheck disable=SC2317 # called by longest_during

@@ -91,6 +91,20 @@ test_all_disks_are_taken() {
 	is_needed 1 2
 	same_and_clean
 }
+test_a_start_without_a_reserve_waits() {
+	new_store 2 tmpfs:420
+	put_many kept 16
+	node_kill 1
+	rm "$T/data/n1/engine.reserve"
+	take_disk 1
+	(until_true 60 grep -q 'waiting for.* free space' "$T/data/n1.log" && give_back 1) &
+	giver=$!
+	serve 1
+	wait $giver
+	nothing_lost
+	writes_again
+	until_true 60 has_reserve 1
+}
 overwrite() { while [ -e "$T/working" ]; do head -c 4M "$T/pool" >"$MNT/d0/busy" || pass_seconds 0.1; done; }
 test_the_only_node_goes_on_after_a_flush_without_space() {
 	new_store 2 tmpfs:420

@@ -381,6 +381,32 @@ static void a_starved_engine_refuses_to_replace(void)
 	CHECK_STR_EQ(ef_get(g, TABLE_STATE, "gone"), "(none)");
 }
 
+static void a_stop_cancels_a_swap_that_lacks_space(void)
+{
+	struct engine_group *h = engine_group_open(e, 2);
+	struct buf *chunks;
+	size_t count;
+
+	put_mib(0, 1);
+	chunks = ef_chunks(g, MIB, &count);
+	CHECK_OK(engine_install_begin(h));
+	for (size_t i = 0; i < count; i++)
+		CHECK_OK(engine_install_chunk(h, buf_slice(&chunks[i])));
+	ef_chunks_free(chunks, count);
+	flush_and_settle();
+	UNTIL(atomic_load(&rocks_of(e)->room.usable) != UINT64_MAX); /* it has stored its options */
+	CHECK_INT_EQ(unlink(reserve), 0); /* the engine still counts on it */
+	fill();
+	engine_stop_waiting(e);
+	CHECK_ERR(engine_install_finish(h, PER_MIB), ERR_CANCELED);
+	CHECK_U64_EQ(engine_durable(h), 0);
+	close_engine();
+	unfill();
+	open_engine();
+	CHECK_U64_EQ(engine_applied(g), PER_MIB);
+	CHECK_U64_EQ(engine_applied(engine_group_open(e, 2)), 0);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_reserve_pays_for_a_flush_and_grows_again),
 	CHECK_TEST_WITH(setup, teardown, a_starved_flush_goes_on_by_itself),
@@ -395,6 +421,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, garbage_is_freed_once_the_space_is_promised),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_refuses_a_state_and_drops_one),
 	CHECK_TEST_WITH(setup, teardown, a_starved_engine_refuses_to_replace),
+	CHECK_TEST_WITH(setup, teardown, a_stop_cancels_a_swap_that_lacks_space),
 };
 
 /* ---- the disk ---- */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "kv/engine/engine_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_replica_fixture.h"
 #include "txn/machine/tsm_internal.h"
@@ -191,6 +192,29 @@ static void a_starved_follower_lets_the_other_one_lead(void)
 	CHECK_U64_EQ(kv_replica_leader(f.members[starved].replica, f.now_ns), 6 - id - starved);
 }
 
+static int cancel_swap(struct engine_group *g, uint64_t applied)
+{
+	(void)g;
+	(void)applied;
+	return ERR_CANCELED;
+}
+
+static void a_canceled_swap_stops_a_replica_without_damage(void)
+{
+	static struct engine_ops ops;
+	struct krf_member *m = &f.members[id % 3 + 1];
+
+	ops = *m->engine->ops;
+	ops.install_finish = cancel_swap;
+	m->engine->ops = &ops;
+	m->cut = true;
+	check_done(krf_put(&f, id, "a", "1"));
+	(void)krf_fetch_begin(&f, m->id, id);
+	krf_settle(&f);
+	CHECK_ERR(kv_replica_refused(m->replica, NULL), ERR_NOSPACE);
+	CHECK_INT_EQ(kv_replica_damage(m->replica, NULL), KV_SOUND);
+}
+
 #define T(name) CHECK_TEST_WITH(setup, teardown, name)
 
 static const struct check_test tests[] = {
@@ -200,6 +224,7 @@ static const struct check_test tests[] = {
 	T(a_coordinator_asks_for_the_groups_that_it_fills),
 	T(an_exhausted_follower_takes_deletes_but_no_data),
 	T(a_starved_follower_lets_the_other_one_lead),
+	T(a_canceled_swap_stops_a_replica_without_damage),
 };
 
 CHECK_MAIN(tests)

@@ -82,6 +82,7 @@ void net_peer_free(struct net_peer *p);
 /* From now on a refused connection ends the calls that wait for it, with ERR_REFUSED, instead of
  * leaving them to their deadlines: for commands, whose user wants to know. */
 void net_peer_fail_fast(struct net_peer *p);
+void net_peer_hurry(struct net_peer *p); /* ends a pause between two attempts to connect */
 struct net_conn *net_peer_conn(struct net_peer *p); /* NULL while not connected */
 const char *net_peer_address(const struct net_peer *p);
 int net_peer_send(struct net_peer *p, uint8_t type, const struct slice *parts, unsigned n);

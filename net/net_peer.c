@@ -194,6 +194,12 @@ void net_peer_reconnect(struct net_peer *p)
 		connect_now(p);
 }
 
+void net_peer_hurry(struct net_peer *p)
+{
+	if (!p->freed && !p->conn && !p->connecting)
+		connect_now(p);
+}
+
 void net_peer_fail_fast(struct net_peer *p)
 {
 	p->fail_fast = true;

@@ -360,6 +360,8 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		look_at_self(n, &h);
 		if (c->address && h.boot == p->boot && n->roster.level > 1)
 			kv__peer_move(p, c->address);
+		if (p->net) /* only this node's greeting can tell an old copy what it has lost */
+			net_peer_hurry(p->net);
 		kv__gate_welcome(n, c);
 		c->peer = h.from;
 		c->boot = h.boot;

@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "net/net_peer.h"
+#include "net/net_peer.h"
 #include "tests/lib/check.h"
 #include "tests/lib/net_fixture.h"
 
@@ -377,6 +378,26 @@ static bool peer_is_down(void *ctx)
 	return net_peer_conn(peer) == NULL;
 }
 
+static bool peer_is_up(void *ctx)
+{
+	return !peer_is_down(ctx);
+}
+
+static void a_hurried_peer_ends_its_pause(void)
+{
+	net_fix_stop_server();
+	net_peer_fail_fast(peer);
+	CHECK_ERR(call(FIX_ECHO, 30000), ERR_REFUSED);
+	net_fix_serve(fix.address);
+	net_peer_hurry(peer);
+	CHECK_TRUE(peer->connecting != NULL);
+	net_peer_hurry(peer);
+	net_fix_run_until(peer_is_up, NULL);
+	net_peer_hurry(peer);
+	CHECK_OK(call(FIX_ECHO, 30000));
+	CHECK_INT_EQ(fix.opened, 1);
+}
+
 static void a_peer_comes_back_to_a_server_that_comes_back(void)
 {
 	struct job waiting = {0};
@@ -466,12 +487,6 @@ static void hanging_start(struct hanging *h)
 	snprintf(fix.address, sizeof(fix.address), "127.0.0.1:%u", ntohs(h->at.sin_port));
 }
 
-static bool peer_is_up(void *ctx)
-{
-	(void)ctx;
-	return net_peer_conn(peer) != NULL;
-}
-
 static void a_connect_that_hangs_is_tried_anew(void)
 {
 	struct hanging h;
@@ -552,6 +567,7 @@ static const struct check_test tests[] = {
 	TEST(a_peer_that_fails_fast_does_not_wait_for_a_server),
 	TEST(a_call_in_flight_ends_when_the_connection_breaks),
 	TEST(a_peer_comes_back_to_a_server_that_comes_back),
+	TEST(a_hurried_peer_ends_its_pause),
 	TEST(a_server_that_drops_all_is_not_asked_in_a_tight_loop),
 	TEST(a_server_freed_by_a_frame_closes_all),
 	TEST(freeing_a_peer_ends_its_calls),

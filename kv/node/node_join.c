@@ -97,6 +97,17 @@ static void complain(struct join *j, const struct msg *m)
 	j->logged = *m;
 }
 
+/* Each search begins at the first address, so it must have the time to pass all silent ones. */
+static struct kv_steer_route route_over(struct join *j, const char *endpoints)
+{
+	struct env *env = j->node->env;
+	uint64_t span_ns = STEER_NS;
+
+	for (const char *p = endpoints; *p; p++)
+		span_ns += *p == ',' ? 2 * CALL_NS : 0;
+	return (struct kv_steer_route){&j->transport, env, endpoints, env_mono_ns(env) + span_ns};
+}
+
 typedef void answer_fn(struct join *j, const char *address, struct slice body);
 
 /* Calls each address of --join. */
@@ -226,8 +237,7 @@ static struct kv_steer join_request(const struct kv_node *n)
 static void show_token(struct join *j)
 {
 	struct kv_node *n = j->node;
-	struct kv_steer_route route = {&j->transport, n->env, n->cfg.join ? n->cfg.join : "",
-				       env_mono_ns(n->env) + STEER_NS};
+	struct kv_steer_route route = route_over(j, n->cfg.join ? n->cfg.join : "");
 	struct net_secret *token = net_secret_of(n->gate.token.secret->bytes), *secret = NULL;
 	struct kv_claim claim = {.as_node = 1};
 	char address[ADDRESS_SIZE_MAX];
@@ -236,7 +246,7 @@ static void show_token(struct join *j)
 	int err = n->has_layout ? 0 : kv_claim_check_call(&route, token, &join, &m);
 
 	memcpy(claim.cluster, n->roster.cluster, sizeof(claim.cluster));
-	route.deadline_ns = env_mono_ns(n->env) + STEER_NS;
+	route = route_over(j, route.endpoints);
 	if (!err && !n->stopping)
 		err = kv_claim_call(&route, token, &claim, &m);
 	if (!err && !n->stopping) {
@@ -303,7 +313,7 @@ static void register_self(struct join *j)
 {
 	struct kv_node *n = j->node;
 	char *endpoints = endpoints_of(n);
-	struct kv_steer_route route = {&j->transport, n->env, endpoints, env_mono_ns(n->env) + STEER_NS};
+	struct kv_steer_route route;
 	struct kv_steer q = join_request(n);
 	struct buf answer = BUF_INIT;
 	struct kv_papers papers;
@@ -311,6 +321,7 @@ static void register_self(struct join *j)
 	int err;
 
 	err = check_door(j, &m);
+	route = route_over(j, endpoints);
 	if (!err && (err = kv_steer_call(&route, &q, &answer, &m)) == ERR_ACCESS)
 		explain_door(n, &m);
 	if (!err)

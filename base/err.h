@@ -33,6 +33,7 @@
 	X(ADDR_IN_USE, 44, "address is in use")                                                    \
 	X(REFUSED, 45, "connection refused: no node listens there")                                \
 	X(UNTRUSTED, 46, "the other end is not the node that was expected")                        \
+	X(UNKNOWN_KEY, 47, "cannot check your key without a leader of group 0; try again")         \
 	/* groups and shards */                                                                    \
 	X(NOT_LEADER, 60, "this replica is not the leader")                                        \
 	X(WRONG_SHARD, 61, "this group does not own that key")                                     \

@@ -15,7 +15,7 @@ struct net_who;
 struct kv_transport {
 	/* Sends a frame of @type to the node at @address, and waits for the answer until
 	 * @deadline_ns (mono). 0 and the reply's whole body (an envelope) in @reply; else ERR_TIMEOUT,
-	 * ERR_CLOSED (sent; fate unknown), ERR_UNREACHABLE, ERR_REFUSED, ERR_ACCESS and
+	 * ERR_CLOSED (sent; fate unknown), ERR_UNREACHABLE, ERR_REFUSED, ERR_ACCESS, ERR_UNKNOWN_KEY and
 	 * ERR_UNTRUSTED (surely not sent), ERR_INTERRUPTED, ERR_BUSY. */
 	int (*call)(struct kv_transport *t, const char *address, uint8_t type,
 		    const struct slice *parts, unsigned part_count, uint64_t deadline_ns,

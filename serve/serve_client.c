@@ -56,7 +56,7 @@ struct attempt {
 static bool never_left(int err)
 {
 	return err == ERR_UNREACHABLE || err == ERR_REFUSED || err == ERR_BUSY || err == ERR_UNTRUSTED ||
-	       err == ERR_ACCESS;
+	       err == ERR_ACCESS || err == ERR_UNKNOWN_KEY;
 }
 
 static int take_reply(struct attempt *t, struct slice reply)

@@ -146,6 +146,7 @@ static int after_transport_error(struct attempt *a, int err)
 		break;
 	case ERR_ACCESS:
 		return after_refusal(a, is_shut_out(a));
+	case ERR_UNKNOWN_KEY:
 	case ERR_UNTRUSTED:
 	case ERR_UNREACHABLE:
 	case ERR_REFUSED:

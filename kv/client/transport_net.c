@@ -156,13 +156,18 @@ static int restart(struct transport_peer *p, enum kv_approach how)
 	return AGAIN;
 }
 
+static int stay_away(struct transport_peer *p, int err)
+{
+	restart(p, kv__trust_approach(p->transport->trust));
+	p->shun_ns = now_ns(p) + SHUN_NS;
+	p->shun_err = err;
+	return err;
+}
+
 static int shun(struct transport_peer *p, enum kv_trouble why)
 {
 	kv__trust_trouble(p->transport->trust, why, p->address);
-	restart(p, kv__trust_approach(p->transport->trust));
-	p->shun_ns = now_ns(p) + SHUN_NS;
-	p->shun_err = why == KV_TROUBLE_REFUSED ? ERR_ACCESS : ERR_UNTRUSTED;
-	return p->shun_err;
+	return stay_away(p, why == KV_TROUBLE_REFUSED ? ERR_ACCESS : ERR_UNTRUSTED);
 }
 
 /* A pin, or an enrolment, ends all other approaches. */
@@ -187,7 +192,7 @@ static int after_distrust(struct transport_peer *p)
 	return shun(p, p->approach == KV_APPROACH_PLAIN ? KV_TROUBLE_USER : KV_TROUBLE_CLUSTER);
 }
 
-/* @err: 0 with @answer, or ERR_ACCESS. */
+/* @err: 0 with @answer, ERR_ACCESS or ERR_UNKNOWN_KEY. */
 static int after_answer(struct transport_peer *p, int err, const struct kv_who *answer)
 {
 	struct kv_trust *trust = p->transport->trust;
@@ -200,6 +205,8 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 		kv__trust_pin(trust, &p->who.signer);
 		return AGAIN;
 	}
+	if (err == ERR_UNKNOWN_KEY)
+		return stay_away(p, err);
 	if (err && p->approach == KV_APPROACH_PLAIN && trust->has_key)
 		return restart(p, KV_APPROACH_TRIAL);
 	if (err || on_trial)
@@ -213,19 +220,34 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 	return AGAIN;
 }
 
+static int read_who(struct slice reply, struct kv_who *out)
+{
+	struct kv_envelope e;
+
+	if (kv_envelope_decode(reply, &e) != 0)
+		return ERR_UNREACHABLE;
+	switch (e.err) {
+	case 0:
+		return kv_who_decode(e.body, out) != 0 ? ERR_UNREACHABLE : 0;
+	case ERR_UNSUPPORTED:
+		return 0;
+	case ERR_ACCESS:
+		return ERR_ACCESS;
+	case ERR_NOT_LEADER:
+		return ERR_UNKNOWN_KEY;
+	default:
+		return ERR_UNREACHABLE;
+	}
+}
+
 static int ask_who(struct transport_peer *p, uint64_t deadline_ns, struct kv_who *out)
 {
 	struct buf reply = BUF_INIT;
-	struct kv_envelope e;
 	int err = net_call(p->peer, KV_WHO, NULL, 0, deadline_ns, &reply);
 
 	*out = (struct kv_who){.role = KV_ROLE_NODE, .owner = KV_NO_UID}; /* of an older program */
-	if (!err && (kv_envelope_decode(buf_slice(&reply), &e) != 0 ||
-		     (e.err ? e.err != ERR_ACCESS && e.err != ERR_UNSUPPORTED
-			    : kv_who_decode(e.body, out) != 0)))
-		err = ERR_UNREACHABLE;
-	if (!err && e.err == ERR_ACCESS)
-		err = ERR_ACCESS;
+	if (!err)
+		err = read_who(buf_slice(&reply), out);
 	buf_release(&reply);
 	return err;
 }
@@ -252,7 +274,7 @@ static int greet_once(struct transport_peer *p, uint64_t deadline_ns, bool as_wi
 	uint64_t restarts = p->restarts, opens = p->opens + !conn_of(p);
 	struct kv_who answer;
 	int err = ask_who(p, deadline_ns, &answer), doubt = 0;
-	bool answered = !err || err == ERR_ACCESS;
+	bool answered = !err || err == ERR_ACCESS || err == ERR_UNKNOWN_KEY;
 
 	if (answered && !as_witness)
 		doubt = hear_witnesses(p, deadline_ns);

@@ -71,6 +71,16 @@ static void end(struct kv_node *n, struct node_conn *c)
 	net_close(c->net);
 }
 
+/* The controller's polls bring each new membership. Without them, the node may have missed a grant.
+ * A store that is being created has neither polls nor grants. */
+static bool may_lack_grant(const struct kv_node *n, const struct node_conn *c, uint8_t type)
+{
+	return (type == KV_WHO || type == KV_CLAIM) && c->gate.why == KV_REFUSED_UNKNOWN_KEY &&
+	       n->gate.stance.door == KV_DOOR_CLOSED &&
+	       (kv__is_marked(n) || !net_public_is_set(&n->gate.stance.creator)) &&
+	       env_mono_ns(n->env) >= n->gate.informed_until_ns;
+}
+
 /* A one-way frame gets no answer: its sender would take that for a sound link, and come back at once. */
 void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal why)
 {
@@ -82,7 +92,7 @@ void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal wh
 	if (!conn)
 		return;
 	note_conn(n, conn, why);
-	kv_envelope_head(&b, ERR_ACCESS, 0, 0, 0);
+	kv_envelope_head(&b, may_lack_grant(n, conn, c->type) ? ERR_NOT_LEADER : ERR_ACCESS, 0, 0, 0);
 	part = buf_slice(&b);
 	if (is_call && buf_ok(&b) && kv__gate_has_room(n, conn))
 		(void)net_send(conn->net, c->leased ? KV_LEASED : c->type, NET_FLAG_REPLY, c->call,

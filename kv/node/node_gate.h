@@ -16,6 +16,7 @@
 #define KV_LOOK_NS	    (2 * NS_PER_MS)   /* then one in this time */
 #define KV_LOOK_PACES	    251u	      /* passes with the same remainder share one */
 #define KV_CATCH_UP_NS	    (500 * NS_PER_MS) /* after a start, passes wait so long for newer rosters */
+#define KV_INFORMED_NS	    (KV_POLL_NS * 3 / 2) /* after a poll of the controller */
 #define KV_HELD_BYTES_MAX   (64u * 1024u)     /* of a connection's frames meanwhile */
 
 struct kv_caller;
@@ -35,6 +36,7 @@ struct node_gate {
 	uint32_t era;	       /* changes when its calls show or trust something else */
 	uint32_t revoked;      /* passes in the cluster's life */
 	struct env_timer catch_up;
+	uint64_t informed_until_ns; /* later, an unknown key may have a credential */
 	uint64_t look_ns[KV_LOOK_PACES];
 	uint64_t refused[KV_REFUSALS];
 };
@@ -66,7 +68,7 @@ void kv__gate_tell(struct kv_node *n, struct node_conn *c, struct slice roster);
 void kv__gate_welcome(struct kv_node *n, struct node_conn *c); /* to a hello that is accepted */
 void kv__gate_hear(struct node_peer *p, struct slice roster);			 /* either answer */
 struct node_conn *kv__conn_of(struct kv_node *n, const struct kv_caller *c);	 /* or NULL */
-/* Answers ERR_ACCESS, counts and logs. */
+/* Answers ERR_ACCESS, or ERR_NOT_LEADER for a key that the node cannot know yet. Counts and logs. */
 void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal why);
 
 /* ---- node_access.c ---- */

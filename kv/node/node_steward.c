@@ -24,6 +24,7 @@ static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 	kv__roster_offer(n, roster);
 	n->hint[0] = from;
 	n->membership.polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
+	n->gate.informed_until_ns = n->membership.polled_ns + KV_INFORMED_NS;
 	if (n->cfg.machine && p && !p->credit.account.known && !p->credit.untold) {
 		kv__probe_ask(p); /* a report without the machine's name would mislead the planner */
 		return;

@@ -168,6 +168,16 @@ static void check_visitors(struct kvf *f, struct guest *g)
 	close(fd);
 }
 
+/* Until it hears from the controller, it answers "try again". */
+static bool third_refuses(struct kvf *f, void *guest)
+{
+	int role = guest_role(guest, 3);
+
+	(void)f;
+	CHECK_TRUE(role < 0);
+	return role == ERR_ACCESS;
+}
+
 static void away_story(struct kvf *f)
 {
 	struct kv_pass own = {.role = KV_ROLE_ADMIN, .key = {{2}}, .name = "bystander"};
@@ -197,7 +207,7 @@ static void away_story(struct kvf *f)
 	CHECK_INT_EQ(who_of(f, 3).door, KV_DOOR_OPEN); /* nobody has told it anything */
 	kvf_kill(f, 3);
 	start_with_token(f, 3, &(struct kv_pass){.role = KV_ROLE_NODE, .name = "away"});
-	CHECK_ERR(guest_role(&g, 3), ERR_ACCESS);
+	CHECK_TRUE(kvf_wait(f, third_refuses, &g));
 	write_to_all(f);
 
 	kvf_kill(f, 3);
@@ -259,6 +269,33 @@ static void join_story(struct kvf *f)
 	CHECK_OK(kvf_steer(f, &(struct kv_steer){.op = KV_STEER_FORGET, .node = 2}));
 	CHECK_ERR(guest_role(&g, 1), ERR_ACCESS);
 	guest_close(&g);
+}
+
+static bool fourth_has_key(struct kvf *f, void *ctx)
+{
+	(void)ctx;
+	return kvf_logged(f, 4, "the cluster's key: ed25519") > 0;
+}
+
+/* Each call of the frozen node takes a second. */
+static void silent_addresses_story(struct kvf *f)
+{
+	const char *frozen = f->nodes[2].address;
+	struct kv_token token;
+	char *join;
+
+	CHECK_OK(kvf_create(f, 3));
+	kvf_offer(f, &(struct kv_pass){.role = KV_ROLE_NODE, .name = "four"}, &token);
+	join = mem_must_printf("%s,%s,%s,%s,%s,%s", frozen, frozen, frozen, frozen, frozen,
+			       f->nodes[1].address);
+	make_blank(f, 4);
+	f->cfg.token = &token;
+	f->cfg.join = join;
+	kvf_signal(f, 2, SIGSTOP);
+	CHECK_OK(kvf_start(f, 4));
+	CHECK_TRUE(kvf_wait(f, fourth_has_key, NULL));
+	kv_token_release(&token);
+	mem_free(join);
 }
 
 static void local_story(struct kvf *f)
@@ -327,6 +364,37 @@ static void revoke_story(struct kvf *f)
 	guest_close(&second);
 }
 
+static bool third_admits(struct kvf *f, void *guest)
+{
+	int role = guest_role(guest, 3);
+
+	(void)f;
+	CHECK_TRUE(role != ERR_ACCESS);
+	return role == KV_ROLE_MOUNT;
+}
+
+static void missed_grant_story(struct kvf *f)
+{
+	struct kv_pass pass = {.role = KV_ROLE_MOUNT, .name = "web"};
+	struct guest g, stranger;
+
+	CHECK_OK(kvf_create(f, 3));
+	guest_open(&g, f, NULL);
+	guest_open(&stranger, f, NULL);
+	kvf_stop(f, 3);
+	pass.key = g.key;
+	CHECK_OK(kvf_access(f, KV_ACCESS_GRANT, &pass));
+	kvf_kill_all(f);
+	CHECK_OK(kvf_start(f, 3));
+	CHECK_ERR(guest_role(&g, 3), ERR_NOT_LEADER);
+	CHECK_ERR(guest_role(&stranger, 3), ERR_NOT_LEADER);
+	CHECK_OK(kvf_start(f, 1));
+	CHECK_TRUE(kvf_wait(f, third_admits, &g));
+	CHECK_TRUE(kvf_wait(f, third_refuses, &stranger));
+	guest_close(&g);
+	guest_close(&stranger);
+}
+
 /* ---- tests ---- */
 
 #define STORY(name, nodes, story)                                                                  \
@@ -347,6 +415,8 @@ STORY(a_token_closes_an_enrolled_node, 1, missed_close_story)
 STORY(a_node_joins_and_is_forgotten, 1, join_story)
 STORY(a_new_node_inherits_the_local_door, 1, local_story)
 STORY(revoking_reaches_all_nodes, 3, revoke_story)
+STORY(a_node_that_missed_a_grant_says_try_again, 3, missed_grant_story)
+STORY(a_join_passes_silent_addresses, 3, silent_addresses_story)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(a_node_obeys_its_first_creator),
@@ -357,5 +427,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_node_joins_and_is_forgotten),
 	CHECK_TEST(a_new_node_inherits_the_local_door),
 	CHECK_TEST(revoking_reaches_all_nodes),
+	CHECK_TEST(a_node_that_missed_a_grant_says_try_again),
+	CHECK_TEST(a_join_passes_silent_addresses),
 };
 CHECK_MAIN(tests)

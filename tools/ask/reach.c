@@ -26,6 +26,8 @@ static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layou
 		fresh |= q->err == ERR_NOT_READY;
 		if (q->err == ERR_ACCESS || q->err == ERR_UNTRUSTED)
 			refusal = q->err;
+		if (q->err == ERR_UNKNOWN_KEY && !refusal)
+			refusal = q->err;
 		if (q->err)
 			continue;
 		if ((have && l.version <= out->version) ||

@@ -166,9 +166,6 @@ static void listen_once(struct listener *l)
 	if (err == ERR_TIMEOUT) {
 		sim_bell_stats.timeouts++;
 		judge_silence(l, begin, wait);
-	} else if (err == ERR_ACCESS && sim_cluster.cfg.door == SIM_DOOR_CLOSING && !no_faults(l)) {
-		l->keeps_ns = 0; /* a majority has missed the close, and started with tokens */
-		(void)fiber_sleep(PAUSE_NS);
 	} else if (err) {
 		sim_violation("bell %u: a watch ended with %s", l->bell, err_text(err));
 	} else {

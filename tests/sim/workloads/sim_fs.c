@@ -328,8 +328,6 @@ bool fsim__is_outage(int err)
 	case ERR_DEADLOCK:
 	case ERR_FORGOTTEN:
 		return true;
-	case ERR_ACCESS: /* from a node that has missed the close; the other load has real refusals */
-		return (fsim_cfg.views || fsim_cfg.close) && sim_cluster.cfg.door == SIM_DOOR_CLOSING;
 	default:
 		return false;
 	}

@@ -90,6 +90,19 @@ SIM_WRAP(bool, kv__gate_passes, (struct kv_node *n, struct node_conn *c, const s
 	return passes;
 }
 
+/* Only a key that the node's membership does not list may hear "try again". */
+static bool is_refusal(const struct net_conn *c, uint8_t type, const struct kv_envelope *e)
+{
+	const struct net_who *who = net_conn_who(c);
+	const struct sim_node *n = sim_self()->user;
+
+	if (e->body.len || e->leader || e->map_version)
+		return false;
+	return e->err == ERR_ACCESS ||
+	       (e->err == ERR_NOT_LEADER && (type == KV_WHO || type == KV_CLAIM) &&
+		who->proof == NET_PROOF_TLS && !kv_access_by_key(&n->kv->roster.access, &who->key));
+}
+
 SIM_WRAP(int, net_send,
 	 (struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id, const struct slice *parts,
 	  unsigned n))
@@ -99,7 +112,7 @@ SIM_WRAP(int, net_send,
 
 	if (err || !ban_count || !is_banned(c))
 		return err;
-	if (n != 1 || kv_envelope_decode(parts[0], &e) != 0 || e.err != ERR_ACCESS || e.body.len)
+	if (n != 1 || kv_envelope_decode(parts[0], &e) != 0 || !is_refusal(c, type, &e))
 		sim_violation("it sends frame %u to %s, whose ban it has confirmed", type,
 			      net_conn_remote(c));
 	sim_fault_note(SIM_FAULT_BANNED);

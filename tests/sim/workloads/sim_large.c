@@ -155,8 +155,8 @@ void sim_large_read(struct kv_client *kv)
 static bool had_no_effect(int err)
 {
 	return err == ERR_CONDITION || err == ERR_ABSENT_RECORD || err == ERR_NOSPACE ||
-	       err == ERR_SESSION || err == ERR_ACCESS || err == ERR_NOMEM || err == ERR_CANCELED ||
-	       err == ERR_LIMIT || err == ERR_LEVEL;
+	       err == ERR_SESSION || err == ERR_NOMEM || err == ERR_CANCELED || err == ERR_LIMIT ||
+	       err == ERR_LEVEL;
 }
 
 /* Counts all tallies up, too, if @counts. Releases @m. */

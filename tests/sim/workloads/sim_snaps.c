@@ -26,7 +26,7 @@ static struct {
 
 void snaps__must_be_outage(int err, const char *what)
 {
-	if (err && !fsim__is_outage(err) && !(err == ERR_ACCESS && sim_cluster.cfg.door))
+	if (err && !fsim__is_outage(err))
 		sim_violation("snapshots: %s: %s", what, err_text(err));
 }
 

@@ -53,11 +53,9 @@ static int hole_here(struct copy *c, uint64_t *hole)
 static int copy_hole(struct copy *c, uint64_t n)
 {
 	struct fs_file *to = c->to;
-	int err = fs__punch(to->fs, to->node->ino, c->epoch, c->to_offset, c->to_offset + n,
-			    c->writer);
+	int err = fs__zero(to, c->epoch, FS_FALLOC_ZERO_RANGE, c->to_offset, c->to_offset + n,
+			   c->writer);
 
-	if (!err)
-		err = fs__extend(to->fs, to->node, c->epoch, c->to_offset + n, c->writer);
 	if (!err)
 		advance(c, n);
 	return fs__file_leave(to, err);

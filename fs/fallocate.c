@@ -5,6 +5,7 @@
 struct punch {
 	fs_ino ino;
 	uint64_t offset, end; /* wanted */
+	uint64_t size;	      /* of the file afterwards, at least */
 	const struct fs_writer *writer;
 	struct fs_inode rec;  /* as known now */
 	struct fs_stripe_set far; /* of rec.data_id: what is not in it was empty after the call began */
@@ -167,6 +168,20 @@ static void add_record(struct fs_op *op, fs_ino ino)
 	txn_get(&op->m, fs__key_slice(&k));
 }
 
+/* The file ends at @end or behind. True: that leaves a hole. */
+static bool add_size(struct fs_op *op, fs_ino ino, const struct fs_inode *rec, uint64_t end)
+{
+	struct fs_key k;
+
+	fs__if_inode_u64(op, ino, FS_F_CUT_VERSION, rec->cut_version);
+	if (end <= rec->size)
+		return false;
+	fs__if_inode_u64(op, ino, FS_F_SIZE, rec->size);
+	fs__key_inode(&k, ino);
+	txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, end);
+	return fs__leaves_gap(rec->size, fs__blocks_end(end));
+}
+
 static int punched(struct fs_op *op, struct punch *z, bool holes, const uint16_t *perm)
 {
 	struct fs_inode rec;
@@ -176,6 +191,7 @@ static int punched(struct fs_op *op, struct punch *z, bool holes, const uint16_t
 		return err;
 	fs__inode_written(&rec, perm, op->r.stamp);
 	rec.holes = rec.holes || holes;
+	rec.size = rec.size > z->size ? rec.size : z->size;
 	fs__hint_inode_set(op->fs, z->ino, &rec);
 	z->rec = rec;
 	z->changed = true;
@@ -196,6 +212,8 @@ static int punch_part(struct fs_op *op, struct punch *z, struct part *p)
 	kills = fs__add_setid_kill(op, z->ino, &z->rec, z->writer, &perm);
 	add_record(op, z->ino);
 	holes = part_add(op, z->ino, &z->rec, p);
+	if (z->size) /* a full store might refuse a later step, when the data is gone */
+		holes |= add_size(op, z->ino, &z->rec, z->size);
 	if (holes)
 		fs__add_holes(op, z->ino);
 	fs__add_write_times(op, z->ino);
@@ -229,19 +247,17 @@ static int punch_all(struct fs_op *op, struct punch *z)
 	return err;
 }
 
-int fs__punch(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t offset, uint64_t end,
-	      const struct fs_writer *w)
+static int punch(struct fs *fs, uint64_t epoch, struct punch *z)
 {
-	struct punch z = {.ino = ino, .offset = offset, .end = end, .writer = w};
 	struct fs_op op;
 	int err;
 
 	fs__op_begin(&op, fs);
 	op.epoch = epoch;
-	op.guard = ino;
-	err = punch_all(&op, &z);
+	op.guard = z->ino;
+	err = punch_all(&op, z);
 	fs__op_end(&op);
-	fs__stripes_release(&z.far);
+	fs__stripes_release(&z->far);
 	return err;
 }
 
@@ -250,24 +266,16 @@ int fs__punch(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t offset, uint64
 static int try_extend(struct fs_op *op, struct fs_node *n, uint64_t end, const struct fs_writer *w)
 {
 	struct fs_inode rec = n->seen;
-	bool longer = end > rec.size, gap = fs__leaves_gap(rec.size, fs__blocks_end(end));
-	struct fs_key k;
 	uint16_t perm;
 	int err;
 
 	fs__op_reset(op);
 	fs__if_inode_u64(op, n->ino, FS_F_DATA_ID, rec.data_id);
-	fs__if_inode_u64(op, n->ino, FS_F_CUT_VERSION, rec.cut_version);
-	if (longer)
-		fs__if_inode_u64(op, n->ino, FS_F_SIZE, rec.size);
 	fs__add_capability_kill(op, n->ino, &rec);
 	(void)fs__add_setid_kill(op, n->ino, &rec, w, &perm);
 	add_record(op, n->ino);
-	if (longer && gap)
+	if (add_size(op, n->ino, &rec, end))
 		fs__add_holes(op, n->ino);
-	fs__key_inode(&k, n->ino);
-	if (longer)
-		txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, end);
 	fs__add_write_times(op, n->ino);
 	err = fs__op_exec(op);
 	if (!err) {
@@ -282,8 +290,9 @@ static int try_extend(struct fs_op *op, struct fs_node *n, uint64_t end, const s
 	return ERR_ABORTED;
 }
 
-int fs__extend(struct fs *fs, struct fs_node *n, uint64_t epoch, uint64_t end,
-	       const struct fs_writer *w)
+/* The file ends at @end or behind; its times change. */
+static int extend(struct fs *fs, struct fs_node *n, uint64_t epoch, uint64_t end,
+		  const struct fs_writer *w)
 {
 	struct fs_op op;
 	int err = fs__renew_empty(fs, n->ino);
@@ -298,6 +307,21 @@ int fs__extend(struct fs *fs, struct fs_node *n, uint64_t epoch, uint64_t end,
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err;
+}
+
+int fs__zero(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, uint64_t end,
+	     const struct fs_writer *w)
+{
+	struct punch z = {.ino = f->node->ino,
+			  .offset = offset,
+			  .end = end,
+			  .size = mode & FS_FALLOC_KEEP_SIZE ? 0 : end,
+			  .writer = w};
+	int err = punch(f->fs, epoch, &z);
+
+	if (err || z.changed || mode & FS_FALLOC_PUNCH_HOLE)
+		return err;
+	return extend(f->fs, f->node, epoch, z.size, w);
 }
 
 /* For what lies behind the present end. */
@@ -334,13 +358,12 @@ static int allocate(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t o
 	    what == (FS_FALLOC_PUNCH_HOLE | FS_FALLOC_ZERO_RANGE) ||
 	    mode == FS_FALLOC_PUNCH_HOLE)
 		return ERR_UNSUPPORTED;
-	if (what == 0)
-		err = room_for(f->fs, &f->node->seen, offset, offset + len);
-	else
-		err = fs__punch(f->fs, f->node->ino, epoch, offset, offset + len, w);
-	if (err || what & FS_FALLOC_PUNCH_HOLE)
+	if (what != 0)
+		return fs__zero(f, epoch, mode, offset, offset + len, w);
+	err = room_for(f->fs, &f->node->seen, offset, offset + len);
+	if (err)
 		return err;
-	return fs__extend(f->fs, f->node, epoch, mode & FS_FALLOC_KEEP_SIZE ? 0 : offset + len, w);
+	return extend(f->fs, f->node, epoch, mode & FS_FALLOC_KEEP_SIZE ? 0 : offset + len, w);
 }
 
 int fs_fallocate(struct fs_file *f, unsigned mode, uint64_t offset, uint64_t len,

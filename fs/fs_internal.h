@@ -523,12 +523,10 @@ int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, voi
 void fs__add_holes(struct fs_op *op, fs_ino ino); /* it may have holes */
 /* Are blocks absent in a file that is not marked? False when others change it too often. ERR_STALE. */
 int fs__unmarked_gap(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool *gap);
-/* [offset, end) reads as zeros, without blocks; the end stays. A transaction for each stripe. */
-int fs__punch(struct fs *fs, fs_ino ino, uint64_t epoch, uint64_t offset, uint64_t end,
-	      const struct fs_writer *w);
-/* The file ends at @end or behind; its times change. */
-int fs__extend(struct fs *fs, struct fs_node *n, uint64_t epoch, uint64_t end,
-	       const struct fs_writer *w);
+/* [offset, end) reads as zeros, without blocks. @mode is that of fs_fallocate(). A transaction for each
+ * stripe; the first also sets the size. */
+int fs__zero(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, uint64_t end,
+	     const struct fs_writer *w);
 void fs__add_write_times(struct fs_op *op, fs_ino ino);
 /* Changes the size, in a call that began in @epoch, and with it what @also adds to the last
  * transaction (may be NULL). */

@@ -107,7 +107,7 @@ static void write_at(const struct fsim_call *c, uint64_t at)
 /* Whole blocks go, parts of others become zeros. */
 static void punch(const struct fsim_call *c)
 {
-	struct contents x = copy_of(c, 0);
+	struct contents x = copy_of(c, c->grows);
 	uint64_t end = c->offset + c->len < x.size ? c->offset + c->len : x.size;
 	uint64_t last = end == x.size ? blocks_for(end) : end / BLOCK_SIZE;
 
@@ -115,6 +115,9 @@ static void punch(const struct fsim_call *c)
 		memset(x.p + c->offset, 0, end - c->offset);
 		x.blocks &= ~bits(blocks_for(c->offset), last);
 	}
+	x.size = c->grows > x.size ? c->grows : x.size;
+	fsim__must(c, c->flags & FS_FALLOC_KEEP_SIZE || x.size >= c->offset + c->len,
+		   "zeros without the size");
 	set_contents(c, &x);
 }
 
@@ -127,7 +130,6 @@ static void fallocate_step(const struct fsim_call *c)
 	fsim__must(c, !(c->flags & FS_FALLOC_KEEP_SIZE) || !c->grows, "it changes the size");
 	fsim__must(c, !c->grows || c->grows == c->offset + c->len, "another size");
 	if (c->effect_count) {
-		fsim__must(c, !c->grows, "zeros and size in one step");
 		punch(c);
 		return;
 	}

@@ -351,6 +351,19 @@ FSC_CASE(figures_after_a_refused_write)
 	fs_file_close(f);
 }
 
+FSC_CASE(zeroing_on_a_full_store_is_whole)
+{
+	fs_ino ino;
+	struct fs_file *f = make(m, "f", &ino);
+
+	fill(f, 0, (size_t)2 * BLOCK_SIZE);
+	m->x->full = true;
+	CHECK_OK(fs_fallocate(f, ZERO, 0, MIB, NULL));
+	m->x->full = false;
+	expect_zeros(f, 0, MIB);
+	fs_file_close(f);
+}
+
 static int no_answer(void *ctx, uint64_t *total, uint64_t *free)
 {
 	(void)ctx;
@@ -740,6 +753,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(what_fallocate_refuses),
 	CHECK_TEST(room_that_is_not_there),
 	CHECK_TEST(figures_after_a_refused_write),
+	CHECK_TEST(zeroing_on_a_full_store_is_whole),
 	CHECK_TEST(figures_of_a_store_that_is_down),
 	CHECK_TEST(figures_of_a_store_that_never_answered),
 	CHECK_TEST(a_hole_is_punched),

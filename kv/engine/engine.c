@@ -294,30 +294,33 @@ static struct estimate estimate_table(struct engine_group *g, struct engine_pos 
 	return e;
 }
 
+int engine_estimate_in(struct engine_group *g, enum engine_table t, struct slice from,
+		       struct slice to, struct engine_size *sum)
+{
+	struct engine_pos lo = {.table = t, .key = from}, hi = {.table = t, .key = to};
+	struct engine_stats stats = {0};
+	bool blocks = t == TABLE_BLOCK;
+	struct estimate e;
+
+	if (blocks)
+		engine_stats_get(g->engine, &stats);
+	if (to.len == 0)
+		hi.table++;
+	e = estimate_table(g, lo, hi, stats.block_bytes);
+	sum->keys += e.keys;
+	sum->bytes += e.bytes;
+	sum->blocks += blocks ? e.bytes : 0;
+	sum->guessed += blocks ? e.guessed : 0;
+	return e.err;
+}
+
 int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 		    struct engine_size *sum)
 {
-	static const enum engine_table tables[] = {TABLE_DATA, TABLE_BLOCK};
-	struct engine_stats stats;
-	int err = 0;
+	int err = engine_estimate_in(g, TABLE_DATA, from, to, sum);
+	int blocks_err = engine_estimate_in(g, TABLE_BLOCK, from, to, sum);
 
-	engine_stats_get(g->engine, &stats);
-	for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
-		struct engine_pos lo = {.table = tables[i], .key = from};
-		struct engine_pos hi = {.table = tables[i], .key = to};
-		bool blocks = tables[i] == TABLE_BLOCK;
-		struct estimate e;
-
-		if (to.len == 0)
-			hi.table++;
-		e = estimate_table(g, lo, hi, blocks ? stats.block_bytes : 0);
-		sum->keys += e.keys;
-		sum->bytes += e.bytes;
-		sum->blocks += blocks ? e.bytes : 0;
-		sum->guessed += blocks ? e.guessed : 0;
-		err = err ? err : e.err;
-	}
-	return err;
+	return err ? err : blocks_err;
 }
 
 uint64_t engine_stored(struct engine_group *g, enum engine_table table, struct slice from,

@@ -191,6 +191,8 @@ struct engine_size {
  * large value. ERR_CORRUPT, ERR_IO: it has counted only up to a damaged block of a table. */
 int engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 		    struct engine_size *sum);
+int engine_estimate_in(struct engine_group *g, enum engine_table t, struct slice from,
+		       struct slice to, struct engine_size *sum); /* the same for any one table */
 
 /* Bytes of [from, to) in the files of @table, without large values. It reads no record. */
 uint64_t engine_stored(struct engine_group *g, enum engine_table table, struct slice from,

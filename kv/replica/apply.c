@@ -332,8 +332,9 @@ static void stats(struct kv_apply *a, struct kv_job *job)
 	if (job->flag) {
 		a->size = (struct engine_size){0};
 		for (uint32_t i = 0; i < a->store.range_count; i++)
-			job->unreadable |= engine_estimate(a->engine, a->store.ranges[i].from,
-							   a->store.ranges[i].to, &a->size) != 0;
+			job->unreadable |=
+				store_engine_estimate(a->engine, a->store.ranges[i].from,
+						      a->store.ranges[i].to, &a->size) != 0;
 	}
 	job->stats.size = a->size;
 }

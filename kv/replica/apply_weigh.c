@@ -1,6 +1,7 @@
 #include "kv/replica/apply_weigh.h"
 
 #include "base/bytes.h"
+#include "kv/replica/store_engine.h"
 
 /* The empty key is below that of place 0. */
 static struct slice key_of(uint32_t place, uint8_t key[2])
@@ -55,7 +56,7 @@ int apply_weigh(struct engine_group *g, struct kv_weight *w)
 	int err;
 
 	*w = (struct kv_weight){.from = w->from, .to = w->to, .median = TXN_PLACES};
-	err = engine_estimate(g, key_of(w->from, from), key_of(w->to, to), &w->size);
+	err = store_engine_estimate(g, key_of(w->from, from), key_of(w->to, to), &w->size);
 	if (w->size.bytes > 0)
 		find_median(g, w);
 	return err;

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "txn/machine/tsm.h"
 #include "txn/txn.h"
 
 #define KIND_OFFSET 10u /* of a stored key: place(2) | number(8) | kind(1) */
@@ -82,6 +83,30 @@ static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
 static void store_hidden(struct txn_store *s, struct slice key)
 {
 	note_write(self(s), TXN_TABLE_DATA, key);
+}
+
+/* ---- sizes ---- */
+
+int store_engine_estimate(struct engine_group *g, struct slice from, struct slice to,
+			  struct engine_size *sum)
+{
+	struct buf lo = BUF_INIT, hi = BUF_INIT;
+	int err = engine_estimate(g, from, to, sum);
+	uint64_t keys = sum->keys;
+
+	buf_add_u8(&lo, COPIES_PREFIX);
+	buf_add_u8(&hi, to.len ? COPIES_PREFIX : COPIES_PREFIX + 1);
+	tsm_history_escape(&lo, from);
+	tsm_history_escape(&hi, to);
+	if (!err)
+		err = engine_estimate_in(g, TABLE_BLOCK, buf_slice(&lo), buf_slice(&hi), sum);
+	if (!err)
+		err = engine_estimate_in(g, TABLE_HISTORY, slice_of(lo.data + 1, lo.len - 1),
+					 slice_of(hi.data + 1, hi.len - 1), sum);
+	sum->keys = keys;
+	buf_release(&lo);
+	buf_release(&hi);
+	return err;
 }
 
 /* ---- scans ---- */

@@ -37,6 +37,10 @@ void store_engine_on_write(struct store_engine *s, void (*wrote)(void *ctx, stru
  * initial state; ERR_CORRUPT, ERR_IO. */
 int store_engine_load(struct store_engine *s);
 
+/* As engine_estimate, with the bytes of the old values that snapshots hold: a move copies them. */
+int store_engine_estimate(struct engine_group *g, struct slice from, struct slice to,
+			  struct engine_size *sum);
+
 /* The value of STORE_KEY_RANGES of @group by the layout. */
 void store_ranges_encode(struct buf *out, const struct kv_layout *l, uint32_t group);
 

@@ -333,6 +333,9 @@ struct tsm_stats {
 };
 void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
 
+/* Appends the prefix under which the tables HISTORY and COPIES keep the old values of @key. */
+void tsm_history_escape(struct buf *out, struct slice key);
+
 /* Lists locks and in-doubt transactions for operators and fsck: fn per line. */
 void tsm_describe(const struct tsm *t, void (*fn)(void *ctx, const char *line), void *ctx);
 

@@ -29,15 +29,20 @@ static bool is_block(struct slice key)
 }
 
 /* Keeps the order of keys, also of one that is a prefix of another. */
-static struct slice escape(struct buf *out, struct slice key)
+void tsm_history_escape(struct buf *out, struct slice key)
 {
-	buf_reset(out);
 	for (size_t i = 0; i < key.len; i++) {
 		buf_add_u8(out, key.p[i]);
 		if (key.p[i] == 0)
 			buf_add_u8(out, 0xff);
 	}
 	buf_must(out);
+}
+
+static struct slice escape(struct buf *out, struct slice key)
+{
+	buf_reset(out);
+	tsm_history_escape(out, key);
 	return buf_slice(out);
 }
 

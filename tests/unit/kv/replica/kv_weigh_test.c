@@ -1,8 +1,10 @@
 /* The size of a shard, and its median. */
 #include "base/bytes.h"
 #include "kv/replica/apply_weigh.h"
+#include "kv/replica/store_engine.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
+#include "txn/machine/tsm.h"
 
 #define RECORDS 200u /* in each place */
 
@@ -43,5 +45,38 @@ static void the_median_follows_the_bytes(void)
 	ef_close(&f);
 }
 
-static const struct check_test tests[] = {CHECK_TEST(the_median_follows_the_bytes)};
+static void keep_old_values(struct store_engine *s, uint8_t place)
+{
+	static const uint8_t value[10000];
+	struct buf key = BUF_INIT;
+
+	tsm_history_escape(&key, slice_of((uint8_t[]){0, place, 7}, 3));
+	s->base.put(&s->base, TXN_TABLE_HISTORY, buf_slice(&key), slice_of(value, 1000));
+	s->base.put(&s->base, TXN_TABLE_COPIES, buf_slice(&key), slice_of(value, 10000));
+	buf_release(&key);
+}
+
+static void a_shard_weighs_what_snapshots_hold_of_it(void)
+{
+	struct kv_weight w = {.from = 2, .to = 5};
+	struct engine_fixture f;
+	struct store_engine s;
+
+	ef_open_rocks(&f);
+	store_engine_init(&s, engine_group_open(f.engine, 1));
+	engine_begin(s.group);
+	for (uint8_t place = 0; place < 8; place++)
+		keep_old_values(&s, place);
+	engine_commit(s.group, 1);
+	CHECK_OK(apply_weigh(s.group, &w));
+	CHECK_U64_EQ(w.size.bytes / 1000, 33);
+	CHECK_U64_EQ(w.size.keys, 0);
+	store_engine_release(&s);
+	ef_close(&f);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(the_median_follows_the_bytes),
+	CHECK_TEST(a_shard_weighs_what_snapshots_hold_of_it),
+};
 CHECK_MAIN(tests)

@@ -124,6 +124,7 @@ static uint64_t blocked_for(struct space_wait *w, uint64_t now_ns)
 /* The member lacks the space. Is it worth waiting? */
 static enum verdict lacking(struct space_credit *c, uint64_t now_ns)
 {
+	c->lacked_ns = now_ns;
 	if (now_ns >= c->heard_ns + TRUSTED_NS)
 		return WAITS;
 	if (c->account.freeing)

@@ -259,6 +259,21 @@ static void look_after(struct node_group *g, const struct kv_time *t)
 	}
 }
 
+/* Only a fresh account refuses a command for good, so the command's next try must find one. Returns
+ * whether any command waits for that. */
+static bool refresh_accounts(struct kv_node *n, uint64_t now_ns)
+{
+	bool any = false;
+
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		if (!is_recent(n->peers.list[i]->credit.lacked_ns, now_ns, 2 * SECOND_NS))
+			continue;
+		kv__probe_ask(n->peers.list[i]);
+		any = true;
+	}
+	return any;
+}
+
 static void on_timer(struct env_timer *timer)
 {
 	struct kv_node *n = container_of(timer, struct kv_node, space.timer);
@@ -273,7 +288,8 @@ static void on_timer(struct env_timer *timer)
 	for (uint32_t i = 0; a->exhausted && !n->stopping && i < n->group_count; i++)
 		if (n->groups[i])
 			look_after(n->groups[i], &t);
-	is_calm = kv__space_is_ample(n, a) && t.mono_ns - n->started_ns >= 2 * SECOND_NS;
+	is_calm = !refresh_accounts(n, t.mono_ns) && kv__space_is_ample(n, a) &&
+		  t.mono_ns - n->started_ns >= 2 * SECOND_NS;
 	env_timer_set(n->env, timer, t.mono_ns + (is_calm ? SECOND_NS : KV_SPACE_OLD_NS));
 }
 

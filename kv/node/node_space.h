@@ -24,6 +24,7 @@ struct space_wait {
 struct space_credit { /* what this node knows of a member's disk, also of its own */
 	struct kv_account account;
 	uint64_t heard_ns;
+	uint64_t lacked_ns;	 /* when a command last found too little in it */
 	struct space_cost owed;	 /* admitted here, and not in the account */
 	struct space_cost asked; /* the same for the account that is on its way */
 	uint64_t lag;		 /* of `owed`, bytes of entries that it had not received */

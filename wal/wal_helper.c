@@ -101,10 +101,11 @@ static bool is_its_turn(struct wal *w, const struct wal_segment *s)
 
 static void created(struct wal *w, bool creates, bool ok)
 {
-	if (!creates)
+	if (!creates && ok)
 		return;
 	wal__lock(w);
-	w->create_failed = !ok;
+	if (creates)
+		w->create_failed = !ok;
 	w->create_failed_ns = wal__now_ns();
 	wal__unlock(w);
 }

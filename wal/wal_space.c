@@ -156,10 +156,16 @@ struct wal_segment *wal__space_pick(struct wal *w, bool beyond_limits)
 	return s;
 }
 
+/* Under lock. The helper notes a failure before it lets go of the segment. */
+static bool spare_failed(const struct wal *w)
+{
+	return w->spare != NULL && w->spare->failed && !w->spare->queued;
+}
+
 /* A spare that could not be created is let go when another segment is free. */
 static void spare_check(struct wal *w)
 {
-	if (w->spare == NULL || !w->spare->failed || free_find(w) == NULL)
+	if (!spare_failed(w) || w->spare->file != NULL || free_find(w) == NULL)
 		return;
 	w->spare->role = WAL_SEALED;
 	w->spare = NULL;
@@ -200,8 +206,8 @@ void wal__space_tend(struct wal *w)
 		w->spare = wal__space_pick(w, false);
 		if (w->spare != NULL)
 			wal__job_add(w, w->spare);
-	} else if (w->spare != NULL && w->spare->failed && may_prepare(w) && may_try_again(w) &&
-		   device_free(w) > 2 * (uint64_t)w->segment_size) {
+	} else if (spare_failed(w) && may_prepare(w) && may_try_again(w) &&
+		   (w->spare->file != NULL || device_free(w) > 2 * (uint64_t)w->segment_size)) {
 		w->spare->failed = false;
 		wal__job_add(w, w->spare);
 	}

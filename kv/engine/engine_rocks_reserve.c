@@ -205,10 +205,15 @@ static enum rocks_purpose purpose_of(struct rocks *r, const struct rocks_call *c
 	return compacts ? ROCKS_FOR_COMPACTION : ROCKS_FOR_FLUSH;
 }
 
+static bool holds_records(const char *name)
+{
+	return strstr(name, ".sst") || strstr(name, ".blob");
+}
+
 static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *name)
 {
 	static struct logger_limit limit;
-	bool has_records = strstr(name, ".sst") || strstr(name, ".blob");
+	bool has_records = holds_records(name);
 	bool compacts = has_records && rocks__thread_compacts(), waits = false;
 	enum rocks_purpose purpose = purpose_of(r, c, has_records, compacts);
 	atomic_uint *waiting = compacts ? &r->reserve.compactions_waiting : &r->reserve.starved;
@@ -239,16 +244,16 @@ static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *n
 	return result;
 }
 
-/* Does the disk take a flush of all memory? A file system that fails at a sync may show free space
- * that it does not have. */
-static bool probe(const struct rocks *r)
+/* Does the disk take more than @bytes? A file system that fails at a sync may show free space that
+ * it does not have. */
+static bool probe(const struct rocks *r, uint64_t bytes)
 {
 	char *path = mem_must_printf("%s.probe", r->dir);
 	void *zeros = mem_must_alloc(GROW_BYTES);
 	int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-	bool takes = fd >= 0 && unlink(path) == 0 && rocks__free_bytes(r) > r->memtable_max;
+	bool takes = fd >= 0 && unlink(path) == 0 && rocks__free_bytes(r) > bytes;
 
-	for (uint64_t at = 0; takes && at < r->memtable_max; at += GROW_BYTES)
+	for (uint64_t at = 0; takes && at <= bytes; at += GROW_BYTES)
 		takes = write(fd, zeros, GROW_BYTES) == GROW_BYTES && fsync(fd) == 0;
 	if (fd >= 0)
 		close(fd);
@@ -258,7 +263,7 @@ static bool probe(const struct rocks *r)
 }
 
 /* Only the node's log still has the data of a failed sync. Returns when the engine closes. */
-static void await_reopen(struct rocks *r)
+static void await_reopen(struct rocks *r, uint64_t bytes)
 {
 	uint64_t probe_ns = rocks__now_ns() + PROBE_NS;
 
@@ -267,7 +272,8 @@ static void await_reopen(struct rocks *r)
 	for (; !atomic_load(&r->reserve.closing); rocks__pause()) {
 		if (!r->reopen || rocks__now_ns() < probe_ns)
 			continue;
-		if (probe(r) && !atomic_load(&r->base.stops_waiting)) {
+		if (probe(r, u64_max(bytes, atomic_load(&r->memtable_bytes))) &&
+		    !atomic_load(&r->base.stops_waiting)) {
 			r->reopen(r->ctx);
 			probe_ns = UINT64_MAX;
 		} else {
@@ -276,14 +282,22 @@ static void await_reopen(struct rocks *r)
 	}
 }
 
+/* The manifest does not name such a file yet, and never will. Returns the bytes that it had. */
+static uint64_t discard(int fd)
+{
+	struct stat st;
+
+	return fstat(fd, &st) == 0 && ftruncate(fd, 0) == 0 ? (uint64_t)st.st_size : 0;
+}
+
 /* RocksDB holds up all writes while it stores its options, and goes on without that file. */
-static ssize_t fail_sync(struct rocks *r, const char *name)
+static ssize_t fail_sync(struct rocks *r, int fd, const char *name)
 {
 	if (atomic_load(&r->reserve.opening) && !rocks__thread_compacts()) {
 		atomic_store(&r->reserve.open_failed, true);
 		(void)take(r, ROCKS_FOR_OPEN, part(r, 1));
 	} else if (!strstr(name, "OPTIONS")) {
-		await_reopen(r);
+		await_reopen(r, holds_records(name) ? discard(fd) : 0);
 	}
 	errno = EIO;
 	return -1;
@@ -305,7 +319,7 @@ static ssize_t on_no_space(const struct rocks_call *c)
 	if (!r)
 		return -1;
 	if (c->syncs)
-		return fail_sync(r, name);
+		return fail_sync(r, c->fd, name);
 	/* RocksDB logs under its lock, and fails an assertion after an error: drop the line. */
 	if (!c->path && strcmp(name, "LOG") == 0)
 		return (ssize_t)c->len;

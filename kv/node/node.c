@@ -371,7 +371,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 		kv_node_free(n);
 		if (!waits)
 			return err;
-		log_error("%s; waiting for free space to start", m->text);
+		log_error("%s; waiting for free space to start", m ? m->text : err_text(err));
 		(void)nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
 	}
 	n->online = true;

@@ -193,7 +193,10 @@ static void every_start(const char *name, const struct kind *k, void (*renew)(vo
 	printf("     %-30s %-7s %3lu points up to %lu, %lu errors, %lu end it\n", name, k->name,
 	       points, nth, refused, ended);
 	CHECK_TRUE(points > 5);
-	CHECK_TRUE(refused + ended > 3);
+	if (verify && k->how == ENOSPC) /* a node with data tries again */
+		CHECK_INT_EQ(refused, 0);
+	else
+		CHECK_TRUE(refused + ended > 3);
 }
 
 static void blank(void)

@@ -138,6 +138,7 @@ test_the_engine_finds_no_space_at_a_sync() {
 		bad_disk "$n" "fail=ENOSPC sync */n$n/$files from=1" "fail=ENOSPC sync */n$n/engine.probe* from=1"
 		until_true 60 flush_waits "$n"
 		until_true 20 leads_nothing "$n"
+		[[ $files != *.sst ]] || find "$T/data/n$n/engine" -name '*.sst' -empty | grep .
 		if new_log "$n" | grep restarting; then die "it has not waited for space"; fi
 		goes_on_by_itself "$n"
 		says "$n" restarting

@@ -259,6 +259,7 @@ void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners);
 void paxos_stand_back(struct paxos *p, uint64_t until_ns);
 /* Bytes of the entries that @node has not received from this leader; rather too many. */
 uint64_t paxos_lag_bytes(const struct paxos *p, uint32_t node);
+uint64_t paxos_bytes_from(const struct paxos *p, uint64_t slot); /* of the log; rather too many */
 uint64_t paxos_backlog_bytes(const struct paxos *p); /* of entries that are not applied yet */
 
 /* Replay, in any order, before paxos_start. Entries are referenced. */

@@ -74,11 +74,16 @@ static uint64_t bytes_from(const struct paxos *p, uint64_t slot)
 	return p->log_bytes - before;
 }
 
+uint64_t paxos_bytes_from(const struct paxos *p, uint64_t slot)
+{
+	return slot <= p->window.last ? bytes_from(p, slot) : 0;
+}
+
 uint64_t paxos_lag_bytes(const struct paxos *p, uint32_t node)
 {
 	PAXOS_FOR_EACH_PEER_CONST(p, q)
-		if (q->node == node && q->want <= p->window.last)
-			return bytes_from(p, q->want);
+		if (q->node == node)
+			return paxos_bytes_from(p, q->want);
 	return 0;
 }
 

@@ -3,6 +3,7 @@
 #define PAXFS_KV_NODE_TRANSFER_H
 
 #include "base/env.h"
+#include "base/limits.h"
 #include "base/list.h"
 #include "base/slice.h"
 
@@ -29,7 +30,9 @@ struct group_transfer {
 	struct snapshot_fetch *fetch; /* NULL: none */
 	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
-	uint64_t slow_until_ns;	      /* a learner is about to fall behind the log */
+	struct {
+		uint64_t slot, until_ns;
+	} asked[GROUP_REPLICAS_MAX]; /* each learner's last request, by its index in the target */
 };
 
 /* ---- snapshot_source.c ---- */

@@ -11,7 +11,6 @@
 #define SLOWS_NS    (300 * NS_PER_MS) /* writers wait so long for a learner's next request, */
 #define INSTALL_NS  (3 * NS_PER_S)    /* and so long while it installs the snapshot */
 #define LARGE_BYTES (16u * 1024u)     /* of a command; smaller ones are slowed last */
-#define LAG_SLOTS   16u
 
 struct snapshot_source {
 	TAILQ_ENTRY(snapshot_source) link;
@@ -337,12 +336,18 @@ size_t kv__source_slows(struct node_group *g)
 		    now - s->used_ns < (s->all_sent ? INSTALL_NS : SLOWS_NS))
 			return used > allowed + 0.125 ? 1 : LARGE_BYTES;
 	}
-	return now < g->transfer.slow_until_ns ? LARGE_BYTES : 0;
+	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++)
+		if (now < g->transfer.asked[i].until_ns &&
+		    kv_replica_bytes_from(g->replica, g->transfer.asked[i].slot) > g->retain_bytes / 2)
+			return LARGE_BYTES;
+	return 0;
 }
 
-/* Behind its snapshot, a learner slows writers while it is in the older half of the log. */
+/* Behind its snapshot, a learner slows writers while it lacks half of the kept log. That also holds
+ * between its requests: a new member may have no space for a second snapshot. */
 void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot)
 {
+	const struct kv_members *target = &g->node->roster.groups[g->id].target;
 	uint64_t now = env_mono_ns(g->node->env);
 	struct snapshot_source *s, *next;
 	struct paxos_status status;
@@ -353,9 +358,12 @@ void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot)
 	TAILQ_FOREACH_SAFE(s, &g->node->transfer.sources, link, next)
 		if (s->group == g && s->peer == peer && s->all_sent)
 			source_end(s);
-		g->transfer.slow_until_ns = 2 * slot + LAG_SLOTS < status.log_start + status.commit
-						    ? now + SLOWS_NS
-						    : 0;
+	for (uint32_t i = 0; i < target->count; i++) {
+		if (target->ids[i] == peer) {
+			g->transfer.asked[i].slot = slot;
+			g->transfer.asked[i].until_ns = now + SLOWS_NS;
+		}
+	}
 }
 
 static void on_timer(struct env_timer *t)

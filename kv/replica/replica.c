@@ -583,3 +583,8 @@ uint64_t kv_replica_lag_bytes(const struct kv_replica *r, uint32_t node)
 {
 	return paxos_lag_bytes(r->paxos, node);
 }
+
+uint64_t kv_replica_bytes_from(const struct kv_replica *r, uint64_t slot)
+{
+	return paxos_bytes_from(r->paxos, slot);
+}

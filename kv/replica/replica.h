@@ -231,6 +231,7 @@ struct kv_replica_load {
 };
 struct kv_replica_load kv_replica_load(const struct kv_replica *r);
 uint64_t kv_replica_lag_bytes(const struct kv_replica *r, uint32_t node); /* as paxos_lag_bytes */
+uint64_t kv_replica_bytes_from(const struct kv_replica *r, uint64_t slot); /* as paxos_bytes_from */
 
 struct kv_waiter {
 	const struct kv_caller *caller; /* NULL: it is the transaction that follows */

@@ -21,6 +21,21 @@ struct member {
 	struct node_peer *peer;	     /* NULL: this node */
 };
 
+/* New members serve before the roster lists them. */
+static struct kv_members members_of(struct kv_node *n, uint32_t group)
+{
+	const struct kv_roster_group *listed = &n->roster.groups[group];
+	struct kv_members ids = {0};
+	struct paxos_status s;
+
+	if (listed->move == KV_MOVE_STEADY || !n->groups[group])
+		return listed->members;
+	kv_replica_status(n->groups[group]->replica, env_mono_ns(n->env), &s);
+	for (; ids.count < s.member_count; ids.count++)
+		ids.ids[ids.count] = s.members[ids.count].node;
+	return s.epoch > listed->epoch ? ids : listed->members;
+}
+
 /* ---- accounts ---- */
 
 void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c)
@@ -30,8 +45,9 @@ void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c)
 	c->lag = 0;
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		const struct kv_replica *r = n->list[i]->replica;
+		const struct kv_members ids = members_of(n, i);
 
-		if (!kv_replica_serving(r) || !kv_members_have(&n->roster.groups[i].members, id))
+		if (!kv_replica_serving(r) || !kv_members_have(&ids, id))
 			continue;
 		queued += kv_replica_load(r).queued_bytes;
 		c->lag += kv_replica_lag_bytes(r, id);
@@ -208,27 +224,27 @@ static struct space_cost cost_of(const struct kv_node *n, enum kv_need need, uin
 
 static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need need, uint64_t bytes)
 {
-	const struct kv_members *ids = &n->roster.groups[group].members;
+	const struct kv_members ids = members_of(n, group);
 	struct space_cost cost = cost_of(n, need, bytes);
 	struct member members[GROUP_REPLICAS_MAX];
 	uint64_t now = env_mono_ns(n->env);
 	uint32_t said[VERDICTS] = {0};
 	bool too_few, hands_over;
 
-	for (uint32_t i = 0; i < ids->count; i++) {
-		members[i] = member_of(n, ids->ids[i]);
+	for (uint32_t i = 0; i < ids.count; i++) {
+		members[i] = member_of(n, ids.ids[i]);
 		said[judge(members[i], group, need, cost, now)]++;
 	}
-	too_few = said[DOWN] > 0 && 2 * (ids->count - said[DOWN] - said[ABSENT]) <= ids->count;
+	too_few = said[DOWN] > 0 && 2 * (ids.count - said[DOWN] - said[ABSENT]) <= ids.count;
 	hands_over = !too_few && n->space.own.account.exhausted &&
 		     kv_replica_serving(n->list[group]->replica);
 	if (said[FULL] || said[WAITS])
 		return said[FULL] ? FULL : WAITS;
 	if (need == KV_NEED_NEW && (too_few || hands_over))
-		return without_majority(members, ids->count, group, hands_over, now);
+		return without_majority(members, ids.count, group, hands_over, now);
 	if (too_few)
 		return need == KV_NEED_AGAIN ? WAITS : FULL;
-	for (uint32_t i = 0; need != KV_NEED_HISTORY && i < ids->count; i++)
+	for (uint32_t i = 0; need != KV_NEED_HISTORY && i < ids.count; i++)
 		if (members[i].credit)
 			charge(members[i].credit, cost);
 	return TAKES;
@@ -237,12 +253,12 @@ static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need 
 /* Do the other members lack a majority without this node? */
 static bool is_needed(struct kv_node *n, uint32_t group)
 {
-	const struct kv_members *ids = &n->roster.groups[group].members;
+	const struct kv_members ids = members_of(n, group);
 	uint32_t fit = 0;
 
-	for (uint32_t i = 0; i < ids->count; i++)
-		fit += ids->ids[i] != n->cfg.id && is_fit(member_of(n, ids->ids[i]), group);
-	return kv_members_have(ids, n->cfg.id) && 2 * fit <= ids->count;
+	for (uint32_t i = 0; i < ids.count; i++)
+		fit += ids.ids[i] != n->cfg.id && is_fit(member_of(n, ids.ids[i]), group);
+	return kv_members_have(&ids, n->cfg.id) && 2 * fit <= ids.count;
 }
 
 /* Its own log must be cut first. */

@@ -372,15 +372,27 @@ static void fill_from_inside(void)
 	must_be_near(df(), promised, "df after all was deleted");
 }
 
-static struct sim_node *dispensable_node(void)
+/* A group may still list a node whose disk an operator has lost. */
+static bool has_majority_without(const struct kv_members *m, const struct sim_node *n)
 {
-	struct sim_node *n = sim_node_any();
+	uint32_t others = 0;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct sim_node *o = sim_node_of(m->ids[i]);
+
+		others += o && o != n && sim_node_belongs(o);
+	}
+	return m->count >= 3 && 2 * others > m->count;
+}
+
+static bool is_dispensable(const struct sim_node *n)
+{
 	const struct kv_roster *r = sim_roster();
 
 	for (uint32_t i = 0; i < r->group_count; i++)
-		if (r->groups[i].members.count < 3)
-			return NULL;
-	return sim_node_belongs(n) ? n : NULL;
+		if (!has_majority_without(&r->groups[i].members, n))
+			return false;
+	return sim_node_belongs(n);
 }
 
 static void restart(void *ctx)
@@ -416,13 +428,13 @@ static void fill_from_outside(struct sim_node *n)
 
 static void trial(struct sim_client_env *e)
 {
-	struct sim_node *n = dispensable_node();
+	struct sim_node *n = sim_node_any();
 
 	open_client(e);
 	if (sim_chance(500000)) /* it must not fall so far behind that it lacks the space to catch up */
 		sim_disk_faults(sim_node_any()->machine.disk)->sync_max_ns = 30 * NS_PER_MS;
 	fill_from_inside();
-	if (n && sim_chance(500000))
+	if (is_dispensable(n) && sim_chance(500000))
 		fill_from_outside(n);
 	kv_client_close(filler.kv);
 }

@@ -12,7 +12,9 @@ struct slice plan__domain_name(const struct plan *p, const struct plan_node *n, 
 /* The programs that tell no account of space know no machines either. */
 static bool is_older(const struct plan *p, uint32_t node)
 {
-	return p->survey->of[node] && !p->survey->of[node]->account.known;
+	const struct kv_report *r = p->survey->of[node];
+
+	return r && r->disk_total > 0 && !r->account.known;
 }
 
 void plan__draw_domains(struct plan *p)

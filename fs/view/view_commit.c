@@ -411,6 +411,7 @@ static void move_unlocked(struct commit *k, struct txn_mini *m)
 struct checker {
 	struct commit *commit;
 	struct txn_mini run; /* borrows from `unlocked` */
+	uint32_t *done;
 	int err;
 };
 
@@ -422,6 +423,7 @@ static void checker_main(void *arg)
 	_Static_assert(CHECKS_AT_ONCE <= FS_VIEW_CONFLICTS_MAX, "each may note a conflict");
 	for (uint32_t at = 0; !x->err && found->count == 0 && at < x->run.cond_count;)
 		x->err = check_run(x->commit->view, &x->run, &at, found);
+	*x->done += x->run.cond_count;
 }
 
 /* Readers of the changed keys wait meanwhile, so several requests go out at once. */
@@ -431,14 +433,15 @@ static int check_unlocked(const struct txn_large *l, uint32_t *done)
 	struct checker all[CHECKS_AT_ONCE] = {0};
 	struct fs *live = k->view->live;
 	struct fiber_group group = {0};
+	uint32_t at = *done;
 	int err = 0;
 
-	for (struct checker *x = all; !err && x < all + CHECKS_AT_ONCE && *done < l->check_count;
-	     x++) {
+	for (struct checker *x = all; !err && x < all + CHECKS_AT_ONCE && at < l->check_count; x++) {
 		x->commit = k;
-		x->run.conds = k->unlocked.conds + *done;
-		x->run.cond_count = run_length(live, &k->unlocked, *done);
-		*done += x->run.cond_count;
+		x->done = done;
+		x->run.conds = k->unlocked.conds + at;
+		x->run.cond_count = run_length(live, &k->unlocked, at);
+		at += x->run.cond_count;
 		err = fiber_group_start(&group, live->b.fibers, checker_main, x);
 	}
 	fiber_group_join_forwarding(&group);

@@ -25,6 +25,7 @@ struct commit { /* one attempt */
 	struct fiber_cond lane_ended;
 	uint64_t beat_ns; /* when the next one is due */
 	uint64_t check_ns; /* when the check's present read began; 0: there is none */
+	uint32_t checked, checked_then; /* conditions: now, and at check_ns */
 };
 
 static void progress(struct commit *k, uint32_t steps)
@@ -163,6 +164,16 @@ static void lane(struct commit *k, uint32_t index)
 	fiber_cond_broadcast(&k->lane_ended);
 }
 
+/* Reads that went out together may be served one by one, so each answer restarts the wait. */
+static bool is_check_stuck(struct commit *k, uint64_t now_ns)
+{
+	if (k->check_ns && k->checked != k->checked_then) {
+		k->checked_then = k->checked;
+		k->check_ns = now_ns;
+	}
+	return k->check_ns && now_ns >= k->check_ns + CHECK_WAIT_NS;
+}
+
 /* In the caller's fiber, while the lanes work. */
 static void keep_alive(struct commit *k)
 {
@@ -172,7 +183,7 @@ static void keep_alive(struct commit *k)
 	while (k->lanes > 0 && !k->err) {
 		int err = fiber_interrupted() ? ERR_INTERRUPTED : 0;
 
-		if (!err && k->check_ns && env_mono_ns(env) >= k->check_ns + CHECK_WAIT_NS)
+		if (!err && is_check_stuck(k, env_mono_ns(env)))
 			err = ERR_DEADLOCK; /* no probe sees a cycle through a read */
 		else if (!err && env_mono_ns(env) >= k->beat_ns)
 			err = send_begin(k);
@@ -212,16 +223,17 @@ static int prepare(struct commit *k, bool hot)
 static int check_main(void *ctx, uint32_t index)
 {
 	struct commit *k = ctx;
-	uint32_t done = 0;
 
 	if (index == 0)
 		return prepare_main(k, 0);
 	k->lanes++;
-	while (!k->err && done < k->l->check_count) {
+	k->checked = 0;
+	while (!k->err && k->checked < k->l->check_count) {
 		int err;
 
 		k->check_ns = env_mono_ns(k->c->cfg.env);
-		err = k->l->check(k->l, &done);
+		k->checked_then = k->checked;
+		err = k->l->check(k->l, &k->checked);
 		k->err = k->err ? k->err : err;
 	}
 	k->check_ns = 0;

@@ -35,7 +35,8 @@ struct kv_pass *admin_add_pass(struct kv_access *to, const struct kv_pass *p)
 
 bool admin_is_unreachable(int err)
 {
-	return err == ERR_UNREACHABLE || err == ERR_REFUSED || err == ERR_TIMEOUT || err == ERR_CLOSED;
+	return err == ERR_UNREACHABLE || err == ERR_REFUSED || err == ERR_TIMEOUT || err == ERR_CLOSED ||
+	       err == ERR_UNKNOWN_KEY;
 }
 
 void admin__wait(struct admin *a, uint64_t timeout_ns, const struct msg *why)

@@ -156,18 +156,16 @@ static int restart(struct transport_peer *p, enum kv_approach how)
 	return AGAIN;
 }
 
-static int stay_away(struct transport_peer *p, int err)
-{
-	restart(p, kv__trust_approach(p->transport->trust));
-	p->shun_ns = now_ns(p) + SHUN_NS;
-	p->shun_err = err;
-	return err;
-}
-
 static int shun(struct transport_peer *p, enum kv_trouble why)
 {
 	kv__trust_trouble(p->transport->trust, why, p->address);
-	return stay_away(p, why == KV_TROUBLE_REFUSED ? ERR_ACCESS : ERR_UNTRUSTED);
+	restart(p, kv__trust_approach(p->transport->trust));
+	p->shun_ns = now_ns(p) + SHUN_NS;
+	if (why == KV_TROUBLE_UNKNOWN)
+		p->shun_err = ERR_UNKNOWN_KEY;
+	else
+		p->shun_err = why == KV_TROUBLE_REFUSED ? ERR_ACCESS : ERR_UNTRUSTED;
+	return p->shun_err;
 }
 
 /* A pin, or an enrolment, ends all other approaches. */
@@ -206,7 +204,7 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 		return AGAIN;
 	}
 	if (err == ERR_UNKNOWN_KEY)
-		return stay_away(p, err);
+		return shun(p, KV_TROUBLE_UNKNOWN);
 	if (err && p->approach == KV_APPROACH_PLAIN && trust->has_key)
 		return restart(p, KV_APPROACH_TRIAL);
 	if (err || on_trial)

@@ -70,7 +70,7 @@ void kv__trust_greeted(struct kv_trust *t, const struct net_who *who, const stru
 		t->runner = t->runner_guessed ? who->uid : answer->owner;
 		t->local = true;
 	}
-	if (t->trouble == KV_TROUBLE_REFUSED)
+	if (t->trouble == KV_TROUBLE_REFUSED || t->trouble == KV_TROUBLE_UNKNOWN)
 		t->trouble = KV_TROUBLE_NONE;
 	t->greeted = true;
 	t->who = *answer;
@@ -106,6 +106,8 @@ bool kv__trust_layout(struct kv_trust *t, struct slice layout)
 
 void kv__trust_trouble(struct kv_trust *t, enum kv_trouble what, const char *address)
 {
+	if (what == KV_TROUBLE_UNKNOWN && t->trouble == KV_TROUBLE_REFUSED)
+		return; /* another node knows better */
 	t->trouble = what;
 	snprintf(t->trouble_at, sizeof(t->trouble_at), "%s", address);
 	t->troubled(t);

@@ -24,6 +24,7 @@ enum kv_trouble {
 	KV_TROUBLE_CLUSTER, /* the other end does not show the expected key */
 	KV_TROUBLE_USER,    /* the wrong local user listens there */
 	KV_TROUBLE_ROLE,    /* the node refuses a call */
+	KV_TROUBLE_UNKNOWN, /* the node cannot tell yet whether the key has a credential */
 	KV_TROUBLE_REFUSED, /* the node refuses the client */
 };
 

@@ -95,12 +95,23 @@ static int find_token(const struct kv_steer_route *route, const struct net_secre
 	return err == ERR_IDENTITY ? 0 : err;
 }
 
+/* Each search needs the whole time, because it must pass the same silent addresses. */
+static struct kv_steer_route postponed(const struct kv_steer_route *route, uint64_t begin_ns)
+{
+	struct kv_steer_route later = *route;
+
+	later.deadline_ns += env_mono_ns(route->env) - begin_ns;
+	return later.deadline_ns < route->deadline_ns ? *route : later;
+}
+
 /* A node refuses the question if it is too old, or if it has yet to learn of the token. */
 int kv_claim_check_call(const struct kv_steer_route *route, const struct net_secret *token,
 			const struct kv_steer *join, struct msg *m)
 {
 	struct kv_steer_frame f = {KV_CLAIM, {{token->bytes, NET_KEY_SIZE}}, 2};
 	const struct kv_claim claim = {.as_node = 1};
+	uint64_t begin_ns = env_mono_ns(route->env);
+	struct kv_steer_route later;
 	struct buf request = BUF_INIT, answer = BUF_INIT;
 	int err;
 
@@ -109,8 +120,10 @@ int kv_claim_check_call(const struct kv_steer_route *route, const struct net_sec
 	buf_must(&request);
 	f.parts[1] = buf_slice(&request);
 	err = kv_steer_send(route, &f, &answer, m);
-	if (err == ERR_ACCESS && (err = find_token(route, token, m)) == 0) {
-		err = kv_steer_send(route, &f, &answer, m);
+	later = postponed(route, begin_ns);
+	if (err == ERR_ACCESS && (err = find_token(&later, token, m)) == 0) {
+		later = postponed(route, begin_ns);
+		err = kv_steer_send(&later, &f, &answer, m);
 		err = err == ERR_ACCESS ? 0 : err;
 	}
 	buf_release(&request);

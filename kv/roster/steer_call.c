@@ -45,6 +45,8 @@ static int ask(struct search *s, struct buf *reply, struct kv_envelope *e)
 		err = kv_envelope_decode(buf_slice(reply), e);
 	if (!err && e->err == ERR_ACCESS)
 		err = ERR_ACCESS;
+	if (!err && s->frame->type == KV_CLAIM && e->err == ERR_NOT_LEADER && !e->map_version)
+		err = ERR_UNKNOWN_KEY; /* a refusal: all other answers tell a version */
 	if (!err)
 		s->refusals = 0;
 	if (err == ERR_ACCESS || err == ERR_UNTRUSTED) {

@@ -122,6 +122,17 @@ test_revoke_with_a_node_down() {
 	grep revoked "$T/data/mount.log"
 	umount "$MNT"
 }
+test_a_node_that_missed_a_grant_says_try_again() {
+	node_kill 3
+	px access grant mount missed | on missed px access use
+	node_kill 1
+	node_kill 2
+	serve 3 --id 3
+	exits 3 'does not know your key.*try again' on missed px status
+	exits 3 'does not know your key.*try again' on missed px get -t 1 -e "$(at 3)" greeting
+	for i in 1 2; do serve $i --id $i; done
+	[ "$(on missed px get -e "$(at 3)" greeting)" = hello ]
+}
 test_a_lost_admin_key() {
 	admin=$(px access key -o json | jq -r .name)
 	exits 1 'last admin' px access revoke "$admin"

@@ -187,6 +187,7 @@ int cli_exit_code(int err)
 	case ERR_REFUSED:
 	case ERR_TIMEOUT:
 	case ERR_CLOSED:
+	case ERR_UNKNOWN_KEY:
 		return CLI_UNREACHABLE;
 	default:
 		return CLI_FAILED;

@@ -42,7 +42,8 @@ static bool tell_refusal(struct cli_session *s, int err)
 {
 	struct msg m;
 
-	if ((err != ERR_ACCESS && err != ERR_UNTRUSTED) || !keyring_explain(s->keyring, &m))
+	if ((err != ERR_ACCESS && err != ERR_UNTRUSTED && err != ERR_UNKNOWN_KEY) ||
+	    !keyring_explain(s->keyring, &m))
 		return false;
 	cli_error(0, "%s", m.text);
 	s->told_refusal = true;
@@ -52,7 +53,7 @@ static bool tell_refusal(struct cli_session *s, int err)
 int cli_failure(struct cli_session *s, int err, const struct msg *m)
 {
 	if (tell_refusal(s, err))
-		return CLI_FAILED;
+		return cli_exit_code(err);
 	return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
 }
 
@@ -70,7 +71,7 @@ int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
 	if (err == ERR_NOT_READY)
 		return cli_error(CLI_FAILED, KV_ADVICE_CREATE, s->endpoints, s->endpoints);
 	if (tell_refusal(s, err))
-		return CLI_FAILED;
+		return cli_exit_code(err);
 	if (err != ERR_UNREACHABLE)
 		return cli_error(cli_exit_code(err), "%s", err_text(err));
 	if (s->local)
@@ -138,7 +139,7 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 		return CLI_OK;
 	err = kv_client_open(&cfg, &s->client, &m);
 	if (tell_refusal(s, err))
-		return CLI_FAILED;
+		return cli_exit_code(err);
 	if (err == ERR_NOT_READY)
 		return cli_reach_error(s, err, &m);
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)

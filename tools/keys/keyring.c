@@ -331,6 +331,10 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 		msg_set(m, 0, "the store is closed, and %s: ask an admin for a token (`paxfs access "
 			"grant`), then run `paxfs access use < TOKEN`",
 			t->has_key ? "your key is unknown or revoked" : "you have no key");
+	else if (t->trouble == KV_TROUBLE_UNKNOWN)
+		msg_set(m, 0, "the node at %s does not know your key, and finds no leader of group 0 "
+			"to ask: try again, or use a node's key (PAXFS_KEY_FILE=DATA/key)",
+			t->trouble_at);
 	else if (t->trouble == KV_TROUBLE_ROLE && t->who.pass.number)
 		msg_set(m, 0, "your key has the role %s, which may not do this: ask an admin (`paxfs "
 			"access grant`)", kv_role_name(t->who.role));

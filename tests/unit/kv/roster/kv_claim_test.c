@@ -6,6 +6,7 @@
 
 static unsigned ignorant_calls; /* until the node knows the token */
 static bool is_old;
+static const char *endpoints = "a:1"; /* "silent" and "unpolled" nodes are that */
 
 static int verdict(struct slice claim)
 {
@@ -23,16 +24,22 @@ static int answer(struct kv_transport *t, const char *address, uint8_t type,
 		  const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 		  struct buf *reply)
 {
-	(void)t, (void)address, (void)type, (void)deadline_ns;
+	bool unpolled = strcmp(address, "unpolled") == 0;
+
+	(void)t, (void)type;
+	if (strcmp(address, "silent") == 0) {
+		CHECK_OK(fiber_sleep(deadline_ns - fe.now_ns));
+		return ERR_TIMEOUT;
+	}
 	buf_reset(reply);
-	kv_envelope_head(reply, verdict(parts[part_count - 1]), 0, 0, 0);
+	kv_envelope_head(reply, unpolled ? ERR_NOT_LEADER : verdict(parts[part_count - 1]), 0, 0, 0);
 	return 0;
 }
 
 static void ask_main(void *result)
 {
 	struct kv_transport transport = {.call = answer};
-	struct kv_steer_route route = {&transport, &fe.env, "a:1", UINT64_MAX};
+	struct kv_steer_route route = {&transport, &fe.env, endpoints, fe.now_ns + 13 * NS_PER_S};
 	struct net_secret token = {{1}};
 
 	*(int *)result =
@@ -47,7 +54,7 @@ static int ask(bool old, unsigned lag)
 	ignorant_calls = lag;
 	start(ask_main, &result);
 	while (result == 1) {
-		fake_advance(&fe, fe.now_ns + NS_PER_S);
+		fake_advance(&fe, fe.now_ns + NS_PER_MS);
 		fiber_sched_run(sched);
 	}
 	return result;
@@ -62,7 +69,26 @@ static void only_an_old_node_lets_a_bad_join_pass(void)
 	CHECK_ERR(ask(false, 100), ERR_ACCESS);
 }
 
+static void each_search_passes_silent_nodes(void)
+{
+	endpoints = "silent,silent,a:1,a:2,a:3";
+	CHECK_OK(ask(true, 0));
+}
+
+static void an_unpolled_node_does_not_delay_a_refusal(void)
+{
+	uint64_t begin_ns = fe.now_ns;
+
+	endpoints = "a:1,a:2,unpolled";
+	CHECK_ERR(ask(false, 1000), ERR_ACCESS);
+	CHECK_TRUE(fe.now_ns - begin_ns < 5 * NS_PER_S);
+	endpoints = "unpolled";
+	CHECK_ERR(ask(false, 0), ERR_UNREACHABLE);
+}
+
 static const struct check_test tests[] = {
 	TEST(only_an_old_node_lets_a_bad_join_pass),
+	TEST(each_search_passes_silent_nodes),
+	TEST(an_unpolled_node_does_not_delay_a_refusal),
 };
 CHECK_MAIN(tests)

@@ -80,6 +80,17 @@ static void mark_stripes(struct fs_op *op, const struct fs_node *n, uint64_t off
 	fs__add_stripes(op, n->seen.data_id, offset, len);
 }
 
+/* Of unknown groups: only a member can have opened a file that others may not write. The owner
+ * needed the group to set the bit, and loses it by any chmod without the group. */
+static bool is_member(const struct fs_writer *w, const struct fs_inode *rec)
+{
+	bool members_only =
+		(rec->perm & (S_IWGRP | S_IWOTH)) == S_IWGRP && !(rec->xattrs & FS_HAS_ACCESS_ACL);
+
+	return w->in_group(w->ctx, rec->gid) ||
+	       (w->groups_unknown && (members_only || w->uid == rec->uid));
+}
+
 bool fs__add_setid_kill(struct fs_op *op, fs_ino ino, const struct fs_inode *rec,
 			const struct fs_writer *w, uint16_t *perm)
 {
@@ -87,7 +98,7 @@ bool fs__add_setid_kill(struct fs_op *op, fs_ino ino, const struct fs_inode *rec
 		return false;
 	fs__if_inode_u64(op, ino, FS_F_PERM_VERSION, rec->perm_version);
 	*perm = rec->perm & (uint16_t)~S_ISUID;
-	if (*perm & S_ISGID && (*perm & S_IXGRP || !w->in_group(w->ctx, rec->gid)))
+	if (*perm & S_ISGID && (*perm & S_IXGRP || !is_member(w, rec)))
 		*perm &= (uint16_t)~S_ISGID;
 	if (*perm == rec->perm)
 		return false;

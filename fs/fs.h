@@ -181,6 +181,7 @@ struct fs_writer {
 	bool (*in_group)(void *ctx, uint32_t gid); /* asked only where it matters */
 	void *ctx;
 	uint32_t uid, gid; /* a pending change keeps these, and nothing else */
+	bool groups_unknown; /* @in_group knows only @gid, so the file's permissions decide */
 };
 /* As fs_setattr; a change of the size is one by @w. */
 int fs_setattr_by(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in,
@@ -364,8 +365,12 @@ int fs_getxattr(struct fs *fs, fs_ino ino, struct slice name, struct buf *value)
 int fs_listxattr(struct fs *fs, fs_ino ino, struct buf *names); /* NUL-terminated names */
 int fs_removexattr(struct fs *fs, fs_ino ino, struct slice name);
 bool fs_written_here(struct fs *fs, fs_ino ino); /* open for writing in this mount */
-/* From memory: such a file had no security.capability when it was last seen or written. If it got one
- * since, elsewhere, a write takes it away all the same: its transaction checks. */
+/* Rises by one for each data version that this mount gives an open file, except by pending changes.
+ */
+uint64_t fs_writes_here(struct fs *fs, fs_ino ino);
+void fs_file_accessed(struct fs_file *f); /* counts as a read for the access time */
+/* From memory: such a file had no security.capability when it was last seen or written. If it got
+ * one since, elsewhere, a write takes it away all the same: its transaction checks. */
 bool fs_capability_known_absent(struct fs *fs, fs_ino ino);
 
 /* ---- locks: between all mounts (lock/README.md) ---- */

@@ -84,6 +84,7 @@ struct fs_node {
 	bool held;	/* made elsewhere: there is, or will be, an H record of this mount */
 	struct fs_inode seen; /* last record seen; a hint */
 	uint64_t looks; /* how often it was seen, and not just supposed to be so after a write */
+	uint64_t writes;		   /* see fs_writes_here */
 	uint64_t marked_id, marked_stripe; /* its bit in S is known to be set */
 	uint64_t lost_epoch; /* when locks of it were lost last; 0: never */
 	struct fs_pending *pending; /* pending.h; owned; NULL: nothing is */
@@ -218,6 +219,7 @@ struct fs_op {
 	struct txn_result r;
 	unsigned conflicts;
 	uint64_t epoch; /* when the call began */
+	fs_ino written; /* the transaction raises the data version of this one; 0: of none */
 	fs_ino guard;	/* it changes the contents of this one: not once locks of it are lost; 0: none */
 	uint64_t session; /* what it says is of this one: sent under it, or ERR_SESSION; 0: of any */
 };

@@ -25,7 +25,7 @@ void fs__op_begin(struct fs_op *op, struct fs *fs)
 	op->fs = fs;
 	op->conflicts = 0;
 	op->epoch = fs->epoch;
-	op->guard = 0;
+	op->guard = op->written = 0;
 	op->session = 0;
 	txn_mini_init(&op->m);
 	txn_result_init(&op->r);
@@ -33,6 +33,7 @@ void fs__op_begin(struct fs_op *op, struct fs *fs)
 
 void fs__op_reset(struct fs_op *op)
 {
+	op->written = 0;
 	txn_mini_reset(&op->m);
 	txn_result_release(&op->r);
 	txn_result_init(&op->r);
@@ -48,6 +49,7 @@ int fs__op_exec(struct fs_op *op)
 {
 	struct fs *fs = op->fs;
 	uint64_t epoch = fs->epoch;
+	struct fs_node *n;
 	int err;
 
 	if (fs->abandoned)
@@ -61,6 +63,9 @@ int fs__op_exec(struct fs_op *op)
 		return ERR_SESSION;
 	fs->stats.requests++;
 	err = txn_exec(fs->b.executor, &op->m, &op->r);
+	n = !err && op->written ? fs__node_find(fs, op->written) : NULL;
+	if (n)
+		n->writes++;
 	for (uint32_t i = 0; i < op->m.mut_count; i++)
 		fs->space.written += op->m.muts[i].key.len + op->m.muts[i].value.len;
 	if (err == ERR_SESSION && fs->epoch != epoch && !op->session)

@@ -57,6 +57,7 @@ void fs__add_write_times(struct fs_op *op, fs_ino ino)
 	txn_touch(&op->m, fs__key_slice(&k), FS_F_MTIME);
 	txn_touch(&op->m, fs__key_slice(&k), FS_F_CTIME);
 	txn_add(&op->m, fs__key_slice(&k), FS_F_DATA_VERSION, 1, false);
+	op->written = ino;
 }
 
 void fs__add_holes(struct fs_op *op, fs_ino ino)

@@ -301,6 +301,18 @@ bool fs_written_here(struct fs *fs, fs_ino ino)
 	return n && n->writers > 0;
 }
 
+uint64_t fs_writes_here(struct fs *fs, fs_ino ino)
+{
+	const struct fs_node *n = fs__node_find(fs, ino);
+
+	return n ? n->writes : 0;
+}
+
+void fs_file_accessed(struct fs_file *f)
+{
+	fs__atime_read(f->fs, f->node);
+}
+
 bool fs_capability_known_absent(struct fs *fs, fs_ino ino)
 {
 	const struct fs_node *n = fs__node_find(fs, ino);

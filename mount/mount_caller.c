@@ -65,5 +65,6 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 		return NULL;
 	c->req = req;
 	c->writer = (struct fs_writer){.in_group = in_group, .ctx = c, .uid = who->uid, .gid = who->gid};
+	c->writer.groups_unknown = mount__caller_pid(req) == 0;
 	return &c->writer;
 }

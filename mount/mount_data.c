@@ -30,8 +30,7 @@ static bool falloc_mode(int mode, unsigned *out)
 	return mode == 0;
 }
 
-/* How much the version has risen is not known here, so the refresh treats it as another mount's
- * change. The kernel raises its size to @end; 0: it does not. */
+/* The kernel raises its size to @end; 0: it does not. */
 static void changed(fuse_req_t req, fs_ino ino, uint64_t end, const struct fs_writer *w)
 {
 	struct mount *mt = fuse_req_userdata(req);
@@ -58,8 +57,15 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 	} else if (!falloc_mode(mode, &m)) {
 		err = ERR_UNSUPPORTED;
 	} else {
-		err = fs_fallocate(mount__file_of(fi), m, (uint64_t)offset, (uint64_t)length, w);
-		changed(req, ino, m & FS_FALLOC_KEEP_SIZE ? 0 : (uint64_t)offset + (uint64_t)length, w);
+		uint64_t from = (uint64_t)offset, to = from + (uint64_t)length;
+		struct mount_change c;
+
+		err = mount__change_begin(&c, fuse_req_userdata(req), ino);
+		if (!err)
+			err = fs_fallocate(mount__file_of(fi), m, from, to - from, w);
+		mount__change_end(&c,
+				  (struct mount_range){from, m & ~FS_FALLOC_KEEP_SIZE ? to : from});
+		changed(req, ino, err || m & FS_FALLOC_KEEP_SIZE ? 0 : to, w);
 	}
 	mount__reply_err(req, err);
 }
@@ -93,20 +99,43 @@ size_t mount__copy_len(size_t len)
 	return len < most ? len : most;
 }
 
+/* After a copy, the kernel discards its first and last page whole, with the stores of mappings to
+ * their other bytes. After EOPNOTSUPP it copies by reads and writes instead. */
+static bool shares_a_page(struct mount *mt, fs_ino ino, struct mount_range r)
+{
+	const struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, ino);
+	uint64_t page = (uint64_t)getpagesize();
+	const struct mount_node *n = mount__view() ? mount__node_of(mount__view(), ino) : NULL;
+
+	if (n)
+		return n->mappable && (r.from % page != 0 || (n->known.filled && r.to % page != 0));
+	return p && p->mappers > 0 &&
+	       ((r.from % page != 0 && r.from / page * page < p->inode->size_max) ||
+		(r.to % page != 0 && r.to < p->inode->size_max));
+}
+
 void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 			    struct fuse_file_info *fi_in, fuse_ino_t ino_out, off_t off_out,
 			    struct fuse_file_info *fi_out, size_t len, int flags)
 {
 	struct mount_caller caller;
 	const struct fs_writer *w = mount__writer(&caller, req, NULL);
+	struct mount_range to = {(uint64_t)off_out, (uint64_t)off_out + mount__copy_len(len)};
+	struct mount_change c;
 	uint64_t copied = 0;
 	int err = ERR_INVAL;
 
 	(void)ino_in;
 	(void)mount__fs_of(req);
-	if (off_in >= 0 && off_out >= 0 && flags == 0) {
-		err = fs_copy_range(mount__file_of(fi_in), (uint64_t)off_in, mount__file_of(fi_out),
-				    (uint64_t)off_out, mount__copy_len(len), w, &copied);
+	if (shares_a_page(fuse_req_userdata(req), ino_out, to)) {
+		err = ERR_UNSUPPORTED;
+	} else if (off_in >= 0 && off_out >= 0 && flags == 0) {
+		err = mount__change_begin(&c, fuse_req_userdata(req), ino_out);
+		if (!err)
+			err = fs_copy_range(mount__file_of(fi_in), (uint64_t)off_in,
+					    mount__file_of(fi_out), to.from, to.to - to.from, w,
+					    &copied);
+		mount__change_end(&c, to);
 		changed(req, ino_out, copied ? (uint64_t)off_out + copied : 0, w);
 	}
 	if (err)

@@ -29,13 +29,22 @@ static int flush_for_close(fuse_req_t req, struct fs_file *f)
 void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	const struct mount_options *o = ((struct mount *)fuse_req_userdata(req))->cfg->options;
+	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(fuse_req_userdata(req), ino);
 	int err = 0;
 
+	if (p && p->syncs > 0 && mount__is_own_call(req)) {
+		fuse_reply_err(req, 0);
+		return;
+	}
 	if (o->cache_close) {
 		err = flush_for_close(req, mount__file_of(fi));
 	} else if (o->local_locks) {
 		fuse_reply_err(req, ENOSYS);
 		return;
+	}
+	if (p && !err) {
+		err = p->sync_err;
+		p->sync_err = 0;
 	}
 	mount__locks_flush(req, ino, fi, err);
 }

@@ -134,7 +134,7 @@ static void ask(struct mount_forget *f)
 	f->asking = true;
 	f->batches++;
 	f->asked += f->count;
-	mount__inval_run(f->mount->inval, ask_kernel, asked, f);
+	mount__inval_run(f->mount->pools[MOUNT_POOL_NOTICES], ask_kernel, asked, f);
 }
 
 static bool too_many(const struct mount_forget *f)

@@ -119,6 +119,7 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 	conn->max_background = mt->cfg->options->max_background;
 	conn->congestion_threshold = conn->max_background * 3 / 4;
 	conn->time_gran = 1;
+	mt->clears_padding = conn->proto_minor >= 44; /* of Linux 6.16 and 6.17 */
 	mount__forget_new(mt, conn->proto_major == 7 ? conn->proto_minor : 0);
 	mt->inited = true;
 	if (mt->starter)

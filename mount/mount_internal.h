@@ -54,6 +54,15 @@ struct mount_metrics { /* mount_metrics.c */
 	struct console_mount *console;
 };
 
+/* All threads of one pool may be waiting for work of another one. */
+enum mount_pool {
+	MOUNT_POOL_SYNCS,   /* they wait for refreshes */
+	MOUNT_POOL_NOTICES, /* these and the next wait for pages that a write has locked */
+	MOUNT_POOL_REPLIES,
+	MOUNT_POOL_WRITES, /* such a write waits for them */
+	MOUNT_POOLS
+};
+
 struct mount {
 	const struct mount_config *cfg;
 	bool handle_signals;
@@ -74,12 +83,13 @@ struct mount {
 	uint64_t device; /* st_dev, once mounted */
 	bool acl; /* the kernel checks access lists */
 	bool direct_mmap;    /* files that are read past the page cache can have shared mappings */
+	bool clears_padding; /* the kernel's write-back may zero a page beyond the file's size */
 	bool setxattr_ext;   /* SETXATTR says whether set-group-id has to go */
 	uint64_t init_flags; /* to be added to the next answer, which is the one to INIT */
 	struct loop_poll *poll;
 	struct loop_async *stop_async;
 	struct loop_signal *signals[3];
-	struct mount_inval *inval;
+	struct mount_inval *pools[MOUNT_POOLS];
 	struct mount_inodes *inodes;
 	struct mount_forget *forget; /* mount_forget.c */
 	struct mount_lock_user *lock_users; /* mount_locks.c */
@@ -159,6 +169,8 @@ extern const struct fuse_lowlevel_ops mount__ops;
 struct fs *mount__fs_of(fuse_req_t req);
 struct fs *mount__fs(fuse_req_t req); /* the same file system, and nothing else */
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
+int mount__errno_told(fuse_req_t req,
+		      int err); /* logs likewise, and leaves the reply to the caller */
 
 static inline struct fs_file *mount__file_of(const struct fuse_file_info *fi)
 {
@@ -250,6 +262,20 @@ void mount__inval_wait(struct mount_inval *iv, void (*work)(void *ctx), void *ct
  * @ctx. */
 void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*done)(void *ctx),
 		      void *ctx);
+
+/* Work on such a thread that a fiber may stop waiting for. It is the first member of a zeroed
+ * allocation, which is freed when the work has ended and the fiber has left it. */
+struct mount_job {
+	struct mount *mount;
+	void (*work)(struct mount_job *job);
+	_Atomic pid_t thread; /* 0: it has not begun */
+	bool done, left;
+	struct fiber_cond ended;
+};
+void mount__job_start(struct mount_inval *iv, struct mount_job *job,
+		      void (*work)(struct mount_job *job));
+bool mount__job_wait(struct mount_job *job, uint64_t ns); /* true: it is done. 0: no limit */
+void mount__job_leave(struct mount_job *job);
 
 /* ---- mount_inodes.c: what the kernel knows ---- */
 

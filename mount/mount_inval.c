@@ -4,6 +4,8 @@
  * answer those READs and WRITEs meanwhile. That can take as long as a majority is down. So each
  * call gets a thread, and none waits for another's.
  */
+#include <unistd.h>
+
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount_internal.h"
@@ -129,6 +131,48 @@ void mount__inval_wait(struct mount_inval *iv, void (*work)(void *ctx), void *ct
 		fiber_park();
 }
 
+static void job_works(void *ctx)
+{
+	struct mount_job *job = ctx;
+
+	job->thread = gettid();
+	job->work(job);
+}
+
+static void job_ends(void *ctx)
+{
+	struct mount_job *job = ctx;
+
+	job->done = true;
+	fiber_cond_broadcast(&job->ended);
+	if (job->left)
+		mem_free(job);
+}
+
+void mount__job_start(struct mount_inval *iv, struct mount_job *job,
+		      void (*work)(struct mount_job *job))
+{
+	job->mount = iv->mount;
+	job->work = work;
+	mount__inval_run(iv, job_works, job_ends, job);
+}
+
+bool mount__job_wait(struct mount_job *job, uint64_t ns)
+{
+	uint64_t end_ns = ns ? env_mono_ns(loop_env(job->mount->loop)) + ns : FIBER_NO_DEADLINE;
+
+	if (!job->done)
+		(void)fiber_cond_wait(&job->ended, end_ns);
+	return job->done;
+}
+
+void mount__job_leave(struct mount_job *job)
+{
+	job->left = true;
+	if (job->done)
+		mem_free(job);
+}
+
 bool mount__inval_busy(struct mount_inval *iv)
 {
 	bool busy;
@@ -179,6 +223,8 @@ void mount__inval_free(struct mount_inval *iv)
 		pthread_join(iv->threads[i], NULL);
 	while ((it = STAILQ_FIRST(&iv->finished)) != NULL) { /* nobody waits for them */
 		STAILQ_REMOVE_HEAD(&iv->finished, link);
+		if (it->tell == job_ends)
+			mem_free(it->ctx);
 		mem_free(it);
 	}
 	loop_async_free(iv->async);

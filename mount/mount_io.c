@@ -1,7 +1,6 @@
 /* READ and WRITE. A request is *direct* if it bypasses the kernel's pages; only those name a lock
  * owner. The others fill pages, come from pages, or write dirty pages back. */
 #include <fcntl.h>
-#include <sys/uio.h>
 
 #include "base/err.h"
 #include "base/u64.h"
@@ -67,13 +66,34 @@ static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	return 0;
 }
 
-static void reply_data(fuse_req_t req, const struct fs_data *data)
+/* The cache may drop its blocks while a thread sends them, so they are copied. */
+static int read_cached(struct fs_file *f, uint64_t offset, size_t size, bool atime, struct buf *out)
 {
-	struct iovec iov[sizeof(data->pieces) / sizeof(data->pieces[0])];
+	struct fs_data data = {0};
+	int err = fs_read_cached(f, offset, size, atime, &data);
 
-	for (uint32_t i = 0; i < data->count; i++)
-		iov[i] = (struct iovec){(void *)(uintptr_t)data->pieces[i].p, data->pieces[i].len};
-	fuse_reply_iov(req, iov, (int)data->count);
+	for (uint32_t i = 0; !err && i < data.count; i++)
+		buf_add(out, data.pieces[i].p, data.pieces[i].len);
+	buf_release(&data.own);
+	return err || buf_ok(out) ? err : ERR_NOMEM;
+}
+
+struct read_reply {
+	fuse_req_t req;
+	int errnum;
+	struct buf data;
+};
+
+/* The sender of the reply to a direct read may have to lock the pages of the caller's buffer. In a
+ * mapping of our files, their holder may be waiting for the loop. So a thread sends that reply. */
+static void send_data(void *ctx)
+{
+	const struct read_reply *r = ctx;
+
+	if (r->errnum)
+		fuse_reply_err(r->req, r->errnum);
+	else
+		fuse_reply_buf(r->req, (const char *)r->data.data, r->data.len);
 }
 
 void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
@@ -81,32 +101,31 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 {
 	bool direct = fi->lock_owner != 0, cached = direct && !(fi->flags & O_DIRECT);
 	bool atime = !(fi->flags & O_NOATIME); /* what the flags are now: fcntl can change them */
-	struct mount_pages *p = mount__pages_of(fuse_req_userdata(req), ino);
+	struct mount *mt = fuse_req_userdata(req);
+	struct mount_pages *p = mount__pages_of(mt, ino);
 	struct fs_file *f = mount__file_of(fi);
-	struct fs_data data = {0};
+	struct read_reply r = {.req = req};
 	int err;
 
 	(void)mount__fs_of(req);
 	if (mount__view()) {
-		cached = false;
-		err = mount__view_read(mount__view(), fi, (uint64_t)offset, size, &data.own);
+		err = mount__view_read(mount__view(), fi, (uint64_t)offset, size, &r.data);
 	} else if (cached) {
-		err = write_back_range(p, (uint64_t)offset, size);
+		err = mt->direct_mmap ? 0 : mount__pages_write_back(p, mount__caller_pid(req));
 		if (!err)
-			err = fs_read_cached(f, (uint64_t)offset, size, atime, &data);
+			err = read_cached(f, (uint64_t)offset, size, atime, &r.data);
 	} else if (direct) {
-		err = (atime ? fs_read : fs_read_noatime)(f, (uint64_t)offset, size, &data.own);
+		err = (atime ? fs_read : fs_read_noatime)(f, (uint64_t)offset, size, &r.data);
 	} else {
-		err = fill_pages(p, f, (uint64_t)offset, size, atime, &data.own);
+		err = fill_pages(p, f, (uint64_t)offset, size, atime, &r.data);
 	}
-	if (err)
-		mount__reply_err(req, err);
-	else if (cached)
-		reply_data(req, &data);
+	r.errnum = err ? mount__errno_told(req, err) : 0;
+	if (direct)
+		mount__inval_wait(mt->pools[MOUNT_POOL_REPLIES], send_data, &r);
 	else
-		fuse_reply_buf(req, (const char *)data.own.data, data.own.len);
-	mount__call_moved(err ? 0 : cached ? data.len : data.own.len, 0);
-	buf_release(&data.own);
+		send_data(&r);
+	mount__call_moved(err ? 0 : r.data.len, 0);
+	buf_release(&r.data);
 }
 
 /* ---- writing ---- */
@@ -162,6 +181,7 @@ static int write_direct(struct write *w)
 {
 	struct mount_pages *p = w->pages;
 	int err = w->how.append ? 0 : write_back_range(p, w->offset, w->data.len);
+	uint64_t size = p->inode->size_max;
 
 	if (!err)
 		err = write_in_turn(w);
@@ -170,30 +190,36 @@ static int write_direct(struct write *w)
 	if (w->how.writer && p->inode->mode & (S_ISUID | S_ISGID)) /* -o attr_timeout would keep them */
 		(void)fuse_lowlevel_notify_inval_inode(p->mount->session, p->inode->ino, -1, 0);
 	TAILQ_INSERT_TAIL(&p->unseen, &w->done, link);
+	if (size < p->inode->size_max)
+		p->grows_from = size;
 	(void)refresh_pages(p); /* the write has happened, however this ends */
+	p->grows_from = 0;
 	TAILQ_REMOVE(&p->unseen, &w->done, link);
 	return 0;
 }
 
-static int write_buffered(fuse_req_t req, struct write *w, struct mount_redo *redo)
+static int write_buffered(fuse_req_t req, struct write *w)
 {
 	struct mount_range range = {w->offset, w->offset + w->data.len};
 	struct mount_pages *p = w->pages;
 	int err;
 
 	w->buffered = true;
+	p->buffered++;
 	w->how.through |= p->lost_privileges; /* the kernel removes them first, by another request */
 	p->lost_privileges = false;
 	w->overtaken = mount__overtaken(p, fuse_req_ctx(req)->pid, range);
 	err = write_in_turn(w);
 	if (w->overtaken) {
 		TAILQ_INSERT_TAIL(&p->unseen, &w->done, link);
-		mount__overtaken_drop(p, range, redo);
+		mount__overtaken_drop(p, range);
 		TAILQ_REMOVE(&p->unseen, &w->done, link);
 	}
 	if (!err && range.to > p->inode->size_min) /* the kernel raises its size after the answer */
 		mount__threads_wait(p, mount__caller_pid(req));
 	p->fills.at_answer = p->fills.count;
+	p->buffered++;
+	fiber_cond_broadcast(&p->progress);
 	return err;
 }
 
@@ -209,7 +235,6 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			  .how = {.append = fi->flags & O_APPEND,
 				  .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),
 				  .writer = mount__writer(&caller, req, fi)}};
-	struct mount_redo redo = {0};
 	int err;
 
 	(void)mount__fs_of(req);
@@ -221,12 +246,11 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 	} else if (fi->lock_owner != 0) {
 		err = write_direct(&w);
 	} else {
-		err = write_buffered(req, &w, &redo);
+		err = write_buffered(req, &w);
 	}
 	if (err)
 		mount__reply_err(req, err);
 	else
 		fuse_reply_write(req, size);
 	mount__call_moved(0, err ? 0 : size);
-	mount__overtaken_finish(&redo);
 }

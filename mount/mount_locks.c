@@ -212,7 +212,7 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	}
 	(void)mount__fs_of(req);
 	if (live && held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
-		err = mount__pages_write_back(mount__pages_of(mt, ino));
+		err = mount__pages_write_back(mount__pages_of(mt, ino), mount__caller_pid(req));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
 	if (!err)

@@ -45,7 +45,7 @@ static struct fs_cred cred_of(fuse_req_t req)
 	return (struct fs_cred){.uid = c->uid, .gid = c->gid, .umask = c->umask};
 }
 
-void mount__reply_err(fuse_req_t req, int err)
+int mount__errno_told(fuse_req_t req, int err)
 {
 	static struct logger_limit limit;
 	int e = mount__errno(err);
@@ -56,7 +56,12 @@ void mount__reply_err(fuse_req_t req, int err)
 		logger_write_limited(&limit, 5, LOG_ERROR_, "a request failed: %s", err_text(err));
 	if (e == ENOSPC)
 		mount__tell_full(fuse_req_userdata(req));
-	fuse_reply_err(req, e);
+	return e;
+}
+
+void mount__reply_err(fuse_req_t req, int err)
+{
+	fuse_reply_err(req, mount__errno_told(req, err));
 }
 
 static void stat_of(const struct fs_attr *a, struct stat *st)
@@ -214,6 +219,18 @@ static void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_dat
 	fuse_reply_none(req);
 }
 
+/* The kernel's pages may satisfy the read, which then does not come. */
+static int before_read(struct mount *mt, struct fs_file *f)
+{
+	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, fs_file_ino(f));
+
+	if (p && p->atime_due) {
+		p->atime_due = false;
+		fs_file_accessed(f);
+	}
+	return fs_file_lost_lock(f);
+}
+
 static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fs *fs = mount__fs_of(req);
@@ -227,8 +244,8 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 		err = mount__root_stat(mount_of(req), &a);
 	else
 		err = fi || mount__view() ? fs_getattr(fs, ino, &a) : fs_stat(fs, ino, &a);
-	if (!err && fi && S_ISREG(a.mode)) /* its pages may satisfy the read, which then does not come */
-		err = fs_file_lost_lock(mount__file_of(fi));
+	if (!err && fi && S_ISREG(a.mode))
+		err = before_read(mount_of(req), mount__file_of(fi));
 	if (!err)
 		err = offer(req, &a, changes, fi ? MOUNT_ASKS_TO_READ : MOUNT_ASKS_STAT);
 	reply_attr(req, err, &a);
@@ -272,6 +289,7 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 			     .ctime_ns = fs_time_of(st->st_ctim)};
 	struct mount_caller caller;
 	const struct fs_writer *w = mount__writer(&caller, req, NULL);
+	struct mount_change change = {0};
 	struct fs_attr out;
 	int err = fi && set & FS_SET_SIZE ? fs_file_lost_lock(mount__file_of(fi)) : 0; /* ftruncate */
 
@@ -282,7 +300,13 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	/* a mode comes along only to take set-id bits off, by what the kernel last saw */
 	if (set & FS_SET_SIZE)
 		set &= ~(unsigned)(FS_SET_MODE | FS_KILL_SUID);
-	err = fs_setattr_by(mount__fs_of(req), ino, set, &in, w, &out);
+	(void)mount__fs_of(req);
+	if (set & FS_SET_SIZE)
+		err = mount__change_begin(&change, mount_of(req), ino);
+	if (!err)
+		err = fs_setattr_by(mount__fs(req), ino, set, &in, w, &out);
+	/* After a success, the kernel cuts its pages itself. */
+	mount__change_end(&change, (struct mount_range){in.size, err ? UINT64_MAX : in.size});
 	if (err == ERR_LOCK_LOST && fi)
 		(void)fs_file_lost_lock(mount__file_of(fi)); /* by this answer */
 	if (!err)
@@ -418,14 +442,14 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 		return;
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
-	if (mount__view()) {
-		mount__view_open(mount__view(), fi);
-	} else {
+	if (!mount__view()) {
 		mount__pages_open(req, &a, changes, fi);
 		if (mount__pages_of(mt, a.ino)->opens > 1)
 			mount__pages_impose(req, &a, fi->flags & O_TRUNC);
 	}
 	entry_of(mt, &a, &e);
+	if (mount__view())
+		mount__view_open(mount__view(), fi);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
 		forget(mt, e.ino, 1);
 		close_file(mt, a.ino, fi);

@@ -215,11 +215,13 @@ static bool disconnect(int session_fd)
 void mount__unmount(struct mount *mt)
 {
 	struct pollfd kernel = {.fd = mt->mounted ? fuse_session_fd(mt->session) : -1};
-	bool here, connected, busy = mount__inval_busy(mt->inval);
+	bool here, connected, busy = false;
 
 	if (!mt->mounted)
 		return;
 	mt->mounted = false;
+	for (int i = 0; i < MOUNT_POOLS; i++)
+		busy |= mount__inval_busy(mt->pools[i]);
 	here = mount__is_at(mt, AT_FDCWD, mt->cfg->mountpoint);
 	connected = poll(&kernel, 1, 0) != 1; /* else a new mount may have got our device number */
 	/* The kernel may hold a thread until the loop answers a request, which it will not do. */

@@ -470,8 +470,8 @@ static int mount_session(struct mount *mt)
 	fd = fuse_session_fd(mt->session);
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) != 0)
 		err = ERR_IO;
-	if (!err)
-		err = mount__inval_new(mt, &mt->inval);
+	for (int i = 0; i < MOUNT_POOLS && !err; i++)
+		err = mount__inval_new(mt, &mt->pools[i]);
 	if (!err)
 		err = loop_poll_new(mt->loop, fd, on_readable, mt, &mt->poll);
 	if (err)
@@ -547,7 +547,8 @@ static void release(struct mount *mt)
 {
 	mount__metrics_stop(mt);
 	mount__unmount(mt);
-	mount__inval_free(mt->inval);
+	for (int i = 0; i < MOUNT_POOLS; i++)
+		mount__inval_free(mt->pools[i]);
 	mount__forget_free(mt->forget);
 	mount__pages_release(mt);
 	if (mt->session)

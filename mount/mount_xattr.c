@@ -168,7 +168,7 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 	if (refused(req, name))
 		return;
 	if (p && size == 0 && is_capability(name))
-		mount__overtaken_note_writer(p, fuse_req_ctx(req)->pid);
+		mount__size_before_write(p, fuse_req_ctx(req)->pid);
 	if (ino == FS_ROOT_INO && strcmp(name, MOUNT_STATS_XATTR) == 0) {
 		char line[MOUNT_STATS_MAX];
 

@@ -7,6 +7,7 @@
  */
 #include <unistd.h>
 
+#include "base/mem.h"
 #include "mount/pages/mount_pages.h"
 
 #define LOOK_NS	   (2 * NS_PER_MS)
@@ -39,47 +40,52 @@ bool mount__overtaken(const struct mount_pages *p, pid_t thread, struct mount_ra
 	return false;
 }
 
-static void drop_on_thread(void *ctx)
-{
-	struct mount_redo *r = ctx;
+struct redo {
+	struct mount_job job;
+	fs_ino ino;
+	off_t from, last; /* the first byte, and the start of the last page */
+	_Atomic bool at_last;
+};
 
-	r->thread = gettid();
-	(void)fuse_lowlevel_notify_inval_inode(r->mount->session, r->ino, (off_t)r->range.from,
-					       (off_t)(r->range.to - r->range.from));
+static void drop_on_thread(struct mount_job *job)
+{
+	struct redo *r = container_of(job, struct redo, job);
+	struct fuse_session *session = job->mount->session;
+
+	if (r->from < r->last)
+		(void)fuse_lowlevel_notify_inval_inode(session, r->ino, r->from, r->last - r->from);
+	r->at_last = true;
+	(void)fuse_lowlevel_notify_inval_inode(session, r->ino, r->last, 1);
 }
 
-static void dropped(void *ctx)
+static bool is_written(const struct mount_pages *p, struct mount_range range)
 {
-	struct mount_redo *r = ctx;
+	const struct mount_transfer *t;
 
-	r->running = false;
-	fiber_cond_broadcast(&r->ended);
+	TAILQ_FOREACH(t, &p->transfers, link)
+	if (t->writes && mount__ranges_overlap(t->range, range))
+		return true;
+	return false;
 }
 
-/* The writer keeps its last page locked if it has filled only a part of a new page. Nobody sees that
- * page, and the drop reaches it last. The request does not tell of the lock. */
-void mount__overtaken_drop(struct mount_pages *p, struct mount_range range, struct mount_redo *r)
+/* The writer may keep its last page locked, and the request does not tell. No fill can have
+ * replaced such a page. */
+void mount__overtaken_drop(struct mount_pages *p, struct mount_range range)
 {
-	struct env *env = loop_env(p->mount->loop);
-	uint64_t page = (uint64_t)getpagesize();
-	bool may_be_locked = range.to % page != 0 || range.to - range.from < page;
+	uint64_t page = (uint64_t)getpagesize(), last = (range.to - 1) / page * page;
+	struct redo *r = mem_must_alloc(sizeof(*r));
 	unsigned idle = 0;
 
-	*r = (struct mount_redo){
-		.mount = p->mount, .ino = p->inode->ino, .range = range, .running = true};
-	mount__inval_run(p->mount->inval, drop_on_thread, dropped, r);
-	while (r->running && idle < LOOKS_IDLE && !fiber_interrupted()) {
-		(void)fiber_cond_wait(&r->ended, env_mono_ns(env) + LOOK_NS);
-		if (r->running && may_be_locked && r->thread && p->writes == 0 &&
-		    !mount__thread_runs(p->mount, r->thread))
+	r->ino = p->inode->ino;
+	r->from = (off_t)range.from;
+	r->last = (off_t)last;
+	mount__job_start(p->mount->pools[MOUNT_POOL_WRITES], &r->job, drop_on_thread);
+	while (idle < LOOKS_IDLE && !fiber_interrupted() && !mount__job_wait(&r->job, LOOK_NS)) {
+		if (r->at_last && !is_written(p, (struct mount_range){last, last + page}) &&
+		    mount__job_state(&r->job) != 'R')
 			idle++;
 		else
 			idle = 0;
 	}
-}
-
-void mount__overtaken_finish(struct mount_redo *r)
-{
-	while (r->running)
-		fiber_cond_wait_uninterruptible(&r->ended);
+	mount__job_leave(&r->job);
 }

@@ -56,6 +56,40 @@ bool mount__transfer_crossed(const struct mount_transfer *t)
 	return false;
 }
 
+int mount__change_begin(struct mount_change *c, struct mount *mt, fs_ino ino)
+{
+	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, ino);
+	int err;
+
+	*c = (struct mount_change){.transfer = {.range = MOUNT_WHOLE_FILE, .writes = true}};
+	if (!p || p->mappers == 0)
+		return 0;
+	c->pages = p;
+	p->opens++; /* truncate(2) has no descriptor */
+	err = mount__transfer_begin(p, &c->transfer);
+	c->writes = fs_writes_here(mt->fs, ino);
+	if (err)
+		p->inode->version = 0; /* other writes still count */
+	return err;
+}
+
+void mount__change_end(struct mount_change *c, struct mount_range stale)
+{
+	struct mount_pages *p = c->pages;
+	uint64_t writes;
+
+	if (!p)
+		return;
+	writes = fs_writes_here(p->mount->fs, p->inode->ino);
+	if (p->inode->version != 0 && writes > c->writes)
+		p->inode->version += writes - c->writes;
+	mount__refresh_mark(p, stale);
+	mount__pages_changed(p, 0);
+	mount__transfer_end(p, &c->transfer);
+	p->opens--;
+	mount__pages_settle(p);
+}
+
 /* ---- the kernel's size, and answers ---- */
 
 struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino)
@@ -131,6 +165,8 @@ void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 
 	if (e && e->pages && e->mode & ~a->mode & (S_ISUID | S_ISGID))
 		e->pages->lost_privileges = true;
+	if (e && e->pages && truncates)
+		mount__size_grow(e->pages, a->size);
 	refreshed = !truncates && mount__pages_refresh(mt, a->ino) == 0;
 	if (truncates)
 		mount__size_cut(mt, a->ino, a->size);
@@ -177,18 +213,22 @@ static void may_take(struct mount_inode *e, const struct fs_attr *a)
 		e->mode = 0;
 }
 
-static void taken(struct mount_pages *p, const struct fs_attr *a, uint64_t changes)
+/* True: the kernel may cut its pages. */
+static bool taken(struct mount_pages *p, const struct fs_attr *a, uint64_t changes)
 {
+	bool cuts = a->size < p->inode->size_max;
+
 	may_take(p->inode, a);
 	note_mode(p->inode, a);
 	if (p->changed <= changes)
 		p->inode->size_max = a->size;
+	return cuts;
 }
 
 int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks)
 {
 	struct mount *mt = fuse_req_userdata(req);
-	bool reads = asks == MOUNT_ASKS_TO_READ, shown = asks == MOUNT_ASKS_STAT;
+	bool reads = asks == MOUNT_ASKS_TO_READ, shown = asks == MOUNT_ASKS_STAT, cuts = false;
 	pid_t thread = fuse_req_ctx(req)->pid;
 	struct mount_inode *e;
 	struct mount_pages *p;
@@ -202,14 +242,16 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 		may_take(e, a);
 	} else if (thread && thread == p->asker) {
 		a->size = u64_min(a->size, e->size_max); /* the next round raises it */
-		taken(p, a, changes);
+		cuts = taken(p, a, changes) && p->cuts == 0;
 		shown = false;
 	} else if (must_be_taken(p, a, reads)) {
-		taken(p, a, changes);
+		cuts = taken(p, a, changes);
 		e->mtime_ns = shown ? a->mtime_ns : e->mtime_ns;
 	} else if (!shows(p, a, changes)) {
 		err = mount__pages_refresh(mt, a->ino);
 	}
+	if (cuts)
+		mount__size_before_cut(p, thread);
 	if (reads && !err && p && p->reads_pages) /* the descriptor keeps it */
 		mount__threads_note(p, mount__caller_pid(req), false);
 	if (!err)
@@ -253,7 +295,7 @@ static void begin_reading(struct mount_pages *p, const struct fuse_file_info *fi
 	p->readers++;
 	p->mappers += writes;
 	p->reads_pages |= !fi->direct_io;
-	if (writes && p->inode->uncopied && !fi->direct_io) /* else mmap drops the pages */
+	if (writes && p->inode->uncopied)
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
 	if (p->watch <= WATCH_YOUNG && fs_is_leased(p->mount->fs, p->inode->ino))
 		mount__keep_soon(p);
@@ -266,6 +308,7 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 {
 	struct mount *mt = fuse_req_userdata(req);
 	struct mount_inode *e = mount__inode_get(mt->inodes, a->ino);
+	bool strictatime = mt->cfg->options->strictatime;
 
 	if (e->lookups == 0) { /* CREATE */
 		may_take(e, a);
@@ -275,7 +318,10 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 		e->pages = pages_new(mt, e, a);
 	e->pages->opens++;
 	fi->direct_io = is_direct(mt, fi->flags);
-	fi->keep_cache = !mt->cfg->options->strictatime; /* there, each open has to read anew */
+	/* With strictatime, each open has to read anew, unless the pages may be mapped. */
+	fi->keep_cache = !strictatime || e->pages->mappers > 0;
+	if (strictatime && fi->keep_cache && !fi->direct_io && !(fi->flags & O_NOATIME))
+		e->pages->atime_due |= !mount__is_own_call(req);
 	if ((fi->flags & O_ACCMODE) != O_WRONLY)
 		begin_reading(e->pages, fi);
 	if (fi->flags & O_TRUNC) {

@@ -33,6 +33,7 @@ struct mount_pages {
 	LIST_ENTRY(mount_pages) link;
 	uint32_t opens, readers, mappers; /* all; for reading; for reading and writing */
 	bool reads_pages;		  /* one of them was not direct */
+	bool atime_due;			  /* -o strictatime: an open has kept the pages */
 	bool lost_privileges;		  /* set-id bits or capabilities; until the next write */
 	uint64_t changed;		  /* mount.pages.changes after its last change here */
 	uint64_t resizes;		  /* answers that set the kernel's size */
@@ -53,6 +54,17 @@ struct mount_pages {
 	struct fiber *refresher;
 	_Atomic pid_t asker; /* the thread of this process that calls stat on the file; or 0 */
 	_Atomic uint64_t raise_to; /* the size that a thread is about to give the kernel; or 0 */
+
+	/* mount_size.c */
+	uint64_t grows_from; /* the kernel's size before the direct write under way; or 0 */
+	uint64_t padding;    /* its size before the raise under way; or 0 */
+	uint32_t cuts;	     /* while there are any, no buffered write begins */
+	pid_t cutter;	     /* the thread of a program that has got a smaller size; or 0 */
+	uint64_t buffered;   /* arrivals and answers of buffered writes: odd during one */
+
+	/* mount_sync.c */
+	uint32_t syncs; /* under way */
+	int sync_err;	/* that the kernel would have reported at the next close */
 
 	/* mount_threads.c */
 	struct buf threads;   /* that may be reading the pages, or setting the size */
@@ -102,20 +114,43 @@ int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t);
 void mount__transfer_end(struct mount_pages *p, struct mount_transfer *t);
 bool mount__transfer_crossed(const struct mount_transfer *t); /* by a later buffered write */
 
+/* Around a truncation, fallocate or copy, so that the pages outside @stale stay. */
+struct mount_change {
+	struct mount_pages *pages; /* NULL: nobody can map the file, and all pages go */
+	struct mount_transfer transfer;
+	uint64_t writes;
+};
+int mount__change_begin(struct mount_change *c, struct mount *mt, fs_ino ino); /* as a transfer */
+void mount__change_end(struct mount_change *c, struct mount_range stale);
+
 /* ---- mount_refresh.c ---- */
 void mount__refresh_mark(struct mount_pages *p, struct mount_range stale);
 uint64_t mount__refresh_ask(struct mount_pages *p); /* over when `done` has reached the result */
-/* These return when pages and size show every change that was made before the call. The first one
- * takes any inode. Never call them for a request whose pages the kernel has locked, nor while it
- * truncates. ERR_INTERRUPTED, errors of the store. */
+/* Returns when pages and size show every change that was made before the call. Takes any inode.
+ * Never call it for a request whose pages the kernel has locked, nor while it truncates.
+ * ERR_INTERRUPTED, errors of the store. */
 int mount__pages_refresh(struct mount *mt, fs_ino ino);
-int mount__pages_write_back(struct mount_pages *p); /* and the store has all dirty pages */
+void mount__refresh_drain(
+	struct mount_pages *p); /* waits for transfers that the kernel has queued */
+
+/* ---- mount_sync.c ---- */
+/* Returns when the store has all dirty pages. The thread @caller (0: unknown) has the file open,
+ * and does not hold the kernel's lock of the inode. Errors as mount__pages_refresh. */
+int mount__pages_write_back(struct mount_pages *p, pid_t caller);
+bool mount__is_own_call(fuse_req_t req); /* a thread of this process has caused it */
+int mount__open_by_number(const struct mount *mt, fs_ino ino,
+			  int flags); /* on a thread; or -errno */
 
 /* ---- mount_size.c: from the refresher ---- */
 void mount__size_raise(struct mount_pages *p, uint64_t size);
-void mount__size_stat(struct mount_pages *p); /* gives the kernel permissions, and a smaller size */
+void mount__size_stat(struct mount_pages *p, bool cuts); /* gives permissions, and a smaller size */
 /* From a truncation, before its answer: no raise that began earlier undoes it. */
 void mount__size_cut(struct mount *mt, fs_ino ino, uint64_t size);
+/* The same place: gives the kernel a larger size, so that the answer brings no new one. */
+void mount__size_grow(struct mount_pages *p, uint64_t size);
+/* Before an answer gives @thread a smaller size; before a buffered write. Both may free @p. */
+void mount__size_before_cut(struct mount_pages *p, pid_t thread);
+void mount__size_before_write(struct mount_pages *p, pid_t thread);
 
 /* ---- mount_threads.c: those that must get on before the size rises ---- */
 /* Before the answer after which @thread reads pages, or @sets the size. Takes 0. */
@@ -123,23 +158,14 @@ void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets);
 void mount__threads_wait(struct mount_pages *p, pid_t caller); /* for all but @caller, or 0 */
 void mount__threads_sweep(struct mount_pages *p); /* from the refresher: shortens a long list */
 void mount__threads_release(struct mount *mt);
-bool mount__thread_runs(const struct mount *mt, pid_t thread); /* of this process; or waits for a CPU */
+void mount__thread_wait(struct mount_pages *p, pid_t thread); /* until it sleeps or has got on */
+char mount__job_state(const struct mount_job *job); /* of its thread, as in proc(5); 0: unknown */
 
 /* ---- mount_overtaken.c: fills that miss a buffered write ---- */
-struct mount_redo { /* a drop of their pages; zero: none */
-	struct mount *mount;
-	fs_ino ino;
-	struct mount_range range;
-	_Atomic pid_t thread;
-	bool running;
-	struct fiber_cond ended;
-};
 void mount__overtaken_note_fill(struct mount_pages *p, struct mount_range range); /* at its answer */
 void mount__overtaken_note_writer(struct mount_pages *p, pid_t thread); /* it is about to write */
 bool mount__overtaken(const struct mount_pages *p, pid_t thread, struct mount_range range);
-/* Before the write's answer. @r is borrowed until mount__overtaken_finish, after that answer. */
-void mount__overtaken_drop(struct mount_pages *p, struct mount_range range, struct mount_redo *r);
-void mount__overtaken_finish(struct mount_redo *r);
+void mount__overtaken_drop(struct mount_pages *p, struct mount_range range); /* before the answer */
 
 /* ---- mount_keep.c: watches for other mounts' changes ---- */
 void mount__keep_new(struct mount *mt);
@@ -160,6 +186,8 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 /* The kernel fills @len bytes of pages with @data and then zeros. */
 void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, struct slice data);
 void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice data);
+/* If the page that @size ends in has data beyond it, marks it as stale and returns true. */
+bool mount__copies_doubt_padding(struct mount_pages *p, uint64_t size);
 /* Finds the bytes of @data that differ from their copies, from *@at on, which moves behind the last
  * extent or to the end. Bytes without a copy differ, unless a write in `unseen` covers them.
  * Returns the number of extents. */

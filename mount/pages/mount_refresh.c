@@ -70,9 +70,7 @@ static int look(struct mount_pages *p, struct fs_attr *a, uint64_t *size_max)
 	return err;
 }
 
-/* Before Linux 6.16, the kernel drops a page without waiting for a write-back that has begun. That
- * WRITE may still be in the kernel's queue. */
-static void await_write_back(struct mount_pages *p)
+void mount__refresh_drain(struct mount_pages *p)
 {
 	struct pollfd queue = {.fd = fuse_session_fd(p->mount->session), .events = POLLIN};
 	struct mount_transfer t = {.range = MOUNT_WHOLE_FILE};
@@ -95,11 +93,27 @@ static void drop_stale(struct mount_pages *p)
 		/* A page that is being filled now is locked, so the kernel drops it, too. */
 		p->inode->filled = d.range.from != 0 || d.range.to != UINT64_MAX;
 		p->inode->uncopied &= p->inode->filled;
-		mount__inval_wait(p->mount->inval, drop_pages, &d);
+		fiber_cond_broadcast(&p->progress); /* a truncation stops waiting */
+		mount__inval_wait(p->mount->pools[MOUNT_POOL_NOTICES], drop_pages, &d);
+		/* Before Linux 6.16, the drop does not wait for a write-back that has begun. */
 		if (p->mappers > 0)
-			await_write_back(p);
+			mount__refresh_drain(p);
 	}
 	p->dropping = false;
+}
+
+/* A write-back just before the raise may have zeroed the new bytes in the old last page. */
+static void grow(struct mount_pages *p, uint64_t size)
+{
+	uint64_t old = p->grows_from ? p->grows_from : p->inode->size_max;
+
+	p->padding = old < size && p->mappers > 0 && p->mount->clears_padding ? old : 0;
+	mount__size_raise(p, size);
+	if (p->padding) {
+		(void)mount__copies_doubt_padding(p, old);
+		drop_stale(p);
+	}
+	p->padding = 0;
 }
 
 static int run_round(struct mount_pages *p)
@@ -120,9 +134,9 @@ static int run_round(struct mount_pages *p)
 			return err == ERR_STALE ? 0 : err;
 	} while (p->resizes != resizes);
 	if (a.size > e->size_min)
-		mount__size_raise(p, a.size);
+		grow(p, a.size);
 	if (a.size < size_max || !mount__pages_have_mode(e, &a))
-		mount__size_stat(p);
+		mount__size_stat(p, a.size < size_max);
 	return 0;
 }
 
@@ -166,13 +180,4 @@ int mount__pages_refresh(struct mount *mt, fs_ino ino)
 	err = p->done < ticket ? ERR_INTERRUPTED : p->err;
 	mount__pages_settle(p); /* the caller may have no descriptor */
 	return err;
-}
-
-int mount__pages_write_back(struct mount_pages *p)
-{
-	/* A drop that still runs has cleared `filled`. */
-	if (p->mappers == 0 || (!p->inode->filled && p->asked == p->done))
-		return 0;
-	p->flush = true;
-	return mount__pages_refresh(p->mount, p->inode->ino);
 }

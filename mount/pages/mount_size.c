@@ -19,6 +19,7 @@
 #define STAT_TRIES	32u    /* the kernel ignores an answer that another one overtook */
 #define RAISING		(1ull << 63) /* in raise_to: the notification is under way */
 #define CUT_PAUSE_NS	200000
+#define GROW_NS		(200 * NS_PER_MS)
 #define CUT_LOOKS	1000u
 
 struct resize {
@@ -53,12 +54,85 @@ void mount__size_raise(struct mount_pages *p, uint64_t size)
 
 	p->raise_to = size;
 	mount__threads_wait(p, 0);
-	mount__inval_wait(p->mount->inval, raise_size, &r);
+	mount__inval_wait(p->mount->pools[MOUNT_POOL_NOTICES], raise_size, &r);
 	p->inode->size_max = u64_max(p->inode->size_max, r.size);
 	if (p->resizes != resizes)
 		(void)mount__refresh_ask(p); /* a truncation may have crossed it */
 	else if (r.taken && !p->imposed.armed)
 		p->inode->size_min = size;
+}
+
+/* The kernel writes no page back during a truncation, so this must not wait for a drop. */
+void mount__size_grow(struct mount_pages *p, uint64_t size)
+{
+	struct env *env = loop_env(p->mount->loop);
+	uint64_t end_ns = env_mono_ns(env) + GROW_NS, ticket;
+
+	if (p->mappers == 0 || !p->inode->filled || size <= p->inode->size_max)
+		return;
+	ticket = mount__refresh_ask(p);
+	while (p->done < ticket && !p->dropping && env_mono_ns(env) < end_ns &&
+	       !fiber_interrupted())
+		(void)fiber_cond_wait(&p->progress, end_ns);
+	mount__pages_settle(p);
+}
+
+/* ---- keeping buffered writes and cuts apart (README.md, rule 9) ---- */
+
+/* Returns when the last writer sleeps or has got on, and the mount has no request that it waits
+ * for. */
+static void stop_writes(struct mount_pages *p)
+{
+	uint64_t seen;
+
+	p->opens++;
+	p->cuts++;
+	while (p->mappers > 0 && !fiber_interrupted()) {
+		seen = p->buffered;
+		if (seen % 2 == 1) {
+			(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
+			continue;
+		}
+		for (int i = 0; i < 2; i++) { /* at first, it may sleep until a page is filled */
+			mount__thread_wait(p, p->fills.writer);
+			mount__refresh_drain(p);
+		}
+		if (seen == p->buffered)
+			break;
+	}
+	mount__overtaken_note_writer(p, -1); /* the next cut need not wait for it */
+}
+
+static void allow_writes(struct mount_pages *p)
+{
+	p->cuts--;
+	p->opens--;
+	fiber_cond_broadcast(&p->progress);
+	mount__pages_settle(p);
+}
+
+void mount__size_before_cut(struct mount_pages *p, pid_t thread)
+{
+	stop_writes(p);
+	p->cutter = thread;
+	allow_writes(p);
+}
+
+void mount__size_before_write(struct mount_pages *p, pid_t thread)
+{
+	p->opens++;
+	while ((p->cuts > 0 || p->cutter) && !fiber_interrupted()) {
+		pid_t cutter = p->cutter;
+
+		p->cutter = 0;
+		if (cutter)
+			mount__thread_wait(p, cutter);
+		else
+			(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
+	}
+	mount__overtaken_note_writer(p, thread);
+	p->opens--;
+	mount__pages_settle(p);
 }
 
 /* ---- shrinking, and permissions ---- */
@@ -81,25 +155,6 @@ void mount__size_cut(struct mount *mt, fs_ino ino, uint64_t size)
 	}
 }
 
-static int open_by_number(const struct mount *mt, fs_ino ino)
-{
-	struct {
-		struct file_handle head;
-		uint32_t fid[3]; /* as FUSE makes them: node id, generation */
-	} h = {.head = {.handle_bytes = sizeof(h.fid), .handle_type = 0x81},
-	       .fid = {(uint32_t)(ino >> 32), (uint32_t)ino, 0}};
-	int top = open(mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC), fd = -EXDEV;
-
-	if (top < 0)
-		return -errno;
-	if (mount__is_at(mt, top, "")) {
-		fd = open_by_handle_at(top, &h.head, O_PATH | O_CLOEXEC);
-		fd = fd < 0 ? -errno : fd;
-	}
-	close(top);
-	return fd;
-}
-
 /* On a thread. Only an answer can lower the size or change permissions. This thread asks for it, so
  * the refresh knows that the kernel has taken it, and has cut the pages. */
 static void stat_by_number(void *ctx)
@@ -109,7 +164,7 @@ static void stat_by_number(void *ctx)
 	int fd;
 
 	stack_signal_hold();
-	fd = open_by_number(r->pages->mount, r->pages->inode->ino);
+	fd = mount__open_by_number(r->pages->mount, r->pages->inode->ino, O_PATH);
 	r->refused = fd == -EPERM || fd == -EACCES || fd == -EXDEV || fd == -ENOENT;
 	r->pages->asker = gettid();
 	for (unsigned i = 0; fd >= 0 && !r->taken && i < STAT_TRIES; i++) {
@@ -125,13 +180,17 @@ static void stat_by_number(void *ctx)
 	stack_signal_allow();
 }
 
-void mount__size_stat(struct mount_pages *p)
+void mount__size_stat(struct mount_pages *p, bool cuts)
 {
 	struct resize r = {.pages = p};
 
 	if (p->mount->pages.no_handles)
 		return;
-	mount__inval_wait(p->mount->inval, stat_by_number, &r);
+	if (cuts)
+		stop_writes(p);
+	mount__inval_wait(p->mount->pools[MOUNT_POOL_NOTICES], stat_by_number, &r);
+	if (cuts)
+		allow_writes(p);
 	p->mount->pages.no_handles |= r.refused;
 	if (!r.taken)
 		p->inode->mode = 0; /* the next answer tries again */

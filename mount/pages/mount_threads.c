@@ -19,6 +19,7 @@
 #include "mount/pages/mount_pages.h"
 
 #define PAUSE_NS     50000  /* between two looks at a thread */
+#define BLOCKED_NS   (2 * NS_PER_MS) /* between two checks whether a look blocks */
 #define LOOKS_MAX    10000u /* then a thread counts as stuck elsewhere */
 #define TICKS_ENOUGH 2u	    /* of CPU time: the thread has run for a whole one */
 #define SWEEP_MIN    64u    /* threads; the list grows with those that are still inside their call */
@@ -37,9 +38,11 @@ struct thread_times {
 };
 
 struct thread_wait {
-	struct mount_thread *threads;
-	size_t count;
+	struct mount_job job;
 	unsigned looks;
+	size_t count;
+	_Atomic size_t at; /* the job has finished with the threads before this one */
+	struct mount_thread threads[];
 };
 
 /* ---- /proc ---- */
@@ -100,9 +103,11 @@ static char read_state(pid_t thread, struct thread_times *t)
 	return state;
 }
 
-bool mount__thread_runs(const struct mount *mt, pid_t thread)
+char mount__job_state(const struct mount_job *job)
 {
-	return mt->own_proc && read_state(thread, &(struct thread_times){0}) == 'R';
+	if (!job->mount->own_proc)
+		return 0;
+	return read_state(job->thread, &(struct thread_times){0});
 }
 
 /* ---- on a thread ---- */
@@ -134,11 +139,12 @@ static bool wait_for(const struct mount_thread *t, int io_fd, unsigned looks)
 	return t->sets && looks == LOOKS_MAX;
 }
 
-static void wait_for_all(void *ctx)
+static void wait_for_all(struct mount_job *job)
 {
-	struct thread_wait *w = ctx;
+	struct thread_wait *w = container_of(job, struct thread_wait, job);
 
-	for (struct mount_thread *t = w->threads; t < w->threads + w->count; t++) {
+	for (; w->at < w->count; w->at++) {
+		struct mount_thread *t = &w->threads[w->at];
 		int io_fd = t->calls ? open_proc(t->id, "io") : -1;
 
 		t->left = wait_for(t, io_fd, w->looks);
@@ -193,20 +199,54 @@ void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets)
 		(void)mount__refresh_ask(p); /* which sweeps */
 }
 
+/* A look into /proc blocks while the process is in exec, which closes files and may thereby wait
+ * for our caller. Such a thread has left its call. Returns how many of @threads are dealt with. */
+static size_t look_at(struct mount_pages *p, const struct mount_thread *threads, size_t count,
+		      unsigned looks)
+{
+	struct thread_wait *w = mem_must_alloc(sizeof(*w) + count * sizeof(*threads));
+	size_t at = 0, blocked = SIZE_MAX;
+
+	w->looks = looks;
+	w->count = count;
+	memcpy(w->threads, threads, count * sizeof(*threads));
+	mount__job_start(p->mount->pools[MOUNT_POOL_WRITES], &w->job, wait_for_all);
+	while (at < count && !fiber_interrupted()) {
+		bool blocks =
+			!mount__job_wait(&w->job, BLOCKED_NS) && mount__job_state(&w->job) == 'D';
+
+		at = w->at;
+		if (blocks && at == blocked)
+			break;
+		blocked = blocks ? at : SIZE_MAX;
+	}
+	for (size_t i = 0; i <= at && i < count; i++)
+		if (i < at ? w->threads[i].left : i == blocked)
+			forget(p, threads[i].id, threads[i].note);
+	mount__job_leave(&w->job);
+	return at + 1;
+}
+
 static void look_at_all(struct mount_pages *p, unsigned looks)
 {
-	struct thread_wait w = {.looks = looks};
-	const struct mount_thread *all = list_of(p, &w.count);
+	size_t count;
+	struct mount_thread *all = list_of(p, &count);
 
-	if (w.count == 0)
+	if (count == 0)
 		return;
-	w.threads = mem_must_dup(all, p->threads.len);
-	mount__inval_wait(p->mount->inval, wait_for_all, &w);
-	for (size_t i = 0; i < w.count; i++)
-		if (w.threads[i].left)
-			forget(p, w.threads[i].id, w.threads[i].note);
-	mem_free(w.threads);
+	all = mem_must_dup(all, p->threads.len);
+	for (size_t at = 0; at < count && !fiber_interrupted();)
+		at += look_at(p, all + at, count - at, looks);
+	mem_free(all);
 	p->threads_swept = p->threads.len;
+}
+
+void mount__thread_wait(struct mount_pages *p, pid_t thread)
+{
+	const struct mount_thread t = {.id = thread, .note = ++p->notes};
+
+	if (thread > 0 && p->mount->own_proc)
+		(void)look_at(p, &t, 1, LOOKS_MAX);
 }
 
 void mount__threads_wait(struct mount_pages *p, pid_t caller)

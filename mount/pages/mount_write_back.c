@@ -2,6 +2,7 @@
  * So the mount keeps a copy of each page that a program could change through a mapping, and stores
  * only the bytes that differ from that copy. */
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/u64.h"
@@ -83,6 +84,53 @@ uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice
 	return count;
 }
 
+/* ---- the last page, which write-back zeroes beyond the kernel's size (README.md, rule 8) ---- */
+
+static const uint8_t zeros[COPY_SIZE];
+
+static size_t padding_len(uint64_t size)
+{
+	uint64_t page = (uint64_t)getpagesize();
+
+	return (size_t)((page - size % page) % page);
+}
+
+bool mount__copies_doubt_padding(struct mount_pages *p, uint64_t size)
+{
+	for (size_t at = 0, n; (n = padding_len(size) - at) > 0; at += n) {
+		const uint8_t *copy = copy_at(p, size + at, &n);
+
+		if (copy && memcmp(copy, zeros, n) != 0) {
+			mount__refresh_mark(p, (struct mount_range){size, size + 1});
+			return true;
+		}
+	}
+	return false;
+}
+
+/* The size may rise after the kernel has zeroed the page, and before it sends the request. */
+static struct slice without_padding(const struct mount_pages *p, uint64_t offset, struct slice data)
+{
+	uint64_t at = p->padding - offset;
+
+	if (p->padding <= offset || at >= data.len || data.len - at > padding_len(p->padding))
+		return data;
+	for (size_t i = at; i < data.len; i++)
+		if (data.p[i] != 0)
+			return data;
+	return slice_of(data.p, at);
+}
+
+/* The copy gets the page's zeros, so that no later write-back takes them for stores. */
+static void note_padding(struct mount_pages *p, uint64_t size)
+{
+	if (!p->mount->clears_padding || !mount__copies_doubt_padding(p, size))
+		return;
+	for (size_t at = 0, len = padding_len(size); at < len; at += COPY_SIZE)
+		mount__copies_update(p, size + at, slice_of(zeros, u64_min(COPY_SIZE, len - at)));
+	(void)mount__refresh_ask(p);
+}
+
 /* ---- writing ---- */
 
 static int write_within(struct mount_pages *p, struct fs_file *f, uint64_t offset,
@@ -136,9 +184,12 @@ static bool is_scattered(struct mount_pages *p, uint64_t offset, struct slice da
 int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset, struct slice data)
 {
 	struct mount_transfer t = {.range = {offset, offset + data.len}, .writes = true};
-	bool scattered = is_scattered(p, offset, data);
+	bool scattered;
 	int err;
 
+	data = without_padding(p, offset, data);
+	note_padding(p, offset + data.len);
+	scattered = is_scattered(p, offset, data);
 	if (scattered) /* no other write may count the version up */
 		t.range = MOUNT_WHOLE_FILE;
 	err = mount__transfer_begin(p, &t);

@@ -57,7 +57,7 @@ static void tell_kernel(struct mount *mt, struct notice n)
 {
 	n.session = mt->session;
 	if (!mt->stopping && n.names.len + n.ids.len > 0)
-		mount__inval_wait(mt->inval, notify, &n);
+		mount__inval_wait(mt->pools[MOUNT_POOL_NOTICES], notify, &n);
 }
 
 /* ---- open files ---- */
@@ -79,7 +79,7 @@ static void drop_pages(struct mount *mt, uint64_t id, uint64_t offset, size_t le
 				    .offset = (off_t)offset,
 				    .len = (off_t)len};
 	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2 && !mt->stopping) {
-		mount__inval_run(mt->inval, notify, mem_free, p);
+		mount__inval_run(mt->pools[MOUNT_POOL_NOTICES], notify, mem_free, p);
 		return;
 	}
 	mt->pages.writes_waiting++;
@@ -89,12 +89,18 @@ static void drop_pages(struct mount *mt, uint64_t id, uint64_t offset, size_t le
 }
 
 /* A write through the pages costs a GETXATTR first, and fills pages that the next read drops. From
- * Linux 6.6 on, the kernel writes back and drops the pages under a direct write. */
-void mount__view_open(const struct mount_view *v, struct fuse_file_info *fi)
+ * Linux 6.6 on, the kernel writes back and drops the pages under a direct write. But a mapping
+ * could get such a page again, and undo the write. */
+void mount__view_open(struct mount_view *v, struct fuse_file_info *fi)
 {
+	struct mount_node *n = mount__node_of(v, fs_file_ino(mount__file_of(fi)));
+
+	if (n && (fi->flags & O_ACCMODE) == O_RDWR)
+		n->mappable = true;
 	fi->keep_cache = true;
 	fi->noflush = v->snapshot != NULL; /* it has no locks to release */
-	fi->direct_io = v->mount->direct_mmap && (fi->flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
+	fi->direct_io = v->mount->direct_mmap && (fi->flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY &&
+			!(n && n->mappable);
 }
 
 static void expire_attr(struct mount_view *v, const struct mount_node *n)

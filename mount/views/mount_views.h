@@ -37,6 +37,7 @@ struct mount_node {
 	struct mount_inode known; /* `ino` is the node id; `mode` and `filled` are used, too */
 	struct mount_view *view;
 	fs_ino ino;
+	bool mappable; /* it has been opened with O_RDWR */
 	UT_hash_handle hh;
 };
 
@@ -118,7 +119,7 @@ struct mount_node *mount__node_of(struct mount_view *v, fs_ino ino);  /* or NULL
 void mount__nodes_drop(struct mount_view *v, struct buf *ids);	      /* appends their ids */
 
 /* ---- mount_view_cache.c: what the kernel caches; all but the first two may wait ---- */
-void mount__view_open(const struct mount_view *v, struct fuse_file_info *fi);
+void mount__view_open(struct mount_view *v, struct fuse_file_info *fi);
 /* After a change of the contents by @w, which may be NULL. */
 void mount__view_changed(struct mount_view *v, fs_ino ino, const struct fs_writer *w);
 void mount__view_attr(struct mount_view *v, struct fs_attr *a); /* before an answer with it */

@@ -273,6 +273,14 @@ test_callers_outside_the_pid_namespace() {
 		"${@:3}" setpriv --reuid "$1" --regid "$1" --groups "$2" setfacl -m u:4243:rx "$T/boxed/shared"
 		stat -c %a "$T/boxed/shared"
 	}
+	mode_after_write() { # mode_after_write MODE GROUPS
+		install -g 4242 -m "$1" /dev/null "$T/boxed/written"
+		echo text | setpriv --reuid 1234 --regid 1234 --groups "$2" tee "$T/boxed/written" >/dev/null
+		stat -c %a:%s "$T/boxed/written"
+	}
+	[ "$(mode_after_write 2664 4242)" = 2664:5 ]
+	[ "$(mode_after_write 2674 4242)" = 674:5 ]
+	[ "$(mode_after_write 2666 1234)" = 666:5 ]
 	for who in env "nsenter --pid=/proc/$box/ns/pid_for_children"; do
 		read -r -a enter <<<"$who"
 		[ "$(mode_after_setfacl 0 0 "${enter[@]}")" = 2775 ]

@@ -4,14 +4,15 @@
 . "$(dirname "$0")/lib.sh"
 MNT3=$T/mnt3
 
-# on_two CASE: what hangs in the kernel is freed by cutting the mount off, and is a failure
-on_two() {
+# run_case CASE DIR...: what hangs in the kernel is freed by cutting the mount off, and is a failure
+run_case() {
 	local rc=0
-	timeout -k 1 60 "$PROG/coherence" "$1" "$MNT2" "$MNT" || rc=$?
+	timeout -k 1 60 "$PROG/coherence" "$@" || rc=$?
 	[ $rc -eq 0 ] && return 0
-	[ $rc -lt 124 ] || umount -f "$MNT2"
+	[ $rc -lt 124 ] || umount -f "$2"
 	die "coherence $1: exit $rc"
 }
+on_two() { run_case "$1" "$MNT2" "$MNT"; }
 mount3() { "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o "$1"; }
 remount() { "$T/mount.fuse.paxfs" "$(store_endpoints)" "$MNT3" -o "remount,user_id=0,group_id=0,$1"; }
 fails() {
@@ -45,13 +46,29 @@ on_one() { # on_one CASE: in each mode
 	local o
 	for o in rw cache=close nodirectmmap; do
 		mount3 $o
-		"$PROG/coherence" "$1" "$MNT3"
+		run_case "$1" "$MNT3"
 		umount "$MNT3"
 	done
 }
 test_read_into_a_mapping() { on_one read_into_a_mapping; }
+test_read_into_a_locked_page() { on_one read_into_a_locked_page; }
 test_fault_overtakes_a_write() { on_one fault_overtakes_a_write; }
 test_append_beside_a_busy_reader() { "$PROG/coherence" append_beside_a_busy_reader "$MNT2"; }
+test_append_beside_write_back() { on_one append_beside_write_back; }
+test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
+test_extend_many_files() { run_case extend_many_files "$MNT2"; }
+test_append_beside_exec() { run_case append_beside_exec "$MNT2"; }
+test_write_beside_truncations() { on_two write_beside_truncations; }
+test_mappings_in_a_transaction() {
+	mkdir "$MNT2/txn"
+	cd "$MNT2/txn"
+	"$PAXFS" txn -- "$PROG/coherence" copy_beside_stores .
+}
+test_without_file_handles() { # as an ordinary user's mount
+	setpriv --bounding-set -dac_read_search "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o strictatime
+	setpriv --bounding-set -dac_read_search "$PROG/coherence" read_into_a_mapping "$MNT3"
+	umount "$MNT3"
+}
 test_libfuse_had_nothing_to_say() { fails grep 'fuse:' "$T/data/mount.log"; }
 test_set_id_bits_as_elsewhere() {
 	mkdir -m 1777 "$T/here"

@@ -12,6 +12,7 @@ HISTLOAD_OBJ := $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/his
 $(BUILD)/tests/system/programs/histload: $(HISTLOAD_OBJ)
 
 $(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/pagerace_*.c))
+$(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coherence_races.o
 
 # Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
 RELEASES := e8a9d79 8326efc 564c833a

@@ -8,33 +8,26 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
-#include <linux/userfaultfd.h>
-#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdbool.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
-#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
-#define PAGE   4096
-#define ROUNDS 20
+#include "tests/system/programs/coherence.h"
 
-static char file_a[4096], file_b[4096];
+char file_a[4096], file_b[4096];
 
-static _Noreturn void __attribute__((format(printf, 1, 2))) fail(const char *format, ...)
+_Noreturn void fail(const char *format, ...)
 {
 	va_list args;
 
@@ -45,15 +38,14 @@ static _Noreturn void __attribute__((format(printf, 1, 2))) fail(const char *for
 	exit(1);
 }
 
-static long must(long r, const char *what)
+long must(long r, const char *what)
 {
 	if (r < 0)
 		fail("%s: %s", what, strerror(errno));
 	return r;
 }
-#define MUST(call) must((long)(call), #call)
 
-static int make(const char *path, size_t size, char fill)
+int make(const char *path, size_t size, char fill)
 {
 	char *bytes = malloc(size + 1);
 	int fd = (int)MUST(open(path, O_RDWR | O_CREAT | O_TRUNC, 0666));
@@ -65,7 +57,7 @@ static int make(const char *path, size_t size, char fill)
 	return fd;
 }
 
-static long size_of(int fd)
+long size_of(int fd)
 {
 	struct stat st;
 
@@ -76,7 +68,7 @@ static long size_of(int fd)
 /* ---- the end of the file, moved by the other mount ---- */
 
 /* What @fd reads at @offset has to be @len bytes of @fill, and the end where it is, at the first try. */
-static void expect(int fd, long offset, long len, char fill, const char *when)
+void expect(int fd, long offset, long len, char fill, const char *when)
 {
 	char got[3 * PAGE];
 	long n = MUST(pread(fd, got, sizeof(got), offset));
@@ -161,7 +153,7 @@ static void hidden_by_setattr(void)
 
 /* ---- maps with pages to be written back ---- */
 
-static char *map_dirty(int fd)
+char *map_dirty(int fd)
 {
 	char *m = mmap(NULL, 2 * PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 
@@ -365,10 +357,8 @@ static void setid_from_afar(void)
 
 /* ---- beside another process ---- */
 
-#define RACE_SECONDS 2
-
 /* Repeats @step on @fd in a child, until stop(). */
-static pid_t beside(void (*step)(int fd), int fd)
+pid_t beside(void (*step)(int fd), int fd)
 {
 	pid_t pid = (pid_t)MUST(fork());
 
@@ -379,7 +369,7 @@ static pid_t beside(void (*step)(int fd), int fd)
 		step(fd);
 }
 
-static void stop(pid_t pid)
+void stop(pid_t pid)
 {
 	MUST(kill(pid, SIGKILL));
 	MUST(waitpid(pid, NULL, 0));
@@ -497,167 +487,6 @@ static void starved_utimens_beside_an_append(void)
 	}
 }
 
-/* ---- one mount ---- */
-
-/* All of these could drop the file's pages. */
-static void map_store_stat(int fd)
-{
-	char *m = map_dirty(fd);
-
-	MUST(msync(m, PAGE, MS_SYNC));
-	MUST(munmap(m, 2 * PAGE));
-	(void)size_of(fd);
-	MUST(close((int)MUST(open(file_b, O_RDWR))));
-}
-
-static void store_under_lock(int fd)
-{
-	MUST(flock(fd, LOCK_EX));
-	MUST(flock(fd, LOCK_UN));
-}
-
-static void read_beside(int flags, void (*other)(int fd))
-{
-	int to = make(file_b, 2 * (size_t)PAGE, 'a');
-	char *m = map_dirty(to) + PAGE;
-	pid_t pid = beside(other, to);
-
-	for (int i = 0; i < 3 * ROUNDS; i++) {
-		char c = (char)('b' + i % ROUNDS);
-		int from;
-
-		MUST(close(make(file_a, PAGE, c)));
-		from = (int)MUST(open(file_a, flags));
-		MUST(read(from, m, PAGE));
-		if (m[1] != c)
-			fail("flags %#o: the mapping has '%c' after a read of '%c'", flags, m[1], c);
-		MUST(close(from));
-	}
-	stop(pid);
-	MUST(munmap(m - PAGE, 2 * PAGE));
-	MUST(close(to));
-	MUST(unlink(file_b)); /* after a truncation, the pages go */
-}
-
-/* As Berkeley DB does. A direct read loses its data when the pages of its buffer are dropped. */
-static void read_into_a_mapping(void)
-{
-	read_beside(O_RDONLY, map_store_stat);
-	read_beside(O_RDWR, map_store_stat);
-	read_beside(O_RDWR, store_under_lock);
-	read_beside(O_RDWR | O_DIRECT, map_store_stat);
-}
-
-/* A write of 'w' to the start of a file, which stalls after the kernel has copied its first page. */
-struct stalled_write {
-	int fd, faults;
-	char *buffer;
-	size_t len;
-	pthread_t thread;
-};
-
-static void *stalled_main(void *arg)
-{
-	const struct stalled_write *w = arg;
-
-	if (MUST(pwrite(w->fd, w->buffer, w->len, 0)) != (long)w->len)
-		fail("a short write");
-	return NULL;
-}
-
-static void stalled_begin(struct stalled_write *w)
-{
-	struct uffdio_register second = {.range.len = PAGE, .mode = UFFDIO_REGISTER_MODE_MISSING};
-	struct uffd_msg fault;
-
-	w->faults = (int)MUST(syscall(SYS_userfaultfd, 0));
-	w->buffer = mmap(NULL, 2 * PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	memset(w->buffer, 'w', PAGE);
-	second.range.start = (uintptr_t)w->buffer + PAGE;
-	MUST(ioctl(w->faults, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API}));
-	MUST(ioctl(w->faults, UFFDIO_REGISTER, &second));
-	MUST(-pthread_create(&w->thread, NULL, stalled_main, w));
-	MUST(read(w->faults, &fault, sizeof(fault)));
-}
-
-static void stalled_end(struct stalled_write *w)
-{
-	struct uffdio_copy copy = {
-		.dst = (uintptr_t)w->buffer + PAGE, .src = (uintptr_t)w->buffer, .len = PAGE};
-
-	MUST(ioctl(w->faults, UFFDIO_COPY, &copy));
-	MUST(-pthread_join(w->thread, NULL));
-	MUST(close(w->faults));
-}
-
-/* A page is dropped and filled again while a write is on its way. In the second round, the kernel keeps
- * the write's last page locked. */
-static void fault_overtakes_a_write(void)
-{
-	for (size_t len = 2 * PAGE; len > PAGE + 4; len -= PAGE - 100) {
-		struct stalled_write w = {.fd = make(file_a, 2 * (size_t)PAGE, 'a'), .len = len};
-		volatile char *m = map_dirty(w.fd);
-
-		MUST(madvise((void *)(uintptr_t)m, 2 * PAGE, MADV_RANDOM));
-		MUST(fsync(w.fd));
-		stalled_begin(&w);
-		store_under_lock(w.fd);
-		m[1] = m[2];
-		stalled_end(&w);
-		if (m[3] != 'w')
-			fail("the mapping misses a write of %zu bytes", len);
-		m[1] = 'w';
-		m[0] = 'w';
-		MUST(munmap((void *)(uintptr_t)m, 2 * PAGE));
-		MUST(ftruncate(w.fd, (off_t)len));
-		expect((int)MUST(open(file_a, O_RDONLY | O_DIRECT)), 0, (long)len, 'w', "in the store");
-	}
-}
-
-static void stay_in_kernel(int random)
-{
-	static char room[16 << 20];
-
-	MUST(read(random, room, sizeof(room)));
-}
-
-static double seconds(void)
-{
-	struct timespec t;
-
-	MUST(clock_gettime(CLOCK_MONOTONIC, &t));
-	return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
-}
-
-/* A mount that waited for the reader would look at it 10,000 times, in more than half a second. */
-static void append_beside_a_busy_reader(void)
-{
-	int fd = make(file_a, 100, 'a'), out = (int)MUST(open(file_a, O_WRONLY | O_APPEND));
-	int random = (int)MUST(open("/dev/urandom", O_RDONLY)), has_read[2], slow = 0;
-	char c;
-	pid_t pid;
-
-	MUST(pipe(has_read));
-	pid = (pid_t)MUST(fork());
-	if (pid == 0) {
-		MUST(prctl(PR_SET_PDEATHSIG, SIGKILL));
-		MUST(pread((int)MUST(open(file_a, O_RDONLY)), &c, 1, 0));
-		MUST(write(has_read[1], &c, 1));
-		for (;;)
-			stay_in_kernel(random);
-	}
-	MUST(read(has_read[0], &c, 1));
-	for (int i = 0; i < 6; i++) {
-		double began = seconds();
-
-		MUST(i % 2 ? pwrite(fd, "x", 1, 100 + i) : write(out, "x", 1));
-		slow += seconds() - began > 0.5;
-	}
-	stop(pid);
-	if (slow > 1)
-		fail("%d of 6 writes at the end took more than 0.5 s", slow);
-}
-
 /* ---- access times ---- */
 
 static struct timespec atime_of(const char *path)
@@ -713,6 +542,8 @@ static void strictatime(void)
 
 	close(make(file_a, 2 * PAGE, 'a'));
 	for (int i = 0; i < ROUNDS; i++) {
+		if (i == ROUNDS / 2) /* from now on, the pages stay */
+			MUST(open(file_a, O_RDWR));
 		last = atime_of(file_a);
 		read_all(file_a, 0, 0);
 		if (same(atime_of(file_a), last))
@@ -750,8 +581,14 @@ static const struct {
 	{"utimens_beside_an_append", utimens_beside_an_append, true},
 	{"starved_utimens_beside_an_append", starved_utimens_beside_an_append, true},
 	{"read_into_a_mapping", read_into_a_mapping, false},
+	{"read_into_a_locked_page", read_into_a_locked_page, false},
 	{"fault_overtakes_a_write", fault_overtakes_a_write, false},
 	{"append_beside_a_busy_reader", append_beside_a_busy_reader, false},
+	{"append_beside_write_back", append_beside_write_back, false},
+	{"copy_beside_stores", copy_beside_stores, false},
+	{"extend_many_files", extend_many_files, false},
+	{"append_beside_exec", append_beside_exec, false},
+	{"write_beside_truncations", write_beside_truncations, true},
 	{"setid", setid, false},
 	{"setid_from_afar", setid_from_afar, true},
 	{"noatime", noatime, false},

@@ -1,0 +1,175 @@
+/* Writes a file's dirty pages back and keeps them.
+ *
+ * FUSE's only notification that writes pages back also drops them, with the data of a direct read
+ * that has pinned one. But each close writes them back. So a thread opens the file, and closes it.
+ */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "mount/pages/mount_pages.h"
+
+#define OPEN_FLAGS (O_RDONLY | O_NONBLOCK) /* it must not wait for the holder of an F_SETLEASE */
+
+struct handle {
+	struct file_handle head;
+	uint32_t fid[3]; /* as FUSE makes them: node id, generation */
+};
+
+struct sync {
+	struct mount_job job;
+	fs_ino ino;
+	pid_t caller;
+	bool no_handles, opened;
+	int errnum; /* of the write-back */
+};
+
+/* ---- opening a file of this mount ---- */
+
+/* These go past ThreadSanitizer, which assumes that all threads have the same descriptors. */
+static int raw_open(int dir, const char *path, int flags)
+{
+	return (int)syscall(SYS_openat, dir, path, flags | O_CLOEXEC);
+}
+
+static int raw_close(int fd)
+{
+	return (int)syscall(SYS_close, fd);
+}
+
+static struct handle handle_of(fs_ino ino)
+{
+	return (struct handle){.head = {.handle_bytes = 3 * sizeof(uint32_t), .handle_type = 0x81},
+			       .fid = {(uint32_t)(ino >> 32), (uint32_t)ino, 0}};
+}
+
+int mount__open_by_number(const struct mount *mt, fs_ino ino, int flags)
+{
+	struct handle h = handle_of(ino);
+	int top = raw_open(AT_FDCWD, mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY), fd = -EXDEV;
+
+	if (top < 0)
+		return -errno;
+	if (mount__is_at(mt, top, "")) {
+		fd = open_by_handle_at(top, &h.head, flags | O_CLOEXEC);
+		fd = fd < 0 ? -errno : fd;
+	}
+	raw_close(top);
+	return fd;
+}
+
+/* Opens the target of a link in /proc, if that is the file. */
+static int open_link(const struct sync *s, int dir, const char *name)
+{
+	struct handle wanted = handle_of(s->ino), found = wanted;
+	int target, mount_id, fd = -1;
+	char path[64];
+
+	if (!mount__is_at(s->job.mount, dir, name))
+		return -1;
+	target = raw_open(dir, name, O_PATH);
+	if (target < 0)
+		return -1;
+	snprintf(path, sizeof(path), "/proc/thread-self/fd/%d", target);
+	if (mount__is_at(s->job.mount, target, "") &&
+	    name_to_handle_at(target, "", &found.head, &mount_id, AT_EMPTY_PATH) == 0 &&
+	    memcmp(found.fid, wanted.fid, sizeof(found.fid)) == 0)
+		fd = raw_open(AT_FDCWD, path, OPEN_FLAGS);
+	raw_close(target);
+	return fd;
+}
+
+static int open_from_caller(const struct sync *s)
+{
+	const struct dirent *e;
+	char path[64];
+	int fd = -1;
+	DIR *dir;
+
+	snprintf(path, sizeof(path), "/proc/%d/fd", s->caller);
+	dir = opendir(path);
+	if (!dir)
+		return -1;
+	while (fd < 0 && (e = readdir(dir)) != NULL)
+		fd = open_link(s, dirfd(dir), e->d_name);
+	closedir(dir);
+	return fd;
+}
+
+/* ---- writing back ---- */
+
+/* The thread first gives up /dev/fuse. After kill -9, it would otherwise keep the connection open,
+ * and wait for its answer for ever. */
+static void *open_and_close(void *arg)
+{
+	struct sync *s = arg;
+	int fd = -1;
+
+	if (close_range(0, ~0u, CLOSE_RANGE_UNSHARE) != 0)
+		return NULL;
+	if (!s->no_handles)
+		fd = mount__open_by_number(s->job.mount, s->ino, OPEN_FLAGS);
+	if (fd < 0)
+		fd = open_from_caller(s);
+	s->opened = fd >= 0;
+	if (s->opened && raw_close(fd) != 0)
+		s->errnum = errno;
+	return NULL;
+}
+
+/* Signal handlers need the descriptors of the process. */
+static void sync_on_thread(struct mount_job *job)
+{
+	pthread_t thread;
+	sigset_t all, old;
+	int failed;
+
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &old);
+	failed = pthread_create(&thread, NULL, open_and_close, container_of(job, struct sync, job));
+	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	if (!failed)
+		pthread_join(thread, NULL);
+}
+
+bool mount__is_own_call(fuse_req_t req)
+{
+	return tgkill(getpid(), fuse_req_ctx(req)->pid, 0) == 0;
+}
+
+int mount__pages_write_back(struct mount_pages *p, pid_t caller)
+{
+	struct trace_span span;
+	struct sync *s;
+	bool synced;
+
+	/* A drop that still runs has cleared `filled`. */
+	if (p->mappers == 0 || (!p->inode->filled && p->asked == p->done))
+		return 0;
+	s = mem_must_alloc(sizeof(*s));
+	s->ino = p->inode->ino;
+	s->caller = caller;
+	s->no_handles = p->mount->pages.no_handles;
+	p->syncs++;
+	mount__job_start(p->mount->pools[MOUNT_POOL_SYNCS], &s->job, sync_on_thread);
+	trace_enter(&span, (struct trace_place){.where = TRACE_KERNEL});
+	while (!fiber_interrupted() && !mount__job_wait(&s->job, 0))
+		continue;
+	trace_leave(&span);
+	p->syncs--;
+	synced = s->job.done && s->opened && !s->errnum;
+	if (s->job.done && s->errnum)
+		p->sync_err = s->errnum == ENOSPC ? ERR_NOSPACE : ERR_IO;
+	mount__job_leave(&s->job);
+	if (synced || fiber_interrupted())
+		return synced ? 0 : ERR_INTERRUPTED;
+	p->flush = true;
+	return mount__pages_refresh(p->mount, p->inode->ino);
+}

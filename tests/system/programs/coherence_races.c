@@ -1,0 +1,354 @@
+/* Cases of `coherence` in which a call races with the kernel's work on its pages. */
+#include <fcntl.h>
+#include <linux/userfaultfd.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/ioctl.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "tests/system/programs/coherence.h"
+
+/* All of these could drop the file's pages. */
+static void map_store_stat(int fd)
+{
+	char *m = map_dirty(fd);
+
+	MUST(msync(m, PAGE, MS_SYNC));
+	MUST(munmap(m, 2 * PAGE));
+	(void)size_of(fd);
+	MUST(close((int)MUST(open(file_b, O_RDWR))));
+}
+
+static void store_under_lock(int fd)
+{
+	MUST(flock(fd, LOCK_EX));
+	MUST(flock(fd, LOCK_UN));
+}
+
+static void allocate_and_punch(int fd)
+{
+	MUST(fallocate(fd, 0, 0, size_of(fd) + PAGE));
+	MUST(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, PAGE));
+}
+
+static void grow_and_copy(int fd)
+{
+	off_t size = size_of(fd);
+
+	MUST(ftruncate(fd, size + PAGE));
+	MUST(copy_file_range(fd, &(off_t){0}, fd, &size, PAGE, 0));
+}
+
+static void read_beside(int flags, void (*other)(int fd))
+{
+	int to = make(file_b, 2 * (size_t)PAGE, 'a');
+	char *m = map_dirty(to) + PAGE;
+	pid_t pid = beside(other, to);
+
+	for (int i = 0; i < 3 * ROUNDS; i++) {
+		char c = (char)('b' + i % ROUNDS);
+		int from;
+
+		MUST(close(make(file_a, PAGE, c)));
+		from = (int)MUST(open(file_a, flags));
+		MUST(read(from, m, PAGE));
+		if (m[1] != c)
+			fail("flags %#o: the mapping has '%c' after a read of '%c'", flags, m[1],
+			     c);
+		MUST(close(from));
+	}
+	stop(pid);
+	MUST(munmap(m - PAGE, 2 * PAGE));
+	MUST(close(to));
+	MUST(unlink(file_b)); /* after a truncation, the pages go */
+}
+
+/* As Berkeley DB does. A direct read loses its data when the pages of its buffer are dropped. */
+void read_into_a_mapping(void)
+{
+	read_beside(O_RDONLY, map_store_stat);
+	read_beside(O_RDWR, map_store_stat);
+	read_beside(O_RDWR, store_under_lock);
+	read_beside(O_RDWR | O_DIRECT, map_store_stat);
+	read_beside(O_RDWR | O_DIRECT, store_under_lock);
+	read_beside(O_RDWR | O_APPEND, allocate_and_punch);
+	read_beside(O_RDONLY | O_DIRECT, grow_and_copy);
+}
+
+static void store_and_drop(int fd)
+{
+	char *m = map_dirty(fd);
+
+	m[PAGE] = 'Y';
+	MUST(ftruncate(fd, 3 * (off_t)PAGE));
+	MUST(ftruncate(fd, 2 * (off_t)PAGE));
+	MUST(munmap(m, 2 * (size_t)PAGE));
+}
+
+/* The reply locks the buffer's page, whose holder waits for its write-back. */
+void read_into_a_locked_page(void)
+{
+	int to = make(file_b, 2 * (size_t)PAGE, 'a'), from;
+	char *m = map_dirty(to) + PAGE;
+	pid_t pid = beside(store_and_drop, to);
+
+	MUST(close(make(file_a, PAGE, 'b')));
+	from = (int)MUST(open(file_a, O_RDONLY | O_DIRECT));
+	for (time_t end = time(NULL) + RACE_SECONDS; time(NULL) < end;)
+		MUST(pread(from, m, PAGE, 0));
+	stop(pid);
+}
+
+/* A write of 'w' to the start of a file, which stalls after the kernel has copied its first page.
+ */
+struct stalled_write {
+	int fd, faults;
+	char *buffer;
+	size_t len;
+	pthread_t thread;
+};
+
+static void *stalled_main(void *arg)
+{
+	const struct stalled_write *w = arg;
+
+	if (MUST(pwrite(w->fd, w->buffer, w->len, 0)) != (long)w->len)
+		fail("a short write");
+	return NULL;
+}
+
+static void stalled_begin(struct stalled_write *w)
+{
+	struct uffdio_register second = {.range.len = PAGE, .mode = UFFDIO_REGISTER_MODE_MISSING};
+	struct uffd_msg fault;
+
+	w->faults = (int)MUST(syscall(SYS_userfaultfd, 0));
+	w->buffer =
+		mmap(NULL, 2 * PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	memset(w->buffer, 'w', PAGE);
+	second.range.start = (uintptr_t)w->buffer + PAGE;
+	MUST(ioctl(w->faults, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API}));
+	MUST(ioctl(w->faults, UFFDIO_REGISTER, &second));
+	MUST(-pthread_create(&w->thread, NULL, stalled_main, w));
+	MUST(read(w->faults, &fault, sizeof(fault)));
+}
+
+static void stalled_end(struct stalled_write *w)
+{
+	struct uffdio_copy copy = {
+		.dst = (uintptr_t)w->buffer + PAGE, .src = (uintptr_t)w->buffer, .len = PAGE};
+
+	MUST(ioctl(w->faults, UFFDIO_COPY, &copy));
+	MUST(-pthread_join(w->thread, NULL));
+	MUST(close(w->faults));
+}
+
+/* A page is dropped and filled again while a write is on its way. In the second round, the kernel
+ * keeps the write's last page locked. Newer kernels do so in the third, too, because the file ends
+ * in it. */
+void fault_overtakes_a_write(void)
+{
+	for (int round = 0; round < 3; round++) {
+		size_t len = PAGE + (round == 1 ? 100 : PAGE),
+		       size = PAGE + (round == 2 ? 100 : PAGE);
+		struct stalled_write w = {.fd = make(file_a, size, 'a'), .len = len};
+		volatile char *m = map_dirty(w.fd);
+		int direct = (int)MUST(open(file_a, O_RDONLY | O_APPEND));
+
+		MUST(madvise((void *)(uintptr_t)m, 2 * PAGE, MADV_RANDOM));
+		MUST(fsync(w.fd));
+		stalled_begin(&w);
+		/* This drops all pages. */
+		if (mmap(NULL, PAGE, PROT_READ, MAP_PRIVATE, direct, 0) == MAP_FAILED)
+			fail("cannot map a direct descriptor");
+		m[1] = m[2];
+		stalled_end(&w);
+		if (m[3] != 'w')
+			fail("the mapping misses a write of %zu bytes", len);
+		m[1] = 'w';
+		m[0] = 'w';
+		MUST(munmap((void *)(uintptr_t)m, 2 * PAGE));
+		MUST(ftruncate(w.fd, (off_t)len));
+		expect((int)MUST(open(file_a, O_RDONLY | O_DIRECT)), 0, (long)len, 'w',
+		       "in the store");
+	}
+}
+
+static void stay_in_kernel(int random)
+{
+	static char room[16 << 20];
+
+	MUST(read(random, room, sizeof(room)));
+}
+
+static double seconds(void)
+{
+	struct timespec t;
+
+	MUST(clock_gettime(CLOCK_MONOTONIC, &t));
+	return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
+}
+
+/* A mount that waited for the reader would look at it 10,000 times, in more than half a second. */
+void append_beside_a_busy_reader(void)
+{
+	int fd = make(file_a, 100, 'a'), out = (int)MUST(open(file_a, O_WRONLY | O_APPEND));
+	int random = (int)MUST(open("/dev/urandom", O_RDONLY)), has_read[2], slow = 0;
+	char c;
+	pid_t pid;
+
+	MUST(pipe(has_read));
+	pid = (pid_t)MUST(fork());
+	if (pid == 0) {
+		MUST(prctl(PR_SET_PDEATHSIG, SIGKILL));
+		MUST(pread((int)MUST(open(file_a, O_RDONLY)), &c, 1, 0));
+		MUST(write(has_read[1], &c, 1));
+		for (;;)
+			stay_in_kernel(random);
+	}
+	MUST(read(has_read[0], &c, 1));
+	for (int i = 0; i < 6; i++) {
+		double began = seconds();
+
+		MUST(i % 2 ? pwrite(fd, "x", 1, 100 + i) : write(out, "x", 1));
+		slow += seconds() - began > 0.5;
+	}
+	stop(pid);
+	if (slow > 1)
+		fail("%d of 6 writes at the end took more than 0.5 s", slow);
+}
+
+/* ---- the last page ---- */
+
+static volatile char *mapped;
+
+static void store_and_write_back(int fd)
+{
+	mapped[0]++;
+	MUST(sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE));
+}
+
+/* From Linux 6.17 on, write-back zeroes the last page beyond the size that the kernel knows. */
+void append_beside_write_back(void)
+{
+	int fd = make(file_a, 8, 'a'), out = (int)MUST(open(file_a, O_WRONLY | O_APPEND));
+	pid_t pid;
+
+	mapped = map_dirty(fd);
+	pid = beside(store_and_write_back, fd);
+	for (long end = 8; end < PAGE / 2; end += 8) {
+		MUST(write(out, "wwwwwwww", 8));
+		expect(fd, 8, end, 'w', "after an append");
+	}
+	stop(pid);
+}
+
+static void copy_into_first_page(int fd)
+{
+	MUST(copy_file_range(fd, &(off_t){PAGE}, fd, &(off_t){100}, 100, 0));
+}
+
+void copy_beside_stores(void)
+{
+	int fd = make(file_a, 2 * (size_t)PAGE, '\0');
+	volatile uint64_t *count = (void *)(map_dirty(fd) + 8);
+	pid_t pid = beside(copy_into_first_page, fd);
+	double end = seconds() + RACE_SECONDS;
+
+	for (uint64_t stores = 1; seconds() < end; stores++)
+		if (++*count != stores)
+			fail("a store beside a copy was lost");
+	stop(pid);
+}
+
+static void extend_once(int fd)
+{
+	MUST(write(fd, "x", 1));
+}
+
+static void read_beyond_the_end(int fd)
+{
+	char c;
+
+	MUST(pread(fd, &c, 1, 1 << 20));
+}
+
+/* Each refresh may wait for a page that a writer has locked, and together they take all threads. */
+void extend_many_files(void)
+{
+	enum { FILES = 200 };
+	pid_t writers[FILES], readers[FILES];
+	char path[sizeof(file_a) + 16];
+	int fds[FILES];
+
+	for (int i = 0; i < FILES; i++) {
+		snprintf(path, sizeof(path), "%s.%d", file_a, i);
+		fds[i] = make(path, 0, 'a');
+	}
+	for (int i = 0; i < FILES; i++) /* from now on, each write looks at this thread */
+		MUST(lseek(fds[i], 0, SEEK_END));
+	for (int i = 0; i < FILES; i++) {
+		writers[i] = beside(extend_once, fds[i]);
+		readers[i] = beside(read_beyond_the_end, fds[i]);
+	}
+	while (size_of(fds[FILES - 1]) < ROUNDS / 2)
+		continue;
+	for (int i = 0; i < FILES; i++) {
+		MUST(kill(writers[i], SIGSTOP));
+		MUST(kill(readers[i], SIGSTOP));
+	}
+	for (int i = 0; i < FILES; i++) {
+		stop(writers[i]);
+		stop(readers[i]);
+	}
+}
+
+/* Before Linux 6.16, the close in exec waits for the append, and /proc waits for exec. */
+void append_beside_exec(void)
+{
+	pid_t appender;
+
+	MUST(close(make(file_a, 1, 'a')));
+	appender = beside(extend_once, (int)MUST(open(file_a, O_WRONLY | O_APPEND)));
+	for (double end = seconds() + RACE_SECONDS; seconds() < end;) {
+		pid_t pid = (pid_t)MUST(fork());
+
+		if (pid == 0) {
+			read_beyond_the_end((int)MUST(open(file_a, O_RDONLY | O_CLOEXEC)));
+			MUST(execl("/bin/true", "true", (char *)NULL));
+		}
+		MUST(waitpid(pid, NULL, 0));
+	}
+	stop(appender);
+}
+
+static void truncate_once(int fd)
+{
+	MUST(ftruncate(fd, 100));
+}
+
+/* When the kernel learns of a smaller size, it zeroes the page that a write is about to send. */
+void write_beside_truncations(void)
+{
+	int a = make(file_a, PAGE, 'w'), b = (int)MUST(open(file_b, O_RDWR | O_DIRECT));
+	pid_t cutter = beside(truncate_once, b), reader = beside(read_beyond_the_end, a);
+	char page[PAGE], got[PAGE];
+
+	memset(page, 'w', PAGE);
+	for (double end = seconds() + 4 * RACE_SECONDS; seconds() < end;) {
+		MUST(pwrite(a, page, PAGE, 0));
+		if (memcmp(got, page, (size_t)MUST(pread(b, got, PAGE, 0))) != 0)
+			fail("the store has zeros in place of a write");
+	}
+	stop(cutter);
+	stop(reader);
+}

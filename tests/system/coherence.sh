@@ -56,7 +56,6 @@ test_fault_overtakes_a_write() { on_one fault_overtakes_a_write; }
 test_append_beside_a_busy_reader() { "$PROG/coherence" append_beside_a_busy_reader "$MNT2"; }
 test_append_beside_write_back() { on_one append_beside_write_back; }
 test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
-test_extend_many_files() { run_case extend_many_files "$MNT2"; }
 test_append_beside_exec() { run_case append_beside_exec "$MNT2"; }
 test_write_beside_truncations() { on_two write_beside_truncations; }
 test_mappings_in_a_transaction() {

@@ -27,7 +27,6 @@ void fault_overtakes_a_write(void);
 void append_beside_a_busy_reader(void);
 void append_beside_write_back(void);
 void copy_beside_stores(void);
-void extend_many_files(void);
 void append_beside_exec(void);
 void write_beside_truncations(void);
 

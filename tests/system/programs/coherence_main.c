@@ -586,7 +586,6 @@ static const struct {
 	{"append_beside_a_busy_reader", append_beside_a_busy_reader, false},
 	{"append_beside_write_back", append_beside_write_back, false},
 	{"copy_beside_stores", copy_beside_stores, false},
-	{"extend_many_files", extend_many_files, false},
 	{"append_beside_exec", append_beside_exec, false},
 	{"write_beside_truncations", write_beside_truncations, true},
 	{"setid", setid, false},

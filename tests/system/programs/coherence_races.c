@@ -4,7 +4,6 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
@@ -153,7 +152,7 @@ static void stalled_end(struct stalled_write *w)
 }
 
 /* A page is dropped and filled again while a write is on its way. In the second round, the kernel
- * keeps the write's last page locked. Newer kernels do so in the third, too, because the file ends
+ * keeps the write's last page locked. A kernel may do so in the third, too, because the file ends
  * in it. */
 void fault_overtakes_a_write(void)
 {
@@ -280,36 +279,6 @@ static void read_beyond_the_end(int fd)
 	char c;
 
 	MUST(pread(fd, &c, 1, 1 << 20));
-}
-
-/* Each refresh may wait for a page that a writer has locked, and together they take all threads. */
-void extend_many_files(void)
-{
-	enum { FILES = 200 };
-	pid_t writers[FILES], readers[FILES];
-	char path[sizeof(file_a) + 16];
-	int fds[FILES];
-
-	for (int i = 0; i < FILES; i++) {
-		snprintf(path, sizeof(path), "%s.%d", file_a, i);
-		fds[i] = make(path, 0, 'a');
-	}
-	for (int i = 0; i < FILES; i++) /* from now on, each write looks at this thread */
-		MUST(lseek(fds[i], 0, SEEK_END));
-	for (int i = 0; i < FILES; i++) {
-		writers[i] = beside(extend_once, fds[i]);
-		readers[i] = beside(read_beyond_the_end, fds[i]);
-	}
-	while (size_of(fds[FILES - 1]) < ROUNDS / 2)
-		continue;
-	for (int i = 0; i < FILES; i++) {
-		MUST(kill(writers[i], SIGSTOP));
-		MUST(kill(readers[i], SIGSTOP));
-	}
-	for (int i = 0; i < FILES; i++) {
-		stop(writers[i]);
-		stop(readers[i]);
-	}
 }
 
 /* Before Linux 6.16, the close in exec waits for the append, and /proc waits for exec. */

@@ -119,8 +119,12 @@ bool wal__prepare_or_fail(struct wal *w, struct wal_segment *s)
 	struct msg m = {{0}};
 	int err = ERR_NOSPACE;
 
-	if (is_its_turn(w, s))
+	if (is_its_turn(w, s)) {
 		err = wal__prepare(w, s, &m);
+		wal__lock(w);
+		w->io_failed = err != 0 && err != ERR_NOSPACE;
+		wal__unlock(w);
+	}
 	if (err == 0) {
 		created(w, creates, true);
 		return true;

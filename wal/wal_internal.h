@@ -123,6 +123,7 @@ struct wal {
 	bool open;		      /* the last unit of `fill` takes records */
 	bool create_failed; /* the last attempt to make a file; when: */
 	uint64_t create_failed_ns;
+	bool io_failed; /* the last attempt to prepare a segment, and not for lack of space */
 	bool submitted, writing;
 	bool stalled; /* `flight` waits for space, or for a segment that cannot be created */
 	bool writer_waits;

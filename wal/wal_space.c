@@ -351,7 +351,7 @@ bool wal_starved(struct wal *w)
 	bool blocked;
 
 	wal__lock(w);
-	blocked = is_blocked(w);
+	blocked = is_blocked(w) && !w->io_failed;
 	wal__unlock(w);
 	return blocked && !wal_has_room(w, 0);
 }

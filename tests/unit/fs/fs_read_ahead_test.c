@@ -129,7 +129,7 @@ FSC_CASE(the_next_read_shows_a_change_by_another_mount)
 	fsc_write(w.writer, 2 * MIB, slice_of(w.bytes + 2 * MIB, 4));
 	run_up(f, 2 * MIB, 4 * MIB);
 	memset(w.bytes + 4 * MIB, 0, MIB);
-	CHECK_OK(fs__punch(w.other->fs, w.ino, 0, 4 * MIB, 5 * MIB, NULL));
+	CHECK_OK(fs_fallocate(w.writer, FS_FALLOC_PUNCH_HOLE | FS_FALLOC_KEEP_SIZE, 4 * MIB, MIB, NULL));
 	read_by(f, 4 * MIB, 5 * MIB, MIB); /* more than was fetched */
 	run_up(f, 5 * MIB, 6 * MIB);
 	CHECK_OK(fs_setattr(w.other->fs, w.ino, FS_SET_SIZE, &in, &a));

@@ -94,8 +94,10 @@ static double timeout_s(const struct mount *mt, const struct fs_attr *a, uint64_
 static double attr_timeout_s(struct mount *mt, const struct fs_attr *a)
 {
 	const struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, a->ino);
+	const struct mount_node *n = mount__view() ? mount__node_of(mount__view(), a->ino) : NULL;
 
-	if ((a->ino == FS_ROOT_INO && mount__snapshot()) || (p && p->mappers > 0))
+	if ((a->ino == FS_ROOT_INO && mount__snapshot()) || (p && p->mappers > 0) ||
+	    (n && n->old_mtime))
 		return 0;
 	return timeout_s(mt, a, mt->cfg->options->attr_timeout_ns);
 }
@@ -158,14 +160,14 @@ static int offer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount
 {
 	if (!mount__view())
 		return mount__pages_answer(req, a, changes, asks);
-	mount__view_attr(mount__view(), a);
+	mount__view_attr(mount__view(), a, asks == MOUNT_ASKS_STAT);
 	return 0;
 }
 
 static void impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 {
 	if (mount__view())
-		mount__view_attr(mount__view(), a);
+		mount__view_attr(mount__view(), a, false);
 	else
 		mount__pages_impose(req, a, truncates);
 }

@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -86,21 +87,70 @@ static int open_link(const struct sync *s, int dir, const char *name)
 	return fd;
 }
 
-static int open_from_caller(const struct sync *s)
+static DIR *list_descriptors(const struct sync *s)
 {
-	const struct dirent *e;
 	char path[64];
-	int fd = -1;
-	DIR *dir;
 
 	snprintf(path, sizeof(path), "/proc/%d/fd", s->caller);
-	dir = opendir(path);
+	return opendir(path);
+}
+
+static int open_from_caller(const struct sync *s)
+{
+	DIR *dir = list_descriptors(s);
+	const struct dirent *e;
+	int fd = -1;
+
 	if (!dir)
 		return -1;
 	while (fd < 0 && (e = readdir(dir)) != NULL)
 		fd = open_link(s, dirfd(dir), e->d_name);
 	closedir(dir);
 	return fd;
+}
+
+/* ---- F_SETLEASE: an open would break a write lease, and send its holder SIGIO ---- */
+
+static bool shows_lease(const struct sync *s, const char *fd_name)
+{
+	char text[1024];
+	ssize_t len;
+	int fd;
+
+	snprintf(text, sizeof(text), "/proc/%d/fdinfo/%s", s->caller, fd_name);
+	fd = raw_open(AT_FDCWD, text, O_RDONLY);
+	if (fd < 0)
+		return false;
+	len = syscall(SYS_read, fd, text, sizeof(text) - 1);
+	raw_close(fd);
+	text[len > 0 ? len : 0] = '\0';
+	return strstr(text, " LEASE ") != NULL;
+}
+
+/* The mode of a link in /proc tells how its file is open. */
+static bool writes_file(const struct sync *s, int dir, const char *name)
+{
+	struct statx sx;
+
+	return statx(dir, name, AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 && sx.stx_ino == s->ino &&
+	       mount__is_at(s->job.mount, dir, name) &&
+	       statx(dir, name, AT_SYMLINK_NOFOLLOW, STATX_MODE, &sx) == 0 && sx.stx_mode & S_IWUSR;
+}
+
+/* A write lease allows no other open, so the caller's first descriptor decides. */
+static bool is_leased(const struct sync *s)
+{
+	DIR *dir = list_descriptors(s);
+	const struct dirent *e;
+	bool leased;
+
+	if (!dir)
+		return false;
+	while ((e = readdir(dir)) != NULL && !writes_file(s, dirfd(dir), e->d_name))
+		continue;
+	leased = e && shows_lease(s, e->d_name);
+	closedir(dir);
+	return leased;
 }
 
 /* ---- writing back ---- */
@@ -112,7 +162,7 @@ static void *open_and_close(void *arg)
 	struct sync *s = arg;
 	int fd = -1;
 
-	if (close_range(0, ~0u, CLOSE_RANGE_UNSHARE) != 0)
+	if (close_range(0, ~0u, CLOSE_RANGE_UNSHARE) != 0 || is_leased(s))
 		return NULL;
 	if (!s->no_handles)
 		fd = mount__open_by_number(s->job.mount, s->ino, OPEN_FLAGS);

@@ -34,6 +34,7 @@ uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a)
 		buf_must(&v->seen);
 	}
 	n->known.mode = a->mode;
+	n->known.mtime_ns = a->mtime_ns;
 	n->known.lookups++;
 	return n->known.ino;
 }

@@ -116,21 +116,38 @@ void mount__view_changed(struct mount_view *v, fs_ino ino, const struct fs_write
 		expire_attr(v, n);
 }
 
-/* The kernel will not ask again, so the count of blocks must be the one for stat(2). */
-void mount__view_attr(struct mount_view *v, struct fs_attr *a)
+/* Rule 7 of mount/pages/README.md. The kernel has to take an answer with a new mode. */
+static bool holds_mtime(const struct mount_node *n, const struct fs_attr *a)
 {
-	struct mount_node *n;
+	return n && n->mappable && a->mtime_ns != n->known.mtime_ns && a->mode == n->known.mode &&
+	       fs_written_here(n->view->fs, a->ino);
+}
+
+/* Unless it keeps an old mtime, the kernel will not ask again. So the count of blocks must be the
+ * one for stat(2). */
+void mount__view_attr(struct mount_view *v, struct fs_attr *a, bool shown)
+{
+	struct mount_node *n = mount__node_of(v, a->ino);
+	bool counts = S_ISREG(a->mode) && a->size > 0 && (shown || !holds_mtime(n, a));
 	struct fs_attr counted;
 
-	if (S_ISREG(a->mode) && a->size > 0 && fs_stat(v->fs, a->ino, &counted) == 0)
+	if (counts && fs_stat(v->fs, a->ino, &counted) == 0)
 		*a = counted;
 	if (mount__view_hides_privileges(v) && !S_ISDIR(a->mode)) {
 		a->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
 		a->rdev = 0; /* no driver has it */
 	}
 	n = mount__node_of(v, a->ino);
-	if (n)
-		n->known.mode = a->mode;
+	if (!n)
+		return;
+	n->old_mtime = holds_mtime(n, a);
+	n->known.mode = a->mode;
+	if (!n->old_mtime)
+		n->known.mtime_ns = a->mtime_ns;
+	else if (shown)
+		expire_attr(v, n); /* so the kernel ignores the answer */
+	else
+		a->mtime_ns = n->known.mtime_ns;
 }
 
 int mount__view_read(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,

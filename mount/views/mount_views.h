@@ -34,10 +34,11 @@
 
 /* An inode of a view that the kernel knows. */
 struct mount_node {
-	struct mount_inode known; /* `ino` is the node id; `mode` and `filled` are used, too */
+	struct mount_inode known; /* `ino` is the node id; also `mode`, `mtime_ns` and `filled` */
 	struct mount_view *view;
 	fs_ino ino;
-	bool mappable; /* it has been opened with O_RDWR */
+	bool mappable;	/* it has been opened with O_RDWR */
+	bool old_mtime; /* the kernel has one, so it must not cache the attributes */
 	UT_hash_handle hh;
 };
 
@@ -122,7 +123,8 @@ void mount__nodes_drop(struct mount_view *v, struct buf *ids);	      /* appends 
 void mount__view_open(struct mount_view *v, struct fuse_file_info *fi);
 /* After a change of the contents by @w, which may be NULL. */
 void mount__view_changed(struct mount_view *v, fs_ino ino, const struct fs_writer *w);
-void mount__view_attr(struct mount_view *v, struct fs_attr *a); /* before an answer with it */
+/* Before an answer with @a, which may be @shown by stat. */
+void mount__view_attr(struct mount_view *v, struct fs_attr *a, bool shown);
 int mount__view_read(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,
 		     size_t size, struct buf *out);
 int mount__view_write(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,

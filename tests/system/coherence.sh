@@ -63,6 +63,12 @@ test_mappings_in_a_transaction() {
 	cd "$MNT2/txn"
 	"$PAXFS" txn -- "$PROG/coherence" copy_beside_stores .
 }
+test_stat_beside_a_write_in_a_transaction() {
+	mkdir "$MNT2/stores"
+	cd "$MNT2/stores"
+	"$PAXFS" txn -- "$PROG/coherence" stat_beside_a_write .
+}
+test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }
 test_without_file_handles() { # as an ordinary user's mount
 	setpriv --bounding-set -dac_read_search "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o strictatime
 	setpriv --bounding-set -dac_read_search "$PROG/coherence" read_into_a_mapping "$MNT3"

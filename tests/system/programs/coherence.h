@@ -29,5 +29,7 @@ void append_beside_write_back(void);
 void copy_beside_stores(void);
 void append_beside_exec(void);
 void write_beside_truncations(void);
+void stat_beside_a_write(void);
+void unlock_keeps_a_lease(void);
 
 #endif

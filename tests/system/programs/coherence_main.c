@@ -588,6 +588,8 @@ static const struct {
 	{"copy_beside_stores", copy_beside_stores, false},
 	{"append_beside_exec", append_beside_exec, false},
 	{"write_beside_truncations", write_beside_truncations, true},
+	{"stat_beside_a_write", stat_beside_a_write, false},
+	{"unlock_keeps_a_lease", unlock_keeps_a_lease, true},
 	{"setid", setid, false},
 	{"setid_from_afar", setid_from_afar, true},
 	{"noatime", noatime, false},

@@ -9,6 +9,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -320,4 +321,44 @@ void write_beside_truncations(void)
 	}
 	stop(cutter);
 	stop(reader);
+}
+
+/* The kernel drops all pages when it takes a new mtime. Yet stat has to show the true one. */
+void stat_beside_a_write(void)
+{
+	struct stalled_write w = {.fd = make(file_a, 2 * (size_t)PAGE, 'a'),
+				  .len = 2 * (size_t)PAGE};
+	volatile char *m = map_dirty(w.fd);
+	struct stat before, after;
+
+	MUST(fsync(w.fd));
+	stalled_begin(&w);
+	MUST(fstat(w.fd, &before));
+	m[1] = 'w';
+	stalled_end(&w);
+	MUST(fsync(w.fd));
+	expect(w.fd, 0, (long)w.len, 'w', "after a store beside the write");
+	MUST(fstat(w.fd, &after));
+	if (after.st_mtim.tv_nsec == before.st_mtim.tv_nsec && after.st_mtime == before.st_mtime)
+		fail("stat shows the mtime from before the write");
+	MUST(futimens(w.fd, (struct timespec[]){{.tv_sec = 1}, {.tv_sec = 1}}));
+	MUST(fstat(w.fd, &after));
+	if (after.st_mtime != 1)
+		fail("stat misses the mtime that was set");
+}
+
+/* As Samba does with kernel oplocks. Any other open of the file would break the lease. */
+void unlock_keeps_a_lease(void)
+{
+	int fd = make(file_a, 1, 'a');
+	char *m = map_dirty(fd);
+
+	signal(SIGIO, SIG_IGN);
+	MUST(fcntl(fd, F_SETLEASE, F_WRLCK));
+	MUST(flock(fd, LOCK_EX));
+	m[0] = 'w';
+	MUST(flock(fd, LOCK_UN));
+	if (MUST(fcntl(fd, F_GETLEASE)) != F_WRLCK)
+		fail("an unlock broke the lease");
+	expect((int)MUST(open(file_b, O_RDONLY)), 0, 1, 'w', "after the unlock");
 }

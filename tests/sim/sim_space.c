@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/world/sim_disk.h"
 
@@ -123,7 +124,8 @@ static bool has_lagged(const struct sim_node *n)
 		    (g->space.lacks_ns && now - g->space.lacks_ns < NS_PER_S))
 			until_ns[n->id] = sim_now() + LAGS_NS;
 	}
-	return sim_now() < until_ns[n->id];
+	/* A frozen node keeps its last account. */
+	return sim_now() - u64_min(now - n->kv->space.own.heard_ns, sim_now()) < until_ns[n->id];
 }
 
 static void judge(const struct sim_node *n)

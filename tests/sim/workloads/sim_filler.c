@@ -296,13 +296,14 @@ static void must_write(const char *what)
 static bool is_mirrored(void)
 {
 	const struct kv_roster *r = sim_roster();
-	uint32_t nodes = 0;
 
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		nodes += sim_node_belongs(&sim_cluster.nodes[i]);
-	for (uint32_t i = 0; i < r->group_count; i++)
-		if (r->groups[i].members.count != nodes)
-			return false;
+	for (uint32_t m = 1; m <= sim_cluster.machines; m++) {
+		const struct sim_node *n = &sim_cluster.nodes[m];
+
+		for (uint32_t i = 0; sim_node_belongs(n) && i < r->group_count; i++)
+			if (!kv_members_have(&r->groups[i].members, sim_node_identity(n).id))
+				return false;
+	}
 	return true;
 }
 

@@ -15,12 +15,12 @@
 
 #define BUDGET_PART 16u		    /* of the free space */
 #define SECOND_NS   (1 * NS_PER_S)  /* between looks at an ample disk; so long, events count */
-#define LACKS_NS    (10 * NS_PER_S) /* so long, a transfer that did not fit counts */
+#define LACKS_NS    (10 * NS_PER_S) /* so long, a low balance or a failed transfer counts */
 #define AWAIT_NS    (5 * NS_PER_S)  /* that one entry waits for freed space */
 #define FETCH_NS    (2 * NS_PER_S)  /* between attempts to replace a log that does not fit */
 
 struct promises { /* of the replicas on this node */
-	uint64_t logged; /* not applied yet */
+	uint64_t logged; /* or fetched, and not applied yet */
 	uint64_t prepared; /* transactions write it a second time */
 	uint64_t fetching; /* the rest of state transfers */
 	bool starved;	 /* one of them refuses entries */
@@ -53,7 +53,7 @@ static struct promises count_promises(struct kv_node *n, uint64_t now_ns, struct
 		struct node_group *g = n->list[i];
 		struct kv_replica_load load = kv_replica_load(g->replica);
 
-		p.logged += load.unapplied_bytes;
+		p.logged += load.unapplied_bytes + kv__fetch_unstaged(g);
 		p.prepared += load.prepared_bytes;
 		p.fetching += kv__fetch_rest(g);
 		p.starved |= is_recent(load.starved_ns, now_ns, SECOND_NS);
@@ -123,6 +123,18 @@ static uint64_t spare(const struct kv_node *n, const struct kv_account *a)
 	return a->exhausted ? positive(s->balance + (int64_t)s->reserve) : positive(s->balance / 2);
 }
 
+/* Leaders go on writing without an exhausted node. So one that holds its floor must count again. */
+static bool is_short(struct kv_node *n, uint64_t now_ns)
+{
+	struct node_space *s = &n->space;
+
+	if (s->balance < segments(n, FLOOR))
+		s->short_ns = now_ns;
+	else if (s->balance >= segments(n, RECOVERED))
+		s->short_ns = 0;
+	return is_recent(s->short_ns, now_ns, LACKS_NS);
+}
+
 static void make_account(struct kv_node *n, const struct engine_space *e, struct kv_account *a)
 {
 	struct node_space *s = &n->space;
@@ -149,8 +161,8 @@ static void make_account(struct kv_node *n, const struct engine_space *e, struct
 	if (unsure)
 		kv__flush_make_room(n);
 	a->freeing = e->freeing || unsure || p.fetches;
-	a->exhausted = s->balance < segments(n, was_exhausted ? RECOVERED : FLOOR) || e->starved ||
-		       wal_starved(n->wal) || p.starved || (p.lacks && a->writable < s->segment);
+	a->exhausted = is_short(n, now) || e->starved || wal_starved(n->wal) || p.starved ||
+		       (p.lacks && a->writable < s->segment);
 	a->spare = spare(n, a);
 	if (a->exhausted != was_exhausted)
 		log_state(n, a->exhausted);

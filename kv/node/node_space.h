@@ -43,6 +43,7 @@ struct node_space {
 	uint64_t reserve;  /* the part of the engine's that a majority may need for chosen entries */
 	uint64_t prepared; /* that transactions will write a second time */
 	uint64_t fetching; /* that state transfers have yet to bring */
+	uint64_t short_ns; /* when the balance was last below the floor; 0: it has recovered */
 	uint64_t budget;   /* of the log */
 	uint64_t segment;  /* bytes of one; the unit of all margins */
 	uint64_t total, free; /* of the disk; both 0: not known */
@@ -61,7 +62,7 @@ void kv__space_encode(struct kv_node *n, struct buf *out); /* answers KV_REPORT_
 bool kv__space_is_ample(const struct kv_node *n, const struct kv_account *a);
 /* May this node log @bytes of new data that a leader sends? @needed: the group's majority needs it. */
 bool kv__space_takes(struct kv_node *n, uint64_t bytes, bool needed);
-/* May a state transfer go on? @bytes: its size if it @begins; later the next chunk's. */
+/* May a state transfer go on? @bytes: its size if it @begins; later 0. */
 bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t bytes);
 /* On the apply thread, before an entry of another leader: waits while a full disk frees space. */
 void kv__space_await(struct kv_node *n);

@@ -45,6 +45,7 @@ void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by
 
 /* ---- snapshot_fetch.c ---- */
 uint64_t kv__fetch_copied(const struct node_group *g);
+uint64_t kv__fetch_unstaged(const struct node_group *g); /* bytes that wait for the apply thread */
 uint64_t kv__fetch_rest(const struct node_group *g); /* bytes that are yet to come, roughly */
 void kv__fetch_cancel(struct node_group *g);
 void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);

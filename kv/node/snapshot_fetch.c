@@ -36,6 +36,7 @@ struct snapshot_fetch {
 	uint64_t transfer, chunk;
 	uint64_t applied; /* the snapshot's slot */
 	uint64_t bytes, bytes_total;
+	uint64_t pushed, staged; /* of `bytes`: given to the apply thread; in the engine */
 };
 
 /* ---- jobs ---- */
@@ -45,6 +46,7 @@ static void work_done(void *ctx, int err)
 	struct snapshot_fetch *f = ctx;
 
 	f->job_out = false;
+	f->staged = f->pushed;
 	if (err && !f->job_err)
 		f->job_err = err;
 	if (f->waiting)
@@ -89,6 +91,7 @@ static int push_job(struct snapshot_fetch *f, enum kv_job_kind kind, struct slic
 		return ERR_NOMEM;
 	}
 	f->job_out = true;
+	f->pushed = f->bytes;
 	kv__node_schedule(f->group->node, job);
 	return 0;
 }
@@ -161,7 +164,7 @@ static int pace(struct snapshot_fetch *f, size_t bytes)
 	struct kv_node *n = f->group->node;
 	uint64_t now = env_mono_ns(n->env);
 
-	if (!kv__space_fits(f->group, is_learner(f->group), false, bytes))
+	if (!kv__space_fits(f->group, is_learner(f->group), false, 0))
 		return ERR_NOSPACE;
 	f->group->membership.no_room = false;
 	if (!is_learner(f->group) || n->cfg.move_rate == 0)
@@ -259,7 +262,7 @@ static int fetch_once(struct snapshot_fetch *f)
 	struct buf reply = BUF_INIT;
 	int err, job_err;
 
-	f->transfer = f->chunk = f->bytes = 0;
+	f->transfer = f->chunk = f->bytes = f->pushed = f->staged = 0;
 	err = fetch_chunks(f, &reply);
 	job_err = await_job(f);
 	/* There may be no next transfer, and a new beginning removes what is staged. */
@@ -413,6 +416,11 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 uint64_t kv__fetch_copied(const struct node_group *g)
 {
 	return g->transfer.fetch ? g->transfer.fetch->bytes : 0;
+}
+
+uint64_t kv__fetch_unstaged(const struct node_group *g)
+{
+	return g->transfer.fetch ? g->transfer.fetch->bytes - g->transfer.fetch->staged : 0;
 }
 
 uint64_t kv__fetch_rest(const struct node_group *g)

@@ -261,6 +261,36 @@ static bool is_needed(struct kv_node *n, uint32_t group)
 	return kv_members_have(&ids, n->cfg.id) && 2 * fit <= ids.count;
 }
 
+/* A member that falls behind the retained log needs space for a second copy of the group. */
+static bool is_outrunning(struct node_group *g, uint32_t id)
+{
+	const struct node_peer *p = kv__peer(g->node, id);
+	struct paxos_status s;
+
+	if (!p || !p->credit.account.known ||
+	    kv_replica_lag_bytes(g->replica, id) <= g->retain_bytes / 2 ||
+	    !is_fit(member_of(g->node, id), g->id))
+		return false;
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	return p->credit.account.writable / 2 <
+	       kv__group_bytes(g) + s.log_bytes - u64_min(g->estimated_log_bytes, s.log_bytes);
+}
+
+static bool awaits_follower(struct node_group *g)
+{
+	const struct kv_members ids = members_of(g->node, g->id);
+	uint64_t now = env_mono_ns(g->node->env), *since_ns = &g->space.outruns_ns;
+
+	for (uint32_t i = 0; kv_replica_serving(g->replica) && i < ids.count; i++) {
+		if (!is_outrunning(g, ids.ids[i]))
+			continue;
+		*since_ns = *since_ns ? *since_ns : now;
+		return now - *since_ns < SLOW_NS;
+	}
+	*since_ns = 0;
+	return false;
+}
+
 /* Its own log must be cut first. */
 static enum verdict judge_log(struct kv_node *n, uint64_t bytes)
 {
@@ -283,6 +313,8 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 		return kv__space_takes(n, bytes, false) || kv__space_takes(n, bytes, is_needed(n, group))
 			       ? 0
 			       : ERR_NOSPACE;
+	if (need == KV_NEED_NEW && bytes > 0 && awaits_follower(n->list[group]))
+		return ERR_BUSY;
 	v = judge_group(n, group, need, bytes);
 	if (v == TAKES && need == KV_NEED_NEW && bytes > 0)
 		v = judge_log(n, cost_of(n, need, bytes).logged);

@@ -51,6 +51,7 @@ struct node_space {
 
 struct group_space {
 	uint64_t lacks_ns; /* when a state transfer last found too little space; 0: it has not */
+	uint64_t outruns_ns; /* since when writers wait for a follower; 0: they do not */
 };
 
 /* ---- node_space.c: this node's disk ---- */

@@ -192,9 +192,10 @@ static int look_moved(struct steering *s, struct msg *text)
 
 	if (!move || move->id != x->move.id)
 		return is_done(s, &x->move) ? CLI_OK : tell_failure(s, x, text);
-	if (x->move.stage == KV_SHARD_COPYING &&
-	    (census_tell_obstacle(s->census, move, &obstacle) || move->stage == KV_SHARD_UNDOING))
+	if (x->move.stage == KV_SHARD_COPYING) {
+		(void)census_tell_obstacle(s->census, move, &obstacle);
 		x->obstacle = obstacle;
+	}
 	x->move = *move;
 	msg_set(text, 0, "shard %04x ", move->from);
 	census_tell_shard_move(s->census, move, text);

@@ -142,6 +142,7 @@ capped_mount() { # capped_mount OPTIONS
 	cd /
 	rm -r "$T/capped/here"
 	umount "$T/capped"
+	until_true 20 gone "$pid" # or pid_on would find it again
 }
 below() { [ "$(known_to "$1")" -le "$2" ]; }
 test_forgetting() {

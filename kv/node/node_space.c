@@ -154,7 +154,10 @@ static void make_account(struct kv_node *n, const struct engine_space *e, struct
 	kept = MARGIN * s->segment + plan_log(n, share, a) + e->merging + p.prepared + p.fetching;
 	s->surplus = s->balance - (int64_t)kept;
 	a->writable = positive(s->surplus);
-	engine_promise(n->engine, e->free - u64_min(a->writable, e->free));
+	if (is_recent(s->unfit_ns, now, LACKS_NS)) /* it may fit without the garbage */
+		engine_promise(n->engine, e->free);
+	else
+		engine_promise(n->engine, e->free - u64_min(a->writable, e->free));
 
 	/* Unflushed data may compress, or replace other data: only a flush tells. */
 	unsure = pending > s->segment / 16 && a->writable < pending;
@@ -229,6 +232,8 @@ bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t by
 		    (learner && begins ? s->surplus >= (int64_t)bytes
 				       : s->balance - least >= (int64_t)(bytes + s->fetching));
 
+	if (!fits)
+		n->space.unfit_ns = env_mono_ns(n->env);
 	if (!learner)
 		g->space.lacks_ns = fits ? 0 : env_mono_ns(n->env);
 	return fits;

@@ -43,6 +43,7 @@ struct node_space {
 	uint64_t reserve;  /* the part of the engine's that a majority may need for chosen entries */
 	uint64_t prepared; /* that transactions will write a second time */
 	uint64_t fetching; /* that state transfers have yet to bring */
+	uint64_t unfit_ns; /* when one last found too little space */
 	uint64_t short_ns; /* when the balance was last below the floor; 0: it has recovered */
 	uint64_t budget;   /* of the log */
 	uint64_t segment;  /* bytes of one; the unit of all margins */

@@ -42,6 +42,47 @@ static void enlarge(uint64_t bytes)
 	}
 }
 
+static bool has_lost_member(const struct kv_members *m)
+{
+	for (uint32_t i = 0; i < m->count; i++)
+		if (!sim_node_of(m->ids[i]))
+			return true;
+	return false;
+}
+
+/* Does the group need another member, while @n lacks the 1.5 times its size that the manual asks
+ * for? */
+static bool is_too_small(const struct kv_node *n, uint32_t group)
+{
+	uint32_t machine = sim_cluster_leader(group);
+	const struct kv_node *leader = machine ? sim_cluster.nodes[machine].kv : NULL;
+	const struct kv_account *a = &n->space.own.account;
+	const struct kv_members *m;
+	bool needed;
+
+	if (!leader || !a->known || group >= leader->roster.group_count ||
+	    leader->roster.groups[group].move != KV_MOVE_STEADY)
+		return false;
+	m = &leader->roster.groups[group].members;
+	needed = m->count < leader->roster.replicas || has_lost_member(m);
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct kv_roster_node *listed = kv_roster_node(&leader->roster, m->ids[i]);
+
+		needed |= listed && listed->state != KV_NODE_ACTIVE;
+	}
+	return needed && !kv_members_have(m, n->cfg.id) &&
+	       kv_account_free(a) < kv__group_bytes(leader->list[group]) * 3 / 2;
+}
+
+static bool is_behind_beside_loss(const struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->roster.group_count; i++)
+		if (kv_account_is_behind(&n->space.own.account, i) &&
+		    has_lost_member(&n->roster.groups[i].members))
+			return true;
+	return false;
+}
+
 static bool needs_space(const struct sim_node *n)
 {
 	/* A shard that snapshots have swollen moves to a group on the same disk. */
@@ -49,7 +90,8 @@ static bool needs_space(const struct sim_node *n)
 	    n->kv->space.surplus < sim_cluster.cfg.segment_bytes)
 		return true;
 	for (uint32_t i = 0; n->kv && i < n->kv->group_count; i++)
-		if (kv_account_is_behind(&n->kv->space.own.account, i))
+		if (kv_account_is_behind(&n->kv->space.own.account, i) ||
+		    (pinned && sim_now() > healed_ns + LAGS_NS && is_too_small(n->kv, i)))
 			return true;
 	return false;
 }
@@ -64,6 +106,7 @@ static void aid(void)
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
 		stuck |= n->away || (n->damaged && !sim_node_well(n));
+		stuck |= n->kv && is_behind_beside_loss(n->kv);
 		behind |= needs_space(n);
 	}
 	if (!stuck || !behind)
@@ -113,7 +156,8 @@ static bool has_lagged(const struct sim_node *n)
 	static uint64_t until_ns[SIM_NODES_MAX + 1], fetched[SIM_NODES_MAX + 1];
 	uint64_t now = sim_clock_mono(&n->machine.clock);
 
-	if (fetched[n->id] != n->kv->counts.snapshot_bytes_in && n->kv->counts.snapshot_bytes_in > 0)
+	if (fetched[n->id] != n->kv->counts.snapshot_bytes_in &&
+	    n->kv->counts.snapshot_bytes_in > 0)
 		until_ns[n->id] = sim_now() + LAGS_NS;
 	fetched[n->id] = n->kv->counts.snapshot_bytes_in;
 	for (uint32_t i = 0; i < n->kv->group_count; i++) {
@@ -135,10 +179,12 @@ static void judge(const struct sim_node *n)
 	if (n->damaged || sim_disk_was_filled(d))
 		return;
 	if (sim_disk_reserve_spent(d) > 0)
-		sim_violation("the store has overfilled the disk of machine %u: it spends its reserve",
-			      n->id);
+		sim_violation(
+			"the store has overfilled the disk of machine %u: it spends its reserve",
+			n->id);
 	if (n->kv && !has_lagged(n) && n->kv->space.own.account.exhausted)
-		sim_violation("the store has overfilled the disk of machine %u: it is exhausted", n->id);
+		sim_violation("the store has overfilled the disk of machine %u: it is exhausted",
+			      n->id);
 }
 
 static void note(const struct sim_node *n)
@@ -153,10 +199,11 @@ static void note(const struct sim_node *n)
 	snprintf(text, sizeof(text),
 		 "KiB free %lld, balance %lld, surplus %lld, garbage %lld, "
 		 "log %lld live, %lld of %lld%s%s",
-		 (long long)s->free / 1024, (long long)s->balance / 1024, (long long)s->surplus / 1024,
-		 (long long)a->garbage / 1024, (long long)log.bytes_live / 1024,
-		 (long long)wal_size(n->kv->wal) / 1024, (long long)s->budget / 1024,
-		 a->freeing ? ", freeing" : "", a->exhausted ? ", exhausted" : "");
+		 (long long)s->free / 1024, (long long)s->balance / 1024,
+		 (long long)s->surplus / 1024, (long long)a->garbage / 1024,
+		 (long long)log.bytes_live / 1024, (long long)wal_size(n->kv->wal) / 1024,
+		 (long long)s->budget / 1024, a->freeing ? ", freeing" : "",
+		 a->exhausted ? ", exhausted" : "");
 	if (strcmp(text, last[n->id]) != 0)
 		sim_note("machine %u: %s", n->id, text);
 	strcpy(last[n->id], text);

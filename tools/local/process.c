@@ -136,7 +136,7 @@ static int open_stand_in(const char *pid_path, int flags, struct flock *lock)
 {
 	const char *slash = strrchr(pid_path, '/'), *name = slash ? slash + 1 : pid_path;
 	char *path = mem_must_printf("%.*s" STAND_IN, (int)(name - pid_path), pid_path);
-	int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | flags, 0644);
+	int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | flags, 0600);
 
 	mem_free(path);
 	lock->l_start = crc32c(0, name, strlen(name));

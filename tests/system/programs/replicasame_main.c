@@ -92,7 +92,7 @@ static int run(struct cli_session *s, void *ctx)
 		return CLI_FAILED;
 	if (a->flush)
 		flush_all(s, &l);
-	for (uint32_t i = 0; i < l.group_count && rc == CLI_OK && !a->flush; i++) {
+	for (uint32_t i = 0; i < l.group_count && !a->flush; i++) {
 		int verdict = 0;
 
 		while (verdict == 0) {
@@ -102,7 +102,7 @@ static int run(struct cli_session *s, void *ctx)
 			if (verdict == 0 && (last || fiber_sleep(100 * NS_PER_MS) != 0))
 				break;
 		}
-		rc = verdict == 1 ? CLI_OK : CLI_FAILED;
+		rc = verdict == 1 ? rc : CLI_FAILED;
 	}
 	if (rc == CLI_OK && !a->flush)
 		printf("same %u groups\n", l.group_count);

@@ -86,7 +86,7 @@ test_two_operators_move_a_shard() {
 	px fsck
 	exits 0 "is in group $GROUP" px shards move "$SHARD" "$GROUP" --wait
 	wait $job && die "the first operator saw success"
-	grep "undone, and shard $SHARD stays in group $GROUP: another operator" "$T/first"
+	grep "undone, and shard $SHARD stays in group $GROUP: .*or another operator" "$T/first"
 	metric 'shard_moves_ended_total\{outcome="aborted"\} 1'
 	px del large
 }

@@ -163,15 +163,17 @@ void fault_overtakes_a_write(void)
 		struct stalled_write w = {.fd = make(file_a, size, 'a'), .len = len};
 		volatile char *m = map_dirty(w.fd);
 		int direct = (int)MUST(open(file_a, O_RDONLY | O_APPEND));
+		void *second;
 
 		MUST(madvise((void *)(uintptr_t)m, 2 * PAGE, MADV_RANDOM));
 		MUST(fsync(w.fd));
 		stalled_begin(&w);
-		/* This drops all pages. */
-		if (mmap(NULL, PAGE, PROT_READ, MAP_PRIVATE, direct, 0) == MAP_FAILED)
+		second = mmap(NULL, PAGE, PROT_READ, MAP_PRIVATE, direct, 0); /* drops all pages */
+		if (second == MAP_FAILED)
 			fail("cannot map a direct descriptor");
 		m[1] = m[2];
 		stalled_end(&w);
+		MUST(munmap(second, PAGE));
 		if (m[3] != 'w')
 			fail("the mapping misses a write of %zu bytes", len);
 		m[1] = 'w';
@@ -311,7 +313,7 @@ void write_beside_truncations(void)
 {
 	int a = make(file_a, PAGE, 'w'), b = (int)MUST(open(file_b, O_RDWR | O_DIRECT));
 	pid_t cutter = beside(truncate_once, b), reader = beside(read_beyond_the_end, a);
-	char page[PAGE], got[PAGE];
+	char page[PAGE], got[PAGE] = {0};
 
 	memset(page, 'w', PAGE);
 	for (double end = seconds() + 4 * RACE_SECONDS; seconds() < end;) {

@@ -206,15 +206,18 @@ FSC_CASE(an_allocation_ends_where_the_lock_did)
 {
 	fs_ino f = fsc_file(m, ROOT, "f", "0123456789");
 	struct fs_file *a = fsc_open(m, f, RDWR), *b = fsc_open(m, f, RDWR);
+	uint64_t at;
 
 	CHECK_OK(lock_by(a, posix(1, EX, 0, UINT64_MAX)));
-	arm(m, 1, next_session_at_a_write); /* zeros first, then the size */
-	CHECK_ERR(fs_fallocate(b, FS_FALLOC_ZERO_RANGE, 5, 100, NULL), ERR_LOCK_LOST);
+	CHECK_OK(write_at(a, STRIPE_SIZE, "far"));
+	arm(m, 1, next_session_at_a_write); /* between the two stripes */
+	CHECK_ERR(fs_fallocate(b, FS_FALLOC_ZERO_RANGE, 5, STRIPE_SIZE, NULL), ERR_LOCK_LOST);
 	check_it_happened(m);
-	CHECK_U64_EQ(fsc_attr(m, f).size, 10);
+	CHECK_OK(fs_seek(m->fs, f, STRIPE_SIZE, false, &at));
 	CHECK_ERR(write_at(a, 0, "a"), ERR_LOCK_LOST);
-	CHECK_OK(fs_fallocate(b, FS_FALLOC_ZERO_RANGE, 5, 100, NULL));
-	CHECK_U64_EQ(fsc_attr(m, f).size, 105);
+	CHECK_OK(fs_fallocate(b, FS_FALLOC_ZERO_RANGE, 5, STRIPE_SIZE, NULL));
+	CHECK_ERR(fs_seek(m->fs, f, STRIPE_SIZE, false, &at), ERR_NO_DATA);
+	CHECK_U64_EQ(fsc_attr(m, f).size, STRIPE_SIZE + 5);
 	fs_file_close(a);
 	fs_file_close(b);
 }

@@ -117,12 +117,28 @@ static bool may_plant(const struct kv_members *m)
 	return m->count >= 3 && sim_level_in_force() >= KV_LEVEL_SCRUB;
 }
 
+/* At slot 0, the planted record would pass for a new group's first state. */
+static bool is_ready_to_plant(void)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		for (uint32_t k = 0; sim_node_well(n) && k < n->kv->group_count; k++)
+			if (n->kv->groups[k] &&
+			    engine_applied(kv_apply_engine(n->kv->groups[k]->apply)) == 0)
+				return false;
+	}
+	return true;
+}
+
 void sim_scrub_plant(void)
 {
 	uint32_t group = (uint32_t)sim_below(sim_groups() + 1), leader;
 	const struct kv_members *m;
 	struct engine_group *g;
 
+	if (!is_ready_to_plant())
+		(void)sim_run_until(is_ready_to_plant, FIND_MAX_NS);
 	if (!sim_run_until(is_converged, FIND_MAX_NS))
 		sim_violation("replicas do not become equal");
 	m = &sim_roster()->groups[group].members;

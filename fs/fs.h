@@ -56,6 +56,7 @@ struct fs_backend {
 	 * listener has heard so; and who that is (NULL: nobody). Both NULL: it never ends. */
 	int (*confirm)(void *ctx);
 	void (*on_session)(void *ctx, struct fs *fs);
+	bool (*is_sure)(void *ctx); /* would `confirm` return at once? NULL: always */
 	void *ctx;
 	struct env *env;
 	struct fiber_sched *fibers; /* for background work (reaping) */
@@ -98,7 +99,13 @@ struct fs_options {
 	fs_session_fn *session_ended; /* in a fiber, once what is lost is known; may be NULL */
 	void (*rescued)(void *ctx);   /* cached contents are void; must not block; may be NULL */
 	fs_flush_fn *flushing;	      /* must not block; may be NULL */
-	void *session_ctx;	      /* of these three */
+	/* The claim of @place ends, which counts as a recall. Fibers that this starts send their first
+	 * request before the release. Must not block; may be NULL. */
+	void (*releasing)(void *ctx, uint16_t place);
+	/* Changes under claims were dropped because of @err, and the file system is read-only from now
+	 * on. Called once with NULL, after `rescued`; then with some of the paths. May be NULL. */
+	void (*dropped)(void *ctx, int err, const char *path);
+	void *session_ctx;	      /* of these five */
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
 	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
@@ -109,6 +116,7 @@ struct fs_options {
 	bool keep_found; /* an inode stays usable for a moment after a lookup, even without a name */
 	bool keep_locks; /* decide alone about locks of inodes that no other mount locks */
 	bool cache_close; /* changes of open files gather here: see "pending changes" below */
+	bool cache_fsync; /* changes return from memory, under claims (claim/README.md) */
 	uint64_t flush_wait_ns; /* a call waits so long for a flush, then ERR_TIMEOUT; 0: no limit */
 };
 
@@ -157,7 +165,11 @@ int fs_stat(struct fs *fs, fs_ino ino, struct fs_attr *a);
  * 100 ms. ERR_UNSUPPORTED, ERR_INTERRUPTED, errors of the store. */
 int fs_keep(struct fs *fs, fs_ino ino, uint64_t *version);
 void fs_keep_end(struct fs *fs, fs_ino ino); /* no more, after an fs_keep */
-bool fs_is_leased(struct fs *fs, fs_ino ino);
+bool fs_is_leased(struct fs *fs, fs_ino ino); /* a claim counts */
+bool fs_is_claimed(const struct fs *fs, fs_ino ino);
+/* From memory: the present attributes of an inode under a claim that nobody has asked back, and whose
+ * session is sure for more than 120 ms. */
+bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a);
 
 enum fs_set { /* which fields setattr changes */
 	FS_SET_MODE = 1,
@@ -323,6 +335,9 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
 
 /* 0: all earlier changes of the inode, through any file, are durable. */
 int fs_fsync(struct fs_file *f);
+/* With cache_fsync, 0 says that all earlier calls are durable; ERR_IO once changes were dropped.
+ * fs_fsync, fs_flush_all, fs_flush_last, unlocks and writes with `through` include this. */
+int fs_drain(struct fs *fs);
 /* For close(2), before fs_file_close, which only starts a flush. Waits as fs_fsync does, but reports a
  * failure only if @f itself has failed, which a reader never does. */
 int fs_flush(struct fs_file *f);
@@ -512,6 +527,8 @@ struct fs_stats {
 	uint64_t cache_bytes; /* and for cached blocks */
 	uint64_t pending_bytes, pending_files; /* now */
 	uint64_t flushes, lost_files;	       /* that succeeded; that failed */
+	uint64_t claims, queued_bytes, claim_bytes; /* now; claim_bytes: keys of claims in memory */
+	uint64_t claims_taken, claims_wanted, claims_refused, batches, dropped_changes;
 };
 void fs_stats_get(const struct fs *fs, struct fs_stats *out);
 

@@ -100,6 +100,12 @@ int kv_client_keep(struct kv_client *c, struct slice key, uint64_t version, uint
 /* Is @key under a lease now? Then `recalled` is called before another client changes it. */
 bool kv_client_is_leased(struct kv_client *c, struct slice key);
 
+/* @fn hears that somebody waits for a claim of this client, perhaps more than once. It must not
+ * block. NULL: nobody hears. When the client claims a place, its own watches there end with
+ * ERR_CANCELED, and do not count as waiting. */
+typedef void kv_wanted_fn(void *ctx, uint16_t place);
+void kv_client_on_wanted(struct kv_client *c, kv_wanted_fn *fn, void *ctx);
+
 /* The present layout; valid until the next call that may block. */
 const struct kv_layout *kv_client_layout(struct kv_client *c);
 
@@ -126,6 +132,7 @@ void kv_client_on_session(struct kv_client *c, kv_session_fn *fn, void *ctx);
 /* Blocks until it is certain that the session was not closed for its silence before this call began
  * (mostly it is, without a request), or that it was, and @fn has heard so. 0 without a session. */
 int kv_client_session_confirm(struct kv_client *c);
+bool kv_client_session_is_sure(const struct kv_client *c); /* without a request */
 
 /* Ends the session of another client, wherever it is: from then on every group refuses what it sends.
  * ERR_NOT_FOUND: there is no such session. */

@@ -115,6 +115,10 @@ struct txn_mini {
 	int err;
 	bool large; /* for txn_executor.commit: conditions and mutations beyond TXN_*_MAX */
 	bool no_deadline; /* for txn_executor.exec: the client's timeout does not apply */
+	bool direct;	  /* the store itself must answer, not the memory of a claim's holder */
+	/* Not 0: it runs under the claims of this session, which must cover all its keys. */
+	uint64_t claimant;
+	uint64_t stamp_floor; /* with a claimant: its stamp, and so each version, is above this */
 };
 
 void txn_mini_init(struct txn_mini *m); /* allocates nothing */
@@ -280,6 +284,17 @@ struct txn_large {
 	int (*check)(const struct txn_large *l, uint32_t *done);
 };
 
+/* A claim gives one session all keys of one place, until it is released or the session is closed.
+ * Only mini-transactions with that `claimant` pass it, and none of them ends it. They fail with
+ * ERR_SESSION once the session has ended, and with ERR_STALE if a key lies in no claim of it. All
+ * others wait, also those of the same session, and the holder hears that the claim is wanted. A
+ * reference that crosses the border of a claimed place gives ERR_ELSEWHERE. */
+struct txn_claim {
+	uint16_t place;		    /* 1 to TXN_PLACES - 1 */
+	uint64_t session, sequence; /* name it; sequence 0: there is nothing to release */
+	uint64_t stamp;		    /* the group's clock: no version in the place is above it */
+};
+
 struct txn_executor {
 	int (*exec)(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
 
@@ -289,6 +304,15 @@ struct txn_executor {
 	 * ERR_CANCELED (interrupted, or too slow), ERR_LIMIT (TXN_LARGE_BYTES_MAX), ERR_LEVEL. After any
 	 * other error the outcome is unknown. Only an executor without views may leave it NULL. */
 	int (*commit)(struct txn_executor *x, const struct txn_large *l, struct txn_result *r);
+
+	/* Claims c->place, and fills in the rest of @c. After any error, a sequence other than 0 says
+	 * that the claim may exist and needs a release. It does not wait long for other clients.
+	 * ERR_BUSY: another client has claimed the place, or watches a key there. ERR_ABORTED: locks,
+	 * a snapshot or a move are in the way. ERR_LEVEL, and errors of exec. NULL: no claims. */
+	int (*claim)(struct txn_executor *x, struct txn_claim *c);
+	/* 0: the claim has ended, or its session has. Has no deadline, and works on a full store.
+	 * After an error, call it again. */
+	int (*release)(struct txn_executor *x, const struct txn_claim *c);
 
 	/* The rest is for lock transactions; NULL if the executor has none. */
 

@@ -224,6 +224,11 @@ int kv__session_confirm(struct kv_client *c, uint64_t deadline_ns)
 	return err;
 }
 
+bool kv_client_session_is_sure(const struct kv_client *c)
+{
+	return is_sure(c);
+}
+
 int kv_client_session_confirm(struct kv_client *c)
 {
 	return kv__session_confirm(c, kv__deadline(c));

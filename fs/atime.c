@@ -163,6 +163,8 @@ void fs__atime_touch(struct fs *fs, fs_ino ino, const struct fs_inode *rec)
 
 	if (fs->o.read_only || fs->o.noatime || !due(fs, fs__atime_shown(fs, ino, rec), rec, now))
 		return;
+	if (fs->o.changed)
+		fs->o.changed(fs->o.session_ctx, ino);
 	p = find(fs, ino);
 	if (!p) {
 		add(fs, ino, rec->atime_set, now);

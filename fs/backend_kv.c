@@ -27,6 +27,11 @@ static bool is_leased(void *ctx, struct slice key)
 	return kv_client_is_leased(ctx, key);
 }
 
+static bool leased_value(void *ctx, struct slice key, uint64_t span_ns, struct slice *value)
+{
+	return kv_client_leased_value(ctx, key, span_ns, value);
+}
+
 static bool session_lost(void *ctx)
 {
 	return kv_client_session_lost(ctx);
@@ -69,6 +74,7 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .group_of = group_of,
 				 .watch = watch,
 				 .keep = keep,
+				 .leased_value = leased_value,
 				 .is_leased = is_leased,
 				 .confirm = confirm,
 				 .on_session = on_session,

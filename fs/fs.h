@@ -50,6 +50,8 @@ struct fs_backend {
 	 * version that it answered (kv_client_keep). NULL: there are no others. */
 	int (*keep)(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns, uint64_t *now);
 	bool (*is_leased)(void *ctx, struct slice key); /* kv_client_is_leased; NULL: never */
+	/* kv_client_leased_value; NULL: never */
+	bool (*leased_value)(void *ctx, struct slice key, uint64_t span_ns, struct slice *value);
 	/* Is it known that the session is over? NULL: it never is. */
 	bool (*session_lost)(void *ctx);
 	/* Blocks until it is certain that the session lives, or another one has taken its place and the
@@ -105,7 +107,10 @@ struct fs_options {
 	/* Changes under claims were dropped because of @err, and the file system is read-only from now
 	 * on. Called once with NULL, after `rescued`; then with some of the paths. May be NULL. */
 	void (*dropped)(void *ctx, int err, const char *path);
-	void *session_ctx;	      /* of these five */
+	/* The attributes of @ino change in memory: under a claim, or by a read. Must not block; may
+	 * be NULL. */
+	void (*changed)(void *ctx, fs_ino ino);
+	void *session_ctx;	   /* of all these */
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
 	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
@@ -170,6 +175,10 @@ bool fs_is_claimed(const struct fs *fs, fs_ino ino);
 /* From memory: the present attributes of an inode under a claim that nobody has asked back, and whose
  * session is sure for more than 120 ms. */
 bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a);
+/* From memory: would fs_stat give @a now, and for FS_STABLE_NS more? Only `changed`, `releasing`,
+ * the client's `forgot` and the end of the session cut that time short. */
+#define FS_STABLE_NS (120 * NS_PER_MS)
+bool fs_attr_is_stable(struct fs *fs, const struct fs_attr *a);
 
 enum fs_set { /* which fields setattr changes */
 	FS_SET_MODE = 1,

@@ -58,7 +58,10 @@ struct kv_client_config {
 	/* A write waits for this client to forget something. Fibers that this starts send their first
 	 * request before the acknowledgement. Called outside of fibers; may be NULL. */
 	void (*recalled)(void *ctx);
-	void *recalled_ctx;
+	/* The client no longer knows this inode under a lease. Called before any request can
+	 * acknowledge that. It must neither block nor use the client; may be NULL. */
+	void (*forgot)(void *ctx, uint64_t inode);
+	void *recalled_ctx; /* of both */
 };
 
 /* Must be called from a fiber. Fetches the layout, and with `session` opens a client id.
@@ -99,6 +102,9 @@ int kv_client_keep(struct kv_client *c, struct slice key, uint64_t version, uint
 		   uint64_t *now);
 /* Is @key under a lease now? Then `recalled` is called before another client changes it. */
 bool kv_client_is_leased(struct kv_client *c, struct slice key);
+/* The value of @key, if its lease lasts for @span_ns more; borrowed until the next call. */
+bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span_ns,
+			    struct slice *value);
 
 /* @fn hears that somebody waits for a claim of this client, perhaps more than once. It must not
  * block. NULL: nobody hears. When the client claims a place, its own watches there end with

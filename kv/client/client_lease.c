@@ -179,6 +179,19 @@ bool kv_client_is_leased(struct kv_client *c, struct slice key)
 	return c->leasing && view_get(&t.view, key, (struct slice){0}, &value);
 }
 
+/* It reads at the end of the span, so the renewal comes that much earlier. */
+bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span_ns,
+			    struct slice *value)
+{
+	struct moment t = {.client = c, .now_ns = env_mono_ns(c->cfg.env) + span_ns};
+	struct txn_value v;
+
+	if (!c->leasing || !view_get(&t.view, key, (struct slice){0}, &v) || v.status)
+		return false;
+	*value = v.value;
+	return true;
+}
+
 /* ---- calls ---- */
 
 void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
@@ -235,6 +248,8 @@ void kv__lease_open(struct kv_client *c)
 	if (c->cfg.lease_bytes == 0 || t->on_frame)
 		return;
 	c->leases = mem_must_alloc(sizeof(*c->leases) * GROUPS_MAX);
+	c->known.forgot = c->cfg.forgot;
+	c->known.ctx = c->cfg.recalled_ctx;
 	c->leasing = true;
 	t->on_frame = on_frame;
 	t->on_frame_ctx = c;

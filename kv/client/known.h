@@ -14,6 +14,9 @@ struct known {
 	struct known_object *objects;
 	TAILQ_HEAD(, known_object) by_use; /* the oldest first */
 	uint64_t bytes;
+	void (*forgot)(void *ctx,
+		       uint64_t inode); /* its record goes, or is replaced; may be NULL */
+	void *ctx;
 };
 
 void known_init(struct known *k);

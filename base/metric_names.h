@@ -91,6 +91,13 @@
 	X(fs_pending_files, GAUGE, NULL, NULL, "Files with changes that wait there") \
 	X(fs_flushes, COUNTER, NULL, NULL, "Transactions that have stored such changes") \
 	X(fs_lost_files, COUNTER, NULL, NULL, "Times that a file has lost such changes") \
+	X(fs_claims, GAUGE, NULL, NULL, "Places that a mount with cache=fsync has claimed") \
+	X(fs_queued_bytes, GAUGE, NULL, NULL, "Bytes of its changes that are not durable yet") \
+	X(fs_claims_taken, COUNTER, NULL, NULL, "Claims that it has got") \
+	X(fs_claims_wanted, COUNTER, NULL, NULL, "Claims that another client has waited for") \
+	X(fs_claims_refused, COUNTER, NULL, NULL, "Claims that the store has refused") \
+	X(fs_batches, COUNTER, NULL, NULL, "Transactions that have stored changes under claims") \
+	X(fs_dropped_changes, COUNTER, NULL, NULL, "Changes under claims that were lost") \
 	X(cached_inodes, GAUGE, NULL, NULL, "Inodes of this mount that the kernel knows") \
 	X(cached_inodes_limit, GAUGE, NULL, NULL, "The mount option max_inodes") \
 	X(transaction_restarts, COUNTER, NULL, NULL, \

@@ -189,16 +189,22 @@ void mount__inodes_describe(const struct mount *mt, char *out, size_t size)
 {
 	uint64_t count = mount__inodes_count(mt->inodes), bytes = mount__inodes_bytes(mt->inodes);
 	struct kv_client_stats s = {0};
+	struct fs_stats fs = {0};
 
+	if (mt->fs && !mt->closing)
+		fs_stats_get(mt->fs, &fs);
 	if (mt->client)
 		kv_client_stats_get(mt->client, &s);
 	snprintf(out, size,
 		 "inodes %" PRIu64 " bytes %" PRIu64 " each %" PRIu64 " max_inodes %" PRIu32
 		 " batches %" PRIu64 " asked_to_forget %" PRIu64 " refused %" PRIu64
 		 " leased %" PRIu64 " lease_memory %" PRIu64 " from_memory %" PRIu64
-		 " recalls %" PRIu64 " reads %" PRIu64 " writes %" PRIu64,
+		 " recalls %" PRIu64 " reads %" PRIu64 " writes %" PRIu64 " claims %" PRIu64
+		 " queued_bytes %" PRIu64 " claims_taken %" PRIu64 " claims_wanted %" PRIu64
+		 " claims_refused %" PRIu64 " claim_batches %" PRIu64 " dropped_changes %" PRIu64,
 		 count, bytes, count ? bytes / count : 0, mt->cfg->options->max_inodes,
 		 mt->forget ? mt->forget->batches : 0, mt->forget ? mt->forget->asked : 0,
-		 mt->forget ? mt->forget->refused : 0, s.lease_objects, s.lease_bytes,
-		 s.lease_hits, s.lease_recalls, s.reads, s.execs);
+		 mt->forget ? mt->forget->refused : 0, s.lease_objects, s.lease_bytes, s.lease_hits,
+		 s.lease_recalls, s.reads, s.execs, fs.claims, fs.queued_bytes, fs.claims_taken,
+		 fs.claims_wanted, fs.claims_refused, fs.batches, fs.dropped_changes);
 }

@@ -30,7 +30,7 @@
 #define MOUNT_ROOT_NS	  (2 * NS_PER_S)
 #define MOUNT_ROOT_AGAIN_NS (100 * NS_PER_MS) /* the next looks, until there is an answer again */
 
-#define MOUNT_STATS_MAX	  512u /* bytes of mount__inodes_describe */
+#define MOUNT_STATS_MAX	  768u		/* bytes of mount__inodes_describe */
 #define MOUNT_STATS_XATTR "paxfs.mount" /* of the root: that line; in no list of names */
 
 struct mount_inval; /* mount_inval.c: dropping the kernel's cached pages, from a thread of its own */

@@ -38,6 +38,18 @@ static void put_txns(const struct mount *mt, struct metrics *m)
 	metrics_put(m, METRIC_memory_bytes, "txn", NULL, n[DIGEST_TXN_MEMORY_BYTES]);
 }
 
+static void put_claims(const struct fs_stats *fs, struct metrics *m)
+{
+	metrics_put(m, METRIC_fs_claims, NULL, NULL, fs->claims);
+	metrics_put(m, METRIC_fs_queued_bytes, NULL, NULL, fs->queued_bytes);
+	metrics_put(m, METRIC_fs_claims_taken, NULL, NULL, fs->claims_taken);
+	metrics_put(m, METRIC_fs_claims_wanted, NULL, NULL, fs->claims_wanted);
+	metrics_put(m, METRIC_fs_claims_refused, NULL, NULL, fs->claims_refused);
+	metrics_put(m, METRIC_fs_batches, NULL, NULL, fs->batches);
+	metrics_put(m, METRIC_fs_dropped_changes, NULL, NULL, fs->dropped_changes);
+	metrics_put(m, METRIC_memory_bytes, "claims", NULL, fs->claim_bytes);
+}
+
 static void put_all(void *ctx, struct metrics *m)
 {
 	const struct mount *mt = ctx;
@@ -50,6 +62,7 @@ static void put_all(void *ctx, struct metrics *m)
 	}
 	put_calls(mt, m);
 	put_txns(mt, m);
+	put_claims(&fs, m);
 	metrics_put(m, METRIC_cached_inodes, NULL, NULL, mount__inodes_count(mt->inodes));
 	metrics_put(m, METRIC_cached_inodes_limit, NULL, NULL, mt->cfg->options->max_inodes);
 	metrics_put(m, METRIC_memory_bytes, "inodes", NULL, mount__inodes_bytes(mt->inodes));

@@ -1,5 +1,5 @@
 /* The file system's backend over the routing client. */
-#include "fs/fs_internal.h"
+#include "fs/claim/claim.h"
 #include "kv/kv.h"
 
 static void range(void *ctx, struct slice from, struct slice *end)
@@ -54,6 +54,11 @@ static int confirm(void *ctx)
 	return kv_client_session_confirm(ctx);
 }
 
+static bool is_sure(void *ctx)
+{
+	return kv_client_session_is_sure(ctx);
+}
+
 static void session_changed(void *ctx, const struct kv_session_change *x)
 {
 	if (x->rescued)
@@ -77,6 +82,7 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .leased_value = leased_value,
 				 .is_leased = is_leased,
 				 .confirm = confirm,
+				 .is_sure = is_sure,
 				 .on_session = on_session,
 				 .space = space,
 				 .session_lost = session_lost,

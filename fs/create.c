@@ -1,5 +1,6 @@
 /* Making names with new inodes: mknod, mkdir, symlink, create. */
 #include "fs/acl.h"
+#include "fs/claim/claim.h"
 #include "fs/rights.h"
 
 #define WINDOW_PLACES 64u /* a power of two; windows begin at its multiples */
@@ -28,8 +29,11 @@ static uint16_t dir_place(const struct fs *fs, uint64_t counter, fs_ino parent)
 
 fs_ino fs__new_number(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode)
 {
-	return fs__number(S_ISDIR(mode) ? dir_place(fs, counter, parent) : fs__place(parent),
-			  counter);
+	uint16_t usual = S_ISDIR(mode) ? dir_place(fs, counter, parent) : fs__place(parent);
+	fs_ino ino = fs__number(fs__claims_place(fs, counter, parent, mode, usual), counter);
+
+	fs__claims_new(fs, ino);
+	return ino;
 }
 
 void fs__new_inode(const struct fs_make *q, const struct fs_inode *parent, fs_ino ino,

@@ -306,7 +306,7 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 	}
 	if (end)
 		*end = at;
-	return 0;
+	return how->through ? fs_drain(f->fs) : 0;
 }
 
 int fs__write_since(struct fs_file *f, uint64_t epoch, uint64_t offset, struct slice data,

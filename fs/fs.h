@@ -105,8 +105,9 @@ struct fs_options {
 	 * request before the release. Must not block; may be NULL. */
 	void (*releasing)(void *ctx, uint16_t place);
 	/* Changes under claims were dropped because of @err, and the file system is read-only from now
-	 * on. Called once with NULL, after `rescued`; then with some of the paths. May be NULL. */
-	void (*dropped)(void *ctx, int err, const char *path);
+	 * on. Called once with @ino 0, after `rescued`. Then for the first losses: @name in the
+	 * directory @ino, or NULL for that inode itself. Must not block; may be NULL. */
+	void (*dropped)(void *ctx, int err, fs_ino ino, const char *name);
 	/* The attributes of @ino change in memory: under a claim, or by a read. Must not block; may
 	 * be NULL. */
 	void (*changed)(void *ctx, fs_ino ino);
@@ -353,7 +354,7 @@ int fs_flush(struct fs_file *f);
 int fs_flush_all(struct fs *fs); /* waits for all that is pending now, and reports no failure */
 /* Before fs_close, which would do it silently: flushes everything, for at most @wait_ns (0: no limit) or
  * until an interrupt, and then drops the rest. Returns how many inodes have lost changes, now or while
- * a writer that is still open had them. */
+ * a writer that is still open had them. With cache_fsync it returns all changes ever dropped. */
 uint32_t fs_flush_last(struct fs *fs, uint64_t wait_ns);
 
 /* ---- directories ---- */

@@ -163,6 +163,7 @@ struct fs {
 	} space;
 	struct fs_node *nodes;
 	struct fs_holds *holds; /* hold.h */
+	struct fs_claims *claims; /* claim.h; NULL without fs_options.cache_fsync */
 	struct fs_locks *locks; /* lock_internal.h; NULL: none were asked for yet */
 	LIST_HEAD(fs_files, fs_file) files; /* open ones */
 	uint32_t writers;		    /* among them */
@@ -304,6 +305,7 @@ void fs__change_apply(struct fs_inode *rec, const struct fs_change *c, uint64_t 
 
 /* From memory: may the store have less than @bytes free? Renews old figures in the background. */
 bool fs__space_is_short(struct fs *fs, uint64_t bytes);
+void fs__space_refused(struct fs *fs); /* a write has found no space */
 
 /* ---- inode numbers ---- */
 

@@ -72,10 +72,8 @@ int fs__op_exec(struct fs_op *op)
 		err = ERR_ABORTED; /* nothing was done: built anew, under the present session */
 	if (err == ERR_CONDITION)
 		fs->stats.conflicts++;
-	if (err == ERR_NOSPACE) {
-		fs->space.refused = true;
-		fs->space.refused_ns = env_mono_ns(fs->b.env) | 1;
-	}
+	if (err == ERR_NOSPACE)
+		fs__space_refused(fs);
 	return err;
 }
 

@@ -1,6 +1,6 @@
 /* Making, opening and closing a file system; statistics. */
 #include "base/bytes.h"
-#include "fs/fs_internal.h"
+#include "fs/claim/claim.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/read_ahead.h"
 #include "kv/layout.h"
@@ -234,6 +234,7 @@ int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **
 		fs_free(fs);
 		return err;
 	}
+	fs__claims_open(fs);
 	if (b->on_session)
 		b->on_session(b->ctx, fs);
 	*out = fs;
@@ -285,6 +286,7 @@ void fs_close(struct fs *fs)
 			fiber_interrupt_clear();
 		}
 	}
+	fs__claims_close(fs);
 	fs__holds_leave(fs);
 	if (fs->b.on_session)
 		fs->b.on_session(fs->b.ctx, NULL);
@@ -298,4 +300,5 @@ void fs_stats_get(const struct fs *fs, struct fs_stats *out)
 	*out = fs->stats;
 	out->ahead_bytes = fs->ahead.pieces * FS_AHEAD_PIECE;
 	out->cache_bytes = fs->cache.bytes;
+	out->claim_bytes = fs->claims ? txn_overlay_bytes(fs->claims->overlay) : 0;
 }

@@ -1,6 +1,6 @@
 /* What follows when others have closed this mount's session and the client has another one (README.md,
  * "Sessions"): locks are lost, and who took them learns it; what is open without a name is held anew. */
-#include "fs/fs_internal.h"
+#include "fs/claim/claim.h"
 #include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/pending.h"
@@ -291,6 +291,7 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 	lose_locks(fs, r); /* while it is known what they were */
 	if (r->locks > 0 || fs->rescues != fs->rescues_checked)
 		fs__pending_doom(fs);
+	fs__claims_drop(fs, ERR_SESSION);
 	fs->b.session = fs->o.observer ? 0 : now;
 	fs->holds->lost = fs->holds->session != 0;
 	lock__session_changed(fs);

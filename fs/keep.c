@@ -1,5 +1,5 @@
 /* Hearing of changes of an inode that others make: for copies of it which nobody asks about. */
-#include "fs/fs_internal.h"
+#include "fs/claim/claim.h"
 
 int fs_keep(struct fs *fs, fs_ino ino, uint64_t *version)
 {
@@ -8,7 +8,7 @@ int fs_keep(struct fs *fs, fs_ino ino, uint64_t *version)
 	if (!fs->b.keep || !fs->b.watch)
 		return ERR_UNSUPPORTED;
 	fs__key_inode(&k, ino);
-	return fs->b.keep(fs->b.ctx, fs__key_slice(&k), *version, UINT64_MAX, version);
+	return fs__watch(fs, fs__key_slice(&k), true, *version, UINT64_MAX, version);
 }
 
 void fs_keep_end(struct fs *fs, fs_ino ino)
@@ -17,7 +17,8 @@ void fs_keep_end(struct fs *fs, fs_ino ino)
 	uint64_t now;
 
 	fs__key_inode(&k, ino);
-	(void)fs->b.watch(fs->b.ctx, fs__key_slice(&k), 0, 0, &now);
+	if (!fs_is_claimed(fs, ino))
+		(void)fs->b.watch(fs->b.ctx, fs__key_slice(&k), 0, 0, &now);
 }
 
 bool fs_is_leased(struct fs *fs, fs_ino ino)
@@ -25,5 +26,6 @@ bool fs_is_leased(struct fs *fs, fs_ino ino)
 	struct fs_key k;
 
 	fs__key_inode(&k, ino);
-	return fs->b.is_leased && fs->b.is_leased(fs->b.ctx, fs__key_slice(&k));
+	return fs_is_claimed(fs, ino) ||
+	       (fs->b.is_leased && fs->b.is_leased(fs->b.ctx, fs__key_slice(&k)));
 }

@@ -290,12 +290,6 @@ int fs__reap_now(struct fs *fs, uint64_t object, enum fs_reap_what what)
 
 /* ---- in the background ---- */
 
-/* Worth another try? Else the G record stays, for fsck. */
-static bool may_work_later(int err)
-{
-	return err && err != ERR_CORRUPT && err != ERR_SESSION;
-}
-
 static void reaper(struct fs *fs, struct fs_task *t)
 {
 	struct fs_reap_job *j;
@@ -303,7 +297,7 @@ static void reaper(struct fs *fs, struct fs_task *t)
 	while ((j = TAILQ_FIRST(&fs->reap.jobs)) != NULL) {
 		TAILQ_REMOVE(&fs->reap.jobs, j, link);
 		fs->reap.waiting--;
-		if (!may_work_later(fs__reap_now(fs, j->object, j->what)) || t->stop) {
+		if (!hold__may_work_later(fs__reap_now(fs, j->object, j->what)) || t->stop) {
 			mem_free(j);
 			continue;
 		}
@@ -399,7 +393,7 @@ static void unsure(struct fs *fs, struct fs_task *t)
 			wait *= 2;
 		}
 		fiber_interrupt_clear();
-	} while ((found == 0 || (found < 0 && may_work_later(found))) && looks < UNSURE_LOOKS &&
+	} while ((found == 0 || (found < 0 && hold__may_work_later(found))) && looks < UNSURE_LOOKS &&
 		 fs__task_sleep(t, wait));
 	if (found > 0 && !fs__orphan_is_open(fs, ino))
 		fs__orphan_later(fs, ino);

@@ -8,7 +8,7 @@
 
 struct doomed {
 	fs_ino ino;
-	uint32_t group;
+	uint32_t group; /* a claimed place counts as a group of its own */
 };
 
 static int by_group(const void *a, const void *b)
@@ -121,6 +121,8 @@ int hold__reap(struct fs *fs, const struct hold_list *inos)
 		fs__key_inode(&k, inos->v[i]);
 		v[i] = (struct doomed){inos->v[i],
 				       fs->b.group_of(fs->b.ctx, fs__key_slice(&k))};
+		if (fs_is_claimed(fs, inos->v[i]))
+			v[i].group = GROUPS_MAX + fs__place(inos->v[i]);
 	}
 	qsort(v, inos->count, sizeof(*v), by_group);
 	for (uint32_t i = 0; !err && i < inos->count; i += n) {

@@ -1,6 +1,7 @@
 /* Sends batches, one fiber for each inode, and lets calls wait for them. */
 #include "base/trace.h"
 #include "base/u64.h"
+#include "fs/claim/claim.h"
 #include "fs/pending.h"
 
 #define NO_FIBER_NS (10 * NS_PER_MS) /* without memory for a fiber: the next try */
@@ -411,7 +412,9 @@ int fs__settle(struct fs *fs, fs_ino ino)
 
 int fs_flush_all(struct fs *fs)
 {
-	return await(fs, NULL, fs->o.flush_wait_ns, NULL);
+	int err = fs->claims ? fs_drain(fs) : await(fs, NULL, fs->o.flush_wait_ns, NULL);
+
+	return err == ERR_IO ? 0 : err;
 }
 
 int fs__settle_to_empty(struct fs *fs, fs_ino ino)
@@ -452,7 +455,7 @@ int fs__sync_all(struct fs *fs)
 
 int fs_fsync(struct fs_file *f)
 {
-	return fs__sync(f->fs, f->node->ino);
+	return f->fs->claims ? fs_drain(f->fs) : fs__sync(f->fs, f->node->ino);
 }
 
 int fs_flush(struct fs_file *f)
@@ -487,5 +490,6 @@ uint32_t fs_flush_last(struct fs *fs, uint64_t wait_ns)
 		failed += n->failed > 0;
 	if (await(fs, NULL, wait_ns, NULL) != 0)
 		give_up(fs);
-	return failed + (uint32_t)(fs->stats.lost_files - before);
+	fs__claims_stop(fs, wait_ns);
+	return failed + (uint32_t)(fs->stats.lost_files - before + fs->stats.dropped_changes);
 }

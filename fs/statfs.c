@@ -88,6 +88,12 @@ static bool too_old(const struct fs *fs)
 	       env_mono_ns(fs->b.env) - fs->space.at_ns > lasts_ns;
 }
 
+void fs__space_refused(struct fs *fs)
+{
+	fs->space.refused = true;
+	fs->space.refused_ns = env_mono_ns(fs->b.env) | 1;
+}
+
 bool fs__space_is_short(struct fs *fs, uint64_t bytes)
 {
 	uint64_t now = env_mono_ns(fs->b.env), free = fs->space.last.blocks_free * STATFS_BLOCK;

@@ -74,7 +74,7 @@ struct fs_holds {
 /* Errors that another try may cure. */
 static inline bool hold__may_work_later(int err)
 {
-	return err && err != ERR_CORRUPT && err != ERR_SESSION;
+	return err && err != ERR_CORRUPT && err != ERR_SESSION && err != ERR_READ_ONLY;
 }
 
 static inline bool hold__in_use(const struct fs_node *n)

@@ -1,5 +1,6 @@
 /* The lock calls (README.md). */
 #include "base/trace.h"
+#include "fs/claim/claim.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/pending.h"
 
@@ -126,7 +127,7 @@ static int watch(struct lock_call *c, uint64_t version)
 	c->wait->waiting = true;
 	trace_enter(&span, place_of(c));
 	if (b->watch)
-		err = b->watch(b->ctx, fs__key_slice(&k), version, wait_ns, &now);
+		err = fs__watch(c->fs, fs__key_slice(&k), false, version, wait_ns, &now);
 	else
 		err = fiber_sleep(FS_LOCK_POLL_NS);
 	trace_leave(&span);
@@ -289,11 +290,21 @@ static int give_up(struct lock_call *c)
 
 /* ---- the calls ---- */
 
+static bool has_pending(const struct fs *fs)
+{
+	return fs->stats.pending_files > 0 || fs__claims_queued(fs);
+}
+
+static int sync_all(struct fs *fs)
+{
+	return fs->claims ? fs_drain(fs) : fs__sync_all(fs);
+}
+
 /* Would it weaken a lock while changes are pending? flock gives the old lock up before it takes a
  * stronger one. */
 static bool needs_flush(struct fs *fs, fs_ino ino, const struct fs_lock *want)
 {
-	const struct lock_node *n = fs->stats.pending_files > 0 ? lock__node_find(fs, ino) : NULL;
+	const struct lock_node *n = has_pending(fs) ? lock__node_find(fs, ino) : NULL;
 
 	for (uint32_t i = 0; n && i < n->mine.held.count; i++) {
 		const struct fs_lock *l = &n->mine.held.v[i];
@@ -320,7 +331,7 @@ static int flush_for_close(struct fs *fs, struct lock_node *n)
 /* A close may keep the turn through an outage, and nothing ends an unlock's wait for the turn. */
 static int await_close(struct fs *fs, fs_ino ino, const struct fs_lock *want)
 {
-	const struct lock_node *n = fs->stats.pending_files > 0 ? lock__node_find(fs, ino) : NULL;
+	const struct lock_node *n = has_pending(fs) ? lock__node_find(fs, ino) : NULL;
 
 	return n && n->closing && want->mode == FS_LOCK_NONE ? fs_flush_all(fs) : 0;
 }
@@ -371,7 +382,7 @@ int fs_lock_set_now(struct fs *fs, fs_ino ino, const struct fs_lock *want)
 int fs_lock_set(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w)
 {
 	uint64_t epoch = fs->epoch;
-	int failure = needs_flush(fs, ino, want) ? fs__sync_all(fs) : await_close(fs, ino, want);
+	int failure = needs_flush(fs, ino, want) ? sync_all(fs) : await_close(fs, ino, want);
 	int err;
 
 	if (fs->epoch != epoch)

@@ -3,6 +3,7 @@
  * the holder, who watches the record, sees it, and writes down what its owners hold, without it. As
  * soon as two owners of the mount itself get into each other's way it is given back, too: only who waits
  * in the record is seen by others. */
+#include "fs/claim/claim.h"
 #include "fs/lock/lock_internal.h"
 
 bool lock__is_foreign(const struct fs *fs, const struct lock_table *t)
@@ -137,7 +138,7 @@ static int watch(struct fs *fs, struct fs_task *t, struct lock_node *n, uint64_t
 
 	fs__key_head(&k, fs__place(n->ino), n->ino, FS_KIND_LOCK);
 	t->sleeping = true;
-	err = fs->b.watch(fs->b.ctx, fs__key_slice(&k), version, FS_LOCK_KEEP_NS, &now);
+	err = fs__watch(fs, fs__key_slice(&k), false, version, FS_LOCK_KEEP_NS, &now);
 	t->sleeping = false;
 	return err;
 }
@@ -157,9 +158,12 @@ static bool look(struct fs *fs, struct lock_node *n, uint64_t *version)
  * perhaps it was not heard. */
 static void keep_on(struct fs *fs, struct lock_node *n, int watched, uint64_t *version)
 {
+	/* the release of a claim changes versions, too */
+	bool maybe_same = watched == ERR_TIMEOUT || (watched == 0 && fs->claims);
+
 	if (watched == ERR_TIMEOUT && unused(fs, n)) {
 		hand_over(fs, n);
-	} else if (watched != ERR_TIMEOUT || !look(fs, n, version)) {
+	} else if (!maybe_same || !look(fs, n, version)) {
 		heat(fs, n->ino);
 		hand_over(fs, n);
 	} else if (n->delegated && n->news) { /* the look may have met the end of the session */

@@ -268,6 +268,7 @@ static int read_live(struct fs_view *v, const struct txn_mini *m, struct txn_res
 
 	fs__op_begin(&op, v->live);
 	op.m = *m;
+	op.m.direct = true;
 	err = fs__op_read(&op);
 	*r = op.r;
 	return err;

@@ -271,6 +271,7 @@ static int check_run(struct fs_view *v, const struct txn_mini *m, uint32_t *at, 
 
 	fs__op_begin(&op, v->live);
 	op.m = (struct txn_mini){.conds = m->conds + *at, .cond_count = run_length(v->live, m, *at)};
+	op.m.direct = true;
 	err = fs__op_read(&op);
 	if (err == ERR_CONDITION && op.r.failed < op.m.cond_count) {
 		*at += op.r.failed;

@@ -169,6 +169,7 @@ static void stager(struct fs *fs, struct fs_task *t)
 
 	(void)t;
 	fs__op_begin(&b->op, v->live);
+	b->op.m.direct = true;
 	b->op.session = v->session;
 	while (is_due(v) && fill(v, b)) {
 		view__stage_kick(v);

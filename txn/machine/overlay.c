@@ -190,7 +190,50 @@ static struct slice stretch(struct txn_overlay *o, struct slice from, struct sli
 	return slice_cmp(end, to) < 0 ? end : to;
 }
 
+void txn_overlay_cover(struct txn_overlay *o, struct slice from, struct slice to)
+{
+	bool known;
+
+	while (slice_cmp(from, to) < 0) {
+		struct slice end = stretch(o, from, to, &known);
+
+		if (!known)
+			range_add(o, from, end);
+		from = end;
+	}
+}
+
+void txn_overlay_forget(struct txn_overlay *o, struct slice from, struct slice to)
+{
+	struct txn_entry *e = txn_overlay_seek(o, from), *next_entry;
+	struct txn_range *r = txn_overlay_range(o, from), *next;
+
+	for (; e && slice_cmp(e->key, to) < 0; e = next_entry) {
+		CHECK(!e->busy);
+		next_entry = txn_overlay_next(e);
+		txn_overlay_remove(o, e);
+	}
+	for (; r && slice_cmp(r->from, to) < 0; r = next) {
+		CHECK(slice_cmp(r->to, to) <= 0);
+		next = RB_NEXT(txn_ranges, &o->ranges, r);
+		o->bytes -= sizeof(*r) + r->from.len + r->to.len + MEM_OVERHEAD;
+		RB_REMOVE(txn_ranges, &o->ranges, r);
+		mem_free(r);
+	}
+}
+
 /* ---- the state machine's store ---- */
+
+/* Each item has its own copy of its key, so the address says which one asks. */
+static bool asks_blindly(const struct txn_overlay *o, struct slice key)
+{
+	const struct part *p = &o->machine->part;
+
+	for (uint32_t i = 0; o->owner.is_blind && i < p->mut_count; i++)
+		if (p->muts[i].key.p == key.p)
+			return o->owner.is_blind(o->owner.ctx, &p->muts[i]);
+	return false;
+}
 
 static void miss_key(struct txn_overlay *o, struct slice key, uint64_t version)
 {
@@ -230,8 +273,13 @@ static int store_get(struct txn_store *s, enum txn_table table, struct slice key
 
 	if (table != TXN_TABLE_DATA)
 		return ERR_NOT_FOUND;
-	if (e ? e->unloaded : !known_absent(o, key))
+	if (e ? e->unloaded : !known_absent(o, key)) {
+		if (asks_blindly(o, key)) {
+			add_stored(out, 1, (struct slice){0});
+			return 0;
+		}
 		miss_key(o, key, e ? e->version : 0);
+	}
 	if (!e || e->unloaded || e->version == 0)
 		return ERR_NOT_FOUND;
 	add_stored(out, e->version, e->value);
@@ -275,14 +323,15 @@ static int store_scan(struct txn_store *s, enum txn_table table, struct slice fr
 		      scan_fn *fn, void *ctx)
 {
 	struct txn_overlay *o = container_of(s, struct txn_overlay, store);
-	bool any_key, known = true;
+	bool any_key, known;
 	struct slice end = from;
 	int err;
 
 	if (table != TXN_TABLE_DATA)
 		return 0;
 	any_key = asks_if_empty(o, from);
-	err = any_key ? hand_out(o, from, to, fn, ctx) : 0;
+	known = !asks_blindly(o, from);
+	err = any_key || !known ? hand_out(o, from, to, fn, ctx) : 0;
 	while (!err && known && slice_cmp(end, to) < 0) {
 		from = end;
 		end = stretch(o, from, to, &known);
@@ -331,10 +380,10 @@ static void store_del(struct txn_store *s, enum txn_table table, struct slice ke
 
 static bool store_owns(struct txn_store *s, struct slice key, struct slice to)
 {
-	(void)s;
-	(void)key;
+	const struct txn_overlay *o = container_of(s, struct txn_overlay, store);
+
 	(void)to;
-	return true;
+	return !o->owner.owns || o->owner.owns(o->owner.ctx, key);
 }
 
 /* ---- fetching; other fibers may have fetched or written the same keys meanwhile ---- */
@@ -374,12 +423,20 @@ static int take_key(struct txn_overlay *o, struct slice key, uint64_t missed,
 	return 0;
 }
 
+static void take_ref(struct txn_overlay *o, const struct txn_read *scan, const struct txn_item *it)
+{
+	struct buf key = BUF_INIT;
+
+	if (txn_ref_key(scan, it->value, &key) && memcmp(key.data, it->key.p, 2) == 0)
+		(void)take_new(o, buf_slice(&key), it->ref.version, it->ref.value, false);
+	buf_release(&key);
+}
+
 /* A page fills the gaps between known ranges. An incomplete one ends before its last key. */
 static int take_page(struct txn_overlay *o, const struct txn_read *scan,
 		     const struct txn_read_result *page, bool any_key)
 {
-	struct slice at = scan->key, to = scan->to;
-	bool known;
+	struct slice to = scan->to;
 
 	if (page->more && page->item_count < 2)
 		return ERR_PROTO;
@@ -391,14 +448,10 @@ static int take_page(struct txn_overlay *o, const struct txn_read *scan,
 		if (take_new(o, it->key, it->version, it->value, scan->kind == TXN_SCAN_KEYS) &&
 		    any_key)
 			return 0;
+		if (scan->kind == TXN_SCAN_REF && it->ref.status == 0)
+			take_ref(o, scan, it);
 	}
-	while (slice_cmp(at, to) < 0) {
-		struct slice end = stretch(o, at, to, &known);
-
-		if (!known)
-			range_add(o, at, end);
-		at = end;
-	}
+	txn_overlay_cover(o, scan->key, to);
 	return 0;
 }
 
@@ -410,7 +463,7 @@ static int fetch(struct txn_overlay *o, const struct misses *misses)
 
 	txn_result_init(&r);
 	err = m->err ? m->err : o->owner.fetch(o->owner.ctx, m, &r);
-	for (uint32_t i = 0; !err && i < m->read_count; i++) {
+	for (uint32_t i = 0; !err && i < r.read_count; i++) {
 		if (m->reads[i].kind == TXN_GET)
 			err = take_key(o, m->reads[i].key, misses->versions[i], &r.reads[i].value);
 		else
@@ -418,6 +471,12 @@ static int fetch(struct txn_overlay *o, const struct misses *misses)
 	}
 	txn_result_release(&r);
 	return err;
+}
+
+int txn_overlay_load(struct txn_overlay *o, const struct txn_mini *m)
+{
+	CHECK(m->read_count <= FETCH_KEYS);
+	return fetch(o, &(struct misses){.m = *m});
 }
 
 /* ---- executing ---- */
@@ -448,6 +507,8 @@ static int evaluate(struct txn_overlay *o, const struct txn_mini *m, uint64_t no
 		txn_result_prepare(r, m);
 		err = txn_result_merge(r, buf_slice(&t->reply));
 	}
+	if (!err && !status && m->mut_count && o->owner.admit)
+		err = o->owner.admit(o->owner.ctx, m);
 	if (!err && !status && m->mut_count)
 		txn__changes_write(t, stamp);
 	txn__changes_drop(t);
@@ -455,25 +516,35 @@ static int evaluate(struct txn_overlay *o, const struct txn_mini *m, uint64_t no
 	return o->err ? o->err : err ? err : status;
 }
 
-int txn_overlay_exec(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
+int txn_overlay_step(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
 		     struct txn_result *r)
 {
 	struct misses misses;
-	int err = m->err;
+	int err = m->err ? m->err : o->err;
 
 	CHECK(!m->large);
 	CHECK(!o->misses);
 	txn_mini_init(&misses.m);
-	while (!err) {
-		txn_mini_reset(&misses.m);
-		o->misses = &misses;
-		err = o->err ? o->err : evaluate(o, m, now_ns, r);
-		o->misses = NULL;
-		if (err != 1)
-			break;
+	o->misses = &misses;
+	if (!err)
+		err = evaluate(o, m, now_ns, r);
+	o->misses = NULL;
+	if (err == 1) {
 		err = fetch(o, &misses);
+		err = err ? err : 1;
 	}
 	txn_mini_release(&misses.m);
+	return err;
+}
+
+int txn_overlay_exec(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
+		     struct txn_result *r)
+{
+	int err;
+
+	do
+		err = txn_overlay_step(o, m, now_ns, r);
+	while (err == 1);
 	return err;
 }
 

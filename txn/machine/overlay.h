@@ -38,10 +38,16 @@ struct txn_range { /* each key that the store had in [from, to) has an entry */
 
 struct txn_overlay_owner {
 	unsigned (*traits)(void *ctx, struct slice key); /* TXN_KEY_* */
-	/* Executes @m, which only reads, in the store. May block, and may use the overlay. */
+	/* Executes @m, which only reads, in the store. May block, and may use the overlay. It may
+	 * answer only the first reads, or return 1 for none. */
 	int (*fetch)(void *ctx, const struct txn_mini *m, struct txn_result *r);
 	/* A mutation has written @e, which may be freed afterwards if it is absent. May be NULL. */
 	void (*changed)(void *ctx, struct txn_entry *e);
+	/* These three may be NULL, too. A reference to a key that is not owned gives ERR_ELSEWHERE. */
+	bool (*owns)(void *ctx, struct slice key);
+	/* True: @u needs no fetch. A blind DELETE_RANGE deletes only the keys that have entries. */
+	bool (*is_blind)(void *ctx, const struct txn_mut *u);
+	int (*admit)(void *ctx, const struct txn_mini *m); /* before @m is written; an error stops it */
 	void *ctx;
 };
 
@@ -53,6 +59,15 @@ void txn_overlay_free(struct txn_overlay *o); /* takes NULL */
  * unusable. */
 int txn_overlay_exec(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
 		     struct txn_result *r);
+/* One round of that. 1: it has only fetched. */
+int txn_overlay_step(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
+		     struct txn_result *r);
+/* Fetches a few GETs and scans, with references within their place. Returns as the owner's fetch. */
+int txn_overlay_load(struct txn_overlay *o, const struct txn_mini *m);
+/* The keys in [from, to) that have no entry are absent. */
+void txn_overlay_cover(struct txn_overlay *o, struct slice from, struct slice to);
+/* Removes the entries and ranges in [from, to). No range may cross its ends. */
+void txn_overlay_forget(struct txn_overlay *o, struct slice from, struct slice to);
 
 /* Entries and ranges are borrowed until the overlay executes again; NULL: there is none. */
 struct txn_entry *txn_overlay_find(struct txn_overlay *o, struct slice key);

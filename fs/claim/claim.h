@@ -1,0 +1,166 @@
+/* Changes that return from memory, under claims of their places (README.md). Fiber code. */
+#ifndef PAXFS_FS_CLAIM_H
+#define PAXFS_FS_CLAIM_H
+
+#include "base/bytes.h"
+#include "fs/fs_internal.h"
+#include "txn/machine/overlay.h"
+
+#define CLAIMS_MAX	  1024u
+#define CLAIM_BURST_NS	  (100 * NS_PER_MS) /* two changes so close bring the first claim */
+#define CLAIM_QUIET_NS	  (100 * NS_PER_MS) /* a claim waits so long for the mount's own requests */
+#define CLAIM_RETRY_NS	  (100 * NS_PER_MS)
+#define CLAIM_REFUSED_NS  (500 * NS_PER_MS) /* no claim after a refusal that will pass */
+#define CLAIM_STALL_NS	  (250 * NS_PER_MS) /* of a batch in flight: then the queue may grow */
+#define CLAIM_FULL_NS	  (5 * NS_PER_S)    /* a batch without space is repeated so long */
+#define CLAIM_BATCH_BYTES (WRITE_SIZE_MAX + WRITE_SIZE_MAX / 4)
+#define CLAIM_BATCH_CUTS  16u /* transactions with ranges: a group reads all that it deletes */
+
+_Static_assert(CLAIM_BATCH_BYTES + 256u * 1024u < COMMAND_SIZE_MAX, "a batch is one request");
+
+struct claim_limits {	       /* tests may change them */
+	uint64_t batch_ns;     /* from a batch's first change until it is due */
+	uint64_t idle_ns;      /* a claim without a change ends */
+	uint64_t shared_ns;    /* no claim of a place that another client has wanted */
+	uint64_t memory_bytes; /* of the overlay, and again of the queue */
+	uint64_t margin_bytes; /* with less free space, changes write through */
+	uint32_t batch_items;  /* at most TXN_MUTS_MAX */
+	uint32_t few_claims;   /* below it, a new directory gets a place of its own */
+	uint32_t place_inodes; /* then new directories move on to another place */
+};
+
+enum claim_state { CLAIM_NONE, CLAIM_TAKING, CLAIM_HELD, CLAIM_DRAINING, CLAIM_RELEASING };
+
+struct claim_place {
+	struct fs_claims *claims;
+	uint16_t number;
+	enum claim_state state;
+	uint32_t requests;	/* ordinary ones that are under way, or wait for the release */
+	uint32_t fetched;	/* names, under this claim */
+	bool ending;		/* the claim will not be HELD again */
+	uint64_t serial;	/* counts its claims */
+	uint64_t batch;		/* the last one with changes here */
+	uint64_t changed_ns;	/* by a program */
+	uint64_t barred_ns;	/* no claim before */
+	struct fiber_cond news; /* of the state, `requests`, or a lock record */
+	LIST_ENTRY(claim_place) link;
+};
+
+struct claim_size {
+	uint32_t items, cuts, group_count;
+	uint32_t groups[TXN_GROUPS_MAX + 1];
+	uint64_t bytes;
+};
+
+struct claim_batch {
+	struct txn_mini m; /* while it is open, only the ranges */
+	struct claim_size size;
+	uint64_t number, due_ns;
+	uint32_t changes; /* by programs */
+	TAILQ_ENTRY(claim_batch) link;
+};
+
+struct claim_queue {
+	TAILQ_HEAD(, claim_batch) cut; /* the oldest first */
+	struct claim_batch *open;
+	const struct claim_batch *flying;
+	TAILQ_HEAD(, txn_entry) entries; /* of the open batch; they are `busy` */
+	const struct txn_mini *writing;	 /* what the overlay carries out now */
+	uint64_t last, landed;		 /* numbers of batches; a dropped one counts as landed */
+	uint64_t sent_ns, drops;
+	bool sending; /* its fiber exists */
+	struct fiber_cond work, progress;
+};
+
+struct fs_claims {
+	struct txn_executor executor;
+	struct txn_executor *store;
+	struct fs *fs;
+	struct claim_limits limits;
+	struct txn_overlay *overlay;
+	struct claim_queue queue;
+	struct claim_place *places[FS_PLACE_COUNT / 256]; /* owned rows, made on demand */
+	LIST_HEAD(, claim_place) all;			  /* with a claim */
+	struct fiber_group fibers;
+	uint64_t stamp, stamp_ns; /* the store's clock, and when it was read */
+	uint64_t burst_end_ns;
+	struct {
+		uint16_t now, next; /* 0: none */
+		uint32_t inodes;
+	} home;	      /* of new directories */
+	bool stopped; /* no new claims */
+	bool failed;  /* changes of programs were dropped */
+	bool abandoned;
+};
+
+/* ---- for the rest of fs/; all do nothing without fs_options.cache_fsync ---- */
+
+void fs__claims_open(struct fs *fs); /* puts its executor into fs->b */
+/* Drains for at most @wait_ns (0: no limit) or until an interrupt, and drops the rest. Later
+ * changes write through. */
+void fs__claims_stop(struct fs *fs, uint64_t wait_ns);
+void fs__claims_close(struct fs *fs);		 /* after that; waits for the releases */
+void fs__claims_drop(struct fs *fs, int why);	 /* ends all claims without their batches */
+void fs__claim_wanted(void *fs, uint16_t place); /* by another client */
+bool fs__claims_queued(const struct fs *fs);	 /* would a drain wait? */
+void fs__claims_new(const struct fs *fs, uint64_t number); /* no key has this number yet */
+/* The place for a new inode that would get @usual. */
+uint16_t fs__claims_place(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode,
+			  uint16_t usual);
+/* The backend's `watch` or `keep`, also of a key in a claimed place. The version may change at a
+ * release, although the value does not. */
+int fs__watch(struct fs *fs, struct slice key, bool keeps, uint64_t version, uint64_t wait_ns,
+	      uint64_t *now);
+
+/* ---- within this folder ---- */
+
+static inline uint64_t claim__now(const struct fs_claims *c)
+{
+	return env_mono_ns(c->fs->b.env);
+}
+
+static inline uint64_t claim__deadline(const struct fs_claims *c, uint64_t wait_ns)
+{
+	return wait_ns ? claim__now(c) + wait_ns : FIBER_NO_DEADLINE;
+}
+
+/* Meta's keys count as place 0: nobody claims either. */
+static inline uint16_t claim__place_of(struct slice key)
+{
+	return key.len < 2 || be16_get(key.p) >= FS_PLACE_COUNT ? 0 : be16_get(key.p);
+}
+
+/* 0 for meta's keys, and for the range of a whole number. */
+static inline uint8_t claim__kind_of(struct slice key)
+{
+	return key.len < FS_KEY_HEAD || be16_get(key.p) >= FS_PLACE_COUNT ? 0
+									  : key.p[FS_KEY_HEAD - 1];
+}
+
+static inline bool claim__answers(const struct claim_place *p)
+{
+	return p->state == CLAIM_HELD || p->state == CLAIM_DRAINING;
+}
+
+struct claim_place *claim__place(struct fs_claims *c, uint16_t place); /* lives as long as @c */
+bool claim__may_take(struct claim_place *p);
+void claim__take(struct claim_place *p); /* does not wait; the state stays NONE if it cannot */
+void claim__end(struct claim_place *p);	 /* does not wait; takes any state */
+void claim__end_all(struct fs_claims *c);
+void claim__forget(struct claim_place *p); /* to RELEASING; the open batch has nothing there */
+uint64_t claim__clock(const struct fs_claims *c);
+void claim__saw_stamp(struct fs_claims *c, uint64_t stamp);
+
+struct txn_overlay *claim__overlay_new(struct fs_claims *c);
+/* Fetches more than @m needs, if that saves later requests. 1: it has blocked. */
+int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m);
+bool claim__is_blind(void *claims, const struct txn_mut *u);
+
+int claim__sender_start(struct fs_claims *c);
+int claim__admit(void *claims, const struct txn_mini *m); /* ERR_LIMIT: no batch holds it */
+void claim__changed(void *claims, struct txn_entry *e);
+void claim__written(struct fs_claims *c, const struct txn_mini *m, uint64_t stamp, bool by_program);
+int claim__wait_for_space(struct fs_claims *c, uint64_t deadline_ns); /* 1: it has blocked */
+int claim__await(struct fs_claims *c, uint64_t batch, uint64_t deadline_ns);
+
+#endif

@@ -1,0 +1,125 @@
+/* Fills the overlay from the store, with few requests. */
+#include "base/u64.h"
+#include "fs/claim/claim.h"
+
+#define PAGE_FIRST 128u /* names; a claim's pages double */
+#define PAGE_MAX   1024u
+#define NAMES_MAX  32768u /* of a claim. Then pages are small: the directory would not fit */
+#define PAGE_SMALL 8u
+
+static unsigned traits(void *claims, struct slice key)
+{
+	(void)claims;
+	return claim__kind_of(key) == FS_KIND_BLOCK ? TXN_KEY_BULK : 0;
+}
+
+static bool owns(void *claims, struct slice key)
+{
+	return claim__answers(claim__place(claims, claim__place_of(key)));
+}
+
+bool claim__is_blind(void *claims, const struct txn_mut *u)
+{
+	(void)claims;
+	if (u->kind == TXN_DELETE_RANGE)
+		return claim__kind_of(u->key) == FS_KIND_BLOCK || u->key.len < FS_KEY_HEAD;
+	return u->kind == TXN_PUT || u->kind == TXN_DELETE;
+}
+
+/* Returns 1 if the answer is void, and the transaction must start again. */
+static int fetch(void *claims, const struct txn_mini *m, struct txn_result *r)
+{
+	struct fs_claims *c = claims;
+	struct claim_place *p = claim__place(c, claim__place_of(m->reads[0].key));
+	struct txn_mini claimed = *m;
+	uint64_t serial = p->serial;
+	int err;
+
+	/* Keys of several groups would be read twice. The next round fetches the others. */
+	claimed.read_count = 1;
+	while (claimed.read_count < m->read_count &&
+	       claim__place_of(m->reads[claimed.read_count].key) == p->number)
+		claimed.read_count++;
+	claimed.claimant = c->fs->b.session;
+	err = txn_exec(c->store, &claimed, r);
+	if (!claim__answers(p) || p->serial != serial)
+		return 1;
+	if (err == ERR_SESSION || err == ERR_STALE) {
+		fs__claims_drop(c->fs, ERR_SESSION);
+		return 1;
+	}
+	if (!err && m->reads[0].kind == TXN_SCAN_REF)
+		p->fetched += r->reads[0].item_count;
+	return err;
+}
+
+struct txn_overlay *claim__overlay_new(struct fs_claims *c)
+{
+	return txn_overlay_new(&(struct txn_overlay_owner){.traits = traits,
+							   .fetch = fetch,
+							   .changed = claim__changed,
+							   .owns = owns,
+							   .is_blind = claim__is_blind,
+							   .admit = claim__admit,
+							   .ctx = c});
+}
+
+/* ---- fetching ahead ---- */
+
+static bool lacks(struct fs_claims *c, struct slice key, uint8_t kind)
+{
+	return claim__kind_of(key) == kind && !txn_overlay_covers(c->overlay, key) &&
+	       !txn_overlay_find(c->overlay, key);
+}
+
+/* The first page of the directory, or the one that begins at @key; with all their inodes. */
+static void add_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
+{
+	uint32_t fetched = claim__place(c, claim__place_of(key))->fetched;
+	uint64_t page = u64_min(u64_max(fetched, PAGE_FIRST), PAGE_MAX);
+	fs_ino dir = be64_get(key.p + 2);
+	struct fs_key first, to;
+	struct slice from;
+
+	fs__range_kind(&first, &to, dir, FS_KIND_DENTRY);
+	from = fs__key_slice(&first);
+	if (txn_overlay_covers(c->overlay, from))
+		from = slice_of(key.p, u64_min(key.len, FS_DENTRY_HEAD));
+	txn_scan_ref(m, from, fs__key_slice(&to), fetched < NAMES_MAX ? (uint32_t)page : PAGE_SMALL,
+		     0, FS_KIND_INODE, (struct slice){0});
+	fs__key_inode(&first, dir);
+	txn_get(m, fs__key_slice(&first));
+}
+
+/* At the end of a file, this learns that all later blocks of the stripe are absent. */
+static void add_blocks(struct slice key, struct txn_mini *m)
+{
+	struct fs_key from, to;
+
+	fs__range_blocks(&from, &to, be64_get(key.p + 2), be64_get(key.p + FS_KEY_HEAD),
+			 UINT64_MAX);
+	txn_scan(m, fs__key_slice(&from), fs__key_slice(&to), 2);
+}
+
+int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m)
+{
+	struct txn_mini ahead;
+	int err;
+
+	txn_mini_init(&ahead);
+	for (uint32_t i = 0; i < m->read_count && ahead.read_count == 0; i++)
+		if (lacks(c, m->reads[i].key, FS_KIND_DENTRY))
+			add_names(c, m->reads[i].key, &ahead);
+	for (uint32_t i = 0; i < m->cond_count && ahead.read_count == 0; i++)
+		if (lacks(c, m->conds[i].key, FS_KIND_DENTRY))
+			add_names(c, m->conds[i].key, &ahead);
+	for (uint32_t i = 0; i < m->mut_count && ahead.read_count == 0; i++)
+		if (m->muts[i].kind == TXN_PATCH && m->muts[i].number == 0 &&
+		    lacks(c, m->muts[i].key, FS_KIND_BLOCK))
+			add_blocks(m->muts[i].key, &ahead);
+	err = ahead.read_count > 0 ? txn_overlay_load(c->overlay, &ahead) : 0;
+	if (!err)
+		err = ahead.read_count > 0;
+	txn_mini_release(&ahead);
+	return err;
+}

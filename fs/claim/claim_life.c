@@ -1,0 +1,306 @@
+/* The life of claims, the places of new inodes, and watches in claimed places. */
+#include "base/u64.h"
+#include "fs/claim/claim.h"
+
+#define ROW 256u
+
+struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
+{
+	struct claim_place **row = &c->places[place / ROW];
+	struct claim_place *p;
+
+	if (!*row)
+		*row = mem_must_alloc(ROW * sizeof(**row));
+	p = *row + place % ROW;
+	p->claims = c;
+	p->number = place;
+	return p;
+}
+
+uint64_t claim__clock(const struct fs_claims *c)
+{
+	return c->stamp + 1 + (claim__now(c) - c->stamp_ns);
+}
+
+/* A stamp is only a lower bound of the store's clock. The mount's own clock may run fast, so its
+ * lead does not outlive the claims. */
+void claim__saw_stamp(struct fs_claims *c, uint64_t stamp)
+{
+	if (stamp == 0 || (c->stamp != 0 && !LIST_EMPTY(&c->all) && stamp < claim__clock(c)))
+		return;
+	c->stamp = stamp;
+	c->stamp_ns = claim__now(c);
+}
+
+/* ---- one claim ---- */
+
+static void set_state(struct claim_place *p, enum claim_state state)
+{
+	p->state = state;
+	fiber_cond_broadcast(&p->news);
+}
+
+static void bar(struct claim_place *p, uint64_t ns)
+{
+	p->barred_ns = u64_max(p->barred_ns, claim__now(p->claims) + ns);
+}
+
+static void ask(struct claim_place *p, struct txn_claim *claim)
+{
+	struct fs_claims *c = p->claims;
+	uint64_t deadline_ns = claim__now(c) + CLAIM_QUIET_NS;
+	int err = 0;
+
+	while (!err && p->requests > 0 && !p->ending)
+		err = fiber_cond_wait(&p->news, deadline_ns);
+	if (!err && !p->ending)
+		err = c->store->claim(c->store, claim);
+	if (err) {
+		c->fs->stats.claims_refused++;
+		bar(p, err == ERR_BUSY ? c->limits.shared_ns : CLAIM_REFUSED_NS);
+	}
+	if (err || p->ending || claim->session != c->fs->b.session)
+		return;
+	c->fs->stats.claims_taken++;
+	claim__saw_stamp(c, claim->stamp);
+	p->changed_ns = claim__now(c);
+	set_state(p, CLAIM_HELD);
+}
+
+/* An unused claim stays while its changes wait for the store, so that calls can go on. */
+static void hold(struct claim_place *p)
+{
+	struct fs_claims *c = p->claims;
+
+	while (p->state == CLAIM_HELD) {
+		uint64_t end_ns = p->changed_ns + c->limits.idle_ns;
+
+		if (claim__now(c) < end_ns)
+			(void)fiber_cond_wait(&p->news, end_ns);
+		else if (p->batch > c->queue.landed)
+			(void)claim__await(c, p->batch, FIBER_NO_DEADLINE);
+		else
+			claim__end(p);
+	}
+	(void)claim__await(c, p->batch, FIBER_NO_DEADLINE);
+}
+
+void claim__forget(struct claim_place *p)
+{
+	struct fs *fs = p->claims->fs;
+	bool answered = claim__answers(p);
+	uint8_t from[2], to[2];
+
+	be16_put(from, p->number);
+	be16_put(to, (uint16_t)(p->number + 1));
+	txn_overlay_forget(p->claims->overlay, slice_of(from, 2), slice_of(to, 2));
+	p->ending = true;
+	set_state(p, CLAIM_RELEASING);
+	if (answered && fs->o.releasing)
+		fs->o.releasing(fs->o.session_ctx, p->number);
+}
+
+static void claim_main(void *arg)
+{
+	struct claim_place *p = arg;
+	struct fs_claims *c = p->claims;
+	struct txn_claim claim = {.place = p->number};
+
+	ask(p, &claim);
+	hold(p);
+	CHECK(p->batch <= c->queue.landed);
+	claim__forget(p);
+	fiber_yield(); /* the watches go first */
+	while (claim.sequence && !c->abandoned && c->store->release(c->store, &claim) != 0)
+		(void)fiber_sleep(CLAIM_RETRY_NS);
+	LIST_REMOVE(p, link);
+	c->fs->stats.claims--;
+	set_state(p, CLAIM_NONE);
+	fiber_cond_broadcast(&c->queue.work);
+}
+
+bool claim__may_take(struct claim_place *p)
+{
+	const struct fs_claims *c = p->claims;
+
+	return p->number != 0 && !c->stopped && c->fs->stats.claims < CLAIMS_MAX &&
+	       claim__now(c) >= p->barred_ns;
+}
+
+void claim__take(struct claim_place *p)
+{
+	struct fs_claims *c = p->claims;
+
+	if (p->state != CLAIM_NONE || !claim__may_take(p) || claim__sender_start(c) != 0 ||
+	    fiber_group_start(&c->fibers, c->fs->b.fibers, claim_main, p) != 0)
+		return;
+	LIST_INSERT_HEAD(&c->all, p, link);
+	c->fs->stats.claims++;
+	p->serial++;
+	p->fetched = 0;
+	p->ending = false;
+	set_state(p, CLAIM_TAKING);
+}
+
+void claim__end(struct claim_place *p)
+{
+	if (p->state == CLAIM_NONE || p->ending)
+		return;
+	p->ending = true;
+	set_state(p, p->state == CLAIM_HELD ? CLAIM_DRAINING : p->state);
+}
+
+void claim__end_all(struct fs_claims *c)
+{
+	for (struct claim_place *p = LIST_FIRST(&c->all); p; p = LIST_NEXT(p, link))
+		claim__end(p);
+}
+
+/* During a release, the mount's own watches wait for the claim. */
+void fs__claim_wanted(void *fs, uint16_t place)
+{
+	struct fs_claims *c = ((struct fs *)fs)->claims;
+	struct claim_place *p = c && place < FS_PLACE_COUNT ? claim__place(c, place) : NULL;
+
+	if (!p || p->state == CLAIM_NONE || p->state == CLAIM_RELEASING)
+		return;
+	c->fs->stats.claims_wanted += !p->ending;
+	bar(p, c->limits.shared_ns);
+	claim__end(p);
+}
+
+/* ---- new inodes ---- */
+
+static bool is_held(struct fs_claims *c, uint16_t place)
+{
+	return claim__place(c, place)->state == CLAIM_HELD;
+}
+
+static uint16_t directory_place(struct fs_claims *c, uint16_t parent, uint16_t usual)
+{
+	if (c->fs->stats.claims < c->limits.few_claims) {
+		claim__take(claim__place(c, usual));
+		c->home.now = usual;
+		c->home.inodes = 0;
+		return claim__place(c, usual)->state == CLAIM_NONE ? parent : usual;
+	}
+	if (c->home.inodes >= c->limits.place_inodes / 2 &&
+	    claim__place(c, c->home.next)->state == CLAIM_NONE) {
+		c->home.next = usual;
+		claim__take(claim__place(c, usual));
+	}
+	if (c->home.inodes >= c->limits.place_inodes && c->home.next != 0) {
+		c->home.now = c->home.next;
+		c->home.next = 0;
+		c->home.inodes = 0;
+		return claim__may_take(claim__place(c, c->home.now)) ? c->home.now : parent;
+	}
+	return is_held(c, c->home.now) ? c->home.now : parent;
+}
+
+uint16_t fs__claims_place(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode,
+			  uint16_t usual)
+{
+	struct fs_claims *c = fs->claims;
+
+	if (!c || c->stopped)
+		return usual;
+	if (S_ISREG(mode) && usual == 0)
+		return fs__place_hash(counter, 0);
+	if (!is_held(c, fs__place(parent)))
+		return usual;
+	c->home.inodes++;
+	return S_ISDIR(mode) ? directory_place(c, fs__place(parent), usual) : usual;
+}
+
+void fs__claims_new(const struct fs *fs, uint64_t number)
+{
+	const struct claim_place *p =
+		fs->claims ? claim__place(fs->claims, fs__place(number)) : NULL;
+	struct fs_key from, to;
+
+	if (!p || p->state == CLAIM_NONE || p->ending)
+		return;
+	fs__range_number(&from, &to, number);
+	txn_overlay_cover(fs->claims->overlay, fs__key_slice(&from), fs__key_slice(&to));
+}
+
+/* ---- what a claim stands in for ---- */
+
+bool fs_is_claimed(const struct fs *fs, fs_ino ino)
+{
+	return fs->claims && claim__answers(claim__place(fs->claims, fs__place(ino)));
+}
+
+bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
+{
+	const struct txn_entry *e;
+	struct fs_inode rec;
+	struct fs_key k;
+
+	if (!fs->claims || !is_held(fs->claims, fs__place(ino)) ||
+	    (fs->b.is_sure && !fs->b.is_sure(fs->b.ctx)))
+		return false;
+	fs__key_inode(&k, ino);
+	e = txn_overlay_find(fs->claims->overlay, fs__key_slice(&k));
+	if (!e || e->version == 0 || fs__inode_decode(e->value, &rec) != 0 || rec.holes)
+		return false;
+	fs__attr(fs, ino, &rec, a);
+	return true;
+}
+
+static int read_version(struct fs *fs, struct slice key, uint64_t *version)
+{
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, fs);
+	txn_get(&op.m, key);
+	err = fs__op_read(&op);
+	if (!err)
+		*version = fs__op_value(&op, 0)->status ? 0 : fs__op_value(&op, 0)->version;
+	fs__op_end(&op);
+	return err;
+}
+
+/* Only changes of lock records wake it: a keeper knows the mount's own changes.
+ * ERR_CANCELED: ask again. */
+static int watch_claimed(struct claim_place *p, struct slice key, uint64_t version, uint64_t end_ns,
+			 uint64_t *now)
+{
+	uint64_t found = 0;
+	int err = read_version(p->claims->fs, key, &found);
+
+	if (!err && found != version)
+		*now = found;
+	if (err || found != version)
+		return err;
+	while (!err && claim__answers(p)) {
+		err = fiber_cond_wait(&p->news, end_ns);
+		if (claim__kind_of(key) == FS_KIND_LOCK)
+			break;
+	}
+	return err ? err : ERR_CANCELED;
+}
+
+int fs__watch(struct fs *fs, struct slice key, bool keeps, uint64_t version, uint64_t wait_ns,
+	      uint64_t *now)
+{
+	struct claim_place *p = fs->claims ? claim__place(fs->claims, claim__place_of(key)) : NULL;
+	uint64_t at_ns = p ? claim__now(fs->claims) : 0;
+	uint64_t end_ns = at_ns + u64_min(wait_ns, UINT64_MAX - at_ns);
+
+	for (;;) {
+		int err = p && claim__answers(p)
+				  ? watch_claimed(p, key, version, end_ns, now)
+				  : (keeps ? fs->b.keep : fs->b.watch)(fs->b.ctx, key, version,
+								       end_ns - at_ns, now);
+
+		if (!p || err != ERR_CANCELED)
+			return err;
+		err = p->state == CLAIM_TAKING ? fiber_cond_wait(&p->news, end_ns) : 0;
+		if (err)
+			return err;
+		at_ns = u64_min(claim__now(fs->claims), end_ns);
+	}
+}

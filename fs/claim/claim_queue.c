@@ -1,0 +1,372 @@
+/* The one queue of a mount: gathers changes into batches, and sends them in order. */
+#include "base/u64.h"
+#include "fs/claim/claim.h"
+
+#define LOSSES_NAMED 200u
+
+/* ---- sizes ---- */
+
+static uint32_t weight_of(struct slice key, size_t value_len)
+{
+	return (uint32_t)(key.len + value_len + TXN_ITEM_BYTES);
+}
+
+static void add_group(struct claim_size *s, uint32_t group)
+{
+	for (uint32_t i = 0; i < s->group_count; i++)
+		if (s->groups[i] == group)
+			return;
+	if (s->group_count <= TXN_GROUPS_MAX)
+		s->groups[s->group_count++] = group;
+}
+
+static bool is_blind_range(const struct txn_mut *u)
+{
+	return u->kind == TXN_DELETE_RANGE && claim__is_blind(NULL, u);
+}
+
+static void measure_range(struct fs_claims *c, const struct txn_mut *u, struct claim_size *s)
+{
+	for (struct txn_entry *e = txn_overlay_seek(c->overlay, u->key);
+	     e && slice_cmp(e->key, u->to) < 0; e = txn_overlay_next(e)) {
+		s->items++;
+		s->bytes += weight_of(e->key, 0);
+	}
+}
+
+/* At least what the mutations of this key leave in it, apart from the values of later ones. */
+static size_t value_bound(struct fs_claims *c, const struct txn_mut *u)
+{
+	const struct txn_entry *e;
+
+	if (u->kind == TXN_PATCH)
+		return BLOCK_SIZE;
+	e = claim__is_blind(c, u) ? NULL : txn_overlay_find(c->overlay, u->key);
+	return u->value.len + u->to.len + (e ? e->value.len : 0);
+}
+
+/* Adds an upper bound for @m. False: the sum is too large for a batch. */
+static bool measure(struct fs_claims *c, const struct txn_mini *m, struct claim_size *s)
+{
+	bool cuts = false;
+
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		const struct txn_mut *u = &m->muts[i];
+
+		if (i == 0 || claim__place_of(u->key) != claim__place_of(u[-1].key))
+			add_group(s, c->fs->b.group_of(c->fs->b.ctx, u->key));
+		cuts |= is_blind_range(u);
+		if (u->kind == TXN_DELETE_RANGE && !is_blind_range(u)) {
+			measure_range(c, u, s);
+		} else if (i == 0 || claim__is_blind(c, u) || claim__is_blind(c, &u[-1]) ||
+			   !slice_eq(u->key, u[-1].key)) {
+			s->items++;
+			s->bytes += weight_of(u->key, value_bound(c, u));
+		}
+	}
+	s->cuts += cuts;
+	return s->items <= c->limits.batch_items && s->bytes <= CLAIM_BATCH_BYTES &&
+	       s->group_count <= TXN_GROUPS_MAX && s->cuts <= CLAIM_BATCH_CUTS;
+}
+
+/* ---- the open batch ---- */
+
+static void count_item(struct fs_claims *c, uint32_t weight)
+{
+	c->queue.open->size.items++;
+	c->queue.open->size.bytes += weight;
+	c->fs->stats.queued_bytes += weight;
+}
+
+static void leave_batch(struct claim_queue *q, struct txn_entry *e)
+{
+	TAILQ_REMOVE(&q->entries, e, link);
+	e->busy = false;
+}
+
+static void cut(struct fs_claims *c)
+{
+	struct claim_queue *q = &c->queue;
+	struct txn_entry *e;
+
+	while ((e = TAILQ_FIRST(&q->entries)) != NULL) {
+		leave_batch(q, e);
+		if (e->version != 0)
+			txn_put(&q->open->m, e->key, e->value);
+		else
+			txn_delete(&q->open->m, e->key);
+		if (e->version == 0 && txn_overlay_covers(c->overlay, e->key))
+			txn_overlay_remove(c->overlay, e);
+	}
+	TAILQ_INSERT_TAIL(&q->cut, q->open, link);
+	q->open = NULL;
+}
+
+static void open_batch(struct fs_claims *c)
+{
+	struct claim_batch *b = mem_must_alloc(sizeof(*b));
+
+	if (c->queue.open)
+		cut(c);
+	txn_mini_init(&b->m);
+	b->m.claimant = c->fs->b.session;
+	b->m.no_deadline = true;
+	b->number = ++c->queue.last;
+	b->due_ns = claim__now(c) + c->limits.batch_ns;
+	c->queue.open = b;
+	fiber_cond_broadcast(&c->queue.work);
+}
+
+int claim__admit(void *claims, const struct txn_mini *m)
+{
+	struct fs_claims *c = claims;
+	struct claim_queue *q = &c->queue;
+	struct claim_size size = q->open ? q->open->size : (struct claim_size){0};
+
+	if (!q->open || !measure(c, m, &size)) {
+		size = (struct claim_size){0};
+		if (!measure(c, m, &size))
+			return ERR_LIMIT;
+		open_batch(c);
+	}
+	size.items = q->open->size.items; /* these two are counted exactly */
+	size.bytes = q->open->size.bytes;
+	q->open->size = size;
+	q->writing = m;
+	return 0;
+}
+
+static bool range_deletes(const struct txn_mini *m, struct slice key)
+{
+	for (const struct txn_mut *u = m->muts; u < m->muts + m->mut_count; u++)
+		if (is_blind_range(u) && slice_cmp(u->key, key) <= 0 && slice_cmp(key, u->to) < 0)
+			return true;
+	return false;
+}
+
+void claim__changed(void *claims, struct txn_entry *e)
+{
+	struct fs_claims *c = claims;
+	struct claim_queue *q = &c->queue;
+
+	e->base_version = 1; /* the store may get it, so a deletion must keep the entry */
+	if (e->busy) {
+		leave_batch(q, e);
+		q->open->size.items--;
+		q->open->size.bytes -= e->weight;
+		c->fs->stats.queued_bytes -= e->weight;
+	}
+	if (claim__kind_of(e->key) == FS_KIND_LOCK)
+		fiber_cond_broadcast(&claim__place(c, claim__place_of(e->key))->news);
+	if (e->version == 0 && range_deletes(q->writing, e->key))
+		return;
+	e->busy = true;
+	e->weight = weight_of(e->key, e->value.len);
+	TAILQ_INSERT_TAIL(&q->entries, e, link);
+	count_item(c, e->weight);
+}
+
+void claim__written(struct fs_claims *c, const struct txn_mini *m, uint64_t stamp, bool by_program)
+{
+	struct claim_batch *b = c->queue.open;
+
+	for (const struct txn_mut *u = m->muts; u < m->muts + m->mut_count; u++) {
+		if (!is_blind_range(u))
+			continue;
+		txn_overlay_cover(c->overlay, u->key, u->to);
+		txn_delete_range(&b->m, u->key, u->to);
+		count_item(c, weight_of(u->key, u->to.len));
+	}
+	CHECK(b->size.items <= TXN_MUTS_MAX);
+	b->m.stamp_floor = stamp;
+	b->changes += by_program;
+	c->queue.writing = NULL;
+}
+
+/* ---- sending ---- */
+
+static void batch_free(struct claim_batch *b)
+{
+	txn_mini_release(&b->m);
+	mem_free(b);
+}
+
+static void leave_queue(struct fs_claims *c, struct claim_batch *b)
+{
+	CHECK(b->number == c->queue.landed + 1);
+	TAILQ_REMOVE(&c->queue.cut, b, link);
+	c->queue.landed = b->number;
+	c->fs->stats.queued_bytes -= b->size.bytes;
+	fiber_cond_broadcast(&c->queue.progress);
+}
+
+static int send_batch(struct fs_claims *c, const struct claim_batch *b)
+{
+	uint64_t end_ns = FIBER_NO_DEADLINE;
+	int err;
+
+	do {
+		struct txn_result r;
+
+		txn_result_init(&r);
+		err = b->m.mut_count > 0 ? txn_exec(c->store, &b->m, &r) : b->m.err;
+		claim__saw_stamp(c, err ? 0 : r.stamp);
+		txn_result_release(&r);
+		if (err == ERR_NOSPACE) {
+			fs__space_refused(c->fs);
+			end_ns = u64_min(end_ns, claim__now(c) + CLAIM_FULL_NS);
+		}
+	} while ((fs__err_transient(err) || (err == ERR_NOSPACE && claim__now(c) < end_ns)) &&
+		 fiber_sleep(CLAIM_RETRY_NS) == 0 && b->number > c->queue.landed);
+	return err;
+}
+
+static void send_first(struct fs_claims *c)
+{
+	struct claim_queue *q = &c->queue;
+	struct claim_batch *b = TAILQ_FIRST(&q->cut);
+	int err;
+
+	q->flying = b;
+	q->sent_ns = claim__now(c);
+	err = send_batch(c, b);
+	c->fs->stats.batches += !err;
+	if (b->number > q->landed && err)
+		fs__claims_drop(c->fs, err == ERR_STALE ? ERR_SESSION : err);
+	else if (b->number > q->landed)
+		leave_queue(c, b);
+	q->flying = NULL;
+	batch_free(b);
+}
+
+static void sender_main(void *claims)
+{
+	struct fs_claims *c = claims;
+	struct claim_queue *q = &c->queue;
+
+	while (!LIST_EMPTY(&c->all) && !c->abandoned) {
+		if (!TAILQ_EMPTY(&q->cut))
+			send_first(c);
+		else if (q->open && claim__now(c) >= q->open->due_ns)
+			cut(c);
+		else
+			(void)fiber_cond_wait(&q->work,
+					      q->open ? q->open->due_ns : FIBER_NO_DEADLINE);
+	}
+	CHECK(q->landed == q->last);
+	q->sending = false;
+}
+
+int claim__sender_start(struct fs_claims *c)
+{
+	int err = c->queue.sending ? 0
+				   : fiber_group_start(&c->fibers, c->fs->b.fibers, sender_main, c);
+
+	c->queue.sending = err == 0;
+	return err;
+}
+
+/* ---- waiting ---- */
+
+int claim__wait_for_space(struct fs_claims *c, uint64_t deadline_ns)
+{
+	struct claim_queue *q = &c->queue;
+	uint64_t until_ns = deadline_ns;
+	int err;
+
+	if (c->fs->stats.queued_bytes < c->limits.memory_bytes) {
+		if (q->last - q->landed <= 2)
+			return 0;
+		until_ns = (q->flying ? q->sent_ns : claim__now(c)) + CLAIM_STALL_NS;
+		if (claim__now(c) >= until_ns)
+			return 0;
+	}
+	err = fs__wait_until(&q->progress, until_ns);
+	return !err || (err == ERR_TIMEOUT && until_ns != deadline_ns) ? 1 : err;
+}
+
+int claim__await(struct fs_claims *c, uint64_t batch, uint64_t deadline_ns)
+{
+	struct claim_queue *q = &c->queue;
+	int err = 0;
+
+	if (q->open && q->open->number == batch) {
+		q->open->due_ns = 0;
+		fiber_cond_broadcast(&q->work);
+	}
+	while (!err && q->landed < batch)
+		err = fs__wait_until(&q->progress, deadline_ns);
+	return q->landed >= batch ? 0 : err;
+}
+
+bool fs__claims_queued(const struct fs *fs)
+{
+	return fs->claims && fs->claims->queue.landed < fs->claims->queue.last;
+}
+
+int fs_drain(struct fs *fs)
+{
+	struct fs_claims *c = fs->claims;
+	int err = c ? claim__await(c, c->queue.last, claim__deadline(c, fs->o.flush_wait_ns)) : 0;
+
+	return c && c->failed ? ERR_IO : err;
+}
+
+/* ---- dropping ---- */
+
+/* Tells of a name, or of a file that has one. */
+static bool name_loss(struct fs *fs, int why, const struct txn_mut *u)
+{
+	uint8_t kind = claim__kind_of(u->key);
+	char name[FS_NAME_MAX + 1] = "";
+	struct fs_inode rec;
+
+	if (kind == FS_KIND_DENTRY)
+		memcpy(name, u->key.p + FS_DENTRY_HEAD, u->key.len - FS_DENTRY_HEAD);
+	else if (kind != FS_KIND_INODE || fs__inode_decode(u->value, &rec) != 0 || rec.nlink == 0)
+		return false;
+	fs->o.dropped(fs->o.session_ctx, why, be64_get(u->key.p + 2), name[0] ? name : NULL);
+	return true;
+}
+
+static void fail(struct fs_claims *c, int why)
+{
+	struct fs *fs = c->fs;
+	uint32_t named = 0;
+
+	c->failed = c->stopped = fs->o.read_only = true;
+	fs__hints_forget(&fs->hints);
+	fs__rescued(fs);
+	if (!fs->o.dropped)
+		return;
+	fs->o.dropped(fs->o.session_ctx, why, 0, NULL);
+	for (const struct claim_batch *b = TAILQ_FIRST(&c->queue.cut); b; b = TAILQ_NEXT(b, link))
+		for (uint32_t i = 0; i < b->m.mut_count && named < LOSSES_NAMED; i++)
+			named += name_loss(fs, why, &b->m.muts[i]);
+}
+
+void fs__claims_drop(struct fs *fs, int why)
+{
+	struct fs_claims *c = fs->claims;
+	struct claim_batch *b, *next;
+	uint64_t changes = 0;
+
+	if (!c)
+		return;
+	if (c->queue.open)
+		cut(c);
+	for (struct claim_place *p = LIST_FIRST(&c->all); p; p = LIST_NEXT(p, link))
+		claim__forget(p);
+	for (b = TAILQ_FIRST(&c->queue.cut); b; b = TAILQ_NEXT(b, link))
+		changes += b->changes;
+	fs->stats.dropped_changes += changes;
+	if (changes > 0)
+		fail(c, why);
+	for (b = TAILQ_FIRST(&c->queue.cut); b; b = next) {
+		next = TAILQ_NEXT(b, link);
+		c->queue.drops++;
+		leave_queue(c, b);
+		if (b != c->queue.flying)
+			batch_free(b);
+	}
+}

@@ -23,6 +23,7 @@ struct sim_cluster_config {
 	enum sim_door door;
 	enum sim_disks disks;
 	uint32_t nodes, groups, replicas; /* groups: of data, that `init` makes */
+	uint32_t level;	/* the highest that admins ask for */
 	bool old_store; /* an older release has made it: it begins at level 1 */
 	bool leases;
 	uint64_t grants_max; /* of a node; 0: the default */

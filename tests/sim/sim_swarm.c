@@ -34,6 +34,7 @@
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
 #define OPEN_SEEDS	10000000u	 /* mutants rely on the schedules of the first seeds */
 #define CLOSE_SEEDS	(1ull << 44)	 /* lower seeds never draw SIM_LOAD_CLOSE */
+#define SIZED_SEEDS	(1ull << 45)	 /* the disks of lower seeds have no size */
 #define LOOK_NS		(100 * NS_PER_MS)
 
 static uint64_t one_of(const uint64_t *list, size_t n)
@@ -193,7 +194,7 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 {
 	static const enum sim_disks kinds[] = {SIM_DISKS_UNKNOWN, SIM_DISKS_HUGE, SIM_DISKS_HUGE,
 					       SIM_DISKS_SMALL};
-	bool drawn = !o->has_disks && seed >= SIM_FRESH_SEEDS && o->profile == SIM_SWARM &&
+	bool drawn = !o->has_disks && seed >= SIZED_SEEDS && o->profile == SIM_SWARM &&
 		     o->load != SIM_LOAD_LEASES;
 
 	c->disks = drawn ? kinds[seed * 0x9e3779b97f4a7c15ull >> 32 & 3] : o->disks;
@@ -418,6 +419,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c,
 		       struct sim_load_config *load)
 {
+	c->level = seed >= SIM_FRESH_SEEDS ? KV_LEVEL : KV_LEVEL_SHARDS;
 	if (c->door == SIM_DOOR_CLOSED)
 		c->level_1_ppm = 0;
 	else

@@ -15,7 +15,7 @@
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
 
-#define SIM_FRESH_SEEDS (1ull << 45) /* the first one; the disks of lower seeds have no size */
+#define SIM_FRESH_SEEDS (1ull << 46) /* the first one; the stores of lower seeds stay at level 3 */
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */

@@ -74,6 +74,8 @@ SIM_WRAP(int, kv_steer_call,
 		return ERR_UNSUPPORTED;
 	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.level_2_ppm && !sim_cluster.ready)
 		sent.number = 0;
+	if (q->op == KV_STEER_FINISH && sent.number > sim_cluster.cfg.level)
+		sent.number = sim_cluster.cfg.level;
 	if (q->op == KV_STEER_FINISH)
 		sim_level_on_asked(kv_steer_level(&sent));
 	return __real_kv_steer_call(route, &sent, papers, m);
@@ -99,7 +101,7 @@ void sim_admin_make_cluster(struct sim_client_env *e)
 	if (err)
 		sim_violation("the cluster cannot be made: %s: %s", err_text(err), m.text);
 	if (!cfg->old_store && !cfg->level_1_ppm && !cfg->level_2_ppm &&
-	    sim_level_in_force() != KV_LEVEL)
+	    sim_level_in_force() != cfg->level)
 		sim_violation("a new store begins at level %u", sim_level_in_force());
 	if (cfg->door == SIM_DOOR_CLOSED && sim_roster()->access.door != KV_DOOR_CLOSED)
 		sim_violation("`create` leaves the store open");

@@ -137,8 +137,10 @@ static void upgrade(struct sim_client_env *e, uint32_t level)
 
 static void finish(struct sim_client_env *e)
 {
-	for (uint64_t left = sim_between(1, 4); left > 0 && sim_level_in_force() < KV_LEVEL; left--)
-		upgrade(e, KV_LEVEL);
+	uint32_t level = sim_cluster.cfg.level;
+
+	for (uint64_t left = sim_between(1, 4); left > 0 && sim_level_in_force() < level; left--)
+		upgrade(e, level);
 }
 
 /* ---- nodes ---- */
@@ -320,7 +322,8 @@ void sim_operator_start(uint64_t set, uint64_t ns)
 	enabled = set | 1u << SIM_TASK_JOIN;
 	gap_ns = ns;
 	hasty_ppm = sim_chance(600000) ? 800000 : 0;
-	first_level = set >> SIM_TASK_FINISH & 1 || sim_chance(500000) ? KV_LEVEL_ROSTER : KV_LEVEL;
+	first_level = set >> SIM_TASK_FINISH & 1 || sim_chance(500000) ? KV_LEVEL_ROSTER
+								       : sim_cluster.cfg.level;
 	for (uint32_t i = 0; i < count; i++) {
 		sim_machine_init(&operators[i].machine, FIRST_MACHINE + i, NULL);
 		operators[i].env.fn = operate;

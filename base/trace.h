@@ -33,6 +33,7 @@ enum trace_where { /* the numbers travel on the wire */
 	TRACE_OTHER_GROUP,
 	TRACE_NO_LEADER,
 	TRACE_NO_MAJORITY,
+	TRACE_CLAIM,
 	TRACE_WHERES,
 };
 

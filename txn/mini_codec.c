@@ -383,6 +383,8 @@ int txn__part_decode(struct part *p, struct slice body)
 	p->cond_count = dec_count(&d, TXN_CONDS_MAX);
 	p->read_count = dec_count(&d, TXN_READS_MAX);
 	p->mut_count = dec_count(&d, TXN_MUTS_MAX);
+	p->claimant = p->flags & PART_CLAIMED ? dec_u64(&d) : 0;
+	p->stamp_floor = p->claimant ? dec_u64_max(&d, INT64_MAX) : 0; /* so that no clock wraps */
 	if (d.err)
 		return ERR_PROTO;
 	part_reserve(p);
@@ -400,7 +402,7 @@ int txn__part_decode(struct part *p, struct slice body)
 		check_ascending(&d, p->mut_index, i);
 		flags |= txn__mut_flags(&p->muts[i]);
 	}
-	if (flags != p->flags)
+	if ((flags | (p->claimant ? PART_CLAIMED : 0)) != p->flags)
 		dec_fail(&d);
 	return dec_end(&d);
 }
@@ -418,10 +420,10 @@ struct slice txn__part_first_key(struct slice body)
 		(void)dec_u64(&d);
 		flags = dec_u64(&d);
 	}
-	for (unsigned i = 0; i < 5; i++) /* three counts, kind, index */
+	for (unsigned i = 0; i < (flags & PART_CLAIMED ? 7 : 5); i++) /* the head, kind, index */
 		(void)dec_u64(&d);
 	key = dec_key(&d);
-	if (d.err || flags >= PART_AT_PIN)
+	if (d.err || (flags & ~PART_CLAIMED) >= PART_AT_PIN)
 		key.len = 0;
 	return key;
 }

@@ -17,10 +17,13 @@
 #define PART_AT_PIN    8u /* in no part: stands in their place in a read at a pin (tsm_read_at) */
 #define PART_PAGE      16u /* likewise: tsm_read_page */
 #define PART_HOLDINGS  32u /* tsm_read_holdings */
+#define PART_CLAIMED   64u /* claimant and stamp floor follow the counts */
+#define PART_CLAIMS    128u /* in no part: tsm_read_claims */
 
 /* A decoded part. The arrays are kept from one decoding to the next; slices point into the body. */
 struct part {
 	uint32_t flags;
+	uint64_t claimant, stamp_floor;
 	struct txn_cond *conds;
 	struct txn_read *reads;
 	struct txn_mut *muts;

@@ -69,7 +69,7 @@ static uint32_t count_of(const uint8_t *parts, uint32_t n, uint8_t part)
 static void encode_part(const struct split *s, uint8_t part, struct txn_part *out)
 {
 	const struct txn_mini *m = s->m;
-	uint32_t flags = 0;
+	uint32_t flags = m->claimant ? PART_CLAIMED : 0;
 
 	for (uint32_t i = 0; i < m->mut_count; i++)
 		if (s->mut_part[i] == part)
@@ -80,6 +80,10 @@ static void encode_part(const struct split *s, uint8_t part, struct txn_part *ou
 	txn__part_head(&out->body, flags, count_of(s->cond_part, m->cond_count, part),
 		       count_of(s->read_part, m->read_count, part),
 		       count_of(s->mut_part, m->mut_count, part));
+	if (m->claimant) {
+		enc_u64(&out->body, m->claimant);
+		enc_u64(&out->body, m->stamp_floor);
+	}
 	for (uint32_t i = 0; i < m->cond_count; i++)
 		if (s->cond_part[i] == part)
 			txn__part_cond(&out->body, &m->conds[i], i);

@@ -35,6 +35,7 @@ static void client_free(struct kv_client *c)
 		kv_layout_release(&c->layout);
 	mem_free((char *)(uintptr_t)c->cfg.name);
 	mem_free(c->leases);
+	mem_free(c->claims);
 	mem_free(c);
 }
 
@@ -52,6 +53,8 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	CHECK(c->session_ns >= KV_SESSION_NS_MIN && c->session_ns <= KV_SESSION_NS_MAX);
 	c->executor.exec = kv__exec;
 	c->executor.commit = kv__commit;
+	c->executor.claim = kv__claim;
+	c->executor.release = kv__release;
 	c->executor.lock = kv__lock;
 	c->executor.exec_locked = kv__exec_locked;
 	c->executor.unlock = kv__unlock;

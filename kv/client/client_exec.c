@@ -104,7 +104,8 @@ static int send_request(struct kv_write *w, const struct tsm_request *q, struct 
 	int err, fate;
 
 	tsm_request_encode(q, &request);
-	kv__lease_for_write(w->c, w->parts, w->part_count, w->m, &leased);
+	if (!w->m->claimant)
+		kv__lease_for_write(w->c, w->parts, w->part_count, w->m, &leased);
 	call.request = buf_slice(&request);
 	call.leased = buf_slice(&leased);
 	err = buf_ok(&request) ? kv__call(w->c, &call, w->deadline_ns, &unknown, reply, body)
@@ -193,7 +194,7 @@ static int read_as_request(struct kv_write *w, struct txn_result *r)
 
 	if (err)
 		return err;
-	w->client = w->c->id;
+	w->client = w->m->claimant ? w->m->claimant : w->c->id;
 	w->home = w->m->read_count ? w->m->reads[0].key : w->m->conds[0].key;
 	txn_parts_release(w->parts, w->part_count);
 	err = kv__split(w->c, w->m, w->home, w->parts, &w->part_count);
@@ -289,8 +290,12 @@ int kv__exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result
 		err = kv__session_for_call(c, deadline);
 	if (err)
 		return err;
-	if (!kv__lease_answer(c, m, r))
+	if (m->claimant && m->claimant != c->id)
+		return ERR_SESSION;
+	if (m->claimant || !kv__lease_answer(c, m, r))
 		err = exec(c, m, c->id, deadline, r);
+	if (err == ERR_SESSION && m->claimant)
+		kv__session_refused(c, m->claimant);
 	if (err == ERR_OUTCOME && !m->mut_count)
 		err = ERR_SESSION; /* a read as a request: whether it was done makes no difference */
 	if (err == ERR_SESSION || err == ERR_OUTCOME) {

@@ -69,6 +69,10 @@ struct kv_client {
 	struct kv_lease *leases; /* by group: client_lease.c */
 	struct known known;
 
+	struct kv_claims *claims; /* client_claim.c; NULL before the first */
+	kv_wanted_fn *wanted_fn;
+	void *wanted_ctx;
+
 	uint64_t id; /* session; 0: none yet */
 	bool session_lost; /* others closed it; the next one will take its place */
 	uint64_t session_ns; /* seen unchanged for so long it is closed */
@@ -198,6 +202,11 @@ bool kv__wishes(struct known *k, uint32_t group, const struct txn_mini *m, struc
 
 /* ---- client_commit.c: see struct txn_executor ---- */
 int kv__commit(struct txn_executor *x, const struct txn_large *l, struct txn_result *r);
+
+/* ---- client_claim.c: see struct txn_executor ---- */
+int kv__claim(struct txn_executor *x, struct txn_claim *k);
+int kv__release(struct txn_executor *x, const struct txn_claim *k);
+uint64_t kv__claim_of(const struct kv_client *c, struct slice key); /* its sequence; 0: none is held */
 
 /* ---- client_lock.c: see struct txn_executor ---- */
 int kv__lock(struct txn_executor *x, const struct txn_mini *m, struct txn_lock *lock);

@@ -142,7 +142,8 @@ static bool view_get(struct txn_view *v, struct slice key, struct slice referrer
 	struct kv_client *c = t->client;
 	uint32_t group = kv_layout_group_of(&c->layout, key);
 
-	if (referrer.len && kv_layout_group_of(&c->layout, referrer) != group) {
+	if (referrer.len &&
+	    (kv_layout_group_of(&c->layout, referrer) != group || kv__claim_of(c, key))) {
 		*out = (struct txn_value){.status = ERR_ELSEWHERE};
 		return true;
 	}

@@ -82,11 +82,11 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 	int err = 0;
 
 	c->stats.reads++;
-	if (c->max_stale_ns && n == 1 && kv__read_stale(c, m, parts, deadline_ns, r))
+	if (c->max_stale_ns && n == 1 && !m->claimant && kv__read_stale(c, m, parts, deadline_ns, r))
 		return 0;
 	while (!err && !agreed && !*starved) {
 		now = round_new(c, parts, deadline_ns);
-		if (n == 1)
+		if (n == 1 && !m->claimant)
 			kv__lease_for_read(c, parts[0].group, m, &now->leased);
 		err = kv_fan_out(n, read_part, now);
 		if (!err)

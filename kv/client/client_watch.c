@@ -33,16 +33,20 @@ static int watch(struct kv_client *c, struct slice key, bool keeps, uint64_t ver
 {
 	uint64_t at = env_mono_ns(c->cfg.env), end = plus(at, wait_ns);
 	uint64_t deadline = plus(end, ATTEMPT_NS_MIN); /* the first look takes its time */
-	uint64_t backoff = BACKOFF_NS_MIN;
+	uint64_t backoff = BACKOFF_NS_MIN, claim = kv__claim_of(c, key);
 	int err;
 
 	if (key.len == 0 || key.len > KEY_SIZE_MAX)
 		return ERR_INVAL;
+	if (claim && !keeps && wait_ns == 0) /* it would end a keep, and the claim has done so */
+		return ERR_CANCELED;
 	c->stats.watches++;
 	for (;;) {
 		struct kv_watch_request q = {.version = version, .key = key};
 		uint64_t map = c->layout.version;
 
+		if (kv__claim_of(c, key) > claim)
+			return ERR_CANCELED;
 		q.wait_ns = end - at < WATCH_ROUND_NS ? end - at : WATCH_ROUND_NS;
 		err = watch_round(c, keeps ? KV_KEEP : KV_WATCH, &q, deadline, now);
 		if (err == ERR_UNSUPPORTED && keeps) /* by this node; the next leader may know it */

@@ -145,6 +145,27 @@ static void begin_step(struct cut *k, enum tsm_pin_op op, uint64_t number, uint6
 	k->deadline_ns = env_mono_ns(k->s->c->cfg.env) + within_ns;
 }
 
+static int bar_group(void *ctx, uint32_t i)
+{
+	struct cut *k = ctx;
+
+	return hold(k, k->s->groups[i].id, LARGE_POLL_NS, k->deadline_ns - SNAP_CALL_NS);
+}
+
+/* If claims were in the way, waits for their end while no write pauses. The bar outlasts this attempt,
+ * so the next one meets no new claims. */
+static int await_claims(struct cut *k, int err)
+{
+	for (uint32_t i = 0; i < k->s->count; i++) {
+		if (k->s->groups[i].err != ERR_WOULD_BLOCK)
+			continue;
+		begin_step(k, TSM_PIN_BAR, TSM_BAR_MS_MAX, LARGE_WAIT_NS + SNAP_CALL_NS);
+		(void)kv_fan_out(k->s->count, bar_group, k);
+		return ERR_WOULD_BLOCK;
+	}
+	return err;
+}
+
 /* A group that was born during the cut lacks the pin, and may have got a shard. One that is born later
  * adopts it. Meta's last answer has told the version of the layout. */
 static int check_births(const struct snap_survey *s, uint64_t deadline_ns)
@@ -179,6 +200,6 @@ int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t 
 	begin_step(&k, TSM_PIN_ABANDON, 0, SNAP_CALL_NS);
 	ended = kv__pin_call(s->c, TSM_LARGE_GROUP, k.command, k.deadline_ns, NULL);
 	if (err || ended)
-		return err ? err : ended;
+		return err ? await_claims(&k, err) : ended;
 	return check_births(s, k.deadline_ns);
 }

@@ -97,6 +97,8 @@ void lessor__arm(struct kv_lessor *l, uint64_t at_ns);
 /* ---- lessor_grant.c ---- */
 struct grant *lessor__first(struct kv_lessor *l, uint64_t object); /* NULL: none */
 struct grant *lessor__next(struct grant *g);			   /* of the same object */
+/* The grant behind @g, or with NULL the first, among those of objects in @place. NULL: none. */
+struct grant *lessor__next_in(struct kv_lessor *l, uint16_t place, struct grant *g);
 /* Makes the grant a held one, the newest. NULL: no room. */
 struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t object, uint64_t now_ns);
 void lessor__take_back(struct kv_lessor *l, struct grant *g, uint64_t now_ns);

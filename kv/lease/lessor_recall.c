@@ -145,6 +145,26 @@ static void recall_all(struct admission *a, const struct kv_fact *f)
 	}
 }
 
+/* Once the claim is applied, the apply side tells no fact about its place. So the requests under a
+ * claim have nothing to recall. */
+static void recall_place(struct admission *a, uint16_t place)
+{
+	struct kv_lessor *l = a->lessor;
+
+	bar(a, LESSOR_BARS);
+	if (l->unknown)
+		lessor__await(l, l->unknown, a->write);
+	for (struct grant *g = NULL; (g = lessor__next_in(l, place, g)) != NULL;) {
+		if (!may_know(a, g))
+			continue;
+		l->cfg.totals->recalls += !g->leaving;
+		if (!g->leaving)
+			lessor__take_back(l, g, a->write->since_ns);
+		lessor__await(l, g->holder, a->write);
+		lessor__send_if_long(l, g->holder);
+	}
+}
+
 void kv_lessor_name_awaited(struct kv_lessor *l)
 {
 	const struct holder *h;
@@ -248,6 +268,11 @@ bool kv_lessor_admit(struct kv_lessor *l, struct kv_lessor_write *w, struct slic
 
 	CHECK(w->waits == 0 && w->bars.len == 0);
 	w->since_ns = now_ns;
+	if (tsm_command_uses_claims(command)) {
+		if (tsm_claim_place(command))
+			recall_place(&a, tsm_claim_place(command));
+		command.len = 0; /* no mutation counts */
+	}
 	if (q && a.sender && lessor__is_tenure(l, a.sender, q))
 		a.forgot = q->seen;
 	tsm_command_mutations(command, admit_mutations, &a);

@@ -166,6 +166,8 @@ static bool kind_of(uint8_t type, struct slice *body, enum call_kind *kind)
 	if (type == KV_LEASED && kv_leased_decode(*body, &q, body) == 0)
 		type = q.op == KV_LEASED_READ ? KV_READ : q.op == KV_LEASED_EXEC ? KV_EXEC : type;
 	*kind = type == KV_READ ? CALL_READ : type == KV_EXEC ? CALL_WRITE : CALL_ADMIN;
+	if (type == KV_READ && tsm_read_is_claims(*body)) /* a poll is slow on purpose */
+		return false;
 	return type == KV_READ || type == KV_EXEC || type == KV_ADMIN;
 }
 

@@ -128,7 +128,7 @@ static void wrote(void *ctx, struct slice key)
 	uint64_t object;
 
 	apply_watch_wrote(&a->watch, key);
-	if (a->written && kv_lease_key(key, &object))
+	if (a->written && kv_lease_key(key, &object) && !tsm_is_claimed(a->tsm, key, (struct slice){0}))
 		kv_wish_encode(a->written, &(struct kv_wish){.key = key});
 }
 

@@ -408,6 +408,8 @@ static void take_result(struct kv_replica *r, const struct kv_result *res, struc
 			r->io->send_txn(r->io_ctx, r->group, res->group, bytes);
 		break;
 	case KV_RESULT_REPLY:
+		if (kv__exec_reply_claim(r, &key, bytes))
+			break;
 		if (kv__exec_awaits(r, &key))
 			kv__keep_reply_last(r, kv__exec_conn(r, &key), &key, bytes);
 		else if (kv__keep_waits(h, kv__exec_conn(r, &key)))

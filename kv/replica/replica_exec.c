@@ -127,6 +127,27 @@ void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct sli
 		wait_answer(r, w, 0, body);
 }
 
+/* A watcher would not hear of changes in the holder's memory. Later watches wait for the claim. */
+bool kv__exec_reply_claim(struct kv_replica *r, const struct wait_key *key, struct slice body)
+{
+	const struct wait *w = wait_find(r, key);
+	struct buf refusal = BUF_INIT;
+	uint64_t stamp;
+	uint32_t failed;
+	int status;
+
+	if (!w || !w->claims)
+		return false;
+	if (tsm_reply_head(body, &status, &stamp, &failed) == 0 && status == 0 &&
+	    !kv__watch_yield(r, w->claims, kv__exec_conn(r, key))) {
+		tsm_reply_encode_error(&refusal, TSM_CLAIM_WATCHED);
+		body = buf_slice(&refusal);
+	}
+	kv__exec_reply(r, key, body);
+	buf_release(&refusal);
+	return true;
+}
+
 uint64_t kv__exec_conn(struct kv_replica *r, const struct wait_key *key)
 {
 	const struct wait *w = wait_find(r, key);
@@ -173,6 +194,7 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c,
 		w = wait_add(r, key);
 	wait_add_caller(r, w, c);
 	w->awaits = tsm_command_awaits(command);
+	w->claims = tsm_claim_place(command);
 	if (*queue_it) {
 		w->crc = crc;
 		w->queued_ns = now_ns;
@@ -197,6 +219,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	    (tsm_command_is_large(command) || tsm_command_is_pin(command) ||
 	     tsm_command_is_move(command)))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY; /* it may not have applied the level yet */
+	if (!err && r->state_epoch.level < KV_LEVEL_CLAIMS && tsm_command_uses_claims(command))
+		err = r->serving ? ERR_LEVEL : ERR_BUSY;
 	if (!err)
 		err = kv__space_for_call(r, command, adds_data);
 	if (!err) {

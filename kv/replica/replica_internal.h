@@ -33,6 +33,7 @@ struct wait { /* calls that wait for the reply of one request */
 	uint32_t caller_count;
 	uint32_t crc;	    /* of the command queued last: a retry has the same, a CANCEL another */
 	uint64_t queued_ns; /* when it was */
+	uint16_t claims;    /* this place; 0: it is no CLAIM */
 	bool awaits;	    /* the end of a large commit: for what earlier jobs wrote, too */
 	UT_hash_handle hh;
 };
@@ -174,6 +175,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 void kv__enqueue_own(struct kv_replica *r, struct slice command, const struct kv_time *t);
 void kv__exec_cleared(struct kv_replica *r, struct command *c); /* its recalls have ended */
 void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct slice body);
+/* As kv__exec_reply, if the request is a CLAIM. Else false. */
+bool kv__exec_reply_claim(struct kv_replica *r, const struct wait_key *key, struct slice body);
 uint64_t kv__exec_conn(struct kv_replica *r, const struct wait_key *key); /* who called last; or 0 */
 bool kv__exec_awaits(struct kv_replica *r, const struct wait_key *key);
 void kv__exec_applied(struct kv_replica *r);	      /* r->applied has grown */
@@ -209,6 +212,7 @@ bool kv__space_for_message(struct kv_replica *r, const struct paxos_message *m,
 /* ---- replica_keep.c ---- */
 void kv__keep_init(struct kv_keep *k);
 bool kv__keep_idle(const struct kv_keep *k);
+bool kv__keep_has_other(const struct kv_keep *k, uint64_t conn);
 /* The key was written by a job. If somebody keeps it *h is made, or gets one more key to wait for. */
 void kv__keep_written(struct kv_replica *r, struct kv_keep *k, struct kept **h,
 		      const struct kv_time *t);
@@ -239,6 +243,8 @@ void kv__watch_looked(struct kv_replica *r, struct watch_key *k, struct slice bo
 		      const struct kv_time *t);
 void kv__watch_failed(struct kv_replica *r, struct watch_key *k, int err);
 void kv__watch_written(struct kv_replica *r, struct slice key);
+/* @conn has claimed @place, so its watches there end. False, and none ends: another watches there. */
+bool kv__watch_yield(struct kv_replica *r, uint16_t place, uint64_t conn);
 void kv__watch_turn(struct kv_replica *r, const struct kv_time *t);
 void kv__watch_tick(struct kv_replica *r, const struct kv_time *t);
 uint64_t kv__watch_deadline(const struct kv_replica *r);

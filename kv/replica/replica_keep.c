@@ -54,6 +54,13 @@ bool kv__keep_idle(const struct kv_keep *k)
 	return TAILQ_EMPTY(&k->keepers) && STAILQ_EMPTY(&k->replies);
 }
 
+bool kv__keep_has_other(const struct kv_keep *k, uint64_t conn)
+{
+	const struct keeper *first = TAILQ_FIRST(&k->keepers);
+
+	return first && (first->conn != conn || TAILQ_NEXT(first, link));
+}
+
 /* ---- replies ---- */
 
 static struct kept *kept_new(uint64_t conn)

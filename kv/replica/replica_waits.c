@@ -129,7 +129,7 @@ static void search_reads(const struct search *x)
 
 static void tell_machine_wait(const struct search *x, const struct tsm_wait *t)
 {
-	struct kv_waiter w = here(x, TRACE_TRANSACTION_LOCK);
+	struct kv_waiter w = here(x, t->for_claim ? TRACE_CLAIM : TRACE_TRANSACTION_LOCK);
 	const struct read *q = NULL;
 
 	HASH_FIND(hh, x->replica->reads, &t->token, sizeof(t->token), q);

@@ -10,6 +10,7 @@
  *
  * A watch that arrives while a read is under way takes no part in it: what that one sees may be older
  * than the call. */
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -268,6 +269,41 @@ void kv_replica_forget(struct kv_replica *r, uint64_t conn)
 		kv__keep_ends(r, &k->keep, conn);
 		key_settle(r, k);
 	}
+}
+
+/* ---- claims ---- */
+
+static bool lies_in(const struct watch_key *k, uint16_t place)
+{
+	return k->len >= 2 && be16_get(k->bytes) == place;
+}
+
+static bool has_other(const struct watch_key *k, uint64_t conn)
+{
+	const struct watch *w;
+
+	TAILQ_FOREACH(w, &k->watches, link)
+		if (w->caller.conn != conn)
+			return true;
+	return kv__keep_has_other(&k->keep, conn);
+}
+
+bool kv__watch_yield(struct kv_replica *r, uint16_t place, uint64_t conn)
+{
+	struct watch_key *k, *next;
+
+	for (k = r->watched; k; k = k->hh.next)
+		if (lies_in(k, place) && has_other(k, conn))
+			return false;
+	HASH_ITER(hh, r->watched, k, next) {
+		if (!lies_in(k, place))
+			continue;
+		while (!TAILQ_EMPTY(&k->watches))
+			watch_fail(r, TAILQ_FIRST(&k->watches), ERR_CANCELED);
+		kv__keep_ends(r, &k->keep, conn);
+		key_settle(r, k);
+	}
+	return true;
 }
 
 /* ---- looking ---- */

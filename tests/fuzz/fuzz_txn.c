@@ -128,7 +128,11 @@ void fuzz_txn_part(struct fuzz_in *in, struct buf *out, bool writes)
 		make_read(in, &items, i, &got);
 	for (uint32_t i = 0; i < muts; i++)
 		flags |= make_mut(in, &items, i);
-	txn__part_head(out, flags, conds, reads, muts);
+	txn__part_head(out, flags | (counts >= 0xc0 ? PART_CLAIMED : 0), conds, reads, muts);
+	if (counts >= 0xc0) {
+		enc_u64(out, 1); /* the claimant, and its stamp floor */
+		enc_u64(out, 100 * items.len);
+	}
 	buf_add_slice(out, buf_slice(&items));
 	buf_release(&items);
 }
@@ -224,12 +228,23 @@ static void make_large(struct fuzz_in *in, enum command_kind kind, struct buf *o
 static void make_pin(struct fuzz_in *in, struct buf *out)
 {
 	uint8_t how = fuzz_u8(in);
-	struct tsm_pin_command c = {.op = (enum tsm_pin_op)(1 + how % TSM_PIN_SHORT),
+	struct tsm_pin_command c = {.op = (enum tsm_pin_op)(1 + how % TSM_PIN_BAR),
 				    .sequence = how >> 7,
 				    .id = how >> 3 & 7};
 
 	c.number = c.op == TSM_PIN_RELEASE ? 1000u * (c.id + 1) : how;
 	tsm_command_pin(out, &c);
+}
+
+static void make_claim(struct fuzz_in *in, enum command_kind kind, struct buf *out)
+{
+	struct txn_id id = make_id(in, false);
+	struct txn_claim c = {1 + (fuzz_u8(in) >= 0xc0), id.client, id.sequence, 0};
+
+	if (kind == CMD_CLAIM)
+		tsm_command_claim(out, &c, 0);
+	else
+		tsm_command_release(out, &c, id.sequence + 1);
 }
 
 void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
@@ -250,6 +265,10 @@ void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 	}
 	if (kind == CMD_PIN) {
 		make_pin(in, out);
+		return;
+	}
+	if (kind >= CMD_CLAIM) {
+		make_claim(in, kind, out);
 		return;
 	}
 	if (kind >= CMD_BEGIN) {

@@ -109,6 +109,8 @@ static void ask(struct machine *m, struct fuzz_in *in, bool raw)
 		tsm_read_at(&part, fuzz_u8(in) & 7, (struct slice){0});
 	if (raw)
 		buf_add_slice(&part, fuzz_item(in));
+	else if (m->slot % 8 == 2)
+		tsm_read_claims(&part, fuzz_u8(in) & 3, TSM_NONE_WANTED);
 	else
 		fuzz_txn_part(in, &part, false);
 	tsm_read(m->tsm[0], m->now_ns, buf_slice(&part), m->now_ns);

@@ -96,6 +96,14 @@ static void encode_command(const struct command *c, struct buf *out)
 		large.sequence--;
 		tsm_command_await(out, &large);
 		break;
+	case CMD_CLAIM:
+		tsm_command_claim(out, &(struct txn_claim){c->place, c->id.client, c->id.sequence, 0},
+				  c->mark);
+		break;
+	case CMD_RELEASE:
+		tsm_command_release(out, &(struct txn_claim){c->place, c->id.client, c->number, 0},
+				    c->id.sequence);
+		break;
 	case CMD_STEP:
 		txn__enc_step(out, c->id, c->commit, c->stamp, c->pieces);
 		break;
@@ -147,6 +155,11 @@ static int part(struct slice in, struct buf *out)
 		}
 	if (!err) {
 		txn__part_head(out, p.flags, p.cond_count, p.read_count, p.mut_count);
+		CHECK(tsm_part_claimant(in) == p.claimant);
+		if (p.claimant) {
+			enc_u64(out, p.claimant);
+			enc_u64(out, p.stamp_floor);
+		}
 		for (uint32_t i = 0; i < p.cond_count; i++)
 			txn__part_cond(out, &p.conds[i], p.cond_index[i]);
 		for (uint32_t i = 0; i < p.read_count; i++)

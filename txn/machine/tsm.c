@@ -28,6 +28,7 @@ int tsm_open(const struct tsm_config *cfg, struct tsm **out)
 	TAILQ_INIT(&t->asking);
 	TAILQ_INIT(&t->readings);
 	TAILQ_INIT(&t->readings_free);
+	TAILQ_INIT(&t->claims.parked);
 	RB_INIT(&t->points);
 	RB_INIT(&t->overlay);
 	STAILQ_INIT(&t->outs);
@@ -116,6 +117,7 @@ void tsm_close(struct tsm *t)
 	txn__part_release(&t->part);
 	txn__pins_release(t);
 	buf_release(&t->moves.position);
+	mem_free(t->claims.items);
 	mem_free(t->wants.items);
 	txn__arena_release(&t->wants.keys);
 	buf_release(&t->value);
@@ -287,6 +289,7 @@ static void dispatch(struct tsm *t, struct slice bytes, const struct command *c)
 		txn__on_request(t, bytes, c);
 		break;
 	case CMD_CANCEL:
+		txn__parked_cancel(t, c);
 		txn__on_cancel(t, c);
 		break;
 	case CMD_CLOSE:
@@ -334,6 +337,12 @@ static void dispatch(struct tsm *t, struct slice bytes, const struct command *c)
 	case CMD_MOVE:
 		txn__on_move(t, c);
 		break;
+	case CMD_CLAIM:
+		txn__on_claim(t, c);
+		break;
+	case CMD_RELEASE:
+		txn__on_release(t, c);
+		break;
 	case CMD_OWN: /* stands only in the queue */
 		break;
 	}
@@ -354,6 +363,7 @@ int tsm_apply(struct tsm *t, struct slice bytes)
 	dispatch(t, bytes, &c);
 	failpoints_after(c.kind);
 	txn__examine(t);
+	txn__parked_examine(t);
 	return t->err;
 }
 
@@ -431,7 +441,7 @@ void txn__reply(struct tsm *t, struct txn_id id, struct slice reply)
 {
 	struct out_item *o;
 
-	if (!t->leading)
+	if (!t->leading || txn__parked_refusal(t, id))
 		return;
 	if (id.client == 0 && (id.sequence & TSM_READ_SEQ_BIT) &&
 	    txn__reads_answer(t, id.sequence, reply))
@@ -547,6 +557,7 @@ void tsm_tick(struct tsm *t, uint64_t now_ns)
 	txn__pins_tick(t);
 	txn__moves_tick(t);
 	txn__reads_tick(t);
+	txn__parked_tick(t);
 }
 
 uint64_t tsm_next_deadline(const struct tsm *t)
@@ -607,6 +618,7 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out)
 	out->replies = t->reply_count;
 	out->reads_waiting = t->reading_count;
 	out->pins = t->pins.list.count;
+	out->claims = t->claims.count;
 	out->move = t->moves.last;
 	for (const struct tx *tx = t->txs; tx && !out->oldest_prepared; tx = tx->hh.next)
 		out->oldest_prepared = tx->waiting ? 0 : tx->stamp;

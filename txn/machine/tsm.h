@@ -171,6 +171,10 @@ enum tsm_pin_op {
 	/* only from the group's own leader */
 	TSM_PIN_SWEEP,
 	TSM_PIN_SHORT, /* of space: the rest of this entry begins no write that adds history */
+
+	/* Level 4: refuses new claims for `number` ms. With an id, it also makes all claims wanted, and
+	 * the stamp is 0 until none is left. A group with claims answers HOLD with ERR_WOULD_BLOCK. */
+	TSM_PIN_BAR,
 };
 
 struct tsm_pin_command {
@@ -272,6 +276,29 @@ struct tsm_holdings {
 void tsm_read_holdings(struct buf *out);			       /* the body for tsm_read */
 int tsm_holdings_decode(struct slice reply, struct tsm_holdings *out); /* ERR_PROTO, or its status */
 
+/* ---- claims (README.md), in their wire form ---- */
+
+#define TSM_BAR_MS_MAX	  3000u
+#define TSM_POLL_NS	  (200ull * 1000 * 1000) /* the longest wait of a poll */
+#define TSM_NONE_WANTED	  1u			 /* the digest of claims that nobody waits for */
+#define TSM_CLAIM_WATCHED ERR_CANCELED /* from the driver: the claim exists, but must not be used */
+
+/* Replies are for tsm_reply_head. ERR_BUSY: another has claimed the place. ERR_WOULD_BLOCK: it has
+ * locks. ERR_ABORTED: claims are barred. A release has a later @sequence of its own, and never fails. */
+void tsm_command_claim(struct buf *out, const struct txn_claim *c, uint64_t mark);
+void tsm_command_release(struct buf *out, const struct txn_claim *c, uint64_t sequence);
+uint16_t tsm_claim_place(struct slice command);	    /* 0: it is no CLAIM */
+bool tsm_command_uses_claims(struct slice command); /* these two, a bar, or a claimant's part */
+uint64_t tsm_part_claimant(struct slice part);	    /* or 0 */
+
+/* Makes the body for tsm_read that lists all claims. With a @session it is a poll: it lists only the
+ * wanted claims of that session, and waits while their digest is @known. */
+void tsm_read_claims(struct buf *out, uint64_t session, uint64_t known);
+bool tsm_read_is_claims(struct slice body);
+typedef void tsm_claim_fn(void *ctx, const struct txn_claim *c, bool wanted);
+/* ERR_PROTO, or its status. ERR_SESSION: the session is closed. */
+int tsm_claims_decode(struct slice reply, uint64_t *digest, tsm_claim_fn *fn, void *ctx);
+
 /* ---- execution ---- */
 
 void tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns);
@@ -300,9 +327,10 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
  * the read goes on as a command of the log, which may also end in ERR_BUSY or ERR_ABORTED. */
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
-/* May a prepared or waiting transaction, or the next owner, write @key, or [@key, @to) if @to is
- * not empty? */
+/* May a prepared or waiting transaction, a claimant or the next owner write @key, or
+ * [@key, @to) if @to is not empty? */
 bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
+bool tsm_is_claimed(const struct tsm *t, struct slice key, struct slice to);
 /* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);
 
@@ -329,6 +357,7 @@ struct tsm_stats {
 	uint64_t prepared_bytes;  /* of those that write: their commits store them a second time */
 	uint64_t oldest_prepared; /* its stamp; 0: none */
 	uint64_t pins;
+	uint64_t claims, claims_granted, claims_refused, claims_wanted;
 	struct tsm_move move;
 };
 void tsm_stats_get(const struct tsm *t, struct tsm_stats *out);
@@ -351,6 +380,7 @@ struct tsm_wait {
 	bool for_vote;			  /* of `group`; else for a lock of the client `holder` */
 	uint32_t group;
 	uint64_t holder;
+	bool for_claim; /* of `holder` */
 };
 void tsm_waits(const struct tsm *t, struct buf *out); /* appends these structs */
 

@@ -103,6 +103,30 @@ static void audit_shares(const struct tsm *t)
 	CHECK(bytes == t->share_bytes);
 }
 
+static void audit_claims(const struct tsm *t, struct tsm *mut)
+{
+	const struct claims *s = &t->claims;
+	const struct parked *p;
+	uint32_t parked = 0;
+	uint8_t bytes[2];
+
+	CHECK(s->count == 0 || t->pins.hold == HOLD_FREE);
+	for (uint32_t i = 0; i < s->count; i++) {
+		const struct claim *k = &s->items[i];
+
+		CHECK(k->place > (i > 0 ? k[-1].place : 0));
+		CHECK(!txn__client_closed(mut, k->id.client));
+		CHECK(!txn__is_frozen(t, txn__place_key(bytes, k->place), (struct slice){0}));
+	}
+	TAILQ_FOREACH(p, &s->parked, link) {
+		const struct claim *k = txn__claim_find(t, p->place);
+
+		CHECK(p->place == 0 || (k && k->wanted && txn_id_eq(k->id, p->claim)));
+		parked++;
+	}
+	CHECK(parked == s->parked_count && (parked == 0 || t->leading));
+}
+
 void tsm_audit(const struct tsm *t)
 {
 	struct tsm *mut = (struct tsm *)(uintptr_t)t; /* the tree's walk takes no const */
@@ -115,6 +139,7 @@ void tsm_audit(const struct tsm *t)
 	CHECK(locks == t->lock_count);
 	audit_coords(t);
 	audit_shares(t);
+	audit_claims(t, mut);
 	audit_notes(mut);
 	for (p = RB_ROOT(&mut->points); p && RB_LEFT(p, node); p = RB_LEFT(p, node))
 		;

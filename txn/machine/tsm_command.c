@@ -413,6 +413,10 @@ static void dec_fields(struct dec *d, struct command *c)
 	case CMD_MOVE:
 		txn__dec_move(d, c);
 		break;
+	case CMD_CLAIM:
+	case CMD_RELEASE:
+		txn__dec_claim(d, c);
+		break;
 	}
 }
 
@@ -462,6 +466,17 @@ static bool adds_data_of(const struct command *c, size_t size)
 	return (flags & PART_ADDS_DATA) != 0;
 }
 
+/* Only a session's own requests run under its claims, with all their parts. */
+static bool misuses_claims(const struct command *c)
+{
+	uint64_t claimant = c->part_count > 0 ? tsm_part_claimant(c->parts[0].body) : 0;
+
+	for (uint32_t i = 1; i < c->part_count; i++)
+		if (tsm_part_claimant(c->parts[i].body) != claimant)
+			return true;
+	return claimant ? claimant != c->id.client : c->kind == CMD_PIECE && tsm_part_claimant(c->body);
+}
+
 int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence, bool *adds_data)
 {
 	struct command c;
@@ -475,14 +490,18 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 		return err;
 	if (c.kind == CMD_REQUEST && c.id.client == 0 && (c.id.sequence & TSM_READ_SEQ_BIT))
 		return ERR_PROTO; /* it would answer a read */
-	if (c.kind == CMD_PIN && (c.pin.op > TSM_PIN_DROP || c.pin.sequence == 0))
+	if (misuses_claims(&c))
+		return ERR_PROTO;
+	if (c.kind == CMD_PIN &&
+	    (c.pin.op == TSM_PIN_SWEEP || c.pin.op == TSM_PIN_SHORT || c.pin.sequence == 0))
 		return ERR_PROTO;
 	if (c.kind == CMD_MOVE && (c.move.op > TSM_MOVE_DISCARD || c.move.sequence == 0))
 		return ERR_PROTO;
 	if (c.kind == CMD_REQUEST || c.kind == CMD_PIN || c.kind == CMD_MOVE ||
 	    tsm_command_is_large(command))
 		adds = adds_data_of(&c, command.len);
-	else if (c.kind != CMD_CANCEL && c.kind != CMD_CLOSE && c.kind != CMD_FLOOR)
+	else if (c.kind != CMD_CANCEL && c.kind != CMD_CLOSE && c.kind != CMD_FLOOR &&
+		 c.kind != CMD_CLAIM && c.kind != CMD_RELEASE)
 		return ERR_PROTO;
 	*client = c.id.client;
 	*sequence = c.id.sequence;

@@ -354,7 +354,7 @@ void txn__on_decide(struct tsm *t, const struct command *cmd)
 	if (!c || c->state != COORD_PREPARING)
 		return; /* decided before: the first decision counts */
 	if (!cmd->commit)
-		txn__coord_abort(t, c, cmd->body);
+		txn__coord_abort(t, c, txn__park_by_vote(t, c->id, cmd->body));
 	else if (!c->own || c->own->waiting)
 		return; /* no leader proposes this */
 	else if (c->lock_only)

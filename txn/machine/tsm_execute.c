@@ -264,18 +264,20 @@ static void read_key(struct tsm *t, struct slice key, struct reply_value *v)
 		saw_absence(t, key);
 }
 
-/* The value that a reference leads to, given the one that holds it. */
-static void read_ref(struct tsm *t, const struct txn_read *r, const struct reply_value *from,
-		     struct reply_value *v)
+/* The value that a reference leads to, given the one that holds it. Their chain began at @first. */
+static void read_ref(struct tsm *t, const struct txn_read *r, struct slice first,
+		     const struct reply_value *from, struct reply_value *v)
 {
 	struct buf key = BUF_INIT;
 
 	*v = (struct reply_value){.status = from->status};
 	if (from->status == 0) {
-		if (txn__ref_key(t, r, from->value, &key))
-			read_key(t, buf_slice(&key), v);
-		else
+		if (!txn__ref_key(t, r, from->value, &key))
 			v->status = ERR_CORRUPT;
+		else if (txn__crosses_claim(t, first, buf_slice(&key)))
+			v->status = ERR_ELSEWHERE;
+		else
+			read_key(t, buf_slice(&key), v);
 	}
 	buf_release(&key);
 }
@@ -297,7 +299,7 @@ static void read_value(struct tsm *t, uint32_t i, struct reply_value *v)
 	while (depth > 0) {
 		struct reply_value from = *v;
 
-		read_ref(t, &p->reads[chain[--depth]], &from, v);
+		read_ref(t, &p->reads[chain[--depth]], p->reads[i].key, &from, v);
 	}
 }
 
@@ -348,7 +350,7 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 	enc_bytes(&t->reply, v.value);
 	if (s->read->kind == TXN_SCAN_REF) {
 		v.status = s->paused ? ERR_NOT_FOUND : 0;
-		read_ref(t, s->read, &v, &ref);
+		read_ref(t, s->read, key, &v, &ref);
 		if (ref.status != 0)
 			ref.value = (struct slice){0};
 		txn__reply_value(&t->reply, &ref);
@@ -682,6 +684,7 @@ int txn__evaluate(struct tsm *t, uint64_t stamp)
 	int status = t->part.mut_count > 0 && txn__holds_writes(t) ? fail_whole(t, ERR_BUSY) : 0;
 
 	t->seen = t->pins.passed = 0;
+	t->claims.met = 0;
 	for (uint32_t i = 0; i < t->part.cond_count && !status; i++)
 		status = cond_check(t, &t->part.conds[i], t->part.cond_index[i], &l);
 	if (status)
@@ -730,6 +733,9 @@ int txn__evaluate_vote(struct tsm *t, uint64_t stamp)
 {
 	int status = txn__evaluate(t, stamp);
 
+	/* A restart must compute the same vote, also after the claim's end. */
+	if (!status && txn__claims_want(t, t->claims.met, t->claims.met + 1u))
+		return fail_whole(t, ERR_BUSY);
 	if (t->err || status || t->reply.len <= TSM_VOTE_SIZE_MAX)
 		return status;
 	return fail_item(t, ERR_TOO_BIG, UINT32_MAX, NULL);

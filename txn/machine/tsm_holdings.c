@@ -52,7 +52,7 @@ bool txn__owns(struct tsm *t, struct slice key, struct slice to)
 	return t->cfg.store->owns(t->cfg.store, key, to);
 }
 
-static bool all_keys(struct tsm *t, bool (*fn)(struct tsm *t, struct slice key, struct slice to))
+bool txn__all_keys(struct tsm *t, bool (*fn)(struct tsm *t, struct slice key, struct slice to))
 {
 	const struct part *p = &t->part;
 
@@ -70,7 +70,7 @@ static bool all_keys(struct tsm *t, bool (*fn)(struct tsm *t, struct slice key, 
 
 bool txn__part_owned(struct tsm *t)
 {
-	return all_keys(t, txn__owns);
+	return txn__all_keys(t, txn__owns);
 }
 
 static bool is_thawed(struct tsm *t, struct slice key, struct slice to)
@@ -80,9 +80,12 @@ static bool is_thawed(struct tsm *t, struct slice key, struct slice to)
 
 int txn__part_refusal(struct tsm *t)
 {
-	if (!txn__part_owned(t))
-		return ERR_WRONG_SHARD;
-	return t->moves.last.state != TSM_MOVE_FROZEN || all_keys(t, is_thawed) ? 0 : ERR_BUSY;
+	int status = txn__part_owned(t) ? txn__claims_refusal(t) : ERR_WRONG_SHARD;
+
+	if (status)
+		return status;
+	txn__stamp_raise(t, t->part.stamp_floor);
+	return t->moves.last.state != TSM_MOVE_FROZEN || txn__all_keys(t, is_thawed) ? 0 : ERR_BUSY;
 }
 
 /* ---- for fsck and a rescue ---- */

@@ -35,6 +35,8 @@ int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline
 	case CMD_PIECE:
 	case CMD_COMMIT:
 	case CMD_AWAIT:
+	case CMD_CLAIM:
+	case CMD_RELEASE:
 		out->kind = TSM_REQUEST;
 		out->lock_only = out->writes = true;
 		out->last_group = c.last_group;

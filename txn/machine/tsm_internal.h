@@ -19,6 +19,8 @@
  *   tsm_move.c         moves of places: states and commands
  *   tsm_pages.c        moves of places: journal, pages, clean-up
  *   tsm_holdings.c     the places that it owns
+ *   tsm_claims.c       claims: the table, CLAIM, RELEASE, the bar
+ *   tsm_parked.c       claims: who waits for one, and how its holder hears of that
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
  *   tsm_waits.c        what requests wait for
@@ -35,6 +37,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/codec.h"
+#include "base/env.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
@@ -318,6 +321,43 @@ static inline bool txn__is_giving(const struct tsm_move *m)
 	return m->state == TSM_MOVE_GIVING || m->state == TSM_MOVE_FROZEN;
 }
 
+/* ---- claims ---- */
+
+struct claim {
+	struct txn_id id;
+	uint64_t stamp;
+	uint16_t place;
+	bool wanted;	    /* leader */
+	uint64_t wanted_ns; /* since when */
+};
+
+struct parked { /* leader: an answer that waits */
+	TAILQ_ENTRY(parked) link;
+	enum { PARKED_READ, PARKED_REFUSAL, PARKED_POLL } kind;
+	struct txn_id id;    /* REFUSAL */
+	uint64_t token;	     /* READ, POLL */
+	uint64_t known;	     /* POLL: the digest */
+	uint16_t place;	     /* of the claim that it waits for; 0: of none in this group */
+	struct txn_id claim; /* without a place, only its client */
+	uint64_t due_ns;
+	size_t len;
+	uint8_t part[]; /* READ */
+};
+
+struct claims {
+	struct claim *items; /* by place */
+	uint32_t count;
+	uint64_t bar_end; /* by the clock of entries */
+
+	/* leader */
+	TAILQ_HEAD(, parked) parked;
+	uint32_t parked_count;
+	uint64_t bar_again_ns;
+	bool changed; /* since the parked were examined */
+
+	uint16_t met; /* scratch: a claimed place that the part at hand needs; or 0 */
+};
+
 /* ---- the machine ---- */
 
 struct out_item {
@@ -359,6 +399,7 @@ struct tsm {
 	struct share *shares;
 	struct pins pins;
 	struct moves moves;
+	struct claims claims;
 	uint64_t share_bytes;
 	uint32_t ranges_waiting;
 	uint32_t waiting_count, prepared_count, lock_count, reply_count;
@@ -413,7 +454,9 @@ enum command_kind {
 	CMD_STEP,
 	CMD_PIN,
 	CMD_MOVE,
-	CMD_LAST = CMD_MOVE,
+	CMD_CLAIM,
+	CMD_RELEASE,
+	CMD_LAST = CMD_RELEASE,
 };
 
 struct request_part {
@@ -429,6 +472,7 @@ struct command { /* decoded; which fields count depends on the kind */
 	uint64_t mark, age, lock, stamp, number;
 	uint64_t whole;	 /* PIECE: the sequence of its large commit */
 	uint32_t pieces; /* STEP */
+	uint16_t place;	 /* CLAIM; RELEASE, whose `number` is the sequence of the claim */
 	uint32_t groups, last_group; /* BEGIN: of those in its body */
 	uint32_t coordinator, index, notify; /* notify: group + 1; 0: nobody */
 	int why;
@@ -745,17 +789,52 @@ bool txn__owns_places(struct tsm *t, uint32_t from, uint32_t to);
 bool txn__is_vacant(struct tsm *t); /* it owns no place */
 bool txn__is_frozen(const struct tsm *t, struct slice key, struct slice to);
 bool txn__owns(struct tsm *t, struct slice key, struct slice to); /* as the part at hand sees it */
+/* Does @fn hold for every key and range that t->part names? */
+bool txn__all_keys(struct tsm *t, bool (*fn)(struct tsm *t, struct slice key, struct slice to));
 /* Does this group own every key of t->part? */
 bool txn__part_owned(struct tsm *t);
-/* May t->part begin here? 0, ERR_WRONG_SHARD, or ERR_BUSY if it touches a frozen range. */
+/* May t->part begin here? Then the clock passes its stamp floor. ERR_WRONG_SHARD, ERR_BUSY if it
+ * touches a frozen range, or as txn__claims_refusal. */
 int txn__part_refusal(struct tsm *t);
 int txn__holdings_export(struct tsm *t, struct dec *d); /* as txn__pins_read */
+
+/* ---- tsm_claims.c ---- */
+void txn__dec_claim(struct dec *d, struct command *c);
+void txn__on_claim(struct tsm *t, const struct command *c);
+void txn__on_release(struct tsm *t, const struct command *c);
+struct claim *txn__claim_find(const struct tsm *t, uint32_t place); /* or NULL */
+/* Makes the claims of the places [@from, @to) wanted. Returns the last one's place, or 0. */
+uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to);
+void txn__claims_bar(struct tsm *t, uint64_t ms); /* 0 lifts the bar */
+/* May t->part pass the claims? 0; ERR_BUSY, with t->claims.met; for a claimant ERR_SESSION, ERR_STALE. */
+int txn__claims_refusal(struct tsm *t);
+/* Must a reference not be followed? Sets t->claims.met if that may change. */
+bool txn__crosses_claim(struct tsm *t, struct slice referrer, struct slice key);
+void txn__claims_end_closed(struct tsm *t);
+void txn__claim_load(struct tsm *t, struct slice key, struct slice value);
+
+/* ---- tsm_parked.c ---- */
+void txn__claims_poll(struct tsm *t, uint64_t token, struct dec *d); /* behind PART_CLAIMS */
+void txn__claims_propose_bar(struct tsm *t);
+/* These three follow txn__claims_refusal. While a refusal is parked, txn__reply drops it. */
+bool txn__park_read(struct tsm *t, uint64_t token, struct slice part);
+void txn__park_refusal(struct tsm *t, struct txn_id id, int status);
+void txn__vote_add_claim(const struct tsm *t, struct buf *vote);
+/* Parks the refusal if @vote names a claim. Returns the reply for the client, a prefix of @vote. */
+struct slice txn__park_by_vote(struct tsm *t, struct txn_id id, struct slice vote);
+struct parked *txn__parked_refusal(const struct tsm *t, struct txn_id id); /* or NULL */
+void txn__parked_cancel(struct tsm *t, const struct command *c);
+void txn__parked_examine(struct tsm *t);
+void txn__parked_tick(struct tsm *t);
+void txn__parked_fail(struct tsm *t, int err);
 
 /* ---- tsm_deadlock.c ---- */
 void txn__probe_start(struct tsm *t, struct tx *waiting);
 void txn__probe_message(struct tsm *t, const struct message *m);
 
 /* ---- tsm_reads.c ---- */
+void txn__read_begin(struct tsm *t, uint64_t token, struct slice part);
+void txn__read_refuse(struct tsm *t, uint64_t token, int status);
 void txn__reads_examine(struct tsm *t);
 void txn__reads_freed(struct tsm *t, struct tx *blocker);
 void txn__reads_lead(struct tsm *t);

@@ -214,6 +214,7 @@ int txn__load(struct tsm *t)
 {
 	load_u64(t, "tc", &t->last);
 	load_u64(t, "tf", &t->floor);
+	load_u64(t, "tb", &t->claims.bar_end);
 	txn__deleted_load(t);
 	load_prefix(t, TXN_TABLE_STATE, 't', txn__pins_load);
 	load_prefix(t, TXN_TABLE_STATE, 't', txn__moves_load);
@@ -226,6 +227,7 @@ int txn__load(struct tsm *t)
 	if (!t->err)
 		for_each(t, TXN_TABLE_QUEUE, (struct slice){0}, (struct slice){0}, load_waiting);
 	load_prefix(t, TXN_TABLE_TXN, 'S', load_large);
+	load_prefix(t, TXN_TABLE_TXN, 'K', txn__claim_load);
 	if (!t->err && !all_settled(t))
 		txn__fail(t, ERR_CORRUPT);
 	t->slot = 0;

@@ -171,6 +171,10 @@ static int on_freeze(struct tsm *t, const struct tsm_move_command *c)
 
 	if (s->last.state != TSM_MOVE_GIVING)
 		return 0;
+	if (txn__claims_want(t, s->last.from, s->last.to)) {
+		txn__claims_bar(t, TSM_BAR_MS_MAX);
+		return ERR_BUSY;
+	}
 	if (txn__places_locked(t, s->last.from, s->last.to, true))
 		return ERR_BUSY;
 	enter(t, TSM_MOVE_FROZEN);
@@ -189,6 +193,7 @@ static void on_give(struct tsm *t, struct slice position)
 	t->cfg.store->assign(t->cfg.store, m->from, m->to, false);
 	enter(t, TSM_MOVE_GIVEN);
 	t->moves.given_clock = t->last;
+	txn__claims_bar(t, 0);
 	txn__changed(t);
 }
 

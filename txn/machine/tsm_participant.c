@@ -53,6 +53,8 @@ static void vote_no(struct tsm *t, const struct command *c, int status)
 	struct buf reply = BUF_INIT;
 
 	txn__status_reply(&reply, status);
+	if (status == ERR_BUSY)
+		txn__vote_add_claim(t, &reply);
 	txn__vote_send(t, c->coordinator, c->id, buf_slice(&reply));
 	buf_release(&reply);
 }

@@ -180,6 +180,7 @@ void txn__on_piece(struct tsm *t, struct slice bytes, const struct command *c)
 	}
 	status = piece_check(t, c);
 	if (status) {
+		txn__park_refusal(t, c->id, status);
 		txn__answer(t, c->id, status, 0);
 		return;
 	}

@@ -29,11 +29,11 @@ void txn__dec_pin(struct dec *d, struct command *c)
 {
 	struct tsm_pin_command *p = &c->pin;
 
-	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_SHORT);
+	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_BAR);
 	p->sequence = c->id.sequence = dec_u64_max(d, TSM_READ_SEQ_BIT - 1);
 	p->id = dec_u64(d);
 	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : TSM_STAMP_MAX);
-	if (p->op == 0)
+	if (p->op == 0 || (p->op == TSM_PIN_BAR && p->number > TSM_BAR_MS_MAX))
 		dec_fail(d);
 }
 
@@ -280,6 +280,8 @@ static int on_hold(struct tsm *t, const struct tsm_pin_command *c, uint64_t *clo
 
 	if (c->id < s->hold_id || (c->id == s->hold_id && s->hold == HOLD_FREE))
 		return ERR_ABORTED;
+	if (txn__claims_want(t, 0, TXN_PLACES)) /* their holders have changes in memory */
+		return ERR_WOULD_BLOCK;
 	if (c->id > s->hold_id || is_meta(t))
 		txn__arm(t, &s->hold_due_ns, c->number * MS_NS);
 	if (c->id > s->hold_id) {
@@ -363,6 +365,7 @@ void txn__on_pin(struct tsm *t, const struct command *cmd)
 		break;
 	case TSM_PIN_RELEASE:
 		status = on_release(t, c);
+		txn__claims_bar(t, 0);
 		break;
 	case TSM_PIN_ABANDON:
 		if (c->id > 0 && c->id >= t->pins.hold_id)
@@ -376,6 +379,10 @@ void txn__on_pin(struct tsm *t, const struct command *cmd)
 		break;
 	case TSM_PIN_SHORT:
 		t->pins.short_of_space = true;
+		break;
+	case TSM_PIN_BAR:
+		txn__claims_bar(t, c->number);
+		clock = c->id > 0 && !txn__claims_want(t, 0, TXN_PLACES);
 		break;
 	}
 	if (c->sequence)

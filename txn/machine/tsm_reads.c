@@ -36,7 +36,7 @@ static void reading_end(struct tsm *t, struct reading *r, struct slice reply)
 	reading_free(t, r);
 }
 
-static void answer_status(struct tsm *t, uint64_t token, int status)
+void txn__read_refuse(struct tsm *t, uint64_t token, int status)
 {
 	struct buf reply = BUF_INIT;
 
@@ -45,11 +45,14 @@ static void answer_status(struct tsm *t, uint64_t token, int status)
 	buf_release(&reply);
 }
 
-/* t->part is its part. True: answered. */
-static bool try_read(struct tsm *t, uint64_t token, struct tx **blocker)
+/* t->part is its part. True: answered, or parked. */
+static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx **blocker)
 {
-	if (!txn__part_owned(t)) {
-		answer_status(t, token, ERR_WRONG_SHARD);
+	int status = txn__part_owned(t) ? txn__claims_refusal(t) : ERR_WRONG_SHARD;
+
+	if (status) {
+		if (status != ERR_BUSY || !txn__park_read(t, token, part))
+			txn__read_refuse(t, token, status);
 		return true;
 	}
 	if (t->lock_count) {
@@ -62,7 +65,7 @@ static bool try_read(struct tsm *t, uint64_t token, struct tx **blocker)
 	txn__changes_drop(t);
 	if (t->err == ERR_NOMEM) { /* the read's trouble, not the machine's: nothing was changed */
 		t->err = 0;
-		answer_status(t, token, ERR_NOMEM);
+		txn__read_refuse(t, token, ERR_NOMEM);
 	} else {
 		txn__read_done(t, token, buf_slice(&t->reply));
 	}
@@ -78,6 +81,10 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 
 	dec_init(&d, body);
 	kind = t->err ? 0 : dec_u64(&d);
+	if (kind == PART_CLAIMS) {
+		txn__claims_poll(t, token, &d);
+		return true;
+	}
 	if (kind == PART_AT_PIN)
 		status = txn__pins_read(t, &d);
 	else if (kind == PART_PAGE)
@@ -91,7 +98,7 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 		status = ERR_NOMEM;
 	}
 	if (status)
-		answer_status(t, token, status);
+		txn__read_refuse(t, token, status);
 	else
 		txn__read_done(t, token, buf_slice(&t->reply));
 	return true;
@@ -99,33 +106,38 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
 {
-	struct tx *blocker = NULL;
-	struct reading *r;
-
 	CHECK(!t->in_entry);
 	if (now_ns > t->now_ns)
 		t->now_ns = now_ns;
-	if (read_otherwise(t, token, part))
-		return;
+	if (!read_otherwise(t, token, part))
+		txn__read_begin(t, token, part);
+	txn__parked_examine(t);
+}
+
+void txn__read_begin(struct tsm *t, uint64_t token, struct slice part)
+{
+	struct tx *blocker = NULL;
+	struct reading *r;
+
 	if (t->err || !txn__decode_part(t, part) || t->part.mut_count) {
-		answer_status(t, token, t->err ? t->err : ERR_PROTO);
+		txn__read_refuse(t, token, t->err ? t->err : ERR_PROTO);
 		return;
 	}
 	if (part.len > COMMAND_SIZE_MAX - PROPOSAL_ROOM) {
-		answer_status(t, token, ERR_TOO_BIG);
+		txn__read_refuse(t, token, ERR_TOO_BIG);
 		return;
 	}
-	if (try_read(t, token, &blocker))
+	if (try_read(t, token, part, &blocker))
 		return;
 	if (!t->leading) {
-		answer_status(t, token, ERR_NOT_LEADER);
+		txn__read_refuse(t, token, ERR_NOT_LEADER);
 		return;
 	}
 	r = mem_must_alloc(sizeof(*r));
 	r->token = token;
 	if (buf_set(&r->part, part) != 0) {
 		mem_free(r);
-		answer_status(t, token, ERR_NOMEM);
+		txn__read_refuse(t, token, ERR_NOMEM);
 		return;
 	}
 	TAILQ_INSERT_TAIL(&t->readings, r, link);
@@ -149,7 +161,7 @@ static void reading_retry(struct tsm *t, struct reading *r)
 	bool decoded = txn__decode_part(t, buf_slice(&r->part));
 
 	CHECK(decoded && !r->blocker);
-	if (try_read(t, r->token, &blocker)) {
+	if (try_read(t, r->token, buf_slice(&r->part), &blocker)) {
 		reading_free(t, r);
 		return;
 	}
@@ -238,6 +250,7 @@ void txn__reads_fail(struct tsm *t, int err)
 	struct buf reply = BUF_INIT;
 	struct reading *r;
 
+	txn__parked_fail(t, err);
 	txn__status_reply(&reply, err);
 	while ((r = TAILQ_FIRST(&t->readings)) != NULL)
 		reading_end(t, r, buf_slice(&reply));

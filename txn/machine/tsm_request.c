@@ -167,6 +167,7 @@ void txn__on_request(struct tsm *t, struct slice bytes, const struct command *c)
 		refuse(t, c->id, status);
 	} else if (status) {
 		/* others may have been asked to prepare: that it never happens is on record */
+		txn__park_refusal(t, c->id, status);
 		txn__finish_status(t, c->id, c->home, status);
 		txn__coord_refused(t, c->id);
 		if (c->lock && has_moved)
@@ -304,6 +305,7 @@ void txn__on_close(struct tsm *t, const struct command *c)
 		while (end_one_of(t, id, id) && !t->err)
 			;
 		txn__client_close(t, txn__client(t, id));
+		txn__claims_end_closed(t);
 	}
 	refuse(t, txn_id_of(id, 0), 0);
 }
@@ -329,6 +331,7 @@ void txn__on_floor(struct tsm *t, const struct command *c)
 		enc_u64(&t->enc, t->floor);
 		txn__store_put(t, TXN_TABLE_STATE, slice_str("tf"), buf_slice(&t->enc));
 		floor_clients(t);
+		txn__claims_end_closed(t);
 	}
 	refuse(t, txn_id_of(0, 0), 0);
 }

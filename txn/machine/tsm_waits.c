@@ -13,7 +13,8 @@ bool tsm_command_id(struct slice command, uint64_t *client, uint64_t *sequence)
 	*client = dec_u64(&d);
 	*sequence = dec_u64(&d);
 	return !d.err && (kind == CMD_REQUEST || kind == CMD_CANCEL || kind == CMD_PREPARE ||
-			  kind == CMD_DECIDE || kind == CMD_PIECE || kind == CMD_COMMIT);
+			  kind == CMD_DECIDE || kind == CMD_PIECE || kind == CMD_COMMIT ||
+			  kind == CMD_CLAIM || kind == CMD_RELEASE);
 }
 
 enum tsm_step tsm_message_id(struct slice message, uint64_t *client, uint64_t *sequence)
@@ -64,6 +65,7 @@ static void add_missing_vote(struct buf *out, const struct coord *c)
 void tsm_waits(const struct tsm *t, struct buf *out)
 {
 	const struct reading *r;
+	const struct parked *p;
 	const struct tx *tx;
 
 	CHECK(!t->in_entry);
@@ -75,4 +77,8 @@ void tsm_waits(const struct tsm *t, struct buf *out)
 					   .holder = holder_of(tx->blocker)});
 	TAILQ_FOREACH(r, &t->readings, link)
 		add(out, (struct tsm_wait){.token = r->token, .holder = holder_of(r->blocker)});
+	TAILQ_FOREACH(p, &t->claims.parked, link)
+		if (p->kind != PARKED_POLL)
+			add(out, (struct tsm_wait){p->id.client, p->id.sequence, p->token,
+						   .holder = p->claim.client, .for_claim = true});
 }

@@ -1,0 +1,260 @@
+/* Claims of the routing client on real nodes: a holder, and another client with leases. */
+#include "base/bytes.h"
+#include "base/err.h"
+#include "base/fiber_group.h"
+#include "kv/snapshots.h"
+#include "tests/lib/check.h"
+#include "tests/lib/kv_guest.h"
+
+#define GROUPS	 2u
+#define KEY_SIZE 11u
+
+static struct kvf f;
+static struct kv_client *holder, *other;
+static struct txn_executor *x;
+static struct txn_claim claims[GROUPS + 1]; /* by group */
+static uint8_t keys[GROUPS + 1][KEY_SIZE];  /* of an inode in each of those places */
+static struct fiber_group beside;
+static uint16_t wanted;
+static unsigned told;
+static int result;
+
+static struct slice key(uint32_t group)
+{
+	return slice_of(keys[group], KEY_SIZE);
+}
+
+static void on_wanted(void *ctx, uint16_t place)
+{
+	(void)ctx;
+	wanted = place;
+	told++;
+}
+
+static bool was_told(struct kvf *k, void *ctx)
+{
+	(void)k, (void)ctx;
+	return told > 0;
+}
+
+static void await_wanted(uint32_t group)
+{
+	told = 0;
+	CHECK_TRUE(kvf_wait(&f, was_told, NULL));
+	CHECK_U64_EQ(wanted, claims[group].place);
+}
+
+/* Reads the key of group 2; with a @value, writes both keys. Returns an error or the byte read. */
+static int exec(struct kv_client *c, uint64_t claimant, const char *value)
+{
+	struct txn_mini m = {.claimant = claimant};
+	struct txn_result r;
+	int err;
+
+	txn_result_init(&r);
+	if (!value)
+		txn_get(&m, key(2));
+	for (uint32_t group = 1; value && group <= GROUPS; group++)
+		txn_put(&m, key(group), slice_str(value));
+	err = txn_exec(kv_client_executor(c), &m, &r);
+	if (!err && !value)
+		err = r.reads[0].value.status ? r.reads[0].value.status
+					      : r.reads[0].value.value.p[0];
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	return err;
+}
+
+static int batch(const char *value)
+{
+	return exec(holder, claims[2].session, value);
+}
+
+/* The outcome of the last write may be slow to come. */
+static bool is_claimed(struct kvf *k, void *claim)
+{
+	(void)k;
+	return x->claim(x, claim) == 0;
+}
+
+static void claim(uint32_t group)
+{
+	CHECK_TRUE(kvf_wait(&f, is_claimed, &claims[group]));
+}
+
+static void start(fiber_fn *fn, void *arg)
+{
+	CHECK_OK(fiber_group_start(&beside, loop_fibers(f.loop), fn, arg));
+}
+
+static int release_and_join(void)
+{
+	CHECK_U64_EQ(beside.count, 1);
+	for (uint32_t group = 1; group <= GROUPS; group++)
+		CHECK_OK(x->release(x, &claims[group]));
+	fiber_group_join(&beside);
+	return result;
+}
+
+static void other_main(void *value)
+{
+	result = exec(other, 0, value);
+}
+
+static bool is_leased(struct kvf *k, void *ctx)
+{
+	(void)k, (void)ctx;
+	return exec(other, 0, NULL) > 0 && kv_client_is_leased(other, key(2));
+}
+
+static void count_unwanted(void *ctx, const struct txn_claim *k, bool is_wanted)
+{
+	*(unsigned *)ctx += !is_wanted && k->session == kv_client_id(holder);
+}
+
+static void a_reader_loses_its_lease_and_waits(void)
+{
+	unsigned listed = 0;
+
+	CHECK_TRUE(kvf_wait(&f, is_leased, NULL));
+	claim(1);
+	claim(2);
+	CHECK_TRUE(!kv_client_is_leased(other, key(2)));
+	CHECK_OK(kv_client_claims(other, 2, count_unwanted, &listed));
+	CHECK_U64_EQ(listed, 1);
+	start(other_main, NULL);
+	await_wanted(2);
+	CHECK_OK(batch("b"));
+	CHECK_INT_EQ(batch(NULL), 'b');
+	CHECK_OK(batch("c"));
+	CHECK_INT_EQ(release_and_join(), 'c');
+	CHECK_ERR(batch("d"), ERR_STALE);
+}
+
+static void a_writer_waits_through_a_change_of_leaders(void)
+{
+	static char value[] = "w";
+	uint32_t leader = kvf_leader(&f, 2);
+
+	claim(2);
+	start(other_main, value);
+	await_wanted(2);
+	kvf_kill(&f, leader);
+	CHECK_INT_EQ(batch(NULL), 'c');
+	await_wanted(2);
+	CHECK_OK(release_and_join());
+	CHECK_INT_EQ(exec(holder, 0, NULL), 'w');
+}
+
+/* Of an absent key beside the inode. */
+static void watch_main(void *client)
+{
+	uint64_t version;
+
+	result = kv_client_keep(client, slice_of(keys[2], KEY_SIZE - 1), 0, KVF_DEADLINE_NS,
+				&version);
+}
+
+/* The watch is in place when a later call on its connection has been answered. */
+static void start_watch(struct kv_client *c)
+{
+	CHECK_OK(kv_client_claims(c, 2, count_unwanted, &(unsigned){0}));
+	start(watch_main, c);
+	fiber_yield();
+	CHECK_OK(kv_client_claims(c, 2, count_unwanted, &(unsigned){0}));
+}
+
+static void only_the_watch_of_another_refuses_a_claim(void)
+{
+	uint64_t version;
+
+	start_watch(holder);
+	claim(2);
+	fiber_group_join(&beside);
+	CHECK_ERR(result, ERR_CANCELED);
+	CHECK_OK(x->release(x, &claims[2]));
+	start_watch(other);
+	CHECK_ERR(x->claim(x, &claims[2]), ERR_BUSY);
+	CHECK_OK(x->release(x, &claims[2]));
+	fiber_group_interrupt(&beside);
+	fiber_group_join(&beside);
+	CHECK_OK(kv_client_watch(other, slice_of(keys[2], KEY_SIZE - 1), 1, NS_PER_S, &version));
+}
+
+static void snapshot_main(void *arg)
+{
+	(void)arg;
+	result = kv_snap_create(other, &(struct kv_snap_request){.name = "s"}, &(struct kv_snap){0},
+				&(struct msg){""});
+}
+
+static void a_snapshot_waits(void)
+{
+	claim(2);
+	start(snapshot_main, NULL);
+	await_wanted(2);
+	CHECK_OK(release_and_join());
+}
+
+static void an_eviction_ends_the_wait(void)
+{
+	claim(2);
+	start(other_main, NULL);
+	await_wanted(2);
+	CHECK_OK(kv_client_evict(other, claims[2].session));
+	fiber_group_join(&beside);
+	CHECK_INT_EQ(result, 'w');
+	CHECK_ERR(batch(NULL), ERR_SESSION);
+	CHECK_ERR(batch("e"), ERR_SESSION);
+	CHECK_OK(x->release(x, &claims[2]));
+}
+
+static void story(struct kvf *k)
+{
+	struct kv_client_config cfg = {.endpoints = k->nodes[1].address,
+				       .transport = k->transport,
+				       .env = loop_env(k->loop),
+				       .fibers = loop_fibers(k->loop),
+				       .session = true};
+
+	k->stays_open = true;
+	CHECK_OK(kvf_init(k, GROUPS, 3));
+	CHECK_OK(kv_client_open(&cfg, &holder, &(struct msg){""}));
+	CHECK_OK(kv_transport_net_new(k->loop, &cfg.transport));
+	cfg.lease_bytes = 1u << 20;
+	CHECK_OK(kv_client_open(&cfg, &other, &(struct msg){""}));
+	x = kv_client_executor(holder);
+	kv_client_on_wanted(holder, on_wanted, NULL);
+	for (uint32_t group = 1; group <= GROUPS; group++) {
+		claims[group].place = be16_get(kvf_key(k, group, "", (uint8_t[64]){0}).p) + 1;
+		be16_put(keys[group], claims[group].place);
+		be16_put(keys[group] + 2, claims[group].place);
+		keys[group][KEY_SIZE - 1] = KV_KIND_INODE;
+	}
+	CHECK_OK(exec(holder, 0, "a"));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_CLAIMS - 1}));
+	CHECK_ERR(x->claim(x, &claims[1]), ERR_LEVEL);
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_CLAIMS}));
+
+	a_reader_loses_its_lease_and_waits();
+	only_the_watch_of_another_refuses_a_claim();
+	a_snapshot_waits();
+	a_writer_waits_through_a_change_of_leaders();
+	an_eviction_ends_the_wait();
+	kv_client_close(holder);
+	kv_client_close(other);
+	kv_transport_net_free(cfg.transport);
+}
+
+static void others_wait_for_a_claim(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, story);
+	kvf_close(&f);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(others_wait_for_a_claim),
+};
+
+CHECK_MAIN(tests)

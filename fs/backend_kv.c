@@ -69,6 +69,7 @@ static void session_changed(void *ctx, const struct kv_session_change *x)
 static void on_session(void *ctx, struct fs *fs)
 {
 	kv_client_on_session(ctx, fs ? session_changed : NULL, fs);
+	kv_client_on_wanted(ctx, fs ? fs__claim_wanted : NULL, fs);
 }
 
 void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,

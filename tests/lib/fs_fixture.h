@@ -66,6 +66,7 @@ struct fsx {
 	/* Called before each execution, on the caller's fiber; may run calls of its own. */
 	void (*before)(struct fsx *x, const struct txn_mini *m);
 	bool in_before;
+	bool narrow_refs; /* a reference to another place gives ERR_ELSEWHERE, as beside a claim */
 
 	uint64_t execs, reads, writes, cross; /* so far; cross: writes over several groups */
 	uint64_t watches;

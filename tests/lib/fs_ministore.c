@@ -183,7 +183,8 @@ static struct txn_value ref_of(struct fsx *x, struct txn_result *res, const stru
 	buf_add_be64(&key, number);
 	buf_add_u8(&key, rd->ref_kind);
 	buf_add_slice(&key, rd->suffix);
-	if (fsx_group_of(x, buf_slice(&key)) != fsx_group_of(x, buf_slice(&base->key)))
+	if (fsx_group_of(x, buf_slice(&key)) != fsx_group_of(x, buf_slice(&base->key)) ||
+	    (x->narrow_refs && memcmp(key.data, base->key.data, 2) != 0))
 		v.status = ERR_ELSEWHERE;
 	else
 		v = value_of(res, found = fsx_find(x, buf_slice(&key)));

@@ -1,0 +1,425 @@
+/* cache=fsync. `c` claims; `m` is a default mount. Each case begins with `dir` claimed and drained.
+ */
+#include <stdio.h>
+
+#include "tests/lib/fs_claiming.h"
+#include "tests/lib/fs_dice.h"
+#include "tests/lib/lock_case.h"
+#include "tests/lib/sample.h"
+#include "tests/lib/view_case.h"
+
+#define RW (FS_O_READ | FS_O_WRITE)
+
+static struct fsx_mount *c;
+static fs_ino dir, file; /* "d", and "d/f" with "old" */
+static uint8_t mib[WRITE_SIZE_MAX];
+
+static void touch_twice(fs_ino ino)
+{
+	for (int i = 0; i < 2; i++)
+		CHECK_OK(fs_setattr(c->fs, ino, FS_SET_MTIME_NOW, &(struct fs_attr){0}, NULL));
+	CHECK_OK(fs_drain(c->fs));
+}
+
+static void set_up(struct fsx_mount *m)
+{
+	dir = fsc_mkdir(m, ROOT, "d");
+	file = fsc_file(m, dir, "f", "old");
+	fsx_claims_begin(m->x);
+	c = fsx_mount_claiming(m->x);
+	fsc_file(c, ROOT, "numbers", "");
+	touch_twice(dir);
+	CHECK_TRUE(fs_is_claimed(c->fs, dir));
+	memset(mib, 'm', sizeof(mib));
+}
+
+#define CLAIM_CASE(name)                                                                           \
+	static void name##_on(struct fsx_mount *m);                                                \
+	FSC_CASE(name)                                                                             \
+	{                                                                                          \
+		set_up(m);                                                                         \
+		name##_on(m);                                                                      \
+	}                                                                                          \
+	static void name##_on(struct fsx_mount *m)
+
+static bool is_stored(fs_ino ino)
+{
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	return fsx_find(c->x, fs__key_slice(&k)) != NULL;
+}
+
+static const char *name_of(unsigned i)
+{
+	static char name[16];
+
+	(void)snprintf(name, sizeof(name), "n%u", i);
+	return name;
+}
+
+CLAIM_CASE(changes_return_from_memory_and_share_a_batch)
+{
+	uint64_t writes = m->x->writes, fetches = fsx_claiming.fetches;
+	fs_ino last = 0;
+
+	for (unsigned i = 0; i < 100; i++)
+		last = fsc_file(c, dir, name_of(i), "text");
+	CHECK_U64_EQ(m->x->writes, writes);
+	CHECK_U64_EQ(fsx_claiming.fetches, fetches + 1);
+	pass(25 * NS_PER_MS);
+	CHECK_U64_EQ(m->x->writes, writes + 1);
+	CHECK_TRUE(is_stored(last));
+}
+
+CLAIM_CASE(an_unused_claim_ends_and_a_single_change_takes_none)
+{
+	(void)m;
+	fsx_claiming.release_errors = 3;
+	pass(1500 * NS_PER_MS);
+	CHECK_INT_EQ(fsx_claiming.held, 0);
+	CHECK_TRUE(is_stored(fsc_file(c, dir, "a", "")));
+	CHECK_FALSE(is_stored(fsc_file(c, dir, "b", "")));
+}
+
+CLAIM_CASE(a_wanted_place_stays_unclaimed_for_ten_seconds)
+{
+	fsc_file(c, dir, "a", "new");
+	fsc_contents(m, fsc_ino(m, dir, "a"), "new");
+	pass(9 * NS_PER_S);
+	touch_twice(dir);
+	CHECK_FALSE(fs_is_claimed(c->fs, dir));
+	pass(NS_PER_S);
+	touch_twice(dir);
+	CHECK_TRUE(fs_is_claimed(c->fs, dir));
+}
+
+CLAIM_CASE(a_wanted_claim_does_not_wait_for_other_places)
+{
+	fs_ino sub = fsc_mkdir(c, dir, "sub");
+
+	CHECK_OK(fs_drain(c->fs));
+	fsx_claiming.hold_batches = true;
+	fsc_file(c, sub, "a", "");
+	fsc_contents(m, file, "old");
+	fsx_claiming.hold_batches = false;
+}
+
+CLAIM_CASE(these_calls_drain)
+{
+	struct fs_file *f = fsc_open(c, file, RW);
+	struct view_case v;
+
+	(void)m;
+	CHECK_OK(flock_as(c, file, 1, EX));
+	for (unsigned i = 0; i < 5; i++) {
+		fs_ino made = fsc_file(c, dir, name_of(i), "");
+
+		CHECK_FALSE(is_stored(made));
+		if (i == 0)
+			CHECK_OK(fs_fsync(f));
+		if (i == 1)
+			CHECK_OK(fs_write_how(f, 0, slice_str("x"),
+					      &(struct fs_write_how){.through = true}, NULL));
+		if (i == 2)
+			CHECK_OK(flock_as(c, file, 1, NONE));
+		if (i == 3)
+			fsc_mkdir(c, ROOT, "through");
+		if (i == 4)
+			vc_begin(&v, c);
+		CHECK_TRUE(is_stored(made));
+	}
+	CHECK_OK(fsc_unlink(&v.in, dir, name_of(4))); /* it needs the store's version */
+	CHECK_OK(vc_commit(&v));
+}
+
+CLAIM_CASE(a_file_in_the_root_is_written_from_memory)
+{
+	fs_ino ino = fsc_file(c, ROOT, "top", "text");
+
+	CHECK_TRUE(fs__claims_queued(c->fs));
+	CHECK_FALSE(fs_is_claimed(c->fs, ROOT));
+	fsc_contents(m, ino, "text");
+}
+
+CLAIM_CASE(a_large_tree_spreads_over_few_places)
+{
+	(void)m;
+	for (unsigned i = 0; i < 2560; i++)
+		fsc_mkdir(c, dir, name_of(i));
+	CHECK_TRUE(c->fs->stats.claims_taken >= 16 && c->fs->stats.claims_taken <= 20);
+}
+
+CLAIM_CASE(overwriting_and_deleting_fetch_no_data)
+{
+	struct fs_file *f = fsc_open(m, file, RW);
+
+	for (uint64_t i = 0; i < 20; i++)
+		fsc_write(f, i * sizeof(mib), slice_of(mib, sizeof(mib)));
+	fs_file_close(f);
+	pass(11 * NS_PER_S);
+	touch_twice(file);
+	fsx_claiming.fetches = 0;
+	f = fsc_open(c, file, RW);
+	fsc_write(f, 0, slice_of(mib, sizeof(mib)));
+	CHECK_OK(fs_setattr(c->fs, file, FS_SET_SIZE, &(struct fs_attr){.size = 2}, NULL));
+	fsc_write(f, 3ull * BLOCK_SIZE, slice_str("end"));
+	CHECK_OK(fs_fsync(f));
+	CHECK_INT_EQ(fsx_claiming.fetches, 0);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_BLOCK), 2);
+}
+
+CLAIM_CASE(a_call_that_exceeds_a_batch_writes_through)
+{
+	(void)m;
+	c->fs->claims->limits.batch_items = 8;
+	fsc_write(fsc_open(c, file, RW), 0, slice_of(mib, sizeof(mib)));
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_BLOCK), sizeof(mib) / BLOCK_SIZE);
+}
+
+CLAIM_CASE(without_a_store_changes_go_on_until_memory_is_full)
+{
+	struct fs_file *f = fsc_open(c, file, RW);
+	unsigned count = 0;
+
+	(void)m;
+	c->fs->o.flush_wait_ns = 5 * NS_PER_S;
+	c->fs->claims->limits.memory_bytes = 8 * sizeof(mib);
+	fsx_claiming.hold_batches = true;
+	while (count < 100 && fs_write(f, 0, slice_of(mib, sizeof(mib)), NULL) == 0)
+		count++;
+	CHECK_INT_EQ(count, 8);
+	CHECK_ERR(fs_fsync(f), ERR_TIMEOUT);
+	fsx_claiming.hold_batches = false;
+	CHECK_OK(fs_fsync(f));
+	for (uint64_t i = 0; i < 30; i++) {
+		fsc_write(f, i * sizeof(mib), slice_of(mib, sizeof(mib)));
+		CHECK_TRUE(txn_overlay_bytes(c->fs->claims->overlay) < 9 * sizeof(mib));
+		CHECK_TRUE(c->fs->stats.queued_bytes < 4 * sizeof(mib));
+	}
+}
+
+static void stat_file(void *size)
+{
+	*(uint64_t *)size = fsc_attr(c, file).size;
+}
+
+static void create_file(void *name)
+{
+	fsc_file(c, dir, name, "");
+}
+
+CLAIM_CASE(a_fetch_of_an_earlier_claim_is_discarded)
+{
+	static char name[] = "a";
+	struct fs_file *f;
+	uint64_t size = 0;
+
+	c->fs->claims->limits.shared_ns = 0;
+	fsx_claiming.hold_fetched = true;
+	fsx_start(m->x, stat_file, &size);
+	pass(5 * NS_PER_MS);
+	f = fsc_open(m, file, RW);
+	fsc_write(f, 0, slice_str("longer"));
+	fsx_start(m->x, create_file, name);
+	pass(5 * NS_PER_MS);
+	CHECK_TRUE(fs_is_claimed(c->fs, file));
+	fsx_claiming.hold_fetched = false;
+	pass(5 * NS_PER_MS);
+	CHECK_U64_EQ(size, 6);
+}
+
+CLAIM_CASE(locks_work_under_a_claim)
+{
+	struct waiting w;
+
+	CHECK_OK(set(c, file, posix(1, EX, 0, 9)));
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_LOCK), 1);
+	start(&w, c, file, posix(2, EX, 0, 9));
+	pass(100 * NS_PER_MS);
+	touch_twice(file);
+	CHECK_OK(set(c, file, posix(1, NONE, 0, 9)));
+	pass(20 * NS_PER_MS);
+	CHECK_TRUE(w.done && w.err == 0);
+	CHECK_ERR(set(m, file, posix(3, EX, 0, 9)), ERR_WOULD_BLOCK);
+}
+
+CLAIM_CASE(a_delegation_outlives_the_claim)
+{
+	(void)m;
+	CHECK_OK(flock_as(c, file, 1, EX));
+	pass(1500 * NS_PER_MS);
+	CHECK_FALSE(fs_is_claimed(c->fs, file));
+	CHECK_TRUE(lock__node_find(c->fs, file)->delegated);
+	CHECK_OK(flock_as(c, file, 1, NONE));
+}
+
+/* ---- failures ---- */
+
+static void expect_read_only(struct fsx_mount *m)
+{
+	CHECK_ERR(fs_drain(c->fs), ERR_IO);
+	CHECK_ERR(fs_drain(c->fs), ERR_IO);
+	CHECK_STR_EQ(fsx_claiming.losses, "lost;");
+	CHECK_ERR(fsc_lookup(c, dir, "lost"), ERR_NOT_FOUND);
+	CHECK_ERR(fsc_unlink(c, dir, "f"), ERR_READ_ONLY);
+	CHECK_OK(flock_as(c, file, 1, SH));
+	CHECK_OK(flock_as(c, file, 1, NONE));
+	CHECK_TRUE(fs_flush_last(c->fs, 0) > 0);
+	fsx_umount(c);
+	pass(60 * NS_PER_S); /* for the clean-up */
+	CHECK_INT_EQ(fsc_entries(m, dir), 1);
+}
+
+CLAIM_CASE(a_session_that_ends_with_nothing_queued_is_harmless)
+{
+	fsc_contents(c, file, "old");
+	fsx_end_session(c);
+	fsc_write(fsc_open(m, file, RW), 0, slice_str("new"));
+	fsc_contents(c, file, "new");
+	touch_twice(dir);
+	CHECK_TRUE(fs_is_claimed(c->fs, dir));
+	pass(60 * NS_PER_S);
+}
+
+CLAIM_CASE(a_session_that_ends_with_changes_makes_it_read_only)
+{
+	fsc_file(c, dir, "lost", "text");
+	fsx_end_session(c);
+	expect_read_only(m);
+}
+
+CLAIM_CASE(a_full_store_has_five_seconds)
+{
+	fsx_claiming.batch_error = ERR_NOSPACE;
+	fsc_write(fsc_open(c, file, RW), 0, slice_str("new"));
+	pass(4 * NS_PER_S);
+	fsx_claiming.batch_error = 0;
+	CHECK_OK(fs_drain(c->fs));
+	touch_twice(dir);
+	CHECK_FALSE(fs_is_claimed(c->fs, dir));
+	pass(4 * NS_PER_S);
+	touch_twice(dir);
+	fsx_claiming.batch_error = ERR_NOSPACE;
+	fsc_file(c, dir, "lost", "");
+	expect_read_only(m);
+}
+
+CLAIM_CASE(a_dropped_truncation_reaps_nothing)
+{
+	struct fs_file *f = fsc_open(c, file, RW);
+
+	fsc_write(f, STRIPE_SIZE, slice_str("far"));
+	CHECK_OK(fs_fsync(f));
+	fsx_claiming.batch_error = ERR_OUTCOME;
+	fsc_file(c, dir, "lost", "");
+	CHECK_OK(fs_setattr(c->fs, file, FS_SET_SIZE, &(struct fs_attr){.size = 0}, NULL));
+	pass(5 * NS_PER_S);
+	CHECK_U64_EQ(fsc_attr(c, file).size, STRIPE_SIZE + 3);
+	expect_read_only(m);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_BLOCK), 2);
+}
+
+CLAIM_CASE(the_end_of_a_mount_gives_up_in_time)
+{
+	fsx_claiming.hold_batches = true;
+	fsc_file(c, dir, "lost", "");
+	c->fs->o.flush_wait_ns = NS_PER_S;
+	CHECK_INT_EQ(fs_flush_last(c->fs, NS_PER_S), 1);
+	expect_read_only(m);
+}
+
+/* ---- random calls, against a store without claims ---- */
+
+struct player {
+	struct fsx_mount *m;
+	struct dice dice;
+	int answer;
+	uint32_t tree;
+};
+
+static void play(void *arg)
+{
+	struct player *p = arg;
+
+	p->answer = fsc_any_call(p->m->fs, &p->dice);
+	if (p->dice.state % 7 == 0)
+		pass(p->dice.state % (30 * NS_PER_MS));
+	if (p->dice.state % 61 == 0)
+		p->tree = fsc_digest(p->m->fs);
+}
+
+static void make_directories(void *m)
+{
+	for (const char *name = "a\0b\0c\0"; *name; name += 2)
+		fsc_mkdir(m, fsc_mkdir(m, ROOT, name), name);
+}
+
+static struct fsx_mount *mount_with_odd_limits(struct fsx *x)
+{
+	struct fsx_mount *m = fsx_mount_claiming(x);
+	struct claim_limits *l = &m->fs->claims->limits;
+
+	l->shared_ns = fsx_random(x) % (20 * NS_PER_MS);
+	l->idle_ns = fsx_random(x) % NS_PER_S;
+	l->memory_bytes = 1 + fsx_random(x) % (4 * sizeof(mib));
+	l->batch_items = 4 + fsx_random(x) % 40;
+	l->few_claims = fsx_random(x) % 8;
+	l->place_inodes = 4;
+	return m;
+}
+
+static void compare(uint64_t seed)
+{
+	struct fsx *plain = fsx_new(4, seed), *x = fsx_new(4, seed);
+	struct player a = {.m = fsx_mount(plain), .dice = {seed}}, b = {.dice = {seed}};
+	struct fsx_mount *mounts[2];
+
+	fsx_claims_begin(x);
+	b.m = mounts[0] = mount_with_odd_limits(x);
+	mounts[1] = mount_with_odd_limits(x);
+	fsx_call(plain, make_directories, a.m);
+	fsx_call(x, make_directories, b.m);
+	for (unsigned i = 0; i < 600 && a.answer == b.answer && a.tree == b.tree; i++) {
+		b.m = fsx_random(x) % 30 ? b.m : mounts[fsx_random(x) % 2];
+		fsx_call(plain, play, &a);
+		fsx_call(x, play, &b);
+	}
+	CHECK_ERR(b.answer, a.answer);
+	CHECK_U64_EQ(b.tree, a.tree);
+	CHECK_TRUE(mounts[0]->fs->stats.batches + mounts[1]->fs->stats.batches > 0);
+	fsx_umount_all(x);
+	CHECK_INT_EQ(fsx_claiming.held, 0);
+	fsx_check(x, false);
+	fsx_free(plain);
+	fsx_free(x);
+}
+
+static void random_calls_get_the_answers_of_a_default_mount(void)
+{
+	for (uint64_t seed = 1; seed <= sample_of(60); seed++)
+		compare(seed);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(changes_return_from_memory_and_share_a_batch),
+	CHECK_TEST(an_unused_claim_ends_and_a_single_change_takes_none),
+	CHECK_TEST(a_wanted_place_stays_unclaimed_for_ten_seconds),
+	CHECK_TEST(a_wanted_claim_does_not_wait_for_other_places),
+	CHECK_TEST(these_calls_drain),
+	CHECK_TEST(a_file_in_the_root_is_written_from_memory),
+	CHECK_TEST(a_large_tree_spreads_over_few_places),
+	CHECK_TEST(overwriting_and_deleting_fetch_no_data),
+	CHECK_TEST(a_call_that_exceeds_a_batch_writes_through),
+	CHECK_TEST(without_a_store_changes_go_on_until_memory_is_full),
+	CHECK_TEST(a_fetch_of_an_earlier_claim_is_discarded),
+	CHECK_TEST(locks_work_under_a_claim),
+	CHECK_TEST(a_delegation_outlives_the_claim),
+	CHECK_TEST(a_session_that_ends_with_nothing_queued_is_harmless),
+	CHECK_TEST(a_session_that_ends_with_changes_makes_it_read_only),
+	CHECK_TEST(a_full_store_has_five_seconds),
+	CHECK_TEST(a_dropped_truncation_reaps_nothing),
+	CHECK_TEST(the_end_of_a_mount_gives_up_in_time),
+	CHECK_TEST(random_calls_get_the_answers_of_a_default_mount),
+};
+CHECK_MAIN(tests)

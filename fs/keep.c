@@ -29,3 +29,27 @@ bool fs_is_leased(struct fs *fs, fs_ino ino)
 	return fs_is_claimed(fs, ino) ||
 	       (fs->b.is_leased && fs->b.is_leased(fs->b.ctx, fs__key_slice(&k)));
 }
+
+static bool leased_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
+{
+	struct fs_inode rec;
+	struct slice value;
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	if (!fs->b.leased_value ||
+	    !fs->b.leased_value(fs->b.ctx, fs__key_slice(&k), FS_STABLE_NS, &value) ||
+	    fs__inode_decode(value, &rec) != 0 || (rec.type == FS_T_FILE && rec.holes))
+		return false;
+	fs__attr(fs, ino, &rec, a);
+	return true;
+}
+
+bool fs_attr_is_stable(struct fs *fs, const struct fs_attr *a)
+{
+	struct fs_attr now;
+
+	if (!(fs_is_claimed(fs, a->ino) ? fs_claimed_attr : leased_attr)(fs, a->ino, &now))
+		return false;
+	return now.nlink > 0 && memcmp(&now, a, sizeof(now)) == 0;
+}

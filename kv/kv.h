@@ -111,8 +111,9 @@ bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span
  * ERR_CANCELED, and do not count as waiting. */
 typedef void kv_wanted_fn(void *ctx, uint16_t place);
 void kv_client_on_wanted(struct kv_client *c, kv_wanted_fn *fn, void *ctx);
-/* Shows the claims in @group by place, without making them wanted. `stamp` says since when, in ns of
- * wall time. @k is borrowed for the call. */
+int kv_client_can_claim(struct kv_client *c); /* needs a session; ERR_LEVEL below level 4 */
+/* Shows the claims in @group by place, without making them wanted. `stamp` says since when, in ns
+ * of wall time. @k is borrowed for the call. */
 typedef void kv_claim_fn(void *ctx, const struct txn_claim *k, bool wanted);
 int kv_client_claims(struct kv_client *c, uint32_t group, kv_claim_fn *fn, void *ctx);
 

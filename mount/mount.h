@@ -13,6 +13,9 @@ struct mount_options {
 	bool noatime, strictatime;
 	bool local_locks; /* flock and fcntl locks between the processes of this mount alone */
 	bool cache_close; /* changes of open files gather in the mount */
+	bool cache_fsync; /* changes return from memory, and the kernel keeps attributes */
+	bool sync, dirsync;
+	bool has_session_timeout;
 	bool debug;	       /* libfuse's own trace */
 	uint64_t timeout_ns;   /* of a call while a majority is down; 0 = wait (interruptible) */
 	uint64_t session_ns; /* after so long a silence others close this mount's session */
@@ -41,6 +44,7 @@ void mount_options_default(struct mount_options *o, bool root);
 /* Parses "a,b=c"; drops what mount(8) hands to every helper (defaults auto noauto user users owner
  * group nofail _netdev comment= x-*). ERR_USAGE with a message that names the option. */
 int mount_options_parse(struct mount_options *o, const char *list, struct msg *m);
+bool mount_options_claims(const struct mount_options *o); /* will the mount claim places? */
 void mount_options_release(struct mount_options *o);
 
 struct exporter;

@@ -66,6 +66,8 @@ static uint32_t kind_of(const struct mount_request *r)
 
 	if (opcode == FUSE_RENAME2)
 		return FUSE_RENAME;
+	if (opcode == FUSE_FSYNCDIR)
+		return FUSE_FSYNC;
 	if (opcode == FUSE_BATCH_FORGET)
 		return FUSE_FORGET;
 	return opcode < MOUNT_KINDS && kinds[opcode].name ? opcode : 0;

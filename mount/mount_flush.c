@@ -1,4 +1,4 @@
-/* FLUSH and FSYNC, and what the flushes of -o cache=close mean for the kernel's pages. */
+/* FLUSH and FSYNC; what the flushes of -o cache=close mean for the kernel's pages; losses. */
 #include <errno.h>
 
 #include "base/err.h"
@@ -55,12 +55,50 @@ void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_f
 
 	(void)ino;
 	(void)datasync;
-	if (!mt->cfg->options->cache_close) {
+	if (!mt->cfg->options->cache_close && !mt->cfg->options->cache_fsync) {
 		fuse_reply_err(req, ENOSYS);
 		return;
 	}
 	(void)mount__fs_of(req);
 	mount__reply_err(req, fs_fsync(mount__file_of(fi)));
+}
+
+/* Without cache=fsync, names are durable when their call returns. */
+void mount__op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
+{
+	const struct mount *mt = fuse_req_userdata(req);
+
+	(void)ino;
+	(void)datasync;
+	(void)fi;
+	if (mt->cfg->options->cache_fsync)
+		mount__reply_err(req, fs_drain(mount__fs_of(req)));
+	else
+		fuse_reply_err(req, ENOSYS);
+}
+
+void mount__dropped(void *mount, int err, fs_ino ino, const char *name)
+{
+	struct mount *mt = mount;
+	struct mount_pages *p;
+	char path[TRACE_PATH_SIZE];
+
+	if (ino) {
+		busy_path(&mt->calls->busy, ino, name, path);
+		log_error("lost recent changes of " LOG_NAME, path);
+		return;
+	}
+	log_error(LOG_NAME ": lost changes that were not durable yet: %s. The mount is read-only "
+			   "now, and fsync fails: unmount it and mount it again",
+		  mt->cfg->mountpoint, err_text(err));
+	mt->dropped = true;
+	if (mt->stopping)
+		return;
+	if (err == ERR_NOSPACE)
+		mount__tell_full(mt);
+	LIST_FOREACH(p, &mt->pages.all, link) /* mappings still show the lost bytes */
+	if (p->readers > 0)
+		(void)mount__refresh_ask(p);
 }
 
 /* A lost lock on any file drops the changes of all files, and so does a rescue. */
@@ -117,10 +155,15 @@ void mount__flush_last(struct mount *mt)
 	if (stats.pending_files > 0)
 		log_info("flushing files with pending changes: %llu; a second signal drops them",
 			 (unsigned long long)stats.pending_files);
+	if (stats.queued_bytes > 0)
+		log_info("storing %llu bytes of changes; a second signal drops them",
+			 (unsigned long long)stats.queued_bytes);
 	mt->last_flush = true;
 	lost = fs_flush_last(mt->fs, o->timeout_ns ? o->timeout_ns : o->session_ns);
 	mt->last_flush = false;
-	if (lost > 0)
+	if (mt->dropped)
+		mt->err = msg_set(mt->msg, ERR_IO, "the mount has lost changes; see its log");
+	else if (lost > 0)
 		mt->err = msg_set(mt->msg, ERR_IO,
 				  "the mount has lost pending changes of %u %s; its log names %s",
 				  lost, lost == 1 ? "file" : "files", lost == 1 ? "it" : "them");

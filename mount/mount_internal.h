@@ -43,6 +43,10 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
+struct mount_told { /* mount_attrs.c: hashes of the last answer about an inode */
+	uint32_t rights, ctime;
+};
+
 #define MOUNT_IO_FILES 16u
 struct mount_io_file { /* mount_threads.c: /proc/TID/io */
 	pid_t thread; /* 0: none */
@@ -77,6 +81,7 @@ struct mount {
 	struct fuse_session *session;
 	bool mounted, inited, stopping, asked_to_stop;
 	bool last_flush;   /* the drainer waits for pending changes */
+	bool dropped;	   /* changes under claims were lost */
 	bool closing;	   /* it closes the file system */
 	bool several_cpus; /* a caller can run while the loop stays awake */
 	bool own_proc;	   /* see mount__proc_is_ours */
@@ -99,6 +104,11 @@ struct mount {
 		struct fiber_group teller;
 		uint64_t next_ns;
 	} full;
+	struct { /* mount_attrs.c */
+		struct mount_timed *timed;
+		struct env_timer sweep;
+		struct mount_told root;
+	} attrs;
 	struct mount_keep *keep; /* mount_keep.c */
 	struct { /* mount_pages.c */
 		LIST_HEAD(, mount_pages) all;
@@ -180,8 +190,17 @@ static inline struct fs_file *mount__file_of(const struct fuse_file_info *fi)
 /* ---- mount_flush.c ---- */
 void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
+void mount__op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi);
+void mount__dropped(void *mount, int err, fs_ino ino, const char *name);
 void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err);
 void mount__flush_last(struct mount *mt); /* from the drainer; a loss goes to mt->err */
+
+/* ---- mount_attrs.c: attributes that the kernel keeps; none of these waits ---- */
+/* Right before an answer with attributes: its timeout in the live tree. */
+uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a);
+void mount__attrs_expire(void *mount, fs_ino ino);
+void mount__attrs_expire_place(struct mount *mt, uint16_t place);
+void mount__attrs_expire_all(struct mount *mt);
 
 /* ---- mount_full.c ---- */
 void mount__tell_full(struct mount *mt); /* a change got ERR_NOSPACE; never waits */
@@ -283,6 +302,7 @@ void mount__job_leave(struct mount_job *job);
 struct mount_inode {
 	fs_ino ino;
 	uint64_t lookups; /* how often it was given to the kernel, less what came back */
+	struct mount_told told;
 	/* Of a regular file (mount_pages.h): */
 	struct mount_pages *pages; /* while it is open */
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */

@@ -99,7 +99,7 @@ static double attr_timeout_s(struct mount *mt, const struct fs_attr *a)
 	if ((a->ino == FS_ROOT_INO && mount__snapshot()) || (p && p->mappers > 0) ||
 	    (n && n->old_mtime))
 		return 0;
-	return timeout_s(mt, a, mt->cfg->options->attr_timeout_ns);
+	return timeout_s(mt, a, mount__attrs_timeout_ns(mt, a));
 }
 
 /* Counts the reference that the answer gives to the kernel. */
@@ -109,12 +109,12 @@ static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entr
 	memset(e, 0, sizeof(*e));
 	e->ino = a->ino;
 	e->entry_timeout = timeout_s(mt, a, mt->cfg->options->entry_timeout_ns);
-	e->attr_timeout = attr_timeout_s(mt, a);
 	stat_of(a, &e->attr);
 	if (mount__view())
 		e->ino = mount__node_given(mount__view(), a);
 	else
 		mount__inode_given(mt->inodes, a->ino);
+	e->attr_timeout = attr_timeout_s(mt, a);
 }
 
 /* Cached blocks go with the kernel's inode, as its pages do. */
@@ -501,15 +501,6 @@ static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 
 /* ---- what belongs to no file ---- */
 
-/* Names are durable when their call returns. After ENOSYS, the kernel never asks again. */
-static void op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
-{
-	(void)ino;
-	(void)datasync;
-	(void)fi;
-	fuse_reply_err(req, ENOSYS);
-}
-
 static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 {
 	struct fs_statfs s;
@@ -559,7 +550,7 @@ const struct fuse_lowlevel_ops mount__ops = {
 	.opendir = mount__opendir,
 	.readdir = mount__readdir,
 	.releasedir = mount__releasedir,
-	.fsyncdir = op_fsyncdir,
+	.fsyncdir = mount__op_fsyncdir,
 	.statfs = op_statfs,
 	.setxattr = mount__setxattr,
 	.getxattr = mount__getxattr,

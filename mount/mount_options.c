@@ -7,6 +7,8 @@
 #include "base/parse.h"
 #include "mount/mount_internal.h"
 
+#define CLAIMS_SESSION_NS (10 * NS_PER_S) /* others wait so long for the claims of a dead mount */
+
 void mount_options_default(struct mount_options *o, bool root)
 {
 	/* as root a mount is for everybody, like any other file system */
@@ -36,6 +38,12 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->control_dir);
 	mem_free(o->snapshot);
 	o->fsname = o->kernel = o->key_file = o->metrics = o->control_dir = o->snapshot = NULL;
+}
+
+/* A call that must be durable when it returns gains nothing from a claim. */
+bool mount_options_claims(const struct mount_options *o)
+{
+	return o->cache_fsync && !o->read_only && !o->sync && !o->dirsync && !o->no_lease;
 }
 
 static bool is_one_of(const char *name, const char *const *names, size_t count)
@@ -127,6 +135,10 @@ static void add_kernel(struct mount_options *o, const char *name)
 
 	mem_free(o->kernel);
 	o->kernel = longer;
+	if (strcmp(name, "dirsync") == 0)
+		o->dirsync = true;
+	else
+		o->sync = strcmp(name, "sync") == 0;
 }
 
 struct number { /* an option with a value */
@@ -170,6 +182,7 @@ static int parse_number(struct mount_options *o, const struct number *n, const c
 	snprintf(name, sizeof(name), "option %s", n->name);
 	if (parse_value(&n->rule, name, value, &v, m))
 		return ERR_USAGE;
+	o->has_session_timeout |= member == &o->session_ns;
 	if (n->rule.kind == PARSE_DURATION)
 		*(uint64_t *)member = v;
 	else
@@ -197,10 +210,11 @@ static int check_control_dir(const char *name, struct msg *m)
 
 static int set_cache(struct mount_options *o, const char *value, struct msg *m)
 {
-	static const char *const modes[] = {"strict", "close", NULL};
+	static const char *const modes[] = {"strict", "close", "fsync", NULL};
 	int mode = parse_keyword(modes, "option cache", value, m);
 
 	o->cache_close = mode == 1;
+	o->cache_fsync = mode == 2;
 	return mode < 0 ? ERR_USAGE : 0;
 }
 
@@ -254,5 +268,9 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 		o->read_only = o->local_locks = true;
 		o->suid = o->dev = false;
 	}
+	if (!o->has_session_timeout)
+		o->session_ns = mount_options_claims(o) ? CLAIMS_SESSION_NS : KV_SESSION_NS_DEFAULT;
+	if (!err && o->cache_fsync && o->no_lease)
+		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
 	return err;
 }

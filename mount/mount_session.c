@@ -272,6 +272,7 @@ static void begin_stop(struct mount *mt)
 	env_timer_cancel(loop_env(mt->loop), &mt->patience);
 	env_timer_cancel(loop_env(mt->loop), &mt->trim);
 	mount__forget_stop(mt->forget);
+	mount__attrs_expire_all(mt);
 	if (mt->starter)
 		fiber_wake(mt->starter);
 	loop_poll_free(mt->poll);
@@ -331,15 +332,37 @@ static void session_ended(void *ctx, const struct fs_session_report *r)
 		 "%u calls were in progress",
 		 mt->cfg->mountpoint, (unsigned long long)r->was, (unsigned long long)r->now,
 		 r->locks, r->files, r->orphans, r->calls);
+	mount__attrs_expire_all(mt);
 }
 
 static void rescued(void *ctx)
 {
 	struct mount *mt = ctx;
+	struct fs_stats stats;
 
-	log_warn(LOG_NAME ": the store was rescued, and may have lost recent changes",
-		 mt->cfg->mountpoint);
+	fs_stats_get(mt->fs, &stats);
+	if (stats.dropped_changes == 0 || mt->dropped) /* else mount__dropped tells the cause */
+		log_warn(LOG_NAME ": the store was rescued, and may have lost recent changes",
+			 mt->cfg->mountpoint);
 	mount__inodes_doubt(mt->inodes);
+	mount__attrs_expire_all(mt);
+}
+
+static void releasing(void *ctx, uint16_t place)
+{
+	mount__attrs_expire_place(ctx, place);
+	mount__keep_hurry(ctx);
+}
+
+static int check_level(struct mount *mt)
+{
+	int err = kv_client_can_claim(mt->client);
+
+	if (err == ERR_LEVEL)
+		return msg_set(mt->msg, err,
+			       "option cache=fsync needs a store of level 4: upgrade all nodes and "
+			       "run `paxfs upgrade --finish`, or mount without the option");
+	return err ? msg_set(mt->msg, err, "cannot read the store's level: %s", err_text(err)) : 0;
 }
 
 static int connect_store(struct mount *mt)
@@ -354,11 +377,15 @@ static int connect_store(struct mount *mt)
 				       .connect_timeout_ns = mt->cfg->connect_timeout_ns,
 				       .session = true,
 				       .recalled = mount__keep_hurry,
+				       .forgot = mount__attrs_expire,
 				       .recalled_ctx = mt,
 				       .session_ns = mt->cfg->options->session_ns};
 	struct fs_options o = {.session_ended = session_ended,
 			       .rescued = rescued,
 			       .flushing = mount__flushing,
+			       .releasing = releasing,
+			       .dropped = mount__dropped,
+			       .changed = mount__attrs_expire,
 			       .session_ctx = mt,
 			       .cache_close = mt->cfg->options->cache_close,
 			       .flush_wait_ns = mt->cfg->options->timeout_ns,
@@ -389,8 +416,11 @@ static int connect_store(struct mount *mt)
 	if (mt->cfg->admitted)
 		mt->cfg->admitted(mt->ready_ctx);
 	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
+	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
-	err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	err = o.cache_fsync ? check_level(mt) : 0;
+	if (!err)
+		err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
 	if (err)
 		return err;
 	err = mount__root_begin(mt);

@@ -156,6 +156,8 @@ void claim__changed(void *claims, struct txn_entry *e)
 		q->open->size.bytes -= e->weight;
 		c->fs->stats.queued_bytes -= e->weight;
 	}
+	if (claim__kind_of(e->key) == FS_KIND_INODE && c->fs->o.changed)
+		c->fs->o.changed(c->fs->o.session_ctx, be64_get(e->key.p + 2));
 	if (claim__kind_of(e->key) == FS_KIND_LOCK)
 		fiber_cond_broadcast(&claim__place(c, claim__place_of(e->key))->news);
 	if (e->version == 0 && range_deletes(q->writing, e->key))

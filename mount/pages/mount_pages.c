@@ -310,6 +310,7 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 	struct mount_inode *e = mount__inode_get(mt->inodes, a->ino);
 	bool strictatime = mt->cfg->options->strictatime;
 
+	mount__attrs_expire(mt, a->ino);
 	if (e->lookups == 0) { /* CREATE */
 		may_take(e, a);
 		e->mtime_ns = a->mtime_ns;

@@ -42,6 +42,7 @@ static struct parts parts_of(struct mount_request *r)
 	case FUSE_COPY_FILE_RANGE:
 		p.other = &((struct fuse_copy_file_range_in *)body)->nodeid_out;
 		break;
+	case FUSE_FSYNCDIR:
 	case FUSE_INIT:
 	case FUSE_DESTROY:
 	case FUSE_INTERRUPT:

@@ -166,7 +166,32 @@ static void takes_a_cache_mode(void)
 	CHECK_FALSE(o.cache_close);
 	CHECK_ERR(mount_options_parse(&o, "cache", &m), ERR_USAGE);
 	CHECK_ERR(mount_options_parse(&o, "cache=loose", &m), ERR_USAGE);
-	CHECK_CONTAINS(m.text, "option cache must be strict or close, not \"loose\"");
+	CHECK_CONTAINS(m.text, "option cache must be strict, close or fsync, not \"loose\"");
+}
+
+static void claims_shorten_the_session_timeout(void)
+{
+	static const struct {
+		const char *more;
+		bool claims;
+		uint64_t seconds;
+	} steps[] = {{"cache=fsync,locallocks", true, 10},
+		     {"ro", false, 60},
+		     {"rw,sync", false, 60},
+		     {"async", true, 10},
+		     {"cache=close", false, 60},
+		     {"session_timeout=60,cache=fsync", true, 60},
+		     {"dirsync,async", false, 60}};
+	struct msg m;
+
+	for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
+		CHECK_OK(mount_options_parse(&o, steps[i].more, &m));
+		CHECK_U64_EQ(mount_options_claims(&o), steps[i].claims);
+		CHECK_U64_EQ(o.session_ns, steps[i].seconds * 1000000000u);
+	}
+	CHECK_FALSE(o.cache_close);
+	CHECK_ERR(mount_options_parse(&o, "nolease", &m), ERR_USAGE);
+	CHECK_CONTAINS(m.text, "leave out nolease");
 }
 
 static void takes_the_options_of_transactions(void)
@@ -203,6 +228,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, refuses_the_unknown_by_name),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_leases),
 	CHECK_TEST_WITH(setup, teardown, takes_a_cache_mode),
+	CHECK_TEST_WITH(setup, teardown, claims_shorten_the_session_timeout),
 	CHECK_TEST_WITH(setup, teardown, takes_the_options_of_transactions),
 	CHECK_TEST_WITH(setup, teardown, a_snapshot_overrules_other_options),
 	CHECK_TEST(names_what_is_wrong_with_a_mount_point),

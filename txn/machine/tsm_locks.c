@@ -26,12 +26,16 @@ static void want(struct want_set *w, struct slice key, struct slice to, enum loc
 		(struct want){.key = key, .to = to, .mode = mode, .derived = derived};
 }
 
-/* The record that a reference leads to, when this group owns it. */
-static void want_ref(struct tsm *t, const struct txn_read *r, struct slice value, struct buf *key)
+/* The record that a reference leads to, when this group owns it. A claimant waits for no lock outside
+ * its claims: that lock's holder may be waiting for the claim. */
+static void want_ref(struct tsm *t, const struct txn_read *r, struct slice referrer,
+		     struct slice value, struct buf *key)
 {
 	struct slice copy;
 
 	if (!txn__ref_key(t, r, value, key) || !txn__owns(t, buf_slice(key), (struct slice){0}))
+		return;
+	if (t->part.claimant && txn__crosses_claim(t, referrer, buf_slice(key)))
 		return;
 	copy = txn__arena_dup(&t->wants.keys, buf_slice(key));
 	if (!copy.p)
@@ -48,7 +52,7 @@ static void want_get_ref(struct tsm *t, const struct txn_read *r, struct slice *
 	uint32_t before = t->wants.count;
 
 	if (keys[r->from].len && txn__get(t, keys[r->from], &version, &value) == 0)
-		want_ref(t, r, value, &key);
+		want_ref(t, r, keys[r->from], value, &key);
 	if (t->wants.count > before)
 		keys[i] = t->wants.items[before].key;
 	buf_release(&key);
@@ -68,9 +72,8 @@ static bool want_scan_item(void *ctx, struct slice key, struct slice stored)
 	uint64_t version;
 	struct slice value = tsm_stored_value(stored, &version);
 
-	(void)key;
 	if (value.p)
-		want_ref(s->t, s->read, value, &s->key);
+		want_ref(s->t, s->read, key, value, &s->key);
 	return ++s->count < txn_scan_limit(s->read);
 }
 

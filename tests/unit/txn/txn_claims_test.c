@@ -300,6 +300,8 @@ static void no_reference_crosses_the_border(void)
 	CHECK_U64_EQ(wanted_places(0), 0);
 	txn_get_ref(&txm.m, txn_get(&txm.m, FREE_KEY), 0, 'T', slice_str(""));
 	CHECK_ERR(txm_prepare(S, 1), ERR_BUSY);
+	txn_delete(&txm.m, FREE_KEY);
+	CHECK_OK(txm_prepare(S, 2)); /* the holder does not wait for this lock */
 	txm.m.claimant = HOLDER;
 	put_reference(KEY, FREE_KEY);
 	CHECK_ERR(follow(KEY), ERR_ELSEWHERE);

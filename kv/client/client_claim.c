@@ -87,6 +87,22 @@ int kv_client_claims(struct kv_client *c, uint32_t group, kv_claim_fn *fn, void 
 	return err == ERR_PROTO ? 0 : err; /* a node below level 4 has none */
 }
 
+static void note_any_wanted(void *any, const struct txn_claim *k, bool wanted)
+{
+	(void)k;
+	*(bool *)any |= wanted;
+}
+
+bool kv__claim_is_wanted(const struct kv_write *w)
+{
+	bool any = false;
+
+	for (uint32_t i = 0; !any && i < w->part_count; i++)
+		if (kv_client_claims(w->c, w->parts[i].group, note_any_wanted, &any) != 0)
+			break;
+	return any;
+}
+
 void kv_client_on_wanted(struct kv_client *c, kv_wanted_fn *fn, void *ctx)
 {
 	c->wanted_fn = fn;

@@ -5,6 +5,8 @@
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
+#define RENEWALS_MAX 24u /* of a deadline, each after half a timeout */
+
 uint64_t kv__deadline(const struct kv_client *c)
 {
 	return c->cfg.timeout_ns ? env_mono_ns(c->cfg.env) + c->cfg.timeout_ns : UINT64_MAX;
@@ -238,10 +240,19 @@ static bool deletes(const struct txn_mini *m)
 	return false;
 }
 
+/* The claim of a dead mount ends with its session, and that takes longer than a command's timeout. */
+static bool needs_more_time(const struct kv_write *w, int status)
+{
+	const struct kv_client_config *cfg = &w->c->cfg;
+
+	return cfg->outwaits_claims && status == ERR_BUSY &&
+	       env_mono_ns(cfg->env) + cfg->timeout_ns / 2 > w->deadline_ns && kv__claim_is_wanted(w);
+}
+
 static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		uint64_t deadline_ns, struct txn_result *r)
 {
-	uint64_t backoff = BACKOFF_NS_MIN, full_ns = 0;
+	uint64_t backoff = BACKOFF_NS_MIN, full_ns = 0, renewals = 0;
 	struct kv_write w = {.c = c,
 			     .m = m,
 			     .client = client,
@@ -256,6 +267,8 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		err = try_once(&w, r);
 		if (err)
 			break;
+		if (needs_more_time(&w, r->status) && renewals++ < RENEWALS_MAX)
+			w.deadline_ns = deadline_ns = kv__deadline(c);
 		if (r->status == ERR_WRONG_SHARD)
 			err = kv__map_was_stale(c, version, &backoff, deadline_ns);
 		else if (kv__worth_another_try(r->status) ||

@@ -206,6 +206,7 @@ int kv__commit(struct txn_executor *x, const struct txn_large *l, struct txn_res
 /* ---- client_claim.c: see struct txn_executor ---- */
 int kv__claim(struct txn_executor *x, struct txn_claim *k);
 int kv__release(struct txn_executor *x, const struct txn_claim *k);
+bool kv__claim_is_wanted(const struct kv_write *w); /* any, in the groups of its last try */
 uint64_t kv__claim_of(const struct kv_client *c, struct slice key); /* its sequence; 0: none is held */
 
 /* ---- client_lock.c: see struct txn_executor ---- */

@@ -205,7 +205,8 @@ static int wish(struct kv_client *c, struct kv_snap *s)
 static int explain_failure(struct msg *m, const struct kv_snap *s)
 {
 	if (s->err == ERR_WOULD_BLOCK)
-		return msg_set(m, ERR_TIMEOUT, "a large transaction does not end; see `paxfs health`");
+		return msg_set(m, ERR_TIMEOUT,
+			       "a claim or a large transaction does not end; see `paxfs health`");
 	if (s->err != ERR_TIMEOUT && s->err != ERR_ABORTED)
 		return msg_set(m, s->err, "group %" PRIu32 ": %s", s->group, err_text(s->err));
 	return msg_set(m, ERR_TIMEOUT, "group %" PRIu32 " does not answer in time; see `paxfs health`",

@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/fiber_group.h"
+#include "kv/replica/replica.h"
 #include "kv/snapshots.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
@@ -196,6 +197,44 @@ static void a_snapshot_waits(void)
 	CHECK_OK(release_and_join());
 }
 
+static void a_command_waits_beyond_its_timeout(struct kv_client_config cfg)
+{
+	static char value[] = "c";
+	struct kv_client *usual = other;
+
+	cfg.timeout_ns = 2 * NS_PER_S;
+	cfg.outwaits_claims = true;
+	CHECK_OK(kv_client_open(&cfg, &other, &(struct msg){""}));
+	claim(2);
+	start(other_main, value);
+	CHECK_OK(fiber_sleep(cfg.timeout_ns + cfg.timeout_ns / 4));
+	CHECK_OK(release_and_join());
+	kv_client_close(other);
+	other = usual;
+}
+
+/* It does not ask again, so a writer waits for all of KV_KEEP_NS. */
+static void keep_main(void *arg)
+{
+	uint64_t version;
+
+	(void)arg;
+	result = kv_client_keep(holder, key(1), 0, KVF_DEADLINE_NS, &version);
+}
+
+static void a_keeper_from_before_the_release_counts(void)
+{
+	uint64_t begin_ns;
+
+	claim(1);
+	start(keep_main, NULL);
+	await_wanted(1);
+	begin_ns = env_mono_ns(loop_env(f.loop));
+	CHECK_OK(release_and_join());
+	CHECK_OK(exec(other, 0, "c"));
+	CHECK_TRUE(env_mono_ns(loop_env(f.loop)) - begin_ns >= KV_KEEP_NS);
+}
+
 static void an_eviction_ends_the_wait(void)
 {
 	claim(2);
@@ -239,6 +278,8 @@ static void story(struct kvf *k)
 	a_reader_loses_its_lease_and_waits();
 	only_the_watch_of_another_refuses_a_claim();
 	a_snapshot_waits();
+	a_command_waits_beyond_its_timeout(cfg);
+	a_keeper_from_before_the_release_counts();
 	a_writer_waits_through_a_change_of_leaders();
 	an_eviction_ends_the_wait();
 	kv_client_close(holder);

@@ -228,6 +228,7 @@ int cli_client_option(const char *command, struct cli_client_options *o, int opt
 		o->endpoints = mem_must_strdup(arg);
 		return 1;
 	case 't':
+		o->timeout_given = true;
 		return cli_timeout(command, arg, &o->timeout_ns) ? -1 : 1;
 	case 'o':
 		return cli_output(command, arg, &o->json) ? -1 : 1;

@@ -74,6 +74,14 @@
 	  "Time since a scrub last checked all copies of the group") \
 	X(group_scrub_damaged, GAUGE, "group", NULL, \
 	  "1 if a scrub has found a damaged copy that is not repaired") \
+	X(group_claims, GAUGE, "group", NULL, \
+	  "Claimed places; only the leader reports them") \
+	X(group_claims_granted, COUNTER, "group", NULL, \
+	  "Claims that the group granted while this node led") \
+	X(group_claims_refused, COUNTER, "group", NULL, \
+	  "Claims that it refused while this node led") \
+	X(group_claims_wanted, COUNTER, "group", NULL, \
+	  "Claims that a call waited for while this node led") \
 	X(transaction_conflicts, COUNTER, "group", NULL, \
 	  "Transactions that failed a condition while this node led") \
 	X(transaction_deadlocks, COUNTER, "group", NULL, \

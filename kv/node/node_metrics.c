@@ -30,6 +30,9 @@ void kv__count_job(struct node_group *g, const struct kv_job *job, uint64_t now_
 	if (kv_replica_serving(g->replica)) {
 		c->conflicts += growth(c->tsm.conflicts, tsm->conflicts);
 		c->deadlocks += growth(c->tsm.deadlocks, tsm->deadlocks);
+		c->claims_granted += growth(c->tsm.claims_granted, tsm->claims_granted);
+		c->claims_refused += growth(c->tsm.claims_refused, tsm->claims_refused);
+		c->claims_wanted += growth(c->tsm.claims_wanted, tsm->claims_wanted);
 	}
 	if (tsm->oldest_prepared != c->tsm.oldest_prepared)
 		c->oldest_ns = now_ns;
@@ -66,6 +69,7 @@ static void put_leader(const struct node_group *g, const char *id, const struct 
 		metrics_put(m, METRIC_group_member_lag_entries, id, peer, lag(s->commit, q->accepted));
 	}
 	metrics_put(m, METRIC_group_members_up, id, NULL, up);
+	metrics_put(m, METRIC_group_claims, id, NULL, c->tsm.claims);
 	metrics_put(m, METRIC_transactions_in_doubt, id, NULL, c->tsm.prepared);
 	metrics_put_seconds(m, METRIC_transaction_doubt_seconds, id, metric_seconds(doubt_ns));
 }
@@ -94,6 +98,9 @@ static void put_group(const struct node_group *g, struct metrics *m)
 	metrics_put(m, METRIC_group_apply_lag_entries, id, NULL, lag(s.commit, s.applied));
 	metrics_put(m, METRIC_transaction_conflicts, id, NULL, g->counts.conflicts);
 	metrics_put(m, METRIC_transaction_deadlocks, id, NULL, g->counts.deadlocks);
+	metrics_put(m, METRIC_group_claims_granted, id, NULL, g->counts.claims_granted);
+	metrics_put(m, METRIC_group_claims_refused, id, NULL, g->counts.claims_refused);
+	metrics_put(m, METRIC_group_claims_wanted, id, NULL, g->counts.claims_wanted);
 	if (serving)
 		put_leader(g, id, &s, m);
 }

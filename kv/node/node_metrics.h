@@ -19,6 +19,7 @@ struct node_counts {
 
 struct group_counts {
 	uint64_t entries, conflicts, deadlocks;
+	uint64_t claims_granted, claims_refused, claims_wanted;
 	paxos_ballot reign;   /* the last one that was counted */
 	struct tsm_stats tsm; /* after the last job */
 	uint64_t oldest_ns;   /* since when tsm.oldest_prepared is the same */

@@ -2,6 +2,7 @@
  * about what was not asked. Byte 0: how many reads and mutations were asked; then replies, each with its
  * length. */
 #include "tests/fuzz/fuzz.h"
+#include "txn/machine/tsm.h"
 #include "txn/reply_codec.h"
 #include "txn/txn.h"
 
@@ -45,6 +46,12 @@ static void check_head(struct slice reply)
 	buf_release(&b);
 }
 
+static void check_claim(void *ctx, const struct txn_claim *c, bool wanted)
+{
+	(void)ctx, (void)wanted;
+	CHECK(c->place < TXN_PLACES);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct fuzz_in in = fuzz_in_of(data, size);
@@ -64,6 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		struct slice reply = fuzz_item(&in);
 
 		check_head(reply);
+		(void)tsm_claims_decode(reply, &(uint64_t){0}, check_claim, NULL);
 		err = txn_result_merge(&r, reply);
 		CHECK(err == 0 || err == ERR_PROTO);
 		check_result(&r);

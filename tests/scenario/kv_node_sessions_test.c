@@ -196,6 +196,30 @@ static void ids_have_owners(void)
 	CHECK_INT_EQ(request(STRAY, id_of(STRAY), true), ERR_SESSION);
 }
 
+/* Past the client's own check of the session. */
+static int fetch_as(unsigned who, uint64_t claimant)
+{
+	struct txn_mini m = {.claimant = claimant};
+	struct txn_result r;
+	int err;
+
+	txn_result_init(&r);
+	txn_get(&m, slice_of("\0\1", 2));
+	err = kv__exec_as(parties[who].client, &m, 0, now_ns() + KVF_DEADLINE_NS, &r);
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	return err;
+}
+
+static void claims_have_owners(void)
+{
+	struct txn_executor *x = kv_client_executor(parties[READER].client);
+
+	CHECK_ERR(x->claim(x, &(struct txn_claim){.place = 1}), ERR_ACCESS);
+	CHECK_ERR(fetch_as(READER, id_of(MOUNT)), ERR_ACCESS);
+	CHECK_ERR(fetch_as(MOUNT, id_of(MOUNT)), ERR_STALE);
+}
+
 static void readers_are_bounded(void)
 {
 	struct kv_client *more[KV_READER_SESSIONS_MAX];
@@ -243,6 +267,7 @@ static void story(struct kvf *k)
 		party_begin(i, roles[i]);
 	close_store();
 	ids_have_owners();
+	claims_have_owners();
 	a_revoked_pass_loses_its_sessions();
 	readers_are_bounded();
 	for (struct party *p = parties; p < parties + PARTIES; p++) {

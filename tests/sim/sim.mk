@@ -14,6 +14,7 @@ SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pt
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
 	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
+	txn_overlay_step \
 	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
@@ -43,7 +44,7 @@ sim-long: $(BUILD)/paxfs-sim ## Simulate fresh seeds for HOURS=h
 sim-fresh: $(BUILD)/paxfs-sim ## Simulate SEEDS=300 fresh seeds; each that fails says how to replay it
 	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --fresh --seeds $(or $(SEEDS),300)
 
-sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 44 fixed seeds
+sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 50 fixed seeds
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/test.sh --quick
 
 sim-test: $(BUILD)/paxfs-sim ## The simulator's part of `make test-full`: known seeds, and fixed ones

@@ -75,8 +75,8 @@ static void usage(FILE *f)
 	      "  -t, --trace        prints every event to stderr\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views, close (default: drawn); leases: their load "
-	      "and faults only\n"
+	      "      --load KIND    kv, fs, both, views, close, fsync (default: drawn);\n"
+	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
@@ -85,7 +85,8 @@ static void usage(FILE *f)
 	      "                     below seed 2^45, then drawn)\n"
 	      "      --snapshots    admins take them (default: in half of the seeds above 20000000)\n"
 	      "      --shards       operators move them (default: likewise)\n"
-	      "      --all-steps    fails unless the seeds reach every step of a shard's move\n"
+	      "      --all-steps    fails unless the seeds reach every step of a shard's move;\n"
+	      "                     with --load fsync: every kind of claim and loss\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -125,7 +126,9 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_VIEWS;
 	if (strcmp(text, "close") == 0)
 		return SIM_LOAD_CLOSE;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close or leases, not %s\n", text);
+	if (strcmp(text, "fsync") == 0)
+		return SIM_LOAD_FSYNC;
+	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close, fsync or leases, not %s\n", text);
 	exit(2);
 }
 
@@ -363,6 +366,8 @@ static void add(struct totals *t, const struct sim_result *r)
 		s->faults[i] += r->faults[i];
 	for (unsigned i = 0; i < SIM_SIGHT_COUNT; i++)
 		s->sights[i] += r->sights[i];
+	for (unsigned i = 0; i < SIM_FSYNC_COUNT; i++)
+		s->fsync[i] += r->fsync[i];
 	s->leased_ns += r->leased_ns;
 	s->changing_ns += r->changing_ns;
 	s->moving_ns += r->moving_ns;
@@ -468,6 +473,26 @@ static void run_all(const struct options *o, struct totals *t, double begin)
 		wait_one(o, t, children);
 }
 
+static const char *const fsync_texts[] = {
+#define X(name, text) text,
+	SIM_FSYNC_COUNTS(X)
+#undef X
+};
+
+/* Returns how many kinds of events the seeds have not reached. */
+static unsigned complain_of_claims(const struct sim_result *s)
+{
+	unsigned missing = 0;
+
+	for (unsigned i = 0; i < SIM_FSYNC_COUNT; i++) {
+		if (s->fsync[i])
+			continue;
+		printf("FAILED: no %s\n", fsync_texts[i]);
+		missing++;
+	}
+	return missing;
+}
+
 static void print_totals(const struct totals *t, double took)
 {
 	const struct sim_result *s = &t->sum;
@@ -496,6 +521,8 @@ static void print_totals(const struct totals *t, double took)
 		printf("cache=close: changes taken %llu, acknowledged %llu; flushes %llu, failed %llu\n",
 		       (unsigned long long)s->close.buffered, (unsigned long long)s->close.acked,
 		       (unsigned long long)s->close.flushes, (unsigned long long)s->close.failed);
+	for (unsigned i = 0; s->fsync[SIM_FSYNC_CLAIM] && i < SIM_FSYNC_COUNT; i++)
+		printf("cache=fsync: %-34s %llu\n", fsync_texts[i], (unsigned long long)s->fsync[i]);
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		if (s->faults[i])
 			printf("  %-34s %llu\n", sim_fault_text(i), (unsigned long long)s->faults[i]);
@@ -540,7 +567,9 @@ int main(int argc, char **argv)
 	signal(SIGINT, on_signal);
 	signal(SIGTERM, on_signal);
 	run_all(&o, &t, begin);
-	if (o.all_steps)
+	if (o.all_steps && o.swarm.load == SIM_LOAD_FSYNC)
+		t.failed += complain_of_claims(&t.sum);
+	else if (o.all_steps)
 		t.failed += sim_tally_complain(&t.sum.tally);
 	print_totals(&t, now_s() - begin);
 	return t.failed ? 1 : 0;

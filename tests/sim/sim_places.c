@@ -204,7 +204,7 @@ static bool is_idle(const struct tsm_move *m)
 
 bool sim_places_on_write(const struct tsm *t, struct slice key)
 {
-	const struct book *b = book_of(t);
+	const struct book *b = sim_self()->machine->disk ? book_of(t) : NULL; /* else an overlay */
 
 	if (!t->cfg.store->owns(t->cfg.store, key, (struct slice){0}))
 		return false;

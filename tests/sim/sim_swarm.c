@@ -27,6 +27,8 @@
 #define SAFETY_MAX_NS	(60 * NS_PER_S)
 #define LEASES_NS	(180 * NS_PER_S) /* the safety phase of SIM_LOAD_LEASES */
 #define VIEWS_CALM_NS	(2 * NS_PER_S)
+#define FSYNC_MILD_NS	(30 * NS_PER_S) /* without random faults, */
+#define FSYNC_CHANGES	800u		/* or until mounts have made so many in memory */
 #define OWED_MAX_NS	(40 * NS_PER_S) /* until all calls have returned, a quorum being healthy */
 #define DEAD_MAX_NS	(75 * NS_PER_S) /* until locks of a dead client are free: its session must die */
 #define CONVERGE_MAX_NS (60 * NS_PER_S)
@@ -169,6 +171,27 @@ static void draw_close(struct sim_cluster_config *c, struct sim_fs_config *f,
 	f->interval_ns = 0;
 }
 
+/* Workers make bursts of calls, so they rest for longer. Claims need the newest level. */
+static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
+		       const struct sim_swarm_options *o)
+{
+	uint64_t beside = sim_below(5);
+
+	f->mounts = (uint32_t)sim_between(2, 4);
+	if (beside == 0)
+		draw_views(c, f);
+	else if (beside == 1)
+		draw_close(c, f, o);
+	c->old_store = false;
+	c->level = KV_LEVEL;
+	c->old_ppm = c->level_1_ppm = c->level_2_ppm = 0;
+	c->segment_bytes = 2 << 20; /* a batch must fit */
+	f->fsync = true;
+	f->strikes = o->profile == SIM_SWARM && sim_chance(700000);
+	f->think_max_ns = f->fibers * ONE_OF(50, 150, 400) * NS_PER_MS;
+	f->locks /= 4; /* waits for them end the bursts */
+}
+
 /* By the seed alone, so that `--members fixed` changes no other run. */
 static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 {
@@ -264,6 +287,11 @@ static void start_changes(void)
 	sim_traps_set(traps, (uint32_t)ONE_OF(0, 30000, 100000));
 }
 
+static bool has_queued_enough(void)
+{
+	return sim_fs_stats.fsync[SIM_FSYNC_QUEUED] >= FSYNC_CHANGES;
+}
+
 static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_config *fs)
 {
 	sim_door_set_busy(true);
@@ -277,6 +305,8 @@ static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_
 		start_changes();
 	if (fs->interval_ns)
 		sim_blows_start();
+	if (fs->fsync) /* under random faults, few changes follow each other closely */
+		(void)sim_run_until(has_queued_enough, FSYNC_MILD_NS);
 	if (o->load != SIM_LOAD_LEASES && !sim_shards_alone())
 		sim_nemesis_start();
 }
@@ -413,6 +443,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 	};
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		r->faults[i] = sim_fault_count(i);
+	memcpy(r->fsync, sim_fs_stats.fsync, sizeof(r->fsync));
 	memcpy(r->sights, sim_sights, sizeof(r->sights));
 }
 
@@ -461,6 +492,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		draw_views(&cluster, &fs);
 	if (kind == SIM_LOAD_CLOSE)
 		draw_close(&cluster, &fs, o);
+	if (kind == SIM_LOAD_FSYNC)
+		draw_fsync(&cluster, &fs, o);
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
 	if (scrubs(seed, o))
@@ -481,7 +514,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	sim_fs_start(&fs);
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
-	if (fs.views || fs.close) /* most conflicts come while all goes fast */
+	if (fs.views || fs.close || fs.fsync) /* most conflicts come while all goes fast */
 		sim_run(sim_now() + VIEWS_CALM_NS);
 	sim_filler_start();
 	start_faults(o, &fs);

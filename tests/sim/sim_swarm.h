@@ -30,6 +30,7 @@ enum sim_load {
 	SIM_LOAD_LEASES, /* scenes and their blows, few other calls, no other faults */
 	SIM_LOAD_VIEWS,
 	SIM_LOAD_CLOSE, /* mounts with and without cache=close */
+	SIM_LOAD_FSYNC, /* mounts with cache=fsync, in one of the loads of mounts */
 };
 
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
@@ -61,6 +62,7 @@ struct sim_result {
 	struct sim_tally tally;
 	struct sim_view_stats views;
 	struct sim_close_stats close;
+	uint64_t fsync[SIM_FSYNC_COUNT];
 };
 
 /* Runs until @done says so; false when that takes longer than @max_ns. */

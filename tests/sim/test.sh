@@ -44,6 +44,7 @@ if [ "${1:-}" = --quick ]; then
 		# shellcheck disable=SC2086 # several words
 		run $kind --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
 	done
+	run --load fsync --shards --snapshots --from 1 --seeds 6 --seconds 4 --jobs "$JOBS"
 	finish
 fi
 
@@ -65,6 +66,9 @@ echo "views"
 run --load views --from 1 --seeds 24 --seconds 15 --jobs "$JOBS"
 echo "cache=close"
 run --load close --from 1 --seeds 20 --seconds 8 --jobs "$JOBS"
+echo "cache=fsync"
+run --load fsync --all-steps --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
+run --load fsync --from $((1 << 46)) --seeds 12 --seconds 8 --jobs "$JOBS"
 echo "disks with a size"
 run --disks huge --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
 run --disks small --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"

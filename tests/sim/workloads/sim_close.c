@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tests/sim/workloads/sim_fsync.h"
 
 #define GUARDED	    (CSIM_FILES - 1)
 #define WORD	    8u
@@ -19,7 +20,7 @@
 static const uint64_t offsets[CSIM_WORDS] = {
 	0, 8, 16, 200, BLOCK_SIZE - 4, BLOCK_SIZE + 4, STRIPE_SIZE + 64};
 
-static fs_ino inos[CSIM_FILES], lock_ino;
+static fs_ino top = FS_ROOT_INO, inos[CSIM_FILES], lock_ino;
 static uint64_t last_value = 1;
 static struct buf saved; /* uint64_t: the numbers in public names */
 
@@ -35,7 +36,7 @@ static int ended(struct fsim_worker *w, int err, const char *what)
 {
 	fsim__other_end(w, err);
 	sim_note("close: mount %u: %s: %s", w->m->incarnation, what, err ? err_text(err) : "ok");
-	if (err && !fsim__is_outage(err) && err != ERR_IO && err != ERR_WOULD_BLOCK)
+	if (err && !fsim__is_outage(err) && err != ERR_IO && err != ERR_WOULD_BLOCK && !w->m->dropped)
 		sim_violation("mount %u: %s: %s", w->m->incarnation, what, err_text(err));
 	return err;
 }
@@ -109,10 +110,10 @@ static unsigned any_word(void)
 	return (unsigned)sim_below(sim_chance(900000) ? CSIM_WORDS - 1 : CSIM_WORDS);
 }
 
-static int write_words(const struct csim_handle *h)
+static int write_words(const struct csim_handle *h, bool through)
 {
 	static const struct fs_writer users[] = {{.uid = 1}, {.uid = 2}};
-	struct fs_write_how how = {.through = h->through};
+	struct fs_write_how how = {.through = through};
 	unsigned first = any_word(), n = 0;
 	uint8_t bytes[CSIM_WORDS * WORD];
 
@@ -159,20 +160,22 @@ static int set_attribute(struct fs *fs, const struct csim_handle *h)
 
 static void change(struct fsim_worker *w, const struct csim_handle *handle)
 {
-	uint64_t since = csim_tick(), n = sim_below(20);
+	uint64_t since = csim_tick(), n = sim_below(20), invoke_ns = sim_now();
 	struct csim_handle copy = *handle, *h = &copy;
 	int err;
 
 	h->through |= n == 0; /* O_SYNC */
 	fsim__other_begin(w);
 	if (n < 15)
-		err = ended(w, write_words(h), "write");
+		err = ended(w, write_words(h, w->m->cache_fsync ? n == 0 : h->through), "write");
 	else if (n < 19)
 		err = ended(w, set_attribute(w->m->fs, h), "setattr");
 	else
 		err = ended(w, clear_words(w->m->fs, h), "truncate or punch");
 	if (!err)
 		csim_accepted(h, since);
+	if (!err && n == 0 && w->m->cache_fsync)
+		(void)ysim_record(h->mount, PREFIX_SYNC, invoke_ns, "O_SYNC");
 }
 
 static void saw_zeros(const struct csim_handle *h, uint64_t from, uint64_t to, uint64_t invoked)
@@ -209,7 +212,7 @@ static int read_attributes(struct fs *fs, const struct csim_handle *h)
 	struct fs_attr a;
 	int err = how == 0   ? fs_getattr(fs, inos[h->n], &a)
 		  : how == 1 ? fs_stat(fs, inos[h->n], &a)
-			     : fs_lookup(fs, FS_ROOT_INO, fsim__name(NAME_A + h->n), &a);
+			     : fs_lookup(fs, top, fsim__name(NAME_A + h->n), &a);
 
 	if (err)
 		return err;
@@ -297,7 +300,7 @@ static bool take_lock(struct fsim_worker *w, struct fs_file *f, const struct fs_
 /* By an unlock, a downgrade, or as close does it. Returns the mode that it asked for. */
 static uint8_t give_lock(struct fsim_worker *w, struct fs_file *f, struct fs_lock l)
 {
-	uint64_t invoked = csim_tick(), how = sim_below(3);
+	uint64_t invoked = csim_tick(), how = sim_below(3), invoke_ns = sim_now();
 	int err;
 
 	l.mode = how ? FS_LOCK_NONE : FS_LOCK_SHARED;
@@ -306,6 +309,8 @@ static uint8_t give_lock(struct fsim_worker *w, struct fs_file *f, struct fs_loc
 		      : fs_lock_release(w->m->fs, lock_ino, l.kind, l.owner);
 	if (!ended(w, err, "unlock") && !w->m->lost)
 		csim_settled(w->m->incarnation, invoked);
+	if (!err && !w->m->lost && w->m->cache_fsync)
+		(void)ysim_record(w->m->incarnation, PREFIX_SYNC, invoke_ns, "unlock");
 	return l.mode;
 }
 
@@ -417,27 +422,27 @@ static int publish(struct fs *fs, struct fs_file *f, enum publish how, uint64_t 
 	int err;
 
 	if (how == BY_NOTHING) { /* its data must not outlive it, which fsck would see */
-		err = fs_unlink(fs, FS_ROOT_INO, from);
+		err = fs_unlink(fs, top, from);
 		return err || sim_chance(500000) ? err : fs_fsync(f);
 	}
 	if (how != BY_DIRECTORY)
 		note_saved(number);
 	if (how == BY_LINK)
-		return fs_link(fs, fs_file_ino(f), FS_ROOT_INO, to, &attr);
-	return fs_rename(fs, FS_ROOT_INO, from, FS_ROOT_INO, to, 0);
+		return fs_link(fs, fs_file_ino(f), top, to, &attr);
+	return fs_rename(fs, top, from, top, to, 0);
 }
 
 static int save(struct fsim_worker *w)
 {
 	enum publish how = (enum publish)sim_below(PUBLISH_COUNT);
-	struct fs_attr dir = {.ino = FS_ROOT_INO}, a;
+	struct fs_attr dir = {.ino = top}, a;
 	uint64_t value = ++last_value;
 	uint32_t failures = w->m->failed_flushes;
 	struct fs *fs = w->m->fs;
 	struct name n;
 	struct slice name = name_of(&n, 'n', value);
 	struct fs_file *f;
-	int err = how == BY_DIRECTORY ? fs_mkdir(fs, &fsim_cred, FS_ROOT_INO, name, 0755, &dir) : 0;
+	int err = how == BY_DIRECTORY ? fs_mkdir(fs, &fsim_cred, top, name, 0755, &dir) : 0;
 
 	err = err ? err : fs_create(fs, &fsim_cred, dir.ino, name, 0644, FS_O_WRITE, &a, &f);
 	if (err)
@@ -460,7 +465,7 @@ static int check_saved(struct fs *fs, size_t index)
 	struct fs_file *f;
 	struct fs_attr a;
 	struct name n;
-	int err = fs_lookup(fs, FS_ROOT_INO, name_of(&n, 's', number), &a);
+	int err = fs_lookup(fs, top, name_of(&n, 's', number), &a);
 
 	if (!err && S_ISDIR(a.mode))
 		err = fs_lookup(fs, a.ino, name_of(&n, 'n', number), &a);
@@ -517,13 +522,17 @@ void csim_options(struct fsim_mount *m, struct fs_backend *b, struct fs_options 
 
 int csim_make_first(struct fsim_worker *w)
 {
+	if (fsim_cfg.fsync) /* nobody claims the root */
+		top = fsim__make_dir(w, FS_ROOT_INO, NAME_Q);
+	if (!top)
+		return ERR_NOT_FOUND;
 	for (unsigned n = 0; n <= CSIM_FILES; n++) {
 		struct slice name = fsim__name(NAME_A + n);
 		struct fs_attr a;
-		int err = fs_mknod(w->m->fs, &fsim_cred, FS_ROOT_INO, name, S_IFREG, 0, &a);
+		int err = fs_mknod(w->m->fs, &fsim_cred, top, name, S_IFREG, 0, &a);
 
 		if (err == ERR_EXISTS)
-			err = fs_lookup(w->m->fs, FS_ROOT_INO, name, &a);
+			err = fs_lookup(w->m->fs, top, name, &a);
 		if (err)
 			return err;
 		*(n < CSIM_FILES ? &inos[n] : &lock_ino) = a.ino;

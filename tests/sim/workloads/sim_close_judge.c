@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "tests/sim/workloads/sim_close.h"
+#include "tests/sim/workloads/sim_fsync.h"
 
 struct change {
 	struct csim_handle by;
@@ -14,6 +15,7 @@ struct change {
 	uint64_t settled;	    /* it is in the store by then, or never */
 	uint64_t acked;		    /* 0: never */
 	bool stored;		    /* acknowledged, or another mount has seen it or later data */
+	uint64_t accept_ns;
 };
 
 struct look {
@@ -83,6 +85,7 @@ void csim_accepted(const struct csim_handle *h, uint64_t since)
 		if (c->by.opened != h->opened)
 			continue;
 		c->accepted = now;
+		c->accept_ns = sim_now();
 		if (h->through)
 			acknowledge(c);
 	}
@@ -189,7 +192,7 @@ static void judge_look(const struct look *l)
 {
 	const struct change *missed = NULL;
 
-	if (l->changes == 0 && l->value == 0)
+	if ((l->changes == 0 && l->value == 0) || ysim_in_doubt(l->by.mount, 0, l->return_ns))
 		return;
 	for (size_t i = l->changes; i-- > 0;) {
 		const struct change *c;
@@ -212,11 +215,26 @@ static void judge_look(const struct look *l)
 		      missed->acked ? "was acknowledged" : "came too late, or out of order");
 }
 
+/* With cache=fsync, a call acknowledges its change unless the mount loses its queue. */
+static void doubt_lost_changes(unsigned file)
+{
+	for (size_t i = 0; i < files[file].count; i++) {
+		struct change *c = change_at(file, i);
+
+		if (!ysim_in_doubt(c->by.mount, c->invoke_ns, c->accept_ns))
+			continue;
+		c->acked = 0;
+		c->stored = false;
+	}
+}
+
 uint64_t csim_judge(void)
 {
 	const struct look *all = (const struct look *)(void *)looks.data;
 	size_t count = looks.len / sizeof(*all);
 
+	for (unsigned n = 0; n < CSIM_FILES; n++)
+		doubt_lost_changes(n);
 	for (size_t i = 0; i < count; i++)
 		learn_from(&all[i]);
 	for (size_t i = 0; i < count; i++)

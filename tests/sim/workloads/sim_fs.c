@@ -1,7 +1,4 @@
-/* Mounts as processes, their workers, and the record of their calls. Which transaction is a call's, and
- * when it committed, is noted where requests leave (in the calling fiber) and where the state machine
- * answers them: so it is known of calls that never returned, too. */
-#include "kv/session.h"
+/* Mounts as processes, their workers, and the record of their calls. */
 #include "tests/sim/workloads/sim_fs.h"
 
 #include <stdio.h>
@@ -13,16 +10,15 @@
 #include "base/mem.h"
 #include "fs/fs_internal.h"
 #include "kv/kv.h"
+#include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_evict.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
+#include "tests/sim/workloads/sim_fsync.h"
 #include "tests/sim/workloads/sim_views.h"
-#include "txn/reply_codec.h"
-#include "txn/machine/tsm.h"
-#include "txn/machine/tsm_internal.h"
 
 #define FIRST_MACHINE  (SIM_CLIENT_MACHINE + 4u)
 #define LAST_MACHINE   (SIM_MACHINES_MAX - 2u)
@@ -31,15 +27,6 @@
 #define REPLACE_MAX_NS (3 * NS_PER_S)
 #define HOLES_AT       3u /* in an inode's record: whether it may have any */
 #define STOP_MAX_NS    (8 * NS_PER_S) /* of a mount whose session is closed meanwhile */
-
-struct request { /* that may be a call's change */
-	struct request_id {
-		uint64_t client, sequence;
-	} id;
-	struct fsim_call *call;
-	bool committed;
-	UT_hash_handle hh;
-};
 
 struct holder { /* a mount that had an orphan open */
 	uint64_t ino;
@@ -54,7 +41,6 @@ uint32_t fsim_call_count;
 const struct fs_cred fsim_cred = {0};
 static uint32_t call_cap;
 static struct fsim_mount mounts[FSIM_MOUNTS_MAX];
-static struct request *requests;
 static struct holder *holders;
 static uint32_t last_worker, last_incarnation;
 static bool finishing, made, inspected, gives_up;
@@ -74,7 +60,7 @@ static void call_add(struct fsim_call *c)
 
 /* ---- which transaction is a call's ---- */
 
-static struct fsim_worker *worker_here(void)
+struct fsim_worker *fsim__worker_here(void)
 {
 	struct fiber *f = fiber_self();
 
@@ -85,6 +71,14 @@ static struct fsim_worker *worker_here(void)
 	return NULL;
 }
 
+const struct fsim_mount *fsim__batcher_here(void)
+{
+	for (const struct fsim_mount *m = mounts; m < mounts + fsim_cfg.mounts; m++)
+		if (m->batcher && m->batcher == fiber_self())
+			return m;
+	return NULL;
+}
+
 /* That a file has no holes any more is noted by whoever has looked. */
 static bool is_mark(const struct txn_mut *u)
 {
@@ -92,7 +86,7 @@ static bool is_mark(const struct txn_mut *u)
 }
 
 /* Names, inodes, attributes, data; not numbers reserved, nor what is tidied up. */
-static bool changes_tree(const struct txn_mini *m, uint64_t *inode_made)
+bool fsim__changes_tree(const struct txn_mini *m, uint64_t *inode_made)
 {
 	bool yes = false;
 
@@ -118,10 +112,24 @@ static struct fsim_call *next_step(const struct fsim_call *c)
 	s->whole = c->whole ? c->whole : fsim_calls[c->id];
 	s->stamp = 0;
 	s->commits = 0;
+	s->queued = false;
 	s->effects = NULL;
 	s->effect_count = 0;
 	call_add(s);
 	return s;
+}
+
+struct fsim_call *fsim__step_begin(struct fsim_worker *w, const struct txn_mini *m)
+{
+	struct fsim_call *c = w->call;
+
+	if (c->stepwise && c->commits > 0)
+		w->call = c = next_step(c);
+	if (c->stepwise)
+		fsim__note_effects(c, m);
+	c->exec_ns = sim_now();
+	c->exec_end_ns = FSIM_NEVER;
+	return c;
 }
 
 static int exec_other(struct fsim_worker *w, const struct txn_mini *m, struct txn_result *r)
@@ -181,23 +189,20 @@ static void note_holders(const struct fsim_mount *by, const struct txn_mini *m)
 static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fsim_executor *e = container_of(x, struct fsim_executor, x);
-	struct fsim_worker *w = worker_here();
+	struct fsim_worker *w = fsim__worker_here();
 	struct fsim_call *c = w ? w->call : NULL;
 	int err;
 
 	note_holders(container_of(e, struct fsim_mount, executor), m);
+	if (m->claimant && m->mut_count)
+		return ysim_exec_batch(container_of(e, struct fsim_mount, executor), m, r);
 	if (fsim_cfg.views && !w && m->mut_count && sim_chance(200000)) /* batches overtake it */
 		(void)fiber_sleep(sim_below(10 * NS_PER_MS));
 	if (!c)
 		return fsim_cfg.close ? csim_exec(e->real, m, r) : txn_exec(e->real, m, r);
-	if (!changes_tree(m, &c->made))
+	if (!fsim__changes_tree(m, &c->made))
 		return exec_other(w, m, r);
-	if (c->stepwise && c->commits > 0)
-		w->call = c = next_step(c);
-	if (c->stepwise)
-		fsim__note_effects(c, m);
-	c->exec_ns = sim_now();
-	c->exec_end_ns = FSIM_NEVER;
+	c = fsim__step_begin(w, m);
 	err = exec_change(w, m, NULL, r);
 	(c->whole ? c->whole : c)->stopped = fsim__is_outage(err);
 	if (!fsim__is_outage(err))
@@ -212,101 +217,10 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 
 static int commit(struct txn_executor *x, const struct txn_large *l, struct txn_result *r)
 {
-	struct fsim_worker *w = worker_here();
+	struct fsim_worker *w = fsim__worker_here();
 
 	CHECK(w && &w->m->executor.x == x);
 	return exec_change(w, l->m, l, r);
-}
-
-void __real_tsm_request_encode(const struct tsm_request *q, struct buf *out);
-void __wrap_tsm_request_encode(const struct tsm_request *q, struct buf *out);
-void __real_txn__reply(struct tsm *t, struct txn_id id, struct slice reply);
-void __wrap_txn__reply(struct tsm *t, struct txn_id id, struct slice reply);
-
-/* A call that finds its session closed opens the next one, in its own fiber. */
-static bool is_session_record(struct slice key)
-{
-	struct buf prefix = BUF_INIT;
-	bool yes;
-
-	kv_meta_key(&prefix, KV_KEY_SESSION);
-	yes = slice_has_prefix(key, buf_slice(&prefix));
-	buf_release(&prefix);
-	return yes;
-}
-
-static void note_request(uint64_t client, uint64_t sequence)
-{
-	struct fsim_worker *w = worker_here();
-	struct request_id id = {.client = client, .sequence = sequence};
-	struct request *r;
-
-	HASH_FIND(hh, requests, &id, sizeof(id), r);
-	if (r || !w || !w->main)
-		return;
-	r = mem_must_alloc(sizeof(*r));
-	r->id = id;
-	r->call = w->call;
-	HASH_ADD(hh, requests, id, sizeof(r->id), r);
-}
-
-void __wrap_tsm_request_encode(const struct tsm_request *q, struct buf *out)
-{
-	if (!is_session_record(q->home))
-		note_request(q->client, q->sequence);
-	__real_tsm_request_encode(q, out);
-}
-
-SIM_WRAP(void, tsm_command_commit, (struct buf * out, const struct tsm_large *l, uint64_t stamp))
-{
-	struct fsim_worker *w = worker_here();
-
-	if (w)
-		w->call->in_pieces = true;
-	note_request(l->client, l->sequence);
-	__real_tsm_command_commit(out, l, stamp);
-}
-
-void sim_fs_on_recall(uint64_t client, uint64_t sequence)
-{
-	struct request_id key = {.client = client, .sequence = sequence};
-	struct request *r;
-
-	HASH_FIND(hh, requests, &key, sizeof(key), r);
-	if (r)
-		r->call->recalled = true;
-}
-
-/* On every replica that executes it, and each time that it is asked for again. */
-void __wrap_txn__reply(struct tsm *t, struct txn_id id, struct slice reply)
-{
-	struct request_id key = {.client = id.client, .sequence = id.sequence};
-	struct request *r;
-	struct reply_head h;
-	struct slice items;
-
-	HASH_FIND(hh, requests, &key, sizeof(key), r);
-	if (r && txn__reply_decode_head(reply, &h, &items) == 0 && h.status == 0 && h.stamp) {
-		if (r->committed && r->call->stamp != h.stamp)
-			sim_violation("%s: has two stamps", fsim__text(r->call));
-		if (!r->committed) {
-			fsim__locks_committed(r->call, id.client);
-			r->call->commit_ns = sim_now();
-		}
-		r->call->commits += !r->committed;
-		r->committed = true;
-		r->call->stamp = h.stamp;
-	}
-	__real_txn__reply(t, id, reply);
-}
-
-void __real_txn__client_close(struct tsm *t, struct client *c);
-void __wrap_txn__client_close(struct tsm *t, struct client *c);
-
-void __wrap_txn__client_close(struct tsm *t, struct client *c)
-{
-	fsim__locks_closed(c->id);
-	__real_txn__client_close(t, c);
 }
 
 /* ---- calls ---- */
@@ -328,6 +242,9 @@ bool fsim__is_outage(int err)
 	case ERR_DEADLOCK:
 	case ERR_FORGOTTEN:
 		return true;
+	case ERR_READ_ONLY:
+	case ERR_IO:
+		return fsim_cfg.fsync; /* fsim__other_end() looks for the reason */
 	default:
 		return false;
 	}
@@ -343,6 +260,9 @@ void fsim__other_end(struct fsim_worker *w, int err)
 {
 	uint64_t v[2] = {w->id, (uint64_t)(int64_t)err};
 
+	if (fsim_cfg.fsync && (err == ERR_READ_ONLY || err == ERR_IO) && !w->m->dropped &&
+	    !w->m->cache_close)
+		sim_violation("mount %u has reported no loss: %s", w->m->incarnation, err_text(err));
 	w->since_ns = 0;
 	w->m->lost |= err == ERR_SESSION;
 	sim_fs_stats.ok += err == 0;
@@ -429,6 +349,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .name = "mount",
 				      .lease_bytes = m->lease_bytes,
 				      .piece_items = m->piece_items,
+				      .session_ns = m->session_ns,
 				      .session = true};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};
@@ -443,6 +364,8 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	m->executor.real = b.executor;
 	m->executor.x = (struct txn_executor){.exec = exec, .commit = commit};
 	b.executor = &m->executor.x;
+	if (m->cache_fsync)
+		ysim_options(m, &b, &o);
 	err = fs_open(&b, &o, out, &msg);
 	if (err) {
 		kv_client_close(m->kv);
@@ -450,6 +373,8 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 		return err;
 	}
 	(*out)->scatter = true;
+	if (m->cache_fsync)
+		ysim_tune(*out);
 	m->hears = *out;
 	kv_client_on_session(m->kv, session_changed, m);
 	return 0;
@@ -464,7 +389,7 @@ void fsim__forget_handles(struct fsim_worker *w, bool close)
 	}
 }
 
-static void one_call(struct fsim_worker *w)
+void fsim__one_call(struct fsim_worker *w)
 {
 	uint64_t n = sim_below(100);
 
@@ -484,6 +409,11 @@ static void one_call(struct fsim_worker *w)
 		fsim__files_call(w);
 }
 
+bool fsim__goes_on(const struct fsim_mount *m)
+{
+	return !finishing && !m->lost;
+}
+
 static void worker_fiber(void *arg)
 {
 	struct fsim_worker *w = arg;
@@ -497,6 +427,8 @@ static void worker_fiber(void *arg)
 			err = fsim_cfg.views   ? vsim_make_first(w)
 			      : fsim_cfg.close ? csim_make_first(w)
 					       : fsim__make_first(w);
+		if (!err && fsim_cfg.fsync)
+			err = ysim_make_first(w);
 		if (err) {
 			(void)fiber_sleep(RETRY_NS);
 			continue;
@@ -504,14 +436,18 @@ static void worker_fiber(void *arg)
 		made = true;
 		fsim__scenes_start();
 	}
-	while (!finishing && !m->lost) {
+	while (fsim__goes_on(m)) {
 		if (!fsim__scene_play(w))
-			one_call(w);
+			fsim__one_call(w);
+		if (fsim_cfg.fsync)
+			ysim_burst(w);
 		fsim__scene_await(w, sim_between(fsim_cfg.think_min_ns, fsim_cfg.think_max_ns));
 	}
 	if (fsim_cfg.views)
 		vsim_last_call(w);
 	fsim__locks_end(w);
+	if (m->cache_fsync)
+		ysim_last_calls(w);
 	fsim__forget_handles(w, true);
 	w->fiber = NULL;
 	if (--m->fibers_left == 0)
@@ -543,7 +479,10 @@ static void mount_fn(struct sim_client_env *e)
 	}
 	while (m->fibers_left > 0)
 		fiber_park();
-	fs_close(m->fs);
+	if (m->cache_fsync)
+		ysim_unmount(m);
+	else
+		fs_close(m->fs);
 	if (m->cache_close && !m->failed_flushes)
 		csim_unmounted(m->incarnation);
 	m->fs = NULL;
@@ -584,6 +523,8 @@ static void mount_start(void *ctx)
 		m->number > 1 && sim_chance(fsim_cfg.unleased_ppm) ? 0 : fsim_cfg.lease_bytes;
 	if (fsim_cfg.views)
 		m->piece_items = sim_chance(fsim_cfg.pieces_ppm) ? (uint32_t)sim_between(2, 8) : 0;
+	if (fsim_cfg.fsync)
+		ysim_draw(m);
 	m->incarnation = ++last_incarnation;
 	CHECK(m->incarnation < sizeof(killed));
 	m->env = (struct sim_client_env){.fn = mount_fn, .arg = m};
@@ -669,9 +610,12 @@ void fsim__evict(struct fsim_mount *m)
 
 void sim_fs_pause_one(uint64_t ns)
 {
-	struct fsim_mount *m = some_mount();
+	fsim__pause(some_mount(), ns);
+}
 
-	if (m) {
+void fsim__pause(struct fsim_mount *m, uint64_t ns)
+{
+	if (m && m->proc && !finishing) {
 		sim_fault_note(SIM_FAULT_PAUSE);
 		sim_proc_pause(m->proc, ns);
 	}
@@ -775,15 +719,17 @@ bool sim_fs_inspected(void)
 
 uint64_t sim_fs_judge(void)
 {
+	uint64_t events = fsim_cfg.fsync ? ysim_judge() : 0;
+
 	if (fsim_cfg.mounts == 0)
 		return 0;
 	if (fsim_cfg.views)
-		return vsim_judge();
+		return events + vsim_judge();
 	if (fsim_cfg.close)
-		return csim_judge();
+		return events + csim_judge();
 	fsim__replay();
 	fsim__judge_calls();
 	fsim__judge_past();
 	fsim__judge_tree();
-	return fsim_call_count + fsim__files_judge() + fsim__locks_judge();
+	return events + fsim_call_count + fsim__files_judge() + fsim__locks_judge();
 }

@@ -27,7 +27,8 @@ struct sim_fs_config {
 	uint64_t interval_ns;  /* between two scenes (sim_fs_scenes.c), at most; 0: there are none */
 	bool views;	       /* the load of sim_views.h instead */
 	bool close;	       /* the load of sim_close.h instead */
-	bool strikes;	       /* that load kills and evicts its mounts, and fails flushes */
+	bool fsync;	       /* some mounts of the load are those of sim_fsync.h */
+	bool strikes;	       /* these two kill and evict their mounts, and fail flushes */
 	uint32_t pieces_ppm;   /* of mounts: they commit in tiny pieces */
 };
 
@@ -41,10 +42,33 @@ struct sim_close_stats {
 	uint64_t flushes, failed;
 };
 
+#define SIM_FSYNC_COUNTS(X) \
+	X(QUEUED, "changes in memory") \
+	X(CLAIM, "claims") \
+	X(AGAIN, "claims by the last holder again") \
+	X(TAKEN_OVER, "claims after another holder") \
+	X(REFUSED, "claims refused") \
+	X(WANTED, "claims wanted") \
+	X(BATCH, "batches") \
+	X(WIDE, "batches over several groups") \
+	X(CRASH, "queues lost in crashes") \
+	X(CUT_OFF, "queues lost with session or reply") \
+	X(FULL, "queues lost for lack of space") \
+	X(LOST, "changes lost") \
+	X(DOUBT, "calls that may show lost changes")
+
+enum sim_fsync_count {
+#define X(name, text) SIM_FSYNC_##name,
+	SIM_FSYNC_COUNTS(X)
+#undef X
+		SIM_FSYNC_COUNT
+};
+
 struct sim_fs_stats {
 	uint64_t calls, ok, failed, unknown; /* failed: refused; unknown: given up, or the mount died */
 	struct sim_view_stats views;
 	struct sim_close_stats close;
+	uint64_t fsync[SIM_FSYNC_COUNT];
 };
 
 extern struct sim_fs_stats sim_fs_stats;

@@ -658,10 +658,15 @@ void fsim__wander_call(struct fsim_worker *w)
 
 /* ---- the beginning ---- */
 
+uint64_t fsim__make_dir(struct fsim_worker *w, uint64_t parent, enum fsim_name name)
+{
+	make(w, CALL_MKDIR, parent, name);
+	return look_up(w, parent, name);
+}
+
 static uint64_t made_dir(struct fsim_worker *w, enum fsim_name name)
 {
-	make(w, CALL_MKDIR, ROOT, name);
-	return look_up(w, ROOT, name);
+	return fsim__make_dir(w, ROOT, name);
 }
 
 uint32_t fsim__group_of(uint64_t ino)
@@ -706,6 +711,11 @@ int fsim__make_first(struct fsim_worker *w)
 		make(w, CALL_MKNOD, wander_dirs[0], NAME_M);
 	if (!look_up(w, wander_dirs[0], NAME_M) || !made_dir(w, NAME_REG) || !made_dir(w, NAME_LOG))
 		return ERR_NOT_FOUND;
+	for (unsigned i = 1; fsim_cfg.fsync && i < DIRS; i++) { /* nobody claims the root */
+		dirs[i] = fsim__make_dir(w, dirs[i / 2], NAME_A + i % 2);
+		if (!dirs[i])
+			return ERR_NOT_FOUND;
+	}
 	err = fsim__locks_make(w);
 	return err ? err : fsim__files_make(w);
 }

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/check/linear.h"
-#include "tests/sim/workloads/sim_fs_internal.h"
+#include "tests/sim/workloads/sim_fsync.h"
 
 #define KEPT	    (FSIM_REGISTERS / 2) /* the first ones are never deleted, and used through handles */
 #define RECORD	    16u			 /* worker, number */
@@ -17,10 +17,12 @@ struct record {
 	uint64_t worker, number;
 	uint64_t invoke_ns, return_ns; /* FSIM_NEVER: its fate is open */
 	uint64_t end;		       /* where it ended, says the call */
+	uint32_t mount;
 	bool failed;
 };
 
 struct log_read {
+	uint32_t mount;
 	uint64_t invoke_ns, return_ns;
 	struct slice bytes; /* owned */
 };
@@ -56,7 +58,7 @@ static size_t begin(struct fsim_worker *w, const struct history_op *op)
 {
 	struct history_op o = *op;
 
-	o.client = w->id;
+	o.client = w->m->incarnation;
 	fsim__other_begin(w);
 	return history_invoke(&history, sim_now(), &o);
 }
@@ -215,6 +217,7 @@ static void append(struct fsim_worker *w, struct log *l)
 		return;
 	r = &l->records[l->record_count++];
 	*r = (struct record){.worker = w->id,
+			     .mount = w->m->incarnation,
 			     .number = ++w->records,
 			     .invoke_ns = sim_now(),
 			     .return_ns = FSIM_NEVER};
@@ -233,7 +236,7 @@ static void append(struct fsim_worker *w, struct log *l)
 
 static void read_log(struct fsim_worker *w, struct log *l)
 {
-	struct log_read r = {.invoke_ns = sim_now()};
+	struct log_read r = {.mount = w->m->incarnation, .invoke_ns = sim_now()};
 	struct buf b = BUF_INIT;
 	struct fs_file *f;
 	int err;
@@ -364,6 +367,8 @@ static void judge_records(const struct log *l)
 
 static void judge_read(const struct log *l, const struct log_read *r)
 {
+	if (ysim_in_doubt(r->mount, r->invoke_ns, r->return_ns))
+		return;
 	if (r->bytes.len > l->last.len || r->bytes.len % RECORD != 0 ||
 	    memcmp(r->bytes.p, l->last.p, r->bytes.len) != 0)
 		sim_violation("a log was read that is no beginning of what it became");
@@ -375,11 +380,23 @@ static void judge_read(const struct log *l, const struct log_read *r)
 			sim_violation("a record was written, and not read later");
 }
 
+static void doubt_lost_changes(void)
+{
+	for (struct history_op *o = history.ops; o < history.ops + history.count; o++)
+		if (o->outcome == HISTORY_OK && ysim_in_doubt(o->client, o->invoke_ns, o->return_ns))
+			o->outcome = HISTORY_UNKNOWN;
+	for (struct log *l = logs; l < logs + FSIM_LOGS; l++)
+		for (struct record *r = l->records; r < l->records + l->record_count; r++)
+			if (ysim_in_doubt(r->mount, r->invoke_ns, r->return_ns))
+				r->return_ns = FSIM_NEVER;
+}
+
 uint64_t fsim__files_judge(void)
 {
 	static struct verdict v;
 	uint64_t n = 0;
 
+	doubt_lost_changes();
 	linear_check(&history, NULL, &v);
 	if (v.code == VERDICT_WRONG || v.code == VERDICT_UNFIT)
 		sim_violation("files as registers: %s\n%s", v.name, v.text);

@@ -97,6 +97,7 @@ struct fsim_call {
 	uint64_t commit_ns;	       /* when the store first said so */
 	uint32_t commits;
 	bool recalled;	  /* its change waited for a holder */
+	bool queued;	  /* it executed in memory, under a claim */
 	bool in_pieces;	  /* it is a large commit */
 	bool from_memory; /* a read of it was answered under a lease */
 	/* A call of several transactions has a record for each; the first one is the call's. */
@@ -183,6 +184,14 @@ struct fsim_mount {
 	uint32_t failed_flushes;
 	bool evicted;	  /* somebody closes its session, or has */
 	bool lost;	  /* it has heard so: it makes way */
+
+	/* for sim_fsync.h */
+	bool cache_fsync, dropped;
+	uint64_t session_ns;
+	uint64_t full_until_ns; /* its batches are refused */
+	uint64_t claims_wanted; /* that are counted */
+	struct fiber *batcher;	/* sends the changes up to batch_stamp; NULL: none does */
+	uint64_t batch_stamp;
 };
 
 extern struct sim_fs_config fsim_cfg;
@@ -204,6 +213,14 @@ bool fsim__may_need_repair(void);
 int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out); /* also m->kv */
 void fsim__kill(struct fsim_mount *m); /* unless it is dead, or the faults are over */
 void fsim__evict(struct fsim_mount *m); /* likewise */
+void fsim__pause(struct fsim_mount *m, uint64_t ns); /* likewise */
+struct fsim_worker *fsim__worker_here(void);	     /* of the running fiber, or NULL */
+const struct fsim_mount *fsim__batcher_here(void);   /* likewise */
+bool fsim__changes_tree(const struct txn_mini *m, uint64_t *inode_made);
+/* @m is the change of the call under way, or its next one. Returns its record. */
+struct fsim_call *fsim__step_begin(struct fsim_worker *w, const struct txn_mini *m);
+bool fsim__goes_on(const struct fsim_mount *m);
+void fsim__one_call(struct fsim_worker *w); /* of this run's load */
 void fsim__note_dir(uint64_t ino);
 void fsim__forget_handles(struct fsim_worker *w, bool close);
 
@@ -218,6 +235,7 @@ struct fsim_call *fsim__call_with(struct fsim_worker *w, const struct fsim_handl
 				  enum fsim_kind kind);
 struct fsim_handle *fsim__free_handle(struct fsim_worker *w);
 uint64_t fsim__make_file(struct fsim_worker *w, enum fsim_name name); /* in the root; 0: not yet */
+uint64_t fsim__make_dir(struct fsim_worker *w, uint64_t parent, enum fsim_name name); /* or 0 */
 uint32_t fsim__group_of(uint64_t ino);
 uint64_t fsim__wander_dir(uint64_t n);				      /* counted round */
 struct fsim_handle *fsim__open_file(struct fsim_worker *w, uint64_t ino, bool append); /* or NULL */

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
+#include "tests/sim/workloads/sim_fsync.h"
 
 #define SPANS_MAX 64u
 #define DEPTH_MAX 500u /* of directories in one another */
@@ -473,20 +474,20 @@ static bool permissions_changed(const struct fsim_call *c, uint64_t dir)
 
 static bool make_refused(const struct fsim_call *c)
 {
-	uint32_t type = c->kind == CALL_LINK ? type_of(c->ino) : 0;
+	bool link = c->kind == CALL_LINK;
 
 	switch (c->err) {
 	case ERR_EXISTS:
 		return (c->kind != CALL_CREATE || c->flags & FS_O_EXCL) &&
 		       ever(c, OBJ_NAME, c->dir, c->name, (struct ask){.what = SET});
 	case ERR_NOT_FOUND:
-		return dead(c, c->dir) || (type && dead(c, c->ino));
+		return dead(c, c->dir) || (link && dead(c, c->ino));
 	case ERR_STALE:
-		return permissions_changed(c, c->dir) || (type && dead(c, c->ino)) ||
+		return permissions_changed(c, c->dir) || (link && dead(c, c->ino)) ||
 		       (c->kind == CALL_CREATE && !c->stamp && ever(c, OBJ_NAME, c->dir, c->name,
 								    (struct ask){.what = NO_DIR}));
 	case ERR_PERM:
-		return type == S_IFDIR;
+		return link && type_of(c->ino) == S_IFDIR;
 	case ERR_IS_DIR:
 		return c->kind == CALL_CREATE && !(c->flags & FS_O_EXCL) &&
 		       ever(c, OBJ_NAME, c->dir, c->name, (struct ask){.what = IS_A_DIR});
@@ -641,6 +642,8 @@ static void judge_later(const struct fsim_call *c)
 
 void fsim__judge_call(const struct fsim_call *c)
 {
+	if (ysim_in_doubt(c->mount, c->invoke_ns, c->return_ns))
+		return;
 	if (c->kind == CALL_COPY && c->stamp)
 		judge_copied(c);
 	if (c->attr_later)

@@ -9,6 +9,7 @@
 #include "net/loop.h"
 #include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/workloads/sim_fsync.h"
 #include "tests/sim/workloads/sim_views.h"
 
 #define RETRY_NS   (100 * NS_PER_MS)
@@ -296,6 +297,7 @@ void fsim__inspect(struct sim_client_env *e)
 	while (fsim__open(&m, e, &fs) != 0)
 		fiber_sleep(RETRY_NS);
 	close_all_others(m.kv);
+	ysim_read_all(fs);
 	if (fsim_cfg.views) {
 		if (!fsim__may_need_repair())
 			await_reaping(fs);

@@ -15,6 +15,7 @@
 #include "net/loop.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/workloads/sim_fsync.h"
 
 #define MOUNTS	   3u
 #define TIMEOUT_NS (5 * NS_PER_S)
@@ -26,6 +27,7 @@ struct mount {
 	struct kv_client *kv;
 	struct fs *fs;
 	uint64_t session;
+	bool dropped;
 };
 
 struct number {
@@ -183,6 +185,14 @@ static void unmount(struct mount *m)
 	m->kv = NULL;
 }
 
+static void on_dropped(void *ctx, int err, fs_ino ino, const char *name)
+{
+	(void)err;
+	(void)ino;
+	(void)name;
+	((struct mount *)ctx)->dropped = true;
+}
+
 static void mount_store(struct mount *m, struct sim_client_env *e)
 {
 	struct kv_client_config cfg = {.endpoints = sim_cluster.endpoints,
@@ -193,17 +203,24 @@ static void mount_store(struct mount *m, struct sim_client_env *e)
 				       .connect_timeout_ns = TIMEOUT_NS,
 				       .session = true,
 				       .lease_bytes = 1 << 20};
+	struct fs_options o = {.dropped = on_dropped, .session_ctx = m};
 	struct fs_backend b;
 	struct msg why;
 
+	m->dropped = false;
+	o.cache_fsync = fsim_cfg.fsync && m->machine.id > SIM_CLIENT_MACHINE;
 	while (kv_client_open(&cfg, &m->kv, &why) != 0)
 		fiber_sleep(RETRY_NS);
 	do {
 		fiber_sleep(RETRY_NS);
 		fs_backend_kv(&b, m->kv, cfg.env, cfg.fibers);
 		(void)fs_format(&b, &root); /* as `paxfs rescue` does */
-	} while (fs_open(&b, NULL, &m->fs, &why) != 0);
+		if (o.cache_fsync)
+			b.space = NULL;
+	} while (fs_open(&b, &o, &m->fs, &why) != 0);
 	m->fs->scatter = true;
+	if (o.cache_fsync)
+		ysim_tune(m->fs);
 }
 
 static void note_session(struct mount *m)
@@ -228,7 +245,8 @@ static void work(struct sim_client_env *e)
 		else
 			(void)count_up(m, (uint32_t)sim_below(sim_cluster.cfg.groups + 1));
 		fiber_sleep(sim_below(sim_rescue_forked ? 300 * NS_PER_MS : 30 * NS_PER_MS));
-		if (m->machine.id == SIM_CLIENT_MACHINE && sim_chance(100000)) { /* for new numbers */
+		if (m->dropped ||
+		    (m->machine.id == SIM_CLIENT_MACHINE && sim_chance(100000))) { /* new numbers */
 			unmount(m);
 			mount_store(m, e);
 		}

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tests/sim/workloads/sim_fsync.h"
 #include "tests/sim/workloads/sim_views.h"
 
 #define TAGS_MAX (1u << 20)
@@ -319,6 +320,8 @@ static bool took_place(struct event *v)
 	const struct fsim_call *c = v->e.call;
 	bool answered = c->return_ns != FSIM_NEVER && !c->err;
 
+	if (!c->stamp && ysim_in_doubt(c->mount, c->invoke_ns, c->return_ns))
+		return false;
 	if (!answered && c->stamp && !is_open_outcome(v))
 		sim_violation("the store has committed what was reported as failed: %s",
 			      fsim__text(c));

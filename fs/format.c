@@ -126,7 +126,8 @@ void fs__range_number(struct fs_key *from, struct fs_key *to, uint64_t number)
 {
 	fs__key_head(from, fs__place(number), number, 0);
 	from->len = FS_KEY_HEAD - 1;
-	fs__key_after(to, from);
+	/* A group refuses a range across numbers that passes 4 MiB of snapshots' data. */
+	fs__key_head(to, fs__place(number), number, UINT8_MAX);
 }
 
 void fs__range_hash(struct fs_key *from, struct fs_key *to, fs_ino dir, uint64_t hash)

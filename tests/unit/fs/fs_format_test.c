@@ -181,6 +181,7 @@ static void ranges_hold_their_keys_only(void)
 	CHECK_FALSE(within(&k, &from, &to));
 
 	fs__range_number(&from, &to, ino);
+	CHECK_MEM_EQ(from.b, to.b, FS_KEY_HEAD - 1);
 	CHECK_TRUE(within(&k, &from, &to));
 	fs__key_xattr(&k, ino, slice_str("user.a"));
 	CHECK_TRUE(within(&k, &from, &to));

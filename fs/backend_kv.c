@@ -37,7 +37,7 @@ static bool session_lost(void *ctx)
 	return kv_client_session_lost(ctx);
 }
 
-static int space(void *ctx, uint64_t *total, uint64_t *free)
+static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 {
 	struct kv_space s;
 	int err = kv_client_space(ctx, &s);
@@ -45,6 +45,7 @@ static int space(void *ctx, uint64_t *total, uint64_t *free)
 	if (!err) {
 		*total = s.total;
 		*free = s.free;
+		*least = s.least;
 	}
 	return err;
 }

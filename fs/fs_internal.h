@@ -153,6 +153,7 @@ struct fs {
 	struct fs_block_count *counts; /* NULL: none yet */
 	struct {
 		struct fs_statfs last;
+		uint64_t least; /* free bytes of the fullest place */
 		uint64_t at_ns; /* when it was answered; 0: never */
 		uint64_t since_ns; /* when it was asked for */
 		bool asking;

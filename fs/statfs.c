@@ -35,10 +35,10 @@ static int numbers_used(struct fs *fs, uint64_t *used)
 	return err;
 }
 
-static int ask(struct fs *fs, struct fs_statfs *out)
+static int ask(struct fs *fs, struct fs_statfs *out, uint64_t *least)
 {
 	uint64_t total = STATFS_BYTES, free = STATFS_BYTES, used = 0;
-	int err = fs->b.space ? fs->b.space(fs->b.ctx, &total, &free) : 0;
+	int err = fs->b.space ? fs->b.space(fs->b.ctx, &total, &free, least) : 0;
 
 	if (!err)
 		err = numbers_used(fs, &used);
@@ -54,16 +54,17 @@ static int ask(struct fs *fs, struct fs_statfs *out)
 
 static void ask_task(struct fs *fs, struct fs_task *t)
 {
-	uint64_t written = fs->space.written;
+	uint64_t written = fs->space.written, least = STATFS_BYTES;
 	struct fs_statfs s;
 
 	t->sleeping = true; /* closing does not wait for it */
-	fs->space.err = t->stop ? ERR_CANCELED : ask(fs, &s);
+	fs->space.err = t->stop ? ERR_CANCELED : ask(fs, &s, &least);
 	t->sleeping = false;
 	if (!fs->space.err) {
 		uint64_t now = env_mono_ns(fs->b.env);
 
 		fs->space.last = s;
+		fs->space.least = least;
 		fs->space.written -= written;
 		fs->space.at_ns = now ? now : 1;
 	}
@@ -96,7 +97,7 @@ void fs__space_refused(struct fs *fs)
 
 bool fs__space_is_short(struct fs *fs, uint64_t bytes)
 {
-	uint64_t now = env_mono_ns(fs->b.env), free = fs->space.last.blocks_free * STATFS_BLOCK;
+	uint64_t now = env_mono_ns(fs->b.env), free = fs->space.least;
 	uint64_t gone = fs->space.written + u64_min((now - fs->space.at_ns) / OTHERS_NS, OTHERS_MAX);
 	uint64_t age = now - fs->space.since_ns;
 

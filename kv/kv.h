@@ -131,6 +131,7 @@ void kv_client_range(struct kv_client *c, struct slice from, struct slice *end);
  * ERR_INTERRUPTED. */
 struct kv_space {
 	uint64_t total, free; /* bytes */
+	uint64_t least;	      /* free for keys that all go to the fullest member */
 	uint32_t disks;
 };
 int kv_client_space(struct kv_client *c, struct kv_space *out);

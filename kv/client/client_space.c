@@ -100,7 +100,7 @@ static uint32_t count_sharers(const struct space_call *s, const struct disk *d, 
 static int add_up(struct space_call *s, struct kv_space *out)
 {
 	const struct kv_layout *l = &s->layout;
-	struct kv_space sum = {.total = UINT64_MAX, .free = UINT64_MAX};
+	struct kv_space sum = {.total = UINT64_MAX, .free = UINT64_MAX, .least = UINT64_MAX};
 	uint64_t largest = 0;
 
 	for (const struct kv_layout_shard *x = l->shards; x < l->shards + l->shard_count; x++) {
@@ -125,12 +125,14 @@ static int add_up(struct space_call *s, struct kv_space *out)
 			continue;
 		sum.total = u64_min(sum.total, d->total / sharers / d->places * KV_PLACES);
 		sum.free = u64_min(sum.free, free / d->places * KV_PLACES);
+		sum.least = u64_min(sum.least, free);
 	}
 	if (sum.disks == 0)
 		return ERR_UNREACHABLE;
 	if (sum.total == UINT64_MAX) /* no node that stores data is up */
 		sum = (struct kv_space){.total = largest, .disks = sum.disks};
 	sum.free = u64_min(sum.free, sum.total);
+	sum.least = u64_min(sum.least, sum.free);
 	*out = sum;
 	return 0;
 }

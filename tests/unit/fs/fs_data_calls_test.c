@@ -308,11 +308,11 @@ FSC_CASE(what_fallocate_refuses)
 	fs_file_close(r);
 }
 
-static int little_room(void *ctx, uint64_t *total, uint64_t *free)
+static int little_room(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 {
 	(void)ctx;
 	*total = GIB;
-	*free = MIB;
+	*free = *least = MIB;
 	return 0;
 }
 
@@ -364,11 +364,12 @@ FSC_CASE(zeroing_on_a_full_store_is_whole)
 	fs_file_close(f);
 }
 
-static int no_answer(void *ctx, uint64_t *total, uint64_t *free)
+static int no_answer(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 {
 	(void)ctx;
 	(void)total;
 	(void)free;
+	(void)least;
 	(void)fiber_sleep(60 * NS_PER_S);
 	return ERR_UNREACHABLE;
 }

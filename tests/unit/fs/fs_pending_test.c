@@ -515,11 +515,11 @@ PENDING_CASE(a_rename_fails_with_its_flush)
 	CHECK_U64_EQ(r.sent, 2);
 }
 
-static int space(void *ctx, uint64_t *total, uint64_t *free)
+static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 {
 	(void)ctx;
-	*total = UINT32_MAX;
-	*free = r.free_bytes;
+	*total = *free = UINT32_MAX;
+	*least = r.free_bytes;
 	return 0;
 }
 

@@ -1,5 +1,6 @@
 /* Writing: blocks, size and times in one transaction. */
 #include "base/u64.h"
+#include "fs/claim/claim.h"
 #include "fs/pending.h"
 
 #define GAP_TRIES_MAX 3u /* to learn the exact end, before a file is marked that may have no gap */
@@ -306,7 +307,7 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 	}
 	if (end)
 		*end = at;
-	return how->through ? fs_drain(f->fs) : 0;
+	return how->through ? fs__claims_sync_write(f->fs) : 0;
 }
 
 int fs__write_since(struct fs_file *f, uint64_t epoch, uint64_t offset, struct slice data,

@@ -12,9 +12,11 @@
 #define CLAIM_RETRY_NS	  (100 * NS_PER_MS)
 #define CLAIM_REFUSED_NS  (500 * NS_PER_MS) /* no claim after a refusal that will pass */
 #define CLAIM_STALL_NS	  (250 * NS_PER_MS) /* of a batch in flight: then the queue may grow */
+#define CLAIM_SIGNAL_NS	  (5 * NS_PER_S)    /* a write that has happened outlasts a signal */
 #define CLAIM_FULL_NS	  (5 * NS_PER_S)    /* a batch without space is repeated so long */
 #define CLAIM_BATCH_BYTES (WRITE_SIZE_MAX + WRITE_SIZE_MAX / 4)
-#define CLAIM_BATCH_CUTS  16u /* transactions with ranges: a group reads all that it deletes */
+#define CLAIM_BATCH_CUTS  4u /* transactions with unknown ranges: groups read what they delete */
+#define CLAIM_REPAID	  4u /* changes that are worth a claim */
 
 _Static_assert(CLAIM_BATCH_BYTES + 256u * 1024u < COMMAND_SIZE_MAX, "a batch is one request");
 
@@ -37,6 +39,7 @@ struct claim_place {
 	enum claim_state state;
 	uint32_t requests;	/* ordinary ones that are under way, or wait for the release */
 	uint32_t fetched;	/* names, under this claim */
+	uint32_t changes;	/* by programs, likewise */
 	bool ending;		/* the claim will not be HELD again */
 	uint64_t serial;	/* counts its claims */
 	uint64_t batch;		/* the last one with changes here */
@@ -83,7 +86,9 @@ struct fs_claims {
 	LIST_HEAD(, claim_place) all;			  /* with a claim */
 	struct fiber_group fibers;
 	uint64_t stamp, stamp_ns; /* the store's clock, and when it was read */
+	bool stamp_leads;
 	uint64_t burst_end_ns;
+	uint16_t root_file; /* place of the newest file made in place 0, until its first change */
 	struct {
 		uint16_t now, next; /* 0: none */
 		uint32_t inodes;
@@ -104,6 +109,8 @@ void fs__claims_drop(struct fs *fs, int why);	 /* ends all claims without their 
 void fs__claim_wanted(void *fs, uint16_t place); /* by another client */
 bool fs__claims_queued(const struct fs *fs);	 /* would a drain wait? */
 void fs__claims_new(const struct fs *fs, uint64_t number); /* no key has this number yet */
+/* For a write that has happened: as fs_drain, but never ERR_INTERRUPTED, which invites a retry. */
+int fs__claims_sync_write(struct fs *fs);
 /* The place for a new inode that would get @usual. */
 uint16_t fs__claims_place(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode,
 			  uint16_t usual);
@@ -144,8 +151,9 @@ static inline bool claim__answers(const struct claim_place *p)
 
 struct claim_place *claim__place(struct fs_claims *c, uint16_t place); /* lives as long as @c */
 bool claim__may_take(struct claim_place *p);
-void claim__take(struct claim_place *p); /* does not wait; the state stays NONE if it cannot */
-void claim__end(struct claim_place *p);	 /* does not wait; takes any state */
+void claim__take(struct claim_place *p);     /* does not wait; the state stays NONE if it cannot */
+void claim__end(struct claim_place *p);	     /* does not wait; takes any state */
+void claim__give_way(struct claim_place *p); /* the same, for a request of this mount */
 void claim__end_all(struct fs_claims *c);
 void claim__forget(struct claim_place *p); /* to RELEASING; the open batch has nothing there */
 uint64_t claim__clock(const struct fs_claims *c);

@@ -4,7 +4,7 @@
 #include "fs/claim/claim.h"
 
 #define AGAIN	    1
-#define CALL_PLACES 8u /* a call with more waits for the mount's claims as other clients do */
+#define CALL_PLACES 8u /* a call with more goes to the store */
 #define CALL_ROUNDS 3u /* of claiming, and of fetching ahead */
 
 enum purpose { /* that of a transaction is the largest of its mutations' */
@@ -54,8 +54,9 @@ static void add_place(struct call *k, struct slice key, struct slice to)
 	for (uint32_t i = 0; i < k->count; i++)
 		if (k->places[i]->number == place)
 			return;
+	k->direct |= k->count == CALL_PLACES;
 	if (k->count == CALL_PLACES)
-		k->direct = true;
+		claim__end(claim__place(k->claims, place));
 	else
 		k->places[k->count++] = claim__place(k->claims, place);
 }
@@ -95,7 +96,7 @@ static int run_in_store(struct call *k, struct txn_result *r)
 
 	for (uint32_t i = 0; i < k->count; i++) {
 		k->places[i]->requests++;
-		claim__end(k->places[i]);
+		claim__give_way(k->places[i]);
 	}
 	if (k->purpose > UNORDERED)
 		err = claim__await(c, c->queue.last, k->deadline_ns);
@@ -131,6 +132,7 @@ static int finish_write(struct call *k, uint64_t stamp)
 	claim__written(c, k->m, stamp, k->purpose == CHANGES);
 	for (uint32_t i = 0; i < k->count; i++) {
 		k->places[i]->batch = c->queue.last;
+		k->places[i]->changes += k->purpose == CHANGES;
 		if (k->purpose == CHANGES)
 			k->places[i]->changed_ns = now_ns;
 	}
@@ -194,6 +196,10 @@ static bool take_missing(struct call *k)
 	for (uint32_t i = 0; i < k->count; i++)
 		if (k->places[i]->state == CLAIM_NONE && !claim__may_take(k->places[i]))
 			return false;
+	if (k->places[0]->number == k->claims->root_file) { /* a rename may follow one write */
+		k->claims->root_file = 0;
+		return false;
+	}
 	for (uint32_t i = 0; i < k->count; i++)
 		claim__take(k->places[i]);
 	return true;
@@ -233,11 +239,12 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	if (m->err)
 		return m->err;
 	examine(&k);
-	if (k.purpose == CHANGES && !c->stopped) {
-		k.direct |= fs__space_is_short(fs, c->limits.margin_bytes) ||
-			    (fs->b.space && !fs->space.at_ns);
+	if (k.purpose == CHANGES || (k.purpose != READS && fs->stats.claims > 0))
+		k.direct |=
+			fs__space_is_short(fs, c->limits.margin_bytes + fs->stats.queued_bytes) ||
+			(fs->b.space && !fs->space.at_ns);
+	if (k.purpose == CHANGES)
 		k.claims_places = fs->stats.claims > 0 || claim__now(c) < c->burst_end_ns;
-	}
 	do
 		err = step(&k, r);
 	while (err == AGAIN);
@@ -246,13 +253,14 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	return err;
 }
 
-/* It waits for the mount's claims as other clients do. */
 static int commit(struct txn_executor *x, const struct txn_large *l, struct txn_result *r)
 {
 	struct fs_claims *c = container_of(x, struct fs_claims, executor);
 	uint64_t session = c->fs->b.session;
-	int err = fs_drain(c->fs);
+	int err;
 
+	claim__end_all(c);
+	err = fs_drain(c->fs);
 	if (err || session != c->fs->b.session)
 		return err ? ERR_CANCELED : ERR_SESSION;
 	return c->store->commit(c->store, l, r);

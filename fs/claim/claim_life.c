@@ -17,9 +17,10 @@ struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
 	return p;
 }
 
+/* A store's clock that seems far ahead runs at half speed here, so that real time catches up. */
 uint64_t claim__clock(const struct fs_claims *c)
 {
-	return c->stamp + 1 + (claim__now(c) - c->stamp_ns);
+	return c->stamp + 1 + (claim__now(c) - c->stamp_ns) / (c->stamp_leads ? 2 : 1);
 }
 
 /* A stamp is only a lower bound of the store's clock. The mount's own clock may run fast, so its
@@ -30,6 +31,7 @@ void claim__saw_stamp(struct fs_claims *c, uint64_t stamp)
 		return;
 	c->stamp = stamp;
 	c->stamp_ns = claim__now(c);
+	c->stamp_leads = stamp > env_wall_ns(c->fs->b.env) + NS_PER_S;
 }
 
 /* ---- one claim ---- */
@@ -137,7 +139,7 @@ void claim__take(struct claim_place *p)
 	LIST_INSERT_HEAD(&c->all, p, link);
 	c->fs->stats.claims++;
 	p->serial++;
-	p->fetched = 0;
+	p->fetched = p->changes = 0;
 	p->ending = false;
 	set_state(p, CLAIM_TAKING);
 }
@@ -150,21 +152,29 @@ void claim__end(struct claim_place *p)
 	set_state(p, p->state == CLAIM_HELD ? CLAIM_DRAINING : p->state);
 }
 
+/* Claim, batch and release cost three entries, which few changes do not repay. */
+void claim__give_way(struct claim_place *p)
+{
+	if (p->state == CLAIM_HELD && p->changes < CLAIM_REPAID)
+		bar(p, CLAIM_REFUSED_NS);
+	claim__end(p);
+}
+
 void claim__end_all(struct fs_claims *c)
 {
 	for (struct claim_place *p = LIST_FIRST(&c->all); p; p = LIST_NEXT(p, link))
 		claim__end(p);
 }
 
-/* During a release, the mount's own watches wait for the claim. */
+/* The mount's own requests and watches may wait for a claim that ends. */
 void fs__claim_wanted(void *fs, uint16_t place)
 {
 	struct fs_claims *c = ((struct fs *)fs)->claims;
 	struct claim_place *p = c && place < FS_PLACE_COUNT ? claim__place(c, place) : NULL;
 
-	if (!p || p->state == CLAIM_NONE || p->state == CLAIM_RELEASING)
+	if (!p || p->state == CLAIM_NONE || p->ending)
 		return;
-	c->fs->stats.claims_wanted += !p->ending;
+	c->fs->stats.claims_wanted++;
 	bar(p, c->limits.shared_ns);
 	claim__end(p);
 }
@@ -205,8 +215,10 @@ uint16_t fs__claims_place(const struct fs *fs, uint64_t counter, fs_ino parent, 
 
 	if (!c || c->stopped)
 		return usual;
-	if (S_ISREG(mode) && usual == 0)
-		return fs__place_hash(counter, 0);
+	if (S_ISREG(mode) && usual == 0) {
+		c->root_file = fs__place_hash(counter, 0);
+		return c->root_file;
+	}
 	if (!is_held(c, fs__place(parent)))
 		return usual;
 	c->home.inodes++;
@@ -301,6 +313,8 @@ int fs__watch(struct fs *fs, struct slice key, bool keeps, uint64_t version, uin
 		err = p->state == CLAIM_TAKING ? fiber_cond_wait(&p->news, end_ns) : 0;
 		if (err)
 			return err;
-		at_ns = u64_min(claim__now(fs->claims), end_ns);
+		at_ns = claim__now(fs->claims);
+		if (at_ns >= end_ns)
+			return ERR_TIMEOUT;
 	}
 }

@@ -55,7 +55,7 @@ static bool measure(struct fs_claims *c, const struct txn_mini *m, struct claim_
 
 		if (i == 0 || claim__place_of(u->key) != claim__place_of(u[-1].key))
 			add_group(s, c->fs->b.group_of(c->fs->b.ctx, u->key));
-		cuts |= is_blind_range(u);
+		cuts |= is_blind_range(u) && !txn_overlay_covers(c->overlay, u->key);
 		if (u->kind == TXN_DELETE_RANGE && !is_blind_range(u)) {
 			measure_range(c, u, s);
 		} else if (i == 0 || claim__is_blind(c, u) || claim__is_blind(c, &u[-1]) ||
@@ -312,6 +312,18 @@ int fs_drain(struct fs *fs)
 	int err = c ? claim__await(c, c->queue.last, claim__deadline(c, fs->o.flush_wait_ns)) : 0;
 
 	return c && c->failed ? ERR_IO : err;
+}
+
+int fs__claims_sync_write(struct fs *fs)
+{
+	struct fs_claims *c = fs->claims;
+	uint64_t batch = c ? c->queue.last : 0;
+	int err = fs_drain(fs);
+
+	if (!c || err != ERR_INTERRUPTED)
+		return err;
+	fiber_interrupt_clear();
+	return claim__await(c, batch, claim__now(c) + CLAIM_SIGNAL_NS) || c->failed ? ERR_IO : 0;
 }
 
 /* ---- dropping ---- */

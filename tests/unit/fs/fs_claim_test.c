@@ -137,9 +137,11 @@ CLAIM_CASE(a_file_in_the_root_is_written_from_memory)
 {
 	fs_ino ino = fsc_file(c, ROOT, "top", "text");
 
+	CHECK_FALSE(fs_is_claimed(c->fs, ino));
+	fsc_write(fsc_open(c, ino, RW), 0, slice_str("n"));
 	CHECK_TRUE(fs__claims_queued(c->fs));
 	CHECK_FALSE(fs_is_claimed(c->fs, ROOT));
-	fsc_contents(m, ino, "text");
+	fsc_contents(m, ino, "next");
 }
 
 CLAIM_CASE(a_large_tree_spreads_over_few_places)
@@ -254,7 +256,58 @@ CLAIM_CASE(a_delegation_outlives_the_claim)
 	CHECK_OK(flock_as(c, file, 1, NONE));
 }
 
+CLAIM_CASE(claims_that_do_not_pay_are_rare)
+{
+	(void)m;
+	for (unsigned i = 0; i < 50; i++) {
+		fsc_file(c, dir, "new", "text");
+		CHECK_OK(fsc_rename(c, dir, "new", ROOT, name_of(i), 0));
+	}
+	CHECK_TRUE(c->fs->stats.claims_taken <= 2);
+}
+
+CLAIM_CASE(real_time_catches_up_with_a_clock_that_was_ahead)
+{
+	m->x->stamp = m->x->now_ns + 10 * NS_PER_S;
+	for (unsigned i = 0; i < 200; i++) {
+		touch_twice(dir);
+		pass(100 * NS_PER_MS);
+	}
+	CHECK_TRUE(m->x->stamp < m->x->now_ns + 2 * NS_PER_S);
+}
+
+static int watch_canceled(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns,
+			  uint64_t *now)
+{
+	(void)ctx;
+	(void)key;
+	(void)wait_ns;
+	*now = version;
+	return ERR_CANCELED;
+}
+
+CLAIM_CASE(a_canceled_watch_ends_with_its_time)
+{
+	uint64_t version;
+
+	c->fs->b.keep = watch_canceled;
+	CHECK_ERR(fs__watch(c->fs, slice_str("key"), true, 0, 0, &version), ERR_TIMEOUT);
+	c->fs->b.keep = m->b.keep;
+}
+
 /* ---- failures ---- */
+
+CLAIM_CASE(a_signal_does_not_repeat_a_synced_append)
+{
+	const struct fs_write_how how = {.append = true, .through = true};
+	struct fs_file *f = fsc_open(c, file, RW);
+
+	fsc_contents(c, file, "old");
+	fiber_interrupt(fiber_self());
+	CHECK_OK(fs_write_how(f, 0, slice_str("er"), &how, NULL));
+	CHECK_FALSE(fs__claims_queued(c->fs));
+	fsc_contents(m, file, "older");
+}
 
 static void expect_read_only(struct fsx_mount *m)
 {
@@ -415,6 +468,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_fetch_of_an_earlier_claim_is_discarded),
 	CHECK_TEST(locks_work_under_a_claim),
 	CHECK_TEST(a_delegation_outlives_the_claim),
+	CHECK_TEST(claims_that_do_not_pay_are_rare),
+	CHECK_TEST(real_time_catches_up_with_a_clock_that_was_ahead),
+	CHECK_TEST(a_canceled_watch_ends_with_its_time),
+	CHECK_TEST(a_signal_does_not_repeat_a_synced_append),
 	CHECK_TEST(a_session_that_ends_with_nothing_queued_is_harmless),
 	CHECK_TEST(a_session_that_ends_with_changes_makes_it_read_only),
 	CHECK_TEST(a_full_store_has_five_seconds),

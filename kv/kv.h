@@ -109,8 +109,9 @@ bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span
 
 /* @fn hears that somebody waits for a claim of this client, perhaps more than once. It must not
  * block. NULL: nobody hears. When the client claims a place, its own watches there end with
- * ERR_CANCELED, and do not count as waiting. */
-typedef void kv_wanted_fn(void *ctx, uint16_t place);
+ * ERR_CANCELED, and do not count as waiting. @shared: another client works in the place; else a
+ * scan, a watch, a snapshot or a move only passes by. */
+typedef void kv_wanted_fn(void *ctx, uint16_t place, bool shared);
 void kv_client_on_wanted(struct kv_client *c, kv_wanted_fn *fn, void *ctx);
 int kv_client_can_claim(struct kv_client *c); /* needs a session; ERR_LEVEL below level 4 */
 /* Shows the claims in @group by place, without making them wanted. `stamp` says since when, in ns

@@ -385,6 +385,8 @@ int txn__part_decode(struct part *p, struct slice body)
 	p->mut_count = dec_count(&d, TXN_MUTS_MAX);
 	p->claimant = p->flags & PART_CLAIMED ? dec_u64(&d) : 0;
 	p->stamp_floor = p->claimant ? dec_u64_max(&d, INT64_MAX) : 0; /* so that no clock wraps */
+	if (p->claimant && p->mut_count == 0 && (p->stamp_floor || p->cond_count + p->read_count == 0))
+		dec_fail(&d); /* only a write under a claim may move the clock */
 	if (d.err)
 		return ERR_PROTO;
 	part_reserve(p);

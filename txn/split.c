@@ -82,7 +82,7 @@ static void encode_part(const struct split *s, uint8_t part, struct txn_part *ou
 		       count_of(s->mut_part, m->mut_count, part));
 	if (m->claimant) {
 		enc_u64(&out->body, m->claimant);
-		enc_u64(&out->body, m->stamp_floor);
+		enc_u64(&out->body, out->writes ? m->stamp_floor : 0);
 	}
 	for (uint32_t i = 0; i < m->cond_count; i++)
 		if (s->cond_part[i] == part)

@@ -106,7 +106,7 @@ void fs__claims_open(struct fs *fs); /* puts its executor into fs->b */
 void fs__claims_stop(struct fs *fs, uint64_t wait_ns);
 void fs__claims_close(struct fs *fs);		 /* after that; waits for the releases */
 void fs__claims_drop(struct fs *fs, int why);	 /* ends all claims without their batches */
-void fs__claim_wanted(void *fs, uint16_t place); /* by another client */
+void fs__claim_wanted(void *fs, uint16_t place, bool shared); /* a kv_wanted_fn */
 bool fs__claims_queued(const struct fs *fs);	 /* would a drain wait? */
 void fs__claims_new(const struct fs *fs, uint64_t number); /* no key has this number yet */
 /* For a write that has happened: as fs_drain, but never ERR_INTERRUPTED, which invites a retry. */

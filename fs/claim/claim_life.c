@@ -167,7 +167,7 @@ void claim__end_all(struct fs_claims *c)
 }
 
 /* The mount's own requests and watches may wait for a claim that ends. */
-void fs__claim_wanted(void *fs, uint16_t place)
+void fs__claim_wanted(void *fs, uint16_t place, bool shared)
 {
 	struct fs_claims *c = ((struct fs *)fs)->claims;
 	struct claim_place *p = c && place < FS_PLACE_COUNT ? claim__place(c, place) : NULL;
@@ -175,7 +175,7 @@ void fs__claim_wanted(void *fs, uint16_t place)
 	if (!p || p->state == CLAIM_NONE || p->ending)
 		return;
 	c->fs->stats.claims_wanted++;
-	bar(p, c->limits.shared_ns);
+	bar(p, shared ? c->limits.shared_ns : CLAIM_REFUSED_NS);
 	claim__end(p);
 }
 

@@ -109,15 +109,15 @@ void kv_client_on_wanted(struct kv_client *c, kv_wanted_fn *fn, void *ctx)
 	c->wanted_ctx = ctx;
 }
 
-static void tell_wanted(void *ctx, const struct txn_claim *k, bool wanted)
+static void tell_wanted(void *ctx, const struct txn_claim *k, bool shared)
 {
 	struct poller *p = ctx;
 	struct kv_client *c = p->client;
-	const struct own_claim *o = wanted ? find(c, k) : NULL;
+	const struct own_claim *o = find(c, k);
 
 	p->early |= o && o->state == CLAIM_ASKED;
 	if (o && o->state == CLAIM_HELD && c->wanted_fn)
-		c->wanted_fn(c->wanted_ctx, k->place);
+		c->wanted_fn(c->wanted_ctx, k->place, shared);
 }
 
 static void poller_main(void *arg)

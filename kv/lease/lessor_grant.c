@@ -3,7 +3,6 @@
 
 #define ROOM_SHARE 8u	 /* of the table, kept for grants that leave */
 #define DROP_MAX   2048u /* grants at a time: the loop has heartbeats to send */
-#define PLACE_SHIFT 48u  /* in the number of an object */
 
 static int grant_cmp(const struct grant *a, const struct grant *b)
 {
@@ -37,10 +36,10 @@ struct grant *lessor__next(struct grant *g)
 
 struct grant *lessor__next_in(struct kv_lessor *l, uint16_t place, struct grant *g)
 {
-	struct grant probe = {.object = (uint64_t)place << PLACE_SHIFT};
+	struct grant probe = {.object = (uint64_t)place << LESSOR_PLACE_SHIFT};
 
 	g = g ? RB_NEXT(grant_tree, NULL, g) : RB_NFIND(grant_tree, &l->grants, &probe);
-	return g && g->object >> PLACE_SHIFT == place ? g : NULL;
+	return g && g->object >> LESSOR_PLACE_SHIFT == place ? g : NULL;
 }
 
 static void enlist(struct kv_lessor *l, struct grant *g, bool leaving, uint64_t now_ns)

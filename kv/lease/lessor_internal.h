@@ -11,6 +11,8 @@
 #include "kv/lease/lessor.h"
 
 #define LESSOR_BARS	2048u /* objects share them by hash; the one behind them bars all */
+#define LESSOR_PLACE_BARS  251u /* behind those; places share them */
+#define LESSOR_PLACE_SHIFT 48u	/* in the number of an object */
 #define LESSOR_CONTESTS 512u
 #define LESSOR_WAIVERS	16u /* of a holder; its transactions share them by sequence */
 
@@ -74,7 +76,7 @@ struct kv_lessor {
 	RB_HEAD(grant_tree, grant) grants; /* by object, then holder */
 	TAILQ_HEAD(grant_list, grant) held, leaving;
 	uint64_t held_count, leaving_count;
-	struct bar bars[LESSOR_BARS + 1];
+	struct bar bars[LESSOR_BARS + 1 + LESSOR_PLACE_BARS];
 	struct contest contests[LESSOR_CONTESTS];
 };
 

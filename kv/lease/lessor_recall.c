@@ -8,7 +8,7 @@
 #define CONTEST_NS_MIN	 (20 * NS_PER_MS)
 #define CONTEST_NS_MAX	 (10 * NS_PER_S)
 
-_Static_assert(LESSOR_BARS <= UINT16_MAX, "the index of a bar has 16 bits");
+_Static_assert(LESSOR_BARS + LESSOR_PLACE_BARS <= UINT16_MAX, "the index of a bar has 16 bits");
 
 struct admission {
 	struct kv_lessor *lessor;
@@ -20,6 +20,11 @@ struct admission {
 };
 
 /* ---- bars ---- */
+
+static uint32_t bar_of_place(uint64_t place)
+{
+	return LESSOR_BARS + 1 + (uint32_t)(place % LESSOR_PLACE_BARS);
+}
 
 static void bar(struct admission *a, uint32_t index)
 {
@@ -35,6 +40,8 @@ static bool bars(const struct bar *b, uint64_t slot)
 
 bool lessor__barred(const struct kv_lessor *l, uint64_t object, uint64_t slot)
 {
+	if (bars(&l->bars[bar_of_place(object >> LESSOR_PLACE_SHIFT)], slot))
+		return true;
 	return bars(&l->bars[lessor__hash(object) % LESSOR_BARS], slot) ||
 	       bars(&l->bars[LESSOR_BARS], slot);
 }
@@ -151,7 +158,7 @@ static void recall_place(struct admission *a, uint16_t place)
 {
 	struct kv_lessor *l = a->lessor;
 
-	bar(a, LESSOR_BARS);
+	bar(a, bar_of_place(place));
 	if (l->unknown)
 		lessor__await(l, l->unknown, a->write);
 	for (struct grant *g = NULL; (g = lessor__next_in(l, place, g)) != NULL;) {

@@ -26,7 +26,7 @@ static bool is_work(uint8_t type, struct slice body)
 	struct dec d;
 
 	if (type != KV_LEASED)
-		return type == KV_EXEC || type == KV_READ;
+		return type == KV_EXEC || (type == KV_READ && !tsm_read_is_claims(body));
 	dec_init(&d, body);
 	return dec_u64(&d) <= KV_LEASED_EXEC;
 }

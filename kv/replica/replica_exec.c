@@ -136,9 +136,9 @@ bool kv__exec_reply_claim(struct kv_replica *r, const struct wait_key *key, stru
 	uint32_t failed;
 	int status;
 
-	if (!w || !w->claims)
+	if (!w || !w->uses_claims)
 		return false;
-	if (tsm_reply_head(body, &status, &stamp, &failed) == 0 && status == 0 &&
+	if (w->claims && tsm_reply_head(body, &status, &stamp, &failed) == 0 && status == 0 &&
 	    !kv__watch_yield(r, w->claims, kv__exec_conn(r, key))) {
 		tsm_reply_encode_error(&refusal, TSM_CLAIM_WATCHED);
 		body = buf_slice(&refusal);
@@ -194,6 +194,7 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c,
 		w = wait_add(r, key);
 	wait_add_caller(r, w, c);
 	w->awaits = tsm_command_awaits(command);
+	w->uses_claims = tsm_command_uses_claims(command);
 	w->claims = tsm_claim_place(command);
 	if (*queue_it) {
 		w->crc = crc;

@@ -33,6 +33,7 @@ struct wait { /* calls that wait for the reply of one request */
 	uint32_t caller_count;
 	uint32_t crc;	    /* of the command queued last: a retry has the same, a CANCEL another */
 	uint64_t queued_ns; /* when it was */
+	bool uses_claims;   /* see tsm_command_uses_claims */
 	uint16_t claims;    /* this place; 0: it is no CLAIM */
 	bool awaits;	    /* the end of a large commit: for what earlier jobs wrote, too */
 	UT_hash_handle hh;
@@ -175,7 +176,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 void kv__enqueue_own(struct kv_replica *r, struct slice command, const struct kv_time *t);
 void kv__exec_cleared(struct kv_replica *r, struct command *c); /* its recalls have ended */
 void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct slice body);
-/* As kv__exec_reply, if the request is a CLAIM. Else false. */
+/* As kv__exec_reply, if the request uses claims: it waits for no keeper, because that keeper's look
+ * waits for the claim. Else false. */
 bool kv__exec_reply_claim(struct kv_replica *r, const struct wait_key *key, struct slice body);
 uint64_t kv__exec_conn(struct kv_replica *r, const struct wait_key *key); /* who called last; or 0 */
 bool kv__exec_awaits(struct kv_replica *r, const struct wait_key *key);

@@ -104,7 +104,7 @@ void kv__read_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		kv__reply(r, c, err, (struct slice){0});
 		return;
 	}
-	r->read_calls++;
+	r->read_calls += !tsm_read_is_claims(part);
 	q->caller = *c;
 	q->wished = kv_lessor_sift(r->lessor, c->conn, wishes, t->mono_ns, &q->wishes);
 	read_begin(r, q, t);

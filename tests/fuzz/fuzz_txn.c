@@ -131,7 +131,7 @@ void fuzz_txn_part(struct fuzz_in *in, struct buf *out, bool writes)
 	txn__part_head(out, flags | (counts >= 0xc0 ? PART_CLAIMED : 0), conds, reads, muts);
 	if (counts >= 0xc0) {
 		enc_u64(out, 1); /* the claimant, and its stamp floor */
-		enc_u64(out, 100 * items.len);
+		enc_u64(out, muts * 100 * items.len);
 	}
 	buf_add_slice(out, buf_slice(&items));
 	buf_release(&items);

@@ -25,7 +25,7 @@ static bool passes(struct slice key, const struct fsx_mount *claimant)
 	struct fsx_mount *holder = holder_of(claim__place_of(key));
 
 	if (holder && !claimant)
-		fs__claim_wanted(holder->fs, claim__place_of(key));
+		fs__claim_wanted(holder->fs, claim__place_of(key), true);
 	return key.len == 0 || holder == claimant;
 }
 
@@ -94,7 +94,7 @@ static int claim(struct txn_executor *x, struct txn_claim *c)
 	holder = holder_of(c->place);
 	CHECK_TRUE(c->place != 0 && holder != m);
 	if (holder) {
-		fs__claim_wanted(holder->fs, c->place);
+		fs__claim_wanted(holder->fs, c->place, true);
 		return ERR_BUSY;
 	}
 	holders[c->place] = (struct holder){m, m->b.session};

@@ -25,9 +25,9 @@ static struct slice key(uint32_t group)
 	return slice_of(keys[group], KEY_SIZE);
 }
 
-static void on_wanted(void *ctx, uint16_t place)
+static void on_wanted(void *ctx, uint16_t place, bool shared)
 {
-	(void)ctx;
+	(void)ctx, (void)shared;
 	wanted = place;
 	told++;
 }
@@ -189,6 +189,34 @@ static void snapshot_main(void *arg)
 				&(struct msg){""});
 }
 
+static void commit_main(void *arg)
+{
+	struct txn_executor *y = kv_client_executor(other);
+	struct txn_mini m = {.large = true};
+	struct txn_result r;
+	uint8_t name[KEY_SIZE + 2];
+
+	(void)arg;
+	txn_result_init(&r);
+	for (uint16_t i = 0; i <= TXN_MUTS_MAX; i++) {
+		memcpy(name, keys[1 + i % GROUPS], KEY_SIZE);
+		be16_put(name + KEY_SIZE, i);
+		txn_delete(&m, slice_of(name, sizeof(name)));
+	}
+	result = y->commit(y, &(struct txn_large){.m = &m, .hot = m.mut_count}, &r);
+	txn_result_release(&r);
+	txn_mini_release(&m);
+}
+
+static void a_large_commit_waits_without_locks(void)
+{
+	claim(2);
+	start(commit_main, NULL);
+	await_wanted(2);
+	claim(1);
+	CHECK_OK(release_and_join());
+}
+
 static void a_snapshot_waits(void)
 {
 	claim(2);
@@ -277,6 +305,7 @@ static void story(struct kvf *k)
 
 	a_reader_loses_its_lease_and_waits();
 	only_the_watch_of_another_refuses_a_claim();
+	a_large_commit_waits_without_locks();
 	a_snapshot_waits();
 	a_command_waits_beyond_its_timeout(cfg);
 	a_keeper_from_before_the_release_counts();

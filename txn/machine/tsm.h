@@ -295,7 +295,8 @@ uint64_t tsm_part_claimant(struct slice part);	    /* or 0 */
  * wanted claims of that session, and waits while their digest is @known. */
 void tsm_read_claims(struct buf *out, uint64_t session, uint64_t known);
 bool tsm_read_is_claims(struct slice body);
-typedef void tsm_claim_fn(void *ctx, const struct txn_claim *c, bool wanted);
+/* @flag: in a list, the claim is wanted; in a poll, it is shared (README.md). */
+typedef void tsm_claim_fn(void *ctx, const struct txn_claim *c, bool flag);
 /* ERR_PROTO, or its status. ERR_SESSION: the session is closed. */
 int tsm_claims_decode(struct slice reply, uint64_t *digest, tsm_claim_fn *fn, void *ctx);
 

@@ -1,5 +1,6 @@
 /* Claims (README.md, "Claims"): the replicated table, its commands, and the parts that may pass.
- * In TXN: K | place -> client, sequence, stamp. In STATE: "tb" -> the end of the bar. */
+ * In TXN: K | place -> client, sequence, stamp. In STATE: "tb" -> the end of the bar; "tk" -> ever.
+ */
 #include "base/bytes.h"
 #include "txn/machine/tsm_internal.h"
 
@@ -172,6 +173,16 @@ uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to)
 	return last;
 }
 
+static void state_put(struct tsm *t, const char *key, uint64_t *field, uint64_t value)
+{
+	if (*field == value)
+		return;
+	*field = value;
+	buf_reset(&t->enc);
+	enc_u64(&t->enc, value);
+	txn__store_put(t, TXN_TABLE_STATE, slice_str(key), buf_slice(&t->enc));
+}
+
 /* ---- the bar ---- */
 
 /* The bar of a leader whose clock ran ahead does not last. */
@@ -185,12 +196,8 @@ void txn__claims_bar(struct tsm *t, uint64_t ms)
 	uint64_t end = ms ? t->entry_clock + ms * NS_PER_MS : 0;
 
 	CHECK(ms <= TSM_BAR_MS_MAX);
-	if (end == t->claims.bar_end || (ms && is_barred(t) && end < t->claims.bar_end))
-		return;
-	t->claims.bar_end = end;
-	buf_reset(&t->enc);
-	enc_u64(&t->enc, end);
-	txn__store_put(t, TXN_TABLE_STATE, slice_str("tb"), buf_slice(&t->enc));
+	if (ms == 0 || !is_barred(t) || end > t->claims.bar_end)
+		state_put(t, "tb", &t->claims.bar_end, end);
 }
 
 /* ---- commands ---- */
@@ -233,6 +240,7 @@ void txn__on_claim(struct tsm *t, const struct command *c)
 	enc_u64(&t->enc, c->id.sequence);
 	enc_u64(&t->enc, stamp);
 	txn__store_put(t, TXN_TABLE_TXN, txn__key_u64(t, 'K', c->place), buf_slice(&t->enc));
+	state_put(t, "tk", &t->claims.ever, 1);
 	t->stats.claims_granted++;
 	(void)txn__evaluate_nothing(t, stamp);
 	txn__finish(t, c->id, (struct slice){0}, buf_slice(&t->reply));
@@ -267,13 +275,35 @@ static bool is_covered(struct tsm *t, struct slice key, struct slice to)
 static bool want_claims(struct tsm *t, struct slice key, struct slice to)
 {
 	uint32_t from = place_of(key), end = end_of(key, to);
-	uint16_t met = txn__claims_want(t, from, end);
+	struct claim *k = txn__claim_find(t, txn__claims_want(t, from, end));
 
-	if (met)
-		t->claims.met = met;
-	if (met && end - from > 1)
+	if (!k)
+		return true;
+	t->claims.met = k->place;
+	if (end - from > 1)
 		txn__claims_propose_bar(t);
+	else if (t->part.read_count + t->part.mut_count > 0) /* a watch may be the holder's own */
+		k->shared = true;
 	return true;
+}
+
+void txn__claims_shorten_scan(struct tsm *t)
+{
+	struct claims *s = &t->claims;
+	struct txn_read *r = t->part.reads;
+	struct slice to;
+	uint16_t first;
+
+	if (t->part.read_count != 1 || t->part.cond_count > 0 || t->part.claimant ||
+	    !tsm_is_claimed(t, r->key, r->to))
+		return;
+	first = s->items[index_from(s, place_of(r->key))].place;
+	if (first == place_of(r->key))
+		return;
+	to = r->to;
+	r->to = txn__place_key(s->border, first);
+	if (txn__evaluate_read(t) == 0 && !s->page_full)
+		r->to = to;
 }
 
 int txn__claims_refusal(struct tsm *t)

@@ -379,6 +379,7 @@ static int do_scan(struct tsm *t, uint32_t i)
 	}
 	if (s.paused && !t->pins.unkept)
 		return fail_item(t, ERR_TOO_BIG, t->part.read_index[i], NULL);
+	t->claims.page_full = s.more;
 	enc_u64(&t->reply, s.more ? REPLY_MORE : REPLY_DONE);
 	return 0;
 }

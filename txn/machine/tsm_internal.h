@@ -328,6 +328,7 @@ struct claim {
 	uint64_t stamp;
 	uint16_t place;
 	bool wanted;	    /* leader */
+	bool shared;	    /* by a client that works in this place, and does not just pass by */
 	uint64_t wanted_ns; /* since when */
 };
 
@@ -348,14 +349,19 @@ struct claims {
 	struct claim *items; /* by place */
 	uint32_t count;
 	uint64_t bar_end; /* by the clock of entries */
+	uint64_t ever;	  /* not 0: the group has had a claim */
 
 	/* leader */
-	TAILQ_HEAD(, parked) parked;
+	TAILQ_HEAD(, parked) parked; /* refusals first */
 	uint32_t parked_count;
 	uint64_t bar_again_ns;
 	bool changed; /* since the parked were examined */
 
-	uint16_t met; /* scratch: a claimed place that the part at hand needs; or 0 */
+	/* scratch, of the part at hand */
+	uint16_t met;	   /* a claimed place that it needs; or 0 */
+	uint8_t border[2]; /* where its scan was made to end */
+	bool page_full;	   /* its last scan had more */
+	bool local;	   /* it is a local read */
 };
 
 /* ---- the machine ---- */
@@ -808,6 +814,8 @@ uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to);
 void txn__claims_bar(struct tsm *t, uint64_t ms); /* 0 lifts the bar */
 /* May t->part pass the claims? 0; ERR_BUSY, with t->claims.met; for a claimant ERR_SESSION, ERR_STALE. */
 int txn__claims_refusal(struct tsm *t);
+/* Of a local read: ends a lone scan before the first claim, if its page is full by then. */
+void txn__claims_shorten_scan(struct tsm *t);
 /* Must a reference not be followed? Sets t->claims.met if that may change. */
 bool txn__crosses_claim(struct tsm *t, struct slice referrer, struct slice key);
 void txn__claims_end_closed(struct tsm *t);
@@ -816,9 +824,10 @@ void txn__claim_load(struct tsm *t, struct slice key, struct slice value);
 /* ---- tsm_parked.c ---- */
 void txn__claims_poll(struct tsm *t, uint64_t token, struct dec *d); /* behind PART_CLAIMS */
 void txn__claims_propose_bar(struct tsm *t);
-/* These three follow txn__claims_refusal. While a refusal is parked, txn__reply drops it. */
+/* These four follow txn__claims_refusal. While a refusal is parked, txn__reply drops it. */
 bool txn__park_read(struct tsm *t, uint64_t token, struct slice part);
 void txn__park_refusal(struct tsm *t, struct txn_id id, int status);
+void txn__park_piece(struct tsm *t, const struct command *c);
 void txn__vote_add_claim(const struct tsm *t, struct buf *vote);
 /* Parks the refusal if @vote names a claim. Returns the reply for the client, a prefix of @vote. */
 struct slice txn__park_by_vote(struct tsm *t, struct txn_id id, struct slice vote);

@@ -35,7 +35,7 @@ static void want_ref(struct tsm *t, const struct txn_read *r, struct slice refer
 
 	if (!txn__ref_key(t, r, value, key) || !txn__owns(t, buf_slice(key), (struct slice){0}))
 		return;
-	if (t->part.claimant && txn__crosses_claim(t, referrer, buf_slice(key)))
+	if ((t->part.claimant || t->claims.local) && txn__crosses_claim(t, referrer, buf_slice(key)))
 		return;
 	copy = txn__arena_dup(&t->wants.keys, buf_slice(key));
 	if (!copy.p)

@@ -4,9 +4,10 @@
 #include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
 
-#define PARK_NS	    NS_PER_S /* then the client asks again */
-#define PARKED_MAX  4096u    /* beyond it, BUSY comes at once */
-#define SCAN_BAR_MS 200u
+#define PARK_NS	     NS_PER_S	       /* then the client asks again */
+#define READ_PARK_NS (250 * NS_PER_MS) /* before the client suspects this node */
+#define PARKED_MAX   4096u	       /* beyond it, BUSY comes at once */
+#define SCAN_BAR_MS  200u
 
 /* ---- polls and lists ---- */
 
@@ -74,7 +75,7 @@ static void answer_list(struct tsm *t, uint64_t token, uint64_t session)
 		if (session && (k->id.client != session || !k->wanted))
 			continue;
 		enc_u64(&reply, k->place);
-		enc_bool(&reply, k->wanted);
+		enc_bool(&reply, session ? k->shared : k->wanted);
 		enc_u64(&reply, k->id.client);
 		enc_u64(&reply, k->id.sequence);
 		enc_u64(&reply, k->stamp);
@@ -100,7 +101,10 @@ static bool park(struct tsm *t, const struct parked *what, struct slice part, ui
 	if (part.len)
 		memcpy(p->part, part.p, part.len);
 	txn__arm(t, &p->due_ns, span_ns);
-	TAILQ_INSERT_TAIL(&t->claims.parked, p, link);
+	if (p->kind == PARKED_REFUSAL)
+		TAILQ_INSERT_HEAD(&t->claims.parked, p, link);
+	else
+		TAILQ_INSERT_TAIL(&t->claims.parked, p, link);
 	t->claims.parked_count++;
 	return true;
 }
@@ -142,7 +146,8 @@ static bool park_behind_met(struct tsm *t, struct parked *p, struct slice part)
 		return false;
 	p->place = k->place;
 	p->claim = k->id;
-	return park(t, p, part, PARK_NS);
+	return park(t, p, part,
+		    p->kind == PARKED_READ && t->part.read_count ? READ_PARK_NS : PARK_NS);
 }
 
 bool txn__park_read(struct tsm *t, uint64_t token, struct slice part)
@@ -157,14 +162,24 @@ void txn__park_refusal(struct tsm *t, struct txn_id id, int status)
 				      (struct slice){0});
 }
 
+/* Meta frees the locks of the other pieces, while the client still waits for this one. */
+void txn__park_piece(struct tsm *t, const struct command *c)
+{
+	struct message m = {.kind = MSG_CANCEL, .id = {c->id.client, c->whole}, .why = ERR_BUSY};
+
+	txn__park_refusal(t, c->id, ERR_BUSY);
+	txn__send(t, TSM_LARGE_GROUP, &m);
+	txn__claims_propose_bar(t);
+}
+
 struct parked *txn__parked_refusal(const struct tsm *t, struct txn_id id)
 {
-	struct parked *p;
+	struct parked *p = TAILQ_FIRST(&t->claims.parked);
 
-	TAILQ_FOREACH(p, &t->claims.parked, link)
-	if (p->kind == PARKED_REFUSAL && txn_id_eq(p->id, id))
-		break;
-	return p;
+	for (; p && p->kind == PARKED_REFUSAL; p = TAILQ_NEXT(p, link))
+		if (txn_id_eq(p->id, id))
+			return p;
+	return NULL;
 }
 
 /* BUSY would make an interrupted client try again. */

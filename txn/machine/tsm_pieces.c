@@ -180,7 +180,8 @@ void txn__on_piece(struct tsm *t, struct slice bytes, const struct command *c)
 	}
 	status = piece_check(t, c);
 	if (status) {
-		txn__park_refusal(t, c->id, status);
+		if (status == ERR_BUSY && t->claims.met)
+			txn__park_piece(t, c);
 		txn__answer(t, c->id, status, 0);
 		return;
 	}

@@ -48,15 +48,21 @@ void txn__read_refuse(struct tsm *t, uint64_t token, int status)
 /* t->part is its part. True: answered, or parked. */
 static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx **blocker)
 {
-	int status = txn__part_owned(t) ? txn__claims_refusal(t) : ERR_WRONG_SHARD;
+	int status = ERR_WRONG_SHARD;
 
+	if (txn__part_owned(t)) {
+		txn__claims_shorten_scan(t);
+		status = txn__claims_refusal(t);
+	}
 	if (status) {
 		if (status != ERR_BUSY || !txn__park_read(t, token, part))
 			txn__read_refuse(t, token, status);
 		return true;
 	}
 	if (t->lock_count) {
+		t->claims.local = true;
 		txn__wants(t, false);
+		t->claims.local = false;
 		*blocker = txn__blocker(t, NULL, txn_id_of(0, 0), 0, true);
 		if (*blocker)
 			return false;

@@ -50,6 +50,8 @@ static int check(struct tsm *t, const struct command *c)
 
 	if (!txn__decode_part(t, c->parts[0].body) || c->parts[0].group != t->cfg.group)
 		return ERR_PROTO;
+	if (t->part.claimant && !t->claims.ever) /* as replicas below level 4 say */
+		return ERR_PROTO;
 	if (!t->cfg.store->owns(t->cfg.store, c->home, (struct slice){0}))
 		return ERR_WRONG_SHARD;
 	status = txn__part_refusal(t);

@@ -183,9 +183,10 @@ static void a_writer_hears_busy_at_the_release(void)
 	struct buf waits = BUF_INIT;
 	struct tsm_wait w;
 
+	CHECK_INT_EQ(txm_piece(102), WAITS);
+	CHECK_TRUE(txh_last_message(&S->h, MSG_CANCEL, &(struct message){0}));
 	txn_delete(&txm.m, FREE_KEY);
 	CHECK_INT_EQ(txm_put(S, KEY, "x"), WAITS);
-	CHECK_INT_EQ(txm_piece(102), WAITS);
 	CHECK_U64_EQ(S->h.tsm[0]->lock_count, 0);
 	tsm_waits(S->h.tsm[0], &waits);
 	memcpy(&w, waits.data, sizeof(w));
@@ -314,11 +315,48 @@ static void a_scan_of_many_places_bars_new_claims_for_a_while(void)
 	txn_scan(&txm.m, KEY, FREE_KEY, 10);
 	ask(READ, txh_part(&txm.m));
 	(void)txm_apply(S, take_proposal(S));
+	CHECK_U64_EQ(wanted_places(0), 1u << PLACE);
+	CHECK_U64_EQ(wanted_places(HOLDER), 0); /* not shared */
 	CHECK_ERR(claim(HOLDER, 2), ERR_ABORTED);
 	release(&held);
 	CHECK_OK(status_of(READ));
 	S->h.clock_ns += NS_PER_S;
 	CHECK_OK(claim(HOLDER, 2));
+}
+
+static void a_scan_wants_no_claim_behind_its_page(void)
+{
+	CHECK_OK(txm_put(S, txm_key(0, 'T', "a"), "x"));
+	CHECK_OK(txm_put(S, txm_key(0, 'T', "b"), "x"));
+	for (uint32_t limit = 1; limit <= 3; limit++) {
+		txn_scan(&txm.m, txm_key(0, 'T', ""), FREE_KEY, limit);
+		ask(READ, txh_part(&txm.m));
+		CHECK_INT_EQ(status_of(READ), limit == 1 ? 0 : WAITS);
+	}
+}
+
+static void a_reference_waits_for_no_batch(void)
+{
+	put_reference(FREE_KEY, KEY);
+	txm.m.claimant = HOLDER;
+	txn_delete(&txm.m, KEY);
+	CHECK_OK(txm_prepare(S, 1));
+	txm.m.claimant = 0;
+	CHECK_ERR(follow(FREE_KEY), ERR_ELSEWHERE);
+}
+
+static void a_claimant_without_a_claim_changes_nothing(void)
+{
+	struct buf keyless = BUF_INIT;
+
+	txn__part_head(&keyless, PART_CLAIMED, 0, 0, 0);
+	enc_u64(&keyless, STRANGER);
+	enc_u64(&keyless, INT64_MAX);
+	CHECK_FALSE(txn__decode_part(S->h.tsm[0], buf_slice(&keyless)));
+	buf_release(&keyless);
+	txm.m.claimant = HOLDER;
+	CHECK_ERR(txm_put(txm.target, txm_key(5, 'T', ""), "x"), ERR_PROTO);
+	CHECK_U64_EQ(txm.target->h.tsm[0]->reply_count, 0);
 }
 
 static void a_snapshot_holds_only_without_claims(void)
@@ -374,6 +412,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, txm_teardown, close_and_floor_end_claims),
 	CHECK_TEST_WITH(setup, txm_teardown, no_reference_crosses_the_border),
 	CHECK_TEST_WITH(setup, txm_teardown, a_scan_of_many_places_bars_new_claims_for_a_while),
+	CHECK_TEST_WITH(setup, txm_teardown, a_scan_wants_no_claim_behind_its_page),
+	CHECK_TEST_WITH(setup, txm_teardown, a_reference_waits_for_no_batch),
+	CHECK_TEST_WITH(setup, txm_teardown, a_claimant_without_a_claim_changes_nothing),
 	CHECK_TEST_WITH(setup, txm_teardown, a_snapshot_holds_only_without_claims),
 	CHECK_TEST_WITH(setup, txm_teardown, a_move_freezes_only_without_claims),
 };

@@ -20,7 +20,7 @@ access_with() { # access_with KIND COMMAND...: with the binary, keyring and addr
 	PAXFS_KEY_DIR=$T/$kind/keys PAXFS_ENDPOINTS=$(seq -s, -f "$host:%g" $((port + 1)) $((port + NODES))) "${@:2}"
 }
 
-access_up() {
+access_up() { # access_up GROUPS
 	local id options verb=init
 
 	mkdir "$T/$kind"
@@ -34,7 +34,7 @@ access_up() {
 		read -r _ <"$T/$kind/ready$id" || die "$kind: $(tail -n 1 "$T/$kind/n$id.log")"
 	done
 	[ "$kind" != tls ] || verb=create
-	"$PAXFS" $verb --endpoints "$PAXFS_ENDPOINTS" --groups 1 >"$T/up.log" 2>&1 ||
+	"$PAXFS" $verb --endpoints "$PAXFS_ENDPOINTS" --groups "$1" >"$T/up.log" 2>&1 ||
 		die "$kind: $(tail -n 1 "$T/up.log")"
 }
 
@@ -93,7 +93,7 @@ section_access() {
 	{ ip link set lo up && ip address add $ACCESS_HOST/32 dev lo; } || die "cannot set up the network"
 	: >"$OUT/access.txt"
 	mkfifo "$T/crowd"
-	for each in "${kinds[@]}"; do access_with "$each" access_up; done
+	for each in "${kinds[@]}"; do access_with "$each" access_up 1; done
 	for figure in $ACCESS_FIGURES; do
 		for _ in $(seq "$ACCESS_ROUNDS"); do
 			for each in "${kinds[@]}"; do

@@ -21,18 +21,11 @@ day_download() {
 		touch "$DAY_CACHE/complete"
 }
 
-# shellcheck disable=SC2317 # called by day_time
+# shellcheck disable=SC2317 # called by timed
 day_unpack() { # day_unpack DIR
 	local deb
 
 	for deb in "$DAY_CACHE"/debs/*.deb; do dpkg -x "$deb" "$1" || return; done
-}
-
-day_time() { # day_time FIGURE COMMAND...
-	local TIMEFORMAT="$1 %R s"
-
-	sync -f "$T"
-	{ time "${@:2}" >"$T/day.log" 2>&1; } 2>>"$OUT/day.txt" || die "$1: $(tail -n 3 "$T/day.log")"
 }
 
 day_measure() { # day_measure PEER
@@ -42,17 +35,9 @@ day_measure() { # day_measure PEER
 	mkdir "$dir/project"
 	cp "$DAY_CACHE"/project/package{,-lock}.json "$dir/project"
 	find "$DAY_CACHE"/{npm,debs} -type f -exec cat {} + >/dev/null # into the page cache
-	[[ $DAY_PARTS != *npm* ]] || day_time "$1_npm_ci" day_npm "$dir/project" ci --offline
-	[[ $DAY_PARTS != *dpkg* ]] || day_time "$1_dpkg_x" day_unpack "$dir/root"
+	[[ $DAY_PARTS != *npm* ]] || timed "$OUT/day.txt" "$1_npm_ci" day_npm "$dir/project" ci --offline
+	[[ $DAY_PARTS != *dpkg* ]] || timed "$OUT/day.txt" "$1_dpkg_x" day_unpack "$dir/root"
 	peer_down
-}
-
-day_row() { # day_row FIGURE TITLE PEER...
-	local peer
-
-	printf '| %s |' "$2"
-	for peer in "${@:3}"; do cell "$OUT/day.txt" "${peer}_$1" "$3_$1"; done
-	echo
 }
 
 section_day() {
@@ -75,7 +60,7 @@ section_day() {
 	packages=$(grep -c '"node_modules/' "$DAY_CACHE/project/node_modules/.package-lock.json")
 	{
 		columns seconds "${peers[@]}"
-		day_row npm_ci "npm ci, $packages packages" "${peers[@]}"
-		day_row dpkg_x "dpkg -x, ${#DAY_DEBS[@]} packages" "${peers[@]}"
+		row "$OUT/day.txt" npm_ci "npm ci, $packages packages" "${peers[@]}"
+		row "$OUT/day.txt" dpkg_x "dpkg -x, ${#DAY_DEBS[@]} packages" "${peers[@]}"
 	} | tee "$OUT/day.md"
 }

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared day backup failover snapshots moves shard idle (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared claims far day backup failover snapshots moves shard idle (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -16,6 +16,8 @@ usage() {
 		access    gets and puts over TCP, Unix sockets and TLS, with and without 1,000 strangers
 		fs        the file system, beside the other PEERS
 		shared    two mounts create and stat in one directory
+		claims    cache=fsync removes a default mount's tree; a default mount waits for its claims
+		far       tar -x on a mount that is far from its nodes, with and without cache=fsync
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
 		failover  what a writer sees while a leader is killed, then frozen
@@ -34,10 +36,11 @@ usage() {
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
 		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access and moves compare with
-		REPS         rounds of paxos, cost, fs, shared, day and snapshots (1); SCALE: of counts and sizes (1)
+		REPS         rounds of paxos, cost, fs, shared, claims, far, day and snapshots (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		SHARED_STATS stats for each create ("1 4 32")
+		CLAIM_WAITS  waits for a claim in each round (100); FAR_MS: the round trip of far (10)
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		DAY_PARTS    what day measures ("npm dpkg")
 		BACKUP_FILES small files that backup makes (20000)
@@ -131,6 +134,13 @@ skip() {
 	[ $asked -eq 0 ] || failed=1
 }
 
+timed() { # timed FILE FIGURE COMMAND...
+	local TIMEFORMAT="$2 %R s"
+
+	sync -f "$T"
+	{ time "${@:3}" >"$T/timed.log" 2>&1; } 2>>"$1" || die "$2: $(tail -n 3 "$T/timed.log")"
+}
+
 # ---- Markdown tables ----
 
 median() { # median FILE FIGURE: over the rounds
@@ -145,6 +155,14 @@ cell() { # cell FILE FIGURE BASE: the figure, and its ratio to the figure BASE
 		ratio = name != base_name && x > 0 && base > 0 ? " (" text(x / base) ")" : ""
 		printf " %s%s |", (x > 0 ? text(x) : "-"), ratio
 	}'
+}
+
+row() { # row FILE FIGURE TITLE PEER...
+	local peer
+
+	printf '| %s |' "$3"
+	for peer in "${@:4}"; do cell "$1" "${peer}_$2" "$4_$2"; done
+	echo
 }
 
 columns() { # columns TITLE...
@@ -277,6 +295,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/access.sh"
 # shellcheck source=bench/shared.sh
 . "$here/shared.sh"
+# shellcheck source=bench/claims.sh
+. "$here/claims.sh"
 # shellcheck source=bench/day.sh
 . "$here/day.sh"
 # shellcheck source=bench/backup.sh
@@ -299,11 +319,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared day backup failover snapshots moves shard idle)
+	sections=(kv txn paxos cost access fs shared claims far day backup failover snapshots moves shard idle)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | day | backup | failover | snapshots | moves | shard | idle) ;;
+	kv | txn | paxos | cost | access | fs | shared | claims | far | day | backup | failover | snapshots | moves | shard | idle) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -332,6 +352,8 @@ for s in "${sections[@]}"; do
 	access) section_access ;;
 	fs) section_fs ;;
 	shared) section_shared ;;
+	claims) section_claims ;;
+	far) section_far ;;
 	day) section_day ;;
 	backup) section_backup ;;
 	failover) section_failover ;;

@@ -10,12 +10,16 @@ shared_down() {
 	fi
 }
 
-shared_measure() { # shared_measure PEER BINARY
+second_up() { # second_up BINARY [OPTIONS]: another mount of the running peer
+	mkdir -p "$T/second"
+	"$1" mount "$(cat "$PEER_WORK/data/endpoints")" "$T/second" ${2:+-o "$2"} || die "the second mount failed"
+}
+
+shared_measure() { # shared_measure PEER BINARY [OPTIONS]
 	local first=$PEER_WORK/mnt stats rate
 
 	peer_up "$1"
-	mkdir -p "$T/second"
-	"$2" mount "$(cat "$PEER_WORK/data/endpoints")" "$T/second" || die "$1: the second mount failed"
+	second_up "${@:2}"
 	for stats in $SHARED_STATS; do
 		mkdir "$first/$stats"
 		rate=$("$BUILD/bench/sharedir" "$SECONDS_EACH" "$stats" "$first/$stats" "$T/second/$stats") ||
@@ -27,8 +31,8 @@ shared_measure() { # shared_measure PEER BINARY
 }
 
 section_shared() {
-	local stats peer
-	local -a peers=(${OTHER_PAXFS:+paxfs-other} paxfs)
+	local stats
+	local -a peers=(${OTHER_PAXFS:+paxfs-other} paxfs paxfs-fsync)
 
 	head_line "shared: two mounts create and stat in one directory, $SECONDS_EACH s each, rounds: $REPS"
 	prepare_mounts || return
@@ -37,15 +41,12 @@ section_shared() {
 	for _ in $(seq "$REPS"); do
 		[ -z "$OTHER_PAXFS" ] || shared_measure paxfs-other "$OTHER_PAXFS"
 		shared_measure paxfs "$PAXFS"
+		shared_measure paxfs-fsync "$PAXFS" cache=fsync
 	done
 	{
 		columns "calls/s of both mounts" "${peers[@]}"
 		for stats in $SHARED_STATS; do
-			printf '| create : stat = 1 : %s |' "$stats"
-			for peer in "${peers[@]}"; do
-				cell "$OUT/shared.txt" "${peer}_stats$stats" "${peers[0]}_stats$stats"
-			done
-			echo
+			row "$OUT/shared.txt" "stats$stats" "create : stat = 1 : $stats" "${peers[@]}"
 		done
 	} | tee "$OUT/shared.md"
 }

@@ -29,6 +29,13 @@ test_failover_hits_the_leader_of_the_writer() {
 	done
 	left_nothing
 }
+test_claims_and_far_have_their_figures() {
+	PEERS=ext4 CLAIM_WAITS=3 bench claims far
+	grep -E '^p99_wait [0-9.]+ ms' "$T/out/claims.txt"
+	# Ten files, with three round trips or more for each.
+	awk '$1 == "strict_tar_x" && $2 >= 0.3' "$T/out/far.txt" | grep .
+	left_nothing
+}
 test_a_failed_round_fails_the_run() {
 	if PEERS=ext4 PARTS=io FILEMB=many bench fs 2>"$T/err"; then false; fi
 	grep 'ext4, round 1: .*' "$T/err"

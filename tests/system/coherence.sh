@@ -44,7 +44,7 @@ test_utimens_beside_an_append() { on_two utimens_beside_an_append; }
 test_starved_utimens_beside_an_append() { on_two starved_utimens_beside_an_append; }
 on_one() { # on_one CASE: in each mode
 	local o
-	for o in rw cache=close nodirectmmap; do
+	for o in rw cache=close cache=fsync nodirectmmap; do
 		mount3 $o
 		run_case "$1" "$MNT3"
 		umount "$MNT3"
@@ -69,6 +69,27 @@ test_stat_beside_a_write_in_a_transaction() {
 	"$PAXFS" txn -- "$PROG/coherence" stat_beside_a_write .
 }
 test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }
+has_claims() { touch "$1" "$1" "$1" && [ "$(mount_figure "$MNT3" claims_taken)" -gt "$2" ]; }
+from_a_claim() { # from_a_claim CASE MOUNT...: it begins in a directory that $MNT3 has claimed
+	local dir mounts=("${@:2}")
+	dir=$(basename "$(mktemp -d -p "$MNT")")
+	chmod 1777 "$MNT/$dir"
+	until_true 20 has_claims "$MNT3/$dir" "$(mount_figure "$MNT3" claims_taken)"
+	run_case "$1" "${mounts[@]/%//$dir}"
+}
+test_with_cache_fsync() {
+	local c
+	mount3 cache=fsync
+	for c in end_moves forged hidden_by_setattr truncate_dirty write_back_extends_nothing both_pages \
+		chmod_beside_appends utimens_beside_an_append write_beside_truncations setid_from_afar; do
+		from_a_claim $c "$MNT3" "$MNT"
+		from_a_claim $c "$MNT" "$MNT3"
+	done
+	for c in append_beside_a_busy_reader copy_beside_stores append_beside_exec stat_beside_a_write noatime; do
+		from_a_claim $c "$MNT3"
+	done
+	umount "$MNT3"
+}
 test_without_file_handles() { # as an ordinary user's mount
 	setpriv --bounding-set -dac_read_search "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o strictatime
 	setpriv --bounding-set -dac_read_search "$PROG/coherence" read_into_a_mapping "$MNT3"

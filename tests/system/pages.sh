@@ -14,10 +14,13 @@ SEED=${PAGES_SEED:-1}
 MNT3=$T/mnt3
 OLD=$T/old
 OLD2=$T/old2
+FSYNC=$T/fsync
+FSYNC2=$T/fsync2
+CLOSE=$T/close
 
 leave() {
 	local m
-	for m in "$MNT3" "$OLD" "$OLD2"; do unmount_quietly "$m"; done
+	for m in "$MNT3" "$OLD" "$OLD2" "$FSYNC" "$FSYNC2" "$CLOSE"; do unmount_quietly "$m"; done
 	cleanup
 }
 CLEANUP=leave
@@ -108,6 +111,17 @@ test_without_direct_mmap() { # as before Linux 6.6
 		race $mix 20 "$OLD" "$OLD2"
 	done
 	race all 4 "$OLD" "$OLD2" "$MNT"
+}
+test_with_cache_fsync() { # alone it keeps its claims; beside others it releases them under open files
+	local mix
+	MOUNT_OPTIONS=cache=fsync mount_at "$FSYNC"
+	MOUNT_OPTIONS=cache=fsync mount_at "$FSYNC2"
+	MOUNT_OPTIONS=cache=close mount_at "$CLOSE"
+	for mix in own-mapping follow same-page cut; do race $mix 20 "$FSYNC"; done
+	race all 4 "$FSYNC"
+	[ "$(mount_figure "$FSYNC" claim_batches)" -gt 0 ]
+	race all 4 "$FSYNC" "$FSYNC2" "$MNT"
+	MOUNT_OPTIONS=cache=close race all 10 "$FSYNC" "$CLOSE"
 }
 test_fsck_is_clean() { "$PAXFS" fsck --endpoints "$(store_endpoints)"; }
 run_tests

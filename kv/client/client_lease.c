@@ -7,11 +7,13 @@
 #include "kv/waiver.h"
 
 #define RENEW_BEFORE_NS (KV_LEASE_NS / 4) /* a use so shortly before the end renews the lease */
+#define RENEW_EARLY_NS	(15 * NS_PER_MS)  /* between renewals for kv_client_leased_value */
 
 struct kv_lease { /* with one group */
 	struct kv_tenure tenure;
 	uint64_t seen, until_ns;
 	uint64_t renewed_ns; /* the until_ns for which a renewal was sent */
+	uint64_t early_ns;   /* no early renewal before */
 	uint32_t node;	     /* that sent the news */
 	bool ack_due;	     /* an acknowledgement has its fiber, and has not left yet */
 };
@@ -180,14 +182,24 @@ bool kv_client_is_leased(struct kv_client *c, struct slice key)
 	return c->leasing && view_get(&t.view, key, (struct slice){0}, &value);
 }
 
-/* It reads at the end of the span, so the renewal comes that much earlier. */
+/* It renews before the lease gets too short. That may take several tries, because the leader's own
+ * lease grows only with its heartbeats. */
 bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span_ns,
 			    struct slice *value)
 {
-	struct moment t = {.client = c, .now_ns = env_mono_ns(c->cfg.env) + span_ns};
+	struct moment t = {.client = c, .now_ns = env_mono_ns(c->cfg.env)};
+	uint32_t group = kv_layout_group_of(&c->layout, key);
+	struct kv_lease *l;
 	struct txn_value v;
 
 	if (!c->leasing || !view_get(&t.view, key, (struct slice){0}, &v) || v.status)
+		return false;
+	l = &c->leases[group];
+	if (l->until_ns < t.now_ns + span_ns + RENEW_EARLY_NS && t.now_ns >= l->early_ns) {
+		l->early_ns = t.now_ns + RENEW_EARLY_NS;
+		errand(c, group, KV_LEASED_RENEW);
+	}
+	if (l->until_ns < t.now_ns + span_ns)
 		return false;
 	*value = v.value;
 	return true;

@@ -13,6 +13,25 @@ race() { # race CHANGER LOOKER
 	mkdir "$MNT/${FUNCNAME[1]}"
 	"$PROG/attrrace" 2 "$1/${FUNCNAME[1]}" "$2/${FUNCNAME[1]}"
 }
+# $MNT2 changes a directory so often, and looks at it before and after another mount's change. A wanted place is not
+# claimed again soon, so each round has its own directory.
+chmod_elsewhere() { # chmod_elsewhere OWN_CHANGES OTHER_MOUNT
+	mkdir "$MNT/${FUNCNAME[1]}"{1..30}
+	perl -e 'my ($own, $other, $looker, $prefix) = @ARGV;
+		for my $name (map "$prefix$_", 1 .. 30) {
+			chdir "$looker/$name" or die;
+			chmod 0700 + $_, "." or die for 1 .. $own;
+			stat "." for 1, 2;
+			chmod 0750, "$other/$name" or die;
+			((stat ".")[2] & 0777) == 0750 or die "$name has a stale mode";
+		}' "$@" "$MNT2" "${FUNCNAME[1]}"
+}
+each_fsync_is_a_batch() { # each_fsync_is_a_batch PATH
+	local before
+	before=$(mount_figure "$MNT2" claim_batches)
+	perl -MIO::Handle -e 'open my $f, "<", $ARGV[0] or die; chmod 0700 + $_, $f and $f->sync or die for 1 .. 50' "$1" &&
+		[ "$(mount_figure "$MNT2" claim_batches)" -ge $((before + 48)) ]
+}
 answers_for_100_stats() { # answers_for_100_stats MOUNT
 	local before
 	before=$(mount_figure "$1" from_memory)
@@ -31,18 +50,24 @@ test_a_walk_needs_no_getattr() { # a default mount gets four for this path
 	until_true 20 saves_requests
 }
 test_changes_of_a_default_mount() { race "$MNT" "$MNT2"; }
-test_changes_under_claims_of_another_mount() { race "$MNT3" "$MNT2"; }
 test_own_changes() { race "$MNT2" "$MNT2"; }
 test_changes_right_after_a_release() {
-	mkdir "$MNT"/released{1..30}
-	perl -e 'my ($holder, $other) = @ARGV;
-		for my $name (map "released$_", 1 .. 30) {
-			chdir "$holder/$name" or die;
-			chmod $_, "." or die for 0700 .. 0707;
-			stat ".";
-			chmod 0750, "$other/$name" or die;
-			((stat ".")[2] & 0777) == 0750 or die "$name has a stale mode";
-		}' "$MNT2" "$MNT"
+	chmod_elsewhere 8 "$MNT"
 	[ "$(mount_figure "$MNT2" claims_wanted)" -gt 0 ]
+}
+test_changes_under_claims_of_another_mount() {
+	chmod_elsewhere 0 "$MNT3"
+	[ "$(mount_figure "$MNT3" claims_wanted)" -gt 0 ]
+}
+test_a_mapping_right_after_a_release() { "$PROG/coherence" mapping_after_own_writes "$MNT2" "$MNT"; }
+test_fsync_still_drains_after_one_in_a_view_or_snapshot() {
+	local target
+	mkdir "$MNT2/d"
+	cd "$MNT2/d"
+	touch f
+	"$PAXFS" snapshot create -e "$(store_endpoints)" s
+	"$PAXFS" txn -- sync . f
+	sync "$MNT2"/.paxfs{,/snapshots/s/d,/snapshots/s/d/f}
+	for target in . f; do until_true 30 each_fsync_is_a_batch $target; done
 }
 run_tests

@@ -108,6 +108,29 @@ static void end_moves(void)
 	}
 }
 
+/* A mount that has just written a file does not watch it yet. */
+static void mapping_after_own_writes(void)
+{
+	char path[sizeof(file_a) + 16];
+
+	for (int i = 0; i < ROUNDS; i++) {
+		const volatile char *page;
+		int a, b;
+
+		snprintf(path, sizeof(path), "%s%d", file_a, i);
+		a = make(path, PAGE, 'a');
+		page = mmap(NULL, PAGE, PROT_READ, MAP_SHARED, a, 0);
+		MUST(pwrite(a, "b", 1, 0));
+		if (page == MAP_FAILED || page[0] != 'b')
+			fail("the mapping misses its own mount's write");
+		snprintf(path, sizeof(path), "%s%d", file_b, i);
+		b = (int)MUST(open(path, O_WRONLY));
+		MUST(pwrite(b, "c", 1, 0));
+		if (page[0] != 'c')
+			fail("round %d: the mapping misses the other mount's write", i);
+	}
+}
+
 /* Same size, same time: only the version of the data tells. */
 static void forged(void)
 {
@@ -572,6 +595,7 @@ static const struct {
 	bool two;
 } cases[] = {
 	{"end_moves", end_moves, true},
+	{"mapping_after_own_writes", mapping_after_own_writes, true},
 	{"forged", forged, true},
 	{"hidden_by_setattr", hidden_by_setattr, true},
 	{"truncate_dirty", truncate_dirty, true},

@@ -118,7 +118,7 @@ void fuzz_txn_part(struct fuzz_in *in, struct buf *out, bool writes)
 	uint8_t counts = fuzz_u8(in);
 	uint32_t conds = counts & 3, reads = counts >> 2 & 3, muts = counts >> 4 & 3, flags = 0;
 	struct buf items = BUF_INIT;
-	bool got = false;
+	bool got = false, claimed = counts >= 0xc0 && conds == 0;
 
 	if (!writes)
 		muts = 0;
@@ -128,8 +128,8 @@ void fuzz_txn_part(struct fuzz_in *in, struct buf *out, bool writes)
 		make_read(in, &items, i, &got);
 	for (uint32_t i = 0; i < muts; i++)
 		flags |= make_mut(in, &items, i);
-	txn__part_head(out, flags | (counts >= 0xc0 ? PART_CLAIMED : 0), conds, reads, muts);
-	if (counts >= 0xc0) {
+	txn__part_head(out, flags | (claimed ? PART_CLAIMED : 0), conds, reads, muts);
+	if (claimed) {
 		enc_u64(out, 1); /* the claimant, and its stamp floor */
 		enc_u64(out, muts * 100 * items.len);
 	}
@@ -228,7 +228,7 @@ static void make_large(struct fuzz_in *in, enum command_kind kind, struct buf *o
 static void make_pin(struct fuzz_in *in, struct buf *out)
 {
 	uint8_t how = fuzz_u8(in);
-	struct tsm_pin_command c = {.op = (enum tsm_pin_op)(1 + how % TSM_PIN_BAR),
+	struct tsm_pin_command c = {.op = (enum tsm_pin_op)(1 + how % TSM_PIN_SHORT),
 				    .sequence = how >> 7,
 				    .id = how >> 3 & 7};
 
@@ -236,12 +236,15 @@ static void make_pin(struct fuzz_in *in, struct buf *out)
 	tsm_command_pin(out, &c);
 }
 
-static void make_claim(struct fuzz_in *in, enum command_kind kind, struct buf *out)
+static void make_claim(struct fuzz_in *in, struct buf *out)
 {
 	struct txn_id id = make_id(in, false);
-	struct txn_claim c = {1 + (fuzz_u8(in) >= 0xc0), id.client, id.sequence, 0};
+	uint8_t how = fuzz_u8(in);
+	struct txn_claim c = {1 + (how >= 0xc0), id.client, id.sequence, 0};
 
-	if (kind == CMD_CLAIM)
+	if (how % 8 == 0)
+		tsm_command_pin(out, &(struct tsm_pin_command){TSM_PIN_BAR, 1, how & 8, how & 16});
+	else if (how % 8 > 2)
 		tsm_command_claim(out, &c, 0);
 	else
 		tsm_command_release(out, &c, id.sequence + 1);
@@ -249,7 +252,7 @@ static void make_claim(struct fuzz_in *in, enum command_kind kind, struct buf *o
 
 void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 {
-	enum command_kind kind = (enum command_kind)(1 + fuzz_below(in, CMD_LAST));
+	enum command_kind kind = (enum command_kind)(1 + fuzz_below(in, CMD_MOVE));
 	struct lazy ids = {.count = 2};
 	struct buf reply = BUF_INIT;
 	struct txn_id id;
@@ -267,8 +270,8 @@ void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 		make_pin(in, out);
 		return;
 	}
-	if (kind >= CMD_CLAIM) {
-		make_claim(in, kind, out);
+	if (kind == CMD_MOVE) { /* moves have their own fuzzer */
+		make_claim(in, out);
 		return;
 	}
 	if (kind >= CMD_BEGIN) {

@@ -45,6 +45,8 @@
 #include "txn/mini_codec.h"
 #include "txn/reply_codec.h"
 #include "txn/machine/tsm.h"
+#include "txn/machine/tsm_claims_internal.h"
+#include "txn/machine/tsm_id_internal.h"
 
 #define TSM_LAZY_MAX	 64u /* ENDs and FORGETs that share a command */
 #define TSM_PROBES_SEEN	 1024u /* probes that were passed on already and are remembered */
@@ -56,20 +58,6 @@
 #define TSM_STAMP_MAX	 (3ull << 62) /* far above any that a client can give a commit */
 #define TSM_POSITION_MAX (2 * KEY_SIZE_MAX + 16u) /* bytes: a key of HISTORY, and a little more */
 #define TSM_READ_SEQ_BIT (1ull << 63) /* sequences of reads that this machine proposed itself */
-
-struct txn_id {
-	uint64_t client, sequence;
-};
-
-static inline struct txn_id txn_id_of(uint64_t client, uint64_t sequence)
-{
-	return (struct txn_id){.client = client, .sequence = sequence};
-}
-
-static inline bool txn_id_eq(struct txn_id a, struct txn_id b)
-{
-	return a.client == b.client && a.sequence == b.sequence;
-}
 
 /* ---- locks ---- */
 
@@ -320,49 +308,6 @@ static inline bool txn__is_giving(const struct tsm_move *m)
 {
 	return m->state == TSM_MOVE_GIVING || m->state == TSM_MOVE_FROZEN;
 }
-
-/* ---- claims ---- */
-
-struct claim {
-	struct txn_id id;
-	uint64_t stamp;
-	uint16_t place;
-	bool wanted;	    /* leader */
-	bool shared;	    /* by a client that works in this place, and does not just pass by */
-	uint64_t wanted_ns; /* since when */
-};
-
-struct parked { /* leader: an answer that waits */
-	TAILQ_ENTRY(parked) link;
-	enum { PARKED_READ, PARKED_REFUSAL, PARKED_POLL } kind;
-	struct txn_id id;    /* REFUSAL */
-	uint64_t token;	     /* READ, POLL */
-	uint64_t known;	     /* POLL: the digest */
-	uint16_t place;	     /* of the claim that it waits for; 0: of none in this group */
-	struct txn_id claim; /* without a place, only its client */
-	uint64_t due_ns;
-	size_t len;
-	uint8_t part[]; /* READ */
-};
-
-struct claims {
-	struct claim *items; /* by place */
-	uint32_t count;
-	uint64_t bar_end; /* by the clock of entries */
-	uint64_t ever;	  /* not 0: the group has had a claim */
-
-	/* leader */
-	TAILQ_HEAD(, parked) parked; /* refusals first */
-	uint32_t parked_count;
-	uint64_t bar_again_ns;
-	bool changed; /* since the parked were examined */
-
-	/* scratch, of the part at hand */
-	uint16_t met;	   /* a claimed place that it needs; or 0 */
-	uint8_t border[2]; /* where its scan was made to end */
-	bool page_full;	   /* its last scan had more */
-	bool local;	   /* it is a local read */
-};
 
 /* ---- the machine ---- */
 
@@ -803,39 +748,6 @@ bool txn__part_owned(struct tsm *t);
  * touches a frozen range, or as txn__claims_refusal. */
 int txn__part_refusal(struct tsm *t);
 int txn__holdings_export(struct tsm *t, struct dec *d); /* as txn__pins_read */
-
-/* ---- tsm_claims.c ---- */
-void txn__dec_claim(struct dec *d, struct command *c);
-void txn__on_claim(struct tsm *t, const struct command *c);
-void txn__on_release(struct tsm *t, const struct command *c);
-struct claim *txn__claim_find(const struct tsm *t, uint32_t place); /* or NULL */
-/* Makes the claims of the places [@from, @to) wanted. Returns the last one's place, or 0. */
-uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to);
-void txn__claims_bar(struct tsm *t, uint64_t ms); /* 0 lifts the bar */
-/* May t->part pass the claims? 0; ERR_BUSY, with t->claims.met; for a claimant ERR_SESSION, ERR_STALE. */
-int txn__claims_refusal(struct tsm *t);
-/* Of a local read: ends a lone scan before the first claim, if its page is full by then. */
-void txn__claims_shorten_scan(struct tsm *t);
-/* Must a reference not be followed? Sets t->claims.met if that may change. */
-bool txn__crosses_claim(struct tsm *t, struct slice referrer, struct slice key);
-void txn__claims_end_closed(struct tsm *t);
-void txn__claim_load(struct tsm *t, struct slice key, struct slice value);
-
-/* ---- tsm_parked.c ---- */
-void txn__claims_poll(struct tsm *t, uint64_t token, struct dec *d); /* behind PART_CLAIMS */
-void txn__claims_propose_bar(struct tsm *t);
-/* These four follow txn__claims_refusal. While a refusal is parked, txn__reply drops it. */
-bool txn__park_read(struct tsm *t, uint64_t token, struct slice part);
-void txn__park_refusal(struct tsm *t, struct txn_id id, int status);
-void txn__park_piece(struct tsm *t, const struct command *c);
-void txn__vote_add_claim(const struct tsm *t, struct buf *vote);
-/* Parks the refusal if @vote names a claim. Returns the reply for the client, a prefix of @vote. */
-struct slice txn__park_by_vote(struct tsm *t, struct txn_id id, struct slice vote);
-struct parked *txn__parked_refusal(const struct tsm *t, struct txn_id id); /* or NULL */
-void txn__parked_cancel(struct tsm *t, const struct command *c);
-void txn__parked_examine(struct tsm *t);
-void txn__parked_tick(struct tsm *t);
-void txn__parked_fail(struct tsm *t, int err);
 
 /* ---- tsm_deadlock.c ---- */
 void txn__probe_start(struct tsm *t, struct tx *waiting);

@@ -51,6 +51,8 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 			    .roster = buf_slice(&n->roster_bytes),
 			    .mark = q->slot >= KV_LEVEL_LARGE ? n->dir.level : 0};
 
+	if (l.mark > q->slot) /* the command would not decode it; see may_rescue() */
+		l.mark = (uint32_t)q->slot;
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		struct node_peer *p = n->peers.list[i];
 

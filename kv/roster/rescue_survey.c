@@ -36,6 +36,11 @@ static const char *trouble(int err)
 	return err == ERR_BUSY ? "its disk is slow or full" : err_text(err);
 }
 
+static int refuse_older(uint32_t id, struct msg *m)
+{
+	return msg_set(m, ERR_CONDITION, "node %u runs an older paxfs: restart it with this version", id);
+}
+
 int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct kv_rescue_request q,
 		 struct buf *reply, struct msg *m)
 {
@@ -50,6 +55,8 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 		err = call_once(r, s->address, &q, until, reply);
 	} while ((err == ERR_BUSY || err == ERR_CLOSED) &&
 		 env_mono_ns(r->cfg.env) + 2 * PAUSE_NS < until && (err = fiber_sleep(PAUSE_NS)) == 0);
+	if (err == ERR_PROTO && s->look.mark < r->mark) /* it cannot decode the mark */
+		return refuse_older(s->look.node, m);
 	return err ? msg_set(m, err, "node %u at %s: %s", s->look.node, s->address, trouble(err)) : 0;
 }
 
@@ -209,8 +216,7 @@ static int check_node(const struct kv_rescue *r, uint32_t id, struct msg *m)
 		return msg_set(m, ERR_CONDITION, "node %u was given up before: stop it%s", id,
 			       n ? ", and add it to --dead" : "");
 	if (s && r->mark && !s->look.mark)
-		return msg_set(m, ERR_CONDITION,
-			       "node %u runs an older paxfs: restart it with this version", id);
+		return refuse_older(id, m);
 	if (!s && n && n->state != KV_NODE_GONE && !r->cfg.dead.has[id])
 		return msg_set(m, ERR_CONDITION,
 			       "node %u does not answer at %s, or has lost its data: start it, or add "

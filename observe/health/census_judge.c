@@ -76,6 +76,11 @@ bool census_is_cut_off(const struct census *c, uint32_t id)
 	       r->level < kv_survey_target(&c->survey, &c->roster);
 }
 
+const char *census_upgrade_gain(uint32_t level)
+{
+	return level < KV_LEVEL_LARGE ? "large transactions and cache=fsync" : "cache=fsync";
+}
+
 void census_tell_upgrade(const struct census *c, struct msg *m)
 {
 	uint32_t level = census_level(c);
@@ -84,7 +89,7 @@ void census_tell_upgrade(const struct census *c, struct msg *m)
 		return; /* the roster is a guess */
 	if (level < KV_LEVEL)
 		msg_add(m, "%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
-			"enables large transactions", m->text[0] ? "; " : "", level, KV_LEVEL);
+			"enables %s", m->text[0] ? "; " : "", level, KV_LEVEL, census_upgrade_gain(level));
 }
 
 /* ---- copies ---- */

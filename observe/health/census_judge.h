@@ -56,6 +56,7 @@ uint32_t census_copies(const struct census *c, uint32_t group); /* those that do
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */
 bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than the roster wants */
 void census_tell_upgrade(const struct census *c, struct msg *m); /* that is not finished */
+const char *census_upgrade_gain(uint32_t level); /* what a store of that level lacks, for people */
 bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m);
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m);
 void census_tell_move(const struct census *c, uint32_t group, struct msg *m);

@@ -12,6 +12,21 @@ name=$2
 # shellcheck source=tests/stores/tree.sh
 . "$here/tree.sh"
 
+make_past() { # the shards of the group of docs/ move to a new group, between two snapshots
+	local group shard
+	"$paxfs" balance --off
+	echo 'before the move' >"$t/mnt/docs/past"
+	"$paxfs" snapshot create before
+	echo 'after the move' >"$t/mnt/docs/past"
+	"$paxfs" groups add
+	group=$("$paxfs" where -o json "$t/mnt/docs" | jq -e .group)
+	for shard in $("$paxfs" shards -o json | jq -er ".shards[] | select(.group == $group).shard"); do
+		"$paxfs" shards move "$shard" 3 --wait
+	done
+	"$paxfs" snapshot create after
+	rm "$t/mnt/docs/past"
+}
+
 ip link set lo up
 t=$(mktemp -d)
 export PAXFS_KEY_DIR=$t/keys
@@ -20,6 +35,7 @@ trap 'umount -l "$t/mnt" 2>/dev/null; rm -rf "$t"' EXIT
 fill_tree "$t/mnt"
 setfacl -m u:7:rwx "$t/mnt/many/file5" 2>/dev/null || echo "this version has no access lists"
 "$paxfs" mput --endpoints "$(cat "$t/data/endpoints")" accounts/a=90 accounts/b=110
+if "$paxfs" snapshot --help >/dev/null 2>&1; then PAXFS_ENDPOINTS=$(cat "$t/data/endpoints") make_past; fi
 list_tree "$t/mnt" >"$here/$name.list"
 
 # Killed in mid-work: the log holds what the engine has not, an orphan is open, a lock is held.

@@ -22,6 +22,16 @@ kinds_mended() {
 	"$PAXFS" fsck --repair -o json --endpoints "$(store_endpoints)" >"$T/fsck" || [ $? -eq 1 ]
 	grep -o '"kind":"[^"]*"' "$T/fsck" | sort -u | tr '\n' ' '
 }
+has_its_past() { # as make_past left it
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	export PAXFS_ENDPOINTS
+	[ "$(group_of "$MNT/docs")" = 3 ]
+	for snapshot in before after; do
+		"$PAXFS" get --at $snapshot docs/past | grep -x "$snapshot the move"
+		"$PAXFS" get --at $snapshot docs/numbers | cmp - "$MNT/docs/numbers"
+	done
+	"$PAXFS" fsck
+}
 opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"
 	up
@@ -31,12 +41,13 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	cp -a "$MNT/docs" "$MNT/copy"
 	"$PAXFS" local down --data "$T/data"
 	up >"$T/said"
-	[ "$3" = 3 ] || grep 'upgrade --finish' "$T/said"
+	grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $3 is in force"
-	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 3 is in force'
+	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 4 is in force'
 	diff -r "$MNT/docs" "$MNT/copy"
 	rm -rf "$MNT/copy"
 	same_tree "$1"
+	[ "$3" -lt 3 ] || has_its_past
 	"$PAXFS" local down --data "$T/data"
 	rm -rf "$T/data"
 }

@@ -101,7 +101,7 @@ test_finish_without_a_dead_node() {
 	for node in 1 2; do restart $node "$PAXFS"; done
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 3 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 'level 4 is in force' px upgrade --finish --without 3 -t 60
 	opened=$(tcp_opens)
 	PAXFS=$OLD serve 3 --listen "${EP##*,}"
 	until_true 30 grep -q 'node 3 .*missed the upgrade' "$T/data/n1.log"
@@ -190,7 +190,7 @@ test_grant_and_revoke_under_load() {
 	if sed '$d' "$T/fsck" | grep -v 'since its mount died\|locks of mounts that ended'; then false; fi
 }
 
-# ---- from level 2 to level 3 ----
+# ---- from level 2 to level 4 ----
 
 afresh() {
 	unmount_quietly "$MNT2"
@@ -253,7 +253,7 @@ test_level_2_stays_until_it_is_asked() {
 	roll "$PAXFS" 2 3
 	px init --endpoints "$EP"
 	exits 0 'level 2 is in force' "$LAST" upgrade --finish
-	exits 0 'level 2 is in force.*goes +to +level +3' px upgrade --check
+	exits 0 'level 2 is in force.*goes +to +level +4' px upgrade --check
 	holds status ".upgrade | test(\"$unfinished\")"
 	exits 0 "$unfinished" px local up --data "$T/data"
 	exits 1 'upgrade --finish' many_files large 2000
@@ -270,28 +270,28 @@ test_back_to_level_2_nodes() {
 	roll "$LAST" 1 2 3
 	all_agree
 }
-test_level_3_cuts_off_a_node_that_was_dead() {
+test_level_4_cuts_off_a_node_that_was_dead() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 3 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 'level 4 is in force' px upgrade --finish --without 3 -t 60
 	"$LAST" local up --data "$T/data"
 	[ "/proc/$(node_pid 3)/exe" -ef "$LAST" ]
 	many_files large 2000
 	has_files large 2000
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
-	exits 0 'level 3 is in force.*node +3 +runs' px upgrade
+	exits 0 'level 4 is in force.*node +3 +runs' px upgrade
 	holds health 'any(.findings[]; .trouble == "versions" and .node == 3)'
-	exits 1 'cannot join.*level 3' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
+	exits 1 'cannot join.*level 4' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 3' "$T/data/n3.log"
+	until_true 30 grep -q 'marked for level 4' "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 3' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 'needs a newer paxfs, of level 4' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 }
-test_level_2_programs_use_level_3() {
+test_level_2_programs_use_level_4() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LAST" ]
 	all_agree
@@ -306,7 +306,7 @@ test_level_2_programs_use_level_3() {
 	kill_node 2
 	kill_node 3
 	"$LAST" rescue --dead 2,3 --yes
-	holds upgrade '.level == 3'
+	holds upgrade '.level == 4'
 }
 
 # ---- stores as the release of level 1 may leave them ----
@@ -337,7 +337,7 @@ test_killed_with_prepared_transactions() {
 	kill_node 1
 	kill_node 2
 	restart_nodes
-	exits 0 'level 3 is in force' px upgrade --finish -t 60
+	exits 0 'level 4 is in force' px upgrade --finish -t 60
 	load_stop 1
 	grows
 	judge "killed in doubt:"
@@ -451,5 +451,101 @@ test_an_old_leader_overfills_a_new_node_which_stays() {
 	switch 1 "$LEVEL3"
 	same_and_clean
 	"$LEVEL3" fsck
+}
+
+# ---- from level 3 to level 4 ----
+
+fsync_mount() { mkdir -p "$T/mnt3" && px mount -o cache=fsync "$EP" "$T/mnt3"; }
+refuses_cache_fsync() {
+	exits 1 'cache=fsync.*upgrade +--finish' fsync_mount
+	if mountpoint -q "$T/mnt3"; then die "it is mounted all the same"; fi
+}
+test_level_3_rolls_forth_and_back() {
+	clear_away
+	afresh
+	PAXFS=$LEVEL3 store_up 3 2
+	second_mount
+	head -c 1M /dev/urandom >"$T/random"
+	mkdir "$MNT/d"
+	users_start "$MNT" "$MNT2"
+	refuses_cache_fsync
+	roll "$PAXFS" 1
+	exits 1 'node 2 runs an older paxfs' px upgrade --finish
+	roll "$PAXFS" 2 3
+	refuses_cache_fsync
+	exits 0 'level 3 is in force' "$LEVEL3" upgrade --finish
+	exits 0 'level 3 is in force.*goes +to +level +4.*cache=fsync' px upgrade --check
+	holds status '.upgrade | test("level 3 of 4.*enables cache=fsync")'
+	px snapshot create early
+	px groups add
+	roll "$LEVEL3" 1 2 3
+	all_agree
+}
+test_level_4_cuts_off_a_node_of_level_3() {
+	endpoints
+	roll "$PAXFS" 1 2
+	kill_node 3
+	exits 0 'level 4 is in force' px upgrade --finish --without 3 -t 60
+	"$LEVEL3" local up --data "$T/data"
+	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
+	exits 1 'restart node 3 with a newer paxfs' px status
+	exits 1 'cannot join.*level 4' "$LEVEL3" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late3"
+	kill_node 2
+	exits 1 'node 3 runs an older paxfs' px rescue --dead 2 --yes
+	exits 1 'not supported' "$LEVEL3" rescue --dead 2 --yes
+	roll "$PAXFS" 3
+	until_true 30 grep -q 'marked for level 4' "$T/data/n3.log"
+	kill_node 3
+	exits 1 'needs a newer paxfs, of level 4' timeout 20 "$LEVEL3" node --listen "${EP##*,}" --data "$T/data/n3"
+	restart_nodes
+	users_stop "$MNT"
+}
+is_claimed() { # is_claimed DIR: while its mount works there
+	local busy rc=0
+	while echo x >"$1/busy"; do pass_seconds 0.01; done &
+	busy=$!
+	soon holds locks "any(.[]; .kind == \"claim\" and (.path | endswith(\"/${1##*/}\")))" || rc=$?
+	kill $busy
+	wait $busy || true
+	return $rc
+}
+test_releases_see_each_call_under_a_claim() {
+	local release dir i
+	endpoints
+	fsync_mount
+	mkdir -p "$T/mnt4"
+	for release in "$OLD" "$LAST" "$LEVEL3"; do
+		"$release" mount "$EP" "$T/mnt4"
+		for reader in mount command; do # a directory that was wanted is not claimed again so soon
+			dir=claimed$SRANDOM
+			mkdir "$T/mnt4/$dir"
+			[ ! -e "$T/mnt4/$dir/f" ]
+			is_claimed "$T/mnt3/$dir"
+			for i in {1..20}; do echo "$i" >"$T/mnt3/$dir/f"; done
+			if [ $reader = mount ]; then read -r i <"$T/mnt4/$dir/f"; else i=$("$release" get "$dir/f"); fi
+			[ "$i" = 20 ]
+		done
+		see_each_other "$T/mnt3" "$T/mnt4"
+		see_each_other "$T/mnt4" "$T/mnt3"
+		umount "$T/mnt4"
+	done
+	umount "$T/mnt3"
+}
+test_level_3_programs_use_level_4() {
+	endpoints
+	[ "/proc/$(mount_pid)/exe" -ef "$LEVEL3" ]
+	for command in status nodes groups shards access upgrade locks slow scrub 'snapshot create late' 'groups add'; do
+		# shellcheck disable=SC2086 # it has words
+		until_true 30 "$LEVEL3" $command
+	done
+	soon holds upgrade '.level == 4' # also in the new group
+	PAXFS=$LEVEL3 soon holds health '.status != "critical"'
+	all_agree
+	same_and_clean
+	"$LEVEL3" fsck
+	kill_node 2
+	kill_node 3
+	"$LEVEL3" rescue --dead 2,3 --yes
+	holds upgrade '.level == 4'
 }
 run_tests

@@ -9,8 +9,8 @@ static const char help[] =
 	"Shows which version each node runs, and what holds the next level back. Restart\n"
 	"the nodes with the new program one by one. Until --finish they may go back.\n\n"
 	"      --check            exit with status 1 if a node holds the next level back\n"
-	"      --finish           put the new level in force. Then the store takes large\n"
-	"                         transactions, and older programs refuse its directories\n"
+	"      --finish           put the new level in force. Then the store has all\n"
+	"                         features, and older programs refuse its directories\n"
 	"      --without ID       skip this dead node; or several: 2,5\n" CLI_CLIENT_HELP;
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
@@ -107,7 +107,7 @@ static int run(struct steering *s)
 		if (census_is_cut_off(c, id))
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level < KV_LEVEL)
-		msg_add(&m, ". Level %u adds large transactions", KV_LEVEL_LARGE);
+		msg_add(&m, ". Level %u enables %s", KV_LEVEL, census_upgrade_gain(level));
 	rc = steering_tell(s,
 			   json_pack("{s:i, s:i, s:b, s:o}", "level", (int)level, "newest_level",
 				     (int)KV_LEVEL, "ready", ready, "nodes",

@@ -406,9 +406,9 @@ void local_tell_up(const struct local_store *s)
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
 	if (shape.level < KV_LEVEL)
-		printf("the upgrade is unfinished. This enables large transactions, for good:\n"
+		printf("the upgrade is unfinished. This enables %s, for good:\n"
 		       "  %s%s upgrade --finish --endpoints %s\n",
-		       sudo, command, endpoints);
+		       census_upgrade_gain(shape.level), sudo, command, endpoints);
 	local_hint_owner(s);
 	mem_free(endpoints);
 	mem_free(command);

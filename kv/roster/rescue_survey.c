@@ -38,7 +38,8 @@ static const char *trouble(int err)
 
 static int refuse_older(uint32_t id, struct msg *m)
 {
-	return msg_set(m, ERR_CONDITION, "node %u runs an older paxfs: restart it with this version", id);
+	return msg_set(m, ERR_CONDITION,
+		       "node %u runs an older paxfs: restart it with this version", id);
 }
 
 int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct kv_rescue_request q,

@@ -323,6 +323,17 @@ static int claim_groups(struct kv_steward *s, const struct kv_steer *q, struct m
 		       "groups`, and run the command again if you need more", q->from);
 }
 
+/* A group is born at level 3. The STOP that raises it would end a change of members that begins
+ * now. */
+static bool is_leveling(const struct kv_steward *s, uint32_t group)
+{
+	const struct kv_roster *r = s->cfg.roster;
+
+	return group < r->group_count && r->groups[group].move == KV_MOVE_STEADY &&
+	       kv_survey_target(&s->survey, r) > KV_LEVEL_SHARDS &&
+	       (steward__lags(s, group) || steward__newest(s, group));
+}
+
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m)
 {
 	struct kv_roster next;
@@ -341,6 +352,8 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 		return steward__ask_finish(s, q, m);
 	if (is_writing(s) || (q->op != KV_STEER_JOIN && !steward__has_overview(s)))
 		return msg_set(m, ERR_BUSY, "the leader of group 0 is busy: try again");
+	if (q->op == KV_STEER_MEMBERS && is_leveling(s, q->group))
+		return msg_set(m, ERR_BUSY, "group %u has not logged the level yet", q->group);
 	err = claim_groups(s, q, m);
 	if (err)
 		return err;

@@ -134,9 +134,19 @@ static void the_next_steward_goes_on_to_the_end(void)
 	CHECK_OK(finish(0));
 }
 
+static void a_change_of_members_waits_for_the_level(void)
+{
+	programs[1].mark = programs[2].mark = programs[3].mark = programs[4].mark = KV_LEVEL;
+	logged = KV_LEVEL_SHARDS;
+	CHECK_ERR(run(&(struct kv_steer){KV_STEER_MEMBERS, .members = {3, {1, 2, 4}}}), ERR_BUSY);
+	CHECK_CONTAINS(why.text, "has not logged the level");
+	CHECK_TRUE(orders > 0);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, NULL, fn)
 static const struct check_test tests[] = {
 	T(nothing_happens_unasked),
+	T(a_change_of_members_waits_for_the_level),
 	T(an_older_node_holds_the_level_back),
 	T(a_silent_node_must_be_named_or_forgotten),
 	T(the_next_steward_goes_on_to_the_end),

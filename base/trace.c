@@ -11,11 +11,15 @@
 #define FRAMES_MAX    ((1u << TRACE_FRAME_BITS) - 2)
 #define LEADERLESS_NS (5 * NS_PER_S) /* a client has tried the silent members by then */
 
+/* Released programs refuse an unknown place. So a claim travels as a transaction lock without a
+ * group. */
 void trace_wait_encode(struct buf *out, const struct trace_wait *w)
 {
-	enc_u64(out, w->place.where);
+	bool is_claim = w->place.where == TRACE_CLAIM;
+
+	enc_u64(out, is_claim ? TRACE_TRANSACTION_LOCK : w->place.where);
 	enc_u64(out, w->place.node);
-	enc_u64(out, w->place.group);
+	enc_u64(out, is_claim ? 0 : w->place.group);
 	enc_u64(out, w->place.pid);
 	enc_u64(out, w->place.holder);
 	enc_u64(out, w->ns);
@@ -23,12 +27,14 @@ void trace_wait_encode(struct buf *out, const struct trace_wait *w)
 
 void trace_wait_decode(struct dec *d, struct trace_wait *out)
 {
-	out->place.where = (enum trace_where)dec_u64_max(d, TRACE_WHERES - 1);
+	out->place.where = (enum trace_where)dec_u64_max(d, TRACE_NO_MAJORITY);
 	out->place.node = dec_u32(d);
 	out->place.group = dec_u32(d);
 	out->place.pid = dec_u32(d);
 	out->place.holder = dec_u64(d);
 	out->ns = dec_u64(d);
+	if (out->place.where == TRACE_TRANSACTION_LOCK && out->place.group == 0)
+		out->place.where = TRACE_CLAIM;
 }
 
 /* ---- charging time ---- */

@@ -500,14 +500,11 @@ test_level_4_cuts_off_a_node_of_level_3() {
 	restart_nodes
 	users_stop "$MNT"
 }
-is_claimed() { # is_claimed DIR: while its mount works there
-	local busy rc=0
-	while echo x >"$1/busy"; do pass_seconds 0.01; done &
-	busy=$!
-	soon holds locks "any(.[]; .kind == \"claim\" and (.path | endswith(\"/${1##*/}\")))" || rc=$?
-	kill $busy
-	wait $busy || true
-	return $rc
+claim() { # claim DIR
+	local taken i
+	taken=$(mount_figure "$T/mnt3" claims_taken)
+	for i in {1..20}; do echo "$i" >"$T/mnt3/$1/f"; done
+	[ "$(mount_figure "$T/mnt3" claims_taken)" -gt "$taken" ]
 }
 test_releases_see_each_call_under_a_claim() {
 	local release dir i
@@ -520,15 +517,33 @@ test_releases_see_each_call_under_a_claim() {
 			dir=claimed$SRANDOM
 			mkdir "$T/mnt4/$dir"
 			[ ! -e "$T/mnt4/$dir/f" ]
-			is_claimed "$T/mnt3/$dir"
-			for i in {1..20}; do echo "$i" >"$T/mnt3/$dir/f"; done
+			claim $dir
+			echo last >"$T/mnt3/$dir/f"
 			if [ $reader = mount ]; then read -r i <"$T/mnt4/$dir/f"; else i=$("$release" get "$dir/f"); fi
-			[ "$i" = 20 ]
+			[ "$i" = last ]
 		done
 		see_each_other "$T/mnt3" "$T/mnt4"
 		see_each_other "$T/mnt4" "$T/mnt3"
 		umount "$T/mnt4"
 	done
+	umount "$T/mnt3"
+}
+test_releases_tell_who_holds_a_claim() {
+	local holder release
+	endpoints
+	"$PAXFS" mount -f -o cache=fsync,session_timeout=300 "$EP" "$T/mnt3" 3>&- &
+	holder=$!
+	remember holder $holder
+	until_true 20 mountpoint "$T/mnt3"
+	mkdir "$MNT/held"
+	claim held
+	echo last >"$T/mnt3/held/f"
+	freeze $holder
+	cat "$MNT/held/f" >"$T/read" &
+	for release in "$LAST" "$LEVEL3"; do soon exits 0 'RUNNING[^:]*: transaction lock of session' "$release" slow; done
+	kill -CONT $holder
+	wait $!
+	grep -x last "$T/read"
 	umount "$T/mnt3"
 }
 test_level_3_programs_use_level_4() {

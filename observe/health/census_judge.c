@@ -88,8 +88,10 @@ void census_tell_upgrade(const struct census *c, struct msg *m)
 	if (!c->has_papers && kv_survey_target(&c->survey, &c->roster) > 1)
 		return; /* the roster is a guess */
 	if (level < KV_LEVEL)
-		msg_add(m, "%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
-			"enables %s", m->text[0] ? "; " : "", level, KV_LEVEL, census_upgrade_gain(level));
+		msg_add(m,
+			"%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
+			"enables %s",
+			m->text[0] ? "; " : "", level, KV_LEVEL, census_upgrade_gain(level));
 }
 
 /* ---- copies ---- */

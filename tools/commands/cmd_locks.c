@@ -3,19 +3,25 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "fs/lock/lock_list.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/mounted.h"
 #include "tools/cli/sessions.h"
 #include "tools/output/screen.h"
 
+#define RELEASE_NS (2 * NS_PER_S)	       /* a living mount releases a claim sooner */
+#define COLUMNS	   "%-5s  %-9s  %-5s  %-20s  " /* kind, mode, state, bytes */
+
 static const char help[] =
 	"usage: paxfs locks [MNT] [-o json]\n\n"
 	"Lists all locks of the store, over all its mounts, and the processes that wait\n"
 	"for them. MNT is a mount of the store. The command reads all file names, so it\n"
-	"takes long in a large store.\n\n" CLI_CLIENT_HELP;
+	"takes long in a large store. It also lists the claims of mounts with\n"
+	"cache=fsync; a claim is stuck if its mount does not release it.\n\n" CLI_CLIENT_HELP;
 
 struct locks_args {
 	struct cli_client_options o;
@@ -47,7 +53,7 @@ static void range_text(const struct fs_lock *l, char out[64])
 		snprintf(out, 64, "%" PRIu64 "-%" PRIu64, l->start, l->end);
 }
 
-static void add_json(struct listing *k, const struct fs_lock_item *it, const char *name)
+static json_t *add_json(struct listing *k, const struct fs_lock_item *it, const char *name)
 {
 	const struct fs_lock *l = it->lock;
 	json_t *o = json_pack("{s:I, s:s, s:s, s:I, s:I, s:i, s:b}", "ino",
@@ -60,34 +66,145 @@ static void add_json(struct listing *k, const struct fs_lock_item *it, const cha
 	json_object_set_new(o, "end",
 			    l->end == UINT64_MAX ? json_null() : json_integer((json_int_t)l->end));
 	json_array_append_new(k->json, o);
+	return o;
+}
+
+static const char *client_of(const struct listing *k, uint64_t session)
+{
+	const struct session_entry *e = sessions_find(&k->sessions, session);
+
+	return e ? e->name : "(session ended)";
+}
+
+static void print_heading(struct listing *k)
+{
+	if (k->count++ == 0)
+		printf(COLUMNS "%7s  %7s  %-24s  %s\n", "kind", "mode", "state", "bytes", "pid",
+		       "session", "client", "file");
+}
+
+static void print_holder(const struct listing *k, uint64_t session, const char *path)
+{
+	printf("  %7" PRIu64 "  ", session);
+	screen_put_padded(stdout, client_of(k, session), 24);
+	fputs("  ", stdout);
+	if (path[0])
+		screen_write_name(slice_str(path));
 }
 
 static bool show(void *ctx, const struct fs_lock_item *it)
 {
 	struct listing *k = ctx;
-	const struct session_entry *e = sessions_find(&k->sessions, it->lock->session);
-	const char *name = e ? e->name : "(session ended)";
 	char range[64];
 
 	if (k->json) {
-		add_json(k, it, name);
+		add_json(k, it, client_of(k, it->lock->session));
 		return true;
 	}
-	if (k->count++ == 0)
-		printf("%-5s  %-9s  %-5s  %-20s  %7s  %7s  %-24s  %s\n", "kind", "mode", "state",
-		       "bytes", "pid", "session", "client", "file");
+	print_heading(k);
 	range_text(it->lock, range);
-	printf("%-5s  %-9s  %-5s  %-20s  %7u  %7" PRIu64 "  ", kind_text(it->lock),
-	       mode_text(it->lock), it->waits ? "waits" : "held", range, it->lock->pid,
-	       it->lock->session);
-	screen_put_padded(stdout, name, 24);
-	fputs("  ", stdout);
-	if (it->path[0])
-		screen_write_name(slice_str(it->path));
-	else
+	printf(COLUMNS "%7u", kind_text(it->lock), mode_text(it->lock),
+	       it->waits ? "waits" : "held", range, it->lock->pid);
+	print_holder(k, it->lock->session, it->path);
+	if (!it->path[0])
 		printf("inode %" PRIu64, fs_ino_shown(it->ino));
 	putchar('\n');
 	return true;
+}
+
+static void show_claim(void *ctx, const struct fs_listed_claim *c, fs_ino ino, const char *path)
+{
+	struct listing *k = ctx;
+
+	if (k->json) { /* with all the fields of a lock */
+		struct fs_lock l = {
+			.mode = FS_LOCK_EXCLUSIVE, .session = c->session, .end = UINT64_MAX};
+		json_t *o = add_json(k, &(struct fs_lock_item){ino, path, &l, false},
+				     client_of(k, c->session));
+
+		json_put_text(o, "kind", "claim");
+		json_object_set_new(o, "wanted", json_boolean(c->wanted));
+		json_object_set_new(o, "stuck", json_boolean(c->stuck));
+		json_object_set_new(o, "place", json_sprintf("%04x", c->place));
+		return;
+	}
+	print_heading(k);
+	printf(COLUMNS "%7s", "claim", "exclusive", c->stuck ? "stuck" : "held", "-", "-");
+	print_holder(k, c->session, path);
+	if (!path[0])
+		printf("place %04x", c->place);
+	putchar('\n');
+}
+
+static void take_claim(void *ctx, const struct txn_claim *c, bool wanted)
+{
+	struct fs_listed_claim listed = {c->place, c->session, wanted, false};
+
+	buf_add(ctx, &listed, sizeof(listed));
+}
+
+static int read_place(struct kv_client *c, uint16_t place)
+{
+	uint8_t key[3] = {0};
+	struct txn_result r;
+	struct txn_mini m;
+	int err;
+
+	be16_put(key, place);
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	txn_get(&m, slice_of(key, sizeof(key)));
+	err = txn_exec(kv_client_executor(c), &m, &r);
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	return err;
+}
+
+/* Asks for each claim. It waits only once for each mount that does not answer. */
+static int find_stuck(const struct listing *k, struct fs_listed_claim *v, uint32_t count)
+{
+	struct kv_client_config cfg = cli_client_config(k->s);
+	struct kv_client *hasty = NULL;
+	int err;
+
+	cfg.timeout_ns = RELEASE_NS;
+	cfg.session = cfg.outwaits_claims = false;
+	err = kv_client_open(&cfg, &hasty, &(struct msg){""});
+	for (uint32_t i = 0; !err && i < count; i++) {
+		if (v[i].stuck || (err = read_place(hasty, v[i].place)) != ERR_TIMEOUT)
+			continue;
+		err = 0;
+		for (uint32_t j = i; j < count; j++)
+			v[j].stuck |= v[j].session == v[i].session;
+		fprintf(stderr,
+			"paxfs: session %" PRIu64
+			" does not release its claims, so locks there are not listed.\n"
+			"If its mount is dead, run `paxfs clients --evict %" PRIu64 "`\n",
+			v[i].session, v[i].session);
+	}
+	kv_client_close(hasty);
+	return err;
+}
+
+/* Claims come first, because reading their places ends them. */
+static int list(struct listing *k)
+{
+	struct kv_client *c = k->s->client;
+	struct fs_claim_list claims = {.show = show_claim};
+	struct buf all = BUF_INIT;
+	int err = 0;
+
+	for (uint32_t group = 1; !err && kv_layout_group(kv_client_layout(c), group); group++)
+		err = kv_client_claims(c, group, take_claim, &all);
+	buf_must(&all);
+	claims.v = (const void *)all.data;
+	claims.count = (uint32_t)(all.len / sizeof(*claims.v));
+	if (!err && claims.count > 0)
+		err = find_stuck(k, (void *)all.data, claims.count);
+	if (!err)
+		err = fs_locks_list_with(k->s->fs, &claims, show, k);
+	buf_release(&all);
+	return err;
 }
 
 static int run(struct cli_session *s, void *ctx)
@@ -99,7 +216,7 @@ static int run(struct cli_session *s, void *ctx)
 	if (!err && s->options->json)
 		k.json = json_array();
 	if (!err)
-		err = fs_locks_list(s->fs, show, &k);
+		err = list(&k);
 	if (!err && k.json)
 		rc = json_print(k.json, JSON_COMPACT);
 	else

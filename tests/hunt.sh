@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages cache-close txn-faults troubles closed spread growth failpoints late-jobs}
+PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages cache-close cache-fsync txn-faults troubles closed spread growth failpoints late-jobs}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -32,7 +32,7 @@ for name in $PARTS; do
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
 	asan | lint | lint-c | models) part "$name" "${make_part[@]}" "$name" || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | pages | cache-close | txn-faults | troubles | closed | spread | growth | failpoints | late-jobs)
+	nemesis | pages | cache-close | cache-fsync | txn-faults | troubles | closed | spread | growth | failpoints | late-jobs)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
 		elif [ "$name" = nemesis ] || [ "$name" = spread ]; then
@@ -41,11 +41,13 @@ for name in $PARTS; do
 			seconds=${PAGES_SECONDS:-120}
 			part pages env BUILD="$BUILD" PAGES_SECONDS="$seconds" PAGES_SEED="${PAGES_SEED:-$SRANDOM}" \
 				PAGES_KILL=1 LIMIT_S=$((2 * seconds + 1200)) tests/system/run.sh pages || true
-		elif [ "$name" = cache-close ]; then
-			part close-kills env BUILD="$BUILD" CLOSE_KILLS=30 tests/system/run.sh cache_close || true
-			MOUNT_OPTIONS=cache=close part close-pages env BUILD="$BUILD" PAGES_SECONDS=60 \
+		elif [ "$name" = cache-close ] || [ "$name" = cache-fsync ]; then
+			mode=${name#cache-}
+			part "$mode-kills" env BUILD="$BUILD" CLOSE_KILLS=30 FSYNC_KILLS=200 \
+				tests/system/run.sh "cache_$mode" || true
+			MOUNT_OPTIONS=cache=$mode part "$mode-pages" env BUILD="$BUILD" PAGES_SECONDS=60 \
 				PAGES_SEED="${PAGES_SEED:-$SRANDOM}" PAGES_KILL=1 tests/system/run.sh pages || true
-			MOUNT_OPTIONS=cache=close part close-suites "${make_part[@]}" suites || true
+			MOUNT_OPTIONS=cache=$mode part "$mode-suites" "${make_part[@]}" suites || true
 		elif [ "$name" = txn-faults ]; then
 			part txn-faults env BUILD="$BUILD" TXN_SEED="${TXN_SEED:-$SRANDOM}" \
 				tests/system/run.sh txn_faults || true

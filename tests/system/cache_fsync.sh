@@ -348,13 +348,13 @@ test_a_claimed_shard_moves() {
 peak_mib() { awk '/^VmHWM/ {print int($2 / 1024)}' "/proc/$(pid_of mount2)/status"; }
 test_memory_is_bounded() { # each part is larger than the bound
 	begin
-	yes | dd of="$H/a/large" bs=1M count=400 iflag=fullblock conv=fsync
-	note "a file of 400 MiB: at most $(peak_mib) MiB"
-	yes | head -c 400M | split -b 64K -a 4 - "$H/b/"
+	yes | dd of="$H/a/large" bs=1M count=256 iflag=fullblock conv=fsync
+	note "a file of 256 MiB: at most $(peak_mib) MiB"
+	yes | head -c 256M | split -b 128K -a 4 - "$H/b/"
 	sync "$H"
-	note "and 6,400 files of 64 KiB: at most $(peak_mib) MiB"
-	[ "$(peak_mib)" -lt 320 ]
-	[ "$(stat -c %s "$S/a/large")" = $((400 << 20)) ]
+	note "and 2,048 files of 128 KiB: at most $(peak_mib) MiB"
+	[ "$(peak_mib)" -lt 220 ]
+	[ "$(stat -c %s "$S/a/large")" = $((256 << 20)) ]
 	rm -r "$H"
 }
 test_fsck_is_clean() {

@@ -39,7 +39,7 @@ claims_measure() { # claims_measure PEER
 }
 
 section_claims() {
-	local peer
+	local peer rank
 	local -a peers
 
 	head_line "claims: cache=fsync beside a default mount, rounds: $REPS, scale: ${SCALE:-1}"
@@ -59,8 +59,8 @@ section_claims() {
 	{
 		columns seconds "${peers[@]}"
 		row "$OUT/claims.txt" rm "rm -rf of a tree that a default mount made" "${peers[@]}"
-		columns ms p50 p99 max
-		row "$OUT/claims.txt" wait "stat in a directory that another mount has claimed" p50 p99 max
+		columns "stat in a directory that another mount has claimed" ms
+		for rank in p50 p99 max; do row "$OUT/claims.txt" wait $rank $rank; done
 	} | tee "$OUT/claims.md"
 }
 

@@ -8,7 +8,6 @@
 #include <linux/fuse.h>
 
 #include "base/mem.h"
-#include "base/random.h"
 #include "base/u64.h"
 #include "mount/mount_internal.h"
 
@@ -85,42 +84,35 @@ void mount__attrs_expire_all(struct mount *mt)
 	expire(mt, t);
 }
 
-static uint32_t hash(uint64_t value)
-{
-	return (uint32_t)splitmix64(&value);
-}
-
 /* An answer with new permissions gets no timeout: if its notice overtook it, the kernel would check
  * the caller against the old ones. A new ctime may stand for another mount's new ACL. */
-static bool repeats(const struct fs *fs, struct mount_told *last, const struct fs_attr *a)
+static bool repeats(struct mount *mt, const struct fs_attr *a)
 {
-	struct mount_told was = *last;
+	struct mount_told *last = &mt->attrs.told[a->ino % MOUNT_TOLD], was = *last;
 
-	last->rights = hash((uint64_t)a->uid << 32 | a->gid) ^ a->mode;
-	last->ctime = hash((uint64_t)a->ctime_ns);
-	return was.rights == last->rights &&
-	       (was.ctime == last->ctime || fs_is_claimed(fs, a->ino));
+	*last = (struct mount_told){a->ino, a->ctime_ns, a->mode, a->uid, a->gid};
+	return was.ino == a->ino && was.mode == a->mode && was.uid == a->uid && was.gid == a->gid &&
+	       (was.ctime_ns == a->ctime_ns || fs_is_claimed(mt->fs, a->ino));
 }
 
-/* The kernel takes any other answer even after a notice. */
-static bool can_be_overtaken(const struct fuse_in_header *request)
+/* The kernel takes any other answer even after a notice. @e is NULL for the root. */
+static bool can_be_overtaken(const struct fuse_in_header *request, const struct mount_inode *e)
 {
-	return request->opcode == FUSE_LOOKUP || request->opcode == FUSE_GETATTR;
+	return request->opcode == FUSE_GETATTR ||
+	       (request->opcode == FUSE_LOOKUP && e && e->lookups > 1);
 }
 
 static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
-	struct mount_inode *e;
+	const struct mount_inode *e;
 	struct mount_timed *t;
 
-	if (!mt->cfg->options->cache_fsync || mt->stopping || mount__view())
+	if (!mt->cfg->options->cache_fsync || mt->stopping || mount__view() || !repeats(mt, a))
 		return 0;
 	e = mount__inode_find(mt->inodes, a->ino);
-	if ((!e && a->ino != FS_ROOT_INO) || !repeats(mt->fs, e ? &e->told : &mt->attrs.root, a))
-		return 0;
 	if (e && e->pages) /* the page cache's rules need the GETATTRs of an open file */
 		return 0;
-	if (!can_be_overtaken(mount__request()->buf.mem) || !fs_attr_is_stable(mt->fs, a))
+	if (!can_be_overtaken(mount__request()->buf.mem, e) || !fs_attr_is_stable(mt->fs, a))
 		return 0;
 	if (find(mt, a->ino))
 		return TIMEOUT_NS;

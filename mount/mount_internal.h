@@ -43,8 +43,11 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
-struct mount_told { /* mount_attrs.c: hashes of the last answer about an inode */
-	uint32_t rights, ctime;
+#define MOUNT_TOLD 4096u
+struct mount_told { /* mount_attrs.c: from the last answer about an inode */
+	fs_ino ino;
+	int64_t ctime_ns;
+	uint32_t mode, uid, gid;
 };
 
 #define MOUNT_IO_FILES 16u
@@ -107,7 +110,7 @@ struct mount {
 	struct { /* mount_attrs.c */
 		struct mount_timed *timed;
 		struct env_timer sweep;
-		struct mount_told root;
+		struct mount_told told[MOUNT_TOLD]; /* by number; a collision costs a GETATTR */
 	} attrs;
 	struct mount_keep *keep; /* mount_keep.c */
 	struct { /* mount_pages.c */
@@ -302,7 +305,6 @@ void mount__job_leave(struct mount_job *job);
 struct mount_inode {
 	fs_ino ino;
 	uint64_t lookups; /* how often it was given to the kernel, less what came back */
-	struct mount_told told;
 	/* Of a regular file (mount_pages.h): */
 	struct mount_pages *pages; /* while it is open */
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */

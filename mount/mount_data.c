@@ -31,16 +31,14 @@ static bool falloc_mode(int mode, unsigned *out)
 }
 
 /* The kernel raises its size to @end; 0: it does not. */
-static void changed(fuse_req_t req, fs_ino ino, uint64_t end, const struct fs_writer *w)
+static void changed(fs_ino ino, uint64_t end, const struct fs_writer *w)
 {
-	struct mount *mt = fuse_req_userdata(req);
+	struct mount_pages *p = mount__pages_here(ino);
 
-	if (mount__view()) {
+	if (mount__view())
 		mount__view_changed(mount__view(), ino, w);
-		return;
-	}
-	mount__pages_changed(mount__pages_of(mt, ino), end);
-	(void)mount__pages_refresh(mt, ino);
+	mount__pages_changed(p, end);
+	(void)mount__pages_refresh(p->mount, p->inode->ino);
 }
 
 void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, off_t length,
@@ -60,12 +58,12 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 		uint64_t from = (uint64_t)offset, to = from + (uint64_t)length;
 		struct mount_change c;
 
-		err = mount__change_begin(&c, fuse_req_userdata(req), ino);
+		err = mount__change_begin(&c, ino);
 		if (!err)
 			err = fs_fallocate(mount__file_of(fi), m, from, to - from, w);
 		mount__change_end(&c,
 				  (struct mount_range){from, m & ~FS_FALLOC_KEEP_SIZE ? to : from});
-		changed(req, ino, err || m & FS_FALLOC_KEEP_SIZE ? 0 : to, w);
+		changed(ino, err || m & FS_FALLOC_KEEP_SIZE ? 0 : to, w);
 	}
 	mount__reply_err(req, err);
 }
@@ -101,14 +99,11 @@ size_t mount__copy_len(size_t len)
 
 /* After a copy, the kernel discards its first and last page whole, with the stores of mappings to
  * their other bytes. After EOPNOTSUPP it copies by reads and writes instead. */
-static bool shares_a_page(struct mount *mt, fs_ino ino, struct mount_range r)
+static bool shares_a_page(fs_ino ino, struct mount_range r)
 {
-	const struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, ino);
+	const struct mount_pages *p = mount__pages_here(ino);
 	uint64_t page = (uint64_t)getpagesize();
-	const struct mount_node *n = mount__view() ? mount__node_of(mount__view(), ino) : NULL;
 
-	if (n)
-		return n->mappable && (r.from % page != 0 || (n->known.filled && r.to % page != 0));
 	return p && p->mappers > 0 &&
 	       ((r.from % page != 0 && r.from / page * page < p->inode->size_max) ||
 		(r.to % page != 0 && r.to < p->inode->size_max));
@@ -127,16 +122,16 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 
 	(void)ino_in;
 	(void)mount__fs_of(req);
-	if (shares_a_page(fuse_req_userdata(req), ino_out, to)) {
+	if (shares_a_page(ino_out, to)) {
 		err = ERR_UNSUPPORTED;
 	} else if (off_in >= 0 && off_out >= 0 && flags == 0) {
-		err = mount__change_begin(&c, fuse_req_userdata(req), ino_out);
+		err = mount__change_begin(&c, ino_out);
 		if (!err)
 			err = fs_copy_range(mount__file_of(fi_in), (uint64_t)off_in,
 					    mount__file_of(fi_out), to.from, to.to - to.from, w,
 					    &copied);
 		mount__change_end(&c, to);
-		changed(req, ino_out, copied ? (uint64_t)off_out + copied : 0, w);
+		changed(ino_out, copied ? (uint64_t)off_out + copied : 0, w);
 	}
 	if (err)
 		mount__reply_err(req, err);

@@ -74,6 +74,8 @@ void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e)
 {
 	if (e->lookups > 0 || e->pages)
 		return;
+	if (e->leave)
+		e->leave(e);
 	HASH_DEL(v->table, e);
 	TAILQ_REMOVE(&v->used, e, link);
 	v->count--;

@@ -102,14 +102,14 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	bool direct = fi->lock_owner != 0, cached = direct && !(fi->flags & O_DIRECT);
 	bool atime = !(fi->flags & O_NOATIME); /* what the flags are now: fcntl can change them */
 	struct mount *mt = fuse_req_userdata(req);
-	struct mount_pages *p = mount__pages_of(mt, ino);
+	struct mount_pages *p = mount__pages_here(ino);
 	struct fs_file *f = mount__file_of(fi);
 	struct read_reply r = {.req = req};
 	int err;
 
 	(void)mount__fs_of(req);
-	if (mount__view()) {
-		err = mount__view_read(mount__view(), fi, (uint64_t)offset, size, &r.data);
+	if (mount__snapshot()) {
+		err = fs_read_noatime(f, (uint64_t)offset, size, &r.data);
 	} else if (cached) {
 		err = mt->direct_mmap ? 0 : mount__pages_write_back(p, mount__caller_pid(req));
 		if (!err)
@@ -140,6 +140,14 @@ struct write {
 	struct mount_transfer done; /* its range: where the bytes went */
 };
 
+/* A view may first give an empty file another data id. @before: fs_writes_here. */
+static uint64_t versions_of_write(const struct mount_pages *p, uint64_t before)
+{
+	bool first = mount__pages_in_view(p) && p->inode->size_max == 0;
+
+	return first ? fs_writes_here(p->fs, p->ino) - before : 1;
+}
+
 static int write_in_turn(struct write *w)
 {
 	struct mount_transfer t = {.range = {w->offset, w->offset + w->data.len}, .writes = true};
@@ -147,7 +155,7 @@ static int write_in_turn(struct write *w)
 	struct mount_inode *e = p->inode;
 	struct fs_write_how how = w->how;
 	bool pending = false; /* then its flush counts the version up */
-	uint64_t end = 0;
+	uint64_t end = 0, writes = fs_writes_here(p->fs, p->ino);
 	int err;
 
 	how.pending = &pending;
@@ -167,7 +175,7 @@ static int write_in_turn(struct write *w)
 	if (err || (w->buffered && end != w->offset + w->data.len))
 		e->version = 0;
 	else if (e->version != 0 && !pending)
-		e->version++;
+		e->version += versions_of_write(p, writes);
 	if (!err)
 		w->done.range = (struct mount_range){end - w->data.len, end};
 	if (!err && !w->buffered)
@@ -228,7 +236,7 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 {
 	struct mount *mt = fuse_req_userdata(req);
 	struct mount_caller caller;
-	struct write w = {.pages = mount__pages_of(mt, ino),
+	struct write w = {.pages = mount__pages_here(ino),
 			  .file = mount__file_of(fi),
 			  .offset = (uint64_t)offset,
 			  .data = slice_of(bytes, size),
@@ -238,16 +246,17 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 	int err;
 
 	(void)mount__fs_of(req);
-	if (mount__view()) {
-		err = mount__view_write(mount__view(), fi, w.offset, w.data, w.how.writer);
-	} else if (fi->writepage) {
-		mount__mapped_write(mt, ino);
+	if (fi->writepage) {
+		if (!mount__view())
+			mount__mapped_write(mt, ino);
 		err = mount__write_back(w.pages, w.file, w.offset, w.data);
 	} else if (fi->lock_owner != 0) {
 		err = write_direct(&w);
 	} else {
 		err = write_buffered(req, &w);
 	}
+	if (mount__view())
+		mount__view_changed(mount__view(), ino, w.how.writer);
 	if (err)
 		mount__reply_err(req, err);
 	else

@@ -93,11 +93,8 @@ static double timeout_s(const struct mount *mt, const struct fs_attr *a, uint64_
  * kernel has an old mtime. */
 static double attr_timeout_s(struct mount *mt, const struct fs_attr *a)
 {
-	const struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, a->ino);
-	const struct mount_node *n = mount__view() ? mount__node_of(mount__view(), a->ino) : NULL;
-
-	if ((a->ino == FS_ROOT_INO && mount__snapshot()) || (p && p->mappers > 0) ||
-	    (n && n->old_mtime))
+	if ((a->ino == FS_ROOT_INO && mount__snapshot()) ||
+	    mount__pages_held(mount__pages_here(a->ino)))
 		return 0;
 	return timeout_s(mt, a, mt->cfg->options->attr_timeout_ns);
 }
@@ -158,18 +155,16 @@ static void reply_attr(fuse_req_t req, int err, const struct fs_attr *a)
 /* Before an answer with attributes; see mount__pages_answer. */
 static int offer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks)
 {
-	if (!mount__view())
-		return mount__pages_answer(req, a, changes, asks);
-	mount__view_attr(mount__view(), a, asks == MOUNT_ASKS_STAT);
-	return 0;
+	if (mount__view())
+		mount__view_attr(mount__view(), a, asks == MOUNT_ASKS_STAT);
+	return mount__pages_answer(req, a, changes, asks);
 }
 
 static void impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 {
 	if (mount__view())
 		mount__view_attr(mount__view(), a, false);
-	else
-		mount__pages_impose(req, a, truncates);
+	mount__pages_impose(req, a, truncates);
 }
 
 /* ---- names and attributes ---- */
@@ -304,7 +299,7 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 		set &= ~(unsigned)(FS_SET_MODE | FS_KILL_SUID);
 	(void)mount__fs_of(req);
 	if (set & FS_SET_SIZE)
-		err = mount__change_begin(&change, mount_of(req), ino);
+		err = mount__change_begin(&change, ino);
 	if (!err)
 		err = fs_setattr_by(mount__fs(req), ino, set, &in, w, &out);
 	/* After a success, the kernel cuts its pages itself. */
@@ -420,10 +415,10 @@ static unsigned open_flags(int flags)
 	return f;
 }
 
-static void close_file(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi)
+static void close_file(fs_ino ino, const struct fuse_file_info *fi)
 {
-	if (!mount__view())
-		mount__pages_close(mt, ino, fi);
+	if (!mount__snapshot())
+		mount__pages_close(ino, fi);
 	fs_file_close(mount__file_of(fi));
 }
 
@@ -444,17 +439,13 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 		return;
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
-	if (!mount__view()) {
-		mount__pages_open(req, &a, changes, fi);
-		if (mount__pages_of(mt, a.ino)->opens > 1)
-			mount__pages_impose(req, &a, fi->flags & O_TRUNC);
-	}
+	mount__pages_open(req, &a, changes, fi);
+	if (mount__pages_here(a.ino)->opens > 1)
+		mount__pages_impose(req, &a, fi->flags & O_TRUNC);
 	entry_of(mt, &a, &e);
-	if (mount__view())
-		mount__view_open(mount__view(), fi);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
 		forget(mt, e.ino, 1);
-		close_file(mt, a.ino, fi);
+		close_file(a.ino, fi);
 	}
 	mount__forget_check(mt->forget);
 }
@@ -475,27 +466,27 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		return;
 	}
 	/* the version that open found decides whether the pages may stay */
-	err = mount__view() ? 0 : fs_getattr(mt->fs, ino, &a);
+	err = mount__snapshot() ? 0 : fs_getattr(mount__fs(req), ino, &a);
 	if (err) {
 		fs_file_close(f);
 		mount__reply_err(req, err);
 		return;
 	}
 	fi->fh = (uint64_t)(uintptr_t)f;
-	if (mount__view()) {
-		mount__view_open(mount__view(), fi);
-		mount__view_changed(mount__view(), ino, flags & FS_O_TRUNC ? w : NULL);
-	} else {
+	if (mount__view() && flags & FS_O_TRUNC)
+		mount__view_changed(mount__view(), ino, w);
+	if (mount__snapshot()) /* it never changes, and has no locks to release */
+		fi->keep_cache = fi->noflush = true;
+	else
 		mount__pages_open(req, &a, changes, fi);
-	}
 	if (fuse_reply_open(req, fi) != 0)
-		close_file(mt, ino, fi);
+		close_file(ino, fi);
 }
 
 static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	mount__locks_release(req, ino, fi); /* before anything else that a next request may overtake */
-	close_file(mount_of(req), ino, fi);
+	close_file(ino, fi);
 	fuse_reply_err(req, 0);
 }
 

@@ -254,7 +254,7 @@ static void drain_main(void *arg)
 	mount__flush_last(mt);
 	mount__metrics_stop(mt);
 	mount__views_stop(mt);
-	mount__pages_stop(mt);
+	mount__pages_stop(mt, mt->fs);
 	mount__digest_stop(mt);
 	mount__full_stop(mt);
 	close_fs(mt);

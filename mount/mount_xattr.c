@@ -19,11 +19,6 @@ static struct mount *mount_of(fuse_req_t req)
 	return fuse_req_userdata(req);
 }
 
-static struct mount_pages *pages_of(fuse_req_t req, fuse_ino_t ino)
-{
-	return mount__view() ? NULL : mount__pages_of(mount_of(req), ino);
-}
-
 static bool is_capability(const char *name)
 {
 	return strcmp(name, "security.capability") == 0;
@@ -161,7 +156,7 @@ static int get_digest(fuse_req_t req, struct buf *out)
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
 {
 	struct fs *fs = mount__fs_of(req);
-	struct mount_pages *p = pages_of(req, ino);
+	struct mount_pages *p = mount__pages_here(ino);
 	struct buf value = BUF_INIT;
 	int err;
 
@@ -237,7 +232,7 @@ void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 	if (refused(req, name))
 		return;
 	err = fs_removexattr(fs, ino, slice_str(name));
-	p = pages_of(req, ino);
+	p = mount__pages_here(ino);
 	if (p && is_capability(name))
 		p->lost_privileges = true;
 	/* a write that takes it away through here comes second to one whose transaction already did

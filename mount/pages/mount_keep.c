@@ -136,7 +136,7 @@ void mount__keep_soon(struct mount_pages *p)
 	struct mount_keep *k = p->mount->keep;
 	struct env *env = loop_env(p->mount->loop);
 
-	if (p->watch != WATCH_NONE || p->readers == 0 || k->unsupported)
+	if (p->watch != WATCH_NONE || p->readers == 0 || k->unsupported || mount__pages_in_view(p))
 		return;
 	p->watch = WATCH_YOUNG;
 	p->watch_ns = env_mono_ns(env);

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/views/mount_views.h"
 
 #define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
 
@@ -56,9 +57,9 @@ bool mount__transfer_crossed(const struct mount_transfer *t)
 	return false;
 }
 
-int mount__change_begin(struct mount_change *c, struct mount *mt, fs_ino ino)
+int mount__change_begin(struct mount_change *c, fs_ino ino)
 {
-	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, ino);
+	struct mount_pages *p = mount__pages_here(ino);
 	int err;
 
 	*c = (struct mount_change){.transfer = {.range = MOUNT_WHOLE_FILE, .writes = true}};
@@ -67,7 +68,7 @@ int mount__change_begin(struct mount_change *c, struct mount *mt, fs_ino ino)
 	c->pages = p;
 	p->opens++; /* truncate(2) has no descriptor */
 	err = mount__transfer_begin(p, &c->transfer);
-	c->writes = fs_writes_here(mt->fs, ino);
+	c->writes = fs_writes_here(p->fs, ino);
 	if (err)
 		p->inode->version = 0; /* other writes still count */
 	return err;
@@ -80,7 +81,7 @@ void mount__change_end(struct mount_change *c, struct mount_range stale)
 
 	if (!p)
 		return;
-	writes = fs_writes_here(p->mount->fs, p->inode->ino);
+	writes = fs_writes_here(p->fs, p->ino);
 	if (p->inode->version != 0 && writes > c->writes)
 		p->inode->version += writes - c->writes;
 	mount__refresh_mark(p, stale);
@@ -92,11 +93,16 @@ void mount__change_end(struct mount_change *c, struct mount_range stale)
 
 /* ---- the kernel's size, and answers ---- */
 
-struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino)
+struct mount_pages *mount__pages_of(struct mount *mt, uint64_t id)
 {
-	const struct mount_inode *e = mount__inode_find(mt->inodes, ino);
+	const struct mount_inode *e = mount__inode_find(mt->inodes, id);
 
 	return e ? e->pages : NULL;
+}
+
+struct mount_pages *mount__pages_here(fs_ino ino)
+{
+	return mount__pages_of(mount__request()->mount, mount__node_id(ino));
 }
 
 void mount__pages_changed(struct mount_pages *p, uint64_t end)
@@ -125,12 +131,12 @@ static void hold_mtime(struct mount_inode *e, struct fs_attr *a, bool shown)
 {
 	if (!e || a->mtime_ns == e->mtime_ns)
 		return;
-	if (!e->pages || e->pages->mappers == 0)
+	if (!mount__pages_held(e->pages))
 		e->mtime_ns = a->mtime_ns;
 	else if (!shown)
 		a->mtime_ns = e->mtime_ns;
 	else
-		(void)fuse_lowlevel_notify_inval_inode(e->pages->mount->session, a->ino, -1, 0);
+		(void)fuse_lowlevel_notify_inval_inode(e->pages->mount->session, e->ino, -1, 0);
 }
 
 static void imposed_ends(struct env_timer *t)
@@ -141,7 +147,8 @@ static void imposed_ends(struct env_timer *t)
 		(void)mount__refresh_ask(p);
 }
 
-/* The caller's thread sets this size when it runs again, and may undo a refresh with it. */
+/* The caller's thread sets this size when it runs again, and may undo a refresh with it. In a
+ * view, it holds the lock that every change of the size needs. */
 static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 {
 	struct mount_pages *p = e->pages;
@@ -151,8 +158,10 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 	if (!p)
 		return;
 	env = loop_env(p->mount->loop);
-	env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
-	mount__threads_note(p, mount__caller_pid(req), true);
+	if (!mount__pages_in_view(p)) {
+		env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
+		mount__threads_note(p, mount__caller_pid(req), true);
+	}
 	p->resizes++;
 	mount__pages_changed(p, size);
 }
@@ -160,17 +169,18 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 {
 	struct mount *mt = fuse_req_userdata(req);
-	struct mount_inode *e = mount__inode_find(mt->inodes, a->ino);
+	uint64_t id = mount__node_id(a->ino);
+	struct mount_inode *e = mount__inode_find(mt->inodes, id);
 	bool refreshed;
 
 	if (e && e->pages && e->mode & ~a->mode & (S_ISUID | S_ISGID))
 		e->pages->lost_privileges = true;
 	if (e && e->pages && truncates)
 		mount__size_grow(e->pages, a->size);
-	refreshed = !truncates && mount__pages_refresh(mt, a->ino) == 0;
+	refreshed = !truncates && !mount__view() && mount__pages_refresh(mt, id) == 0;
 	if (truncates)
-		mount__size_cut(mt, a->ino, a->size);
-	e = mount__inode_find(mt->inodes, a->ino);
+		mount__size_cut(mt, id, a->size);
+	e = mount__inode_find(mt->inodes, id);
 	if (!e || !S_ISREG(a->mode))
 		return;
 	if (refreshed && e->pages && e->pages->readers > 0 && e->size_min == e->size_max)
@@ -234,9 +244,9 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 	struct mount_pages *p;
 	int err = 0;
 
-	if (!S_ISREG(a->mode))
+	if (!S_ISREG(a->mode) || mount__snapshot())
 		return 0;
-	e = mount__inode_get(mt->inodes, a->ino);
+	e = mount__node_get(a->ino);
 	p = e->pages;
 	if (!p || p->readers == 0) {
 		may_take(e, a);
@@ -248,27 +258,33 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 		cuts = taken(p, a, changes);
 		e->mtime_ns = shown ? a->mtime_ns : e->mtime_ns;
 	} else if (!shows(p, a, changes)) {
-		err = mount__pages_refresh(mt, a->ino);
+		err = mount__pages_refresh(mt, e->ino);
 	}
 	if (cuts)
 		mount__size_before_cut(p, thread);
 	if (reads && !err && p && p->reads_pages) /* the descriptor keeps it */
 		mount__threads_note(p, mount__caller_pid(req), false);
 	if (!err)
-		hold_mtime(mount__inode_find(mt->inodes, a->ino), a, shown);
+		hold_mtime(mount__inode_find(mt->inodes, mount__node_id(a->ino)), a, shown);
 	return err;
 }
 
 /* ---- opening and closing ---- */
 
-/* An append must bypass the pages: the kernel would cache the record at the end that it believes in.
- * O_RDWR must not: each mmap of a direct descriptor drops all pages, and a direct read into a mapping
- * is lost with them. Before Linux 6.6, programs cannot map a direct descriptor. */
-static bool is_direct(const struct mount *mt, int flags)
+/* An append must bypass the pages: the kernel would cache the record at the end that it believes
+ * in. O_RDWR must not: each mmap of a direct descriptor drops all pages, and a direct read into a
+ * mapping is lost with them. Before Linux 6.6, programs cannot map a direct descriptor.
+ *
+ * In a view, the kernel knows the end. A reader there may be in a call that the mount has not heard
+ * of, so a write must leave it its last page. */
+static bool is_direct(const struct mount_pages *p, int flags)
 {
-	if ((flags & O_ACCMODE) == O_WRONLY || flags & O_APPEND)
+	bool only_writes = (flags & O_ACCMODE) == O_WRONLY;
+
+	if (mount__pages_in_view(p) ? only_writes && (p->readers == 0 || p->mappers > 0)
+				    : only_writes || flags & O_APPEND)
 		return true;
-	return mt->direct_mmap && flags & O_DIRECT;
+	return p->mount->direct_mmap && flags & O_DIRECT;
 }
 
 static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
@@ -278,6 +294,8 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 
 	p->mount = mt;
 	p->inode = e;
+	p->fs = mount__view() ? mount__view()->fs : mt->fs;
+	p->ino = a->ino;
 	p->imposed.fire = imposed_ends;
 	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
@@ -285,6 +303,8 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
 		e->version = a->data_version;
+	if (mount__view()) /* the kernel has seen every change */
+		e->size_min = e->size_max = a->size;
 	return p;
 }
 
@@ -297,44 +317,61 @@ static void begin_reading(struct mount_pages *p, const struct fuse_file_info *fi
 	p->reads_pages |= !fi->direct_io;
 	if (writes && p->inode->uncopied)
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
-	if (p->watch <= WATCH_YOUNG && fs_is_leased(p->mount->fs, p->inode->ino))
+	if (p->watch <= WATCH_YOUNG && fs_is_leased(p->fs, p->ino))
 		mount__keep_soon(p);
 	else
 		(void)mount__keep_now(p);
+}
+
+/* The kernel may have attributes of a view that never expire. */
+static void note_contention(struct mount_pages *p)
+{
+	if (p->contended || p->readers == 0 || !fs_written_here(p->fs, p->ino))
+		return;
+	p->contended = true;
+	if (p->inode->lookups > 0)
+		(void)fuse_lowlevel_notify_inval_inode(p->mount->session, p->inode->ino, -1, 0);
 }
 
 void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes,
 		       struct fuse_file_info *fi)
 {
 	struct mount *mt = fuse_req_userdata(req);
-	struct mount_inode *e = mount__inode_get(mt->inodes, a->ino);
-	bool strictatime = mt->cfg->options->strictatime;
+	struct mount_inode *e = mount__node_get(a->ino);
+	bool strictatime = mt->cfg->options->strictatime && !mount__view();
 
 	if (e->lookups == 0) { /* CREATE */
 		may_take(e, a);
 		e->mtime_ns = a->mtime_ns;
 	}
+	if (!e->pages && mount__view() && !(fi->flags & O_TRUNC))
+		note_mode(e, a); /* the kernel has just checked it */
 	if (!e->pages)
 		e->pages = pages_new(mt, e, a);
 	e->pages->opens++;
-	fi->direct_io = is_direct(mt, fi->flags);
+	fi->direct_io = is_direct(e->pages, fi->flags);
 	/* With strictatime, each open has to read anew, unless the pages may be mapped. */
 	fi->keep_cache = !strictatime || e->pages->mappers > 0;
 	if (strictatime && fi->keep_cache && !fi->direct_io && !(fi->flags & O_NOATIME))
 		e->pages->atime_due |= !mount__is_own_call(req);
 	if ((fi->flags & O_ACCMODE) != O_WRONLY)
 		begin_reading(e->pages, fi);
+	if (mount__view())
+		note_contention(e->pages);
 	if (fi->flags & O_TRUNC) {
-		mount__size_cut(mt, a->ino, 0);
+		if (mount__view()) /* the kernel cuts its pages itself */
+			e->version = a->data_version;
+		mount__size_cut(mt, e->ino, 0);
 		impose_size(req, e, 0);
 	} else if (!shows(e->pages, a, changes)) {
-		(void)mount__pages_refresh(mt, a->ino); /* after an error, the next answer refreshes */
+		(void)mount__pages_refresh(mt,
+					   e->ino); /* after an error, the next answer refreshes */
 	}
 }
 
-void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi)
+void mount__pages_close(fs_ino ino, const struct fuse_file_info *fi)
 {
-	struct mount_pages *p = mount__pages_of(mt, ino);
+	struct mount_pages *p = mount__pages_here(ino);
 	int mode = fi->flags & O_ACCMODE;
 
 	CHECK(p && p->opens > 0);
@@ -371,23 +408,28 @@ void mount__pages_init(struct mount *mt)
 	mount__keep_new(mt);
 }
 
-/* After a lazy umount, the kernel has not closed the files. */
-void mount__pages_stop(struct mount *mt)
+/* After a lazy umount, or at the end of a view, the kernel has not closed the files. */
+void mount__pages_stop(struct mount *mt, const struct fs *fs)
 {
-	struct mount_pages *p;
+	struct mount_pages *p, *next;
 
 	LIST_FOREACH(p, &mt->pages.all, link)
 	{
-		p->opens = 1;
+		if (p->fs != fs)
+			continue;
+		p->opens++;
 		p->readers = 0;
 		env_timer_cancel(loop_env(mt->loop), &p->imposed);
 		mount__keep_end(p);
 		if (p->refresher)
 			fiber_interrupt(p->refresher);
 	}
-	while ((p = LIST_FIRST(&mt->pages.all)) != NULL) {
-		while (p->kept || p->asked != p->done)
+	for (p = LIST_FIRST(&mt->pages.all); p; p = next) {
+		while (p->fs == fs && (p->kept || p->asked != p->done))
 			fiber_cond_wait_uninterruptible(&p->progress);
+		next = LIST_NEXT(p, link);
+		if (p->fs != fs)
+			continue;
 		p->opens = 0;
 		mount__pages_settle(p);
 	}

@@ -29,10 +29,13 @@ struct mount_transfer {
 /* An open file, for all its descriptors. It lives until its fibers have ended, too. */
 struct mount_pages {
 	struct mount *mount;
-	struct mount_inode *inode;
+	struct mount_inode *inode; /* its `ino` is the node id */
+	struct fs *fs;		   /* the live one, or a transaction's */
+	fs_ino ino;		   /* in there */
 	LIST_ENTRY(mount_pages) link;
 	uint32_t opens, readers, mappers; /* all; for reading; for reading and writing */
 	bool reads_pages;		  /* one of them was not direct */
+	bool contended;			  /* in a view: a reader and a writer have met */
 	bool atime_due;			  /* -o strictatime: an open has kept the pages */
 	bool lost_privileges;		  /* set-id bits or capabilities; until the next write */
 	uint64_t changed;		  /* mount.pages.changes after its last change here */
@@ -85,12 +88,25 @@ struct mount_pages {
 	TAILQ_ENTRY(mount_pages) keep_link;
 };
 
+static inline bool mount__pages_in_view(const struct mount_pages *p)
+{
+	return p->fs != p->mount->fs;
+}
+
+/* The kernel keeps an old mtime, and has to ask before each read. Takes NULL. */
+static inline bool mount__pages_held(const struct mount_pages *p)
+{
+	return p && (p->mappers > 0 || p->contended);
+}
+
 /* ---- mount_pages.c ---- */
 void mount__pages_init(struct mount *mt);
-void mount__pages_stop(
-	struct mount *mt); /* from a fiber, without requests: ends all other fibers */
+/* From a fiber, when @fs has no requests: closes its files, and ends their fibers. */
+void mount__pages_stop(struct mount *mt, const struct fs *fs);
 void mount__pages_release(struct mount *mt);
-struct mount_pages *mount__pages_of(struct mount *mt, fs_ino ino); /* NULL: it is not open */
+struct mount_pages *mount__pages_of(struct mount *mt, uint64_t id); /* NULL: it is not open */
+/* From an operation: the same for an inode of its tree. Files of snapshots have none. */
+struct mount_pages *mount__pages_here(fs_ino ino);
 
 /* In these two, @changes is mount.pages.changes from before the caller read @a. Both may wait. */
 /* Before the answer to OPEN or CREATE. Chooses in @fi whether the descriptor uses the pages. */
@@ -99,7 +115,7 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 /* Before an answer with attributes. Only for MOUNT_ASKS_STAT, the mtime in @a stays true. */
 enum mount_asks { MOUNT_ASKS_NAME, MOUNT_ASKS_STAT, MOUNT_ASKS_TO_READ };
 int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks);
-void mount__pages_close(struct mount *mt, fs_ino ino, const struct fuse_file_info *fi);
+void mount__pages_close(fs_ino ino, const struct fuse_file_info *fi);
 void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it any more */
 
 /* This mount may have changed the file, and the kernel will raise its size to @end. */
@@ -120,7 +136,7 @@ struct mount_change {
 	struct mount_transfer transfer;
 	uint64_t writes;
 };
-int mount__change_begin(struct mount_change *c, struct mount *mt, fs_ino ino); /* as a transfer */
+int mount__change_begin(struct mount_change *c, fs_ino ino); /* as a transfer */
 void mount__change_end(struct mount_change *c, struct mount_range stale);
 
 /* ---- mount_refresh.c ---- */
@@ -129,7 +145,7 @@ uint64_t mount__refresh_ask(struct mount_pages *p); /* over when `done` has reac
 /* Returns when pages and size show every change that was made before the call. Takes any inode.
  * Never call it for a request whose pages the kernel has locked, nor while it truncates.
  * ERR_INTERRUPTED, errors of the store. */
-int mount__pages_refresh(struct mount *mt, fs_ino ino);
+int mount__pages_refresh(struct mount *mt, uint64_t id);
 void mount__refresh_drain(
 	struct mount_pages *p); /* waits for transfers that the kernel has queued */
 
@@ -145,7 +161,7 @@ int mount__open_by_number(const struct mount *mt, fs_ino ino,
 void mount__size_raise(struct mount_pages *p, uint64_t size);
 void mount__size_stat(struct mount_pages *p, bool cuts); /* gives permissions, and a smaller size */
 /* From a truncation, before its answer: no raise that began earlier undoes it. */
-void mount__size_cut(struct mount *mt, fs_ino ino, uint64_t size);
+void mount__size_cut(struct mount *mt, uint64_t id, uint64_t size);
 /* The same place: gives the kernel a larger size, so that the answer brings no new one. */
 void mount__size_grow(struct mount_pages *p, uint64_t size);
 /* Before an answer gives @thread a smaller size; before a buffered write. Both may free @p. */

@@ -46,7 +46,7 @@ static int read_between_flushes(struct mount_pages *p, struct fs_attr *a)
 		while (p->flushing && !fiber_interrupted())
 			(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
 		flushes = p->flushes;
-		err = p->flushing ? ERR_INTERRUPTED : fs_getattr(p->mount->fs, p->inode->ino, a);
+		err = p->flushing ? ERR_INTERRUPTED : fs_getattr(p->fs, p->ino, a);
 	} while (!err && p->flushes != flushes);
 	return err;
 }
@@ -163,9 +163,9 @@ uint64_t mount__refresh_ask(struct mount_pages *p)
 	return ++p->asked;
 }
 
-int mount__pages_refresh(struct mount *mt, fs_ino ino)
+int mount__pages_refresh(struct mount *mt, uint64_t id)
 {
-	struct mount_pages *p = mount__pages_of(mt, ino);
+	struct mount_pages *p = mount__pages_of(mt, id);
 	struct trace_span span;
 	uint64_t ticket;
 	int err;

@@ -139,11 +139,11 @@ void mount__size_before_write(struct mount_pages *p, pid_t thread)
 
 /* The wait has a limit: after NOTIFY_STORE has raised the size, it locks a page, whose holder may be
  * waiting for this truncation. */
-void mount__size_cut(struct mount *mt, fs_ino ino, uint64_t size)
+void mount__size_cut(struct mount *mt, uint64_t id, uint64_t size)
 {
 	struct mount_pages *p;
 
-	for (unsigned i = 0; i < CUT_LOOKS && (p = mount__pages_of(mt, ino)) != NULL; i++) {
+	for (unsigned i = 0; i < CUT_LOOKS && (p = mount__pages_of(mt, id)) != NULL; i++) {
 		uint64_t to = p->raise_to;
 
 		if ((to & ~RAISING) <= size)

@@ -18,33 +18,60 @@ struct mount_node *mount__node_of(struct mount_view *v, fs_ino ino)
 	return n;
 }
 
-uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a)
+static void leave_view(struct mount_inode *e)
 {
-	struct mount_node *n = mount__node_of(v, a->ino);
+	struct mount_node *n = container_of(e, struct mount_node, known);
+
+	block_cache_drop(&n->view->mount->copies, e->ino);
+	HASH_DEL(n->view->nodes, n);
+}
+
+static struct mount_inode *find_or_add(struct mount_view *v, fs_ino ino)
+{
+	struct mount_node *n = mount__node_of(v, ino);
 
 	if (!n) {
 		n = mem_must_alloc(sizeof(*n));
 		n->known.ino = NODE_PRIVATE + ++v->mount->views->last_node;
+		n->known.leave = leave_view;
 		n->view = v;
-		n->ino = a->ino;
+		n->ino = ino;
 		mount__inode_add(v->mount->inodes, &n->known);
 		HASH_ADD(hh, v->nodes, ino, sizeof(n->ino), n);
 		if (!v->snapshot)
 			buf_add(&v->seen, &n->ino, sizeof(n->ino));
 		buf_must(&v->seen);
 	}
-	n->known.mode = a->mode;
-	n->known.mtime_ns = a->mtime_ns;
-	n->known.lookups++;
-	return n->known.ino;
+	return &n->known;
+}
+
+uint64_t mount__node_id(fs_ino ino)
+{
+	const struct mount_node *n;
+
+	if (!mount__view())
+		return ino;
+	n = mount__node_of(mount__view(), ino);
+	return n ? n->known.ino : 0;
+}
+
+struct mount_inode *mount__node_get(fs_ino ino)
+{
+	const struct mount_request *r = mount__request();
+
+	return r->view ? find_or_add(r->view, ino) : mount__inode_get(r->mount->inodes, ino);
+}
+
+uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a)
+{
+	struct mount_inode *e = find_or_add(v, a->ino);
+
+	e->lookups++;
+	return e->ino;
 }
 
 void mount__node_back(struct mount *mt, uint64_t id, uint64_t count)
 {
-	struct mount_node *n = mount__node_find(mt, id);
-
-	if (n && count >= n->known.lookups)
-		HASH_DEL(n->view->nodes, n);
 	(void)mount__inode_back(mt->inodes, id, count);
 }
 

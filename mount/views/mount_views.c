@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/pages/mount_pages.h"
 
 #define RELEASE_NS	 NS_PER_S /* close(2) does not wait for its RELEASE, so a commit does */
 #define HURRY_AGAIN_NS	 (100 * NS_PER_MS)
@@ -254,6 +255,7 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 	all->counts[outcome]++;
 	all->counts[DIGEST_TXN_STAGED_BYTES] += stats_of(v).staged_bytes;
 	mount__view_await_uses(v);
+	mount__pages_stop(mt, v->fs);
 	snprintf(name, sizeof(name), "%" PRIu64, v->id);
 	mount__view_invalidate(v, NODE_VIEWS, name);
 	mount__locks_drop(mt, v->fs);

@@ -34,11 +34,9 @@
 
 /* An inode of a view that the kernel knows. */
 struct mount_node {
-	struct mount_inode known; /* `ino` is the node id; also `mode`, `mtime_ns` and `filled` */
+	struct mount_inode known; /* `ino` is the node id */
 	struct mount_view *view;
 	fs_ino ino;
-	bool mappable;	/* it has been opened with O_RDWR */
-	bool old_mtime; /* the kernel has one, so it must not cache the attributes */
 	UT_hash_handle hh;
 };
 
@@ -112,6 +110,9 @@ enum mount_route mount__route(struct mount_request *r, int *errnum);
 bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name); /* from listings */
 
 /* ---- mount_nodes.c ---- */
+/* From an operation, for an inode of its tree, which may be the live one. */
+uint64_t mount__node_id(fs_ino ino);		 /* 0: it has none */
+struct mount_inode *mount__node_get(fs_ino ino); /* as mount__inode_get */
 /* Counts one more reference of the kernel, and returns the node id. */
 uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a);
 void mount__node_back(struct mount *mt, uint64_t id, uint64_t count); /* takes any private id */
@@ -119,16 +120,11 @@ struct mount_node *mount__node_find(struct mount *mt, uint64_t id);   /* or NULL
 struct mount_node *mount__node_of(struct mount_view *v, fs_ino ino);  /* or NULL */
 void mount__nodes_drop(struct mount_view *v, struct buf *ids);	      /* appends their ids */
 
-/* ---- mount_view_cache.c: what the kernel caches; all but the first two may wait ---- */
-void mount__view_open(struct mount_view *v, struct fuse_file_info *fi);
+/* ---- mount_view_cache.c: what the kernel caches; all but the first may wait ---- */
 /* After a change of the contents by @w, which may be NULL. */
 void mount__view_changed(struct mount_view *v, fs_ino ino, const struct fs_writer *w);
 /* Before an answer with @a, which may be @shown by stat. */
 void mount__view_attr(struct mount_view *v, struct fs_attr *a, bool shown);
-int mount__view_read(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,
-		     size_t size, struct buf *out);
-int mount__view_write(struct mount_view *v, const struct fuse_file_info *fi, uint64_t offset,
-		      struct slice data, const struct fs_writer *w);
 void mount__view_refresh_live(struct mount_view *v); /* after its commit */
 /* After its end. Drops its nodes, and its @name in @parent unless that is NULL. */
 void mount__view_invalidate(struct mount_view *v, uint64_t parent, const char *name);

@@ -42,11 +42,18 @@ test_pages_of_two_mounts() { on_two both_pages; }
 test_chmod_beside_appends() { on_two chmod_beside_appends; }
 test_utimens_beside_an_append() { on_two utimens_beside_an_append; }
 test_starved_utimens_beside_an_append() { on_two starved_utimens_beside_an_append; }
-on_one() { # on_one CASE: in each mode
+in_a_transaction() { # in_a_transaction CASE MOUNT
+	local view
+	view=$(cd "$2" && "$PAXFS" txn begin)
+	run_case "$1" "$(mktemp -d -p "$view")"
+	"$PAXFS" txn commit "$view"
+}
+on_one() { # on_one CASE: in each mode, and in a transaction
 	local o
 	for o in rw cache=close nodirectmmap; do
 		mount3 $o
 		run_case "$1" "$MNT3"
+		[[ $o == cache=* ]] || in_a_transaction "$1" "$MNT3"
 		umount "$MNT3"
 	done
 }
@@ -58,16 +65,9 @@ test_append_beside_write_back() { on_one append_beside_write_back; }
 test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
 test_append_beside_exec() { run_case append_beside_exec "$MNT2"; }
 test_write_beside_truncations() { on_two write_beside_truncations; }
-test_mappings_in_a_transaction() {
-	mkdir "$MNT2/txn"
-	cd "$MNT2/txn"
-	"$PAXFS" txn -- "$PROG/coherence" copy_beside_stores .
-}
-test_stat_beside_a_write_in_a_transaction() {
-	mkdir "$MNT2/stores"
-	cd "$MNT2/stores"
-	"$PAXFS" txn -- "$PROG/coherence" stat_beside_a_write .
-}
+test_direct_writes_beside_stores() { on_one direct_writes_beside_stores; }
+test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
+test_stat_beside_a_write_in_a_transaction() { in_a_transaction stat_beside_a_write "$MNT2"; }
 test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }
 test_without_file_handles() { # as an ordinary user's mount
 	setpriv --bounding-set -dac_read_search "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o strictatime

@@ -97,6 +97,14 @@ test_stores_beside_writes() { race same-page 20 "$MNT" "$MNT2"; }
 test_nothing_undoes_a_truncation() { race cut 4 "$MNT"; }
 
 test_everything_on_one_mount() { race all 4 "$MNT"; }
+test_everything_in_a_transaction() {
+	local view
+	view=$(cd "$MNT" && "$PAXFS" txn begin)
+	race follow 20 "$view"
+	race same-page 20 "$view"
+	race all 4 "$view"
+	"$PAXFS" txn abort "$view"
+}
 test_everything_on_two_mounts() { race all 4 "$MNT" "$MNT2"; }
 test_everything_on_three_mounts() { race all 4 "$MNT" "$MNT2" "$MNT3"; }
 

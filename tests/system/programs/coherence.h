@@ -26,6 +26,7 @@ void read_into_a_locked_page(void);
 void fault_overtakes_a_write(void);
 void append_beside_a_busy_reader(void);
 void append_beside_write_back(void);
+void direct_writes_beside_stores(void);
 void copy_beside_stores(void);
 void append_beside_exec(void);
 void write_beside_truncations(void);

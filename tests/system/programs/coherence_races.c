@@ -1,5 +1,6 @@
 /* Cases of `coherence` in which a call races with the kernel's work on its pages. */
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <linux/userfaultfd.h>
 #include <pthread.h>
 #include <signal.h>
@@ -12,6 +13,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -48,6 +50,17 @@ static void grow_and_copy(int fd)
 	MUST(copy_file_range(fd, &(off_t){0}, fd, &size, PAGE, 0));
 }
 
+/* An ACL changes the mode without an answer that has attributes. */
+static void write_and_set_acl(int fd)
+{
+	static uint32_t acl[] = {2, 0x60001, ~0u, 0x60004, ~0u, 0x60020, ~0u};
+
+	acl[5] ^= 0x20000; /* others may write, or not */
+	MUST(pwrite(fd, "x", 1, 0));
+	MUST(fsetxattr(fd, "system.posix_acl_access", acl, sizeof(acl), 0));
+	(void)size_of(fd);
+}
+
 static void read_beside(int flags, void (*other)(int fd))
 {
 	int to = make(file_b, 2 * (size_t)PAGE, 'a');
@@ -82,6 +95,8 @@ void read_into_a_mapping(void)
 	read_beside(O_RDWR | O_DIRECT, store_under_lock);
 	read_beside(O_RDWR | O_APPEND, allocate_and_punch);
 	read_beside(O_RDONLY | O_DIRECT, grow_and_copy);
+	if (geteuid() == 0 && prctl(PR_CAPBSET_READ, CAP_DAC_READ_SEARCH) == 1)
+		read_beside(O_RDONLY | O_DIRECT, write_and_set_acl);
 }
 
 static void store_and_drop(int fd)
@@ -162,7 +177,7 @@ void fault_overtakes_a_write(void)
 		       size = PAGE + (round == 2 ? 100 : PAGE);
 		struct stalled_write w = {.fd = make(file_a, size, 'a'), .len = len};
 		volatile char *m = map_dirty(w.fd);
-		int direct = (int)MUST(open(file_a, O_RDONLY | O_APPEND));
+		int direct = (int)MUST(open(file_a, O_RDONLY | O_APPEND | O_DIRECT));
 		void *second;
 
 		MUST(madvise((void *)(uintptr_t)m, 2 * PAGE, MADV_RANDOM));
@@ -250,6 +265,24 @@ void append_beside_write_back(void)
 	for (long end = 8; end < PAGE / 2; end += 8) {
 		MUST(write(out, "wwwwwwww", 8));
 		expect(fd, 8, end, 'w', "after an append");
+	}
+	stop(pid);
+}
+
+/* One descriptor is older than the first one that can map the file. */
+void direct_writes_beside_stores(void)
+{
+	int early = (int)MUST(open(file_a, O_WRONLY | O_CREAT, 0666));
+	int fd = make(file_a, PAGE, 'a'), direct = (int)MUST(open(file_a, O_RDWR | O_DIRECT));
+	pid_t pid;
+
+	mapped = map_dirty(fd);
+	pid = beside(store_and_write_back, fd);
+	for (int i = 0; i < 15 * ROUNDS; i++) {
+		char c = (char)('b' + i % ROUNDS);
+
+		MUST(pwrite(i % 2 ? early : direct, &c, 1, PAGE - 1));
+		expect(fd, PAGE - 1, 1, c, "after a direct write");
 	}
 	stop(pid);
 }

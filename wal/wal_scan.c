@@ -54,12 +54,19 @@ static uint64_t later_batch(const struct wal_scan *s)
 	return s->expect != 0 ? s->expect + 1 : 0;
 }
 
+static bool has_generation(const struct wal_scan *s, uint32_t at)
+{
+	return s->image.size - at >= WAL_RECORD_HEADER &&
+	       le64_get(s->image.data + at + 8) == s->image.generation;
+}
+
 static bool search(struct wal_scan *s, uint64_t batch_min)
 {
 	struct wal_frame f;
 
 	for (uint32_t at = s->pos; at < s->image.size; at += WAL_RECORD_ALIGN) {
-		if (!wal__record_get(&s->image, at, &f) || f.batch < batch_min)
+		if (!has_generation(s, at) || !wal__record_get(&s->image, at, &f) ||
+		    f.batch < batch_min)
 			continue;
 		s->later = at;
 		return true;
@@ -70,15 +77,7 @@ static bool search(struct wal_scan *s, uint64_t batch_min)
 /* Something of a batch of this generation begins at the cut, even if it is not whole. */
 static bool looks_torn(const struct wal_scan *s)
 {
-	struct wal_frame f;
-
-	if (s->inside)
-		return true;
-	if (s->image.size - s->pos < WAL_RECORD_HEADER)
-		return false;
-	if (le64_get(s->image.data + s->pos + 8) == s->image.generation)
-		return true;
-	return wal__record_get(&s->image, s->pos, &f);
+	return s->inside || has_generation(s, s->pos);
 }
 
 static enum wal_scan_result stopped(struct wal_scan *s)

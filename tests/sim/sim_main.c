@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/heap.h"
 #include "base/msg.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/world/sim_internal.h"
@@ -305,6 +306,7 @@ static void run_child(const struct options *o, uint64_t seed, int fd)
 	signal(SIGTERM, SIG_DFL);
 	setitimer(ITIMER_PROF, &limit, NULL);
 	alarm(o->limit_s * STARVED);
+	heap_keep_free();
 	sim_swarm_run(seed, &o->swarm, &r);
 	if (write(fd, &r, sizeof(r)) != (ssize_t)sizeof(r))
 		_Exit(1);

@@ -400,6 +400,7 @@ void paxos_status(const struct paxos *p, uint64_t now_ns, struct paxos_status *o
 		.applied = p->applied,
 		.last = p->window.last,
 		.log_start = p->log_start,
+		.recorded = p->recorded,
 		.epoch = p->cfg.epoch,
 		.epoch_slot = p->cfg.epoch_slot,
 		.level = p->cfg.level,

@@ -326,6 +326,9 @@ struct paxos_status {
 	uint32_t leader;     /* 0: unknown */
 	paxos_ballot ballot; /* highest seen or promised */
 	uint64_t commit, applied, last, log_start, epoch, epoch_slot;
+	/* The chosen index that a majority has in its logs. After a restart, members must learn
+	 * later slots again. */
+	uint64_t recorded;
 	uint32_t level; /* of the epoch */
 	uint64_t log_bytes; /* appended since the start */
 	bool member;	    /* else it only learns */

@@ -140,6 +140,8 @@ static void fill_window(struct paxos *p, size_t first)
 		paxos__log_grew(p, e->slot, paxos__entry_size(e));
 		if (e->slot > p->applied)
 			paxos__window_put(p, e, 0);
+		else
+			p->recorded = u64_max(p->recorded, e->chosen);
 	}
 	for (size_t i = 0; i < p->restored_count; i++)
 		paxos_entry_unref(p->restored[i]);

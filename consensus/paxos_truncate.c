@@ -87,23 +87,11 @@ uint64_t paxos_lag_bytes(const struct paxos *p, uint32_t node)
 	return 0;
 }
 
-/* The first slot that some other member may still ask for. Only a leader knows; the others keep
- * what they may, in case they lead one day. What a follower has accepted it may still have to
- * learn: it does not know that it is chosen, and if it leads next, only this replica can say. */
-static uint64_t needed_from(const struct paxos *p)
+/* Another replica may ask even for entries that it has applied: a restart makes it forget that they
+ * are chosen. */
+static bool may_be_asked(const struct paxos *p)
 {
-	uint64_t from = UINT64_MAX;
-
-	if (p->has_learners && !p->cfg.dormant)
-		return 0;
-	if (p->cfg.member_count == 1 || p->cfg.dormant)
-		return from;
-	if (p->state != PAXOS_ST_LEADING)
-		return 0;
-	PAXOS_FOR_EACH_PEER_CONST(p, q)
-		from = u64_min(from, u64_min(q->applied + 1, q->want));
-	CHECK(from > 0);
-	return from;
+	return !p->cfg.dormant && (p->has_learners || p->cfg.member_count > 1);
 }
 
 static void forget_marks(struct paxos *p)
@@ -132,7 +120,7 @@ void paxos__on_durable(struct paxos *p, uint64_t slot)
 
 	p->durable = u64_max(p->durable, u64_min(slot, p->applied));
 	CHECK(p->durable <= p->applied);
-	below = u64_min(p->durable + 1, u64_max(retained_from(p), needed_from(p)));
+	below = u64_min(p->durable + 1, may_be_asked(p) ? retained_from(p) : UINT64_MAX);
 	if (below > p->log_start && !p->damaged) /* the last sound replica may need it */
 		truncate(p, below);
 }

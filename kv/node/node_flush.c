@@ -6,6 +6,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 
 #define LOOK_NS (1 * NS_PER_S)	   /* while anything is unflushed */
@@ -49,16 +50,46 @@ static void run(struct kv_work *w)
 		(void)malloc_trim(0); /* what a burst, or a long log at the start, has left behind */
 }
 
+/* The groups retain half of the log at most. Returns the part that they have not claimed. */
+static uint64_t unclaimed_bytes(const struct kv_node *n)
+{
+	uint64_t left = n->cfg.retain_bytes ? 0 : n->space.budget / 2;
+
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->groups[i])
+			left -= u64_min(left, n->groups[i]->retain_bytes);
+	return left;
+}
+
+/* After a power cut, all other members may ask for the last entries, and lack the space for a state
+ * transfer. So these entries may exceed the group's share, at the expense of @unclaimed. */
+static uint64_t last_to_cut(const struct node_group *g, uint64_t *unclaimed)
+{
+	uint64_t durable = engine_durable(kv_apply_engine(g->apply)), excess;
+	struct paxos_status s;
+
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	if (!g->node->groups[g->id] || s.member_count == 1 || s.recorded >= durable)
+		return durable;
+	excess = kv_replica_bytes_from(g->replica, s.recorded + 1);
+	excess -= u64_min(excess, g->retain_bytes);
+	if (excess > *unclaimed)
+		return durable;
+	*unclaimed -= excess;
+	return s.recorded;
+}
+
 /* The log may now be cut. */
 static void tell_durable(struct kv_node *n)
 {
+	uint64_t unclaimed = unclaimed_bytes(n);
 	struct kv_time t = kv__now(n);
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 
 		kv__rescue_flushed(g, &t);
-		kv_replica_durable(g->replica, engine_durable(kv_apply_engine(g->apply)), &t);
+		kv_replica_durable(g->replica, last_to_cut(g, &unclaimed), &t);
 		kv__touch(g);
 	}
 }

@@ -57,6 +57,7 @@ static void nothing_before_it_is_durable(void)
 
 static void durable_counts_up_to_applied_only(void)
 {
+	paxos_set_retention(h.p, 0, false);
 	write_entries(10, true);
 	CHECK_OK(hand_propose(&h, kib));
 	hand_persist(&h);
@@ -70,12 +71,35 @@ static void lagging_follower_holds_back_within_bounds(void)
 {
 	write_entries(30, false);
 	hand_event(&h, PAXOS_EV_DURABLE, 31);
-	CHECK_U64_EQ(h.truncate_below, 2); /* node 3 has slot 1 only */
+	CHECK_U64_EQ(h.truncate_below, 0);
 	write_entries(170, false);
 	hand_event(&h, PAXOS_EV_DURABLE, 201);
 	/* 64 KiB are kept: some 60 entries with their headers */
 	CHECK_TRUE(h.truncate_below > 201 - 64);
 	CHECK_TRUE(h.truncate_below < 201 - 50);
+}
+
+/* A restart makes followers forget that their last entries are chosen. */
+static void leader_keeps_what_all_have_applied(void)
+{
+	write_entries(30, true);
+	hand_event(&h, PAXOS_EV_DURABLE, 31);
+	CHECK_U64_EQ(hand_status(&h).log_start, 1);
+}
+
+static void only_chosen_entries_record_the_index(void)
+{
+	write_entries(3, true);
+	CHECK_OK(hand_propose(&h, "5"));
+	CHECK_OK(hand_propose(&h, "6"));
+	hand_persist(&h);
+	CHECK_U64_EQ(hand_status(&h).recorded, 3);
+	hand_ack(&h, 2, 6);
+	CHECK_U64_EQ(hand_status(&h).recorded, 4);
+	paxos_free(h.p);
+	h.p = NULL;
+	hand_start(&h, 6, false);
+	CHECK_U64_EQ(hand_status(&h).recorded, 4);
 }
 
 static void follower_keeps_what_it_may(void)
@@ -124,12 +148,12 @@ static void marks_thin_out(void)
 
 static void goes_on_after_truncation(void)
 {
+	paxos_set_retention(h.p, 0, false);
 	write_entries(200, true);
 	hand_event(&h, PAXOS_EV_DURABLE, 201);
-	CHECK_U64_EQ(hand_status(&h).log_start, 201); /* node 2 has applied 200, it said */
+	CHECK_U64_EQ(hand_status(&h).log_start, 202);
 	write_entries(3, true);
 	CHECK_U64_EQ(hand_status(&h).commit, 204);
-	hand_ack(&h, 2, 204); /* and now all */
 	hand_event(&h, PAXOS_EV_DURABLE, 204);
 	CHECK_U64_EQ(h.truncate_below, 205);
 }
@@ -172,6 +196,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, nothing_before_it_is_durable),
 	CHECK_TEST_WITH(setup, teardown, durable_counts_up_to_applied_only),
 	CHECK_TEST_WITH(setup, teardown, lagging_follower_holds_back_within_bounds),
+	CHECK_TEST_WITH(setup, teardown, leader_keeps_what_all_have_applied),
+	CHECK_TEST_WITH(setup, teardown, only_chosen_entries_record_the_index),
 	CHECK_TEST_WITH(setup, teardown, follower_keeps_what_it_may),
 	CHECK_TEST_WITH(setup, teardown, group_of_one_keeps_nothing),
 	CHECK_TEST_WITH(setup, teardown, marks_thin_out),

@@ -261,13 +261,22 @@ static bool is_needed(struct kv_node *n, uint32_t group)
 	return kv_members_have(&ids, n->cfg.id) && 2 * fit <= ids.count;
 }
 
+/* By a cheap upper bound of the group's size, with a margin for its growth since the estimate. */
+static bool fits_easily(const struct node_group *g, const struct kv_account *a)
+{
+	const struct engine_size *size = &g->stats.size;
+	uint64_t unsure = size->guessed ? g->node->membership.engine_stats.block_bytes : 0;
+
+	return kv__space_is_ample(g->node, a) && a->writable / 4 >= size->bytes + unsure;
+}
+
 /* A member that falls behind the retained log needs space for a second copy of the group. */
 static bool is_outrunning(struct node_group *g, uint32_t id)
 {
 	const struct node_peer *p = kv__peer(g->node, id);
 	struct paxos_status s;
 
-	if (!p || !p->credit.account.known ||
+	if (!p || !p->credit.account.known || fits_easily(g, &p->credit.account) ||
 	    kv_replica_lag_bytes(g->replica, id) <= g->retain_bytes / 2 ||
 	    !is_fit(member_of(g->node, id), g->id))
 		return false;

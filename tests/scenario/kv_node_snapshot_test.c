@@ -1,17 +1,23 @@
 /* A node that was down too long for the log catches up by snapshot, while the others serve. */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "kv/engine/engine_internal.h"
 #include "kv/node/node_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
 #define VALUE_SIZE 4096u
+#define GIB	   (1ull << 30)
 
 static struct kvf f;
 static struct kv_node *here; /* a node in the test's own process */
+
+static _Atomic uint64_t disk_free; /* of that node; 0: the real figure */
 
 static void setup(void)
 {
@@ -25,8 +31,24 @@ static void setup(void)
 	kvf_open(&f, 3, &cfg);
 }
 
+static void on_stopped(void *loop)
+{
+	loop_stop(loop);
+}
+
+static void stop_here(void)
+{
+	kv_node_stop(here, 0, on_stopped, f.loop);
+	loop_run(f.loop);
+	kv_node_free(here);
+	here = NULL;
+}
+
 static void teardown(void)
 {
+	if (here)
+		stop_here();
+	disk_free = 0;
 	kvf_close(&f);
 }
 
@@ -247,16 +269,11 @@ static void start_here(uint32_t id)
 	CHECK_OK(kv_node_start(&cfg, f.loop, &here, NULL));
 }
 
-static void on_stopped(void *loop)
+static void run_here(void (*story)(struct kvf *k))
 {
-	loop_stop(loop);
-}
-
-static void stop_here(void)
-{
-	kv_node_stop(here, 0, on_stopped, f.loop);
-	loop_run(f.loop);
-	kv_node_free(here);
+	kvf_kill(&f, 3);
+	start_here(3);
+	kvf_run(&f, story);
 }
 
 /* Two groups that have caught up still fetch from the dead node 1. Group 1 needs node 3 for a majority.
@@ -297,7 +314,6 @@ static void fetches_from_a_dead_source_give_way(void)
 	for (uint32_t g = 2; g <= 1 + KV_SNAPSHOT_FETCHES_MAX; g++)
 		kv__fetch_start(here, here->groups[g], 1);
 	kvf_run(&f, give_way_story);
-	stop_here();
 }
 
 static bool has_left(struct kvf *k, void *ctx)
@@ -345,11 +361,8 @@ static void learners_story(struct kvf *k)
 
 static void a_member_does_not_wait_for_learners(void)
 {
-	kvf_kill(&f, 3);
 	f.cfg.move_rate = 1;
-	start_here(3);
-	kvf_run(&f, learners_story);
-	stop_here();
+	run_here(learners_story);
 }
 
 /* After a snapshot the log is short: all die, all come back. */
@@ -367,6 +380,140 @@ static void survives_a_power_cut_afterwards(void)
 	kvf_run(&f, power_cut_story);
 }
 
+/* Only the leader flushes. The last entry exceeds the group's share of the log. */
+static void last_entry_story(struct kvf *k)
+{
+	static const uint8_t value[VALUE_SIZE_MAX];
+	struct cut c = {.beyond = 1};
+	uint8_t key[64];
+
+	CHECK_OK(kvf_init(k, 8, 3));
+	CHECK_OK(kvf_put(k, kvf_key(k, 1, "last", key), slice_of(value, sizeof(value))));
+	c.node = kvf_leader(k, 1);
+	CHECK_TRUE(kvf_wait(k, log_is_cut, &c));
+	kvf_kill_all(k);
+	kvf_start_all(k);
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	for (uint32_t id = 1; id <= 3; id++)
+		CHECK_TRUE(!log_has(k, id, "group=1: behind the log"));
+}
+
+static void a_power_cut_needs_no_snapshot(void)
+{
+	kvf_kill_all(&f);
+	f.cfg.retain_bytes = 0;
+	f.cfg.log_bytes = 8ull * f.cfg.segment_bytes;
+	kvf_start_all(&f);
+	kvf_run(&f, last_entry_story);
+}
+
+/* ---- space for a snapshot ---- */
+
+void __real_engine_space(struct engine *e, struct engine_space *out);
+void __wrap_engine_space(struct engine *e, struct engine_space *out);
+
+void __wrap_engine_space(struct engine *e, struct engine_space *out)
+{
+	*out = (struct engine_space){.total = 16 * GIB, .free = disk_free};
+	if (!out->free)
+		__real_engine_space(e, out);
+}
+
+static const struct kv_account *account_with(uint64_t free_bytes)
+{
+	disk_free = free_bytes;
+	return kv__space_look(here, 0);
+}
+
+static void idle_story(struct kvf *k)
+{
+	CHECK_OK(kvf_init(k, 1, 3));
+	put_some(k, 0, 1);
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+}
+
+static void a_node_that_holds_its_floor_counts_again(void)
+{
+	uint64_t half = f.cfg.segment_bytes / 2;
+
+	run_here(idle_story);
+	CHECK_TRUE(!account_with(3 * half)->exhausted);
+	CHECK_TRUE(account_with(half)->exhausted);
+	CHECK_TRUE(!account_with(5 * half)->exhausted);
+	CHECK_TRUE(account_with(half)->exhausted);
+	CHECK_TRUE(account_with(3 * half)->exhausted);
+	here->space.short_ns -= 10 * NS_PER_S;
+	CHECK_TRUE(!account_with(3 * half)->exhausted);
+}
+
+static void a_refused_snapshot_frees_garbage(void)
+{
+	run_here(idle_story);
+	CHECK_TRUE(account_with(GIB)->writable > GIB / 2);
+	CHECK_TRUE(kv__space_fits(here->groups[1], true, true, GIB / 2));
+	CHECK_TRUE(!kv__space_fits(here->groups[1], true, true, GIB));
+	CHECK_TRUE(here->engine->promised < GIB / 2);
+	CHECK_TRUE(account_with(GIB)->writable > GIB / 2);
+	CHECK_U64_EQ(here->engine->promised, GIB);
+	here->space.unfit_ns -= 10 * NS_PER_S;
+	(void)account_with(GIB);
+	CHECK_TRUE(here->engine->promised < GIB / 2);
+}
+
+/* The learners' rate keeps their first chunks from the engine. */
+static void fetched_chunks_count(void)
+{
+	f.cfg.move_rate = 1;
+	run_here(learners_story);
+	(void)account_with(GIB);
+	CHECK_TRUE(here->space.balance + kv__fetch_copied(here->list[2]) <= GIB);
+}
+
+static bool leads_here(struct kvf *k, void *ctx)
+{
+	(void)k;
+	(void)ctx;
+	return kv_replica_serving(here->groups[1]->replica);
+}
+
+static void frozen_follower_story(struct kvf *k)
+{
+	idle_story(k);
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_LEAD, .group = 1, .node = 3}));
+	CHECK_TRUE(kvf_wait(k, leads_here, NULL));
+	k->nodes[3].pid = getpid(); /* the fixture calls only nodes that run */
+	put_some(k, 1, 2);
+	kvf_signal(k, 2, SIGSTOP);
+	put_some(k, 2, 10);
+	k->nodes[3].pid = 0;
+}
+
+/* As if node 2 had just answered a probe. */
+static int admit_with(uint64_t writable)
+{
+	struct node_peer *p = kv__peer(here, 2);
+
+	p->probe.sent_ns = 0;
+	kv__credit_heard(here, &p->credit,
+			 &(struct kv_account){.known = true, .writable = writable, .intake = GIB});
+	return kv__admit(here, 1, KV_NEED_NEW, 1);
+}
+
+static void writers_wait_for_a_follower_without_space(void)
+{
+	run_here(frozen_follower_story);
+	here->groups[1]->stats.size = (struct engine_size){.bytes = GIB};
+	CHECK_OK(admit_with(8 * GIB));
+	CHECK_OK(admit_with(3 * GIB));
+	CHECK_ERR(admit_with(GIB), ERR_BUSY);
+	here->groups[1]->space.outruns_ns -= 3 * NS_PER_S;
+	CHECK_OK(admit_with(GIB));
+	CHECK_OK(admit_with(8 * GIB));
+	CHECK_ERR(admit_with(GIB), ERR_BUSY);
+	kvf_signal(&f, 2, SIGCONT);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, catches_up_by_snapshot),
 	CHECK_TEST_WITH(setup, teardown, interrupted_receivers_start_over),
@@ -375,5 +522,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, fetches_from_a_dead_source_give_way),
 	CHECK_TEST_WITH(setup, teardown, a_member_does_not_wait_for_learners),
 	CHECK_TEST_WITH(setup, teardown, survives_a_power_cut_afterwards),
+	CHECK_TEST_WITH(setup, teardown, a_power_cut_needs_no_snapshot),
+	CHECK_TEST_WITH(setup, teardown, a_node_that_holds_its_floor_counts_again),
+	CHECK_TEST_WITH(setup, teardown, a_refused_snapshot_frees_garbage),
+	CHECK_TEST_WITH(setup, teardown, fetched_chunks_count),
+	CHECK_TEST_WITH(setup, teardown, writers_wait_for_a_follower_without_space),
 };
 CHECK_MAIN(tests)

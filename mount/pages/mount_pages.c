@@ -235,6 +235,22 @@ static bool taken(struct mount_pages *p, const struct fs_attr *a, uint64_t chang
 	return cuts;
 }
 
+/* The kernel must take new permissions, but not the mtime that stat shows. So the mount's own stat
+ * goes first. False: this is that call. */
+static bool before_stat(fuse_req_t req, const struct fs_attr *a)
+{
+	struct mount_pages *p = mount__pages_here(a->ino);
+
+	if (!mount__pages_held(p) || !p->mount->pages.no_handles ||
+	    mount__pages_have_mode(p->inode, a))
+		return true;
+	if (mount__is_own_call(req))
+		return false;
+	if (a->mtime_ns != p->inode->mtime_ns)
+		mount__pages_stat(p, mount__caller_pid(req));
+	return true;
+}
+
 int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount_asks asks)
 {
 	struct mount *mt = fuse_req_userdata(req);
@@ -246,6 +262,7 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 
 	if (!S_ISREG(a->mode) || mount__snapshot())
 		return 0;
+	shown = shown && before_stat(req, a);
 	e = mount__node_get(a->ino);
 	p = e->pages;
 	if (!p || p->readers == 0) {

@@ -153,6 +153,8 @@ void mount__refresh_drain(
 /* Returns when the store has all dirty pages. The thread @caller (0: unknown) has the file open,
  * and does not hold the kernel's lock of the inode. Errors as mount__pages_refresh. */
 int mount__pages_write_back(struct mount_pages *p, pid_t caller);
+/* Without file handles: tries to give the kernel new permissions by an own stat. May free @p. */
+void mount__pages_stat(struct mount_pages *p, pid_t caller);
 bool mount__is_own_call(fuse_req_t req); /* a thread of this process has caused it */
 int mount__open_by_number(const struct mount *mt, fs_ino ino,
 			  int flags); /* on a thread; or -errno */

@@ -6,8 +6,11 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -15,9 +18,13 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
 
 #define OPEN_FLAGS (O_RDONLY | O_NONBLOCK) /* it must not wait for the holder of an F_SETLEASE */
+#define PROC_TEXT  1024u
+#define STAT_NS	   (200 * NS_PER_MS) /* the caller may hold the lock of a directory on the path */
 
 struct handle {
 	struct file_handle head;
@@ -28,6 +35,8 @@ struct sync {
 	struct mount_job job;
 	fs_ino ino;
 	pid_t caller;
+	int flags;	     /* of the open; with O_PATH, the thread only calls stat */
+	char path[PATH_MAX]; /* where the file was last seen */
 	bool no_handles, opened;
 	int errnum; /* of the write-back */
 };
@@ -66,11 +75,20 @@ int mount__open_by_number(const struct mount *mt, fs_ino ino, int flags)
 	return fd;
 }
 
-/* Opens the target of a link in /proc, if that is the file. */
-static int open_link(const struct sync *s, int dir, const char *name)
+static bool is_the_file(const struct sync *s, int fd)
 {
 	struct handle wanted = handle_of(s->ino), found = wanted;
-	int target, mount_id, fd = -1;
+	int mount_id;
+
+	return mount__is_at(s->job.mount, fd, "") &&
+	       name_to_handle_at(fd, "", &found.head, &mount_id, AT_EMPTY_PATH) == 0 &&
+	       memcmp(found.fid, wanted.fid, sizeof(found.fid)) == 0;
+}
+
+/* Opens a path, or the target of a link in /proc, if that is the file. */
+static int open_link(const struct sync *s, int dir, const char *name)
+{
+	int target, fd = -1;
 	char path[64];
 
 	if (!mount__is_at(s->job.mount, dir, name))
@@ -79,10 +97,8 @@ static int open_link(const struct sync *s, int dir, const char *name)
 	if (target < 0)
 		return -1;
 	snprintf(path, sizeof(path), "/proc/thread-self/fd/%d", target);
-	if (mount__is_at(s->job.mount, target, "") &&
-	    name_to_handle_at(target, "", &found.head, &mount_id, AT_EMPTY_PATH) == 0 &&
-	    memcmp(found.fid, wanted.fid, sizeof(found.fid)) == 0)
-		fd = raw_open(AT_FDCWD, path, OPEN_FLAGS);
+	if (is_the_file(s, target))
+		fd = raw_open(AT_FDCWD, path, s->flags);
 	raw_close(target);
 	return fd;
 }
@@ -111,20 +127,23 @@ static int open_from_caller(const struct sync *s)
 
 /* ---- F_SETLEASE: an open would break a write lease, and send its holder SIGIO ---- */
 
-static bool shows_lease(const struct sync *s, const char *fd_name)
+/* Reads the start of a file in the caller's /proc. Returns the text behind @word, or NULL. */
+static const char *find_in_proc(const struct sync *s, const char *dir, const char *name,
+				const char *word, char text[PROC_TEXT])
 {
-	char text[1024];
+	const char *found;
 	ssize_t len;
 	int fd;
 
-	snprintf(text, sizeof(text), "/proc/%d/fdinfo/%s", s->caller, fd_name);
+	snprintf(text, PROC_TEXT, "/proc/%d/%s/%s", s->caller, dir, name);
 	fd = raw_open(AT_FDCWD, text, O_RDONLY);
 	if (fd < 0)
-		return false;
-	len = syscall(SYS_read, fd, text, sizeof(text) - 1);
+		return NULL;
+	len = syscall(SYS_read, fd, text, PROC_TEXT - 1);
 	raw_close(fd);
 	text[len > 0 ? len : 0] = '\0';
-	return strstr(text, " LEASE ") != NULL;
+	found = strstr(text, word);
+	return found ? found + strlen(word) : NULL;
 }
 
 /* The mode of a link in /proc tells how its file is open. */
@@ -137,20 +156,52 @@ static bool writes_file(const struct sync *s, int dir, const char *name)
 	       statx(dir, name, AT_SYMLINK_NOFOLLOW, STATX_MODE, &sx) == 0 && sx.stx_mode & S_IWUSR;
 }
 
-/* A write lease allows no other open, so the caller's first descriptor decides. */
-static bool is_leased(const struct sync *s)
+/* A write lease allows no other open, so the caller's first descriptor decides. -1: no lease. */
+static int leased_descriptor(const struct sync *s)
 {
 	DIR *dir = list_descriptors(s);
 	const struct dirent *e;
-	bool leased;
+	char text[PROC_TEXT];
+	int fd = -1;
 
 	if (!dir)
-		return false;
+		return -1;
 	while ((e = readdir(dir)) != NULL && !writes_file(s, dirfd(dir), e->d_name))
 		continue;
-	leased = e && shows_lease(s, e->d_name);
+	if (e && find_in_proc(s, "fdinfo", e->d_name, " LEASE ", text))
+		fd = (int)strtol(e->d_name, NULL, 10);
 	closedir(dir);
-	return leased;
+	return fd;
+}
+
+/* A copy of the caller's descriptor is no open. */
+static int copy_from_caller(const struct sync *s, int theirs)
+{
+	char text[PROC_TEXT];
+	const char *pid = find_in_proc(s, ".", "status", "\nTgid:", text);
+	int process = pid ? (int)syscall(SYS_pidfd_open, strtol(pid, NULL, 10), 0) : -1, fd;
+
+	if (process < 0)
+		return -1;
+	fd = (int)syscall(SYS_pidfd_getfd, process, theirs, 0);
+	raw_close(process);
+	if (fd < 0 || is_the_file(s, fd))
+		return fd;
+	raw_close(fd);
+	return -1;
+}
+
+static int open_somehow(const struct sync *s)
+{
+	int fd = s->flags & O_PATH ? -1 : leased_descriptor(s);
+
+	if (fd >= 0)
+		return copy_from_caller(s, fd);
+	if (!s->no_handles)
+		fd = mount__open_by_number(s->job.mount, s->ino, s->flags);
+	if (fd < 0)
+		fd = open_from_caller(s);
+	return fd < 0 ? open_link(s, AT_FDCWD, s->path) : fd;
 }
 
 /* ---- writing back ---- */
@@ -160,15 +211,12 @@ static bool is_leased(const struct sync *s)
 static void *open_and_close(void *arg)
 {
 	struct sync *s = arg;
-	int fd = -1;
+	int fd = close_range(0, ~0u, CLOSE_RANGE_UNSHARE) == 0 ? open_somehow(s) : -1;
+	struct statx sx;
 
-	if (close_range(0, ~0u, CLOSE_RANGE_UNSHARE) != 0 || is_leased(s))
-		return NULL;
-	if (!s->no_handles)
-		fd = mount__open_by_number(s->job.mount, s->ino, OPEN_FLAGS);
-	if (fd < 0)
-		fd = open_from_caller(s);
 	s->opened = fd >= 0;
+	if (s->opened && s->flags & O_PATH)
+		(void)statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_MODE, &sx);
 	if (s->opened && raw_close(fd) != 0)
 		s->errnum = errno;
 	return NULL;
@@ -194,6 +242,35 @@ bool mount__is_own_call(fuse_req_t req)
 	return tgkill(getpid(), fuse_req_ctx(req)->pid, 0) == 0;
 }
 
+static struct sync *sync_start(const struct mount_pages *p, pid_t caller, int flags)
+{
+	struct sync *s = mem_must_alloc(sizeof(*s));
+	struct mount *mt = p->mount;
+	char below[TRACE_PATH_SIZE];
+
+	s->ino = p->inode->ino;
+	s->caller = caller;
+	s->flags = flags;
+	s->no_handles = mt->pages.no_handles;
+	busy_path(&mt->calls->busy, p->ino, NULL, below);
+	if (mount__view())
+		snprintf(s->path, sizeof(s->path),
+			 "%s/%s/" CONTROL_VIEWS "/%" PRIu64 "/" CONTROL_VIEW_ROOT "/%s",
+			 mt->cfg->mountpoint, mt->views->name, mount__view()->id, below);
+	else
+		snprintf(s->path, sizeof(s->path), "%s/%s", mt->cfg->mountpoint, below);
+	mount__job_start(mt->pools[MOUNT_POOL_SYNCS], &s->job, sync_on_thread);
+	return s;
+}
+
+void mount__pages_stat(struct mount_pages *p, pid_t caller)
+{
+	struct sync *s = sync_start(p, caller, O_PATH);
+
+	(void)mount__job_wait(&s->job, STAT_NS);
+	mount__job_leave(&s->job);
+}
+
 int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 {
 	struct trace_span span;
@@ -203,12 +280,8 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 	/* A drop that still runs has cleared `filled`. */
 	if (p->mappers == 0 || (!p->inode->filled && p->asked == p->done))
 		return 0;
-	s = mem_must_alloc(sizeof(*s));
-	s->ino = p->inode->ino;
-	s->caller = caller;
-	s->no_handles = p->mount->pages.no_handles;
 	p->syncs++;
-	mount__job_start(p->mount->pools[MOUNT_POOL_SYNCS], &s->job, sync_on_thread);
+	s = sync_start(p, caller, OPEN_FLAGS);
 	trace_enter(&span, (struct trace_place){.where = TRACE_KERNEL});
 	while (!fiber_interrupted() && !mount__job_wait(&s->job, 0))
 		continue;

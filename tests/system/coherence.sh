@@ -69,9 +69,12 @@ test_direct_writes_beside_stores() { on_one direct_writes_beside_stores; }
 test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
 test_stat_beside_a_write_in_a_transaction() { in_a_transaction stat_beside_a_write "$MNT2"; }
 test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }
+test_read_beside_a_lease() { run_case read_beside_a_lease "$MNT2"; }
 test_without_file_handles() { # as an ordinary user's mount
 	setpriv --bounding-set -dac_read_search "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o strictatime
 	setpriv --bounding-set -dac_read_search "$PROG/coherence" read_into_a_mapping "$MNT3"
+	run_case read_into_a_mapping "$MNT3" # with more capabilities, its /proc/PID/fd is closed to the mount
+	in_a_transaction read_into_a_mapping "$MNT3"
 	umount "$MNT3"
 }
 test_libfuse_had_nothing_to_say() { fails grep 'fuse:' "$T/data/mount.log"; }

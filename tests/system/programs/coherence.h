@@ -27,6 +27,7 @@ void fault_overtakes_a_write(void);
 void append_beside_a_busy_reader(void);
 void append_beside_write_back(void);
 void direct_writes_beside_stores(void);
+void read_beside_a_lease(void);
 void copy_beside_stores(void);
 void append_beside_exec(void);
 void write_beside_truncations(void);

@@ -1,6 +1,5 @@
 /* Cases of `coherence` in which a call races with the kernel's work on its pages. */
 #include <fcntl.h>
-#include <linux/capability.h>
 #include <linux/userfaultfd.h>
 #include <pthread.h>
 #include <signal.h>
@@ -34,6 +33,12 @@ static void store_under_lock(int fd)
 {
 	MUST(flock(fd, LOCK_EX));
 	MUST(flock(fd, LOCK_UN));
+}
+
+static void unlock_with_lease(int fd)
+{
+	MUST(fcntl(fd, F_SETLEASE, F_WRLCK));
+	store_under_lock(fd);
 }
 
 static void allocate_and_punch(int fd)
@@ -95,8 +100,12 @@ void read_into_a_mapping(void)
 	read_beside(O_RDWR | O_DIRECT, store_under_lock);
 	read_beside(O_RDWR | O_APPEND, allocate_and_punch);
 	read_beside(O_RDONLY | O_DIRECT, grow_and_copy);
-	if (geteuid() == 0 && prctl(PR_CAPBSET_READ, CAP_DAC_READ_SEARCH) == 1)
-		read_beside(O_RDONLY | O_DIRECT, write_and_set_acl);
+	read_beside(O_RDONLY | O_DIRECT, write_and_set_acl);
+}
+
+void read_beside_a_lease(void)
+{
+	read_beside(O_RDONLY | O_DIRECT, unlock_with_lease);
 }
 
 static void store_and_drop(int fd)

@@ -56,13 +56,16 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 		err = ERR_UNSUPPORTED;
 	} else {
 		uint64_t from = (uint64_t)offset, to = from + (uint64_t)length;
+		struct mount_range hole = {from, m & ~FS_FALLOC_KEEP_SIZE ? to : from}, stale;
 		struct mount_change c;
 
 		err = mount__change_begin(&c, ino);
 		if (!err)
 			err = fs_fallocate(mount__file_of(fi), m, from, to - from, w);
-		mount__change_end(&c,
-				  (struct mount_range){from, m & ~FS_FALLOC_KEEP_SIZE ? to : from});
+		stale = err ? hole : mount__hole_stale(c.pages, hole);
+		mount__change_end(&c, stale);
+		if (c.pages)
+			mount__hole_clear(c.pages, hole, stale);
 		changed(ino, err || m & FS_FALLOC_KEEP_SIZE ? 0 : to, w);
 	}
 	mount__reply_err(req, err);

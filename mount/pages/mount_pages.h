@@ -211,6 +211,10 @@ bool mount__copies_doubt_padding(struct mount_pages *p, uint64_t size);
  * Returns the number of extents. */
 uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
 			    struct fs_extent out[FS_EXTENTS_MAX]);
+/* Of a @hole that has just been punched: the part whose pages have to go. */
+struct mount_range mount__hole_stale(const struct mount_pages *p, struct mount_range hole);
+/* Zeroes the rest in the kernel's pages and in their copies. Waits, but not inside a transfer. */
+void mount__hole_clear(struct mount_pages *p, struct mount_range hole, struct mount_range stale);
 int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset, struct slice data);
 
 #endif

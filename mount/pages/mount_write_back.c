@@ -131,6 +131,66 @@ static void note_padding(struct mount_pages *p, uint64_t size)
 	(void)mount__refresh_ask(p);
 }
 
+/* ---- holes: the pages at their edges stay, because a direct read may have pinned them ---- */
+
+/* Before Linux 6.16, a write-back sends the page as it was earlier, and only a fill waits for it.
+ */
+struct mount_range mount__hole_stale(const struct mount_pages *p, struct mount_range hole)
+{
+	uint64_t page = (uint64_t)getpagesize();
+	uint64_t from = u64_min(hole.from + padding_len(hole.from), hole.to);
+
+	if (!p || !p->mount->clears_padding)
+		return hole;
+	return (struct mount_range){from, u64_max(from, hole.to / page * page)};
+}
+
+struct edge {
+	struct mount_pages *pages;
+	uint64_t offset;
+	size_t len;
+	bool cleared;
+};
+
+static void store_zeros(void *ctx)
+{
+	struct edge *e = ctx;
+	struct fuse_bufvec data = FUSE_BUFVEC_INIT(e->len);
+
+	data.buf[0].mem = (void *)(uintptr_t)zeros;
+	e->cleared = fuse_lowlevel_notify_store(e->pages->mount->session, e->pages->inode->ino,
+						(off_t)e->offset, &data, 0) == 0;
+}
+
+/* The kernel zeroes these bytes only after the answer. Until then, a write-back would take the old
+ * ones for stores. */
+static void clear_edge(struct mount_pages *p, uint64_t from, uint64_t to)
+{
+	struct edge e = {.pages = p, .offset = from};
+
+	for (; e.offset < (to = u64_min(to, p->inode->size_max)); e.offset += e.len) {
+		e.len = u64_min(COPY_SIZE, to - e.offset);
+		mount__inval_wait(p->mount->pools[MOUNT_POOL_NOTICES], store_zeros, &e);
+		p->inode->filled = true;
+		p->inode->size_max = u64_max(p->inode->size_max, e.offset + e.len);
+		mount__refresh_drain(p);
+		if (e.cleared)
+			mount__copies_update(p, e.offset, slice_of(zeros, e.len));
+		else
+			mount__refresh_mark(p, (struct mount_range){e.offset, to});
+	}
+}
+
+void mount__hole_clear(struct mount_pages *p, struct mount_range hole, struct mount_range stale)
+{
+	struct mount_transfer punched = {.range = hole};
+
+	TAILQ_INSERT_TAIL(&p->unseen, &punched, link);
+	clear_edge(p, hole.from, stale.from);
+	clear_edge(p, stale.to, hole.to);
+	TAILQ_REMOVE(&p->unseen, &punched, link);
+}
+
 /* ---- writing ---- */
 
 static int write_within(struct mount_pages *p, struct fs_file *f, uint64_t offset,

@@ -66,6 +66,10 @@ test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
 test_append_beside_exec() { run_case append_beside_exec "$MNT2"; }
 test_write_beside_truncations() { on_two write_beside_truncations; }
 test_direct_writes_beside_stores() { on_one direct_writes_beside_stores; }
+test_edges_of_a_hole() {
+	on_one hole_beside_stores
+	! printf '6.16\n%s\n' "$(uname -r)" | sort -CV || on_one read_beside_a_hole
+}
 test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
 test_stat_beside_a_write_in_a_transaction() { in_a_transaction stat_beside_a_write "$MNT2"; }
 test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }

@@ -587,6 +587,8 @@ static const struct {
 	{"append_beside_write_back", append_beside_write_back, false},
 	{"direct_writes_beside_stores", direct_writes_beside_stores, false},
 	{"read_beside_a_lease", read_beside_a_lease, false},
+	{"read_beside_a_hole", read_beside_a_hole, false},
+	{"hole_beside_stores", hole_beside_stores, false},
 	{"copy_beside_stores", copy_beside_stores, false},
 	{"append_beside_exec", append_beside_exec, false},
 	{"write_beside_truncations", write_beside_truncations, true},

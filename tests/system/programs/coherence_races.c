@@ -78,7 +78,7 @@ static void read_beside(int flags, void (*other)(int fd))
 
 		MUST(close(make(file_a, PAGE, c)));
 		from = (int)MUST(open(file_a, flags));
-		MUST(read(from, m, PAGE));
+		MUST(read(from, m, PAGE / 2));
 		if (m[1] != c)
 			fail("flags %#o: the mapping has '%c' after a read of '%c'", flags, m[1],
 			     c);
@@ -106,6 +106,16 @@ void read_into_a_mapping(void)
 void read_beside_a_lease(void)
 {
 	read_beside(O_RDONLY | O_DIRECT, unlock_with_lease);
+}
+
+static void punch_last_bytes(int fd)
+{
+	MUST(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 2 * PAGE - 8, 8));
+}
+
+void read_beside_a_hole(void)
+{
+	read_beside(O_RDONLY | O_DIRECT, punch_last_bytes);
 }
 
 static void store_and_drop(int fd)
@@ -292,6 +302,26 @@ void direct_writes_beside_stores(void)
 
 		MUST(pwrite(i % 2 ? early : direct, &c, 1, PAGE - 1));
 		expect(fd, PAGE - 1, 1, c, "after a direct write");
+	}
+	stop(pid);
+}
+
+/* No write-back fills the hole, and a store of the old bytes does. */
+void hole_beside_stores(void)
+{
+	int fd = make(file_a, 2 * (size_t)PAGE, 'a');
+	int direct = (int)MUST(open(file_a, O_RDONLY | O_DIRECT));
+	char *page = map_dirty(fd) + PAGE;
+	pid_t pid;
+
+	mapped = page;
+	pid = beside(store_and_write_back, fd);
+	for (int i = 0; i < 3 * ROUNDS; i++) {
+		punch_last_bytes(fd);
+		expect(direct, 2 * PAGE - 8, 8, '\0', "in a hole");
+		memset(page + PAGE - 8, 'a', 8);
+		MUST(fsync(fd));
+		expect(direct, 2 * PAGE - 8, 8, 'a', "after a store into a hole");
 	}
 	stop(pid);
 }

@@ -258,6 +258,7 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 	pid_t thread = fuse_req_ctx(req)->pid;
 	struct mount_inode *e;
 	struct mount_pages *p;
+	bool takes_page;
 	int err = 0;
 
 	if (!S_ISREG(a->mode) || mount__snapshot())
@@ -265,6 +266,8 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 	shown = shown && before_stat(req, a);
 	e = mount__node_get(a->ino);
 	p = e->pages;
+	takes_page =
+		reads && p && p->reads_pages && !mount__thread_seeks(p, mount__caller_pid(req));
 	if (!p || p->readers == 0) {
 		may_take(e, a);
 	} else if (thread && thread == p->asker) {
@@ -279,7 +282,7 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 	}
 	if (cuts)
 		mount__size_before_cut(p, thread);
-	if (reads && !err && p && p->reads_pages) /* the descriptor keeps it */
+	if (takes_page && !err) /* the descriptor keeps it */
 		mount__threads_note(p, mount__caller_pid(req), false);
 	if (!err)
 		hold_mtime(mount__inode_find(mt->inodes, mount__node_id(a->ino)), a, shown);

@@ -173,6 +173,8 @@ void mount__size_before_write(struct mount_pages *p, pid_t thread);
 /* ---- mount_threads.c: those that must get on before the size rises ---- */
 /* Before the answer after which @thread reads pages, or @sets the size. Takes 0. */
 void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets);
+/* @thread waits for the attributes of a descriptor: is it known to be in lseek? May wait. */
+bool mount__thread_seeks(struct mount_pages *p, pid_t thread);
 void mount__threads_wait(struct mount_pages *p, pid_t caller); /* for all but @caller, or 0 */
 void mount__threads_sweep(struct mount_pages *p); /* from the refresher: shortens a long list */
 void mount__threads_release(struct mount *mt);

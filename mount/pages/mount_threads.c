@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -22,6 +23,7 @@
 #define BLOCKED_NS   (2 * NS_PER_MS) /* between two checks whether a look blocks */
 #define LOOKS_MAX    10000u /* then a thread counts as stuck elsewhere */
 #define TICKS_ENOUGH 2u	    /* of CPU time: the thread has run for a whole one */
+#define CALL_LOOKS   4u	    /* at a caller that has not gone to sleep yet */
 #define SWEEP_MIN    64u    /* threads; the list grows with those that are still inside their call */
 
 struct mount_thread {
@@ -103,6 +105,24 @@ static char read_state(pid_t thread, struct thread_times *t)
 	return state;
 }
 
+/* lseek sends the same GETATTR as read, and is not counted. A look costs as much as the request, so
+ * a thread that is known to read gets one only while the file is open with O_WRONLY. */
+bool mount__thread_seeks(struct mount_pages *p, pid_t thread)
+{
+	bool reads = p->mount->pages.io_files[(unsigned)thread % MOUNT_IO_FILES].thread == thread;
+	int fd = thread == 0 || (reads && p->opens == p->readers) ? -1
+								  : open_proc(thread, "syscall");
+	char text[16] = "";
+
+	if (fd < 0)
+		return false;
+	for (unsigned i = 1; pread(fd, text, sizeof(text) - 1, 0) > 0 && i < CALL_LOOKS; i++)
+		if (strncmp(text, "running", 7) != 0 || fiber_sleep(PAUSE_NS) != 0)
+			break;
+	close(fd);
+	return strtol(text, NULL, 10) == SYS_lseek;
+}
+
 char mount__job_state(const struct mount_job *job)
 {
 	if (!job->mount->own_proc)
@@ -112,7 +132,7 @@ char mount__job_state(const struct mount_job *job)
 
 /* ---- on a thread ---- */
 
-/* Some calls are not counted, such as lseek, chmod and those of io_uring. Their thread has got on if it
+/* Some calls are not counted, such as chmod and those of io_uring. Their thread has got on if it
  * sleeps or has used CPU time. True: its call has ended; else a read may take another page. */
 static bool wait_for(const struct mount_thread *t, int io_fd, unsigned looks)
 {

@@ -30,6 +30,7 @@ void direct_writes_beside_stores(void);
 void read_beside_a_lease(void);
 void read_beside_a_hole(void);
 void hole_beside_stores(void);
+void append_beside_a_busy_seeker(void);
 void copy_beside_stores(void);
 void append_beside_exec(void);
 void write_beside_truncations(void);

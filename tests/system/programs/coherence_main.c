@@ -589,6 +589,7 @@ static const struct {
 	{"read_beside_a_lease", read_beside_a_lease, false},
 	{"read_beside_a_hole", read_beside_a_hole, false},
 	{"hole_beside_stores", hole_beside_stores, false},
+	{"append_beside_a_busy_seeker", append_beside_a_busy_seeker, false},
 	{"copy_beside_stores", copy_beside_stores, false},
 	{"append_beside_exec", append_beside_exec, false},
 	{"write_beside_truncations", write_beside_truncations, true},

@@ -226,12 +226,17 @@ static void stay_in_kernel(int random)
 	MUST(read(random, room, sizeof(room)));
 }
 
-static double seconds(void)
+static double seconds_on(clockid_t clock)
 {
 	struct timespec t;
 
-	MUST(clock_gettime(CLOCK_MONOTONIC, &t));
+	MUST(clock_gettime(clock, &t));
 	return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
+}
+
+static double seconds(void)
+{
+	return seconds_on(CLOCK_MONOTONIC);
 }
 
 /* A mount that waited for the reader would look at it 10,000 times, in more than half a second. */
@@ -261,6 +266,49 @@ void append_beside_a_busy_reader(void)
 	stop(pid);
 	if (slow > 1)
 		fail("%d of 6 writes at the end took more than 0.5 s", slow);
+}
+
+/* A process that has called lseek, and then stays in system calls that /proc does not count. */
+static pid_t busy_seeker(int fd)
+{
+	static char room[16 << 20];
+	int has_sought[2];
+	pid_t pid;
+
+	MUST(pipe(has_sought));
+	pid = (pid_t)MUST(fork());
+	if (pid == 0) {
+		MUST(prctl(PR_SET_PDEATHSIG, SIGKILL));
+		MUST(lseek(fd, 0, SEEK_END));
+		MUST(close(has_sought[1]));
+		for (;;)
+			MUST(syscall(SYS_getrandom, room, sizeof(room), 0));
+	}
+	MUST(close(has_sought[1]));
+	MUST(read(has_sought[0], room, 1));
+	MUST(close(has_sought[0]));
+	return pid;
+}
+
+/* A mount that waited would give the seeker 10 ms of CPU time during every append. */
+void append_beside_a_busy_seeker(void)
+{
+	int fd = make(file_a, 100, 'a'), out = (int)MUST(open(file_a, O_WRONLY | O_APPEND));
+
+	for (int i = 0; i < ROUNDS; i++) {
+		pid_t pid = busy_seeker(fd);
+		clockid_t cpu;
+		double used;
+
+		MUST(-clock_getcpuclockid(pid, &cpu));
+		used = -seconds_on(cpu);
+		MUST(write(out, "x", 1));
+		used += seconds_on(cpu);
+		stop(pid);
+		if (used < 0.005)
+			return;
+	}
+	fail("every append waited for a process that had only called lseek");
 }
 
 /* ---- the last page ---- */

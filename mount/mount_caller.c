@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "mount/mount_internal.h"
+#include "mount/pages/mount_pages.h"
 
 #define GROUPS_LOOKED_AT 256
 
@@ -38,6 +38,32 @@ static bool asked_to_kill(const struct mount_request *r)
 	       w->write_flags & FUSE_WRITE_KILL_SUIDGID;
 }
 
+/* Before a buffered write, fallocate or copy, the kernel checks the caller's groups. For an
+ * outsider it sends a SETATTR, though one that leaves set-group-id on. It holds the inode's lock
+ * for both. */
+void mount__caller_sets(fuse_req_t req, fs_ino ino, unsigned set)
+{
+	struct mount_pages *p = mount__pages_here(ino);
+
+	if (p && (set & ~(unsigned)FS_SET_MODE) == 0)
+		p->outsider = fuse_req_ctx(req)->uid;
+}
+
+static bool kernel_found_member(uint32_t gid)
+{
+	const struct fuse_in_header *h = mount__request()->buf.mem;
+	const struct fuse_write_in *write = (const void *)(h + 1);
+	const struct fuse_copy_file_range_in *copy = (const void *)(h + 1);
+	const struct mount_pages *p = NULL;
+
+	if (h->opcode == FUSE_COPY_FILE_RANGE)
+		p = mount__pages_here(copy->nodeid_out);
+	else if (h->opcode == FUSE_FALLOCATE ||
+		 (h->opcode == FUSE_WRITE && !(write->write_flags & FUSE_WRITE_LOCKOWNER)))
+		p = mount__pages_here(h->nodeid);
+	return p && p->inode->mode & S_ISGID && p->inode->gid == gid && p->outsider != h->uid;
+}
+
 static bool in_group(void *ctx, uint32_t gid)
 {
 	struct mount_caller *c = ctx;
@@ -46,7 +72,9 @@ static bool in_group(void *ctx, uint32_t gid)
 
 	if (fuse_req_ctx(c->req)->gid == gid)
 		return true;
-	n = mount__caller_pid(c->req) ? fuse_req_getgroups(c->req, GROUPS_LOOKED_AT, list) : 0;
+	if (mount__caller_pid(c->req) == 0)
+		return kernel_found_member(gid);
+	n = fuse_req_getgroups(c->req, GROUPS_LOOKED_AT, list);
 	for (int i = 0; i < n && i < GROUPS_LOOKED_AT; i++)
 		if (list[i] == gid)
 			return true;

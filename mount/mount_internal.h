@@ -331,6 +331,7 @@ struct mount_caller {
 	fuse_req_t req;
 	struct fs_writer writer;
 };
+void mount__caller_sets(fuse_req_t req, fs_ino ino, unsigned set); /* at each SETATTR */
 /* NULL: it may. Else @c is filled, and lives as long as the request's operation. */
 const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 				      const struct fuse_file_info *fi);

@@ -294,6 +294,7 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 		mount__reply_err(req, err);
 		return;
 	}
+	mount__caller_sets(req, ino, set);
 	/* a mode comes along only to take set-id bits off, by what the kernel last saw */
 	if (set & FS_SET_SIZE)
 		set &= ~(unsigned)(FS_SET_MODE | FS_KILL_SUID);

@@ -262,7 +262,7 @@ test_copies_are_the_same() {
 
 # The mount runs in a container, so its requests name no process. With the host's /proc, numbers would mislead it.
 test_callers_outside_the_pid_namespace() {
-	local box who enter
+	local box who enter script
 	mkdir "$T/boxed"
 	unshare -pf --kill-child=TERM "$PAXFS" mount -f "$(store_endpoints)" "$T/boxed" 3>&- &
 	box=$!
@@ -281,6 +281,16 @@ test_callers_outside_the_pid_namespace() {
 	[ "$(mode_after_write 2664 4242)" = 2664:5 ]
 	[ "$(mode_after_write 2674 4242)" = 674:5 ]
 	[ "$(mode_after_write 2666 1234)" = 666:5 ]
+	mode_after() { # mode_after SCRIPT GROUPS: of a file that all may write, and that has an ACL
+		install -g 4242 -m 2666 /dev/null "$T/boxed/written"
+		setfacl -m u:4243:rw "$T/boxed/written"
+		(cd "$T/boxed" && setpriv --reuid 1234 --regid 1234 --groups "$2" sh -c "$1")
+		stat -c %a:%s "$T/boxed/written"
+	}
+	for script in 'echo text 1<>written' 'fallocate -l 5 written'; do
+		[ "$(mode_after "$script" 4242)" = 2666:5 ]
+		[ "$(mode_after "$script" 1234)" = 666:5 ]
+	done
 	for who in env "nsenter --pid=/proc/$box/ns/pid_for_children"; do
 		read -r -a enter <<<"$who"
 		[ "$(mode_after_setfacl 0 0 "${enter[@]}")" = 2775 ]

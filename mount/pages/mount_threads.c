@@ -105,7 +105,7 @@ static char read_state(pid_t thread, struct thread_times *t)
 	return state;
 }
 
-/* lseek sends the same GETATTR as read, and is not counted. A look costs as much as the request, so
+/* lseek sends the same GETATTR as read, and is not counted. A look slows the request down, so
  * a thread that is known to read gets one only while the file is open with O_WRONLY. */
 bool mount__thread_seeks(struct mount_pages *p, pid_t thread)
 {

@@ -61,7 +61,9 @@ test_read_into_a_mapping() { on_one read_into_a_mapping; }
 test_read_into_a_locked_page() { on_one read_into_a_locked_page; }
 test_fault_overtakes_a_write() { on_one fault_overtakes_a_write; }
 test_append_beside_a_busy_reader() { "$PROG/coherence" append_beside_a_busy_reader "$MNT2"; }
-test_append_beside_a_busy_seeker() { in_a_transaction append_beside_a_busy_seeker "$MNT2"; } # no disk takes time
+test_append_beside_a_busy_seeker() { # in a transaction, no disk takes time; user-mode Linux names no calls
+	[ ! -e /proc/self/syscall ] || in_a_transaction append_beside_a_busy_seeker "$MNT2"
+}
 test_append_beside_write_back() { on_one append_beside_write_back; }
 test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
 test_append_beside_exec() { run_case append_beside_exec "$MNT2"; }

@@ -3,7 +3,7 @@
  * with each path (timeouts are 0), so that this is about the order of their use at all.
  */
 #include "base/mem.h"
-#include "mount/mount_internal.h"
+#include "mount/views/mount_views.h"
 
 struct mount_inodes {
 	struct mount_inode *table;
@@ -74,8 +74,8 @@ void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e)
 {
 	if (e->lookups > 0 || e->pages)
 		return;
-	if (e->leave)
-		e->leave(e);
+	if (e->of_view)
+		mount__node_leave(e);
 	HASH_DEL(v->table, e);
 	TAILQ_REMOVE(&v->used, e, link);
 	v->count--;

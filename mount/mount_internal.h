@@ -291,7 +291,7 @@ struct mount_inode {
 	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown */
 	bool filled;	  /* the kernel may have pages */
 	bool uncopied;	  /* some were filled while nobody could change them through a mapping */
-	void (*leave)(struct mount_inode *e); /* before mount__inode_settle frees it; or NULL */
+	bool of_view;	  /* it is part of a mount_node */
 	TAILQ_ENTRY(mount_inode) link; /* the last used first */
 	UT_hash_handle hh;
 };

@@ -18,7 +18,7 @@ struct mount_node *mount__node_of(struct mount_view *v, fs_ino ino)
 	return n;
 }
 
-static void leave_view(struct mount_inode *e)
+void mount__node_leave(struct mount_inode *e)
 {
 	struct mount_node *n = container_of(e, struct mount_node, known);
 
@@ -33,7 +33,7 @@ static struct mount_inode *find_or_add(struct mount_view *v, fs_ino ino)
 	if (!n) {
 		n = mem_must_alloc(sizeof(*n));
 		n->known.ino = NODE_PRIVATE + ++v->mount->views->last_node;
-		n->known.leave = leave_view;
+		n->known.of_view = true;
 		n->view = v;
 		n->ino = ino;
 		mount__inode_add(v->mount->inodes, &n->known);

@@ -113,6 +113,7 @@ bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name); /* 
 /* From an operation, for an inode of its tree, which may be the live one. */
 uint64_t mount__node_id(fs_ino ino);		 /* 0: it has none */
 struct mount_inode *mount__node_get(fs_ino ino); /* as mount__inode_get */
+void mount__node_leave(struct mount_inode *e);	 /* before mount__inode_settle frees it */
 /* Counts one more reference of the kernel, and returns the node id. */
 uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a);
 void mount__node_back(struct mount *mt, uint64_t id, uint64_t count); /* takes any private id */

@@ -313,6 +313,7 @@ struct mount_inode {
 	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown */
 	bool filled;	  /* the kernel may have pages */
 	bool uncopied;	  /* some were filled while nobody could change them through a mapping */
+	bool of_view;	  /* it is part of a mount_node */
 	TAILQ_ENTRY(mount_inode) link; /* the last used first */
 	UT_hash_handle hh;
 };
@@ -352,6 +353,7 @@ struct mount_caller {
 	fuse_req_t req;
 	struct fs_writer writer;
 };
+void mount__caller_sets(fuse_req_t req, fs_ino ino, unsigned set); /* at each SETATTR */
 /* NULL: it may. Else @c is filled, and lives as long as the request's operation. */
 const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 				      const struct fuse_file_info *fi);

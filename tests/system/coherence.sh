@@ -42,11 +42,18 @@ test_pages_of_two_mounts() { on_two both_pages; }
 test_chmod_beside_appends() { on_two chmod_beside_appends; }
 test_utimens_beside_an_append() { on_two utimens_beside_an_append; }
 test_starved_utimens_beside_an_append() { on_two starved_utimens_beside_an_append; }
-on_one() { # on_one CASE: in each mode
+in_a_transaction() { # in_a_transaction CASE MOUNT
+	local view
+	view=$(cd "$2" && "$PAXFS" txn begin)
+	run_case "$1" "$(mktemp -d -p "$view")"
+	"$PAXFS" txn commit "$view"
+}
+on_one() { # on_one CASE: in each mode, and in a transaction
 	local o
 	for o in rw cache=close cache=fsync nodirectmmap; do
 		mount3 $o
 		run_case "$1" "$MNT3"
+		[[ $o == cache=* ]] || in_a_transaction "$1" "$MNT3"
 		umount "$MNT3"
 	done
 }
@@ -54,20 +61,20 @@ test_read_into_a_mapping() { on_one read_into_a_mapping; }
 test_read_into_a_locked_page() { on_one read_into_a_locked_page; }
 test_fault_overtakes_a_write() { on_one fault_overtakes_a_write; }
 test_append_beside_a_busy_reader() { "$PROG/coherence" append_beside_a_busy_reader "$MNT2"; }
+test_append_beside_a_busy_seeker() { # in a transaction, no disk takes time; user-mode Linux names no calls
+	[ ! -e /proc/self/syscall ] || in_a_transaction append_beside_a_busy_seeker "$MNT2"
+}
 test_append_beside_write_back() { on_one append_beside_write_back; }
 test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
 test_append_beside_exec() { run_case append_beside_exec "$MNT2"; }
 test_write_beside_truncations() { on_two write_beside_truncations; }
-test_mappings_in_a_transaction() {
-	mkdir "$MNT2/txn"
-	cd "$MNT2/txn"
-	"$PAXFS" txn -- "$PROG/coherence" copy_beside_stores .
+test_direct_writes_beside_stores() { on_one direct_writes_beside_stores; }
+test_edges_of_a_hole() {
+	on_one hole_beside_stores
+	! printf '6.16\n%s\n' "$(uname -r)" | sort -CV || on_one read_beside_a_hole
 }
-test_stat_beside_a_write_in_a_transaction() {
-	mkdir "$MNT2/stores"
-	cd "$MNT2/stores"
-	"$PAXFS" txn -- "$PROG/coherence" stat_beside_a_write .
-}
+test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
+test_stat_beside_a_write_in_a_transaction() { in_a_transaction stat_beside_a_write "$MNT2"; }
 test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }
 has_claims() { touch "$1" "$1" "$1" && [ "$(mount_figure "$MNT3" claims_taken)" -gt "$2" ]; }
 from_a_claim() { # from_a_claim CASE MOUNT...: it begins in a directory that $MNT3 has claimed
@@ -90,9 +97,12 @@ test_with_cache_fsync() {
 	done
 	umount "$MNT3"
 }
+test_read_beside_a_lease() { run_case read_beside_a_lease "$MNT2"; }
 test_without_file_handles() { # as an ordinary user's mount
 	setpriv --bounding-set -dac_read_search "$PAXFS" mount "$(store_endpoints)" "$MNT3" -o strictatime
 	setpriv --bounding-set -dac_read_search "$PROG/coherence" read_into_a_mapping "$MNT3"
+	run_case read_into_a_mapping "$MNT3" # with more capabilities, its /proc/PID/fd is closed to the mount
+	in_a_transaction read_into_a_mapping "$MNT3"
 	umount "$MNT3"
 }
 test_libfuse_had_nothing_to_say() { fails grep 'fuse:' "$T/data/mount.log"; }

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -34,6 +35,12 @@ static void store_under_lock(int fd)
 	MUST(flock(fd, LOCK_UN));
 }
 
+static void unlock_with_lease(int fd)
+{
+	MUST(fcntl(fd, F_SETLEASE, F_WRLCK));
+	store_under_lock(fd);
+}
+
 static void allocate_and_punch(int fd)
 {
 	MUST(fallocate(fd, 0, 0, size_of(fd) + PAGE));
@@ -48,6 +55,17 @@ static void grow_and_copy(int fd)
 	MUST(copy_file_range(fd, &(off_t){0}, fd, &size, PAGE, 0));
 }
 
+/* An ACL changes the mode without an answer that has attributes. */
+static void write_and_set_acl(int fd)
+{
+	static uint32_t acl[] = {2, 0x60001, ~0u, 0x60004, ~0u, 0x60020, ~0u};
+
+	acl[5] ^= 0x20000; /* others may write, or not */
+	MUST(pwrite(fd, "x", 1, 0));
+	MUST(fsetxattr(fd, "system.posix_acl_access", acl, sizeof(acl), 0));
+	(void)size_of(fd);
+}
+
 static void read_beside(int flags, void (*other)(int fd))
 {
 	int to = make(file_b, 2 * (size_t)PAGE, 'a');
@@ -60,7 +78,7 @@ static void read_beside(int flags, void (*other)(int fd))
 
 		MUST(close(make(file_a, PAGE, c)));
 		from = (int)MUST(open(file_a, flags));
-		MUST(read(from, m, PAGE));
+		MUST(read(from, m, PAGE / 2));
 		if (m[1] != c)
 			fail("flags %#o: the mapping has '%c' after a read of '%c'", flags, m[1],
 			     c);
@@ -82,6 +100,22 @@ void read_into_a_mapping(void)
 	read_beside(O_RDWR | O_DIRECT, store_under_lock);
 	read_beside(O_RDWR | O_APPEND, allocate_and_punch);
 	read_beside(O_RDONLY | O_DIRECT, grow_and_copy);
+	read_beside(O_RDONLY | O_DIRECT, write_and_set_acl);
+}
+
+void read_beside_a_lease(void)
+{
+	read_beside(O_RDONLY | O_DIRECT, unlock_with_lease);
+}
+
+static void punch_last_bytes(int fd)
+{
+	MUST(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 2 * PAGE - 8, 8));
+}
+
+void read_beside_a_hole(void)
+{
+	read_beside(O_RDONLY | O_DIRECT, punch_last_bytes);
 }
 
 static void store_and_drop(int fd)
@@ -162,7 +196,7 @@ void fault_overtakes_a_write(void)
 		       size = PAGE + (round == 2 ? 100 : PAGE);
 		struct stalled_write w = {.fd = make(file_a, size, 'a'), .len = len};
 		volatile char *m = map_dirty(w.fd);
-		int direct = (int)MUST(open(file_a, O_RDONLY | O_APPEND));
+		int direct = (int)MUST(open(file_a, O_RDONLY | O_APPEND | O_DIRECT));
 		void *second;
 
 		MUST(madvise((void *)(uintptr_t)m, 2 * PAGE, MADV_RANDOM));
@@ -192,12 +226,17 @@ static void stay_in_kernel(int random)
 	MUST(read(random, room, sizeof(room)));
 }
 
-static double seconds(void)
+static double seconds_on(clockid_t clock)
 {
 	struct timespec t;
 
-	MUST(clock_gettime(CLOCK_MONOTONIC, &t));
+	MUST(clock_gettime(clock, &t));
 	return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
+}
+
+static double seconds(void)
+{
+	return seconds_on(CLOCK_MONOTONIC);
 }
 
 /* A mount that waited for the reader would look at it 10,000 times, in more than half a second. */
@@ -229,6 +268,49 @@ void append_beside_a_busy_reader(void)
 		fail("%d of 6 writes at the end took more than 0.5 s", slow);
 }
 
+/* A process that has called lseek, and then stays in system calls that /proc does not count. */
+static pid_t busy_seeker(int fd)
+{
+	static char room[16 << 20];
+	int has_sought[2];
+	pid_t pid;
+
+	MUST(pipe(has_sought));
+	pid = (pid_t)MUST(fork());
+	if (pid == 0) {
+		MUST(prctl(PR_SET_PDEATHSIG, SIGKILL));
+		MUST(lseek(fd, 0, SEEK_END));
+		MUST(close(has_sought[1]));
+		for (;;)
+			MUST(syscall(SYS_getrandom, room, sizeof(room), 0));
+	}
+	MUST(close(has_sought[1]));
+	MUST(read(has_sought[0], room, 1));
+	MUST(close(has_sought[0]));
+	return pid;
+}
+
+/* A mount that waited would give the seeker 10 ms of CPU time during every append. */
+void append_beside_a_busy_seeker(void)
+{
+	int fd = make(file_a, 100, 'a'), out = (int)MUST(open(file_a, O_WRONLY | O_APPEND));
+
+	for (int i = 0; i < ROUNDS; i++) {
+		pid_t pid = busy_seeker(fd);
+		clockid_t cpu;
+		double used;
+
+		MUST(-clock_getcpuclockid(pid, &cpu));
+		used = -seconds_on(cpu);
+		MUST(write(out, "x", 1));
+		used += seconds_on(cpu);
+		stop(pid);
+		if (used < 0.005)
+			return;
+	}
+	fail("every append waited for a process that had only called lseek");
+}
+
 /* ---- the last page ---- */
 
 static volatile char *mapped;
@@ -250,6 +332,44 @@ void append_beside_write_back(void)
 	for (long end = 8; end < PAGE / 2; end += 8) {
 		MUST(write(out, "wwwwwwww", 8));
 		expect(fd, 8, end, 'w', "after an append");
+	}
+	stop(pid);
+}
+
+/* One descriptor is older than the first one that can map the file. */
+void direct_writes_beside_stores(void)
+{
+	int early = (int)MUST(open(file_a, O_WRONLY | O_CREAT, 0666));
+	int fd = make(file_a, PAGE, 'a'), direct = (int)MUST(open(file_a, O_RDWR | O_DIRECT));
+	pid_t pid;
+
+	mapped = map_dirty(fd);
+	pid = beside(store_and_write_back, fd);
+	for (int i = 0; i < 15 * ROUNDS; i++) {
+		char c = (char)('b' + i % ROUNDS);
+
+		MUST(pwrite(i % 2 ? early : direct, &c, 1, PAGE - 1));
+		expect(fd, PAGE - 1, 1, c, "after a direct write");
+	}
+	stop(pid);
+}
+
+/* No write-back fills the hole, and a store of the old bytes does. */
+void hole_beside_stores(void)
+{
+	int fd = make(file_a, 2 * (size_t)PAGE, 'a');
+	int direct = (int)MUST(open(file_a, O_RDONLY | O_DIRECT));
+	char *page = map_dirty(fd) + PAGE;
+	pid_t pid;
+
+	mapped = page;
+	pid = beside(store_and_write_back, fd);
+	for (int i = 0; i < 3 * ROUNDS; i++) {
+		punch_last_bytes(fd);
+		expect(direct, 2 * PAGE - 8, 8, '\0', "in a hole");
+		memset(page + PAGE - 8, 'a', 8);
+		MUST(fsync(fd));
+		expect(direct, 2 * PAGE - 8, 8, 'a', "after a store into a hole");
 	}
 	stop(pid);
 }

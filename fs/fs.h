@@ -41,7 +41,7 @@ struct fs_backend {
 	void (*range)(void *ctx, struct slice from, struct slice *end);
 	/* The group of a key, for `where`; the text is for people. */
 	uint32_t (*group_of)(void *ctx, struct slice key);
-	/* What a user can store in all, yet, and yet in any one place (bytes); from a fiber. NULL: without end. */
+	/* Bytes: in all, free, and free in the fullest place. From a fiber. NULL: without end. */
 	int (*space)(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least);
 	/* Blocks the fiber until the version of @key is not @version (0: absent), and puts it into
 	 * *now; or until @wait_ns passed (ERR_TIMEOUT). See kv_client_watch. */

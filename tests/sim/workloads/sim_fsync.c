@@ -11,7 +11,7 @@
 #include "tests/sim/sim_places.h"
 #include "kv/kv.h"
 
-#define STRIKE_PPM  4000u  /* of changes in memory */
+#define STRIKE_PPM  15000u /* of changes in memory */
 #define FAILURE_PPM 10000u /* of batches */
 #define SPARED	    200u   /* the first changes in memory */
 #define BURST_MAX   24u
@@ -94,19 +94,19 @@ int ysim_exec_batch(struct fsim_mount *m, const struct txn_mini *t, struct txn_r
 static void strike(void *ctx)
 {
 	struct fsim_mount *m = ctx;
-	uint64_t n = sim_below(6);
+	uint64_t n = sim_below(14);
 	uint32_t leader = sim_cluster_leader((uint32_t)sim_between(1, sim_groups()));
 
 	if (!fsim__goes_on(m))
 		return;
-	if (n > 3 && leader && sim_nemesis_has_room())
+	if (n == 0 && leader && sim_nemesis_has_room())
 		sim_attack_kill(leader, sim_below(NS_PER_S));
-	else if (n < 2)
-		fsim__kill(m);
-	else if (n == 2)
-		fsim__evict(m);
-	else
+	if (n == 1)
 		fsim__pause(m, sim_below(2 * m->session_ns));
+	if (n >= 3) /* also most of the killed ones, or all would wait for their claims */
+		fsim__evict(m);
+	if (n == 2 || n >= 6)
+		fsim__kill(m);
 }
 
 /* Only claims call it from outside the overlay. */
@@ -130,7 +130,7 @@ SIM_WRAP(int, txn_overlay_step,
 	}
 	ysim_queued(w->m->incarnation, r->stamp, c);
 	if (strikes(STRIKE_PPM))
-		sim_at(sim_now() + sim_below(2) * sim_below(30 * NS_PER_MS), strike, w->m);
+		sim_at(sim_now() + sim_below(NS_PER_US << sim_between(7, 15)), strike, w->m);
 	return 0;
 }
 

@@ -156,7 +156,7 @@ void claim__end(struct claim_place *p)
 void claim__give_way(struct claim_place *p)
 {
 	if (p->state == CLAIM_HELD && p->changes < CLAIM_REPAID)
-		bar(p, CLAIM_REFUSED_NS);
+		bar(p, u64_min(CLAIM_REFUSED_NS, p->claims->limits.shared_ns));
 	claim__end(p);
 }
 

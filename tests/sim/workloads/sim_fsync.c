@@ -11,9 +11,10 @@
 #include "tests/sim/sim_places.h"
 #include "kv/kv.h"
 
-#define STRIKE_PPM  15000u /* of changes in memory */
-#define FAILURE_PPM 10000u /* of batches */
-#define SPARED	    200u   /* the first changes in memory */
+#define STRIKE_PPM  15000u  /* of changes in memory */
+#define FAILURE_PPM 10000u  /* of batches */
+#define SILENCE_PPM 100000u /* of rereads */
+#define SPARED	    200u    /* the first changes in memory */
 #define BURST_MAX   24u
 
 static uint32_t claimed_by[TXN_PLACES]; /* the incarnation that did so last */
@@ -91,6 +92,17 @@ int ysim_exec_batch(struct fsim_mount *m, const struct txn_mini *t, struct txn_r
 	return unknown ? ERR_OUTCOME : err;
 }
 
+static void silence(void *ctx)
+{
+	struct fsim_mount *m = ctx;
+	uint64_t ns = sim_below(3 * m->session_ns);
+
+	if (sim_chance(500000))
+		fsim__pause(m, ns);
+	else if (fsim__goes_on(m))
+		sim_attack_cut(m->machine.id, true, true, ns);
+}
+
 static void strike(void *ctx)
 {
 	struct fsim_mount *m = ctx;
@@ -102,7 +114,7 @@ static void strike(void *ctx)
 	if (n == 0 && leader && sim_nemesis_has_room())
 		sim_attack_kill(leader, sim_below(NS_PER_S));
 	if (n == 1)
-		fsim__pause(m, sim_below(2 * m->session_ns));
+		silence(m);
 	if (n >= 3) /* also most of the killed ones, or all would wait for their claims */
 		fsim__evict(m);
 	if (n == 2 || n >= 6)
@@ -187,6 +199,8 @@ void ysim_tune(struct fs *fs)
 		l->batch_ns = sim_between(1, sim_chance(500000) ? NS_PER_MS : 300 * NS_PER_MS);
 	if (sim_chance(300000))
 		l->idle_ns = sim_between(NS_PER_MS, 100 * NS_PER_MS);
+	else if (sim_chance(300000)) /* claims outlast their session */
+		l->idle_ns = 4 * KV_SESSION_NS_MIN;
 	if (sim_chance(400000))
 		l->batch_items = (uint32_t)sim_between(4, 24);
 	if (sim_chance(200000))
@@ -228,22 +242,38 @@ int ysim_sync(struct fsim_worker *w, struct fs_file *f)
 	return err;
 }
 
+/* Reads a directory that it has just changed. With nothing queued, no loss excuses a stale answer.
+ */
+static void reread(struct fsim_worker *w)
+{
+	struct fsim_aim a = {.dir = w->last->dir, .ino = w->last->dir};
+	bool struck = ysim_sync(w, NULL) == 0 && strikes(SILENCE_PPM);
+
+	if (struck)
+		sim_at(sim_now(), silence, w->m);
+	for (unsigned i = 0; i < (struck ? 40 : 4) && fsim__goes_on(w->m); i++) {
+		(void)fiber_sleep(sim_between(1, (i + 1) * (struck ? 30 : 1) * NS_PER_MS));
+		(void)fsim__aimed_call(w, i % 2 ? CALL_STAT : CALL_READDIR, &a);
+	}
+}
+
 /* A mount claims only while its changes follow each other closely. */
 void ysim_burst(struct fsim_worker *w)
 {
 	bool long_calls = fsim_cfg.views || fsim_cfg.close;
 	uint64_t left = sim_below(w->m->cache_fsync && !long_calls ? BURST_MAX : 4);
 
-	for (; left > 0 && fsim__goes_on(w->m); left--) {
+	for (; left > 0 && fsim__goes_on(w->m); left--, ysim_pause()) {
 		uint64_t n = sim_below(long_calls ? 10 : 40);
 
-		ysim_pause();
 		if (n < 2 && w->m->cache_fsync)
 			ysim_save(w);
 		else if (n == 2 && w->m->cache_fsync)
 			(void)ysim_sync(w, NULL);
 		else if (n <= 3)
 			ysim_look(w);
+		else if (n < 16 && !long_calls && w->last && w->last->queued && w->last->dir)
+			reread(w);
 		else
 			fsim__one_call(w);
 	}

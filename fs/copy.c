@@ -158,6 +158,8 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
 		err = err == ERR_LOCK_LOST ? err : fs_file_lost_lock(from);
 	if (c.done > 0)
 		fs__atime_read(from->fs, from->node);
+	if (!err && to->flags & FS_O_SYNC)
+		err = fs_drain(to->fs);
 	if (!err)
 		*copied = c.done;
 	return err;

@@ -372,5 +372,9 @@ int fs_fallocate(struct fs_file *f, unsigned mode, uint64_t offset, uint64_t len
 	uint64_t epoch;
 	int err = fs__file_enter(f, &epoch);
 
-	return fs__file_leave(f, err ? err : allocate(f, epoch, mode, offset, len, w));
+	if (!err)
+		err = allocate(f, epoch, mode, offset, len, w);
+	if (!err && f->flags & FS_O_SYNC)
+		err = fs_drain(f->fs);
+	return fs__file_leave(f, err);
 }

@@ -241,6 +241,7 @@ int fs_rename_whiteout(struct fs *fs, const struct fs_cred *cred, fs_ino parent,
 /* A name has just led to it. Should that have gone since, it is opened all the same, as long as it can
  * still be kept for this mount. */
 #define FS_O_FOUND  32u
+#define FS_O_SYNC   64u /* fs_fallocate and fs_copy_range drain */
 
 struct fs_file; /* one open; keeps the inode alive after unlink within this fs */
 

@@ -413,6 +413,7 @@ static unsigned open_flags(int flags)
 	f |= flags & O_APPEND ? FS_O_APPEND : 0;
 	f |= flags & O_TRUNC ? FS_O_TRUNC : 0;
 	f |= flags & O_EXCL ? FS_O_EXCL : 0;
+	f |= flags & O_DSYNC ? FS_O_SYNC : 0;
 	return f;
 }
 

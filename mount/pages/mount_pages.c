@@ -237,7 +237,7 @@ static bool taken(struct mount_pages *p, const struct fs_attr *a, uint64_t chang
 
 /* The kernel must take new permissions, but not the mtime that stat shows. So the mount's own stat
  * goes first. False: this is that call. */
-static bool before_stat(fuse_req_t req, const struct fs_attr *a)
+static bool before_stat(fuse_req_t req, struct fs_attr *a)
 {
 	struct mount_pages *p = mount__pages_here(a->ino);
 
@@ -246,8 +246,10 @@ static bool before_stat(fuse_req_t req, const struct fs_attr *a)
 		return true;
 	if (mount__is_own_call(req))
 		return false;
-	if (a->mtime_ns != p->inode->mtime_ns)
-		mount__pages_stat(p, mount__caller_pid(req));
+	if (a->mtime_ns == p->inode->mtime_ns)
+		return true;
+	mount__pages_stat(p, mount__caller_pid(req));
+	(void)fs_stat(mount__fs_of(req), a->ino, a); /* an old size would count as a truncation */
 	return true;
 }
 

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <linux/openat2.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +24,7 @@
 #include "mount/views/mount_views.h"
 
 #define OPEN_FLAGS (O_RDONLY | O_NONBLOCK) /* it must not wait for the holder of an F_SETLEASE */
+#define COPIES_MAX 8u /* of callers' descriptors at a time */
 #define PROC_TEXT  1024u
 #define STAT_NS	   (200 * NS_PER_MS) /* the caller may hold the lock of a directory on the path */
 
@@ -34,9 +36,10 @@ struct handle {
 struct sync {
 	struct mount_job job;
 	fs_ino ino;
+	uint64_t shown; /* its st_ino */
 	pid_t caller;
 	int flags;	     /* of the open; with O_PATH, the thread only calls stat */
-	char path[PATH_MAX]; /* where the file was last seen */
+	char path[PATH_MAX]; /* where the file was last seen, below the mount point */
 	bool no_handles, opened;
 	int errnum; /* of the write-back */
 };
@@ -85,21 +88,32 @@ static bool is_the_file(const struct sync *s, int fd)
 	       memcmp(found.fid, wanted.fid, sizeof(found.fid)) == 0;
 }
 
-/* Opens a path, or the target of a link in /proc, if that is the file. */
-static int open_link(const struct sync *s, int dir, const char *name)
+/* Opens @target, an O_PATH descriptor or -1, if it is the file. Closes @target. */
+static int reopen(const struct sync *s, int target)
 {
-	int target, fd = -1;
 	char path[64];
+	int fd = -1;
 
-	if (!mount__is_at(s->job.mount, dir, name))
-		return -1;
-	target = raw_open(dir, name, O_PATH);
 	if (target < 0)
 		return -1;
 	snprintf(path, sizeof(path), "/proc/thread-self/fd/%d", target);
 	if (is_the_file(s, target))
 		fd = raw_open(AT_FDCWD, path, s->flags);
 	raw_close(target);
+	return fd;
+}
+
+/* Users can change the path, and another file system may never answer. */
+static int open_by_path(const struct sync *s)
+{
+	struct open_how how = {.flags = O_PATH | O_CLOEXEC,
+			       .resolve = RESOLVE_IN_ROOT | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
+	int top = raw_open(AT_FDCWD, s->job.mount->cfg->mountpoint, O_PATH), fd;
+
+	if (top < 0)
+		return -1;
+	fd = reopen(s, (int)syscall(SYS_openat2, top, s->path, &how, sizeof(how)));
+	raw_close(top);
 	return fd;
 }
 
@@ -120,7 +134,8 @@ static int open_from_caller(const struct sync *s)
 	if (!dir)
 		return -1;
 	while (fd < 0 && (e = readdir(dir)) != NULL)
-		fd = open_link(s, dirfd(dir), e->d_name);
+		if (mount__is_at(s->job.mount, dirfd(dir), e->d_name))
+			fd = reopen(s, raw_open(dirfd(dir), e->d_name, O_PATH));
 	closedir(dir);
 	return fd;
 }
@@ -151,7 +166,7 @@ static bool writes_file(const struct sync *s, int dir, const char *name)
 {
 	struct statx sx;
 
-	return statx(dir, name, AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 && sx.stx_ino == s->ino &&
+	return statx(dir, name, AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 && sx.stx_ino == s->shown &&
 	       mount__is_at(s->job.mount, dir, name) &&
 	       statx(dir, name, AT_SYMLINK_NOFOLLOW, STATX_MODE, &sx) == 0 && sx.stx_mode & S_IWUSR;
 }
@@ -191,17 +206,37 @@ static int copy_from_caller(const struct sync *s, int theirs)
 	return -1;
 }
 
+/* For a caller whose descriptors the mount cannot see. */
+static bool has_write_lease(const struct sync *s)
+{
+	FILE *locks = fopen("/proc/locks", "re");
+	char line[PROC_TEXT], number[32];
+	bool found = false;
+
+	if (!locks)
+		return false;
+	snprintf(number, sizeof(number), ":%" PRIu64 " ", s->shown);
+	while (!found && fgets(line, sizeof(line), locks))
+		found = strstr(line, " LEASE ") && strstr(line, " WRITE ") && strstr(line, number);
+	(void)fclose(locks);
+	return found;
+}
+
 static int open_somehow(const struct sync *s)
 {
+	static _Atomic unsigned copies; /* a caller can swap in a file whose close never returns */
 	int fd = s->flags & O_PATH ? -1 : leased_descriptor(s);
 
-	if (fd >= 0)
-		return copy_from_caller(s, fd);
+	if (fd >= 0) {
+		fd = ++copies <= COPIES_MAX ? copy_from_caller(s, fd) : -1;
+		copies--;
+		return fd;
+	}
 	if (!s->no_handles)
 		fd = mount__open_by_number(s->job.mount, s->ino, s->flags);
 	if (fd < 0)
 		fd = open_from_caller(s);
-	return fd < 0 ? open_link(s, AT_FDCWD, s->path) : fd;
+	return fd < 0 && (s->flags & O_PATH || !has_write_lease(s)) ? open_by_path(s) : fd;
 }
 
 /* ---- writing back ---- */
@@ -249,16 +284,17 @@ static struct sync *sync_start(const struct mount_pages *p, pid_t caller, int fl
 	char below[TRACE_PATH_SIZE];
 
 	s->ino = p->inode->ino;
+	s->shown = fs_ino_shown(p->ino);
 	s->caller = caller;
 	s->flags = flags;
 	s->no_handles = mt->pages.no_handles;
 	busy_path(&mt->calls->busy, p->ino, NULL, below);
 	if (mount__view())
 		snprintf(s->path, sizeof(s->path),
-			 "%s/%s/" CONTROL_VIEWS "/%" PRIu64 "/" CONTROL_VIEW_ROOT "/%s",
-			 mt->cfg->mountpoint, mt->views->name, mount__view()->id, below);
+			 "%s/" CONTROL_VIEWS "/%" PRIu64 "/" CONTROL_VIEW_ROOT "/%s",
+			 mt->views->name, mount__view()->id, below);
 	else
-		snprintf(s->path, sizeof(s->path), "%s/%s", mt->cfg->mountpoint, below);
+		snprintf(s->path, sizeof(s->path), "%s", below);
 	mount__job_start(mt->pools[MOUNT_POOL_SYNCS], &s->job, sync_on_thread);
 	return s;
 }

@@ -174,6 +174,10 @@ static void clear_edge(struct mount_pages *p, uint64_t from, uint64_t to)
 		p->inode->filled = true;
 		p->inode->size_max = u64_max(p->inode->size_max, e.offset + e.len);
 		mount__refresh_drain(p);
+		/* the store makes a missing page valid if it covers all of its bytes */
+		if (e.cleared && e.offset % COPY_SIZE == 0 && e.offset + e.len >= p->inode->size_min &&
+		    !copy_at(p, e.offset, &(size_t){0}))
+			mount__copies_fill(p, e.offset, COPY_SIZE, (struct slice){0});
 		if (e.cleared)
 			mount__copies_update(p, e.offset, slice_of(zeros, e.len));
 		else

@@ -75,7 +75,11 @@ test_edges_of_a_hole() {
 }
 test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
 test_stat_beside_a_write_in_a_transaction() { in_a_transaction stat_beside_a_write "$MNT2"; }
-test_unlock_keeps_a_lease() { on_two unlock_keeps_a_lease; }
+test_unlock_keeps_a_lease() { # below the root, st_ino differs from the node id
+	mkdir "$MNT/lease"
+	run_case unlock_keeps_a_lease "$MNT2/lease" "$MNT/lease"
+}
+test_store_into_a_punched_end() { on_two store_into_a_punched_end; }
 has_claims() { touch "$1" "$1" "$1" && [ "$(mount_figure "$MNT3" claims_taken)" -gt "$2" ]; }
 from_a_claim() { # from_a_claim CASE MOUNT...: it begins in a directory that $MNT3 has claimed
 	local dir mounts=("${@:2}")
@@ -103,6 +107,7 @@ test_without_file_handles() { # as an ordinary user's mount
 	setpriv --bounding-set -dac_read_search "$PROG/coherence" read_into_a_mapping "$MNT3"
 	run_case read_into_a_mapping "$MNT3" # with more capabilities, its /proc/PID/fd is closed to the mount
 	in_a_transaction read_into_a_mapping "$MNT3"
+	run_case unlock_keeps_a_lease "$MNT3" "$MNT"
 	umount "$MNT3"
 }
 test_libfuse_had_nothing_to_say() { fails grep 'fuse:' "$T/data/mount.log"; }

@@ -29,6 +29,7 @@ void append_beside_write_back(void);
 void direct_writes_beside_stores(void);
 void read_beside_a_lease(void);
 void read_beside_a_hole(void);
+void store_into_a_punched_end(void);
 void hole_beside_stores(void);
 void append_beside_a_busy_seeker(void);
 void copy_beside_stores(void);

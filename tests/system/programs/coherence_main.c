@@ -612,6 +612,7 @@ static const struct {
 	{"direct_writes_beside_stores", direct_writes_beside_stores, false},
 	{"read_beside_a_lease", read_beside_a_lease, false},
 	{"read_beside_a_hole", read_beside_a_hole, false},
+	{"store_into_a_punched_end", store_into_a_punched_end, true},
 	{"hole_beside_stores", hole_beside_stores, false},
 	{"append_beside_a_busy_seeker", append_beside_a_busy_seeker, false},
 	{"copy_beside_stores", copy_beside_stores, false},

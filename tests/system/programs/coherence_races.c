@@ -118,6 +118,20 @@ void read_beside_a_hole(void)
 	read_beside(O_RDONLY | O_DIRECT, punch_last_bytes);
 }
 
+/* The mount has zeroed the last page for the kernel, and never served it. */
+void store_into_a_punched_end(void)
+{
+	int theirs = make(file_b, PAGE + 100, 'a'), fd = (int)MUST(open(file_a, O_RDWR));
+	char *m = mmap(NULL, PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, fd, PAGE);
+
+	MUST(m == MAP_FAILED ? -1 : 0);
+	MUST(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, PAGE, 100));
+	m[0] = 's';
+	MUST(pwrite(theirs, "w", 1, PAGE + 99));
+	MUST(msync(m, PAGE, MS_SYNC));
+	expect(theirs, PAGE + 99, 1, 'w', "the other mount's write");
+}
+
 static void store_and_drop(int fd)
 {
 	char *m = map_dirty(fd);

@@ -107,12 +107,12 @@ CLAIM_CASE(a_wanted_claim_does_not_wait_for_other_places)
 
 CLAIM_CASE(these_calls_drain)
 {
-	struct fs_file *f = fsc_open(c, file, RW);
+	struct fs_file *f = fsc_open(c, file, RW | FS_O_SYNC);
 	struct view_case v;
 
 	(void)m;
 	CHECK_OK(flock_as(c, file, 1, EX));
-	for (unsigned i = 0; i < 5; i++) {
+	for (unsigned i = 0; i < 7; i++) {
 		fs_ino made = fsc_file(c, dir, name_of(i), "");
 
 		CHECK_FALSE(is_stored(made));
@@ -126,10 +126,14 @@ CLAIM_CASE(these_calls_drain)
 		if (i == 3)
 			fsc_mkdir(c, ROOT, "through");
 		if (i == 4)
+			CHECK_OK(fs_fallocate(f, 0, 0, 10, NULL));
+		if (i == 5)
+			CHECK_OK(fs_copy_range(f, 0, f, 5, 1, NULL, &(uint64_t){0}));
+		if (i == 6)
 			vc_begin(&v, c);
 		CHECK_TRUE(is_stored(made));
 	}
-	CHECK_OK(fsc_unlink(&v.in, dir, name_of(4))); /* it needs the store's version */
+	CHECK_OK(fsc_unlink(&v.in, dir, name_of(6))); /* it needs the store's version */
 	CHECK_OK(vc_commit(&v));
 }
 

@@ -361,6 +361,7 @@ static bool is_new(uint64_t h)
 
 static uint64_t hash_of(const struct event *v)
 {
+	/* cppcheck-suppress ctunullpointer ; fail() does not return */
 	return mixed(~(uint64_t)v->e.call->id);
 }
 

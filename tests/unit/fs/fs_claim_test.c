@@ -346,6 +346,17 @@ CLAIM_CASE(a_session_that_ends_with_changes_makes_it_read_only)
 	expect_read_only(m);
 }
 
+CLAIM_CASE(a_file_whose_removal_was_dropped_opens_again)
+{
+	fsx_claiming.batch_error = ERR_NOSPACE;
+	CHECK_OK(fsc_unlink(c, dir, "f"));
+	CHECK_ERR(fs_drain(c->fs), ERR_IO);
+	fsx_claiming.batch_error = 0;
+	fsc_contents(c, file, "old");
+	pass(60 * NS_PER_S);
+	fsc_contents(m, file, "old");
+}
+
 CLAIM_CASE(a_full_store_has_five_seconds)
 {
 	fsx_claiming.batch_error = ERR_NOSPACE;
@@ -478,6 +489,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_signal_does_not_repeat_a_synced_append),
 	CHECK_TEST(a_session_that_ends_with_nothing_queued_is_harmless),
 	CHECK_TEST(a_session_that_ends_with_changes_makes_it_read_only),
+	CHECK_TEST(a_file_whose_removal_was_dropped_opens_again),
 	CHECK_TEST(a_full_store_has_five_seconds),
 	CHECK_TEST(a_dropped_truncation_reaps_nothing),
 	CHECK_TEST(the_end_of_a_mount_gives_up_in_time),

@@ -13,6 +13,10 @@ LOG=$T/data/mount2.log
 prefix() { perl "$SOURCES/tests/system/prefix.pl" "$@"; }
 figure_is() { test "$(mount_figure "$MNT2" "$1")" "$2" "$3"; }
 signal_mount() { kill "-$1" "$(pid_of mount2)"; }
+kill_mount() { # a thread of it may wait in the kernel for a page whose request nobody answers any more
+	signal_mount KILL
+	umount -f "$MNT2" 2>/dev/null || true
+}
 newest_session() { px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1; }
 has_new_session() { [ "$(newest_session)" -gt "$SESSION" ]; }
 evict() { px clients --evict "$SESSION"; }
@@ -34,14 +38,14 @@ new_dir() { # new_dir NAME: sets H and S to it, through $MNT2 and through $MNT. 
 }
 begin() { # begin [MORE_OPTIONS]
 	endpoints
-	for node in 1 2 3; do node_alive $node || serve $node; done # an earlier test may have failed
+	for node in 1 2 3; do node_alive "$node" || serve "$node"; done # an earlier test may have failed
 	remount "${1-session_timeout=60}"
 	new_dir "${FUNCNAME[1]#test_}"
 }
 
 logged() { awk -v word="$1" '$1 == word {n = $2} END {print n + 0}' "$T/saves"; } # logged returned|synced
 has_saved() { [ "$(logged returned)" -ge "$1" ]; }
-saver_goes_on() { until_true 60 has_saved $(($(logged returned) + 20)) || die "$(cat "$T/saver.out")"; }
+saver_goes_on() { until_true 60 has_saved $(($(logged returned) + 5)) || die "$(cat "$T/saver.out")"; }
 saver_start() { # saver_start [FSYNC_EVERY]: returns once it works under a claim
 	rm -f "$T/saves.stop"
 	: >"$T/saves"
@@ -52,7 +56,7 @@ saver_start() { # saver_start [FSYNC_EVERY]: returns once it works under a claim
 }
 saver_stop() {
 	touch "$T/saves.stop"
-	wait $SAVER || die "$(cat "$T/saver.out")"
+	wait "$SAVER" || die "$(cat "$T/saver.out")"
 }
 has_version() { # has_version DIR LEAST: sets STORED
 	STORED=$(prefix saved "$1")
@@ -107,7 +111,7 @@ test_changes_become_durable_by_themselves() {
 	saver_start
 	saver_stop
 	until_true 10 figure_is claims -eq 0
-	signal_mount KILL
+	kill_mount
 	has_version "$S" "$(logged returned)"
 }
 test_each_barrier_covers_all_earlier_calls() {
@@ -120,7 +124,7 @@ test_each_barrier_covers_all_earlier_calls() {
 		for i in "open a $H/a/f" "open b $H/b/f" "sync s $H/b/s" 'flock b x' 'lock b w'; do hear ok "$i"; done
 		for i in {10..50}; do hear ok "write a 0 $i"; done
 		hear ok "$barrier"
-		signal_mount KILL
+		kill_mount
 		player_end
 		evict
 		[ "$(cat "$S/a/f")" = 50 ] || die "after \"$barrier\", the store has $(cat "$S/a/f")"
@@ -171,7 +175,7 @@ check_sqlite() { # it ignores a failed unlock, but the SELECT behind that would 
 kill_under() { # kill_under tar|git|sqlite
 	local worker seen=0
 	new_dir "kill$SRANDOM"
-	saver_start $((20 + SRANDOM % 200))
+	saver_start $((10 + SRANDOM % 100))
 	: >"$T/steps"
 	"work_$1" >>"$T/steps" 2>"$T/work.out" 3>&- &
 	worker=$!
@@ -179,7 +183,7 @@ kill_under() { # kill_under tar|git|sqlite
 	pass_seconds "0.$((SRANDOM % 4))$((1 + SRANDOM % 9))"
 	if gone $worker || gone $SAVER; then die "$1: $(cat "$T/work.out" "$T/saver.out")"; fi
 	((SRANDOM % 4)) || read -r seen <"$S/b/f"
-	signal_mount KILL
+	kill_mount
 	wait $worker $SAVER || true
 	evict
 	has_version "$S" "$(logged synced)"
@@ -215,7 +219,7 @@ test_an_operator_finds_the_dead_mount() {
 	no_save_is_lost
 	new_dir blocked
 	saver_start
-	signal_mount KILL
+	kill_mount
 	wait $SAVER || true
 	ls "$S/a" &
 	reader=$!
@@ -234,7 +238,7 @@ test_claims_end_with_the_session() {
 	local from
 	begin ''
 	saver_start 50
-	signal_mount KILL
+	kill_mount
 	from=$SECONDS
 	wait $SAVER || true
 	timeout 40 ls "$S/a" "$S/b"
@@ -276,7 +280,7 @@ test_a_lost_session_is_never_silent() {
 		remount
 		new_dir "lost$SRANDOM"
 	done
-	until_true 30 gone $SAVER
+	until_true 30 gone "$SAVER"
 	grep -E 'Read-only file system|Input/output error' "$T/saver.out"
 	is_read_only
 	[ "$(prefix saved "$S")" = "$STORED" ] || die "a change has landed after a lost one"

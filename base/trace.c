@@ -11,7 +11,7 @@
 #define FRAMES_MAX    ((1u << TRACE_FRAME_BITS) - 2)
 #define LEADERLESS_NS (5 * NS_PER_S) /* a client has tried the silent members by then */
 
-/* Released programs refuse an unknown place. So a claim travels as a transaction lock without a
+/* Released mounts ignore an unknown place. So a claim travels as a transaction lock without a
  * group. */
 void trace_wait_encode(struct buf *out, const struct trace_wait *w)
 {

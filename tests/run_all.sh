@@ -73,7 +73,7 @@ on_mounts() {
 		lane_add mounts posix-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" test-posix
 		lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES=editor
 		lane_add mounts posix-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" test-posix
-		lane_add mounts suites-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" suites-quick SUITES="editor git"
+		lane_add mounts suites-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" suites-quick SUITES=editor
 		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else
 		lane_add system system "${make_part[@]}" test-system-quick

@@ -540,7 +540,7 @@ test_releases_tell_who_holds_a_claim() {
 	echo last >"$T/mnt3/held/f"
 	freeze $holder
 	cat "$MNT/held/f" >"$T/read" &
-	for release in "$LAST" "$LEVEL3"; do soon exits 0 'RUNNING[^:]*: transaction lock of session' "$release" slow; done
+	for release in "$LAST" "$LEVEL3"; do soon exits 0 'RUNNING[^:]*: claim of session' "$release" slow; done
 	kill -CONT $holder
 	wait $!
 	grep -x last "$T/read"

@@ -242,7 +242,6 @@ void fs__rescued(struct fs *fs)
 	block_cache_clear(&fs->cache);
 	if (fs->counts)
 		memset(fs->counts, 0, sizeof(*fs->counts) * FS_BLOCK_COUNTS);
-	memset(fs->holds->gone, 0, sizeof(fs->holds->gone)); /* deleted files may be back */
 	fs->rescues++;
 	fs->pool.next = fs->pool.end;
 	fs->pool.spare_next = fs->pool.spare_end;

@@ -101,7 +101,8 @@ bool fs__may_open(struct fs *fs, const struct fs_node *n, const struct fs_inode 
 		return true;
 	if (rec->nlink == 0)
 		return n->finding > 0 && hold__may_be_kept(fs, n->ino);
-	return *gone_slot(fs, n->ino) != n->ino;
+	/* Its removal may have been among the dropped changes. */
+	return *gone_slot(fs, n->ino) != n->ino || fs->stats.dropped_changes > 0;
 }
 
 void fs__hold_unused(struct fs *fs, struct fs_node *n)

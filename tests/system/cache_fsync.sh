@@ -9,6 +9,7 @@
 . "$(dirname "$0")/player_lib.sh"
 
 LOG=$T/data/mount2.log
+AFTER_A_DROP='Read-only file system|Input/output error|No such file|Stale file handle' # its new file may be gone
 
 prefix() { perl "$SOURCES/tests/system/prefix.pl" "$@"; }
 figure_is() { test "$(mount_figure "$MNT2" "$1")" "$2" "$3"; }
@@ -281,7 +282,7 @@ test_a_lost_session_is_never_silent() {
 		new_dir "lost$SRANDOM"
 	done
 	until_true 30 gone "$SAVER"
-	grep -E 'Read-only file system|Input/output error' "$T/saver.out"
+	grep -E "$AFTER_A_DROP" "$T/saver.out"
 	is_read_only
 	[ "$(prefix saved "$S")" = "$STORED" ] || die "a change has landed after a lost one"
 	remount
@@ -382,7 +383,7 @@ test_disks_that_fill_at_once_are_never_silent() {
 	saver_start
 	for node in 1 2 3; do leave_free 1 "$T/data/n$node"; done
 	until_true 60 gone $SAVER
-	grep -E 'No space left|Read-only file system|Input/output error' "$T/saver.out"
+	grep -E "No space left|$AFTER_A_DROP" "$T/saver.out"
 	for node in 1 2 3; do leave_free 400 "$T/data/n$node"; done
 	if sync "$H"; then has_version "$S" "$(logged returned)"; else is_read_only; fi
 	note "$(sed 's/.*: //' "$T/saver.out"); $(mount_figure "$MNT2" dropped_changes) changes dropped"

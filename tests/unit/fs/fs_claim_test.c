@@ -348,12 +348,16 @@ CLAIM_CASE(a_session_that_ends_with_changes_makes_it_read_only)
 
 CLAIM_CASE(a_file_whose_removal_was_dropped_opens_again)
 {
+	struct fs_file *f = fsc_open(c, file, RW);
+
 	fsx_claiming.batch_error = ERR_NOSPACE;
 	CHECK_OK(fsc_unlink(c, dir, "f"));
 	CHECK_ERR(fs_drain(c->fs), ERR_IO);
 	fsx_claiming.batch_error = 0;
+	fs_file_close(f);
 	fsc_contents(c, file, "old");
 	pass(60 * NS_PER_S);
+	fsc_contents(c, file, "old");
 	fsc_contents(m, file, "old");
 }
 

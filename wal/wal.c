@@ -106,8 +106,10 @@ int wal_open(const struct wal_config *cfg, wal_replay_fn *replay, void *replay_c
 	w->unit_max = w->segment_size / UNITS_PER_SEGMENT;
 	if (err == 0)
 		err = first_segment(w, cfg, m);
-	if (err == 0)
+	if (err == 0) {
+		wal__rewrite_at_start(w);
 		err = threads_start(w, m);
+	}
 	if (err != 0) {
 		wal_delete(w);
 		return msg_wrap(m, err, "open the log");

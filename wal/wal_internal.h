@@ -187,6 +187,7 @@ bool wal__space_barely(struct wal *w, uint64_t bytes);
 void wal__space_count(void *ctx, const struct wal_place *at, bool live); /* for the index */
 
 /* wal_rewrite.c: moves live records out of segments that hold few. Owner. */
+void wal__rewrite_at_start(struct wal *w); /* before the threads run; it only reads */
 void wal__rewrite_tend(struct wal *w);
 void wal__rewrite_load(struct wal *w, struct wal_segment *s); /* helper */
 

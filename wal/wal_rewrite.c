@@ -96,6 +96,21 @@ static void load_start(struct wal *w)
 	wal__unlock(w);
 }
 
+/* Each start takes a segment. Its first submit must give one back, or a row of short runs would
+ * grow the log without a limit. The owner has set no budget yet, so the present size counts as the
+ * limit. */
+void wal__rewrite_at_start(struct wal *w)
+{
+	uint64_t size_max = w->size_max;
+
+	if (w->segment_count <= SEALED_MIN || wal__space_present(w, w->segment_size))
+		return;
+	w->size_max = wal_size(w);
+	load_start(w);
+	w->size_max = size_max;
+	wal__jobs_run(w);
+}
+
 static int by_offset(const void *a, const void *b)
 {
 	const struct wal_place *x = a, *y = b;

@@ -76,6 +76,16 @@ static void truncated_segments_are_reused(void)
 	check_restart();
 }
 
+static void short_runs_do_not_grow_the_log(void)
+{
+	for (unsigned i = 0; i < 20; i++) {
+		wal_set_budget(f.wal, 5 * SEGMENT, 5 * SEGMENT);
+		wal_fixture_append(&f, WAL_ENTRY, 0, 1, ++f.slot[0], 100);
+		check_restart(); /* its only submit */
+	}
+	CHECK_U64_EQ(wal_size(f.wal), 5 * SEGMENT);
+}
+
 static void without_truncation_nothing_is_reused(void)
 {
 	for (unsigned i = 0; i < 300; i++)
@@ -683,6 +693,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, marks_alone_do_not_fill_a_short_log),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_does_not_stop_a_log_that_is_truncated),
 	CHECK_TEST_WITH(setup, teardown, a_spare_that_failed_is_not_insisted_on),
+	CHECK_TEST_WITH(setup, teardown, short_runs_do_not_grow_the_log),
 	CHECK_TEST_WITH(setup, teardown, files_are_created_in_order),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_at_the_first_start_is_told),
 };

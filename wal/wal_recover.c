@@ -440,9 +440,9 @@ static void go_on_behind(struct recovery *r, const struct found *tail)
 		log_warn("log segment %08" PRIu32 ".wal: cut a torn tail at byte %" PRIu32
 			 ", behind batch %" PRIu64,
 			 tail->segment->number, tail->cut, r->batch_last);
-	/* What tells of the tail must stay until the tail is sealed. */
+	/* Only a SEAL tells of a tail without records, and must stay until that tail is sealed. */
 	for (uint32_t i = 0; i < r->count; i++) {
-		if (seals_to(&r->found[i], tail))
+		if (tail->cut == WAL_DATA_START && seals_to(&r->found[i], tail))
 			r->found[i].segment->free_after = w->number_first;
 	}
 	w->active = tail->segment;

@@ -7,6 +7,7 @@
 #include "tests/lib/check.h"
 #include "tests/lib/wal_fault.h"
 #include "tests/lib/wal_fixture.h"
+#include "wal/wal_internal.h"
 
 #define SEGMENT (32u * 1024u)
 
@@ -84,6 +85,18 @@ static void short_runs_do_not_grow_the_log(void)
 		check_restart(); /* its only submit */
 	}
 	CHECK_U64_EQ(wal_size(f.wal), 5 * SEGMENT);
+}
+
+static void a_start_reuses_the_segment_before_the_last(void)
+{
+	for (uint64_t ballot = 1; ballot <= 5; ballot++) {
+		wal_set_budget(f.wal, 2 * SEGMENT, 2 * SEGMENT);
+		wal_fixture_append(&f, WAL_PROMISE, 0, ballot, 0, 0);
+		for (uint32_t i = 0; i < f.wal->segment_count; i++) /* this run reuses none */
+			f.wal->segments[i]->free_after = UINT64_MAX;
+		check_restart();
+	}
+	CHECK_U64_EQ(wal_size(f.wal), 2 * SEGMENT);
 }
 
 static void without_truncation_nothing_is_reused(void)
@@ -694,6 +707,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_does_not_stop_a_log_that_is_truncated),
 	CHECK_TEST_WITH(setup, teardown, a_spare_that_failed_is_not_insisted_on),
 	CHECK_TEST_WITH(setup, teardown, short_runs_do_not_grow_the_log),
+	CHECK_TEST_WITH(setup, teardown, a_start_reuses_the_segment_before_the_last),
 	CHECK_TEST_WITH(setup, teardown, files_are_created_in_order),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_at_the_first_start_is_told),
 };

@@ -129,7 +129,8 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_CLOSE;
 	if (strcmp(text, "fsync") == 0)
 		return SIM_LOAD_FSYNC;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close, fsync or leases, not %s\n", text);
+	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close, fsync or leases, not %s\n",
+		text);
 	exit(2);
 }
 

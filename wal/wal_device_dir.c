@@ -157,6 +157,8 @@ static int zero_fill(int fd, uint64_t size)
 		uint64_t left = size - at;
 
 		rc = write_all(fd, zeros, left < ZERO_CHUNK ? (size_t)left : ZERO_CHUNK, at);
+		if (rc == 0) /* else the log's own syncs would wait for all of the file */
+			rc = fdatasync(fd);
 	}
 	free(zeros);
 	return rc == 0 ? fsync(fd) : rc;

@@ -50,10 +50,11 @@ static void run(struct kv_work *w)
 		(void)malloc_trim(0); /* what a burst, or a long log at the start, has left behind */
 }
 
-/* The groups retain half of the log at most. Returns the part that they have not claimed. */
+/* The groups retain three eighths of the log at most, or a small one could free no segment. Returns
+ * the part that they have not claimed. */
 static uint64_t unclaimed_bytes(const struct kv_node *n)
 {
-	uint64_t left = n->cfg.retain_bytes ? 0 : n->space.budget / 2;
+	uint64_t left = n->cfg.retain_bytes ? 0 : n->space.budget / 8 * 3;
 
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->groups[i])

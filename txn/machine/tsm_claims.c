@@ -302,8 +302,10 @@ void txn__claims_shorten_scan(struct tsm *t)
 		return;
 	to = r->to;
 	r->to = txn__place_key(s->border, first);
-	if (txn__evaluate_read(t) == 0 && !s->page_full)
+	if ((txn__evaluate_read(t) == 0 && !s->page_full) || t->err)
 		r->to = to;
+	if (t->err == ERR_NOMEM) /* the trial has changed nothing */
+		t->err = 0;
 }
 
 int txn__claims_refusal(struct tsm *t)

@@ -37,15 +37,15 @@ struct claim_place {
 	struct fs_claims *claims;
 	uint16_t number;
 	enum claim_state state;
-	uint32_t requests;	/* ordinary ones that are under way, or wait for the release */
-	uint32_t fetched;	/* names, under this claim */
-	uint32_t changes;	/* by programs, likewise */
-	bool ending;		/* the claim will not be HELD again */
-	uint64_t serial;	/* counts its claims */
-	uint64_t batch;		/* the last one with changes here */
-	uint64_t changed_ns;	/* by a program */
-	uint64_t barred_ns;	/* no claim before */
-	struct fiber_cond news; /* of the state, `requests`, or a lock record */
+	uint32_t requests;	  /* ordinary ones that are under way, or wait for the release */
+	uint32_t fetched, misses; /* of names, under this claim */
+	uint32_t changes;	  /* by programs, likewise */
+	bool ending;		  /* the claim will not be HELD again */
+	uint64_t serial;	  /* counts its claims */
+	uint64_t batch;		  /* the last one with changes here */
+	uint64_t changed_ns;	  /* by a program */
+	uint64_t barred_ns;	  /* no claim before */
+	struct fiber_cond news;	  /* of the state, `requests`, or a lock record */
 	LIST_ENTRY(claim_place) link;
 };
 
@@ -104,11 +104,11 @@ void fs__claims_open(struct fs *fs); /* puts its executor into fs->b */
 /* Drains for at most @wait_ns (0: no limit) or until an interrupt, and drops the rest. Later
  * changes write through. */
 void fs__claims_stop(struct fs *fs, uint64_t wait_ns);
-void fs__claims_close(struct fs *fs);		 /* after that; waits for the releases */
-void fs__claims_drop(struct fs *fs, int why);	 /* ends all claims without their batches */
+void fs__claims_close(struct fs *fs);	      /* after that; waits for the releases */
+void fs__claims_drop(struct fs *fs, int why); /* ends all claims without their batches */
 void fs__claim_wanted(void *fs, uint16_t place, bool shared); /* a kv_wanted_fn */
-bool fs__claims_queued(const struct fs *fs);	 /* would a drain wait? */
-void fs__claims_new(const struct fs *fs, uint64_t number); /* no key has this number yet */
+bool fs__claims_queued(const struct fs *fs);		      /* would a drain wait? */
+void fs__claims_new(const struct fs *fs, uint64_t number);    /* no key has this number yet */
 /* For a write that has happened: as fs_drain, but never ERR_INTERRUPTED, which invites a retry. */
 int fs__claims_sync_write(struct fs *fs);
 /* The place for a new inode that would get @usual. */

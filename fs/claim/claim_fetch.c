@@ -6,6 +6,7 @@
 #define PAGE_MAX   1024u
 #define NAMES_MAX  32768u /* of a claim. Then pages are small: the directory would not fit */
 #define PAGE_SMALL 8u
+#define MISS_NAMES 64ull /* cost as much as one request */
 
 static unsigned traits(void *claims, struct slice key)
 {
@@ -72,21 +73,27 @@ static bool lacks(struct fs_claims *c, struct slice key, uint8_t kind)
 	       !txn_overlay_find(c->overlay, key);
 }
 
-/* The first page of the directory, or the one that begins at @key; with all their inodes. */
+/* The first names of the directory that the overlay lacks, with their inodes. A few calls in a
+ * large directory must not load all of it, so misses have to earn the pages after the first. */
 static void add_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
 {
-	uint32_t fetched = claim__place(c, claim__place_of(key))->fetched;
-	uint64_t page = u64_min(u64_max(fetched, PAGE_FIRST), PAGE_MAX);
+	struct claim_place *p = claim__place(c, claim__place_of(key));
+	uint64_t page = u64_min(u64_max(p->fetched, PAGE_FIRST), PAGE_MAX);
 	fs_ino dir = be64_get(key.p + 2);
 	struct fs_key first, to;
 	struct slice from;
 
 	fs__range_kind(&first, &to, dir, FS_KIND_DENTRY);
 	from = fs__key_slice(&first);
-	if (txn_overlay_covers(c->overlay, from))
+	if (txn_overlay_covers(c->overlay, from) &&
+	    p->fetched > u64_min(++p->misses * MISS_NAMES, NAMES_MAX)) {
 		from = slice_of(key.p, u64_min(key.len, FS_DENTRY_HEAD));
-	txn_scan_ref(m, from, fs__key_slice(&to), fetched < NAMES_MAX ? (uint32_t)page : PAGE_SMALL,
-		     0, FS_KIND_INODE, (struct slice){0});
+		page = PAGE_SMALL;
+	}
+	while (txn_overlay_covers(c->overlay, from))
+		from = txn_overlay_range(c->overlay, from)->to;
+	txn_scan_ref(m, from, fs__key_slice(&to), (uint32_t)page, 0, FS_KIND_INODE,
+		     (struct slice){0});
 	fs__key_inode(&first, dir);
 	txn_get(m, fs__key_slice(&first));
 }

@@ -139,7 +139,7 @@ void claim__take(struct claim_place *p)
 	LIST_INSERT_HEAD(&c->all, p, link);
 	c->fs->stats.claims++;
 	p->serial++;
-	p->fetched = p->changes = 0;
+	p->fetched = p->misses = p->changes = 0;
 	p->ending = false;
 	set_state(p, CLAIM_TAKING);
 }

@@ -156,6 +156,23 @@ CLAIM_CASE(a_large_tree_spreads_over_few_places)
 	CHECK_TRUE(c->fs->stats.claims_taken >= 16 && c->fs->stats.claims_taken <= 20);
 }
 
+CLAIM_CASE(a_large_directory_is_fetched_once_and_only_if_that_pays)
+{
+	const struct claim_place *p = claim__place(c->fs->claims, fs__place(dir));
+
+	(void)m;
+	for (unsigned i = 0; i < 4000; i++)
+		fsc_file(c, dir, name_of(i), "");
+	pass(2 * NS_PER_S);
+	touch_twice(dir);
+	fsx_claiming.fetches = 0;
+	for (unsigned i = 0; i < 4000; i++) {
+		CHECK_OK(fsc_lookup(c, dir, name_of(i)));
+		CHECK_TRUE(i > 3 || p->fetched < 600);
+	}
+	CHECK_TRUE(p->fetched < 5000 && fsx_claiming.fetches < 100);
+}
+
 CLAIM_CASE(overwriting_and_deleting_fetch_no_data)
 {
 	struct fs_file *f = fsc_open(m, file, RW);
@@ -481,6 +498,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(these_calls_drain),
 	CHECK_TEST(a_file_in_the_root_is_written_from_memory),
 	CHECK_TEST(a_large_tree_spreads_over_few_places),
+	CHECK_TEST(a_large_directory_is_fetched_once_and_only_if_that_pays),
 	CHECK_TEST(overwriting_and_deleting_fetch_no_data),
 	CHECK_TEST(a_call_that_exceeds_a_batch_writes_through),
 	CHECK_TEST(without_a_store_changes_go_on_until_memory_is_full),

@@ -43,7 +43,7 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
-#define MOUNT_TOLD 4096u
+#define MOUNT_TOLD 65536u
 struct mount_told { /* mount_attrs.c: from the last answer about an inode */
 	fs_ino ino;
 	int64_t ctime_ns;

@@ -655,5 +655,7 @@ void sim_nemesis_heal_all(void)
 	for (uint32_t i = 1; i <= node_count(); i++)
 		if (!sim_cluster.nodes[i].damaged)
 			heal_node(&sim_cluster.nodes[i]);
+		else /* it may be repaired and serve again */
+			heal_disk(sim_cluster.nodes[i].machine.disk);
 	sim_trace("all nodes are healed");
 }

@@ -87,12 +87,23 @@ static bool add_places(struct space_call *s, const struct kv_layout_group *g, ui
 	return down == 0 || 2 * up > g->member_count;
 }
 
+/* A node may have moved to the address of a dead one, and has then answered twice. */
+static bool is_repeated(const struct space_call *s, uint32_t i)
+{
+	for (uint32_t k = 0; k < i; k++)
+		if (s->disks[k].known &&
+		    strcmp(s->layout.nodes[k].address, s->layout.nodes[i].address) == 0)
+			return true;
+	return false;
+}
+
 static uint32_t count_sharers(const struct space_call *s, const struct disk *d, uint32_t end)
 {
 	uint32_t count = 0;
 
 	for (const struct disk *x = s->disks; x < s->disks + end; x++)
-		count += x->known && x->account.disk == d->account.disk;
+		count += x->known && x->account.disk == d->account.disk &&
+			 !is_repeated(s, (uint32_t)(x - s->disks));
 	return count;
 }
 

@@ -293,11 +293,14 @@ int fs__reap_now(struct fs *fs, uint64_t object, enum fs_reap_what what)
 static void reaper(struct fs *fs, struct fs_task *t)
 {
 	struct fs_reap_job *j;
+	bool again;
 
 	while ((j = TAILQ_FIRST(&fs->reap.jobs)) != NULL) {
 		TAILQ_REMOVE(&fs->reap.jobs, j, link);
 		fs->reap.waiting--;
-		if (!hold__may_work_later(fs__reap_now(fs, j->object, j->what)) || t->stop) {
+		again = hold__may_work_later(fs__reap_now(fs, j->object, j->what));
+		if (!again || t->stop) {
+			fs->holds->unreaped |= again;
 			mem_free(j);
 			continue;
 		}
@@ -307,6 +310,12 @@ static void reaper(struct fs *fs, struct fs_task *t)
 		(void)fs__task_sleep(t, RETRY_NS);
 	}
 	fs->reap.running--;
+}
+
+static void reap_once(struct fs *fs, uint64_t object, enum fs_reap_what what)
+{
+	if (hold__may_work_later(fs__reap_now(fs, object, what)))
+		fs->holds->unreaped = true;
 }
 
 void fs__reap_later(struct fs *fs, uint64_t object, enum fs_reap_what what)
@@ -322,13 +331,13 @@ void fs__reap_later(struct fs *fs, uint64_t object, enum fs_reap_what what)
 		return;
 	}
 	if (fs->reap.waiting >= FS_REAP_WAITING_MAX || fs->closing) {
-		(void)fs__reap_now(fs, object, what); /* a failure leaves the G record, for fsck */
+		reap_once(fs, object, what);
 		return;
 	}
 	if (fs->reap.running < FS_REAPERS_MAX && fs__background(fs, reaper, 0) == 0)
 		fs->reap.running++;
 	if (fs->reap.running == 0) {
-		(void)fs__reap_now(fs, object, what);
+		reap_once(fs, object, what);
 		return;
 	}
 	j = mem_must_alloc(sizeof(*j));
@@ -357,6 +366,7 @@ void fs__reap_handed(struct fs *fs, uint64_t object, enum fs_reap_what what)
 
 	if (!fs->reap.taking)
 		fs->reap.taking = fs__background(fs, take_handed, 0) == 0;
+	fs->holds->unreaped |= !fs->reap.taking;
 	if (!fs->reap.taking) /* the G record stays until the session ends */
 		return;
 	j = mem_must_alloc(sizeof(*j));

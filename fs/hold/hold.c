@@ -370,7 +370,7 @@ void fs__holds_leave(struct fs *fs)
 	struct fs_op op;
 	int err = h->lost ? ERR_SESSION : drain(fs);
 
-	if (err || !h->session)
+	if (err || !h->session || h->unreaped)
 		return; /* what is left waits for the end of the session */
 	fs__op_begin(&op, fs);
 	op.session = h->session;

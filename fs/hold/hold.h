@@ -42,6 +42,7 @@ struct hold_batch { /* one that this mount has to finish */
 struct fs_holds {
 	uint64_t session; /* has joined with it; 0: not */
 	bool lost;	  /* that session is over: until fs__holds_renew */
+	bool unreaped; /* a G record of this mount may be on no list */
 	uint32_t vanished; /* open files that this did not find any more */
 	struct fiber_cond renewed;
 	bool unsure;	  /* there may be H records of it that nobody here knows of */

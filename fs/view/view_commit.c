@@ -553,6 +553,7 @@ static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 	fs__op_begin(&op, v->live);
 	build(&k, &op);
 	err = send_commit(&k, &op, r);
+	v->live->holds->unreaped |= err == ERR_OUTCOME;
 	mem_free(k.unlocked.conds);
 	fs__op_end(&op);
 	if (err)

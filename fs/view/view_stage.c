@@ -133,6 +133,7 @@ static int send_batch(struct batch *b)
 	do
 		err = fs__op_exec(&b->op);
 	while (fs__op_again(&b->op, &err));
+	b->op.fs->holds->unreaped |= err == ERR_TIMEOUT || err == ERR_INTERRUPTED;
 	/* others reap only after a session */
 	return err == ERR_CONDITION || err == ERR_OUTCOME ? ERR_SESSION : err;
 }

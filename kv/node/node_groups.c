@@ -75,6 +75,8 @@ void kv__groups_share(struct kv_node *n)
 
 		if (!s.retain_bytes)
 			s.retain_bytes = n->space.budget / (moving ? 8 : RETAINED_SHARE) / held;
+		else /* a log that retains more may free no segment */
+			s.retain_bytes = u64_min(s.retain_bytes, n->cfg.log_bytes / 8 * 3 / held);
 		s.retain_bytes += n->list[i]->move_bytes;
 		if (n->groups[i] && n->cfg.leases)
 			s.grants_max = n->cfg.grants_max / held;

@@ -4,7 +4,8 @@ SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c 
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
 SIM_FOLDERS := admin fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
-SIM_WRAP := pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
+SIM_WRAP := kv_roster_add_group \
+	pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
 	pthread_cond_clockwait \
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \
 	tsm_request_encode tsm_command_commit txn__reply txn__client_close getpid fopen \

@@ -141,8 +141,25 @@ static bool is_missing(const struct sim_node *n)
 }
 
 /* Does @test hold for a set of which some group needs a majority, now or when its move ends? */
+static struct { /* a birth may still be chosen until another roster is */
+	struct kv_members founders;
+	uint64_t version;
+} proposed[GROUPS_MAX];
+
+void __real_kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders);
+void __wrap_kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders);
+void __wrap_kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders)
+{
+	proposed[r->group_count].founders = *founders;
+	proposed[r->group_count].version = latest.version;
+	__real_kv_roster_add_group(r, founders);
+}
+
 static bool any_set(bool (*test)(const struct kv_members *m, uint32_t node), uint32_t node)
 {
+	for (uint32_t i = sim_roster()->group_count; i < GROUPS_MAX && proposed[i].founders.count; i++)
+		if (proposed[i].version == latest.version && test(&proposed[i].founders, node))
+			return true;
 	for (uint32_t group = 0; group < sim_roster()->group_count; group++) {
 		const struct kv_roster_group *g = &latest.groups[group];
 		const struct sim_epoch *e = sim_epoch_latest(group);

@@ -146,9 +146,7 @@ static struct { /* a birth may still be chosen until another roster is */
 	uint64_t version;
 } proposed[GROUPS_MAX];
 
-void __real_kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders);
-void __wrap_kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders);
-void __wrap_kv_roster_add_group(struct kv_roster *r, const struct kv_members *founders)
+SIM_WRAP(void, kv_roster_add_group, (struct kv_roster * r, const struct kv_members *founders))
 {
 	proposed[r->group_count].founders = *founders;
 	proposed[r->group_count].version = latest.version;

@@ -182,6 +182,8 @@ static enum verdict judge(struct member m, uint32_t group, enum kv_need need, st
 		return ABSENT;
 	if (!m.credit->account.known)
 		return TAKES;
+	if (need == KV_NEED_AGAIN && !has_spare(m.credit)) /* the next try needs a fresh account */
+		m.credit->lacked_ns = now_ns;
 	if (need == KV_NEED_AGAIN)
 		return has_spare(m.credit) ? TAKES : is_down(m.credit, group) ? DOWN : WAITS;
 	if (is_down(m.credit, group))

@@ -239,7 +239,8 @@ static bool is_awaited(const struct kv_steward *s, uint32_t node)
 		bool moves = r->groups[i].move != KV_MOVE_STEADY ||
 			     (s->handing_until_ns && s->handing == i);
 
-		if (moves && kv_roster_places(&r->groups[i], node))
+		/* an order needs recent reports */
+		if (kv_roster_places(&r->groups[i], node) && (moves || steward__lags(s, i)))
 			return true;
 	}
 	return false;

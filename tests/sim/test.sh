@@ -81,7 +81,7 @@ echo "snapshots"
 run --snapshots --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
 run --snapshots --members rescued --door closed --from 1 --seeds 3 --seconds 3 --jobs "$JOBS"
 echo "shards"
-run --shards --snapshots --members fixed --all-steps --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
+run --shards --snapshots --members fixed --all-steps --from 1 --seeds 34 --seconds 8 --jobs "$JOBS"
 run --shards --members rescued --from 1 --seeds 5 --seconds 2 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt

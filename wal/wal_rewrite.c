@@ -96,19 +96,25 @@ static void load_start(struct wal *w)
 	wal__unlock(w);
 }
 
-/* Each start takes a segment. Its first submit must give one back, or a row of short runs would
- * grow the log without a limit. The owner has set no budget yet, so the present size counts as the
- * limit. */
+/* Each start takes a segment, and a run that dies in its first write gives none back. So the first
+ * submit frees several, or a row of short runs would grow the log without a limit. The owner has
+ * set no budget yet, so the present size counts as the limit. */
 void wal__rewrite_at_start(struct wal *w)
 {
-	uint64_t size_max = w->size_max;
+	uint64_t size_max = w->size_max, moved = 0;
 
-	if (w->segment_count <= SEALED_MIN || wal__space_present(w, w->segment_size))
+	if (w->segment_count <= SEALED_MIN)
 		return;
 	w->size_max = wal_size(w);
-	load_start(w);
+	for (uint32_t i = 0; i < SEALED_MIN && moved <= w->segment_size / LIVE_SHARE; i++) {
+		load_start(w);
+		if (w->victim == NULL)
+			break;
+		moved += w->victim->live_bytes;
+		wal__jobs_run(w);
+		wal__rewrite_tend(w);
+	}
 	w->size_max = size_max;
-	wal__jobs_run(w);
 }
 
 static int by_offset(const void *a, const void *b)

@@ -87,6 +87,27 @@ static void short_runs_do_not_grow_the_log(void)
 	CHECK_U64_EQ(wal_size(f.wal), 5 * SEGMENT);
 }
 
+static bool power_is_off(void *ctx)
+{
+	return wal_fault_dead(ctx);
+}
+
+static void runs_that_lose_power_do_not_grow_the_log(void)
+{
+	f.power_is_off = power_is_off;
+	f.ctx = fault;
+	for (unsigned i = 1; i <= 120; i++) {
+		wal_set_budget(f.wal, 5 * SEGMENT, 5 * SEGMENT);
+		wal_fixture_append(&f, WAL_ENTRY, 0, 1, ++f.slot[0], 32);
+		if (i % 8 == 0) /* around the SEAL, and before a move is on disk */
+			wal_fault_cut_at(fault, wal_fault_steps(fault) + 1 + i / 8 % 4);
+		wal_fixture_close(&f);
+		wal_fault_reboot(fault);
+		check_restart();
+	}
+	CHECK_U64_EQ(wal_size(f.wal), 5 * SEGMENT);
+}
+
 static void a_start_reuses_the_segment_before_the_last(void)
 {
 	for (uint64_t ballot = 1; ballot <= 5; ballot++) {
@@ -707,6 +728,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_does_not_stop_a_log_that_is_truncated),
 	CHECK_TEST_WITH(setup, teardown, a_spare_that_failed_is_not_insisted_on),
 	CHECK_TEST_WITH(setup, teardown, short_runs_do_not_grow_the_log),
+	CHECK_TEST_WITH(setup, teardown, runs_that_lose_power_do_not_grow_the_log),
 	CHECK_TEST_WITH(setup, teardown, a_start_reuses_the_segment_before_the_last),
 	CHECK_TEST_WITH(setup, teardown, files_are_created_in_order),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_at_the_first_start_is_told),

@@ -304,9 +304,14 @@ void conn__open(struct net_conn *c)
 		c->owner->ready(c->owner, c);
 }
 
-bool conn_was_healthy(const struct net_conn *c)
+bool conn_had_frame(const struct net_conn *c)
 {
-	return c->had_frame || conn_now(c) - c->opened_ns >= HEALTHY_AGE_NS;
+	return c->had_frame;
+}
+
+bool conn_was_brief(const struct net_conn *c)
+{
+	return conn_now(c) - c->opened_ns < HEALTHY_AGE_NS;
 }
 
 bool conn_is_unix(const struct net_conn *c)

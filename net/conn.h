@@ -57,7 +57,7 @@ int conn_fd(const struct net_conn *c);
 /* Ends a connection that is not open yet, without a word to anyone. */
 void conn_abort(struct net_conn *c);
 
-/* Did it bring a frame, or live for a while? */
-bool conn_was_healthy(const struct net_conn *c);
+bool conn_had_frame(const struct net_conn *c);
+bool conn_was_brief(const struct net_conn *c);
 
 #endif

@@ -11,6 +11,7 @@
 #define WAIT_NS_MIN	   (10 * NS_PER_MS)
 #define WAIT_NS_MAX	   (500 * NS_PER_MS)
 #define HANG_UPS_MAX	   3u /* fewer may be a node that stops; so many are one without TLS */
+#define BRIEF_MAX	   32u /* after so many brief connections in a row, a frame is a refusal */
 
 /* The next attempt: after a time from the upper half of wait_ns, so that peers that lost the same
  * server do not come back together. */
@@ -127,7 +128,8 @@ static void peer_broken(struct conn_owner *o, struct net_conn *c)
 	p->conn = NULL;
 	calls_fail_sent(p);
 	/* A server that takes connections and drops them must not be asked in a tight loop. */
-	if (conn_was_healthy(c)) {
+	p->brief = conn_was_brief(c) ? p->brief + 1 : 0;
+	if (p->brief <= (conn_had_frame(c) ? BRIEF_MAX : 0)) {
 		p->wait_ns = WAIT_NS_MIN;
 		connect_now(p);
 	} else {

@@ -20,6 +20,7 @@ struct net_peer {
 	bool fail_fast; /* a refused connection ends the calls that wait for it */
 	bool has_more_time; /* this attempt, for its greeting */
 	unsigned hang_ups;  /* attempts in a row that the server ended during the handshake */
+	unsigned brief;    /* connections in a row that ended soon after they opened */
 
 	/* Calls in flight: in `sent` by id, or in `waiting` for a connection. */
 	struct call *sent;

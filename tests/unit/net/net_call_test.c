@@ -427,6 +427,15 @@ static void a_server_that_drops_all_is_not_asked_in_a_tight_loop(void)
 	CHECK_TRUE(net_fix_now() - before >= 75 * NS_PER_MS);
 }
 
+static void a_server_that_answers_and_drops_is_not_asked_in_a_tight_loop(void)
+{
+	for (unsigned i = 0; i < 1000 && peer->wait_ns < 100 * NS_PER_MS; i++) {
+		CHECK_OK(call(FIX_ECHO, 30000));
+		CHECK_ERR(call(FIX_CLOSE, 30000), ERR_CLOSED);
+	}
+	CHECK_TRUE(peer->wait_ns >= 100 * NS_PER_MS);
+}
+
 static void a_server_freed_by_a_frame_closes_all(void)
 {
 	struct job j[5] = {0};
@@ -569,6 +578,7 @@ static const struct check_test tests[] = {
 	TEST(a_peer_comes_back_to_a_server_that_comes_back),
 	TEST(a_hurried_peer_ends_its_pause),
 	TEST(a_server_that_drops_all_is_not_asked_in_a_tight_loop),
+	TEST(a_server_that_answers_and_drops_is_not_asked_in_a_tight_loop),
 	TEST(a_server_freed_by_a_frame_closes_all),
 	TEST(freeing_a_peer_ends_its_calls),
 	TEST(a_connect_that_hangs_is_tried_anew),

@@ -45,6 +45,17 @@ static int64_t segments(const struct kv_node *n, int count)
 
 /* ---- the account ---- */
 
+/* Another leader may have the entries that the last one had cut. */
+static bool is_behind(const struct node_group *g, uint64_t now_ns)
+{
+	struct paxos_status s;
+
+	if (!is_recent(g->space.lacks_ns, now_ns, LACKS_NS))
+		return false;
+	kv_replica_status(g->replica, now_ns, &s);
+	return g->space.lacks_slot == 0 || s.applied < g->space.lacks_slot;
+}
+
 static struct promises count_promises(struct kv_node *n, uint64_t now_ns, struct kv_account *a)
 {
 	struct promises p = {0};
@@ -58,7 +69,7 @@ static struct promises count_promises(struct kv_node *n, uint64_t now_ns, struct
 		p.fetching += kv__fetch_rest(g);
 		p.starved |= is_recent(load.starved_ns, now_ns, SECOND_NS);
 		p.fetches |= g->transfer.fetch && n->groups[i];
-		if (is_recent(g->space.lacks_ns, now_ns, LACKS_NS)) {
+		if (is_behind(g, now_ns)) {
 			kv_account_set_behind(a, i);
 			p.lacks = true;
 		}

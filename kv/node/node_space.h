@@ -52,6 +52,7 @@ struct node_space {
 
 struct group_space {
 	uint64_t lacks_ns; /* when a state transfer last found too little space; 0: it has not */
+	uint64_t lacks_slot; /* of that state, if the log may still bring as much; or 0 */
 	uint64_t outruns_ns; /* since when writers wait for a follower; 0: they do not */
 };
 

@@ -228,6 +228,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 
 	while (!err) {
 		err = call(f, reply, &r);
+		if (!err)
+			f->group->space.lacks_slot = f->repair ? 0 : r.applied;
 		if (!err && f->repair && f->transfer == 0)
 			err = begin_repair(f, &r);
 		else if (!err && f->transfer == 0 &&

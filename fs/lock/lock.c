@@ -290,9 +290,11 @@ static int give_up(struct lock_call *c)
 
 /* ---- the calls ---- */
 
+/* Dropped changes count for good, so that each unlock reports them. */
 static bool has_pending(const struct fs *fs)
 {
-	return fs->stats.pending_files > 0 || fs__claims_queued(fs);
+	return fs->stats.pending_files > 0 || fs__claims_queued(fs) ||
+	       (fs->claims && fs->claims->failed);
 }
 
 static int sync_all(struct fs *fs)

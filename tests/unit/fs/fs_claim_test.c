@@ -338,7 +338,9 @@ static void expect_read_only(struct fsx_mount *m)
 	CHECK_ERR(fsc_lookup(c, dir, "lost"), ERR_NOT_FOUND);
 	CHECK_ERR(fsc_unlink(c, dir, "f"), ERR_READ_ONLY);
 	CHECK_OK(flock_as(c, file, 1, SH));
-	CHECK_OK(flock_as(c, file, 1, NONE));
+	CHECK_ERR(flock_as(c, file, 1, NONE), ERR_IO);
+	CHECK_OK(flock_as(c, file, 2, EX)); /* the lock is gone all the same */
+	CHECK_ERR(flock_as(c, file, 2, NONE), ERR_IO);
 	CHECK_TRUE(fs_flush_last(c->fs, 0) > 0);
 	fsx_umount(c);
 	pass(60 * NS_PER_S); /* for the clean-up */

@@ -30,19 +30,25 @@ bool fs_is_leased(struct fs *fs, fs_ino ino)
 	       (fs->b.is_leased && fs->b.is_leased(fs->b.ctx, fs__key_slice(&k)));
 }
 
-static bool leased_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
+bool fs__attr_decode(struct fs *fs, fs_ino ino, struct slice record, struct fs_attr *a)
 {
 	struct fs_inode rec;
+
+	if (fs__inode_decode(record, &rec) != 0 || (rec.type == FS_T_FILE && rec.holes))
+		return false;
+	fs__attr(fs, ino, &rec, a);
+	return true;
+}
+
+static bool leased_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
+{
 	struct slice value;
 	struct fs_key k;
 
 	fs__key_inode(&k, ino);
-	if (!fs->b.leased_value ||
-	    !fs->b.leased_value(fs->b.ctx, fs__key_slice(&k), FS_STABLE_NS, &value) ||
-	    fs__inode_decode(value, &rec) != 0 || (rec.type == FS_T_FILE && rec.holes))
-		return false;
-	fs__attr(fs, ino, &rec, a);
-	return true;
+	return fs->b.leased_value &&
+	       fs->b.leased_value(fs->b.ctx, fs__key_slice(&k), FS_STABLE_NS, &value) &&
+	       fs__attr_decode(fs, ino, value, a);
 }
 
 bool fs_attr_is_stable(struct fs *fs, const struct fs_attr *a)

@@ -98,6 +98,9 @@ struct fs_claims {
 	bool abandoned;
 };
 
+/* Of keep.c. False also for a file with holes, whose record lacks the number of blocks. */
+bool fs__attr_decode(struct fs *fs, fs_ino ino, struct slice record, struct fs_attr *a);
+
 /* ---- for the rest of fs/; all do nothing without fs_options.cache_fsync ---- */
 
 void fs__claims_open(struct fs *fs); /* puts its executor into fs->b */

@@ -247,7 +247,6 @@ bool fs_is_claimed(const struct fs *fs, fs_ino ino)
 bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
 {
 	const struct txn_entry *e;
-	struct fs_inode rec;
 	struct fs_key k;
 
 	if (!fs->claims || !is_held(fs->claims, fs__place(ino)) ||
@@ -255,10 +254,7 @@ bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
 		return false;
 	fs__key_inode(&k, ino);
 	e = txn_overlay_find(fs->claims->overlay, fs__key_slice(&k));
-	if (!e || e->version == 0 || fs__inode_decode(e->value, &rec) != 0 || rec.holes)
-		return false;
-	fs__attr(fs, ino, &rec, a);
-	return true;
+	return e && e->version != 0 && fs__attr_decode(fs, ino, e->value, a);
 }
 
 static int read_version(struct fs *fs, struct slice key, uint64_t *version)

@@ -5,7 +5,7 @@
 
 #define AGAIN	    1
 #define CALL_PLACES 8u /* a call with more goes to the store */
-#define CALL_ROUNDS 3u /* of claiming, and of fetching ahead */
+#define CALL_ROUNDS 3u /* of claiming, of confirming, and of fetching ahead */
 
 enum purpose { /* that of a transaction is the largest of its mutations' */
 	       READS,
@@ -20,7 +20,7 @@ struct call {
 	const struct txn_mini *m;
 	enum purpose purpose;
 	struct claim_place *places[CALL_PLACES];
-	uint32_t count, takes, fetches;
+	uint32_t count, takes, confirms, fetches;
 	uint64_t session, deadline_ns;
 	bool direct; /* only the store can execute it */
 	bool claims_places;
@@ -159,6 +159,7 @@ static int run_in_overlay(struct call *k, struct txn_result *r)
 	int err = 0;
 
 	if (b->is_sure && !b->is_sure(b->ctx)) {
+		k->direct = k->confirms++ == CALL_ROUNDS; /* each answer has come too late */
 		err = fs__session_confirm(c->fs);
 		return err ? err : AGAIN;
 	}

@@ -1,17 +1,27 @@
 /* Claims (txn/machine/README.md, "Claims"): taking and releasing them, and hearing that they are
- * wanted. For that, one fiber polls each group in which the session has a claim. */
+ * wanted. For that, one fiber polls each group in which the session has a claim. Another asks meta
+ * whether the session lives. */
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
 #define LOCKED_TRIES 5u /* of a claim whose place has locks: some 25 ms of pauses */
 
+/* Claims are trusted for so long after a question that found the session alive in meta. Others get
+ * their places later: after GRACE_NS of txn/machine/tsm_claims.c, or two leases after the halt of
+ * a rescue. An eighth is left for clocks that run faster. */
+#define TRUST_NS (2 * KV_LEASE_NS / 8 * 7)
+
 enum claim_state { CLAIM_ASKED, CLAIM_HELD, CLAIM_RELEASED };
 
 struct kv_claims {
 	uint64_t session;
+	uint64_t trusted_ns; /* until then */
+	uint32_t held;
+	bool confirming; /* its fiber runs */
 	struct own_claim {
 		uint64_t sequence; /* of the place's last claim; 0: it has had none */
 		uint32_t group;
@@ -40,6 +50,8 @@ static void enter(struct kv_client *c, struct own_claim *o, enum claim_state sta
 {
 	c->claims->groups[o->group].held -= o->state == CLAIM_HELD;
 	c->claims->groups[o->group].held += state == CLAIM_HELD;
+	c->claims->held -= o->state == CLAIM_HELD;
+	c->claims->held += state == CLAIM_HELD;
 	o->state = state;
 }
 
@@ -144,6 +156,46 @@ static void poller_main(void *arg)
 	p->client = NULL;
 }
 
+/* ---- trust ---- */
+
+static bool holds_any(const struct kv_client *c)
+{
+	return c->claims && c->claims->held > 0 && is_current(c, c->claims->session);
+}
+
+bool kv__claims_trusted(const struct kv_client *c)
+{
+	return !holds_any(c) || env_mono_ns(c->cfg.env) < c->claims->trusted_ns;
+}
+
+/* Meta is the first group to close a session. A poll with a wrong digest returns at once. */
+int kv__claims_confirm(struct kv_client *c, uint64_t deadline_ns)
+{
+	uint64_t session = c->id, backoff = BACKOFF_NS_MIN, sent_ns;
+	int err;
+
+	do {
+		sent_ns = env_mono_ns(c->cfg.env);
+		err = read_claims(c, 0, session, &(uint64_t){UINT64_MAX}, note_any_wanted,
+				  &(bool){false});
+	} while (err && err != ERR_SESSION && err != ERR_INTERRUPTED && !c->closing &&
+		 (err = kv__pause(c, &backoff, deadline_ns)) == 0);
+	if (!err && session == c->claims->session)
+		c->claims->trusted_ns = u64_max(c->claims->trusted_ns, sent_ns + TRUST_NS);
+	if (err == ERR_SESSION)
+		kv__session_refused(c, session);
+	return err == ERR_SESSION ? 0 : err;
+}
+
+static void confirmer_main(void *client)
+{
+	struct kv_client *c = client;
+
+	while (fiber_sleep(TRUST_NS / 4) == 0 && !c->closing && holds_any(c))
+		(void)kv__claims_confirm(c, 0);
+	c->claims->confirming = false;
+}
+
 /* ---- commands ---- */
 
 /* Releases @command. Sets *unknown, or clears it if the result comes from the state machine. */
@@ -184,6 +236,8 @@ static void note_asked(struct kv_client *c, const struct txn_claim *k, uint32_t 
 	for (uint32_t place = 0; c->claims->session != k->session && place < TXN_PLACES; place++)
 		if (c->claims->places[place].sequence)
 			enter(c, &c->claims->places[place], CLAIM_RELEASED);
+	if (c->claims->session != k->session)
+		c->claims->trusted_ns = 0;
 	c->claims->session = k->session;
 	enter(c, &c->claims->places[k->place], CLAIM_ASKED);
 	c->claims->places[k->place] = (struct own_claim){k->sequence, group, CLAIM_ASKED};
@@ -203,6 +257,8 @@ static int note_held(struct kv_client *c, const struct txn_claim *k)
 	if (!p->client && kv__background_start(c, poller_main, p) != 0)
 		return ERR_NOMEM;
 	p->client = c;
+	if (!c->claims->confirming)
+		c->claims->confirming = kv__background_start(c, confirmer_main, c) == 0;
 	enter(c, o, CLAIM_HELD);
 	return 0;
 }

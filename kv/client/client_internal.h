@@ -206,6 +206,9 @@ int kv__commit(struct txn_executor *x, const struct txn_large *l, struct txn_res
 /* ---- client_claim.c: see struct txn_executor ---- */
 int kv__claim(struct txn_executor *x, struct txn_claim *k);
 int kv__release(struct txn_executor *x, const struct txn_claim *k);
+bool kv__claims_trusted(const struct kv_client *c); /* can nobody else have their places yet? */
+/* 0: the session was alive when this began, or it is known to be lost. */
+int kv__claims_confirm(struct kv_client *c, uint64_t deadline_ns);
 bool kv__claim_is_wanted(const struct kv_write *w); /* any, in the groups of its last try */
 uint64_t kv__claim_of(const struct kv_client *c, struct slice key); /* its sequence; 0: none is held */
 

@@ -226,12 +226,15 @@ int kv__session_confirm(struct kv_client *c, uint64_t deadline_ns)
 
 bool kv_client_session_is_sure(const struct kv_client *c)
 {
-	return is_sure(c);
+	return is_sure(c) && kv__claims_trusted(c);
 }
 
 int kv_client_session_confirm(struct kv_client *c)
 {
-	return kv__session_confirm(c, kv__deadline(c));
+	uint64_t deadline_ns = kv__deadline(c);
+	int err = kv__claims_trusted(c) ? 0 : kv__claims_confirm(c, deadline_ns);
+
+	return err ? err : kv__session_confirm(c, deadline_ns);
 }
 
 static void keeper_main(void *arg)

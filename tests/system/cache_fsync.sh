@@ -233,7 +233,7 @@ test_an_operator_finds_the_dead_mount() {
 	evict
 	until_true 10 gone $reader
 	wait $reader
-	holds locks 'all(.[]; .kind != "claim")'
+	soon holds locks 'all(.[]; .kind != "claim")'
 }
 test_claims_end_with_the_session() {
 	local from

@@ -558,6 +558,7 @@ void tsm_tick(struct tsm *t, uint64_t now_ns)
 	txn__moves_tick(t);
 	txn__reads_tick(t);
 	txn__parked_tick(t);
+	txn__claims_tick(t);
 }
 
 uint64_t tsm_next_deadline(const struct tsm *t)

@@ -115,7 +115,7 @@ static void audit_claims(const struct tsm *t, struct tsm *mut)
 		const struct claim *k = &s->items[i];
 
 		CHECK(k->place > (i > 0 ? k[-1].place : 0));
-		CHECK(!txn__client_closed(mut, k->id.client));
+		CHECK(k->closed == txn__client_closed(mut, k->id.client));
 		CHECK(!txn__is_frozen(t, txn__place_key(bytes, k->place), (struct slice){0}));
 	}
 	TAILQ_FOREACH(p, &s->parked, link) {

@@ -2,7 +2,12 @@
  * In TXN: K | place -> client, sequence, stamp. In STATE: "tb" -> the end of the bar; "tk" -> ever.
  */
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
+
+/* A claim outlives its session by this time: longer than TRUST_NS of kv/client/client_claim.c
+ * and the kernel's timeout for attributes together. */
+#define GRACE_NS (600 * NS_PER_MS)
 
 /* ---- wire form ---- */
 
@@ -33,6 +38,8 @@ void txn__dec_claim(struct dec *d, struct command *c)
 	c->place = (uint16_t)dec_u64_max(d, TXN_PLACES - 1);
 	*earlier = dec_u64(d);
 	if (c->id.client == 0 || c->place == 0 || *earlier >= c->id.sequence)
+		dec_fail(d);
+	if (c->kind == CMD_CLAIM && c->id.sequence == UINT64_MAX) /* no release could follow */
 		dec_fail(d);
 }
 
@@ -131,11 +138,43 @@ static void claim_end(struct tsm *t, struct claim *k)
 	s->changed = true;
 }
 
-void txn__claims_end_closed(struct tsm *t)
+void txn__claims_note_closed(struct tsm *t)
 {
-	for (uint32_t i = t->claims.count; i-- > 0;)
-		if (txn__client_closed(t, t->claims.items[i].id.client))
-			claim_end(t, &t->claims.items[i]);
+	for (uint32_t i = 0; i < t->claims.count; i++) {
+		struct claim *k = &t->claims.items[i];
+
+		if (k->closed || !txn__client_closed(t, k->id.client))
+			continue;
+		k->closed = t->claims.changed = true;
+		t->deadline_ns = u64_min(t->deadline_ns, t->now_ns);
+	}
+}
+
+static void propose_release(struct tsm *t, const struct claim *k)
+{
+	struct txn_claim c = {
+		.place = k->place, .session = k->id.client, .sequence = k->id.sequence};
+	struct buf b = BUF_INIT;
+
+	tsm_command_release(&b, &c, UINT64_MAX); /* no request takes its reply */
+	txn__propose(t, &b);
+}
+
+/* The grace begins here, because the time may be old while an entry is applied. */
+void txn__claims_tick(struct tsm *t)
+{
+	for (uint32_t i = 0; i < t->claims.count; i++) {
+		struct claim *k = &t->claims.items[i];
+
+		if (!k->closed)
+			continue;
+		if (k->release_ns <= t->now_ns) {
+			if (k->release_ns)
+				propose_release(t, k);
+			k->release_ns = t->now_ns + GRACE_NS;
+		}
+		t->deadline_ns = u64_min(t->deadline_ns, k->release_ns);
+	}
 }
 
 void txn__claim_load(struct tsm *t, struct slice key, struct slice value)
@@ -148,8 +187,8 @@ void txn__claim_load(struct tsm *t, struct slice key, struct slice value)
 	k.id.client = dec_u64(&d);
 	k.id.sequence = dec_u64(&d);
 	k.stamp = dec_u64(&d);
-	if (dec_end(&d) != 0 || place == 0 || place >= TXN_PLACES || k.id.client == 0 ||
-	    txn__client_closed(t, k.id.client))
+	k.closed = txn__client_closed(t, k.id.client);
+	if (dec_end(&d) != 0 || place == 0 || place >= TXN_PLACES || k.id.client == 0)
 		txn__fail(t, ERR_CORRUPT);
 	else
 		claim_add(&t->claims, k);

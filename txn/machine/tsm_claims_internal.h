@@ -15,6 +15,9 @@ struct claim {
 	bool wanted;	    /* leader */
 	bool shared;	    /* by a client that works in this place, and does not just pass by */
 	uint64_t wanted_ns; /* since when */
+
+	bool closed;	     /* its client is */
+	uint64_t release_ns; /* leader: when it proposes the release; 0: not set */
 };
 
 struct parked { /* leader: an answer that waits */
@@ -64,7 +67,8 @@ int txn__claims_refusal(struct tsm *t);
 void txn__claims_shorten_scan(struct tsm *t);
 /* Must a reference not be followed? Sets t->claims.met if that may change. */
 bool txn__crosses_claim(struct tsm *t, struct slice referrer, struct slice key);
-void txn__claims_end_closed(struct tsm *t);
+void txn__claims_note_closed(struct tsm *t);
+void txn__claims_tick(struct tsm *t); /* releases the claims of closed clients */
 void txn__claim_load(struct tsm *t, struct slice key, struct slice value);
 
 /* ---- tsm_parked.c ---- */

@@ -47,7 +47,7 @@ int tsm_claims_decode(struct slice reply, uint64_t *digest, tsm_claim_fn *fn, vo
 	return d.err;
 }
 
-/* Changes when a claim of @session becomes wanted, and when its last one ends. */
+/* Changes when a claim of @session becomes wanted, and when it or its last claim ends. */
 static uint64_t digest_of(const struct claims *s, uint64_t session)
 {
 	uint64_t digest = 0;
@@ -55,6 +55,8 @@ static uint64_t digest_of(const struct claims *s, uint64_t session)
 	for (uint32_t i = 0; i < s->count; i++) {
 		const struct claim *k = &s->items[i];
 
+		if (k->closed)
+			continue;
 		if (k->id.client == session && digest == 0)
 			digest = TSM_NONE_WANTED;
 		if (k->id.client == session && k->wanted)

@@ -307,7 +307,7 @@ void txn__on_close(struct tsm *t, const struct command *c)
 		while (end_one_of(t, id, id) && !t->err)
 			;
 		txn__client_close(t, txn__client(t, id));
-		txn__claims_end_closed(t);
+		txn__claims_note_closed(t);
 	}
 	refuse(t, txn_id_of(id, 0), 0);
 }
@@ -333,7 +333,7 @@ void txn__on_floor(struct tsm *t, const struct command *c)
 		enc_u64(&t->enc, t->floor);
 		txn__store_put(t, TXN_TABLE_STATE, slice_str("tf"), buf_slice(&t->enc));
 		floor_clients(t);
-		txn__claims_end_closed(t);
+		txn__claims_note_closed(t);
 	}
 	refuse(t, txn_id_of(0, 0), 0);
 }

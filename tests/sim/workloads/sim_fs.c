@@ -335,8 +335,6 @@ static void session_changed(void *ctx, const struct kv_session_change *x)
 	cut_off |= !kv_id_pass(x->was, &pass) && kv_id_pass(x->now, &pass);
 	sim_trace("mount %u goes on with session %llu", m->number, (unsigned long long)x->now);
 	m->lost = true;
-	if (m->cache_fsync)
-		ysim_heard(m->incarnation);
 	fs__session_changed(m->hears, x->was, x->now, x->calls);
 }
 
@@ -604,8 +602,6 @@ void fsim__evict(struct fsim_mount *m)
 	if (!m || !m->proc || finishing || !m->fs || m->evicted || evicting || sim_evict_busy())
 		return;
 	evicting = m->evicted = true;
-	if (m->cache_fsync)
-		ysim_evicted(m->incarnation);
 	sim_trace("the session of mount %u is closed", m->number);
 	if (sim_chance(600000))
 		sim_proc_pause(m->proc, sim_between(NS_PER_MS, STOP_MAX_NS));

@@ -55,7 +55,7 @@ struct sim_close_stats {
 	X(CUT_OFF, "queues lost with session or reply") \
 	X(FULL, "queues lost for lack of space") \
 	X(LOST, "changes lost") \
-	X(DOUBT, "calls excused by loss or eviction")
+	X(DOUBT, "calls excused by a loss")
 
 enum sim_fsync_count {
 #define X(name, text) SIM_FSYNC_##name,

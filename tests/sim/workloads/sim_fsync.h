@@ -1,7 +1,7 @@
 /* Mounts with `-o cache=fsync`. They take part in the loads of the model, of views and of
  * cache=close, whose judges treat a change in memory like a commit at that moment.
  *
- * Only losses and evictions make a difference. The judges leave out lost changes, and those results
+ * Only losses make a difference. The judges leave out lost changes, and those results
  * of the same mount that may show them. tests/check/prefix.h says whether the loss was allowed.
  */
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_FSYNC_H
@@ -34,12 +34,7 @@ struct prefix_event *ysim_event(uint32_t mount, size_t index); /* valid until th
 void ysim_queued(uint32_t mount, uint64_t stamp, struct fsim_call *c); /* @c may be NULL */
 void ysim_stored(uint32_t mount, uint64_t stamp);		       /* all up to that one */
 void ysim_dropped(uint32_t mount);
-void ysim_evicted(uint32_t mount);
-void ysim_heard(uint32_t mount); /* that its session has ended */
-/* Had an eviction ended its claims in this span, without its knowledge? Then its answers may be
- * stale. */
-bool ysim_unwarned(uint32_t mount, uint64_t from_ns, uint64_t to_ns);
-/* The same, or a call in this span may have made or seen a lost change. For the judges. */
+/* May a call in this span have made or seen a lost change? For the judges. */
 bool ysim_in_doubt(uint32_t mount, uint64_t from_ns, uint64_t to_ns);
 /* Before the other judges, because it takes the stamps from lost calls. Events judged. */
 uint64_t ysim_judge(void);

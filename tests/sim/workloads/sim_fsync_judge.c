@@ -1,6 +1,5 @@
 /* The history of each mount with cache=fsync, for the checker of prefixes. */
 #include "base/check.h"
-#include "tests/sim/workloads/sim_fs_locks.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
 #define LIVES_MAX 4096u
@@ -16,8 +15,6 @@ static struct life {
 	struct buf queue;  /* struct queued */
 	size_t stored;	   /* so many of the queue */
 	uint64_t dropped_ns;
-	uint64_t heard_ns; /* of the end of its first session; 0: not yet */
-	bool evicted;
 } lives[LIVES_MAX];
 
 static struct life *life_of(uint32_t mount)
@@ -75,32 +72,11 @@ void ysim_dropped(uint32_t mount)
 	(void)ysim_record(mount, PREFIX_LOSS, sim_now(), "logged");
 }
 
-void ysim_evicted(uint32_t mount)
-{
-	life_of(mount)->evicted = true;
-}
-
-void ysim_heard(uint32_t mount)
-{
-	if (!life_of(mount)->heard_ns)
-		life_of(mount)->heard_ns = sim_now();
-}
-
-bool ysim_unwarned(uint32_t mount, uint64_t from_ns, uint64_t to_ns)
-{
-	const struct life *l = life_of(mount);
-
-	return l->evicted && fsim__locks_closed_at(mount) <= to_ns &&
-	       (!l->heard_ns || from_ns <= l->heard_ns);
-}
-
 bool ysim_in_doubt(uint32_t mount, uint64_t from_ns, uint64_t to_ns)
 {
 	const struct life *l = life_of(fsim_cfg.fsync ? mount : 0);
 	const struct queued *lost = queued_at(l, l->stored);
 
-	if (l->evicted && ysim_unwarned(mount, from_ns, to_ns))
-		return true;
 	return lost && lost->at_ns <= to_ns && (!l->dropped_ns || from_ns <= l->dropped_ns);
 }
 

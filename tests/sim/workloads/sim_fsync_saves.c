@@ -175,8 +175,6 @@ void ysim_look(struct fsim_worker *w)
 	fsim__other_begin(w);
 	err = inspect(w->m->fs, s, has);
 	fsim__other_end(w, err);
-	if (ysim_unwarned(w->m->incarnation, invoke_ns, sim_now()))
-		return;
 	if (err && !fsim__is_outage(err))
 		sim_violation("reading %s: %s", s->first, err_text(err));
 	for (enum step step = CREATE; !err && step < STEPS; step++) {

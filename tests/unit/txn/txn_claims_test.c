@@ -263,6 +263,16 @@ static void late_commands_leave_a_newer_claim_alone(void)
 	CHECK_OK(batch(KEY, "x"));
 }
 
+static void pass_the_grace(void)
+{
+	CHECK_FALSE(txm_follow(S, 0));
+	CHECK_FALSE(txm_follow(S, 599 * NS_PER_MS));
+	start_read();
+	CHECK_INT_EQ(status_of(READ), WAITS);
+	CHECK_TRUE(txm_follow(S, NS_PER_MS));
+	CHECK_OK(status_of(READ));
+}
+
 static void close_and_floor_end_claims(void)
 {
 	struct buf close = BUF_INIT, floor = BUF_INIT;
@@ -271,11 +281,12 @@ static void close_and_floor_end_claims(void)
 	tsm_command_close(&close, HOLDER);
 	CHECK_OK(txm_apply(S, close));
 	CHECK_ERR(status_of(POLL), ERR_SESSION);
+	CHECK_ERR(batch(KEY, "late"), ERR_SESSION);
+	pass_the_grace();
 	CHECK_OK(claim(STRANGER, PLACE));
-	start_read();
 	tsm_command_floor(&floor, STRANGER + 1);
 	CHECK_OK(txm_apply(S, floor));
-	CHECK_OK(status_of(READ));
+	pass_the_grace();
 }
 
 static void put_reference(struct slice key, struct slice target)

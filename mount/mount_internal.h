@@ -89,6 +89,7 @@ struct mount {
 	bool several_cpus; /* a caller can run while the loop stays awake */
 	bool own_proc;	   /* see mount__proc_is_ours */
 	uint64_t device; /* st_dev, once mounted */
+	pid_t watchdog;	 /* not positive: none */
 	bool acl; /* the kernel checks access lists */
 	bool direct_mmap;    /* files that are read past the page cache can have shared mappings */
 	bool clears_padding; /* the kernel's write-back may zero a page beyond the file's size */
@@ -224,6 +225,11 @@ bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
 void mount__shorten_setxattr(struct mount_request *r); /* before libfuse reads any request */
+
+/* ---- mount_watchdog.c ---- */
+int mount__open_abort(const struct mount *mt); /* a write to it ends the connection; or -1 */
+void mount__watchdog_start(struct mount *mt);  /* on the loop's thread; only if that file opens */
+void mount__watchdog_stop(const struct mount *mt);
 
 /* ---- mount_point.c ---- */
 bool mount__is_at(const struct mount *mt, int dir, const char *path); /* sends no request */

@@ -186,11 +186,8 @@ bool mount__is_at(const struct mount *mt, int dir, const char *path)
  * only when no thread is using the descriptor. */
 static void abort_connection(const struct mount *mt)
 {
-	char path[64];
-	int fd;
+	int fd = mount__open_abort(mt);
 
-	snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(mt->device));
-	fd = open(path, O_WRONLY | O_CLOEXEC);
 	if (fd < 0)
 		return;
 	(void)!write(fd, "1", 1);

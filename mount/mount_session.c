@@ -497,6 +497,7 @@ static int mount_session(struct mount *mt)
 	mt->mounted = true;
 	if (statx(AT_FDCWD, mt->cfg->mountpoint, AT_STATX_DONT_SYNC, 0, &sx) == 0)
 		mt->device = makedev(sx.stx_dev_major, sx.stx_dev_minor);
+	mount__watchdog_start(mt);
 	fd = fuse_session_fd(mt->session);
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) != 0)
 		err = ERR_IO;
@@ -580,6 +581,7 @@ static void release(struct mount *mt)
 	for (int i = 0; i < MOUNT_POOLS; i++)
 		mount__inval_free(mt->pools[i]);
 	mount__forget_free(mt->forget);
+	mount__watchdog_stop(mt);
 	mount__pages_release(mt);
 	if (mt->session)
 		fuse_session_destroy(mt->session);

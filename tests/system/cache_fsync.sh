@@ -14,10 +14,7 @@ AFTER_A_DROP='Read-only file system|Input/output error|No such file|Stale file h
 prefix() { perl "$SOURCES/tests/system/prefix.pl" "$@"; }
 figure_is() { test "$(mount_figure "$MNT2" "$1")" "$2" "$3"; }
 signal_mount() { kill "-$1" "$(pid_of mount2)"; }
-kill_mount() { # a thread of it may wait in the kernel for a page whose request nobody answers any more
-	signal_mount KILL
-	umount -f "$MNT2" 2>/dev/null || true
-}
+kill_mount() { signal_mount KILL; }
 newest_session() { px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1; }
 has_new_session() { [ "$(newest_session)" -gt "$SESSION" ]; }
 evict() { px clients --evict "$SESSION"; }
@@ -200,6 +197,20 @@ kills() { # kills COUNT
 	done
 	note "$1 kills; $cut of them lost calls that had returned"
 	is_clean
+}
+# A thread that waits in the kernel keeps /dev/fuse open. Here perl does, by pidfd_open and pidfd_getfd.
+test_a_killed_mount_leaves_no_call_hanging() {
+	local pid fd watchdog
+	begin
+	pid=$(pid_of mount2)
+	fd=$(find "/proc/$pid/fd" -lname /dev/fuse -printf %f -quit)
+	watchdog=$(pgrep -P "$pid") || true
+	# shellcheck disable=SC2016 # for perl
+	exits 1 'not connected|connection abort' timeout -s KILL 10 perl -e '($pid, $fd, $dir) = @ARGV;
+		syscall(438, syscall(434, $pid + 0, 0), $fd + 0, 0) >= 0 or die $!;
+		kill KILL => $pid; exit(system("mkdir", $dir) >> 8)' "$pid" "$fd" "$H/late"
+	until_true 10 gone "$watchdog"
+	evict
 }
 test_kills() { begin; kills 3; }
 test_many_kills() { begin; kills "${FSYNC_KILLS:-18}"; }

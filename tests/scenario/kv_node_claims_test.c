@@ -1,4 +1,6 @@
 /* Claims of the routing client on real nodes: a holder, and another client with leases. */
+#include <time.h>
+
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/fiber_group.h"
@@ -263,6 +265,18 @@ static void a_keeper_from_before_the_release_counts(void)
 	CHECK_TRUE(env_mono_ns(loop_env(f.loop)) - begin_ns >= KV_KEEP_NS);
 }
 
+/* For as long as a rescue waits, the holder's loop does not run. */
+static void a_frozen_holder_asks_before_it_trusts_a_claim(void)
+{
+	claim(1);
+	do
+		CHECK_OK(kv_client_session_confirm(holder));
+	while (!kv_client_session_is_sure(holder));
+	CHECK_OK(nanosleep(&(struct timespec){.tv_nsec = 2 * KV_LEASE_NS}, NULL));
+	CHECK_FALSE(kv_client_session_is_sure(holder));
+	CHECK_OK(x->release(x, &claims[1]));
+}
+
 static void an_eviction_ends_the_wait(void)
 {
 	claim(2);
@@ -310,6 +324,7 @@ static void story(struct kvf *k)
 	a_command_waits_beyond_its_timeout(cfg);
 	a_keeper_from_before_the_release_counts();
 	a_writer_waits_through_a_change_of_leaders();
+	a_frozen_holder_asks_before_it_trusts_a_claim();
 	an_eviction_ends_the_wait();
 	kv_client_close(holder);
 	kv_client_close(other);

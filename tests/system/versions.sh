@@ -528,6 +528,33 @@ test_releases_see_each_call_under_a_claim() {
 	done
 	umount "$T/mnt3"
 }
+in_both_roles() { # in_both_roles PROGRAM ARG...: each run begins in a claimed directory
+	local first dir
+	for first in 3 4; do
+		dir=raced$SRANDOM
+		mkdir -m 1777 "$T/mnt4/$dir"
+		until_true 20 claim $dir
+		timeout -k 1 90 "$PROG/$1" "${@:2}" "$T/mnt$first/$dir" "$T/mnt$((7 - first))/$dir" ||
+			die "$* with mnt$first first: exit $?"
+	done
+}
+test_page_cache_of_cache_fsync_beside_level_3() {
+	local name
+	endpoints
+	chmod 755 "$T" # other users come by
+	fsync_mount
+	mkdir -p "$T/mnt4"
+	"$LEVEL3" mount "$EP" "$T/mnt4"
+	for name in end_moves forged hidden_by_setattr truncate_dirty write_back_extends_nothing both_pages \
+		setid_from_afar; do
+		in_both_roles coherence $name
+	done
+	for name in extend follow locked-write locked-msync sendfile-rdwr same-page; do
+		in_both_roles pagerace --mix $name --seconds 1 --round-ms 500
+	done
+	in_both_roles pagerace --mix all --seconds 3 --round-ms 500
+	umount "$T/mnt3" "$T/mnt4"
+}
 test_releases_tell_who_holds_a_claim() {
 	local holder release
 	endpoints

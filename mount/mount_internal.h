@@ -54,6 +54,8 @@ struct mount_told { /* mount_attrs.c: from the last answer about an inode */
 struct mount_io_file { /* mount_threads.c: /proc/TID/io */
 	pid_t thread; /* 0: none */
 	int fd;
+	int call_fd;	  /* /proc/TID/syscall */
+	uint64_t paid_ns; /* when the looks into that file will have had only their share of time */
 };
 
 struct mount_metrics { /* mount_metrics.c */

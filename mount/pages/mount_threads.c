@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/u64.h"
 #include "mount/pages/mount_pages.h"
 
 #define PAUSE_NS     50000  /* between two looks at a thread */
@@ -24,6 +25,8 @@
 #define LOOKS_MAX    10000u /* then a thread counts as stuck elsewhere */
 #define TICKS_ENOUGH 2u	    /* of CPU time: the thread has run for a whole one */
 #define CALL_LOOKS   4u	    /* at a caller that has not gone to sleep yet */
+#define CALL_SHARE   50u    /* those looks may take one part in so many of a thread's time */
+#define CREDIT_NS    (100 * NS_PER_MS) /* of that time, whose share they may take in advance */
 #define SWEEP_MIN    64u    /* threads; the list grows with those that are still inside their call */
 
 struct mount_thread {
@@ -70,18 +73,41 @@ static uint64_t read_calls(int io_fd)
 	return reads && writes ? strtoull(reads + 6, NULL, 10) + strtoull(writes + 6, NULL, 10) + 1 : 0;
 }
 
+static void close_files(struct mount_io_file *f)
+{
+	if (f->thread && f->fd >= 0)
+		close(f->fd);
+	if (f->thread && f->call_fd >= 0)
+		close(f->call_fd);
+	f->thread = 0;
+}
+
 /* Each read from pages comes here, so the files of recent threads stay open. */
-static uint64_t calls_at_answer(struct mount *mt, pid_t thread)
+static struct mount_io_file *files_of(struct mount *mt, pid_t thread)
 {
 	struct mount_io_file *f = &mt->pages.io_files[(unsigned)thread % MOUNT_IO_FILES];
-	uint64_t calls = f->thread == thread ? read_calls(f->fd) : 0;
+
+	if (f->thread != thread) {
+		close_files(f);
+		*f = (struct mount_io_file){.thread = thread,
+					    .fd = open_proc(thread, "io"),
+					    .call_fd = open_proc(thread, "syscall")};
+	}
+	return f;
+}
+
+static uint64_t calls_at_answer(struct mount *mt, pid_t thread)
+{
+	struct mount_io_file *f = files_of(mt, thread);
+	uint64_t calls = read_calls(f->fd);
 
 	if (calls)
 		return calls;
-	if (f->thread && f->fd >= 0)
-		close(f->fd);
-	*f = (struct mount_io_file){.thread = thread, .fd = open_proc(thread, "io")};
-	return read_calls(f->fd);
+	if (f->fd < 0)
+		f->fd = open_proc(thread, "io");
+	else
+		close_files(f); /* they may be those of an earlier thread with this id */
+	return read_calls(files_of(mt, thread)->fd);
 }
 
 /* Returns the state of proc(5); 0 if the thread is gone. */
@@ -105,22 +131,38 @@ static char read_state(pid_t thread, struct thread_times *t)
 	return state;
 }
 
-/* lseek sends the same GETATTR as read, and is not counted. A look slows the request down, so
- * a thread that is known to read gets one only while the file is open with O_WRONLY. */
-bool mount__thread_seeks(struct mount_pages *p, pid_t thread)
+static bool is_in_lseek(struct mount *mt, pid_t thread)
 {
-	bool reads = p->mount->pages.io_files[(unsigned)thread % MOUNT_IO_FILES].thread == thread;
-	int fd = thread == 0 || (reads && p->opens == p->readers) ? -1
-								  : open_proc(thread, "syscall");
 	char text[16] = "";
 
-	if (fd < 0)
-		return false;
-	for (unsigned i = 1; pread(fd, text, sizeof(text) - 1, 0) > 0 && i < CALL_LOOKS; i++)
-		if (strncmp(text, "running", 7) != 0 || fiber_sleep(PAUSE_NS) != 0)
+	for (unsigned i = 1; pread(files_of(mt, thread)->call_fd, text, sizeof(text) - 1, 0) > 0;
+	     i++)
+		if (i == CALL_LOOKS || strncmp(text, "running", 7) != 0 ||
+		    fiber_sleep(PAUSE_NS) != 0)
 			break;
-	close(fd);
 	return strtol(text, NULL, 10) == SYS_lseek;
+}
+
+/* lseek sends the same GETATTR as read, and is not counted. A look slows the request down, so
+ * looks have a budget, unless the file is open with O_WRONLY. */
+bool mount__thread_seeks(struct mount_pages *p, pid_t thread)
+{
+	struct env *env = loop_env(p->mount->loop);
+	struct mount_io_file *f;
+	uint64_t began_ns;
+	bool seeks;
+
+	if (thread == 0)
+		return false;
+	if (p->opens > p->readers)
+		return is_in_lseek(p->mount, thread);
+	f = files_of(p->mount, thread);
+	began_ns = env_mono_ns(env);
+	if (f->paid_ns > began_ns + CREDIT_NS)
+		return false;
+	seeks = is_in_lseek(p->mount, thread);
+	f->paid_ns = u64_max(f->paid_ns, began_ns) + (env_mono_ns(env) - began_ns) * CALL_SHARE;
+	return seeks;
 }
 
 char mount__job_state(const struct mount_job *job)
@@ -284,6 +326,5 @@ void mount__threads_sweep(struct mount_pages *p)
 void mount__threads_release(struct mount *mt)
 {
 	for (unsigned i = 0; i < MOUNT_IO_FILES; i++)
-		if (mt->pages.io_files[i].thread && mt->pages.io_files[i].fd >= 0)
-			close(mt->pages.io_files[i].fd);
+		close_files(&mt->pages.io_files[i]);
 }

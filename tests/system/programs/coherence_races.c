@@ -282,7 +282,7 @@ void append_beside_a_busy_reader(void)
 		fail("%d of 6 writes at the end took more than 0.5 s", slow);
 }
 
-/* A process that has called lseek, and then stays in system calls that /proc does not count. */
+/* A process that has read and called lseek, and then stays in calls that /proc does not count. */
 static pid_t busy_seeker(int fd)
 {
 	static char room[16 << 20];
@@ -293,6 +293,7 @@ static pid_t busy_seeker(int fd)
 	pid = (pid_t)MUST(fork());
 	if (pid == 0) {
 		MUST(prctl(PR_SET_PDEATHSIG, SIGKILL));
+		MUST(pread(fd, room, 1, 0));
 		MUST(lseek(fd, 0, SEEK_END));
 		MUST(close(has_sought[1]));
 		for (;;)
@@ -305,9 +306,9 @@ static pid_t busy_seeker(int fd)
 }
 
 /* A mount that waited would give the seeker 10 ms of CPU time during every append. */
-void append_beside_a_busy_seeker(void)
+static void append_beside_seekers(int mode)
 {
-	int fd = make(file_a, 100, 'a'), out = (int)MUST(open(file_a, O_WRONLY | O_APPEND));
+	int fd = make(file_a, 100, 'a'), out = (int)MUST(open(file_a, mode | O_APPEND));
 
 	for (int i = 0; i < ROUNDS; i++) {
 		pid_t pid = busy_seeker(fd);
@@ -322,7 +323,13 @@ void append_beside_a_busy_seeker(void)
 		if (used < 0.005)
 			return;
 	}
-	fail("every append waited for a process that had only called lseek");
+	fail("every append waited for a process whose last call on the file was lseek");
+}
+
+void append_beside_a_busy_seeker(void)
+{
+	append_beside_seekers(O_RDWR);
+	append_beside_seekers(O_WRONLY);
 }
 
 /* ---- the last page ---- */

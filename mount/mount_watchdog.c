@@ -45,7 +45,9 @@ int mount__open_abort(const struct mount *mt)
 
 	snprintf(path, sizeof(path), "%s%u/abort", dir, minor(mt->device));
 	fd = open(path, O_WRONLY | O_CLOEXEC);
-	return fd >= 0 ? fd : open_in_private_fusectl(path + sizeof(dir) - 1);
+	if (fd >= 0)
+		return fd;
+	return open_in_private_fusectl(path + sizeof(dir) - 1);
 }
 
 /* Its output is the abort file. It has both ends of its input pipe, so its `read` never returns. */

@@ -43,7 +43,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
-FOLDERS := base net wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs admin serve observe mount
+FOLDERS := base net cell wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs admin serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_txn := txn/machine/*.c
 ROOMS_kv := kv/roster/*.c kv/roster/plan/*.c kv/access/*.c
@@ -51,14 +51,15 @@ ROOMS_observe := observe/*/*.c
 ROOMS_mount := mount/*/*.c
 DEPS_base :=
 DEPS_net := base
-DEPS_wal := base
+DEPS_cell := base
+DEPS_wal := cell base
 DEPS_consensus := base
 DEPS_txn := base
 DEPS_kv := txn net base
 DEPS_kv_client := kv txn net base
-DEPS_kv_engine := base
+DEPS_kv_engine := cell base
 DEPS_kv_lease := kv txn net base
-DEPS_kv_replica := kv_lease kv kv_engine txn consensus wal net base
+DEPS_kv_replica := kv_lease kv kv_engine txn consensus wal cell net base
 DEPS_kv_node := kv_client kv_replica $(DEPS_kv_replica)
 DEPS_fs := kv_client kv txn net base
 DEPS_admin := fs $(DEPS_fs)

@@ -2,7 +2,7 @@
 # shellcheck shell=bash disable=SC2034
 
 # Folders of the library, lowest layer first, and of everything with C code.
-LIBRARY_FOLDERS=(base net wal consensus txn kv fs admin serve observe mount)
+LIBRARY_FOLDERS=(base net cell wal consensus txn kv fs admin serve observe mount)
 CODE_FOLDERS=("${LIBRARY_FOLDERS[@]}" tools bench tests)
 
 # Files of kv/ that drive the outside world; the rest of kv/ is deterministic (kv/node/README.md).

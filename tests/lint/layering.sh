@@ -7,14 +7,15 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
-below_tools='^(base|net|wal|consensus|txn|kv|fs|admin|serve|observe|mount)/'
+below_tools='^(base|net|cell|wal|consensus|txn|kv|fs|admin|serve|observe|mount)/'
 
 # Which "folder/file.h" a file of the folder may include: an extended regular expression. A room that has
 # no line of its own goes by its folder's.
 declare -A may=(
 	[base]='^base/'
 	[net]='^(base|net)/'
-	[wal]='^(base|wal)/'
+	[cell]='^(base|cell)/'
+	[wal]='^(base|cell|wal)/'
 	[consensus]='^(base|consensus)/'
 	[txn]='^base/|^txn/[^/]*$'
 	[txn/machine]='^(base|txn)/'
@@ -23,10 +24,10 @@ declare -A may=(
 	[kv/roster]='^base/|^kv/(roster/|access/)?[^/]*$|^kv/roster/plan/plan\.h$'
 	[kv/roster/plan]='^base/|^kv/(roster/(plan/)?|access/)?[^/]*$'
 	[kv/client]='^(base|net|txn)/|^kv/(client/|access/)?[^/]*$'
-	[kv/engine]='^(base|kv/engine)/'
+	[kv/engine]='^cell/cell\.h$|^(base|kv/engine)/'
 	[kv/lease]='^(base|txn)/|^kv/(lease/)?[^/]*$'
-	[kv/replica]='^(base|consensus|txn)/|^wal/wal\.h$|^kv/(replica/|roster/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
-	[kv/node]='^(base|net|wal|consensus|txn)/|^kv/(node/|replica/|roster/|access/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
+	[kv/replica]='^(base|cell|consensus|txn)/|^wal/wal\.h$|^kv/(replica/|roster/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
+	[kv/node]='^(base|net|cell|wal|consensus|txn)/|^kv/(node/|replica/|roster/|access/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
 	[fs]='^(base/|fs/|kv/(kv|layout)\.h$|txn/(txn|machine/overlay)\.h$)'
 	[admin]='^(base|admin)/|^fs/fs\.h$|^kv/([^/]*|(access|roster)/.*|client/trust\.h)$'
 	[serve]='^(base/|serve/|net/(net|guard)\.h$|fs/file_call\.h$|kv/([^/]*|access/access\.h|node/node\.h)$)'
@@ -43,9 +44,9 @@ declare -A may=(
 	[tools/cli]="$below_tools|^tools/(keys|ask|output|cli)/"
 	[tools/local]="$below_tools|^tools/(keys|ask|output|cli|local)/"
 	[tools/txn]="$below_tools|^tools/(keys|ask|output|cli|txn)/"
-	[bench]='^(base|net|wal|consensus|txn|kv|fs|mount|bench)/'
+	[bench]='^(base|net|cell|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
-	[tests/sim/world]='^(base|net|wal|consensus|txn|kv|tests/sim/world)/'
+	[tests/sim/world]='^(base|net|cell|wal|consensus|txn|kv|tests/sim/world)/'
 )
 
 # The includes that point upwards, as "file header".
@@ -67,7 +68,7 @@ only_in=(
 	'^CUnit/ ^tests/'
 	'^jansson\.h ^(observe|tools|tests)/'
 	'^microhttpd ^observe/http'
-	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|wal|kv|observe|mount|tools|bench|tests)/'
+	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|tools|bench|tests)/'
 )
 
 # FILE:LINE:<header> or FILE:LINE:"header"

@@ -36,6 +36,8 @@ struct cell_config {
 int cell_store_open(const struct cell_config *cfg, struct cell_store **out, struct msg *m);
 /* Engine and log have named all their cells, so the other cells are free. ERR_NOMEM. */
 int cell_store_start(struct cell_store *s, struct msg *m);
+/* Before the log closes and so unpins its cells: from now on, no cell is taken or punched. */
+void cell_store_stop(struct cell_store *s);
 /* After engine and log. Offers may end later. Takes NULL. */
 void cell_store_close(struct cell_store *s);
 
@@ -52,7 +54,7 @@ uint32_t cell_file_limit(struct cell_store *s); /* all files have lower numbers 
 /* Files below @limit stay as they are, for an engine that was set aside. 0 ends that. */
 void cell_protect(struct cell_store *s, uint32_t limit);
 
-struct cell_stats { /* in cells; the first five add up to all that the files hold */
+struct cell_stats {	  /* in cells; the first five add up to all that the files hold */
 	uint64_t owned;	  /* keys refer to them */
 	uint64_t dropped; /* they wait for a flush, or for the end of a hold */
 	uint64_t logged;  /* only the log, or an entry in memory, needs them */

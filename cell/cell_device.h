@@ -1,7 +1,7 @@
 /* Where cells lie: a real directory, or memory with faults (tests, simulator).
  *
- * A device has numbered files of CELLS_PER_FILE cells. A cell is a hole, or it is backed by space on
- * the disk. Until a sync of its file, a power cut may keep, lose or tear each sector of a write.
+ * A device has numbered files of CELLS_PER_FILE cells. A cell is a hole, or it is backed by space
+ * on the disk. Until a sync of its file, a power cut may keep, lose or tear each sector of a write.
  * Several threads call at once, but never change one cell at once. Ranges lie within one file. */
 #ifndef PAXFS_CELL_CELL_DEVICE_H
 #define PAXFS_CELL_CELL_DEVICE_H

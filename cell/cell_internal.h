@@ -1,0 +1,104 @@
+/* Shared inside cell/. All fields and functions need the store's lock, which nobody holds for I/O.
+ */
+#ifndef PAXFS_CELL_CELL_INTERNAL_H
+#define PAXFS_CELL_CELL_INTERNAL_H
+
+#include <pthread.h>
+
+#include "base/list.h"
+#include "cell/cell_device.h"
+
+#define CELL_OCTET                                                                                 \
+	8u /* the cells of one byte of a bitmap; a run that is worth a write of its own */
+
+/* A cell's state is the last of these whose bit it has. */
+enum cell_bit { CELL_BACKED, CELL_LOGGED, CELL_OWNED, CELL_DROPPED, CELL_BITS };
+#define CELL_FREE CELL_BACKED
+#define CELL_HOLE CELL_BITS
+
+struct cell_file {
+	uint8_t bits[CELL_BITS][CELL_BITMAP_BYTES];
+	uint32_t cells[CELL_HOLE + 1]; /* by state */
+	uint32_t octets;	       /* that are all free */
+	bool exists;
+};
+
+enum cell_freeze { CELL_PROTECTED, CELL_DOUBTED, CELL_SHARED, CELL_FREEZES };
+
+STAILQ_HEAD(cell_drops, cell_drop);
+
+struct cell_store {
+	struct cell_device *device; /* these three are constant */
+	uint32_t step;
+	bool inline_io;
+
+	pthread_mutex_t lock;
+	uint64_t users; /* the node, each set and each hold */
+	bool started;
+
+	struct cell_file **files; /* by number; NULL: only holes */
+	uint32_t file_limit;
+	uint32_t freezes[CELL_FREEZES], frozen_below; /* file numbers; the largest of them */
+	uint64_t cells[CELL_HOLE];		      /* by state */
+	uint64_t free, octets;			      /* of the files that are not frozen */
+	uint32_t current;			      /* the file that gave the last cell */
+	struct cell_stats totals;		      /* from `unflushed` on */
+
+	struct cell_address *addresses; /* uthash */
+	uint64_t clock;			/* counts drops */
+	struct cell_drops unflushed;
+	TAILQ_HEAD(, cell_hold) holds; /* oldest first */
+
+	/* cell_space.c */
+	pthread_t thread;
+	pthread_cond_t work;
+	bool has_thread, stop;
+	bool wanted;	 /* a set has left few free cells */
+	uint64_t growth; /* cells */
+	enum cell_trim trim;
+	uint32_t trim_below; /* the trim has yet to look at the files below */
+	uint64_t trim_saw;   /* free cells when it began */
+	uint32_t punching;   /* cells */
+	uint32_t grow_from;  /* the files below have no long hole */
+};
+
+static inline void cell__lock(struct cell_store *s)
+{
+	pthread_mutex_lock(&s->lock);
+}
+
+static inline void cell__unlock(struct cell_store *s)
+{
+	pthread_mutex_unlock(&s->lock);
+}
+
+static inline bool cell__bit(const uint8_t *bitmap, uint32_t index)
+{
+	return (bitmap[index / 8] >> index % 8 & 1) != 0;
+}
+
+/* Can a run of @count cells from @first go on with @next? */
+static inline bool cell__extends(uint32_t first, uint32_t count, uint32_t next)
+{
+	return next == first + count && next % CELLS_PER_FILE != 0 && count < CELL_RUN_MAX;
+}
+
+/* cell_map.c */
+struct cell_file *cell__file(struct cell_store *s, uint32_t number); /* makes it */
+void cell__set_exists(struct cell_store *s, uint32_t number, bool exists);
+bool cell__has(const struct cell_store *s, uint32_t cell, enum cell_bit bit);
+enum cell_bit cell__state(const struct cell_store *s, uint32_t cell);
+void cell__mark(struct cell_store *s, uint32_t cell, enum cell_bit bit, bool on);
+void cell__freeze(struct cell_store *s, enum cell_freeze why, uint32_t below);
+void cell__take(struct cell_store *s, uint32_t *cells, uint32_t count); /* at most s->free */
+
+/* cell_space.c */
+void cell__want(struct cell_store *s); /* with inline_io, it releases the lock meanwhile */
+
+/* cell_owner.c */
+void cell__forget_drops(struct cell_store *s);
+
+/* cell.c */
+void cell__leave(struct cell_store *s); /* unlocks; the last user frees the store */
+
+#endif

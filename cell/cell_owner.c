@@ -1,0 +1,170 @@
+/* The engine's cells: from a drop, past a flush and older holds, to their release. */
+#include "base/check.h"
+#include "base/mem.h"
+#include "cell/cell_internal.h"
+
+struct cell_drop {
+	STAILQ_ENTRY(cell_drop) link;
+	uint64_t clock;
+	uint32_t group;
+	size_t count;
+	uint32_t cells[];
+};
+
+struct cell_hold {
+	TAILQ_ENTRY(cell_hold) link;
+	struct cell_store *store;
+	uint64_t clock; /* of the last drop before it */
+	uint32_t group;
+	struct cell_drops held; /* flushed */
+};
+
+uint32_t cell_adopt(struct cell_store *s, uint32_t file, const uint8_t bitmap[CELL_BITMAP_BYTES])
+{
+	uint32_t twice = 0;
+
+	cell__lock(s);
+	for (uint32_t i = 0; i < CELLS_PER_FILE; i++) {
+		if (!cell__bit(bitmap, i))
+			continue;
+		twice += cell__has(s, file * CELLS_PER_FILE + i, CELL_OWNED);
+		cell__mark(s, file * CELLS_PER_FILE + i, CELL_OWNED, true);
+	}
+	cell__unlock(s);
+	return twice;
+}
+
+static void disown(struct cell_store *s, uint32_t cell)
+{
+	cell__mark(s, cell, CELL_OWNED, false);
+	cell__mark(s, cell, CELL_DROPPED, false);
+}
+
+void cell__forget_drops(struct cell_store *s)
+{
+	struct cell_drop *d;
+
+	while ((d = STAILQ_FIRST(&s->unflushed)) != NULL) {
+		STAILQ_REMOVE_HEAD(&s->unflushed, link);
+		mem_free(d);
+	}
+	s->totals.unflushed = 0;
+}
+
+void cell_disown_all(struct cell_store *s)
+{
+	cell__lock(s);
+	CHECK(!s->started && TAILQ_EMPTY(&s->holds));
+	cell__forget_drops(s);
+	for (uint32_t file = 0; file < s->file_limit; file++) {
+		const struct cell_file *f = s->files[file];
+
+		for (uint32_t i = 0; f && f->cells[CELL_OWNED] + f->cells[CELL_DROPPED] > 0; i++)
+			disown(s, file * CELLS_PER_FILE + i);
+	}
+	cell__freeze(s, CELL_DOUBTED, 0);
+	cell__unlock(s);
+}
+
+void cell_doubt(struct cell_store *s, bool doubt)
+{
+	cell__lock(s);
+	cell__freeze(s, CELL_DOUBTED, doubt ? s->file_limit : 0);
+	cell__unlock(s);
+}
+
+void cell_drop(struct cell_store *s, uint32_t group, const uint32_t *cells, size_t count)
+{
+	struct cell_drop *d;
+
+	if (count == 0)
+		return;
+	d = mem_must_alloc(sizeof(*d) + count * sizeof(*cells));
+	d->group = group;
+	cell__lock(s);
+	d->clock = ++s->clock;
+	for (size_t i = 0; i < count; i++) {
+		enum cell_bit state = cell__state(s, cells[i]);
+		bool in_doubt = cells[i] / CELLS_PER_FILE < s->freezes[CELL_DOUBTED];
+
+		/* A cell whose bitmap was lost must wait for the flush, too. */
+		if (in_doubt ? state == CELL_DROPPED : state != CELL_OWNED)
+			continue;
+		cell__mark(s, cells[i], CELL_DROPPED, true);
+		d->cells[d->count++] = cells[i];
+	}
+	s->totals.unflushed += d->count;
+	STAILQ_INSERT_TAIL(&s->unflushed, d, link);
+	cell__unlock(s);
+}
+
+/* Takes a flushed drop. */
+static void release(struct cell_store *s, struct cell_drop *d)
+{
+	struct cell_hold *h;
+
+	TAILQ_FOREACH(h, &s->holds, link)
+	{
+		if (h->group == d->group && h->clock < d->clock) {
+			STAILQ_INSERT_TAIL(&h->held, d, link);
+			return;
+		}
+	}
+	for (size_t i = 0; i < d->count; i++)
+		disown(s, d->cells[i]);
+	mem_free(d);
+}
+
+uint64_t cell_flush_begin(struct cell_store *s)
+{
+	uint64_t ticket;
+
+	cell__lock(s);
+	ticket = s->clock;
+	cell__unlock(s);
+	return ticket;
+}
+
+void cell_flush_end(struct cell_store *s, uint64_t ticket)
+{
+	struct cell_drop *d;
+
+	cell__lock(s);
+	while ((d = STAILQ_FIRST(&s->unflushed)) != NULL && d->clock <= ticket) {
+		STAILQ_REMOVE_HEAD(&s->unflushed, link);
+		s->totals.unflushed -= d->count;
+		release(s, d);
+	}
+	cell__unlock(s);
+}
+
+struct cell_hold *cell_hold_new(struct cell_store *s, uint32_t group)
+{
+	struct cell_hold *h = mem_must_alloc(sizeof(*h));
+
+	h->store = s;
+	h->group = group;
+	STAILQ_INIT(&h->held);
+	cell__lock(s);
+	s->users++;
+	h->clock = s->clock;
+	TAILQ_INSERT_TAIL(&s->holds, h, link);
+	cell__unlock(s);
+	return h;
+}
+
+void cell_hold_free(struct cell_hold *h)
+{
+	struct cell_drop *d;
+
+	if (h == NULL)
+		return;
+	cell__lock(h->store);
+	TAILQ_REMOVE(&h->store->holds, h, link);
+	while ((d = STAILQ_FIRST(&h->held)) != NULL) {
+		STAILQ_REMOVE_HEAD(&h->held, link);
+		release(h->store, d);
+	}
+	cell__leave(h->store);
+	mem_free(h);
+}

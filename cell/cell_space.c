@@ -1,0 +1,239 @@
+/* The store's thread: it backs holes ahead of the log, and gives free cells back to the disk.
+ * Only this thread touches holes, so a range counts as a hole while the device works on it. */
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/u64.h"
+#include "cell/cell_internal.h"
+
+#define SCATTERED_PART 16u /* of the owned cells; more free ones are used even in short runs */
+#define LONG_RUN       32u /* cells that are worth a hole on a disk that is not short */
+
+struct range { /* within one file */
+	uint32_t first, count;
+};
+
+static void mark_backed(struct cell_store *s, struct range r, bool on)
+{
+	for (uint32_t i = 0; i < r.count; i++)
+		cell__mark(s, r.first + i, CELL_BACKED, on);
+}
+
+/* The first run of at least @least cells in @state; it is empty if there is none. */
+static struct range find(struct cell_store *s, uint32_t file, enum cell_bit state, uint32_t least)
+{
+	struct range r = {0};
+
+	if (cell__file(s, file)->cells[state] < least)
+		return r;
+	for (uint32_t i = 0; i < CELLS_PER_FILE; i++) {
+		uint32_t cell = file * CELLS_PER_FILE + i;
+
+		if (cell__state(s, cell) == state)
+			r = (struct range){cell - r.count, r.count + 1};
+		else if (r.count >= least)
+			break;
+		else
+			r.count = 0;
+	}
+	return r.count >= least ? r : (struct range){0};
+}
+
+static void warn(const struct msg *m)
+{
+	static struct logger_limit limit;
+
+	logger_write_limited(&limit, 1, LOG_WARN_, "%s", m->text);
+}
+
+/* ---- growing ---- */
+
+static bool must_grow(const struct cell_store *s)
+{
+	return s->growth > 0 && s->trim != CELL_TRIM_ALL && s->octets * CELL_OCTET < s->step &&
+	       s->free < 2ull * s->step + s->cells[CELL_OWNED] / SCATTERED_PART;
+}
+
+/* One step: it looks at one file, and backs at most one run. */
+static void grow(struct cell_store *s)
+{
+	struct cell_device *d = s->device;
+	struct range r;
+	struct msg m;
+	int err;
+
+	s->grow_from = (uint32_t)u64_max(s->grow_from, s->frozen_below);
+	s->wanted = must_grow(s) && s->grow_from < CELL_FILES_MAX;
+	if (!s->wanted)
+		return;
+	r = find(s, s->grow_from, CELL_HOLE, LONG_RUN);
+	if (r.count == 0) {
+		s->grow_from++;
+		return;
+	}
+	r.count = (uint32_t)u64_min(r.count, u64_min(s->step, s->growth));
+	s->growth -= r.count;
+	cell__set_exists(s, s->grow_from, true);
+	cell__unlock(s);
+	err = d->ops->back(d, r.first, r.count, &m);
+	if (err != 0) {
+		warn(&m);
+		(void)d->ops->punch(d, r.first, r.count, &m);
+	}
+	cell__lock(s);
+	if (err != 0)
+		s->growth = 0;
+	else
+		mark_backed(s, r, true);
+}
+
+/* ---- trimming ---- */
+
+static bool is_unused(const struct cell_file *f)
+{
+	return f->cells[CELL_FREE] + f->cells[CELL_HOLE] == CELLS_PER_FILE;
+}
+
+/* The punch frees the space at once; a removal alone may take its time. */
+static void remove_file(struct cell_store *s, uint32_t file)
+{
+	struct range all = {file * CELLS_PER_FILE, CELLS_PER_FILE};
+	struct cell_device *d = s->device;
+	struct msg m;
+	int err;
+
+	s->punching = s->files[file]->cells[CELL_FREE];
+	mark_backed(s, all, false);
+	cell__unlock(s);
+	(void)d->ops->punch(d, all.first, all.count, &m);
+	err = d->ops->remove(d, file, &m);
+	if (err != 0)
+		warn(&m);
+	cell__lock(s);
+	cell__set_exists(s, file, err != 0);
+}
+
+/* False: the file has nothing more to give now. */
+static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
+{
+	struct range r = find(s, file, CELL_FREE, s->trim == CELL_TRIM_ALL ? 1 : LONG_RUN);
+	struct msg m;
+	int err;
+
+	if (r.count > most)
+		r = (struct range){r.first + r.count - (uint32_t)most, (uint32_t)most};
+	if (r.count == 0)
+		return false;
+	s->punching = r.count;
+	mark_backed(s, r, false);
+	cell__unlock(s);
+	err = s->device->ops->punch(s->device, r.first, r.count, &m);
+	if (err != 0)
+		warn(&m);
+	cell__lock(s);
+	if (err == ERR_NOSPACE) { /* for the file's map; the next trim tries again */
+		mark_backed(s, r, true);
+		s->punching = 0;
+	}
+	return err == 0;
+}
+
+/* One step. An idle store keeps some cells for the next writer. */
+static void trim(struct cell_store *s)
+{
+	uint64_t most = s->free - u64_min(s->free, s->trim == CELL_TRIM_ALL ? 0 : s->step);
+	uint32_t file = s->trim_below - 1;
+	const struct cell_file *f = s->files[file];
+	bool has_more = false;
+
+	if (f != NULL && f->exists && is_unused(f) && f->cells[CELL_FREE] <= most)
+		remove_file(s, file);
+	else if (f != NULL && most > 0)
+		has_more = punch_run(s, file, most);
+	if (s->punching > 0 && file < s->grow_from)
+		s->grow_from = file;
+	s->totals.punched += s->punching;
+	s->punching = 0;
+	if (!has_more)
+		s->trim_below = file;
+}
+
+/* ---- the thread ---- */
+
+static bool must_trim(const struct cell_store *s)
+{
+	return s->trim != CELL_TRIM_NONE && s->trim_below > s->frozen_below;
+}
+
+static void work(struct cell_store *s)
+{
+	while (s->started && !s->stop && (s->wanted || must_trim(s))) {
+		if (s->wanted)
+			grow(s);
+		else
+			trim(s);
+		cell__unlock(s); /* a large store takes many steps without I/O */
+		cell__lock(s);
+	}
+}
+
+static void wake(struct cell_store *s)
+{
+	if (s->inline_io)
+		work(s);
+	else if (s->wanted || must_trim(s))
+		pthread_cond_signal(&s->work);
+}
+
+void cell__want(struct cell_store *s)
+{
+	s->wanted = must_grow(s);
+	wake(s);
+}
+
+void cell_store_tend(struct cell_store *s, uint64_t growth, enum cell_trim how)
+{
+	cell__lock(s);
+	s->growth = growth / CELL_SIZE;
+	/* Short runs stay on an idle disk, and need no second look. */
+	if (!must_trim(s) &&
+	    (how != s->trim || s->free != s->trim_saw || (how == CELL_TRIM_ALL && s->free > 0))) {
+		s->trim_below = s->file_limit;
+		s->trim_saw = s->free;
+	}
+	s->trim = how;
+	wake(s);
+	cell__unlock(s);
+}
+
+static void *thread_main(void *arg)
+{
+	struct cell_store *s = arg;
+
+	cell__lock(s);
+	for (work(s); !s->stop; work(s))
+		pthread_cond_wait(&s->work, &s->lock);
+	cell__unlock(s);
+	return NULL;
+}
+
+int cell_store_start(struct cell_store *s, struct msg *m)
+{
+	cell__lock(s);
+	s->started = true;
+	cell__unlock(s);
+	if (s->inline_io)
+		return 0;
+	s->has_thread = pthread_create(&s->thread, NULL, thread_main, s) == 0;
+	return s->has_thread ? 0 : msg_set(m, ERR_NOMEM, "start the thread of the block files");
+}
+
+void cell_store_stop(struct cell_store *s)
+{
+	cell__lock(s);
+	s->stop = true;
+	pthread_cond_signal(&s->work);
+	cell__unlock(s);
+	if (s->has_thread)
+		pthread_join(s->thread, NULL);
+	s->has_thread = false;
+}

@@ -72,7 +72,9 @@
 	X(BAD_HANDLE, 114, "bad file handle")                                                      \
 	X(WOULD_BLOCK, 115, "would block")                                                         \
 	X(READ_ONLY, 116, "read-only file system")                                                 \
-	X(LOCK_LOST, 117, "a lock on the file was lost when the session ended")
+	X(LOCK_LOST, 117, "a lock on the file was lost when the session ended")                    \
+	X(QUOTA, 118, "the volume has reached its quota: see `paxfs volume ls`")                   \
+	X(CROSS_VOLUME, 119, "the paths lie in different volumes")
 
 enum err {
 #define X(name, number, text) ERR_##name = -(number),

@@ -42,6 +42,11 @@
 	X(store_snapshot_bytes, GAUGE, NULL, NULL, "Old data that snapshots hold, counting one copy") \
 	X(store_snapshot_age_seconds, GAUGE, NULL, NULL, "Age of the newest snapshot that is ready") \
 	X(store_snapshots_failing, GAUGE, NULL, NULL, "Scheduled snapshots whose last attempt failed") \
+	X(volume_used_bytes, GAUGE, "volume", NULL, "Bytes in the volume; from the leader of group 0") \
+	X(volume_used_inodes, GAUGE, "volume", NULL, "Files and directories in the volume") \
+	X(volume_quota_bytes, GAUGE, "volume", NULL, "Its quota of bytes, if it has one") \
+	X(volume_quota_inodes, GAUGE, "volume", NULL, "Its quota of inodes, if it has one") \
+	X(quota_refusals, COUNTER, NULL, NULL, "Requests that the node has refused for a quota") \
 	X(moves, GAUGE, NULL, NULL, "Groups that are changing their members") \
 	X(shards, GAUGE, NULL, NULL, "Shards of the data groups") \
 	X(shard_moves, GAUGE, NULL, NULL, "Shards that are moving to another group") \

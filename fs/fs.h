@@ -17,19 +17,21 @@
 #include "base/fiber.h"
 #include "base/limits.h"
 #include "base/msg.h"
+#include "base/volume_id.h"
 #include "txn/txn.h"
 
 typedef uint64_t fs_ino;
 #define FS_ROOT_INO 1ull /* place 0, number 1 */
 
-/* What programs see as st_ino and d_ino, and what people are told: without the place. One counter gives
- * these numbers out, so they are unique, and below 2^32 until it has come that far. */
+/* What programs see as st_ino and d_ino, and what people are told: without place and volume. One
+ * counter gives these numbers out, so they are unique, and below 2^32 until it has come that far.
+ */
 #define FS_NUMBER_BITS	48
 #define FS_COUNTER_MASK ((1ull << FS_NUMBER_BITS) - 1)
 
 static inline uint64_t fs_ino_shown(fs_ino ino)
 {
-	return ino & FS_COUNTER_MASK;
+	return volume_strip(ino) & FS_COUNTER_MASK;
 }
 
 struct fs;
@@ -60,6 +62,7 @@ struct fs_backend {
 	void (*on_session)(void *ctx, struct fs *fs);
 	bool (*is_sure)(void *ctx); /* would `confirm` return at once? NULL: always */
 	void *ctx;
+	struct kv_client *client; /* for the catalog of volumes; NULL: there is none */
 	struct env *env;
 	struct fiber_sched *fibers; /* for background work (reaping) */
 	uint64_t session;	    /* client id, written into orphans' records; 0: none */
@@ -112,6 +115,7 @@ struct fs_options {
 	 * be NULL. */
 	void (*changed)(void *ctx, fs_ino ino);
 	void *session_ctx;	   /* of all these */
+	void (*volume_lost)(const char *path); /* a restore leaves a plain directory; may be NULL */
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
 	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
@@ -457,10 +461,13 @@ int fs_locks_list(struct fs *fs, fs_lock_fn *fn, void *ctx);
 
 struct fs_statfs {
 	uint64_t block_size, blocks, blocks_free, files, files_free;
+	uint64_t blocks_available; /* fewer than are free, if the store has less than the quota
+				      leaves */
 };
 /* Of the last few seconds; older ones when there are none after 2 s, ERR_TIMEOUT when there never were
  * any. `files` are inode numbers, which are never used twice. */
 int fs_statfs(struct fs *fs, struct fs_statfs *out);
+int fs_statfs_at(struct fs *fs, fs_ino ino, struct fs_statfs *out); /* in a volume: its figures */
 void fs_statfs_ask(struct fs *fs); /* in the background, so that there are some */
 
 /* ---- paths: the key-value face ---- */
@@ -514,8 +521,12 @@ struct fs_fsck_progress {
 	unsigned pass, round, percent; /* from 1 on; of the round */
 	uint64_t keys;		       /* so far, in all */
 };
+#define FS_FOREIGN_SHOWN 100u
 struct fs_fsck_options {
 	bool repair;
+	bool volumes; /* check their counters, too */
+	/* The first inodes that do not count for the volume in which they lie; may be NULL. */
+	void (*foreign)(void *ctx, const char *path);
 	void (*report)(void *ctx, const char *line); /* one problem, or that it was not repaired */
 	/* With its outcome; the same one again when a later pass meets it again. Both may be NULL. */
 	void (*problem)(void *ctx, const struct fs_fsck_problem *p);
@@ -525,6 +536,8 @@ struct fs_fsck_options {
 struct fs_fsck_result {
 	uint64_t directories, files, symlinks, others, dentries, blocks, xattrs, bytes, orphans;
 	uint64_t problems, repaired;
+	uint64_t volumes, volumes_busy,
+		foreign; /* busy: it changed, so its counters are unchecked */
 };
 /* Online: what looks wrong is looked at again in one transaction before it is reported, and mended by
  * one under the condition that it is still so (fsck/README.md). ERR_NOMEM, errors of

@@ -151,6 +151,7 @@ struct fs {
 	struct fs_hints hints;
 	struct block_cache cache; /* by inode, tagged with the data version */
 	struct fs_block_count *counts; /* NULL: none yet */
+	struct fs_gauge *gauges;       /* volume.c; NULL: none yet */
 	struct {
 		struct fs_statfs last;
 		uint64_t least; /* free bytes of the fullest place */
@@ -307,10 +308,19 @@ void fs__change_apply(struct fs_inode *rec, const struct fs_change *c, uint64_t 
 /* From memory: may the store have less than @bytes free? Renews old figures in the background. */
 bool fs__space_is_short(struct fs *fs, uint64_t bytes);
 void fs__space_refused(struct fs *fs); /* a write has found no space */
+/* The same for the quota of the volume @id, which may be 0. */
+bool fs__volume_is_short(struct fs *fs, uint32_t id);
+void fs__volumes_sent(struct fs *fs, const struct txn_mini *m);
+
+static inline bool fs__may_be_volume(const struct fs_attr *a)
+{
+	return S_ISDIR(a->mode) && volume_of(a->ino) && volume_of(a->ino) != volume_of(a->parent);
+}
 
 /* ---- inode numbers ---- */
 
 int fs__ino_next(struct fs *fs, uint64_t *counter);
+int fs__ino_beside(struct fs *fs, uint64_t number, uint64_t *counter); /* with its volume */
 void fs__meta_key(struct fs_key *k, const char *name);
 
 /* ---- names ---- */
@@ -343,6 +353,8 @@ int fs__name_take(struct fs_op *op, struct fs_name *n, uint32_t read);
 /* If frozen: the hints get this name and the next ones of a listing, with their inodes. A request. */
 void fs__names_ahead(struct fs *fs, const struct fs_name *n);
 int fs__name_get(struct fs *fs, struct fs_name *n); /* a request; sets `present` */
+/* The name of @ino among those with @hash, borrowed from @op. A request. ERR_NOT_FOUND. */
+int fs__name_of(struct fs_op *op, fs_ino dir, uint64_t hash, fs_ino ino, struct slice *name);
 /* The condition under which the name may be made. */
 uint32_t fs__if_free(struct fs_op *op, const struct fs_name *n);
 /* After that condition failed: looks at the run (a request). ERR_EXISTS with n->present, or 0: try
@@ -576,8 +588,11 @@ struct fs_make {
 	uint64_t rdev;
 	struct slice target;
 	bool lenient; /* no kernel has checked permissions */
+	fs_ino ino;   /* 0: it takes a new number */
 };
 int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inode *rec);
+/* As fs_link, also across volumes: a released mount may have made the link that is restored. */
+int fs__link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct fs_attr *a);
 void fs__new_inode(const struct fs_make *q, const struct fs_inode *parent, fs_ino ino,
 		   struct fs_inode *rec);
 fs_ino fs__new_number(const struct fs *fs, uint64_t counter, fs_ino parent, uint32_t mode);

@@ -51,6 +51,7 @@ struct kv_client_config {
 	uint64_t connect_timeout_ns;	 /* of kv_client_open; 0 = as long as it takes */
 	const char *name;		 /* shown in `paxfs clients`: host, mount point; may be NULL */
 	bool session;			 /* register with meta and keep alive (mounts; writers) */
+	bool knows_volumes;		 /* a mount says so in the record of its session */
 	bool outwaits_claims; /* an exec that waits for a claim may take a dozen timeouts */
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
 	uint64_t lease_bytes; /* memory for answers under leases (leases.md); 0: no leases. Only the

@@ -13,7 +13,8 @@
 #define KV_IDS_PER_NUMBER 1000000000000000ull /* a rescue begins at the next multiple */
 #define KV_ID_PASSES	  100000u
 
-/* The record: renewed (stamp) | opened (stamp) | patience (ns), each u64 le | name. */
+/* The record: renewed (stamp) | opened (stamp) | patience (ns), each u64 le | name.
+ * A mount that knows volumes ends its name with a NUL. */
 #define KV_SESSION_HEAD	    24u
 #define KV_SESSION_HEAD_OLD 16u /* of one that does not say its patience */
 #define KV_SESSION_NAME_MAX 255u

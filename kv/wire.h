@@ -82,7 +82,13 @@ enum kv_frame {
 	KV_NODE_VOTE = 50, /* one-way, to the group's leader: kv_scrub_vote */
 	KV_SCRUB = 51,	   /* {group | number of the scrub to start}* -> {group | kv_scrub}*, for the
 			    * groups that the node leads */
+
+	/* quotas, level 4; bodies: kv/volumes.h */
+	KV_NODE_VOLUMES = 60, /* one-way, from the controller: kv_volume* */
+	KV_VOLUME = 61,	      /* group u64 (0) | volume be16, to the controller -> kv_volume */
 };
+
+#define KV_OVER_QUOTA "quota" /* the body of an ERR_NOSPACE that means ERR_QUOTA */
 
 struct kv_envelope {
 	int err;

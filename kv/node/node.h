@@ -88,6 +88,8 @@ struct kv_node_config {
 	struct kv_digest_hook *digests;
 	struct tracer *tracer;
 
+	bool quotas; /* as controller, it sums the use of volumes; tests may leave it off */
+
 	/* For measuring what each idea is worth (docs/internals/costs.md). */
 	bool no_batching;      /* one command for each entry */
 	bool no_pipelining;    /* a group proposes an entry only when the one before is chosen */

@@ -14,6 +14,7 @@
 #include "kv/node/node_membership.h"
 #include "kv/node/node_metrics.h"
 #include "kv/node/node_peers.h"
+#include "kv/node/node_quotas.h"
 #include "kv/node/node_repair.h"
 #include "kv/node/node_rescue.h"
 #include "kv/node/node_scrub.h"
@@ -132,6 +133,7 @@ struct kv_node {
 	struct node_peers peers;
 	struct node_gate gate;
 	struct node_sessions sessions;
+	struct node_quotas quotas;
 	struct status_calls status;
 	struct node_counts counts;
 	struct node_calls *calls; /* NULL without cfg.tracer */

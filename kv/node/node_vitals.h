@@ -3,6 +3,7 @@
 #define PAXFS_KV_NODE_VITALS_H
 
 #include "kv/node/node.h"
+#include "kv/volumes.h"
 
 struct kv_tallies { /* since the start */
 	uint64_t syncs, sync_ns;
@@ -20,6 +21,14 @@ struct kv_snap_vitals {
 	uint64_t age_ns; /* of the newest one that is ready */
 };
 struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n);
+
+#define KV_OLD_MOUNTS 16u
+struct kv_old_mounts { /* the first ones that know no volumes, while a quota exists */
+	uint64_t sessions[KV_OLD_MOUNTS];
+	uint32_t count;
+};
+/* Borrowed; NULL unless the node leads meta, and the store has had a volume. @old may be NULL. */
+const struct kv_volumes *kv_node_volumes(struct kv_node *n, struct kv_old_mounts *old);
 
 struct kv_vitals {
 	struct kv_tallies tallies;

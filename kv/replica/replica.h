@@ -68,6 +68,7 @@ struct kv_replica_io {
 	bool (*log_can_take)(void *ctx, uint64_t bytes); /* reserve and all */
 	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
 	int (*admit)(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes);
+	bool (*over_quota)(void *ctx, struct slice command); /* a client's; may be NULL */
 	int (*log_read)(void *ctx, uint32_t group, uint64_t slot, uint64_t *ballot,
 			struct buf *payload);
 	void (*log_truncate)(void *ctx, uint32_t group, uint64_t slot);

@@ -26,6 +26,7 @@ struct sim_cluster_config {
 	uint32_t level;	/* the highest that admins ask for */
 	bool old_store; /* an older release has made it: it begins at level 1 */
 	bool leases;
+	bool volumes;	     /* clients make some, and the controller enforces quotas */
 	uint64_t grants_max; /* of a node; 0: the default */
 	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */
 	uint32_t segment_bytes;

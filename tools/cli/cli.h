@@ -122,6 +122,7 @@ int cli_run(const struct cli_client_options *o, enum cli_need need,
 int cli_connect(struct cli_session *s, enum cli_need need); /* later, after CLI_NO_CLIENT */
 int cli_open_fs(struct cli_session *s);			    /* later, after CLI_CLIENT */
 int cli_flush(int code); /* standard output; returns @code, or CLI_FAILED */
+void cli_volume_lost(const char *path); /* for fs_options */
 
 /* The one line for @err: @m, or after a refusal what to type. Returns the exit code. */
 int cli_failure(struct cli_session *s, int err, const struct msg *m);

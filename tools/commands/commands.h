@@ -34,6 +34,7 @@ int cmd_backup(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
 int cmd_fsck(int argc, char **argv);
 int cmd_scrub(int argc, char **argv);
+int cmd_volume(int argc, char **argv);
 int cmd_health(int argc, char **argv);
 int cmd_bundle(int argc, char **argv);
 int cmd_rescue(int argc, char **argv);

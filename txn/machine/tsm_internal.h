@@ -1,5 +1,5 @@
-/* Shared inside txn/ only: the transaction state machine's memory. All of it is a cache of the store,
- * rebuilt by tsm_open, except what is marked "leader". README.md has the protocol.
+/* Shared inside txn/ only: the transaction state machine's memory. All of it is a cache of the
+ * store, rebuilt by tsm_open, except what is marked "leader". README.md has the protocol.
  *
  *   tsm.c              life, entries, outputs, time
  *   tsm_command.c      codecs of commands and messages
@@ -19,6 +19,7 @@
  *   tsm_move.c         moves of places: states and commands
  *   tsm_pages.c        moves of places: journal, pages, clean-up
  *   tsm_holdings.c     the places that it owns
+ *   tsm_usage.c        counters of volumes
  *   tsm_claims.c       claims: the table, CLAIM, RELEASE, the bar
  *   tsm_parked.c       claims: who waits for one, and how its holder hears of that
  *   tsm_deadlock.c     probes
@@ -47,6 +48,7 @@
 #include "txn/machine/tsm.h"
 #include "txn/machine/tsm_claims_internal.h"
 #include "txn/machine/tsm_id_internal.h"
+#include "txn/machine/tsm_usage_internal.h"
 
 #define TSM_LAZY_MAX	 64u /* ENDs and FORGETs that share a command */
 #define TSM_PROBES_SEEN	 1024u /* probes that were passed on already and are remembered */
@@ -351,6 +353,7 @@ struct tsm {
 	struct pins pins;
 	struct moves moves;
 	struct claims claims;
+	struct usage usage;
 	uint64_t share_bytes;
 	uint32_t ranges_waiting;
 	uint32_t waiting_count, prepared_count, lock_count, reply_count;

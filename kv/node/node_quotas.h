@@ -1,0 +1,24 @@
+/* Quotas on a node (docs/internals/quotas.md). Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_QUOTAS_H
+#define PAXFS_KV_NODE_QUOTAS_H
+
+#include "kv/node/node_sessions.h"
+#include "kv/node/node_vitals.h"
+
+struct node_quotas {
+	struct node_chore chore; /* the controller's */
+	struct kv_volumes *last; /* its last word; owned; NULL: none has come */
+	uint8_t full[VOLUME_IDS];
+	bool any_full, any_quota;
+	uint64_t refusals;
+	struct kv_old_mounts old;
+};
+
+void kv__quotas_tend(struct kv_node *n);
+void kv__quotas_take(struct kv_node *n, struct slice body); /* KV_NODE_VOLUMES */
+void kv__quotas_answer(struct kv_node *n, const struct kv_caller *c,
+		       struct slice body);		 /* KV_VOLUME */
+bool kv__quotas_refuse(void *ctx, struct slice command); /* of struct kv_replica_io */
+void kv__quotas_metrics(struct kv_node *n, struct metrics *m);
+
+#endif

@@ -1,0 +1,53 @@
+/* The catalog of volumes, and their use (docs/internals/quotas.md). Calls with a client block the
+ * fiber. Changes need the admin role (ERR_ACCESS), and work on a full store. */
+#ifndef PAXFS_KV_VOLUMES_H
+#define PAXFS_KV_VOLUMES_H
+
+#include "base/volume_id.h"
+#include "kv/kv.h"
+
+#define KV_KEY_VOLUMES "volumes"	 /* each change rewrites it; + be16 id: a record */
+#define KV_VOLUMES_NS  (500 * NS_PER_MS) /* between two sums of the controller */
+#define KV_VOLUME_NEAR 90u		 /* percent of a quota: monitoring warns */
+
+struct kv_volume {
+	uint64_t root;		  /* its inode, which may be gone; 0: the id has no record */
+	struct volume_size quota; /* 0: no limit */
+	uint64_t creator;	  /* a session */
+	uint64_t version;	  /* of the record */
+	struct volume_size used;
+	uint64_t changes; /* with `used`, equal in two sums if no size has changed between them */
+};
+
+struct kv_volumes {			 /* large: not for a fiber's stack */
+	struct kv_volume of[VOLUME_IDS]; /* by id - VOLUME_FIRST */
+	uint64_t version;		 /* of the catalog; 0: the store has never had a volume */
+};
+
+/* ---- the catalog ---- */
+
+int kv_volumes_read(struct kv_client *c, struct kv_volumes *out);	    /* without their use */
+int kv_volume_get(struct kv_client *c, uint32_t id, struct kv_volume *out); /* likewise */
+/* ERR_CONDITION: the record no longer has v->version. */
+int kv_volume_put(struct kv_client *c, const struct kv_volume *v);
+/* Records a volume under a free id, and adds that id to the number *@root. Needs a session.
+ * ERR_LEVEL; ERR_LIMIT: no id is free. */
+int kv_volume_add(struct kv_client *c, struct volume_size quota, uint64_t *root);
+/* As kv_client_watch: returns when the catalog has another version. */
+int kv_volumes_watch(struct kv_client *c, uint64_t version, uint64_t wait_ns);
+
+/* ---- use ---- */
+
+/* Asks each group once. ERR_WRONG_SHARD: a shard has moved meanwhile, and the sums are void. After
+ * other errors they lack some groups. ERR_LEVEL. */
+int kv_volumes_sum_once(struct kv_client *c, uint64_t deadline_ns, struct kv_volumes *v);
+int kv_volumes_sum(struct kv_client *c, struct kv_volumes *v); /* outwaits moves */
+/* Root, quota and use by the controller's last sum; all 0 if that lacks the volume. */
+int kv_volume_ask(struct kv_client *c, uint32_t id, uint64_t wait_ns, struct kv_volume *out);
+
+/* Root, quota and use on the wire. */
+void kv_volume_encode(struct buf *out, const struct kv_volume *v);
+void kv_volume_decode(struct dec *d, struct kv_volume *out);
+uint64_t kv_volume_percent(const struct kv_volume *v); /* of the nearer quota, rounded down */
+
+#endif

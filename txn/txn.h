@@ -26,6 +26,11 @@
 #define TXN_KEY_KINDS_BOOKKEEPING "GHLMQ"
 #define TXN_KEY_KINDS_REAPED	  "BISX"
 
+static inline bool txn_key_is_block(struct slice key)
+{
+	return key.len >= TXN_KEY_HEAD && key.p[TXN_KEY_HEAD - 1] == TXN_KEY_KIND_BLOCK;
+}
+
 /* A fixed-width little-endian field of a record. */
 struct txn_field {
 	uint16_t offset; /* bytes into the value */
@@ -59,11 +64,18 @@ enum txn_read_kind {
 		      * `from` must be an earlier read of the same mini-transaction. Absent when
 		      * that one is absent; status ERR_ELSEWHERE when another group owns the key. */
 	TXN_SCAN,    /* [key, to), at most `limit` items and about REPLY_SIZE_MAX / 2 bytes */
-	TXN_SCAN_REF, /* as SCAN, and for each item the record that the number at `offset` in its
-		       * value refers to (ref_kind, suffix), if this group owns it */
+	TXN_SCAN_REF,  /* as SCAN, and for each item the record that the number at `offset` in its
+			* value refers to (ref_kind, suffix), if this group owns it */
 	TXN_SCAN_KEYS, /* as SCAN, but the items have no values: for ranges of large ones. The store
-			* reads them all the same: ends after about TXN_SCAN_PASSED_MAX bytes of them */
+			* may read them all the same: ends after about TXN_SCAN_PASSED_MAX bytes of
+			* them */
 };
+
+/* As the limit of a SCAN without mutations: TXN_SCAN_ITEMS_MAX items, and the store may *outline*
+ * its blocks. Such an item has this version, and its value is the block's length, 4 bytes
+ * little-endian. Older nodes see only a large limit, and send whole blocks. */
+#define TXN_SCAN_OUTLINES   0x80001000u
+#define TXN_VERSION_OUTLINE UINT64_MAX
 
 struct txn_read {
 	enum txn_read_kind kind;

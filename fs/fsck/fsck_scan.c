@@ -165,11 +165,18 @@ static int note_stripe(struct ck *c, uint64_t data_id, uint64_t block)
 	return c->round > 0 ? 0 : ck__suspect(&c->verify, &s);
 }
 
+static size_t block_length(const struct txn_item *it)
+{
+	bool outline = it->version == TXN_VERSION_OUTLINE && it->value.len == 4;
+
+	return outline ? le32_get(it->value.p) : it->value.len;
+}
+
 static int take_block(struct ck *c, const struct fs_key_parts *p, const struct txn_item *it)
 {
 	struct ck_data *e = ck__row_get(&c->data, p->number);
 	uint64_t block = be64_get(p->rest.p), end;
-	size_t len = it->value.len;
+	size_t len = block_length(it);
 
 	if (!e)
 		return ERR_NOMEM;
@@ -291,6 +298,39 @@ static int take_item(struct ck *c, const struct txn_item *it)
 
 /* ---- pages ---- */
 
+static bool is_sound_block(const struct txn_item *it)
+{
+	struct fs_key_parts p;
+	struct fs_key k;
+
+	if (!fs__key_parse(it->key, &p) || p.number >> 63 || p.rest.len != 8 ||
+	    be64_get(p.rest.p) >= FS_FILE_SIZE_MAX / BLOCK_SIZE)
+		return false;
+	fs__key_block(&k, p.number, be64_get(p.rest.p));
+	return slice_eq(fs__key_slice(&k), it->key) && block_length(it) <= BLOCK_SIZE;
+}
+
+/* A repair needs the version and the bytes, which an outline lacks. */
+static int take_scanned(struct ck *c, const struct txn_item *it)
+{
+	struct txn_item whole = {.key = it->key};
+	struct fs_op op;
+	int err;
+
+	if (it->version != TXN_VERSION_OUTLINE || is_sound_block(it))
+		return take_item(c, it);
+	fs__op_begin(&op, c->fs);
+	txn_get(&op.m, it->key);
+	err = fs__op_read(&op);
+	if (!err && op.r.reads[0].value.status == 0) {
+		whole.version = op.r.reads[0].value.version;
+		whole.value = op.r.reads[0].value.value;
+		err = take_item(c, &whole);
+	}
+	fs__op_end(&op);
+	return err;
+}
+
 static void tell_progress(struct ck *c, const struct fs_key *at)
 {
 	struct fs_fsck_progress p = {.pass = c->pass + 1, .round = c->round + 1, .keys = c->keys};
@@ -309,7 +349,7 @@ static int scan_page(struct ck *c, struct fs_op *op, struct fs_key *at, const st
 
 	fs__range_piece(c->fs, at, to, &end);
 	fs__op_reset(op);
-	txn_scan(&op->m, fs__key_slice(at), fs__key_slice(&end), CK_PAGE);
+	txn_scan(&op->m, fs__key_slice(at), fs__key_slice(&end), TXN_SCAN_OUTLINES);
 	err = fs__op_read(op);
 	if (err == ERR_ELSEWHERE)
 		return fs__op_conflict(op);
@@ -318,7 +358,7 @@ static int scan_page(struct ck *c, struct fs_op *op, struct fs_key *at, const st
 	op->conflicts = 0;
 	r = &op->r.reads[0];
 	for (uint32_t i = 0; !err && i < r->item_count; i++)
-		err = r->items[i].version ? take_item(c, &r->items[i]) : 0;
+		err = r->items[i].version ? take_scanned(c, &r->items[i]) : 0;
 	c->keys += r->item_count;
 	if (r->more && r->item_count > 0)
 		/* later rounds want to know who uses a data id, not each of its blocks */

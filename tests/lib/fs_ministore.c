@@ -194,6 +194,15 @@ static struct txn_value ref_of(struct fsx *x, struct txn_result *res, const stru
 	return v;
 }
 
+static void outline(struct txn_result *res, const struct fsx_rec *r, struct txn_item *it)
+{
+	uint8_t length[4];
+
+	le32_put(length, (uint32_t)r->value.len);
+	it->value = keep(res, slice_of(length, sizeof(length)));
+	it->version = TXN_VERSION_OUTLINE;
+}
+
 static void scan(struct fsx *x, const struct txn_read *rd, struct txn_result *res,
 		 struct txn_read_result *out)
 {
@@ -206,8 +215,8 @@ static void scan(struct fsx *x, const struct txn_read *rd, struct txn_result *re
 	     r = RB_NEXT(fsx_tree, &x->tree, r)) {
 		struct txn_item *it;
 
-		if (out->item_count == rd->limit || res->bytes.len - start > REPLY_SIZE_MAX / 2 ||
-		    passed >= TXN_SCAN_PASSED_MAX) {
+		if (out->item_count == txn_scan_limit(rd) ||
+		    res->bytes.len - start > REPLY_SIZE_MAX / 2 || passed >= TXN_SCAN_PASSED_MAX) {
 			out->more = true;
 			return;
 		}
@@ -217,12 +226,14 @@ static void scan(struct fsx *x, const struct txn_read *rd, struct txn_result *re
 		}
 		it = &out->items[out->item_count];
 		*it = (struct txn_item){.key = keep(res, buf_slice(&r->key))};
-		if (rd->kind != TXN_SCAN_KEYS)
+		it->version = r->version;
+		if (rd->limit == TXN_SCAN_OUTLINES && txn_key_is_block(buf_slice(&r->key)))
+			outline(res, r, it);
+		else if (rd->kind != TXN_SCAN_KEYS)
 			it->value = keep(res, buf_slice(&r->value));
 		else
 			passed += r->value.len;
 		x->passed += rd->kind == TXN_SCAN_KEYS ? r->value.len : 0;
-		it->version = r->version;
 		it->ref.status = ERR_NOT_FOUND;
 		if (rd->kind == TXN_SCAN_REF)
 			it->ref = ref_of(x, res, rd, r, NULL);

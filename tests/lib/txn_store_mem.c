@@ -157,6 +157,21 @@ static int fails_now(struct txn_mem *m)
 	return m->fail_err;
 }
 
+/* Spoils the bytes of a block that the reader does not need. */
+static int hand_out(const struct txn_store *s, enum txn_table t, struct slice key,
+		    const struct rec *r, struct buf *out)
+{
+	int err = buf_set(out, buf_slice(&r->value));
+
+	if (err || s->need == TXN_NEED_ALL || t != TXN_TABLE_DATA || !txn_key_is_block(key) ||
+	    out->len < 16)
+		return err;
+	memset(out->data + 16, 0xa5, out->len - 16);
+	if (s->need == TXN_NEED_LENGTH)
+		memset(out->data, 0, 16);
+	return 0;
+}
+
 static int mem_get(struct txn_store *s, enum txn_table t, struct slice key, struct buf *out)
 {
 	struct txn_mem *m = mem_of(s);
@@ -169,7 +184,7 @@ static int mem_get(struct txn_store *s, enum txn_table t, struct slice key, stru
 	full_key(&full, t, key);
 	r = find(m, buf_slice(&full));
 	buf_release(&full);
-	return r ? buf_set(out, buf_slice(&r->value)) : ERR_NOT_FOUND;
+	return r ? hand_out(s, t, key, r, out) : ERR_NOT_FOUND;
 }
 
 static int mem_scan(struct txn_store *s, enum txn_table t, struct slice from, struct slice to,
@@ -188,11 +203,12 @@ static int mem_scan(struct txn_store *s, enum txn_table t, struct slice from, st
 
 		if (r->key.data[0] != (uint8_t)t || (to.len && slice_cmp(key, to) >= 0))
 			break;
-		if (!fn(ctx, key, buf_slice(&r->value)))
+		err = s->need ? hand_out(s, t, key, r, &full) : 0;
+		if (err || !fn(ctx, key, buf_slice(s->need ? &full : &r->value)))
 			break;
 	}
 	buf_release(&full);
-	return 0;
+	return err;
 }
 
 static bool mem_owns(struct txn_store *s, struct slice key, struct slice to)

@@ -15,13 +15,30 @@ enum txn_table {
 	TXN_TABLE_COPIES,  /* and those of blocks */
 };
 
+/* What the reader needs of the blocks in DATA and COPIES. A value always has its true length, but
+ * the bytes that are not needed may be anything. A store may give more, so no result may depend on
+ * them. */
+enum txn_need {
+	TXN_NEED_ALL,
+	TXN_NEED_HEADER, /* version and timestamp */
+	TXN_NEED_LENGTH, /* version and timestamp may be 0 */
+};
+
 struct txn_store {
+	enum txn_need need; /* the caller sets it for its gets and scans, and resets it */
+	/* After a get of a block with TXN_NEED_HEADER. 0: the value is whole. Otherwise BLOCK_SIZE
+	 * bytes are missing, and the driver can fetch them by this number. */
+	uint64_t ticket;
+	bool takes_gaps; /* the driver fills the gaps of local reads now: see struct tsm_output */
 	/* 0, ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO */
 	int (*get)(struct txn_store *s, enum txn_table t, struct slice key, struct buf *out);
 	void (*put)(struct txn_store *s, enum txn_table t, struct slice key, struct slice value);
 	/* A put of @head followed by @tail, which saves a copy of large values. May be NULL. */
 	void (*put_joined)(struct txn_store *s, enum txn_table t, struct slice key,
 			   struct slice head, struct slice tail);
+	/* Moves the block @key from DATA to the key @copy of COPIES, if that is cheaper than a get
+	 * and a put. False: nothing has changed. The caller then replaces @key. May be NULL. */
+	bool (*move_block)(struct txn_store *s, struct slice key, struct slice copy);
 	void (*del)(struct txn_store *s, enum txn_table t, struct slice key);
 	/* Calls fn for each key of [from, to) in order until it returns false; an empty @to is "to
 	 * the end". fn must not write. */

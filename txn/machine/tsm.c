@@ -44,8 +44,10 @@ int tsm_open(const struct tsm_config *cfg, struct tsm **out)
 
 static void out_free(struct out_item *o)
 {
-	if (o)
-		buf_release(&o->bytes);
+	if (!o)
+		return;
+	buf_release(&o->bytes);
+	buf_release(&o->gaps);
 	mem_free(o);
 }
 
@@ -122,6 +124,7 @@ void tsm_close(struct tsm *t)
 	txn__arena_release(&t->wants.keys);
 	buf_release(&t->value);
 	buf_release(&t->reply);
+	buf_release(&t->gaps);
 	buf_release(&t->enc);
 	buf_release(&t->store_key);
 	mem_free(t);
@@ -184,8 +187,10 @@ void txn__store_put_tail(struct tsm *t, enum txn_table table, struct slice key, 
 	struct txn_store *s = t->cfg.store;
 
 	CHECK(t->in_entry);
-	if (s->put_joined && buf_ok(&t->enc) && !txn__is_giving(&t->moves.last)) {
+	if (s->put_joined && buf_ok(&t->enc)) {
 		s->put_joined(s, table, key, buf_slice(&t->enc), tail);
+		if (txn__is_giving(&t->moves.last)) /* the journal takes only the version */
+			txn__journal_add(t, table, key, buf_slice(&t->enc));
 		return;
 	}
 	buf_add_slice(&t->enc, tail);
@@ -462,7 +467,10 @@ void txn__read_done(struct tsm *t, uint64_t token, struct slice reply)
 		buf_reset(&o->bytes);
 		txn__status_reply(&o->bytes, ERR_NOMEM);
 		buf_must(&o->bytes);
+	} else if (reply.p == t->reply.data) {
+		buf_move(&o->gaps, &t->gaps);
 	}
+	buf_reset(&t->gaps);
 }
 
 bool tsm_output_next(struct tsm *t, struct tsm_output *out)
@@ -474,6 +482,7 @@ bool tsm_output_next(struct tsm *t, struct tsm_output *out)
 	STAILQ_REMOVE_HEAD(&t->outs, link);
 	*out = t->taken->out;
 	out->bytes = buf_slice(&t->taken->bytes);
+	out->gaps = buf_slice(&t->taken->gaps);
 	return true;
 }
 

@@ -42,6 +42,9 @@ struct tsm_output {
 	uint64_t client, sequence, token;
 	uint64_t space;	    /* PROPOSE: bytes of data that it stores; see tsm_prepare_refuse */
 	struct slice bytes; /* borrowed until the next call that may produce outputs */
+	/* READ_DONE: {offset u64 | ticket u64}*, ascending. `bytes` lacks one block at each offset.
+	 */
+	struct slice gaps;
 };
 
 int tsm_open(const struct tsm_config *cfg, struct tsm **out); /* ERR_CORRUPT, ERR_NOMEM, ERR_IO */

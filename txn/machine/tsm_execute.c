@@ -1,7 +1,9 @@
 /* Evaluating one group's part: conditions, then reads, then mutations, all against the state before;
  * mutations work on an overlay, which is written only when all of them succeeded. */
 #include "base/bytes.h"
+#include "base/codec_head.h"
 #include "base/crc32c.h"
+#include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
 
 #define NEAR_BYTES  10u /* place and number of an inode */
@@ -65,6 +67,27 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 	return err;
 }
 
+static int scan_for(struct tsm *t, enum txn_need need, struct slice from, struct slice to,
+		    txn_data_fn *fn, void *ctx)
+{
+	int err;
+
+	/* A pin chooses by timestamps. */
+	t->cfg.store->need =
+		need != TXN_NEED_ALL && t->pins.at != PIN_LIVE ? TXN_NEED_HEADER : need;
+	err = txn__data_scan(t, from, to, fn, ctx);
+	t->cfg.store->need = TXN_NEED_ALL;
+	return err;
+}
+
+/* Of a block that is replaced or deleted at @stamp. Its timestamp matters only to pins, and its
+ * version only if the stamp is not above it. */
+static enum txn_need need_of_replaced(const struct tsm *t, uint64_t stamp)
+{
+	return t->pins.list.count == 0 && stamp > t->block_version ? TXN_NEED_LENGTH
+								   : TXN_NEED_HEADER;
+}
+
 /* ---- failures ---- */
 
 static int fail_item(struct tsm *t, int status, uint32_t index, const struct reply_value *current)
@@ -117,7 +140,7 @@ static void deleted(struct tsm *t, struct slice key, uint64_t stamp)
 /* What it was is not known any more, but that it was not later. */
 void txn__deleted_load(struct tsm *t)
 {
-	t->deleted = t->last;
+	t->deleted = t->block_version = t->last;
 	for (unsigned i = 0; i < TSM_DELETED; i++)
 		t->deleted_near[i] = t->last;
 }
@@ -162,7 +185,8 @@ static bool range_key(void *ctx, struct slice key, struct slice value)
 static int cond_range(struct tsm *t, const struct txn_cond *c, uint32_t index)
 {
 	struct range_check r = {.limit = c->kind == TXN_RANGE_EMPTY ? 0 : c->count};
-	int err = txn__data_scan(t, c->key, c->to, range_key, &r);
+	int err = scan_for(t, c->kind == TXN_RANGE_EMPTY ? TXN_NEED_LENGTH : TXN_NEED_HEADER,
+			   c->key, c->to, range_key, &r);
 
 	saw_range(t, c->key, c->to);
 	if (!err && r.damaged)
@@ -303,16 +327,42 @@ static void read_value(struct tsm *t, uint32_t i, struct reply_value *v)
 	}
 }
 
+static size_t reply_size(const struct tsm *t)
+{
+	return t->reply.len + t->gap_bytes;
+}
+
+/* As txn__reply_value, without the bytes of the block. */
+static void reply_gap(struct tsm *t, const struct reply_value *v, uint64_t ticket)
+{
+	CHECK(v->value.len == BLOCK_SIZE);
+	enc_u64(&t->reply, 0);
+	enc_u64(&t->reply, v->version);
+	enc_bytes_head(&t->reply, BLOCK_SIZE);
+	enc_u64(&t->gaps, t->reply.len);
+	enc_u64(&t->gaps, ticket);
+	t->reply.failed |= !buf_ok(&t->gaps);
+	t->gap_bytes += BLOCK_SIZE;
+}
+
 static void do_get(struct tsm *t, uint32_t i)
 {
+	struct txn_store *s = t->cfg.store;
 	struct reply_value v;
 
+	s->ticket = 0;
+	if (s->takes_gaps && t->pins.unkept && !t->in_entry && t->part.reads[i].kind == TXN_GET)
+		s->need = TXN_NEED_HEADER;
 	read_value(t, i, &v);
+	s->need = TXN_NEED_ALL;
 	if (v.status != 0)
 		v.value = (struct slice){0};
 	enc_u64(&t->reply, REPLY_GET);
 	enc_u64(&t->reply, t->part.read_index[i]);
-	txn__reply_value(&t->reply, &v);
+	if (v.status == 0 && s->ticket)
+		reply_gap(t, &v, s->ticket);
+	else
+		txn__reply_value(&t->reply, &v);
 }
 
 struct scan {
@@ -321,7 +371,7 @@ struct scan {
 	uint32_t count, limit;
 	size_t end; /* of the reply: no item begins behind */
 	size_t passed; /* bytes of values that are not in the reply */
-	bool more, damaged, paused;
+	bool more, damaged, paused, outlines;
 };
 
 static bool scan_item(void *ctx, struct slice key, struct slice stored)
@@ -329,8 +379,9 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 	struct scan *s = ctx;
 	struct tsm *t = s->t;
 	struct reply_value v = {0}, ref;
+	uint8_t length[4];
 
-	if (s->count == s->limit || t->reply.len >= s->end || s->passed >= TXN_SCAN_PASSED_MAX) {
+	if (s->count == s->limit || reply_size(t) >= s->end || s->passed >= TXN_SCAN_PASSED_MAX) {
 		s->more = true;
 		return false;
 	}
@@ -343,6 +394,10 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 	if (s->read->kind == TXN_SCAN_KEYS) {
 		s->passed += stored.len;
 		v.value = (struct slice){0};
+	} else if (s->outlines && !s->paused && txn_key_is_block(key)) {
+		le32_put(length, (uint32_t)v.value.len);
+		v = (struct reply_value){.version = TXN_VERSION_OUTLINE,
+					 .value = slice_of(length, 4)};
 	}
 	enc_u64(&t->reply, s->read->kind == TXN_SCAN_REF ? REPLY_ITEM_REF : REPLY_ITEM);
 	enc_bytes(&t->reply, key);
@@ -364,13 +419,15 @@ static int do_scan(struct tsm *t, uint32_t i)
 	const struct txn_read *r = &t->part.reads[i];
 	struct scan s = {.t = t, .read = r, .limit = txn_scan_limit(r)};
 	size_t room = REPLY_SIZE_MAX - 4 * VALUE_SIZE_MAX;
+	enum txn_need need = r->kind == TXN_SCAN_KEYS ? TXN_NEED_HEADER : TXN_NEED_ALL;
 	int err;
 
 	enc_u64(&t->reply, REPLY_SCAN);
 	enc_u64(&t->reply, t->part.read_index[i]);
-	s.end = t->reply.len + REPLY_SIZE_MAX / 2 < room ? t->reply.len + REPLY_SIZE_MAX / 2 : room;
+	s.end = u64_min(reply_size(t) + REPLY_SIZE_MAX / 2, room);
+	s.outlines = r->kind == TXN_SCAN && r->limit == TXN_SCAN_OUTLINES && t->pins.unkept;
 	saw_range(t, r->key, r->to);
-	err = txn__data_scan(t, r->key, r->to, scan_item, &s);
+	err = scan_for(t, s.outlines ? TXN_NEED_LENGTH : need, r->key, r->to, scan_item, &s);
 	if (!err && s.damaged)
 		err = ERR_CORRUPT;
 	if (err) {
@@ -393,11 +450,14 @@ static int do_reads(struct tsm *t)
 			do_get(t, i);
 		else
 			status = do_scan(t, i);
-		if (!status && t->reply.len > REPLY_SIZE_MAX)
+		if (!status && reply_size(t) > REPLY_SIZE_MAX)
 			status = fail_item(t, ERR_TOO_BIG, t->part.read_index[i], NULL);
 		if (!status && t->err)
 			status = fail_whole(t, t->err);
 	}
+	t->gap_bytes = 0;
+	if (status)
+		buf_reset(&t->gaps);
 	return status;
 }
 
@@ -426,7 +486,7 @@ static struct replaced replaced_of(struct slice stored)
 }
 
 /* The working state of a key; NULL when the store failed. A new one has its value in t->value. */
-static struct overlay_node *working(struct tsm *t, struct slice key)
+static struct overlay_node *working(struct tsm *t, struct slice key, enum txn_need need)
 {
 	struct overlay_node *n = node_find(t, key);
 	struct slice value;
@@ -435,7 +495,9 @@ static struct overlay_node *working(struct tsm *t, struct slice key)
 
 	if (n)
 		return n;
+	t->cfg.store->need = need;
 	err = txn__get(t, key, &version, &value);
+	t->cfg.store->need = TXN_NEED_ALL;
 	if (err && err != ERR_NOT_FOUND)
 		return NULL;
 	n = node_add(t, key);
@@ -478,6 +540,8 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 				deleted(t, n->key, stamp);
 			continue;
 		}
+		if (txn_key_is_block(n->key))
+			t->block_version = u64_max(t->block_version, version);
 		buf_reset(&t->enc);
 		buf_add_be64(&t->enc, version);
 		buf_add_be64(&t->enc, stamp);
@@ -585,7 +649,7 @@ static bool range_delete_key(void *ctx, struct slice key, struct slice stored)
 	return true;
 }
 
-static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t *number)
+static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number)
 {
 	struct range_delete r = {.t = t};
 	struct overlay_node probe = {.key = u->key}, *n;
@@ -599,7 +663,7 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t *number
 			r.count++;
 		}
 	}
-	err = txn__data_scan(t, u->key, u->to, range_delete_key, &r);
+	err = scan_for(t, need_of_replaced(t, stamp), u->key, u->to, range_delete_key, &r);
 	if (err)
 		txn__fail(t, err);
 	*number = r.count;
@@ -608,15 +672,16 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t *number
 
 static int mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number)
 {
+	bool replaces = u->kind == TXN_PUT || u->kind == TXN_DELETE;
 	struct overlay_node *n;
 	int err = 0;
 
 	if (u->kind == TXN_DELETE_RANGE)
-		return delete_range(t, u, number);
-	n = working(t, u->key);
+		return delete_range(t, u, stamp, number);
+	n = working(t, u->key, replaces ? need_of_replaced(t, stamp) : TXN_NEED_ALL);
 	if (!n)
 		return t->err;
-	if (u->kind == TXN_PUT || u->kind == TXN_DELETE) { /* they need no copy of the value */
+	if (replaces) { /* they need no copy of the value */
 		n->exists = u->kind == TXN_PUT;
 		n->value = n->exists ? u->value : (struct slice){0};
 		return 0;

@@ -18,6 +18,7 @@ struct kept {
 	uint64_t written, until;
 	uint32_t size; /* of the key and the stored value */
 	bool hidden;
+	bool moved; /* COPIES has its block already */
 	struct slice value;
 };
 
@@ -25,7 +26,7 @@ struct kept {
 
 static bool is_block(struct slice key)
 {
-	return key.len >= TXN_KEY_HEAD && key.p[OBJECT_BYTES] == TXN_KEY_KIND_BLOCK;
+	return txn_key_is_block(key);
 }
 
 /* Keeps the order of keys, also of one that is a prefix of another. */
@@ -325,7 +326,7 @@ static void kept_put(struct tsm *t, struct slice key, const struct kept *k)
 	buf_add_be32(&t->enc, k->size);
 	if (!is_block(key))
 		buf_add_slice(&t->enc, buf_slice(&t->value));
-	else if (!k->hidden)
+	else if (!k->hidden && !k->moved)
 		txn__store_put(t, TXN_TABLE_COPIES, kept, buf_slice(&t->value));
 	txn__store_put(t, TXN_TABLE_HISTORY, kept, buf_slice(&t->enc));
 	if (k->hidden && t->cfg.store->hidden)
@@ -345,10 +346,14 @@ static void kept_del(struct tsm *t, struct slice key, const struct kept *k)
 	txn__pins_charge(t, k->until, -(int64_t)k->size);
 }
 
-static int copy(struct tsm *t, struct slice key, const struct kept *k)
+static int copy(struct tsm *t, struct slice key, struct kept *k)
 {
-	int err = store_must_get(t, TXN_TABLE_DATA, key, &t->value);
+	struct txn_store *s = t->cfg.store;
+	int err;
 
+	k->moved = is_block(key) && s->move_block &&
+		   s->move_block(s, key, kept_key(&t->pins.key, key, k->until));
+	err = k->moved ? 0 : store_must_get(t, TXN_TABLE_DATA, key, &t->value);
 	if (!err)
 		kept_put(t, key, k);
 	return err;

@@ -316,7 +316,7 @@ static inline bool txn__is_giving(const struct tsm_move *m)
 struct out_item {
 	STAILQ_ENTRY(out_item) link;
 	struct tsm_output out;
-	struct buf bytes;
+	struct buf bytes, gaps;
 };
 
 struct lazy { /* ids that wait to be put into one command */
@@ -379,6 +379,9 @@ struct tsm {
 	struct want_set wants;
 	bool by_reference, overlap; /* of the last txn__blocker */
 	struct buf value, reply, enc, store_key;
+	struct buf gaps;	/* of `reply`, as in struct tsm_output */
+	size_t gap_bytes;	/* that they stand for, during an evaluation */
+	uint64_t block_version; /* no owned block has a higher one; replicas may differ in it */
 	struct overlay overlay;
 	uint64_t seen; /* of the last evaluation, see txn__evaluate_read */
 

@@ -122,6 +122,12 @@ static bool walk_item(void *ctx, struct slice key, struct slice value)
 	return !w->err;
 }
 
+static void note_key(struct walk *w, struct slice key, struct slice value)
+{
+	(void)value;
+	enc_bytes(&w->out, key);
+}
+
 /* Over what a stage has of the places [@first, @end), from the key @from on. */
 static int walk(struct walk *w, uint32_t first, uint32_t end, struct slice from)
 {
@@ -140,7 +146,9 @@ static int walk(struct walk *w, uint32_t first, uint32_t end, struct slice from)
 	}
 	if (slice_cmp(from, high) >= 0)
 		return 0;
+	s->need = w->visit == note_key ? TXN_NEED_LENGTH : TXN_NEED_ALL;
 	err = s->scan(s, table, slice_cmp(from, low) > 0 ? from : low, high, walk_item, w);
+	s->need = TXN_NEED_ALL;
 	return err ? err : w->err ? w->err : buf_ok(&w->out) ? 0 : ERR_NOMEM;
 }
 
@@ -336,12 +344,6 @@ void txn__clean_begin(struct tsm *t, uint32_t from, uint32_t to)
 	s->clean_from = from;
 	s->clean_to = to;
 	position_set(&s->position, STAGE_JOURNAL, (struct slice){0});
-}
-
-static void note_key(struct walk *w, struct slice key, struct slice value)
-{
-	(void)value;
-	enc_bytes(&w->out, key);
 }
 
 static void delete_noted(struct tsm *t, const struct walk *w)

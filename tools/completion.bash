@@ -70,8 +70,8 @@ _paxfs_value() {
 	*:--data | *:--mount | local:-d | local:-m | node:-d | txn:-m) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	get:-s | get:--max-stale) COMPREPLY=() ;;
-	backup:-b | backup:--base) _paxfs_files ;;
-	backup:-t | restore:-[it] | restore:--into) COMPREPLY=() ;;
+	backup:-b | backup:--base | backup:--path) _paxfs_files ;;
+	backup:-t | restore:-[it] | restore:--into | restore:--path) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
 	shards:--at | shards:-t) COMPREPLY=() ;;

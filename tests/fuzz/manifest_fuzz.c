@@ -36,6 +36,12 @@ static void read_all(const struct backup_file *f)
 	buf_release(&before);
 }
 
+static void on_damage(void *ctx, const char *path, const struct backup_file *archive, bool certain)
+{
+	(void)certain;
+	CHECK(archive == ctx && strncmp(path, "d/g", 3) == 0);
+}
+
 static void try_file(struct slice bytes)
 {
 	struct backup_progress progress = {0};
@@ -44,6 +50,9 @@ static void try_file(struct slice bytes)
 
 	CHECK(fd >= 0 && write(fd, bytes.p, bytes.len) == (ssize_t)bytes.len);
 	if (backup_open(&f, fd, "it", &progress, NULL) == 0) {
+		struct backup_selection s = {&f, 1, "d/g", &progress, on_damage, .ctx = &f};
+
+		(void)backup_survey(&s, NULL);
 		(void)backup_verify(&f, 1, &progress, NULL);
 		read_all(&f);
 	}

@@ -472,7 +472,7 @@ static void manifests(void)
 
 	backup__put_head(&b, &(struct backup_head){.id = 2, .base = 1, .sequence = 1, .entries = 5});
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
-		backup__put_entry(&b, &all[i], (struct backup_place){1, 0});
+		backup__put_entry(&b, &all[i], (struct backup_place){1, 0, 0, true});
 	seed("manifest", -1, &b);
 }
 

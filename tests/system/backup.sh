@@ -174,6 +174,113 @@ test_bad_archives_change_nothing() {
 	[ ! -e "$T/no" ]
 }
 
+test_one_path() {
+	export_store
+	cd "$T"
+	mkdir -p "$MNT/team/sub"
+	echo leaves >"$MNT/team/leaves"
+	echo enters >"$MNT/enters"
+	ln "$MNT/tool" "$MNT/team/sub/tool"
+	PAXFS_ENDPOINTS='' "$PAXFS" backup team0 --path "$MNT/team" -o json | jq -e '.path == "/team" and .entries == 4'
+	mv "$MNT/team/leaves" "$MNT"
+	mv "$MNT/enters" "$MNT/team/sub"
+	"$PAXFS" backup team1 --path ./team/ --base team0 | grep '(/team) .* 1 changed files'
+	mv "$MNT/leaves" "$MNT/team/sub/returns"
+	"$PAXFS" backup team2 --path team --base team1
+	restore team{0,1,2}
+	diff -r "$MNT/team" "$OTHER/mnt/team"
+	rm -r "$OTHER/mnt/team/sub"
+	restore team{0,1,2} --path sub/ | grep '^/team/sub: restored 4 entries'
+	diff -r "$MNT/team" "$OTHER/mnt/team"
+	restore full one two --path tool --into team/one -o json | jq -e '.entries == 1 and .damaged == []'
+	cmp "$MNT/tool" "$OTHER/mnt/team/one"
+
+	for into in team team/one; do refused "name a new file" restore full --path tool --into $into; done
+	refused "leaves is not in team1, whose paths start below /team" restore team{0,1} --path leaves
+	refused "no such directory" "$PAXFS" backup no --path nowhere
+	refused "not a directory" "$PAXFS" backup no --path tool
+	restore full --path d/../tool 2>&1 | grep 'must not contain'
+	[ ! -e no ]
+	no_snapshot
+}
+
+spoil() { # spoil ARCHIVE OFFSET|TEXT: makes the copy `bad`
+	local at=$2
+
+	[[ $at == [0-9]* ]] || at=$(grep -abo "$2" "$1" | head -n 1 | cut -d: -f1)
+	cp "$1" bad
+	printf '%s' '~#~#' | dd of=bad bs=1 seek="$at" conv=notrunc status=none
+}
+lacks() { # lacks DIR NAME...: but for these names, it equals `hurt`
+	diff <(diff -r "$MNT/hurt" "$OTHER/mnt/$1" | sed "s|Only in $MNT/hurt: ||" | xargs) <(echo "${*:2}")
+	rm -r "${OTHER:?}/mnt/$1"
+}
+
+test_damage_costs_only_the_damaged_files() {
+	export_store
+	cd "$T"
+	mkdir "$MNT/hurt"
+	echo FIRST >"$MNT/hurt/a"
+	ln "$MNT/hurt/a" "$MNT/hurt/link"
+	seq 400000 >"$MNT/hurt/numbers"
+	echo LAST >"$MNT/hurt/z"
+	"$PAXFS" backup hurt0 --path hurt
+
+	spoil hurt0 FIRST
+	refused "bad: damaged file: a$" "$PAXFS" backup --verify bad
+	refused "bad: damaged file: link$" restore bad
+	refused "bad: damaged file: link$" restore bad --path link --into hurt
+	[ ! -e "$OTHER/mnt/hurt" ]
+	restore bad --path z --into hurt.z
+	refused "left out 2 damaged files" restore bad --skip-damaged -o json
+	grep '^{' out | jq -e '[.damaged[].path] == ["a", "link"]'
+	lacks hurt a link
+
+	spoil hurt0 numbers
+	refused "only headers are damaged" "$PAXFS" backup --verify bad
+	refused "skip-damaged restores all files" restore bad
+	restore bad --skip-damaged
+	lacks hurt
+
+	for method in gzip zstd; do
+		"$PAXFS" backup hurt.$method --path hurt --compress $method
+		bsdtar -xOf hurt.$method numbers | cmp - "$MNT/hurt/numbers"
+		spoil hurt.$method 0
+		refused "bad: damaged file: numbers$" "$PAXFS" backup --verify bad
+		refused "make a full backup" "$PAXFS" backup no --base bad
+		refused "left out 3" restore bad --skip-damaged
+		lacks hurt a link numbers
+	done
+
+	echo new >"$MNT/hurt/new"
+	"$PAXFS" backup hurt1 --path hurt --base hurt0
+	head -c 100000 hurt0 >bad
+	refused "cut short.*skip-damaged" restore bad hurt1
+	refused "end the chain with another archive" restore bad --skip-damaged
+	refused "left out 2" restore bad hurt1 --skip-damaged
+	lacks hurt numbers z
+}
+
+test_archives_of_the_release() {
+	local old=${PAXFS%/*}/releases/564c833a/paxfs
+
+	export_store
+	cd "$T"
+	"$old" backup old0
+	echo newer >"$MNT/hurt/new"
+	"$old" backup old1 --base old0
+	echo newest >"$MNT/hurt/z"
+	"$PAXFS" backup old2 --base old1
+	restore <(gzip -1 <old0) old{1,2} --into released
+	same "$MNT" "$OTHER/mnt/released"
+	restore old{0,1} --path hurt/link --into hurt.link
+	cmp "$MNT/hurt/a" "$OTHER/mnt/hurt.link"
+	spoil old1 newer
+	refused "possibly damaged file .*: hurt/new$" restore old0 bad old2 --path hurt --skip-damaged
+	lacks hurt new
+	refused "needs a newer paxfs" "$old" backup --verify old2
+}
+
 stalled_backup() { # its reader takes one byte and no more: sets pid
 	rm -f "$T/fifo"
 	mkfifo "$T/fifo"

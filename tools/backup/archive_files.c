@@ -112,25 +112,28 @@ static int open_seekable(const char *path, int *fd, struct msg *m)
 	return err;
 }
 
-static int put_plain(void *fd, struct slice data, struct msg *m)
+static int put_plain(void *ctx, uint64_t at, struct slice data, struct msg *m)
 {
-	int error = write_all(*(int *)fd, data.p, data.len);
+	int fd = *(int *)ctx;
+	off_t moved = data.len ? lseek(fd, (off_t)at, SEEK_SET) : ftruncate(fd, (off_t)at);
+	int error = moved < 0 ? errno : write_all(fd, data.p, data.len);
 
 	return error ? cannot("decompress the archive into $TMPDIR,", temporary_dir(), error, m) : 0;
 }
 
-int archive_input_open(const char *path, int *fd, const char **compression, struct msg *m)
+int archive_input_open(const char *path, int *fd, const char **compression, bool *damaged,
+		       struct msg *m)
 {
 	int packed, err = open_seekable(path, fd, m);
 
+	*damaged = false;
 	*compression = err ? NULL : compression__of_file(*fd);
 	if (!*compression)
 		return err;
 	packed = *fd;
 	err = open_scratch(temporary_dir(), fd, m);
 	if (!err)
-		err = compression__unpack(packed, strcmp(path, "-") ? path : "standard input", put_plain,
-					  fd, m);
+		err = compression__unpack(packed, put_plain, fd, damaged, m);
 	if (err && *fd >= 0)
 		close(*fd);
 	close(packed);
@@ -272,7 +275,7 @@ static void *write_thread(void *arg)
 {
 	struct archive_output *o = arg;
 
-	if (o->compression && !compression__pack(o->compression, &o->writing, o->last))
+	if (o->compression && !compression__pack(o->compression, &o->writing))
 		o->error = ENOMEM;
 	else
 		o->error = write_all(o->fd, o->writing.data, o->writing.len);
@@ -320,7 +323,9 @@ int archive_output_write(void *output, struct slice data, struct msg *m)
 	struct archive_output *o = output;
 
 	buf_add_slice(&o->filling, data);
-	return o->filling.len >= BACKUP_CHUNK || !buf_ok(&o->filling) ? hand_over(o, false, m) : 0;
+	if (data.len > 0 && o->filling.len < BACKUP_CHUNK && buf_ok(&o->filling))
+		return 0;
+	return hand_over(o, false, m);
 }
 
 static int give_name(struct archive_output *o) /* 0, or -1 and errno */

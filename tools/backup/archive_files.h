@@ -6,9 +6,11 @@
 #include "base/slice.h"
 #include "net/loop.h"
 
-/* A descriptor that can seek, for the caller to close. A pipe is copied to a file in $TMPDIR first, and
- * so are the plain bytes of a compressed archive. *@compression: "gzip", "zstd" or NULL. */
-int archive_input_open(const char *path, int *fd, const char **compression, struct msg *m);
+/* A descriptor that can seek, for the caller to close. A pipe is copied to a file in $TMPDIR first,
+ * and so are the plain bytes of a compressed archive. *@compression: "gzip", "zstd" or NULL.
+ * *@damaged: a part of them is lost. */
+int archive_input_open(const char *path, int *fd, const char **compression, bool *damaged,
+		       struct msg *m);
 
 const char *archive_name_promises(const char *path); /* the compression that its end names, or NULL */
 
@@ -21,7 +23,7 @@ struct archive_output;
 int archive_output_open(const char *path, const char *compression, struct archive_output **out,
 			struct msg *m);
 int archive_output_scratch(const struct archive_output *o); /* an empty file without a name; borrowed */
-/* These are for a fiber of @loop. ERR_INTERRUPTED, ERR_IO. */
+/* These are for a fiber of @loop. ERR_INTERRUPTED, ERR_IO. A write of no bytes ends a frame. */
 int archive_output_begin(struct archive_output *o, struct loop *loop, struct msg *m);
 int archive_output_write(void *output, struct slice data, struct msg *m);
 int archive_output_commit(struct archive_output *o, struct msg *m);

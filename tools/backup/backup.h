@@ -6,6 +6,7 @@
 #include "kv/layout.h"
 
 #define BACKUP_MANIFEST ".paxfs-manifest" /* the name of the last member */
+#define BACKUP_PATH_SIZE 4096u
 
 struct backup_head {
 	uint8_t store[KV_CLUSTER_ID_SIZE];
@@ -16,6 +17,7 @@ struct backup_head {
 	uint64_t entries;  /* names in the tree, with the top */
 	uint64_t bytes;	   /* of data in the tree, without holes */
 	uint64_t stored_files, stored_bytes; /* with data in this archive */
+	char path[BACKUP_PATH_SIZE];	     /* of the top in the store, as "a/b"; the root is "" */
 };
 
 struct backup_progress {
@@ -28,6 +30,8 @@ struct backup_progress {
  *
  * ERR_CORRUPT: cut or damaged; ERR_UNSUPPORTED: of a later format; errors of the disk. */
 
+enum backup_state { BACKUP_UNCHECKED, BACKUP_INTACT, BACKUP_DAMAGED };
+
 struct backup_file {
 	const char *name; /* borrowed, as is `fd` */
 	int fd;
@@ -35,35 +39,58 @@ struct backup_file {
 	uint64_t size;		 /* without compression */
 	const char *compression; /* for the caller, who has removed it; or NULL */
 	bool bare; /* it is only a manifest, taken out of its archive: enough for a base */
+	enum backup_state state;
 
 	/* private */
 	uint64_t manifest_at, records_at, records_end;
 	uint32_t crc; /* of all before the manifest */
+	uint32_t format;
 };
 
-/* Finds the manifest in the regular file @fd, and checks its checksum. */
+/* Finds the manifest in the regular file @fd, and checks its checksum. After a failure, head.id is
+ * 0, and @f can still supply data as any but the last of a chain. */
 int backup_open(struct backup_file *f, int fd, const char *name, struct backup_progress *p,
 		struct msg *m);
 /* ERR_INVAL unless the first is a full backup, and each other one is based on the one before. */
 int backup_check_order(const struct backup_file *files, uint32_t count, struct msg *m);
-/* Checks every byte of each file, and the records of the last one. */
-int backup_verify(const struct backup_file *files, uint32_t count, struct backup_progress *p,
+/* Checks every byte of each file, sets each `state`, and checks the records of the last file. */
+int backup_verify(struct backup_file *files, uint32_t count, struct backup_progress *p,
 		  struct msg *m);
-/* Makes the tree of the last of @files, which have passed both checks; @dir and @name are as for
- * fs_tree_maker_new. From a fiber. */
-int backup_restore(struct fs *fs, fs_ino dir, struct slice name, const struct backup_file *files,
-		   uint32_t count, struct backup_progress *p, struct msg *m);
+
+/* A part of the tree of the last of `files`, which are in order. All pointers are borrowed. */
+struct backup_selection {
+	struct backup_file *files;
+	uint32_t count;
+	const char *path; /* below the top, as "a/b"; "" selects all. ERR_NOT_FOUND */
+	struct backup_progress *progress;
+	/* Hears each name whose data fails its check; that name is left out. Not @certain: the file
+	 * has no checksum of its own, and @archive is damaged somewhere. NULL: no data is checked.
+	 */
+	void (*damaged)(void *ctx, const char *path, const struct backup_file *archive,
+			bool certain);
+	void *ctx;
+
+	/* results */
+	bool is_dir;
+	uint64_t entries, bytes, left_out;
+};
+
+int backup_survey(struct backup_selection *s, struct msg *m); /* only sets the results */
+/* `files` begins with a full backup; @dir and @name are as for fs_tree_maker_new. From a fiber. */
+int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct slice name,
+		   struct msg *m);
 
 /* ---- writing ---- */
 
 struct backup_job {
 	struct fs *fs; /* it must not change */
 	fs_ino top;
-	struct backup_head head; /* the caller sets store, cluster_number, time_ns and id */
+	struct backup_head head; /* the caller sets store, cluster_number, time_ns, id and path */
 	/* Or NULL. With another cluster number it is not used; ERR_IDENTITY with another store. */
 	const struct backup_file *base;
 	int scratch; /* an empty file for the manifest; borrowed */
-	int (*write)(void *ctx, struct slice data, struct msg *m); /* may block */
+	/* May block. No bytes announce the manifest. */
+	int (*write)(void *ctx, struct slice data, struct msg *m);
 	void *ctx;
 	struct backup_progress *progress;
 	uint64_t size; /* of the archive, afterwards */

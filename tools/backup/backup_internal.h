@@ -27,6 +27,8 @@ static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint
 struct backup_place { /* where the runs of a file are, one behind the other */
 	uint32_t sequence;
 	uint64_t offset;
+	uint32_t crc; /* of the runs */
+	bool has_crc; /* not in an archive of format 1 */
 };
 
 uint64_t backup__data_bytes(const struct fs_tree_entry *e);
@@ -53,6 +55,7 @@ struct backup_reader {
 	const struct backup_file *file;
 	struct fs_tree_entry e; /* `link` is "" or NULL */
 	struct backup_place place;
+	struct slice inode; /* the part of the record that further names lack */
 
 	/* private */
 	uint64_t done, count; /* bytes and records */
@@ -60,6 +63,8 @@ struct backup_reader {
 	size_t used; /* of the window */
 };
 int backup__next(struct backup_reader *r, bool *end, struct msg *m);
+/* Turns a further name into a first one. @inode is an earlier r->inode, and stays borrowed. */
+int backup__take_inode(struct backup_reader *r, struct slice inode, struct msg *m);
 void backup__reader_release(struct backup_reader *r);
 
 /* ---- pax_writer.c ---- */
@@ -83,13 +88,15 @@ void pax__free(struct pax_writer *p); /* writes nothing more; takes NULL */
 struct compression;
 
 int compression__begin(const char *method, struct compression **out, struct msg *m);
-/* Replaces @data by the compressed bytes that are ready. Makes no I/O. false: out of memory. */
-bool compression__pack(struct compression *c, struct buf *data, bool last);
+/* Replaces @data by one frame and its locator. Makes no I/O. false: out of memory. */
+bool compression__pack(struct compression *c, struct buf *data);
 void compression__free(struct compression *c); /* takes NULL */
 
 const char *compression__of_file(int fd); /* "gzip", "zstd" or NULL */
-/* Gives all plain bytes of the regular file @fd to @put. */
-int compression__unpack(int fd, const char *name, int (*put)(void *, struct slice, struct msg *),
-			void *ctx, struct msg *m);
+/* Gives the plain bytes of the regular file @fd to @put; no bytes set the size. After damage, it
+ * sets
+ * *@damaged and goes on with the next frame. */
+int compression__unpack(int fd, int (*put)(void *ctx, uint64_t at, struct slice, struct msg *),
+			void *ctx, bool *damaged, struct msg *m);
 
 #endif

@@ -1,4 +1,8 @@
 /* Checking archives, and restoring from them. */
+#include <sys/stat.h>
+#include <uthash.h>
+
+#include "base/mem.h"
 #include "base/u64.h"
 #include "tools/backup/backup_internal.h"
 
@@ -10,16 +14,19 @@ int backup_check_order(const struct backup_file *files, uint32_t count, struct m
 			       files->name, files->head.sequence);
 	for (const struct backup_file *f = files + 1; f < files + count; f++) {
 		const struct backup_file *before = f - 1;
+		uint32_t expected = (uint32_t)(f - files);
 
+		if (!f->head.id)
+			continue;
 		if (f->head.sequence == 0)
 			return msg_set(m, ERR_INVAL, "%s is a full backup: name no other one before it",
 				       f->name);
-		if (f->head.sequence != before->head.sequence + 1)
+		if (f->head.sequence != expected)
 			return msg_set(m, ERR_INVAL,
 				       "%s is incremental backup number %u, but number %u must "
-				       "follow %s", f->name, f->head.sequence,
-				       before->head.sequence + 1, before->name);
-		if (f->head.base != before->head.id)
+				       "follow %s",
+				       f->name, f->head.sequence, expected, before->name);
+		if (before->head.id && f->head.base != before->head.id)
 			return msg_set(m, ERR_INVAL, "%s is not based on %s, but on backup %016llx",
 				       f->name, before->name, (unsigned long long)f->head.base);
 	}
@@ -27,58 +34,69 @@ int backup_check_order(const struct backup_file *files, uint32_t count, struct m
 }
 
 /* The archive with the entry's data; NULL if it is older than all of @files. */
-static const struct backup_file *holder(const struct backup_reader *r, const struct backup_file *files)
+static struct backup_file *holder(const struct backup_reader *r, struct backup_file *files)
 {
 	return r->place.sequence < files->head.sequence
 		       ? NULL
 		       : &files[r->place.sequence - files->head.sequence];
 }
 
-static int check_entries(const struct backup_file *files, uint32_t count, struct backup_progress *p,
-			 struct msg *m)
+static int check_archive(struct backup_file *f, struct backup_progress *p, struct msg *m)
 {
-	struct backup_reader r = {.file = &files[count - 1]};
-	bool end = false;
-	int err;
+	if (f->state == BACKUP_UNCHECKED && !f->bare) {
+		uint32_t crc;
+		int err = backup__crc(f, 0, f->manifest_at, p, &crc, m);
 
-	while ((err = backup__next(&r, &end, m)) == 0 && !end) {
-		const struct backup_file *f = r.e.run_count ? holder(&r, files) : NULL;
-
-		if (f && r.place.offset + backup__data_bytes(&r.e) > f->manifest_at)
-			err = msg_set(m, ERR_CORRUPT, "%s is damaged: %s lacks the data of %s",
-				      r.file->name, f->name, r.e.path);
-		else
-			err = backup__tick(p, 1, 0, m);
-		if (err)
-			break;
+		if (err && err != ERR_IO)
+			return err;
+		f->state = !err && crc == f->crc ? BACKUP_INTACT : BACKUP_DAMAGED;
+		if (err) /* a bad sector */
+			return ERR_CORRUPT;
 	}
-	backup__reader_release(&r);
-	return err;
+	if (f->state == BACKUP_DAMAGED)
+		return msg_set(m, ERR_CORRUPT, "%s is damaged: its data has a wrong checksum",
+			       f->name);
+	return 0;
 }
 
-int backup_verify(const struct backup_file *files, uint32_t count, struct backup_progress *p,
+int backup_verify(struct backup_file *files, uint32_t count, struct backup_progress *p,
 		  struct msg *m)
 {
-	for (const struct backup_file *f = files; f < files + count; f++) {
-		uint32_t crc;
-		int err;
+	struct backup_selection all = {.files = files, .count = count, .path = "", .progress = p};
+	bool damaged = false;
 
-		if (f->bare)
-			return msg_set(m, ERR_INVAL, "%s is only the manifest of a backup", f->name);
-		err = backup__crc(f, 0, f->manifest_at, p, &crc, m);
-		if (err)
+	for (struct backup_file *f = files; f < files + count; f++) {
+		int err = check_archive(f, p, m);
+
+		if (err && err != ERR_CORRUPT)
 			return err;
-		if (crc != f->crc)
-			return msg_set(m, ERR_CORRUPT, "%s is damaged: its data has a wrong checksum",
-				       f->name);
+		damaged = damaged || err;
 	}
-	return check_entries(files, count, p, m);
+	return damaged ? ERR_CORRUPT : backup_survey(&all, m);
 }
+
+/* ---- selections ---- */
+
+struct damage {
+	const struct backup_file *archive; /* NULL: there is none */
+	bool certain;
+};
+
+struct omitted { /* a file with several names, of which none has been restored so far */
+	fs_ino ino;
+	struct damage damage;
+	UT_hash_handle hh;
+	size_t len;
+	uint8_t inode[];
+};
 
 struct source {
 	struct backup_reader r;
-	const struct backup_file *files;
-	struct backup_progress *progress;
+	struct backup_selection *selection;
+	struct fs_tree_maker *maker; /* NULL in a survey */
+	struct omitted *omitted;
+	bool found;
+	uint32_t depth; /* of the selected path */
 	uint32_t run;
 	uint64_t run_done, done;
 	struct buf data;
@@ -94,9 +112,10 @@ static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct ms
 	if (s->run == s->r.e.run_count)
 		return 0;
 	*offset = run->offset + s->run_done;
-	err = backup__read(&s->files[s->r.place.sequence], s->r.place.offset + s->done,
-			   u64_min(run->len - s->run_done, WRITE_SIZE_MAX - *offset % WRITE_SIZE_MAX),
-			   &s->data, m);
+	err = backup__read(
+		holder(&s->r, s->selection->files), s->r.place.offset + s->done,
+		u64_min(run->len - s->run_done, WRITE_SIZE_MAX - *offset % WRITE_SIZE_MAX),
+		&s->data, m);
 	if (err)
 		return err;
 	*data = buf_slice(&s->data);
@@ -106,30 +125,155 @@ static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct ms
 		s->run++;
 		s->run_done = 0;
 	}
-	return backup__tick(s->progress, 0, data->len, m);
+	return backup__tick(s->selection->progress, 0, data->len, m);
 }
 
-int backup_restore(struct fs *fs, fs_ino dir, struct slice name, const struct backup_file *files,
-		   uint32_t count, struct backup_progress *p, struct msg *m)
+static int check_data(struct source *s, struct damage *d, struct msg *m)
 {
-	struct source s = {.r.file = &files[count - 1], .files = files, .progress = p};
-	struct fs_tree_maker *k = fs_tree_maker_new(fs, dir, name);
+	const struct backup_reader *r = &s->r;
+	struct backup_file *f = r->e.run_count ? holder(r, s->selection->files) : NULL;
+	struct backup_progress *p = s->selection->progress;
+	uint64_t end = r->place.offset + backup__data_bytes(&r->e), counted = p->bytes;
+	uint32_t crc = r->place.crc;
+	struct msg why;
+	int err;
+
+	if (f && f->head.id && end > f->manifest_at)
+		return msg_set(m, ERR_CORRUPT, "%s is damaged: %s lacks the data of %s",
+			       r->file->name, f->name, r->e.path);
+	if (!f || f->state == BACKUP_INTACT || !s->selection->damaged)
+		return 0;
+	err = r->place.has_crc ? backup__crc(f, r->place.offset, end, p, &crc, &why)
+			       : check_archive(f, p, &why);
+	if (s->maker) /* read_piece counts them */
+		p->bytes = counted;
+	if (err && err != ERR_CORRUPT && err != ERR_IO)
+		return msg_set(m, err, "%s", why.text);
+	if (err || crc != r->place.crc)
+		*d = (struct damage){f, r->place.has_crc};
+	return 0;
+}
+
+static int omit(struct source *s, struct damage damage, struct msg *m)
+{
+	const struct backup_reader *r = &s->r;
+	struct omitted *o;
+
+	if (r->e.link || r->e.attr.nlink < 2 || S_ISDIR(r->e.attr.mode))
+		return 0;
+	o = mem_try_alloc(sizeof(*o) + r->inode.len);
+	if (!o)
+		return msg_set(m, ERR_NOMEM, "%s", err_text(ERR_NOMEM));
+	*o = (struct omitted){.ino = r->e.attr.ino, .damage = damage, .len = r->inode.len};
+	memcpy(o->inode, r->inode.p, o->len);
+	HASH_ADD(hh, s->omitted, ino, sizeof(o->ino), o);
+	return 0;
+}
+
+static int leave_out(struct source *s, struct damage d, struct msg *m)
+{
+	s->selection->left_out++;
+	s->selection->damaged(s->selection->ctx, s->r.e.path, d.archive, d.certain);
+	return omit(s, d, m);
+}
+
+static int take_entry(struct source *s, struct msg *m)
+{
+	struct fs_tree_entry e = s->r.e;
+	struct damage d = {0};
+	int err = check_data(s, &d, m);
+
+	if (err || d.archive)
+		return err ? err : leave_out(s, d, m);
+	s->selection->entries++;
+	s->selection->bytes += backup__data_bytes(&e);
+	s->run = 0;
+	s->done = 0;
+	e.depth -= s->depth;
+	return s->maker ? fs_tree_make(s->maker, &e, read_piece, s, m) : 0;
+}
+
+static int take_name(struct source *s, struct msg *m)
+{
+	struct omitted *o = NULL;
+	int err;
+
+	if (s->r.e.link)
+		HASH_FIND(hh, s->omitted, &s->r.e.attr.ino, sizeof(fs_ino), o);
+	if (!o)
+		return take_entry(s, m);
+	if (o->damage.archive)
+		return leave_out(s, o->damage, m);
+	HASH_DEL(s->omitted, o);
+	err = backup__take_inode(&s->r, slice_of(o->inode, o->len), m);
+	if (!err)
+		err = take_entry(s, m);
+	mem_free(o);
+	return err;
+}
+
+static int take_all(struct source *s, struct msg *m)
+{
+	struct backup_selection *sel = s->selection;
+	const struct fs_tree_entry *e = &s->r.e;
 	bool end = false;
 	int err;
 
-	while ((err = backup__next(&s.r, &end, m)) == 0 && !end) {
-		s.run = 0;
-		s.done = 0;
-		err = fs_tree_make(k, &s.r.e, read_piece, &s, m);
+	while ((err = backup__next(&s->r, &end, m)) == 0 && !end) {
+		if (s->found && e->depth <= s->depth)
+			break;
+		if (!s->found && strcmp(e->path, sel->path) == 0) {
+			s->found = true;
+			s->depth = e->depth;
+			sel->is_dir = S_ISDIR(e->attr.mode);
+		}
+		err = s->found ? take_name(s, m) : omit(s, (struct damage){0}, m);
 		if (!err)
-			err = backup__tick(p, 1, 0, m);
+			err = backup__tick(sel->progress, s->found, 0, m);
 		if (err)
 			break;
 	}
+	if (err || s->found)
+		return err;
+	return msg_set(m, ERR_NOT_FOUND, "%s is not in %s, whose paths start below /%s", sel->path,
+		       s->r.file->name, s->r.file->head.path);
+}
+
+static int go_through(struct backup_selection *sel, struct fs_tree_maker *maker, struct msg *m)
+{
+	struct source s = {.r.file = &sel->files[sel->count - 1], .selection = sel, .maker = maker};
+	struct omitted *o, *next;
+	int err;
+
+	for (const struct backup_file *f = sel->files; f <= s.r.file; f++)
+		if (f->bare)
+			return msg_set(m, ERR_INVAL, "%s is only the manifest of a backup",
+				       f->name);
+	sel->entries = sel->bytes = sel->left_out = 0;
+	err = take_all(&s, m);
+	HASH_ITER(hh, s.omitted, o, next)
+	{
+		HASH_DEL(s.omitted, o);
+		mem_free(o);
+	}
+	backup__reader_release(&s.r);
+	buf_release(&s.data);
+	return err;
+}
+
+int backup_survey(struct backup_selection *s, struct msg *m)
+{
+	return go_through(s, NULL, m);
+}
+
+int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct slice name,
+		   struct msg *m)
+{
+	struct fs_tree_maker *k = fs_tree_maker_new(fs, dir, name);
+	int err = go_through(s, k, m);
+
 	if (!err)
 		err = fs_tree_make_finish(k, m);
 	fs_tree_maker_free(k);
-	backup__reader_release(&s.r);
-	buf_release(&s.data);
 	return err;
 }

@@ -15,6 +15,8 @@ struct known { /* contents that an earlier archive has */
 	uint64_t data_id, data_version, size, offset;
 	size_t first_run;
 	uint32_t sequence, run_count; /* WHOLE: there is no hole, and the run is not kept */
+	uint32_t crc;
+	bool has_crc;
 };
 
 struct writing {
@@ -55,6 +57,8 @@ static void remember(struct writing *w, const struct backup_reader *r)
 			       .offset = r->place.offset,
 			       .first_run = w->known_runs.len / sizeof(*r->e.runs),
 			       .sequence = r->place.sequence,
+			       .crc = r->place.crc,
+			       .has_crc = r->place.has_crc,
 			       .run_count = whole ? WHOLE : r->e.run_count};
 	if (!whole)
 		buf_add(&w->known_runs, r->e.runs, r->e.run_count * sizeof(*r->e.runs));
@@ -132,7 +136,8 @@ static int spill(struct writing *w, struct msg *m)
 	return 0;
 }
 
-static int put_data(struct writing *w, const struct fs_tree_entry *e, uint64_t *at, struct msg *m)
+static int put_data(struct writing *w, const struct fs_tree_entry *e, struct backup_place *place,
+		    struct msg *m)
 {
 	struct backup_job *j = w->job;
 	uint64_t done = 0, offset;
@@ -146,9 +151,10 @@ static int put_data(struct writing *w, const struct fs_tree_entry *e, uint64_t *
 		if (err)
 			return err;
 		if (done == 0)
-			*at = j->size - data.len;
+			place->offset = j->size - data.len;
+		place->crc = crc32c(place->crc, data.p, data.len);
 		done += data.len;
-		if (j->size != *at + done) /* a restore would read other bytes */
+		if (j->size != place->offset + done) /* a restore would read other bytes */
 			return msg_set(m, ERR_UNSUPPORTED, "libarchive has not written %s in one piece",
 				       e->path);
 	}
@@ -160,7 +166,7 @@ static int put_data(struct writing *w, const struct fs_tree_entry *e, uint64_t *
 static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 {
 	struct backup_head *h = &w->job->head;
-	struct backup_place place = {.sequence = h->sequence};
+	struct backup_place place = {.sequence = h->sequence, .has_crc = true};
 	struct fs_tree_run whole = {.len = e.attr.size};
 	const struct known *k = find_known(w, &e);
 	int err = 0;
@@ -168,13 +174,13 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 	if (k) {
 		const struct fs_tree_run *runs = (void *)w->known_runs.data;
 
-		place = (struct backup_place){k->sequence, k->offset};
+		place = (struct backup_place){k->sequence, k->offset, k->crc, k->has_crc};
 		e.run_count = k->run_count == WHOLE ? 1 : k->run_count;
 		e.runs = k->run_count == WHOLE || !runs ? &whole : runs + k->first_run;
 	} else if (h->base ? e.run_count > 0 : !S_ISSOCK(e.attr.mode)) { /* tar has no sockets */
 		err = pax__begin(w->pax, &e, m);
 		if (!err && S_ISREG(e.attr.mode) && !e.link)
-			err = put_data(w, &e, &place.offset, m);
+			err = put_data(w, &e, &place, m);
 	}
 	if (err)
 		return err;
@@ -247,6 +253,8 @@ int backup_write(struct backup_job *j, struct msg *m)
 		err = put_entries(&w, m);
 		fs_tree_walk_free(w.walk);
 	}
+	if (!err)
+		err = j->write(j->ctx, (struct slice){0}, m);
 	if (!err)
 		err = put_manifest(&w, m);
 	if (!err)

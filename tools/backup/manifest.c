@@ -12,8 +12,8 @@
 
 #define MAGIC	      "paxfs backup"
 #define MAGIC_LEN     12u
-#define FORMAT	      1u
-#define HEAD_SIZE_MAX 256u
+#define FORMAT	      2u
+#define HEAD_SIZE_MAX (256u + BACKUP_PATH_SIZE)
 #define FILE_SIZE_MAX (1ull << 53)
 
 enum { /* offsets in the trailer */
@@ -59,6 +59,7 @@ void backup__put_head(struct buf *b, const struct backup_head *h)
 	enc_bytes(b, slice_of(h->store, sizeof(h->store)));
 	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
 		enc_u64(b, numbers[i]);
+	enc_str(b, h->path);
 	end_record(b, from);
 }
 
@@ -85,6 +86,8 @@ static void put_inode(struct buf *b, const struct fs_tree_entry *e, struct backu
 	enc_u64(b, a->data_version);
 	enc_u64(b, place.sequence);
 	enc_u64(b, place.offset);
+	enc_bool(b, place.has_crc);
+	enc_u64(b, place.crc);
 	enc_u64(b, e->run_count);
 	for (uint32_t i = 0; i < e->run_count; i++) {
 		enc_u64(b, e->runs[i].offset);
@@ -214,10 +217,11 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	uint32_t crc;
 	int err;
 
-	if (be32_get(t + AT_FORMAT) != FORMAT)
+	f->format = be32_get(t + AT_FORMAT);
+	if (f->format == 0 || f->format > FORMAT)
 		return msg_set(m, ERR_UNSUPPORTED,
 			       "%s has format %u: it needs a newer paxfs, or is damaged", f->name,
-			       be32_get(t + AT_FORMAT));
+			       f->format);
 	if (len > end || backup__manifest_size(len) > end)
 		return damaged(f, "a part is missing", m);
 	f->manifest_at = end - backup__manifest_size(len);
@@ -259,6 +263,8 @@ static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 	h->bytes = dec_u64(&d);
 	h->stored_files = dec_u64(&d);
 	h->stored_bytes = dec_u64(&d);
+	if (f->format >= 2)
+		dec_text(&d, h->path, sizeof(h->path));
 	if (dec_end(&d) || h->id == 0 || h->entries == 0 || (h->base == 0) != (h->sequence == 0))
 		return damaged(f, "the head of its manifest is invalid", m);
 	return 0;
@@ -272,14 +278,15 @@ int backup_open(struct backup_file *f, int fd, const char *name, struct backup_p
 	uint64_t end = 0;
 	int err;
 
-	if (size < 0)
-		return msg_set(m, ERR_IO, "cannot read %s: %s", name, strerror(errno));
 	*f = (struct backup_file){.name = name, .fd = fd, .size = (uint64_t)size};
-	err = find_trailer(f, &b, &end, m);
+	err = size < 0 ? msg_set(m, ERR_IO, "cannot read %s: %s", name, strerror(errno))
+		       : find_trailer(f, &b, &end, m);
 	if (!err)
 		err = check_trailer(f, b.data, end, p, m);
 	if (!err)
 		err = read_head(f, &b, m);
+	if (err)
+		*f = (struct backup_file){.name = name, .fd = fd, .state = BACKUP_DAMAGED};
 	buf_release(&b);
 	return err;
 }
@@ -352,6 +359,10 @@ static void get_runs(struct backup_reader *r, struct dec *d)
 	e->attr.data_version = dec_u64(d);
 	r->place.sequence = (uint32_t)dec_u64_max(d, r->file->head.sequence);
 	r->place.offset = dec_u64_max(d, INT64_MAX);
+	if (r->file->format >= 2) {
+		r->place.has_crc = dec_bool(d);
+		r->place.crc = dec_u32(d);
+	}
 	e->run_count = dec_count(d, UINT32_MAX);
 	for (uint32_t i = 0; i < e->run_count && !d->err; i++) {
 		struct fs_tree_run run = {.offset = dec_u64_max(d, e->attr.size)};
@@ -389,6 +400,26 @@ static void get_inode(struct backup_reader *r, struct dec *d)
 		get_runs(r, d);
 }
 
+static int no_memory(const struct backup_reader *r, struct msg *m)
+{
+	return msg_set(m, ERR_NOMEM, "%s: %s", r->file->name, err_text(ERR_NOMEM));
+}
+
+int backup__take_inode(struct backup_reader *r, struct slice inode, struct msg *m)
+{
+	struct dec d;
+
+	r->e.link = NULL;
+	r->inode = inode;
+	buf_reset(&r->xattrs);
+	buf_reset(&r->runs);
+	dec_init(&d, inode);
+	get_inode(r, &d);
+	if (!buf_ok(&r->xattrs) || !buf_ok(&r->runs))
+		return no_memory(r, m);
+	return dec_end(&d) ? bad_entry(r, m) : 0;
+}
+
 static int get_entry(struct backup_reader *r, struct slice record, struct msg *m)
 {
 	struct fs_tree_entry e = {0};
@@ -403,14 +434,12 @@ static int get_entry(struct backup_reader *r, struct slice record, struct msg *m
 	if (d.err || !follow(r, e.depth, e.name) || (e.depth == 0 && !S_ISDIR(e.attr.mode)))
 		return bad_entry(r, m);
 	r->e = e;
-	buf_reset(&r->xattrs);
-	buf_reset(&r->runs);
-	if (!e.link)
-		get_inode(r, &d);
-	if (buf_reserve(&r->path, 1) || !buf_ok(&r->path) || !buf_ok(&r->xattrs) || !buf_ok(&r->runs))
-		return msg_set(m, ERR_NOMEM, "%s: %s", r->file->name, err_text(ERR_NOMEM));
+	if (buf_reserve(&r->path, 1) || !buf_ok(&r->path))
+		return no_memory(r, m);
 	r->path.data[r->path.len] = 0;
 	r->e.path = (const char *)r->path.data;
+	if (!e.link)
+		return backup__take_inode(r, dec_rest(&d), m);
 	return dec_end(&d) ? bad_entry(r, m) : 0;
 }
 

@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "tests/lib/tree_case.h"
-#include "tools/backup/backup.h"
+#include "tools/backup/backup_internal.h"
 
 #define ROOT FS_ROOT_INO
 
@@ -41,13 +41,30 @@ static struct backup_file backup(struct fsx_mount *m, fs_ino top, const char *na
 	return f;
 }
 
-static void expect_restores(struct fsx_mount *m, fs_ino top, const struct backup_file *f, uint32_t count)
+static struct msg named;
+
+static void on_damage(void *ctx, const char *path, const struct backup_file *archive, bool certain)
+{
+	(void)ctx;
+	msg_add(&named, "%s:%s%s ", archive->name, path, certain ? "" : "?");
+}
+
+static int restore(struct fsx_mount *m, struct backup_file *f, uint32_t count, const char *path,
+		   const char *name)
+{
+	struct backup_selection s = {f, count, path, &progress, .damaged = on_damage};
+
+	named.text[0] = 0;
+	return backup_restore(&s, m->fs, ROOT, slice_str(name), &why);
+}
+
+static void expect_restores(struct fsx_mount *m, fs_ino top, struct backup_file *f, uint32_t count)
 {
 	const char *name = f[count - 1].name;
 
 	CHECK_OK(backup_check_order(f, count, &why));
 	CHECK_OK(backup_verify(f, count, &progress, &why));
-	CHECK_OK(backup_restore(m->fs, ROOT, slice_str(name), f, count, &progress, &why));
+	CHECK_OK(restore(m, f, count, "", name));
 	tc_expect_same(m, top, fsc_ino(m, ROOT, name));
 }
 
@@ -159,10 +176,102 @@ FSC_CASE(each_changed_byte_and_each_cut_is_found)
 	close(f.fd);
 }
 
+FSC_CASE(one_path_comes_with_files_whose_first_name_is_elsewhere)
+{
+	fs_ino top = tc_plant(m, "tree", 5), many = fsc_ino(m, top, "many");
+	struct backup_file f[2] = {backup(m, top, "full", NULL)};
+
+	CHECK_OK(fsc_rename(m, top, "tool", many, "tool", 0));
+	CHECK_OK(fsc_rename(m, top, "sparse", many, "sparse", 0));
+	CHECK_OK(fsc_rename(m, many, "f1", top, "many.txt", 0));
+	f[1] = backup(m, top, "first", &f[0]);
+	CHECK_OK(restore(m, f, 2, "many", "dir"));
+	CHECK_OK(fsc_unlink(m, fsc_ino(m, top, "acl"), "second"));
+	tc_expect_same(m, many, fsc_ino(m, ROOT, "dir"));
+	CHECK_OK(restore(m, f, 2, "many/tool", "file"));
+	CHECK_INT_EQ(fsc_attr(m, fsc_ino(m, ROOT, "file")).size, 2);
+	CHECK_ERR(restore(m, f, 2, "many/f1", "gone"), ERR_NOT_FOUND);
+	CHECK_ERR(restore(m, f, 2, "man", "gone"), ERR_NOT_FOUND);
+	close_all(f, 2);
+}
+
+FSC_CASE(an_archive_that_cannot_be_read_costs_only_its_files)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree");
+	struct backup_file f[2];
+
+	CHECK_OK(fsc_link(m, fsc_file(m, top, "a", "old"), top, "z"));
+	f[0] = backup(m, top, "full", NULL);
+	fsc_file(m, top, "new", "new");
+	f[1] = backup(m, top, "first", &f[0]);
+	close(f[0].fd);
+	f[0].fd = -1;
+	CHECK_ERR(backup_verify(f, 2, &progress, &why), ERR_CORRUPT);
+	CHECK_OK(restore(m, f, 2, "", "rest"));
+	CHECK_STR_EQ(named.text, "full:a full:z ");
+	CHECK_INT_EQ(fsc_attr(m, fsc_ino(m, fsc_ino(m, ROOT, "rest"), "new")).size, 3);
+	CHECK_OK(restore(m, f, 2, "z", "one"));
+	CHECK_STR_EQ(named.text, "full:z ");
+	close(f[1].fd);
+}
+
+static int to_buf(void *ctx, uint64_t at, struct slice data, struct msg *m)
+{
+	struct buf *b = ctx;
+
+	(void)m;
+	buf_add_zeros(b, at > b->len ? at - b->len : 0);
+	b->len = at;
+	buf_add_slice(b, data);
+	return 0;
+}
+
+/* The last frame holds the first one with its locator, as the backup of a backup would. */
+static void damage_each_byte(const char *method)
+{
+	struct buf first = BUF_INIT, b = BUF_INIT;
+	int fd = memfd_create("packed", 0);
+	struct compression *c;
+	bool damaged;
+
+	CHECK_OK(compression__begin(method, &c, &why));
+	buf_add_zeros(&first, 1000);
+	CHECK_TRUE(compression__pack(c, &first));
+	CHECK_OK(to_file(&fd, buf_slice(&first), NULL));
+	for (int i = 0; i < 2; i++) {
+		CHECK_OK(buf_set(&b, buf_slice(&first)));
+		CHECK_TRUE(compression__pack(c, &b));
+		CHECK_OK(to_file(&fd, buf_slice(&b), NULL));
+	}
+	CHECK_OK(compression__unpack(fd, to_buf, &b, &damaged, &why));
+	CHECK_TRUE(!damaged);
+	for (size_t at = 0; at < first.len; at++) {
+		CHECK_INT_EQ(pwrite(fd, &(uint8_t){first.data[at] ^ 0x55}, 1, at), 1);
+		buf_reset(&b);
+		CHECK_OK(compression__unpack(fd, to_buf, &b, &damaged, &why));
+		CHECK_INT_EQ(b.len, 1000 + 2 * first.len);
+		CHECK_SLICE_EQ(slice_of(b.data + b.len - first.len, first.len), buf_slice(&first));
+		CHECK_INT_EQ(pwrite(fd, first.data + at, 1, at), 1);
+	}
+	compression__free(c);
+	buf_release(&first);
+	buf_release(&b);
+	close(fd);
+}
+
+static void decompression_goes_on_behind_damage(void)
+{
+	damage_each_byte("gzip");
+	damage_each_byte("zstd");
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_chain_restores_each_of_its_states),
 	CHECK_TEST(a_wrong_order_is_refused),
 	CHECK_TEST(a_rescue_forces_a_full_backup_and_another_store_is_refused),
 	CHECK_TEST(each_changed_byte_and_each_cut_is_found),
+	CHECK_TEST(one_path_comes_with_files_whose_first_name_is_elsewhere),
+	CHECK_TEST(an_archive_that_cannot_be_read_costs_only_its_files),
+	CHECK_TEST(decompression_goes_on_behind_damage),
 };
 CHECK_MAIN(tests)

@@ -2,7 +2,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_cells.h"
 
 /* ---- the engine and its groups ---- */
 
@@ -44,6 +44,9 @@ void engine__group_release(struct engine_group *g)
 {
 	engine__install_free(g->install);
 	engine_layer_unref(g->batch);
+	buf_release(&g->cells.claimed);
+	buf_release(&g->cells.dropped);
+	buf_release(&g->cells.record);
 }
 
 struct engine_group *engine__group_find(struct engine *e, uint32_t id)
@@ -129,6 +132,11 @@ void engine_put_joined(struct engine_group *g, enum engine_table t, struct slice
 		       struct slice head, struct slice tail)
 {
 	CHECK(g->in_batch && t < TABLE_COUNT && key.len <= ENGINE_KEY_SIZE_MAX);
+	if (t == TABLE_BLOCK) {
+		engine__cell_replace(g, key);
+		if (engine__cell_put(g, key, head, tail))
+			return;
+	}
 	engine_layer_write(g->batch, (struct engine_pos){.table = t, .key = key}, head, tail, false);
 }
 
@@ -140,20 +148,24 @@ void engine_put(struct engine_group *g, enum engine_table t, struct slice key, s
 void engine_del(struct engine_group *g, enum engine_table t, struct slice key)
 {
 	CHECK(g->in_batch && t < TABLE_COUNT && key.len <= ENGINE_KEY_SIZE_MAX);
+	if (t == TABLE_BLOCK)
+		engine__cell_replace(g, key);
 	engine_layer_write(g->batch, (struct engine_pos){.table = t, .key = key}, (struct slice){0},
 			   (struct slice){0}, true);
 }
 
 void engine_commit(struct engine_group *g, uint64_t applied_slot)
 {
-	const struct engine_layer *batch = g->batch;
-	uint64_t bytes = batch->bytes;
+	uint64_t bytes;
 
 	CHECK(g->in_batch && applied_slot >= engine_applied(g));
+	engine__bitmaps_update(g);
+	bytes = g->batch->bytes;
 	g->engine->ops->commit(g, applied_slot);
+	engine__cells_settle(g, true);
 	CHECK(g->batch->count == 0 && engine_applied(g) == applied_slot);
 	/* Behind the commit: a flush in between counts too much as unflushed, never too little. */
-	if (g->batch == batch)
+	if (!g->holds_batch)
 		atomic_fetch_add(&g->engine->unflushed_bytes, bytes);
 	g->in_batch = false;
 }
@@ -162,28 +174,43 @@ void engine_abandon(struct engine_group *g)
 {
 	CHECK(g->in_batch);
 	engine_layer_clear(g->batch);
+	engine__cells_settle(g, false);
 	g->in_batch = false;
 }
 
 /* ---- reads ---- */
 
-int engine_get(struct engine_group *g, enum engine_table t, struct slice key, struct buf *out)
+int engine__get(struct engine_group *g, struct engine_pos pos, bool sizes, struct buf *out)
 {
-	struct engine_pos pos = {.table = t, .key = key};
+	const struct engine_ops *ops = g->engine->ops;
 	const struct engine_node *n;
 
-	CHECK(g->opened && t < TABLE_COUNT);
+	CHECK(g->opened && pos.table < TABLE_COUNT);
 	n = g->batch->count ? engine_layer_find(g->batch, pos) : NULL;
 	if (!n)
-		return g->engine->ops->get(g, pos, out);
+		return sizes && ops->size_get ? ops->size_get(g, pos, out) : ops->get(g, pos, out);
 	return n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
+}
+
+int engine_get(struct engine_group *g, enum engine_table t, struct slice key, struct buf *out)
+{
+	uint64_t ticket;
+
+	if (t == TABLE_BLOCK)
+		return engine_get_block(g, key, ENGINE_ALL, out, &ticket);
+	return engine__get(g, (struct engine_pos){.table = t, .key = key}, false, out);
 }
 
 /* ---- flushing, figures ---- */
 
 int engine_flush(struct engine *e)
 {
-	return e->ops->flush(e);
+	uint64_t ticket = e->cells ? cell_flush_begin(e->cells) : 0;
+	int err = e->ops->flush(e);
+
+	if (!err && e->cells)
+		cell_flush_end(e->cells, ticket);
+	return err;
 }
 
 uint64_t engine_reserve_missing(struct engine *e)
@@ -230,6 +257,12 @@ void engine_stats_get(struct engine *e, struct engine_stats *out)
 	struct engine_stats s = {.unflushed_bytes = engine_unflushed_bytes(e)};
 
 	e->ops->stats(e, &s);
+	for (struct engine_group *g = engine__group_first(e); g; g = engine__group_next(g)) {
+		uint64_t bytes = atomic_load(&g->cells.count) * CELL_SIZE;
+
+		s.disk_bytes += bytes;
+		s.block_bytes += s.block_bytes ? bytes : 0;
+	}
 	*out = s;
 }
 
@@ -265,7 +298,7 @@ static double share_counted(struct engine_group *g, struct engine_pos from, stru
 static struct estimate estimate_table(struct engine_group *g, struct engine_pos from,
 				      struct engine_pos to, uint64_t limit)
 {
-	struct engine_iter *it = engine__iter_new(g, from, to, SCAN_SIZES);
+	struct engine_iter *it = engine__iter_new(g, from, to, SCAN_COMMITTED, ENGINE_LENGTH);
 	struct estimate e = {0};
 	double factor = 1;
 

@@ -16,7 +16,7 @@
 
 enum engine_table {
 	TABLE_DATA,    /* the shards' keys except blocks: version(8) ts(8) value */
-	TABLE_BLOCK,   /* kind 'B' keys: large values, blob files */
+	TABLE_BLOCK,   /* kind 'B' keys: large values, in cells or blob files */
 	TABLE_TXN,     /* T: prepared transactions and outcomes */
 	TABLE_QUEUE,   /* Q: waiting commands */
 	TABLE_REPLY,   /* R: replies, client marks */
@@ -27,6 +27,7 @@ enum engine_table {
 
 struct engine;       /* one per node */
 struct engine_group; /* the view of one group */
+struct cell_store;   /* cell/cell.h */
 
 struct engine_config {
 	const char *dir;              /* created if missing */
@@ -39,6 +40,7 @@ struct engine_config {
 	 * calls this, on any thread, when the disk takes data again. May be NULL. */
 	void (*reopen)(void *ctx);
 	void *ctx;
+	struct cell_store *cells; /* for engine_use_cells */
 	bool no_compaction; /* for such an engine: it works, but slows down and frees no space */
 };
 
@@ -46,6 +48,10 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 /* A reserve that is enough for so much memory (0: the default) to reach a full disk; bytes. */
 uint64_t engine_rocks_reserve(uint64_t memory_bytes);
 int engine_mem_open(struct engine **out);
+/* Before cell_store_start: tells @cells (borrowed until the close; may be NULL) which ones the
+ * engine owns. From then on, a put into TABLE_BLOCK claims the cell of its tail, if that has one.
+ */
+void engine_use_cells(struct engine *e, struct cell_store *cells);
 void engine_close(struct engine *e); /* takes NULL */
 
 struct engine_group *engine_group_open(struct engine *e, uint32_t group);
@@ -76,6 +82,30 @@ struct slice engine_iter_value(const struct engine_iter *it);
 void engine_iter_next(struct engine_iter *it);
 int engine_iter_err(const struct engine_iter *it); /* 0, ERR_CORRUPT, ERR_IO: check at the end */
 void engine_iter_free(struct engine_iter *it); /* takes NULL */
+
+/* Reads of TABLE_BLOCK that spare the disk. A value has its true length, but the bytes that are not
+ * needed may be anything. No value there may begin with the byte 0xff and "paxcell". */
+#define ENGINE_HEAD_SIZE 16u
+enum engine_need {
+	ENGINE_ALL,
+	ENGINE_HEAD,   /* it reads no cell */
+	ENGINE_LENGTH, /* nor a blob; the head is right, or zeros */
+};
+/* *@ticket is not 0 if the value's tail lies in a cell, and was left out. */
+int engine_get_block(struct engine_group *g, struct slice key, enum engine_need need,
+		     struct buf *out, uint64_t *ticket);
+struct engine_iter *engine_iter_blocks(struct engine_group *g, struct slice from, struct slice to,
+				       enum engine_need need);
+/* In a batch: gives a value that lies in a cell another key. False: there is no such value. */
+bool engine_move_block(struct engine_group *g, struct slice from, struct slice to);
+
+/* Reads the tails of tickets. The group's thread calls new, after the gets and before its next
+ * write; the rest may run on any thread. */
+struct engine_fetch;
+struct engine_fetch *engine_fetch_new(struct engine_group *g);
+void engine_fetch_add(struct engine_fetch *f, uint64_t ticket, void *to); /* BLOCK_SIZE bytes */
+int engine_fetch_run(struct engine_fetch *f);	/* ERR_CORRUPT, ERR_NOMEM */
+void engine_fetch_free(struct engine_fetch *f); /* takes NULL */
 
 /* The applied slot as of the last commit; and as of what is surely on disk (advances with
  * engine_flush). After a restart both are what survived. */
@@ -200,7 +230,7 @@ uint64_t engine_stored(struct engine_group *g, enum engine_table table, struct s
 
 struct engine_stats {
 	uint64_t memory_bytes;  /* memtables + cache in use */
-	uint64_t disk_bytes;
+	uint64_t disk_bytes;	/* with the cells that it owns */
 	uint64_t block_bytes; /* of all groups in TABLE_BLOCK, without known garbage; or 0 */
 	uint64_t block_slack; /* so much of that may be overwritten, and not yet known as garbage */
 	uint64_t unflushed_bytes;

@@ -3,11 +3,11 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_cells.h"
 
 struct engine_check {
 	struct engine_group *group;
-	struct engine_view *view;
+	struct engine_reader reader;
 	struct engine_source *disk; /* NULL: not open, or the engine has none */
 	bool begun;
 	uint64_t limit;
@@ -19,19 +19,18 @@ struct engine_check {
 int engine_check_new(struct engine_group *g, unsigned table, struct slice from, uint64_t limit,
 		     struct engine_check **out)
 {
-	const struct engine_ops *ops = g->engine->ops;
-	struct engine_view *view;
+	struct engine_reader reader;
 	struct engine_check *c;
 	int err;
 
 	if (table >= TABLE_COUNT || from.len > ENGINE_KEY_SIZE_MAX || limit == 0)
 		return ERR_INVAL;
-	err = ops->brief_view_new ? ops->brief_view_new(g, &view) : ops->view_new(g, &view);
+	err = engine__reader_open(g, true, &reader);
 	if (err)
 		return err;
 	c = mem_must_alloc(sizeof(*c) + from.len);
 	c->group = g;
-	c->view = view;
+	c->reader = reader;
 	c->limit = limit;
 	if (from.len)
 		memcpy(c->key, from.p, from.len);
@@ -52,7 +51,7 @@ void engine_check_free(struct engine_check *c)
 	if (!c)
 		return;
 	close_disk(c);
-	c->group->engine->ops->view_free(c->view);
+	engine__reader_close(&c->reader);
 	mem_free(c);
 }
 
@@ -60,8 +59,10 @@ static int begin(struct engine_check *c)
 {
 	const struct engine_ops *ops = c->group->engine->ops;
 
+	if (atomic_load(&c->group->cells.in_doubt))
+		return ERR_CORRUPT;
 	c->begun = true;
-	c->view->source->ops->seek(c->view->source, c->from);
+	c->reader.view->source->ops->seek(c->reader.view->source, c->from);
 	return ops->disk_source ? ops->disk_source(c->group, c->from, &c->disk) : 0;
 }
 
@@ -73,7 +74,7 @@ static uint64_t digested(const struct engine_check *c)
 /* The source that is to move next; NULL: the range has ended. */
 static struct engine_source *next_source(const struct engine_check *c)
 {
-	struct engine_source *view = c->view->source, *disk = c->disk;
+	struct engine_source *view = c->reader.view->source, *disk = c->disk;
 
 	if (disk && disk->valid && (!view->valid || engine_pos_cmp(disk->pos, view->pos) < 0))
 		return disk;
@@ -82,7 +83,7 @@ static struct engine_source *next_source(const struct engine_check *c)
 
 static int source_error(const struct engine_check *c)
 {
-	return c->disk && c->disk->err ? c->disk->err : c->view->source->err;
+	return c->disk && c->disk->err ? c->disk->err : c->reader.view->source->err;
 }
 
 /* Behind an I/O error of the view, the disk's source goes on: it tells damage from other causes. */
@@ -92,7 +93,7 @@ static int walk(struct engine_check *c, uint64_t budget, uint64_t *read)
 
 	for (uint64_t end = *read + budget; source_error(c) != ERR_CORRUPT && (s = next_source(c));) {
 		if (*read >= end)
-			return c->view->source->err ? c->view->source->err : ERR_BUSY;
+			return c->reader.view->source->err ? c->reader.view->source->err : ERR_BUSY;
 		if (s != c->disk)
 			engine__digest_add(&c->digest, s->pos, s->value);
 		*read += s->pos.key.len + s->value.len + ENGINE_CHECK_RECORD_BYTES;
@@ -104,7 +105,7 @@ static int walk(struct engine_check *c, uint64_t budget, uint64_t *read)
 int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
 		      struct engine_checked *out)
 {
-	const struct engine_source *view = c->view->source;
+	const struct engine_source *view = c->reader.view->source;
 	int err = c->begun ? 0 : begin(c);
 
 	CHECK(budget > 0);

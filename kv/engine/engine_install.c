@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/metric.h"
-#include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_cells.h"
 
 struct engine_install {
 	uint32_t index;   /* of the chunk that comes next */
@@ -110,6 +110,8 @@ static int check_records(struct engine_install *in, struct slice c)
 			return bad(in, at, "a record of a table that is not known");
 		if (r.pos.key.len > ENGINE_KEY_SIZE_MAX)
 			return bad(in, at, "a key is too long");
+		if (engine__is_reserved(r.pos, r.value))
+			return bad(in, at, "a record that only the engine itself may write");
 		if (!first && engine_pos_cmp(last, r.pos) >= 0)
 			return bad(in, at, "records are out of order");
 		last = r.pos;
@@ -194,7 +196,7 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 			       "a snapshot of slot %llu, to be installed as %llu over %llu",
 			       (unsigned long long)in->applied, (unsigned long long)applied_slot,
 			       (unsigned long long)engine_applied(g));
-	err = g->engine->ops->install_finish(g, applied_slot);
+	err = engine__swap(g, applied_slot);
 	if (err)
 		return msg_set(&in->why, err, "the new state could not be written: %s",
 			       err_text(err));
@@ -215,5 +217,5 @@ int engine_replace(struct engine_group *g, enum engine_table t, struct slice key
 	g->install = NULL;
 	ops->install_put(g, (struct engine_pos){.table = t, .key = key}, value);
 	ops->install_write(g);
-	return ops->install_finish(g, engine_applied(g));
+	return engine__swap(g, engine_applied(g));
 }

@@ -1,4 +1,5 @@
-/* Shared inside kv/engine*.c only: what the engine is made of. docs/internals/engine.md has the picture.
+/* Shared inside kv/engine*.c only: what the engine is made of. docs/internals/engine.md has the
+ * picture.
  *
  *   engine.c           groups, batches, gets, dispatch
  *   engine_layer.c     an ordered set of changes in memory
@@ -6,6 +7,8 @@
  *   engine_snapshot.c  the snapshot stream, written; the digest of a state
  *   engine_install.c   the snapshot stream, checked and installed
  *   engine_check.c     the digest of a range, for scrubbing
+ *   engine_cells.c     which cells a group owns
+ *   engine_refs.c      reads that meet references to cells
  *   engine_mem.c       implementation: one layer per group is all there is
  *   engine_rocks*.c    implementation: RocksDB
  */
@@ -48,21 +51,34 @@ struct engine_source *engine__layer_source(struct engine_layer *layer, struct en
 enum engine_scan {
 	SCAN_COMMITTED,
 	SCAN_WITH_BATCH, /* with the open batch's own writes */
-	SCAN_SIZES,	 /* committed, within one table; of a value, only the length is right */
 };
 
-/* All of [from, to) of the group, over tables. */
+/* All of [from, to) of the group, over tables. With ENGINE_LENGTH: within one table. */
 struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos from,
-				     struct engine_pos to, enum engine_scan scan);
+				     struct engine_pos to, enum engine_scan scan,
+				     enum engine_need need);
+/* These two give records as they are stored. @sizes: of a large value, only the length is right. */
+struct engine_source *engine__source(struct engine_group *g, struct engine_pos from,
+				     struct engine_pos to, bool sizes); /* committed */
+int engine__get(struct engine_group *g, struct engine_pos pos, bool sizes, struct buf *out);
 struct engine_pos engine__iter_pos(const struct engine_iter *it);
 
 /* ---- implementations ---- */
+
+struct engine_cells {		/* of a group */
+	_Atomic uint64_t count; /* that its committed state owns */
+	atomic_bool in_doubt;
+	struct buf claimed, dropped; /* by the open batch: uint32_t */
+	struct buf record;	     /* scratch */
+};
 
 struct engine_group {
 	struct engine *engine;
 	SLIST_ENTRY(engine_group) link; /* lives until the engine is closed */
 	uint32_t id;
 	bool opened, in_batch;
+	bool holds_batch; /* see ops->commit */
+	struct engine_cells cells;
 	_Atomic uint64_t applied, durable;
 	struct engine_layer *batch;
 	struct engine_install *install; /* NULL: none is going on */
@@ -72,6 +88,8 @@ struct engine {
 	const struct engine_ops *ops;
 	pthread_mutex_t groups_lock; /* of the list; its elements never leave */
 	SLIST_HEAD(engine_groups, engine_group) groups;
+	struct cell_store *cells;	  /* may be NULL */
+	unsigned doubts;		  /* groups whose cells are in doubt; under groups_lock */
 	_Atomic uint64_t unflushed_bytes; /* without held_bytes */
 	_Atomic uint64_t held_bytes;	  /* of batches that the implementation holds: see commit */
 	_Atomic uint64_t reserve_missing;
@@ -96,15 +114,17 @@ struct engine_ops {
 	int (*get)(struct engine_group *g, struct engine_pos pos, struct buf *out);
 	unsigned (*sources)(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			    struct engine_source **out); /* newest first */
-	/* For SCAN_SIZES: it reads no large value. NULL: `sources` serves as well. */
+	/* These two read no large value. NULL: `get` and `sources` serve as well. */
+	int (*size_get)(struct engine_group *g, struct engine_pos pos, struct buf *out);
 	struct engine_source *(*size_source)(struct engine_group *g, struct engine_pos from,
 					     struct engine_pos to);
-	/* Takes all nodes of g->batch and sets g->applied. It may hold the whole layer and leave
-	 * an empty one; then it counts these bytes itself. */
+	/* Takes all nodes of g->batch and sets g->applied. If it sets g->holds_batch, it counts
+	 * these bytes itself. */
 	void (*commit)(struct engine_group *g, uint64_t applied);
 	int (*flush)(struct engine *e);
 	int (*view_new)(struct engine_group *g, struct engine_view **out);
-	/* The same for the group's writer only, and for one seek. NULL: view_new serves as well. */
+	/* The same for the group's writer only, and for seeks within one table. NULL: view_new
+	 * serves as well. */
 	int (*brief_view_new)(struct engine_group *g, struct engine_view **out);
 	void (*view_free)(struct engine_view *v);
 	/* The flushed state from @from on, read from the disk past all caches; any thread. NULL: views

@@ -1,7 +1,7 @@
 /* Scans: sources merged in order, the newest one's word counting. */
 #include "base/check.h"
 #include "base/mem.h"
-#include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_cells.h"
 
 /* ---- a layer as a source ---- */
 
@@ -111,8 +111,25 @@ static void settle(struct engine_iter *it)
 	}
 }
 
+struct engine_source *engine__source(struct engine_group *g, struct engine_pos from,
+				     struct engine_pos to, bool sizes)
+{
+	struct engine_source *s = NULL;
+
+	if (sizes && g->engine->ops->size_source)
+		return g->engine->ops->size_source(g, from, to);
+	CHECK(g->engine->ops->sources(g, from, to, &s) == 1);
+	return s;
+}
+
+static bool meets_table(struct engine_pos from, struct engine_pos to, unsigned table)
+{
+	return from.table <= table && engine_pos_cmp((struct engine_pos){.table = table}, to) < 0;
+}
+
 struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos from,
-				     struct engine_pos to, enum engine_scan scan)
+				     struct engine_pos to, enum engine_scan scan,
+				     enum engine_need need)
 {
 	struct engine_iter *it = mem_must_realloc(NULL, sizeof(*it));
 
@@ -125,24 +142,35 @@ struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos f
 	to.key.p = it->to;
 	if (scan == SCAN_WITH_BATCH && g->batch->count)
 		it->sources[it->count++] = engine__layer_source(g->batch, from, to);
-	if (scan == SCAN_SIZES && g->engine->ops->size_source)
-		it->sources[it->count++] = g->engine->ops->size_source(g, from, to);
-	else
-		it->count += g->engine->ops->sources(g, from, to, it->sources + it->count);
-	CHECK(it->count <= ENGINE_SOURCES_MAX);
+	it->sources[it->count++] = engine__source(g, from, to, need == ENGINE_LENGTH);
+	if (meets_table(from, to, TABLE_BLOCK) || meets_table(from, to, TABLE_STATE))
+		for (unsigned i = 0; i < it->count; i++)
+			it->sources[i] = engine__resolved(g, it->sources[i], need);
 	settle(it);
 	return it;
 }
 
-struct engine_iter *engine_iter_new(struct engine_group *g, enum engine_table t, struct slice from,
-				    struct slice to)
+static struct engine_iter *table_iter(struct engine_group *g, enum engine_table t,
+				      struct slice from, struct slice to, enum engine_need need)
 {
 	struct engine_pos lo = {.table = t, .key = from}, hi = {.table = t, .key = to};
 
 	CHECK(g->opened && t < TABLE_COUNT);
 	if (to.len == 0)
 		hi.table++;
-	return engine__iter_new(g, lo, hi, SCAN_WITH_BATCH);
+	return engine__iter_new(g, lo, hi, SCAN_WITH_BATCH, need);
+}
+
+struct engine_iter *engine_iter_new(struct engine_group *g, enum engine_table t, struct slice from,
+				    struct slice to)
+{
+	return table_iter(g, t, from, to, ENGINE_ALL);
+}
+
+struct engine_iter *engine_iter_blocks(struct engine_group *g, struct slice from, struct slice to,
+				       enum engine_need need)
+{
+	return table_iter(g, TABLE_BLOCK, from, to, need);
 }
 
 bool engine_iter_valid(const struct engine_iter *it)

@@ -164,7 +164,11 @@ struct engine_node *engine_layer_remove(struct engine_layer *l, const struct eng
 void engine_layer_write(struct engine_layer *l, struct engine_pos pos, struct slice head,
 			struct slice tail, bool deleted)
 {
-	struct engine_node *n = node_of(pos, head, tail, deleted);
+	engine_layer_write_node(l, node_of(pos, head, tail, deleted));
+}
+
+void engine_layer_write_node(struct engine_layer *l, struct engine_node *n)
+{
 	struct engine_node *old = engine_layer_add(l, n);
 
 	if (old) {

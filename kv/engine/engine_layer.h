@@ -52,6 +52,8 @@ void engine_layer_unref(struct engine_layer *l); /* takes NULL */
 /* Writes the value @head + @tail, or that it is gone; the last write of a position counts. */
 void engine_layer_write(struct engine_layer *l, struct engine_pos pos, struct slice head,
 			struct slice tail, bool deleted);
+/* The same for a node, which the layer then owns. */
+void engine_layer_write_node(struct engine_layer *l, struct engine_node *n);
 void engine_layer_clear(struct engine_layer *l);
 
 /* Empties @from, which only engine_layer_write has filled: each node goes to @take, in an order

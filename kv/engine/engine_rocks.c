@@ -102,6 +102,12 @@ int rocks__read(struct rocks *r, const rocksdb_readoptions_t *how, unsigned fami
 				      key.len, &text);
 	int err;
 
+	if (rocks__thread_was_refused()) { /* see rocks__size_read */
+		rocksdb_free(text);
+		if (value)
+			rocksdb_pinnableslice_destroy(value);
+		return ERR_BUSY;
+	}
 	if (text)
 		return rocks__error(r, text, "read", family, key);
 	if (!value)

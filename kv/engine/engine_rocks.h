@@ -76,6 +76,7 @@ struct rocks {
 	rocksdb_column_family_handle_t *families[ROCKS_FAMILIES];
 	rocksdb_writeoptions_t *write;	   /* without WAL */
 	rocksdb_readoptions_t *read;	   /* gets */
+	rocksdb_readoptions_t *read_sizes; /* without checksums */
 	rocksdb_readoptions_t *read_disk;  /* gets of what is on disk only */
 	rocksdb_compactoptions_t *compact; /* of rocks_flush */
 	rocksdb_compactoptions_t *compact_all; /* the lowest level, too */
@@ -128,7 +129,8 @@ struct rocks_group {
 	uint32_t staged;     /* generation of the last install begun */
 	rocksdb_writebatch_t *writes; /* of an install, reused */
 	pthread_mutex_t held_lock; /* of `held` and of commits; taken before flush_lock */
-	struct engine_layer *held; /* the last batch, if RocksDB does not have it yet; else empty */
+	struct engine_layer *held; /* the last batches, if RocksDB does not have them yet */
+	uint64_t held_large;	   /* bytes of its large records of transactions */
 };
 
 static inline struct rocks *rocks_of(struct engine *e)
@@ -170,6 +172,7 @@ int rocks__read(struct rocks *r, const rocksdb_readoptions_t *how, unsigned fami
 /* ---- engine_rocks_commit.c ---- */
 
 int rocks__get(struct engine_group *g, struct engine_pos pos, struct buf *out);
+int rocks__size_get(struct engine_group *g, struct engine_pos pos, struct buf *out);
 void rocks__commit(struct engine_group *g, uint64_t applied);
 /* Afterwards RocksDB has all earlier commits of the group. Any thread, without flush_lock. */
 void rocks__write_held(struct engine_group *g);
@@ -287,6 +290,8 @@ unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct e
 			struct engine_source **out);
 struct engine_source *rocks__size_source(struct engine_group *g, struct engine_pos from,
 					 struct engine_pos to);
+/* As rocks__read; of a blob, only the length is right. */
+int rocks__size_read(struct rocks *r, unsigned family, struct slice key, struct buf *out);
 int rocks__view_new(struct engine_group *g, struct engine_view **out);
 int rocks__brief_view_new(struct engine_group *g, struct engine_view **out);
 void rocks__view_free(struct engine_view *v);

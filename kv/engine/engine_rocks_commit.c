@@ -1,6 +1,5 @@
 /* Commits and gets. A batch with a large record of a prepared transaction is *held* in memory, and
- * written together with the group's next batch, which mostly replaces that record (engine.md,
- * "Held batches"). */
+ * so are the group's next batches, until one replaces that record (engine.md, "Held batches"). */
 #include <rocksdb/c.h>
 
 #include "base/crc32c.h"
@@ -8,6 +7,7 @@
 #include "kv/engine/engine_rocks.h"
 
 #define LARGE_BYTES	(64u * 1024u)	     /* of a record or a batch */
+#define HELD_REST_MAX	(512u * 1024u)	     /* of the other records in several held batches */
 #define SPARE_BYTES_MAX (4u * 1024u * 1024u) /* a larger WriteBatch is not kept */
 
 /* What a delete frees, at a guess. */
@@ -101,6 +101,7 @@ static void write_out(struct rocks_group *g, struct engine_layer *batch, uint64_
 	size_t size;
 
 	engine_layer_drain(g->held, take_node, &w);
+	g->held_large = 0;
 	not_replaced = w.bytes;
 	w.newer = NULL;
 	if (batch)
@@ -126,18 +127,39 @@ void rocks__write_held(struct engine_group *base)
 
 /* ---- commits ---- */
 
-static bool worth_holding(struct rocks *r, struct engine_layer *batch)
+static uint64_t large_bytes(const struct engine_node *n)
 {
+	return n && n->value_len >= LARGE_BYTES ? n->value_len : 0;
+}
+
+static void hold_node(void *held, struct engine_node *node)
+{
+	engine_layer_write_node(held, node);
+}
+
+/* Adds @batch to the held ones, if a large record remains among them. */
+static bool hold(struct rocks_group *g, struct engine_layer *batch)
+{
+	struct engine *e = g->base.engine;
+	uint64_t before = g->held->bytes, added = 0, replaced = 0;
 	const struct engine_node *n;
 
-	if (batch->bytes < LARGE_BYTES ||
-	    atomic_load(&r->base.held_bytes) + batch->bytes > ROCKS_HELD_MAX)
+	if (before + batch->bytes < LARGE_BYTES)
 		return false;
 	n = engine_layer_seek(batch, (struct engine_pos){.table = TABLE_TXN});
-	for (; n && n->table == TABLE_TXN; n = engine_layer_next(n))
-		if (n->value_len >= LARGE_BYTES)
-			return true;
-	return false;
+	for (; n && n->table == TABLE_TXN; n = engine_layer_next(n)) {
+		added += large_bytes(n);
+		replaced += large_bytes(engine_layer_find(g->held, engine_node_pos(n)));
+	}
+	if (g->held_large + added == replaced ||
+	    atomic_load(&e->held_bytes) + batch->bytes - replaced > ROCKS_HELD_MAX ||
+	    (before > 0 && before + batch->bytes - g->held_large - added > HELD_REST_MAX))
+		return false;
+	engine_layer_drain(batch, hold_node, g->held);
+	g->held_large = g->held_large + added - replaced;
+	atomic_fetch_add(&e->held_bytes, g->held->bytes);
+	atomic_fetch_sub(&e->held_bytes, before);
+	return true;
 }
 
 void rocks__commit(struct engine_group *base, uint64_t applied)
@@ -148,13 +170,9 @@ void rocks__commit(struct engine_group *base, uint64_t applied)
 
 	rocks__await_memory(r, batch->bytes); /* without the lock: readers need it */
 	pthread_mutex_lock(&g->held_lock);
-	if (g->held->count == 0 && worth_holding(r, batch)) {
-		atomic_fetch_add(&r->base.held_bytes, batch->bytes);
-		base->batch = g->held;
-		g->held = batch;
-	} else {
+	base->holds_batch = hold(g, batch);
+	if (!base->holds_batch)
 		write_out(g, batch, applied);
-	}
 	atomic_store_explicit(&base->applied, applied, memory_order_release);
 	pthread_mutex_unlock(&g->held_lock);
 }
@@ -174,15 +192,26 @@ static bool get_held(struct rocks_group *g, struct engine_pos pos, struct buf *o
 	return n != NULL;
 }
 
-int rocks__get(struct engine_group *base, struct engine_pos pos, struct buf *out)
+static int get(struct engine_group *base, struct engine_pos pos, bool sizes, struct buf *out)
 {
 	struct rocks_group *g = rocks_group(base);
 	struct rocks *r = rocks_of(base->engine);
 	uint8_t key[ROCKS_KEY_MAX];
+	struct slice k = rocks__key(key, base->id, g->generation, pos.key);
 	int err = 0;
 
 	if (get_held(g, pos, out, &err))
 		return err;
-	return rocks__read(r, r->read, ROCKS_TABLE(pos.table),
-			   rocks__key(key, base->id, g->generation, pos.key), out);
+	return sizes ? rocks__size_read(r, ROCKS_TABLE(pos.table), k, out)
+		     : rocks__read(r, r->read, ROCKS_TABLE(pos.table), k, out);
+}
+
+int rocks__get(struct engine_group *g, struct engine_pos pos, struct buf *out)
+{
+	return get(g, pos, false, out);
+}
+
+int rocks__size_get(struct engine_group *g, struct engine_pos pos, struct buf *out)
+{
+	return get(g, pos, true, out);
 }

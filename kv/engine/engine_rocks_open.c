@@ -192,6 +192,7 @@ static void rocks_close(struct engine *e)
 		rocksdb_compactoptions_destroy(r->compact_all);
 		rocksdb_compactoptions_destroy(r->compact);
 		rocksdb_readoptions_destroy(r->read_disk);
+		rocksdb_readoptions_destroy(r->read_sizes);
 		rocksdb_readoptions_destroy(r->read);
 		rocksdb_writeoptions_destroy(r->write);
 		rocksdb_cache_destroy(r->cache);
@@ -210,6 +211,7 @@ static const struct engine_ops rocks_ops = {
 	.group_new = rocks_group_new,
 	.get = rocks__get,
 	.sources = rocks__sources,
+	.size_get = rocks__size_get,
 	.size_source = rocks__size_source,
 	.commit = rocks__commit,
 	.flush = rocks__flush,
@@ -281,6 +283,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 		rocks_close(&r->base);
 		return err;
 	}
+	engine_use_cells(&r->base, cfg->cells);
 	*out = &r->base;
 	return 0;
 }

@@ -19,6 +19,7 @@ struct rocks_source {
 	size_t upper_len;
 	enum rocks_reads reads; /* of a scan of sizes */
 	bool seeks_behind;	/* a seek passes over its own key */
+	bool brief;		/* only its iterators keep its state */
 };
 
 /* The end of the range in the table, or of all keys of the group. */
@@ -113,7 +114,9 @@ static void source_seek(struct engine_source *base, struct engine_pos from)
 {
 	struct rocks_source *s = container_of(base, struct rocks_source, base);
 
-	if (s->it)
+	if (s->it && s->brief)
+		s->ahead[s->table] = s->it;
+	else if (s->it)
 		rocksdb_iter_destroy(s->it);
 	s->it = NULL;
 	s->base.err = 0;
@@ -174,10 +177,24 @@ unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct e
  * without its checksum. So two kinds of iterators take turns: one checks the blocks, puts them into the
  * cache, and fails at a blob; the other reads no table, and fails where the cached blocks end. Only if
  * the cache loses the blocks in between does the last turn read one blob. */
+static const enum rocks_reads turns[] = {ROCKS_READS_NONE,   ROCKS_READS_TABLES, ROCKS_READS_NONE,
+					 ROCKS_READS_TABLES, ROCKS_READS_NONE,	 ROCKS_READS_ALL};
+
+int rocks__size_read(struct rocks *r, unsigned family, struct slice key, struct buf *out)
+{
+	int err = ERR_BUSY;
+
+	for (const enum rocks_reads *turn = turns; err == ERR_BUSY; turn++) {
+		rocks__thread_reads(*turn);
+		err = rocks__read(r, *turn == ROCKS_READS_NONE ? r->read_sizes : r->read, family,
+				  key, out);
+	}
+	rocks__thread_reads(ROCKS_READS_ALL);
+	return err;
+}
+
 static void size_seek(struct engine_source *base, struct engine_pos from)
 {
-	static const enum rocks_reads turns[] = {ROCKS_READS_NONE, ROCKS_READS_TABLES, ROCKS_READS_NONE,
-						 ROCKS_READS_TABLES, ROCKS_READS_NONE, ROCKS_READS_ALL};
 	struct rocks_source *s = container_of(base, struct rocks_source, base);
 	const enum rocks_reads *turn = turns;
 
@@ -194,7 +211,7 @@ static void size_next(struct engine_source *base)
 {
 	struct rocks_source *s = container_of(base, struct rocks_source, base);
 	uint8_t key[ENGINE_KEY_SIZE_MAX];
-	struct engine_pos last = {base->pos.table, slice_of(key, base->pos.key.len)};
+	struct engine_pos last = {base->pos.table, {key, base->pos.key.len}};
 
 	CHECK(last.key.len <= sizeof(key));
 	memcpy(key, base->pos.key.p, last.key.len);
@@ -273,6 +290,7 @@ int rocks__brief_view_new(struct engine_group *g, struct engine_view **out)
 	v->base.source = rocks__source_new(v->rocks, g->id, rocks_group(g)->generation,
 					   (struct engine_pos){.table = TABLE_COUNT}, NULL, false);
 	s = container_of(v->base.source, struct rocks_source, base);
+	s->brief = true;
 	set_upper(s); /* the same in all tables */
 	for (unsigned i = 0; i < TABLE_COUNT; i++)
 		s->ahead[i] = iterator_new(s, i);

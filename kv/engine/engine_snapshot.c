@@ -4,7 +4,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_cells.h"
 
 _Static_assert(ENGINE_KEY_SIZE_MAX <= UINT16_MAX, "a key's length fits its field");
 
@@ -35,7 +35,8 @@ void engine__digest_add(struct engine_digest *d, struct engine_pos pos, struct s
 int engine_checksum(struct engine_group *g, uint32_t *out)
 {
 	struct engine_pos end = {.table = TABLE_COUNT};
-	struct engine_iter *it = engine__iter_new(g, (struct engine_pos){0}, end, SCAN_COMMITTED);
+	struct engine_iter *it =
+		engine__iter_new(g, (struct engine_pos){0}, end, SCAN_COMMITTED, ENGINE_ALL);
 	struct engine_digest d = {0};
 	int err;
 
@@ -51,8 +52,7 @@ int engine_checksum(struct engine_group *g, uint32_t *out)
 /* ---- the stream ---- */
 
 struct engine_snapshot {
-	struct engine *engine;
-	struct engine_view *view;
+	struct engine_reader reader;
 	struct engine_digest digest; /* of what was given out */
 	uint32_t index;		     /* of the next chunk */
 	bool ended;
@@ -61,16 +61,15 @@ struct engine_snapshot {
 
 int engine_snapshot_new(struct engine_group *g, struct engine_snapshot **out)
 {
-	struct engine_view *view;
+	struct engine_reader reader;
 	struct engine_snapshot *s;
-	int err = g->engine->ops->view_new(g, &view);
+	int err = engine__reader_open(g, false, &reader);
 
 	if (err)
 		return err;
 	s = mem_must_alloc(sizeof(*s));
-	s->engine = g->engine;
-	s->view = view;
-	view->source->ops->seek(view->source, (struct engine_pos){0});
+	s->reader = reader;
+	reader.view->source->ops->seek(reader.view->source, (struct engine_pos){0});
 	*out = s;
 	return 0;
 }
@@ -79,18 +78,18 @@ void engine_snapshot_free(struct engine_snapshot *s)
 {
 	if (!s)
 		return;
-	s->engine->ops->view_free(s->view);
+	engine__reader_close(&s->reader);
 	mem_free(s);
 }
 
 uint64_t engine_snapshot_applied(const struct engine_snapshot *s)
 {
-	return s->view->applied;
+	return s->reader.view->applied;
 }
 
 static void add_record(struct engine_snapshot *s, struct buf *chunk)
 {
-	const struct engine_source *src = s->view->source;
+	const struct engine_source *src = s->reader.view->source;
 	uint8_t header[CHUNK_RECORD_HEADER];
 
 	CHECK(!src->deleted);
@@ -104,7 +103,7 @@ static void add_record(struct engine_snapshot *s, struct buf *chunk)
 /* As many as fit, and one at least: a record may be larger than what is asked for. */
 static bool add_records(struct engine_snapshot *s, size_t chunk_max, struct buf *chunk)
 {
-	struct engine_source *src = s->view->source;
+	struct engine_source *src = s->reader.view->source;
 	bool any = false;
 
 	for (; src->valid && buf_ok(chunk); src->ops->next(src)) {
@@ -138,7 +137,7 @@ static void seal(struct engine_snapshot *s, enum chunk_kind kind, struct buf *ch
 	le32_put(h, CHUNK_MAGIC);
 	le32_put(h + 8, s->index++);
 	le32_put(h + 12, kind);
-	le64_put(h + 16, s->view->applied);
+	le64_put(h + 16, s->reader.view->applied);
 	le32_put(h + CHUNK_CRC_AT, crc32c(0, h + begin, chunk->len - begin));
 }
 

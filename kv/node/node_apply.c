@@ -56,6 +56,7 @@ static void job_done(struct kv_work *w)
 		kv__roster_offer(g->node, buf_slice(&job->roster));
 	kv__count_job(g, job, t.mono_ns);
 	kv__scrub_job_done(g, job);
+	kv__readers_take(g->node, job);
 	kv_replica_done(r, job, &t);
 	kv__touch(g);
 }
@@ -228,6 +229,7 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 	paced = job->kind == KV_JOB_ENTRY && !may_put_off(n) && !kv_replica_serving(job->owner);
 	job->work.run = paced ? run_paced : run_job;
 	job->work.done = job_done;
+	job->takes_gaps = true;
 	if (may_wait(n, job)) {
 		group_of(job)->has_later = true;
 		job->work.unhurried = true;

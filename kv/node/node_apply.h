@@ -5,6 +5,8 @@
 #include "base/env.h"
 #include "kv/node/node_worker.h"
 
+#define KV_READERS 4u
+
 struct kv_job;
 struct kv_node;
 
@@ -19,6 +21,7 @@ struct node_apply {
 	uint64_t here_barred_ns;      /* the loop runs no job before: one took too long */
 	size_t open_bytes;	      /* of the entries in the engine's open batches */
 	struct env_timer timer;
+	struct kv_worker *readers[KV_READERS]; /* NULL: not started */
 };
 
 void kv__apply_init(struct kv_node *n);
@@ -27,5 +30,10 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job);
 bool kv__apply_turn(struct kv_node *n);	  /* runs the loop's own jobs; false when there were none */
 void kv__apply_commit(struct kv_node *n); /* the engine gets all that the loop has executed */
 void kv__apply_stop(struct kv_node *n);	  /* the thread gets all that waits */
+
+/* node_readers.c */
+void kv__readers_take(struct kv_node *n, struct kv_job *job);	   /* the replies with gaps */
+uint64_t kv__readers_stall_ns(struct kv_node *n, uint64_t now_ns); /* as kv_worker_stall_ns */
+void kv__readers_stop(struct kv_node *n);
 
 #endif

@@ -62,6 +62,7 @@ static void close_all(struct kv_node *n)
 	if (n->apply.worker)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply.worker);
+	kv__readers_stop(n);
 	kv_worker_free(n->back);
 	n->apply.worker = n->back = NULL;
 	kv__flush_free(n);

@@ -1,5 +1,6 @@
 #include "kv/node/node_vitals.h"
 
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 
 struct kv_vitals kv_node_vitals(struct kv_node *n)
@@ -57,6 +58,8 @@ struct kv_stalls kv_node_stalls(struct kv_node *n)
 	struct wal_stats wal;
 
 	wal_stats_get(n->wal, &wal);
-	return (struct kv_stalls){wal.oldest_write_ns, kv_worker_stall_ns(n->apply.worker, now),
-				  kv_worker_stall_ns(n->back, now)};
+	return (struct kv_stalls){
+		wal.oldest_write_ns,
+		u64_max(kv_worker_stall_ns(n->apply.worker, now), kv__readers_stall_ns(n, now)),
+		kv_worker_stall_ns(n->back, now)};
 }

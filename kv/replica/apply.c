@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
+#include "kv/replica/apply_gaps.h"
 #include "kv/replica/apply_rescue.h"
 #include "kv/replica/apply_scrub.h"
 #include "kv/replica/apply_weigh.h"
@@ -42,6 +43,7 @@ struct kv_job *kv_job_new(enum kv_job_kind kind, struct kv_apply *a)
 	job->kind = kind;
 	job->apply = a;
 	STAILQ_INIT(&job->results);
+	STAILQ_INIT(&job->gaps);
 	return job;
 }
 
@@ -55,6 +57,8 @@ void kv_job_free(struct kv_job *job)
 		STAILQ_REMOVE_HEAD(&job->results, link);
 		mem_free(r);
 	}
+	while (!STAILQ_EMPTY(&job->gaps))
+		kv_gaps_free(kv_gaps_take(&job->gaps));
 	paxos_entry_unref(job->entry);
 	buf_release(&job->bytes);
 	buf_release(&job->out);
@@ -92,6 +96,12 @@ static void collect(struct kv_apply *a, struct kv_job *job)
 
 		if (!a->leading && o.kind != TSM_READ_DONE)
 			continue;
+		if (o.gaps.len > 0) {
+			struct kv_gaps *x = kv_gaps_new(a->engine, &o);
+
+			STAILQ_INSERT_TAIL(&job->gaps, &x->work, link);
+			continue;
+		}
 		r = mem_must_realloc(NULL, sizeof(*r) + o.bytes.len); /* the data needs no zeroing */
 		*r = (struct kv_result){.kind = result_kind(o.kind),
 					.group = o.group,
@@ -345,7 +355,9 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_ENTRY:
 		return run_entry(a, job);
 	case KV_JOB_READ:
+		a->store.base.takes_gaps = job->takes_gaps; /* no write comes before collect() */
 		tsm_read(a->tsm, job->token, buf_slice(&job->bytes), now_ns);
+		a->store.base.takes_gaps = false;
 		return 0;
 	case KV_JOB_MESSAGE:
 		(void)tsm_message(a->tsm, buf_slice(&job->bytes), now_ns); /* a bad one is dropped */

@@ -70,6 +70,7 @@ struct apply_founding;
 struct kv_job {
 	struct kv_work work; /* the driver's */
 	bool leave_open;     /* the driver's: see kv_apply_commit */
+	bool takes_gaps;     /* the driver's: it fills `gaps`, and calls kv_replica_filled */
 	enum kv_job_kind kind;
 	struct kv_apply *apply; /* borrowed */
 	void *owner;		/* the replica, for the driver */
@@ -91,6 +92,7 @@ struct kv_job {
 	bool unreadable; /* it has met damage that the state machine has not */
 	bool waiters; /* somebody waits for locks in this group */
 	STAILQ_HEAD(, kv_result) results;
+	struct kv_work_list gaps; /* of a read: struct kv_gaps */
 	uint64_t applied;     /* the slot applied when the job was done */
 	uint64_t deadline_ns; /* next tick of the state machine */
 	struct buf out, facts;

@@ -113,6 +113,9 @@ void kv_replica_hand_over(struct kv_replica *r, const struct kv_time *t);
 
 /* A job has run. Frees it. */
 void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_time *t);
+/* After kv_gaps_fill, in any order. @x stays the caller's. */
+struct kv_gaps;
+void kv_replica_filled(struct kv_replica *r, struct kv_gaps *x, const struct kv_time *t);
 
 /* End of the loop's turn: proposes what has gathered. */
 void kv_replica_turn(struct kv_replica *r, const struct kv_time *t);

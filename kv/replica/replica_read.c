@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/replica/apply_gaps.h"
 #include "kv/replica/replica_internal.h"
 #include "kv/wire.h"
 
@@ -214,6 +215,23 @@ void kv__read_done(struct kv_replica *r, uint64_t token, struct slice body,
 		return;
 	}
 	read_begin(r, q, t);
+}
+
+/* Without its read, the damage may be that of a state that is replaced by now. */
+void kv_replica_filled(struct kv_replica *r, struct kv_gaps *x, const struct kv_time *t)
+{
+	struct read *q = read_find(r, x->token);
+
+	if (q && x->err == ERR_CORRUPT) {
+		struct kv_job job = {.kind = KV_JOB_READ, .token = x->token, .err = x->err};
+
+		job.bytes = (struct buf){.data = q->part, .len = q->len};
+		kv__damage_met(r, &job, t);
+	}
+	if (x->err)
+		kv__read_fail_one(r, x->token, x->err);
+	else
+		kv__read_done(r, x->token, buf_slice(&x->reply), t);
 }
 
 void kv__read_fail_one(struct kv_replica *r, uint64_t token, int err)

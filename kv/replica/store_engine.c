@@ -51,9 +51,23 @@ static struct slice engine_key(struct store_engine *s, enum txn_table t, struct 
 	return buf_slice(&s->copy_key);
 }
 
+static enum engine_need need_of(const struct txn_store *s)
+{
+	static const enum engine_need needs[] = {[TXN_NEED_ALL] = ENGINE_ALL,
+						 [TXN_NEED_HEADER] = ENGINE_HEAD,
+						 [TXN_NEED_LENGTH] = ENGINE_LENGTH};
+
+	return needs[s->need];
+}
+
 static int store_get(struct txn_store *s, enum txn_table t, struct slice key, struct buf *out)
 {
-	return engine_get(self(s)->group, table_of(t, key), engine_key(self(s), t, key), out);
+	struct engine_group *g = self(s)->group;
+
+	if (table_of(t, key) == TABLE_BLOCK)
+		return engine_get_block(g, engine_key(self(s), t, key), need_of(s), out,
+					&s->ticket);
+	return engine_get(g, table_of(t, key), key, out);
 }
 
 static void note_write(struct store_engine *s, enum txn_table t, struct slice key)
@@ -78,6 +92,11 @@ static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
 {
 	note_write(self(s), t, key);
 	engine_del(self(s)->group, table_of(t, key), engine_key(self(s), t, key));
+}
+
+static bool store_move_block(struct txn_store *s, struct slice key, struct slice copy)
+{
+	return engine_move_block(self(s)->group, key, engine_key(self(s), TXN_TABLE_COPIES, copy));
 }
 
 static void store_hidden(struct txn_store *s, struct slice key)
@@ -113,10 +132,17 @@ int store_engine_estimate(struct engine_group *g, struct slice from, struct slic
 
 typedef bool store_scan_fn(void *ctx, struct slice key, struct slice value);
 
-static int scan_table(struct engine_group *g, enum engine_table t, struct slice from,
-		      struct slice to, store_scan_fn *fn, void *ctx)
+static struct engine_iter *iter_new(struct txn_store *s, enum engine_table t, struct slice from,
+				    struct slice to)
 {
-	struct engine_iter *it = engine_iter_new(g, t, from, to);
+	return t == TABLE_BLOCK ? engine_iter_blocks(self(s)->group, from, to, need_of(s))
+				: engine_iter_new(self(s)->group, t, from, to);
+}
+
+static int scan_table(struct txn_store *s, enum engine_table t, struct slice from, struct slice to,
+		      store_scan_fn *fn, void *ctx)
+{
+	struct engine_iter *it = iter_new(s, t, from, to);
 	int err;
 
 	while (engine_iter_valid(it) && fn(ctx, engine_iter_key(it), engine_iter_value(it)))
@@ -127,11 +153,11 @@ static int scan_table(struct engine_group *g, enum engine_table t, struct slice 
 }
 
 /* Both tables as one: they share the key space. */
-static int scan_merged(struct engine_group *g, struct slice from, struct slice to,
-		       store_scan_fn *fn, void *ctx)
+static int scan_merged(struct txn_store *s, struct slice from, struct slice to, store_scan_fn *fn,
+		       void *ctx)
 {
-	struct engine_iter *a = engine_iter_new(g, TABLE_DATA, from, to);
-	struct engine_iter *b = engine_iter_new(g, TABLE_BLOCK, from, to);
+	struct engine_iter *a = iter_new(s, TABLE_DATA, from, to);
+	struct engine_iter *b = iter_new(s, TABLE_BLOCK, from, to);
 	int err;
 
 	for (;;) {
@@ -176,15 +202,14 @@ static void tables_of_range(struct slice from, struct slice to, bool *data, bool
 static int store_scan(struct txn_store *s, enum txn_table t, struct slice from, struct slice to,
 		      store_scan_fn *fn, void *ctx)
 {
-	struct engine_group *g = self(s)->group;
 	bool data, block;
 
 	if (t != TXN_TABLE_DATA)
-		return scan_table(g, table_of(t, from), from, to, fn, ctx);
+		return scan_table(s, table_of(t, from), from, to, fn, ctx);
 	tables_of_range(from, to, &data, &block);
 	if (data && block)
-		return scan_merged(g, from, to, fn, ctx);
-	return scan_table(g, block ? TABLE_BLOCK : TABLE_DATA, from, to, fn, ctx);
+		return scan_merged(s, from, to, fn, ctx);
+	return scan_table(s, block ? TABLE_BLOCK : TABLE_DATA, from, to, fn, ctx);
 }
 
 /* ---- owned ranges ---- */
@@ -323,6 +348,7 @@ void store_engine_init(struct store_engine *s, struct engine_group *g)
 	s->base.get = store_get;
 	s->base.put = store_put;
 	s->base.put_joined = store_put_joined;
+	s->base.move_block = store_move_block;
 	s->base.del = store_del;
 	s->base.scan = store_scan;
 	s->base.owns = store_owns;

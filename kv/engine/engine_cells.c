@@ -1,0 +1,377 @@
+/* Which cells a group owns. Its state has a bitmap for each file of cells that it refers to,
+ * written in the same batch as the references.
+ *
+ * A group whose bitmaps are unreadable or wrong is *in doubt*. It takes and drops no cells, and the
+ * node reuses none. An installed state ends the doubt, and so does an open that can read all
+ * references. */
+#include "kv/engine/engine_cells.h"
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/err.h"
+#include "base/logger.h"
+
+/* In TABLE_STATE, followed by the file's number, u32 big-endian. The prefix alone records a doubt.
+ */
+#define PREFIX	    "\377cells/"
+#define PREFIX_END  "\377cells0"
+#define PREFIX_SIZE (sizeof(PREFIX) - 1)
+#define KEY_SIZE    (PREFIX_SIZE + 4)
+
+/* ---- bitmaps ---- */
+
+static struct engine_pos state_pos(const char *key)
+{
+	return (struct engine_pos){.table = TABLE_STATE, .key = slice_str(key)};
+}
+
+static struct engine_pos bitmap_pos(uint8_t key[KEY_SIZE], uint32_t cell)
+{
+	memcpy(key, PREFIX, sizeof(PREFIX));
+	be32_put(key + PREFIX_SIZE, cell / CELLS_PER_FILE);
+	return (struct engine_pos){.table = TABLE_STATE, .key = slice_of(key, KEY_SIZE)};
+}
+
+bool engine__is_bitmap(struct engine_pos pos)
+{
+	return pos.table == TABLE_STATE && slice_has_prefix(pos.key, slice_str(PREFIX));
+}
+
+static bool has_bit(const uint8_t *bitmap, uint32_t cell)
+{
+	return bitmap[cell % CELLS_PER_FILE / 8] >> cell % 8 & 1;
+}
+
+static void flip_bit(uint8_t *bitmap, uint32_t cell)
+{
+	bitmap[cell % CELLS_PER_FILE / 8] ^= (uint8_t)(1u << cell % 8);
+}
+
+static uint32_t count_bits(const uint8_t *bitmap)
+{
+	uint32_t count = 0;
+
+	for (size_t i = 0; i < CELL_BITMAP_BYTES; i += 8)
+		count += (uint32_t)__builtin_popcountll(le64_get(bitmap + i));
+	return count;
+}
+
+/* An empty @value deletes. */
+static void write_to(struct engine_layer *l, struct engine_pos pos, struct slice value)
+{
+	engine_layer_write(l, pos, value, (struct slice){0}, value.len == 0);
+}
+
+static const struct engine_node *first_of(struct engine_layer *l)
+{
+	return engine_layer_seek(l, (struct engine_pos){0});
+}
+
+static uint32_t file_of(struct slice key)
+{
+	return be32_get(key.p + PREFIX_SIZE);
+}
+
+/* Copies the committed bitmaps to @out, and a delete for each other record among them. False: there
+ * is such a record, or some are unreadable. */
+static bool load_bitmaps(struct engine_group *g, struct engine_layer *out)
+{
+	struct engine_source *s =
+		engine__source(g, state_pos(PREFIX), state_pos(PREFIX_END), false);
+	bool sound = true;
+
+	for (; s->valid; s->ops->next(s)) {
+		bool ok = s->pos.key.len == KEY_SIZE && s->value.len == CELL_BITMAP_BYTES &&
+			  file_of(s->pos.key) < CELL_FILES_MAX;
+
+		write_to(out, s->pos, ok ? s->value : (struct slice){0});
+		sound &= ok;
+	}
+	sound &= s->err == 0;
+	s->ops->free(s);
+	return sound;
+}
+
+/* ---- doubt ---- */
+
+/* Any thread. */
+static void set_doubt(struct engine_group *g, bool doubt)
+{
+	struct engine *e = g->engine;
+
+	pthread_mutex_lock(&e->groups_lock);
+	if (e->cells && atomic_exchange(&g->cells.in_doubt, doubt) != doubt) {
+		e->doubts = doubt ? e->doubts + 1 : e->doubts - 1;
+		if (doubt || e->doubts == 0)
+			cell_doubt(e->cells, doubt);
+		if (doubt)
+			log_error("group=%u: its list of cells is damaged; the node reuses no cell "
+				  "until "
+				  "a repair or a restart",
+				  g->id);
+	}
+	pthread_mutex_unlock(&e->groups_lock);
+}
+
+static bool stands_at(const struct engine_source *s, struct engine_pos pos)
+{
+	return s && s->valid && engine_pos_cmp(s->pos, pos) == 0;
+}
+
+int engine__bit_check(struct engine_group *g, struct engine_source *bitmaps, uint32_t cell)
+{
+	uint8_t key[KEY_SIZE];
+	struct engine_pos pos = bitmap_pos(key, cell);
+
+	if (bitmaps && !stands_at(bitmaps, pos))
+		bitmaps->ops->seek(bitmaps, pos);
+	if (bitmaps && bitmaps->err)
+		return bitmaps->err;
+	if (stands_at(bitmaps, pos) && bitmaps->value.len == CELL_BITMAP_BYTES &&
+	    has_bit(bitmaps->value.p, cell))
+		return 0;
+	set_doubt(g, true);
+	return ERR_CORRUPT;
+}
+
+/* ---- batches ---- */
+
+static void list_add(struct buf *list, uint32_t cell)
+{
+	buf_add(list, &cell, sizeof(cell));
+	buf_must(list);
+}
+
+static const uint32_t *list_cells(const struct buf *list)
+{
+	return (const void *)list->data;
+}
+
+static size_t list_count(const struct buf *list)
+{
+	return list->len / sizeof(uint32_t);
+}
+
+/* Leaves the record in g->cells.record. */
+static int read_record(struct engine_group *g, struct engine_pos pos)
+{
+	int err = engine__get(g, pos, pos.table == TABLE_BLOCK, &g->cells.record);
+
+	buf_must(&g->cells.record);
+	return err;
+}
+
+static bool find_ref(struct engine_group *g, struct engine_pos pos, struct cell_ref *ref)
+{
+	int err;
+
+	if (atomic_load(&g->cells.count) == 0 && g->cells.claimed.len == 0)
+		return false;
+	err = read_record(g, pos);
+	if (err && err != ERR_NOT_FOUND)
+		set_doubt(g, true);
+	return !err && engine__ref_decode(pos, buf_slice(&g->cells.record), ref);
+}
+
+void engine__cell_replace(struct engine_group *g, struct slice key)
+{
+	struct cell_ref ref;
+
+	if (find_ref(g, (struct engine_pos){TABLE_BLOCK, key}, &ref))
+		list_add(&g->cells.dropped, ref.cell);
+}
+
+bool engine__cell_put(struct engine_group *g, struct slice key, struct slice head,
+		      struct slice tail)
+{
+	uint8_t value[REF_SIZE];
+	struct cell_ref ref;
+
+	if (!g->engine->cells || head.len != ENGINE_HEAD_SIZE || tail.len != CELL_SIZE ||
+	    atomic_load(&g->cells.in_doubt) || !cell_claim(g->engine->cells, tail.p, &ref))
+		return false;
+	list_add(&g->cells.claimed, ref.cell);
+	engine__ref_encode(value, head, ref);
+	write_to(g->batch, (struct engine_pos){TABLE_BLOCK, key}, slice_of(value, sizeof(value)));
+	return true;
+}
+
+bool engine_move_block(struct engine_group *g, struct slice from, struct slice to)
+{
+	struct engine_pos pos = {TABLE_BLOCK, from};
+	uint8_t value[REF_SIZE];
+	struct cell_ref ref;
+
+	CHECK(g->in_batch && to.len <= ENGINE_KEY_SIZE_MAX);
+	if (!find_ref(g, pos, &ref))
+		return false;
+	memcpy(value, g->cells.record.data, sizeof(value));
+	write_to(g->batch, pos, (struct slice){0});
+	engine__cell_replace(g, to);
+	write_to(g->batch, (struct engine_pos){TABLE_BLOCK, to}, slice_of(value, sizeof(value)));
+	return true;
+}
+
+/* False: a bitmap is unreadable, or a bit has that value already. */
+static bool set_bits(struct engine_group *g, const struct buf *list, bool value)
+{
+	const uint32_t *cells = list_cells(list);
+
+	for (size_t i = 0, count = list_count(list); i < count;) {
+		uint8_t key[KEY_SIZE], bitmap[CELL_BITMAP_BYTES] = {0};
+		struct engine_pos pos = bitmap_pos(key, cells[i]);
+		int err = read_record(g, pos);
+
+		if (!err && g->cells.record.len == sizeof(bitmap))
+			memcpy(bitmap, g->cells.record.data, sizeof(bitmap));
+		else if (err != ERR_NOT_FOUND)
+			return false;
+		for (; i < count && cells[i] / CELLS_PER_FILE == file_of(pos.key); i++) {
+			if (has_bit(bitmap, cells[i]) == value)
+				return false;
+			flip_bit(bitmap, cells[i]);
+		}
+		write_to(g->batch, pos, slice_of(bitmap, count_bits(bitmap) ? sizeof(bitmap) : 0));
+	}
+	return true;
+}
+
+void engine__bitmaps_update(struct engine_group *g)
+{
+	if (!atomic_load(&g->cells.in_doubt) && set_bits(g, &g->cells.claimed, true) &&
+	    set_bits(g, &g->cells.dropped, false))
+		return;
+	set_doubt(g, true);
+	buf_reset(&g->cells.dropped);
+	write_to(g->batch, state_pos(PREFIX), slice_str("doubt"));
+}
+
+void engine__cells_settle(struct engine_group *g, bool committed)
+{
+	struct engine_cells *c = &g->cells;
+	const struct buf *gone = committed ? &c->dropped : &c->claimed;
+
+	if (c->claimed.len == 0 && c->dropped.len == 0)
+		return;
+	if (gone->len > 0)
+		cell_drop(g->engine->cells, g->id, list_cells(gone), list_count(gone));
+	atomic_fetch_add(&c->count, list_count(&c->claimed));
+	atomic_fetch_sub(&c->count, list_count(gone));
+	buf_release(&c->claimed);
+	buf_release(&c->dropped);
+}
+
+/* ---- whole states ---- */
+
+static void drop_bitmap(struct engine_group *g, const struct engine_node *n)
+{
+	uint32_t first = file_of(engine_node_pos(n).key) * CELLS_PER_FILE;
+
+	for (uint32_t i = 0; i < CELLS_PER_FILE; i++)
+		if (has_bit(engine_node_value(n).p, i))
+			list_add(&g->cells.dropped, first + i);
+	engine__cells_settle(g, true);
+}
+
+/* Cells that it cannot find, or that are in doubt, are free after the next open. */
+int engine__swap(struct engine_group *g, uint64_t applied)
+{
+	struct engine_layer *old = engine_layer_new();
+	int err;
+
+	if (atomic_load(&g->cells.count) > 0 && !atomic_load(&g->cells.in_doubt))
+		(void)load_bitmaps(g, old);
+	err = g->engine->ops->install_finish(g, applied);
+	for (const struct engine_node *n = first_of(old); n && !err; n = engine_layer_next(n))
+		if (!n->deleted)
+			drop_bitmap(g, n);
+	engine_layer_unref(old);
+	if (err)
+		return err;
+	atomic_store(&g->cells.count, 0);
+	set_doubt(g, false);
+	return 0;
+}
+
+/* False: another key has this cell. */
+static bool add_reference(struct engine_layer *bitmaps, uint32_t cell)
+{
+	uint8_t key[KEY_SIZE], bitmap[CELL_BITMAP_BYTES] = {0};
+	struct engine_pos pos = bitmap_pos(key, cell);
+	const struct engine_node *n = engine_layer_find(bitmaps, pos);
+
+	if (n && !n->deleted)
+		memcpy(bitmap, engine_node_value(n).p, sizeof(bitmap));
+	if (has_bit(bitmap, cell))
+		return false;
+	flip_bit(bitmap, cell);
+	write_to(bitmaps, pos, slice_of(bitmap, sizeof(bitmap)));
+	return true;
+}
+
+/* Fills the batch with the changes from the bitmaps @old to those that the references call for. */
+static bool rebuild_bitmaps(struct engine_group *g, struct engine_layer *old)
+{
+	struct engine_source *s =
+		engine__source(g, (struct engine_pos){.table = TABLE_BLOCK},
+			       (struct engine_pos){.table = TABLE_BLOCK + 1}, true);
+	struct cell_ref ref;
+	bool sound = true;
+
+	for (const struct engine_node *n = first_of(old); n; n = engine_layer_next(n))
+		write_to(g->batch, engine_node_pos(n), (struct slice){0});
+	for (; s->valid; s->ops->next(s))
+		if (engine__ref_decode(s->pos, s->value, &ref))
+			sound &= add_reference(g->batch, ref.cell);
+	sound &= s->err == 0;
+	s->ops->free(s);
+	return sound;
+}
+
+/* False: another group has some of these cells. */
+static bool adopt(struct engine_group *g, struct engine_layer *bitmaps)
+{
+	bool sound = true;
+
+	atomic_store(&g->cells.count, 0);
+	for (const struct engine_node *n = first_of(bitmaps); n; n = engine_layer_next(n)) {
+		const uint8_t *bitmap = engine_node_value(n).p;
+
+		if (n->deleted)
+			continue;
+		sound &= cell_adopt(g->engine->cells, file_of(engine_node_pos(n).key), bitmap) == 0;
+		atomic_fetch_add(&g->cells.count, count_bits(bitmap));
+	}
+	return sound;
+}
+
+static void load_group(struct engine_group *g)
+{
+	struct engine_layer *stored = engine_layer_new();
+	bool loaded = load_bitmaps(g, stored);
+	bool sound = loaded || rebuild_bitmaps(g, stored);
+
+	sound &= adopt(g, loaded ? stored : g->batch);
+	engine_layer_unref(stored);
+	atomic_store(&g->cells.in_doubt, false);
+	set_doubt(g, !sound);
+	if (sound && g->batch->count > 0) {
+		log_warn("group=%u: rebuilt its list of cells", g->id);
+		g->in_batch = true;
+		engine_commit(g, engine_applied(g));
+	}
+	engine_layer_clear(g->batch);
+}
+
+void engine_use_cells(struct engine *e, struct cell_store *cells)
+{
+	e->cells = cells;
+	e->doubts = 0;
+	if (!cells)
+		return;
+	cell_disown_all(cells);
+	for (struct engine_group *g = engine__group_first(e); g; g = engine__group_next(g)) {
+		CHECK(!g->in_batch);
+		load_group(g);
+	}
+}

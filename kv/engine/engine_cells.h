@@ -1,0 +1,51 @@
+/* Blocks that lie in cells (engine.md, "Cells"). Shared inside kv/engine/ only. The implementations
+ * store references and bitmaps like any other record, and know nothing of them. */
+#ifndef PAXFS_KV_ENGINE_CELLS_H
+#define PAXFS_KV_ENGINE_CELLS_H
+
+#include "cell/cell.h"
+#include "kv/engine/engine_internal.h"
+
+/* A reference, in TABLE_BLOCK: magic(8) | head of the value | cell u32 | crc u32, little-endian. */
+#define REF_HEAD_AT 8u
+#define REF_SIZE    (REF_HEAD_AT + ENGINE_HEAD_SIZE + 8u)
+
+/* ---- engine_refs.c ---- */
+
+void engine__ref_encode(uint8_t out[REF_SIZE], struct slice head, struct cell_ref ref);
+bool engine__ref_decode(struct engine_pos pos, struct slice value, struct cell_ref *out);
+/* Would the engine take this record for one of its own? */
+bool engine__is_reserved(struct engine_pos pos, struct slice value);
+
+/* Shows the records of @inner, which it takes over, without references and bitmaps. */
+struct engine_source *engine__resolved(struct engine_group *g, struct engine_source *inner,
+				       enum engine_need need);
+
+struct engine_reader { /* a view, as the engine's users see it */
+	struct engine *engine;
+	struct engine_view *view;
+	struct engine_view *bitmaps; /* of the same state, for a check; or NULL */
+	struct cell_hold *hold;
+};
+
+/* @checks: a brief view, which reads cells from the disk and wants a bit for each. */
+int engine__reader_open(struct engine_group *g, bool checks, struct engine_reader *out);
+void engine__reader_close(struct engine_reader *r);
+
+/* ---- engine_cells.c ---- */
+
+bool engine__is_bitmap(struct engine_pos pos);
+/* ERR_CORRUPT: @cell lacks its bit in the view that @bitmaps (may be NULL) is the source of. */
+int engine__bit_check(struct engine_group *g, struct engine_source *bitmaps, uint32_t cell);
+
+/* Before the batch replaces or deletes a record of TABLE_BLOCK. */
+void engine__cell_replace(struct engine_group *g, struct slice key);
+/* True: the value lies in a cell, and the batch now has the reference. */
+bool engine__cell_put(struct engine_group *g, struct slice key, struct slice head,
+		      struct slice tail);
+void engine__bitmaps_update(struct engine_group *g); /* adds them to the batch, before its commit */
+void engine__cells_settle(struct engine_group *g, bool committed); /* at the end of a batch */
+/* ops->install_finish, and the old state's cells are dropped. */
+int engine__swap(struct engine_group *g, uint64_t applied);
+
+#endif

@@ -68,6 +68,20 @@ static void a_replaced_record_takes_no_memory(void)
 	CHECK_TRUE(s.unflushed_bytes < MIB);
 }
 
+static void overlapping_records_take_no_memory_either(void)
+{
+	for (uint8_t i = 3; i < 43; i++) {
+		engine_begin(g);
+		if (i < 40)
+			engine_put(g, TABLE_TXN, slice_of(&i, 1), slice_of(large, MIB));
+		engine_del(g, TABLE_TXN, slice_of(&(uint8_t){i - 3}, 1));
+		engine_commit(g, i);
+	}
+	CHECK_U64_EQ(engine_durable(g), 0);
+	CHECK_TRUE(engine_unflushed_bytes(fx.engine) < MIB);
+	CHECK_STR_EQ(ef_scan(g, TABLE_TXN, "", ""), "");
+}
+
 static void scans_and_snapshots_see_a_held_batch(void)
 {
 	struct buf *chunks;
@@ -151,6 +165,7 @@ static void flushes_go_on_beside_commits(void)
 #define TEST(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	TEST(a_replaced_record_takes_no_memory),
+	TEST(overlapping_records_take_no_memory_either),
 	TEST(scans_and_snapshots_see_a_held_batch),
 	TEST(a_flush_makes_a_held_batch_durable),
 	TEST(a_flush_without_the_held_batch_leaves_the_slot_before),

@@ -170,6 +170,24 @@ static void an_estimate_counts_large_values_without_reading_them(void)
 	CHECK_U64_EQ(size.bytes, stored);
 }
 
+static void gets_of_lengths_read_no_blob(void)
+{
+	uint64_t stored = store_blocks(600, 32768, 30, 2000), before = bytes_read(), ticket;
+	struct engine_group *g = engine_group_open(fx.engine, 1);
+	struct buf value = BUF_INIT;
+	uint8_t key[4];
+
+	for (uint32_t i = 0; i < 600; i++) {
+		CHECK_OK(engine_get_block(g, block_key(i, key), ENGINE_LENGTH, &value, &ticket));
+		CHECK_INT_EQ(value.len, i % 30 ? 32768 : 2000);
+	}
+	CHECK_ERR(engine_get_block(g, block_key(600, key), ENGINE_LENGTH, &value, &ticket),
+		  ERR_NOT_FOUND);
+	CHECK_TRUE(bytes_read() - before < stored / 100);
+	buf_release(&value);
+	ef_close(&fx);
+}
+
 static void an_estimate_reads_few_small_values(void)
 {
 	uint64_t stored = store_blocks(4000, 3000, 100, 32768);
@@ -207,6 +225,7 @@ static void an_estimate_reports_a_damaged_table(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(lookups_read_little),
 	CHECK_TEST(an_estimate_counts_large_values_without_reading_them),
+	CHECK_TEST(gets_of_lengths_read_no_blob),
 	CHECK_TEST(an_estimate_reads_few_small_values),
 	CHECK_TEST(an_estimate_reports_a_damaged_table),
 };

@@ -16,7 +16,7 @@ packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck dpkg-dev lintian mmdebstrap tmux
 	libcunit1-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd
-	curl prometheus e2fsprogs
+	curl prometheus e2fsprogs xfsprogs btrfs-progs
 )
 
 die() {

@@ -138,7 +138,7 @@ section_moves() {
 # ---- one large shard ----
 
 # Of the fullest node. Its log has a limit of its own, and keeps spare segments.
-shard_disk() { du -sm "$PEER_WORK"/data/n*/engine 2>/dev/null | cut -f1 | quantile 1; }
+shard_disk() { du -sm --exclude log --exclude engine.reserve "$PEER_WORK"/data/n*/ 2>/dev/null | cut -f1 | quantile 1; }
 shard_memory() { # the largest peak of a node since the last call
 	local file pid
 

@@ -8,7 +8,7 @@ MIB=${HEAL_MIB:-$(sized 32 5120)}
 FILE_MIB=$(sized 16 64)
 NODE_OPTIONS=(--dead-after 4 --move-rate 32M)
 
-engine_mib() { du -sm "$T/data/n$1/engine" 2>/dev/null | cut -f1; }
+engine_mib() { du -smc "$T/data/n$1"/{engine,blocks} 2>/dev/null | tail -n 1 | cut -f1; }
 below() { [ "$(engine_mib "$1")" -lt "$2" ] || die "node $1 still has $(engine_mib "$1") MiB"; }
 
 test_start() {
@@ -76,7 +76,7 @@ test_a_former_member_gets_its_space_back() {
 	endpoints
 	px nodes drain 4 --wait
 	began=$SECONDS
-	soon below 4 $((MIB / 20 + 8))
+	soon below 4 $((MIB / 20 + 8 + 16)) # an idle node keeps 16 MiB of free cells
 	note "node 4 has $(engine_mib 4) MiB $((SECONDS - began)) s after its drain"
 }
 test_a_spare_node_steps_in_by_itself() {

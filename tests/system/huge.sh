@@ -80,7 +80,7 @@ written_mib() { # by all nodes so far
 	for id in $(seq "$HUGE_NODES"); do cat "/proc/$(node_pid "$id")/io"; done |
 		awk '$1 == "write_bytes:" {n += $2} END {print int(n / 1048576)}'
 }
-engines_mib() { du -smc "$T"/data/n*/engine | awk 'END {print $1}'; }
+engines_mib() { du -smc "$T"/data/n*/{engine,blocks} 2>/dev/null | awk 'END {print $1}'; }
 engines_hold() { [ "$(engines_mib)" -le "$1" ]; }
 test_space() {
 	local written held began lives

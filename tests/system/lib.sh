@@ -148,6 +148,9 @@ leave_free() { # leave_free MIB TMPFS: resizes it; with 0, this fails if somebod
 
 # stored_as EXPECTED FILE: compares what the store has, past all caches
 stored_as() { dd if="$2" iflag=direct bs=1M status=none | cmp "$1" -; }
+find_data() { perl "$(dirname "$0")/find_data.pl" "$1" "$3" "$4" "$T/data/n$2"/{engine/*.blob,blocks/*}; }
+data_files() { find_data list "$@"; } # data_files NODE SOURCE OFFSET: its blob files and cells with these bytes
+flip_data() { find_data flip "$@"; }
 
 unmount_quietly() {
 	! grep -q " $1 fuse" /proc/mounts || { umount "$1" || umount -l "$1"; } 2>/dev/null

@@ -32,6 +32,24 @@ has_its_past() { # as make_past left it
 	done
 	"$PAXFS" fsck
 }
+takes_cells() { # new blocks replace some of the old ones in a file
+	head -c 256K /dev/urandom >"$T/new"
+	for file in "$T/numbers" "$MNT/docs/numbers"; do
+		dd if="$T/new" of="$file" bs=256K seek=1 conv=notrunc,fsync status=none
+	done
+	[[ $(stat -f -c %T "$T") != @(ext*|xfs) ]] || data_files 1 "$T/new" 0 | grep /blocks/
+}
+mixes_blobs_and_cells() {
+	cp "$MNT/docs/numbers" "$T/numbers"
+	until_true 20 takes_cells
+	"$PAXFS" local down --data "$T/data"
+	up
+	cmp "$T/numbers" "$MNT/docs/numbers"
+	[ "$1" -lt 3 ] || "$PAXFS" get --at after docs/numbers | cmp - <(seq 200000)
+	"$PAXFS" scrub --wait --endpoints "$(store_endpoints)"
+	rm "$MNT/docs/numbers" "$MNT/many/numbers.too"
+	"$PAXFS" fsck --endpoints "$(store_endpoints)"
+}
 opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"
 	up
@@ -40,6 +58,7 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	cp -a "$MNT/docs" "$MNT/copy"
 	"$PAXFS" local down --data "$T/data"
+	[ ! -e "$T/data/n1/blocks" ] # the way back is open
 	up >"$T/said"
 	grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $3 is in force"
@@ -48,6 +67,7 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	rm -rf "$MNT/copy"
 	same_tree "$1"
 	[ "$3" -lt 3 ] || has_its_past
+	mixes_blobs_and_cells "$3"
 	"$PAXFS" local down --data "$T/data"
 	rm -rf "$T/data"
 }

@@ -7,8 +7,8 @@ CLEANUP=fault_cleanup
 KEYS=3
 NODE_OPTIONS=(--no-leases) # a leader stops sooner
 
-flip() { # flip FILE: 16 bytes in its middle, or at OFFSET
-	local at=${2:-$(($(stat -c %s "$1") / 2))}
+flip() { # flip FILE: 16 bytes in its middle
+	local at=$(($(stat -c %s "$1") / 2))
 	dd if="$1" bs=1 skip="$at" count=16 status=none | tr '\0-\377' '\200-\377\0-\177' |
 		dd of="$1" bs=1 seek="$at" conv=notrunc status=none
 }
@@ -45,10 +45,10 @@ test_start() {
 	split -b 3000 <(head -c 90K "$T/value") "$MNT/small/" # these lie in tables
 	writer_start "$MNT/acked" 60
 }
-test_a_damaged_blob_file() {
+test_damaged_file_data() {
 	endpoints
 	stop 3
-	flip "$(largest 3 '*.blob')"
+	flip_data 3 "$T/value" 400000
 	serve 3
 	soon reads_all 3 'this replica is repaired'
 	settled
@@ -89,8 +89,8 @@ test_two_damaged_copies() {
 	endpoints
 	for n in 1 2 3; do kill "$(pid_of n$n)"; done
 	for n in 1 2 3; do stop $n; done
-	flip "$(largest 2 '*.blob')" 300000
-	flip "$(largest 3 '*.blob')" 900000
+	flip_data 2 "$T/value" 300000
+	flip_data 3 "$T/value" 700000
 	serve 2
 	serve 3
 	soon reads_all 2 'serves what it can read'
@@ -120,7 +120,7 @@ test_a_repair_waits_for_space() {
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
 	shrink_disk 1
-	flip "$(largest 1 '*.blob')"
+	flip_data 1 "$T/large" 4000000
 	soon reads_all 1 'too little free space'
 	soon says 1 'serves what it can read'
 	exits 1 'lacks free space to repair it' px nodes

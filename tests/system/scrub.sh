@@ -72,8 +72,8 @@ test_flipped_bytes_on_two_nodes() {
 	endpoints
 	calls_start
 	no_reader
-	flip "$(largest 2 blob)" 30
-	flip "$(largest 3 blob)" 70
+	flip_data 2 "$T/large" 600000
+	flip_data 3 "$T/large" 1500000
 	scrubbed 0 'all(.findings[]; .fault == "unreadable" and .outcome == "repaired")'
 	for n in 2 3; do # an estimate, or the repair of the other node, may meet the damage before the scrub
 		jq -e "any(.findings[]; .node == $n)" "$T/json" ||
@@ -94,7 +94,7 @@ test_a_flipped_table_that_is_in_the_cache() {
 test_a_copy_that_differs() {
 	endpoints
 	node_kill 2 TERM
-	"$PROG/diverge" "$T/data/n2/engine" 1
+	"$PROG/diverge" "$T/data/n2" 1
 	serve 2
 	soon all_serving
 	calls_start
@@ -110,7 +110,7 @@ test_one_node_finds_damage_by_itself() {
 	found 1 1
 	px put large -f "$T/large"
 	restart 1 --scrub-interval 1s --metrics 127.0.0.1:7500
-	flip "$(largest 1 blob)" 50
+	flip_data 1 "$T/large" 1500000
 	soon health_says 'scrub found the copy of group 1 on node 1 damaged'
 	curl -s http://127.0.0.1:7500/metrics | grep -x 'paxfs_group_scrub_damaged{group="1"} 1'
 	node_kill 1 TERM

@@ -1,8 +1,10 @@
-/* diverge ENGINE_DIR GROUP: changes the last byte of a group's first large block of file data, in a
+/* diverge DATA_DIR GROUP: changes the last byte of a group's first large block of file data, in a
  * node that is stopped. The engine writes sound checksums: only other replicas show it. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
+#include "cell/cell_device.h"
 #include "kv/engine/engine.h"
 
 #define LARGE 4096u
@@ -32,19 +34,27 @@ static bool change_block(struct engine_group *g)
 
 int main(int argc, char **argv)
 {
-	struct msg m = {"usage: diverge ENGINE_DIR GROUP"};
+	struct msg m = {"usage: diverge DATA_DIR GROUP"};
 	struct engine_group *g;
+	struct cell_config cfg = {0};
+	struct cell_store *cells;
 	struct engine *e;
 	bool done;
 
-	if (argc != 3 || engine_rocks_open(&(struct engine_config){.dir = argv[1]}, &e, &m) != 0) {
+	if (argc == 3 && chdir(argv[1]) == 0)
+		cfg.device = cell_device_dir(".", "blocks");
+	if (!cfg.device || cell_store_open(&cfg, &cells, &m) != 0 ||
+	    engine_rocks_open(&(struct engine_config){.dir = "engine"}, &e, &m) != 0) {
 		fprintf(stderr, "%s\n", m.text);
 		return 2;
 	}
+	engine_use_cells(e, cells);
 	g = engine_group_open(e, (uint32_t)strtoul(argv[2], NULL, 10));
 	done = change_block(g) && engine_flush(e) == 0;
 	engine_group_close(g);
 	engine_close(e);
+	cell_store_close(cells);
+	cell_device_free(cfg.device);
 	if (!done)
 		fprintf(stderr, "diverge: group %s has no large block, or the flush failed\n", argv[2]);
 	return !done;

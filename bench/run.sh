@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared claims far day backup failover snapshots moves shard idle (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared claims far large day backup failover snapshots moves shard idle (default: all, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -18,6 +18,7 @@ usage() {
 		shared    two mounts create and stat in one directory
 		claims    cache=fsync removes a default mount's tree; a default mount waits for its claims
 		far       tar -x on a mount that is far from its nodes, with and without cache=fsync
+		large     large files: speed against the disk and MooseFS, CPU time, bytes written and read
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
 		failover  what a writer sees while a leader is killed, then frozen
@@ -36,11 +37,12 @@ usage() {
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
 		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access and moves compare with
-		REPS         rounds of paxos, cost, fs, shared, claims, far, day and snapshots (1); SCALE: of counts and sizes (1)
+		REPS         rounds of paxos, cost, fs, shared, claims, far, large, day and snapshots (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		SHARED_STATS stats for each create ("1 4 32")
 		CLAIM_WAITS  waits for a claim in each round (100); FAR_MS: the round trip of far (10)
+		LARGE_MIB    size of the file of large (1024); LARGE_PARTS: "default cached four read far"
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		DAY_PARTS    what day measures ("npm dpkg")
 		BACKUP_FILES small files that backup makes (20000)
@@ -297,6 +299,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/shared.sh"
 # shellcheck source=bench/claims.sh
 . "$here/claims.sh"
+# shellcheck source=bench/large.sh
+. "$here/large.sh"
 # shellcheck source=bench/day.sh
 . "$here/day.sh"
 # shellcheck source=bench/backup.sh
@@ -319,11 +323,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared claims far day backup failover snapshots moves shard idle)
+	sections=(kv txn paxos cost access fs shared claims far large day backup failover snapshots moves shard idle)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | claims | far | day | backup | failover | snapshots | moves | shard | idle) ;;
+	kv | txn | paxos | cost | access | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -354,6 +358,7 @@ for s in "${sections[@]}"; do
 	shared) section_shared ;;
 	claims) section_claims ;;
 	far) section_far ;;
+	large) section_large ;;
 	day) section_day ;;
 	backup) section_backup ;;
 	failover) section_failover ;;

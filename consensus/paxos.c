@@ -205,7 +205,7 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 	case PAXOS_EV_PROPOSE:
 		if (ev->propose.kind == PAXOS_STOP)
 			return ERR_INVAL; /* only by PAXOS_EV_CHANGE */
-		return paxos__propose(p, ev->propose.kind, ev->propose.data);
+		return paxos__propose(p, ev->propose.kind, ev->propose.data, ev->propose.memory);
 	case PAXOS_EV_PREPARE_SLOT:
 		paxos__each_slot_begin(p);
 		return 0;

@@ -18,7 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/buf.h"
+#include "base/counted.h"
 #include "base/limits.h"
 
 /* round << 16 | node id: totally ordered, a node's own are distinct. 0 is "none". */
@@ -46,8 +46,11 @@ struct paxos_entry {
 	uint64_t clock_ns;   /* the proposing leader's wall clock; apply uses no other clock */
 	uint64_t chosen;     /* its chosen index then: a hint for restarts */
 	size_t len;
-	uint8_t data[];
+	const uint8_t *data;
+	struct counted *memory; /* a reference to where the data lies; NULL: behind this struct */
 };
+
+#define PAXOS_ENTRY_OVERHEAD 48u /* bytes that budgets count beside the data */
 
 /* len <= ENTRY_SIZE_MAX. NULL when memory runs out. refs = 1. */
 struct paxos_entry *paxos_entry_new(enum paxos_kind kind, paxos_ballot ballot, uint64_t slot,
@@ -166,6 +169,8 @@ void paxos_message_encode(const struct paxos_message *m, struct buf *out);
 /* As paxos_entry_encode_head: it returns the data of the last entry, if there is one. */
 struct slice paxos_message_encode_head(const struct paxos_message *m, struct buf *out);
 int paxos_message_decode(struct slice in, struct paxos_message *out); /* ERR_PROTO, ERR_NOMEM */
+/* The same, but a large entry may share @memory, in which @in lies. That may be NULL. */
+int paxos_message_decode_in(struct counted *memory, struct slice in, struct paxos_message *out);
 void paxos_message_release(struct paxos_message *m);
 
 /* ---- events and updates ---- */
@@ -206,7 +211,8 @@ struct paxos_event {
 		struct paxos_entry *entry; /* DICTATE; borrowed */
 		struct {
 			enum paxos_kind kind;
-			struct slice data; /* copied */
+			struct slice data;	/* copied, */
+			struct counted *memory; /* or shared with this; borrowed, may be NULL */
 		} propose;
 	};
 };

@@ -4,25 +4,37 @@
 
 #include "base/codec_head.h"
 
-struct paxos_entry *paxos_entry_new(enum paxos_kind kind, paxos_ballot ballot, uint64_t slot,
-				    uint64_t clock_ns, struct slice data)
+struct paxos_entry *paxos__entry_new_in(struct counted *memory, enum paxos_kind kind,
+					paxos_ballot ballot, uint64_t slot, uint64_t clock_ns,
+					struct slice data)
 {
+	struct counted *shared = counted_share(memory, data);
 	struct paxos_entry *e;
 
 	CHECK(kind <= PAXOS_KIND_LAST);
 	CHECK(data.len <= ENTRY_SIZE_MAX);
-	e = mem_try_alloc(sizeof(*e) + data.len);
-	if (e == NULL)
+	e = mem_try_alloc(sizeof(*e) + (shared ? 0 : data.len));
+	if (e == NULL) {
+		counted_unref(shared);
 		return NULL;
+	}
 	*e = (struct paxos_entry){.refs = 1,
 				  .kind = (uint8_t)kind,
 				  .ballot = ballot,
 				  .slot = slot,
 				  .clock_ns = clock_ns,
-				  .len = data.len};
-	if (data.len > 0)
-		memcpy(e->data, data.p, data.len);
+				  .len = data.len,
+				  .data = shared ? data.p : (const uint8_t *)(e + 1),
+				  .memory = shared};
+	if (!shared && data.len > 0)
+		memcpy(e + 1, data.p, data.len);
 	return e;
+}
+
+struct paxos_entry *paxos_entry_new(enum paxos_kind kind, paxos_ballot ballot, uint64_t slot,
+				    uint64_t clock_ns, struct slice data)
+{
+	return paxos__entry_new_in(NULL, kind, ballot, slot, clock_ns, data);
 }
 
 struct paxos_entry *paxos_entry_ref(struct paxos_entry *e)
@@ -42,8 +54,10 @@ void paxos_entry_unref(struct paxos_entry *e)
 		return;
 	before = __atomic_fetch_sub(&e->refs, 1, __ATOMIC_ACQ_REL);
 	CHECK(before > 0);
-	if (before == 1)
-		mem_free(e);
+	if (before > 1)
+		return;
+	counted_unref(e->memory);
+	mem_free(e);
 }
 
 /* ---- stored form: kind, clock_ns, chosen, data ---- */
@@ -64,8 +78,8 @@ void paxos_entry_encode(const struct paxos_entry *e, struct buf *out)
 	buf_add_slice(out, paxos_entry_encode_head(e, out));
 }
 
-int paxos__entry_decode_next(struct dec *d, paxos_ballot ballot, uint64_t slot,
-			     struct paxos_entry **out)
+int paxos__entry_decode_next(struct counted *memory, struct dec *d, paxos_ballot ballot,
+			     uint64_t slot, struct paxos_entry **out)
 {
 	enum paxos_kind kind = (enum paxos_kind)dec_u64_max(d, PAXOS_KIND_LAST);
 	uint64_t clock_ns = dec_u64(d);
@@ -78,7 +92,7 @@ int paxos__entry_decode_next(struct dec *d, paxos_ballot ballot, uint64_t slot,
 		dec_fail(d);
 	if (d->err != 0)
 		return d->err;
-	e = paxos_entry_new(kind, ballot, slot, clock_ns, data);
+	e = paxos__entry_new_in(memory, kind, ballot, slot, clock_ns, data);
 	if (e == NULL)
 		return ERR_NOMEM;
 	e->chosen = chosen;
@@ -96,7 +110,7 @@ int paxos_entry_decode(paxos_ballot ballot, uint64_t slot, struct slice in,
 	dec_init(&d, in);
 	if (ballot == 0 || slot == 0)
 		return ERR_PROTO;
-	err = paxos__entry_decode_next(&d, ballot, slot, &e);
+	err = paxos__entry_decode_next(NULL, &d, ballot, slot, &e);
 	if (err != 0)
 		return err;
 	err = dec_end(&d);

@@ -144,7 +144,7 @@ void paxos__change_settle(struct paxos *p)
 	paxos_epoch_encode(&p->next, &data);
 	/* Not beside a proposal of the driver, who is told one slot a step. */
 	if (buf_ok(&data) && p->out.proposed_slot == 0 &&
-	    paxos__propose(p, PAXOS_STOP, buf_slice(&data)) == 0) {
+	    paxos__propose(p, PAXOS_STOP, buf_slice(&data), NULL) == 0) {
 		p->changing = p->serving = false;
 		p->stopping = true;
 	}

@@ -86,7 +86,7 @@ void paxos__append_own(struct paxos *p, struct paxos_entry *e)
 	paxos_entry_unref(e);
 }
 
-int paxos__propose(struct paxos *p, enum paxos_kind kind, struct slice data)
+int paxos__propose(struct paxos *p, enum paxos_kind kind, struct slice data, struct counted *memory)
 {
 	struct paxos_entry *e;
 
@@ -96,10 +96,10 @@ int paxos__propose(struct paxos *p, enum paxos_kind kind, struct slice data)
 		return ERR_INVAL;
 	if (data.len > ENTRY_SIZE_MAX)
 		return ERR_TOO_BIG;
-	if (p->stopping || window_full(p, sizeof(*e) + data.len))
+	if (p->stopping || window_full(p, PAXOS_ENTRY_OVERHEAD + data.len))
 		return ERR_BUSY;
 	CHECK(p->match == p->window.last);
-	e = paxos_entry_new(kind, p->ballot, p->window.last + 1, p->wall_ns, data);
+	e = paxos__entry_new_in(memory, kind, p->ballot, p->window.last + 1, p->wall_ns, data);
 	if (e == NULL)
 		return ERR_NOMEM;
 	e->chosen = p->commit;

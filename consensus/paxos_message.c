@@ -75,7 +75,8 @@ static void decode_header(struct dec *d, struct paxos_message *m)
 }
 
 /* @m->count grows with the entries that are there, so that a release after a failure is right. */
-static int decode_entries(struct dec *d, uint32_t count, struct paxos_message *m)
+static int decode_entries(struct counted *memory, struct dec *d, uint32_t count,
+			  struct paxos_message *m)
 {
 	int err;
 
@@ -87,7 +88,7 @@ static int decode_entries(struct dec *d, uint32_t count, struct paxos_message *m
 
 		if (ballot == 0)
 			dec_fail(d);
-		err = paxos__entry_decode_next(d, ballot, m->first + m->count,
+		err = paxos__entry_decode_next(memory, d, ballot, m->first + m->count,
 					       &m->entries[m->count]);
 		if (err != 0)
 			return err;
@@ -96,7 +97,7 @@ static int decode_entries(struct dec *d, uint32_t count, struct paxos_message *m
 	return 0;
 }
 
-int paxos_message_decode(struct slice in, struct paxos_message *out)
+int paxos_message_decode_in(struct counted *memory, struct slice in, struct paxos_message *out)
 {
 	struct paxos_message m = {0};
 	struct dec d;
@@ -111,7 +112,7 @@ int paxos_message_decode(struct slice in, struct paxos_message *out)
 	if (d.err != 0)
 		return d.err;
 	if (count > 0)
-		err = decode_entries(&d, count, &m);
+		err = decode_entries(memory, &d, count, &m);
 	if (err == 0)
 		err = dec_end(&d);
 	if (err != 0) {
@@ -120,6 +121,11 @@ int paxos_message_decode(struct slice in, struct paxos_message *out)
 	}
 	*out = m;
 	return 0;
+}
+
+int paxos_message_decode(struct slice in, struct paxos_message *out)
+{
+	return paxos_message_decode_in(NULL, in, out);
 }
 
 void paxos_message_release(struct paxos_message *m)

@@ -288,8 +288,12 @@ void paxos__fresh_hear(struct paxos *p, const struct paxos_message *m);
 void paxos__fresh_settle(struct paxos *p);
 
 /* ---- paxos_entry.c ---- */
-int paxos__entry_decode_next(struct dec *d, paxos_ballot ballot, uint64_t slot,
-			     struct paxos_entry **out);
+/* Both share the data with @memory if they can. It is borrowed, and may be NULL. */
+struct paxos_entry *paxos__entry_new_in(struct counted *memory, enum paxos_kind kind,
+					paxos_ballot ballot, uint64_t slot, uint64_t clock_ns,
+					struct slice data);
+int paxos__entry_decode_next(struct counted *memory, struct dec *d, paxos_ballot ballot,
+			     uint64_t slot, struct paxos_entry **out);
 
 /* ---- paxos_window.c: entries in memory ---- */
 struct paxos_slot *paxos__slot(struct paxos *p, uint64_t slot); /* must be in the ring */
@@ -360,7 +364,8 @@ int paxos__adopt_propose(struct paxos *p);
  * next step tries again. */
 void paxos__reign_begin(struct paxos *p);
 void paxos__step_down(struct paxos *p); /* -> FOLLOWER; and stand back in the next election */
-int paxos__propose(struct paxos *p, enum paxos_kind kind, struct slice data);
+int paxos__propose(struct paxos *p, enum paxos_kind kind, struct slice data,
+		   struct counted *memory);
 void paxos__append_own(struct paxos *p, struct paxos_entry *e); /* takes the reference */
 int paxos__leader_settle(struct paxos *p);
 void paxos__leader_tick(struct paxos *p);

@@ -8,7 +8,7 @@ enum { RING_CAP_FIRST = 64 };
 
 uint64_t paxos__entry_size(const struct paxos_entry *e)
 {
-	return sizeof(*e) + e->len;
+	return PAXOS_ENTRY_OVERHEAD + e->len;
 }
 
 bool paxos__in_window(const struct paxos *p, uint64_t slot)

@@ -338,6 +338,27 @@ void net_conn_limit_frames(struct net_conn *c, size_t bytes)
 	c->frame_size_max = bytes;
 }
 
+struct counted *net_frame_memory(struct net_conn *c, struct slice body)
+{
+	return c->hub->offered ? inbox_share(c->hub->offered, body) : NULL;
+}
+
+static int send_large(struct net_conn *c, const struct net_frame *f, const struct slice *parts,
+		      unsigned n, size_t body_len)
+{
+	uint8_t header[FRAME_HEADER_SIZE];
+	struct slice all[STREAM_PARTS_MAX] = {{header, sizeof(header)}};
+	int err = stream_make_room(c->stream, sizeof(header) + body_len);
+
+	if (err)
+		return err;
+	frame_put_header(header, f, parts, n, body_len);
+	memcpy(all + 1, parts, n * sizeof(*parts));
+	stream_write(c->stream, all, n + 1);
+	net_stat_add(NET_STAT_FRAMES_OUT, 1);
+	return 0;
+}
+
 int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n)
 {
@@ -356,6 +377,8 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	size = FRAME_HEADER_SIZE + body_len;
 	if (net_conn_unsent(c) + size > NET_SEND_QUEUE_MAX)
 		return ERR_BUSY;
+	if (size > HUB_BUF_SIZE && !c->tunnel && n < STREAM_PARTS_MAX)
+		return send_large(c, &f, parts, n, body_len);
 	err = c->tunnel ? tunnel_reserve(c->tunnel, size, &at) : stream_reserve(c->stream, size, &at);
 	if (err)
 		return err;

@@ -48,10 +48,9 @@ bool frame_is_tls(const uint8_t at[4])
 	return at[0] == 0x16 && at[1] == 0x03 && !frame_length_get(at, &length);
 }
 
-void frame_put(uint8_t *at, const struct net_frame *f, const struct slice *parts, unsigned n,
-	       size_t body_len)
+/* All of the header but its CRC. Returns the length. */
+static uint32_t put_fields(uint8_t *at, const struct net_frame *f, size_t body_len)
 {
-	uint8_t *end = at + FRAME_HEADER_SIZE;
 	uint32_t length = (uint32_t)(FRAME_FIXED_SIZE + body_len);
 
 	CHECK(body_len <= FRAME_BODY_MAX);
@@ -60,6 +59,27 @@ void frame_put(uint8_t *at, const struct net_frame *f, const struct slice *parts
 	at[AT_TYPE] = f->type;
 	be16_put(at + AT_FLAGS, f->flags);
 	be64_put(at + AT_ID, f->id);
+	return length;
+}
+
+void frame_put_header(uint8_t at[FRAME_HEADER_SIZE], const struct net_frame *f,
+		      const struct slice *parts, unsigned n, size_t body_len)
+{
+	uint32_t crc;
+
+	(void)put_fields(at, f, body_len);
+	crc = crc32c(0, at + FRAME_PREFIX_SIZE, FRAME_FIXED_SIZE);
+	for (unsigned i = 0; i < n; i++)
+		crc = crc32c(crc, parts[i].p, parts[i].len);
+	be32_put(at + AT_CRC, crc);
+}
+
+void frame_put(uint8_t *at, const struct net_frame *f, const struct slice *parts, unsigned n,
+	       size_t body_len)
+{
+	uint8_t *end = at + FRAME_HEADER_SIZE;
+	uint32_t length = put_fields(at, f, body_len);
+
 	for (unsigned i = 0; i < n; i++) {
 		if (parts[i].len)
 			memcpy(end, parts[i].p, parts[i].len);

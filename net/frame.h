@@ -19,6 +19,10 @@ bool frame_length_get(const uint8_t at[4], uint32_t *length);
 void frame_put(uint8_t *at, const struct net_frame *f, const struct slice *parts, unsigned n,
 	       size_t body_len);
 
+/* The same, but only the header. */
+void frame_put_header(uint8_t at[FRAME_HEADER_SIZE], const struct net_frame *f,
+		      const struct slice *parts, unsigned n, size_t body_len);
+
 /* Bytes of the whole frame at the front of @in, 0 if they do not tell yet. Its length was accepted
  * by net_frame_parse(). */
 size_t frame_size(struct slice in);

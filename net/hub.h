@@ -28,6 +28,7 @@ struct hub {
 	struct buf small[HUB_SMALL_BUFS_MAX];
 	struct buf large[HUB_LARGE_BUFS_MAX];
 	unsigned small_count, large_count;
+	struct inbox *offered; /* whose bytes a handler is taking; or NULL */
 	struct lobby lobby;
 };
 

@@ -3,6 +3,8 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
 
 int inbox_room(struct inbox *b, struct hub *h, uint8_t **at, size_t *size)
 {
@@ -19,8 +21,24 @@ int inbox_room(struct inbox *b, struct hub *h, uint8_t **at, size_t *size)
 	return 0;
 }
 
+struct counted *inbox_share(struct inbox *b, struct slice last)
+{
+	struct buf memory = b->buf;
+
+	if (b->secret || last.len <= HUB_BUF_SIZE || last.p + last.len != memory.data + memory.len)
+		return NULL;
+	if (!b->shared)
+		b->shared = counted_adopt(&memory);
+	return b->shared;
+}
+
 void inbox_release(struct inbox *b, struct hub *h)
 {
+	if (b->shared) {
+		counted_unref(b->shared);
+		b->shared = NULL;
+		buf_init(&b->buf);
+	}
 	hub_buf_put(h, &b->buf, b->secret);
 	b->off = 0;
 }
@@ -30,13 +48,12 @@ void inbox_release(struct inbox *b, struct hub *h)
 static int move_rest(struct inbox *b, struct hub *h, size_t cap)
 {
 	size_t rest = b->buf.len - b->off;
-	struct buf larger;
 
 	if (cap > b->buf.cap) {
-		int err = hub_buf_get(h, cap, &larger);
+		struct buf larger = {.data = mem_try_alloc(cap), .cap = cap}; /* to be shared */
 
-		if (err)
-			return err;
+		if (!larger.data)
+			return ERR_NOMEM;
 		memcpy(larger.data, b->buf.data + b->off, rest);
 		hub_buf_put(h, &b->buf, true);
 		b->buf = larger;
@@ -52,9 +69,13 @@ static int move_rest(struct inbox *b, struct hub *h, size_t cap)
 int inbox_offer(struct inbox *b, struct hub *h, inbox_take_fn *take, void *ctx)
 {
 	size_t want = 0, len = b->buf.len - b->off;
-	long taken = len ? take(ctx, slice_of(b->buf.data + b->off, len), &want) : 0;
+	struct inbox *outer = h->offered; /* a tunnel offers while its stream does */
+	long taken;
 	int err = 0;
 
+	h->offered = b;
+	taken = len ? take(ctx, slice_of(b->buf.data + b->off, len), &want) : 0;
+	h->offered = outer;
 	if (taken < 0)
 		return (int)taken;
 	CHECK((size_t)taken <= len);
@@ -63,6 +84,7 @@ int inbox_offer(struct inbox *b, struct hub *h, inbox_take_fn *take, void *ctx)
 		inbox_release(b, h);
 		return 0;
 	}
+	CHECK(!b->shared);
 	if (b->buf.len == b->buf.cap || b->off + want > b->buf.cap)
 		err = move_rest(b, h, want);
 	/* Of a large frame read no further than its end: the buffer is then empty, and goes back. */

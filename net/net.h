@@ -26,6 +26,7 @@
 #define NET_CALLS_MAX	     65536u /* in flight, per peer */
 #define NET_CONNS_MAX	     16384u /* open, per listener */
 
+struct counted;
 struct net_guard;
 struct net_conn; /* one established connection, either side */
 
@@ -47,11 +48,15 @@ struct net_handler {
 };
 
 /* Sends one frame; the body is the concatenation of @n parts, copied. Frames of one turn of the
- * loop go out in one write. 0; ERR_BUSY when more than NET_SEND_QUEUE_MAX bytes wait;
- * ERR_CLOSED; ERR_TOO_BIG. Never blocks, never calls back before returning. */
+ * loop go out in one write; a large one may leave at once. 0; ERR_BUSY when more than
+ * NET_SEND_QUEUE_MAX bytes wait; ERR_CLOSED; ERR_TOO_BIG. Never blocks, never calls back before
+ * returning. */
 #define NET_SEND_QUEUE_MAX (64u * 1024u * 1024u)
 int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n);
+/* For on_frame: the buffer that holds only the frame with this @body, borrowed like it. NULL for
+ * small frames, and on connections that carry secrets. */
+struct counted *net_frame_memory(struct net_conn *c, struct slice body);
 size_t net_conn_unsent(const struct net_conn *c); /* bytes that wait */
 void net_close(struct net_conn *c); /* sends what it can; on_close follows, later, with ERR_CLOSED */
 void net_conn_set_user(struct net_conn *c, void *user);

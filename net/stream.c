@@ -10,6 +10,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "net/net_stats.h"
 
 #define USER_TIMEOUT_MS                                                                            \
@@ -202,6 +203,47 @@ static int write_rest(struct stream *s, size_t written)
 	return uv_write(&s->write_req, &s->uv.stream, &b, 1, on_written);
 }
 
+/* Returns the bytes that the socket took, or a status. */
+static int try_write(struct stream *s, const uv_buf_t *bufs, unsigned count)
+{
+	int n;
+
+	FAILPOINT(net_before_write);
+	n = uv_try_write(&s->uv.stream, bufs, count);
+	FAILPOINT(net_after_write);
+	if (n > 0)
+		net_stat_add(NET_STAT_BYTES_OUT, (uint64_t)n);
+	return n == UV_EAGAIN ? 0 : n;
+}
+
+/* After an error all bytes wait for the flush, which fails too, and may call back. */
+void stream_write(struct stream *s, const struct slice *parts, unsigned n)
+{
+	uv_buf_t bufs[STREAM_PARTS_MAX + 1] = {{.base = (char *)s->out.data, .len = s->out.len}};
+	size_t left;
+	int written;
+
+	CHECK(!s->closing && n <= STREAM_PARTS_MAX);
+	for (unsigned i = 0; i < n; i++)
+		bufs[i + 1] = uv_buf_init((char *)parts[i].p, (unsigned)parts[i].len);
+	/* Only the flush wipes what it has written. */
+	written = s->writing.len || s->in.secret ? 0 : try_write(s, bufs, n + 1);
+	left = written > 0 ? (size_t)written : 0;
+	buf_consume(&s->out, left);
+	left -= u64_min(left, bufs[0].len);
+	for (unsigned i = 0; i < n; i++) {
+		if (left < parts[i].len)
+			buf_add(&s->out, parts[i].p + left, parts[i].len - left);
+		left -= u64_min(left, parts[i].len);
+	}
+	if (s->out.len == 0) {
+		hub_unqueue(s->hub, &s->item);
+		hub_buf_put(s->hub, &s->out, false);
+	} else if (!s->writing.len) {
+		hub_queue(s->hub, &s->item);
+	}
+}
+
 static void flush(struct hub_item *i)
 {
 	struct stream *s = container_of(i, struct stream, item);
@@ -209,13 +251,8 @@ static void flush(struct hub_item *i)
 	int n;
 
 	CHECK(!s->closing && s->out.len && !s->writing.len);
-	FAILPOINT(net_before_write);
-	n = uv_try_write(&s->uv.stream, &b, 1);
-	FAILPOINT(net_after_write);
-	if (n == UV_EAGAIN)
-		n = 0;
+	n = try_write(s, &b, 1);
 	if (n >= 0) {
-		net_stat_add(NET_STAT_BYTES_OUT, (uint64_t)n);
 		if ((size_t)n == s->out.len) {
 			hub_buf_put(s->hub, &s->out, s->in.secret);
 			return;

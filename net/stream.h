@@ -50,6 +50,11 @@ size_t stream_queued(const struct stream *s);
 int stream_reserve(struct stream *s, size_t size, uint8_t **at);
 int stream_make_room(struct stream *s, size_t size); /* for several of those calls */
 
+/* After stream_make_room for all @parts: writes at once what the socket takes, behind the bytes
+ * that wait, and copies only the rest. */
+#define STREAM_PARTS_MAX 8u
+void stream_write(struct stream *s, const struct slice *parts, unsigned n);
+
 /* Writes what it can without waiting, and closes. on_gone follows, from the loop. */
 void stream_close(struct stream *s);
 void stream_break(struct stream *s, int err); /* closes, and calls on_down; no-op when closed */

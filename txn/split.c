@@ -70,13 +70,19 @@ static void encode_part(const struct split *s, uint8_t part, struct txn_part *ou
 {
 	const struct txn_mini *m = s->m;
 	uint32_t flags = m->claimant ? PART_CLAIMED : 0;
+	size_t size = 0;
 
-	for (uint32_t i = 0; i < m->mut_count; i++)
-		if (s->mut_part[i] == part)
-			flags |= txn__mut_flags(&m->muts[i]);
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		if (s->mut_part[i] != part)
+			continue;
+		flags |= txn__mut_flags(&m->muts[i]);
+		size += m->muts[i].key.len + m->muts[i].value.len + TXN_ITEM_BYTES;
+	}
 	out->group = s->groups[part];
 	out->writes = (flags & PART_WRITES) != 0;
 	buf_init(&out->body);
+	if (size >= BLOCK_SIZE) /* growing would copy the values again and again */
+		out->body.failed = buf_reserve(&out->body, size) != 0;
 	txn__part_head(&out->body, flags, count_of(s->cond_part, m->cond_count, part),
 		       count_of(s->read_part, m->read_count, part),
 		       count_of(s->mut_part, m->mut_count, part));

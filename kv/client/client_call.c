@@ -74,7 +74,7 @@ struct attempt {
 	unsigned shut_out;  /* bits: members that refuse the client */
 	uint64_t refused_ns, full_ns;
 	bool *unknown;
-	struct slice leased; /* as in struct kv_call */
+	struct slice leased, rest[2]; /* as in struct kv_call */
 	bool sent_leased, late;
 	struct trace_span span;
 };
@@ -226,7 +226,8 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	const char *known = node_address(a->c, a->node);
 	char address[ADDRESS_SIZE_MAX]; /* the layout may be replaced meanwhile */
 	struct buf head = BUF_INIT;
-	struct slice parts[2];
+	struct slice parts[] = {{0}, request, a->rest[0], a->rest[1]};
+	size_t len = request.len + a->rest[0].len + a->rest[1].len;
 	uint64_t until;
 	int err;
 
@@ -236,15 +237,14 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	until = env_mono_ns(env) + patience_ns(a, address);
 	/* kv_group_request, with the body's bytes behind the head instead of copied into it */
 	a->sent_leased = a->leased.len && env_mono_ns(env) >= a->c->unleased_ns[a->node % NODES_MAX];
-	kv_group_request_head(&head, a->group, (a->sent_leased ? a->leased.len : 0) + request.len);
+	kv_group_request_head(&head, a->group, (a->sent_leased ? a->leased.len : 0) + len);
 	if (a->sent_leased) {
 		type = KV_LEASED;
 		buf_add_slice(&head, a->leased);
 	}
 	parts[0] = buf_slice(&head);
-	parts[1] = request;
 	a->c->stats.calls++;
-	err = buf_ok(&head) ? a->c->cfg.transport->call(a->c->cfg.transport, address, type, parts, 2,
+	err = buf_ok(&head) ? a->c->cfg.transport->call(a->c->cfg.transport, address, type, parts, 4,
 							until < a->deadline_ns ? until
 									       : a->deadline_ns,
 							reply)
@@ -326,7 +326,8 @@ int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_
 			    .backoff_ns = BACKOFF_NS_MIN,
 			    .deadline_ns = deadline_ns,
 			    .unknown = unknown,
-			    .leased = call->leased};
+			    .leased = call->leased,
+			    .rest = {call->rest[0], call->rest[1]}};
 
 	return attempts(&a, call->type, call->request, reply, body);
 }

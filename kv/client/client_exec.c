@@ -1,11 +1,13 @@
 /* Executing mini-transactions: split by group, read-only ones directly (client_read.c), others through
  * the leader of the home key's group, exactly once (txn/machine/README.md). */
+#include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
 #define RENEWALS_MAX 24u /* of a deadline, each after half a timeout */
+#define HOME_BLOCKS_MIN 4u  /* with fewer, the first mutation chooses the coordinator */
 
 uint64_t kv__deadline(const struct kv_client *c)
 {
@@ -96,19 +98,24 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 	return err;
 }
 
-static int send_request(struct kv_write *w, const struct tsm_request *q, struct buf *reply,
+static int send_request(struct kv_write *w, struct tsm_request q, struct buf *reply,
 			struct slice *body)
 {
 	struct buf request = BUF_INIT, leased = BUF_INIT;
 	uint32_t group = w->parts[0].group;
 	struct kv_call call = {.group = group, .type = KV_EXEC};
 	bool unknown = false;
+	size_t gap = 0;
 	int err, fate;
 
-	tsm_request_encode(q, &request);
+	q.gap = &gap;
+	tsm_request_encode(&q, &request);
 	if (!w->m->claimant)
 		kv__lease_for_write(w->c, w->parts, w->part_count, w->m, &leased);
-	call.request = buf_slice(&request);
+	call.request = slice_of(request.data, gap);
+	call.rest[0] = buf_slice(&w->parts[0].body);
+	if (gap < request.len)
+		call.rest[1] = slice_of(request.data + gap, request.len - gap);
 	call.leased = buf_slice(&leased);
 	err = buf_ok(&request) ? kv__call(w->c, &call, w->deadline_ns, &unknown, reply, body)
 			       : ERR_NOMEM;
@@ -171,7 +178,7 @@ int kv__write_once(struct kv_write *w, struct txn_result *r)
 		TAILQ_INSERT_TAIL(&c->inflight, &self, link);
 	for (uint32_t i = 0; w->client && i < w->part_count; i++)
 		c->used[w->parts[i].group] = true;
-	err = send_request(w, &q, &reply, &body);
+	err = send_request(w, q, &reply, &body);
 	if (w->client)
 		TAILQ_REMOVE(&c->inflight, &self, link);
 	if (!err)
@@ -209,13 +216,33 @@ static int read_as_request(struct kv_write *w, struct txn_result *r)
 	return kv__write_once(w, r);
 }
 
+/* The home key's group logs the whole request, and each other group its own part again. So the
+ * group with the most blocks should coordinate. The vote (Boyer and Moore, 1981) finds a place
+ * that has more than half of them. */
+static struct slice home_of(const struct txn_mini *m)
+{
+	struct slice home = m->mut_count ? m->muts[0].key : (struct slice){0}, best = home;
+	uint32_t lead = 0;
+
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		const struct txn_mut *u = &m->muts[i];
+
+		if (u->value.len != BLOCK_SIZE || u->key.len < TXN_KEY_HEAD)
+			continue;
+		if (lead == 0)
+			best = u->key;
+		lead = be16_get(u->key.p) == be16_get(best.p) ? lead + 1 : lead - 1;
+	}
+	return lead >= HOME_BLOCKS_MIN ? best : home;
+}
+
 /* One try by the layout of this moment. */
 static int try_once(struct kv_write *w, struct txn_result *r)
 {
 	bool starved = false;
 	int err;
 
-	w->home = w->m->mut_count ? w->m->muts[0].key : (struct slice){0};
+	w->home = home_of(w->m);
 	err = kv__split(w->c, w->m, w->home, w->parts, &w->part_count);
 	if (err)
 		return err;

@@ -110,6 +110,7 @@ struct kv_call {
 	uint8_t type;
 	struct slice leased; /* a kv_leased to go before the request, at nodes that know it; or empty */
 	struct slice request;
+	struct slice rest[2]; /* of the request, for kv__call; may be empty */
 };
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
 	     struct buf *reply, struct slice *body); /* as kv__call_group */

@@ -66,9 +66,10 @@ static bool is_small(const struct kv_job *job)
 	switch (job->kind) {
 	case KV_JOB_ENTRY:
 		return job->entry->len <= HERE_BYTES_MAX;
+	case KV_JOB_PROPOSED:
+		return job->command.bytes.len <= HERE_BYTES_MAX;
 	case KV_JOB_READ:
 	case KV_JOB_MESSAGE:
-	case KV_JOB_PROPOSED:
 	case KV_JOB_TICK:
 	case KV_JOB_WATCH:
 	case KV_JOB_WAITS:
@@ -86,7 +87,7 @@ static struct node_group *group_of(const struct kv_job *job)
 
 static size_t entry_bytes(const struct kv_job *job)
 {
-	return job->kind == KV_JOB_ENTRY ? sizeof(*job->entry) + job->entry->len : 0;
+	return job->kind == KV_JOB_ENTRY ? PAXOS_ENTRY_OVERHEAD + job->entry->len : 0;
 }
 
 static void jobs_add(struct node_jobs *q, struct kv_job *job)

@@ -361,7 +361,7 @@ static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 {
 	struct node_peer *p = kv__peer(n, c->peer);
 	struct paxos_message m;
-	int err = paxos_message_decode(body, &m);
+	int err = paxos_message_decode_in(net_frame_memory(c->net, body), body, &m);
 
 	if (err == ERR_PROTO || (!err && m.from != c->peer))
 		refuse_conn(c, "malformed paxos message");

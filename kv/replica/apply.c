@@ -60,6 +60,7 @@ void kv_job_free(struct kv_job *job)
 	while (!STAILQ_EMPTY(&job->gaps))
 		kv_gaps_free(kv_gaps_take(&job->gaps));
 	paxos_entry_unref(job->entry);
+	counted_slice_release(&job->command);
 	buf_release(&job->bytes);
 	buf_release(&job->out);
 	buf_release(&job->wishes);
@@ -148,6 +149,7 @@ static int run_commands(struct kv_apply *a, const struct paxos_entry *e, struct 
 	int err = 0;
 
 	dec_init(&d, slice_of(e->data, e->len));
+	tsm_lend(a->tsm, e->memory);
 	while (!err && dec_rest(&d).len > 0) {
 		struct slice command = dec_bytes(&d, COMMAND_SIZE_MAX);
 
@@ -156,6 +158,7 @@ static int run_commands(struct kv_apply *a, const struct paxos_entry *e, struct 
 		if (!apply_scrub_command(a->engine, command, scrub))
 			err = tsm_apply(a->tsm, command);
 	}
+	tsm_lend(a->tsm, NULL);
 	return err;
 }
 
@@ -363,7 +366,9 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		(void)tsm_message(a->tsm, buf_slice(&job->bytes), now_ns); /* a bad one is dropped */
 		return 0;
 	case KV_JOB_PROPOSED:
-		tsm_request_proposed(a->tsm, buf_slice(&job->bytes), now_ns);
+		tsm_lend(a->tsm, job->command.memory);
+		tsm_request_proposed(a->tsm, job->command.bytes, now_ns);
+		tsm_lend(a->tsm, NULL);
 		return 0;
 	case KV_JOB_TICK:
 		tsm_tick(a->tsm, now_ns);

@@ -17,7 +17,7 @@ enum kv_job_kind {
 	KV_JOB_ENTRY,	 /* entry: a chosen one, the next in order; flag -> facts of what it wrote */
 	KV_JOB_READ,	 /* token, bytes: a part of reads; wishes -> facts */
 	KV_JOB_MESSAGE,	 /* bytes: of another group's state machine */
-	KV_JOB_PROPOSED, /* bytes: a command of several groups was proposed */
+	KV_JOB_PROPOSED, /* command: one of several groups was proposed */
 	KV_JOB_TICK,
 	KV_JOB_WATCH,	/* bytes: a key whose writes are results from now on (flag), or no more */
 	KV_JOB_LEADING, /* flag */
@@ -78,6 +78,7 @@ struct kv_job {
 	void *ctx;			  /* of done */
 
 	struct paxos_entry *entry; /* a reference */
+	struct counted_slice command;
 	struct buf bytes;
 	uint64_t slot, token;
 	bool flag;

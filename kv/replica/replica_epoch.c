@@ -37,7 +37,7 @@ void kv_replica_change(struct kv_replica *r, const struct paxos_epoch *next, con
 
 int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const struct kv_time *t)
 {
-	struct paxos_event ev = {.kind = PAXOS_EV_PROPOSE, .propose = {PAXOS_ROSTER, roster}};
+	struct paxos_event ev = {.kind = PAXOS_EV_PROPOSE, .propose = {PAXOS_ROSTER, roster, NULL}};
 	struct paxos_update up;
 
 	if (!r->serving)

@@ -3,10 +3,12 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/replica/replica_internal.h"
 #include "kv/roster/roster.h"
 
 #define COMMAND_HEAD_MAX 5u /* bytes that enc_bytes puts before a command */
+#define TWIN_BYTES	 1024u /* commands with one id differ in kind, so their beginnings differ */
 
 _Static_assert(ENTRY_SIZE_MAX >= COMMAND_SIZE_MAX + COMMAND_HEAD_MAX, "one command always fits");
 
@@ -14,16 +16,34 @@ _Static_assert(ENTRY_SIZE_MAX >= COMMAND_SIZE_MAX + COMMAND_HEAD_MAX, "one comma
 
 static struct command *command_new(enum command_from from, struct slice bytes)
 {
-	struct command *c = mem_try_alloc(sizeof(*c) + bytes.len);
+	bool large = bytes.len >= COUNTED_SHARE_MIN;
+	struct command *c = mem_try_alloc(sizeof(*c) + (large ? 0 : bytes.len));
 
 	if (!c)
 		return NULL;
 	memset(c, 0, sizeof(*c));
 	c->from = from;
 	c->len = bytes.len;
-	if (bytes.len)
-		memcpy(c->data, bytes.p, bytes.len);
+	if (!large) {
+		c->data = bytes.len ? memcpy(c + 1, bytes.p, bytes.len) : NULL;
+		return c;
+	}
+	c->entry = counted_new(COMMAND_HEAD_MAX + bytes.len);
+	if (!c->entry) {
+		mem_free(c);
+		return NULL;
+	}
+	enc_bytes(&c->entry->buf, bytes);
+	c->data = c->entry->buf.data + c->entry->buf.len - bytes.len;
 	return c;
+}
+
+/* For one that was never queued; takes NULL. */
+static void command_discard(struct command *c)
+{
+	if (c)
+		counted_unref(c->entry);
+	mem_free(c);
 }
 
 static void command_free(struct kv_replica *r, struct command *c, uint64_t slot)
@@ -31,7 +51,7 @@ static void command_free(struct kv_replica *r, struct command *c, uint64_t slot)
 	if (r->lessor)
 		kv_lessor_settle(r->lessor, &c->write, slot);
 	buf_release(&c->write.bars); /* its proposal ended the reign */
-	mem_free(c);
+	command_discard(c);
 }
 
 static void enqueue(struct kv_replica *r, struct command *c, const struct kv_leased *leased,
@@ -184,7 +204,7 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c,
 			const struct wait_key *key, struct slice command, uint64_t now_ns,
 			bool *queue_it)
 {
-	uint32_t crc = crc32c(0, command.p, command.len);
+	uint32_t crc = crc32c((uint32_t)command.len, command.p, u64_min(command.len, TWIN_BYTES));
 	struct wait *w = wait_find(r, key);
 
 	if (w && key->client == 0)
@@ -231,7 +251,7 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	if (err)
 		kv__reply(r, c, err, (struct slice){0});
 	if (err || !queue_it) {
-		mem_free(cmd);
+		command_discard(cmd);
 		return;
 	}
 	cmd->parts = tsm_request_several(command);
@@ -271,22 +291,40 @@ void kv_replica_admin(struct kv_replica *r, const struct kv_caller *c, struct sl
 
 /* ---- proposing ---- */
 
-/* Moves commands that fit one entry to @batch, encoded in @data. */
-static void gather(struct kv_replica *r, struct command_list *batch, struct buf *data)
+/* Moves the commands that fit an entry behind @size bytes to @batch. Returns its size at most. */
+static size_t gather(struct kv_replica *r, struct command_list *batch, size_t size)
 {
 	struct command *c;
 	unsigned n = 0, most = r->no_batching ? 1 : COMMANDS_PER_ENTRY_MAX;
 
 	while ((c = STAILQ_FIRST(&r->queue)) != NULL && n < most) {
-		if (data->len + c->len + COMMAND_HEAD_MAX > ENTRY_SIZE_MAX)
+		if (size + c->len + COMMAND_HEAD_MAX > ENTRY_SIZE_MAX)
 			break;
-		enc_bytes(data, slice_of(c->data, c->len));
+		size += c->len + COMMAND_HEAD_MAX;
 		STAILQ_REMOVE_HEAD(&r->queue, link);
 		STAILQ_INSERT_TAIL(batch, c, link);
 		r->queue_count--;
 		r->queue_bytes -= c->len;
 		n++;
 	}
+	return size;
+}
+
+/* The data of an entry: @first, then the commands. NULL: no memory. */
+static struct counted *encode(struct slice first, const struct command_list *batch, size_t size)
+{
+	const struct command *c = STAILQ_FIRST(batch);
+	struct counted *data;
+
+	if (first.len == 0 && c && c->entry && !STAILQ_NEXT(c, link))
+		return counted_share(c->entry, buf_slice(&c->entry->buf));
+	data = counted_new(size);
+	if (!data)
+		return NULL;
+	buf_add_slice(&data->buf, first);
+	STAILQ_FOREACH(c, batch, link)
+		enc_bytes(&data->buf, slice_of(c->data, c->len));
+	return data;
 }
 
 /* With pins, even a deletion may need space. Only the state machine can tell which one does. */
@@ -331,7 +369,7 @@ static void proposed(struct kv_replica *r, struct command *c, uint64_t slot)
 	if (c->parts) {
 		struct kv_job *job = kv_job_new(KV_JOB_PROPOSED, r->apply);
 
-		if (buf_set(&job->bytes, slice_of(c->data, c->len)) == 0)
+		if (counted_slice_keep(&job->command, slice_of(c->data, c->len), c->entry) == 0)
 			kv__schedule(r, job);
 		else
 			kv_job_free(job); /* only later, then: when the entry is applied */
@@ -371,16 +409,18 @@ static int propose(struct kv_replica *r, const struct kv_time *t)
 	struct paxos_event ev = {.kind = PAXOS_EV_PROPOSE};
 	struct paxos_update up;
 	struct command *c;
-	struct buf data = BUF_INIT;
+	struct buf warning = BUF_INIT;
+	struct counted *data;
 	uint64_t slot = 0;
 	int err;
 
-	warn_if_short(r, &data);
-	gather(r, &batch, &data);
+	warn_if_short(r, &warning);
+	data = encode(buf_slice(&warning), &batch, gather(r, &batch, warning.len));
 	ev.propose.kind = PAXOS_COMMANDS;
-	ev.propose.data = buf_slice(&data);
-	err = buf_ok(&data) ? 0 : ERR_NOMEM;
-	if (!err && !r->io->log_can_take(r->io_ctx, data.len))
+	ev.propose.data = data ? buf_slice(&data->buf) : (struct slice){0};
+	ev.propose.memory = data;
+	err = data && buf_ok(&warning) ? 0 : ERR_NOMEM;
+	if (!err && !r->io->log_can_take(r->io_ctx, ev.propose.data.len))
 		err = ERR_NOSPACE;
 	if (!err)
 		err = kv__step(r, &ev, t, &up);
@@ -398,7 +438,8 @@ static int propose(struct kv_replica *r, const struct kv_time *t)
 		proposed(r, c, slot);
 		command_free(r, c, slot);
 	}
-	buf_release(&data);
+	counted_unref(data);
+	buf_release(&warning);
 	return err;
 }
 

@@ -19,7 +19,8 @@ struct command { /* waits to be proposed */
 	bool parts; /* of several groups */
 	struct kv_caller caller; /* not of OWN */
 	size_t len;
-	uint8_t data[];
+	const uint8_t *data;   /* behind this struct, */
+	struct counted *entry; /* or in the data of an entry that has only this command */
 };
 STAILQ_HEAD(command_list, command);
 

@@ -99,6 +99,7 @@ static void bytes(struct run *r, enum kv_job_kind kind)
 		fuzz_txn_message(&r->in, &job->bytes);
 	else
 		fuzz_txn_command(&r->in, &job->bytes);
+	job->command.bytes = buf_slice(&job->bytes);
 	err = carry_out(r, job);
 	CHECK(err == 0 || err == ERR_PROTO);
 }

@@ -169,7 +169,7 @@ static void event(struct run *r)
 		break;
 	case 5:
 		ev = (struct paxos_event){.kind = PAXOS_EV_PROPOSE,
-					  .propose = {PAXOS_COMMANDS, slice_str("x")}};
+					  .propose = {PAXOS_COMMANDS, slice_str("x"), NULL}};
 		break;
 	case 6:
 		ev = (struct paxos_event){.kind = PAXOS_EV_READ, .read_id = op};

@@ -226,6 +226,11 @@ void txn__stamp_raise(struct tsm *t, uint64_t stamp)
 
 /* ---- execution ---- */
 
+void tsm_lend(struct tsm *t, struct counted *memory)
+{
+	t->lent = memory;
+}
+
 void tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns)
 {
 	CHECK(!t->in_entry && slot > t->slot);

@@ -71,6 +71,7 @@ struct tsm_request {
 	uint64_t lock;	/* sequence of this client's lock transaction, of the same coordinator group:
 			 * its locks do not bar this request, and end with it. 0: none. When it is
 			 * gone: ERR_CONDITION with failed = UINT32_MAX */
+	size_t *gap; /* not NULL: the first part's body is left out, and belongs at this offset */
 };
 void tsm_request_encode(const struct tsm_request *q, struct buf *out);
 
@@ -304,6 +305,11 @@ typedef void tsm_claim_fn(void *ctx, const struct txn_claim *c, bool flag);
 int tsm_claims_decode(struct slice reply, uint64_t *digest, tsm_claim_fn *fn, void *ctx);
 
 /* ---- execution ---- */
+
+/* The next commands lie in @memory, which is borrowed until the next call; NULL: anywhere. The
+ * machine may take references to it, instead of copying the commands that it keeps. */
+struct counted;
+void tsm_lend(struct tsm *t, struct counted *memory);
 
 void tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns);
 /* 0, or ERR_CORRUPT / ERR_IO from the store: the replica must stop. A malformed command is executed

@@ -1,5 +1,6 @@
 /* Codecs of what goes through logs (commands) and between groups (messages). */
 #include "base/bytes.h"
+#include "base/codec_head.h"
 #include "txn/machine/tsm_internal.h"
 
 #define CLIENT_MAX   (UINT64_MAX >> 1)
@@ -43,7 +44,11 @@ void tsm_request_encode(const struct tsm_request *q, struct buf *out)
 	for (uint32_t i = 0; i < q->part_count; i++) {
 		enc_u64(out, q->parts[i].group);
 		enc_bool(out, q->parts[i].writes);
-		enc_bytes(out, buf_slice(&q->parts[i].body));
+		enc_bytes_head(out, q->parts[i].body.len);
+		if (i == 0 && q->gap)
+			*q->gap = out->len;
+		else
+			buf_add_slice(out, buf_slice(&q->parts[i].body));
 	}
 }
 

@@ -18,7 +18,7 @@ static void record_put(struct tsm *t, const struct coord *c)
 	enc_bool(&t->enc, c->own && !c->own->waiting);
 	enc_u64(&t->enc, c->own ? c->own->stamp : c->stamp);
 	if (c->state != COORD_COMMITTED) {
-		request = buf_slice(&c->command);
+		request = c->command.bytes;
 		enc_bytes_head(&t->enc, request.len);
 	} else {
 		for (uint32_t i = 1; i < c->part_count; i++)
@@ -67,7 +67,7 @@ void txn__coord_free(struct tsm *t, struct coord *c)
 	CHECK(!c->own);
 	HASH_DELETE(hh, t->coords, c);
 	parts_release(c);
-	buf_release(&c->command);
+	counted_slice_release(&c->command);
 	mem_free(c);
 }
 
@@ -91,11 +91,11 @@ static struct coord *coord_new(struct tsm *t, struct slice bytes, enum coord_sta
 	err = txn__command_decode(bytes, &cmd);
 	CHECK(err == 0 && cmd.kind == CMD_REQUEST);
 	c = txn__coord_add(t, cmd.id, state);
-	if (buf_set(&c->command, bytes) != 0) {
+	if (counted_slice_keep(&c->command, bytes, t->lent) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return c;
 	}
-	err = txn__command_decode(buf_slice(&c->command), &cmd);
+	err = txn__command_decode(c->command.bytes, &cmd);
 	CHECK(err == 0);
 	c->age = cmd.age;
 	c->lock = cmd.lock;
@@ -428,7 +428,7 @@ void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *c
 	struct coord *c = find_any(t, cmd->id);
 
 	CHECK(!c || c->state == COORD_PROPOSED);
-	if (c && !slice_eq(buf_slice(&c->command), bytes)) {
+	if (c && c->command.bytes.p != bytes.p && !slice_eq(c->command.bytes, bytes)) {
 		txn__coord_free(t, c); /* votes for other parts do not count */
 		c = NULL;
 	}

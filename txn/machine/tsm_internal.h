@@ -35,9 +35,9 @@
 #include <uthash.h>
 #include <bsd/sys/tree.h>
 
-#include "base/buf.h"
 #include "base/check.h"
 #include "base/codec.h"
+#include "base/counted.h"
 #include "base/env.h"
 #include "base/err.h"
 #include "base/list.h"
@@ -138,7 +138,7 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	uint32_t coordinator;
 	uint64_t age, stamp;
 	uint64_t lock; /* sequence of the lock transaction whose locks do not bar it; 0: none */
-	struct buf command; /* SINGLE: the request, PARTICIPANT: the PREPARE, COORDINATOR: empty */
+	struct counted_slice command; /* the request, PREPARE or PIECE; COORDINATOR: empty */
 	struct slice body;  /* points into the command of the tx or of its coord */
 	uint64_t promised;  /* prepared: bytes that its commit stores a second time */
 	uint64_t charge;    /* PIECE: bytes that it counts towards the cap */
@@ -208,7 +208,7 @@ struct coord {
 	UT_hash_handle hh;
 	struct txn_id id;
 	enum coord_state state;
-	struct buf command; /* the request */
+	struct counted_slice command; /* the request */
 	uint64_t age, lock;
 	bool lock_only;
 	struct slice home;
@@ -335,6 +335,7 @@ struct tsm {
 	uint64_t slot, entry_clock;
 	uint32_t index;
 	bool in_entry;
+	struct counted *lent; /* see tsm_lend */
 	int err; /* of the store: sticky, the replica must stop */
 
 	/* replicated, and in the store */

@@ -10,7 +10,7 @@ static void record_put(struct tsm *t, const struct coord *c)
 	enc_u64(&t->enc, COORD_OPEN);
 	enc_bool(&t->enc, false);
 	enc_u64(&t->enc, c->stamp);
-	enc_bytes(&t->enc, buf_slice(&c->command));
+	enc_bytes(&t->enc, c->command.bytes);
 	txn__store_put(t, TXN_TABLE_TXN, txn__key_id(t, 'C', c->id), buf_slice(&t->enc));
 }
 
@@ -21,7 +21,7 @@ static struct coord *large_new(struct tsm *t, struct slice bytes, const struct c
 	uint32_t group, pieces;
 	struct dec d;
 
-	if (buf_set(&c->command, bytes) != 0)
+	if (counted_slice_keep(&c->command, bytes, t->lent) != 0)
 		txn__fail(t, ERR_NOMEM);
 	c->age = cmd->age;
 	c->parts = mem_must_alloc((cmd->groups + 1) * sizeof(*c->parts));

@@ -105,8 +105,8 @@ static void record_prepared(struct tsm *t, const struct tx *tx)
 	buf_reset(&t->enc);
 	enc_u64(&t->enc, RECORD_PREPARED);
 	enc_u64(&t->enc, tx->stamp);
-	enc_bytes_head(&t->enc, tx->command.len);
-	txn__store_put_tail(t, TXN_TABLE_TXN, txn__key_id(t, 'P', tx->id), buf_slice(&tx->command));
+	enc_bytes_head(&t->enc, tx->command.bytes.len);
+	txn__store_put_tail(t, TXN_TABLE_TXN, txn__key_id(t, 'P', tx->id), tx->command.bytes);
 }
 
 static void record_outcome(struct tsm *t, const struct outcome *o)
@@ -147,11 +147,11 @@ static struct tx *participant_new(struct tsm *t, struct slice bytes)
 
 	CHECK(err == 0 && c.kind == CMD_PREPARE);
 	tx = txn__tx_new(t, c.id, TX_PARTICIPANT);
-	if (buf_set(&tx->command, bytes) != 0) {
+	if (counted_slice_keep(&tx->command, bytes, t->lent) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return tx;
 	}
-	err = txn__command_decode(buf_slice(&tx->command), &c);
+	err = txn__command_decode(tx->command.bytes, &c);
 	CHECK(err == 0);
 	tx->coordinator = c.coordinator;
 	tx->age = c.age;

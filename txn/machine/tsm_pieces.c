@@ -1,6 +1,7 @@
 /* Large commits, the side of a group that gets pieces. In the store: L | id of a piece -> its stamp, the
  * PIECE command; S | id of the commit -> COMMITTED or ABORTED, stamp: from the decision until the last
  * piece has gone. */
+#include "base/codec_head.h"
 #include "txn/machine/tsm_internal.h"
 
 #define STEPS_PER_ANSWER 16u /* to AWAIT */
@@ -64,11 +65,11 @@ static struct tx *piece_new(struct tsm *t, struct slice bytes, const struct comm
 	struct tx *tx = txn__tx_new(t, c->id, TX_PIECE), *before;
 	struct share *s;
 
-	if (buf_set(&tx->command, bytes) != 0) {
+	if (counted_slice_keep(&tx->command, bytes, t->lent) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return NULL;
 	}
-	tx->body = slice_of(tx->command.data + bytes.len - c->body.len, c->body.len); /* it is last */
+	tx->body = slice_of(tx->command.bytes.p + bytes.len - c->body.len, c->body.len); /* last */
 	tx->coordinator = TSM_LARGE_GROUP;
 	tx->age = c->age;
 	s = tx->share = share_get(t, txn_id_of(c->id.client, c->whole));
@@ -142,8 +143,8 @@ void txn__piece_run(struct tsm *t, struct tx *tx)
 	piece_prepared(t, tx, stamp);
 	buf_reset(&t->enc);
 	enc_u64(&t->enc, stamp);
-	enc_bytes(&t->enc, buf_slice(&tx->command));
-	txn__store_put(t, TXN_TABLE_TXN, txn__key_id(t, 'L', tx->id), buf_slice(&t->enc));
+	enc_bytes_head(&t->enc, tx->command.bytes.len);
+	txn__store_put_tail(t, TXN_TABLE_TXN, txn__key_id(t, 'L', tx->id), tx->command.bytes);
 	txn__reply(t, tx->id, buf_slice(&tx->vote));
 }
 

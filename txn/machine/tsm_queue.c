@@ -47,7 +47,7 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 	txn__unnote(t, tx);
 	if (tx->id.client != 0)
 		HASH_DELETE(hh, t->txs, tx);
-	buf_release(&tx->command);
+	counted_slice_release(&tx->command);
 	buf_release(&tx->vote);
 	mem_free(tx);
 }
@@ -60,7 +60,7 @@ bool txn__decode_part(struct tsm *t, struct slice body)
 
 static void queue_put(struct tsm *t, const struct tx *tx)
 {
-	struct slice value = buf_slice(&tx->command);
+	struct slice value = tx->command.bytes;
 
 	if (tx->role == TX_COORDINATOR) {
 		buf_reset(&t->enc);

@@ -89,7 +89,7 @@ static void single_execute(struct tsm *t, struct txn_id id, uint64_t lock, struc
 void txn__single_run(struct tsm *t, struct tx *tx)
 {
 	struct command c;
-	int err = txn__command_decode(buf_slice(&tx->command), &c);
+	int err = txn__command_decode(tx->command.bytes, &c);
 
 	CHECK(err == 0 && txn__decode_part(t, c.parts[0].body));
 	single_execute(t, c.id, c.lock, c.home);
@@ -104,11 +104,11 @@ static struct tx *single_new(struct tsm *t, struct slice bytes)
 
 	CHECK(err == 0 && c.kind == CMD_REQUEST);
 	tx = txn__tx_new(t, c.id, TX_SINGLE);
-	if (buf_set(&tx->command, bytes) != 0) {
+	if (counted_slice_keep(&tx->command, bytes, t->lent) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return tx;
 	}
-	err = txn__command_decode(buf_slice(&tx->command), &c);
+	err = txn__command_decode(tx->command.bytes, &c);
 	CHECK(err == 0);
 	tx->coordinator = t->cfg.group;
 	tx->age = c.age;
@@ -193,7 +193,7 @@ static void single_end(struct tsm *t, struct tx *tx, int why)
 {
 	struct txn_id id = tx->id;
 	struct command c;
-	int err = txn__command_decode(buf_slice(&tx->command), &c);
+	int err = txn__command_decode(tx->command.bytes, &c);
 
 	CHECK(err == 0 && tx->role == TX_SINGLE && tx->waiting);
 	txn__dequeue(t, tx);

@@ -527,6 +527,13 @@ int stream_reserve(struct stream *s, size_t size, uint8_t **at)
 	return 0;
 }
 
+void stream_write(struct stream *s, const struct slice *parts, unsigned n)
+{
+	for (unsigned i = 0; i < n; i++)
+		buf_add_slice(&s->out, parts[i]);
+	hub_queue(s->hub, &s->item);
+}
+
 void stream_close(struct stream *s)
 {
 	struct pipe *p = s->pipe;

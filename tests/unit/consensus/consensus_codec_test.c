@@ -319,6 +319,26 @@ static void message_without_memory(void)
 	free_list(ENTRIES);
 }
 
+static void a_large_entry_keeps_the_memory_of_its_message(void)
+{
+	static char text[2 * COUNTED_SHARE_MIN];
+	struct paxos_entry *e = entry(PAXOS_COMMANDS, 5, memset(text, 'x', sizeof(text) - 1));
+	struct paxos_message back, m = {.type = PAXOS_ACCEPT, .from = 1, .to = 2, .first = 5};
+	struct counted *memory = counted_new(sizeof(text) + 200);
+
+	m.count = 1;
+	m.entries = &e;
+	paxos_message_encode(&m, &memory->buf);
+	mem_fail_nth(2);
+	CHECK_ERR(paxos_message_decode_in(memory, buf_slice(&memory->buf), &back), ERR_NOMEM);
+	CHECK_OK(paxos_message_decode_in(memory, buf_slice(&memory->buf), &back));
+	CHECK_U64_EQ(memory->refs, 2);
+	counted_unref(memory);
+	check_same_entry(back.entries[0], e);
+	paxos_message_release(&back);
+	paxos_entry_unref(e);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, entry_round_trip),
 	CHECK_TEST_WITH(setup, teardown, entry_prefixes_are_refused),
@@ -331,6 +351,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, random_bytes),
 	CHECK_TEST_WITH(setup, teardown, count_without_entries),
 	CHECK_TEST_WITH(setup, teardown, message_without_memory),
+	CHECK_TEST_WITH(setup, teardown, a_large_entry_keeps_the_memory_of_its_message),
 };
 
 CHECK_MAIN(tests)

@@ -6,10 +6,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/counted.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/mem.h"
-#include "net/net_peer.h"
+#include "net/guard.h"
 #include "net/net_peer.h"
 #include "tests/lib/check.h"
 #include "tests/lib/net_fixture.h"
@@ -555,6 +556,43 @@ static void calls_in_flight_are_bounded(void)
 	CHECK_INT_EQ(fix.frames, 2);
 }
 
+static void keep_frame(void *kept, struct net_conn *c, const struct net_frame *f)
+{
+	struct counted *memory = net_frame_memory(c, f->body);
+	struct counted_slice *s = kept;
+
+	while (s->memory)
+		s++;
+	CHECK_OK(counted_slice_keep(s, f->body, memory));
+	if (s->memory != memory)
+		s->bytes.len = 0;
+}
+
+/* The last one comes on a connection that must wipe its buffers. */
+static void a_handler_keeps_large_frames_without_a_copy(void)
+{
+	struct counted_slice kept[3] = {0};
+	const struct net_handler keeper = {.ctx = kept, .on_frame = keep_frame};
+	uint8_t *body = random_body(400000);
+	const struct slice sent[] = {{body, 400000}, {body + 1, 200000}, {body, 300000}};
+
+	net_peer_free(peer);
+	CHECK_OK(net_peer_new(fix.loop, fix.address, &keeper, &peer));
+	CHECK_OK(call(FIX_ECHO, 30000));
+	for (unsigned i = 0; i < 3; i++) {
+		if (i == 2)
+			net_conn_carries_secrets(net_peer_conn(peer));
+		CHECK_OK(net_peer_send(peer, FIX_PUSH, &sent[i], 1));
+		CHECK_TRUE((net_conn_unsent(net_peer_conn(peer)) < sent[i].len) == (i < 2));
+		CHECK_OK(call(FIX_ECHO, 30000));
+	}
+	for (unsigned i = 0; i < 3; i++) {
+		CHECK_SLICE_EQ(kept[i].bytes, i < 2 ? sent[i] : slice_str(""));
+		counted_slice_release(&kept[i]);
+	}
+	free(body);
+}
+
 #define TEST(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -584,5 +622,6 @@ static const struct check_test tests[] = {
 	TEST(a_connect_that_hangs_is_tried_anew),
 	TEST(any_allocation_may_fail),
 	TEST(calls_in_flight_are_bounded),
+	TEST(a_handler_keeps_large_frames_without_a_copy),
 };
 CHECK_MAIN(tests)

@@ -510,6 +510,30 @@ static void only_a_majority_shuts_a_client_out(void)
 
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
+static void blocks_story(struct kcf *f)
+{
+	static const uint8_t block[BLOCK_SIZE];
+	struct txn_result r = {0};
+	struct txn_mini m = {0};
+	uint8_t key[64];
+
+	kcf_client(f, true);
+	kcf_forget(f);
+	for (unsigned i = 0; i < 8; i++)
+		txn_put(&m, kcf_key(f, i % 7 ? 2 : 1, "some block", key),
+			slice_of(block, BLOCK_SIZE));
+	CHECK_OK(txn_exec(kv_client_executor(f->client), &m, &r));
+	CHECK_U64_EQ(kcf_nth(f, KV_EXEC, 1)->group, 2);
+	CHECK_U64_EQ(kcf_nth(f, KV_EXEC, 1)->part_count, 2);
+	txn_result_release(&r);
+	txn_mini_release(&m);
+}
+
+static void the_group_with_most_blocks_coordinates(void)
+{
+	kcf_run(&k, blocks_story);
+}
+
 static const struct check_test tests[] = {
 	T(opening_fetches_the_layout),
 	T(opening_tries_every_endpoint),
@@ -527,6 +551,7 @@ static const struct check_test tests[] = {
 	T(every_wait_ends_at_the_deadline),
 	T(the_mark_waits_for_the_oldest_request),
 	T(only_a_majority_shuts_a_client_out),
+	T(the_group_with_most_blocks_coordinates),
 };
 
 CHECK_MAIN(tests)

@@ -132,11 +132,38 @@ static void a_read_ends_the_wait_and_the_next_ones(void)
 
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
+static void a_large_request_waits_in_the_memory_of_its_entry(void)
+{
+	static char value[BLOCK_SIZE];
+	struct buf back = BUF_INIT;
+	struct krf_member *m = &f.members[1];
+	struct paxos_entry *e;
+	uint64_t get;
+
+	(void)prepare();
+	m->hold_jobs = true;
+	(void)krf_put(&f, 1, "a", memset(value, 'x', sizeof(value) - 1));
+	krf_settle(&f);
+	e = paxos_entry_ref(container_of(STAILQ_FIRST(&m->jobs), struct kv_job, work)->entry);
+	m->hold_jobs = false;
+	krf_settle(&f);
+	CHECK_TRUE(e->memory && e->memory->refs == 2);
+	commit();
+	get = krf_get(&f, 1, "a");
+	krf_settle(&f);
+	CHECK_OK(krf_answer(&f, get, &back));
+	CHECK_SLICE_EQ(buf_slice(&back), slice_str(value));
+	CHECK_TRUE(e->memory && e->memory->refs == 1);
+	paxos_entry_unref(e);
+	buf_release(&back);
+}
+
 static const struct check_test tests[] = {
 	T(alone_it_leaves_after_its_time),
 	T(it_shares_the_entry_of_the_next_command),
 	T(a_command_in_line_ends_the_wait),
 	T(a_read_ends_the_wait_and_the_next_ones),
+	T(a_large_request_waits_in_the_memory_of_its_entry),
 };
 
 CHECK_MAIN(tests)

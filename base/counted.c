@@ -20,6 +20,14 @@ struct counted *counted_new(size_t cap)
 	return b.data ? counted_adopt(&b) : NULL;
 }
 
+struct counted *counted_ref(struct counted *c)
+{
+	uint32_t before = __atomic_fetch_add(&c->refs, 1, __ATOMIC_RELAXED);
+
+	CHECK(before > 0);
+	return c;
+}
+
 void counted_unref(struct counted *c)
 {
 	uint32_t before;
@@ -43,14 +51,10 @@ static bool contains(const struct buf *b, struct slice s)
 
 struct counted *counted_share(struct counted *c, struct slice bytes)
 {
-	uint32_t before;
-
 	if (!c || bytes.len < COUNTED_SHARE_MIN || bytes.len < c->buf.cap - c->buf.cap / 8 ||
 	    !contains(&c->buf, bytes))
 		return NULL;
-	before = __atomic_fetch_add(&c->refs, 1, __ATOMIC_RELAXED);
-	CHECK(before > 0);
-	return c;
+	return counted_ref(c);
 }
 
 int counted_slice_keep(struct counted_slice *s, struct slice bytes, struct counted *from)

@@ -15,7 +15,8 @@ struct counted {
 /* An empty buffer for exactly @cap bytes, with one reference. NULL: no memory. */
 struct counted *counted_new(size_t cap);
 struct counted *counted_adopt(struct buf *b); /* the same with the memory of @b, which is emptied */
-void counted_unref(struct counted *c);	      /* takes NULL */
+struct counted *counted_ref(struct counted *c);
+void counted_unref(struct counted *c); /* takes NULL */
 
 /* A new reference to @c, if @bytes lie in it and fill seven eighths of it. So a holder that counts
  * only its bytes still bounds its memory. Else NULL, also without @c: the caller must copy. */

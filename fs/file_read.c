@@ -1,4 +1,5 @@
 /* Reading: inode and blocks of one moment. */
+#include "base/counted.h"
 #include "base/u64.h"
 #include "fs/pending.h"
 #include "fs/read_ahead.h"
@@ -31,13 +32,44 @@ static void get_inode(struct fs_op *op, fs_ino ino)
 	txn_get(&op->m, fs__key_slice(&k));
 }
 
-int fs__take_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
-		    struct buf *out)
+static void add_piece(struct fs_data *d, struct slice piece)
 {
+	if (piece.len == 0)
+		return;
+	CHECK(d->count < sizeof(d->pieces) / sizeof(d->pieces[0]));
+	d->pieces[d->count++] = piece;
+	d->len += piece.len;
+}
+
+static void drop_pieces(struct fs_data *d)
+{
+	while (d->kept_count > 0)
+		counted_unref(d->kept[--d->kept_count]);
+	d->count = 0;
+	d->len = 0;
+}
+
+void fs_data_release(struct fs_data *d)
+{
+	drop_pieces(d);
+	buf_release(&d->own);
+}
+
+int fs_data_append(const struct fs_data *d, struct buf *to)
+{
+	if (buf_reserve(to, d->len) != 0)
+		return ERR_NOMEM;
+	for (uint32_t i = 0; i < d->count; i++)
+		buf_add_slice(to, d->pieces[i]);
+	return buf_ok(to) ? 0 : ERR_NOMEM;
+}
+
+int fs__lend_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
+		    struct fs_data *out)
+{
+	static const uint8_t zeros[BLOCK_SIZE];
 	uint64_t first = offset / BLOCK_SIZE;
 
-	if (offset < end && buf_reserve(out, (size_t)(end - offset)) != 0)
-		return ERR_NOMEM;
 	while (offset < end) {
 		uint64_t block = offset / BLOCK_SIZE;
 		size_t at = offset % BLOCK_SIZE;
@@ -50,11 +82,27 @@ int fs__take_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint
 		if (!v->status && v->value.len > at)
 			have = v->value.len - at < n ? v->value.len - at : n;
 		if (have > 0)
-			buf_add(out, v->value.p + at, have);
-		buf_add_zeros(out, n - have);
+			add_piece(out, slice_of(v->value.p + at, have));
+		add_piece(out, slice_of(zeros, n - have));
 		offset += n;
 	}
-	return buf_ok(out) ? 0 : ERR_NOMEM;
+	return 0;
+}
+
+int fs__take_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
+		    struct buf *out)
+{
+	struct fs_data data = {0};
+	int err = 0;
+
+	for (; !err && offset < end; offset += READ_SIZE_MAX, from += READ_SIZE_MAX / BLOCK_SIZE) {
+		err = fs__lend_blocks(op, from, offset, u64_min(end, offset + READ_SIZE_MAX),
+				      &data);
+		if (!err)
+			err = fs_data_append(&data, out);
+		drop_pieces(&data);
+	}
+	return err;
 }
 
 static int take_inode(struct fs_op *op, fs_ino ino, uint32_t read, struct fs_inode *rec)
@@ -139,18 +187,23 @@ int fs__read_stripe(struct fs *fs, fs_ino ino, struct fs_inode *rec, uint64_t of
 }
 
 /* As fs__read_stripe, beginning with the bytes that were read ahead. The inode that is read after
- * them, alone or with the rest, tells whether they are still true. */
+ * them, alone or with the rest, tells whether they are still true. They go to the empty @lent
+ * without a copy, unless that is NULL. */
 static int read_with_ahead(struct fs_file *f, struct fs_inode *rec, uint64_t offset, size_t len,
-			   struct buf *out)
+			   struct fs_data *lent, struct buf *out)
 {
+	struct fs_data copied = {0}, *ahead = lent ? lent : &copied;
 	fs_ino ino = f->node->ino;
 	size_t mark = out->len, got;
 	struct fs_contents of;
-	int err = fs__ahead_take(f, offset, len, out, &of);
+	int err = fs__ahead_take(f, offset, len, ahead, &of);
 
+	got = ahead->len;
+	if (!err)
+		err = fs_data_append(&copied, out);
+	drop_pieces(&copied);
 	if (err)
 		return err;
-	got = out->len - mark;
 	if (got > 0) {
 		if (got == len || offset + got == of.size)
 			err = fs__inode_get(f->fs, ino, rec);
@@ -159,6 +212,7 @@ static int read_with_ahead(struct fs_file *f, struct fs_inode *rec, uint64_t off
 		if (err || fs__contents_eq(of, fs__contents_of(rec)))
 			return err;
 		fs__ahead_drop(f);
+		drop_pieces(ahead);
 		buf_resize(out, mark);
 	}
 	return fs__read_stripe(f->fs, ino, rec, offset, len, out);
@@ -176,7 +230,9 @@ static int readable(const struct fs_file *f)
 	return f->node->pending ? fs__settle(f->fs, f->node->ino) : 0;
 }
 
-static int read_range(struct fs_file *f, uint64_t offset, size_t len, struct buf *out)
+/* The beginning may go to @lent, as above. */
+static int read_range(struct fs_file *f, uint64_t offset, size_t len, struct fs_data *lent,
+		      struct buf *out)
 {
 	int err = readable(f);
 	struct fs_inode rec = f->node->seen;
@@ -195,11 +251,12 @@ static int read_range(struct fs_file *f, uint64_t offset, size_t len, struct buf
 
 		if (n > in_stripe)
 			n = (size_t)in_stripe;
-		err = read_with_ahead(f, &rec, offset, n, out);
+		err = read_with_ahead(f, &rec, offset, n, lent, out);
 		if (err)
 			return err;
-		if (out->len - before < n)
+		if (out->len - before + (lent ? lent->len : 0) < n)
 			break;
+		lent = NULL;
 		offset += n;
 		len -= n;
 	}
@@ -212,14 +269,17 @@ int fs_read_noatime(struct fs_file *f, uint64_t offset, size_t len, struct buf *
 	int err = fs__file_enter(f, &epoch);
 
 	if (!err)
-		err = read_range(f, offset, len, out);
+		err = read_range(f, offset, len, NULL, out);
 	return err ? err : fs_file_lost_lock(f); /* it was read without the lock, perhaps */
 }
 
-int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct buf *out)
+int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out)
 {
-	int err = f->lock_lost ? ERR_LOCK_LOST : read_range(f, offset, len, out);
+	int err;
 
+	drop_pieces(out);
+	err = f->lock_lost ? ERR_LOCK_LOST : read_range(f, offset, len, out, &out->own);
+	add_piece(out, buf_slice(&out->own));
 	if (!err && f->lock_lost)
 		err = ERR_LOCK_LOST;
 	if (err == ERR_LOCK_LOST)
@@ -272,7 +332,7 @@ static int fetch_into_cache(struct fs_file *f, struct fs_inode *rec, uint64_t fr
 	int err;
 
 	buf_reset(bytes);
-	err = read_with_ahead(f, rec, from, (size_t)(to - from), bytes);
+	err = read_with_ahead(f, rec, from, (size_t)(to - from), NULL, bytes);
 	if (err || rescues != f->fs->rescues) /* versions recur after a rescue */
 		return err;
 	for (size_t at = 0; at < bytes->len; at += BLOCK_SIZE)
@@ -302,7 +362,7 @@ static int read_cached(struct fs_file *f, uint64_t offset, size_t len, struct fs
 			return 0;
 	}
 	if (!err)
-		err = read_range(f, offset, len, &out->own);
+		err = read_range(f, offset, len, NULL, &out->own);
 	out->pieces[0] = buf_slice(&out->own);
 	out->count = 1;
 	out->len = out->own.len;

@@ -259,17 +259,24 @@ int fs_create(struct fs *fs, const struct fs_cred *cred, fs_ino parent, struct s
 int fs_read(struct fs_file *f, uint64_t offset, size_t len, struct buf *out);
 /* As fs_read, leaving the access time alone. */
 int fs_read_noatime(struct fs_file *f, uint64_t offset, size_t len, struct buf *out);
-/* Into pages, of which the kernel reads more than it is asked for, and asks again for one that did
- * not come before it answers anybody. So ERR_LOCK_LOST comes twice for a page, and counts the second
- * time. */
-int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct buf *out);
 
-struct fs_data { /* bytes of a file in pieces; zero-initialise, and release `own` */
-	struct slice pieces[WRITE_SIZE_MAX / BLOCK_SIZE + 1]; /* borrowed until the fiber parks */
+#define FS_DATA_BLOCKS (WRITE_SIZE_MAX / BLOCK_SIZE + 1)
+struct fs_data { /* bytes of a file in pieces; zero-initialise */
+	/* Borrowed until the fiber parks. A short block is followed by a piece of zeros. */
+	struct slice pieces[2 * FS_DATA_BLOCKS + 1];
 	uint32_t count;
 	size_t len;
 	struct buf own;
+	struct counted *kept[FS_DATA_BLOCKS]; /* references to what was read ahead */
+	uint32_t kept_count;
 };
+void fs_data_release(struct fs_data *d);		     /* it is empty afterwards */
+int fs_data_append(const struct fs_data *d, struct buf *to); /* 0, ERR_NOMEM */
+
+/* Into pages, of which the kernel reads more than it is asked for, and asks again for one that did
+ * not come before it answers anybody. So ERR_LOCK_LOST comes twice for a page, and counts the
+ * second time. */
+int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out);
 /* As fs_read, through the cache of blocks. */
 int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out);
 void fs_uncache(struct fs *fs, fs_ino ino); /* frees the file's blocks in that cache */

@@ -3,6 +3,7 @@
  * way, the fetching fiber frees it. */
 #include "fs/read_ahead.h"
 
+#include "base/counted.h"
 #include "base/u64.h"
 
 #define SHARE_MIN 2u /* pieces: the program reads one while the next one comes */
@@ -12,6 +13,7 @@ struct fs_piece {
 	struct fs_ahead *reader; /* NULL: dropped */
 	uint64_t from, to;	 /* bytes of the file */
 	struct fs_op op;	 /* its result has the blocks */
+	struct counted *memory;	 /* of that result; a read may keep it beyond the piece */
 	bool arrived;
 };
 
@@ -20,6 +22,7 @@ struct fs_piece {
 static void piece_free(struct fs_piece *p)
 {
 	p->op.fs->ahead.pieces--;
+	counted_unref(p->memory);
 	fs__op_end(&p->op);
 	mem_free(p);
 }
@@ -136,6 +139,7 @@ static void fetch(struct fs *fs, struct fs_task *t)
 		piece_free(p);
 		return;
 	}
+	p->memory = counted_adopt(&p->op.r.bytes);
 	p->arrived = true;
 	a->flights--;
 	fiber_cond_broadcast(&a->waiters);
@@ -211,7 +215,7 @@ static void note_read(struct fs_file *f, uint64_t offset, size_t len)
 	a->next = offset + len;
 }
 
-int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct buf *out,
+int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct fs_data *out,
 		   struct fs_contents *of)
 {
 	struct fs_ahead *a = &f->ahead;
@@ -219,6 +223,7 @@ int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct buf *o
 	const struct fs_piece *p;
 	int err = 0;
 
+	CHECK(len <= WRITE_SIZE_MAX && out->count == 0);
 	note_read(f, offset, len);
 	fill(f->fs, a);
 	*of = a->of;
@@ -231,7 +236,8 @@ int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct buf *o
 			err = fs__wait(&a->waiters);
 			continue;
 		}
-		err = fs__take_blocks(&p->op, block, offset, to, out);
+		out->kept[out->kept_count++] = counted_ref(p->memory);
+		err = fs__lend_blocks(&p->op, block, offset, to, out);
 		offset = to;
 	}
 	drop_before(a, offset);

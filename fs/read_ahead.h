@@ -24,11 +24,15 @@ static inline bool fs__contents_eq(struct fs_contents a, struct fs_contents b)
 	return a.data_id == b.data_id && a.data_version == b.data_version && a.size == b.size;
 }
 
-/* Notes a read of [offset, offset + len) and fetches what follows it. Appends to @out as much of
- * the range's beginning as was fetched, perhaps nothing; waits for pieces that are under way. These
- * bytes are true only if an inode that the caller reads afterwards has the contents *of.
+/* As fs__take_blocks, but the new pieces of @out point into the result of @op. */
+int fs__lend_blocks(const struct fs_op *op, uint32_t from, uint64_t offset, uint64_t end,
+		    struct fs_data *out);
+
+/* Notes a read of [offset, offset + len) and fetches what follows it. Lends the empty @out as much
+ * of the range's beginning as was fetched, perhaps nothing; waits for pieces that are under way.
+ * These bytes are true only if an inode that the caller reads afterwards has the contents *of.
  * ERR_INTERRUPTED, ERR_NOMEM, ERR_CORRUPT. */
-int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct buf *out,
+int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct fs_data *out,
 		   struct fs_contents *of);
 /* Drops all pieces of the file. Never waits. */
 void fs__ahead_drop(struct fs_file *f);

@@ -41,8 +41,9 @@ static int write_back_range(struct mount_pages *p, uint64_t offset, size_t len)
 
 /* A buffered write that arrives meanwhile has put its bytes into a page that was dropped since. */
 static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset, size_t size,
-		      bool atime, struct buf *out)
+		      bool atime, struct fs_data *out)
 {
+	struct buf whole = BUF_INIT;
 	struct mount_transfer t = {.range = {offset, offset + size}};
 	int err = p->watch == WATCH_YOUNG ? 0 : mount__keep_now(p); /* it may have lost its watch */
 	bool again;
@@ -57,9 +58,12 @@ static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 		again = !err && mount__transfer_crossed(&t);
 		mount__transfer_end(p, &t);
 	} while (again);
+	if (!err && p->mappers > 0)
+		err = fs_data_append(out, &whole);
 	if (err)
 		return err;
-	mount__copies_fill(p, offset, size, buf_slice(out));
+	mount__copies_fill(p, offset, size, buf_slice(&whole));
+	buf_release(&whole);
 	mount__overtaken_note_fill(p, t.range);
 	if (out->len < size) /* the kernel takes this for the end of the file */
 		p->inode->size_min = u64_min(p->inode->size_min, offset + out->len);
@@ -72,15 +76,16 @@ static int read_cached(struct fs_file *f, uint64_t offset, size_t size, bool ati
 	struct fs_data data = {0};
 	int err = fs_read_cached(f, offset, size, atime, &data);
 
-	for (uint32_t i = 0; !err && i < data.count; i++)
-		buf_add(out, data.pieces[i].p, data.pieces[i].len);
-	buf_release(&data.own);
-	return err || buf_ok(out) ? err : ERR_NOMEM;
+	if (!err)
+		err = fs_data_append(&data, out);
+	fs_data_release(&data);
+	return err;
 }
 
 struct read_reply {
 	fuse_req_t req;
 	int errnum;
+	struct fs_data lent; /* one of these two is empty */
 	struct buf data;
 };
 
@@ -89,9 +94,14 @@ struct read_reply {
 static void send_data(void *ctx)
 {
 	const struct read_reply *r = ctx;
+	struct iovec iov[sizeof(r->lent.pieces) / sizeof(r->lent.pieces[0])];
 
+	for (uint32_t i = 0; i < r->lent.count; i++)
+		iov[i] = (struct iovec){(void *)r->lent.pieces[i].p, r->lent.pieces[i].len};
 	if (r->errnum)
 		fuse_reply_err(r->req, r->errnum);
+	else if (r->lent.count > 0)
+		fuse_reply_iov(r->req, iov, (int)r->lent.count);
 	else
 		fuse_reply_buf(r->req, (const char *)r->data.data, r->data.len);
 }
@@ -117,14 +127,15 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	} else if (direct) {
 		err = (atime ? fs_read : fs_read_noatime)(f, (uint64_t)offset, size, &r.data);
 	} else {
-		err = fill_pages(p, f, (uint64_t)offset, size, atime, &r.data);
+		err = fill_pages(p, f, (uint64_t)offset, size, atime, &r.lent);
 	}
 	r.errnum = err ? mount__errno_told(req, err) : 0;
 	if (direct)
 		mount__inval_wait(mt->pools[MOUNT_POOL_REPLIES], send_data, &r);
 	else
 		send_data(&r);
-	mount__call_moved(err ? 0 : r.data.len, 0);
+	mount__call_moved(err ? 0 : r.lent.len + r.data.len, 0);
+	fs_data_release(&r.lent);
 	buf_release(&r.data);
 }
 

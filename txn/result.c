@@ -69,12 +69,16 @@ static void rebase(struct txn_result *r, const uint8_t *from, const uint8_t *to)
 	}
 }
 
-/* Copies @s behind what the result holds. */
+/* Copies @s behind what the result holds, unless the caller has moved its buffer to r->bytes. */
 static int keep_bytes(struct txn_result *r, struct slice s, struct slice *kept)
 {
 	struct buf grown = BUF_INIT;
 	size_t at = r->bytes.len;
 
+	if ((uintptr_t)s.p - (uintptr_t)r->bytes.data < at) {
+		*kept = s;
+		return 0;
+	}
 	if (r->bytes.cap - at < s.len) {
 		if (buf_reserve(&grown, at + s.len) != 0)
 			return ERR_NOMEM;

@@ -59,10 +59,12 @@ static bool rounds_agree(const struct read_round *a, const struct read_round *b,
 	return true;
 }
 
-static int merge_round(const struct txn_mini *m, const struct read_round *rr, uint32_t n,
+static int merge_round(const struct txn_mini *m, struct read_round *rr, uint32_t n,
 		       struct txn_result *r)
 {
 	txn_result_prepare(r, m);
+	if (n == 1) /* no later round is compared with it */
+		buf_move(&r->bytes, &rr->replies[0]);
 	for (uint32_t i = 0; i < n; i++) {
 		int err = txn_result_merge(r, rr->bodies[i]);
 

@@ -317,7 +317,7 @@ static struct counted *encode(struct slice first, const struct command_list *bat
 	struct counted *data;
 
 	if (first.len == 0 && c && c->entry && !STAILQ_NEXT(c, link))
-		return counted_share(c->entry, buf_slice(&c->entry->buf));
+		return counted_ref(c->entry);
 	data = counted_new(size);
 	if (!data)
 		return NULL;

@@ -18,6 +18,7 @@ static struct {
 	uint64_t size;		/* of them */
 	struct fiber *program;
 	uint64_t asked, fetched; /* blocks: by the program itself, in the background */
+	uint64_t lent;		 /* bytes that were not copied */
 	unsigned running;
 	uint64_t done, begun; /* writes */
 } w;
@@ -65,11 +66,19 @@ static void end(struct fs_file *f)
 static void read_by(struct fs_file *f, uint64_t from, uint64_t to, size_t step)
 {
 	struct buf b = BUF_INIT;
+	struct fs_data d = {0};
 
 	for (uint64_t at = from; at < to; at += step) {
 		size_t len = w.size - at < step ? w.size - at : step;
 
-		CHECK_OK(fs_read_noatime(f, w.base + at, step, &b));
+		buf_reset(&b);
+		if (at / step % 3 == 1)
+			CHECK_OK(fs_read_noatime(f, w.base + at, step, &b));
+		else
+			CHECK_OK(fs_read_pages(f, w.base + at, step, false, &d));
+		CHECK_OK(fs_data_append(&d, &b));
+		w.lent += d.len - d.own.len;
+		fs_data_release(&d);
 		CHECK_TRUE(slice_eq(buf_slice(&b), slice_of(w.bytes + at, len)));
 	}
 	buf_release(&b);
@@ -90,6 +99,7 @@ FSC_CASE(a_sequential_reader_gets_each_block_once_and_ahead)
 	read_by(f, 0, SIZE, STEP);
 	CHECK_TRUE(w.asked <= MIB / BLOCK_SIZE);
 	CHECK_U64_EQ(w.asked + w.fetched, SIZE / BLOCK_SIZE + 1);
+	CHECK_TRUE(w.lent > SIZE / 2);
 	CHECK_U64_EQ(m->fs->ahead.pieces, 0);
 	end(f);
 }

@@ -292,10 +292,10 @@ FSC_CASE(a_copy_ends_where_the_lock_did)
 
 static int read_page(struct fs_file *f, uint64_t page, uint64_t count)
 {
-	struct buf b = BUF_INIT;
-	int err = fs_read_pages(f, page * 4096, count * 4096, true, &b);
+	struct fs_data d = {0};
+	int err = fs_read_pages(f, page * 4096, count * 4096, true, &d);
 
-	buf_release(&b);
+	fs_data_release(&d);
 	return err;
 }
 

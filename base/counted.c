@@ -3,6 +3,13 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
+
+struct counted_hook {
+	struct counted_hook *next;
+	void (*fn)(void *ctx);
+	void *ctx;
+};
 
 struct counted *counted_adopt(struct buf *b)
 {
@@ -38,8 +45,19 @@ void counted_unref(struct counted *c)
 	CHECK(before > 0);
 	if (before > 1)
 		return;
+	for (struct counted_hook *h; (h = c->hooks) != NULL; mem_free(h)) {
+		c->hooks = h->next;
+		h->fn(h->ctx);
+	}
 	buf_release(&c->buf);
 	mem_free(c);
+}
+
+void counted_on_free(struct counted *c, void (*fn)(void *ctx), void *ctx)
+{
+	const struct counted_hook h = {c->hooks, fn, ctx};
+
+	c->hooks = mem_must_dup(&h, sizeof(h));
 }
 
 static bool contains(const struct buf *b, struct slice s)
@@ -49,20 +67,13 @@ static bool contains(const struct buf *b, struct slice s)
 	return at <= b->len && s.len <= b->len - at;
 }
 
-struct counted *counted_share(struct counted *c, struct slice bytes)
-{
-	if (!c || bytes.len < COUNTED_SHARE_MIN || bytes.len < c->buf.cap - c->buf.cap / 8 ||
-	    !contains(&c->buf, bytes))
-		return NULL;
-	return counted_ref(c);
-}
-
-int counted_slice_keep(struct counted_slice *s, struct slice bytes, struct counted *from)
+int counted_slice_keep(struct counted_slice *s, struct slice bytes, struct counted *from,
+		       size_t slack)
 {
 	CHECK(!s->memory);
-	s->memory = counted_share(from, bytes);
-	if (s->memory) {
-		s->bytes = bytes;
+	if (from && bytes.len >= COUNTED_SHARE_MIN && contains(&from->buf, bytes) &&
+	    from->buf.cap - bytes.len <= u64_max(slack, from->buf.cap / 8)) {
+		*s = (struct counted_slice){bytes, counted_ref(from)};
 		return 0;
 	}
 	s->memory = counted_new(bytes.len);
@@ -71,6 +82,11 @@ int counted_slice_keep(struct counted_slice *s, struct slice bytes, struct count
 	buf_add_slice(&s->memory->buf, bytes);
 	s->bytes = buf_slice(&s->memory->buf);
 	return 0;
+}
+
+size_t counted_slice_slack(const struct counted_slice *s)
+{
+	return s->memory ? s->memory->buf.cap - s->bytes.len : 0;
 }
 
 void counted_slice_release(struct counted_slice *s)

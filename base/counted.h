@@ -10,6 +10,7 @@
 struct counted {
 	uint32_t refs; /* atomic */
 	struct buf buf;
+	struct counted_hook *hooks;
 };
 
 /* An empty buffer for exactly @cap bytes, with one reference. NULL: no memory. */
@@ -17,18 +18,21 @@ struct counted *counted_new(size_t cap);
 struct counted *counted_adopt(struct buf *b); /* the same with the memory of @b, which is emptied */
 struct counted *counted_ref(struct counted *c);
 void counted_unref(struct counted *c); /* takes NULL */
-
-/* A new reference to @c, if @bytes lie in it and fill seven eighths of it. So a holder that counts
- * only its bytes still bounds its memory. Else NULL, also without @c: the caller must copy. */
-struct counted *counted_share(struct counted *c, struct slice bytes);
+/* The last counted_unref calls @fn, on its thread, while the bytes still exist. Only one thread may
+ * add hooks to a buffer. */
+void counted_on_free(struct counted *c, void (*fn)(void *ctx), void *ctx);
 
 struct counted_slice { /* zeros: empty */
 	struct slice bytes;
 	struct counted *memory; /* a reference */
 };
 
-/* Fills the empty @s with @bytes: shared with @from (may be NULL), or copied. 0, ERR_NOMEM. */
-int counted_slice_keep(struct counted_slice *s, struct slice bytes, struct counted *from);
+/* Fills the empty @s with @bytes. It shares @from (may be NULL) if they lie in it, and the rest of
+ * @from is at most an eighth, or @slack bytes. Else it copies them. So a holder that counts only its
+ * own bytes still bounds its memory. 0, ERR_NOMEM. */
+int counted_slice_keep(struct counted_slice *s, struct slice bytes, struct counted *from,
+		       size_t slack);
+size_t counted_slice_slack(const struct counted_slice *s); /* the other bytes that it keeps alive */
 void counted_slice_release(struct counted_slice *s);
 
 #endif

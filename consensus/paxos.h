@@ -47,7 +47,7 @@ struct paxos_entry {
 	uint64_t chosen;     /* its chosen index then: a hint for restarts */
 	size_t len;
 	const uint8_t *data;
-	struct counted *memory; /* a reference to where the data lies; NULL: behind this struct */
+	struct counted *memory; /* has the data from COUNTED_SHARE_MIN bytes on; else NULL */
 };
 
 #define PAXOS_ENTRY_OVERHEAD 48u /* bytes that budgets count beside the data */
@@ -57,6 +57,8 @@ struct paxos_entry *paxos_entry_new(enum paxos_kind kind, paxos_ballot ballot, u
 				    uint64_t clock_ns, struct slice data);
 struct paxos_entry *paxos_entry_ref(struct paxos_entry *e);
 void paxos_entry_unref(struct paxos_entry *e); /* takes NULL */
+/* As counted_on_free, for an entry that has `memory`. Transactions may keep that longer than @e. */
+void paxos_entry_on_free(struct paxos_entry *e, void (*fn)(void *ctx), void *ctx);
 
 /* Stored form of an entry (the payload of a WAL_ENTRY record, whose header has ballot and slot). */
 void paxos_entry_encode(const struct paxos_entry *e, struct buf *out);

@@ -8,14 +8,15 @@ struct paxos_entry *paxos__entry_new_in(struct counted *memory, enum paxos_kind 
 					paxos_ballot ballot, uint64_t slot, uint64_t clock_ns,
 					struct slice data)
 {
-	struct counted *shared = counted_share(memory, data);
+	bool large = data.len >= COUNTED_SHARE_MIN;
+	struct counted_slice kept = {0};
 	struct paxos_entry *e;
 
 	CHECK(kind <= PAXOS_KIND_LAST);
 	CHECK(data.len <= ENTRY_SIZE_MAX);
-	e = mem_try_alloc(sizeof(*e) + (shared ? 0 : data.len));
-	if (e == NULL) {
-		counted_unref(shared);
+	e = mem_try_alloc(sizeof(*e) + (large ? 0 : data.len));
+	if (e == NULL || (large && counted_slice_keep(&kept, data, memory, 0) != 0)) {
+		mem_free(e);
 		return NULL;
 	}
 	*e = (struct paxos_entry){.refs = 1,
@@ -24,9 +25,9 @@ struct paxos_entry *paxos__entry_new_in(struct counted *memory, enum paxos_kind 
 				  .slot = slot,
 				  .clock_ns = clock_ns,
 				  .len = data.len,
-				  .data = shared ? data.p : (const uint8_t *)(e + 1),
-				  .memory = shared};
-	if (!shared && data.len > 0)
+				  .data = large ? kept.bytes.p : (const uint8_t *)(e + 1),
+				  .memory = kept.memory};
+	if (!large && data.len > 0)
 		memcpy(e + 1, data.p, data.len);
 	return e;
 }
@@ -58,6 +59,12 @@ void paxos_entry_unref(struct paxos_entry *e)
 		return;
 	counted_unref(e->memory);
 	mem_free(e);
+}
+
+void paxos_entry_on_free(struct paxos_entry *e, void (*fn)(void *ctx), void *ctx)
+{
+	CHECK(e->memory != NULL);
+	counted_on_free(e->memory, fn, ctx);
 }
 
 /* ---- stored form: kind, clock_ns, chosen, data ---- */

@@ -369,7 +369,7 @@ static void proposed(struct kv_replica *r, struct command *c, uint64_t slot)
 	if (c->parts) {
 		struct kv_job *job = kv_job_new(KV_JOB_PROPOSED, r->apply);
 
-		if (counted_slice_keep(&job->command, slice_of(c->data, c->len), c->entry) == 0)
+		if (counted_slice_keep(&job->command, slice_of(c->data, c->len), c->entry, 0) == 0)
 			kv__schedule(r, job);
 		else
 			kv_job_free(job); /* only later, then: when the entry is applied */

@@ -173,7 +173,7 @@ SIM_WRAP(void, txn__single_run, (struct tsm *t, struct tx *tx))
 	bool counts = false;
 
 	if (t->leading && was_out_within(t->cfg.group, waited))
-		tsm_command_mutations(buf_slice(&tx->command), note_leasable, &counts);
+		tsm_command_mutations(tx->command.bytes, note_leasable, &counts);
 	sim_sights[SIM_SIGHT_RELEASED] += counts;
 	sim_sights[SIM_SIGHT_LONG_IN_LINE] += counts && waited >= LONG_NS;
 	__real_txn__single_run(t, tx);

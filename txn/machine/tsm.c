@@ -3,6 +3,7 @@
 #include "txn/machine/tsm_internal.h"
 
 #define MS_NS 1000000ull
+#define SLACK_MAX (4ull * ENTRY_SIZE_MAX)
 
 void tsm_config_default(struct tsm_config *c)
 {
@@ -229,6 +230,21 @@ void txn__stamp_raise(struct tsm *t, uint64_t stamp)
 void tsm_lend(struct tsm *t, struct counted *memory)
 {
 	t->lent = memory;
+}
+
+/* The store recognises blocks that are on disk already by their address in the entry. */
+int txn__command_keep(struct tsm *t, struct counted_slice *s, struct slice bytes)
+{
+	int err = counted_slice_keep(s, bytes, t->lent, t->slack < SLACK_MAX ? ENTRY_SIZE_MAX : 0);
+
+	t->slack += counted_slice_slack(s);
+	return err;
+}
+
+void txn__command_drop(struct tsm *t, struct counted_slice *s)
+{
+	t->slack -= counted_slice_slack(s);
+	counted_slice_release(s);
 }
 
 void tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns)

@@ -67,7 +67,7 @@ void txn__coord_free(struct tsm *t, struct coord *c)
 	CHECK(!c->own);
 	HASH_DELETE(hh, t->coords, c);
 	parts_release(c);
-	counted_slice_release(&c->command);
+	txn__command_drop(t, &c->command);
 	mem_free(c);
 }
 
@@ -82,27 +82,26 @@ struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state s
 	return c;
 }
 
-static struct coord *coord_new(struct tsm *t, struct slice bytes, enum coord_state state)
+/* If it has a request already, @bytes are equal to it, and its votes stay. */
+static struct coord *keep_request(struct tsm *t, struct coord *c, struct slice bytes)
 {
 	struct command cmd;
-	struct coord *c;
 	int err;
 
-	err = txn__command_decode(bytes, &cmd);
-	CHECK(err == 0 && cmd.kind == CMD_REQUEST);
-	c = txn__coord_add(t, cmd.id, state);
-	if (counted_slice_keep(&c->command, bytes, t->lent) != 0) {
+	txn__command_drop(t, &c->command);
+	if (txn__command_keep(t, &c->command, bytes) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return c;
 	}
 	err = txn__command_decode(c->command.bytes, &cmd);
-	CHECK(err == 0);
+	CHECK(err == 0 && cmd.kind == CMD_REQUEST);
 	c->age = cmd.age;
 	c->lock = cmd.lock;
 	c->lock_only = cmd.lock_only;
 	c->home = cmd.home;
 	c->part_count = cmd.part_count;
-	c->parts = mem_must_alloc(cmd.part_count * sizeof(*c->parts));
+	if (!c->parts)
+		c->parts = mem_must_alloc(cmd.part_count * sizeof(*c->parts));
 	for (uint32_t i = 0; i < cmd.part_count; i++) {
 		c->parts[i].group = cmd.parts[i].group;
 		c->parts[i].writes = cmd.parts[i].writes;
@@ -332,6 +331,7 @@ static void commit(struct tsm *t, struct coord *c, uint64_t stamp, struct slice 
 	for (uint32_t i = 1; i < c->part_count; i++)
 		txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
 	if (others_write(c)) {
+		txn__command_drop(t, &c->command); /* as after a restart */
 		c->state = COORD_COMMITTED;
 		c->deciding = c->ending = false;
 		c->due_ns = 0;
@@ -433,8 +433,10 @@ void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *c
 		c = NULL;
 	}
 	if (!c) {
-		c = coord_new(t, bytes, COORD_PREPARING);
+		c = keep_request(t, txn__coord_add(t, cmd->id, COORD_PREPARING), bytes);
 		send_prepares(t, c);
+	} else if (bytes.len >= COUNTED_SHARE_MIN) {
+		(void)keep_request(t, c, bytes); /* where it lies in the entry */
 	}
 	if (t->err)
 		return;
@@ -622,7 +624,7 @@ void txn__coord_proposed(struct tsm *t, struct slice bytes, const struct command
 	    txn__tx_find(t, cmd->id) || txn__reply_kept(t, cmd->id) ||
 	    txn__client_closed(t, cmd->id.client))
 		return;
-	c = coord_new(t, bytes, COORD_PROPOSED);
+	c = keep_request(t, txn__coord_add(t, cmd->id, COORD_PROPOSED), bytes);
 	send_prepares(t, c);
 	txn__arm(t, &c->due_ns, t->cfg.resend_ns);
 }
@@ -748,7 +750,7 @@ static void load_undecided(struct tsm *t, struct txn_id id, struct slice request
 		txn__fail(t, ERR_CORRUPT);
 		return;
 	}
-	c = coord_new(t, request, state);
+	c = keep_request(t, txn__coord_add(t, id, state), request);
 	if (t->err)
 		return;
 	tx = c->own = txn__tx_new(t, c->id, TX_COORDINATOR);

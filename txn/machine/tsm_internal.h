@@ -336,6 +336,7 @@ struct tsm {
 	uint32_t index;
 	bool in_entry;
 	struct counted *lent; /* see tsm_lend */
+	uint64_t slack;	      /* other bytes of entries that kept commands keep in memory */
 	int err; /* of the store: sticky, the replica must stop */
 
 	/* replicated, and in the store */
@@ -500,6 +501,8 @@ int txn__message_decode(struct slice bytes, struct message *m); /* ERR_PROTO */
 uint64_t txn__stamp_next(struct tsm *t);
 void txn__stamp_raise(struct tsm *t, uint64_t stamp);
 void txn__fail(struct tsm *t, int err); /* the store failed */
+int txn__command_keep(struct tsm *t, struct counted_slice *s, struct slice bytes); /* ERR_NOMEM */
+void txn__command_drop(struct tsm *t, struct counted_slice *s);
 /* Outputs; @b is emptied. Those of a leader are dropped when this replica does not lead. */
 void txn__propose(struct tsm *t, struct buf *b);
 void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space); /* tsm_output.space */

@@ -21,7 +21,7 @@ static struct coord *large_new(struct tsm *t, struct slice bytes, const struct c
 	uint32_t group, pieces;
 	struct dec d;
 
-	if (counted_slice_keep(&c->command, bytes, t->lent) != 0)
+	if (txn__command_keep(t, &c->command, bytes) != 0)
 		txn__fail(t, ERR_NOMEM);
 	c->age = cmd->age;
 	c->parts = mem_must_alloc((cmd->groups + 1) * sizeof(*c->parts));

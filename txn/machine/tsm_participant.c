@@ -147,7 +147,7 @@ static struct tx *participant_new(struct tsm *t, struct slice bytes)
 
 	CHECK(err == 0 && c.kind == CMD_PREPARE);
 	tx = txn__tx_new(t, c.id, TX_PARTICIPANT);
-	if (counted_slice_keep(&tx->command, bytes, t->lent) != 0) {
+	if (txn__command_keep(t, &tx->command, bytes) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return tx;
 	}

@@ -65,7 +65,7 @@ static struct tx *piece_new(struct tsm *t, struct slice bytes, const struct comm
 	struct tx *tx = txn__tx_new(t, c->id, TX_PIECE), *before;
 	struct share *s;
 
-	if (counted_slice_keep(&tx->command, bytes, t->lent) != 0) {
+	if (txn__command_keep(t, &tx->command, bytes) != 0) {
 		txn__fail(t, ERR_NOMEM);
 		return NULL;
 	}

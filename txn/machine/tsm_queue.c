@@ -47,7 +47,7 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 	txn__unnote(t, tx);
 	if (tx->id.client != 0)
 		HASH_DELETE(hh, t->txs, tx);
-	counted_slice_release(&tx->command);
+	txn__command_drop(t, &tx->command);
 	buf_release(&tx->vote);
 	mem_free(tx);
 }

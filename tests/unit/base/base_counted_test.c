@@ -21,7 +21,7 @@ static bool is_shared(struct counted *c, const uint8_t *p, size_t len)
 	struct counted_slice s = {0};
 	bool shared;
 
-	CHECK_OK(counted_slice_keep(&s, slice_of(p, len), c));
+	CHECK_OK(counted_slice_keep(&s, slice_of(p, len), c, 0));
 	CHECK_SLICE_EQ(s.bytes, slice_of(p, len));
 	shared = s.bytes.p == p;
 	counted_slice_release(&s);
@@ -43,18 +43,28 @@ static void only_most_of_a_large_buffer_is_shared(void)
 	counted_unref(c);
 }
 
+static void count(void *calls)
+{
+	++*(int *)calls;
+}
+
 static void the_last_reference_frees_it(void)
 {
 	struct counted_slice s = {0};
 	struct counted *c;
+	int calls = 0;
 
 	mem_count_live(true);
 	c = filled(SIZE);
-	CHECK_OK(counted_slice_keep(&s, buf_slice(&c->buf), c));
+	CHECK_OK(counted_slice_keep(&s, slice_of(c->buf.data, SIZE / 2), c, SIZE / 2));
+	CHECK_U64_EQ(counted_slice_slack(&s), SIZE / 2);
+	counted_on_free(c, count, &calls);
+	counted_on_free(c, count, &calls);
 	counted_unref(c);
-	CHECK_TRUE(mem_live() > 0);
-	CHECK_U64_EQ(s.bytes.p[SIZE - 1], (SIZE - 1) % 251);
+	CHECK_INT_EQ(calls, 0);
+	CHECK_U64_EQ(s.bytes.p[250], 250);
 	counted_slice_release(&s);
+	CHECK_INT_EQ(calls, 2);
 	CHECK_INT_EQ(mem_live(), 0);
 	mem_count_live(false);
 }
@@ -64,7 +74,7 @@ static void a_copy_may_fail(void)
 	struct counted_slice s = {0};
 
 	mem_fail_nth(1);
-	CHECK_ERR(counted_slice_keep(&s, slice_str("x"), NULL), ERR_NOMEM);
+	CHECK_ERR(counted_slice_keep(&s, slice_str("x"), NULL, 0), ERR_NOMEM);
 	CHECK_U64_EQ(s.bytes.len, 0);
 }
 

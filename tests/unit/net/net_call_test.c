@@ -563,7 +563,7 @@ static void keep_frame(void *kept, struct net_conn *c, const struct net_frame *f
 
 	while (s->memory)
 		s++;
-	CHECK_OK(counted_slice_keep(s, f->body, memory));
+	CHECK_OK(counted_slice_keep(s, f->body, memory, 0));
 	if (s->memory != memory)
 		s->bytes.len = 0;
 }

@@ -132,21 +132,32 @@ static void a_read_ends_the_wait_and_the_next_ones(void)
 
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
+/* Applies the calls so far. Returns a reference to their entry. */
+static struct paxos_entry *next_entry(void)
+{
+	struct krf_member *m = &f.members[1];
+	struct paxos_entry *e;
+
+	m->hold_jobs = true;
+	krf_settle(&f);
+	while (!(e = container_of(STAILQ_FIRST(&m->jobs), struct kv_job, work)->entry))
+		CHECK_TRUE(krf_run_job(&f, 1));
+	(void)paxos_entry_ref(e);
+	m->hold_jobs = false;
+	krf_settle(&f);
+	return e;
+}
+
 static void a_large_request_waits_in_the_memory_of_its_entry(void)
 {
 	static char value[BLOCK_SIZE];
 	struct buf back = BUF_INIT;
-	struct krf_member *m = &f.members[1];
 	struct paxos_entry *e;
 	uint64_t get;
 
 	(void)prepare();
-	m->hold_jobs = true;
 	(void)krf_put(&f, 1, "a", memset(value, 'x', sizeof(value) - 1));
-	krf_settle(&f);
-	e = paxos_entry_ref(container_of(STAILQ_FIRST(&m->jobs), struct kv_job, work)->entry);
-	m->hold_jobs = false;
-	krf_settle(&f);
+	e = next_entry();
 	CHECK_TRUE(e->memory && e->memory->refs == 2);
 	commit();
 	get = krf_get(&f, 1, "a");
@@ -158,12 +169,44 @@ static void a_large_request_waits_in_the_memory_of_its_entry(void)
 	buf_release(&back);
 }
 
+/* The leader first sees each request apart from its entry. Later ones find too much slack. */
+static void coordinators_share_an_entry_within_a_bound(void)
+{
+	enum { REQUESTS = 100 };
+	static const uint8_t block[BLOCK_SIZE];
+	struct txn_part parts[TXN_GROUPS_MAX];
+	struct tsm_request q = {.client = CLIENT, .parts = parts};
+	struct buf request = BUF_INIT;
+	struct txn_mini m = {0};
+	struct paxos_entry *e;
+	uint8_t key[64];
+
+	q.home = krf_key("a", key);
+	txn_put(&m, q.home, slice_of(block, BLOCK_SIZE));
+	CHECK_OK(txn_split(&m, route, NULL, parts, &q.part_count));
+	parts[q.part_count++] = (struct txn_part){.group = COORDINATOR, .body = BUF_INIT};
+	txn__part_head(&parts[1].body, 0, 0, 0, 0);
+	for (q.sequence = 1; q.sequence <= REQUESTS; q.sequence++) {
+		buf_reset(&request);
+		tsm_request_encode(&q, &request);
+		(void)krf_exec_bytes(&f, 1, buf_slice(&request));
+	}
+	e = next_entry();
+	CHECK_TRUE(e->len > REQUESTS * BLOCK_SIZE);
+	CHECK_TRUE(e->memory->refs > 4 && e->memory->refs < 10);
+	paxos_entry_unref(e);
+	buf_release(&request);
+	txn_parts_release(parts, q.part_count);
+	txn_mini_release(&m);
+}
+
 static const struct check_test tests[] = {
 	T(alone_it_leaves_after_its_time),
 	T(it_shares_the_entry_of_the_next_command),
 	T(a_command_in_line_ends_the_wait),
 	T(a_read_ends_the_wait_and_the_next_ones),
 	T(a_large_request_waits_in_the_memory_of_its_entry),
+	T(coordinators_share_an_entry_within_a_bound),
 };
 
 CHECK_MAIN(tests)

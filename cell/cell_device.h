@@ -34,8 +34,9 @@ struct cell_device {
 	bool writable; /* false: its cells can be read and freed, but it gets no new ones */
 };
 
-/* The directory @name in the existing directory @parent. The first file creates it. */
-int cell_device_dir(const char *parent, const char *name, struct cell_device **out, struct msg *m);
+/* The directory @name in the existing directory @parent. The first file creates it. Only the
+ * simulator returns NULL, for a disk without cells. */
+struct cell_device *cell_device_dir(const char *parent, const char *name);
 
 static inline void cell_device_free(struct cell_device *d)
 {

@@ -463,13 +463,12 @@ static bool suits(const char *path)
 	return errnum == 0 || errnum == ENOSPC || errnum == EDQUOT;
 }
 
-int cell_device_dir(const char *parent, const char *name, struct cell_device **out, struct msg *m)
+struct cell_device *cell_device_dir(const char *parent, const char *name)
 {
 	static const struct cell_device_ops ops = {dir_list,  dir_back, dir_punch, dir_remove,
 						   dir_write, dir_sync, dir_read,  dir_free};
 	struct dir_cells *d = mem_must_alloc(sizeof(*d));
 
-	(void)m;
 	d->parent = mem_must_strdup(parent);
 	d->path = mem_must_printf("%s/%s", parent, name);
 	d->named = CELL_FILES_MAX;
@@ -478,6 +477,5 @@ int cell_device_dir(const char *parent, const char *name, struct cell_device **o
 		d->handles[i] = (struct handle){.fd = -1, .file = CELL_FILES_MAX};
 	d->device =
 		(struct cell_device){&ops, suits(access(d->path, F_OK) == 0 ? d->path : parent)};
-	*out = &d->device;
-	return 0;
+	return &d->device;
 }

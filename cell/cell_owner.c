@@ -84,11 +84,7 @@ void cell_drop(struct cell_store *s, uint32_t group, const uint32_t *cells, size
 	cell__lock(s);
 	d->clock = ++s->clock;
 	for (size_t i = 0; i < count; i++) {
-		enum cell_bit state = cell__state(s, cells[i]);
-		bool in_doubt = cells[i] / CELLS_PER_FILE < s->freezes[CELL_DOUBTED];
-
-		/* A cell whose bitmap was lost must wait for the flush, too. */
-		if (in_doubt ? state == CELL_DROPPED : state != CELL_OWNED)
+		if (cell__state(s, cells[i]) != CELL_OWNED) /* two bitmaps had it */
 			continue;
 		cell__mark(s, cells[i], CELL_DROPPED, true);
 		d->cells[d->count++] = cells[i];

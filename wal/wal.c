@@ -27,6 +27,7 @@ static struct wal *wal_new(const struct wal_config *cfg)
 	struct wal *w = mem_must_alloc(sizeof(*w));
 
 	w->device = cfg->device;
+	w->cells = cfg->cells;
 	w->segment_size = cfg->segment_size > 0 ? cfg->segment_size : WAL_SEGMENT_SIZE_DEFAULT;
 	w->size_max = cfg->size_max;
 	w->size_limit = UINT64_MAX;
@@ -36,6 +37,7 @@ static struct wal *wal_new(const struct wal_config *cfg)
 	w->number_next = w->number_first = 1;
 	wal_index_init(&w->index, wal__space_count, w);
 	TAILQ_INIT(&w->jobs);
+	STAILQ_INIT(&w->ended);
 	pthread_mutex_init(&w->lock, NULL);
 	pthread_cond_init(&w->work, NULL);
 	pthread_cond_init(&w->jobs_ready, NULL);
@@ -51,6 +53,7 @@ static void wal_delete(struct wal *w)
 	}
 	mem_free(w->segments);
 	mem_free(w->move);
+	wal__cells_unpin(w, UINT64_MAX);
 	wal_index_release(&w->index);
 	wal__fill_release(&w->fill);
 	wal__fill_release(&w->flight);
@@ -146,10 +149,11 @@ void wal_close(struct wal *w)
 
 /* ---- write ---- */
 
-uint64_t wal_append(struct wal *w, const struct wal_record *r)
+uint64_t wal__append_stored(struct wal *w, const struct wal_record *r)
 {
 	struct wal_frame f = {
 		.type = (uint8_t)r->type,
+		.flags = r->cells != NULL ? WAL_FLAG_CELLS : 0,
 		.group = r->group,
 		.ballot = r->ballot,
 		.slot = r->slot,
@@ -164,10 +168,25 @@ uint64_t wal_append(struct wal *w, const struct wal_record *r)
 	FAILPOINT_IF(r->type == WAL_MARK, log_mark);
 	wal__lock(w);
 	number = wal__place(w, &f, &at);
+	if (r->cells != NULL && !cell_set_synced(r->cells))
+		wal__fill_add_set(&w->fill, r->cells);
 	wal__unlock(w);
+	at.cells = r->cells;
 	w->cause = number;
 	wal_index_add(&w->index, r, &at);
 	return number;
+}
+
+uint64_t wal_append(struct wal *w, const struct wal_record *r)
+{
+	struct wal_record stored = *r;
+
+	if (r->cells != NULL) {
+		CHECK(r->type == WAL_ENTRY && !cell_set_synced(r->cells));
+		wal__cells_split(r, &w->scratch);
+		stored.tail = buf_slice(&w->scratch);
+	}
+	return wal__append_stored(w, &stored);
 }
 
 void wal_submit(struct wal *w)
@@ -275,6 +294,12 @@ int wal_read(struct wal *w, uint32_t group, uint64_t slot, uint64_t *ballot, str
 		return ERR_NOT_FOUND;
 	if (!read_memory(w, &at, payload, &err))
 		err = read_file(w, &at, &want, payload);
+	if (err == 0 && at.cells != NULL) {
+		buf_move(&w->scratch, payload);
+		err = wal_record_join(
+			&(struct wal_record){.payload = buf_slice(&w->scratch), .cells = at.cells},
+			true, payload);
+	}
 	if (err == 0)
 		*ballot = want.ballot;
 	return err;

@@ -37,6 +37,9 @@ struct wal_record {
 	uint64_t slot;
 	struct slice payload;
 	struct slice tail; /* for wal_append only: the rest of the payload */
+	/* Of an ENTRY; borrowed, may be NULL. For wal_append: a new set of blocks in `tail`. In a
+	 * replay: `payload` lacks these blocks, and needs wal_record_join. */
+	struct cell_set *cells;
 };
 
 struct wal;
@@ -44,12 +47,13 @@ struct wal_device; /* wal/wal_device.h: open, create, pread, pwrite, sync, remov
 
 struct wal_config {
 	struct wal_device *device; /* borrowed; wal_device_dir() for a real directory */
+	struct cell_store *cells;  /* borrowed; stop it before wal_close. May be NULL */
 	uint32_t segment_size;     /* bytes, a multiple of 4096; 0 for the default (16 MiB) */
 	uint64_t size_max;         /* bytes of all segments; beyond it wal_has_room() says no */
 	bool inline_io;            /* no writer thread: wal_submit() writes and syncs (simulator) */
 
-	/* Called on the WRITER thread after batch @batch is on disk: only wake the owner there
-	 * (loop_async_send), which then calls wal_synced(). With inline_io: on the caller. */
+	/* Called on the WRITER thread after a batch or its cells are synced: only wake the owner
+	 * there (loop_async_send), which then calls wal_synced(). With inline_io: on the caller. */
 	void (*on_synced)(void *ctx);
 	/* wal_open() finds no space for a segment of @bytes. True: it tries again. May be NULL. */
 	bool (*no_space)(void *ctx, uint64_t bytes);
@@ -60,6 +64,10 @@ struct wal_config {
  * after the call. Of several records for a slot the highest ballot counts, the receiver decides.
  * Return non-zero to give up. */
 typedef int wal_replay_fn(void *ctx, const struct wal_record *r);
+
+/* The whole payload of a replayed record that has cells. Without @reads, its blocks are zeros.
+ * ERR_IO: a cell is damaged. ERR_NOMEM. */
+int wal_record_join(const struct wal_record *r, bool reads, struct buf *out);
 
 /* Opens or creates. ERR_CORRUPT (the message names file, offset and what to do), ERR_UNSUPPORTED
  * (format version), ERR_INVAL (sizes), ERR_IO, ERR_NOMEM, ERR_NOSPACE. A torn tail is cut and logged. */
@@ -85,14 +93,18 @@ uint64_t wal_synced(const struct wal *w); /* the highest batch on disk */
 bool wal_busy(const struct wal *w);       /* a batch is being written */
 
 /* An accepted entry by group and slot, from memory or file (synced or not): the record with the
- * highest ballot for the slot. ERR_NOT_FOUND when truncated or never there; ERR_CORRUPT. Blocks
- * for a pread at most: for followers that lag. */
+ * highest ballot for the slot. ERR_NOT_FOUND when truncated or never there; ERR_CORRUPT; ERR_IO,
+ * also for a damaged cell. Blocks for the reads: for followers that lag. */
 int wal_read(struct wal *w, uint32_t group, uint64_t slot, uint64_t *ballot, struct buf *payload);
 
 /* Entries of @group with slot < @slot are not needed any more (an appended WAL_MARK makes it
  * durable, lazily). Frees and recycles segments that nobody needs; a lagging group's few live
  * records are rewritten, and synced before their segment is recycled. */
 void wal_truncate(struct wal *w, uint32_t group, uint64_t slot);
+
+/* Frees the cells of records whose end is on disk by now. Call it after on_synced. */
+void wal_unpin_cells(struct wal *w);
+bool wal_takes_cells(const struct wal *w, uint32_t count); /* they count towards the budget */
 
 /* Replaces cfg.size_max. wal_can_take() lets the log grow further, up to @size_limit, which is
  * unlimited at first. The log never shrinks. */

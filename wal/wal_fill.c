@@ -8,8 +8,19 @@
 #define FILL_CAP_MIN  (256u * 1024u)
 #define FILL_CAP_KEPT (8u * 1024u * 1024u) /* what a burst needed beyond it is given back */
 
+static void release_sets(struct wal_fill *f)
+{
+	for (size_t i = 0; i < f->set_count; i++) {
+		cell_set_cancel(f->sets[i]);
+		cell_set_unref(f->sets[i]);
+	}
+	f->set_count = 0;
+}
+
 void wal__fill_release(struct wal_fill *f)
 {
+	release_sets(f);
+	mem_free(f->sets);
 	free(f->data);
 	mem_free(f->units);
 	*f = (struct wal_fill){0};
@@ -17,6 +28,7 @@ void wal__fill_release(struct wal_fill *f)
 
 void wal__fill_reset(struct wal_fill *f)
 {
+	release_sets(f);
 	if (f->cap > FILL_CAP_KEPT)
 		wal__fill_release(f);
 	f->len = 0;
@@ -51,7 +63,7 @@ struct wal_unit *wal__fill_unit(struct wal_fill *f)
 		f->units = mem_must_realloc(f->units, f->units_cap * sizeof(*f->units));
 	}
 	u = &f->units[f->count++];
-	*u = (struct wal_unit){.start = f->len};
+	*u = (struct wal_unit){.start = f->len, .first_set = f->set_count};
 	return u;
 }
 
@@ -71,6 +83,17 @@ uint8_t *wal__fill_grow(struct wal_fill *f, uint32_t len)
 	f->len += len;
 	u->len += len;
 	return at;
+}
+
+void wal__fill_add_set(struct wal_fill *f, struct cell_set *set)
+{
+	struct wal_unit *u = wal__fill_last(f);
+
+	CHECK(u != NULL);
+	f->sets = mem_must_realloc(f->sets, (f->set_count + 1) * sizeof(struct cell_set *));
+	f->sets[f->set_count++] = cell_set_ref(set);
+	u->set_count++;
+	u->cells += cell_set_count(set);
 }
 
 const uint8_t *wal__fill_find(const struct wal_fill *f, uint32_t number, uint32_t offset)

@@ -23,6 +23,7 @@
 #define WAL_CONFIRM 18u /* empty: proves that the batch before it was synced */
 
 #define WAL_FLAG_LAST 1u /* last record of its batch */
+#define WAL_FLAG_CELLS 2u /* an ENTRY whose blocks lie in cells */
 
 #define WAL_START_ITEM	 12u /* u32 file number, u64 generation */
 #define WAL_SEAL_PAYLOAD 16u

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "cell/cell_set.h"
 
 /* Slots are dense but for jumps (a snapshot was installed), so entries are kept in pages of
  * consecutive slots, and only pages with entries exist. */
@@ -51,6 +52,8 @@ static void page_drop(struct wal_index_group *g, struct page *p)
 {
 	if (g->last == p)
 		g->last = NULL;
+	for (uint32_t i = 0; p->used > 0 && i < PAGE_SLOTS; i++)
+		cell_set_unref(p->entries[i].at.cells);
 	RB_REMOVE(page_tree, &g->pages, p);
 	mem_free(p);
 }
@@ -195,6 +198,14 @@ void wal_index_add(struct wal_index *x, const struct wal_record *r, const struct
 		return;
 	}
 	CHECK(!"a record type of the log's users");
+}
+
+void wal_index_attach(struct wal_index *x, const struct wal_record *r)
+{
+	struct entry *e = &page_get(group_get(x, r->group), r->slot)->entries[r->slot % PAGE_SLOTS];
+
+	CHECK(e->at.segment != 0 && e->at.cells == NULL);
+	e->at.cells = r->cells;
 }
 
 static bool same_place(const struct wal_place *a, const struct wal_place *b)

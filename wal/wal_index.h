@@ -1,5 +1,5 @@
 /* What of the log is live, and where: per group its latest promise and mark, and by slot the entry
- * with the highest ballot. Owner thread only; does no I/O. 24 bytes an entry, in pages. */
+ * with the highest ballot. Owner thread only; does no I/O. 32 bytes an entry, in pages. */
 #ifndef PAXFS_WAL_WAL_INDEX_H
 #define PAXFS_WAL_WAL_INDEX_H
 
@@ -12,6 +12,7 @@ struct wal_place {
 	uint32_t segment; /* file number; 0: nowhere */
 	uint32_t offset;
 	uint32_t length; /* of the payload */
+	struct cell_set *cells; /* or NULL; the index has a reference while the record lives */
 };
 
 struct wal_index {
@@ -29,6 +30,9 @@ void wal_index_release(struct wal_index *x);
 /* Notes a record that was written (or will be) at @at. What it supersedes dies; a record that is
  * itself superseded never lives. A mark kills the entries below it. */
 void wal_index_add(struct wal_index *x, const struct wal_record *r, const struct wal_place *at);
+
+/* The live entry of that group and slot takes the reference to r->cells. */
+void wal_index_attach(struct wal_index *x, const struct wal_record *r);
 
 /* Whether the record at @at is the live one of its group, type and slot. */
 bool wal_index_is_live(const struct wal_index *x, const struct wal_record *r,

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "cell/cell_set.h"
 #include "wal/wal.h"
 #include "wal/wal_device.h"
 #include "wal/wal_format.h"
@@ -72,6 +73,8 @@ struct wal_unit {
 	uint32_t used;		  /* bytes of records */
 	uint32_t len;		  /* bytes; up to a multiple of the block once closed */
 	size_t start;		  /* in the buffer */
+	size_t first_set, set_count; /* of the fill: written and synced before the unit */
+	uint32_t cells;		     /* of these sets */
 };
 
 /* Units that wait, or are being written. */
@@ -80,12 +83,15 @@ struct wal_fill {
 	size_t len, cap;
 	struct wal_unit *units;
 	size_t count, units_cap;
+	struct cell_set **sets; /* references */
+	size_t set_count;
 };
 
 enum wal_load { WAL_LOAD_IDLE, WAL_LOAD_RUNNING, WAL_LOAD_DONE, WAL_LOAD_FAILED };
 
 struct wal {
 	struct wal_device *device;
+	struct cell_store *cells;
 	uint32_t segment_size;
 	uint32_t unit_max; /* bytes; a unit with one record may be longer */
 	uint64_t size_max, size_limit; /* the owner's; see wal_set_budget */
@@ -103,7 +109,8 @@ struct wal {
 	uint64_t generation_last;
 	uint64_t run; /* generation of the first segment of this start */
 	uint64_t cause; /* batch of the record that is being indexed */
-	uint64_t live_bytes;
+	uint64_t live_bytes, live_cells;
+	STAILQ_HEAD(, wal_ended) ended;	       /* by batch */
 	uint64_t free_bytes, free_bytes_at_ns; /* of the device, as of then */
 	uint64_t number_first;	/* of this run: constant after recovery, as is ... */
 	uint64_t number_found;	/* ... the last batch that recovery saw on disk */
@@ -157,12 +164,23 @@ static inline uint64_t wal__max(uint64_t a, uint64_t b)
 
 uint64_t wal__now_ns(void);
 
+/* wal.c: as wal_append, but the payload of a record with cells is in its stored form */
+uint64_t wal__append_stored(struct wal *w, const struct wal_record *r);
+
+/* wal_cells.c. Owner. */
+void wal__cells_split(const struct wal_record *r,
+		      struct buf *tail);		     /* the stored form of its tail */
+int wal__cells_restore(struct wal *w, struct wal_record *r); /* a live one; sets r->cells */
+void wal__cells_count(struct wal *w, struct cell_set *set, bool live);
+void wal__cells_unpin(struct wal *w, uint64_t batch); /* of records that ended up to there */
+
 /* wal_fill.c: memory of units */
 void wal__fill_release(struct wal_fill *f);
 void wal__fill_reset(struct wal_fill *f);	    /* keeps a moderate amount of memory */
 struct wal_unit *wal__fill_unit(struct wal_fill *f); /* a new last one */
 struct wal_unit *wal__fill_last(struct wal_fill *f); /* NULL when there is none */
 uint8_t *wal__fill_grow(struct wal_fill *f, uint32_t len); /* the last unit; not zeroed */
+void wal__fill_add_set(struct wal_fill *f, struct cell_set *set); /* to the last unit */
 /* The bytes at @offset of segment @number when a unit of @f holds them, else NULL. */
 const uint8_t *wal__fill_find(const struct wal_fill *f, uint32_t number, uint32_t offset);
 

@@ -6,6 +6,8 @@
 #include "base/mem.h"
 #include "wal/wal_internal.h"
 
+#define UNIT_CELLS 128u /* a unit with so many takes no more: its records wait for all of them */
+
 static struct wal_unit *unit_open(struct wal *w)
 {
 	struct wal_unit *u = wal__fill_unit(&w->fill);
@@ -142,7 +144,8 @@ uint64_t wal__place(struct wal *w, const struct wal_frame *f, struct wal_place *
 
 	CHECK(wal__frame_length(f) <= w->segment_size);
 	size = wal__record_size((uint32_t)wal__frame_length(f));
-	if (w->open && u->used + size > w->unit_max)
+	if (w->open && (u->used + size > w->unit_max ||
+			(u->cells >= UNIT_CELLS && (f->flags & WAL_FLAG_CELLS) != 0)))
 		wal__close_unit(w);
 	if (w->active == NULL || w->cut != 0 || !fits(w, size))
 		roll(w);

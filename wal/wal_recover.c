@@ -397,7 +397,10 @@ static int replay_one(struct recovery *r, const struct found *f, wal_replay_fn *
 		if (!to_record(&frame, f->segment->number, at, &record, &place) ||
 		    !wal_index_is_live(&r->w->index, &record, &place))
 			continue;
-		err = replay(ctx, &record);
+		if ((frame.flags & WAL_FLAG_CELLS) != 0)
+			err = wal__cells_restore(r->w, &record);
+		if (err == 0)
+			err = replay(ctx, &record);
 		if (err != 0)
 			return msg_set(r->m, err, "the log's replay was given up: %s",
 				       err_text(err));

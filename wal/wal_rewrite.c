@@ -151,10 +151,11 @@ static void append_if_live(struct wal *w, const struct wal_frame *f, const struc
 			       .group = f->group,
 			       .ballot = f->ballot,
 			       .slot = f->slot,
-			       .payload = f->payload};
+			       .payload = f->payload,
+			       .cells = at->cells};
 
 	if (wal_index_is_live(&w->index, &r, at))
-		wal_append(w, &r);
+		wal__append_stored(w, &r);
 }
 
 /* A damaged record stays where it is, and keeps the segment. */

@@ -47,6 +47,8 @@ void wal__space_count(void *ctx, const struct wal_place *at, bool live)
 	uint64_t size = wal__record_size(at->length);
 
 	CHECK(at->segment <= w->segment_count);
+	if (at->cells != NULL)
+		wal__cells_count(w, at->cells, live);
 	if (live) {
 		s->live_count++;
 		s->live_bytes += size;

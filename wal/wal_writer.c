@@ -44,11 +44,22 @@ static void stats_add(struct wal *w, const struct wal_unit *u, uint64_t records,
 	w->stats.batches++;
 	w->stats.syncs++;
 	w->stats.records += records;
-	w->stats.bytes += u->len;
+	w->stats.bytes += u->len + (uint64_t)u->cells * CELL_SIZE;
 	w->stats.sync_ns_last = ns;
 	metric_observe(&w->stats.sync_times, ns);
 	w->stats.sync_ns_max = wal__max(w->stats.sync_ns_max, ns);
 	wal__unlock(w);
+}
+
+/* The owner hears of the cells at once: a chosen entry may wait for them. */
+static int cells_write(struct wal *w, const struct wal_fill *f, const struct wal_unit *u,
+		       struct msg *m)
+{
+	int err = cell_sets_write(f->sets + u->first_set, u->set_count, m);
+
+	if (err == 0 && w->on_synced != NULL)
+		w->on_synced(w->ctx);
+	return err;
 }
 
 /* False: the device lacks space. A file system that copies on write needs some for each write. The
@@ -70,6 +81,8 @@ static bool unit_write(struct wal *w, const struct wal_fill *f, const struct wal
 	if (atomic_load(&w->write_since_ns) == 0)
 		atomic_store(&w->write_since_ns, start);
 	err = FAILPOINT_ERROR(log_before_write, ERR_IO);
+	if (err == 0 && u->set_count > 0)
+		err = cells_write(w, f, u, &m);
 	if (err == 0)
 		err = w->device->ops->pwrite_sync(u->segment->file, f->data + u->start, u->len,
 						  u->offset, &m);

@@ -28,6 +28,9 @@
 	X(disk_writable_bytes, GAUGE, NULL, NULL, "New data that the node can still take") \
 	X(disk_exhausted, GAUGE, NULL, NULL, "1 if the node counts as down for lack of space") \
 	X(stored_bytes, GAUGE, "part", NULL, "Disk space that the log and the engine use") \
+	X(block_file_bytes, GAUGE, "state", NULL, "Space in the block files") \
+	X(block_file_io_bytes, COUNTER, "kind", NULL, \
+	  "Bytes of block files: written, kept without a second write, read, released") \
 	X(log_written_bytes, COUNTER, NULL, NULL, "Bytes written to the log") \
 	X(log_sync_seconds, HISTOGRAM, NULL, NULL, "Time to write and sync one batch of the log") \
 	X(log_stall_seconds, GAUGE, NULL, NULL, "Age of the log write in progress") \

@@ -38,6 +38,17 @@ static struct range find(struct cell_store *s, uint32_t file, enum cell_bit stat
 	return r.count >= least ? r : (struct range){0};
 }
 
+static bool is_unused(const struct cell_file *f)
+{
+	return f->cells[CELL_FREE] + f->cells[CELL_HOLE] == CELLS_PER_FILE;
+}
+
+/* An operator may bring it back, so no other file gets its name. */
+static bool is_missing(const struct cell_file *f)
+{
+	return !f->exists && !is_unused(f);
+}
+
 static void warn(const struct msg *m)
 {
 	static struct logger_limit limit;
@@ -66,7 +77,7 @@ static void grow(struct cell_store *s)
 	if (!s->wanted)
 		return;
 	r = find(s, s->grow_from, CELL_HOLE, LONG_RUN);
-	if (r.count == 0) {
+	if (r.count == 0 || is_missing(s->files[s->grow_from])) {
 		s->grow_from++;
 		return;
 	}
@@ -87,11 +98,6 @@ static void grow(struct cell_store *s)
 }
 
 /* ---- trimming ---- */
-
-static bool is_unused(const struct cell_file *f)
-{
-	return f->cells[CELL_FREE] + f->cells[CELL_HOLE] == CELLS_PER_FILE;
-}
 
 /* The punch frees the space at once; a removal alone may take its time. */
 static void remove_file(struct cell_store *s, uint32_t file)

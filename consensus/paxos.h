@@ -116,7 +116,7 @@ struct paxos_config {
 	uint64_t retain_bytes; /* log kept for a lagging follower before it needs a snapshot */
 
 	/* Reads an accepted entry that the core no longer holds in memory. 0 with a reference in
-	 * @out, ERR_NOT_FOUND (truncated), ERR_CORRUPT. */
+	 * @out, ERR_NOT_FOUND (truncated), ERR_CORRUPT. ERR_IO: a later DURABLE cuts the entry. */
 	int (*read_entry)(void *ctx, uint64_t slot, struct paxos_entry **out);
 	void *read_ctx;
 	uint64_t cache_bytes; /* entries kept in memory */

@@ -16,6 +16,8 @@ int paxos__load_entry(struct paxos *p, uint64_t slot, struct paxos_entry **out)
 		return 0;
 	}
 	err = p->cfg.read_entry(p->cfg.read_ctx, slot, &e);
+	if (err == ERR_IO)
+		p->unreadable = u64_max(p->unreadable, slot);
 	if (err != 0)
 		return err;
 	CHECK(e != NULL);

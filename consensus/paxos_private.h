@@ -161,6 +161,7 @@ struct paxos {
 	struct paxos_window window;
 	uint64_t log_start, applied, emitted, commit, synced, match, durable;
 	uint64_t recorded;  /* the highest chosen index inside a chosen entry */
+	uint64_t unreadable; /* the last slot for which read_entry said ERR_IO */
 	uint64_t unvouched; /* slots up to here came without ballots: a snapshot (invariant 5) */
 	uint64_t replaced;  /* up to this slot, the disk may hold other entries (invariant 13) */
 	struct paxos_held promise_held;

@@ -121,6 +121,8 @@ void paxos__on_durable(struct paxos *p, uint64_t slot)
 	p->durable = u64_max(p->durable, u64_min(slot, p->applied));
 	CHECK(p->durable <= p->applied);
 	below = u64_min(p->durable + 1, may_be_asked(p) ? retained_from(p) : UINT64_MAX);
+	if (p->unreadable <= p->durable) /* a follower that asks for it needs a snapshot */
+		below = u64_max(below, p->unreadable + 1);
 	if (below > p->log_start && !p->damaged) /* the last sound replica may need it */
 		truncate(p, below);
 }

@@ -125,6 +125,7 @@ static void on_synced(void *ctx)
 	if (!n->wal)
 		return;
 	batch = wal_synced(n->wal);
+	kv__cells_synced(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 
@@ -158,6 +159,7 @@ static int make_subdir(struct kv_node *n, const char *name, char **path, struct 
 static int open_log(struct kv_node *n, struct msg *m)
 {
 	struct wal_config wc = {.segment_size = n->cfg.segment_bytes,
+				.cells = n->cells.store,
 				.size_max = n->cfg.log_bytes,
 				.no_space = kv__space_for_log,
 				.on_synced = on_synced_thread,
@@ -230,8 +232,10 @@ static void advise_on_damage(const struct kv_node *n, struct msg *m)
 
 static int recover(struct kv_node *n, struct msg *m)
 {
-	int err = kv__engine_open(n, m);
+	int err = kv__cells_open(n, m);
 
+	if (!err)
+		err = kv__engine_open(n, m);
 	if (!err && n->has_layout)
 		err = kv__groups_make(n, m);
 	if (!err && n->has_layout)
@@ -256,6 +260,8 @@ static int recover(struct kv_node *n, struct msg *m)
 		err = kv__fence_load(n, m);
 	if (!err && n->has_layout)
 		err = kv__repair_load(n, m);
+	if (!err && n->cells.store)
+		err = cell_store_start(n->cells.store, m);
 	return err;
 }
 
@@ -327,6 +333,7 @@ static struct kv_node *node_new(const struct kv_node_config *cfg, struct loop *l
 	TAILQ_INIT(&n->touched);
 	TAILQ_INIT(&n->status.waits);
 	kv__apply_init(n);
+	kv__cells_init(n);
 	kv__flush_init(n);
 	kv__space_init(n);
 	kv__source_init(n);

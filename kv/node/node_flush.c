@@ -70,7 +70,8 @@ static uint64_t last_to_cut(const struct node_group *g, uint64_t *unclaimed)
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
-	if (!g->node->groups[g->id] || s.member_count == 1 || s.recorded >= durable)
+	if (!g->node->groups[g->id] || s.member_count == 1 || s.recorded >= durable ||
+	    s.recorded < g->unreadable)
 		return durable;
 	excess = kv_replica_bytes_from(g->replica, s.recorded + 1);
 	excess -= u64_min(excess, g->retain_bytes);

@@ -8,6 +8,7 @@
 #include "kv/node/datadir.h"
 #include "kv/node/node.h"
 #include "kv/node/node_apply.h"
+#include "kv/node/node_cells.h"
 #include "kv/node/node_flush.h"
 #include "kv/node/node_gate.h"
 #include "kv/node/node_load.h"
@@ -58,6 +59,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	TAILQ_ENTRY(node_group) touched;
 	bool is_touched;
 	bool has_later; /* jobs in node_apply.later */
+	bool has_held;	/* jobs in node_cells.held */
 
 	uint32_t seen_leader; /* as logged last */
 	bool seen_serving;
@@ -70,6 +72,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	uint64_t installed;		   /* see kv__installed_write */
 	uint64_t retain_bytes, move_bytes; /* of the log: in all, and for its learners */
 	uint64_t flush_ticket;
+	uint64_t unreadable; /* the last slot that the log could not read */
 	uint64_t founding; /* the slot of a rescue's state that is not on disk yet; or 0 */
 
 	struct group_transfer transfer;
@@ -122,6 +125,7 @@ struct kv_node {
 	char fence[96];
 
 	struct node_apply apply;
+	struct node_cells cells;
 	struct node_flush flush;
 	struct node_space space;
 	struct node_transfer transfer;

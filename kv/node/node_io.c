@@ -16,6 +16,8 @@ static uint64_t io_log_append(void *ctx, const struct wal_record *r)
 	n->appended = true;
 	n->space.balance -= (int64_t)(r->payload.len + r->tail.len);
 	kv__flush_note_append(n, r->payload.len + r->tail.len);
+	if (r->cells)
+		kv__cells_appended(n, r);
 	return wal_append(n->wal, r);
 }
 
@@ -40,8 +42,13 @@ static int io_log_read(void *ctx, uint32_t group, uint64_t slot, uint64_t *ballo
 		       struct buf *payload)
 {
 	struct kv_node *n = ctx;
+	int err = wal_read(n->wal, group, slot, ballot, payload);
 
-	return wal_read(n->wal, group, slot, ballot, payload);
+	if (err == ERR_IO) { /* the core cuts that entry off after a flush */
+		n->list[group]->unreadable = slot;
+		kv__flush_make_room(n);
+	}
+	return err;
 }
 
 static void io_log_truncate(void *ctx, uint32_t group, uint64_t slot)
@@ -269,6 +276,7 @@ static void io_snapshot(void *ctx, struct kv_replica *r, uint32_t from)
 
 const struct kv_replica_io kv__node_io = {
 	.log_append = io_log_append,
+	.take_cells = kv__cells_for_entry,
 	.log_busy = io_log_busy,
 	.log_can_take = io_log_can_take,
 	.admit = kv__admit,

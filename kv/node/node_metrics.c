@@ -149,6 +149,20 @@ static void put_leases(struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_memory_bytes, "grants", NULL, now.bytes);
 }
 
+static void put_cells(const struct kv_node *n, struct metrics *m)
+{
+	struct cell_stats s = kv__cells_stats(n);
+
+	metrics_put(m, METRIC_block_file_bytes, "used", NULL, s.owned * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_bytes, "log", NULL, s.logged * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_bytes, "pinned", NULL, (s.dropped + s.frozen) * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_bytes, "free", NULL, s.free * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_io_bytes, "written", NULL, s.written * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_io_bytes, "kept", NULL, s.claimed * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_io_bytes, "read", NULL, s.read * CELL_SIZE);
+	metrics_put(m, METRIC_block_file_io_bytes, "released", NULL, s.punched * CELL_SIZE);
+}
+
 static void put_storage(struct kv_node *n, struct metrics *m)
 {
 	const struct kv_account *account = kv__space_look(n, KV_SPACE_OLD_NS);
@@ -167,6 +181,7 @@ static void put_storage(struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_stored_bytes, "log", NULL, wal.bytes_live);
 	metrics_put(m, METRIC_stored_bytes, "engine", NULL, engine.disk_bytes);
 	metrics_put(m, METRIC_memory_bytes, "engine", NULL, engine.memory_bytes);
+	put_cells(n, m);
 	metrics_put(m, METRIC_log_written_bytes, NULL, NULL, wal.bytes);
 	metrics_put_histogram(m, METRIC_log_sync_seconds, NULL, &wal.sync_times);
 	metrics_put_seconds(m, METRIC_log_stall_seconds, NULL, metric_seconds(wal.oldest_write_ns));

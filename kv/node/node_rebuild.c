@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -17,6 +18,7 @@
 #define ENGINE	  "engine"
 #define NEW	  "engine.new"
 #define ASIDE	  "engine.damaged" /* old engines, until all groups are repaired */
+#define PROTECTED ASIDE "/BLOCKS"  /* they may refer to the block files below this number */
 /* A byte for each group: 1 if a peer has shown a whole copy. Then 1 if it is this node's turn. */
 #define BROKEN	  "engine/BROKEN"
 #define RECENT_NS (600 * NS_PER_S) /* for so long, those count */
@@ -51,6 +53,25 @@ static int move(const struct kv_node *n, const char *from, const char *to, struc
 	return 0;
 }
 
+static int note_protected(struct kv_node *n, struct msg *m)
+{
+	uint32_t limit = n->cells.store ? cell_file_limit(n->cells.store) : 0;
+	uint8_t bytes[4];
+
+	le32_put(bytes, limit);
+	return kv__dir_write(n, PROTECTED, slice_of(bytes, sizeof(bytes)), m);
+}
+
+static void protect_cells(struct kv_node *n)
+{
+	struct buf b = BUF_INIT;
+	struct msg m;
+	bool is_noted = datadir_read(&n->dir, PROTECTED, &b, &m) == 0 && b.len == 4;
+
+	cell_protect(n->cells.store, is_noted ? le32_get(b.data) : cell_file_limit(n->cells.store));
+	buf_release(&b);
+}
+
 /* A crash between the two renames leaves only the new engine, and the next start goes on. */
 static int swap(struct kv_node *n, struct msg *m)
 {
@@ -58,8 +79,10 @@ static int swap(struct kv_node *n, struct msg *m)
 	int err;
 
 	snprintf(name, sizeof(name), ASIDE "/%llu", (unsigned long long)env_wall_ns(n->env));
-	(void)mkdirat(n->dir.fd, ASIDE, 0700); /* else the rename says why */
-	err = move(n, ENGINE, name, m);
+	(void)mkdirat(n->dir.fd, ASIDE, 0700); /* else the write says why */
+	err = note_protected(n, m);
+	if (!err)
+		err = move(n, ENGINE, name, m);
 	if (!err)
 		err = move(n, NEW, ENGINE, m);
 	if (!err)
@@ -120,6 +143,7 @@ static int open_at(struct kv_node *n, const char *name, struct engine_config ec,
 	int err;
 
 	ec.dir = path;
+	ec.cells = out == &n->engine ? n->cells.store : NULL; /* a copy has no cells */
 	ec.memory_bytes = n->cfg.memory_bytes;
 	if (mkdir(path, 0700) != 0 && errno != EEXIST)
 		err = msg_set(m, err_from_errno(errno), "cannot create %s: %s", path, strerror(errno));
@@ -278,6 +302,8 @@ int kv__engine_open(struct kv_node *n, struct msg *m)
 	if (!err && !n->engine)
 		err = open_at(n, ENGINE, usual, &n->engine, m);
 	n->repair.has_aside = datadir_has(&n->dir, ASIDE);
+	if (n->repair.has_aside && n->cells.store)
+		protect_cells(n);
 	return err;
 }
 
@@ -357,7 +383,11 @@ struct removal {
 
 static void remove_aside(struct kv_work *w)
 {
-	remove_tree(container_of(w, struct removal, work)->node, ASIDE);
+	struct kv_node *n = container_of(w, struct removal, work)->node;
+
+	remove_tree(n, ASIDE);
+	if (n->cells.store)
+		cell_protect(n->cells.store, 0);
 }
 
 static void aside_removed(struct kv_work *w)

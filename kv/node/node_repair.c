@@ -136,7 +136,8 @@ int kv__repair_start(struct node_group *g, const struct kv_time *t)
 		.number = r->epoch, .member_count = r->members.count, .level = g->node->roster.level};
 
 	if (!kv_replica_is_lost(g->replica) ||
-	    (kv__is_only_copy(g->node, g->id) && !kv_apply_failed(g->apply)))
+	    (kv__is_only_copy(g->node, g->id) && !kv_apply_failed(g->apply) &&
+	     !kv_replica_has_bad_cell(g->replica)))
 		return kv_replica_start(g->replica, t);
 	memcpy(e.members, r->members.ids, sizeof(e.members));
 	g->node->groups[g->id] = kv_replica_start_lost(g->replica, &e, g->installed, t) ? g : NULL;

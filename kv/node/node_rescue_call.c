@@ -100,7 +100,7 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 	x->log_start = s.log_start;
 	x->commit = s.commit;
 	x->last = s.last;
-	if (kv__has_only_moved(g))
+	if (kv__has_only_moved(g) || kv_replica_has_bad_cell(g->replica))
 		add_restored(g, x);
 	x->chosen = tail.chosen;
 	if (tail.clock_ns > x->clock_ns)

@@ -88,9 +88,10 @@ static void count_peers(struct kv_node *n, uint64_t now_ns, struct kv_account *a
 	}
 }
 
-/* Returns the growth that the log may still claim. The log of a large disk may outgrow its budget for
- * the sake of a leader, so that a slow follower holds nobody up. */
-static uint64_t plan_log(struct kv_node *n, uint64_t share, struct kv_account *a)
+/* Returns the growth that the log may still claim. The log of a large disk may outgrow its budget
+ * for the sake of a leader, so that a slow follower holds nobody up. Cells that only the log has
+ * @pinned are a part of its budget. */
+static uint64_t plan_log(struct kv_node *n, uint64_t share, uint64_t pinned, struct kv_account *a)
 {
 	struct node_space *s = &n->space;
 	uint64_t size = wal_size(n->wal), most = size + positive(s->balance - segments(n, FLOOR));
@@ -108,6 +109,7 @@ static uint64_t plan_log(struct kv_node *n, uint64_t share, struct kv_account *a
 	a->intake = is_small ? wal_room(n->wal) : KV_ACCOUNT_BYTES_MAX;
 	if (a->intake < s->segment)
 		kv__flush_make_room(n);
+	budget -= u64_min(pinned, positive((int64_t)budget - segments(n, BUDGET_MIN)));
 	return budget > size ? budget - size : 0;
 }
 
@@ -146,7 +148,8 @@ static bool is_short(struct kv_node *n, uint64_t now_ns)
 	return is_recent(s->short_ns, now_ns, LACKS_NS);
 }
 
-static void make_account(struct kv_node *n, const struct engine_space *e, struct kv_account *a)
+static void make_account(struct kv_node *n, const struct engine_space *e,
+			 const struct cell_stats *cells, struct kv_account *a)
 {
 	struct node_space *s = &n->space;
 	uint64_t now = env_mono_ns(n->env), share, pending, kept;
@@ -162,7 +165,8 @@ static void make_account(struct kv_node *n, const struct engine_space *e, struct
 	s->balance = (int64_t)share - (int64_t)(e->reserve_missing + pending);
 	s->prepared = p.prepared;
 	s->fetching = p.fetching;
-	kept = MARGIN * s->segment + plan_log(n, share, a) + e->merging + p.prepared + p.fetching;
+	kept = MARGIN * s->segment + plan_log(n, share, cells->logged * CELL_SIZE, a) + e->merging +
+	       p.prepared + p.fetching;
 	s->surplus = s->balance - (int64_t)kept;
 	a->writable = positive(s->surplus);
 	if (is_recent(s->unfit_ns, now, LACKS_NS)) /* it may fit without the garbage */
@@ -175,6 +179,7 @@ static void make_account(struct kv_node *n, const struct engine_space *e, struct
 	if (unsure)
 		kv__flush_make_room(n);
 	a->freeing = e->freeing || unsure || p.fetches;
+	kv__cells_account(n, cells, is_recent(s->unfit_ns, now, LACKS_NS), a);
 	a->exhausted = is_short(n, now) || e->starved || wal_starved(n->wal) || p.starved ||
 		       (p.lacks && a->writable < s->segment);
 	a->spare = spare(n, a);
@@ -186,16 +191,20 @@ const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns)
 {
 	struct node_space *s = &n->space;
 	struct kv_account a = {0};
+	struct cell_stats cells;
 	struct engine_space e;
 
 	if (!n->online || n->closed || is_recent(s->own.heard_ns, env_mono_ns(n->env), age_ns))
 		return &s->own.account;
 	kv__credit_asked(n, n->cfg.id, &s->own);
+	cells = kv__cells_stats(n); /* first: a cell that is punched meanwhile must not be missed */
 	engine_space(n->engine, &e);
 	s->total = e.total;
 	s->free = e.free;
 	if (e.total)
-		make_account(n, &e, &a);
+		make_account(n, &e, &cells, &a);
+	else
+		kv__cells_account(n, &cells, false, &a);
 	kv__credit_heard(n, &s->own, &a);
 	return &s->own.account;
 }
@@ -258,10 +267,14 @@ void kv__space_await(struct kv_node *n)
 	struct engine_space e;
 
 	while (env_mono_ns(n->env) < until) {
+		struct cell_stats cells = kv__cells_stats(n);
+
 		engine_space(n->engine, &e);
 		if (!e.total || e.reserve_missing > 0 || e.free < e.unflushed ||
 		    e.free >= e.unflushed + RECOVERED * n->space.segment)
 			return;
+		e.unflushed += cells.unflushed * CELL_SIZE;
+		e.freeing |= cells.free > 0;
 		if (e.unflushed > n->space.segment / 8 ? engine_flush(n->engine) != 0 : !e.freeing)
 			return;
 		(void)nanosleep(&(struct timespec){.tv_nsec = 10 * NS_PER_MS}, NULL);

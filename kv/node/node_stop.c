@@ -50,6 +50,9 @@ static void close_all(struct kv_node *n)
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->replica) /* else the start failed halfway */
 			kv_replica_fail_calls(n->list[i]->replica, ERR_NOT_LEADER);
+	if (n->engine)
+		engine_stop_waiting(n->engine);
+	kv__cells_stop(n);
 	n->closed = true;
 	env_timer_cancel(n->env, &n->stop_timer);
 	env_timer_cancel(n->env, &n->membership.tend_timer);
@@ -57,8 +60,6 @@ static void close_all(struct kv_node *n)
 	env_timer_cancel(n->env, &n->gate.catch_up);
 	env_timer_cancel(n->env, &n->repair.timer);
 	env_timer_cancel(n->env, &n->space.timer);
-	if (n->engine)
-		engine_stop_waiting(n->engine);
 	if (n->apply.worker)
 		kv__apply_stop(n);
 	kv_worker_free(n->apply.worker);
@@ -80,6 +81,7 @@ static void close_all(struct kv_node *n)
 	wal_device_free(n->device);
 	loop_async_free(n->wal_async);
 	engine_close(n->engine);
+	kv__cells_close(n);
 	net_listener_free(n->listener);
 	loop_off_turn(n->loop, &n->turn);
 	kv_steward_free(n->membership.steward);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/prefetch.h"
+#include "cell/cell_set.h"
 #include "kv/replica/replica_internal.h"
 
 void kv__reply(struct kv_replica *r, const struct kv_caller *c, int err, struct slice body)
@@ -47,6 +48,7 @@ static void mark_persist(struct kv_replica *r, uint64_t batch, uint64_t seq)
 static uint64_t append(struct kv_replica *r, const struct paxos_persist *p)
 {
 	struct wal_record rec = {.type = WAL_PROMISE, .group = r->group, .ballot = p->ballot};
+	uint64_t batch;
 
 	if (p->promise)
 		return r->io->log_append(r->io_ctx, &rec);
@@ -57,7 +59,10 @@ static uint64_t append(struct kv_replica *r, const struct paxos_persist *p)
 	rec.tail = paxos_entry_encode_head(p->entry, &r->scratch);
 	buf_must(&r->scratch);
 	rec.payload = buf_slice(&r->scratch);
-	return r->io->log_append(r->io_ctx, &rec);
+	rec.cells = kv__cells_take(r, p->entry);
+	batch = r->io->log_append(r->io_ctx, &rec);
+	cell_set_unref(rec.cells);
+	return batch;
 }
 
 static void persist(struct kv_replica *r, const struct paxos_update *up)
@@ -227,14 +232,16 @@ int kv_replica_restore(struct kv_replica *r, const struct wal_record *rec)
 		paxos_restore_promise(r->paxos, rec->ballot);
 		return 0;
 	case WAL_ENTRY:
-		err = paxos_entry_decode(rec->ballot, rec->slot, rec->payload, &e);
+		err = rec->cells ? kv__cells_restore(r, rec, &e)
+				 : paxos_entry_decode(rec->ballot, rec->slot, rec->payload, &e);
 		if (err)
 			return err;
 		if (rec->slot > r->restored_slot)
 			r->restored_slot = rec->slot;
 		if (rec->ballot > r->restored_promise)
 			r->restored_promise = rec->ballot;
-		paxos_restore_entry(r->paxos, e);
+		if (e)
+			paxos_restore_entry(r->paxos, e);
 		paxos_entry_unref(e);
 		return 0;
 	case WAL_MARK:
@@ -253,7 +260,7 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t)
 	struct paxos_status s;
 	int err;
 
-	CHECK(!r->started);
+	CHECK(!r->started && !r->unreadable_slot);
 	r->started = true;
 	r->applied = r->scheduled = applied;
 	if (applied > r->restored_slot)

@@ -58,12 +58,15 @@ enum kv_need { /* of space */
 	KV_NEED_SENT,	 /* new data that the leader has sent, on this node */
 };
 
+struct cell_source;
 struct kv_replica;
 
 /* None of these may call back into the replica before it has returned to its caller; a driver that
  * runs a job at once gives it to kv_replica_done later. Slices are borrowed for the call. */
 struct kv_replica_io {
 	uint64_t (*log_append)(void *ctx, const struct wal_record *r); /* -> batch number */
+	/* As cell_set_new, for the next log_append. May be NULL. */
+	struct cell_set *(*take_cells)(void *ctx, const struct cell_source *from);
 	bool (*log_busy)(void *ctx);
 	bool (*log_can_take)(void *ctx, uint64_t bytes); /* reserve and all */
 	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
@@ -197,8 +200,10 @@ enum kv_damage kv_replica_damage(const struct kv_replica *r, const char **why);
 
 /* Between restore and start: the log does not continue the state, or there is no usable state. */
 bool kv_replica_is_lost(const struct kv_replica *r);
-/* Then this replaces kv_replica_start. @known: number and members of an epoch of the group. @installed:
- * the slot of the last install that was begun. True: it votes; otherwise only after its repair. */
+bool kv_replica_has_bad_cell(const struct kv_replica *r); /* in an entry that the state lacks */
+/* Then this replaces kv_replica_start. @known: number and members of an epoch of the group.
+ * @installed: the slot of the last install that was begun. True: it votes; otherwise only after its
+ * repair. */
 bool kv_replica_start_lost(struct kv_replica *r, const struct paxos_epoch *known, uint64_t installed,
 			   const struct kv_time *t);
 

@@ -101,13 +101,19 @@ void kv__damage_restore(struct kv_replica *r, const struct wal_record *rec)
 	}
 }
 
+bool kv_replica_has_bad_cell(const struct kv_replica *r)
+{
+	return r->unreadable_slot > 0;
+}
+
 bool kv_replica_is_lost(const struct kv_replica *r)
 {
 	struct paxos_epoch e;
 
 	if (!kv_apply_epoch(r->apply, &e) && e.number < paxos_ballot_epoch(r->restored_promise))
 		return true; /* the tombstone of a lost state */
-	return kv_apply_failed(r->apply) || r->restored_cut > kv_apply_applied(r->apply);
+	return kv_apply_failed(r->apply) || r->unreadable_slot ||
+	       r->restored_cut > kv_apply_applied(r->apply);
 }
 
 /* The core needs the members of the epoch that it has promised last, and a chosen slot in that epoch or
@@ -151,11 +157,17 @@ bool kv_replica_start_lost(struct kv_replica *r, const struct paxos_epoch *known
 
 	CHECK(!r->started);
 	r->restored_cut = u64_max(r->restored_cut, installed);
+	/* It has accepted a value that it cannot tell. A vote could let another one be chosen. */
+	if (r->unreadable_slot > r->restored_cut) {
+		r->restored_cut = r->unreadable_slot;
+		known_place = false;
+	}
 	r->applied = r->scheduled = u64_max(r->restored_cut, kv_apply_applied(r->apply));
 	r->restored_slot = u64_max(r->restored_slot, r->applied);
 	r->refused = ERR_CORRUPT;
 	r->stuck = true;
-	stop(r, KV_LOST, "its state is lost", t);
+	stop(r, KV_LOST, r->unreadable_slot ? "a block of its log is damaged" : "its state is lost",
+	     t);
 	for (uint32_t i = 0; i < e.member_count; i++)
 		member |= e.members[i] == r->self;
 	return member && known_place && find_place(r, &e) && start_at(r, &e, t) == 0;
@@ -205,6 +217,7 @@ void kv_replica_repaired(struct kv_replica *r, uint64_t slot, const struct kv_ti
 
 	CHECK(r->refused && slot >= r->applied);
 	r->applied = slot;
+	r->unreadable_slot = 0;
 	r->dormant = false;
 	if (r->started) {
 		step(r, ev, t);

@@ -153,6 +153,7 @@ struct kv_replica {
 	paxos_ballot restored_promise;
 	uint64_t restored_slot;
 	uint64_t restored_cut;		     /* the log lacks the slots up to here */
+	uint64_t unreadable_slot; /* the last entry with a bad cell that the engine lacks */
 	uint64_t halted_below;		     /* as of the last kv_replica_halt */
 	uint64_t restored_epoch, epoch_first; /* of its latest entries; the first slot of these */
 };
@@ -252,5 +253,10 @@ void kv__watch_turn(struct kv_replica *r, const struct kv_time *t);
 void kv__watch_tick(struct kv_replica *r, const struct kv_time *t);
 uint64_t kv__watch_deadline(const struct kv_replica *r);
 void kv__watch_fail(struct kv_replica *r, int err); /* after kv__read_fail */
+
+/* ---- replica_cells.c ---- */
+struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e); /* NULL: none */
+/* Decodes a replayed entry that has cells. *@out is NULL if one of them is damaged. */
+int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct paxos_entry **out);
 
 #endif

@@ -46,7 +46,7 @@ declare -A may=(
 	[tools/txn]="$below_tools|^tools/(keys|ask|output|cli|txn)/"
 	[bench]='^(base|net|cell|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
-	[tests/sim/world]='^(base|net|cell|wal|consensus|txn|kv|tests/sim/world)/'
+	[tests/sim/world]='^(base|net|cell|wal|consensus|txn|kv|tests/sim/world)/|^tests/lib/cell_fault\.h$'
 )
 
 # The includes that point upwards, as "file header".

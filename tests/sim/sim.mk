@@ -1,6 +1,6 @@
 # The simulator: the product's own objects, but for what it replaces; see README.md.
 SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c) \
-	tests/lib/txn_interactive.c
+	tests/lib/txn_interactive.c tests/lib/cell_fault.c
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
 SIM_FOLDERS := admin fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal cell net base
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
@@ -15,7 +15,7 @@ SIM_WRAP := kv_roster_add_group \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
 	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
-	txn_overlay_step \
+	txn_overlay_step cell_claim engine_move_block \
 	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
@@ -34,7 +34,8 @@ SEEDS ?=
 LOAD ?=
 HOURS ?= 1
 SIM_SHAPE = $(LOAD:%=--load %) $(MEMBERS:%=--members %) $(ATTACK:%=--attack %) $(LENGTH:%=--seconds %) \
-	$(DOOR:%=--door %) $(DISKS:%=--disks %) $(if $(SNAPSHOTS),--snapshots) $(if $(SHARDS),--shards)
+	$(DOOR:%=--door %) $(DISKS:%=--disks %) $(if $(SNAPSHOTS),--snapshots) $(if $(SHARDS),--shards) \
+	$(if $(CELLS),--cells)
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
 	@$(BUILD)/paxfs-sim $(SIM_SHAPE) \
 		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))

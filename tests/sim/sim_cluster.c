@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
+#include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_space.h"
@@ -103,6 +104,7 @@ static void gone(struct sim_node *n)
 	n->stopping = false;
 	n->down_since_ns = sim_now();
 	sim_disk_crash(n->machine.disk);
+	sim_cells_audit(n);
 }
 
 static void on_exit_(struct sim_proc *p, const char *why)
@@ -286,6 +288,8 @@ static struct sim_disk *blank_disk(void)
 	snprintf(name, sizeof(name), "n%u", ++count);
 	d = sim_disk_new(name);
 	sim_space_equip(d);
+	if (sim_cluster.cfg.cells && sim_chance(900000))
+		sim_disk_add_cells(d);
 	return d;
 }
 
@@ -408,6 +412,7 @@ void sim_cluster_start(const struct sim_cluster_config *cfg)
 		sim_node_start(n);
 	}
 	sim_space_watch();
+	sim_cells_watch();
 	sim_machine_init(&machine, SIM_ADMIN_MACHINE, NULL);
 	sim_proc_start("init", &machine, sim_client_main, &init);
 }
@@ -417,7 +422,8 @@ void sim_cluster_start(const struct sim_cluster_config *cfg)
 static bool is_idle(const struct sim_node *n)
 {
 	return kv_worker_pending(n->kv->apply.worker) == 0 && n->kv->apply.here.count == 0 &&
-	       n->kv->apply.later.count == 0 && n->kv->apply.open_bytes == 0;
+	       n->kv->apply.later.count == 0 && n->kv->apply.open_bytes == 0 &&
+	       STAILQ_EMPTY(&n->kv->cells.held);
 }
 
 struct sum {

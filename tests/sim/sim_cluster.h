@@ -25,6 +25,7 @@ struct sim_cluster_config {
 	uint32_t nodes, groups, replicas; /* groups: of data, that `init` makes */
 	uint32_t level;	/* the highest that admins ask for */
 	bool old_store; /* an older release has made it: it begins at level 1 */
+	bool cells;	/* most disks can have them */
 	bool leases;
 	bool volumes;	     /* clients make some, and the controller enforces quotas */
 	uint64_t grants_max; /* of a node; 0: the default */

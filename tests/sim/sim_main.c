@@ -80,14 +80,21 @@ static void usage(FILE *f)
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
-	      "      --door HOW     open, closed, or closing under faults (default: open up to seed\n"
+	      "      --door HOW     open, closed, or closing under faults (default: open up to "
+	      "seed\n"
 	      "                     10000000, then each in turn)\n"
-	      "      --disks SIZE   unknown, huge, or small: a client fills them (default: unknown\n"
+	      "      --disks SIZE   unknown, huge, or small: a client fills them (default: "
+	      "unknown\n"
 	      "                     below seed 2^45, then drawn)\n"
-	      "      --snapshots    admins take them (default: in half of the seeds above 20000000)\n"
+	      "      --snapshots    admins take them (default: in half of the seeds above "
+	      "20000000)\n"
 	      "      --shards       operators move them (default: likewise)\n"
+	      "      --cells        disks have them, and a client writes whole blocks (default: "
+	      "in\n"
+	      "                     half of the seeds from 2^47 on)\n"
 	      "      --all-steps    fails unless the seeds reach every step of a shard's move;\n"
-	      "                     with --load fsync: every kind of claim and loss\n"
+	      "                     with --load fsync: every kind of claim and loss;\n"
+	      "                     with --cells: most blocks stay in their cells\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
 	      "      --seconds N    of simulated time before healing (default: drawn)\n"
@@ -180,21 +187,50 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
-enum { FRESH = 256, HOURS, TWICE, CALM, SECONDS, LIMIT, LOAD, FIRST, ATTACK, MODEL, MEMBERS, DOOR,
-       SNAPSHOTS, SHARDS, ALL_STEPS, DISKS };
-static const struct option longs[] = {
-	{"seed", required_argument, NULL, 's'},	   {"from", required_argument, NULL, 'f'},
-	{"seeds", required_argument, NULL, 'n'},   {"fresh", no_argument, NULL, FRESH},
-	{"hours", required_argument, NULL, HOURS}, {"jobs", required_argument, NULL, 'j'},
-	{"trace", no_argument, NULL, 't'},	   {"twice", no_argument, NULL, TWICE},
-	{"calm", no_argument, NULL, CALM},	   {"seconds", required_argument, NULL, SECONDS},
-	{"limit", required_argument, NULL, LIMIT}, {"quiet", no_argument, NULL, 'q'},
-	{"load", required_argument, NULL, LOAD},   {"attack", required_argument, NULL, ATTACK},
-	{"first", no_argument, NULL, FIRST},	   {"help", no_argument, NULL, 'h'},
-	{"model-only", no_argument, NULL, MODEL},  {"members", required_argument, NULL, MEMBERS},
-	{"door", required_argument, NULL, DOOR},   {"snapshots", no_argument, NULL, SNAPSHOTS},
-	{"shards", no_argument, NULL, SHARDS},	   {"all-steps", no_argument, NULL, ALL_STEPS},
-	{"disks", required_argument, NULL, DISKS}, {0}};
+enum {
+	FRESH = 256,
+	HOURS,
+	TWICE,
+	CALM,
+	SECONDS,
+	LIMIT,
+	LOAD,
+	FIRST,
+	ATTACK,
+	MODEL,
+	MEMBERS,
+	DOOR,
+	SNAPSHOTS,
+	SHARDS,
+	ALL_STEPS,
+	DISKS,
+	CELLS
+};
+static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
+				      {"from", required_argument, NULL, 'f'},
+				      {"seeds", required_argument, NULL, 'n'},
+				      {"fresh", no_argument, NULL, FRESH},
+				      {"hours", required_argument, NULL, HOURS},
+				      {"jobs", required_argument, NULL, 'j'},
+				      {"trace", no_argument, NULL, 't'},
+				      {"twice", no_argument, NULL, TWICE},
+				      {"calm", no_argument, NULL, CALM},
+				      {"seconds", required_argument, NULL, SECONDS},
+				      {"limit", required_argument, NULL, LIMIT},
+				      {"quiet", no_argument, NULL, 'q'},
+				      {"load", required_argument, NULL, LOAD},
+				      {"attack", required_argument, NULL, ATTACK},
+				      {"first", no_argument, NULL, FIRST},
+				      {"help", no_argument, NULL, 'h'},
+				      {"model-only", no_argument, NULL, MODEL},
+				      {"members", required_argument, NULL, MEMBERS},
+				      {"door", required_argument, NULL, DOOR},
+				      {"snapshots", no_argument, NULL, SNAPSHOTS},
+				      {"shards", no_argument, NULL, SHARDS},
+				      {"all-steps", no_argument, NULL, ALL_STEPS},
+				      {"disks", required_argument, NULL, DISKS},
+				      {"cells", no_argument, NULL, CELLS},
+				      {0}};
 
 static void parse_shape(int c, struct options *o)
 {
@@ -224,6 +260,10 @@ static void parse_shape(int c, struct options *o)
 	case SHARDS:
 		o->swarm.shards = true;
 		msg_add(&o->replay, " SHARDS=1");
+		break;
+	case CELLS:
+		o->swarm.cells = true;
+		msg_add(&o->replay, " CELLS=1");
 		break;
 	case MEMBERS:
 		o->swarm.members = membership(optarg);
@@ -496,6 +536,14 @@ static unsigned complain_of_claims(const struct sim_result *s)
 	return missing;
 }
 
+static unsigned complain_of_cells(const struct sim_result *s)
+{
+	if (s->faults[SIM_FAULT_CELL_KEPT] > s->faults[SIM_FAULT_CELL_MISSED])
+		return 0;
+	printf("FAILED: most blocks were stored without a cell\n");
+	return 1;
+}
+
 static void print_totals(const struct totals *t, double took)
 {
 	const struct sim_result *s = &t->sum;
@@ -572,6 +620,8 @@ int main(int argc, char **argv)
 	run_all(&o, &t, begin);
 	if (o.all_steps && o.swarm.load == SIM_LOAD_FSYNC)
 		t.failed += complain_of_claims(&t.sum);
+	else if (o.all_steps && o.swarm.cells)
+		t.failed += complain_of_cells(&t.sum);
 	else if (o.all_steps)
 		t.failed += sim_tally_complain(&t.sum.tally);
 	print_totals(&t, now_s() - begin);

@@ -1,5 +1,5 @@
 # The cost model: the simulator's world without its faults and checks; see scale/README.md.
-SCALE_SRC := $(wildcard tests/sim/scale/*.c tests/sim/world/*.c)
+SCALE_SRC := $(wildcard tests/sim/scale/*.c tests/sim/world/*.c) tests/lib/cell_fault.c
 SCALE_WRAP := $(filter pthread_%,$(SIM_WRAP)) malloc_trim clock_gettime mkdir getpid fopen nanosleep \
 	tsm_begin_entry tsm_apply tsm_read kv_apply_run
 

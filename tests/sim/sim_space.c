@@ -10,6 +10,7 @@
 #define MIB	       (1ull << 20)
 #define HUGE_BYTES     (1ull << 40)
 #define FIXED_SEGMENTS 16u /* for the engine's reserve, the log's least budget, and the margin */
+#define CELL_SEGMENTS  4ull /* with less writable space, block files do not grow */
 #define DATA_MIN       (3 * MIB)
 #define DATA_MAX       (9 * MIB)
 #define PINNED_BYTES   (4 * MIB) /* are added to disks that snapshots may have filled */
@@ -27,7 +28,8 @@ void sim_space_equip(struct sim_disk *blank)
 
 	if (c->disks == SIM_DISKS_SMALL)
 		size = (uint64_t)FIXED_SEGMENTS * c->segment_bytes + added +
-		       sim_between(DATA_MIN, DATA_MAX);
+		       sim_between(DATA_MIN, DATA_MAX) +
+		       (c->cells ? CELL_SEGMENTS * c->segment_bytes : 0);
 	sim_disk_set_size(blank, size, c->segment_bytes);
 }
 

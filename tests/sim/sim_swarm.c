@@ -7,12 +7,14 @@
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
+#include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/sim_scrub.h"
 #include "tests/sim/sim_space.h"
 #include "tests/sim/sim_watch.h"
+#include "tests/sim/workloads/sim_blocks.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_filler.h"
 #include "tests/sim/workloads/sim_fs.h"
@@ -37,6 +39,7 @@
 #define OPEN_SEEDS	10000000u	 /* mutants rely on the schedules of the first seeds */
 #define CLOSE_SEEDS	(1ull << 44)	 /* lower seeds never draw SIM_LOAD_CLOSE */
 #define SIZED_SEEDS	(1ull << 45)	 /* the disks of lower seeds have no size */
+#define LEVEL_4_SEEDS	(1ull << 46)	 /* the stores of lower seeds stay at level 3 */
 #define LOOK_NS		(100 * NS_PER_MS)
 
 static uint64_t one_of(const uint64_t *list, size_t n)
@@ -234,6 +237,28 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 	}
 }
 
+/* By the seed alone. Some stores stay old: they must get no cells before their upgrade. */
+static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
+		       struct sim_cluster_config *c)
+{
+	c->cells =
+		o->cells || (seed >= SIM_FRESH_SEEDS && o->profile == SIM_SWARM &&
+			     o->load != SIM_LOAD_LEASES && seed * 0x9e3779b97f4a7c15ull >> 37 & 1);
+	if (!c->cells)
+		return;
+	c->level = KV_LEVEL;
+	c->segment_bytes = 2 << 20; /* an entry of whole blocks must fit */
+	if (c->log_bytes && c->log_bytes < 16 << 20)
+		c->log_bytes = 16 << 20;
+	if (c->move_rate)
+		c->move_rate = 4 << 20;
+	if (o->attack != SIM_ATTACK_upgrade && o->attack != SIM_ATTACK_finish &&
+	    sim_chance(850000)) {
+		c->old_store = false;
+		c->level_1_ppm = c->level_2_ppm = 0;
+	}
+}
+
 static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 {
 	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
@@ -330,7 +355,8 @@ static bool is_ready(void)
 
 static bool is_finished(void)
 {
-	return sim_load_finished() && sim_fs_finished() && sim_filler_finished();
+	return sim_load_finished() && sim_fs_finished() && sim_filler_finished() &&
+	       sim_blocks_finished();
 }
 
 static uint64_t oldest_ns(void)
@@ -366,6 +392,7 @@ static void heal(void)
 	sim_load_finish();
 	sim_fs_finish();
 	sim_filler_finish();
+	sim_blocks_finish();
 	sim_space_heal(sim_snaps_are_enabled());
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
@@ -387,6 +414,7 @@ static void heal(void)
 	if (!sim_run_until(is_converged, CONVERGE_MAX_NS))
 		sim_violation("replicas do not become equal");
 	sim_places_judge();
+	sim_cells_judge();
 }
 
 /* One seed in ten; half of them have changed their members. */
@@ -450,7 +478,7 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c,
 		       struct sim_load_config *load)
 {
-	c->level = seed >= SIM_FRESH_SEEDS ? KV_LEVEL : KV_LEVEL_SHARDS;
+	c->level = seed >= LEVEL_4_SEEDS ? KV_LEVEL : KV_LEVEL_SHARDS;
 	if (c->door == SIM_DOOR_CLOSED)
 		c->level_1_ppm = 0;
 	else
@@ -499,6 +527,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (scrubs(seed, o))
 		sim_scrub_draw(&cluster);
 	draw_level_3(seed, o, &cluster, &load);
+	draw_cells(seed, o, &cluster);
 	draw_disks(seed, o, &cluster);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
@@ -517,6 +546,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (fs.views || fs.close || fs.fsync) /* most conflicts come while all goes fast */
 		sim_run(sim_now() + VIEWS_CALM_NS);
 	sim_filler_start();
+	sim_blocks_start();
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;

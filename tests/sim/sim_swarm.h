@@ -15,7 +15,7 @@
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
 
-#define SIM_FRESH_SEEDS (1ull << 46) /* the first one; the stores of lower seeds stay at level 3 */
+#define SIM_FRESH_SEEDS (1ull << 47) /* the first one; the disks of lower seeds have no cells */
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
@@ -41,7 +41,7 @@ struct sim_swarm_options {
 	bool no_clients;    /* QUIET: an idle cluster */
 	enum sim_load load;
 	enum sim_membership members;
-	bool snapshots, shards; /* else they are drawn */
+	bool snapshots, shards, cells; /* else they are drawn */
 	bool has_door; /* else it is drawn */
 	enum sim_door door;
 	bool has_disks; /* likewise */

@@ -190,6 +190,19 @@ static void note_heard(const struct paxos_message *m)
 	*heard = u64_max(*heard, m->last);
 }
 
+/* A start leaves the blocks of applied entries in their cells. A follower gets what the log reads. */
+static bool teaches_other(const struct paxos *p, const struct paxos_entry *e, uint32_t chosen)
+{
+	struct paxos_entry *read = NULL;
+	bool differs = value_crc(e) != chosen;
+
+	if (differs && sim_cluster.cfg.cells && e->len > BLOCK_SIZE)
+		differs = p->cfg.read_entry(p->cfg.read_ctx, e->slot, &read) == 0 &&
+			  value_crc(read) != chosen;
+	paxos_entry_unref(read);
+	return differs;
+}
+
 /* The highest slot up to @applied for which the log has a value that was not chosen; or 0. */
 static uint64_t last_unchosen(const struct paxos *p, uint64_t applied)
 {
@@ -198,7 +211,7 @@ static uint64_t last_unchosen(const struct paxos *p, uint64_t applied)
 	for (size_t i = 0; i < p->restored_count; i++) {
 		const struct paxos_entry *e = p->restored[i];
 		const struct mark *m = mark_of(p->cfg.group, e->slot);
-		bool wrong = e->slot <= applied && m->has_entry && m->entry != value_crc(e);
+		bool wrong = e->slot <= applied && m->has_entry && teaches_other(p, e, m->entry);
 
 		for (size_t k = 0; wrong && k < p->restored_count; k++)
 			wrong = p->restored[k]->slot != e->slot || p->restored[k]->ballot <= e->ballot;
@@ -375,6 +388,7 @@ static struct {
 	const struct tsm *tsm;
 	uint64_t slot;
 	uint32_t sum; /* of the CRCs of its writes */
+	bool unread;  /* the sum lacks a block whose cell has rotted */
 } running;
 
 static void check_writes(uint32_t group, uint64_t slot, uint32_t crc)
@@ -399,6 +413,7 @@ void __wrap_tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns)
 	running.tsm = t;
 	running.slot = slot;
 	running.sum = 0;
+	running.unread = false;
 	__real_tsm_begin_entry(t, slot, clock_ns);
 }
 
@@ -417,6 +432,19 @@ SIM_WRAP(void, engine_put_joined,
 	__real_engine_put_joined(g, t, key, head, tail);
 }
 
+/* A replica without a cell for that block puts a copy instead. */
+SIM_WRAP(bool, engine_move_block, (struct engine_group * g, struct slice from, struct slice to))
+{
+	struct buf value = BUF_INIT;
+
+	if (!__real_engine_move_block(g, from, to))
+		return false;
+	running.unread |= engine_get(g, TABLE_BLOCK, to, &value) != 0;
+	running.sum += crc32c(~crc32c(TABLE_BLOCK, to.p, to.len), value.data, value.len);
+	buf_release(&value);
+	return true;
+}
+
 void __wrap_engine_del(struct engine_group *g, enum engine_table t, struct slice key)
 {
 	running.sum += crc32c(t, key.p, key.len);
@@ -431,7 +459,7 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	if (running.slot == sim_epoch_latest(t->cfg.group)->slot &&
 	    !mark_of(t->cfg.group, running.slot)->has_batch)
 		sim_tally.feats[SIM_FEAT_IN_DOUBT] += t->coords != NULL;
-	if (!err && !sim_rescue_forked)
+	if (!err && !sim_rescue_forked && !running.unread)
 		check_writes(t->cfg.group, running.slot, running.sum);
 	tsm_audit(t);
 	if (!err)

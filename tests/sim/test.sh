@@ -45,6 +45,7 @@ if [ "${1:-}" = --quick ]; then
 		run $kind --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
 	done
 	run --load fsync --shards --snapshots --from 1 --seeds 6 --seconds 4 --jobs "$JOBS"
+	run --cells --all-steps --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
 	finish
 fi
 
@@ -73,6 +74,12 @@ echo "disks with a size"
 run --disks huge --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
 run --disks small --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
 run --disks small --shards --snapshots --from 1 --seeds 8 --seconds 8 --jobs "$JOBS"
+echo "cells"
+run --cells --all-steps --from 1 --seeds 12 --seconds 10 --jobs "$JOBS"
+for kind in '--attack rot' '--disks small' '--shards --snapshots'; do
+	# shellcheck disable=SC2086 # several words
+	run --cells $kind --from 1 --seeds 5 --seconds 8 --jobs "$JOBS"
+done
 echo "scrubs"
 run --from 10000004 --seeds 4 --seconds 10 --jobs "$JOBS"
 echo "repairs"

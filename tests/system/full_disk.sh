@@ -63,7 +63,7 @@ test_a_leader_loses_each_byte_that_it_frees() {
 	same_and_clean
 }
 test_all_disks_are_taken() {
-	new_store 2 tmpfs:420 ext4:500 tmpfs:600
+	new_store 2 tmpfs:420 ext4:500 xfs:600
 	load_begins
 	put_many kept 16
 	put_many first 16

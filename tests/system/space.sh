@@ -92,7 +92,7 @@ with_a_shard_move() {
 
 test_fill_and_empty() {
 	local ways=(plain_writes cache_close large_commits a_snapshot a_shard_move) round way began fitted
-	new_store 2 tmpfs:520 ext4:420 tmpfs:700
+	new_store 2 tmpfs:520 ext4:420 xfs:700
 	another_mount cache=close
 	first=$(free_mib "$MNT")
 	for ((round = 0; round < ROUNDS; round++)); do

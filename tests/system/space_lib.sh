@@ -19,8 +19,12 @@ make_disk() { # make_disk NODE TYPE:MIB
 	fi
 	mount -t tmpfs paxfs-test "$T/images" # a sync then costs nothing
 	truncate -s "$size" "$T/images/disk"
-	mkfs.ext4 -q -m 0 -b 4096 -N 4096 -J size=4 "$T/images/disk"
-	mount -o loop "$T/images/disk" "$dir" || die "ext4 needs a loop device"
+	if [ "${2%:*}" = ext4 ]; then
+		mkfs.ext4 -q -m 0 -b 4096 -N 4096 -J size=4 "$T/images/disk"
+	else
+		"mkfs.${2%:*}" -q "$T/images/disk"
+	fi
+	mount -o loop "$T/images/disk" "$dir" || die "${2%:*} needs a loop device"
 	umount -l "$T/images" # it goes with the loop device
 }
 new_store() { # new_store GROUPS TYPE:MIB...: a node on each disk, and $MNT with the directories d0 to d3

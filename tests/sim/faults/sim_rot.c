@@ -5,6 +5,7 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/world/sim_disk.h"
@@ -177,6 +178,7 @@ static void hold_up(struct sim_node *n)
 static void strike(struct sim_node *n, enum blow blow)
 {
 	struct victim *v = &rot.victims[n->id];
+	uint32_t cell;
 
 	if (!sim_node_up(n) || n->kv->group_count == 0 || !may_strike(n, blow))
 		return;
@@ -190,6 +192,10 @@ static void strike(struct sim_node *n, enum blow blow)
 		if (sim_chance(300000))
 			hold_up(n);
 		return;
+	}
+	if (blow == BLOW_RECORDS && sim_cells_pick(n, &cell) && sim_chance(700000)) {
+		v->hidden |= sim_disk_rot_cell(n->machine.disk, cell);
+		blow = BLOW_FINDING; /* and no record rots */
 	}
 	sim_attack_kill(n->id, sim_between(5 * NS_PER_MS, NS_PER_S));
 	if (blow == BLOW_ENGINE) {

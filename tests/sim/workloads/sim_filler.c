@@ -15,8 +15,8 @@
 #include "tests/sim/world/sim_disk.h"
 
 #define MACHINE	    (SIM_CLIENT_MACHINE + 15u)
-#define VALUE_BYTES ((uint64_t)16 * 1024)
-#define PLAIN_MAX   3u	 /* values of a plain write */
+#define VALUE_BYTES ((uint64_t)BLOCK_SIZE / (sim_cluster.cfg.cells ? 1 : 2))
+#define PLAIN_MAX   (sim_cluster.cfg.cells ? 6u : 3u) /* values of a plain write */
 #define LARGE_MAX   256u /* of a large commit: more than the margin of a disk */
 #define STEP	    16u	 /* values of one read or delete */
 #define WRITERS_MAX 4u
@@ -57,12 +57,14 @@ struct key {
 
 static struct slice key_of(uint64_t n, struct key *k)
 {
-	uint64_t object = n / 2 % OBJECTS, place = (WHAT * 7919 + object * 104729) % TXN_PLACES;
+	uint64_t object = n / (sim_cluster.cfg.cells ? 32 : 2) % OBJECTS;
+	uint64_t place = (WHAT * 7919 + object * 104729) % TXN_PLACES;
 
 	be16_put(k->bytes, (uint16_t)place);
 	be64_put(k->bytes + 2, place << 48 | WHAT << 32 | (object + 1));
-	k->bytes[10] = 'Z';
+	k->bytes[10] = sim_cluster.cfg.cells ? TXN_KEY_KIND_BLOCK : 'Z';
 	be64_put(k->bytes + TXN_KEY_HEAD, n);
+	k->bytes[TXN_KEY_HEAD] = sim_cluster.cfg.cells ? 'Z' : 0;
 	return slice_of(k->bytes, sizeof(k->bytes));
 }
 
@@ -75,7 +77,7 @@ static uint64_t segment(void)
 
 static int write_lot(uint32_t count)
 {
-	static uint8_t value[VALUE_BYTES];
+	static uint8_t value[BLOCK_SIZE];
 	struct txn_executor *x = kv_client_executor(filler.kv);
 	struct lot *l = mem_must_alloc(sizeof(*l));
 	struct txn_result r;
@@ -92,7 +94,7 @@ static int write_lot(uint32_t count)
 	m.large = count > PLAIN_MAX;
 	for (uint64_t n = l->first; n < l->first + count; n++) {
 		le64_put(value, n);
-		txn_put(&m, key_of(n, &k), slice_of(value, sizeof(value)));
+		txn_put(&m, key_of(n, &k), slice_of(value, VALUE_BYTES));
 	}
 	err = m.large ? x->commit(x, &(struct txn_large){.m = &m, .hot = count}, &r)
 		      : txn_exec(x, &m, &r);
@@ -215,20 +217,28 @@ static void fill(void)
 	}
 }
 
-static void open_client(struct sim_client_env *e)
+struct kv_client *sim_filler_connect(struct sim_client_env *e, const char *name,
+				     uint32_t piece_items)
 {
 	struct kv_client_config cfg = {.endpoints = sim_cluster.endpoints,
 				       .transport = e->transport,
 				       .env = loop_env(e->loop),
 				       .fibers = loop_fibers(e->loop),
 				       .connect_timeout_ns = 5 * NS_PER_S,
-				       .name = "filler",
-				       .piece_items = SIM_LARGE_PIECE_ITEMS,
+				       .name = name,
+				       .piece_items = piece_items,
 				       .session = true};
+	struct kv_client *kv;
 	struct msg m;
 
-	while (kv_client_open(&cfg, &filler.kv, &m) != 0)
+	while (kv_client_open(&cfg, &kv, &m) != 0)
 		(void)fiber_sleep(RETRY_NS);
+	return kv;
+}
+
+static void open_client(struct sim_client_env *e)
+{
+	filler.kv = sim_filler_connect(e, "filler", SIM_LARGE_PIECE_ITEMS);
 }
 
 static void work(struct sim_client_env *e)

@@ -43,14 +43,14 @@ static bool is_lock(const char *line)
 	return n > 0;
 }
 
-/* Keys of the other load (sim_load.c) are of no file system's. */
+/* Keys of the other loads are of no file system's: their kind, or their block number, begins with Z. */
 static bool is_foreign(const char *line)
 {
-	static const char text[] = "a key of no kind, key ";
-	size_t n = strlen(text);
+	int n = 0;
 
-	return strncmp(line, text, n) == 0 && strlen(line) >= n + 22 &&
-	       strncmp(line + n + 20, "5a", 2) == 0;
+	sscanf(line, "a key of no kind, key %*20[0-9a-f]5a%n", &n);
+	sscanf(line, "an unreachable key, key %*20[0-9a-f]425a%n", &n);
+	return n > 0;
 }
 
 static void first_report(void *ctx, const char *line)

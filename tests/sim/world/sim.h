@@ -142,85 +142,88 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 
 /* ---- faults, counted by kind ---- */
 
-#define SIM_FAULTS(X)                                                                               \
-	X(LOSS, "messages lost")                                                                    \
-	X(DUPLICATE, "messages doubled")                                                            \
-	X(REORDER, "messages overtaken")                                                            \
-	X(DELAY, "messages held back")                                                              \
-	X(CORRUPT_FRAME, "frames damaged on the way")                                               \
-	X(BREAK, "connections broken")                                                              \
-	X(PARTITION, "two-way partitions")                                                          \
-	X(ONE_WAY, "one-way partitions")                                                            \
-	X(SLOW_LINK, "slow links")                                                                  \
-	X(CRASH, "nodes killed")                                                                    \
-	X(CLEAN_STOP, "nodes stopped cleanly")                                                      \
-	X(POWER_CUT, "power cuts of all nodes")                                                     \
-	X(PAUSE, "processes paused")                                                                \
-	X(EVICTION, "clients' sessions closed by others")                                           \
-	X(CLIENT_CRASH, "clients killed")                                                           \
-	X(CLOCK_DRIFT, "clock rates changed")                                                       \
-	X(CLOCK_JUMP, "clock jumps")                                                                \
-	X(TORN_WRITE, "log writes torn")                                                            \
-	X(LOST_WRITE, "log writes lost")                                                            \
-	X(MISDIRECTED_WRITE, "log writes misdirected")                                              \
-	X(LOG_ROT, "bits flipped in logs")                                                          \
-	X(ENGINE_ROT, "records damaged in engines")                                                 \
-	X(ENGINE_LOST, "engines lost")                                                              \
-	X(FINDING, "replicas reported as damaged")                                                  \
-	X(SLOW_DISK, "disks slow for a while")                                                      \
-	X(SLOW_SYNC, "single slow writes")                                                          \
-	X(SYNC_FAIL, "writes failed")                                                               \
-	X(DISK_FULL, "disks full")                                                                  \
-	X(STORE_FULL, "stores filled from inside")                                                  \
-	X(LARGE_FITTED, "large commits that had space")                                             \
-	X(LARGE_REFUSED, "large commits that lacked it")                                            \
-	X(MEMBER_FULL, "trials beside a full member")                                               \
-	X(RESERVE_SPENT, "writes paid from a reserve")                                              \
-	X(FLUSH_STARVED, "flushes that waited for space")                                           \
-	X(ENGINE_STALL, "engine stalls")                                                            \
-	X(UNFLUSHED_LOST, "engine batches lost in crashes")                                         \
-	X(STEER, "requests of operators")                                                           \
-	X(UPGRADE, "upgrades finished")                                                             \
-	X(JOIN, "nodes joined")                                                                     \
-	X(DRAIN, "nodes drained")                                                                   \
-	X(REPLACE, "nodes replaced by operators")                                                   \
-	X(DEAD, "nodes declared dead")                                                              \
-	X(RESUME, "nodes resumed")                                                                  \
-	X(FORGET, "nodes forgotten")                                                                \
-	X(ADDRESS, "new addresses")                                                                 \
-	X(MEMBERS, "members named")                                                                 \
-	X(UNDO, "undos requested")                                                                  \
-	X(LEAD, "leaders named")                                                                    \
-	X(REPLICAS, "numbers of replicas set")                                                      \
-	X(MOVE, "groups moved")                                                                     \
-	X(DISK_LOST, "disks lost")                                                                  \
-	X(BLANK, "blank nodes at old addresses")                                                    \
-	X(RESCUE, "rescues")                                                                        \
-	X(RESCUE_KILL, "kills within rescues")                                                      \
-	X(RESCUE_INTACT, "groups rescued intact")                                                   \
-	X(RESCUE_CUT, "groups cut by rescues")                                                      \
-	X(RESCUE_EMPTY, "groups started empty")                                                     \
-	X(RESCUE_DOUBT, "rescues with commits in doubt")                                            \
-	X(RESCUE_DAMAGE, "repairs by fsck after rescues")                                           \
-	X(RESCUE_RETURN, "dead nodes back after rescues")                                           \
-	X(SNAP_TAKEN, "snapshots taken under faults")                                               \
-	X(SNAP_CALM, "snapshots taken afterwards")                                                  \
-	X(SNAP_SCHEDULED, "snapshots of a schedule")                                                \
-	X(SNAP_FAILED, "snapshots that failed")                                                     \
-	X(SNAP_DROPPED, "snapshots dropped")                                                        \
-	X(SNAP_RESCUED, "snapshots that survived a rescue")                                         \
-	X(SNAP_BROKEN, "snapshots broken by a rescue")                                              \
-	X(SNAP_FOUND, "snapshots found after a rescue")                                             \
-	X(SNAP_MODELLED, "snapshots that models judged")                                            \
-	X(SNAP_READ, "reads of snapshots")                                                          \
-	X(SNAP_STALE, "reads of snapshots that are gone")                                           \
-	X(SNAP_BLOW, "blows amid a cut")                                                            \
-	X(CREATE, "stores created closed")                                                          \
-	X(CLOSE, "stores closed under faults")                                                      \
-	X(NODE_TOKEN, "tokens for nodes")                                                           \
-	X(GUEST, "sessions of guests")                                                              \
-	X(REVOKE, "passes revoked")                                                                 \
-	X(BANNED, "calls refused after confirmation")                                               \
+#define SIM_FAULTS(X)                                                                              \
+	X(LOSS, "messages lost")                                                                   \
+	X(DUPLICATE, "messages doubled")                                                           \
+	X(REORDER, "messages overtaken")                                                           \
+	X(DELAY, "messages held back")                                                             \
+	X(CORRUPT_FRAME, "frames damaged on the way")                                              \
+	X(BREAK, "connections broken")                                                             \
+	X(PARTITION, "two-way partitions")                                                         \
+	X(ONE_WAY, "one-way partitions")                                                           \
+	X(SLOW_LINK, "slow links")                                                                 \
+	X(CRASH, "nodes killed")                                                                   \
+	X(CLEAN_STOP, "nodes stopped cleanly")                                                     \
+	X(POWER_CUT, "power cuts of all nodes")                                                    \
+	X(PAUSE, "processes paused")                                                               \
+	X(EVICTION, "clients' sessions closed by others")                                          \
+	X(CLIENT_CRASH, "clients killed")                                                          \
+	X(CLOCK_DRIFT, "clock rates changed")                                                      \
+	X(CLOCK_JUMP, "clock jumps")                                                               \
+	X(TORN_WRITE, "log writes torn")                                                           \
+	X(LOST_WRITE, "log writes lost")                                                           \
+	X(MISDIRECTED_WRITE, "log writes misdirected")                                             \
+	X(LOG_ROT, "bits flipped in logs")                                                         \
+	X(ENGINE_ROT, "records damaged in engines")                                                \
+	X(ENGINE_LOST, "engines lost")                                                             \
+	X(CELL_ROT, "cells damaged")                                                               \
+	X(CELL_KEPT, "blocks kept in their cells")                                                 \
+	X(CELL_MISSED, "blocks stored without a cell")                                             \
+	X(FINDING, "replicas reported as damaged")                                                 \
+	X(SLOW_DISK, "disks slow for a while")                                                     \
+	X(SLOW_SYNC, "single slow writes")                                                         \
+	X(SYNC_FAIL, "writes failed")                                                              \
+	X(DISK_FULL, "disks full")                                                                 \
+	X(STORE_FULL, "stores filled from inside")                                                 \
+	X(LARGE_FITTED, "large commits that had space")                                            \
+	X(LARGE_REFUSED, "large commits that lacked it")                                           \
+	X(MEMBER_FULL, "trials beside a full member")                                              \
+	X(RESERVE_SPENT, "writes paid from a reserve")                                             \
+	X(FLUSH_STARVED, "flushes that waited for space")                                          \
+	X(ENGINE_STALL, "engine stalls")                                                           \
+	X(UNFLUSHED_LOST, "engine batches lost in crashes")                                        \
+	X(STEER, "requests of operators")                                                          \
+	X(UPGRADE, "upgrades finished")                                                            \
+	X(JOIN, "nodes joined")                                                                    \
+	X(DRAIN, "nodes drained")                                                                  \
+	X(REPLACE, "nodes replaced by operators")                                                  \
+	X(DEAD, "nodes declared dead")                                                             \
+	X(RESUME, "nodes resumed")                                                                 \
+	X(FORGET, "nodes forgotten")                                                               \
+	X(ADDRESS, "new addresses")                                                                \
+	X(MEMBERS, "members named")                                                                \
+	X(UNDO, "undos requested")                                                                 \
+	X(LEAD, "leaders named")                                                                   \
+	X(REPLICAS, "numbers of replicas set")                                                     \
+	X(MOVE, "groups moved")                                                                    \
+	X(DISK_LOST, "disks lost")                                                                 \
+	X(BLANK, "blank nodes at old addresses")                                                   \
+	X(RESCUE, "rescues")                                                                       \
+	X(RESCUE_KILL, "kills within rescues")                                                     \
+	X(RESCUE_INTACT, "groups rescued intact")                                                  \
+	X(RESCUE_CUT, "groups cut by rescues")                                                     \
+	X(RESCUE_EMPTY, "groups started empty")                                                    \
+	X(RESCUE_DOUBT, "rescues with commits in doubt")                                           \
+	X(RESCUE_DAMAGE, "repairs by fsck after rescues")                                          \
+	X(RESCUE_RETURN, "dead nodes back after rescues")                                          \
+	X(SNAP_TAKEN, "snapshots taken under faults")                                              \
+	X(SNAP_CALM, "snapshots taken afterwards")                                                 \
+	X(SNAP_SCHEDULED, "snapshots of a schedule")                                               \
+	X(SNAP_FAILED, "snapshots that failed")                                                    \
+	X(SNAP_DROPPED, "snapshots dropped")                                                       \
+	X(SNAP_RESCUED, "snapshots that survived a rescue")                                        \
+	X(SNAP_BROKEN, "snapshots broken by a rescue")                                             \
+	X(SNAP_FOUND, "snapshots found after a rescue")                                            \
+	X(SNAP_MODELLED, "snapshots that models judged")                                           \
+	X(SNAP_READ, "reads of snapshots")                                                         \
+	X(SNAP_STALE, "reads of snapshots that are gone")                                          \
+	X(SNAP_BLOW, "blows amid a cut")                                                           \
+	X(CREATE, "stores created closed")                                                         \
+	X(CLOSE, "stores closed under faults")                                                     \
+	X(NODE_TOKEN, "tokens for nodes")                                                          \
+	X(GUEST, "sessions of guests")                                                             \
+	X(REVOKE, "passes revoked")                                                                \
+	X(BANNED, "calls refused after confirmation")                                              \
 	X(OLD_COPY, "data directories rolled back")
 
 enum sim_fault {

@@ -66,6 +66,7 @@ void sim_disk_free(struct sim_disk *d)
 	content_clear(d);
 	if (d->name != NULL)
 		TAILQ_REMOVE(&disks, d, link);
+	cell_fault_free(d->cells);
 	mem_free(d->name);
 	mem_free(d);
 }
@@ -215,6 +216,8 @@ void sim_disk_crash(struct sim_disk *d)
 			op_apply(d, op);
 		op_free(d, op);
 	}
+	if (d->cells != NULL)
+		cell_fault_tear(d->cells);
 	d->locked = d->has_failed = false;
 	sim_engine__abandon(d);
 	sim_engine__settle(d);
@@ -236,6 +239,10 @@ static void content_copy(struct sim_disk *to, const struct sim_disk *from)
 	TAILQ_FOREACH(s, &from->smalls, link)
 		sim_datadir__put(to, s->name, s->bytes, s->len);
 	sim_engine__copy(to, from);
+	if (from->cells != NULL && to->cells == NULL)
+		sim_disk_add_cells(to);
+	if (to->cells != NULL)
+		cell_fault_copy(to->cells, from->cells ? from->cells : &(struct cell_fault){0});
 	to->block = from->block;
 	to->made = from->made;
 	to->made_log = from->made_log;

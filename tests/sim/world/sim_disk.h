@@ -1,14 +1,15 @@
 /* The disk of a simulated machine: what a node keeps in its data directory, beyond the life of its
- * processes. Three faces of it replace product code at link time:
+ * processes. Four faces of it replace product code at link time:
  *
  *   sim_disk.c     wal_device_dir()      files of the log, in sectors
+ *   sim_disk_cells.c  cell_device_dir()  block files
  *   sim_datadir.c  datadir_*(), mkdir()  small files, replaced atomically
  *   sim_engine.c   engine_rocks_open()   the engine: a state on disk and what is not flushed yet
  *
  * A disk is found by its path: a data directory "/sim/NAME" lies on the disk of that name.
  *
- * Writes take time: pwrite_sync and engine_flush sleep (sim_sleep) on the thread that calls them, if
- * it is not the main one, before they take effect. While one is under way a crash may leave any
+ * Writes take time: pwrite_sync and engine_flush sleep (sim_sleep) on the thread that calls them,
+ * if it is not the main one, before they take effect. While one is under way a crash may leave any
  * subset of its sectors, in no order, one of them torn.
  */
 #ifndef PAXFS_TESTS_SIM_WORLD_SIM_DISK_H
@@ -49,6 +50,13 @@ uint64_t sim_disk_free_bytes(const struct sim_disk *d);
 uint64_t sim_disk_garbage(const struct sim_disk *d);
 uint64_t sim_disk_reserve_spent(const struct sim_disk *d); /* bytes that the reserve ever gave up */
 bool sim_disk_has_log(const struct sim_disk *d);
+
+/* A new disk is of a kind that has no cells. */
+void sim_disk_add_cells(struct sim_disk *d);
+uint64_t sim_disk_cells(const struct sim_disk *d);	   /* that take space */
+bool sim_disk_rot_cell(struct sim_disk *d, uint32_t cell); /* false: it was never written */
+/* Counts the flushed keys that refer to cells. Returns what is wrong with them, or NULL. */
+const char *sim_disk_audit_cells(struct sim_disk *d, uint64_t *keys);
 
 /* Something outside takes all free bytes but @room, until `capacity` is 0 again. */
 void sim_disk_fill(struct sim_disk *d, uint64_t room, bool greedy);

@@ -4,6 +4,7 @@
  *
  *   sim_disk.c         disks by name, how long things take, what is under way, crashes, copies
  *   sim_disk_log.c     files of the log, as a wal_device
+ *   sim_disk_cells.c   block files, as a cell_device
  *   sim_disk_space.c   free space, the engine's reserve and garbage
  *   sim_disk_damage.c  rot, lost and misdirected writes of the log
  *   sim_datadir.c      small files, mkdir
@@ -15,6 +16,7 @@
 
 #include "base/list.h"
 #include "kv/engine/engine_layer.h"
+#include "tests/lib/cell_fault.h"
 #include "tests/sim/world/sim_disk.h"
 #include "wal/wal_device.h"
 
@@ -97,6 +99,8 @@ struct sim_disk {
 	bool made, made_log, made_engine; /* directories */
 	bool locked;
 	struct sim_files files;
+	struct cell_fault *cells; /* or NULL */
+	bool has_rotten_cells;
 	struct sim_smalls smalls;
 	struct sim_ops ops;
 	struct sim_pasts pasts;

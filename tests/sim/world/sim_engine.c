@@ -578,6 +578,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 		engine__group_add(&se->base, &live_new(se, g)->base);
 	d->engine = se;
 	pay_for_start(se);
+	engine_use_cells(&se->base, cfg->cells);
 	*out = &se->base;
 	return 0;
 }

@@ -184,6 +184,17 @@ static void only_the_files_of_that_moment_are_frozen(void)
 	CHECK_FALSE(survives_a_trim(old[0]));
 }
 
+static void a_missing_file_keeps_its_name(void)
+{
+	struct cell_ref refs[BLOCKS];
+
+	reopen(&disk->device);
+	CHECK_U64_EQ(cell_adopt(store, 0, (uint8_t[CELL_BITMAP_BYTES]){1}), 0);
+	start();
+	put(refs);
+	CHECK_U64_EQ(refs[0].cell, CELLS_PER_FILE);
+}
+
 static void a_wrong_checksum_gets_a_second_read(void)
 {
 	struct cell_ref refs[BLOCKS];
@@ -317,6 +328,7 @@ static const struct check_test tests[] = {
 	TEST(a_replay_gives_no_cell_that_has_a_key),
 	TEST(a_drop_waits_for_a_later_flush_and_for_older_holds),
 	TEST(only_the_files_of_that_moment_are_frozen),
+	TEST(a_missing_file_keeps_its_name),
 	TEST(a_wrong_checksum_gets_a_second_read),
 	TEST(a_set_gets_only_cells_that_have_space),
 	TEST(sets_share_a_sync),

@@ -1,0 +1,100 @@
+/* The blocks of an entry that go to cells (cell/README.md, "From an entry to a key"). */
+#include "base/check.h"
+#include "base/err.h"
+#include "base/u64.h"
+#include "cell/cell_set.h"
+#include "kv/replica/replica_internal.h"
+
+#define BLOCKS_MIN 4u /* fewer are not worth a second sync */
+
+struct blocks {
+	const struct paxos_entry *entry;
+	uint32_t count;
+	uint32_t offsets[CELL_SET_MAX];
+};
+
+static void add_blocks(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
+{
+	struct blocks *b = ctx;
+
+	(void)client;
+	for (const struct txn_mut *m = muts; m < muts + count; m++) {
+		if (m->kind != TXN_PUT || m->value.len != CELL_SIZE || m->key.len < TXN_KEY_HEAD ||
+		    m->key.p[TXN_KEY_HEAD - 1] != TXN_KEY_KIND_BLOCK)
+			continue;
+		CHECK(b->count < CELL_SET_MAX);
+		b->offsets[b->count++] = (uint32_t)(m->value.p - b->entry->data);
+	}
+}
+
+static void release_entry(void *entry)
+{
+	paxos_entry_unref(entry);
+}
+
+static void end_offer(void *offer)
+{
+	cell_offer_free(offer);
+}
+
+static void offer(struct paxos_entry *e, struct cell_set *set)
+{
+	paxos_entry_on_free(e, end_offer, cell_offer_new(set, e->data));
+}
+
+struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e)
+{
+	struct cell_set *set;
+	struct blocks b;
+	struct dec d;
+
+	if (e->kind != PAXOS_COMMANDS || e->len < BLOCKS_MIN * CELL_SIZE || !r->io->take_cells)
+		return NULL;
+	b = (struct blocks){.entry = e};
+	dec_init(&d, slice_of(e->data, e->len));
+	while (!d.err && dec_rest(&d).len > 0) {
+		struct slice command = dec_bytes(&d, COMMAND_SIZE_MAX);
+
+		if (command.len > CELL_SIZE)
+			tsm_command_mutations(command, add_blocks, &b);
+	}
+	if (b.count < BLOCKS_MIN)
+		return NULL;
+	set = r->io->take_cells(
+		r->io_ctx, &(struct cell_source){e->data, b.offsets, b.count, release_entry, e});
+	if (set)
+		offer(paxos_entry_ref(e), set);
+	return set;
+}
+
+/* The state has passed the end of that entry's epoch, by a STOP or by a rescue. */
+static bool is_void(const struct kv_replica *r, const struct wal_record *rec)
+{
+	struct paxos_epoch e;
+
+	return kv_apply_epoch(r->apply, &e) && paxos_ballot_epoch(rec->ballot) < e.number;
+}
+
+/* The core takes only the size and the head of an entry that is void, or that the engine has. */
+int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct paxos_entry **out)
+{
+	bool is_needed = rec->slot > kv_apply_applied(r->apply);
+	struct buf whole = BUF_INIT;
+	int err = wal_record_join(rec, is_needed, &whole);
+
+	if (err == ERR_IO && is_void(r, rec)) {
+		is_needed = false;
+		err = wal_record_join(rec, false, &whole);
+	}
+	if (!err)
+		err = paxos_entry_decode(rec->ballot, rec->slot, buf_slice(&whole), out);
+	buf_release(&whole);
+	if (!err && is_needed)
+		offer(*out, rec->cells);
+	if (err != ERR_IO)
+		return err;
+	r->unreadable_slot = u64_max(r->unreadable_slot, rec->slot);
+	paxos_restore_promise(r->paxos, rec->ballot);
+	*out = NULL;
+	return 0;
+}

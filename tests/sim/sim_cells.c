@@ -1,0 +1,114 @@
+#include "tests/sim/sim_cells.h"
+
+#include "cell/cell_internal.h"
+#include "kv/node/node_internal.h"
+#include "tests/sim/sim_swarm.h"
+#include "tests/sim/world/sim_disk.h"
+#include "wal/wal_internal.h"
+
+#define LOOK_NS (500 * NS_PER_MS)
+#define SETTLE_NS                                                                                  \
+	(120 * NS_PER_S) /* a dead client's transaction keeps its entry until it is buried */
+
+static const char *unsettled;
+
+SIM_WRAP(bool, cell_claim, (struct cell_store * s, const void *bytes, struct cell_ref *out))
+{
+	bool claimed = __real_cell_claim(s, bytes, out);
+
+	sim_fault_note(claimed ? SIM_FAULT_CELL_KEPT : SIM_FAULT_CELL_MISSED);
+	return claimed;
+}
+
+static uint64_t audit(struct sim_node *n)
+{
+	struct sim_disk *d = n->machine.disk;
+	uint64_t keys;
+	const char *wrong = sim_disk_audit_cells(d, &keys);
+
+	if (wrong)
+		sim_violation("machine %u: %s", n->id, wrong);
+	if (sim_disk_cells(d) > 0 && sim_node_identity(n).level < KV_LEVEL_CLAIMS)
+		sim_violation("machine %u has cells, and older programs would open it", n->id);
+	return keys;
+}
+
+void sim_cells_audit(struct sim_node *n)
+{
+	if (sim_cluster.cfg.cells)
+		(void)audit(n);
+}
+
+static void look(void *ctx)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		sim_cells_audit(&sim_cluster.nodes[i]);
+	sim_at(sim_now() + LOOK_NS, look, ctx);
+}
+
+void sim_cells_watch(void)
+{
+	if (sim_cluster.cfg.cells)
+		look(NULL);
+}
+
+static uint64_t count_bits(const struct cell_store *s, enum cell_bit bit)
+{
+	uint64_t count = 0;
+
+	for (uint32_t cell = 0; cell < s->file_limit * CELLS_PER_FILE; cell++)
+		count += cell__has(s, cell, bit);
+	return count;
+}
+
+bool sim_cells_pick(const struct sim_node *n, uint32_t *cell)
+{
+	const struct cell_store *s = n->kv->cells.store;
+	enum cell_bit bit = s && sim_chance(700000) ? CELL_LOGGED : CELL_OWNED;
+	uint64_t count = s ? count_bits(s, bit) : 0, skipped;
+
+	if (count == 0)
+		return false;
+	skipped = sim_below(count);
+	for (*cell = 0; !cell__has(s, *cell, bit) || skipped-- > 0;)
+		++*cell;
+	return true;
+}
+
+static const char *find_leak(struct sim_node *n)
+{
+	const struct cell_store *s = n->kv->cells.store;
+	const uint64_t *cells = s->cells;
+
+	if (cells[CELL_DROPPED] > 0)
+		return "dropped cells do not become free";
+	if (cells[CELL_OWNED] != audit(n))
+		return "the engine owns other cells than its keys refer to";
+	if (count_bits(s, CELL_LOGGED) != n->kv->wal->live_cells)
+		return "other cells are pinned than the log refers to";
+	if (cells[CELL_FREE] + cells[CELL_LOGGED] + cells[CELL_OWNED] !=
+	    sim_disk_cells(n->machine.disk))
+		return "the block files hold cells that the node does not know";
+	return NULL;
+}
+
+static bool is_settled(void)
+{
+	static bool passed[SIM_NODES_MAX + 1];
+
+	unsettled = NULL;
+	for (uint32_t i = 1; i <= sim_cluster.machines && !unsettled; i++) {
+		struct sim_node *n = &sim_cluster.nodes[i];
+
+		if (!passed[i] && sim_node_well(n) && !n->damaged && n->kv->cells.store)
+			unsettled = find_leak(n);
+		passed[i] = !unsettled;
+	}
+	return !unsettled;
+}
+
+void sim_cells_judge(void)
+{
+	if (sim_cluster.cfg.cells && !sim_run_until(is_settled, SETTLE_NS))
+		sim_violation("%s", unsettled);
+}

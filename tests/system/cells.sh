@@ -1,0 +1,134 @@
+#!/bin/bash
+# The block files of nodes on ext4 and XFS: data is written once, its space is used again, a damaged block in the log
+# costs no acknowledged write, and a store gets block files only with its upgrade.
+# shellcheck source=tests/system/space_lib.sh
+. "$(dirname "$0")/space_lib.sh"
+
+LIVE_MIB=320
+METRICS=127.0.0.1:9400
+
+watch_node() { # watch_node N: restarts it, with metrics
+	node_kill "$1" TERM
+	serve "$1" --metrics $METRICS
+}
+figure() { # figure LABEL: MiB of the watched node's block files
+	curl -fsS --noproxy '*' $METRICS/metrics | awk "/^paxfs_block_file.*\"$1\"/ {print int(\$2 / 1048576)}"
+}
+at_least() { [ "$(figure "$1")" -ge "$2" ] || die "$1: $(figure "$1") MiB, not $2"; }
+disk_mib() { du -smc "$T/data/n1"/{blocks,engine} | awk 'END {print $1}'; }
+shrinks_to() { [ "$(disk_mib)" -le "$1" ]; }
+has_logged() { grep -q "$2" "$T/data/n$1.log"; }
+flush_all() { "$PROG/replicasame" "$EP" 60 flush; }
+damage() { flip_data "$1" "$T/pool" "$(awk -v f="$2" '$1 == f {print $2 + 1000}' "$T/acked")"; } # damage NODE NAME
+three_nodes() { # their logs are large, so no flush comes soon
+	new_store 1 ext4:9000 xfs:9000 ext4:9000
+	lead_all 1
+	put "$MNT" d0/first 4
+	flush_all
+}
+
+test_data_is_written_once() {
+	three_nodes
+	watch_node 1
+	lead_all 1
+	put "$MNT" d0/once 16
+	at_least kept 14
+	watch_node 1
+	[ "$(figure read)" -eq 0 ] || die "the start has read blocks that the engine has"
+	nothing_lost
+}
+test_space_is_used_again() {
+	local round i mib peak=0 began
+	new_store 4 xfs:1000
+	watch_node 1
+	put_many live $LIVE_MIB
+	for round in $(seq 10); do
+		: >"$T/acked"
+		for i in $(shuf -i 0-$((LIVE_MIB / FILE_MIB - 1))); do
+			name=d$((i % 4))/live$i offset=$(some_offset $FILE_MIB)
+			[ $(((round + i) % 8)) != 0 ] || : >"$MNT/$name"
+			dd if="$T/pool" iflag=skip_bytes skip="$offset" of="$MNT/$name" bs=1M count=$FILE_MIB conv=notrunc status=none
+			acknowledged "$name" "$offset" $((FILE_MIB << 20))
+		done
+		mib=$(($(disk_mib) - $(figure log)))
+		peak=$((mib > peak ? mib : peak))
+	done
+	note "$LIVE_MIB MiB, overwritten ten times, took at most $peak MiB"
+	[ $((peak * 10)) -lt $((LIVE_MIB * 12)) ]
+	[ "$(figure read)" -eq 0 ] || die "blocks were copied"
+	nothing_lost
+	first=$(($(free_mib "$MNT") + LIVE_MIB)) began=$SECONDS
+	empty
+	space_returns $first
+	note "df showed the space of deleted files after $((SECONDS - began)) s"
+	until_true 30 shrinks_to 64
+}
+# Only nodes 1 and 2 have the write. With a vote of node 2, node 3 would lead without it.
+test_a_replica_with_a_damaged_entry_does_not_vote() {
+	three_nodes
+	node_kill 3
+	put "$MNT" d0/rare 1
+	node_kill 2
+	node_kill 1
+	damage 2 d0/rare
+	serve 2
+	serve 3
+	soon has_logged 2 'a block of its log is damaged'
+	soon has_logged 2 'group=1: no repair is possible now'
+	soon holds groups '.groups[0].leader > 0'
+	if px put other value -t 3; then die "the group has a majority"; fi
+	serve 1
+	soon has_logged 2 'this replica is repaired'
+	nothing_lost
+	same_and_clean
+}
+test_a_follower_passes_an_entry_that_nobody_can_read() {
+	three_nodes
+	node_kill 3
+	put "$MNT" d0/gone 1
+	for n in 1 2; do damage $n d0/gone; done
+	: >"$MNT/d0/gone"
+	remove gone
+	for n in 1 2; do node_kill $n TERM && serve $n; done # they forget the entry
+	serve 3
+	soon has_logged 3 'group=1: snapshot of slot .* installed'
+	nothing_lost
+	same_and_clean
+}
+test_an_engine_that_is_set_aside_keeps_its_blocks() {
+	three_nodes
+	for n in 1 2 3; do node_kill $n TERM; done
+	echo nonsense >"$T/data/n1/engine/CURRENT"
+	truncate -s 1M "$T/data/n1/blocks/0" # the log cannot bring the state back
+	serve 1 --metrics $METRICS
+	[ -d "$T/data/n1/engine.damaged" ]
+	node_kill 1
+	fallocate -l 16M "$T/data/n1/blocks/0"
+	fallocate -l 3M "$T/data/n1/blocks/1" # as if it had grown since
+	serve 1 --metrics $METRICS
+	at_least pinned 12
+	[ "$(figure free)" -eq 3 ]
+	for n in 2 3; do serve $n; done
+	soon has_logged 1 'removed the old engine'
+	at_least free 12
+	nothing_lost
+}
+test_the_way_back_stays_open_until_the_upgrade_is_finished() {
+	need_releases
+	PAXFS=$LEVEL3 new_store 1 ext4:1000
+	watch_node 1
+	put "$MNT" d0/before 4
+	[ ! -e "$T/data/n1/blocks" ]
+	node_kill 1
+	PAXFS=$LEVEL3 serve 1
+	nothing_lost
+	watch_node 1
+	px upgrade --finish
+	put "$MNT" d0/after 8
+	at_least kept 4
+	node_kill 1
+	exits 1 'needs a newer paxfs' timeout 20 "$LEVEL3" node --data "$T/data/n1" --listen "$(at 1)"
+	serve 1
+	nothing_lost
+}
+run_tests

@@ -50,6 +50,9 @@ enum cell_trim {
 /* Until the next call, the files may take @growth more bytes of the disk. */
 void cell_store_tend(struct cell_store *s, uint64_t growth, enum cell_trim trim);
 
+/* Before the start, when engine and log have named their cells: gives all others back at once. */
+void cell_store_trim_now(struct cell_store *s);
+
 uint32_t cell_file_limit(struct cell_store *s); /* all files have lower numbers */
 /* Files below @limit stay as they are, for an engine that was set aside. 0 ends that. */
 void cell_protect(struct cell_store *s, uint32_t limit);

@@ -210,7 +210,7 @@ static void set_whole_cells(uint8_t *backed, uint64_t from, uint64_t to)
 }
 
 /* SEEK_HOLE would not do: it takes allocated space that was never written for a hole. */
-static int map_file(int fd, uint64_t size, uint8_t *backed)
+static int map_file(struct dir_cells *d, int fd, uint64_t size, uint8_t *backed)
 {
 	struct fiemap *map = mem_must_alloc(sizeof(*map) + EXTENTS * sizeof(map->fm_extents[0]));
 	uint64_t from = 0, to = 0;
@@ -225,6 +225,8 @@ static int map_file(int fd, uint64_t size, uint8_t *backed)
 		for (uint32_t i = 0; i < map->fm_mapped_extents; i++) {
 			const struct fiemap_extent *e = &map->fm_extents[i];
 
+			if ((e->fe_flags & FIEMAP_EXTENT_SHARED) != 0) /* a write would need space */
+				d->device.writable = false;
 			if (e->fe_logical > to) {
 				set_whole_cells(backed, from, to);
 				from = e->fe_logical;
@@ -248,7 +250,7 @@ static int list_file(struct dir_cells *d, uint32_t file, uint8_t *backed)
 	if (fstat(fd, &st) == 0) {
 		uint64_t size = u64_min((uint64_t)st.st_size, FILE_BYTES);
 
-		if (map_file(fd, size, backed) != 0 && !d->device.writable)
+		if (map_file(d, fd, size, backed) != 0 && !d->device.writable)
 			set_whole_cells(backed, 0, size);
 	}
 	close(fd);

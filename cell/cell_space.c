@@ -122,6 +122,7 @@ static void remove_file(struct cell_store *s, uint32_t file)
 static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
 {
 	struct range r = find(s, file, CELL_FREE, s->trim == CELL_TRIM_ALL ? 1 : LONG_RUN);
+	bool is_kept;
 	struct msg m;
 	int err;
 
@@ -135,8 +136,10 @@ static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
 	err = s->device->ops->punch(s->device, r.first, r.count, &m);
 	if (err != 0)
 		warn(&m);
+	/* The file's map lacked space, maybe halfway. The next trim tries again. */
+	is_kept = err == ERR_NOSPACE && s->device->ops->back(s->device, r.first, r.count, &m) == 0;
 	cell__lock(s);
-	if (err == ERR_NOSPACE) { /* for the file's map; the next trim tries again */
+	if (is_kept) {
 		mark_backed(s, r, true);
 		s->punching = 0;
 	}
@@ -208,6 +211,15 @@ void cell_store_tend(struct cell_store *s, uint64_t growth, enum cell_trim how)
 	}
 	s->trim = how;
 	wake(s);
+	cell__unlock(s);
+}
+
+void cell_store_trim_now(struct cell_store *s)
+{
+	cell__lock(s);
+	s->trim = CELL_TRIM_ALL;
+	for (s->trim_below = s->file_limit; must_trim(s);)
+		trim(s);
 	cell__unlock(s);
 }
 

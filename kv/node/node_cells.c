@@ -125,13 +125,11 @@ struct cell_stats kv__cells_stats(const struct kv_node *n)
 	return s;
 }
 
-/* A node that has lost a state keeps its free cells: the operator may bring the engine back. */
 static bool may_trim(const struct kv_node *n, uint64_t free, uint64_t writable)
 {
 	bool is_idle = env_mono_ns(n->env) - n->cells.wanted_ns >= IDLE_NS;
 
-	return free > 0 && (is_idle || free > writable || free > FREE_MAX * n->space.segment) &&
-	       !n->fenced && kv__repair_count(n) == 0;
+	return free > 0 && (is_idle || free > writable || free > FREE_MAX * n->space.segment);
 }
 
 void kv__cells_account(struct kv_node *n, const struct cell_stats *cells, bool wants_all,

@@ -58,6 +58,7 @@ static int note_protected(struct kv_node *n, struct msg *m)
 	uint32_t limit = n->cells.store ? cell_file_limit(n->cells.store) : 0;
 	uint8_t bytes[4];
 
+	(void)mkdirat(n->dir.fd, ASIDE, 0700); /* else the write says why */
 	le32_put(bytes, limit);
 	return kv__dir_write(n, PROTECTED, slice_of(bytes, sizeof(bytes)), m);
 }
@@ -79,7 +80,6 @@ static int swap(struct kv_node *n, struct msg *m)
 	int err;
 
 	snprintf(name, sizeof(name), ASIDE "/%llu", (unsigned long long)env_wall_ns(n->env));
-	(void)mkdirat(n->dir.fd, ASIDE, 0700); /* else the write says why */
 	err = note_protected(n, m);
 	if (!err)
 		err = move(n, ENGINE, name, m);
@@ -295,6 +295,8 @@ int kv__engine_open(struct kv_node *n, struct msg *m)
 
 	if (datadir_has(&n->dir, NEW) && !datadir_has(&n->dir, ENGINE))
 		err = move(n, NEW, ENGINE, m);
+	if (!err && !datadir_has(&n->dir, ENGINE) && kv__cells_stats(n).files > 0)
+		err = note_protected(n, m); /* the operator may bring that engine back */
 	if (!err && !broken)
 		err = open_at(n, ENGINE, usual, &n->engine, m);
 	if (broken || (err == ERR_CORRUPT && n->has_layout))
@@ -392,8 +394,14 @@ static void remove_aside(struct kv_work *w)
 
 static void aside_removed(struct kv_work *w)
 {
-	log_info("no group is damaged any more: removed the old engine");
+	log_info("removed the old engine");
 	mem_free(container_of(w, struct removal, work));
+}
+
+/* The operator has removed it, for the sake of its space. */
+static bool is_aside_gone(const struct kv_node *n)
+{
+	return faccessat(n->dir.fd, ASIDE, F_OK, 0) != 0 && errno == ENOENT;
 }
 
 void kv__rebuild_tend(struct kv_node *n)
@@ -412,7 +420,7 @@ void kv__rebuild_tend(struct kv_node *n)
 				  n->list[i]->transfer.fetch);
 	}
 	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));
-	if (damaged || !n->repair.has_aside)
+	if (!n->repair.has_aside || (damaged && !is_aside_gone(n)))
 		return;
 	n->repair.has_aside = false;
 	r = mem_must_alloc(sizeof(*r));

@@ -341,6 +341,8 @@ bool kv__space_for_log(void *ctx, uint64_t bytes)
 
 	if (!n->has_layout)
 		return false; /* it has nothing to lose, and its user waits */
+	if (n->cells.store) /* the replay is over */
+		cell_store_trim_now(n->cells.store);
 	if (engine_lend(n->engine, bytes) && !n->space.lent) {
 		n->space.lent = true;
 		return true;

@@ -256,6 +256,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 	}
 	if (err == ERR_NOSPACE && r.transfer)
 		give_up(f, r.transfer, reply);
+	if (err == ERR_STALE && kv_replica_has_bad_cell(f->group->replica))
+		give_up(f, KV_SNAPSHOT_ADVANCE, reply);
 	return err;
 }
 

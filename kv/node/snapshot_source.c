@@ -282,6 +282,18 @@ static bool is_of_level_1(struct kv_node *n, uint32_t group)
 	return s.epoch == 1;
 }
 
+/* The asker needs a state beyond a slot that this group may never reach by itself. */
+static int advance(struct node_group *g)
+{
+	if (g) {
+		struct kv_time t = kv__now(g->node);
+
+		kv_replica_propose(g->replica, slice_str(""), &t);
+		kv__touch(g);
+	}
+	return ERR_STALE;
+}
+
 void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct kv_snapshot_request q;
@@ -296,7 +308,8 @@ void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	if (!err && kv__lacks_mark(n, conn->mark))
 		err = ERR_UNSUPPORTED;
 	if (!err)
-		err = serve(n, c, conn->peer, &q);
+		err = q.transfer == KV_SNAPSHOT_ADVANCE ? advance(n->groups[q.group])
+							: serve(n, c, conn->peer, &q);
 	if (err)
 		kv__answer(n, c, err, err == ERR_NOT_LEADER ? kv__leader_of(n, q.group) : 0,
 			   (struct slice){0});

@@ -5,6 +5,7 @@
 #include "base/buf.h"
 
 #define KV_SNAPSHOT_NO_MORE UINT64_MAX /* as a chunk: the source ends the transfer, with ERR_INVAL */
+#define KV_SNAPSHOT_ADVANCE UINT64_MAX /* as a transfer: a leader logs an empty entry; ERR_STALE */
 
 struct kv_snapshot_request {
 	uint32_t group;

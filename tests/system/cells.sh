@@ -113,6 +113,27 @@ test_an_engine_that_is_set_aside_keeps_its_blocks() {
 	at_least free 12
 	nothing_lost
 }
+test_a_missing_engine_keeps_its_blocks_until_the_operator_decides() {
+	three_nodes
+	for n in 1 2 3; do node_kill $n TERM; done
+	mv "$T/data/n1/engine" "$T/engine"
+	: >"$T/data/n1/blocks/0"
+	fallocate -l 16M "$T/data/n1/blocks/0"
+	serve 1 --metrics $METRICS
+	at_least pinned 12
+	rm -r "$T/data/n1/engine.damaged"
+	soon at_least free 12
+}
+test_a_start_on_a_full_disk_takes_the_free_blocks() {
+	new_store 1 ext4:500
+	put "$MNT" d0/kept 4
+	node_kill 1
+	fallocate -l 64M "$T/data/n1/blocks/1"
+	take_disk 1
+	serve 1
+	soon test ! -e "$T/data/n1/blocks/1"
+	nothing_lost
+}
 test_the_way_back_stays_open_until_the_upgrade_is_finished() {
 	need_releases
 	PAXFS=$LEVEL3 new_store 1 ext4:1000

@@ -137,6 +137,8 @@ static void a_replay_gives_no_cell_that_has_a_key(void)
 	CHECK_U64_EQ(cell_adopt(store, 0, first), 1);
 	set = cell_set_restore(store, (struct cell_item[]){{0, refs[0]}, {CELL_SIZE, refs[1]}}, 2);
 	offer = cell_offer_new(set, (void *)bytes);
+	cell_store_trim_now(store);
+	CHECK_U64_EQ(disk->backed, 2);
 	start();
 	CHECK_FALSE(cell_claim(store, bytes[0], &ref));
 	CHECK_TRUE(cell_claim(store, bytes[1], &ref));

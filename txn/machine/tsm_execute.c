@@ -533,6 +533,8 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		const struct replaced *old = n->existed ? &n->old : NULL;
 		bool hidden = txn__history_keep(t, n->key, old, !n->exists, stamp);
 
+		txn__usage_note(t, n->key, old ? old->size - HEADER_SIZE : USAGE_ABSENT,
+				n->exists ? n->value.len : USAGE_ABSENT);
 		if (!n->exists) {
 			if (n->existed && !hidden)
 				txn__store_del(t, TXN_TABLE_DATA, n->key);
@@ -548,6 +550,7 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		txn__store_put_tail(t, TXN_TABLE_DATA, n->key, n->value);
 		txn__stamp_raise(t, version);
 	}
+	txn__usage_write(t);
 	txn__stamp_raise(t, stamp);
 	txn__changes_drop(t);
 	txn__changed(t);

@@ -161,6 +161,7 @@ static int on_start(struct tsm *t, const struct tsm_move_command *c)
 	begin(t, c, TSM_MOVE_GIVING);
 	t->moves.start_clock = t->last;
 	t->moves.journal_end = 0;
+	txn__usage_journal(t);
 	return 0;
 }
 
@@ -191,6 +192,7 @@ static void on_give(struct tsm *t, struct slice position)
 	    txn__places_locked(t, m->from, m->to, false))
 		return;
 	t->cfg.store->assign(t->cfg.store, m->from, m->to, false);
+	txn__usage_forget(t);
 	enter(t, TSM_MOVE_GIVEN);
 	t->moves.given_clock = t->last;
 	txn__claims_bar(t, 0);
@@ -245,6 +247,7 @@ static int on_take(struct tsm *t, struct slice parcel)
 	if (err)
 		return err;
 	t->cfg.store->assign(t->cfg.store, s->last.from, s->last.to, true);
+	txn__usage_forget(t);
 	enter(t, TSM_MOVE_TAKEN);
 	s->gained_from = s->last.from;
 	s->gained_to = s->last.to;

@@ -11,7 +11,15 @@
 #define CLEAN_BYTES  (1024u * 1024u) /* that one step passes over */
 #define HEAD_BYTES   8u /* of a value: its version. They tell that a later entry has the key, too */
 
-enum stage { STAGE_CLOSED = 1, STAGE_DATA, STAGE_HISTORY, STAGE_JOURNAL };
+enum stage { STAGE_CLOSED = 1, STAGE_DATA, STAGE_HISTORY, STAGE_JOURNAL, STAGE_COUNTER };
+
+/* Counters of volumes have no position of their own: the journal carries them all. */
+static enum txn_table table_of(enum stage stage)
+{
+	if (stage == STAGE_COUNTER)
+		return TXN_TABLE_STATE;
+	return stage == STAGE_DATA ? TXN_TABLE_DATA : TXN_TABLE_HISTORY;
+}
 
 static void position_set(struct buf *out, enum stage stage, struct slice rest)
 {
@@ -72,6 +80,8 @@ static bool moves_along(struct tsm *t, enum stage stage, struct slice key)
 {
 	const struct tsm_move *m = &t->moves.last;
 
+	if (stage == STAGE_COUNTER)
+		return txn__counter_within(m->from, m->to, key, (struct slice){0});
 	return stage == STAGE_DATA ? txn__places_meet(m->from, m->to, key, (struct slice){0})
 				   : txn__history_within(m->from, m->to, key);
 }
@@ -83,7 +93,8 @@ void txn__journal_add(struct tsm *t, enum txn_table table, struct slice key, str
 	uint8_t at[9];
 
 	CHECK(t->in_entry && txn__is_giving(&t->moves.last));
-	if ((table != TXN_TABLE_DATA && table != TXN_TABLE_HISTORY) || !moves_along(t, stage, key))
+	stage = table == TXN_TABLE_STATE ? STAGE_COUNTER : stage;
+	if (table != table_of(stage) || !moves_along(t, stage, key))
 		return;
 	enc_u64(&entry, stage);
 	enc_bytes(&entry, key);
@@ -132,7 +143,7 @@ static void note_key(struct walk *w, struct slice key, struct slice value)
 static int walk(struct walk *w, uint32_t first, uint32_t end, struct slice from)
 {
 	struct txn_store *s = w->t->cfg.store;
-	enum txn_table table = w->stage == STAGE_DATA ? TXN_TABLE_DATA : TXN_TABLE_HISTORY;
+	enum txn_table table = table_of(w->stage);
 	struct slice low, high;
 	uint8_t a[4], b[4];
 	int err;
@@ -182,13 +193,11 @@ static void export_entry(struct walk *w, struct slice entry)
 	struct dec d;
 
 	dec_init(&d, entry);
-	stage = dec_u64(&d) == STAGE_DATA ? STAGE_DATA : STAGE_HISTORY;
+	stage = (enum stage)dec_u64_max(&d, STAGE_COUNTER);
 	key = dec_bytes(&d, TSM_POSITION_MAX);
 	head = dec_bytes(&d, HEAD_BYTES);
 	buf_reset(&w->value);
-	w->err = dec_end(&d) != 0 ? ERR_CORRUPT
-				  : s->get(s, stage == STAGE_DATA ? TXN_TABLE_DATA : TXN_TABLE_HISTORY,
-					   key, &w->value);
+	w->err = dec_end(&d) != 0 ? ERR_CORRUPT : s->get(s, table_of(stage), key, &w->value);
 	if (w->err == ERR_NOT_FOUND || !w->err)
 		w->err = buf_ok(&w->value) ? 0 : ERR_NOMEM;
 	if (w->err || !slice_eq(head, head_of(buf_slice(&w->value))))
@@ -288,11 +297,11 @@ static void import_closed(struct tsm *t, struct slice key)
 
 static bool import_record(struct tsm *t, struct dec *d)
 {
-	enum stage stage = (enum stage)dec_u64_max(d, STAGE_HISTORY);
+	enum stage stage = (enum stage)dec_u64_max(d, STAGE_COUNTER);
 	struct slice key = dec_bytes(d, TSM_POSITION_MAX);
 	struct slice value = dec_bytes(d, COMMAND_SIZE_MAX), copy = dec_bytes(d, COMMAND_SIZE_MAX);
 
-	if (d->err || stage == 0)
+	if (d->err || stage == 0 || stage == STAGE_JOURNAL)
 		return false;
 	if (stage == STAGE_CLOSED && key.len >= 8) {
 		import_closed(t, key);
@@ -302,12 +311,14 @@ static bool import_record(struct tsm *t, struct dec *d)
 		return false;
 	if (stage == STAGE_HISTORY)
 		return txn__history_import(t, key, value, copy);
-	if (key.len == 0 || key.len > KEY_SIZE_MAX || (value.len > 0 && !txn__stored_ok(value)))
+	if (stage == STAGE_COUNTER ? !txn__counter_within(0, TXN_PLACES, key, value)
+				   : key.len == 0 || key.len > KEY_SIZE_MAX ||
+					     (value.len > 0 && !txn__stored_ok(value)))
 		return false;
 	if (value.len > 0)
-		txn__store_put(t, TXN_TABLE_DATA, key, value);
+		txn__store_put(t, table_of(stage), key, value);
 	else
-		txn__store_del(t, TXN_TABLE_DATA, key);
+		txn__store_del(t, table_of(stage), key);
 	return true;
 }
 
@@ -373,6 +384,8 @@ void txn__clean_at_once(struct tsm *t, uint32_t from, uint32_t to)
 		if (err)
 			txn__fail(t, err);
 		delete_noted(t, &w);
+		if (w.next.len == 0 && stage == STAGE_DATA)
+			txn__usage_delete(t, from, to);
 		buf_move(&next, &w.next);
 		stage -= next.len == 0;
 		walk_release(&w);
@@ -416,8 +429,10 @@ void txn__clean_step(struct tsm *t)
 	if (err)
 		txn__fail(t, err);
 	delete_noted(t, &w);
-	if (w.next.len == 0 && w.stage == STAGE_DATA)
+	if (w.next.len == 0 && w.stage == STAGE_DATA) {
+		txn__usage_delete(t, s->clean_from, end);
 		s->clean_from = end;
+	}
 	if (w.next.len == 0)
 		w.stage = w.stage == STAGE_HISTORY ? STAGE_DATA : STAGE_HISTORY;
 	position_set(&s->position, w.stage, buf_slice(&w.next));

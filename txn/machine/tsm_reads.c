@@ -97,6 +97,8 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 		status = txn__page_export(t, &d);
 	else if (kind == PART_HOLDINGS)
 		status = txn__holdings_export(t, &d);
+	else if (kind == PART_USAGE)
+		status = txn__usage_export(t, &d);
 	else
 		return false;
 	if (t->err == ERR_NOMEM || (!status && !buf_ok(&t->reply))) { /* the read's trouble */

@@ -20,6 +20,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_READ_STALE:
 	case KV_WATCH:
 	case KV_KEEP:
+	case KV_VOLUME:
 	case KV_PRESENT:
 	case KV_DIGEST:
 	case KV_OPEN: /* the node looks into the bodies of these four as well */

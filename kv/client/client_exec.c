@@ -126,7 +126,7 @@ static int send_request(struct kv_write *w, struct tsm_request q, struct buf *re
 	if (err == ERR_ACCESS && unknown)
 		return ERR_OUTCOME;
 	if (!unknown || w->client == 0 ||
-	    (err != ERR_INTERRUPTED && err != ERR_NOSPACE && err != ERR_NOMEM))
+	    (err != ERR_INTERRUPTED && err != ERR_NOSPACE && err != ERR_QUOTA && err != ERR_NOMEM))
 		return err;
 	fate = settle(w, group, err, reply, body);
 	if (fate == 0) {
@@ -308,6 +308,7 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 	}
 	if (!err && !r->status && deletes(m))
 		c->full_until_ns = 0;
+	kv__quota_note(c, m, err ? err : r->status);
 	mem_free(w.parts);
 	return err ? err : r->status;
 }

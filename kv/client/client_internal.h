@@ -61,7 +61,8 @@ struct kv_client {
 	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
-	uint64_t freed_ns;	/* when it last deleted something in a volume; 0: never */
+	uint32_t full_volume;	/* whose quota has refused it last; or 0 */
+	uint64_t freed_ns;	/* when it deleted something there since; or 0 */
 
 	uint64_t max_stale_ns; /* client_stale.c; 0: off */
 	uint32_t stale_node;   /* is asked first */
@@ -139,7 +140,7 @@ int kv__pause(struct kv_client *c, uint64_t *backoff_ns, uint64_t deadline_ns);
 /* After ERR_NOSPACE. 0: it has waited, and another try may work. *since_ns: of the call, 0 at first. */
 int kv__space_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns);
 int kv__quota_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns); /* likewise */
-void kv__quota_note(struct kv_client *c, const struct txn_mini *done);
+void kv__quota_note(struct kv_client *c, const struct txn_mini *m, int err); /* its result */
 
 int kv__exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
 

@@ -37,7 +37,8 @@ static void record_value(struct buf *out, const struct kv_client *c)
 	le64_put(ns, c->session_ns);
 	buf_add_zeros(out, KV_SESSION_HEAD_OLD);
 	buf_add(out, ns, sizeof(ns));
-	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX));
+	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX - c->cfg.knows_volumes));
+	buf_add_zeros(out, c->cfg.knows_volumes);
 }
 
 /* Under the id just issued, which becomes the client's when this has worked. */

@@ -64,6 +64,8 @@ void kv__chores_cancel(struct kv_node *n)
 		fiber_interrupt(n->sessions.inquirer.fiber);
 	if (n->sessions.keeper.fiber)
 		fiber_interrupt(n->sessions.keeper.fiber);
+	if (n->quotas.chore.fiber)
+		fiber_interrupt(n->quotas.chore.fiber);
 	if (n->sessions.closer.fiber)
 		fiber_interrupt(n->sessions.closer.fiber);
 }
@@ -74,5 +76,5 @@ bool kv__chores_run(const struct kv_node *n)
 		if (n->list[i]->mover.chore.running)
 			return true;
 	return n->sessions.burier.running || n->sessions.inquirer.running ||
-	       n->sessions.keeper.running || n->sessions.closer.running;
+	       n->sessions.keeper.running || n->sessions.closer.running || n->quotas.chore.running;
 }

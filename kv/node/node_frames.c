@@ -330,6 +330,9 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_SCRUB:
 		kv__scrub_request(n, c, body);
 		break;
+	case KV_VOLUME:
+		kv__quotas_answer(n, c, body);
+		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);
 		break;
@@ -430,6 +433,8 @@ static void on_one_way(struct kv_node *n, struct node_conn *c, const struct net_
 		kv__call_held_up(n, f);
 	else if (f->type == KV_NODE_VOTE)
 		kv__scrub_vote(n, c->peer, f->body);
+	else if (f->type == KV_NODE_VOLUMES)
+		kv__quotas_take(n, f->body);
 	else if (kv__steward_frame(n, c->peer, f->type, f->body) != 0)
 		refuse_conn(c, "malformed report or order");
 }
@@ -494,6 +499,7 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	case KV_NODE_ORDER:
 	case KV_NODE_HELD_UP:
 	case KV_NODE_VOTE:
+	case KV_NODE_VOLUMES:
 		on_one_way(n, c, f);
 		break;
 	case KV_DIGEST:

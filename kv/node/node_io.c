@@ -200,6 +200,10 @@ static void io_reply(void *ctx, struct kv_replica *r, const struct kv_caller *c,
 	if (c->closes && !err)
 		err = kv__close_applied(n, c->closes);
 	kv__call_end(n, c, err);
+	if (err == ERR_QUOTA) { /* released clients settle a resent request only for known codes */
+		err = ERR_NOSPACE;
+		body = slice_str(KV_OVER_QUOTA);
+	}
 	if (c->type == KV_OPEN && !err) {
 		err = kv__opened_id(n, c, body, &id);
 		if (!err)
@@ -280,6 +284,7 @@ const struct kv_replica_io kv__node_io = {
 	.log_busy = io_log_busy,
 	.log_can_take = io_log_can_take,
 	.admit = kv__admit,
+	.over_quota = kv__quotas_refuse,
 	.log_read = io_log_read,
 	.log_truncate = io_log_truncate,
 	.send = io_send,

@@ -275,6 +275,7 @@ void kv_node_metrics(struct kv_node *n, struct metrics *out)
 	put_leases(n, out);
 	put_changes(n, out);
 	kv__scrub_metrics(n, out);
+	kv__quotas_metrics(n, out);
 	kv__mover_metrics(n, out);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		put_group(n->list[i], out);

@@ -142,6 +142,7 @@ static void on_timer(struct env_timer *timer)
 		kv__join_start(n);
 		kv__bury_tend(n);
 		kv__snapshots_tend(n);
+		kv__quotas_tend(n);
 		kv__movers_tend(n);
 		kv__scrub_tend(n);
 	}

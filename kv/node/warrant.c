@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "kv/layout.h"
+#include "kv/volumes.h"
 #include "txn/machine/tsm.h"
 
 struct hearing {
@@ -138,6 +139,8 @@ static int check_meta(void *ctx, const struct txn_mini *m)
 		return ERR_ACCESS;
 	if (claims(h, m, KV_KEY_SESSION))
 		return check_record(h, m);
+	if (claims(h, m, KV_KEY_VOLUMES))
+		return check_admin(h);
 	return claims(h, m, KV_KEY_SNAPSHOTS) ? check_admin(h) : check_plain(h);
 }
 

@@ -16,6 +16,7 @@
 #include "kv/replica/apply_survey.h"
 #include "kv/replica/apply_watch.h"
 #include "kv/replica/store_engine.h"
+#include "txn/machine/tsm_usage.h"
 
 struct kv_apply {
 	uint32_t group;
@@ -27,6 +28,7 @@ struct kv_apply {
 	struct buf *written; /* takes a wish for each key that the running job writes; or NULL */
 	bool leading;
 	struct paxos_epoch epoch;
+	bool born;	 /* after `init` */
 	bool vacant;	 /* it has no state */
 	bool installing; /* between begin and finish */
 	int failed;	 /* of an entry or an install: nothing more is executed */
@@ -447,6 +449,9 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 	if (!a->failed || replaces_state(job)) {
 		if (!a->failed)
 			tsm_set_time(a->tsm, now_ns);
+		if (!a->failed) /* a new group begins at level 3, and may get a volume's shard at
+				   once */
+			tsm_count_volumes(a->tsm, a->born || a->epoch.level >= KV_LEVEL_CLAIMS);
 		a->written = job->kind == KV_JOB_ENTRY && job->flag ? &job->wishes : NULL;
 		job->err = execute(a, job, now_ns);
 		a->written = NULL;
@@ -496,6 +501,7 @@ static int load_state(struct kv_apply *a, const struct kv_apply_config *cfg)
 	int err;
 
 	a->epoch = first_epoch(cfg);
+	a->born = !kv_layout_group(cfg->layout, cfg->group);
 	err = apply_epoch_load(a->engine, &a->epoch, &a->vacant);
 	if (err || a->vacant)
 		return err;

@@ -2,6 +2,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/volume_id.h"
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/meta_request.h"
@@ -37,7 +38,7 @@ static uint64_t number_in(struct slice key, struct slice stored, struct slice co
 
 		return value.len == 8 ? le64_get(value.p) : 0;
 	}
-	return kv_lease_key(key, &object) ? object & ((1ull << NUMBER_BITS) - 1) : 0;
+	return kv_lease_key(key, &object) ? volume_strip(object) & ((1ull << NUMBER_BITS) - 1) : 0;
 }
 
 /* Damage ends the scan, but not the rescue: fsck checks the counter again. */

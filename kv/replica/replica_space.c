@@ -47,6 +47,8 @@ int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_dat
 	bool several;
 	int err = 0;
 
+	if (r->io->over_quota && r->io->over_quota(r->io_ctx, command))
+		return ERR_QUOTA;
 	if (!adds_data)
 		return admit_delete(r, command);
 	several = tsm_request_several(command);

@@ -1,0 +1,222 @@
+/* Meta's leader sums the counters of volumes, and tells all nodes. They refuse what adds to a full
+ * one. */
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "kv/node/node_internal.h"
+#include "kv/session.h"
+#include "txn/machine/tsm_usage.h"
+
+#define SUM_NS	      NS_PER_S /* then a group counts as silent */
+#define AGAIN_NS      (50 * NS_PER_MS)
+#define IDLE_NS	      (10 * NS_PER_S)
+#define MOUNTS_ROUNDS 8u /* between two looks at the sessions */
+
+/* ---- every node ---- */
+
+static void raise_use(struct kv_volume *v, const struct kv_volume *last)
+{
+	v->used.bytes = u64_max(v->used.bytes, last->used.bytes);
+	v->used.inodes = u64_max(v->used.inodes, last->used.inodes);
+}
+
+/* A sum that lacks a group can only raise the last one. A volume without inodes is gone, or a
+ * transaction is about to restore it. */
+void kv__quotas_take(struct kv_node *n, struct slice body)
+{
+	struct node_quotas *q = &n->quotas;
+	struct kv_volume v;
+	struct dec d;
+
+	if (!q->last)
+		q->last = mem_must_alloc(sizeof(*q->last));
+	dec_init(&d, body);
+	if (dec_bool(&d))
+		memset(q->last, 0, sizeof(*q->last));
+	memset(q->full, 0, sizeof(q->full));
+	q->any_full = q->any_quota = false;
+	while (dec_rest(&d).len > 0) {
+		uint32_t i;
+
+		kv_volume_decode(&d, &v);
+		if (d.err || !volume_of(v.root))
+			return;
+		i = volume_of(v.root) - VOLUME_FIRST;
+		raise_use(&v, &q->last->of[i]);
+		if (v.used.inodes == 0)
+			continue;
+		q->last->of[i] = v;
+		if (v.quota.bytes && v.used.bytes >= v.quota.bytes)
+			q->full[i] |= TSM_FULL_BYTES;
+		if (v.quota.inodes && v.used.inodes >= v.quota.inodes)
+			q->full[i] |= TSM_FULL_INODES;
+		q->any_full |= q->full[i] != 0;
+		q->any_quota |= v.quota.bytes || v.quota.inodes;
+	}
+}
+
+bool kv__quotas_refuse(void *ctx, struct slice command)
+{
+	struct node_quotas *q = &((struct kv_node *)ctx)->quotas;
+	bool refused = q->any_full && tsm_command_exceeds(command, q->full);
+
+	q->refusals += refused;
+	return refused;
+}
+
+/* ---- the controller ---- */
+
+static bool leads_meta(const struct kv_node *n)
+{
+	return !n->stopping && n->group_count > 0 && kv_replica_serving(n->list[0]->replica);
+}
+
+/* A mount's session has the name HOST:MOUNTPOINT. */
+static bool is_old_mount(struct slice record)
+{
+	return record.len > KV_SESSION_HEAD && record.p[record.len - 1] != '\0' &&
+	       memchr(record.p + KV_SESSION_HEAD, ':', record.len - KV_SESSION_HEAD);
+}
+
+static void find_old_mounts(struct kv_node *n, struct kv_client *c)
+{
+	struct buf first = BUF_INIT, end = BUF_INIT;
+	struct kv_old_mounts old = {0};
+	struct txn_result r;
+	struct txn_mini m;
+	int err;
+
+	kv_session_key(&first, 0);
+	kv_session_key(&end, UINT64_MAX);
+	txn_result_init(&r);
+	txn_mini_init(&m);
+	txn_scan(&m, buf_slice(&first), buf_slice(&end), TXN_SCAN_ITEMS_MAX);
+	err = txn_exec(kv_client_executor(c), &m, &r);
+	for (uint32_t i = 0; !err && i < r.reads[0].item_count && old.count < KV_OLD_MOUNTS; i++) {
+		const struct txn_item *it = &r.reads[0].items[i];
+
+		if (is_old_mount(it->value))
+			old.sessions[old.count++] = be64_get(it->key.p + it->key.len - 8);
+	}
+	n->quotas.old = old;
+	buf_release(&first);
+	buf_release(&end);
+	txn_mini_release(&m);
+	txn_result_release(&r);
+}
+
+/* @err: of the sum. A void one still brings new quotas. */
+static void announce(struct kv_node *n, struct kv_volumes *all, int err)
+{
+	struct buf b = BUF_INIT;
+	struct slice body;
+
+	enc_bool(&b, err == 0);
+	for (uint32_t i = 0; i < VOLUME_IDS; i++) {
+		struct kv_volume *v = &all->of[i];
+
+		if (err == ERR_WRONG_SHARD)
+			v->used = (struct volume_size){0};
+		if (err && n->quotas.last) /* for nodes that have restarted */
+			raise_use(v, &n->quotas.last->of[i]);
+		if (v->root && (err || v->used.inodes))
+			kv_volume_encode(&b, v);
+	}
+	buf_must(&b);
+	body = buf_slice(&b);
+	kv__quotas_take(n, body);
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		(void)kv__peer_send(n, n->peers.list[i]->id, KV_NODE_VOLUMES, &body, 1);
+	buf_release(&b);
+}
+
+static int sum_and_announce(struct kv_node *n, struct kv_client *c, uint64_t *version)
+{
+	struct kv_volumes *all = mem_must_alloc(sizeof(*all));
+	int err = kv_volumes_read(c, all);
+
+	*version = all->version;
+	if (!err && (all->version || n->quotas.last)) { /* a rescue may have lost the catalog */
+		err = kv_volumes_sum_once(c, env_mono_ns(n->env) + SUM_NS, all);
+		if (leads_meta(n))
+			announce(n, all, err);
+	}
+	mem_free(all);
+	return err;
+}
+
+static void control_main(struct kv_node *n, struct kv_client *c)
+{
+	uint32_t era = n->gate.era; /* its connections must not outlast a close */
+
+	for (uint32_t round = 0; leads_meta(n) && era == n->gate.era; round++) {
+		uint64_t version;
+		int err = sum_and_announce(n, c, &version);
+
+		if (!n->quotas.any_quota)
+			n->quotas.old.count = 0;
+		else if (round % MOUNTS_ROUNDS == 0)
+			find_old_mounts(n, c);
+		if (!err)
+			err = kv_volumes_watch(c, version, version ? KV_VOLUMES_NS : IDLE_NS);
+		if (err && err != ERR_TIMEOUT)
+			(void)fiber_sleep(AGAIN_NS);
+	}
+	kv__tend_soon(n);
+}
+
+void kv__quotas_tend(struct kv_node *n)
+{
+	if (n->cfg.quotas && n->dir.level >= KV_LEVEL_CLAIMS && leads_meta(n))
+		kv__chore_start(n, &n->quotas.chore, control_main);
+}
+
+/* ---- what the controller shows ---- */
+
+const struct kv_volumes *kv_node_volumes(struct kv_node *n, struct kv_old_mounts *old)
+{
+	if (old)
+		*old = n->quotas.old;
+	return leads_meta(n) ? n->quotas.last : NULL;
+}
+
+void kv__quotas_answer(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	const struct kv_volumes *all = n->quotas.last;
+	struct kv_group_request q;
+	struct kv_volume v = {0};
+	struct buf b = BUF_INIT;
+	int err = !n->has_layout ? ERR_NOT_READY : leads_meta(n) ? 0 : ERR_NOT_LEADER;
+
+	if (kv_group_request_decode(body, &q) != 0 || q.body.len != 2 ||
+	    be16_get(q.body.p) - VOLUME_FIRST >= VOLUME_IDS)
+		err = ERR_PROTO;
+	if (!err && all)
+		v = all->of[be16_get(q.body.p) - VOLUME_FIRST];
+	kv_volume_encode(&b, &v);
+	kv__answer(n, c, err, err == ERR_NOT_LEADER ? kv__leader_of(n, 0) : 0, buf_slice(&b));
+	buf_release(&b);
+}
+
+void kv__quotas_metrics(struct kv_node *n, struct metrics *m)
+{
+	const struct kv_volumes *all = kv_node_volumes(n, NULL);
+
+	metrics_put(m, METRIC_quota_refusals, NULL, NULL, n->quotas.refusals);
+	for (uint32_t i = 0; all && i < VOLUME_IDS; i++) {
+		const struct kv_volume *v = &all->of[i];
+		char id[12];
+
+		if (!v->root)
+			continue;
+		snprintf(id, sizeof(id), "%u", VOLUME_FIRST + i);
+		metrics_put(m, METRIC_volume_used_bytes, id, NULL, v->used.bytes);
+		metrics_put(m, METRIC_volume_used_inodes, id, NULL, v->used.inodes);
+		if (v->quota.bytes)
+			metrics_put(m, METRIC_volume_quota_bytes, id, NULL, v->quota.bytes);
+		if (v->quota.inodes)
+			metrics_put(m, METRIC_volume_quota_inodes, id, NULL, v->quota.inodes);
+	}
+}

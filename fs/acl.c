@@ -218,10 +218,17 @@ int fs__acl_add_chmod(struct fs_op *op, fs_ino ino, struct slice value, uint16_t
 {
 	uint8_t b[FS_ACL_SIZE_MAX];
 	struct fs_acl acl;
+	struct fs_key k;
 
 	if (fs__acl_decode(value, &acl) || acl.count == 0)
 		return ERR_CORRUPT;
 	fs__acl_chmod(&acl, perm);
-	put_list(op, ino, FS_X_ACL_ACCESS, fs__acl_encode(&acl, b));
+	value = fs__acl_encode(&acl, b);
+	fs__key_xattr(&k, ino, slice_str(FS_X_ACL_ACCESS));
+	if (volume_of(ino)) /* its length stays, and a full volume refuses PUT */
+		txn_set(&op->m, fs__key_slice(&k), (struct txn_field){.width = (uint16_t)value.len},
+			value);
+	else
+		txn_put(&op->m, fs__key_slice(&k), value);
 	return 0;
 }

@@ -89,6 +89,7 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .space = space,
 				 .session_lost = session_lost,
 				 .ctx = c,
+				 .client = c,
 				 .env = env,
 				 .fibers = fibers,
 				 .session = kv_client_id(c)};
@@ -102,6 +103,7 @@ void fs_backend_pinned(struct fs_backend *b, struct kv_pinned *p, struct env *en
 				 .group_of = group_of,
 				 .space = space,
 				 .ctx = p->client,
+				 .client = p->client,
 				 .env = env,
 				 .fibers = fibers};
 }

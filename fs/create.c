@@ -98,7 +98,7 @@ int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inod
 	struct fs_default d = {.value = BUF_INIT};
 	struct fs_name n;
 	struct fs_op op;
-	uint64_t counter;
+	uint64_t counter = 0;
 	int err = FS_READ_ONLY_CHECK(fs);
 
 	if (!err && fs__name_is_dot(q->name))
@@ -107,11 +107,11 @@ int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inod
 		err = fs__name_init(fs, q->parent, q->name, &n);
 	if (!err)
 		err = fs__parent_known(fs, &p);
-	if (!err)
-		err = fs__ino_next(fs, &counter);
+	if (!err && !q->ino)
+		err = fs__ino_beside(fs, q->parent, &counter);
 	if (err)
 		return err;
-	*ino = fs__new_number(fs, counter, q->parent, q->mode);
+	*ino = q->ino ? q->ino : fs__new_number(fs, counter, q->parent, q->mode);
 	fs__op_begin(&op, fs);
 	for (;;) {
 		err = try_make(&op, q, &p, &d, &n, *ino, rec);

@@ -333,7 +333,11 @@ static int room_for(struct fs *fs, const struct fs_inode *rec, uint64_t offset, 
 
 	if (err || end <= from)
 		return err == ERR_INTERRUPTED ? err : 0;
-	return (end - from) / s.block_size > s.blocks_free ? ERR_NOSPACE : 0;
+	if ((end - from) / s.block_size > s.blocks_free)
+		return ERR_NOSPACE;
+	if (!volume_of(rec->data_id) || fs_statfs_at(fs, rec->data_id, &s) != 0)
+		return 0;
+	return (end - from) / s.block_size > s.blocks_free ? ERR_QUOTA : 0;
 }
 
 static int allocate(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, uint64_t len,

@@ -68,6 +68,8 @@ int fs__op_exec(struct fs_op *op)
 		n->writes++;
 	for (uint32_t i = 0; i < op->m.mut_count; i++)
 		fs->space.written += op->m.muts[i].key.len + op->m.muts[i].value.len;
+	if (!err)
+		fs__volumes_sent(fs, &op->m);
 	if (err == ERR_SESSION && fs->epoch != epoch && !op->session)
 		err = ERR_ABORTED; /* nothing was done: built anew, under the present session */
 	if (err == ERR_CONDITION)

@@ -216,6 +216,7 @@ static void fs_free(struct fs *fs)
 	fs__hints_release(&fs->hints);
 	block_cache_clear(&fs->cache);
 	mem_free(fs->counts);
+	mem_free(fs->gauges);
 	mem_free(fs->pending.losses);
 	mem_free(fs);
 }

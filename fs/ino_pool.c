@@ -126,3 +126,15 @@ int fs__ino_next(struct fs *fs, uint64_t *counter)
 		(void)start_filling(fs); /* early; a failure shows when the numbers run out */
 	return 0;
 }
+
+int fs__ino_beside(struct fs *fs, uint64_t number, uint64_t *counter)
+{
+	int err = fs__ino_next(fs, counter);
+
+	if (err || !volume_of(number))
+		return err;
+	if (*counter >> VOLUME_SHIFT)
+		return ERR_NOSPACE;
+	*counter |= (uint64_t)volume_of(number) << VOLUME_SHIFT;
+	return 0;
+}

@@ -70,7 +70,7 @@ static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 	return 0;
 }
 
-int fs_link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct fs_attr *a)
+int fs__link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct fs_attr *a)
 {
 	struct fs_parent p = {.ino = parent, .strict = true};
 	struct fs_inode rec;
@@ -98,4 +98,11 @@ int fs_link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct 
 	if (!err && a)
 		fs__attr(fs, ino, &rec, a);
 	return err;
+}
+
+int fs_link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct fs_attr *a)
+{
+	if (volume_of(ino) != volume_of(parent))
+		return ERR_CROSS_VOLUME;
+	return fs__link(fs, ino, parent, name, a);
 }

@@ -131,3 +131,24 @@ int fs__name_taken(struct fs *fs, struct fs_name *n)
 	fs__op_end(&op);
 	return err;
 }
+
+int fs__name_of(struct fs_op *op, fs_ino dir, uint64_t hash, fs_ino ino, struct slice *name)
+{
+	struct fs_key from, to;
+	int err;
+
+	fs__op_reset(op);
+	fs__range_hash(&from, &to, dir, hash);
+	txn_scan(&op->m, fs__key_slice(&from), fs__key_slice(&to), FS_TIES_MAX);
+	err = fs__op_read(op);
+	for (uint32_t i = 0; !err && i < op->r.reads[0].item_count; i++) {
+		const struct txn_item *it = &op->r.reads[0].items[i];
+		struct fs_dentry d;
+
+		if (fs__dentry_decode(it->value, &d) == 0 && d.ino == ino) {
+			*name = slice_of(it->key.p + FS_DENTRY_HEAD, it->key.len - FS_DENTRY_HEAD);
+			return 0;
+		}
+	}
+	return err ? err : ERR_NOT_FOUND;
+}

@@ -88,7 +88,8 @@ static bool may_wait(struct fs *fs, const struct fs_node *n, size_t bytes)
 		fs__pending_hurry(fs);
 		return false;
 	}
-	return !fs__space_is_short(fs, FS_PENDING_BYTES_MAX);
+	return !fs__space_is_short(fs, FS_PENDING_BYTES_MAX) &&
+	       !fs__volume_is_short(fs, volume_of(n->seen.data_id));
 }
 
 /* The batch that takes changes now, or NULL. */

@@ -244,7 +244,7 @@ static void fail(struct fs *fs, struct fs_node *n, int err)
 	struct fs_file *f;
 	unsigned set = 0;
 
-	n->failure = err == ERR_NOSPACE ? ERR_NOSPACE : ERR_IO;
+	n->failure = err == ERR_NOSPACE || err == ERR_QUOTA ? err : ERR_IO;
 	n->failed = n->writers;
 	LIST_FOREACH(f, &fs->files, link)
 	f->failed |= f->node == n && f->flags & FS_O_WRITE;

@@ -330,6 +330,8 @@ static int init(struct fs *fs, struct move *v, fs_ino parent, struct slice name,
 	if (fs__name_is_dot(name) || fs__name_is_dot(new_name))
 		return flags & FS_RENAME_NOREPLACE && fs__name_is_dot(new_name) ? ERR_EXISTS
 										: ERR_BUSY;
+	if (volume_of(parent) != volume_of(new_parent))
+		return ERR_CROSS_VOLUME;
 	*v = (struct move){.flags = flags, .parent = {.ino = new_parent, .strict = true}};
 	err = fs__name_init(fs, parent, name, &v->from);
 	return err ? err : fs__name_init(fs, new_parent, new_name, &v->to);
@@ -347,7 +349,7 @@ static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino
 		err = init(fs, &v, parent, name, new_parent, new_name, flags);
 	if (!err && whiteout) {
 		v.cred = whiteout;
-		err = exchange(&v) ? ERR_INVAL : fs__ino_next(fs, &v.counter);
+		err = exchange(&v) ? ERR_INVAL : fs__ino_beside(fs, parent, &v.counter);
 	}
 	if (err)
 		return err;

@@ -47,6 +47,7 @@ static int ask(struct fs *fs, struct fs_statfs *out, uint64_t *least)
 	*out = (struct fs_statfs){.block_size = STATFS_BLOCK,
 				  .blocks = total / STATFS_BLOCK,
 				  .blocks_free = free / STATFS_BLOCK,
+				  .blocks_available = free / STATFS_BLOCK,
 				  .files = FS_COUNTER_MASK,
 				  .files_free = FS_COUNTER_MASK - (used & FS_COUNTER_MASK)};
 	return 0;

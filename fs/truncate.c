@@ -117,7 +117,7 @@ static int start_over(struct fs_op *op, struct resize *z)
 	int err = 0;
 
 	if (!z->fresh_id) {
-		err = fs__ino_next(op->fs, &counter);
+		err = fs__ino_beside(op->fs, z->ino, &counter);
 		if (err)
 			return err;
 		z->fresh_id = fs__number(fs__place(z->ino), counter);

@@ -18,6 +18,8 @@ int mount__errno(int err)
 	case ERR_TOO_BIG: return E2BIG;
 	case ERR_UNSUPPORTED: return EOPNOTSUPP;
 	case ERR_NOSPACE: return ENOSPC;
+	case ERR_QUOTA: return EDQUOT;
+	case ERR_CROSS_VOLUME: return EXDEV;
 	case ERR_NOT_FOUND: return ENOENT;
 	case ERR_EXISTS: return EEXIST;
 	case ERR_NOT_DIR: return ENOTDIR;

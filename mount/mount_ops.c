@@ -498,9 +498,8 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 {
 	struct fs_statfs s;
 	struct statvfs v;
-	int err = fs_statfs(mount__fs_of(req), &s);
+	int err = fs_statfs_at(mount__fs_of(req), ino, &s);
 
-	(void)ino;
 	if (err) {
 		mount__reply_err(req, err);
 		return;
@@ -508,7 +507,8 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 	memset(&v, 0, sizeof(v));
 	v.f_bsize = v.f_frsize = s.block_size;
 	v.f_blocks = s.blocks;
-	v.f_bfree = v.f_bavail = s.blocks_free;
+	v.f_bfree = s.blocks_free;
+	v.f_bavail = s.blocks_available;
 	v.f_files = s.files;
 	v.f_ffree = v.f_favail = s.files_free;
 	v.f_namemax = FS_NAME_MAX;

@@ -404,6 +404,7 @@ static int connect_store(struct mount *mt)
 		snprintf(host, sizeof(host), "?");
 	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);
 	cfg.name = name;
+	cfg.knows_volumes = true;
 	snprintf(mt->calls->digest.name, sizeof(mt->calls->digest.name), "%s", name);
 	cfg.memory = mt->cfg->memory;
 	kv_transport_net_trust(mt->transport, mt->cfg->trust);

@@ -244,6 +244,12 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 		k.direct |=
 			fs__space_is_short(fs, c->limits.margin_bytes + fs->stats.queued_bytes) ||
 			(fs->b.space && !fs->space.at_ns);
+	for (uint32_t i = 0, last = 0; k.purpose == CHANGES && i < m->mut_count; i++) {
+		uint32_t volume = volume_of_key(m->muts[i].key);
+
+		k.direct |= volume != last && fs__volume_is_short(fs, volume);
+		last = volume;
+	}
 	if (k.purpose == CHANGES)
 		k.claims_places = fs->stats.claims > 0 || claim__now(c) < c->burst_end_ns;
 	do

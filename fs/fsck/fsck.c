@@ -165,7 +165,8 @@ static int round_once(struct ck *c)
 	c->before = c->now;
 	c->now = swap;
 	c->now.count = c->verify.count = 0;
-	err = ck__scan(c);
+	err = c->round == 0 ? ck__volumes_begin(c) : 0;
+	err = ck__volumes_end(c, err ? err : ck__scan(c));
 	if (!err)
 		err = ck__collect(c);
 	if (!err && c->round == 0)

@@ -98,6 +98,7 @@ struct ck_data {
 	X(UNKNOWN, "key-unknown")                                                                  \
 	X(COUNTER, "number-counter") /* of the store's own keys */                                 \
 	X(ORDER, "rename-order")                                                                   \
+	X(VOLUME, "volume-counter")                                                                \
 	X(LOCK_WAIT, "lock-wait")
 
 enum ck_kind {
@@ -136,6 +137,7 @@ struct ck {
 	uint64_t far_data, far_stripe;	       /* the stripe >= 1 seen last */
 	uint64_t highest;		       /* counter of the numbers seen in use */
 	struct ck_told *told;
+	struct ck_volumes *volumes; /* during the first scan of a pass; or NULL */
 	unsigned pass, round;
 	uint64_t bad_inodes; /* of this round */
 	uint64_t keys;
@@ -237,6 +239,11 @@ int ck__verify_xattr(struct ck *c, const struct ck_suspect *s);
 int ck__verify_locks(struct ck *c, const struct ck_suspect *s);
 int ck__verify_waits(struct ck *c); /* the index of waits: fsck_locks.c */
 int ck__check_meta(struct ck *c); /* after a scan */
+
+/* ---- volumes (fsck_volumes.c): before, in and after a scan of all keys ---- */
+int ck__volumes_begin(struct ck *c);
+void ck__volumes_take(struct ck *c, struct slice key, size_t len);
+int ck__volumes_end(struct ck *c, int err); /* returns @err, if that is one */
 
 static inline unsigned long long ck__ino(fs_ino ino) /* as messages have it */
 {

@@ -20,23 +20,12 @@ static bool put_before(char out[CK_PATH_MAX], struct slice name)
 
 static bool name_before(struct ck *c, fs_ino dir, uint64_t hash, fs_ino ino, char out[CK_PATH_MAX])
 {
-	struct fs_key from, to;
+	struct slice name;
 	struct fs_op op;
-	bool found = false;
+	bool found;
 
 	fs__op_begin(&op, c->fs);
-	fs__range_hash(&from, &to, dir, hash);
-	txn_scan(&op.m, fs__key_slice(&from), fs__key_slice(&to), FS_TIES_MAX);
-	if (!fs__op_read(&op)) {
-		for (uint32_t i = 0; i < op.r.reads[0].item_count && !found; i++) {
-			const struct txn_item *it = &op.r.reads[0].items[i];
-			struct fs_dentry d;
-
-			found = !fs__dentry_decode(it->value, &d) && d.ino == ino &&
-				put_before(out, slice_of(it->key.p + FS_DENTRY_HEAD,
-							 it->key.len - FS_DENTRY_HEAD));
-		}
-	}
+	found = fs__name_of(&op, dir, hash, ino, &name) == 0 && put_before(out, name);
 	fs__op_end(&op);
 	return found;
 }

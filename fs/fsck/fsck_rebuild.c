@@ -134,7 +134,7 @@ static int rebuild_file(struct ck *c, const struct ck_suspect *s, const struct r
 	if (r->data)
 		err = ck__data_end(c, s->ino, &rec.size);
 	else if (r->reap_data) { /* what it had first is being removed */
-		err = fs__ino_next(c->fs, &counter);
+		err = fs__ino_beside(c->fs, s->ino, &counter);
 		rec.data_id = fs__number(fs__place(s->ino), counter);
 	}
 	add_marks(c, s->ino, &rec);
@@ -210,7 +210,7 @@ static int new_file(struct ck *c, uint64_t data_id, uint64_t size)
 	fs_ino ino;
 	struct fs_key k;
 	struct fs_op op;
-	int err = fs__ino_next(c->fs, &counter);
+	int err = fs__ino_beside(c->fs, data_id, &counter);
 
 	if (err)
 		return err;

@@ -35,8 +35,8 @@ static void count_inode(struct ck *c, const struct fs_inode *rec)
 
 static void in_use(struct ck *c, uint64_t number)
 {
-	if ((number & FS_COUNTER_MASK) > c->highest)
-		c->highest = number & FS_COUNTER_MASK;
+	if (fs_ino_shown(number) > c->highest)
+		c->highest = fs_ino_shown(number);
 }
 
 static int own_data(struct ck *c, fs_ino ino, uint64_t data_id)
@@ -268,6 +268,7 @@ static int take_item(struct ck *c, const struct txn_item *it)
 		ck__bad_record(c, CK_UNKNOWN, it, "a key of unknown format", false);
 		return 0;
 	}
+	ck__volumes_take(c, it->key, block_length(it));
 	if (ck__bad_key(c, &p, it))
 		return 0;
 	switch (p.kind) {

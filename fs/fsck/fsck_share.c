@@ -152,7 +152,7 @@ static int give_copy(struct ck *c, const struct pair *p)
 {
 	uint64_t from = p->keeper_rec.data_id, counter, id;
 	struct fs_stripe_set far;
-	int err = fs__ino_next(c->fs, &counter);
+	int err = fs__ino_beside(c->fs, p->other, &counter);
 
 	if (err)
 		return err;

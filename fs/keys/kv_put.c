@@ -47,7 +47,7 @@ int fs__kv_stage(struct kv_set *s, struct kv_one *one)
 	uint64_t at = one->n.present ? one->ino : one->w.dir;
 	uint64_t offset = 0, counter;
 	struct fs_op op;
-	int err = fs__ino_next(s->fs, &counter);
+	int err = fs__ino_beside(s->fs, at, &counter);
 
 	if (err)
 		return err;
@@ -99,18 +99,23 @@ static int know_dir(struct kv_set *s, struct kv_one *one)
 int fs__kv_prepare_put(struct kv_set *s, uint32_t i)
 {
 	struct kv_one *one = &s->ones[i];
+	uint64_t at = one->n.present ? one->ino : one->n.dir;
 	int err = 0;
 
+	if (one->staged && volume_of(one->staged) != volume_of(at)) /* renamed since the last try */
+		return ERR_CROSS_VOLUME;
+	if (volume_of(one->fresh) != volume_of(at))
+		one->fresh = 0;
 	one->old_data = 0;
 	one->n.tie_min = 0;
 	if (one->n.present)
 		return in_place(one) || one->staged || one->fresh
 			       ? 0
-			       : fs__ino_next(s->fs, &one->fresh);
+			       : fs__ino_beside(s->fs, at, &one->fresh);
 	if (first_new_in_dir(s, i) == one)
 		err = know_dir(s, one);
 	if (!err && !one->fresh)
-		err = fs__ino_next(s->fs, &one->fresh);
+		err = fs__ino_beside(s->fs, at, &one->fresh);
 	for (uint32_t j = 0; !err && j < i; j++) { /* ties made in one transaction must differ */
 		const struct fs_name *o = &s->ones[j].n;
 

@@ -30,7 +30,7 @@ struct fs_tree_entry {
 	const char *link;
 	/* FS_TREE_DETAILS */
 	struct slice target;		    /* of a symlink */
-	const struct fs_tree_xattr *xattrs; /* in the order of names */
+	const struct fs_tree_xattr *xattrs; /* a volume's first, then in the order of names */
 	uint32_t xattr_count;
 	/* FS_TREE_DATA */
 	const struct fs_tree_run *runs; /* ascending, not empty, within the size */

@@ -100,4 +100,14 @@ void tree__data_ask(struct fs_tree_walk *w);
 void tree__data_leave(struct fs_tree_walk *w); /* the present item goes */
 void tree__data_free(struct fs_tree_walk *w);  /* without jobs */
 
+/* ---- tree_volume.c ---- */
+
+int tree__read_volume(struct tree_item *it); /* appends its attribute, if it is a volume's root */
+const struct fs_tree_xattr *tree__find_volume(const struct fs_tree_xattr *xattrs, uint32_t count);
+/* Of root, with mode 0700. A plain directory stands in for a @volume that cannot be made. */
+int tree__mkdir(struct fs *fs, fs_ino dir, struct slice name, bool volume, struct fs_attr *a);
+/* Gives a volume that this session has made the quotas of @x. Reports any other directory without
+ * quotas to fs_options.volume_lost. */
+int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x);
+
 #endif

@@ -58,13 +58,14 @@ static int make_inode(struct node *n, fs_ino dir)
 	int err = 0;
 
 	if (n->link)
-		return fs_link(fs, n->link, dir, n->name, &a);
+		return fs__link(fs, n->link, dir, n->name, &a);
 	if (type == S_IFLNK)
 		err = fs_symlink(fs, &root, dir, n->name, n->target, &a);
 	else if (type != S_IFDIR)
 		err = fs_mknod(fs, &root, dir, n->name, type | 0600, n->attr.rdev, &a);
 	else if (n->name.len > 0)
-		err = fs_mkdir(fs, &root, dir, n->name, 0700, &a);
+		err = tree__mkdir(fs, dir, n->name, tree__find_volume(n->xattrs, n->xattr_count),
+				  &a);
 	if (!err && !n->up && type == S_IFDIR)
 		err = fs_removexattr(fs, a.ino, slice_str(FS_X_ACL_DEFAULT));
 	if (!err)
@@ -84,12 +85,15 @@ static int make_name(struct node *n)
 int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
 			 const struct fs_tree_xattr *xattrs, uint32_t count)
 {
+	const struct fs_tree_xattr *volume =
+		S_ISDIR(attr->mode) ? tree__find_volume(xattrs, count) : NULL;
 	unsigned set = FS_SET_UID | FS_SET_GID | FS_SET_ATIME | FS_SET_MTIME;
 	int err = fs_setattr(fs, ino, S_ISLNK(attr->mode) ? set : set | FS_SET_MODE, attr, NULL);
 
 	for (uint32_t i = 0; i < count && !err; i++)
-		err = fs_setxattr(fs, ino, xattrs[i].name, xattrs[i].value, 0);
-	return err;
+		if (&xattrs[i] != volume)
+			err = fs_setxattr(fs, ino, xattrs[i].name, xattrs[i].value, 0);
+	return err || !volume ? err : tree__set_volume(fs, ino, volume);
 }
 
 static int set_attributes(const struct node *n)

@@ -1,5 +1,6 @@
 /* Carries out the plan of a restore: deletes, copies, links, and then the times of directories. */
 #include "fs/tree/tree_restore_internal.h"
+#include "fs/volume.h"
 
 #define COPIERS 8u /* each walk and maker may hold 32 MiB */
 
@@ -102,15 +103,17 @@ static int adjust(const struct fs_tree_pair *p, fs_ino old, fs_ino new)
 /* In place, a parent comes back as it was, but with no other entry. */
 static int make_parent(struct restore *r, size_t len, struct slice name, struct fs_attr *a)
 {
-	static const struct fs_cred root = {0};
 	const struct fs_tree_pair *p = r->pair;
 	struct fs_attr old;
-	int err = fs_mkdir(p->new, r->how->to ? &r->how->cred : &root, a->ino, name, 0777, a);
+	struct kv_volume v;
+	int err;
 
-	if (err || r->how->to)
-		return err;
+	if (r->how->to)
+		return fs_mkdir(p->new, &r->how->cred, a->ino, name, 0777, a);
 	r->made = r->made ? r->made : len;
 	err = tree__resolve(p->old, FS_ROOT_INO, p->path, len, &old);
+	if (!err)
+		err = tree__mkdir(p->new, a->ino, name, fs_volume_get(p->old, &old, &v) == 0, a);
 	return err ? err : adjust(p, old.ino, a->ino);
 }
 
@@ -274,7 +277,8 @@ static int make_link(const struct restore *r, const struct tree_step *s)
 
 	if (!err)
 		err = place_of(r, s->path, &at);
-	return err ? err : fs_link(r->pair->new, ino, at.dir, at.name, &(struct fs_attr){.ino = 0});
+	return err ? err
+		   : fs__link(r->pair->new, ino, at.dir, at.name, &(struct fs_attr){.ino = 0});
 }
 
 static int set_mtime(const struct restore *r, const struct tree_stamp *s)

@@ -88,7 +88,7 @@ static int read_xattrs(struct tree_item *it)
 	struct fs_key at, to;
 	const uint8_t *p;
 	struct fs_op op;
-	int err = 0;
+	int err = tree__read_volume(it);
 
 	fs__range_kind(&at, &to, it->e.attr.ino, FS_KIND_XATTR);
 	fs__op_begin(&op, it->crew->fs);
@@ -115,7 +115,7 @@ static bool needs_target(const struct tree_item *it)
 
 static bool needs_xattrs(const struct tree_item *it)
 {
-	return it->wanted & FS_TREE_DETAILS && it->rec.xattrs;
+	return it->wanted & FS_TREE_DETAILS && (it->rec.xattrs || fs__may_be_volume(&it->e.attr));
 }
 
 static bool needs_data(const struct tree_item *it)

@@ -121,6 +121,10 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 	} else if (p.kind == FS_KIND_INODE && e->base_version && !differs(e, FS_F_ATIME)) {
 		set_field(op, e, BEFORE_ATIME);
 		set_field(op, e, AFTER_ATIME);
+	} else if (p.kind == FS_KIND_INODE && e->base_version && e->version &&
+		   volume_of(p.number)) {
+		set_field(op, e,
+			  (struct txn_field){.width = FS_INODE_SIZE}); /* a quota refuses PUT */
 	} else {
 		txn_overlay_write(&op->m, e);
 	}
@@ -457,7 +461,7 @@ static bool had_no_effect(int err)
 {
 	return err == ERR_CONDITION || err == ERR_ABSENT_RECORD || err == ERR_NOSPACE ||
 	       err == ERR_SESSION || err == ERR_ACCESS || err == ERR_NOMEM || err == ERR_CANCELED ||
-	       err == ERR_LIMIT || err == ERR_LEVEL;
+	       err == ERR_LIMIT || err == ERR_LEVEL || err == ERR_QUOTA;
 }
 
 static int send_commit(struct commit *k, struct fs_op *op, const struct fs_view_report *r)

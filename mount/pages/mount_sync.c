@@ -325,7 +325,9 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 	p->syncs--;
 	synced = s->job.done && s->opened && !s->errnum;
 	if (s->job.done && s->errnum)
-		p->sync_err = s->errnum == ENOSPC ? ERR_NOSPACE : ERR_IO;
+		p->sync_err = s->errnum == ENOSPC   ? ERR_NOSPACE
+			      : s->errnum == EDQUOT ? ERR_QUOTA
+						    : ERR_IO;
 	mount__job_leave(&s->job);
 	if (synced || fiber_interrupted())
 		return synced ? 0 : ERR_INTERRUPTED;

@@ -171,6 +171,8 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 		*errnum = ENOSYS;
 		return ROUTE_REFUSED;
 	}
+	if (h->opcode == FUSE_STATFS && translate(mt, &h->nodeid, &view) != 0)
+		h->nodeid = FS_ROOT_INO; /* the number only names a volume */
 	if (h->opcode == FUSE_FORGET || h->opcode == FUSE_BATCH_FORGET || h->opcode == FUSE_STATFS)
 		return ROUTE_OPS;
 	if (h->opcode == FUSE_INTERRUPT &&

@@ -97,6 +97,9 @@ static const char *text_of(int err)
 	case ERR_CONFLICT:
 		return "others have changed or locked files that the transaction used" UNCHANGED
 		       ": run it again";
+	case ERR_QUOTA:
+		return "the transaction adds to a volume that has reached its quota" UNCHANGED
+		       ": see `paxfs volume ls`";
 	case ERR_NOSPACE:
 		return "the store has no space for the transaction" UNCHANGED
 		       ": free some space, and run it again";

@@ -1,0 +1,21 @@
+/* Volumes: directories with a quota (docs/internals/quotas.md). A volume exists as long as its root
+ * does, so fs_rmdir removes one. Errors are also those of kv/volumes.h. */
+#ifndef PAXFS_FS_VOLUME_H
+#define PAXFS_FS_VOLUME_H
+
+#include "fs/fs.h"
+#include "kv/volumes.h"
+
+/* As fs_mkdir, also in a view. ERR_CROSS_VOLUME: @parent lies in a volume. ERR_RANGE: the store has
+ * used too many inode numbers. */
+int fs_volume_make(struct fs *fs, const struct fs_cred *cred, fs_ino parent, struct slice name,
+		   struct volume_size quota, struct fs_attr *a);
+/* The record of the volume whose root is @a. If a rescue has lost it, a new one with version 0.
+ * ERR_NO_DATA: @a is no such root. */
+int fs_volume_get(struct fs *fs, const struct fs_attr *a, struct kv_volume *out);
+#define FS_QUOTA_KEEP UINT64_MAX
+int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quota);
+/* Replaces @out by the path of a directory, without a NUL. ERR_STALE: it has none. */
+int fs_volume_path(struct fs *fs, fs_ino root, struct buf *out);
+
+#endif

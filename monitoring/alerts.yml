@@ -140,6 +140,18 @@ groups:
             Run `paxfs snapshot ls` to see why, and `paxfs health` to find the group that does not serve.
             See docs/troubleshooting.md#failed-schedule
 
+      - alert: PaxfsVolumeNearQuota
+        expr: |
+          max by (job, volume) (paxfs_volume_used_bytes / paxfs_volume_quota_bytes) >= 0.9
+            or max by (job, volume) (paxfs_volume_used_inodes / paxfs_volume_quota_inodes) >= 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its quota"
+          description: >-
+            Run `paxfs volume ls` to see its path. Delete files there, or raise the quota with `paxfs volume set`.
+            See docs/volumes.md#when-a-volume-is-full
+
       - alert: PaxfsSnapshotBroken
         expr: max by (job) (paxfs_store_snapshots{state="broken"}) > 0
         labels: {severity: warning}

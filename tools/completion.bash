@@ -77,6 +77,7 @@ _paxfs_value() {
 	shards:--at | shards:-t) COMPREPLY=() ;;
 	*:--at | get:-A | mget:-A | ls:-A | backup:-s | backup:--snapshot) _paxfs_snapshot_names ;;
 	snapshot:--path | snapshot:--to) _paxfs_files ;;
+	volume:--quota | volume:--inodes | volume:-t) COMPREPLY=() ;;
 	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | txn:--wait | node:--slow) COMPREPLY=() ;;
@@ -136,6 +137,7 @@ _paxfs() {
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members' ;;
 	shards:*) _paxfs_shards ;;
 	snapshot:*) _paxfs_snapshot ;;
+	volume:*) if [ "$prev" = volume ]; then _paxfs_words 'ls create set rm'; else _paxfs_files -d; fi ;;
 	txn:*)
 		case " ${COMP_WORDS[*]:2:COMP_CWORD-2} " in
 		*\ diff\ * | *\ commit\ * | *\ abort\ *) # .paxfs is in no listing

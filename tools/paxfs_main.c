@@ -18,6 +18,7 @@ static const struct cli_command commands[] = {
 	{"mount", cmd_mount, "mount the file system"},
 	{"txn", cmd_txn, "run any command as one atomic transaction"},
 	{"snapshot", cmd_snapshot, "take, list, compare or restore snapshots"},
+	{"volume", cmd_volume, "make or list directories with a quota"},
 	{"health", cmd_health, "say in one sentence whether the store is well"},
 	{"status", cmd_status, "show nodes, groups, leaders and replicas that lag"},
 	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},

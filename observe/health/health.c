@@ -28,6 +28,8 @@ static const struct {
 	[HEALTH_VERSIONS] = {"versions", "docs/upgrading.md#rolling-upgrade"},
 	[HEALTH_PLACEMENT] = {"placement", "docs/troubleshooting.md#placement"},
 	[HEALTH_SCRUB] = {"scrub", "docs/scrubbing.md#scrubbing"},
+	[HEALTH_OLD_MOUNT] = {"old-mount", "docs/volumes.md#older-mounts"},
+	[HEALTH_QUOTA] = {"quota", "docs/volumes.md#when-a-volume-is-full"},
 };
 
 const char *health_level_name(enum health_level level)

@@ -308,6 +308,32 @@ json_t *health_snapshots_json(const json_t *vitals)
 			 get(v, "snapshot_age_s"));
 }
 
+static void judge_volumes(const json_t *all, struct health *h)
+{
+	const json_t *near = json_object_get(highest(all, "volumes"), "volumes_near");
+	const json_t *old = json_object_get(highest(all, "volumes"), "old_mounts");
+
+	for (size_t i = 0; i < json_array_size(near); i++)
+		health__find(h, HEALTH_WARNING, HEALTH_QUOTA, 0,
+			     "volume %lld has used %lld %% of its quota: see `paxfs volume ls`",
+			     get(json_array_get(near, i), "id"),
+			     get(json_array_get(near, i), "percent"));
+	for (size_t i = 0; i < json_array_size(old); i++)
+		health__find(
+			h, HEALTH_WARNING, HEALTH_OLD_MOUNT, 0,
+			"the mount of session %lld runs an older paxfs, so its new files count for "
+			"no quota: find it with `paxfs clients`, and upgrade it",
+			json_integer_value(json_array_get(old, i)));
+}
+
+json_t *health_volumes_json(const json_t *vitals)
+{
+	const json_t *v = highest(vitals, "volumes");
+
+	return json_pack("{s:I, s:O}", "count", get(v, "volumes"), "near",
+			 json_object_get(v, "volumes_near"));
+}
+
 /* A mount may tell anything, so its calls never make a store critical. */
 static void judge_calls(const json_t *all, struct health *h)
 {
@@ -339,4 +365,5 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 	judge_mapped(f->vitals, h);
 	judge_calls(f->vitals, h);
 	judge_snapshots(f->vitals, h);
+	judge_volumes(f->vitals, h);
 }

@@ -59,6 +59,39 @@ static void put_snapshots(struct vitals *v, json_t *o)
 	vitals_put(o, "snapshot_age_s", s.age_ns / NS_PER_S);
 }
 
+/* Only those near a quota, and without names: the role user may see them. */
+static void put_volumes(struct vitals *v, json_t *o)
+{
+	struct kv_old_mounts old;
+	const struct kv_volumes *all = kv_node_volumes(v->node, &old);
+	json_t *near, *mounts;
+	uint32_t count = 0;
+
+	if (!all)
+		return;
+	near = json_array();
+	for (const struct kv_volume *x = all->of; x < all->of + VOLUME_IDS; x++) {
+		json_t *row = kv_volume_percent(x) >= KV_VOLUME_NEAR ? json_object() : NULL;
+
+		count += x->root != 0;
+		if (!row)
+			continue;
+		vitals_put(row, "id", volume_of(x->root));
+		vitals_put(row, "percent", kv_volume_percent(x));
+		vitals_put(row, "used_bytes", x->used.bytes);
+		vitals_put(row, "quota_bytes", x->quota.bytes);
+		vitals_put(row, "used_inodes", x->used.inodes);
+		vitals_put(row, "quota_inodes", x->quota.inodes);
+		json_array_append_new(near, row);
+	}
+	mounts = json_array();
+	for (uint32_t i = 0; i < old.count; i++)
+		json_array_append_new(mounts, json_integer((json_int_t)old.sessions[i]));
+	vitals_put(o, "volumes", count);
+	json_object_set_new(o, "volumes_near", near);
+	json_object_set_new(o, "old_mounts", mounts);
+}
+
 static uint64_t count_files(uint64_t limit)
 {
 	DIR *fds = opendir("/proc/self/fd");
@@ -133,6 +166,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "paused_ms", since(then->paused_ns, v->paused_ns) / NS_PER_MS);
 	json_object_set_new(o, "takeovers", takeovers_json(v, now.tallies.takeovers, window_s));
 	put_snapshots(v, o);
+	put_volumes(v, o);
 	vitals_put(o, "log_stall_s", stalls.log_ns / NS_PER_S);
 	vitals_put(o, "apply_stall_s", stalls.apply_ns / NS_PER_S);
 	vitals_put(o, "doubt_s", now.doubt_ns / NS_PER_S);

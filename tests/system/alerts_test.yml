@@ -276,3 +276,19 @@ tests:
       - {eval_time: 9m, exp_samples: [], expr: *firing }
       - {eval_time: 11m, exp_samples: [{labels: '{alertname="PaxfsSessionLost"}', value: 1}], expr: *firing }
       - {eval_time: 28m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
+      - series: 'paxfs_volume_used_bytes{job="a",instance="n1",volume="2048"}'
+        values: 89x9 90x9 10x20
+      - series: 'paxfs_volume_quota_bytes{job="a",instance="n1",volume="2048"}'
+        values: 100x40
+      - series: 'paxfs_volume_used_inodes{job="a",instance="n1",volume="2048"}'
+        values: 1x29 10x10
+      - series: 'paxfs_volume_quota_inodes{job="a",instance="n1",volume="2048"}'
+        values: 10x40
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 17m, exp_samples: [{labels: '{alertname="PaxfsVolumeNearQuota"}', value: 1}], expr: *firing }
+      - {eval_time: 25m, exp_samples: [], expr: *firing }
+      - {eval_time: 37m, exp_samples: [{labels: '{alertname="PaxfsVolumeNearQuota"}', value: 1}], expr: *firing }

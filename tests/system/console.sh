@@ -59,6 +59,9 @@ test_content() {
 	sees '/disk [0-9]+.% full · [0-9.,]+.[MGT]iB writable/.test(text("#node-1"))'
 	state 1 ".view.nodes[0].disk_full_percent - $(px nodes -o json | jq '.nodes[0].disk_full_percent') | fabs <= 1"
 	sees 'one("#node-1 meter").value > 0'
+	px volume create tight --inodes 1
+	shows '#volumes' 'Volume 2048full'
+	px volume rm tight
 	shows '#health' 'snapshotsnone'
 	px snapshot create first
 	sees '/snapshots1 · .*newest snapshot(now|[0-9])/.test(text("#health"))'

@@ -61,6 +61,12 @@ test_start() {
 	becomes 'count(abs(paxfs_clock_offset_seconds) < 0.3) == 6'
 }
 
+test_volumes() {
+	px volume create "$MNT/volume" --quota 1M --inodes 10
+	becomes 'paxfs_volume_used_inodes{volume="2048"} / paxfs_volume_quota_inodes == 0.1'
+	finds 'paxfs_volume_quota_bytes - paxfs_volume_used_bytes == 1048576 - 139'
+}
+
 test_calls_and_bytes() {
 	local writes entries
 	writes=$(value 'sum(paxfs_group_requests_total{kind="write"})')

@@ -158,14 +158,25 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	return cli_open_fs(s);
 }
 
+void cli_volume_lost(const char *path)
+{
+	cli_error(
+		0,
+		"%s was a volume, and is restored without its quota: that needs the admin role, a "
+		"finished upgrade, and a new directory outside other volumes",
+		path);
+}
+
 int cli_open_fs(struct cli_session *s)
 {
 	struct msg m = {""};
 	int err;
 
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
-	err = fs_open(&s->backend, &(struct fs_options){.observer = s->role == KV_ROLE_READER}, &s->fs,
-		      &m);
+	err = fs_open(&s->backend,
+		      &(struct fs_options){.observer = s->role == KV_ROLE_READER,
+					   .volume_lost = cli_volume_lost},
+		      &s->fs, &m);
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)
 		return cli_store_error(s, NULL, err);
 	return err ? cli_failure(s, err, &m) : CLI_OK;

@@ -288,7 +288,7 @@ static int find_anchor(struct fs *fs, const struct mounted_path *p)
 		n = strcspn(p->key + at, "/");
 		err = fs_lookup(fs, a.ino, slice_of(p->key + at, n), &a);
 	}
-	return err || fs_ino_shown(a.ino) == p->anchor_ino ? err : ERR_NOT_FOUND;
+	return err || fs_ino_shown(a.ino) == volume_strip(p->anchor_ino) ? err : ERR_NOT_FOUND;
 }
 
 int mounted_verify(struct cli_session *s, const struct mounted_path *p)

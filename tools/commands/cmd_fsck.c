@@ -49,6 +49,7 @@ struct fsck_args {
 	struct cli_client_options o;
 	bool repair, quiet, progress;
 	struct told *told;
+	json_t *foreign; /* paths; owned */
 	uint64_t shown;
 	int rc; /* enum fsck_exit */
 };
@@ -102,6 +103,19 @@ static void map_problem(void *ctx, uint32_t group, const char *text)
 			     .kind = "shard-map", .text = text, .path = "", .group = group});
 }
 
+static void foreign(void *ctx, const char *path)
+{
+	struct fsck_args *a = ctx;
+	json_t *o = json_object();
+
+	json_put_text(o, "path", path);
+	json_array_append_new(a->foreign, o);
+	if (a->o.json)
+		return;
+	screen_printf(stdout, "note: %s does not count for the volume in which it lies", path);
+	putchar('\n');
+}
+
 static void progress(void *ctx, const struct fs_fsck_progress *p)
 {
 	struct fsck_args *a = ctx;
@@ -144,17 +158,24 @@ static int show_json(const struct fsck_args *a, const struct fs_fsck_result *r)
 		      {"dentries", r->dentries},       {"blocks", r->blocks},
 		      {"xattrs", r->xattrs},	       {"bytes", r->bytes},
 		      {"orphans", r->orphans},	       {"problems", r->problems},
-		      {"repaired", r->repaired}};
+		      {"repaired", r->repaired},       {"volumes", r->volumes},
+		      {"foreign", r->foreign},	       {"volumes_busy", r->volumes_busy}};
 	json_t *root = json_object();
 
 	for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++)
 		json_object_set_new(root, counts[i].name, json_integer((json_int_t)counts[i].n));
 	json_object_set_new(root, "found", found_json(a));
+	json_object_set(root, "foreign_found", a->foreign);
 	return json_print(root, JSON_COMPACT);
 }
 
 static void show_text(const struct fs_fsck_result *r)
 {
+	if (r->volumes)
+		printf("%llu volumes, %llu of them too busy to check their counters; %llu foreign "
+		       "entries\n",
+		       (unsigned long long)r->volumes, (unsigned long long)r->volumes_busy,
+		       (unsigned long long)r->foreign);
 	printf("%llu directories, %llu files, %llu symlinks, %llu others, %llu names, "
 	       "%llu blocks, %llu bytes, %llu orphans: %llu problems, %llu repaired\n",
 	       (unsigned long long)r->directories, (unsigned long long)r->files,
@@ -175,7 +196,7 @@ static int tell_error(struct cli_session *s, struct fsck_args *a, int err, const
 static int check_files(struct cli_session *s, struct fsck_args *a, struct fs_fsck_result *r)
 {
 	struct fs_fsck_options o = {
-		.repair = a->repair, .problem = problem, .progress = progress, .ctx = a};
+		.repair = a->repair, .volumes = true, .foreign = foreign, .problem = problem, .progress = progress, .ctx = a};
 	struct msg m = {""};
 	int rc = cli_open_fs(s), err;
 
@@ -198,6 +219,7 @@ static int run(struct cli_session *s, void *ctx)
 
 	if (err)
 		return tell_error(s, a, err, &m);
+	a->foreign = json_array();
 	r.problems = HASH_COUNT(a->told);
 	if (r.problems > 0)
 		cli_error(0, "the shard map is wrong, so no file was checked: keep all data "
@@ -223,6 +245,7 @@ static void release(struct fsck_args *a)
 		mem_free(t->path);
 		mem_free(t);
 	}
+	json_decref(a->foreign);
 	cli_client_options_release(&a->o);
 }
 

@@ -364,6 +364,7 @@ static int start(struct node_run *r)
 	if (!err) {
 		r->serve = serve_new(r->loop);
 		r->args.cfg.files = serve_hook(r->serve);
+		r->args.cfg.quotas = true;
 		topics_init(&r->topics);
 		r->args.cfg.observe = &r->topics.hook;
 		r->board = board_new(loop_env(r->loop), r->args.slow_ns);

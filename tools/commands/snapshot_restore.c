@@ -71,6 +71,7 @@ static int tell_failure(struct restoring *r, int err)
 	case ERR_CONFLICT:
 		return tell_conflict(r);
 	case ERR_NOSPACE:
+	case ERR_QUOTA:
 		return cli_store_error(r->t.s, "nothing was changed", err);
 	case ERR_CANCELED:
 	case ERR_INTERRUPTED:
@@ -182,7 +183,9 @@ static int commit(struct restoring *r)
 	err = kv_client_open(&cfg, &client, &r->why);
 	if (!err) {
 		fs_backend_kv(&backend, client, cfg.env, cfg.fibers);
-		err = fs_open(&backend, &(struct fs_options){.noatime = true}, &live, &r->why);
+		err = fs_open(&backend,
+			      &(struct fs_options){.noatime = true, .volume_lost = cli_volume_lost},
+			      &live, &r->why);
 	}
 	while (live && attempts++ < ATTEMPTS) {
 		err = attempt(r, live);

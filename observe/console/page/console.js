@@ -1,7 +1,7 @@
 // Fetches the state while somebody looks, and draws it. ../README.md has the answers' shapes.
 import {charts} from './charts.js';
 import {h, patch} from './dom.js';
-import {balancer, gaps, health, mounts, slow} from './lists.js';
+import {balancer, gaps, health, mounts, slow, volumes} from './lists.js';
 import {map} from './map.js';
 import {shards} from './shards.js';
 import {clock} from './units.js';
@@ -44,6 +44,7 @@ function sections(view, isStale) {
 		view.nodes && map(view, ui),
 		data.history && charts(data.history, ui),
 		view.shards && shards(view, ui),
+		view.volumes && volumes(view.volumes),
 		slow(view),
 		view.balancer && balancer(view),
 		mounts(view),

@@ -61,6 +61,22 @@ export function health(view, isStale) {
 		view.nodes && totals(view));
 }
 
+// ---- volumes ----
+
+function volumeRow({id, percent, used_bytes, quota_bytes, used_inodes, quota_inodes}) {
+	return row(h('b', {}, `Volume ${id}`), h('b.badge.warning', {}, percent < 100 ? `${percent} %` : 'full'),
+		facts({
+			data: size(used_bytes) + (quota_bytes ? ` of ${size(quota_bytes)}` : ''),
+			inodes: number(used_inodes) + (quota_inodes ? ` of ${number(quota_inodes)}` : ''),
+		}));
+}
+
+export function volumes({count: total, near}) {
+	return section('volumes', 'Volumes', h('span.soft', {}, `${near.length} of ${total} near a quota`),
+		rows('volumes', [...near].sort((a, b) => b.percent - a.percent).map(volumeRow)),
+		h('p.soft', {}, sentence('`paxfs volume ls` lists all volumes with their paths.')));
+}
+
 // ---- slow calls ----
 
 function slowCall(call) {

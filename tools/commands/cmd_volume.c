@@ -1,0 +1,313 @@
+/* `paxfs volume`: directories with a quota. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "fs/volume.h"
+#include "observe/health/status_size.h"
+#include "tools/cli/mounted.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/output/screen.h"
+
+#define GO_ON	  (-1)
+#define QUOTA_MAX (1ull << 60)
+#define LOOK_NS	  (10 * NS_PER_MS)
+#define LOOKS_MAX 300u
+#define ROW	  "%-4s  %10s  %10s  %10s  %11s  %5s  "
+
+static const char help[] =
+	"usage: paxfs volume [ls]\n"
+	"       paxfs volume create PATH [--quota SIZE] [--inodes N]\n"
+	"       paxfs volume set PATH [--quota SIZE] [--inodes N]\n"
+	"       paxfs volume rm PATH\n\n"
+	"A volume is a directory whose size the store counts, and can limit. Writers get\n"
+	"EDQUOT within 3 s of reaching a quota. `df` in a volume shows its quota.\n\n"
+	"  ls      lists the volumes with their use and their quotas.\n"
+	"  create  makes one as a new, empty directory. Volumes do not nest.\n"
+	"  set     changes its quotas, also to less than it holds.\n"
+	"  rm      removes an empty one.\n\n"
+	"PATH is a path inside a mount, or a key.\n\n"
+	"      --quota SIZE       the most bytes, such as 10G (0: no limit)\n"
+	"      --inodes N         the most files and directories (0: no limit)\n" CLI_CLIENT_HELP;
+
+struct volume_args {
+	struct cli_client_options o;
+	struct volume_size quota;
+	struct mounted_path path;
+	int (*change)(struct cli_session *s, const struct volume_args *a, fs_ino dir,
+		      struct slice name);
+};
+
+/* ---- showing ---- */
+
+static json_t *limit_json(uint64_t limit)
+{
+	return limit ? json_integer((json_int_t)limit) : json_null();
+}
+
+static json_t *volume_json(const struct kv_volume *v, const char *path)
+{
+	json_t *o = json_pack("{s:i, s:I, s:o, s:I, s:o, s:b}", "id", (int)volume_of(v->root),
+			      "used_bytes", (json_int_t)v->used.bytes, "quota_bytes",
+			      limit_json(v->quota.bytes), "used_inodes", (json_int_t)v->used.inodes,
+			      "quota_inodes", limit_json(v->quota.inodes), "full",
+			      kv_volume_percent(v) >= 100);
+
+	json_put_text(o, "path", path);
+	return o;
+}
+
+static void print_row(const struct kv_volume *v, const char *path)
+{
+	char id[12], used[16], quota[16] = "-", inodes[24], most[24] = "-", percent[24] = "-";
+
+	snprintf(id, sizeof(id), "%u", volume_of(v->root));
+	status_size(used, v->used.bytes);
+	snprintf(inodes, sizeof(inodes), "%" PRIu64, v->used.inodes);
+	if (v->quota.bytes)
+		status_size(quota, v->quota.bytes);
+	if (v->quota.inodes)
+		snprintf(most, sizeof(most), "%" PRIu64, v->quota.inodes);
+	if (v->quota.bytes || v->quota.inodes)
+		snprintf(percent, sizeof(percent), "%" PRIu64 "%%", kv_volume_percent(v));
+	printf(ROW, id, used, quota, inodes, most, percent);
+	screen_write_name(slice_str(path));
+	putchar('\n');
+}
+
+/* Leaves out those whose root is gone. Returns an exit code. */
+static int show(struct cli_session *s, const struct kv_volume *all, uint32_t count)
+{
+	struct buf path = BUF_INIT;
+	json_t *rows = json_array();
+	int err = 0;
+
+	for (const struct kv_volume *v = all; v < all + count && (!err || err == ERR_STALE); v++) {
+		err = v->root && v->used.inodes ? fs_volume_path(s->fs, v->root, &path) : ERR_STALE;
+		if (err)
+			continue;
+		buf_add_u8(&path, '\0');
+		buf_must(&path);
+		if (!s->options->json && json_array_size(rows) == 0)
+			printf(ROW "PATH\n", "ID", "USED", "QUOTA", "INODES", "INODE-QUOTA", "USE");
+		if (!s->options->json)
+			print_row(v, (char *)path.data);
+		json_array_append_new(rows, volume_json(v, (char *)path.data));
+	}
+	buf_release(&path);
+	err = err == ERR_STALE ? 0 : err;
+	if (!err && s->options->json)
+		return json_print(json_pack("{s:o}", "volumes", rows), JSON_COMPACT);
+	if (!err && count > 1 && json_array_size(rows) == 0)
+		puts("no volumes: `paxfs volume create PATH --quota SIZE` makes one");
+	json_decref(rows);
+	return err ? cli_store_error(s, "volume", err) : CLI_OK;
+}
+
+static int list(struct cli_session *s, void *ctx)
+{
+	struct kv_volumes *all = mem_must_alloc(sizeof(*all));
+	int rc, err = kv_volumes_read(s->client, all);
+
+	(void)ctx;
+	if (!err)
+		err = kv_volumes_sum(s->client, all);
+	if (err == ERR_LEVEL && !all->version)
+		err = 0;
+	for (uint32_t i = 0; !err && i < VOLUME_IDS; i++)
+		if (!all->of[i].root && all->of[i].used.inodes &&
+		    kv_volume_get(s->client, VOLUME_FIRST + i, &all->of[i]) == 0 &&
+		    !all->of[i].root)
+			cli_error(0,
+				  "a rescue has lost the quotas of volume %u: `paxfs fsck` lists "
+				  "its root; run `paxfs volume set` on that",
+				  VOLUME_FIRST + i);
+	rc = err ? cli_store_error(s, "volume", err) : show(s, all->of, VOLUME_IDS);
+	mem_free(all);
+	return rc;
+}
+
+/* ---- changing ---- */
+
+static int fail(struct cli_session *s, const struct volume_args *a, int err)
+{
+	const char *why;
+
+	switch (err) {
+	case ERR_NO_DATA:
+		why = "not a volume; `paxfs volume ls` lists them";
+		break;
+	case ERR_EXISTS:
+		why = "already exists: create the volume under a new name, and move the files into "
+		      "it";
+		break;
+	case ERR_CROSS_VOLUME:
+		why = "lies in a volume, and volumes do not nest";
+		break;
+	case ERR_NOT_EMPTY:
+		why = "the volume is not empty: delete its files first";
+		break;
+	case ERR_LIMIT:
+		why = "the store has 2047 volumes: remove some, and the snapshots that hold them";
+		break;
+	case ERR_RANGE:
+		why = "the store has used too many inode numbers for volumes";
+		break;
+	default:
+		return cli_store_error(s, a->path.typed, err);
+	}
+	return cli_error(CLI_FAILED, "%s: %s", a->path.typed, why);
+}
+
+/* Waits until the controller enforces the quota, so that the next command meets it. */
+static int set(struct cli_session *s, const struct volume_args *a, fs_ino dir, struct slice name)
+{
+	struct kv_volume v, seen = {0};
+	struct fs_attr root;
+	int err = fs_lookup(s->fs, dir, name, &root);
+
+	if (!err)
+		err = fs_volume_set(s->fs, &root, a->quota);
+	if (!err)
+		err = fs_volume_get(s->fs, &root, &v);
+	if (err)
+		return fail(s, a, err);
+	for (uint32_t i = 0; !err && i < LOOKS_MAX; i++) {
+		err = kv_volume_ask(s->client, volume_of(v.root), NS_PER_S, &seen);
+		if (err || (seen.root == v.root && volume_size_eq(seen.quota, v.quota)))
+			break;
+		err = fiber_sleep(LOOK_NS);
+	}
+	if (seen.root != v.root || !volume_size_eq(seen.quota, v.quota))
+		cli_error(0, "the quota is stored, but not in force yet: see `paxfs health`");
+	v.used = seen.used;
+	return show(s, &v, 1);
+}
+
+static int create(struct cli_session *s, const struct volume_args *a, fs_ino dir, struct slice name)
+{
+	struct volume_size quota = {a->quota.bytes % FS_QUOTA_KEEP,
+				    a->quota.inodes % FS_QUOTA_KEEP};
+	struct fs_cred cred = {geteuid(), getegid(), 022};
+	struct fs_attr root;
+	int err = fs_volume_make(s->fs, &cred, dir, name, quota, &root);
+
+	return err ? fail(s, a, err) : set(s, a, dir, name);
+}
+
+static int rm(struct cli_session *s, const struct volume_args *a, fs_ino dir, struct slice name)
+{
+	struct kv_volume v;
+	struct fs_attr root;
+	int err = fs_lookup(s->fs, dir, name, &root);
+
+	if (!err)
+		err = fs_volume_get(s->fs, &root, &v);
+	if (!err)
+		err = fs_rmdir(s->fs, dir, name);
+	return err ? fail(s, a, err) : show(s, &v, 0);
+}
+
+/* Follows no symlink: any user may have planted one. */
+static int change(struct cli_session *s, void *ctx)
+{
+	const struct volume_args *a = ctx;
+	struct fs_attr dir = {.ino = FS_ROOT_INO};
+	const char *at = a->path.key + strspn(a->path.key, "/");
+	int rc = cli_open_fs(s), err = 0;
+
+	if (rc == CLI_OK)
+		rc = mounted_verify(s, &a->path);
+	while (rc == CLI_OK && !err) {
+		struct slice name = slice_of(at, strcspn(at, "/"));
+
+		at += name.len + strspn(at + name.len, "/");
+		if (name.len == 0 ||
+		    (dir.ino == FS_ROOT_INO && slice_eq(name, slice_str(".paxfs"))))
+			return cli_error(CLI_FAILED, "\"%s\" cannot be a volume", a->path.typed);
+		if (!*at)
+			return a->change(s, a, dir.ino, name);
+		err = fs_lookup(s->fs, dir.ino, name, &dir);
+		if (!err && !S_ISDIR(dir.mode))
+			err = ERR_NOT_DIR;
+	}
+	return err ? fail(s, a, err) : rc;
+}
+
+/* ---- the command line ---- */
+
+static int parse(struct volume_args *a, int argc, char **argv)
+{
+	static const struct parse_rule size = {PARSE_SIZE, .min = 4096, .max = QUOTA_MAX,
+					       .example = "10G", .or_zero = true};
+	static const struct option longs[] = {{"quota", required_argument, NULL, 'Q'},
+					      {"inodes", required_argument, NULL, 'I'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	int c, rc = CLI_OK;
+
+	while (!rc && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		int handled = cli_client_option("volume", &a->o, c, optarg);
+
+		if (c == 'h')
+			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
+		if (c == 'Q')
+			rc = cli_value("volume", "--quota", optarg, &size, &a->quota.bytes);
+		else if (c == 'I')
+			rc = cli_number("volume", "--inodes", optarg, 0, 1ull << VOLUME_SHIFT,
+					&a->quota.inodes);
+		else if (handled <= 0)
+			rc = handled ? CLI_USAGE : cli_bad_option("volume", argv, longs, c);
+	}
+	return rc ? rc : GO_ON;
+}
+
+static int dispatch(struct volume_args *a, const char *verb, char **words, int count)
+{
+	bool limits = a->quota.bytes != FS_QUOTA_KEEP || a->quota.inodes != FS_QUOTA_KEEP;
+	int rc;
+
+	if (parse_is_verb(verb, "create"))
+		a->change = create;
+	else if (parse_is_verb(verb, "set"))
+		a->change = set;
+	else if (parse_is_verb(verb, "rm"))
+		a->change = rm;
+	else if (!parse_is_verb(verb, "ls"))
+		return cli_usage("volume",
+				 "the first argument must be ls, create, set or rm, not \"%s\"",
+				 verb);
+	if (a->change != create && limits != (a->change == set))
+		return cli_usage("volume", "`%s` %s --quota or --inodes", verb,
+				 limits ? "does not take" : "needs");
+	if (!a->change)
+		return count ? cli_unexpected("volume", words[0]) : cli_run(&a->o, CLI_FS, list, a);
+	if (count != 1)
+		return cli_usage("volume", "`%s` takes one path", verb);
+	rc = mounted_resolve(words[0], MOUNTED_REFUSE, &a->path);
+	if (rc != CLI_OK)
+		return rc;
+	mounted_choose_store(&a->path, &a->o);
+	return cli_run(&a->o, CLI_ADMIN, change, a);
+}
+
+int cmd_volume(int argc, char **argv)
+{
+	struct volume_args a = {.quota = {FS_QUOTA_KEEP, FS_QUOTA_KEEP}};
+	int rc;
+
+	cli_client_options_init(&a.o);
+	rc = parse(&a, argc, argv);
+	if (rc == GO_ON) {
+		const char *verb = optind < argc ? argv[optind++] : "ls";
+
+		rc = dispatch(&a, verb, argv + optind, argc - optind);
+	}
+	mounted_release(&a.path);
+	cli_client_options_release(&a.o);
+	return rc;
+}

@@ -51,6 +51,7 @@ static void node_main(void *arg)
 	cfg.listen = listen;
 	cfg.dir = dir;
 	cfg.leases = cc->leases;
+	cfg.quotas = cc->volumes;
 	if (cc->grants_max)
 		cfg.grants_max = cc->grants_max;
 	n->old = sim_chance(cc->old_ppm);

@@ -76,7 +76,7 @@ static void usage(FILE *f)
 	      "  -t, --trace        prints every event to stderr\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views, close, fsync (default: drawn);\n"
+	      "      --load KIND    kv, fs, both, views, close, fsync, volumes (default: drawn);\n"
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
@@ -136,7 +136,9 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_CLOSE;
 	if (strcmp(text, "fsync") == 0)
 		return SIM_LOAD_FSYNC;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close, fsync or leases, not %s\n",
+	if (strcmp(text, "volumes") == 0)
+		return SIM_LOAD_VOLUMES;
+	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes or leases, not %s\n",
 		text);
 	exit(2);
 }
@@ -611,7 +613,7 @@ int main(int argc, char **argv)
 		return 1;
 	}
 	if (o.fresh) {
-		o.first = o.first >> 20 | SIM_FRESH_SEEDS; /* short, to be easy to read */
+		o.first = o.first >> 20 | SIM_FRESH_SEEDS | SIM_VOLUME_SEEDS; /* short, to be easy to read */
 		printf("fresh seeds from %llu on\n", (unsigned long long)o.first);
 	}
 	setvbuf(stdout, NULL, _IOLBF, 0);

@@ -23,6 +23,7 @@ struct audit {
 	struct account *accounts; /* loose bytes, then the pins */
 	uint32_t count;
 	uint64_t hidden, hidden_stored, copies, copies_named, digest;
+	uint64_t uncounted; /* a checksum: the keys of volumes, less their counters */
 	bool unreadable;
 };
 
@@ -106,14 +107,35 @@ static void must_own_escaped(struct audit *a, const uint8_t *key, const char *wh
 	must_own(a, (const uint8_t[]){key[0], key[key[0] == 0 ? 2 : 1]}, what);
 }
 
+static uint64_t weight(const uint8_t *place, uint64_t volume, uint64_t bytes, uint64_t inodes)
+{
+	return (bytes + (inodes << 32)) * (crc32c((uint32_t)volume, place, 2) | 1);
+}
+
+static void weigh_key(struct audit *a, struct slice key, size_t len)
+{
+	uint64_t volume = key.len > 10 ? be16_get(key.p + 4) >> 4 : 0;
+
+	if (volume >= 2048 && memchr("BDIX", key.p[10], 4) && !is_hidden(a, key))
+		a->uncounted += weight(key.p, volume, len + (key.p[10] == 'B' ? 0 : key.len),
+				       key.p[10] == 'I');
+}
+
+static void on_counter(struct audit *a, struct slice key, struct slice value)
+{
+	must_own(a, key.p + 1, "a counter");
+	a->uncounted -=
+		weight(key.p + 1, be16_get(key.p + 3), be64_get(value.p), be64_get(value.p + 8));
+}
+
 static void on_key(struct audit *a, struct slice key, struct slice value)
 {
-	(void)value;
 	if (key.p[0] == COPIES) {
 		must_own_escaped(a, key.p + 1, "a copy");
 		a->copies++;
 	} else {
 		must_own(a, key.p, "a key");
+		weigh_key(a, key, value.len - 16);
 	}
 }
 
@@ -168,6 +190,8 @@ static void check_accounts(const struct audit *a)
 			sim_violation("group %u has %" PRIu64 " bytes of history behind the stamp "
 				      "%" PRIu64 ", and accounts for %" PRIu64,
 				      a->group, x->counted, x->stamp, x->stored);
+	if (a->uncounted && !a->unreadable)
+		sim_violation("the counters of volumes in group %u differ from its keys", a->group);
 	if (a->hidden != a->hidden_stored)
 		sim_violation("group %u has %" PRIu64 " hidden blocks, and accounts for %" PRIu64,
 			      a->group, a->hidden, a->hidden_stored);
@@ -185,7 +209,8 @@ void sim_places_audit(struct engine_group *g, uint32_t group)
 	if (store_engine_load(&a.store) == 0 && all(&a, TABLE_DATA, "", "", on_key) &&
 	    all(&a, TABLE_BLOCK, "", "", on_key) && all(&a, TABLE_TXN, "J", "K", on_journal) &&
 	    all(&a, TABLE_STATE, "tp", "tq", on_pin) && all(&a, TABLE_STATE, "th", "ti", on_sums) &&
-	    all(&a, TABLE_HISTORY, "", "", on_history))
+	    all(&a, TABLE_HISTORY, "", "", on_history) &&
+	    all(&a, TABLE_STATE, "u", "v", on_counter))
 		check_accounts(&a);
 	store_engine_release(&a.store);
 	mem_free(a.accounts);

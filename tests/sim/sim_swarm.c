@@ -21,6 +21,7 @@
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
+#include "tests/sim/workloads/sim_volumes.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
 
@@ -195,6 +196,26 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 	f->locks /= 4; /* waits for them end the bursts */
 }
 
+/* Tenants need the admin role, and their final check needs free space. */
+static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struct sim_fs_config *f)
+{
+	if (kind != SIM_LOAD_VOLUMES)
+		return;
+	c->volumes = true;
+	c->door = SIM_DOOR_OPEN;
+	c->disks = c->disks == SIM_DISKS_SMALL ? SIM_DISKS_HUGE : c->disks;
+	c->level = KV_LEVEL;
+	c->old_ppm = c->level_1_ppm = c->level_2_ppm = c->old_store = 0;
+	c->segment_bytes = 2 << 20;
+	*f = (struct sim_fs_config){0};
+}
+
+static bool has_volumes(uint64_t seed, const struct sim_swarm_options *o)
+{
+	return seed >= SIM_FRESH_SEEDS && seed & SIM_VOLUME_SEEDS && seed % 11 == 0 && !o->load &&
+	       !o->attack && !o->has_door && !o->has_disks && o->profile == SIM_SWARM;
+}
+
 /* By the seed alone, so that `--members fixed` changes no other run. */
 static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 {
@@ -356,7 +377,7 @@ static bool is_ready(void)
 static bool is_finished(void)
 {
 	return sim_load_finished() && sim_fs_finished() && sim_filler_finished() &&
-	       sim_blocks_finished();
+	       sim_blocks_finished() && sim_volumes_finished();
 }
 
 static uint64_t oldest_ns(void)
@@ -393,6 +414,7 @@ static void heal(void)
 	sim_fs_finish();
 	sim_filler_finish();
 	sim_blocks_finish();
+	sim_volumes_finish();
 	sim_space_heal(sim_snaps_are_enabled());
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
@@ -435,8 +457,10 @@ static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
 
 static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
 {
-	bool struck = second_act(seed, o);
+	bool struck;
 
+	sim_volumes_judge();
+	struck = second_act(seed, o);
 	sim_snaps_end(struck);
 	sim_space_end_aid();
 	if (!struck)
@@ -495,7 +519,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	struct sim_cluster_config cluster = {.door = draw_door(seed, o)};
 	struct sim_load_config load;
 	struct sim_fs_config fs;
-	enum sim_load kind = draw_kind(seed, o);
+	enum sim_load kind = has_volumes(seed, o) ? SIM_LOAD_VOLUMES : draw_kind(seed, o);
 	uint64_t safety = o->safety_ns, judged, fs_judged, leased;
 
 	sim_world_init(seed);
@@ -529,6 +553,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	draw_level_3(seed, o, &cluster, &load);
 	draw_cells(seed, o, &cluster);
 	draw_disks(seed, o, &cluster);
+	draw_volumes(kind, &cluster, &fs);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
@@ -541,9 +566,10 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		sim_violation("the cluster did not become ready");
 	sim_load_start(&load);
 	sim_fs_start(&fs);
+	sim_volumes_start();
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
-	if (fs.views || fs.close || fs.fsync) /* most conflicts come while all goes fast */
+	if (fs.views || fs.close || fs.fsync || cluster.volumes) /* most conflicts need speed */
 		sim_run(sim_now() + VIEWS_CALM_NS);
 	sim_filler_start();
 	sim_blocks_start();

@@ -16,6 +16,7 @@
 #include "tests/sim/world/sim.h"
 
 #define SIM_FRESH_SEEDS (1ull << 47) /* the first one; the disks of lower seeds have no cells */
+#define SIM_VOLUME_SEEDS (1ull << 44) /* a bit of fresh seeds: some of those have volumes */
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
@@ -31,6 +32,7 @@ enum sim_load {
 	SIM_LOAD_VIEWS,
 	SIM_LOAD_CLOSE, /* mounts with and without cache=close */
 	SIM_LOAD_FSYNC, /* mounts with cache=fsync, in one of the loads of mounts */
+	SIM_LOAD_VOLUMES,
 };
 
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };

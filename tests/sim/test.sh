@@ -46,6 +46,7 @@ if [ "${1:-}" = --quick ]; then
 	done
 	run --load fsync --shards --snapshots --from 1 --seeds 6 --seconds 4 --jobs "$JOBS"
 	run --cells --all-steps --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
+	run --load volumes --shards --snapshots --from 1 --seeds 2 --seconds 4 --jobs "$JOBS"
 	finish
 fi
 
@@ -70,6 +71,9 @@ run --load close --from 1 --seeds 20 --seconds 8 --jobs "$JOBS"
 echo "cache=fsync"
 run --load fsync --all-steps --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
 run --load fsync --from $((1 << 46)) --seeds 12 --seconds 8 --jobs "$JOBS"
+echo "volumes"
+run --load volumes --shards --snapshots --from 1 --seeds 12 --seconds 8 --jobs "$JOBS"
+run --load volumes --shards --members rescued --from 1 --seeds 4 --seconds 3 --jobs "$JOBS"
 echo "disks with a size"
 run --disks huge --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
 run --disks small --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"

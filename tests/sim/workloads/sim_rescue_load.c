@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/fs_internal.h"
+#include "fs/volume.h"
 #include "kv/client/client_internal.h"
 #include "kv/session.h"
 #include "net/loop.h"
@@ -136,7 +137,9 @@ static fs_ino some_directory(struct fs *fs)
 
 	if (fs_lookup(fs, FS_ROOT_INO, name, &a) == 0)
 		return a.ino;
-	if (fs_mkdir(fs, &root, FS_ROOT_INO, name, 0755, &a) != 0)
+	if (sim_cluster.cfg.volumes
+		    ? fs_volume_make(fs, &root, FS_ROOT_INO, name, (struct volume_size){0}, &a)
+		    : fs_mkdir(fs, &root, FS_ROOT_INO, name, 0755, &a))
 		return 0;
 	given_out(&inodes, fs_ino_shown(a.ino), "inode number");
 	return a.ino;
@@ -313,6 +316,7 @@ void sim_rescue_inspect(struct sim_client_env *e)
 	struct msg why = {""};
 	uint64_t count;
 
+	o.volumes = sim_cluster.cfg.volumes;
 	mount_store(&m, e);
 	for (uint32_t group = 0; old_session && group <= sim_cluster.cfg.groups; group++)
 		if (add_one(&m, group, unused_old_id(&m), &count) == 0)

@@ -1,8 +1,10 @@
 /* The catalog of snapshots and its keeper, on virtual time, before three real state machines. */
 #include "kv/client/snap_internal.h"
+#include "kv/volumes.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
 #include "tests/lib/txn_store_mem.h"
+#include "txn/machine/tsm_usage.h"
 
 #define GROUPS	3u
 #define HOUR_NS (3600 * NS_PER_S)
@@ -363,6 +365,62 @@ static void a_failed_schedule_expires_nothing_and_tries_again(void)
 	tell(failed_schedule);
 }
 
+static bool owns_by_layout(void *ctx, struct slice key, struct slice to)
+{
+	(void)to;
+	return &groups[kv_layout_group_of(&k.layout, key)] == ctx;
+}
+
+static void change_root(uint64_t root, bool exists)
+{
+	uint8_t key[TXN_KEY_HEAD] = {[TXN_KEY_HEAD - 1] = 'I'};
+	struct txn_result r;
+	struct txn_mini t;
+
+	be64_put(key + 2, root);
+	txn_result_init(&r);
+	txn_mini_init(&t);
+	txn_delete(&t, slice_of(key, sizeof(key)));
+	if (exists)
+		txn_put(&t, slice_of(key, sizeof(key)), slice_str("inode"));
+	CHECK_OK(txn_exec(kv_client_executor(k.client), &t, &r));
+	txn_mini_release(&t);
+	txn_result_release(&r);
+}
+
+static void volume_ids(void)
+{
+	const uint64_t first = (uint64_t)VOLUME_FIRST << VOLUME_SHIFT | 2;
+	const struct volume_size none = {0};
+	uint64_t root = 3;
+
+	CHECK_ERR(kv_volume_add(k.client, none, &root), ERR_LEVEL);
+	for (struct group *g = groups; g < groups + GROUPS; g++) {
+		txn_mem_set_owner(g->mem, owns_by_layout, g);
+		tsm_count_volumes(g->tsm, true);
+	}
+	change_root(first, true);
+	for (uint64_t i = 0; i < VOLUME_IDS; i++) { /* a live session is creating all others */
+		struct kv_volume v = {first + (i << VOLUME_SHIFT), .creator = i ? k.client->id : 0};
+
+		if (volume_of(v.root))
+			CHECK_OK(kv_volume_put(k.client, &v));
+	}
+	CHECK_ERR(kv_volume_add(k.client, none, &root), ERR_LIMIT);
+	CHECK_OK(create("holds"));
+	change_root(first, false);
+	CHECK_ERR(kv_volume_add(k.client, none, &root), ERR_LIMIT);
+	CHECK_OK(create("later"));
+	CHECK_OK(kv_snap_drop(k.client, "holds", &m));
+	CHECK_OK(kv_volume_add(k.client, none, &root));
+	CHECK_U64_EQ(root, first + 1);
+}
+
+static void the_id_of_a_volume_returns_after_its_last_snapshot(void)
+{
+	tell(volume_ids);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(each_change_happens_once_although_answers_are_lost),
 	CHECK_TEST(no_group_is_held_while_another_is_down),
@@ -372,6 +430,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_temporary_snapshot_ends_with_its_session),
 	CHECK_TEST(the_schedule_takes_and_expires_only_its_own),
 	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),
+	CHECK_TEST(the_id_of_a_volume_returns_after_its_last_snapshot),
 };
 
 CHECK_MAIN(tests)

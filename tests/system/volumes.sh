@@ -1,0 +1,281 @@
+#!/bin/bash
+# Volumes and their quotas (docs/volumes.md), in a closed store of three nodes. $MNT is a default mount.
+# shellcheck source=tests/system/shards_lib.sh
+. "$(dirname "$0")/shards_lib.sh"
+
+EDQUOT='Disk quota exceeded'
+
+figure() { px volume ls -o json | jq -er ".volumes[] | select(.path == \"/$1\") | $2"; } # figure VOLUME JQ
+begin() { # begin [OPTION...]: sets NAME and V to a new volume
+	endpoints
+	NAME=${FUNCNAME[1]#test_}
+	V=$MNT/$NAME
+	px volume create "$V" "$@"
+}
+mount2() { # mount2 PROGRAM [OPTION...]
+	unmount_quietly "$MNT2"
+	mkdir -p "$MNT2"
+	PAXFS_KEY_FILE=$(mount_key) "$1" mount "$EP" "$MNT2" "${@:2}"
+}
+walk() { # what the manual says that a tree without holes and attributes costs: "BYTES INODES"
+	find "$MNT/$1" -mindepth 1 -printf '%i %y %s %f\n' | awk '
+		{bytes += 29 + length($4)}
+		!seen[$1]++ {inodes++; bytes += 139 + ($2 == "d" ? 0 : $3)}
+		END {print bytes + 139, inodes + 1}'
+}
+counted() { figure "$1" '"\(.used_bytes) \(.used_inodes)"'; }
+is_exact() { [ "$(counted "$1")" = "$(walk "$1")" ] || die "$1 counts $(counted "$1"), and has $(walk "$1")"; }
+is_clean() { holds fsck '.problems == 0 and .volumes > 0 and .volumes_busy == 0 and .foreign == 0'; }
+equals_a_walk() { soon is_exact "$1" && soon is_clean; }
+rename_call() { perl -e 'rename $ARGV[0], $ARGV[1] or print "$!\n" and exit 1' "$@"; }
+as_mount() { PAXFS_KEY_FILE=$(mount_key) PAXFS_KEY_DIR=$T/none px "$@"; }
+
+# Makes files of 32 KiB until a call fails. Prints the time in ms after each, then the time and the error.
+fill() { # fill PREFIX
+	perl -MTime::HiRes=time,sleep -e '$| = 1;
+		for (1 .. 1500) {
+			open(my $f, ">", "$ARGV[0]$_") or last;
+			syswrite($f, "x" x 32768) and close($f) or last;
+			printf "%d\n", 1000 * time;
+			sleep 0.01;
+		}
+		printf "%d %s\n", 1000 * time, $!' "$1"
+}
+refused_in_time() { # refused_in_time OUTPUT_OF_FILL SINCE_MS
+	local at error
+	read -r at error < <(tail -n 1 "$1")
+	[ "$error" = "$EDQUOT" ] || die "$1: $error"
+	note "${1##*/}: EDQUOT after $((at - $2)) ms"
+	[ $((at - $2)) -le 3000 ]
+}
+has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
+churn() { # churn DIR: until $T/stop exists
+	local n=0
+	until [ -e "$T/stop" ]; do
+		n=$((n + 1))
+		head -c $((RANDOM * 2)) /dev/zero >"$1/new"
+		mkdir -p "$1/d$((n % 40))"
+		mv "$1/new" "$1/d$((n % 40))/f$((n % 3))"
+		pass_seconds 0.02
+	done
+	rm "$T/stop"
+}
+
+test_start() {
+	found 3 3
+	faulty_mount
+	exits 0 'no volumes' px volume ls
+}
+
+test_commands() {
+	begin --quota 10M --inodes 100
+	figure commands '.quota_bytes == 10485760 and .quota_inodes == 100 and .used_inodes == 1'
+	px volume set commands --quota 20M
+	[ "$(df -B1 --output=size,itotal,iused "$V" | tail -n 1 | xargs)" = '20971520 100 1' ]
+	[ "$(df -B1 --output=size "$MNT" | tail -n 1)" -gt 20971520 ]
+	mkdir "$V/d" "$MNT/plain"
+	[ "$(px txn -q --mount "$MNT" -- df -B1 --output=size "$V/d" | tail -n 1)" -eq 20971520 ]
+	[ "$(stat -c %i "$V/d")" -lt $((1 << 32)) ]
+	exits 1 'do not nest' px volume create "$V/d/inner"
+	exits 1 'already exists' px volume create "$MNT/plain"
+	exits 1 'not a volume' px volume set "$V/d" --quota 1G
+	exits 1 'not a volume' px volume rm "$MNT/plain"
+	exits 1 'cannot be a volume' px volume create /
+	exits 1 'not empty' px volume rm "$V"
+	exits 2 'needs --quota' px volume set "$V"
+	exits 2 quota px volume set "$V" --quota much
+	exits 1 admin as_mount volume set commands --quota 1T
+	rmdir "$V/d"
+	mv "$V" "$MNT/plain/moved"
+	as_mount volume ls | grep ' /plain/moved$'
+	px volume rm "$MNT/plain/moved"
+	holds volume '.volumes == []'
+}
+
+test_borders() {
+	begin
+	echo text >"$MNT/outside"
+	exits 1 cross-device rename_call "$MNT/outside" "$V/f"
+	exits 1 cross-device ln "$MNT/outside" "$V/f"
+	px txn -q --mount "$MNT" -- mv "$MNT/outside" "$V/f"
+	exits 1 cross-device ln "$V/f" "$MNT/outside"
+	ln "$V/f" "$V/second"
+	ln -s target "$V/symlink"
+	head -c 5M /dev/zero | px put borders/staged -f -
+	soon is_exact borders
+	echo shorter >"$V/staged" # a new data id
+	px put borders/small value
+	equals_a_walk borders
+}
+
+test_each_kind_of_mount_is_refused_in_time() {
+	local cache
+	endpoints
+	for cache in default close fsync; do
+		px volume create "$cache" --quota 1M
+		if [ $cache = default ]; then mount2 "$PAXFS"; else mount2 "$PAXFS" -o "cache=$cache"; fi
+		fill "$MNT2/$cache/f" >"$T/$cache.out"
+		has_lines "$T/$cache.out" 33
+		refused_in_time "$T/$cache.out" "$(sed -n 32p "$T/$cache.out")"
+		echo text >"$MNT2/beside"
+		rm "$MNT2/$cache"/f*
+		cp "$MNT2/beside" "$MNT2/$cache"
+		sync "$MNT2/beside"
+		equals_a_walk "$cache"
+	done
+}
+
+test_a_full_volume() {
+	begin
+	mkdir "$V/many"
+	touch "$V"/many/{1..300}
+	head -c 1M /dev/zero | tee "$V"/{f,g} >"$V/kept"
+	setfacl -m u:1:r "$V/f"
+	px volume set "$V" --quota 500K
+	[ "$(df --output=avail "$V" | tail -n 1)" -eq 0 ]
+	exits 1 "$EDQUOT" mkdir "$V/d"
+	exits 1 "$EDQUOT" ln "$V/f" "$V/link"
+	exits 1 "$EDQUOT" fallocate -l 2M "$V/f"
+	exits 1 "$EDQUOT" setfattr -n user.a -v b "$V/f"
+	exits 1 "$EDQUOT" setfacl -m u:1:r "$V/g"
+	exits 1 'reached its quota' px put "$NAME/new" value
+	exits 1 'reached its quota' px put "$NAME/new" -f <(head -c 2M /dev/zero)
+	for last in 1 300; do # one request, and pieces
+		# shellcheck disable=SC2046 # one word for each name
+		px txn --mount "$MNT" -- touch "$MNT/half" $(seq -f "$V/new%g" $last) 2>&1 | grep 'reached its quota'
+		[ ! -e "$MNT/half" ]
+	done
+	chmod 600 "$V/f"
+	getfacl "$V/f" | grep -x mask::---
+	px swap "$NAME/g" "$NAME/kept"
+	mv "$V/f" "$V/renamed"
+	flock "$V/renamed" truncate -s 1000 "$V/renamed"
+	rm "$V/renamed"
+	px txn -q --mount "$MNT" -- sh -ec "touch -a $V/g; rm -r $V/g $V/many"
+	px volume set "$V" --quota 0 --inodes 2
+	echo more >>"$V/kept"
+	exits 1 "$EDQUOT" touch "$V/third"
+	equals_a_walk "$NAME"
+	px volume set "$V" --inodes 0
+	touch "$V/third"
+}
+
+test_lowering_under_load() {
+	local cache since writers neighbour
+	begin
+	px volume create neighbour --quota 1G
+	for cache in close fsync; do
+		px volume set "$V" --quota 10G
+		mount2 "$PAXFS" -o "cache=$cache"
+		mkdir "$V/$cache"
+		churn "$MNT2/neighbour" &
+		neighbour=$!
+		fill "$V/$cache." >"$T/default.out" &
+		writers=($!)
+		fill "$MNT2/$NAME/$cache/f" >"$T/$cache.out" &
+		writers+=($!)
+		until_true 30 has_lines "$T/$cache.out" 20
+		since=$(now_ms)
+		px volume set "$V" --quota 100K
+		wait "${writers[@]}"
+		touch "$T/stop"
+		wait $neighbour
+		refused_in_time "$T/default.out" "$since"
+		refused_in_time "$T/$cache.out" "$since"
+		sync "$MNT2/neighbour"
+		equals_a_walk "$NAME"
+		rm -r "${V:?}"/*
+	done
+	umount "$MNT2"
+	equals_a_walk neighbour
+}
+
+test_crashes_and_moves() {
+	local node group writer
+	begin --quota 1G
+	px volume create stays_full --inodes 1
+	churn "$V" &
+	writer=$!
+	until_true 60 test -e "$V/d10"
+	px snapshot create held # so deleted blocks stay, hidden
+	group=$(px groups add -o json | jq -e '.groups[0].group')
+	px shards move "$(shard_of "$V")" "$group" --wait
+	for node in 1 2 3; do node_kill $node; done
+	for node in 1 2 3; do serve $node; done
+	px shards move "$(shard_of "$V")" 1 --wait
+	node=$(leader_of 0)
+	node_kill "$node"
+	exits 1 "$EDQUOT" touch "$MNT/stays_full/f"
+	serve "$node"
+	touch "$T/stop"
+	wait $writer
+	equals_a_walk "$NAME"
+	px snapshot rm held
+	px volume rm stays_full
+}
+
+test_restores() {
+	local was
+	begin
+	mkdir "$V/d"
+	head -c 100K /dev/urandom >"$V/d/f"
+	ln "$V/d/f" "$V/link"
+	px volume set "$V" --quota 50K --inodes 77 # less than it holds
+	was=$(figure restores 'del(.id, .path)')
+	px snapshot create before
+	px backup --snapshot before "$T/archive"
+	rm -r "$V"
+	px snapshot restore before "$V"
+	px restore "$T/archive" --into copy
+	for name in restores copy/restores; do
+		[ "$(figure $name 'del(.id, .path)')" = "$was" ]
+		[ -z "$(getfattr -m - "$MNT/$name")" ]
+		equals_a_walk $name
+	done
+	[ -z "$(px snapshot diff before --path "$V")" ]
+	rm -r "$V" "$MNT/copy"
+	px snapshot restore before "$V/d/f"
+	figure restores '.quota_inodes == 77'
+	px volume set "$V" --quota 0 --inodes 0
+	exits 0 '/restores was a volume' px snapshot restore before restores
+	figure restores '.quota_bytes == null'
+	exits 0 '/restores/inner was a volume' px snapshot restore before restores --to restores/inner
+	exits 0 '/unlimited was a volume' as_mount snapshot restore before restores --to unlimited
+	equals_a_walk restores
+	px snapshot rm before
+}
+
+test_released_mounts() {
+	local old='any(.findings[]; .trouble == "old-mount")'
+	need_releases
+	begin --quota 1M
+	head -c 950K /dev/zero >"$V/counted"
+	soon holds health "any(.findings[]; .text | test(\"volume $(figure "$NAME" .id) has used 92 %\")) and ($old | not)"
+	mount2 "$LEVEL3"
+	soon holds health "$old"
+	echo text >"$MNT2/$NAME/foreign"
+	holds fsck ".problems == 0 and .foreign_found == [{path: \"/$NAME/foreign\"}]"
+	head -c 50K /dev/zero >>"$MNT2/$NAME/counted"
+	px volume set "$V" --quota 990K
+	exits 1 'No space left' dd if=/dev/zero of="$MNT2/$NAME/counted" count=1 oflag=append conv=notrunc
+	exits 1 'No space left' touch "$MNT2/$NAME/new"
+	exits 4 'counter is at' "$LEVEL3" fsck --repair
+	rm "$MNT2/$NAME"/*
+	umount "$MNT2"
+	px volume create after_the_old_fsck
+	equals_a_walk "$NAME"
+	soon holds health "$old | not"
+}
+
+test_a_rescue() {
+	begin --inodes 2
+	echo text >"$V/f"
+	px scrub --wait # all copies have caught up
+	node_kill 2
+	node_kill 3
+	px rescue --dead 2,3 --yes </dev/null
+	px volume create after_the_rescue
+	exits 1 "$EDQUOT" touch "$V/g"
+	equals_a_walk a_rescue
+}
+run_tests

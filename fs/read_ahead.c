@@ -223,7 +223,7 @@ int fs__ahead_take(struct fs_file *f, uint64_t offset, size_t len, struct fs_dat
 	const struct fs_piece *p;
 	int err = 0;
 
-	CHECK(len <= WRITE_SIZE_MAX && out->count == 0);
+	CHECK(offset % BLOCK_SIZE + len <= FS_DATA_BLOCKS * BLOCK_SIZE && out->count == 0);
 	note_read(f, offset, len);
 	fill(f->fs, a);
 	*of = a->of;

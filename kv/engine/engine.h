@@ -50,7 +50,7 @@ uint64_t engine_rocks_reserve(uint64_t memory_bytes);
 int engine_mem_open(struct engine **out);
 /* Before cell_store_start: tells @cells (borrowed until the close; may be NULL) which ones the
  * engine owns. From then on, a put into TABLE_BLOCK claims the cell of its tail, if that has one.
- */
+ * All groups then share one writing thread. */
 void engine_use_cells(struct engine *e, struct cell_store *cells);
 void engine_close(struct engine *e); /* takes NULL */
 
@@ -210,6 +210,11 @@ int engine_check_new(struct engine_group *g, unsigned table, struct slice from, 
 int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
 		      struct engine_checked *out);
 void engine_check_free(struct engine_check *c); /* takes NULL */
+
+/* The group's list of its cells is damaged, until an install or the next open. Any thread. */
+bool engine_in_doubt(struct engine_group *g);
+/* After a check has found that: tells the next open. Outside a batch; returns as engine_flush. */
+int engine_save_doubt(struct engine_group *g);
 
 struct engine_size {
 	uint64_t keys, bytes;

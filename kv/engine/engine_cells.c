@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/mem.h"
 
 /* In TABLE_STATE, followed by the file's number, u32 big-endian. The prefix alone records a doubt.
  */
@@ -113,6 +114,18 @@ static void set_doubt(struct engine_group *g, bool doubt)
 	pthread_mutex_unlock(&e->groups_lock);
 }
 
+bool engine_in_doubt(struct engine_group *g)
+{
+	return atomic_load(&g->cells.in_doubt);
+}
+
+int engine_save_doubt(struct engine_group *g)
+{
+	engine_begin(g);
+	engine_commit(g, engine_applied(g));
+	return engine_flush(g->engine);
+}
+
 static bool stands_at(const struct engine_source *s, struct engine_pos pos)
 {
 	return s && s->valid && engine_pos_cmp(s->pos, pos) == 0;
@@ -161,16 +174,12 @@ static int read_record(struct engine_group *g, struct engine_pos pos)
 	return err;
 }
 
+/* The cell of an unreadable reference keeps its bit, so the repair frees it. */
 static bool find_ref(struct engine_group *g, struct engine_pos pos, struct cell_ref *ref)
 {
-	int err;
-
-	if (atomic_load(&g->cells.count) == 0 && g->cells.claimed.len == 0)
-		return false;
-	err = read_record(g, pos);
-	if (err && err != ERR_NOT_FOUND)
-		set_doubt(g, true);
-	return !err && engine__ref_decode(pos, buf_slice(&g->cells.record), ref);
+	return (atomic_load(&g->cells.count) > 0 || g->cells.claimed.len > 0) &&
+	       read_record(g, pos) == 0 &&
+	       engine__ref_decode(pos, buf_slice(&g->cells.record), ref);
 }
 
 void engine__cell_replace(struct engine_group *g, struct slice key)
@@ -263,36 +272,6 @@ void engine__cells_settle(struct engine_group *g, bool committed)
 
 /* ---- whole states ---- */
 
-static void drop_bitmap(struct engine_group *g, const struct engine_node *n)
-{
-	uint32_t first = file_of(engine_node_pos(n).key) * CELLS_PER_FILE;
-
-	for (uint32_t i = 0; i < CELLS_PER_FILE; i++)
-		if (has_bit(engine_node_value(n).p, i))
-			list_add(&g->cells.dropped, first + i);
-	engine__cells_settle(g, true);
-}
-
-/* Cells that it cannot find, or that are in doubt, are free after the next open. */
-int engine__swap(struct engine_group *g, uint64_t applied)
-{
-	struct engine_layer *old = engine_layer_new();
-	int err;
-
-	if (atomic_load(&g->cells.count) > 0 && !atomic_load(&g->cells.in_doubt))
-		(void)load_bitmaps(g, old);
-	err = g->engine->ops->install_finish(g, applied);
-	for (const struct engine_node *n = first_of(old); n && !err; n = engine_layer_next(n))
-		if (!n->deleted)
-			drop_bitmap(g, n);
-	engine_layer_unref(old);
-	if (err)
-		return err;
-	atomic_store(&g->cells.count, 0);
-	set_doubt(g, false);
-	return 0;
-}
-
 /* False: another key has this cell. */
 static bool add_reference(struct engine_layer *bitmaps, uint32_t cell)
 {
@@ -307,6 +286,70 @@ static bool add_reference(struct engine_layer *bitmaps, uint32_t cell)
 	flip_bit(bitmap, cell);
 	write_to(bitmaps, pos, slice_of(bitmap, sizeof(bitmap)));
 	return true;
+}
+
+/* Drops the cells of @file whose bit has this @value. */
+static void drop_where(struct engine_group *g, uint32_t file, const uint8_t *bitmap, bool value)
+{
+	for (uint32_t i = 0; i < CELLS_PER_FILE; i++)
+		if (has_bit(bitmap, i) == value)
+			list_add(&g->cells.dropped, file * CELLS_PER_FILE + i);
+	cell_drop(g->engine->cells, g->id, list_cells(&g->cells.dropped),
+		  list_count(&g->cells.dropped));
+	buf_release(&g->cells.dropped);
+}
+
+/* Adds the cells of @g to the bitmaps @all of so many @files. False: they are not known. */
+static bool add_owned(struct engine_group *g, uint8_t *all, uint32_t files)
+{
+	struct engine_layer *own = engine_layer_new();
+	bool known = !g->in_batch && !engine_in_doubt(g) && load_bitmaps(g, own);
+
+	for (const struct engine_node *n = first_of(own); n && known; n = engine_layer_next(n)) {
+		size_t file = file_of(engine_node_pos(n).key);
+
+		for (size_t i = 0; file < files && i < CELL_BITMAP_BYTES; i++)
+			all[file * CELL_BITMAP_BYTES + i] |= engine_node_value(n).p[i];
+	}
+	engine_layer_unref(own);
+	return known;
+}
+
+/* A state without sound bitmaps has left its cells behind: those that no group has. The store
+ * passes over cells without an owner. False: another group's bitmaps need a repair first. */
+static bool drop_orphans(struct engine_group *g)
+{
+	uint32_t files = cell_file_limit(g->engine->cells);
+	uint8_t *all = mem_must_alloc(((size_t)files + 1) * CELL_BITMAP_BYTES);
+	bool known = true;
+
+	for (struct engine_group *x = engine__group_first(g->engine); x; x = engine__group_next(x))
+		known = known && add_owned(x, all, files);
+	for (uint32_t file = 0; known && file < files; file++)
+		drop_where(g, file, all + (size_t)file * CELL_BITMAP_BYTES, false);
+	mem_free(all);
+	return known;
+}
+
+int engine__swap(struct engine_group *g, uint64_t applied)
+{
+	struct engine *e = g->engine;
+	struct engine_layer *old = engine_layer_new();
+	bool known =
+		!engine_in_doubt(g) && (atomic_load(&g->cells.count) == 0 || load_bitmaps(g, old));
+	int err = e->ops->install_finish(g, applied);
+
+	for (const struct engine_node *n = first_of(old); n && known && !err;
+	     n = engine_layer_next(n))
+		drop_where(g, file_of(engine_node_pos(n).key), engine_node_value(n).p, true);
+	engine_layer_unref(old);
+	if (err)
+		return err;
+	atomic_store(&g->cells.count, 0);
+	set_doubt(g, false);
+	if (!known || e->has_orphans)
+		e->has_orphans = !drop_orphans(g);
+	return 0;
 }
 
 /* Fills the batch with the changes from the bitmaps @old to those that the references call for. */

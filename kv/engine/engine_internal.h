@@ -90,6 +90,7 @@ struct engine {
 	SLIST_HEAD(engine_groups, engine_group) groups;
 	struct cell_store *cells;	  /* may be NULL */
 	unsigned doubts;		  /* groups whose cells are in doubt; under groups_lock */
+	bool has_orphans;		  /* owned cells that no bitmap has */
 	_Atomic uint64_t unflushed_bytes; /* without held_bytes */
 	_Atomic uint64_t held_bytes;	  /* of batches that the implementation holds: see commit */
 	_Atomic uint64_t reserve_missing;

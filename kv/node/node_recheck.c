@@ -20,7 +20,9 @@ static void read_chunk(struct kv_work *w)
 {
 	struct repair_check *c = container_of(w, struct repair_check, work);
 
-	if (!c->reader)
+	if (engine_in_doubt(kv_apply_engine(c->group->apply)))
+		c->err = ERR_CORRUPT;
+	else if (!c->reader)
 		c->err = engine_snapshot_new(kv_apply_engine(c->group->apply), &c->reader);
 	if (!c->err)
 		c->err = engine_snapshot_next(c->reader, PAXOS_SNAPSHOT_CHUNK, &c->chunk);

@@ -118,12 +118,42 @@ static void run_step(struct kv_work *w)
 	c->check = NULL;
 }
 
+struct doubt_note {
+	struct kv_work work;
+	struct engine_group *engine;
+};
+
+/* If its flush fails, a later one takes the record along. */
+static void save_doubt(struct kv_work *w)
+{
+	(void)engine_save_doubt(container_of(w, struct doubt_note, work)->engine);
+}
+
+static void doubt_saved(struct kv_work *w)
+{
+	mem_free(container_of(w, struct doubt_note, work));
+}
+
+/* A damaged replica stops, so no entry would take the doubt to the disk. */
+static void note_doubt(struct node_group *g)
+{
+	struct doubt_note *d;
+
+	if (g->node->closed || !engine_in_doubt(kv_apply_engine(g->apply)))
+		return;
+	d = mem_must_alloc(sizeof(*d));
+	*d = (struct doubt_note){{.run = save_doubt, .done = doubt_saved},
+				 kv_apply_engine(g->apply)};
+	kv__apply_push(g->node, &d->work);
+}
+
 static void step_done(struct kv_work *w)
 {
 	struct scrub_check *c = container_of(w, struct scrub_check, work);
 	struct kv_node *n = c->group->node;
 
 	n->scrub.stepping = false;
+	note_doubt(c->group);
 	n->scrub.read_bytes += c->read;
 	if (n->cfg.scrub_rate)
 		n->scrub.step_ns += c->read * NS_PER_S / n->cfg.scrub_rate;

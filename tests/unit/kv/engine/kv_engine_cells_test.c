@@ -398,7 +398,7 @@ static void a_scrub_finds_a_missing_bit(void)
 	store_with_a_blank_bitmap(CELL_BITMAP_BYTES);
 	ecf_crash(&f);
 	CHECK_INT_EQ(scrub(f.g), ERR_CORRUPT);
-	store(f.g, "b", 2);
+	CHECK_OK(engine_save_doubt(f.g));
 	the_next_open_mends_it(1);
 }
 
@@ -408,6 +408,17 @@ static void a_commit_meets_a_damaged_bitmap(void)
 	store(f.g, "b", 2);
 	CHECK_U64_EQ(ecf_stats(&f).free, 0);
 	the_next_open_mends_it(2);
+}
+
+static void a_repair_frees_the_cells_of_a_damaged_bitmap(void)
+{
+	store(engine_group_open(f.fx.engine, 2), "a", 2);
+	store_with_a_blank_bitmap(3);
+	store(f.g, "b", 2);
+	copy(f.g, f.g);
+	flush_and_reuse();
+	CHECK_U64_EQ(kept(), 1);
+	CHECK_TRUE(scrub(engine__group_find(f.fx.engine, 2)) >= 0);
 }
 
 /* A scan that fails at once. */
@@ -513,6 +524,7 @@ static const struct check_test tests[] = {
 	TEST(a_scrub_trusts_no_cache),
 	TEST(a_scrub_finds_a_missing_bit),
 	TEST(a_commit_meets_a_damaged_bitmap),
+	TEST(a_repair_frees_the_cells_of_a_damaged_bitmap),
 	TEST(unreadable_bitmaps_free_no_cell),
 	TEST(no_crash_loses_or_leaks_a_cell),
 };

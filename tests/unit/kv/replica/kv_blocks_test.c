@@ -135,10 +135,21 @@ static int run_entry(struct buf command, int (*run)(struct tsm *t, struct slice 
 	return finish(&command);
 }
 
+static struct buf request_new(void)
+{
+	struct txn_part part = {.group = 1, .body = txh_part(&m), .writes = true};
+	struct tsm_request q = {
+		.client = 1, .sequence = slot + 1, .home = key(0), .parts = &part, .part_count = 1};
+	struct buf b = BUF_INIT;
+
+	tsm_request_encode(&q, &b);
+	buf_release(&part.body);
+	return b;
+}
+
 static int execute(bool with_cell)
 {
-	struct buf b = txh_request(
-		&(struct txh_request){.client = 1, .sequence = slot + 1, .mark = slot}, &m);
+	struct buf b = request_new();
 	const uint8_t *at = with_cell ? memmem(b.data, b.len, block, sizeof(block)) : NULL;
 	struct cell_offer *o = at ? ecf_offer(&f, at, true) : NULL;
 	int status = run_entry(b, tsm_apply);

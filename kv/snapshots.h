@@ -25,6 +25,8 @@ enum kv_snap_kind {
 	KV_SNAP_HOURLY,
 	KV_SNAP_DAILY,
 	KV_SNAP_TEMPORARY, /* it goes with the session `owner` */
+	KV_SNAP_WEEKLY,
+	KV_SNAP_MONTHLY,
 };
 
 struct kv_snap {
@@ -46,7 +48,19 @@ struct kv_snap {
 
 struct kv_snap_schedule {
 	uint32_t hourly, daily; /* how many to keep; 0: none are taken, and none expire */
+	uint32_t weekly, monthly; /* these and `publish` need level 4 */
+	bool publish;		  /* the snapshots that it takes from now on */
 };
+
+static inline uint64_t kv_snap_schedule_total(struct kv_snap_schedule s)
+{
+	return (uint64_t)s.hourly + s.daily + s.weekly + s.monthly;
+}
+
+static inline bool kv_snap_is_scheduled(const struct kv_snap *s)
+{
+	return s->kind != KV_SNAP_MANUAL && s->kind != KV_SNAP_TEMPORARY;
+}
 
 struct kv_snaps {
 	struct kv_snap *items; /* in all states, oldest first; owned */

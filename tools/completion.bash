@@ -78,7 +78,7 @@ _paxfs_value() {
 	*:--at | get:-A | mget:-A | ls:-A | backup:-s | backup:--snapshot) _paxfs_snapshot_names ;;
 	snapshot:--path | snapshot:--to) _paxfs_files ;;
 	volume:--quota | volume:--inodes | volume:-t) COMPREPLY=() ;;
-	snapshot:--hourly | snapshot:--daily | snapshot:-t) COMPREPLY=() ;;
+	snapshot:--hourly | snapshot:--daily | snapshot:--weekly | snapshot:--monthly | snapshot:-t) COMPREPLY=() ;;
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | txn:--wait | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;

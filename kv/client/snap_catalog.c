@@ -1,11 +1,17 @@
-/* The catalog of snapshots, in meta: a head, and a record for each name. Every change is one anonymous
- * request under the condition of the head's version, so it happens at most once and needs no session. */
+/* The catalog of snapshots, in meta: a head, and a record for each name. Every change is one
+ * anonymous request under the condition of the head's version, so it happens at most once and needs
+ * no session.
+ *
+ * Programs of level 3 refuse a longer head and new kinds. So the head continues in a key of its
+ * own, the annex, and a weekly or monthly record is a manual one with its kind as the owner.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "kv/client/snap_internal.h"
 
 #define ERR_NUMBER_MAX 4095u
+#define ANNEX	       "+" /* sorts before the records */
 
 /* ---- records ---- */
 
@@ -32,8 +38,38 @@ static struct slice head_encode(struct buf *out, const struct snap_head *h)
 	return buf_slice(out);
 }
 
-static int head_decode(const struct txn_value *v, struct snap_head *h)
+static struct slice annex_encode(struct buf *out, const struct snap_head *h)
 {
+	buf_reset(out);
+	enc_u64(out, h->schedule.weekly);
+	enc_u64(out, h->schedule.monthly);
+	enc_bool(out, h->schedule.publish);
+	enc_u64(out, h->week);
+	enc_u64(out, h->month);
+	buf_must(out);
+	return buf_slice(out);
+}
+
+static int annex_decode(const struct txn_value *v, struct snap_head *h)
+{
+	struct dec d;
+
+	if (v->status)
+		return v->status == ERR_NOT_FOUND ? 0 : v->status;
+	dec_init(&d, v->value);
+	h->has_annex = true;
+	h->schedule.weekly = dec_u32(&d);
+	h->schedule.monthly = dec_u32(&d);
+	h->schedule.publish = dec_bool(&d);
+	h->week = dec_u64(&d);
+	h->month = dec_u64(&d);
+	return dec_end(&d) ? ERR_CORRUPT : 0;
+}
+
+/* @r: has read the head first, and the annex third. */
+static int head_decode(const struct txn_result *r, struct snap_head *h)
+{
+	const struct txn_value *v = &r->reads[0].value;
 	struct dec d;
 
 	*h = (struct snap_head){0};
@@ -46,19 +82,21 @@ static int head_decode(const struct txn_value *v, struct snap_head *h)
 	h->schedule.daily = dec_u32(&d);
 	h->hour = dec_u64(&d);
 	h->day = dec_u64(&d);
-	return dec_end(&d) ? ERR_CORRUPT : 0;
+	return dec_end(&d) ? ERR_CORRUPT : annex_decode(&r->reads[2].value, h);
 }
 
 static struct slice record_encode(struct buf *out, const struct kv_snap *s)
 {
+	bool new_kind = s->kind > KV_SNAP_TEMPORARY;
+
 	buf_reset(out);
 	enc_str(out, s->name);
 	enc_u64(out, s->id);
 	enc_u64(out, s->time_ns);
 	enc_u64(out, s->state);
-	enc_u64(out, s->kind);
+	enc_u64(out, new_kind ? KV_SNAP_MANUAL : s->kind);
 	enc_bool(out, s->published);
-	enc_u64(out, s->owner);
+	enc_u64(out, new_kind ? s->kind : s->owner);
 	enc_u64(out, s->token);
 	enc_u64(out, s->number);
 	enc_u64(out, (uint64_t)-s->err);
@@ -80,6 +118,9 @@ static int record_decode(struct slice in, struct kv_snap *s)
 	s->kind = (enum kv_snap_kind)dec_u64_max(&d, KV_SNAP_TEMPORARY);
 	s->published = dec_bool(&d);
 	s->owner = dec_u64(&d);
+	if (s->kind == KV_SNAP_MANUAL &&
+	    (s->owner == KV_SNAP_WEEKLY || s->owner == KV_SNAP_MONTHLY))
+		s->kind = (enum kv_snap_kind)s->owner;
 	s->token = dec_u64(&d);
 	s->number = dec_u32(&d);
 	s->err = -(int)dec_u64_max(&d, ERR_NUMBER_MAX);
@@ -149,9 +190,10 @@ int kv__snaps_read(struct kv_client *c, uint64_t deadline_ns, struct kv_snaps *o
 	request_init(&q);
 	txn_get(&q.m, key_of(&q.key, "", ""));
 	txn_scan(&q.m, key_of(&q.key, "/", ""), key_of(&q.other, "0", ""), TXN_SCAN_ITEMS_MAX);
+	txn_get(&q.m, key_of(&q.key, ANNEX, ""));
 	err = kv__exec_as(c, &q.m, 0, deadline_ns, &q.r);
 	if (!err)
-		err = head_decode(&q.r.reads[0].value, head);
+		err = head_decode(&q.r, head);
 	if (err)
 		return request_end(&q, err);
 	out->version = q.r.reads[0].value.version;
@@ -175,9 +217,10 @@ int kv__snap_get(struct kv_client *c, const char *name, uint64_t deadline_ns, st
 	request_init(&q);
 	txn_get(&q.m, key_of(&q.key, "", ""));
 	txn_get(&q.m, key_of(&q.key, "/", e->snap.name));
+	txn_get(&q.m, key_of(&q.key, ANNEX, ""));
 	err = kv__exec_as(c, &q.m, 0, deadline_ns, &q.r);
 	if (!err)
-		err = head_decode(&q.r.reads[0].value, &e->head);
+		err = head_decode(&q.r, &e->head);
 	if (err)
 		return request_end(&q, err);
 	e->version = q.r.reads[0].value.version;
@@ -192,6 +235,8 @@ static int store(struct kv_client *c, const struct snap_edit *e, uint64_t deadli
 	request_init(&q);
 	txn_if_version(&q.m, key_of(&q.key, "", ""), e->version);
 	txn_put_always(&q.m, buf_slice(&q.key), head_encode(&q.other, &e->head));
+	if (e->head.has_annex)
+		txn_put(&q.m, key_of(&q.key, ANNEX, ""), annex_encode(&q.other, &e->head));
 	if (e->exists)
 		txn_put(&q.m, key_of(&q.key, "/", e->snap.name), record_encode(&q.other, &e->snap));
 	else

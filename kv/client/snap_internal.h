@@ -8,7 +8,7 @@
 #include "kv/snapshots.h"
 #include "txn/machine/tsm.h"
 
-#define SNAP_SCHEDULED_MAX 1000u /* hourly and daily ones together */
+#define SNAP_SCHEDULED_MAX 1000u /* of all kinds together */
 #define SNAP_RECORDS_MAX   4000u /* with those, and with what a rescue leaves */
 #define SNAP_CALL_NS	   (2 * NS_PER_S)
 
@@ -21,7 +21,8 @@ _Static_assert(SNAP_RECORDS_MAX < TSM_PINS_MAX, "a group takes them all");
 struct snap_head { /* each change of the catalog rewrites it */
 	uint32_t attempts, records;
 	struct kv_snap_schedule schedule;
-	uint64_t hour, day; /* since 1970: the last ones for which the schedule has asked */
+	uint64_t hour, day, week, month; /* the last ones for which the schedule has asked */
+	bool has_annex;			 /* see snap_catalog.c */
 };
 
 struct snap_edit {

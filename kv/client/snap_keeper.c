@@ -265,14 +265,9 @@ static bool owner_is_gone(struct round *r, uint64_t owner)
 	return err == ERR_CONDITION;
 }
 
-static bool is_scheduled(const struct kv_snap *s)
-{
-	return s->kind == KV_SNAP_HOURLY || s->kind == KV_SNAP_DAILY;
-}
-
 static bool is_unwanted(struct round *r, const struct kv_snap *s)
 {
-	if (s->state == KV_SNAP_DROPPING || is_scheduled(s))
+	if (s->state == KV_SNAP_DROPPING || kv_snap_is_scheduled(s))
 		return false;
 	if (s->state == KV_SNAP_FAILED && env_wall_ns(r->c->cfg.env) - s->time_ns >= FAILED_NS)
 		return true;
@@ -322,7 +317,8 @@ static bool count(struct round *r)
 	for (const struct kv_snap *s = r->list.items; s < r->list.items + r->list.count; s++) {
 		k->ready += s->state == KV_SNAP_READY;
 		k->broken += s->state == KV_SNAP_BROKEN;
-		k->failed_scheduled += is_scheduled(s) && s->err && s->state != KV_SNAP_DROPPING;
+		k->failed_scheduled +=
+			kv_snap_is_scheduled(s) && s->err && s->state != KV_SNAP_DROPPING;
 		if (s->state == KV_SNAP_READY)
 			k->newest_ns = s->time_ns;
 		temporary |= s->kind == KV_SNAP_TEMPORARY;

@@ -1,10 +1,12 @@
-/* Snapshots that the store takes and expires by itself: one in each hour or day of UTC. */
+/* Snapshots that the store takes and expires: one in each hour, day, week or month of UTC. */
 #include <time.h>
 
 #include "kv/client/snap_internal.h"
 
 #define HOUR_S	 3600u
 #define DAY_S	 (24u * HOUR_S)
+#define WEEK_S	 (7u * DAY_S)
+#define MONDAY_S (3u * DAY_S)	 /* so long before 1970 began */
 #define RETRY_NS (60 * NS_PER_S) /* after a failure, within the same period */
 
 struct series {
@@ -21,33 +23,72 @@ static void series_init(struct series *s, struct kv_client *c, enum kv_snap_kind
 
 	*s = (struct series){.c = c, .kind = kind, .now_ns = env_wall_ns(c->cfg.env)};
 	now_s = (time_t)(s->now_ns / NS_PER_S);
-	s->period = (uint64_t)now_s / (kind == KV_SNAP_HOURLY ? HOUR_S : DAY_S);
 	(void)gmtime_r(&now_s, &tm);
-	(void)strftime(s->name, sizeof(s->name),
-		       kind == KV_SNAP_HOURLY ? "hourly-%Y-%m-%dT%H" : "daily-%Y-%m-%d", &tm);
+	switch (kind) {
+	case KV_SNAP_HOURLY:
+		s->period = (uint64_t)now_s / HOUR_S;
+		(void)strftime(s->name, sizeof(s->name), "hourly-%Y-%m-%dT%H", &tm);
+		break;
+	case KV_SNAP_DAILY:
+		s->period = (uint64_t)now_s / DAY_S;
+		(void)strftime(s->name, sizeof(s->name), "daily-%Y-%m-%d", &tm);
+		break;
+	case KV_SNAP_WEEKLY:
+		s->period = ((uint64_t)now_s + MONDAY_S) / WEEK_S;
+		(void)strftime(s->name, sizeof(s->name), "weekly-%G-W%V", &tm);
+		break;
+	default:
+		s->period = (uint64_t)tm.tm_year * 12 + (uint64_t)tm.tm_mon;
+		(void)strftime(s->name, sizeof(s->name), "monthly-%Y-%m", &tm);
+		break;
+	}
 }
 
 static uint32_t to_keep(const struct series *s, const struct snap_head *h)
 {
-	return s->kind == KV_SNAP_HOURLY ? h->schedule.hourly : h->schedule.daily;
+	switch (s->kind) {
+	case KV_SNAP_HOURLY:
+		return h->schedule.hourly;
+	case KV_SNAP_DAILY:
+		return h->schedule.daily;
+	case KV_SNAP_WEEKLY:
+		return h->schedule.weekly;
+	default:
+		return h->schedule.monthly;
+	}
 }
 
-static bool is_due(const struct series *s, const struct snap_head *h)
+static uint64_t *last_period(const struct series *s, struct snap_head *h)
 {
-	return to_keep(s, h) > 0 && s->period != (s->kind == KV_SNAP_HOURLY ? h->hour : h->day);
+	switch (s->kind) {
+	case KV_SNAP_HOURLY:
+		return &h->hour;
+	case KV_SNAP_DAILY:
+		return &h->day;
+	case KV_SNAP_WEEKLY:
+		return &h->week;
+	default:
+		return &h->month;
+	}
+}
+
+static bool is_due(const struct series *s, struct snap_head h)
+{
+	return to_keep(s, &h) > 0 && s->period != *last_period(s, &h);
 }
 
 static int ask(struct snap_edit *e, void *ctx)
 {
 	const struct series *s = ctx;
 
-	if (!is_due(s, &e->head))
+	if (!is_due(s, e->head))
 		return SNAP_UNCHANGED;
-	*(s->kind == KV_SNAP_HOURLY ? &e->head.hour : &e->head.day) = s->period;
+	*last_period(s, &e->head) = s->period;
 	if (e->exists || e->head.records >= SNAP_RECORDS_MAX)
 		return 0;
 	e->exists = true;
 	e->snap.kind = s->kind;
+	e->snap.published = e->head.schedule.publish;
 	e->snap.time_ns = s->now_ns;
 	e->snap.token = env_random(s->c->cfg.env);
 	return 0;
@@ -71,7 +112,7 @@ static void follow(struct series *s, const struct kv_snaps *l, const struct snap
 	uint32_t newer = 0;
 	int err = 0;
 
-	if (is_due(s, head))
+	if (is_due(s, *head))
 		err = kv__snap_edit(s->c, s->name, env_mono_ns(s->c->cfg.env) + SNAP_CALL_NS, ask, s);
 	for (uint32_t i = l->count; !err && i-- > 0;) {
 		struct kv_snap now = l->items[i];
@@ -88,10 +129,12 @@ static void follow(struct series *s, const struct kv_snaps *l, const struct snap
 void kv__snaps_follow_schedule(struct kv_client *c, const struct kv_snaps *l,
 			       const struct snap_head *head)
 {
+	static const enum kv_snap_kind kinds[] = {KV_SNAP_HOURLY, KV_SNAP_DAILY, KV_SNAP_WEEKLY,
+						  KV_SNAP_MONTHLY};
 	struct series s;
 
-	series_init(&s, c, KV_SNAP_HOURLY);
-	follow(&s, l, head);
-	series_init(&s, c, KV_SNAP_DAILY);
-	follow(&s, l, head);
+	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+		series_init(&s, c, kinds[i]);
+		follow(&s, l, head);
+	}
 }

@@ -106,9 +106,10 @@ void snapshot_advice_add(struct kv_snaps *all, const char *endpoints, struct msg
 		msg_set(&step, 0, "; see `paxfs snapshot ls`");
 	name_largest(all, strlen(step.text), m);
 	msg_add(m, "%s", step.text);
-	msg_set(&schedule, 0, "; `paxfs snapshot schedule --hourly 0 --daily 0%s` stops new ones",
+	msg_set(&schedule, 0, "; `paxfs snapshot schedule --hourly 0 --daily 0%s%s` stops new ones",
+		all->schedule.weekly || all->schedule.monthly ? " --weekly 0 --monthly 0" : "",
 		store.text);
-	if ((all->schedule.hourly || all->schedule.daily) && fits(m, strlen(schedule.text)))
+	if (kv_snap_schedule_total(all->schedule) && fits(m, strlen(schedule.text)))
 		msg_add(m, "%s", schedule.text);
 }
 

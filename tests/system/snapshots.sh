@@ -108,9 +108,11 @@ test_all_nodes_restart() {
 	for i in 1 2 3; do node_kill $i; done
 	exits 3 . snap ls -t 0.2
 	for i in 1 2 3; do serve $i; done
-	soon holds snapshot '.schedule == {hourly: 1, daily: 2} and .snapshots[1].published and
+	soon holds snapshot '.schedule == {hourly: 1, daily: 2, weekly: 0, monthly: 0, publish: false} and
+		.snapshots[1].published and
 		([.snapshots[] | select(.state == "ready").kind] | unique == ["daily", "hourly", "manual"])'
-	prints 'schedule: none' snap schedule --hourly 0 --daily 0
+	prints 'schedule: none; publish new ones' snap schedule --hourly 0 --daily 0 --publish
+	prints 'schedule: none' snap schedule --no-publish
 	px get --at one p/src/large | cmp - "$T/large"
 }
 test_restoring_beside_and_in_place() {
@@ -231,6 +233,7 @@ test_bad_input() {
 	exits 2 'takes one name' snap create
 	exits 2 'must be ls, create' snap destroy there
 	exits 2 'does not take --revoke' snap rm there --revoke
+	exits 2 'exclude each other' snap schedule --publish --no-publish
 	exits 2 '--hourly.*-1' snap schedule --hourly -1
 	exits 2 'name of a snapshot' px get --at '' p/report
 	exits 2 'not both' px get --at there --max-stale 1 p/report

@@ -477,6 +477,7 @@ test_level_3_rolls_forth_and_back() {
 	exits 0 'level 3 is in force.*goes +to +level +4.*cache=fsync' px upgrade --check
 	holds status '.upgrade | test("level 3 of 4.*enables cache=fsync")'
 	px snapshot create early
+	exits 1 'upgrade +--finish' px snapshot schedule --weekly 1
 	px groups add
 	roll "$LEVEL3" 1 2 3
 	all_agree
@@ -576,6 +577,10 @@ test_releases_tell_who_holds_a_claim() {
 test_level_3_programs_use_level_4() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LEVEL3" ]
+	px snapshot schedule --weekly 1 --publish
+	"$LEVEL3" snapshot schedule --daily 1
+	soon holds snapshot '.schedule.weekly == 1 and any(.snapshots[]; .kind == "weekly" and .state == "ready")'
+	ls "$MNT"/.paxfs/snapshots/weekly-*
 	for command in status nodes groups shards access upgrade locks slow scrub 'snapshot create late' 'groups add'; do
 		# shellcheck disable=SC2086 # it has words
 		until_true 30 "$LEVEL3" $command

@@ -15,7 +15,8 @@ static const char help[] =
 	"       paxfs snapshot create NAME\n"
 	"       paxfs snapshot rm [--with-older] NAME...\n"
 	"       paxfs snapshot publish NAME [--revoke]\n"
-	"       paxfs snapshot schedule [--hourly N] [--daily N]\n"
+	"       paxfs snapshot schedule [--hourly N] [--daily N] [--weekly N]\n"
+	"                               [--monthly N] [--publish | --no-publish]\n"
 	"       paxfs snapshot diff NAME [LATER-NAME] [--path PATH]\n"
 	"       paxfs snapshot restore NAME PATH [--to NEW-PATH] [--dry-run | --yes]\n\n"
 	"A snapshot is the whole store at one moment, read-only. Taking one copies\n"
@@ -33,6 +34,10 @@ static const char help[] =
 	"      --revoke           with `publish`: make the snapshot private again\n"
 	"      --hourly N         take one each hour, and keep the last N (0: stop)\n"
 	"      --daily N          take one each day, and keep the last N (0: stop)\n"
+	"      --weekly N         take one each week, and keep the last N (0: stop)\n"
+	"      --monthly N        take one each month, and keep the last N (0: stop)\n"
+	"      --publish          publish the snapshots that the schedule takes from now\n"
+	"      --no-publish       leave them private (the default)\n"
 	"      --path PATH        with `diff`: compare only this file or directory\n"
 	"      --to NEW-PATH      restore to this new name, and leave PATH alone\n"
 	"  -n, --dry-run          list what `restore` would change\n"
@@ -43,6 +48,10 @@ static const struct option longs[] = {{"with-older", no_argument, NULL, 'O'},
 				      {"revoke", no_argument, NULL, 'R'},
 				      {"hourly", required_argument, NULL, 'H'},
 				      {"daily", required_argument, NULL, 'D'},
+				      {"weekly", required_argument, NULL, 'W'},
+				      {"monthly", required_argument, NULL, 'L'},
+				      {"publish", no_argument, NULL, 'U'},
+				      {"no-publish", no_argument, NULL, 'N'},
 				      {"path", required_argument, NULL, 'P'},
 				      {"to", required_argument, NULL, 'T'},
 				      {"dry-run", no_argument, NULL, 'n'},
@@ -62,7 +71,7 @@ static const struct subcommand {
 	{"create", "", 1, 1, "one name", CLI_ADMIN, snapshot_create},
 	{"rm", "O", 1, INT_MAX, "the names of snapshots", CLI_ADMIN, snapshot_rm},
 	{"publish", "R", 1, 1, "the name of one snapshot", CLI_ADMIN, snapshot_publish},
-	{"schedule", "HD", 0, 0, "--hourly N and --daily N", CLI_CLIENT, snapshot_schedule},
+	{"schedule", "HDWLUN", 0, 0, "options such as --daily N", CLI_CLIENT, snapshot_schedule},
 	{"diff", "P", 1, 2, "the names of one or two snapshots", CLI_CLIENT, snapshot_diff},
 	{"restore", "TnyM", 2, 2, "the name of a snapshot, and a path", CLI_CLIENT, snapshot_restore},
 };
@@ -89,6 +98,12 @@ static int take_option(struct snapshot_args *a, char **argv, int c)
 		return take_count("--hourly", optarg, &a->schedule.hourly);
 	if (c == 'D')
 		return take_count("--daily", optarg, &a->schedule.daily);
+	if (c == 'W')
+		return take_count("--weekly", optarg, &a->schedule.weekly);
+	if (c == 'L')
+		return take_count("--monthly", optarg, &a->schedule.monthly);
+	if (snapshot_given(a, 'U') && snapshot_given(a, 'N'))
+		return cli_usage("snapshot", "--publish and --no-publish exclude each other");
 	if (c == 'M')
 		return cli_value("snapshot", "--memory", optarg, &memory, &a->memory);
 	if (c == 'P')

@@ -16,10 +16,10 @@ static const char *const states[] = {[KV_SNAP_PENDING] = "pending",
 				     [KV_SNAP_BROKEN] = "broken",
 				     [KV_SNAP_FAILED] = "failed",
 				     [KV_SNAP_DROPPING] = "deleting"};
-static const char *const kinds[] = {[KV_SNAP_MANUAL] = "manual",
-				    [KV_SNAP_HOURLY] = "hourly",
-				    [KV_SNAP_DAILY] = "daily",
-				    [KV_SNAP_TEMPORARY] = "temporary"};
+static const char *const kinds[] = {
+	[KV_SNAP_MANUAL] = "manual",   [KV_SNAP_HOURLY] = "hourly",
+	[KV_SNAP_DAILY] = "daily",     [KV_SNAP_WEEKLY] = "weekly",
+	[KV_SNAP_MONTHLY] = "monthly", [KV_SNAP_TEMPORARY] = "temporary"};
 
 static const char *time_text(char out[TIME_SIZE], uint64_t ns)
 {
@@ -54,19 +54,28 @@ static json_t *snap_json(const struct kv_snap *snap)
 
 static json_t *schedule_json(struct kv_snap_schedule plan)
 {
-	return json_pack("{s:I, s:I}", "hourly", (json_int_t)plan.hourly, "daily",
-			 (json_int_t)plan.daily);
+	return json_pack("{s:I, s:I, s:I, s:I, s:b}", "hourly", (json_int_t)plan.hourly, "daily",
+			 (json_int_t)plan.daily, "weekly", (json_int_t)plan.weekly, "monthly",
+			 (json_int_t)plan.monthly, "publish", plan.publish);
 }
 
 static void print_schedule(struct kv_snap_schedule plan)
 {
-	if (plan.hourly && plan.daily)
-		printf("schedule: keep %u hourly and %u daily\n", plan.hourly, plan.daily);
-	else if (plan.hourly || plan.daily)
-		printf("schedule: keep %u %s\n", plan.hourly + plan.daily,
-		       plan.hourly ? "hourly" : "daily");
-	else
-		puts("schedule: none");
+	const uint32_t counts[] = {[KV_SNAP_HOURLY] = plan.hourly,
+				   [KV_SNAP_DAILY] = plan.daily,
+				   [KV_SNAP_WEEKLY] = plan.weekly,
+				   [KV_SNAP_MONTHLY] = plan.monthly};
+	uint64_t total = kv_snap_schedule_total(plan), told = 0;
+
+	printf("schedule: %s", total ? "keep" : "none");
+	for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++) {
+		const char *joint = told + counts[i] == total ? " and" : ",";
+
+		if (counts[i])
+			printf("%s %u %s", told ? joint : "", counts[i], kinds[i]);
+		told += counts[i];
+	}
+	puts(plan.publish ? "; publish new ones" : "");
 }
 
 /* ---- ls ---- */
@@ -131,7 +140,7 @@ static void show_text(const struct kv_snaps *all)
 	if (all->loose_bytes)
 		printf("; %s of deleted ones is being freed", size);
 	putchar('\n');
-	if (all->schedule.hourly || all->schedule.daily)
+	if (kv_snap_schedule_total(all->schedule))
 		print_schedule(all->schedule);
 }
 
@@ -270,6 +279,9 @@ int snapshot_schedule(struct cli_session *s, void *ctx)
 		return snapshot_failure(s, err, &m);
 	plan.hourly = snapshot_given(a, 'H') ? a->schedule.hourly : all.schedule.hourly;
 	plan.daily = snapshot_given(a, 'D') ? a->schedule.daily : all.schedule.daily;
+	plan.weekly = snapshot_given(a, 'W') ? a->schedule.weekly : all.schedule.weekly;
+	plan.monthly = snapshot_given(a, 'L') ? a->schedule.monthly : all.schedule.monthly;
+	plan.publish = snapshot_given(a, 'U') || (all.schedule.publish && !snapshot_given(a, 'N'));
 	kv_snaps_release(&all);
 	err = a->given[0] ? kv_snaps_schedule(s->client, plan, &m) : 0;
 	if (err)

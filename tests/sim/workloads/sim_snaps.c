@@ -59,7 +59,7 @@ struct snaps_known *snaps__known(const struct kv_snap *s)
 	snaps.known = mem_must_realloc(snaps.known,
 				       (snaps.known_count + 1) * sizeof(struct snaps_known *));
 	snaps.known[snaps.known_count++] = k;
-	if (s->kind == KV_SNAP_HOURLY || s->kind == KV_SNAP_DAILY)
+	if (kv_snap_is_scheduled(s))
 		sim_fault_note(SIM_FAULT_SNAP_SCHEDULED);
 	return k;
 }
@@ -184,7 +184,8 @@ static void pass_an_hour(void *ctx)
 
 static void set_schedule(struct snaps_admin *a)
 {
-	struct kv_snap_schedule s = {(uint32_t)sim_below(3), (uint32_t)sim_below(2)};
+	struct kv_snap_schedule s = {.hourly = (uint32_t)sim_below(3),
+				     .daily = (uint32_t)sim_below(2)};
 	struct msg m;
 	int err = sim_chance(300000) ? kv_snaps_schedule(a->kv, s, &m) : 0;
 

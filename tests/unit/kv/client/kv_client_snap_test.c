@@ -293,26 +293,61 @@ static void wall_at(uint64_t hour)
 	(void)fiber_sleep(NS_PER_S);
 }
 
+#define SCHEDULE(...) kv_snaps_schedule(k.client, (struct kv_snap_schedule){__VA_ARGS__}, &m)
+
 static void schedule(void)
 {
 	wall_at(46);
 	CHECK_OK(create("mine"));
-	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){2, 1}, &m));
+	CHECK_OK(SCHEDULE(.hourly = 2, .daily = 1));
 	check_catalog("mine=r daily-1970-01-02=r hourly-1970-01-02T22=r");
 	wall_at(47);
 	wall_at(48);
 	check_catalog("mine=r hourly-1970-01-02T23=r daily-1970-01-03=r hourly-1970-01-03T00=r");
 	CHECK_OK(kv_snap_drop(k.client, "daily-1970-01-03", &m));
-	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){0, 1}, &m));
+	CHECK_OK(SCHEDULE(.hourly = 0, .daily = 1));
 	wall_at(49);
 	check_catalog("mine=r hourly-1970-01-02T23=r hourly-1970-01-03T00=r");
-	CHECK_ERR(kv_snaps_schedule(k.client, (struct kv_snap_schedule){1000, 1}, &m), ERR_LIMIT);
+	CHECK_ERR(SCHEDULE(.hourly = 1000, .daily = 1), ERR_LIMIT);
+}
+
+static bool is_published(const char *name)
+{
+	struct kv_snap s = {0};
+
+	return kv_snap_find(k.client, name, &s, &m) == 0 && s.published;
+}
+
+static void long_schedule(void)
+{
+	const uint64_t new_year = 365 * 24, monday = new_year + 3 * 24;
+
+	wall_at(new_year - 1);
+	CHECK_OK(SCHEDULE(.weekly = 2, .monthly = 1, .publish = true));
+	check_catalog("monthly-1970-12=r weekly-1970-W53=r");
+	wall_at(new_year);
+	check_catalog("weekly-1970-W53=r monthly-1971-01=r");
+	CHECK_OK(SCHEDULE(.weekly = 2, .monthly = 1));
+	wall_at(monday - 1);
+	wall_at(monday);
+	check_catalog("weekly-1970-W53=r monthly-1971-01=r weekly-1971-W01=r");
+	CHECK_TRUE(is_published("monthly-1971-01") && !is_published("weekly-1971-W01"));
+	wall_at(monday + 7 * 24);
+	CHECK_OK(SCHEDULE(0));
+	wall_at(monday + 40 * 24);
+	check_catalog("monthly-1971-01=r weekly-1971-W01=r weekly-1971-W02=r");
+	CHECK_ERR(SCHEDULE(.weekly = 1000, .monthly = 1), ERR_LIMIT);
+}
+
+static void weeks_begin_on_monday_and_months_on_the_first(void)
+{
+	tell(long_schedule);
 }
 
 static void failed_schedule(void)
 {
 	wall_at(1);
-	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){1, 0}, &m));
+	CHECK_OK(SCHEDULE(.hourly = 1, .daily = 0));
 	check_catalog("hourly-1970-01-01T01=r");
 	groups[1].down = true;
 	wall_at(2);
@@ -423,6 +458,7 @@ static void the_id_of_a_volume_returns_after_its_last_snapshot(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(each_change_happens_once_although_answers_are_lost),
+	CHECK_TEST(weeks_begin_on_monday_and_months_on_the_first),
 	CHECK_TEST(no_group_is_held_while_another_is_down),
 	CHECK_TEST(a_rescue_leaves_found_and_broken_snapshots),
 	CHECK_TEST(a_rescue_gives_no_name_another_moment),

@@ -107,41 +107,6 @@ int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quo
 	return err;
 }
 
-/* Puts "/name" of *@dir before @path, and goes up. ERR_ABORTED: it has just been renamed. */
-static int step_up(struct fs_op *op, fs_ino *dir, struct buf *path)
-{
-	struct buf longer = BUF_INIT;
-	struct fs_inode rec;
-	struct slice name;
-	int err = fs__inode_get(op->fs, *dir, &rec);
-
-	if (!err)
-		err = rec.nlink ? fs__name_of(op, rec.parent, rec.name_hash, *dir, &name)
-				: ERR_STALE;
-	if (err)
-		return err != ERR_NOT_FOUND ? err : op->conflicts < 8 ? ERR_ABORTED : ERR_STALE;
-	buf_add_u8(&longer, '/');
-	buf_add_slice(&longer, name);
-	buf_add_slice(&longer, buf_slice(path));
-	buf_must(&longer);
-	buf_move(path, &longer);
-	*dir = rec.parent;
-	return path->len < DEPTH_MAX ? 0 : ERR_STALE;
-}
-
-int fs_volume_path(struct fs *fs, fs_ino root, struct buf *out)
-{
-	struct fs_op op;
-	int err = 0;
-
-	buf_reset(out);
-	fs__op_begin(&op, fs);
-	while (root != FS_ROOT_INO && (!err || fs__op_again(&op, &err)))
-		err = step_up(&op, &root, out);
-	fs__op_end(&op);
-	return err;
-}
-
 /* ---- use ---- */
 
 struct fs_gauge { /* of one volume */

@@ -3,7 +3,7 @@
 #ifndef PAXFS_FS_VOLUME_H
 #define PAXFS_FS_VOLUME_H
 
-#include "fs/fs.h"
+#include "fs/by_number.h"
 #include "kv/volumes.h"
 
 /* As fs_mkdir, also in a view. ERR_CROSS_VOLUME: @parent lies in a volume. ERR_RANGE: the store has
@@ -15,7 +15,5 @@ int fs_volume_make(struct fs *fs, const struct fs_cred *cred, fs_ino parent, str
 int fs_volume_get(struct fs *fs, const struct fs_attr *a, struct kv_volume *out);
 #define FS_QUOTA_KEEP UINT64_MAX
 int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quota);
-/* Replaces @out by the path of a directory, without a NUL. ERR_STALE: it has none. */
-int fs_volume_path(struct fs *fs, fs_ino root, struct buf *out);
 
 #endif

@@ -57,4 +57,9 @@
 #define CONTROL_READ_MIN  (16u * 1024u) /* bytes; no record is longer */
 #define CONTROL_LABEL_MAX 200u		/* bytes; a longer label is cut */
 
+/* With -o subdir, each file has this unlisted attribute: the whole inode number of the mount's root
+ * in decimal, then its present path in the store, as in "1234/a/b". Reading it needs no permission.
+ */
+#define SUBDIR_XATTR "system.paxfs.subdir"
+
 #endif

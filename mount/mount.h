@@ -27,6 +27,7 @@ struct mount_options {
 	bool no_prune;	     /* ... as on kernels before 6.18 */
 	bool no_direct_mmap; /* as on kernels before 6.6: no FUSE_DIRECT_IO_ALLOW_MMAP */
 	bool no_lease;
+	bool exported; /* by an NFS or SMB server: shows only published snapshots, by their time */
 	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
 	bool observer; /* read-only, and the store lets it write no record */
@@ -34,6 +35,7 @@ struct mount_options {
 	uint32_t txn_memory_mib; /* of one view */
 	uint32_t txn_max;	 /* views of one user */
 	char *snapshot;	       /* owned; the name of the one to mount, or NULL */
+	char *subdir;	       /* owned; the path of the directory to show as the root, or NULL */
 	char *control_dir;     /* owned; or NULL */
 	char *key_file;	       /* owned; or NULL */
 	char *metrics;	       /* owned; where to serve them, or NULL */

@@ -48,7 +48,8 @@ static struct mount_timed *find(const struct mount *mt, fs_ino ino)
  * FORGET is on its way, or an answer from which the kernel will make the inode. */
 static void expire(struct mount *mt, struct mount_timed *t)
 {
-	int err = mt->stopping ? 0 : fuse_lowlevel_notify_inval_inode(mt->session, t->ino, -1, 0);
+	uint64_t id = mount__live_id(mt, t->ino);
+	int err = mt->stopping ? 0 : fuse_lowlevel_notify_inval_inode(mt->session, id, -1, 0);
 
 	if (err == -ENOENT && mount__inode_find(mt->inodes, t->ino)) {
 		sweep_within(mt, REPEAT_NS);

@@ -117,7 +117,7 @@ static void count_directory(struct busy *b, const struct mount_request *r, const
 {
 	const struct kind *k = &kinds[kind_of(r)];
 	uint64_t dir = head_of(r)->nodeid;
-	bool of_dir = k->name_at ? r->found_dir : dir == FS_ROOT_INO;
+	bool of_dir = k->name_at ? r->found_dir : dir == b->root;
 
 	if (k->nowhere)
 		return;
@@ -151,7 +151,6 @@ void mount__calls_new(struct mount *mt)
 
 	tracer_init(&c->tracer, loop_env(mt->loop), mt->cfg->options->slow_ns);
 	c->tracer.log = slow_log;
-	c->busy.root = FS_ROOT_INO;
 	c->started_ns = c->window_ns = env_mono_ns(c->tracer.env);
 	mt->calls = c;
 }

@@ -1,10 +1,14 @@
 /* Open directories, and listing them.
  *
- * The position of an entry (d_off, telldir) is its number in what this open directory has listed, not
- * the 63 bits by which fs/ finds it again: 32-bit programs get EOVERFLOW for a position that they cannot
- * hold, and take the directory for empty. `at` leads from one to the other. A position keeps its meaning
- * until the listing begins anew (rewinddir).
+ * The position of an entry (d_off, telldir) is its number in what this open directory has listed,
+ * not the 63 bits by which fs/ finds it again: 32-bit programs get EOVERFLOW for a position that
+ * they cannot hold, and take the directory for empty. `at` leads from one to the other. A position
+ * keeps its meaning until the listing begins anew (rewinddir).
+ *
+ * An NFS server opens the directory anew for each part of a listing, so it needs the 63 bits. The
+ * flags of the open tell the callers apart.
  */
+#include <fcntl.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -20,6 +24,8 @@ struct open_dir {
 	struct fs_file *file; /* so that it stays, without a name, while it is open; NULL: the root */
 	uint64_t *at;	      /* [position - 1]: where fs_readdir goes on behind that entry */
 	uint32_t count, cap;
+	bool wide;	    /* positions are those of fs_readdir */
+	bool names_control; /* the kernel searches the root for the name of a handle's directory */
 };
 
 struct listing {
@@ -44,13 +50,23 @@ static void dir_free(struct open_dir *d)
 	mem_free(d);
 }
 
+/* opendir(3) sets O_NONBLOCK. Other callers can hold 64 bits if they have O_LARGEFILE, whose value
+ * libc hides from 64-bit programs: it is the flag that remains. */
+static bool takes_wide_positions(int flags)
+{
+	return !(flags & O_NONBLOCK) && flags & ~(O_DIRECTORY | O_NOFOLLOW | O_NOATIME | O_CLOEXEC);
+}
+
 void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fs *fs = mount__fs_of(req);
 	struct open_dir *d = mem_must_alloc(sizeof(*d));
+	const struct mount *mt = fuse_req_userdata(req);
 	int err = 0;
 
-	if (ino != FS_ROOT_INO) /* which stays anyhow, and opens while the store is away, too */
+	d->wide = takes_wide_positions(fi->flags);
+	d->names_control = fi->flags == O_RDONLY && ino == mt->top && !mount__view();
+	if (ino != mt->top) /* which stays anyhow, and opens while the store is away, too */
 		err = fs_file_open(fs, ino, FS_O_READ | FS_O_FOUND, &d->file);
 	if (err) {
 		mem_free(d);
@@ -105,7 +121,7 @@ static uint64_t position_after(struct open_dir *d, uint32_t last, uint64_t cooki
 {
 	if (last < d->count && d->at[last] == cookie)
 		return last + 1; /* listed before */
-	if (!make_room(d))
+	if (d->wide || !make_room(d))
 		return cookie;
 	d->at[d->count++] = cookie;
 	return d->count;
@@ -119,7 +135,7 @@ static bool cookie_at(struct listing *l, uint64_t position, uint64_t *cookie)
 	if (position == 0)
 		d->count = 0;
 	l->last = position <= POSITIONS_MAX ? (uint32_t)position : POSITIONS_MAX;
-	if (position == 0 || position > POSITIONS_MAX)
+	if (d->wide || position == 0 || position > POSITIONS_MAX)
 		*cookie = position;
 	else if (position <= d->count)
 		*cookie = d->at[position - 1];
@@ -134,6 +150,7 @@ static bool add_entry(void *ctx, const struct fs_dirent *e)
 {
 	static struct logger_limit limit;
 	struct listing *l = ctx;
+	const struct mount *mt = fuse_req_userdata(l->req);
 	char name[FS_NAME_MAX + 1];
 	struct stat st = {.st_ino = mount__ino_shown(e->ino), .st_mode = (mode_t)e->type << 12};
 	uint64_t position;
@@ -142,12 +159,16 @@ static bool add_entry(void *ctx, const struct fs_dirent *e)
 	CHECK(e->name.len <= FS_NAME_MAX);
 	memcpy(name, e->name.p, e->name.len);
 	name[e->name.len] = '\0';
-	if (!mount__snapshot() && mount__hides(fuse_req_userdata(l->req), l->ino, e->name)) {
+	if (!mount__snapshot() && mount__hides(mt, l->ino, e->name)) {
 		logger_write_limited(&limit, 1, LOG_WARN_,
 				     "the control directory hides the entry %s of the root directory: "
 				     "mount again, or use the mount option control_dir",
 				     name);
 		return true;
+	}
+	if (l->dir->names_control && strcmp(name, ".") == 0) {
+		memcpy(name, mt->views->name, sizeof(name));
+		st.st_ino = CONTROL_INO_BASE;
 	}
 	if (fuse_add_direntry(l->req, NULL, 0, name, NULL, 0) > l->size - l->len)
 		return false;

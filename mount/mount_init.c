@@ -103,7 +103,8 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 {
 	struct mount *mt = userdata;
 	unsigned want = FUSE_CAP_ASYNC_READ | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_AUTO_INVAL_DATA |
-			FUSE_CAP_ASYNC_DIO | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_DONT_MASK;
+			FUSE_CAP_ASYNC_DIO | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_DONT_MASK |
+			FUSE_CAP_EXPORT_SUPPORT;
 
 	/* Explicit: writeback_cache would trust the kernel's file sizes over the store's;
 	 * HANDLE_KILLPRIV v1, splice and readdirplus stay off. */

@@ -83,6 +83,7 @@ struct mount {
 	struct kv_client *client;
 	struct fs_backend backend;
 	struct fs *fs;
+	fs_ino top; /* the root of each tree here: that of the store, or of -o subdir */
 	struct fuse_session *session;
 	bool mounted, inited, stopping, asked_to_stop;
 	bool last_flush;   /* the drainer waits for pending changes */
@@ -178,6 +179,12 @@ static inline struct mount_view *mount__view(void)
 	return mount__request()->view;
 }
 
+/* The kernel's node id of an inode of the live tree. */
+static inline uint64_t mount__live_id(const struct mount *mt, fs_ino ino)
+{
+	return ino == mt->top ? FUSE_ROOT_ID : ino;
+}
+
 /* ---- mount_ops.c ---- */
 extern const struct fuse_lowlevel_ops mount__ops;
 /* The beginning of every request that may wait: an INTERRUPT of it, come or to come, reaches its
@@ -257,8 +264,9 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 			    struct fuse_file_info *fi_out, size_t len, int flags);
 size_t mount__copy_len(size_t len); /* how much of it one answer can tell */
 
-/* ---- mount_root.c: the root while the store is silent ---- */
-int mount__root_begin(struct mount *mt); /* the first look */
+/* ---- mount_root.c: the root, also while the store is silent ---- */
+int mount__root_begin(struct mount *mt);		 /* finds it; sets mt->msg */
+int mount__root_path(struct mount *mt, struct buf *out); /* from an operation: SUBDIR_XATTR */
 /* As fs_stat; after MOUNT_ROOT_NS without an answer it is what was so before. */
 int mount__root_stat(struct mount *mt, struct fs_attr *a);
 /* Around what is looked for in directory @ino: has the kernel let the caller into the root by old

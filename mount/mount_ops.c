@@ -93,7 +93,7 @@ static double timeout_s(const struct mount *mt, const struct fs_attr *a, uint64_
  * kernel has an old mtime. */
 static double attr_timeout_s(struct mount *mt, const struct fs_attr *a)
 {
-	if ((a->ino == FS_ROOT_INO && mount__snapshot()) ||
+	if ((a->ino == mt->top && mount__snapshot()) ||
 	    mount__pages_held(mount__pages_here(a->ino)))
 		return 0;
 	return timeout_s(mt, a, mount__attrs_timeout_ns(mt, a));
@@ -104,13 +104,14 @@ static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entr
 {
 	mount__call_found(a);
 	memset(e, 0, sizeof(*e));
-	e->ino = a->ino;
+	e->ino = mount__live_id(mt, a->ino);
 	e->entry_timeout = timeout_s(mt, a, mt->cfg->options->entry_timeout_ns);
 	stat_of(a, &e->attr);
-	if (mount__view())
+	if (!mount__view())
+		mount__inode_given(mt->inodes, e->ino);
+	else if (a->ino != mt->top || !mt->cfg->options->snapshot)
 		e->ino = mount__node_given(mount__view(), a);
-	else
-		mount__inode_given(mt->inodes, a->ino);
+	e->generation = mount__generation(mt, e->ino);
 	e->attr_timeout = attr_timeout_s(mt, a);
 }
 
@@ -176,10 +177,27 @@ static bool came_through_removed(struct mount *mt, fs_ino dir)
 	struct fs_attr a;
 	int err;
 
-	if (!mt->cfg->options->cache_close || mount__view() || dir == FS_ROOT_INO)
+	if (!mt->cfg->options->cache_close || mount__view() || dir == mt->top)
 		return false;
 	err = fs_getattr(mt->fs, dir, &a);
 	return err ? err == ERR_STALE : a.nlink == 0;
+}
+
+/* The kernel asks for "." and ".." only to open a file handle. */
+static int look_up(fuse_req_t req, fs_ino parent, const char *name, struct fs_attr *a)
+{
+	struct fs *fs = mount__fs_of(req);
+	fs_ino top = mount_of(req)->top;
+	bool itself = strcmp(name, ".") == 0;
+	int err;
+
+	if (parent == NODE_ABOVE_ROOT)
+		return fs_getattr(fs, top, a);
+	err = itself && mount__snapshot() ? fs_getattr_short(fs, parent, a)
+					  : fs_lookup(fs, parent, slice_str(name), a);
+	if (err || (!itself && strcmp(name, "..") != 0))
+		return err;
+	return a->nlink == 0 || (a->ino == FS_ROOT_INO && a->ino != top) ? ERR_STALE : 0;
 }
 
 static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -187,9 +205,7 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	struct fs_attr a, root;
 	bool old = mount__root_is_old(mount_of(req), parent, &root);
 	uint64_t changes = mount_of(req)->pages.changes;
-	struct fs *fs = mount__fs_of(req);
-	int err = parent == NODE_ABOVE_ROOT ? fs_getattr(fs, FS_ROOT_INO, &a)
-					    : fs_lookup(fs, parent, slice_str(name), &a);
+	int err = look_up(req, parent, name, &a);
 
 	if (old && (!err || err == ERR_NOT_FOUND) && mount__root_recheck(mount_of(req), &root) != 0)
 		err = ERR_STALE;
@@ -237,7 +253,7 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 
 	/* With a file it is the kernel that asks, before it reads; stat(2) and fstat(2) come without:
 	 * blocks are counted for them alone. */
-	if (ino == FS_ROOT_INO && !mount__view())
+	if (ino == mount_of(req)->top && !mount__view())
 		err = mount__root_stat(mount_of(req), &a);
 	else
 		err = fi || mount__view() ? fs_getattr(fs, ino, &a) : fs_stat(fs, ino, &a);

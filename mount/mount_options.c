@@ -37,6 +37,8 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->metrics);
 	mem_free(o->control_dir);
 	mem_free(o->snapshot);
+	mem_free(o->subdir);
+	o->subdir = NULL;
 	o->fsname = o->kernel = o->key_file = o->metrics = o->control_dir = o->snapshot = NULL;
 }
 
@@ -88,6 +90,7 @@ static const struct flag flags[] = {
 	FLAG("nodirectmmap", no_direct_mmap, true),
 	FLAG("lease", no_lease, false),
 	FLAG("nolease", no_lease, true),
+	FLAG("export", exported, true),
 	FLAG("debug", debug, true),
 };
 
@@ -244,6 +247,8 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 		return check_control_dir(o->control_dir, m);
 	if (take_text(item, "snapshot=", &o->snapshot))
 		return o->snapshot[0] ? 0 : msg_set(m, ERR_USAGE, "option snapshot needs a name");
+	if (take_text(item, "subdir=", &o->subdir))
+		return o->subdir[0] ? 0 : msg_set(m, ERR_USAGE, "option subdir needs a path");
 	if (take_text(item, "keyfile=", &o->key_file) || take_text(item, "fsname=", &o->fsname) ||
 	    take_text(item, "metrics=", &o->metrics))
 		return 0;
@@ -266,11 +271,15 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	}
 	if (o->snapshot) { /* whatever the others say: mount(8) always passes rw */
 		o->read_only = o->local_locks = true;
-		o->suid = o->dev = false;
+		o->suid = o->dev = o->exported = false;
 	}
 	if (!o->has_session_timeout)
 		o->session_ns = mount_options_claims(o) ? CLAIMS_SESSION_NS : KV_SESSION_NS_DEFAULT;
 	if (!err && o->cache_fsync && o->no_lease)
 		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
+	if (!err && o->exported && (o->cache_close || o->cache_fsync))
+		return msg_set(m, ERR_USAGE,
+			       "option export needs cache=strict: NFS and SMB servers acknowledge "
+			       "changes without fsync");
 	return err;
 }

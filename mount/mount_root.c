@@ -1,14 +1,18 @@
-/* The root's attributes, also while no majority answers.
+/* Which directory is the root; and its attributes, also while no majority answers.
  *
- * Whoever looks at all mounts (df, mountpoint, monitoring) opens and stats their roots, and would hang
- * there with all that it has to tell of others. So the root, and nothing else, is answered for from
- * memory when the store has been silent for a while.
+ * Whoever looks at all mounts (df, mountpoint, monitoring) opens and stats their roots, and would
+ * hang there with all that it has to tell of others. So the root, and nothing else, is answered for
+ * from memory when the store has been silent for a while.
  *
- * The kernel also asks for these attributes to decide who may pass through the root. What comes after
- * that waits for the store, and is checked again there: mount__root_recheck.
+ * The kernel also asks for these attributes to decide who may pass through the root. What comes
+ * after that waits for the store, and is checked again there: mount__root_recheck.
  */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/err.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_calls.h"
+#include "mount/views/mount_views.h"
 
 struct limit {
 	struct env_timer timer;
@@ -32,9 +36,67 @@ static void limit_fires(struct env_timer *t)
 	fiber_interrupt(l->fiber);
 }
 
+/* A symlink is not followed: whoever has planted it would choose what is mounted. */
+static int find_top(struct mount *mt, struct fs *fs)
+{
+	const char *path = mt->cfg->options->subdir ? mt->cfg->options->subdir : "", *at = path;
+	struct fs_attr *a = &mt->root.last;
+	int err = fs_getattr(fs, FS_ROOT_INO, a);
+
+	if (err)
+		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
+	for (size_t n; (n = strcspn(at += strspn(at, "/"), "/")) > 0; at += n) {
+		const char *why;
+
+		err = fs_lookup(fs, a->ino, slice_of(at, n), a);
+		if (!err && S_ISDIR(a->mode))
+			continue;
+		if (err)
+			why = err == ERR_NOT_FOUND ? "no such directory" : err_text(err);
+		else
+			why = S_ISLNK(a->mode) ? "a symbolic link; name its target"
+					       : "not a directory";
+		return msg_set(mt->msg, err ? err : ERR_NOT_DIR, "option subdir: %.*s: %s",
+			       (int)(at + n - path), path, why);
+	}
+	mt->top = mt->calls->busy.root = a->ino;
+	mt->views->generation = (uint32_t)fs_fingerprint(fs, a->ino);
+	return 0;
+}
+
 int mount__root_begin(struct mount *mt)
 {
-	return fs_getattr(mt->fs, FS_ROOT_INO, &mt->root.last);
+	struct mount_view_use use = {0};
+	struct mount_view *v;
+	int err;
+
+	if (!mt->cfg->options->snapshot)
+		return find_top(mt, mt->fs);
+	err = mount__snapshot_mount(mt, mt->cfg->options->snapshot);
+	if (err)
+		return err;
+	v = &mt->views->snapshots.mounted->view;
+	mount__view_use(v, &use);
+	err = find_top(mt, v->fs);
+	mount__view_done(v, &use);
+	return err;
+}
+
+/* A transaction must not read the directories above its root: they could make it conflict. */
+int mount__root_path(struct mount *mt, struct buf *out)
+{
+	struct buf path = BUF_INIT;
+	char number[24];
+	int err;
+
+	if (mt->top == FS_ROOT_INO)
+		return ERR_NO_DATA;
+	err = fs_dir_path(mt->cfg->options->snapshot ? mount__view()->fs : mt->fs, mt->top, &path);
+	snprintf(number, sizeof(number), "%" PRIu64, mt->top);
+	buf_add_slice(out, slice_str(number));
+	buf_add_slice(out, buf_slice(&path));
+	buf_release(&path);
+	return err || buf_ok(out) ? err : ERR_NOMEM;
 }
 
 int mount__root_stat(struct mount *mt, struct fs_attr *a)
@@ -46,7 +108,7 @@ int mount__root_stat(struct mount *mt, struct fs_attr *a)
 
 	l.end_ns = now + (mt->root.old ? MOUNT_ROOT_AGAIN_NS : MOUNT_ROOT_NS);
 	env_timer_set(env, &l.timer, now + MOUNT_ROOT_AGAIN_NS);
-	err = fs_stat(mt->fs, FS_ROOT_INO, a);
+	err = fs_stat(mt->fs, mt->top, a);
 	env_timer_cancel(env, &l.timer);
 	if (l.reached)
 		fiber_interrupt_clear();
@@ -64,13 +126,13 @@ int mount__root_stat(struct mount *mt, struct fs_attr *a)
 bool mount__root_is_old(const struct mount *mt, fs_ino ino, struct fs_attr *seen)
 {
 	*seen = mt->root.last;
-	return ino == FS_ROOT_INO && mt->root.old && !mount__view();
+	return ino == mt->top && mt->root.old && !mount__view();
 }
 
 int mount__root_recheck(struct mount *mt, const struct fs_attr *seen)
 {
 	struct fs_attr now;
-	int err = fs_getattr(mt->fs, FS_ROOT_INO, &now);
+	int err = fs_getattr(mt->fs, mt->top, &now);
 
 	if (!err && (now.mode != seen->mode || now.uid != seen->uid || now.gid != seen->gid))
 		err = ERR_STALE;

@@ -422,15 +422,16 @@ static int connect_store(struct mount *mt)
 	err = o.cache_fsync ? check_level(mt) : 0;
 	if (!err)
 		err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	if (!err)
+		err = mount__root_begin(mt);
 	if (err)
 		return err;
-	err = mount__root_begin(mt);
-	if (!err && !mt->cfg->options->snapshot)
+	if (!mt->cfg->options->snapshot)
 		err = mount__views_start(mt);
 	if (err)
 		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
 	fs_statfs_ask(mt->fs);
-	return mt->cfg->options->snapshot ? mount__snapshot_mount(mt, mt->cfg->options->snapshot) : 0;
+	return 0;
 }
 
 /* Commas separate mount options; inside the name they are escaped. */

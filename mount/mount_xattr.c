@@ -157,6 +157,7 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 {
 	struct fs *fs = mount__fs_of(req);
 	struct mount_pages *p = mount__pages_here(ino);
+	bool is_root = ino == mount_of(req)->top;
 	struct buf value = BUF_INIT;
 	int err;
 
@@ -164,17 +165,19 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 		return;
 	if (p && size == 0 && is_capability(name))
 		mount__size_before_write(p, fuse_req_ctx(req)->pid);
-	if (ino == FS_ROOT_INO && strcmp(name, MOUNT_STATS_XATTR) == 0) {
+	if (is_root && strcmp(name, MOUNT_STATS_XATTR) == 0) {
 		char line[MOUNT_STATS_MAX];
 
 		mount__inodes_describe(mount_of(req), line, sizeof(line));
 		buf_add(&value, line, strlen(line));
 		reply_xattr(req, buf_ok(&value) ? 0 : ERR_NOMEM, &value, size);
-	} else if (ino == FS_ROOT_INO && strcmp(name, DIGEST_XATTR) == 0) {
+	} else if (is_root && strcmp(name, DIGEST_XATTR) == 0) {
 		reply_xattr(req, get_digest(req, &value), &value, size);
-	} else if (ino == FS_ROOT_INO && strcmp(name, CONTROL_XATTR) == 0) {
+	} else if (is_root && strcmp(name, CONTROL_XATTR) == 0) {
 		err = buf_set(&value, slice_str(mount_of(req)->views->name));
 		reply_xattr(req, mount__view() ? ERR_NO_DATA : err, &value, size);
+	} else if (strcmp(name, SUBDIR_XATTR) == 0) {
+		reply_xattr(req, mount__root_path(mount_of(req), &value), &value, size);
 	} else if (is_capability(name) && (mount__view_hides_privileges(mount__view()) ||
 					   (size == 0 && fs_capability_known_absent(fs, ino))))
 		mount__reply_err(req, ERR_NO_DATA);

@@ -1,5 +1,5 @@
 /* Two states of one file system: what differs, and the way back (README.md). The rules of fs_tree.h
- * hold. Paths lead from the root, which is "", and have no ".", ".." or empty names. */
+ * hold. Paths lead from `root`, which is "", and have no ".", ".." or empty names. */
 #ifndef PAXFS_FS_TREE_FS_TREE_COMPARE_H
 #define PAXFS_FS_TREE_FS_TREE_COMPARE_H
 
@@ -11,6 +11,7 @@ struct fs_tree_pair {
 	struct fs *old;	  /* a snapshot */
 	struct fs *new;	  /* a snapshot, a view, or the live tree */
 	bool new_is_live; /* it changes meanwhile: an entry that vanishes counts as absent */
+	fs_ino root;	  /* a directory that both have */
 	const char *path; /* only this is looked at */
 
 	/* Both may be NULL, and must not block. Changes come in the order of a walk. @done counts
@@ -19,6 +20,8 @@ struct fs_tree_pair {
 	void (*progress)(void *ctx, enum fs_tree_phase phase, uint64_t done, uint64_t total);
 	void *ctx;
 };
+
+int fs_tree_old_attr(const struct fs_tree_pair *p, struct fs_attr *a); /* of the path in `old` */
 
 /* Reports the changes that lead from `old` to `new`. ERR_NOT_FOUND: neither has the path. */
 int fs_tree_diff(const struct fs_tree_pair *p, struct msg *m);

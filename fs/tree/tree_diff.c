@@ -129,10 +129,10 @@ static int report(const struct fs_tree_pair *p, const struct change *c)
 	return err;
 }
 
-static int find_top(struct fs *fs, const char *path, fs_ino *out)
+static int find_top(const struct fs_tree_pair *p, struct fs *fs, fs_ino *out)
 {
 	struct fs_attr a = {.ino = 0};
-	int err = tree__resolve(fs, FS_ROOT_INO, path, strlen(path), &a);
+	int err = tree__resolve(fs, p->root, p->path, strlen(p->path), &a);
 
 	*out = a.ino;
 	return err == ERR_NOT_FOUND || err == ERR_NOT_DIR ? 0 : err;
@@ -155,10 +155,10 @@ int fs_tree_diff(const struct fs_tree_pair *p, struct msg *m)
 	fs_ino old, new = 0;
 	struct change *all;
 	size_t count;
-	int err = find_top(p->old, p->path, &old);
+	int err = find_top(p, p->old, &old);
 
 	if (!err)
-		err = find_top(p->new, p->path, &new);
+		err = find_top(p, p->new, &new);
 	if (!err && !old && !new)
 		err = ERR_NOT_FOUND;
 	if (err)

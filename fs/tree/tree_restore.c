@@ -111,7 +111,7 @@ static int make_parent(struct restore *r, size_t len, struct slice name, struct 
 	if (r->how->to)
 		return fs_mkdir(p->new, &r->how->cred, a->ino, name, 0777, a);
 	r->made = r->made ? r->made : len;
-	err = tree__resolve(p->old, FS_ROOT_INO, p->path, len, &old);
+	err = tree__resolve(p->old, p->root, p->path, len, &old);
 	if (!err)
 		err = tree__mkdir(p->new, a->ino, name, fs_volume_get(p->old, &old, &v) == 0, a);
 	return err ? err : adjust(p, old.ino, a->ino);
@@ -126,9 +126,9 @@ static int stamp_parents(const struct restore *r)
 	     len += 1 + strcspn(r->top + len + 1, "/")) {
 		struct fs_attr old, new;
 
-		err = tree__resolve(r->pair->old, FS_ROOT_INO, r->top, len, &old);
+		err = tree__resolve(r->pair->old, r->pair->root, r->top, len, &old);
 		if (!err)
-			err = tree__resolve(r->pair->new, FS_ROOT_INO, r->top, len, &new);
+			err = tree__resolve(r->pair->new, r->pair->root, r->top, len, &new);
 		if (!err)
 			err = fs_setattr(r->pair->new, new.ino, FS_SET_MTIME, &old, NULL);
 	}
@@ -138,7 +138,7 @@ static int stamp_parents(const struct restore *r)
 /* A symlink is not followed: whoever has planted it would choose where the files go. */
 static int find_dir(struct restore *r, bool make, struct msg *m)
 {
-	struct fs_attr a = {.ino = FS_ROOT_INO};
+	struct fs_attr a = {.ino = r->pair->root};
 
 	for (size_t at = 0, len; at < parent_len(r->top); at = len + 1) {
 		struct slice name = slice_of(r->top + at, strcspn(r->top + at, "/"));
@@ -328,11 +328,16 @@ static void report(const struct restore *r, const struct tree_step *s)
 	mem_free(path);
 }
 
+int fs_tree_old_attr(const struct fs_tree_pair *p, struct fs_attr *a)
+{
+	return tree__resolve(p->old, p->root, p->path, strlen(p->path), a);
+}
+
 static int find_tops(struct restore *r, fs_ino *old, fs_ino *new, struct msg *m)
 {
 	const struct fs_tree_pair *p = r->pair;
 	struct fs_attr a = {.ino = 0};
-	int err = tree__resolve(p->old, FS_ROOT_INO, p->path, strlen(p->path), &a);
+	int err = fs_tree_old_attr(p, &a);
 
 	if (err)
 		return msg_set(m, err == ERR_NOT_DIR ? ERR_NOT_FOUND : err, "%s", err_text(err));

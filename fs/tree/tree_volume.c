@@ -68,7 +68,7 @@ static int tell_lost(struct fs *fs, fs_ino dir)
 {
 	const struct fs_options *o = fs->live ? &fs->live->o : &fs->o;
 	struct buf path = BUF_INIT;
-	int err = fs_volume_path(fs, dir, &path);
+	int err = fs_dir_path(fs, dir, &path);
 
 	buf_add_u8(&path, '\0');
 	buf_must(&path);

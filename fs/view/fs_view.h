@@ -25,6 +25,7 @@ struct fs_view_options {
 	/* With more conditions than this, the commit locks only what it changes, and checks the rest by
 	 * reading it. That needs level 3. 0: it always locks all. */
 	uint32_t locks_max;
+	fs_ino top; /* the directory at which reported paths begin; 0: the root */
 };
 
 /* Sends no request. @live outlives the view. ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */
@@ -35,7 +36,7 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
  * ERR_UNSUPPORTED. */
 struct fs *fs_view_fs(struct fs_view *v);
 
-/* Paths are relative to the root, which is "."; they are borrowed for the call. */
+/* Paths are relative to `top`, which is "."; they are borrowed for the call. */
 struct fs_view_change {
 	char kind; /* 'A'dded, 'M'odified or replaced, 'D'eleted, 'R'enamed */
 	bool dir;

@@ -125,7 +125,7 @@ void view__path_of_key(const struct view_names *n, struct slice key, struct buf 
 		key = dentry_key(n, key);
 	if (p.kind == FS_KIND_DENTRY && key.len > FS_DENTRY_HEAD)
 		prepend(out, name_in(key));
-	while (ino != FS_ROOT_INO && buf_ok(out)) {
+	while (ino != FS_ROOT_INO && ino != n->view->o.top && buf_ok(out)) {
 		const struct name *found = out->len < PATH_BYTES ? name_from(n, ino, KEPT) : NULL;
 
 		prepend(out, found ? name_in(found->dentry->key) : slice_str("..."));

@@ -57,15 +57,16 @@ static int raw_close(int fd)
 	return (int)syscall(SYS_close, fd);
 }
 
-static struct handle handle_of(fs_ino ino)
+static struct handle handle_of(const struct mount *mt, fs_ino ino)
 {
-	return (struct handle){.head = {.handle_bytes = 3 * sizeof(uint32_t), .handle_type = 0x81},
-			       .fid = {(uint32_t)(ino >> 32), (uint32_t)ino, 0}};
+	return (struct handle){
+		.head = {.handle_bytes = 3 * sizeof(uint32_t), .handle_type = 0x81},
+		.fid = {(uint32_t)(ino >> 32), (uint32_t)ino, mount__generation(mt, ino)}};
 }
 
 int mount__open_by_number(const struct mount *mt, fs_ino ino, int flags)
 {
-	struct handle h = handle_of(ino);
+	struct handle h = handle_of(mt, ino);
 	int top = raw_open(AT_FDCWD, mt->cfg->mountpoint, O_RDONLY | O_DIRECTORY), fd = -EXDEV;
 
 	if (top < 0)
@@ -80,7 +81,7 @@ int mount__open_by_number(const struct mount *mt, fs_ino ino, int flags)
 
 static bool is_the_file(const struct sync *s, int fd)
 {
-	struct handle wanted = handle_of(s->ino), found = wanted;
+	struct handle wanted = handle_of(s->job.mount, s->ino), found = wanted;
 	int mount_id;
 
 	return mount__is_at(s->job.mount, fd, "") &&

@@ -10,8 +10,7 @@
 
 #include "mount/views/mount_views.h"
 
-#define STUB_TARGET "../../.."		  /* from txn/ID/root */
-#define SHOWN_BASE  (FS_COUNTER_MASK + 1) /* of st_ino: above those of all files */
+#define STUB_TARGET "../../.." /* from txn/ID/root */
 
 static const struct fuse_in_header *head_of(const struct mount_request *r)
 {
@@ -52,7 +51,7 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 {
 	const struct mount_view *v = mount__view_find(mt, node - NODE_CONTROL);
 
-	*a = (struct fuse_attr){.ino = SHOWN_BASE + (node - NODE_CONTROL),
+	*a = (struct fuse_attr){.ino = CONTROL_INO_BASE + (node - NODE_CONTROL),
 				.mode = node == NODE_CHANNEL ? S_IFREG | 0666
 					: v		     ? S_IFDIR | 0700
 							     : S_IFDIR | 0755,
@@ -61,6 +60,8 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 				.gid = v ? v->gid : getegid(),
 				.blksize = CONTROL_READ_MIN};
 	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
+	if (node == NODE_CHANNEL && mt->cfg->options->exported) /* the server may open it as root */
+		a->mode = S_IFREG | 0600;
 	if (is_link(mt, node)) {
 		a->mode = S_IFLNK | 0777;
 		a->size = strlen(STUB_TARGET);
@@ -73,7 +74,11 @@ static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
 {
 	const struct mount_view *v = parent == NODE_VIEWS ? mount__view_named(mt, name) : NULL;
 
-	if (parent == FS_ROOT_INO)
+	if (strcmp(name, ".") == 0)
+		return parent;
+	if (strcmp(name, "..") == 0 && parent < NODE_STUBS) /* the router has NODE_CONTROL's */
+		return parent <= NODE_SNAPSHOTS ? NODE_CONTROL : NODE_VIEWS;
+	if (parent == mt->top)
 		return NODE_CONTROL;
 	if (parent == NODE_CONTROL && strcmp(name, CONTROL_FILE) == 0)
 		return NODE_CHANNEL;
@@ -88,8 +93,13 @@ static void lookup(const struct mount_request *r)
 {
 	struct fuse_entry_out e = {.entry_valid = VIEW_CACHE_S, .attr_valid = VIEW_CACHE_S};
 
-	e.nodeid = r->view ? NODE_STUBS + r->view->id
-			   : child_of(r->mount, head_of(r)->nodeid, body_of(r));
+	if (!r->view)
+		e.nodeid = child_of(r->mount, head_of(r)->nodeid, body_of(r));
+	else if (strcmp(body_of(r), "..") != 0)
+		e.nodeid = NODE_STUBS + r->view->id;
+	else
+		e.nodeid = r->view->snapshot ? NODE_SNAPSHOTS : NODE_OF_VIEW(r->view->id);
+	e.generation = mount__generation(r->mount, e.nodeid);
 	(void)send_reply(r, e.nodeid && attr_of(r->mount, e.nodeid, &e.attr) ? 0 : ENOENT, &e,
 			 sizeof(e));
 }
@@ -111,7 +121,8 @@ struct control_listing {
 /* @node: of the control directory, or the inode number to show. */
 static void add_entry(struct control_listing *l, uint64_t position, const char *name, uint64_t node)
 {
-	struct fuse_dirent d = {.ino = node < NODE_CONTROL ? node : SHOWN_BASE + (node - NODE_CONTROL),
+	uint64_t shown = node < NODE_CONTROL ? node : CONTROL_INO_BASE + (node - NODE_CONTROL);
+	struct fuse_dirent d = {.ino = shown,
 				.off = position,
 				.namelen = (uint32_t)strlen(name),
 				.type = node == NODE_CHANNEL ? DT_REG : DT_DIR};
@@ -129,20 +140,22 @@ static void list(const struct mount_request *r)
 {
 	struct control_listing l = {.in = body_of(r)};
 	uint64_t node = head_of(r)->nodeid;
+	fs_ino top = r->mount->top;
 	const struct mount_snapshot *s;
 	const struct mount_view *v;
 	char name[24];
 
 	add_entry(&l, 1, ".", node);
 	if (node == NODE_CONTROL) {
-		add_entry(&l, 2, "..", FS_ROOT_INO);
+		add_entry(&l, 2, "..", fs_ino_shown(top));
 		add_entry(&l, 3, CONTROL_FILE, NODE_CHANNEL);
 		add_entry(&l, 4, CONTROL_VIEWS, NODE_VIEWS);
 		add_entry(&l, 5, CONTROL_SNAPSHOTS, NODE_SNAPSHOTS);
 	} else if (node == NODE_SNAPSHOTS) {
 		add_entry(&l, 2, "..", NODE_CONTROL);
 		for (s = r->mount->views->snapshots.named; s; s = s->hh.next)
-			add_entry(&l, s->view.id, s->name, mount__snapshot_ino(s, FS_ROOT_INO));
+			if (!s->hidden)
+				add_entry(&l, s->view.id, s->name, mount__snapshot_ino(s, top));
 	} else if (node == NODE_VIEWS) {
 		add_entry(&l, 2, "..", NODE_CONTROL);
 		TAILQ_FOREACH(v, &r->mount->views->all, link) {
@@ -151,10 +164,10 @@ static void list(const struct mount_request *r)
 				add_entry(&l, v->id, name, NODE_OF_VIEW(v->id));
 		}
 	} else if (node >= NODE_STUBS) {
-		add_entry(&l, 2, "..", FS_ROOT_INO);
+		add_entry(&l, 2, "..", fs_ino_shown(top));
 	} else {
 		add_entry(&l, 2, "..", NODE_VIEWS);
-		add_entry(&l, 3, CONTROL_VIEW_ROOT, FS_ROOT_INO);
+		add_entry(&l, 3, CONTROL_VIEW_ROOT, fs_ino_shown(top));
 	}
 	(void)send_reply(r, buf_ok(&l.out) ? 0 : ENOMEM, l.out.data, l.out.len);
 	buf_release(&l.out);
@@ -210,7 +223,7 @@ bool mount__control_interrupt(struct mount *mt, uint64_t unique)
 	const struct mount_request *r;
 
 	TAILQ_FOREACH(r, &mt->requests, link) {
-		if (!r->fiber || head_of(r)->unique != unique || head_of(r)->nodeid < NODE_CONTROL)
+		if (!r->fiber || head_of(r)->unique != unique || head_of(r)->nodeid < NODE_PRIVATE)
 			continue;
 		if (head_of(r)->nodeid == NODE_CHANNEL)
 			fiber_interrupt(r->fiber);

@@ -1,9 +1,91 @@
-/* Node ids of views. The kernel must not take an inode of a view for the live one, so each gets an id
- * from a counter. The entries lie in the table of mount_inodes.c, and -o max_inodes covers them. */
+/* Node ids of views. The kernel must not take an inode of a view for the live one, and a file
+ * handle has only a node id and a generation. So an id names its view's slot and its inode. The
+ * entries lie in the table of mount_inodes.c, and -o max_inodes covers them. */
 #include "base/mem.h"
+#include "base/u64.h"
 #include "mount/views/mount_views.h"
 
 _Static_assert(offsetof(struct mount_node, known) == 0, "mount__inode_settle frees the node");
+
+#define IN_SLOT	  ((1ull << NODE_SLOT_SHIFT) - 1)
+#define SLOT_STEP 2371u /* a prime; with 1, a displaced snapshot would displace all later ones */
+#define SPREAD	  0x9e3779b1u
+
+/* ---- slots and handles ---- */
+
+static struct mount_slot *slot_of(const struct mount *mt, uint64_t id)
+{
+	if (id < NODE_PRIVATE || id >= NODE_COUNTED)
+		return NULL;
+	return &mt->views->slots[(id - NODE_PRIVATE) >> NODE_SLOT_SHIFT];
+}
+
+void mount__slot_take(struct mount_view *v)
+{
+	struct mount_views *all = v->mount->views;
+	struct mount_slot *first = all->slots + (v->snapshot ? 0 : SNAPSHOT_SLOTS);
+	uint32_t count = v->snapshot ? SNAPSHOT_SLOTS : NODE_SLOTS - SNAPSHOT_SLOTS;
+	uint64_t id = v->snapshot ? v->snapshot->pinned.id : v->id + all->nonce;
+
+	for (uint64_t i = 0; i < count && !v->slot; i++) {
+		struct mount_slot *s = first + ((uint32_t)id + i * SLOT_STEP) % count;
+
+		if (s->view || s->lookups > 0)
+			continue;
+		s->view = v;
+		s->generation = (uint32_t)(id + (id >> 32) * SPREAD);
+		v->slot = s;
+	}
+}
+
+uint32_t mount__generation(const struct mount *mt, uint64_t id)
+{
+	const struct mount_slot *s = slot_of(mt, id);
+
+	if (id == FUSE_ROOT_ID) /* the kernel accepts no other */
+		return 0;
+	if (id < NODE_PRIVATE || (id >= NODE_CONTROL && id <= NODE_SNAPSHOTS))
+		return mt->views->generation;
+	return mt->views->generation + (s ? s->generation : mt->views->nonce);
+}
+
+/* 0: the counter of @ino is too large. */
+static uint64_t pack(fs_ino ino)
+{
+	if (fs_ino_shown(ino) > FS_SHORT_MASK)
+		return 0;
+	return ino >> FS_NUMBER_BITS << VOLUME_SHIFT | (ino & FS_SHORT_MASK);
+}
+
+static uint64_t new_id(const struct mount_view *v, fs_ino ino)
+{
+	struct mount_views *all = v->mount->views;
+
+	if (v->slot && pack(ino))
+		return NODE_OF_SLOT(v->slot - all->slots) + pack(ino);
+	return NODE_COUNTED + ++all->last_node;
+}
+
+struct mount_view *mount__node_recall(struct mount *mt, uint64_t id, fs_ino *ino)
+{
+	const struct mount_slot *s = slot_of(mt, id);
+	struct mount_view *v = s ? s->view : NULL;
+
+	if (!v || v->state == VIEW_ENDED || !(id & FS_SHORT_MASK))
+		return NULL;
+	if (v->snapshot) {
+		*ino = (id & IN_SLOT) >> VOLUME_SHIFT << FS_NUMBER_BITS | (id & FS_SHORT_MASK);
+		return v;
+	}
+	for (size_t at = 0; at < v->seen.len; at += sizeof(*ino)) {
+		memcpy(ino, v->seen.data + at, sizeof(*ino));
+		if (pack(*ino) == (id & IN_SLOT))
+			return v;
+	}
+	return NULL;
+}
+
+/* ---- the inodes that the kernel knows ---- */
 
 struct mount_node *mount__node_find(struct mount *mt, uint64_t id)
 {
@@ -32,7 +114,7 @@ static struct mount_inode *find_or_add(struct mount_view *v, fs_ino ino)
 
 	if (!n) {
 		n = mem_must_alloc(sizeof(*n));
-		n->known.ino = NODE_PRIVATE + ++v->mount->views->last_node;
+		n->known.ino = new_id(v, ino);
 		n->known.of_view = true;
 		n->view = v;
 		n->ino = ino;
@@ -67,11 +149,17 @@ uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a)
 	struct mount_inode *e = find_or_add(v, a->ino);
 
 	e->lookups++;
+	if (e->ino < NODE_COUNTED)
+		v->slot->lookups++;
 	return e->ino;
 }
 
 void mount__node_back(struct mount *mt, uint64_t id, uint64_t count)
 {
+	struct mount_slot *s = slot_of(mt, id);
+
+	if (s)
+		s->lookups -= u64_min(count, s->lookups);
 	(void)mount__inode_back(mt->inodes, id, count);
 }
 
@@ -81,7 +169,10 @@ void mount__nodes_drop(struct mount_view *v, struct buf *ids)
 		uint64_t id = v->nodes->known.ino;
 
 		buf_add(ids, &id, sizeof(id));
-		mount__node_back(v->mount, id, UINT64_MAX);
+		(void)mount__inode_back(v->mount->inodes, id, UINT64_MAX);
 		mount__view_pause(i);
 	}
+	if (v->slot)
+		v->slot->view = NULL;
+	v->slot = NULL;
 }

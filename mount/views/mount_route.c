@@ -2,6 +2,8 @@
  * node ids are replaced by inode numbers before libfuse reads the request, so the operations serve
  * all trees alike. */
 #include <errno.h>
+#include <signal.h>
+#include <unistd.h>
 
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
@@ -54,12 +56,12 @@ static struct parts parts_of(struct mount_request *r)
 
 bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name)
 {
-	return parent == FS_ROOT_INO && slice_eq(name, slice_str(mt->views->name));
+	return parent == mt->top && slice_eq(name, slice_str(mt->views->name));
 }
 
 static bool is_reserved(const struct mount *mt, fs_ino parent, const char *name)
 {
-	return name && parent == FS_ROOT_INO && mount__hides(mt, parent, slice_str(name));
+	return name && parent == mt->top && mount__hides(mt, parent, slice_str(name));
 }
 
 /* Turns *@id into an inode number of *@view, which is NULL for the live tree. Returns an errno. */
@@ -68,11 +70,13 @@ static int translate(struct mount *mt, uint64_t *id, struct mount_view **view)
 	const struct mount_node *n;
 
 	*view = NULL;
-	if (*id == FS_ROOT_INO && mt->cfg->options->snapshot) {
+	if (*id == FUSE_ROOT_ID && mt->cfg->options->snapshot) {
 		if (!mt->views->snapshots.mounted)
 			return ESTALE;
 		*view = &mt->views->snapshots.mounted->view;
 	}
+	if (*id == FUSE_ROOT_ID)
+		*id = mt->top;
 	if (*id < NODE_PRIVATE)
 		return 0;
 	if (*id >= NODE_CONTROL)
@@ -113,6 +117,53 @@ static void note_names(struct mount_view *v, const struct parts *p)
 		note_unnamed(v, *p->other, p->other_name);
 }
 
+static bool looks_up(const struct parts *p, const char *name)
+{
+	return p->head->opcode == FUSE_LOOKUP && strcmp(p->name, name) == 0;
+}
+
+/* The root and the live tree have no other node ids than those that this mount gives them. */
+static bool shows(const struct mount *mt, const struct mount_view *view, fs_ino ino)
+{
+	if (!mt->cfg->options->snapshot)
+		return view || ino != mt->top;
+	return view && view->snapshot == mt->views->snapshots.mounted &&
+	       ino != volume_strip(mt->top);
+}
+
+/* A LOOKUP of "." opens a file handle, so its node id may be any. Returns an errno. The mount's own
+ * threads want only inodes that the kernel has, and the answer might wait for them. */
+static int recall(struct mount_request *r, struct fuse_in_header *h)
+{
+	struct mount *mt = r->mount;
+	struct mount_view *view = NULL;
+	uint64_t id = h->nodeid;
+	int err = 0;
+
+	if (tgkill(getpid(), (pid_t)h->pid, 0) == 0)
+		return ESTALE;
+	if (id >= NODE_PRIVATE && id < NODE_OF_SLOT(SNAPSHOT_SLOTS))
+		err = mount__snapshots_refresh(mt);
+	if (err)
+		return mount__errno(err);
+	if (id >= NODE_PRIVATE && id < NODE_CONTROL && !(view = mount__node_recall(mt, id, &id)))
+		return ESTALE;
+	if (!shows(mt, view, id))
+		return ESTALE;
+	if (view && view->snapshot && !mount__snapshot_admits(view->snapshot, h))
+		return EACCES;
+	r->view = view;
+	h->nodeid = id;
+	return 0;
+}
+
+static int refresh_snapshots(struct mount *mt, const char *name)
+{
+	int err = mount__snapshots_refresh(mt);
+
+	return mount__errno(err ? err : mount__snapshots_probe(mt, name));
+}
+
 /* Names and listings are as new as the catalog. */
 static enum mount_route route_snapshots(struct mount_request *r, const struct parts *p, int *errnum)
 {
@@ -120,7 +171,7 @@ static enum mount_route route_snapshots(struct mount_request *r, const struct pa
 
 	if (h->opcode == FUSE_LOOKUP ||
 	    (h->opcode == FUSE_READDIR && ((const struct fuse_read_in *)(h + 1))->offset == 0))
-		*errnum = mount__errno(mount__snapshots_refresh(r->mount));
+		*errnum = refresh_snapshots(r->mount, p->name);
 	else
 		*errnum = p->name ? EROFS : 0;
 	if (*errnum)
@@ -134,13 +185,28 @@ static enum mount_route route_snapshots(struct mount_request *r, const struct pa
 
 static enum mount_route route_control(struct mount_request *r, const struct parts *p)
 {
-	if (p->head->opcode != FUSE_LOOKUP || strcmp(p->name, CONTROL_VIEW_ROOT) != 0)
+	if (p->head->nodeid == NODE_CONTROL && looks_up(p, "..")) {
+		p->head->nodeid = NODE_ABOVE_ROOT;
+		return ROUTE_OPS;
+	}
+	if (!looks_up(p, CONTROL_VIEW_ROOT))
 		return ROUTE_CONTROL;
 	r->view = mount__view_find(r->mount, p->head->nodeid - NODE_CONTROL);
 	if (!r->view)
 		return ROUTE_CONTROL;
 	p->head->nodeid = NODE_ABOVE_ROOT;
 	return ROUTE_OPS;
+}
+
+/* A directory has one parent, so in a transaction a stub stands for the control directory. */
+static bool leads_to_control(const struct mount *mt, const struct parts *p,
+			     const struct mount_view *view)
+{
+	if (p->head->nodeid != mt->top || mt->cfg->options->snapshot)
+		return false;
+	if (view && looks_up(p, ".."))
+		return true;
+	return !(view && view->snapshot) && looks_up(p, mt->views->name);
 }
 
 /* An errno if the request must not reach @view. */
@@ -172,26 +238,27 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 		return ROUTE_REFUSED;
 	}
 	if (h->opcode == FUSE_STATFS && translate(mt, &h->nodeid, &view) != 0)
-		h->nodeid = FS_ROOT_INO; /* the number only names a volume */
+		h->nodeid = mt->top; /* the number only names a volume */
 	if (h->opcode == FUSE_FORGET || h->opcode == FUSE_BATCH_FORGET || h->opcode == FUSE_STATFS)
 		return ROUTE_OPS;
 	if (h->opcode == FUSE_INTERRUPT &&
 	    mount__control_interrupt(mt, ((const struct fuse_interrupt_in *)(h + 1))->unique))
 		return ROUTE_CONTROL;
+	if (looks_up(&p, ".")) {
+		*errnum = recall(r, h);
+		return *errnum			   ? ROUTE_REFUSED
+		       : h->nodeid >= NODE_CONTROL ? ROUTE_CONTROL
+						   : ROUTE_OPS;
+	}
 	if (h->nodeid == NODE_SNAPSHOTS)
 		return route_snapshots(r, &p, errnum);
 	if (h->nodeid >= NODE_CONTROL)
 		return route_control(r, &p);
-	if (h->opcode == FUSE_LOOKUP && is_reserved(mt, h->nodeid, p.name) &&
-	    !mt->cfg->options->snapshot)
-		return ROUTE_CONTROL;
 	if (translate(mt, &h->nodeid, &view) != 0) {
 		*errnum = answer_for_ended(h);
 		return ROUTE_REFUSED;
 	}
-	/* A directory has one parent, so a stub stands for the control directory. */
-	if (view && !view->snapshot && h->opcode == FUSE_LOOKUP &&
-	    is_reserved(mt, h->nodeid, p.name)) {
+	if (leads_to_control(mt, &p, view)) {
 		r->view = view;
 		return ROUTE_CONTROL;
 	}

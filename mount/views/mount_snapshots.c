@@ -6,6 +6,7 @@
  *                 `--the catalog lacks it--> dropped --the watcher--> invalidated, freed
  */
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -39,10 +40,7 @@ static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k)
 	s->view = (struct mount_view){.mount = mt, .id = ++all->last_position, .snapshot = s};
 	snprintf(s->name, sizeof(s->name), "%s", k->name);
 	kv_pinned_init(&s->pinned, mt->client, k->id);
-	s->slot = (uint32_t)k->id % SNAPSHOT_SLOTS;
-	while (all->taken[s->slot])
-		s->slot = (s->slot + 1) % SNAPSHOT_SLOTS;
-	all->taken[s->slot] = true;
+	mount__slot_take(&s->view);
 	HASH_ADD_STR(all->named, name, s);
 	return s;
 }
@@ -50,7 +48,6 @@ static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k)
 static void drop(struct mount_snapshots *all, struct mount_snapshot *s)
 {
 	HASH_DEL(all->named, s);
-	all->taken[s->slot] = false;
 	if (all->mounted == s)
 		all->mounted = NULL;
 	if (s->view.fs) {
@@ -61,7 +58,7 @@ static void drop(struct mount_snapshots *all, struct mount_snapshot *s)
 	TAILQ_INSERT_TAIL(&all->dropped, &s->view, link);
 }
 
-/* Drops first, so that names and slots are free. */
+/* Drops first, so that names are free. */
 static void mirror(struct mount *mt, const struct kv_snaps *list)
 {
 	struct mount_snapshots *all = &mt->views->snapshots;
@@ -82,7 +79,24 @@ static void mirror(struct mount *mt, const struct kv_snaps *list)
 		if (k->state != KV_SNAP_READY)
 			continue;
 		s = find(all, k->name);
-		(s ? s : add(mt, k))->published = k->published;
+		s = s ? s : add(mt, k);
+		if (s->pinned.id == k->id) /* else another one has the same second as its name */
+			s->published = k->published;
+	}
+}
+
+/* Samba's shadow_copy2 reads the time of each snapshot from its name, in one format.
+ * nfs-ganesha reads as root for all its users, so it must not find private snapshots. */
+static void prepare_export(struct kv_snaps *list)
+{
+	for (struct kv_snap *k = list->items; k != list->items + list->count; k++) {
+		time_t seconds = (time_t)(k->time_ns / NS_PER_S);
+		struct tm tm;
+
+		if (k->published && gmtime_r(&seconds, &tm))
+			(void)strftime(k->name, sizeof(k->name), "@GMT-%Y.%m.%d-%H.%M.%S", &tm);
+		else
+			k->state = KV_SNAP_PENDING;
 	}
 }
 
@@ -99,6 +113,8 @@ static int read_catalog(struct mount *mt)
 
 		if (err)
 			return err;
+		if (mt->cfg->options->exported)
+			prepare_export(&list);
 		if (all->version == was)
 			mirror(mt, &list);
 		done = all->version == list.version;
@@ -153,20 +169,81 @@ int mount__snapshots_refresh(struct mount *mt)
 	return err;
 }
 
+/* Whoever mounts a directory waives the permissions of its present ancestors, not of former ones. */
+static int check_ancestors(struct mount_snapshot *s, struct fs_attr then)
+{
+	struct fs_attr now;
+	bool moved = false;
+	int err = 0;
+
+	while (!err && then.parent != FS_ROOT_INO && !s->secluded) {
+		err = moved ? 0 : fs_getattr(s->view.mount->fs, then.ino, &now);
+		if (err)
+			break;
+		moved = moved || now.parent != then.parent;
+		err = fs_getattr(s->view.fs, then.parent, &then);
+		s->secluded |= !err && moved && !(then.mode & S_IXOTH);
+	}
+	return err;
+}
+
+static int probe(struct mount_snapshot *s)
+{
+	struct mount *mt = s->view.mount;
+	struct mount_view_use use = {0};
+	struct fs_attr a;
+	int err;
+
+	mount__view_use(&s->view, &use);
+	err = fs_getattr(s->view.fs, mt->top, &a);
+	if (!err)
+		err = check_ancestors(s, a);
+	if (s->view.state == VIEW_ENDED) {
+		fiber_interrupt_clear();
+		err = ERR_STALE;
+	}
+	if (!err || err == ERR_STALE) {
+		s->probed = true;
+		s->hidden = err || a.nlink == 0 || (s->secluded && mt->cfg->options->exported);
+	}
+	mount__view_done(&s->view, &use);
+	return err == ERR_STALE ? 0 : err;
+}
+
+/* The list may change during each probe. */
+int mount__snapshots_probe(struct mount *mt, const char *name)
+{
+	struct mount_snapshots *all = &mt->views->snapshots;
+	int err = 0;
+
+	while (!err && mt->top != FS_ROOT_INO) {
+		struct mount_snapshot *s = name ? find(all, name) : all->named;
+
+		while (s && s->probed)
+			s = name ? NULL : s->hh.next;
+		if (!s)
+			break;
+		err = probe(s);
+	}
+	return err;
+}
+
 struct mount_view *mount__snapshot_named(struct mount *mt, const char *name)
 {
 	struct mount_snapshot *s = find(&mt->views->snapshots, name);
 
-	return s ? &s->view : NULL;
+	return s && !s->hidden ? &s->view : NULL;
 }
 
 /* ---- requests ---- */
 
 uint64_t mount__snapshot_ino(const struct mount_snapshot *s, fs_ino ino)
 {
+	ptrdiff_t slot = s->view.slot ? s->view.slot - s->view.mount->views->slots : 0;
+
 	if (s->view.mount->cfg->options->snapshot) /* the device tells it from the live tree */
 		return fs_ino_shown(ino);
-	return SNAPSHOT_INO_BASE + ((uint64_t)s->slot << SNAPSHOT_INO_BITS) +
+	return SNAPSHOT_INO_BASE + ((uint64_t)slot << SNAPSHOT_INO_BITS) +
 	       (ino & ((1ull << SNAPSHOT_INO_BITS) - 1));
 }
 
@@ -175,7 +252,7 @@ bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in
 {
 	switch (h->opcode) {
 	case FUSE_GETATTR:
-		if (h->nodeid != FS_ROOT_INO)
+		if (h->nodeid != s->view.mount->top)
 			return true;
 		break;
 	case FUSE_LOOKUP:
@@ -186,7 +263,7 @@ bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in
 	case FUSE_LISTXATTR: break;
 	default: return true; /* a change, or the use of an open file */
 	}
-	return s->published || h->uid == 0 || h->uid == geteuid();
+	return (s->published && !s->secluded) || h->uid == 0 || h->uid == geteuid();
 }
 
 void mount__snapshot_use(struct mount_snapshot *s)

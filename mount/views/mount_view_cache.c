@@ -11,7 +11,7 @@
 /* ---- notifications ---- */
 
 struct notice {
-	struct fuse_session *session;
+	const struct mount *mount;
 	struct slice names; /* each: the parent's node id, the name, NUL */
 	uint32_t name_flags;
 	struct slice ids;
@@ -29,7 +29,7 @@ static void notify_name(const struct notice *n, uint64_t parent, const char *nam
 
 	m.head.len = (uint32_t)sizeof(m) + m.len + 1;
 	m.head.error = FUSE_NOTIFY_INVAL_ENTRY;
-	(void)!writev(fuse_session_fd(n->session), iov, 2);
+	(void)!writev(fuse_session_fd(n->mount->session), iov, 2);
 }
 
 /* On a thread. The kernel answers ENOENT for what it has forgotten. */
@@ -42,18 +42,19 @@ static void notify(void *ctx)
 		const char *name = (const char *)n->names.p + at + sizeof(id);
 
 		memcpy(&id, n->names.p + at, sizeof(id));
-		notify_name(n, id, name);
+		notify_name(n, mount__live_id(n->mount, id), name);
 		at += sizeof(id) + strlen(name) + 1;
 	}
 	for (size_t at = 0; at < n->ids.len; at += sizeof(id)) {
 		memcpy(&id, n->ids.p + at, sizeof(id));
-		(void)fuse_lowlevel_notify_inval_inode(n->session, id, n->offset, 0);
+		id = mount__live_id(n->mount, id);
+		(void)fuse_lowlevel_notify_inval_inode(n->mount->session, id, n->offset, 0);
 	}
 }
 
 static void tell_kernel(struct mount *mt, struct notice n)
 {
-	n.session = mt->session;
+	n.mount = mt;
 	if (!mt->stopping && n.names.len + n.ids.len > 0)
 		mount__inval_wait(mt->pools[MOUNT_POOL_NOTICES], notify, &n);
 }

@@ -209,7 +209,8 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 		      struct mount_view **out, struct msg *m)
 {
 	const struct mount_options *o = mt->cfg->options;
-	struct fs_view_options options = {.bytes_max = (uint64_t)o->txn_memory_mib << 20};
+	struct fs_view_options options = {.bytes_max = (uint64_t)o->txn_memory_mib << 20,
+					  .top = mt->top};
 	struct fs_view *view;
 	struct mount_view *v;
 	uint32_t count = 0;
@@ -242,6 +243,7 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 				 .view = view,
 				 .fs = fs_view_fs(view)};
 	snprintf(v->label, sizeof(v->label), "%s", label);
+	mount__slot_take(v);
 	TAILQ_INSERT_TAIL(&mt->views->all, v, link);
 	*out = v;
 	return 0;
@@ -375,6 +377,7 @@ void mount__views_new(struct mount *mt)
 	mount__snapshots_init(&all->snapshots);
 	/* A script that outlives a mount must not hit another's view with its old id. */
 	all->last_id = VIEW_ID_MIN + env_random(loop_env(mt->loop)) % (8ull * VIEW_ID_MIN);
+	all->nonce = (uint32_t)env_random(loop_env(mt->loop));
 	all->started_s = time(NULL);
 	mt->views = all;
 }
@@ -387,7 +390,7 @@ int mount__views_start(struct mount *mt)
 	struct fs_attr a;
 	int err;
 
-	while ((err = fs_lookup(mt->fs, FS_ROOT_INO, slice_str(name), &a)) == 0 && len < FS_NAME_MAX)
+	while ((err = fs_lookup(mt->fs, mt->top, slice_str(name), &a)) == 0 && len < FS_NAME_MAX)
 		name[len++] = '_';
 	if (len > wanted)
 		log_warn("the root directory has an entry %.*s, so the control directory is %s; the "

@@ -5,15 +5,21 @@
 #include <linux/fuse.h>
 
 #include "base/metric.h"
+#include "fs/by_number.h"
 #include "fs/view/fs_view.h"
 #include "kv/snapshots.h"
 #include "mount/control_protocol.h"
 #include "mount/mount_internal.h"
 #include "observe/recording/digest.h"
 
-/* The live tree uses inode numbers as node ids. None of those has the highest bit. */
+/* The live tree uses inode numbers as node ids. None of those has the highest bit. The next 12
+ * bits of the other ids are a slot (README.md, "Views"). */
+#define NODE_SLOT_SHIFT	 51
+#define NODE_SLOTS	 4094u /* of views: SNAPSHOT_SLOTS, then those of transactions */
+#define NODE_OF_SLOT(n)	 (NODE_PRIVATE + ((uint64_t)(n) << NODE_SLOT_SHIFT))
+#define NODE_COUNTED	 NODE_OF_SLOT(NODE_SLOTS)
 #define NODE_PRIVATE	 (1ull << 63)
-#define NODE_CONTROL	 (3ull << 62)	    /* the control directory */
+#define NODE_CONTROL	 NODE_OF_SLOT(NODE_SLOTS + 1) /* the control directory */
 #define NODE_CHANNEL	 (NODE_CONTROL + 1) /* its file */
 #define NODE_VIEWS	 (NODE_CONTROL + 2) /* its directory of views */
 #define NODE_SNAPSHOTS	 (NODE_CONTROL + 3) /* and of snapshots */
@@ -27,6 +33,7 @@
 #define USER_MEMORY_VIEWS  4u /* all views of a user may need as much as this many full ones */
 #define USER_CHANNELS_VIEW 4u /* channels of a user, for each view that it may have */
 
+#define CONTROL_INO_BASE (1ull << FS_NUMBER_BITS) /* of st_ino: above those of all files */
 /* st_ino in a snapshot: the base, then its slot, then the low bits of the live number. */
 #define SNAPSHOT_INO_BASE (2 * (FS_COUNTER_MASK + 1)) /* above live files and the control directory */
 #define SNAPSHOT_INO_BITS 41
@@ -38,6 +45,13 @@ struct mount_node {
 	struct mount_view *view;
 	fs_ino ino;
 	UT_hash_handle hh;
+};
+
+/* A range of node ids. It is free once its view has ended and the kernel has returned them. */
+struct mount_slot {
+	struct mount_view *view;
+	uint64_t lookups;
+	_Atomic uint32_t generation; /* relative to that of the live tree */
 };
 
 enum mount_view_state { VIEW_OPEN, VIEW_COMMITTING, VIEW_ENDED };
@@ -56,6 +70,7 @@ struct mount_view {
 	bool doom_logged;
 	struct fs_view *view;
 	struct fs *fs;
+	struct mount_slot *slot;  /* NULL: none was free */
 	struct mount_node *nodes; /* by inode number */
 	struct buf seen;	  /* the number of each inode that the kernel was given */
 	struct buf unnamed;	  /* with -o entry_timeout: parent and name of removed entries */
@@ -70,8 +85,9 @@ struct mount_snapshot {
 	struct mount_view view; /* `id` is its position in listings; `fs` is NULL unless it is open */
 	char name[KV_SNAP_NAME_MAX + 1];
 	struct kv_pinned pinned;
-	uint32_t slot;
 	bool published;
+	bool probed, hidden; /* with -o subdir */
+	bool secluded; /* that directory lay below one that not all could enter, and has moved since */
 	bool stays; /* while the catalog is mirrored */
 	UT_hash_handle hh;
 };
@@ -83,8 +99,7 @@ struct mount_snapshots {
 	TAILQ_HEAD(, mount_view) dropped;
 	uint32_t open_count;
 	uint64_t version, last_position; /* of the catalog that `named` mirrors */
-	struct fiber_group watcher; /* one fiber, or none */
-	bool taken[SNAPSHOT_SLOTS];
+	struct fiber_group watcher;	 /* one fiber, or none */
 };
 
 struct mount_views {
@@ -95,6 +110,9 @@ struct mount_views {
 	struct mount_snapshots snapshots;
 	struct fiber_mutex diffing;
 	uint64_t last_id, last_node;
+	uint32_t generation; /* of the live tree's file handles: the same on each mount of it */
+	uint32_t nonce;	     /* for the generations of handles that end with this mount */
+	struct mount_slot slots[NODE_SLOTS];
 	int64_t started_s; /* since 1970 */
 	uint64_t counts[DIGEST_TXNS];
 	struct metric_histogram commit_times;
@@ -120,6 +138,11 @@ void mount__node_back(struct mount *mt, uint64_t id, uint64_t count); /* takes a
 struct mount_node *mount__node_find(struct mount *mt, uint64_t id);   /* or NULL */
 struct mount_node *mount__node_of(struct mount_view *v, fs_ino ino);  /* or NULL */
 void mount__nodes_drop(struct mount_view *v, struct buf *ids);	      /* appends their ids */
+void mount__slot_take(struct mount_view *v); /* mount__nodes_drop returns it */
+/* The inode of a file handle, which the kernel may have forgotten; NULL: its view has ended. For a
+ * snapshot, *ino is one for fs_getattr_short. */
+struct mount_view *mount__node_recall(struct mount *mt, uint64_t id, fs_ino *ino);
+uint32_t mount__generation(const struct mount *mt, uint64_t id); /* from any thread */
 
 /* ---- mount_view_cache.c: what the kernel caches; all but the first may wait ---- */
 /* After a change of the contents by @w, which may be NULL. */
@@ -159,6 +182,8 @@ void mount__snapshots_init(struct mount_snapshots *all);
 int mount__snapshot_mount(struct mount *mt, const char *name); /* for -o snapshot; sets mt->msg */
 void mount__snapshots_stop(struct mount *mt);		       /* from the drainer */
 int mount__snapshots_refresh(struct mount *mt); /* asks the store whether the catalog has changed */
+/* Finds out whether the snapshot @name, or with NULL each one, has the directory of -o subdir. */
+int mount__snapshots_probe(struct mount *mt, const char *name);
 struct mount_view *mount__snapshot_named(struct mount *mt, const char *name); /* or NULL */
 /* @h has an inode number of the snapshot. */
 bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h);

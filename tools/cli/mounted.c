@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -182,6 +183,21 @@ static int add_rest(struct buf *key, const char *rest)
 	return 0;
 }
 
+/* Only the mount knows where the directory of -o subdir is now. @file: any of its files. */
+static int add_subdir(struct buf *key, const char *file, struct mounted_path *p)
+{
+	char *value = mem_must_alloc(XATTR_SIZE_MAX + 1), *path;
+	int error = getxattr(file, SUBDIR_XATTR, value, XATTR_SIZE_MAX) < 0 ? errno : 0;
+
+	if (!error) {
+		p->top = strtoull(value, &path, 10);
+		p->top_len = strlen(path);
+		buf_add(key, path, p->top_len);
+	}
+	mem_free(value);
+	return error == ENODATA || error == EOPNOTSUPP ? 0 : error;
+}
+
 static int make_key(const struct walk *w, struct mounted_path *p)
 {
 	size_t place = strcmp(w->row.place, "/") == 0 ? 0 : strlen(w->row.place);
@@ -198,6 +214,9 @@ static int make_key(const struct walk *w, struct mounted_path *p)
 		return errno;
 	if ((size_t)n < place || strncmp(real, w->row.place, place) != 0 || n == sizeof(real))
 		return n == sizeof(real) ? ENAMETOOLONG : ESTALE;
+	error = add_subdir(&key, link, p);
+	if (error)
+		return error;
 	buf_add_slice(&key, slice_str(root_of(w)));
 	buf_add(&key, real + place, n > 1 ? (size_t)n - place : 0);
 	p->anchor_len = key.len;
@@ -247,7 +266,7 @@ int mounted_resolve(const char *path, enum mounted_links links, struct mounted_p
 	/* "." would need the right to search the directory. */
 	int rc, error = move_to(&w, open(relative ? "/proc/self/cwd" : "/", O_PATH | O_CLOEXEC));
 
-	*out = (struct mounted_path){.typed = path};
+	*out = (struct mounted_path){.typed = path, .top = FS_ROOT_INO};
 	if (error && relative)
 		error = move_to(&w, open(".", OPEN_NAME));
 	if (relative && (error ? error == ENOENT || error == ESTALE : is_removed(w.fd))) {

@@ -21,6 +21,8 @@ struct mounted_path {
 	char *key;	   /* from a mount: begins with '/', and has no ".", ".." or empty names */
 	char *source;	   /* the mount's endpoints, or its fsname=; NULL: the path is a key */
 	bool wants_dir;	   /* it lies in a mount, and ends in "/" or "/." */
+	fs_ino top;	   /* the root of its mount, which -o subdir chooses; else FS_ROOT_INO */
+	size_t top_len;	   /* so many bytes of the key lead there */
 
 	/* private: the key's first bytes lead to this inode, if the kernel knows the present names */
 	size_t anchor_len;

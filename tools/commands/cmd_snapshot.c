@@ -73,7 +73,8 @@ static const struct subcommand {
 	{"publish", "R", 1, 1, "the name of one snapshot", CLI_ADMIN, snapshot_publish},
 	{"schedule", "HDWLUN", 0, 0, "options such as --daily N", CLI_CLIENT, snapshot_schedule},
 	{"diff", "P", 1, 2, "the names of one or two snapshots", CLI_CLIENT, snapshot_diff},
-	{"restore", "TnyM", 2, 2, "the name of a snapshot, and a path", CLI_CLIENT, snapshot_restore},
+	{"restore", "TnyM", 2, 2, "the name of a snapshot, and a path", CLI_CLIENT,
+	 snapshot_restore},
 };
 
 static int take_count(const char *name, const char *text, uint32_t *out)
@@ -150,8 +151,10 @@ static bool make_plain(char *key)
 	return true;
 }
 
-/* @found and *@key are the caller's, also after a failure. */
-static int take_path(const char *path, enum mounted_links links, struct mounted_path *found, char **key)
+/* @found and *@key are the caller's, also after a failure. The directory of -o subdir may have had
+ * another path in the snapshot, so keys begin there. */
+static int take_path(struct snapshot_args *a, const char *path, enum mounted_links links,
+		     struct mounted_path *found, char **key)
 {
 	int rc;
 
@@ -160,7 +163,9 @@ static int take_path(const char *path, enum mounted_links links, struct mounted_
 	rc = mounted_resolve(path, links, found);
 	if (rc != CLI_OK)
 		return rc;
-	*key = mem_must_strdup(found->key);
+	if (found == &a->found)
+		a->root = found->top;
+	*key = mem_must_strdup(found->key + (found->top == a->root ? found->top_len : 0));
 	if (!make_plain(*key))
 		return cli_usage("snapshot", "\"%s\" leads into no mount of paxfs, and has . or ..",
 				 path);
@@ -174,13 +179,13 @@ static int take_paths(struct snapshot_args *a, bool restores)
 	int rc = CLI_OK;
 
 	if (a->path)
-		rc = take_path(a->path, links, &a->found, &a->key);
+		rc = take_path(a, a->path, links, &a->found, &a->key);
 	else
 		a->key = mem_must_strdup("");
 	if (rc == CLI_OK && a->to)
-		rc = take_path(a->to, MOUNTED_REFUSE, &a->to_found, &a->to_key);
+		rc = take_path(a, a->to, MOUNTED_REFUSE, &a->to_found, &a->to_key);
 	if (rc == CLI_OK && from->source && a->to &&
-	    (!to->source || strcmp(from->source, to->source) != 0))
+	    (!to->source || strcmp(from->source, to->source) != 0 || from->top != to->top))
 		rc = cli_usage("snapshot", "%s and %s must lie in one mount", a->path, a->to);
 	mounted_choose_store(from->source ? from : to, &a->o);
 	return rc;
@@ -218,7 +223,7 @@ static int dispatch(struct snapshot_args *a, const char *name)
 
 int cmd_snapshot(int argc, char **argv)
 {
-	struct snapshot_args a = {.memory = MEMORY_DEFAULT};
+	struct snapshot_args a = {.memory = MEMORY_DEFAULT, .root = FS_ROOT_INO};
 	int rc;
 
 	cli_client_options_init(&a.o);

@@ -12,6 +12,7 @@ struct snapshot_args {
 	uint64_t memory;
 	const char *path, *to; /* as typed; may be NULL */
 	struct mounted_path found, to_found;
+	fs_ino root;	    /* where the next two begin */
 	char *key, *to_key; /* owned: the same as paths of fs/tree/; `key` is "" by default */
 	char **words; /* behind the subcommand */
 	int word_count;

@@ -87,7 +87,7 @@ static int show(struct cli_session *s, const struct kv_volume *all, uint32_t cou
 	int err = 0;
 
 	for (const struct kv_volume *v = all; v < all + count && (!err || err == ERR_STALE); v++) {
-		err = v->root && v->used.inodes ? fs_volume_path(s->fs, v->root, &path) : ERR_STALE;
+		err = v->root && v->used.inodes ? fs_dir_path(s->fs, v->root, &path) : ERR_STALE;
 		if (err)
 			continue;
 		buf_add_u8(&path, '\0');

@@ -146,7 +146,8 @@ static int attempt(struct restoring *r, struct fs *live)
 {
 	struct fs_view_report report = {on_conflict, on_commit_progress, r};
 	struct fs_tree_pair pair = r->t.pair;
-	struct fs_view_options o = {.bytes_max = r->a->memory, .locks_max = TXN_CONDS_MAX};
+	struct fs_view_options o = {
+		.bytes_max = r->a->memory, .locks_max = TXN_CONDS_MAX, .top = pair.root};
 	struct fs_view *v;
 	int err = fs_view_begin(live, &o, &v);
 
@@ -223,7 +224,7 @@ static int check_paths(struct restoring *r)
 	if (rc == CLI_OK)
 		rc = mounted_verify(r->t.s, &a->to_found);
 	if (rc == CLI_OK && (a->found.wants_dir || a->to_found.wants_dir) &&
-	    fs_path_lookup(r->t.pair.old, slice_str(a->key), false, &old) == 0 && !S_ISDIR(old.mode))
+	    fs_tree_old_attr(&r->t.pair, &old) == 0 && !S_ISDIR(old.mode))
 		return cli_error(CLI_FAILED,
 				 "/%s is not a directory in snapshot %s: leave out the last /",
 				 a->key, a->words[0]);
@@ -256,7 +257,7 @@ int snapshot_restore(struct cli_session *s, void *ctx)
 
 	if (!r.how.dry_run && s->role < KV_ROLE_MOUNT)
 		return cli_lacks_role(s, "mount or admin");
-	rc = snapshot_trees_open(&r.t, s, a->words[0], NULL, a->key);
+	rc = snapshot_trees_open(&r.t, s, NULL, a);
 	r.t.lists = r.how.dry_run;
 	if (rc == CLI_OK)
 		rc = check_paths(&r);

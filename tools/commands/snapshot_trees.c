@@ -62,21 +62,37 @@ static int open_live(struct cli_session *s, struct fs **out)
 	return err ? snapshot_failure(s, err, &m) : CLI_OK;
 }
 
-int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const char *old_name,
-			const char *new_name, const char *path)
+static int open_old(struct cli_session *s, const struct snapshot_args *a, const char *name,
+		    struct snapshot_tree *tree)
+{
+	int err, rc = snapshot_open(s, name, tree);
+	struct fs_attr root;
+
+	if (rc != CLI_OK || a->root == FS_ROOT_INO)
+		return rc;
+	err = fs_getattr(tree->fs, a->root, &root);
+	if (err == ERR_STALE)
+		return cli_error(CLI_FAILED, "%s: snapshot %s does not have the mount's directory",
+				 a->path, name);
+	return err ? cli_store_error(s, a->path, err) : CLI_OK;
+}
+
+int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const char *new_name,
+			const struct snapshot_args *a)
 {
 	int rc;
 
 	*t = (struct snapshot_trees){.s = s,
 				     .changes = json_array(),
 				     .next_ns = env_mono_ns(loop_env(s->loop)) + PROGRESS_FIRST_NS};
-	rc = snapshot_open(s, old_name, &t->old);
+	rc = open_old(s, a, a->words[0], &t->old);
 	if (rc == CLI_OK)
-		rc = new_name ? snapshot_open(s, new_name, &t->new) : open_live(s, &t->new.fs);
+		rc = new_name ? open_old(s, a, new_name, &t->new) : open_live(s, &t->new.fs);
 	t->pair = (struct fs_tree_pair){.old = t->old.fs,
 					.new = t->new.fs,
 					.new_is_live = !new_name,
-					.path = path,
+					.root = a->root,
+					.path = a->key,
 					.change = on_change,
 					.progress = on_progress,
 					.ctx = t};
@@ -106,8 +122,7 @@ int snapshot_diff(struct cli_session *s, void *ctx)
 	const struct snapshot_args *a = ctx;
 	struct snapshot_trees t;
 	struct msg m = {""};
-	int err = 0, rc = snapshot_trees_open(&t, s, a->words[0],
-					      a->word_count > 1 ? a->words[1] : NULL, a->key);
+	int err = 0, rc = snapshot_trees_open(&t, s, a->word_count > 1 ? a->words[1] : NULL, a);
 
 	t.lists = true;
 	if (rc == CLI_OK)

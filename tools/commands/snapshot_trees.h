@@ -21,8 +21,8 @@ struct snapshot_trees { /* must not move */
 };
 
 /* @new_name NULL: the live tree, read-only. CLI_OK, or told why not; close them either way. */
-int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const char *old_name,
-			const char *new_name, const char *path);
+int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const char *new_name,
+			const struct snapshot_args *a);
 void snapshot_trees_close(struct snapshot_trees *t);
 /* With @total 0, @done counts entries. */
 void snapshot_trees_progress(struct snapshot_trees *t, const char *doing, uint64_t done,

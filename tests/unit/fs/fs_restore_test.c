@@ -63,6 +63,7 @@ static struct fs_tree_pair pair_of(struct story *s, struct fs *new, const char *
 {
 	s->changes.text[0] = '\0';
 	return (struct fs_tree_pair){.old = s->frozen.fs,
+				     .root = FS_ROOT_INO,
 				     .new = new,
 				     .new_is_live = new == s->m->fs,
 				     .path = path,

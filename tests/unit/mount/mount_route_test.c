@@ -7,7 +7,7 @@
 static const struct mount_options options;
 static const struct mount_config cfg = {.options = &options};
 static struct mount_views views = {.name = ".paxfs"};
-static struct mount mt = {.cfg = &cfg, .views = &views};
+static struct mount mt = {.cfg = &cfg, .views = &views, .top = FS_ROOT_INO};
 static struct mount_view a = {.mount = &mt}, b = {.mount = &mt};
 static struct mount_request request;
 static struct {
@@ -80,7 +80,7 @@ static void only_roots_reserve_the_name(void)
 	CHECK_INT_EQ(route(FS_ROOT_INO, 7, ".paxfs"), 0);
 }
 
-static void an_id_is_never_reused(void)
+static void a_counted_id_is_never_reused(void)
 {
 	uint64_t id = give(&a, 7);
 
@@ -91,6 +91,42 @@ static void an_id_is_never_reused(void)
 	CHECK_U64_EQ(mount__inodes_count(mt.inodes), 0);
 	CHECK_TRUE(give(&a, 7) != id);
 	CHECK_INT_EQ(route(id, id, "y"), ESTALE);
+}
+
+static void a_forgotten_id_finds_its_inode(void)
+{
+	const fs_ino inos[] = {7, INT64_MAX};
+
+	mount__slot_take(&a);
+	for (unsigned i = 0; i < 2; i++) {
+		uint64_t id = give(&a, inos[i]);
+		fs_ino ino;
+
+		mount__node_back(&mt, id, 1);
+		CHECK_TRUE(mount__node_recall(&mt, id, &ino) == &a && ino == inos[i]);
+		CHECK_TRUE(!mount__node_recall(&mt, id - 1, &ino));
+	}
+	CHECK_TRUE(give(&a, 7 + (1ull << VOLUME_SHIFT)) > NODE_COUNTED);
+}
+
+/* Else the RELEASE of a file of the ended view would reach the next view. */
+static void a_slot_waits_for_the_last_forget(void)
+{
+	uint32_t generation;
+	uint64_t id;
+
+	mount__slot_take(&a);
+	id = give(&a, 7);
+	generation = mount__generation(&mt, id);
+	drop(&a);
+	b.id = a.id + NODE_SLOTS - SNAPSHOT_SLOTS;
+	mount__slot_take(&b);
+	CHECK_TRUE(give(&b, 7) != id);
+	drop(&b);
+	mount__node_back(&mt, id, 1);
+	mount__slot_take(&b);
+	CHECK_U64_EQ(give(&b, 7), id);
+	CHECK_TRUE(mount__generation(&mt, id) != generation);
 }
 
 static void an_ended_view_is_stale(void)
@@ -124,7 +160,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, operations_get_inode_numbers),
 	CHECK_TEST_WITH(setup, teardown, no_request_spans_two_trees),
 	CHECK_TEST_WITH(setup, teardown, only_roots_reserve_the_name),
-	CHECK_TEST_WITH(setup, teardown, an_id_is_never_reused),
+	CHECK_TEST_WITH(setup, teardown, a_counted_id_is_never_reused),
+	CHECK_TEST_WITH(setup, teardown, a_forgotten_id_finds_its_inode),
+	CHECK_TEST_WITH(setup, teardown, a_slot_waits_for_the_last_forget),
 	CHECK_TEST_WITH(setup, teardown, an_ended_view_is_stale),
 	CHECK_TEST_WITH(setup, teardown, an_unknown_opcode_gets_enosys),
 };

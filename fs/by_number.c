@@ -1,0 +1,87 @@
+#include "fs/by_number.h"
+
+#include "fs/fs_internal.h"
+
+#define PATH_BYTES_MAX 65536u /* a longer way up is a loop */
+#define ONE_VOLUME     (1ull << VOLUME_SHIFT)
+
+uint64_t fs_fingerprint(const struct fs *fs, fs_ino ino)
+{
+	return fs__name_digest(fs->hash_key, ino, slice_str("/"));
+}
+
+/* The first number from @ino on that has a key in the place of @ino. ERR_STALE: there is none. */
+static int seek_number(struct fs *fs, fs_ino ino, fs_ino *found)
+{
+	struct fs_key_parts parts;
+	struct fs_key from, to;
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, fs);
+	fs__key_head(&from, fs__place(ino), ino, 0);
+	fs__key_head(&to, fs__place(ino), ino | FS_COUNTER_MASK, UINT8_MAX);
+	txn_scan_keys(&op.m, fs__key_slice(&from), fs__key_slice(&to), 1);
+	err = fs__op_read(&op);
+	if (!err && op.r.reads[0].item_count == 0)
+		err = ERR_STALE;
+	if (!err && !fs__key_parse(op.r.reads[0].items[0].key, &parts))
+		err = ERR_CORRUPT;
+	if (!err)
+		*found = parts.number;
+	fs__op_end(&op);
+	return err;
+}
+
+int fs_getattr_short(struct fs *fs, fs_ino ino, struct fs_attr *a)
+{
+	fs_ino candidate = ino | VOLUME_FIRST * ONE_VOLUME, found = 0;
+	int err = fs_getattr(fs, ino, a);
+
+	if (err != ERR_STALE)
+		return err;
+	while (candidate >> FS_NUMBER_BITS == ino >> FS_NUMBER_BITS) {
+		err = seek_number(fs, candidate, &found);
+		if (err || found == candidate)
+			return err ? err : fs_getattr(fs, found, a);
+		candidate = (found & ~FS_SHORT_MASK) | (ino & FS_SHORT_MASK);
+		if (candidate < found)
+			candidate += ONE_VOLUME;
+	}
+	return ERR_STALE;
+}
+
+/* Puts "/name" of *@dir before @path, and goes up. ERR_ABORTED: it has just been renamed. */
+static int step_up(struct fs_op *op, fs_ino *dir, struct buf *path)
+{
+	struct buf longer = BUF_INIT;
+	struct fs_inode rec;
+	struct slice name;
+	int err = fs__inode_get(op->fs, *dir, &rec);
+
+	if (!err)
+		err = rec.nlink ? fs__name_of(op, rec.parent, rec.name_hash, *dir, &name)
+				: ERR_STALE;
+	if (err)
+		return err != ERR_NOT_FOUND ? err : op->conflicts < 8 ? ERR_ABORTED : ERR_STALE;
+	buf_add_u8(&longer, '/');
+	buf_add_slice(&longer, name);
+	buf_add_slice(&longer, buf_slice(path));
+	buf_must(&longer);
+	buf_move(path, &longer);
+	*dir = rec.parent;
+	return path->len < PATH_BYTES_MAX ? 0 : ERR_STALE;
+}
+
+int fs_dir_path(struct fs *fs, fs_ino dir, struct buf *out)
+{
+	struct fs_op op;
+	int err = 0;
+
+	buf_reset(out);
+	fs__op_begin(&op, fs);
+	while (dir != FS_ROOT_INO && (!err || fs__op_again(&op, &err)))
+		err = step_up(&op, &dir, out);
+	fs__op_end(&op);
+	return err;
+}

@@ -1,7 +1,9 @@
 #!/bin/bash
 # Installs the Debian packages that paxfs needs to be built, run and tested: those that are missing.
 #
-#   deps.sh [build|all] [--check]      build: without those for tests; --check: only says which
+#   deps.sh [build|all|full] [--check]
+#
+# build: without those for tests; full: also the servers that only `make test-full` runs; --check: only says which
 set -euo pipefail
 
 packages=(
@@ -18,6 +20,7 @@ packages_test=(
 	chromium chromium-driver libarchive-tools zstd
 	curl prometheus e2fsprogs xfsprogs btrfs-progs
 )
+packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient)
 
 die() {
 	printf 'deps: %s\n' "$*" >&2
@@ -25,7 +28,8 @@ die() {
 }
 
 [ "${1:-}" = build ] || packages+=("${packages_test[@]}")
-case ${1:-} in build | all) shift ;; esac
+[ "${1:-}" != full ] || packages+=("${packages_full[@]}")
+case ${1:-} in build | all | full) shift ;; esac
 
 is_installed() {
 	[ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
@@ -53,18 +57,29 @@ if [ "$(id -u)" -ne 0 ]; then
 	as_root=(sudo)
 fi
 
-# Debian would start Prometheus as a service, now and at each boot. The tests need only its programs.
+# Debian would start these as services, now and at each boot. The tests need only their programs.
+services=()
+for package in "${missing[@]}"; do
+	case $package in
+	prometheus | nfs-ganesha) services+=("$package") ;;
+	rpcbind) services+=(rpcbind rpcbind.socket nfs-common nfs-client.target) ;;
+	samba) services+=(smbd nmbd samba-ad-dc) ;;
+	esac
+done
 policy=/usr/sbin/policy-rc.d
 own_policy=false
 leave_no_service() {
 	! $own_policy || "${as_root[@]}" rm -f $policy
-	! is_installed prometheus || "${as_root[@]}" update-rc.d prometheus disable
+	for service in "${services[@]}"; do
+		[ ! -e "/etc/init.d/$service" ] || "${as_root[@]}" update-rc.d "$service" disable
+		"${as_root[@]}" systemctl --quiet disable "$service" 2>/dev/null || true # there may be no such unit
+	done
 }
-if [[ " ${missing[*]} " == *" prometheus "* ]]; then
+if [ ${#services[@]} -gt 0 ]; then
 	trap leave_no_service EXIT
 	if [ ! -e $policy ]; then
 		own_policy=true
-		printf '#!/bin/sh\ncase "$*" in *prometheus*) exit 101 ;; esac\n' |
+		printf '#!/bin/sh\ncase "$*" in *prometheus* | *nfs* | *rpc* | *mbd* | *samba*) exit 101 ;; esac\n' |
 			"${as_root[@]}" install /dev/stdin $policy
 	fi
 fi

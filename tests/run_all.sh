@@ -34,7 +34,7 @@ build() {
 	local targets=(all tests "$BUILD/paxfs-sim")
 
 	if [ "$size" != check ]; then
-		part deps ./deps.sh || return
+		part deps ./deps.sh "${size/quick/all}" || return
 		targets+=(helpers)
 	fi
 	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build)

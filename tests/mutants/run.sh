@@ -81,13 +81,14 @@ system_test() {
 
 # The bug's name is the patch's, its description the patch's first line. The second may be "options: " and
 # what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
-# for those that need a kernel, and root.
+# for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit.
 run_one() {
-	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test
+	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test unit
 
 	text=$(head -1 "$patch")
 	read -ra options < <(sed -n '2s/^options: //p' "$patch") || options=()
 	read -ra test < <(sed -n '2s/^system: //p' "$patch") || test=()
+	unit=$(sed -n '2s|^unit: |build/tests/unit/|p' "$patch")
 	if ! patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		failed=$((failed + 1))
 		echo "| $name | $text | **does not apply any more**: $(tail -1 "$work/$name.log") | |"
@@ -98,10 +99,12 @@ run_one() {
 	start=$SECONDS
 	if [ ${#test[@]} -gt 0 ]; then
 		system_test "$name" "${test[@]}" || by=${test[*]}
-	elif build build/paxfs-sim >"$work/$name.log" 2>&1; then
-		by=$(simulate "$name" "${options[@]}")
-	else
+	elif ! build "${unit:-build/paxfs-sim}" >"$work/$name.log" 2>&1; then
 		verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
+	elif [ -n "$unit" ]; then
+		"$work/tree/$unit" >"$work/$name.out" 2>&1 || by=${unit##*/}
+	else
+		by=$(simulate "$name" "${options[@]}")
 	fi
 	revert "$patch"
 	if [ -n "$by" ]; then

@@ -82,6 +82,21 @@ test_a_replica_with_a_damaged_entry_does_not_vote() {
 	nothing_lost
 	same_and_clean
 }
+# As if node 1 had logged the writes alone: the idle group stays below their slots.
+test_a_damaged_entry_was_never_chosen() {
+	three_nodes
+	node_kill 3
+	cp -r "$T/data/n2/log" "$T/log"
+	put "$MNT" d0/ahead 6
+	put "$MNT" d0/lone 1
+	for n in 2 1; do node_kill $n; done
+	kill -KILL "$(pid_of mount)"
+	rm -r "$T/data/n2/log"
+	mv "$T/log" "$T/data/n2/"
+	damage 1 d0/lone
+	for n in 2 3 1; do serve $n; done
+	until_true 30 has_logged 1 'this replica is repaired'
+}
 test_a_follower_passes_an_entry_that_nobody_can_read() {
 	three_nodes
 	node_kill 3
@@ -89,7 +104,8 @@ test_a_follower_passes_an_entry_that_nobody_can_read() {
 	for n in 1 2; do damage $n d0/gone; done
 	: >"$MNT/d0/gone"
 	remove gone
-	for n in 1 2; do node_kill $n TERM && serve $n; done # they forget the entry
+	for n in 1 2; do node_kill $n TERM; done # they forget the entry
+	for n in 1 2; do serve $n; done
 	serve 3
 	soon has_logged 3 'group=1: snapshot of slot .* installed'
 	nothing_lost

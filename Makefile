@@ -78,7 +78,7 @@ endef
 $(foreach f,$(FOLDERS),$(eval $(call FOLDER_rules,$(f),$(subst /,_,$(f)))))
 
 # The command is X_main.c; the rest of tools/ is a library, so that tests can link it.
-SRC_tools := $(filter-out %_main.c,$(wildcard tools/*.c tools/*/*.c))
+SRC_tools := $(filter-out %_main.c,$(wildcard tools/*.c tools/*/*.c libpaxfs/*.c))
 OBJ_tools := $(SRC_tools:%.c=$(BUILD)/%.o)
 $(BUILD)/libtools.a: $(OBJ_tools)
 	@echo "  AR    $@"
@@ -86,7 +86,8 @@ $(BUILD)/libtools.a: $(OBJ_tools)
 
 .DEFAULT_GOAL := all
 .PHONY: all
-all: $(BUILD)/paxfs ## Build the paxfs command (the default)
+SONAME := libpaxfs.so.1
+all: $(BUILD)/paxfs $(BUILD)/$(SONAME) ## Build the paxfs command and libpaxfs (the default)
 
 libs_of = $(foreach l,$(1) $(DEPS_$(1)),$(BUILD)/lib$(l).a)
 
@@ -99,6 +100,19 @@ endef
 
 $(BUILD)/paxfs: $(BUILD)/tools/paxfs_main.o $(call libs_of,tools)
 	$(call LINK,)
+
+# The shared library has objects of its own, without sanitizers: other programs load it.
+SRC_shared := $(filter-out %_main.c,$(sort $(wildcard libpaxfs/*.c))) base/err.c base/msg.c base/random.c
+$(BUILD)/$(SONAME): override SAN :=
+$(BUILD)/$(SONAME): $(SRC_shared:%.c=$(BUILD)/%.pic.o) libpaxfs/libpaxfs.map
+	@echo "  LINK  $@"
+	$(Q)$(CC) $(filter-out -pie,$(LDFLAGS)) -shared -o $@ $(filter %.o,$^) \
+		-Wl,-soname,$(SONAME),--version-script,libpaxfs/libpaxfs.map,-z,defs
+
+$(BUILD)/%.pic.o: %.c
+	@mkdir -p $(@D)
+	@echo "  CC    $< (shared)"
+	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) $(CONVERSION) -fPIC -c -o $@ $<
 
 # Helpers of the system tests and benchmarks: one program per *_main.c.
 HELPER_BIN := $(patsubst %_main.c,$(BUILD)/%,$(wildcard tests/system/programs/*_main.c bench/*_main.c))
@@ -227,8 +241,11 @@ down: ## Unmount and stop what `make up` started; the data stays
 bench: all helpers ## Run the benchmarks (see bench/README.md)
 	@BUILD=$(BUILD) bench/run.sh
 
+# With any other PREFIX, nothing is written outside it.
+SYSTEM_WIDE := $(filter /usr /usr/local,$(PREFIX))
+ETC := $(if $(SYSTEM_WIDE),/etc,$(PREFIX)/etc)
 # mount(8) looks for helpers in /sbin only, so a mount of type paxfs needs the link there.
-SBIN := $(if $(filter /usr /usr/local,$(PREFIX)),/sbin,$(PREFIX)/sbin)
+SBIN := $(if $(SYSTEM_WIDE),/sbin,$(PREFIX)/sbin)
 BASH_COMPLETIONS := $(PREFIX)/share/bash-completion/completions
 UNITS := $(PREFIX)/lib/systemd/system
 SYSUSERS := $(PREFIX)/lib/sysusers.d/paxfs.conf
@@ -239,39 +256,57 @@ MANUAL := $(notdir $(wildcard docs/*.md docs/*.png))
 MAN_PAGES := $(notdir $(wildcard man/*.[1-8]))
 SYSTEMD := $(wildcard init/*.service init/*.target)
 LOGROTATE := $(wildcard init/paxfs.logrotate)
+LIBDIR ?= $(PREFIX)/lib
+RPATH := -Wl,-rpath,$${libdir}
+EXAMPLES := $(PREFIX)/share/doc/libpaxfs-dev/examples
+FUNCTION_PAGES = $(shell sed -n 's/^\t\(paxfs_.*\);/\1.3/p' libpaxfs/libpaxfs.map)
+LDCONFIG = $(if $(DESTDIR),,$(if $(SYSTEM_WIDE),/sbin/ldconfig))
 
-install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage)
+install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=dir)
 	install -D -m 755 $(BUILD)/paxfs $(DESTDIR)$(PREFIX)/bin/paxfs
 	install -d $(DESTDIR)$(SBIN)
 	ln -sf $(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.paxfs
 	ln -sf $(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.fuse.paxfs # mount -o remount looks for this
-	for page in $(MAN_PAGES); do sed 's/^\.Os$$/.Os paxfs $(VERSION)/' "man/$$page" | install -D -m 644 \
-		/dev/stdin "$(DESTDIR)$(MAN)/man$${page##*.}/$$page" || exit; done
+	for page in $(MAN_PAGES); do sed 's/^\.Os$$/.Os paxfs $(VERSION)/; s|/usr/share/doc/|$(PREFIX)/share/doc/|' \
+		"man/$$page" | install -D -m 644 /dev/stdin "$(DESTDIR)$(MAN)/man$${page##*.}/$$page" || exit; done
 	echo '.so man8/mount.paxfs.8' | install -m 644 /dev/stdin $(DESTDIR)$(MAN)/man8/mount.fuse.paxfs.8
 	$(if $(wildcard tools/completion.bash),install -D -m 644 tools/completion.bash \
 		$(DESTDIR)$(BASH_COMPLETIONS)/paxfs)
 	$(if $(SYSTEMD),install -D -m 644 -t $(DESTDIR)$(UNITS) $(SYSTEMD))
-	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)/etc/logrotate.d/paxfs)
+	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)$(ETC)/logrotate.d/paxfs)
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(notdir $(wildcard docs/internals/*.md))) # 0.2.0-dev installed them
 	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
 	install -D -m 644 -t $(DESTDIR)$(MONITORING) monitoring/*.json
 	sed 's|See docs/|See $(DOC)/|' monitoring/alerts.yml | \
 		install -m 644 /dev/stdin $(DESTDIR)$(MONITORING)/alerts.yml
+	install -D -m 644 -t $(DESTDIR)$(LIBDIR) $(BUILD)/$(SONAME)
+	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libpaxfs.so
+	install -D -m 644 -t $(DESTDIR)$(PREFIX)/include libpaxfs/paxfs.h
+	sed -e 's|@PREFIX@|$(abspath $(PREFIX))|; s|@LIBDIR@|$(abspath $(LIBDIR))|; s|@VERSION@|$(VERSION)|' \
+		-e 's| @RPATH@|$(if $(SYSTEM_WIDE),, $(RPATH))|' libpaxfs/paxfs.pc.in | \
+		install -D -m 644 /dev/stdin $(DESTDIR)$(LIBDIR)/pkgconfig/paxfs.pc
+	for page in $(FUNCTION_PAGES); do echo '.so man3/libpaxfs.3' | \
+		install -m 644 /dev/stdin $(DESTDIR)$(MAN)/man3/$$page || exit; done
+	install -D -m 644 libpaxfs/bank_main.c $(DESTDIR)$(EXAMPLES)/bank.c
+	$(LDCONFIG)
 	install -D -m 644 init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
 	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi
 
 uninstall: ## Remove what install put there
 	rm -f $(DESTDIR)$(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.paxfs \
 		$(DESTDIR)$(SBIN)/mount.fuse.paxfs
-	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) mount.fuse.paxfs.8)
+	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) $(FUNCTION_PAGES) mount.fuse.paxfs.8)
+	rm -f $(addprefix $(DESTDIR)$(LIBDIR)/,$(SONAME) libpaxfs.so pkgconfig/paxfs.pc) \
+		$(DESTDIR)$(PREFIX)/include/paxfs.h $(DESTDIR)$(EXAMPLES)/bank.c
+	$(LDCONFIG)
 	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS)
-	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)/etc/logrotate.d/paxfs
+	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)$(ETC)/logrotate.d/paxfs
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(MANUAL)) \
 		$(addprefix $(DESTDIR)$(MONITORING)/,alerts.yml $(notdir $(wildcard monitoring/*.json)))
-	rmdir $(DESTDIR)$(DOC) $(DESTDIR)$(MONITORING) 2>/dev/null || true
+	rmdir $(addprefix $(DESTDIR),$(DOC) $(MONITORING) $(EXAMPLES) $(dir $(EXAMPLES))) 2>/dev/null || true
 
 DEB_DIR ?= .
-deb: all ## Build the Debian package paxfs_VERSION_ARCH.deb in DEB_DIR=.
+deb: all ## Build the Debian packages paxfs, libpaxfs1 and libpaxfs-dev in DEB_DIR=.
 	@packaging/deb.sh $(VERSION) $(DEB_DIR) $(MAKE) --no-print-directory BUILD=$(BUILD) PREFIX=/usr install
 
 .PHONY: clean help

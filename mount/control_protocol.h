@@ -1,4 +1,4 @@
-/* How `paxfs txn` talks to a mount.
+/* How libpaxfs talks to a mount.
  *
  * The attribute CONTROL_XATTR of the mount's root names the control directory, below which lie:
  *
@@ -13,16 +13,18 @@
  * may contain any other byte. A path that is too long for a record loses its beginning to "...".
  *
  *     request            records
+ *     version N          version    N: the highest that the client knows
  *     begin held LABEL   view       closing the channel aborts the view; no other commits it
  *     begin kept LABEL   view       it stays until commit, abort or the end of the mount
  *     list               view...    those of the caller; root gets all
  *     diff ID            change...
- *     regrouped ID       group...   older mounts: USAGE
+ *     regrouped ID       group...   since version 2
  *     validate ID        conflict... progress...
- *     touch ID                      its commit gives changed files its own time; older mounts: USAGE
+ *     touch ID                      its commit gives changed files its own time; since version 2
  *     commit ID          conflict... progress...    ends the view, unless the error is BUSY
  *     abort ID
  *
+ *     version N          the highest that both know
  *     view ID UID PID AGE_NS STATE CHANGED_KEYS MEMORY_BYTES STAGED_BYTES LABEL
  *                        PID: who holds it, or 0; STATE: open, committing or doomed
  *     from PATH          the old name of the rename that follows
@@ -32,6 +34,10 @@
  *     progress DONE TOTAL
  *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT: one
  *                                 sentence for the user that says what to do, or empty
+ *
+ * A mount of version 1 answers "version" with USAGE, as all mounts answer an unknown request. A client
+ * that does not ask gets version 1. Clients skip unknown records. From version 2, the process that
+ * asked owns the channel: when it closes the file, held views end though children still have copies.
  *
  * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. A held view has an
  * empty directory of that name, as a mount point. Any other view has a symlink to the control
@@ -48,6 +54,7 @@
 #ifndef PAXFS_MOUNT_CONTROL_PROTOCOL_H
 #define PAXFS_MOUNT_CONTROL_PROTOCOL_H
 
+#define CONTROL_VERSION	  2u
 #define CONTROL_XATTR	  "paxfs.control" /* in no list of names; older mounts do not have it */
 #define CONTROL_DIR	  ".paxfs"	  /* unless -o control_dir says otherwise */
 #define CONTROL_FILE	  "control"

@@ -1,9 +1,9 @@
 #!/bin/bash
-# Makes OUT/paxfs_VERSION_ARCH.deb (`make deb`) from what `make install` stages in a temporary directory.
+# Makes the packages of packaging/control in OUT (`make deb`), from what `make install` stages.
 # The same tree at the same path, compiler and SOURCE_DATE_EPOCH (default: the last commit's time) give the
 # same bytes.
 #
-#   deb.sh VERSION OUT COMMAND...      COMMAND DESTDIR=dir installs there
+#   deb.sh VERSION OUT COMMAND...      COMMAND DESTDIR=dir LIBDIR=dir installs there
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -18,8 +18,9 @@ export LC_ALL=C TZ=UTC0
 umask 022
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
-root=$tmp/root
-doc=$root/usr/share/doc/paxfs
+root=$tmp/paxfs
+libdir=usr/lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)
+library=$tmp/libpaxfs1/$libdir/libpaxfs.so.1
 
 # CHANGELOG.md in Debian's form; its first section belongs to this version.
 changelog() {
@@ -48,25 +49,53 @@ changelog() {
 	END { end() }' CHANGELOG.md
 }
 
-depends() {
+depends() { # depends BINARY
 	mkdir -p "$tmp/debian"
 	touch "$tmp/debian/control" # dpkg-shlibdeps wants a source package
-	(cd "$tmp" && dpkg-shlibdeps -O "$root/usr/bin/paxfs") | sed -n 's/^shlibs:Depends=//p'
+	(cd "$tmp" && dpkg-shlibdeps -O "$1") | sed -n 's/^shlibs:Depends=//p'
 }
 
-"$@" "DESTDIR=$root" >"$tmp/log" || { cat "$tmp/log"; exit 1; }
+split_off() { # split_off PACKAGE PATH...
+	local path
+
+	for path in "${@:2}"; do
+		mkdir -p "$tmp/$1/${path%/*}"
+		mv "$root/$path" "$tmp/$1/$path"
+	done
+}
+
+pack() { # pack PACKAGE [BINARY]
+	local root=$tmp/$1 deb=$out/$1_${version}_$arch.deb needs=
+
+	mkdir -p "$root/DEBIAN"
+	[ $# -eq 1 ] || needs=$(depends "$2")
+	install -D -m 644 -t "$root/usr/share/doc/$1" packaging/copyright "$tmp/changelog.gz"
+	(cd "$root" && find . -path './etc/*' -type f -printf '/%P\n' | sort) >"$root/DEBIAN/conffiles"
+	[ -s "$root/DEBIAN/conffiles" ] || rm "$root/DEBIAN/conffiles"
+	(cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
+	sed -e "/^Package: $1\$/,/^\$/!d; /^\$/d" \
+		-e "s/@VERSION@/$version/; s/@ARCH@/$arch/; s/@MAINTAINER@/$MAINTAINER/; s/@DEPENDS@/$needs/" \
+		-e "s/@SIZE@/$(find "$root" -type f -printf '%s\n' | awk '{ n += $1 } END { print int(n / 1024) + 1 }')/" \
+		packaging/control >"$root/DEBIAN/control"
+	find "$root" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
+	dpkg-deb --root-owner-group -Zxz --build "$root" "$deb" >/dev/null
+	echo "$deb"
+}
+
+"$@" "DESTDIR=$root" "LIBDIR=/$libdir" >"$tmp/log" || { cat "$tmp/log"; exit 1; }
+changelog >"$tmp/changelog"
+gzip -9n "$tmp/changelog" "$root"/usr/share/man/man?/*.?
+split_off libpaxfs1 "$libdir/libpaxfs.so.1"
+split_off libpaxfs-dev "$libdir" usr/include usr/share/man/man3 usr/share/doc/libpaxfs-dev
+
 strip --strip-debug --remove-section=.comment --remove-section=.note "$root/usr/bin/paxfs"
 install -D -m 644 packaging/lintian-overrides "$root/usr/share/lintian/overrides/paxfs"
-install -D -m 644 packaging/copyright "$doc/copyright"
-changelog >"$doc/changelog"
-gzip -9n "$doc/changelog" "$root"/usr/share/man/man?/*.?
 install -D -m 755 packaging/postinst "$root/DEBIAN/postinst"
-(cd "$root" && find . -path './etc/*' -type f -printf '/%P\n' | sort) >"$root/DEBIAN/conffiles"
-[ -s "$root/DEBIAN/conffiles" ] || rm "$root/DEBIAN/conffiles"
-(cd "$root" && find usr sbin -type f -print0 | sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
-sed -e "s/@VERSION@/$version/; s/@ARCH@/$arch/; s/@MAINTAINER@/$MAINTAINER/; s/@DEPENDS@/$(depends)/" \
-	-e "s/@SIZE@/$(find "$root" -type f -printf '%s\n' | awk '{ n += $1 } END { print int(n / 1024) + 1 }')/" \
-	packaging/control >"$root/DEBIAN/control"
-find "$root" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
-dpkg-deb --root-owner-group -Zxz --build "$root" "$out/paxfs_${version}_$arch.deb" >/dev/null
-echo "$out/paxfs_${version}_$arch.deb"
+pack paxfs "$root/usr/bin/paxfs"
+
+strip --strip-unneeded --remove-section=.comment --remove-section=.note "$library"
+mkdir "$tmp/libpaxfs1/DEBIAN"
+echo "libpaxfs 1 libpaxfs1 (>= $version)" >"$tmp/libpaxfs1/DEBIAN/shlibs"
+echo 'activate-noawait ldconfig' >"$tmp/libpaxfs1/DEBIAN/triggers"
+pack libpaxfs1 "$library"
+pack libpaxfs-dev

@@ -4,10 +4,12 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "mount/views/mount_views.h"
 
 #define PROGRESS_NS (100 * NS_PER_MS) /* between two records */
@@ -23,6 +25,8 @@ struct mount_channel {
 	bool overflowed; /* a record found no room */
 	uint64_t progress_ns;
 	struct fiber *worker, *reader; /* NULL until it runs; NULL unless one waits */
+	uint64_t writer, owner;	       /* the processes that sent the last request, and "version" */
+	bool has_owner, owner_left;
 	bool closed;
 	LIST_ENTRY(mount_channel) link;
 };
@@ -225,11 +229,26 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 	}
 }
 
+static int agree(struct mount_channel *c, const char *theirs, struct msg *m)
+{
+	uint64_t version = u64_min(strtoull(theirs, NULL, 10), CONTROL_VERSION);
+
+	if (version == 0 || theirs[strspn(theirs, "0123456789")] != '\0')
+		return msg_set(m, ERR_INVAL, "\"%.40s\" is not a version", theirs);
+	c->has_owner = version >= 2;
+	c->owner = c->writer;
+	put(c, "", "version %" PRIu64, version);
+	return 0;
+}
+
 static int run(struct mount_channel *c, struct msg *m)
 {
 	const char *held = after(c, "begin held"), *kept = after(c, "begin kept");
+	const char *version = after(c, "version");
 
 	c->progress_ns = env_mono_ns(loop_env(c->mount->loop));
+	if (version)
+		return agree(c, version, m);
 	if (held || kept)
 		return begin(c, held ? held : kept, held != NULL, m);
 	return strcmp(c->request, "list") == 0 ? list(c) : run_on_view(c, m);
@@ -245,16 +264,32 @@ static struct mount_view *first_held(const struct mount_channel *c)
 	return NULL;
 }
 
+static void abort_held(struct mount_channel *c)
+{
+	struct mount_view *v;
+
+	c->owner_left = false;
+	fiber_interrupt_clear();
+	while ((v = first_held(c)) != NULL) {
+		v->holder = NULL;
+		v->abandoned = true;
+		(void)mount__view_abort(v, NULL);
+	}
+}
+
 static void worker_main(void *arg)
 {
 	struct mount_channel *c = arg;
-	struct mount_view *v;
 
 	c->worker = fiber_self();
 	while (!c->closed) {
 		struct msg m = {""};
 		int err;
 
+		if (c->owner_left && !c->request) {
+			abort_held(c);
+			continue;
+		}
 		if (!c->request) {
 			fiber_park();
 			continue;
@@ -265,12 +300,7 @@ static void worker_main(void *arg)
 		mem_free(c->request);
 		c->request = NULL;
 	}
-	fiber_interrupt_clear();
-	while ((v = first_held(c)) != NULL) {
-		v->holder = NULL;
-		v->abandoned = true;
-		(void)mount__view_abort(v, NULL);
-	}
+	abort_held(c);
 	LIST_REMOVE(c, link);
 	buf_release(&c->records);
 	mem_free(c->request);
@@ -299,7 +329,8 @@ int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mou
 	return 0;
 }
 
-int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice request)
+int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process,
+			 struct slice request)
 {
 	if (request.len == 0 || request.len > CONTROL_READ_MIN ||
 	    memchr(request.p, 0, request.len) != request.p + request.len - 1)
@@ -308,6 +339,7 @@ int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice req
 		return EBUSY;
 	c->request = mem_must_dup(request.p, request.len);
 	c->who.pid = (pid_t)pid;
+	c->writer = process;
 	if (c->worker)
 		fiber_wake(c->worker);
 	return 0;
@@ -338,6 +370,15 @@ int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out)
 		c->taken = 0;
 	}
 	return 0;
+}
+
+void mount__channel_flush(struct mount_channel *c, uint64_t process)
+{
+	if (!c->has_owner || process != c->owner)
+		return;
+	c->has_owner = false;
+	c->owner_left = true;
+	fiber_interrupt(c->worker);
 }
 
 void mount__channel_close(struct mount_channel *c)

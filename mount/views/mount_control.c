@@ -213,9 +213,17 @@ static void write_channel(const struct mount_request *r)
 	int errnum = in->write_flags & FUSE_WRITE_CACHE
 			     ? EINVAL
 			     : mount__channel_write(channel_of(in->fh), head_of(r)->pid,
-						    slice_of(in + 1, in->size));
+						    in->lock_owner, slice_of(in + 1, in->size));
 
 	(void)send_reply(r, errnum, &out, sizeof(out));
+}
+
+static void flush_channel(const struct mount_request *r)
+{
+	const struct fuse_flush_in *in = body_of(r);
+
+	mount__channel_flush(channel_of(in->fh), in->lock_owner);
+	mount__reply_errno(r, 0);
 }
 
 bool mount__control_interrupt(struct mount *mt, uint64_t unique)
@@ -239,7 +247,6 @@ bool mount__control_interrupt(struct mount *mt, uint64_t unique)
 static int errno_of(uint32_t opcode)
 {
 	switch (opcode) {
-	case FUSE_FLUSH:
 	case FUSE_FSYNC:
 	case FUSE_FSYNCDIR:
 	case FUSE_RELEASEDIR: return 0;
@@ -264,6 +271,7 @@ void mount__control_serve(struct mount_request *r)
 	case FUSE_OPEN: open_channel(r); break;
 	case FUSE_READ: read_channel(r); break;
 	case FUSE_WRITE: write_channel(r); break;
+	case FUSE_FLUSH: flush_channel(r); break;
 	case FUSE_RELEASE:
 		mount__channel_close(channel_of(((const struct fuse_release_in *)body_of(r))->fh));
 		mount__reply_errno(r, 0);

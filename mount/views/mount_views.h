@@ -211,7 +211,11 @@ static inline bool mount__view_hides_privileges(const struct mount_view *v)
 
 /* ---- mount_channel.c: control_protocol.h. Errors are positive errno values. ---- */
 int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mount_channel **out);
-int mount__channel_write(struct mount_channel *c, uint32_t pid, struct slice request);
+/* @process: the kernel's lock owner, which all threads share. */
+int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process,
+			 struct slice request);
+void mount__channel_flush(struct mount_channel *c,
+			  uint64_t process); /* it has closed a descriptor */
 /* Waits for records, and moves them to @out. None: no request runs. */
 int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out);
 void mount__channel_close(struct mount_channel *c); /* frees it in the background */

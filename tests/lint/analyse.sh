@@ -30,7 +30,7 @@ verdict() { # verdict NAME OUTPUT STATUS
 for tool in cppcheck clang-tidy; do
 	command -v $tool >/dev/null || { echo "$tool is missing: run ./deps.sh"; echo "0 passed, 1 failed"; exit 1; }
 done
-flags="-Itests/lint/model -I. -D_GNU_SOURCE -DFUSE_USE_VERSION=314"
+flags="-Itests/lint/model -I. -Ilibpaxfs -D_GNU_SOURCE -DFUSE_USE_VERSION=314"
 
 FLAGS="-std=c11 $flags $(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')"
 FLAGS+=" -Xclang -analyzer-config -Xclang max-nodes=${TIDY_STEPS:-225000}"

@@ -3,7 +3,7 @@
 
 # Folders of the library, lowest layer first, and of everything with C code.
 LIBRARY_FOLDERS=(base net cell wal consensus txn kv fs admin serve observe mount)
-CODE_FOLDERS=("${LIBRARY_FOLDERS[@]}" tools bench tests)
+CODE_FOLDERS=("${LIBRARY_FOLDERS[@]}" libpaxfs tools bench tests)
 
 # Files of kv/ that drive the outside world; the rest of kv/ is deterministic (kv/node/README.md).
 KV_DRIVERS='^kv/(engine/|node/(datadir|node|snapshot_source|snapshot_fetch))'

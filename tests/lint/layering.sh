@@ -7,7 +7,7 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
-below_tools='^(base|net|cell|wal|consensus|txn|kv|fs|admin|serve|observe|mount)/'
+below_tools='^(base|net|cell|wal|consensus|txn|kv|fs|admin|serve|observe|mount|libpaxfs)/'
 
 # Which "folder/file.h" a file of the folder may include: an extended regular expression. A room that has
 # no line of its own goes by its folder's.
@@ -36,6 +36,7 @@ declare -A may=(
 	[observe/health]='^(base|net|kv)/|^observe/(recording/|health/)?[^/]*$'
 	[observe/console]='^(base|net|kv|observe)/'
 	[mount]='^(base/|mount/|observe/|fs/(fs|by_number|view/fs_view)\.h$|net/loop\.h$|kv/(kv|snapshots)\.h$)'
+	[libpaxfs]='^(libpaxfs/|base/(env|err|msg|random|u64)\.h$|mount/control_protocol\.h$)'
 	[tools]="$below_tools|^tools/"
 	[tools/keys]="$below_tools|^tools/keys/"
 	[tools/ask]="$below_tools|^tools/(keys|ask)/"
@@ -68,7 +69,7 @@ only_in=(
 	'^CUnit/ ^tests/'
 	'^jansson\.h ^(observe|tools|tests)/'
 	'^microhttpd ^observe/http'
-	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|tools|bench|tests)/'
+	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|libpaxfs|tools|bench|tests)/'
 )
 
 # FILE:LINE:<header> or FILE:LINE:"header"

@@ -19,7 +19,7 @@ deb() { # deb DIR: the package, in a new directory
 test_same_bytes_twice_and_no_complaint() {
 	deb "$T/one"
 	deb "$T/two"
-	cmp "$T"/one/*.deb "$T"/two/*.deb
+	diff -r "$T/one" "$T/two"
 	TMPDIR=$T lintian --fail-on error,warning "$T"/one/*.deb
 }
 
@@ -61,9 +61,16 @@ test_installs_on_a_bare_system() {
 	in_root -- paxfs --version | grep -q "^paxfs [0-9]"
 }
 
+test_the_example_builds_with_the_packages() {
+	in_root -- sh -c 'cd /root && apt-get install -y --no-install-recommends ./libpaxfs*.deb pkgconf'
+	# shellcheck disable=SC2046 # several words
+	cc --sysroot "$ROOT" -o "$ROOT/root/bank" "$ROOT/usr/share/doc/libpaxfs-dev/examples/bank.c" \
+		$(in_root -- pkg-config --cflags --libs paxfs)
+}
+
 # The same package under the next version.
 next_deb() {
-	dpkg-deb -R "$T"/one/*.deb "$T/next"
+	dpkg-deb -R "$T"/one/paxfs_*.deb "$T/next"
 	sed -i 's/^Version: .*/&+next/' "$T/next/DEBIAN/control"
 	dpkg-deb --root-owner-group -Zgzip -b "$T/next" "$ROOT/root/next.deb"
 }
@@ -98,6 +105,9 @@ test_an_upgrade_leaves_nodes_and_mounts_alone() {
 			readlink /proc/$pid/exe | grep -q '^/usr/bin/paxfs.*(deleted)$' # still the old program
 		done
 		grows
+		echo 5 | tee run/mnt/ann >run/mnt/bob
+		./bank run/mnt ann bob 2
+		grep -x 7 /mnt/second/bob
 		kill $writer
 		umount /mnt/second
 		paxfs local down

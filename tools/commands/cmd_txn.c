@@ -342,14 +342,14 @@ static int dispatch(struct transaction *t, const struct txn_args *a)
 int cmd_txn(int argc, char **argv)
 {
 	struct txn_args a = {.verb = SHELL};
-	struct transaction t = {.channel.fd = -1, .wait_ns = WAIT_NS};
+	struct transaction t = {.wait_ns = WAIT_NS};
 	int flushed, rc = parse_args(argc, argv, &a, &t);
 
 	if (!rc && a.help)
 		fputs(help, stdout);
 	if (rc || a.help)
 		return rc;
-	/* The channel must not become a standard stream. For the command, closed ones stay closed.
+	/* Our pipes must not become a standard stream. For the command, closed ones stay closed.
 	 */
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
 		int now = fcntl(fd, F_GETFD) < 0 ? open("/dev/null", O_RDONLY | O_CLOEXEC) : fd;

@@ -8,25 +8,10 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/random.h"
 #include "tools/cli/cli.h"
 #include "tools/txn/descendants.h"
 #include "tools/txn/signals.h"
 #include "tools/txn/supervise.h"
-
-#define BACKOFF_DOUBLINGS_MAX 6u
-#define BACKOFF_NS_MAX	      (10 * NS_PER_S)
-
-/* Keeps what the request before it has reported. Closing the channel would abort the view too, but
- * only some time after this process has ended. */
-static void discard(struct transaction *t)
-{
-	struct msg why = t->channel.why;
-
-	if (t->id && !t->channel.cut_short)
-		channel_ask(&t->channel, "abort", t->id, NULL, NULL);
-	t->channel.why = why;
-}
 
 /* @status is the command's. */
 static int conclude(struct transaction *t, int err, int status, const char *outcome)
@@ -34,7 +19,7 @@ static int conclude(struct transaction *t, int err, int status, const char *outc
 	bool committed = !err && status == 0 && strcmp(outcome, "committed") == 0;
 
 	if (!committed)
-		discard(t);
+		channel_discard(&t->channel, t->id);
 	if (signals_interrupt() && !committed && err != ERR_OUTCOME)
 		return transaction_interrupted(t, status);
 	if (signals_interrupt() && committed)
@@ -78,17 +63,8 @@ static int attempt(struct transaction *t, struct supervised *s, bool dry_run, in
 	return err;
 }
 
-/* A random pause of up to 2, 4, ... 64 times what the run took: contenders spread out until they
- * seldom overlap. */
-static void back_off(unsigned conflicts, uint64_t took_ns)
+static void pause_for(struct timespec left)
 {
-	uint64_t seed = transaction_now_ns() ^ (uint64_t)getpid() << 32;
-	uint64_t ns =
-		took_ns << (conflicts < BACKOFF_DOUBLINGS_MAX ? conflicts : BACKOFF_DOUBLINGS_MAX);
-	struct timespec left;
-
-	ns = splitmix64(&seed) % ((ns < BACKOFF_NS_MAX ? ns : BACKOFF_NS_MAX) + 1);
-	left = (struct timespec){(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
 	while (!signals_interrupt() && nanosleep(&left, &left) != 0 && errno == EINTR)
 		continue;
 }
@@ -102,7 +78,7 @@ int attempts_run(struct transaction *t, char *const *argv, unsigned retries, boo
 
 	replay_init(&input, retries > 0);
 	for (unsigned tries = 1;; tries++) { /* a begin that fails is no attempt */
-		uint64_t begin = transaction_now_ns();
+		uint64_t begin = channel_now_ns();
 
 		err = attempt(t, &s, dry_run, &status);
 		if ((err != ERR_CONFLICT && err != ERR_SESSION) || tries > retries ||
@@ -111,7 +87,7 @@ int attempts_run(struct transaction *t, char *const *argv, unsigned retries, boo
 		no_retry = replay_rewind(&input);
 		if (no_retry)
 			break;
-		discard(t);
+		channel_discard(&t->channel, t->id);
 		if (!t->quiet) {
 			fputs("paxfs: ", stderr);
 			if (err == ERR_CONFLICT)
@@ -120,7 +96,7 @@ int attempts_run(struct transaction *t, char *const *argv, unsigned retries, boo
 				fputs("the store closed the mount's session", stderr);
 			fprintf(stderr, "; retry %u of %u\n", tries, retries);
 		}
-		back_off(tries, transaction_now_ns() - begin);
+		pause_for(channel_back_off(tries, begin));
 	}
 	replay_release(&input);
 	if (no_retry)
@@ -206,6 +182,6 @@ int attempts_shell(struct transaction *t, bool dry_run)
 	}
 	if (!outcome || strcmp(outcome, "aborted") != 0 || signals_interrupt())
 		return conclude(t, err, status, outcome ? outcome : "failed");
-	discard(t);
+	channel_discard(&t->channel, t->id);
 	return transaction_end(t, 0, outcome, cli_error(CLI_FAILED, "nothing was changed"));
 }

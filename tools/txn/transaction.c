@@ -9,20 +9,11 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/view/fs_view.h"
-#include "mount/control_protocol.h"
 #include "tools/cli/cli.h"
 #include "tools/output/change_out.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
 #include "tools/txn/signals.h"
-
-uint64_t transaction_now_ns(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
 
 void transaction_release(struct transaction *t)
 {
@@ -33,44 +24,24 @@ void transaction_release(struct transaction *t)
 	json_decref(t->changes);
 }
 
-static void on_view(void *ctx, const char *kind, char *fields)
-{
-	struct transaction *t = ctx;
-
-	if (strcmp(kind, "view") == 0 && !t->id)
-		t->id = mem_must_strdup(channel_field(&fields));
-}
-
 int transaction_begin(struct transaction *t, bool held, const char *label)
 {
-	char *argument =
-		mem_must_printf("%s %.*s", held ? "held" : "kept", (int)CONTROL_LABEL_MAX, label);
-	int err;
+	char id[CHANNEL_ID_SIZE];
+	int err = channel_begin(&t->channel, held, label, id);
 
 	mem_free(t->id);
-	t->id = NULL;
-	err = channel_ask(&t->channel, "begin", argument, on_view, t);
-	mem_free(argument);
-	if (!err && !t->id)
-		return msg_set(&t->channel.why, ERR_PROTO, "the mount named no view");
+	t->id = err ? NULL : mem_must_strdup(id);
 	return err ? err : transaction_touch(t);
 }
 
 int transaction_touch(struct transaction *t)
 {
-	int err = t->touch ? channel_ask(&t->channel, "touch", t->id, NULL, NULL) : 0;
-
-	if (err != ERR_USAGE)
-		return err;
-	return msg_set(&t->channel.why, err,
-		       "the mount on %s has no --touch: an older paxfs serves it; unmount it, and "
-		       "mount again with this version",
-		       t->mounts.whole->place);
+	return t->touch ? channel_touch(&t->channel, t->id) : 0;
 }
 
 static void show_progress(struct transaction *t)
 {
-	uint64_t now = transaction_now_ns();
+	uint64_t now = channel_now_ns();
 	struct msg text;
 
 	if (t->quiet || now < t->asked_ns + NS_PER_S)
@@ -116,7 +87,7 @@ int transaction_ask(struct transaction *t, const char *verb)
 	json_decref(t->conflicts);
 	t->conflicts = json_array();
 	t->committing = strcmp(verb, "commit") == 0;
-	t->asked_ns = transaction_now_ns();
+	t->asked_ns = channel_now_ns();
 	t->percent = 0;
 	if (ticks)
 		timer_settime(timer, 0, &seconds, NULL);

@@ -26,7 +26,6 @@ struct transaction {
 	bool committing;
 };
 
-uint64_t transaction_now_ns(void);
 void transaction_release(struct transaction *t);
 
 /* These return 0, or an error with `channel.why`. */

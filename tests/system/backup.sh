@@ -259,6 +259,14 @@ test_damage_costs_only_the_damaged_files() {
 	refused "end the chain with another archive" restore bad --skip-damaged
 	refused "left out 2" restore bad hurt1 --skip-damaged
 	lacks hurt numbers z
+	refused "left out 4" restore /dev/null hurt1 --skip-damaged
+	lacks hurt a link numbers z
+
+	echo replaced >"$MNT/hurt/z"
+	"$PAXFS" backup hurt2 --path hurt --base hurt1
+	spoil hurt0 LAST
+	restore bad hurt{1,2} --skip-damaged
+	lacks hurt
 }
 
 test_archives_of_the_release() {

@@ -13,10 +13,8 @@
 
 struct known { /* contents that an earlier archive has */
 	uint64_t data_id, data_version, size, offset;
-	size_t first_run;
+	uint32_t first_run, crc;
 	uint32_t sequence, run_count; /* WHOLE: there is no hole, and the run is not kept */
-	uint32_t crc;
-	bool has_crc;
 };
 
 struct writing {
@@ -24,6 +22,7 @@ struct writing {
 	struct known *known; /* by data id */
 	size_t known_count;
 	struct buf known_runs;
+	uint32_t crcs_from; /* archives with a lower sequence have format 1 */
 	struct fs_tree_walk *walk;
 	struct pax_writer *pax;
 	uint32_t crc;	    /* of the job's `size` bytes */
@@ -49,17 +48,20 @@ static void remember(struct writing *w, const struct backup_reader *r)
 {
 	const struct fs_attr *a = &r->e.attr;
 	bool whole = backup__data_bytes(&r->e) == a->size;
+	size_t first_run = w->known_runs.len / sizeof(*r->e.runs);
 
-	w->known[w->known_count++] =
-		(struct known){.data_id = a->data_id,
-			       .data_version = a->data_version,
-			       .size = a->size,
-			       .offset = r->place.offset,
-			       .first_run = w->known_runs.len / sizeof(*r->e.runs),
-			       .sequence = r->place.sequence,
-			       .crc = r->place.crc,
-			       .has_crc = r->place.has_crc,
-			       .run_count = whole ? WHOLE : r->e.run_count};
+	if (first_run > UINT32_MAX) /* its data is stored again */
+		return;
+	if (!r->place.has_crc && r->place.sequence >= w->crcs_from)
+		w->crcs_from = r->place.sequence + 1;
+	w->known[w->known_count++] = (struct known){.data_id = a->data_id,
+						    .data_version = a->data_version,
+						    .size = a->size,
+						    .offset = r->place.offset,
+						    .first_run = (uint32_t)first_run,
+						    .sequence = r->place.sequence,
+						    .crc = r->place.crc,
+						    .run_count = whole ? WHOLE : r->e.run_count};
 	if (!whole)
 		buf_add(&w->known_runs, r->e.runs, r->e.run_count * sizeof(*r->e.runs));
 }
@@ -174,7 +176,8 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 	if (k) {
 		const struct fs_tree_run *runs = (void *)w->known_runs.data;
 
-		place = (struct backup_place){k->sequence, k->offset, k->crc, k->has_crc};
+		place = (struct backup_place){k->sequence, k->offset, k->crc,
+					      k->sequence >= w->crcs_from};
 		e.run_count = k->run_count == WHOLE ? 1 : k->run_count;
 		e.runs = k->run_count == WHOLE || !runs ? &whole : runs + k->first_run;
 	} else if (h->base ? e.run_count > 0 : !S_ISSOCK(e.attr.mode)) { /* tar has no sockets */

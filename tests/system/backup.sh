@@ -197,6 +197,10 @@ test_one_path() {
 
 	for into in team team/one; do refused "name a new file" restore full --path tool --into $into; done
 	refused "leaves is not in team1, whose paths start below /team" restore team{0,1} --path leaves
+	refused "team2 is a backup of /team, not of /:" "$PAXFS" backup no --base team2
+	mv "$MNT/team" "$MNT/renamed"
+	"$PAXFS" backup team3 --path renamed --base team2 | grep '0 changed files'
+	refused "parent does not exist.*--into" restore team{0..3} --path sub
 	refused "no such directory" "$PAXFS" backup no --path nowhere
 	refused "not a directory" "$PAXFS" backup no --path tool
 	restore full --path d/../tool 2>&1 | grep 'must not contain'

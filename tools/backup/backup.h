@@ -86,7 +86,8 @@ struct backup_job {
 	struct fs *fs; /* it must not change */
 	fs_ino top;
 	struct backup_head head; /* the caller sets store, cluster_number, time_ns, id and path */
-	/* Or NULL. With another cluster number it is not used; ERR_IDENTITY with another store. */
+	/* Or NULL. With another cluster number it is not used; ERR_IDENTITY with another store,
+	 * ERR_INVAL if its top has neither the path nor the inode of this one. */
 	const struct backup_file *base;
 	int scratch; /* an empty file for the manifest; borrowed */
 	/* May block. No bytes announce the manifest. */

@@ -86,7 +86,13 @@ static int load_base(struct writing *w, struct msg *m)
 	while ((err = backup__next(&r, &end, m)) == 0 && !end) {
 		if (S_ISREG(r.e.attr.mode) && !r.e.link && r.e.attr.size > 0)
 			remember(w, &r);
-		err = backup__tick(w->job->progress, 0, 0, m);
+		if (r.e.depth == 0 && r.e.attr.ino != w->job->top &&
+		    strcmp(base->path, h->path) != 0)
+			err = msg_set(m, ERR_INVAL,
+				      "%s is a backup of /%s, not of /%s: use the same --path",
+				      r.file->name, base->path, h->path);
+		else
+			err = backup__tick(w->job->progress, 0, 0, m);
 		if (err)
 			break;
 	}

@@ -474,6 +474,8 @@ static int find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir
 		msg_add(m, "; name a new file with --into");
 		return ERR_EXISTS;
 	}
+	if (err == ERR_NOT_FOUND)
+		msg_add(m, "; restore or make it first, or name another place with --into");
 	if (err || name->len > 0)
 		return err;
 	err = fs_readdir(fs, *dir, 0, false, note_entry, &used);

@@ -34,26 +34,27 @@ write() { # write NAME: new bytes, in place
 }
 flushed() { "$PROG/replicasame" "$EP" 60 flush; }
 intact() {
-	stored_as "$T/a" "$MNT/a"
+	px get a | cmp - "$T/a"
 	px get --at before a | cmp - "$T/before"
 }
 says() { grep -q "$2" "$T/data/n$1.log"; }
 
-traced_reads() { # traced_reads COMMAND...: sets READ, the bytes that all nodes read from engines and cells meanwhile
-	: >"$T/tracer"
-	strace -ff -y -s 0 -o "$T/trace" -e trace=pread64,preadv,preadv2 \
-		-p "$(pid_of n1)" -p "$(pid_of n2)" -p "$(pid_of n3)" 2>"$T/tracer" 3>&- &
-	remember tracer $!
-	until_true 30 grep -q "$(pid_of n3) attached" "$T/tracer"
+of_nodes() { # of_nodes FILE FIELD: a line for each, from /proc
+	local n
+	for n in 1 2 3; do awk -v field="$2:" '$1 == field {print $2}' "/proc/$(pid_of n$n)/$1"; done
+}
+cold_reads() { # cold_reads COMMAND...: sets READ, the bytes that all nodes read from the disk meanwhile
+	local file
+	flushed
+	for file in "$T"/data/n?/{engine/*.blob,blocks/*}; do
+		dd if="$file" iflag=nocache count=0 2>/dev/null || true
+	done
+	READ=$(($(of_nodes io read_bytes | paste -sd+)))
 	"$@"
-	kill "$(pid_of tracer)"
-	wait "$(pid_of tracer)" || true
-	READ=$(awk '/\/(engine|blocks)\// {sum += $NF} END {printf "%.0f", sum}' "$T"/trace.*)
-	rm "$T"/trace.* "$T/pid.tracer"
+	READ=$(($(of_nodes io read_bytes | paste -sd+) - READ))
 }
 reads_little() { # reads_little COMMAND...
-	flushed
-	traced_reads "$@"
+	cold_reads "$@"
 	[ $((READ * 50)) -le $((MIB << 20)) ] || die "$*: the nodes read $READ bytes for $MIB MiB"
 	READS+=" $READ"
 }
@@ -75,8 +76,8 @@ start_on() { # start_on TYPE WHERE: data lies in `blocks` or in `engine`
 	done
 }
 only_reads_read_data() {
-	traced_reads stored_as "$T/a" "$MNT/a"
-	[ "$READ" -ge $((MIB << 20)) ] || die "the trace shows only $READ bytes of a whole read"
+	cold_reads stored_as "$T/a" "$MNT/a"
+	[ "$READ" -ge $((MIB << 20)) ] || die "a whole read took only $READ bytes"
 	reads_little px fsck
 	reads_little write a
 	reads_little remove b
@@ -95,14 +96,18 @@ a_scrub_repairs() {
 	jq -e '[.findings[] | [.node, .fault, .outcome]] | unique == [[2, "unreadable", "repaired"]]' "$T/json"
 }
 a_read_repairs() {
+	local tries=0
 	px groups lead "$(group_of "$MNT/a")" 3
 	flip_data 3 "$T/a" 4000000
-	intact
+	until says 3 'this replica is damaged'; do # another node may lead for a moment
+		px get a | cmp - "$T/a"
+		[ $((++tries)) -lt 20 ]
+	done
 	soon says 3 'this replica is repaired'
 }
 a_rebuild_copies_all() {
 	node_kill 1 TERM
-	touch "$T/data/n1/engine/BROKEN"
+	echo >"$T/data/n1/engine/BROKEN"
 	serve 1
 	soon says 1 'removed the old engine'
 	if says 1 'this replica is damaged'; then die "the rebuild has lost a group"; fi
@@ -120,7 +125,7 @@ a_shard_moves_under_a_writer() {
 a_rescue_keeps_all() {
 	write a
 	"$PROG/replicasame" "$EP" 60
-	PEAK=$(for n in 1 2 3; do awk '/^VmHWM/ {print int($2 / 1024)}' "/proc/$(pid_of n$n)/status"; done | sort -n | tail -n 1)
+	PEAK=$(($(of_nodes status VmHWM | sort -n | tail -n 1) / 1024))
 	[ "$PEAK" -le $NODE_MIB ] || die "a node took $PEAK MiB of memory"
 	umount "$MNT"
 	for n in 1 2 3; do node_kill $n; done
@@ -134,14 +139,14 @@ a_rescue_keeps_all() {
 }
 story() {
 	start_on "$@"
-	only_reads_read_data
+	[ "$1" = tmpfs ] || only_reads_read_data
 	a_snapshot_keeps_its_blocks
 	a_scrub_repairs
 	a_read_repairs
 	a_rebuild_copies_all
 	a_shard_moves_under_a_writer
 	a_rescue_keeps_all
-	note "$1: bytes read by fsck, overwrite and rm of $MIB MiB:$READS; at most $PEAK MiB of memory"
+	note "$1: bytes read by fsck, overwrite and rm of $MIB MiB:${READS:- no disk}; at most $PEAK MiB of memory"
 }
 
 test_ext4() { story ext4 blocks; }

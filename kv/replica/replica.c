@@ -365,6 +365,8 @@ void kv_replica_durable(struct kv_replica *r, uint64_t slot, const struct kv_tim
 	struct paxos_event ev = {.kind = PAXOS_EV_DURABLE, .slot = slot};
 
 	step(r, &ev, t);
+	if (r->has_offered) /* the core frees cut entries in its next step, which may never come */
+		step(r, &ev, t);
 }
 
 static void note_applied(struct kv_replica *r, uint64_t slot, const struct kv_time *t)

@@ -37,8 +37,9 @@ static void end_offer(void *offer)
 	cell_offer_free(offer);
 }
 
-static void offer(struct paxos_entry *e, struct cell_set *set)
+static void offer(struct kv_replica *r, struct paxos_entry *e, struct cell_set *set)
 {
+	r->has_offered = true;
 	paxos_entry_on_free(e, end_offer, cell_offer_new(set, e->data));
 }
 
@@ -63,7 +64,7 @@ struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e)
 	set = r->io->take_cells(
 		r->io_ctx, &(struct cell_source){e->data, b.offsets, b.count, release_entry, e});
 	if (set)
-		offer(paxos_entry_ref(e), set);
+		offer(r, paxos_entry_ref(e), set);
 	return set;
 }
 
@@ -90,7 +91,7 @@ int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct
 		err = paxos_entry_decode(rec->ballot, rec->slot, buf_slice(&whole), out);
 	buf_release(&whole);
 	if (!err && is_needed)
-		offer(*out, rec->cells);
+		offer(r, *out, rec->cells);
 	if (err != ERR_IO)
 		return err;
 	r->unreadable_slot = u64_max(r->unreadable_slot, rec->slot);

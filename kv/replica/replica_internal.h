@@ -101,6 +101,7 @@ struct kv_replica {
 	struct persist_mark *marks; /* a ring would do; a queue from `mark_first` is simpler */
 	size_t mark_first, mark_count, mark_cap;
 	struct buf scratch;
+	bool has_offered; /* its entries in memory may pin cells */
 
 	/* commands */
 	struct command_list queue;

@@ -16,7 +16,8 @@ SIM_WRAP(bool, cell_claim, (struct cell_store * s, const void *bytes, struct cel
 {
 	bool claimed = __real_cell_claim(s, bytes, out);
 
-	sim_fault_note(claimed ? SIM_FAULT_CELL_KEPT : SIM_FAULT_CELL_MISSED);
+	if (claimed)
+		sim_fault_note(SIM_FAULT_CELL_KEPT);
 	return claimed;
 }
 

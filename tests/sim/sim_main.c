@@ -540,9 +540,9 @@ static unsigned complain_of_claims(const struct sim_result *s)
 
 static unsigned complain_of_cells(const struct sim_result *s)
 {
-	if (s->faults[SIM_FAULT_CELL_KEPT] > s->faults[SIM_FAULT_CELL_MISSED])
+	if (s->faults[SIM_FAULT_CELL_KEPT] > s->faults[SIM_FAULT_CELL_WRITTEN] / 2)
 		return 0;
-	printf("FAILED: most blocks were stored without a cell\n");
+	printf("FAILED: the engines kept at most half of the written cells\n");
 	return 1;
 }
 

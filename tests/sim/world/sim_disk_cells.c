@@ -14,6 +14,8 @@ static int on_step(void *ctx, enum cell_step step, uint32_t count)
 	struct sim_disk *d = ctx;
 
 	sim_disk__wait(d, 1);
+	for (uint32_t i = 0; step == CELL_STEP_WRITE && i < count; i++)
+		sim_fault_note(SIM_FAULT_CELL_WRITTEN);
 	if (step == CELL_STEP_BACK)
 		return (uint64_t)count * CELL_SIZE > sim_disk_free_bytes(d) ? ERR_NOSPACE : 0;
 	if (step == CELL_STEP_SYNC && sim_now() < d->faults.log_stall_until_ns)

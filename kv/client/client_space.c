@@ -7,6 +7,7 @@
 #include "kv/client/client_internal.h"
 
 #define DELETE_NS (2 * NS_PER_S) /* then the accounts show a file that was deleted before */
+#define FREED_NS  (3 * NS_PER_S) /* and then the sums of volumes do */
 #define PAUSE_NS  (100 * NS_PER_MS)
 #define FULL_NS	  (1 * NS_PER_S) /* after a refusal, the next one is final at once */
 
@@ -205,7 +206,7 @@ int kv__quota_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_n
 	uint64_t now = env_mono_ns(c->cfg.env);
 
 	*since_ns = *since_ns ? *since_ns : now;
-	if (!c->freed_ns || now >= u64_min(c->freed_ns, *since_ns) + DELETE_NS ||
+	if (!c->freed_ns || now >= u64_min(c->freed_ns, *since_ns) + FREED_NS ||
 	    now + 2 * PAUSE_NS >= deadline_ns)
 		return ERR_QUOTA;
 	return fiber_sleep(PAUSE_NS);

@@ -330,9 +330,6 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_SCRUB:
 		kv__scrub_request(n, c, body);
 		break;
-	case KV_VOLUME:
-		kv__quotas_answer(n, c, body);
-		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);
 		break;
@@ -504,6 +501,9 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 		break;
 	case KV_DIGEST:
 		answer_err(n, &caller, take_digest(n, c, f->body));
+		break;
+	case KV_VOLUME:
+		kv__quotas_answer(n, &caller, f->body);
 		break;
 	case KV_FILE:
 		on_file_call(n, c, &caller, f->body);

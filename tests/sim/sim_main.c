@@ -138,7 +138,8 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_FSYNC;
 	if (strcmp(text, "volumes") == 0)
 		return SIM_LOAD_VOLUMES;
-	fprintf(stderr, "paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes or leases, not %s\n",
+	fprintf(stderr,
+		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes or leases, not %s\n",
 		text);
 	exit(2);
 }
@@ -613,7 +614,7 @@ int main(int argc, char **argv)
 		return 1;
 	}
 	if (o.fresh) {
-		o.first = o.first >> 20 | SIM_FRESH_SEEDS | SIM_VOLUME_SEEDS; /* short, to be easy to read */
+		o.first = o.first >> 20 | SIM_FRESH_SEEDS | SIM_VOLUME_SEEDS; /* short, to read */
 		printf("fresh seeds from %llu on\n", (unsigned long long)o.first);
 	}
 	setvbuf(stdout, NULL, _IOLBF, 0);

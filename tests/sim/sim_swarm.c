@@ -514,6 +514,19 @@ static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct 
 		c->old_store = false;
 }
 
+static void start_loads(const struct sim_load_config *load, const struct sim_fs_config *fs)
+{
+	sim_load_start(load);
+	sim_fs_start(fs);
+	sim_volumes_start();
+	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
+		sim_violation("the first directories could not be made");
+	if (fs->views || fs->close || fs->fsync || sim_cluster.cfg.volumes)
+		sim_run(sim_now() + VIEWS_CALM_NS); /* most conflicts come while all goes fast */
+	sim_filler_start();
+	sim_blocks_start();
+}
+
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
 {
 	struct sim_cluster_config cluster = {.door = draw_door(seed, o)};
@@ -564,15 +577,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		  load.clients, load.fibers, fs.mounts, fs.fibers);
 	if (!sim_run_until(is_ready, READY_MAX_NS))
 		sim_violation("the cluster did not become ready");
-	sim_load_start(&load);
-	sim_fs_start(&fs);
-	sim_volumes_start();
-	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
-		sim_violation("the first directories could not be made");
-	if (fs.views || fs.close || fs.fsync || cluster.volumes) /* most conflicts need speed */
-		sim_run(sim_now() + VIEWS_CALM_NS);
-	sim_filler_start();
-	sim_blocks_start();
+	start_loads(&load, &fs);
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
 	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;

@@ -196,7 +196,8 @@ static int tell_error(struct cli_session *s, struct fsck_args *a, int err, const
 static int check_files(struct cli_session *s, struct fsck_args *a, struct fs_fsck_result *r)
 {
 	struct fs_fsck_options o = {
-		.repair = a->repair, .volumes = true, .foreign = foreign, .problem = problem, .progress = progress, .ctx = a};
+		.repair = a->repair, .volumes = true, .foreign = foreign,
+		.problem = problem, .progress = progress, .ctx = a};
 	struct msg m = {""};
 	int rc = cli_open_fs(s), err;
 

@@ -550,8 +550,8 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		txn__store_put_tail(t, TXN_TABLE_DATA, n->key, n->value);
 		txn__stamp_raise(t, version);
 	}
-	txn__usage_write(t);
 	txn__stamp_raise(t, stamp);
+	txn__usage_write(t);
 	txn__changes_drop(t);
 	txn__changed(t);
 }

@@ -208,6 +208,19 @@ test_one_path() {
 	no_snapshot
 }
 
+test_a_mount_of_a_renamed_directory() {
+	export_store
+	mkdir -p "$MNT/before/mine" "$MNT/after/theirs"
+	EP=$PAXFS_ENDPOINTS MOUNT_OPTIONS=subdir=/before second_mount
+	"$PAXFS" snapshot create earlier
+	rm -r "$MNT/after"
+	mv "$MNT/before" "$MNT/after"
+	"$PAXFS" backup "$T/subdir" --snapshot earlier --path "$MNT2"
+	"$PAXFS" snapshot rm earlier
+	"$PAXFS" restore "$T/subdir" --into "$MNT2/copy"
+	[ -d "$MNT/after/copy/mine" ]
+}
+
 spoil() { # spoil ARCHIVE OFFSET|TEXT: makes the copy `bad`
 	local at=$2
 

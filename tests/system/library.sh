@@ -68,6 +68,7 @@ test_eight_processes_on_two_mounts() {
 		: $((expected[p % 4] -= 10 * p, expected[(p + 1) % 4] += 10 * p))
 	done
 	for _ in 1 2 3; do
+		# shellcheck disable=SC2016 # for awk
 		"$PAXFS" txn -q -m "$MNT" -r 100 -- awk '{sum += $1} END {exit sum != 4000}' "$MNT"/bank/*
 	done
 	for p in "${pids[@]}"; do wait "$p"; done
@@ -116,6 +117,19 @@ test_places() {
 	cp -r "$MNT2/bank" "$MNT2/branch"
 	says "Stale" "$T/bank" . 0 1 1
 	diff -r "$MNT2/bank" "$MNT2/branch"
+}
+
+test_a_volume_that_is_mounted_alone() {
+	"$PAXFS" volume create "$MNT/team"
+	third_mount "$PAXFS" -o subdir=/team
+	guest "$THIRD" "$MNT2/team" steps conflicts
+	mv "$MNT2/team" "$MNT2/crew"
+	echo 9 | tee "$THIRD/ann" >"$THIRD/bob"
+	"$T/bank" "$THIRD" ann bob 1
+	grep -x 10 "$MNT2/crew/bob"
+	head -c 2M /dev/urandom >"$THIRD/ballast"
+	"$PAXFS" volume set "$MNT/crew" --quota 1M
+	until_true 30 says quota "$T/bank" "$THIRD" ann bob 0
 }
 
 hold() { # hold HOW: sets pid. A line on descriptor 8 lets it go on; its child lives until the next hold

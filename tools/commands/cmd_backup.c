@@ -312,12 +312,12 @@ static int take_key(struct backup_args *a, const char *path)
 	return -1;
 }
 
-/* If only the last part of @key is missing, sets *@name to it, and *@dir to its parent. Follows no
+/* Moves *@dir along @key. If only the last part is missing, sets *@name to it. Follows no
  * symlink: any user may have planted one. */
 static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct slice *name,
 			  struct msg *m)
 {
-	struct fs_attr a = {.ino = FS_ROOT_INO, .mode = S_IFDIR};
+	struct fs_attr a = {.ino = *dir, .mode = S_IFDIR};
 	const char *at = key + strspn(key, "/");
 	int err = 0;
 
@@ -348,12 +348,28 @@ static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct sl
 
 /* ---- backup ---- */
 
-static int write_archive(struct cli_session *s, const struct kv_snap *snap, struct backup_job *j,
-			 struct msg *m)
+/* The directory of a mount with -o subdir may have had another name in the snapshot. */
+static int find_top(const struct mounted_path *p, struct backup_job *j, struct msg *m)
+{
+	struct slice missing = {0};
+	struct fs_attr root;
+	int err = fs_getattr(j->fs, p->top, &root);
+
+	j->top = p->top;
+	if (err)
+		msg_set(m, err, "%s: %s", p->typed, err_text(err));
+	else
+		err = find_directory(j->fs, p->key + p->top_len, &j->top, &missing, m);
+	if (err == ERR_STALE || missing.len > 0)
+		return msg_set(m, ERR_NOT_FOUND, "%s: no such directory", p->typed);
+	return err;
+}
+
+static int write_archive(const struct backup_args *a, struct cli_session *s,
+			 const struct kv_snap *snap, struct backup_job *j, struct msg *m)
 {
 	struct fs_backend backend;
 	struct kv_pinned pinned;
-	struct slice missing = {0};
 	int err;
 
 	memcpy(j->head.store, kv_client_layout(s->client)->cluster, sizeof(j->head.store));
@@ -362,10 +378,8 @@ static int write_archive(struct cli_session *s, const struct kv_snap *snap, stru
 	kv_pinned_init(&pinned, s->client, snap->id);
 	fs_backend_pinned(&backend, &pinned, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&backend, &(struct fs_options){.observer = true}, &j->fs, m);
-	if (!err)
-		err = find_directory(j->fs, j->head.path, &j->top, &missing, m);
-	if (missing.len > 0)
-		err = msg_set(m, ERR_NOT_FOUND, "%s: no such directory", j->head.path);
+	if (!err && a->path)
+		err = find_top(&a->found, j, m);
 	if (!err)
 		err = backup_write(j, m);
 	fs_close(j->fs);
@@ -393,7 +407,7 @@ static int write_from_temporary(struct backup_args *a, struct cli_session *s, st
 	err = kv_snap_create(s->client, &q, &snap, m);
 	if (err)
 		return err;
-	err = write_archive(s, &snap, j, m);
+	err = write_archive(a, s, &snap, j, m);
 	if (!err)
 		err = archive_output_commit(a->output, m);
 	fiber_interrupt_clear();
@@ -411,14 +425,15 @@ static int write_from_named(struct backup_args *a, struct cli_session *s, struct
 	int err = kv_snap_find(s->client, a->snapshot, &snap, m);
 
 	if (!err)
-		err = write_archive(s, &snap, j, m);
+		err = write_archive(a, s, &snap, j, m);
 	return err ? err : archive_output_commit(a->output, m);
 }
 
 static int run_backup(struct cli_session *s, void *ctx)
 {
 	struct backup_args *a = ctx;
-	struct backup_job j = {.head.id = env_random(loop_env(s->loop)) | 1,
+	struct backup_job j = {.top = FS_ROOT_INO,
+			       .head.id = env_random(loop_env(s->loop)) | 1,
 			       .base = a->files,
 			       .scratch = archive_output_scratch(a->output),
 			       .write = archive_output_write,
@@ -539,7 +554,7 @@ static int run_restore(struct cli_session *s, void *ctx)
 	struct backup_selection wanted = select_in(a, a->files, a->count);
 	struct slice name = {0};
 	struct msg m = {""};
-	fs_ino dir = 0;
+	fs_ino dir = FS_ROOT_INO;
 	int err, rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
 						: mounted_verify(s, &a->found);
 

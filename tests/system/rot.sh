@@ -116,7 +116,7 @@ test_a_repair_waits_for_space() {
 	mv "$T/data/n1" "$T/data/moved"
 	mkdir "$T/data/n1"
 	mount -t tmpfs -o size=1g paxfs-test "$T/data/n1"
-	cp -a "$T/data/moved/." "$T/data/n1"
+	cp -a --sparse=always "$T/data/moved/." "$T/data/n1" # free cells would give it that space
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
 	shrink_disk 1

@@ -27,45 +27,7 @@ static int overlay_cmp(const struct overlay_node *a, const struct overlay_node *
 
 RB_GENERATE_INTERNAL(overlay, overlay_node, node, overlay_cmp, static __attribute__((unused)))
 
-/* ---- stored values ---- */
-
-struct slice tsm_stored_value(struct slice stored, uint64_t *version)
-{
-	if (!stored.p || stored.len < HEADER_SIZE)
-		return (struct slice){0};
-	*version = be64_get(stored.p);
-	return slice_of(stored.p + HEADER_SIZE, stored.len - HEADER_SIZE);
-}
-
-bool txn__stored_ok(struct slice stored)
-{
-	return stored.len >= HEADER_SIZE && stored.len <= HEADER_SIZE + VALUE_SIZE_MAX &&
-	       be64_get(stored.p) <= TSM_STAMP_MAX;
-}
-
-uint64_t txn__stored_stamp(struct slice stored)
-{
-	return stored.len < HEADER_SIZE ? 0 : be64_get(stored.p + 8);
-}
-
-int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value)
-{
-	int err;
-
-	*version = 0;
-	*value = (struct slice){0};
-	err = txn__data_get(t, key, &t->value);
-	if (err == ERR_NOT_FOUND)
-		return err;
-	if (!err) {
-		*value = tsm_stored_value(buf_slice(&t->value), version);
-		if (!value->p)
-			err = ERR_CORRUPT;
-	}
-	if (err)
-		txn__fail(t, err);
-	return err;
-}
+/* ---- what it needs of blocks ---- */
 
 static int scan_for(struct tsm *t, enum txn_need need, struct slice from, struct slice to,
 		    txn_data_fn *fn, void *ctx)

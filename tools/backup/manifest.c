@@ -281,6 +281,7 @@ int backup_open(struct backup_file *f, int fd, const char *name, struct backup_p
 	*f = (struct backup_file){.name = name, .fd = fd, .size = (uint64_t)size};
 	err = size < 0 ? msg_set(m, ERR_IO, "cannot read %s: %s", name, strerror(errno))
 		       : find_trailer(f, &b, &end, m);
+	CHECK(err || b.data);
 	if (!err)
 		err = check_trailer(f, b.data, end, p, m);
 	if (!err)

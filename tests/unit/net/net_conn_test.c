@@ -390,14 +390,18 @@ static void the_send_queue_is_bounded(void)
 {
 	static uint8_t body[1 << 20];
 	struct slice part = slice_of(body, sizeof(body));
-	uint64_t queued = 0, read_bytes;
+	uint64_t queued = 0, read_bytes, unsent;
+	struct net_stats before, after;
 	int err;
 
 	run_until_opened(1);
+	net_stats_get(&before);
 	while ((err = net_send(fix.server_conn, 1, 0, 0, &part, 1)) == 0)
 		queued += HEADER + part.len;
 	CHECK_ERR(err, ERR_BUSY);
-	CHECK_TRUE(queued <= NET_SEND_QUEUE_MAX && queued + HEADER + part.len > NET_SEND_QUEUE_MAX);
+	net_stats_get(&after);
+	unsent = queued - (after.bytes_out - before.bytes_out);
+	CHECK_TRUE(unsent <= NET_SEND_QUEUE_MAX && unsent + HEADER + part.len > NET_SEND_QUEUE_MAX);
 	read_bytes = drain(1); /* the kernel took some; the rest waits */
 	while ((err = net_send(fix.server_conn, 1, 0, 0, &part, 1)) == 0)
 		queued += HEADER + part.len;

@@ -35,10 +35,11 @@ test_start() {
 	local dir tool
 	for tool in ganesha.nfsd smbd smbclient nfs-cat; do command -v $tool || die "$tool is missing: run ./deps.sh full"; done
 	for dir in /srv /run /etc/ganesha /etc/samba /var/lib/nfs /var/{lib,cache,log}/samba; do
-		mount -t tmpfs -o mode=755 none $dir
+		mount -t tmpfs -o mode=755 none "$dir"
 	done
 	mkdir /run/{ganesha,rpcbind,samba} /var/lib/samba/private /var/lib/nfs/ganesha
-	{ grep -v ^alice: /etc/passwd && echo alice:x:4711:4711::/:/bin/false; } >/run/passwd
+	grep -v ^alice: /etc/passwd >/run/passwd
+	echo alice:x:4711:4711::/:/bin/false >>/run/passwd
 	mount --bind /run/passwd /etc/passwd
 	ip address add $GATEWAY/32 dev lo
 	store_up 1 2
@@ -97,7 +98,11 @@ test_nfs_3() {
 reads_across_a_restart() { # reads_across_a_restart PATH
 	nfs_cat "$1" | {
 		dd bs=1 count=1 status=none
-		{ crash ganesha 2049 && forget_all /srv/team && start_ganesha; } >&2 </dev/null
+		{
+			crash ganesha 2049
+			forget_all /srv/team
+			start_ganesha
+		} >&2 </dev/null
 		cat
 	} | cmp - "$T/big"
 }

@@ -558,23 +558,6 @@ int stream_make_room(struct stream *s, size_t size)
 	return s->closing ? ERR_CLOSED : buf_reserve(&s->out, size);
 }
 
-int stream_fd(const struct stream *s)
-{
-	(void)s;
-	return -1;
-}
-
-bool stream_is_unix(const struct stream *s)
-{
-	(void)s;
-	return false;
-}
-
-void stream_carries_secrets(struct stream *s)
-{
-	(void)s;
-}
-
 void stream_pause(struct stream *s)
 {
 	s->paused = true;

@@ -34,7 +34,7 @@ static inline uint32_t volume_of_key(struct slice key)
 {
 	uint32_t id = key.len > 10 && key.p[0] < 0x80 ? volume_of(be64_get(key.p + 2)) : 0;
 
-	return id && memchr("BDIX", key.p[10], 4) ? id : 0;
+	return id && key.p[10] && strchr("BDIX", key.p[10]) ? id : 0;
 }
 
 /* Adds what such a key costs with a value of @len bytes. */

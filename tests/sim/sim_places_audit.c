@@ -116,7 +116,7 @@ static void weigh_key(struct audit *a, struct slice key, size_t len)
 {
 	uint64_t volume = key.len > 10 ? be16_get(key.p + 4) >> 4 : 0;
 
-	if (volume >= 2048 && memchr("BDIX", key.p[10], 4) && !is_hidden(a, key))
+	if (volume >= 2048 && key.p[10] && strchr("BDIX", key.p[10]) && !is_hidden(a, key))
 		a->uncounted += weight(key.p, volume, len + (key.p[10] == 'B' ? 0 : key.len),
 				       key.p[10] == 'I');
 }

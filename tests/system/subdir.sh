@@ -101,10 +101,9 @@ test_a_rename_or_removal_under_a_transaction() {
 	touch "$view/f"
 	mv "$MNT/brief" "$MNT/teams/brief"
 	exits 75 conflict ask txn commit "$view"
-	view=$(ask txn begin --mount "$MNT2")
-	touch "$view/f"
-	rmdir "$MNT/teams/brief"
-	exits 75 conflict ask txn commit "$view"
+	# The mount keeps a removed directory for a moment after it has looked it up.
+	exits 75 conflict ask txn --mount "$MNT2" -- sh -ec "touch '$MNT2/f'; rmdir '$MNT/teams/brief'
+		timeout 60 sh -c 'while stat /proc/self/fd/4/; do sleep 0.1; done'" 4<"$MNT2"
 	mkdir "$MNT/teams/brief"
 	exits 1 'Stale|No such' touch "$MNT2/f"
 	exits 1 Stale ask snapshot restore early "$MNT2"

@@ -79,7 +79,7 @@ struct cli_client_options {
 #define CLI_CLIENT_SHORT "e:t:o:h"
 #define CLI_CLIENT_HELP                                                                            \
 	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: $PAXFS_ENDPOINTS,\n"       \
-	"                         or the store in ./run/data)\n"                                   \
+	"                         ./run/data, the mount you are in, or your only pin)\n"           \
 	"  -t, --timeout TIME     give up after this time (default 10s; 0: never)\n"               \
 	"  -o, --output FORMAT    text (default) or json\n"                                        \
 	"  -h, --help             print this summary\n"

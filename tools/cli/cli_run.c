@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
+#include "tools/cli/mounted.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/ask/interrupt.h"
 #include "tools/local/local_store.h"
@@ -216,10 +217,11 @@ static void on_interrupt(void *ctx)
 		fiber_interrupt(j->fiber);
 }
 
-/* The caller's; NULL: none. Sets *@origin if the user has typed them. */
+/* The caller's; NULL: none. Sets *@origin if they may be malformed. */
 static char *find_endpoints(struct cli_session *s, const char **origin)
 {
 	const char *env = getenv("PAXFS_ENDPOINTS");
+	char *found;
 
 	if (s->options->endpoints || (env && *env)) {
 		*origin = s->options->endpoints ? "--endpoints" : "PAXFS_ENDPOINTS";
@@ -227,8 +229,14 @@ static char *find_endpoints(struct cli_session *s, const char **origin)
 	}
 	if (s->keyring->file.endpoints[0])
 		return mem_must_strdup(s->keyring->file.endpoints);
-	s->local = true;
-	return cli_local_endpoints(CLI_LOCAL_DATA);
+	/* A local store that the user cannot read must not send the command to another store. */
+	s->local = access(CLI_LOCAL_DATA, F_OK) == 0;
+	if (s->local)
+		return cli_local_endpoints(CLI_LOCAL_DATA);
+	found = mounted_here();
+	if (found)
+		*origin = "no --endpoints given, and this mount has the name";
+	return found ? found : keyring_only_store(s->keyring);
 }
 
 static int find_store(struct cli_session *s)

@@ -333,6 +333,17 @@ int mounted_verify(struct cli_session *s, const struct mounted_path *p)
 			 p->typed, p->key);
 }
 
+char *mounted_here(void)
+{
+	struct mount_row row = {0};
+	char *source;
+
+	find_row(&row, mount_of(AT_FDCWD));
+	source = row.paxfs ? mem_must_strdup(row.source) : NULL;
+	free(row.line);
+	return source;
+}
+
 bool mounted_is_dead(const char *path)
 {
 	struct msg m = {""};

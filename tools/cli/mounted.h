@@ -38,6 +38,9 @@ void mounted_choose_store(const struct mounted_path *p, struct cli_client_option
  * directory or a bind mount that another mount has renamed. The role user cannot ask, and passes. */
 int mounted_verify(struct cli_session *s, const struct mounted_path *p);
 
+/* The source of the paxfs mount that has the working directory. The caller's; NULL: there is none. */
+char *mounted_here(void);
+
 /* Does @path lead into a mount whose process has ended? Then tells that, and the remedy. */
 bool mounted_is_dead(const char *path);
 

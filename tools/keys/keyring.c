@@ -15,6 +15,7 @@
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "net/address.h"
 
 #define KEY_NAME "key"
 #define QUIET_S	 60 /* between a mount's log lines about one kind of trouble */
@@ -271,6 +272,32 @@ void keyring_trust_user(struct keyring *k, uint32_t runner)
 {
 	k->trust.local = true;
 	k->trust.runner = runner;
+}
+
+char *keyring_only_store(const struct keyring *k)
+{
+	char address[ADDRESS_SIZE_MAX], *numeric = NULL;
+	const char *rest = NULL;
+	struct address parsed;
+
+	if (k->file.endpoints[0])
+		return mem_must_strdup(k->file.endpoints);
+	for (uint32_t i = 0; i < k->pins.count; i++) {
+		if (!net_public_is_set(&k->pins.v[i].of.key)) /* a local store, perhaps long gone */
+			continue;
+		if (rest)
+			return NULL;
+		rest = k->pins.v[i].addresses;
+	}
+	while (rest && address_list_next(&rest, address)) {
+		if (address_parse(address, &parsed, NULL) != 0) /* a name: its number is there, too */
+			continue;
+		if (numeric)
+			address_list_add(&numeric, address);
+		else
+			numeric = mem_must_strdup(address);
+	}
+	return numeric;
 }
 
 int keyring_aim(struct keyring *k, const char *typed, const char *numeric, struct msg *m)

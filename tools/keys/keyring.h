@@ -36,6 +36,8 @@ int keyring_open(const char *key_file, struct keyring **out, struct msg *m);
 int keyring_open_node(const char *data, struct keyring **out, struct msg *m);
 void keyring_close(struct keyring *k); /* after its transport; takes NULL */
 
+/* The addresses of the key file, or of the only pinned cluster. The caller's; NULL: there is none. */
+char *keyring_only_store(const struct keyring *k);
 /* Chooses the pin for a store. @numeric is borrowed for the keyring's life. */
 int keyring_aim(struct keyring *k, const char *typed, const char *numeric, struct msg *m);
 void keyring_trust_user(struct keyring *k, uint32_t runner); /* the store is local, and his */

@@ -61,6 +61,7 @@ struct mount_config {
 	struct kv_trust *trust;	     /* NULL: plaintext, with whoever is there */
 	struct exporter *exporter;   /* of a node in this process; may be NULL */
 	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */
+	bool replaces_dead;	     /* a dead mount stays on the mount point until the store answers */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
 	void (*ending)(void *ctx); /* may be NULL. Once it has returned, nobody may call mount_stop */
 };
@@ -80,5 +81,8 @@ void mount_stop(struct mount *mt); /* any thread: unmounts, mount_run returns */
 int mount_check_point(const char *path, struct msg *m);
 /* ERR_EXISTS, with the remedy, if @path leads into a FUSE mount whose process has ended. */
 int mount_check_alive(const char *path, struct msg *m);
+/* Is @path, a canonical one, the mount point of such a paxfs mount? The second also unmounts it. */
+bool mount_is_dead(const char *path);
+bool mount_detach_dead(const char *path);
 
 #endif

@@ -24,7 +24,7 @@
 #define PROBE_S 2
 
 /* The type of what is mounted exactly on @path, looked up without touching it (a dead mount blocks
- * or fails there). */
+ * or fails there). An automounter's point counts as free. */
 static bool mounted_on(const char *path, char type[64])
 {
 	FILE *f = setmntent("/proc/self/mounts", "re");
@@ -32,7 +32,7 @@ static bool mounted_on(const char *path, char type[64])
 	bool found = false;
 
 	while (f && (e = getmntent(f)) != NULL) {
-		if (strcmp(e->mnt_dir, path) == 0) {
+		if (strcmp(e->mnt_dir, path) == 0 && strcmp(e->mnt_type, "autofs") != 0) {
 			snprintf(type, 64, "%s", e->mnt_type);
 			found = true;
 		}
@@ -108,6 +108,18 @@ int mount_check_alive(const char *path, struct msg *m)
 	return ERR_EXISTS;
 }
 
+bool mount_is_dead(const char *path)
+{
+	char type[64];
+
+	return mounted_on(path, type) && strcmp(type, "fuse.paxfs") == 0 && is_dead(path);
+}
+
+bool mount_detach_dead(const char *path)
+{
+	return mount_is_dead(path) && umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0;
+}
+
 static int check_empty(const char *path, struct msg *m)
 {
 	DIR *d = opendir(path);
@@ -178,7 +190,7 @@ bool mount__is_at(const struct mount *mt, int dir, const char *path)
 {
 	struct statx sx;
 
-	return statx(dir, path, AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
+	return statx(dir, path, AT_EMPTY_PATH | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &sx) == 0 &&
 	       makedev(sx.stx_dev_major, sx.stx_dev_minor) == mt->device;
 }
 

@@ -535,6 +535,8 @@ static void start_main(void *arg)
 	mt->connecting = NULL;
 	if (!err && mt->asked_to_stop)
 		err = msg_set(mt->msg, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
+	if (!err && mt->cfg->replaces_dead && !mount_detach_dead(mt->cfg->mountpoint))
+		err = msg_set(mt->msg, ERR_NOT_FOUND, "somebody has removed the dead mount");
 	if (!err)
 		err = mount_session(mt);
 	if (!err) {
@@ -607,7 +609,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m)
 {
 	struct mount *mt = mem_must_alloc(sizeof(*mt));
-	int err = mount_check_point(cfg->mountpoint, m);
+	int err = cfg->replaces_dead ? 0 : mount_check_point(cfg->mountpoint, m);
 
 	heap_keep_free();
 	mt->cfg = cfg;

@@ -67,13 +67,14 @@ _paxfs_value() {
 	case $command:$prev in
 	mount:-o | mount:--options | *:--mount-options) _paxfs_mount_options ;;
 	*:-o | *:--output) _paxfs_words 'text json' ;;
-	*:--data | *:--mount | local:-d | local:-m | node:-d | txn:-m) _paxfs_files -d ;;
+	*:--data | *:--mount | local:-d | local:-m | node:-d | setup:-d | join:-d | txn:-m) _paxfs_files -d ;;
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	get:-s | get:--max-stale) COMPREPLY=() ;;
 	backup:-b | backup:--base | backup:--path) _paxfs_files ;;
 	backup:-t | restore:-[it] | restore:--into | restore:--path) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
+	setup:-[lt] | join:-[lt]) COMPREPLY=() ;;
 	shards:--at | shards:-t) COMPREPLY=() ;;
 	*:--at | get:-A | mget:-A | ls:-A | backup:-s | backup:--snapshot) _paxfs_snapshot_names ;;
 	snapshot:--path | snapshot:--to) _paxfs_files ;;

@@ -11,6 +11,8 @@
 
 static const struct cli_command commands[] = {
 	{"local", cmd_local, "start, stop, grow or show a store on this machine"},
+	{"setup", cmd_setup, "start the first server of a new store as a service"},
+	{"join", cmd_setup, "add this machine to a store, as a service"},
 	{"node", cmd_node, "run one server"},
 	{"create", cmd_create, "make running servers into a closed cluster"},
 	{"init", cmd_init, "make running servers into a cluster that is open to all"},

@@ -175,8 +175,9 @@ static int grant_token(struct access_args *a, struct kv_access_request *q)
 		explicit_bzero(text, sizeof(text));
 		if (isatty(STDERR_FILENO))
 			cli_error(0, "on the other machine, run `paxfs %s TOKEN`",
-				  a->pass.role == KV_ROLE_NODE ? "node --data DIR --token-file"
-							       : "access use <");
+				  a->pass.role == KV_ROLE_NODE
+					  ? "join < TOKEN`, or `paxfs node --data DIR --token-file"
+					  : "access use <");
 	}
 	net_secret_free(secret);
 	return rc;

@@ -1,4 +1,6 @@
 /* `paxfs access key`, `use` and `forget`: the caller's own keyring. */
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <sys/prctl.h>
 #include <unistd.h>
@@ -93,6 +95,10 @@ static int use(struct cli_session *s, void *ctx)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	if (census_take(&way, &c, NULL) == 0) {
 		passes_confirm(s, &c->roster, u->args->result);
+		if (u->args->token_file) {
+			passes_endpoints(&c->roster, u->args->members);
+			fprintf(stderr, "your key is %s\n", s->keyring->key_path);
+		}
 		census_free(c);
 	}
 	net_public_format(&u->token.cluster, key);
@@ -105,18 +111,30 @@ static int use(struct cli_session *s, void *ctx)
 	return CLI_OK;
 }
 
-int access_use(struct access_args *a)
+int access_read_token(const char *path, struct kv_token *out)
 {
-	struct usage u = {.args = a};
-	int err, rc;
+	int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC), err;
 
+	if (fd < 0)
+		return cli_error(CLI_FAILED, "cannot read %s: %s", path, strerror(errno));
 	(void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
-	if (isatty(STDIN_FILENO))
+	if (isatty(fd))
 		fputs("Paste the token: ", stderr);
-	err = passes_read_token(STDIN_FILENO, &u.token);
+	err = passes_read_token(fd, out);
+	close(fd);
 	if (err)
 		return cli_error(CLI_FAILED, "that is no token, or not all of one: give the line that "
 					     "`paxfs access grant` has printed");
+	return CLI_OK;
+}
+
+int access_use(struct access_args *a)
+{
+	struct usage u = {.args = a};
+	int rc = access_read_token(a->token_file ? a->token_file : "-", &u.token);
+
+	if (rc != CLI_OK)
+		return rc;
 	if (!a->options.endpoints)
 		a->options.endpoints = mem_must_strdup(u.token.endpoints);
 	rc = cli_run(&a->options, CLI_NO_CLIENT, use, &u);

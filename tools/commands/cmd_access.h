@@ -13,6 +13,8 @@ struct access_args {
 
 	struct kv_pass pass; /* for `grant` */
 	const char *keys, *make_key, *without, *expect;
+	const char *token_file; /* for `use`, from `paxfs mount`; NULL: standard input */
+	char members[KV_ENDPOINTS_SIZE]; /* with it, `use` may leave the nodes' addresses here */
 	bool agreed;
 
 	/* while it runs */
@@ -33,6 +35,7 @@ int access_grant(struct access_args *a);
 int access_revoke(struct access_args *a);
 int access_key(struct access_args *a); /* access_own.c */
 int access_use(struct access_args *a);
+int access_read_token(const char *path, struct kv_token *out); /* "-": standard input */
 int access_forget(struct access_args *a);
 int access_close(struct access_args *a); /* access_close.c */
 

@@ -17,21 +17,28 @@
 #include "mount/mount.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
+#include "tools/commands/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
+#include "tools/commands/persist.h"
 #include "tools/commands/remount.h"
+#include "tools/commands/service.h"
 
 /* Exit codes of mount(8). */
 enum { MOUNT_OK = 0, MOUNT_USAGE = 1, MOUNT_SYSTEM = 2, MOUNT_FAILED = 32 };
 
 static const char help[] =
 	"usage: paxfs mount A,B,C MNT [-o OPTIONS] [-f] [-t TIME]\n"
+	"       paxfs mount [--token-file FILE] [--persist] [A,B,C] MNT [-o OPTIONS]\n"
 	"       mount -t paxfs A,B,C MNT [-o OPTIONS]\n\n"
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
 	"once the mount works. umount(8) ends it.\n\n"
 	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=TIME,\n"
 	"                       cache=fsync, cache=close, nolease, snapshot=NAME,\n"
 	"                       metrics=HOST:PORT and others; see mount.paxfs(8)\n"
+	"      --token-file F   first redeem the token in file F (-: standard input). It\n"
+	"                       names the store; without it, your only pin does\n"
+	"      --persist        mount as a service: now, at each boot and after a crash\n"
 	"  -f, --foreground     stay in the foreground\n"
 	"  -t, --timeout TIME   how long to try to reach the store (default 30s; 0: for\n"
 	"                       ever)\n"
@@ -42,11 +49,13 @@ static const char help[] =
 	"  -h, --help           print this summary\n";
 
 struct mount_args {
-	const char *source, *log;
+	const char *source, *log, *token_file;
+	char *found; /* the source, if nobody has typed it; owned */
+	char *typed_options; /* owned */
 	char *mountpoint; /* absolute; owned */
 	struct mount_options options;
 	uint64_t timeout_ns;
-	bool foreground;
+	bool foreground, persist, replaces_dead;
 	int ready_fd; /* -1: none */
 	struct keyring *keyring;
 	struct msg notice; /* for the user, once it is mounted */
@@ -90,6 +99,10 @@ static void on_ready(void *ctx, struct mount *mt)
 	struct mount_args *a = ctx;
 
 	(void)mt;
+	service_ready();
+	/* No sooner: autofs lets only its automounter's process group touch the mount point. */
+	if (!a->foreground)
+		(void)setsid();
 	if (a->ready_fd < 0)
 		return;
 	(void)prctl(PR_SET_PDEATHSIG, 0); /* from now on it lives without its parent */
@@ -106,6 +119,7 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 				   .mountpoint = a->mountpoint,
 				   .options = &a->options,
 				   .admitted = on_admitted,
+				   .replaces_dead = a->replaces_dead,
 				   .connect_timeout_ns = a->timeout_ns};
 	int err = a->log ? logger_open(a->log, m) : 0;
 
@@ -132,7 +146,6 @@ static void detach_output(void)
 {
 	int null = open("/dev/null", O_RDWR | O_CLOEXEC);
 
-	setsid();
 	if (null < 0)
 		return;
 	dup2(null, 0);
@@ -156,7 +169,8 @@ static _Noreturn void background_child(struct mount_args *a, const char *endpoin
 	if (report > 3)
 		close_range(3, (unsigned)report - 1, 0); /* what the caller has open is not ours */
 	close_range((unsigned)report + 1, ~0u, 0);
-	a->ready_fd = report;
+	a->replaces_dead = persist_supervise(a->mountpoint, report);
+	a->ready_fd = a->replaces_dead ? -1 : report;
 	err = serve(a, endpoints, &m);
 	if (err && a->ready_fd >= 0)
 		dprintf(report, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
@@ -285,6 +299,8 @@ static int run(struct mount_args *a, struct msg *m)
 	char *endpoints;
 	int err;
 
+	if (service_is_self())
+		persist_clear(a->mountpoint);
 	err = check_directory(a->mountpoint, m);
 	if (err)
 		return err;
@@ -311,12 +327,47 @@ static void args_init(struct mount_args *a)
 {
 	*a = (struct mount_args){.ready_fd = -1, .timeout_ns = 30 * NS_PER_S};
 	mount_options_default(&a->options, geteuid() == 0);
+	a->typed_options = mem_must_strdup("");
 }
 
 static void args_release(struct mount_args *a)
 {
 	mount_options_release(&a->options);
 	mem_free(a->mountpoint);
+	mem_free(a->found);
+	mem_free(a->typed_options);
+}
+
+static int take_options(struct mount_args *a, const char *list, struct msg *m)
+{
+	char *before = a->typed_options;
+
+	a->typed_options = mem_must_printf("%s%s%s", before, before[0] ? "," : "", list);
+	mem_free(before);
+	return mount_options_parse(&a->options, list, m);
+}
+
+static int take_words(struct mount_args *a, int count, char *const *words)
+{
+	bool alone = count == 1 && !is_list(words[0]);
+	struct keyring *k = NULL;
+	char *wrong = NULL;
+
+	if (a->persist && (a->foreground || a->log || a->ready_fd >= 0))
+		return cli_usage("mount", "--persist excludes --foreground, --log and --ready-fd");
+	if (alone && !a->token_file && keyring_open(a->options.key_file, &k, NULL) == 0)
+		a->found = keyring_only_store(k);
+	keyring_close(k);
+	if (!alone || !(a->token_file || a->found))
+		wrong = wrong_words("paxfs mount", count, words);
+	if (wrong) {
+		cli_usage("mount", "%s", wrong);
+		mem_free(wrong);
+		return CLI_USAGE;
+	}
+	a->source = alone ? a->found : words[0];
+	a->mountpoint = absolute_mountpoint(words[count - 1]);
+	return CLI_OK;
 }
 
 static int parse(int argc, char **argv, struct mount_args *a)
@@ -325,9 +376,9 @@ static int parse(int argc, char **argv, struct mount_args *a)
 		{"options", required_argument, NULL, 'o'},  {"foreground", no_argument, NULL, 'f'},
 		{"timeout", required_argument, NULL, 't'},  {"log", required_argument, NULL, 'L'},
 		{"ready-fd", required_argument, NULL, 'R'}, {"verbose", no_argument, NULL, 'v'},
+		{"token-file", required_argument, NULL, 'T'}, {"persist", no_argument, NULL, 'P'},
 		{"help", no_argument, NULL, 'h'},	    {0}};
 	struct msg m = {""};
-	char *wrong;
 	uint64_t n;
 	int c;
 
@@ -336,10 +387,14 @@ static int parse(int argc, char **argv, struct mount_args *a)
 			fputs(help, stdout);
 			return 1 + CLI_OK;
 		} else if (c == 'o') {
-			if (mount_options_parse(&a->options, optarg, &m) != 0)
+			if (take_options(a, optarg, &m) != 0)
 				return 1 + cli_usage("mount", "%s", m.text);
 		} else if (c == 'f') {
 			a->foreground = true;
+		} else if (c == 'T') {
+			a->token_file = optarg;
+		} else if (c == 'P') {
+			a->persist = true;
 		} else if (c == 'L') {
 			a->log = optarg;
 		} else if (c == 'v') {
@@ -355,31 +410,80 @@ static int parse(int argc, char **argv, struct mount_args *a)
 			return 1 + cli_bad_option("mount", argv, longs, c);
 		}
 	}
-	wrong = wrong_words("paxfs mount", argc - optind, argv + optind);
-	if (wrong) {
-		c = cli_usage("mount", "%s", wrong);
-		mem_free(wrong);
-		return 1 + c;
+	return take_words(a, argc - optind, argv + optind) ? 1 + CLI_USAGE : 0;
+}
+
+static int admitted(struct cli_session *s, void *ctx)
+{
+	(void)s;
+	(void)ctx;
+	return CLI_OK;
+}
+
+/* Redeems the token. Without one, it shows refusals that a service would only log. */
+static int enter_store(const struct mount_args *a, int addresses_fd)
+{
+	struct access_args use = {.token_file = a->token_file, .result = json_object()};
+	int rc;
+
+	cli_client_options_init(&use.options);
+	use.options.endpoints = a->source ? mem_must_strdup(a->source) : NULL;
+	use.options.key_file = a->options.key_file;
+	use.options.timeout_ns = a->timeout_ns;
+	use.options.runner = a->options.store_owner;
+	use.options.has_runner = a->options.store_owner != KV_NO_UID;
+	rc = a->token_file ? access_use(&use) : cli_run(&use.options, CLI_CLIENT, admitted, NULL);
+	if (rc == CLI_OK)
+		dprintf(addresses_fd, "%s", use.members[0] ? use.members : use.options.endpoints);
+	json_decref(use.result);
+	cli_client_options_release(&use.options);
+	return rc;
+}
+
+/* In a child: once libuv has run in a process, a daemon forked from it cannot use libuv. */
+static int enter_store_apart(struct mount_args *a)
+{
+	char addresses[KV_ENDPOINTS_SIZE] = "";
+	int fds[2], status = -1;
+	pid_t pid = pipe2(fds, O_CLOEXEC) == 0 ? fork() : -1;
+
+	if (pid < 0)
+		return cli_error(CLI_FAILED, "cannot start a process: %s", strerror(errno));
+	if (pid == 0) {
+		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+		_exit(enter_store(a, fds[1]));
 	}
-	a->source = argv[optind];
-	a->mountpoint = absolute_mountpoint(argv[optind + 1]);
-	return 0;
+	close(fds[1]);
+	(void)waitpid(pid, &status, 0);
+	if (!a->source && read(fds[0], addresses, sizeof(addresses) - 1) > 0)
+		a->source = a->found = mem_must_strdup(addresses);
+	close(fds[0]);
+	return WIFEXITED(status) ? WEXITSTATUS(status) : CLI_FAILED;
+}
+
+static int run_command(struct mount_args *a)
+{
+	struct msg m = {""};
+	int rc = a->persist ? persist_prepare(a->mountpoint, a->typed_options) : CLI_OK, err;
+
+	if (rc == CLI_OK && (a->token_file || a->persist))
+		rc = enter_store_apart(a);
+	if (rc != CLI_OK)
+		return rc;
+	if (a->persist)
+		return persist_install(a->mountpoint, a->typed_options, a->source);
+	err = run(a, &m);
+	return err ? tell(a, err, &m) : CLI_OK;
 }
 
 int cmd_mount(int argc, char **argv)
 {
 	struct mount_args a;
-	struct msg m = {""};
-	int rc, err;
+	int rc;
 
 	args_init(&a);
 	rc = parse(argc, argv, &a);
-	if (rc == 0) {
-		err = run(&a, &m);
-		rc = err ? tell(&a, err, &m) : CLI_OK;
-	} else {
-		rc--;
-	}
+	rc = rc ? rc - 1 : run_command(&a);
 	args_release(&a);
 	return rc;
 }

@@ -32,6 +32,7 @@
 #include "tools/cli/passes.h"
 #include "tools/cli/restart.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/service.h"
 #include "tools/ask/probe_port.h"
 
 static const char help[] =
@@ -122,6 +123,7 @@ static void tell_ready(struct node_run *r)
 	char line[ADDRESS_SIZE_MAX + 1];
 	int n = snprintf(line, sizeof(line), "%s\n", kv_node_address(r->node));
 
+	service_ready();
 	if (r->args.ready_fd < 0)
 		return;
 	if (write(r->args.ready_fd, line, (size_t)n) != n)

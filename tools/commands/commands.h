@@ -3,6 +3,7 @@
 #define PAXFS_TOOLS_COMMANDS_COMMANDS_H
 
 int cmd_node(int argc, char **argv);
+int cmd_setup(int argc, char **argv); /* and `join` */
 int cmd_init(int argc, char **argv);
 int cmd_create(int argc, char **argv); /* cmd_init.c */
 int cmd_access(int argc, char **argv);

@@ -1,0 +1,27 @@
+/* Services of systemd: what `setup`, `join` and `mount --persist` share. Functions with an exit
+ * code have told any failure. */
+#ifndef PAXFS_TOOLS_COMMANDS_SERVICE_H
+#define PAXFS_TOOLS_COMMANDS_SERVICE_H
+
+#include <stdbool.h>
+
+#define SERVICE_SETTINGS "/etc/paxfs"
+
+struct service_file { /* all borrowed */
+	const char *dir, *name, *text;
+	bool is_new; /* private */
+};
+
+int service_check(const char *unit); /* the caller is root, and systemd runs and knows the unit */
+bool service_ctl(const char *verb,
+		 const char *unit); /* systemctl has succeeded; @unit may be NULL */
+bool service_has_file(const char *dir, const char *name);
+/* Fails if the file exists, and does not end with @tail. */
+int service_check_file(const struct service_file *f, const char *tail);
+/* Writes the missing files, then starts and enables the unit. A failure removes them again. */
+int service_install(const char *unit, struct service_file *files, unsigned count);
+
+bool service_is_self(void); /* this is the main process of a service with Type=notify */
+void service_ready(void);   /* if so, tells systemd that it has started */
+
+#endif

@@ -46,6 +46,25 @@ test_a_token_serves_one_key() {
 	exits 1 'role mount' on web px access grant admin me
 	exits 1 'role mount' on web px nodes drain 1
 }
+test_commands_find_their_store() {
+	cd "$T"
+	unset PAXFS_ENDPOINTS
+	[ "$(on web px get greeting)" = hello ] # by the only pin
+	mkdir -m 700 keys.unpinned
+	cp keys.web/key keys.unpinned/
+	exits 2 'no store given' on unpinned px get greeting
+	[ "$(cd "$MNT" && on unpinned px get greeting)" = hello ]
+	on web px mount "$MNT2" -o fsname=other
+	(cd "$MNT2" && exits 2 'this mount has the name' on web px get greeting)
+	umount "$MNT2"
+	on web px mount --token-file token "$MNT2"
+	umount "$MNT2"
+	mkdir -p project/run/data
+	cd project
+	exits 2 'no store given' on web px get greeting
+	at 9 >run/data/endpoints
+	exits 3 'paxfs local up' on web px get -t 1 greeting
+}
 test_many_public_keys_read_only() {
 	for m in a b; do on $m px access key | sed "s/ .*/ $m/"; done >"$T/list"
 	px access grant mount --read-only --keys "$T/list" >"$T/token"

@@ -6,7 +6,6 @@
 . "$(dirname "$0")/lib.sh"
 TREE=$(cd "$(dirname "$0")/../.." && pwd)
 BUILD=${PAXFS%/paxfs}
-BASE=$BUILD/debian-root.tar
 ROOT=$T/root
 # shellcheck source=tests/system/root_lib.sh
 . "$TREE/tests/system/root_lib.sh"
@@ -48,14 +47,7 @@ test_the_program_is_hardened() {
 }
 
 test_installs_on_a_bare_system() {
-	if [ ! -f "$BASE" ]; then
-		sources | grep -q . || die "apt knows no sources of $VERSION_CODENAME: run apt-get update"
-		sources | bootstrap "$VERSION_CODENAME" "$BASE.tmp.tar"
-		mv "$BASE.tmp.tar" "$BASE"
-	fi
-	mkdir "$ROOT"
-	tar -C "$ROOT" --exclude='./dev/*' -xf "$BASE"
-	cp /etc/resolv.conf "$ROOT/etc/"
+	bare_root
 	cp "$T"/one/*.deb "$ROOT/root/"
 	in_root -- sh -c 'cd /root && apt-get install -y --no-install-recommends ./paxfs_*.deb'
 	in_root -- paxfs --version | grep -q "^paxfs [0-9]"

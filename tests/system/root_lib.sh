@@ -14,6 +14,18 @@ bootstrap() { # bootstrap RELEASE TARGET [OPTION...] <SOURCES: with this machine
 		--aptopt="$(apt-config dump | grep -E '^Acquire::(https?|Check|Retries)' || echo '//')" "$1" "$2" -
 }
 
+bare_root() { # makes $ROOT from BUILD/debian-root.tar, and that archive if it is missing
+	local base=$BUILD/debian-root.tar
+	if [ ! -f "$base" ]; then
+		sources | grep -q . || die "apt knows no sources of $VERSION_CODENAME: run apt-get update"
+		sources | bootstrap "$VERSION_CODENAME" "$base.tmp.tar"
+		mv "$base.tmp.tar" "$base"
+	fi
+	mkdir "$ROOT"
+	tar -C "$ROOT" --exclude='./dev/*' -xf "$base"
+	cp /etc/resolv.conf "$ROOT/etc/"
+}
+
 # in_root OPTION... -- COMMAND...: runs it there, with options of unshare(1)
 in_root() {
 	local options=()

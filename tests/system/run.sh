@@ -38,7 +38,7 @@ if [ "$*" = --quick ]; then
 		cases[$name]=$only
 	done < <(grep '^[a-z]' "$here/quick.list")
 elif [ $# -eq 0 ]; then # the long ones first
-	set -- versions space kill_nodes tools pages package huge outage cache_close cache_fsync fsck nemesis locks clocks full_disk cells room balance_space txn_faults bad_disk partition slow unlinked acl coherence \
+	set -- versions space kill_nodes tools pages deploy package huge outage cache_close cache_fsync fsck nemesis locks clocks full_disk cells room balance_space txn_faults bad_disk partition slow unlinked acl coherence \
 		metrics closed snapshots txn rights rescue views snapshot_mount exports subdir handles elastic shards healing machines blocks rot console pauses bundle troubles steer_input shards_input \
 		volumes leases attributes kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup library textbook benchmark embedded spelling advice messages stale
 fi
@@ -47,7 +47,7 @@ for name in "$@"; do
 done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
-# `package` runs after the others, because its compressors and lintian would take their processors.
+# `package` and `deploy` run after the others, because compressors and lintian would take their processors.
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
 trap 'rm -rf "$work"' EXIT
@@ -75,12 +75,13 @@ run_one() { # its output, and its verdict for the sum
 }
 lane() {
 	for name in "$@"; do
-		if [ "$name" != package ] && mkdir "$work/$name.taken" 2>/dev/null; then run_one "$name"; fi
+		if [[ $name != package && $name != deploy ]] && mkdir "$work/$name.taken" 2>/dev/null; then run_one "$name"; fi
 	done
 }
 for _ in $(seq "$LANES"); do lane "$@" & done
 wait
 [[ " $* " != *" package "* ]] || run_one package
+[[ " $* " != *" deploy "* ]] || run_one deploy
 
 for name in "$@"; do
 	read -r p _ f _ <"$work/$name.verdict" || f=1

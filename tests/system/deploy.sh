@@ -1,0 +1,298 @@
+#!/bin/bash
+# Types the commands of docs/deploying.md on four Debian machines that have the package. systemd-nspawn boots them on
+# a bridge in a network namespace of the test's own. A fifth runs Debian's kernel as user-mode Linux, for autofs.
+# DEBIAN_ROOT=dir keeps their common root for the next run.
+# shellcheck disable=SC2016 # the machines expand their commands
+# shellcheck source=tests/system/namespace_lib.sh
+. "$(dirname "$0")/namespace_lib.sh"
+# shellcheck source=tests/system/lib.sh
+. "$(dirname "$0")/lib.sh"
+TREE=$(cd "$(dirname "$0")/../.." && pwd)
+BUILD=${PAXFS%/paxfs}
+ROOT=${DEBIAN_ROOT:-$T/root}
+# shellcheck source=tests/system/root_lib.sh
+. "$TREE/tests/system/root_lib.sh"
+CGROUP=$(findmnt -fnt cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/self/cgroup)/${T##*/}
+MACHINES=(n1 n2 n3 web)
+CLEANUP=switch_off
+
+switch_off() {
+	if [ -d "$CGROUP" ]; then
+		echo 1 >"$CGROUP/cgroup.kill"
+		until_true 30 find "$CGROUP" -depth -type d -delete
+	fi
+	umount -l "$T"/*/fs "$T/net" 2>/dev/null
+	cleanup
+}
+
+make_machine() { # its files are in $T/NAME/fs
+	mkdir -p "$T/$1"/{fs,upper,work} "$T/data" "$CGROUP/$1"
+	mount -t overlay -o "lowerdir=$ROOT,upperdir=$T/$1/upper,workdir=$T/$1/work" overlay "$T/$1/fs"
+	echo "$1" >"$T/$1/fs/etc/hostname"
+	systemd-id128 new >"$T/$1/fs/etc/machine-id"
+}
+power_on() { # with a /run and a tree of cgroups of its own, systemd-nspawn leaves nothing on this machine
+	(
+		echo $BASHPID >"$CGROUP/$1/cgroup.procs"
+		exec nsenter --net="$T/net" unshare --cgroup --pid --fork --mount-proc sh -ec '
+			mount -t tmpfs run /run && mount -t sysfs sys /sys && mount -t cgroup2 cgroup /sys/fs/cgroup
+			mknod -m 666 /run/fuse c 10 229
+			exec "$@"' sh systemd-nspawn --boot --directory "$T/$1/fs" --machine "$1" --register no --keep-unit \
+			--link-journal no --resolv-conf off --network-bridge lan --bind /run/fuse:/dev/fuse
+	) </dev/null >"$T/data/$1.log" 2>&1 3>&- &
+}
+power_off() {
+	on "$1" systemctl poweroff || true # may be ended itself
+	until_true 60 grep -q 'populated 0' "$CGROUP/$1/cgroup.events"
+	find "$CGROUP/$1" -depth -type d -delete
+	mkdir "$CGROUP/$1"
+	until_true 10 fails nsenter --net="$T/net" ip link show "vb-$1"
+}
+on() { # on MACHINE COMMAND...
+	local init
+	init=$(pgrep -xP "$(cat "$CGROUP/$1/supervisor/cgroup.procs")" systemd) || return
+	timeout 120 nsenter --all --target "$init" env -i PATH=/usr/sbin:/usr/bin HOME=/root bash -ec "cd; ${*:2}" 3>&-
+}
+booted() { until_true 60 on "$1" systemctl is-active multi-user.target; }
+fails() { if "$@"; then die "succeeded: $*"; fi; }
+refuses() { # refuses MACHINE PATTERN COMMAND...
+	fails on "$1" "${@:3}" >"$T/said" 2>&1
+	grep -e "$2" "$T/said" || die "${*:3}: $(cat "$T/said")"
+}
+
+# Runs the commands below a heading of the page. One that asks for a token gets the oldest that it has not pasted yet.
+follow() {
+	local machine command
+	awk -v h="$1" '/^#/ { here = substr($0, length($1) + 2) == h } here && /^    [a-z0-9]+# /' \
+		"$TREE/docs/deploying.md" | grep . >"$T/commands"
+	while read -r -u 4 machine command; do
+		echo "$machine $command" | tee -a "$T/typed"
+		[[ ! $command =~ paxfs\ join|--token-file ]] || { grep -m 1 -vFf "$T/pasted" "$T/tokens" >"$T/token"; }
+		on "${machine%#}" "$command" <"$T/token" >"$T/said"
+		cat "$T/token" >>"$T/pasted"
+		: >"$T/token"
+		grep -E '^[^ ]{100,}$' "$T/said" >>"$T/tokens" || cat "$T/said"
+	done 4<"$T/commands"
+}
+token() { sed -n "$1p" "$T/tokens"; }
+has_files() { on "$1" "cmp /usr/bin/bash ${2:-/srv}/bash; date >${2:-/srv}/$1"; }
+is_whole() { until_true 60 on n1 'paxfs status; paxfs nodes'; }
+
+test_root() {
+	[ -d "$ROOT" ] || bare_root
+	in_root -- apt-get install -y --no-install-recommends systemd-sysv dbus e2fsprogs procps kmod
+	in_root -- systemctl enable systemd-networkd
+	in_root -- systemctl mask timers.target getty.target
+}
+test_start() {
+	local i fs
+	mkdir "$T/deb"
+	touch "$T"/{net,token,pasted}
+	make -C "$TREE" BUILD="$BUILD" DEB_DIR="$T/deb" deb
+	cp "$T"/deb/paxfs_*.deb "$ROOT/tmp/paxfs.deb"
+	in_root -- apt-get install -y --no-install-recommends --reinstall /tmp/paxfs.deb
+	[ "$(uname -m)" != x86_64 ] || [ -d "$ROOT/uml" ] ||
+		in_root -- sh -c 'cd /tmp && apt-get download user-mode-linux && dpkg -x user-mode-linux*.deb /uml'
+	unshare --net="$T/net" ip link add lan up type bridge
+	for i in 0 1 2 3; do
+		make_machine "${MACHINES[i]}"
+		fs=$T/${MACHINES[i]}/fs
+		printf '[Match]\nName=host0\n[Network]\nLinkLocalAddressing=no\nAddress=10.0.0.%d/24\n' $((i + 1)) \
+			>"$fs/etc/systemd/network/10-lan.network"
+		mkdir -p "$fs"/disk{1,2}/lost+found "$fs/data"
+		echo '/disk1 /data none bind,nofail 0 0' >"$fs/etc/fstab"
+		power_on "${MACHINES[i]}"
+	done
+	for i in "${MACHINES[@]}"; do
+		booted "$i"
+		on "$i" systemctl start network-online.target
+	done
+}
+
+test_nodes_by_hand() {
+	follow 'Set up nodes by hand'
+	is_whole
+	refuses n2 'in use' paxfs setup
+	on n1 paxfs access grant node foreign >"$T/foreign"
+	for i in 1 2 3; do on n$i "systemctl disable --now paxfs-node@$i"; done
+	refuses n2 'has not joined the store at 10.0.0.1' paxfs join -t 1 --data /data <"$T/foreign"
+	for i in 1 2 3; do on n$i "rm -rf /etc/paxfs/{keys,node-$i.conf}"; done
+}
+test_mistakes_install_nothing() {
+	refuses n1 'use sudo' runuser -u nobody paxfs setup
+	refuses n1 'not an empty directory' paxfs setup --data /var/log
+	refuses n1 'cannot keep data in /home' paxfs setup --data /home/d
+	refuses n1 'port from 1024' paxfs setup --listen 10.0.0.1:80
+	refuses n2 'no token' paxfs join <<<nonsense
+	refuses n2 'standard input' paxfs join secret
+	refuses web 'not empty' paxfs mount --token-file - --persist /var/log </dev/null
+	refuses web 'no token' paxfs mount --token-file - --persist /srv </dev/null
+	[ -z "$(find "$T"/*/upper/etc -name '*7400*' -o -name '*srv*')" ]
+	[ ! -e "$T/n1/fs/home/d" ]
+}
+test_four_commands() {
+	on n1 'paxfs setup --data /data & until [ -e /data/cluster ]; do kill -0 $!; sleep 0.01; done; kill -9 $!'
+	until_true 20 fails on n1 pgrep -f '^paxfs.node.*--id'
+	on n1 paxfs setup --data /data -o json | jq -er .tokens.node2 >"$T/replaced"
+	follow 'Set up a store'
+	on web cp /usr/bin/bash /srv/
+	on n1 paxfs groups | awk '/^[0-9]/ { n += $3 == "1,2,3" } END { exit n != 17 }'
+	on web paxfs ls | grep -x bash
+	refuses web 'token is used' paxfs join <"$T/replaced"
+	cut -c 87-150 "$T/tokens" >"$T/secrets"
+	fails grep -rlFf "$T/secrets" "$T"/*/upper
+}
+test_commands_can_be_repeated() {
+	local before
+	before=$(on n1 pgrep paxfs && on n2 pgrep paxfs && on web pgrep paxfs)
+	on n1 paxfs setup --data /data -o json | jq -e '.tokens == {}'
+	token 1 | on n2 paxfs join --data /data
+	token 3 | on web paxfs mount --token-file - --persist /srv
+	refuses n1 'other settings' paxfs setup
+	refuses web 'other settings' paxfs mount --persist /srv -o ro
+	[ ! -e "$T/foreign" ] || refuses n2 'another store' paxfs join --data /data <"$T/foreign"
+	[ "$(on n1 pgrep paxfs && on n2 pgrep paxfs && on web pgrep paxfs)" = "$before" ]
+}
+test_more_mounts() {
+	follow 'Mount at boot'
+	has_files n1
+	on n2 findmnt /srv | grep noatime
+	follow 'Remove a mount'
+	on n1 rmdir /srv
+	follow 'Mount from fstab'
+	has_files n2 /mnt
+	on web 'paxfs mount --persist "/mnt/a b-c%i/"; ls "/mnt/a b-c%i/bash"'
+	refuses web 'service failed' paxfs mount --persist /mnt/old -o snapshot=none
+	on web 'rmdir /mnt/old; [ ! -e /etc/paxfs/mount-mnt-old.conf ]'
+}
+
+comes_back() { # comes_back MACHINE DIR UNIT
+	local pid
+	pid=$(on "$1" "pgrep -nf '^[^ ]*paxfs .* $2( |\$)'")
+	on "$1" "exec 5>>$2/open; kill -KILL $pid
+		while echo >&5; do :; done
+		until [ -e $2/bash ]; do touch $2/stray || true; done 2>/dev/null
+		! echo >&5"
+	has_files "$1" "$2"
+	until_true 10 on "$1" "systemctl is-active $3; journalctl -u $3 | grep 'pending changes may be lost'"
+}
+test_dead_mounts_come_back() {
+	local m
+	for m in 'web /srv paxfs-mount@srv' 'n2 /mnt mnt.mount'; do
+		# shellcheck disable=SC2086 # three words
+		set -- $m
+		comes_back "$@"
+		comes_back "$@"
+		on "$1" "systemctl stop $3; [ ! -e $2/stray ]"
+		until_true 10 fails on "$1" "pgrep -f '^[^ ]*paxfs .* $2( |\$)'"
+		refuses "$1" 'not permitted' touch "$2/stray"
+		on "$1" systemctl start "$3"
+	done
+}
+test_mounts_outlive_their_machines_node() {
+	on n2 systemctl stop paxfs-node@7400
+	has_files n2
+	has_files n2 /mnt
+	on n2 systemctl start paxfs-node@7400
+	is_whole
+}
+test_each_machine_reboots() {
+	for m in n1 n2 n3; do
+		power_off $m
+		has_files web
+		power_on $m
+		booted $m
+		is_whole
+	done
+	until_true 30 has_files n2 /mnt
+	has_files n2
+}
+test_a_client_boots_before_the_store() {
+	for m in web n2 n3 n1; do power_off $m; done
+	power_on web
+	until_true 60 on web pgrep paxfs
+	refuses web 'not permitted' touch /srv/stray
+	power_on n2
+	power_on n3
+	until_true 90 has_files web # without the node that its token names
+	power_on n1
+	is_whole
+}
+test_a_new_disk() {
+	on n1 'systemctl stop paxfs-node@7400; rm -r /disk1/*; sed -i s/disk1/disk2/ /etc/fstab'
+	fails on n1 systemctl start paxfs-node@7400
+	refuses n1 'replace that node with .paxfs join' paxfs setup --data /data
+	follow 'A lost or damaged data directory'
+	is_whole
+	on n1 '[ -s /disk2/cluster ]'
+	on n3 systemctl stop paxfs-node@7400
+	has_files web
+	on n3 systemctl start paxfs-node@7400
+	is_whole
+}
+test_an_upgrade() {
+	dpkg-deb -R "$T"/deb/paxfs_*.deb "$T/next"
+	sed -i 's/^Version: .*/&+next/' "$T/next/DEBIAN/control"
+	sed -i 's/^Description=.*/& next/' "$T"/next/usr/lib/systemd/system/*.service
+	for m in n2 web; do dpkg-deb -Znone -b "$T/next" "$T/$m/fs/root/paxfs_next.deb"; done
+	follow 'Upgrade the package'
+	on n2 systemctl show -P Description paxfs-node@7400 | grep next
+	on n2 'readlink /proc/$(systemctl show -P MainPID paxfs-node@7400)/exe' | grep -x /usr/bin/paxfs
+	on n2 'readlink /proc/$(systemctl show -P MainPID paxfs-mount@srv)/exe' | grep deleted
+	has_files n2
+	has_files web
+}
+test_a_fourth_node() {
+	follow 'Add a node'
+	on n1 paxfs nodes | grep 10.0.0.3:7401
+	on n1 paxfs fsck
+}
+test_two_pins_name_no_store() {
+	on web paxfs setup --listen 10.0.0.4 --data /data
+	refuses web 'no store given' paxfs ls
+	on web 'cd /srv; paxfs ls' | grep -x bash
+	refuses web 'names another store' paxfs mount --persist 10.0.0.4:7400 /srv
+}
+test_the_whole_page_was_typed() {
+	diff <(sed -nE 's/^    ([a-z0-9]+# )/\1/p' "$TREE/docs/deploying.md" | sort) <(sort "$T/typed")
+}
+
+test_automount() {
+	local fs=$T/uml/fs
+	[ -d "$ROOT/uml" ] || { note "user-mode Linux needs x86-64" && return; }
+	make_machine uml
+	echo 1 >"$CGROUP/cgroup.kill" # the other machines
+	install /dev/stdin "$fs/init" <<-'END'
+		#!/usr/bin/setsid /bin/bash
+		# This process group is the automounter. Like systemd, it runs the mount program inside the group.
+		exec >/play.log 2>&1
+		set -ex
+		trap sync EXIT
+		export PATH=/usr/sbin:/usr/bin
+		mount -t proc proc /proc
+		mount -t tmpfs run /run
+		for module in fuse/fuse autofs/autofs4; do insmod /uml/usr/lib/uml/modules/*/kernel/fs/$module.ko; done
+		mkfifo /run/{ready,requests}
+		paxfs node --id 1 --bootstrap 1 --listen unix:/run/node --data /run/data --ready-fd 9 9>/run/ready &
+		read -r </run/ready
+		exec 3<>/run/requests
+		mount -i -t autofs -o fd=3,pgrp=$$,minproto=5,maxproto=5,direct automounter /mnt
+		mount.paxfs unix:/run/node /mnt
+		echo hello >/mnt/file
+		setsid -w grep hello /mnt/file
+		umount /mnt
+		while pgrep -x mount.paxfs; do sleep 0.2; done # it would wait for ever if its end counted as a use
+		touch /passed
+	END
+	(
+		echo $BASHPID >"$CGROUP/uml/cgroup.procs"
+		TMPDIR=/dev/shm exec unshare --net timeout 180 taskset -c "$(ps -o psr= $$ | xargs)" setsid -w \
+			"$ROOT/uml/usr/bin/linux.uml" mem=1500M rw quiet \
+			root=/dev/root rootfstype=hostfs rootflags="$fs" uml_dir="$T/uml" con=null con0=null,fd:1 \
+			init=/init
+	) </dev/null >"$T/data/uml.log" 2>&1 3>&- || true
+	cat "$fs/play.log"
+	[ -e "$fs/passed" ]
+}
+
+run_tests

@@ -261,7 +261,7 @@ bool cell_claim(struct cell_store *s, const void *bytes, struct cell_ref *out)
 	bool gives;
 
 	cell__lock(s);
-	HASH_FIND_PTR(s->addresses, &bytes, a);
+	HASH_FIND_PTR(s->addresses, &bytes, a); /* NOLINT(*CallAndMessage): it hashes a pointer */
 	gives = a != NULL && may_give(s, a->set, a->index);
 	if (gives) {
 		*out = a->set->items[a->index].ref;

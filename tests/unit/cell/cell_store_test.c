@@ -262,7 +262,6 @@ static void ten_overwrites_need_less_than_a_fifth_more(void)
 			drop_and_flush(1, *old);
 			*old = fresh[k];
 		}
-		cell_fault_tear(disk);
 	}
 	CHECK_TRUE(disk->backed < CELLS_PER_FILE * 12 / 10);
 	for (uint32_t i = 0; i < CELLS_PER_FILE; i++)

@@ -14,11 +14,11 @@
 
 static _Alignas(struct file_handle) char bytes[sizeof(struct file_handle) + MAX_HANDLE_SZ];
 
-static long must(long result, const char *what)
+static int must(long result, const char *what)
 {
 	if (result < 0)
 		err(1, "%s", what);
-	return result;
+	return (int)result;
 }
 
 static int open_handle(int mount, int flags)

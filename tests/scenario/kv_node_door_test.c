@@ -18,7 +18,7 @@
 
 /* The table "Roles" of access.md, as numbers on the wire. Below 16 are the one-way frames. */
 #define LOOKS	16, 20, 22, 32, 33, 36, 46
-#define RECORDS 17, 18, 19, 28, 29, 30, 31, 37, 45, 55
+#define RECORDS 17, 18, 19, 28, 29, 30, 31, 37, 45, 55, 61
 static const char nothing[] = {0};
 static const char of_users[] = {LOOKS, 43, 0};
 static const char of_mounts[] = {LOOKS, RECORDS, 0};

@@ -355,9 +355,8 @@ int engine__swap(struct engine_group *g, uint64_t applied)
 /* Fills the batch with the changes from the bitmaps @old to those that the references call for. */
 static bool rebuild_bitmaps(struct engine_group *g, struct engine_layer *old)
 {
-	struct engine_source *s =
-		engine__source(g, (struct engine_pos){.table = TABLE_BLOCK},
-			       (struct engine_pos){.table = TABLE_BLOCK + 1}, true);
+	struct engine_pos from = {.table = TABLE_BLOCK}, to = {.table = TABLE_BLOCK + 1};
+	struct engine_source *s = engine__source(g, from, to, true);
 	struct cell_ref ref;
 	bool sound = true;
 

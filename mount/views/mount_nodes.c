@@ -27,7 +27,9 @@ void mount__slot_take(struct mount_view *v)
 	uint32_t count = v->snapshot ? SNAPSHOT_SLOTS : NODE_SLOTS - SNAPSHOT_SLOTS;
 	uint64_t id = v->snapshot ? v->snapshot->pinned.id : v->id + all->nonce;
 
-	for (uint64_t i = 0; i < count && !v->slot; i++) {
+	if (v->slot)
+		return;
+	for (uint64_t i = 0; i < count; i++) {
 		struct mount_slot *s = first + ((uint32_t)id + i * SLOT_STEP) % count;
 
 		if (s->view || s->lookups > 0)
@@ -35,6 +37,7 @@ void mount__slot_take(struct mount_view *v)
 		s->view = v;
 		s->generation = (uint32_t)(id + (id >> 32) * SPREAD);
 		v->slot = s;
+		return;
 	}
 }
 

@@ -246,7 +246,9 @@ static void damage_each_byte(const char *method)
 	CHECK_OK(compression__unpack(fd, to_buf, &b, &damaged, &why));
 	CHECK_TRUE(!damaged);
 	for (size_t at = 0; at < first.len; at++) {
-		CHECK_INT_EQ(pwrite(fd, &(uint8_t){first.data[at] ^ 0x55}, 1, at), 1);
+		uint8_t wrong = first.data[at] ^ 0x55;
+
+		CHECK_INT_EQ(pwrite(fd, &wrong, 1, at), 1);
 		buf_reset(&b);
 		CHECK_OK(compression__unpack(fd, to_buf, &b, &damaged, &why));
 		CHECK_INT_EQ(b.len, 1000 + 2 * first.len);

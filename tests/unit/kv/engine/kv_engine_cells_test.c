@@ -465,7 +465,7 @@ static void random_change(uint64_t *dice, uint8_t bytes[KEYS])
 {
 	static const uint8_t prepared[70000]; /* the engine holds such a batch */
 	unsigned a = ef_random(dice) % KEYS, b = (a + 1) % KEYS, what = ef_random(dice) % 6;
-	char key[2] = {'a' + a}, next[2] = {'a' + b};
+	char key[2] = {(char)('a' + a)}, next[2] = {(char)('a' + b)};
 
 	if (what == 0) {
 		engine_put(f.g, TABLE_TXN, slice_str("P"),

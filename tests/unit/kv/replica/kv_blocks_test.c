@@ -82,7 +82,7 @@ static struct slice key(unsigned i)
 {
 	static struct txf_key keys[256];
 
-	keys[i] = txf_key(0, 1, 'B', (char[]){1 + i, 0});
+	keys[i] = txf_key(0, 1, 'B', (char[]){(char)(1 + i), 0});
 	return txf_slice(&keys[i]);
 }
 

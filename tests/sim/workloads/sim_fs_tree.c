@@ -139,7 +139,7 @@ static void note_waiting(void *ctx, const char *line)
 {
 	(void)ctx;
 	sim_note("fsck: %s", line);
-	if (!is_lock(line))
+	if (!is_foreign(line) && !is_lock(line))
 		waiting = object_of(line);
 }
 

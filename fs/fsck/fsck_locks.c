@@ -14,14 +14,16 @@ static uint32_t count_dead(struct ck *c, const struct lock_list *l)
 	return n;
 }
 
+/* A repair must not trust an earlier answer: that session may have ended since. */
 static int ask_sessions(struct ck *c, const struct lock_list *l)
 {
+	uint64_t since_ns = ck__repairs(c) ? env_mono_ns(c->fs->b.env) : lock__lately(c->fs);
 	int err = 0;
 
 	for (uint32_t i = 0; i < l->count && err >= 0; i++) {
 		const struct fs_lock *one = &l->v[i];
 
-		err = lock__sessions_of(c->fs, &one, 1, lock__lately(c->fs));
+		err = lock__sessions_of(c->fs, &one, 1, since_ns);
 	}
 	return err < 0 ? err : 0;
 }

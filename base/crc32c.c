@@ -119,6 +119,8 @@ HARDWARE static uint32_t three_lanes(uint32_t crc, const uint8_t *p)
 	uint64_t a = crc, b = 0, c = 0;
 
 	for (size_t i = 0; i < LANE; i += 8) {
+		/* The processor does not foresee three streams within a page. */
+		__builtin_prefetch((const void *)((uintptr_t)p + 3 * (LANE + i)));
 		a = CRC_WORD(a, le64_get(p + i));
 		b = CRC_WORD(b, le64_get(p + LANE + i));
 		c = CRC_WORD(c, le64_get(p + 2 * LANE + i));

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
@@ -26,6 +27,7 @@
 
 #define HANDLES	   32u /* more than there are threads */
 #define ALIGN	   4096u
+#define STAGE	   ((size_t)CELL_RUN_MAX * CELL_SIZE) /* the usual size of a huge page */
 #define EXTENTS	   256u
 #define OPEN_TRIES 1000u /* 10 ms apart, while the process has no free descriptor */
 #define FILE_BYTES ((uint64_t)CELLS_PER_FILE * CELL_SIZE)
@@ -75,6 +77,17 @@ static uint8_t *aligned_cells(uint32_t count)
 
 	if (p == NULL)
 		logger_die("out of memory: %u blocks for direct I/O", count);
+	return p;
+}
+
+/* From a huge page, the disk gets a run in one piece instead of hundreds. */
+static uint8_t *stage_new(void)
+{
+	uint8_t *p = aligned_alloc(STAGE, STAGE);
+
+	if (p == NULL)
+		logger_die("out of memory: a buffer for direct I/O");
+	(void)madvise(p, STAGE, MADV_HUGEPAGE);
 	return p;
 }
 
@@ -362,7 +375,7 @@ static int dir_write(struct cell_device *device, uint32_t cell, const void *cons
 
 	CHECK(count <= CELL_RUN_MAX);
 	if (d->staged == NULL)
-		d->staged = aligned_cells(CELL_RUN_MAX);
+		d->staged = stage_new();
 	for (size_t i = 0; i < count; i++)
 		memcpy(d->staged + i * CELL_SIZE, blocks[i], CELL_SIZE);
 	if (errnum == 0) {

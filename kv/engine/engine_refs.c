@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/metric.h"
 #include "kv/engine/engine_cells.h"
 
 #define REF_MAGIC   "\377paxcell" /* as a version, it is above all that a value can have */
@@ -52,11 +53,18 @@ static int outline(struct buf *b, const uint8_t *head, size_t len)
 	return 0;
 }
 
+static int count_damage(int err)
+{
+	if (err == ERR_CORRUPT)
+		metric_note_damage(DAMAGE_ENGINE);
+	return err;
+}
+
 static int fill(struct engine *e, struct cell_ref ref, bool from_disk, struct buf *value)
 {
 	struct cell_read read = {ref, value->data + ENGINE_HEAD_SIZE};
 
-	return e->cells ? cell_read(e->cells, &read, 1, from_disk) : ERR_CORRUPT;
+	return count_damage(e->cells ? cell_read(e->cells, &read, 1, from_disk) : ERR_CORRUPT);
 }
 
 /* ---- gets ---- */
@@ -107,8 +115,8 @@ int engine_fetch_run(struct engine_fetch *f)
 {
 	if (!buf_ok(&f->reads))
 		return ERR_NOMEM;
-	return cell_read(f->cells, (const void *)f->reads.data,
-			 f->reads.len / sizeof(struct cell_read), false);
+	return count_damage(cell_read(f->cells, (const void *)f->reads.data,
+				      f->reads.len / sizeof(struct cell_read), false));
 }
 
 void engine_fetch_free(struct engine_fetch *f)

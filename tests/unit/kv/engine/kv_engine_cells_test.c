@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/metric.h"
 #include "kv/engine/engine_cells.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_cells.h"
@@ -349,6 +350,25 @@ static void a_rotten_cell_is_damage_and_can_be_deleted(void)
 	CHECK_TRUE(scrub(f.g) >= 0);
 }
 
+static void each_read_of_a_rotten_cell_counts_in_the_metrics(void)
+{
+	uint64_t ticket, before = metric_damages(DAMAGE_ENGINE);
+	struct engine_fetch *x;
+
+	store(f.g, "a", 1);
+	CHECK_INT_EQ(get("a"), 1);
+	cell_fault_bytes(f.disk, 0)[100] ^= 1;
+	CHECK_ERR(get("a"), ERR_CORRUPT);
+	CHECK_U64_EQ(metric_damages(DAMAGE_ENGINE), before + 1);
+
+	CHECK_OK(engine_get_block(f.g, slice_str("a"), ENGINE_HEAD, &got, &ticket));
+	x = engine_fetch_new(f.g);
+	engine_fetch_add(x, ticket, value);
+	CHECK_ERR(engine_fetch_run(x), ERR_CORRUPT);
+	engine_fetch_free(x);
+	CHECK_U64_EQ(metric_damages(DAMAGE_ENGINE), before + 2);
+}
+
 static int read_from_a_bad_disk(struct cell_device *d, uint32_t cell, void *const *blocks,
 				uint32_t count, bool from_disk)
 {
@@ -521,6 +541,7 @@ static const struct check_test tests[] = {
 	TEST(a_check_sees_the_bitmaps_of_its_own_moment),
 	TEST(only_a_replaced_state_gives_up_its_cells),
 	TEST(a_rotten_cell_is_damage_and_can_be_deleted),
+	TEST(each_read_of_a_rotten_cell_counts_in_the_metrics),
 	TEST(a_scrub_trusts_no_cache),
 	TEST(a_scrub_finds_a_missing_bit),
 	TEST(a_commit_meets_a_damaged_bitmap),

@@ -27,6 +27,22 @@ make_past() { # the shards of the group of docs/ move to a new group, between tw
 	rm "$t/mnt/docs/past"
 }
 
+write_cells() { # write_cells NAME: a node that has just started may have no free cells yet
+	for _ in $(seq 50); do
+		dd if=<(yes "a $1 cell") of="$t/mnt/volume/$1" bs=256K count=1 iflag=fullblock status=none
+		if grep -qs "a $1 cell" "$t"/data/n1/blocks/*; then return; fi
+	done
+	echo 'the node writes no cells: TMPDIR must lie on ext4 or XFS' >&2
+	return 1
+}
+make_volume() { # with cells that the engine has flushed, and cells that only the log names
+	"$paxfs" volume create "$t/mnt/volume" --quota 10M --inodes 100
+	write_cells flushed
+	"$paxfs" local down --data "$t/data"
+	"$paxfs" local up --data "$t/data"
+	write_cells logged
+}
+
 ip link set lo up
 t=$(mktemp -d)
 export PAXFS_KEY_DIR=$t/keys
@@ -36,6 +52,7 @@ fill_tree "$t/mnt"
 setfacl -m u:7:rwx "$t/mnt/many/file5" 2>/dev/null || echo "this version has no access lists"
 "$paxfs" mput --endpoints "$(cat "$t/data/endpoints")" accounts/a=90 accounts/b=110
 if "$paxfs" snapshot --help >/dev/null 2>&1; then PAXFS_ENDPOINTS=$(cat "$t/data/endpoints") make_past; fi
+if "$paxfs" volume --help >/dev/null 2>&1; then make_volume; fi
 list_tree "$t/mnt" >"$here/$name.list"
 
 # Killed in mid-work: the log holds what the engine has not, an orphan is open, a lock is held.

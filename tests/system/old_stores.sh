@@ -50,6 +50,17 @@ mixes_blobs_and_cells() {
 	rm "$MNT/docs/numbers" "$MNT/many/numbers.too"
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 }
+has_its_volume() { # as make_volume left it
+	"$PAXFS" volume ls -o json >"$T/volumes" && jq -e '.volumes[0] | .path == "/volume" and .quota_bytes == 10485760
+		and .quota_inodes == 100 and .used_inodes == 3 and .used_bytes > 524288' "$T/volumes"
+}
+upgrades_from() { # upgrades_from LEVEL: of a stopped store
+	[ ! -e "$T/data/n1/blocks" ] # the way back is open
+	up >"$T/said"
+	grep 'upgrade --finish' "$T/said"
+	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $1 is in force"
+	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 4 is in force'
+}
 opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"
 	up
@@ -58,15 +69,12 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	cp -a "$MNT/docs" "$MNT/copy"
 	"$PAXFS" local down --data "$T/data"
-	[ ! -e "$T/data/n1/blocks" ] # the way back is open
-	up >"$T/said"
-	grep 'upgrade --finish' "$T/said"
-	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $3 is in force"
-	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 4 is in force'
+	if [ "$3" -lt 4 ]; then upgrades_from "$3"; else up; fi
 	diff -r "$MNT/docs" "$MNT/copy"
 	rm -rf "$MNT/copy"
 	same_tree "$1"
 	[ "$3" -lt 3 ] || has_its_past
+	[ "$3" -lt 4 ] || until_true 20 has_its_volume
 	mixes_blobs_and_cells "$3"
 	"$PAXFS" local down --data "$T/data"
 	rm -rf "$T/data"
@@ -76,4 +84,5 @@ test_format1() { opens_whole format1 '"kind":"holes-unmarked" ' 1; }
 test_format2() { opens_whole format2 '' 1; }
 test_level2() { opens_whole level2 '' 2; }
 test_level3() { opens_whole level3 '' 3; }
+test_level4() { opens_whole level4 '' 4; }
 run_tests

@@ -37,7 +37,8 @@ _paxfs_mount_options() {
 	[[ $cur == *,* ]] && before=${cur%,*},
 	compopt -o nospace 2>/dev/null
 	mapfile -t COMPREPLY < <(compgen -P "$before" -W "ro rw noatime relatime timeout= allow_other
-		cache=close cache=strict slow= nolease lease_cache= entry_timeout= attr_timeout=
+		subdir= export snapshot= strictatime max_inodes= txn_memory= txn_max= control_dir=
+		cache=fsync cache=close cache=strict slow= nolease lease_cache= entry_timeout= attr_timeout=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
 		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= debug" \
 		-- "${cur##*,}")
@@ -71,6 +72,7 @@ _paxfs_value() {
 	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
 	get:-s | get:--max-stale) COMPREPLY=() ;;
 	backup:-b | backup:--base | backup:--path) _paxfs_files ;;
+	backup:--compress) _paxfs_words 'gzip zstd' ;;
 	backup:-t | restore:-[it] | restore:--into | restore:--path) COMPREPLY=() ;;
 	access:--keys | access:--make-key) _paxfs_files ;;
 	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;

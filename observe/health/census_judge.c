@@ -78,7 +78,8 @@ bool census_is_cut_off(const struct census *c, uint32_t id)
 
 const char *census_upgrade_gain(uint32_t level)
 {
-	return level < KV_LEVEL_LARGE ? "large transactions and cache=fsync" : "cache=fsync";
+	return level < KV_LEVEL_LARGE ? "large transactions, snapshots, cache=fsync and volumes"
+				      : "cache=fsync, volumes and block files";
 }
 
 void census_tell_upgrade(const struct census *c, struct msg *m)

@@ -24,7 +24,7 @@ static const char help[] =
 	"  ls      lists the credentials: names, roles and keys.\n"
 	"  grant   makes a credential, and prints a token that one key can redeem.\n"
 	"          ROLE is admin, mount, user (commands like `get`, with the rights of\n"
-	"          files) or node (for `paxfs node --token-file`).\n"
+	"          files) or node (for `paxfs join` or `paxfs node --token-file`).\n"
 	"  use     shows a token to its store, and trusts that store from then on.\n"
 	"  revoke  ends credentials, with their connections and sessions.\n"
 	"  close   closes a store in use. It lists the mounts and asks first.\n"

@@ -63,7 +63,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static const uint8_t before[BACKUP_TAR_BLOCK];
 	struct backup_trailer t = {sizeof(before), size, crc32c(0, before, sizeof(before)),
-				   crc32c(0, data, size)};
+				   crc32c(0, data, size), .format = BACKUP_FORMAT};
 	struct buf b = BUF_INIT;
 
 	try_file(slice_of(data, size));

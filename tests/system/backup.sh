@@ -286,6 +286,20 @@ test_damage_costs_only_the_damaged_files() {
 	lacks hurt
 }
 
+test_a_damaged_manifest_costs_nothing() {
+	export_store
+	cd "$T"
+	"$PAXFS" backup twice --base full
+	"$PAXFS" backup twice.zst --base full --compress zstd
+	for damage in 'twice:paxfs backup' "twice:$(($(stat -c %s twice) - 1040))" "twice.zst:$(($(stat -c %s twice.zst) - 200))"; do
+		spoil "${damage%:*}" "${damage#*:}"
+		refused "bad .*damaged" "$PAXFS" backup --verify bad
+		restore full bad --skip-damaged --into salvaged
+		same "$MNT" "$OTHER/mnt/salvaged"
+		rm -r "$OTHER/mnt/salvaged"
+	done
+}
+
 test_archives_of_the_release() {
 	local old=${PAXFS%/*}/releases/564c833a/paxfs
 
@@ -303,7 +317,10 @@ test_archives_of_the_release() {
 	spoil old1 newer
 	refused "possibly damaged file .*: hurt/new$" restore old0 bad old2 --path hurt --skip-damaged
 	lacks hurt new
-	refused "needs a newer paxfs" "$old" backup --verify old2
+	"$old" backup old3 --base old2
+	PAXFS=$old restore old{0..3} --into by_release
+	same "$MNT" "$OTHER/mnt/by_release"
+	refused "needs a newer paxfs" "$old" backup --verify hurt0
 }
 
 stalled_backup() { # its reader takes one byte and no more: sets pid

@@ -51,6 +51,9 @@ struct backup_file {
  * 0, and @f can still supply data as any but the last of a chain. */
 int backup_open(struct backup_file *f, int fd, const char *name, struct backup_progress *p,
 		struct msg *m);
+/* After backup_open has failed: takes a copy of the manifest that is intact, if all data is, too.
+ * It may read the whole file. ERR_CORRUPT: there is none. */
+int backup_salvage(struct backup_file *f, struct backup_progress *p);
 /* ERR_INVAL unless the first is a full backup, and each other one is based on the one before. */
 int backup_check_order(const struct backup_file *files, uint32_t count, struct msg *m);
 /* Checks every byte of each file, sets each `state`, and checks the records of the last file. */
@@ -90,7 +93,7 @@ struct backup_job {
 	 * ERR_INVAL if its top has neither the path nor the inode of this one. */
 	const struct backup_file *base;
 	int scratch; /* an empty file for the manifest; borrowed */
-	/* May block. No bytes announce the manifest. */
+	/* May block. No bytes announce a copy of the manifest. */
 	int (*write)(void *ctx, struct slice data, struct msg *m);
 	void *ctx;
 	struct backup_progress *progress;

@@ -10,6 +10,7 @@
 #define BACKUP_TAR_BLOCK    512u
 #define BACKUP_TAR_END	    1024u /* zeros behind the last member */
 #define BACKUP_TRAILER_SIZE 48u
+#define BACKUP_FORMAT	    2u
 
 static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint64_t bytes,
 			       struct msg *m)
@@ -33,14 +34,18 @@ struct backup_place { /* where the runs of a file are, one behind the other */
 
 uint64_t backup__data_bytes(const struct fs_tree_entry *e);
 /* These append one record. */
-void backup__put_head(struct buf *b, const struct backup_head *h);
-void backup__put_entry(struct buf *b, const struct fs_tree_entry *e, struct backup_place place);
+void backup__put_head(struct buf *b, uint32_t format, const struct backup_head *h);
+void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
+		       struct backup_place place);
 
 struct backup_trailer {
 	uint64_t manifest_at;  /* bytes of the archive before the manifest */
 	uint64_t records_len;  /* zeros follow, so that the trailer ends a block */
 	uint32_t archive_crc;  /* of those before */
 	uint32_t manifest_crc; /* of the records */
+	uint32_t format;
+	uint32_t first_blocks; /* in a second copy: the size of the first one, */
+	uint32_t data_crc;     /* and its archive_crc */
 };
 uint64_t backup__manifest_size(uint64_t records_len);
 void backup__put_trailer(struct buf *b, const struct backup_trailer *t); /* with the zeros */

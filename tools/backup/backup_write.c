@@ -28,6 +28,8 @@ struct writing {
 	uint32_t crc;	    /* of the job's `size` bytes */
 	struct buf records; /* those that are not in the scratch file yet */
 	uint64_t spilled;
+	uint32_t second_format; /* of the second copy of the manifest */
+	uint64_t second_len;	/* of its entries */
 };
 
 static int no_memory(struct msg *m)
@@ -177,6 +179,7 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 	struct backup_place place = {.sequence = h->sequence, .has_crc = true};
 	struct fs_tree_run whole = {.len = e.attr.size};
 	const struct known *k = find_known(w, &e);
+	size_t before = w->records.len;
 	int err = 0;
 
 	if (k) {
@@ -195,7 +198,10 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 		return err;
 	h->entries++;
 	h->bytes += backup__data_bytes(&e);
-	backup__put_entry(&w->records, &e, place);
+	backup__put_entry(&w->records, w->second_format, &e, place); /* only to measure it */
+	w->second_len += w->records.len - before;
+	w->records.len = before;
+	backup__put_entry(&w->records, BACKUP_FORMAT, &e, place);
 	return w->records.len >= BACKUP_CHUNK ? spill(w, m) : 0;
 }
 
@@ -217,42 +223,76 @@ static int put_entries(struct writing *w, struct msg *m)
 
 /* ---- the manifest ---- */
 
+static int put_records(struct writing *w, struct backup_trailer *t, struct msg *m)
+{
+	struct buf *b = &w->records;
+	int err = buf_ok(b) ? pax__data(w->pax, 0, buf_slice(b), m) : no_memory(m);
+
+	t->manifest_crc = crc32c(t->manifest_crc, b->data, b->len);
+	buf_reset(b);
+	return err;
+}
+
+static int put_copy(struct writing *w, struct backup_trailer *t, struct msg *m)
+{
+	const struct backup_file scratch = {.name = "the temporary manifest",
+					    .fd = w->job->scratch,
+					    .head = w->job->head,
+					    .records_end = w->spilled,
+					    .format = BACKUP_FORMAT};
+	struct backup_reader r = {.file = &scratch};
+	bool end = false;
+	int err = w->job->write(w->job->ctx, (struct slice){0}, m);
+
+	t->manifest_at = w->job->size;
+	t->archive_crc = w->crc;
+	backup__put_head(&w->records, t->format, &scratch.head);
+	while (!err && !end) {
+		err = backup__next(&r, &end, m);
+		if (!err && !end)
+			backup__put_entry(&w->records, t->format, &r.e, r.place);
+		if (!err && (end || w->records.len >= BACKUP_CHUNK))
+			err = put_records(w, t, m);
+	}
+	backup__reader_release(&r);
+	backup__put_trailer(&w->records, t);
+	return err ? err : put_records(w, t, m);
+}
+
+static struct backup_trailer plan_copy(struct writing *w, uint32_t format, uint64_t entries_len)
+{
+	struct backup_trailer t = {.format = format};
+
+	backup__put_head(&w->records, format, &w->job->head);
+	t.records_len = w->records.len + entries_len;
+	w->records.len = 0;
+	return t;
+}
+
 static int put_manifest(struct writing *w, struct msg *m)
 {
-	const struct backup_file scratch = {.name = "the temporary manifest", .fd = w->job->scratch};
 	struct fs_tree_entry e = {.path = BACKUP_MANIFEST, .depth = 1, .run_count = 1};
-	struct backup_trailer t = {0};
-	struct buf *b = &w->records;
-	uint64_t read = 0;
+	struct backup_trailer first = plan_copy(w, BACKUP_FORMAT, w->spilled);
+	struct backup_trailer second = plan_copy(w, w->second_format, w->second_len);
+	uint64_t first_size = backup__manifest_size(first.records_len);
 	int err;
 
-	backup__put_head(b, &w->job->head);
-	t.records_len = b->len + w->spilled;
 	e.attr = (struct fs_attr){.mode = S_IFREG | 0600,
-				  .size = backup__manifest_size(t.records_len),
+				  .size = first_size + backup__manifest_size(second.records_len),
 				  .atime_ns = (int64_t)w->job->head.time_ns,
 				  .mtime_ns = (int64_t)w->job->head.time_ns};
 	e.runs = &(struct fs_tree_run){.len = e.attr.size};
-	err = buf_ok(b) ? pax__begin(w->pax, &e, m) : no_memory(m);
-	t.manifest_at = w->job->size;
-	t.archive_crc = w->crc;
-	w->crc = 0;
-	for (; !err && b->len > 0; read += b->len) {
-		err = pax__data(w->pax, 0, buf_slice(b), m);
-		if (!err)
-			err = backup__read(&scratch, read, u64_min(w->spilled - read, BACKUP_CHUNK),
-					   b, m);
-	}
-	if (err)
-		return err;
-	t.manifest_crc = w->crc;
-	backup__put_trailer(b, &t);
-	return buf_ok(b) ? pax__data(w->pax, 0, buf_slice(b), m) : no_memory(m);
+	err = pax__begin(w->pax, &e, m);
+	if (!err)
+		err = put_copy(w, &first, m);
+	second.first_blocks = (uint32_t)(first_size / BACKUP_TAR_BLOCK);
+	second.data_crc = first.archive_crc;
+	return err ? err : put_copy(w, &second, m);
 }
 
 int backup_write(struct backup_job *j, struct msg *m)
 {
-	struct writing w = {.job = j};
+	struct writing w = {.job = j, .second_format = j->head.path[0] ? BACKUP_FORMAT : 1};
 	int err = j->base ? load_base(&w, m) : 0;
 
 	if (!err)
@@ -262,8 +302,6 @@ int backup_write(struct backup_job *j, struct msg *m)
 		err = put_entries(&w, m);
 		fs_tree_walk_free(w.walk);
 	}
-	if (!err)
-		err = j->write(j->ctx, (struct slice){0}, m);
 	if (!err)
 		err = put_manifest(&w, m);
 	if (!err)

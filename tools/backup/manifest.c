@@ -12,7 +12,6 @@
 
 #define MAGIC	      "paxfs backup"
 #define MAGIC_LEN     12u
-#define FORMAT	      2u
 #define HEAD_SIZE_MAX (256u + BACKUP_PATH_SIZE)
 #define FILE_SIZE_MAX (1ull << 53)
 
@@ -20,6 +19,8 @@ enum { /* offsets in the trailer */
        AT_MANIFEST = 0,
        AT_RECORDS_LEN = 8,
        AT_ARCHIVE_CRC = 16,
+       AT_FIRST_BLOCKS = 20,
+       AT_DATA_CRC = 24,
        AT_MAGIC = 28,
        AT_FORMAT = 40,
        AT_MANIFEST_CRC = 44,
@@ -49,7 +50,7 @@ static void end_record(struct buf *b, size_t from)
 		be32_put(b->data + from - 4, (uint32_t)(b->len - from));
 }
 
-void backup__put_head(struct buf *b, const struct backup_head *h)
+void backup__put_head(struct buf *b, uint32_t format, const struct backup_head *h)
 {
 	const uint64_t numbers[] = {h->cluster_number, h->time_ns, h->id,    h->base,
 				    h->sequence,       h->entries, h->bytes, h->stored_files,
@@ -59,11 +60,13 @@ void backup__put_head(struct buf *b, const struct backup_head *h)
 	enc_bytes(b, slice_of(h->store, sizeof(h->store)));
 	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
 		enc_u64(b, numbers[i]);
-	enc_str(b, h->path);
+	if (format >= 2)
+		enc_str(b, h->path);
 	end_record(b, from);
 }
 
-static void put_inode(struct buf *b, const struct fs_tree_entry *e, struct backup_place place)
+static void put_inode(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
+		      struct backup_place place)
 {
 	const struct fs_attr *a = &e->attr;
 
@@ -86,8 +89,10 @@ static void put_inode(struct buf *b, const struct fs_tree_entry *e, struct backu
 	enc_u64(b, a->data_version);
 	enc_u64(b, place.sequence);
 	enc_u64(b, place.offset);
-	enc_bool(b, place.has_crc);
-	enc_u64(b, place.crc);
+	if (format >= 2) {
+		enc_bool(b, place.has_crc);
+		enc_u64(b, place.crc);
+	}
 	enc_u64(b, e->run_count);
 	for (uint32_t i = 0; i < e->run_count; i++) {
 		enc_u64(b, e->runs[i].offset);
@@ -95,7 +100,8 @@ static void put_inode(struct buf *b, const struct fs_tree_entry *e, struct backu
 	}
 }
 
-void backup__put_entry(struct buf *b, const struct fs_tree_entry *e, struct backup_place place)
+void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
+		       struct backup_place place)
 {
 	size_t from = begin_record(b);
 
@@ -105,7 +111,7 @@ void backup__put_entry(struct buf *b, const struct fs_tree_entry *e, struct back
 	enc_u64(b, e->attr.mode);
 	enc_bool(b, e->link != NULL);
 	if (!e->link)
-		put_inode(b, e, place);
+		put_inode(b, format, e, place);
 	end_record(b, from);
 }
 
@@ -127,9 +133,11 @@ void backup__put_trailer(struct buf *b, const struct backup_trailer *t)
 	be64_put(p + AT_MANIFEST, t->manifest_at);
 	be64_put(p + AT_RECORDS_LEN, t->records_len);
 	be32_put(p + AT_ARCHIVE_CRC, t->archive_crc);
+	be32_put(p + AT_FIRST_BLOCKS, t->first_blocks);
+	be32_put(p + AT_DATA_CRC, t->data_crc);
 	/* NOLINTNEXTLINE(*not-null-terminated-result): the format has no NUL there */
 	memcpy(p + AT_MAGIC, MAGIC, MAGIC_LEN);
-	be32_put(p + AT_FORMAT, FORMAT);
+	be32_put(p + AT_FORMAT, t->format);
 	be32_put(p + AT_MANIFEST_CRC, crc32c(t->manifest_crc, b->data + b->len - len, len - 4));
 }
 
@@ -210,6 +218,11 @@ static int find_trailer(struct backup_file *f, struct buf *b, uint64_t *end, str
 	return no_trailer(f, b, m);
 }
 
+static uint64_t first_copy_size(const uint8_t *trailer)
+{
+	return (uint64_t)be32_get(trailer + AT_FIRST_BLOCKS) * BACKUP_TAR_BLOCK;
+}
+
 static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 			 struct backup_progress *p, struct msg *m)
 {
@@ -218,21 +231,21 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	int err;
 
 	f->format = be32_get(t + AT_FORMAT);
-	if (f->format == 0 || f->format > FORMAT)
+	if (f->format == 0 || f->format > BACKUP_FORMAT)
 		return msg_set(m, ERR_UNSUPPORTED,
 			       "%s has format %u: it needs a newer paxfs, or is damaged", f->name,
 			       f->format);
-	if (len > end || backup__manifest_size(len) > end)
+	if (len > end || backup__manifest_size(len) + first_copy_size(t) > end)
 		return damaged(f, "a part is missing", m);
 	f->manifest_at = end - backup__manifest_size(len);
 	f->records_end = f->manifest_at + len;
-	f->crc = be32_get(t + AT_ARCHIVE_CRC);
+	f->crc = be32_get(t + (first_copy_size(t) ? AT_DATA_CRC : AT_ARCHIVE_CRC));
 	err = backup__crc(f, f->manifest_at, end - 4, p, &crc, m);
 	if (err)
 		return err;
 	if (crc != be32_get(t + AT_MANIFEST_CRC))
 		return damaged(f, "its manifest has a wrong checksum", m);
-	if (f->bare && f->manifest_at > 0)
+	if (f->bare && f->manifest_at > first_copy_size(t))
 		return msg_set(m, ERR_CORRUPT, "%s is cut short: its last %u bytes are missing", f->name,
 			       BACKUP_TAR_END);
 	if (!f->bare && f->manifest_at != be64_get(t + AT_MANIFEST))
@@ -270,6 +283,20 @@ static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 	return 0;
 }
 
+/* Checks the copy that ends at @end, and leaves its trailer in @b. */
+static int check_copy(struct backup_file *f, uint64_t end, struct buf *b, struct backup_progress *p,
+		      struct msg *m)
+{
+	int err = backup__read(f, end - BACKUP_TRAILER_SIZE, BACKUP_TRAILER_SIZE, b, m);
+
+	if (err)
+		return err;
+	CHECK(b->data);
+	if (memcmp(b->data + AT_MAGIC, MAGIC, MAGIC_LEN) != 0)
+		return damaged(f, "its manifest has no trailer", m);
+	return check_trailer(f, b->data, end, p, m);
+}
+
 int backup_open(struct backup_file *f, int fd, const char *name, struct backup_progress *p,
 		struct msg *m)
 {
@@ -284,12 +311,41 @@ int backup_open(struct backup_file *f, int fd, const char *name, struct backup_p
 	CHECK(err || b.data);
 	if (!err)
 		err = check_trailer(f, b.data, end, p, m);
+	if (!err && first_copy_size(b.data))
+		err = check_copy(f, f->manifest_at, &b, p, m);
 	if (!err)
 		err = read_head(f, &b, m);
 	if (err)
 		*f = (struct backup_file){.name = name, .fd = fd, .state = BACKUP_DAMAGED};
 	buf_release(&b);
 	return err;
+}
+
+/* A user's file may look like a manifest. It gets one try at the checksum of all bytes before it.
+ */
+int backup_salvage(struct backup_file *f, struct backup_progress *p)
+{
+	off_t size = lseek(f->fd, 0, SEEK_END);
+	struct backup_file found = *f;
+	struct buf b = BUF_INIT;
+	uint64_t data_end = 0;
+	uint32_t crc = 0;
+	int err = ERR_CORRUPT;
+
+	for (off_t n = size / BACKUP_TAR_BLOCK; err && n > 0; n--)
+		err = check_copy(&found, (uint64_t)n * BACKUP_TAR_BLOCK, &b, p, NULL);
+	if (!err) {
+		CHECK(b.data);
+		data_end = found.manifest_at - first_copy_size(b.data);
+		err = read_head(&found, &b, NULL);
+	}
+	buf_release(&b);
+	if (err || backup__crc(f, 0, data_end, p, &crc, NULL) != 0 || crc != found.crc)
+		return ERR_CORRUPT;
+	*f = found;
+	f->size = (uint64_t)size;
+	f->state = BACKUP_INTACT;
+	return 0;
 }
 
 /* ---- its entries ---- */

@@ -181,15 +181,17 @@ static int failure(struct backup_args *a, struct cli_session *s, int err, const 
 /* ---- archives that are read ---- */
 
 /* A restore needs only the last manifest of a chain. */
-static int without_manifest(const struct backup_args *a, int err, bool is_last, struct msg *m)
+static int without_manifest(struct backup_args *a, int err, bool is_last, struct msg *m)
 {
 	if (strcmp(a->command, "restore") != 0 || err == ERR_NOMEM)
 		return err;
-	if (!is_last && a->skips)
+	if (a->skips && (!is_last || backup_salvage(&a->files[a->count], &a->progress) == 0))
 		return cli_error(0, "warning: %s", m->text);
 	if (!is_last)
 		msg_add(m, "; --skip-damaged restores the intact files");
-	else if (a->skips)
+	else if (!a->skips)
+		msg_add(m, "; --skip-damaged looks for a copy of the manifest");
+	else
 		msg_add(m, "; end the chain with another archive, or unpack this one with tar");
 	return err;
 }

@@ -151,6 +151,13 @@ static int check(int fd)
 	return err ? err : backup_verify(&f, 1, &progress, &why);
 }
 
+static bool is_salvaged(int fd)
+{
+	struct backup_file f = {.name = "it", .fd = fd};
+
+	return backup_salvage(&f, &progress) == 0 && backup_verify(&f, 1, &progress, &why) == 0;
+}
+
 FSC_CASE(each_changed_byte_and_each_cut_is_found)
 {
 	struct backup_file f;
@@ -165,12 +172,14 @@ FSC_CASE(each_changed_byte_and_each_cut_is_found)
 		now = was ^ (1u << at % 8);
 		CHECK_INT_EQ(pwrite(f.fd, &now, 1, at), 1);
 		missed += check(f.fd) == 0;
+		missed += is_salvaged(f.fd) != (at >= (off_t)f.manifest_at);
 		CHECK_INT_EQ(pwrite(f.fd, &was, 1, at), 1);
 	}
 	CHECK_OK(check(f.fd));
 	for (off_t size = (off_t)f.size - 1; size >= 0; size--) {
 		CHECK_OK(ftruncate(f.fd, size));
 		missed += check(f.fd) != ERR_CORRUPT;
+		missed += is_salvaged(f.fd) != (size >= (off_t)f.manifest_at + BACKUP_TAR_BLOCK);
 	}
 	CHECK_INT_EQ(missed, 0);
 	close(f.fd);

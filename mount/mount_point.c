@@ -20,6 +20,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount_internal.h"
+#include "mount/mount_type.h"
 
 #define PROBE_S 2
 
@@ -112,7 +113,7 @@ bool mount_is_dead(const char *path)
 {
 	char type[64];
 
-	return mounted_on(path, type) && strcmp(type, "fuse.paxfs") == 0 && is_dead(path);
+	return mounted_on(path, type) && mount_type_is_paxfs(type) && is_dead(path);
 }
 
 bool mount_detach_dead(const char *path)

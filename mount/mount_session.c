@@ -24,6 +24,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_type.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
@@ -452,13 +453,13 @@ static char *libfuse_options(const struct mount_config *cfg)
 	const struct mount_options *o = cfg->options;
 	char *name = escape_commas(o->fsname ? o->fsname : cfg->endpoints), *out;
 
-	out = mem_must_printf("fsname=%s,subtype=paxfs%s%s%s%s%s%s%s%s%s%s", name,
-			      o->read_only ? ",ro" : ",rw", o->allow_other ? ",allow_other" : "",
-			      o->default_permissions ? ",default_permissions" : "",
-			      o->suid ? ",suid" : ",nosuid", o->dev ? ",dev" : ",nodev",
-			      o->exec ? "" : ",noexec", o->noatime ? ",noatime" : "",
-			      o->debug ? ",debug" : "", o->kernel ? "," : "",
-			      o->kernel ? o->kernel : "");
+	out = mem_must_printf(
+		"fsname=%s,subtype=paxfs%s%s%s%s%s%s%s%s%s%s%s", name,
+		o->subdir ? MOUNT_TYPE_SUBDIR : "", o->read_only ? ",ro" : ",rw",
+		o->allow_other ? ",allow_other" : "",
+		o->default_permissions ? ",default_permissions" : "", o->suid ? ",suid" : ",nosuid",
+		o->dev ? ",dev" : ",nodev", o->exec ? "" : ",noexec", o->noatime ? ",noatime" : "",
+		o->debug ? ",debug" : "", o->kernel ? "," : "", o->kernel ? o->kernel : "");
 	mem_free(name);
 	return out;
 }

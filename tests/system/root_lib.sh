@@ -36,7 +36,7 @@ in_root() {
 	shift
 	# shellcheck disable=SC2016 # expanded inside
 	unshare --mount --pid --fork --kill-child "${options[@]}" bash -ec '
-		umount -acl -t fuse.paxfs || true # copies, which would keep the mounts of other tests alive
+		umount -acl -t fuse.paxfs,fuse.paxfs.subdir || true # copies, which would keep the mounts of other tests alive
 		mount --rbind /dev "$0/dev"
 		mount -t proc proc "$0/proc"
 		! [ "$1" = --loopback ] || { ip link set lo up; shift; }

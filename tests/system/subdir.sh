@@ -140,6 +140,15 @@ test_a_volume() {
 	grep -x ' *8' "$MNT/teams/v/size"
 }
 
+test_a_released_restore_spares_the_store() {
+	local old=${PAXFS%/*}/releases/564c833a/paxfs
+	mount_anew subdir=teams
+	touch "$MNT/newer"
+	exits 2 'no mount of paxfs' contained "$old" snapshot restore early . --yes
+	exits 1 "${BOX#/}" contained "$old" snapshot restore early "$BOX" --yes -e "$(store_endpoints)"
+	rm "$MNT/newer"
+}
+
 test_bad_paths() {
 	ln -s d "$MNT/link"
 	exits 1 'subdir: /d/none: no such directory' mount_anew subdir=/d/none/x

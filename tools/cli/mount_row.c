@@ -5,6 +5,7 @@
 #include <sys/sysmacros.h>
 
 #include "base/parse.h"
+#include "mount/mount_type.h"
 
 /* The next field, with \ooo turned into bytes; "" behind the last one. */
 static const char *next_field(char **rest)
@@ -63,7 +64,7 @@ bool mount_row_parse(char *line, struct mount_row *out)
 	r.flags = flags_of(next_field(&rest));
 	rest = tail + strlen(" - ");
 	type = next_field(&rest);
-	r.paxfs = strcmp(type, "fuse.paxfs") == 0;
+	r.paxfs = mount_type_is_paxfs(type);
 	r.autofs = strcmp(type, "autofs") == 0;
 	r.source = next_field(&rest);
 	r.flags |= flags_of(next_field(&rest)) & ST_RDONLY;

@@ -8,6 +8,7 @@
 #undef BLOCK_SIZE /* of <linux/fs.h> */
 
 #include "base/err.h"
+#include "mount/mount_type.h"
 #include "tools/commands/remount.h"
 
 static bool paxfs_on(const char *path)
@@ -18,7 +19,7 @@ static bool paxfs_on(const char *path)
 
 	while (f && (e = getmntent(f)) != NULL)
 		if (strcmp(e->mnt_dir, path) == 0) /* the last one is on top */
-			found = strcmp(e->mnt_type, "fuse.paxfs") == 0;
+			found = mount_type_is_paxfs(e->mnt_type);
 	if (f)
 		endmntent(f);
 	return found;

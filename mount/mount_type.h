@@ -1,0 +1,17 @@
+/* The types of our mounts in the kernel's table. */
+#ifndef PAXFS_MOUNT_MOUNT_TYPE_H
+#define PAXFS_MOUNT_MOUNT_TYPE_H
+
+#include <stdbool.h>
+#include <string.h>
+
+/* Commands of 0.3 take the root of each "fuse.paxfs" for the store's root, and would restore the
+ * whole store. mount(8) drops the suffix when it looks for its helper. */
+#define MOUNT_TYPE_SUBDIR ".subdir"
+
+static inline bool mount_type_is_paxfs(const char *type)
+{
+	return strcmp(type, "fuse.paxfs") == 0 || strcmp(type, "fuse.paxfs" MOUNT_TYPE_SUBDIR) == 0;
+}
+
+#endif

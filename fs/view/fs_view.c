@@ -440,6 +440,20 @@ static void check_size(struct fs_view *v)
 		v->too_large = view__doom(v, ERR_LIMIT) == ERR_LIMIT;
 }
 
+static void note_data(struct fs_view *v, const struct txn_mini *m)
+{
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		const struct txn_mut *u = &m->muts[i];
+		struct txn_entry *e;
+
+		if (u->kind == TXN_CUT || !volume_of_key(u->key))
+			continue;
+		e = txn_overlay_find(v->overlay, u->key);
+		if (e)
+			e->takes_data = true;
+	}
+}
+
 static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fs_view *v = container_of(x, struct fs_view, executor);
@@ -455,6 +469,7 @@ static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct tx
 	if (err == ERR_CONFLICT || err == ERR_NOMEM)
 		return view__doom(v, err);
 	if (!err) {
+		note_data(v, m);
 		note_mtimes(v, m);
 		unload_blocks(v, m);
 		view__stage_kick(v);

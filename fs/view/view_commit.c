@@ -99,6 +99,21 @@ static bool goes_with_commit(struct fs_view *v, const struct fs_key_parts *g)
 	       base.size <= DELETE_NOW_MAX;
 }
 
+/* A full volume refuses PUT, so a record that does not grow takes another mutation. */
+static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e, uint8_t kind)
+{
+	size_t len = e->value.len;
+
+	if (kind == FS_KIND_INODE)
+		set_field(op, e, (struct txn_field){.width = FS_INODE_SIZE});
+	else if (kind == FS_KIND_BLOCK && !e->takes_data)
+		txn_cut(&op->m, e->key, len);
+	else if (kind != FS_KIND_BLOCK && len == e->base.len && len > 0 && len <= UINT16_MAX)
+		txn_set(&op->m, e->key, (struct txn_field){.width = (uint16_t)len}, e->value);
+	else
+		txn_overlay_write(&op->m, e);
+}
+
 static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
 	struct fs_op *op = ctx;
@@ -121,10 +136,8 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 	} else if (p.kind == FS_KIND_INODE && e->base_version && !differs(e, FS_F_ATIME)) {
 		set_field(op, e, BEFORE_ATIME);
 		set_field(op, e, AFTER_ATIME);
-	} else if (p.kind == FS_KIND_INODE && e->base_version && e->version &&
-		   volume_of(p.number)) {
-		set_field(op, e,
-			  (struct txn_field){.width = FS_INODE_SIZE}); /* a quota refuses PUT */
+	} else if (e->base_version && e->version && volume_of_key(e->key) && !(x && x->fresh)) {
+		rewrite_in_volume(op, e, p.kind);
 	} else {
 		txn_overlay_write(&op->m, e);
 	}

@@ -22,7 +22,7 @@ struct txn_entry { /* what is known of one key */
 	bool unloaded;			/* only the store has its value */
 
 	/* for the owner */
-	bool busy;
+	bool busy, takes_data;
 	uint32_t weight;
 	TAILQ_ENTRY(txn_entry) link;
 };

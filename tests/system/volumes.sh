@@ -63,6 +63,7 @@ churn() { # churn DIR: until $T/stop exists
 
 test_start() {
 	found 3 3
+	px balance --off # its moves would refuse those of the tests
 	faulty_mount
 	exits 0 'no volumes' px volume ls
 }
@@ -158,6 +159,37 @@ test_a_full_volume() {
 	equals_a_walk "$NAME"
 	px volume set "$V" --inodes 0
 	touch "$V/third"
+}
+
+test_a_full_volume_shrinks() {
+	local dir script='truncate -s 40000 cut; : >emptied; chmod 600 acl; mv from onto; mv name longer_name
+		fallocate -p -o 100 -l 65436 punched; setfattr -x user.a cut; rm link symlink; mv many/* old; rmdir many'
+	begin
+	for dir in "$T/model" "$V/plain" "$V/txn"; do
+		mkdir -p "$dir"/{many,old}
+		cd "$dir"
+		seq 20000 | tee cut emptied acl from punched >name
+		touch onto {many,old}/{1..100}
+		setfacl -m u:1:r acl
+		setfattr -n user.a -v b cut
+		ln acl link
+		ln -s acl symlink
+	done
+	px txn -q -- sh -ec 'echo new 1<>name; truncate -s 4 name' # more than a cut
+	echo new | tee "$T/model/name" >"$V/plain/name"
+	px volume set "$V" --quota 4K --inodes 1
+	px txn -- sh -c 'truncate -s 9 cut; seq 999 >>cut' 2>&1 | grep 'reached its quota'
+	px txn -q -- sh -ec "$script"
+	for dir in "$T/model" "$V/plain"; do
+		env -C "$dir" sh -ec "$script"
+		diff -r "$dir" .
+	done
+	getfacl acl | grep -x mask::---
+	truncate -s 50000 cut
+	cmp -i 40000 -n 10000 cut /dev/zero
+	cd "$V"
+	px txn -q -- rm -r plain txn
+	equals_a_walk "$NAME"
 }
 
 test_lowering_under_load() {
@@ -277,5 +309,13 @@ test_a_rescue() {
 	px volume create after_the_rescue
 	exits 1 "$EDQUOT" touch "$V/g"
 	equals_a_walk a_rescue
+}
+
+test_fsck_finds_a_wrong_counter() { # after the rescue, node 1 has the only copy
+	node_kill 1 TERM
+	"$PROG/diverge" "$T/data/n1" 1 counter
+	serve 1
+	endpoints
+	soon exits 4 'volume [0-9]+ counts .* but has' px fsck
 }
 run_tests

@@ -1,5 +1,6 @@
-/* diverge DATA_DIR GROUP: changes the last byte of a group's first large block of file data, in a
- * node that is stopped. The engine writes sound checksums: only other replicas show it. */
+/* diverge DATA_DIR GROUP [counter]: changes the last byte of a group's first large block of file
+ * data, or of its first counter of a volume, in a node that is stopped. The engine writes sound
+ * checksums: only other replicas show it, or fsck. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -9,22 +10,23 @@
 
 #define LARGE 4096u
 
-static bool change_block(struct engine_group *g)
+static bool change_first(struct engine_group *g, enum engine_table table, struct slice from,
+			 size_t len_min)
 {
-	struct engine_iter *it = engine_iter_new(g, TABLE_BLOCK, (struct slice){0}, (struct slice){0});
+	struct engine_iter *it = engine_iter_new(g, table, from, (struct slice){0});
 	struct buf key = BUF_INIT, value = BUF_INIT;
 	bool found;
 
-	for (; engine_iter_valid(it) && value.len < LARGE; engine_iter_next(it))
+	for (; engine_iter_valid(it) && value.len < len_min; engine_iter_next(it))
 		if (buf_set(&key, engine_iter_key(it)) != 0 ||
 		    buf_set(&value, engine_iter_value(it)) != 0)
 			abort();
 	engine_iter_free(it);
-	found = value.len >= LARGE;
+	found = value.len >= len_min;
 	if (found) {
 		value.data[value.len - 1] ^= 1;
 		engine_begin(g);
-		engine_put(g, TABLE_BLOCK, buf_slice(&key), buf_slice(&value));
+		engine_put(g, table, buf_slice(&key), buf_slice(&value));
 		engine_commit(g, engine_applied(g));
 	}
 	buf_release(&key);
@@ -34,14 +36,14 @@ static bool change_block(struct engine_group *g)
 
 int main(int argc, char **argv)
 {
-	struct msg m = {"usage: diverge DATA_DIR GROUP"};
+	struct msg m = {"usage: diverge DATA_DIR GROUP [counter]"};
 	struct engine_group *g;
 	struct cell_config cfg = {0};
 	struct cell_store *cells;
 	struct engine *e;
 	bool done;
 
-	if (argc == 3 && chdir(argv[1]) == 0)
+	if (argc >= 3 && chdir(argv[1]) == 0)
 		cfg.device = cell_device_dir(".", "blocks");
 	if (!cfg.device || cell_store_open(&cfg, &cells, &m) != 0 ||
 	    engine_rocks_open(&(struct engine_config){.dir = "engine"}, &e, &m) != 0) {
@@ -50,12 +52,15 @@ int main(int argc, char **argv)
 	}
 	engine_use_cells(e, cells);
 	g = engine_group_open(e, (uint32_t)strtoul(argv[2], NULL, 10));
-	done = change_block(g) && engine_flush(e) == 0;
+	done = argc > 3 ? change_first(g, TABLE_STATE, slice_str("u"), 1)
+			: change_first(g, TABLE_BLOCK, (struct slice){0}, LARGE);
+	done = done && engine_flush(e) == 0;
 	engine_group_close(g);
 	engine_close(e);
 	cell_store_close(cells);
 	cell_device_free(cfg.device);
 	if (!done)
-		fprintf(stderr, "diverge: group %s has no large block, or the flush failed\n", argv[2]);
+		fprintf(stderr, "diverge: group %s has no such record, or the flush failed\n",
+			argv[2]);
 	return !done;
 }

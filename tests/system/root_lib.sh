@@ -16,14 +16,17 @@ bootstrap() { # bootstrap RELEASE TARGET [OPTION...] <SOURCES: with this machine
 
 bare_root() { # makes $ROOT from BUILD/debian-root.tar, and that archive if it is missing
 	local base=$BUILD/debian-root.tar
-	if [ ! -f "$base" ]; then
+	(
+		flock 9
+		[ ! -f "$base" ] || exit 0
 		sources | grep -q . || die "apt knows no sources of $VERSION_CODENAME: run apt-get update"
 		sources | bootstrap "$VERSION_CODENAME" "$base.tmp.tar"
 		mv "$base.tmp.tar" "$base"
-	fi
+	) 9>"$base.lock"
 	mkdir "$ROOT"
 	tar -C "$ROOT" --exclude='./dev/*' -xf "$base"
 	cp /etc/resolv.conf "$ROOT/etc/"
+	echo force-unsafe-io >"$ROOT/etc/dpkg/dpkg.cfg.d/scratch"
 }
 
 # in_root OPTION... -- COMMAND...: runs it there, with options of unshare(1)

@@ -80,8 +80,9 @@ lane() {
 }
 for _ in $(seq "$LANES"); do lane "$@" & done
 wait
-[[ " $* " != *" package "* ]] || run_one package
+[[ " $* " != *" package "* ]] || run_one package &
 [[ " $* " != *" deploy "* ]] || run_one deploy
+wait
 
 for name in "$@"; do
 	read -r p _ f _ <"$work/$name.verdict" || f=1

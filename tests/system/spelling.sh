@@ -41,7 +41,7 @@ test_errors_name_option_value_and_example() {
 	exits 2 '--by must be mount, call, directory, group or transaction, not "x"' px top --by x
 	exits 2 '--dead must be a list of node ids, not "1;2" .example' px rescue --dead '1;2'
 	exits 2 '--uid must be a number from 0 to .*, not "no-such"' px access grant user a --uid no-such
-	PAXFS_ENDPOINTS=nonsense exits 2 'PAXFS_ENDPOINTS: nonsense: not an address' px status
+	PAXFS_ENDPOINTS=7400 exits 2 'PAXFS_ENDPOINTS: 7400: not an address' px status
 }
 test_the_own_name_gets_a_warning() {
 	local pattern='self:7400 resolves to the loopback address 127.0.1.1:7400.*/etc/hosts'

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/cli/address_book.h"
@@ -225,7 +226,7 @@ static char *find_endpoints(struct cli_session *s, const char **origin)
 
 	if (s->options->endpoints || (env && *env)) {
 		*origin = s->options->endpoints ? "--endpoints" : "PAXFS_ENDPOINTS";
-		return mem_must_strdup(s->options->endpoints ? s->options->endpoints : env);
+		return address_list_with_ports(s->options->endpoints ? s->options->endpoints : env);
 	}
 	if (s->keyring->file.endpoints[0])
 		return mem_must_strdup(s->keyring->file.endpoints);

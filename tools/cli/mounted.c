@@ -12,6 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/control_protocol.h"
@@ -198,6 +199,21 @@ static int add_subdir(struct buf *key, const char *file, struct mounted_path *p)
 	return error == ENODATA || error == EOPNOTSUPP ? 0 : error;
 }
 
+/* The name of fsname= must not pass for a host. It has no comma, and a mount of a lone host ends
+ * its source with a slash. */
+static char *source_of(const struct mount_row *row)
+{
+	char *source = mem_must_strdup(row->source), *slash = strchr(source, '/'), *list;
+
+	if (slash && !slash[1])
+		*slash = '\0';
+	else if (!strpbrk(source, ",:"))
+		return source;
+	list = address_list_with_ports(source);
+	mem_free(source);
+	return list;
+}
+
 static int make_key(const struct walk *w, struct mounted_path *p)
 {
 	size_t place = strcmp(w->row.place, "/") == 0 ? 0 : strlen(w->row.place);
@@ -225,7 +241,7 @@ static int make_key(const struct walk *w, struct mounted_path *p)
 	buf_add_u8(&key, 0);
 	buf_must(&key);
 	p->key = mem_must_strdup(key.len > 1 ? (const char *)key.data : "/");
-	p->source = mem_must_strdup(w->row.source);
+	p->source = source_of(&w->row);
 	p->wants_dir = last && (strcmp(last, "/") == 0 || strcmp(last, "/.") == 0);
 	buf_release(&key);
 	return error;
@@ -339,7 +355,7 @@ char *mounted_here(void)
 	char *source;
 
 	find_row(&row, mount_of(AT_FDCWD));
-	source = row.paxfs ? mem_must_strdup(row.source) : NULL;
+	source = row.paxfs ? source_of(&row) : NULL;
 	free(row.line);
 	return source;
 }

@@ -5,6 +5,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/commands/cmd_access.h"
@@ -175,16 +176,18 @@ int access_forget(struct access_args *a)
 {
 	const char *typed = a->options.endpoints;
 	struct net_public cluster = {{0}};
-	char *numeric, *addresses;
+	char *named, *numeric, *addresses;
 	struct msg m = {""};
 	int err;
 
 	if (a->word_count ? typed || !net_public_parse(a->words[0], &cluster) : !typed)
 		return cli_usage("access", "`forget` takes either a cluster's key or --endpoints");
-	numeric = typed ? cli_resolve_list(typed, &m) : NULL;
-	addresses = mem_must_printf("%s,%s", typed ? typed : "", numeric ? numeric : "");
+	named = address_list_with_ports(typed ? typed : "");
+	numeric = typed ? cli_resolve_list(named, &m) : NULL;
+	addresses = mem_must_printf("%s,%s", named, numeric ? numeric : "");
 	err = forget(a, &cluster, addresses, &m);
 	mem_free(addresses);
 	mem_free(numeric);
+	mem_free(named);
 	return err ? cli_error(CLI_FAILED, "%s", m.text) : CLI_OK;
 }

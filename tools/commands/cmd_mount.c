@@ -11,6 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -52,6 +53,7 @@ static const char help[] =
 struct mount_args {
 	const char *source, *log, *token_file;
 	char *found; /* the source, if nobody has typed it; owned */
+	char *named; /* the source, with all ports; owned */
 	char *typed_options; /* owned */
 	char *mountpoint; /* absolute; owned */
 	struct mount_options options;
@@ -86,7 +88,7 @@ static int open_keyring(struct mount_args *a, const char *endpoints, struct msg 
 	int err = keyring_open(a->options.key_file, &a->keyring, m);
 
 	if (!err)
-		err = keyring_aim(a->keyring, a->source, endpoints, m);
+		err = keyring_aim(a->keyring, a->named, endpoints, m);
 	if (err)
 		return err;
 	if (a->options.store_owner != KV_NO_UID)
@@ -275,7 +277,7 @@ static int tell(const struct mount_args *a, int err, const struct msg *m)
 
 static bool is_list(const char *word)
 {
-	return word[0] != '/' && strchr(word, ':');
+	return word[0] != '/' && strpbrk(word, ",:");
 }
 
 /* NULL: the words are as they should be. Else what is wrong with them; owned. */
@@ -305,11 +307,15 @@ static int run(struct mount_args *a, struct msg *m)
 	err = check_directory(a->mountpoint, m);
 	if (err)
 		return err;
-	endpoints = cli_resolve_list(a->source, m);
+	a->named = address_list_with_ports(a->source);
+	endpoints = cli_resolve_list(a->named, m);
 	if (!endpoints)
 		return ERR_USAGE;
-	if (!a->options.fsname) /* as given: mount(8) compares it with fstab */
-		a->options.fsname = mem_must_strdup(a->source);
+	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
+	 * that a lone word is a host. */
+	if (!a->options.fsname)
+		a->options.fsname =
+			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
 	err = a->foreground ? serve(a, endpoints, m) : run_background(a, endpoints, m);
 	mem_free(endpoints);
 	return err;
@@ -336,6 +342,7 @@ static void args_release(struct mount_args *a)
 	mount_options_release(&a->options);
 	mem_free(a->mountpoint);
 	mem_free(a->found);
+	mem_free(a->named);
 	mem_free(a->typed_options);
 }
 
@@ -465,14 +472,19 @@ static int enter_store_apart(struct mount_args *a)
 static int run_command(struct mount_args *a)
 {
 	struct msg m = {""};
+	bool is_new = a->persist && access(a->mountpoint, F_OK) != 0 && errno == ENOENT;
 	int rc = a->persist ? persist_prepare(a->mountpoint, a->typed_options) : CLI_OK, err;
 
 	if (rc == CLI_OK && (a->token_file || a->persist))
 		rc = enter_store_apart(a);
-	if (rc != CLI_OK)
+	if (rc == CLI_OK && a->persist) {
+		a->named = address_list_with_ports(a->source);
+		rc = persist_install(a->mountpoint, a->typed_options, a->named);
+	}
+	if (rc != CLI_OK && is_new)
+		(void)rmdir(a->mountpoint);
+	if (rc != CLI_OK || a->persist)
 		return rc;
-	if (a->persist)
-		return persist_install(a->mountpoint, a->typed_options, a->source);
 	err = run(a, &m);
 	return err ? tell(a, err, &m) : CLI_OK;
 }

@@ -42,8 +42,8 @@ static const char help[] =
 	"hands its leaderships to other nodes. The first form is for the nodes of\n"
 	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n\n"
 	"  -i, --id N             the node's number in the cluster, 1 to 1023\n"
-	"  -l, --listen ADDRESS   HOST:PORT or unix:/PATH; with port 0, the port that the\n"
-	"                         cluster knows, or any free one if the node is new\n"
+	"  -l, --listen ADDRESS   HOST (port 7400), HOST:PORT or unix:/PATH; port 0 is\n"
+	"                         the one that the cluster knows, or else any free one\n"
 	"                         (default: port 0 of the interface that leads to --join)\n"
 	"  -a, --advertise ADDR   where others reach the node (default: where it listens)\n"
 	"  -d, --data DIR         data directory, created if it is missing\n"
@@ -593,11 +593,11 @@ static void warn_of_loopback(const struct node_args *a)
 
 /* Names become numbers once, here. Nodes of --join that cannot be found yet will find this one: a
  * name server may start later. */
-static int resolve(struct node_args *a)
+static int resolve_names(struct node_args *a)
 {
 	struct msg m = {""};
 
-	if (a->cfg.join && a->cfg.join[0] && cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
+	if (a->cfg.join && cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
 		return cli_usage("node", "--join %s", m.text);
 	if (!a->cfg.listen && (!a->join || !probe_own_side(a->join, a->listen)))
 		return cli_usage("node", "no interface leads to --join: correct it, or give --listen");
@@ -606,11 +606,27 @@ static int resolve(struct node_args *a)
 	if (a->cfg.advertise && net_resolve(a->cfg.advertise, a->advertise, &m) != 0)
 		return cli_usage("node", "--advertise %s", m.text);
 	warn_of_loopback(a);
+	return CLI_OK;
+}
+
+static int resolve(struct node_args *a)
+{
+	char *join = a->cfg.join && a->cfg.join[0] ? address_list_with_ports(a->cfg.join) : NULL;
+	char *own = a->cfg.listen ? address_with_port(a->cfg.listen) : NULL;
+	char *advertised = a->cfg.advertise ? address_with_port(a->cfg.advertise) : NULL;
+	int rc;
+
+	a->cfg.join = join;
+	a->cfg.listen = own;
+	a->cfg.advertise = advertised;
+	rc = resolve_names(a);
 	a->cfg.join = a->join;
 	a->cfg.listen = a->listen;
-	if (a->cfg.advertise)
-		a->cfg.advertise = a->advertise;
-	return CLI_OK;
+	a->cfg.advertise = advertised ? a->advertise : NULL;
+	mem_free(join);
+	mem_free(own);
+	mem_free(advertised);
+	return rc;
 }
 
 int cmd_node(int argc, char **argv)

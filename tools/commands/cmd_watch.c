@@ -27,7 +27,7 @@ static const char help[] =
 	"  -n, --count N          print this many lines (default: no limit)\n"
 	"  -k, --stored-key HEX   watch a key of the underlying store instead of a file\n"
 	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: those of the\n"
-	"                         mount, $PAXFS_ENDPOINTS, or the store in ./run/data)\n"
+	"                         mount, $PAXFS_ENDPOINTS, ./run/data, or your only pin)\n"
 	"  -t, --timeout TIME     end after this time (default 0: never)\n"
 	"  -o, --output FORMAT    text (default) or json\n"
 	"  -h, --help             print this summary\n";

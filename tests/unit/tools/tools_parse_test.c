@@ -1,4 +1,5 @@
 /* Ids and lists on command lines; exit codes. */
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/check.h"
@@ -52,9 +53,18 @@ static void endpoint_lists(void)
 	CHECK_TRUE(m.text[0] != '\0');
 }
 
+static void default_ports(void)
+{
+	char *list = address_list_with_ports("a, 10.0.0.1 [::1],b:1,[::1]:2,::1,7401,/x,unix:/a b");
+
+	CHECK_STR_EQ(list, "a:7400,10.0.0.1:7400,[::1]:7400,b:1,[::1]:2,::1,7401,/x,unix:/a b");
+	mem_free(list);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(numbers),
 	CHECK_TEST(exit_codes),
 	CHECK_TEST(endpoint_lists),
+	CHECK_TEST(default_ports),
 };
 CHECK_MAIN(tests)

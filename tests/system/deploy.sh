@@ -88,7 +88,7 @@ test_start() {
 	local i fs
 	mkdir "$T/deb"
 	touch "$T"/{net,token,pasted}
-	make -C "$TREE" BUILD="$BUILD" DEB_DIR="$T/deb" deb
+	DPKG_DEB_COMPRESSOR_LEVEL=0 make -C "$TREE" BUILD="$BUILD" DEB_DIR="$T/deb" deb
 	cp "$T"/deb/paxfs_*.deb "$ROOT/tmp/paxfs.deb"
 	in_root -- apt-get install -y --no-install-recommends --reinstall /tmp/paxfs.deb
 	[ "$(uname -m)" != x86_64 ] || [ -d "$ROOT/uml" ] ||
@@ -113,9 +113,11 @@ test_nodes_by_hand() {
 	follow 'Set up nodes by hand'
 	is_whole
 	refuses n2 'in use' paxfs setup
+	[ ! -e "$T/n2/fs/var/lib/paxfs/7400" ]
 	on n1 paxfs access grant node foreign >"$T/foreign"
 	for i in 1 2 3; do on n$i "systemctl disable --now paxfs-node@$i"; done
 	refuses n2 'has not joined the store at 10.0.0.1' paxfs join -t 1 --data /data <"$T/foreign"
+	grep 'kept /data' "$T/said"
 	for i in 1 2 3; do on n$i "rm -rf /etc/paxfs/{keys,node-$i.conf}"; done
 }
 test_mistakes_install_nothing() {
@@ -126,9 +128,18 @@ test_mistakes_install_nothing() {
 	refuses n2 'no token' paxfs join <<<nonsense
 	refuses n2 'standard input' paxfs join secret
 	refuses web 'not empty' paxfs mount --token-file - --persist /var/log </dev/null
-	refuses web 'no token' paxfs mount --token-file - --persist /srv </dev/null
+	refuses web 'no token' paxfs mount --token-file - --persist /srv/new </dev/null
+	[ ! -e "$T/web/fs/srv/new" ]
+	refuses n1 'another setup' flock /run/paxfs-setup.lock paxfs setup
 	[ -z "$(find "$T"/*/upper/etc -name '*7400*' -o -name '*srv*')" ]
 	[ ! -e "$T/n1/fs/home/d" ]
+}
+test_a_failed_setup_is_undone() {
+	local before state='stat -c "%U %a" /data; find /data /etc/systemd/system; find /etc/paxfs -name "*.pin"'
+	before=$(on n1 "touch /data/lost+found/file; $state")
+	on n1 'echo OPTIONS=--nonsense >/etc/paxfs/node-7400.conf'
+	refuses n1 'service failed' paxfs setup --data /data
+	diff <(echo "$before") <(on n1 "rm /etc/paxfs/node-7400.conf; $state")
 }
 test_four_commands() {
 	on n1 'paxfs setup --data /data & until [ -e /data/cluster ]; do kill -0 $!; sleep 0.01; done; kill -9 $!'
@@ -161,9 +172,19 @@ test_more_mounts() {
 	on n1 rmdir /srv
 	follow 'Mount from fstab'
 	has_files n2 /mnt
+	on n2 'cd /mnt; paxfs ls' | grep -x bash
 	on web 'paxfs mount --persist "/mnt/a b-c%i/"; ls "/mnt/a b-c%i/bash"'
 	refuses web 'service failed' paxfs mount --persist /mnt/old -o snapshot=none
-	on web 'rmdir /mnt/old; [ ! -e /etc/paxfs/mount-mnt-old.conf ]'
+	on web '[ ! -e /mnt/old ]; [ ! -e /etc/paxfs/mount-mnt-old.conf ]'
+}
+test_a_lone_host_needs_no_port() {
+	on web 'echo 10.0.0.2 n2 >>/etc/hosts; mkdir /lone; echo "n2 /lone paxfs defaults" >fstab
+		mount -aT fstab; mount -aT fstab
+		(cd /lone; paxfs ls | grep -x bash)
+		umount /lone
+		grep n2:7400 /etc/paxfs/keys/*.pin
+		paxfs access forget -e n2
+		! grep n2:7400 /etc/paxfs/keys/*.pin'
 }
 
 comes_back() { # comes_back MACHINE DIR UNIT
@@ -247,11 +268,19 @@ test_a_fourth_node() {
 	on n1 paxfs nodes | grep 10.0.0.3:7401
 	on n1 paxfs fsck
 }
+test_a_forgotten_node_needs_an_empty_directory() {
+	local id
+	id=$(on n1 paxfs nodes | awk '/10.0.0.3:7401/ { print $1 }')
+	on n1 "paxfs nodes drain $id --wait; paxfs nodes forget $id"
+	on n1 paxfs access grant node again >"$T/again"
+	refuses n3 'has forgotten the node' paxfs join --listen 10.0.0.3:7401 <"$T/again"
+	on n3 'systemctl stop paxfs-node@7401; rm -r /var/lib/paxfs/7401; paxfs join --listen 10.0.0.3:7401' <"$T/again"
+}
 test_two_pins_name_no_store() {
 	on web paxfs setup --listen 10.0.0.4 --data /data
 	refuses web 'no store given' paxfs ls
 	on web 'cd /srv; paxfs ls' | grep -x bash
-	refuses web 'names another store' paxfs mount --persist 10.0.0.4:7400 /srv
+	refuses web 'names another store' paxfs mount --persist 10.0.0.4 /srv
 }
 test_the_whole_page_was_typed() {
 	diff <(sed -nE 's/^    ([a-z0-9]+# )/\1/p' "$TREE/docs/deploying.md" | sort) <(sort "$T/typed")
@@ -262,26 +291,32 @@ test_automount() {
 	[ -d "$ROOT/uml" ] || { note "user-mode Linux needs x86-64" && return; }
 	make_machine uml
 	echo 1 >"$CGROUP/cgroup.kill" # the other machines
+	# This kernel is slow, so systemd starts only what the mount needs.
+	echo '127.0.0.1 /mnt paxfs _netdev,x-systemd.automount 0 0' >"$fs/etc/fstab"
+	rm -r "$fs/etc/systemd/system/network-online.target.wants"
+	find "$fs/lib/systemd/system-generators" ! -type d ! -name '*fstab*' -delete
+	printf '[Unit]\nDefaultDependencies=no\n[Service]\nExecStart=/play\nStandardOutput=file:/play.log\n' \
+		>"$fs/etc/systemd/system/play.service"
 	install /dev/stdin "$fs/init" <<-'END'
-		#!/usr/bin/setsid /bin/bash
-		# This process group is the automounter. Like systemd, it runs the mount program inside the group.
-		exec >/play.log 2>&1
-		set -ex
-		trap sync EXIT
-		export PATH=/usr/sbin:/usr/bin
-		mount -t proc proc /proc
-		mount -t tmpfs run /run
-		for module in fuse/fuse autofs/autofs4; do insmod /uml/usr/lib/uml/modules/*/kernel/fs/$module.ko; done
-		mkfifo /run/{ready,requests}
-		paxfs node --id 1 --bootstrap 1 --listen unix:/run/node --data /run/data --ready-fd 9 9>/run/ready &
+		#!/bin/sh
+		for module in fuse/fuse autofs/autofs4; do /sbin/insmod /uml/usr/lib/uml/modules/*/kernel/fs/$module.ko; done
+		exec /sbin/init --unit=play.service
+	END
+	install /dev/stdin "$fs/play" <<-'END'
+		#!/bin/bash -ex
+		trap 'sync; systemctl -ff poweroff' EXIT
+		unmounted() { while pgrep 'mount|restart' || systemctl is-active mnt.mount; do sleep 0.2; done; }
+		mount -t tmpfs disk /srv
+		mkfifo /run/ready
+		paxfs node --id 1 --bootstrap 1 --listen 127.0.0.1 --data /srv/data --ready-fd 9 9>/run/ready &
 		read -r </run/ready
-		exec 3<>/run/requests
-		mount -i -t autofs -o fd=3,pgrp=$$,minproto=5,maxproto=5,direct automounter /mnt
-		mount.paxfs unix:/run/node /mnt
+		systemctl start mnt.automount
 		echo hello >/mnt/file
-		setsid -w grep hello /mnt/file
-		umount /mnt
-		while pgrep -x mount.paxfs; do sleep 0.2; done # it would wait for ever if its end counted as a use
+		kill -KILL "$(pgrep -P "$(pgrep -x paxfs-restarter)")"
+		unmounted
+		grep hello /mnt/file
+		systemctl stop mnt.mount
+		unmounted # it would wait for ever if the mount's end counted as a use
 		touch /passed
 	END
 	(

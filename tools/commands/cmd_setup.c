@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <grp.h>
 #include <limits.h>
 #include <poll.h>
@@ -12,6 +13,8 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/file.h>
+#include <sys/fsuid.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -19,16 +22,18 @@
 #include <unistd.h>
 
 #include "admin/cluster_create.h"
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "net/address.h"
 #include "net/net.h"
+#include "tools/ask/interrupt.h"
 #include "tools/ask/probe_port.h"
 #include "tools/commands/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/commands/service.h"
 
-#define PORT	"7400"
+#define LOCK	"/run/paxfs-setup.lock"
 #define STATE	"/var/lib/paxfs"
 #define LOOK_MS 50
 #define GO_ON	(-1)
@@ -46,7 +51,7 @@ static const char help_join[] =
 static const char help_options[] =
 	"  -d, --data DIR         data directory (default " STATE "/PORT)\n"
 	"  -l, --listen ADDRESS   HOST or HOST:PORT (default: this machine's address,\n"
-	"                         port " PORT ")\n"
+	"                         port " ADDRESS_DEFAULT_PORT ")\n"
 	"  -t, --timeout TIME     give up after this time (default 30s; 0: never)\n"
 	"  -o, --output FORMAT    text (default) or json\n"
 	"  -h, --help             print this summary\n";
@@ -60,6 +65,8 @@ struct setup {
 	unsigned port; /* names the service; it is above all ids, which name older services */
 	uid_t uid;
 	gid_t gid;
+	struct stat before; /* of the directory */
+	bool made, was_blank;
 };
 
 /* ---- address and directory ---- */
@@ -80,14 +87,12 @@ static int choose_address(struct setup *s)
 {
 	struct msg m = {""};
 	struct address a;
-	const char *colon;
 	char *typed;
 	int err;
 
 	if (!s->listen && guess_address(s) != CLI_OK)
 		return CLI_USAGE;
-	colon = strrchr(s->listen, ':');
-	typed = mem_must_printf("%s%s", s->listen, colon && !strchr(colon, ']') ? "" : ":" PORT);
+	typed = address_with_port(s->listen);
 	err = net_resolve(typed, s->address, &m);
 	if (!err)
 		net_warn_of_loopback("--listen", typed, s->address);
@@ -145,16 +150,18 @@ static int choose_directory(struct setup *s)
 static int take_directory(struct setup *s)
 {
 	const struct passwd *user = getpwnam("paxfs");
-	struct stat st;
 
 	if (!user)
 		return cli_error(CLI_FAILED, "there is no user paxfs: run systemd-sysusers");
 	s->uid = user->pw_uid;
 	s->gid = user->pw_gid;
-	(void)mkdir(s->dir, 0700);
-	if (stat(s->dir, &st) == 0 && st.st_uid == s->uid)
+	s->made = mkdir(s->dir, 0700) == 0;
+	if (stat(s->dir, &s->before) != 0)
+		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
+	s->was_blank = is_blank(s->dir);
+	if (s->before.st_uid == s->uid)
 		return CLI_OK;
-	if (!is_blank(s->dir))
+	if (!s->was_blank)
 		return cli_error(CLI_FAILED, "%s is not an empty directory", s->dir);
 	if (chmod(s->dir, 0700) != 0 || chown(s->dir, s->uid, s->gid) != 0)
 		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
@@ -179,6 +186,81 @@ static int check_store(const struct setup *s)
 			s->address, s->address);
 	keyring_close(k);
 	return err ? cli_error(CLI_FAILED, "%s", m.text) : CLI_OK;
+}
+
+/* Only a refusal counts: a silent store may need this node for its majority. */
+static int try_key(struct cli_session *session, void *ctx)
+{
+	const struct setup *s = ctx;
+	struct kv_client_config cfg = cli_client_config(session);
+
+	if (kv_client_open(&cfg, &session->client, &(struct msg){""}) == 0 ||
+	    session->keyring->trust.trouble != KV_TROUBLE_REFUSED)
+		return interrupt_came() ? CLI_FAILED : CLI_OK;
+	session->told_refusal = true;
+	return cli_error(CLI_FAILED,
+			 "the store has forgotten the node in %s, or revoked its key: stop %s, "
+			 "empty that directory, and join again",
+			 s->dir, s->unit);
+}
+
+/* A node that has been a member would start, and ignore the token. */
+static int check_membership(struct setup *s)
+{
+	char *key = mem_must_printf("%s/key", s->dir);
+	struct cli_client_options o = {
+		.endpoints = s->token.endpoints, .key_file = key, .timeout_ns = 5 * NS_PER_S};
+	int rc = cli_run(&o, CLI_NO_CLIENT, try_key, s);
+
+	mem_free(key);
+	return rc;
+}
+
+/* ---- after a failure ---- */
+
+static int remove_data(const char *path, const struct stat *st, int type, struct FTW *at)
+{
+	(void)st;
+	(void)type;
+	return at->level > 0 && !strstr(path, "/lost+found") ? remove(path) : 0;
+}
+
+/* The node's user could plant a symlink, so the walk has only that user's rights. */
+static bool empty_directory(const struct setup *s)
+{
+	(void)setfsuid(s->uid);
+	(void)nftw(s->dir, remove_data, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+	(void)setfsuid(0);
+	return is_blank(s->dir);
+}
+
+/* check_store() has seen that no older pin has the address. */
+static void unpin(const struct setup *s)
+{
+	struct keyring *k = NULL;
+
+	if (keyring_open(NULL, &k, NULL) != 0)
+		return;
+	for (struct pin *p = k->pins.v; p && p < k->pins.v + k->pins.count; p++)
+		if (net_public_is_set(&p->of.key) && pin_strip(p, s->address))
+			(void)pin_save(p, k->dir, NULL);
+	keyring_close(k);
+}
+
+/* For a directory that this run has found blank. Nobody has a token of a new store yet. */
+static void give_back_directory(const struct setup *s)
+{
+	if (s->token_file && service_has_file(s->dir, "node")) {
+		fprintf(stderr, "kept %s: the store may have bound the token to its key\n", s->dir);
+		return;
+	}
+	if (!s->token_file)
+		unpin(s);
+	if (!empty_directory(s) || chown(s->dir, s->before.st_uid, s->before.st_gid) != 0 ||
+	    chmod(s->dir, s->before.st_mode & ALLPERMS) != 0 || (s->made && rmdir(s->dir) != 0))
+		cli_error(0, "cannot clear %s: empty it before the next run", s->dir);
+	else
+		fprintf(stderr, "%s %s again\n", s->made ? "removed" : "emptied", s->dir);
 }
 
 /* ---- the first run ---- */
@@ -296,6 +378,8 @@ static int install(struct setup *s)
 
 	if (rc == CLI_OK)
 		rc = check_store(s);
+	if (rc == CLI_OK && s->token_file && service_has_file(s->dir, "cluster"))
+		rc = check_membership(s);
 	if (rc == CLI_OK)
 		rc = take_directory(s);
 	if (rc == CLI_OK &&
@@ -308,9 +392,27 @@ static int install(struct setup *s)
 			(void)service_ctl("reset-failed", s->unit);
 		rc = service_install(s->unit, files, 2);
 	}
+	if (rc != CLI_OK && s->was_blank && !service_ctl("is-active", s->unit))
+		give_back_directory(s);
 	mem_free(text);
 	mem_free(name);
 	mem_free(dir);
+	return rc;
+}
+
+/* A second command at the same time would fail, and clear the directory of the first. */
+static int install_alone(struct setup *s)
+{
+	int rc, lock = open(LOCK, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	if (lock < 0)
+		return cli_error(CLI_FAILED, LOCK ": %s", strerror(errno));
+	rc = flock(lock, LOCK_EX | LOCK_NB) == 0
+		     ? choose_directory(s)
+		     : cli_error(CLI_FAILED, "another setup or join runs on this machine");
+	if (rc == CLI_OK)
+		rc = install(s);
+	close(lock);
 	return rc;
 }
 
@@ -423,9 +525,7 @@ static int run(struct setup *s)
 	if (rc == CLI_OK)
 		rc = choose_address(s);
 	if (rc == CLI_OK)
-		rc = choose_directory(s);
-	if (rc == CLI_OK)
-		rc = install(s);
+		rc = install_alone(s);
 	if (rc != CLI_OK)
 		return rc;
 	json_put_text(s->access.result, "unit", s->unit);

@@ -117,6 +117,7 @@ int service_install(const char *unit, struct service_file *files, unsigned count
 		if (f->is_new && service_ctl("stop", unit) &&
 		    own_file_replace(f->dir, f->name, "") == 0)
 			fprintf(stderr, "removed %s/%s\n", f->dir, f->name);
+	(void)rmdir(files->dir); /* if it is empty */
 	(void)service_ctl("daemon-reload", NULL);
 	return rc ? rc
 		  : cli_error(CLI_FAILED, "the service failed: see `journalctl -u '%s'`", unit);

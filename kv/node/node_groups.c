@@ -11,9 +11,6 @@
 
 #define CACHE_BYTES_ALL (16u * 1024u * 1024u) /* entries kept in memory, over all groups */
 #define CACHE_BYTES_MIN (1u * 1024u * 1024u)
-/* Of the log, all groups together, for members that lag. As much again is appended between two flushes;
- * the rest lets the log be written to in order. */
-#define RETAINED_SHARE 4u
 #define LEARNER_EIGHTHS 3u /* for groups that move; the others then keep one eighth */
 
 static void on_group_timer(struct env_timer *t)
@@ -74,7 +71,7 @@ void kv__groups_share(struct kv_node *n)
 					      .for_learners = has_learners(n, i)};
 
 		if (!s.retain_bytes)
-			s.retain_bytes = n->space.budget / (moving ? 8 : RETAINED_SHARE) / held;
+			s.retain_bytes = n->space.budget / (moving ? 8 : KV_RETAINED_SHARE) / held;
 		else /* a log that retains more may free no segment */
 			s.retain_bytes = u64_min(s.retain_bytes, n->cfg.log_bytes / 8 * 3 / held);
 		s.retain_bytes += n->list[i]->move_bytes;

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
+#include "cell/cell_device.h"
 #include "kv/node/node_internal.h"
 
 /* In log segments. */
@@ -88,9 +89,21 @@ static void count_peers(struct kv_node *n, uint64_t now_ns, struct kv_account *a
 	}
 }
 
+/* The log retains entries for members that lag, and so has @pinned cells of deleted files. Their
+ * space is kept back beforehand, because segments never shrink: a delete then always makes room. */
+static uint64_t log_claim(const struct kv_node *n, uint64_t size, uint64_t pinned)
+{
+	uint64_t claim = n->space.budget;
+	uint64_t least = u64_min(claim, u64_max(size, BUDGET_MIN * n->space.segment));
+
+	if (n->cells.store && n->cells.device->writable && kv_roster_was_replicated(&n->roster))
+		claim = u64_max(claim, least + claim / KV_RETAINED_SHARE);
+	claim -= u64_min(pinned, claim - least);
+	return claim > size ? claim - size : 0;
+}
+
 /* Returns the growth that the log may still claim. The log of a large disk may outgrow its budget
- * for the sake of a leader, so that a slow follower holds nobody up. Cells that only the log has
- * @pinned are a part of its budget. */
+ * for the sake of a leader, so that a slow follower holds nobody up. */
 static uint64_t plan_log(struct kv_node *n, uint64_t share, uint64_t pinned, struct kv_account *a)
 {
 	struct node_space *s = &n->space;
@@ -109,8 +122,7 @@ static uint64_t plan_log(struct kv_node *n, uint64_t share, uint64_t pinned, str
 	a->intake = is_small ? wal_room(n->wal) : KV_ACCOUNT_BYTES_MAX;
 	if (a->intake < s->segment)
 		kv__flush_make_room(n);
-	budget -= u64_min(pinned, positive((int64_t)budget - segments(n, BUDGET_MIN)));
-	return budget > size ? budget - size : 0;
+	return log_claim(n, size, pinned);
 }
 
 static void log_state(const struct kv_node *n, bool exhausted)

@@ -6,6 +6,9 @@
 #include "kv/replica/replica.h"
 
 #define KV_SPACE_OLD_NS (100 * NS_PER_MS) /* then an account that has little left is made anew */
+/* Of the log, all groups together, for members that lag. As much again is appended between two
+ * flushes; the rest lets the log be written to in order. */
+#define KV_RETAINED_SHARE 4u
 
 struct kv_node;
 struct node_group;

@@ -10,7 +10,7 @@
 #define MIB	       (1ull << 20)
 #define HUGE_BYTES     (1ull << 40)
 #define FIXED_SEGMENTS 16u /* for the engine's reserve, the log's least budget, and the margin */
-#define CELL_SEGMENTS  4ull /* with less writable space, block files do not grow */
+#define CELL_SEGMENTS  5ull /* for retained cells, and so that block files can grow */
 #define DATA_MIN       (3 * MIB)
 #define DATA_MAX       (9 * MIB)
 #define PINNED_BYTES   (4 * MIB) /* are added to disks that snapshots may have filled */

@@ -15,6 +15,7 @@ struct cell_set {
 	_Atomic bool synced;
 	struct cell_source source; /* without offsets; zero once released. Changes under the lock */
 	bool given[CELL_SET_MAX];  /* the engine has or had that cell; under the lock */
+	bool lost[CELL_SET_MAX];   /* see cell_set_salvage() */
 	uint32_t count;
 	struct cell_item items[];
 };
@@ -198,6 +199,31 @@ int cell_sets_write(struct cell_set *const *sets, size_t count, struct msg *m)
 	return err;
 }
 
+uint32_t cell_set_salvage(struct cell_set *set)
+{
+	struct cell_read read = {.to = mem_must_alloc(CELL_SIZE)};
+	uint32_t count = 0;
+
+	CHECK(!set->store->started);
+	for (uint32_t i = 0; i < set->count; i++) {
+		read.ref = set->items[i].ref;
+		if (cell_read(set->store, &read, 1, false) == 0)
+			continue;
+		set->lost[i] = set->given[i] = true;
+		count++;
+	}
+	mem_free(read.to);
+	return count;
+}
+
+static void fill_lost(uint8_t *block)
+{
+	static const uint8_t line[] = CELL_LOST_TEXT "\n";
+
+	for (size_t i = 0; i < CELL_SIZE; i++)
+		block[i] = line[i % (sizeof(line) - 1)];
+}
+
 int cell_set_read(struct cell_set *set, uint8_t *bytes)
 {
 	struct cell_read reads[CELL_SET_MAX];
@@ -207,6 +233,8 @@ int cell_set_read(struct cell_set *set, uint8_t *bytes)
 	for (const struct cell_item *i = set->items; i < set->items + set->count; i++) {
 		if (set->source.bytes != NULL)
 			memcpy(bytes + i->offset, set->source.bytes + i->offset, CELL_SIZE);
+		else if (set->lost[i - set->items])
+			fill_lost(bytes + i->offset);
 		else
 			reads[count++] = (struct cell_read){i->ref, bytes + i->offset};
 	}

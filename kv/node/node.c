@@ -144,7 +144,10 @@ static int replay(void *ctx, const struct wal_record *rec)
 
 	if (!g && n->has_layout) /* it has voted there, and would do so again without these records */
 		return ERR_AMNESIA;
-	return g ? kv_replica_restore(g->replica, rec) : 0;
+	if (!g)
+		return 0;
+	kv__cells_salvage(n, rec);
+	return kv_replica_restore(g->replica, rec);
 }
 
 static int make_subdir(struct kv_node *n, const char *name, char **path, struct msg *m)

@@ -1,4 +1,7 @@
 /* When entries get cells, when jobs wait for them, and how much of the disk they may keep. */
+#include <unistd.h>
+
+#include "base/logger.h"
 #include "base/mem.h"
 #include "cell/cell_device.h"
 #include "kv/node/node_internal.h"
@@ -173,8 +176,25 @@ int kv__cells_open(struct kv_node *n, struct msg *m)
 
 	if (cfg.step_cells < STEP_CELLS_MIN)
 		cfg.step_cells = STEP_CELLS_MIN;
+	/* The consent covers one start, not the damage of another day. */
+	n->cells.salvages = faccessat(n->dir.fd, KV_SALVAGE_FILE, F_OK, 0) == 0 &&
+			    unlinkat(n->dir.fd, KV_SALVAGE_FILE, 0) == 0;
 	cfg.device = n->cells.device = cell_device_dir(n->dir.path, "blocks");
 	return cfg.device ? cell_store_open(&cfg, &n->cells.store, m) : 0;
+}
+
+/* The entry keeps its place and its other changes, so transactions of several groups stay whole. */
+void kv__cells_salvage(struct kv_node *n, const struct wal_record *r)
+{
+	uint32_t lost;
+
+	if (!n->cells.salvages || !r->cells ||
+	    r->slot <= kv_apply_applied(n->list[r->group]->apply))
+		return;
+	lost = cell_set_salvage(r->cells);
+	if (lost > 0)
+		log_error("group=%u: gave up %u KiB of file data; search the files for '%s'",
+			  r->group, lost * (CELL_SIZE / 1024), CELL_LOST_TEXT);
 }
 
 void kv__cells_stop(struct kv_node *n)

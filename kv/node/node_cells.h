@@ -7,6 +7,8 @@
 #include "kv/account.h"
 #include "kv/node/node_worker.h"
 
+#define KV_SALVAGE_FILE "salvage" /* the operator's consent to kv__cells_salvage() */
+
 struct kv_job;
 struct kv_node;
 struct wal_record;
@@ -18,6 +20,7 @@ struct node_cells {
 	struct kv_work_list held;	      /* jobs that wait for these, of all groups */
 	struct env_timer timer;		      /* ends that wait */
 	uint64_t wanted_ns;		      /* when an entry last asked for cells */
+	bool salvages;			      /* this start has found KV_SALVAGE_FILE */
 };
 
 void kv__cells_init(struct kv_node *n);
@@ -25,6 +28,8 @@ int kv__cells_open(struct kv_node *n, struct msg *m); /* before the engine */
 void kv__cells_stop(struct kv_node *n);		      /* before the apply thread and the log */
 void kv__cells_close(struct kv_node *n);	      /* after engine and log */
 struct cell_stats kv__cells_stats(const struct kv_node *n);
+/* In the replay: gives up the record's damaged blocks, if the operator has asked for that. */
+void kv__cells_salvage(struct kv_node *n, const struct wal_record *r);
 
 struct cell_set *kv__cells_for_entry(void *ctx, const struct cell_source *from); /* take_cells */
 void kv__cells_appended(struct kv_node *n, const struct wal_record *r);

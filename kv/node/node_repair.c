@@ -139,6 +139,10 @@ int kv__repair_start(struct node_group *g, const struct kv_time *t)
 	    (kv__is_only_copy(g->node, g->id) && !kv_apply_failed(g->apply) &&
 	     !kv_replica_has_bad_cell(g->replica)))
 		return kv_replica_start(g->replica, t);
+	if (kv__is_only_copy(g->node, g->id) && !kv_apply_failed(g->apply))
+		log_error("group=%u: the only copy has damaged blocks in its log. To give up just "
+			  "these, run `touch %s/" KV_SALVAGE_FILE "` and restart the node",
+			  g->id, g->node->dir.path);
 	memcpy(e.members, r->members.ids, sizeof(e.members));
 	g->node->groups[g->id] = kv_replica_start_lost(g->replica, &e, g->installed, t) ? g : NULL;
 	g->membership.has_rubbish = kv_apply_failed(g->apply) || kv_apply_epoch(g->apply, &e);

@@ -20,6 +20,7 @@ root=$PWD
 work=$root/$BUILD/mutants
 passed=0
 failed=0
+declare -A sound_units=()
 
 fail() {
 	echo "mutants: $*" >&2
@@ -40,7 +41,7 @@ copy_tree() {
 	cp -a Makefile "${folders[@]}" "$work/tree/"
 	cp -a tests/sim tests/check tests/lib tests/unit "$work/tree/tests/"
 	if [ "$BUILD" = build ]; then
-		{ env -C build find "${folders[@]}" tests/sim tests/check -name '*.[od]' -print0 2>/dev/null || true; } |
+		{ env -C build find "${folders[@]}" tests/{sim,check,lib,unit} -name '*.[od]' -print0 2>/dev/null || true; } |
 			tar -C build --null -T - -c | tar -C "$work/tree/build" -x
 	fi
 	build build/paxfs-sim >"$work/base.log" 2>&1 || fail "the copy does not build: $(tail -1 "$work/base.log")"
@@ -79,6 +80,11 @@ system_test() {
 	PAXFS=$work/tree/build/paxfs BUILD=$BUILD ONLY="start $3" tests/system/run.sh "$2" >"$work/$1.out" 2>&1
 }
 
+unit_test() { # unit_test NAME BINARY
+	build "$2" >"$work/$1.log" 2>&1 || fail "$2 does not build: see $work/$1.log"
+	timeout --signal=KILL "$LIMIT" "$work/tree/$2" >"$work/$1.out" 2>&1
+}
+
 # The bug's name is the patch's, its description the patch's first line. The second may be "options: " and
 # what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
 # for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit.
@@ -95,14 +101,18 @@ run_one() {
 		return
 	fi
 	[ ${#test[@]} -eq 0 ] || system_test "$name" "${test[@]}" || fail "${test[*]} fails without $name"
+	if [ -n "$unit" ] && [ -z "${sound_units[$unit]:-}" ]; then
+		unit_test "$name" "$unit" || fail "$unit fails without $name"
+		sound_units[$unit]=1
+	fi
 	apply "$patch" >"$work/$name.log" 2>&1
 	start=$SECONDS
 	if [ ${#test[@]} -gt 0 ]; then
 		system_test "$name" "${test[@]}" || by=${test[*]}
-	elif ! build "${unit:-build/paxfs-sim}" >"$work/$name.log" 2>&1; then
-		verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
 	elif [ -n "$unit" ]; then
-		"$work/tree/$unit" >"$work/$name.out" 2>&1 || by=${unit##*/}
+		unit_test "$name" "$unit" || by=${unit##*/}
+	elif ! build build/paxfs-sim >"$work/$name.log" 2>&1; then
+		verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
 	else
 		by=$(simulate "$name" "${options[@]}")
 	fi

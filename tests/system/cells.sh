@@ -20,8 +20,9 @@ shrinks_to() { [ "$(disk_mib)" -le "$1" ]; }
 has_logged() { grep -q "$2" "$T/data/n$1.log"; }
 flush_all() { "$PROG/replicasame" "$EP" 60 flush; }
 damage() { flip_data "$1" "$T/pool" "$(awk -v f="$2" '$1 == f {print $2 + 1000}' "$T/acked")"; } # damage NODE NAME
-three_nodes() { # their logs are large, so no flush comes soon
-	new_store 1 ext4:9000 xfs:9000 ext4:9000
+three_nodes() { flushed_store ext4:9000 xfs:9000 ext4:9000; }
+flushed_store() { # flushed_store TYPE:MIB...: with large logs, no other flush comes soon
+	new_store 1 "$@"
 	lead_all 1
 	put "$MNT" d0/first 4
 	flush_all
@@ -63,6 +64,37 @@ test_space_is_used_again() {
 	note "df showed the space of deleted files after $((SECONDS - began)) s"
 	until_true 30 shrinks_to 64
 }
+test_the_retained_log_takes_no_space_of_deleted_files() {
+	new_store 1 ext4:480 ext4:480 ext4:480
+	watch_node 1
+	put "$MNT" d0/first 4
+	put "$MNT" d0/last 16
+	flush_all
+	pass_seconds 3 # so old may the figures of df be
+	first=$(free_mib "$MNT")
+	remove last
+	soon at_least log 8
+	pass_seconds 3
+	until_true 10 offers $((first + 12))
+}
+is_filled_twice() { # is_filled_twice TYPE:MIB
+	local fitted began
+	new_store 2 "$1"
+	fill "$MNT"
+	fitted=$(stored_mib)
+	not_overfilled
+	node_kill 1
+	serve 1
+	nothing_lost
+	began=$SECONDS
+	empty
+	writes_again
+	put_many again $((fitted * 3 / 4))
+	note "$1: $fitted MiB fitted; deleting them and writing $(stored_mib) MiB took $((SECONDS - began)) s"
+	nothing_lost
+}
+test_a_full_xfs() { is_filled_twice xfs:500; }
+test_a_full_btrfs() { is_filled_twice btrfs:500; }
 # Only nodes 1 and 2 have the write. With a vote of node 2, node 3 would lead without it.
 test_a_replica_with_a_damaged_entry_does_not_vote() {
 	three_nodes
@@ -81,6 +113,62 @@ test_a_replica_with_a_damaged_entry_does_not_vote() {
 	soon has_logged 2 'this replica is repaired'
 	nothing_lost
 	same_and_clean
+}
+salvage_a_block() { # all nodes crash, and node 1 comes back alone
+	local n
+	put "$MNT" d0/hit 1
+	cp "$MNT/d0/hit" "$T/hit"
+	put "$MNT" d0/later 1
+	umount "$MNT"
+	for n in $(seq "$NODES"); do node_kill "$n"; done
+	damage 1 d0/hit
+	serve 1
+	soon has_logged 1 'group=1: no repair is possible now; this replica cannot serve'
+	touch "$T/data/n1/salvage"
+	watch_node 1
+	[ ! -e "$T/data/n1/salvage" ]
+	has_logged 1 'gave up 32 KiB'
+	soon has_logged 1 'readable again'
+}
+only_that_block_is_lost() {
+	faulty_mount
+	[ "$(grep -rl 'PAXFS LOST THIS BLOCK' "$MNT"/d?)" = "$MNT/d0/hit" ]
+	cmp -i 32768 "$T/hit" "$MNT/d0/hit"
+	watch_node 1
+	px scrub --wait -t 120
+	remove hit
+	put "$MNT" d0/new 1
+	nothing_lost
+	px fsck
+}
+test_the_only_copy_gives_up_a_damaged_block() {
+	flushed_store ext4:9000
+	salvage_a_block
+	has_logged 1 "touch $T/data/n1/salvage"
+	only_that_block_is_lost
+}
+test_the_last_survivor_gives_up_a_damaged_block() {
+	three_nodes
+	salvage_a_block
+	px rescue --dead 2,3 --yes
+	only_that_block_is_lost
+}
+# The node dies before its next regular flush.
+test_a_crash_keeps_the_doubt_of_a_scrub() {
+	flushed_store ext4:9000
+	umount "$MNT"
+	node_kill 1 TERM
+	"$PROG/diverge" "$T/data/n1" 1 bitmap
+	serve 1 --metrics $METRICS
+	exits 1 damaged px scrub --wait -t 120
+	at_least pinned 12
+	node_kill 1
+	serve 1
+	has_logged 1 'rebuilt its list of cells'
+	faulty_mount
+	put "$MNT" d0/next 16
+	nothing_lost
+	px scrub --wait -t 120
 }
 # As if node 1 had logged the writes alone: the idle group stays below their slots.
 test_a_damaged_entry_was_never_chosen() {

@@ -1,8 +1,10 @@
 /* diverge DATA_DIR GROUP [counter]: changes the last byte of a group's first large block of file
  * data, or of its first counter of a volume, in a node that is stopped. The engine writes sound
- * checksums: only other replicas show it, or fsck. */
+ * checksums: only other replicas show it, or fsck.
+ * diverge DATA_DIR GROUP bitmap: the group forgets which cells of blocks/0 it owns. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cell/cell_device.h"
@@ -34,9 +36,19 @@ static bool change_first(struct engine_group *g, enum engine_table table, struct
 	return found;
 }
 
+static bool forget_cells(struct engine_group *g)
+{
+	static const char key[] = "\377cells/\0\0\0\0";
+
+	engine_begin(g);
+	engine_del(g, TABLE_STATE, slice_of(key, sizeof(key) - 1));
+	engine_commit(g, engine_applied(g));
+	return true;
+}
+
 int main(int argc, char **argv)
 {
-	struct msg m = {"usage: diverge DATA_DIR GROUP [counter]"};
+	struct msg m = {"usage: diverge DATA_DIR GROUP [counter|bitmap]"};
 	struct engine_group *g;
 	struct cell_config cfg = {0};
 	struct cell_store *cells;
@@ -52,8 +64,12 @@ int main(int argc, char **argv)
 	}
 	engine_use_cells(e, cells);
 	g = engine_group_open(e, (uint32_t)strtoul(argv[2], NULL, 10));
-	done = argc > 3 ? change_first(g, TABLE_STATE, slice_str("u"), 1)
-			: change_first(g, TABLE_BLOCK, (struct slice){0}, LARGE);
+	if (argc == 3)
+		done = change_first(g, TABLE_BLOCK, (struct slice){0}, LARGE);
+	else if (strcmp(argv[3], "bitmap") == 0)
+		done = forget_cells(g);
+	else
+		done = change_first(g, TABLE_STATE, slice_str("u"), 1);
 	done = done && engine_flush(e) == 0;
 	engine_group_close(g);
 	engine_close(e);

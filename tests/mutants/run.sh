@@ -32,7 +32,7 @@ build() {
 	make -C "$work/tree" --no-print-directory -s BUILD=build WARN="-std=c11 -w" CONVERSION= OPT=-O2 "$1"
 }
 
-folders=(base net cell wal consensus txn kv fs admin observe serve mount tools)
+folders=(base net cell wal consensus txn kv fs admin observe serve mount libpaxfs tools)
 
 # With what has been compiled already, if the names in it are the same there.
 copy_tree() {

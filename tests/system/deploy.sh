@@ -9,7 +9,7 @@
 . "$(dirname "$0")/lib.sh"
 TREE=$(cd "$(dirname "$0")/../.." && pwd)
 BUILD=${PAXFS%/paxfs}
-ROOT=${DEBIAN_ROOT:-$T/root}
+ROOT=${DEBIAN_ROOT:-$T/memory/root}
 # shellcheck source=tests/system/root_lib.sh
 . "$TREE/tests/system/root_lib.sh"
 CGROUP=$(findmnt -fnt cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/self/cgroup)/${T##*/}
@@ -21,7 +21,7 @@ switch_off() {
 		echo 1 >"$CGROUP/cgroup.kill"
 		until_true 30 find "$CGROUP" -depth -type d -delete
 	fi
-	umount -l "$T"/*/fs "$T/net" 2>/dev/null
+	umount -l "$T"/*/fs "$T/net" "$T/memory" 2>/dev/null
 	cleanup
 }
 
@@ -79,6 +79,7 @@ has_files() { on "$1" "cmp /usr/bin/bash ${2:-/srv}/bash; date >${2:-/srv}/$1"; 
 is_whole() { until_true 60 on n1 'paxfs status; paxfs nodes'; }
 
 test_root() {
+	mount --mkdir -t tmpfs root "$T/memory" # 600 MB of small files
 	[ -d "$ROOT" ] || bare_root
 	in_root -- apt-get install -y --no-install-recommends systemd-sysv dbus e2fsprogs procps kmod
 	in_root -- systemctl enable systemd-networkd
@@ -272,9 +273,10 @@ test_a_forgotten_node_needs_an_empty_directory() {
 	local id
 	id=$(on n1 paxfs nodes | awk '/10.0.0.3:7401/ { print $1 }')
 	on n1 "paxfs nodes drain $id --wait; paxfs nodes forget $id"
-	on n1 paxfs access grant node again >"$T/again"
-	refuses n3 'has forgotten the node' paxfs join --listen 10.0.0.3:7401 <"$T/again"
-	on n3 'systemctl stop paxfs-node@7401; rm -r /var/lib/paxfs/7401; paxfs join --listen 10.0.0.3:7401' <"$T/again"
+	on n1 paxfs access grant node again >"$T/n3/fs/root/token"
+	until_true 30 on n3 '! paxfs join --listen 10.0.0.3:7401 <token 2>said' # each node must have heard of it
+	on n3 'grep "has forgotten the node" said'
+	on n3 'systemctl stop paxfs-node@7401; rm -r /var/lib/paxfs/7401; paxfs join --listen 10.0.0.3:7401 <token'
 }
 test_two_pins_name_no_store() {
 	on web paxfs setup --listen 10.0.0.4 --data /data

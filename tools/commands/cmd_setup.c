@@ -229,7 +229,7 @@ static int remove_data(const char *path, const struct stat *st, int type, struct
 static bool empty_directory(const struct setup *s)
 {
 	(void)setfsuid(s->uid);
-	(void)nftw(s->dir, remove_data, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+	(void)nftw(s->dir, remove_data, 16, FTW_DEPTH | FTW_PHYS);
 	(void)setfsuid(0);
 	return is_blank(s->dir);
 }

@@ -148,6 +148,8 @@ static int open_file(const struct dir_cells *d, uint32_t file, int flags, int *f
 	if (*fd < 0 && errno == EINVAL) /* it was copied to a file system without direct I/O */
 		*fd = open(path, O_RDWR | O_CLOEXEC);
 	errnum = *fd < 0 ? errno : 0;
+	if (errnum == 0) /* doubles the kernel's read-ahead */
+		(void)posix_fadvise(*fd, 0, 0, POSIX_FADV_SEQUENTIAL);
 	mem_free(path);
 	return errnum;
 }

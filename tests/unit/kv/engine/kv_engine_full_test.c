@@ -345,7 +345,7 @@ static void garbage_is_freed_once_the_space_is_promised(void)
 	change(TABLE_BLOCK, 0, 5 * PER_MIB, 1, 0);
 	flush_and_settle();
 	CHECK_U64_EQ(space().garbage / MIB, 5);
-	CHECK_TRUE(used() > (int64_t)(6 * MIB));
+	CHECK_TRUE(used() > (int64_t)(6 * MIB - MIB / 2)); /* files of options come and go */
 	engine_promise(e, space().free);
 	CHECK_TRUE(space().freeing);
 	UNTIL(!space().freeing);

@@ -93,7 +93,7 @@ test_a_chain_restores_into_another_shape() {
 	echo TOOL | dd of=tool conv=notrunc status=none
 	touch -r "$T/time" tool
 	"$PAXFS" backup - --base "$T/full" 2>"$T/out" | cat >"$T/one"
-	grep "incremental backup number 1 .* 1 changed files" "$T/out"
+	grep "incremental backup number 1 .* 1 changed file " "$T/out"
 	rm acl/new
 	chmod 600 big
 	echo late >moved/late
@@ -184,7 +184,7 @@ test_one_path() {
 	PAXFS_ENDPOINTS='' "$PAXFS" backup team0 --path "$MNT/team" -o json | jq -e '.path == "/team" and .entries == 4'
 	mv "$MNT/team/leaves" "$MNT"
 	mv "$MNT/enters" "$MNT/team/sub"
-	"$PAXFS" backup team1 --path ./team/ --base team0 | grep '(/team) .* 1 changed files'
+	"$PAXFS" backup team1 --path ./team/ --base team0 | grep '(/team) .* 1 changed file '
 	mv "$MNT/leaves" "$MNT/team/sub/returns"
 	"$PAXFS" backup team2 --path team --base team1
 	restore team{0,1,2}

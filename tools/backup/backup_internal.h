@@ -87,6 +87,8 @@ int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *
 int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
 int pax__finish(struct pax_writer *p, struct msg *m);
 void pax__free(struct pax_writer *p); /* writes nothing more; takes NULL */
+/* The offset of the manifest, or 0. Follows the headers, as a user's file may look like one. */
+uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p);
 
 /* ---- compression.c ---- */
 

@@ -128,6 +128,16 @@ static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct ms
 	return backup__tick(s->selection->progress, 0, data->len, m);
 }
 
+/* Behind an archive without a manifest, nothing shows that @f belongs to the chain of @last. */
+static const struct backup_file *gap_after(const struct backup_file *f,
+					   const struct backup_file *last)
+{
+	for (; f < last; f++)
+		if (!f->head.id)
+			return f;
+	return NULL;
+}
+
 static int check_data(struct source *s, struct damage *d, struct msg *m)
 {
 	const struct backup_reader *r = &s->r;
@@ -135,13 +145,19 @@ static int check_data(struct source *s, struct damage *d, struct msg *m)
 	struct backup_progress *p = s->selection->progress;
 	uint64_t end = r->place.offset + backup__data_bytes(&r->e), counted = p->bytes;
 	uint32_t crc = r->place.crc;
+	const struct backup_file *gap;
 	struct msg why;
 	int err;
 
 	if (f && f->head.id && end > f->manifest_at)
 		return msg_set(m, ERR_CORRUPT, "%s is damaged: %s lacks the data of %s",
 			       r->file->name, f->name, r->e.path);
-	if (!f || f->state == BACKUP_INTACT || !s->selection->damaged)
+	if (!f || !s->selection->damaged)
+		return 0;
+	gap = gap_after(f, r->file);
+	if (gap && !r->place.has_crc)
+		d->archive = gap;
+	if (d->archive || (!gap && f->state == BACKUP_INTACT))
 		return 0;
 	err = r->place.has_crc ? backup__crc(f, r->place.offset, end, p, &crc, &why)
 			       : check_archive(f, p, &why);

@@ -321,26 +321,25 @@ int backup_open(struct backup_file *f, int fd, const char *name, struct backup_p
 	return err;
 }
 
-/* A user's file may look like a manifest. It gets one try at the checksum of all bytes before it.
- */
 int backup_salvage(struct backup_file *f, struct backup_progress *p)
 {
+	uint64_t start = pax__find_manifest(f, p);
 	off_t size = lseek(f->fd, 0, SEEK_END);
-	struct backup_file found = *f;
+	struct backup_file found = *f, first = *f;
 	struct buf b = BUF_INIT;
-	uint64_t data_end = 0;
 	uint32_t crc = 0;
 	int err = ERR_CORRUPT;
 
-	for (off_t n = size / BACKUP_TAR_BLOCK; err && n > 0; n--)
-		err = check_copy(&found, (uint64_t)n * BACKUP_TAR_BLOCK, &b, p, NULL);
-	if (!err) {
-		CHECK(b.data);
-		data_end = found.manifest_at - first_copy_size(b.data);
+	for (off_t end = size - size % BACKUP_TAR_BLOCK; err && start && end > (off_t)start;
+	     end -= BACKUP_TAR_BLOCK)
+		err = check_copy(&found, (uint64_t)end, &b, p, NULL);
+	if (!err && found.manifest_at > start &&
+	    check_copy(&first, found.manifest_at, &b, p, NULL) == 0)
+		found = first; /* it has the checksums of the files */
+	if (!err)
 		err = read_head(&found, &b, NULL);
-	}
 	buf_release(&b);
-	if (err || backup__crc(f, 0, data_end, p, &crc, NULL) != 0 || crc != found.crc)
+	if (err || backup__crc(f, 0, start, p, &crc, NULL) != 0 || crc != found.crc)
 		return ERR_CORRUPT;
 	*f = found;
 	f->size = (uint64_t)size;

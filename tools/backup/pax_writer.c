@@ -17,7 +17,9 @@
 
 #define XATTR_KEY " SCHILY.xattr."
 /* Fields of a tar header. */
+#define AT_UID	    108u
 #define AT_SIZE	    124u
+#define AT_MTIME    136u
 #define AT_CHECKSUM 148u
 #define AT_TYPE	    156u
 
@@ -340,4 +342,32 @@ void pax__free(struct pax_writer *p)
 	if (p->zeros)
 		munmap(p->zeros, ZEROS_SIZE);
 	mem_free(p);
+}
+
+/* ---- finding the last member again ---- */
+
+/* Octal, or binary from 64 GiB on. */
+static uint64_t member_size(const uint8_t *header)
+{
+	char digits[AT_MTIME - AT_SIZE + 1] = "";
+
+	memcpy(digits, header + AT_SIZE, AT_MTIME - AT_SIZE);
+	return header[AT_SIZE] & 0x80 ? be64_get(header + AT_MTIME - 8) : strtoull(digits, NULL, 8);
+}
+
+uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p)
+{
+	struct buf b = BUF_INIT;
+	uint64_t at = 0, found = 0;
+
+	while (backup__read(f, at, BACKUP_TAR_BLOCK, &b, NULL) == 0 && b.data[AT_CHECKSUM] &&
+	       member_size(b.data) < INT64_MAX && backup__tick(p, 0, 0, NULL) == 0) {
+		at += BACKUP_TAR_BLOCK;
+		if (memcmp(b.data, BACKUP_MANIFEST, sizeof(BACKUP_MANIFEST)) == 0 &&
+		    memcmp(b.data + AT_UID, "000000 ", 7) == 0)
+			found = at;
+		at += in_blocks(member_size(b.data));
+	}
+	buf_release(&b);
+	return found;
 }

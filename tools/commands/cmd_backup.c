@@ -155,7 +155,8 @@ static void describe(const struct backup_file *f, const char *verdict)
 	}
 	printf(" of %s: %llu entries, %s of data", time, (unsigned long long)h->entries, all);
 	if (h->base)
-		printf("; %llu changed files with %s", (unsigned long long)h->stored_files, stored);
+		printf("; %llu changed file%s with %s", (unsigned long long)h->stored_files,
+		       h->stored_files == 1 ? "" : "s", stored);
 	putchar('\n');
 }
 
@@ -185,7 +186,7 @@ static int without_manifest(struct backup_args *a, int err, bool is_last, struct
 {
 	if (strcmp(a->command, "restore") != 0 || err == ERR_NOMEM)
 		return err;
-	if (a->skips && (!is_last || backup_salvage(&a->files[a->count], &a->progress) == 0))
+	if (a->skips && (backup_salvage(&a->files[a->count], &a->progress) == 0 || !is_last))
 		return cli_error(0, "warning: %s", m->text);
 	if (!is_last)
 		msg_add(m, "; --skip-damaged restores the intact files");

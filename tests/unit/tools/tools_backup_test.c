@@ -185,6 +185,58 @@ FSC_CASE(each_changed_byte_and_each_cut_is_found)
 	close(f.fd);
 }
 
+/* The forgery has the right offset, and the right checksum of all bytes before it. */
+FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
+{
+	struct backup_trailer t = {.format = BACKUP_FORMAT};
+	struct backup_reader r = {0};
+	struct backup_file f;
+	struct buf b = BUF_INIT;
+	bool end;
+
+	fsc_file(m, ROOT, "f", "text");
+	f = backup(m, ROOT, "it", NULL);
+	r.file = &f;
+	for (int i = 0; i < 2; i++)
+		CHECK_OK(backup__next(&r, &end, &why));
+	t.manifest_at = r.place.offset;
+	t.records_len = f.records_end - f.manifest_at;
+	CHECK_OK(backup__crc(&f, 0, t.manifest_at, &progress, &t.archive_crc, &why));
+	CHECK_OK(backup__crc(&f, f.manifest_at, f.records_end, &progress, &t.manifest_crc, &why));
+	CHECK_OK(backup__read(&f, f.manifest_at, t.records_len, &b, &why));
+	backup__put_trailer(&b, &t);
+	CHECK_OK(ftruncate(f.fd, (off_t)t.manifest_at));
+	CHECK_INT_EQ(pwrite(f.fd, b.data, b.len, (off_t)t.manifest_at), b.len);
+	CHECK_ERR(backup_salvage(&f, &progress), ERR_CORRUPT);
+	backup__reader_release(&r);
+	buf_release(&b);
+	close(f.fd);
+}
+
+FSC_CASE(a_lost_archive_does_not_hide_a_foreign_one)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), other = fsc_mkdir(m, ROOT, "other");
+	struct backup_file f[4], chain[3];
+
+	fsc_file(m, top, "a", "ours");
+	fsc_file(m, other, "a", "else");
+	f[0] = backup(m, top, "full", NULL);
+	f[1] = backup(m, top, "first", &f[0]);
+	f[2] = chain[2] = backup(m, top, "second", &f[1]);
+	f[3] = chain[0] = backup(m, other, "foreign", NULL);
+	chain[1] = (struct backup_file){.name = "lost", .fd = -1, .state = BACKUP_DAMAGED};
+	CHECK_OK(backup_verify(chain, 1, &progress, &why));
+	CHECK_OK(backup_salvage(&chain[2], &progress));
+	CHECK_OK(restore(m, chain, 3, "", "with checksums"));
+	CHECK_STR_EQ(named.text, "foreign:a ");
+
+	CHECK_INT_EQ(pwrite(f[2].fd, "x", 1, (off_t)f[2].manifest_at), 1);
+	CHECK_OK(backup_salvage(&chain[2], &progress));
+	CHECK_OK(restore(m, chain, 3, "", "without"));
+	CHECK_STR_EQ(named.text, "lost:a? ");
+	close_all(f, 4);
+}
+
 FSC_CASE(one_path_comes_with_files_whose_first_name_is_elsewhere)
 {
 	fs_ino top = tc_plant(m, "tree", 5), many = fsc_ino(m, top, "many");
@@ -281,6 +333,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_wrong_order_is_refused),
 	CHECK_TEST(a_rescue_forces_a_full_backup_and_another_store_is_refused),
 	CHECK_TEST(each_changed_byte_and_each_cut_is_found),
+	CHECK_TEST(a_file_does_not_pass_for_the_lost_manifest),
+	CHECK_TEST(a_lost_archive_does_not_hide_a_foreign_one),
 	CHECK_TEST(one_path_comes_with_files_whose_first_name_is_elsewhere),
 	CHECK_TEST(an_archive_that_cannot_be_read_costs_only_its_files),
 	CHECK_TEST(decompression_goes_on_behind_damage),

@@ -99,6 +99,8 @@ static bool goes_with_commit(struct fs_view *v, const struct fs_key_parts *g)
 	       base.size <= DELETE_NOW_MAX;
 }
 
+#define REWRITE_MAX 512u /* SET also passes a full disk, so it must stay small */
+
 /* A full volume refuses PUT, so a record that does not grow takes another mutation. */
 static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e, uint8_t kind)
 {
@@ -108,7 +110,7 @@ static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e, uint8
 		set_field(op, e, (struct txn_field){.width = FS_INODE_SIZE});
 	else if (kind == FS_KIND_BLOCK && !e->takes_data)
 		txn_cut(&op->m, e->key, len);
-	else if (kind != FS_KIND_BLOCK && len == e->base.len && len > 0 && len <= UINT16_MAX)
+	else if (kind != FS_KIND_BLOCK && len == e->base.len && len > 0 && len <= REWRITE_MAX)
 		txn_set(&op->m, e->key, (struct txn_field){.width = (uint16_t)len}, e->value);
 	else
 		txn_overlay_write(&op->m, e);

@@ -3,6 +3,7 @@
  * STATE: 'u' | place be16 | volume be16 -> bytes be64 | inodes be64; absent if both are 0. */
 #include "txn/machine/tsm_usage.h"
 
+#include "base/mem.h"
 #include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
 
@@ -236,8 +237,7 @@ int tsm_usage_add(struct slice reply, struct tsm_usage *sum)
 struct growth {
 	const uint8_t *full;
 	bool exceeds, makes_inode;
-	int names;	    /* put, less those deleted, in full volumes: a rename adds none */
-	uint8_t names_full; /* the marks of those volumes */
+	int *names; /* put, less those deleted, by full volume: a rename adds none. Or NULL */
 };
 
 /* As in an exchange of names, or a repair of an inode. */
@@ -266,8 +266,9 @@ static int weigh(void *ctx, const struct txn_mini *m)
 			continue;
 		g->makes_inode |= adds && kind == 'I';
 		if (full && kind == 'D') {
-			g->names += adds - (u->kind == TXN_DELETE);
-			g->names_full |= full;
+			if (!g->names)
+				g->names = mem_must_alloc(VOLUME_IDS * sizeof(*g->names));
+			g->names[volume - VOLUME_FIRST] += adds - (u->kind == TXN_DELETE);
 		} else if (full && adds) {
 			g->exceeds |= kind == 'I' || full & TSM_FULL_BYTES;
 		}
@@ -288,5 +289,8 @@ bool tsm_command_exceeds(struct slice command, const uint8_t full[VOLUME_IDS])
 	for (uint32_t i = 0; c.kind == CMD_REQUEST && i < c.part_count; i++)
 		if (!tsm_part_claimant(c.parts[i].body))
 			(void)tsm_part_show(c.parts[i].body, weigh, &g);
-	return g.exceeds || (g.names > 0 && (g.makes_inode || g.names_full & TSM_FULL_BYTES));
+	for (uint32_t i = 0; g.names && i < VOLUME_IDS; i++)
+		g.exceeds |= g.names[i] > 0 && (g.makes_inode || full[i] & TSM_FULL_BYTES);
+	mem_free(g.names);
+	return g.exceeds;
 }

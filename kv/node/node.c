@@ -141,13 +141,14 @@ static int replay(void *ctx, const struct wal_record *rec)
 {
 	struct kv_node *n = ctx;
 	struct node_group *g = rec->group < n->group_count ? n->list[rec->group] : NULL;
+	int err;
 
 	if (!g && n->has_layout) /* it has voted there, and would do so again without these records */
 		return ERR_AMNESIA;
 	if (!g)
 		return 0;
-	kv__cells_salvage(n, rec);
-	return kv_replica_restore(g->replica, rec);
+	err = kv__cells_salvage(n, rec);
+	return err ? err : kv_replica_restore(g->replica, rec);
 }
 
 static int make_subdir(struct kv_node *n, const char *name, char **path, struct msg *m)

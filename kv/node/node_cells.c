@@ -184,17 +184,19 @@ int kv__cells_open(struct kv_node *n, struct msg *m)
 }
 
 /* The entry keeps its place and its other changes, so transactions of several groups stay whole. */
-void kv__cells_salvage(struct kv_node *n, const struct wal_record *r)
+int kv__cells_salvage(struct kv_node *n, const struct wal_record *r)
 {
 	uint32_t lost;
 
 	if (!n->cells.salvages || !r->cells ||
 	    r->slot <= kv_apply_applied(n->list[r->group]->apply))
-		return;
+		return 0;
 	lost = cell_set_salvage(r->cells);
-	if (lost > 0)
-		log_error("group=%u: gave up %u KiB of file data; search the files for '%s'",
-			  r->group, lost * (CELL_SIZE / 1024), CELL_LOST_TEXT);
+	if (lost == 0)
+		return 0;
+	log_error("group=%u: gave up %u KiB of file data; search the files for '%s'", r->group,
+		  lost * (CELL_SIZE / 1024), CELL_LOST_TEXT);
+	return kv__rescue_demand(n, r->group);
 }
 
 void kv__cells_stop(struct kv_node *n)

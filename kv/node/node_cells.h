@@ -29,7 +29,7 @@ void kv__cells_stop(struct kv_node *n);		      /* before the apply thread and th
 void kv__cells_close(struct kv_node *n);	      /* after engine and log */
 struct cell_stats kv__cells_stats(const struct kv_node *n);
 /* In the replay: gives up the record's damaged blocks, if the operator has asked for that. */
-void kv__cells_salvage(struct kv_node *n, const struct wal_record *r);
+int kv__cells_salvage(struct kv_node *n, const struct wal_record *r);
 
 struct cell_set *kv__cells_for_entry(void *ctx, const struct cell_source *from); /* take_cells */
 void kv__cells_appended(struct kv_node *n, const struct wal_record *r);

@@ -5,6 +5,7 @@
  */
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 
 #define HALT "rescue" /* file of the data directory: the last kv_halt */
@@ -88,6 +89,29 @@ int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
 		    n->list[i]->founding)
 			return ERR_BUSY;
 	return 0;
+}
+
+int kv__rescue_demand(struct kv_node *n, uint32_t group)
+{
+	struct kv_halt h = kv__is_halted(n) ? n->rescue.halt : (struct kv_halt){0};
+	struct msg others = {""};
+
+	for (uint32_t id = 1; id < NODES_MAX; id++) {
+		if (id == n->cfg.id || h.dead.has[id] ||
+		    !kv_roster_places(&n->roster.groups[group], id))
+			continue;
+		h.dead.has[id] = true;
+		msg_add(&others, "%s%u", others.text[0] ? "," : "", id);
+	}
+	if (!others.text[0])
+		return 0;
+	log_error("group=%u: this copy now differs from the others. Run `paxfs rescue --dead %s`; "
+		  "or, if one of them is left, replace this node",
+		  group, others.text);
+	h.token = env_random(n->env) | 1;
+	h.number = 1 + (uint32_t)u64_max(h.number, KV_CLUSTER_NUMBER(n->roster.version));
+	n->rescue.halt = h;
+	return store_halt(n, &h);
 }
 
 /* ---- rosters and greetings of other rescues ---- */

@@ -22,6 +22,8 @@ bool kv__is_halted(const struct kv_node *n);
 int kv__rescue_load(struct kv_node *n, struct msg *m); /* before the replicas' first step */
 void kv__rescue_restrain(struct kv_node *n);	       /* halts or frees the replicas */
 int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h); /* ERR_STALE, ERR_BUSY, ERR_IO */
+/* In the replay: halts this node until a rescue has given up all other copies of @group. */
+int kv__rescue_demand(struct kv_node *n, uint32_t group);
 /* The token of @roster, or 0. Fences this node if it has missed that rescue. */
 uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster);
 bool kv__rescue_admits(struct kv_node *n, struct slice roster); /* meets it, too */

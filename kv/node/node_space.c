@@ -90,7 +90,7 @@ static void count_peers(struct kv_node *n, uint64_t now_ns, struct kv_account *a
 }
 
 /* The log retains entries for members that lag, and so has @pinned cells of deleted files. Their
- * space is kept back beforehand, because segments never shrink: a delete then always makes room. */
+ * space is kept back beforehand, because segments never shrink: so a delete makes room. */
 static uint64_t log_claim(const struct kv_node *n, uint64_t size, uint64_t pinned)
 {
 	uint64_t claim = n->space.budget;

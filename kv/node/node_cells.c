@@ -186,10 +186,12 @@ int kv__cells_open(struct kv_node *n, struct msg *m)
 /* The entry keeps its place and its other changes, so transactions of several groups stay whole. */
 int kv__cells_salvage(struct kv_node *n, const struct wal_record *r)
 {
+	const struct node_group *g = n->list[r->group];
 	uint32_t lost;
 
-	if (!n->cells.salvages || !r->cells ||
-	    r->slot <= kv_apply_applied(n->list[r->group]->apply))
+	if (!n->cells.salvages || !r->cells || r->slot <= kv_apply_applied(g->apply) ||
+	    kv_replica_is_void(g->replica, r) ||
+	    !kv_roster_places(&n->roster.groups[r->group], n->cfg.id))
 		return 0;
 	lost = cell_set_salvage(r->cells);
 	if (lost == 0)

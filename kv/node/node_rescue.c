@@ -94,22 +94,24 @@ int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
 int kv__rescue_demand(struct kv_node *n, uint32_t group)
 {
 	struct kv_halt h = kv__is_halted(n) ? n->rescue.halt : (struct kv_halt){0};
-	struct msg others = {""};
+	struct msg dead = {""};
 
 	for (uint32_t id = 1; id < NODES_MAX; id++) {
-		if (id == n->cfg.id || h.dead.has[id] ||
-		    !kv_roster_places(&n->roster.groups[group], id))
-			continue;
-		h.dead.has[id] = true;
-		msg_add(&others, "%s%u", others.text[0] ? "," : "", id);
+		h.dead.has[id] |= id != n->cfg.id && kv_roster_places(&n->roster.groups[group], id);
+		if (h.dead.has[id])
+			msg_add(&dead, "%s%u", dead.text[0] ? "," : "", id);
 	}
-	if (!others.text[0])
+	if (!dead.text[0] ||
+	    (kv__is_halted(n) && memcmp(&h.dead, &n->rescue.halt.dead, sizeof(h.dead)) == 0))
 		return 0;
 	log_error("group=%u: this copy now differs from the others. Run `paxfs rescue --dead %s`; "
-		  "or, if one of them is left, replace this node",
-		  group, others.text);
-	h.token = env_random(n->env) | 1;
-	h.number = 1 + (uint32_t)u64_max(h.number, KV_CLUSTER_NUMBER(n->roster.version));
+		  "if those nodes come back instead, stop this one and replace it",
+		  group, dead.text);
+	if (!n->rescue.demanded) {
+		h.token = env_random(n->env) | 1;
+		h.number = 1 + (uint32_t)u64_max(h.number, KV_CLUSTER_NUMBER(n->roster.version));
+	}
+	n->rescue.demanded = true;
 	n->rescue.halt = h;
 	return store_halt(n, &h);
 }

@@ -15,6 +15,7 @@ struct node_peer;
 struct node_rescue {
 	struct kv_halt halt;
 	uint64_t halted_below; /* as the replicas were told */
+	bool demanded;	       /* this start has made `halt` */
 };
 
 /* ---- node_rescue.c, node_rescue_call.c ---- */

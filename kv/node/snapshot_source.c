@@ -215,7 +215,8 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 
 	if (!g)
 		return ERR_NO_GROUP;
-	if (kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL))
+	if (kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL) ||
+	    kv__is_halted(n))
 		return ERR_AMNESIA;
 	if (!is_learner(g, peer) && g->scrub.disputed)
 		return ERR_CORRUPT; /* the copy would outvote the other state */

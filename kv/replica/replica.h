@@ -201,6 +201,8 @@ enum kv_damage kv_replica_damage(const struct kv_replica *r, const char **why);
 /* Between restore and start: the log does not continue the state, or there is no usable state. */
 bool kv_replica_is_lost(const struct kv_replica *r);
 bool kv_replica_has_bad_cell(const struct kv_replica *r); /* in an entry that the state lacks */
+/* The state has passed the end of that entry's epoch, by a STOP or by a rescue. */
+bool kv_replica_is_void(const struct kv_replica *r, const struct wal_record *rec);
 /* Then this replaces kv_replica_start. @known: number and members of an epoch of the group.
  * @installed: the slot of the last install that was begun. True: it votes; otherwise only after its
  * repair. */

@@ -68,8 +68,7 @@ struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e)
 	return set;
 }
 
-/* The state has passed the end of that entry's epoch, by a STOP or by a rescue. */
-static bool is_void(const struct kv_replica *r, const struct wal_record *rec)
+bool kv_replica_is_void(const struct kv_replica *r, const struct wal_record *rec)
 {
 	struct paxos_epoch e;
 
@@ -83,7 +82,7 @@ int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct
 	struct buf whole = BUF_INIT;
 	int err = wal_record_join(rec, is_needed, &whole);
 
-	if (err == ERR_IO && is_void(r, rec)) {
+	if (err == ERR_IO && kv_replica_is_void(r, rec)) {
 		is_needed = false;
 		err = wal_record_join(rec, false, &whole);
 	}

@@ -149,10 +149,13 @@ test_the_only_copy_gives_up_a_damaged_block() {
 }
 test_the_last_survivor_gives_up_a_damaged_block() {
 	three_nodes
-	salvage_a_block
+	node_kill 3
+	NODES=2 salvage_a_block
 	has_logged 1 'paxfs rescue --dead 2,3'
+	damage 2 d0/hit
 	serve 2
-	if px get d0/hit -t 3 >/dev/null; then die "two different copies form a majority"; fi
+	soon has_logged 2 'group=1: no repair is possible now'
+	if px put other value -t 3; then die "the changed copy has spread"; fi
 	exits 1 'node 2 was given up' px rescue --dead 3 --yes
 	node_kill 2
 	px rescue --dead 2,3 --yes

@@ -195,9 +195,9 @@ test_a_full_volume_shrinks() {
 test_a_transaction_gets_no_more_than_its_calls() {
 	begin
 	px volume create "$V.other"
-	touch "$V/f" "$V.other/f"
+	seq 2000 | tee "$V/f" >"$V.other/f"
 	setfattr -n user.a -v "$(printf %04000d 1)" "$V/f"
-	for dir in "$V" "$V.other"; do px volume set "$dir" --quota 1; done
+	for dir in "$V" "$V.other"; do px volume set "$dir" --quota 4K; done
 	px txn --mount "$MNT" -- sh -ec "rm $V.other/f; ln $V/f $V/link" 2>&1 | grep 'reached its quota'
 	px txn --mount "$MNT" -- setfattr -n user.a -v "$(printf %04000d 2)" "$V/f" 2>&1 | grep 'reached its quota'
 }

@@ -230,7 +230,10 @@ void krf_start(struct krf *f, uint32_t id)
 	CHECK_OK(kv_replica_new(&rc, &m->replica));
 	STAILQ_FOREACH(r, &m->log, link)
 		CHECK_OK(kv_replica_restore(m->replica, &r->rec));
-	CHECK_OK(kv_replica_start(m->replica, &t));
+	if (m->lost)
+		CHECK_FALSE(kv_replica_start_lost(m->replica, &(struct paxos_epoch){0}, 0, &t));
+	else
+		CHECK_OK(kv_replica_start(m->replica, &t));
 	m->running = true;
 	for (uint32_t i = 1; i <= f->count; i++) {
 		if (i == id || !f->members[i].running)

@@ -48,6 +48,7 @@ struct krf_member {
 	struct krf *f;
 	uint32_t id; /* 1, 2, 3 */
 	bool running;
+	bool lost; /* it starts without a usable state, and cannot vote */
 	struct engine *engine; /* survives a restart, as if flushed */
 	struct kv_apply *apply;
 	struct kv_replica *replica;

@@ -136,6 +136,26 @@ static void a_replica_that_fails_in_an_entry_is_repaired(void)
 	CHECK_TRUE(krf_equal(&f));
 }
 
+static void a_repair_drops_entries_that_were_never_chosen(void)
+{
+	uint32_t old = sound;
+	struct krf_member *m = &f.members[old];
+
+	m->cut = true;
+	CHECK_INT_EQ(answer(krf_put(&f, old, "a", "never")), 1);
+	krf_stop(&f, old);
+	sound = krf_elect(&f);
+	CHECK_OK(answer(krf_put(&f, sound, "a", "2")));
+	m->lost = true;
+	krf_start(&f, old);
+	repair(old);
+	CHECK_U64_EQ(m->truncated_below, kv_apply_applied(m->apply) + 1);
+	m->cut = false;
+	CHECK_OK(answer(krf_put(&f, sound, "b", "3")));
+	krf_pass(&f, NS_PER_S);
+	CHECK_TRUE(krf_equal(&f));
+}
+
 static void the_only_replica_serves_what_it_can_read(void)
 {
 	damage_record(sound);
@@ -157,6 +177,7 @@ static const struct check_test tests[] = {
 	T3(two_damaged_replicas_still_vote),
 	T3(a_state_of_the_same_slot_repairs),
 	T3(a_replica_that_fails_in_an_entry_is_repaired),
+	T3(a_repair_drops_entries_that_were_never_chosen),
 	T1(the_only_replica_serves_what_it_can_read),
 };
 

@@ -93,7 +93,7 @@ static int show(struct cli_session *s, const struct kv_volume *all, uint32_t cou
 		buf_add_u8(&path, '\0');
 		buf_must(&path);
 		if (!s->options->json && json_array_size(rows) == 0)
-			printf(ROW "PATH\n", "ID", "USED", "QUOTA", "INODES", "INODE-QUOTA", "USE");
+			printf(ROW "path\n", "id", "used", "quota", "inodes", "inode quota", "use");
 		if (!s->options->json)
 			print_row(v, (char *)path.data);
 		json_array_append_new(rows, volume_json(v, (char *)path.data));

@@ -28,7 +28,7 @@ struct snapshot_source {
 	bool dropped;		 /* to be closed when it comes back */
 
 	/* the background thread's while busy */
-	struct engine_snapshot *reader; /* NULL before the first chunk */
+	struct engine_snapshot *reader; /* NULL before the first chunk, and after the last */
 	struct buf chunk;		/* read last */
 	uint64_t chunk_number;
 	uint64_t applied;
@@ -117,6 +117,8 @@ static void chunk_read(struct kv_work *w)
 	s->sent += s->chunk.len;
 	if (s->chunk.len == 0) {
 		s->all_sent = true;
+		engine_snapshot_free(s->reader); /* it pins all that is deleted meanwhile */
+		s->reader = NULL;
 		s->group->transfer.snapshot_bytes = s->sent;
 		log_info("group=%u: snapshot of slot %llu for node %u: all sent", s->group->id,
 			 (unsigned long long)s->applied, s->peer);
@@ -267,7 +269,9 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	FAILPOINT_IF(q->chunk > 0 && is_learner(s->group, peer), learner_served);
 	s->used_ns = env_mono_ns(n->env);
 	s->accepted |= q->chunk > 0;
-	if (s->reader && q->chunk == s->chunk_number)
+	if (s->all_sent) /* each further chunk is empty, too */
+		s->chunk_number = q->chunk;
+	if (q->transfer != 0 && q->chunk == s->chunk_number)
 		answer_chunk(s, c);
 	else
 		read_next(s, c);

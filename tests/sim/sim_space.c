@@ -189,6 +189,13 @@ static void judge(const struct sim_node *n)
 			      n->id);
 }
 
+uint64_t sim_space_garbage(const struct sim_node *n)
+{
+	struct cell_stats cells = n->kv ? kv__cells_stats(n->kv) : (struct cell_stats){0};
+
+	return sim_disk_garbage(n->machine.disk) + (cells.free + cells.dropped) * CELL_SIZE;
+}
+
 static void note(const struct sim_node *n)
 {
 	static char last[SIM_NODES_MAX + 1][200];

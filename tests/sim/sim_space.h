@@ -15,4 +15,6 @@ void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);
 void sim_space_heal(bool has_snapshots);
 void sim_space_end_aid(void); /* from now on the sizes stay */
 
+uint64_t sim_space_garbage(const struct sim_node *n); /* bytes that @n can free by itself */
+
 #endif

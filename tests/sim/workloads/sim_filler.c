@@ -10,6 +10,7 @@
 #include "kv/snapshots.h"
 #include "net/loop.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_large.h"
 #include "tests/sim/world/sim_disk.h"
@@ -423,7 +424,7 @@ static void fill_from_outside(struct sim_node *n)
 
 	sim_trace("something takes the last byte of machine %u", n->id);
 	sim_disk_fill(d, 0, sim_chance(500000));
-	sim_disk_faults(d)->capacity -= sim_disk_garbage(d);
+	sim_disk_faults(d)->capacity -= sim_space_garbage(n);
 	sim_fault_note(SIM_FAULT_MEMBER_FULL);
 	for (filler.written = 0; filler.written < 16 * segment();) {
 		if (sim_chance(10000))

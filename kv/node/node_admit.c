@@ -166,6 +166,7 @@ static enum verdict judge_new(struct member m, struct space_cost cost, uint64_t 
 	}
 	if (!m.peer)
 		return blocked_for(&c->wait, now_ns) < WAIT_NS ? WAITS : FULL;
+	c->lacked_ns = now_ns; /* else a repeated request spends each account before its PREPARE */
 	c->is_slow |= blocked_for(&c->wait, now_ns) >= SLOW_NS;
 	return c->is_slow ? ABSENT : WAITS;
 }

@@ -193,8 +193,10 @@ test_a_damaged_entry_was_never_chosen() {
 	for n in 2 3 1; do serve $n; done
 	until_true 30 has_logged 1 'this replica is repaired'
 }
+sources_have_shrunk() { du -sm "$T"/data/n[12]/blocks | awk '$1 > 48 {exit 1}'; }
 test_a_follower_passes_an_entry_that_nobody_can_read() {
 	three_nodes
+	put "$MNT" d0/big 64
 	node_kill 3
 	put "$MNT" d0/gone 1
 	for n in 1 2; do damage $n d0/gone; done
@@ -204,6 +206,8 @@ test_a_follower_passes_an_entry_that_nobody_can_read() {
 	for n in 1 2; do serve $n; done
 	serve 3
 	soon has_logged 3 'group=1: snapshot of slot .* installed'
+	remove big # the finished transfer must not pin it
+	until_true 20 sources_have_shrunk
 	nothing_lost
 	same_and_clean
 }

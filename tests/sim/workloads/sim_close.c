@@ -30,6 +30,8 @@ static uint32_t has_saved, has_downgraded;
 static struct holder { /* of the lock, or the last one */
 	uint32_t mount;
 	uint64_t granted, held; /* ticks; until the latter, it knew of no loss */
+	uint64_t owner;
+	bool kept; /* its release has failed */
 } holder;
 
 static int ended(struct fsim_worker *w, int err, const char *what)
@@ -281,6 +283,11 @@ static void watch(struct fsim_worker *w, unsigned n)
 
 /* ---- a lock that guards another file ---- */
 
+static bool is_holder(const struct fsim_worker *w)
+{
+	return holder.mount == w->m->incarnation && holder.owner == w->id;
+}
+
 static bool take_lock(struct fsim_worker *w, struct fs_file *f, const struct fs_lock *l)
 {
 	uint64_t invoked = csim_tick();
@@ -292,8 +299,10 @@ static bool take_lock(struct fsim_worker *w, struct fs_file *f, const struct fs_
 		return false;
 	if (holder.granted > invoked) /* this grant may be older, and void */
 		return false;
+	if (holder.kept && is_holder(w)) /* the lock has not changed hands */
+		return true;
 	csim_settled(holder.mount, holder.held);
-	holder = (struct holder){w->m->incarnation, csim_tick(), 0};
+	holder = (struct holder){w->m->incarnation, csim_tick(), .owner = w->id};
 	return true;
 }
 
@@ -340,6 +349,7 @@ static void guard(struct fsim_worker *w)
 			    .owner = w->id};
 	struct csim_handle h = {0};
 	struct fs_file *f;
+	int err;
 
 	if (fs_file_open(w->m->fs, lock_ino, FS_O_READ | FS_O_WRITE, &f) != 0)
 		return;
@@ -349,7 +359,10 @@ static void guard(struct fsim_worker *w)
 			linger(w, &has_downgraded);
 	}
 	fsim__other_begin(w);
-	ended(w, fs_lock_release(w->m->fs, lock_ino, l.kind, l.owner), "release");
+	err = fs_lock_release(w->m->fs, lock_ino, l.kind, l.owner);
+	if (is_holder(w))
+		holder.kept = err == ERR_WOULD_BLOCK;
+	ended(w, err, "release");
 	fs_file_close(f);
 	think();
 	close_shared(w, &h);

@@ -196,7 +196,7 @@ test_a_damaged_entry_was_never_chosen() {
 sources_have_shrunk() { du -sm "$T"/data/n[12]/blocks | awk '$1 > 48 {exit 1}'; }
 test_a_follower_passes_an_entry_that_nobody_can_read() {
 	three_nodes
-	put "$MNT" d0/big 64
+	dd if=/dev/urandom of="$MNT/d0/big" bs=1M count=64 status=none # `damage` would hit a file of the pool
 	node_kill 3
 	put "$MNT" d0/gone 1
 	for n in 1 2; do damage $n d0/gone; done
@@ -206,7 +206,7 @@ test_a_follower_passes_an_entry_that_nobody_can_read() {
 	for n in 1 2; do serve $n; done
 	serve 3
 	soon has_logged 3 'group=1: snapshot of slot .* installed'
-	remove big # the finished transfer must not pin it
+	rm "$MNT/d0/big" # the finished transfer must not pin it
 	until_true 20 sources_have_shrunk
 	nothing_lost
 	same_and_clean

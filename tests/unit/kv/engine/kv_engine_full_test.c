@@ -315,7 +315,8 @@ static void pieces_of_large_commits_leave_nothing(void)
 	for (unsigned i = 0; i < 2; i++) {
 		change(tables[i], 0, 20, 1, MIB);
 		flush_and_settle();
-		CHECK_TRUE(used() > (int64_t)(20 * MIB) && space().merging < MIB);
+		CHECK_TRUE(used() > (int64_t)(20 * MIB - MIB / 2)); /* files of options */
+		CHECK_TRUE(space().merging < MIB);
 		change(tables[i], 100, 500, 1, 100);
 		change(tables[i], 100, 500, 1, 0);
 		CHECK_FALSE(space().freeing); /* small records come and go all the time */

@@ -25,10 +25,19 @@ static const char *node_address(struct kv_client *c, uint32_t node)
 	return n ? n->address : NULL;
 }
 
+static bool is_down(const struct kv_client *c, const char *address)
+{
+	struct kv_transport *t = c->cfg.transport;
+
+	return address && t->is_down && t->is_down(t, address);
+}
+
 /* Did it fail a moment ago? Then a call would only wait for its connection to come back. */
 static bool is_suspect(struct kv_client *c, uint32_t node)
 {
-	return env_mono_ns(c->cfg.env) < c->suspect_ns[node % NODES_MAX];
+	uint64_t now = env_mono_ns(c->cfg.env), until = c->suspect_ns[node % NODES_MAX];
+
+	return now < until || (until && now < until + DOWN_NS && is_down(c, node_address(c, node)));
 }
 
 /* The node to try next: the known leader, else the members in turn, suspects last. */
@@ -217,9 +226,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 /* A call that may be answered late must not wait as long for a connection. */
 static uint64_t patience_ns(const struct attempt *a, const char *address)
 {
-	struct kv_transport *t = a->c->cfg.transport;
-
-	return a->late && t->is_down && t->is_down(t, address) ? ATTEMPT_NS_MIN : a->timeout_ns;
+	return a->late && is_down(a->c, address) ? ATTEMPT_NS_MIN : a->timeout_ns;
 }
 
 static int call_node(struct attempt *a, uint8_t type, struct slice request, struct buf *reply)

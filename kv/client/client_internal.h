@@ -28,6 +28,7 @@
 #define UNLOCK_NS	 (5 * NS_PER_S) /* how long locks are asked to be given up */
 #define SUSPECT_NS	 (250 * NS_PER_MS) /* a node that broke off is not asked again so soon */
 #define SILENT_NS	 (100 * NS_PER_MS) /* nor one that was silent while an attempt ran out */
+#define DOWN_NS		 (500 * NS_PER_MS) /* added to both while it has no connection: an election */
 #define UNLEASED_NS	 (10 * NS_PER_S) /* a node without KV_LEASED may be upgraded by then */
 #define SESSION_RENEW_NS (10 * NS_PER_S) /* at least every so often, */
 #define SESSION_RENEWALS 6u /* and so many times within its time */

@@ -214,6 +214,67 @@ static void a_dead_node_is_not_asked_again_at_once(void)
 	kcf_run(&k, dead_leader_story);
 }
 
+static uint64_t elected_ns;
+
+static bool first_leader_is_down(struct kv_transport *t, const char *address)
+{
+	(void)t;
+	return strcmp(address, kv_layout_node(&k.layout, k.layout.groups[1].members[0])->address) == 0;
+}
+
+/* The call under way breaks off. Each later one would wait in vain for a connection. */
+static void the_first_leader_is_killed(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->type != KV_EXEC || c->group != 1)
+		return;
+	if (c->node == f->layout.groups[1].members[0])
+		fate->before = f->counter++ == 0 ? ERR_CLOSED : ERR_TIMEOUT;
+	else if (c->at_ns >= elected_ns)
+		f->leader[1] = c->node;
+}
+
+static void killed_leader_story(struct kcf *f)
+{
+	kcf_client(f, true);
+	CHECK_OK(kcf_write(f, 1, 0));
+	elected_ns = f->now_ns + 500 * NS_PER_MS;
+	f->transport.is_down = first_leader_is_down;
+	f->script = the_first_leader_is_killed;
+	CHECK_OK(kcf_write(f, 1, 0));
+	CHECK_U64_EQ(f->counter, 1);
+	CHECK_TRUE(f->now_ns < elected_ns + 110 * NS_PER_MS);
+}
+
+static void no_call_waits_for_a_killed_leader(void)
+{
+	kcf_run(&k, killed_leader_story);
+}
+
+static void breaks_off_once(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	if (c->type == KV_EXEC && f->counter++ == 0)
+		fate->before = ERR_CLOSED;
+}
+
+/* A transport may connect only when it is called. */
+static void unconnected_leader_story(struct kcf *f)
+{
+	uint64_t begin;
+
+	kcf_client(f, true);
+	CHECK_OK(kcf_write(f, 1, 0));
+	begin = f->now_ns;
+	f->transport.is_down = first_leader_is_down;
+	f->script = breaks_off_once;
+	CHECK_OK(kcf_write(f, 1, 0));
+	CHECK_TRUE(f->now_ns < begin + NS_PER_S);
+}
+
+static void a_leader_without_a_connection_is_asked_in_the_end(void)
+{
+	kcf_run(&k, unconnected_leader_story);
+}
+
 /* A request that waits for a lock is no reason to look for another leader: the node answers others. */
 static void lock_wait(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
 {
@@ -542,6 +603,8 @@ static const struct check_test tests[] = {
 	T(an_election_is_waited_for),
 	T(redirects_in_a_circle_do_not_spin),
 	T(a_dead_node_is_not_asked_again_at_once),
+	T(no_call_waits_for_a_killed_leader),
+	T(a_leader_without_a_connection_is_asked_in_the_end),
 	T(a_slow_request_does_not_slow_others),
 	T(a_frozen_node_is_left_after_one_attempt),
 	T(a_lost_answer_is_asked_for_with_the_same_request),

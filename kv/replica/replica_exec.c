@@ -198,28 +198,34 @@ static int cannot_take(struct kv_replica *r, size_t len, bool adds_data)
 	return 0;
 }
 
-/* Remembers the caller. False when the same command was queued a moment ago: then the caller only
- * joins those who wait. Anonymous sequences are the senders' own: no two of them join. */
-static int join_waiters(struct kv_replica *r, const struct kv_caller *c,
-			const struct wait_key *key, struct slice command, uint64_t now_ns,
-			bool *queue_it)
+/* Admits the command, and remembers the caller. *@cmd stays NULL if the same command was queued a
+ * moment ago: then the caller only joins those who wait. Anonymous sequences are the senders' own: no
+ * two of them join. */
+static int join_waiters(struct kv_replica *r, const struct kv_caller *c, const struct wait_key *key,
+			struct slice command, bool adds_data, uint64_t now_ns, struct command **cmd)
 {
 	uint32_t crc = crc32c((uint32_t)command.len, command.p, u64_min(command.len, TWIN_BYTES));
 	struct wait *w = wait_find(r, key);
+	bool repeats = w && w->crc == crc;
 
 	if (w && key->client == 0)
 		return ERR_BUSY;
-	*queue_it = !w || w->crc != crc || now_ns - w->queued_ns > KV_REPROPOSE_NS;
-	if (!w)
-		w = wait_add(r, key);
+	if (!repeats || now_ns - w->queued_ns > KV_REPROPOSE_NS) {
+		int err = kv__space_for_call(r, command, adds_data, repeats);
+
+		if (err)
+			return err;
+		*cmd = command_new(COMMAND_CLIENT, command);
+		if (!*cmd)
+			return ERR_NOMEM;
+		w = w ? w : wait_add(r, key);
+		w->crc = crc;
+		w->queued_ns = now_ns;
+	}
 	wait_add_caller(r, w, c);
 	w->awaits = tsm_command_awaits(command);
 	w->uses_claims = tsm_command_uses_claims(command);
 	w->claims = tsm_claim_place(command);
-	if (*queue_it) {
-		w->crc = crc;
-		w->queued_ns = now_ns;
-	}
 	return 0;
 }
 
@@ -228,7 +234,7 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 {
 	struct wait_key key = {0, 0};
 	struct command *cmd = NULL;
-	bool adds_data = false, queue_it = false;
+	bool adds_data = false;
 	int err = tsm_request_check(command, &key.client, &key.sequence, &adds_data);
 
 	r->write_calls += r->leading;
@@ -243,17 +249,11 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	if (!err && r->state_epoch.level < KV_LEVEL_CLAIMS && tsm_command_uses_claims(command))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY;
 	if (!err)
-		err = kv__space_for_call(r, command, adds_data);
-	if (!err) {
-		cmd = command_new(COMMAND_CLIENT, command);
-		err = cmd ? join_waiters(r, c, &key, command, t->mono_ns, &queue_it) : ERR_NOMEM;
-	}
+		err = join_waiters(r, c, &key, command, adds_data, t->mono_ns, &cmd);
 	if (err)
 		kv__reply(r, c, err, (struct slice){0});
-	if (err || !queue_it) {
-		command_discard(cmd);
+	if (!cmd)
 		return;
-	}
 	cmd->parts = tsm_request_several(command);
 	cmd->caller = *c;
 	enqueue(r, cmd, leased, t);

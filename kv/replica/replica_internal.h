@@ -208,7 +208,8 @@ void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part
 		    const struct kv_time *t);
 
 /* ---- replica_space.c ---- */
-int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data); /* as io->admit */
+/* As io->admit. @repeats: its waiting twin has paid for all but one more entry. */
+int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data, bool repeats);
 /* For a command of the state machine, which stores @bytes. False: it is to be dropped. */
 bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t bytes);
 bool kv__space_for_message(struct kv_replica *r, const struct paxos_message *m,

@@ -40,7 +40,7 @@ static int admit_delete(struct kv_replica *r, struct slice command)
 /* A participant cannot tell a small write from the bookkeeping of a delete, so the coordinator asks for
  * it. Pieces and PREPAREs are stored twice. A coordinator stores the whole request too, and must leave
  * space for its participants on the same disks: else each try would fail, and make new garbage. */
-int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data)
+int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data, bool repeats)
 {
 	uint32_t others[TXN_GROUPS_MAX], count = 0;
 	uint64_t bytes;
@@ -59,7 +59,7 @@ int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_dat
 	bytes = (several ? 3 : tsm_command_is_large(command) ? 2 : 1) * command.len;
 	return err ? err
 		   : r->io->admit(r->io_ctx, r->group, KV_NEED_NEW,
-				  bytes + tsm_command_rewrites(command));
+				  repeats ? command.len : bytes + tsm_command_rewrites(command));
 }
 
 /* The members have space for @bytes, but little more. Then a PREPARE waits until it is sent again: its

@@ -153,6 +153,20 @@ static void a_coordinator_asks_for_the_groups_that_it_fills(void)
 	CHECK_INT_EQ(coordinate(3, TXN_PUT, "c"), 1);
 }
 
+/* Its PREPARE waits for space, which the client's repetitions must not use up. */
+static void a_repeated_request_pays_only_for_its_entry(void)
+{
+	uint64_t first;
+
+	CHECK_INT_EQ(coordinate(1, TXN_PUT, "a"), 1);
+	first = f.members[id].admitted;
+	CHECK_INT_EQ(coordinate(1, TXN_PUT, "a"), 1);
+	CHECK_U64_EQ(f.members[id].admitted, first);
+	krf_pass(&f, KV_REPROPOSE_NS);
+	CHECK_INT_EQ(coordinate(1, TXN_PUT, "a"), 1);
+	CHECK_U64_EQ(f.members[id].admitted, first + first / 3);
+}
+
 static void check_done(uint64_t call)
 {
 	krf_pass(&f, 500 * NS_PER_MS);
@@ -222,6 +236,7 @@ static const struct check_test tests[] = {
 	T(all_members_count_the_second_write_until_the_outcome),
 	T(small_patches_count_as_whole_blocks),
 	T(a_coordinator_asks_for_the_groups_that_it_fills),
+	T(a_repeated_request_pays_only_for_its_entry),
 	T(an_exhausted_follower_takes_deletes_but_no_data),
 	T(a_starved_follower_lets_the_other_one_lead),
 	T(a_canceled_swap_stops_a_replica_without_damage),

@@ -1,5 +1,6 @@
 /* From a view's entries to one transaction: conditions on what it has used, and its changes. */
 #include "base/u64.h"
+#include "fs/acl.h"
 #include "fs/view/view_internal.h"
 #include "kv/layout.h"
 
@@ -99,18 +100,25 @@ static bool goes_with_commit(struct fs_view *v, const struct fs_key_parts *g)
 	       base.size <= DELETE_NOW_MAX;
 }
 
-#define REWRITE_MAX 512u /* SET also passes a full disk, so it must stay small */
+/* SET also passes a full disk, so it must stay small. chmod rewrites an ACL of any size. */
+static size_t rewrite_max(const struct fs_key_parts *p)
+{
+	bool is_acl = p->kind == FS_KIND_XATTR && slice_eq(p->rest, slice_str(FS_X_ACL_ACCESS));
+
+	return is_acl ? FS_ACL_SIZE_MAX : 512;
+}
 
 /* A full volume refuses PUT, so a record that does not grow takes another mutation. */
-static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e, uint8_t kind)
+static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e,
+			      const struct fs_key_parts *p)
 {
 	size_t len = e->value.len;
 
-	if (kind == FS_KIND_INODE)
+	if (p->kind == FS_KIND_INODE)
 		set_field(op, e, (struct txn_field){.width = FS_INODE_SIZE});
-	else if (kind == FS_KIND_BLOCK && !e->takes_data)
+	else if (p->kind == FS_KIND_BLOCK && !e->takes_data)
 		txn_cut(&op->m, e->key, len);
-	else if (kind != FS_KIND_BLOCK && len == e->base.len && len > 0 && len <= REWRITE_MAX)
+	else if (p->kind != FS_KIND_BLOCK && len == e->base.len && len > 0 && len <= rewrite_max(p))
 		txn_set(&op->m, e->key, (struct txn_field){.width = (uint16_t)len}, e->value);
 	else
 		txn_overlay_write(&op->m, e);
@@ -139,7 +147,7 @@ static void add_change(struct fs_view *v, void *ctx, const struct txn_entry *e)
 		set_field(op, e, BEFORE_ATIME);
 		set_field(op, e, AFTER_ATIME);
 	} else if (e->base_version && e->version && volume_of_key(e->key) && !(x && x->fresh)) {
-		rewrite_in_volume(op, e, p.kind);
+		rewrite_in_volume(op, e, &p);
 	} else {
 		txn_overlay_write(&op->m, e);
 	}

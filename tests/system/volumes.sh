@@ -170,7 +170,7 @@ test_a_full_volume_shrinks() {
 		cd "$dir"
 		seq 20000 | tee cut emptied acl from punched >name
 		touch onto {many,old}/{1..100}
-		setfacl -m u:1:r acl
+		setfacl -m "$(seq -s , -f u:%g:r 100)" acl
 		setfattr -n user.a -v b cut
 		ln acl link
 		ln -s acl symlink
@@ -200,6 +200,15 @@ test_a_transaction_gets_no_more_than_its_calls() {
 	for dir in "$V" "$V.other"; do px volume set "$dir" --quota 4K; done
 	px txn --mount "$MNT" -- sh -ec "rm $V.other/f; ln $V/f $V/link" 2>&1 | grep 'reached its quota'
 	px txn --mount "$MNT" -- setfattr -n user.a -v "$(printf %04000d 2)" "$V/f" 2>&1 | grep 'reached its quota'
+}
+
+test_a_link_is_not_judged_by_another_volumes_inode() {
+	begin
+	px volume create "$V.roomy"
+	touch "$V/f"
+	px volume set "$V" --inodes 1
+	px txn --mount "$MNT" -- touch "$V/g" 2>&1 | grep 'reached its quota'
+	px txn -q --mount "$MNT" -- sh -ec "ln $V/f $V/link; touch $V.roomy/new"
 }
 
 test_lowering_under_load() {

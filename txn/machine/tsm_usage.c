@@ -236,7 +236,8 @@ int tsm_usage_add(struct slice reply, struct tsm_usage *sum)
 
 struct growth {
 	const uint8_t *full;
-	bool exceeds, makes_inode;
+	bool exceeds;
+	bool makes_inode; /* without a volume */
 	int *names; /* put, less those deleted, by full volume: a rename adds none. Or NULL */
 };
 
@@ -264,7 +265,7 @@ static int weigh(void *ctx, const struct txn_mini *m)
 		if (full && u->kind == TXN_PUT && (kind == 'D' || kind == 'I') &&
 		    replaces(m, u->key))
 			continue;
-		g->makes_inode |= adds && kind == 'I';
+		g->makes_inode |= adds && kind == 'I' && !volume;
 		if (full && kind == 'D') {
 			if (!g->names)
 				g->names = mem_must_alloc(VOLUME_IDS * sizeof(*g->names));

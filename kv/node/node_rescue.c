@@ -108,7 +108,8 @@ int kv__rescue_demand(struct kv_node *n, uint32_t group)
 		  "if those nodes come back instead, stop this one and replace it",
 		  group, dead.text);
 	if (!n->rescue.demanded) {
-		h.token = env_random(n->env) | 1;
+		/* It stays odd within an unfinished run, which the next run must hear of. */
+		h.token = (env_random(n->env) | 1) << (h.token % 2 == 0);
 		h.number = 1 + (uint32_t)u64_max(h.number, KV_CLUSTER_NUMBER(n->roster.version));
 	}
 	n->rescue.demanded = true;

@@ -124,7 +124,7 @@ void kv_rescue_plan(struct kv_rescue *r)
 {
 	if (!r->groups) /* a later roster may have more */
 		r->groups = mem_must_alloc(sizeof(*r->groups) * GROUPS_MAX);
-	r->needed = r->resumed;
+	r->needed = r->resumed || r->salvaged;
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		plan_group(r, i);
 		r->needed |= r->groups[i].fate != KV_FATE_INTACT;
@@ -156,8 +156,10 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 	if (allowed)
 		return 0;
 	return msg_set(m, ERR_CONDITION,
-		       "some groups have no surviving copy: bring back a node that has one, or give up "
-		       "all their data with --empty %s", list.text);
+		       "some groups have no surviving copy: %sbring back a node that has one, or give "
+		       "up all their data with --empty %s",
+		       r->salvaged ? "undo the salvage with your copy of the directory, and " : "",
+		       list.text);
 }
 
 /* ---- the roster ---- */

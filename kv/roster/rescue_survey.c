@@ -280,7 +280,10 @@ int rescue__take_stock(struct kv_rescue *r, struct msg *m)
 	int err = rescue__roll_call(r, m);
 
 	RESCUE_FOR_EACH(r, s) {
-		r->resumed |= s->look.halted && s->look.halt.token != r->halt.token;
+		if (s->look.halted && s->look.halt.token % 2 == 0)
+			r->salvaged = s->look.node;
+		else
+			r->resumed |= s->look.halted && s->look.halt.token != r->halt.token;
 		for (q.group = 0; !err && q.group < s->group_count; q.group++)
 			err = examine(r, s, q, &reply, m);
 	}

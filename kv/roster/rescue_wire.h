@@ -16,7 +16,7 @@ struct kv_id_set { /* of nodes, or of groups */
 _Static_assert(GROUPS_MAX <= NODES_MAX, "a set holds any group");
 
 struct kv_halt { /* one run of a rescue, as a survivor keeps it on disk */
-	uint64_t token;	 /* random; 0: there was none */
+	uint64_t token;	 /* random and odd; even if the node has halted itself; 0: there was none */
 	uint32_t number; /* that the cluster is to get */
 	struct kv_id_set dead;
 };

@@ -5,6 +5,7 @@
 . "$(dirname "$0")/space_lib.sh"
 
 LIVE_MIB=320
+NODE_MIB=300 # of memory
 METRICS=127.0.0.1:9400
 
 watch_node() { # watch_node N: restarts it, with metrics
@@ -57,11 +58,15 @@ test_space_is_used_again() {
 	note "$LIVE_MIB MiB, overwritten ten times, took at most $peak MiB"
 	[ $((peak * 10)) -lt $((LIVE_MIB * 12)) ]
 	[ "$(figure read)" -eq 0 ] || die "blocks were copied"
+	mib=$(awk '$1 == "VmHWM:" {print int($2 / 1024)}' "/proc/$(pid_of n1)/status")
+	note "the node took at most $mib MiB of memory"
+	[ "$mib" -le $NODE_MIB ]
 	nothing_lost
 	first=$(($(free_mib "$MNT") + LIVE_MIB)) began=$SECONDS
 	empty
 	space_returns $first
 	note "df showed the space of deleted files after $((SECONDS - began)) s"
+	[ $((SECONDS - began)) -le 10 ]
 	until_true 30 shrinks_to 64
 }
 test_the_retained_log_takes_no_space_of_deleted_files() {
@@ -158,7 +163,9 @@ test_the_last_survivor_gives_up_a_damaged_block() {
 	if px put other value -t 3; then die "the changed copy has spread"; fi
 	exits 1 'node 2 was given up' px rescue --dead 3 --yes
 	node_kill 2
-	px rescue --dead 2,3 --yes
+	px rescue --dead 2,3 --yes | tee "$T/plan"
+	grep 'Node 1 has given up damaged blocks' "$T/plan"
+	if grep 'earlier rescue' "$T/plan"; then die "no rescue has run before"; fi
 	only_that_block_is_lost
 }
 # The node dies before its next regular flush.

@@ -64,6 +64,9 @@ void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 	if (r->resumed || !r->needed)
 		fprintf(to, "An earlier rescue is %s. The losses that it showed still apply,\n"
 			"also to groups that are intact now.\n", r->resumed ? "unfinished" : "finished");
+	if (r->salvaged)
+		fprintf(to, "Node %u has given up damaged blocks of its log. They stay lost.\n",
+			r->salvaged);
 	fprintf(to, "%5s  %-6s  %-11s  %s\n", "group", "fate", "new members", "may lose");
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		const struct kv_rescue_group *g = &r->groups[i];

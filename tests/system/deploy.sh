@@ -151,14 +151,15 @@ test_four_commands() {
 	on n1 paxfs groups | awk '/^[0-9]/ { n += $3 == "1,2,3" } END { exit n != 17 }'
 	on web paxfs ls | grep -x bash
 	refuses web 'token is used' paxfs join <"$T/replaced"
+	[ ! -e "$T/web/fs/var/lib/paxfs/7400" ]
 	cut -c 87-150 "$T/tokens" >"$T/secrets"
-	fails grep -rlFf "$T/secrets" "$T"/*/upper
+	fails grep -rqFf "$T/secrets" "$T"/*/upper
 }
 test_commands_can_be_repeated() {
 	local before
 	before=$(on n1 pgrep paxfs && on n2 pgrep paxfs && on web pgrep paxfs)
 	on n1 paxfs setup --data /data -o json | jq -e '.tokens == {}'
-	token 1 | on n2 paxfs join --data /data
+	token 1 | on n2 "script -qec 'paxfs join --data /data' /dev/null" | grep 'Paste the token'
 	token 3 | on web paxfs mount --token-file - --persist /srv
 	refuses n1 'other settings' paxfs setup
 	refuses web 'other settings' paxfs mount --persist /srv -o ro
@@ -279,7 +280,11 @@ test_a_forgotten_node_needs_an_empty_directory() {
 	on n3 'systemctl stop paxfs-node@7401; rm -r /var/lib/paxfs/7401; paxfs join --listen 10.0.0.3:7401 <token'
 }
 test_two_pins_name_no_store() {
-	on web paxfs setup --listen 10.0.0.4 --data /data
+	local file
+	on web 'touch /run/before; paxfs setup --listen 10.0.0.4' 2>"$T/said"
+	grep 'keeps its data in /var/lib/paxfs/7400' "$T/said"
+	on web find /etc -type f -newer /run/before | grep . >"$T/written"
+	while read -r file; do grep -F "$file" "$T/said" || die "setup does not name $file"; done <"$T/written"
 	refuses web 'no store given' paxfs ls
 	on web 'cd /srv; paxfs ls' | grep -x bash
 	refuses web 'names another store' paxfs mount --persist 10.0.0.4 /srv

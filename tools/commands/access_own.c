@@ -98,7 +98,7 @@ static int use(struct cli_session *s, void *ctx)
 		passes_confirm(s, &c->roster, u->args->result);
 		if (u->args->token_file) {
 			passes_endpoints(&c->roster, u->args->members);
-			fprintf(stderr, "your key is %s\n", s->keyring->key_path);
+			keyring_tell_files(s->keyring);
 		}
 		census_free(c);
 	}

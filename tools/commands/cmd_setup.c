@@ -67,6 +67,7 @@ struct setup {
 	gid_t gid;
 	struct stat before; /* of the directory */
 	bool made, was_blank;
+	bool node_failed; /* in its first run, and by itself */
 };
 
 /* ---- address and directory ---- */
@@ -247,10 +248,21 @@ static void unpin(const struct setup *s)
 	keyring_close(k);
 }
 
+/* A node gets the cluster's key right after the store has bound the token to the node's own. */
+static bool may_own_token(const struct setup *s)
+{
+	struct keyring *k = NULL;
+	bool may = !s->node_failed || keyring_open_node(s->dir, &k, &(struct msg){""}) != 0 ||
+		   net_public_is_set(&k->file.cluster);
+
+	keyring_close(k);
+	return may;
+}
+
 /* For a directory that this run has found blank. Nobody has a token of a new store yet. */
 static void give_back_directory(const struct setup *s)
 {
-	if (s->token_file && service_has_file(s->dir, "node")) {
+	if (s->token_file && service_has_file(s->dir, "node") && may_own_token(s)) {
 		fprintf(stderr, "kept %s: the store may have bound the token to its key\n", s->dir);
 		return;
 	}
@@ -315,7 +327,8 @@ static int create(struct cli_session *session, void *ctx)
 	cluster_create_release(&c);
 	if (err)
 		return cli_failure(session, err, &m);
-	fprintf(stderr, "made a closed store; its admin's key is %s\n", session->keyring->key_path);
+	fputs("made a closed store, with you as its admin\n", stderr);
+	keyring_tell_files(session->keyring);
 	return CLI_OK;
 }
 
@@ -344,11 +357,13 @@ static int first_run(struct setup *s)
 		rc = cli_error(CLI_FAILED, "cannot start a process: %s", strerror(errno));
 	} else {
 		bool runs = await_node(s, pid, ready);
+		int status = 0;
 
 		if (runs && !s->token_file)
 			rc = cli_run(&s->access.options, CLI_NO_CLIENT, create, NULL);
 		(void)kill(pid, SIGTERM);
-		(void)waitpid(pid, NULL, 0);
+		(void)waitpid(pid, &status, 0);
+		s->node_failed = WIFEXITED(status) && WEXITSTATUS(status) == CLI_FAILED;
 		rc = runs ? rc : tell_log(s, log);
 	}
 	if (ready >= 0)

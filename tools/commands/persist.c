@@ -27,6 +27,8 @@
 #define RESTART_S    1u
 #define REFUSED_S    10u
 
+#define STAYS_WRITABLE "%s stays writable while it is not mounted: chattr +i: %s"
+
 /* As chattr(1): modes would not keep root from writing below the mount. */
 static bool set_immutable(int dir, bool on)
 {
@@ -140,8 +142,7 @@ int persist_install(const char *path, const char *options, const char *endpoints
 	if (bare >= 0 && set_immutable(bare, true))
 		fprintf(stderr, "made the bare directory %s immutable\n", path);
 	else if (bare >= 0)
-		cli_error(0, "%s stays writable while it is not mounted: chattr +i: %s", path,
-			  strerror(errno));
+		cli_error(0, STAYS_WRITABLE, path, strerror(errno));
 	p.file.text = text = mem_must_printf("ENDPOINTS='%s'\n%s", endpoints, p.settings);
 	rc = service_install(p.unit, &p.file, 1);
 	if (!service_has_file(p.file.dir, p.name) && set_immutable(bare, false))
@@ -207,7 +208,8 @@ bool persist_supervise(const char *path, int report)
 		log_death(path);
 		if (bare < 0) /* the next use mounts it */
 			_exit(mount_detach_dead(path) ? CLI_OK : CLI_FAILED);
-		(void)set_immutable(bare, true);
+		if (!set_immutable(bare, true))
+			syslog(LOG_DAEMON | LOG_WARNING, STAYS_WRITABLE, path, strerror(errno));
 		refused = WIFEXITED(status) && WEXITSTATUS(status) != 0;
 		sleep(refused ? REFUSED_S : RESTART_S);
 		child = fork();

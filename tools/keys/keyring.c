@@ -268,6 +268,14 @@ int keyring_save_pin(struct keyring *k, struct msg *m)
 	return k->dir ? pin_save(pins_of(&k->pins, &k->trust.cluster), k->dir, m) : 0;
 }
 
+void keyring_tell_files(struct keyring *k)
+{
+	fprintf(stderr, "your key is %s\n", k->key_path);
+	if (k->dir)
+		fprintf(stderr, "the store's pin is %s/%s\n", k->dir,
+			pins_of(&k->pins, &k->trust.cluster)->name);
+}
+
 void keyring_trust_user(struct keyring *k, uint32_t runner)
 {
 	k->trust.local = true;

@@ -49,6 +49,7 @@ void keyring_for_mount(struct keyring *k); /* presents a key, stored or not */
 /* From now on the transport trusts @cluster alone. ERR_EXISTS: its addresses are another's. */
 int keyring_expect(struct keyring *k, const struct net_public *cluster, struct msg *m);
 int keyring_save_pin(struct keyring *k, struct msg *m); /* of that cluster; waits for the disk */
+void keyring_tell_files(struct keyring *k); /* names key and that pin on standard error */
 /* Records, if it can, that @runner runs the local store in @data. */
 void keyring_note_local(const char *data, const char *endpoints, uint32_t runner);
 

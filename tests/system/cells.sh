@@ -20,6 +20,10 @@ disk_mib() { du -smc "$T/data/n1"/{blocks,engine} | awk 'END {print $1}'; }
 shrinks_to() { [ "$(disk_mib)" -le "$1" ]; }
 has_logged() { grep -q "$2" "$T/data/n$1.log"; }
 flush_all() { "$PROG/replicasame" "$EP" 60 flush; }
+put_victim() { # put_victim NAME: a MiB that no other file has, so that `damage` hits only this one
+	head -c 1M /dev/urandom >>"$T/pool"
+	put "$MNT" "$1" 1 $(($(stat -c %s "$T/pool") - (1 << 20)))
+}
 damage() { flip_data "$1" "$T/pool" "$(awk -v f="$2" '$1 == f {print $2 + 1000}' "$T/acked")"; } # damage NODE NAME
 three_nodes() { flushed_store ext4:9000 xfs:9000 ext4:9000; }
 flushed_store() { # flushed_store TYPE:MIB...: with large logs, no other flush comes soon
@@ -104,7 +108,7 @@ test_a_full_btrfs() { is_filled_twice btrfs:500; }
 test_a_replica_with_a_damaged_entry_does_not_vote() {
 	three_nodes
 	node_kill 3
-	put "$MNT" d0/rare 1
+	put_victim d0/rare
 	node_kill 2
 	node_kill 1
 	damage 2 d0/rare
@@ -121,7 +125,7 @@ test_a_replica_with_a_damaged_entry_does_not_vote() {
 }
 salvage_a_block() { # all nodes crash, and node 1 comes back alone
 	local n
-	put "$MNT" d0/hit 1
+	put_victim d0/hit
 	cp "$MNT/d0/hit" "$T/hit"
 	put "$MNT" d0/later 1
 	umount "$MNT"
@@ -191,7 +195,7 @@ test_a_damaged_entry_was_never_chosen() {
 	node_kill 3
 	cp -r "$T/data/n2/log" "$T/log"
 	put "$MNT" d0/ahead 6
-	put "$MNT" d0/lone 1
+	put_victim d0/lone
 	for n in 2 1; do node_kill $n; done
 	kill -KILL "$(pid_of mount)"
 	rm -r "$T/data/n2/log"
@@ -203,9 +207,9 @@ test_a_damaged_entry_was_never_chosen() {
 sources_have_shrunk() { du -sm "$T"/data/n[12]/blocks | awk '$1 > 48 {exit 1}'; }
 test_a_follower_passes_an_entry_that_nobody_can_read() {
 	three_nodes
-	dd if=/dev/urandom of="$MNT/d0/big" bs=1M count=64 status=none # `damage` would hit a file of the pool
+	put "$MNT" d0/big 64
 	node_kill 3
-	put "$MNT" d0/gone 1
+	put_victim d0/gone
 	for n in 1 2; do damage $n d0/gone; done
 	: >"$MNT/d0/gone"
 	remove gone
@@ -213,7 +217,7 @@ test_a_follower_passes_an_entry_that_nobody_can_read() {
 	for n in 1 2; do serve $n; done
 	serve 3
 	soon has_logged 3 'group=1: snapshot of slot .* installed'
-	rm "$MNT/d0/big" # the finished transfer must not pin it
+	remove big # the finished transfer must not pin it
 	until_true 20 sources_have_shrunk
 	nothing_lost
 	same_and_clean

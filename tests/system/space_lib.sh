@@ -71,9 +71,9 @@ acknowledged() { echo "$1 $2 $3" >>"$T/acked"; }
 some_offset() { echo $((SRANDOM % ((POOL_MIB - $1) << 20))); } # some_offset MIB
 no_space() { grep -qEi 'no space (left|for)' "$1" || die "a failure, and not for lack of space: $(cat "$1")"; }
 
-put() { # put MOUNT NAME MIB: fails as dd does, whose output is in $T/dd.out
+put() { # put MOUNT NAME MIB [OFFSET]: fails as dd does, whose output is in $T/dd.out
 	local offset bytes rc=0
-	offset=$(some_offset "$3")
+	offset=${4:-$(some_offset "$3")}
 	timeout -s KILL 60 dd if="$T/pool" iflag=skip_bytes skip="$offset" of="$1/$2" bs=1M count="$3" 2>"$T/dd.out" ||
 		rc=$?
 	bytes=$(awk '/ copied/ {print $1}' "$T/dd.out")

@@ -237,7 +237,7 @@ void sim_epochs_on_chosen(uint32_t group, const struct paxos_entry *entry)
 		sim_violation("group %u slot %" PRIu64 ": chosen outside its epoch", group,
 			      entry->slot);
 	if (entry->kind == PAXOS_ROSTER)
-		sim_roster_on_chosen(slice_of(entry->data, entry->len), entry->ballot);
+		sim_roster_on_chosen(entry);
 }
 
 /* ---- steps ---- */

@@ -2,6 +2,7 @@
  * without, and whether all has come to rest. */
 #include <inttypes.h>
 
+#include "base/crc32c.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/roster/plan/plan.h"
@@ -105,17 +106,44 @@ static void take_steps(void)
 	}
 }
 
-/* A new leader may adopt a proposal that another reign has overtaken. Replicas ignore it. */
-void sim_roster_on_chosen(struct slice bytes, paxos_ballot ballot)
+struct proposal {
+	uint64_t slot;
+	uint32_t crc;
+	paxos_ballot ballot;
+};
+
+paxos_ballot sim_roster_first_ballot(const struct paxos_entry *e)
 {
-	static paxos_ballot reign;
+	static struct buf all;
+	struct proposal seen, this = {e->slot, crc32c(0, e->data, e->len), e->ballot};
+
+	for (size_t at = 0; at < all.len; at += sizeof(seen)) {
+		memcpy(&seen, all.data + at, sizeof(seen));
+		if (seen.slot == this.slot && seen.crc == this.crc)
+			return seen.ballot;
+	}
+	buf_add(&all, &this, sizeof(this));
+	buf_must(&all);
+	return this.ballot;
+}
+
+/* A new leader may adopt a proposal that another reign has overtaken, or those of two reigns at once.
+ * Replicas ignore the second. But no leader may propose a version that it has proposed or adopted. */
+void sim_roster_on_chosen(const struct paxos_entry *e)
+{
+	static paxos_ballot proposed, chosen; /* the ballots of the latest roster */
+	struct slice bytes = slice_of(e->data, e->len);
+	paxos_ballot first = sim_roster_first_ballot(e);
 
 	if (kv_roster_version_of(bytes) <= sim_roster()->version) {
-		if (ballot == reign)
+		sim_trace("roster %" PRIu64 " of ballot %" PRIx64 " follows that of ballot %" PRIx64,
+			  kv_roster_version_of(bytes), first, proposed);
+		if (first == proposed || first == chosen)
 			sim_violation("meta logs roster %" PRIu64 " twice", kv_roster_version_of(bytes));
 		return;
 	}
-	reign = ballot;
+	proposed = first;
+	chosen = e->ballot;
 	if (sim_epoch_latest(0)->number == 1)
 		sim_violation("meta logs a roster before the level");
 	kv_roster_release(&former);

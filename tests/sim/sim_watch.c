@@ -259,6 +259,8 @@ static void note_stored(const struct paxos *p, const struct paxos_entry *entry)
 	for (uint32_t i = 0; e && i < e->members.count; i++)
 		if (e->members.ids[i] == p->cfg.self)
 			mark_of(p->cfg.group, entry->slot)->stored |= (uint8_t)(1u << i);
+	if (entry->kind == PAXOS_ROSTER)
+		(void)sim_roster_first_ballot(entry);
 }
 
 static void check_quorum(uint32_t group, const struct paxos_entry *entry)

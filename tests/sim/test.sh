@@ -52,7 +52,9 @@ fi
 
 echo "seeds that once showed something"
 while read -ra seed; do
-	run --members fixed --door open --seed "${seed[@]}"
+	older=()
+	[ "${seed[0]}" -ge $((1 << 45)) ] || older=(--members fixed --door open)
+	run "${older[@]}" --seed "${seed[@]}"
 done < <(grep -v '^#' tests/sim/seeds.txt | grep .)
 echo "the same seed, the same run"
 run --from 1 --seeds 4 --twice

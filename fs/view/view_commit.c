@@ -100,12 +100,24 @@ static bool goes_with_commit(struct fs_view *v, const struct fs_key_parts *g)
 	       base.size <= DELETE_NOW_MAX;
 }
 
-/* SET also passes a full disk, so it must stay small. chmod rewrites an ACL of any size. */
-static size_t rewrite_max(const struct fs_key_parts *p)
-{
-	bool is_acl = p->kind == FS_KIND_XATTR && slice_eq(p->rest, slice_str(FS_X_ACL_ACCESS));
+#define REWRITE_MAX 512u /* SET also passes a full disk, so it must stay small */
 
-	return is_acl ? FS_ACL_SIZE_MAX : 512;
+/* chmod changes only the first entry of an ACL, and the last two. False: this is another change. */
+static bool set_mode_of_acl(struct fs_op *op, const struct txn_entry *e,
+			    const struct fs_key_parts *p)
+{
+	struct txn_field head = {.width = FS_ACL_HEAD + FS_ACL_ENTRY};
+	struct txn_field tail = {.offset = (uint16_t)(e->value.len - (size_t)2 * FS_ACL_ENTRY),
+				 .width = 2 * FS_ACL_ENTRY};
+	struct txn_field rest = {.offset = head.width,
+				 .width = (uint16_t)(tail.offset - head.width)};
+
+	if (p->kind != FS_KIND_XATTR || !slice_eq(p->rest, slice_str(FS_X_ACL_ACCESS)) ||
+	    differs(e, rest))
+		return false;
+	set_field(op, e, head);
+	set_field(op, e, tail);
+	return true;
 }
 
 /* A full volume refuses PUT, so a record that does not grow takes another mutation. */
@@ -113,14 +125,15 @@ static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e,
 			      const struct fs_key_parts *p)
 {
 	size_t len = e->value.len;
+	bool keeps_size = p->kind != FS_KIND_BLOCK && len == e->base.len && len > 0;
 
 	if (p->kind == FS_KIND_INODE)
 		set_field(op, e, (struct txn_field){.width = FS_INODE_SIZE});
 	else if (p->kind == FS_KIND_BLOCK && !e->takes_data)
 		txn_cut(&op->m, e->key, len);
-	else if (p->kind != FS_KIND_BLOCK && len == e->base.len && len > 0 && len <= rewrite_max(p))
+	else if (keeps_size && len <= REWRITE_MAX)
 		txn_set(&op->m, e->key, (struct txn_field){.width = (uint16_t)len}, e->value);
-	else
+	else if (!keeps_size || !set_mode_of_acl(op, e, p))
 		txn_overlay_write(&op->m, e);
 }
 

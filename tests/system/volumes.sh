@@ -184,6 +184,7 @@ test_a_full_volume_shrinks() {
 		env -C "$dir" sh -ec "$script"
 		diff -r "$dir" .
 	done
+	diff <(getfacl acl) <(env -C "$T/model" getfacl acl)
 	getfacl acl | grep -x mask::---
 	truncate -s 50000 cut
 	cmp -i 40000 -n 10000 cut /dev/zero
@@ -197,7 +198,9 @@ test_a_transaction_gets_no_more_than_its_calls() {
 	px volume create "$V.other"
 	seq 2000 | tee "$V/f" >"$V.other/f"
 	setfattr -n user.a -v "$(printf %04000d 1)" "$V/f"
+	setfacl -m "$(seq -s , -f u:%g:r 100)" "$V/f"
 	for dir in "$V" "$V.other"; do px volume set "$dir" --quota 4K; done
+	px txn --mount "$MNT" -- setfacl -m u:50:w "$V/f" 2>&1 | grep 'reached its quota'
 	px txn --mount "$MNT" -- sh -ec "rm $V.other/f; ln $V/f $V/link" 2>&1 | grep 'reached its quota'
 	px txn --mount "$MNT" -- setfattr -n user.a -v "$(printf %04000d 2)" "$V/f" 2>&1 | grep 'reached its quota'
 }

@@ -31,8 +31,7 @@ void sim_epochs_on_installed(uint32_t group); /* the running node has a snapshot
 
 const struct kv_roster *sim_roster(void); /* its arrays die when time passes */
 const struct kv_roster *sim_roster_newest(void); /* the same, but it follows a rescue */
-/* The ballot under which this roster was proposed for its slot. It must see each stored one. */
-paxos_ballot sim_roster_first_ballot(const struct paxos_entry *e);
+void sim_roster_on_stored(const struct paxos_entry *e); /* by any replica, under any ballot */
 void sim_roster_on_chosen(const struct paxos_entry *e);
 bool sim_roster_may_damage(const struct sim_node *n);
 bool sim_roster_may_miss(const struct sim_node *n); /* for good */

@@ -106,44 +106,57 @@ static void take_steps(void)
 	}
 }
 
-struct proposal {
+struct stored {
 	uint64_t slot;
 	uint32_t crc;
 	paxos_ballot ballot;
 };
 
-paxos_ballot sim_roster_first_ballot(const struct paxos_entry *e)
-{
-	static struct buf all;
-	struct proposal seen, this = {e->slot, crc32c(0, e->data, e->len), e->ballot};
+static struct buf all_stored; /* in the order of time */
 
-	for (size_t at = 0; at < all.len; at += sizeof(seen)) {
-		memcpy(&seen, all.data + at, sizeof(seen));
-		if (seen.slot == this.slot && seen.crc == this.crc)
-			return seen.ballot;
-	}
-	buf_add(&all, &this, sizeof(this));
-	buf_must(&all);
-	return this.ballot;
+static struct stored stored_of(const struct paxos_entry *e)
+{
+	return (struct stored){e->slot, crc32c(0, e->data, e->len), e->ballot};
 }
 
-/* A new leader may adopt a proposal that another reign has overtaken, or those of two reigns at once.
- * Replicas ignore the second. But no leader may propose a version that it has proposed or adopted. */
+/* Returns the first ballot under which the roster of @x was stored; only @ballot, unless that is 0.
+ */
+static paxos_ballot find_stored(struct stored x, paxos_ballot ballot)
+{
+	struct stored seen;
+
+	for (size_t at = 0; at < all_stored.len; at += sizeof(seen)) {
+		memcpy(&seen, all_stored.data + at, sizeof(seen));
+		if (seen.slot == x.slot && seen.crc == x.crc && (!ballot || seen.ballot == ballot))
+			return seen.ballot;
+	}
+	return 0;
+}
+
+void sim_roster_on_stored(const struct paxos_entry *e)
+{
+	struct stored x = stored_of(e);
+
+	buf_add(&all_stored, &x, sizeof(x));
+	buf_must(&all_stored);
+}
+
+/* A new leader may adopt a proposal that another reign has overtaken, or those of two reigns at
+ * once. Replicas ignore the second. But no leader may propose a version that it has proposed or
+ * adopted. */
 void sim_roster_on_chosen(const struct paxos_entry *e)
 {
-	static paxos_ballot proposed, chosen; /* the ballots of the latest roster */
+	static struct stored last;
 	struct slice bytes = slice_of(e->data, e->len);
-	paxos_ballot first = sim_roster_first_ballot(e);
 
+	sim_roster_on_stored(e);
 	if (kv_roster_version_of(bytes) <= sim_roster()->version) {
-		sim_trace("roster %" PRIu64 " of ballot %" PRIx64 " follows that of ballot %" PRIx64,
-			  kv_roster_version_of(bytes), first, proposed);
-		if (first == proposed || first == chosen)
+		sim_trace("roster %" PRIu64 " is overtaken", kv_roster_version_of(bytes));
+		if (find_stored(last, find_stored(stored_of(e), 0)))
 			sim_violation("meta logs roster %" PRIu64 " twice", kv_roster_version_of(bytes));
 		return;
 	}
-	proposed = first;
-	chosen = e->ballot;
+	last = stored_of(e);
 	if (sim_epoch_latest(0)->number == 1)
 		sim_violation("meta logs a roster before the level");
 	kv_roster_release(&former);

@@ -260,7 +260,7 @@ static void note_stored(const struct paxos *p, const struct paxos_entry *entry)
 		if (e->members.ids[i] == p->cfg.self)
 			mark_of(p->cfg.group, entry->slot)->stored |= (uint8_t)(1u << i);
 	if (entry->kind == PAXOS_ROSTER)
-		(void)sim_roster_first_ballot(entry);
+		sim_roster_on_stored(entry);
 }
 
 static void check_quorum(uint32_t group, const struct paxos_entry *entry)

@@ -72,7 +72,7 @@ struct kv_rescue {
 	uint32_t group_count;		/* with those that only the dead and transactions know */
 	bool needed;			/* else gather and finish must not follow */
 	bool resumed;			/* an earlier run has not finished */
-	uint32_t salvaged;		/* a survivor that has given up a block, and halted; or 0 */
+	bool salvaged;			/* a survivor has given up a block, and halted itself */
 	bool repeated;			/* an earlier run has given up all of these dead */
 	struct kv_halt halt;
 	uint32_t mark; /* the highest of the survivors, from level 3 on; else 0 */

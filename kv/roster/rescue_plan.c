@@ -155,11 +155,15 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 	}
 	if (allowed)
 		return 0;
-	return msg_set(m, ERR_CONDITION,
-		       "some groups have no surviving copy: %sbring back a node that has one, or give "
-		       "up all their data with --empty %s",
-		       r->salvaged ? "undo the salvage with your copy of the directory, and " : "",
-		       list.text);
+	msg_set(m, ERR_CONDITION,
+		"some groups have no surviving copy: bring back a node that has one, or give up "
+		"all their data with --empty %s",
+		list.text);
+	if (r->salvaged)
+		msg_add(m,
+			". Before a node that a salvage has named dead can come back, restore the "
+			"salvaged directory from your copy");
+	return ERR_CONDITION;
 }
 
 /* ---- the roster ---- */

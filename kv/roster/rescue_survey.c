@@ -281,7 +281,7 @@ int rescue__take_stock(struct kv_rescue *r, struct msg *m)
 
 	RESCUE_FOR_EACH(r, s) {
 		if (s->look.halted && s->look.halt.token % 2 == 0)
-			r->salvaged = s->look.node;
+			r->salvaged = true;
 		else
 			r->resumed |= s->look.halted && s->look.halt.token != r->halt.token;
 		for (q.group = 0; !err && q.group < s->group_count; q.group++)

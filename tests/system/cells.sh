@@ -167,8 +167,9 @@ test_the_last_survivor_gives_up_a_damaged_block() {
 	if px put other value -t 3; then die "the changed copy has spread"; fi
 	exits 1 'node 2 was given up' px rescue --dead 3 --yes
 	node_kill 2
+	px rescue --dead 2,3 --dry-run -o json | jq -e '.salvaged and (.resumed | not)'
 	px rescue --dead 2,3 --yes | tee "$T/plan"
-	grep 'Node 1 has given up damaged blocks' "$T/plan"
+	grep 'A survivor has given up damaged blocks' "$T/plan"
 	if grep 'earlier rescue' "$T/plan"; then die "no rescue has run before"; fi
 	only_that_block_is_lost
 }

@@ -65,8 +65,7 @@ void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 		fprintf(to, "An earlier rescue is %s. The losses that it showed still apply,\n"
 			"also to groups that are intact now.\n", r->resumed ? "unfinished" : "finished");
 	if (r->salvaged)
-		fprintf(to, "Node %u has given up damaged blocks of its log. They stay lost.\n",
-			r->salvaged);
+		fputs("A survivor has given up damaged blocks of its log. They stay lost.\n", to);
 	fprintf(to, "%5s  %-6s  %-11s  %s\n", "group", "fate", "new members", "may lose");
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		const struct kv_rescue_group *g = &r->groups[i];
@@ -168,10 +167,10 @@ int rescue_print_json(const struct kv_rescue *r, bool rescued)
 		json_array_append_new(groups, group_json(&r->groups[i], i));
 	for (uint32_t i = 0; i < r->survivor_count; i++)
 		json_array_append_new(survivors, json_integer(r->survivors[i].look.node));
-	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o, s:o}", "needed",
-				    r->needed, "resumed", r->resumed, "rescued", rescued,
-				    "fsck_required", rescued, "cluster_number", (int)number,
-				    "survivors", survivors, "groups", groups, "in_doubt",
-				    doubts_json(r), "shards", shards_json(r)),
+	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o, s:o}", "needed",
+				    r->needed, "resumed", r->resumed, "salvaged", r->salvaged,
+				    "rescued", rescued, "fsck_required", rescued, "cluster_number",
+				    (int)number, "survivors", survivors, "groups", groups,
+				    "in_doubt", doubts_json(r), "shards", shards_json(r)),
 			  JSON_COMPACT);
 }

@@ -280,10 +280,12 @@ test_a_forgotten_node_needs_an_empty_directory() {
 	on n3 'systemctl stop paxfs-node@7401; rm -r /var/lib/paxfs/7401; paxfs join --listen 10.0.0.3:7401 <token'
 }
 test_two_pins_name_no_store() {
-	local file
-	on web 'touch /run/before; paxfs setup --listen 10.0.0.4' 2>"$T/said"
+	local file list='find /etc -name "*.conf" -o -name "*.pin"'
+	on web "$list" >"$T/before"
+	on web paxfs setup --listen 10.0.0.4 2>"$T/said"
 	grep 'keeps its data in /var/lib/paxfs/7400' "$T/said"
-	on web find /etc -type f -newer /run/before | grep . >"$T/written"
+	on web "$list" | grep -vxFf "$T/before" >"$T/written"
+	grep pin$ "$T/written"
 	while read -r file; do grep -F "$file" "$T/said" || die "setup does not name $file"; done <"$T/written"
 	refuses web 'no store given' paxfs ls
 	on web 'cd /srv; paxfs ls' | grep -x bash

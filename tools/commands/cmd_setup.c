@@ -248,7 +248,8 @@ static void unpin(const struct setup *s)
 	keyring_close(k);
 }
 
-/* A node gets the cluster's key right after the store has bound the token to the node's own. */
+/* A node gets the cluster's key right after the store has bound the token to the node's own. If it
+ * fails in between, the next join needs a new token. */
 static bool may_own_token(const struct setup *s)
 {
 	struct keyring *k = NULL;

@@ -199,8 +199,8 @@ static int cannot_take(struct kv_replica *r, size_t len, bool adds_data)
 }
 
 /* Admits the command, and remembers the caller. *@cmd stays NULL if the same command was queued a
- * moment ago: then the caller only joins those who wait. Anonymous sequences are the senders' own: no
- * two of them join. */
+ * moment ago: then the caller only joins those who wait. Anonymous sequences are the senders' own:
+ * no two of them join. */
 static int join_waiters(struct kv_replica *r, const struct kv_caller *c, const struct wait_key *key,
 			struct slice command, bool adds_data, uint64_t now_ns, struct command **cmd)
 {

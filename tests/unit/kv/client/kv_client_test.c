@@ -219,11 +219,13 @@ static uint64_t elected_ns;
 static bool first_leader_is_down(struct kv_transport *t, const char *address)
 {
 	(void)t;
-	return strcmp(address, kv_layout_node(&k.layout, k.layout.groups[1].members[0])->address) == 0;
+	return strcmp(address, kv_layout_node(&k.layout, k.layout.groups[1].members[0])->address) ==
+	       0;
 }
 
 /* The call under way breaks off. Each later one would wait in vain for a connection. */
-static void the_first_leader_is_killed(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+static void the_first_leader_is_killed(struct kcf *f, const struct kcf_call *c,
+				       struct kcf_fate *fate)
 {
 	if (c->type != KV_EXEC || c->group != 1)
 		return;

@@ -45,10 +45,11 @@ RELEASES=${PROG%/tests/system/programs}/releases
 OLD=${OLD:-$RELEASES/e8a9d79/paxfs}
 LAST=${LAST:-$RELEASES/8326efc/paxfs}
 LEVEL3=${LEVEL3:-$RELEASES/564c833a/paxfs}
+LEVEL4=${LEVEL4:-$RELEASES/11f7e6d7/paxfs}
 
 need_releases() {
 	local release
-	for release in "$OLD" "$LAST" "$LEVEL3"; do
+	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4"; do
 		[ -x "$release" ] || die "$release is not built: run make releases"
 	done
 }

@@ -15,7 +15,7 @@ $(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard 
 $(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coherence_races.o
 
 # Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
-RELEASES := e8a9d79 8326efc 564c833a
+RELEASES := e8a9d79 8326efc 564c833a 11f7e6d7
 .PHONY: releases
 releases: $(RELEASES:%=$(BUILD)/releases/%/paxfs) ## Build the released versions that tests run beside this one
 

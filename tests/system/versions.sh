@@ -101,7 +101,7 @@ test_finish_without_a_dead_node() {
 	for node in 1 2; do restart $node "$PAXFS"; done
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 4 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
 	opened=$(tcp_opens)
 	PAXFS=$OLD serve 3 --listen "${EP##*,}"
 	until_true 30 grep -q 'node 3 .*missed the upgrade' "$T/data/n1.log"
@@ -275,20 +275,20 @@ test_level_4_cuts_off_a_node_that_was_dead() {
 	roll "$PAXFS" 1 2
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 4 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
 	"$LAST" local up --data "$T/data"
 	[ "/proc/$(node_pid 3)/exe" -ef "$LAST" ]
 	many_files large 2000
 	has_files large 2000
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
-	exits 0 'level 4 is in force.*node +3 +runs' px upgrade
+	exits 0 'level 5 is in force.*node +3 +runs' px upgrade
 	holds health 'any(.findings[]; .trouble == "versions" and .node == 3)'
-	exits 1 'cannot join.*level 4' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
+	exits 1 'cannot join.*level 5' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 4' "$T/data/n3.log"
+	until_true 30 grep -q 'marked for level 5' "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 4' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 }
 test_level_2_programs_use_level_4() {
@@ -337,7 +337,7 @@ test_killed_with_prepared_transactions() {
 	kill_node 1
 	kill_node 2
 	restart_nodes
-	exits 0 'level 4 is in force' px upgrade --finish -t 60
+	exits 0 'level 5 is in force' px upgrade --finish -t 60
 	load_stop 1
 	grows
 	judge "killed in doubt:"
@@ -486,18 +486,18 @@ test_level_4_cuts_off_a_node_of_level_3() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
-	exits 0 'level 4 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
 	"$LEVEL3" local up --data "$T/data"
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
-	exits 1 'cannot join.*level 4' "$LEVEL3" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late3"
+	exits 1 'cannot join.*level 5' "$LEVEL3" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late3"
 	kill_node 2
 	exits 1 'node 3 runs an older paxfs' px rescue --dead 2 --yes
 	exits 1 'not supported' "$LEVEL3" rescue --dead 2 --yes
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 4' "$T/data/n3.log"
+	until_true 30 grep -q 'marked for level 5' "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 4' timeout 20 "$LEVEL3" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LEVEL3" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 	users_stop "$MNT"
 }

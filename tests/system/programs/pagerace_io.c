@@ -181,7 +181,7 @@ void io_close(struct racer *r, struct handle handles[KINDS][MODES])
 }
 
 /* Returns the bytes copied before a SIGBUS. */
-static uint32_t copy_words(volatile void *to, const volatile void *from, uint32_t length)
+static uint32_t copy_words(volatile void *to, const volatile void *from, volatile uint32_t length)
 {
 	static volatile uint32_t done;
 

@@ -168,6 +168,7 @@ int fs_getattr(struct fs *fs, fs_ino ino, struct fs_attr *a);
 /* As getattr, with `blocks` counted where there may be holes: elsewhere, and in all other calls, it is
  * the size. Of a file that is written all the time, about. */
 int fs_stat(struct fs *fs, fs_ino ino, struct fs_attr *a);
+bool fs_seems_sparse(struct fs *fs, fs_ino ino); /* by its last record seen; sends no request */
 
 /* For who keeps copies of an inode's attributes and data that are used without asking. Blocks until the
  * inode has another version than *version (0: any), which is put there (0: it is gone). A change by
@@ -364,6 +365,7 @@ int fs_drain(struct fs *fs);
  * failure only if @f itself has failed, which a reader never does. */
 int fs_flush(struct fs_file *f);
 int fs_flush_all(struct fs *fs); /* waits for all that is pending now, and reports no failure */
+void fs_hurry(struct fs *fs); /* starts all flushes, and ends all claims; does not wait */
 /* Before fs_close, which would do it silently: flushes everything, for at most @wait_ns (0: no limit) or
  * until an interrupt, and then drops the rest. Returns how many inodes have lost changes, now or while
  * a writer that is still open had them. With cache_fsync it returns all changes ever dropped. */
@@ -560,6 +562,8 @@ struct fs_stats {
 	uint64_t flushes, lost_files;	       /* that succeeded; that failed */
 	uint64_t claims, queued_bytes, claim_bytes; /* now; claim_bytes: keys of claims in memory */
 	uint64_t claims_taken, claims_wanted, claims_refused, batches, dropped_changes;
+	/* Numbers of batches: the newest, and the one up to which all are stored or dropped. */
+	uint64_t batch_last, batch_done;
 };
 void fs_stats_get(const struct fs *fs, struct fs_stats *out);
 

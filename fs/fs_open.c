@@ -1,6 +1,7 @@
 /* Making, opening and closing a file system; statistics. */
 #include "base/bytes.h"
 #include "fs/claim/claim.h"
+#include "fs/pending.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/read_ahead.h"
 #include "kv/layout.h"
@@ -298,7 +299,13 @@ void fs_close(struct fs *fs)
 
 void fs_stats_get(const struct fs *fs, struct fs_stats *out)
 {
+	const struct fs_batch *oldest = TAILQ_FIRST(&fs->pending.batches);
+
 	*out = fs->stats;
+	out->batch_last = fs->claims ? fs->claims->queue.last : fs->pending.last;
+	out->batch_done = fs->claims ? fs->claims->queue.landed : fs->pending.last;
+	if (oldest)
+		out->batch_done = oldest->number - 1;
 	out->ahead_bytes = fs->ahead.pieces * FS_AHEAD_PIECE;
 	out->cache_bytes = fs->cache.bytes;
 	out->claim_bytes = fs->claims ? txn_overlay_bytes(fs->claims->overlay) : 0;

@@ -465,6 +465,13 @@ int fs_flush(struct fs_file *f)
 	return fs__settle_writer(f);
 }
 
+void fs_hurry(struct fs *fs)
+{
+	fs__pending_hurry(fs);
+	if (fs->claims)
+		claim__end_all(fs->claims);
+}
+
 static void give_up(struct fs *fs)
 {
 	bool interrupted = fiber_interrupted();

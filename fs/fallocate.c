@@ -1,5 +1,6 @@
 /* fallocate(2). Blocks are never there before they are written, so room cannot be kept: the calls that
  * would are those that only look whether there is any. What is zeroed is deleted, a stripe at a time. */
+#include "fs/hold/hold.h"
 #include "fs/pending.h"
 
 struct punch {
@@ -324,6 +325,16 @@ int fs__zero(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, 
 	return extend(f->fs, f->node, epoch, z.size, w);
 }
 
+/* No node sees this refusal. A silent mount may keep the space, so that a later try can work. */
+static bool lacks(struct fs *fs, uint32_t volume, const struct fs_statfs *s, uint64_t bytes)
+{
+	uint64_t blocks = bytes / s->block_size;
+
+	if (blocks > s->blocks_free && blocks <= s->blocks)
+		hold__need_space(fs, volume);
+	return blocks > s->blocks_free;
+}
+
 /* For what lies behind the present end. */
 static int room_for(struct fs *fs, const struct fs_inode *rec, uint64_t offset, uint64_t end)
 {
@@ -333,11 +344,11 @@ static int room_for(struct fs *fs, const struct fs_inode *rec, uint64_t offset, 
 
 	if (err || end <= from)
 		return err == ERR_INTERRUPTED ? err : 0;
-	if ((end - from) / s.block_size > s.blocks_free)
+	if (lacks(fs, 0, &s, end - from))
 		return ERR_NOSPACE;
 	if (!volume_of(rec->data_id) || fs_statfs_at(fs, rec->data_id, &s) != 0)
 		return 0;
-	return (end - from) / s.block_size > s.blocks_free ? ERR_QUOTA : 0;
+	return lacks(fs, volume_of(rec->data_id), &s, end - from) ? ERR_QUOTA : 0;
 }
 
 static int allocate(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, uint64_t len,

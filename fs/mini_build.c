@@ -1,6 +1,6 @@
 /* The pieces that transactions of several calls are made of. */
 #include "base/bytes.h"
-#include "fs/fs_internal.h"
+#include "fs/hold/hold.h"
 
 void fs__put_dentry(struct fs_op *op, const struct fs_name *n, fs_ino ino, uint16_t type,
 		    uint8_t tie)
@@ -128,6 +128,7 @@ void fs__put_reap(struct fs_op *op, uint64_t object, enum fs_reap_what what)
 
 	fs__key_reap(&k, object, (uint8_t)what);
 	fs__reap_encode(b, &g);
+	hold__notice(op->fs, object);
 	txn_put(&op->m, fs__key_slice(&k), slice_of(b, sizeof(b)));
 	txn_set_now(&op->m, fs__key_slice(&k), FS_F_SINCE);
 }

@@ -54,6 +54,7 @@ struct kv_client_config {
 	bool knows_volumes;		 /* a mount says so in the record of its session */
 	bool outwaits_claims; /* an exec that waits for a claim may take a dozen timeouts */
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
+	uint64_t deferral_ns; /* a longer silence, allowed while the session obstructs nobody; or 0 */
 	uint64_t lease_bytes; /* memory for answers under leases (leases.md); 0: no leases. Only the
 			       * first client of a transport that asks for leases gets them */
 	uint32_t piece_items; /* for tests: larger commits go in pieces of this size; 0: the default */
@@ -149,6 +150,11 @@ void kv_client_on_session(struct kv_client *c, kv_session_fn *fn, void *ctx);
 int kv_client_session_confirm(struct kv_client *c);
 bool kv_client_session_is_sure(const struct kv_client *c); /* without a request */
 
+/* Has session @id a deferral, and fails to renew? That may take 3 s to tell. A caller that can wait
+ * should then keep away from its claims: meeting one would end the session. */
+int kv_client_is_silent(struct kv_client *c, uint64_t id, bool *silent);
+int kv_client_obstructed_by(struct kv_client *c, uint64_t id); /* voids its deferral until it renews */
+bool kv_client_has_deferral(const struct kv_client *c);
 /* Ends the session of another client, wherever it is: from then on every group refuses what it sends.
  * ERR_NOT_FOUND: there is no such session. */
 int kv_client_evict(struct kv_client *c, uint64_t id);
@@ -160,7 +166,18 @@ struct kv_burial {
 	/* Ends a session before its patience does. Asked for each, oldest first; may be NULL. */
 	bool (*is_over)(struct kv_burial *b, uint64_t id);
 	uint64_t floor_max; /* lower ids have had time to get their records */
+	/* Hears why a session with a deferral expires. NULL: the caller looks for no obstructions, so
+	 * deferrals do not count. */
+	void (*expires)(uint64_t id, const char *obstructs);
+	uint32_t silent; /* out: sessions whose kv_deferral is silent */
 };
+struct kv_deferral { /* what the watcher knows since the session's last renewal */
+	bool silent, overdue;  /* for half of its timeout; for all of it */
+	const char *obstructs; /* set by the caller, to a static text: the deferral is void */
+	uint64_t awaited_ns;   /* the caller's */
+};
+/* NULL: no look has met session @id with a deferral. Valid until the calling fiber blocks. */
+struct kv_deferral *kv_client_deferral(struct kv_client *c, uint64_t id);
 /* For meta's leader: looks at all sessions once, buries the dead, and raises the floor. Returns the time
  * within which to call it again. */
 uint64_t kv_client_bury(struct kv_client *c, struct kv_burial *b);

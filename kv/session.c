@@ -1,5 +1,8 @@
 #include "kv/session.h"
 
+#include <string.h>
+
+#include "base/bytes.h"
 #include "kv/layout.h"
 
 #define CLOSED	    100000000000000ull
@@ -28,4 +31,13 @@ void kv_session_key(struct buf *out, uint64_t id)
 	kv_meta_key(out, KV_KEY_SESSION);
 	buf_add_be64(out, id);
 	buf_must(out); /* an empty one would stand for all keys */
+}
+
+uint64_t kv_session_deferral(struct slice record)
+{
+	const uint8_t *nul = NULL;
+
+	if (record.len > KV_SESSION_HEAD)
+		nul = memchr(record.p + KV_SESSION_HEAD, 0, record.len - KV_SESSION_HEAD);
+	return nul && record.p + record.len - nul > 8 ? le64_get(nul + 1) : 0;
 }

@@ -14,7 +14,8 @@
 #define KV_ID_PASSES	  100000u
 
 /* The record: renewed (stamp) | opened (stamp) | patience (ns), each u64 le | name.
- * A mount that knows volumes ends its name with a NUL. */
+ * A mount that knows volumes ends its name with a NUL. Behind that NUL may follow the deferral
+ * (ns, u64 le), whose last byte is a NUL, too. */
 #define KV_SESSION_HEAD	    24u
 #define KV_SESSION_HEAD_OLD 16u /* of one that does not say its patience */
 #define KV_SESSION_NAME_MAX 255u
@@ -23,5 +24,6 @@ uint64_t kv_id_make(uint64_t count, uint32_t pass); /* of a closed store; 0: it 
 bool kv_id_pass(uint64_t id, uint32_t *pass);	    /* false: it is from before the close */
 
 void kv_session_key(struct buf *out, uint64_t id);
+uint64_t kv_session_deferral(struct slice record); /* ns; 0: it has none */
 
 #endif

@@ -8,6 +8,7 @@
 #include "mount/mount_internal.h"
 
 #define CLAIMS_SESSION_NS (10 * NS_PER_S) /* others wait so long for the claims of a dead mount */
+#define DEFERRAL_NS	  (900 * NS_PER_S) /* the queue outlasts a network cut of this length */
 
 void mount_options_default(struct mount_options *o, bool root)
 {
@@ -275,6 +276,7 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	}
 	if (!o->has_session_timeout)
 		o->session_ns = mount_options_claims(o) ? CLAIMS_SESSION_NS : KV_SESSION_NS_DEFAULT;
+	o->deferral_ns = !o->has_session_timeout && mount_options_claims(o) ? DEFERRAL_NS : 0;
 	if (!err && o->cache_fsync && o->no_lease)
 		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
 	if (!err && o->exported && (o->cache_close || o->cache_fsync))

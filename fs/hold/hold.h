@@ -3,6 +3,7 @@
 #ifndef PAXFS_FS_HOLD_H
 #define PAXFS_FS_HOLD_H
 
+#include "base/volume_id.h"
 #include "fs/fs_internal.h"
 
 #define HOLD_GATHER_NS	  (100 * NS_PER_MS) /* orphans are collected so long */
@@ -39,6 +40,8 @@ struct hold_batch { /* one that this mount has to finish */
 	TAILQ_ENTRY(hold_batch) link;
 };
 
+enum hold_notice { HOLD_NOTICE_NONE, HOLD_NOTICE_FRESH, HOLD_NOTICE_AGING };
+
 struct fs_holds {
 	uint64_t session; /* has joined with it; 0: not */
 	bool lost;	  /* that session is over: until fs__holds_renew */
@@ -68,6 +71,9 @@ struct fs_holds {
 	TAILQ_HEAD(, fs_node) found; /* by lookups, the oldest first; each holds a reference */
 	uint32_t found_count;
 	bool expiring; /* a fiber releases them */
+
+	uint8_t notices[VOLUME_IDS]; /* enum hold_notice */
+	uint32_t views;		     /* of this mount: they may have staged data */
 
 	fs_ino gone[HOLD_GONE]; /* orphans that will never be opened here any more */
 };
@@ -140,6 +146,11 @@ int hold__scan(struct fs *fs, uint8_t kind, const struct fs_key *after, bool key
 	       hold_scan_fn *fn, void *ctx);
 /* Adds to @held, in order, those of @inos that have an H record of anybody. */
 int hold__find_held(struct fs *fs, const struct hold_list *inos, struct hold_list *held);
+
+/* ---- hold_silent.c ---- */
+void hold__notice(struct fs *fs, uint64_t object); /* it gets a G record; does not block */
+/* This mount has refused a call for lack of space in @volume, or with 0 in the store. */
+void hold__need_space(struct fs *fs, uint32_t volume);
 
 /* ---- orphan_many.c ---- */
 /* Deletes orphans that nobody holds. What fails for good is left to fsck; an error: some may work

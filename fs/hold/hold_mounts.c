@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 #include "fs/hold/hold.h"
-#include "kv/layout.h"
+#include "kv/kv.h"
 
 #define SWEEP_NS   (10 * NS_PER_MS) /* between pages: it takes its time */
 #define SWEEP_MANY TXN_GROUPS_MAX /* G records of one read: each may lie in another group */
@@ -221,6 +221,7 @@ struct sweep {
 	struct fs_task *t;
 	struct fs_key found[SWEEP_MANY]; /* of G records */
 	uint32_t count;
+	struct hold_list claimed; /* places that it has left out */
 };
 
 /* What is open here is put on the list when it is closed. */
@@ -285,6 +286,25 @@ static int sweep_items(struct sweep *s, const struct txn_read_result *r)
 	return err;
 }
 
+static void take_claim(void *ctx, const struct txn_claim *k, bool wanted)
+{
+	struct txn_claim *first = ctx;
+
+	(void)wanted;
+	if (!first->session && k->place >= first->place)
+		*first = *k;
+}
+
+/* The first claim of @at's group from @at on. Without one, its session is 0. */
+static int next_claim(struct fs *fs, const struct fs_key *at, struct txn_claim *first)
+{
+	*first = (struct txn_claim){.place = be16_get(at->b)};
+	if (!fs->b.client)
+		return 0;
+	return kv_client_claims(fs->b.client, fs->b.group_of(fs->b.ctx, fs__key_slice(at)),
+				take_claim, first);
+}
+
 static int sweep_page(struct sweep *s, struct fs_key *at, const struct fs_key *to)
 {
 	const struct txn_read_result *r;
@@ -307,25 +327,69 @@ static int sweep_page(struct sweep *s, struct fs_key *at, const struct fs_key *t
 	return err == ERR_ELSEWHERE ? 0 : err; /* the map has changed: once more */
 }
 
-static int sweep(struct fs *fs, struct fs_task *t)
+/* Reading a claimed place would cost a silent mount its session, and a sweep is in no hurry. */
+static int sweep_unclaimed_page(struct sweep *s, struct fs_key *at, const struct fs_key *to)
+{
+	struct fs_key border = {.len = 2};
+	struct txn_claim claim;
+	int err = next_claim(s->fs, at, &claim);
+
+	if (err || !claim.session)
+		return err ? err : sweep_page(s, at, to);
+	be16_put(border.b, claim.place);
+	if (claim.place > be16_get(at->b))
+		return sweep_page(s, at, &border);
+	hold__add(&s->claimed, claim.place);
+	at->len = 2;
+	be16_put(at->b, (uint16_t)(claim.place + 1));
+	return 0;
+}
+
+static int sweep(struct sweep *s, uint16_t first, uint16_t end,
+		 int (*page)(struct sweep *s, struct fs_key *at, const struct fs_key *to))
 {
 	struct fs_key at = {.len = 2}, to = {.len = 2};
-	struct sweep *s = mem_must_alloc(sizeof(*s));
 	int err = 0;
 
-	s->fs = fs;
-	s->t = t;
-	be16_put(at.b, 0);
-	be16_put(to.b, FS_PLACE_COUNT);
+	be16_put(at.b, first);
+	be16_put(to.b, end);
 	while (!err && slice_cmp(fs__key_slice(&at), fs__key_slice(&to)) < 0) {
-		err = sweep_page(s, &at, &to);
-		if (!err && !fs__task_sleep(t, SWEEP_NS))
+		err = page(s, &at, &to);
+		if (!err && !fs__task_sleep(s->t, SWEEP_NS))
 			err = ERR_INTERRUPTED;
 	}
-	if (!err)
-		err = look_at_found(s);
-	mem_free(s);
-	return err;
+	return err ? err : look_at_found(s);
+}
+
+/* ERR_BUSY: a silent mount has the place. */
+static int sweep_claimed(struct sweep *s, uint16_t place)
+{
+	struct fs_key at = {.len = 2};
+	struct txn_claim claim;
+	bool silent = false;
+	int err;
+
+	be16_put(at.b, place);
+	s->t->sleeping = true;
+	err = next_claim(s->fs, &at, &claim);
+	if (!err && claim.session && claim.place == place)
+		err = kv_client_is_silent(s->fs->b.client, claim.session, &silent);
+	s->t->sleeping = false;
+	if (err || silent)
+		return err ? err : ERR_BUSY;
+	return sweep(s, place, (uint16_t)(place + 1), sweep_page);
+}
+
+/* If this mount ends first, its own M record stays, so that another mount sweeps again. */
+static void sweep_rest(struct sweep *s)
+{
+	struct hold_list *l = &s->claimed;
+
+	while (l->count > 0 && fs__task_sleep(s->t, HOLD_RETRY_NS))
+		for (uint32_t i = l->count; i-- > 0 && !s->t->stop;)
+			if (sweep_claimed(s, (uint16_t)l->v[i]) == 0)
+				l->v[i] = l->v[--l->count];
+	s->fs->holds->unreaped |= l->count > 0;
 }
 
 /* ---- clearing up ---- */
@@ -359,18 +423,24 @@ static int set_cleaner(struct fs *fs, uint64_t session, uint64_t from, bool done
 static void clean(struct fs *fs, struct fs_task *t)
 {
 	uint64_t session = t->arg;
+	struct sweep *s = mem_must_alloc(sizeof(*s));
 	int err = hold__adopt(fs, session);
 
+	s->fs = fs;
+	s->t = t;
 	if (!err)
 		err = drop_holds_of(fs, session);
 	if (!err)
-		err = sweep(fs, t);
+		err = sweep(s, 0, FS_PLACE_COUNT, sweep_unclaimed_page);
 	if (!err)
 		err = set_cleaner(fs, session, fs->holds->session, true);
 	fiber_interrupt_clear();
 	fs->holds->cleaning = false;
 	if (!err) /* many may have died together */
 		hold__look_for_dead(fs);
+	sweep_rest(s);
+	hold__release(&s->claimed);
+	mem_free(s);
 	fiber_interrupt_clear();
 }
 

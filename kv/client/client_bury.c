@@ -17,6 +17,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
@@ -32,6 +33,8 @@ struct kv_watched { /* somebody's session */
 	uint64_t renewed;  /* as seen last, */
 	uint64_t since_ns; /* and for the first time then: mono */
 	uint64_t look;	   /* the last one that met it */
+	uint64_t deferral_ns;
+	struct kv_deferral deferral;
 	UT_hash_handle hh;
 };
 
@@ -73,6 +76,29 @@ static struct kv_watched *watched(struct kv_client *c, uint64_t id)
 	return w;
 }
 
+struct kv_deferral *kv_client_deferral(struct kv_client *c, uint64_t id)
+{
+	struct kv_watched *w = NULL;
+
+	HASH_FIND(hh, c->watched, &id, sizeof(id), w);
+	return w && w->deferral_ns ? &w->deferral : NULL;
+}
+
+static bool has_expired(struct look *k, struct kv_watched *w, uint64_t timeout_ns)
+{
+	struct kv_deferral *d = &w->deferral;
+
+	d->silent = k->asked_ns >= w->since_ns + timeout_ns / 2;
+	d->overdue = k->asked_ns >= w->since_ns + timeout_ns;
+	if (!w->deferral_ns || !k->burial->expires)
+		return d->overdue;
+	k->burial->silent += d->silent;
+	if (!d->overdue || (!d->obstructs && k->asked_ns < w->since_ns + w->deferral_ns))
+		return false;
+	k->burial->expires(w->id, d->obstructs);
+	return true;
+}
+
 static void meet(struct look *k, uint64_t id, struct slice record)
 {
 	uint64_t renewed = le64_get(record.p), ns = patience(record);
@@ -85,12 +111,15 @@ static void meet(struct look *k, uint64_t id, struct slice record)
 		k->lowest = id;
 	if (ns < k->shortest_ns)
 		k->shortest_ns = ns;
+	if (w->renewed != renewed)
+		w->deferral = (struct kv_deferral){0};
+	w->deferral_ns = u64_min(kv_session_deferral(record), KV_SESSION_NS_MAX);
 	if (w->look == 0 || w->renewed != renewed || k->gap_ns > ns / 2) {
 		w->renewed = renewed;
 		w->since_ns = k->now_ns;
 	}
 	w->look = c->looks;
-	if ((over || k->asked_ns >= w->since_ns + ns) && id != c->id && k->count < GRAVES_MAX)
+	if ((over || has_expired(k, w, ns)) && id != c->id && k->count < GRAVES_MAX)
 		k->graves[k->count++] = (struct grave){id, over ? 0 : renewed};
 }
 
@@ -154,6 +183,7 @@ static int look_at_all(struct look *k)
 
 	k->gap_ns = begin_ns - k->c->looked_ns;
 	k->shortest_ns = UINT64_MAX;
+	k->burial->silent = 0;
 	k->c->looks++;
 	while (!err && more && !k->c->closing)
 		err = look_page(k, last, &last, &more);

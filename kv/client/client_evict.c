@@ -4,6 +4,7 @@
 #include "kv/client/client_internal.h"
 
 #define EVICT_NS (10 * NS_PER_S) /* without a limit of the caller's */
+#define RENEW_NS (3 * NS_PER_S)	 /* a session with a deferral renews almost twice in this time */
 
 static int record_there(struct kv_client *c, uint64_t id)
 {
@@ -23,6 +24,46 @@ static int record_there(struct kv_client *c, uint64_t id)
 	txn_mini_release(&m);
 	buf_release(&key);
 	return err;
+}
+
+bool kv_client_has_deferral(const struct kv_client *c)
+{
+	return c->cfg.deferral_ns != 0;
+}
+
+int kv_client_obstructed_by(struct kv_client *c, uint64_t id)
+{
+	int err = record_there(c, id);
+
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+/* It scans, because meta's leader takes a GET of the record for an obstruction. */
+int kv_client_is_silent(struct kv_client *c, uint64_t id, bool *silent)
+{
+	struct buf key = BUF_INIT, to = BUF_INIT;
+	struct txn_mini m;
+	struct txn_result r;
+	uint64_t version;
+	int err;
+
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	kv_session_key(&key, id);
+	kv_session_key(&to, id + 1);
+	txn_scan(&m, buf_slice(&key), buf_slice(&to), 1);
+	*silent = false;
+	err = kv__exec(&c->executor, &m, &r);
+	if (!err && r.reads[0].item_count > 0 && kv_session_deferral(r.reads[0].items->value)) {
+		err = kv_client_watch(c, buf_slice(&key), r.reads[0].items->version, RENEW_NS,
+				      &version);
+		*silent = err == ERR_TIMEOUT;
+	}
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	buf_release(&key);
+	buf_release(&to);
+	return *silent ? 0 : err;
 }
 
 /* CLOSE everywhere before the record goes: who sees no record knows that nothing comes any more. */

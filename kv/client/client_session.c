@@ -32,13 +32,15 @@ static int issue_id(struct kv_client *c, uint64_t deadline_ns, uint64_t *id)
 
 static void record_value(struct buf *out, const struct kv_client *c)
 {
-	uint8_t ns[8];
+	uint8_t ns[8], tail[9] = {0};
+	size_t tail_len = c->cfg.deferral_ns ? sizeof(tail) : c->cfg.knows_volumes;
 
 	le64_put(ns, c->session_ns);
 	buf_add_zeros(out, KV_SESSION_HEAD_OLD);
 	buf_add(out, ns, sizeof(ns));
-	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX - c->cfg.knows_volumes));
-	buf_add_zeros(out, c->cfg.knows_volumes);
+	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX - tail_len));
+	le64_put(tail + 1, c->cfg.deferral_ns);
+	buf_add(out, tail, tail_len);
 }
 
 /* Under the id just issued, which becomes the client's when this has worked. */

@@ -79,6 +79,8 @@ static void bury_main(struct kv_node *n, struct kv_client *c)
 
 	b->node = n;
 	b->burial.is_over = is_over;
+	b->burial.expires = kv__defer_expires;
+	s->watcher = c;
 	while (is_in_office(n) && era == n->gate.era) {
 		s->look_due = false;
 		if (env_mono_ns(n->env) < s->roster_ns + AGAIN_NS)
@@ -86,11 +88,16 @@ static void bury_main(struct kv_node *n, struct kv_client *c)
 		memset(b->sessions, 0, sizeof(b->sessions));
 		follow_count(b, c);
 		kv__bury_look_within(n, kv_client_bury(c, &b->burial));
+		if (b->burial.silent)
+			kv__defer_search(n);
 		s->resting = true;
 		while (!s->look_due && !n->stopping)
 			fiber_park();
 		s->resting = false;
 	}
+	fiber_group_join(&s->claim_search);
+	fiber_group_join(&s->space_search);
+	s->watcher = NULL;
 	mem_free(b);
 	if (era != n->gate.era)
 		kv__tend_soon(n);

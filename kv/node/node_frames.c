@@ -140,6 +140,10 @@ static void on_group_call(struct kv_node *n, struct kv_caller *c, struct slice b
 	}
 	if (!kv__vet(n, c, &q))
 		return;
+	if (g->id == 0 && c->type == KV_READ && kv__defer_delays(n, c, q.body)) {
+		answer_err(n, c, ERR_BUSY);
+		return;
+	}
 	if (g->id == 0)
 		kv__close_note(n, c, q.body);
 	kv__load_count(g, c->type, q.body);

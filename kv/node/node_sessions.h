@@ -2,6 +2,7 @@
 #ifndef PAXFS_KV_NODE_SESSIONS_H
 #define PAXFS_KV_NODE_SESSIONS_H
 
+#include "base/fiber_group.h"
 #include "kv/kv.h"
 #include "kv/node/warrant.h"
 #include "kv/replica/replica.h"
@@ -49,6 +50,11 @@ struct node_sessions {
 	uint64_t leavers[KV_LEAVERS_MAX];
 	uint32_t leaver_count;
 
+	/* node_defer.c */
+	struct kv_client *watcher; /* the burier's, while it runs */
+	struct fiber_group claim_search, space_search;
+	uint64_t space_search_ns; /* the next one does not begin before */
+
 	/* node_close.c */
 	struct node_closing closings[KV_CLOSINGS_MAX];
 	uint32_t closing_count;
@@ -79,6 +85,12 @@ int kv__close_applied(struct kv_node *n, uint64_t id); /* the answer to its call
 
 /* ---- node_snapshots.c ---- */
 void kv__snapshots_tend(struct kv_node *n);
+
+/* ---- node_defer.c ---- */
+void kv__defer_search(struct kv_node *n); /* begins to look for what silent sessions obstruct */
+void kv__defer_expires(uint64_t id, const char *obstructs); /* of struct kv_burial */
+/* A KV_READ of meta. True: it asks for a session that is about to expire, and should come again. */
+bool kv__defer_delays(struct kv_node *n, const struct kv_caller *c, struct slice part);
 
 /* ---- node_bury.c ---- */
 void kv__bury_tend(struct kv_node *n);

@@ -160,6 +160,39 @@ static int read_place(struct kv_client *c, uint16_t place)
 	return err;
 }
 
+static void mark_stuck(struct fs_listed_claim *v, uint32_t count, uint64_t session)
+{
+	for (uint32_t i = 0; i < count; i++)
+		v[i].stuck |= v[i].session == session;
+	fprintf(stderr,
+		"paxfs: session %" PRIu64
+		" does not release its claims, so locks there are not listed.\n"
+		"If its mount is dead, run `paxfs clients --evict %" PRIu64 "`\n",
+		session, session);
+}
+
+struct claimants {
+	const struct listing *listing;
+	struct fs_listed_claim *claims;
+	uint32_t count;
+};
+
+/* Asking a silent mount for a claim would cost it its session and its queue. */
+static int spare_if_silent(void *ctx, uint32_t index)
+{
+	const struct claimants *all = ctx;
+	uint64_t session = all->listing->sessions.v[index].id;
+	bool claims = false, silent = false;
+	int err;
+
+	for (uint32_t i = 0; i < all->count; i++)
+		claims |= all->claims[i].session == session;
+	err = claims ? kv_client_is_silent(all->listing->s->client, session, &silent) : 0;
+	if (silent)
+		mark_stuck(all->claims, all->count, session);
+	return err;
+}
+
 /* Asks for each claim. It waits only once for each mount that does not answer. */
 static int find_stuck(const struct listing *k, struct fs_listed_claim *v, uint32_t count)
 {
@@ -169,18 +202,14 @@ static int find_stuck(const struct listing *k, struct fs_listed_claim *v, uint32
 
 	cfg.timeout_ns = RELEASE_NS;
 	cfg.session = cfg.outwaits_claims = false;
-	err = kv_client_open(&cfg, &hasty, &(struct msg){""});
+	err = kv_fan_out(k->sessions.count, spare_if_silent, &(struct claimants){k, v, count});
+	if (!err)
+		err = kv_client_open(&cfg, &hasty, &(struct msg){""});
 	for (uint32_t i = 0; !err && i < count; i++) {
 		if (v[i].stuck || (err = read_place(hasty, v[i].place)) != ERR_TIMEOUT)
 			continue;
 		err = 0;
-		for (uint32_t j = i; j < count; j++)
-			v[j].stuck |= v[j].session == v[i].session;
-		fprintf(stderr,
-			"paxfs: session %" PRIu64
-			" does not release its claims, so locks there are not listed.\n"
-			"If its mount is dead, run `paxfs clients --evict %" PRIu64 "`\n",
-			v[i].session, v[i].session);
+		mark_stuck(v + i, count - i, v[i].session);
 	}
 	kv_client_close(hasty);
 	return err;

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/fiber_group.h"
+#include "base/half_clock.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "fs/file_call.h"
@@ -148,6 +149,7 @@ struct fs {
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
 	bool scatter; /* for tests of two-phase commit: no new directory stays near its parent */
 	uint64_t epoch; /* how many sessions of this mount have ended */
+	struct half_clock store_clock; /* from the stamps of its writes */
 	struct fs_hints hints;
 	struct block_cache cache; /* by inode, tagged with the data version */
 	struct fs_block_count *counts; /* NULL: none yet */
@@ -233,6 +235,8 @@ int fs__op_exec(struct fs_op *op);
 void fs__op_end(struct fs_op *op);
 /* After a conflict, before the next try: waits a little after several. ERR_INTERRUPTED, ERR_BUSY. */
 int fs__op_conflict(struct fs_op *op);
+/* The time of a change in memory: the mount's clock, or the store's if that is ahead. */
+uint64_t fs__clock(const struct fs *fs);
 /* May this failure be cured by another try? (Aborts, full queues; conditions are the caller's.) */
 bool fs__err_transient(int err);
 /* For do ... while: it was such a failure, and there is another try. Else *err is how it ends. */

@@ -1,5 +1,6 @@
 /* Execution of one call's mini-transaction, retries and waiting. */
 #include "base/trace.h"
+#include "base/u64.h"
 #include "fs/fs_internal.h"
 
 #define BACKOFF_FREE  3u /* conflicts before the first wait */
@@ -63,6 +64,8 @@ int fs__op_exec(struct fs_op *op)
 		return ERR_SESSION;
 	fs->stats.requests++;
 	err = txn_exec(fs->b.executor, &op->m, &op->r);
+	if (!err && op->m.mut_count > 0)
+		half_clock_raise(&fs->store_clock, op->r.stamp, env_mono_ns(fs->b.env));
 	n = !err && op->written ? fs__node_find(fs, op->written) : NULL;
 	if (n)
 		n->writes++;
@@ -77,6 +80,12 @@ int fs__op_exec(struct fs_op *op)
 	if (err == ERR_NOSPACE)
 		fs__space_refused(fs);
 	return err;
+}
+
+uint64_t fs__clock(const struct fs *fs)
+{
+	return u64_max(env_wall_ns(fs->b.env),
+		       half_clock_read(&fs->store_clock, env_mono_ns(fs->b.env)));
 }
 
 bool fs__err_transient(int err)

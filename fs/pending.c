@@ -83,6 +83,9 @@ static bool may_wait(struct fs *fs, const struct fs_node *n, size_t bytes)
 {
 	if (n->seen.perm & SET_IDS || n->seen.xattrs & FS_HAS_CAPABILITY || fs->pending.given_up)
 		return false;
+	/* Times chosen here would stand still. The store's reply tells its clock. */
+	if (n->seen.ctime_ns > (int64_t)(fs__clock(fs) + NS_PER_S))
+		return false;
 	if (fs->stats.pending_bytes + bytes > FS_PENDING_BYTES_MAX ||
 	    (!n->pending && fs->stats.pending_files == FS_PENDING_FILES_MAX)) {
 		fs__pending_hurry(fs);
@@ -106,7 +109,7 @@ static struct fs_batch *filling(const struct fs_node *n)
 static int64_t stamp(struct fs *fs, struct fs_batch *b)
 {
 	const struct fs_batch *before = b->node->pending->first;
-	int64_t now = (int64_t)env_wall_ns(fs->b.env), known = b->node->seen.ctime_ns;
+	int64_t now = (int64_t)fs__clock(fs), known = b->node->seen.ctime_ns;
 
 	known = before->attr.ctime_ns > known ? before->attr.ctime_ns : known;
 	known = b->attr.ctime_ns > known ? b->attr.ctime_ns : known;

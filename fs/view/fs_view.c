@@ -465,7 +465,7 @@ static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct tx
 	if (!err)
 		err = usable(v);
 	if (!err)
-		err = txn_overlay_exec(v->overlay, m, env_wall_ns(v->live->b.env), r);
+		err = txn_overlay_exec(v->overlay, m, fs__clock(v->live), r);
 	if (err == ERR_CONFLICT || err == ERR_NOMEM)
 		return view__doom(v, err);
 	if (!err) {

@@ -388,6 +388,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 	n->online = true;
 	kv__flush_begin(n);
 	kv__space_begin(n);
+	kv__clock_begin(n);
 	if (n->cfg.id)
 		log_info("node %u listens on %s, data in %s%s", n->cfg.id, n->address, n->dir.path,
 			 n->has_layout ? "" : ", not initialised");

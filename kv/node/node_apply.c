@@ -55,6 +55,7 @@ static void job_done(struct kv_work *w)
 	if (job->roster.len > 0)
 		kv__roster_offer(g->node, buf_slice(&job->roster));
 	kv__count_job(g, job, t.mono_ns);
+	kv__clock_applied(g, job->clock_ns, t.mono_ns);
 	kv__scrub_job_done(g, job);
 	kv__readers_take(g->node, job);
 	kv_replica_done(r, job, &t);

@@ -9,6 +9,7 @@
 #include "kv/node/node.h"
 #include "kv/node/node_apply.h"
 #include "kv/node/node_cells.h"
+#include "kv/node/node_clock.h"
 #include "kv/node/node_flush.h"
 #include "kv/node/node_gate.h"
 #include "kv/node/node_load.h"
@@ -75,6 +76,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	uint64_t unreadable; /* the last slot that the log could not read */
 	uint64_t founding; /* the slot of a rescue's state that is not on disk yet; or 0 */
 
+	struct half_clock clock;
 	struct group_transfer transfer;
 	struct group_membership membership;
 	struct group_scrub scrub;
@@ -126,6 +128,7 @@ struct kv_node {
 
 	struct node_apply apply;
 	struct node_cells cells;
+	struct node_clock clock;
 	struct node_flush flush;
 	struct node_space space;
 	struct node_transfer transfer;

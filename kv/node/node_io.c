@@ -285,6 +285,7 @@ const struct kv_replica_io kv__node_io = {
 	.log_can_take = io_log_can_take,
 	.admit = kv__admit,
 	.over_quota = kv__quotas_refuse,
+	.clock = kv__clock_read,
 	.log_read = io_log_read,
 	.log_truncate = io_log_truncate,
 	.send = io_send,

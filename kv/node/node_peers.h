@@ -3,6 +3,7 @@
 #ifndef PAXFS_KV_NODE_PEERS_H
 #define PAXFS_KV_NODE_PEERS_H
 
+#include "kv/node/node_clock.h"
 #include "kv/node/node_metrics.h"
 #include "kv/node/node_space.h"
 #include "kv/node/node_wire.h"
@@ -30,6 +31,7 @@ struct node_peer { /* another node of the roster */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
 	struct kv_acks *acks; /* by index in kv_node.list: what it acknowledged here */
 	struct peer_probe probe;
+	struct peer_clock clock;
 	struct space_credit credit; /* of this connection */
 	uint64_t disk;		    /* in its last account */
 	uint64_t asks_ns;	    /* when it last asked for this node's account; or 0 */

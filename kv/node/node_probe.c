@@ -85,8 +85,10 @@ void kv__probe_hear(struct node_peer *p, struct slice answer)
 	if (kv_envelope_decode(answer, &e) != 0)
 		return;
 	p->credit.untold = e.err == ERR_UNSUPPORTED;
-	if (e.err == ERR_UNSUPPORTED)
+	if (e.err == ERR_UNSUPPORTED) {
 		snprintf(probe->version, sizeof(probe->version), "older");
+		kv__clock_hear(p, t.wall_ns, 0); /* it tells no clock, so it counts as agreeing */
+	}
 	if (e.err)
 		return;
 	dec_init(&d, e.body);
@@ -97,6 +99,8 @@ void kv__probe_hear(struct node_peer *p, struct slice answer)
 	kv__credit_heard(p->node, &p->credit, &account);
 	p->credit.untold = !account.known;
 	p->disk = account.disk;
+	if (!d.err)
+		kv__clock_hear(p, theirs, round_trip);
 	if (d.err || round_trip > ROUND_TRIP_NS_MAX)
 		return;
 	probe->offset_ns = (int64_t)(theirs + round_trip / 2 - t.wall_ns);

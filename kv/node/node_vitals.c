@@ -25,6 +25,7 @@ struct kv_vitals kv_node_vitals(struct kv_node *n)
 	wal_stats_get(n->wal, &wal);
 	v.reserve_used = engine_reserve_missing(n->engine);
 	v.lapsed_session = leases.lapsed_client;
+	v.ahead_ns = kv__clock_ahead_ns(n);
 	v.tallies = (struct kv_tallies){
 		.syncs = metric_count(&wal.sync_times),
 		.sync_ns = wal.sync_times.sum_ns,

@@ -475,6 +475,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		     &job->facts);
 	tsm_stats_get(a->tsm, &job->stats.tsm);
 	job->waiters = tsm_has_waiters(a->tsm);
+	job->clock_ns = tsm_clock(a->tsm);
 	job->deadline_ns = tsm_next_deadline(a->tsm);
 }
 

@@ -96,6 +96,7 @@ struct kv_job {
 	struct kv_work_list gaps; /* of a read: struct kv_gaps */
 	uint64_t applied;     /* the slot applied when the job was done */
 	uint64_t deadline_ns; /* next tick of the state machine */
+	uint64_t clock_ns;    /* the group's largest stamp; 0 after a fatal job */
 	struct buf out, facts;
 	struct buf roster; /* of meta, if the job may have changed it */
 	struct buf scrub;  /* the entry's CHECK command; of KV_JOB_LEADING: the one applied last */

@@ -118,6 +118,13 @@ static bool votes(const struct kv_replica *r)
 	return r->started && !r->silent;
 }
 
+struct kv_clock kv__clock(struct kv_replica *r, const struct kv_time *t)
+{
+	if (r->io->clock)
+		return r->io->clock(r->io_ctx, r, r->state_epoch.member_count, t);
+	return (struct kv_clock){.entry_ns = t->wall_ns, .floor_max = UINT64_MAX};
+}
+
 int kv__step(struct kv_replica *r, struct paxos_event *ev, const struct kv_time *t,
 	     struct paxos_update *up)
 {
@@ -126,7 +133,7 @@ int kv__step(struct kv_replica *r, struct paxos_event *ev, const struct kv_time 
 	if (r->refused && !votes(r))
 		return r->refused;
 	ev->now_ns = t->mono_ns;
-	ev->wall_ns = t->wall_ns;
+	ev->wall_ns = kv__clock(r, t).entry_ns;
 	*up = (struct paxos_update){0};
 	err = paxos_step(r->paxos, ev, up);
 	if (err == ERR_CORRUPT)

@@ -41,6 +41,12 @@ struct kv_time {
 	uint64_t mono_ns, wall_ns;
 };
 
+struct kv_clock {
+	uint64_t entry_ns;  /* the time of an entry that is proposed now */
+	uint64_t floor_max; /* a mount's stamp floor above this becomes entry_ns */
+	bool unsure;	    /* commands wait; the driver calls kv_replica_turn when that ends */
+};
+
 struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	uint64_t conn, call;
 	uint8_t type; /* enum kv_frame */
@@ -72,6 +78,10 @@ struct kv_replica_io {
 	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
 	int (*admit)(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes);
 	bool (*over_quota)(void *ctx, struct slice command); /* a client's; may be NULL */
+	/* May be NULL: then the wall clock and all stamps count. It may only look at @r.
+	 * @members: of the applied epoch; 0 in the group's first one. */
+	struct kv_clock (*clock)(void *ctx, struct kv_replica *r, uint32_t members,
+				 const struct kv_time *t);
 	int (*log_read)(void *ctx, uint32_t group, uint64_t slot, uint64_t *ballot,
 			struct buf *payload);
 	void (*log_truncate)(void *ctx, uint32_t group, uint64_t slot);

@@ -403,6 +403,14 @@ static void refuse_batch(struct kv_replica *r, struct command_list *batch)
 	}
 }
 
+static void bound_floors(struct command_list *batch, struct kv_clock clock)
+{
+	struct command *c;
+
+	STAILQ_FOREACH(c, batch, link)
+		tsm_request_bound_floors(c->data, c->len, clock.floor_max, clock.entry_ns);
+}
+
 static int propose(struct kv_replica *r, const struct kv_time *t)
 {
 	struct command_list batch = STAILQ_HEAD_INITIALIZER(batch);
@@ -412,10 +420,13 @@ static int propose(struct kv_replica *r, const struct kv_time *t)
 	struct buf warning = BUF_INIT;
 	struct counted *data;
 	uint64_t slot = 0;
+	size_t size;
 	int err;
 
 	warn_if_short(r, &warning);
-	data = encode(buf_slice(&warning), &batch, gather(r, &batch, warning.len));
+	size = gather(r, &batch, warning.len);
+	bound_floors(&batch, kv__clock(r, t));
+	data = encode(buf_slice(&warning), &batch, size);
 	ev.propose.kind = PAXOS_COMMANDS;
 	ev.propose.data = data ? buf_slice(&data->buf) : (struct slice){0};
 	ev.propose.memory = data;
@@ -478,7 +489,7 @@ void kv_replica_turn(struct kv_replica *r, const struct kv_time *t)
 	 * comes. It waits for that request, unless somebody may be waiting for its keys. */
 	if (t->mono_ns >= r->hold_until_ns || t->mono_ns < r->contended_until_ns || r->watched)
 		r->hold_until_ns = 0;
-	while (has_commands(r) && !worth_waiting(r))
+	while (has_commands(r) && !worth_waiting(r) && !kv__clock(r, t).unsure)
 		if (!prepare_slot(r, t) || propose(r, t) != 0)
 			break;
 	kv__watch_turn(r, t);

@@ -19,7 +19,7 @@ struct command { /* waits to be proposed */
 	bool parts; /* of several groups */
 	struct kv_caller caller; /* not of OWN */
 	size_t len;
-	const uint8_t *data;   /* behind this struct, */
+	uint8_t *data;   /* behind this struct, */
 	struct counted *entry; /* or in the data of an entry that has only this command */
 };
 STAILQ_HEAD(command_list, command);
@@ -158,6 +158,8 @@ struct kv_replica {
 	uint64_t halted_below;		     /* as of the last kv_replica_halt */
 	uint64_t restored_epoch, epoch_first; /* of its latest entries; the first slot of these */
 };
+
+struct kv_clock kv__clock(struct kv_replica *r, const struct kv_time *t);
 
 /* Steps the core and carries out what it says. 0, or the core's error. */
 int kv__step(struct kv_replica *r, struct paxos_event *ev, const struct kv_time *t,

@@ -178,6 +178,18 @@ static void judge_clocks(const struct health_facts *f, struct health *h)
 	}
 }
 
+static void judge_store_clock(const json_t *all, struct health *h)
+{
+	json_int_t ahead = get(highest(all, "store_ahead_s"), "store_ahead_s");
+	bool days = ahead >= 86400;
+
+	if (ahead > 0)
+		health__find(h, HEALTH_WARNING, HEALTH_CLOCK, 0,
+			     "file times are %.*f %s ahead of the nodes' clocks, and advance at half "
+			     "speed until those catch up",
+			     days ? 1 : 0, (double)ahead / (days ? 86400 : 1), days ? "days" : "s");
+}
+
 static unsigned count_bursts(const json_t *all)
 {
 	bool seen[VITALS_WINDOW_S_MAX + 1] = {false};
@@ -360,6 +372,7 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 		judge_scrubs(v, h);
 	}
 	judge_clocks(f, h);
+	judge_store_clock(f->vitals, h);
 	judge_leaders(f->vitals, h);
 	judge_mounts(f->vitals, h);
 	judge_mapped(f->vitals, h);

@@ -154,6 +154,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 
 	vitals_put(o, "node", kv_node_id(v->node));
 	vitals_put(o, "clock_ms", env_wall_ns(v->env) / NS_PER_MS);
+	vitals_put(o, "store_ahead_s", now.ahead_ns / NS_PER_S);
 	vitals_put(o, "window_s", window_s);
 	vitals_put(o, "syncs", syncs);
 	vitals_put(o, "sync_ms", syncs ? sync_ns / syncs / NS_PER_MS : 0);

@@ -26,7 +26,7 @@ done
 
 export PROG=$BUILD/tests/system/programs
 for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch badframes histload faultproxy \
-	aioburst attrrace byhandle pagerace pathswap diverge guest faultio.so latejobs.so ../../check/histcheck; do
+	aioburst attrrace byhandle pagerace pathswap diverge guest faultio.so latejobs.so wallclock.so ../../check/histcheck; do
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 
@@ -40,7 +40,7 @@ if [ "$*" = --quick ]; then
 elif [ $# -eq 0 ]; then # the long ones first
 	set -- versions space kill_nodes tools pages deploy package huge outage cache_close cache_fsync fsck nemesis locks clocks full_disk cells room balance_space txn_faults bad_disk partition slow unlinked acl coherence \
 		metrics closed snapshots txn rights rescue views snapshot_mount exports subdir handles elastic shards healing machines blocks rot console pauses bundle troubles steer_input shards_input \
-		volumes leases attributes kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup library textbook benchmark embedded spelling advice messages stale
+		volumes leases attributes kill_mount scrub catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup library textbook benchmark embedded spelling advice messages stale file_times
 fi
 for name in "$@"; do
 	[ -f "$here/$name.sh" ] || cannot "no such test: $name"

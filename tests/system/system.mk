@@ -1,5 +1,5 @@
 # A library to be preloaded is built as one; no sanitizer in it, for it must come before theirs.
-PRELOADED := $(BUILD)/tests/system/programs/faultio.so $(BUILD)/tests/system/programs/latejobs.so
+PRELOADED := $(patsubst %,$(BUILD)/tests/system/programs/%.so,faultio latejobs wallclock)
 $(PRELOADED): $(BUILD)/%.so: %.c
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"

@@ -294,6 +294,8 @@ void tsm_command_release(struct buf *out, const struct txn_claim *c, uint64_t se
 uint16_t tsm_claim_place(struct slice command);	    /* 0: it is no CLAIM */
 bool tsm_command_uses_claims(struct slice command); /* these two, a bar, or a claimant's part */
 uint64_t tsm_part_claimant(struct slice part);	    /* or 0 */
+/* Overwrites each stamp floor above @max with @instead. Other commands stay as they are. */
+void tsm_request_bound_floors(uint8_t *command, size_t len, uint64_t max, uint64_t instead);
 
 /* Makes the body for tsm_read that lists all claims. With a @session it is a poll: it lists only the
  * wanted claims of that session, and waits while their digest is @known. */

@@ -63,16 +63,37 @@ bool tsm_command_uses_claims(struct slice command)
 	return c.kind == CMD_CLAIM || c.kind == CMD_RELEASE || c.pin.op == TSM_PIN_BAR;
 }
 
+/* Leaves @d at the stamp floor of a part that has a claimant. */
+static uint64_t dec_claimant(struct dec *d, struct slice part)
+{
+	dec_init(d, part);
+	if (!(dec_u64(d) & PART_CLAIMED))
+		return 0;
+	for (unsigned i = 0; i < 3; i++) /* the counts */
+		(void)dec_u64(d);
+	return dec_u64(d);
+}
+
 uint64_t tsm_part_claimant(struct slice part)
 {
 	struct dec d;
 
-	dec_init(&d, part);
-	if (!(dec_u64(&d) & PART_CLAIMED))
-		return 0;
-	for (unsigned i = 0; i < 3; i++) /* the counts */
-		(void)dec_u64(&d);
-	return dec_u64(&d);
+	return dec_claimant(&d, part);
+}
+
+/* msgpack ends each number above UINT32_MAX with its eight bytes, so no length changes. */
+void tsm_request_bound_floors(uint8_t *command, size_t len, uint64_t max, uint64_t instead)
+{
+	struct slice bytes = slice_of(command, len);
+	struct command c;
+	struct dec d;
+
+	CHECK(instead <= max);
+	if (txn__command_kind(bytes) != CMD_REQUEST || txn__command_decode(bytes, &c) != 0)
+		return;
+	for (uint32_t i = 0; i < c.part_count; i++)
+		if (dec_claimant(&d, c.parts[i].body) && dec_u64(&d) > u64_max(max, UINT32_MAX))
+			be64_put(command + (d.in.p - command) + d.off - 8, instead);
 }
 
 /* ---- the table ---- */

@@ -68,4 +68,7 @@ int fs__default_add(struct fs_op *op, const struct fs_make *q, const struct fs_d
 /* chmod of what has the access list @value: adds the changed list. ERR_CORRUPT. */
 int fs__acl_add_chmod(struct fs_op *op, fs_ino ino, struct slice value, uint16_t perm);
 
+/* Would fs_setxattr take it? (xattr.c) */
+bool fs__xattr_is_valid(const struct fs_inode *rec, struct slice name, struct slice value);
+
 #endif

@@ -220,6 +220,13 @@ static int check_value(struct change *c)
 	return is_acl(c->kind) ? take_acl(c) : 0;
 }
 
+bool fs__xattr_is_valid(const struct fs_inode *rec, struct slice name, struct slice value)
+{
+	struct change c = {.value = value, .store = true, .rec = *rec};
+
+	return !check_name(name, &c.kind) && !check_value(&c) && !check_holder(&c);
+}
+
 /* Where there is no list, one that only says the mode is a chmod (cp -a). */
 static int set_pending(struct fs *fs, const struct change *c, bool *pending)
 {

@@ -11,6 +11,16 @@
 
 /* Bytes of a directory's path; a walk fails below one with more. Its memory grows with their square. */
 #define FS_TREE_PATH_MAX 16384u
+#define FS_TREE_XATTRS_MAX (16u * 1024u * 1024u) /* bytes of one inode, in a tolerant walk */
+
+/* Why a tolerant walk omits something. Archives store these numbers. */
+enum fs_tree_flaw {
+	FS_TREE_SOUND,
+	FS_TREE_TOO_DEEP,
+	FS_TREE_BAD_NAME,  /* no call makes such a name; '?' stands for each '/' and NUL in it */
+	FS_TREE_BAD_INODE, /* it is missing, invalid, or a directory inside itself */
+	FS_TREE_XATTRS,	   /* the entry lacks only some extended attributes */
+};
 
 struct fs_tree_xattr { /* ACLs and capabilities too, in the form in which Linux passes them */
 	struct slice name, value;
@@ -35,6 +45,8 @@ struct fs_tree_entry {
 	/* FS_TREE_DATA */
 	const struct fs_tree_run *runs; /* ascending, not empty, within the size */
 	uint32_t run_count;
+	/* With another flaw than FS_TREE_XATTRS, only path, name and depth are valid. */
+	enum fs_tree_flaw flaw;
 };
 
 /* ---- reading ----
@@ -55,6 +67,8 @@ struct fs_tree_walk;
 
 /* @top may be of any type. @wants NULL: FS_TREE_ALL. Sends no request. @fs outlives the walk. */
 struct fs_tree_walk *fs_tree_walk_new(struct fs *fs, fs_ino top, fs_tree_wants_fn *wants, void *ctx);
+/* Call it at once. The walk then gives entries with a `flaw`, and goes on behind them. */
+void fs_tree_walk_tolerate(struct fs_tree_walk *w);
 /* *e is borrowed until the next call of this; NULL at the end. After an error the walk is over. */
 int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct msg *m);
 /* The next piece of the present entry's runs, borrowed until the next call on @w; empty after the last

@@ -11,6 +11,8 @@ struct tree_crew {
 	struct fs *fs;
 	struct fiber_group jobs;
 	bool changing; /* the tree is live: an inode that has gone is no failure, and has mode 0 */
+	bool tolerant;
+	size_t xattr_bytes; /* that the items of a walk hold */
 	int err; /* the first one; jobs do no more work then */
 	struct msg m;
 };
@@ -30,6 +32,7 @@ struct tree_child {
 	const char *name;
 	struct tree_list *below;
 	struct fs_inode rec; /* type 0: not read yet */
+	enum fs_tree_flaw flaw;
 };
 
 struct tree_list {
@@ -57,6 +60,7 @@ char *tree__path(const char *dir, const char *name);
 
 /* ---- tree_make.c ---- */
 
+bool tree__is_type(uint32_t mode); /* that the maker can make */
 /* Owner, mode and times, and then the extended attributes. */
 int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
 			 const struct fs_tree_xattr *xattrs, uint32_t count);

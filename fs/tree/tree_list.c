@@ -11,6 +11,20 @@ char *tree__path(const char *dir, const char *name)
 	return mem_must_printf("%s%s%s", dir, *dir ? "/" : "", name);
 }
 
+static bool add_name(struct buf *names, struct slice name)
+{
+	bool valid = name.len > 0 && name.len <= FS_NAME_MAX && !fs__name_is_dot(name);
+
+	for (size_t i = 0; i < name.len && i < FS_NAME_MAX; i++) {
+		bool allowed = name.p[i] != '/' && name.p[i] != 0;
+
+		buf_add_u8(names, allowed ? name.p[i] : '?');
+		valid = valid && allowed;
+	}
+	buf_add_u8(names, 0);
+	return valid;
+}
+
 static bool add_child(void *ctx, const struct fs_dirent *d)
 {
 	struct tree_list *l = ctx;
@@ -31,14 +45,17 @@ static bool add_child(void *ctx, const struct fs_dirent *d)
 	/* The attributes lack the marks of the record, which has just become a hint. */
 	if (d->attr)
 		(void)fs__hint_inode(l->crew->fs, d->ino, &c->rec);
-	buf_add_slice(&l->names, d->name);
-	buf_add_u8(&l->names, 0);
+	if (!add_name(&l->names, d->name) && l->dir)
+		c->flaw = FS_TREE_BAD_NAME;
 	return true;
 }
 
 static int by_name(const void *a, const void *b)
 {
-	return strcmp(((const struct tree_child *)a)->name, ((const struct tree_child *)b)->name);
+	const struct tree_child *x = a, *y = b;
+	int order = strcmp(x->name, y->name);
+
+	return order ? order : (int)x->flaw - (int)y->flaw;
 }
 
 static void sort_children(struct tree_list *l)
@@ -49,6 +66,31 @@ static void sort_children(struct tree_list *l)
 		l->children[i++].name = name;
 	if (l->count > 1)
 		qsort(l->children, l->count, sizeof(*l->children), by_name);
+	for (size_t i = 1; i < l->count; i++)
+		if (strcmp(l->children[i - 1].name, l->children[i].name) == 0)
+			l->children[i].flaw = FS_TREE_BAD_NAME;
+}
+
+/* Tells a failed request from a missing or invalid record, which leaves type 0. */
+static int read_inode(struct tree_list *l, struct tree_child *c)
+{
+	struct fs *fs = l->crew->fs;
+	struct fs_key k;
+	struct fs_op op;
+	int err;
+
+	if (!l->crew->tolerant || !l->dir)
+		return fs__inode_get(fs, c->ino, &c->rec);
+	fs__op_begin(&op, fs);
+	fs__key_inode(&k, c->ino);
+	txn_get(&op.m, fs__key_slice(&k));
+	err = fs__op_read(&op);
+	if (!err && fs__op_value(&op, 0)->status != ERR_NOT_FOUND)
+		err = fs__op_value(&op, 0)->status;
+	if (!err && fs__inode_take(fs, c->ino, fs__op_value(&op, 0), &c->rec) != 0)
+		c->rec.type = 0;
+	fs__op_end(&op);
+	return err;
 }
 
 static void read_inodes(void *arg)
@@ -57,7 +99,7 @@ static void read_inodes(void *arg)
 
 	while (!l->crew->err && l->unknown < l->count) {
 		struct tree_child *c = &l->children[l->unknown++];
-		int err = c->rec.type ? 0 : fs__inode_get(l->crew->fs, c->ino, &c->rec);
+		int err = c->rec.type ? 0 : read_inode(l, c);
 
 		if (err) {
 			char *path = tree__path(l->path, c->name);

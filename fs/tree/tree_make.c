@@ -300,12 +300,17 @@ static void leave_dirs(struct fs_tree_maker *k, uint32_t depth)
 	}
 }
 
+bool tree__is_type(uint32_t mode)
+{
+	return S_ISDIR(mode) || S_ISREG(mode) || S_ISLNK(mode) || S_ISFIFO(mode) ||
+	       S_ISSOCK(mode) || S_ISCHR(mode) || S_ISBLK(mode);
+}
+
 static int check_entry(const struct fs_tree_maker *k, const struct fs_tree_entry *e)
 {
 	uint32_t mode = e->attr.mode;
 
-	if (!S_ISDIR(mode) && !S_ISREG(mode) && !S_ISLNK(mode) && !S_ISFIFO(mode) &&
-	    !S_ISSOCK(mode) && !S_ISCHR(mode) && !S_ISBLK(mode))
+	if (!tree__is_type(mode))
 		return ERR_INVAL;
 	if (e->depth > k->depth || k->begun != (e->depth > 0))
 		return ERR_INVAL;

@@ -1,5 +1,6 @@
 /* The walk: lists become items, jobs complete them, and the caller takes them in order. */
 #include "base/u64.h"
+#include "fs/acl.h"
 #include "fs/tree/tree_internal.h"
 
 #define ITEMS_MAX	512u
@@ -50,6 +51,22 @@ static int read_runs(struct tree_item *it)
 	return err || buf_ok(&it->runs) ? err : ERR_NOMEM;
 }
 
+/* False: the item is full. Those of users come last, so they displace no ACL. */
+static bool add_xattr(struct tree_item *it, struct slice name, struct slice value)
+{
+	struct fs_tree_xattr sizes = {.name.len = name.len, .value.len = value.len};
+	bool fits = it->xattr_bytes.len + name.len + value.len <= FS_TREE_XATTRS_MAX;
+
+	if (it->crew->tolerant && (!fits || !fs__xattr_is_valid(&it->rec, name, value))) {
+		it->e.flaw = FS_TREE_XATTRS;
+		return fits;
+	}
+	buf_add_slice(&it->xattr_bytes, name);
+	buf_add_slice(&it->xattr_bytes, value);
+	buf_add(&it->xattrs, &sizes, sizeof(sizes));
+	return true;
+}
+
 /* Appends the attributes from *at on that one request returns, with lengths only. */
 static int read_xattr_page(struct fs_op *op, struct tree_item *it, struct fs_key *at,
 			   const struct fs_key *to)
@@ -65,20 +82,18 @@ static int read_xattr_page(struct fs_op *op, struct tree_item *it, struct fs_key
 	if (err)
 		return err == ERR_ELSEWHERE ? fs__op_conflict(op) : err;
 	r = &op->r.reads[0];
-	for (uint32_t i = 0; i < r->item_count; i++) {
-		const struct txn_item *x = &r->items[i];
-		struct fs_tree_xattr sizes = {.name.len = x->key.len - FS_KEY_HEAD,
-					      .value.len = x->value.len};
-
-		if (x->key.len <= FS_KEY_HEAD)
-			return ERR_CORRUPT;
-		buf_add(&it->xattr_bytes, x->key.p + FS_KEY_HEAD, sizes.name.len);
-		buf_add_slice(&it->xattr_bytes, x->value);
-		buf_add(&it->xattrs, &sizes, sizeof(sizes));
-	}
 	*at = end;
 	if (r->more)
 		fs__key_behind(at, r->items[r->item_count - 1].key, false);
+	for (uint32_t i = 0; i < r->item_count; i++) {
+		const struct txn_item *x = &r->items[i];
+
+		if (x->key.len < FS_KEY_HEAD)
+			return ERR_CORRUPT;
+		if (!add_xattr(it, slice_of(x->key.p + FS_KEY_HEAD, x->key.len - FS_KEY_HEAD),
+			       x->value))
+			*at = *to;
+	}
 	return buf_ok(&it->xattr_bytes) && buf_ok(&it->xattrs) ? 0 : ERR_NOMEM;
 }
 
@@ -95,6 +110,7 @@ static int read_xattrs(struct tree_item *it)
 	while (!err && slice_cmp(fs__key_slice(&at), fs__key_slice(&to)) < 0)
 		err = read_xattr_page(&op, it, &at, &to);
 	fs__op_end(&op);
+	it->crew->xattr_bytes += it->xattr_bytes.len;
 	if (err)
 		return err;
 	it->e.xattrs = all = (void *)it->xattrs.data;
@@ -110,7 +126,9 @@ static int read_xattrs(struct tree_item *it)
 
 static bool needs_target(const struct tree_item *it)
 {
-	return it->wanted & FS_TREE_DETAILS && it->rec.type == FS_T_SYMLINK;
+	/* A bad target is a flaw of each name. */
+	return (it->wanted & FS_TREE_DETAILS || (it->link && it->crew->tolerant)) &&
+	       it->rec.type == FS_T_SYMLINK;
 }
 
 static bool needs_xattrs(const struct tree_item *it)
@@ -134,6 +152,9 @@ static void complete_item(void *arg)
 	}
 	if (!err && needs_xattrs(it))
 		err = read_xattrs(it);
+	if (it->crew->tolerant && needs_target(it) &&
+	    (it->target.len == 0 || it->target.len > FS_SYMLINK_MAX))
+		it->e.flaw = FS_TREE_BAD_INODE;
 	if (!err && needs_data(it) && it->rec.holes)
 		err = read_runs(it);
 	(void)tree__fail(it->crew, err, it->path);
@@ -155,7 +176,7 @@ static char *earlier_name(struct fs_tree_walk *w, const struct tree_child *c, co
 	struct tree_name *n;
 	char *first;
 
-	if (c->rec.type == FS_T_DIR || c->rec.nlink < 2)
+	if (c->flaw || c->rec.type == FS_T_DIR || c->rec.nlink < 2)
 		return NULL;
 	HASH_FIND(hh, w->names, &c->ino, sizeof(c->ino), n);
 	if (!n) {
@@ -183,7 +204,9 @@ static struct tree_item *add_item(struct fs_tree_walk *w, const struct tree_chil
 	it->e.depth = w->list->depth;
 	it->e.link = it->link = earlier_name(w, c, it->path);
 	fs__attr(w->crew.fs, c->ino, &c->rec, &it->e.attr);
-	it->wanted = w->wants ? w->wants(w->ctx, &it->e) : FS_TREE_ALL;
+	it->e.flaw = c->flaw;
+	if (!c->flaw)
+		it->wanted = w->wants ? w->wants(w->ctx, &it->e) : FS_TREE_ALL;
 	if (it->link)
 		it->wanted = 0;
 	if (needs_data(it) && !it->rec.holes) {
@@ -221,12 +244,31 @@ static void list_ahead(struct fs_tree_walk *w, struct tree_list *l)
 	}
 }
 
+static enum fs_tree_flaw flaw_of(const struct tree_list *l, const struct tree_child *c)
+{
+	if (!tree__is_type(fs__inode_mode(&c->rec)) || c->rec.size > FS_FILE_SIZE_MAX)
+		return FS_TREE_BAD_INODE;
+	if (c->rec.type != FS_T_DIR)
+		return FS_TREE_SOUND;
+	for (const struct tree_list *above = l; above; above = above->up)
+		if (above->dir == c->ino)
+			return FS_TREE_BAD_INODE;
+	return strlen(l->path) > FS_TREE_PATH_MAX ? FS_TREE_TOO_DEEP : FS_TREE_SOUND;
+}
+
 static void take_child(struct fs_tree_walk *w, struct tree_list *l)
 {
 	struct tree_child *c = &l->children[l->next++];
-	bool enters = add_item(w, c)->wanted & FS_TREE_BELOW && c->rec.type == FS_T_DIR;
 	struct tree_list *below = c->below;
+	const struct tree_item *it;
+	bool enters;
 
+	if (w->crew.tolerant && !c->flaw)
+		c->flaw = flaw_of(l, c);
+	it = add_item(w, c);
+	enters = it->wanted & FS_TREE_BELOW && c->rec.type == FS_T_DIR;
+	if (c->flaw && (!w->crew.tolerant || !l->dir))
+		(void)tree__fail(&w->crew, ERR_CORRUPT, it->path);
 	if (enters && !w->crew.err && strlen(l->path) > FS_TREE_PATH_MAX)
 		w->crew.err = msg_set(&w->crew.m, ERR_NAME_TOO_LONG,
 				      "%.300s...: the path of this directory has more than %u bytes",
@@ -255,7 +297,7 @@ static void leave_list(struct fs_tree_walk *w)
 /* In bursts, so that the data of many small files is asked for together. */
 static void fill(struct fs_tree_walk *w)
 {
-	if (w->item_count > ITEMS_MAX / 2)
+	if (w->item_count > ITEMS_MAX / 2 || w->crew.xattr_bytes > FS_TREE_XATTRS_MAX)
 		return;
 	while (!w->crew.err && w->list && w->list->jobs == 0 && w->item_count < ITEMS_MAX &&
 	       w->crew.jobs.count < JOBS_MAX) {
@@ -270,6 +312,7 @@ static void drop_item(struct fs_tree_walk *w, struct tree_item *it)
 {
 	TAILQ_REMOVE(&w->items, it, chain);
 	w->item_count--;
+	w->crew.xattr_bytes -= it->xattr_bytes.len;
 	buf_release(&it->target);
 	buf_release(&it->xattr_bytes);
 	buf_release(&it->xattrs);
@@ -290,6 +333,11 @@ struct fs_tree_walk *fs_tree_walk_new(struct fs *fs, fs_ino top, fs_tree_wants_f
 	TAILQ_INIT(&w->fetches);
 	w->list = tree__list_start(&w->crew, 0, top, mem_must_strdup(""), &w->held);
 	return w;
+}
+
+void fs_tree_walk_tolerate(struct fs_tree_walk *w)
+{
+	w->crew.tolerant = true;
 }
 
 int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct msg *m)

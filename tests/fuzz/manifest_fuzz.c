@@ -31,7 +31,8 @@ static void read_all(const struct backup_file *f)
 	bool end = false;
 
 	while (backup__next(&r, &end, NULL) == 0 && !end)
-		check_entry(&r, &before);
+		if (!r.omission.why)
+			check_entry(&r, &before);
 	backup__reader_release(&r);
 	buf_release(&before);
 }
@@ -67,11 +68,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf b = BUF_INIT;
 
 	try_file(slice_of(data, size));
-	buf_add(&b, before, sizeof(before));
-	buf_add(&b, data, size);
-	backup__put_trailer(&b, &t);
-	buf_add_zeros(&b, BACKUP_TAR_END);
-	try_file(buf_slice(&b));
+	for (; t.format <= BACKUP_FORMAT_OMITS; t.format++) {
+		buf_reset(&b);
+		buf_add(&b, before, sizeof(before));
+		buf_add(&b, data, size);
+		backup__put_trailer(&b, &t);
+		buf_add_zeros(&b, BACKUP_TAR_END);
+		try_file(buf_slice(&b));
+	}
 	buf_release(&b);
 	return 0;
 }

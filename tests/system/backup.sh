@@ -20,7 +20,7 @@ refused() { # refused TEXT COMMAND...
 	local rc=0
 
 	"${@:2}" >"$T/out" 2>&1 || rc=$?
-	[ $rc -eq 1 ] && grep -q "$1" "$T/out" && return
+	[ $rc -eq "${STATUS:-1}" ] && grep -q "$1" "$T/out" && return
 	die "${*:2}: status $rc, and not \"$1\": $(cat "$T/out")"
 }
 
@@ -321,6 +321,40 @@ test_archives_of_the_release() {
 	PAXFS=$old restore old{0..3} --into by_release
 	same "$MNT" "$OTHER/mnt/by_release"
 	refused "needs a newer paxfs" "$old" backup --verify hurt0
+}
+
+test_a_deep_directory_is_omitted_and_reported() {
+	local long
+
+	omits() { STATUS=4 refused "omits a directory whose path exceeds 16 KiB: alice/000" "$@"; }
+	at_the_bottom() { # at_the_bottom FROM TO: renames
+		perl -e 'chdir shift; $n = shift; mkdir($n), chdir($n) for 1 .. 70;
+			rename $ARGV[0], $ARGV[1] or die' "$MNT/homes/alice" "$long" "$@"
+	}
+	export_store
+	cd "$T"
+	long=$(printf %0250d 0)
+	mkdir -p "$MNT/homes/alice"
+	echo hers | tee "$MNT/homes/zoe" >"$MNT/homes/file"
+	"$PAXFS" backup deep0 --path homes
+	at_the_bottom "$MNT/homes/file" file
+	omits "$PAXFS" backup deep1 --path homes --base deep0 --quiet
+	omits "$PAXFS" backup deep2 --path homes --base deep1 -o json
+	grep '^{' out | jq -e '.omissions == 1 and .omitted[0].reason == "too_deep"'
+	omits "$PAXFS" backup --verify deep{0,1,2}
+	omits restore deep{0,1,2}
+	cmp "$MNT/homes/zoe" "$OTHER/mnt/homes/zoe"
+	restore deep{0,1,2} --path zoe --into homes/zoe2
+	refused "needs a newer paxfs" "${PAXFS%/*}/releases/11f7e6d7/paxfs" backup --verify deep1
+	omits "$PAXFS" backup deep.gz --path homes --compress gzip
+	[ "$(tar -xOf deep.gz zoe)" = hers ]
+
+	at_the_bottom file "$MNT/homes/back"
+	rm -r "$MNT/homes/alice"
+	"$PAXFS" backup deep3 --path homes --base deep2
+	"$PAXFS" backup --verify deep{0..3} | grep 'deep2: .*INCOMPLETE'
+	restore deep{0..3} --into homes/whole
+	diff -r "$MNT/homes" "$OTHER/mnt/homes/whole"
 }
 
 stalled_backup() { # its reader takes one byte and no more: sets pid

@@ -2,7 +2,7 @@
 #ifndef PAXFS_TOOLS_BACKUP_BACKUP_H
 #define PAXFS_TOOLS_BACKUP_BACKUP_H
 
-#include "fs/fs.h"
+#include "fs/tree/fs_tree.h"
 #include "kv/layout.h"
 
 #define BACKUP_MANIFEST ".paxfs-manifest" /* the name of the last member */
@@ -18,12 +18,15 @@ struct backup_head {
 	uint64_t bytes;	   /* of data in the tree, without holes */
 	uint64_t stored_files, stored_bytes; /* with data in this archive */
 	char path[BACKUP_PATH_SIZE];	     /* of the top in the store, as "a/b"; the root is "" */
+	uint64_t omissions;
 };
 
 struct backup_progress {
 	/* Called often. It may block, and an error from it ends the work. NULL: nobody is told. */
 	int (*tick)(struct backup_progress *p);
 	uint64_t entries, bytes; /* so far: the calls below add to them */
+	/* Hears each omission of a new backup, or of a selection. May be NULL. */
+	void (*omitted)(struct backup_progress *p, const char *path, enum fs_tree_flaw why);
 };
 
 /* ---- reading ----

@@ -11,6 +11,7 @@
 #define BACKUP_TAR_END	    1024u /* zeros behind the last member */
 #define BACKUP_TRAILER_SIZE 48u
 #define BACKUP_FORMAT	    2u
+#define BACKUP_FORMAT_OMITS 3u /* only with omissions, which older programs would take for deletions */
 
 static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint64_t bytes,
 			       struct msg *m)
@@ -38,6 +39,14 @@ void backup__put_head(struct buf *b, uint32_t format, const struct backup_head *
 void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
 		       struct backup_place place);
 
+/* It concerns @name in the latest entry of that depth; with FS_TREE_XATTRS, that entry itself. */
+struct backup_omission {
+	enum fs_tree_flaw why;
+	uint32_t depth;
+	struct slice name;
+};
+void backup__put_omission(struct buf *b, const struct backup_omission *o);
+
 struct backup_trailer {
 	uint64_t manifest_at;  /* bytes of the archive before the manifest */
 	uint64_t records_len;  /* zeros follow, so that the trailer ends a block */
@@ -61,9 +70,12 @@ struct backup_reader {
 	struct fs_tree_entry e; /* `link` is "" or NULL */
 	struct backup_place place;
 	struct slice inode; /* the part of the record that further names lack */
+	struct backup_omission omission; /* with a `why`, the record is no entry */
+	char *omitted_path;
 
 	/* private */
-	uint64_t done, count; /* bytes and records */
+	uint64_t done, count; /* bytes and entries */
+	uint64_t omissions;
 	struct buf window, path, xattrs, runs;
 	size_t used; /* of the window */
 };

@@ -85,6 +85,7 @@ struct damage {
 struct omitted { /* a file with several names, of which none has been restored so far */
 	fs_ino ino;
 	struct damage damage;
+	bool lacks_xattrs;
 	UT_hash_handle hh;
 	size_t len;
 	uint8_t inode[];
@@ -209,6 +210,41 @@ static int take_entry(struct source *s, struct msg *m)
 	return s->maker ? fs_tree_make(s->maker, &e, read_piece, s, m) : 0;
 }
 
+static void tell_omission(const struct source *s, const char *path, enum fs_tree_flaw why)
+{
+	struct backup_progress *p = s->selection->progress;
+
+	if (p->omitted)
+		p->omitted(p, path, why);
+}
+
+static bool lies_in(const char *path, const char *top)
+{
+	size_t len = strlen(top);
+
+	return strncmp(path, top, len) == 0 && (!path[len] || path[len] == '/');
+}
+
+static int take_omission(struct source *s, struct msg *m)
+{
+	const struct backup_reader *r = &s->r;
+	struct omitted *o;
+
+	if (s->found) {
+		if (r->omission.depth >= s->depth)
+			tell_omission(s, r->omitted_path, r->omission.why);
+	} else if (r->omission.why == FS_TREE_XATTRS) {
+		HASH_FIND(hh, s->omitted, &r->e.attr.ino, sizeof(fs_ino), o);
+		if (o)
+			o->lacks_xattrs = true;
+	} else if (r->omission.why != FS_TREE_BAD_NAME &&
+		   lies_in(s->selection->path, r->omitted_path)) {
+		return msg_set(m, ERR_NOT_FOUND, "%s omits %s; an earlier backup may have it",
+			       r->file->name, r->omitted_path);
+	}
+	return 0;
+}
+
 static int take_name(struct source *s, struct msg *m)
 {
 	struct omitted *o = NULL;
@@ -220,6 +256,8 @@ static int take_name(struct source *s, struct msg *m)
 		return take_entry(s, m);
 	if (o->damage.archive)
 		return leave_out(s, o->damage, m);
+	if (o->lacks_xattrs)
+		tell_omission(s, s->r.e.path, FS_TREE_XATTRS);
 	HASH_DEL(s->omitted, o);
 	err = backup__take_inode(&s->r, slice_of(o->inode, o->len), m);
 	if (!err)
@@ -233,9 +271,13 @@ static int take_all(struct source *s, struct msg *m)
 	struct backup_selection *sel = s->selection;
 	const struct fs_tree_entry *e = &s->r.e;
 	bool end = false;
-	int err;
+	int err = 0;
 
-	while ((err = backup__next(&s->r, &end, m)) == 0 && !end) {
+	while (!err && (err = backup__next(&s->r, &end, m)) == 0 && !end) {
+		if (s->r.omission.why) {
+			err = take_omission(s, m);
+			continue;
+		}
 		if (s->found && e->depth <= s->depth)
 			break;
 		if (!s->found && strcmp(e->path, sel->path) == 0) {
@@ -246,8 +288,6 @@ static int take_all(struct source *s, struct msg *m)
 		err = s->found ? take_name(s, m) : omit(s, (struct damage){0}, m);
 		if (!err)
 			err = backup__tick(sel->progress, s->found, 0, m);
-		if (err)
-			break;
 	}
 	if (err || s->found)
 		return err;

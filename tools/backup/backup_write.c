@@ -86,7 +86,7 @@ static int load_base(struct writing *w, struct msg *m)
 	if (!w->known)
 		return no_memory(m);
 	while ((err = backup__next(&r, &end, m)) == 0 && !end) {
-		if (S_ISREG(r.e.attr.mode) && !r.e.link && r.e.attr.size > 0)
+		if (!r.omission.why && S_ISREG(r.e.attr.mode) && !r.e.link && r.e.attr.size > 0)
 			remember(w, &r);
 		if (r.e.depth == 0 && r.e.attr.ino != w->job->top &&
 		    strcmp(base->path, h->path) != 0)
@@ -202,7 +202,22 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 	w->second_len += w->records.len - before;
 	w->records.len = before;
 	backup__put_entry(&w->records, BACKUP_FORMAT, &e, place);
-	return w->records.len >= BACKUP_CHUNK ? spill(w, m) : 0;
+	return 0;
+}
+
+static void put_omission(struct writing *w, const struct fs_tree_entry *e)
+{
+	struct backup_omission o = {.why = e->flaw, .depth = e->depth};
+	struct backup_progress *p = w->job->progress;
+
+	if (e->flaw != FS_TREE_XATTRS) {
+		o.depth--;
+		o.name = e->name;
+	}
+	backup__put_omission(&w->records, &o);
+	w->job->head.omissions++;
+	if (p->omitted)
+		p->omitted(p, e->path, e->flaw);
 }
 
 static int put_entries(struct writing *w, struct msg *m)
@@ -213,7 +228,12 @@ static int put_entries(struct writing *w, struct msg *m)
 
 		if (err || !e)
 			return err ? err : spill(w, m);
-		err = put_entry(w, *e, m);
+		if (!e->flaw || e->flaw == FS_TREE_XATTRS)
+			err = put_entry(w, *e, m);
+		if (!err && e->flaw)
+			put_omission(w, e);
+		if (!err && w->records.len >= BACKUP_CHUNK)
+			err = spill(w, m);
 		if (!err)
 			err = backup__tick(w->job->progress, 1, 0, m);
 		if (err)
@@ -249,7 +269,9 @@ static int put_copy(struct writing *w, struct backup_trailer *t, struct msg *m)
 	backup__put_head(&w->records, t->format, &scratch.head);
 	while (!err && !end) {
 		err = backup__next(&r, &end, m);
-		if (!err && !end)
+		if (!err && r.omission.why)
+			backup__put_omission(&w->records, &r.omission);
+		else if (!err && !end)
 			backup__put_entry(&w->records, t->format, &r.e, r.place);
 		if (!err && (end || w->records.len >= BACKUP_CHUNK))
 			err = put_records(w, t, m);
@@ -272,8 +294,11 @@ static struct backup_trailer plan_copy(struct writing *w, uint32_t format, uint6
 static int put_manifest(struct writing *w, struct msg *m)
 {
 	struct fs_tree_entry e = {.path = BACKUP_MANIFEST, .depth = 1, .run_count = 1};
-	struct backup_trailer first = plan_copy(w, BACKUP_FORMAT, w->spilled);
-	struct backup_trailer second = plan_copy(w, w->second_format, w->second_len);
+	bool omits = w->job->head.omissions > 0;
+	struct backup_trailer first =
+		plan_copy(w, omits ? BACKUP_FORMAT_OMITS : BACKUP_FORMAT, w->spilled);
+	struct backup_trailer second =
+		omits ? first : plan_copy(w, w->second_format, w->second_len);
 	uint64_t first_size = backup__manifest_size(first.records_len);
 	int err;
 
@@ -299,6 +324,7 @@ int backup_write(struct backup_job *j, struct msg *m)
 		err = pax__open(on_output, &w, &w.pax, m);
 	if (!err) {
 		w.walk = fs_tree_walk_new(j->fs, j->top, wants, &w);
+		fs_tree_walk_tolerate(w.walk);
 		err = put_entries(&w, m);
 		fs_tree_walk_free(w.walk);
 	}

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/codec.h"
 #include "base/crc32c.h"
+#include "base/mem.h"
 #include "base/u64.h"
 #include "tools/backup/backup_internal.h"
 
@@ -62,6 +63,8 @@ void backup__put_head(struct buf *b, uint32_t format, const struct backup_head *
 		enc_u64(b, numbers[i]);
 	if (format >= 2)
 		enc_str(b, h->path);
+	if (format >= BACKUP_FORMAT_OMITS)
+		enc_u64(b, h->omissions);
 	end_record(b, from);
 }
 
@@ -112,6 +115,17 @@ void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entr
 	enc_bool(b, e->link != NULL);
 	if (!e->link)
 		put_inode(b, format, e, place);
+	end_record(b, from);
+}
+
+void backup__put_omission(struct buf *b, const struct backup_omission *o)
+{
+	size_t from = begin_record(b);
+
+	enc_u64(b, 0);
+	enc_u64(b, o->why);
+	enc_u64(b, o->depth);
+	enc_bytes(b, o->name);
 	end_record(b, from);
 }
 
@@ -231,7 +245,7 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	int err;
 
 	f->format = be32_get(t + AT_FORMAT);
-	if (f->format == 0 || f->format > BACKUP_FORMAT)
+	if (f->format == 0 || f->format > BACKUP_FORMAT_OMITS)
 		return msg_set(m, ERR_UNSUPPORTED,
 			       "%s has format %u: it needs a newer paxfs, or is damaged", f->name,
 			       f->format);
@@ -278,6 +292,8 @@ static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 	h->stored_bytes = dec_u64(&d);
 	if (f->format >= 2)
 		dec_text(&d, h->path, sizeof(h->path));
+	if (f->format >= BACKUP_FORMAT_OMITS)
+		h->omissions = dec_u64(&d);
 	if (dec_end(&d) || h->id == 0 || h->entries == 0 || (h->base == 0) != (h->sequence == 0))
 		return damaged(f, "the head of its manifest is invalid", m);
 	return 0;
@@ -476,6 +492,25 @@ int backup__take_inode(struct backup_reader *r, struct slice inode, struct msg *
 	return dec_end(&d) ? bad_entry(r, m) : 0;
 }
 
+static int get_omission(struct backup_reader *r, struct dec *d, struct msg *m)
+{
+	struct backup_omission *o = &r->omission;
+	size_t len = 0;
+
+	o->why = (enum fs_tree_flaw)dec_u64_max(d, FS_TREE_XATTRS);
+	o->depth = (uint32_t)dec_u64_max(d, r->e.depth);
+	o->name = dec_bytes(d, FS_NAME_MAX);
+	if (dec_end(d) || !o->why || ++r->omissions > r->file->head.omissions)
+		return bad_entry(r, m);
+	for (uint32_t i = 0; i < o->depth; i++)
+		len += 1 + strcspn(r->e.path + len + 1, "/");
+	mem_free(r->omitted_path);
+	r->omitted_path = mem_must_printf("%.*s%s%.*s", (int)len, r->e.path,
+					  len && o->why != FS_TREE_XATTRS ? "/" : "",
+					  (int)o->name.len, o->name.len ? (const char *)o->name.p : "");
+	return 0;
+}
+
 static int get_entry(struct backup_reader *r, struct slice record, struct msg *m)
 {
 	struct fs_tree_entry e = {0};
@@ -483,6 +518,10 @@ static int get_entry(struct backup_reader *r, struct slice record, struct msg *m
 
 	dec_init(&d, record);
 	e.depth = dec_u32(&d);
+	if (e.depth == 0 && r->count > 0)
+		return get_omission(r, &d, m);
+	if (r->count == r->file->head.entries)
+		return bad_entry(r, m);
 	e.name = dec_bytes(&d, FS_NAME_MAX);
 	e.attr.ino = dec_u64(&d);
 	e.attr.mode = (uint32_t)dec_u64_max(&d, S_IFMT | 07777);
@@ -504,7 +543,8 @@ int backup__next(struct backup_reader *r, bool *end, struct msg *m)
 	struct slice s = {0};
 	int err;
 
-	*end = r->count == r->file->head.entries;
+	r->omission.why = FS_TREE_SOUND;
+	*end = r->count == r->file->head.entries && r->omissions == r->file->head.omissions;
 	if (*end)
 		return r->file->records_at + r->done == r->file->records_end ? 0 : bad_entry(r, m);
 	err = take(r, 4, &s, m);
@@ -513,12 +553,13 @@ int backup__next(struct backup_reader *r, bool *end, struct msg *m)
 		err = take(r, be32_get(s.p), &s, m);
 	if (!err)
 		err = get_entry(r, s, m);
-	r->count++;
+	r->count += !r->omission.why;
 	return err;
 }
 
 void backup__reader_release(struct backup_reader *r)
 {
+	mem_free(r->omitted_path);
 	buf_release(&r->window);
 	buf_release(&r->path);
 	buf_release(&r->xattrs);

@@ -13,6 +13,7 @@
 #include "tools/cli/mounted.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/omissions.h"
 #include "tools/output/json_out.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/screen.h"
@@ -26,7 +27,8 @@ static const char backup_help[] =
 	"                    [--path DIR] [--compress gzip|zstd]\n"
 	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
 	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
-	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n\n"
+	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n"
+	"Exit status 4: the archive is usable, but omits the entries that are named.\n\n"
 	"  -b, --base FILE        store only the contents that changed since this backup\n"
 	"  -s, --snapshot NAME    read this snapshot, and not a temporary one\n"
 	"      --path DIR         only this directory: a path inside a mount, or a key\n"
@@ -39,7 +41,7 @@ static const char restore_help[] =
 	"                     [--skip-damaged]\n\n"
 	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
 	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
-	"snapshot.\n\n"
+	"snapshot. Exit status 4: the backup omits the entries that are named.\n\n"
 	"      --path PATH        only this file or directory, named as tar lists it\n"
 	"  -i, --into PATH        an empty or new directory: a path inside a mount, or a\n"
 	"                         key (default: where it was backed up)\n"
@@ -59,6 +61,7 @@ struct backup_args {
 	struct backup_file *files; /* that are read */
 	uint32_t count;
 	struct archive_output *output;
+	struct omissions omissions;
 
 	struct backup_progress progress;
 	struct progress_line line;
@@ -103,6 +106,14 @@ static int tick(struct backup_progress *p)
 	return fiber_self() ? fiber_sleep(1) : 0; /* the loop renews the session, and hears signals */
 }
 
+static void on_omission(struct backup_progress *p, const char *path, enum fs_tree_flaw why)
+{
+	struct backup_args *a = container_of(p, struct backup_args, progress);
+
+	progress_line_clear(&a->line);
+	omissions_add(&a->omissions, path, why);
+}
+
 static struct backup_progress *phase(struct backup_args *a, const char *doing, uint64_t total)
 {
 	a->progress = (struct backup_progress){.tick = tick};
@@ -130,6 +141,7 @@ static json_t *describe_json(const struct backup_file *f)
 	snprintf(path, sizeof(path), "/%s", h->path);
 	json_put_text(o, "path", path);
 	json_object_set_new(o, "compression", json_pack("s?", f->compression));
+	json_object_set_new(o, "omissions", json_integer((json_int_t)h->omissions));
 	return o;
 }
 
@@ -157,6 +169,8 @@ static void describe(const struct backup_file *f, const char *verdict)
 	if (h->base)
 		printf("; %llu changed file%s with %s", (unsigned long long)h->stored_files,
 		       h->stored_files == 1 ? "" : "s", stored);
+	if (h->omissions)
+		printf("; INCOMPLETE: %llu omitted", (unsigned long long)h->omissions);
 	putchar('\n');
 }
 
@@ -167,7 +181,7 @@ static json_t *archives_json(const struct backup_args *a)
 	for (uint32_t i = 0; i < a->count; i++)
 		if (a->files[i].head.id)
 			json_array_append_new(all, describe_json(&a->files[i]));
-	return json_pack("{so}", "archives", all);
+	return omissions_json(&a->omissions, json_pack("{so}", "archives", all));
 }
 
 /* @s may be NULL. */
@@ -259,7 +273,8 @@ static int check_archives(struct backup_args *a, struct msg *m)
 
 	for (uint32_t i = 0; i < a->count; i++)
 		total += a->files[i].size;
-	return backup_verify(a->files, a->count, phase(a, "checking", total), m);
+	phase(a, "checking", total)->omitted = a->verify ? on_omission : NULL;
+	return backup_verify(a->files, a->count, &a->progress, m);
 }
 
 static void name_damage(struct backup_args *a, struct backup_file *f)
@@ -277,7 +292,7 @@ static void name_damage(struct backup_args *a, struct backup_file *f)
 static int verify(struct backup_args *a)
 {
 	struct msg m = {""};
-	int err = a->count > 1 ? backup_check_order(a->files, a->count, &m) : 0;
+	int rc = CLI_OK, err = a->count > 1 ? backup_check_order(a->files, a->count, &m) : 0;
 
 	if (!err)
 		err = check_archives(a, &m);
@@ -288,10 +303,10 @@ static int verify(struct backup_args *a)
 		return failure(a, NULL, err, &m);
 	progress_line_clear(&a->line);
 	if (a->o.json)
-		return cli_flush(json_print(archives_json(a), JSON_COMPACT));
-	for (uint32_t i = 0; i < a->count && !a->quiet; i++)
-		describe(&a->files[i], "intact ");
-	return cli_flush(CLI_OK);
+		rc = json_print(archives_json(a), JSON_COMPACT);
+	for (uint32_t i = 0; i < a->count && !a->quiet && !a->o.json; i++)
+		describe(&a->files[i], a->files[i].head.omissions ? "" : "intact ");
+	return omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
 }
 
 /* ---- paths ---- */
@@ -448,6 +463,7 @@ static int run_backup(struct cli_session *s, void *ctx)
 
 	if (rc != CLI_OK)
 		return rc;
+	a->progress.omitted = on_omission;
 	memcpy(j.head.path, a->key, sizeof(j.head.path));
 	err = archive_output_begin(a->output, s->loop, &m);
 	if (!err)
@@ -463,10 +479,10 @@ static int run_backup(struct cli_session *s, void *ctx)
 	made.head = j.head;
 	made.size = j.size;
 	if (a->o.json)
-		return json_print(describe_json(&made), JSON_COMPACT);
-	if (!a->quiet)
+		rc = json_print(omissions_json(&a->omissions, describe_json(&made)), JSON_COMPACT);
+	else if (!a->quiet)
 		describe(&made, "");
-	return CLI_OK;
+	return omissions_conclude(&a->omissions, &made, rc);
 }
 
 /* ---- restore ---- */
@@ -545,6 +561,7 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 		printf(": restored %llu %s, %s of data\n", (unsigned long long)made->entries,
 		       made->entries == 1 ? "entry" : "entries", size);
 	}
+	rc = omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
 	if (!made->left_out)
 		return rc;
 	return cli_error(CLI_FAILED, "left out %llu damaged %s", (unsigned long long)made->left_out,
@@ -574,7 +591,7 @@ static int run_restore(struct cli_session *s, void *ctx)
 		return failure(a, s, err, &m);
 	wanted.damaged = a->skips ? on_damage : NULL;
 	a->damaged = a->o.json ? json_array() : NULL;
-	phase(a, "restoring", wanted.bytes);
+	phase(a, "restoring", wanted.bytes)->omitted = on_omission;
 	err = backup_restore(&wanted, s->fs, dir, name, &m);
 	if (err)
 		msg_wrap(&m, err, "restore into %s is incomplete", a->into);
@@ -633,6 +650,7 @@ static int release(struct backup_args *a, int rc)
 		close(a->files[i].fd);
 	mem_free(a->files);
 	json_decref(a->damaged);
+	omissions_release(&a->omissions);
 	mounted_release(&a->found);
 	cli_client_options_release(&a->o);
 	return rc;

@@ -1,4 +1,5 @@
 /* Backups of a file system in memory: chains of them, and damage at every byte. */
+#include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -7,8 +8,15 @@
 
 #define ROOT FS_ROOT_INO
 
-static struct backup_progress progress;
-static struct msg why;
+static struct msg why, omitted;
+
+static void on_omission(struct backup_progress *p, const char *path, enum fs_tree_flaw flaw)
+{
+	(void)p;
+	msg_add(&omitted, "%.12s:%d ", path, flaw);
+}
+
+static struct backup_progress progress = {.omitted = on_omission};
 
 static int to_file(void *ctx, struct slice data, struct msg *m)
 {
@@ -276,6 +284,117 @@ FSC_CASE(an_archive_that_cannot_be_read_costs_only_its_files)
 	close(f[1].fd);
 }
 
+static void expect_omitted(const char *text)
+{
+	CHECK_STR_EQ(omitted.text, text);
+	omitted.text[0] = 0;
+}
+
+/* As a client that bypasses fs could. */
+static struct fs_key forge_name(struct fsx_mount *m, fs_ino dir, struct slice name, fs_ino ino)
+{
+	static uint64_t hash = FS_HASH_FIRST;
+	uint8_t value[FS_DENTRY_SIZE];
+	struct fs_key k;
+
+	fs__key_dentry(&k, dir, hash += FS_TIES_MAX, name);
+	fs__dentry_encode(value, &(struct fs_dentry){.ino = ino, .type = FS_T_FILE});
+	fsx_put(m->x, fs__key_slice(&k), slice_of(value, sizeof(value)));
+	return k;
+}
+
+FSC_CASE(forged_names_stay_out_of_the_archive)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), d = fsc_mkdir(m, top, "d");
+	fs_ino file = fsc_file(m, d, "f", "text");
+	const struct fs_key forged[] = {forge_name(m, d, slice_str(""), file),
+					forge_name(m, d, slice_str(".."), top),
+					forge_name(m, d, slice_str("../../x"), file),
+					forge_name(m, d, slice_of("a\0..", 4), file),
+					forge_name(m, d, slice_str("f"), file),
+					forge_name(m, d, slice_str("loop"), top),
+					forge_name(m, top, slice_str("gone"), file + 999)};
+	const char *all = "d/:2 d/..:2 d/..?..?x:2 d/a?..:2 d/f:2 d/loop:3 gone:3 ";
+	struct backup_file f = backup(m, top, "it", NULL);
+	struct buf members = BUF_INIT;
+
+	expect_omitted(all);
+	CHECK_OK(backup__read(&f, 0, f.manifest_at, &members, &why));
+	CHECK_TRUE(!memmem(members.data, members.len, "..", 2));
+	for (size_t i = 0; i < sizeof(forged) / sizeof(forged[0]); i++)
+		fsx_delete(m->x, fs__key_slice(&forged[i]));
+	CHECK_OK(restore(m, &f, 1, "", "copy"));
+	expect_omitted(all);
+	tc_expect_same(m, top, fsc_ino(m, ROOT, "copy"));
+	CHECK_OK(restore(m, &f, 1, "d/f", "file"));
+	expect_omitted("");
+	CHECK_ERR(restore(m, &f, 1, "gone/below", "none"), ERR_NOT_FOUND);
+	CHECK_CONTAINS(why.text, "it omits gone");
+	buf_release(&members);
+	close(f.fd);
+}
+
+FSC_CASE(a_file_comes_back_without_its_excess_of_attributes)
+{
+	static const uint8_t value[FS_XATTR_SIZE_MAX];
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), file = fsc_file(m, top, "a", "text");
+	struct backup_file f;
+	struct buf acl = BUF_INIT;
+	struct fs_key invalid;
+	char name[16];
+
+	CHECK_OK(fsc_link(m, file, top, "b"));
+	tc_set_acl(m, file, "system.posix_acl_access", 5);
+	for (unsigned i = 0; i <= FS_TREE_XATTRS_MAX / sizeof(value); i++) {
+		snprintf(name, sizeof(name), "user.%u", i);
+		CHECK_OK(fs_setxattr(m->fs, file, slice_str(name), slice_of(value, sizeof(value)), 0));
+	}
+	CHECK_OK(fs_setxattr(m->fs, top, slice_str("user.a"), slice_str("1"), 0));
+	fs__key_xattr(&invalid, top, slice_str("odd.name"));
+	fsx_put(m->x, fs__key_slice(&invalid), slice_str("1"));
+	f = backup(m, top, "it", NULL);
+	fsx_delete(m->x, fs__key_slice(&invalid));
+	expect_omitted(":4 a:4 ");
+	CHECK_OK(restore(m, &f, 1, "", "all"));
+	expect_omitted(":4 a:4 ");
+	CHECK_OK(restore(m, &f, 1, "b", "one"));
+	expect_omitted("b:4 ");
+	file = fsc_ino(m, ROOT, "one");
+	fsc_contents(m, file, "text");
+	CHECK_OK(fs_getxattr(m->fs, file, slice_str("system.posix_acl_access"), &acl));
+	buf_release(&acl);
+	close(f.fd);
+}
+
+static int (*real_exec)(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
+static int until_failure, failure;
+
+static int failing_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
+{
+	return --until_failure == 0 ? failure : real_exec(x, m, r);
+}
+
+FSC_CASE(a_failed_request_is_no_omission)
+{
+	struct backup_job j = {.fs = m->fs, .top = tc_plant(m, "tree", 3)};
+	struct backup_file f;
+
+	fsc_idle(m);
+	real_exec = m->executor.exec;
+	m->executor.exec = failing_exec;
+	for (int n = 2; until_failure <= 0; n++) {
+		int err;
+
+		until_failure = n / 2;
+		failure = n % 2 ? ERR_CORRUPT : ERR_STALE;
+		err = try_backup(j, "it", &f);
+		CHECK_INT_EQ(err, until_failure > 0 ? 0 : failure);
+		close(f.fd);
+	}
+	m->executor.exec = real_exec;
+	expect_omitted("");
+}
+
 static int to_buf(void *ctx, uint64_t at, struct slice data, struct msg *m)
 {
 	struct buf *b = ctx;
@@ -337,6 +456,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_lost_archive_does_not_hide_a_foreign_one),
 	CHECK_TEST(one_path_comes_with_files_whose_first_name_is_elsewhere),
 	CHECK_TEST(an_archive_that_cannot_be_read_costs_only_its_files),
+	CHECK_TEST(forged_names_stay_out_of_the_archive),
+	CHECK_TEST(a_file_comes_back_without_its_excess_of_attributes),
+	CHECK_TEST(a_failed_request_is_no_omission),
 	CHECK_TEST(decompression_goes_on_behind_damage),
 };
 CHECK_MAIN(tests)

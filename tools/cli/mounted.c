@@ -237,6 +237,7 @@ static int make_key(const struct walk *w, struct mounted_path *p)
 	buf_add(&key, real + place, n > 1 ? (size_t)n - place : 0);
 	p->anchor_len = key.len;
 	p->anchor_ino = st.st_ino;
+	p->mount_id = w->row.id;
 	error = add_rest(&key, w->rest);
 	buf_add_u8(&key, 0);
 	buf_must(&key);
@@ -275,6 +276,14 @@ static int conclude(const struct walk *w, int error, struct mounted_path *p)
 	return error ? cli_error(CLI_FAILED, "%s: %s", path, strerror(error)) : CLI_OK;
 }
 
+static void end_walk(struct walk *w)
+{
+	if (w->fd >= 0)
+		close(w->fd);
+	free(w->row.line);
+	mem_free(w->text);
+}
+
 int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out)
 {
 	struct walk w = {.links = links, .fd = -1, .rest = path};
@@ -293,11 +302,48 @@ int mounted_resolve(const char *path, enum mounted_links links, struct mounted_p
 			error = *path ? step(&w) : ENOENT;
 		rc = conclude(&w, error, out);
 	}
-	if (w.fd >= 0)
-		close(w.fd);
-	free(w.row.line);
-	mem_free(w.text);
+	end_walk(&w);
 	return rc;
+}
+
+static bool has_source(const struct mount_row *row, const char *source)
+{
+	char *own = row->paxfs ? source_of(row) : NULL;
+	bool same = own && strcmp(own, source) == 0;
+
+	mem_free(own);
+	return same;
+}
+
+static bool is_mounted(const struct mounted_path *p)
+{
+	struct mount_row row = {0};
+	bool found;
+
+	find_row(&row, p->mount_id);
+	found = has_source(&row, p->source);
+	free(row.line);
+	return found;
+}
+
+int mounted_resolve_again(struct mounted_path *p)
+{
+	struct walk w = {.links = MOUNTED_INSPECT, .fd = -1, .rest = p->typed};
+	int error = move_to(&w, open(*w.rest == '/' ? "/" : "/proc/self/cwd", O_PATH | O_CLOEXEC));
+	struct mounted_path was = *p;
+
+	p->key = p->source = NULL;
+	while (!error)
+		error = step(&w);
+	if (has_source(&w.row, was.source))
+		error = error == ARRIVED ? make_key(&w, p) : error;
+	else if (!w.was_inside && !is_mounted(&was))
+		error = ENOTCONN;
+	else
+		error = !*w.rest || faccessat(w.fd, w.rest, F_OK, 0) == 0 ? EXDEV : ENOENT;
+	end_walk(&w);
+	mounted_release(&was);
+	return error == ENOTDIR || error == ELOOP || error == ESTALE ? ENOENT : error;
 }
 
 void mounted_release(struct mounted_path *p)

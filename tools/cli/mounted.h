@@ -23,6 +23,7 @@ struct mounted_path {
 	bool wants_dir;	   /* it lies in a mount, and ends in "/" or "/." */
 	fs_ino top;	   /* the root of its mount, which -o subdir chooses; else FS_ROOT_INO */
 	size_t top_len;	   /* so many bytes of the key lead there */
+	unsigned mount_id;
 
 	/* private: the key's first bytes lead to this inode, if the kernel knows the present names */
 	size_t anchor_len;
@@ -31,6 +32,10 @@ struct mounted_path {
 
 /* The end of @path may be missing. Release @out, also after a failure. */
 int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out);
+/* Resolves @p anew by `typed`, `source` and `mount_id`, as MOUNTED_INSPECT, in any thread. It
+ * prints nothing, and returns an errno. ENOENT: the path leads to no key; EXDEV: to a file outside
+ * that source's mounts; ENOTCONN: the mount has ended. */
+int mounted_resolve_again(struct mounted_path *p);
 void mounted_release(struct mounted_path *p);
 /* Unless @o has endpoints, gives it those of the mount of @p, if there is one and it names them. */
 void mounted_choose_store(const struct mounted_path *p, struct cli_client_options *o);

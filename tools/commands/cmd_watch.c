@@ -6,13 +6,14 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "tools/commands/cmd_kv.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/output/json_out.h"
-#include "tools/cli/mounted.h"
+#include "tools/cli/path_tracker.h"
 
-#define RELOOK_NS SERVE_WAIT_NS_MAX /* the path may lead elsewhere by now */
+#define RELOOK_NS (500 * NS_PER_MS) /* the path may lead elsewhere by now */
 #define ABSENT_NS (200 * NS_PER_MS) /* how often to look for what is not there */
 #define UNKNOWN	  UINT64_MAX	    /* no version */
 
@@ -21,7 +22,8 @@ static const char help[] =
 	"Prints the version of a file now, and each new version as it appears, one per\n"
 	"line. The version changes with the file's content, attributes and links. Rapid\n"
 	"successive changes may be reported as one. While the file does not exist, the\n"
-	"command prints `absent` once. PATH is a path inside a mount, or a key.\n\n"
+	"command prints `absent` once. PATH is a path inside a mount, or a key. If a link\n"
+	"or a directory in PATH changes, the command follows within a second.\n\n"
 	"The command ends after COUNT lines, after the timeout, or with SIGINT. Exit\n"
 	"status 1 if the timeout comes before COUNT lines.\n\n"
 	"  -n, --count N          print this many lines (default: no limit)\n"
@@ -46,6 +48,7 @@ struct watch_args {
 struct watching {
 	struct cli_session *s;
 	const struct watch_args *a;
+	struct path_tracker tracker;
 	fs_ino ino;	/* that the path led to last */
 	uint64_t known; /* version that was printed last, 0: absent */
 	uint64_t until_ns, printed;
@@ -83,30 +86,47 @@ static int wait_for_it(struct watching *w)
 {
 	uint64_t span = left(w) < ABSENT_NS ? left(w) : ABSENT_NS;
 
-	if (w->known != 0) {
-		return print(w, 0);
-	}
 	w->ino = 0;
+	if (w->known != 0)
+		return print(w, 0);
 	return span == 0 ? ERR_TIMEOUT : fiber_sleep(span);
+}
+
+static int ask(struct watching *w, struct fs_call q, fs_ino *ino, uint64_t *version)
+{
+	struct fs_answer a = {.ino = 0};
+	int err = w->tracker.dangling ? ERR_NOT_FOUND
+				      : kv_call_on(w->s, slice_str(w->a->found.key), q, &a);
+
+	*ino = err ? 0 : a.ino;
+	*version = a.version;
+	fs_answer_release(&a);
+	if (w->printed > 0 && (err == ERR_NOT_DIR || err == ERR_LOOP || err == ERR_STALE))
+		return 0;
+	return err == ERR_NOT_FOUND ? 0 : err;
 }
 
 static int step_path(struct watching *w, uint64_t wait_ns)
 {
 	struct fs_call q = {.verb = FS_WATCH, .ino = w->ino, .version = w->known, .wait_ns = wait_ns};
-	struct fs_answer now = {.ino = 0};
-	int err = kv_call_on(w->s, slice_str(w->a->found.key), q, &now);
+	uint64_t version, unused;
+	fs_ino ino, still;
+	int err = ask(w, q, &ino, &version);
 
-	if (err == ERR_NOT_FOUND) {
-		err = wait_for_it(w);
-	} else if (!err && now.version == 0) {
-		err = ERR_TIMEOUT;
-	} else if (!err) {
-		w->ino = now.ino;
-		/* a rename gives the replaced file and the new one the same version */
-		err = now.version == w->known ? 0 : print(w, now.version);
+	if (!err && w->printed > 0)
+		err = path_tracker_update(&w->tracker);
+	if (err || (ino && version == 0))
+		return err ? err : ERR_TIMEOUT;
+	/* The change or the end of a file is no news if the path has left that file meanwhile. */
+	if (w->ino && (ino == w->ino || !ino)) {
+		err = ask(w, (struct fs_call){.verb = FS_WHERE}, &still, &unused);
+		if (err || still != ino)
+			return err;
 	}
-	fs_answer_release(&now);
-	return err;
+	if (!ino)
+		return wait_for_it(w);
+	w->ino = ino;
+	return print(w, version);
 }
 
 static int step_stored(struct watching *w, uint64_t wait_ns)
@@ -120,7 +140,7 @@ static int step_stored(struct watching *w, uint64_t wait_ns)
 /* Until the next version, or the time for another look at the path. */
 static int step(struct watching *w)
 {
-	uint64_t wait_ns = left(w) < RELOOK_NS ? left(w) : RELOOK_NS;
+	uint64_t wait_ns = u64_min(left(w), w->ino ? RELOOK_NS : SERVE_WAIT_NS_MAX);
 	int err = w->a->path ? step_path(w, wait_ns) : step_stored(w, wait_ns);
 
 	return err == ERR_TIMEOUT && left(w) > 0 ? 0 : err;
@@ -128,16 +148,20 @@ static int step(struct watching *w)
 
 static int run(struct cli_session *s, void *ctx)
 {
-	const struct watch_args *a = ctx;
+	struct watch_args *a = ctx;
 	struct watching w = {.s = s, .a = a, .known = UNKNOWN, .until_ns = UINT64_MAX};
 	int err = 0, rc = mounted_verify(s, &a->found);
 
 	if (rc != CLI_OK)
 		return rc;
+	w.tracker.path = &a->found;
 	if (a->timed)
 		w.until_ns = env_mono_ns(loop_env(s->loop)) + s->options->timeout_ns;
 	while (!err && (a->count == 0 || w.printed < a->count))
 		err = step(&w);
+	path_tracker_release(&w.tracker);
+	if (err == ERR_IDENTITY && a->found.source)
+		return cli_error(CLI_FAILED, "%s now leads out of the store", a->path);
 	if (err == ERR_TIMEOUT && a->timed && a->count == 0)
 		return CLI_OK;
 	if (err == ERR_TIMEOUT && a->timed)

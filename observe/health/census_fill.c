@@ -45,12 +45,20 @@ uint64_t census_disk_used(const struct kv_node_status *s)
 	return s->engine_disk_bytes + s->wal_bytes;
 }
 
+void census_use_logs(struct census *c, const struct kv_node_status *s)
+{
+	for (const struct kv_group_status *g = s->groups; g < s->groups + s->group_count; g++)
+		if (g->group < GROUPS_MAX && g->leader && g->log_start > c->log_start[g->group])
+			c->log_start[g->group] = g->log_start;
+}
+
 void census_use_status(struct census *c, const struct kv_node_status *s)
 {
 	struct census_node *n = &c->nodes[s->node];
 
 	memcpy(n->version, s->version, sizeof(n->version));
 	n->disk_used = census_disk_used(s);
+	census_use_logs(c, s);
 	if (n->report.level == 1 && c->roster.level == 1) {
 		report_of_status(c, s, &n->report);
 		c->survey.of[s->node] = &n->report;

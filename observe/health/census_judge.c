@@ -2,8 +2,10 @@
 
 #include <stdio.h>
 
+#include "base/u64.h"
 #include "kv/roster/plan/plan.h"
 #include "observe/health/census_shards.h"
+#include "observe/health/health.h"
 #include "observe/health/status_size.h"
 
 const char *members_text(const struct kv_members *m, char out[MEMBERS_TEXT_SIZE])
@@ -124,13 +126,21 @@ static bool lacks_space(const struct census *c, uint32_t node, uint32_t group)
 	return is_sound(c, node, group) && census_counts_as_down(c, node, group);
 }
 
+/* It accepts no entry until it has copied the whole group. Each member's log counts, because the
+ * leader may be the next node to stop. */
+static bool is_behind(const struct census *c, uint32_t node, uint32_t group)
+{
+	return is_sound(c, node, group) &&
+	       kv_report_group(c->survey.of[node], group)->commit + 1 < c->log_start[group];
+}
+
 uint32_t census_copies(const struct census *c, uint32_t group)
 {
 	const struct kv_members *m = &c->roster.groups[group].members;
 	uint32_t count = census_voters(c, group);
 
 	for (uint32_t i = 0; i < m->count; i++)
-		count -= lacks_space(c, m->ids[i], group);
+		count -= lacks_space(c, m->ids[i], group) || is_behind(c, m->ids[i], group);
 	return count;
 }
 
@@ -187,12 +197,28 @@ static bool advise_on_space(const struct census *c, uint32_t group, struct msg *
 	return false;
 }
 
+static bool advise_on_lag(const struct census *c, uint32_t group, struct msg *m)
+{
+	const struct kv_members *members = &c->roster.groups[group].members;
+	uint32_t voters = census_voters(c, group);
+
+	for (uint32_t i = 0; 2 * voters > members->count && i < members->count; i++) {
+		if (is_behind(c, members->ids[i], group)) {
+			msg_add(m, "stop no node until node %u has caught up%s", members->ids[i],
+				voters < members->count ? ", and start the missing nodes" : "");
+			return true;
+		}
+	}
+	return false;
+}
+
 static void advise(const struct census *c, uint32_t group, struct msg *m)
 {
 	const struct kv_members *members = &c->roster.groups[group].members;
 	uint32_t at = 0, id;
 
-	if (advise_on_space(c, group, m) || advise_on_damage(c, group, m))
+	if (advise_on_space(c, group, m) || advise_on_damage(c, group, m) ||
+	    advise_on_lag(c, group, m))
 		return;
 	while (is_sound(c, members->ids[at], group))
 		at++;
@@ -241,6 +267,26 @@ bool census_lacks_copies(const struct census *c, struct msg *m)
 	advise(c, ids[0], m);
 	msg_add(m, " (group%s %s)", count == 1 ? "" : "s", ranges);
 	return true;
+}
+
+bool census_lacks_contact(const struct census *c, struct msg *m)
+{
+	for (uint32_t group = 0; group < c->roster.group_count; group++) {
+		uint32_t leader = kv_survey_leader(&c->survey, &c->roster, group);
+		const struct kv_group_report *x = kv_survey_replica(&c->survey, leader, group);
+
+		for (uint32_t i = 0; x && i < x->members.count; i++) {
+			const struct kv_report *r = c->survey.of[x->members.ids[i]];
+
+			/* An answer from before the member's restart proves nothing. */
+			if (!r || x->silent_ns[i] <= u64_min(r->uptime_ns, HEALTH_LAG_SILENCE_NS))
+				continue;
+			msg_add(m, "node %u has no contact with node %u, which leads group %u",
+				x->members.ids[i], leader, group);
+			return true;
+		}
+	}
+	return false;
 }
 
 static uint32_t count_active(const struct kv_roster *r)

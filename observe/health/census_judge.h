@@ -19,12 +19,15 @@ struct census {
 	bool has_papers; /* else the roster is a guess from the layout */
 	struct kv_survey survey;
 	struct census_node nodes[NODES_MAX]; /* by id */
+	uint64_t log_start[GROUPS_MAX];	     /* some member has dropped the entries before it */
 };
 
 /* ---- census_fill.c ---- */
 /* @err and @answer: the outcome of KV_REPORT. Returns @err, or why the report is of no use. */
 int census_use_report(struct census *c, uint32_t id, int err, struct slice answer);
 void census_use_status(struct census *c, const struct kv_node_status *s); /* after its report */
+void census_use_logs(struct census *c,
+		     const struct kv_node_status *s); /* best before the reports */
 uint64_t census_disk_used(const struct kv_node_status *s);
 void census_drop_reports(struct census *c);
 
@@ -50,11 +53,12 @@ struct census_share {
 struct census_share census_share(const struct census *c, uint32_t node);
 uint64_t census_group_bytes(const struct census *c, uint32_t group);
 uint32_t census_voters(const struct census *c, uint32_t group); /* sound members that answer */
-uint32_t census_copies(const struct census *c, uint32_t group); /* those that do not count as down */
+uint32_t census_copies(const struct census *c, uint32_t group); /* those that can take a write */
 
 /* Each adds a sentence to @m, if there is something to say. */
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */
 bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than the roster wants */
+bool census_lacks_contact(const struct census *c, struct msg *m); /* of a leader with a member */
 void census_tell_upgrade(const struct census *c, struct msg *m); /* that is not finished */
 const char *census_upgrade_gain(uint32_t level); /* what a store of that level lacks, for people */
 bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m);

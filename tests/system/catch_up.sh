@@ -23,9 +23,12 @@ test_down_for_many_writes() {
 		"$PAXFS" bench -c 256 -d 5 -k 20000 -s 2048 >"$T/bench"
 	done
 	note "$(($(commits) - before)) commands executed while node 3 was down"
+	start=$("$PAXFS" status -o json | jq -c '[.nodes[0].groups[].log_start | tonumber]')
 	"$PAXFS" bench -c 4 -d 15 >"$T/serving" &
 	b=$!
 	restart_nodes
+	until_true 60 "$PAXFS" status
+	"$PAXFS" status -o json | jq -e --argjson start "$start" 'all(.nodes[2].groups[]; .commit + 1 >= $start[.group])'
 	until_true 60 level
 	wait $b
 	note "meanwhile: $(cat "$T/serving")"

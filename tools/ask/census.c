@@ -146,6 +146,8 @@ int census_of_reach(const struct reach_way *w, const struct reach *r, struct cen
 		memcpy(c->nodes[n->id].why, n->why, sizeof(n->why));
 		memcpy(c->nodes[n->id].version, n->status.version, sizeof(n->status.version));
 		c->nodes[n->id].disk_used = census_disk_used(&n->status);
+		if (!n->err)
+			census_use_logs(c, &n->status);
 	}
 	err = census_refresh(c);
 	for (uint32_t i = 0; i < r->count; i++)

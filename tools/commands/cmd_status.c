@@ -14,7 +14,9 @@ static const char help[] =
 	"usage: paxfs status [--endpoints A,B,C] [-o json]\n\n"
 	"Shows the nodes, and for each group its leader, members and estimated size, and\n"
 	"replicas that lag behind, with the reason. Exit status 1 if a node does not\n"
-	"answer, or a group lacks a copy or a leader that serves.\n\n" CLI_CLIENT_HELP;
+	"answer, or a group lacks a copy or a leader that serves. A member is no copy\n"
+	"while it must fetch the whole group, or has no contact with its "
+	"leader.\n\n" CLI_CLIENT_HELP;
 
 /* The widest of any node. */
 static enum kv_door door_of(const struct reach *r, enum kv_door door)
@@ -49,7 +51,7 @@ static int run(struct cli_session *s, void *ctx)
 {
 	struct reach_way way = cli_way(s);
 	struct msg m = {""}, copies = {""}, upgrade = {""};
-	bool lacks = false;
+	bool lacks = true;
 	enum kv_door door;
 	struct census *c;
 	struct reach r;
@@ -59,10 +61,12 @@ static int run(struct cli_session *s, void *ctx)
 	if (err)
 		return cli_reach_error(s, err, &m);
 	if (census_of_reach(&way, &r, &c) == 0) {
-		lacks = census_lacks_copies(c, &copies);
+		lacks = census_lacks_copies(c, &copies) || census_lacks_contact(c, &copies);
 		(void)census_lacks_members(c, &copies);
 		census_tell_upgrade(c, &upgrade);
 		census_free(c);
+	} else if (reach_judge(&r, &m) == 0) {
+		msg_add(&copies, "no node reports its copies: ask again");
 	}
 	door = door_of(&r, s->keyring->trust.who.door);
 	if (door == KV_DOOR_OPEN && !s->options->json)

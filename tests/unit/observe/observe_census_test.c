@@ -1,0 +1,72 @@
+/* Which members count as copies, so that `paxfs status` allows the next node to stop. */
+#include "observe/health/health.h"
+#include "tests/lib/check.h"
+
+static struct kv_group_report replicas[4];
+static struct kv_report reports[4];
+static struct census c;
+static struct msg m;
+
+static void setup(void) /* node 1 leads, and all have slot 100 */
+{
+	static struct kv_roster_node listed[3] = {{.id = 1}, {.id = 2}, {.id = 3}};
+	static struct kv_roster_group g = {.epoch = 2, .members = {3, {1, 2, 3}}};
+
+	c = (struct census){.roster = {.level = 2, .replicas = 3, .nodes = listed, 3, &g, 1}};
+	m.text[0] = '\0';
+	for (uint32_t id = 1; id <= 3; id++) {
+		replicas[id] = (struct kv_group_report){KV_HOLDS_STATE, .epoch = 2, .commit = 100,
+							.members = g.members, .serving = id == 1};
+		reports[id] = (struct kv_report){KV_LEVEL, .uptime_ns = 60 * NS_PER_S,
+						 .groups = &replicas[id], .group_count = 1};
+		c.survey.of[id] = &reports[id];
+	}
+}
+
+static void log_starts(uint32_t node, uint64_t slot)
+{
+	struct kv_group_status g = {.leader = 1, .log_start = slot};
+	struct kv_node_status s = {.node = node, .groups = &g, .group_count = 1};
+
+	census_use_status(&c, &s);
+}
+
+static void a_member_behind_the_log_is_no_copy(void)
+{
+	replicas[3].commit = 49;
+	log_starts(1, 50);
+	CHECK_FALSE(census_lacks_copies(&c, &m));
+	log_starts(1, 51);
+	CHECK_TRUE(census_lacks_copies(&c, &m));
+	CHECK_STR_EQ(m.text, "2 of 3 copies: stop no node until node 3 has caught up (group 0)");
+	c.survey.of[2] = NULL;
+	CHECK_TRUE(census_lacks_copies(&c, &m));
+	CHECK_CONTAINS(m.text, "1 of 3 copies: stop no node until node 3 has caught up, and start");
+}
+
+static void the_log_of_the_next_leader_counts_too(void)
+{
+	replicas[3].commit = 49;
+	log_starts(2, 51);
+	log_starts(1, 50);
+	CHECK_INT_EQ(census_copies(&c, 0), 2);
+}
+
+static void a_member_must_answer_its_leader(void)
+{
+	replicas[1].silent_ns[2] = HEALTH_LAG_SILENCE_NS;
+	CHECK_FALSE(census_lacks_contact(&c, &m));
+	replicas[1].silent_ns[2]++;
+	CHECK_TRUE(census_lacks_contact(&c, &m));
+	CHECK_STR_EQ(m.text, "node 3 has no contact with node 1, which leads group 0");
+	replicas[1].silent_ns[2] = NS_PER_S;
+	reports[3].uptime_ns = NS_PER_S / 2;
+	CHECK_TRUE(census_lacks_contact(&c, &m));
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, NULL, a_member_behind_the_log_is_no_copy),
+	CHECK_TEST_WITH(setup, NULL, the_log_of_the_next_leader_counts_too),
+	CHECK_TEST_WITH(setup, NULL, a_member_must_answer_its_leader),
+};
+CHECK_MAIN(tests)

@@ -114,6 +114,8 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 		n->repair.dirty |= damage != KV_SOUND;
 		if (damage == KV_LOST && !kv_roster_places(listed(n->list[i]), n->cfg.id))
 			continue; /* a state that is here now comes from a rescue */
+		if (damage == KV_LOST && n->rescue.salvaged.has[i])
+			continue; /* a rescue would prefer any other copy, however old */
 		if (damage == KV_DIVERGED && n->groups[i])
 			kv_replica_diverged(n->list[i]->replica, why, &t);
 		else if (damage && n->groups[i])

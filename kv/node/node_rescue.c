@@ -8,13 +8,40 @@
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 
-#define HALT "rescue" /* file of the data directory: the last kv_halt */
+#define HALT "rescue" /* file of the data directory: the last kv_halt, and the salvaged groups */
 
 /* ---- halting ---- */
 
 bool kv__is_halted(const struct kv_node *n)
 {
 	return n->rescue.halt.number > KV_CLUSTER_NUMBER(n->membership.roster_saved);
+}
+
+/* The mark comes first: an older program would not know that it is halted. */
+static int store_halt(struct kv_node *n, const struct kv_halt *h)
+{
+	struct buf b = BUF_INIT;
+	struct msg m;
+	int err = kv__roster_mark(n, KV_LEVEL_ROSTER, &m);
+
+	kv_halt_encode(&b, h);
+	kv_salvaged_encode(&b, &n->rescue.salvaged);
+	buf_must(&b);
+	if (!err)
+		err = kv__dir_write(n, HALT, buf_slice(&b), &m);
+	if (err)
+		log_error("%s", m.text);
+	buf_release(&b);
+	return err;
+}
+
+/* Older programs can then read the file again. If the write fails, the next start repeats it. */
+static void end_salvage(struct kv_node *n)
+{
+	if (kv__is_halted(n) || kv_id_set_is_empty(&n->rescue.salvaged))
+		return;
+	n->rescue.salvaged = (struct kv_id_set){0};
+	(void)store_halt(n, &n->rescue.halt);
 }
 
 /* Replicas that the rescue has not founded anew stay halted until they get a snapshot. */
@@ -30,6 +57,7 @@ void kv__rescue_restrain(struct kv_node *n)
 	else if (n->rescue.halted_below)
 		log_info("rescued: the cluster number is %u", n->rescue.halt.number);
 	n->rescue.halted_below = below;
+	end_salvage(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		kv_replica_halt(n->list[i]->replica, below, &t);
 		kv__touch(n->list[i]);
@@ -45,28 +73,14 @@ int kv__rescue_load(struct kv_node *n, struct msg *m)
 	if (!err) {
 		dec_init(&d, buf_slice(&b));
 		kv_halt_decode(&d, &n->rescue.halt);
+		kv_salvaged_decode(&d, &n->rescue.salvaged);
 		if (dec_end(&d) != 0)
 			err = msg_set(m, ERR_CORRUPT, "%s/" HALT ": malformed", n->dir.path);
 	}
 	buf_release(&b);
-	return err == ERR_NOT_FOUND ? 0 : err;
-}
-
-/* The mark comes first: an older program would not know that it is halted. */
-static int store_halt(struct kv_node *n, const struct kv_halt *h)
-{
-	struct buf b = BUF_INIT;
-	struct msg m;
-	int err = kv__roster_mark(n, KV_LEVEL_ROSTER, &m);
-
-	kv_halt_encode(&b, h);
-	buf_must(&b);
 	if (!err)
-		err = kv__dir_write(n, HALT, buf_slice(&b), &m);
-	if (err)
-		log_error("%s", m.text);
-	buf_release(&b);
-	return err;
+		end_salvage(n);
+	return err == ERR_NOT_FOUND ? 0 : err;
 }
 
 int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
@@ -91,22 +105,25 @@ int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
 	return 0;
 }
 
+static bool is_only_node(const struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->roster.node_count; i++)
+		if (n->roster.nodes[i].id != n->cfg.id && n->roster.nodes[i].state != KV_NODE_GONE)
+			return false;
+	return true;
+}
+
+/* This node's roster may be stale, so any other node may have a copy. */
 int kv__rescue_demand(struct kv_node *n, uint32_t group)
 {
 	struct kv_halt h = kv__is_halted(n) ? n->rescue.halt : (struct kv_halt){0};
-	struct msg dead = {""};
 
-	for (uint32_t id = 1; id < NODES_MAX; id++) {
-		h.dead.has[id] |= id != n->cfg.id && kv_roster_places(&n->roster.groups[group], id);
-		if (h.dead.has[id])
-			msg_add(&dead, "%s%u", dead.text[0] ? "," : "", id);
-	}
-	if (!dead.text[0] ||
-	    (kv__is_halted(n) && memcmp(&h.dead, &n->rescue.halt.dead, sizeof(h.dead)) == 0))
+	if (is_only_node(n) || n->rescue.salvaged.has[group])
 		return 0;
-	log_error("group=%u: this copy now differs from the others. Run `paxfs rescue --dead %s`; "
-		  "if those nodes come back instead, stop this one and replace it",
-		  group, dead.text);
+	n->rescue.salvaged.has[group] = true;
+	log_error("group=%u: this copy now differs from any other. Start all nodes that are left, "
+		  "and run `paxfs rescue --dead ID,ID` with the lost ones, or with `--dead none`",
+		  group);
 	if (!n->rescue.demanded) {
 		/* It stays odd within an unfinished run, which the next run must hear of. */
 		h.token = (env_random(n->env) | 1) << (h.token % 2 == 0);

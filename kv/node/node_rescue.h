@@ -16,6 +16,8 @@ struct node_rescue {
 	struct kv_halt halt;
 	uint64_t halted_below; /* as the replicas were told */
 	bool demanded;	       /* this start has made `halt` */
+	/* Groups whose copy here has given up blocks. Empty unless the node is halted. */
+	struct kv_id_set salvaged;
 };
 
 /* ---- node_rescue.c, node_rescue_call.c ---- */
@@ -23,7 +25,7 @@ bool kv__is_halted(const struct kv_node *n);
 int kv__rescue_load(struct kv_node *n, struct msg *m); /* before the replicas' first step */
 void kv__rescue_restrain(struct kv_node *n);	       /* halts or frees the replicas */
 int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h); /* ERR_STALE, ERR_BUSY, ERR_IO */
-/* In the replay: halts this node until a rescue has given up all other copies of @group. */
+/* In the replay: marks @group as salvaged, and halts this node until a rescue has run. */
 int kv__rescue_demand(struct kv_node *n, uint32_t group);
 /* The token of @roster, or 0. Fences this node if it has missed that rescue. */
 uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster);

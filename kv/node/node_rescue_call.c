@@ -41,6 +41,19 @@ void kv__rescue_hear(struct node_peer *p, struct slice answer)
 	kv_report_release(&r);
 }
 
+/* An older command knows no salvaged groups. It must give up the nodes with their other copies. */
+static void add_salvaged(const struct kv_node *n, uint64_t caller_level, struct kv_look *l)
+{
+	if (caller_level >= KV_LEVEL_5) {
+		l->salvaged = n->rescue.salvaged;
+		return;
+	}
+	for (uint32_t i = 0; i < n->group_count; i++)
+		for (uint32_t id = 1; n->rescue.salvaged.has[i] && id < NODES_MAX; id++)
+			l->halt.dead.has[id] |=
+				id != n->cfg.id && kv_roster_places(&n->roster.groups[i], id);
+}
+
 static void look(struct kv_node *n, const struct kv_rescue_request *q, struct buf *out)
 {
 	struct kv_look l = {.node = n->cfg.id,
@@ -63,6 +76,7 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 		l.listens |= p->called && p->up;
 		l.hears = p->alive ? p->id : l.hears;
 	}
+	add_salvaged(n, q->slot, &l);
 	memcpy(l.address, n->address, sizeof(l.address));
 	kv_look_encode(out, &l);
 }
@@ -230,6 +244,8 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 	if (q->epoch <= s.epoch || q->slot <= s.last || !kv_members_have(&q->members, n->cfg.id) ||
 	    (n->groups[g->id] ? q->flag || s.commit != q->kept : !q->flag))
 		return ERR_INVAL;
+	if (n->rescue.salvaged.has[g->id] && q->members.count > 1)
+		return ERR_UNSUPPORTED; /* only an older command plans that */
 	if (!q->flag && s.applied < s.commit)
 		return ERR_BUSY;
 	/* All founders have applied the same STOPs. The steward raises a level that was cut off. */

@@ -46,6 +46,7 @@ static int plan_again(struct kv_rescue *r, struct msg *m)
 struct page { /* of one witness */
 	struct buf bytes;
 	struct dec rest;
+	bool salvaged; /* its entries may lack blocks that others have */
 };
 
 /* Phase 1: for each slot the entry with the highest ballot, as far as all pages reach. */
@@ -60,7 +61,8 @@ static uint64_t merge(struct page *pages, uint32_t count, uint64_t slots_max, bo
 		for (uint32_t i = 0; i < count; i++) {
 			if (!kv_relic_next(&pages[i].rest, &e))
 				return slots;
-			if (e.ballot > best.ballot)
+			if (e.ballot > best.ballot ||
+			    (e.ballot == best.ballot && !pages[i].salvaged))
 				best = e;
 		}
 		if (best.stop && !with_stops)
@@ -84,10 +86,11 @@ static int next_page(const struct kv_rescue *r, const struct kv_survivor *to, ui
 	int err = 0;
 
 	RESCUE_FOR_EACH(r, s) {
-		if (err || (is_heir ? s->remains[group].epoch != x->epoch : s->look.node != g->heir))
+		if (err || (is_heir ? !rescue__is_witness(r, s, group) : s->look.node != g->heir))
 			continue;
 		err = rescue__call(r, s, q, &pages[count].bytes, m);
 		dec_init(&pages[count].rest, buf_slice(&pages[count].bytes));
+		pages[count].salvaged = s->look.salvaged.has[group];
 		count += pages[count].bytes.len > 0;
 	}
 	buf_reset(out);

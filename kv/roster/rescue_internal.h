@@ -23,6 +23,8 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 /* Renews the remains and holdings of @q's group at its heir, and appends to @doubts. */
 int rescue__examine_heir(struct kv_rescue *r, struct kv_rescue_request q, struct buf *doubts,
 			 struct msg *m);
+/* Does the log of @s help to complete that of the group's heir? */
+bool rescue__is_witness(const struct kv_rescue *r, const struct kv_survivor *s, uint32_t group);
 void rescue__keep_doubts(struct kv_rescue *r, struct slice all); /* those that a loss may affect */
 int rescue__roll_call(struct kv_rescue *r, struct msg *m); /* finds roster and survivors anew */
 int rescue__take_stock(struct kv_rescue *r, struct msg *m); /* the same, then examines and plans */

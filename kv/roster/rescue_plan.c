@@ -23,8 +23,9 @@ static bool has_majority(const struct kv_rescue *r, uint32_t group, const struct
 	return 2 * count > m->count;
 }
 
-/* The state with the most chosen slots, a member's if there is a choice, a damaged one if there is no
- * other. Without any state, a node that can make one. Equals take turns. */
+/* The state with the most chosen slots, a damaged one only if there is no other. If there is a
+ * choice, one that is not salvaged, and then a member's. Without any state, a node that can make
+ * one. Equals take turns. */
 static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t group)
 {
 	const struct kv_survivor *heir = NULL;
@@ -36,9 +37,10 @@ static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t g
 		uint64_t rank = !x->damaged && group < s->group_count;
 
 		if (x->sound)
-			rank = 2 * (x->commit + 1) + kv_members_have(&x->members, s->look.node);
+			rank = 4 * (x->commit + 1) + (s->look.salvaged.has[group] ? 0 : 2) +
+			       kv_members_have(&x->members, s->look.node);
 		if (x->sound && !x->damaged)
-			rank += 4 * KV_RESCUE_SLOT_MAX;
+			rank += 8 * KV_RESCUE_SLOT_MAX;
 		if (rank > best) {
 			best = rank;
 			heir = s;
@@ -81,6 +83,16 @@ static bool are_listed(const struct kv_roster *roster, const struct kv_members *
 	return true;
 }
 
+bool rescue__is_witness(const struct kv_rescue *r, const struct kv_survivor *s, uint32_t group)
+{
+	const struct kv_rescue_group *g = &r->groups[group];
+	const struct kv_survivor *heir = kv_rescue_survivor(r, g->heir);
+
+	if (s != heir && s->look.salvaged.has[group] && g->fate == KV_FATE_INTACT)
+		return false; /* the sound majority has each chosen entry, with all its blocks */
+	return heir && s->remains[group].epoch == heir->remains[group].epoch;
+}
+
 static void inherit(const struct kv_rescue *r, uint32_t group, const struct kv_remains *heir,
 		    struct kv_rescue_group *g)
 {
@@ -92,11 +104,19 @@ static void inherit(const struct kv_rescue *r, uint32_t group, const struct kv_r
 	RESCUE_FOR_EACH(r, s) {
 		const struct kv_remains *x = &s->remains[group];
 
-		if (x->epoch == heir->epoch && x->log_start <= heir->last + 1) {
+		if (rescue__is_witness(r, s, group) && x->log_start <= heir->last + 1) {
 			rescue__raise(&g->kept, x->last);
 			rescue__raise(&g->clock_ns, x->clock_ns);
 		}
 	}
+}
+
+/* A salvaged state differs from all others, even at the same slot. */
+static bool must_copy(const struct kv_survivor *s, const struct kv_survivor *heir, uint32_t group)
+{
+	if (heir && s != heir && (s->look.salvaged.has[group] || heir->look.salvaged.has[group]))
+		return true;
+	return s->remains[group].damaged && !(heir && heir->remains[group].damaged);
 }
 
 static void plan_group(struct kv_rescue *r, uint32_t group)
@@ -108,8 +128,8 @@ static void plan_group(struct kv_rescue *r, uint32_t group)
 		.fate = KV_FATE_EMPTY, .heir = heir ? heir->look.node : 0, .chosen = g->chosen};
 	g->members = (struct kv_members){heir != NULL, {g->heir}};
 	RESCUE_FOR_EACH(r, s)
-		if (s->remains[group].damaged && !(heir && heir->remains[group].damaged))
-			s->remains[group].sound = false; /* it will copy the heir's state */
+	if (must_copy(s, heir, group))
+		s->remains[group].sound = false; /* it will copy the heir's state */
 	if (heir && heir->remains[group].sound)
 		inherit(r, group, &heir->remains[group], g);
 	rescue__raise(&r->epoch, r->roster.groups[group].epoch + KV_RESCUE_EPOCH_LEAP);
@@ -155,15 +175,11 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 	}
 	if (allowed)
 		return 0;
-	msg_set(m, ERR_CONDITION,
-		"some groups have no surviving copy: bring back a node that has one, or give up "
-		"all their data with --empty %s",
+	return msg_set(
+		m, ERR_CONDITION,
+		"some groups have no surviving copy: bring back a node that has one, or give "
+		"up all their data with --empty %s",
 		list.text);
-	if (r->salvaged)
-		msg_add(m,
-			". Before a node that a salvage has named dead can come back, restore the "
-			"salvaged directory from your copy");
-	return ERR_CONDITION;
 }
 
 /* ---- the roster ---- */

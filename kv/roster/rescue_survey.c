@@ -280,6 +280,7 @@ int rescue__take_stock(struct kv_rescue *r, struct msg *m)
 	int err = rescue__roll_call(r, m);
 
 	RESCUE_FOR_EACH(r, s) {
+		r->salvaged |= !kv_id_set_is_empty(&s->look.salvaged);
 		if (s->look.halted && s->look.halt.token % 2 == 0)
 			r->salvaged = true;
 		else
@@ -321,7 +322,7 @@ int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out,
 	err = rescue__take_stock(r, m);
 	if (!err && r->needed)
 		err = foresee(r, m);
-	r->repeated = true;
+	r->repeated = r->roster.rescue.token != 0;
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++) {
 		r->repeated &= !cfg->dead.has[id] || was_given_up(r, id);
 		if (cfg->empty.has[id] && id >= r->roster.group_count)

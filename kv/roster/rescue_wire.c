@@ -20,6 +20,31 @@ static uint32_t dec_mark(struct dec *d, uint32_t least)
 	return mark;
 }
 
+bool kv_id_set_is_empty(const struct kv_id_set *set)
+{
+	return !memchr(set->has, true, sizeof(set->has));
+}
+
+void kv_salvaged_encode(struct buf *out, const struct kv_id_set *groups)
+{
+	uint32_t count = 0;
+
+	for (uint32_t id = 0; id < GROUPS_MAX; id++)
+		count += groups->has[id];
+	if (count > 0)
+		enc_u64(out, count);
+	for (uint32_t id = 0; id < GROUPS_MAX; id++)
+		if (groups->has[id])
+			enc_u64(out, id);
+}
+
+void kv_salvaged_decode(struct dec *d, struct kv_id_set *out)
+{
+	*out = (struct kv_id_set){0};
+	for (uint64_t left = dec_rest(d).len ? dec_u64_max(d, GROUPS_MAX) : 0; left > 0; left--)
+		out->has[dec_group(d)] = true;
+}
+
 void kv_halt_encode(struct buf *out, const struct kv_halt *h)
 {
 	enc_u64(out, h->token);
@@ -94,8 +119,10 @@ void kv_look_encode(struct buf *out, const struct kv_look *l)
 	enc_bool(out, l->listens);
 	kv_halt_encode(out, &l->halt);
 	enc_bytes(out, l->roster);
-	if (l->mark)
-		enc_u64(out, l->mark);
+	if (!l->mark)
+		return;
+	enc_u64(out, l->mark);
+	kv_salvaged_encode(out, &l->salvaged);
 }
 
 int kv_look_decode(struct slice in, struct kv_look *out)
@@ -114,6 +141,7 @@ int kv_look_decode(struct slice in, struct kv_look *out)
 	kv_halt_decode(&d, &l.halt);
 	l.roster = dec_bytes(&d, FRAME_SIZE_MAX);
 	l.mark = dec_mark(&d, 1);
+	kv_salvaged_decode(&d, &l.salvaged);
 	if (dec_end(&d) != 0 || !l.address[0])
 		return ERR_PROTO;
 	*out = l;

@@ -15,6 +15,11 @@ struct kv_id_set { /* of nodes, or of groups */
 };
 _Static_assert(GROUPS_MAX <= NODES_MAX, "a set holds any group");
 
+bool kv_id_set_is_empty(const struct kv_id_set *set);
+/* A last field, which older programs do not take. An empty set has no bytes. */
+void kv_salvaged_encode(struct buf *out, const struct kv_id_set *groups);
+void kv_salvaged_decode(struct dec *d, struct kv_id_set *out);
+
 struct kv_halt { /* one run of a rescue, as a survivor keeps it on disk */
 	uint64_t token;	 /* random and odd; even if the node has halted itself; 0: there was none */
 	uint32_t number; /* that the cluster is to get */
@@ -60,6 +65,8 @@ struct kv_look { /* a node */
 	struct kv_halt halt; /* the last one */
 	struct slice roster;
 	uint32_t mark; /* of its directory; 0: the node or its caller is below level 3 */
+	/* Its copies of these groups have given up blocks. Only for a caller of level 5 or more. */
+	struct kv_id_set salvaged;
 };
 void kv_look_encode(struct buf *out, const struct kv_look *l);
 int kv_look_decode(struct slice in, struct kv_look *out); /* ERR_PROTO */

@@ -137,7 +137,6 @@ salvage_a_block() { # all nodes crash, and node 1 comes back alone
 	watch_node 1
 	[ ! -e "$T/data/n1/salvage" ]
 	has_logged 1 'gave up 32 KiB'
-	soon has_logged 1 'readable again'
 }
 only_that_block_is_lost() {
 	faulty_mount
@@ -153,25 +152,70 @@ only_that_block_is_lost() {
 test_the_only_copy_gives_up_a_damaged_block() {
 	flushed_store ext4:9000
 	salvage_a_block
+	soon has_logged 1 'readable again'
 	has_logged 1 "touch $T/data/n1/salvage"
 	only_that_block_is_lost
 }
-test_the_last_survivor_gives_up_a_damaged_block() {
+test_the_last_survivor_gives_up_a_damaged_block() { # with the command of the last release, and back to that release
+	need_releases
+	PAXFS=$LEVEL4 three_nodes
+	node_kill 3
+	NODES=2 salvage_a_block
+	serve 3
+	exits 1 'node 3 was given up' "$LEVEL4" rescue --dead 2 --yes
+	node_kill 3
+	px rescue --dead 2,3 --dry-run -o json | jq -e '.salvaged and (.resumed | not)'
+	"$LEVEL4" rescue --dead 2,3 --yes
+	PAXFS=$LEVEL4 only_that_block_is_lost
+}
+# Node 2 has the same damage, and node 3 has missed the write.
+test_a_salvage_gives_up_no_node() {
 	three_nodes
 	node_kill 3
 	NODES=2 salvage_a_block
-	has_logged 1 'paxfs rescue --dead 2,3'
+	has_logged 1 'paxfs rescue --dead'
 	damage 2 d0/hit
 	serve 2
+	serve 3
 	soon has_logged 2 'group=1: no repair is possible now'
 	if px put other value -t 3; then die "the changed copy has spread"; fi
-	exits 1 'node 2 was given up' px rescue --dead 3 --yes
-	node_kill 2
-	px rescue --dead 2,3 --dry-run -o json | jq -e '.salvaged and (.resumed | not)'
-	px rescue --dead 2,3 --yes | tee "$T/plan"
-	grep 'A survivor has given up damaged blocks' "$T/plan"
-	if grep 'earlier rescue' "$T/plan"; then die "no rescue has run before"; fi
+	px rescue --dead none --dry-run -o json |
+		jq -e '[.groups[] | .fate, .salvaged_nodes] == ["intact", [], "cut", [1]]'
+	exits 0 'Group 1: the salvaged copy of node 1 replaces all others' px rescue --dead none --yes
+	if grep 'earlier rescue' "$T/said"; then die "no rescue has run before"; fi
+	soon all_on 1,2,3
 	only_that_block_is_lost
+	same_and_clean
+}
+# By its membership record, node 1 has the only copy.
+test_a_salvaged_copy_never_serves_beside_a_sound_one() {
+	three_nodes
+	px groups members 0 2
+	px groups members 1 1
+	soon has_logged 1 'group=0: its replica on this node is deleted'
+	soon has_logged 2 'group=1: its replica on this node is deleted'
+	watch_node 1
+	cp "$T/data/n1/roster" "$T/roster"
+	px groups members 1 1,2,3
+	soon holds groups '.groups[1] | .members == [1, 2, 3] and .move == "steady"'
+	px groups lead 1 1
+	flush_all
+	put_victim d0/hit
+	put "$MNT" d0/next 1
+	node_kill 1
+	cp "$T/roster" "$T/data/n1/roster"
+	damage 1 d0/hit
+	touch "$T/data/n1/salvage"
+	serve 1
+	has_logged 1 'gave up 32 KiB'
+	has_logged 1 'halted until'
+	put "$MNT" d0/later 1
+	exits 1 'node 1 has no contact' px status
+	exits 0 'Group 1: the salvaged copy of node 1 is given up' px rescue --dead none --yes
+	soon px status
+	px groups lead 1 1
+	soon nothing_lost
+	px scrub --wait -t 120
 }
 # The node dies before its next regular flush.
 test_a_crash_keeps_the_doubt_of_a_scrub() {

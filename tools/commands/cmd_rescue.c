@@ -12,7 +12,8 @@ static const char help[] =
 	"Makes a store serve again when most members of a group are lost for good. It\n"
 	"LOSES the changes that only the dead nodes have; it shows how much, and asks.\n"
 	"All other nodes must run. If it is interrupted, run it again.\n\n"
-	"  -d, --dead ID,ID       the nodes to give up; they can never come back\n"
+	"  -d, --dead ID,ID       the nodes to give up; they can never come back.\n"
+	"                         \"none\" ends a salvage without giving up a node\n"
 	"  -E, --empty GROUP,...  start these groups empty if no survivor has a copy\n"
 	"  -n, --dry-run          only show what may be lost\n"
 	"  -y, --yes              do not ask\n" CLI_CLIENT_HELP;
@@ -23,10 +24,12 @@ struct rescue_args {
 	bool has_dead, dry_run, yes;
 };
 
-static int confirm(void)
+static int confirm(const struct rescue_args *a)
 {
 	if (!isatty(STDIN_FILENO))
 		return cli_error(CLI_FAILED, "nothing was changed: add --yes to accept these losses");
+	if (kv_id_set_is_empty(&a->cfg.dead))
+		return cli_confirm("This cannot be undone. Type \"yes\" to accept these losses: ");
 	return cli_confirm("This cannot be undone. Type \"yes\" to give up the dead nodes: ");
 }
 
@@ -90,7 +93,7 @@ static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_
 	if (a->dry_run)
 		return rc;
 	if (r->needed && !a->yes)
-		rc = confirm();
+		rc = confirm(a);
 	if (r->needed && rc == CLI_OK)
 		rc = carry_out(a, r);
 	if (rc == CLI_OK)
@@ -156,7 +159,9 @@ int cmd_rescue(int argc, char **argv)
 		else if (handled < 0)
 			rc = CLI_USAGE;
 		else if (c == 'd')
-			rc = parse_ids("--dead", "node ids", 1, &a.cfg.dead);
+			rc = parse_is(optarg, "none")
+				     ? -1
+				     : parse_ids("--dead", "node ids", 1, &a.cfg.dead);
 		else if (c == 'E')
 			rc = parse_ids("--empty", "group numbers", 0, &a.cfg.empty);
 		else if (!handled && c != 'n' && c != 'y')

@@ -59,13 +59,28 @@ static void print_shards(FILE *to, const struct kv_rescue *r)
 		fputs("A lost shard breaks all snapshots.\n", to);
 }
 
+static void print_salvage(FILE *to, const struct kv_rescue *r)
+{
+	fputs("A survivor has given up damaged blocks of its log.\n", to);
+	for (uint32_t i = 0; i < r->roster.group_count; i++)
+		for (uint32_t k = 0; k < r->survivor_count; k++) {
+			const struct kv_look *l = &r->survivors[k].look;
+
+			if (l->salvaged.has[i])
+				fprintf(to, "Group %u: the salvaged copy of node %u %s.\n", i,
+					l->node,
+					l->node == r->groups[i].heir ? "replaces all others"
+								     : "is given up");
+		}
+}
+
 void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 {
 	if (r->resumed || !r->needed)
 		fprintf(to, "An earlier rescue is %s. The losses that it showed still apply,\n"
 			"also to groups that are intact now.\n", r->resumed ? "unfinished" : "finished");
 	if (r->salvaged)
-		fputs("A survivor has given up damaged blocks of its log. They stay lost.\n", to);
+		print_salvage(to, r);
 	fprintf(to, "%5s  %-6s  %-11s  %s\n", "group", "fate", "new members", "may lose");
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		const struct kv_rescue_group *g = &r->groups[i];
@@ -104,9 +119,16 @@ void rescue_print_next_steps(const struct kv_rescue *r)
 
 	printf("The store is rescued and serves. All earlier sessions are closed. Now:\n"
 	       "  1. Repair the damage that lost changes may have left:\n"
-	       "       paxfs fsck --repair --endpoints %s\n"
-	       "  2. Restore the copies. For each new node%s:\n",
-	       address, closed ? ", make a token and copy it to that machine" : "");
+	       "       paxfs fsck --repair --endpoints %s\n",
+	       address);
+	if (kv_id_set_is_empty(&r->cfg.dead)) {
+		printf("  2. Wait until the store has restored its copies:\n"
+		       "       paxfs balance --wait --endpoints %s\n",
+		       address);
+		return;
+	}
+	printf("  2. Restore the copies. For each new node%s:\n",
+	       closed ? ", make a token and copy it to that machine" : "");
 	if (closed)
 		printf("       paxfs access grant node NAME --endpoints %s >NAME.token\n", address);
 	printf("       paxfs node --join %s --data EMPTY_DIR%s\n"
@@ -116,16 +138,20 @@ void rescue_print_next_steps(const struct kv_rescue *r)
 
 /* ---- JSON ---- */
 
-static json_t *group_json(const struct kv_rescue_group *g, uint32_t id)
+static json_t *group_json(const struct kv_rescue *r, uint32_t id)
 {
-	json_t *members = json_array();
+	const struct kv_rescue_group *g = &r->groups[id];
+	json_t *members = json_array(), *salvaged = json_array();
 
+	for (uint32_t i = 0; i < r->survivor_count; i++)
+		if (r->survivors[i].look.salvaged.has[id])
+			json_array_append_new(salvaged, json_integer(r->survivors[i].look.node));
 	for (uint32_t i = 0; i < g->members.count; i++)
 		json_array_append_new(members, json_integer(g->members.ids[i]));
-	return json_pack("{s:i, s:s, s:o, s:I, s:I, s:I}", "id", (int)id, "fate", fates[g->fate],
-			 "members", members, "kept_slot", (json_int_t)g->kept, "kept_time",
-			 (json_int_t)(g->clock_ns / NS_PER_S), "lost_slots_min",
-			 (json_int_t)slots_lost(g));
+	return json_pack("{s:i, s:s, s:o, s:I, s:I, s:I, s:o}", "id", (int)id, "fate",
+			 fates[g->fate], "members", members, "kept_slot", (json_int_t)g->kept,
+			 "kept_time", (json_int_t)(g->clock_ns / NS_PER_S), "lost_slots_min",
+			 (json_int_t)slots_lost(g), "salvaged_nodes", salvaged);
 }
 
 static json_t *shards_json(const struct kv_rescue *r)
@@ -164,7 +190,7 @@ int rescue_print_json(const struct kv_rescue *r, bool rescued)
 	uint32_t number = r->halt.number ? r->halt.number : KV_CLUSTER_NUMBER(r->roster.version);
 
 	for (uint32_t i = 0; i < r->roster.group_count; i++)
-		json_array_append_new(groups, group_json(&r->groups[i], i));
+		json_array_append_new(groups, group_json(r, i));
 	for (uint32_t i = 0; i < r->survivor_count; i++)
 		json_array_append_new(survivors, json_integer(r->survivors[i].look.node));
 	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o, s:o}", "needed",

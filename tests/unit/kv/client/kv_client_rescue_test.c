@@ -243,6 +243,45 @@ static void rule_06_a_majority_keeps_its_members(void)
 	CHECK_U64_EQ(founding.inodes, 0);
 }
 
+/* Value x is value b without a block. */
+static void has_salvaged(uint32_t id)
+{
+	for (uint32_t i = 1; i <= NODES; i++)
+		nodes[i].look.mark = KV_LEVEL_CLAIMS;
+	nodes[id].look.salvaged.has[0] = true;
+}
+
+static void rule_20_a_salvaged_heir_is_the_only_member(void)
+{
+	survives(1, 2, "1a 1x");
+	survives(2, 1, "1a 1b");
+	has_salvaged(1);
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "1! ");
+	CHECK_U64_EQ(released.groups[0].members.count, 1);
+	CHECK_INT_EQ(kv_roster_node(&released, 2)->state, KV_NODE_ACTIVE);
+}
+
+static void rule_21_an_equal_sound_copy_keeps_its_blocks(void)
+{
+	survives(1, 1, "1a 1x 1c");
+	survives(2, 1, "1a 1b");
+	has_salvaged(1);
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "2=b 2=c 2! ");
+}
+
+static void rule_21_a_sound_majority_takes_no_salvaged_entry(void)
+{
+	survives(1, 1, "1a 1x");
+	survives(2, 1, "1a");
+	survives(3, 1, "1a");
+	has_salvaged(1);
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "2! 3! ");
+	CHECK_INT_EQ(r->groups[0].fate, KV_FATE_INTACT);
+}
+
 static void a_stop_arrives(void)
 {
 	survives(2, 1, "1a 1S")->next = (struct kv_members){3, {3, 4, 5}};
@@ -421,6 +460,9 @@ static const struct check_test tests[] = {
 	T(rule_14_no_shard_loses_more_than_was_shown),
 	T(rule_17_a_survivor_may_not_know_a_group),
 	T(rule_18_a_call_to_a_vanished_group_ends),
+	T(rule_20_a_salvaged_heir_is_the_only_member),
+	T(rule_21_an_equal_sound_copy_keeps_its_blocks),
+	T(rule_21_a_sound_majority_takes_no_salvaged_entry),
 	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),
 	T(an_empty_group_needs_consent_and_a_sound_node),

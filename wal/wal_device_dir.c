@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -84,7 +85,7 @@ static int dir_list(struct wal_device *d, wal_device_each *each, void *ctx, stru
 			continue;
 		if (len < 4 || strcmp(e->d_name + len - 4, TMP_SUFFIX) != 0)
 			each(ctx, e->d_name, (uint64_t)st.st_size);
-		else /* its creation was interrupted */
+		else if (fnmatch("[0-9]*.wal" TMP_SUFFIX, e->d_name, 0) == 0) /* half created */
 			(void)unlinkat(dd->fd, e->d_name, 0);
 	}
 	closedir(dir);

@@ -194,23 +194,28 @@ int datadir_write(const struct datadir *d, const char *name, struct slice payloa
 	return err;
 }
 
-/* The first name in the directory that is not one of those to ignore; NULL if there is none. */
+/* The first name in the directory that is not one of those to ignore; NULL if there is none.
+ * errno is then 0, unless the directory is unreadable. */
 static char *first_name(int dir_fd, bool (*ignore)(const char *name))
 {
 	int fd = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
 	struct dirent *e;
 	char *found = NULL;
+	int error;
 
 	if (!dir) {
 		if (fd >= 0)
 			close(fd);
 		return NULL;
 	}
+	errno = 0;
 	while (!found && (e = readdir(dir)) != NULL)
 		if (!ignore(e->d_name))
 			found = mem_must_strdup(e->d_name);
+	error = errno;
 	closedir(dir);
+	errno = error;
 	return found;
 }
 
@@ -230,6 +235,7 @@ bool datadir_has(const struct datadir *d, const char *name)
 {
 	struct stat st;
 	char *inside;
+	bool has;
 	int fd;
 
 	if (fstatat(d->fd, name, &st, 0) != 0)
@@ -240,9 +246,10 @@ bool datadir_has(const struct datadir *d, const char *name)
 	if (fd < 0)
 		return true; /* unreadable is not empty */
 	inside = first_name(fd, is_dot);
+	has = inside || errno;
 	close(fd);
 	mem_free(inside);
-	return inside != NULL;
+	return has;
 }
 
 /* ---- opening ---- */
@@ -304,13 +311,23 @@ static int check_empty(const struct datadir *d, struct msg *m)
 	int err;
 
 	if (!stranger)
-		return 0;
+		return errno ? sys_error(m, "list", d->path) : 0;
 	err = msg_set(
 		m, ERR_IDENTITY,
 		"%s is not a data directory: it has %s, but no file `node`; use an empty directory",
 		d->path, stranger);
 	mem_free(stranger);
 	return err;
+}
+
+/* Another program's directory may have a file LOCK, too. A node may be creating this directory, so
+ * the look for `node` comes last. */
+static int check_own(const struct datadir *d, struct msg *m)
+{
+	struct msg why;
+	int err = check_empty(d, &why);
+
+	return err && faccessat(d->fd, "node", F_OK, 0) != 0 ? msg_set(m, err, "%s", why.text) : 0;
 }
 
 int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_ns,
@@ -326,7 +343,7 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 	d.fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (d.fd < 0)
 		err = sys_error(m, "open", path);
-	else
+	else if ((err = check_own(&d, m)) == 0)
 		err = lock(&d, m);
 	if (!err && fstatat(d.fd, "node", &st, 0) == 0)
 		err = datadir__identity_read(&d, node, m);
@@ -363,12 +380,13 @@ static void clear(struct datadir *d)
 	int failed = 0;
 
 	while (!failed && (name = first_name(d->fd, stays)) != NULL) {
-		path = datadir_path(d, name);
+		/* By now, d->path may lead to a disk that was mounted later. */
+		path = mem_must_printf("/proc/self/fd/%d/%s", d->fd, name);
 		failed = nftw(path, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
 		mem_free(path);
 		mem_free(name);
 	}
-	if (!failed)
+	if (!failed && !errno)
 		(void)unlinkat(d->fd, "node", 0);
 }
 

@@ -142,6 +142,27 @@ test_a_failed_setup_is_undone() {
 	refuses n1 'service failed' paxfs setup --data /data
 	diff <(echo "$before") <(on n1 "rm /etc/paxfs/node-7400.conf; $state")
 }
+test_setup_mounts_the_disk_first() {
+	on n1 'umount /data; mkdir /disk1/sub; touch /disk1/sub/precious; ln -s /data /link'
+	for dir in /data /data/sub/ /link/sub; do
+		refuses n1 'not an empty directory' paxfs setup --data $dir
+		on n1 'umount /data; [ -z "$(ls -A /data)" ]'
+	done
+	on n1 'rm /disk1/sub/precious /link; rmdir /disk1/sub; mount /data; echo "/none /lost ext4 noauto" >>/etc/fstab'
+	refuses n1 'cannot mount /lost' paxfs setup --data /lost/sub
+	on n1 'sed -i /lost/d /etc/fstab; rmdir /lost'
+}
+# While the service starts, root adds a file, and mounts the disk of an old node.
+test_a_failed_setup_removes_only_its_own_files() {
+	local dir=/etc/systemd/system/paxfs-node@.service.d
+	on n1 "install -d -o paxfs /old /old/log; mkdir $dir; cat >$dir/late.conf" <<-'END'
+		[Service]
+		Restart=no
+		ExecStartPre=+nsenter -t 1 -m sh -c 'touch /new/note; mount --bind /old /new; false'
+	END
+	refuses n1 'still has files' paxfs setup --data /new
+	on n1 "umount /new; rm -r $dir /new/note; rmdir /old/log /old /new"
+}
 test_four_commands() {
 	on n1 'paxfs setup --data /data & until [ -e /data/cluster ]; do kill -0 $!; sleep 0.01; done; kill -9 $!'
 	until_true 20 fails on n1 pgrep -f '^paxfs.node.*--id'

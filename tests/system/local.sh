@@ -45,6 +45,12 @@ test_a_top_directory_of_root_can_be_taken_over() {
 	as_sudo "$PAXFS" local up --data "$T/data" >"$T/up"
 	if grep chown "$T/up"; then die "told again"; fi
 }
+test_a_new_store_overwrites_no_file() {
+	mkdir "$T/project"
+	echo mine >"$T/project/targets.json"
+	says 'would overwrite .*/targets.json' "$PAXFS" local up --data "$T/project" --nodes 1
+	grep -x mine "$T/project/targets.json"
+}
 test_other_numbers_and_mount_points_are_refused() {
 	says 'has 1 nodes, not 3' "$PAXFS" local up --data "$T/data" --nodes 3
 	says 'began with 1 groups, not 4' "$PAXFS" local up --data "$T/data" --groups 4

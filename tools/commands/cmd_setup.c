@@ -31,6 +31,7 @@
 #include "tools/ask/probe_port.h"
 #include "tools/commands/cmd_access.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/data_disks.h"
 #include "tools/commands/service.h"
 
 #define LOCK	"/run/paxfs-setup.lock"
@@ -65,6 +66,8 @@ struct setup {
 	unsigned port; /* names the service; it is above all ids, which name older services */
 	uid_t uid;
 	gid_t gid;
+	int dir_fd;	    /* of the directory that was checked */
+	char opened[32];    /* a path that leads to dir_fd */
 	struct stat before; /* of the directory */
 	bool made, was_blank;
 	bool node_failed; /* in its first run, and by itself */
@@ -114,9 +117,11 @@ static bool is_blank(const char *path)
 	DIR *dir = opendir(path);
 	bool blank = dir != NULL;
 
+	errno = 0;
 	for (const struct dirent *e; blank && (e = readdir(dir)) != NULL;)
 		blank = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
 			strcmp(e->d_name, "lost+found") == 0;
+	blank = blank && errno == 0;
 	if (dir)
 		closedir(dir);
 	return blank;
@@ -130,6 +135,8 @@ static int choose_directory(struct setup *s)
 	bool made;
 
 	snprintf(usual, sizeof(usual), STATE "/%u", s->port);
+	if (path[0] == '/' && data_disks_mount(path) != CLI_OK)
+		return CLI_FAILED;
 	(void)mkdir(STATE, 0755);
 	made = mkdir(path, 0700) == 0;
 	if ((!made && errno != EEXIST) || !realpath(path, s->dir))
@@ -145,7 +152,7 @@ static int choose_directory(struct setup *s)
 			return cli_usage(s->command, "the service cannot keep data in %s",
 					 hidden[i]);
 	}
-	return CLI_OK;
+	return strcmp(path, s->dir) == 0 ? CLI_OK : data_disks_mount(s->dir);
 }
 
 static int take_directory(struct setup *s)
@@ -157,14 +164,16 @@ static int take_directory(struct setup *s)
 	s->uid = user->pw_uid;
 	s->gid = user->pw_gid;
 	s->made = mkdir(s->dir, 0700) == 0;
-	if (stat(s->dir, &s->before) != 0)
+	s->dir_fd = open(s->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (s->dir_fd < 0 || fstat(s->dir_fd, &s->before) != 0)
 		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
-	s->was_blank = is_blank(s->dir);
+	snprintf(s->opened, sizeof(s->opened), "/proc/self/fd/%d/.", s->dir_fd);
+	s->was_blank = is_blank(s->opened);
 	if (s->before.st_uid == s->uid)
 		return CLI_OK;
 	if (!s->was_blank)
 		return cli_error(CLI_FAILED, "%s is not an empty directory", s->dir);
-	if (chmod(s->dir, 0700) != 0 || chown(s->dir, s->uid, s->gid) != 0)
+	if (fchmod(s->dir_fd, 0700) != 0 || fchown(s->dir_fd, s->uid, s->gid) != 0)
 		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
 	return CLI_OK;
 }
@@ -219,20 +228,28 @@ static int check_membership(struct setup *s)
 
 /* ---- after a failure ---- */
 
+static uid_t node_uid; /* nftw() takes no context */
+
+/* The directory was blank, so the node has made all that its user owns. */
 static int remove_data(const char *path, const struct stat *st, int type, struct FTW *at)
 {
-	(void)st;
-	(void)type;
-	return at->level > 0 && !strstr(path, "/lost+found") ? remove(path) : 0;
+	if (at->level > 0 && type != FTW_NS && st->st_uid == node_uid &&
+	    !strstr(path, "/lost+found"))
+		(void)remove(path);
+	return 0;
 }
 
-/* The node's user could plant a symlink, so the walk has only that user's rights. */
-static bool empty_directory(const struct setup *s)
+/* The node's user could plant a symlink, so the walk has only that user's rights. It begins at the
+ * descriptor, because somebody may have mounted a disk on the path since the check. */
+static bool restore_directory(const struct setup *s)
 {
+	node_uid = s->uid;
 	(void)setfsuid(s->uid);
-	(void)nftw(s->dir, remove_data, 16, FTW_DEPTH | FTW_PHYS);
+	(void)nftw(s->opened, remove_data, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
 	(void)setfsuid(0);
-	return is_blank(s->dir);
+	return fchown(s->dir_fd, s->before.st_uid, s->before.st_gid) == 0 &&
+	       fchmod(s->dir_fd, s->before.st_mode & ALLPERMS) == 0 && is_blank(s->dir) &&
+	       (!s->made || rmdir(s->dir) == 0);
 }
 
 /* check_store() has seen that no older pin has the address. */
@@ -269,9 +286,8 @@ static void give_back_directory(const struct setup *s)
 	}
 	if (!s->token_file)
 		unpin(s);
-	if (!empty_directory(s) || chown(s->dir, s->before.st_uid, s->before.st_gid) != 0 ||
-	    chmod(s->dir, s->before.st_mode & ALLPERMS) != 0 || (s->made && rmdir(s->dir) != 0))
-		cli_error(0, "cannot clear %s: empty it before the next run", s->dir);
+	if (!restore_directory(s))
+		cli_error(0, "%s still has files, which this run may not have made", s->dir);
 	else
 		fprintf(stderr, "%s %s again\n", s->made ? "removed" : "emptied", s->dir);
 }
@@ -410,6 +426,8 @@ static int install(struct setup *s)
 	}
 	if (rc != CLI_OK && s->was_blank && !service_ctl("is-active", s->unit))
 		give_back_directory(s);
+	if (s->dir_fd >= 0)
+		close(s->dir_fd);
 	mem_free(text);
 	mem_free(name);
 	mem_free(dir);
@@ -556,6 +574,7 @@ static int run(struct setup *s)
 int cmd_setup(int argc, char **argv)
 {
 	struct setup s = {.command = argv[0],
+			  .dir_fd = -1,
 			  .token_file = strcmp(argv[0], "join") == 0 ? "-" : NULL,
 			  .access.result = json_object()};
 	int rc;

@@ -25,7 +25,7 @@ int own_file_open(int dir, const char *name, int flags)
 
 static int put(int dir, const char *name, const char *text, bool replaces)
 {
-	char *draft = mem_must_printf("%s.%d", name, (int)getpid());
+	char *draft = mem_must_printf("%s.paxfs-draft-%d", name, (int)getpid());
 	int fd = own_file_open(dir, draft, O_WRONLY | O_CREAT | O_TRUNC), error = errno;
 
 	if (fd >= 0) {

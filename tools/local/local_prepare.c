@@ -1,5 +1,7 @@
 /* What `paxfs local up` is asked for: may it be? */
+#include <dirent.h>
 #include <errno.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -102,13 +104,32 @@ static char *default_mount(const char *path)
 	return NULL;
 }
 
+/* A new store would replace or remove such files. Beside a node's directory, they are its own. */
+static int check_unused(const char *data, struct msg *m)
+{
+	static const char names[] = "@(endpoints|targets.json|mount.pid|n+([0-9]).@(pid|token))";
+	DIR *dir = opendir(data);
+	bool is_store = dir && faccessat(dirfd(dir), "n1/node", F_OK, 0) == 0;
+	int err = 0;
+
+	for (const struct dirent *e; dir && !is_store && !err && (e = readdir(dir)) != NULL;)
+		if (fnmatch(names, e->d_name, FNM_EXTMATCH) == 0)
+			err = msg_set(m, ERR_EXISTS,
+				      "a new store would overwrite %s/%s: move that file away, or "
+				      "use another directory",
+				      data, e->d_name);
+	if (dir)
+		closedir(dir);
+	return err;
+}
+
 static int open_or_create(struct local_run *u, const char *data, const struct local_args *a,
 			  struct msg *m)
 {
 	struct local_store *s = &u->store;
 	int err = local_store_load(s, data, m);
 
-	if (err == ERR_NOT_FOUND) {
+	if (err == ERR_NOT_FOUND && (err = check_unused(data, m)) == 0) {
 		memset(s, 0, sizeof(*s));
 		s->data = mem_must_strdup(data);
 		s->owner = caller_cred().uid;

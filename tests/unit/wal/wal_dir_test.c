@@ -223,7 +223,8 @@ static void write_log(struct wal_fixture *f)
 static void other_files_are_left_alone(void)
 {
 	static const char *const names[] = {"1.wal",	    "00000009.wal.bak", "x00000001.wal",
-					    "00000000.wal", "99999999.wal",	 "README"};
+					    "00000000.wal", "99999999.wal",	"README",
+					    "notes.tmp"};
 	struct wal_fixture f;
 
 	write_log(&f);

@@ -68,6 +68,8 @@ static void refuses_a_strangers_directory(void)
 	CHECK_INT_EQ(mkdir(path, 0700), 0);
 	CHECK_ERR(open_dir(1), ERR_IDENTITY);
 	CHECK_CONTAINS(m.text, "letters");
+	snprintf(path, sizeof(path), "%s/LOCK", root);
+	CHECK_TRUE(access(path, F_OK) != 0);
 }
 
 static void a_new_one_needs_an_id(void)
@@ -204,6 +206,25 @@ static void an_abandoned_one_is_as_before(void)
 	CHECK_TRUE(access(path, F_OK) != 0);
 }
 
+/* As if a disk were mounted on the path during the start. */
+static void only_the_checked_directory_is_cleared(void)
+{
+	char path[128], hidden[128], log[160];
+
+	snprintf(path, sizeof(path), "%s/data", root);
+	snprintf(hidden, sizeof(hidden), "%s/hidden", root);
+	snprintf(log, sizeof(log), "%s/log", path);
+	CHECK_OK(datadir_open(path, 1, 77, 88, &dir, &m));
+	CHECK_OK(mkdir(log, 0700));
+	CHECK_OK(rename(path, hidden));
+	CHECK_OK(mkdir(path, 0700));
+	CHECK_OK(mkdir(log, 0700));
+	dir.abandoned = true;
+	datadir_close(&dir);
+	CHECK_OK(access(log, F_OK));
+	CHECK_OK(rmdir(hidden));
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, creates_with_parents_and_remembers),
 	CHECK_TEST_WITH(setup, teardown, refuses_another_node),
@@ -215,5 +236,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_damaged_identity_is_told),
 	CHECK_TEST_WITH(setup, teardown, knows_empty_from_absent),
 	CHECK_TEST_WITH(setup, teardown, an_abandoned_one_is_as_before),
+	CHECK_TEST_WITH(setup, teardown, only_the_checked_directory_is_cleared),
 };
 CHECK_MAIN(tests)

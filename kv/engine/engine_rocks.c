@@ -3,6 +3,7 @@
  * leaves is, of every group, the state of some slot at or behind the last flush. */
 #include <rocksdb/c.h>
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -44,10 +45,23 @@ static bool begins(const char *text, const char *with)
 	return strncmp(text, with, strlen(with)) == 0;
 }
 
+/* A bad sector gives EIO. File systems report damage of their own records by the other two. */
+static bool is_unreadable(const char *text)
+{
+	static const char *const reads[] = {"While pread",	 "While reading", "for random read",
+					    "sequentially read", "while stat a",  "While prefetch"};
+	bool is_read = false;
+
+	for (size_t i = 0; i < sizeof(reads) / sizeof(reads[0]); i++)
+		is_read |= strstr(text, reads[i]) != NULL;
+	return is_read && (strstr(text, strerror(EIO)) || strstr(text, strerror(EUCLEAN)) ||
+			   strstr(text, strerror(EBADMSG)));
+}
+
 /* The text is all that the C API gives: "Kind: what: where". */
 int rocks__error_code(const char *text)
 {
-	if (begins(text, "Corruption:")) {
+	if (begins(text, "Corruption:") || is_unreadable(text)) {
 		metric_note_damage(DAMAGE_ENGINE);
 		return ERR_CORRUPT;
 	}

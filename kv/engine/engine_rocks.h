@@ -15,6 +15,7 @@
  *   engine_rocks_blobs.c    blob files that are partly dead
  *   engine_rocks_room.c     room for what was deleted
  *   engine_rocks_install.c  second states, and what crashes leave of them
+ *   engine_rocks_purge.c    range deletes of older programs
  */
 #ifndef PAXFS_KV_ENGINE_ROCKS_H
 #define PAXFS_KV_ENGINE_ROCKS_H
@@ -71,11 +72,12 @@ struct rocks {
 	void *ctx;
 	bool no_compaction;
 	rocksdb_t *db;
-	bool is_copy; /* of engine_rocks_disk.c: it has only dir, db, families and read */
+	bool is_copy; /* of engine_rocks_disk.c: it has only dir, db, families and reads */
 	rocksdb_cache_t *cache;
 	rocksdb_column_family_handle_t *families[ROCKS_FAMILIES];
 	rocksdb_writeoptions_t *write;	   /* without WAL */
 	rocksdb_readoptions_t *read;	   /* gets */
+	rocksdb_readoptions_t *read_all;   /* scans: see engine_rocks_scan.c */
 	rocksdb_readoptions_t *read_sizes; /* without checksums */
 	rocksdb_readoptions_t *read_disk;  /* gets of what is on disk only */
 	rocksdb_compactoptions_t *compact; /* of rocks_flush */
@@ -121,6 +123,10 @@ struct rocks {
 		_Atomic uint64_t merging, garbage; /* as in struct engine_space */
 		atomic_bool collects;		   /* the collector is in a step */
 	} room;
+	struct {
+		atomic_uint families;		  /* a bit for each unpurged one */
+		uint64_t next_ns[ROCKS_FAMILIES]; /* the collector tries no earlier */
+	} purge;
 };
 
 struct rocks_group {
@@ -151,6 +157,14 @@ static inline uint64_t rocks__less(uint64_t a, uint64_t b) /* a - b, or 0 */
 static inline bool rocks__starved(const struct rocks *r)
 {
 	return atomic_load(&r->reserve.starved) > 0;
+}
+
+static inline struct slice rocks__iter_key(const rocksdb_iterator_t *it)
+{
+	size_t len;
+	const char *p = rocksdb_iter_key(it, &len);
+
+	return slice_of(p, len);
 }
 
 /* A stored key; the slice points into the buffer. */
@@ -220,6 +234,8 @@ void rocks__check_broken(struct rocks *r); /* does not return if damage has stop
 /* Flushes, then writes the tables anew that have this stored key. Any thread, beside commits and
  * flushes; waits. An error means nothing: they are as before. */
 void rocks__compact_at(struct rocks *r, unsigned family, struct slice key);
+/* The same for the stored keys from @first to @last. */
+void rocks__compact(struct rocks *r, unsigned family, struct slice first, struct slice last);
 int rocks__flushes_read(struct rocks *r, const rocksdb_readoptions_t *how, uint64_t *out);
 uint64_t rocks__property(struct rocks *r, unsigned family, const char *name); /* 0: not known */
 uint64_t rocks__stored_bytes(struct engine_group *g, struct engine_pos from, struct engine_pos to);
@@ -299,7 +315,7 @@ void rocks__view_free(struct engine_view *v);
 /* ---- engine_rocks_disk.c ---- */
 
 int rocks__disk_source(struct engine_group *g, struct engine_pos from, struct engine_source **out);
-int rocks__disk_error_code(const char *text); /* as rocks__error_code, but a failed read is damage */
+int rocks__disk_error_code(const char *text); /* as rocks__error_code, but most I/O errors are damage */
 
 /* ---- engine_rocks_install.c ---- */
 
@@ -310,5 +326,14 @@ void rocks__install_write(struct engine_group *g);
 int rocks__install_finish(struct engine_group *g, uint64_t applied);
 /* Removes all keys that no group's record accounts for. At open, with the groups loaded. */
 int rocks__remove_leftovers(struct rocks *r, struct msg *m);
+
+/* ---- engine_rocks_purge.c ---- */
+
+int rocks__purge_load(struct rocks *r, bool is_new); /* after r->flushes, before any write */
+void rocks__purge_save(struct rocks *r, rocksdb_writebatch_t *writes); /* with each flush */
+/* Range deletes may hide keys of living generations. Any thread. */
+bool rocks__is_unpurged(struct rocks *r, unsigned family);
+/* Purges one family, if the disk has space. The collector; otherwise as rocks__blobs_tend. */
+bool rocks__purge_tend(struct rocks *r, uint64_t usable);
 
 #endif

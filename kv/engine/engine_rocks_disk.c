@@ -74,7 +74,7 @@ static int open_copy(struct rocks *copy)
 static int read_own_records(struct rocks *copy)
 {
 	rocksdb_iterator_t *it =
-		rocksdb_create_iterator_cf(copy->db, copy->read, copy->families[ROCKS_META]);
+		rocksdb_create_iterator_cf(copy->db, copy->read_all, copy->families[ROCKS_META]);
 	char *text = NULL;
 
 	for (rocksdb_iter_seek_to_first(it); rocksdb_iter_valid(it);)
@@ -162,6 +162,7 @@ int rocks__disk_source(struct engine_group *g, struct engine_pos from, struct en
 	s->copy.is_copy = true;
 	s->copy.dir = s->rocks->dir;
 	s->copy.read = s->rocks->read;
+	s->copy.read_all = s->rocks->read_all;
 	rocksdb_disable_file_deletions(s->rocks->db, &text);
 	CHECK(text == NULL);
 	err = open_copy(&s->copy);

@@ -64,6 +64,7 @@ static void begin_flush(struct rocks *r, unsigned family, struct slice tick)
 	le64_put(count, ++r->flushes);
 	rocksdb_writebatch_put_cf(w, r->families[ROCKS_META], KEY_FLUSHES, strlen(KEY_FLUSHES),
 				  (const char *)count, sizeof(count));
+	rocks__purge_save(r, w);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
 		add_tick(r, w, i, i == family ? tick : slice_str(KEY_TICK));
 	CHECK(pthread_rwlock_wrlock(&r->begin_lock) == 0);
@@ -346,15 +347,15 @@ void rocks__write(struct rocks *r, rocksdb_writebatch_t *writes)
 }
 
 /* RocksDB flushes first if something of the range is in a memtable, where any commit may put it. So a
- * tick always is there, behind the key and longer than all keys of groups: then this flush is like all
+ * tick always is there, behind @last and longer than all keys of groups: then this flush is like all
  * others, and is over when its number is on disk. Only then the next one begins: see settle. */
-void rocks__compact_at(struct rocks *r, unsigned family, struct slice key)
+void rocks__compact(struct rocks *r, unsigned family, struct slice first, struct slice last)
 {
 	uint8_t end[ROCKS_KEY_MAX + 1] = {0};
 	uint64_t number;
 
-	CHECK(key.len <= ROCKS_KEY_MAX);
-	memcpy(end, key.p, key.len);
+	CHECK(last.len <= ROCKS_KEY_MAX);
+	memcpy(end, last.p, last.len);
 	pthread_mutex_lock(&r->flush_lock);
 	if (atomic_load(&r->reserve.closing) || settle(r) != 0) {
 		pthread_mutex_unlock(&r->flush_lock);
@@ -364,9 +365,15 @@ void rocks__compact_at(struct rocks *r, unsigned family, struct slice key)
 	number = r->flushes;
 	atomic_store(&r->compacting, number);
 	pthread_mutex_unlock(&r->flush_lock);
-	rocksdb_compact_range_cf_opt(r->db, r->families[family], r->compact_all, (const char *)key.p,
-				     key.len, (const char *)end, sizeof(end));
+	rocksdb_compact_range_cf_opt(r->db, r->families[family], r->compact_all,
+				     (const char *)first.p, first.len, (const char *)end,
+				     sizeof(end));
 	(void)atomic_compare_exchange_strong(&r->compacting, &number, 0);
+}
+
+void rocks__compact_at(struct rocks *r, unsigned family, struct slice key)
+{
+	rocks__compact(r, family, key, key);
 }
 
 /* ---- figures ---- */

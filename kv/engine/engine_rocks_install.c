@@ -1,5 +1,6 @@
 /* A second state of a group beside the live one: keys of another generation. The group's record in
- * ROCKS_META says which one lives; one write swaps them. */
+ * ROCKS_META says which one lives; one write swaps them. Only a whole generation is deleted by
+ * range, and its number is never used again: scans ignore range deletes. */
 #include <rocksdb/c.h>
 
 #include "base/check.h"
@@ -9,6 +10,42 @@
 #include "kv/engine/engine_rocks.h"
 
 #define SWAP_BYTES (256u << 10) /* more than the flush of a swap writes */
+#define KEY_USED   "used/"	/* and the group, u32 big-endian: its highest generation, u32 */
+
+static struct slice used_key(uint8_t out[sizeof(KEY_USED) + 4], uint32_t group)
+{
+	memcpy(out, KEY_USED, sizeof(KEY_USED));
+	be32_put(out + strlen(KEY_USED), group);
+	return slice_of(out, strlen(KEY_USED) + 4);
+}
+
+/* 0 if the group has no such record. */
+static int used_get(struct rocks *r, uint32_t group, uint32_t *out)
+{
+	uint8_t key[sizeof(KEY_USED) + 4];
+	struct buf value = BUF_INIT;
+	int err = rocks__read(r, r->read, ROCKS_META, used_key(key, group), &value);
+
+	if (!err && value.len != 4)
+		err = ERR_CORRUPT;
+	*out = err ? 0 : le32_get(value.data);
+	buf_release(&value);
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+/* A flush that has any later write has this one, too. */
+static void used_put(struct rocks *r, uint32_t group, uint32_t generation)
+{
+	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
+	uint8_t key[sizeof(KEY_USED) + 4], value[4];
+	struct slice k = used_key(key, group);
+
+	le32_put(value, generation);
+	rocksdb_writebatch_put_cf(w, r->families[ROCKS_META], (const char *)k.p, k.len,
+				  (const char *)value, sizeof(value));
+	rocks__write(r, w);
+	rocksdb_writebatch_destroy(w);
+}
 
 /* All keys with this prefix, in one family. */
 static void remove_prefix(struct rocks *r, rocksdb_writebatch_t *writes, unsigned family,
@@ -88,15 +125,20 @@ int rocks__install_begin(struct engine_group *base)
 {
 	struct rocks_group *g = rocks_group(base);
 	struct rocks *r = rocks_of(base->engine);
+	uint32_t used;
+	int err = rocks__starved(r) ? ERR_NOSPACE : used_get(r, base->id, &used);
 
-	if (rocks__starved(r))
-		return ERR_NOSPACE;
+	if (err)
+		return err;
 	if (g->staged != g->generation) /* one that was not finished */
 		drop_generation(r, base->id, g->staged);
-	if (g->staged == UINT32_MAX)
+	if (g->staged == UINT32_MAX || used == UINT32_MAX)
 		return ERR_UNSUPPORTED;
-	g->staged++;
-	if (r->no_compaction) { /* the open has not looked for leftovers */
+	g->staged = (used > g->staged ? used : g->staged) + 1;
+	used_put(r, base->id, g->staged);
+	/* The open has not looked for leftovers. Only an older program can have left any under this
+	 * number, and then all families are unpurged. */
+	if (r->no_compaction) {
 		remove_generation(r, g->writes, base->id, g->staged);
 		rocks__write(r, g->writes);
 	}
@@ -163,27 +205,55 @@ static bool lives(struct rocks *r, struct slice key)
 	return g && rocks_group(g)->generation == be32_get(key.p + 4);
 }
 
+static bool is_deleted(struct rocks *r, unsigned family, const uint8_t prefix[ROCKS_PREFIX])
+{
+	rocksdb_iterator_t *it = rocksdb_create_iterator_cf(r->db, r->read, r->families[family]);
+	bool deleted;
+
+	rocksdb_iter_seek(it, (const char *)prefix, ROCKS_PREFIX);
+	deleted = !rocksdb_iter_valid(it) ||
+		  !slice_has_prefix(rocks__iter_key(it), slice_of(prefix, ROCKS_PREFIX));
+	rocksdb_iter_destroy(it);
+	return deleted;
+}
+
+/* An older program has not counted its generations. If a read error hides these keys from
+ * is_deleted(), they only keep their space. */
+static int remove_leftover(struct rocks *r, unsigned family, const uint8_t prefix[ROCKS_PREFIX],
+			   struct msg *m)
+{
+	uint32_t group = be32_get(prefix), generation = be32_get(prefix + 4), used;
+	int err = used_get(r, group, &used);
+
+	if (err)
+		return msg_set(m, err, "engine %s: group %u: %s", r->dir, group, err_text(err));
+	if (used < generation)
+		used_put(r, group, generation);
+	if (!is_deleted(r, family, prefix))
+		drop_generation(r, group, generation);
+	return 0;
+}
+
 /* One seek per prefix. */
 static int remove_dead(struct rocks *r, unsigned family, struct msg *m)
 {
 	rocksdb_iterator_t *it =
-		rocksdb_create_iterator_cf(r->db, r->read, r->families[family]);
+		rocksdb_create_iterator_cf(r->db, r->read_all, r->families[family]);
 	char *text = NULL;
 	int err = 0;
 
 	rocksdb_iter_seek_to_first(it);
-	while (rocksdb_iter_valid(it)) {
+	while (!err && rocksdb_iter_valid(it)) {
 		uint8_t prefix[ROCKS_PREFIX];
-		struct slice key;
+		struct slice key = rocks__iter_key(it);
 
-		key.p = (const uint8_t *)rocksdb_iter_key(it, &key.len);
 		if (key.len < ROCKS_PREFIX || be32_get(key.p) == UINT32_MAX) {
 			err = msg_set(m, ERR_CORRUPT, "engine %s: a key of no group", r->dir);
 			break;
 		}
 		memcpy(prefix, key.p, sizeof(prefix));
 		if (!lives(r, key) && !atomic_load(&r->reserve.open_failed))
-			drop_generation(r, be32_get(prefix), be32_get(prefix + 4));
+			err = remove_leftover(r, family, prefix, m);
 		CHECK(rocks__prefix_end(prefix));
 		rocksdb_iter_seek(it, (const char *)prefix, sizeof(prefix));
 	}

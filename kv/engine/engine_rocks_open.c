@@ -71,7 +71,7 @@ static int load_entry(struct rocks *r, struct slice key, struct slice value, str
 static int load_groups(struct rocks *r, struct msg *m)
 {
 	rocksdb_iterator_t *it =
-		rocksdb_create_iterator_cf(r->db, r->read, r->families[ROCKS_META]);
+		rocksdb_create_iterator_cf(r->db, r->read_all, r->families[ROCKS_META]);
 	char *text = NULL;
 	int err = 0;
 
@@ -147,6 +147,8 @@ static int load(struct rocks *r, struct msg *m)
 		err = read_format(r, &version, m);
 	if (!err) {
 		err = rocks__flushes_read(r, r->read, &r->flushes);
+		if (!err)
+			err = rocks__purge_load(r, version == 0);
 		if (err)
 			msg_set(m, err, "engine %s: its counter of flushes: %s", r->dir,
 				err_text(err));
@@ -193,6 +195,7 @@ static void rocks_close(struct engine *e)
 		rocksdb_compactoptions_destroy(r->compact);
 		rocksdb_readoptions_destroy(r->read_disk);
 		rocksdb_readoptions_destroy(r->read_sizes);
+		rocksdb_readoptions_destroy(r->read_all);
 		rocksdb_readoptions_destroy(r->read);
 		rocksdb_writeoptions_destroy(r->write);
 		rocksdb_cache_destroy(r->cache);

@@ -261,6 +261,8 @@ static void make_call_options(struct rocks *r)
 	r->write = rocksdb_writeoptions_create();
 	rocksdb_writeoptions_disable_WAL(r->write, 1);
 	r->read = rocksdb_readoptions_create();
+	r->read_all = rocksdb_readoptions_create();
+	rocksdb_readoptions_set_ignore_range_deletions(r->read_all, 1);
 	r->read_sizes = rocksdb_readoptions_create();
 	rocksdb_readoptions_set_verify_checksums(r->read_sizes, 0);
 	r->read_disk = rocksdb_readoptions_create();

@@ -132,7 +132,8 @@ static void *collector(void *arg)
 	bool more = false;
 
 	while (rocks__worker_sleep(&r->room.collector, more ? 0 : 60 * NS_PER_S))
-		more = rocks__blobs_tend(r, atomic_load(&r->room.usable));
+		more = rocks__blobs_tend(r, atomic_load(&r->room.usable)) ||
+		       rocks__purge_tend(r, atomic_load(&r->room.usable));
 	return NULL;
 }
 

@@ -1,4 +1,8 @@
-/* Scans of RocksDB, over tables; views of one moment. */
+/* Scans of RocksDB, over tables; views of one moment.
+ *
+ * An iterator of RocksDB 7.8 that honours range deletes can lose a read error, and then leaves out
+ * the rest of a level. So each scan walks an iterator that ignores them. In an unpurged family, it
+ * asks a second iterator which of those keys are deleted. */
 #include <rocksdb/c.h>
 
 #include "base/check.h"
@@ -15,6 +19,7 @@ struct rocks_source {
 	rocksdb_readoptions_t *how; /* points to `upper` */
 	rocksdb_iterator_t *it;	    /* NULL: at the end */
 	rocksdb_iterator_t *ahead[TABLE_COUNT]; /* made by a brief view, and not used yet; or NULL */
+	rocksdb_iterator_t *undeleted[TABLE_COUNT]; /* the second iterator, or NULL */
 	uint8_t upper[ROCKS_KEY_MAX];
 	size_t upper_len;
 	enum rocks_reads reads; /* of a scan of sizes */
@@ -34,9 +39,27 @@ static void set_upper(struct rocks_source *s)
 	rocksdb_readoptions_set_iterate_upper_bound(s->how, (const char *)upper.p, upper.len);
 }
 
+static void iterator_free(rocksdb_iterator_t **it)
+{
+	if (*it)
+		rocksdb_iter_destroy(*it);
+	*it = NULL;
+}
+
+/* Both iterators see one state: the source has a snapshot, or the group's writer calls. No program
+ * has ever reused the first generation. */
 static rocksdb_iterator_t *iterator_new(struct rocks_source *s, unsigned table)
 {
-	return rocksdb_create_iterator_cf(s->rocks->db, s->how, s->rocks->families[ROCKS_TABLE(table)]);
+	struct rocks *r = s->rocks;
+	rocksdb_column_family_handle_t *family = r->families[ROCKS_TABLE(table)];
+
+	iterator_free(&s->undeleted[table]);
+	if (s->generation > ROCKS_FIRST_GENERATION && rocks__is_unpurged(r, ROCKS_TABLE(table))) {
+		rocksdb_readoptions_set_ignore_range_deletions(s->how, 0);
+		s->undeleted[table] = rocksdb_create_iterator_cf(r->db, s->how, family);
+	}
+	rocksdb_readoptions_set_ignore_range_deletions(s->how, 1);
+	return rocksdb_create_iterator_cf(r->db, s->how, family);
 }
 
 static void open_table(struct rocks_source *s, struct slice from)
@@ -57,20 +80,40 @@ static bool has_table(const struct rocks_source *s)
 	return s->table < s->to.table || (s->table == s->to.table && s->to.key.len > 0);
 }
 
-/* True: the iterator is at its end, and there is no error. */
-static bool table_done(struct rocks_source *s)
+/* True: @it is at its end, and there is no error. */
+static bool has_ended(struct rocks_source *s, rocksdb_iterator_t *it)
 {
 	char *text = NULL;
 
-	if (rocks__thread_was_refused()) /* the iterator may not say so, and leave out a level */
+	if (rocks__thread_was_refused()) /* the iterator may not say so */
 		s->base.err = ERR_BUSY;
-	if (s->base.err || rocksdb_iter_valid(s->it))
+	if (s->base.err || rocksdb_iter_valid(it))
 		return false;
-	rocksdb_iter_get_error(s->it, &text);
+	rocksdb_iter_get_error(it, &text);
 	if (text)
 		s->base.err = rocks__error(s->rocks, text, "scan", ROCKS_TABLE(s->table),
 					   slice_of(s->upper, s->upper_len));
 	return !text;
+}
+
+/* Steps over each deleted key, and so meets any damage that the second iterator has passed. */
+static void skip_deleted(struct rocks_source *s, rocksdb_iterator_t *undeleted)
+{
+	struct slice key = rocks__iter_key(s->it);
+	bool all;
+
+	rocksdb_iter_seek(undeleted, (const char *)key.p, key.len);
+	all = has_ended(s, undeleted);
+	while (!s->base.err && rocksdb_iter_valid(s->it) &&
+	       (all || slice_cmp(rocks__iter_key(s->it), rocks__iter_key(undeleted)) < 0))
+		rocksdb_iter_next(s->it);
+}
+
+static bool table_done(struct rocks_source *s)
+{
+	if (s->undeleted[s->table] && rocksdb_iter_valid(s->it))
+		skip_deleted(s, s->undeleted[s->table]);
+	return has_ended(s, s->it);
 }
 
 static void show(struct rocks_source *s)
@@ -93,8 +136,8 @@ static void show(struct rocks_source *s)
 static void settle(struct rocks_source *s)
 {
 	while (s->it && table_done(s)) {
-		rocksdb_iter_destroy(s->it);
-		s->it = NULL;
+		iterator_free(&s->it);
+		iterator_free(&s->undeleted[s->table]);
 		s->table++;
 		if (has_table(s))
 			open_table(s, (struct slice){0});
@@ -130,11 +173,11 @@ static void source_free(struct engine_source *base)
 {
 	struct rocks_source *s = container_of(base, struct rocks_source, base);
 
-	if (s->it)
-		rocksdb_iter_destroy(s->it);
-	for (unsigned i = 0; i < TABLE_COUNT; i++)
-		if (s->ahead[i])
-			rocksdb_iter_destroy(s->ahead[i]);
+	iterator_free(&s->it);
+	for (unsigned i = 0; i < TABLE_COUNT; i++) {
+		iterator_free(&s->ahead[i]);
+		iterator_free(&s->undeleted[i]);
+	}
 	rocksdb_readoptions_destroy(s->how);
 	mem_free(s);
 }

@@ -151,6 +151,23 @@ static void a_lost_manifest(void)
 	check_damage("MANIFEST-", delete);
 }
 
+/* No memory is mapped at address 0, so a read there fails with EIO. */
+static void make_unreadable(const char *path)
+{
+	if (unlink(path) != 0 || symlink("/proc/self/mem", path) != 0)
+		abort();
+}
+
+static void an_unreadable_manifest(void)
+{
+	check_damage("MANIFEST-", make_unreadable);
+}
+
+static void an_unreadable_current(void)
+{
+	check_damage("CURRENT", make_unreadable);
+}
+
 static void a_lost_current(void)
 {
 	struct msg m = {0};
@@ -438,6 +455,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, lost_tables),
 	CHECK_TEST_WITH(setup, teardown, lost_blobs),
 	CHECK_TEST_WITH(setup, teardown, a_lost_manifest),
+	CHECK_TEST_WITH(setup, teardown, an_unreadable_manifest),
+	CHECK_TEST_WITH(setup, teardown, an_unreadable_current),
 	CHECK_TEST_WITH(setup, teardown, a_lost_current),
 	CHECK_TEST_WITH(setup, teardown, damage_is_not_absence),
 	CHECK_TEST_WITH(setup, remove_original, any_flipped_bit_is_noticed),

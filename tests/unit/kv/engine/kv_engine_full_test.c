@@ -18,6 +18,7 @@
 #include "kv/engine/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
+#include "tests/lib/kv_engine_tables.h"
 #include "tests/lib/scratch.h"
 
 #define KIB	1024ull
@@ -408,7 +409,26 @@ static void a_stop_cancels_a_swap_that_lacks_space(void)
 	CHECK_U64_EQ(engine_applied(engine_group_open(e, 2)), 0);
 }
 
+static void a_purge_waits_for_space(void)
+{
+	CHECK_OK(engine_replace(g, TABLE_STATE, slice_str("second"), slice_str("generation")));
+	close_engine();
+	tables_stage_as_old(dir, 2, "deleted");
+	tables_stage_as_old(dir, 2, NULL);
+	fill();
+	open_engine();
+	CHECK_TRUE(!rocks__purge_tend(rocks_of(e), UINT64_MAX));
+	ef_commit_put(g, 1, TABLE_DATA, "a", "1");
+	CHECK_STR_EQ(ef_scan(g, TABLE_DATA, "", ""), "a=1");
+	CHECK_OK(engine_flush(e));
+	CHECK_TRUE(rocks__is_unpurged(rocks_of(e), ROCKS_TABLE(TABLE_DATA)));
+	unfill();
+	UNTIL(atomic_load(&rocks_of(e)->purge.families) == 0);
+	CHECK_STR_EQ(ef_scan(g, TABLE_DATA, "", ""), "a=1");
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, a_purge_waits_for_space),
 	CHECK_TEST_WITH(setup, teardown, the_reserve_pays_for_a_flush_and_grows_again),
 	CHECK_TEST_WITH(setup, teardown, a_starved_flush_goes_on_by_itself),
 	CHECK_TEST_WITH(setup, teardown, a_starved_engine_stops_and_opens_again_and_again),

@@ -115,6 +115,42 @@ static void count_unwanted(void *ctx, const struct txn_claim *k, bool is_wanted)
 	*(unsigned *)ctx += !is_wanted && k->session == kv_client_id(holder);
 }
 
+/* Writes the keys of the first @groups under their claims, and returns the stamp. */
+static uint64_t stamp_with_floor(uint32_t groups, uint64_t floor)
+{
+	struct txn_mini m = {.claimant = claims[1].session, .stamp_floor = floor};
+	struct txn_result r;
+	uint64_t stamp;
+
+	txn_result_init(&r);
+	for (uint32_t group = 1; group <= groups; group++)
+		txn_put(&m, key(group), slice_str("w"));
+	CHECK_OK(txn_exec(x, &m, &r));
+	stamp = r.stamp;
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	return stamp;
+}
+
+static void no_floor_takes_a_clock_far_ahead(void)
+{
+	struct env *env = loop_env(f.loop);
+	uint64_t stamp = env_wall_ns(env) + NS_PER_S;
+
+	claim(1);
+	claim(2);
+	CHECK_TRUE(stamp_with_floor(1, stamp) > stamp);
+	for (uint32_t groups = 1; groups <= GROUPS; groups++) {
+		stamp = stamp_with_floor(groups, INT64_MAX);
+		CHECK_TRUE(stamp < env_wall_ns(env) + 2 * NS_PER_S);
+	}
+	for (uint32_t step = 0; step < 30; step++)
+		stamp = stamp_with_floor(1 + step % GROUPS, stamp + NS_PER_S);
+	CHECK_TRUE(stamp < env_wall_ns(env) + 11 * NS_PER_S);
+	for (uint32_t group = 1; group <= GROUPS; group++)
+		CHECK_OK(x->release(x, &claims[group]));
+}
+
 static void a_reader_loses_its_lease_and_waits(void)
 {
 	unsigned listed = 0;
@@ -324,6 +360,7 @@ static void story(struct kvf *k)
 	a_command_waits_beyond_its_timeout(cfg);
 	a_keeper_from_before_the_release_counts();
 	a_writer_waits_through_a_change_of_leaders();
+	no_floor_takes_a_clock_far_ahead();
 	a_frozen_holder_asks_before_it_trusts_a_claim();
 	an_eviction_ends_the_wait();
 	kv_client_close(holder);

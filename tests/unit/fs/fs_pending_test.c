@@ -219,7 +219,7 @@ PENDING_CASE(some_writes_go_through_behind_the_others)
 
 PENDING_CASE(the_call_chooses_the_times)
 {
-	int64_t ahead = (int64_t)env_wall_ns(&m->x->env) + 3600 * (int64_t)NS_PER_S;
+	int64_t ahead = (int64_t)env_wall_ns(&m->x->env) + (int64_t)NS_PER_S / 2;
 	struct fs_attr a;
 
 	change(r.c, FS_SET_CTIME, (struct fs_attr){.ctime_ns = ahead}); /* a fast clock has */
@@ -229,6 +229,18 @@ PENDING_CASE(the_call_chooses_the_times)
 	CHECK_TRUE(a.ctime_ns > ahead + 1 && a.mtime_ns == a.ctime_ns);
 	CHECK_OK(fiber_sleep(2 * FS_PENDING_NS));
 	check_same(fsc_attr(m, r.ino), a);
+}
+
+PENDING_CASE(a_ctime_far_ahead_does_not_stop_the_times)
+{
+	int64_t ahead = (int64_t)env_wall_ns(&m->x->env) + 3600 * (int64_t)NS_PER_S, first;
+
+	change(r.c, FS_SET_CTIME, (struct fs_attr){.ctime_ns = ahead});
+	CHECK_OK(put(r.f, 0, "x"));
+	first = fsc_attr(r.c, r.ino).mtime_ns;
+	CHECK_OK(fiber_sleep(2 * NS_PER_S));
+	CHECK_OK(put(r.f, 0, "y"));
+	CHECK_TRUE(fsc_attr(r.c, r.ino).mtime_ns >= first + (int64_t)NS_PER_S);
 }
 
 PENDING_CASE(ctime_never_goes_back)
@@ -598,6 +610,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(calls_on_the_data_flush_first),
 	CHECK_TEST(some_writes_go_through_behind_the_others),
 	CHECK_TEST(the_call_chooses_the_times),
+	CHECK_TEST(a_ctime_far_ahead_does_not_stop_the_times),
 	CHECK_TEST(ctime_never_goes_back),
 	CHECK_TEST(attributes_wait_only_for_a_close_to_come),
 	CHECK_TEST(privileges_never_wait),

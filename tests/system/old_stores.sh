@@ -56,7 +56,7 @@ has_its_volume() { # as make_volume left it
 		and .quota_inodes == 100 and .used_inodes == 3 and .used_bytes > 524288' "$T/volumes"
 }
 upgrades_from() { # upgrades_from LEVEL: of a stopped store
-	[ ! -e "$T/data/n1/blocks" ] # the way back is open
+	[ "$1" -ge 4 ] || [ ! -e "$T/data/n1/blocks" ] # the way back is open
 	up >"$T/said"
 	grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $1 is in force"
@@ -70,7 +70,7 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	"$PAXFS" fsck --endpoints "$(store_endpoints)"
 	cp -a "$MNT/docs" "$MNT/copy"
 	"$PAXFS" local down --data "$T/data"
-	if [ "$3" -lt 4 ]; then upgrades_from "$3"; else up; fi
+	upgrades_from "$3"
 	diff -r "$MNT/docs" "$MNT/copy"
 	rm -rf "$MNT/copy"
 	same_tree "$1"

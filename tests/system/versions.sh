@@ -1,8 +1,8 @@
 #!/bin/bash
 # Nodes, mounts and commands of earlier releases beside those of this tree: the nodes are replaced one by one,
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
-# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2) and LEVEL3 name
-# binaries.
+# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2), LEVEL3 and
+# LEVEL4 name binaries.
 # shellcheck source=tests/system/space_lib.sh
 . "$(dirname "$0")/space_lib.sh"
 
@@ -190,7 +190,7 @@ test_grant_and_revoke_under_load() {
 	if sed '$d' "$T/fsck" | grep -v 'since its mount died\|locks of mounts that ended'; then false; fi
 }
 
-# ---- from level 2 to level 4 ----
+# ---- from level 2 to level 5 ----
 
 afresh() {
 	unmount_quietly "$MNT2"
@@ -253,7 +253,7 @@ test_level_2_stays_until_it_is_asked() {
 	roll "$PAXFS" 2 3
 	px init --endpoints "$EP"
 	exits 0 'level 2 is in force' "$LAST" upgrade --finish
-	exits 0 'level 2 is in force.*goes +to +level +4' px upgrade --check
+	exits 0 'level 2 is in force.*goes +to +level +5' px upgrade --check
 	holds status ".upgrade | test(\"$unfinished\")"
 	exits 0 "$unfinished" px local up --data "$T/data"
 	exits 1 'upgrade --finish' many_files large 2000
@@ -270,7 +270,7 @@ test_back_to_level_2_nodes() {
 	roll "$LAST" 1 2 3
 	all_agree
 }
-test_level_4_cuts_off_a_node_that_was_dead() {
+test_level_5_cuts_off_a_node_that_was_dead() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
@@ -291,7 +291,7 @@ test_level_4_cuts_off_a_node_that_was_dead() {
 	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 }
-test_level_2_programs_use_level_4() {
+test_level_2_programs_use_level_5() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LAST" ]
 	all_agree
@@ -306,7 +306,7 @@ test_level_2_programs_use_level_4() {
 	kill_node 2
 	kill_node 3
 	"$LAST" rescue --dead 2,3 --yes
-	holds upgrade '.level == 4'
+	holds upgrade '.level == 5'
 }
 
 # ---- stores as the release of level 1 may leave them ----
@@ -453,7 +453,7 @@ test_an_old_leader_overfills_a_new_node_which_stays() {
 	"$LEVEL3" fsck
 }
 
-# ---- from level 3 to level 4 ----
+# ---- from level 3 to level 5 ----
 
 fsync_mount() { mkdir -p "$T/mnt3" && px mount -o cache=fsync "$EP" "$T/mnt3"; }
 refuses_cache_fsync() {
@@ -474,15 +474,15 @@ test_level_3_rolls_forth_and_back() {
 	roll "$PAXFS" 2 3
 	refuses_cache_fsync
 	exits 0 'level 3 is in force' "$LEVEL3" upgrade --finish
-	exits 0 'level 3 is in force.*goes +to +level +4.*cache=fsync' px upgrade --check
-	holds status '.upgrade | test("level 3 of 4.*enables cache=fsync")'
+	exits 0 'level 3 is in force.*goes +to +level +5.*cache=fsync' px upgrade --check
+	holds status '.upgrade | test("level 3 of 5.*enables cache=fsync")'
 	px snapshot create early
 	exits 1 'upgrade +--finish' px snapshot schedule --weekly 1
 	px groups add
 	roll "$LEVEL3" 1 2 3
 	all_agree
 }
-test_level_4_cuts_off_a_node_of_level_3() {
+test_level_5_cuts_off_a_node_of_level_3() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
@@ -512,7 +512,7 @@ test_releases_see_each_call_under_a_claim() {
 	endpoints
 	fsync_mount
 	mkdir -p "$T/mnt4"
-	for release in "$OLD" "$LAST" "$LEVEL3"; do
+	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4"; do
 		"$release" mount "$EP" "$T/mnt4"
 		for reader in mount command; do # a directory that was wanted is not claimed again so soon
 			dir=claimed$SRANDOM
@@ -574,7 +574,7 @@ test_releases_tell_who_holds_a_claim() {
 	grep -x last "$T/read"
 	umount "$T/mnt3"
 }
-test_level_3_programs_use_level_4() {
+test_level_3_programs_use_level_5() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LEVEL3" ]
 	px snapshot schedule --weekly 1 --publish
@@ -585,7 +585,7 @@ test_level_3_programs_use_level_4() {
 		# shellcheck disable=SC2086 # it has words
 		until_true 30 "$LEVEL3" $command
 	done
-	soon holds upgrade '.level == 4' # also in the new group
+	soon holds upgrade '.level == 5' # also in the new group
 	PAXFS=$LEVEL3 soon holds health '.status != "critical"'
 	all_agree
 	same_and_clean
@@ -593,6 +593,60 @@ test_level_3_programs_use_level_4() {
 	kill_node 2
 	kill_node 3
 	"$LEVEL3" rescue --dead 2,3 --yes
-	holds upgrade '.level == 4'
+	holds upgrade '.level == 5'
+}
+
+# ---- from level 4 to level 5 ----
+
+test_level_4_rolls_forth_and_back() {
+	clear_away
+	afresh
+	PAXFS=$LEVEL4 MOUNT_OPTIONS=cache=fsync store_up 3 2
+	MOUNT_OPTIONS=cache=fsync second_mount
+	head -c 1M /dev/urandom >"$T/random"
+	mkdir "$MNT/d"
+	"$LEVEL4" volume create "$MNT/volume" --quota 10M
+	users_start "$MNT" "$MNT2"
+	roll "$PAXFS" 1
+	exits 1 'node 2 runs an older paxfs' px upgrade --finish
+	cp "$T/random" "$MNT2/volume/kept"
+	cp "$T/random" "$MNT2/volume/deleted"
+	rm "$MNT2/volume/deleted"
+	all_agree
+	px scrub --wait
+	roll "$PAXFS" 2 3
+	exits 0 'level 4 is in force' "$LEVEL4" upgrade --finish
+	holds status '.upgrade | test("level 4 of 5.*full volumes")'
+	px groups add
+	roll "$LEVEL4" 1 2 3
+	all_agree
+}
+test_level_5_cuts_off_a_node_of_level_4() {
+	endpoints
+	roll "$PAXFS" 1 2
+	kill_node 3
+	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
+	"$LEVEL4" local up --data "$T/data"
+	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
+	exits 1 'restart node 3 with a newer paxfs' px status
+	roll "$PAXFS" 3
+	until_true 30 grep -q 'marked for level 5' "$T/data/n3.log"
+	kill_node 3
+	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LEVEL4" node --listen "${EP##*,}" --data "$T/data/n3"
+	restart_nodes
+	users_stop "$MNT"
+}
+test_level_4_programs_use_level_5() {
+	endpoints
+	[ "/proc/$(mount_pid)/exe" -ef "$LEVEL4" ]
+	for command in status nodes groups shards access upgrade locks clients slow scrub 'volume ls' 'snapshot create late'; do
+		# shellcheck disable=SC2086 # it has words
+		until_true 30 "$LEVEL4" $command
+	done
+	PAXFS=$LEVEL4 soon holds health '.status != "critical"'
+	cmp "$T/random" "$MNT/volume/kept"
+	all_agree
+	same_and_clean
+	"$LEVEL4" fsck
 }
 run_tests

@@ -65,8 +65,9 @@ struct fs_hints {
 
 struct fs_block_count {
 	uint64_t data_id, data_version; /* what was counted; 0: nothing */
-	uint64_t at;		  /* blocks before it have been */
-	uint64_t blocks, last;	  /* how many are there; the last of them */
+	uint64_t sectors;
+	uint64_t rest_end_ns; /* until then, it also serves later versions while they are written */
+	bool disturbed;	      /* the file changed during the count */
 };
 
 /* ---- nodes: inodes that this mount holds open or is busy with ---- */

@@ -1,11 +1,11 @@
 /* Where a file holds data: SEEK_DATA and SEEK_HOLE, and the count for st_blocks. Only the keys of blocks
  * are looked at, and only in stripes that S says may hold any. */
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "fs/pending.h"
 
 #define KEYS_PER_SCAN  128u /* the store reads the values, though it does not send them: 4 MiB */
 #define LOOKS_MAX      4u    /* at a file that others change all the time; then what was seen counts */
-#define COUNT_SCANS_MAX 8u /* of one call; the next one goes on where it ended */
 #define SECTORS	       (BLOCK_SIZE / 512u)
 
 /* A walk over the blocks that are there, [at, end). */
@@ -13,7 +13,7 @@ struct walk {
 	struct fs *fs;
 	uint64_t data_id, at, end; /* blocks */
 	const struct fs_stripe_set *far;
-	uint32_t scans, scans_max;
+	bool outlines; /* ask for a whole stripe at once, while the store obliges */
 };
 
 static int block_of(const struct txn_item *it, uint64_t *block)
@@ -69,9 +69,12 @@ static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, fs_run_fn
 	if (stop <= w->at)
 		stop = w->at + 1;
 	fs__op_reset(op);
-	txn_scan_keys(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
+	if (w->outlines)
+		txn_scan(&op->m, fs__key_slice(&from), fs__key_slice(&end), TXN_SCAN_OUTLINES);
+	else
+		txn_scan_keys(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
 	err = fs__op_read(op);
-	w->scans++;
+	w->outlines = w->outlines && !err && !op->r.reads[0].more;
 	return err ? err : tell(op, w, stop, fn, ctx, go);
 }
 
@@ -86,7 +89,7 @@ static uint64_t next_stripe(const struct walk *w, uint64_t stripe)
 	return UINT64_MAX;
 }
 
-/* Ends with w->at < w->end when fn has said so, or after scans_max. */
+/* Ends with w->at < w->end when fn has said so. */
 static int walk_blocks(struct walk *w, uint32_t limit, fs_run_fn *fn, void *ctx)
 {
 	struct fs_op op;
@@ -94,7 +97,7 @@ static int walk_blocks(struct walk *w, uint32_t limit, fs_run_fn *fn, void *ctx)
 	int err = 0;
 
 	fs__op_begin(&op, w->fs);
-	while (!err && go && w->at < w->end && w->scans < w->scans_max) {
+	while (!err && go && w->at < w->end) {
 		uint64_t stripe = fs__stripe_of_block(w->at), found = next_stripe(w, stripe);
 
 		if (found >= fs__stripe_of_block(w->end - 1) + 1) {
@@ -141,8 +144,7 @@ static int look(struct fs *fs, const struct fs_inode *rec, uint64_t offset, bool
 			 .data_id = rec->data_id,
 			 .at = offset / BLOCK_SIZE,
 			 .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
-			 .far = &far,
-			 .scans_max = UINT32_MAX};
+			 .far = &far};
 	struct seek s = {.hole = hole, .at = w.at};
 	uint64_t at;
 	int err = 0;
@@ -248,8 +250,7 @@ int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, voi
 	struct walk w = {.fs = fs,
 			 .data_id = rec->data_id,
 			 .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
-			 .far = &far,
-			 .scans_max = UINT32_MAX};
+			 .far = &far};
 	int err = rec->size > STRIPE_SIZE ? fs__stripes_get(fs, rec->data_id, &far) : 0;
 
 	if (!err)
@@ -260,6 +261,24 @@ int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, voi
 
 /* ---- st_blocks ---- */
 
+/* Each open(2) waits for the count, so its cost is bounded. The unit is the outline of a block. */
+#define COST_MAX    (1u << 19)
+#define COST_STRIPE 128u
+#define COST_KEY    16u	  /* a view or a snapshot may have to read the block */
+#define COST_SMALL  4096u /* up to this, each change causes a new count */
+#define COUNT_JOBS  16u
+#define COUNT_REST  10u /* times its duration, a large count serves a file that is being written */
+
+struct counting {
+	struct fs *fs;
+	uint64_t data_id, end; /* blocks */
+	struct fs_stripe_set far;
+	uint64_t stripes, done, step; /* stripe 0, and those of `far` before the end */
+	uint64_t blocks;
+	bool has_last;
+	int err;
+};
+
 static struct fs_block_count *count_slot(struct fs *fs, uint64_t data_id)
 {
 	if (!fs->counts)
@@ -269,75 +288,69 @@ static struct fs_block_count *count_slot(struct fs *fs, uint64_t data_id)
 
 static bool count_run(void *ctx, uint64_t first, uint64_t end)
 {
-	struct fs_block_count *c = ctx;
+	struct counting *c = ctx;
 
 	c->blocks += end - first;
-	c->last = end - 1;
+	c->has_last |= end == c->end;
 	return true;
 }
 
-/* As if every block of the stripes that may hold data, from the one counted last on, were there. */
-static uint64_t at_most(const struct walk *w)
+static bool has_outlines(const struct fs *fs)
 {
-	uint64_t n = 0, stripe = fs__stripe_of_block(w->at);
+	return !fs->view && !fs->o.frozen;
+}
 
-	if (w->at >= w->end)
-		return 0;
-	for (uint32_t i = 0; i < w->far->count; i++) {
-		uint64_t first = w->far->stripes[i] * FS_BLOCKS_PER_STRIPE;
-		uint64_t end = first + FS_BLOCKS_PER_STRIPE;
+static uint64_t cost_of(const struct counting *c)
+{
+	return c->done * COST_STRIPE + c->blocks * (has_outlines(c->fs) ? 1 : COST_KEY);
+}
 
-		if (w->far->stripes[i] < stripe)
-			continue;
-		first = first > w->at ? first : w->at;
-		end = end < w->end ? end : w->end;
-		n += end > first ? end - first : 0;
+static void count_stripe(void *arg)
+{
+	struct counting *c = arg;
+	uint64_t i = c->done++ * c->step % c->stripes, stripe = i ? c->far.stripes[i - 1] : 0;
+	struct walk w = {.fs = c->fs,
+			 .data_id = c->data_id,
+			 .at = stripe * FS_BLOCKS_PER_STRIPE,
+			 .end = u64_min((stripe + 1) * FS_BLOCKS_PER_STRIPE, c->end),
+			 .far = &(struct fs_stripe_set){.stripes = &stripe, .count = 1}};
+	int err;
+
+	w.outlines = has_outlines(c->fs) && w.end - w.at > KEYS_PER_SCAN &&
+		     !fs_is_claimed(c->fs, fs__number(fs__stripe_place(c->data_id, stripe), 0));
+	err = walk_blocks(&w, KEYS_PER_SCAN, count_run, c);
+	c->err = c->err ? c->err : err;
+}
+
+/* Near the golden section of @n, and coprime to it: such steps spread evenly, and reach all. */
+static uint64_t even_step(uint64_t n)
+{
+	for (uint64_t step = n * 618034 / 1000000;; step++) {
+		uint64_t a = n, b = step;
+
+		while (b) {
+			uint64_t rest = a % b;
+
+			a = b;
+			b = rest;
+		}
+		if (a == 1)
+			return step;
 	}
-	return n + (stripe == 0 ? FS_BLOCKS_PER_STRIPE - w->at : 0);
 }
 
-static uint64_t sectors(const struct fs_block_count *c, uint64_t more, uint64_t size)
+/* In whole rounds, so that the choice of stripes does not depend on timing. */
+static void count_stripes(struct counting *c)
 {
-	uint64_t n = (c->blocks + more) * SECTORS, cut = fs__blocks_end(size) - size;
+	c->step = even_step(c->stripes);
+	while (!c->err && c->done < c->stripes && cost_of(c) < COST_MAX) {
+		struct fiber_group jobs = {0};
 
-	if (c->blocks > 0 && c->last == fs__blocks_end(size) / BLOCK_SIZE - 1)
-		n -= cut / 512;
-	return n;
-}
-
-static int count(struct fs *fs, const struct fs_inode *rec, struct fs_block_count *c, uint64_t *out)
-{
-	struct fs_stripe_set far = {0};
-	struct walk w = {.fs = fs,
-			 .data_id = rec->data_id,
-			 .at = c->at,
-			 .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
-			 .far = &far,
-			 .scans_max = COUNT_SCANS_MAX};
-	int err = 0;
-
-	if (w.at < w.end && rec->size > STRIPE_SIZE)
-		err = fs__stripes_get(fs, rec->data_id, &far);
-	if (!err && w.at < w.end)
-		err = walk_blocks(&w, KEYS_PER_SCAN, count_run, c);
-	if (!err) {
-		c->at = w.at;
-		*out = sectors(c, at_most(&w), rec->size);
+		for (uint64_t n = u64_min(c->stripes - c->done, COUNT_JOBS); n > 0; n--)
+			if (n == 1 || fiber_group_start(&jobs, c->fs->b.fibers, count_stripe, c))
+				count_stripe(c);
+		fiber_group_join_forwarding(&jobs);
 	}
-	fs__stripes_release(&far);
-	return err;
-}
-
-static bool counts_for(const struct fs_block_count *c, const struct fs_inode *rec)
-{
-	return c->data_id == rec->data_id && c->data_version == rec->data_version;
-}
-
-static bool complete(const struct fs_block_count *c, const struct fs_inode *rec)
-{
-	uint64_t all = fs__blocks_end(rec->size) / BLOCK_SIZE;
-
-	return c->at >= all && c->blocks == all;
 }
 
 static uint64_t if_full(const struct fs_inode *rec)
@@ -345,40 +358,84 @@ static uint64_t if_full(const struct fs_inode *rec)
 	return (rec->size + 511) / 512;
 }
 
+static int count(struct fs *fs, const struct fs_inode *rec, struct fs_block_count *out, bool *full)
+{
+	struct counting c = {.fs = fs,
+			     .data_id = rec->data_id,
+			     .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
+			     .stripes = 1};
+	uint64_t began_ns = env_mono_ns(fs->b.env), now_ns;
+
+	if (rec->size > STRIPE_SIZE)
+		c.err = fs__stripes_get(fs, rec->data_id, &c.far);
+	for (uint32_t i = 0; i < c.far.count; i++)
+		c.stripes += c.far.stripes[i] * FS_BLOCKS_PER_STRIPE < c.end;
+	count_stripes(&c);
+	fs__stripes_release(&c.far);
+	if (c.err)
+		return c.err;
+	CHECK(c.done > 0);
+	*out = (struct fs_block_count){.data_id = rec->data_id, .data_version = rec->data_version};
+	/* An estimate is never 0: tar would take the file for one hole. */
+	if (c.done < c.stripes)
+		out->sectors = u64_min(u64_max(c.blocks, 1) * c.stripes / c.done * SECTORS, if_full(rec));
+	else
+		out->sectors = c.blocks * SECTORS - (c.has_last ? c.end * SECTORS - if_full(rec) : 0);
+	now_ns = env_mono_ns(fs->b.env);
+	if (cost_of(&c) > COST_SMALL && !fs->view)
+		out->rest_end_ns = now_ns + (now_ns - began_ns) * COUNT_REST;
+	*full = c.blocks == c.end;
+	return 0;
+}
+
+static bool counts_for(const struct fs_block_count *c, const struct fs_inode *rec)
+{
+	return c->data_id == rec->data_id && c->data_version == rec->data_version && !c->disturbed;
+}
+
 /* Of the state that @rec is, if the file is left alone meanwhile; at last of what was seen. */
 static int count_current(struct fs *fs, fs_ino ino, struct fs_inode *rec, uint64_t *out)
 {
-	struct fs_block_count *kept = count_slot(fs, rec->data_id), c;
-	struct fs_inode now;
-	int err;
+	for (unsigned looks = 0; rec->holes && looks < LOOKS_MAX; looks++) {
+		struct fs_block_count *kept = count_slot(fs, rec->data_id), c = *kept;
+		struct fs_inode now;
+		bool full = false;
+		int err;
 
-	for (unsigned i = 0;; i++) {
-		c = (struct fs_block_count){.data_id = rec->data_id,
-					    .data_version = rec->data_version};
-		if (counts_for(kept, rec))
-			c = *kept;
-		err = count(fs, rec, &c, out);
-		if (err || (counts_for(kept, rec) && c.at == kept->at))
-			return err;
-		err = fs__inode_get(fs, ino, &now);
+		*out = c.sectors;
+		if (counts_for(&c, rec))
+			return 0;
+		if (c.data_id == rec->data_id && env_mono_ns(fs->b.env) < c.rest_end_ns &&
+		    (c.disturbed || fs_written_here(fs, ino))) {
+			*out = u64_min(u64_max(c.sectors, SECTORS), if_full(rec));
+			return 0;
+		}
+		err = count(fs, rec, &c, &full);
+		if (!err)
+			err = fs__inode_get(fs, ino, &now);
 		if (err)
 			return err;
-		if (counts_for(&c, &now)) {
-			*kept = c;
-			*rec = now;
-			if (rec->holes && complete(&c, rec))
-				unmark(fs, ino, rec);
-			return 0;
-		}
-		if (i + 1 == LOOKS_MAX && now.data_id == rec->data_id)
+		*out = c.sectors;
+		c.disturbed = !counts_for(&c, &now);
+		*kept = c;
+		if (c.disturbed && looks + 1 == LOOKS_MAX && now.data_id == rec->data_id)
 			return 0;
 		*rec = now;
-		if (!rec->holes || i + 1 == LOOKS_MAX) {
-			*out = if_full(rec);
-			return 0;
-		}
-		kept = count_slot(fs, rec->data_id);
+		if (c.disturbed)
+			continue;
+		if (rec->holes && full)
+			unmark(fs, ino, rec);
+		return 0;
 	}
+	*out = if_full(rec);
+	return 0;
+}
+
+bool fs_seems_sparse(struct fs *fs, fs_ino ino)
+{
+	struct fs_inode rec;
+
+	return fs__hint_inode(fs, ino, &rec) && rec.holes;
 }
 
 int fs__unmarked_gap(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool *gap)

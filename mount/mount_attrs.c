@@ -126,5 +126,7 @@ static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 
 uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
+	if (mt->cfg->options->attr_timeout_ns && fs_seems_sparse(mt->fs, a->ino))
+		return 0; /* only the answer to stat(2) has counted the blocks */
 	return u64_max(exact_timeout_ns(mt, a), mt->cfg->options->attr_timeout_ns);
 }

@@ -170,6 +170,8 @@ test_kernel_timeouts_keep_old_answers() {
 	[ "$(stat -c %a "$MNT2/log")" = 600 ]
 	chmod 644 "$MNT2/log"
 	[ "$(stat -c %a "$MNT2/log" "$MNT/log" | sort -u)" = 644 ]
+	truncate -s 1G "$MNT/hole"
+	[ "$(stat -c %b "$MNT2/hole")" = 0 ]
 }
 test_fsck_is_clean() { "$PAXFS" fsck --endpoints "$(store_endpoints)"; }
 run_tests

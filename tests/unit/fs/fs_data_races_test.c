@@ -292,10 +292,8 @@ FSC_CASE(a_wrong_mark_goes)
 	fsc_write(f, 48 * MIB, some(MIB));
 	CHECK_TRUE(record(m, ino).holes);
 	before = m->x->passed;
-	(void)sectors(m, ino);
-	CHECK_TRUE(m->x->passed - before <= 8ull * (TXN_SCAN_PASSED_MAX + B));
-	CHECK_TRUE(record(m, ino).holes);
 	CHECK_U64_EQ(sectors(m, ino), 50 * MIB / 512);
+	CHECK_U64_EQ(m->x->passed, before);
 	rec = record(m, ino);
 	CHECK_FALSE(rec.holes);
 	before = m->x->passed;

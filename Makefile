@@ -267,9 +267,11 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	install -d $(DESTDIR)$(SBIN)
 	ln -sf $(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.paxfs
 	ln -sf $(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.fuse.paxfs # mount -o remount looks for this
+	ln -sf $(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/umount.fuse.paxfs
 	for page in $(MAN_PAGES); do sed 's/^\.Os$$/.Os paxfs $(VERSION)/; s|/usr/share/doc/|$(PREFIX)/share/doc/|' \
 		"man/$$page" | install -D -m 644 /dev/stdin "$(DESTDIR)$(MAN)/man$${page##*.}/$$page" || exit; done
 	echo '.so man8/mount.paxfs.8' | install -m 644 /dev/stdin $(DESTDIR)$(MAN)/man8/mount.fuse.paxfs.8
+	echo '.so man8/mount.paxfs.8' | install -m 644 /dev/stdin $(DESTDIR)$(MAN)/man8/umount.fuse.paxfs.8
 	$(if $(wildcard tools/completion.bash),install -D -m 644 tools/completion.bash \
 		$(DESTDIR)$(BASH_COMPLETIONS)/paxfs)
 	$(if $(SYSTEMD),install -D -m 644 -t $(DESTDIR)$(UNITS) $(SYSTEMD))
@@ -294,8 +296,8 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 
 uninstall: ## Remove what install put there
 	rm -f $(DESTDIR)$(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.paxfs \
-		$(DESTDIR)$(SBIN)/mount.fuse.paxfs
-	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) $(FUNCTION_PAGES) mount.fuse.paxfs.8)
+		$(DESTDIR)$(SBIN)/mount.fuse.paxfs $(DESTDIR)$(SBIN)/umount.fuse.paxfs
+	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) $(FUNCTION_PAGES) mount.fuse.paxfs.8 umount.fuse.paxfs.8)
 	rm -f $(addprefix $(DESTDIR)$(LIBDIR)/,$(SONAME) libpaxfs.so pkgconfig/paxfs.pc) \
 		$(DESTDIR)$(PREFIX)/include/paxfs.h $(DESTDIR)$(EXAMPLES)/bank.c
 	$(LDCONFIG)

@@ -64,6 +64,7 @@ struct mount_config {
 	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */
 	bool replaces_dead;	     /* a dead mount stays on the mount point until the store answers */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
+	void (*shrinking)(void); /* may be NULL. The ending mount has stored more of its queue */
 	void (*ending)(void *ctx); /* may be NULL. Once it has returned, nobody may call mount_stop */
 };
 

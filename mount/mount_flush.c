@@ -1,5 +1,7 @@
 /* FLUSH and FSYNC; what the flushes of -o cache=close mean for the kernel's pages; losses. */
 #include <errno.h>
+#include <fcntl.h>
+#include <linux/fuse.h>
 
 #include "base/err.h"
 #include "base/logger.h"
@@ -47,6 +49,17 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		p->sync_err = 0;
 	}
 	mount__locks_flush(req, ino, fi, err);
+}
+
+/* Databases take any error of fsync or of a synchronous write for lost data. */
+bool mount__outlasts_signal(const struct mount_request *r)
+{
+	const struct fuse_in_header *h = r->buf.mem;
+	const struct fuse_write_in *w = (const void *)(h + 1);
+	bool syncs = h->opcode == FUSE_FSYNC || h->opcode == FUSE_FSYNCDIR ||
+		     (h->opcode == FUSE_WRITE && w->flags & (O_DSYNC | O_DIRECT));
+
+	return syncs && mount__queues(r->mount) && !mount__caller_is_killed(r);
 }
 
 void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
@@ -142,7 +155,7 @@ void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err
 		(void)mount__refresh_ask(p);
 }
 
-/* After a session's time without the store, others may have taken the mount's locks. */
+/* Only the store knows whether the session lives, so silence is no reason to give up. */
 void mount__flush_last(struct mount *mt)
 {
 	const struct mount_options *o = mt->cfg->options;
@@ -159,8 +172,9 @@ void mount__flush_last(struct mount *mt)
 		log_info("storing %llu bytes of changes; a second signal drops them",
 			 (unsigned long long)stats.queued_bytes);
 	mt->last_flush = true;
-	lost = fs_flush_last(mt->fs, o->timeout_ns ? o->timeout_ns : o->session_ns);
+	lost = fs_flush_last(mt->fs, o->timeout_ns);
 	mt->last_flush = false;
+	fs_stats_get(mt->fs, &mt->queue.seen);
 	if (mt->dropped)
 		mt->err = msg_set(mt->msg, ERR_IO, "the mount has lost changes; see its log");
 	else if (lost > 0)

@@ -3,6 +3,7 @@
  * One flag lets files be mapped that are read and written past the page cache. Another one makes
  * SETXATTR say whether its caller may keep set-group-id. libfuse has both from 3.17 on. With older
  * versions the session sends through a function of ours, which adds them to libfuse's answer.
+ * The flag that asks for SYNCFS always goes that way.
  */
 #include <linux/fuse.h>
 #include <string.h>
@@ -12,20 +13,8 @@
 #include "base/logger.h"
 #include "mount/mount_internal.h"
 
-#ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP
-#define LIBFUSE_READS_SETXATTR_EXT true
-
-static void ask_for_new_flags(struct mount *mt, struct fuse_conn_info *conn)
-{
-	conn->want |= conn->capable & FUSE_CAP_SETXATTR_EXT;
-	if (!mt->cfg->options->no_direct_mmap)
-		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
-	mt->setxattr_ext = conn->want & FUSE_CAP_SETXATTR_EXT;
-	mt->direct_mmap = conn->want & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
-}
-#else
-#define LIBFUSE_READS_SETXATTR_EXT false
-#define DIRECT_IO_ALLOW_MMAP	   (1ull << 36) /* FUSE_DIRECT_IO_ALLOW_MMAP, from Linux 6.6 on */
+#define DIRECT_IO_ALLOW_MMAP (1ull << 36) /* FUSE_DIRECT_IO_ALLOW_MMAP, from Linux 6.6 on */
+#define HAS_SYNCFS	     (1ull << 44) /* FUSE_HAS_SYNCFS, from protocol 7.47 on */
 
 static uint64_t offered_flags(const struct mount_request *r)
 {
@@ -43,8 +32,8 @@ static void add_flags(struct mount *mt, struct iovec *iov, int count)
 	if (count != 2 || iov[1].iov_len < sizeof(*out))
 		return;
 	out = iov[1].iov_base;
-	mt->setxattr_ext = mt->init_flags & FUSE_SETXATTR_EXT;
-	mt->direct_mmap = mt->init_flags & DIRECT_IO_ALLOW_MMAP;
+	mt->setxattr_ext |= (mt->init_flags & FUSE_SETXATTR_EXT) != 0;
+	mt->direct_mmap |= (mt->init_flags & DIRECT_IO_ALLOW_MMAP) != 0;
 	out->flags |= (uint32_t)mt->init_flags;
 	out->flags2 |= (uint32_t)(mt->init_flags >> 32);
 }
@@ -66,22 +55,45 @@ static ssize_t receive(int fd, void *buf, size_t len, void *userdata)
 	return read(fd, buf, len);
 }
 
+/* ask_libfuse() returns the flags that this libfuse cannot ask for. */
+#ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP
+#define LIBFUSE_READS_SETXATTR_EXT true
+
+static uint64_t ask_libfuse(struct mount *mt, struct fuse_conn_info *conn)
+{
+	conn->want |= conn->capable & FUSE_CAP_SETXATTR_EXT;
+	if (!mt->cfg->options->no_direct_mmap)
+		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	mt->setxattr_ext = conn->want & FUSE_CAP_SETXATTR_EXT;
+	mt->direct_mmap = conn->want & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	return 0;
+}
+#else
+#define LIBFUSE_READS_SETXATTR_EXT false
+
+static uint64_t ask_libfuse(const struct mount *mt, const struct fuse_conn_info *conn)
+{
+	(void)conn;
+	return FUSE_SETXATTR_EXT | (mt->cfg->options->no_direct_mmap ? 0 : DIRECT_IO_ALLOW_MMAP);
+}
+#endif
+
 static void ask_for_new_flags(struct mount *mt, struct fuse_conn_info *conn)
 {
 	static const struct fuse_custom_io io = {.writev = send_answer, .read = receive};
-	uint64_t want = FUSE_INIT_EXT | FUSE_SETXATTR_EXT;
-	int err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));
+	uint64_t want = ask_libfuse(mt, conn) | (mount__queues(mt) ? HAS_SYNCFS : 0);
+	uint64_t offered = offered_flags(mt->current);
+	int err;
 
-	(void)conn;
-	if (!mt->cfg->options->no_direct_mmap)
-		want |= DIRECT_IO_ALLOW_MMAP;
+	if (!(want & offered))
+		return;
+	err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));
 	if (err)
-		log_warn("libfuse refuses custom I/O (%s): continuing as with -o nodirectmmap",
+		log_warn("libfuse refuses custom I/O (%s): continuing as on an older kernel",
 			 strerror(-err));
 	else
-		mt->init_flags = want & offered_flags(mt->current);
+		mt->init_flags = (want | FUSE_INIT_EXT) & offered;
 }
-#endif
 
 void mount__shorten_setxattr(struct mount_request *r)
 {

@@ -111,6 +111,13 @@ struct mount {
 		struct fiber_group teller;
 		uint64_t next_ns;
 	} full;
+	struct { /* mount_queue.c */
+		LIST_HEAD(, queue_socket) sockets;
+		struct queue_socket *listener; /* one of them, or NULL */
+		struct env_timer tick;
+		struct fs_stats seen;
+		uint64_t shrank_ns;
+	} queue;
 	struct { /* mount_attrs.c */
 		struct mount_timed *timed;
 		struct env_timer sweep;
@@ -207,6 +214,18 @@ void mount__op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fus
 void mount__dropped(void *mount, int err, fs_ino ino, const char *name);
 void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err);
 void mount__flush_last(struct mount *mt); /* from the drainer; a loss goes to mt->err */
+bool mount__outlasts_signal(const struct mount_request *r); /* it syncs, and its caller lives */
+
+/* ---- mount_queue.c: waiting for changes that are not durable yet ---- */
+bool mount__queues(const struct mount *mt);		/* cache=fsync or cache=close */
+uint64_t mount__queue_lost(struct mount *mt);		/* changes, since the mount began */
+int mount__queue_syncfs(const struct mount_request *r); /* returns an errno */
+/* Before the answer to STATFS. True: umount(8) asks, and must get an error. It then looks up the
+ * mount's type, and so finds the unmount helper. */
+bool mount__queue_statfs(const struct mount_request *r);
+void mount__queue_listen(struct mount *mt);
+void mount__queue_ending(struct mount *mt); /* these two: from the drainer */
+void mount__queue_ended(struct mount *mt);
 
 /* ---- mount_attrs.c: attributes that the kernel keeps; none of these waits ---- */
 /* Right before an answer with attributes: its timeout in the live tree. */
@@ -230,6 +249,10 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed nor exiting */
+/* Both are false for a caller that /proc does not show. */
+#define MOUNT_CALLER_NAME 16
+bool mount__caller_is_killed(const struct mount_request *r);
+bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME]);
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);

@@ -514,7 +514,8 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 {
 	struct fs_statfs s;
 	struct statvfs v;
-	int err = fs_statfs_at(mount__fs_of(req), ino, &s);
+	int err = mount__queue_statfs(mount__request()) ? ERR_UNSUPPORTED
+							: fs_statfs_at(mount__fs_of(req), ino, &s);
 
 	if (err) {
 		mount__reply_err(req, err);

@@ -202,6 +202,8 @@ static void patience_ends(struct env_timer *t)
 	TAILQ_FOREACH(r, &mt->requests, link) {
 		if (r->interrupted_ns == 0)
 			continue;
+		if (now - r->interrupted_ns >= MOUNT_PATIENCE_NS && mount__outlasts_signal(r))
+			r->interrupted_ns = now; /* the kernel reports only the first signal */
 		if (now - r->interrupted_ns >= MOUNT_PATIENCE_NS) {
 			fiber_interrupt(r->fiber);
 			r->interrupted_ns = 0;
@@ -247,6 +249,7 @@ static void drain_main(void *arg)
 	struct mount *mt = arg;
 
 	mt->drainer = fiber_self();
+	mount__queue_ending(mt);
 	mt->hurry.fire = hurry;
 	hurry(&mt->hurry);
 	while (mt->request_count > 0)
@@ -261,6 +264,7 @@ static void drain_main(void *arg)
 	close_fs(mt);
 	kv_client_close(mt->client);
 	mt->client = NULL;
+	mount__queue_ended(mt);
 	loop_stop(mt->loop);
 }
 
@@ -406,6 +410,7 @@ static int connect_store(struct mount *mt)
 	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);
 	cfg.name = name;
 	cfg.knows_volumes = true;
+	cfg.deferral_ns = mt->cfg->options->deferral_ns;
 	snprintf(mt->calls->digest.name, sizeof(mt->calls->digest.name), "%s", name);
 	cfg.memory = mt->cfg->memory;
 	kv_transport_net_trust(mt->transport, mt->cfg->trust);
@@ -501,6 +506,7 @@ static int mount_session(struct mount *mt)
 	if (statx(AT_FDCWD, mt->cfg->mountpoint, AT_STATX_DONT_SYNC, 0, &sx) == 0)
 		mt->device = makedev(sx.stx_dev_major, sx.stx_dev_minor);
 	mount__watchdog_start(mt);
+	mount__queue_listen(mt);
 	fd = fuse_session_fd(mt->session);
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) != 0)
 		err = ERR_IO;

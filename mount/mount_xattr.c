@@ -42,13 +42,13 @@ static bool refused(fuse_req_t req, const char *name)
 
 /* The status of the calling thread: what its request's header does not tell. Empty when it is gone,
  * or outside the mount's pid namespace. */
-static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
+static char *thread_status(pid_t thread, char text[STATUS_MAX])
 {
 	char path[64];
 	ssize_t n = 0;
 	int fd;
 
-	snprintf(path, sizeof(path), "/proc/%ld/status", (long)mount__caller_pid(req));
+	snprintf(path, sizeof(path), "/proc/%ld/status", (long)thread);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd >= 0) {
 		n = read(fd, text, STATUS_MAX - 1);
@@ -56,6 +56,18 @@ static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
 	}
 	text[n > 0 ? n : 0] = '\0';
 	return text;
+}
+
+static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
+{
+	return thread_status(mount__caller_pid(req), text);
+}
+
+static char *request_status(const struct mount_request *r, char text[STATUS_MAX])
+{
+	const struct fuse_in_header *h = r->buf.mem;
+
+	return thread_status(r->mount->own_proc ? (pid_t)h->pid : 0, text);
 }
 
 /* Without a status, root is taken to have all. */
@@ -70,13 +82,33 @@ static bool has_capability(fuse_req_t req, const char *status, unsigned cap)
 
 /* The kernel turns a fatal signal into SIGKILL for each thread. A thread that has taken it
  * closes its files after it has given up its memory. */
-bool mount__caller_survives(fuse_req_t req)
+static bool survives(const char *status)
 {
-	char status[STATUS_MAX];
-	const char *line = strstr(caller_status(req, status), "\nSigPnd:");
+	const char *line = strstr(status, "\nSigPnd:");
 
 	return line && strstr(status, "\nVmSize:") &&
 	       !(strtoull(line + 8, NULL, 16) >> (SIGKILL - 1) & 1);
+}
+
+bool mount__caller_survives(fuse_req_t req)
+{
+	char status[STATUS_MAX];
+
+	return survives(caller_status(req, status));
+}
+
+bool mount__caller_is_killed(const struct mount_request *r)
+{
+	char status[STATUS_MAX];
+
+	return strstr(request_status(r, status), "\nSigPnd:") && !survives(status);
+}
+
+bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME])
+{
+	char status[STATUS_MAX];
+
+	return sscanf(request_status(r, status), "Name: %15[^\n]", name) == 1;
 }
 
 static bool in_group(fuse_req_t req, const char *status, uint32_t gid)

@@ -85,7 +85,7 @@ _paxfs_value() {
 	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
 	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | txn:--wait | node:--slow) COMPREPLY=() ;;
 	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
-	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | \
+	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | umount:-t | \
 		*:--timeout | *:--join | *:--listen | *:--advertise | \
 		*:--expect | cas:-x | *:--id | *:--nodes | *:--groups | *:--memory | *:--bootstrap | \
 		*:--ready-fd | *:--clients | *:--size | *:--reads | *:--duration | *:--keys | \
@@ -150,7 +150,7 @@ _paxfs() {
 		*) _paxfs_words 'begin diff commit abort ls --' ;;
 		esac
 		;;
-	mount:* | slow:*) _paxfs_files -d ;;
+	mount:* | umount:* | slow:*) _paxfs_files -d ;;
 	where:* | watch:* | backup:* | restore:*) _paxfs_files ;;
 	mput:*) # KEY=@FILE is several words to readline, but @ stays with the last one
 		[[ $prev == *@ ]] && mapfile -t COMPREPLY < <(compgen -P @ -f -- "$cur")

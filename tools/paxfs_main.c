@@ -18,6 +18,7 @@ static const struct cli_command commands[] = {
 	{"init", cmd_init, "make running servers into a cluster that is open to all"},
 	{"access", cmd_access, "list, grant or revoke access; close an open store"},
 	{"mount", cmd_mount, "mount the file system"},
+	{"umount", cmd_umount, "unmount, and wait until all changes are stored"},
 	{"txn", cmd_txn, "run any command as one atomic transaction"},
 	{"snapshot", cmd_snapshot, "take, list, compare or restore snapshots"},
 	{"volume", cmd_volume, "make or list directories with a quota"},
@@ -79,7 +80,7 @@ static const struct {
 } elsewhere[] = {
 	{"cat", "get"},		{"read", "get"},       {"set", "put"},	   {"write", "put"},
 	{"rm", "del"},		{"mv", "swap"},	       {"up", "local up"}, {"start", "local up"},
-	{"down", "local down"}, {"stop", "local down"},
+	{"down", "local down"}, {"stop", "local down"}, {"unmount", "umount"},
 };
 
 static int no_command(const char *name)
@@ -97,9 +98,6 @@ static int no_command(const char *name)
 	for (size_t i = 0; i < sizeof(elsewhere) / sizeof(elsewhere[0]); i++)
 		if (strcmp(elsewhere[i].word, name) == 0)
 			s.best = elsewhere[i].meant;
-	if (strcmp(name, "umount") == 0 || strcmp(name, "unmount") == 0)
-		return cli_error(CLI_USAGE, "there is no command \"%s\": umount(8) ends a mount",
-				 name);
 	if (s.best)
 		return cli_error(CLI_USAGE, "there is no command \"%s\"; did you mean `paxfs %s`?",
 				 name, s.best);
@@ -129,6 +127,8 @@ int main(int argc, char **argv)
 	if (argc > 0 && (strcmp(base_name(argv[0]), "mount.paxfs") == 0 ||
 			 strcmp(base_name(argv[0]), "mount.fuse.paxfs") == 0))
 		return interrupt_end(cmd_mount_helper(argc, argv));
+	if (argc > 0 && strcmp(base_name(argv[0]), "umount.fuse.paxfs") == 0)
+		return cmd_umount_helper(argc, argv);
 	name = argc > 1 ? argv[1] : "";
 	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || parse_is(name, "help")) {
 		if (argc > 2 && argv[2][0] != '-' && !parse_is(argv[2], "help") &&

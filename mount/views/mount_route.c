@@ -233,6 +233,10 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	struct mount *mt = r->mount;
 	struct mount_view *view;
 
+	if (h->opcode == FUSE_SYNCFS) { /* libfuse 3.14 does not know it */
+		*errnum = mount__queue_syncfs(r);
+		return ROUTE_REFUSED;
+	}
 	if (p.unknown) { /* a newer libfuse would serve it; the kernel falls back on an older request */
 		*errnum = ENOSYS;
 		return ROUTE_REFUSED;

@@ -50,7 +50,7 @@ bool mount_row_parse(char *line, struct mount_row *out)
 {
 	struct mount_row r = {.line = line};
 	char *rest = line, *tail = strstr(line, " - "), *minor;
-	const char *type;
+	const char *type, *options, *owner;
 	unsigned major;
 
 	r.id = (unsigned)strtoul(next_field(&rest), NULL, 10);
@@ -67,7 +67,10 @@ bool mount_row_parse(char *line, struct mount_row *out)
 	r.paxfs = mount_type_is_paxfs(type);
 	r.autofs = strcmp(type, "autofs") == 0;
 	r.source = next_field(&rest);
-	r.flags |= flags_of(next_field(&rest)) & ST_RDONLY;
+	options = next_field(&rest);
+	r.flags |= flags_of(options) & ST_RDONLY;
+	owner = strstr(options, ",user_id=");
+	r.owner = owner ? (uid_t)strtoul(owner + strlen(",user_id="), NULL, 10) : 0;
 	*out = r;
 	return true;
 }

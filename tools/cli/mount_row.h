@@ -13,6 +13,7 @@ struct mount_row {
 	const char *root;   /* the directory of its file system that it shows */
 	const char *place;  /* where */
 	const char *source; /* of paxfs: the endpoints, or fsname= */
+	uid_t owner;	    /* of FUSE: who has mounted it */
 	bool paxfs, autofs;
 	/* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
 	unsigned long flags;

@@ -21,6 +21,7 @@
 #include "tools/commands/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
+#include "tools/commands/log_syslog.h"
 #include "tools/commands/persist.h"
 #include "tools/commands/remount.h"
 #include "tools/commands/service.h"
@@ -33,7 +34,7 @@ static const char help[] =
 	"       paxfs mount [--token-file FILE] [--persist] [A,B,C] MNT [-o OPTIONS]\n"
 	"       mount -t paxfs A,B,C MNT [-o OPTIONS]\n\n"
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
-	"once the mount works. umount(8) ends it.\n\n"
+	"once the mount works. `paxfs umount` or umount(8) ends it.\n\n"
 	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=TIME,\n"
 	"                       cache=fsync, cache=close, nolease, snapshot=NAME,\n"
 	"                       subdir=PATH, export, metrics=HOST:PORT and others;\n"
@@ -45,7 +46,7 @@ static const char help[] =
 	"  -t, --timeout TIME   how long to try to reach the store (default 30s; 0: for\n"
 	"                       ever)\n"
 	"  -L, --log FILE       append log lines to FILE (default: standard error with\n"
-	"                       -f, none without it)\n"
+	"                       -f, syslog without it)\n"
 	"      --ready-fd FD    write a newline to FD once the store is mounted\n"
 	"  -v, --verbose        log debug messages, too\n"
 	"  -h, --help           print this summary\n";
@@ -122,6 +123,7 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 				   .mountpoint = a->mountpoint,
 				   .options = &a->options,
 				   .admitted = on_admitted,
+				   .shrinking = service_extend,
 				   .replaces_dead = a->replaces_dead,
 				   .connect_timeout_ns = a->timeout_ns};
 	int err = a->log ? logger_open(a->log, m) : 0;
@@ -172,11 +174,17 @@ static _Noreturn void background_child(struct mount_args *a, const char *endpoin
 	if (report > 3)
 		close_range(3, (unsigned)report - 1, 0); /* what the caller has open is not ours */
 	close_range((unsigned)report + 1, ~0u, 0);
+	if (a->options.cache_fsync || a->options.cache_close)
+		persist_guard_queue();
 	a->replaces_dead = persist_supervise(a->mountpoint, report);
 	a->ready_fd = a->replaces_dead ? -1 : report;
+	if (!a->log)
+		log_syslog_start();
 	err = serve(a, endpoints, &m);
 	if (err && a->ready_fd >= 0)
 		dprintf(report, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
+	else if (err)
+		log_error(LOG_NAME, m.text[0] ? m.text : err_text(err));
 	_exit(err ? CLI_FAILED : CLI_OK);
 }
 

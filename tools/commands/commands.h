@@ -9,6 +9,7 @@ int cmd_create(int argc, char **argv); /* cmd_init.c */
 int cmd_access(int argc, char **argv);
 int cmd_local(int argc, char **argv);
 int cmd_mount(int argc, char **argv);
+int cmd_umount(int argc, char **argv);
 int cmd_txn(int argc, char **argv);
 int cmd_snapshot(int argc, char **argv);
 int cmd_status(int argc, char **argv);
@@ -43,5 +44,6 @@ int cmd_bench(int argc, char **argv);
 
 /* argv[0] is mount.paxfs: the conventions of mount(8) (cmd_mount.c). */
 int cmd_mount_helper(int argc, char **argv);
+int cmd_umount_helper(int argc, char **argv); /* umount.fuse.paxfs, for umount(8) */
 
 #endif

@@ -173,6 +173,12 @@ static bool in_mount_unit(void)
 	return found;
 }
 
+void persist_guard_queue(void)
+{
+	if (in_mount_unit())
+		service_start_soon("paxfs-flush.service");
+}
+
 /* The directory below the mount. -1 for autofs, which a descriptor would keep from expiring. */
 static int open_bare(const char *path)
 {

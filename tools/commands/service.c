@@ -16,9 +16,9 @@
 
 #define FILE_MAX 65536u
 
-bool service_ctl(const char *verb, const char *unit)
+static bool systemctl(const char *option, const char *verb, const char *unit)
 {
-	const char *argv[] = {"systemctl", "--quiet", verb, unit, NULL};
+	const char *argv[] = {"systemctl", option, verb, unit, NULL};
 	posix_spawn_file_actions_t actions;
 	int status = -1;
 	pid_t pid;
@@ -29,6 +29,16 @@ bool service_ctl(const char *verb, const char *unit)
 		(void)waitpid(pid, &status, 0);
 	posix_spawn_file_actions_destroy(&actions);
 	return status == 0;
+}
+
+bool service_ctl(const char *verb, const char *unit)
+{
+	return systemctl("--quiet", verb, unit);
+}
+
+void service_start_soon(const char *unit)
+{
+	(void)systemctl("--no-block", "start", unit);
 }
 
 int service_check(const char *unit)
@@ -131,9 +141,8 @@ bool service_is_self(void)
 	return getenv("NOTIFY_SOCKET") && text && cli_parse_u64(text, pid, pid, &pid);
 }
 
-void service_ready(void)
+static void notify(const char *text)
 {
-	static const char ready[] = "READY=1";
 	const char *path = getenv("NOTIFY_SOCKET");
 	struct sockaddr_un to = {.sun_family = AF_UNIX};
 	int fd = path && service_is_self() ? socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
@@ -141,6 +150,16 @@ void service_ready(void)
 	if (fd < 0)
 		return;
 	snprintf(to.sun_path, sizeof(to.sun_path), "%s", path);
-	(void)sendto(fd, ready, strlen(ready), 0, (struct sockaddr *)&to, sizeof(to));
+	(void)sendto(fd, text, strlen(text), 0, (struct sockaddr *)&to, sizeof(to));
 	close(fd);
+}
+
+void service_ready(void)
+{
+	notify("READY=1");
+}
+
+void service_extend(void)
+{
+	notify("EXTEND_TIMEOUT_USEC=90000000");
 }

@@ -15,6 +15,7 @@ struct service_file { /* all borrowed */
 int service_check(const char *unit); /* the caller is root, and systemd runs and knows the unit */
 bool service_ctl(const char *verb,
 		 const char *unit); /* systemctl has succeeded; @unit may be NULL */
+void service_start_soon(const char *unit); /* does not wait for the unit */
 bool service_has_file(const char *dir, const char *name);
 /* Fails if the file exists, and does not end with @tail. */
 int service_check_file(const struct service_file *f, const char *tail);
@@ -23,5 +24,6 @@ int service_install(const char *unit, struct service_file *files, unsigned count
 
 bool service_is_self(void); /* this is the main process of a service with Type=notify */
 void service_ready(void);   /* if so, tells systemd that it has started */
+void service_extend(void);  /* if so, asks for another 90 s to stop */
 
 #endif

@@ -9,12 +9,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/cli/caller.h"
+#include "tools/cli/queue_watch.h"
 #include "tools/local/local.h"
 #include "tools/local/mount_users.h"
 #include "tools/local/process.h"
 #include "tools/output/screen.h"
 
 #define STOP_NS	   (15 * NS_PER_S)
+#define STALL_NS   (5 * NS_PER_S) /* of the mount's queue */
 #define FINISH_S   10  /* for programs that use the mount */
 #define LOOK_AGAIN 200 /* ms */
 
@@ -184,6 +186,30 @@ static int stop_all(const struct local_store *s)
 	return all ? CLI_OK : CLI_FAILED;
 }
 
+/* The mount gets little time to end, so it stores its queue before. */
+static int flush_and_stop(const struct local_store *s, bool force)
+{
+	char *path = local_store_pid_path(s, local_store_mounter(s));
+	pid_t pid = process_running(path);
+	struct queue_watch *w = pid ? queue_watch_open(0, 0, pid) : NULL;
+	struct queue_outcome o = queue_watch_wait(w, STALL_NS);
+	int rc;
+
+	if (o.bytes > 0 && !force) {
+		rc = cli_error(CLI_FAILED, "the mount cannot store its changes: start the nodes with "
+			       "`paxfs local up`, or drop the changes with --force");
+	} else {
+		rc = stop_all(s);
+		o = queue_watch_wait(w, STALL_NS);
+		if (o.lost > 0 || o.died)
+			rc = cli_error(force ? rc : CLI_FAILED, "the mount %s lost changes",
+				       o.lost > 0 ? "has" : "may have");
+	}
+	queue_watch_free(w);
+	mem_free(path);
+	return rc;
+}
+
 int local_down(const struct local_args *a)
 {
 	struct local_store s;
@@ -197,7 +223,7 @@ int local_down(const struct local_args *a)
 	if (local_store_load(&s, a->data, &m) != 0) /* as whoever held it has left it */
 		rc = cli_error(CLI_FAILED, "%s", m.text);
 	else if (all_ours(&s) && (a->force || may_unmount(&s)))
-		rc = stop_all(&s);
+		rc = flush_and_stop(&s, a->force);
 	local_store_release(&s);
 	local_store_unlock(lock);
 	return rc;

@@ -1,0 +1,200 @@
+#include "tools/cli/queue_watch.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/env.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "observe/health/status_size.h"
+#include "tools/output/progress_line.h"
+
+#define LOOK_MS	   10
+#define QUIET_NS   NS_PER_S /* a shorter wait shows no progress */
+#define DISCARD_NS (10 * NS_PER_S)
+
+static uint64_t now_ns(void)
+{
+	struct timespec t;
+
+	clock_gettime(CLOCK_MONOTONIC, &t);
+	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+}
+
+/* Anybody may take such a name, so the listener's user decides. */
+static struct queue_watch *connect_to(const struct queue_name *name, uid_t uid, pid_t pid)
+{
+	struct sockaddr_un address;
+	struct ucred peer;
+	socklen_t len = queue_address(name, &address), peer_len = sizeof(peer);
+	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	if (fd < 0)
+		return NULL;
+	if (connect(fd, (struct sockaddr *)&address, len) == 0 &&
+	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_len) == 0 &&
+	    (pid ? peer.pid == pid : peer.uid == uid)) {
+		struct queue_watch w = {.name = *name, .pid = peer.pid, .fd = fd};
+
+		return mem_must_dup(&w, sizeof(w));
+	}
+	close(fd);
+	return NULL;
+}
+
+/* A line of /proc/net/unix. Connections have their listener's name, but not its flags. */
+static bool parse_listener(const char *line, struct queue_name *n)
+{
+	/* NOLINTNEXTLINE(cert-err34-c): a wrong number only names no socket */
+	return sscanf(line, "%*s %*s %*s 00010000 %*s %*s %*s @" QUEUE_SOCKET, &n->device,
+		      &n->started_ns, &n->queues) == 3;
+}
+
+struct queue_watch *queue_watch_open(uid_t uid, dev_t device, pid_t pid)
+{
+	FILE *f = fopen("/proc/net/unix", "re");
+	struct queue_watch *list = NULL;
+	char line[256];
+
+	while (f && fgets(line, sizeof(line), f)) {
+		struct queue_name n;
+		struct queue_watch *w;
+
+		if (!parse_listener(line, &n) || (device && n.device != device) ||
+		    (device && list && n.started_ns < list->name.started_ns))
+			continue;
+		w = connect_to(&n, uid, pid);
+		if (!w)
+			continue;
+		if (device)
+			queue_watch_free(list);
+		else
+			w->next = list;
+		list = w;
+	}
+	if (f)
+		(void)fclose(f);
+	return list;
+}
+
+void queue_watch_free(struct queue_watch *list)
+{
+	while (list) {
+		struct queue_watch *next = list->next;
+
+		close(list->fd);
+		mem_free(list);
+		list = next;
+	}
+}
+
+static void take_status(struct queue_watch *w, const struct queue_status *s)
+{
+	if (!w->heard)
+		w->batch = s->batch_last;
+	if (s->state == QUEUE_ENDING)
+		w->shrank_ns = now_ns() - u64_min(s->stalled_ns, now_ns());
+	else if (s->batch_done > w->status.batch_done || s->bytes < w->status.bytes)
+		w->shrank_ns = now_ns();
+	w->status = *s;
+	w->heard = true;
+	w->asked = false;
+	w->done = s->state == QUEUE_ENDED ||
+		  (s->state == QUEUE_SERVING && s->batch_done >= w->batch);
+}
+
+/* A mount that ends with an unread question causes one ECONNRESET, before its last status. */
+static void ask(struct queue_watch *w)
+{
+	while (!w->done) {
+		struct queue_status s = {0};
+		ssize_t n = recv(w->fd, &s, sizeof(s), 0);
+
+		if (n > 0)
+			take_status(w, &s);
+		else if (n == 0)
+			w->done = w->died = true;
+		else if (errno != ECONNRESET)
+			break;
+	}
+	if (!w->done && !w->asked)
+		w->asked = send(w->fd, "?", 1, MSG_NOSIGNAL) == 1;
+}
+
+/* Asks each mount once. *@shrank_ns is the latest progress of those that are not done. */
+static struct queue_outcome ask_all(struct queue_watch *list, uint64_t *shrank_ns)
+{
+	struct queue_outcome o = {0};
+
+	*shrank_ns = 0;
+	for (struct queue_watch *w = list; w; w = w->next) {
+		ask(w);
+		o.lost += w->status.lost;
+		o.died |= w->died;
+		if (w->done)
+			continue;
+		o.stalled = true;
+		o.bytes += w->status.bytes;
+		*shrank_ns = u64_max(*shrank_ns, w->shrank_ns);
+	}
+	return o;
+}
+
+static void show(struct progress_line *line, uint64_t bytes, uint64_t stalled_ns)
+{
+	struct msg text = {"waiting for the mount's process"};
+	char size[16];
+
+	status_size(size, bytes);
+	if (bytes > 0)
+		msg_set(&text, 0, "storing changes: %s left", size);
+	if (stalled_ns >= 3 * NS_PER_S)
+		msg_add(&text, "; no progress for %llu s",
+			(unsigned long long)(stalled_ns / NS_PER_S));
+	progress_line_show(line, &text, now_ns());
+}
+
+struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_ns)
+{
+	struct progress_line line = {0};
+	uint64_t begin_ns = now_ns(), shrank_ns;
+	struct queue_outcome o;
+
+	for (struct queue_watch *w = list; w; w = w->next) {
+		w->done = !w->name.queues || w->status.state == QUEUE_ENDED;
+		w->heard = false;
+		w->shrank_ns = begin_ns;
+	}
+	for (;;) {
+		o = ask_all(list, &shrank_ns);
+		if (!o.stalled || (stall_ns && now_ns() - shrank_ns >= stall_ns))
+			break;
+		if (now_ns() - begin_ns >= QUIET_NS)
+			show(&line, o.bytes, now_ns() - shrank_ns);
+		(void)poll(NULL, 0, LOOK_MS);
+	}
+	progress_line_clear(&line);
+	return o;
+}
+
+/* The signal repeats: the mount may not have had a first one. */
+struct queue_outcome queue_watch_discard(struct queue_watch *list)
+{
+	uint64_t end_ns = now_ns() + DISCARD_NS, shrank_ns;
+
+	for (;;) {
+		struct queue_outcome o = ask_all(list, &shrank_ns);
+
+		if (!o.stalled || now_ns() >= end_ns)
+			return o;
+		for (const struct queue_watch *w = list; w; w = w->next)
+			if (!w->done && w->pid > 0 && w->status.state == QUEUE_ENDING &&
+			    w->status.batch_done < w->status.batch_last)
+				(void)kill(w->pid, SIGTERM);
+		(void)poll(NULL, 0, 10 * LOOK_MS);
+	}
+}

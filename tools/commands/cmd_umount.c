@@ -1,0 +1,260 @@
+/* `paxfs umount`, and umount.fuse.paxfs, the helper of umount(8). */
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "tools/cli/cli.h"
+#include "tools/cli/queue_watch.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/txn/mount_table.h"
+
+enum { UMOUNT_USAGE = 1, UMOUNT_FAILED = 32 }; /* exit codes of umount(8) */
+
+#define HASTY_NS (5 * NS_PER_S) /* umount -l and -f wait so long for progress */
+#define LOOK_MS	 10
+
+static const char help[] =
+	"usage: paxfs umount [OPTIONS] MNT\n"
+	"       paxfs umount [OPTIONS] --wait\n\n"
+	"Unmounts MNT, and waits until the store has all of the mount's changes. Fails if\n"
+	"the mount has lost any. After Ctrl-C, the mount goes on storing them.\n\n"
+	"  -w, --wait           unmount nothing; wait for the changes of all your mounts,\n"
+	"                       including those that are unmounted already\n"
+	"  -t, --timeout TIME   exit with 3 after TIME without progress (default: never)\n"
+	"      --discard        after that timeout, drop the remaining changes\n"
+	"  -o, --output FORMAT  text (default) or json\n"
+	"  -h, --help           print this summary\n";
+
+struct umount_args {
+	const char *path;
+	uint64_t stall_ns;
+	bool wait, discard, json;
+	bool helper, hasty;
+	char flags[16];	       /* for umount(8) */
+	const char *namespace; /* likewise; or NULL */
+};
+
+/* ---- finding the mount ---- */
+
+static const struct mount_row *row_at(const struct mount_table *t, const char *place)
+{
+	for (size_t i = t->count; i-- > 0;) /* the last one is on top */
+		if (strcmp(t->rows[i].place, place) == 0)
+			return &t->rows[i];
+	return NULL;
+}
+
+/* A look into the mount may hang or fail, so the last component is resolved only if necessary. */
+static const struct mount_row *find_row(const struct mount_table *t, const char *path)
+{
+	char *dir = mem_must_strdup(path), *base = mem_must_strdup(path), real[PATH_MAX];
+	const struct mount_row *row = row_at(t, path);
+
+	if (!row && realpath(dirname(dir), real)) {
+		char *place = mem_must_printf("%s/%s", real[1] ? real : "", basename(base));
+
+		row = row_at(t, place);
+		mem_free(place);
+	}
+	if (!row && realpath(path, real))
+		row = row_at(t, real);
+	mem_free(dir);
+	mem_free(base);
+	return row && row->paxfs ? row : NULL;
+}
+
+/* ---- unmounting ---- */
+
+/* These programs know who may unmount, and umount(8) keeps its table of options. Returns their exit
+ * status. */
+static int detach(const struct umount_args *a, const char *place)
+{
+	const char *as_user[] = {"fusermount3", "-u", place, NULL};
+	const char *usual[] = {"umount", a->flags, place, a->namespace ? "-N" : NULL, a->namespace,
+			       NULL};
+	const char **argv = a->helper || geteuid() == 0 ? usual : as_user;
+	int status = -1, error;
+	pid_t pid;
+
+	error = posix_spawnp(&pid, argv[0], NULL, NULL, (char *const *)argv, environ);
+	if (error)
+		return cli_error(UMOUNT_FAILED, "cannot run %s: %s", argv[0], strerror(error));
+	(void)waitpid(pid, &status, 0);
+	return WIFEXITED(status) ? WEXITSTATUS(status) : UMOUNT_FAILED;
+}
+
+/* For a mount without a socket: a dead one, one of version 0.4, or one in another network
+ * namespace. A child calls fsync, so that the wait can end. Returns an errno. */
+static int sync_root(const char *place, uint64_t timeout_ns)
+{
+	int status = -1;
+	pid_t pid = fork();
+
+	if (pid == 0) {
+		int fd;
+
+		closefrom(0);
+		fd = open(place, O_RDONLY | O_CLOEXEC);
+		_exit(fd >= 0 && fsync(fd) == 0 ? 0 : errno);
+	}
+	if (pid < 0)
+		return errno;
+	for (uint64_t ns = 0; waitpid(pid, &status, WNOHANG) == 0; ns += LOOK_MS * NS_PER_MS) {
+		if (timeout_ns && ns >= timeout_ns) {
+			(void)kill(pid, SIGKILL);
+			return ETIMEDOUT;
+		}
+		(void)poll(NULL, 0, LOOK_MS);
+	}
+	return WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
+}
+
+static int print_json(const struct queue_outcome *o, int rc)
+{
+	json_t *result = json_pack("{s:b, s:I, s:I}", "stored", rc == CLI_OK, "queued_bytes",
+				   (json_int_t)o->bytes, "lost_changes", (json_int_t)o->lost);
+	int printed = json_print(result, JSON_COMPACT);
+
+	return rc ? rc : printed;
+}
+
+/* Takes @list. */
+static int await_end(const struct umount_args *a, struct queue_watch *list)
+{
+	struct queue_outcome o = queue_watch_wait(list, a->stall_ns);
+	const char *who = a->wait ? "a mount" : "the mount";
+	int rc = CLI_OK;
+
+	if (o.stalled && a->discard)
+		o = queue_watch_discard(list);
+	queue_watch_free(list);
+	if (o.stalled)
+		rc = cli_error(a->hasty ? CLI_OK : CLI_UNREACHABLE,
+			       "%s has not finished storing its changes; its process goes on, and "
+			       "`paxfs umount --wait` waits for it",
+			       who);
+	if (o.lost > 0)
+		rc = cli_error(CLI_FAILED, "%s has lost %llu change%s; its log names the files",
+			       who, (unsigned long long)o.lost, o.lost == 1 ? "" : "s");
+	if (o.died)
+		rc = cli_error(CLI_FAILED, "the process of %s has died: changes may be lost", who);
+	return a->json ? print_json(&o, rc) : rc;
+}
+
+/* Scripts remove dead mounts with umount(8), so the helper fails only for a known loss. */
+static int unmount_unwatched(const struct umount_args *a, const char *place)
+{
+	int error = sync_root(place, a->stall_ns), rc = CLI_OK;
+
+	if (error == ETIMEDOUT && !a->hasty)
+		return cli_error(CLI_UNREACHABLE, "%s stays mounted: fsync has timed out", place);
+	if (detach(a, place) != 0)
+		return CLI_FAILED;
+	if (error == ENOTCONN && !a->helper)
+		rc = cli_error(CLI_FAILED, "unmounted %s, but its process had died: any queued "
+			       "changes are lost", place);
+	else if (error == EIO || (error && !a->helper))
+		rc = cli_error(CLI_FAILED, "unmounted %s, but changes may be lost: fsync: %s",
+			       place, strerror(error));
+	return a->json ? print_json(&(struct queue_outcome){0}, rc) : rc;
+}
+
+static int unmount_row(const struct umount_args *a, const struct mount_row *row)
+{
+	struct queue_watch *w =
+		queue_watch_open(geteuid() == 0 ? row->owner : geteuid(), row->device, 0);
+
+	if (!w)
+		return unmount_unwatched(a, row->place);
+	if (detach(a, row->place) == 0)
+		return await_end(a, w);
+	queue_watch_free(w);
+	return CLI_FAILED;
+}
+
+static int unmount(const struct umount_args *a)
+{
+	struct mount_table t = {0};
+	int rc = mount_table_read(&t);
+	const struct mount_row *row = rc || a->namespace ? NULL : find_row(&t, a->path);
+
+	signal(SIGCHLD, SIG_DFL);
+	if (row)
+		rc = unmount_row(a, row);
+	else if (a->helper)
+		rc = detach(a, a->path);
+	else if (rc == CLI_OK)
+		rc = cli_error(CLI_FAILED, "%s is not the mount point of a paxfs mount", a->path);
+	mount_table_release(&t);
+	return rc;
+}
+
+/* ---- command lines ---- */
+
+/* -i: no helper. -c, which only root may give: no look into the mount. */
+static void args_init(struct umount_args *a)
+{
+	*a = (struct umount_args){.flags = {'-', 'i', geteuid() == 0 ? 'c' : '\0'}};
+}
+
+int cmd_umount(int argc, char **argv)
+{
+	static const struct option longs[] = {
+		{"wait", no_argument, NULL, 'w'},    {"timeout", required_argument, NULL, 't'},
+		{"discard", no_argument, NULL, 'D'}, {"output", required_argument, NULL, 'o'},
+		{"help", no_argument, NULL, 'h'},    {0}};
+	struct umount_args a;
+	int c, rc = CLI_OK;
+
+	args_init(&a);
+	while (rc == CLI_OK && (c = getopt_long(argc, argv, "wt:o:h", longs, NULL)) != -1) {
+		switch (c) {
+		case 'w': a.wait = true; break;
+		case 'D': a.discard = true; break;
+		case 't': rc = cli_timeout("umount", optarg, &a.stall_ns); break;
+		case 'o': rc = cli_output("umount", optarg, &a.json); break;
+		case 'h': fputs(help, stdout); return CLI_OK;
+		default: return cli_bad_option("umount", argv, longs, c);
+		}
+	}
+	if (rc != CLI_OK)
+		return rc;
+	if (!a.wait && optind == argc)
+		return cli_usage("umount", "give a mount point, or --wait");
+	a.path = a.wait ? NULL : argv[optind++];
+	if (optind < argc)
+		return cli_unexpected("umount", argv[optind]);
+	if (a.discard && !a.stall_ns)
+		return cli_usage("umount", "--discard needs --timeout");
+	return a.path ? unmount(&a) : await_end(&a, queue_watch_open(geteuid(), 0, 0));
+}
+
+int cmd_umount_helper(int argc, char **argv)
+{
+	struct umount_args a;
+	int c;
+
+	args_init(&a);
+	a.helper = true;
+	while ((c = getopt(argc, argv, "flnrvt:N:")) != -1 && c != '?') {
+		if (c == 'N')
+			a.namespace = optarg;
+		else if (c != 't' && !strchr(a.flags, c))
+			a.flags[strlen(a.flags)] = (char)c;
+	}
+	if (c == '?' || optind != argc - 1)
+		return cli_error(UMOUNT_USAGE, "usage: umount.fuse.paxfs MNT [-flnrv] [-N NAMESPACE]");
+	a.path = argv[optind];
+	a.hasty = strpbrk(a.flags, "fl") != NULL;
+	a.stall_ns = a.hasty ? HASTY_NS : 0;
+	return unmount(&a) == CLI_OK ? 0 : UMOUNT_FAILED;
+}

@@ -65,6 +65,8 @@
 	X(scrub_interval_seconds, GAUGE, NULL, NULL, "The option --scrub-interval") \
 	X(repairs, COUNTER, NULL, NULL, "Damaged replicas that this node has replaced by a sound copy") \
 	X(replicas_damaged, GAUGE, NULL, NULL, "Replicas on this node that wait for their repair") \
+	X(mounts_with_lost_changes, GAUGE, NULL, NULL, \
+	  "Mounts that told this node of dropped changes: in the last 15 min, or still read-only") \
 	/* groups on a node */ \
 	X(group_leader, GAUGE, "group", NULL, "1 if this node leads and serves the group") \
 	X(group_leader_known, GAUGE, "group", NULL, "1 if this member knows a leader of the group") \

@@ -238,6 +238,15 @@ groups:
             Run `paxfs slow` to see where they wait, and `paxfs top` to see who causes the load.
             See docs/troubleshooting.md#slow
 
+      - alert: PaxfsChangesLost
+        expr: max by (job) (paxfs_mounts_with_lost_changes) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A mount of {{ $labels.job }} has dropped changes that programs had made"
+          description: >-
+            Run `paxfs health` and `paxfs clients` to find the mount. Its log names the files.
+            See docs/troubleshooting.md#lost-changes
+
       - alert: PaxfsSessionLost
         expr: increase(paxfs_client_sessions_lost_total[15m]) > 0
         labels: {severity: warning}

@@ -22,6 +22,7 @@ struct mount_calls {
 	struct fiber_group reporter; /* one fiber, or none */
 	bool leaving;
 	bool is_cut_off; /* no node answered the last digest */
+	uint64_t lost_ns; /* when digest.lost rose */
 	uint32_t target; /* index of the node to tell */
 
 	/* mount_mapped.c */

@@ -55,6 +55,10 @@ const struct digest *mount__digest(struct mount *mt)
 	g->caches[DIGEST_LEASE_OBJECTS] = s.lease_objects;
 	g->caches[DIGEST_LEASE_BYTES] = s.lease_bytes;
 	g->caches[DIGEST_LEASE_HITS] = s.lease_hits;
+	if (mt->dropped || g->lost != mount__queue_lost(mt))
+		c->lost_ns = g->now_ns;
+	g->lost = mount__queue_lost(mt);
+	g->lost_age_ns = g->now_ns - c->lost_ns;
 	mount__mapped_put(c, g);
 	mount__views_count(mt, g->txns);
 	return g;
@@ -92,7 +96,7 @@ static void reporter_main(void *arg)
 		uint64_t now = env_mono_ns(c->tracer.env);
 
 		close_window(mt, now);
-		if (!c->digest.idle || now >= due_ns) {
+		if (!c->digest.idle || now >= due_ns || c->digest.lost != mount__queue_lost(mt)) {
 			tell(mt, TRIES);
 			due_ns = c->digest.idle ? now + DIGEST_IDLE_NS : 0;
 		}
@@ -100,7 +104,7 @@ static void reporter_main(void *arg)
 		(void)fiber_sleep(DIGEST_BUSY_NS);
 	}
 	fiber_interrupt_clear();
-	tell(mt, 1);
+	tell(mt, mount__queue_lost(mt) > 0 ? TRIES : 1);
 }
 
 void mount__digest_start(struct mount *mt)

@@ -21,6 +21,8 @@ struct exporter {
 	struct http *http;
 	uint64_t started_ns; /* wall clock */
 	struct kv_node *node;
+	exporter_fn *board; /* or NULL */
+	void *board_ctx;
 	struct env_timer probe;
 	struct fiber_mutex scraping;
 	uint64_t rested_ns;
@@ -121,6 +123,8 @@ static void print(struct exporter *e, enum metrics_format format, struct buf *ou
 	put_process(e, &m);
 	if (e->node)
 		kv_node_metrics(e->node, &m);
+	if (e->board)
+		e->board(e->board_ctx, &m);
 	pthread_mutex_lock(&e->lock);
 	metrics_put_all(&m, &e->mount.last);
 	pthread_mutex_unlock(&e->lock);
@@ -181,6 +185,12 @@ void exporter_add_node(struct exporter *e, struct kv_node *n, struct topics *t)
 	e->node = n;
 	topics_add(t, (struct topic){.word = "metrics", .answer = on_topic, .ctx = e});
 	env_timer_set(e->env, &e->probe, env_mono_ns(e->env) + NS_PER_S);
+}
+
+void exporter_add_board(struct exporter *e, exporter_fn *fn, void *ctx)
+{
+	e->board = fn;
+	e->board_ctx = ctx;
 }
 
 /* ---- start and end ---- */

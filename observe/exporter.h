@@ -25,4 +25,6 @@ typedef void exporter_fn(void *ctx, struct metrics *out);
 int exporter_add_mount(struct exporter *e, struct loop *l, exporter_fn *fn, void *ctx);
 void exporter_drop_mount(struct exporter *e);
 
+void exporter_add_board(struct exporter *e, exporter_fn *fn, void *ctx); /* on the exporter's loop */
+
 #endif

@@ -14,6 +14,7 @@ static const struct {
 	[HEALTH_BAD_DISK] = {"one-bad-disk", "docs/troubleshooting.md#one-bad-disk"},
 	[HEALTH_NODE_DOWN] = {"node-down", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
 	[HEALTH_COPIES] = {"copies", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_LOST_CHANGES] = {"lost-changes", "docs/troubleshooting.md#lost-changes"},
 	[HEALTH_SHARED_MAPPING] = {"shared-mapping", "docs/troubleshooting.md#shared-mapping"},
 	[HEALTH_FLAPPING] = {"flapping-leader", "docs/troubleshooting.md#flapping-leader"},
 	[HEALTH_BAD_MOUNT] = {"one-bad-mount", "docs/troubleshooting.md#one-bad-mount"},

@@ -21,6 +21,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_BAD_DISK,
 	HEALTH_NODE_DOWN,
 	HEALTH_COPIES,
+	HEALTH_LOST_CHANGES,
 	HEALTH_SHARED_MAPPING,
 	HEALTH_FLAPPING,
 	HEALTH_BAD_MOUNT,

@@ -262,6 +262,24 @@ static void judge_mounts(const json_t *all, struct health *h)
 	json_decref(silent);
 }
 
+/* A mount may have told several nodes. */
+static void judge_losses(const json_t *all, struct health *h)
+{
+	json_t *lost = json_object();
+
+	for (size_t i = 0; i < json_array_size(all); i++)
+		json_object_update(lost, json_object_get(json_array_get(all, i), "lost_changes"));
+	for (void *at = json_object_iter(lost); at; at = json_object_iter_next(lost, at)) {
+		const char *session = json_object_iter_key(at);
+
+		health__find(h, HEALTH_WARNING, HEALTH_LOST_CHANGES, 0,
+			     "the mount of session %s has lost %lld change%s: its log names the "
+			     "files. If it is read-only now, unmount it and mount again",
+			     session, get(lost, session), get(lost, session) == 1 ? "" : "s");
+	}
+	json_decref(lost);
+}
+
 /* @firsts has, by inode, the first mount that writes it; or null once the file has its finding. */
 static void judge_mapped_file(json_t *file, json_t *firsts, struct health *h)
 {
@@ -375,6 +393,7 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 	judge_store_clock(f->vitals, h);
 	judge_leaders(f->vitals, h);
 	judge_mounts(f->vitals, h);
+	judge_losses(f->vitals, h);
 	judge_mapped(f->vitals, h);
 	judge_calls(f->vitals, h);
 	judge_snapshots(f->vitals, h);

@@ -8,7 +8,8 @@
 struct board_mount {
 	uint64_t instance, conn, heard_ns;
 	uint32_t pass;
-	bool has_records;
+	bool has_records, has_lost;
+	uint64_t lost_age_ns;
 	struct buf digest; /* empty: a free place */
 };
 
@@ -59,6 +60,8 @@ static int take(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct s
 		return err;
 	new.instance = b->scratch.instance;
 	new.has_records = b->scratch.record_count > 0;
+	new.has_lost = b->scratch.lost > 0;
+	new.lost_age_ns = b->scratch.lost_age_ns;
 	new.heard_ns = env_mono_ns(b->tracer.env);
 	m = place_for(b, &new);
 	if (!m)
@@ -83,6 +86,16 @@ void board_each(struct board *b, board_fn *fn, void *ctx)
 	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
 		if (unpack(b, m))
 			fn(ctx, &b->scratch, age_of(b, m), true);
+}
+
+void board_metrics(void *board, struct metrics *out)
+{
+	const struct board *b = board;
+	uint64_t count = 0;
+
+	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
+		count += m->has_lost && m->lost_age_ns + age_of(b, m) < BOARD_LOSS_NS;
+	metrics_put(out, METRIC_mounts_with_lost_changes, NULL, NULL, count);
 }
 
 static int answer_mounts(void *ctx, struct slice argument, struct buf *out)

@@ -4,7 +4,7 @@
 
 #define RECORD_SIZE_MAX 1024u
 #define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
-#define TXNS_SIZE_MAX	(DIGEST_TXNS * 9)
+#define TXNS_SIZE_MAX	((DIGEST_TXNS + 2) * 9) /* with the loss behind them */
 #define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX - TXNS_SIZE_MAX)
 
 void digest_load_add(struct digest_load *sum, const struct digest_load *more)
@@ -76,6 +76,8 @@ bool digest_has_txns(const struct digest *g)
 
 void digest_encode(struct buf *out, const struct digest *g)
 {
+	bool has_txns = digest_has_txns(g) || g->lost > 0;
+
 	enc_str(out, g->name);
 	enc_str(out, g->version);
 	enc_u64(out, g->instance);
@@ -105,14 +107,18 @@ void digest_encode(struct buf *out, const struct digest *g)
 		enc_record(out, &g->records[i]);
 	}
 	enc_bool(out, false);
-	if (g->mapped_count > 0 || digest_has_txns(g))
+	if (g->mapped_count > 0 || has_txns)
 		enc_u64(out, g->mapped_count);
 	for (uint32_t i = 0; i < g->mapped_count; i++) {
 		enc_u64(out, g->mapped[i].inode);
 		enc_u64(out, g->mapped[i].age_ns);
 	}
-	for (uint32_t i = 0; i < DIGEST_TXNS && digest_has_txns(g); i++)
+	for (uint32_t i = 0; i < DIGEST_TXNS && has_txns; i++)
 		enc_u64(out, g->txns[i]);
+	if (g->lost > 0) {
+		enc_u64(out, g->lost);
+		enc_u64(out, g->lost_age_ns);
+	}
 }
 
 /* Later versions may append fields. */
@@ -159,5 +165,7 @@ int digest_decode(struct slice in, struct digest *out)
 	has_txns = dec_rest(&d).len > 0;
 	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
 		out->txns[i] = has_txns ? dec_u64_max(&d, INT64_MAX) : 0;
+	out->lost = dec_rest(&d).len ? dec_u64_max(&d, INT64_MAX) : 0;
+	out->lost_age_ns = out->lost ? dec_u64_max(&d, INT64_MAX) : 0;
 	return in.len > DIGEST_SIZE_MAX ? ERR_PROTO : d.err;
 }

@@ -64,6 +64,8 @@ struct digest {
 		uint64_t inode, age_ns;
 	} mapped[DIGEST_MAPPED_MAX];
 	uint64_t txns[DIGEST_TXNS]; /* of `paxfs txn` */
+	/* Changes that it has dropped, and how long ago. The age stays 0 while it is read-only. */
+	uint64_t lost, lost_age_ns;
 };
 
 bool digest_has_txns(const struct digest *g); /* the mount has begun one */

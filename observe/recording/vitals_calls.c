@@ -21,6 +21,8 @@ static void read_mount(struct vitals_mount *m, const struct digest *g, uint64_t 
 	m->age_ns = age_ns;
 	m->overdue_ns = slow_overdue_ns(g, age_ns);
 	m->instance = g->instance;
+	m->lost = g->lost;
+	m->lost_age_ns = g->lost_age_ns + (g->ended ? age_ns : m->overdue_ns);
 	m->mapped_count = g->ended || m->overdue_ns ? 0 : g->mapped_count;
 	memcpy(m->mapped, g->mapped, m->mapped_count * sizeof(m->mapped[0]));
 }
@@ -92,6 +94,21 @@ static json_t *mapped_json(const struct vitals_calls *v, uint32_t window_s)
 	return list;
 }
 
+static json_t *losses_json(const struct vitals_calls *v, uint32_t window_s)
+{
+	json_t *losses = json_object();
+
+	for (const struct vitals_mount *m = v->mounts; m < v->mounts + v->mount_count; m++) {
+		struct msg session;
+
+		if (m->lost == 0 || m->lost_age_ns / NS_PER_S > window_s)
+			continue;
+		msg_set(&session, 0, "%llu", (unsigned long long)m->session);
+		vitals_put(losses, session.text, m->lost);
+	}
+	return losses;
+}
+
 void vitals_calls_put(const struct vitals_calls *v, uint32_t window_s, json_t *vitals)
 {
 	struct vitals_slow sum = {0};
@@ -106,5 +123,6 @@ void vitals_calls_put(const struct vitals_calls *v, uint32_t window_s, json_t *v
 	vitals_put(vitals, "stuck_s", v->stuck.ns / NS_PER_S);
 	put_place(vitals, "stuck_where", &v->stuck);
 	json_object_set_new(vitals, "silent_s", mounts_json(v, window_s));
+	json_object_set_new(vitals, "lost_changes", losses_json(v, window_s));
 	json_object_set_new(vitals, "mapped", mapped_json(v, window_s));
 }

@@ -16,6 +16,7 @@ struct vitals_calls { /* zero-initialise */
 	uint32_t mount_count;
 	struct vitals_mount {
 		uint64_t session, age_ns, overdue_ns, instance;
+		uint64_t lost, lost_age_ns;
 		uint32_t mapped_count;
 		struct digest_mapped mapped[DIGEST_MAPPED_MAX];
 	} mounts[BOARD_MOUNTS_MAX];

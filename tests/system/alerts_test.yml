@@ -279,6 +279,15 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_mounts_with_lost_changes{job="a",instance="n1"}'
+        values: 0x9 1x14 0x9
+    promql_expr_test:
+      - {eval_time: 9m, exp_samples: [], expr: *firing }
+      - {eval_time: 11m, exp_samples: [{labels: '{alertname="PaxfsChangesLost"}', value: 1}], expr: *firing }
+      - {eval_time: 28m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_volume_used_bytes{job="a",instance="n1",volume="2048"}'
         values: 89x9 90x9 10x20
       - series: 'paxfs_volume_quota_bytes{job="a",instance="n1",volume="2048"}'

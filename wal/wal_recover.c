@@ -14,6 +14,9 @@
 
 #define WAL_ADVICE "this node may have forgotten what it promised, and must not vote again"
 
+#define PAGE	      4096u /* a bad sector makes so many bytes unreadable */
+#define BAD_PAGES_MAX 64u   /* of a segment: a disk may take seconds for each */
+
 struct found {
 	struct wal_segment *segment;
 	struct wal_header header; /* generation 0: none is valid */
@@ -32,6 +35,7 @@ struct recovery {
 	uint32_t count;
 	struct found **order; /* by generation; those without are first */
 	uint8_t *data;	      /* of one segment */
+	uint32_t readable;    /* bytes of `data` before its first unreadable page */
 	uint64_t batch_last;
 	uint64_t synced_min; /* a batch that was on disk for certain */
 	uint32_t lost;	     /* file number beyond all, of which something on disk tells; 0: none */
@@ -42,6 +46,14 @@ static int damaged(const struct recovery *r, uint32_t number, const char *what)
 {
 	return msg_set(r->m, ERR_CORRUPT, "log segment %08" PRIu32 ".wal %s; " WAL_ADVICE, number,
 		       what);
+}
+
+static int unreadable(const struct recovery *r, const struct found *f, uint32_t at)
+{
+	char what[64];
+
+	(void)snprintf(what, sizeof(what), "cannot be read at byte %" PRIu32, at);
+	return damaged(r, f->segment->number, what);
 }
 
 /* ---- files ---- */
@@ -96,7 +108,7 @@ static int header_read(struct recovery *r, struct found *f)
 						   (uint64_t)slot * WAL_HEADER_SLOT, r->m);
 
 		if (err != 0)
-			return err;
+			return err == ERR_IO ? unreadable(r, f, slot * WAL_HEADER_SLOT) : err;
 		switch (wal__header_get(bytes, &h)) {
 		case WAL_HEADER_NONE:
 			continue;
@@ -195,6 +207,34 @@ static void require(struct recovery *r, uint32_t number, uint64_t generation)
 			wal__max(r->found[number - 1].required, generation);
 }
 
+/* Unreadable pages become zeros. Like other damage, they do no harm behind the last record. */
+static int segment_read(struct recovery *r, const struct found *f)
+{
+	const struct wal_device_ops *ops = r->w->device->ops;
+	uint32_t size = r->w->segment_size, bad = 0;
+	int err = ops->pread(f->segment->file, r->data, size, 0, r->m);
+
+	r->readable = size;
+	if (err != ERR_IO)
+		return err;
+	for (uint32_t at = 0; at < size; at += PAGE) {
+		uint32_t len = size - at < PAGE ? size - at : PAGE;
+
+		if (ops->pread(f->segment->file, r->data + at, len, at, NULL) == 0)
+			continue;
+		memset(r->data + at, 0, len);
+		if (bad++ == 0)
+			r->readable = at;
+		if (bad > BAD_PAGES_MAX)
+			return unreadable(r, f, r->readable);
+	}
+	if (bad > 0)
+		log_warn("log segment %08" PRIu32 ".wal cannot be read at byte %" PRIu32
+			 ": check this node's disk",
+			 f->segment->number, r->readable);
+	return 0;
+}
+
 static int image_read(struct recovery *r, const struct found *f, struct wal_image *image)
 {
 	*image = (struct wal_image){
@@ -204,7 +244,7 @@ static int image_read(struct recovery *r, const struct found *f, struct wal_imag
 		.salt = f->header.salt,
 		.block = f->header.block,
 	};
-	return r->w->device->ops->pread(f->segment->file, r->data, image->size, 0, r->m);
+	return segment_read(r, f);
 }
 
 static bool to_record(const struct wal_frame *f, uint32_t number, uint32_t at,
@@ -256,6 +296,10 @@ static int scan_one(struct recovery *r, struct found *f, uint64_t expect)
 	f->begun = f->begun || scan.batch != 0;
 	f->cut = scan.pos;
 	f->torn = scan.torn;
+	/* What looks like the end, or like a torn batch, may have been acknowledged. */
+	if (result != WAL_SCAN_SEALED && r->readable < image.size &&
+	    (result == WAL_SCAN_DAMAGED || scan.torn || r->readable < scan.pos + WAL_RECORD_HEADER))
+		return unreadable(r, f, r->readable);
 	if (result == WAL_SCAN_DAMAGED)
 		return msg_set(r->m, ERR_CORRUPT,
 			       "log segment %08" PRIu32 ".wal is damaged at byte %" PRIu32
@@ -324,7 +368,7 @@ static bool all_zero(const uint8_t *p, size_t len)
  * before the end, if there is nothing in it. */
 static int check_unused(struct recovery *r, const struct found *f)
 {
-	int err = r->w->device->ops->pread(f->segment->file, r->data, r->w->segment_size, 0, r->m);
+	int err = segment_read(r, f);
 
 	if (err != 0)
 		return err;
@@ -405,7 +449,7 @@ static int replay_one(struct recovery *r, const struct found *f, wal_replay_fn *
 			return msg_set(r->m, err, "the log's replay was given up: %s",
 				       err_text(err));
 	}
-	return 0;
+	return scan.pos == f->cut ? 0 : unreadable(r, f, scan.pos); /* the first pass read more */
 }
 
 static int replay_all(struct recovery *r, wal_replay_fn *replay, void *ctx)

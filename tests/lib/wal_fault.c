@@ -16,6 +16,8 @@
 #define STEPS_MAX 4096u /* of which it is known what they were */
 
 struct disk_file {
+	uint64_t bad_end; /* behind an unreadable byte; 0: there is none */
+	int sound_reads;
 	char name[WAL_DEVICE_NAME_MAX];
 	uint64_t size;
 	uint8_t *bytes;
@@ -198,6 +200,8 @@ static int fault_pread(struct wal_file *file, void *p, size_t len, uint64_t offs
 		memset(p, 0, len);
 	else if (d == NULL || offset + len > d->size)
 		err = msg_set(m, ERR_IO, "read beyond the end");
+	else if (offset < d->bad_end && d->bad_end <= offset + len && d->sound_reads-- <= 0)
+		err = msg_set(m, ERR_IO, "a bad sector");
 	else
 		memcpy(p, d->bytes + offset, len);
 	pthread_mutex_unlock(&f->lock);
@@ -460,6 +464,12 @@ uint8_t *wal_fault_bytes(struct wal_fault *f, uint32_t i, uint64_t *size)
 {
 	*size = f->files[i]->size;
 	return f->files[i]->bytes;
+}
+
+void wal_fault_bad_sector(struct wal_fault *f, uint32_t i, uint64_t at, unsigned sound)
+{
+	f->files[i]->bad_end = at + 1;
+	f->files[i]->sound_reads = (int)sound;
 }
 
 void wal_fault_lose(struct wal_fault *f, uint32_t i)

@@ -353,7 +353,32 @@ static void random_files(void)
 	}
 }
 
+/* Not even the last batch passes for a torn one. The second pass may meet the sector first. */
+static void every_unreadable_record(void)
+{
+	for (size_t i = 0; i < 2 * record_count; i++) {
+		const struct wal_disk_record *r = &records[i / 2];
+
+		if (i % 2 && r->type != WAL_ENTRY)
+			continue;
+		wal_fault_bad_sector(d.fault, r->file, r->at, i % 2);
+		check_refused(r->file);
+		CHECK_CONTAINS(d.msg.text, "cannot be read at byte");
+		wal_disk_restore(&d, whole);
+	}
+	wal_fault_bad_sector(d.fault, 0, 0, 0);
+	check_refused(0);
+}
+
+static void a_bad_sector_behind_the_end_does_not_matter(void)
+{
+	wal_fault_bad_sector(d.fault, records[record_count - 1].file, WAL_DISK_SEGMENT - 1, 0);
+	check_whole();
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, every_unreadable_record),
+	CHECK_TEST_WITH(setup, teardown, a_bad_sector_behind_the_end_does_not_matter),
 	CHECK_TEST_WITH(setup, teardown, an_undamaged_log_starts),
 	CHECK_TEST_WITH(setup, teardown, every_byte_of_a_record),
 	CHECK_TEST_WITH(setup, teardown, every_record),

@@ -96,6 +96,27 @@ void cell_stats_get(struct cell_store *s, struct cell_stats *out)
 
 /* ---- reads ---- */
 
+/* A hole alone proves nothing: a sparse copy has one for each cell of zeros. */
+bool cell_file_lacks(struct cell_store *s, uint32_t file, const uint8_t bitmap[CELL_BITMAP_BYTES])
+{
+	uint32_t end = CELLS_PER_FILE, last;
+	void *block;
+	bool lacks;
+
+	while (end > 0 && !cell__bit(bitmap, end - 1))
+		end--;
+	last = file * CELLS_PER_FILE + end - 1;
+	cell__lock(s);
+	lacks = end > 0 && !cell__has(s, last, CELL_BACKED);
+	cell__unlock(s);
+	if (!lacks)
+		return false;
+	block = mem_must_alloc(CELL_SIZE);
+	lacks = s->device->ops->read(s->device, last, &block, 1, false) != 0;
+	mem_free(block);
+	return lacks;
+}
+
 static bool is_intact(const struct cell_read *r)
 {
 	return crc32c(0, r->to, CELL_SIZE) == r->ref.crc;

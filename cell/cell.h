@@ -74,6 +74,9 @@ void cell_stats_get(struct cell_store *s, struct cell_stats *out);
 /* Keys refer to these cells of @file. Call it while the engine opens, or in doubt. Returns how many
  * of them had an owner already. A missing file is no error: reads of its cells fail. */
 uint32_t cell_adopt(struct cell_store *s, uint32_t file, const uint8_t bitmap[CELL_BITMAP_BYTES]);
+/* The file of these cells is missing, or ends before the last one. It reads nothing of a file that
+ * has space for that cell. */
+bool cell_file_lacks(struct cell_store *s, uint32_t file, const uint8_t bitmap[CELL_BITMAP_BYTES]);
 /* Before the start only: forgets all owners, drops and doubt. Each open of an engine begins so. */
 void cell_disown_all(struct cell_store *s);
 /* A bitmap is unreadable or wrong. Until the call with false, no cell of the present files is

@@ -211,6 +211,8 @@ int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
 		      struct engine_checked *out);
 void engine_check_free(struct engine_check *c); /* takes NULL */
 
+/* At the open, a block file with cells of the group was missing or cut short. Any thread. */
+bool engine_lacks_files(struct engine_group *g);
 /* The group's list of its cells is damaged, until an install or the next open. Any thread. */
 bool engine_in_doubt(struct engine_group *g);
 /* After a check has found that: tells the next open. Outside a batch; returns as engine_flush. */

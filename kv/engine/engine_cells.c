@@ -387,6 +387,27 @@ static bool adopt(struct engine_group *g, struct engine_layer *bitmaps)
 	return sound;
 }
 
+static void look_for_files(struct engine_group *g, struct engine_layer *bitmaps)
+{
+	uint32_t count = 0, first = 0;
+
+	for (const struct engine_node *n = first_of(bitmaps); n; n = engine_layer_next(n)) {
+		uint32_t file = n->deleted ? 0 : file_of(engine_node_pos(n).key);
+
+		if (!n->deleted && cell_file_lacks(g->engine->cells, file, engine_node_value(n).p))
+			first = count++ ? first : file;
+	}
+	g->cells.lacks_files = count > 0;
+	if (count > 0)
+		log_error("group=%u: blocks/%u is missing or cut short (%u such file%s in all)",
+			  g->id, first, count, count == 1 ? "" : "s");
+}
+
+bool engine_lacks_files(struct engine_group *g)
+{
+	return g->cells.lacks_files;
+}
+
 static void load_group(struct engine_group *g)
 {
 	struct engine_layer *stored = engine_layer_new();
@@ -394,6 +415,7 @@ static void load_group(struct engine_group *g)
 	bool sound = loaded || rebuild_bitmaps(g, stored);
 
 	sound &= adopt(g, loaded ? stored : g->batch);
+	look_for_files(g, loaded ? stored : g->batch);
 	engine_layer_unref(stored);
 	atomic_store(&g->cells.in_doubt, false);
 	set_doubt(g, !sound);

@@ -68,6 +68,7 @@ struct engine_pos engine__iter_pos(const struct engine_iter *it);
 struct engine_cells {		/* of a group */
 	_Atomic uint64_t count; /* that its committed state owns */
 	atomic_bool in_doubt;
+	bool lacks_files;
 	struct buf claimed, dropped; /* by the open batch: uint32_t */
 	struct buf record;	     /* scratch */
 };

@@ -127,6 +127,9 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->repair.unreadable[i] && n->groups[i])
 			kv_replica_damaged(n->list[i]->replica, "engine: stored data is damaged", &t);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->groups[i] && engine_lacks_files(kv_apply_engine(n->list[i]->apply)))
+			kv_replica_damaged(n->list[i]->replica, "a file in blocks/ is missing", &t);
 	kv__repair_soon(n);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }

@@ -10,7 +10,15 @@
 struct kv_trust;
 struct loop;
 struct net_guard;
+struct net_wait;
 struct net_who;
+
+struct kv_request { /* all borrowed */
+	uint8_t type;
+	const struct slice *parts;
+	unsigned part_count;
+	bool urgent; /* on a congested link, it takes a connection without large requests */
+};
 
 struct kv_transport {
 	/* Sends a frame of @type to the node at @address, and waits for the answer until
@@ -20,6 +28,12 @@ struct kv_transport {
 	int (*call)(struct kv_transport *t, const char *address, uint8_t type,
 		    const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 		    struct buf *reply);
+
+	/* The same, with a timeout that allows for a slow link (net/net.h). A transport without links
+	 * leaves both NULL. */
+	int (*call_waiting)(struct kv_transport *t, const char *address, const struct kv_request *q,
+			    struct net_wait *w, struct buf *reply);
+	bool (*is_congested)(struct kv_transport *t);
 
 	/* Was @address called before, and has no connection now? May be NULL: never. */
 	bool (*is_down)(struct kv_transport *t, const char *address);

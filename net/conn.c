@@ -7,11 +7,13 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "net/conn_private.h"
 #include "net/frame.h"
 #include "net/net_stats.h"
 
 #define HEALTHY_AGE_NS	     (100 * NS_PER_MS)
+#define TRICKLE_NS	     (25 * NS_PER_MS)
 #define BAD_FRAME_LOGS_PER_S 5u
 #define STRANGER_LOG_NS	     (60 * NS_PER_S)
 
@@ -208,17 +210,40 @@ static int take_records(struct net_conn *c, struct slice in)
 	return err;
 }
 
+static void note_read(struct net_conn *c, bool partial)
+{
+	bool slow = c->partial_ns && conn_now(c) - c->partial_ns >= TRICKLE_NS;
+
+	if (!partial)
+		c->partial_ns = 0;
+	else if (slow || !c->partial_ns)
+		c->partial_ns = conn_now(c);
+	if (!slow || c->state != CONN_OPEN)
+		return;
+	if (c->owner->trickle)
+		c->owner->trickle(c->owner);
+	if (c->handler.on_trickle)
+		c->handler.on_trickle(c->handler.ctx, c);
+}
+
 static long conn_on_bytes(void *ctx, struct slice in, size_t *want)
 {
 	struct net_conn *c = ctx;
 	size_t greeting = c->state == CONN_CONNECTING ? conn__greet_bytes(c, in) : 0;
+	size_t before = c->frame_bytes;
 	int err;
 
 	if (c->state != CONN_OPEN)
 		return (long)greeting;
-	if (!c->tunnel)
-		return take_frames(c, in, want);
+	if (!c->tunnel) {
+		long taken = take_frames(c, in, want);
+
+		note_read(c, taken < (long)in.len);
+		return taken;
+	}
 	err = take_records(c, slice_of(in.p + greeting, in.len - greeting));
+	note_read(c, c->tunnel->in.buf.len > c->tunnel->in.off ||
+			     (in.len > greeting && c->frame_bytes == before));
 	return err ? err : (long)in.len;
 }
 
@@ -333,6 +358,18 @@ size_t net_conn_unsent(const struct net_conn *c)
 	return stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
 }
 
+uint64_t net_conn_sent(const struct net_conn *c)
+{
+	return c->sent;
+}
+
+uint64_t net_conn_delivered(const struct net_conn *c)
+{
+	size_t left = stream_unacknowledged(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
+
+	return c->sent - u64_min(c->sent, left);
+}
+
 void net_conn_limit_frames(struct net_conn *c, size_t bytes)
 {
 	c->frame_size_max = bytes;
@@ -355,6 +392,7 @@ static int send_large(struct net_conn *c, const struct net_frame *f, const struc
 	frame_put_header(header, f, parts, n, body_len);
 	memcpy(all + 1, parts, n * sizeof(*parts));
 	stream_write(c->stream, all, n + 1);
+	c->sent += sizeof(header) + body_len;
 	net_stat_add(NET_STAT_FRAMES_OUT, 1);
 	return 0;
 }
@@ -383,6 +421,7 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	if (err)
 		return err;
 	frame_put(at, &f, parts, n, body_len);
+	c->sent += size;
 	net_stat_add(NET_STAT_FRAMES_OUT, 1);
 	return 0;
 }

@@ -30,6 +30,7 @@ struct conn_owner {
 	void (*ready)(struct conn_owner *o, struct net_conn *c);  /* after it, if still open */
 	bool (*frame)(struct conn_owner *o,
 		      const struct net_frame *f); /* true: it was for the owner */
+	void (*trickle)(struct conn_owner *o);	  /* before on_trickle */
 	/* Not usable any more, or never was; before on_close. Once. Not from conn_owner_release().
 	 */
 	void (*broken)(struct conn_owner *o, struct net_conn *c);

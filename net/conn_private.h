@@ -23,6 +23,8 @@ struct net_conn {
 	uint64_t id;
 	void *user;
 	uint64_t opened_ns;
+	uint64_t sent;	     /* bytes of frames */
+	uint64_t partial_ns; /* each read since then has ended within a frame; or 0 */
 	bool outgoing;
 	bool had_frame;
 	char remote[ADDRESS_SIZE_MAX];

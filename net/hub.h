@@ -30,6 +30,7 @@ struct hub {
 	unsigned small_count, large_count;
 	struct inbox *offered; /* whose bytes a handler is taking; or NULL */
 	struct lobby lobby;
+	uint64_t congested_until_ns;
 };
 
 struct hub *hub_of(struct loop *l); /* made at the first call; the loop frees it */

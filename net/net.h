@@ -44,6 +44,8 @@ struct net_handler {
 	void (*on_open)(void *ctx, struct net_conn *c);             /* may be NULL */
 	void (*on_frame)(void *ctx, struct net_conn *c, const struct net_frame *f);
 	void (*on_close)(void *ctx, struct net_conn *c, int err);   /* may be NULL; c dies after */
+	/* Bytes keep arriving, but slowly: whatever was sent behind them is late. May be NULL. */
+	void (*on_trickle)(void *ctx, struct net_conn *c);
 	struct net_guard *guard; /* net/guard.h; borrowed. NULL: plaintext, with whoever is there */
 };
 
@@ -58,6 +60,10 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
  * small frames, and on connections that carry secrets. */
 struct counted *net_frame_memory(struct net_conn *c, struct slice body);
 size_t net_conn_unsent(const struct net_conn *c); /* bytes that wait */
+/* Bytes of all frames that net_send has taken, and how many of them the other machine has
+ * acknowledged at least. The latter costs a system call. */
+uint64_t net_conn_sent(const struct net_conn *c);
+uint64_t net_conn_delivered(const struct net_conn *c);
 void net_close(struct net_conn *c); /* sends what it can; on_close follows, later, with ERR_CLOSED */
 void net_conn_set_user(struct net_conn *c, void *user);
 void *net_conn_user(const struct net_conn *c);
@@ -100,6 +106,21 @@ int net_peer_send(struct net_peer *p, uint8_t type, const struct slice *parts, u
  * ERR_NOMEM. */
 int net_call(struct net_peer *p, uint8_t type, const struct slice *parts, unsigned n,
 	     uint64_t deadline_ns, struct buf *reply);
+
+/* A timeout that does not count the time on a slow link (README.md, "Slow links"). Mono times. */
+struct net_wait {
+	uint64_t until_ns;    /* the call times out then, */
+	uint64_t quiet_ns;    /* or so long after moved_ns, if that is later */
+	uint64_t deadline_ns; /* nothing extends the call beyond it */
+	uint64_t moved_ns;    /* out: when its own bytes, or earlier ones, last advanced; or 0 */
+	/* Asked before a sent call times out: returns how much longer it waits. Runs outside of
+	 * fibers, and must not use the peer. May be NULL. */
+	uint64_t (*overdue)(struct net_wait *w);
+};
+/* As net_call. @w is borrowed for the call. */
+int net_call_waiting(struct net_peer *p, uint8_t type, const struct slice *parts, unsigned n,
+		     struct net_wait *w, struct buf *reply);
+bool net_is_congested(struct loop *l); /* has a link held up a call within the last second? */
 
 /* Frames and bytes, and what was refused, process-wide; for status. */
 struct net_stats {

@@ -153,6 +153,7 @@ int net_peer_new(struct loop *l, const char *address, const struct net_handler *
 	p->owner.opened = peer_opened;
 	p->owner.ready = peer_ready;
 	p->owner.frame = peer_frame;
+	p->owner.trickle = calls_note_trickle;
 	p->owner.broken = peer_broken;
 	p->owner.is_loopback = address_is_loopback(&to);
 	p->to = to;

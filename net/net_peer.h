@@ -27,6 +27,11 @@ struct net_peer {
 	TAILQ_HEAD(call_queue, call) waiting;
 	unsigned call_count;
 	uint64_t last_call_id;
+
+	size_t sent_bytes;     /* of the requests in `sent` */
+	struct env_timer look; /* runs while many of those bytes may be on their way */
+	uint64_t delivered;    /* at the last look; UINT64_MAX before the first */
+	uint64_t answered_ns;  /* when the latest call that has its reply was sent */
 };
 
 static inline struct env *peer_env(const struct net_peer *p)
@@ -45,6 +50,7 @@ void calls_init(struct net_peer *p);
 void calls_send_waiting(struct net_peer *p); /* over p->conn, in order */
 void calls_fail_sent(struct net_peer *p);    /* the connection broke: ERR_CLOSED */
 void calls_fail_waiting(struct net_peer *p, int err);
+void calls_note_trickle(struct conn_owner *o);
 void calls_take_reply(struct net_peer *p, const struct net_frame *f); /* dropped if nobody waits */
 
 #endif

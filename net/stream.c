@@ -1,8 +1,10 @@
 #include "net/stream.h"
 
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <uv.h>
 
 #include "base/check.h"
@@ -156,6 +158,15 @@ void stream_resume(struct stream *s)
 size_t stream_queued(const struct stream *s)
 {
 	return s->out.len + s->writing.len - s->writing_off;
+}
+
+size_t stream_unacknowledged(const struct stream *s)
+{
+	int held = 0;
+
+	if (!s->is_unix) /* a Unix socket delivers what it takes */
+		(void)ioctl(stream_fd(s), SIOCOUTQ, &held);
+	return s->out.len + uv_stream_get_write_queue_size(&s->uv.stream) + (size_t)held;
 }
 
 int stream_make_room(struct stream *s, size_t size)

@@ -44,6 +44,7 @@ void stream_resume(struct stream *s);
 
 /* Bytes that wait to be written. */
 size_t stream_queued(const struct stream *s);
+size_t stream_unacknowledged(const struct stream *s); /* those, and what the kernel still holds */
 
 /* Room for exactly @size bytes, which the caller fills at once; they leave at the end of the turn.
  * 0, ERR_NOMEM, ERR_CLOSED. */

@@ -9,6 +9,7 @@
 #include "base/u64.h"
 #include "kv/access/access.h"
 #include "kv/wire.h"
+#include "net/net.h"
 
 #define PATIENCE_NS   NS_PER_S		/* with one node, at first */
 #define REPLY_NS      (250 * NS_PER_MS) /* for the answer of a node that gives up */
@@ -70,22 +71,33 @@ static int take_reply(struct attempt *t, struct slice reply)
 	return e.err ? e.err : serve_reply_decode(e.body, &t->result, t->a);
 }
 
+/* The node's time begins when it has the request, which a slow link may delay. */
+static int transmit(struct serve_client *c, const char *address, struct slice body, uint64_t wait_ns,
+		    struct buf *reply)
+{
+	const struct kv_request q = {.type = KV_FILE, .parts = &body, .part_count = 1};
+	struct net_wait w = {.until_ns = env_mono_ns(c->env) + wait_ns,
+			     .quiet_ns = wait_ns,
+			     .deadline_ns = UINT64_MAX};
+	struct kv_transport *t = c->transport;
+
+	return t->call_waiting ? t->call_waiting(t, address, &q, &w, reply)
+			       : t->call(t, address, KV_FILE, &body, 1, w.until_ns, reply);
+}
+
 static int exchange(struct attempt *t, struct serve_request *q, uint64_t limit_ns)
 {
 	struct serve_client *c = t->c;
 	const char *address = c->layout->nodes[c->node % c->layout->node_count].address;
 	struct buf body = BUF_INIT, reply = BUF_INIT;
-	struct slice part;
 	int err = ERR_NOMEM;
 
 	q->user = c->user;
 	snprintf(q->snapshot, sizeof(q->snapshot), "%s", c->snapshot ? c->snapshot : "");
 	q->limit_ns = u64_min(limit_ns, SERVE_CALL_NS_MAX);
 	serve_request_encode(&body, q);
-	part = buf_slice(&body);
 	if (buf_ok(&body))
-		err = c->transport->call(c->transport, address, KV_FILE, &part, 1,
-					 env_mono_ns(c->env) + q->limit_ns + REPLY_NS, &reply);
+		err = transmit(c, address, buf_slice(&body), q->limit_ns + REPLY_NS, &reply);
 	t->begun = buf_ok(&body) && !never_left(err);
 	if (!err)
 		err = take_reply(t, buf_slice(&reply));

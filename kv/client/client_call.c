@@ -2,8 +2,16 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "base/trace.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
+#include "net/net.h"
+#include "txn/machine/tsm.h"
+
+#define OVERDUE_NS	 (50 * NS_PER_MS) /* between two checks whether the node still leads */
+#define LOST_NS_PER_BYTE 4000u		  /* 2 Mbit/s: a link behind the node may be that slow */
+#define LOST_NS_MAX	 (60 * NS_PER_S)
 
 int kv__pause(struct kv_client *c, uint64_t *backoff_ns, uint64_t deadline_ns)
 {
@@ -85,6 +93,10 @@ struct attempt {
 	bool *unknown;
 	struct slice leased, rest[2]; /* as in struct kv_call */
 	bool sent_leased, late;
+	bool urgent;
+	size_t bytes;	  /* of the request and its expected reply */
+	uint64_t lost_ns; /* an overdue request counts as lost after so long; 0: at once */
+	struct net_wait wait;
 	struct trace_span span;
 };
 
@@ -229,6 +241,36 @@ static uint64_t patience_ns(const struct attempt *a, const char *address)
 	return a->late && is_down(a->c, address) ? ATTEMPT_NS_MIN : a->timeout_ns;
 }
 
+static uint64_t on_overdue(struct net_wait *w);
+
+/* A command without --timeout outwaits a slow link, too. */
+static uint64_t hard_deadline(const struct attempt *a)
+{
+	return a->c->cfg.outwaits_claims && a->lost_ns ? UINT64_MAX : a->deadline_ns;
+}
+
+static void note_progress(struct attempt *a, uint64_t at_ns)
+{
+	if (at_ns && hard_deadline(a) == UINT64_MAX)
+		a->deadline_ns = u64_max(a->deadline_ns, at_ns + a->c->cfg.timeout_ns);
+}
+
+static int transmit(struct attempt *a, const char *address, const struct kv_request *q,
+		    struct buf *reply)
+{
+	struct kv_transport *t = a->c->cfg.transport;
+	uint64_t until =
+		u64_min(env_mono_ns(a->c->cfg.env) + patience_ns(a, address), a->deadline_ns);
+
+	if (!t->call_waiting)
+		return t->call(t, address, q->type, q->parts, q->part_count, until, reply);
+	a->wait = (struct net_wait){.until_ns = until,
+				    .quiet_ns = a->timeout_ns,
+				    .deadline_ns = hard_deadline(a),
+				    .overdue = a->lost_ns ? on_overdue : NULL};
+	return t->call_waiting(t, address, q, &a->wait, reply);
+}
+
 static int call_node(struct attempt *a, uint8_t type, struct slice request, struct buf *reply)
 {
 	struct env *env = a->c->cfg.env;
@@ -237,27 +279,22 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	struct buf head = BUF_INIT;
 	struct slice parts[] = {{0}, request, a->rest[0], a->rest[1]};
 	size_t len = request.len + a->rest[0].len + a->rest[1].len;
-	uint64_t until;
+	struct kv_request q = {.type = type, .parts = parts, .part_count = 4, .urgent = a->urgent};
 	int err;
 
 	if (!known)
 		return ERR_UNREACHABLE;
 	snprintf(address, sizeof(address), "%s", known);
-	until = env_mono_ns(env) + patience_ns(a, address);
 	/* kv_group_request, with the body's bytes behind the head instead of copied into it */
 	a->sent_leased = a->leased.len && env_mono_ns(env) >= a->c->unleased_ns[a->node % NODES_MAX];
 	kv_group_request_head(&head, a->group, (a->sent_leased ? a->leased.len : 0) + len);
 	if (a->sent_leased) {
-		type = KV_LEASED;
+		q.type = KV_LEASED;
 		buf_add_slice(&head, a->leased);
 	}
 	parts[0] = buf_slice(&head);
 	a->c->stats.calls++;
-	err = buf_ok(&head) ? a->c->cfg.transport->call(a->c->cfg.transport, address, type, parts, 4,
-							until < a->deadline_ns ? until
-									       : a->deadline_ns,
-							reply)
-			    : ERR_NOMEM;
+	err = buf_ok(&head) ? transmit(a, address, &q, reply) : ERR_NOMEM;
 	buf_release(&head);
 	if (!err) {
 		a->c->heard_ns[a->node % NODES_MAX] = env_mono_ns(env);
@@ -273,6 +310,120 @@ static int check_number(struct attempt *a, uint64_t version)
 	return kv__layout_meet(a->c, version) ? 0 : ERR_CLOSED;
 }
 
+/* ---- requests that are too costly to send twice (README.md, "Slow links") ---- */
+
+static bool is_large(const struct attempt *a)
+{
+	return a->bytes >= KV_LARGE_CALL_BYTES && a->c->cfg.transport->call_waiting;
+}
+
+/* A probe is an empty read. Only a leader accepts it, but any node may point to a new layout. */
+static bool proves_leader(struct slice answer)
+{
+	uint64_t stamp;
+	uint32_t failed;
+	int status;
+
+	return tsm_reply_head(answer, &status, &stamp, &failed) != 0 || status != ERR_WRONG_SHARD;
+}
+
+static void probe_main(void *attempt)
+{
+	struct attempt *a = attempt;
+	struct buf reply = BUF_INIT;
+	struct kv_envelope e;
+
+	if (call_node(a, KV_READ, (struct slice){0}, &reply) == 0 &&
+	    kv_envelope_decode(buf_slice(&reply), &e) == 0 && e.err != ERR_ACCESS &&
+	    check_number(a, e.map_version) == 0) {
+		if (e.map_version > a->c->layout.version)
+			kv__layout_fetch_soon(a->c, a->node);
+		if (e.err == 0 && proves_leader(e.body))
+			a->c->leader[a->group] = a->node;
+		else if (e.err == ERR_NOT_LEADER && e.leader)
+			(void)learn_leader(a->c, a->group, a->node, e.leader);
+	}
+	buf_release(&reply);
+	mem_free(a);
+}
+
+/* Asks the next member but a->node who leads. Does not block. */
+static void probe_soon(const struct attempt *a, uint64_t now_ns, uint64_t pause_ns)
+{
+	struct kv_client *c = a->c;
+	const struct kv_layout_group *g = kv_layout_group(&c->layout, a->group);
+	struct attempt *p;
+
+	if (!g || g->member_count < 2 || c->closing || now_ns < c->probe_ns[a->group])
+		return;
+	c->probe_ns[a->group] = now_ns + pause_ns;
+	p = mem_must_alloc(sizeof(*p));
+	*p = (struct attempt){.c = c,
+			      .group = a->group,
+			      .node = a->node,
+			      .urgent = true,
+			      .timeout_ns = LATE_NS,
+			      .deadline_ns = now_ns + LATE_NS};
+	for (uint32_t i = 0; p->node == a->node && i < g->member_count; i++)
+		p->node = g->members[c->round[a->group]++ % g->member_count];
+	if (kv__background_start(c, probe_main, p) != 0)
+		mem_free(p);
+}
+
+/* A second copy would only queue behind the first. The attempt goes on until another node leads. */
+static uint64_t on_overdue(struct net_wait *w)
+{
+	struct attempt *a = container_of(w, struct attempt, wait);
+	uint64_t now = env_mono_ns(a->c->cfg.env);
+	uint64_t late_ns = now - u64_min(now, u64_max(w->until_ns, w->moved_ns));
+	uint32_t leader = a->c->leader[a->group];
+
+	note_progress(a, w->moved_ns);
+	if ((leader && leader != a->node) || now >= a->deadline_ns ||
+	    (!is_large(a) && !w->moved_ns && !kv__is_congested(a->c->cfg.transport)))
+		return 0;
+	if (late_ns >= a->lost_ns) {
+		a->lost_ns = u64_min(2 * a->lost_ns, LOST_NS_MAX);
+		return 0;
+	}
+	probe_soon(a, now, late_ns < LATE_NS ? OVERDUE_NS : ATTEMPT_NS_MIN);
+	return OVERDUE_NS;
+}
+
+static int find_leader(struct attempt *a)
+{
+	struct buf reply = BUF_INIT;
+	struct slice body;
+	int err = kv__call_group(a->c, a->group, KV_READ, (struct slice){0}, a->deadline_ns,
+				 &(bool){false}, &reply, &body);
+
+	if (!err && !proves_leader(body))
+		a->c->leader[a->group] = 0;
+	buf_release(&reply);
+	return err;
+}
+
+/* After 0 the attempt is in the window, and a large request has a leader to go to. */
+static int await_turn(struct attempt *a, size_t request_bytes)
+{
+	struct kv_client *c = a->c;
+	int err = 0;
+
+	while (!err) {
+		err = kv__window_enter(&c->window, c->cfg.env, c->cfg.transport, a->bytes,
+				       hard_deadline(a));
+		if (a->tries == 0 && kv__is_congested(c->cfg.transport))
+			note_progress(a, env_mono_ns(c->cfg.env));
+		if (err || c->leader[a->group] || request_bytes < KV_LARGE_CALL_BYTES)
+			break;
+		kv__window_leave(&c->window, c->cfg.env, a->bytes, false);
+		err = find_leader(a);
+	}
+	return err;
+}
+
+/* ---- retries ---- */
+
 static int try_nodes(struct attempt *a, uint8_t type, struct slice request, struct buf *reply,
 		     struct slice *body)
 {
@@ -283,11 +434,18 @@ static int try_nodes(struct attempt *a, uint8_t type, struct slice request, stru
 	for (;;) {
 		if (was_listed && !kv_layout_group(&a->c->layout, a->group))
 			return ERR_SESSION; /* only the dead of a rescue knew the group */
+		err = is_large(a) ? await_turn(a, request.len + a->rest[0].len + a->rest[1].len) : 0;
+		if (err)
+			return err;
 		a->node = pick_node(a->c, a->group);
 		trace_move(&a->span, place_of(a, TRACE_NETWORK));
 		err = call_node(a, type, request, reply);
 		if (!err && kv_envelope_decode(buf_slice(reply), &e) != 0)
-			return ERR_PROTO;
+			err = ERR_PROTO;
+		if (is_large(a))
+			kv__window_leave(&a->c->window, a->c->cfg.env, a->bytes, !err && !e.err);
+		if (err == ERR_PROTO)
+			return err;
 		if (!err && e.err != ERR_ACCESS) /* a refusal tells no version */
 			err = check_number(a, e.map_version);
 		if (!err && e.map_version > a->c->layout.version)
@@ -338,6 +496,10 @@ int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_
 			    .leased = call->leased,
 			    .rest = {call->rest[0], call->rest[1]}};
 
+	a.bytes = call->request.len + call->rest[0].len + call->rest[1].len + call->reply_bytes;
+	a.lost_ns = LATE_NS + a.bytes * LOST_NS_PER_BYTE;
+	/* Meta has the sessions. Leases belong to a connection. */
+	a.urgent = a.bytes == 0 || (call->group == 0 && !call->leased.len && !is_large(&a));
 	return attempts(&a, call->type, call->request, reply, body);
 }
 
@@ -389,6 +551,7 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 	struct attempt a = {.c = c,
 			    .group = group,
 			    .late = true,
+			    .urgent = type == KV_READ, /* a poll of claims */
 			    .timeout_ns = answer_ns + LATE_NS,
 			    .timeout_max_ns = answer_ns + LATE_NS,
 			    .backoff_ns = BACKOFF_NS_MIN,

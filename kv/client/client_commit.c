@@ -50,7 +50,7 @@ struct call {
 static int send_call(struct kv_client *c, struct call *q)
 {
 	struct kv_call call = {
-		q->group, KV_EXEC, buf_slice(&q->leased), buf_slice(&q->command), {{0}}};
+		q->group, KV_EXEC, buf_slice(&q->leased), buf_slice(&q->command), {{0}}, 0};
 	struct buf reply = BUF_INIT;
 	struct slice body;
 	int err = ERR_NOMEM, status;

@@ -4,6 +4,7 @@
 
 #include "base/fiber_group.h"
 #include "base/list.h"
+#include "kv/client/client_window.h"
 #include "kv/client/known.h"
 #include "kv/kv.h"
 #include "kv/session.h"
@@ -60,6 +61,8 @@ struct kv_client {
 	uint64_t suspect_ns[NODES_MAX]; /* until then others are asked first */
 	uint64_t heard_ns[NODES_MAX];	/* when the node answered last, whatever it was */
 	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
+	uint64_t probe_ns[GROUPS_MAX];	 /* until then no overdue call asks who leads */
+	struct kv_window window;
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
 	uint32_t full_volume;	/* whose quota has refused it last; or 0 */
@@ -113,6 +116,7 @@ struct kv_call {
 	struct slice leased; /* a kv_leased to go before the request, at nodes that know it; or empty */
 	struct slice request;
 	struct slice rest[2]; /* of the request, for kv__call; may be empty */
+	size_t reply_bytes;   /* an estimate; 0: few */
 };
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
 	     struct buf *reply, struct slice *body); /* as kv__call_group */
@@ -180,6 +184,7 @@ int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_n
 		      uint64_t deadline_ns);
 
 /* ---- client_read.c ---- */
+size_t kv__reply_bytes(const struct kv_client *c, const struct txn_mini *m, uint32_t group);
 /* @starved: set when too many rounds did not agree, and then @r is no answer. */
 int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *parts, uint32_t n,
 	     uint64_t deadline_ns, bool *starved, struct txn_result *r);

@@ -19,6 +19,7 @@ static int read_part(void *ctx, uint32_t i)
 	struct pinned_read *q = ctx;
 	struct slice part = buf_slice(&q->parts[i].body);
 	struct buf request = BUF_INIT;
+	struct kv_call call = {.group = q->parts[i].group, .type = KV_READ};
 	bool unknown = false;
 	int err = ERR_NOMEM;
 
@@ -26,9 +27,11 @@ static int read_part(void *ctx, uint32_t i)
 		buf_add_slice(&request, part);
 	else
 		tsm_read_at(&request, q->p->id, part);
+	call.request = buf_slice(&request);
+	call.reply_bytes = kv__reply_bytes(q->p->client, &q->m, call.group);
 	if (buf_ok(&request))
-		err = kv__call_group(q->p->client, q->parts[i].group, KV_READ, buf_slice(&request),
-				     q->deadline_ns, &unknown, &q->replies[i], &q->bodies[i]);
+		err = kv__call(q->p->client, &call, q->deadline_ns, &unknown, &q->replies[i],
+			       &q->bodies[i]);
 	buf_release(&request);
 	return err;
 }

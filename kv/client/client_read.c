@@ -10,6 +10,7 @@
 
 struct read_round {
 	struct kv_client *c;
+	const struct txn_mini *m;
 	struct txn_part *parts;
 	struct buf replies[TXN_GROUPS_MAX];
 	struct slice bodies[TXN_GROUPS_MAX];
@@ -17,12 +18,23 @@ struct read_round {
 	uint64_t deadline_ns;
 };
 
+size_t kv__reply_bytes(const struct kv_client *c, const struct txn_mini *m, uint32_t group)
+{
+	size_t blocks = 0;
+
+	for (uint32_t i = 0; i < m->read_count; i++)
+		blocks += m->reads[i].kind == TXN_GET && txn_key_is_block(m->reads[i].key) &&
+			  kv_layout_group_of(&c->layout, m->reads[i].key) == group;
+	return blocks * BLOCK_SIZE;
+}
+
 static int read_part(void *ctx, uint32_t i)
 {
 	struct read_round *r = ctx;
 	struct kv_call call = {.group = r->parts[i].group,
 			       .type = KV_READ,
 			       .leased = buf_slice(&r->leased),
+			       .reply_bytes = kv__reply_bytes(r->c, r->m, r->parts[i].group),
 			       .request = buf_slice(&r->parts[i].body)};
 	bool unknown = false;
 
@@ -88,6 +100,7 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 		return 0;
 	while (!err && !agreed && !*starved) {
 		now = round_new(c, parts, deadline_ns);
+		now->m = m;
 		if (n == 1 && !m->claimant)
 			kv__lease_for_read(c, parts[0].group, m, &now->leased);
 		err = kv_fan_out(n, read_part, now);

@@ -1,10 +1,11 @@
 /* The client's transport over sockets: one connection per node address, made on demand, kept.
- * trust.h describes how it greets them. */
+ * Urgent calls get a second one while the link is congested. trust.h describes how it greets them. */
 #include <uthash.h>
 
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/trust.h"
 #include "kv/transport.h"
 #include "kv/wire.h"
@@ -108,11 +109,13 @@ static bool trusts(struct net_guard *g, const struct net_who *who, const char *a
 	return kv__trust_accepts(p->transport->trust, p->approach, who, address);
 }
 
-static struct transport_peer *peer_of(struct transport_net *t, const char *address)
+/* The key of the connection for urgent calls includes the address's NUL. */
+static struct transport_peer *lane_of(struct transport_net *t, const char *address, bool urgent)
 {
+	size_t key_len = strlen(address) + urgent;
 	struct transport_peer *p = NULL;
 
-	HASH_FIND_STR(t->peers, address, p);
+	HASH_FIND(hh, t->peers, address, key_len, p);
 	if (p)
 		return p;
 	p = mem_must_alloc(sizeof(*p));
@@ -121,8 +124,13 @@ static struct transport_peer *peer_of(struct transport_net *t, const char *addre
 	p->guard.trusts = trusts;
 	if (t->trust)
 		p->approach = kv__trust_approach(t->trust);
-	HASH_ADD_KEYPTR(hh, t->peers, p->address, strlen(p->address), p);
+	HASH_ADD_KEYPTR(hh, t->peers, p->address, key_len, p);
 	return p;
+}
+
+static struct transport_peer *peer_of(struct transport_net *t, const char *address)
+{
+	return lane_of(t, address, false);
 }
 
 static int connect_peer(struct transport_peer *p)
@@ -333,13 +341,23 @@ static int look_at_reply(struct transport_peer *p, uint8_t type, struct slice re
 	return kv__trust_layout(trust, e.body) ? 0 : AGAIN;
 }
 
-static int transport_net_call(struct kv_transport *base, const char *address, uint8_t type,
-			      const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
-			      struct buf *reply)
+static bool transport_net_is_congested(struct kv_transport *base)
 {
-	struct transport_peer *p = peer_of(net_of(base), address);
+	return net_is_congested(net_of(base)->loop);
+}
+
+static int transport_net_call_waiting(struct kv_transport *base, const char *address,
+				      const struct kv_request *q, struct net_wait *w,
+				      struct buf *reply)
+{
+	bool passes = q->urgent && transport_net_is_congested(base);
+	struct transport_peer *p = lane_of(net_of(base), address, passes);
+	uint64_t deadline_ns = u64_min(w->until_ns, w->deadline_ns);
+	uint8_t type = q->type;
 	int err;
 
+	if (q->urgent && !passes) /* if large requests hold it up, the next attempt passes them */
+		w->deadline_ns = deadline_ns;
 	do {
 		err = prepare(p, type, deadline_ns);
 		if (err)
@@ -349,11 +367,21 @@ static int transport_net_call(struct kv_transport *base, const char *address, ui
 			if (conn_of(p))
 				net_conn_carries_secrets(conn_of(p));
 		}
-		err = net_call(p->peer, type, parts, part_count, deadline_ns, reply);
+		err = net_call_waiting(p->peer, type, q->parts, q->part_count, w, reply);
 		if (!err && p->transport->trust)
 			err = look_at_reply(p, type, buf_slice(reply));
 	} while (err == AGAIN);
 	return err;
+}
+
+static int transport_net_call(struct kv_transport *base, const char *address, uint8_t type,
+			      const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
+			      struct buf *reply)
+{
+	const struct kv_request q = {.type = type, .parts = parts, .part_count = part_count};
+	struct net_wait w = {.until_ns = deadline_ns, .deadline_ns = deadline_ns};
+
+	return transport_net_call_waiting(base, address, &q, &w, reply);
 }
 
 static bool transport_net_is_down(struct kv_transport *base, const char *address)
@@ -378,6 +406,8 @@ int kv_transport_net_new(struct loop *l, struct kv_transport **out)
 	struct transport_net *t = mem_must_alloc(sizeof(*t));
 
 	t->base.call = transport_net_call;
+	t->base.call_waiting = transport_net_call_waiting;
+	t->base.is_congested = transport_net_is_congested;
 	t->base.is_down = transport_net_is_down;
 	t->loop = l;
 	*out = &t->base;

@@ -10,12 +10,15 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 {
 	struct node_chore *k = container_of(t, struct node_chore, transport);
 	const struct kv_node *n = k->node;
+	const struct kv_request q = {.type = type, .parts = parts, .part_count = part_count};
+	/* A page of a moving shard may be on a slow link for longer than any of its timeouts. */
+	struct net_wait w = {.until_ns = deadline_ns, .quiet_ns = CALL_NS, .deadline_ns = UINT64_MAX};
 
 	if (n->stopping)
 		return ERR_INTERRUPTED;
 	if (n->cfg.advertise && strcmp(address, n->address) == 0)
 		address = net_listener_address(n->listener);
-	return k->net->call(k->net, address, type, parts, part_count, deadline_ns, reply);
+	return k->net->call_waiting(k->net, address, &q, &w, reply);
 }
 
 static void chore_main(void *arg)

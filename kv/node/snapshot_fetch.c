@@ -103,6 +103,9 @@ static int call_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snap
 	struct kv_node *n = f->group->node;
 	struct node_peer *p = kv__peer(n, f->from);
 	struct kv_snapshot_request q = {f->group->id, f->transfer, f->chunk};
+	struct net_wait w = {.until_ns = env_mono_ns(n->env) + CALL_NS,
+			     .quiet_ns = CALL_NS,
+			     .deadline_ns = UINT64_MAX};
 	struct kv_envelope e;
 	struct buf b = BUF_INIT;
 	struct slice part;
@@ -112,9 +115,7 @@ static int call_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snap
 		return ERR_UNREACHABLE;
 	kv_snapshot_request_encode(&b, &q);
 	part = buf_slice(&b);
-	err = buf_ok(&b) ? net_call(p->net, KV_SNAPSHOT, &part, 1, env_mono_ns(n->env) + CALL_NS,
-				    reply)
-			 : ERR_NOMEM;
+	err = buf_ok(&b) ? net_call_waiting(p->net, KV_SNAPSHOT, &part, 1, &w, reply) : ERR_NOMEM;
 	buf_release(&b);
 	if (!err)
 		err = kv_envelope_decode(buf_slice(reply), &e);

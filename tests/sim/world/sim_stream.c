@@ -514,6 +514,11 @@ size_t stream_queued(const struct stream *s)
 	return s->out.len;
 }
 
+size_t stream_unacknowledged(const struct stream *s)
+{
+	return s->out.len;
+}
+
 int stream_reserve(struct stream *s, size_t size, uint8_t **at)
 {
 	int err = buf_reserve(&s->out, size);

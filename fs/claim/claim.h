@@ -15,6 +15,7 @@
 #define CLAIM_SIGNAL_NS	  (5 * NS_PER_S)    /* a write that has happened outlasts a signal */
 #define CLAIM_FULL_NS	  (5 * NS_PER_S)    /* a batch without space is repeated so long */
 #define CLAIM_BATCH_BYTES (WRITE_SIZE_MAX + WRITE_SIZE_MAX / 4)
+#define CLAIM_QUEUE_BYTES (256ull * 1024) /* may wait, beside the throughput of a second */
 #define CLAIM_BATCH_CUTS  4u /* transactions with unknown ranges: groups read what they delete */
 #define CLAIM_REPAID	  4u /* changes that are worth a claim */
 
@@ -71,6 +72,7 @@ struct claim_queue {
 	const struct txn_mini *writing;	 /* what the overlay carries out now */
 	uint64_t last, landed;		 /* numbers of batches; a dropped one counts as landed */
 	uint64_t sent_ns, drops;
+	uint64_t rate, rate_ns; /* bytes that have landed in about the second before that time */
 	bool sending; /* its fiber exists */
 	struct fiber_cond work, progress;
 };

@@ -223,6 +223,16 @@ static int send_batch(struct fs_claims *c, const struct claim_batch *b)
 	return err;
 }
 
+/* A moving average. Idle time counts, because the link may be another one afterwards. */
+static void note_landed(struct fs_claims *c, uint64_t bytes)
+{
+	struct claim_queue *q = &c->queue;
+	uint64_t ms = (claim__now(c) - q->rate_ns) / NS_PER_MS;
+
+	q->rate = (q->rate + bytes) * 1000 / (1000 + ms);
+	q->rate_ns += ms * NS_PER_MS;
+}
+
 static void send_first(struct fs_claims *c)
 {
 	struct claim_queue *q = &c->queue;
@@ -231,7 +241,11 @@ static void send_first(struct fs_claims *c)
 
 	q->flying = b;
 	q->sent_ns = claim__now(c);
+	if (q->sent_ns - q->rate_ns >= NS_PER_S)
+		q->rate = 0;
+	note_landed(c, 0);
 	err = send_batch(c, b);
+	note_landed(c, err ? 0 : b->size.bytes);
 	c->fs->stats.batches += !err;
 	if (b->number > q->landed && err)
 		fs__claims_drop(c->fs, err == ERR_STALE ? ERR_SESSION : err);
@@ -276,12 +290,15 @@ int claim__wait_for_space(struct fs_claims *c, uint64_t deadline_ns)
 	uint64_t until_ns = deadline_ns;
 	int err;
 
-	if (c->fs->stats.queued_bytes < c->limits.memory_bytes) {
+	if (c->fs->stats.queued_bytes < u64_min(c->limits.memory_bytes, CLAIM_QUEUE_BYTES + q->rate)) {
 		if (q->last - q->landed <= 2)
 			return 0;
 		until_ns = (q->flying ? q->sent_ns : claim__now(c)) + CLAIM_STALL_NS;
 		if (claim__now(c) >= until_ns)
 			return 0;
+	} else if (q->open) {
+		q->open->due_ns = 0;
+		fiber_cond_broadcast(&q->work);
 	}
 	err = fs__wait_until(&q->progress, until_ns);
 	return !err || (err == ERR_TIMEOUT && until_ns != deadline_ns) ? 1 : err;

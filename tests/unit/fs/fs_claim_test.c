@@ -200,6 +200,25 @@ CLAIM_CASE(a_call_that_exceeds_a_batch_writes_through)
 	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_BLOCK), sizeof(mib) / BLOCK_SIZE);
 }
 
+CLAIM_CASE(the_queue_holds_only_the_throughput_of_the_last_second)
+{
+	struct fs_file *f = fsc_open(c, file, RW);
+	unsigned count = 0;
+
+	(void)m;
+	c->fs->o.flush_wait_ns = 5 * NS_PER_S;
+	for (uint64_t i = 0; i < 3; i++)
+		fsc_write(f, i * sizeof(mib), slice_of(mib, sizeof(mib)));
+	CHECK_OK(fs_fsync(f));
+	fsx_claiming.hold_batches = true;
+	while (count < 100 && fs_write(f, 0, slice_of(mib, sizeof(mib)), NULL) == 0)
+		count++;
+	CHECK_TRUE(count >= 3 && count <= 4);
+	fsx_claiming.hold_batches = false;
+	CHECK_OK(fs_fsync(f));
+	CHECK_TRUE(c->fs->claims->queue.rate < 4 * sizeof(mib));
+}
+
 CLAIM_CASE(without_a_store_changes_go_on_until_memory_is_full)
 {
 	struct fs_file *f = fsc_open(c, file, RW);
@@ -207,6 +226,9 @@ CLAIM_CASE(without_a_store_changes_go_on_until_memory_is_full)
 
 	(void)m;
 	c->fs->o.flush_wait_ns = 5 * NS_PER_S;
+	for (unsigned i = 0; i < 16; i++)
+		fsc_write(f, 0, slice_of(mib, sizeof(mib)));
+	CHECK_OK(fs_fsync(f));
 	c->fs->claims->limits.memory_bytes = 8 * sizeof(mib);
 	fsx_claiming.hold_batches = true;
 	while (count < 100 && fs_write(f, 0, slice_of(mib, sizeof(mib)), NULL) == 0)

@@ -505,6 +505,7 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	v = mem_must_alloc(sizeof(*v));
 	v->executor.exec = view_exec;
 	v->live = live;
+	live->holds->views++;
 	v->session = live->b.session;
 	v->lock_owner = env_random(b.env);
 	v->o = *o;
@@ -556,6 +557,7 @@ void fs_view_free(struct fs_view *v)
 		txn_overlay_remove(v->overlay, e);
 		(void)view__pause(&calls);
 	}
+	v->live->holds->views--;
 	txn_overlay_free(v->overlay);
 	hold__release(&v->dying);
 	mem_free(v);

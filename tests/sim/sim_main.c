@@ -531,7 +531,7 @@ static unsigned complain_of_claims(const struct sim_result *s)
 	unsigned missing = 0;
 
 	for (unsigned i = 0; i < SIM_FSYNC_COUNT; i++) {
-		if (s->fsync[i])
+		if (s->fsync[i] || (i >= SIM_FSYNC_DEFERS && !s->fsync[SIM_FSYNC_DEFERS]))
 			continue;
 		printf("FAILED: no %s\n", fsync_texts[i]);
 		missing++;

@@ -559,6 +559,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		draw_close(&cluster, &fs, o);
 	if (kind == SIM_LOAD_FSYNC)
 		draw_fsync(&cluster, &fs, o);
+	fs.defers = fs.fsync && seed >= SIM_FRESH_SEEDS;
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
 	if (scrubs(seed, o))

@@ -350,6 +350,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .lease_bytes = m->lease_bytes,
 				      .piece_items = m->piece_items,
 				      .session_ns = m->session_ns,
+				      .deferral_ns = m->deferral_ns,
 				      .session = true};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};

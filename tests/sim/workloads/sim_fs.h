@@ -28,6 +28,7 @@ struct sim_fs_config {
 	bool views;	       /* the load of sim_views.h instead */
 	bool close;	       /* the load of sim_close.h instead */
 	bool fsync;	       /* some mounts of the load are those of sim_fsync.h */
+	bool defers;	       /* most of those have sessions with a deferral */
 	bool strikes;	       /* these two kill and evict their mounts, and fail flushes */
 	uint32_t pieces_ppm;   /* of mounts: they commit in tiny pieces */
 };
@@ -55,7 +56,11 @@ struct sim_close_stats {
 	X(CUT_OFF, "queues lost with session or reply") \
 	X(FULL, "queues lost for lack of space") \
 	X(LOST, "changes lost") \
-	X(DOUBT, "calls excused by a loss")
+	X(DOUBT, "calls excused by a loss") \
+	X(DEFERS, "sessions with a deferral") \
+	X(OUTLIVED, "batches after an overdue renewal") \
+	X(CLAIM_ENDS, "expiries for a wanted claim") \
+	X(ASKING_ENDS, "expiries for a lock or fsck")
 
 enum sim_fsync_count {
 #define X(name, text) SIM_FSYNC_##name,

@@ -187,7 +187,8 @@ struct fsim_mount {
 
 	/* for sim_fsync.h */
 	bool cache_fsync, dropped;
-	uint64_t session_ns;
+	uint64_t session_ns, deferral_ns, first_session;
+	bool was_overdue; /* that session, since its last batch */
 	uint64_t full_until_ns; /* its batches are refused */
 	uint64_t claims_wanted; /* that are counted */
 	struct fiber *batcher;	/* sends the changes up to batch_stamp; NULL: none does */

@@ -86,6 +86,8 @@ int ysim_exec_batch(struct fsim_mount *m, const struct txn_mini *t, struct txn_r
 	if (err && !fsim__is_outage(err))
 		sim_violation("a batch of mount %u: %s", m->incarnation, err_text(err));
 	count(SIM_FSYNC_BATCH, !err);
+	count(SIM_FSYNC_OUTLIVED, !err && m->was_overdue && t->claimant == m->first_session);
+	m->was_overdue &= err != 0;
 	count(SIM_FSYNC_WIDE, !err && spans_groups(t));
 	if (sim_chance(100000))
 		(void)fiber_sleep(sim_below(10 * NS_PER_MS));
@@ -111,6 +113,10 @@ static void strike(void *ctx)
 
 	if (!fsim__goes_on(m))
 		return;
+	if (m->deferral_ns && sim_chance(300000)) {
+		ysim_silence_all(m->session_ns + sim_between(2 * NS_PER_S, 5 * NS_PER_S));
+		return;
+	}
 	if (n == 0 && leader && sim_nemesis_has_room())
 		sim_attack_kill(leader, sim_below(NS_PER_S));
 	if (n == 1)
@@ -169,6 +175,7 @@ void ysim_draw(struct fsim_mount *m)
 	m->cache_fsync =
 		m->number == 2 || (sim_chance(500000) && !(fsim_cfg.close && m->number == 1));
 	m->session_ns = KV_SESSION_NS_MIN * (sim_chance(800000) ? 1 : 2);
+	ysim_draw_deferral(m);
 	m->dropped = false;
 	m->batcher = NULL;
 	m->claims_wanted = m->full_until_ns = 0;
@@ -178,6 +185,7 @@ void ysim_options(struct fsim_mount *m, struct fs_backend *b, struct fs_options 
 {
 	if (sim_chance(700000)) /* then batches meet the full disks */
 		b->space = NULL;
+	m->first_session = b->session;
 	m->executor.x.claim = claim;
 	m->executor.x.release = release;
 	o->cache_close = m->cache_close = false;

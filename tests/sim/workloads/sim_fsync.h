@@ -21,6 +21,10 @@ void ysim_burst(struct fsim_worker *w);
 void ysim_last_calls(struct fsim_worker *w);
 void ysim_unmount(struct fsim_mount *m);
 
+/* ---- sim_fsync_defer.c ---- */
+void ysim_draw_deferral(struct fsim_mount *m);
+void ysim_silence_all(uint64_t ns);
+
 /* ---- sim_fsync_saves.c: files whose state shows which calls the store has ---- */
 int ysim_make_first(struct fsim_worker *w);
 void ysim_save(struct fsim_worker *w);

@@ -247,6 +247,58 @@ static void bury_as_node(struct kcf *f, uint64_t seconds)
 		fiber_sleep(kv_client_bury(f->client, &(struct kv_burial){0}));
 }
 
+static void put_deferring(struct kcf *f, uint64_t id, uint64_t renewed)
+{
+	struct buf key = BUF_INIT;
+	uint8_t value[KV_SESSION_HEAD + 10] = {[KV_SESSION_HEAD] = 'm'};
+
+	kv_session_key(&key, id);
+	le64_put(value, renewed);
+	le64_put(value + KV_SESSION_HEAD_OLD, 10 * NS_PER_S);
+	le64_put(value + KV_SESSION_HEAD + 2, 900 * NS_PER_S);
+	kcf_put(f, buf_slice(&key), slice_of(value, sizeof(value)), 1);
+	buf_release(&key);
+}
+
+static void ignore_expiry(uint64_t id, const char *obstructs)
+{
+	(void)id;
+	(void)obstructs;
+}
+
+static bool closes_within(struct kcf *f, uint64_t id, uint64_t seconds)
+{
+	for (uint64_t until = f->now_ns + seconds * NS_PER_S; f->now_ns < until;) {
+		kcf_forget(f);
+		fiber_sleep(kv_client_bury(f->client, &(struct kv_burial){.expires = ignore_expiry}));
+		if (count_closes(f, id) > 0)
+			return true;
+	}
+	return false;
+}
+
+static void deferral_story(struct kcf *f)
+{
+	put_deferring(f, 90, 1);
+	kcf_client(f, false);
+	CHECK_FALSE(closes_within(f, 90, 60));
+	kv_client_deferral(f->client, 90)->obstructs = "a call that a renewal overtakes";
+	put_deferring(f, 90, 2);
+	CHECK_FALSE(closes_within(f, 90, 898));
+	CHECK_TRUE(closes_within(f, 90, 5));
+
+	put_deferring(f, 91, 1);
+	CHECK_FALSE(closes_within(f, 91, 1));
+	kv_client_deferral(f->client, 91)->obstructs = "a call";
+	CHECK_FALSE(closes_within(f, 91, 8));
+	CHECK_TRUE(closes_within(f, 91, 4));
+}
+
+static void a_deferral_lasts_until_it_obstructs(void)
+{
+	kcf_run(&k, deferral_story);
+}
+
 static void take_no_write(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
 {
 	(void)f;
@@ -296,6 +348,7 @@ static const struct check_test tests[] = {
 	T(an_outage_buries_nobody),
 	T(each_session_has_its_own_patience),
 	T(a_short_patience_bears_an_outage),
+	T(a_deferral_lasts_until_it_obstructs),
 	T(at_level_2_clients_leave_it_to_the_nodes),
 	T(a_store_without_writes_buries_nobody),
 	T(a_made_up_id_does_not_lift_the_floor),

@@ -525,6 +525,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_large_directory_is_fetched_once_and_only_if_that_pays),
 	CHECK_TEST(overwriting_and_deleting_fetch_no_data),
 	CHECK_TEST(a_call_that_exceeds_a_batch_writes_through),
+	CHECK_TEST(the_queue_holds_only_the_throughput_of_the_last_second),
 	CHECK_TEST(without_a_store_changes_go_on_until_memory_is_full),
 	CHECK_TEST(a_fetch_of_an_earlier_claim_is_discarded),
 	CHECK_TEST(locks_work_under_a_claim),

@@ -10,6 +10,8 @@
 #include "tools/output/status_json.h"
 #include "tools/output/status_text.h"
 
+#define LOOK_NS (100 * NS_PER_MS)
+
 static const char help[] =
 	"usage: paxfs status [--endpoints A,B,C] [-o json]\n\n"
 	"Shows the nodes, and for each group its leader, members and estimated size, and\n"
@@ -47,6 +49,19 @@ static void print_access(const struct reach *r, enum kv_door door)
 		status_paragraph(stdout, m.text);
 }
 
+/* Right after a start or an election, a member's first answer may still be on its way. */
+static void await_contact(struct census *c)
+{
+	struct env *env = loop_env(c->way.loop);
+	uint64_t until_ns = env_mono_ns(env) + c->way.wait_ns;
+	struct msg m = {""};
+
+	while (!census_lacks_copies(c, &m) && census_lacks_contact(c, &m))
+		if (env_mono_ns(env) >= until_ns || fiber_sleep(LOOK_NS) != 0 ||
+		    census_refresh(c) != 0)
+			return;
+}
+
 static int run(struct cli_session *s, void *ctx)
 {
 	struct reach_way way = cli_way(s);
@@ -61,6 +76,7 @@ static int run(struct cli_session *s, void *ctx)
 	if (err)
 		return cli_reach_error(s, err, &m);
 	if (census_of_reach(&way, &r, &c) == 0) {
+		await_contact(c);
 		lacks = census_lacks_copies(c, &copies) || census_lacks_contact(c, &copies);
 		(void)census_lacks_members(c, &copies);
 		census_tell_upgrade(c, &upgrade);

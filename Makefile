@@ -312,7 +312,8 @@ deb: all ## Build the Debian packages paxfs, libpaxfs1 and libpaxfs-dev in DEB_D
 	@packaging/deb.sh $(VERSION) $(DEB_DIR) $(MAKE) --no-print-directory BUILD=$(BUILD) PREFIX=/usr install
 
 .PHONY: clean help
-clean: ## Remove the build directories
+clean: ## Remove the build directories, if they are build* in this tree
+	$(if $(filter-out build% ./build% $(CURDIR)/build%,$(BUILD)),$(error $(BUILD) may hold other files: remove it yourself))
 	rm -rf $(BUILD) $(BUILD)-asan $(BUILD)-ubsan $(BUILD)-tsan $(BUILD)-coverage $(BUILD)-arm64
 
 help: ## This text

@@ -51,6 +51,11 @@ test_a_new_store_overwrites_no_file() {
 	says 'would overwrite .*/targets.json' "$PAXFS" local up --data "$T/project" --nodes 1
 	grep -x mine "$T/project/targets.json"
 }
+test_make_clean_spares_other_directories() {
+	mkdir "$T/shared"
+	says 'may hold other files' make -C "$(dirname "$0")/../.." clean BUILD="$T/shared"
+	[ -d "$T/shared" ]
+}
 test_other_numbers_and_mount_points_are_refused() {
 	says 'has 1 nodes, not 3' "$PAXFS" local up --data "$T/data" --nodes 3
 	says 'began with 1 groups, not 4' "$PAXFS" local up --data "$T/data" --groups 4

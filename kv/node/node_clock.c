@@ -49,18 +49,19 @@ static void rank_clocks(struct kv_node *n, uint64_t now_ns)
 {
 	struct node_clock *c = &n->clock;
 	int64_t offsets[NODES_MAX];
-	uint32_t nodes = 1, count = 0, rank;
+	uint32_t nodes = 1, count = 0, untold = 0, rank;
 
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		const struct node_peer *p = n->peers.list[i];
 
 		nodes += p->net != NULL;
+		untold += p->net && p->clock.untold;
 		if (p->net && p->clock.known)
 			offsets[count++] = p->clock.offset_ns;
 	}
 	qsort(offsets, count, sizeof(offsets[0]), latest_first);
-	c->known = count + 1;
-	rank = (uint32_t)u64_min(nodes / 2 + 1, c->known);
+	c->known = count + untold + 1;
+	rank = (uint32_t)u64_min(nodes / 2, count) + 1;
 	c->low_ns = rank <= count ? offsets[rank - 1] : INT64_MIN;
 	c->high_ns = rank > 1 ? offsets[rank - 2] : INT64_MAX;
 	if (c->known > nodes / 2 || now_ns >= c->unsure_until_ns)
@@ -102,20 +103,28 @@ void kv__clock_hear(struct node_peer *p, uint64_t wall_ns, uint64_t age_ns)
 		return;
 	start_over_after_gap(p->node, now);
 	old = p->clock;
-	p->clock = (struct peer_clock){true, (int64_t)least};
+	p->clock = (struct peer_clock){.known = true, .offset_ns = (int64_t)least};
 	if (old.known)
 		p->clock.offset_ns = clamp(old.offset_ns, (int64_t)least, (int64_t)(least + age_ns));
 	if (!old.known || !agree(old.offset_ns, p->clock.offset_ns))
 		rank_and_propose(p->node, now);
 }
 
+void kv__clock_untold(struct node_peer *p)
+{
+	p->clock = (struct peer_clock){.untold = true};
+	if (!p->node->closed)
+		rank_and_propose(p->node, env_mono_ns(p->node->env));
+}
+
 static void ask_peers(struct kv_node *n, const struct kv_time *t)
 {
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		struct node_peer *p = n->peers.list[i];
+		bool settled = p->clock.known ? agree(p->clock.offset_ns, own_offset(t))
+					      : p->clock.untold;
 
-		if (!p->clock.known || !agree(p->clock.offset_ns, own_offset(t)) ||
-		    t->mono_ns >= p->probe.heard_ns + REFRESH_NS)
+		if (!settled || !p->probe.heard_ns || t->mono_ns >= p->probe.heard_ns + REFRESH_NS)
 			kv__probe_ask(p);
 	}
 }
@@ -141,7 +150,7 @@ struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members
 	struct kv_node *n = ctx;
 	const struct node_group *g = kv_replica_user(r);
 	const struct node_clock *c = &n->clock;
-	uint64_t own, ahead, store;
+	uint64_t own, ahead, store, margin;
 
 	start_over_after_gap(n, t->mono_ns);
 	own = u64_max(half_clock_read(&g->clock, t->mono_ns), 1);
@@ -154,10 +163,9 @@ struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members
 	ahead = ahead_ns(c, t);
 	store = agreed_ns(c, t) + ahead;
 	/* Just beyond the limit a mount gets no margin, or it could push the clock on in steps. */
-	if (ahead > 0 && ahead <= 2 * KV_CLOCK_FAR_NS)
-		return (struct kv_clock){.entry_ns = store, .floor_max = store};
+	margin = ahead > 0 && ahead <= 2 * KV_CLOCK_FAR_NS ? 0 : KV_CLOCK_FAR_NS;
 	return (struct kv_clock){.entry_ns = u64_max(own, store),
-				 .floor_max = store + KV_CLOCK_FAR_NS};
+				 .floor_max = u64_max(own, store + margin)};
 }
 
 uint64_t kv__clock_ahead_ns(struct kv_node *n)

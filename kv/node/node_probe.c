@@ -87,7 +87,7 @@ void kv__probe_hear(struct node_peer *p, struct slice answer)
 	p->credit.untold = e.err == ERR_UNSUPPORTED;
 	if (e.err == ERR_UNSUPPORTED) {
 		snprintf(probe->version, sizeof(probe->version), "older");
-		kv__clock_hear(p, t.wall_ns, 0); /* it tells no clock, so it counts as agreeing */
+		kv__clock_untold(p);
 	}
 	if (e.err)
 		return;

@@ -81,10 +81,9 @@ test_a_store_that_is_ahead_runs_at_half_speed() {
 	soon exits 1 'file +times +are +365.0 +days +ahead.*half +speed' px health
 	ahead_by $YEAR
 	runs_at_half_speed append "$MNT/f"
-	runs_at_half_speed append_in_transaction "$MNT/f"
-	for mode in close fsync; do
-		px mount -o cache=$mode "$EP" "$MNT2"
-		runs_at_half_speed append "$MNT2/f"
+	for way in close:append fsync:append strict:append_in_transaction; do
+		px mount -o "cache=${way%:*}" "$EP" "$MNT2"
+		runs_at_half_speed "${way#*:}" "$MNT2/f"
 		umount "$MNT2"
 	done
 	px fsck

@@ -13,6 +13,7 @@ $(BUILD)/tests/system/programs/histload: $(HISTLOAD_OBJ)
 
 $(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/pagerace_*.c))
 $(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coherence_races.o
+$(BUILD)/tests/system/programs/spread_tables: $(BUILD)/tests/lib/kv_engine_tables.o
 
 # Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
 RELEASES := e8a9d79 8326efc 564c833a 11f7e6d7

@@ -3,6 +3,7 @@
  *   FAULTIO_CONTROL=FILE   rules, one a line; read again whenever the file is replaced (write a new
  *                          one beside it, and rename). Without the file nothing is changed.
  *                          FILE.hits gets a line for each fault (at most HITS_MAX a rule).
+ *   FAULTIO_SECTOR=N:FILE  reads of byte N of this file fail with EIO, under any of its names
  *   FAULTIO_BIND=ADDRESS   IPv4 sockets are bound to this before they connect
  *
  * A rule:  ACTION[=VALUE] OPERATIONS PATTERN WHEN
@@ -61,12 +62,16 @@ static struct rule rules[RULES_MAX];
 static int rule_count;
 static struct stat loaded; /* the control file as it was when it was read */
 static const char *control;
+static struct stat bad_file;
+static off_t bad_byte = -1;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static ssize_t (*real_write)(int, const void *, size_t);
 static ssize_t (*real_pwrite)(int, const void *, size_t, off_t);
 static ssize_t (*real_writev)(int, const struct iovec *, int);
 static ssize_t (*real_pwritev)(int, const struct iovec *, int, off_t);
+static ssize_t (*real_pread)(int, void *, size_t, off_t);
+static ssize_t (*real_preadv)(int, const struct iovec *, int, off_t);
 static int (*real_fsync)(int);
 static int (*real_fdatasync)(int);
 static int (*real_fallocate)(int, int, off_t, off_t);
@@ -84,7 +89,13 @@ static void find(void *pointer, const char *name)
 
 static void start(void)
 {
+	const char *sector = getenv("FAULTIO_SECTOR"), *colon = sector ? strchr(sector, ':') : NULL;
+
+	if (colon && stat(colon + 1, &bad_file) == 0)
+		bad_byte = strtoll(sector, NULL, 10);
 	control = getenv("FAULTIO_CONTROL");
+	find(&real_pread, "pread");
+	find(&real_preadv, "preadv");
 	find(&real_write, "write");
 	find(&real_pwrite, "pwrite");
 	find(&real_writev, "writev");
@@ -327,6 +338,28 @@ ssize_t pwritev64(int fd, const struct iovec *v, int count, off64_t at);
 ssize_t pwritev64(int fd, const struct iovec *v, int count, off64_t at)
 {
 	return pwritev(fd, v, count, at);
+}
+
+static bool meets_bad_sector(int fd, size_t len, off_t at)
+{
+	struct stat st;
+
+	pthread_once(&once, start);
+	if (bad_byte < at || bad_byte >= at + (off_t)len || fstat(fd, &st) != 0 ||
+	    st.st_ino != bad_file.st_ino || st.st_dev != bad_file.st_dev)
+		return false;
+	errno = EIO;
+	return true;
+}
+
+ssize_t pread(int fd, void *p, size_t len, off_t at)
+{
+	return meets_bad_sector(fd, len, at) ? -1 : real_pread(fd, p, len, at);
+}
+
+ssize_t preadv(int fd, const struct iovec *v, int count, off_t at)
+{
+	return meets_bad_sector(fd, length_of(v, count), at) ? -1 : real_preadv(fd, v, count, at);
 }
 
 int fsync(int fd)

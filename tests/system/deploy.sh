@@ -251,6 +251,22 @@ test_each_machine_reboots() {
 	until_true 30 has_files n2 /mnt
 	has_files n2
 }
+# The mount unit gives up after 3 s, long before the link is back.
+test_a_shutdown_waits_for_the_queue() {
+	local link=(nsenter --net="$T/net" ip link set vb-web)
+	on web 'mkdir /queue /srv/queue; echo "10.0.0.1 /queue paxfs _netdev,noauto,cache=fsync,session_timeout=60" >>/etc/fstab
+		systemctl daemon-reload; systemctl start queue.mount; mkdir /run/systemd/system/queue.mount.d
+		printf "[Mount]\nTimeoutSec=3\n" >/run/systemd/system/queue.mount.d/short.conf; systemctl daemon-reload
+		systemd-run -p After=queue.mount sh -c "while echo \$\$((n += 1)); do echo \$\$n >>/written; done >/queue/queue/f"'
+	until_true 30 grep -qx 500 "$T/web/fs/written"
+	on web 'systemctl stop paxfs-mount@*'
+	"${link[@]}" nomaster
+	(pass_seconds 12 && "${link[@]}" master lan) &
+	power_off web
+	power_on web
+	on n2 cat /srv/queue/f | cmp -n "$(stat -c %s "$T/web/fs/written")" - "$T/web/fs/written"
+	booted web
+}
 test_a_client_boots_before_the_store() {
 	for m in web n2 n3 n1; do power_off $m; done
 	power_on web

@@ -119,11 +119,11 @@ test_mounts_that_are_busy_bound_or_dead() {
 	mount --mkdir --bind "$H" "$T/mnt3"
 	seq 1000 | tee "$T/written" >"$T/mnt3/f"
 	px umount "$T/mnt3"
+	is_stored
 	signal_mount KILL
 	until_true 10 gone "$(pid_of mount2)"
 	exits 1 'had died' px umount "$MNT2"
 	is_unmounted
-	is_stored
 }
 
 # Calls fsync, or writes with O_SYNC, after SIGCONT. A handled signal comes a second later.
@@ -156,15 +156,14 @@ counts_a_loss() { px bundle "$T/bundle.tar.gz" && tar -xOf "$T/bundle.tar.gz" | 
 test_a_loss_shows_in_syslog_health_and_metrics() {
 	local writer session
 	new_dir loss
-	mkdir "$T/dev"
-	perl -MSocket -e 'socket S, AF_UNIX, SOCK_DGRAM, 0; bind S, pack_sockaddr_un shift or die; $| = 1;
-		print "$_\n" while defined recv S, $_, 4096, 0' "$T/dev/log" >"$T/syslog" 3>&- &
-	remember syslog $!
-	until_true 10 test -S "$T/dev/log"
-	for device in fuse null urandom; do touch "$T/dev/$device" && mount --bind "/dev/$device" "$T/dev/$device"; done
-	mount --rbind "$T/dev" /dev
-	umount "$T"/dev/{fuse,null,urandom}
+	mount --mkdir -t tmpfs dev "$T/dev" # a /dev with the test's own syslog daemon
+	cp -a /dev/{fuse,null,urandom,stdin,fd} "$T/dev"
+	mount --move "$T/dev" /dev
 	trap 'umount -l /dev' EXIT
+	perl -MSocket -e 'socket S, AF_UNIX, SOCK_DGRAM, 0; bind S, pack_sockaddr_un "/dev/log" or die; $| = 1;
+		print "$_\n" while defined recv S, $_, 4096, 0' >"$T/syslog" 3>&- &
+	remember syslog $!
+	until_true 10 test -S /dev/log
 	MOUNT_OPTIONS=cache=fsync second_mount
 	remember mount2 "$(pgrep -of "mount $EP $MNT2")"
 	perl -e 'open F, ">", shift or die; 1 while syswrite F, "x"' "$H/f" 3>&- &

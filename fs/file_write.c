@@ -2,6 +2,7 @@
 #include "base/u64.h"
 #include "fs/claim/claim.h"
 #include "fs/pending.h"
+#include "fs/quota.h"
 
 #define GAP_TRIES_MAX 3u /* to learn the exact end, before a file is marked that may have no gap */
 
@@ -168,6 +169,23 @@ static bool add_gap(struct fs_op *op, const struct fs_node *n, uint64_t offset, 
 	return true;
 }
 
+/* A full store takes an overwrite if it says that it is one. */
+static int exec_write(struct fs_op *op, bool overwrites)
+{
+	struct fs *fs = op->fs;
+	bool was_full = fs->space.refused_ns != 0;
+	int err;
+
+	if (!overwrites || fs->view || op->m.err)
+		return fs__op_exec(op);
+	if (!was_full || !fs__space_is_short(fs, FS_PENDING_BYTES_MAX)) {
+		err = fs__op_exec(op);
+		return err == ERR_NOSPACE ? ERR_ABORTED : err;
+	}
+	fs__add_intent(&op->m, op->m.muts[0].key, INTENT_OVERWRITES);
+	return fs__op_exec(op);
+}
+
 static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struct slice data,
 		     const struct fs_write_how *how)
 {
@@ -202,7 +220,7 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	mark_stripes(op, n, offset, data.len);
 	txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, x.end);
 	fs__add_write_times(op, n->ino);
-	err = fs__op_exec(op);
+	err = exec_write(op, x.end <= n->seen.size);
 	if (!err)
 		written(op->fs, n, &x, op->r.stamp);
 	if (err != ERR_CONDITION)

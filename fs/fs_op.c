@@ -1,7 +1,7 @@
 /* Execution of one call's mini-transaction, retries and waiting. */
 #include "base/trace.h"
 #include "base/u64.h"
-#include "fs/fs_internal.h"
+#include "fs/quota.h"
 
 #define BACKOFF_FREE  3u /* conflicts before the first wait */
 #define BACKOFF_BASE  (100 * NS_PER_US)
@@ -63,7 +63,7 @@ int fs__op_exec(struct fs_op *op)
 	if (op->session && op->session != fs->b.session)
 		return ERR_SESSION;
 	fs->stats.requests++;
-	err = txn_exec(fs->b.executor, &op->m, &op->r);
+	err = fs__exec_within_quota(op, NULL);
 	if (!err && op->m.mut_count > 0)
 		half_clock_raise(&fs->store_clock, op->r.stamp, env_mono_ns(fs->b.env));
 	n = !err && op->written ? fs__node_find(fs, op->written) : NULL;

@@ -1,4 +1,5 @@
 /* Taking names away: unlink, rmdir, and what becomes of an inode that loses its last name. */
+#include "fs/quota.h"
 #include "fs/rights.h"
 
 /* ---- victims ---- */
@@ -42,6 +43,7 @@ void fs__victim_end(struct fs *fs, struct fs_victim *v, int err)
 			n->orphan = true;
 			fs->stats.orphans_held++;
 		} else {
+			fs__grace_earn(fs, v->ino, &v->rec);
 			fs__orphan_later(fs, v->ino);
 		}
 	}

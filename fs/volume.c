@@ -2,7 +2,7 @@
 #include "fs/volume.h"
 
 #include "base/u64.h"
-#include "fs/fs_internal.h"
+#include "fs/quota.h"
 
 #define FRESH_NS    (KV_VOLUMES_NS / 2) /* then a mount asks again, */
 #define STALE_NS    (2 * NS_PER_S)	/* and then it trusts its figures no more */
@@ -114,6 +114,7 @@ struct fs_gauge { /* of one volume */
 	struct volume_size sent;  /* by this mount, and perhaps not in `used` yet; it fades */
 	uint64_t asked_ns, at_ns; /* 0: never */
 	bool asking;
+	struct fs_grace grace;
 };
 
 static struct fs_gauge *gauge_of(struct fs *fs, uint32_t id)
@@ -121,6 +122,11 @@ static struct fs_gauge *gauge_of(struct fs *fs, uint32_t id)
 	if (!fs->gauges)
 		fs->gauges = mem_must_alloc(VOLUME_IDS * sizeof(*fs->gauges));
 	return &fs->gauges[id - VOLUME_FIRST];
+}
+
+struct fs_grace *fs__grace_of(struct fs *fs, uint32_t volume)
+{
+	return &gauge_of(fs, volume ? volume : VOLUME_BENCH)->grace; /* no volume has that id */
 }
 
 static int refresh(struct fs *fs, uint32_t id, uint64_t wait_ns)

@@ -16,4 +16,7 @@ int fs_volume_get(struct fs *fs, const struct fs_attr *a, struct kv_volume *out)
 #define FS_QUOTA_KEEP UINT64_MAX
 int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quota);
 
+/* Keeps d->of up to date, until d->stop or an interrupt. For kv_node_config.weigh_deleted. */
+void fs_volumes_weigh_deleted(struct kv_deleted *d);
+
 #endif

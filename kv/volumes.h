@@ -16,12 +16,22 @@ struct kv_volume {
 	uint64_t creator;	  /* a session */
 	uint64_t version;	  /* of the record */
 	struct volume_size used;
+	struct volume_size deleted; /* kv_volume_ask: in the counters, but not in `used` */
 	uint64_t changes; /* with `used`, equal in two sums if no size has changed between them */
 };
 
 struct kv_volumes {			 /* large: not for a fiber's stack */
 	struct kv_volume of[VOLUME_IDS]; /* by id - VOLUME_FIRST */
 	uint64_t version;		 /* of the catalog; 0: the store has never had a volume */
+};
+
+struct kv_deleted { /* between the controller and its fiber that weighs deleted files */
+	struct kv_client *client;
+	struct env *env;
+	struct fiber_sched *fibers;
+	const uint8_t *full; /* not 0 for each volume that is */
+	bool stop;
+	struct volume_size of[VOLUME_IDS]; /* files that are still stored, but count no more */
 };
 
 /* ---- the catalog ---- */
@@ -44,6 +54,10 @@ int kv_volumes_sum_once(struct kv_client *c, uint64_t deadline_ns, struct kv_vol
 int kv_volumes_sum(struct kv_client *c, struct kv_volumes *v); /* outwaits moves */
 /* Root, quota and use by the controller's last sum; all 0 if that lacks the volume. */
 int kv_volume_ask(struct kv_client *c, uint32_t id, uint64_t wait_ns, struct kv_volume *out);
+/* How long it may take until the leaders know of the volume's recent deletions. */
+uint64_t kv_volume_freeing_ns(struct kv_client *c, uint32_t id);
+/* The use by a sum of counters. The two figures are of different moments, but the root stays. */
+struct volume_size kv_volume_less(struct volume_size counted, struct volume_size deleted);
 
 /* Root, quota and use on the wire. */
 void kv_volume_encode(struct buf *out, const struct kv_volume *v);

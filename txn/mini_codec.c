@@ -404,6 +404,8 @@ int txn__part_decode(struct part *p, struct slice body)
 		check_ascending(&d, p->mut_index, i);
 		flags |= txn__mut_flags(&p->muts[i]);
 	}
+	if (flags & PART_ADDS_DATA)
+		flags |= p->flags & PART_VERDICTS;
 	if ((flags | (p->claimant ? PART_CLAIMED : 0)) != p->flags)
 		dec_fail(&d);
 	return dec_end(&d);

@@ -17,6 +17,7 @@
 #define PART_AT_PIN    8u /* in no part: stands in their place in a read at a pin (tsm_read_at) */
 #define PART_PAGE      16u /* likewise: tsm_read_page */
 #define PART_HOLDINGS  32u /* tsm_read_holdings */
+#define PART_VERDICTS  48u /* beside PART_ADDS_DATA: TSM_AT_QUOTA, TSM_NO_SPACE */
 #define PART_CLAIMED   64u /* claimant and stamp floor follow the counts */
 #define PART_CLAIMS    128u /* in no part: tsm_read_claims */
 #define PART_USAGE     1024u /* in no part: tsm_read_usage */

@@ -1,6 +1,7 @@
 /* From a view's entries to one transaction: conditions on what it has used, and its changes. */
 #include "base/u64.h"
 #include "fs/acl.h"
+#include "fs/quota.h"
 #include "fs/view/view_internal.h"
 #include "kv/layout.h"
 
@@ -120,7 +121,7 @@ static bool set_mode_of_acl(struct fs_op *op, const struct txn_entry *e,
 	return true;
 }
 
-/* A full volume refuses PUT, so a record that does not grow takes another mutation. */
+/* Version 0.4.0 refuses PUT in a full volume, so a record that does not grow avoids it. */
 static void rewrite_in_volume(struct fs_op *op, const struct txn_entry *e,
 			      const struct fs_key_parts *p)
 {
@@ -503,7 +504,6 @@ static bool had_no_effect(int err)
 static int send_commit(struct commit *k, struct fs_op *op, const struct fs_view_report *r)
 {
 	struct fs_view *v = k->view;
-	struct txn_executor *x = v->live->b.executor;
 	struct conflicts *c = &k->found;
 	int err = op->m.err ? op->m.err : fs__check_system(v->live);
 
@@ -511,7 +511,7 @@ static int send_commit(struct commit *k, struct fs_op *op, const struct fs_view_
 		err = fiber_interrupted() ? ERR_INTERRUPTED : view__state(v);
 	if (err || op->m.cond_count + op->m.mut_count == 0)
 		return err;
-	err = x->commit(x, &k->l, &op->r);
+	err = fs__exec_within_quota(op, &k->l);
 	if (err != ERR_CONDITION && err != ERR_ABSENT_RECORD)
 		return !err || had_no_effect(err) || op->m.mut_count == 0 ? err : ERR_OUTCOME;
 	(void)find_conflicts(v, &op->m, c, &(struct fs_view_report){0});

@@ -219,7 +219,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_NOSPACE:
 		trace_move(&a->span, place_of(a, TRACE_QUEUE));
 		if (slice_eq(e->body, slice_str(KV_OVER_QUOTA)))
-			return kv__quota_pause(a->c, &a->full_ns, a->deadline_ns);
+			return ERR_QUOTA;
 		return kv__space_pause(a->c, &a->full_ns, a->deadline_ns);
 	case ERR_UNSUPPORTED:
 		if (!a->sent_leased)

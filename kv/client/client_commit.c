@@ -1,5 +1,6 @@
 /* Commits of any size (txn_executor.commit; txn/machine/README.md, "Large commits"). */
 #include "base/err.h"
+#include "base/intent.h"
 #include "base/mem.h"
 #include "kv/client/client_cut.h"
 #include "kv/client/client_internal.h"
@@ -110,8 +111,20 @@ static int to_one_group(void *ctx, struct slice key, struct slice to, uint32_t *
 	return 0;
 }
 
+/* Each piece is admitted alone. Its list has space for one more condition. */
+static void pass_intent_on(const struct txn_mini *whole, struct txn_mini *piece, uint8_t *key)
+{
+	if (whole->cond_count > 0 && piece->mut_count > 0 && piece->cond_count < TXN_CONDS_MAX &&
+	    intent_is(whole->conds[whole->cond_count - 1].key, INTENT_FITS) &&
+	    be16_get(piece->muts[0].key.p) < TXN_PLACES)
+		piece->conds[piece->cond_count++] =
+			(struct txn_cond){.kind = TXN_ABSENT,
+					  .key = intent_key(key, piece->muts[0].key, INTENT_FITS)};
+}
+
 static int encode_piece(struct commit *k, const struct kv_piece *p, struct call *q)
 {
+	uint8_t intent[INTENT_KEY_SIZE];
 	struct txn_part part;
 	struct txn_mini m;
 	uint32_t parts;
@@ -119,8 +132,10 @@ static int encode_piece(struct commit *k, const struct kv_piece *p, struct call 
 
 	txn_mini_init(&m);
 	err = kv__piece_items(&k->cut, p, &m);
-	if (!err)
+	if (!err) {
+		pass_intent_on(k->l->m, &m, intent);
 		err = txn_split(&m, to_one_group, &q->group, &part, &parts);
+	}
 	if (!err) {
 		tsm_command_piece(&q->command, &k->id, ++k->c->sequence, buf_slice(&part.body));
 		kv__lease_for_write(k->c, &part, 1, &m, &q->leased);

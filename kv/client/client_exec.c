@@ -307,8 +307,7 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 			break;
 	}
 	if (!err && !r->status && deletes(m))
-		c->full_until_ns = 0;
-	kv__quota_note(c, m, err ? err : r->status);
+		kv__space_note_delete(c);
 	mem_free(w.parts);
 	return err ? err : r->status;
 }

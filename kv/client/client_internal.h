@@ -65,8 +65,7 @@ struct kv_client {
 	struct kv_window window;
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
-	uint32_t full_volume;	/* whose quota has refused it last; or 0 */
-	uint64_t freed_ns;	/* when it deleted something there since; or 0 */
+	uint64_t freed_ns;	/* by then, the sums of volumes show its last delete */
 
 	uint64_t max_stale_ns; /* client_stale.c; 0: off */
 	uint32_t stale_node;   /* is asked first */
@@ -144,8 +143,7 @@ void kv__layout_fetch_soon(struct kv_client *c, uint32_t node);
 int kv__pause(struct kv_client *c, uint64_t *backoff_ns, uint64_t deadline_ns);
 /* After ERR_NOSPACE. 0: it has waited, and another try may work. *since_ns: of the call, 0 at first. */
 int kv__space_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns);
-int kv__quota_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns); /* likewise */
-void kv__quota_note(struct kv_client *c, const struct txn_mini *m, int err); /* its result */
+void kv__space_note_delete(struct kv_client *c);
 
 int kv__exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
 

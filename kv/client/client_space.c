@@ -2,7 +2,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
-#include "base/volume_id.h"
 #include "kv/account.h"
 #include "kv/client/client_internal.h"
 
@@ -180,34 +179,8 @@ int kv__space_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_n
 	return ERR_NOSPACE;
 }
 
-void kv__quota_note(struct kv_client *c, const struct txn_mini *m, int err)
+void kv__space_note_delete(struct kv_client *c)
 {
-	for (uint32_t i = 0; i < m->mut_count && (err ? err == ERR_QUOTA : c->full_volume != 0); i++) {
-		const struct txn_mut *u = &m->muts[i];
-		uint32_t id = u->key.len < TXN_KEY_HEAD - 1 ? 0 : volume_of(be64_get(u->key.p + 2));
-
-		if (err && id) {
-			c->freed_ns = id == c->full_volume ? c->freed_ns : 0;
-			c->full_volume = id;
-		} else if (!err && id == c->full_volume) {
-			if ((u->kind == TXN_DELETE && volume_of_key(u->key)) ||
-			    u->kind == TXN_DELETE_RANGE)
-				c->freed_ns = env_mono_ns(c->cfg.env);
-			else if (txn_key_is_block(u->key) && u->value.len > 0) /* it takes data again */
-				c->freed_ns = c->full_volume = 0;
-		}
-	}
-}
-
-/* The first refusal is final. If the client then deletes something there, its next writes wait for
- * the controller to see that. */
-int kv__quota_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_ns)
-{
-	uint64_t now = env_mono_ns(c->cfg.env);
-
-	*since_ns = *since_ns ? *since_ns : now;
-	if (!c->freed_ns || now >= u64_min(c->freed_ns, *since_ns) + FREED_NS ||
-	    now + 2 * PAUSE_NS >= deadline_ns)
-		return ERR_QUOTA;
-	return fiber_sleep(PAUSE_NS);
+	c->full_until_ns = 0;
+	c->freed_ns = env_mono_ns(c->cfg.env) + FREED_NS;
 }

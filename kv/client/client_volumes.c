@@ -35,6 +35,14 @@ uint64_t kv_volume_percent(const struct kv_volume *v)
 		       v->quota.inodes ? 100 * v->used.inodes / v->quota.inodes : 0);
 }
 
+struct volume_size kv_volume_less(struct volume_size counted, struct volume_size deleted)
+{
+	counted.bytes -= u64_min(deleted.bytes, counted.bytes);
+	if (counted.inodes > 0)
+		counted.inodes -= u64_min(deleted.inodes, counted.inodes - 1);
+	return counted;
+}
+
 struct errand {
 	struct txn_mini m;
 	struct txn_result r;
@@ -213,7 +221,19 @@ struct summing {
 	uint64_t deadline_ns;
 	struct buf request;
 	struct tsm_usage sum;
+	bool asks_freeing;
+	uint64_t freeing_ns;
 };
+
+static int take_freeing(struct summing *s, struct slice reply)
+{
+	uint64_t ns = 0;
+	uint32_t failed;
+	int status, err = tsm_reply_head(reply, &status, &ns, &failed);
+
+	s->freeing_ns = u64_max(s->freeing_ns, ns);
+	return err ? err : status;
+}
 
 /* After a change of members, a node answers any read with ERR_WRONG_SHARD once. */
 static int add_group(void *ctx, uint32_t group)
@@ -226,7 +246,7 @@ static int add_group(void *ctx, uint32_t group)
 				 &unknown, &reply, &body);
 
 	if (!err)
-		err = tsm_usage_add(body, &s->sum);
+		err = s->asks_freeing ? take_freeing(s, body) : tsm_usage_add(body, &s->sum);
 	buf_release(&reply);
 	return err == ERR_PROTO ? ERR_LEVEL : err == ERR_NOT_LEADER ? ERR_WRONG_SHARD : err;
 }
@@ -263,6 +283,24 @@ int kv_volumes_sum(struct kv_client *c, struct kv_volumes *v)
 	return err;
 }
 
+uint64_t kv_volume_freeing_ns(struct kv_client *c, uint32_t id)
+{
+	struct summing *s = mem_must_alloc(sizeof(*s));
+	uint64_t ns = 0;
+
+	s->c = c;
+	s->deadline_ns = env_mono_ns(c->cfg.env) + KV_VOLUMES_NS;
+	s->asks_freeing = true;
+	tsm_read_freeing(&s->request, id);
+	buf_must(&s->request);
+	if (kv_fan_out(c->layout.group_count, add_group, s) != 0) /* version 0.4.0 cannot tell */
+		ns = c->freed_ns - u64_min(c->freed_ns, env_mono_ns(c->cfg.env));
+	ns = u64_max(ns, s->freeing_ns);
+	buf_release(&s->request);
+	mem_free(s);
+	return ns;
+}
+
 int kv_volume_ask(struct kv_client *c, uint32_t id, uint64_t wait_ns, struct kv_volume *out)
 {
 	struct buf reply = BUF_INIT;
@@ -278,6 +316,10 @@ int kv_volume_ask(struct kv_client *c, uint32_t id, uint64_t wait_ns, struct kv_
 	if (!err) {
 		dec_init(&d, body);
 		kv_volume_decode(&d, out);
+		if (dec_rest(&d).len > 0) { /* not from 0.4.0 */
+			out->deleted.bytes = dec_u64(&d);
+			out->deleted.inodes = dec_u64(&d);
+		}
 		err = d.err;
 	}
 	buf_release(&reply);

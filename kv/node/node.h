@@ -11,6 +11,7 @@
 #include "base/slice.h"
 #include "net/loop.h"
 
+struct kv_deleted;
 struct kv_layout;
 struct kv_node;
 struct kv_roster;
@@ -89,6 +90,7 @@ struct kv_node_config {
 	struct tracer *tracer;
 
 	bool quotas; /* as controller, it sums the use of volumes; tests may leave it off */
+	void (*weigh_deleted)(struct kv_deleted *d); /* with `quotas`; may be NULL */
 
 	/* For measuring what each idea is worth (docs/internals/costs.md). */
 	bool no_batching;      /* one command for each entry */

@@ -19,6 +19,8 @@ enum verdict { TAKES, ABSENT, DOWN, WAITS, FULL, VERDICTS };
 struct member {
 	struct space_credit *credit; /* NULL: it is not up */
 	struct node_peer *peer;	     /* NULL: this node */
+	bool borrows;		     /* the command is an overwrite, */
+	uint64_t loan;		     /* and may take so much of a full disk */
 };
 
 /* New members serve before the roster lists them. */
@@ -85,16 +87,16 @@ static struct member member_of(struct kv_node *n, uint32_t id)
 	if (id == n->cfg.id) {
 		if (wants_account(n, &n->space.own, now))
 			(void)kv__space_look(n, NS_PER_MS);
-		return (struct member){&n->space.own, NULL};
+		return (struct member){.credit = &n->space.own};
 	}
 	p = kv__peer(n, id);
 	if (!p || !p->up)
-		return (struct member){NULL, p};
+		return (struct member){.peer = p};
 	if (!p->credit.untold && wants_account(n, &p->credit, now))
 		kv__probe_ask(p);
 	if (p->probe.sent_ns && now >= p->probe.sent_ns + SILENT_NS)
-		return (struct member){NULL, p};
-	return (struct member){&p->credit, p};
+		return (struct member){.peer = p};
+	return (struct member){.credit = &p->credit, .peer = p};
 }
 
 /* It also counts as down if it could not take the entries that it has missed. */
@@ -137,37 +139,53 @@ static uint64_t blocked_for(struct space_wait *w, uint64_t now_ns)
 	return now_ns - w->since_ns;
 }
 
-/* The member lacks the space. Is it worth waiting? */
-static enum verdict lacking(struct space_credit *c, uint64_t now_ns)
+/* New data that has waited in vain must not end the wait of an overwrite. */
+static struct space_wait *wait_of(struct member m)
 {
+	return m.borrows ? &m.credit->loan_wait : &m.credit->wait;
+}
+
+/* The member lacks the space. Is it worth waiting? */
+static enum verdict lacking(struct member m, uint64_t now_ns)
+{
+	struct space_credit *c = m.credit;
+
 	c->lacked_ns = now_ns;
 	if (now_ns >= c->heard_ns + TRUSTED_NS)
 		return WAITS;
 	if (c->account.freeing)
-		return blocked_for(&c->wait, now_ns) < WAIT_NS ? WAITS : FULL;
-	c->wait.since_ns = 0;
+		return blocked_for(wait_of(m), now_ns) < WAIT_NS ? WAITS : FULL;
+	wait_of(m)->since_ns = 0;
 	return FULL;
+}
+
+/* An overwrite frees as much as it stores, but only later. It may borrow the member's balance
+ * down to two segments. `spare` is just that while the member frees space, and else half of all. */
+static uint64_t borrowable(const struct kv_account *a, uint64_t segment)
+{
+	return a->freeing ? a->spare : 2 * (a->spare - u64_min(a->spare, segment));
 }
 
 static enum verdict judge_new(struct member m, struct space_cost cost, uint64_t now_ns)
 {
 	struct space_credit *c = m.credit;
 	const struct kv_account *a = &c->account;
+	uint64_t writable = u64_max(a->writable, m.loan);
 
-	if (a->writable < cost.stored)
-		return lacking(c, now_ns);
-	if (c->owed.stored + cost.stored <= a->writable && c->owed.stored <= part_of(a, a->writable) &&
+	if (writable < cost.stored)
+		return lacking(m, now_ns);
+	if (c->owed.stored + cost.stored <= writable && c->owed.stored <= part_of(a, writable) &&
 	    c->owed.logged + cost.logged <= a->intake && c->owed.logged <= part_of(a, a->intake)) {
 		if (cost.logged > 0) { /* else it was only a question */
-			c->wait.since_ns = 0;
+			wait_of(m)->since_ns = 0;
 			c->is_slow = false;
 		}
 		return TAKES;
 	}
 	if (!m.peer)
-		return blocked_for(&c->wait, now_ns) < WAIT_NS ? WAITS : FULL;
+		return blocked_for(wait_of(m), now_ns) < WAIT_NS ? WAITS : FULL;
 	c->lacked_ns = now_ns; /* else a repeated request spends each account before its PREPARE */
-	c->is_slow |= blocked_for(&c->wait, now_ns) >= SLOW_NS;
+	c->is_slow |= blocked_for(wait_of(m), now_ns) >= SLOW_NS;
 	return c->is_slow ? ABSENT : WAITS;
 }
 
@@ -204,7 +222,7 @@ static enum verdict without_majority(struct member *members, uint32_t count, uin
 		if (!m->credit || !is_down(m->credit, group))
 			continue;
 		if (hands_over ? !m->peer && blocked_for(&m->credit->wait, now_ns) < WAIT_NS
-			       : lacking(m->credit, now_ns) == WAITS)
+			       : lacking(*m, now_ns) == WAITS)
 			v = WAITS;
 	}
 	return v;
@@ -225,7 +243,8 @@ static struct space_cost cost_of(const struct kv_node *n, enum kv_need need, uin
 				   need == KV_NEED_NEW ? u64_min(bytes, n->space.segment / 4) : 0};
 }
 
-static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need need, uint64_t bytes)
+static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need need,
+				uint64_t bytes, bool borrows)
 {
 	const struct kv_members ids = members_of(n, group);
 	struct space_cost cost = cost_of(n, need, bytes);
@@ -236,6 +255,9 @@ static enum verdict judge_group(struct kv_node *n, uint32_t group, enum kv_need 
 
 	for (uint32_t i = 0; i < ids.count; i++) {
 		members[i] = member_of(n, ids.ids[i]);
+		members[i].borrows = borrows;
+		if (borrows && members[i].credit)
+			members[i].loan = borrowable(&members[i].credit->account, n->space.segment);
 		said[judge(members[i], group, need, cost, now)]++;
 	}
 	too_few = said[DOWN] > 0 && 2 * (ids.count - said[DOWN] - said[ABSENT]) <= ids.count;
@@ -317,8 +339,10 @@ static enum verdict judge_log(struct kv_node *n, uint64_t bytes)
 int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 {
 	struct kv_node *n = ctx;
+	bool borrows = need == KV_NEED_OVERWRITE;
 	enum verdict v;
 
+	need = borrows ? KV_NEED_NEW : need;
 	if (group >= n->group_count)
 		return 0;
 	if (need == KV_NEED_SENT)
@@ -327,7 +351,7 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 			       : ERR_NOSPACE;
 	if (need == KV_NEED_NEW && bytes > 0 && awaits_follower(n->list[group]))
 		return ERR_BUSY;
-	v = judge_group(n, group, need, bytes);
+	v = judge_group(n, group, need, bytes, borrows);
 	if (v == TAKES && need == KV_NEED_NEW && bytes > 0)
 		v = judge_log(n, cost_of(n, need, bytes).logged);
 	n->counts.no_room += v == FULL && need == KV_NEED_NEW;

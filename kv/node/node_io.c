@@ -201,6 +201,7 @@ static void io_reply(void *ctx, struct kv_replica *r, const struct kv_caller *c,
 		err = kv__close_applied(n, c->closes);
 	kv__call_end(n, c, err);
 	if (err == ERR_QUOTA) { /* released clients settle a resent request only for known codes */
+		n->quotas.refusals++;
 		err = ERR_NOSPACE;
 		body = slice_str(KV_OVER_QUOTA);
 	}
@@ -284,7 +285,7 @@ const struct kv_replica_io kv__node_io = {
 	.log_busy = io_log_busy,
 	.log_can_take = io_log_can_take,
 	.admit = kv__admit,
-	.over_quota = kv__quotas_refuse,
+	.judge_quota = kv__quotas_judge,
 	.clock = kv__clock_read,
 	.log_read = io_log_read,
 	.log_truncate = io_log_truncate,

@@ -12,6 +12,8 @@
 #define SUM_NS	      NS_PER_S /* then a group counts as silent */
 #define AGAIN_NS      (50 * NS_PER_MS)
 #define IDLE_NS	      (10 * NS_PER_S)
+#define STAGING_BYTES	(64ull << 20) /* beside a second copy of a full volume */
+#define GRACE_QUOTA_MIN (32ull << 20) /* a smaller volume gives mounts no grace */
 #define MOUNTS_ROUNDS 8u /* between two looks at the sessions */
 
 /* ---- every node ---- */
@@ -20,6 +22,20 @@ static void raise_use(struct kv_volume *v, const struct kv_volume *last)
 {
 	v->used.bytes = u64_max(v->used.bytes, last->used.bytes);
 	v->used.inodes = u64_max(v->used.inodes, last->used.inodes);
+}
+
+/* A transaction that does not raise the use stages at most what the volume has held. */
+static uint8_t fullness_of_bytes(const struct kv_volume *v, uint64_t *staging_limit)
+{
+	if (!v->quota.bytes || v->used.bytes < v->quota.bytes) {
+		*staging_limit = 0;
+		return 0;
+	}
+	if (*staging_limit < 2 * v->quota.bytes)
+		*staging_limit = 2 * v->used.bytes + STAGING_BYTES;
+	if (v->used.bytes >= *staging_limit)
+		return TSM_FULL_BYTES | TSM_FULL_STAGING | TSM_FULL_GRACE;
+	return TSM_FULL_BYTES | (v->quota.bytes < GRACE_QUOTA_MIN ? TSM_FULL_GRACE : 0);
 }
 
 /* A sum that lacks a group can only raise the last one. A volume without inodes is gone, or a
@@ -48,8 +64,7 @@ void kv__quotas_take(struct kv_node *n, struct slice body)
 		if (v.used.inodes == 0)
 			continue;
 		q->last->of[i] = v;
-		if (v.quota.bytes && v.used.bytes >= v.quota.bytes)
-			q->full[i] |= TSM_FULL_BYTES;
+		q->full[i] = fullness_of_bytes(&v, &q->staging_limit[i]);
 		if (v.quota.inodes && v.used.inodes >= v.quota.inodes)
 			q->full[i] |= TSM_FULL_INODES;
 		q->any_full |= q->full[i] != 0;
@@ -57,13 +72,15 @@ void kv__quotas_take(struct kv_node *n, struct slice body)
 	}
 }
 
-bool kv__quotas_refuse(void *ctx, struct slice command)
+/* The node's mark counts, because a new group begins at level 3 and may get a full volume. */
+int kv__quotas_judge(void *ctx, struct slice command, uint32_t *verdict)
 {
-	struct node_quotas *q = &((struct kv_node *)ctx)->quotas;
-	bool refused = q->any_full && tsm_command_exceeds(command, q->full);
+	const struct kv_node *n = ctx;
 
-	q->refusals += refused;
-	return refused;
+	if (!n->quotas.any_full)
+		return 0;
+	return tsm_command_judge(command, n->quotas.full,
+				 n->dir.level >= KV_LEVEL_5 ? verdict : NULL);
 }
 
 /* ---- the controller ---- */
@@ -117,6 +134,7 @@ static void announce(struct kv_node *n, struct kv_volumes *all, int err)
 	for (uint32_t i = 0; i < VOLUME_IDS; i++) {
 		struct kv_volume *v = &all->of[i];
 
+		v->used = kv_volume_less(v->used, n->quotas.deleted->of[i]);
 		if (err == ERR_WRONG_SHARD)
 			v->used = (struct volume_size){0};
 		if (err && n->quotas.last) /* for nodes that have restarted */
@@ -147,14 +165,29 @@ static int sum_and_announce(struct kv_node *n, struct kv_client *c, uint64_t *ve
 	return err;
 }
 
+static void weigher_main(void *arg)
+{
+	struct kv_node *n = arg;
+
+	n->cfg.weigh_deleted(n->quotas.deleted);
+}
+
 static void control_main(struct kv_node *n, struct kv_client *c)
 {
 	uint32_t era = n->gate.era; /* its connections must not outlast a close */
+	struct kv_deleted *d = n->quotas.deleted = mem_must_alloc(sizeof(*d));
+	struct fiber_group weigher = {0};
 
+	d->client = c;
+	d->full = n->quotas.full;
+	d->env = n->env;
+	d->fibers = loop_fibers(n->loop);
 	for (uint32_t round = 0; leads_meta(n) && era == n->gate.era; round++) {
 		uint64_t version;
 		int err = sum_and_announce(n, c, &version);
 
+		if (version && n->cfg.weigh_deleted && weigher.count == 0)
+			(void)fiber_group_start(&weigher, d->fibers, weigher_main, n);
 		if (!n->quotas.any_quota)
 			n->quotas.old.count = 0;
 		else if (round % MOUNTS_ROUNDS == 0)
@@ -164,6 +197,11 @@ static void control_main(struct kv_node *n, struct kv_client *c)
 		if (err && err != ERR_TIMEOUT)
 			(void)fiber_sleep(AGAIN_NS);
 	}
+	d->stop = true;
+	fiber_group_interrupt(&weigher);
+	fiber_group_join(&weigher);
+	n->quotas.deleted = NULL;
+	mem_free(d);
 	kv__tend_soon(n);
 }
 
@@ -195,7 +233,11 @@ void kv__quotas_answer(struct kv_node *n, const struct kv_caller *c, struct slic
 		err = ERR_PROTO;
 	if (!err && all)
 		v = all->of[be16_get(q.body.p) - VOLUME_FIRST];
+	if (!err && n->quotas.deleted)
+		v.deleted = n->quotas.deleted->of[be16_get(q.body.p) - VOLUME_FIRST];
 	kv_volume_encode(&b, &v);
+	enc_u64(&b, v.deleted.bytes);
+	enc_u64(&b, v.deleted.inodes);
 	kv__answer(n, c, err, err == ERR_NOT_LEADER ? kv__leader_of(n, 0) : 0, buf_slice(&b));
 	buf_release(&b);
 }

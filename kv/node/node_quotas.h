@@ -8,7 +8,9 @@
 struct node_quotas {
 	struct node_chore chore; /* the controller's */
 	struct kv_volumes *last; /* its last word; owned; NULL: none has come */
+	struct kv_deleted *deleted; /* while the chore runs */
 	uint8_t full[VOLUME_IDS];
+	uint64_t staging_limit[VOLUME_IDS]; /* of a full volume's bytes; 0: it is not full */
 	bool any_full, any_quota;
 	uint64_t refusals;
 	struct kv_old_mounts old;
@@ -18,7 +20,7 @@ void kv__quotas_tend(struct kv_node *n);
 void kv__quotas_take(struct kv_node *n, struct slice body); /* KV_NODE_VOLUMES */
 void kv__quotas_answer(struct kv_node *n, const struct kv_caller *c,
 		       struct slice body);		 /* KV_VOLUME */
-bool kv__quotas_refuse(void *ctx, struct slice command); /* of struct kv_replica_io */
+int kv__quotas_judge(void *ctx, struct slice command, uint32_t *verdict); /* of kv_replica_io */
 void kv__quotas_metrics(struct kv_node *n, struct metrics *m);
 
 #endif

@@ -31,7 +31,7 @@ struct space_credit { /* what this node knows of a member's disk, also of its ow
 	struct space_cost owed;	 /* admitted here, and not in the account */
 	struct space_cost asked; /* the same for the account that is on its way */
 	uint64_t lag;		 /* of `owed`, bytes of entries that it had not received */
-	struct space_wait wait;
+	struct space_wait wait, loan_wait; /* of new data, and of overwrites */
 	bool is_slow; /* writers no longer wait for it */
 	bool untold; /* it has answered without an account */
 };

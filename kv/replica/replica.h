@@ -57,11 +57,12 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	struct node_call *running; /* until it is answered; may be NULL */
 };
 
-enum kv_need { /* of space */
-	KV_NEED_NEW,	 /* new data, on all members */
-	KV_NEED_AGAIN,	 /* a second copy of stored data, which replaces the first */
-	KV_NEED_HISTORY, /* only a question: may writes keep old versions for a snapshot? */
-	KV_NEED_SENT,	 /* new data that the leader has sent, on this node */
+enum kv_need {			/* of space */
+	       KV_NEED_NEW,	/* new data, on all members */
+	       KV_NEED_AGAIN,	/* a second copy of stored data, which replaces the first */
+	       KV_NEED_HISTORY, /* only a question: may writes keep old versions for a snapshot? */
+	       KV_NEED_SENT,	/* new data that the leader has sent, on this node */
+	       KV_NEED_OVERWRITE, /* as NEW, but the execution refuses it if it adds bytes */
 };
 
 struct cell_source;
@@ -77,7 +78,8 @@ struct kv_replica_io {
 	bool (*log_can_take)(void *ctx, uint64_t bytes); /* reserve and all */
 	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
 	int (*admit)(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes);
-	bool (*over_quota)(void *ctx, struct slice command); /* a client's; may be NULL */
+	/* As tsm_command_judge. May be NULL. */
+	int (*judge_quota)(void *ctx, struct slice command, uint32_t *verdict);
 	/* May be NULL: then the wall clock and all stamps count. It may only look at @r.
 	 * @members: of the applied epoch; 0 in the group's first one. */
 	struct kv_clock (*clock)(void *ctx, struct kv_replica *r, uint32_t members,

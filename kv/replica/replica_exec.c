@@ -6,6 +6,7 @@
 #include "base/u64.h"
 #include "kv/replica/replica_internal.h"
 #include "kv/roster/roster.h"
+#include "txn/machine/tsm_usage.h"
 
 #define COMMAND_HEAD_MAX 5u /* bytes that enc_bytes puts before a command */
 #define TWIN_BYTES	 1024u /* commands with one id differ in kind, so their beginnings differ */
@@ -139,11 +140,29 @@ static void wait_answer(struct kv_replica *r, struct wait *w, int err, struct sl
 	wait_free(r, w);
 }
 
+/* Released clients expect ERR_QUOTA from admission, and repeat the request under its id. Its reply
+ * is kept, so once the volume has space they must be told to take a new id. */
+static void answer_over_quota(struct kv_replica *r, struct wait *w)
+{
+	struct buf again = BUF_INIT;
+
+	if (!w->at_quota)
+		tsm_reply_encode_error(&again, ERR_BUSY);
+	buf_must(&again);
+	wait_answer(r, w, w->at_quota ? ERR_QUOTA : 0, buf_slice(&again));
+	buf_release(&again);
+}
+
 void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct slice body)
 {
 	struct wait *w = wait_find(r, key);
+	uint64_t stamp;
+	uint32_t failed;
+	int status;
 
-	if (w)
+	if (w && tsm_reply_head(body, &status, &stamp, &failed) == 0 && status == ERR_QUOTA)
+		answer_over_quota(r, w);
+	else if (w)
 		wait_answer(r, w, 0, body);
 }
 
@@ -211,14 +230,18 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c, const s
 	if (w && key->client == 0)
 		return ERR_BUSY;
 	if (!repeats || now_ns - w->queued_ns > KV_REPROPOSE_NS) {
-		int err = kv__space_for_call(r, command, adds_data, repeats);
+		uint32_t verdict = 0;
+		int err = kv__space_for_call(r, command, adds_data, repeats, &verdict);
 
 		if (err)
 			return err;
 		*cmd = command_new(COMMAND_CLIENT, command);
 		if (!*cmd)
 			return ERR_NOMEM;
+		if (verdict)
+			tsm_command_set_verdict((*cmd)->data, command.len, verdict);
 		w = w ? w : wait_add(r, key);
+		w->at_quota = verdict & TSM_AT_QUOTA;
 		w->crc = crc;
 		w->queued_ns = now_ns;
 	}

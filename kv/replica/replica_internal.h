@@ -34,6 +34,7 @@ struct wait { /* calls that wait for the reply of one request */
 	uint32_t caller_count;
 	uint32_t crc;	    /* of the command queued last: a retry has the same, a CANCEL another */
 	uint64_t queued_ns; /* when it was */
+	bool at_quota;	    /* the verdict on that command */
 	bool uses_claims;   /* see tsm_command_uses_claims */
 	uint16_t claims;    /* this place; 0: it is no CLAIM */
 	bool awaits;	    /* the end of a large commit: for what earlier jobs wrote, too */
@@ -210,8 +211,10 @@ void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part
 		    const struct kv_time *t);
 
 /* ---- replica_space.c ---- */
-/* As io->admit. @repeats: its waiting twin has paid for all but one more entry. */
-int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data, bool repeats);
+/* As io->admit. @repeats: its waiting twin has paid for all but one more entry. Adds to
+ * *@verdict what the log must say with the command. */
+int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data, bool repeats,
+		       uint32_t *verdict);
 /* For a command of the state machine, which stores @bytes. False: it is to be dropped. */
 bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t bytes);
 bool kv__space_for_message(struct kv_replica *r, const struct paxos_message *m,

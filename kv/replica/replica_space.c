@@ -1,6 +1,8 @@
 /* What commands and entries need of the members' disks (kv/node/README.md, "Free space"). */
 #include "base/err.h"
 #include "kv/replica/replica_internal.h"
+#include "kv/roster/roster.h"
+#include "txn/machine/tsm_usage.h"
 
 #define ENTRY_OVERHEAD 128u /* bytes of a record around an entry's data, at most */
 #define RANGE_BYTES    (8ull * VALUE_SIZE_MAX) /* a guess: a file's attributes, or its hidden blocks */
@@ -40,26 +42,41 @@ static int admit_delete(struct kv_replica *r, struct slice command)
 /* A participant cannot tell a small write from the bookkeeping of a delete, so the coordinator asks for
  * it. Pieces and PREPAREs are stored twice. A coordinator stores the whole request too, and must leave
  * space for its participants on the same disks: else each try would fail, and make new garbage. */
-int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data, bool repeats)
+static int admit_data(struct kv_replica *r, struct slice command, enum kv_need need, bool repeats)
 {
 	uint32_t others[TXN_GROUPS_MAX], count = 0;
 	uint64_t bytes;
 	bool several;
 	int err = 0;
 
-	if (r->io->over_quota && r->io->over_quota(r->io_ctx, command))
-		return ERR_QUOTA;
-	if (!adds_data)
-		return admit_delete(r, command);
 	several = tsm_request_several(command);
 	if (several)
 		count = tsm_request_fills(command, others);
 	for (uint32_t i = 0; i < count && !err; i++)
-		err = r->io->admit(r->io_ctx, others[i], KV_NEED_NEW, 0);
+		err = r->io->admit(r->io_ctx, others[i], need, 0);
 	bytes = (several ? 3 : tsm_command_is_large(command) ? 2 : 1) * command.len;
 	return err ? err
-		   : r->io->admit(r->io_ctx, r->group, KV_NEED_NEW,
+		   : r->io->admit(r->io_ctx, r->group, need,
 				  repeats ? command.len : bytes + tsm_command_rewrites(command));
+}
+
+int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_data, bool repeats,
+		       uint32_t *verdict)
+{
+	int err = tsm_command_verdict(command) ? ERR_PROTO : 0;
+
+	if (!err && r->io->judge_quota)
+		err = r->io->judge_quota(r->io_ctx, command, verdict);
+	if (err || !adds_data)
+		return err ? err : admit_delete(r, command);
+	err = admit_data(r, command, KV_NEED_NEW, repeats);
+	if (!err || r->state_epoch.level < KV_LEVEL_5)
+		return err;
+	if (tsm_command_intends(command, INTENT_OVERWRITES))
+		*verdict |= TSM_NO_SPACE;
+	else if (!tsm_command_intends(command, INTENT_GRACE))
+		return err;
+	return admit_data(r, command, KV_NEED_OVERWRITE, repeats);
 }
 
 /* The members have space for @bytes, but little more. Then a PREPARE waits until it is sent again: its
@@ -80,6 +97,8 @@ bool kv__space_for_own(struct kv_replica *r, struct slice command, uint64_t byte
 		return true;
 	if (bytes == 0)
 		err = admit_delete(r, command);
+	else if (tsm_command_verdict(command) & TSM_NO_SPACE)
+		err = r->io->admit(r->io_ctx, r->group, KV_NEED_OVERWRITE, bytes);
 	else
 		err = r->io->admit(r->io_ctx, r->group,
 				   tsm_prepare_sequence(command) ? KV_NEED_NEW : KV_NEED_AGAIN, bytes);

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "fs/volume.h"
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/sim_cells.h"
@@ -52,6 +53,7 @@ static void node_main(void *arg)
 	cfg.dir = dir;
 	cfg.leases = cc->leases;
 	cfg.quotas = cc->volumes;
+	cfg.weigh_deleted = fs_volumes_weigh_deleted;
 	if (cc->grants_max)
 		cfg.grants_max = cc->grants_max;
 	n->old = sim_chance(cc->old_ppm);

@@ -178,7 +178,7 @@ test_a_full_volume_shrinks() {
 	px txn -q -- sh -ec 'echo new 1<>name; truncate -s 4 name' # more than a cut
 	echo new | tee "$T/model/name" >"$V/plain/name"
 	px volume set "$V" --quota 4K --inodes 1
-	px txn -- sh -c 'truncate -s 9 cut; seq 999 >>cut' 2>&1 | grep 'reached its quota'
+	px txn -- sh -c 'truncate -s 9 cut; seq 20000 >>cut' 2>&1 | grep 'reached its quota'
 	px txn -q -- sh -ec "$script"
 	for dir in "$T/model" "$V/plain"; do
 		env -C "$dir" sh -ec "$script"
@@ -193,6 +193,91 @@ test_a_full_volume_shrinks() {
 	equals_a_walk "$NAME"
 }
 
+test_overwrites_in_a_full_volume() {
+	local how f=$MNT2/overwrites_in_a_full_volume/f
+	need_releases
+	begin
+	patch() { dd if="$T/new" of="$f" bs=200K count=1 seek="$1" oflag=seek_bytes conv=notrunc,fsync status=none; }
+	dd if=/dev/zero of="$V/f" bs=1M seek=63 count=2 status=none # two stripes, behind a hole
+	setfattr -n user.a -v old "$V/f"
+	px volume set "$V" --quota 1M
+	for how in "$PAXFS" "$PAXFS -o cache="{close,fsync} "$LEVEL4"; do
+		# shellcheck disable=SC2086 # a program and its options
+		mount2 $how
+		head -c 200K /dev/urandom >"$T/new"
+		patch 65500K
+		cmp -i 0:65500K -n 200K "$T/new" "$V/f"
+		exits 1 "$EDQUOT" patch 0
+		exits 1 "$EDQUOT" patch 66361K
+		setfattr -n user.a -v new "$f"
+		exits 1 "$EDQUOT" setfattr -n user.a -v more "$f"
+		python3 -c 'import mmap, os, sys; mmap.mmap(os.open(sys.argv[1], os.O_RDWR), 0)[-200:] = os.read(0, 200)' "$f" <"$T/new"
+		umount "$MNT2"
+		cmp -n 200 "$T/new" <(tail -c 200 "$V/f")
+	done
+	rm "$V/f"
+}
+
+test_net_changes_in_a_full_volume() {
+	begin
+	cd "$V"
+	head -c 12M /dev/urandom | tee "$T/big" >big
+	truncate -s 1G sparse
+	touch old{1..300}
+	px snapshot create good
+	px volume set "$V" --quota 4M --inodes 100
+	for script in 'cp big bag; echo >>bag; rm big' 'rm sparse; seq 999 >a' ': >big; rm big; head -c 13M /dev/zero >a' \
+		'rm big; touch a b'; do
+		px txn -- sh -ec "$script" 2>&1 | grep 'reached its quota'
+	done
+	px txn -- sh -ec 'cp big bag; rm big' 3<big 2>&1 | grep 'reached its quota' # it stays open
+	px txn -q -- bash -ec 'cp big bag; rm big old*; touch new{1..300}'
+	head -c 12M /dev/zero | px put "$NAME/bag" -f -
+	px snapshot restore good "$V" --yes
+	cmp big "$T/big"
+	px snapshot rm good
+	px txn -- sh -c 'timeout 60 cat /dev/zero >sparse' 2>&1 | grep "cat: .*$EDQUOT" # staging has a limit
+	rm sparse
+	px volume set "$V" --quota 14M --inodes 0
+	equals_a_walk "$NAME"
+	# Its staged data fills the volume, but its result fits.
+	px txn -q -- sh -ec "head -c 13M /dev/zero >big; until df --output=avail . | grep -qw 0; do sleep 0.1; done"
+	rm ./*
+}
+
+test_deleted_files_count_only_while_open() {
+	local silent
+	begin --quota 3M
+	mount2 "$PAXFS"
+	mkdir "$T/silent"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$T/silent" -f -o session_timeout=300 &
+	silent=$!
+	# shellcheck disable=SC2064 # the variable is local
+	trap "kill -CONT $silent; umount -l $T/silent" EXIT
+	until_true 30 mountpoint -q "$T/silent"
+	head -c 2M /dev/urandom | tee "$T/text" >"$V/unknown"
+	echo text >"$V/held"
+	exec 3<"$MNT2/$NAME/held"
+	perl -e 'open F, shift; mkdir "$ARGV[0]/opened"; sleep 1 until -e "$ARGV[0]/woken" or time > $^T + 200; print <F>' \
+		"$T/silent/$NAME/unknown" "$T" 3<&- >"$T/read" &
+	until_true 30 test -e "$T/opened"
+	kill -STOP $silent
+	rm "$V"/{unknown,held}
+	for _ in {1..6}; do
+		cp "$T/text" "$MNT2/$NAME/f"
+		rm "$V/f"
+	done
+	soon figure "$NAME" '.used_bytes == 2 * 139 + 5'
+	exec 3<&-
+	soon is_exact "$NAME"
+	kill -CONT $silent
+	soon figure "$NAME" '.used_bytes == 2 * 139 + 2097152'
+	touch "$T/woken"
+	wait $!
+	cmp "$T/read" "$T/text"
+	equals_a_walk "$NAME"
+}
+
 test_a_transaction_gets_no_more_than_its_calls() {
 	begin
 	px volume create "$V.other"
@@ -200,9 +285,10 @@ test_a_transaction_gets_no_more_than_its_calls() {
 	setfattr -n user.a -v "$(printf %04000d 1)" "$V/f"
 	setfacl -m "$(seq -s , -f u:%g:r 100)" "$V/f"
 	for dir in "$V" "$V.other"; do px volume set "$dir" --quota 4K; done
-	px txn --mount "$MNT" -- setfacl -m u:50:w "$V/f" 2>&1 | grep 'reached its quota'
+	px txn --mount "$MNT" -- setfacl -m u:50:w "$V/f"
+	px txn --mount "$MNT" -- setfacl -m u:50:w,u:101:w "$V/f" 2>&1 | grep 'reached its quota'
 	px txn --mount "$MNT" -- sh -ec "rm $V.other/f; ln $V/f $V/link" 2>&1 | grep 'reached its quota'
-	px txn --mount "$MNT" -- setfattr -n user.a -v "$(printf %04000d 2)" "$V/f" 2>&1 | grep 'reached its quota'
+	px txn --mount "$MNT" -- setfattr -n user.a -v "$(printf %04001d 2)" "$V/f" 2>&1 | grep 'reached its quota'
 }
 
 test_a_link_is_not_judged_by_another_volumes_inode() {
@@ -239,6 +325,7 @@ test_lowering_under_load() {
 		sync "$MNT2/neighbour"
 		equals_a_walk "$NAME"
 		rm -r "${V:?}"/*
+		soon is_exact "$NAME" # else the next refusal waits for that space
 	done
 	umount "$MNT2"
 	equals_a_walk neighbour

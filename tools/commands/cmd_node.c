@@ -15,6 +15,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/trace.h"
+#include "fs/volume.h"
 #include "kv/access/token.h"
 #include "kv/node/node.h"
 #include "kv/roster/roster.h"
@@ -367,6 +368,7 @@ static int start(struct node_run *r)
 		r->serve = serve_new(r->loop);
 		r->args.cfg.files = serve_hook(r->serve);
 		r->args.cfg.quotas = true;
+		r->args.cfg.weigh_deleted = fs_volumes_weigh_deleted;
 		topics_init(&r->topics);
 		r->args.cfg.observe = &r->topics.hook;
 		r->board = board_new(loop_env(r->loop), r->args.slow_ns);
@@ -378,6 +380,7 @@ static int start(struct node_run *r)
 	r->args.cfg.id = kv_node_id(r->node);
 	tag_log(r->args.cfg.id);
 	exporter_add_node(r->exporter, r->node, &r->topics);
+	exporter_add_board(r->exporter, board_metrics, r->board);
 	chronicle_start(&r->chronicle, loop_env(r->loop), r->node, &r->topics);
 	if (r->args.metrics)
 		r->console = console_open(r->loop, exporter_http(r->exporter), r->node);

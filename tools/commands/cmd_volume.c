@@ -108,6 +108,20 @@ static int show(struct cli_session *s, const struct kv_volume *all, uint32_t cou
 	return err ? cli_store_error(s, "volume", err) : CLI_OK;
 }
 
+/* Only the controller knows which deleted files count no more. */
+static void leave_out_deleted(struct cli_session *s, struct kv_volumes *all)
+{
+	for (uint32_t i = 0; i < VOLUME_IDS; i++) {
+		struct kv_volume seen;
+
+		if (!all->of[i].used.inodes)
+			continue;
+		if (kv_volume_ask(s->client, VOLUME_FIRST + i, NS_PER_S, &seen) != 0)
+			return;
+		all->of[i].used = kv_volume_less(all->of[i].used, seen.deleted);
+	}
+}
+
 static int list(struct cli_session *s, void *ctx)
 {
 	struct kv_volumes *all = mem_must_alloc(sizeof(*all));
@@ -116,6 +130,8 @@ static int list(struct cli_session *s, void *ctx)
 	(void)ctx;
 	if (!err)
 		err = kv_volumes_sum(s->client, all);
+	if (!err)
+		leave_out_deleted(s, all);
 	if (err == ERR_LEVEL && !all->version)
 		err = 0;
 	for (uint32_t i = 0; !err && i < VOLUME_IDS; i++)

@@ -694,19 +694,17 @@ static int whole_reply(struct tsm *t, int status)
 	return fail_whole(t, ERR_NOMEM);
 }
 
-static bool adds_history(struct tsm *t)
+/* Does the part need space that the leader has said is lacking? */
+static int lack_of_space(struct tsm *t)
 {
-	for (struct overlay_node *n = RB_MIN(overlay, &t->overlay); n;
-	     n = RB_NEXT(overlay, &t->overlay, n)) {
-		int kind = n->key.len < TXN_KEY_HEAD ? 0 : n->key.p[TXN_KEY_HEAD - 1];
-		const char *exempt = n->exists ? TXN_KEY_KINDS_BOOKKEEPING
-					       : TXN_KEY_KINDS_BOOKKEEPING TXN_KEY_KINDS_REAPED;
+	struct growth_sum sum = {0};
 
-		if (n->existed && txn__pins_see(t, n->old.written, UINT64_MAX) &&
-		    !(kind && strchr(exempt, kind)))
-			return true;
-	}
-	return false;
+	for (struct overlay_node *n = RB_MIN(overlay, &t->overlay); n;
+	     n = RB_NEXT(overlay, &t->overlay, n))
+		txn__growth_add(t, &sum, n->key, n->old.written,
+				n->existed ? n->old.size - HEADER_SIZE : USAGE_ABSENT,
+				n->exists ? n->value.len : USAGE_ABSENT);
+	return txn__growth_refusal(t, &sum);
 }
 
 int txn__evaluate(struct tsm *t, uint64_t stamp)
@@ -721,10 +719,11 @@ int txn__evaluate(struct tsm *t, uint64_t stamp)
 	if (status)
 		return whole_reply(t, status);
 	status = txn__evaluate_again(t, stamp);
-	if (status || !t->pins.short_of_space || !adds_history(t))
+	if (status || !(t->pins.short_of_space || t->part.flags & PART_VERDICTS) ||
+	    (status = lack_of_space(t)) == 0)
 		return status;
 	txn__changes_drop(t);
-	return whole_reply(t, fail_whole(t, ERR_NOSPACE));
+	return whole_reply(t, fail_whole(t, status));
 }
 
 int txn__evaluate_again(struct tsm *t, uint64_t stamp)

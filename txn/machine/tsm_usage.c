@@ -1,4 +1,4 @@
-/* The counters of volumes, and which commands add to a volume.
+/* The counters of volumes.
  *
  * STATE: 'u' | place be16 | volume be16 -> bytes be64 | inodes be64; absent if both are 0. */
 #include "txn/machine/tsm_usage.h"
@@ -9,6 +9,9 @@
 
 #define COUNTER_KEY   5u
 #define COUNTER_SIZE  16u
+#define REAP_STAGED   3u	     /* the last byte of such a G key */
+#define SUMMED_NS     NS_PER_S	     /* then leaders know that a counter has fallen, */
+#define REAPED_NS     (3 * NS_PER_S) /* or that a deleted file counts no more */
 #define SUM_OF_PLACES ((uint64_t)TXN_PLACES * (TXN_PLACES + 1) / 2)
 
 /* ---- counters ---- */
@@ -77,13 +80,35 @@ void txn__usage_write(struct tsm *t)
 	*u = (struct usage){.on = u->on, .totals = u->totals};
 }
 
+uint32_t txn__reap_volume(struct slice key, bool staged)
+{
+	if (key.len != TXN_KEY_HEAD + 1 || be16_get(key.p) >= TXN_PLACES ||
+	    key.p[TXN_KEY_HEAD - 1] != 'G' || (key.p[TXN_KEY_HEAD] == REAP_STAGED) != staged)
+		return 0;
+	return volume_of(be64_get(key.p + 2));
+}
+
+static void note_freeing(struct tsm *t, uint32_t volume, uint64_t within_ns)
+{
+	struct tsm_volume *v;
+
+	if (!volume || !t->usage.totals)
+		return;
+	v = &t->usage.totals->of[volume - VOLUME_FIRST];
+	v->freed_ns = u64_max(v->freed_ns, t->now_ns + within_ns);
+}
+
 void txn__usage_note(struct tsm *t, struct slice key, size_t old_len, size_t new_len)
 {
 	struct usage *u = &t->usage;
 	uint32_t volume = u->on && old_len != new_len ? volume_of_key(key) : 0;
 
+	if (old_len == USAGE_ABSENT && new_len != USAGE_ABSENT)
+		note_freeing(t, txn__reap_volume(key, false), REAPED_NS);
 	if (!volume)
 		return;
+	if (old_len != USAGE_ABSENT && (new_len == USAGE_ABSENT || new_len < old_len))
+		note_freeing(t, volume, SUMMED_NS);
 	if (u->volume != volume || u->place != be16_get(key.p))
 		txn__usage_write(t);
 	u->volume = volume;
@@ -188,8 +213,15 @@ void tsm_read_usage(struct buf *out)
 	enc_u64(out, PART_USAGE);
 }
 
+void tsm_read_freeing(struct buf *out, uint32_t volume)
+{
+	tsm_read_usage(out);
+	enc_u64(out, volume - VOLUME_FIRST);
+}
+
 int txn__usage_export(struct tsm *t, struct dec *d)
 {
+	uint64_t one = dec_rest(d).len > 0 ? dec_u64_max(d, VOLUME_IDS - 1) : VOLUME_IDS;
 	const struct tsm_usage *sum;
 
 	if (dec_end(d) != 0 || !t->usage.on)
@@ -199,6 +231,9 @@ int txn__usage_export(struct tsm *t, struct dec *d)
 	sum = t->usage.totals;
 	if (!sum)
 		return t->err;
+	if (one < VOLUME_IDS)
+		return txn__evaluate_nothing(t,
+					     u64_max(sum->of[one].freed_ns, t->now_ns) - t->now_ns);
 	(void)txn__evaluate_nothing(t, 0);
 	enc_u64(&t->reply, sum->places);
 	enc_u64(&t->reply, sum->epoch);
@@ -230,68 +265,4 @@ int tsm_usage_add(struct slice reply, struct tsm_usage *sum)
 		v->changes += dec_u64(&d);
 	}
 	return d.err;
-}
-
-/* ---- admission ---- */
-
-struct growth {
-	const uint8_t *full;
-	bool exceeds;
-	bool makes_inode; /* without a volume */
-	int *names; /* put, less those deleted, by full volume: a rename adds none. Or NULL */
-};
-
-/* As in an exchange of names, or a repair of an inode. */
-static bool replaces(const struct txn_mini *m, struct slice key)
-{
-	for (uint32_t i = 0; i < m->cond_count; i++)
-		if (m->conds[i].kind == TXN_VERSION && m->conds[i].number &&
-		    slice_eq(m->conds[i].key, key))
-			return true;
-	return false;
-}
-
-static int weigh(void *ctx, const struct txn_mini *m)
-{
-	struct growth *g = ctx;
-
-	for (uint32_t i = 0; i < m->mut_count; i++) {
-		const struct txn_mut *u = &m->muts[i];
-		uint32_t volume = volume_of_key(u->key);
-		uint8_t full = volume ? g->full[volume - VOLUME_FIRST] : 0;
-		uint8_t kind = u->key.len < TXN_KEY_HEAD ? 0 : u->key.p[TXN_KEY_HEAD - 1];
-		bool adds = txn__mut_flags(u) & PART_ADDS_DATA;
-
-		if (full && u->kind == TXN_PUT && (kind == 'D' || kind == 'I') &&
-		    replaces(m, u->key))
-			continue;
-		g->makes_inode |= adds && kind == 'I' && !volume;
-		if (full && kind == 'D') {
-			if (!g->names)
-				g->names = mem_must_alloc(VOLUME_IDS * sizeof(*g->names));
-			g->names[volume - VOLUME_FIRST] += adds - (u->kind == TXN_DELETE);
-		} else if (full && adds) {
-			g->exceeds |= kind == 'I' || full & TSM_FULL_BYTES;
-		}
-	}
-	return 0;
-}
-
-/* The inodes of a released mount have no volume, but their names do. */
-bool tsm_command_exceeds(struct slice command, const uint8_t full[VOLUME_IDS])
-{
-	struct growth g = {.full = full};
-	struct command c;
-
-	if (txn__command_decode(command, &c) != 0 || c.lock_only)
-		return false;
-	if (c.kind == CMD_PIECE)
-		(void)tsm_part_show(c.body, weigh, &g);
-	for (uint32_t i = 0; c.kind == CMD_REQUEST && i < c.part_count; i++)
-		if (!tsm_part_claimant(c.parts[i].body))
-			(void)tsm_part_show(c.parts[i].body, weigh, &g);
-	for (uint32_t i = 0; g.names && i < VOLUME_IDS; i++)
-		g.exceeds |= g.names[i] > 0 && (g.makes_inode || full[i] & TSM_FULL_BYTES);
-	mem_free(g.names);
-	return g.exceeds;
 }

@@ -2,6 +2,7 @@
 #ifndef PAXFS_TXN_TSM_USAGE_H
 #define PAXFS_TXN_TSM_USAGE_H
 
+#include "base/intent.h"
 #include "base/volume_id.h"
 #include "txn/machine/tsm.h"
 
@@ -14,6 +15,7 @@ struct tsm_usage {	 /* of the places that groups own */
 	struct tsm_volume {
 		struct volume_size used;
 		uint64_t changes;
+		uint64_t freed_ns; /* only in a group: see tsm_read_freeing */
 	} of[VOLUME_IDS];
 };
 
@@ -22,9 +24,26 @@ void tsm_read_usage(struct buf *out); /* the body for tsm_read */
 int tsm_usage_add(struct slice reply, struct tsm_usage *sum);
 bool tsm_usage_is_whole(const struct tsm_usage *sum); /* it has each place once */
 
-#define TSM_FULL_BYTES	1u
-#define TSM_FULL_INODES 2u
-/* Does a client's @command add to a volume that is @full of that? */
-bool tsm_command_exceeds(struct slice command, const uint8_t full[VOLUME_IDS]);
+/* The reply's stamp is the time in ns after which leaders know of the group's last deletion there.
+ */
+void tsm_read_freeing(struct buf *out, uint32_t volume);
+
+/* ---- admission ---- */
+
+#define TSM_FULL_BYTES	 1u
+#define TSM_FULL_INODES	 2u
+#define TSM_FULL_STAGING 4u /* it takes not even staged data */
+#define TSM_FULL_GRACE	 8u /* nor small files with INTENT_GRACE */
+
+/* A leader's verdicts, from level 5 on. A part with one fails if it adds bytes: */
+#define TSM_AT_QUOTA 16u /* to the blocks and attributes of volumes, with ERR_QUOTA */
+#define TSM_NO_SPACE 32u /* at all, with ERR_NOSPACE */
+
+/* ERR_QUOTA: a client's @command adds to a volume that is @full of that. If only its execution can
+ * tell, *@verdict gets TSM_AT_QUOTA; with @verdict NULL, that is ERR_QUOTA, too. */
+int tsm_command_judge(struct slice command, const uint8_t full[VOLUME_IDS], uint32_t *verdict);
+bool tsm_command_intends(struct slice command, enum intent intent);
+uint32_t tsm_command_verdict(struct slice command);
+void tsm_command_set_verdict(uint8_t *command, size_t len, uint32_t verdict);
 
 #endif

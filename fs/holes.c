@@ -378,9 +378,11 @@ static int count(struct fs *fs, const struct fs_inode *rec, struct fs_block_coun
 	*out = (struct fs_block_count){.data_id = rec->data_id, .data_version = rec->data_version};
 	/* An estimate is never 0: tar would take the file for one hole. */
 	if (c.done < c.stripes)
-		out->sectors = u64_min(u64_max(c.blocks, 1) * c.stripes / c.done * SECTORS, if_full(rec));
+		out->sectors =
+			u64_min(u64_max(c.blocks, 1) * c.stripes / c.done * SECTORS, if_full(rec));
 	else
-		out->sectors = c.blocks * SECTORS - (c.has_last ? c.end * SECTORS - if_full(rec) : 0);
+		out->sectors =
+			c.blocks * SECTORS - (c.has_last ? c.end * SECTORS - if_full(rec) : 0);
 	now_ns = env_mono_ns(fs->b.env);
 	if (cost_of(&c) > COST_SMALL && !fs->view)
 		out->rest_end_ns = now_ns + (now_ns - began_ns) * COUNT_REST;

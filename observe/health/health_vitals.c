@@ -256,7 +256,7 @@ static void judge_mounts(const json_t *all, struct health *h)
 			health__find(h, HEALTH_WARNING, HEALTH_BAD_MOUNT, 0,
 				     "the mount of session %s has been silent for %lld s: resume "
 				     "its process, or unmount and mount again; `paxfs clients --evict "
-				     "%s` frees its locks now",
+				     "%s` frees its locks now, but drops changes that it has queued",
 				     session, get(silent, session), session);
 	}
 	json_decref(silent);

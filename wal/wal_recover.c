@@ -36,6 +36,7 @@ struct recovery {
 	struct found **order; /* by generation; those without are first */
 	uint8_t *data;	      /* of one segment */
 	uint32_t readable;    /* bytes of `data` before its first unreadable page */
+	bool has_ended;	      /* an earlier segment was begun and not sealed */
 	uint64_t batch_last;
 	uint64_t synced_min; /* a batch that was on disk for certain */
 	uint32_t lost;	     /* file number beyond all, of which something on disk tells; 0: none */
@@ -107,8 +108,11 @@ static int header_read(struct recovery *r, struct found *f)
 		int err = r->w->device->ops->pread(s->file, bytes, sizeof(bytes),
 						   (uint64_t)slot * WAL_HEADER_SLOT, r->m);
 
+		if (err ==
+		    ERR_IO) /* like a damaged one: check_complete() tells whether it matters */
+			continue;
 		if (err != 0)
-			return err == ERR_IO ? unreadable(r, f, slot * WAL_HEADER_SLOT) : err;
+			return err;
 		switch (wal__header_get(bytes, &h)) {
 		case WAL_HEADER_NONE:
 			continue;
@@ -207,7 +211,7 @@ static void require(struct recovery *r, uint32_t number, uint64_t generation)
 			wal__max(r->found[number - 1].required, generation);
 }
 
-/* Unreadable pages become zeros. Like other damage, they do no harm behind the last record. */
+/* Unreadable pages of records become zeros. They do no harm behind the last record. */
 static int segment_read(struct recovery *r, const struct found *f)
 {
 	const struct wal_device_ops *ops = r->w->device->ops;
@@ -217,7 +221,7 @@ static int segment_read(struct recovery *r, const struct found *f)
 	r->readable = size;
 	if (err != ERR_IO)
 		return err;
-	for (uint32_t at = 0; at < size; at += PAGE) {
+	for (uint32_t at = WAL_DATA_START; at < size; at += PAGE) {
 		uint32_t len = size - at < PAGE ? size - at : PAGE;
 
 		if (ops->pread(f->segment->file, r->data + at, len, at, NULL) == 0)
@@ -297,9 +301,10 @@ static int scan_one(struct recovery *r, struct found *f, uint64_t expect)
 	f->cut = scan.pos;
 	f->torn = scan.torn;
 	/* What looks like the end, or like a torn batch, may have been acknowledged. */
-	if (result != WAL_SCAN_SEALED && r->readable < image.size &&
+	if (result != WAL_SCAN_SEALED && !r->has_ended && r->readable < image.size &&
 	    (result == WAL_SCAN_DAMAGED || scan.torn || r->readable < scan.pos + WAL_RECORD_HEADER))
 		return unreadable(r, f, r->readable);
+	r->has_ended |= f->begun && result == WAL_SCAN_CUT;
 	if (result == WAL_SCAN_DAMAGED)
 		return msg_set(r->m, ERR_CORRUPT,
 			       "log segment %08" PRIu32 ".wal is damaged at byte %" PRIu32
@@ -368,10 +373,10 @@ static bool all_zero(const uint8_t *p, size_t len)
  * before the end, if there is nothing in it. */
 static int check_unused(struct recovery *r, const struct found *f)
 {
-	int err = segment_read(r, f);
+	int err = r->w->device->ops->pread(f->segment->file, r->data, r->w->segment_size, 0, r->m);
 
 	if (err != 0)
-		return err;
+		return err == ERR_IO ? damaged(r, f->segment->number, "cannot be read") : err;
 	/* The first header may be torn; it fits one sector. */
 	if (!all_zero(r->data + WAL_HEADER_SLOT, r->w->segment_size - WAL_HEADER_SLOT))
 		return damaged(r, f->segment->number, "has lost its header");

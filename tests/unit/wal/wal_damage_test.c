@@ -366,18 +366,35 @@ static void every_unreadable_record(void)
 		CHECK_CONTAINS(d.msg.text, "cannot be read at byte");
 		wal_disk_restore(&d, whole);
 	}
-	wal_fault_bad_sector(d.fault, 0, 0, 0);
-	check_refused(0);
 }
 
 static void a_bad_sector_behind_the_end_does_not_matter(void)
 {
-	wal_fault_bad_sector(d.fault, records[record_count - 1].file, WAL_DISK_SEGMENT - 1, 0);
+	uint32_t last = records[record_count - 1].file;
+
+	wal_fault_bad_sector(d.fault, last, WAL_DISK_SEGMENT - 1, 0);
 	check_whole();
+	CHECK_TRUE(last + 1 < wal_fault_count(whole)); /* the spare */
+	wal_fault_bad_sector(d.fault, last + 1, WAL_DATA_START, 0);
+	check_whole();
+}
+
+static void only_the_newest_header_must_be_readable(void)
+{
+	uint32_t last = records[record_count - 1].file;
+	struct wal_header h;
+	int newest = wal_disk_header(whole, last, &h);
+
+	wal_fault_bad_sector(d.fault, last, (1 - newest) * WAL_HEADER_SLOT, 0);
+	check_whole();
+	wal_fault_bad_sector(d.fault, last, newest * WAL_HEADER_SLOT, 0);
+	check_refused(last);
 }
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, every_unreadable_record),
+	CHECK_TEST_WITH(setup, teardown, only_the_newest_header_must_be_readable),
+	CHECK_TEST_WITH(setup_recycled, teardown, only_the_newest_header_must_be_readable),
 	CHECK_TEST_WITH(setup, teardown, a_bad_sector_behind_the_end_does_not_matter),
 	CHECK_TEST_WITH(setup, teardown, an_undamaged_log_starts),
 	CHECK_TEST_WITH(setup, teardown, every_byte_of_a_record),

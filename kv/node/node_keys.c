@@ -141,7 +141,7 @@ static int load_keys(struct kv_node *n, struct msg *m)
 {
 	struct node_gate *g = &n->gate;
 	int err = read_keys(n, m);
-	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT || err == ERR_IO;
+	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
 
 	if (n->cfg.token && take_token(n, n->cfg.token, m) != 0)
 		return ERR_IO;

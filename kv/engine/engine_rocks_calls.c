@@ -40,6 +40,7 @@ static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
 static _Atomic uint64_t flush_written;
 static _Thread_local bool flushes, was_refused, keeps_files;
 static _Thread_local enum rocks_reads may_read;
+static _Thread_local unsigned failed_reads;
 
 /* The next definition: of a sanitizer, a preloaded library, or the C library. */
 static union function next(enum call call)
@@ -123,6 +124,11 @@ void rocks__thread_reads(enum rocks_reads reads)
 bool rocks__thread_was_refused(void)
 {
 	return was_refused;
+}
+
+unsigned rocks__thread_failed_reads(void)
+{
+	return failed_reads;
 }
 
 void rocks__thread_keeps_files(bool keeps)
@@ -215,8 +221,12 @@ __attribute__((weak)) ssize_t rocks__libc_pread(int fd, void *p, size_t len, off
 {
 	bool blob = may_read != ROCKS_READS_ALL && is_blob_file(fd);
 
-	if (blob ? len < ROCKS_BLOB_MIN : may_read != ROCKS_READS_NONE)
-		return next(CALL_PREAD).pread(fd, p, len, at);
+	if (blob ? len < ROCKS_BLOB_MIN : may_read != ROCKS_READS_NONE) {
+		ssize_t n = next(CALL_PREAD).pread(fd, p, len, at);
+
+		failed_reads += n < 0 && errno != EINTR;
+		return n;
+	}
 	if (blob && may_read == ROCKS_READS_NONE)
 		return (ssize_t)len;
 	was_refused = true;

@@ -39,6 +39,7 @@ enum rocks_reads { /* what pread() does in the calling thread */
 };
 void rocks__thread_reads(enum rocks_reads reads);
 bool rocks__thread_was_refused(void);	    /* a read, with EIO, since the last call of that */
+unsigned rocks__thread_failed_reads(void);  /* so far; without the refused ones */
 void rocks__thread_keeps_files(bool keeps); /* its unlink() then fails with EROFS */
 
 #endif

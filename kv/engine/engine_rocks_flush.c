@@ -346,9 +346,9 @@ void rocks__write(struct rocks *r, rocksdb_writebatch_t *writes)
 	atomic_store(&r->dirty, true);
 }
 
-/* RocksDB flushes first if something of the range is in a memtable, where any commit may put it. So a
- * tick always is there, behind @last and longer than all keys of groups: then this flush is like all
- * others, and is over when its number is on disk. Only then the next one begins: see settle. */
+/* RocksDB flushes first if something of the range is in a memtable, where any commit may put it. So
+ * a tick always is there, behind @last and longer than all keys of groups: then this flush is like
+ * all others, and is over when its number is on disk. Only then the next one begins: see settle. */
 void rocks__compact(struct rocks *r, unsigned family, struct slice first, struct slice last)
 {
 	uint8_t end[ROCKS_KEY_MAX + 1] = {0};

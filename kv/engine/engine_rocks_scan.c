@@ -100,10 +100,13 @@ static bool has_ended(struct rocks_source *s, rocksdb_iterator_t *it)
 static void skip_deleted(struct rocks_source *s, rocksdb_iterator_t *undeleted)
 {
 	struct slice key = rocks__iter_key(s->it);
+	unsigned failed = rocks__thread_failed_reads();
 	bool all;
 
 	rocksdb_iter_seek(undeleted, (const char *)key.p, key.len);
 	all = has_ended(s, undeleted);
+	if (!s->base.err && rocks__thread_failed_reads() != failed) /* the next try may work */
+		s->base.err = ERR_CORRUPT;
 	while (!s->base.err && rocksdb_iter_valid(s->it) &&
 	       (all || slice_cmp(rocks__iter_key(s->it), rocks__iter_key(undeleted)) < 0))
 		rocksdb_iter_next(s->it);

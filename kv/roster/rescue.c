@@ -22,21 +22,31 @@ static int halt_all(struct kv_rescue *r, struct msg *m)
 	return err;
 }
 
+static bool keeps_salvaged(const struct kv_rescue *r, uint32_t group)
+{
+	const struct kv_survivor *heir = kv_rescue_survivor(r, r->groups[group].heir);
+
+	return heir && heir->look.salvaged.has[group];
+}
+
 /* Only what halted nodes say is final. It must not be worse than what the operator has agreed to. */
 static int plan_again(struct kv_rescue *r, struct msg *m)
 {
 	enum kv_fate agreed[GROUPS_MAX];
+	bool salvaged[GROUPS_MAX];
 	int err;
 
-	for (uint32_t i = 0; i < GROUPS_MAX; i++)
+	for (uint32_t i = 0; i < GROUPS_MAX; i++) {
 		agreed[i] = r->groups[i].fate;
+		salvaged[i] = keeps_salvaged(r, i);
+	}
 	err = rescue__take_stock(r, m);
 	RESCUE_FOR_EACH(r, s)
 		if (!err && s->look.halt.token != r->halt.token)
 			err = msg_set(m, ERR_STALE, "node %u is new, or another rescue has begun",
 				      s->look.node);
 	for (uint32_t i = 0; !err && i < r->roster.group_count; i++)
-		if (r->groups[i].fate > agreed[i])
+		if (r->groups[i].fate > agreed[i] || (keeps_salvaged(r, i) && !salvaged[i]))
 			err = msg_set(m, ERR_STALE, "group %u would lose more than was shown", i);
 	return err ? err : kv_rescue_check(r, m);
 }

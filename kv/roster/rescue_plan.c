@@ -23,10 +23,22 @@ static bool has_majority(const struct kv_rescue *r, uint32_t group, const struct
 	return 2 * count > m->count;
 }
 
-/* The state with the most chosen slots, a damaged one only if there is no other. If there is a
- * choice, one that is not salvaged, and then a member's. Without any state, a node that can make
- * one. Equals take turns. */
-static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t group)
+/* A follower may have all entries without knowing that they are chosen. The log of @salvaged then
+ * confirms them. */
+static bool can_replace(const struct kv_remains *x, const struct kv_remains *salvaged)
+{
+	if (!x->sound || x->damaged > salvaged->damaged)
+		return x->sound && x->commit > salvaged->commit;
+	return x->commit >= salvaged->commit ||
+	       (x->epoch == salvaged->epoch && x->last >= salvaged->commit &&
+		x->commit + 1 >= salvaged->log_start);
+}
+
+/* The state with the most chosen slots, a member's if there is a choice, a damaged one if there is
+ * no other. Without any state, a node that can make one. Equals take turns.
+ * With @salvaged, only unsalvaged states that can replace it count. */
+static const struct kv_survivor *find_best(const struct kv_rescue *r, uint32_t group,
+					   const struct kv_remains *salvaged)
 {
 	const struct kv_survivor *heir = NULL;
 	uint64_t best = 0;
@@ -36,17 +48,27 @@ static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t g
 		const struct kv_remains *x = &s->remains[group];
 		uint64_t rank = !x->damaged && group < s->group_count;
 
+		if (salvaged && (s->look.salvaged.has[group] || !can_replace(x, salvaged)))
+			continue;
 		if (x->sound)
-			rank = 4 * (x->commit + 1) + (s->look.salvaged.has[group] ? 0 : 2) +
-			       kv_members_have(&x->members, s->look.node);
+			rank = 2 * (x->commit + 1) + kv_members_have(&x->members, s->look.node);
 		if (x->sound && !x->damaged)
-			rank += 8 * KV_RESCUE_SLOT_MAX;
+			rank += 4 * KV_RESCUE_SLOT_MAX;
 		if (rank > best) {
 			best = rank;
 			heir = s;
 		}
 	}
 	return heir;
+}
+
+static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t group)
+{
+	const struct kv_survivor *best = find_best(r, group, NULL), *whole = NULL;
+
+	if (best && best->look.salvaged.has[group])
+		whole = find_best(r, group, &best->remains[group]);
+	return whole ? whole : best;
 }
 
 /* A majority of the last epoch has seen each chosen slot. If one of them is a STOP, the dead alone may

@@ -187,6 +187,15 @@ test_a_salvage_gives_up_no_node() {
 	only_that_block_is_lost
 	same_and_clean
 }
+test_a_sound_follower_keeps_the_salvaged_block() {
+	three_nodes
+	node_kill 3
+	NODES=2 salvage_a_block
+	serve 2
+	exits 0 'the salvaged copy of node 1 is given up' px rescue --dead 3 --yes
+	faulty_mount
+	nothing_lost
+}
 # By its membership record, node 1 has the only copy.
 test_a_salvaged_copy_never_serves_beside_a_sound_one() {
 	three_nodes

@@ -254,7 +254,7 @@ static void has_salvaged(uint32_t id)
 static void rule_20_a_salvaged_heir_is_the_only_member(void)
 {
 	survives(1, 2, "1a 1x");
-	survives(2, 1, "1a 1b");
+	survives(2, 1, "1a");
 	has_salvaged(1);
 	CHECK_OK(rescue());
 	CHECK_STR_EQ(said.text, "1! ");
@@ -264,7 +264,7 @@ static void rule_20_a_salvaged_heir_is_the_only_member(void)
 
 static void rule_21_an_equal_sound_copy_keeps_its_blocks(void)
 {
-	survives(1, 1, "1a 1x 1c");
+	survives(1, 2, "1a 1x 1c");
 	survives(2, 1, "1a 1b");
 	has_salvaged(1);
 	CHECK_OK(rescue());
@@ -280,6 +280,29 @@ static void rule_21_a_sound_majority_takes_no_salvaged_entry(void)
 	CHECK_OK(rescue());
 	CHECK_STR_EQ(said.text, "2! 3! ");
 	CHECK_INT_EQ(r->groups[0].fate, KV_FATE_INTACT);
+}
+
+static void rule_21_a_newer_damaged_copy_stays(void)
+{
+	survives(1, 2, "1a 1x");
+	survives(2, 3, "1a 1b 1c")->damaged = true;
+	has_salvaged(1);
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "2! ");
+}
+
+static void node_2_finds_damage(void)
+{
+	nodes[2].x.damaged = true;
+}
+
+static void rule_04_a_salvaged_heir_needs_consent(void)
+{
+	survives(1, 2, "1a 1x");
+	survives(2, 2, "1a 1b");
+	has_salvaged(1);
+	meanwhile = node_2_finds_damage;
+	CHECK_ERR(rescue(), ERR_STALE);
 }
 
 static void a_stop_arrives(void)
@@ -463,6 +486,8 @@ static const struct check_test tests[] = {
 	T(rule_20_a_salvaged_heir_is_the_only_member),
 	T(rule_21_an_equal_sound_copy_keeps_its_blocks),
 	T(rule_21_a_sound_majority_takes_no_salvaged_entry),
+	T(rule_21_a_newer_damaged_copy_stays),
+	T(rule_04_a_salvaged_heir_needs_consent),
 	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),
 	T(an_empty_group_needs_consent_and_a_sound_node),

@@ -121,6 +121,8 @@ int fs__make(struct fs *fs, const struct fs_make *q, fs_ino *ino, struct fs_inod
 		if (err)
 			break;
 	}
+	if ((err == ERR_QUOTA || err == ERR_NOSPACE) && fs__name_get(fs, &n) == 0 && n.present)
+		err = ERR_EXISTS; /* the leader has refused before it looked */
 	if (!err) {
 		rec->atime_ns = rec->mtime_ns = rec->ctime_ns = rec->btime_ns = (int64_t)op.r.stamp;
 		fs__hint_inode_set(fs, *ino, rec);

@@ -20,7 +20,7 @@ packages_test=(
 	chromium chromium-driver libarchive-tools zstd systemd-container
 	curl prometheus e2fsprogs xfsprogs btrfs-progs
 )
-packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient)
+packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient postgresql)
 
 die() {
 	printf 'deps: %s\n' "$*" >&2
@@ -61,7 +61,7 @@ fi
 services=()
 for package in "${missing[@]}"; do
 	case $package in
-	prometheus | nfs-ganesha) services+=("$package") ;;
+	prometheus | nfs-ganesha | postgresql) services+=("$package") ;;
 	rpcbind) services+=(rpcbind rpcbind.socket nfs-common nfs-client.target) ;;
 	samba) services+=(smbd nmbd samba-ad-dc) ;;
 	esac
@@ -79,7 +79,7 @@ if [ ${#services[@]} -gt 0 ]; then
 	trap leave_no_service EXIT
 	if [ ! -e $policy ]; then
 		own_policy=true
-		printf '#!/bin/sh\ncase "$*" in *prometheus* | *nfs* | *rpc* | *mbd* | *samba*) exit 101 ;; esac\n' |
+		printf '#!/bin/sh\ncase "$*" in *prometheus* | *nfs* | *rpc* | *mbd* | *samba* | *postgres*) exit 101 ;; esac\n' |
 			"${as_root[@]}" install /dev/stdin $policy
 	fi
 fi

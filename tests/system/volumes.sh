@@ -199,6 +199,7 @@ test_overwrites_in_a_full_volume() {
 	begin
 	patch() { dd if="$T/new" of="$f" bs=200K count=1 seek="$1" oflag=seek_bytes conv=notrunc,fsync status=none; }
 	dd if=/dev/zero of="$V/f" bs=1M seek=63 count=2 status=none # two stripes, behind a hole
+	printf 12345 >"$V/f.mapped"
 	setfattr -n user.a -v old "$V/f"
 	px volume set "$V" --quota 1M
 	for how in "$PAXFS" "$PAXFS -o cache="{close,fsync} "$LEVEL4"; do
@@ -211,9 +212,9 @@ test_overwrites_in_a_full_volume() {
 		exits 1 "$EDQUOT" patch 66361K
 		setfattr -n user.a -v new "$f"
 		exits 1 "$EDQUOT" setfattr -n user.a -v more "$f"
-		python3 -c 'import mmap, os, sys; mmap.mmap(os.open(sys.argv[1], os.O_RDWR), 0)[-200:] = os.read(0, 200)' "$f" <"$T/new"
+		printf '%s\n' "open a $f.mapped" "poke a ${how: -5}" 'unmap a' 'close a' | "$PROG/fdplay"
 		umount "$MNT2"
-		cmp -n 200 "$T/new" <(tail -c 200 "$V/f")
+		[ "$(cat "$V/f.mapped")" = "${how: -5}" ]
 	done
 	rm "$V/f"
 }
@@ -243,6 +244,19 @@ test_net_changes_in_a_full_volume() {
 	# Its staged data fills the volume, but its result fits.
 	px txn -q -- sh -ec "head -c 13M /dev/zero >big; until df --output=avail . | grep -qw 0; do sleep 0.1; done"
 	rm ./*
+}
+
+test_grace_for_small_files_is_bounded() {
+	begin
+	head -c 33M /dev/zero >"$V/big"
+	touch "$V/small"
+	px volume set "$V" --quota 32M
+	exits 1 "$EDQUOT" touch "$V/new"
+	rm "$V/small"
+	fill "$V/f" >"$T/grace.out"
+	[ "$(wc -l <"$T/grace.out")" = 32 ] # 31 files, and the error
+	exits 1 "$EDQUOT" dd if=/dev/zero of="$V/big" count=1 oflag=append conv=notrunc
+	rm "$V"/*
 }
 
 test_deleted_files_count_only_while_open() {

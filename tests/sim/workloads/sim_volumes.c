@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "fs/fs_internal.h"
+#include "fs/hold/hold.h"
 #include "fs/tree/fs_tree.h"
 #include "fs/view/fs_view.h"
 #include "fs/volume.h"
@@ -17,6 +17,7 @@
 #define REFUSAL_NS  (3 * NS_PER_S)
 #define JUDGE_NS    (600 * NS_PER_S)
 #define INODE_BYTES 139u
+#define OWN_BYTES   (BLOCK_SIZE + 100u)
 #define NAME_BYTES  29u
 
 struct tenant {
@@ -135,6 +136,56 @@ static void burst(struct fs *fs, fs_ino top)
 	fs_view_free(v);
 }
 
+/* Writes [@at, @end) of a file that no other tenant touches. */
+static int write_own(struct fs *fs, fs_ino top, struct slice name, uint64_t at, uint64_t end)
+{
+	struct fs_file *f;
+	struct fs_attr a;
+	int err = fs_create(fs, &root, top, name, 0644, FS_O_WRITE, &a, &f);
+
+	if (err)
+		return err;
+	err = fs_write(f, at, slice_of(data, end - at), NULL);
+	if (!err)
+		err = fs_fsync(f);
+	fs_file_close(f);
+	return err;
+}
+
+/* A view makes the file anew with @size bytes, which it may stage. */
+static int replace_own(struct fs *fs, fs_ino top, struct slice name, uint64_t size)
+{
+	const struct fs_view_options o = {.bytes_max = 1 << 26, .stage_bytes = sim_below(2)};
+	struct fs_view *v;
+	int err = fs_view_begin(fs, &o, &v);
+
+	if (err)
+		return err;
+	err = fs_unlink(fs_view_fs(v), top, name);
+	if (!err)
+		err = write_own(fs_view_fs(v), top, name, 0, size);
+	if (!err)
+		err = fs_view_commit(v, &(struct fs_view_report){0});
+	fs_view_free(v);
+	return err;
+}
+
+static void keep_size(struct fs *fs, fs_ino top, struct slice name)
+{
+	uint64_t at = sim_below(2) * sim_below(OWN_BYTES);
+	struct fs_attr a;
+	int err = 0;
+
+	if (fs_lookup(fs, top, name, &a) != 0 || a.size < OWN_BYTES)
+		(void)write_own(fs, top, name, 0, OWN_BYTES);
+	else if (sim_chance(500000))
+		err = write_own(fs, top, name, at, sim_between(at + 1, OWN_BYTES));
+	else
+		err = replace_own(fs, top, name, OWN_BYTES);
+	if (fs->rescues == 0) /* a rescue may have lost its blocks */
+		never_refused(err);
+}
+
 static void work(struct sim_client_env *e)
 {
 	struct tenant *t = container_of(e, struct tenant, env);
@@ -149,6 +200,8 @@ static void work(struct sim_client_env *e)
 			(void)fs_volume_make(t->fs, &root, FS_ROOT_INO, name, quota, &top);
 		else if (sim_chance(100000))
 			(void)fs_volume_set(t->fs, &top, quota);
+		else if (sim_chance(200000))
+			keep_size(t->fs, top.ino, slice_of(&"xyz"[t - tenants], 1));
 		else
 			burst(t->fs, top.ino);
 	}
@@ -186,6 +239,12 @@ static void must(int err, const char *what)
 {
 	if (err)
 		sim_violation("volumes: %s: %s", what, err_text(err));
+}
+
+static void refused(int err, const char *what)
+{
+	if (err != ERR_QUOTA)
+		sim_violation("%s in a full volume gives: %s", what, err_text(err));
 }
 
 /* A block is stored only up to its last written byte, which no call tells. */
@@ -252,7 +311,6 @@ static void settle(struct fs *fs)
 static void judge_volume(struct fs *fs, const struct fs_attr *top, struct volume_size used)
 {
 	struct volume_size found = walk(fs, top->ino);
-	int err;
 
 	sim_trace("a volume has %" PRIu64 " bytes, %" PRIu64 " inodes", found.bytes, found.inodes);
 	if (!volume_size_eq(found, used))
@@ -263,10 +321,35 @@ static void judge_volume(struct fs *fs, const struct fs_attr *top, struct volume
 	fiber_sleep(REFUSAL_NS);
 	must(fs_mknod(fs, &root, top->ino, slice_str("last"), 0644, 0, NULL), "below the quota");
 	fiber_sleep(REFUSAL_NS);
-	err = write_some(fs, top->ino, slice_str("last"));
-	if (err != ERR_QUOTA)
-		sim_violation("a write to a full volume gives: %s", err_text(err));
+	refused(write_some(fs, top->ino, slice_str("last")), "a write");
 	must(fs_volume_set(fs, top, (struct volume_size){0}), "lift the quota");
+}
+
+/* Beside a mount that never says which deleted files it holds. */
+static void judge_full_volume(struct tenant *t)
+{
+	struct slice name = slice_str("full"), other = slice_str("other");
+	struct tenant silent = {.env = t->env};
+	struct fs *fs = t->fs;
+	struct fs_attr top;
+
+	running++;
+	attach(&silent);
+	must(hold__turn_take(silent.fs), "silence a mount");
+	must(fs_volume_make(fs, &root, FS_ROOT_INO, name, (struct volume_size){OWN_BYTES, 0}, &top),
+	     "make one");
+	must(write_own(fs, top.ino, name, 0, OWN_BYTES), "fill it");
+	fiber_sleep(REFUSAL_NS);
+	refused(write_own(fs, top.ino, name, 1, OWN_BYTES + 1), "a write of one more byte");
+	refused(replace_own(fs, top.ino, name, OWN_BYTES + 1), "a view that adds one byte");
+	must(write_own(fs, top.ino, name, 1, OWN_BYTES), "overwrite in a full volume");
+	must(replace_own(fs, top.ino, name, OWN_BYTES), "replace in a full volume");
+	must(fs_unlink(fs, top.ino, name), "delete in a full volume");
+	fiber_sleep(REFUSAL_NS);
+	must(write_own(fs, top.ino, other, 0, 1), "use the space of deleted files");
+	hold__turn_give(silent.fs);
+	detach(&silent);
+	settle(fs);
 }
 
 static void inspect(struct sim_client_env *e)
@@ -287,6 +370,7 @@ static void inspect(struct sim_client_env *e)
 			     "make one");
 	}
 	mem_free(all);
+	judge_full_volume(t);
 	detach(t);
 }
 

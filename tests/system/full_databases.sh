@@ -1,0 +1,97 @@
+#!/bin/bash
+# SQLite and PostgreSQL grow until their volume, or the store, is full. Both then recover, and can be read.
+# shellcheck source=tests/system/space_lib.sh
+. "$(dirname "$0")/space_lib.sh"
+# shellcheck source=tests/suites/postgres_lib.sh
+. "$(dirname "$0")/../suites/postgres_lib.sh"
+
+DISK=$T/socket
+A=$MNT2/v
+DB=postgres
+
+begin() { # begin CACHE TYPE:MIB...: the volume $A in a new store
+	new_store 2 "${@:2}"
+	px volume create v
+	another_mount "cache=$1"
+}
+fill_volume() { px volume set v --quota 100K; }
+fill_store() {
+	fill "$MNT"
+	exits 1 'No space left' dd if="$T/pool" of="$MNT/d0/rest" bs=8K
+}
+
+# The writer dies when it has overwritten pages, so the reader must roll them back.
+sqlite_rolls_back() { # sqlite_rolls_back FILL
+	local sum
+	sqlite3 "$A/db" 'CREATE TABLE t AS SELECT randomblob(3000) a FROM generate_series(1, 300)'
+	sum=$(sqlite3 "$A/db" .sha3sum)
+	# shellcheck disable=SC2016 # of the shell that sqlite3 starts
+	sqlite3 "$A/db" 'PRAGMA cache_size = 5; BEGIN; UPDATE t SET a = randomblob(3000)' '.shell kill -9 $PPID' || true
+	[ -s "$A/db-journal" ]
+	"$1"
+	[ "$(sqlite3 "$A/db" .sha3sum)" = "$sum" ]
+}
+
+test_sqlite_in_a_full_volume() {
+	for cache in strict close fsync; do
+		begin $cache tmpfs:600
+		sqlite_rolls_back fill_volume
+	done
+}
+
+test_sqlite_on_a_full_store() {
+	begin strict ext4:380 tmpfs:330 tmpfs:330
+	sqlite_rolls_back fill_store
+	for cache in close fsync; do # more than the margin holds
+		umount "$MNT2"
+		another_mount cache=$cache
+		for _ in {1..6}; do
+			dd if="$T/pool" of="$(echo "$MNT2"/d0/fill*.0)" bs=1M count=$FILE_MIB conv=notrunc,fsync
+		done
+	done
+	not_overfilled
+}
+
+postgres_begins() {
+	[ -x "$PGBIN/initdb" ] || die "PostgreSQL is missing: run ./deps.sh full"
+	rm -f "$DISK/server.log"
+	chmod a+x "$T"
+	install -d -o nobody -m 700 "$DISK" "$A/pg"
+	cd /
+	[ -d "$DISK/pg" ] || as_pg initdb -D "$DISK/pg" -N --data-checksums --auth=trust --no-locale
+	cp -a "$DISK/pg" "$A"
+	trap 'end_server; tail -n 30 "$DISK/server.log"' EXIT
+	start "$A"
+	sql -c 'CREATE TABLE t (a text); ALTER TABLE t ALTER a SET STORAGE PLAIN'
+	sql -c 'SELECT pg_switch_wal()' -c CHECKPOINT # so that its log needs no further segment
+}
+postgres_fills_and_recovers() {
+	local rows=0
+	while sql -c "INSERT INTO t SELECT repeat(md5(random()::text), 200) FROM generate_series(1, 100)"; do
+		rows=$((rows + 100))
+	done
+	grep -E 'quota exceeded|No space left' "$DISK/server.log"
+	end_server
+	start "$A"
+	[ "$(sql -c 'SELECT count(*) FROM t')" = $rows ]
+	sql -c 'DROP TABLE t'
+	stop "$A"
+	as_pg pg_checksums --check -D "$A/pg"
+}
+
+test_postgres_in_a_full_volume() {
+	for cache in strict close fsync; do
+		begin $cache tmpfs:600
+		postgres_begins
+		px volume set v --quota "$(px volume ls -o json | jq '.volumes[0].used_bytes + 500000')"
+		postgres_fills_and_recovers
+	done
+}
+
+test_postgres_on_a_full_store() {
+	begin fsync ext4:420
+	postgres_begins
+	fill "$MNT"
+	postgres_fills_and_recovers
+}
+run_tests

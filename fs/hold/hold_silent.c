@@ -107,7 +107,9 @@ void hold__need_space(struct fs *fs, uint32_t volume)
 
 		for (uint32_t k = 0; !keeps && k < h.sessions.count; k++)
 			keeps = h.sessions.v[k] == m.v[i].session;
-		if (keeps)
+		if (m.v[i].rec.cleaner)
+			err = kv_client_obstructed_by(fs->b.client, m.v[i].rec.cleaner);
+		else if (keeps)
 			err = kv_client_obstructed_by(fs->b.client, m.v[i].session);
 	}
 	hold__release(&h.sessions);

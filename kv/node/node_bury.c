@@ -90,6 +90,8 @@ static void bury_main(struct kv_node *n, struct kv_client *c)
 		kv__bury_look_within(n, kv_client_bury(c, &b->burial));
 		if (b->burial.silent)
 			kv__defer_search(n);
+		else
+			s->most_free = 0;
 		s->resting = true;
 		while (!s->look_due && !n->stopping)
 			fiber_park();

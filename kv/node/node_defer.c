@@ -11,7 +11,8 @@
 #define DELAY_NS    (3 * NS_PER_S)    /* a lock waits at most so long for its holder's expiry */
 #define REST_FACTOR 4u		      /* a search for space rests so much longer than it took */
 
-/* Freeing takes seconds, so it begins while writers still have the lesser of these two. */
+/* Freeing takes seconds, so it begins while writers still have the lesser of these two. They need
+ * it only if they have used half of the free space during the silence. */
 #define SHORT_PART  4u
 #define SHORT_BYTES (8ull << 30)
 #define FULL_BYTES  (64ull << 20) /* mounts write through from here on, and have no queue to lose */
@@ -76,12 +77,17 @@ static int note_asked(void *node, const struct txn_mini *m)
 }
 
 /* `paxfs clients --evict` has no session of its own, and must still find the record. */
+static bool may_evict(const struct node_conn *conn)
+{
+	return !conn->client && (!conn->identity.pass || conn->identity.role >= KV_ROLE_ADMIN);
+}
+
 bool kv__defer_delays(struct kv_node *n, const struct kv_caller *c, struct slice part)
 {
 	const struct node_conn *conn = kv__conn_of(n, c);
 
 	return n->sessions.watcher && !tsm_read_is_claims(part) &&
-	       tsm_part_show(part, note_asked, n) == ERR_BUSY && conn && conn->client;
+	       tsm_part_show(part, note_asked, n) == ERR_BUSY && conn && !may_evict(conn);
 }
 
 /* ---- calls, snapshots and moves: they make claims wanted ---- */
@@ -147,8 +153,11 @@ static void note_batch(struct space_search *s, struct slice rest, struct slice v
 
 static void note_mount(struct space_search *s, struct slice rest, struct slice value)
 {
-	if (rest.len == 8 && value.len >= 8 && (s->is_full || le64_get(value.p) < s->last_batch))
+	if (rest.len != 8 || value.len < 16)
+		return;
+	if (s->is_full || le64_get(value.p) < s->last_batch)
 		keeps_space(s, be64_get(rest.p));
+	keeps_space(s, le64_get(value.p + 8)); /* its cleaner: nobody else frees what it has left */
 }
 
 static void scan(struct space_search *s, struct slice from, struct slice to, record_fn *fn)
@@ -193,7 +202,9 @@ static void search_space(void *node)
 
 	if (kv_client_space(n->sessions.watcher, &space) == 0 && space.total > 0) {
 		s.is_full = space.least < FULL_BYTES;
-		s.is_short = space.free < u64_min(space.total / SHORT_PART, SHORT_BYTES);
+		n->sessions.most_free = u64_max(n->sessions.most_free, space.free);
+		s.is_short = space.free < n->sessions.most_free / 2 &&
+			     space.free < u64_min(space.total / SHORT_PART, SHORT_BYTES);
 	}
 	if (!s.is_short && !s.is_full && !n->quotas.any_full)
 		return;

@@ -54,6 +54,7 @@ struct node_sessions {
 	struct kv_client *watcher; /* the burier's, while it runs */
 	struct fiber_group claim_search, space_search;
 	uint64_t space_search_ns; /* the next one does not begin before */
+	uint64_t most_free;	  /* bytes in the store, since some session is silent */
 
 	/* node_close.c */
 	struct node_closing closings[KV_CLOSINGS_MAX];

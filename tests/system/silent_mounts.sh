@@ -42,13 +42,15 @@ mount_as() { # mount_as NAME [MORE_OPTIONS]: sets D to its directory /NAME
 }
 silence() { freeze "$(pid_of "$1")"; }
 resume() { kill -CONT "$(pid_of "$1")"; }
-silence_with_claim() { # silence_with_claim NAME: its file `log` has as many lines as $T/lines.NAME
+append_lines() { # append_lines NAME
 	local i
+	for i in {1..20}; do echo "$i" >>"$D/log"; done
+	printf '%s\n' {1..20} >>"$T/lines.$1"
+}
+silence_with_claim() { # silence_with_claim NAME: its file `log` has as many lines as $T/lines.NAME
 	mount_as "$1"
-	until [ "$(mount_figure "$T/silent/$1" claims)" -gt 0 ]; do
-		for i in {1..20}; do echo "$i" >>"$D/log" && echo "$i" >>"$T/lines.$1"; done
-	done
-	for i in {1..20}; do echo "$i" >>"$D/log" && echo "$i" >>"$T/lines.$1"; done
+	until [ "$(mount_figure "$T/silent/$1" claims)" -gt 0 ]; do append_lines "$1"; done
+	append_lines "$1"
 	silence "$1"
 }
 hold() { # hold FILE [lock]: a process keeps it open

@@ -169,21 +169,17 @@ static bool add_gap(struct fs_op *op, const struct fs_node *n, uint64_t offset, 
 	return true;
 }
 
-/* A full store takes an overwrite if it says that it is one. */
-static int exec_write(struct fs_op *op, bool overwrites)
+/* A full store refuses slowly, so an overwrite says at once what it is. If it meets a hole, it
+ * waits for space as new data does. */
+static int exec_write(struct fs_op *op, bool within)
 {
-	struct fs *fs = op->fs;
-	bool was_full = fs->space.refused_ns != 0;
-	int err;
+	bool is_full = within && op->fs->space.refused_ns &&
+		       fs__space_is_short(op->fs, FS_PENDING_BYTES_MAX);
+	int err = is_full ? fs__exec_overwrite(op) : fs__op_exec(op);
 
-	if (!overwrites || fs->view || op->m.err)
-		return fs__op_exec(op);
-	if (!was_full || !fs__space_is_short(fs, FS_PENDING_BYTES_MAX)) {
-		err = fs__op_exec(op);
-		return err == ERR_NOSPACE ? ERR_ABORTED : err;
-	}
-	fs__add_intent(&op->m, op->m.muts[0].key, INTENT_OVERWRITES);
-	return fs__op_exec(op);
+	if (err != ERR_NOSPACE || !within)
+		return err;
+	return is_full ? fs__op_exec(op) : fs__exec_overwrite(op);
 }
 
 static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struct slice data,

@@ -3,6 +3,7 @@
 #include "base/u64.h"
 #include "fs/claim/claim.h"
 #include "fs/pending.h"
+#include "fs/quota.h"
 
 #define NO_FIBER_NS (10 * NS_PER_MS) /* without memory for a fiber: the next try */
 
@@ -140,6 +141,8 @@ static int try_flush(struct flush *x)
 		return ERR_ABORTED;
 	if (!err)
 		err = fs__op_exec(&x->op);
+	if (err == ERR_NOSPACE)
+		err = fs__exec_overwrite(&x->op);
 	if (!err)
 		note_result(x);
 	if (err != ERR_CONDITION)

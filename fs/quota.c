@@ -7,7 +7,7 @@
 
 #define LANES	 16u /* reads at once */
 #define PAUSE_NS (200 * NS_PER_MS)
-#define ASK_NS	 NS_PER_S
+#define ASK_NS	 (10 * NS_PER_S) /* outlasts an election */
 
 /* ---- the net change ---- */
 
@@ -192,6 +192,18 @@ void fs__add_intent(struct txn_mini *m, struct slice beside, enum intent intent)
 	txn_if_absent(m, intent_key(key, beside, intent));
 }
 
+int fs__exec_overwrite(struct fs_op *op)
+{
+	uint32_t conds = op->m.cond_count;
+	int err;
+
+	if (op->m.mut_count > 0)
+		fs__add_intent(&op->m, op->m.muts[0].key, INTENT_OVERWRITES);
+	err = fs__op_exec(op);
+	op->m.cond_count = conds;
+	return err;
+}
+
 static int execute(struct fs_op *op, const struct txn_large *l)
 {
 	struct txn_executor *x = op->fs->b.executor;
@@ -216,7 +228,7 @@ static int try_again(struct fs_op *op, const struct txn_large *l, uint64_t sessi
 	if (session != op->fs->b.session)
 		return ERR_SESSION;
 	if (err && err != ERR_QUOTA)
-		return l ? ERR_CANCELED : err; /* a commit's word for "no effect" */
+		return l ? ERR_CANCELED : ERR_QUOTA; /* both say that it had no effect */
 	if (err && !anyway)
 		return err;
 	if (!err)

@@ -27,6 +27,8 @@ int fs__exec_with_grace(struct fs_op *op); /* as txn_exec */
 /* ---- quota.c ---- */
 
 void fs__add_intent(struct txn_mini *m, struct slice beside, enum intent intent);
+/* As fs__op_exec, but a full store takes it if it adds no bytes. */
+int fs__exec_overwrite(struct fs_op *op);
 /* Executes @op, as the commit @l unless that is NULL. After ERR_QUOTA it tries again if the net
  * change fits, or while a deletion is about to free space. */
 int fs__exec_within_quota(struct fs_op *op, const struct txn_large *l);

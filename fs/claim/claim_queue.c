@@ -1,6 +1,7 @@
 /* The one queue of a mount: gathers changes into batches, and sends them in order. */
 #include "base/u64.h"
 #include "fs/claim/claim.h"
+#include "fs/quota.h"
 
 #define LOSSES_NAMED 200u
 
@@ -202,7 +203,7 @@ static void leave_queue(struct fs_claims *c, struct claim_batch *b)
 	fiber_cond_broadcast(&c->queue.progress);
 }
 
-static int send_batch(struct fs_claims *c, const struct claim_batch *b)
+static int send_batch(struct fs_claims *c, struct claim_batch *b)
 {
 	uint64_t end_ns = FIBER_NO_DEADLINE;
 	int err;
@@ -215,6 +216,8 @@ static int send_batch(struct fs_claims *c, const struct claim_batch *b)
 		claim__saw_stamp(c, err ? 0 : r.stamp);
 		txn_result_release(&r);
 		if (err == ERR_NOSPACE) {
+			if (end_ns == FIBER_NO_DEADLINE) /* the store checks that it adds nothing */
+				fs__add_intent(&b->m, b->m.muts[0].key, INTENT_OVERWRITES);
 			fs__space_refused(c->fs);
 			end_ns = u64_min(end_ns, claim__now(c) + CLAIM_FULL_NS);
 		}

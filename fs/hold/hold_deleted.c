@@ -7,13 +7,15 @@
 #define PAUSE_NS      (KV_VOLUMES_NS / 2) /* between two passes, */
 #define PAUSE_EACH_NS (5 * NS_PER_US)	  /* and more for each queued orphan */
 #define PASS_NS	      NS_PER_S		  /* then the next pass weighs the rest */
+#define AGAIN_NS      NS_PER_S
 #define FAILED_NS     (10 * NS_PER_S)	  /* so that one silent group delays no other */
 #define ORPHANS_MAX   (1u << 20)	  /* further ones go on counting */
 
 struct queued {
 	fs_ino ino;
+	uint64_t data_id;
 	uint64_t pass;	 /* the last that found it in a batch, and without a hold */
-	uint64_t due_ns; /* when to weigh it; UINT64_MAX: done */
+	uint64_t due_ns; /* when to weigh it */
 	struct volume_size size;
 	UT_hash_handle hh;
 };
@@ -79,40 +81,46 @@ static void take_claim(void *ctx, const struct txn_claim *k, bool wanted)
 }
 
 /* ERR_WOULD_BLOCK: a mount has claimed @place. A read would end that claim, or the session of a
- * silent mount. Only a full volume is worth that. */
-static int may_read(struct tally *t, fs_ino ino, uint16_t place)
+ * silent mount. Only a full volume is worth that, and only once. */
+static int may_read(struct tally *t, const struct queued *q, uint16_t place)
 {
 	struct fs_key k;
 	uint32_t group;
 	int err;
 
-	if (t->full[volume_of(ino) - VOLUME_FIRST])
+	if (t->full[volume_of(q->ino) - VOLUME_FIRST] && q->size.bytes == 0)
 		return 0;
-	fs__key_head(&k, place, ino, FS_KIND_INODE);
+	fs__key_head(&k, place, q->ino, FS_KIND_INODE);
 	group = t->fs->b.group_of(t->fs->b.ctx, fs__key_slice(&k));
 	err = t->asked[group] ? 0 : kv_client_claims(t->fs->b.client, group, take_claim, t);
 	t->asked[group] = !err;
 	return !err && t->claimed[place] ? ERR_WOULD_BLOCK : err;
 }
 
+/* A reaper deletes the inode before the data, and the batch last. So an orphan is weighed again and
+ * again, in a tenth of the time. */
 static void weigh(struct tally *t, struct queued *q)
 {
+	uint64_t data_id = 0, begun_ns = env_mono_ns(t->fs->b.env), took_ns;
 	struct fs_stripe_set far = {0};
-	uint64_t data_id = 0;
-	int err = may_read(t, q->ino, fs__place(q->ino));
+	struct volume_size size = {0};
+	int err = may_read(t, q, fs__place(q->ino));
 
-	q->size = (struct volume_size){0};
 	if (!err)
-		err = fs__weigh_inode(t->fs, q->ino, &q->size, &data_id);
-	if (!err && data_id)
-		err = fs__stripes_get(t->fs, data_id, &far);
+		err = fs__weigh_inode(t->fs, q->ino, &size, &data_id);
+	q->data_id = data_id ? data_id : q->data_id;
+	if (!err && q->data_id)
+		err = fs__stripes_get(t->fs, q->data_id, &far);
 	for (uint32_t i = 0; !err && i < far.count; i++)
-		err = may_read(t, q->ino, fs__stripe_place(data_id, far.stripes[i]));
+		err = may_read(t, q, fs__stripe_place(q->data_id, far.stripes[i]));
 	fs__stripes_release(&far);
-	if (!err && data_id)
-		err = fs__weigh_data(t->fs, data_id, &q->size);
+	if (!err && q->data_id)
+		err = fs__weigh_data(t->fs, q->data_id, &size);
+	if (!err)
+		q->size = size;
+	took_ns = env_mono_ns(t->fs->b.env) - begun_ns;
 	if (err != ERR_WOULD_BLOCK)
-		q->due_ns = err ? env_mono_ns(t->fs->b.env) + FAILED_NS : UINT64_MAX;
+		q->due_ns = begun_ns + (err ? FAILED_NS : AGAIN_NS + 10 * took_ns * t->listed);
 }
 
 /* Forgets the orphans that this pass has not found. */

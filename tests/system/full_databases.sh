@@ -52,6 +52,20 @@ test_sqlite_on_a_full_store() {
 	not_overfilled
 }
 
+# The mount is frozen with an overwrite in memory, while another one fills the store.
+test_a_cached_overwrite_meets_a_full_store() {
+	begin close,session_timeout=300 tmpfs:420
+	head -c 512K /dev/zero >"$MNT2/f"
+	trap 'kill -CONT "$(pid_of mount2)"' EXIT
+	perl -e 'open F, "+<", shift; syswrite F, "x" x 524288; kill STOP => shift; close F or die $!' \
+		"$MNT2/f" "$(pid_of mount2)" &
+	until_true 30 grep -q 'State:.T' "/proc/$(pid_of mount2)/status"
+	fill_store
+	kill -CONT "$(pid_of mount2)"
+	wait $!
+	[ "$(tr -s x <"$MNT/f")" = x ]
+}
+
 postgres_begins() {
 	[ -x "$PGBIN/initdb" ] || die "PostgreSQL is missing: run ./deps.sh full"
 	rm -f "$DISK/server.log"

@@ -159,7 +159,8 @@ int tsm_command_judge(struct slice command, const uint8_t full[VOLUME_IDS], uint
 	for (uint32_t i = 0; g.names && i < VOLUME_IDS; i++)
 		g.exceeds |= g.names[i] > 0 && (g.makes_inode || full[i] & TSM_FULL_BYTES);
 	mem_free(g.names);
-	if (g.fits || (g.grace && g.written == TSM_FULL_BYTES))
+	/* A client does not know which of the files that it deletes other mounts hold open. */
+	if ((g.fits && !(g.written & TSM_FULL_STAGING)) || (g.grace && g.written == TSM_FULL_BYTES))
 		return 0;
 	if (g.exceeds || (verdict && g.adopts))
 		return ERR_QUOTA;

@@ -86,6 +86,10 @@ static bool too_old(const struct fs *fs)
 {
 	uint64_t lasts_ns = fs->space.written ? STATFS_BRIEF : STATFS_OLD;
 
+	/* df has waited for this failure already, when it opened the root. */
+	if (fs->space.at_ns && fs->space.err &&
+	    env_mono_ns(fs->b.env) - fs->space.since_ns < STATFS_OLD)
+		return false;
 	return !fs->space.at_ns || fs->space.refused ||
 	       env_mono_ns(fs->b.env) - fs->space.at_ns > lasts_ns;
 }

@@ -101,9 +101,11 @@ void mount__dropped(void *mount, int err, fs_ino ino, const char *name)
 		log_error("lost recent changes of " LOG_NAME, path);
 		return;
 	}
-	log_error(LOG_NAME ": lost changes that were not durable yet: %s. The mount is read-only "
-			   "now, and fsync fails: unmount it and mount it again",
-		  mt->cfg->mountpoint, err_text(err));
+	log_error(LOG_NAME ": lost changes that were not durable yet: %s%s", mt->cfg->mountpoint,
+		  err_text(err),
+		  mt->stopping ? ""
+			       : ". The mount is read-only now, and fsync fails: unmount it and "
+				 "mount it again");
 	mt->dropped = true;
 	if (mt->stopping)
 		return;
@@ -172,7 +174,9 @@ void mount__flush_last(struct mount *mt)
 		log_info("storing %llu bytes of changes; a second signal drops them",
 			 (unsigned long long)stats.queued_bytes);
 	mt->last_flush = true;
-	lost = fs_flush_last(mt->fs, o->timeout_ns);
+	if (o->timeout_ns)
+		mount__queue_await_stall(mt, o->timeout_ns);
+	lost = fs_flush_last(mt->fs, o->timeout_ns ? 1 : 0); /* no more time, or no limit */
 	mt->last_flush = false;
 	fs_stats_get(mt->fs, &mt->queue.seen);
 	if (mt->dropped)

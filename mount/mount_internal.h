@@ -100,7 +100,7 @@ struct mount {
 	uint64_t init_flags; /* to be added to the next answer, which is the one to INIT */
 	struct loop_poll *poll;
 	struct loop_async *stop_async;
-	struct loop_signal *signals[3];
+	struct loop_signal *signals[4];
 	struct mount_inval *pools[MOUNT_POOLS];
 	struct mount_inodes *inodes;
 	struct mount_forget *forget; /* mount_forget.c */
@@ -224,7 +224,8 @@ int mount__queue_syncfs(const struct mount_request *r); /* returns an errno */
  * mount's type, and so finds the unmount helper. */
 bool mount__queue_statfs(const struct mount_request *r);
 void mount__queue_listen(struct mount *mt);
-void mount__queue_ending(struct mount *mt); /* these two: from the drainer */
+void mount__queue_ending(struct mount *mt); /* these three: from the drainer */
+void mount__queue_await_stall(struct mount *mt, uint64_t stall_ns); /* or an empty queue */
 void mount__queue_ended(struct mount *mt);
 
 /* ---- mount_attrs.c: attributes that the kernel keeps; none of these waits ---- */

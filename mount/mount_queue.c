@@ -221,6 +221,17 @@ void mount__queue_ending(struct mount *mt)
 	tick(&mt->queue.tick);
 }
 
+void mount__queue_await_stall(struct mount *mt, uint64_t stall_ns)
+{
+	const struct fs_stats *s;
+
+	fs_hurry(mt->fs);
+	do
+		s = look(mt);
+	while (s->batch_done < s->batch_last && now_ns(mt) - mt->queue.shrank_ns < stall_ns &&
+	       fiber_sleep(LOOK_NS) == 0);
+}
+
 void mount__queue_ended(struct mount *mt)
 {
 	struct queue_socket *next;

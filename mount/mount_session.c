@@ -306,8 +306,21 @@ static void on_stop(void *ctx)
 
 static void on_signal(void *ctx, int signum)
 {
-	(void)signum;
-	on_stop(ctx);
+	struct mount *mt = ctx;
+
+	/* A hangup counts as neither signal: a session that ends sends it along with SIGTERM. */
+	if (signum == SIGHUP && mt->stopping)
+		return;
+	on_stop(mt);
+	if (signum == SIGHUP && mt->stopping)
+		mt->asked_to_stop = false;
+}
+
+static bool hangup_kills(void)
+{
+	struct sigaction now;
+
+	return sigaction(SIGHUP, NULL, &now) == 0 && now.sa_handler == SIG_DFL;
 }
 
 static void on_usr1(void *ctx, int signum)
@@ -577,6 +590,8 @@ static int start(struct mount *mt)
 			err = loop_signal_new(mt->loop, SIGTERM, on_signal, mt, &mt->signals[1]);
 		if (!err)
 			err = loop_signal_new(mt->loop, SIGUSR1, on_usr1, mt, &mt->signals[2]);
+		if (!err && hangup_kills())
+			err = loop_signal_new(mt->loop, SIGHUP, on_signal, mt, &mt->signals[3]);
 	}
 	if (!err)
 		err = mount__metrics_start(mt);
@@ -599,6 +614,7 @@ static void release(struct mount *mt)
 	loop_signal_free(mt->signals[0]);
 	loop_signal_free(mt->signals[1]);
 	loop_signal_free(mt->signals[2]);
+	loop_signal_free(mt->signals[3]);
 	loop_async_free(mt->stop_async);
 	loop_poll_free(mt->poll);
 	kv_transport_net_free(mt->transport);

@@ -93,6 +93,33 @@ test_an_ending_mount_outlasts_an_outage() {
 		outwaits 11 px umount --wait
 	done
 }
+test_a_closed_terminal_loses_nothing() {
+	new_dir terminal
+	PAXFS_KEY_FILE=$(mount_key) script -qc "exec $PAXFS mount -f -o cache=fsync $EP $MNT2" /dev/null </dev/null 3>&- &
+	until_true 20 test -d "$H"
+	remember mount2 "$(pgrep -P $!)"
+	strand
+	signal_mount HUP
+	until_true 10 is_unmounted
+	signal_mount TERM
+	outwaits 1 px umount --wait
+}
+test_a_timeout_spares_a_queue_that_shrinks() {
+	local writer
+	begin cache=close,timeout=4
+	perl -e 'open $f[$_], ">", "$ARGV[0]/$_" or die for 1 .. 40; kill STOP => $$;
+		syswrite $f[$_], "x" x 100000 or die for 1 .. 40; open G, ">", $ARGV[1]; sleep 60' "$H" "$T/queued" 3>&- &
+	writer=$!
+	until_true 30 is_frozen $writer
+	tc qdisc add dev lo root tbf rate 14mbit burst 256k latency 50ms # three copies take 7 s
+	trap 'tc qdisc del dev lo root' EXIT
+	kill -CONT $writer
+	until_true 60 test -e "$T/queued"
+	signal_mount TERM
+	wait "$(pid_of mount2)"
+	kill $writer
+	[ "$(stat -c %s "$S"/* | sort -u)" = 100000 ]
+}
 test_a_container_ends_after_umount() {
 	new_dir container
 	tc qdisc add dev lo root tbf rate 100mbit burst 256k latency 50ms

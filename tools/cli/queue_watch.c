@@ -103,8 +103,8 @@ static void take_status(struct queue_watch *w, const struct queue_status *s)
 	w->status = *s;
 	w->heard = true;
 	w->asked = false;
-	w->done = s->state == QUEUE_ENDED ||
-		  (s->state == QUEUE_SERVING && s->batch_done >= w->batch);
+	w->done =
+		s->state == QUEUE_ENDED || (s->state == QUEUE_SERVING && s->batch_done >= w->batch);
 }
 
 /* A mount that ends with an unread question causes one ECONNRESET, before its last status. */

@@ -79,8 +79,8 @@ static const struct mount_row *find_row(const struct mount_table *t, const char 
 static int detach(const struct umount_args *a, const char *place)
 {
 	const char *as_user[] = {"fusermount3", "-u", place, NULL};
-	const char *usual[] = {"umount", a->flags, place, a->namespace ? "-N" : NULL, a->namespace,
-			       NULL};
+	const char *usual[] = {"umount",     a->flags, place, a->namespace ? "-N" : NULL,
+			       a->namespace, NULL};
 	const char **argv = a->helper || geteuid() == 0 ? usual : as_user;
 	int status = -1, error;
 	pid_t pid;
@@ -160,8 +160,10 @@ static int unmount_unwatched(const struct umount_args *a, const char *place)
 	if (detach(a, place) != 0)
 		return CLI_FAILED;
 	if (error == ENOTCONN && !a->helper)
-		rc = cli_error(CLI_FAILED, "unmounted %s, but its process had died: any queued "
-			       "changes are lost", place);
+		rc = cli_error(CLI_FAILED,
+			       "unmounted %s, but its process had died: any queued "
+			       "changes are lost",
+			       place);
 	else if (error == EIO || (error && !a->helper))
 		rc = cli_error(CLI_FAILED, "unmounted %s, but changes may be lost: fsync: %s",
 			       place, strerror(error));
@@ -218,12 +220,23 @@ int cmd_umount(int argc, char **argv)
 	args_init(&a);
 	while (rc == CLI_OK && (c = getopt_long(argc, argv, "wt:o:h", longs, NULL)) != -1) {
 		switch (c) {
-		case 'w': a.wait = true; break;
-		case 'D': a.discard = true; break;
-		case 't': rc = cli_timeout("umount", optarg, &a.stall_ns); break;
-		case 'o': rc = cli_output("umount", optarg, &a.json); break;
-		case 'h': fputs(help, stdout); return CLI_OK;
-		default: return cli_bad_option("umount", argv, longs, c);
+		case 'w':
+			a.wait = true;
+			break;
+		case 'D':
+			a.discard = true;
+			break;
+		case 't':
+			rc = cli_timeout("umount", optarg, &a.stall_ns);
+			break;
+		case 'o':
+			rc = cli_output("umount", optarg, &a.json);
+			break;
+		case 'h':
+			fputs(help, stdout);
+			return CLI_OK;
+		default:
+			return cli_bad_option("umount", argv, longs, c);
 		}
 	}
 	if (rc != CLI_OK)
@@ -252,7 +265,8 @@ int cmd_umount_helper(int argc, char **argv)
 			a.flags[strlen(a.flags)] = (char)c;
 	}
 	if (c == '?' || optind != argc - 1)
-		return cli_error(UMOUNT_USAGE, "usage: umount.fuse.paxfs MNT [-flnrv] [-N NAMESPACE]");
+		return cli_error(UMOUNT_USAGE,
+				 "usage: umount.fuse.paxfs MNT [-flnrv] [-N NAMESPACE]");
 	a.path = argv[optind];
 	a.hasty = strpbrk(a.flags, "fl") != NULL;
 	a.stall_ns = a.hasty ? HASTY_NS : 0;

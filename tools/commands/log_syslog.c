@@ -22,10 +22,14 @@ static bool stalled; /* under the logger's lock */
 static int priority_of(const char *level)
 {
 	switch (level[0]) {
-	case 'e': return LOG_ERR;
-	case 'w': return LOG_WARNING;
-	case 'i': return LOG_INFO;
-	default: return LOG_DEBUG;
+	case 'e':
+		return LOG_ERR;
+	case 'w':
+		return LOG_WARNING;
+	case 'i':
+		return LOG_INFO;
+	default:
+		return LOG_DEBUG;
 	}
 }
 
@@ -35,8 +39,9 @@ static void send_line(const char *line, size_t len)
 	static const struct sockaddr_un to = {AF_UNIX, "/dev/log"};
 	const char *level = (const char *)rawmemchr(line, ' ') + 1;
 	char text[2048];
-	size_t n = (size_t)snprintf(text, sizeof(text), "<%d>paxfs[%d]: ",
-				    LOG_DAEMON | priority_of(level), (int)getpid());
+	size_t n =
+		(size_t)snprintf(text, sizeof(text),
+				 "<%d>paxfs[%d]: ", LOG_DAEMON | priority_of(level), (int)getpid());
 
 	for (const char *c = level + LEVEL_WIDTH; c < line + len - 1 && n < sizeof(text); c++)
 		if (*c != LOG_NAME_BEGIN && *c != LOG_NAME_END)

@@ -1,6 +1,7 @@
 /* `paxfs local down`: lets programs finish with the mount, unmounts, stops. */
 #include <errno.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -103,6 +104,7 @@ static bool may_unmount(const struct local_store *s)
 struct mounted {
 	const struct local_store *store;
 	unsigned connection;
+	pid_t pid;
 };
 
 static void abort_mount(const void *ctx)
@@ -111,6 +113,7 @@ static void abort_mount(const void *ctx)
 
 	if (!mt->connection)
 		return;
+	(void)kill(mt->pid, SIGTERM); /* after this second signal, it logs what it drops */
 	local_store_abort_mount(mt->store, mt->connection);
 	printf("the mount did not react, so its connection to the kernel was cut\n");
 }
@@ -125,6 +128,7 @@ static bool stop_one(const struct local_store *s, uint32_t id, unsigned *stopped
 	enum process_end end = PROCESS_ENDED;
 
 	if (pid) {
+		mt.pid = pid;
 		end = process_stop(path, STOP_NS, abort_mount, &mt);
 		*stopped += end != PROCESS_STAYS;
 	}

@@ -156,6 +156,21 @@ static void an_unknown_opcode_gets_enosys(void)
 	}
 }
 
+static void syncfs_reports_dropped_changes(void)
+{
+	int errnum = -1;
+
+	CHECK_OK(loop_new(&mt.loop, NULL));
+	request = (struct mount_request){.mount = &mt, .buf = {.mem = &sent, .size = sizeof(sent)}};
+	sent.head = (struct fuse_in_header){.opcode = FUSE_SYNCFS, .nodeid = FUSE_ROOT_ID};
+	CHECK_INT_EQ(mount__route(&request, &errnum), ROUTE_REFUSED);
+	CHECK_INT_EQ(errnum, 0);
+	mt.dropped = true;
+	CHECK_INT_EQ(mount__route(&request, &errnum), ROUTE_REFUSED);
+	CHECK_INT_EQ(errnum, EIO);
+	loop_free(mt.loop);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, operations_get_inode_numbers),
 	CHECK_TEST_WITH(setup, teardown, no_request_spans_two_trees),
@@ -165,5 +180,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_slot_waits_for_the_last_forget),
 	CHECK_TEST_WITH(setup, teardown, an_ended_view_is_stale),
 	CHECK_TEST_WITH(setup, teardown, an_unknown_opcode_gets_enosys),
+	CHECK_TEST_WITH(setup, teardown, syncfs_reports_dropped_changes),
 };
 CHECK_MAIN(tests)

@@ -156,6 +156,10 @@ static void on_peer_down(struct paxos *p, uint32_t node)
 	q->connected = false;
 	if (p->leader == node)
 		paxos__suspect_leader(p);
+	if (p->now_ns < p->candidate_ns && PAXOS_BALLOT_NODE(p->promised) == node) {
+		p->candidate_ns = 0;
+		paxos__suspect_leader(p);
+	}
 }
 
 /* "Reconnecting does not repeat phase 1": it only asks, or tells, what may have been lost. */
@@ -225,6 +229,9 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		return 0;
 	case PAXOS_EV_PEER_UP:
 		on_peer_up(p, ev->node);
+		return 0;
+	case PAXOS_EV_TRICKLE:
+		paxos__trickle(p, ev->trickle.node, ev->trickle.send_ns);
 		return 0;
 	case PAXOS_EV_HAND_OVER:
 		p->heir = ev->node;

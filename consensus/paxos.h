@@ -196,6 +196,7 @@ enum paxos_event_kind {
 	PAXOS_EV_DICTATE, /* entry: while halted, the next slot is chosen so. ERR_BUSY, ERR_INVAL */
 	PAXOS_EV_DAMAGED, /* the state is damaged: go on as an acceptor, but neither lead nor emit */
 	PAXOS_EV_RESUME,  /* slot: ends that; the state machine has, or has been given, all up to here */
+	PAXOS_EV_TRICKLE, /* trickle: bytes of a node arrive slowly, and its messages wait behind them */
 };
 
 struct paxos_event {
@@ -216,6 +217,10 @@ struct paxos_event {
 			struct slice data;	/* copied, */
 			struct counted *memory; /* or shared with this; borrowed, may be NULL */
 		} propose;
+		struct {
+			uint32_t node;
+			uint64_t send_ns; /* of its latest message that has arrived, of any group */
+		} trickle;
 	};
 };
 

@@ -69,7 +69,10 @@ static int dispatch(struct paxos *p, struct paxos_peer *q, const struct paxos_me
 {
 	switch (m->type) {
 	case PAXOS_PREVOTE:
-		return paxos__recv_prevote(p, q, m);
+		if (!m->more)
+			return paxos__recv_prevote(p, q, m);
+		paxos__await_candidate(p, m->ballot);
+		return 0;
 	case PAXOS_PREVOTE_REPLY:
 		return paxos__recv_prevote_reply(p, q, m);
 	case PAXOS_PREPARE:
@@ -108,5 +111,6 @@ int paxos__recv(struct paxos *p, const struct paxos_message *m)
 	if (q == NULL || m->epoch != p->cfg.epoch || !paxos__is_member(p))
 		return paxos__recv_foreign(p, m);
 	q->heard_ns = p->now_ns;
+	q->send_ns = m->send_ns;
 	return dispatch(p, q, m);
 }

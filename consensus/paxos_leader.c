@@ -44,6 +44,8 @@ void paxos__reign_begin(struct paxos *p)
 	paxos__learn_reset(p);
 	PAXOS_FOR_EACH_PEER(p, q)
 		peer_begin(p, q);
+	if (p->now_ns < p->slow_ns || p->window.open_bytes >= PAXOS_PAGE_BYTES / 16)
+		paxos__heartbeat_all(p); /* followers must know whose bytes trickle in */
 }
 
 /* The ballot is spent: what it proposed may be chosen by others, so it never proposes again. */
@@ -304,6 +306,15 @@ static uint64_t majority_heard_ns(const struct paxos *p)
 	return paxos__nth_largest(v, n, p->quorum);
 }
 
+/* On a slow link, the first message of a reign may wait behind those of other groups. */
+static uint64_t give_up_ns(const struct paxos *p)
+{
+	uint64_t at = u64_add(majority_heard_ns(p), p->cfg.timing.suspect_max);
+
+	at = u64_max(at, p->choked_ns);
+	return p->commit < p->reign_slot ? u64_max(at, p->slow_ns) : at;
+}
+
 static bool is_old(struct paxos *p, uint64_t slot)
 {
 	return paxos__in_window(p, slot) &&
@@ -390,7 +401,7 @@ void paxos__leader_tick(struct paxos *p)
 	if (p->state != PAXOS_ST_LEADING || p->cfg.member_count == 1)
 		return;
 	CHECK(p->ballot == p->promised);
-	if (p->now_ns - majority_heard_ns(p) >= p->cfg.timing.suspect_max) {
+	if (p->now_ns >= give_up_ns(p)) {
 		paxos__step_down(p);
 		return;
 	}
@@ -413,7 +424,7 @@ uint64_t paxos__leader_deadline(const struct paxos *p)
 		return UINT64_MAX;
 	CHECK(p->quorum > 1);
 	CHECK(majority_heard_ns(p) <= p->now_ns);
-	at = u64_add(majority_heard_ns(p), p->cfg.timing.suspect_max);
+	at = give_up_ns(p);
 	PAXOS_FOR_EACH_PEER_CONST(p, q) {
 		at = u64_min(at, beat_ns(p, q));
 		if (q->pause_ns > p->now_ns && q->next <= p->window.last)

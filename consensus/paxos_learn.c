@@ -150,7 +150,7 @@ static void wait_for(struct paxos *p, uint64_t first)
 	CHECK(first > p->commit);
 	CHECK(p->state == PAXOS_ST_FOLLOWER);
 	p->learn_first = first;
-	p->learn_ns = u64_add(p->now_ns, p->cfg.timing.retransmit);
+	p->learn_ns = u64_max(p->choked_ns, u64_add(p->now_ns, p->cfg.timing.retransmit));
 	p->learn_tries = 0;
 	p->learn_wanted = false;
 }

@@ -29,6 +29,7 @@
 /* A follower that is sent nothing else hears of a chosen slot after so long: short enough to apply
  * soon, long enough that the next ACCEPT carries it for free under load. */
 #define PAXOS_COMMIT_DELAY_NS (5 * NS_PER_MS)
+#define PAXOS_CHOKED_NS	      (3 * NS_PER_S)
 
 _Static_assert(PAXOS_PAGE_ENTRIES_MAX >= PAXOS_WINDOW_SLOTS_MAX, "a window fits a page's count");
 _Static_assert(PAXOS_PAGE_BYTES + ENTRY_SIZE_MAX + 65536u <= FRAME_SIZE_MAX,
@@ -69,6 +70,8 @@ struct paxos_mark { /* `bytes` were appended before `slot` */
 struct paxos_peer {
 	uint32_t node;
 	bool connected;
+	uint64_t send_ns; /* in its last message, by its clock */
+	uint64_t trickles, trickles_ns; /* since its node's message with this send time */
 	uint64_t heard_ns; /* 0: never */
 	uint64_t sent_ns;  /* the last ACCEPT of a leader */
 
@@ -192,6 +195,9 @@ struct paxos {
 	paxos_ballot token;  /* of a hand-over */
 	uint64_t max_round;  /* seen anywhere */
 	uint64_t election_ns, attempt_ns, stand_back_ns;
+	uint64_t slow_ns;      /* until then, the links count as slow (paxos_trickle.c) */
+	uint64_t choked_ns;    /* until then, silence may be TCP waiting to repeat a packet */
+	uint64_t candidate_ns; /* until then, the owner of `promised` counts as busy with phase 1 */
 	uint64_t choosy_ns; /* it refuses lagging candidates until then; 0: not begun */
 	uint64_t catch_up_to;	/* chosen according to the quorum of promises */
 	uint64_t catch_up_ns;	/* until when `commit` must have got beyond catch_up_from */
@@ -336,6 +342,8 @@ void paxos__acceptor_settle(struct paxos *p);
 
 /* ---- paxos_election.c ---- */
 void paxos__note_round(struct paxos *p, paxos_ballot b);
+void paxos__trickle(struct paxos *p, uint32_t node, uint64_t send_ns);
+void paxos__await_candidate(struct paxos *p, paxos_ballot b);
 void paxos__leader_heard(struct paxos *p);     /* suspicion starts over */
 void paxos__rearm_election(struct paxos *p);   /* without a leader */
 void paxos__suspect_leader(struct paxos *p);   /* its connection broke */

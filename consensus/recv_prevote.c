@@ -21,6 +21,9 @@ static uint64_t objection(struct paxos *p, const struct paxos_message *m)
 
 	if (bar == 0 && p->leader != m->from && paxos__leader_alive(p, &alive))
 		bar = alive;
+	if (bar == 0 && p->leader == 0 && p->now_ns < p->candidate_ns &&
+	    PAXOS_BALLOT_NODE(p->promised) != m->from)
+		bar = p->candidate_ns - p->now_ns;
 	if (bar != 0 || p->now_ns < p->stand_back_ns || p->damaged)
 		return bar;
 	/* It would have to fetch a snapshot while nobody leads; this replica can lead at once. */

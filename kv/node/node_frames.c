@@ -379,6 +379,7 @@ static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 		if (m.type == PAXOS_LEARN_REQUEST)
 			kv__source_asked(g, m.from, m.first);
 		FAILPOINT_IF(m.count > 0 && m.entries[m.count - 1]->kind == PAXOS_STOP, stop_received);
+		p->send_ns = m.send_ns;
 		kv__note_ack(n, p, c->boot, &m);
 		kv_replica_message(g->replica, &m, &t);
 		kv__touch(g);
@@ -521,4 +522,5 @@ const struct net_handler kv__server_handler = {
 	.on_open = on_open,
 	.on_frame = on_frame,
 	.on_close = on_close,
+	.on_trickle = kv__peer_trickles,
 };

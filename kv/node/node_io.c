@@ -4,8 +4,11 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
+
+#define TXN_HEAD_BYTES 256u /* of a message: they name its transaction and its first key */
 
 /* ---- log ---- */
 
@@ -83,6 +86,7 @@ static void io_send(void *ctx, const struct paxos_message *m)
 {
 	struct kv_node *n = ctx;
 	struct node_peer *p = kv__peer(n, m->to);
+	const uint64_t key[] = {m->type, m->group, m->ballot, m->first, m->count};
 	struct slice parts[2];
 
 	if (!p || !p->up)
@@ -91,6 +95,8 @@ static void io_send(void *ctx, const struct paxos_message *m)
 	parts[1] = paxos_message_encode_head(m, &n->scratch);
 	if (!buf_ok(&n->scratch))
 		return; /* as if lost */
+	if (kv__peer_is_sending(p, slice_of(key, sizeof(key)), n->scratch.len + parts[1].len))
+		return;
 	failpoints_of(m);
 	p->was_acked |= kv__acknowledges(m);
 	parts[0] = buf_slice(&n->scratch);
@@ -164,6 +170,10 @@ void kv__send_txn(struct kv_node *n, struct kv_txn_frame *f)
 		return;
 	}
 	to = txn_next_hop(n, f);
+	if (kv__peer_is_sending(kv__peer(n, to),
+				slice_of(f->bytes.p, u64_min(f->bytes.len, TXN_HEAD_BYTES)),
+				f->bytes.len))
+		return;
 	kv_txn_frame_head(&head, f);
 	parts[0] = buf_slice(&head);
 	parts[1] = f->bytes;

@@ -1,11 +1,14 @@
 /* The connections to the other nodes. They follow the roster, and the addresses that greetings name. */
 #include <stdio.h>
 
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/node_calls.h"
 #include "kv/node/node_internal.h"
+
+#define LARGE_BYTES (16u * 1024u)
 
 struct node_peer *kv__peer(struct kv_node *n, uint32_t id)
 {
@@ -19,6 +22,40 @@ int kv__peer_send(struct kv_node *n, uint32_t to, uint8_t type, const struct sli
 		  unsigned count)
 {
 	return kv__send_traced(n, to, type, 0, parts, count);
+}
+
+/* ---- slow links ---- */
+
+/* Timeouts repeat messages, and each copy would delay the answer further. A collision of keys
+ * only loses a message. */
+bool kv__peer_is_sending(struct node_peer *p, struct slice key, size_t bytes)
+{
+	struct net_conn *c = p && p->up && bytes >= LARGE_BYTES ? net_peer_conn(p->net) : NULL;
+	uint64_t sum;
+
+	if (!c)
+		return false;
+	sum = (uint64_t)crc32c(0, key.p, key.len) << 32 | (uint32_t)net_conn_id(c);
+	for (uint32_t i = 0; i < KV_LARGE_SENT; i++)
+		if (p->large[i].key == sum && p->large[i].end <= net_conn_sent(c) &&
+		    p->large[i].end > net_conn_delivered(c))
+			return true;
+	p->large[p->large_count++ % KV_LARGE_SENT] =
+		(struct large_sent){sum, net_conn_sent(c) + bytes};
+	return false;
+}
+
+void kv__peer_trickles(void *node, struct net_conn *net)
+{
+	struct kv_node *n = node;
+	const struct node_conn *c = net_conn_user(net);
+	const struct node_peer *p = n->closed || c->shunned ? NULL : kv__peer(n, c->peer);
+	struct kv_time t = kv__now(n);
+
+	for (uint32_t i = 0; p && i < n->group_count; i++) {
+		kv_replica_trickle(n->list[i]->replica, p->id, p->send_ns, &t);
+		kv__touch(n->list[i]);
+	}
 }
 
 /* ---- introductions ---- */

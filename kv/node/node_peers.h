@@ -12,6 +12,8 @@
 #define KV_HELLO_SIZE_MAX  (64u * 1024u)	/* GROUPS_MAX groups' acknowledgements */
 #define KV_HELLO_BYTES_MAX (8u * 1024u * 1024u) /* of greetings kept before init */
 
+#define KV_LARGE_SENT	   64u			/* messages that a link remembers */
+
 struct kv_node;
 struct node_conn;
 
@@ -30,6 +32,11 @@ struct node_peer { /* another node of the roster */
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
 	uint64_t boot;	      /* the latest of which a HELLO has come */
 	struct kv_acks *acks; /* by index in kv_node.list: what it acknowledged here */
+	uint64_t send_ns;     /* in its last Paxos message */
+	struct large_sent {
+		uint64_t key, end; /* it ends at this byte of the connection */
+	} large[KV_LARGE_SENT];
+	uint32_t large_count;
 	struct peer_probe probe;
 	struct peer_clock clock;
 	struct space_credit credit; /* of this connection */
@@ -57,6 +64,9 @@ struct node_peer *kv__peer(struct kv_node *n, uint32_t id); /* NULL: not another
 void kv__peer_move(struct node_peer *p, const char *address);
 int kv__peer_send(struct kv_node *n, uint32_t to, uint8_t type, const struct slice *parts,
 		  unsigned count);
+/* Is a large message with this @key still on the link? If not, the caller must send it next. */
+bool kv__peer_is_sending(struct node_peer *p, struct slice key, size_t bytes);
+void kv__peer_trickles(void *node, struct net_conn *net);
 void kv__introduce_to_all(struct kv_node *n);
 void kv__greet_all(struct kv_node *n); /* again, on the open connections */
 void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body);

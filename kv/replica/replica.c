@@ -367,6 +367,14 @@ void kv_replica_peer(struct kv_replica *r, uint32_t node, bool up, const struct 
 	step(r, &ev, t);
 }
 
+void kv_replica_trickle(struct kv_replica *r, uint32_t node, uint64_t send_ns,
+			const struct kv_time *t)
+{
+	struct paxos_event ev = {.kind = PAXOS_EV_TRICKLE, .trickle = {node, send_ns}};
+
+	step(r, &ev, t);
+}
+
 void kv_replica_durable(struct kv_replica *r, uint64_t slot, const struct kv_time *t)
 {
 	struct paxos_event ev = {.kind = PAXOS_EV_DURABLE, .slot = slot};

@@ -122,6 +122,8 @@ bool kv_replica_synced(struct kv_replica *r, uint64_t batch,
 		       const struct kv_time *t); /* true: it had waited for that */
 void kv_replica_tick(struct kv_replica *r, const struct kv_time *t); /* paxos and tsm deadlines */
 void kv_replica_peer(struct kv_replica *r, uint32_t node, bool up, const struct kv_time *t);
+void kv_replica_trickle(struct kv_replica *r, uint32_t node, uint64_t send_ns,
+			const struct kv_time *t); /* see PAXOS_EV_TRICKLE */
 void kv_replica_durable(struct kv_replica *r, uint64_t slot, const struct kv_time *t);
 void kv_replica_installed(struct kv_replica *r, uint64_t slot, const struct kv_time *t);
 void kv_replica_hand_over(struct kv_replica *r, const struct kv_time *t);

@@ -235,6 +235,10 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c, const s
 
 		if (err)
 			return err;
+		if (repeats && w->slot > r->applied) { /* a copy would only slow down replication */
+			wait_add_caller(r, w, c);
+			return 0;
+		}
 		*cmd = command_new(COMMAND_CLIENT, command);
 		if (!*cmd)
 			return ERR_NOMEM;
@@ -244,6 +248,7 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c, const s
 		w->at_quota = verdict & TSM_AT_QUOTA;
 		w->crc = crc;
 		w->queued_ns = now_ns;
+		w->slot = (*cmd)->entry ? UINT64_MAX : 0;
 	}
 	wait_add_caller(r, w, c);
 	w->awaits = tsm_command_awaits(command);
@@ -277,6 +282,8 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		kv__reply(r, c, err, (struct slice){0});
 	if (!cmd)
 		return;
+	cmd->client = key.client;
+	cmd->sequence = key.sequence;
 	cmd->parts = tsm_request_several(command);
 	cmd->caller = *c;
 	enqueue(r, cmd, leased, t);
@@ -378,6 +385,12 @@ static void put_back(struct kv_replica *r, struct command_list *batch)
 /* After the proposal of its entry; the same step may have ended the leadership. */
 static void proposed(struct kv_replica *r, struct command *c, uint64_t slot)
 {
+	if (c->from == COMMAND_CLIENT && c->entry) {
+		struct wait *w = wait_find(r, &(struct wait_key){c->client, c->sequence});
+
+		if (w)
+			w->slot = slot;
+	}
 	if (c->from == COMMAND_ADMIN && !r->leading) {
 		kv__reply(r, &c->caller, ERR_NOT_LEADER, (struct slice){0});
 		return;

@@ -18,6 +18,7 @@ struct command { /* waits to be proposed */
 	enum command_from from;
 	bool parts; /* of several groups */
 	struct kv_caller caller; /* not of OWN */
+	uint64_t client, sequence; /* of CLIENT */
 	size_t len;
 	uint8_t *data;   /* behind this struct, */
 	struct counted *entry; /* or in the data of an entry that has only this command */
@@ -34,6 +35,7 @@ struct wait { /* calls that wait for the reply of one request */
 	uint32_t caller_count;
 	uint32_t crc;	    /* of the command queued last: a retry has the same, a CANCEL another */
 	uint64_t queued_ns; /* when it was */
+	uint64_t slot;	    /* of a large one; UINT64_MAX until it is proposed. Of others: 0 */
 	bool at_quota;	    /* the verdict on that command */
 	bool uses_claims;   /* see tsm_command_uses_claims */
 	uint16_t claims;    /* this place; 0: it is no CLAIM */

@@ -118,7 +118,7 @@ static bool join(struct fs *fs, struct fs_ahead *a)
 
 /* ---- fetching ---- */
 
-/* On a slow network, requests would wait behind each other until the client sends them again. */
+/* On a slow network, the calls of programs would wait behind these requests. */
 static void pace(struct fs *fs, uint64_t took_ns)
 {
 	if (took_ns >= FS_AHEAD_SLOW_NS)

@@ -93,7 +93,7 @@ struct attempt {
 	bool *unknown;
 	struct slice leased, rest[2]; /* as in struct kv_call */
 	bool sent_leased, late;
-	bool urgent;
+	bool urgent, was_lost;
 	size_t bytes;	  /* of the request and its expected reply */
 	uint64_t lost_ns; /* an overdue request counts as lost after so long; 0: at once */
 	struct net_wait wait;
@@ -383,6 +383,7 @@ static uint64_t on_overdue(struct net_wait *w)
 	    (!is_large(a) && !w->moved_ns && !kv__is_congested(a->c->cfg.transport)))
 		return 0;
 	if (late_ns >= a->lost_ns) {
+		a->was_lost = true;
 		a->lost_ns = u64_min(2 * a->lost_ns, LOST_NS_MAX);
 		return 0;
 	}
@@ -392,10 +393,10 @@ static uint64_t on_overdue(struct net_wait *w)
 
 static int find_leader(struct attempt *a)
 {
+	const struct kv_call call = {.group = a->group, .type = KV_READ, .urgent = true};
 	struct buf reply = BUF_INIT;
 	struct slice body;
-	int err = kv__call_group(a->c, a->group, KV_READ, (struct slice){0}, a->deadline_ns,
-				 &(bool){false}, &reply, &body);
+	int err = kv__call(a->c, &call, a->deadline_ns, &(bool){false}, &reply, &body);
 
 	if (!err && !proves_leader(body))
 		a->c->leader[a->group] = 0;
@@ -409,6 +410,9 @@ static int await_turn(struct attempt *a, size_t request_bytes)
 	struct kv_client *c = a->c;
 	int err = 0;
 
+	if (a->was_lost && !c->leader[a->group]) /* the probes have found no other */
+		c->leader[a->group] = a->node;
+	a->was_lost = false;
 	while (!err) {
 		err = kv__window_enter(&c->window, c->cfg.env, c->cfg.transport, a->bytes,
 				       hard_deadline(a));
@@ -499,7 +503,7 @@ int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_
 	a.bytes = call->request.len + call->rest[0].len + call->rest[1].len + call->reply_bytes;
 	a.lost_ns = LATE_NS + a.bytes * LOST_NS_PER_BYTE;
 	/* Meta has the sessions. Leases belong to a connection. */
-	a.urgent = a.bytes == 0 || (call->group == 0 && !call->leased.len && !is_large(&a));
+	a.urgent = call->urgent || (call->group == 0 && !call->leased.len && !is_large(&a));
 	return attempts(&a, call->type, call->request, reply, body);
 }
 

@@ -50,8 +50,10 @@ struct call {
 
 static int send_call(struct kv_client *c, struct call *q)
 {
-	struct kv_call call = {
-		q->group, KV_EXEC, buf_slice(&q->leased), buf_slice(&q->command), {{0}}, 0};
+	struct kv_call call = {.group = q->group,
+			       .type = KV_EXEC,
+			       .leased = buf_slice(&q->leased),
+			       .request = buf_slice(&q->command)};
 	struct buf reply = BUF_INIT;
 	struct slice body;
 	int err = ERR_NOMEM, status;

@@ -7,6 +7,7 @@
 #include "txn/machine/tsm.h"
 
 #define RENEWALS_MAX 24u /* of a deadline, each after half a timeout */
+#define SLOW_CANCEL_NS (20 * NS_PER_S) /* instead of CANCEL_NS, on a congested link */
 #define HOME_BLOCKS_MIN 4u  /* with fewer, the first mutation chooses the coordinator */
 
 uint64_t kv__deadline(const struct kv_client *c)
@@ -84,15 +85,17 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 		  struct slice *body)
 {
 	struct kv_client *c = w->c;
+	struct kv_call call = {.group = group, .type = KV_EXEC, .urgent = true};
+	uint64_t wait_ns = kv__is_congested(c->cfg.transport) ? SLOW_CANCEL_NS : CANCEL_NS;
 	struct buf cancel = BUF_INIT;
 	bool unknown = true;
 	int err;
 
 	fiber_interrupt_clear();
 	tsm_command_cancel(&cancel, w->client, w->sequence, why);
-	err = buf_ok(&cancel) ? kv__call_group(c, group, KV_EXEC, buf_slice(&cancel),
-					       env_mono_ns(c->cfg.env) + CANCEL_NS, &unknown,
-					       reply, body)
+	call.request = buf_slice(&cancel);
+	err = buf_ok(&cancel) ? kv__call(c, &call, env_mono_ns(c->cfg.env) + wait_ns, &unknown,
+					 reply, body)
 			      : ERR_NOMEM;
 	buf_release(&cancel);
 	return err;

@@ -116,6 +116,7 @@ struct kv_call {
 	struct slice request;
 	struct slice rest[2]; /* of the request, for kv__call; may be empty */
 	size_t reply_bytes;   /* an estimate; 0: few */
+	bool urgent;	      /* see struct kv_request */
 };
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
 	     struct buf *reply, struct slice *body); /* as kv__call_group */

@@ -13,6 +13,7 @@
 #include "net/net.h"
 
 #define SHUN_NS (250 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
+#define GREETING_NS (1500 * NS_PER_MS) /* for the round trips of a new connection on a full link */
 #define AGAIN	1
 
 struct transport_peer {
@@ -358,6 +359,10 @@ static int transport_net_call_waiting(struct kv_transport *base, const char *add
 
 	if (q->urgent && !passes) /* if large requests hold it up, the next attempt passes them */
 		w->deadline_ns = deadline_ns;
+	if (passes && (!conn_of(p) || (p->transport->trust && !p->greeted)) &&
+	    conn_of(peer_of(p->transport, address)))
+		w->until_ns = deadline_ns =
+			u64_min(w->deadline_ns, u64_max(deadline_ns, now_ns(p) + GREETING_NS));
 	do {
 		err = prepare(p, type, deadline_ns);
 		if (err)
@@ -378,7 +383,7 @@ static int transport_net_call(struct kv_transport *base, const char *address, ui
 			      const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 			      struct buf *reply)
 {
-	const struct kv_request q = {.type = type, .parts = parts, .part_count = part_count};
+	const struct kv_request q = {type, parts, part_count, type == KV_MAP || type == KV_REPORT};
 	struct net_wait w = {.until_ns = deadline_ns, .deadline_ns = deadline_ns};
 
 	return transport_net_call_waiting(base, address, &q, &w, reply);

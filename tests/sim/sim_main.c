@@ -614,7 +614,8 @@ int main(int argc, char **argv)
 		return 1;
 	}
 	if (o.fresh) {
-		o.first = o.first >> 20 | SIM_FRESH_SEEDS | SIM_VOLUME_SEEDS; /* short, to read */
+		o.first = o.first >> 20 | SIM_FRESH_SEEDS | SIM_BANDWIDTH_SEEDS |
+			  SIM_VOLUME_SEEDS; /* short, to read */
 		printf("fresh seeds from %llu on\n", (unsigned long long)o.first);
 	}
 	setvbuf(stdout, NULL, _IOLBF, 0);

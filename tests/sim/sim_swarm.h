@@ -16,6 +16,7 @@
 #include "tests/sim/world/sim.h"
 
 #define SIM_FRESH_SEEDS (1ull << 47) /* the first one; the disks of lower seeds have no cells */
+#define SIM_BANDWIDTH_SEEDS (1ull << 49) /* a bit of fresh seeds: some of their links are narrow */
 #define SIM_VOLUME_SEEDS (1ull << 44) /* a bit of fresh seeds: some of those have volumes */
 
 enum sim_profile {

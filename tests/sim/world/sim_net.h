@@ -17,6 +17,9 @@ struct sim_net_faults { /* may be changed at any time; rates are per frame */
 	uint64_t late_ns;
 	uint32_t break_ppm; /* the connection breaks instead */
 	uint32_t split_ppm; /* arrives in two pieces */
+	/* Bytes a second, of each connection and direction between two machines; 0: no limit. Frames
+	 * then arrive in pieces, so none may be doubled or reordered. */
+	uint64_t bandwidth;
 };
 
 struct sim_net_faults *sim_net_faults(void);
@@ -28,5 +31,13 @@ bool sim_net_is_cut(uint32_t from, uint32_t to);
 void sim_net_slow(uint32_t from, uint32_t to, uint64_t ns); /* each frame takes so much longer */
 void sim_net_heal(void); /* all cuts and slow links */
 void sim_net_break(uint32_t a, uint32_t b); /* connections between the two, now */
+
+/* ---- for sim_stream.c ---- */
+struct sim_pace {
+	uint64_t free_ns; /* all bytes so far have left by then */
+	uint64_t bandwidth;
+};
+size_t sim__pace_take(struct sim_pace *p, size_t bytes); /* how many leave next, until free_ns */
+size_t sim__pace_backlog(const struct sim_pace *p);
 
 #endif

@@ -39,8 +39,6 @@ struct chunk { /* bytes on their way, or the end of the stream */
 	struct buf bytes;
 };
 
-struct stream;
-
 struct pipe { /* a connection */
 	struct stream *end[2]; /* 0: the one who connected; NULL: not accepted yet, or gone */
 	struct loop *loop[2];  /* of the ends; NULL: gone, nothing goes there any more */
@@ -60,6 +58,7 @@ struct stream {
 	bool closing, paused;
 	struct sim_proc *proc;
 	struct buf in, out;
+	struct sim_pace pace;
 	struct hub_item item;
 	TAILQ_ENTRY(stream) link;
 };
@@ -408,6 +407,12 @@ static void send_bytes(struct stream *s, struct slice bytes, uint64_t after_ns, 
 
 static void send_in_order(struct stream *s, struct slice bytes)
 {
+	while (bytes.len > 0 && faults.bandwidth && s->pipe->machine[0] != s->pipe->machine[1]) {
+		size_t n = sim__pace_take(&s->pace, bytes.len);
+
+		send_bytes(s, slice_of(bytes.p, n), s->pace.free_ns - sim_now() + late_ns(), true);
+		bytes = slice_of(bytes.p + n, bytes.len - n);
+	}
 	if (bytes.len == 0)
 		return;
 	if (bytes.len > 1 && !faults.double_ppm && !faults.reorder_ppm &&
@@ -516,7 +521,7 @@ size_t stream_queued(const struct stream *s)
 
 size_t stream_unacknowledged(const struct stream *s)
 {
-	return s->out.len;
+	return s->out.len + sim__pace_backlog(&s->pace);
 }
 
 int stream_reserve(struct stream *s, size_t size, uint8_t **at)

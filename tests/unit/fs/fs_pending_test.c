@@ -524,7 +524,7 @@ PENDING_CASE(a_rename_fails_with_its_flush)
 	CHECK_ERR(fsc_rename(r.c, ROOT, "f", ROOT, "g", 0), ERR_NOSPACE);
 	CHECK_ERR(fsc_rename(r.c, ROOT, "d", ROOT, "e", 0), ERR_NOSPACE);
 	m->x->full = false;
-	CHECK_U64_EQ(r.sent, 2);
+	CHECK_U64_EQ(r.sent, 4); /* two flushes, each once more as an overwrite */
 }
 
 static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)

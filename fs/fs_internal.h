@@ -66,7 +66,9 @@ struct fs_hints {
 struct fs_block_count {
 	uint64_t data_id, data_version; /* what was counted; 0: nothing */
 	uint64_t sectors;
+	uint64_t busy_id;     /* a fiber is counting the data with this id */
 	uint64_t rest_end_ns; /* until then, it also serves later versions while they are written */
+	uint64_t turn;	      /* counts that have ended in this slot, or failed */
 	bool disturbed;	      /* the file changed during the count */
 };
 
@@ -154,6 +156,7 @@ struct fs {
 	struct fs_hints hints;
 	struct block_cache cache; /* by inode, tagged with the data version */
 	struct fs_block_count *counts; /* NULL: none yet */
+	struct fiber_cond counted;
 	struct fs_gauge *gauges;       /* volume.c; NULL: none yet */
 	struct {
 		struct fs_statfs last;
@@ -538,6 +541,8 @@ static inline bool fs__leaves_gap(uint64_t size, uint64_t offset)
 {
 	return offset / BLOCK_SIZE > fs__blocks_end(size) / BLOCK_SIZE;
 }
+/* As fs_readdir() with attributes, but without dots or cookies. An invalid entry has inode 0. */
+int fs__readdir_tolerant(struct fs *fs, fs_ino dir, fs_readdir_fn *fn, void *ctx);
 /* Blocks [first, end) are there. False: that is enough. */
 typedef bool fs_run_fn(void *ctx, uint64_t first, uint64_t end);
 /* Tells of all blocks of a file that does not change, in order; a run may come in parts. */

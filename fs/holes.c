@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/u64.h"
 #include "fs/pending.h"
+#include "txn/tally.h"
 
 #define KEYS_PER_SCAN  128u /* the store reads the values, though it does not send them: 4 MiB */
 #define LOOKS_MAX      4u    /* at a file that others change all the time; then what was seen counts */
@@ -13,7 +14,7 @@ struct walk {
 	struct fs *fs;
 	uint64_t data_id, at, end; /* blocks */
 	const struct fs_stripe_set *far;
-	bool outlines; /* ask for a whole stripe at once, while the store obliges */
+	uint64_t tallied; /* blocks that fn has not seen: a tally names only its last one */
 };
 
 static int block_of(const struct txn_item *it, uint64_t *block)
@@ -37,6 +38,8 @@ static int tell(struct fs_op *op, struct walk *w, uint64_t end, fs_run_fn *fn, v
 
 		if (err)
 			return err;
+		if (r->items[i].version == TXN_VERSION_OUTLINE && r->items[i].value.len == 4)
+			w->tallied += le32_get(r->items[i].value.p) - 1;
 		if (i > 0 && block == next) {
 			next++;
 			continue;
@@ -69,12 +72,8 @@ static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, fs_run_fn
 	if (stop <= w->at)
 		stop = w->at + 1;
 	fs__op_reset(op);
-	if (w->outlines)
-		txn_scan(&op->m, fs__key_slice(&from), fs__key_slice(&end), TXN_SCAN_OUTLINES);
-	else
-		txn_scan_keys(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
+	txn_scan_keys(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
 	err = fs__op_read(op);
-	w->outlines = w->outlines && !err && !op->r.reads[0].more;
 	return err ? err : tell(op, w, stop, fn, ctx, go);
 }
 
@@ -261,21 +260,25 @@ int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, voi
 
 /* ---- st_blocks ---- */
 
-/* Each open(2) waits for the count, so its cost is bounded. The unit is the outline of a block. */
-#define COST_MAX    (1u << 19)
-#define COST_STRIPE 128u
-#define COST_KEY    16u	  /* a view or a snapshot may have to read the block */
-#define COST_SMALL  4096u /* up to this, each change causes a new count */
-#define COUNT_JOBS  16u
-#define COUNT_REST  10u /* times its duration, a large count serves a file that is being written */
+/* Each open(2) waits for the count. Beyond these bounds it becomes an estimate. */
+#define STRIPES_MAX 512u       /* a request each */
+#define BLOCKS_MAX  (1u << 19) /* nodes pass over their keys */
+#define LISTED_MAX  2048u      /* without tallies, keys travel, and nodes may read the blocks */
+#define SAMPLES	    128u
+#define SAMPLE_KEYS 8u
+#define ROUND_FIRST 8u /* stripes */
+#define ROUND_MAX   32u
+#define REST_FACTOR 10u /* times its duration, a large count serves a file that keeps changing */
+#define REST_NS_MAX (30 * NS_PER_S) /* an outage may have prolonged the count */
+#define CREDIT_NS   NS_PER_S	    /* of rest: occasional changes show at once */
 
 struct counting {
 	struct fs *fs;
 	uint64_t data_id, end; /* blocks */
 	struct fs_stripe_set far;
 	uint64_t stripes, done, step; /* stripe 0, and those of `far` before the end */
-	uint64_t blocks;
-	bool has_last;
+	uint64_t blocks, listed;
+	bool has_last, sampled;
 	int err;
 };
 
@@ -286,40 +289,77 @@ static struct fs_block_count *count_slot(struct fs *fs, uint64_t data_id)
 	return &fs->counts[(data_id ^ data_id >> FS_NUMBER_BITS) % FS_BLOCK_COUNTS];
 }
 
+struct found {
+	uint64_t keys, end;
+};
+
 static bool count_run(void *ctx, uint64_t first, uint64_t end)
 {
-	struct counting *c = ctx;
+	struct found *f = ctx;
 
-	c->blocks += end - first;
-	c->has_last |= end == c->end;
+	f->keys += end - first;
+	f->end = end;
 	return true;
 }
 
-static bool has_outlines(const struct fs *fs)
+/* Sends one request, and returns the number of keys in the reply. */
+static uint64_t count_page(struct counting *c, struct walk *w, uint32_t limit)
 {
-	return !fs->view && !fs->o.frozen;
+	struct found f = {0};
+	struct fs_op op;
+	bool go = true;
+	int err;
+
+	fs__op_begin(&op, c->fs);
+	err = walk_scan(&op, w, limit, count_run, &f, &go);
+	fs__op_end(&op);
+	c->err = c->err ? c->err : err;
+	c->has_last |= f.keys > 0 && f.end == c->end;
+	return f.keys;
 }
 
-static uint64_t cost_of(const struct counting *c)
+static struct walk take_stripe(struct counting *c)
 {
-	return c->done * COST_STRIPE + c->blocks * (has_outlines(c->fs) ? 1 : COST_KEY);
+	uint64_t i = c->done++ * c->step % c->stripes, stripe = i ? c->far.stripes[i - 1] : 0;
+
+	return (struct walk){.data_id = c->data_id,
+			     .at = stripe * FS_BLOCKS_PER_STRIPE,
+			     .end = u64_min((stripe + 1) * FS_BLOCKS_PER_STRIPE, c->end)};
 }
 
 static void count_stripe(void *arg)
 {
 	struct counting *c = arg;
-	uint64_t i = c->done++ * c->step % c->stripes, stripe = i ? c->far.stripes[i - 1] : 0;
-	struct walk w = {.fs = c->fs,
-			 .data_id = c->data_id,
-			 .at = stripe * FS_BLOCKS_PER_STRIPE,
-			 .end = u64_min((stripe + 1) * FS_BLOCKS_PER_STRIPE, c->end),
-			 .far = &(struct fs_stripe_set){.stripes = &stripe, .count = 1}};
-	int err;
+	struct walk w = take_stripe(c);
+	uint16_t place = fs__stripe_place(c->data_id, fs__stripe_of_block(w.at));
 
-	w.outlines = has_outlines(c->fs) && w.end - w.at > KEYS_PER_SCAN &&
-		     !fs_is_claimed(c->fs, fs__number(fs__stripe_place(c->data_id, stripe), 0));
-	err = walk_blocks(&w, KEYS_PER_SCAN, count_run, c);
-	c->err = c->err ? c->err : err;
+	while (!c->err && w.at < w.end && c->listed <= LISTED_MAX) {
+		bool claimed = fs_is_claimed(c->fs, fs__number(place, 0));
+		bool lists = claimed || c->fs->view || c->fs->o.frozen;
+		uint64_t keys = count_page(c, &w, lists ? KEYS_PER_SCAN : TXN_SCAN_TALLY);
+
+		c->blocks += keys;
+		c->listed += claimed ? 0 : keys; /* a claim must not change the result */
+	}
+	c->blocks += w.tallied;
+}
+
+/* Counts a stripe's first blocks. A window, placed anew for each sample, stands for the others. */
+static void sample_stripe(void *arg)
+{
+	struct counting *c = arg;
+	uint64_t turn = c->done;
+	struct walk w = take_stripe(c);
+	uint64_t blocks = count_page(c, &w, SAMPLE_KEYS);
+
+	if (!c->err && w.at < w.end) {
+		uint64_t rest = w.end - w.at, width = u64_min(rest, SAMPLE_KEYS);
+
+		w.at += (rest - width) * turn / (SAMPLES - 1);
+		w.end = w.at + width;
+		blocks += count_page(c, &w, SAMPLE_KEYS) * rest / width;
+	}
+	c->blocks += blocks;
 }
 
 /* Near the golden section of @n, and coprime to it: such steps spread evenly, and reach all. */
@@ -339,18 +379,29 @@ static uint64_t even_step(uint64_t n)
 	}
 }
 
+static void run_round(struct counting *c, fiber_fn *job, uint64_t wanted)
+{
+	struct fiber_group jobs = {0};
+
+	for (uint64_t n = u64_min(wanted, ROUND_MAX); n > 0; n--)
+		if (n == 1 || fiber_group_start(&jobs, c->fs->b.fibers, job, c))
+			job(c);
+	fiber_group_join_forwarding(&jobs);
+}
+
 /* In whole rounds, so that the choice of stripes does not depend on timing. */
 static void count_stripes(struct counting *c)
 {
-	c->step = even_step(c->stripes);
-	while (!c->err && c->done < c->stripes && cost_of(c) < COST_MAX) {
-		struct fiber_group jobs = {0};
+	uint64_t most = u64_min(c->stripes, STRIPES_MAX);
 
-		for (uint64_t n = u64_min(c->stripes - c->done, COUNT_JOBS); n > 0; n--)
-			if (n == 1 || fiber_group_start(&jobs, c->fs->b.fibers, count_stripe, c))
-				count_stripe(c);
-		fiber_group_join_forwarding(&jobs);
-	}
+	c->step = even_step(c->stripes);
+	while (!c->err && c->done < most && c->blocks < BLOCKS_MAX && c->listed <= LISTED_MAX)
+		run_round(c, count_stripe, u64_min(most - c->done, u64_max(c->done, ROUND_FIRST)));
+	c->sampled = c->listed > LISTED_MAX;
+	if (c->sampled)
+		c->done = c->blocks = 0;
+	while (!c->err && c->sampled && c->done < SAMPLES)
+		run_round(c, sample_stripe, SAMPLES - c->done);
 }
 
 static uint64_t if_full(const struct fs_inode *rec)
@@ -358,6 +409,24 @@ static uint64_t if_full(const struct fs_inode *rec)
 	return (rec->size + 511) / 512;
 }
 
+static uint64_t sectors_of(const struct counting *c, const struct fs_inode *rec)
+{
+	/* An estimate is never 0: tar would take the file for one hole. */
+	uint64_t least = c->sampled ? LISTED_MAX : 1;
+
+	CHECK(c->done > 0);
+	if (!c->sampled && c->done == c->stripes)
+		return c->blocks * SECTORS - (c->has_last ? c->end * SECTORS - if_full(rec) : 0);
+	return u64_min(u64_max(c->blocks * c->stripes / c->done, least) * SECTORS, if_full(rec));
+}
+
+static bool is_large(const struct counting *c)
+{
+	return c->done > ROUND_FIRST || c->blocks > 2 * FS_BLOCKS_PER_STRIPE ||
+	       c->listed > 2ull * KEYS_PER_SCAN;
+}
+
+/* @out comes with the slot's last count. */
 static int count(struct fs *fs, const struct fs_inode *rec, struct fs_block_count *out, bool *full)
 {
 	struct counting c = {.fs = fs,
@@ -365,6 +434,7 @@ static int count(struct fs *fs, const struct fs_inode *rec, struct fs_block_coun
 			     .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
 			     .stripes = 1};
 	uint64_t began_ns = env_mono_ns(fs->b.env), now_ns;
+	uint64_t owed_ns = out->data_id == rec->data_id ? out->rest_end_ns : 0;
 
 	if (rec->size > STRIPE_SIZE)
 		c.err = fs__stripes_get(fs, rec->data_id, &c.far);
@@ -374,19 +444,14 @@ static int count(struct fs *fs, const struct fs_inode *rec, struct fs_block_coun
 	fs__stripes_release(&c.far);
 	if (c.err)
 		return c.err;
-	CHECK(c.done > 0);
-	*out = (struct fs_block_count){.data_id = rec->data_id, .data_version = rec->data_version};
-	/* An estimate is never 0: tar would take the file for one hole. */
-	if (c.done < c.stripes)
-		out->sectors =
-			u64_min(u64_max(c.blocks, 1) * c.stripes / c.done * SECTORS, if_full(rec));
-	else
-		out->sectors =
-			c.blocks * SECTORS - (c.has_last ? c.end * SECTORS - if_full(rec) : 0);
+	*out = (struct fs_block_count){.data_id = rec->data_id,
+				       .data_version = rec->data_version,
+				       .sectors = sectors_of(&c, rec)};
 	now_ns = env_mono_ns(fs->b.env);
-	if (cost_of(&c) > COST_SMALL && !fs->view)
-		out->rest_end_ns = now_ns + (now_ns - began_ns) * COUNT_REST;
-	*full = c.blocks == c.end;
+	if (is_large(&c) && !fs->view)
+		out->rest_end_ns = u64_max(owed_ns, now_ns) +
+				   u64_min((now_ns - began_ns) * REST_FACTOR, REST_NS_MAX);
+	*full = !c.sampled && c.blocks == c.end;
 	return 0;
 }
 
@@ -395,35 +460,72 @@ static bool counts_for(const struct fs_block_count *c, const struct fs_inode *re
 	return c->data_id == rec->data_id && c->data_version == rec->data_version && !c->disturbed;
 }
 
+/* Waits while another fiber counts. If that fiber gives up, one waiter takes over; but only once,
+ * or the callers' timeouts would add up in an outage. */
+static int await_count(struct fs *fs, const struct fs_block_count *slot, uint64_t data_id)
+{
+	uint64_t turn = slot->turn;
+	int err = 0;
+
+	while (!err && slot->busy_id == data_id &&
+	       slot->turn - turn < (slot->data_id == data_id ? 1u : 2u))
+		err = fiber_cond_wait(&fs->counted, FIBER_NO_DEADLINE);
+	return err;
+}
+
+/* Fills the file's slot, and reads the inode again into @now. */
+static int recount(struct fs *fs, fs_ino ino, const struct fs_inode *rec, struct fs_inode *now,
+		   bool *full)
+{
+	struct fs_block_count *slot = count_slot(fs, rec->data_id), c = *slot;
+	int err;
+
+	slot->busy_id = rec->data_id;
+	err = count(fs, rec, &c, full);
+	if (!err)
+		err = fs__inode_get(fs, ino, now);
+	if (!err) {
+		c.disturbed = !counts_for(&c, now);
+		c.turn = slot->turn;
+		*slot = c;
+	}
+	slot->busy_id = 0;
+	slot->turn++;
+	fiber_cond_broadcast(&fs->counted);
+	return err;
+}
+
+static bool rests(struct fs *fs, fs_ino ino, const struct fs_block_count *c, bool waited)
+{
+	bool in_use = waited || c->disturbed || fs_written_here(fs, ino);
+
+	return env_mono_ns(fs->b.env) + (in_use ? 0 : CREDIT_NS) < c->rest_end_ns;
+}
+
 /* Of the state that @rec is, if the file is left alone meanwhile; at last of what was seen. */
 static int count_current(struct fs *fs, fs_ino ino, struct fs_inode *rec, uint64_t *out)
 {
 	for (unsigned looks = 0; rec->holes && looks < LOOKS_MAX; looks++) {
-		struct fs_block_count *kept = count_slot(fs, rec->data_id), c = *kept;
+		const struct fs_block_count *c = count_slot(fs, rec->data_id);
+		bool full = false, waits = looks == 0 && c->busy_id == rec->data_id;
+		int err = waits ? await_count(fs, c, rec->data_id) : 0;
 		struct fs_inode now;
-		bool full = false;
-		int err;
 
-		*out = c.sectors;
-		if (counts_for(&c, rec))
-			return 0;
-		if (c.data_id == rec->data_id && env_mono_ns(fs->b.env) < c.rest_end_ns &&
-		    (c.disturbed || fs_written_here(fs, ino))) {
-			*out = u64_min(u64_max(c.sectors, SECTORS), if_full(rec));
+		*out = c->sectors;
+		if (err || counts_for(c, rec))
+			return err;
+		if (c->data_id == rec->data_id && rests(fs, ino, c, waits)) {
+			*out = u64_min(u64_max(c->sectors, SECTORS), if_full(rec));
 			return 0;
 		}
-		err = count(fs, rec, &c, &full);
-		if (!err)
-			err = fs__inode_get(fs, ino, &now);
+		err = recount(fs, ino, rec, &now, &full);
 		if (err)
 			return err;
-		*out = c.sectors;
-		c.disturbed = !counts_for(&c, &now);
-		*kept = c;
-		if (c.disturbed && looks + 1 == LOOKS_MAX && now.data_id == rec->data_id)
+		*out = c->sectors;
+		if (c->disturbed && looks + 1 == LOOKS_MAX && now.data_id == rec->data_id)
 			return 0;
 		*rec = now;
-		if (c.disturbed)
+		if (c->disturbed)
 			continue;
 		if (rec->holes && full)
 			unmark(fs, ino, rec);

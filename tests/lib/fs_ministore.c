@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/fs_fixture.h"
+#include "txn/tally.h"
 
 static int fsx_rec_cmp(struct fsx_rec *a, struct fsx_rec *b)
 {
@@ -203,6 +204,26 @@ static void outline(struct txn_result *res, const struct fsx_rec *r, struct txn_
 	it->version = TXN_VERSION_OUTLINE;
 }
 
+static void tally(struct fsx *x, const struct txn_read *rd, struct txn_result *res,
+		  struct txn_read_result *out)
+{
+	struct fsx_rec *r = first_from(x, rd->key), *last = NULL;
+	uint32_t count = 0;
+	uint8_t value[4];
+
+	for (; r && below(r, rd->to); r = RB_NEXT(fsx_tree, &x->tree, r), count++)
+		last = r;
+	if (!last)
+		return;
+	CHECK(count <= TXN_SCAN_ITEMS_MAX);
+	le32_put(value, count);
+	out->item_count = 1;
+	out->items->key = keep(res, buf_slice(&last->key));
+	out->items->value = keep(res, slice_of(value, sizeof(value)));
+	out->items->version = TXN_VERSION_OUTLINE;
+	out->items->ref.status = ERR_NOT_FOUND;
+}
+
 static void scan(struct fsx *x, const struct txn_read *rd, struct txn_result *res,
 		 struct txn_read_result *out)
 {
@@ -211,6 +232,10 @@ static void scan(struct fsx *x, const struct txn_read *rd, struct txn_result *re
 
 	out->value.status = 0;
 	out->items = mem_must_alloc(sizeof(*out->items) * room);
+	if (rd->limit == TXN_SCAN_TALLY) {
+		tally(x, rd, res, out);
+		return;
+	}
 	for (r = first_from(x, rd->key); r && below(r, rd->to);
 	     r = RB_NEXT(fsx_tree, &x->tree, r)) {
 		struct txn_item *it;

@@ -389,9 +389,10 @@ static int do_scan(struct tsm *t, uint32_t i)
 	s.end = u64_min(reply_size(t) + REPLY_SIZE_MAX / 2, room);
 	s.outlines = r->kind == TXN_SCAN && r->limit == TXN_SCAN_OUTLINES && t->pins.unkept;
 	saw_range(t, r->key, r->to);
-	err = scan_for(t, s.outlines ? TXN_NEED_LENGTH : need, r->key, r->to, scan_item, &s);
-	if (!err && s.damaged)
-		err = ERR_CORRUPT;
+	need = s.outlines ? TXN_NEED_LENGTH : need;
+	err = txn__is_tally(t, r) ? txn__tally(t, r, &s.more)
+				  : scan_for(t, need, r->key, r->to, scan_item, &s);
+	err = !err && s.damaged ? ERR_CORRUPT : err;
 	if (err) {
 		txn__fail(t, err);
 		return fail_whole(t, err);

@@ -5,6 +5,7 @@
  *   tsm_command.c      codecs of commands and messages
  *   tsm_inspect.c      a client's command, as its driver may see it
  *   tsm_execute.c      conditions, reads and mutations of one part
+ *   tsm_tally.c        scans that only count
  *   tsm_locks.c        what a part locks, who holds it, who waits
  *   tsm_ranges.c       the interval tree of range locks
  *   tsm_queue.c        waiting commands
@@ -775,5 +776,10 @@ bool txn__reads_answer(struct tsm *t, uint64_t sequence, struct slice reply);
 
 /* ---- tsm_load.c ---- */
 int txn__load(struct tsm *t);
+
+/* ---- tsm_tally.c ---- */
+
+bool txn__is_tally(const struct tsm *t, const struct txn_read *r);
+int txn__tally(struct tsm *t, const struct txn_read *r, bool *more); /* adds to t->reply */
 
 #endif

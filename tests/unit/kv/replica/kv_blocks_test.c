@@ -5,6 +5,7 @@
 #include "kv/replica/store_engine.h"
 #include "tests/lib/kv_engine_cells.h"
 #include "tests/lib/txn_hand.h"
+#include "txn/tally.h"
 
 #define KEYS 8u
 
@@ -266,6 +267,23 @@ static void a_command_gets_no_outlines(void)
 	CHECK_TRUE(sides[0].reply.len > BLOCK_SIZE);
 }
 
+static void only_a_local_read_gets_a_tally(void)
+{
+	for (unsigned i = 0; i < 50; i++) {
+		put(i);
+		CHECK_OK(execute(true));
+	}
+	txn_scan_keys(&m, key(0), key(50), TXN_SCAN_TALLY);
+	CHECK_OK(read_at(0));
+	CHECK_TRUE(sides[0].reply.len < 100);
+	CHECK_TRUE(memmem(sides[0].reply.data, sides[0].reply.len, (uint8_t[4]){50}, 4) != NULL);
+	CHECK_U64_EQ(ecf_stats(&f).read, 0);
+	txn_scan_keys(&m, key(0), key(50), TXN_SCAN_TALLY);
+	txn_delete(&m, key(0));
+	CHECK_OK(execute(false));
+	CHECK_TRUE(sides[0].reply.len > 500);
+}
+
 static void gaps_and_passed_blocks_count_towards_limits(void)
 {
 	const unsigned count = REPLY_SIZE_MAX / BLOCK_SIZE + 2;
@@ -304,6 +322,7 @@ static const struct check_test tests[] = {
 	TEST(random_work_gives_the_same),
 	TEST(overwrites_and_deletes_read_no_cell_even_under_a_snapshot),
 	TEST(a_command_gets_no_outlines),
+	TEST(only_a_local_read_gets_a_tally),
 	TEST(gaps_and_passed_blocks_count_towards_limits),
 	TEST(versions_rise_under_one_stamp),
 };

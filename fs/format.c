@@ -70,7 +70,13 @@ void fs__key_behind(struct fs_key *to, struct slice last, bool blocks)
 		return;
 	}
 	fs__key_bytes(to, last);
-	fs__key_bytes(to, slice_of("", 1));
+	if (to->len < KEY_SIZE_MAX) {
+		fs__key_bytes(to, slice_of("", 1));
+		return;
+	}
+	while (to->len > 1 && to->b[to->len - 1] == UINT8_MAX) /* no longer key exists */
+		to->len--;
+	to->b[to->len - 1]++;
 }
 
 void fs__key_inode(struct fs_key *k, fs_ino ino)

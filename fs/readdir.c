@@ -17,7 +17,7 @@ struct listing {
 	fs_readdir_fn *fn;
 	void *ctx;
 	uint64_t cookie; /* everything up to it has been given out */
-	bool stopped;
+	bool stopped, tolerant;
 	uint32_t page;
 };
 
@@ -124,6 +124,40 @@ static int give_page(struct listing *l, const struct txn_read_result *r, uint64_
 	return 0;
 }
 
+/* In the order of the keys, whose hashes and ties may be invalid. */
+static void give_tolerantly(struct listing *l, const struct txn_read_result *r)
+{
+	for (uint32_t i = 0; i < r->item_count && !l->stopped; i++) {
+		const struct txn_item *it = &r->items[i];
+		size_t head = it->key.len < FS_DENTRY_HEAD ? it->key.len : FS_DENTRY_HEAD;
+		struct fs_dentry d;
+
+		if (hash_of(it) >= FS_HASH_FIRST && fs__dentry_decode(it->value, &d) == 0)
+			(void)give_item(l, it, &d);
+		else
+			give(l, slice_of(it->key.p + head, it->key.len - head), 0, 0, 0, NULL);
+	}
+}
+
+/* Gives out a page, and moves @at to the next one. @end: of the scanned range. */
+static int turn_page(struct listing *l, const struct txn_read_result *r, uint64_t *hash,
+		     struct fs_key *at, const struct fs_key *end)
+{
+	int err = 0;
+
+	if (l->tolerant)
+		give_tolerantly(l, r);
+	else
+		err = give_page(l, r, hash);
+	if (!r->more)
+		*at = *end;
+	else if (!l->tolerant)
+		fs__key_dentry(at, l->dir, *hash, (struct slice){0});
+	else if (r->item_count > 0)
+		fs__key_behind(at, r->items[r->item_count - 1].key, false);
+	return err;
+}
+
 static void add_scan(struct listing *l, struct fs_op *op, const struct fs_key *from,
 		     const struct fs_key *to)
 {
@@ -136,13 +170,14 @@ static void add_scan(struct listing *l, struct fs_op *op, const struct fs_key *f
 
 static int give_entries(struct listing *l)
 {
-	struct fs_key at, to, end, first;
+	struct fs_key at, to, end;
 	uint64_t hash = l->cookie & ~FS_TIE_MASK;
 	struct fs_op op;
 	int err = 0;
 
-	fs__range_kind(&first, &to, l->dir, FS_KIND_DENTRY);
-	fs__key_dentry(&at, l->dir, hash, (struct slice){0});
+	fs__range_kind(&at, &to, l->dir, FS_KIND_DENTRY);
+	if (!l->tolerant)
+		fs__key_dentry(&at, l->dir, hash, (struct slice){0});
 	fs__op_begin(&op, l->fs);
 	while (!err && !l->stopped && slice_cmp(fs__key_slice(&at), fs__key_slice(&to)) < 0) {
 		fs__range_piece(l->fs, &at, &to, &end);
@@ -154,11 +189,7 @@ static int give_entries(struct listing *l)
 			continue;
 		}
 		if (!err)
-			err = give_page(l, &op.r.reads[0], &hash);
-		if (!err && op.r.reads[0].more)
-			fs__key_dentry(&at, l->dir, hash, (struct slice){0});
-		else
-			at = end;
+			err = turn_page(l, &op.r.reads[0], &hash, &at, &end);
 		l->page = l->page * 2 < PAGE_MAX ? l->page * 2 : PAGE_MAX;
 	}
 	fs__op_end(&op);
@@ -186,6 +217,17 @@ void fs__names_ahead(struct fs *fs, const struct fs_name *n)
 			    .page = PAGE_AHEAD};
 
 	(void)give_entries(&l);
+}
+
+int fs__readdir_tolerant(struct fs *fs, fs_ino dir, fs_readdir_fn *fn, void *ctx)
+{
+	return give_entries(&(struct listing){.fs = fs,
+					      .dir = dir,
+					      .tolerant = true,
+					      .with_attr = true,
+					      .fn = fn,
+					      .ctx = ctx,
+					      .page = PAGE_FIRST});
 }
 
 int fs_readdir(struct fs *fs, fs_ino dir, uint64_t cookie, bool with_attr, fs_readdir_fn *fn,

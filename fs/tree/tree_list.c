@@ -47,6 +47,8 @@ static bool add_child(void *ctx, const struct fs_dirent *d)
 		(void)fs__hint_inode(l->crew->fs, d->ino, &c->rec);
 	if (!add_name(&l->names, d->name) && l->dir)
 		c->flaw = FS_TREE_BAD_NAME;
+	else if (!d->ino)
+		c->flaw = FS_TREE_BAD_INODE;
 	return true;
 }
 
@@ -99,7 +101,7 @@ static void read_inodes(void *arg)
 
 	while (!l->crew->err && l->unknown < l->count) {
 		struct tree_child *c = &l->children[l->unknown++];
-		int err = c->rec.type ? 0 : read_inode(l, c);
+		int err = c->rec.type || !c->ino ? 0 : read_inode(l, c);
 
 		if (err) {
 			char *path = tree__path(l->path, c->name);
@@ -117,7 +119,9 @@ static void read_names(void *arg)
 	size_t unknown = 0;
 	int err = l->crew->err;
 
-	if (!err && l->dir)
+	if (!err && l->dir && l->crew->tolerant)
+		err = fs__readdir_tolerant(l->crew->fs, l->dir, add_child, l);
+	else if (!err && l->dir)
 		err = fs_readdir(l->crew->fs, l->dir, COOKIE_AFTER_DOTS, true, add_child, l);
 	if (!err && !buf_ok(&l->names))
 		err = ERR_NOMEM;

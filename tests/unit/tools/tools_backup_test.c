@@ -334,6 +334,44 @@ FSC_CASE(forged_names_stay_out_of_the_archive)
 	close(f.fd);
 }
 
+FSC_CASE(undecodable_entries_cost_only_themselves)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), file = fsc_file(m, top, "f", "text");
+	struct fs_key bad[4] = {forge_name(m, top, slice_str("value"), file)};
+	struct backup_file f;
+	char name[16];
+
+	for (unsigned i = 0; i < 300; i++) { /* more than a page */
+		snprintf(name, sizeof(name), "%u", i);
+		(void)fsc_file(m, top, name, "");
+	}
+	fs__key_dentry(&bad[1], top, 0, slice_str("hash"));
+	fs__key_dentry(&bad[2], top, 0, slice_str("f"));
+	fs__key_head(&bad[3], fs__place(top), top, FS_KIND_DENTRY);
+	for (unsigned i = 1; i < 4; i++)
+		fsx_put(m->x, fs__key_slice(&bad[i]),
+			buf_slice(&fsx_find(m->x, fs__key_slice(&bad[0]))->value));
+	fsx_put(m->x, fs__key_slice(&bad[0]), slice_str("?"));
+	f = backup(m, top, "it", NULL);
+	expect_omitted(":2 f:2 hash:3 value:3 ");
+	for (unsigned i = 0; i < 4; i++)
+		fsx_delete(m->x, fs__key_slice(&bad[i]));
+	CHECK_OK(restore(m, &f, 1, "", "copy"));
+	expect_omitted(":2 f:2 hash:3 value:3 ");
+	tc_expect_same(m, top, fsc_ino(m, ROOT, "copy"));
+	close(f.fd);
+}
+
+static void a_page_may_end_with_the_longest_key(void)
+{
+	struct fs_key last = {.len = KEY_SIZE_MAX}, next;
+
+	memset(last.b, UINT8_MAX, sizeof(last.b));
+	last.b[0] = last.b[1] = 'a';
+	fs__key_behind(&next, fs__key_slice(&last), false);
+	CHECK_TRUE(slice_eq(fs__key_slice(&next), slice_str("ab")));
+}
+
 FSC_CASE(a_file_comes_back_without_its_excess_of_attributes)
 {
 	static const uint8_t value[FS_XATTR_SIZE_MAX];
@@ -457,6 +495,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(one_path_comes_with_files_whose_first_name_is_elsewhere),
 	CHECK_TEST(an_archive_that_cannot_be_read_costs_only_its_files),
 	CHECK_TEST(forged_names_stay_out_of_the_archive),
+	CHECK_TEST(undecodable_entries_cost_only_themselves),
+	CHECK_TEST(a_page_may_end_with_the_longest_key),
 	CHECK_TEST(a_file_comes_back_without_its_excess_of_attributes),
 	CHECK_TEST(a_failed_request_is_no_omission),
 	CHECK_TEST(decompression_goes_on_behind_damage),

@@ -3,10 +3,10 @@
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-begin() { # begin PATH
+begin() { # begin PATH [SECONDS]
 	lines=0
 	: >"$T/seen"
-	"$PAXFS" watch -t 60 "$1" >"$T/seen" 2>"$T/errors" &
+	"$PAXFS" watch -t "${2:-60}" "$1" >"$T/seen" 2>"$T/errors" &
 	watcher=$!
 }
 reports() { # reports KEY: exactly one more line, with the version of that file
@@ -27,7 +27,7 @@ releases() { # all files get the same version
 	ln -s r1 "$D/current"
 }
 
-test_start() { store_up 1 2; }
+test_start() { store_up 3 2; }
 
 test_a_link_is_switched() {
 	releases a
@@ -92,6 +92,35 @@ test_a_watch_outlives_its_mount() {
 	"$PAXFS" put e/r1/conf new
 	reports e/r1/conf
 	end
+}
+
+test_a_watch_leaves_its_mount_alone() {
+	releases f
+	begin "$D/current/conf"
+	reports f/r1/conf
+	"$PAXFS" put f/r1/conf first
+	reports f/r1/conf
+	kill -STOP "$(mount_pid)" # a walk would now block
+	trap 'kill -CONT "$(mount_pid)"' EXIT
+	"$PAXFS" put f/r1/conf second
+	reports f/r1/conf
+	if readlink "/proc/$watcher/fd/"* | grep -F "$MNT"; then die "it keeps the mount busy"; fi
+	kill -CONT "$(mount_pid)"
+	switch r2 "$D/current"
+	reports f/r2/conf
+	end
+}
+
+test_the_timeout_holds_in_an_outage() {
+	releases g
+	begin "$D/current/conf" 6
+	reports g/r1/conf
+	SECONDS=0
+	pass_seconds 4
+	kill -STOP "$(node_pid 1)" "$(node_pid 2)"
+	trap 'kill -CONT "$(node_pid 1)" "$(node_pid 2)"' EXIT
+	wait "$watcher"
+	[ "$SECONDS" -le 8 ] || die "it took $SECONDS s"
 }
 
 run_tests

@@ -64,6 +64,7 @@ bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out);
 struct cli_client_options {
 	char *endpoints; /* owned; NULL: $PAXFS_ENDPOINTS, or the local store's */
 	uint64_t timeout_ns;
+	bool noatime; /* the command would write access times as it ends, even in an outage */
 	bool timeout_given;
 	uint64_t max_stale_ns; /* of kv_client_allow_stale */
 	const char *key_file; /* as for keyring_open() */

@@ -177,6 +177,7 @@ int cli_open_fs(struct cli_session *s)
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&s->backend,
 		      &(struct fs_options){.observer = s->role == KV_ROLE_READER,
+					   .noatime = s->options->noatime,
 					   .volume_lost = cli_volume_lost},
 		      &s->fs, &m);
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/address_list.h"
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/control_protocol.h"
@@ -214,6 +215,23 @@ static char *source_of(const struct mount_row *row)
 	return list;
 }
 
+/* @root: the key of the mount point, whose path is @place. */
+static char *literal_key(const char *typed, struct slice place, struct slice root)
+{
+	char cwd[PATH_MAX] = "", *full, *key = NULL;
+
+	if (typed[0] != '/' && !getcwd(cwd, sizeof(cwd)))
+		return NULL;
+	typed += strncmp(typed, "./", 2) == 0 ? 2 : 0;
+	full = mem_must_printf("%s%s%s", cwd, strlen(cwd) > 1 ? "/" : "", typed);
+	if (strncmp(full, (const char *)place.p, place.len) == 0 &&
+	    (full[place.len] == '/' || !full[place.len]))
+		key = mem_must_printf("%.*s%s", (int)root.len, root.len ? (const char *)root.p : "",
+				      full + place.len);
+	mem_free(full);
+	return key;
+}
+
 static int make_key(const struct walk *w, struct mounted_path *p)
 {
 	size_t place = strcmp(w->row.place, "/") == 0 ? 0 : strlen(w->row.place);
@@ -234,6 +252,7 @@ static int make_key(const struct walk *w, struct mounted_path *p)
 	if (error)
 		return error;
 	buf_add_slice(&key, slice_str(root_of(w)));
+	p->literal = literal_key(p->typed, slice_of(w->row.place, place), buf_slice(&key));
 	buf_add(&key, real + place, n > 1 ? (size_t)n - place : 0);
 	p->anchor_len = key.len;
 	p->anchor_ino = st.st_ino;
@@ -326,13 +345,37 @@ static bool is_mounted(const struct mounted_path *p)
 	return found;
 }
 
+uint32_t mounted_table_sum(const struct mounted_path *p)
+{
+	FILE *mounts = fopen("/proc/self/mountinfo", "re");
+	struct mount_row own = {0}, row;
+	char *line = NULL;
+	size_t size = 0;
+	uint32_t sum = 0;
+
+	if (!mounts)
+		return 0;
+	find_row(&own, p->mount_id);
+	while (own.line && getline(&line, &size, mounts) > 0) {
+		uint32_t with = crc32c(sum, line, strlen(line));
+
+		if (mount_row_parse(line, &row) &&
+		    strncmp(row.place, own.place, strnlen(row.place, strlen(own.place))) == 0)
+			sum = with;
+	}
+	(void)fclose(mounts);
+	free(line);
+	free(own.line);
+	return sum;
+}
+
 int mounted_resolve_again(struct mounted_path *p)
 {
 	struct walk w = {.links = MOUNTED_INSPECT, .fd = -1, .rest = p->typed};
 	int error = move_to(&w, open(*w.rest == '/' ? "/" : "/proc/self/cwd", O_PATH | O_CLOEXEC));
 	struct mounted_path was = *p;
 
-	p->key = p->source = NULL;
+	p->key = p->source = p->literal = NULL;
 	while (!error)
 		error = step(&w);
 	if (has_source(&w.row, was.source))
@@ -350,6 +393,7 @@ void mounted_release(struct mounted_path *p)
 {
 	mem_free(p->key);
 	mem_free(p->source);
+	mem_free(p->literal);
 }
 
 /* ---- the store ---- */

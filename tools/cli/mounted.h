@@ -24,6 +24,7 @@ struct mounted_path {
 	fs_ino top;	   /* the root of its mount, which -o subdir chooses; else FS_ROOT_INO */
 	size_t top_len;	   /* so many bytes of the key lead there */
 	unsigned mount_id;
+	char *literal; /* a key with the links as typed; NULL unless the path names the mount point */
 
 	/* private: the key's first bytes lead to this inode, if the kernel knows the present names */
 	size_t anchor_len;
@@ -36,6 +37,8 @@ int mounted_resolve(const char *path, enum mounted_links links, struct mounted_p
  * prints nothing, and returns an errno. ENOENT: the path leads to no key; EXDEV: to a file outside
  * that source's mounts; ENOTCONN: the mount has ended. */
 int mounted_resolve_again(struct mounted_path *p);
+/* A checksum of the mounts above, at and below the mount point of @p. It touches none of them. */
+uint32_t mounted_table_sum(const struct mounted_path *p);
 void mounted_release(struct mounted_path *p);
 /* Unless @o has endpoints, gives it those of the mount of @p, if there is one and it names them. */
 void mounted_choose_store(const struct mounted_path *p, struct cli_client_options *o);

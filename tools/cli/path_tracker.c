@@ -32,11 +32,19 @@ static void *look_main(void *arg)
 	return NULL;
 }
 
+const char *path_tracker_shortcut(const struct path_tracker *t)
+{
+	if (!t->path->literal || !t->mounts || t->look || t->dangling || t->warned)
+		return NULL;
+	return t->mounts == mounted_table_sum(t->path) ? t->path->literal : NULL;
+}
+
 static int start(struct path_tracker *t)
 {
 	struct path_look *l = mem_must_alloc(sizeof(*l));
 	pthread_t thread;
 
+	t->mounts = mounted_table_sum(t->path);
 	atomic_init(&l->owners, 2);
 	l->path = (struct mounted_path){.typed = t->path->typed,
 					.mount_id = t->path->mount_id,
@@ -59,6 +67,8 @@ static int take(struct path_tracker *t, const struct path_look *l)
 		mem_free(t->path->key);
 		t->path->key = mem_must_strdup(l->path.key);
 		t->path->mount_id = l->path.mount_id;
+		mem_free(t->path->literal);
+		t->path->literal = l->path.literal ? mem_must_strdup(l->path.literal) : NULL;
 	}
 	if (!l->error || l->error == ENOENT) {
 		t->dangling = l->error != 0;

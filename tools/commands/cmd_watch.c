@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "base/list.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "tools/commands/cmd_kv.h"
@@ -52,6 +53,8 @@ struct watching {
 	fs_ino ino;	/* that the path led to last */
 	uint64_t known; /* version that was printed last, 0: absent */
 	uint64_t until_ns, printed;
+	struct env_timer deadline;
+	struct fiber *fiber;
 };
 
 static uint64_t left(const struct watching *w)
@@ -106,6 +109,20 @@ static int ask(struct watching *w, struct fs_call q, fs_ino *ino, uint64_t *vers
 	return err == ERR_NOT_FOUND ? 0 : err;
 }
 
+/* The key has just led to @ino. Asks the store first: a walk in the mount obstructs umount. */
+static int follow_path(struct watching *w, fs_ino ino)
+{
+	const char *key = ino && ino == w->ino ? path_tracker_shortcut(&w->tracker) : NULL;
+	struct fs_answer a = {.ino = 0};
+	int err = key ? kv_call_on(w->s, slice_str(key), (struct fs_call){.verb = FS_WHERE}, &a) : 0;
+	bool same = key && !err && a.ino == ino;
+
+	fs_answer_release(&a);
+	if (same || err == ERR_TIMEOUT || err == ERR_INTERRUPTED)
+		return err;
+	return path_tracker_update(&w->tracker);
+}
+
 static int step_path(struct watching *w, uint64_t wait_ns)
 {
 	struct fs_call q = {.verb = FS_WATCH, .ino = w->ino, .version = w->known, .wait_ns = wait_ns};
@@ -114,7 +131,7 @@ static int step_path(struct watching *w, uint64_t wait_ns)
 	int err = ask(w, q, &ino, &version);
 
 	if (!err && w->printed > 0)
-		err = path_tracker_update(&w->tracker);
+		err = follow_path(w, ino);
 	if (err || (ino && version == 0))
 		return err ? err : ERR_TIMEOUT;
 	/* The change or the end of a file is no news if the path has left that file meanwhile. */
@@ -146,19 +163,42 @@ static int step(struct watching *w)
 	return err == ERR_TIMEOUT && left(w) > 0 ? 0 : err;
 }
 
+static void on_deadline(struct env_timer *t)
+{
+	fiber_interrupt(container_of(t, struct watching, deadline)->fiber);
+}
+
+/* In an outage, a request that begins just before the deadline would take a whole timeout more. */
+static int step_until_done(struct watching *w)
+{
+	struct env *env = loop_env(w->s->loop);
+	int err = 0;
+
+	w->fiber = fiber_self();
+	w->deadline.fire = on_deadline;
+	if (w->a->timed) {
+		w->until_ns = env_mono_ns(env) + w->s->options->timeout_ns;
+		env_timer_set(env, &w->deadline, w->until_ns);
+	}
+	while (!err && (w->a->count == 0 || w->printed < w->a->count))
+		err = step(w);
+	env_timer_cancel(env, &w->deadline);
+	if (interrupt_came() || left(w) > 0)
+		return err;
+	fiber_interrupt_clear();
+	return err == ERR_INTERRUPTED ? ERR_TIMEOUT : err;
+}
+
 static int run(struct cli_session *s, void *ctx)
 {
 	struct watch_args *a = ctx;
 	struct watching w = {.s = s, .a = a, .known = UNKNOWN, .until_ns = UINT64_MAX};
-	int err = 0, rc = mounted_verify(s, &a->found);
+	int err, rc = mounted_verify(s, &a->found);
 
 	if (rc != CLI_OK)
 		return rc;
 	w.tracker.path = &a->found;
-	if (a->timed)
-		w.until_ns = env_mono_ns(loop_env(s->loop)) + s->options->timeout_ns;
-	while (!err && (a->count == 0 || w.printed < a->count))
-		err = step(&w);
+	err = step_until_done(&w);
 	path_tracker_release(&w.tracker);
 	if (err == ERR_IDENTITY && a->found.source)
 		return cli_error(CLI_FAILED, "%s now leads out of the store", a->path);
@@ -235,6 +275,7 @@ int cmd_watch(int argc, char **argv)
 	int c, rc = -1;
 
 	cli_client_options_init(&a.o);
+	a.o.noatime = true;
 	while (rc < 0 && (c = getopt_long(argc, argv, "n:k:" CLI_CLIENT_SHORT, longs, NULL)) != -1)
 		rc = option(&a, argv, longs, c);
 	if (rc < 0)

@@ -140,6 +140,8 @@ static void ask(struct paxos *p, uint64_t first)
 	m->first = first;
 	p->learn_first = first;
 	p->learn_ns = u64_add(p->now_ns, wait + paxos__random(p, wait / 4));
+	if (p->state == PAXOS_ST_FOLLOWER) /* on a slow link, each request may bring another copy */
+		p->learn_ns = u64_max(p->learn_ns, p->slow_ns);
 	p->learn_tries++;
 	p->learn_wanted = false;
 }
@@ -150,7 +152,7 @@ static void wait_for(struct paxos *p, uint64_t first)
 	CHECK(first > p->commit);
 	CHECK(p->state == PAXOS_ST_FOLLOWER);
 	p->learn_first = first;
-	p->learn_ns = u64_max(p->choked_ns, u64_add(p->now_ns, p->cfg.timing.retransmit));
+	p->learn_ns = u64_max(p->slow_ns, u64_add(p->now_ns, p->cfg.timing.retransmit));
 	p->learn_tries = 0;
 	p->learn_wanted = false;
 }

@@ -72,7 +72,7 @@ void paxos__trickle(struct paxos *p, uint32_t node, uint64_t send_ns)
 		return;
 	q->heard_ns = p->now_ns;
 	if (p->learn_first != 0)
-		p->learn_ns = u64_max(p->learn_ns, u64_max(until_ns, p->choked_ns));
+		p->learn_ns = u64_max(p->learn_ns, u64_max(until_ns, follows ? p->slow_ns : 0));
 	if (p->state == PAXOS_ST_LEADING) {
 		q->ack_ns = p->now_ns;
 	} else if (p->state == PAXOS_ST_CATCHING_UP ||

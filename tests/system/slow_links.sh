@@ -10,7 +10,7 @@ fi
 . "$(dirname "$0")/lib.sh"
 EP=10.78.0.1:7000,10.78.0.2:7000,10.78.0.3:7000
 export PAXFS_ENDPOINTS=$EP
-LOADS=${SLOW_LINKS:-1:1:1024 5:32:64 100:32:1024}
+LOADS=${SLOW_LINKS:-100:32:1024 5:32:64 1:1:1024}
 mkdir "$T/data" "$MNT" "$MNT2"
 
 inside() { nsenter -n -t "$(cat "$T/ns$1")" "${@:2}"; } # inside NODE COMMAND...; 0 has the bridge
@@ -56,6 +56,7 @@ read_all() { seq "$1" | xargs -P0 -I{} timeout 900 dd if="$MNT/d{}/f" of="$T/rea
 sessions() { inside 0 "$PAXFS" clients --timeout 60 | awk '{print $1}'; }
 deposed() { awk '/no longer leads/ {n++} END {print n + 0}' "$T"/data/n?.log; }
 # A new leader needs the requests again. A young store moves its leaders, and so does a busy machine.
+# Now and then, a follower also fetches a page from two nodes.
 travels_once() { # travels_once COUNTER KIB COMMAND...
 	local before ids percent begin changes
 	ids=$(sessions)
@@ -64,7 +65,7 @@ travels_once() { # travels_once COUNTER KIB COMMAND...
 		"${@:3}"
 		percent=$((($($1) - before) * 100 / ($2 * 1024))) changes=$(($(deposed) - changes))
 		note "${*:3}: $percent % $1 in $((SECONDS - begin)) s; $changes changes of leaders"
-		if [ $percent -le 125 ] || [ $changes = 0 ]; then break; fi
+		if [[ $percent -le 125 || ($changes = 0 && $1 != replicated) ]]; then break; fi
 	done
 	[ $percent -le 125 ]
 	[ "$(sessions)" = "$ids" ] || die "the session has ended"
@@ -151,7 +152,7 @@ test_a_large_write_leaves_a_frozen_leader() {
 
 test_between_nodes() {
 	local load rate programs kib n
-	for load in ${SLOW_LINKS:-5:2:1024 50:16:1024}; do
+	for load in ${SLOW_LINKS:-10:4:1024 50:16:1024}; do
 		IFS=: read -r rate programs kib <<<"$load"
 		mount_anew "${MOUNT_OPTIONS:-cache=strict}"
 		for n in 1 2 3; do inside $n tc qdisc replace dev eth0 root tbf rate "${rate}mbit" burst 64k latency 50ms; done

@@ -6,6 +6,10 @@
 # shellcheck source=tests/system/space_lib.sh
 . "$(dirname "$0")/space_lib.sh"
 
+# Connections to a loopback address would bypass the shaped link.
+ip address add 192.0.2.1/32 dev lo
+at() { echo "192.0.2.1:$((7400 + $1))"; }
+
 nodes() { kill "-$1" "$(pid_of n1)" "$(pid_of n2)" "$(pid_of n3)"; }
 signal_mount() { kill "-$1" "$(pid_of mount2)"; }
 is_unmounted() { ! grep -q " $MNT2 fuse" /proc/mounts; }
@@ -64,6 +68,38 @@ test_start() {
 	mkdir "$T/sbin" "$MNT2"
 	ln -s "$PAXFS" "$T/sbin/umount.fuse.paxfs"
 }
+
+# This comes first: the losses of later tests would show, too.
+has_claims() { [ "$(mount_figure "$MNT2" claims)" -gt 0 ]; }
+counts_a_loss() { px bundle "$T/bundle.tar.gz" && tar -xOf "$T/bundle.tar.gz" | grep -a '^paxfs_mounts_with_lost_changes 1'; }
+test_a_loss_shows_in_syslog_health_and_metrics() {
+	local writer session
+	new_dir loss
+	mount --mkdir -t tmpfs dev "$T/dev" # a /dev with the test's own syslog daemon
+	cp -a /dev/{fuse,null,urandom,stdin,fd} "$T/dev"
+	mount --move "$T/dev" /dev
+	trap 'umount -l /dev' EXIT
+	perl -MSocket -e 'socket S, AF_UNIX, SOCK_DGRAM, 0; bind S, pack_sockaddr_un "/dev/log" or die; $| = 1;
+		print "$_\n" while defined recv S, $_, 4096, 0' >"$T/syslog" 3>&- &
+	remember syslog $!
+	until_true 10 test -S /dev/log
+	MOUNT_OPTIONS=cache=fsync second_mount
+	remember mount2 "$(pgrep -of "mount $EP $MNT2")"
+	perl -e 'open F, ">", shift or die; 1 while syswrite F, "x"' "$H/f" 3>&- &
+	writer=$!
+	for _ in {1..20}; do # the queue may happen to be empty
+		session=$(px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1)
+		until_true 30 has_claims
+		px clients --evict "$session"
+		if until_true 5 gone $writer; then break; fi
+	done
+	until_true 30 grep -E "^<27>paxfs\[$(pid_of mount2)\]: lost recent changes of /loss/f$" "$T/syslog"
+	soon holds health 'any(.findings[]; .trouble == "lost-changes")'
+	counts_a_loss
+	exits 1 'has lost [0-9]+ change' px umount "$MNT2"
+	is_unmounted
+}
+
 test_umount_waits_and_df_does_not() {
 	begin
 	strand
@@ -176,35 +212,5 @@ test_only_a_fatal_signal_interrupts_fsync() {
 	nodes CONT
 	wait "${pids[0]}"
 	wait "${pids[1]}"
-}
-
-has_claims() { [ "$(mount_figure "$MNT2" claims)" -gt 0 ]; }
-counts_a_loss() { px bundle "$T/bundle.tar.gz" && tar -xOf "$T/bundle.tar.gz" | grep -a '^paxfs_mounts_with_lost_changes 1'; }
-test_a_loss_shows_in_syslog_health_and_metrics() {
-	local writer session
-	new_dir loss
-	mount --mkdir -t tmpfs dev "$T/dev" # a /dev with the test's own syslog daemon
-	cp -a /dev/{fuse,null,urandom,stdin,fd} "$T/dev"
-	mount --move "$T/dev" /dev
-	trap 'umount -l /dev' EXIT
-	perl -MSocket -e 'socket S, AF_UNIX, SOCK_DGRAM, 0; bind S, pack_sockaddr_un "/dev/log" or die; $| = 1;
-		print "$_\n" while defined recv S, $_, 4096, 0' >"$T/syslog" 3>&- &
-	remember syslog $!
-	until_true 10 test -S /dev/log
-	MOUNT_OPTIONS=cache=fsync second_mount
-	remember mount2 "$(pgrep -of "mount $EP $MNT2")"
-	perl -e 'open F, ">", shift or die; 1 while syswrite F, "x"' "$H/f" 3>&- &
-	writer=$!
-	for _ in {1..20}; do # the queue may happen to be empty
-		session=$(px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1)
-		until_true 30 has_claims
-		px clients --evict "$session"
-		if until_true 5 gone $writer; then break; fi
-	done
-	until_true 30 grep -E "^<27>paxfs\[$(pid_of mount2)\]: lost recent changes of /loss/f$" "$T/syslog"
-	soon holds health 'any(.findings[]; .trouble == "lost-changes")'
-	counts_a_loss
-	exits 1 'has lost [0-9]+ change' px umount "$MNT2"
-	is_unmounted
 }
 run_tests

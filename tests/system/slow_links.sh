@@ -35,7 +35,7 @@ limit() { # limit MBITS: of the mounts' link, in both directions
 bytes_of() { awk '/Sent/ {print $2; exit}'; }
 sent() { tc -s qdisc show dev near | bytes_of; }
 received() { inside 0 tc -s qdisc show dev far | bytes_of; }
-replicated() { for n in 1 2 3; do inside $n tc -s qdisc show dev eth0 | bytes_of; done | jq -s add; }
+replicated() { for n in 1 2 3; do inside "$n" tc -s qdisc show dev eth0 | bytes_of; done | jq -s add; }
 has_replicated() { [ "$(replicated)" -ge "$1" ]; }
 
 mount_anew() { # mount_anew OPTIONS
@@ -155,9 +155,9 @@ test_between_nodes() {
 	for load in ${SLOW_LINKS:-10:4:1024 50:16:1024}; do
 		IFS=: read -r rate programs kib <<<"$load"
 		mount_anew "${MOUNT_OPTIONS:-cache=strict}"
-		for n in 1 2 3; do inside $n tc qdisc replace dev eth0 root tbf rate "${rate}mbit" burst 64k latency 50ms; done
+		for n in 1 2 3; do inside "$n" tc qdisc replace dev eth0 root tbf rate "${rate}mbit" burst 64k latency 50ms; done
 		travels_once replicated $((2 * programs * kib)) write_all "$programs" "$kib"
-		for n in 1 2 3; do inside $n tc qdisc del dev eth0 root; done
+		for n in 1 2 3; do inside "$n" tc qdisc del dev eth0 root; done
 		head -c "${kib}K" "$T/source" | cmp - "$MNT2/d$programs/f"
 	done
 }
@@ -168,7 +168,7 @@ test_an_election_ends_on_slow_links() {
 	mount_anew cache=strict
 	: >"$MNT/d1/f"
 	node=$(leader_of "$(group_of "$MNT/d1/f")")
-	for n in 1 2 3; do inside $n tc qdisc replace dev eth0 root tbf rate 5mbit burst 64k latency 50ms; done
+	for n in 1 2 3; do inside "$n" tc qdisc replace dev eth0 root tbf rate 5mbit burst 64k latency 50ms; done
 	before=$(replicated)
 	timeout 90 dd if="$T/source" of="$MNT/d1/f" bs=1M count=2 status=none &
 	until_true 30 has_replicated $((before + 300000))

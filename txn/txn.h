@@ -345,4 +345,9 @@ static inline int txn_exec(struct txn_executor *x, const struct txn_mini *m, str
 	return x->exec(x, m, r);
 }
 
+/* As the limit of a SCAN_KEYS without mutations: TXN_SCAN_ITEMS_MAX keys, and the store may send a
+ * *tally* instead. That is one item with the last key and TXN_VERSION_OUTLINE. Its value is the
+ * number of keys, 4 bytes little-endian. Snapshots and nodes before 0.5 send the keys. */
+#define TXN_SCAN_TALLY 0x80001001u
+
 #endif

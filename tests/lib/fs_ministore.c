@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/fs_fixture.h"
-#include "txn/tally.h"
 
 static int fsx_rec_cmp(struct fsx_rec *a, struct fsx_rec *b)
 {

@@ -1,7 +1,6 @@
-/* Answers a scan of keys with their number (txn/tally.h). It reads no block. */
+/* Answers a scan of keys with their number (TXN_SCAN_TALLY). It reads no block. */
 #include "base/bytes.h"
 #include "txn/machine/tsm_internal.h"
-#include "txn/tally.h"
 
 struct tally {
 	struct buf last;

@@ -1,6 +1,5 @@
 /* st_blocks of large files with holes. */
 #include "tests/lib/fs_case.h"
-#include "txn/tally.h"
 
 #define SECTORS (BLOCK_SIZE / 512)
 

@@ -5,7 +5,6 @@
 #include "kv/replica/store_engine.h"
 #include "tests/lib/kv_engine_cells.h"
 #include "tests/lib/txn_hand.h"
-#include "txn/tally.h"
 
 #define KEYS 8u
 

@@ -10,7 +10,7 @@
 #define STATFS_BRIEF (100 * NS_PER_MS) /* the same, while figures change or little is left */
 #define OTHERS_MAX   (1ull << 30)      /* bytes that other mounts may have written since the figures */
 #define OTHERS_NS    4u		       /* in which they may write one */
-#define STATFS_WAIT  (2 * NS_PER_S) /* for newer figures */
+#define STATFS_WAIT  (1500 * NS_PER_MS) /* for newer figures */
 #define STATFS_STEP  (2 * NS_PER_MS)
 
 /* The counter: numbers that were given out, to inodes and to contents, or are in some mount's hand. */

@@ -27,7 +27,7 @@
 #define MOUNT_DIR_NS NS_PER_S /* -o cache=close: the kernel keeps directories so long */
 
 /* df and its like look at every mounted root: they must not hang where the store is away. */
-#define MOUNT_ROOT_NS	  (2 * NS_PER_S)
+#define MOUNT_ROOT_NS	  (1500 * NS_PER_MS)
 #define MOUNT_ROOT_AGAIN_NS (100 * NS_PER_MS) /* the next looks, until there is an answer again */
 
 #define MOUNT_STATS_MAX	  768u		/* bytes of mount__inodes_describe */

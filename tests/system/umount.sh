@@ -103,7 +103,7 @@ test_a_loss_shows_in_syslog_health_and_metrics() {
 test_umount_waits_and_df_does_not() {
 	begin
 	strand
-	timeout 5 df "$MNT2"
+	timeout 3 df "$MNT2"
 	outwaits 3 umount -i "$MNT2"
 }
 test_the_helper_waits() {

@@ -386,7 +386,7 @@ FSC_CASE(figures_of_a_store_that_is_down)
 	CHECK_OK(fiber_sleep(10 * NS_PER_S));
 	before = m->x->now_ns;
 	CHECK_OK(fs_statfs(m->fs, &s));
-	CHECK_TRUE(m->x->now_ns - before <= 3 * NS_PER_S);
+	CHECK_TRUE(m->x->now_ns - before <= 1600 * NS_PER_MS);
 	CHECK_U64_EQ(s.blocks * s.block_size, GIB);
 	CHECK_OK(fiber_sleep(100 * NS_PER_S));
 	m->fs->b.space = NULL;
@@ -402,7 +402,7 @@ FSC_CASE(figures_of_a_store_that_never_answered)
 	m->fs->b.space = no_answer;
 	CHECK_ERR(fs_statfs(m->fs, &s), ERR_TIMEOUT);
 	CHECK_ERR(fs_statfs(m->fs, &s), ERR_TIMEOUT); /* does not wait anew */
-	CHECK_TRUE(m->x->now_ns - before <= 3 * NS_PER_S);
+	CHECK_TRUE(m->x->now_ns - before <= 1600 * NS_PER_MS);
 	CHECK_OK(fiber_sleep(100 * NS_PER_S));
 	m->fs->b.space = little_room;
 	CHECK_OK(fs_statfs(m->fs, &s));

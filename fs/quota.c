@@ -189,6 +189,7 @@ void fs__add_intent(struct txn_mini *m, struct slice beside, enum intent intent)
 {
 	uint8_t key[INTENT_KEY_SIZE];
 
+	CHECK(beside.p && beside.len >= 2);
 	txn_if_absent(m, intent_key(key, beside, intent));
 }
 

@@ -57,7 +57,7 @@ test_start() {
 	cp -a --sparse=always "$T/disk/data" "$T/disk/sound"
 }
 
-round() { # round COMMAND FAMILY LEVEL BLOCK
+round() { # round COMMAND FAMILY LEVEL BLOCK [TRY]
 	local file at n
 	echo "round $*"
 	clear_away 2>/dev/null
@@ -72,12 +72,16 @@ round() { # round COMMAND FAMILY LEVEL BLOCK
 	perl -e 'open(my $f, "+<", $ARGV[0]) or die $!; sysseek($f, $ARGV[1], 0); sysread($f, my $byte, 1);
 		sysseek($f, -1, 1); syswrite($f, $byte ^ "\1") or die $!' "$file" "$at"
 	"$1"
-	until_true 30 grep -q 'replica is damaged' "$T/data/n$LEADER.log"
+	if until_true 10 grep -q 'replica is damaged' "$T/data/n$LEADER.log"; then return; fi
+	[ "${5:-1}" -lt 3 ] # the leader may have changed before the scan
+	round "${@:1:4}" $((${5:-1} + 1))
 }
 rounds() { # rounds COMMAND FIRST_LEVEL FAMILY FAMILY
 	local block level families=("${@:3}")
 	for block in 0 1 2; do
 		for level in $(sized $((($2 + 2 * block) % 7)) "0 1 2 3 4 5 6"); do
+			# The start has read and cached the first block of each table on level 0.
+			[ "$level$block" != 00 ] || continue
 			round "$1" "${families[(level + block) % 2]}" "$level" $block
 		done
 	done

@@ -1,5 +1,6 @@
 /* For the controller of quotas: what the orphans cost that wait in a batch, and that no mount is
  * known to hold (docs/internals/quotas.md). It only reads. */
+#include "base/u64.h"
 #include "fs/hold/hold.h"
 #include "fs/quota.h"
 #include "fs/volume.h"
@@ -8,6 +9,7 @@
 #define PAUSE_EACH_NS (5 * NS_PER_US)	  /* and more for each queued orphan */
 #define PASS_NS	      NS_PER_S		  /* then the next pass weighs the rest */
 #define AGAIN_NS      NS_PER_S
+#define AGAIN_NS_MAX  (600 * NS_PER_S)
 #define FAILED_NS     (10 * NS_PER_S)	  /* so that one silent group delays no other */
 #define ORPHANS_MAX   (1u << 20)	  /* further ones go on counting */
 
@@ -17,6 +19,7 @@ struct queued {
 	uint64_t pass;	 /* the last that found it in a batch, and without a hold */
 	uint64_t due_ns; /* when to weigh it */
 	struct volume_size size;
+	bool weighed;
 	UT_hash_handle hh;
 };
 
@@ -88,7 +91,7 @@ static int may_read(struct tally *t, const struct queued *q, uint16_t place)
 	uint32_t group;
 	int err;
 
-	if (t->full[volume_of(q->ino) - VOLUME_FIRST] && q->size.bytes == 0)
+	if (t->full[volume_of(q->ino) - VOLUME_FIRST] && !q->weighed)
 		return 0;
 	fs__key_head(&k, place, q->ino, FS_KIND_INODE);
 	group = t->fs->b.group_of(t->fs->b.ctx, fs__key_slice(&k));
@@ -101,7 +104,7 @@ static int may_read(struct tally *t, const struct queued *q, uint16_t place)
  * again, in a tenth of the time. */
 static void weigh(struct tally *t, struct queued *q)
 {
-	uint64_t data_id = 0, begun_ns = env_mono_ns(t->fs->b.env), took_ns;
+	uint64_t data_id = 0, begun_ns = env_mono_ns(t->fs->b.env), again_ns;
 	struct fs_stripe_set far = {0};
 	struct volume_size size = {0};
 	int err = may_read(t, q, fs__place(q->ino));
@@ -118,9 +121,10 @@ static void weigh(struct tally *t, struct queued *q)
 		err = fs__weigh_data(t->fs, q->data_id, &size);
 	if (!err)
 		q->size = size;
-	took_ns = env_mono_ns(t->fs->b.env) - begun_ns;
+	q->weighed |= !err;
+	again_ns = AGAIN_NS + 10 * (env_mono_ns(t->fs->b.env) - begun_ns) * t->listed;
 	if (err != ERR_WOULD_BLOCK)
-		q->due_ns = begun_ns + (err ? FAILED_NS : AGAIN_NS + 10 * took_ns * t->listed);
+		q->due_ns = begun_ns + (err ? FAILED_NS : u64_min(again_ns, AGAIN_NS_MAX));
 }
 
 /* Forgets the orphans that this pass has not found. */

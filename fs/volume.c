@@ -195,13 +195,15 @@ int fs_statfs_at(struct fs *fs, fs_ino ino, struct fs_statfs *out)
 {
 	const struct fs_gauge *g;
 	uint64_t used;
+	bool silent;
 	int err = fs_statfs(fs, out);
 
 	fs = fs->live ? fs->live : fs;
 	if (err || !volume_of(ino) || !fs->b.client)
 		return err;
 	g = gauge_of(fs, volume_of(ino));
-	if ((!g->at_ns || env_mono_ns(fs->b.env) > g->at_ns + STATFS_NS) &&
+	silent = fs->space.asking || fs->space.err; /* then df has waited long enough */
+	if ((!g->at_ns || (!silent && env_mono_ns(fs->b.env) > g->at_ns + STATFS_NS)) &&
 	    refresh(fs, volume_of(ino), g->at_ns ? KV_VOLUMES_NS : STALE_NS) == ERR_INTERRUPTED)
 		return ERR_INTERRUPTED;
 	if (!g->used.inodes)

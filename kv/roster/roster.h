@@ -13,7 +13,7 @@
 #define KV_LEVEL_SHARDS 3u /* from here on groups are born, and shards move */
 #define KV_LEVEL_SCRUB	3u /* from here on a log may have CHECK commands */
 #define KV_LEVEL_CLAIMS 4u /* from here on a session may claim a place */
-#define KV_LEVEL_5	5u /* what it adds: docs/internals/membership.md */
+#define KV_LEVEL_5	5u /* from here on a command may carry its leader's verdict of fullness */
 
 #define KV_LABEL_SIZE 64u /* "rack=a", NUL included */
 

@@ -21,6 +21,7 @@
  *   tsm_pages.c        moves of places: journal, pages, clean-up
  *   tsm_holdings.c     the places that it owns
  *   tsm_usage.c        counters of volumes
+ *   tsm_admit.c        what a full volume or store still takes
  *   tsm_claims.c       claims: the table, CLAIM, RELEASE, the bar
  *   tsm_parked.c       claims: who waits for one, and how its holder hears of that
  *   tsm_deadlock.c     probes

@@ -64,7 +64,7 @@ void paxos__trickle(struct paxos *p, uint32_t node, uint64_t send_ns)
 	q->trickles_ns = send_ns;
 	if (q->trickles >= SLOW_TRICKLES)
 		p->slow_ns = u64_add(p->now_ns, SLOW_NS);
-	if (q->trickles >= CHOKED_TRICKLES)
+	if (q->trickles >= CHOKED_TRICKLES && (!follows || p->leader == node || p->leader == 0))
 		p->choked_ns = u64_add(p->now_ns, PAXOS_CHOKED_NS);
 	if (follows && p->leader == node)
 		hear_leader(p, send_ns);

@@ -54,6 +54,19 @@ static void a_choked_link_may_pause_for_three_seconds(void)
 	CHECK_TRUE(hand_count(&h, PAXOS_PREVOTE, 3) > 0);
 }
 
+static void a_choked_link_to_another_follower_does_not_delay_failover(void)
+{
+	struct paxos_event ev = {.kind = PAXOS_EV_TRICKLE, .trickle = {3, HAND_MS}};
+
+	follow_node_1();
+	for (unsigned i = 0; i < 40; i++)
+		CHECK_OK(hand_step(&h, &ev));
+	ev.trickle.node = 1;
+	CHECK_OK(hand_step(&h, &ev));
+	hand_run(&h, 700 * HAND_MS);
+	CHECK_TRUE(hand_count(&h, PAXOS_PREVOTE, 3) > 0);
+}
+
 static void later_messages_of_other_groups_do_not_speak_for_the_leader(void)
 {
 	follow_node_1();
@@ -104,6 +117,7 @@ static void nobody_interrupts_a_candidate_that_receives_a_large_promise(void)
 static const struct check_test tests[] = {
 	T(a_follower_answers_until_the_bytes_stop),
 	T(a_choked_link_may_pause_for_three_seconds),
+	T(a_choked_link_to_another_follower_does_not_delay_failover),
 	T(later_messages_of_other_groups_do_not_speak_for_the_leader),
 	T(a_leader_stays_but_its_lease_ends),
 	T(nobody_interrupts_a_candidate_that_receives_a_large_promise),

@@ -7,7 +7,7 @@
 #include "txn/machine/tsm.h"
 
 #define RENEWALS_MAX 24u /* of a deadline, each after half a timeout */
-#define SLOW_CANCEL_NS (20 * NS_PER_S) /* instead of CANCEL_NS, on a congested link */
+#define SLOW_CANCEL_NS (20 * NS_PER_S) /* instead of CANCEL_NS, behind a slow link */
 #define HOME_BLOCKS_MIN 4u  /* with fewer, the first mutation chooses the coordinator */
 
 uint64_t kv__deadline(const struct kv_client *c)
@@ -80,13 +80,16 @@ uint64_t kv__mark(const struct kv_client *c)
 
 /* A request whose fate is not known any more: ask for its cancellation. Whichever is executed first,
  * request or CANCEL, is the result. The interrupt that led here has been heard; another one ends the
- * wait, and so does time. */
+ * wait, and so does time. While the group has a leader, a large request may be on a slow link to its
+ * followers. ERR_OUTCOME: even the long wait has passed. */
 static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply,
 		  struct slice *body)
 {
 	struct kv_client *c = w->c;
 	struct kv_call call = {.group = group, .type = KV_EXEC, .urgent = true};
 	uint64_t wait_ns = kv__is_congested(c->cfg.transport) ? SLOW_CANCEL_NS : CANCEL_NS;
+	uint64_t end_ns = env_mono_ns(c->cfg.env) + SLOW_CANCEL_NS, redirects;
+	bool large = w->parts[0].body.len >= KV_LARGE_CALL_BYTES;
 	struct buf cancel = BUF_INIT;
 	bool unknown = true;
 	int err;
@@ -94,9 +97,14 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 	fiber_interrupt_clear();
 	tsm_command_cancel(&cancel, w->client, w->sequence, why);
 	call.request = buf_slice(&cancel);
-	err = buf_ok(&cancel) ? kv__call(c, &call, env_mono_ns(c->cfg.env) + wait_ns, &unknown,
-					 reply, body)
-			      : ERR_NOMEM;
+	do {
+		redirects = c->stats.redirects;
+		err = buf_ok(&cancel) ? kv__call(c, &call, env_mono_ns(c->cfg.env) + wait_ns,
+						 &unknown, reply, body)
+				      : ERR_NOMEM;
+		if (err == ERR_TIMEOUT && env_mono_ns(c->cfg.env) >= end_ns)
+			err = ERR_OUTCOME;
+	} while (err == ERR_TIMEOUT && large && (c->leader[group] || c->stats.redirects != redirects));
 	buf_release(&cancel);
 	return err;
 }
@@ -138,7 +146,7 @@ static int send_request(struct kv_write *w, struct tsm_request q, struct buf *re
 			fiber_interrupt(fiber_self());
 		return 0;
 	}
-	if (err == ERR_INTERRUPTED)
+	if (err == ERR_INTERRUPTED && (fate != ERR_OUTCOME || w->m->no_deadline))
 		return err;
 	if (fate == ERR_ACCESS)
 		return ERR_OUTCOME;

@@ -32,6 +32,10 @@ limit() { # limit MBITS: of the mounts' link, in both directions
 	tc qdisc replace dev near root tbf rate "$1mbit" burst 64k latency 50ms
 	inside 0 tc qdisc replace dev far root tbf rate "$1mbit" burst 64k latency 50ms
 }
+limit_nodes() { # limit_nodes MBITS: that each node sends
+	local n
+	for n in 1 2 3; do inside "$n" tc qdisc replace dev eth0 root tbf rate "$1mbit" burst 64k latency 50ms; done
+}
 bytes_of() { awk '/Sent/ {print $2; exit}'; }
 sent() { tc -s qdisc show dev near | bytes_of; }
 received() { inside 0 tc -s qdisc show dev far | bytes_of; }
@@ -122,17 +126,6 @@ test_a_queue_holds_up_others_briefly() {
 	cmp "$T/part" "$MNT2/d1/queued"
 }
 
-# The cancellation must pass its request, or the repeated call would append the data again.
-test_an_interrupted_append_happens_once() {
-	mount_anew cache=strict
-	limit 1
-	perl -e 'open(F, ">>", $ARGV[0]) or die; $SIG{ALRM} = sub {}; alarm 1;
-		print syswrite(F, "x" x 800000) // 0' "$MNT/d1/log" >"$T/written"
-	limit 10000
-	echo >>"$MNT/d1/log"
-	[ "$(stat -c %s "$MNT2/d1/log")" = $(($(cat "$T/written") + 1)) ]
-}
-
 test_a_large_write_leaves_a_frozen_leader() {
 	local node begin ms
 	mount_anew cache=strict
@@ -150,12 +143,30 @@ test_a_large_write_leaves_a_frozen_leader() {
 	until_true 30 "$PAXFS" status
 }
 
+# After EINTR a program repeats its call, so the data must not arrive later.
+interrupt_append() { # interrupt_append COMMAND...: that slows a link down
+	mount_anew cache=strict
+	: >"$MNT/d1/log"
+	"$@"
+	perl -e 'open(F, ">>", $ARGV[0]) or die; $SIG{ALRM} = sub {}; alarm 1;
+		print syswrite(F, "x" x 800000) // ($!{EINTR} ? 0 : "unknown")' "$MNT/d1/log" >"$T/written"
+	limit 10000
+	limit_nodes 10000
+	echo >>"$MNT/d1/log"
+	note "$*: write returned $(cat "$T/written")"
+	grep -q unknown "$T/written" || [ "$(stat -c %s "$MNT2/d1/log")" = $(($(cat "$T/written") + 1)) ]
+}
+test_an_interrupted_append_happens_once() {
+	interrupt_append limit 1
+	interrupt_append limit_nodes 2
+}
+
 test_between_nodes() {
 	local load rate programs kib n
 	for load in ${SLOW_LINKS:-10:4:1024 50:16:1024}; do
 		IFS=: read -r rate programs kib <<<"$load"
 		mount_anew "${MOUNT_OPTIONS:-cache=strict}"
-		for n in 1 2 3; do inside "$n" tc qdisc replace dev eth0 root tbf rate "${rate}mbit" burst 64k latency 50ms; done
+		limit_nodes "$rate"
 		travels_once replicated $((2 * programs * kib)) write_all "$programs" "$kib"
 		for n in 1 2 3; do inside "$n" tc qdisc del dev eth0 root; done
 		head -c "${kib}K" "$T/source" | cmp - "$MNT2/d$programs/f"
@@ -164,11 +175,11 @@ test_between_nodes() {
 
 # The new leader must collect a large entry, and then send it.
 test_an_election_ends_on_slow_links() {
-	local before begin=$SECONDS n node
+	local before begin=$SECONDS node
 	mount_anew cache=strict
 	: >"$MNT/d1/f"
 	node=$(leader_of "$(group_of "$MNT/d1/f")")
-	for n in 1 2 3; do inside "$n" tc qdisc replace dev eth0 root tbf rate 5mbit burst 64k latency 50ms; done
+	limit_nodes 5
 	before=$(replicated)
 	timeout 90 dd if="$T/source" of="$MNT/d1/f" bs=1M count=2 status=none &
 	until_true 30 has_replicated $((before + 300000))

@@ -70,6 +70,7 @@ static uint32_t pick_node(struct kv_client *c, uint32_t group)
  * at once. A hint to a node that just failed is older than the failure. */
 static bool learn_leader(struct kv_client *c, uint32_t group, uint32_t node, uint32_t hint)
 {
+	c->hints[group] += hint != 0;
 	if (hint && hint != node && node_address(c, hint) && !is_suspect(c, hint)) {
 		c->leader[group] = hint;
 		c->stats.redirects++;

@@ -81,14 +81,15 @@ uint64_t kv__mark(const struct kv_client *c)
 /* A request whose fate is not known any more: ask for its cancellation. Whichever is executed first,
  * request or CANCEL, is the result. The interrupt that led here has been heard; another one ends the
  * wait, and so does time. While the group has a leader, a large request may be on a slow link to its
- * followers. ERR_OUTCOME: even the long wait has passed. */
+ * followers. ERR_OUTCOME: such a request may well be executed yet. */
 static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply,
 		  struct slice *body)
 {
 	struct kv_client *c = w->c;
 	struct kv_call call = {.group = group, .type = KV_EXEC, .urgent = true};
 	uint64_t wait_ns = kv__is_congested(c->cfg.transport) ? SLOW_CANCEL_NS : CANCEL_NS;
-	uint64_t end_ns = env_mono_ns(c->cfg.env) + SLOW_CANCEL_NS, redirects;
+	uint64_t end_ns = env_mono_ns(c->cfg.env) + SLOW_CANCEL_NS;
+	uint32_t hints;
 	bool large = w->parts[0].body.len >= KV_LARGE_CALL_BYTES;
 	struct buf cancel = BUF_INIT;
 	bool unknown = true;
@@ -98,13 +99,15 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 	tsm_command_cancel(&cancel, w->client, w->sequence, why);
 	call.request = buf_slice(&cancel);
 	do {
-		redirects = c->stats.redirects;
+		hints = c->hints[group];
 		err = buf_ok(&cancel) ? kv__call(c, &call, env_mono_ns(c->cfg.env) + wait_ns,
 						 &unknown, reply, body)
 				      : ERR_NOMEM;
 		if (err == ERR_TIMEOUT && env_mono_ns(c->cfg.env) >= end_ns)
 			err = ERR_OUTCOME;
-	} while (err == ERR_TIMEOUT && large && (c->leader[group] || c->stats.redirects != redirects));
+	} while (err == ERR_TIMEOUT && large && (c->leader[group] || c->hints[group] != hints));
+	if (err == ERR_TIMEOUT && large && why == ERR_INTERRUPTED)
+		err = ERR_OUTCOME;
 	buf_release(&cancel);
 	return err;
 }
@@ -148,6 +151,8 @@ static int send_request(struct kv_write *w, struct tsm_request q, struct buf *re
 	}
 	if (err == ERR_INTERRUPTED && (fate != ERR_OUTCOME || w->m->no_deadline))
 		return err;
+	if (err == ERR_INTERRUPTED) /* the caller must not wait again */
+		fiber_interrupt(fiber_self());
 	if (fate == ERR_ACCESS)
 		return ERR_OUTCOME;
 	return fate == ERR_NOSPACE ? ERR_TIMEOUT : fate; /* not "no": the request may be executed yet */

@@ -62,6 +62,7 @@ struct kv_client {
 	uint64_t heard_ns[NODES_MAX];	/* when the node answered last, whatever it was */
 	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
 	uint64_t probe_ns[GROUPS_MAX];	 /* until then no overdue call asks who leads */
+	uint32_t hints[GROUPS_MAX];	 /* answers that have named a leader, suspect or not */
 	struct kv_window window;
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */

@@ -82,6 +82,21 @@ static uint64_t merge(struct page *pages, uint32_t count, uint64_t slots_max, bo
 	return slots;
 }
 
+/* Without a majority, the highest ballot of @slot may belong to an entry that was never chosen. */
+static int check_unconfirmed(const struct kv_rescue *r, uint32_t group, uint64_t slot, struct msg *m)
+{
+	const struct kv_rescue_group *g = &r->groups[group];
+	const struct kv_survivor *ahead = kv_rescue_survivor(r, g->ahead);
+
+	if (!ahead || g->fate == KV_FATE_INTACT || slot > ahead->remains[group].commit)
+		return 0;
+	return msg_set(m, ERR_CONDITION,
+		       "group %u: node %u cannot read slot %llu of its log, which node %u needs. "
+		       "To keep the newer, damaged copy, stop node %u and add it to --dead; to lose "
+		       "the changes from that slot on, do so with node %u",
+		       group, g->ahead, (unsigned long long)slot, g->heir, g->heir, g->ahead);
+}
+
 /* The heir listens to all of its epoch, and the rescue takes the place of a STOP that they have. Other
  * members copy the heir. */
 static int next_page(const struct kv_rescue *r, const struct kv_survivor *to, uint32_t group,
@@ -91,7 +106,7 @@ static int next_page(const struct kv_rescue *r, const struct kv_survivor *to, ui
 	const struct kv_remains *x = &to->remains[group];
 	struct kv_rescue_request q = {KV_RESCUE_READ, .group = group, .slot = x->commit + 1};
 	struct page *pages = mem_must_alloc(sizeof(*pages) * r->survivor_count);
-	bool is_heir = to->look.node == g->heir;
+	bool is_heir = to->look.node == g->heir, confirmed = false;
 	uint32_t count = 0;
 	int err = 0;
 
@@ -101,8 +116,11 @@ static int next_page(const struct kv_rescue *r, const struct kv_survivor *to, ui
 		err = rescue__call(r, s, q, &pages[count].bytes, m);
 		dec_init(&pages[count].rest, buf_slice(&pages[count].bytes));
 		pages[count].salvaged = s->look.salvaged.has[group];
+		confirmed |= pages[count].bytes.len > 0 && s->remains[group].commit >= q.slot;
 		count += pages[count].bytes.len > 0;
 	}
+	if (!err && !confirmed)
+		err = check_unconfirmed(r, group, q.slot, m);
 	buf_reset(out);
 	*slots = merge(pages, count, is_heir ? UINT64_MAX : g->kept - x->commit, !is_heir, out);
 	buf_must(out);

@@ -30,6 +30,7 @@ enum kv_fate {
 struct kv_rescue_group {
 	enum kv_fate fate;
 	uint32_t heir;	   /* whose state goes on; 0: every survivor's replica is damaged */
+	uint32_t ahead;	   /* after a salvage: whose chosen slots the heir must get; or 0 */
 	uint64_t kept;	   /* the last slot that stays */
 	uint64_t chosen;   /* the last slot that a survivor knows to have been chosen */
 	uint64_t clock_ns; /* wall clock of the last change that stays; 0: there is none */

@@ -23,15 +23,19 @@ static bool has_majority(const struct kv_rescue *r, uint32_t group, const struct
 	return 2 * count > m->count;
 }
 
+static bool can_teach(const struct kv_remains *from, const struct kv_remains *to)
+{
+	return from->epoch == to->epoch && from->log_start <= to->commit + 1;
+}
+
 /* A follower may have all entries without knowing that they are chosen. The log of @salvaged then
  * confirms them. */
 static bool can_replace(const struct kv_remains *x, const struct kv_remains *salvaged)
 {
 	if (!x->sound || x->damaged > salvaged->damaged)
-		return x->sound && x->commit > salvaged->commit;
+		return x->sound && x->commit > salvaged->commit && !can_teach(x, salvaged);
 	return x->commit >= salvaged->commit ||
-	       (x->epoch == salvaged->epoch && x->last >= salvaged->commit &&
-		x->commit + 1 >= salvaged->log_start);
+	       (x->last >= salvaged->commit && can_teach(salvaged, x));
 }
 
 /* The state with the most chosen slots, a member's if there is a choice, a damaged one if there is
@@ -69,6 +73,23 @@ static const struct kv_survivor *find_heir(const struct kv_rescue *r, uint32_t g
 	if (best && best->look.salvaged.has[group])
 		whole = find_best(r, group, &best->remains[group]);
 	return whole ? whole : best;
+}
+
+/* The newest copy that can_replace() has passed over, trusting in its log. */
+static uint32_t find_ahead(const struct kv_rescue *r, uint32_t group, const struct kv_survivor *heir)
+{
+	const struct kv_survivor *best = heir;
+	bool salvaged = false;
+
+	RESCUE_FOR_EACH(r, s) {
+		const struct kv_remains *x = &s->remains[group];
+
+		salvaged |= s->look.salvaged.has[group];
+		if (x->sound && x->commit > best->remains[group].commit &&
+		    can_teach(x, &heir->remains[group]))
+			best = s;
+	}
+	return salvaged && best != heir ? best->look.node : 0;
 }
 
 /* A majority of the last epoch has seen each chosen slot. If one of them is a STOP, the dead alone may
@@ -149,6 +170,7 @@ static void plan_group(struct kv_rescue *r, uint32_t group)
 	*g = (struct kv_rescue_group){
 		.fate = KV_FATE_EMPTY, .heir = heir ? heir->look.node : 0, .chosen = g->chosen};
 	g->members = (struct kv_members){heir != NULL, {g->heir}};
+	g->ahead = heir ? find_ahead(r, group, heir) : 0;
 	RESCUE_FOR_EACH(r, s)
 	if (must_copy(s, heir, group))
 		s->remains[group].sound = false; /* it will copy the heir's state */

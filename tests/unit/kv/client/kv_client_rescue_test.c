@@ -1,5 +1,6 @@
 /* Rules of rescue-protocol.md that `paxfs rescue` itself keeps, before five make-believe nodes with one
- * group. A log is written as "1a 2b": ballot and value of each slot, from 1 on. Value S is a STOP. */
+ * group. A log is written as "1a 2b": ballot and value of each slot, from 1 on. Value S is a STOP,
+ * and value ? is unreadable. */
 #include <stdio.h>
 
 #include "base/err.h"
@@ -67,6 +68,8 @@ static void answer(struct node *n, const struct kv_rescue_request *q, struct buf
 		for (uint64_t s = q->slot; s >= n->x.log_start && s <= n->x.last; s++) {
 			const char *e = n->log + 3 * (s - 1);
 
+			if (e[1] == '?')
+				break;
 			kv_relic_encode(out, &(struct kv_relic){e[0], e[1] == 'S', slice_of(e, 2)});
 		}
 		break;
@@ -286,9 +289,55 @@ static void rule_21_a_newer_damaged_copy_stays(void)
 {
 	survives(1, 2, "1a 1x");
 	survives(2, 3, "1a 1b 1c")->damaged = true;
+	nodes[2].x.log_start = 4;
 	has_salvaged(1);
 	CHECK_OK(rescue());
 	CHECK_STR_EQ(said.text, "2! ");
+}
+
+/* Node 2 is a deposed leader: y and z were never chosen. */
+static void rule_22_an_unreadable_log_confirms_nothing(void)
+{
+	survives(1, 4, "1a 1b 2? 2x");
+	survives(2, 1, "1a 1b 1y 1z");
+	has_salvaged(1);
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 1 cannot read slot 3");
+	CHECK_CONTAINS(why.text, "stop node 2 and add it to --dead");
+	nodes[2].up = false;
+	cfg.dead.has[2] = true;
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "2=b 1! ");
+}
+
+static void rule_22_another_log_may_confirm(void)
+{
+	survives(1, 3, "1a 2? 2x");
+	survives(2, 1, "1a 1y 1z");
+	survives(3, 2, "1a 2b")->damaged = true;
+	has_salvaged(1);
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "2=b 2=x 2! ");
+}
+
+static void rule_22_a_damaged_copy_hands_over_its_log(void)
+{
+	survives(1, 1, "1a 1x");
+	survives(2, 3, "1a 1b 1c")->damaged = true;
+	nodes[2].x.log_start = 2;
+	has_salvaged(1);
+	CHECK_OK(rescue());
+	CHECK_STR_EQ(said.text, "1=b 1=c 1! ");
+}
+
+static void rule_22_a_damaged_copy_must_show_its_log(void)
+{
+	survives(1, 1, "1a 1x");
+	survives(2, 2, "1a 2?")->damaged = true;
+	has_salvaged(1);
+	CHECK_ERR(rescue(), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 2 cannot read slot 2");
+	CHECK_STR_EQ(said.text, "");
 }
 
 static void node_2_finds_damage(void)
@@ -487,6 +536,10 @@ static const struct check_test tests[] = {
 	T(rule_21_an_equal_sound_copy_keeps_its_blocks),
 	T(rule_21_a_sound_majority_takes_no_salvaged_entry),
 	T(rule_21_a_newer_damaged_copy_stays),
+	T(rule_22_an_unreadable_log_confirms_nothing),
+	T(rule_22_another_log_may_confirm),
+	T(rule_22_a_damaged_copy_hands_over_its_log),
+	T(rule_22_a_damaged_copy_must_show_its_log),
 	T(rule_04_a_salvaged_heir_needs_consent),
 	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),

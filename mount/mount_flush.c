@@ -51,15 +51,19 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	mount__locks_flush(req, ino, fi, err);
 }
 
-/* Databases take any error of fsync or of a synchronous write for lost data. */
-bool mount__outlasts_signal(const struct mount_request *r)
+/* Databases take any error of fsync or of a synchronous write for lost data. Nor do programs
+ * expect EINTR from open or lseek because a timer has fired. */
+bool mount__outlasts_signal(struct mount_request *r)
 {
 	const struct fuse_in_header *h = r->buf.mem;
 	const struct fuse_write_in *w = (const void *)(h + 1);
 	bool syncs = h->opcode == FUSE_FSYNC || h->opcode == FUSE_FSYNCDIR ||
 		     (h->opcode == FUSE_WRITE && w->flags & (O_DSYNC | O_DIRECT));
 
-	return syncs && mount__queues(r->mount) && !mount__caller_is_killed(r);
+	if (syncs && mount__queues(r->mount))
+		return !mount__caller_is_killed(r);
+	return h->opcode != FUSE_SETLKW && h->opcode != FUSE_IOCTL &&
+	       ++r->signal_rounds < MOUNT_SIGNAL_ROUNDS && mount__caller_goes_on(r);
 }
 
 void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)

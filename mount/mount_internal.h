@@ -22,6 +22,8 @@
  * survive on a disk (SIGSTOP, a handler with SA_RESTART). So a request goes on after it for as long as a
  * store that works needs at most; what ends then is answered with EINTR. */
 #define MOUNT_PATIENCE_NS	(1 * NS_PER_S)
+/* A timer's signal gets so many of these: more than a failover or a silent mount's claim takes. */
+#define MOUNT_SIGNAL_ROUNDS	15u
 #define MOUNT_LEAVE_NS		(3 * NS_PER_S) /* the end of a mount waits so long for the store */
 
 #define MOUNT_DIR_NS NS_PER_S /* -o cache=close: the kernel keeps directories so long */
@@ -168,6 +170,7 @@ struct mount_request {
 	struct mount_view *view; /* NULL: the live tree */
 	struct mount_view_use use;
 	uint64_t interrupted_ns; /* when the kernel said so; 0: it has not */
+	unsigned signal_rounds;
 	TAILQ_ENTRY(mount_request) link;
 	struct trace trace; /* this and the rest: mount_calls.c */
 	uint64_t read_bytes, written_bytes;
@@ -214,7 +217,7 @@ void mount__op_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fus
 void mount__dropped(void *mount, int err, fs_ino ino, const char *name);
 void mount__flushing(void *mount, fs_ino ino, enum fs_flush_event event, int err);
 void mount__flush_last(struct mount *mt); /* from the drainer; a loss goes to mt->err */
-bool mount__outlasts_signal(const struct mount_request *r); /* it syncs, and its caller lives */
+bool mount__outlasts_signal(struct mount_request *r); /* asked after each MOUNT_PATIENCE_NS */
 
 /* ---- mount_queue.c: waiting for changes that are not durable yet ---- */
 bool mount__queues(const struct mount *mt);		/* cache=fsync or cache=close */
@@ -250,9 +253,10 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed nor exiting */
-/* Both are false for a caller that /proc does not show. */
+/* These are false for a caller that /proc does not show. */
 #define MOUNT_CALLER_NAME 16
 bool mount__caller_is_killed(const struct mount_request *r);
+bool mount__caller_goes_on(const struct mount_request *r); /* no signal asks it to end or stop */
 bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME]);
 
 /* ---- mount_init.c ---- */

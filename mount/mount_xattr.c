@@ -104,6 +104,26 @@ bool mount__caller_is_killed(const struct mount_request *r)
 	return strstr(request_status(r, status), "\nSigPnd:") && !survives(status);
 }
 
+static uint64_t signal_set(const char *status, const char *field)
+{
+	const char *line = strstr(status, field);
+
+	return line ? strtoull(line + strlen(field), NULL, 16) : 0;
+}
+
+bool mount__caller_goes_on(const struct mount_request *r)
+{
+	static const int enders[] = {SIGHUP, SIGINT, SIGQUIT, SIGABRT, SIGTERM, SIGTSTP};
+	char text[STATUS_MAX];
+	const char *status = request_status(r, text);
+	uint64_t pending = signal_set(status, "\nSigPnd:") | signal_set(status, "\nShdPnd:");
+
+	for (size_t i = 0; i < sizeof(enders) / sizeof(enders[0]); i++)
+		if (pending >> (enders[i] - 1) & 1)
+			return false;
+	return survives(status);
+}
+
 bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME])
 {
 	char status[STATUS_MAX];

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SQLite and PostgreSQL grow until their volume, or the store, is full. Both then recover, and can be read.
+# PostgreSQL also meets a pause of the store.
 # shellcheck source=tests/system/space_lib.sh
 . "$(dirname "$0")/space_lib.sh"
 # shellcheck source=tests/suites/postgres_lib.sh
@@ -107,5 +108,23 @@ test_postgres_on_a_full_store() {
 	postgres_begins
 	fill "$MNT"
 	postgres_fills_and_recovers
+}
+
+# Each backend's timer signals it ten times a second, also while it waits in fdatasync.
+test_postgres_outlasts_a_pause() {
+	local bench
+	begin fsync tmpfs:600
+	postgres_begins
+	echo "INSERT INTO t VALUES ('a')" >"$DISK/insert"
+	as_pg env PGOPTIONS='-c client_connection_check_interval=100' \
+		pgbench -h "$DISK" -n -c 4 -T 7 -f "$DISK/insert" postgres &
+	bench=$!
+	until_true 30 sql -c 'SELECT 1 / (count(*) / 100) FROM t'
+	freeze "$(pid_of n1)"
+	pass_seconds 4
+	kill -CONT "$(pid_of n1)"
+	wait $bench
+	stop "$A"
+	if grep PANIC "$DISK/server.log"; then die "PostgreSQL has panicked"; fi
 }
 run_tests

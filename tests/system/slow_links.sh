@@ -148,7 +148,8 @@ interrupt_append() { # interrupt_append COMMAND...: that slows a link down
 	mount_anew cache=strict
 	: >"$MNT/d1/log"
 	"$@"
-	perl -e 'open(F, ">>", $ARGV[0]) or die; $SIG{ALRM} = sub {}; alarm 1;
+	perl -e 'open(F, ">>", $ARGV[0]) or die; $SIG{INT} = sub {}; $writer = $$;
+		if (!fork) { sleep 1; kill INT => $writer; exit }
 		print syswrite(F, "x" x 800000) // ($!{EINTR} ? 0 : "unknown")' "$MNT/d1/log" >"$T/written"
 	limit 10000
 	limit_nodes 10000

@@ -189,28 +189,33 @@ test_mounts_that_are_busy_bound_or_dead() {
 	is_unmounted
 }
 
-# Calls fsync, or writes with O_SYNC, after SIGCONT. A handled signal comes a second later.
+# Calls fsync or mkdir, or writes with O_SYNC, after SIGCONT. It handles SIGINT, and a timer fires a second later.
 syncer() {
-	exec perl -MFcntl -MIO::Handle -e '($path, $how) = @ARGV; $SIG{ALRM} = sub {};
+	exec perl -MFcntl -MIO::Handle -e '($path, $how) = @ARGV; $SIG{ALRM} = $SIG{INT} = sub {};
 		sysopen F, $path, O_CREAT | O_WRONLY | ($how eq "write" ? O_SYNC : 0) or die;
-		syswrite F, "x"; kill STOP => $$; alarm 1;
-		($how eq "write" ? syswrite F, "x" : F->sync) or die "$how: $!"' "$H/$1" "$1" 3>&-
+		syswrite F, "x"; chdir $ARGV[2] or die; kill STOP => $$; alarm 1;
+		($how eq "write" ? syswrite F, "x" : $how =~ /mkdir/ ? mkdir "d" : F->sync) or die "$how: $!"' \
+		"$H/$1" "$1" "$(mktemp -d -p "$MNT")" 3>&-
 }
 test_only_a_fatal_signal_interrupts_fsync() {
 	local how pids=()
 	begin
-	for how in fsync write killed; do
+	for how in fsync write killed mkdir ended_mkdir; do
 		syncer $how &
 		pids+=($!)
 		until_true 30 is_frozen $!
 	done
 	strand
 	kill -CONT "${pids[@]}"
-	pass_seconds 4
+	pass_seconds 2
+	kill -INT "${pids[0]}" "${pids[1]}" "${pids[4]}"
+	pass_seconds 3
+	until_true 7 gone "${pids[4]}"
 	kill -KILL "${pids[2]}"
 	until_true 10 gone "${pids[2]}"
 	nodes CONT
 	wait "${pids[0]}"
 	wait "${pids[1]}"
+	wait "${pids[3]}"
 }
 run_tests

@@ -173,6 +173,7 @@ static void on_connection(void *ctx)
 	const struct queue_socket *listener = ctx;
 
 	for (unsigned i = 0; i < MOUNT_REQUESTS_PER_POLL; i++) {
+		/* cppcheck-suppress nullPointer ; accept4 takes no address */
 		int fd = accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
 		struct ucred peer;
 		socklen_t len = sizeof(peer);

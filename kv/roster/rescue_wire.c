@@ -22,7 +22,7 @@ static uint32_t dec_mark(struct dec *d, uint32_t least)
 
 bool kv_id_set_is_empty(const struct kv_id_set *set)
 {
-	return !memchr(set->has, true, sizeof(set->has));
+	return !memchr(set->has, 1, sizeof(set->has));
 }
 
 void kv_salvaged_encode(struct buf *out, const struct kv_id_set *groups)

@@ -78,7 +78,8 @@ static bool flip(const struct table_file *f, uint64_t at)
 	snprintf(path, sizeof(path), "%s%s", fx.dir, f->name);
 	fd = open(path, O_RDWR);
 	CHECK_TRUE(fd >= 0);
-	done = pread(fd, &byte, 1, at) == 1 && pwrite(fd, &(uint8_t){byte ^ 1}, 1, at) == 1;
+	done = pread(fd, &byte, 1, (off_t)at) == 1 &&
+	       pwrite(fd, &(uint8_t){byte ^ 1}, 1, (off_t)at) == 1;
 	close(fd);
 	return done;
 }

@@ -119,6 +119,7 @@ test_places() {
 	diff -r "$MNT2/bank" "$MNT2/branch"
 }
 
+lengthen_an_account() { "$T/bank" "$THIRD" bob ann 1000 && "$T/bank" "$THIRD" ann bob 1000; }
 test_a_volume_that_is_mounted_alone() {
 	"$PAXFS" volume create "$MNT/team"
 	third_mount "$PAXFS" -o subdir=/team
@@ -127,9 +128,11 @@ test_a_volume_that_is_mounted_alone() {
 	echo 9 | tee "$THIRD/ann" >"$THIRD/bob"
 	"$T/bank" "$THIRD" ann bob 1
 	grep -x 10 "$MNT2/crew/bob"
+	echo 9000 >"$THIRD/bob"
 	head -c 2M /dev/urandom >"$THIRD/ballast"
 	"$PAXFS" volume set "$MNT/crew" --quota 1M
-	until_true 30 says quota "$T/bank" "$THIRD" ann bob 0
+	until_true 30 says quota lengthen_an_account
+	"$T/bank" "$THIRD" ann bob 1
 }
 
 hold() { # hold HOW: sets pid. A line on descriptor 8 lets it go on; its child lives until the next hold

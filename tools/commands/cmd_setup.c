@@ -228,13 +228,23 @@ static int check_membership(struct setup *s)
 
 /* ---- after a failure ---- */
 
-static uid_t node_uid; /* nftw() takes no context */
+static const struct setup *undone; /* nftw() takes no context */
+
+/* It asks the directory, because overlayfs gives files another device. */
+static bool is_on_checked_disk(const char *path, int name_at)
+{
+	char parent[PATH_MAX];
+	struct stat st;
+
+	snprintf(parent, sizeof(parent), "%.*s", name_at, path);
+	return stat(parent, &st) == 0 && st.st_dev == undone->before.st_dev;
+}
 
 /* The directory was blank, so the node has made all that its user owns. */
 static int remove_data(const char *path, const struct stat *st, int type, struct FTW *at)
 {
-	if (at->level > 0 && type != FTW_NS && st->st_uid == node_uid &&
-	    !strstr(path, "/lost+found"))
+	if (at->level > 0 && type != FTW_NS && st->st_uid == undone->uid &&
+	    !strstr(path, "/lost+found") && is_on_checked_disk(path, at->base))
 		(void)remove(path);
 	return 0;
 }
@@ -243,9 +253,10 @@ static int remove_data(const char *path, const struct stat *st, int type, struct
  * descriptor, because somebody may have mounted a disk on the path since the check. */
 static bool restore_directory(const struct setup *s)
 {
-	node_uid = s->uid;
+	undone = s;
 	(void)setfsuid(s->uid);
-	(void)nftw(s->opened, remove_data, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+	(void)nftw(s->opened, remove_data, 16, FTW_DEPTH | FTW_PHYS);
+	undone = NULL;
 	(void)setfsuid(0);
 	return fchown(s->dir_fd, s->before.st_uid, s->before.st_gid) == 0 &&
 	       fchmod(s->dir_fd, s->before.st_mode & ALLPERMS) == 0 && is_blank(s->dir) &&

@@ -599,7 +599,6 @@ test_level_3_programs_use_level_5() {
 # ---- from level 4 to level 5 ----
 
 test_level_4_rolls_forth_and_back() {
-	clear_away
 	afresh
 	PAXFS=$LEVEL4 MOUNT_OPTIONS=cache=fsync store_up 3 2
 	MOUNT_OPTIONS=cache=fsync second_mount

@@ -47,6 +47,7 @@ FOLDERS := base net cell wal consensus txn kv kv/client kv/engine kv/lease kv/re
 ROOMS_fs := fs/*/*.c
 ROOMS_txn := txn/machine/*.c
 ROOMS_kv := kv/roster/*.c kv/roster/plan/*.c kv/access/*.c
+ROOMS_kv_node := kv/node/*/*.c
 ROOMS_observe := observe/*/*.c
 ROOMS_mount := mount/*/*.c
 DEPS_base :=

@@ -10,7 +10,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/node_calls.h"
+#include "kv/node/status/node_calls.h"
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
 

@@ -5,7 +5,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
-#include "kv/node/node_calls.h"
+#include "kv/node/status/node_calls.h"
 #include "kv/node/node_internal.h"
 
 #define TXN_HEAD_BYTES 256u /* of a message: they name its transaction and its first key */

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/node_calls.h"
+#include "kv/node/status/node_calls.h"
 #include "kv/node/node_internal.h"
 
 #define LARGE_BYTES (16u * 1024u)

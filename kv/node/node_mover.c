@@ -5,7 +5,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/node_vitals.h"
+#include "kv/node/status/node_vitals.h"
 
 #define STEER_NS    (1 * NS_PER_S) /* then the mover looks whether it is still wanted */
 #define SLOWED_BYTES 4096u	   /* commands from this size on wait while the mover catches up */

@@ -4,7 +4,7 @@
 #define PAXFS_KV_NODE_PEERS_H
 
 #include "kv/node/node_clock.h"
-#include "kv/node/node_metrics.h"
+#include "kv/node/status/node_metrics.h"
 #include "kv/node/node_space.h"
 #include "kv/node/node_wire.h"
 #include "net/net.h"

@@ -2,8 +2,8 @@
 #ifndef PAXFS_KV_NODE_QUOTAS_H
 #define PAXFS_KV_NODE_QUOTAS_H
 
-#include "kv/node/node_sessions.h"
-#include "kv/node/node_vitals.h"
+#include "kv/node/access/node_sessions.h"
+#include "kv/node/status/node_vitals.h"
 
 struct node_quotas {
 	struct node_chore chore; /* the controller's */

@@ -5,7 +5,7 @@
 
 #include <jansson.h>
 
-#include "kv/node/node_vitals.h"
+#include "kv/node/status/node_vitals.h"
 
 #define VITALS_WINDOW_S	    60u /* the default */
 #define VITALS_WINDOW_S_MAX 300u

@@ -1,7 +1,7 @@
 /* Bodies of frames: kv/wire.h, node_wire.h, snapshot_wire.h. Byte 0 picks the message. What is
  * decoded, encoded and decoded again must be encoded equally, and no longer than it came. */
 #include "kv/node/node_wire.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "kv/wire.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -10,7 +10,7 @@
 #include "kv/access/token.h"
 #include "kv/layout.h"
 #include "kv/node/node_wire.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "kv/roster/steer.h"
 #include "kv/scrub_wire.h"
 #include "kv/wire.h"

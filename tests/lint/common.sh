@@ -6,7 +6,7 @@ LIBRARY_FOLDERS=(base net cell wal consensus txn kv fs admin serve observe mount
 CODE_FOLDERS=("${LIBRARY_FOLDERS[@]}" libpaxfs tools bench tests)
 
 # Files of kv/ that drive the outside world; the rest of kv/ is deterministic (kv/node/README.md).
-KV_DRIVERS='^kv/(engine/|node/(datadir|node|snapshot_source|snapshot_fetch))'
+KV_DRIVERS='^kv/(engine/|node/([a-z]+/)?(datadir|node|snapshot_source|snapshot_fetch))'
 KV_PURE_NODES='^kv/node/node_wire'
 
 problems=0

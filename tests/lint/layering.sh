@@ -27,7 +27,7 @@ declare -A may=(
 	[kv/engine]='^cell/cell\.h$|^(base|kv/engine)/'
 	[kv/lease]='^(base|txn)/|^kv/(lease/)?[^/]*$'
 	[kv/replica]='^(base|cell|consensus|txn)/|^wal/wal\.h$|^kv/(replica/|roster/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
-	[kv/node]='^(base|net|cell|wal|consensus|txn)/|^kv/(node/|replica/|roster/|access/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
+	[kv/node]='^(base|net|cell|wal|consensus|txn)/|^kv/(node/.*|replica/|roster/|access/)?[^/]*$|^kv/(engine/engine|lease/lessor)\.h$'
 	[fs]='^(base/|fs/|kv/(kv|layout|volumes)\.h$|txn/(txn|machine/overlay)\.h$)'
 	[admin]='^(base|admin)/|^fs/fs\.h$|^kv/([^/]*|(access|roster)/.*|client/trust\.h)$'
 	[serve]='^(base/|serve/|net/(net|guard)\.h$|fs/file_call\.h$|kv/([^/]*|access/access\.h|node/node\.h)$)'
@@ -81,9 +81,10 @@ includes_of() {
 check_own() {
 	local where=$1 file=$2 header=$3 folder=${2%/*}
 
-	[ -n "${may[$folder]:-}" ] || folder=${folder%%/*}
+	while [[ -z ${may[$folder]:-} && $folder == */* ]]; do folder=${folder%/*}; done
 	if [[ $header == *_internal.h && ${header%/*} != "${file%/*}" && $file != tests/* ]]; then
-		[[ ${file%%/*} == @(fs|mount) && ${file%%/*} == "${header%%/*}" ]] ||
+		[[ $file == kv/node/* && $header == kv/node/* ]] ||
+			[[ ${file%%/*} == @(fs|mount) && ${file%%/*} == "${header%%/*}" ]] ||
 			problem "$where: \"$header\" is internal to its folder"
 	fi
 	[ -f "$header" ] || problem "$where: \"$header\" is not a file of this tree (folder/file.h)"

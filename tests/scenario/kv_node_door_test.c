@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "kv/node/node_gate.h"
+#include "kv/node/access/node_gate.h"
 #include "net/frame.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"

@@ -11,7 +11,7 @@
 #include "base/err.h"
 #include "consensus/paxos.h"
 #include "kv/node/node_wire.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_fixture.h"
 

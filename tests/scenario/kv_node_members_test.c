@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "kv/node/node_wire.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "kv/roster/steer.h"
 #include "net/frame.h"
 #include "tests/lib/check.h"

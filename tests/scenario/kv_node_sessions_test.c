@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "kv/client/client_internal.h"
-#include "kv/node/node_sessions.h"
+#include "kv/node/access/node_sessions.h"
 #include "kv/roster/access_call.h"
 #include "net/guard.h"
 #include "tests/lib/check.h"

@@ -3,7 +3,7 @@
  * on a greeting with a mark. Rules 17 to 23 are checked here. */
 #include "base/err.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_members.h"
 

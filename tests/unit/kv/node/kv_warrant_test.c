@@ -1,7 +1,7 @@
 /* Client ids of a closed store, and the commands that each role may send under them. */
 #include "base/err.h"
 #include "kv/layout.h"
-#include "kv/node/warrant.h"
+#include "kv/node/access/warrant.h"
 #include "tests/lib/check.h"
 #include "txn/machine/tsm.h"
 

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/node/node_wire.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "tests/lib/check.h"
 
 static void envelope_round_trip(void)

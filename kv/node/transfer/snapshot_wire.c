@@ -1,4 +1,4 @@
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 
 #include "base/codec.h"
 #include "base/err.h"

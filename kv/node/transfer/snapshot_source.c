@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 
 #define SLOWS_NS    (300 * NS_PER_MS) /* writers wait so long for a learner's next request, */
 #define INSTALL_NS  (3 * NS_PER_S)    /* and so long while it installs the snapshot */

@@ -1,6 +1,6 @@
 /* A quick call costs an entry in a table. While calls last longer, the node looks at each tick where
  * they wait, and tells their callers. */
-#include "kv/node/node_calls.h"
+#include "kv/node/status/node_calls.h"
 
 #include "base/err.h"
 #include "base/mem.h"

@@ -1,4 +1,4 @@
-#include "kv/node/node_vitals.h"
+#include "kv/node/status/node_vitals.h"
 
 #include "base/u64.h"
 #include "kv/node/node_internal.h"

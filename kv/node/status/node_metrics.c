@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/node_vitals.h"
+#include "kv/node/status/node_vitals.h"
 
 #define ID_SIZE	     12u
 #define SILENT_NS_MAX (2 * NS_PER_S) /* of a member that counts as up */

@@ -1,4 +1,4 @@
-#include "kv/node/warrant.h"
+#include "kv/node/access/warrant.h"
 
 #include "base/bytes.h"
 #include "base/err.h"

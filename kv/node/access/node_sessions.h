@@ -4,7 +4,7 @@
 
 #include "base/fiber_group.h"
 #include "kv/kv.h"
-#include "kv/node/warrant.h"
+#include "kv/node/access/warrant.h"
 #include "kv/replica/replica.h"
 #include "kv/snapshots.h"
 #include "kv/wire.h"

@@ -8,7 +8,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/snapshot_wire.h"
+#include "kv/node/transfer/snapshot_wire.h"
 
 #define CALL_NS	       (5 * NS_PER_S)
 #define BACKOFF_NS_MIN (20 * NS_PER_MS)

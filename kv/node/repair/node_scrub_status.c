@@ -3,7 +3,7 @@
 
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/node_vitals.h"
+#include "kv/node/status/node_vitals.h"
 #include "kv/replica/scrubber.h"
 
 #define OVERDUE_INTERVALS 2u

@@ -11,7 +11,7 @@
 #include "base/half_clock.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "fs/file_call.h"
+#include "fs/rights/file_call.h"
 #include "fs/format.h"
 #include "fs/fs.h"
 

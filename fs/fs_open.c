@@ -1,9 +1,9 @@
 /* Making, opening and closing a file system; statistics. */
 #include "base/bytes.h"
 #include "fs/claim/claim.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 #include "fs/lock/lock_internal.h"
-#include "fs/read_ahead.h"
+#include "fs/data/read_ahead.h"
 #include "kv/layout.h"
 
 #define COUNTER_FIRST 1024u

@@ -3,8 +3,8 @@
 #include "fs/claim/claim.h"
 #include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
-#include "fs/pending.h"
-#include "fs/read_ahead.h"
+#include "fs/pending/pending.h"
+#include "fs/data/read_ahead.h"
 
 #define RENEW_NS (1 * NS_PER_S)
 

@@ -1,6 +1,6 @@
 /* Inodes: reading, attributes, changing them. */
-#include "fs/acl.h"
-#include "fs/pending.h"
+#include "fs/rights/acl.h"
+#include "fs/pending/pending.h"
 
 int fs__inode_take(struct fs *fs, fs_ino ino, const struct txn_value *v, struct fs_inode *rec)
 {

@@ -3,7 +3,7 @@
 #ifndef PAXFS_FS_VOLUME_H
 #define PAXFS_FS_VOLUME_H
 
-#include "fs/by_number.h"
+#include "fs/names/by_number.h"
 #include "kv/volumes.h"
 
 /* As fs_mkdir, also in a view. ERR_CROSS_VOLUME: @parent lies in a volume. ERR_RANGE: the store has

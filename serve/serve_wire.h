@@ -2,7 +2,7 @@
 #ifndef PAXFS_SERVE_WIRE_H
 #define PAXFS_SERVE_WIRE_H
 
-#include "fs/file_call.h"
+#include "fs/rights/file_call.h"
 #include "kv/snapshots.h"
 
 #define SERVE_PUT_MAX	  (64u << 20) /* bytes of a value */

@@ -1,5 +1,5 @@
 /* Attributes: that their inode knows of them, and that access lists are lists and fit the mode. */
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/fsck/fsck.h"
 
 /* The attributes that the record marks one by one. */

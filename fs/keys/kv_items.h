@@ -2,8 +2,8 @@
 #ifndef PAXFS_FS_KV_ITEMS_H
 #define PAXFS_FS_KV_ITEMS_H
 
-#include "fs/acl.h"
-#include "fs/rights.h"
+#include "fs/rights/acl.h"
+#include "fs/rights/rights.h"
 
 #define KV_ITEMS_MAX	FS_CALL_ITEMS_MAX
 #define KV_TOGETHER_MAX WRITE_SIZE_MAX /* bytes of values in one transaction */

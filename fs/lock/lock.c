@@ -2,7 +2,7 @@
 #include "base/trace.h"
 #include "fs/claim/claim.h"
 #include "fs/lock/lock_internal.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 void fs_lock_interrupt(struct fs_lock_wait *w)
 {

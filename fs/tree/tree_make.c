@@ -1,5 +1,5 @@
 /* The maker: a job for each entry, and one more when a directory is complete. */
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/tree/tree_internal.h"
 
 #define JOBS_MAX   64u

@@ -1,6 +1,6 @@
 /* The walk: lists become items, jobs complete them, and the caller takes them in order. */
 #include "base/u64.h"
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/tree/tree_internal.h"
 
 #define ITEMS_MAX	512u

@@ -1,6 +1,6 @@
 /* From a view's entries to one transaction: conditions on what it has used, and its changes. */
 #include "base/u64.h"
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/quota.h"
 #include "fs/view/view_internal.h"
 #include "kv/layout.h"

@@ -5,7 +5,7 @@
 #include <linux/fuse.h>
 
 #include "base/metric.h"
-#include "fs/by_number.h"
+#include "fs/names/by_number.h"
 #include "fs/view/fs_view.h"
 #include "kv/snapshots.h"
 #include "mount/control_protocol.h"

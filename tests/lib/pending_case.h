@@ -2,7 +2,7 @@
 #ifndef PAXFS_TESTS_LIB_PENDING_CASE_H
 #define PAXFS_TESTS_LIB_PENDING_CASE_H
 
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 #include "tests/lib/lock_case.h"
 
 #define RW   (FS_O_READ | FS_O_WRITE)

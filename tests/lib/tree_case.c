@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 
 void tc_set_acl(struct fsx_mount *m, fs_ino ino, const char *xattr, uint32_t uid)
 {

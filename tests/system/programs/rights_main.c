@@ -13,7 +13,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "kv/wire.h"
 #include "net/guard.h"
 #include "tools/commands/cmd_kv.h"

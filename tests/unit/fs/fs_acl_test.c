@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "tests/lib/fs_case.h"
 
 #define ROOT FS_ROOT_INO

@@ -1,5 +1,5 @@
 /* The inode of a file handle that holds only a part of its number. */
-#include "fs/by_number.h"
+#include "fs/names/by_number.h"
 #include "tests/lib/fs_case.h"
 
 /* A copy of the root's record, under a number of a volume. */

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/bytes.h"
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "tests/lib/pending_case.h"
 #include "tests/lib/view_case.h"
 

@@ -1,6 +1,6 @@
 /* Read-ahead: what it fetches, the memory that it takes, and that it never shows old bytes. */
 #include "base/bytes.h"
-#include "fs/read_ahead.h"
+#include "fs/data/read_ahead.h"
 #include "tests/lib/fs_case.h"
 
 #define MIB    (1024ull * 1024)

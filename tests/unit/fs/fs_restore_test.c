@@ -1,7 +1,7 @@
 /* Diffs and restores. A second store with a copy of the first one's records is the snapshot. */
 #include <stdio.h>
 
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/tree/fs_tree.h"
 #include "fs/tree/fs_tree_compare.h"
 #include "tests/lib/tree_case.h"

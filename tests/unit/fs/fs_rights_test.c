@@ -1,5 +1,5 @@
 /* The rights of users in file calls, also while somebody takes them away. */
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "tests/lib/fs_case.h"
 
 #define ME	7u

@@ -1,7 +1,7 @@
 /* The walk and the maker of whole trees. */
 #include <stdio.h>
 
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/tree/fs_tree.h"
 #include "tests/lib/tree_case.h"
 #include "tests/lib/view_case.h"

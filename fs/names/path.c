@@ -1,6 +1,6 @@
 /* Paths, walked as POSIX says: one request a component; symlinks are followed from the actor's
  * top. */
-#include "fs/rights.h"
+#include "fs/rights/rights.h"
 
 #define MAKE_TRIES 16u /* a directory that comes and goes while it is made */
 

@@ -2,7 +2,7 @@
 #include "base/trace.h"
 #include "base/u64.h"
 #include "fs/claim/claim.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 #include "fs/quota.h"
 
 #define NO_FIBER_NS (10 * NS_PER_MS) /* without memory for a fiber: the next try */

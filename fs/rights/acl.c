@@ -1,5 +1,5 @@
 /* Access control lists: what they say, and how chmod and inheritance change them. */
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 
 #include "base/bytes.h"
 

@@ -1,4 +1,4 @@
-#include "fs/by_number.h"
+#include "fs/names/by_number.h"
 
 #include "fs/fs_internal.h"
 

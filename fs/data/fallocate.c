@@ -1,7 +1,7 @@
 /* fallocate(2). Blocks are never there before they are written, so room cannot be kept: the calls that
  * would are those that only look whether there is any. What is zeroed is deleted, a stripe at a time. */
 #include "fs/hold/hold.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 struct punch {
 	fs_ino ino;

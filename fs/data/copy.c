@@ -1,6 +1,6 @@
 /* copy_file_range(2): from file to file without the kernel in between. */
 #include "base/u64.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 /* The part of a hole that is looked for at once; the rest is another piece. */
 #define HOLE_MAX (16 * STRIPE_SIZE)

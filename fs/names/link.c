@@ -1,5 +1,5 @@
 /* Another name for a file. */
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 #define NLINK_MAX 0x7fffffffu
 

@@ -1,6 +1,6 @@
 /* Changing the size. No state shows bytes that lay beyond an end: they go in the transaction that
  * cuts. What a file holds behind its first stripe goes from the tail, stripe by stripe. */
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 struct resize {
 	fs_ino ino;

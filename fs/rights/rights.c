@@ -1,8 +1,8 @@
 /* What a user may do: path_resolution(7), acl(5), and proc(5) for the protections in sticky
  * directories. */
-#include "fs/rights.h"
+#include "fs/rights/rights.h"
 
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 
 bool fs__in_group(const struct fs_user *u, uint32_t gid)
 {

@@ -1,6 +1,6 @@
 /* Nodes (inodes that this mount holds open or is busy with) and open files. */
-#include "fs/pending.h"
-#include "fs/read_ahead.h"
+#include "fs/pending/pending.h"
+#include "fs/data/read_ahead.h"
 
 struct fs_node *fs__node_find(struct fs *fs, fs_ino ino)
 {

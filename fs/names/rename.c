@@ -1,6 +1,6 @@
 /* rename(2): one transaction over up to four inodes and two names. */
-#include "fs/pending.h"
-#include "fs/rights.h"
+#include "fs/pending/pending.h"
+#include "fs/rights/rights.h"
 
 struct move {
 	struct fs_actor *by; /* a user only exchanges */

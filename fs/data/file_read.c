@@ -1,8 +1,8 @@
 /* Reading: inode and blocks of one moment. */
 #include "base/counted.h"
 #include "base/u64.h"
-#include "fs/pending.h"
-#include "fs/read_ahead.h"
+#include "fs/pending/pending.h"
+#include "fs/data/read_ahead.h"
 
 #define READ_SIZE_MAX  WRITE_SIZE_MAX
 #define FAR_TRIES_MAX  4u /* of the two-request way, before one transaction over both groups */

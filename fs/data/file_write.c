@@ -1,7 +1,7 @@
 /* Writing: blocks, size and times in one transaction. */
 #include "base/u64.h"
 #include "fs/claim/claim.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 #include "fs/quota.h"
 
 #define GAP_TRIES_MAX 3u /* to learn the exact end, before a file is marked that may have no gap */

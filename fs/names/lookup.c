@@ -1,5 +1,5 @@
 /* From a name to an inode. */
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 #define IN_ORDER_MIN 4u /* steps; by chance, one lookup in 120 ends such a run */
 

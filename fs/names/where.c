@@ -1,5 +1,5 @@
 /* Where a file lives: the groups of its name, its inode and its data. */
-#include "fs/rights.h"
+#include "fs/rights/rights.h"
 
 static uint32_t group_of(const struct fs *fs, const struct fs_key *k)
 {

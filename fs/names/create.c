@@ -1,7 +1,7 @@
 /* Making names with new inodes: mknod, mkdir, symlink, create. */
-#include "fs/acl.h"
+#include "fs/rights/acl.h"
 #include "fs/claim/claim.h"
-#include "fs/rights.h"
+#include "fs/rights/rights.h"
 
 #define WINDOW_PLACES 64u /* a power of two; windows begin at its multiples */
 #define FAR_ONE_IN    16u

@@ -1,7 +1,7 @@
 /* Read-ahead. An open file that reads in sequence becomes a *reader*, and has pieces in the
  * file's order. A piece belongs to its reader; if the reader drops it while its request is under
  * way, the fetching fiber frees it. */
-#include "fs/read_ahead.h"
+#include "fs/data/read_ahead.h"
 
 #include "base/counted.h"
 #include "base/u64.h"

@@ -1,6 +1,6 @@
 /* The names and permission versions that a user's call has relied on. None of these versions ever comes
  * back: a fact that holds twice has held all the time in between. */
-#include "fs/rights.h"
+#include "fs/rights/rights.h"
 
 #define FACTS_MAX  1024u /* of one call: two for each directory */
 #define FACTS_STEP 16u

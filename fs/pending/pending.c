@@ -1,5 +1,5 @@
 /* Gathers changes in batches, and shows them in attributes. */
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 #include "base/u64.h"
 

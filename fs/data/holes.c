@@ -2,7 +2,7 @@
  * are looked at, and only in stripes that S says may hold any. */
 #include "base/bytes.h"
 #include "base/u64.h"
-#include "fs/pending.h"
+#include "fs/pending/pending.h"
 
 #define KEYS_PER_SCAN  128u /* the store reads the values, though it does not send them: 4 MiB */
 #define LOOKS_MAX      4u    /* at a file that others change all the time; then what was seen counts */

@@ -1,6 +1,6 @@
 /* Taking names away: unlink, rmdir, and what becomes of an inode that loses its last name. */
 #include "fs/quota.h"
-#include "fs/rights.h"
+#include "fs/rights/rights.h"
 
 /* ---- victims ---- */
 

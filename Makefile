@@ -79,7 +79,7 @@ endef
 $(foreach f,$(FOLDERS),$(eval $(call FOLDER_rules,$(f),$(subst /,_,$(f)))))
 
 # The command is X_main.c; the rest of tools/ is a library, so that tests can link it.
-SRC_tools := $(filter-out %_main.c,$(wildcard tools/*.c tools/*/*.c libpaxfs/*.c))
+SRC_tools := $(filter-out %_main.c,$(wildcard tools/*.c tools/*/*.c tools/*/*/*.c libpaxfs/*.c))
 OBJ_tools := $(SRC_tools:%.c=$(BUILD)/%.o)
 $(BUILD)/libtools.a: $(OBJ_tools)
 	@echo "  AR    $@"

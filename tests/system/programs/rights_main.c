@@ -16,7 +16,7 @@
 #include "fs/rights/acl.h"
 #include "kv/wire.h"
 #include "net/guard.h"
-#include "tools/commands/cmd_kv.h"
+#include "tools/commands/files/cmd_kv.h"
 
 #define ME	  1000u
 #define TEAM	  3000u

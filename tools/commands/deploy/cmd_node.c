@@ -1,0 +1,682 @@
+/* `paxfs node`: one server; with --mount also the mount (an embedded store: one process). */
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "admin/cluster_init.h"
+#include "base/address_list.h"
+#include "base/err.h"
+#include "base/heap.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "base/trace.h"
+#include "fs/volume.h"
+#include "kv/access/token.h"
+#include "kv/node/node.h"
+#include "kv/roster/roster.h"
+#include "mount/mount.h"
+#include "net/net.h"
+#include "observe/console/console.h"
+#include "observe/exporter.h"
+#include "observe/recording/board.h"
+#include "observe/recording/chronicle.h"
+#include "observe/recording/recorder.h"
+#include "observe/topic.h"
+#include "serve/serve.h"
+#include "tools/cli/caller.h"
+#include "tools/cli/cli_admin.h"
+#include "tools/cli/passes.h"
+#include "tools/cli/restart.h"
+#include "tools/commands/commands.h"
+#include "tools/commands/deploy/service.h"
+#include "tools/ask/probe_port.h"
+
+static const char help[] =
+	"usage: paxfs node --id N --listen ADDRESS --data DIR [--join A,B,C] [OPTIONS]\n"
+	"       paxfs node --join ANY --data DIR [OPTIONS]\n\n"
+	"Runs one server in the foreground. SIGTERM and SIGINT stop it cleanly: it first\n"
+	"hands its leaderships to other nodes. The first form is for the nodes of\n"
+	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n\n"
+	"  -i, --id N             the node's number in the cluster, 1 to 1023\n"
+	"  -l, --listen ADDRESS   HOST (port 7400), HOST:PORT or unix:/PATH; port 0 is\n"
+	"                         the one that the cluster knows, or else any free one\n"
+	"                         (default: port 0 of the interface that leads to --join)\n"
+	"  -a, --advertise ADDR   where others reach the node (default: where it listens)\n"
+	"  -d, --data DIR         data directory, created if it is missing\n"
+	"  -j, --join A,B,C       addresses of other nodes\n"
+	"      --token-file FILE  a token from `paxfs access grant`, to enter a closed\n"
+	"                         store; later starts do not need it\n"
+	"      --store-owner UID  make the store local: only root, this user and the\n"
+	"                         node's own user have all rights\n"
+	"      --machine NAME     the machine of this node (default: its IP address);\n"
+	"                         the copies of a group avoid sharing one\n"
+	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
+	"                         so the copies of a group avoid sharing one\n"
+	"      --dead-after TIME  replace a node that is silent so long (default 10m)\n"
+	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
+	"                         move to it, and sends shards (default 16M; 0: no limit)\n"
+	"      --scrub-interval TIME\n"
+	"                         scrub the groups that this node leads so often\n"
+	"                         (default 7d; 0: only on request)\n"
+	"      --scrub-rate SIZE  bytes a second that this node reads for scrubs\n"
+	"                         (default 32M; 0: no limit)\n"
+	"  -m, --memory SIZE      memory for caches and write buffers (default 96M)\n"
+	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
+	"                         SIGHUP reopens it\n"
+	"  -v, --verbose          log debug messages, too\n"
+	"      --metrics ADDRESS  serve metrics and the console by HTTP at HOST:PORT\n"
+	"      --slow TIME        keep and log calls that take so long (default 1s)\n"
+	"      --no-leases        confirm each read with a majority; lease out nothing\n"
+	"      --max-grants N     files that all mounts together may lease from this node\n"
+	"                         (default 1000000)\n"
+	"      --ready-fd FD      write the address and a newline to FD once the node\n"
+	"                         listens and has an id\n"
+	"      --bootstrap N      make a new node a cluster of one, with N data groups\n"
+	"      --owner UID:GID    with --bootstrap: owner of the top directory (default:\n"
+	"                         you)\n"
+	"      --mount DIR        also mount the store on DIR, from the same process\n"
+	"      --mount-options O  options of that mount; see mount.paxfs(8)\n"
+	"  -h, --help             print this summary\n";
+
+struct node_args {
+	struct kv_node_config cfg;
+	char listen[ADDRESS_SIZE_MAX], advertise[ADDRESS_SIZE_MAX]; /* numeric */
+	char *join; /* numeric; owned */
+	const char *token_file, *metrics;
+	struct kv_token token;
+	int ready_fd;
+	uint64_t slow_ns;
+	uint32_t bootstrap_groups;
+	struct fs_cred owner; /* of what bootstrap makes */
+	const char *mountpoint, *mount_options;
+};
+
+struct node_run {
+	struct node_args args;
+	struct loop *loop;
+	struct kv_node *node;
+	struct serve *serve;
+	struct recorder *recorder;
+	struct exporter *exporter;
+	struct console *console;
+	struct chronicle chronicle;
+	struct topics topics;
+	struct board *board;
+	struct kv_transport *transport; /* for bootstrap only */
+	struct keyring *keyring;	/* of the mount's thread */
+	pthread_t mount_thread;
+	bool mounting, stopping;
+	struct mount *mount; /* set once mounted; guarded by lock */
+	pthread_mutex_t lock;
+	struct loop_async *mount_ended;
+	struct mount_options mount_options;
+	char *endpoint;
+	int exit_code;
+};
+
+static void tell_ready(struct node_run *r)
+{
+	char line[ADDRESS_SIZE_MAX + 1];
+	int n = snprintf(line, sizeof(line), "%s\n", kv_node_address(r->node));
+
+	service_ready();
+	if (r->args.ready_fd < 0)
+		return;
+	if (write(r->args.ready_fd, line, (size_t)n) != n)
+		log_warn("cannot write to --ready-fd: %s", err_text(ERR_IO));
+	close(r->args.ready_fd);
+	r->args.ready_fd = -1;
+}
+
+/* ---- the embedded mount, on a thread and loop of its own ---- */
+
+static void on_mounted(void *ctx, struct mount *mt)
+{
+	struct node_run *r = ctx;
+
+	pthread_mutex_lock(&r->lock);
+	r->mount = mt;
+	pthread_mutex_unlock(&r->lock);
+	if (keyring_is_open_store(r->keyring))
+		log_info(KEYRING_OPEN_STORE);
+	tell_ready(r);
+}
+
+static void on_mount_ending(void *ctx)
+{
+	struct node_run *r = ctx;
+
+	pthread_mutex_lock(&r->lock);
+	r->mount = NULL;
+	pthread_mutex_unlock(&r->lock);
+}
+
+static void *mount_main(void *arg)
+{
+	struct node_run *r = arg;
+	struct mount_config cfg = {.endpoints = r->endpoint,
+				   .mountpoint = r->args.mountpoint,
+				   .options = &r->mount_options,
+				   .exporter = r->exporter,
+				   .ending = on_mount_ending,
+				   .connect_timeout_ns = 30 * NS_PER_S};
+	struct msg m = {""};
+	int err = keyring_open_node(r->args.cfg.dir, &r->keyring, &m);
+
+	if (!err)
+		err = keyring_aim(r->keyring, r->endpoint, r->endpoint, &m);
+	if (!err) {
+		keyring_for_mount(r->keyring);
+		cfg.trust = &r->keyring->trust;
+		err = mount_run(&cfg, false, on_mounted, r, &m);
+	}
+	keyring_close(r->keyring);
+	if (err) {
+		cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
+		r->exit_code = CLI_FAILED;
+	}
+	loop_async_send(r->mount_ended);
+	return NULL;
+}
+
+static void start_mount(struct node_run *r)
+{
+	r->mounting = pthread_create(&r->mount_thread, NULL, mount_main, r) == 0;
+	if (!r->mounting) {
+		r->exit_code = cli_error(CLI_FAILED, "cannot start the mount's thread");
+		loop_stop(r->loop);
+	}
+}
+
+/* ---- stopping: the mount first, then HTTP and file calls, then the node ---- */
+
+static void on_stopped(void *ctx)
+{
+	struct node_run *r = ctx;
+
+	loop_stop(r->loop);
+}
+
+static void on_served(void *ctx)
+{
+	struct node_run *r = ctx;
+
+	recorder_stop(r->recorder);
+	kv_node_stop(r->node, 500 * NS_PER_MS, on_stopped, r);
+}
+
+static void stop_main(void *arg)
+{
+	struct node_run *r = arg;
+
+	exporter_stop(r->exporter);
+	console_close(r->console);
+	r->console = NULL;
+	chronicle_stop(&r->chronicle);
+	serve_stop(r->serve, on_served, r);
+}
+
+static void stop_node(struct node_run *r)
+{
+	if (fiber_start(loop_fibers(r->loop), stop_main, r) != 0)
+		logger_die("out of memory for the stop");
+}
+
+static void on_mount_ended(void *ctx)
+{
+	struct node_run *r = ctx;
+
+	if (!r->mounting)
+		return;
+	pthread_join(r->mount_thread, NULL);
+	r->mounting = false;
+	r->stopping = true;
+	stop_node(r); /* an embedded store lives as long as its mount */
+}
+
+static void on_signal(void *ctx, int signum)
+{
+	struct node_run *r = ctx;
+
+	if (r->stopping)
+		return;
+	log_info("signal %d: stopping", signum);
+	if (!r->mounting) {
+		r->stopping = true;
+		stop_node(r);
+		return;
+	}
+	pthread_mutex_lock(&r->lock);
+	if (r->mount)
+		mount_stop(r->mount); /* on_mount_ended goes on */
+	pthread_mutex_unlock(&r->lock);
+}
+
+/* ---- a cluster of one ---- */
+
+static void bootstrap_main(void *arg)
+{
+	struct node_run *r = arg;
+	struct cluster_init_options o = {.groups = r->args.bootstrap_groups,
+					 .replicas = 1,
+					 .owner = r->args.owner,
+					 .timeout_ns = 30 * NS_PER_S};
+	struct cluster_init_result res;
+	struct msg m = {""};
+	struct cli_admin a;
+	int err = cluster_init(cli_admin_init(&a, r->loop, r->transport), r->endpoint, &o, &res, &m);
+
+	if (err) {
+		r->exit_code = cli_error(CLI_FAILED, "cannot start the cluster: %s",
+					 m.text[0] ? m.text : err_text(err));
+		r->stopping = true;
+		stop_node(r);
+	} else if (r->args.mountpoint) {
+		start_mount(r);
+	} else {
+		tell_ready(r);
+	}
+}
+
+/* ---- starting ---- */
+
+static void tag_log(uint32_t id)
+{
+	char tag[16];
+
+	snprintf(tag, sizeof(tag), "node=%u", id);
+	logger_set_tag(id ? tag : NULL);
+}
+
+static void begin_service(struct node_run *r)
+{
+	tag_log(kv_node_id(r->node));
+	board_set_node(r->board, kv_node_id(r->node));
+	if (r->args.mountpoint)
+		start_mount(r);
+	else
+		tell_ready(r);
+}
+
+static void on_join(void *ctx, int err, const struct msg *why)
+{
+	struct node_run *r = ctx;
+
+	if (err) {
+		r->exit_code = cli_error(CLI_FAILED, "cannot join the cluster: %s", why->text);
+		if (!r->mounting) { /* else the mount fails, and that ends the node */
+			r->stopping = true;
+			stop_node(r);
+		}
+	} else if (!r->args.cfg.id) {
+		begin_service(r);
+	}
+}
+
+/* The number of --ready-fd may belong to another file by now: the last such option counts. */
+static void restart(void *ctx)
+{
+	int null = open("/dev/null", O_WRONLY);
+	char fd[16];
+
+	(void)ctx;
+	snprintf(fd, sizeof(fd), "%d", null);
+	restart_process("--ready-fd", fd);
+	if (null >= 0) /* it has failed */
+		close(null);
+}
+
+/* A node has two sockets for each other node, and one for each client. */
+static void raise_file_limit(void)
+{
+	struct rlimit files;
+
+	if (getrlimit(RLIMIT_NOFILE, &files) != 0)
+		return;
+	files.rlim_cur = files.rlim_max;
+	(void)setrlimit(RLIMIT_NOFILE, &files);
+}
+
+static void start_recorder(struct node_run *r)
+{
+	r->recorder = recorder_new(&(struct recorder_config){.env = loop_env(r->loop),
+							     .node = r->node,
+							     .board = r->board,
+							     .topics = &r->topics,
+							     .settings = &r->args.cfg,
+							     .metrics = r->args.metrics,
+							     .mountpoint = r->args.mountpoint,
+							     .mount_options = r->args.mount_options});
+}
+
+static int start(struct node_run *r)
+{
+	static const int signals[] = {SIGINT, SIGTERM};
+	struct loop_signal *s;
+	struct msg m = {""};
+	int err = loop_new(&r->loop, &m);
+
+	raise_file_limit();
+	if (!err)
+		err = exporter_new(r->loop, r->args.metrics, &r->exporter, &m);
+	if (!err) {
+		r->serve = serve_new(r->loop);
+		r->args.cfg.files = serve_hook(r->serve);
+		r->args.cfg.quotas = true;
+		r->args.cfg.weigh_deleted = fs_volumes_weigh_deleted;
+		topics_init(&r->topics);
+		r->args.cfg.observe = &r->topics.hook;
+		r->board = board_new(loop_env(r->loop), r->args.slow_ns);
+		board_attach(r->board, &r->args.cfg, &r->topics, &r->node);
+		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
+	}
+	if (err)
+		return cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
+	r->args.cfg.id = kv_node_id(r->node);
+	tag_log(r->args.cfg.id);
+	exporter_add_node(r->exporter, r->node, &r->topics);
+	exporter_add_board(r->exporter, board_metrics, r->board);
+	chronicle_start(&r->chronicle, loop_env(r->loop), r->node, &r->topics);
+	if (r->args.metrics)
+		r->console = console_open(r->loop, exporter_http(r->exporter), r->node);
+	if (r->args.metrics && r->args.cfg.has_owner)
+		http_set_owner(exporter_http(r->exporter), r->args.cfg.owner);
+	board_set_node(r->board, r->args.cfg.id);
+	r->endpoint = mem_must_strdup(kv_node_address(r->node));
+	start_recorder(r);
+	for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]) && !err; i++)
+		err = loop_signal_new(r->loop, signals[i], on_signal, r, &s);
+	if (!err)
+		err = loop_async_new(r->loop, on_mount_ended, r, &r->mount_ended);
+	if (!err && r->args.bootstrap_groups) {
+		err = kv_transport_net_new(r->loop, &r->transport);
+		if (!err) {
+			kv_transport_net_guard(r->transport, kv_node_guard(r->node));
+			err = fiber_start(loop_fibers(r->loop), bootstrap_main, r);
+		}
+	} else if (!err && r->args.cfg.id) {
+		begin_service(r);
+	}
+	return err ? cli_error(CLI_FAILED, "%s", err_text(err)) : CLI_OK;
+}
+
+static bool is_label(const char *text)
+{
+	const char *equals = strchr(text, '=');
+
+	return kv_is_plain_name(text) && equals && equals != text && equals[1];
+}
+
+static int take_value(int c, const char *arg, struct node_args *a)
+{
+	static const struct parse_rule memory = {PARSE_SIZE, 16 << 20, .example = "1G"};
+	static const struct parse_rule rate = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true};
+	static const struct parse_rule dead = {PARSE_DURATION, NS_PER_S, .example = "10m"};
+	static const struct parse_rule scrub = {PARSE_DURATION, NS_PER_S, 0, "7d", .or_zero = true};
+	static const struct parse_rule slow = {PARSE_DURATION, 0, 86400 * NS_PER_S, .example = "500ms"};
+	uint64_t n = 0;
+	int rc;
+
+	switch (c) {
+	case 'm': return cli_value("node", "--memory", arg, &memory, &a->cfg.memory_bytes);
+	case 'V': return cli_value("node", "--move-rate", arg, &rate, &a->cfg.move_rate);
+	case 'D': return cli_value("node", "--dead-after", arg, &dead, &a->cfg.dead_after_ns);
+	case 'I': return cli_value("node", "--scrub-interval", arg, &scrub, &a->cfg.scrub_interval_ns);
+	case 'U': return cli_value("node", "--scrub-rate", arg, &rate, &a->cfg.scrub_rate);
+	case 'y': return cli_value("node", "--slow", arg, &slow, &a->slow_ns);
+	case 'G': return cli_number("node", "--max-grants", arg, 0, UINT32_MAX, &a->cfg.grants_max);
+	case 'i':
+		rc = cli_number("node", "--id", arg, 1, NODES_MAX - 1, &n);
+		a->cfg.id = (uint32_t)n;
+		return rc;
+	case 'A':
+		if (a->cfg.label || !is_label(arg))
+			return cli_usage("node",
+					 "give one --label like rack=a, of at most %u characters",
+					 KV_LABEL_SIZE - 1);
+		a->cfg.label = arg;
+		return 0;
+	case 'H':
+		if (a->cfg.machine || !kv_is_plain_name(arg))
+			return cli_usage("node",
+					 "give one --machine like host1, of at most %u characters",
+					 KV_LABEL_SIZE - 1);
+		a->cfg.machine = arg;
+		return 0;
+	case 'R':
+		rc = cli_number("node", "--ready-fd", arg, 0, 65535, &n);
+		a->ready_fd = (int)n;
+		return rc;
+	default:
+		rc = cli_number("node", "--bootstrap", arg, 1, GROUPS_MAX - 1, &n);
+		a->bootstrap_groups = (uint32_t)n;
+		return rc;
+	}
+}
+
+static int parse_owner(int c, const char *arg, struct node_args *a)
+{
+	if (c == 'W')
+		return caller_take_owner("node", arg, &a->owner);
+	a->cfg.has_owner = true;
+	return caller_take_user("node", "--store-owner", arg, &a->cfg.owner, NULL);
+}
+
+static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
+				      {"listen", required_argument, NULL, 'l'},
+				      {"advertise", required_argument, NULL, 'a'},
+				      {"data", required_argument, NULL, 'd'},
+				      {"join", required_argument, NULL, 'j'},
+				      {"token-file", required_argument, NULL, 'T'},
+				      {"label", required_argument, NULL, 'A'},
+				      {"machine", required_argument, NULL, 'H'},
+				      {"dead-after", required_argument, NULL, 'D'},
+				      {"move-rate", required_argument, NULL, 'V'},
+				      {"scrub-interval", required_argument, NULL, 'I'},
+				      {"scrub-rate", required_argument, NULL, 'U'},
+				      {"memory", required_argument, NULL, 'm'},
+				      {"log", required_argument, NULL, 'L'},
+				      {"metrics", required_argument, NULL, 'E'},
+				      {"verbose", no_argument, NULL, 'v'},
+				      {"slow", required_argument, NULL, 'y'},
+				      {"no-leases", no_argument, NULL, 'N'},
+				      {"max-grants", required_argument, NULL, 'G'},
+				      /* three for bench/paxos.sh, not in the help */
+				      {"no-batching", no_argument, NULL, '1'},
+				      {"no-pipelining", no_argument, NULL, '2'},
+				      {"no-stable-leader", no_argument, NULL, '3'},
+				      {"ready-fd", required_argument, NULL, 'R'},
+				      {"bootstrap", required_argument, NULL, 'B'},
+				      {"owner", required_argument, NULL, 'W'},
+				      {"store-owner", required_argument, NULL, 'w'},
+				      {"mount", required_argument, NULL, 'M'},
+				      {"mount-options", required_argument, NULL, 'O'},
+				      {"help", no_argument, NULL, 'h'},
+				      {0}};
+
+/* 0; an exit code + 1 to leave with. */
+static int parse(int argc, char **argv, struct node_args *a)
+{
+	struct msg m = {""};
+	int c;
+
+	while ((c = getopt_long(argc, argv, "i:l:a:d:j:m:L:vh", longs, NULL)) != -1) {
+		switch (c) {
+		case 'l': a->cfg.listen = optarg; break;
+		case 'a': a->cfg.advertise = optarg; break;
+		case 'd': a->cfg.dir = optarg; break;
+		case 'j': a->cfg.join = optarg; break;
+		case 'T': a->token_file = optarg; break;
+		case 'E': a->metrics = optarg; break;
+		case 'v': logger_set_level(LOG_DEBUG_); break;
+		case 'N': a->cfg.leases = false; break;
+		case '1': a->cfg.no_batching = true; break;
+		case '2': a->cfg.no_pipelining = true; break;
+		case '3': a->cfg.no_stable_leader = true; break;
+		case 'M': a->mountpoint = optarg; break;
+		case 'O': a->mount_options = optarg; break;
+		case 'L':
+			if (logger_open(optarg, &m) != 0)
+				return 1 + cli_error(CLI_FAILED, "%s", m.text);
+			break;
+		case 'i':
+		case 'm':
+		case 'G':
+		case 'A':
+		case 'H':
+		case 'D':
+		case 'V':
+		case 'I':
+		case 'U':
+		case 'y':
+		case 'R':
+		case 'B':
+			if (take_value(c, optarg, a) != 0)
+				return 1 + CLI_USAGE;
+			break;
+		case 'W':
+		case 'w':
+			if (parse_owner(c, optarg, a) != 0)
+				return 1 + CLI_USAGE;
+			break;
+		case 'h':
+			fputs(help, stdout);
+			return 1 + CLI_OK;
+		default:
+			return 1 + cli_bad_option("node", argv, longs, c);
+		}
+	}
+	if (optind < argc)
+		return 1 + cli_usage("node", "unexpected argument \"%s\"", argv[optind]);
+	if (!a->cfg.dir || (!a->cfg.listen && !a->cfg.join && !a->token_file))
+		return 1 + cli_usage("node", "give --listen and --data, or --join and --data");
+	return 0;
+}
+
+/* Operators delete or empty the file once it has served, and leave the option where it is. */
+static int read_token(struct node_args *a)
+{
+	int fd = open(a->token_file, O_RDONLY | O_CLOEXEC), rc = CLI_OK;
+	int err = fd >= 0 ? passes_read_token(fd, &a->token) : errno == ENOENT ? ERR_NOT_FOUND : ERR_IO;
+
+	a->cfg.never_open = true;
+	if (err == ERR_IO)
+		rc = cli_error(CLI_FAILED, "cannot read %s: %s", a->token_file, strerror(errno));
+	else if (err == ERR_NOT_FOUND)
+		log_info(LOG_NAME " is missing or empty", a->token_file);
+	else if (err)
+		rc = cli_error(CLI_FAILED, "%s holds no token of `paxfs access grant`", a->token_file);
+	else
+		a->cfg.token = &a->token;
+	if (a->cfg.token && (!a->cfg.join || !a->cfg.join[0]))
+		a->cfg.join = a->token.endpoints;
+	if (fd >= 0)
+		close(fd);
+	return rc;
+}
+
+/* Without --listen, the node listens on the interface that leads to the first address of --join. */
+static void warn_of_loopback(const struct node_args *a)
+{
+	char typed[ADDRESS_SIZE_MAX], numeric[ADDRESS_SIZE_MAX];
+	const char *join = a->cfg.join;
+
+	if (a->cfg.listen)
+		net_warn_of_loopback("--listen", a->cfg.listen, a->listen);
+	else if (address_list_next(&join, typed) && net_resolve(typed, numeric, NULL) == 0)
+		net_warn_of_loopback("the node listens towards --join, but", typed, numeric);
+	if (a->cfg.advertise)
+		net_warn_of_loopback("--advertise", a->cfg.advertise, a->advertise);
+}
+
+/* Names become numbers once, here. Nodes of --join that cannot be found yet will find this one: a
+ * name server may start later. */
+static int resolve_names(struct node_args *a)
+{
+	struct msg m = {""};
+
+	if (a->cfg.join && cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
+		return cli_usage("node", "--join %s", m.text);
+	if (!a->cfg.listen && (!a->join || !probe_own_side(a->join, a->listen)))
+		return cli_usage("node", "no interface leads to --join: correct it, or give --listen");
+	if (a->cfg.listen && net_resolve(a->cfg.listen, a->listen, &m) != 0)
+		return cli_usage("node", "--listen %s", m.text);
+	if (a->cfg.advertise && net_resolve(a->cfg.advertise, a->advertise, &m) != 0)
+		return cli_usage("node", "--advertise %s", m.text);
+	warn_of_loopback(a);
+	return CLI_OK;
+}
+
+static int resolve(struct node_args *a)
+{
+	char *join = a->cfg.join && a->cfg.join[0] ? address_list_with_ports(a->cfg.join) : NULL;
+	char *own = a->cfg.listen ? address_with_port(a->cfg.listen) : NULL;
+	char *advertised = a->cfg.advertise ? address_with_port(a->cfg.advertise) : NULL;
+	int rc;
+
+	a->cfg.join = join;
+	a->cfg.listen = own;
+	a->cfg.advertise = advertised;
+	rc = resolve_names(a);
+	a->cfg.join = a->join;
+	a->cfg.listen = a->listen;
+	a->cfg.advertise = advertised ? a->advertise : NULL;
+	mem_free(join);
+	mem_free(own);
+	mem_free(advertised);
+	return rc;
+}
+
+int cmd_node(int argc, char **argv)
+{
+	struct node_run r = {
+		.args = {.ready_fd = -1, .owner = {.uid = geteuid(), .gid = getegid()}},
+		.lock = PTHREAD_MUTEX_INITIALIZER};
+	struct msg m = {""};
+	int rc;
+
+	signal(SIGPIPE, SIG_IGN);
+	heap_keep_free();
+	kv_node_config_default(&r.args.cfg);
+	r.args.slow_ns = TRACE_SLOW_NS;
+	rc = parse(argc, argv, &r.args);
+	if (rc)
+		return rc - 1;
+	logger_heed_hangup();
+	recorder_keep_log();
+	rc = r.args.token_file ? read_token(&r.args) : CLI_OK;
+	if (rc == CLI_OK)
+		rc = resolve(&r.args);
+	if (rc != CLI_OK)
+		return rc;
+	mount_options_default(&r.mount_options, geteuid() == 0);
+	if (r.args.mount_options &&
+	    mount_options_parse(&r.mount_options, r.args.mount_options, &m) != 0)
+		return cli_usage("node", "%s", m.text);
+	if (r.args.mountpoint && mount_check_point(r.args.mountpoint, &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	tag_log(r.args.cfg.id);
+	r.args.cfg.on_join = on_join;
+	r.args.cfg.restart = r.args.mountpoint ? NULL : restart; /* a mount would not survive it */
+	r.args.cfg.ctx = &r;
+	rc = start(&r);
+	kv_token_release(&r.args.token);
+	if (rc == CLI_OK) {
+		loop_run(r.loop);
+		rc = r.exit_code;
+	}
+	recorder_free(r.recorder);
+	kv_node_free(r.node);
+	serve_free(r.serve);
+	exporter_free(r.exporter);
+	board_free(r.board);
+	mount_options_release(&r.mount_options);
+	mem_free(r.args.join);
+	mem_free(r.endpoint);
+	return rc;
+}

@@ -1,0 +1,602 @@
+/* `paxfs setup` and `paxfs join`: a node as a service.
+ *
+ * The node first runs as a child of the command, until it is a member. So the service needs neither
+ * an id nor a token, and refuses an empty directory, such as the mount point of a missing disk. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <grp.h>
+#include <limits.h>
+#include <poll.h>
+#include <pwd.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/fsuid.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "admin/cluster_create.h"
+#include "base/address_list.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "net/address.h"
+#include "net/net.h"
+#include "tools/ask/interrupt.h"
+#include "tools/ask/probe_port.h"
+#include "tools/commands/access/cmd_access.h"
+#include "tools/commands/commands.h"
+#include "tools/commands/deploy/data_disks.h"
+#include "tools/commands/deploy/service.h"
+
+#define LOCK	"/run/paxfs-setup.lock"
+#define STATE	"/var/lib/paxfs"
+#define LOOK_MS 50
+#define GO_ON	(-1)
+
+static const char help_setup[] =
+	"usage: paxfs setup [--data DIR] [--listen ADDRESS]\n\n"
+	"Starts the first node of a closed store as a service, and makes root its admin.\n"
+	"Prints tokens for two more nodes and a mount. A second run completes an\n"
+	"interrupted one, and replaces the tokens that are still unused.\n\n";
+static const char help_join[] =
+	"usage: paxfs join [--data DIR] [--listen ADDRESS] [--token-file FILE]\n\n"
+	"Adds a node to a store, as a service. It needs a token from `paxfs setup` or\n"
+	"`paxfs access grant node`. A second run completes an interrupted one.\n\n"
+	"      --token-file FILE  read the token from FILE (default: standard input)\n";
+static const char help_options[] =
+	"  -d, --data DIR         data directory (default " STATE "/PORT)\n"
+	"  -l, --listen ADDRESS   HOST or HOST:PORT (default: this machine's address,\n"
+	"                         port " ADDRESS_DEFAULT_PORT ")\n"
+	"  -t, --timeout TIME     give up after this time (default 30s; 0: never)\n"
+	"  -o, --output FORMAT    text (default) or json\n"
+	"  -h, --help             print this summary\n";
+
+struct setup {
+	const char *command, *listen, *data;
+	const char *token_file; /* NULL for `setup` */
+	struct access_args access;
+	struct kv_token token;
+	char address[ADDRESS_SIZE_MAX], dir[PATH_MAX], unit[32];
+	unsigned port; /* names the service; it is above all ids, which name older services */
+	uid_t uid;
+	gid_t gid;
+	int dir_fd;	    /* of the directory that was checked */
+	char opened[32];    /* a path that leads to dir_fd */
+	struct stat before; /* of the directory */
+	bool made, was_blank;
+	bool node_failed; /* in its first run, and by itself */
+};
+
+/* ---- address and directory ---- */
+
+static int guess_address(struct setup *s)
+{
+	if (s->token_file ? !probe_own_side(s->token.endpoints, s->address)
+			  : net_own_address("[::]:0", s->address, NULL) != 0)
+		return cli_usage(s->command, "%s: give --listen with one of `hostname -I`",
+				 s->token_file ? "no route leads to the store"
+					       : "this machine has several addresses");
+	s->address[strlen(s->address) - strlen(":0")] = '\0';
+	s->listen = s->address;
+	return CLI_OK;
+}
+
+static int choose_address(struct setup *s)
+{
+	struct msg m = {""};
+	struct address a;
+	char *typed;
+	int err;
+
+	if (!s->listen && guess_address(s) != CLI_OK)
+		return CLI_USAGE;
+	typed = address_with_port(s->listen);
+	err = net_resolve(typed, s->address, &m);
+	if (!err)
+		net_warn_of_loopback("--listen", typed, s->address);
+	mem_free(typed);
+	if (err || address_parse(s->address, &a, &m) != 0)
+		return cli_usage(s->command, "--listen %s", m.text);
+	s->port = address_port(&a);
+	if (s->port < NODES_MAX || address_is_any(&a))
+		return cli_usage(s->command, "--listen needs one address, and a port from %u on",
+				 NODES_MAX);
+	snprintf(s->unit, sizeof(s->unit), "paxfs-node@%u.service", s->port);
+	s->access.options.endpoints = mem_must_strdup(s->address);
+	return CLI_OK;
+}
+
+static bool is_blank(const char *path)
+{
+	DIR *dir = opendir(path);
+	bool blank = dir != NULL;
+
+	errno = 0;
+	for (const struct dirent *e; blank && (e = readdir(dir)) != NULL;)
+		blank = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
+			strcmp(e->d_name, "lost+found") == 0;
+	blank = blank && errno == 0;
+	if (dir)
+		closedir(dir);
+	return blank;
+}
+
+static int choose_directory(struct setup *s)
+{
+	static const char *const hidden[] = {"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev"};
+	char usual[sizeof(STATE) + 16];
+	const char *path = s->data ? s->data : usual;
+	bool made;
+
+	snprintf(usual, sizeof(usual), STATE "/%u", s->port);
+	if (path[0] == '/' && data_disks_mount(path) != CLI_OK)
+		return CLI_FAILED;
+	(void)mkdir(STATE, 0755);
+	made = mkdir(path, 0700) == 0;
+	if ((!made && errno != EEXIST) || !realpath(path, s->dir))
+		return cli_error(CLI_FAILED, "%s: %s", path, strerror(errno));
+	if (made) /* only to learn its full path: checks follow */
+		(void)rmdir(s->dir);
+	if (strpbrk(s->dir, " \t\r\n\"'\\$%"))
+		return cli_usage(s->command, "--data must have no blank, quote, \\, $ or %%");
+	for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++) {
+		size_t len = strlen(hidden[i]);
+
+		if (strncmp(s->dir, hidden[i], len) == 0 && strchr("/", s->dir[len]))
+			return cli_usage(s->command, "the service cannot keep data in %s",
+					 hidden[i]);
+	}
+	return strcmp(path, s->dir) == 0 ? CLI_OK : data_disks_mount(s->dir);
+}
+
+static int take_directory(struct setup *s)
+{
+	const struct passwd *user = getpwnam("paxfs");
+
+	if (!user)
+		return cli_error(CLI_FAILED, "there is no user paxfs: run systemd-sysusers");
+	s->uid = user->pw_uid;
+	s->gid = user->pw_gid;
+	s->made = mkdir(s->dir, 0700) == 0;
+	s->dir_fd = open(s->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (s->dir_fd < 0 || fstat(s->dir_fd, &s->before) != 0)
+		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
+	snprintf(s->opened, sizeof(s->opened), "/proc/self/fd/%d/.", s->dir_fd);
+	s->was_blank = is_blank(s->opened);
+	if (s->before.st_uid == s->uid)
+		return CLI_OK;
+	if (!s->was_blank)
+		return cli_error(CLI_FAILED, "%s is not an empty directory", s->dir);
+	if (fchmod(s->dir_fd, 0700) != 0 || fchown(s->dir_fd, s->uid, s->gid) != 0)
+		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
+	return CLI_OK;
+}
+
+static int check_store(const struct setup *s)
+{
+	struct keyring *k = NULL;
+	struct msg m = {""};
+	int err = s->token_file ? keyring_open_node(s->dir, &k, &m) : keyring_open(NULL, &k, &m);
+
+	if (!err && s->token_file && net_public_is_set(&k->file.cluster) &&
+	    !net_public_same(&k->file.cluster, &s->token.cluster))
+		err = msg_set(&m, ERR_EXISTS, "%s belongs to another store than the token", s->dir);
+	if (!err && !s->token_file && !service_has_file(s->dir, "node") &&
+	    pins_at(&k->pins, s->address, &(struct net_public){{0}}))
+		err = msg_set(
+			&m, ERR_EXISTS,
+			"a store has had a node at %s: replace that node with `paxfs join`; if "
+			"the store is gone, run `paxfs access forget -e %s`",
+			s->address, s->address);
+	keyring_close(k);
+	return err ? cli_error(CLI_FAILED, "%s", m.text) : CLI_OK;
+}
+
+/* Only a refusal counts: a silent store may need this node for its majority. */
+static int try_key(struct cli_session *session, void *ctx)
+{
+	const struct setup *s = ctx;
+	struct kv_client_config cfg = cli_client_config(session);
+
+	if (kv_client_open(&cfg, &session->client, &(struct msg){""}) == 0 ||
+	    session->keyring->trust.trouble != KV_TROUBLE_REFUSED)
+		return interrupt_came() ? CLI_FAILED : CLI_OK;
+	session->told_refusal = true;
+	return cli_error(CLI_FAILED,
+			 "the store has forgotten the node in %s, or revoked its key: stop %s, "
+			 "empty that directory, and join again",
+			 s->dir, s->unit);
+}
+
+/* A node that has been a member would start, and ignore the token. */
+static int check_membership(struct setup *s)
+{
+	char *key = mem_must_printf("%s/key", s->dir);
+	struct cli_client_options o = {
+		.endpoints = s->token.endpoints, .key_file = key, .timeout_ns = 5 * NS_PER_S};
+	int rc = cli_run(&o, CLI_NO_CLIENT, try_key, s);
+
+	mem_free(key);
+	return rc;
+}
+
+/* ---- after a failure ---- */
+
+static const struct setup *undone; /* nftw() takes no context */
+
+/* It asks the directory, because overlayfs gives files another device. */
+static bool is_on_checked_disk(const char *path, int name_at)
+{
+	char parent[PATH_MAX];
+	struct stat st;
+
+	snprintf(parent, sizeof(parent), "%.*s", name_at, path);
+	return stat(parent, &st) == 0 && st.st_dev == undone->before.st_dev;
+}
+
+/* The directory was blank, so the node has made all that its user owns. */
+static int remove_data(const char *path, const struct stat *st, int type, struct FTW *at)
+{
+	if (at->level > 0 && type != FTW_NS && st->st_uid == undone->uid &&
+	    !strstr(path, "/lost+found") && is_on_checked_disk(path, at->base))
+		(void)remove(path);
+	return 0;
+}
+
+/* The node's user could plant a symlink, so the walk has only that user's rights. It begins at the
+ * descriptor, because somebody may have mounted a disk on the path since the check. */
+static bool restore_directory(const struct setup *s)
+{
+	undone = s;
+	(void)setfsuid(s->uid);
+	(void)nftw(s->opened, remove_data, 16, FTW_DEPTH | FTW_PHYS);
+	undone = NULL;
+	(void)setfsuid(0);
+	return fchown(s->dir_fd, s->before.st_uid, s->before.st_gid) == 0 &&
+	       fchmod(s->dir_fd, s->before.st_mode & ALLPERMS) == 0 && is_blank(s->dir) &&
+	       (!s->made || rmdir(s->dir) == 0);
+}
+
+/* check_store() has seen that no older pin has the address. */
+static void unpin(const struct setup *s)
+{
+	struct keyring *k = NULL;
+
+	if (keyring_open(NULL, &k, NULL) != 0)
+		return;
+	for (struct pin *p = k->pins.v; p && p < k->pins.v + k->pins.count; p++)
+		if (net_public_is_set(&p->of.key) && pin_strip(p, s->address))
+			(void)pin_save(p, k->dir, NULL);
+	keyring_close(k);
+}
+
+/* A node gets the cluster's key right after the store has bound the token to the node's own. If it
+ * fails in between, the next join needs a new token. */
+static bool may_own_token(const struct setup *s)
+{
+	struct keyring *k = NULL;
+	bool may = !s->node_failed || keyring_open_node(s->dir, &k, &(struct msg){""}) != 0 ||
+		   net_public_is_set(&k->file.cluster);
+
+	keyring_close(k);
+	return may;
+}
+
+/* For a directory that this run has found blank. Nobody has a token of a new store yet. */
+static void give_back_directory(const struct setup *s)
+{
+	if (s->token_file && service_has_file(s->dir, "node") && may_own_token(s)) {
+		fprintf(stderr, "kept %s: the store may have bound the token to its key\n", s->dir);
+		return;
+	}
+	if (!s->token_file)
+		unpin(s);
+	if (!restore_directory(s))
+		cli_error(0, "%s still has files, which this run may not have made", s->dir);
+	else
+		fprintf(stderr, "%s %s again\n", s->made ? "removed" : "emptied", s->dir);
+}
+
+/* ---- the first run ---- */
+
+static void exec_node(struct setup *s, int ready, int log)
+{
+	char fd[16], token[KV_TOKEN_SIZE];
+	pid_t parent = getppid();
+
+	snprintf(fd, sizeof(fd), "%d", ready);
+	if (dup2(log, STDERR_FILENO) < 0 || dup2(memfd_create("token", MFD_CLOEXEC), 0) < 0 ||
+	    (s->token_file && write(0, token, kv_token_format(&s->token, token)) < 0))
+		return;
+	if (setgroups(0, NULL) == 0 && setgid(s->gid) == 0 && setuid(s->uid) == 0 &&
+	    chdir("/") == 0 && prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
+		execl("/proc/self/exe", "paxfs", "node", "--listen", s->address, "--data", s->dir,
+		      "--ready-fd", fd, s->token_file ? "--token-file=/proc/self/fd/0" : "--id=1",
+		      (char *)NULL);
+}
+
+/* After an interrupted join, a node may have an id and report that before it is a member. */
+static bool await_node(const struct setup *s, pid_t pid, int ready)
+{
+	uint64_t limit_ms = s->access.options.timeout_ns / NS_PER_MS;
+
+	for (uint64_t ms = 0; !limit_ms || ms < limit_ms; ms += LOOK_MS) {
+		siginfo_t end = {0};
+
+		if (waitid(P_PID, (id_t)pid, &end, WEXITED | WNOHANG | WNOWAIT) != 0 || end.si_pid)
+			return false;
+		if (lseek(ready, 0, SEEK_CUR) > 0 &&
+		    (!s->token_file || service_has_file(s->dir, "cluster")))
+			return true;
+		(void)poll(NULL, 0, LOOK_MS);
+	}
+	return false;
+}
+
+static int create(struct cli_session *session, void *ctx)
+{
+	uint64_t timeout_ns = session->options->timeout_ns;
+	struct cluster_create c = {
+		.endpoints = session->endpoints,
+		.options = {.groups = CLUSTER_GROUPS_DEFAULT,
+			    .replicas = 1, /* grows to three with the nodes */
+			    .timeout_ns = timeout_ns ? timeout_ns : 3600 * NS_PER_S}};
+	struct cli_admin admin;
+	struct msg m = {""};
+	int err = cluster_create(cli_admin_of(&admin, session), &c, &m);
+
+	(void)ctx;
+	cluster_create_release(&c);
+	if (err)
+		return cli_failure(session, err, &m);
+	fputs("made a closed store, with you as its admin\n", stderr);
+	keyring_tell_files(session->keyring);
+	return CLI_OK;
+}
+
+static int tell_log(const struct setup *s, FILE *log)
+{
+	char line[2 * MSG_SIZE];
+
+	(void)fseek(log, 0, SEEK_SET);
+	while (fgets(line, sizeof(line), log))
+		if (!strstr(line, "Z info "))
+			fputs(line, stderr);
+	return cli_error(CLI_FAILED, "the node has not %s%s; the same command tries again",
+			 s->token_file ? "joined the store at " : "started", s->token.endpoints);
+}
+
+static int first_run(struct setup *s)
+{
+	int ready = memfd_create("ready", 0), rc = CLI_OK;
+	FILE *log = tmpfile();
+	pid_t pid = ready >= 0 && log ? fork() : -1;
+
+	if (pid == 0) {
+		exec_node(s, ready, fileno(log));
+		_exit(cli_error(CLI_FAILED, "cannot run the node: %s", strerror(errno)));
+	} else if (pid < 0) {
+		rc = cli_error(CLI_FAILED, "cannot start a process: %s", strerror(errno));
+	} else {
+		bool runs = await_node(s, pid, ready);
+		int status = 0;
+
+		if (runs && !s->token_file)
+			rc = cli_run(&s->access.options, CLI_NO_CLIENT, create, NULL);
+		(void)kill(pid, SIGTERM);
+		(void)waitpid(pid, &status, 0);
+		s->node_failed = WIFEXITED(status) && WEXITSTATUS(status) == CLI_FAILED;
+		rc = runs ? rc : tell_log(s, log);
+	}
+	if (ready >= 0)
+		close(ready);
+	if (log)
+		(void)fclose(log);
+	return rc;
+}
+
+/* ---- the service ---- */
+
+static int install(struct setup *s)
+{
+	char *dir = mem_must_printf("/etc/systemd/system/%s.d", s->unit);
+	char *name = mem_must_printf("node-%u.conf", s->port);
+	char *text = mem_must_printf("[Unit]\nRequiresMountsFor=%s\n\n"
+				     "[Service]\nType=notify\nTimeoutStartSec=infinity\n"
+				     "ReadWritePaths=%s\nExecStart=\n"
+				     "ExecStart=paxfs node --listen %s --data %s $OPTIONS\n",
+				     s->dir, s->dir, s->address, s->dir);
+	struct service_file files[] = {
+		{.dir = dir, .name = "setup.conf", .text = text},
+		{.dir = SERVICE_SETTINGS,
+		 .name = name,
+		 .text = "# more options of `paxfs node`, separated by spaces\nOPTIONS=\n"}};
+	int rc = service_check_file(files, text);
+
+	if (rc == CLI_OK)
+		rc = check_store(s);
+	if (rc == CLI_OK && s->token_file && service_has_file(s->dir, "cluster"))
+		rc = check_membership(s);
+	if (rc == CLI_OK)
+		rc = take_directory(s);
+	if (rc == CLI_OK &&
+	    !(service_has_file(dir, files->name) && service_has_file(s->dir, "cluster")))
+		rc = first_run(s);
+	if (rc == CLI_OK) {
+		fprintf(stderr, "the node at %s keeps its data in %s\n", s->address, s->dir);
+		if (service_ctl("is-failed",
+				s->unit)) /* on a lost disk it has used up its starts */
+			(void)service_ctl("reset-failed", s->unit);
+		rc = service_install(s->unit, files, 2);
+	}
+	if (rc != CLI_OK && s->was_blank && !service_ctl("is-active", s->unit))
+		give_back_directory(s);
+	if (s->dir_fd >= 0)
+		close(s->dir_fd);
+	mem_free(text);
+	mem_free(name);
+	mem_free(dir);
+	return rc;
+}
+
+/* A second command at the same time would fail, and clear the directory of the first. */
+static int install_alone(struct setup *s)
+{
+	int rc, lock = open(LOCK, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	if (lock < 0)
+		return cli_error(CLI_FAILED, LOCK ": %s", strerror(errno));
+	rc = flock(lock, LOCK_EX | LOCK_NB) == 0
+		     ? choose_directory(s)
+		     : cli_error(CLI_FAILED, "another setup or join runs on this machine");
+	if (rc == CLI_OK)
+		rc = install(s);
+	close(lock);
+	return rc;
+}
+
+/* ---- tokens ---- */
+
+static int change(struct access_args *a, struct kv_access_request q, const struct kv_pass *p)
+{
+	int rc;
+
+	admin_add_pass(&q.with, p);
+	rc = passes_change(a->session, a->session->endpoints, &q, NULL);
+	kv_access_release(&q.with);
+	return rc;
+}
+
+/* The store keeps no token's secret, so a second run cannot print the same one. */
+static int offer(struct access_args *a, struct kv_pass p, const char *step)
+{
+	const struct kv_pass *old = kv_access_by_name(&a->census->roster.access, p.name);
+	struct net_secret *secret;
+	char text[KV_TOKEN_SIZE];
+	int rc;
+
+	if (old && old->state == KV_PASS_VALID)
+		return CLI_OK;
+	if (old && old->state == KV_PASS_OFFERED) {
+		rc = change(a, (struct kv_access_request){.op = KV_ACCESS_REVOKE}, old);
+		if (rc != CLI_OK)
+			return rc;
+		fprintf(stderr, "revoked the unused token of %s\n", p.name);
+	}
+	secret = net_secret_random();
+	p.token = net_secret_public(secret);
+	rc = change(a, (struct kv_access_request){.op = KV_ACCESS_GRANT}, &p);
+	if (rc == CLI_OK) {
+		passes_token(&a->census->roster, secret, text);
+		access_say(a, "\nOn %s, and paste this token (%s):\n%s\n", step, p.name, text);
+		json_put_text(json_object_get(a->result, "tokens"), p.name, text);
+		explicit_bzero(text, sizeof(text));
+	}
+	net_secret_free(secret);
+	return rc;
+}
+
+static int offer_all(struct access_args *a)
+{
+	int rc;
+
+	json_object_set_new(a->result, "tokens", json_object());
+	rc = offer(a, (struct kv_pass){.name = "node2", .role = KV_ROLE_NODE},
+		   "the second server, run `paxfs join`");
+	if (rc == CLI_OK)
+		rc = offer(a, (struct kv_pass){.name = "node3", .role = KV_ROLE_NODE},
+			   "the third server, run `paxfs join`");
+	if (rc == CLI_OK)
+		rc = offer(a, (struct kv_pass){.name = "mount1", .role = KV_ROLE_MOUNT},
+			   "a client, run `paxfs mount --token-file - --persist DIR`");
+	return rc;
+}
+
+/* ---- the commands ---- */
+
+static int parse(int argc, char **argv, struct setup *s)
+{
+	static const struct option all[] = {{"token-file", required_argument, NULL, 'T'},
+					    {"data", required_argument, NULL, 'd'},
+					    {"listen", required_argument, NULL, 'l'},
+					    {"timeout", required_argument, NULL, 't'},
+					    {"output", required_argument, NULL, 'o'},
+					    {"help", no_argument, NULL, 'h'},
+					    {0}};
+	const struct option *longs = s->token_file ? all : all + 1;
+	int c;
+
+	while ((c = getopt_long(argc, argv, "d:l:t:o:h", longs, NULL)) != -1) {
+		switch (c) {
+		case 'T':
+			s->token_file = optarg;
+			break;
+		case 'd':
+			s->data = optarg;
+			break;
+		case 'l':
+			s->listen = optarg;
+			break;
+		case 't':
+		case 'o':
+			if (cli_client_option(s->command, &s->access.options, c, optarg) < 0)
+				return CLI_USAGE;
+			break;
+		case 'h':
+			printf("%s%s", s->token_file ? help_join : help_setup, help_options);
+			return CLI_OK;
+		default:
+			return cli_bad_option(s->command, argv, longs, c);
+		}
+	}
+	if (optind < argc && s->token_file)
+		return cli_usage("join",
+				 "give the token on standard input: others can see arguments");
+	return optind < argc ? cli_unexpected(s->command, argv[optind]) : GO_ON;
+}
+
+static int run(struct setup *s)
+{
+	int rc = service_check("paxfs-node@.service");
+
+	if (rc == CLI_OK && s->token_file)
+		rc = access_read_token(s->token_file, &s->token);
+	if (rc == CLI_OK)
+		rc = choose_address(s);
+	if (rc == CLI_OK)
+		rc = install_alone(s);
+	if (rc != CLI_OK)
+		return rc;
+	json_put_text(s->access.result, "unit", s->unit);
+	json_put_text(s->access.result, "address", s->address);
+	json_put_text(s->access.result, "data", s->dir);
+	rc = s->token_file ? CLI_OK : access_as_admin(&s->access, offer_all);
+	if (rc == CLI_OK && s->access.options.json)
+		rc = json_print(json_incref(s->access.result), JSON_COMPACT);
+	return rc;
+}
+
+int cmd_setup(int argc, char **argv)
+{
+	struct setup s = {.command = argv[0],
+			  .dir_fd = -1,
+			  .token_file = strcmp(argv[0], "join") == 0 ? "-" : NULL,
+			  .access.result = json_object()};
+	int rc;
+
+	cli_client_options_init(&s.access.options);
+	s.access.options.timeout_ns = 30 * NS_PER_S;
+	rc = parse(argc, argv, &s);
+	if (rc == GO_ON)
+		rc = run(&s);
+	kv_token_release(&s.token);
+	json_decref(s.access.result);
+	cli_client_options_release(&s.access.options);
+	return rc;
+}

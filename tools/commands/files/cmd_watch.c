@@ -1,0 +1,289 @@
+/* `paxfs watch`: prints the version of a file's inode, or of a stored key, whenever it is another.
+ */
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "base/list.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "tools/commands/files/cmd_kv.h"
+#include "tools/commands/commands.h"
+#include "tools/ask/interrupt.h"
+#include "tools/output/json_out.h"
+#include "tools/cli/path_tracker.h"
+
+#define RELOOK_NS (500 * NS_PER_MS) /* the path may lead elsewhere by now */
+#define ABSENT_NS (200 * NS_PER_MS) /* how often to look for what is not there */
+#define UNKNOWN	  UINT64_MAX	    /* no version */
+
+static const char help[] =
+	"usage: paxfs watch [-n COUNT] PATH | -k HEX\n\n"
+	"Prints the version of a file now, and each new version as it appears, one per\n"
+	"line. The version changes with the file's content, attributes and links. Rapid\n"
+	"successive changes may be reported as one. While the file does not exist, the\n"
+	"command prints `absent` once. PATH is a path inside a mount, or a key. If a link\n"
+	"or a directory in PATH changes, the command follows within a second.\n\n"
+	"The command ends after COUNT lines, after the timeout, or with SIGINT. Exit\n"
+	"status 1 if the timeout comes before COUNT lines.\n\n"
+	"  -n, --count N          print this many lines (default: no limit)\n"
+	"  -k, --stored-key HEX   watch a key of the underlying store instead of a file\n"
+	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: those of the\n"
+	"                         mount, $PAXFS_ENDPOINTS, ./run/data, or your only pin)\n"
+	"  -t, --timeout TIME     end after this time (default 0: never)\n"
+	"  -o, --output FORMAT    text (default) or json\n"
+	"  -h, --help             print this summary\n";
+
+struct watch_args {
+	struct cli_client_options o;
+	const char *path; /* NULL: stored */
+	struct mounted_path found;
+	struct buf stored;
+	uint64_t count; /* 0: no end */
+	bool timed;
+};
+
+/* ---- watching ---- */
+
+struct watching {
+	struct cli_session *s;
+	const struct watch_args *a;
+	struct path_tracker tracker;
+	fs_ino ino;	/* that the path led to last */
+	uint64_t known; /* version that was printed last, 0: absent */
+	uint64_t until_ns, printed;
+	struct env_timer deadline;
+	struct fiber *fiber;
+};
+
+static uint64_t left(const struct watching *w)
+{
+	uint64_t now = env_mono_ns(loop_env(w->s->loop));
+
+	return w->until_ns == UINT64_MAX ? UINT64_MAX : now < w->until_ns ? w->until_ns - now : 0;
+}
+
+static int print(struct watching *w, uint64_t version)
+{
+	int rc = CLI_OK;
+
+	if (w->s->options->json) {
+		json_t *o = json_pack("{s:I, s:b}", "version", (json_int_t)version, "absent",
+				      version == 0);
+
+		if (w->a->path)
+			json_put_text(o, "path", w->a->path);
+		rc = json_print(o, JSON_COMPACT);
+	} else if (version == 0) {
+		puts("absent");
+	} else {
+		printf("%llu\n", (unsigned long long)version);
+	}
+	w->known = version;
+	w->printed++;
+	return rc || fflush(stdout) != 0 ? ERR_IO : 0;
+}
+
+static int wait_for_it(struct watching *w)
+{
+	uint64_t span = left(w) < ABSENT_NS ? left(w) : ABSENT_NS;
+
+	w->ino = 0;
+	if (w->known != 0)
+		return print(w, 0);
+	return span == 0 ? ERR_TIMEOUT : fiber_sleep(span);
+}
+
+static int ask(struct watching *w, struct fs_call q, fs_ino *ino, uint64_t *version)
+{
+	struct fs_answer a = {.ino = 0};
+	int err = w->tracker.dangling ? ERR_NOT_FOUND
+				      : kv_call_on(w->s, slice_str(w->a->found.key), q, &a);
+
+	*ino = err ? 0 : a.ino;
+	*version = a.version;
+	fs_answer_release(&a);
+	if (w->printed > 0 && (err == ERR_NOT_DIR || err == ERR_LOOP || err == ERR_STALE))
+		return 0;
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+/* The key has just led to @ino. Asks the store first: a walk in the mount obstructs umount. */
+static int follow_path(struct watching *w, fs_ino ino)
+{
+	const char *key = ino && ino == w->ino ? path_tracker_shortcut(&w->tracker) : NULL;
+	struct fs_answer a = {.ino = 0};
+	int err = key ? kv_call_on(w->s, slice_str(key), (struct fs_call){.verb = FS_WHERE}, &a) : 0;
+	bool same = key && !err && a.ino == ino;
+
+	fs_answer_release(&a);
+	if (same || err == ERR_TIMEOUT || err == ERR_INTERRUPTED)
+		return err;
+	return path_tracker_update(&w->tracker);
+}
+
+static int step_path(struct watching *w, uint64_t wait_ns)
+{
+	struct fs_call q = {.verb = FS_WATCH, .ino = w->ino, .version = w->known, .wait_ns = wait_ns};
+	uint64_t version, unused;
+	fs_ino ino, still;
+	int err = ask(w, q, &ino, &version);
+
+	if (!err && w->printed > 0)
+		err = follow_path(w, ino);
+	if (err || (ino && version == 0))
+		return err ? err : ERR_TIMEOUT;
+	/* The change or the end of a file is no news if the path has left that file meanwhile. */
+	if (w->ino && (ino == w->ino || !ino)) {
+		err = ask(w, (struct fs_call){.verb = FS_WHERE}, &still, &unused);
+		if (err || still != ino)
+			return err;
+	}
+	if (!ino)
+		return wait_for_it(w);
+	w->ino = ino;
+	return print(w, version);
+}
+
+static int step_stored(struct watching *w, uint64_t wait_ns)
+{
+	uint64_t now = 0;
+	int err = kv_client_watch(w->s->client, buf_slice(&w->a->stored), w->known, wait_ns, &now);
+
+	return err ? err : print(w, now);
+}
+
+/* Until the next version, or the time for another look at the path. */
+static int step(struct watching *w)
+{
+	uint64_t wait_ns = u64_min(left(w), w->ino ? RELOOK_NS : SERVE_WAIT_NS_MAX);
+	int err = w->a->path ? step_path(w, wait_ns) : step_stored(w, wait_ns);
+
+	return err == ERR_TIMEOUT && left(w) > 0 ? 0 : err;
+}
+
+static void on_deadline(struct env_timer *t)
+{
+	fiber_interrupt(container_of(t, struct watching, deadline)->fiber);
+}
+
+/* In an outage, a request that begins just before the deadline would take a whole timeout more. */
+static int step_until_done(struct watching *w)
+{
+	struct env *env = loop_env(w->s->loop);
+	int err = 0;
+
+	w->fiber = fiber_self();
+	w->deadline.fire = on_deadline;
+	if (w->a->timed) {
+		w->until_ns = env_mono_ns(env) + w->s->options->timeout_ns;
+		env_timer_set(env, &w->deadline, w->until_ns);
+	}
+	while (!err && (w->a->count == 0 || w->printed < w->a->count))
+		err = step(w);
+	env_timer_cancel(env, &w->deadline);
+	if (interrupt_came() || left(w) > 0)
+		return err;
+	fiber_interrupt_clear();
+	return err == ERR_INTERRUPTED ? ERR_TIMEOUT : err;
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	struct watch_args *a = ctx;
+	struct watching w = {.s = s, .a = a, .known = UNKNOWN, .until_ns = UINT64_MAX};
+	int err, rc = mounted_verify(s, &a->found);
+
+	if (rc != CLI_OK)
+		return rc;
+	w.tracker.path = &a->found;
+	err = step_until_done(&w);
+	path_tracker_release(&w.tracker);
+	if (err == ERR_IDENTITY && a->found.source)
+		return cli_error(CLI_FAILED, "%s now leads out of the store", a->path);
+	if (err == ERR_TIMEOUT && a->timed && a->count == 0)
+		return CLI_OK;
+	if (err == ERR_TIMEOUT && a->timed)
+		return cli_error(CLI_FAILED, "watch: timed out after %llu of %llu lines",
+				 (unsigned long long)w.printed, (unsigned long long)a->count);
+	if (!err || ferror(stdout) || interrupt_came())
+		return err ? CLI_FAILED : CLI_OK; /* cli_run() tells, or the signal does */
+	return cli_store_error(s, a->path ? a->path : "watch", err);
+}
+
+/* ---- arguments ---- */
+
+static bool parse_hex(const char *text, struct buf *out)
+{
+	size_t n = strlen(text);
+
+	if (n == 0 || n % 2 || n / 2 > KEY_SIZE_MAX || strspn(text, "0123456789abcdefABCDEF") != n)
+		return false;
+	for (size_t i = 0; i < n; i += 2) {
+		char two[3] = {text[i], text[i + 1], '\0'};
+
+		buf_add_u8(out, (uint8_t)strtoul(two, NULL, 16));
+	}
+	buf_must(out);
+	return true;
+}
+
+/* -1: go on; else the exit code. */
+static int option(struct watch_args *a, char **argv, const struct option *longs, int c)
+{
+	int handled = cli_client_option("watch", &a->o, c, optarg);
+
+	if (c == 't')
+		a->timed = handled > 0 && a->o.timeout_ns > 0;
+	if (handled)
+		return handled > 0 ? -1 : CLI_USAGE;
+	if (c == 'h') {
+		fputs(help, stdout);
+		return CLI_OK;
+	}
+	if (c == 'n')
+		return cli_number("watch", "--count", optarg, 1, 0, &a->count) ? CLI_USAGE : -1;
+	if (c == 'k' && a->stored.len == 0 && parse_hex(optarg, &a->stored))
+		return -1;
+	return cli_bad_option("watch", argv, longs, c);
+}
+
+static int words(struct watch_args *a, int count, char **list)
+{
+	int rc;
+
+	if (count > 1)
+		return cli_unexpected("watch", list[1]);
+	if ((count == 1) == (a->stored.len > 0))
+		return cli_usage("watch", "give one file or key, or one --stored-key");
+	if (count == 0)
+		return -1;
+	a->path = list[0];
+	rc = mounted_resolve(a->path, MOUNTED_INSPECT, &a->found);
+	mounted_choose_store(&a->found, &a->o);
+	return rc == CLI_OK ? -1 : rc;
+}
+
+int cmd_watch(int argc, char **argv)
+{
+	static const struct option longs[] = {{"count", required_argument, NULL, 'n'},
+					      {"stored-key", required_argument, NULL, 'k'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct watch_args a = {.count = 0};
+	int c, rc = -1;
+
+	cli_client_options_init(&a.o);
+	a.o.noatime = true;
+	while (rc < 0 && (c = getopt_long(argc, argv, "n:k:" CLI_CLIENT_SHORT, longs, NULL)) != -1)
+		rc = option(&a, argv, longs, c);
+	if (rc < 0)
+		rc = words(&a, argc - optind, argv + optind);
+	if (rc < 0)
+		rc = cli_run(&a.o, a.path ? CLI_KEYS : CLI_FS, run, &a);
+	buf_release(&a.stored);
+	mounted_release(&a.found);
+	cli_client_options_release(&a.o);
+	return rc;
+}

@@ -1,0 +1,313 @@
+/* Command line, messages and output of the commands for keys; see cmd_kv.h. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/cli/snapshot_use.h"
+#include "tools/commands/files/cmd_kv.h"
+#include "tools/ask/interrupt.h"
+
+/* ---- calls ---- */
+
+/* The first endpoint is asked first. */
+static void begin_file_calls(struct cli_session *s)
+{
+	struct slice first = slice_of(s->endpoints, strcspn(s->endpoints, ","));
+	struct serve_client *c = &s->files;
+
+	c->transport = s->transport;
+	c->env = loop_env(s->loop);
+	c->layout = kv_client_layout(s->client);
+	c->timeout_ns = s->options->timeout_ns;
+	c->snapshot = s->at;
+	for (uint32_t i = 0; i < c->layout->node_count; i++)
+		if (slice_eq(slice_str(c->layout->nodes[i].address), first))
+			c->node = i;
+	serve_client_identify(c);
+}
+
+int kv_call(struct cli_session *s, const struct fs_call *q, struct fs_answer *a)
+{
+	struct fs_answer unwanted = {.ino = 0};
+	int err;
+
+	a = a ? a : &unwanted;
+	if (s->fs) {
+		struct fs_cred cred = {.uid = geteuid(), .gid = getegid(), .umask = 022};
+
+		err = fs_call_run(s->fs, &cred, q, a);
+		a->leader = kv_client_leader(s->client, a->inode_group);
+	} else {
+		if (!s->files.transport)
+			begin_file_calls(s);
+		err = serve_call(&s->files, q, a);
+	}
+	fs_answer_release(&unwanted);
+	return err;
+}
+
+int kv_call_on(struct cli_session *s, struct slice key, struct fs_call q, struct fs_answer *a)
+{
+	struct fs_kv_item item = {.path = key};
+
+	q.items = &item;
+	q.count = 1;
+	return kv_call(s, &q, a);
+}
+
+int kv_stat(struct cli_session *s, struct slice key, bool follow, bool *is_dir)
+{
+	struct fs_answer a = {.ino = 0};
+	int err = kv_call_on(s, key, (struct fs_call){.verb = FS_STAT, .follow = follow}, &a);
+
+	if (is_dir)
+		*is_dir = S_ISDIR(a.mode);
+	fs_answer_release(&a);
+	return err;
+}
+
+/* ---- the command line ---- */
+
+static const struct option own_options[] = {{"file", required_argument, NULL, 'f'},
+					    {"expect", required_argument, NULL, 'x'},
+					    {"max-stale", required_argument, NULL, 's'},
+					    {"absent", no_argument, NULL, 'a'},
+					    {"at", required_argument, NULL, 'A'},
+					    {"long", no_argument, NULL, 'l'}};
+#define OWN_COUNT (sizeof(own_options) / sizeof(own_options[0]))
+
+static const char *letters_of(const char *name)
+{
+	if (strcmp(name, "cas") == 0)
+		return "x:a";
+	if (strcmp(name, "ls") == 0)
+		return "lA:";
+	if (strcmp(name, "mget") == 0)
+		return "A:";
+	if (strcmp(name, "get") == 0)
+		return "f:s:A:";
+	return strcmp(name, "put") == 0 ? "f:" : "";
+}
+
+/* -1: go on; else an exit code. */
+static int option(struct kv_args *a, char **argv, const char *help, const struct option *longs,
+		  int c)
+{
+	static const struct parse_rule age = {PARSE_DURATION, .example = "5s"};
+	int handled = cli_client_option(a->name, &a->o, c, optarg);
+
+	if (handled)
+		return handled > 0 ? -1 : CLI_USAGE;
+	switch (c) {
+	case 'h':
+		fputs(help, stdout);
+		return CLI_OK;
+	case 'f':
+		a->file = optarg;
+		return -1;
+	case 's':
+		return cli_value(a->name, "--max-stale", optarg, &age, &a->o.max_stale_ns) ? CLI_USAGE
+											   : -1;
+	case 'A':
+		a->at = optarg;
+		return -1;
+	case 'x':
+		a->expect = optarg;
+		return -1;
+	case 'a':
+		a->absent = true;
+		return -1;
+	case 'l':
+		a->longer = true;
+		return -1;
+	default:
+		return cli_bad_option(a->name, argv, longs, c);
+	}
+}
+
+static int parse(int argc, char **argv, const char *help, struct kv_args *a)
+{
+	static const struct option common[] = {CLI_CLIENT_OPTIONS, {0}};
+	struct option longs[OWN_COUNT + sizeof(common) / sizeof(common[0])];
+	const char *letters = letters_of(a->name);
+	/* +: -KEY deletes there, and is no option behind the first item */
+	char *accept = mem_must_printf("%s%s%s", strcmp(a->name, "mput") == 0 ? "+" : "", letters,
+				       CLI_CLIENT_SHORT);
+	size_t n = 0;
+	int c, rc = -1;
+
+	for (size_t i = 0; i < OWN_COUNT; i++)
+		if (strchr(letters, own_options[i].val))
+			longs[n++] = own_options[i];
+	memcpy(longs + n, common, sizeof(common));
+	while (rc < 0 && (c = getopt_long(argc, argv, accept, longs, NULL)) != -1)
+		rc = option(a, argv, help, longs, c);
+	mem_free(accept);
+	a->words = argv + optind;
+	a->word_count = argc - optind;
+	return rc;
+}
+
+/* The form of the command, from the first line of its help. */
+static int wrong_words(const struct kv_args *a, const char *help, int words_max)
+{
+	const char *form = help + strlen("usage: ");
+	int len = (int)strcspn(form, "\n");
+
+	if (a->word_count <= words_max)
+		return cli_usage(a->name, "too few arguments: %.*s", len, form);
+	return cli_usage(a->name, "unexpected argument \"%s\": %.*s", a->words[words_max], len,
+			 form);
+}
+
+/* A node opens the snapshot for a user. */
+static int run_at(struct cli_session *s, void *ctx)
+{
+	struct kv_args *a = ctx;
+	struct fs *live = s->fs;
+	struct snapshot_tree tree = {.fs = NULL};
+	int rc = live ? snapshot_open(s, a->at, &tree) : CLI_OK;
+
+	if (rc != CLI_OK)
+		return rc;
+	s->at = a->at;
+	s->fs = tree.fs;
+	rc = a->run(s, a);
+	s->fs = live;
+	fs_close(tree.fs);
+	return rc;
+}
+
+int kv_command(int argc, char **argv, const char *help, int words_min, int words_max, kv_fn *fn)
+{
+	struct kv_args a = {.name = argv[0], .run = fn};
+	int rc;
+
+	cli_client_options_init(&a.o);
+	rc = parse(argc, argv, help, &a);
+	if (rc < 0 && strcmp(a.name, "cas") == 0 && a.word_count && a.absent == (a.expect != NULL))
+		rc = cli_usage("cas",
+			       "give the value that %s must have now: --expect OLD, or --absent",
+			       a.words[0]);
+	if (rc < 0 && (a.word_count < words_min || a.word_count > words_max))
+		rc = wrong_words(&a, help, words_max);
+	if (rc < 0 && a.at && a.o.max_stale_ns)
+		rc = cli_usage(a.name, "give --at or --max-stale, not both");
+	if (rc < 0 && a.at && (!a.at[0] || strlen(a.at) > KV_SNAP_NAME_MAX))
+		rc = cli_usage(a.name, "--at takes the name of a snapshot, of 1 to %u characters",
+			       KV_SNAP_NAME_MAX);
+	if (rc < 0)
+		rc = cli_run(&a.o, CLI_KEYS, a.at ? run_at : fn, &a);
+	cli_client_options_release(&a.o);
+	return rc;
+}
+
+/* ---- errors ---- */
+
+/* The part of @key that is a file where a directory is needed: its length, or 0. */
+static size_t file_on_the_way(struct cli_session *s, const char *key)
+{
+	for (const char *p = strchr(key + 1, '/'); p; p = strchr(p + 1, '/')) {
+		bool is_dir;
+
+		if (kv_stat(s, slice_of(key, (size_t)(p - key)), true, &is_dir) != 0)
+			return 0;
+		if (!is_dir)
+			return (size_t)(p - key);
+	}
+	return 0;
+}
+
+int kv_fail(struct cli_session *s, const char *key, int err)
+{
+	size_t file = err == ERR_NOT_DIR && key[0] ? file_on_the_way(s, key) : 0;
+
+	if (!key[0])
+		return cli_error(CLI_FAILED, "the key is empty");
+	if (s->at && err == ERR_NOT_FOUND)
+		return cli_error(CLI_FAILED, "%s: no such key in snapshot %s", key, s->at);
+	if (s->at && err == ERR_STALE)
+		return cli_error(CLI_FAILED,
+				 s->fs ? "snapshot %s was deleted meanwhile"
+				       : "there is no published snapshot %s; ask an admin "
+					 "(`paxfs snapshot publish`)",
+				 s->at);
+	if (s->at && err == ERR_PROTO && !s->fs)
+		return cli_error(CLI_FAILED, "--at: the nodes run an older paxfs, without snapshots");
+	if (file)
+		return cli_error(CLI_FAILED, "%s: %.*s is a file, not a directory", key, (int)file,
+				 key);
+	switch (err) {
+	case ERR_NOT_FOUND:
+		return cli_error(CLI_FAILED, "%s: no such key", key);
+	case ERR_IS_DIR:
+		return cli_error(CLI_FAILED, "%s is a directory, not a key", key);
+	case ERR_NAME_TOO_LONG:
+		return cli_error(CLI_FAILED, "%.40s...: a name in this key is longer than %u bytes",
+				 key, FS_NAME_MAX);
+	default:
+		return cli_store_error(s, key, err);
+	}
+}
+
+int kv_fail_change(struct cli_session *s, const char *key, int err)
+{
+	int rc = kv_fail(s, key, err);
+
+	if (err == ERR_TIMEOUT || err == ERR_INTERRUPTED)
+		cli_error(0, "%s may have changed nevertheless; check before you try again", key);
+	return rc;
+}
+
+int kv_fail_file(const char *path, int err)
+{
+	return cli_error(CLI_FAILED, "%s: %s", path,
+			 err == ERR_NOT_FOUND ? "no such file" : err_text(err));
+}
+
+/* ---- output ---- */
+
+static int open_out(const char *file)
+{
+	int fd;
+
+	if (!file || strcmp(file, "-") == 0)
+		return dup(STDOUT_FILENO);
+	do {
+		fd = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+	} while (fd < 0 && errno == EINTR && !interrupt_came());
+	return fd;
+}
+
+int kv_write_out(const struct kv_args *a, struct slice v)
+{
+	int fd = open_out(a->file), err = fd < 0 ? errno : 0;
+	/* the prompt, or a message, begins on a line of its own */
+	bool newline = !err && isatty(fd) && v.len > 0 && v.p[v.len - 1] != '\n';
+
+	while (!err && v.len > 0) {
+		ssize_t n = write(fd, v.p, v.len);
+
+		if (interrupt_came())
+			err = EINTR;
+		if (n < 0 && (errno != EINTR || interrupt_came())) {
+			err = errno;
+		} else if (n > 0) {
+			v.p += n;
+			v.len -= (size_t)n;
+		}
+	}
+	if (!err && newline && write(fd, "\n", 1) != 1)
+		err = errno;
+	if (fd >= 0 && close(fd) != 0 && !err)
+		err = errno;
+	if (err == EPIPE)
+		return CLI_FAILED; /* who reads no further has what he wanted */
+	return err ? cli_error(CLI_FAILED, "cannot write to %s: %s",
+			       a->file ? a->file : "standard output", strerror(err))
+		   : CLI_OK;
+}

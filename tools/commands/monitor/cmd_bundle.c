@@ -1,0 +1,116 @@
+/* `paxfs bundle`: one archive for whoever is asked for help. */
+#include <errno.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "observe/recording/vitals.h"
+#include "tools/commands/monitor/bundle.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/output/screen.h"
+
+static const char help[] =
+	"usage: paxfs bundle [--names] [FILE]\n\n"
+	"Writes one archive for a bug report: versions, settings, status, metrics, slow\n"
+	"calls, logs and stacks of the last hour, from all nodes that answer. It holds no\n"
+	"file contents and no secrets, and names only as hashes. FILE must not exist\n"
+	"(default: paxfs-bundle-TIME.tar.gz).\n\n"
+	"      --names            include the names of files, directories and mounts\n" CLI_CLIENT_HELP;
+
+struct bundle_args {
+	struct cli_client_options o;
+	const char *path;
+	bool names;
+	struct bundle bundle;
+};
+
+static int tell(const struct bundle_args *a, const char *path)
+{
+	json_t *o;
+
+	if (!a->o.json) {
+		screen_printf(stdout, "wrote %s, with %s\n", path,
+			      a->names ? "names" : "hashes for names");
+		return CLI_OK;
+	}
+	o = json_pack("{s:b, s:O}", "names", a->names, "missing", a->bundle.missing);
+	json_put_text(o, "file", path);
+	return json_print(o, JSON_COMPACT);
+}
+
+static int write_archive(struct bundle_args *a, const char *path)
+{
+	struct bundle *b = &a->bundle;
+	int errnum = tarball_create(&b->tar, path), err;
+
+	if (errnum)
+		return cli_error(CLI_FAILED, "cannot create %s: %s", path, strerror(errnum));
+	err = bundle_fill(b);
+	if (err)
+		b->tar.error = ECANCELED;
+	errnum = tarball_finish(&b->tar);
+	if (errnum)
+		return cli_error(CLI_FAILED, "cannot write %s: %s", path,
+				 err ? err_text(err) : strerror(errnum));
+	return tell(a, path);
+}
+
+static int run(struct cli_session *s, void *ctx)
+{
+	struct reach_way way = cli_way(s);
+	struct bundle_args *a = ctx;
+	struct bundle *b = &a->bundle;
+	char usual[sizeof(b->top) + 8];
+	time_t now = time(NULL);
+	struct msg m = {""};
+	struct tm tm;
+	int err = checkup_take(&way, VITALS_WINDOW_S_MAX, &b->checkup, &m), rc;
+
+	if (err)
+		return cli_reach_error(s, err, &m);
+	strftime(b->top, sizeof(b->top), "paxfs-bundle-%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
+	snprintf(usual, sizeof(usual), "%s.tar.gz", b->top);
+	b->session = s;
+	b->salt = a->names ? NULL : net_secret_random();
+	b->missing = json_array();
+	s->role = s->keyring->trust.who.role;
+	if (s->role < KV_ROLE_ADMIN)
+		rc = cli_lacks_role(s, "admin");
+	else
+		rc = write_archive(a, a->path ? a->path : usual);
+	json_decref(b->missing);
+	net_secret_free(b->salt);
+	checkup_release(&b->checkup);
+	return rc;
+}
+
+int cmd_bundle(int argc, char **argv)
+{
+	static const struct option longs[] = {
+		{"names", no_argument, NULL, 'N'}, CLI_CLIENT_OPTIONS, {0}};
+	struct bundle_args *a = mem_must_alloc(sizeof(*a));
+	int c, handled, rc = -1;
+
+	cli_client_options_init(&a->o);
+	a->o.finishes = true; /* it deletes half an archive */
+	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		if (c == 'N') {
+			a->names = true;
+		} else if (c == 'h') {
+			fputs(help, stdout);
+			rc = CLI_OK;
+		} else if ((handled = cli_client_option("bundle", &a->o, c, optarg)) <= 0) {
+			rc = handled ? CLI_USAGE : cli_bad_option("bundle", argv, longs, c);
+		}
+	}
+	a->path = optind < argc ? argv[optind++] : NULL;
+	if (rc < 0 && optind < argc)
+		rc = cli_unexpected("bundle", argv[optind]);
+	if (rc < 0)
+		rc = cli_run(&a->o, CLI_NO_CLIENT, run, a);
+	cli_client_options_release(&a->o);
+	mem_free(a);
+	return rc;
+}

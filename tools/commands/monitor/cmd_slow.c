@@ -1,0 +1,235 @@
+/* `paxfs slow`: the slow calls that nodes and mounts remember. */
+#include <errno.h>
+#include <pthread.h>
+#include <sys/xattr.h>
+
+#include "observe/recording/slow.h"
+#include "tools/commands/commands.h"
+#include "tools/output/json_out.h"
+#include "tools/cli/mounted.h"
+#include "tools/output/screen.h"
+#include "tools/commands/monitor/top.h"
+
+static const char help[] =
+	"usage: paxfs slow [OPTIONS] [MOUNTPOINT]\n\n"
+	"Lists the latest calls that took over a second or still run, and where each\n"
+	"waited. `paxfs node --slow` and the mount option slow= set that time.\n"
+	"With MOUNTPOINT it asks only that mount, and needs no node.\n\n"
+	"  -v, --verbose          show all waits, as the mount and each node saw them\n"
+	"  -i, --id ID            show only this call, with all its waits\n" CLI_CLIENT_HELP;
+
+struct slow_args {
+	struct cli_client_options options;
+	const char *id;
+	bool verbose;
+};
+
+/* ---- printing ---- */
+
+static void put_field(const char *before, const json_t *o, const char *field)
+{
+	if (!json_object_get(o, field))
+		return;
+	fputs(before, stdout);
+	screen_put(stdout, calls_text(o, field), SCREEN_ANY);
+}
+
+static void put_call(const json_t *r)
+{
+	put_field("", r, "call");
+	put_field(" ", r, "path");
+	if (json_object_get(r, "group"))
+		printf(" in group %.0f", calls_number(r, "group"));
+	put_field(" on ", r, "mount");
+	if (json_object_get(r, "node"))
+		printf(" on node %.0f", calls_number(r, "node"));
+}
+
+static void put_record(const json_t *r)
+{
+	const json_t *w;
+	char time[16];
+	size_t i;
+
+	fputs("    ", stdout);
+	put_call(r);
+	printf(": %s\n", top_duration(calls_number(r, "seconds"), time));
+	json_array_foreach(json_object_get(r, "waits"), i, w) {
+		printf("%12s", top_duration(calls_number(w, "seconds"), time));
+		put_field("  ", w, "text");
+		putchar('\n');
+	}
+}
+
+static void put_item(const json_t *c, bool verbose)
+{
+	const char *state = calls_flag(c, "silent") ? "last seen after" : "RUNNING for";
+	const json_t *r;
+	char time[16];
+	size_t i;
+
+	put_field("", c, "id");
+	printf("  %s ago  ", top_duration(calls_number(c, "age_seconds"), time));
+	put_call(c);
+	printf("\n  %s %s", calls_flag(c, "running") ? state : "took",
+	       top_duration(calls_number(c, "seconds"), time));
+	put_field(": ", c, "text");
+	put_field(" on ", c, "holder_mount");
+	putchar('\n');
+	json_array_foreach(verbose ? json_object_get(c, "records") : NULL, i, r)
+		put_record(r);
+}
+
+/* The end of a long list stays on the screen, so running calls and warnings come last. */
+static void put_all(const struct slow_args *a, const json_t *all)
+{
+	const json_t *calls = json_object_get(all, "calls"), *m;
+	char time[16];
+	size_t i;
+
+	for (int running = 0; running <= 1; running++)
+		for (i = json_array_size(calls); i-- > 0;)
+			if (calls_flag(json_array_get(calls, i), "running") == running)
+				put_item(json_array_get(calls, i), a->verbose || a->id);
+	if (json_array_size(calls) == 0)
+		puts(a->id ? "no slow call has this id" : "no slow calls");
+	json_array_foreach(json_object_get(all, "silent_mounts"), i, m) {
+		put_field("mount ", m, "mount");
+		printf(" has been silent for %s\n", top_duration(calls_number(m, "age_seconds"), time));
+	}
+	top_print_missing(stdout, json_object_get(all, "missing"));
+}
+
+/* Takes all three. */
+static int show(const struct slow_args *a, json_t *calls, json_t *mounts, json_t *missing)
+{
+	json_t *all;
+
+	for (size_t i = json_array_size(calls); a->id && i-- > 0;)
+		if (strcmp(calls_text(json_array_get(calls, i), "id"), a->id) != 0)
+			json_array_remove(calls, i);
+	for (size_t i = json_array_size(mounts); i-- > 0;)
+		if (!calls_flag(json_array_get(mounts, i), "silent"))
+			json_array_remove(mounts, i);
+	all = json_pack("{s:o, s:o, s:o}", "calls", calls, "silent_mounts", mounts, "missing", missing);
+	if (a->options.json)
+		return json_print(all, JSON_COMPACT | JSON_REAL_PRECISION(9));
+	put_all(a, all);
+	json_decref(all);
+	return CLI_OK;
+}
+
+/* ---- the nodes ---- */
+
+static int ask_nodes(struct cli_session *s, void *ctx)
+{
+	struct reach_way way = cli_way(s);
+	struct top_answers a;
+	struct kv_layout layout;
+	struct msg m = {""};
+	int err = reach_layout(&way, &layout, &m), rc;
+
+	if (err)
+		return cli_reach_error(s, err, &m);
+	err = top_ask(s, &layout, "slow", &a);
+	if (err) {
+		rc = top_ask_failed(s, err);
+	} else {
+		json_t *mounts = calls_newest_mounts(&a.mounts);
+
+		rc = show(ctx, calls_join_slow(&a.other, mounts), mounts, topic_missing(&a.other));
+	}
+	top_answers_release(&a);
+	kv_layout_release(&layout);
+	return rc;
+}
+
+/* ---- one mount ---- */
+
+struct reading {
+	const char *path;
+	ssize_t len;
+	int error;
+	uint8_t bytes[DIGEST_SIZE_MAX];
+	struct digest digest;
+};
+
+static void *read_main(void *arg)
+{
+	struct reading *r = arg;
+
+	r->len = getxattr(r->path, DIGEST_XATTR, r->bytes, sizeof(r->bytes));
+	r->error = r->len < 0 ? errno : 0;
+	return NULL;
+}
+
+/* Only the end of this process ends a call to a frozen mount. So a thread makes it, and may keep @r. */
+static int read_digest(struct reading *r, uint64_t timeout_ns)
+{
+	struct timespec end;
+	pthread_t thread;
+	int error = pthread_create(&thread, NULL, read_main, r);
+
+	if (error)
+		return error;
+	clock_gettime(CLOCK_MONOTONIC, &end);
+	end.tv_sec += (time_t)((timeout_ns + NS_PER_S - 1) / NS_PER_S);
+	error = pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, timeout_ns ? &end : NULL);
+	return error ? error : r->error;
+}
+
+static int ask_mount(const struct slow_args *a, const char *path)
+{
+	static struct reading r;
+	json_t *records, *calls;
+	int error;
+
+	r.path = path;
+	error = read_digest(&r, a->options.timeout_ns);
+	if (error == ETIMEDOUT)
+		return cli_error(CLI_UNREACHABLE, "%s: the mount's process does not answer", path);
+	if (error == ENOTCONN && mounted_is_dead(path))
+		return CLI_FAILED;
+	if (error == EACCES)
+		return cli_error(CLI_FAILED, "%s: only root and the user who mounted it may ask", path);
+	if (error && error != ENODATA && error != ENOTSUP)
+		return cli_error(CLI_FAILED, "%s: %s", path, strerror(error));
+	if (error || digest_decode(slice_of(r.bytes, (size_t)r.len), &r.digest) != 0)
+		return cli_error(CLI_FAILED, "%s is no mount point of this version of paxfs", path);
+	records = json_array();
+	slow_add_records(records, &r.digest, 0, UINT32_MAX);
+	calls = calls_join_records(records, NULL);
+	json_decref(records);
+	return cli_flush(show(a, calls, json_array(), json_array()));
+}
+
+int cmd_slow(int argc, char **argv)
+{
+	static const struct option longs[] = {{"verbose", no_argument, NULL, 'v'},
+					      {"id", required_argument, NULL, 'i'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct slow_args a = {.id = NULL};
+	int c, rc = -1;
+
+	cli_client_options_init(&a.options);
+	while (rc < 0 && (c = getopt_long(argc, argv, "vi:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
+		int handled = cli_client_option("slow", &a.options, c, optarg);
+
+		if (c == 'v')
+			a.verbose = true;
+		else if (c == 'i')
+			a.id = optarg;
+		else if (c == 'h')
+			rc = fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
+		else if (handled <= 0)
+			rc = handled ? CLI_USAGE : cli_bad_option("slow", argv, longs, c);
+	}
+	if (rc < 0 && optind + 1 < argc)
+		rc = cli_unexpected("slow", argv[optind + 1]);
+	if (rc < 0)
+		rc = optind < argc ? ask_mount(&a, argv[optind])
+				   : cli_run(&a.options, CLI_NO_CLIENT, ask_nodes, &a);
+	cli_client_options_release(&a.options);
+	return rc;
+}

@@ -1,0 +1,617 @@
+/* `paxfs mount`, and mount.paxfs with the conventions of mount(8). */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/address_list.h"
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "mount/mount.h"
+#include "tools/cli/address_book.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/access/cmd_access.h"
+#include "tools/commands/commands.h"
+#include "tools/ask/interrupt.h"
+#include "tools/commands/mounts/log_syslog.h"
+#include "tools/commands/mounts/persist.h"
+#include "tools/commands/mounts/remount.h"
+#include "tools/commands/deploy/service.h"
+
+/* Exit codes of mount(8). */
+enum { MOUNT_OK = 0, MOUNT_USAGE = 1, MOUNT_SYSTEM = 2, MOUNT_FAILED = 32 };
+
+static const char help[] =
+	"usage: paxfs mount A,B,C MNT [-o OPTIONS] [-f] [-t TIME]\n"
+	"       paxfs mount [--token-file FILE] [--persist] [A,B,C] MNT [-o OPTIONS]\n"
+	"       mount -t paxfs A,B,C MNT [-o OPTIONS]\n\n"
+	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
+	"once the mount works. `paxfs umount` or umount(8) ends it.\n\n"
+	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=TIME,\n"
+	"                       cache=fsync, cache=close, nolease, snapshot=NAME,\n"
+	"                       subdir=PATH, export, metrics=HOST:PORT and others;\n"
+	"                       see mount.paxfs(8)\n"
+	"      --token-file F   first redeem the token in file F (-: standard input). It\n"
+	"                       names the store; without it, your only pin does\n"
+	"      --persist        mount as a service: now, at each boot and after a crash\n"
+	"  -f, --foreground     stay in the foreground\n"
+	"  -t, --timeout TIME   how long to try to reach the store (default 30s; 0: for\n"
+	"                       ever)\n"
+	"  -L, --log FILE       append log lines to FILE (default: standard error with\n"
+	"                       -f, syslog without it)\n"
+	"      --ready-fd FD    write a newline to FD once the store is mounted\n"
+	"  -v, --verbose        log debug messages, too\n"
+	"  -h, --help           print this summary\n";
+
+struct mount_args {
+	const char *source, *log, *token_file;
+	char *found; /* the source, if nobody has typed it; owned */
+	char *named; /* the source, with all ports; owned */
+	char *typed_options; /* owned */
+	char *mountpoint; /* absolute; owned */
+	struct mount_options options;
+	uint64_t timeout_ns;
+	bool foreground, persist, replaces_dead;
+	int ready_fd; /* -1: none */
+	struct keyring *keyring;
+	struct msg notice; /* for the user, once it is mounted */
+};
+
+static void on_admitted(void *ctx)
+{
+	struct mount_args *a = ctx;
+	const struct kv_trust *t = &a->keyring->trust;
+
+	a->options.observer = t->who.role == KV_ROLE_READER;
+	if (keyring_is_open_store(a->keyring))
+		msg_set(&a->notice, 0, KEYRING_OPEN_STORE);
+	else if (t->runner_guessed)
+		msg_set(&a->notice, 0, "trusting user %u, who runs the first node that answered; "
+			"-o store_owner=%u makes sure", t->runner, t->runner);
+	else if (a->options.observer && !a->options.read_only)
+		msg_set(&a->notice, 0, "your key may only read: mounting read-only");
+	a->options.read_only |= a->options.observer;
+	a->options.local_locks |= a->options.observer;
+	if (a->notice.text[0])
+		log_info("%s", a->notice.text);
+}
+
+static int open_keyring(struct mount_args *a, const char *endpoints, struct msg *m)
+{
+	int err = keyring_open(a->options.key_file, &a->keyring, m);
+
+	if (!err)
+		err = keyring_aim(a->keyring, a->named, endpoints, m);
+	if (err)
+		return err;
+	if (a->options.store_owner != KV_NO_UID)
+		keyring_trust_user(a->keyring, a->options.store_owner);
+	keyring_for_mount(a->keyring);
+	return 0;
+}
+
+static void on_ready(void *ctx, struct mount *mt)
+{
+	struct mount_args *a = ctx;
+
+	(void)mt;
+	service_ready();
+	/* No sooner: autofs lets only its automounter's process group touch the mount point. */
+	if (!a->foreground)
+		(void)setsid();
+	if (a->ready_fd < 0)
+		return;
+	(void)prctl(PR_SET_PDEATHSIG, 0); /* from now on it lives without its parent */
+	if (dprintf(a->ready_fd, "%s\n", a->foreground ? "" : a->notice.text) < 0)
+		log_warn("cannot report that the mount is ready");
+	close(a->ready_fd);
+	a->ready_fd = -1;
+}
+
+/* Mounts and serves; 0 or an error with its message. */
+static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
+{
+	struct mount_config cfg = {.endpoints = endpoints,
+				   .mountpoint = a->mountpoint,
+				   .options = &a->options,
+				   .admitted = on_admitted,
+				   .shrinking = service_extend,
+				   .replaces_dead = a->replaces_dead,
+				   .connect_timeout_ns = a->timeout_ns};
+	int err = a->log ? logger_open(a->log, m) : 0;
+
+	if (err)
+		return err;
+	logger_heed_hangup();
+	signal(SIGPIPE, SIG_IGN);
+	err = open_keyring(a, endpoints, m);
+	if (!err && chdir("/") != 0)
+		err = msg_set(m, ERR_IO, "cannot change to directory /: %s", strerror(errno));
+	if (!err) {
+		cfg.trust = &a->keyring->trust;
+		cfg.memory = address_book_open(endpoints);
+		err = mount_run(&cfg, true, on_ready, a, m);
+		address_book_close(cfg.memory);
+		if (err == ERR_ACCESS || err == ERR_UNTRUSTED)
+			(void)keyring_explain(a->keyring, m);
+	}
+	keyring_close(a->keyring);
+	return err;
+}
+
+static void detach_output(void)
+{
+	int null = open("/dev/null", O_RDWR | O_CLOEXEC);
+
+	if (null < 0)
+		return;
+	dup2(null, 0);
+	dup2(null, 1);
+	dup2(null, 2);
+	close(null);
+}
+
+/* Child of daemonize: reports one line to @report: its notice, or an error's number and text. */
+static _Noreturn void background_child(struct mount_args *a, const char *endpoints, int report,
+				       pid_t parent)
+{
+	struct msg m = {""};
+	int err;
+
+	/* who ends the command while it waits wants no mount */
+	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+	if (getppid() != parent)
+		_exit(CLI_FAILED);
+	detach_output();
+	if (report > 3)
+		close_range(3, (unsigned)report - 1, 0); /* what the caller has open is not ours */
+	close_range((unsigned)report + 1, ~0u, 0);
+	if (a->options.cache_fsync || a->options.cache_close)
+		persist_guard_queue();
+	a->replaces_dead = persist_supervise(a->mountpoint, report);
+	a->ready_fd = a->replaces_dead ? -1 : report;
+	if (!a->log)
+		log_syslog_start();
+	err = serve(a, endpoints, &m);
+	if (err && a->ready_fd >= 0)
+		dprintf(report, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
+	else if (err)
+		log_error(LOG_NAME, m.text[0] ? m.text : err_text(err));
+	_exit(err ? CLI_FAILED : CLI_OK);
+}
+
+static int store_trouble(struct cli_session *s, void *ctx)
+{
+	(void)ctx;
+	return cli_store_trouble(s);
+}
+
+/* Says to somebody at a terminal what the daemon, which reports to @report, is waiting for. */
+static void break_silence(const struct mount_args *a, const char *endpoints, int report)
+{
+	struct pollfd p = {.fd = report, .events = POLLIN};
+	struct cli_client_options o;
+
+	if (!isatty(STDERR_FILENO) || poll(&p, 1, (int)(CLI_SILENCE_NS / NS_PER_MS)) != 0)
+		return;
+	cli_client_options_init(&o);
+	o.endpoints = mem_must_strdup(endpoints);
+	o.key_file = a->options.key_file;
+	if (cli_run(&o, CLI_NO_CLIENT, store_trouble, NULL) != CLI_OK && !interrupt_came())
+		cli_error(0, "waiting for the store (Ctrl-C ends the command)");
+	cli_client_options_release(&o);
+}
+
+/* Starts the daemon and waits until it has mounted or failed: 0 or its error and message. */
+static int run_background(struct mount_args *a, const char *endpoints, struct msg *m)
+{
+	char text[MSG_SIZE + 16];
+	size_t len = 0;
+	int fds[2], code;
+	ssize_t n;
+	pid_t self = getpid(), pid;
+
+	if (pipe2(fds, O_CLOEXEC) != 0)
+		return msg_set(m, ERR_IO, "cannot start the mount's process: %s", strerror(errno));
+	pid = fork();
+	if (pid < 0)
+		return msg_set(m, ERR_IO, "cannot start the mount's process: %s", strerror(errno));
+	if (pid == 0) {
+		close(fds[0]);
+		background_child(a, endpoints, fds[1], self);
+	}
+	close(fds[1]);
+	break_silence(a, endpoints, fds[0]);
+	if (interrupt_came()) /* the daemon ends with this process */
+		return msg_set(m, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
+	while ((n = read(fds[0], text + len, sizeof(text) - 1 - len)) > 0 ||
+	       (n < 0 && errno == EINTR)) {
+		len += n > 0 ? (size_t)n : 0;
+		if (len == sizeof(text) - 1 || (len > 0 && text[len - 1] == '\n'))
+			break;
+	}
+	close(fds[0]);
+	text[len] = '\0';
+	if (len > 0 && text[0] != '-')
+		return len == 1 ? 0 : cli_error(0, "%.*s", (int)len - 1, text);
+	waitpid(pid, NULL, 0);
+	text[strcspn(text, "\n")] = '\0';
+	code = atoi(text);
+	if (code >= 0)
+		return msg_set(m, ERR_IO, "the mount's process ended unexpectedly");
+	return msg_set(m, code, "%s", strchr(text, ' ') ? strchr(text, ' ') + 1 : text);
+}
+
+/* ---- what may go wrong ---- */
+
+static int check_directory(const char *path, struct msg *m)
+{
+	int err = mount_check_point(path, m);
+
+	return err == ERR_NOT_FOUND ? msg_set(m, err, "%s: no such directory", path) : err;
+}
+
+static int tell_why(struct cli_session *s, void *ctx)
+{
+	return cli_store_error(s, "mount", *(int *)ctx);
+}
+
+/* The one line for what run() answered; returns the exit code of a command. */
+static int tell(const struct mount_args *a, int err, const struct msg *m)
+{
+	struct cli_client_options o;
+	int rc;
+
+	if (err == ERR_INTERRUPTED)
+		return cli_error(CLI_FAILED, "interrupted before the store was mounted");
+	if (cli_exit_code(err) != CLI_UNREACHABLE)
+		return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
+	cli_client_options_init(&o);
+	o.endpoints = mem_must_strdup(a->source);
+	o.key_file = a->options.key_file;
+	o.timeout_ns = a->timeout_ns;
+	rc = cli_run(&o, CLI_NO_CLIENT, tell_why, &err);
+	cli_client_options_release(&o);
+	return rc;
+}
+
+static bool is_list(const char *word)
+{
+	return word[0] != '/' && strpbrk(word, ",:");
+}
+
+/* NULL: the words are as they should be. Else what is wrong with them; owned. */
+static char *wrong_words(const char *command, int count, char *const *words)
+{
+	if (count == 2 && is_list(words[1]) && !is_list(words[0]))
+		return mem_must_printf("addresses come first: %s %s %s", command, words[1],
+				       words[0]);
+	if (count == 2)
+		return NULL;
+	if (count == 1 && is_list(words[0]))
+		return mem_must_printf("the directory is missing: %s MNT", words[0]);
+	if (count == 1)
+		return mem_must_printf("the addresses of the store's nodes are missing: A,B,C %s",
+				       words[0]);
+	return mem_must_strdup(
+		"give the addresses of the store's nodes and a directory: A,B,C MNT");
+}
+
+static int run(struct mount_args *a, struct msg *m)
+{
+	char *endpoints;
+	int err;
+
+	if (service_is_self())
+		persist_clear(a->mountpoint);
+	err = check_directory(a->mountpoint, m);
+	if (err)
+		return err;
+	a->named = address_list_with_ports(a->source);
+	endpoints = cli_resolve_list(a->named, m);
+	if (!endpoints)
+		return ERR_USAGE;
+	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
+	 * that a lone word is a host. */
+	if (!a->options.fsname)
+		a->options.fsname =
+			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
+	err = a->foreground ? serve(a, endpoints, m) : run_background(a, endpoints, m);
+	mem_free(endpoints);
+	return err;
+}
+
+static char *absolute_mountpoint(const char *path)
+{
+	char cwd[PATH_MAX];
+
+	if (path[0] == '/' || !getcwd(cwd, sizeof(cwd)))
+		return mem_must_strdup(path);
+	return mem_must_printf("%s/%s", cwd, path);
+}
+
+static void args_init(struct mount_args *a)
+{
+	*a = (struct mount_args){.ready_fd = -1, .timeout_ns = 30 * NS_PER_S};
+	mount_options_default(&a->options, geteuid() == 0);
+	a->typed_options = mem_must_strdup("");
+}
+
+static void args_release(struct mount_args *a)
+{
+	mount_options_release(&a->options);
+	mem_free(a->mountpoint);
+	mem_free(a->found);
+	mem_free(a->named);
+	mem_free(a->typed_options);
+}
+
+static int take_options(struct mount_args *a, const char *list, struct msg *m)
+{
+	char *before = a->typed_options;
+
+	a->typed_options = mem_must_printf("%s%s%s", before, before[0] ? "," : "", list);
+	mem_free(before);
+	return mount_options_parse(&a->options, list, m);
+}
+
+static int take_words(struct mount_args *a, int count, char *const *words)
+{
+	bool alone = count == 1 && !is_list(words[0]);
+	struct keyring *k = NULL;
+	char *wrong = NULL;
+
+	if (a->persist && (a->foreground || a->log || a->ready_fd >= 0))
+		return cli_usage("mount", "--persist excludes --foreground, --log and --ready-fd");
+	if (alone && !a->token_file && keyring_open(a->options.key_file, &k, NULL) == 0)
+		a->found = keyring_only_store(k);
+	keyring_close(k);
+	if (!alone || !(a->token_file || a->found))
+		wrong = wrong_words("paxfs mount", count, words);
+	if (wrong) {
+		cli_usage("mount", "%s", wrong);
+		mem_free(wrong);
+		return CLI_USAGE;
+	}
+	a->source = alone ? a->found : words[0];
+	a->mountpoint = absolute_mountpoint(words[count - 1]);
+	return CLI_OK;
+}
+
+static int parse(int argc, char **argv, struct mount_args *a)
+{
+	static const struct option longs[] = {
+		{"options", required_argument, NULL, 'o'},  {"foreground", no_argument, NULL, 'f'},
+		{"timeout", required_argument, NULL, 't'},  {"log", required_argument, NULL, 'L'},
+		{"ready-fd", required_argument, NULL, 'R'}, {"verbose", no_argument, NULL, 'v'},
+		{"token-file", required_argument, NULL, 'T'}, {"persist", no_argument, NULL, 'P'},
+		{"help", no_argument, NULL, 'h'},	    {0}};
+	struct msg m = {""};
+	uint64_t n;
+	int c;
+
+	while ((c = getopt_long(argc, argv, "o:ft:L:vh", longs, NULL)) != -1) {
+		if (c == 'h') {
+			fputs(help, stdout);
+			return 1 + CLI_OK;
+		} else if (c == 'o') {
+			if (take_options(a, optarg, &m) != 0)
+				return 1 + cli_usage("mount", "%s", m.text);
+		} else if (c == 'f') {
+			a->foreground = true;
+		} else if (c == 'T') {
+			a->token_file = optarg;
+		} else if (c == 'P') {
+			a->persist = true;
+		} else if (c == 'L') {
+			a->log = optarg;
+		} else if (c == 'v') {
+			logger_set_level(LOG_DEBUG_);
+		} else if (c == 'R') {
+			if (cli_number("mount", "--ready-fd", optarg, 0, 65535, &n))
+				return 1 + CLI_USAGE;
+			a->ready_fd = (int)n;
+		} else if (c == 't') {
+			if (cli_timeout("mount", optarg, &a->timeout_ns))
+				return 1 + CLI_USAGE;
+		} else {
+			return 1 + cli_bad_option("mount", argv, longs, c);
+		}
+	}
+	return take_words(a, argc - optind, argv + optind) ? 1 + CLI_USAGE : 0;
+}
+
+static int admitted(struct cli_session *s, void *ctx)
+{
+	(void)s;
+	(void)ctx;
+	return CLI_OK;
+}
+
+/* Redeems the token. Without one, it shows refusals that a service would only log. */
+static int enter_store(const struct mount_args *a, int addresses_fd)
+{
+	struct access_args use = {.token_file = a->token_file, .result = json_object()};
+	int rc;
+
+	cli_client_options_init(&use.options);
+	use.options.endpoints = a->source ? mem_must_strdup(a->source) : NULL;
+	use.options.key_file = a->options.key_file;
+	use.options.timeout_ns = a->timeout_ns;
+	use.options.runner = a->options.store_owner;
+	use.options.has_runner = a->options.store_owner != KV_NO_UID;
+	rc = a->token_file ? access_use(&use) : cli_run(&use.options, CLI_CLIENT, admitted, NULL);
+	if (rc == CLI_OK)
+		dprintf(addresses_fd, "%s", use.members[0] ? use.members : use.options.endpoints);
+	json_decref(use.result);
+	cli_client_options_release(&use.options);
+	return rc;
+}
+
+/* In a child: once libuv has run in a process, a daemon forked from it cannot use libuv. */
+static int enter_store_apart(struct mount_args *a)
+{
+	char addresses[KV_ENDPOINTS_SIZE] = "";
+	int fds[2], status = -1;
+	pid_t pid = pipe2(fds, O_CLOEXEC) == 0 ? fork() : -1;
+
+	if (pid < 0)
+		return cli_error(CLI_FAILED, "cannot start a process: %s", strerror(errno));
+	if (pid == 0) {
+		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+		_exit(enter_store(a, fds[1]));
+	}
+	close(fds[1]);
+	(void)waitpid(pid, &status, 0);
+	if (!a->source && read(fds[0], addresses, sizeof(addresses) - 1) > 0)
+		a->source = a->found = mem_must_strdup(addresses);
+	close(fds[0]);
+	return WIFEXITED(status) ? WEXITSTATUS(status) : CLI_FAILED;
+}
+
+static int run_command(struct mount_args *a)
+{
+	struct msg m = {""};
+	bool is_new = a->persist && access(a->mountpoint, F_OK) != 0 && errno == ENOENT;
+	int rc = a->persist ? persist_prepare(a->mountpoint, a->typed_options) : CLI_OK, err;
+
+	if (rc == CLI_OK && (a->token_file || a->persist))
+		rc = enter_store_apart(a);
+	if (rc == CLI_OK && a->persist) {
+		a->named = address_list_with_ports(a->source);
+		rc = persist_install(a->mountpoint, a->typed_options, a->named);
+	}
+	if (rc != CLI_OK && is_new)
+		(void)rmdir(a->mountpoint);
+	if (rc != CLI_OK || a->persist)
+		return rc;
+	err = run(a, &m);
+	return err ? tell(a, err, &m) : CLI_OK;
+}
+
+int cmd_mount(int argc, char **argv)
+{
+	struct mount_args a;
+	int rc;
+
+	args_init(&a);
+	rc = parse(argc, argv, &a);
+	rc = rc ? rc - 1 : run_command(&a);
+	args_release(&a);
+	return rc;
+}
+
+/* ---- mount.paxfs SOURCE DIR [-sfnv] [-N ns] [-o options] [-t type] ---- */
+
+static const char usage_helper[] = "mount.paxfs A,B,C MNT [-sfnv] [-o OPTIONS]";
+static const char help_helper[] =
+	"usage: mount.paxfs A,B,C MNT [-sfnv] [-o OPTIONS]\n\n"
+	"Mounts the store whose nodes listen at A,B,C on the directory MNT. mount(8)\n"
+	"calls this program for file systems of type paxfs, and it exits as mount(8)\n"
+	"does.\n\n"
+	"  -s              ignore unknown mount options\n"
+	"  -f              check the command line, but do not mount\n"
+	"  -n, -v          accepted without effect\n"
+	"  -o OPTIONS      ro, noatime, timeout=TIME and others; see mount.paxfs(8)\n"
+	"  -h, --help      print this summary\n";
+
+/* What /proc/mounts has of a mount, from where mount(8) takes it for `-o remount`. */
+static bool of_kernel(const char *item)
+{
+	return strncmp(item, "user_id=", 8) == 0 || strncmp(item, "group_id=", 9) == 0 ||
+	       strncmp(item, "max_read=", 9) == 0;
+}
+
+/* One at a time: with @sloppy an unknown one is passed over, not those behind it. */
+static int helper_options(struct mount_args *a, const char *list, bool sloppy, bool *again)
+{
+	struct msg m = {""};
+	struct slice word;
+	int err = 0;
+
+	while (!err && parse_list_next(&list, &word)) {
+		const char *start = (const char *)word.p;
+		char *item = mem_must_printf("%.*s", (int)(list - start), start);
+
+		if (parse_is(item, "remount"))
+			*again = true;
+		else if (mount_options_parse(&a->options, item, &m) != 0 && !sloppy &&
+			 !of_kernel(item))
+			err = cli_error(MOUNT_USAGE, "%s", m.text);
+		mem_free(item);
+	}
+	return err;
+}
+
+static int helper_parse(int argc, char **argv, struct mount_args *a, bool *fake, bool *again)
+{
+	static const struct option longs[] = {{"help", no_argument, NULL, 'h'}, {0}};
+	const char *list = NULL;
+	char *wrong;
+	bool sloppy = false;
+	int c;
+
+	while ((c = getopt_long(argc, argv, "sfnvhN:o:t:", longs, NULL)) != -1) {
+		switch (c) {
+		case 's':
+			sloppy = true;
+			break;
+		case 'f':
+			*fake = true;
+			break;
+		case 'n':
+		case 'v':
+		case 't':
+		case 'N':
+			break;
+		case 'o':
+			list = optarg;
+			break;
+		case 'h':
+			fputs(help_helper, stdout);
+			return -1;
+		default:
+			return cli_error(MOUNT_USAGE, "unknown or incomplete option; usage: %s",
+					 usage_helper);
+		}
+	}
+	wrong = wrong_words("mount -t paxfs", argc - optind, argv + optind);
+	if (wrong) {
+		cli_error(0, "%s; usage: %s", wrong, usage_helper);
+		mem_free(wrong);
+		return MOUNT_USAGE;
+	}
+	a->source = argv[optind];
+	a->mountpoint = absolute_mountpoint(argv[optind + 1]);
+	return list ? helper_options(a, list, sloppy, again) : 0;
+}
+
+int cmd_mount_helper(int argc, char **argv)
+{
+	struct mount_args a;
+	struct msg m = {""};
+	bool fake = false, again = false;
+	int rc, err;
+
+	args_init(&a);
+	rc = helper_parse(argc, argv, &a, &fake, &again);
+	if (rc == -1) {
+		rc = MOUNT_OK;
+	} else if (rc == 0 && !fake) {
+		err = again ? remount(a.mountpoint, &a.options, &m) : run(&a, &m);
+		if (err) {
+			(void)tell(&a, err, &m);
+			rc = err == ERR_NOMEM ? MOUNT_SYSTEM : MOUNT_FAILED;
+		}
+	}
+	args_release(&a);
+	return rc;
+}

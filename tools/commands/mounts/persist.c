@@ -1,0 +1,225 @@
+#include "tools/commands/mounts/persist.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/fs.h>
+#undef BLOCK_SIZE
+#include <linux/magic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <sys/wait.h>
+#include <syslog.h>
+#include <unistd.h>
+
+#include "base/address_list.h"
+#include "base/mem.h"
+#include "mount/mount.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/deploy/service.h"
+
+#define INSTANCE_MAX 230u /* leaves space for the rest of a unit's or file's name */
+#define RESTART_S    1u
+#define REFUSED_S    10u
+
+#define STAYS_WRITABLE "%s stays writable while it is not mounted: chattr +i: %s"
+
+/* As chattr(1): modes would not keep root from writing below the mount. */
+static bool set_immutable(int dir, bool on)
+{
+	int flags = 0;
+
+	if (ioctl(dir, FS_IOC_GETFLAGS, &flags) != 0)
+		return false;
+	flags = on ? flags | FS_IMMUTABLE_FL : flags & ~FS_IMMUTABLE_FL;
+	return ioctl(dir, FS_IOC_SETFLAGS, &flags) == 0;
+}
+
+static void log_death(const char *path)
+{
+	syslog(LOG_DAEMON | LOG_WARNING,
+	       "the process of the mount on %s has died: pending changes may be lost, and programs "
+	       "must open their files again",
+	       path);
+}
+
+/* ---- paxfs-mount@.service ---- */
+
+struct plan {
+	char unit[NAME_MAX + 1], name[NAME_MAX + 1];
+	char settings[3 * PATH_MAX]; /* all but the addresses, which change as the store grows */
+	struct service_file file;
+};
+
+/* As `systemd-escape --path`. False: it is too long. */
+static bool escape(const char *path, char out[INSTANCE_MAX])
+{
+	size_t len = 0;
+
+	for (path++; *path && len + sizeof("\\x00") <= INSTANCE_MAX; path++) {
+		unsigned char c = (unsigned char)*path;
+		bool plain = isalnum(c) || strchr(len ? "/:_." : ":_", c);
+
+		len += (size_t)snprintf(out + len, INSTANCE_MAX - len, plain ? "%c" : "\\x%02x",
+					c == '/' ? '-' : c);
+	}
+	return len > 0 && !*path;
+}
+
+static bool add_setting(struct plan *p, const char *name, const char *value)
+{
+	size_t len = strlen(p->settings), left = sizeof(p->settings) - len;
+
+	return !value ||
+	       (!strpbrk(value, "'\n") &&
+		(size_t)snprintf(p->settings + len, left, "%s='%s'\n", name, value) < left);
+}
+
+static int make_plan(struct plan *p, const char *path, const char *options)
+{
+	char real[PATH_MAX], instance[INSTANCE_MAX];
+
+	*p = (struct plan){.file = {.dir = SERVICE_SETTINGS, .name = p->name}};
+	if (!add_setting(p, "OPTIONS", options) ||
+	    !add_setting(p, "PAXFS_KEY_DIR", getenv("PAXFS_KEY_DIR")) ||
+	    !add_setting(p, "PAXFS_KEY_FILE", getenv("PAXFS_KEY_FILE")))
+		return cli_usage("mount",
+				 "--persist cannot record a value with a quote or newline");
+	if ((mkdir(path, 0755) != 0 && errno != EEXIST) || !realpath(path, real))
+		return cli_error(CLI_FAILED, "mount point %s: %s", path, strerror(errno));
+	if (!escape(real, instance))
+		return cli_error(CLI_FAILED, "systemd cannot name a service after %s", real);
+	snprintf(p->unit, sizeof(p->unit), "paxfs-mount@%s.service", instance);
+	snprintf(p->name, sizeof(p->name), "mount-%s.conf", instance);
+	/* EnvironmentFile= is a pattern of glob(3), in which a backslash only quotes. */
+	for (char *at = p->name; (at = strchr(at, '\\')) != NULL;)
+		memmove(at, at + 1, strlen(at));
+	return service_check_file(&p->file, p->settings);
+}
+
+int persist_prepare(const char *path, const char *options)
+{
+	struct msg m = {""};
+	struct plan p;
+	int rc = service_check("paxfs-mount@.service");
+
+	if (rc == CLI_OK)
+		rc = make_plan(&p, path, options);
+	if (rc == CLI_OK && !service_ctl("is-active", p.unit) && mount_check_point(path, &m) != 0)
+		rc = cli_error(CLI_FAILED, "%s", m.text);
+	return rc;
+}
+
+static int check_same_store(const struct plan *p, const char *endpoints)
+{
+	char *path = mem_must_printf(SERVICE_SETTINGS "/%s", p->name), old[4096];
+	FILE *f = fopen(path, "re");
+	int rc = CLI_OK;
+
+	if (f && fscanf(f, "ENDPOINTS='%4095[^']", old) == 1 &&
+	    !address_list_overlaps(old, endpoints))
+		rc = cli_error(CLI_FAILED, "%s names another store, at %s", path, old);
+	if (f)
+		(void)fclose(f);
+	mem_free(path);
+	return rc;
+}
+
+int persist_install(const char *path, const char *options, const char *endpoints)
+{
+	struct plan p;
+	int rc = make_plan(&p, path, options), bare;
+	char *text;
+
+	if (rc != CLI_OK || check_same_store(&p, endpoints) != CLI_OK)
+		return CLI_FAILED;
+	bare = service_ctl("is-active", p.unit) ? -1 : open(path, O_RDONLY | O_CLOEXEC);
+	if (bare >= 0 && set_immutable(bare, true))
+		fprintf(stderr, "made the bare directory %s immutable\n", path);
+	else if (bare >= 0)
+		cli_error(0, STAYS_WRITABLE, path, strerror(errno));
+	p.file.text = text = mem_must_printf("ENDPOINTS='%s'\n%s", endpoints, p.settings);
+	rc = service_install(p.unit, &p.file, 1);
+	if (!service_has_file(p.file.dir, p.name) && set_immutable(bare, false))
+		fprintf(stderr, "made %s writable again\n", path);
+	if (bare >= 0)
+		close(bare);
+	mem_free(text);
+	return rc;
+}
+
+void persist_clear(const char *path)
+{
+	if (mount_detach_dead(path))
+		log_death(path);
+}
+
+/* ---- lines of fstab ---- */
+
+static bool in_mount_unit(void)
+{
+	static const char end[] = ".mount\n";
+	struct buf groups = BUF_INIT;
+	bool found = getenv("INVOCATION_ID") &&
+		     cli_read_file("/proc/self/cgroup", 65536, &groups) == 0 && groups.len > 0 &&
+		     memmem(groups.data, groups.len, end, strlen(end));
+
+	buf_release(&groups);
+	return found;
+}
+
+void persist_guard_queue(void)
+{
+	if (in_mount_unit())
+		service_start_soon("paxfs-flush.service");
+}
+
+/* The directory below the mount. -1 for autofs, which a descriptor would keep from expiring. */
+static int open_bare(const char *path)
+{
+	struct statfs fs;
+
+	if (statfs(path, &fs) != 0 || fs.f_type == AUTOFS_SUPER_MAGIC)
+		return -1;
+	return open(path, O_RDONLY | O_CLOEXEC);
+}
+
+bool persist_supervise(const char *path, int report)
+{
+	int bare, status = 0;
+	char name[16] = "";
+	pid_t child;
+
+	if (!in_mount_unit())
+		return false;
+	bare = open_bare(path);
+	child = fork();
+	if (child <= 0)
+		return false;
+	(void)prctl(PR_SET_PDEATHSIG, 0);
+	(void)prctl(PR_GET_NAME, name);
+	(void)prctl(PR_SET_NAME, "paxfs-restarter");
+	(void)setsid();
+	close(report);
+	while (child != 0) {
+		bool refused;
+
+		if ((child > 0 && waitpid(child, &status, 0) < 0) || !mount_is_dead(path))
+			_exit(CLI_OK);
+		log_death(path);
+		if (bare < 0) /* the next use mounts it */
+			_exit(mount_detach_dead(path) ? CLI_OK : CLI_FAILED);
+		if (!set_immutable(bare, true))
+			syslog(LOG_DAEMON | LOG_WARNING, STAYS_WRITABLE, path, strerror(errno));
+		refused = WIFEXITED(status) && WEXITSTATUS(status) != 0;
+		sleep(refused ? REFUSED_S : RESTART_S);
+		child = fork();
+	}
+	(void)prctl(PR_SET_NAME, name);
+	return true;
+}

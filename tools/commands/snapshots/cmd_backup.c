@@ -1,0 +1,777 @@
+/* `paxfs backup` and `paxfs restore`. */
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/list.h"
+#include "base/mem.h"
+#include "kv/snapshots.h"
+#include "observe/health/status_size.h"
+#include "tools/backup/archive_files.h"
+#include "tools/backup/backup.h"
+#include "tools/cli/mounted.h"
+#include "tools/cli/snapshot_use.h"
+#include "tools/commands/commands.h"
+#include "tools/commands/snapshots/omissions.h"
+#include "tools/output/json_out.h"
+#include "tools/output/progress_line.h"
+#include "tools/output/screen.h"
+
+#define PROGRESS_HELP                                                                              \
+	"  -q, --quiet            show no progress and no summary\n"                               \
+	"  -P, --progress         show progress even if stderr is not a terminal\n"
+
+static const char backup_help[] =
+	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
+	"                    [--path DIR] [--compress gzip|zstd]\n"
+	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
+	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
+	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n"
+	"Exit status 4: the archive is usable, but omits the entries that are named.\n\n"
+	"  -b, --base FILE        store only the contents that changed since this backup\n"
+	"  -s, --snapshot NAME    read this snapshot, and not a temporary one\n"
+	"      --path DIR         only this directory: a path inside a mount, or a key\n"
+	"      --compress METHOD  gzip or zstd; restore and --verify read both\n"
+	"      --verify           check archives, and their order; needs no store\n" PROGRESS_HELP
+		CLI_CLIENT_HELP;
+
+static const char restore_help[] =
+	"usage: paxfs restore FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
+	"                     [--skip-damaged]\n\n"
+	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
+	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
+	"snapshot. Exit status 4: the backup omits the entries that are named.\n\n"
+	"      --path PATH        only this file or directory, named as tar lists it\n"
+	"  -i, --into PATH        an empty or new directory: a path inside a mount, or a\n"
+	"                         key (default: where it was backed up)\n"
+	"      --skip-damaged     name the damaged files, and restore all others\n" PROGRESS_HELP
+		CLI_CLIENT_HELP;
+
+#define TICK_NS	   (100 * NS_PER_MS)
+#define SILENCE_NS NS_PER_S /* before the first line of progress */
+
+struct backup_args {
+	struct cli_client_options o;
+	const char *command, *target, *base, *snapshot, *into, *compression, *path;
+	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
+	char key[BACKUP_PATH_SIZE]; /* `path`, as "a/b" */
+	bool verify, quiet, shows, skips;
+	json_t *damaged;	   /* the files that a restore has left out; or NULL */
+	struct backup_file *files; /* that are read */
+	uint32_t count;
+	struct archive_output *output;
+	struct omissions omissions;
+
+	struct backup_progress progress;
+	struct progress_line line;
+	const char *doing;
+	uint64_t total; /* bytes of that; 0: unknown */
+	uint64_t began_ns, ticked_ns;
+};
+
+/* ---- progress and results ---- */
+
+static uint64_t now_ns(void)
+{
+	struct timespec t;
+
+	clock_gettime(CLOCK_MONOTONIC, &t);
+	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+}
+
+static void show_progress(struct backup_args *a, const struct msg *text)
+{
+	if (a->shows && now_ns() - a->began_ns >= SILENCE_NS)
+		progress_line_show(&a->line, text, now_ns());
+}
+
+static int tick(struct backup_progress *p)
+{
+	struct backup_args *a = container_of(p, struct backup_args, progress);
+	char size[16];
+	struct msg text;
+
+	if (now_ns() - a->ticked_ns < TICK_NS)
+		return 0;
+	a->ticked_ns = now_ns();
+	status_size(size, p->bytes);
+	msg_set(&text, 0, "%s: %s", a->doing, size);
+	status_size(size, a->total);
+	if (a->total)
+		msg_add(&text, " of %s", size);
+	if (p->entries)
+		msg_add(&text, ", %llu entries", (unsigned long long)p->entries);
+	show_progress(a, &text);
+	return fiber_self() ? fiber_sleep(1) : 0; /* the loop renews the session, and hears signals */
+}
+
+static void on_omission(struct backup_progress *p, const char *path, enum fs_tree_flaw why)
+{
+	struct backup_args *a = container_of(p, struct backup_args, progress);
+
+	progress_line_clear(&a->line);
+	omissions_add(&a->omissions, path, why);
+}
+
+static struct backup_progress *phase(struct backup_args *a, const char *doing, uint64_t total)
+{
+	a->progress = (struct backup_progress){.tick = tick};
+	a->doing = doing;
+	a->total = total;
+	return &a->progress;
+}
+
+static json_t *describe_json(const struct backup_file *f)
+{
+	const struct backup_head *h = &f->head;
+	char store[33], id[17], base[17], path[BACKUP_PATH_SIZE + 1];
+	json_t *o;
+
+	cluster_id_text(h->store, store);
+	snprintf(id, sizeof(id), "%016llx", (unsigned long long)h->id);
+	snprintf(base, sizeof(base), "%016llx", (unsigned long long)h->base);
+	o = json_pack("{ss ss ss? sI ss sI sI sI sI sI sI sI}", "kind", h->base ? "incremental" : "full",
+		      "id", id, "base", h->base ? base : NULL, "sequence", (json_int_t)h->sequence,
+		      "store", store, "cluster_number", (json_int_t)h->cluster_number, "time_ns",
+		      (json_int_t)h->time_ns, "entries", (json_int_t)h->entries, "bytes",
+		      (json_int_t)h->bytes, "stored_files", (json_int_t)h->stored_files, "stored_bytes",
+		      (json_int_t)h->stored_bytes, "archive_bytes", (json_int_t)f->size);
+	json_put_text(o, "file", f->name);
+	snprintf(path, sizeof(path), "/%s", h->path);
+	json_put_text(o, "path", path);
+	json_object_set_new(o, "compression", json_pack("s?", f->compression));
+	json_object_set_new(o, "omissions", json_integer((json_int_t)h->omissions));
+	return o;
+}
+
+static void describe(const struct backup_file *f, const char *verdict)
+{
+	const struct backup_head *h = &f->head;
+	time_t seconds = (time_t)(h->time_ns / NS_PER_S);
+	char time[32], all[16], stored[16];
+	struct tm tm;
+
+	strftime(time, sizeof(time), "%Y-%m-%d %H:%M:%S", localtime_r(&seconds, &tm));
+	status_size(all, h->bytes);
+	status_size(stored, h->stored_bytes);
+	screen_put(stdout, f->name, SCREEN_ANY);
+	if (h->base)
+		printf(": %sincremental backup number %u", verdict, h->sequence);
+	else
+		printf(": %sfull backup", verdict);
+	if (*h->path) {
+		fputs(" (/", stdout);
+		screen_put(stdout, h->path, SCREEN_ANY);
+		putchar(')');
+	}
+	printf(" of %s: %llu entries, %s of data", time, (unsigned long long)h->entries, all);
+	if (h->base)
+		printf("; %llu changed file%s with %s", (unsigned long long)h->stored_files,
+		       h->stored_files == 1 ? "" : "s", stored);
+	if (h->omissions)
+		printf("; INCOMPLETE: %llu omitted", (unsigned long long)h->omissions);
+	putchar('\n');
+}
+
+static json_t *archives_json(const struct backup_args *a)
+{
+	json_t *all = json_array();
+
+	for (uint32_t i = 0; i < a->count; i++)
+		if (a->files[i].head.id)
+			json_array_append_new(all, describe_json(&a->files[i]));
+	return omissions_json(&a->omissions, json_pack("{so}", "archives", all));
+}
+
+/* @s may be NULL. */
+static int failure(struct backup_args *a, struct cli_session *s, int err, const struct msg *m)
+{
+	progress_line_clear(&a->line);
+	if (!s)
+		return cli_error(err == ERR_USAGE ? CLI_USAGE : CLI_FAILED, "%s", m->text);
+	return snapshot_failure(s, err, m);
+}
+
+/* ---- archives that are read ---- */
+
+/* A restore needs only the last manifest of a chain. */
+static int without_manifest(struct backup_args *a, int err, bool is_last, struct msg *m)
+{
+	if (strcmp(a->command, "restore") != 0 || err == ERR_NOMEM)
+		return err;
+	if (a->skips && (backup_salvage(&a->files[a->count], &a->progress) == 0 || !is_last))
+		return cli_error(0, "warning: %s", m->text);
+	if (!is_last)
+		msg_add(m, "; --skip-damaged restores the intact files");
+	else if (!a->skips)
+		msg_add(m, "; --skip-damaged looks for a copy of the manifest");
+	else
+		msg_add(m, "; end the chain with another archive, or unpack this one with tar");
+	return err;
+}
+
+static int open_archives(struct backup_args *a, const char *const *paths, uint32_t count, struct msg *m)
+{
+	int err = 0;
+
+	a->files = mem_must_alloc(count * sizeof(*a->files));
+	for (; !err && a->count < count; a->count++) {
+		const char *path = paths[a->count], *compression;
+		struct backup_file *f = &a->files[a->count];
+		bool damaged;
+		int fd;
+
+		err = archive_input_open(path, &fd, &compression, &damaged, m);
+		if (err)
+			return err;
+		err = backup_open(f, fd, strcmp(path, "-") ? path : "standard input",
+				  phase(a, "checking the manifest", 0), m);
+		f->compression = compression;
+		if (damaged)
+			f->state = BACKUP_DAMAGED;
+		if (err)
+			err = without_manifest(a, err, a->count + 1 == count, m);
+		else if (damaged && a->base)
+			err = msg_set(m, ERR_CORRUPT, "%s is damaged: make a full backup", f->name);
+	}
+	return err;
+}
+
+static void on_damage(void *ctx, const char *path, const struct backup_file *archive, bool certain)
+{
+	struct backup_args *a = ctx;
+	json_t *o;
+
+	progress_line_clear(&a->line);
+	cli_error(0, "%s: %s: %s", archive->name,
+		  certain ? "damaged file"
+			  : "possibly damaged file (0.3 stored no checksum for it)",
+		  path);
+	if (!a->damaged)
+		return;
+	o = json_pack("{sb}", "certain", certain);
+	json_put_text(o, "path", path);
+	json_put_text(o, "archive", archive->name);
+	json_array_append_new(a->damaged, o);
+}
+
+static struct backup_selection select_in(struct backup_args *a, struct backup_file *files,
+					 uint32_t count)
+{
+	return (struct backup_selection){.files = files,
+					 .count = count,
+					 .path = a->key,
+					 .progress = &a->progress,
+					 .damaged = on_damage,
+					 .ctx = a};
+}
+
+static int check_archives(struct backup_args *a, struct msg *m)
+{
+	uint64_t total = 0;
+
+	for (uint32_t i = 0; i < a->count; i++)
+		total += a->files[i].size;
+	phase(a, "checking", total)->omitted = a->verify ? on_omission : NULL;
+	return backup_verify(a->files, a->count, &a->progress, m);
+}
+
+static void name_damage(struct backup_args *a, struct backup_file *f)
+{
+	struct backup_selection own = select_in(a, f, 1);
+
+	phase(a, "looking for damaged files", f->head.stored_bytes);
+	if (backup_survey(&own, NULL) != 0 || own.left_out > 0)
+		return;
+	progress_line_clear(&a->line);
+	cli_error(0, "%s: only headers are damaged; restore --skip-damaged loses no file of it",
+		  f->name);
+}
+
+static int verify(struct backup_args *a)
+{
+	struct msg m = {""};
+	int rc = CLI_OK, err = a->count > 1 ? backup_check_order(a->files, a->count, &m) : 0;
+
+	if (!err)
+		err = check_archives(a, &m);
+	for (uint32_t i = 0; err == ERR_CORRUPT && i < a->count; i++)
+		if (a->files[i].state == BACKUP_DAMAGED)
+			name_damage(a, &a->files[i]);
+	if (err)
+		return failure(a, NULL, err, &m);
+	progress_line_clear(&a->line);
+	if (a->o.json)
+		rc = json_print(archives_json(a), JSON_COMPACT);
+	for (uint32_t i = 0; i < a->count && !a->quiet && !a->o.json; i++)
+		describe(&a->files[i], a->files[i].head.omissions ? "" : "intact ");
+	return omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
+}
+
+/* ---- paths ---- */
+
+/* Sets a->key. -1: go on. */
+static int take_key(struct backup_args *a, const char *path)
+{
+	size_t len = 0, part;
+
+	for (; *path; path += part + strspn(path + part, "/")) {
+		part = strcspn(path, "/");
+		if (part == 0 || (part == 1 && *path == '.'))
+			continue;
+		if (part == 2 && strncmp(path, "..", 2) == 0)
+			return cli_usage(a->command, "--path must not contain \"..\"");
+		len += (size_t)snprintf(a->key + len, sizeof(a->key) - len, "%s%.*s",
+					len ? "/" : "", (int)part, path);
+		if (len >= sizeof(a->key))
+			return cli_usage(a->command, "--path is too long");
+	}
+	return -1;
+}
+
+/* Moves *@dir along @key. If only the last part is missing, sets *@name to it. Follows no
+ * symlink: any user may have planted one. */
+static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct slice *name,
+			  struct msg *m)
+{
+	struct fs_attr a = {.ino = *dir, .mode = S_IFDIR};
+	const char *at = key + strspn(key, "/");
+	int err = 0;
+
+	while (!err && *at) {
+		struct slice part = slice_of(at, strcspn(at, "/"));
+		struct fs_attr below = a;
+
+		at += part.len + strspn(at + part.len, "/");
+		if (!slice_eq(part, slice_str(".")))
+			err = fs_lookup(fs, a.ino, part, &below);
+		if (err == ERR_NOT_FOUND && !*at) {
+			*dir = a.ino;
+			*name = part;
+			return 0;
+		}
+		if (!err && !S_ISDIR(below.mode))
+			return msg_set(m, ERR_NOT_DIR, "%s: %.*s is %s", key, (int)part.len, part.p,
+				       S_ISLNK(below.mode) ? "a symbolic link" : "not a directory");
+		a = below;
+	}
+	if (err == ERR_NOT_FOUND)
+		return msg_set(m, err, "%s: its parent does not exist in the store", key);
+	if (err)
+		return msg_set(m, err, "%s: %s", key, err_text(err));
+	*dir = a.ino;
+	return 0;
+}
+
+/* ---- backup ---- */
+
+/* The directory of a mount with -o subdir may have had another name in the snapshot. */
+static int find_top(const struct mounted_path *p, struct backup_job *j, struct msg *m)
+{
+	struct slice missing = {0};
+	struct fs_attr root;
+	int err = fs_getattr(j->fs, p->top, &root);
+
+	j->top = p->top;
+	if (err)
+		msg_set(m, err, "%s: %s", p->typed, err_text(err));
+	else
+		err = find_directory(j->fs, p->key + p->top_len, &j->top, &missing, m);
+	if (err == ERR_STALE || missing.len > 0)
+		return msg_set(m, ERR_NOT_FOUND, "%s: no such directory", p->typed);
+	return err;
+}
+
+static int write_archive(const struct backup_args *a, struct cli_session *s,
+			 const struct kv_snap *snap, struct backup_job *j, struct msg *m)
+{
+	struct fs_backend backend;
+	struct kv_pinned pinned;
+	int err;
+
+	memcpy(j->head.store, kv_client_layout(s->client)->cluster, sizeof(j->head.store));
+	j->head.cluster_number = KV_CLUSTER_NUMBER(snap->id);
+	j->head.time_ns = snap->time_ns;
+	kv_pinned_init(&pinned, s->client, snap->id);
+	fs_backend_pinned(&backend, &pinned, loop_env(s->loop), loop_fibers(s->loop));
+	err = fs_open(&backend, &(struct fs_options){.observer = true}, &j->fs, m);
+	if (!err && a->path)
+		err = find_top(&a->found, j, m);
+	if (!err)
+		err = backup_write(j, m);
+	fs_close(j->fs);
+	if (err == ERR_STALE)
+		msg_set(m, err, "snapshot %s was removed during the backup", snap->name);
+	return err;
+}
+
+static void waiting(void *ctx, uint64_t waited_ns)
+{
+	(void)waited_ns;
+	show_progress(ctx, &(struct msg){"waiting for the snapshot"});
+}
+
+static int write_from_temporary(struct backup_args *a, struct cli_session *s, struct backup_job *j,
+				struct msg *m)
+{
+	char name[32];
+	struct kv_snap_request q = {.name = name, .temporary = true, .waiting = waiting, .ctx = a};
+	struct kv_snap snap;
+	struct msg why;
+	int err, dropped;
+
+	snprintf(name, sizeof(name), "backup-%016llx", (unsigned long long)j->head.id);
+	err = kv_snap_create(s->client, &q, &snap, m);
+	if (err)
+		return err;
+	err = write_archive(a, s, &snap, j, m);
+	if (!err)
+		err = archive_output_commit(a->output, m);
+	fiber_interrupt_clear();
+	dropped = kv_snap_drop(s->client, name, &why);
+	progress_line_clear(&a->line);
+	if (dropped && dropped != ERR_NOT_FOUND)
+		cli_error(0, "the store will remove snapshot %s later: %s", name, why.text);
+	return err;
+}
+
+static int write_from_named(struct backup_args *a, struct cli_session *s, struct backup_job *j,
+			    struct msg *m)
+{
+	struct kv_snap snap;
+	int err = kv_snap_find(s->client, a->snapshot, &snap, m);
+
+	if (!err)
+		err = write_archive(a, s, &snap, j, m);
+	return err ? err : archive_output_commit(a->output, m);
+}
+
+static int run_backup(struct cli_session *s, void *ctx)
+{
+	struct backup_args *a = ctx;
+	struct backup_job j = {.top = FS_ROOT_INO,
+			       .head.id = env_random(loop_env(s->loop)) | 1,
+			       .base = a->files,
+			       .scratch = archive_output_scratch(a->output),
+			       .write = archive_output_write,
+			       .ctx = a->output,
+			       .progress = phase(a, "backing up", 0)};
+	struct backup_file made = {.name = a->target, .compression = a->compression};
+	struct msg m = {""};
+	int err, rc = mounted_verify(s, &a->found);
+
+	if (rc != CLI_OK)
+		return rc;
+	a->progress.omitted = on_omission;
+	memcpy(j.head.path, a->key, sizeof(j.head.path));
+	err = archive_output_begin(a->output, s->loop, &m);
+	if (!err)
+		err = a->snapshot ? write_from_named(a, s, &j, &m) : write_from_temporary(a, s, &j, &m);
+	archive_output_free(a->output);
+	a->output = NULL;
+	if (err)
+		return failure(a, s, err, &m);
+	progress_line_clear(&a->line);
+	if (a->base && !j.head.base)
+		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
+			  a->base);
+	made.head = j.head;
+	made.size = j.size;
+	if (a->o.json)
+		rc = json_print(omissions_json(&a->omissions, describe_json(&made)), JSON_COMPACT);
+	else if (!a->quiet)
+		describe(&made, "");
+	return omissions_conclude(&a->omissions, &made, rc);
+}
+
+/* ---- restore ---- */
+
+static bool note_entry(void *ctx, const struct fs_dirent *d)
+{
+	bool *used = ctx;
+
+	*used = !slice_eq(d->name, slice_str(".")) && !slice_eq(d->name, slice_str(".."));
+	return !*used;
+}
+
+/* As fs_tree_maker_new takes it. */
+static int find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir,
+		       struct slice *name, struct msg *m)
+{
+	bool used = false;
+	int err = find_directory(fs, into, dir, name, m);
+
+	if (!is_dir && (!err || err == ERR_NOT_DIR) && name->len == 0) {
+		if (!err)
+			msg_set(m, 0, "%s is a directory", into);
+		msg_add(m, "; name a new file with --into");
+		return ERR_EXISTS;
+	}
+	if (err == ERR_NOT_FOUND)
+		msg_add(m, "; restore or make it first, or name another place with --into");
+	if (err || name->len > 0)
+		return err;
+	err = fs_readdir(fs, *dir, 0, false, note_entry, &used);
+	if (err)
+		return msg_set(m, err, "%s: %s", into, err_text(err));
+	return used ? msg_set(m, ERR_NOT_EMPTY, "%s is not empty: name a new directory with --into",
+			      strcmp(into, "/") ? into : "the store")
+		    : 0;
+}
+
+/* With --path, only the selected data must be intact. */
+static int refuse_damage(struct backup_args *a, struct msg *m)
+{
+	struct backup_selection needed = select_in(a, a->files, a->count);
+	int err, found = a->path ? 0 : check_archives(a, m);
+
+	if (!a->path && found != ERR_CORRUPT)
+		return found;
+	phase(a, "checking files", 0);
+	err = backup_survey(&needed, m);
+	if (err || (!found && !needed.left_out))
+		return err;
+	if (!found)
+		msg_set(m, 0, "the backup of %s is damaged", a->path);
+	msg_add(m, "; --skip-damaged restores %s",
+		needed.left_out ? "the other files" : "all files");
+	return ERR_CORRUPT;
+}
+
+static int tell_restored(struct backup_args *a, const struct backup_selection *made)
+{
+	char size[16];
+	int rc = CLI_OK;
+
+	progress_line_clear(&a->line);
+	if (a->o.json) {
+		json_t *o = archives_json(a);
+
+		json_put_text(o, "into", a->into);
+		json_object_set_new(o, "entries", json_integer((json_int_t)made->entries));
+		json_object_set_new(o, "bytes", json_integer((json_int_t)made->bytes));
+		json_object_set(o, "damaged", a->damaged);
+		rc = json_print(o, JSON_COMPACT);
+	} else if (!a->quiet && !a->path && !made->left_out) {
+		describe(&a->files[a->count - 1], "restored ");
+	} else if (!a->quiet) {
+		status_size(size, made->bytes);
+		screen_put(stdout, a->into, SCREEN_ANY);
+		printf(": restored %llu %s, %s of data\n", (unsigned long long)made->entries,
+		       made->entries == 1 ? "entry" : "entries", size);
+	}
+	rc = omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
+	if (!made->left_out)
+		return rc;
+	return cli_error(CLI_FAILED, "left out %llu damaged %s", (unsigned long long)made->left_out,
+			 made->left_out == 1 ? "file" : "files");
+}
+
+static int run_restore(struct cli_session *s, void *ctx)
+{
+	struct backup_args *a = ctx;
+	struct backup_selection wanted = select_in(a, a->files, a->count);
+	struct slice name = {0};
+	struct msg m = {""};
+	fs_ino dir = FS_ROOT_INO;
+	int err, rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
+						: mounted_verify(s, &a->found);
+
+	if (rc != CLI_OK)
+		return rc;
+	wanted.damaged = NULL;
+	phase(a, "reading the manifest", 0);
+	err = backup_survey(&wanted, &m);
+	if (!err)
+		err = find_target(s->fs, a->found.key, wanted.is_dir, &dir, &name, &m);
+	if (!err && !a->skips)
+		err = refuse_damage(a, &m);
+	if (err)
+		return failure(a, s, err, &m);
+	wanted.damaged = a->skips ? on_damage : NULL;
+	a->damaged = a->o.json ? json_array() : NULL;
+	phase(a, "restoring", wanted.bytes)->omitted = on_omission;
+	err = backup_restore(&wanted, s->fs, dir, name, &m);
+	if (err)
+		msg_wrap(&m, err, "restore into %s is incomplete", a->into);
+	if (err == ERR_NOSPACE)
+		snapshot_advise(s, &m);
+	return err ? failure(a, s, err, &m) : tell_restored(a, &wanted);
+}
+
+/* ---- options ---- */
+
+/* -1: go on; else the exit status. */
+static int parse(struct backup_args *a, int argc, char **argv, const char *shorts,
+		 const struct option *longs, const char *help)
+{
+	int c;
+
+	cli_client_options_init(&a->o);
+	a->began_ns = now_ns();
+	a->shows = isatty(STDERR_FILENO);
+	while ((c = getopt_long(argc, argv, shorts, longs, NULL)) != -1) {
+		int handled = cli_client_option(a->command, &a->o, c, optarg);
+
+		if (c == 'h')
+			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
+		if (c == 'b')
+			a->base = optarg;
+		else if (c == 's')
+			a->snapshot = optarg;
+		else if (c == 'i')
+			a->into = optarg;
+		else if (c == 'p')
+			a->path = optarg;
+		else if (c == 'D')
+			a->skips = true;
+		else if (c == 'Z')
+			a->compression = optarg;
+		else if (c == 'V')
+			a->verify = true;
+		else if (c == 'q')
+			a->quiet = true;
+		else if (c == 'P')
+			a->shows = true;
+		else if (handled <= 0)
+			return handled ? CLI_USAGE : cli_bad_option(a->command, argv, longs, c);
+	}
+	a->shows = a->shows && !a->quiet;
+	if (a->path && !*a->path)
+		return cli_usage(a->command, "--path needs a path");
+	return optind < argc ? -1 : cli_usage(a->command, "name an archive");
+}
+
+static int release(struct backup_args *a, int rc)
+{
+	archive_output_free(a->output);
+	for (uint32_t i = 0; i < a->count; i++)
+		close(a->files[i].fd);
+	mem_free(a->files);
+	json_decref(a->damaged);
+	omissions_release(&a->omissions);
+	mounted_release(&a->found);
+	cli_client_options_release(&a->o);
+	return rc;
+}
+
+static bool is_method(const char *name)
+{
+	return strcmp(name, "gzip") == 0 || strcmp(name, "zstd") == 0;
+}
+
+static void warn_of_name(const struct backup_args *a)
+{
+	const char *promised = archive_name_promises(a->target);
+
+	if (!promised || (a->compression && strcmp(promised, a->compression) == 0))
+		return;
+	if (is_method(promised))
+		cli_error(0, "warning: despite its name, %s is not compressed with %s: "
+			     "use --compress %s", a->target, promised, promised);
+	else
+		cli_error(0, "warning: despite its name, %s is not compressed with %s: "
+			     "--compress offers gzip and zstd", a->target, promised);
+}
+
+static int backup(struct backup_args *a, const char *const *words, uint32_t count)
+{
+	struct msg m = {""};
+	int err = 0;
+
+	if (a->verify && (a->base || a->snapshot || a->path || a->compression))
+		return cli_usage("backup",
+				 "--verify takes no --base, --snapshot, --path or --compress");
+	if (a->compression && !is_method(a->compression))
+		return cli_usage("backup", "--compress takes gzip or zstd, not \"%s\"", a->compression);
+	if (a->verify) {
+		err = open_archives(a, words, count, &m);
+		return err ? failure(a, NULL, err, &m) : verify(a);
+	}
+	if (count > 1)
+		return cli_unexpected("backup", words[1]);
+	a->target = words[0];
+	a->o.finishes = true;
+	if (a->base)
+		err = open_archives(a, &a->base, 1, &m);
+	if (!err)
+		err = archive_output_open(a->target, a->compression, &a->output, &m);
+	if (!err)
+		warn_of_name(a);
+	return err ? failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
+}
+
+/* -1: go on. */
+static int take_top(struct backup_args *a)
+{
+	int rc = mounted_resolve(a->path, MOUNTED_FOLLOW, &a->found);
+
+	mounted_choose_store(&a->found, &a->o);
+	return rc == CLI_OK ? take_key(a, a->found.key) : rc;
+}
+
+int cmd_backup(int argc, char **argv)
+{
+	static const struct option longs[] = {{"base", required_argument, NULL, 'b'},
+					      {"snapshot", required_argument, NULL, 's'},
+					      {"path", required_argument, NULL, 'p'},
+					      {"compress", required_argument, NULL, 'Z'},
+					      {"verify", no_argument, NULL, 'V'},
+					      {"quiet", no_argument, NULL, 'q'},
+					      {"progress", no_argument, NULL, 'P'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct backup_args a = {.command = "backup"};
+	int rc = parse(&a, argc, argv, "b:s:qP" CLI_CLIENT_SHORT, longs, backup_help);
+
+	if (rc < 0 && a.path)
+		rc = take_top(&a);
+	if (rc < 0)
+		rc = backup(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind));
+	return release(&a, rc);
+}
+
+/* -1: go on. The working directory does not choose the store: backups often go into another one. */
+static int take_into(struct backup_args *a)
+{
+	int rc;
+
+	if (!*a->into)
+		return cli_usage("restore", "--into needs a path");
+	rc = mounted_resolve(a->into, MOUNTED_REFUSE, &a->found);
+	if (a->into[0] == '/')
+		mounted_choose_store(&a->found, &a->o);
+	return rc == CLI_OK ? -1 : rc;
+}
+
+int cmd_restore(int argc, char **argv)
+{
+	static const struct option longs[] = {{"into", required_argument, NULL, 'i'},
+					      {"path", required_argument, NULL, 'p'},
+					      {"skip-damaged", no_argument, NULL, 'D'},
+					      {"quiet", no_argument, NULL, 'q'},
+					      {"progress", no_argument, NULL, 'P'},
+					      CLI_CLIENT_OPTIONS,
+					      {0}};
+	struct backup_args a = {.command = "restore"};
+	int err, rc = parse(&a, argc, argv, "i:qP" CLI_CLIENT_SHORT, longs, restore_help);
+	struct msg m = {""};
+
+	if (rc < 0 && a.path)
+		rc = take_key(&a, a.path);
+	if (rc < 0 && a.into)
+		rc = take_into(&a);
+	if (rc >= 0)
+		return release(&a, rc);
+	err = open_archives(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind), &m);
+	if (!err)
+		err = backup_check_order(a.files, a.count, &m);
+	if (!err && !a.into) {
+		const char *top = a.files[a.count - 1].head.path;
+
+		a.into = a.found.key =
+			mem_must_printf("/%s%s%s", top, *top && *a.key ? "/" : "", a.key);
+	}
+	return release(&a, err ? failure(&a, NULL, err, &m) : cli_run(&a.o, CLI_FS, run_restore, &a));
+}

@@ -255,8 +255,8 @@ MONITORING := $(PREFIX)/share/paxfs
 DOC := $(PREFIX)/share/doc/paxfs
 MANUAL := $(notdir $(wildcard docs/*.md docs/*.png))
 MAN_PAGES := $(notdir $(wildcard man/*.[1-8]))
-SYSTEMD := $(wildcard init/*.service init/*.target)
-LOGROTATE := $(wildcard init/paxfs.logrotate)
+SYSTEMD := $(wildcard packaging/init/*.service packaging/init/*.target)
+LOGROTATE := $(wildcard packaging/init/paxfs.logrotate)
 LIBDIR ?= $(PREFIX)/lib
 RPATH := -Wl,-rpath,$${libdir}
 EXAMPLES := $(PREFIX)/share/doc/libpaxfs-dev/examples
@@ -279,8 +279,8 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)$(ETC)/logrotate.d/paxfs)
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(notdir $(wildcard docs/internals/*.md))) # 0.2.0-dev installed them
 	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
-	install -D -m 644 -t $(DESTDIR)$(MONITORING) monitoring/*.json
-	sed 's|See docs/|See $(DOC)/|' monitoring/alerts.yml | \
+	install -D -m 644 -t $(DESTDIR)$(MONITORING) packaging/monitoring/*.json
+	sed 's|See docs/|See $(DOC)/|' packaging/monitoring/alerts.yml | \
 		install -m 644 /dev/stdin $(DESTDIR)$(MONITORING)/alerts.yml
 	install -D -m 644 -t $(DESTDIR)$(LIBDIR) $(BUILD)/$(SONAME)
 	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libpaxfs.so
@@ -292,7 +292,7 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 		install -m 644 /dev/stdin $(DESTDIR)$(MAN)/man3/$$page || exit; done
 	install -D -m 644 libpaxfs/bank_main.c $(DESTDIR)$(EXAMPLES)/bank.c
 	$(LDCONFIG)
-	install -D -m 644 init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
+	install -D -m 644 packaging/init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
 	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi
 
 uninstall: ## Remove what install put there
@@ -305,7 +305,7 @@ uninstall: ## Remove what install put there
 	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS)
 	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)$(ETC)/logrotate.d/paxfs
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(MANUAL)) \
-		$(addprefix $(DESTDIR)$(MONITORING)/,alerts.yml $(notdir $(wildcard monitoring/*.json)))
+		$(addprefix $(DESTDIR)$(MONITORING)/,alerts.yml $(notdir $(wildcard packaging/monitoring/*.json)))
 	rmdir $(addprefix $(DESTDIR),$(DOC) $(MONITORING) $(EXAMPLES) $(dir $(EXAMPLES))) 2>/dev/null || true
 
 DEB_DIR ?= .

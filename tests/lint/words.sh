@@ -42,5 +42,5 @@ FILENAME !~ /\.[ch]$/ {
 	for (k = 2; k < n; k += 2)
 		if (parts[k] ~ / /)
 			check(parts[k])
-}' README.md docs/*.md man/* monitoring/*.{yml,json} "${sources[@]}")
+}' README.md docs/*.md man/* packaging/monitoring/*.{yml,json} "${sources[@]}")
 finish

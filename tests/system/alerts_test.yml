@@ -1,5 +1,5 @@
 # For `promtool test rules`: each alert rests, fires alone, and rests again. A value lasts one minute.
-rule_files: [../../monitoring/alerts.yml]
+rule_files: [../../packaging/monitoring/alerts.yml]
 tests:
   - interval: 1m
     input_series:

@@ -106,8 +106,8 @@ all_on() { holds groups "all(.groups[]; .members == [$1] and .move == \"steady\"
 # ---- users ----
 
 tools_round() { # tools_round DIR N
-	cp -r "$SOURCES/init" "$1/git/$2"
-	diff -r "$SOURCES/init" "$1/git/$2"
+	cp -r "$SOURCES/packaging/init" "$1/git/$2"
+	diff -r "$SOURCES/packaging/init" "$1/git/$2"
 	git -C "$1/git" add "$2"
 	git -C "$1/git" -c user.name=test -c user.email=test@example.org -c gc.auto=0 commit -qm "$2"
 	sqlite3 "$1/db" "insert into t values ($2, randomblob(20000))"

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/access_lib.sh"
 
 PROMETHEUS=127.0.0.1:9090
-ALERTS=$SOURCES/monitoring/alerts.yml
+ALERTS=$SOURCES/packaging/monitoring/alerts.yml
 LIST=$SOURCES/tests/system/metrics.list
 
 get() { curl -sS --noproxy '*' --max-time 20 "$@"; }
@@ -153,11 +153,11 @@ test_names_stay_and_promtool_finds_nothing() {
 
 test_rules_and_dashboards_name_what_exists() {
 	local name expr board
-	grep -ohE 'paxfs_[a-z_]+' "$ALERTS" "$SOURCES"/monitoring/*.json | sort -u | while read -r name; do
+	grep -ohE 'paxfs_[a-z_]+' "$ALERTS" "$SOURCES"/packaging/monitoring/*.json | sort -u | while read -r name; do
 		grep -q "^${name}[ {]" "$T/all" || die "nobody serves $name"
 	done
 	get "$PROMETHEUS/api/v1/rules" | jq -e '[.data.groups[].rules[].health] | unique == ["ok"]'
-	for board in "$SOURCES"/monitoring/{overview,node}.json; do
+	for board in "$SOURCES"/packaging/monitoring/{overview,node}.json; do
 		# A row of Grafana's grid has 38 pixels.
 		jq -e 'all(.panels[].gridPos; .x + .w <= 24 and .y + .h <= 19)' "$board"
 		jq -r '.panels[].targets[].expr' "$board" |

@@ -95,7 +95,7 @@ test_sighup_opens_the_log_anew() {
 # What logrotate runs, with processes of its own alone; one does not know the signal, as older versions.
 test_logrotate_script() {
 	mkdir "$T/lr"
-	sed -n '/postrotate/,/endscript/{//!p}' "$(dirname "$0")/../../init/paxfs.logrotate" >"$T/lr/script"
+	sed -n '/postrotate/,/endscript/{//!p}' "$(dirname "$0")/../../packaging/init/paxfs.logrotate" >"$T/lr/script"
 	cat >"$T/rotate" <<-'S'
 		set -e
 		cd "$1"

@@ -315,7 +315,7 @@ grows() { # with the files of init/ in it
 	px local grow --data "$T/data"
 	endpoints
 	all_on 1,2,3
-	diff -r "$SOURCES/init" "$MNT/init"
+	diff -r "$SOURCES/packaging/init" "$MNT/init"
 }
 in_doubt() { # leaves a node frozen if the other waits for it with a prepared transaction
 	local node
@@ -329,7 +329,7 @@ in_doubt() { # leaves a node frozen if the other waits for it with a prepared tr
 test_killed_with_prepared_transactions() {
 	afresh
 	PAXFS=$OLD store_up 2 2
-	cp -r "$SOURCES/init" "$MNT"
+	cp -r "$SOURCES/packaging/init" "$MNT"
 	exits 1 'still runs an older paxfs' px local grow --data "$T/data"
 	load_start 1 1 0 4 60 1
 	until_true 30 load_reached 1 50
@@ -347,7 +347,7 @@ test_two_of_three_lost() {
 	afresh
 	PAXFS=$OLD store_up 3 2
 	kill_node 3
-	cp -r "$SOURCES/init" "$MNT"
+	cp -r "$SOURCES/packaging/init" "$MNT"
 	kill_node 2
 	exits 1 'runs an older paxfs' px rescue --dead 2,3 --yes
 	kill_node 1
@@ -357,7 +357,7 @@ test_two_of_three_lost() {
 	until_true 30 test -e "$T/data/n2/fenced"
 	node_kill 2
 	exits 0 'level 2 is in force' px upgrade
-	diff -r "$SOURCES/init" "$MNT/init"
+	diff -r "$SOURCES/packaging/init" "$MNT/init"
 	px fsck --repair || px fsck
 	umount "$MNT"
 	node_kill 1
@@ -367,7 +367,7 @@ test_killed_with_a_full_log() {
 	mkdir "$T/data/n1"
 	mount -t tmpfs -o size=352m paxfs-test "$T/data/n1"
 	PAXFS=$OLD store_up 1 2
-	cp -r "$SOURCES/init" "$MNT"
+	cp -r "$SOURCES/packaging/init" "$MNT"
 	head -c 128M /dev/urandom >"$T/random"
 	exits 1 'No space left' dd if="$T/random" of="$MNT/full" bs=1M oflag=sync
 	written=$(awk '/ copied/ {print $1}' "$T/said")

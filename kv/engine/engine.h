@@ -47,7 +47,6 @@ struct engine_config {
 int engine_rocks_open(const struct engine_config *cfg, struct engine **out, struct msg *m);
 /* A reserve that is enough for so much memory (0: the default) to reach a full disk; bytes. */
 uint64_t engine_rocks_reserve(uint64_t memory_bytes);
-int engine_mem_open(struct engine **out);
 /* Before cell_store_start: tells @cells (borrowed until the close; may be NULL) which ones the
  * engine owns. From then on, a put into TABLE_BLOCK claims the cell of its tail, if that has one.
  * All groups then share one writing thread. */

@@ -5,6 +5,7 @@
 #include "kv/engine/engine.h"
 #include "kv/replica/apply.h"
 #include "tests/fuzz/fuzz_txn.h"
+#include "tests/lib/engine_mem.h"
 
 #define STEPS_MAX 48u
 #define GROUP	  1u

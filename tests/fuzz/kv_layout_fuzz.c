@@ -4,6 +4,7 @@
 #include "kv/layout.h"
 #include "kv/replica/store_engine.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/lib/engine_mem.h"
 
 static void check_rules(const struct kv_layout *l)
 {

@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "kv/engine/engine_internal.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/lib/engine_mem.h"
 
 #define CHUNKS_MAX 64u
 

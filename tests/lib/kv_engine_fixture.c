@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/random.h"
 #include "tests/lib/check.h"
+#include "tests/lib/engine_mem.h"
 #include "tests/lib/scratch.h"
 
 #define MEMORY (8u * 1024 * 1024) /* little, so that RocksDB flushes and compacts in tests too */

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/check.h"
+#include "tests/lib/engine_mem.h"
 
 #define CLIENT	    7u
 #define STEPS_MAX   1000000u /* in one settling: more is a loop */

@@ -17,6 +17,7 @@
 #include "base/err.h"
 #include "kv/engine/engine_rocks.h"
 #include "tests/lib/check.h"
+#include "tests/lib/engine_mem.h"
 #include "tests/lib/kv_engine_fixture.h"
 #include "tests/lib/kv_engine_tables.h"
 #include "tests/lib/scratch.h"

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "tests/lib/check.h"
+#include "tests/lib/engine_mem.h"
 #include "tests/lib/kv_engine_fixture.h"
 
 static struct engine_fixture fx, other; /* other: of the other kind */

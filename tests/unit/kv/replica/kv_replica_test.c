@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "tests/lib/check.h"
+#include "tests/lib/engine_mem.h"
 #include "tests/lib/kv_replica_fixture.h"
 
 static struct krf f;

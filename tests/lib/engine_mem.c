@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/engine/engine_internal.h"
+#include "tests/lib/engine_mem.h"
 
 struct mem_group {
 	struct engine_group base;

@@ -345,7 +345,6 @@ test_a_deep_directory_is_omitted_and_reported() {
 	omits restore deep{0,1,2}
 	cmp "$MNT/homes/zoe" "$OTHER/mnt/homes/zoe"
 	restore deep{0,1,2} --path zoe --into homes/zoe2
-	refused "needs a newer paxfs" "${PAXFS%/*}/releases/11f7e6d7/paxfs" backup --verify deep1
 	omits "$PAXFS" backup deep.gz --path homes --compress gzip
 	[ "$(tar -xOf deep.gz zoe)" = hers ]
 
@@ -355,6 +354,11 @@ test_a_deep_directory_is_omitted_and_reported() {
 	"$PAXFS" backup --verify deep{0..3} | grep 'deep2: .*INCOMPLETE'
 	restore deep{0..3} --into homes/whole
 	diff -r "$MNT/homes" "$OTHER/mnt/homes/whole"
+}
+
+test_the_release_refuses_an_archive_with_omissions() {
+	cd "$T"
+	refused "needs a newer paxfs" "${PAXFS%/*}/releases/11f7e6d7/paxfs" backup --verify deep1
 }
 
 stalled_backup() { # its reader takes one byte and no more: sets pid

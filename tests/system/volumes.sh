@@ -193,16 +193,14 @@ test_a_full_volume_shrinks() {
 	equals_a_walk "$NAME"
 }
 
-test_overwrites_in_a_full_volume() {
-	local how f=$MNT2/overwrites_in_a_full_volume/f
-	need_releases
-	begin
+overwrites_through() { # overwrites_through "PROGRAM [OPTION...]"...
+	local how f=$MNT2/${V##*/}/f
 	patch() { dd if="$T/new" of="$f" bs=200K count=1 seek="$1" oflag=seek_bytes conv=notrunc,fsync status=none; }
 	dd if=/dev/zero of="$V/f" bs=1M seek=63 count=2 status=none # two stripes, behind a hole
 	printf 12345 >"$V/f.mapped"
 	setfattr -n user.a -v old "$V/f"
 	px volume set "$V" --quota 1M
-	for how in "$PAXFS" "$PAXFS -o cache="{close,fsync} "$LEVEL4"; do
+	for how in "$@"; do
 		# shellcheck disable=SC2086 # a program and its options
 		mount2 $how
 		head -c 200K /dev/urandom >"$T/new"
@@ -217,6 +215,17 @@ test_overwrites_in_a_full_volume() {
 		[ "$(cat "$V/f.mapped")" = "${how: -5}" ]
 	done
 	rm "$V/f"
+}
+
+test_overwrites_in_a_full_volume() {
+	begin
+	overwrites_through "$PAXFS" "$PAXFS -o cache="{close,fsync}
+}
+
+test_overwrites_by_the_release_in_a_full_volume() {
+	need_releases
+	begin
+	overwrites_through "$LEVEL4"
 }
 
 test_net_changes_in_a_full_volume() {

@@ -14,7 +14,7 @@ static uint32_t group_at(const struct fs *fs, uint16_t place)
 	return fs->b.group_of(fs->b.ctx, fs__key_slice(&k));
 }
 
-/* README.md, "Where directories lie". The choice hashes the counter, and counts nothing of this
+/* ../README.md, "Where directories lie". The choice hashes the counter, and counts nothing of this
  * mount: one that makes a single directory has the same odds. */
 static uint16_t dir_place(const struct fs *fs, uint64_t counter, fs_ino parent)
 {

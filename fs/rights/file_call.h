@@ -1,5 +1,5 @@
 /* A call by path as one value, so that a command can run it itself or send it to a node
- * (keys/README.md). */
+ * (fs/keys/README.md). */
 #ifndef PAXFS_FS_FILE_CALL_H
 #define PAXFS_FS_FILE_CALL_H
 

@@ -1,4 +1,4 @@
-/* The rights of a user, as Linux checks them, and the facts that a verdict rests on (keys/README.md).
+/* The rights of a user, as Linux checks them, and the facts that a verdict rests on (fs/keys/README.md).
  * For an actor without a user, every check here returns 0 and asks the store nothing. */
 #ifndef PAXFS_FS_RIGHTS_H
 #define PAXFS_FS_RIGHTS_H

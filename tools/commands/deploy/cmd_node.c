@@ -129,8 +129,10 @@ static void tell_ready(struct node_run *r)
 		return;
 	if (write(r->args.ready_fd, line, (size_t)n) != n)
 		log_warn("cannot write to --ready-fd: %s", err_text(ERR_IO));
+	pthread_mutex_lock(&r->lock);
 	close(r->args.ready_fd);
 	r->args.ready_fd = -1;
+	pthread_mutex_unlock(&r->lock);
 }
 
 /* ---- the embedded mount, on a thread and loop of its own ---- */
@@ -318,15 +320,18 @@ static void on_join(void *ctx, int err, const struct msg *why)
 	}
 }
 
-/* The number of --ready-fd may belong to another file by now: the last such option counts. */
+/* Any thread. A node that is not ready yet passes --ready-fd on. Otherwise that number may belong to
+ * another file by now: the last such option counts. */
 static void restart(void *ctx)
 {
+	struct node_run *r = ctx;
 	int null = open("/dev/null", O_WRONLY);
 	char fd[16];
 
-	(void)ctx;
-	snprintf(fd, sizeof(fd), "%d", null);
+	pthread_mutex_lock(&r->lock);
+	snprintf(fd, sizeof(fd), "%d", r->args.ready_fd >= 0 ? r->args.ready_fd : null);
 	restart_process("--ready-fd", fd);
+	pthread_mutex_unlock(&r->lock);
 	if (null >= 0) /* it has failed */
 		close(null);
 }

@@ -10,7 +10,7 @@
 
 /* ---- calls ---- */
 
-static int call_once(const struct kv_rescue *r, const char *address, const struct kv_rescue_request *q,
+static int send_once(const struct kv_rescue *r, const char *address, const struct kv_rescue_request *q,
 		     uint64_t deadline_ns, struct buf *reply)
 {
 	struct buf request = BUF_INIT, raw = BUF_INIT;
@@ -53,7 +53,7 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 	q.boot = s->look.boot;
 	q.mark = r->mark;
 	do {
-		err = call_once(r, s->address, &q, until, reply);
+		err = send_once(r, s->address, &q, until, reply);
 	} while ((err == ERR_BUSY || err == ERR_CLOSED) &&
 		 env_mono_ns(r->cfg.env) + 2 * PAUSE_NS < until && (err = fiber_sleep(PAUSE_NS)) == 0);
 	if (err == ERR_PROTO && s->look.mark < r->mark) /* it cannot decode the mark */
@@ -153,7 +153,7 @@ static int knock(struct kv_rescue *r, struct slice address, struct msg *m)
 	snprintf(s.address, sizeof(s.address), "%.*s", (int)address.len, (const char *)address.p);
 	if (was_silent(r, s.address))
 		return 0;
-	err = call_once(r, s.address, &q, env_mono_ns(r->cfg.env) + LOOK_NS, &reply);
+	err = send_once(r, s.address, &q, env_mono_ns(r->cfg.env) + LOOK_NS, &reply);
 	if (err)
 		buf_add(&r->silent, s.address, strlen(s.address) + 1);
 	if (err == ERR_UNSUPPORTED)

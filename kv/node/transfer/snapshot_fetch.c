@@ -98,7 +98,7 @@ static int push_job(struct snapshot_fetch *f, enum kv_job_kind kind, struct slic
 
 /* ---- calls ---- */
 
-static int call_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_reply *out)
+static int send_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_reply *out)
 {
 	struct kv_node *n = f->group->node;
 	struct node_peer *p = kv__peer(n, f->from);
@@ -144,7 +144,7 @@ static int call(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_
 	int err = 0;
 
 	for (unsigned i = 0; i < CALL_TRIES && !f->canceled; i++) {
-		err = call_once(f, reply, out);
+		err = send_once(f, reply, out);
 		f->unanswered = err == ERR_TIMEOUT || err == ERR_UNREACHABLE;
 		if (!worth_asking_again(err) || (f->repair && f->transfer == 0))
 			return err;
@@ -219,7 +219,7 @@ static void give_up(const struct snapshot_fetch *f, uint64_t transfer, struct bu
 		.group = f->group, .from = f->from, .transfer = transfer, .chunk = KV_SNAPSHOT_NO_MORE};
 	struct kv_snapshot_reply unused;
 
-	(void)call_once(&last, reply, &unused);
+	(void)send_once(&last, reply, &unused);
 }
 
 static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)

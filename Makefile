@@ -43,6 +43,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
+# Scripts read the next line through tests/folders.sh.
 FOLDERS := base net cell wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs admin serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_txn := txn/machine/*.c

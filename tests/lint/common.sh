@@ -1,9 +1,8 @@
 # Shared by the lints: sourced, after `cd` to the root of the tree to look at.
 # shellcheck shell=bash disable=SC2034
 
-# Folders of the library, lowest layer first, and of everything with C code.
-LIBRARY_FOLDERS=(base net cell wal consensus txn kv fs admin serve observe mount)
-CODE_FOLDERS=("${LIBRARY_FOLDERS[@]}" libpaxfs tools bench tests)
+# shellcheck source=tests/folders.sh
+. "${BASH_SOURCE[0]%/*}/../folders.sh"
 
 # Files of kv/ that drive the outside world; the rest of kv/ is deterministic (kv/node/README.md).
 KV_DRIVERS='^kv/(engine/|node/([a-z]+/)?(datadir|node|snapshot_source|snapshot_fetch))'

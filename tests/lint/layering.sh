@@ -7,7 +7,7 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
-below_tools='^(base|net|cell|wal|consensus|txn|kv|fs|admin|serve|observe|mount|libpaxfs)/'
+below_tools="^($(printf '%s|' "${LIBRARY_FOLDERS[@]}")libpaxfs)/"
 
 # Which "folder/file.h" a file of the folder may include: an extended regular expression. A room that has
 # no line of its own goes by its folder's.

@@ -11,7 +11,7 @@ files() { # files FIND_TEST...
 	local folder
 
 	find . -maxdepth 1 -type f "$@" -printf '%P\n'
-	for folder in "${CODE_FOLDERS[@]}" docs init man monitoring packaging; do
+	for folder in "${CODE_FOLDERS[@]}" docs man packaging; do
 		[ ! -d "$folder" ] || find "$folder" -type f "$@"
 	done
 }

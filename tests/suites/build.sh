@@ -4,13 +4,14 @@
 # shellcheck source=tests/suites/suite_lib.sh
 . "$(dirname "$0")/suite_lib.sh"
 top=$(cd "$suites_dir/../.." && pwd)
-PARTS=(base net wal consensus txn fs)
+PARTS=(base net wal consensus txn fs) # the libraries to build
 TARGETS=("${PARTS[@]/#/lib}")
 
 sources() {
-	mkdir "$1/src"
-	cp -a "$top/Makefile" "$top/base" "$top/net" "$top/wal" "$top/consensus" "$top/txn" "$top/fs" "$1/src"
-	mkdir "$1/src/kv" && cp -a "$top"/kv/*.h "$1/src/kv"
+	# shellcheck source=tests/folders.sh
+	. "$top/tests/folders.sh"
+	mkdir -p "$1/src/tests/unit" # the Makefile searches it
+	cp -a "$top/Makefile" "${LIBRARY_FOLDERS[@]/#/$top/}" "$1/src"
 }
 made() { # made DIR BUILD [VARIABLE...]: no debug information, which has the directory's name in it
 	local dir=$1 build=$2

@@ -123,7 +123,7 @@ inline own_run() {
 	fi
 }
 
-/* tsm_coordinator.c: resolve_unknown */
+/* tsm_votes.c: resolve_unknown */
 inline resolve_unknown(p) {
 	if
 	:: closed || marked || kept != NOREPLY -> abortmsg = abortmsg | P_(p)
@@ -138,7 +138,7 @@ inline resolve_unknown(p) {
 
 /* ---- the coordinator group ---- */
 
-inline request_arrives() {	/* kv_replica_exec; tsm_coordinator.c: txn__coord_proposed */
+inline request_arrives() {	/* kv_replica_exec; tsm_votes.c: txn__coord_proposed */
 	proposed = true; votes_forget(); send_prepares()
 }
 
@@ -167,7 +167,7 @@ inline request_executes() {	/* tsm_request.c: txn__on_request, client_admits, ch
 	fi
 }
 
-/* tsm_coordinator.c: on_vote */
+/* tsm_votes.c: on_vote */
 inline vote_arrives(p, s) {
 	if
 	:: cst == COMMITTED -> commitmsg = commitmsg | P_(p)
@@ -302,7 +302,7 @@ inline commit_executes(p) {	/* tsm_participant.c: txn__on_outcome, spurious, com
 
 /* ---- failures ---- */
 
-inline coordinator_fails() {	/* tsm_coordinator.c: txn__coord_lead, take_over */
+inline coordinator_fails() {	/* tsm_votes.c: txn__coord_lead, take_over */
 	failovers++; proposed = false; votes_forget()
 }
 
@@ -409,9 +409,9 @@ end:
 
 	/* ---- coordinator ---- */
 	:: atomic { own == WAITING -> own_run() }	/* tsm_queue.c: txn__examine, run */
-	:: atomic { cst == PREPARING && !decideno && (no[0] || no[1]) -> decideno = true } /* progress */
+	:: atomic { cst == PREPARING && !decideno && (no[0] || no[1]) -> decideno = true } /* txn__coord_progress */
 	:: atomic { cst == PREPARING && own == PREPARED && yes[0] && yes[1] && !decide ->
-		decide = (yes[0] > yes[1] -> yes[0] : yes[1]) }			/* progress */
+		decide = (yes[0] > yes[1] -> yes[0] : yes[1]) }			/* txn__coord_progress */
 	:: atomic { decideno -> TAKE(decideno, true);
 		if
 		:: cst == PREPARING -> coord_abort()

@@ -1,9 +1,7 @@
 /* Two-phase commit, the coordinator's side: a group, so its state is replicated. Votes are the leader's
  * memory and are collected again by the next one; the first DECIDE in the log is the decision. */
 #include "base/codec_head.h"
-#include "txn/machine/tsm_internal.h"
-
-#define TRIES_MAX 4u /* the pauses between grow so often */
+#include "txn/machine/tsm_coordinator_internal.h"
 
 /* ---- the record: C | id -> state, stamp, then the request or (committed) the writers ---- */
 
@@ -38,7 +36,7 @@ static void record_del(struct tsm *t, struct txn_id id)
 
 /* ---- life ---- */
 
-static struct coord *find_any(struct tsm *t, struct txn_id id)
+struct coord *txn__coord_any(struct tsm *t, struct txn_id id)
 {
 	struct coord *c = NULL;
 
@@ -48,7 +46,7 @@ static struct coord *find_any(struct tsm *t, struct txn_id id)
 
 struct coord *txn__coord_find(struct tsm *t, struct txn_id id)
 {
-	struct coord *c = find_any(t, id);
+	struct coord *c = txn__coord_any(t, id);
 
 	return c && c->state != COORD_PROPOSED ? c : NULL;
 }
@@ -75,7 +73,7 @@ struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state s
 {
 	struct coord *c = mem_must_alloc(sizeof(*c));
 
-	CHECK(!find_any(t, id));
+	CHECK(!txn__coord_any(t, id));
 	c->id = id;
 	c->state = state;
 	HASH_ADD(hh, t->coords, id, sizeof(c->id), c);
@@ -83,7 +81,7 @@ struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state s
 }
 
 /* If it has a request already, @bytes are equal to it, and its votes stay. */
-static struct coord *keep_request(struct tsm *t, struct coord *c, struct slice bytes)
+struct coord *txn__coord_keep(struct tsm *t, struct coord *c, struct slice bytes)
 {
 	struct command cmd;
 	int err;
@@ -110,51 +108,13 @@ static struct coord *keep_request(struct tsm *t, struct coord *c, struct slice b
 	return c;
 }
 
-/* ---- what the leader sends ---- */
-
-static void send_prepare(struct tsm *t, const struct coord *c, const struct part_ref *p)
-{
-	struct message m = {.kind = MSG_PREPARE,
-			    .id = c->id,
-			    .age = c->age,
-			    .lock = c->lock,
-			    .lock_only = c->lock_only,
-			    .body = p->body};
-
-	txn__send(t, p->group, &m);
-}
-
-static void send_prepares(struct tsm *t, const struct coord *c)
-{
-	for (uint32_t i = 1; i < c->part_count; i++)
-		if (!c->parts[i].voted)
-			send_prepare(t, c, &c->parts[i]);
-}
-
-static struct part_ref *part_of(struct coord *c, uint32_t group)
-{
-	for (uint32_t i = 1; c && i < c->part_count; i++)
-		if (c->parts[i].group == group)
-			return &c->parts[i];
-	return NULL;
-}
-
-void txn__decision_send(struct tsm *t, uint32_t group, struct txn_id id, bool commit, uint64_t stamp)
-{
-	const struct part_ref *p = commit ? part_of(find_any(t, id), group) : NULL;
-	struct message m = {.kind = MSG_DECISION, .id = id, .commit = commit, .stamp = stamp};
-
-	m.pieces = p ? p->pieces : 0;
-	txn__send(t, group, &m);
-}
+/* ---- ends ---- */
 
 static void send_aborts(struct tsm *t, const struct coord *c)
 {
 	for (uint32_t i = 1; i < c->part_count; i++)
 		txn__decision_send(t, c->parts[i].group, c->id, false, 0);
 }
-
-/* ---- ends ---- */
 
 static void own_end(struct tsm *t, struct coord *c)
 {
@@ -207,7 +167,7 @@ void txn__coord_abort_status(struct tsm *t, struct coord *c, int status)
 /* The request did not become a transaction, though others may have been asked to prepare. */
 void txn__coord_refused(struct tsm *t, struct txn_id id)
 {
-	struct coord *c = find_any(t, id);
+	struct coord *c = txn__coord_any(t, id);
 
 	if (!c || c->state != COORD_PROPOSED)
 		return;
@@ -216,89 +176,6 @@ void txn__coord_refused(struct tsm *t, struct txn_id id)
 }
 
 /* ---- decisions ---- */
-
-static bool all_voted(const struct coord *c, const struct part_ref **no)
-{
-	bool all = true;
-
-	*no = NULL;
-	for (uint32_t i = 1; i < c->part_count; i++) {
-		struct reply_head h;
-		struct slice items;
-
-		if (!c->parts[i].voted) {
-			all = false;
-			continue;
-		}
-		if (txn__reply_decode_head(buf_slice(&c->parts[i].reply), &h, &items) != 0 ||
-		    h.status != 0)
-			*no = &c->parts[i];
-	}
-	return all;
-}
-
-/* The reply of the whole: all items, the largest of the stamps. */
-static int merged_reply(const struct coord *c, struct buf *out, uint64_t *stamp)
-{
-	struct reply_head h = {0}, whole = {0};
-	struct slice items[TXN_GROUPS_MAX];
-	bool writes = false;
-	int err = 0;
-
-	for (uint32_t i = 0; i < c->part_count && !err; i++) {
-		const struct buf *reply = i == 0 ? &c->own->vote : &c->parts[i].reply;
-
-		err = txn__reply_decode_head(buf_slice(reply), &h, &items[i]);
-		writes = writes || c->parts[i].writes;
-		if (h.stamp > *stamp)
-			*stamp = h.stamp;
-	}
-	if (err)
-		return err;
-	whole.stamp = writes ? *stamp : 0;
-	txn__reply_head(out, &whole);
-	for (uint32_t i = 0; i < c->part_count; i++)
-		buf_add_slice(out, items[i]);
-	if (!buf_ok(out))
-		return ERR_NOMEM;
-	return out->len > TSM_VOTE_SIZE_MAX ? ERR_TOO_BIG : 0;
-}
-
-static void propose_decision(struct tsm *t, struct coord *c, bool commit, uint64_t stamp,
-			     struct slice reply)
-{
-	struct buf b = BUF_INIT;
-
-	c->deciding = true;
-	txn__enc_decide(&b, c->id, commit, stamp, reply);
-	txn__propose(t, &b);
-	txn__arm(t, &c->due_ns, t->cfg.resend_ns);
-}
-
-/* Decides if enough is known. */
-static void progress(struct tsm *t, struct coord *c)
-{
-	const struct part_ref *no;
-	struct buf reply = BUF_INIT;
-	uint64_t stamp = 0;
-	bool all;
-	int err;
-
-	if (!t->leading || c->state != COORD_PREPARING || c->deciding)
-		return;
-	all = all_voted(c, &no);
-	if (no) {
-		propose_decision(t, c, false, 0, buf_slice(&no->reply));
-	} else if (all && !c->own->waiting) {
-		err = merged_reply(c, &reply, &stamp);
-		if (err) {
-			buf_reset(&reply);
-			txn__status_reply(&reply, err);
-		}
-		propose_decision(t, c, err == 0, stamp, buf_slice(&reply));
-	}
-	buf_release(&reply);
-}
 
 static void granted(struct tsm *t, struct coord *c, struct slice reply)
 {
@@ -394,7 +271,7 @@ void txn__coord_own_run(struct tsm *t, struct tx *tx)
 		return;
 	}
 	record_put(t, c);
-	progress(t, c);
+	txn__coord_progress(t, c);
 }
 
 static void own_begin(struct tsm *t, struct coord *c)
@@ -418,14 +295,14 @@ static void own_begin(struct tsm *t, struct coord *c)
 	} else {
 		txn__enqueue(t, tx);
 		record_put(t, c);
-		progress(t, c); /* another may have refused already */
+		txn__coord_progress(t, c); /* another may have refused already */
 	}
 }
 
 /* t->part is the own part, checked. */
 void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *cmd)
 {
-	struct coord *c = find_any(t, cmd->id);
+	struct coord *c = txn__coord_any(t, cmd->id);
 
 	CHECK(!c || c->state == COORD_PROPOSED);
 	if (c && c->command.bytes.p != bytes.p && !slice_eq(c->command.bytes, bytes)) {
@@ -433,10 +310,10 @@ void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *c
 		c = NULL;
 	}
 	if (!c) {
-		c = keep_request(t, txn__coord_add(t, cmd->id, COORD_PREPARING), bytes);
-		send_prepares(t, c);
+		c = txn__coord_keep(t, txn__coord_add(t, cmd->id, COORD_PREPARING), bytes);
+		txn__send_prepares(t, c);
 	} else if (bytes.len >= COUNTED_SHARE_MIN) {
-		(void)keep_request(t, c, bytes); /* where it lies in the entry */
+		(void)txn__coord_keep(t, c, bytes); /* where it lies in the entry */
 	}
 	if (t->err)
 		return;
@@ -448,46 +325,6 @@ void txn__coord_begin(struct tsm *t, struct slice bytes, const struct command *c
 
 /* ---- END ---- */
 
-void txn__lazy_flush(struct tsm *t, struct lazy *l, enum command_kind kind)
-{
-	struct buf b = BUF_INIT;
-
-	if (l->count == 0)
-		return;
-	txn__enc_ids(&b, kind, l);
-	l->count = 0;
-	txn__propose(t, &b);
-}
-
-/* Nobody waits for these: many share one command. */
-void txn__lazy_add(struct tsm *t, struct lazy *l, enum command_kind kind, struct txn_id id)
-{
-	CHECK(l->count < TSM_LAZY_MAX);
-	if (l->count == 0)
-		txn__arm(t, &l->due_ns, TSM_LAZY_NS);
-	l->ids[l->count++] = id;
-	if (l->count == TSM_LAZY_MAX)
-		txn__lazy_flush(t, l, kind);
-}
-
-static void end_if_acked(struct tsm *t, struct coord *c)
-{
-	if (c->ending)
-		return;
-	for (uint32_t i = 1; i < c->part_count; i++)
-		if (c->parts[i].writes && !c->parts[i].acked)
-			return;
-	c->ending = true;
-	txn__lazy_add(t, &t->ends, CMD_END, c->id);
-}
-
-static void send_end(struct tsm *t, uint32_t group, struct txn_id id)
-{
-	struct message m = {.kind = MSG_END, .id = id};
-
-	txn__send(t, group, &m);
-}
-
 void txn__on_end(struct tsm *t, const struct command *cmd)
 {
 	for (uint32_t k = 0; k < cmd->id_count; k++) {
@@ -497,227 +334,10 @@ void txn__on_end(struct tsm *t, const struct command *cmd)
 			continue;
 		for (uint32_t i = 1; i < c->part_count; i++)
 			if (c->parts[i].writes)
-				send_end(t, c->parts[i].group, c->id);
+				txn__send_end(t, c->parts[i].group, c->id);
 		record_del(t, c->id);
 		txn__coord_free(t, c);
 	}
-}
-
-/* ---- messages to the leader ---- */
-
-/* A participant is prepared for a transaction that is not under way here. Presumed abort: but if the
- * request could still come, it is first made impossible. */
-static void resolve_unknown(struct tsm *t, struct txn_id id, uint32_t group)
-{
-	const struct client *cl = txn__client_find(t, id.client);
-	struct buf b = BUF_INIT;
-
-	if (txn__client_closed(t, id.client) || (cl && id.sequence <= cl->mark) ||
-	    txn__reply_kept(t, id)) {
-		txn__decision_send(t, group, id, false, 0);
-		return;
-	}
-	txn__enc_cancel(&b, id, ERR_ABORTED, group + 1);
-	txn__propose(t, &b);
-}
-
-/* A vote that no DECIDE holds (no honest part makes one) is a refusal by its status alone. */
-static void keep_vote(struct part_ref *p, struct slice reply, int status)
-{
-	buf_reset(&p->reply);
-	if (reply.len <= TSM_VOTE_SIZE_MAX)
-		buf_add_slice(&p->reply, reply);
-	else
-		txn__status_reply(&p->reply, status ? status : ERR_TOO_BIG);
-	p->voted = buf_ok(&p->reply);
-}
-
-static void on_vote(struct tsm *t, const struct message *m)
-{
-	struct coord *c = find_any(t, m->id);
-	struct part_ref *p = part_of(c, m->from);
-	struct reply_head h;
-	struct slice items;
-
-	if (txn__reply_decode_head(m->body, &h, &items) != 0)
-		return;
-	if (!c && h.status == 0)
-		resolve_unknown(t, m->id, m->from);
-	if (!c || !p)
-		return;
-	if (c->state == COORD_COMMITTED) {
-		txn__decision_send(t, m->from, m->id, true, c->stamp);
-	} else if (c->state != COORD_LOCKED && !p->voted) {
-		keep_vote(p, m->body, h.status);
-		progress(t, c);
-	}
-}
-
-static void on_ask(struct tsm *t, const struct message *m)
-{
-	struct coord *c = find_any(t, m->id);
-
-	if (!c)
-		resolve_unknown(t, m->id, m->from);
-	else if (c->state == COORD_COMMITTED)
-		txn__decision_send(t, m->from, m->id, true, c->stamp);
-}
-
-static void on_ack(struct tsm *t, const struct message *m)
-{
-	struct coord *c = find_any(t, m->id);
-	struct part_ref *p = part_of(c, m->from);
-
-	if (!c)
-		send_end(t, m->from, m->id);
-	if (!c || !p || c->state != COORD_COMMITTED)
-		return;
-	p->acked = true;
-	end_if_acked(t, c);
-}
-
-static void on_cancel_wish(struct tsm *t, const struct message *m)
-{
-	struct coord *c = txn__coord_find(t, m->id);
-	const struct tx *tx = txn__tx_find(t, m->id);
-	struct buf b = BUF_INIT;
-
-	if (!find_any(t, m->id) && !tx && m->from != t->cfg.group)
-		resolve_unknown(t, m->id, m->from); /* it waits there for nothing */
-	if (c ? c->state == COORD_COMMITTED : !tx || tx->role != TX_SINGLE)
-		return;
-	t->stats.deadlocks += m->why == ERR_DEADLOCK;
-	txn__enc_cancel(&b, m->id, m->why, 0);
-	txn__propose(t, &b);
-}
-
-void txn__coord_message(struct tsm *t, const struct message *m)
-{
-	switch (m->kind) {
-	case MSG_VOTE:
-		on_vote(t, m);
-		break;
-	case MSG_ASK:
-		on_ask(t, m);
-		break;
-	case MSG_ACK:
-		on_ack(t, m);
-		break;
-	case MSG_CANCEL:
-		on_cancel_wish(t, m);
-		break;
-	default:
-		break;
-	}
-}
-
-/* ---- leadership ---- */
-
-void txn__coord_proposed(struct tsm *t, struct slice bytes, const struct command *cmd)
-{
-	const struct client *cl = txn__client_find(t, cmd->id.client);
-	struct coord *c;
-
-	if (cl && cmd->id.sequence <= cl->mark)
-		return;
-	if (cmd->part_count < 2 || cmd->id.client == 0 || find_any(t, cmd->id) ||
-	    txn__tx_find(t, cmd->id) || txn__reply_kept(t, cmd->id) ||
-	    txn__client_closed(t, cmd->id.client))
-		return;
-	c = keep_request(t, txn__coord_add(t, cmd->id, COORD_PROPOSED), bytes);
-	send_prepares(t, c);
-	txn__arm(t, &c->due_ns, t->cfg.resend_ns);
-}
-
-static void take_over(struct tsm *t, struct coord *c)
-{
-	for (uint32_t i = 0; i < c->part_count; i++) {
-		c->parts[i].voted = c->parts[i].acked = false;
-		buf_reset(&c->parts[i].reply);
-	}
-	c->deciding = c->ending = false;
-	c->tries = 0;
-	c->due_ns = c->state == COORD_LOCKED ? UINT64_MAX : t->now_ns;
-	if (c->state == COORD_OPEN)
-		c->due_ns += TSM_SILENCE_NS;
-}
-
-void txn__coord_lead(struct tsm *t, bool leading)
-{
-	struct coord *c, *next;
-
-	t->ends.count = 0;
-	HASH_ITER(hh, t->coords, c, next) {
-		if (c->state == COORD_PROPOSED)
-			txn__coord_free(t, c);
-		else if (leading)
-			take_over(t, c);
-	}
-}
-
-/* Who may only read must not keep writers out: nobody votes on an id that two groups coordinate. */
-static void end_slow_read(struct tsm *t, const struct coord *c)
-{
-	struct buf b = BUF_INIT;
-
-	if (c->tries < TRIES_MAX || c->lock_only || c->lock)
-		return;
-	for (uint32_t i = 0; i < c->part_count; i++)
-		if (c->parts[i].writes)
-			return;
-	txn__enc_cancel(&b, c->id, ERR_BUSY, 0);
-	txn__propose(t, &b);
-}
-
-static void again(struct tsm *t, struct coord *c)
-{
-	switch (c->state) {
-	case COORD_PROPOSED: /* not executed for so long: it was refused before it was shown to us */
-		if (c->tries == TRIES_MAX)
-			txn__coord_free(t, c); /* without ABORTs: it may come yet. Who asks is told */
-		else
-			send_prepares(t, c);
-		break;
-	case COORD_PREPARING:
-		c->deciding = false;
-		send_prepares(t, c);
-		progress(t, c);
-		end_slow_read(t, c);
-		break;
-	case COORD_COMMITTED:
-		for (uint32_t i = 1; i < c->part_count; i++)
-			if (c->parts[i].writes && !c->parts[i].acked)
-				txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
-		c->ending = false;
-		end_if_acked(t, c);
-		break;
-	case COORD_OPEN:
-		txn__large_silent(t, c);
-		break;
-	case COORD_LOCKED:
-		break;
-	}
-}
-
-void txn__coord_tick(struct tsm *t)
-{
-	struct coord *c, *next;
-
-	HASH_ITER(hh, t->coords, c, next) {
-		if (c->due_ns == 0)
-			txn__arm(t, &c->due_ns, t->cfg.resend_ns);
-		if (txn__due(t, c->due_ns)) {
-			c->tries += c->tries < TRIES_MAX;
-			txn__arm(t, &c->due_ns, t->cfg.resend_ns << (c->tries - 1));
-			again(t, c);
-		} else if (c->due_ns < t->deadline_ns) {
-			t->deadline_ns = c->due_ns;
-		}
-	}
-	if (t->ends.count && txn__due(t, t->ends.due_ns))
-		txn__lazy_flush(t, &t->ends, CMD_END);
-	else if (t->ends.count && t->ends.due_ns < t->deadline_ns)
-		t->deadline_ns = t->ends.due_ns;
 }
 
 /* ---- loading ---- */
@@ -750,7 +370,7 @@ static void load_undecided(struct tsm *t, struct txn_id id, struct slice request
 		txn__fail(t, ERR_CORRUPT);
 		return;
 	}
-	c = keep_request(t, txn__coord_add(t, id, state), request);
+	c = txn__coord_keep(t, txn__coord_add(t, id, state), request);
 	if (t->err)
 		return;
 	tx = c->own = txn__tx_new(t, c->id, TX_COORDINATOR);

@@ -4,7 +4,8 @@
  *   tsm.c              life, entries, outputs, time
  *   tsm_command.c      codecs of commands and messages
  *   tsm_inspect.c      a client's command, as its driver may see it
- *   tsm_execute.c      conditions, reads and mutations of one part
+ *   tsm_execute.c      evaluation of one part: conditions, reads, the reply
+ *   tsm_mutate.c       its mutations
  *   tsm_tally.c        scans that only count
  *   tsm_locks.c        what a part locks, who holds it, who waits
  *   tsm_ranges.c       the interval tree of range locks
@@ -12,7 +13,8 @@
  *   tsm_clients.c      marks, closed clients, replies
  *   tsm_request.c      requests, CANCEL, CLOSE, FLOOR
  *   tsm_participant.c  two-phase commit: PREPARE, OUTCOME, FORGET
- *   tsm_coordinator.c  two-phase commit: votes, DECIDE, END
+ *   tsm_coordinator.c  two-phase commit: the coordinator's record, DECIDE, END
+ *   tsm_votes.c        two-phase commit: the coordinator's leader
  *   tsm_large.c        large commits, the coordinator's side: BEGIN, COMMIT
  *   tsm_pieces.c       large commits, a group's side: PIECE, STEP, AWAIT
  *   tsm_pins.c         snapshots: the hold and the pins
@@ -529,7 +531,7 @@ void txn__store_put(struct tsm *t, enum txn_table table, struct slice key, struc
 void txn__store_put_tail(struct tsm *t, enum txn_table table, struct slice key, struct slice tail);
 void txn__store_del(struct tsm *t, enum txn_table table, struct slice key);
 
-/* ---- tsm_execute.c ---- */
+/* ---- tsm_execute.c, tsm_mutate.c ---- */
 /* Checks the conditions of t->part, does its reads, tries its mutations. Leaves the part's reply in
  * t->reply (with @stamp if it writes), and the changes in t->overlay. Returns its status. */
 int txn__evaluate(struct tsm *t, uint64_t stamp);
@@ -644,7 +646,7 @@ void txn__participant_tick(struct tsm *t);
 void txn__prepared(struct tsm *t, struct tx *tx, uint64_t stamp);
 void txn__prepared_again(struct tsm *t, struct tx *tx, uint64_t stamp);
 
-/* ---- tsm_coordinator.c ---- */
+/* ---- tsm_coordinator.c, tsm_votes.c ---- */
 struct coord *txn__coord_find(struct tsm *t, struct txn_id id); /* not PROPOSED ones */
 struct coord *txn__coord_add(struct tsm *t, struct txn_id id, enum coord_state state);
 void txn__decision_send(struct tsm *t, uint32_t group, struct txn_id id, bool commit, uint64_t stamp);

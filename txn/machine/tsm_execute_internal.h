@@ -1,0 +1,15 @@
+/* Shared by tsm_execute.c and tsm_mutate.c. */
+#ifndef PAXFS_TXN_TSM_EXECUTE_INTERNAL_H
+#define PAXFS_TXN_TSM_EXECUTE_INTERNAL_H
+
+#include "txn/machine/tsm_internal.h"
+
+int txn__scan_for(struct tsm *t, enum txn_need need, struct slice from, struct slice to,
+		  txn_data_fn *fn, void *ctx);
+void txn__deleted(struct tsm *t, struct slice key, uint64_t stamp); /* later reads report it as SEEN */
+uint64_t txn__field_get(struct slice value, struct txn_field f);
+
+int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number);
+int txn__lack_of_space(struct tsm *t); /* 0, ERR_QUOTA, ERR_NOSPACE */
+
+#endif

@@ -3,6 +3,8 @@
 # and runs seeds until one fails. A mutant that survives LIMIT seconds of one core is a failure of the
 # tests. run.sh [NAME...] runs those; PICK=n runs n of them, picked afresh. --quick (`make test-full`): all patches must
 # apply, and those in QUICK be caught by the first QUICK_SEEDS seeds, whatever time they take.
+# PART=k/n runs the k-th of n parts; runs may go side by side. NOTE=1 writes the seed that caught a mutant
+# into its patch, and later runs try that seed first.
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -18,33 +20,34 @@ seeds=1000000
 SIM_JOBS=${SIM_JOBS:-1}
 root=$PWD
 work=$root/$BUILD/mutants
+tree=$work/tree.$$
 passed=0
 failed=0
-declare -A sound_units=()
+declare -A sound=() # tests and seeds that have passed without a mutant
 
 fail() {
 	echo "mutants: $*" >&2
 	exit 2
 }
 
-# What a mutant leaves unused is no error.
 build() {
-	make -C "$work/tree" --no-print-directory -s BUILD=build WARN="-std=c11 -w" CONVERSION= OPT=-O2 "$1"
+	make -C "$tree" --no-print-directory -s BUILD=build "$@"
 }
 
 folders=(base net cell wal consensus txn kv fs admin observe serve mount libpaxfs tools)
 
 # With what has been compiled already, if the names in it are the same there.
 copy_tree() {
-	rm -rf "$work/tree"
-	mkdir -p "$work/tree/tests" "$work/tree/build"
-	cp -a Makefile "${folders[@]}" "$work/tree/"
-	cp -a tests/sim tests/check tests/lib tests/unit "$work/tree/tests/"
+	rm -rf "$tree"
+	mkdir -p "$tree/tests" "$tree/build"
+	cp -a Makefile "${folders[@]}" "$tree/"
+	cp -a tests/sim tests/check tests/lib tests/unit "$tree/tests/"
 	if [ "$BUILD" = build ]; then
 		{ env -C build find "${folders[@]}" tests/{sim,check,lib,unit} -name '*.[od]' -print0 2>/dev/null || true; } |
-			tar -C build --null -T - -c | tar -C "$work/tree/build" -x
+			env -C build xargs -0r cp -a --parents -t "$tree/build"
 	fi
-	build build/paxfs-sim >"$work/base.log" 2>&1 || fail "the copy does not build: $(tail -1 "$work/base.log")"
+	build build/paxfs-sim >"$tree/log" 2>&1 || fail "the copy does not build: $(tail -5 "$tree/log")"
+	cp "$tree/build/paxfs-sim" "$tree/sound-sim"
 }
 
 # The objects of the C files that the patch $1 changes.
@@ -52,75 +55,104 @@ objects_of() {
 	sed -n 's|^+++ b/\([^[:space:]]*\)\.c\b.*|build/\1.o|p' "$1"
 }
 
+# apply PATCH TARGET. What a mutant leaves unused is no error.
 apply() {
-	objects_of "$1" | tar -C "$work/tree" -T - -cf "$work/objects.tar"
-	patch -d "$work/tree" -p1 -s -F 3 <"$1"
+	local objects
+
+	mapfile -t objects < <(objects_of "$1")
+	tar -C "$tree" -cf "$tree/objects.tar" "${objects[@]}" &&
+		patch -d "$tree" -p1 -s -F 3 <"$1" &&
+		build --eval "${objects[*]}: CFLAGS += -w" "$2"
 }
 
 # Puts the objects back too, so that the next mutant compiles only its own files.
 revert() {
-	patch -d "$work/tree" -p1 -s -R -F 3 <"$1" >/dev/null
-	tar -C "$work/tree" --touch -xf "$work/objects.tar"
+	patch -d "$tree" -p1 -s -R -F 3 <"$1" >/dev/null
+	tar -C "$tree" --touch -xf "$tree/objects.tar"
 }
 
-# simulate NAME OPTION...: prints what caught the mutant, if anything did.
+field() { # field PATCH KEY
+	sed -n "/^--- /q; 2,\$s/^$2: //p" "$1"
+}
+
+# simulate PROGRAM OPTION...: the first generation is the cheapest, and a patch may name another.
 simulate() {
-	local out=$work/$1.out err=$work/$1.err seed what
-
-	timeout --signal=KILL "$LIMIT" "$work/tree/build/paxfs-sim" --quiet --first --jobs "$SIM_JOBS" \
-		--limit 60 --seeds "$seeds" "${@:2}" >"$out" 2>"$err" || true
-	seed=$(grep -am1 -oE '^seed [0-9]+: (FAILED|HANGS|DIED)' "$out") || return 0
-	what=$(grep -am1 '^VIOLATION' "$err" | sed 's/^VIOLATION seed [0-9]* at [0-9.]* s, //' || true)
-	echo "${seed%%:*}: ${what:-$seed}"
+	timeout --signal=KILL "$LIMIT" "$tree/$1" --quiet --first --jobs "$SIM_JOBS" --limit 60 \
+		--generation 1 "${@:2}"
 }
 
-# system_test NAME FILE TEST: builds paxfs, and runs that test with the helper programs of this tree.
-system_test() {
-	build build/paxfs >"$work/$1.log" 2>&1 || fail "paxfs does not build with $1"
-	PAXFS=$work/tree/build/paxfs BUILD=$BUILD ONLY="start $3" tests/system/run.sh "$2" >"$work/$1.out" 2>&1
+failing_seed() { # failing_seed NAME OPTION...
+	simulate build/paxfs-sim "${@:2}" >"$work/$1.out" 2>&1 || true
+	sed -n '/^seed [0-9]*: FAILED/ { s/^seed //; s/:.*//p; q }' "$work/$1.out"
 }
 
-unit_test() { # unit_test NAME BINARY
-	build "$2" >"$work/$1.log" 2>&1 || fail "$2 does not build: see $work/$1.log"
-	timeout --signal=KILL "$LIMIT" "$work/tree/$2" >"$work/$1.out" 2>&1
+is_sound() { # is_sound NAME COMMAND...
+	local key=${*:2}
+
+	[ -n "${sound[$key]:-}" ] || "${@:2}" >"$work/$1.log" 2>&1 || return
+	sound[$key]=1
 }
 
-# The bug's name is the patch's, its description the patch's first line. The second may be "options: " and
-# what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
-# for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit.
-run_one() {
-	local name=$1 patch=$root/tests/mutants/$1.patch text start by='' verdict=survived options test unit
+# search NAME PATCH: sets `by` if a seed fails with the mutant, and passes without it.
+search() {
+	local options seed
 
-	text=$(head -1 "$patch")
-	read -ra options < <(sed -n '2s/^options: //p' "$patch") || options=()
-	read -ra test < <(sed -n '2s/^system: //p' "$patch") || test=()
-	unit=$(sed -n '2s|^unit: |build/tests/unit/|p' "$patch")
-	if ! patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
-		failed=$((failed + 1))
-		echo "| $name | $text | **does not apply any more**: $(tail -1 "$work/$name.log") | |"
+	read -ra options <<<"$(field "$2" options)"
+	seed=$(field "$2" seed)
+	[ -z "$seed" ] || seed=$(failing_seed "$1" "${options[@]}" --seed "$seed")
+	[ -n "$seed" ] || seed=$(failing_seed "$1" --seeds "$seeds" "${options[@]}")
+	[ -n "$seed" ] || return 0
+	if ! is_sound "$1" simulate sound-sim "${options[@]}" --seed "$seed"; then
+		verdict="seed $seed fails without it,"
 		return
 	fi
-	[ ${#test[@]} -eq 0 ] || system_test "$name" "${test[@]}" || fail "${test[*]} fails without $name"
-	if [ -n "$unit" ] && [ -z "${sound_units[$unit]:-}" ]; then
-		unit_test "$name" "$unit" || fail "$unit fails without $name"
-		sound_units[$unit]=1
-	fi
-	apply "$patch" >"$work/$name.log" 2>&1
-	start=$SECONDS
-	if [ ${#test[@]} -gt 0 ]; then
-		system_test "$name" "${test[@]}" || by=${test[*]}
-	elif [ -n "$unit" ]; then
-		unit_test "$name" "$unit" || by=${unit##*/}
-	elif ! build build/paxfs-sim >"$work/$name.log" 2>&1; then
-		verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
+	by=$(sed -n "s/^VIOLATION seed $seed at [0-9.]* s, //p" "$work/$1.out")
+	by="seed $seed: ${by:-dies or hangs}"
+	[ -z "${NOTE:-}" ] ||
+		sed -i -E -e '/^seed: /d' -e "0,/^(diff .*|--- .*|)\$/s//seed: $seed\n&/" "$2"
+}
+
+# named_test TARGET [FILE CASE]: a system test uses the helper programs of this tree.
+named_test() {
+	if [ $# -gt 1 ]; then
+		PAXFS=$tree/$1 BUILD=$BUILD ONLY="start $3" tests/system/run.sh "$2"
 	else
-		by=$(simulate "$name" "${options[@]}")
+		timeout --signal=KILL "$LIMIT" "$tree/$1"
 	fi
-	revert "$patch"
+}
+
+build_and_test() {
+	build "$1" && named_test "$@"
+}
+
+# The bug's name is the patch's, its description the patch's first line. The next may be "options: " and
+# what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
+# for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit. "seed: N" may follow.
+run_one() {
+	local name=$1 patch=$root/tests/mutants/$1.patch start=$SECONDS by='' verdict=survived text test target
+
+	text=$(head -1 "$patch")
+	read -ra test <<<"$(field "$patch" system)"
+	target=$(field "$patch" unit | sed 's|^|build/tests/unit/|')
+	[ ${#test[@]} -eq 0 ] || target=build/paxfs
+	if ! patch -d "$tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
+		verdict="does not apply any more: $(tail -1 "$work/$name.log"),"
+	elif [ -n "$target" ] && ! is_sound "$name" build_and_test "$target" "${test[@]}"; then
+		verdict="its test fails without it: see $work/$name.log,"
+	else
+		if ! apply "$patch" "${target:-build/paxfs-sim}" >"$work/$name.log" 2>&1; then
+			verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
+		elif [ -z "$target" ]; then
+			search "$name" "$patch"
+		elif ! named_test "$target" "${test[@]}" >"$work/$name.out" 2>&1; then
+			by=${test[*]:-${target##*/}}
+		fi
+		revert "$patch"
+	fi
 	if [ -n "$by" ]; then
 		passed=$((passed + 1))
 		echo "| $name | $text | $((SECONDS - start)) s | $by |"
-		rm -f "$work/$name".{out,err,log}
+		rm -f "$work/$name".{out,log}
 	else
 		failed=$((failed + 1))
 		echo "| $name | $text | **$verdict $((SECONDS - start)) s** | |"
@@ -131,8 +163,8 @@ apply_all() {
 	local patch bad=0
 
 	for patch in tests/mutants/*.patch; do
-		patch -d "$work/tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/apply.log" 2>&1 && continue
-		echo "$(basename "$patch" .patch) does not apply any more: $(tail -1 "$work/apply.log")"
+		patch -d "$tree" -p1 -s -F 3 --dry-run <"$patch" >"$tree/log" 2>&1 && continue
+		echo "$(basename "$patch" .patch) does not apply any more: $(tail -1 "$tree/log")"
 		bad=$((bad + 1))
 	done
 	failed=$((failed + bad))
@@ -157,6 +189,11 @@ fi
 if [ "$PICK" -gt 0 ]; then
 	mapfile -t names < <(printf '%s\n' "${names[@]}" | shuf -n "$PICK")
 fi
+if [ -n "${PART:-}" ]; then
+	part=$(printf '%s\n' "${names[@]}" | split -n "r/$PART")
+	mapfile -t names < <(printf %s "$part")
+fi
+trap 'rm -rf "$tree"' EXIT
 copy_tree
 [ -z "$quick" ] || apply_all
 echo "| mutant | what is wrong | caught after | by |"

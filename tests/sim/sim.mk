@@ -36,7 +36,7 @@ LOAD ?=
 HOURS ?= 1
 SIM_SHAPE = $(LOAD:%=--load %) $(MEMBERS:%=--members %) $(ATTACK:%=--attack %) $(LENGTH:%=--seconds %) \
 	$(DOOR:%=--door %) $(DISKS:%=--disks %) $(if $(SNAPSHOTS),--snapshots) $(if $(SHARDS),--shards) \
-	$(if $(CELLS),--cells)
+	$(if $(CELLS),--cells) $(GENERATION:%=--generation %)
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
 	@$(BUILD)/paxfs-sim $(SIM_SHAPE) \
 		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))
@@ -47,7 +47,7 @@ sim-long: $(BUILD)/paxfs-sim ## Simulate fresh seeds for HOURS=h
 sim-fresh: $(BUILD)/paxfs-sim ## Simulate SEEDS=300 fresh seeds; each that fails says how to replay it
 	@$(BUILD)/paxfs-sim --quiet --jobs $(JOBS) --fresh --seeds $(or $(SEEDS),300)
 
-sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 50 fixed seeds
+sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 32 fixed seeds
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/test.sh --quick
 
 sim-test: $(BUILD)/paxfs-sim ## The simulator's part of `make test-full`: known seeds, and fixed ones

@@ -13,6 +13,7 @@
 
 #include "base/heap.h"
 #include "base/msg.h"
+#include "tests/sim/sim_coverage.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/world/sim_internal.h"
 
@@ -29,8 +30,8 @@ struct options {
 	double hours; /* of real time; 0: count decides */
 	unsigned jobs;
 	unsigned limit_s; /* of processor time for one seed */
-	bool quiet, twice, first_only, all_steps;
-	struct msg replay; /* the options that shape a run, as variables of `make sim` */
+	bool quiet, twice, first_only, all_steps, all_kinds;
+	struct msg replay; /* the options that shape a run, except the generation */
 	struct sim_swarm_options swarm;
 };
 
@@ -80,18 +81,14 @@ static void usage(FILE *f)
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
-	      "      --door HOW     open, closed, or closing under faults (default: open up to "
-	      "seed\n"
-	      "                     10000000, then each in turn)\n"
-	      "      --disks SIZE   unknown, huge, or small: a client fills them (default: "
-	      "unknown\n"
-	      "                     below seed 2^45, then drawn)\n"
-	      "      --snapshots    admins take them (default: in half of the seeds above "
-	      "20000000)\n"
+	      "      --door HOW     open, closed, or closing under faults (default: each in turn)\n"
+	      "      --disks SIZE   unknown, huge, or small: a client fills them (default: drawn)\n"
+	      "      --snapshots    admins take them (default: in half of the seeds)\n"
 	      "      --shards       operators move them (default: likewise)\n"
-	      "      --cells        disks have them, and a client writes whole blocks (default: "
-	      "in\n"
-	      "                     half of the seeds from 2^47 on)\n"
+	      "      --cells        disks have them, and a client writes whole blocks (likewise)\n"
+	      "      --generation N draws only the features up to N (default: all); ? lists them\n"
+	      "      --all-kinds    fails if the seeds lack a kind of load or fault (default: from\n"
+	      "                     100 seeds on, unless an option shapes the runs)\n"
 	      "      --all-steps    fails unless the seeds reach every step of a shard's move;\n"
 	      "                     with --load fsync: every kind of claim and loss;\n"
 	      "                     with --cells: most blocks stay in their cells\n"
@@ -190,6 +187,19 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
+static enum sim_generation generation(const char *text)
+{
+	uint64_t n = strcmp(text, "?") == 0 ? 0 : number("--generation", text);
+
+	if (n >= SIM_GEN_FIRST && n < SIM_GEN_END)
+		return (enum sim_generation)n;
+	fputs("paxfs-sim: --generation takes one of these numbers; each adds features:\n", stderr);
+#define X(name, adds) fprintf(stderr, "  %2d  %s\n", SIM_GEN_##name, adds);
+	SIM_GENERATIONS(X)
+#undef X
+	exit(2);
+}
+
 enum {
 	FRESH = 256,
 	HOURS,
@@ -206,6 +216,8 @@ enum {
 	SNAPSHOTS,
 	SHARDS,
 	ALL_STEPS,
+	ALL_KINDS,
+	GENERATION,
 	DISKS,
 	CELLS
 };
@@ -233,48 +245,47 @@ static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
 				      {"all-steps", no_argument, NULL, ALL_STEPS},
 				      {"disks", required_argument, NULL, DISKS},
 				      {"cells", no_argument, NULL, CELLS},
+				      {"all-kinds", no_argument, NULL, ALL_KINDS},
+				      {"generation", required_argument, NULL, GENERATION},
 				      {0}};
 
 static void parse_shape(int c, struct options *o)
 {
 	switch (c) {
+	case CALM:
+		o->swarm.profile = SIM_QUIET;
+		break;
+	case MODEL:
+		sim_lease_unchecked = true;
+		break;
 	case SECONDS:
 		o->swarm.safety_ns = number("--seconds", optarg) * NS_PER_S;
-		msg_add(&o->replay, " LENGTH=%s", optarg);
 		break;
 	case LOAD:
 		o->swarm.load = load_kind(optarg);
-		msg_add(&o->replay, " LOAD=%s", optarg);
 		break;
 	case DOOR:
 		o->swarm.has_door = true;
 		o->swarm.door = door(optarg);
-		msg_add(&o->replay, " DOOR=%s", optarg);
 		break;
 	case DISKS:
 		o->swarm.has_disks = true;
 		o->swarm.disks = disks(optarg);
-		msg_add(&o->replay, " DISKS=%s", optarg);
 		break;
 	case SNAPSHOTS:
 		o->swarm.snapshots = true;
-		msg_add(&o->replay, " SNAPSHOTS=1");
 		break;
 	case SHARDS:
 		o->swarm.shards = true;
-		msg_add(&o->replay, " SHARDS=1");
 		break;
 	case CELLS:
 		o->swarm.cells = true;
-		msg_add(&o->replay, " CELLS=1");
 		break;
 	case MEMBERS:
 		o->swarm.members = membership(optarg);
-		msg_add(&o->replay, " MEMBERS=%s", optarg);
 		break;
 	case ATTACK:
 		o->swarm.attack = attack(optarg);
-		msg_add(&o->replay, " ATTACK=%s", optarg);
 		break;
 	default:
 		usage(stderr);
@@ -284,10 +295,11 @@ static void parse_shape(int c, struct options *o)
 
 static void parse(int argc, char **argv, struct options *o)
 {
-	int c;
+	int c, at = 0;
 
 	*o = (struct options){.first = 1, .count = 20, .jobs = 1, .limit_s = 300};
-	while ((c = getopt_long(argc, argv, "s:f:n:j:tqh", longs, NULL)) != -1) {
+	o->swarm.generation = SIM_GEN_END - 1;
+	while ((c = getopt_long(argc, argv, "s:f:n:j:tqh", longs, &at)) != -1) {
 		switch (c) {
 		case 's':
 			o->first = number("--seed", optarg);
@@ -321,11 +333,11 @@ static void parse(int argc, char **argv, struct options *o)
 		case TWICE:
 			o->twice = true;
 			break;
-		case CALM:
-			o->swarm.profile = SIM_QUIET;
+		case ALL_KINDS:
+			o->all_kinds = true;
 			break;
-		case MODEL:
-			sim_lease_unchecked = true;
+		case GENERATION:
+			o->swarm.generation = generation(optarg);
 			break;
 		case LIMIT:
 			o->limit_s = (unsigned)number("--limit", optarg);
@@ -338,6 +350,9 @@ static void parse(int argc, char **argv, struct options *o)
 			exit(0);
 		default:
 			parse_shape(c, o);
+			msg_add(&o->replay, " --%s", longs[at].name);
+			if (longs[at].has_arg)
+				msg_add(&o->replay, " %s", optarg);
 		}
 	}
 }
@@ -418,7 +433,15 @@ static void add(struct totals *t, const struct sim_result *r)
 	s->changing_ns += r->changing_ns;
 	s->moving_ns += r->moving_ns;
 	sim_tally_add(&s->tally, &r->tally);
+	sim_coverage_add(r);
 	t->hash = r->hash;
+}
+
+static void print_failure(const struct options *o, unsigned long long seed, const char *how)
+{
+	printf("seed %llu: FAILED at commit %s; replay: %s --seed %llu --generation %d%s %s\n",
+	       seed, SIM_COMMIT, program_invocation_name, seed, (int)o->swarm.generation,
+	       o->replay.text, how);
 }
 
 static bool take(const struct options *o, struct totals *t, struct child *c, int status)
@@ -447,10 +470,7 @@ static bool take(const struct options *o, struct totals *t, struct child *c, int
 	else if (WIFSIGNALED(status))
 		printf("seed %llu: DIED by signal %d (%s)\n", (unsigned long long)c->seed,
 		       WTERMSIG(status), strsignal(WTERMSIG(status)));
-	printf("seed %llu: FAILED at commit %s; replay: make sim SEED=%llu%s\n",
-	       (unsigned long long)c->seed, SIM_COMMIT, (unsigned long long)c->seed,
-	       o->replay.text);
-	fflush(stdout);
+	print_failure(o, c->seed, "--trace");
 	return false;
 }
 
@@ -486,7 +506,8 @@ static void run_twice(const struct options *o, struct totals *t, uint64_t seed)
 	start(o, seed, c);
 	wait_one(&one, t, c);
 	if (t->hash != first) {
-		printf("seed %llu: FAILED: two runs differ\n", (unsigned long long)seed);
+		printf("seed %llu: two runs differ\n", (unsigned long long)seed);
+		print_failure(o, seed, "--twice");
 		t->failed++;
 	}
 }
@@ -577,9 +598,12 @@ static void print_totals(const struct totals *t, double took)
 		       (unsigned long long)s->close.flushes, (unsigned long long)s->close.failed);
 	for (unsigned i = 0; s->fsync[SIM_FSYNC_CLAIM] && i < SIM_FSYNC_COUNT; i++)
 		printf("cache=fsync: %-34s %llu\n", fsync_texts[i], (unsigned long long)s->fsync[i]);
+	sim_coverage_print();
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
 		if (s->faults[i])
-			printf("  %-34s %llu\n", sim_fault_text(i), (unsigned long long)s->faults[i]);
+			printf("  %-34s %llu (seeds: %llu)\n", sim_fault_text(i),
+			       (unsigned long long)s->faults[i],
+			       (unsigned long long)sim_coverage_of(i));
 	if (s->leased_ns)
 		printf("%.2f hours of load with leases; while leases were out:\n",
 		       (double)s->leased_ns / NS_PER_S / 3600);
@@ -598,6 +622,13 @@ static void print_totals(const struct totals *t, double took)
 	       (unsigned long long)t->failed);
 }
 
+static bool owes_all_kinds(const struct options *o, const struct totals *t)
+{
+	bool shaped = o->replay.text[0] || o->swarm.generation != SIM_GEN_END - 1;
+
+	return o->all_kinds || (!shaped && !o->twice && t->passed >= SIM_LARGE_BATCH);
+}
+
 int main(int argc, char **argv)
 {
 	struct options o;
@@ -614,8 +645,7 @@ int main(int argc, char **argv)
 		return 1;
 	}
 	if (o.fresh) {
-		o.first = o.first >> 20 | SIM_FRESH_SEEDS | SIM_BANDWIDTH_SEEDS |
-			  SIM_VOLUME_SEEDS; /* short, to read */
+		o.first >>= 20; /* short, to read */
 		printf("fresh seeds from %llu on\n", (unsigned long long)o.first);
 	}
 	setvbuf(stdout, NULL, _IOLBF, 0);
@@ -628,6 +658,8 @@ int main(int argc, char **argv)
 		t.failed += complain_of_cells(&t.sum);
 	else if (o.all_steps)
 		t.failed += sim_tally_complain(&t.sum.tally);
+	if (owes_all_kinds(&o, &t))
+		t.failed += sim_coverage_complain();
 	print_totals(&t, now_s() - begin);
 	return t.failed ? 1 : 0;
 }

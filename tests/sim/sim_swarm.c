@@ -37,11 +37,14 @@
 #define CONVERGE_MAX_NS (60 * NS_PER_S)
 #define REST_MAX_NS	(240 * NS_PER_S) /* until all changes have ended: a group may rest for 64 s */
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
-#define OPEN_SEEDS	10000000u	 /* mutants rely on the schedules of the first seeds */
-#define CLOSE_SEEDS	(1ull << 44)	 /* lower seeds never draw SIM_LOAD_CLOSE */
-#define SIZED_SEEDS	(1ull << 45)	 /* the disks of lower seeds have no size */
-#define LEVEL_4_SEEDS	(1ull << 46)	 /* the stores of lower seeds stay at level 3 */
 #define LOOK_NS		(100 * NS_PER_MS)
+
+static enum sim_generation generation;
+
+bool sim_draws(enum sim_generation g)
+{
+	return generation >= g;
+}
 
 static uint64_t one_of(const uint64_t *list, size_t n)
 {
@@ -91,10 +94,12 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 
 	if (o->load != SIM_LOAD_DRAWN || o->profile == SIM_QUIET)
 		return o->load ? o->load : SIM_LOAD_KV;
-	if (seed > OPEN_SEEDS && !o->attack && (h >> 42) % 5 == 0)
+	if (sim_draws(SIM_GEN_VIEWS) && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
-	if (seed >= CLOSE_SEEDS && !o->attack && (h >> 42) % 5 == 1)
+	if (sim_draws(SIM_GEN_CLOSE) && !o->attack && (h >> 42) % 5 == 1)
 		return SIM_LOAD_CLOSE;
+	if (sim_draws(SIM_GEN_MIXED) && !o->attack && (h >> 42) % 5 == 2)
+		return SIM_LOAD_FSYNC;
 	switch ((h ^ h >> 29) % 5) {
 	case 0:
 	case 1:
@@ -191,6 +196,7 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 	c->old_ppm = c->level_1_ppm = c->level_2_ppm = 0;
 	c->segment_bytes = 2 << 20; /* a batch must fit */
 	f->fsync = true;
+	f->defers = sim_draws(SIM_GEN_CELLS);
 	f->strikes = o->profile == SIM_SWARM && sim_chance(700000);
 	f->think_max_ns = f->fibers * ONE_OF(50, 150, 400) * NS_PER_MS;
 	f->locks /= 4; /* waits for them end the bursts */
@@ -212,8 +218,8 @@ static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struc
 
 static bool has_volumes(uint64_t seed, const struct sim_swarm_options *o)
 {
-	return seed >= SIM_FRESH_SEEDS && seed & SIM_VOLUME_SEEDS && seed % 11 == 0 && !o->load &&
-	       !o->attack && !o->has_door && !o->has_disks && o->profile == SIM_SWARM;
+	return sim_draws(SIM_GEN_VOLUMES) && seed % 11 == 0 && !o->load && !o->attack &&
+	       !o->has_door && !o->has_disks && o->profile == SIM_SWARM;
 }
 
 /* By the seed alone, so that `--members fixed` changes no other run. */
@@ -231,8 +237,10 @@ static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 /* By the seed alone, so that `--door open` changes no other run. */
 static enum sim_door draw_door(uint64_t seed, const struct sim_swarm_options *o)
 {
-	if (o->has_door || o->attack || o->profile == SIM_QUIET || seed <= OPEN_SEEDS)
+	if (o->has_door || o->attack || o->profile == SIM_QUIET || !sim_draws(SIM_GEN_VIEWS))
 		return o->door;
+	if (sim_draws(SIM_GEN_MIXED))
+		seed += seed / 3; /* seed % 3 also selects large commits */
 	return (enum sim_door)(seed % 3);
 }
 
@@ -241,7 +249,7 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 {
 	static const enum sim_disks kinds[] = {SIM_DISKS_UNKNOWN, SIM_DISKS_HUGE, SIM_DISKS_HUGE,
 					       SIM_DISKS_SMALL};
-	bool drawn = !o->has_disks && seed >= SIZED_SEEDS && o->profile == SIM_SWARM &&
+	bool drawn = !o->has_disks && sim_draws(SIM_GEN_SIZES) && o->profile == SIM_SWARM &&
 		     o->load != SIM_LOAD_LEASES;
 
 	c->disks = drawn ? kinds[seed * 0x9e3779b97f4a7c15ull >> 32 & 3] : o->disks;
@@ -263,7 +271,7 @@ static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
 		       struct sim_cluster_config *c)
 {
 	c->cells =
-		o->cells || (seed >= SIM_FRESH_SEEDS && o->profile == SIM_SWARM &&
+		o->cells || (sim_draws(SIM_GEN_CELLS) && o->profile == SIM_SWARM &&
 			     o->load != SIM_LOAD_LEASES && seed * 0x9e3779b97f4a7c15ull >> 37 & 1);
 	if (!c->cells)
 		return;
@@ -282,14 +290,15 @@ static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
 
 static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 {
-	return seed > OPEN_SEEDS && o->profile == SIM_SWARM && seed % 7 < 4;
+	return sim_draws(SIM_GEN_VIEWS) && o->profile == SIM_SWARM && seed % 7 < 4;
 }
 
-/* By the seed alone: each of the two in every second one above the first seeds. Both need level 3. */
+/* By the seed alone: each of the two in every second one. Both need level 3. */
 static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
 			 struct sim_cluster_config *c, const struct sim_load_config *l)
 {
-	bool drawn = seed > 2ull * OPEN_SEEDS && !o->members && !o->attack && o->profile == SIM_SWARM;
+	bool drawn = sim_draws(SIM_GEN_SHARDS) && !o->members && !o->attack &&
+		     o->profile == SIM_SWARM;
 	uint64_t h = seed * 0x9e3779b97f4a7c15ull;
 	bool snapshots = o->snapshots || (drawn && h >> 63);
 	bool shards = o->shards || (drawn && h >> 62 & 1);
@@ -502,16 +511,22 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c,
 		       struct sim_load_config *load)
 {
-	c->level = seed >= LEVEL_4_SEEDS ? KV_LEVEL : KV_LEVEL_SHARDS;
+	c->level = sim_draws(SIM_GEN_LEVEL) ? KV_LEVEL : KV_LEVEL_SHARDS;
 	if (c->door == SIM_DOOR_CLOSED)
 		c->level_1_ppm = 0;
 	else
 		c->old_store = o->attack ? o->attack != SIM_ATTACK_finish
-					 : seed <= OPEN_SEEDS || seed / 30 % 2;
+					 : !sim_draws(SIM_GEN_VIEWS) || seed / 30 % 2;
 	load->large = o->attack ? o->attack == SIM_ATTACK_finish
 				: seed % 3 == 0 && o->profile == SIM_SWARM;
 	if (load->large && seed % 7 != 0) /* an old store refuses them */
 		c->old_store = false;
+}
+
+/* The nodes run today's program, but nobody has finished the upgrade. */
+static bool stays_a_level_behind(uint64_t seed, enum sim_load kind)
+{
+	return sim_draws(SIM_GEN_MIXED) && seed % 13 == 5 && kind != SIM_LOAD_VOLUMES;
 }
 
 static void start_loads(const struct sim_load_config *load, const struct sim_fs_config *fs)
@@ -527,14 +542,44 @@ static void start_loads(const struct sim_load_config *load, const struct sim_fs_
 	sim_blocks_start();
 }
 
+/* From the end of the safety phase on. */
+static void conclude(uint64_t seed, const struct sim_swarm_options *o, uint64_t safety,
+		     struct sim_result *out)
+{
+	uint64_t leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0, judged, fs_judged;
+	const struct sim_cluster_config cluster = sim_cluster.cfg;
+	bool narrow_links = sim_net_faults()->bandwidth != 0;
+	uint32_t level = sim_level_in_force();
+
+	heal();
+	sim_snaps_audit();
+	sim_fs_inspect();
+	if (!sim_run_until(sim_fs_inspected, INSPECT_MAX_NS))
+		sim_violation("the file system cannot be checked");
+	judged = sim_load_judge();
+	fs_judged = sim_fs_judge();
+	last_acts(seed, o);
+	fill_result(out, judged, fs_judged);
+	out->leased_ns = leased;
+	out->moving_ns = sim_tally.shard_taken[SIM_SHARD_RECORDED] ? safety : 0;
+	out->changing_ns = cluster.members_min ? safety : 0;
+	out->level = level;
+	out->volumes = cluster.volumes;
+	out->scrubs = cluster.scrub_interval_ns != 0;
+	out->narrow_links = narrow_links;
+}
+
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
 {
-	struct sim_cluster_config cluster = {.door = draw_door(seed, o)};
+	struct sim_cluster_config cluster = {0};
 	struct sim_load_config load;
 	struct sim_fs_config fs;
-	enum sim_load kind = has_volumes(seed, o) ? SIM_LOAD_VOLUMES : draw_kind(seed, o);
-	uint64_t safety = o->safety_ns, judged, fs_judged, leased;
+	enum sim_load kind;
+	uint64_t safety = o->safety_ns;
 
+	generation = o->generation;
+	kind = has_volumes(seed, o) ? SIM_LOAD_VOLUMES : draw_kind(seed, o);
+	cluster.door = draw_door(seed, o);
 	sim_world_init(seed);
 	sim_watch_init();
 	draw_cluster(&cluster, o);
@@ -559,7 +604,6 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		draw_close(&cluster, &fs, o);
 	if (kind == SIM_LOAD_FSYNC)
 		draw_fsync(&cluster, &fs, o);
-	fs.defers = fs.fsync && seed >= SIM_FRESH_SEEDS;
 	if (sim_attack_changes_members(o->attack))
 		lighten(&load, &fs);
 	if (scrubs(seed, o))
@@ -568,6 +612,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	draw_cells(seed, o, &cluster);
 	draw_disks(seed, o, &cluster);
 	draw_volumes(kind, &cluster, &fs);
+	if (stays_a_level_behind(seed, kind))
+		cluster.level = KV_LEVEL - 1;
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);
@@ -581,17 +627,5 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	start_loads(&load, &fs);
 	start_faults(o, &fs);
 	sim_run(sim_now() + safety);
-	leased = sim_sights[SIM_SIGHT_ANSWER] ? safety : 0;
-	heal();
-	sim_snaps_audit();
-	sim_fs_inspect();
-	if (!sim_run_until(sim_fs_inspected, INSPECT_MAX_NS))
-		sim_violation("the file system cannot be checked");
-	judged = sim_load_judge();
-	fs_judged = sim_fs_judge();
-	last_acts(seed, o);
-	fill_result(out, judged, fs_judged);
-	out->leased_ns = leased;
-	out->moving_ns = sim_tally.shard_taken[SIM_SHARD_RECORDED] ? safety : 0;
-	out->changing_ns = cluster.members_min ? safety : 0;
+	conclude(seed, o, safety, out);
 }

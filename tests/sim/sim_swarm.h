@@ -11,13 +11,10 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
-
-#define SIM_FRESH_SEEDS (1ull << 47) /* the first one; the disks of lower seeds have no cells */
-#define SIM_BANDWIDTH_SEEDS (1ull << 49) /* a bit of fresh seeds: some of their links are narrow */
-#define SIM_VOLUME_SEEDS (1ull << 44) /* a bit of fresh seeds: some of those have volumes */
 
 enum sim_profile {
 	SIM_SWARM, /* faults of all kinds */
@@ -39,6 +36,7 @@ enum sim_load {
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
 
 struct sim_swarm_options {
+	enum sim_generation generation;
 	enum sim_profile profile;
 	uint64_t safety_ns; /* 0: drawn */
 	bool no_clients;    /* QUIET: an idle cluster */
@@ -57,6 +55,8 @@ struct sim_result {
 	uint64_t fs_calls, fs_ok, fs_failed, fs_unknown, fs_judged;
 	uint64_t steps, entries, batches, elections, snapshots;
 	uint64_t hash;
+	uint32_t level; /* in force when the safety phase ends */
+	bool volumes, scrubs, narrow_links;
 	uint64_t faults[SIM_FAULT_COUNT];
 	uint64_t leased_ns; /* of the safety phase, if mounts answered from memory */
 	uint64_t sights[SIM_SIGHT_COUNT];

@@ -1,14 +1,14 @@
 #!/bin/bash
 # The simulator in `make test-full`: seeds that once showed something (seeds.txt), two runs of the same seeds that
-# must be the same, and FIXED seeds from 1 on, views, and attacks on leases and on changes of members. No
-# fresh ones: those are `make sim-fresh`. With --quick (`make test`), a few seeds of the main kinds.
+# must be the same, FIXED seeds with all features mixed, and some for rare mixes and for attacks. No
+# fresh ones: those are `make sim-fresh`. With --quick (`make test`), a few short seeds.
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-1}
-FIXED=${FIXED:-150}
+FIXED=${FIXED:-100}
 passed=0
 failed=0
 
@@ -37,71 +37,64 @@ finish() {
 	exit $((failed > 0))
 }
 
+# batch SEEDS OPTION...: each batch has seeds of its own, and so its own mixes of features.
+next_seed=1001
+batch() {
+	run --from "$next_seed" --jobs "$JOBS" --seeds "$@"
+	next_seed=$((next_seed + 100))
+}
+
+# shellcheck disable=SC2317 # count calls it
+a_batch_fails_for_missing_kinds() {
+	local out
+
+	! out=$("$BUILD/paxfs-sim" --all-kinds --calm --generation 1 --seeds 1 --seconds 1) &&
+		[[ $out == *'lacks the load of cache=fsync'*'lacks nodes killed'*'lacks a majority'* ]] &&
+		[[ $out != *'lacks the load of keys'* ]] && echo "1 passed, 0 failed" && return
+	echo "FAILED: --all-kinds misjudges a calm seed"
+}
+
+count a_batch_fails_for_missing_kinds
 if [ "${1:-}" = --quick ]; then
-	run --from 1 --seeds 20 --jobs "$JOBS"
-	for kind in '--load leases' '--load views' '--load close' '--door closed' '--shards --snapshots' \
-		'--disks small'; do
-		# shellcheck disable=SC2086 # several words
-		run $kind --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
-	done
-	run --load fsync --shards --snapshots --from 1 --seeds 6 --seconds 4 --jobs "$JOBS"
-	run --cells --all-steps --from 1 --seeds 4 --seconds 8 --jobs "$JOBS"
-	run --load volumes --shards --snapshots --from 1 --seeds 2 --seconds 4 --jobs "$JOBS"
+	run --seeds 20 --seconds 8 --jobs "$JOBS"
+	batch 4 --load leases --seconds 8
+	batch 4 --load kv --seconds 8
+	run --generation 1 --cells --all-steps --seeds 4 --seconds 8 --jobs "$JOBS"
 	finish
 fi
 
 echo "seeds that once showed something"
 while read -ra seed; do
-	older=()
-	[ "${seed[0]}" -ge $((1 << 45)) ] || older=(--members fixed --door open)
-	run "${older[@]}" --seed "${seed[@]}"
+	if [ "${seed[1]:-}" = --generation ]; then
+		run --seed "${seed[@]}"
+	else
+		count echo "FAILED: seeds.txt: --generation must follow ${seed[0]}"
+	fi
 done < <(grep -v '^#' tests/sim/seeds.txt | grep .)
 echo "the same seed, the same run"
-run --from 1 --seeds 4 --twice
+run --from 1 --seeds 5 --seconds 4 --twice
 echo "fixed seeds"
 run --from 1 --seeds "$FIXED" --jobs "$JOBS"
-echo "closed stores"
-for door in closed closing; do
-	run --door $door --from 1 --seeds 10 --seconds 15 --jobs "$JOBS"
-done
+echo "stores of levels 1 to 3"
+run --generation 1 --seeds 12 --jobs "$JOBS"
 echo "attacks on leases"
-run --load leases --from 1 --seeds 20 --jobs "$JOBS"
-echo "views"
-run --load views --from 1 --seeds 24 --seconds 15 --jobs "$JOBS"
-echo "cache=close"
-run --load close --from 1 --seeds 20 --seconds 8 --jobs "$JOBS"
-echo "cache=fsync"
-run --load fsync --all-steps --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
-run --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
-run --load fsync --from $((1 << 46)) --seeds 12 --seconds 8 --jobs "$JOBS"
-echo "volumes"
-run --load volumes --shards --snapshots --from 1 --seeds 12 --seconds 8 --jobs "$JOBS"
-run --load volumes --shards --members rescued --from 1 --seeds 4 --seconds 3 --jobs "$JOBS"
-echo "disks with a size"
-run --disks huge --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
-run --disks small --from 1 --seeds 24 --seconds 8 --jobs "$JOBS"
-run --disks small --shards --snapshots --from 1 --seeds 8 --seconds 8 --jobs "$JOBS"
-echo "cells"
-run --cells --all-steps --from 1 --seeds 12 --seconds 10 --jobs "$JOBS"
-for kind in '--attack rot' '--disks small' '--shards --snapshots'; do
-	# shellcheck disable=SC2086 # several words
-	run --cells $kind --from 1 --seeds 5 --seconds 8 --jobs "$JOBS"
-done
-echo "scrubs"
-run --from 10000004 --seeds 4 --seconds 10 --jobs "$JOBS"
+batch 10 --load leases
+echo "all steps of claims, cells and shards, with few other features in their way"
+run --generation 7 --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
+run --generation 1 --cells --all-steps --seeds 12 --seconds 10 --jobs "$JOBS"
+run --generation 1 --shards --snapshots --members fixed --all-steps --seeds 34 --seconds 8 --jobs "$JOBS"
+echo "cache=fsync without deferred expiry"
+batch 4 --generation 6 --load fsync --seconds 4
+echo "rescues"
+batch 3 --members rescued --shards --load volumes --seconds 3
+batch 6 --members rescued --shards --snapshots --seconds 3
 echo "repairs"
-run --attack rot --from 1 --seeds 12 --seconds 15 --jobs "$JOBS"
-echo "snapshots"
-run --snapshots --from 1 --seeds 10 --seconds 8 --jobs "$JOBS"
-run --snapshots --members rescued --door closed --from 1 --seeds 3 --seconds 3 --jobs "$JOBS"
-echo "shards"
-run --shards --snapshots --members fixed --all-steps --from 1 --seeds 34 --seconds 8 --jobs "$JOBS"
-run --shards --members rescued --from 1 --seeds 5 --seconds 2 --jobs "$JOBS"
+batch 10 --attack rot --seconds 15
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"
 for attack in upgrade finish steps minority return target replace damage address churn decay; do
-	run --attack "$attack" --from 1 --seeds 3 --seconds 15 --jobs "$JOBS"
+	batch 2 --attack "$attack" --seconds 15
 done
-run --attack crowd --seed 1 --seconds 8
+run --generation 1 --attack crowd --seed 1 --seconds 8
 finish

@@ -5,9 +5,9 @@
 #include "base/check.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cluster.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_space.h"
-#include "tests/sim/sim_swarm.h"
 #include "tests/sim/sim_watch.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
@@ -527,7 +527,7 @@ static void draw_network(void)
 	f->late_ns = sim_between(NS_PER_MS, 500 * NS_PER_MS);
 	f->break_ppm = rate(1000);
 	f->split_ppm = rate(100000);
-	if (sim_seed() & SIM_BANDWIDTH_SEEDS && sim_chance(300000)) {
+	if (sim_draws(SIM_GEN_BANDWIDTH) && sim_chance(300000)) {
 		f->bandwidth = 250000ull << sim_below(6); /* 2 to 64 Mbit/s */
 		f->double_ppm = f->reorder_ppm = 0;
 	}

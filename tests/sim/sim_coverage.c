@@ -1,0 +1,86 @@
+#include "tests/sim/sim_coverage.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "kv/roster/roster.h"
+
+#define NEVER UINT64_MAX
+
+/* The kinds that SIM_FAULTS lacks, and how a result `r` shows them. */
+#define KINDS(X)                                                                                   \
+	X(NEWEST, "the newest level", r->level == KV_LEVEL)                                        \
+	X(PREVIOUS, "the previous level", r->level == KV_LEVEL - 1)                                \
+	X(KV, "the load of keys", r->judged)                                                       \
+	X(FS, "the load of files", r->fs_judged)                                                   \
+	X(LEASES, "answers under leases", r->leased_ns)                                            \
+	X(VIEWS, "the load of views", r->views.committed)                                          \
+	X(CLOSE, "the load of cache=close", r->close.buffered)                                     \
+	X(FSYNC, "the load of cache=fsync", r->fsync[SIM_FSYNC_BATCH])                             \
+	X(DEFERRAL, "deferred expiry", r->fsync[SIM_FSYNC_DEFERS])                                 \
+	X(VOLUMES, "the load of volumes", r->volumes)                                              \
+	X(SCRUBS, "scrubs", r->scrubs)                                                             \
+	X(SHARDS, "moving shards", r->moving_ns)                                                   \
+	X(NARROW, "narrow links", r->narrow_links)
+
+#define X(name, text, shown) KIND_##name,
+enum { KINDS(X) KIND_COUNT };
+#undef X
+
+#define X(name, text, shown) text,
+static const char *const texts[] = {KINDS(X)};
+#undef X
+
+/* A batch must have a rare fault from so many seeds on. Only attacks cause those with NEVER. */
+static const uint64_t due_from[SIM_FAULT_COUNT] = {
+	[SIM_FAULT_ENGINE_LOST] = NEVER,
+	[SIM_FAULT_CELL_ROT] = NEVER,
+	[SIM_FAULT_FINDING] = NEVER,
+};
+
+static struct {
+	uint64_t all, kinds[KIND_COUNT], faults[SIM_FAULT_COUNT];
+} seeds;
+
+void sim_coverage_add(const struct sim_result *r)
+{
+	seeds.all++;
+#define X(name, text, shown) seeds.kinds[KIND_##name] += (shown) != 0;
+	KINDS(X)
+#undef X
+	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
+		seeds.faults[i] += r->faults[i] != 0;
+}
+
+uint64_t sim_coverage_of(enum sim_fault f)
+{
+	return seeds.faults[f];
+}
+
+void sim_coverage_print(void)
+{
+	for (unsigned i = 0; i < KIND_COUNT; i++)
+		if (seeds.kinds[i])
+			printf("seeds with %-25s %" PRIu64 "\n", texts[i], seeds.kinds[i]);
+}
+
+static unsigned lacks(const char *text)
+{
+	printf("FAILED: the batch lacks %s\n", text);
+	return 1;
+}
+
+unsigned sim_coverage_complain(void)
+{
+	unsigned missing = 0;
+
+	for (unsigned i = 0; i < KIND_COUNT; i++)
+		if (!seeds.kinds[i])
+			missing += lacks(texts[i]);
+	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
+		if (!seeds.faults[i] && seeds.all >= due_from[i])
+			missing += lacks(sim_fault_text(i));
+	if (seeds.kinds[KIND_NEWEST] <= seeds.all / 2)
+		missing += lacks("a majority of seeds at the newest level");
+	return missing;
+}

@@ -1,0 +1,31 @@
+/* A seed draws only the features of its generation and of earlier ones (`--generation N`). So a new
+ * feature changes no schedule that seeds.txt or a mutant relies on. Append; never renumber. */
+#ifndef PAXFS_TESTS_SIM_SIM_GENERATION_H
+#define PAXFS_TESTS_SIM_SIM_GENERATION_H
+
+#include <stdbool.h>
+
+#define SIM_GENERATIONS(X)                                                                         \
+	X(FIRST, "keys, files, leases, changing members and rescues, up to level 3")               \
+	X(VIEWS, "views, scrubs, closed stores, stores that begin above level 1")                  \
+	X(SHARDS, "snapshots, moving shards")                                                      \
+	X(CLOSE, "the load of cache=close")                                                        \
+	X(SIZES, "disks with a size")                                                              \
+	X(LEVEL, "the newest level")                                                               \
+	X(CELLS, "cells, deferred expiry")                                                         \
+	X(VOLUMES, "the load of volumes")                                                          \
+	X(BANDWIDTH, "narrow links")                                                               \
+	X(MIXED, "the load of cache=fsync, large commits in closed stores, the previous level")
+
+enum sim_generation {
+	SIM_GEN_NONE,
+#define X(name, text) SIM_GEN_##name,
+	SIM_GENERATIONS(X)
+#undef X
+		SIM_GEN_END
+};
+
+/* May this run draw the features of @g? Ask before drawing a random number for them. */
+bool sim_draws(enum sim_generation g);
+
+#endif

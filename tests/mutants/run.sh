@@ -8,6 +8,8 @@
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+# shellcheck source=tests/folders.sh
+. tests/folders.sh
 
 BUILD=${BUILD:-build}
 LIMIT=${LIMIT:-600}
@@ -34,16 +36,14 @@ build() {
 	make -C "$tree" --no-print-directory -s BUILD=build "$@"
 }
 
-folders=(base net cell wal consensus txn kv fs admin observe serve mount libpaxfs tools)
-
 # With what has been compiled already, if the names in it are the same there.
 copy_tree() {
 	rm -rf "$tree"
 	mkdir -p "$tree/tests" "$tree/build"
-	cp -a Makefile "${folders[@]}" "$tree/"
+	cp -a Makefile "${PRODUCT_FOLDERS[@]}" "$tree/"
 	cp -a tests/sim tests/check tests/lib tests/unit "$tree/tests/"
 	if [ "$BUILD" = build ]; then
-		{ env -C build find "${folders[@]}" tests/{sim,check,lib,unit} -name '*.[od]' -print0 2>/dev/null || true; } |
+		{ env -C build find "${PRODUCT_FOLDERS[@]}" tests/{sim,check,lib,unit} -name '*.[od]' -print0 2>/dev/null || true; } |
 			env -C build xargs -0r cp -a --parents -t "$tree/build"
 	fi
 	build build/paxfs-sim >"$tree/log" 2>&1 || fail "the copy does not build: $(tail -5 "$tree/log")"
@@ -115,7 +115,8 @@ search() {
 # named_test TARGET [FILE CASE]: a system test uses the helper programs of this tree.
 named_test() {
 	if [ $# -gt 1 ]; then
-		PAXFS=$tree/$1 BUILD=$BUILD ONLY="start $3" tests/system/run.sh "$2"
+		PAXFS=$tree/$1 BUILD=$BUILD ONLY="$(sed -n 's/^test_start().*/start /p' "tests/system/$2.sh")$3" \
+			tests/system/run.sh "$2"
 	else
 		timeout --signal=KILL "$LIMIT" "$tree/$1"
 	fi
@@ -182,8 +183,12 @@ fi
 names=("$@")
 if [ ${#names[@]} -eq 0 ]; then
 	for patch in tests/mutants/*.patch; do
-		[ "$(id -u)" -eq 0 ] || ! grep -q '^system: ' "$patch" || continue
-		names+=("$(basename "$patch" .patch)")
+		name=$(basename "$patch" .patch)
+		if [ "$EUID" -ne 0 ] && grep -q '^system: ' "$patch"; then
+			echo "skip $name: needs root"
+		else
+			names+=("$name")
+		fi
 	done
 fi
 if [ "$PICK" -gt 0 ]; then

@@ -2,7 +2,7 @@
 SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c tests/sim/faults/*.c) \
 	tests/lib/txn_interactive.c tests/lib/cell_fault.c
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
-SIM_FOLDERS := admin fs kv_client kv_node kv_replica kv_lease kv_engine kv txn consensus wal cell net base
+SIM_FOLDERS := admin fs kv_node $(DEPS_kv_node)
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
 SIM_WRAP := kv_roster_add_group \
 	pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \

@@ -31,8 +31,9 @@ die() {
 [ "${1:-}" != full ] || packages+=("${packages_full[@]}")
 case ${1:-} in build | all | full) shift ;; esac
 
+# msgpack-c 6 renamed its package. apt finds it by the old name too, but dpkg does not.
 is_installed() {
-	[ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
+	grep -qx installed < <(dpkg-query -W -f '${db:Status-Status}\n' "$1" "${1/libmsgpack-/libmsgpack-c-}" 2>/dev/null)
 }
 
 if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then

@@ -25,10 +25,9 @@ JOBS=${JOBS:-2}
 make_part=("${MAKE:-make}" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 not_run=()
 
-# Analysers, shellcheck and spin say the same of the same file. So they get what changed since a commit that passed.
-since=${SINCE-$(cat .ci/passed)}
-unset SINCE
-git rev-parse -q --verify "$since^{commit}" >/dev/null 2>&1 || since=
+# Each of the three analysers takes the most recently changed files for so long; in a full run, it takes all.
+lint_seconds=${LINT_SECONDS:-25}
+[ "$size" != full ] || lint_seconds=
 
 build() {
 	local targets=(all tests "$BUILD/paxfs-sim")
@@ -43,13 +42,13 @@ build() {
 
 # In lanes side by side, because some of these use only one processor.
 without_deadlines() {
-	lane_add lint lint env SINCE="$since" "${make_part[@]}" lint
-	[ "$size" = check ] ||
-		lane_add lint lint-c env SINCE="$since" TIDY_STEPS="${TIDY_STEPS:-15000}" "${make_part[@]}" lint-c
+	lane_add lint lint "${make_part[@]}" LINT_SECONDS="$lint_seconds" lint
+	[ "$size" = check ] || lane_add lint lint-c "${make_part[@]}" LINT_SECONDS="$lint_seconds" lint-c
 	if [ "$size" = full ]; then
 		lane_add sim sim "${make_part[@]}" sim-test
 		lane_add sim mutants "${make_part[@]}" mutants-quick
-		lane_add lint models env SINCE="$since" "${make_part[@]}" models
+		lane_add sim models "${make_part[@]}" models
+		lane_add lint lint-clang "${make_part[@]}" lint-clang
 		lane_add lint failpoints-compile "${make_part[@]}" failpoints-compile
 		lane_add lint fuzz-regress "${make_part[@]}" fuzz-regress
 	else

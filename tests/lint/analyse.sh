@@ -1,78 +1,63 @@
 #!/bin/bash
-# Static analysis (`make lint-c`): cppcheck over all C files, clang-tidy over those that the working tree or the
-# commits of the last DAYS=3 changed (moves and #include lines aside), or over FILE... Findings are mended, or left
-# out with a reason: in .clang-tidy, cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress).
+# Static analysis (`make lint-c`): cppcheck and clang-tidy over FILE..., or over all C files but those of
+# old_files.list. Findings are mended, or left out with a reason: in .clang-tidy, cppcheck.suppress, or at the line
+# (NOLINT, cppcheck-suppress). common.sh explains stamps and LINT_SECONDS.
 #
 #   analyse.sh [FILE...]
+#   analyse.sh --clang FLAG...   `make lint-clang`: clang parses all C files, as if glibc were new
 #
-# SINCE        a commit: both look only at the code that is new since then. If its settings have changed,
-#              cppcheck looks at all files, and clang-tidy at all that were written since the checks began
-# TIDY_STEPS   how many states clang-tidy explores in each function (225000, its own default)
+# TIDY_STEPS     how many states clang-tidy explores in each function (15000; its own default is 225000)
+# CPPCHECK_ALL   if set, cppcheck gets the old files too
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 # shellcheck source=tests/lint/common.sh
 . tests/lint/common.sh
-JOBS=${JOBS:-2}
 passed=0
 failed=0
+flawed=tests/lint/model/flawed.c
 
-verdict() { # verdict NAME OUTPUT STATUS
-	if [ "$3" -eq 0 ]; then
-		echo "ok   $1"
+verdict() { # verdict STATUS TEXT
+	if [ "$1" -eq 0 ]; then
+		echo "ok   $2"
 		passed=$((passed + 1))
 	else
-		echo "FAIL $1"
-		printf '%s\n' "$2" | sed 's/^/     /'
+		echo "FAIL $2"
 		failed=$((failed + 1))
 	fi
 }
 
-for tool in cppcheck clang-tidy; do
+run() { # run FINDING SETTINGS COMMAND... <FILES: first, the tool must report the finding in the flawed file
+	local command=("${@:3}") out
+
+	! out=$("${command[@]/#\{\}/$flawed}" 2>&1) && grep -q "$1" <<<"$out"
+	verdict $? "$3 sees a flaw"
+	out=$(analyse_each "${@:2}")
+	verdict $? "$out"
+}
+
+for tool in cppcheck clang-tidy clang; do
 	command -v $tool >/dev/null || { echo "$tool is missing: run ./deps.sh"; echo "0 passed, 1 failed"; exit 1; }
 done
-flags="-Itests/lint/model -I. -Ilibpaxfs -D_GNU_SOURCE -DFUSE_USE_VERSION=314"
+all=$(c_files "${CODE_FOLDERS[@]}" | grep '\.c$' | grep -vxF $flawed)
+flags=(-Itests/lint/model -I. -Ilibpaxfs -D_GNU_SOURCE -DFUSE_USE_VERSION=314)
+read -ra fuse < <(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')
 
-FLAGS="-std=c11 $flags $(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')"
-FLAGS+=" -Xclang -analyzer-config -Xclang max-nodes=${TIDY_STEPS:-225000}"
-export FLAGS
-
-# Both read names of files from standard input.
-run_cppcheck() {
-	# shellcheck disable=SC2086 # several words
-	cppcheck -q -j "$JOBS" --file-list=- --std=c11 --error-exitcode=1 --inline-suppr --enable=warning,portability \
-		--library=posix,gnu,tests/lint/cppcheck.cfg --suppressions-list=tests/lint/cppcheck.suppress \
-		--template='{file}:{line}: {message} [{id}]' -DPAXFS_BASE_CHECK_H $flags 2>&1
-}
-
-run_clang_tidy() {
-	# shellcheck disable=SC2016 # expanded by the shells that xargs starts
-	xargs -r -n 1 -P "$JOBS" bash -c 'out=$(clang-tidy --quiet "$0" -- $FLAGS 2>/dev/null) ||
-		{ printf "%s\n" "$out"; exit 1; }' 2>&1
-}
-
-flawed=tests/lint/model/flawed.c
-grep -q arrayIndexOutOfBounds <<<"$(run_cppcheck <<<$flawed)"
-verdict "cppcheck sees a flaw" "" $?
-grep -q uninitialized.UndefReturn <<<"$(run_clang_tidy <<<$flawed)"
-verdict "clang-tidy sees a flaw" "" $?
-
-if [ $# -gt 0 ]; then
-	files=$(printf '%s\n' "$@")
+if [ "${1:-}" = --clang ]; then
+	glibc=tests/lint/model/new_glibc.h
+	clang=(clang -fsyntax-only "${flags[@]:1}" "${fuse[@]}" -include "$glibc" "${@:2}" {})
+	run array-bounds "$(<$glibc)" "${clang[@]}" -Wconversion < <(grep -v ^tests/ <<<"$all")
+	run array-bounds "$(<$glibc)" "${clang[@]}" < <(grep ^tests/ <<<"$all")
 else
-	since=${SINCE:-$(git rev-list -n 1 --before="$(($(git log -1 --format=%ct) - ${DAYS:-3} * 86400))" HEAD)}
-	: "${since:=$(git rev-list --max-parents=0 HEAD | tail -n 1)}"
-	git rev-parse --verify "$since^{commit}" >/dev/null || verdict "find the commit $since" "" 1
-	files=$(to_tidy_since "$since" | grep -vxF $flawed)
-	checked=$(to_analyse_since "$since" | grep -vxF $flawed)
-	if [ -z "${SINCE:-}" ] || [ -n "$(changed_since "$since" 'tests/lint/cppcheck.*')" ]; then
-		checked=$(git ls-files '*.c' ":!$flawed")
-	fi
-	count=$(wc -w <<<"$checked")
-	out=$([ "$count" -eq 0 ] || run_cppcheck <<<"$checked")
-	verdict "cppcheck ($count files)" "$out" $?
+	files=$(without_old_files <<<"$all")
+	[ $# -eq 0 ] || files=$(printf '%s\n' "$@")
+	[ -n "${CPPCHECK_ALL:-}" ] || all=$files
+	run arrayIndexOutOfBounds "$(cat tests/lint/cppcheck.*)" \
+		cppcheck -q --std=c11 --error-exitcode=1 --inline-suppr --enable=warning,portability \
+		--library=posix,gnu,tests/lint/cppcheck.cfg --suppressions-list=tests/lint/cppcheck.suppress \
+		--template='{file}:{line}: {message} [{id}]' -DPAXFS_BASE_CHECK_H "${flags[@]}" {} <<<"$all"
+	run uninitialized.UndefReturn "$(cat .clang-tidy tests/.clang-tidy)" \
+		clang-tidy --quiet {} -- -std=c11 "${flags[@]}" "${fuse[@]}" \
+		-Xclang -analyzer-config -Xclang "max-nodes=${TIDY_STEPS:-15000}" <<<"$files"
 fi
-count=$(wc -w <<<"$files")
-out=$(run_clang_tidy <<<"$files")
-verdict "clang-tidy ($count files)" "$out" $?
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

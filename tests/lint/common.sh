@@ -25,50 +25,53 @@ c_files() {
 	done | sort
 }
 
-# The .c files with new code since the commit $1: a move, an #include or an empty line is none.
-new_code_since() {
-	git diff --no-ext-diff --no-color --no-prefix -U0 -M30% -l0 --diff-filter=AMR "$1" -- '*.c' | awk '
-	/^diff / { in_hunks = 0 }
-	!in_hunks && /^\+\+\+ / { file = $2 }
-	/^@@/ { in_hunks = 1 }
-	in_hunks && /^[-+]./ && !/^.#include/ && !seen[file]++ { print file }'
+without_old_files() { # filters names of files
+	awk 'NR == FNR { if (!/^#/) for (i = 1; i <= NF; i++) old[$i]; next } !($NF in old)' \
+		"${BASH_SOURCE[0]%/*}/old_files.list" FS=/ -
 }
 
-# changed_since COMMIT PATTERN...: the files that differ from that commit, and new ones that git does not know yet.
-changed_since() {
-	git diff --no-ext-diff --name-only --no-renames --diff-filter=d "$1" -- "${@:2}" &&
-		git ls-files --others --exclude-standard -- "${@:2}"
-}
+# Sorts names of files: uncommitted ones first, then by their last commit, and without history by their times.
+newest_first() {
+	local files
 
-# The .c files that show an analyser all new code since the commit $1. For a header, that is its own .c file, or
-# else the first that includes it.
-to_analyse_since() {
-	local header
-
+	files=$(cat)
 	{
-		new_code_since "$1"
-		git ls-files --others --exclude-standard -- '*.c'
-		for header in $(changed_since "$1" '*.h'); do
-			ls "${header%h}c" 2>/dev/null || git grep -lF "#include \"$header\"" -- '*.c' | sed -n 1p
-		done
-	} | sort -u
+		{
+			git ls-files --others --exclude-standard && git diff --name-only HEAD &&
+				git log -n 300 --min-parents=1 --format= --name-only -M90% --diff-filter=AM
+		} 2>/dev/null || true
+		xargs -r ls -t <<<"$files"
+	} | grep -xFf <(echo "$files") | awk '!seen[$0]++'
 }
 
-# The .c files that were written since the commit that brought .clang-tidy. Older ones get no lint pass.
-written_since_the_checks() {
-	local first
+# analyse_each SETTINGS COMMAND... <FILES: runs the command for each file, which stands for {}, JOBS at a time.
+# Prints a line of counts, then the findings.
+#
+# A clean file gets a stamp in STAMPS (BUILD/stamps), and is left out until its key changes (keys.pl). Each file
+# has a process of its own, so its verdict does not depend on the others. After LINT_SECONDS, no further file begins.
+analyse_each() (
+	local files keys key file queue=() stamped=0 status=0 analysed
+	export stamps=${STAMPS:-${BUILD:-build}/stamps}/$2 work end=
 
-	first=$(git log --format=%H --diff-filter=A -- .clang-tidy | tail -n 1)
-	git diff --no-ext-diff --name-only -M30% -l0 --diff-filter=A "$first" -- '*.c'
-}
-
-# The .c files for clang-tidy: new code since the commit $1, and more if its settings have changed since.
-to_tidy_since() {
-	{
-		to_analyse_since "$1"
-		[ -z "$(changed_since "$1" .clang-tidy)" ] || written_since_the_checks
-	} | sort -u
-}
+	work=$(mktemp -d) && mkdir -p "$stamps" || exit
+	trap 'rm -rf "$work"' EXIT
+	files=$(if [ -n "${LINT_SECONDS:-}" ]; then newest_first; else cat; fi)
+	keys=$(perl "${BASH_SOURCE[0]%/*}/keys.pl" "$* $("$2" --version | grep '[0-9]\.[0-9]')" <<<"$files") || exit
+	while read -r key file; do
+		if [ -e "$stamps/$key" ]; then stamped=$((stamped + 1)); else queue+=("$key $file"); fi
+	done <<<"$keys"
+	[ -z "${LINT_SECONDS:-}" ] || end=$((EPOCHSECONDS + LINT_SECONDS))
+	# shellcheck disable=SC2016 # expanded by the shells that xargs starts
+	printf '%s\n' "${queue[@]}" | xargs -r -P "${JOBS:-2}" -I @@ bash -c '
+		[ -z "$end" ] || [ "$EPOCHSECONDS" -lt "$end" ] || exit 0
+		key=${0%% *}
+		"${@/#\{\}/${0#* }}" >"$work/$key" 2>&1 || exit 1
+		: >"$work/$key" >"$stamps/$key"' @@ "${@:2}" || status=1
+	analysed=$(find "$work" -type f | wc -l)
+	echo "$2: $analysed files analysed, $stamped unchanged, $((${#queue[@]} - analysed)) left for lack of time"
+	find "$work" -type f -exec cat {} +
+	exit $status
+)
 
 # Reads lines of problems.
 problems_from() {

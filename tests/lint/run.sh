@@ -10,6 +10,7 @@ for lint in "$here"/*.sh; do
 	case $name in run | common | analyse) continue ;; esac # analyse: make lint-c
 	if out=$("$lint" 2>&1); then
 		echo "ok   lint $name"
+		[ -z "$out" ] || echo "$out"
 		passed=$((passed + 1))
 	else
 		echo "FAIL lint $name"

@@ -6,7 +6,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 failures=0
-unset SINCE
+unset LINT_SECONDS CPPCHECK_ALL
+export STAMPS=$tmp/stamps
 
 # A small tree without flaws.
 fresh_tree() {
@@ -43,60 +44,50 @@ accepts() {
 	fresh_tree
 	mkdir -p "$(dirname "$tmp/tree/$file")"
 	printf '%b' "$content" >"$tmp/tree/$file"
-	if ! "$here/$lint" "$tmp/tree"; then
-		echo "$lint: refused a good tree"
+	if ! "$here/$lint" "$tmp/tree" >"$tmp/out"; then
+		echo "$lint: refused a good tree: $(<"$tmp/out")"
 		failures=$((failures + 1))
 	fi
 }
 
-# Which files the analysers and shellcheck get after moves and edits.
-selects_new_code() (
-	local name got tree
-
+# Which files an analyser gets, and in which order. grep plays the analyser.
+selects_files() (
 	# shellcheck source=tests/lint/common.sh
 	. "$here/common.sh"
 	unset "${!GIT_@}" # a hook of git names its own repository there
-	mkdir -p "$tmp/repo/to" && cd "$tmp/repo" && git init -q || exit
-	for name in same moved includes moved_includes edited moved_edited shortened deleted; do
-		{ echo '#include "a.h"'; seq -f "int ${name}_%g;" 40; } >$name.c
-	done
-	git add . && got=$(git write-tree) || exit
-	sed -i '1c #include "to/a.h"\n\n#include <b.h>' ./*includes.c
-	sed -i '2c ++ i;' ./*edited.c
-	sed -i 2d shortened.c
-	echo 'int added;' >added.c
-	rm deleted.c && mv moved*.c to/ && git add . || exit
-	got=$(new_code_since "$got" | sort | xargs)
-	[ "$got" = "added.c edited.c shortened.c to/moved_edited.c" ] || ! echo "new_code_since selects: $got" || exit
+	is() { [ "$2" = "$3" ] || problem "$1: got '$3', not '$2'"; }
+	counts() { { printf '%s\n' *.c | analyse_each "${1:-}" grep good {} || echo 1; } | tr -c 0-9 ' ' | xargs; }
+	order() { printf '%s\n' *.c | newest_first | xargs; }
+	commit() { git add . && git -c user.name=t -c user.email=t@localhost commit -qm c; }
 
-	printf '#!/bin/bash\necho $1\n' | tee old.sh >lib.sh
-	printf '#!/bin/bash\n# shellcheck source=lib.sh\n. lib.sh\necho $1\n' >user.sh
-	git add . && tree=$(git write-tree) || exit
-	echo 'int f(void);' | tee same.h b.h a.h >untracked.c
-	got=$(to_analyse_since "$tree" | xargs)
-	[ "$got" = "edited.c same.c untracked.c" ] || ! echo "to_analyse_since selects: $got" || exit
-	echo true >>lib.sh
-	got=$(SINCE=$tree "$here/shell.sh" . | sed -n 's/^In \(.*\) line.*/\1/p' | xargs)
-	[ "$got" = "./lib.sh ./user.sh" ] || ! echo "shell.sh selects: $got"
-)
-selects_new_code || failures=$((failures + 1))
+	mkdir "$tmp/repo" && cd "$tmp/repo" || exit
+	echo good | tee a.c b.c c.c >inner.h
+	echo '#include "outer.h"' >>a.c
+	echo '#include "inner.h"' >outer.h
+	is "no time" "0 0 3" "$(LINT_SECONDS=0 counts)"
+	is "no stamps" "3 0 0" "$(LINT_SECONDS=600 counts)"
+	cp -r . ../copy && cd ../copy || exit
+	is "a copy" "0 3 0" "$(counts)"
+	is "other settings" "3 0 0" "$(counts other)"
+	echo >>inner.h
+	is "a changed header" "1 2 0" "$(counts)"
+	echo bad >b.c
+	is "a finding" "1 2 0 1" "$(counts)"
+	is "the finding again" "1 2 0 1" "$(counts)"
 
-new_settings_select_more() (
-	mkdir "$tmp/tidy" && cd "$tmp/tidy" && git init -q || exit
-	# shellcheck source=tests/lint/common.sh
-	. "$here/common.sh"
-	commit() { git add . && git -c user.name=t -c user.email=t@localhost commit -qm "$1"; }
-	seq 20 >old.c && echo 'Checks: a' >.clang-tidy && commit checks || exit
-	echo 'int young;' >young.c && mv old.c moved.c && commit code || exit
-	[ -z "$(to_tidy_since HEAD)" ] || ! echo "to_tidy_since selects unchanged files" || exit
-	echo 'Checks: b' >.clang-tidy
-	got=$(to_tidy_since HEAD | xargs)
-	[ "$got" = young.c ] || ! echo "with new settings, to_tidy_since selects: $got"
+	touch -d 2001-01-01 a.c && touch -d 2002-01-01 c.c || exit
+	is "no history" "b.c c.c a.c" "$(order)"
+	git init -q && commit && echo >>a.c && commit && echo >>c.c && touch b.c || exit
+	is "history" "c.c a.c b.c" "$(order)"
+	is "old files" base/young_buf.c "$(printf '%s\n' {base,moved}/buf.c base/young_buf.c | without_old_files)"
+	finish
 )
-new_settings_select_more || failures=$((failures + 1))
+selects_files || failures=$((failures + 1))
 
 # A finding reaches the exit status. `make check` does without the analysers.
-if command -v clang-tidy >/dev/null && "$here/analyse.sh" tests/lint/model/flawed.c >/dev/null; then
+if ! command -v clang-tidy >/dev/null; then
+	echo "skip analyse.sh: clang-tidy is missing"
+elif "$here/analyse.sh" tests/lint/model/flawed.c >/dev/null; then
 	echo "analyse.sh: accepted a flawed file"
 	failures=$((failures + 1))
 fi

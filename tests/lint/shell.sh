@@ -1,9 +1,11 @@
 #!/bin/bash
 # Every shell script passes shellcheck: *.sh, *.bash, and files that begin with a shell's #! line.
-# With SINCE=commit, only those that changed since then, and those that source one of them.
+# common.sh explains stamps and LINT_SECONDS.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
+# shellcheck source=tests/lint/common.sh
+. "$here/common.sh"
 
 tree() { # tree TEST...: its files, but for what is built
 	find . \( -path ./.git -o -path './build*' -o -path ./run -o -name '*.[chod]' \) -prune \
@@ -15,16 +17,5 @@ mapfile -t scripts < <({
 		xargs -0r awk 'FNR == 1 && /^#!.*(\/|[ ])(ba|da)?sh([ ]|$)/ { print FILENAME } { nextfile }'
 } | sort)
 
-if [ -n "${SINCE:-}" ]; then
-	# shellcheck source=tests/lint/common.sh
-	. "$here/common.sh"
-	changed=$(changed_since "$SINCE")
-	mapfile -t scripts < <(for script in "${scripts[@]}"; do
-		if grep -qxFf <(echo "${script#./}" && sed -n 's/.*# shellcheck source=//p' "$script") <<<"$changed"; then
-			echo "$script"
-		fi
-	done)
-fi
-
 [ ${#scripts[@]} -gt 0 ] || exit 0
-printf '%s\0' "${scripts[@]}" | xargs -0 -n 20 -P "${JOBS:-2}" shellcheck -x
+printf '%s\n' "${scripts[@]#./}" | analyse_each "" shellcheck -x {}

@@ -6,7 +6,6 @@
 #   run.sh [short|long] [MODEL [NAME]]
 #
 # BUILD   where to put what is built (build), in its folder models/
-# SINCE   a commit: only the first mutant of a model runs, unless the model or its checks changed since then
 # MODELS_MEM_MB   the memory that one search may take (2000)
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -103,12 +102,6 @@ check() {
 	fi
 }
 
-unchanged() { # unchanged MODEL
-	[ -n "${SINCE:-}" ] && git cat-file -e "$SINCE:./$1.pml" 2>/dev/null &&
-		git diff --quiet "$SINCE" -- "$1.pml" checks.list
-}
-
-declare -A sampled
 printf '%-18s %-20s %10s %8s  %s\n' model check states seconds result
 while read -r row_length model name expect mode flags; do
 	case $row_length in
@@ -117,10 +110,6 @@ while read -r row_length model name expect mode flags; do
 	[ "$row_length" = "$length" ] || continue
 	[ -z "$only_model" ] || [ "$only_model" = "$model" ] || continue
 	[ -z "$only_name" ] || [ "$only_name" = "$name" ] || continue
-	if unchanged "$model"; then
-		[ "$expect${sampled[$model]:-}" = fails ] || continue
-		sampled[$model]=yes
-	fi
 	# shellcheck disable=SC2086 # flags are words
 	check "$model" "$name" "$expect" "$mode" $flags
 done <checks.list

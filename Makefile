@@ -22,6 +22,10 @@ SAN ?=
 WARN := -std=c11 -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla \
 	-Wformat=2 -Wundef -Wcast-align -Wlogical-op -Wduplicated-cond -Wnull-dereference \
 	-Wimplicit-fallthrough=5 -Werror
+# clang lacks three of them. Unlike gcc, it would refuse CHECK(!"text") and wrappers of vprintf().
+WARN_clang := $(filter-out -Wlogical-op -Wduplicated-cond -Wimplicit-fallthrough=5,$(WARN)) \
+	-Wno-format-nonliteral
+CONVERSION_clang := -Wconversion -Wno-string-conversion
 CPPFLAGS += -I. -D_GNU_SOURCE -MMD -MP -DFUSE_USE_VERSION=314
 # Sanitizers have checks of their own, and FORTIFY needs the optimiser.
 HARDEN := -fPIE -fstack-protector-strong -fstack-clash-protection \
@@ -30,6 +34,10 @@ CFLAGS += $(OPT) $(WARN) $(HARDEN) -fno-omit-frame-pointer $(SAN)
 # A variable that nobody initialised then holds the same wild value on every machine.
 CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-ftrivial-auto-var-init=pattern)
 CONVERSION := -Wconversion
+ifneq ($(findstring clang,$(shell $(CC) --version 2>/dev/null)),)
+WARN := $(WARN_clang)
+CONVERSION := $(CONVERSION_clang)
+endif
 LDFLAGS += $(SAN) -pie -Wl,--as-needed,-z,relro,-z,now,-z,noexecstack
 
 FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isystem /g')
@@ -186,11 +194,15 @@ test-system-quick: all helpers ## Run the system tests of tests/system/quick.lis
 	@BUILD=$(BUILD) tests/system/run.sh --quick
 
 lint: ## Check layering, sizes, names, purity, READMEs, this list and shell scripts
-	@tests/lint/run.sh
+	@BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/run.sh
 
-.PHONY: lint-c
-lint-c: ## cppcheck over all C files, clang-tidy over those that changed (FILES="...": these)
-	@JOBS=$(JOBS) tests/lint/analyse.sh $(if $(filter command line,$(origin FILES)),$(FILES))
+.PHONY: lint-c lint-clang
+ANALYSE = BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/analyse.sh
+lint-c: ## cppcheck and clang-tidy over the C files that are younger than these checks (FILES="...": these)
+	@$(ANALYSE) $(if $(filter command line,$(origin FILES)),$(FILES))
+
+lint-clang: ## Check that clang accepts all C files, also with the additions of glibc 2.43
+	@CONVERSION="$(CONVERSION_clang)" $(ANALYSE) --clang $(WARN_clang)
 
 tests: $(TEST_BIN) ## Build the test binaries
 helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks use
@@ -200,7 +212,7 @@ helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks us
 ASAN_OPT ?= -O1 -g1
 ASAN_BUILD = --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" \
 	SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
-.PHONY: asan asan-build ubsan tsan coverage
+.PHONY: asan asan-build ubsan tsan tsan-build tsan-units coverage
 asan: ## The unit tests with AddressSanitizer and UndefinedBehaviorSanitizer
 	@$(MAKE) $(ASAN_BUILD) test-unit
 
@@ -211,9 +223,20 @@ ubsan: ## The unit tests with UndefinedBehaviorSanitizer
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-ubsan OPT="-O1 -g" \
 		SAN="-fsanitize=undefined -fno-sanitize-recover=undefined" test-unit
 
+TSAN_BUILD = --no-print-directory BUILD=$(BUILD)-tsan OPT="-Og -g1 -w" SAN=-fsanitize=thread
+# The runtime of gcc 12 cannot start on kernels that randomise addresses with more than 28 bits.
+TSAN_RUN := setarch -R
+THREADED := base_fiber base_logger cell_store net_loop wal_append wal_cells wal_dir wal_fail kv_engine_blobs \
+	kv_engine_cells kv_engine_check kv_engine_held kv_node_basic
+THREADED_BIN := $(foreach t,$(THREADED),$(BUILD)-tsan/$(basename $(or $(filter %/$(t)_test.c,$(TEST_SRC)),$(t))))
 tsan: ## The unit tests with ThreadSanitizer
-	@$(MAKE) --no-print-directory BUILD=$(BUILD)-tsan OPT="-O1 -g" \
-		SAN="-fsanitize=thread" test-unit
+	@$(TSAN_RUN) $(MAKE) $(TSAN_BUILD) test-unit
+
+tsan-build: ## Build paxfs and the unit tests of threaded code with it, in build-tsan/
+	@$(MAKE) $(TSAN_BUILD) $(BUILD)-tsan/paxfs $(THREADED_BIN)
+
+tsan-units: tsan-build ## Run those tests
+	@SAMPLE=1 JOBS=$(JOBS) $(TSAN_RUN) tests/run_units.sh $(BUILD)-tsan $(THREADED_BIN)
 
 coverage: ## Line coverage of the unit tests, per folder
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-coverage OPT="-O0 -g" SAN="--coverage" test-unit

@@ -36,7 +36,7 @@ build() {
 		part deps ./deps.sh "${size/quick/all}" || return
 		targets+=(helpers)
 	fi
-	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build)
+	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build tsan-build)
 	part build "${make_part[@]}" "${targets[@]}"
 }
 
@@ -62,6 +62,7 @@ unit_tests() {
 	[ "$size" = full ] || return 0
 	# Recording the callers of each allocation is slow. With fewer than two frames, ASan reports no leaks.
 	part asan env SAMPLE=1 ASAN_OPTIONS="malloc_context_size=2:${ASAN_OPTIONS:-}" "${make_part[@]}" asan || true
+	part tsan-units "${make_part[@]}" tsan-units || true
 }
 
 # These mostly wait for disks and timeouts, so two lanes share the processors.
@@ -73,6 +74,7 @@ on_mounts() {
 		lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES=editor
 		lane_add mounts posix-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" test-posix
 		lane_add mounts suites-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" suites-quick SUITES=editor
+		lane_add mounts tsan-mounts "${make_part[@]}" tsan-mounts
 		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else
 		lane_add system system "${make_part[@]}" test-system-quick

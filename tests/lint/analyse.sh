@@ -8,6 +8,7 @@
 #
 # TIDY_STEPS     how many states clang-tidy explores in each function (15000; its own default is 225000)
 # CPPCHECK_ALL   if set, cppcheck gets the old files too
+# CONVERSION     more flags of clang for the files outside tests/
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 # shellcheck source=tests/lint/common.sh
@@ -29,7 +30,7 @@ verdict() { # verdict STATUS TEXT
 run() { # run FINDING SETTINGS COMMAND... <FILES: first, the tool must report the finding in the flawed file
 	local command=("${@:3}") out
 
-	! out=$("${command[@]/#\{\}/$flawed}" 2>&1) && grep -q "$1" <<<"$out"
+	if out=$("${command[@]/#\{\}/$flawed}" 2>&1); then false; else grep -q "$1" <<<"$out"; fi
 	verdict $? "$3 sees a flaw"
 	out=$(analyse_each "${@:2}")
 	verdict $? "$out"
@@ -44,8 +45,9 @@ read -ra fuse < <(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')
 
 if [ "${1:-}" = --clang ]; then
 	glibc=tests/lint/model/new_glibc.h
+	read -ra conversion <<<"${CONVERSION:-}"
 	clang=(clang -fsyntax-only "${flags[@]:1}" "${fuse[@]}" -include "$glibc" "${@:2}" {})
-	run array-bounds "$(<$glibc)" "${clang[@]}" -Wconversion < <(grep -v ^tests/ <<<"$all")
+	run array-bounds "$(<$glibc)" "${clang[@]}" "${conversion[@]}" < <(grep -v ^tests/ <<<"$all")
 	run array-bounds "$(<$glibc)" "${clang[@]}" < <(grep ^tests/ <<<"$all")
 else
 	files=$(without_old_files <<<"$all")

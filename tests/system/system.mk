@@ -29,6 +29,10 @@ $(BUILD)/releases/%/paxfs:
 		$(MAKE) -s -C "$$tree" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all >/dev/null && \
 		mv "$$tree/build/paxfs" $@
 
+.PHONY: tsan-mounts
+tsan-mounts: tsan-build helpers ## Real nodes and mounts with ThreadSanitizer (as root)
+	@BUILD=$(BUILD) PAXFS=$(abspath $(BUILD))-tsan/paxfs $(TSAN_RUN) tests/system/run.sh threads
+
 .PHONY: huge
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)
 	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system/programs tests/system/huge.sh

@@ -1,8 +1,10 @@
 # shellcheck shell=bash
 # Sourced by run_all.sh and hunt.sh: runs parts, each with a log, and adds up what they say. A part ends with a
-# line `N passed, N failed`; RESULTS gets `PART: N passed, N failed` for each.
+# line `N passed, N failed`; RESULTS gets `PART: N passed, N failed` for each. A line that begins with
+# `skip ` counts as a skipped test.
 passed=0
 failed=0
+skips=()
 times=()
 failures=()
 TIMEFORMAT='%0R %0U %0S'
@@ -17,7 +19,7 @@ parts_begin() { # parts_begin RESULTS
 
 # A part without a result line counts for nothing if it succeeds, and for one failure if not.
 note() { # note NAME STATUS
-	local name=$1 status=$2 line p=0 f=0 real user sys
+	local name=$1 status=$2 line p=0 f=0 real user sys before=${#skips[@]}
 
 	line=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$logs/$name.log" | tail -1 || true)
 	if [ -n "$line" ]; then
@@ -27,6 +29,7 @@ note() { # note NAME STATUS
 	if [ "$status" -ne 0 ] && [ "$f" -eq 0 ]; then
 		f=1
 	fi
+	mapfile -t -O "$before" skips < <(sed -n "s/^ \{0,2\}skip  */skipped in $name: /p" "$logs/$name.log")
 	echo "$name: $p passed, $f failed" >>"$results"
 	[ "$f" -eq 0 ] || failures+=("$name")
 	passed=$((passed + p))
@@ -103,6 +106,8 @@ parts_end() { # parts_end [REASON...]: what was not run, and why; then it is a f
 
 	echo "==== results"
 	cat "$results"
+	grep -ahoE '[a-z-]+: [0-9]+ files analysed.*' "$logs"/*.log || true
+	printf '%s\n' "${skips[@]}" "${#skips[@]} skipped"
 	printf 'seconds (of processors): %s\n' "$(printf '%s, ' "${times[@]}")in all $SECONDS"
 	for name in "${failures[@]}"; do
 		grep -a -m 3 FAIL "$logs/$name.log" | tr -s ' ' | sed "s/^ */$name: /" || true

@@ -35,8 +35,9 @@ run_one() {
 	echo "$passed $failed" >"$log.result"
 	[ "$failed" -eq 0 ] || verdict=FAIL
 	printf '%-4s %-40s %s (%s s)\n' "$verdict" "$name" "$line" "$seconds"
+	sed -n "s|^skip |skip $name: |p" "$log"
 	if [ "$failed" -ne 0 ]; then
-		grep -avE '^(ok  |[0-9]+ passed, )' "$log" | tail -n 40 | sed 's/^/     /' || true
+		grep -avE '^(ok  |skip |[0-9]+ passed, )' "$log" | tail -n 40 | sed 's/^/     /' || true
 	fi
 }
 
@@ -65,5 +66,7 @@ for result in "$build"/test-logs/*.result; do
 	passed=$((passed + p))
 	failed=$((failed + f))
 done
+skipped=$(grep -rah '^skip ' "$build/test-logs" | grep -c . || true)
+[ "$skipped" -eq 0 ] || echo "$skipped skipped"
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]

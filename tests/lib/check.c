@@ -18,13 +18,15 @@
 
 #include "base/err.h"
 #include "base/fiber.h"
+#include "tests/lib/skip.h"
 
 #define SHOWN_BYTES 48 /* of a slice in a failure message, from the first difference on */
 
 static pthread_t main_thread;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* CUnit's registry is not thread safe */
 static atomic_uint failures;
-static unsigned tests_passed, tests_failed;
+static unsigned tests_passed, tests_failed, tests_skipped;
+static const char *skip_reason;
 
 /* ---- failures ---- */
 
@@ -174,14 +176,25 @@ void check_aborts(const struct check_at *at, void (*fn)(void *arg), void *arg)
 
 /* ---- running ---- */
 
+void check_skip(const char *why)
+{
+	skip_reason = why;
+}
+
 static void on_test_complete(CU_pTest test, CU_pSuite suite, CU_pFailureRecord failure)
 {
 	(void)suite;
-	if (failure == NULL)
-		tests_passed++;
-	else
+	if (failure != NULL) {
 		tests_failed++;
-	printf("%s %s\n", failure == NULL ? "ok  " : "FAIL", test->pName);
+		printf("FAIL %s\n", test->pName);
+	} else if (skip_reason != NULL) {
+		tests_skipped++;
+		printf("skip %s: %s\n", test->pName, skip_reason);
+	} else {
+		tests_passed++;
+		printf("ok   %s\n", test->pName);
+	}
+	skip_reason = NULL;
 	fflush(stdout);
 }
 
@@ -212,6 +225,16 @@ static bool is_wanted(const struct check_test *t, int argc, char **argv)
 	return argc < 2;
 }
 
+static void fail_if_unknown(const struct check_test *tests, size_t count, const char *word)
+{
+	for (size_t i = 0; i < count; i++) {
+		if (strstr(tests[i].name, word) != NULL)
+			return;
+	}
+	tests_failed++;
+	printf("FAIL %s: no such test\n", word);
+}
+
 int check_main(const struct check_test *tests, size_t count, int argc, char **argv)
 {
 	main_thread = pthread_self();
@@ -220,6 +243,8 @@ int check_main(const struct check_test *tests, size_t count, int argc, char **ar
 			puts(tests[i].name);
 		return 0;
 	}
+	for (int i = 1; i < argc; i++)
+		fail_if_unknown(tests, count, argv[i]);
 	if (CU_initialize_registry() != CUE_SUCCESS)
 		fail_now("start");
 	for (size_t i = 0; i < count; i++) {
@@ -231,7 +256,9 @@ int check_main(const struct check_test *tests, size_t count, int argc, char **ar
 	if (CU_run_all_tests() != CUE_SUCCESS)
 		fprintf(stderr, "CUnit: %s\n", CU_get_error_msg());
 	CU_cleanup_registry();
+	if (tests_skipped > 0)
+		printf("%u skipped\n", tests_skipped);
 	printf("%u passed, %u failed\n", tests_passed, tests_failed);
 	fflush(stdout); /* a report of leaks ends the process without it */
-	return tests_passed > 0 && tests_failed == 0 ? 0 : 1;
+	return tests_passed + tests_skipped > 0 && tests_failed == 0 ? 0 : 1;
 }

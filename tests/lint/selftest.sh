@@ -84,6 +84,23 @@ selects_files() (
 )
 selects_files || failures=$((failures + 1))
 
+# The runners count a skipped case apart, and fail an unknown one. A skip hides no failure.
+counts_cases() (
+	# shellcheck source=tests/parts.sh
+	. "$here/../parts.sh"
+	parts_begin "$tmp/results"
+	part cases env PAXFS=false PROG=. ONLY="a b c unknown" bash -c '. "$0"
+		test_a() { skip why; }
+		test_b() { true; }
+		test_c() { skip why; false; }
+		run_tests' "$here/../system/lib.sh" >/dev/null
+	parts_end
+)
+if out=$(counts_cases) || [[ $out != *$'\n1 skipped\n'*$'\n1 passed, 2 failed' ]]; then
+	echo "the runners count wrongly: $out"
+	failures=$((failures + 1))
+fi
+
 # A finding reaches the exit status. `make check` does without the analysers.
 if ! command -v clang-tidy >/dev/null; then
 	echo "skip analyse.sh: clang-tidy is missing"

@@ -19,6 +19,8 @@ if [ -d tests/system ]; then
 		case $name in run | lib | *_lib) continue ;; esac
 		grep -qw "$name" <<<"$named" || problem "$script is not in the list of tests/system/run.sh"
 	done
+	problems_from < <(grep -nE --exclude=lib.sh '(BUILD|PAXFS|PROG|build)[^ ]*/releases' tests/system/*.sh |
+		sed 's/$/: use RELEASES_DIR, which run.sh --quick hides/')
 	while read -r name cases; do
 		for case in $cases; do
 			grep -q "^test_$case()" "tests/system/$name.sh" ||

@@ -8,6 +8,7 @@
 #include "tests/posix/probe.h"
 #include "tests/posix/probe_run.h"
 
+#define EXIT_SKIPPED 77
 #define CASE_SECONDS 60u
 
 extern const struct probe_suite probe_open, probe_flags, probe_path, probe_read, probe_write,
@@ -28,12 +29,21 @@ static const struct probe_suite *const suites[] = {
 
 char probe_there[PATH_MAX];
 static unsigned failures;
+static char name[512]; /* of the running case */
 static bool set_up_only;
 
 void probe_set_up(void)
 {
 	if (set_up_only)
 		exit(failures ? 1 : 0);
+}
+
+void probe_skip(const char *why)
+{
+	if (failures)
+		exit(1);
+	printf("  skip  %s: %s\n", name, why);
+	exit(EXIT_SKIPPED);
 }
 
 void probe_check(bool ok, const char *path, int line, const char *what)
@@ -83,10 +93,10 @@ static void run_here(const struct probe_case *c, const char *here)
 	_exit(failures ? 1 : 0);
 }
 
-/* True: passed. */
-static bool run(const struct probe_suite *s, const struct probe_case *c, const char *a, const char *b)
+/* Returns 0, EXIT_SKIPPED, or 1 for a failure. */
+static int run(const struct probe_suite *s, const struct probe_case *c, const char *a, const char *b)
 {
-	char here[PATH_MAX], name[512];
+	char here[PATH_MAX];
 	int status;
 	pid_t pid;
 
@@ -95,7 +105,7 @@ static bool run(const struct probe_suite *s, const struct probe_case *c, const c
 	snprintf(probe_there, sizeof(probe_there), "%s/%s", b, name);
 	if (mkdir(here, 0777) != 0 || chmod(here, 0777) != 0) {
 		printf("  FAIL  %s: %s: %s\n", name, here, strerror(errno));
-		return false;
+		return 1;
 	}
 	fflush(stdout);
 	pid = fork();
@@ -105,12 +115,12 @@ static bool run(const struct probe_suite *s, const struct probe_case *c, const c
 		perror("fork");
 		exit(1);
 	}
-	if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
-		return true;
+	if (WIFEXITED(status) && (WEXITSTATUS(status) == 0 || WEXITSTATUS(status) == EXIT_SKIPPED))
+		return WEXITSTATUS(status);
 	if (WIFSIGNALED(status))
 		printf("    ended by signal %d\n", WTERMSIG(status));
 	printf("  FAIL  %s\n", name);
-	return false;
+	return 1;
 }
 
 static bool wanted(const char *only, const struct probe_suite *s, const struct probe_case *c)
@@ -126,10 +136,10 @@ static bool wanted(const char *only, const struct probe_suite *s, const struct p
 
 int main(int argc, char **argv)
 {
-	unsigned passed = 0, failed = 0;
+	unsigned passed = 0, failed = 0, known = 0;
 	const char *only = NULL, *a, *b;
 	bool elsewhere = false;
-	int opt;
+	int opt, result;
 
 	while ((opt = getopt(argc, argv, "lso:")) != -1) {
 		if (opt == 'l')
@@ -151,13 +161,19 @@ int main(int argc, char **argv)
 		const struct probe_suite *s = suites[i];
 
 		for (size_t k = 0; k < s->count; k++) {
-			if (!wanted(only, s, &s->cases[k]) || (elsewhere && s->cases[k].local))
+			if (!wanted(only, s, &s->cases[k]))
 				continue;
-			if (run(s, &s->cases[k], a, b))
-				passed++;
-			else
-				failed++;
+			known++;
+			if (elsewhere && s->cases[k].local)
+				continue;
+			result = run(s, &s->cases[k], a, b);
+			passed += result == 0;
+			failed += result == 1;
 		}
+	}
+	if (only && known == 0) {
+		printf("  FAIL  %s: no such case\n", only);
+		failed++;
 	}
 	printf("%u passed, %u failed\n", passed, failed);
 	return failed ? 1 : 0;

@@ -195,7 +195,7 @@ static void of_a_file_that_is_appended(void)
 	WANT_EQ(write(fd, "abc", 3), 3);
 	p = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 	if (not_on_this_kernel(p))
-		return;
+		probe_skip("needs Linux 6.6");
 	WANT(p != MAP_FAILED);
 	p[0] = 'X';
 	WANT_EQ(pread(fd, b, 3, 0), 3); /* at once, here */

@@ -60,12 +60,14 @@ elif [ "$(stat -f -c %T "$T")" = ext2/ext3 ]; then # what the cases say of other
 	probe ext4 "$T/ext4"
 	local_only=
 else
-	echo "not run on the disk: $T is not on ext4"
+	echo "  skip  ext4: $T is not on ext4"
 fi
 probe one_mount "$MNT/one"
 if ! mounts_buffer; then # the cases expect the other mount to see each call at once
 	probe two_mounts "$MNT/two" "$MNT2/two"
 	probe back "$MNT2/back" "$MNT/back"
+else
+	echo "  skip  two_mounts: with cache=close, the other mount sees a call later"
 fi
 bound_begin && probe view "$T/view/view" && bound_commit || failed=$((failed + 1))
 exec 7>&-

@@ -12,6 +12,7 @@
 #include "net/frame.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
+#include "tests/lib/skip.h"
 
 #define OWNER	 4711
 #define NEIGHBOUR 4712
@@ -185,7 +186,7 @@ static void strangers_story(struct kvf *f)
 static void walk_user(uid_t uid, bool tcp, const char *may)
 {
 	if (geteuid() != 0 && uid != geteuid())
-		printf("# only root can call as user %u\n", uid);
+		check_skip("only root can call as another user");
 	else
 		walk((struct caller){.may = may,
 				     .why = may == nothing ? KV_REFUSED_NO_KEY : KV_REFUSED_ROLE,

@@ -20,6 +20,7 @@
 #include "base/mem.h"
 #include "tests/lib/sample.h"
 #include "tests/lib/txn_fixture.h"
+#include "tests/lib/skip.h"
 
 #define SEEDS	    sample_of(500)
 #define MORE	    sample_of(100)
@@ -503,8 +504,10 @@ static void more_seeds(void)
 {
 	uint64_t seed = SEEDS + 1;
 
-	if (getenv("TXN_SEED"))
+	if (getenv("TXN_SEED")) {
+		check_skip("TXN_SEED is set");
 		return;
+	}
 	if (getenv("FRESH"))
 		CHECK_INT_EQ(getrandom(&seed, sizeof(seed), 0), sizeof(seed));
 	printf("  from seed %llu on\n", (unsigned long long)seed);

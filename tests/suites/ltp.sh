@@ -49,7 +49,7 @@ one_test() { # one_test COMMAND
 }
 
 suite() {
-	local name command not_built=0
+	local name command
 	if [ -z "${LTP:-}" ]; then
 		skip "LTP=dir is not set"
 		return
@@ -58,17 +58,16 @@ suite() {
 	collect
 	while read -r name command <&4; do
 		if ! env PATH="$ROOT/testcases/bin:$PATH" bash -c "type $(program_of "$command")" >/dev/null 2>&1; then
-			not_built=$((not_built + 1))
+			echo "  skip  $MODE: $name is not built"
 			continue
 		fi
 		mkdir "$DISK/$name"
 		if (in_dir "$DISK/$name/d" "$command") >/dev/null 2>&1; then
 			check "$name" one_test "$command"
 		else
-			echo "  note  $MODE: $name does not pass on the disk here"
+			echo "  skip  $MODE: $name does not pass on the disk here"
 		fi
 	done 4< <(tests_of)
-	echo "  note  $MODE: $not_built of the lists are not built"
 }
 program_of() { # behind `export X;` and the like
 	sed -E 's/^(export [A-Z]+|mkfifo [^;]*) *; *//; s/ .*//' <<<"$1"

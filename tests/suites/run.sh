@@ -46,6 +46,7 @@ done
 
 passed=0
 failed=0
+skipped=0
 table=()
 log=
 trap 'rm -f "$log"' EXIT
@@ -63,9 +64,11 @@ for name in "$@"; do
 		echo "  FAIL  $name ended without a verdict: $(tail -n 1 "$log")"
 		failed=$((failed + 1))
 	fi
+	skipped=$((skipped + $(grep -ac '^  skip ' "$log")))
 	while IFS= read -r line; do table+=("$line"); done < <(sed -n 's/^  = //p' "$log")
 	rm -f "$log"
 done
 printf '%s\n' "${table[@]}"
+[ $skipped -eq 0 ] || echo "$skipped skipped"
 echo "$passed passed, $failed failed"
 [ $failed -eq 0 ]

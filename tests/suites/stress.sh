@@ -31,7 +31,7 @@ on_mounts() {
 		one_stressor "$1" "$A/a" "$SECONDS_EACH"
 	fi
 	if told_to_skip "$1"; then
-		grep -ih skipp "$DISK/$1".*.log | sed 's/.*\] *//; s/^/    note  /' >&3
+		grep -ih skipp "$DISK/$1".*.log | sed 's/.*\] *//; s/^/    skip  /' >&3
 	fi
 	[ -z "$(find "$B/a" "$B/b" -mindepth 1 | head)" ] # it cleans up behind it
 	rm -r "$B/a" "$B/b"

@@ -301,7 +301,7 @@ test_a_damaged_manifest_costs_nothing() {
 }
 
 test_archives_of_the_release() {
-	local old=${PAXFS%/*}/releases/564c833a/paxfs
+	local old=$RELEASES_DIR/564c833a/paxfs
 
 	export_store
 	cd "$T"
@@ -358,7 +358,7 @@ test_a_deep_directory_is_omitted_and_reported() {
 
 test_the_release_refuses_an_archive_with_omissions() {
 	cd "$T"
-	refused "needs a newer paxfs" "${PAXFS%/*}/releases/11f7e6d7/paxfs" backup --verify deep1
+	refused "needs a newer paxfs" "$RELEASES_DIR/11f7e6d7/paxfs" backup --verify deep1
 }
 
 stalled_backup() { # its reader takes one byte and no more: sets pid

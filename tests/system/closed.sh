@@ -177,7 +177,7 @@ test_no_secret_lies_about() {
 	[ -z "$(find "$T"/keys* "$T"/data/n?/key -perm /077)" ]
 	cd "$T"
 	ulimit -c hard
-	dumps_core sh -c 'echo; exec sleep 60' || note "this machine writes no core files"
+	dumps_core sh -c 'echo; exec sleep 60' || skip "this machine writes no core files"
 	never dumps_core "$PAXFS" watch greeting
 }
 test_a_new_cluster_at_pinned_addresses() {

@@ -62,7 +62,8 @@ test_read_into_a_locked_page() { on_one read_into_a_locked_page; }
 test_fault_overtakes_a_write() { on_one fault_overtakes_a_write; }
 test_append_beside_a_busy_reader() { "$PROG/coherence" append_beside_a_busy_reader "$MNT2"; }
 test_append_beside_a_busy_seeker() { # in a transaction, no disk takes time; user-mode Linux names no calls
-	[ ! -e /proc/self/syscall ] || in_a_transaction append_beside_a_busy_seeker "$MNT2"
+	[ -e /proc/self/syscall ] || { skip "the kernel lacks /proc/PID/syscall" && return; }
+	in_a_transaction append_beside_a_busy_seeker "$MNT2"
 }
 test_append_beside_write_back() { on_one append_beside_write_back; }
 test_copy_beside_stores() { run_case copy_beside_stores "$MNT2"; }
@@ -71,7 +72,8 @@ test_write_beside_truncations() { on_two write_beside_truncations; }
 test_direct_writes_beside_stores() { on_one direct_writes_beside_stores; }
 test_edges_of_a_hole() {
 	on_one hole_beside_stores
-	! printf '6.16\n%s\n' "$(uname -r)" | sort -CV || on_one read_beside_a_hole
+	printf '6.16\n%s\n' "$(uname -r)" | sort -CV || { skip "its second half needs Linux 6.16" && return; }
+	on_one read_beside_a_hole
 }
 test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
 test_stat_beside_a_write_in_a_transaction() { in_a_transaction stat_beside_a_write "$MNT2"; }

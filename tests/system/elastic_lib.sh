@@ -41,11 +41,10 @@ freeze() { kill -STOP "$1" && until_true 10 is_frozen "$1"; }
 
 # ---- releases ----
 
-RELEASES=${PROG%/tests/system/programs}/releases
-OLD=${OLD:-$RELEASES/e8a9d79/paxfs}
-LAST=${LAST:-$RELEASES/8326efc/paxfs}
-LEVEL3=${LEVEL3:-$RELEASES/564c833a/paxfs}
-LEVEL4=${LEVEL4:-$RELEASES/11f7e6d7/paxfs}
+OLD=${OLD:-$RELEASES_DIR/e8a9d79/paxfs}
+LAST=${LAST:-$RELEASES_DIR/8326efc/paxfs}
+LEVEL3=${LEVEL3:-$RELEASES_DIR/564c833a/paxfs}
+LEVEL4=${LEVEL4:-$RELEASES_DIR/11f7e6d7/paxfs}
 
 need_releases() {
 	local release

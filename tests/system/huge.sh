@@ -84,7 +84,7 @@ engines_mib() { du -smc "$T"/data/n*/{engine,blocks} 2>/dev/null | awk 'END {pri
 engines_hold() { [ "$(engines_mib)" -le "$1" ]; }
 test_space() {
 	local written held began lives
-	[ "$SPACE_MIB" -gt 0 ] || { note "not measured: SPACE_MIB=0"; return 0; }
+	[ "$SPACE_MIB" -gt 0 ] || { skip "not measured: SPACE_MIB=0"; return 0; }
 	mkdir "$MNT/space"
 	(cd "$MNT/space" && seq 0 255 | xargs mkdir)
 	written=$(written_mib)
@@ -236,7 +236,7 @@ test_real_file() {
 	free=$(($(stat -f -c '%a * %S' "$T") / 1048576))
 	need=$((REAL_MIB * (2 * HUGE_NODES + 1)))
 	if [ "$free" -lt "$need" ]; then
-		note "SKIPPED: a file of $REAL_MIB MiB on $HUGE_NODES nodes wants $need MiB, $free are free"
+		skip "a file of $REAL_MIB MiB on $HUGE_NODES nodes wants $need MiB, $free are free"
 		return 0
 	fi
 	play write "$MNT/real" $((REAL_MIB << 20))

@@ -17,8 +17,10 @@ MNT=$T/mnt
 MNT2=$T/mnt2
 passed=0
 failed=0
+RELEASES_DIR=${RELEASES_DIR:-${PROG%/tests/*}/releases}
 
 note() { echo "    $*" >&3; }
+skip() { echo "$*" >"$T/skip.reason"; } # the test goes on, and counts as skipped unless it fails
 die() {
 	echo "FAILED: $*" >&2
 	return 1
@@ -176,10 +178,15 @@ cleanup() {
 seed_random() { [ -z "${SEED:-}" ] || RANDOM=$(cksum <<<"$SEED $1" | cut -d' ' -f1); }
 
 run_tests() {
-	local name log rc
+	local name log rc skipped=0
 	exec 3>&1
 	trap '"${CLEANUP:-cleanup}"' EXIT
 	trap 'exit 1' INT TERM
+	for name in ${ONLY:-}; do
+		! declare -F "test_$name" >/dev/null || continue
+		failed=$((failed + 1))
+		echo "  FAIL  ${0##*/}: $name: no such case"
+	done
 	for name in $(declare -F | awk '{print $3}' | grep '^test_' |
 		while read -r f; do
 			shopt -s extdebug
@@ -188,6 +195,7 @@ run_tests() {
 		done | sort -k2n | awk '{print $1}'); do
 		case " ${ONLY:-${name#test_}} " in *" ${name#test_} "*) ;; *) continue ;; esac
 		log=$T/$name.log
+		rm -f "$T/skip.reason"
 		(
 			set -e
 			seed_random "$name"
@@ -195,7 +203,10 @@ run_tests() {
 			"$name"
 		) >"$log" 2>&1
 		rc=$?
-		if [ $rc -eq 0 ]; then
+		if [ $rc -eq 0 ] && [ -e "$T/skip.reason" ]; then
+			skipped=$((skipped + 1))
+			echo "  skip  ${0##*/}: ${name#test_}: $(<"$T/skip.reason")"
+		elif [ $rc -eq 0 ]; then
 			passed=$((passed + 1))
 			echo "  ok    ${0##*/}: ${name#test_}"
 		else
@@ -207,6 +218,7 @@ run_tests() {
 			done
 		fi
 	done
+	[ $skipped -eq 0 ] || echo "  $skipped skipped"
 	echo "$passed passed, $failed failed"
 	[ $failed -eq 0 ]
 }

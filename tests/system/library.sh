@@ -5,7 +5,7 @@
 TREE=$(cd "$(dirname "$0")/../.." && pwd)
 # shellcheck source=tests/system/view_lib.sh
 . "$TREE/tests/system/view_lib.sh"
-OLD=${PAXFS%/*}/releases/564c833a/paxfs
+OLD=$RELEASES_DIR/564c833a/paxfs
 THIRD=$T/view
 export PKG_CONFIG_PATH=$T/prefix/lib/pkgconfig LC_ALL=C
 

@@ -61,7 +61,7 @@ test_only_a_keyring_in_use_must_be_private() {
 	exits 1 'mode 700' px get public
 }
 test_root_of_a_user_namespace_is_no_root() {
-	as $other unshare -Ur true || { note "this machine has no user namespaces" && return; }
+	as $other unshare -Ur true || { skip "this machine has no user namespaces" && return; }
 	exits 1 denied as $other unshare -Ur "$PAXFS" get -e "$(store_endpoints)" private
 }
 test_a_forwarded_port_has_the_rights_of_who_forwards() {

@@ -37,7 +37,7 @@ takes_cells() { # new blocks replace some of the old ones in a file
 	for file in "$T/numbers" "$MNT/docs/numbers"; do
 		dd if="$T/new" of="$file" bs=256K seek=1 conv=notrunc,fsync status=none
 	done
-	[[ $(stat -f -c %T "$T") == @(ext*|xfs) ]] || { note "no block files: TMPDIR is not on ext4 or XFS" && return; }
+	[[ $(stat -f -c %T "$T") == @(ext*|xfs) ]] || { skip "no block files: TMPDIR is not on ext4 or XFS" && return; }
 	data_files 1 "$T/new" 0 | grep /blocks/
 }
 mixes_blobs_and_cells() {

@@ -32,6 +32,9 @@ done
 
 declare -A cases=()
 if [ "$*" = --quick ]; then
+	# `make test` builds no releases, so a case that needs one must fail in every tree.
+	export RELEASES_DIR=/no-releases-for-quick.list
+	unset OLD LAST LEVEL3 LEVEL4
 	set --
 	while read -r name only; do
 		set -- "$@" "$name"
@@ -89,5 +92,7 @@ for name in "$@"; do
 	passed=$((passed + ${p:-0}))
 	failed=$((failed + f))
 done
+skipped=$(cat "$work"/*.out | grep -ac '^  skip ')
+[ "$skipped" -eq 0 ] || echo "$skipped skipped"
 echo "$passed passed, $failed failed"
 [ $failed -eq 0 ]

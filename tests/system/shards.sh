@@ -75,8 +75,9 @@ test_snapshots_read_the_same() {
 	endpoints
 	all_is_still_there
 }
-if full; then test_a_move_outruns_writers_at_full_speed() {
+test_a_move_outruns_writers_at_full_speed() {
 	local i group jobs=()
+	full || { skip "needs ELASTIC=full" && return; }
 	endpoints
 	mkdir "$MNT/fast"
 	head -c 16M /dev/urandom >"$T/random"
@@ -93,7 +94,7 @@ if full; then test_a_move_outruns_writers_at_full_speed() {
 		wait "${jobs[i - 1]}"
 		stored_as "$T/random" "$MNT/fast/$i"
 	done
-}; fi
+}
 test_the_store_is_clean() {
 	endpoints
 	same_and_clean

@@ -141,7 +141,7 @@ test_a_volume() {
 }
 
 test_a_released_restore_spares_the_store() {
-	local old=${PAXFS%/*}/releases/564c833a/paxfs
+	local old=$RELEASES_DIR/564c833a/paxfs
 	mount_anew subdir=teams
 	touch "$MNT/newer"
 	exits 2 'no mount of paxfs' contained "$old" snapshot restore early . --yes

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/fiber.h"
 #include "tests/lib/check.h"
+#include "tests/lib/skip.h"
 
 static char self[4096];
 
@@ -26,6 +27,11 @@ static void inner_setup(void)
 static void inner_teardown(void)
 {
 	torn_down = true;
+}
+
+static void inner_skips(void)
+{
+	check_skip("why");
 }
 
 static void inner_passes(void)
@@ -150,6 +156,7 @@ static void inner_thread(void)
 #define INNER(fn) CHECK_TEST_WITH(inner_setup, inner_teardown, fn)
 
 static const struct check_test inner[] = {
+	INNER(inner_skips),
 	INNER(inner_passes),
 	INNER(inner_ends_at_the_first_failure),
 	CHECK_TEST(inner_was_torn_down),
@@ -199,7 +206,8 @@ static void passing_tests_exit_with_0(void)
 static void no_test_at_all_is_a_failure(void)
 {
 	CHECK_INT_EQ(run_inner("no_such_test"), 1);
-	CHECK_STR_EQ(output, "0 passed, 0 failed\n");
+	CHECK_STR_EQ(output, "FAIL no_such_test: no such test\n0 passed, 1 failed\n");
+	CHECK_INT_EQ(run_inner("inner_passes no_such_test"), 1);
 }
 
 static void a_failure_ends_its_test_and_runs_the_teardown(void)
@@ -247,7 +255,7 @@ static void a_failure_on_a_fiber_does_not_leave_it(void)
 static void all_tests_run_after_failures(void)
 {
 	CHECK_INT_EQ(run_inner(""), 1);
-	CHECK_CONTAINS(output, "2 passed, 14 failed\n");
+	CHECK_CONTAINS(output, "1 skipped\n2 passed, 14 failed\n");
 }
 
 static const struct check_test tests[] = {

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "tests/lib/check.h"
+#include "tests/lib/skip.h"
 
 static void must_alloc_is_zeroed(void)
 {
@@ -180,6 +181,11 @@ static void try_returns_null(void)
 	CHECK_NULL(p);
 	mem_free(p);
 }
+#else
+static void absurd_sizes(void)
+{
+	check_skip("sanitizers end the process on them");
+}
 #endif
 
 static const struct check_test tests[] = {
@@ -194,6 +200,8 @@ static const struct check_test tests[] = {
 #ifdef ABSURD_SIZES
 	CHECK_TEST(must_ends_the_process),
 	CHECK_TEST(try_returns_null),
+#else
+	CHECK_TEST(absurd_sizes),
 #endif
 };
 CHECK_MAIN(tests)

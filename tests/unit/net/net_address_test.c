@@ -11,6 +11,7 @@
 #include "net/address.h"
 #include "tests/lib/check.h"
 #include "tests/lib/net_fixture.h"
+#include "tests/lib/skip.h"
 
 static char dir[64];
 static char path[96];	  /* of a socket in dir */
@@ -354,7 +355,7 @@ static bool has_ipv6(void)
 static void calls_go_over_ipv6(void)
 {
 	if (!has_ipv6()) {
-		printf("    no IPv6 here\n");
+		check_skip("no IPv6");
 		return;
 	}
 	echo_over("[::1]:0");

@@ -12,6 +12,7 @@
 #include "tests/lib/check.h"
 #include "tests/lib/forked.h"
 #include "tests/lib/guard_fixture.h"
+#include "tests/lib/skip.h"
 
 #define SOMEBODY 12345
 #define NOBODY	 65534
@@ -20,6 +21,8 @@ static uid_t become(uid_t uid)
 {
 	if (getuid() == 0)
 		CHECK_OK(seteuid(uid));
+	else
+		check_skip("only root can become another user");
 	return geteuid();
 }
 
@@ -69,7 +72,7 @@ static void so_does_ipv6(void)
 
 	close(fd);
 	if (missing) {
-		puts("     skipped: no IPv6");
+		check_skip("no IPv6");
 		return;
 	}
 	serve("[::1]:0");
@@ -129,7 +132,7 @@ static void a_squatter_gets_no_call_even_from_the_trusting(void)
 	int fd;
 
 	if (become(SOMEBODY) == getuid()) {
-		puts("     skipped: needs root");
+		check_skip("needs root");
 		return;
 	}
 	fd = shortcut_listen(&a, SHORTCUT_ALL);
@@ -208,7 +211,7 @@ static void an_unmapped_user_has_no_proof(void)
 
 	close(server);
 	if (status == NO_NAMESPACES)
-		puts("     skipped: no user namespaces");
+		check_skip("no user namespaces");
 	else if (status)
 		CHECK_FAIL("%s", text);
 }

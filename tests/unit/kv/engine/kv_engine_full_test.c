@@ -498,7 +498,8 @@ int main(int argc, char **argv)
 	if (given || mount_disk()) {
 		status = check_main(tests, sizeof(tests) / sizeof(tests[0]), argc, argv);
 	} else {
-		printf("     skipped: cannot mount a tmpfs: %s\n", strerror(errno));
+		for (size_t i = 0; i < sizeof(tests) / sizeof(tests[0]); i++)
+			printf("skip %s: cannot mount a tmpfs: %s\n", tests[i].name, strerror(errno));
 		status = check_main(without_disk, 1, argc, argv);
 	}
 	if (!given) {

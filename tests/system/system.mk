@@ -29,6 +29,8 @@ $(BUILD)/releases/%/paxfs:
 		$(MAKE) -s -C "$$tree" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all >/dev/null && \
 		mv "$$tree/build/paxfs" $@
 
+$(BUILD)/paxfs: $(if $(findstring thread,$(SAN)),$(BUILD)/tests/system/programs/tsan_join.o)
+
 .PHONY: tsan-mounts
 tsan-mounts: tsan-build helpers ## Real nodes and mounts with ThreadSanitizer (as root)
 	@BUILD=$(BUILD) PAXFS=$(abspath $(BUILD))-tsan/paxfs $(TSAN_RUN) tests/system/run.sh threads

@@ -16,9 +16,8 @@ _paxfs_commands() { # from "  name     what it does"
 	_paxfs_run "$1" --help | sed -nE 's/^  ([a-z]+) +[^ ].*/\1/p'
 }
 
-_paxfs_options() { # from "  -x, --option VALUE  what it does"
-	_paxfs_run "$1" "$2" --help |
-		sed -nE 's/^ +((-[A-Za-z])(, (--[a-z-]+))?|(--[a-z-]+)) .*/\2 \4 \5/p'
+_paxfs_options() { # a line for each: its name, and what completes its value (tools/cli/options.h)
+	_PAXFS_COMPLETE=1 _paxfs_run "$program" "$command" --help | grep '^-'
 }
 
 _paxfs_words() { # _paxfs_words "WORDS": those that begin with $cur
@@ -65,37 +64,18 @@ _paxfs_shards() {
 
 # The value of option $prev: false if $prev takes none.
 _paxfs_value() {
-	case $command:$prev in
-	mount:-o | mount:--options | *:--mount-options) _paxfs_mount_options ;;
-	*:-o | *:--output) _paxfs_words 'text json' ;;
-	*:--data | *:--mount | local:-d | local:-m | node:-d | setup:-d | join:-d | txn:-m) _paxfs_files -d ;;
-	*:--token-file | *:--file | *:--log | get:-f | put:-f | node:-L | mount:-L) _paxfs_files ;;
-	get:-s | get:--max-stale) COMPREPLY=() ;;
-	backup:-b | backup:--base | backup:--path) _paxfs_files ;;
-	backup:--compress) _paxfs_words 'gzip zstd' ;;
-	backup:-t | restore:-[it] | restore:--into | restore:--path) COMPREPLY=() ;;
-	access:--keys | access:--make-key) _paxfs_files ;;
-	access:--key | access:--[ug]id | access:--prefix | access:-t | create:-[gt]) COMPREPLY=() ;;
-	setup:-[lt] | join:-[lt]) COMPREPLY=() ;;
-	shards:--at | shards:-t) COMPREPLY=() ;;
-	*:--at | get:-A | mget:-A | ls:-A | backup:-s | backup:--snapshot) _paxfs_snapshot_names ;;
-	snapshot:--path | snapshot:--to) _paxfs_files ;;
-	volume:--quota | volume:--inodes | volume:-t) COMPREPLY=() ;;
-	snapshot:--hourly | snapshot:--daily | snapshot:--weekly | snapshot:--monthly | snapshot:-t) COMPREPLY=() ;;
-	top:-b | top:--by) _paxfs_words 'mount call directory group transaction' ;;
-	top:-[dnt] | top:--delay | slow:-[it] | txn:-r | txn:--retry | txn:--wait | node:--slow) COMPREPLY=() ;;
-	create:-r | init:-r | balance:-r | *:--replicas) _paxfs_words '1 3 5' ;;
-	clients:-E | clients:--evict | *:-e | *:--endpoints | mount:-t | umount:-t | \
-		*:--timeout | *:--join | *:--listen | *:--advertise | \
-		*:--expect | cas:-x | *:--id | *:--nodes | *:--groups | *:--memory | *:--bootstrap | \
-		*:--ready-fd | *:--clients | *:--size | *:--reads | *:--duration | *:--keys | \
-		*:--transaction | init:-g | local:-[ng] | node:-[iljam] | bench:-[csrdkT] | \
-		init:-t | status:-t | get:-t | put:-t | del:-t | ls:-t | mget:-t | mput:-t | cas:-t | \
-		swap:-t | where:-t | watch:-[tnk] | *:--count | *:--stored-key | locks:-t | clients:-t | fsck:-t | \
-		*:--label | *:--dead-after | *:--move-rate | *:--without | nodes:-t | groups:-t | \
-		*:--machine | *:--scrub-interval | *:--scrub-rate | scrub:-t | \
-		*:--dead | *:--empty | rescue:-[dEt] | balance:-t | upgrade:-t | bench:-t) COMPREPLY=() ;;
-	*) return 1 ;;
+	local name offers
+
+	[[ $prev == -* ]] || return 1
+	while read -r name offers && [ "$name" != "$prev" ]; do :; done <<<"$(_paxfs_options)"
+	case $offers in
+	'') return 1 ;;
+	@none) ;;
+	@files) _paxfs_files ;;
+	@dirs) _paxfs_files -d ;;
+	@mount) _paxfs_mount_options ;;
+	@snapshots) _paxfs_snapshot_names ;;
+	*) _paxfs_words "$offers" ;;
 	esac
 }
 
@@ -130,7 +110,7 @@ _paxfs() {
 	[ "$command" = txn ] && _paxfs_txn_command && return
 	_paxfs_value && return
 	case $command:$cur in
-	*:-*) _paxfs_words "$(_paxfs_options "$program" "$command")" ;;
+	*:-*) _paxfs_words "$(_paxfs_options | cut -d' ' -f1)" ;;
 	local:*) _paxfs_words 'up down grow status chown' ;;
 	access:*)
 		[ "$prev" = access ] && _paxfs_words 'ls grant use revoke close key forget'

@@ -14,7 +14,7 @@ static const struct cli_command commands[] = {
 	{"setup", cmd_setup, "start the first server of a new store as a service"},
 	{"join", cmd_setup, "add this machine to a store, as a service"},
 	{"node", cmd_node, "run one server"},
-	{"create", cmd_create, "make running servers into a closed cluster"},
+	{"create", cmd_init, "make running servers into a closed cluster"},
 	{"init", cmd_init, "make running servers into a cluster that is open to all"},
 	{"access", cmd_access, "list, grant or revoke access; close an open store"},
 	{"mount", cmd_mount, "mount the file system"},
@@ -123,7 +123,6 @@ int main(int argc, char **argv)
 {
 	const char *name;
 
-	opterr = 0; /* cli_bad_option() says it, in one line */
 	if (argc > 0 && (strcmp(base_name(argv[0]), "mount.paxfs") == 0 ||
 			 strcmp(base_name(argv[0]), "mount.fuse.paxfs") == 0))
 		return interrupt_end(cmd_mount_helper(argc, argv));

@@ -107,9 +107,9 @@ int caller_take_group(const char *command, const char *name, const char *text, u
 	return find_group(text, gid) ? CLI_OK : take_number(command, name, text, "group", gid);
 }
 
-int caller_take_owner(const char *command, const char *text, struct fs_cred *out)
+int caller_take_owner(const char *command, const char *text, void *fs_cred)
 {
-	if (caller_parse(text, out))
+	if (caller_parse(text, fs_cred))
 		return CLI_OK;
 	return cli_usage(command, "--owner must be UID:GID, as numbers or as names of this machine, not "
 			 "\"%s\"", text);

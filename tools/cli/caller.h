@@ -19,7 +19,7 @@ bool caller_parse(const char *text, struct fs_cred *out);
 int caller_take_user(const char *command, const char *name, const char *text, uint32_t *uid,
 		     uint32_t *gid);
 int caller_take_group(const char *command, const char *name, const char *text, uint32_t *gid);
-int caller_take_owner(const char *command, const char *text, struct fs_cred *out); /* --owner */
+int caller_take_owner(const char *command, const char *text, void *fs_cred); /* --owner */
 
 /* For hints that work as typed, in any directory: "paxfs" if the shell finds this very program
  * under that name, else its path. Owned by the caller. */

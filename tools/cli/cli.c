@@ -1,4 +1,4 @@
-/* Messages, options and files of the subcommands; see cli.h. Running them: cli_run.c. */
+/* Messages, addresses and files of the subcommands; see cli.h. Running them: cli_run.c. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
@@ -12,7 +12,6 @@
 #include "net/net.h"
 #include "tools/cli/cli.h"
 #include "tools/ask/interrupt.h"
-#include "tools/cli/suggest.h"
 #include "tools/output/screen.h"
 
 int cli_error(int code, const char *fmt, ...)
@@ -39,78 +38,6 @@ int cli_usage(const char *command, const char *fmt, ...)
 	return CLI_USAGE;
 }
 
-static const struct option *option_of(const struct option *longs, int c)
-{
-	for (; longs->name; longs++)
-		if (longs->val == c)
-			return longs;
-	return NULL;
-}
-
-/* The word that held the unknown option -C. getopt stays at a word whose other letters it has yet
- * to look at, and "-100" is three of them. */
-static const char *word_of(char *const *argv, int c)
-{
-	const char *last = argv[optind - 1], *next = argv[optind];
-
-	if (last[0] == '-' && last[1] != '-' && last[strlen(last) - 1] == c)
-		return last;
-	return next && next[0] == '-' && strchr(next, c) ? next : last;
-}
-
-/* Commands whose words may well begin with a dash: keys, values, paths. */
-static bool takes_words(const char *command)
-{
-	static const char *const those[] = {"get",  "put", "del",  "ls",    "mget",
-					    "mput", "cas", "swap", "where", "watch"};
-
-	for (size_t i = 0; i < sizeof(those) / sizeof(those[0]); i++)
-		if (strcmp(those[i], command) == 0)
-			return true;
-	return false;
-}
-
-static int unknown_option(const char *command, const struct option *longs, const char *word)
-{
-	size_t len = strcspn(word, "=");
-	char *name = mem_must_printf("%.*s", (int)len, word);
-	bool is_long = strncmp(name, "--", 2) == 0, ambiguous = false;
-	struct suggest s;
-	int rc;
-
-	suggest_begin(&s, is_long ? name + 2 : "");
-	for (; is_long && longs->name; longs++) {
-		ambiguous |= strncmp(longs->name, name + 2, len - 2) == 0;
-		suggest_try(&s, longs->name);
-	}
-	if (ambiguous)
-		rc = cli_usage(command, "%s fits several options: write it in full", name);
-	else if (s.best)
-		rc = cli_usage(command, "unknown option %s (did you mean --%s?)", name, s.best);
-	else if (takes_words(command))
-		rc = cli_usage(command,
-			       "unknown option %s; if it is a key or a value, put -- before it",
-			       word);
-	else
-		rc = cli_usage(command, "unknown option %s", name);
-	mem_free(name);
-	return rc;
-}
-
-int cli_bad_option(const char *command, char *const *argv, const struct option *longs, int c)
-{
-	const struct option *o = option_of(longs, c == '?' ? optopt : c);
-
-	if (c != '?')
-		return cli_usage(command, "--%s: bad value \"%s\"", o ? o->name : "?",
-				 optarg ? optarg : "");
-	if (o && o->has_arg != no_argument)
-		return cli_usage(command, "option --%s needs a value", o->name);
-	if (o && strncmp(argv[optind - 1], "--", 2) == 0)
-		return cli_usage(command, "option --%s takes no value", o->name);
-	return unknown_option(command, longs, optopt ? word_of(argv, optopt) : argv[optind - 1]);
-}
-
 int cli_confirm(const char *question)
 {
 	char answer[16];
@@ -133,41 +60,6 @@ int cli_unexpected(const char *command, const char *word)
 				 "to give addresses, use --endpoints: paxfs %s --endpoints %s",
 				 command, word);
 	return cli_usage(command, "unexpected argument \"%s\"", word);
-}
-
-int cli_value(const char *command, const char *name, const char *text, const struct parse_rule *r,
-	      uint64_t *out)
-{
-	struct msg m;
-
-	return parse_value(r, name, text, out, &m) ? cli_usage(command, "%s", m.text) : CLI_OK;
-}
-
-int cli_number(const char *command, const char *name, const char *text, uint64_t min, uint64_t max,
-	       uint64_t *out)
-{
-	const struct parse_rule rule = {PARSE_NUMBER, .min = min, .max = max};
-
-	return cli_value(command, name, text, &rule, out);
-}
-
-int cli_timeout(const char *command, const char *text, uint64_t *ns)
-{
-	static const struct parse_rule rule = {PARSE_DURATION, .example = "30s"};
-
-	return cli_value(command, "--timeout", text, &rule, ns);
-}
-
-int cli_output(const char *command, const char *text, bool *json)
-{
-	static const char *const formats[] = {"text", "json", NULL};
-	struct msg m;
-	int format = parse_keyword(formats, "--output", text, &m);
-
-	if (format < 0)
-		return cli_usage(command, "%s", m.text);
-	*json = format == 1;
-	return CLI_OK;
 }
 
 int cli_bad_list(const char *command, const char *name, const char *text, const char *what)
@@ -207,34 +99,6 @@ bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out)
 		return false;
 	*out = v;
 	return true;
-}
-
-void cli_client_options_init(struct cli_client_options *o)
-{
-	*o = (struct cli_client_options){.timeout_ns = 10 * NS_PER_S};
-}
-
-void cli_client_options_release(struct cli_client_options *o)
-{
-	mem_free(o->endpoints);
-	o->endpoints = NULL;
-}
-
-int cli_client_option(const char *command, struct cli_client_options *o, int opt, const char *arg)
-{
-	switch (opt) {
-	case 'e':
-		mem_free(o->endpoints);
-		o->endpoints = mem_must_strdup(arg);
-		return 1;
-	case 't':
-		o->timeout_given = true;
-		return cli_timeout(command, arg, &o->timeout_ns) ? -1 : 1;
-	case 'o':
-		return cli_output(command, arg, &o->json) ? -1 : 1;
-	default:
-		return 0;
-	}
 }
 
 int cli_resolve(const char *list, char **out, struct msg *m)

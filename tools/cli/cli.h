@@ -2,7 +2,6 @@
 #ifndef PAXFS_TOOLS_CLI_CLI_H
 #define PAXFS_TOOLS_CLI_CLI_H
 
-#include <getopt.h>
 #include <stdbool.h>
 
 #include "base/parse.h"
@@ -36,23 +35,10 @@ int cli_exit_code(int err);
 /* Prints "paxfs NAME: text; see paxfs NAME --help" and returns CLI_USAGE. */
 int cli_usage(const char *command, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
-/* The one line for what getopt_long() answered with @c: an option that is unknown, lacks its value or
- * takes none, or (@c is that of an option) a value that is no good. Names the option that was meant, or
- * says how to pass a key or value that begins with a dash. Returns CLI_USAGE. */
-int cli_bad_option(const char *command, char *const *argv, const struct option *longs, int c);
-
 int cli_confirm(const char *question); /* CLI_OK if the user types "yes"; else it says so */
 
 /* The one line for a word that the command does not take. Returns CLI_USAGE. */
 int cli_unexpected(const char *command, const char *word);
-
-/* These take the value @text of the option @name: CLI_OK, or CLI_USAGE after the one line about it. */
-int cli_value(const char *command, const char *name, const char *text, const struct parse_rule *r,
-	      uint64_t *out);
-int cli_number(const char *command, const char *name, const char *text, uint64_t min, uint64_t max,
-	       uint64_t *out);
-int cli_timeout(const char *command, const char *text, uint64_t *ns);
-int cli_output(const char *command, const char *text, bool *json);
 
 /* The one line for a value that is no list of @what. Returns CLI_USAGE. */
 int cli_bad_list(const char *command, const char *name, const char *text, const char *what);
@@ -62,7 +48,7 @@ bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out);
 
 /* Options that every client command takes. */
 struct cli_client_options {
-	char *endpoints; /* owned; NULL: $PAXFS_ENDPOINTS, or the local store's */
+	const char *endpoints; /* borrowed; NULL: $PAXFS_ENDPOINTS, or the local store's */
 	uint64_t timeout_ns;
 	bool noatime; /* the command would write access times as it ends, even in an outage */
 	bool timeout_given;
@@ -74,20 +60,7 @@ struct cli_client_options {
 	bool finishes;	 /* a signal ends its work early, but it has something to put right yet */
 	int interrupted; /* its exit status after a signal; 0: the signal's own */
 };
-#define CLI_CLIENT_OPTIONS                                                                         \
-	{"endpoints", required_argument, NULL, 'e'}, {"timeout", required_argument, NULL, 't'},    \
-		{"output", required_argument, NULL, 'o'}, {"help", no_argument, NULL, 'h'}
-#define CLI_CLIENT_SHORT "e:t:o:h"
-#define CLI_CLIENT_HELP                                                                            \
-	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: $PAXFS_ENDPOINTS,\n"       \
-	"                         ./run/data, the mount you are in, or your only pin)\n"           \
-	"  -t, --timeout TIME     give up after this time (default 10s; 0: never)\n"               \
-	"  -o, --output FORMAT    text (default) or json\n"                                        \
-	"  -h, --help             print this summary\n"
-void cli_client_options_init(struct cli_client_options *o);
-void cli_client_options_release(struct cli_client_options *o);
-/* Handles one of the options above: 1 handled, 0 not one of them, -1 usage error (told). */
-int cli_client_option(const char *command, struct cli_client_options *o, int opt, const char *arg);
+#define CLI_TIMEOUT_NS (10 * NS_PER_S) /* the default of --timeout */
 
 /* What a command's fiber has. */
 struct cli_session {

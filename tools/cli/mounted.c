@@ -400,8 +400,12 @@ void mounted_release(struct mounted_path *p)
 
 void mounted_choose_store(const struct mounted_path *p, struct cli_client_options *o)
 {
-	if (p->source && !o->endpoints)
-		o->endpoints = cli_resolve_list(p->source, &(struct msg){""});
+	static char *chosen;
+
+	if (!p->source || o->endpoints)
+		return;
+	mem_free(chosen);
+	o->endpoints = chosen = cli_resolve_list(p->source, &(struct msg){""});
 }
 
 static int find_anchor(struct fs *fs, const struct mounted_path *p)

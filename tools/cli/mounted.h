@@ -40,7 +40,8 @@ int mounted_resolve_again(struct mounted_path *p);
 /* A checksum of the mounts above, at and below the mount point of @p. It touches none of them. */
 uint32_t mounted_table_sum(const struct mounted_path *p);
 void mounted_release(struct mounted_path *p);
-/* Unless @o has endpoints, gives it those of the mount of @p, if there is one and it names them. */
+/* Unless @o has endpoints, gives it those of the mount of @p, if there is one and it names them.
+ * They last until the next call. */
 void mounted_choose_store(const struct mounted_path *p, struct cli_client_options *o);
 /* Does the key lead to the same place in the store? The kernel keeps the old name of a working
  * directory or a bind mount that another mount has renamed. The role user cannot ask, and passes. */

@@ -41,24 +41,6 @@ bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t 
 	return true;
 }
 
-static int option(const struct steering_command *command, struct steering *s, char **argv, int c)
-{
-	int handled = cli_client_option(argv[0], &s->options, c, optarg);
-
-	s->looks |= c == 'n';
-	s->waits |= c == 'w';
-	s->agreed |= c == 'y';
-	if (handled || c == 'n' || c == 'w' || c == 'y')
-		return handled < 0 ? CLI_USAGE : STEERING_GO_ON;
-	if (c == 'h') {
-		fputs(command->help, stdout);
-		return CLI_OK;
-	}
-	if (c == '?')
-		return cli_bad_option(argv[0], argv, command->longs, c);
-	return command->option(s, c, optarg);
-}
-
 static int with_census(struct cli_session *session, void *ctx)
 {
 	struct reach_way way = cli_way(session);
@@ -78,25 +60,6 @@ static int with_census(struct cli_session *session, void *ctx)
 int steering_run(struct steering *s)
 {
 	return cli_run(&s->options, CLI_NO_CLIENT, with_census, s);
-}
-
-int steering_main(const struct steering_command *command, int argc, char **argv)
-{
-	struct steering s = {0};
-	int c, rc = STEERING_GO_ON;
-
-	cli_client_options_init(&s.options);
-	while (rc == STEERING_GO_ON &&
-	       (c = getopt_long(argc, argv, command->shorts, command->longs, NULL)) != -1)
-		rc = option(command, &s, argv, c);
-	if (command->lists && optind == argc - 1 && parse_is_verb(argv[optind], "ls"))
-		optind++;
-	if (rc == STEERING_GO_ON)
-		rc = command->words(&s, argc - optind, argv + optind);
-	if (rc == STEERING_GO_ON)
-		rc = steering_run(&s);
-	cli_client_options_release(&s.options);
-	return rc;
 }
 
 /* ---- asking and waiting ---- */

@@ -26,15 +26,6 @@ struct steering {
 	uint64_t late_ns; /* --timeout after its start */
 };
 
-struct steering_command {
-	const char *help;
-	const struct option *longs; /* 'n' sets `looks`, 'w' `waits`, 'y' `agreed` */
-	const char *shorts;
-	int (*option)(struct steering *s, int c, const char *arg); /* its others; or NULL */
-	int (*words)(struct steering *s, int count, char **words); /* sets s->run */
-	bool lists; /* without a word; then `ls` does the same */
-};
-int steering_main(const struct steering_command *command, int argc, char **argv);
 int steering_run(struct steering *s); /* calls s->run in a fiber */
 
 /* Appends the node ids of "1,2,3" to @ids. False: it is no such list, or there are more than @max. */

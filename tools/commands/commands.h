@@ -2,10 +2,11 @@
 #ifndef PAXFS_TOOLS_COMMANDS_COMMANDS_H
 #define PAXFS_TOOLS_COMMANDS_COMMANDS_H
 
+#include "tools/cli/options.h"
+
 int cmd_node(int argc, char **argv);
 int cmd_setup(int argc, char **argv); /* and `join` */
-int cmd_init(int argc, char **argv);
-int cmd_create(int argc, char **argv); /* cmd_init.c */
+int cmd_init(int argc, char **argv);  /* and `create` */
 int cmd_access(int argc, char **argv);
 int cmd_local(int argc, char **argv);
 int cmd_mount(int argc, char **argv);

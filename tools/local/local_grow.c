@@ -19,12 +19,13 @@ struct growth {
 static int steer(struct growth *g, int (*run)(struct steering *s))
 {
 	struct steering s = {.run = run, .ctx = g};
+	char *endpoints = local_store_members(&g->run.store);
 	int rc;
 
-	local_store_options(&g->run.store, local_store_members(&g->run.store), &s.options);
+	s.options = local_store_options(&g->run.store, endpoints);
 	s.options.timeout_ns = 60 * NS_PER_S;
 	rc = steering_run(&s);
-	cli_client_options_release(&s.options);
+	mem_free(endpoints);
 	return rc;
 }
 

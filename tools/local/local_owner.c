@@ -27,12 +27,14 @@ static int run_hint(struct cli_session *cs, void *ctx)
 void local_hint_owner(const struct local_store *s)
 {
 	struct cli_client_options o;
+	char *endpoints;
 
 	if (caller_cred().uid == 0)
 		return;
-	local_store_options(s, local_store_endpoints(s), &o);
+	endpoints = local_store_endpoints(s);
+	o = local_store_options(s, endpoints);
 	(void)cli_run(&o, CLI_FS, run_hint, (void *)(uintptr_t)s);
-	cli_client_options_release(&o);
+	mem_free(endpoints);
 }
 
 static int run_chown(struct cli_session *cs, void *ctx)
@@ -54,15 +56,17 @@ static int run_chown(struct cli_session *cs, void *ctx)
 int local_chown(const struct local_args *a)
 {
 	struct cli_client_options o;
+	char *endpoints;
 	struct local_store s;
 	struct msg m = {""};
 	int rc;
 
 	if (local_store_load(&s, a->data, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
-	local_store_options(&s, local_store_endpoints(&s), &o);
+	endpoints = local_store_endpoints(&s);
+	o = local_store_options(&s, endpoints);
 	rc = cli_run(&o, CLI_FS, run_chown, NULL);
-	cli_client_options_release(&o);
+	mem_free(endpoints);
 	local_store_release(&s);
 	return rc;
 }

@@ -44,13 +44,10 @@ char *local_store_token_path(const struct local_store *s, uint32_t id)
 	return mem_must_printf("%s/n%u.token", s->data, id);
 }
 
-void local_store_options(const struct local_store *s, char *endpoints, struct cli_client_options *o)
+struct cli_client_options local_store_options(const struct local_store *s, const char *endpoints)
 {
-	cli_client_options_init(o);
-	o->endpoints = endpoints;
-	o->key_file = "";
-	o->has_runner = true;
-	o->runner = s->owner;
+	return (struct cli_client_options){endpoints, CLI_TIMEOUT_NS, .key_file = "",
+					   .has_runner = true, .runner = s->owner};
 }
 
 bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file)

@@ -39,9 +39,8 @@ char *local_store_token_path(const struct local_store *s, uint32_t id); /* until
 char *local_store_endpoints(const struct local_store *s);
 char *local_store_members(const struct local_store *s); /* those of them that know the cluster */
 
-/* Initialises @o for a command on the store at @endpoints, which it takes over. */
-void local_store_options(const struct local_store *s, char *endpoints,
-			 struct cli_client_options *o);
+/* For a client of the store. The result borrows @endpoints. */
+struct cli_client_options local_store_options(const struct local_store *s, const char *endpoints);
 
 bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file);
 bool local_store_is_marked(const struct local_store *s);	     /* so `init` is over */

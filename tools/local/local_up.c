@@ -281,16 +281,16 @@ static int run_init(struct cli_session *cs, void *ctx)
 static int initialise(struct local_run *u)
 {
 	struct cli_client_options o;
+	char *endpoints;
 	int rc;
 
 	if (u->store.node_count == 1 && !u->store.changed)
 		return CLI_OK;
-	local_store_options(&u->store,
-			    local_store_is_marked(&u->store) ? local_store_members(&u->store)
-							     : local_store_endpoints(&u->store),
-			    &o);
+	endpoints = local_store_is_marked(&u->store) ? local_store_members(&u->store)
+						     : local_store_endpoints(&u->store);
+	o = local_store_options(&u->store, endpoints);
 	rc = cli_run(&o, CLI_NO_CLIENT, run_init, u);
-	cli_client_options_release(&o);
+	mem_free(endpoints);
 	process_catch_signals();
 	return rc;
 }
@@ -377,11 +377,11 @@ static int run_shape(struct cli_session *cs, void *ctx)
 static struct shape shape_of(const struct local_store *s)
 {
 	struct shape shape = {KV_LEVEL, s->groups};
-	struct cli_client_options o;
+	char *endpoints = local_store_members(s);
+	struct cli_client_options o = local_store_options(s, endpoints);
 
-	local_store_options(s, local_store_members(s), &o);
 	(void)cli_run(&o, CLI_NO_CLIENT, run_shape, &shape);
-	cli_client_options_release(&o);
+	mem_free(endpoints);
 	return shape;
 }
 

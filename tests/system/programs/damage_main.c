@@ -315,10 +315,8 @@ int main(int argc, char **argv)
 	d.kind = argv[2];
 	d.path = argc > 3 ? argv[3] : NULL;
 	d.arg = argc > 4 ? argv[4] : "";
-	cli_client_options_init(&d.o);
-	d.o.endpoints = mem_must_strdup(argv[1]);
+	d.o = (struct cli_client_options){argv[1], .timeout_ns = CLI_TIMEOUT_NS};
 	d.o.timeout_ns = 30 * NS_PER_S;
 	rc = cli_run(&d.o, CLI_FS, run, &d);
-	cli_client_options_release(&d.o);
 	return rc;
 }

@@ -212,8 +212,7 @@ int main(int argc, char **argv)
 		fputs("usage: fp_load ENDPOINTS [calm]\n", stderr);
 		return 2;
 	}
-	cli_client_options_init(&o);
-	o.endpoints = mem_must_strdup(argv[1]);
+	o = (struct cli_client_options){argv[1], .timeout_ns = CLI_TIMEOUT_NS};
 	l.calm = argc > 2;
 	return cli_run(&o, CLI_NO_CLIENT, run, &l);
 }

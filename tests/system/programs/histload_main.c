@@ -163,8 +163,7 @@ int main(int argc, char **argv)
 		      stderr);
 		return CLI_USAGE;
 	}
-	cli_client_options_init(&o);
-	o.endpoints = mem_must_strdup(argv[1]);
+	o = (struct cli_client_options){argv[1], .timeout_ns = CLI_TIMEOUT_NS};
 	o.timeout_ns = (argc > 7 ? strtoull(argv[7], NULL, 10) : 5) * NS_PER_S;
 	l.pause_ns = (argc > 8 ? strtoull(argv[8], NULL, 10) : 10) * NS_PER_MS;
 	l.number = (uint32_t)strtoul(argv[3], NULL, 10);
@@ -182,6 +181,5 @@ int main(int argc, char **argv)
 	rc = cli_run(&o, CLI_CLIENT, run, &l);
 	if (fclose(l.file) != 0)
 		rc = CLI_FAILED;
-	cli_client_options_release(&o);
 	return rc;
 }

@@ -86,10 +86,8 @@ int main(int argc, char **argv)
 		fputs("usage: rawwipe ENDPOINTS\n", stderr);
 		return CLI_USAGE;
 	}
-	cli_client_options_init(&o);
-	o.endpoints = mem_must_strdup(argv[1]);
+	o = (struct cli_client_options){argv[1], .timeout_ns = CLI_TIMEOUT_NS};
 	o.timeout_ns = 30 * NS_PER_S;
 	rc = cli_run(&o, CLI_CLIENT, run, NULL);
-	cli_client_options_release(&o);
 	return rc;
 }

@@ -122,10 +122,8 @@ int main(int argc, char **argv)
 		return CLI_USAGE;
 	}
 	a.seconds = strtoull(argv[2], NULL, 10);
-	cli_client_options_init(&o);
-	o.endpoints = mem_must_strdup(argv[1]);
+	o = (struct cli_client_options){argv[1], .timeout_ns = CLI_TIMEOUT_NS};
 	o.timeout_ns = a.seconds * NS_PER_S;
 	rc = cli_run(&o, CLI_CLIENT, run, &a);
-	cli_client_options_release(&o);
 	return rc;
 }

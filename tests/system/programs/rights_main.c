@@ -333,6 +333,6 @@ int main(int argc, char **argv)
 	umask(026);
 	CHECK(setgroups(1, (gid_t[]){TEAM}) == 0 && setegid(ME) == 0);
 	act_as(ME);
-	cli_client_options_init(&o);
+	o = (struct cli_client_options){.timeout_ns = CLI_TIMEOUT_NS};
 	return cli_run(&o, CLI_KEYS, compares ? compare : crowd, NULL);
 }

@@ -156,7 +156,7 @@ static int grant_key_file(struct access_args *a, struct kv_access_request *q)
 
 static int grant_token(struct access_args *a, struct kv_access_request *q)
 {
-	struct net_secret *secret = strpbrk(a->given, "kK") ? NULL : net_secret_random();
+	struct net_secret *secret = a->has_key ? NULL : net_secret_random();
 	char text[KV_TOKEN_SIZE];
 	int rc = CLI_OK;
 
@@ -210,11 +210,11 @@ static const char *wrong_grant(const struct access_args *a)
 		return "give either a name or --keys";
 	if (!a->keys && !kv_access_name_ok(a->words[1]))
 		return "a name has 1 to 63 ASCII characters, no space and no '-' in front";
-	if (role != KV_ROLE_USER && strpbrk(a->given, "ugGSp"))
+	if (role != KV_ROLE_USER && (a->has_ids || !x->root_squash || x->prefix[0]))
 		return "only the role user takes --uid, --gid, --groups, --no-root-squash and --prefix";
 	if (role > KV_ROLE_MOUNT && x->read_only)
 		return "only the roles mount and user take --read-only";
-	if (strpbrk(a->given, "ugG") && (x->uid == KV_NO_UID || x->gid == KV_NO_UID))
+	if (a->has_ids && (x->uid == KV_NO_UID || x->gid == KV_NO_UID))
 		return "give both --uid and --gid";
 	return NULL;
 }

@@ -137,7 +137,8 @@ int access_use(struct access_args *a)
 	if (rc != CLI_OK)
 		return rc;
 	if (!a->options.endpoints)
-		a->options.endpoints = mem_must_strdup(u.token.endpoints);
+		a->options.endpoints =
+			memcpy(a->token_endpoints, u.token.endpoints, sizeof(a->token_endpoints));
 	rc = cli_run(&a->options, CLI_NO_CLIENT, use, &u);
 	kv_token_release(&u.token);
 	return rc;

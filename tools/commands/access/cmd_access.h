@@ -9,13 +9,13 @@ struct access_args {
 	struct cli_client_options options;
 	char **words; /* behind the subcommand */
 	int word_count;
-	char given[32]; /* the letters of the subcommands' own options */
 
 	struct kv_pass pass; /* for `grant` */
 	const char *keys, *make_key, *without, *expect;
 	const char *token_file; /* for `use`, from `paxfs mount`; NULL: standard input */
 	char members[KV_ENDPOINTS_SIZE]; /* with it, `use` may leave the nodes' addresses here */
-	bool agreed;
+	char token_endpoints[KV_ENDPOINTS_SIZE];
+	bool agreed, has_key, has_ids; /* --yes; --key or --keys; --uid, --gid or --groups */
 
 	/* while it runs */
 	int (*run)(struct access_args *a);

@@ -9,13 +9,7 @@
 static const char help[] =
 	"usage: paxfs balance [--off | --on | --replicas N] [--dry-run | --wait]\n\n"
 	"The store spreads leaders and replicas over its nodes, and shards over its\n"
-	"groups. This command shows what it will split, merge or move, and why.\n\n"
-	"      --off              move only what a drain or a repair needs\n"
-	"      --on               balance again, also what `paxfs groups` has pinned\n"
-	"  -r, --replicas N       keep 1, 3 or 5 copies of each group\n"
-	"  -n, --dry-run          change nothing: show what would move\n"
-	"  -y, --yes              do not ask before a group gets fewer copies\n"
-	"  -w, --wait             show progress until nothing is left to move\n" CLI_CLIENT_HELP;
+	"groups. This command shows what it will split, merge or move, and why.\n\n";
 
 struct listing {
 	bool prints;
@@ -195,40 +189,44 @@ static int run(struct steering *s)
 	return rc == CLI_OK ? show(s) : rc;
 }
 
-static int option(struct steering *s, int c, const char *arg)
+/* Only --replicas has a value. */
+static int take_change(const char *command, const char *value, void *to)
 {
-	uint64_t n = c == '1';
+	struct steering *s = to;
+	uint64_t n = 0;
 
 	if (s->changes)
-		return cli_usage("balance", "give only one of --off, --on and --replicas");
-	if (c == 'r' && (!cli_parse_u64(arg, 1, GROUP_REPLICAS_MAX, &n) || n % 2 == 0))
-		return cli_usage("balance", "--replicas must be 1, 3 or 5, not \"%s\"", arg);
+		return cli_usage(command, "give only one of --off, --on and --replicas");
+	if (value && (!cli_parse_u64(value, 1, GROUP_REPLICAS_MAX, &n) || n % 2 == 0))
+		return cli_usage(command, "--replicas must be 1, 3 or 5, not \"%s\"", value);
 	s->changes = true;
-	s->request.op = c == 'r' ? KV_STEER_REPLICAS : KV_STEER_BALANCE;
+	s->request.op = value ? KV_STEER_REPLICAS : KV_STEER_BALANCE;
 	s->request.number = (uint32_t)n;
-	return STEERING_GO_ON;
-}
-
-static int words(struct steering *s, int count, char **word)
-{
-	s->run = run;
-	if (s->looks && s->waits)
-		return cli_usage("balance", "give either --dry-run or --wait");
-	return count ? cli_unexpected("balance", word[0]) : STEERING_GO_ON;
+	return CLI_OK;
 }
 
 int cmd_balance(int argc, char **argv)
 {
-	static const struct option longs[] = {{"off", no_argument, NULL, '0'},
-					      {"on", no_argument, NULL, '1'},
-					      {"replicas", required_argument, NULL, 'r'},
-					      {"dry-run", no_argument, NULL, 'n'},
-					      {"wait", no_argument, NULL, 'w'},
-					      {"yes", no_argument, NULL, 'y'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	static const struct steering_command command = {
-		help, longs, "r:nwy" CLI_CLIENT_SHORT, option, words, .lists = false};
+	struct steering s = {.run = run};
+	bool on = false;
+	const struct cli_option options[] = {
+		{"--off", "move only what a drain or a repair needs", .take = take_change,
+		 .to = &s},
+		{"--on", "balance again, also what `paxfs groups` has pinned", .set = &on,
+		 .take = take_change, .to = &s},
+		{"-r, --replicas N", "keep 1, 3 or 5 copies of each group", .take = take_change,
+		 .to = &s, .offers = "1 3 5"},
+		{"-n, --dry-run", "change nothing: show what would move", .set = &s.looks},
+		{"-y, --yes", "do not ask before a group gets fewer copies", .set = &s.agreed},
+		{"-w, --wait", "show progress until nothing is left to move", .set = &s.waits},
+		{0}};
+	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX};
 
-	return steering_main(&command, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (on)
+		s.request.number = 1;
+	if (s.looks && s.waits)
+		return cli_usage("balance", "give either --dry-run or --wait");
+	return l.count ? cli_unexpected("balance", l.words[0]) : steering_run(&s);
 }

@@ -20,9 +20,7 @@ static const char help[] =
 	"  lead     makes the member NODE the leader of group ID\n"
 	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n\n"
 	"`lead` and `members` wait for the result. They pin it: the balancer leaves it\n"
-	"alone until `paxfs balance --on`.\n\n"
-	"  -w, --wait             show progress until the drained group is empty\n"
-	"  -y, --yes              do not ask before a group gets fewer copies\n" CLI_CLIENT_HELP;
+	"alone until `paxfs balance --on`.\n\n";
 
 /* ---- the list ---- */
 
@@ -295,12 +293,15 @@ static int words(struct steering *s, int count, char **word)
 
 int cmd_groups(int argc, char **argv)
 {
-	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'},
-					      {"yes", no_argument, NULL, 'y'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	static const struct steering_command command = {
-		help, longs, "wy" CLI_CLIENT_SHORT, NULL, words, .lists = true};
+	struct steering s = {0};
+	const struct cli_option options[] = {
+		{"-w, --wait", "show progress until the drained group is empty", .set = &s.waits},
+		{"-y, --yes", "do not ask before a group gets fewer copies", .set = &s.agreed},
+		{0}};
+	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
+			     .lists = true};
 
-	return steering_main(&command, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	return words(&s, l.count, l.words) == STEERING_GO_ON ? steering_run(&s) : CLI_USAGE;
 }

@@ -17,8 +17,7 @@ static const char help[] =
 	"  drain    moves all replicas off a running node\n"
 	"  replace  gives a dead node up now: other nodes get copies of its groups\n"
 	"  resume   ends a drain or a replacement; the node gets its share again\n"
-	"  forget   removes a node that holds nothing from the list, for good\n\n"
-	"  -w, --wait             show progress until the node holds nothing\n" CLI_CLIENT_HELP;
+	"  forget   removes a node that holds nothing from the list, for good\n\n";
 
 /* ---- the list ---- */
 
@@ -178,9 +177,13 @@ static int words(struct steering *s, int count, char **word)
 
 int cmd_nodes(int argc, char **argv)
 {
-	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'}, CLI_CLIENT_OPTIONS, {0}};
-	static const struct steering_command command = {
-		help, longs, "w" CLI_CLIENT_SHORT, NULL, words, .lists = true};
+	struct steering s = {0};
+	const struct cli_option options[] = {
+		{"-w, --wait", "show progress until the node holds nothing", .set = &s.waits}, {0}};
+	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
+			     .lists = true};
 
-	return steering_main(&command, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	return words(&s, l.count, l.words) == STEERING_GO_ON ? steering_run(&s) : CLI_USAGE;
 }

@@ -3,7 +3,6 @@
 
 #include "base/address_list.h"
 #include "base/err.h"
-#include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/output/rescue_text.h"
 
@@ -11,12 +10,7 @@ static const char help[] =
 	"usage: paxfs rescue --dead ID,ID [--empty GROUP,GROUP] [--dry-run | --yes]\n\n"
 	"Makes a store serve again when most members of a group are lost for good. It\n"
 	"LOSES the changes that only the dead nodes have; it shows how much, and asks.\n"
-	"All other nodes must run. If it is interrupted, run it again.\n\n"
-	"  -d, --dead ID,ID       the nodes to give up; they can never come back.\n"
-	"                         \"none\" ends a salvage without giving up a node\n"
-	"  -E, --empty GROUP,...  start these groups empty if no survivor has a copy\n"
-	"  -n, --dry-run          only show what may be lost\n"
-	"  -y, --yes              do not ask\n" CLI_CLIENT_HELP;
+	"All other nodes must run. If it is interrupted, run it again.\n\n";
 
 struct rescue_args {
 	struct cli_client_options o;
@@ -123,56 +117,49 @@ static int run(struct cli_session *s, void *ctx)
 	return rc;
 }
 
-/* -1: go on; else the exit code. */
-static int parse_ids(const char *name, const char *what, uint64_t min, struct kv_id_set *out)
+static bool parse_ids(const char *list, uint64_t min, struct kv_id_set *out)
 {
 	char word[ADDRESS_SIZE_MAX];
-	const char *rest = optarg;
+	const char *rest = list;
 	bool ok = false;
 	uint64_t id;
 
 	while (address_list_next(&rest, word) && (ok = cli_parse_u64(word, min, NODES_MAX - 1, &id)))
 		out->has[id] = true;
-	return ok && !parse_list_has_gap(optarg) ? -1 : cli_bad_list("rescue", name, optarg, what);
+	return ok && !parse_list_has_gap(list);
+}
+
+static int take_dead(const char *command, const char *value, void *to)
+{
+	if (parse_is(value, "none") || parse_ids(value, 1, to))
+		return CLI_OK;
+	return cli_bad_list(command, "--dead", value, "node ids");
+}
+
+static int take_empty(const char *command, const char *value, void *to)
+{
+	return parse_ids(value, 0, to) ? CLI_OK
+				       : cli_bad_list(command, "--empty", value, "group numbers");
 }
 
 int cmd_rescue(int argc, char **argv)
 {
-	static const struct option longs[] = {{"dead", required_argument, NULL, 'd'},
-					      {"empty", required_argument, NULL, 'E'},
-					      {"dry-run", no_argument, NULL, 'n'},
-					      {"yes", no_argument, NULL, 'y'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
 	struct rescue_args a = {.yes = false};
-	int c, rc = -1;
+	const struct cli_option options[] = {
+		{"-d, --dead ID,ID",
+		 "the nodes to give up; they can never come back.\n"
+		 "\"none\" ends a salvage without giving up a node",
+		 .set = &a.has_dead, .take = take_dead, .to = &a.cfg.dead},
+		{"-E, --empty GROUP,...", "start these groups empty if no survivor has a copy",
+		 .take = take_empty, .to = &a.cfg.empty},
+		{"-n, --dry-run", "only show what may be lost", .set = &a.dry_run},
+		{"-y, --yes", "do not ask", .set = &a.yes},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o};
 
-	cli_client_options_init(&a.o);
-	while (rc < 0 && (c = getopt_long(argc, argv, "d:E:ny" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("rescue", &a.o, c, optarg);
-
-		a.has_dead |= c == 'd';
-		a.dry_run |= c == 'n';
-		a.yes |= c == 'y';
-		if (c == 'h')
-			rc = fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		else if (handled < 0)
-			rc = CLI_USAGE;
-		else if (c == 'd')
-			rc = parse_is(optarg, "none")
-				     ? -1
-				     : parse_ids("--dead", "node ids", 1, &a.cfg.dead);
-		else if (c == 'E')
-			rc = parse_ids("--empty", "group numbers", 0, &a.cfg.empty);
-		else if (!handled && c != 'n' && c != 'y')
-			rc = cli_bad_option("rescue", argv, longs, c);
-	}
-	if (rc < 0 && optind < argc)
-		rc = cli_unexpected("rescue", argv[optind]);
-	if (rc < 0 && !a.has_dead)
-		rc = cli_usage("rescue", "name the lost nodes with --dead");
-	if (rc < 0)
-		rc = cli_run(&a.o, CLI_NO_CLIENT, run, &a);
-	cli_client_options_release(&a.o);
-	return rc;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (!a.has_dead)
+		return cli_usage("rescue", "name the lost nodes with --dead");
+	return cli_run(&a.o, CLI_NO_CLIENT, run, &a);
 }

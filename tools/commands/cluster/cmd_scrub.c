@@ -15,10 +15,9 @@ static const char help[] =
 	"usage: paxfs scrub [--wait | --status]\n\n"
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
-	"If a scrub is running already, this command starts no other.\n\n"
-	"  -w, --wait             show the progress, and then the findings\n"
-	"      --status           start nothing; show the running or the last scrub\n" CLI_CLIENT_HELP
-	"\nWith --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
+	"If a scrub is running already, this command starts no other.\n\n";
+static const char epilog[] =
+	"With --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
 	"not checked.\n";
 
 struct scrubbed { /* a group */
@@ -287,22 +286,19 @@ static int run(struct steering *s)
 	return rc;
 }
 
-static int words(struct steering *s, int count, char **word)
-{
-	s->run = run;
-	if (s->looks && s->waits)
-		return cli_usage("scrub", "give either --wait or --status");
-	return count ? cli_unexpected("scrub", word[0]) : STEERING_GO_ON;
-}
-
 int cmd_scrub(int argc, char **argv)
 {
-	static const struct option longs[] = {{"wait", no_argument, NULL, 'w'},
-					      {"status", no_argument, NULL, 'n'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	static const struct steering_command command = {
-		help, longs, "w" CLI_CLIENT_SHORT, NULL, words, .lists = false};
+	struct steering s = {.run = run};
+	const struct cli_option options[] = {
+		{"-w, --wait", "show the progress, and then the findings", .set = &s.waits},
+		{"--status", "start nothing; show the running or the last scrub", .set = &s.looks},
+		{0}};
+	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
+			     .epilog = epilog};
 
-	return steering_main(&command, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (s.looks && s.waits)
+		return cli_usage("scrub", "give either --wait or --status");
+	return l.count ? cli_unexpected("scrub", l.words[0]) : steering_run(&s);
 }

@@ -18,9 +18,7 @@ static const char help[] =
 	"balancer splits, merges and moves shards by itself, unless it is off.\n\n"
 	"  split  cuts a shard in two, at the median of its load or size\n"
 	"  merge  joins two neighbours; if their groups differ, one shard moves first\n"
-	"  move   gives a shard to GROUP; its present group undoes a move\n\n"
-	"      --at PLACE         the first place of the upper part\n"
-	"  -w, --wait             show progress until the move has ended\n" CLI_CLIENT_HELP;
+	"  move   gives a shard to GROUP; its present group undoes a move\n\n";
 
 struct change {
 	uint32_t ids[2];
@@ -259,14 +257,12 @@ static bool parse_place(const char *text, uint32_t *out)
 	return true;
 }
 
-static int option(struct steering *s, int c, const char *arg)
+static int take_place(const char *command, const char *value, void *to)
 {
-	(void)c;
-	s->changes = true;
-	if (parse_place(arg, &s->request.number))
-		return STEERING_GO_ON;
-	return cli_usage("shards", "--at takes a place of four hex digits, like 1a00, not \"%s\"",
-			 arg);
+	if (parse_place(value, to))
+		return CLI_OK;
+	return cli_usage(command, "--at takes a place of four hex digits, like 1a00, not \"%s\"",
+			 value);
 }
 
 static int parse_change(struct steering *s, struct change *x, int count, char **word)
@@ -313,12 +309,16 @@ static int words(struct steering *s, int count, char **word)
 
 int cmd_shards(int argc, char **argv)
 {
-	static const struct option longs[] = {{"at", required_argument, NULL, 'a'},
-					      {"wait", no_argument, NULL, 'w'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	static const struct steering_command command = {
-		help, longs, "w" CLI_CLIENT_SHORT, option, words, .lists = true};
+	struct steering s = {0};
+	const struct cli_option options[] = {
+		{"--at PLACE", "the first place of the upper part", .set = &s.changes,
+		 .take = take_place, .to = &s.request.number},
+		{"-w, --wait", "show progress until the move has ended", .set = &s.waits},
+		{0}};
+	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
+			     .lists = true};
 
-	return steering_main(&command, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	return words(&s, l.count, l.words) == STEERING_GO_ON ? steering_run(&s) : CLI_USAGE;
 }

@@ -7,11 +7,7 @@
 static const char help[] =
 	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
 	"Shows which version each node runs, and what holds the next level back. Restart\n"
-	"the nodes with the new program one by one. Until --finish they may go back.\n\n"
-	"      --check            exit with status 1 if a node holds the next level back\n"
-	"      --finish           put the new level in force. Then the store has all\n"
-	"                         features, and older programs refuse its directories\n"
-	"      --without ID       skip this dead node; or several: 2,5\n" CLI_CLIENT_HELP;
+	"the nodes with the new program one by one. Until --finish they may go back.\n\n";
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
 {
@@ -116,35 +112,33 @@ static int run(struct steering *s)
 	return s->looks && !ready ? CLI_FAILED : rc;
 }
 
-static int option(struct steering *s, int c, const char *arg)
+static int take_without(const char *command, const char *value, void *to)
 {
-	struct kv_steer *q = &s->request;
+	struct kv_steer *q = to;
 
-	s->changes |= c == 'F';
-	if (c == 'W' && !steering_parse_ids(arg, KV_WITHOUT_MAX, q->without, &q->without_count))
-		return cli_bad_list("upgrade", "--without", arg, "node ids");
-	return STEERING_GO_ON;
-}
-
-static int words(struct steering *s, int count, char **word)
-{
-	s->run = run;
-	s->request.op = KV_STEER_FINISH;
-	s->request.number = KV_LEVEL;
-	if (s->looks && s->changes)
-		return cli_usage("upgrade", "give either --check or --finish");
-	return count ? cli_unexpected("upgrade", word[0]) : STEERING_GO_ON;
+	if (!steering_parse_ids(value, KV_WITHOUT_MAX, q->without, &q->without_count))
+		return cli_bad_list(command, "--without", value, "node ids");
+	return CLI_OK;
 }
 
 int cmd_upgrade(int argc, char **argv)
 {
-	static const struct option longs[] = {{"check", no_argument, NULL, 'n'},
-					      {"finish", no_argument, NULL, 'F'},
-					      {"without", required_argument, NULL, 'W'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	static const struct steering_command command = {
-		help, longs, CLI_CLIENT_SHORT, option, words, .lists = false};
+	struct steering s = {.run = run, .request = {.op = KV_STEER_FINISH, .number = KV_LEVEL}};
+	const struct cli_option options[] = {
+		{"--check", "exit with status 1 if a node holds the next level back",
+		 .set = &s.looks},
+		{"--finish",
+		 "put the new level in force. Then the store has all\n"
+		 "features, and older programs refuse its directories",
+		 .set = &s.changes},
+		{"--without ID", "skip this dead node; or several: 2,5", .take = take_without,
+		 .to = &s.request},
+		{0}};
+	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX};
 
-	return steering_main(&command, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (s.looks && s.changes)
+		return cli_usage("upgrade", "give either --check or --finish");
+	return l.count ? cli_unexpected("upgrade", l.words[0]) : steering_run(&s);
 }

@@ -13,23 +13,12 @@ static const char help_create[] =
 	"usage: paxfs create --endpoints A,B,C [--groups N] [--replicas N]\n\n"
 	"Makes the running nodes at A,B,C into a closed cluster with an empty file\n"
 	"system, and you its admin. It prints the keys that the nodes have logged.\n"
-	"A second run completes an interrupted one and changes nothing else.\n\n"
-	"      --expect KEYS      fail unless each node has one of these keys\n";
+	"A second run completes an interrupted one and changes nothing else.\n\n";
 static const char help_init[] =
 	"usage: paxfs init --endpoints A,B,C [--groups N] [--replicas N]\n\n"
 	"Makes the running nodes at A,B,C into a cluster with an empty file system, open\n"
 	"to all who reach its ports; `paxfs create` makes a closed one. A second run\n"
 	"completes an interrupted one and changes nothing else.\n\n";
-static const char help_options[] =
-	"  -g, --groups N         data groups to begin with (default 16); the balancer\n"
-	"                         adds more when it needs them\n"
-	"  -r, --replicas N       copies of each group: 1, 3 or 5 (default 3, or 1 if\n"
-	"                         there are fewer than three nodes)\n"
-	"      --owner UID:GID    owner of the file system's top directory (default: you)\n"
-	"  -e, --endpoints A,B,C  addresses of all first nodes; more may join later\n"
-	"  -t, --timeout TIME     give up after this time (default 30s; 0: never)\n"
-	"  -o, --output FORMAT    text (default) or json\n"
-	"  -h, --help             print this summary\n";
 
 struct init_args {
 	struct cluster_init_options options;
@@ -141,77 +130,42 @@ static int run(struct cli_session *s, void *ctx)
 	return rc;
 }
 
-static const struct option longs_create[] = {{"expect", required_argument, NULL, 'x'},
-					     {"groups", required_argument, NULL, 'g'},
-					     {"replicas", required_argument, NULL, 'r'},
-					     {"owner", required_argument, NULL, 'O'},
-					     CLI_CLIENT_OPTIONS,
-					     {0}};
-
-static int make_cluster(int argc, char **argv, bool closed)
-{
-	const struct option *longs = closed ? longs_create : longs_create + 1;
-	struct cli_client_options o;
-	struct init_args a = {.options = {.groups = CLUSTER_GROUPS_DEFAULT,
-					  .closed = closed,
-					  .owner = {.uid = geteuid(), .gid = getegid()}}};
-	uint64_t n;
-	int c, rc = CLI_USAGE;
-
-	cli_client_options_init(&o);
-	o.timeout_ns = 30 * NS_PER_S;
-	while ((c = getopt_long(argc, argv, "g:r:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option(argv[0], &o, c, optarg);
-
-		if (handled < 0)
-			goto out;
-		if (handled)
-			continue;
-		if (c == 'h') {
-			printf("%s%s", closed ? help_create : help_init, help_options);
-			rc = CLI_OK;
-			goto out;
-		} else if (c == 'g') {
-			if (cli_number(argv[0], "--groups", optarg, 1, GROUPS_MAX - 1, &n))
-				goto out;
-			a.groups = a.options.groups = (uint32_t)n;
-		} else if (c == 'r') {
-			if (cli_number(argv[0], "--replicas", optarg, 1, GROUP_REPLICAS_MAX, &n))
-				goto out;
-			a.replicas = a.options.replicas = (uint32_t)n;
-		} else if (c == 'x') {
-			a.expect = optarg;
-		} else if (c == 'O') {
-			if (caller_take_owner(argv[0], optarg, &a.options.owner))
-				goto out;
-		} else {
-			rc = cli_bad_option(argv[0], argv, longs, c);
-			goto out;
-		}
-	}
-	if (optind < argc) {
-		rc = cli_usage(argv[0], "unexpected argument \"%s\"", argv[optind]);
-		goto out;
-	}
-	if (!o.endpoints) {
-		rc = cli_usage(argv[0], "give the addresses of all nodes with --endpoints");
-		goto out;
-	}
-	if (a.options.replicas == 0)
-		a.options.replicas = count_items(o.endpoints) >= 3 ? 3 : 1;
-	a.options.timeout_ns = o.timeout_ns ? o.timeout_ns : 3600 * NS_PER_S;
-	rc = cli_run(&o, CLI_NO_CLIENT, run, &a);
-out:
-	cli_client_options_release(&o);
-	return rc;
-}
-
 int cmd_init(int argc, char **argv)
 {
-	return make_cluster(argc, argv, false);
-}
+	bool closed = strcmp(argv[0], "create") == 0;
+	struct cli_client_options o = {.timeout_ns = 30 * NS_PER_S};
+	struct init_args a = {
+		.options = {.closed = closed, .owner = {.uid = geteuid(), .gid = getegid()}}};
+	const struct cli_option options[] = {
+		{"--expect KEYS", "fail unless each node has one of these keys", .text = &a.expect,
+		 .commands = "create"},
+		{"-g, --groups N",
+		 "data groups to begin with (default 16); the balancer\n"
+		 "adds more when it needs them",
+		 .u32 = &a.groups, .rule = {.min = 1, .max = GROUPS_MAX - 1}},
+		{"-r, --replicas N",
+		 "copies of each group: 1, 3 or 5 (default 3, or 1 if\n"
+		 "there are fewer than three nodes)",
+		 .u32 = &a.replicas, .rule = {.min = 1, .max = GROUP_REPLICAS_MAX},
+		 .offers = "1 3 5"},
+		{"--owner UID:GID", "owner of the file system's top directory (default: you)",
+		 .take = caller_take_owner, .to = &a.options.owner},
+		{"-e, --endpoints A,B,C", "addresses of all first nodes; more may join later",
+		 .text = &o.endpoints},
+		{CLI_TIMEOUT("give up after this time (default 30s; 0: never)", &o.timeout_ns),
+		 .set = &o.timeout_given},
+		{0}};
+	struct cli_line l = {closed ? help_create : help_init, options, .client = &o,
+			     .words_max = INT_MAX};
 
-int cmd_create(int argc, char **argv)
-{
-	return make_cluster(argc, argv, true);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (l.count)
+		return cli_usage(argv[0], "unexpected argument \"%s\"", l.words[0]);
+	if (!o.endpoints)
+		return cli_usage(argv[0], "give the addresses of all nodes with --endpoints");
+	a.options.groups = a.groups ? a.groups : CLUSTER_GROUPS_DEFAULT;
+	a.options.replicas = a.replicas ? a.replicas : count_items(o.endpoints) >= 3 ? 3 : 1;
+	a.options.timeout_ns = o.timeout_ns ? o.timeout_ns : 3600 * NS_PER_S;
+	return cli_run(&o, CLI_NO_CLIENT, run, &a);
 }

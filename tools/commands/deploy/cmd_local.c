@@ -28,18 +28,7 @@ static const char help[] =
 	"          on; without a terminal it gives them 10 seconds to finish.\n"
 	"  status  lists the store's processes; in JSON also where they serve metrics.\n"
 	"  chown   makes the store's top directory yours. In stores made by version 0.1.0\n"
-	"          it belongs to root.\n\n"
-	"  -n, --nodes N        number of servers, 1 to 31 (default 3)\n"
-	"  -g, --groups G       data groups to begin with (default 16)\n"
-	"  -d, --data DIR       where the servers keep their data (default ./run/data)\n"
-	"  -m, --mount MNT      mount the store on this directory; later runs mount it\n"
-	"                       there again without this option (default for a new store\n"
-	"                       without --data: ./run/mnt)\n"
-	"      --mount-options O  options of that mount, see mount.paxfs(8); later runs\n"
-	"                       keep them, and `defaults` clears them\n"
-	"  -f, --force          with `down`: neither ask nor wait\n"
-	"  -o, --output FORMAT  with `status`: text (default) or json\n"
-	"  -h, --help           print this summary\n";
+	"          it belongs to root.\n\n";
 
 static json_t *process_json(const struct local_store *s, uint32_t id, const char *address,
 			    uint16_t port)
@@ -141,60 +130,47 @@ static int status(const struct local_args *a)
 	return rc;
 }
 
-static int parse(int argc, char **argv, struct local_args *a)
+static int check_options(const char *command, const char *value, void *to)
 {
-	static const struct option longs[] = {{"nodes", required_argument, NULL, 'n'},
-					      {"groups", required_argument, NULL, 'g'},
-					      {"data", required_argument, NULL, 'd'},
-					      {"mount", required_argument, NULL, 'm'},
-					      {"force", no_argument, NULL, 'f'},
-					      {"output", required_argument, NULL, 'o'},
-					      {"mount-options", required_argument, NULL, 'O'},
-					      {"help", no_argument, NULL, 'h'},
-					      {0}};
 	struct msg m = {""};
-	int c, rc = CLI_OK;
 
-	while (!rc && (c = getopt_long(argc, argv, "n:g:d:m:fo:h", longs, NULL)) != -1) {
-		if (c == 'h') {
-			fputs(help, stdout);
-			return 1 + CLI_OK;
-		} else if (c == 'd') {
-			a->data = optarg;
-			a->default_mount = NULL;
-		} else if (c == 'm') {
-			a->mount = optarg;
-		} else if (c == 'O') {
-			a->mount_options = optarg;
-			if (local_check_options(optarg, &m) != 0)
-				rc = cli_usage("local", "%s", m.text);
-		} else if (c == 'f') {
-			a->force = true;
-		} else if (c == 'o') {
-			rc = cli_output("local", optarg, &a->json);
-		} else if (c == 'n') {
-			rc = cli_number("local", "--nodes", optarg, 1, LOCAL_NODES_MAX, &a->nodes);
-		} else if (c == 'g') {
-			rc = cli_number("local", "--groups", optarg, 1, GROUPS_MAX - 1, &a->groups);
-		} else {
-			return 1 + cli_bad_option("local", argv, longs, c);
-		}
-	}
-	return rc ? 1 + rc : 0;
+	(void)to;
+	return local_check_options(value, &m) ? cli_usage(command, "%s", m.text) : CLI_OK;
 }
 
 int cmd_local(int argc, char **argv)
 {
-	struct local_args a = {.data = CLI_LOCAL_DATA, .default_mount = "run/mnt"};
+	struct local_args a = {.data = CLI_LOCAL_DATA};
+	bool has_data = false;
+	const struct cli_option options[] = {
+		{"-n, --nodes N", "number of servers, 1 to 31 (default 3)", .u64 = &a.nodes,
+		 .rule = {.min = 1, .max = LOCAL_NODES_MAX}},
+		{"-g, --groups G", "data groups to begin with (default 16)", .u64 = &a.groups,
+		 .rule = {.min = 1, .max = GROUPS_MAX - 1}},
+		{"-d, --data DIR", "where the servers keep their data (default ./run/data)",
+		 .set = &has_data, .text = &a.data, .offers = "@dirs"},
+		{"-m, --mount MNT",
+		 "mount the store on this directory; later runs mount it\n"
+		 "there again without this option (default for a new store\n"
+		 "without --data: ./run/mnt)",
+		 .text = &a.mount, .offers = "@dirs"},
+		{"--mount-options O",
+		 "options of that mount, see mount.paxfs(8); later runs\n"
+		 "keep them, and `defaults` clears them",
+		 .text = &a.mount_options, .take = check_options, .offers = "@mount"},
+		{"-f, --force", "with `down`: neither ask nor wait", .set = &a.force},
+		{CLI_OUTPUT("with `status`: ", &a.json)},
+		{0}};
+	struct cli_line l = {help, options, .column = 23, .words_max = INT_MAX};
 	const char *word;
-	int rc = parse(argc, argv, &a);
 
-	if (rc)
-		return rc - 1;
-	if (optind + 1 != argc)
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	a.default_mount = has_data ? NULL : "run/mnt";
+	if (l.count != 1)
 		return cli_usage("local",
 				 "the first argument must be up, down, grow, status or chown");
-	word = argv[optind];
+	word = l.words[0];
 	if (a.force && !parse_is(word, "down"))
 		return cli_usage("local", "--force works only with `down`");
 	if (a.mount_options && !parse_is(word, "up"))

@@ -41,47 +41,7 @@ static const char help[] =
 	"       paxfs node --join ANY --data DIR [OPTIONS]\n\n"
 	"Runs one server in the foreground. SIGTERM and SIGINT stop it cleanly: it first\n"
 	"hands its leaderships to other nodes. The first form is for the nodes of\n"
-	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n\n"
-	"  -i, --id N             the node's number in the cluster, 1 to 1023\n"
-	"  -l, --listen ADDRESS   HOST (port 7400), HOST:PORT or unix:/PATH; port 0 is\n"
-	"                         the one that the cluster knows, or else any free one\n"
-	"                         (default: port 0 of the interface that leads to --join)\n"
-	"  -a, --advertise ADDR   where others reach the node (default: where it listens)\n"
-	"  -d, --data DIR         data directory, created if it is missing\n"
-	"  -j, --join A,B,C       addresses of other nodes\n"
-	"      --token-file FILE  a token from `paxfs access grant`, to enter a closed\n"
-	"                         store; later starts do not need it\n"
-	"      --store-owner UID  make the store local: only root, this user and the\n"
-	"                         node's own user have all rights\n"
-	"      --machine NAME     the machine of this node (default: its IP address);\n"
-	"                         the copies of a group avoid sharing one\n"
-	"      --label KEY=VALUE  nodes with the same label (rack=a) may fail together,\n"
-	"                         so the copies of a group avoid sharing one\n"
-	"      --dead-after TIME  replace a node that is silent so long (default 10m)\n"
-	"      --move-rate SIZE   bytes a second at which this node fetches groups that\n"
-	"                         move to it, and sends shards (default 16M; 0: no limit)\n"
-	"      --scrub-interval TIME\n"
-	"                         scrub the groups that this node leads so often\n"
-	"                         (default 7d; 0: only on request)\n"
-	"      --scrub-rate SIZE  bytes a second that this node reads for scrubs\n"
-	"                         (default 32M; 0: no limit)\n"
-	"  -m, --memory SIZE      memory for caches and write buffers (default 96M)\n"
-	"  -L, --log FILE         append log lines to FILE instead of standard error;\n"
-	"                         SIGHUP reopens it\n"
-	"  -v, --verbose          log debug messages, too\n"
-	"      --metrics ADDRESS  serve metrics and the console by HTTP at HOST:PORT\n"
-	"      --slow TIME        keep and log calls that take so long (default 1s)\n"
-	"      --no-leases        confirm each read with a majority; lease out nothing\n"
-	"      --max-grants N     files that all mounts together may lease from this node\n"
-	"                         (default 1000000)\n"
-	"      --ready-fd FD      write the address and a newline to FD once the node\n"
-	"                         listens and has an id\n"
-	"      --bootstrap N      make a new node a cluster of one, with N data groups\n"
-	"      --owner UID:GID    with --bootstrap: owner of the top directory (default:\n"
-	"                         you)\n"
-	"      --mount DIR        also mount the store on DIR, from the same process\n"
-	"      --mount-options O  options of that mount; see mount.paxfs(8)\n"
-	"  -h, --help             print this summary\n";
+	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n\n";
 
 struct node_args {
 	struct kv_node_config cfg;
@@ -94,6 +54,7 @@ struct node_args {
 	uint32_t bootstrap_groups;
 	struct fs_cred owner; /* of what bootstrap makes */
 	const char *mountpoint, *mount_options;
+	bool verbose;
 };
 
 struct node_run {
@@ -410,154 +371,139 @@ static int start(struct node_run *r)
 	return err ? cli_error(CLI_FAILED, "%s", err_text(err)) : CLI_OK;
 }
 
-static bool is_label(const char *text)
-{
-	const char *equals = strchr(text, '=');
+/* ---- the command line ---- */
 
-	return kv_is_plain_name(text) && equals && equals != text && equals[1];
+static int take_label(const char *command, const char *value, void *to)
+{
+	const char **label = to, *equals = strchr(value, '=');
+
+	if (*label || !kv_is_plain_name(value) || !equals || equals == value || !equals[1])
+		return cli_usage(command, "give one --label like rack=a, of at most %u characters",
+				 KV_LABEL_SIZE - 1);
+	*label = value;
+	return CLI_OK;
 }
 
-static int take_value(int c, const char *arg, struct node_args *a)
+static int take_machine(const char *command, const char *value, void *to)
 {
-	static const struct parse_rule memory = {PARSE_SIZE, 16 << 20, .example = "1G"};
-	static const struct parse_rule rate = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true};
-	static const struct parse_rule dead = {PARSE_DURATION, NS_PER_S, .example = "10m"};
-	static const struct parse_rule scrub = {PARSE_DURATION, NS_PER_S, 0, "7d", .or_zero = true};
-	static const struct parse_rule slow = {PARSE_DURATION, 0, 86400 * NS_PER_S, .example = "500ms"};
-	uint64_t n = 0;
-	int rc;
+	const char **machine = to;
 
-	switch (c) {
-	case 'm': return cli_value("node", "--memory", arg, &memory, &a->cfg.memory_bytes);
-	case 'V': return cli_value("node", "--move-rate", arg, &rate, &a->cfg.move_rate);
-	case 'D': return cli_value("node", "--dead-after", arg, &dead, &a->cfg.dead_after_ns);
-	case 'I': return cli_value("node", "--scrub-interval", arg, &scrub, &a->cfg.scrub_interval_ns);
-	case 'U': return cli_value("node", "--scrub-rate", arg, &rate, &a->cfg.scrub_rate);
-	case 'y': return cli_value("node", "--slow", arg, &slow, &a->slow_ns);
-	case 'G': return cli_number("node", "--max-grants", arg, 0, UINT32_MAX, &a->cfg.grants_max);
-	case 'i':
-		rc = cli_number("node", "--id", arg, 1, NODES_MAX - 1, &n);
-		a->cfg.id = (uint32_t)n;
-		return rc;
-	case 'A':
-		if (a->cfg.label || !is_label(arg))
-			return cli_usage("node",
-					 "give one --label like rack=a, of at most %u characters",
-					 KV_LABEL_SIZE - 1);
-		a->cfg.label = arg;
-		return 0;
-	case 'H':
-		if (a->cfg.machine || !kv_is_plain_name(arg))
-			return cli_usage("node",
-					 "give one --machine like host1, of at most %u characters",
-					 KV_LABEL_SIZE - 1);
-		a->cfg.machine = arg;
-		return 0;
-	case 'R':
-		rc = cli_number("node", "--ready-fd", arg, 0, 65535, &n);
-		a->ready_fd = (int)n;
-		return rc;
-	default:
-		rc = cli_number("node", "--bootstrap", arg, 1, GROUPS_MAX - 1, &n);
-		a->bootstrap_groups = (uint32_t)n;
-		return rc;
-	}
+	if (*machine || !kv_is_plain_name(value))
+		return cli_usage(command, "give one --machine like host1, of at most %u characters",
+				 KV_LABEL_SIZE - 1);
+	*machine = value;
+	return CLI_OK;
 }
 
-static int parse_owner(int c, const char *arg, struct node_args *a)
+static int take_store_owner(const char *command, const char *value, void *to)
 {
-	if (c == 'W')
-		return caller_take_owner("node", arg, &a->owner);
-	a->cfg.has_owner = true;
-	return caller_take_user("node", "--store-owner", arg, &a->cfg.owner, NULL);
+	return caller_take_user(command, "--store-owner", value, to, NULL);
 }
 
-static const struct option longs[] = {{"id", required_argument, NULL, 'i'},
-				      {"listen", required_argument, NULL, 'l'},
-				      {"advertise", required_argument, NULL, 'a'},
-				      {"data", required_argument, NULL, 'd'},
-				      {"join", required_argument, NULL, 'j'},
-				      {"token-file", required_argument, NULL, 'T'},
-				      {"label", required_argument, NULL, 'A'},
-				      {"machine", required_argument, NULL, 'H'},
-				      {"dead-after", required_argument, NULL, 'D'},
-				      {"move-rate", required_argument, NULL, 'V'},
-				      {"scrub-interval", required_argument, NULL, 'I'},
-				      {"scrub-rate", required_argument, NULL, 'U'},
-				      {"memory", required_argument, NULL, 'm'},
-				      {"log", required_argument, NULL, 'L'},
-				      {"metrics", required_argument, NULL, 'E'},
-				      {"verbose", no_argument, NULL, 'v'},
-				      {"slow", required_argument, NULL, 'y'},
-				      {"no-leases", no_argument, NULL, 'N'},
-				      {"max-grants", required_argument, NULL, 'G'},
-				      /* three for bench/paxos.sh, not in the help */
-				      {"no-batching", no_argument, NULL, '1'},
-				      {"no-pipelining", no_argument, NULL, '2'},
-				      {"no-stable-leader", no_argument, NULL, '3'},
-				      {"ready-fd", required_argument, NULL, 'R'},
-				      {"bootstrap", required_argument, NULL, 'B'},
-				      {"owner", required_argument, NULL, 'W'},
-				      {"store-owner", required_argument, NULL, 'w'},
-				      {"mount", required_argument, NULL, 'M'},
-				      {"mount-options", required_argument, NULL, 'O'},
-				      {"help", no_argument, NULL, 'h'},
-				      {0}};
+static int open_log(const char *command, const char *value, void *to)
+{
+	struct msg m = {""};
+
+	(void)command;
+	(void)to;
+	return logger_open(value, &m) ? cli_error(CLI_FAILED, "%s", m.text) : CLI_OK;
+}
+
+static struct node_args parsed; /* the table is too long for a function */
+static const struct cli_option options[] = {
+	{"-i, --id N", "the node's number in the cluster, 1 to 1023", .u32 = &parsed.cfg.id,
+	 .rule = {.min = 1, .max = NODES_MAX - 1}},
+	{"-l, --listen ADDRESS",
+	 "HOST (port 7400), HOST:PORT or unix:/PATH; port 0 is\n"
+	 "the one that the cluster knows, or else any free one\n"
+	 "(default: port 0 of the interface that leads to --join)",
+	 .text = &parsed.cfg.listen},
+	{"-a, --advertise ADDR", "where others reach the node (default: where it listens)",
+	 .text = &parsed.cfg.advertise},
+	{"-d, --data DIR", "data directory, created if it is missing", .text = &parsed.cfg.dir,
+	 .offers = "@dirs"},
+	{"-j, --join A,B,C", "addresses of other nodes", .text = &parsed.cfg.join},
+	{"--token-file FILE",
+	 "a token from `paxfs access grant`, to enter a closed\n"
+	 "store; later starts do not need it",
+	 .text = &parsed.token_file, .offers = "@files"},
+	{"--store-owner UID",
+	 "make the store local: only root, this user and the\n"
+	 "node's own user have all rights",
+	 .set = &parsed.cfg.has_owner, .take = take_store_owner, .to = &parsed.cfg.owner},
+	{"--machine NAME",
+	 "the machine of this node (default: its IP address);\n"
+	 "the copies of a group avoid sharing one",
+	 .take = take_machine, .to = &parsed.cfg.machine},
+	{"--label KEY=VALUE",
+	 "nodes with the same label (rack=a) may fail together,\n"
+	 "so the copies of a group avoid sharing one",
+	 .take = take_label, .to = &parsed.cfg.label},
+	{"--dead-after TIME", "replace a node that is silent so long (default 10m)",
+	 .u64 = &parsed.cfg.dead_after_ns, .rule = {PARSE_DURATION, NS_PER_S, .example = "10m"}},
+	{"--move-rate SIZE",
+	 "bytes a second at which this node fetches groups that\n"
+	 "move to it, and sends shards (default 16M; 0: no limit)",
+	 .u64 = &parsed.cfg.move_rate, .rule = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true}},
+	{"--scrub-interval TIME",
+	 "scrub the groups that this node leads so often\n"
+	 "(default 7d; 0: only on request)",
+	 .u64 = &parsed.cfg.scrub_interval_ns,
+	 .rule = {PARSE_DURATION, NS_PER_S, 0, "7d", .or_zero = true}},
+	{"--scrub-rate SIZE",
+	 "bytes a second that this node reads for scrubs\n"
+	 "(default 32M; 0: no limit)",
+	 .u64 = &parsed.cfg.scrub_rate, .rule = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true}},
+	{"-m, --memory SIZE", "memory for caches and write buffers (default 96M)",
+	 .u64 = &parsed.cfg.memory_bytes, .rule = {PARSE_SIZE, 16 << 20, .example = "1G"}},
+	{"-L, --log FILE",
+	 "append log lines to FILE instead of standard error;\n"
+	 "SIGHUP reopens it",
+	 .take = open_log, .offers = "@files"},
+	{"-v, --verbose", "log debug messages, too", .set = &parsed.verbose},
+	{"--metrics ADDRESS", "serve metrics and the console by HTTP at HOST:PORT",
+	 .text = &parsed.metrics},
+	{"--slow TIME", "keep and log calls that take so long (default 1s)", .u64 = &parsed.slow_ns,
+	 .rule = {PARSE_DURATION, 0, 86400 * NS_PER_S, .example = "500ms"}},
+	{"--no-leases", "confirm each read with a majority; lease out nothing",
+	 .clear = &parsed.cfg.leases},
+	{"--max-grants N",
+	 "files that all mounts together may lease from this node\n"
+	 "(default 1000000)",
+	 .u64 = &parsed.cfg.grants_max, .rule = {.max = UINT32_MAX}},
+	/* three for bench/paxos.sh */
+	{"--no-batching", .set = &parsed.cfg.no_batching},
+	{"--no-pipelining", .set = &parsed.cfg.no_pipelining},
+	{"--no-stable-leader", .set = &parsed.cfg.no_stable_leader},
+	{"--ready-fd FD",
+	 "write the address and a newline to FD once the node\n"
+	 "listens and has an id",
+	 .fd = &parsed.ready_fd, .rule = {.max = 65535}},
+	{"--bootstrap N", "make a new node a cluster of one, with N data groups",
+	 .u32 = &parsed.bootstrap_groups, .rule = {.min = 1, .max = GROUPS_MAX - 1}},
+	{"--owner UID:GID",
+	 "with --bootstrap: owner of the top directory (default:\n"
+	 "you)",
+	 .take = caller_take_owner, .to = &parsed.owner},
+	{"--mount DIR", "also mount the store on DIR, from the same process",
+	 .text = &parsed.mountpoint, .offers = "@dirs"},
+	{"--mount-options O", "options of that mount; see mount.paxfs(8)",
+	 .text = &parsed.mount_options, .offers = "@mount"},
+	{0}};
 
 /* 0; an exit code + 1 to leave with. */
 static int parse(int argc, char **argv, struct node_args *a)
 {
-	struct msg m = {""};
-	int c;
+	struct cli_line l = {help, options, .words_max = INT_MAX};
 
-	while ((c = getopt_long(argc, argv, "i:l:a:d:j:m:L:vh", longs, NULL)) != -1) {
-		switch (c) {
-		case 'l': a->cfg.listen = optarg; break;
-		case 'a': a->cfg.advertise = optarg; break;
-		case 'd': a->cfg.dir = optarg; break;
-		case 'j': a->cfg.join = optarg; break;
-		case 'T': a->token_file = optarg; break;
-		case 'E': a->metrics = optarg; break;
-		case 'v': logger_set_level(LOG_DEBUG_); break;
-		case 'N': a->cfg.leases = false; break;
-		case '1': a->cfg.no_batching = true; break;
-		case '2': a->cfg.no_pipelining = true; break;
-		case '3': a->cfg.no_stable_leader = true; break;
-		case 'M': a->mountpoint = optarg; break;
-		case 'O': a->mount_options = optarg; break;
-		case 'L':
-			if (logger_open(optarg, &m) != 0)
-				return 1 + cli_error(CLI_FAILED, "%s", m.text);
-			break;
-		case 'i':
-		case 'm':
-		case 'G':
-		case 'A':
-		case 'H':
-		case 'D':
-		case 'V':
-		case 'I':
-		case 'U':
-		case 'y':
-		case 'R':
-		case 'B':
-			if (take_value(c, optarg, a) != 0)
-				return 1 + CLI_USAGE;
-			break;
-		case 'W':
-		case 'w':
-			if (parse_owner(c, optarg, a) != 0)
-				return 1 + CLI_USAGE;
-			break;
-		case 'h':
-			fputs(help, stdout);
-			return 1 + CLI_OK;
-		default:
-			return 1 + cli_bad_option("node", argv, longs, c);
-		}
-	}
-	if (optind < argc)
-		return 1 + cli_usage("node", "unexpected argument \"%s\"", argv[optind]);
+	parsed = *a;
+	if (!cli_parse(&l, argc, argv))
+		return 1 + l.status;
+	*a = parsed;
+	if (a->verbose)
+		logger_set_level(LOG_DEBUG_);
+	if (l.count)
+		return 1 + cli_usage("node", "unexpected argument \"%s\"", l.words[0]);
 	if (!a->cfg.dir || (!a->cfg.listen && !a->cfg.join && !a->token_file))
 		return 1 + cli_usage("node", "give --listen and --data, or --join and --data");
 	return 0;

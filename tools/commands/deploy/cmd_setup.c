@@ -37,7 +37,6 @@
 #define LOCK	"/run/paxfs-setup.lock"
 #define STATE	"/var/lib/paxfs"
 #define LOOK_MS 50
-#define GO_ON	(-1)
 
 static const char help_setup[] =
 	"usage: paxfs setup [--data DIR] [--listen ADDRESS]\n\n"
@@ -47,15 +46,7 @@ static const char help_setup[] =
 static const char help_join[] =
 	"usage: paxfs join [--data DIR] [--listen ADDRESS] [--token-file FILE]\n\n"
 	"Adds a node to a store, as a service. It needs a token from `paxfs setup` or\n"
-	"`paxfs access grant node`. A second run completes an interrupted one.\n\n"
-	"      --token-file FILE  read the token from FILE (default: standard input)\n";
-static const char help_options[] =
-	"  -d, --data DIR         data directory (default " STATE "/PORT)\n"
-	"  -l, --listen ADDRESS   HOST or HOST:PORT (default: this machine's address,\n"
-	"                         port " ADDRESS_DEFAULT_PORT ")\n"
-	"  -t, --timeout TIME     give up after this time (default 30s; 0: never)\n"
-	"  -o, --output FORMAT    text (default) or json\n"
-	"  -h, --help             print this summary\n";
+	"`paxfs access grant node`. A second run completes an interrupted one.\n\n";
 
 struct setup {
 	const char *command, *listen, *data;
@@ -108,7 +99,7 @@ static int choose_address(struct setup *s)
 		return cli_usage(s->command, "--listen needs one address, and a port from %u on",
 				 NODES_MAX);
 	snprintf(s->unit, sizeof(s->unit), "paxfs-node@%u.service", s->port);
-	s->access.options.endpoints = mem_must_strdup(s->address);
+	s->access.options.endpoints = s->address;
 	return CLI_OK;
 }
 
@@ -520,47 +511,6 @@ static int offer_all(struct access_args *a)
 
 /* ---- the commands ---- */
 
-static int parse(int argc, char **argv, struct setup *s)
-{
-	static const struct option all[] = {{"token-file", required_argument, NULL, 'T'},
-					    {"data", required_argument, NULL, 'd'},
-					    {"listen", required_argument, NULL, 'l'},
-					    {"timeout", required_argument, NULL, 't'},
-					    {"output", required_argument, NULL, 'o'},
-					    {"help", no_argument, NULL, 'h'},
-					    {0}};
-	const struct option *longs = s->token_file ? all : all + 1;
-	int c;
-
-	while ((c = getopt_long(argc, argv, "d:l:t:o:h", longs, NULL)) != -1) {
-		switch (c) {
-		case 'T':
-			s->token_file = optarg;
-			break;
-		case 'd':
-			s->data = optarg;
-			break;
-		case 'l':
-			s->listen = optarg;
-			break;
-		case 't':
-		case 'o':
-			if (cli_client_option(s->command, &s->access.options, c, optarg) < 0)
-				return CLI_USAGE;
-			break;
-		case 'h':
-			printf("%s%s", s->token_file ? help_join : help_setup, help_options);
-			return CLI_OK;
-		default:
-			return cli_bad_option(s->command, argv, longs, c);
-		}
-	}
-	if (optind < argc && s->token_file)
-		return cli_usage("join",
-				 "give the token on standard input: others can see arguments");
-	return optind < argc ? cli_unexpected(s->command, argv[optind]) : GO_ON;
-}
-
 static int run(struct setup *s)
 {
 	int rc = service_check("paxfs-node@.service");
@@ -587,16 +537,33 @@ int cmd_setup(int argc, char **argv)
 	struct setup s = {.command = argv[0],
 			  .dir_fd = -1,
 			  .token_file = strcmp(argv[0], "join") == 0 ? "-" : NULL,
-			  .access.result = json_object()};
+			  .access.options.timeout_ns = 30 * NS_PER_S};
+	struct cli_client_options *o = &s.access.options;
+	const struct cli_option options[] = {
+		{"--token-file FILE", "read the token from FILE (default: standard input)",
+		 .text = &s.token_file, .offers = "@files", .commands = "join"},
+		{"-d, --data DIR", "data directory (default " STATE "/PORT)", .text = &s.data,
+		 .offers = "@dirs"},
+		{"-l, --listen ADDRESS",
+		 "HOST or HOST:PORT (default: this machine's address,\n"
+		 "port " ADDRESS_DEFAULT_PORT ")",
+		 .text = &s.listen},
+		{CLI_TIMEOUT("give up after this time (default 30s; 0: never)", &o->timeout_ns),
+		 .set = &o->timeout_given},
+		{CLI_OUTPUT("", &o->json)},
+		{0}};
+	struct cli_line l = {s.token_file ? help_join : help_setup, options,
+			     .words_max = s.token_file ? INT_MAX : 0};
 	int rc;
 
-	cli_client_options_init(&s.access.options);
-	s.access.options.timeout_ns = 30 * NS_PER_S;
-	rc = parse(argc, argv, &s);
-	if (rc == GO_ON)
-		rc = run(&s);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (l.count)
+		return cli_usage("join",
+				 "give the token on standard input: others can see arguments");
+	s.access.result = json_object();
+	rc = run(&s);
 	kv_token_release(&s.token);
 	json_decref(s.access.result);
-	cli_client_options_release(&s.access.options);
 	return rc;
 }

@@ -6,7 +6,6 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/ask/map_check.h"
@@ -17,12 +16,9 @@ static const char help[] =
 	"usage: paxfs fsck [--repair] [--quiet | --progress] [-o json]\n\n"
 	"Checks the shard map against the groups, and then the whole file system, while\n"
 	"it is in use. Reports a problem only if a second look confirms it. Each line\n"
-	"names the problem and, in parentheses, its group and path.\n\n"
-	"  -R, --repair           repair what can be repaired; files that have lost their\n"
-	"                         name appear in /lost+found\n"
-	"  -q, --quiet            show no progress (default if stderr is not a terminal)\n"
-	"  -P, --progress         show progress even if stderr is not a terminal\n" CLI_CLIENT_HELP
-	"\nExit status, as of fsck(8): 0 no problems, 1 all problems repaired, 4 problems\n"
+	"names the problem and, in parentheses, its group and path.\n\n";
+static const char epilog[] =
+	"Exit status, as of fsck(8): 0 no problems, 1 all problems repaired, 4 problems\n"
 	"remain, 8 the check failed, 16 wrong usage, 32 interrupted.\n";
 
 enum fsck_exit {
@@ -247,62 +243,34 @@ static void release(struct fsck_args *a)
 		mem_free(t);
 	}
 	json_decref(a->foreign);
-	cli_client_options_release(&a->o);
-}
-
-/* Options: -1 go on, else the exit status. */
-static int parse(struct fsck_args *a, int argc, char **argv)
-{
-	static const struct option longs[] = {{"repair", no_argument, NULL, 'R'},
-					      {"quiet", no_argument, NULL, 'q'},
-					      {"progress", no_argument, NULL, 'P'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	int c;
-
-	while ((c = getopt_long(argc, argv, "RqP" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("fsck", &a->o, c, optarg);
-
-		if (c == 'h') {
-			fputs(help, stdout);
-			return FSCK_CLEAN;
-		}
-		if (c == 'R') {
-			a->repair = true;
-		} else if (c == 'q') {
-			a->quiet = true;
-		} else if (c == 'P') {
-			a->progress = true;
-		} else if (handled <= 0) {
-			if (handled == 0)
-				(void)cli_bad_option("fsck", argv, longs, c);
-			return FSCK_USAGE;
-		}
-	}
-	if (optind == argc)
-		return -1;
-	(void)cli_unexpected("fsck", argv[optind]);
-	return FSCK_USAGE;
 }
 
 int cmd_fsck(int argc, char **argv)
 {
-	struct fsck_args a = {.rc = FSCK_ERROR};
+	struct fsck_args a = {.o.interrupted = FSCK_CANCELED, .rc = FSCK_ERROR};
+	const struct cli_option options[] = {
+		{"-R, --repair",
+		 "repair what can be repaired; files that have lost their\n"
+		 "name appear in /lost+found",
+		 .set = &a.repair},
+		{"-q, --quiet", "show no progress (default if stderr is not a terminal)",
+		 .set = &a.quiet},
+		{"-P, --progress", "show progress even if stderr is not a terminal",
+		 .set = &a.progress},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .epilog = epilog};
 	int rc, ran;
 
-	cli_client_options_init(&a.o);
-	a.o.interrupted = FSCK_CANCELED;
-	rc = parse(&a, argc, argv);
+	if (!cli_parse(&l, argc, argv))
+		return l.status ? FSCK_USAGE : FSCK_CLEAN;
 	a.quiet = a.quiet || (!a.progress && !isatty(STDERR_FILENO));
-	if (rc < 0) {
-		ran = cli_run(&a.o, CLI_CLIENT, run, &a);
-		rc = ran == CLI_USAGE ? (int)FSCK_USAGE : a.rc;
-		if (ran != CLI_OK && rc <= FSCK_LEFT) /* what it found could not be written */
-			rc = FSCK_ERROR;
-		if (interrupt_came())
-			rc = FSCK_CANCELED;
-		interrupt_answered();
-	}
+	ran = cli_run(&a.o, CLI_CLIENT, run, &a);
+	rc = ran == CLI_USAGE ? (int)FSCK_USAGE : a.rc;
+	if (ran != CLI_OK && rc <= FSCK_LEFT) /* what it found could not be written */
+		rc = FSCK_ERROR;
+	if (interrupt_came())
+		rc = FSCK_CANCELED;
+	interrupt_answered();
 	release(&a);
 	return rc;
 }

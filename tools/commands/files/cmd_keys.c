@@ -18,21 +18,19 @@ static const char help_mget[] =
 	"usage: paxfs mget KEY...\n\n"
 	"Reads several keys as they were at one moment. Prints one line per key:\n"
 	"KEY=VALUE, or KEY (absent). Control characters and backslashes are "
-	"escaped.\n\n" KV_AT_HELP CLI_CLIENT_HELP;
+	"escaped.\n\n";
 static const char help_mput[] =
 	"usage: paxfs mput KEY=VALUE... | KEY=@FILE... | -KEY...\n\n"
 	"Changes several keys in one transaction, all or none. KEY=@FILE stores the\n"
 	"content of a file, -KEY deletes the key. Options go before the first item. If\n"
-	"the first item begins with a dash, put -- before it.\n\n" CLI_CLIENT_HELP;
+	"the first item begins with a dash, put -- before it.\n\n";
 static const char help_cas[] =
 	"usage: paxfs cas KEY (--absent | --expect OLD) NEW\n\n"
 	"Stores NEW under KEY only if the present value is OLD or, with --absent, only if\n"
 	"the key does not exist. Otherwise prints the present value and exits with\n"
-	"status 1.\n\n"
-	"  -x, --expect OLD       the value that KEY must have\n"
-	"  -a, --absent           KEY must not exist\n" CLI_CLIENT_HELP;
+	"status 1.\n\n";
 static const char help_swap[] = "usage: paxfs swap KEY1 KEY2\n\n"
-				"Exchanges two keys in one transaction.\n\n" CLI_CLIENT_HELP;
+				"Exchanges two keys in one transaction.\n\n";
 
 /* ---- mget, mput ---- */
 

@@ -11,24 +11,17 @@
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
 
-static const char help_get[] =
-	"usage: paxfs get KEY [-f FILE]\n\n"
-	"Prints the value of KEY, or writes it to FILE.\n\n"
-	"  -s, --max-stale TIME   accept a value that was current up to TIME ago, so that\n"
-	"                         a follower may answer, even without a leader\n"
-	"  -f, --file FILE        write the value to FILE\n" KV_AT_HELP CLI_CLIENT_HELP;
+static const char help_get[] = "usage: paxfs get KEY [-f FILE]\n\n"
+			       "Prints the value of KEY, or writes it to FILE.\n\n";
 static const char help_put[] =
 	"usage: paxfs put KEY [VALUE | -f FILE]\n\n"
 	"Stores VALUE, the content of FILE, or standard input under KEY, and creates\n"
 	"missing directories. Readers see either the old value or the new one, never a\n"
-	"mixture. If VALUE begins with a dash, put -- before it.\n\n"
-	"  -f, --file FILE        read the value from FILE (-: standard input)\n" CLI_CLIENT_HELP;
+	"mixture. If VALUE begins with a dash, put -- before it.\n\n";
 static const char help_del[] = "usage: paxfs del KEY...\n\n"
-			       "Deletes keys, one after another.\n\n" CLI_CLIENT_HELP;
-static const char help_ls[] =
-	"usage: paxfs ls [-l] [KEY]\n\n"
-	"Lists the keys in a directory (default: the root).\n\n"
-	"  -l, --long             show type, size and time, too\n" KV_AT_HELP CLI_CLIENT_HELP;
+			       "Deletes keys, one after another.\n\n";
+static const char help_ls[] = "usage: paxfs ls [-l] [KEY]\n\n"
+			      "Lists the keys in a directory (default: the root).\n\n";
 
 /* ---- get ---- */
 

@@ -2,12 +2,10 @@
 #ifndef PAXFS_TOOLS_COMMANDS_CMD_KV_H
 #define PAXFS_TOOLS_COMMANDS_CMD_KV_H
 
-#include "tools/cli/cli.h"
+#include "tools/cli/options.h"
 
 #define KV_ARG_MAX (64u * 1024 * 1024) /* bytes of one value on the command line; larger: a mount  \
 					*/
-
-#define KV_AT_HELP "  -A, --at NAME          read the snapshot NAME, not the live tree\n"
 
 typedef int kv_fn(struct cli_session *s, void *ctx); /* @ctx: struct kv_args */
 

@@ -9,7 +9,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "observe/health/status_size.h"
-#include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
@@ -31,30 +30,19 @@ static const char help[] =
 	"  diff DIR    list its changes: Added, Modified, Deleted, Renamed\n"
 	"  commit DIR  make them visible, and end the view\n"
 	"  abort DIR   discard them\n"
-	"  ls          list the views of the mount; their ids can stand for DIR\n\n"
-	"  -m, --mount MNT      the mount (default: that of the working directory)\n"
-	"  -r, --retry N        after a conflict or the end of the mount's session, run\n"
-	"                       COMMAND again, up to N times\n"
-	"      --wait TIME      wait so long for processes that COMMAND leaves in the\n"
-	"                       view (default 10s; 0: not at all)\n"
-	"      --touch          give changed files the time of the commit\n"
-	"  -n, --dry-run        list what would change, and change nothing\n"
-	"  -q, --quiet          no warnings, progress or lines about retries\n"
-	"  -o, --output FORMAT  text (default) or json\n"
-	"  -h, --help           print this summary\n\n"
+	"  ls          list the views of the mount; their ids can stand for DIR\n\n";
+static const char epilog[] =
 	"Exit status: that of COMMAND if it fails, 75 conflict, 3 unknown outcome.\n";
 
 enum verb { BEGIN, LS, DIFF, COMMIT, ABORT, SHELL, RUN };
 static const char *const verbs[] = {"begin", "ls", "diff", "commit", "abort", NULL};
-
-enum { OPTION_WAIT = 256, OPTION_TOUCH };
 
 struct txn_args {
 	enum verb verb;
 	const char *mount, *view;
 	char **command;
 	uint64_t retries;
-	bool dry_run, waits, help;
+	bool dry_run, waits;
 };
 
 static bool takes_view(enum verb v)
@@ -62,22 +50,23 @@ static bool takes_view(enum verb v)
 	return v == DIFF || v == COMMIT || v == ABORT;
 }
 
-static int take_word(struct txn_args *a, const char *word)
+static int take_word(const char *command, const char *word, void *to)
 {
+	struct txn_args *a = to;
 	int verb = a->verb == SHELL ? parse_keyword(verbs, "", word, NULL) : -1;
 
 	if (verb >= 0)
 		a->verb = (enum verb)verb;
 	else if (a->verb == SHELL)
 		return cli_usage(
-			"txn",
+			command,
 			"\"%s\" is none of begin, ls, diff, commit and abort; to run it, put "
 			"-- before it",
 			word);
 	else if (takes_view(a->verb) && !a->view)
 		a->view = word;
 	else
-		return cli_usage("txn", "unexpected argument \"%s\"", word);
+		return cli_usage(command, "unexpected argument \"%s\"", word);
 	return CLI_OK;
 }
 
@@ -101,51 +90,6 @@ static int check_args(const struct txn_args *a, const struct transaction *t)
 		return cli_usage("txn", "the shell needs a terminal; in a script, use paxfs txn -- "
 					"COMMAND");
 	return CLI_OK;
-}
-
-static int parse_args(int argc, char **argv, struct txn_args *a, struct transaction *t)
-{
-	static const struct option longs[] = {{"mount", required_argument, NULL, 'm'},
-					      {"retry", required_argument, NULL, 'r'},
-					      {"wait", required_argument, NULL, OPTION_WAIT},
-					      {"touch", no_argument, NULL, OPTION_TOUCH},
-					      {"dry-run", no_argument, NULL, 'n'},
-					      {"quiet", no_argument, NULL, 'q'},
-					      {"output", required_argument, NULL, 'o'},
-					      {"help", no_argument, NULL, 'h'},
-					      {NULL, 0, NULL, 0}};
-	static const struct parse_rule wait = {PARSE_DURATION, .example = "30s"};
-	int c, rc = CLI_OK, seen = 1;
-
-	while (!rc && !a->help && (c = getopt_long(argc, argv, "-m:r:nqo:h", longs, NULL)) != -1) {
-		seen = optind;
-		if (c == 1)
-			rc = take_word(a, optarg);
-		else if (c == 'm')
-			a->mount = optarg;
-		else if (c == 'r')
-			rc = cli_number("txn", "--retry", optarg, 0, RETRIES_MAX, &a->retries);
-		else if (c == OPTION_WAIT)
-			rc = cli_value("txn", "--wait", optarg, &wait, &t->wait_ns);
-		else if (c == 'o')
-			rc = cli_output("txn", optarg, &t->json);
-		else if (c == '?')
-			rc = cli_bad_option("txn", argv, longs, c);
-		a->dry_run |= c == 'n';
-		a->waits |= c == OPTION_WAIT;
-		a->help |= c == 'h';
-		t->touch |= c == OPTION_TOUCH;
-		t->quiet |= c == 'q';
-	}
-	if (rc || a->help)
-		return rc;
-	if (a->verb == SHELL && optind > seen) { /* getopt has skipped "--" */
-		a->verb = RUN;
-		a->command = argv + optind;
-	}
-	for (int i = optind; !rc && a->verb != RUN && i < argc; i++)
-		rc = take_word(a, argv[i]);
-	return rc ? rc : check_args(a, t);
 }
 
 /* ---- views that stay ---- */
@@ -343,12 +287,40 @@ int cmd_txn(int argc, char **argv)
 {
 	struct txn_args a = {.verb = SHELL};
 	struct transaction t = {.wait_ns = WAIT_NS};
-	int flushed, rc = parse_args(argc, argv, &a, &t);
+	const struct cli_option options[] = {
+		{"-m, --mount MNT", "the mount (default: that of the working directory)",
+		 .text = &a.mount, .offers = "@dirs"},
+		{"-r, --retry N",
+		 "after a conflict or the end of the mount's session, run\n"
+		 "COMMAND again, up to N times",
+		 .u64 = &a.retries, .rule = {.max = RETRIES_MAX}},
+		{"--wait TIME",
+		 "wait so long for processes that COMMAND leaves in the\n"
+		 "view (default 10s; 0: not at all)",
+		 .set = &a.waits, .u64 = &t.wait_ns, .rule = {PARSE_DURATION, .example = "30s"}},
+		{"--touch", "give changed files the time of the commit", .set = &t.touch},
+		{"-n, --dry-run", "list what would change, and change nothing", .set = &a.dry_run},
+		{"-q, --quiet", "no warnings, progress or lines about retries", .set = &t.quiet},
+		{CLI_OUTPUT("", &t.json)},
+		{0}};
+	struct cli_line l = {help,
+			     options,
+			     .epilog = epilog,
+			     .column = 23,
+			     .words_max = INT_MAX,
+			     .word = take_word,
+			     .to = &a};
+	int flushed, rc = CLI_OK;
 
-	if (!rc && a.help)
-		fputs(help, stdout);
-	if (rc || a.help)
-		return rc;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (a.verb == SHELL && l.dashes)
+		a.verb = RUN;
+	a.command = l.words;
+	for (int i = 0; !rc && a.verb != RUN && i < l.count; i++)
+		rc = take_word("txn", l.words[i], &a);
+	if (rc || check_args(&a, &t))
+		return CLI_USAGE;
 	/* Our pipes must not become a standard stream. For the command, closed ones stay closed.
 	 */
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {

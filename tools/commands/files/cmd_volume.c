@@ -13,7 +13,6 @@
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
 
-#define GO_ON	  (-1)
 #define QUOTA_MAX (1ull << 60)
 #define LOOK_NS	  (10 * NS_PER_MS)
 #define LOOKS_MAX 300u
@@ -30,9 +29,7 @@ static const char help[] =
 	"  create  makes one as a new, empty directory. Volumes do not nest.\n"
 	"  set     changes its quotas, also to less than it holds.\n"
 	"  rm      removes an empty one.\n\n"
-	"PATH is a path inside a mount, or a key.\n\n"
-	"      --quota SIZE       the most bytes, such as 10G (0: no limit)\n"
-	"      --inodes N         the most files and directories (0: no limit)\n" CLI_CLIENT_HELP;
+	"PATH is a path inside a mount, or a key.\n\n";
 
 struct volume_args {
 	struct cli_client_options o;
@@ -256,34 +253,9 @@ static int change(struct cli_session *s, void *ctx)
 
 /* ---- the command line ---- */
 
-static int parse(struct volume_args *a, int argc, char **argv)
+static int dispatch(struct volume_args *a, struct cli_line *l)
 {
-	static const struct parse_rule size = {PARSE_SIZE, .min = 4096, .max = QUOTA_MAX,
-					       .example = "10G", .or_zero = true};
-	static const struct option longs[] = {{"quota", required_argument, NULL, 'Q'},
-					      {"inodes", required_argument, NULL, 'I'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	int c, rc = CLI_OK;
-
-	while (!rc && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("volume", &a->o, c, optarg);
-
-		if (c == 'h')
-			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		if (c == 'Q')
-			rc = cli_value("volume", "--quota", optarg, &size, &a->quota.bytes);
-		else if (c == 'I')
-			rc = cli_number("volume", "--inodes", optarg, 0, 1ull << VOLUME_SHIFT,
-					&a->quota.inodes);
-		else if (handled <= 0)
-			rc = handled ? CLI_USAGE : cli_bad_option("volume", argv, longs, c);
-	}
-	return rc ? rc : GO_ON;
-}
-
-static int dispatch(struct volume_args *a, const char *verb, char **words, int count)
-{
+	const char *verb = cli_take_verb(l);
 	bool limits = a->quota.bytes != FS_QUOTA_KEEP || a->quota.inodes != FS_QUOTA_KEEP;
 	int rc;
 
@@ -301,10 +273,11 @@ static int dispatch(struct volume_args *a, const char *verb, char **words, int c
 		return cli_usage("volume", "`%s` %s --quota or --inodes", verb,
 				 limits ? "does not take" : "needs");
 	if (!a->change)
-		return count ? cli_unexpected("volume", words[0]) : cli_run(&a->o, CLI_FS, list, a);
-	if (count != 1)
+		return l->count ? cli_unexpected("volume", l->words[0])
+				: cli_run(&a->o, CLI_FS, list, a);
+	if (l->count != 1)
 		return cli_usage("volume", "`%s` takes one path", verb);
-	rc = mounted_resolve(words[0], MOUNTED_REFUSE, &a->path);
+	rc = mounted_resolve(l->words[0], MOUNTED_REFUSE, &a->path);
 	if (rc != CLI_OK)
 		return rc;
 	mounted_choose_store(&a->path, &a->o);
@@ -314,16 +287,15 @@ static int dispatch(struct volume_args *a, const char *verb, char **words, int c
 int cmd_volume(int argc, char **argv)
 {
 	struct volume_args a = {.quota = {FS_QUOTA_KEEP, FS_QUOTA_KEEP}};
-	int rc;
+	const struct cli_option options[] = {
+		{"--quota SIZE", "the most bytes, such as 10G (0: no limit)", .u64 = &a.quota.bytes,
+		 .rule = {PARSE_SIZE, 4096, QUOTA_MAX, "10G", .or_zero = true}},
+		{"--inodes N", "the most files and directories (0: no limit)",
+		 .u64 = &a.quota.inodes, .rule = {.max = 1ull << VOLUME_SHIFT}},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .words_max = INT_MAX};
+	int rc = cli_parse(&l, argc, argv) ? dispatch(&a, &l) : l.status;
 
-	cli_client_options_init(&a.o);
-	rc = parse(&a, argc, argv);
-	if (rc == GO_ON) {
-		const char *verb = optind < argc ? argv[optind++] : "ls";
-
-		rc = dispatch(&a, verb, argv + optind, argc - optind);
-	}
 	mounted_release(&a.path);
-	cli_client_options_release(&a.o);
 	return rc;
 }

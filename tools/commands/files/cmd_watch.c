@@ -26,14 +26,7 @@ static const char help[] =
 	"command prints `absent` once. PATH is a path inside a mount, or a key. If a link\n"
 	"or a directory in PATH changes, the command follows within a second.\n\n"
 	"The command ends after COUNT lines, after the timeout, or with SIGINT. Exit\n"
-	"status 1 if the timeout comes before COUNT lines.\n\n"
-	"  -n, --count N          print this many lines (default: no limit)\n"
-	"  -k, --stored-key HEX   watch a key of the underlying store instead of a file\n"
-	"  -e, --endpoints A,B,C  nodes to ask; one is enough (default: those of the\n"
-	"                         mount, $PAXFS_ENDPOINTS, ./run/data, or your only pin)\n"
-	"  -t, --timeout TIME     end after this time (default 0: never)\n"
-	"  -o, --output FORMAT    text (default) or json\n"
-	"  -h, --help             print this summary\n";
+	"status 1 if the timeout comes before COUNT lines.\n\n";
 
 struct watch_args {
 	struct cli_client_options o;
@@ -214,76 +207,54 @@ static int run(struct cli_session *s, void *ctx)
 
 /* ---- arguments ---- */
 
-static bool parse_hex(const char *text, struct buf *out)
+static int take_hex(const char *command, const char *text, void *out)
 {
 	size_t n = strlen(text);
 
+	(void)command;
 	if (n == 0 || n % 2 || n / 2 > KEY_SIZE_MAX || strspn(text, "0123456789abcdefABCDEF") != n)
-		return false;
+		return CLI_BAD_VALUE;
 	for (size_t i = 0; i < n; i += 2) {
 		char two[3] = {text[i], text[i + 1], '\0'};
 
 		buf_add_u8(out, (uint8_t)strtoul(two, NULL, 16));
 	}
 	buf_must(out);
-	return true;
+	return CLI_OK;
 }
 
-/* -1: go on; else the exit code. */
-static int option(struct watch_args *a, char **argv, const struct option *longs, int c)
-{
-	int handled = cli_client_option("watch", &a->o, c, optarg);
-
-	if (c == 't')
-		a->timed = handled > 0 && a->o.timeout_ns > 0;
-	if (handled)
-		return handled > 0 ? -1 : CLI_USAGE;
-	if (c == 'h') {
-		fputs(help, stdout);
-		return CLI_OK;
-	}
-	if (c == 'n')
-		return cli_number("watch", "--count", optarg, 1, 0, &a->count) ? CLI_USAGE : -1;
-	if (c == 'k' && a->stored.len == 0 && parse_hex(optarg, &a->stored))
-		return -1;
-	return cli_bad_option("watch", argv, longs, c);
-}
-
-static int words(struct watch_args *a, int count, char **list)
+static int start(struct watch_args *a, const char *path)
 {
 	int rc;
 
-	if (count > 1)
-		return cli_unexpected("watch", list[1]);
-	if ((count == 1) == (a->stored.len > 0))
+	if ((path != NULL) == (a->stored.len > 0))
 		return cli_usage("watch", "give one file or key, or one --stored-key");
-	if (count == 0)
-		return -1;
-	a->path = list[0];
-	rc = mounted_resolve(a->path, MOUNTED_INSPECT, &a->found);
+	a->path = path;
+	a->timed = a->o.timeout_given && a->o.timeout_ns > 0;
+	rc = path ? mounted_resolve(path, MOUNTED_INSPECT, &a->found) : CLI_OK;
 	mounted_choose_store(&a->found, &a->o);
-	return rc == CLI_OK ? -1 : rc;
+	return rc == CLI_OK ? cli_run(&a->o, path ? CLI_KEYS : CLI_FS, run, a) : rc;
 }
 
 int cmd_watch(int argc, char **argv)
 {
-	static const struct option longs[] = {{"count", required_argument, NULL, 'n'},
-					      {"stored-key", required_argument, NULL, 'k'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	struct watch_args a = {.count = 0};
-	int c, rc = -1;
+	struct watch_args a = {.o.noatime = true};
+	const struct cli_option options[] = {
+		{"-n, --count N", "print this many lines (default: no limit)", .u64 = &a.count,
+		 .rule = {.min = 1}},
+		{"-k, --stored-key HEX", "watch a key of the underlying store instead of a file",
+		 .take = take_hex, .to = &a.stored, .once = true},
+		{"-e, --endpoints A,B,C",
+		 "nodes to ask; one is enough (default: those of the\n"
+		 "mount, $PAXFS_ENDPOINTS, ./run/data, or your only pin)",
+		 .text = &a.o.endpoints},
+		{CLI_TIMEOUT("end after this time (default 0: never)", &a.o.timeout_ns),
+		 .set = &a.o.timeout_given},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .words_max = 1, .has_keys = true};
+	int rc = cli_parse(&l, argc, argv) ? start(&a, l.words[0]) : l.status;
 
-	cli_client_options_init(&a.o);
-	a.o.noatime = true;
-	while (rc < 0 && (c = getopt_long(argc, argv, "n:k:" CLI_CLIENT_SHORT, longs, NULL)) != -1)
-		rc = option(&a, argv, longs, c);
-	if (rc < 0)
-		rc = words(&a, argc - optind, argv + optind);
-	if (rc < 0)
-		rc = cli_run(&a.o, a.path ? CLI_KEYS : CLI_FS, run, &a);
 	buf_release(&a.stored);
 	mounted_release(&a.found);
-	cli_client_options_release(&a.o);
 	return rc;
 }

@@ -16,12 +16,10 @@ static const char help[] =
 	"Shows where files are stored: inode, shard, group, leader and replicas, and the\n"
 	"groups that have the file's name and the beginning of its data. PATH is a path\n"
 	"inside a mount, or a key. If PATH ends in a symbolic link, the command shows the\n"
-	"link itself. `paxfs shards` takes the shard as it is shown.\n\n" CLI_CLIENT_HELP;
+	"link itself. `paxfs shards` takes the shard as it is shown.\n\n";
 
 struct where_args {
 	struct cli_client_options o;
-	char **paths;
-	int count;
 	struct mounted_path *found; /* those that were not refused */
 	int found_count;
 };
@@ -93,14 +91,13 @@ static int run(struct cli_session *s, void *ctx)
 }
 
 /* A refused path does not hide the others. */
-static int resolve_and_run(struct where_args *a)
+static int resolve_and_run(struct where_args *a, char **paths, int count)
 {
 	int rc = CLI_OK;
 
-	a->found = mem_must_alloc((size_t)a->count * sizeof(*a->found));
-	for (int i = 0; i < a->count; i++) {
-		if (mounted_resolve(a->paths[i], MOUNTED_INSPECT, &a->found[a->found_count]) ==
-		    CLI_OK)
+	a->found = mem_must_alloc((size_t)count * sizeof(*a->found));
+	for (int i = 0; i < count; i++) {
+		if (mounted_resolve(paths[i], MOUNTED_INSPECT, &a->found[a->found_count]) == CLI_OK)
 			a->found_count++;
 		else
 			mounted_release(&a->found[a->found_count]);
@@ -109,7 +106,7 @@ static int resolve_and_run(struct where_args *a)
 		mounted_choose_store(a->found, &a->o);
 		rc = cli_run(&a->o, CLI_KEYS, run, a);
 	}
-	if (rc == CLI_OK && a->found_count < a->count)
+	if (rc == CLI_OK && a->found_count < count)
 		rc = CLI_FAILED;
 	for (int i = 0; i < a->found_count; i++)
 		mounted_release(&a->found[i]);
@@ -119,27 +116,12 @@ static int resolve_and_run(struct where_args *a)
 
 int cmd_where(int argc, char **argv)
 {
-	static const struct option longs[] = {CLI_CLIENT_OPTIONS, {0}};
-	struct where_args a = {.count = 0};
-	int c, rc = -1;
+	struct where_args a = {.found = NULL};
+	struct cli_line l = {help, .client = &a.o, .words_max = INT_MAX, .has_keys = true};
 
-	cli_client_options_init(&a.o);
-	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("where", &a.o, c, optarg);
-
-		if (c == 'h') {
-			fputs(help, stdout);
-			rc = CLI_OK;
-		} else if (handled <= 0) {
-			rc = handled ? CLI_USAGE : cli_bad_option("where", argv, longs, c);
-		}
-	}
-	a.paths = argv + optind;
-	a.count = argc - optind;
-	if (rc < 0 && a.count == 0)
-		rc = cli_usage("where", "give a file or a key: paxfs where PATH...");
-	if (rc < 0)
-		rc = resolve_and_run(&a);
-	cli_client_options_release(&a.o);
-	return rc;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (l.count == 0)
+		return cli_usage("where", "give a file or a key: paxfs where PATH...");
+	return resolve_and_run(&a, l.words, l.count);
 }

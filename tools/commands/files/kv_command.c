@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/mem.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/files/cmd_kv.h"
 #include "tools/ask/interrupt.h"
@@ -72,86 +71,6 @@ int kv_stat(struct cli_session *s, struct slice key, bool follow, bool *is_dir)
 
 /* ---- the command line ---- */
 
-static const struct option own_options[] = {{"file", required_argument, NULL, 'f'},
-					    {"expect", required_argument, NULL, 'x'},
-					    {"max-stale", required_argument, NULL, 's'},
-					    {"absent", no_argument, NULL, 'a'},
-					    {"at", required_argument, NULL, 'A'},
-					    {"long", no_argument, NULL, 'l'}};
-#define OWN_COUNT (sizeof(own_options) / sizeof(own_options[0]))
-
-static const char *letters_of(const char *name)
-{
-	if (strcmp(name, "cas") == 0)
-		return "x:a";
-	if (strcmp(name, "ls") == 0)
-		return "lA:";
-	if (strcmp(name, "mget") == 0)
-		return "A:";
-	if (strcmp(name, "get") == 0)
-		return "f:s:A:";
-	return strcmp(name, "put") == 0 ? "f:" : "";
-}
-
-/* -1: go on; else an exit code. */
-static int option(struct kv_args *a, char **argv, const char *help, const struct option *longs,
-		  int c)
-{
-	static const struct parse_rule age = {PARSE_DURATION, .example = "5s"};
-	int handled = cli_client_option(a->name, &a->o, c, optarg);
-
-	if (handled)
-		return handled > 0 ? -1 : CLI_USAGE;
-	switch (c) {
-	case 'h':
-		fputs(help, stdout);
-		return CLI_OK;
-	case 'f':
-		a->file = optarg;
-		return -1;
-	case 's':
-		return cli_value(a->name, "--max-stale", optarg, &age, &a->o.max_stale_ns) ? CLI_USAGE
-											   : -1;
-	case 'A':
-		a->at = optarg;
-		return -1;
-	case 'x':
-		a->expect = optarg;
-		return -1;
-	case 'a':
-		a->absent = true;
-		return -1;
-	case 'l':
-		a->longer = true;
-		return -1;
-	default:
-		return cli_bad_option(a->name, argv, longs, c);
-	}
-}
-
-static int parse(int argc, char **argv, const char *help, struct kv_args *a)
-{
-	static const struct option common[] = {CLI_CLIENT_OPTIONS, {0}};
-	struct option longs[OWN_COUNT + sizeof(common) / sizeof(common[0])];
-	const char *letters = letters_of(a->name);
-	/* +: -KEY deletes there, and is no option behind the first item */
-	char *accept = mem_must_printf("%s%s%s", strcmp(a->name, "mput") == 0 ? "+" : "", letters,
-				       CLI_CLIENT_SHORT);
-	size_t n = 0;
-	int c, rc = -1;
-
-	for (size_t i = 0; i < OWN_COUNT; i++)
-		if (strchr(letters, own_options[i].val))
-			longs[n++] = own_options[i];
-	memcpy(longs + n, common, sizeof(common));
-	while (rc < 0 && (c = getopt_long(argc, argv, accept, longs, NULL)) != -1)
-		rc = option(a, argv, help, longs, c);
-	mem_free(accept);
-	a->words = argv + optind;
-	a->word_count = argc - optind;
-	return rc;
-}
-
 /* The form of the command, from the first line of its help. */
 static int wrong_words(const struct kv_args *a, const char *help, int words_max)
 {
@@ -185,25 +104,42 @@ static int run_at(struct cli_session *s, void *ctx)
 int kv_command(int argc, char **argv, const char *help, int words_min, int words_max, kv_fn *fn)
 {
 	struct kv_args a = {.name = argv[0], .run = fn};
-	int rc;
+	const struct cli_option options[] = {
+		{"-s, --max-stale TIME",
+		 "accept a value that was current up to TIME ago, so that\n"
+		 "a follower may answer, even without a leader",
+		 .u64 = &a.o.max_stale_ns, .rule = {PARSE_DURATION, .example = "5s"},
+		 .commands = "get"},
+		{"-f, --file FILE", "write the value to FILE", .text = &a.file, .offers = "@files",
+		 .commands = "get"},
+		{"-f, --file FILE", "read the value from FILE (-: standard input)", .text = &a.file,
+		 .offers = "@files", .commands = "put"},
+		{"-l, --long", "show type, size and time, too", .set = &a.longer, .commands = "ls"},
+		{"-A, --at NAME", "read the snapshot NAME, not the live tree", .text = &a.at,
+		 .offers = "@snapshots", .commands = "get mget ls"},
+		{"-x, --expect OLD", "the value that KEY must have", .text = &a.expect,
+		 .commands = "cas"},
+		{"-a, --absent", "KEY must not exist", .set = &a.absent, .commands = "cas"},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .words_max = INT_MAX, .has_keys = true};
 
-	cli_client_options_init(&a.o);
-	rc = parse(argc, argv, help, &a);
-	if (rc < 0 && strcmp(a.name, "cas") == 0 && a.word_count && a.absent == (a.expect != NULL))
-		rc = cli_usage("cas",
-			       "give the value that %s must have now: --expect OLD, or --absent",
-			       a.words[0]);
-	if (rc < 0 && (a.word_count < words_min || a.word_count > words_max))
-		rc = wrong_words(&a, help, words_max);
-	if (rc < 0 && a.at && a.o.max_stale_ns)
-		rc = cli_usage(a.name, "give --at or --max-stale, not both");
-	if (rc < 0 && a.at && (!a.at[0] || strlen(a.at) > KV_SNAP_NAME_MAX))
-		rc = cli_usage(a.name, "--at takes the name of a snapshot, of 1 to %u characters",
-			       KV_SNAP_NAME_MAX);
-	if (rc < 0)
-		rc = cli_run(&a.o, CLI_KEYS, a.at ? run_at : fn, &a);
-	cli_client_options_release(&a.o);
-	return rc;
+	l.options_first = strcmp(a.name, "mput") == 0; /* -KEY deletes there */
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	a.words = l.words;
+	a.word_count = l.count;
+	if (strcmp(a.name, "cas") == 0 && a.word_count && a.absent == (a.expect != NULL))
+		return cli_usage("cas",
+				 "give the value that %s must have now: --expect OLD, or --absent",
+				 a.words[0]);
+	if (a.word_count < words_min || a.word_count > words_max)
+		return wrong_words(&a, help, words_max);
+	if (a.at && a.o.max_stale_ns)
+		return cli_usage(a.name, "give --at or --max-stale, not both");
+	if (a.at && (!a.at[0] || strlen(a.at) > KV_SNAP_NAME_MAX))
+		return cli_usage(a.name, "--at takes the name of a snapshot, of 1 to %u characters",
+				 KV_SNAP_NAME_MAX);
+	return cli_run(&a.o, CLI_KEYS, a.at ? run_at : fn, &a);
 }
 
 /* ---- errors ---- */

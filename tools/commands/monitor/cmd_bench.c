@@ -9,7 +9,6 @@
 #include "base/err.h"
 #include "base/fiber_group.h"
 #include "base/mem.h"
-#include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/output/json_out.h"
@@ -17,14 +16,7 @@
 static const char help[] =
 	"usage: paxfs bench [-c N] [-s SIZE] [-r PERCENT] [-d TIME] [-k N] [-T N]\n\n"
 	"Measures durable writes and linearizable reads of small keys, and deletes the\n"
-	"keys afterwards. SIGINT ends it early.\n\n"
-	"  -c, --clients N        concurrent clients (default 1)\n"
-	"  -s, --size SIZE        size of a value (default 256)\n"
-	"  -r, --reads PERCENT    share of reads (default 0)\n"
-	"  -d, --duration TIME    length of the measurement (default 5s)\n"
-	"  -k, --keys N           number of different keys (default 1000)\n"
-	"  -T, --transaction N    keys that each write changes in one transaction, at\n"
-	"                         most 32 (default 1)\n" CLI_CLIENT_HELP;
+	"keys afterwards. SIGINT ends it early.\n\n";
 
 #define SAMPLES_MAX 4000000u
 
@@ -283,73 +275,34 @@ static int run(struct cli_session *s, void *ctx)
 	return err ? cli_store_error(s, "bench", err) : rc;
 }
 
-/* -1: go on; else an exit code. */
-static int option(struct bench *b, char **argv, const struct option *longs, int c)
-{
-	const struct {
-		int letter;
-		const char *name;
-		uint64_t *to;
-		struct parse_rule rule;
-	} values[] = {
-		{'c', "--clients", &b->clients, {PARSE_NUMBER, .min = 1, .max = 10000}},
-		{'s', "--size", &b->size, {PARSE_SIZE, 1, BLOCK_SIZE, .example = "4K"}},
-		{'r', "--reads", &b->read_percent, {PARSE_NUMBER, .max = 100}},
-		{'d', "--duration", &b->duration_ns, {PARSE_DURATION, 1, .example = "30s"}},
-		{'k', "--keys", &b->keys, {PARSE_NUMBER, .min = 1, .max = 1000000}},
-		{'T', "--transaction", &b->keys_per_txn, {PARSE_NUMBER, 1, .max = TXN_GROUPS_MAX}}};
-	int handled = cli_client_option("bench", &b->o, c, optarg);
-
-	if (handled)
-		return handled > 0 ? -1 : CLI_USAGE;
-	if (c == 'h') {
-		fputs(help, stdout);
-		return CLI_OK;
-	}
-	for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
-		if (c != values[i].letter)
-			continue;
-		if (cli_value("bench", values[i].name, optarg, &values[i].rule, values[i].to))
-			return CLI_USAGE;
-		return -1;
-	}
-	return cli_bad_option("bench", argv, longs, c);
-}
-
-static int parse(int argc, char **argv, struct bench *b)
-{
-	static const struct option longs[] = {{"clients", required_argument, NULL, 'c'},
-					      {"size", required_argument, NULL, 's'},
-					      {"reads", required_argument, NULL, 'r'},
-					      {"duration", required_argument, NULL, 'd'},
-					      {"keys", required_argument, NULL, 'k'},
-					      {"transaction", required_argument, NULL, 'T'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	int c, rc = -1;
-
-	while (rc < 0 &&
-	       (c = getopt_long(argc, argv, "c:s:r:d:k:T:" CLI_CLIENT_SHORT, longs, NULL)) != -1)
-		rc = option(b, argv, longs, c);
-	return rc < 0 && optind < argc ? cli_unexpected("bench", argv[optind]) : rc;
-}
-
 int cmd_bench(int argc, char **argv)
 {
 	struct bench b = {.clients = 1,
 			  .size = 256,
 			  .keys = 1000,
 			  .duration_ns = 5 * NS_PER_S,
-			  .keys_per_txn = 1};
-	int rc;
+			  .keys_per_txn = 1,
+			  .o.finishes = true};
+	const struct cli_option options[] = {
+		{"-c, --clients N", "concurrent clients (default 1)", .u64 = &b.clients,
+		 .rule = {.min = 1, .max = 10000}},
+		{"-s, --size SIZE", "size of a value (default 256)", .u64 = &b.size,
+		 .rule = {PARSE_SIZE, 1, BLOCK_SIZE, .example = "4K"}},
+		{"-r, --reads PERCENT", "share of reads (default 0)", .u64 = &b.read_percent,
+		 .rule = {.max = 100}},
+		{"-d, --duration TIME", "length of the measurement (default 5s)",
+		 .u64 = &b.duration_ns, .rule = {PARSE_DURATION, 1, .example = "30s"}},
+		{"-k, --keys N", "number of different keys (default 1000)", .u64 = &b.keys,
+		 .rule = {.min = 1, .max = 1000000}},
+		{"-T, --transaction N",
+		 "keys that each write changes in one transaction, at\n"
+		 "most 32 (default 1)",
+		 .u64 = &b.keys_per_txn, .rule = {.min = 1, .max = TXN_GROUPS_MAX}},
+		{0}};
+	struct cli_line l = {help, options, .client = &b.o};
+	int rc = cli_parse(&l, argc, argv) ? cli_run(&b.o, CLI_CLIENT, run, &b) : l.status;
 
-	cli_client_options_init(&b.o);
-	b.o.finishes = true;
-	rc = parse(argc, argv, &b);
-	if (rc < 0)
-		rc = cli_run(&b.o, CLI_CLIENT, run, &b);
 	if (rc == CLI_OK)
 		interrupt_answered(); /* it ended the measurement early, as --help says */
-	cli_client_options_release(&b.o);
 	return rc;
 }

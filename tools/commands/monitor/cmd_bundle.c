@@ -4,7 +4,6 @@
 #include <time.h>
 
 #include "base/err.h"
-#include "base/mem.h"
 #include "observe/recording/vitals.h"
 #include "tools/commands/monitor/bundle.h"
 #include "tools/commands/commands.h"
@@ -16,8 +15,7 @@ static const char help[] =
 	"Writes one archive for a bug report: versions, settings, status, metrics, slow\n"
 	"calls, logs and stacks of the last hour, from all nodes that answer. It holds no\n"
 	"file contents and no secrets, and names only as hashes. FILE must not exist\n"
-	"(default: paxfs-bundle-TIME.tar.gz).\n\n"
-	"      --names            include the names of files, directories and mounts\n" CLI_CLIENT_HELP;
+	"(default: paxfs-bundle-TIME.tar.gz).\n\n";
 
 struct bundle_args {
 	struct cli_client_options o;
@@ -88,29 +86,15 @@ static int run(struct cli_session *s, void *ctx)
 
 int cmd_bundle(int argc, char **argv)
 {
-	static const struct option longs[] = {
-		{"names", no_argument, NULL, 'N'}, CLI_CLIENT_OPTIONS, {0}};
-	struct bundle_args *a = mem_must_alloc(sizeof(*a));
-	int c, handled, rc = -1;
+	static struct bundle_args a; /* large */
+	const struct cli_option options[] = {
+		{"--names", "include the names of files, directories and mounts", .set = &a.names},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .words_max = 1};
 
-	cli_client_options_init(&a->o);
-	a->o.finishes = true; /* it deletes half an archive */
-	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		if (c == 'N') {
-			a->names = true;
-		} else if (c == 'h') {
-			fputs(help, stdout);
-			rc = CLI_OK;
-		} else if ((handled = cli_client_option("bundle", &a->o, c, optarg)) <= 0) {
-			rc = handled ? CLI_USAGE : cli_bad_option("bundle", argv, longs, c);
-		}
-	}
-	a->path = optind < argc ? argv[optind++] : NULL;
-	if (rc < 0 && optind < argc)
-		rc = cli_unexpected("bundle", argv[optind]);
-	if (rc < 0)
-		rc = cli_run(&a->o, CLI_NO_CLIENT, run, a);
-	cli_client_options_release(&a->o);
-	mem_free(a);
-	return rc;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	a.path = l.words[0];
+	a.o.finishes = true; /* it deletes half an archive */
+	return cli_run(&a.o, CLI_NO_CLIENT, run, &a);
 }

@@ -15,10 +15,7 @@ static const char help[] =
 	"usage: paxfs clients [-o json]\n"
 	"       paxfs clients --evict ID\n\n"
 	"Lists the sessions of the store: its mounts, and other clients that write. In a\n"
-	"closed store, admins also see their credentials.\n\n"
-	"  -E, --evict ID         close this session now: the store releases its locks\n"
-	"                         and refuses its further requests; a mount that is\n"
-	"                         alive continues with a new session\n" CLI_CLIENT_HELP;
+	"closed store, admins also see their credentials.\n\n";
 
 struct clients_args {
 	struct cli_client_options o;
@@ -115,31 +112,15 @@ static int run(struct cli_session *s, void *ctx)
 
 int cmd_clients(int argc, char **argv)
 {
-	static const struct option longs[] = {
-		{"evict", required_argument, NULL, 'E'}, CLI_CLIENT_OPTIONS, {0}};
 	struct clients_args a = {.evict = 0};
-	int c, rc = -1;
+	const struct cli_option options[] = {
+		{"-E, --evict ID",
+		 "close this session now: the store releases its locks\n"
+		 "and refuses its further requests; a mount that is\n"
+		 "alive continues with a new session",
+		 .u64 = &a.evict, .rule = {.min = 1}},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .lists = true};
 
-	cli_client_options_init(&a.o);
-	while (rc < 0 && (c = getopt_long(argc, argv, "E:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("clients", &a.o, c, optarg);
-
-		if (c == 'h') {
-			fputs(help, stdout);
-			rc = CLI_OK;
-		} else if (c == 'E') {
-			if (cli_number("clients", "--evict", optarg, 1, 0, &a.evict))
-				rc = CLI_USAGE;
-		} else if (handled <= 0) {
-			rc = handled ? CLI_USAGE : cli_bad_option("clients", argv, longs, c);
-		}
-	}
-	if (optind == argc - 1 && parse_is_verb(argv[optind], "ls"))
-		optind++;
-	if (rc < 0 && optind < argc)
-		rc = cli_unexpected("clients", argv[optind]);
-	if (rc < 0)
-		rc = cli_run(&a.o, CLI_CLIENT, run, &a);
-	cli_client_options_release(&a.o);
-	return rc;
+	return cli_parse(&l, argc, argv) ? cli_run(&a.o, CLI_CLIENT, run, &a) : l.status;
 }

@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "base/mem.h"
 #include "observe/recording/vitals.h"
 #include "tools/ask/checkup.h"
 #include "tools/cli/snapshot_use.h"
@@ -13,10 +12,7 @@
 static const char help[] =
 	"usage: paxfs health [--all] [--window TIME] [-o json]\n\n"
 	"Says in one sentence whether the store is well. The exit status is that of a\n"
-	"monitoring plugin: 0 ok, 1 warning, 2 critical, 3 unknown (also for wrong usage).\n\n"
-	"  -a, --all              print each finding, not only the worst\n"
-	"  -w, --window TIME      how far back events count (default 1m, at most 5m)\n"
-	CLI_CLIENT_HELP;
+	"monitoring plugin: 0 ok, 1 warning, 2 critical, 3 unknown (also for wrong usage).\n\n";
 
 struct health_args {
 	struct cli_client_options o;
@@ -85,46 +81,19 @@ static int judge(struct health_args *a)
 	return (int)(cli_flush(rc) == CLI_OK ? h->level : HEALTH_UNKNOWN);
 }
 
-/* -1: go on. */
-static int parse(int argc, char **argv, struct health_args *a)
-{
-	static const struct option longs[] = {{"all", no_argument, NULL, 'a'},
-					      {"window", required_argument, NULL, 'w'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
-	int c, handled;
-
-	while ((c = getopt_long(argc, argv, "aw:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		if (c == 'h') {
-			fputs(help, stdout);
-			return CLI_OK;
-		}
-		if (c == 'a') {
-			a->all = true;
-		} else if (c == 'w') {
-			static const struct parse_rule window = {
-				PARSE_DURATION, 1, VITALS_WINDOW_S_MAX, "2m", .unit = NS_PER_S};
-
-			if (cli_value("health", "--window", optarg, &window, &a->window_s))
-				return CLI_USAGE;
-		} else if ((handled = cli_client_option("health", &a->o, c, optarg)) <= 0) {
-			return handled ? CLI_USAGE : cli_bad_option("health", argv, longs, c);
-		}
-	}
-	return optind < argc ? cli_unexpected("health", argv[optind]) : -1;
-}
-
 int cmd_health(int argc, char **argv)
 {
-	struct health_args *a = mem_must_alloc(sizeof(*a));
-	int rc;
+	static struct health_args a; /* large */
+	const struct cli_option options[] = {
+		{"-a, --all", "print each finding, not only the worst", .set = &a.all},
+		{"-w, --window TIME", "how far back events count (default 1m, at most 5m)",
+		 .u64 = &a.window_s,
+		 .rule = {PARSE_DURATION, 1, VITALS_WINDOW_S_MAX, "2m", .unit = NS_PER_S}},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o};
 
-	cli_client_options_init(&a->o);
-	a->window_s = VITALS_WINDOW_S;
-	rc = parse(argc, argv, a);
-	if (rc != CLI_OK)
-		rc = rc < 0 ? judge(a) : HEALTH_UNKNOWN;
-	cli_client_options_release(&a->o);
-	mem_free(a);
-	return rc;
+	a.window_s = VITALS_WINDOW_S;
+	if (!cli_parse(&l, argc, argv))
+		return l.status ? HEALTH_UNKNOWN : 0;
+	return judge(&a);
 }

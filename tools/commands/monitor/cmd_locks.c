@@ -21,12 +21,7 @@ static const char help[] =
 	"Lists all locks of the store, over all its mounts, and the processes that wait\n"
 	"for them. MNT is a mount of the store. The command reads all file names, so it\n"
 	"takes long in a large store. It also lists the claims of mounts with\n"
-	"cache=fsync; a claim is stuck if its mount does not release it.\n\n" CLI_CLIENT_HELP;
-
-struct locks_args {
-	struct cli_client_options o;
-	const char *mount;
-};
+	"cache=fsync; a claim is stuck if its mount does not release it.\n\n";
 
 struct listing {
 	struct cli_session *s;
@@ -254,45 +249,31 @@ static int run(struct cli_session *s, void *ctx)
 	return err ? cli_store_error(s, "locks", err) : rc;
 }
 
-/* The store that is mounted there. false: told why not. */
-static bool store_of(struct locks_args *a)
+static int run_at(struct cli_client_options o, const char *mount)
 {
+	char *found = NULL;
 	struct mounted_path p;
 	struct msg m = {""};
-	int rc = mounted_resolve(a->mount, MOUNTED_INSPECT, &p);
+	int rc = mounted_resolve(mount, MOUNTED_INSPECT, &p);
 
 	if (rc == CLI_OK && !p.source)
-		rc = cli_error(CLI_FAILED, "%s is not a mount of paxfs", a->mount);
-	if (rc == CLI_OK && !a->o.endpoints && !(a->o.endpoints = cli_resolve_list(p.source, &m)))
+		rc = cli_error(CLI_FAILED, "%s is not a mount of paxfs", mount);
+	if (rc == CLI_OK && !o.endpoints)
+		o.endpoints = found = cli_resolve_list(p.source, &m);
+	if (rc == CLI_OK && !o.endpoints)
 		rc = cli_error(CLI_FAILED, "%s; give the store's addresses with --endpoints", m.text);
 	mounted_release(&p);
-	return rc == CLI_OK;
+	rc = rc == CLI_OK ? cli_run(&o, CLI_FS, run, NULL) : CLI_FAILED;
+	mem_free(found);
+	return rc;
 }
 
 int cmd_locks(int argc, char **argv)
 {
-	static const struct option longs[] = {CLI_CLIENT_OPTIONS, {0}};
-	struct locks_args a = {.mount = NULL};
-	int c, rc = -1;
+	struct cli_client_options o = {0};
+	struct cli_line l = {help, .client = &o, .words_max = 1};
 
-	cli_client_options_init(&a.o);
-	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("locks", &a.o, c, optarg);
-
-		if (c == 'h') {
-			fputs(help, stdout);
-			rc = CLI_OK;
-		} else if (handled <= 0) {
-			rc = handled ? CLI_USAGE : cli_bad_option("locks", argv, longs, c);
-		}
-	}
-	a.mount = argv[optind];
-	if (rc < 0 && argc - optind > 1)
-		rc = cli_unexpected("locks", argv[optind + 1]);
-	if (rc < 0 && a.mount && !store_of(&a))
-		rc = CLI_FAILED;
-	if (rc < 0)
-		rc = cli_run(&a.o, CLI_FS, run, &a);
-	cli_client_options_release(&a.o);
-	return rc;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	return l.count ? run_at(o, l.words[0]) : cli_run(&o, CLI_FS, run, NULL);
 }

@@ -14,9 +14,7 @@ static const char help[] =
 	"usage: paxfs slow [OPTIONS] [MOUNTPOINT]\n\n"
 	"Lists the latest calls that took over a second or still run, and where each\n"
 	"waited. `paxfs node --slow` and the mount option slow= set that time.\n"
-	"With MOUNTPOINT it asks only that mount, and needs no node.\n\n"
-	"  -v, --verbose          show all waits, as the mount and each node saw them\n"
-	"  -i, --id ID            show only this call, with all its waits\n" CLI_CLIENT_HELP;
+	"With MOUNTPOINT it asks only that mount, and needs no node.\n\n";
 
 struct slow_args {
 	struct cli_client_options options;
@@ -205,31 +203,16 @@ static int ask_mount(const struct slow_args *a, const char *path)
 
 int cmd_slow(int argc, char **argv)
 {
-	static const struct option longs[] = {{"verbose", no_argument, NULL, 'v'},
-					      {"id", required_argument, NULL, 'i'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
 	struct slow_args a = {.id = NULL};
-	int c, rc = -1;
+	const struct cli_option options[] = {
+		{"-v, --verbose", "show all waits, as the mount and each node saw them",
+		 .set = &a.verbose},
+		{"-i, --id ID", "show only this call, with all its waits", .text = &a.id},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.options, .words_max = 1};
 
-	cli_client_options_init(&a.options);
-	while (rc < 0 && (c = getopt_long(argc, argv, "vi:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("slow", &a.options, c, optarg);
-
-		if (c == 'v')
-			a.verbose = true;
-		else if (c == 'i')
-			a.id = optarg;
-		else if (c == 'h')
-			rc = fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		else if (handled <= 0)
-			rc = handled ? CLI_USAGE : cli_bad_option("slow", argv, longs, c);
-	}
-	if (rc < 0 && optind + 1 < argc)
-		rc = cli_unexpected("slow", argv[optind + 1]);
-	if (rc < 0)
-		rc = optind < argc ? ask_mount(&a, argv[optind])
-				   : cli_run(&a.options, CLI_NO_CLIENT, ask_nodes, &a);
-	cli_client_options_release(&a.options);
-	return rc;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	return l.count ? ask_mount(&a, l.words[0])
+		       : cli_run(&a.options, CLI_NO_CLIENT, ask_nodes, &a);
 }

@@ -4,7 +4,6 @@
 
 #include "base/err.h"
 #include "tools/ask/census.h"
-#include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/output/status_json.h"
@@ -18,7 +17,7 @@ static const char help[] =
 	"replicas that lag behind, with the reason. Exit status 1 if a node does not\n"
 	"answer, or a group lacks a copy or a leader that serves. A member is no copy\n"
 	"while it must fetch the whole group, or has no contact with its "
-	"leader.\n\n" CLI_CLIENT_HELP;
+	"leader.\n\n";
 
 /* The widest of any node. */
 static enum kv_door door_of(const struct reach *r, enum kv_door door)
@@ -109,25 +108,8 @@ static int run(struct cli_session *s, void *ctx)
 
 int cmd_status(int argc, char **argv)
 {
-	static const struct option longs[] = {CLI_CLIENT_OPTIONS, {0}};
-	struct cli_client_options o;
-	int c, rc = -1;
+	struct cli_client_options o = {0};
+	struct cli_line l = {help, .client = &o};
 
-	cli_client_options_init(&o);
-	while (rc < 0 && (c = getopt_long(argc, argv, CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("status", &o, c, optarg);
-
-		if (c == 'h') {
-			fputs(help, stdout);
-			rc = CLI_OK;
-		} else if (handled <= 0) {
-			rc = handled ? CLI_USAGE : cli_bad_option("status", argv, longs, c);
-		}
-	}
-	if (rc < 0 && optind < argc)
-		rc = cli_unexpected("status", argv[optind]);
-	if (rc < 0)
-		rc = cli_run(&o, CLI_NO_CLIENT, run, NULL);
-	cli_client_options_release(&o);
-	return rc;
+	return cli_parse(&l, argc, argv) ? cli_run(&o, CLI_NO_CLIENT, run, NULL) : l.status;
 }

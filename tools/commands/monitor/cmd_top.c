@@ -15,10 +15,7 @@ static const char help[] =
 	"Shows the load of the store by mount, file system call, directory and group,\n"
 	"and the transactions of `paxfs txn`.\n"
 	"At a terminal it runs until you type q, and its first line lists the other keys.\n"
-	"Otherwise it prints the tables once.\n\n"
-	"  -b, --by TABLE         show only mount, call, directory, group or transaction\n"
-	"  -d, --delay TIME       time between two looks (default 1s)\n"
-	"  -n, --count N          print so many times, also at a terminal\n" CLI_CLIENT_HELP;
+	"Otherwise it prints the tables once.\n\n";
 
 struct top {
 	struct cli_client_options options;
@@ -140,53 +137,34 @@ static int run(struct cli_session *s, void *ctx)
 	return err ? top_ask_failed(s, err) : CLI_OK;
 }
 
-static int take_option(struct top *t, int c, const char *arg)
+static int take_table(const char *command, const char *value, void *to)
 {
 	static const char *const tables[TOP_ALL + 1] = {"mount", "call", "directory", "group",
 							"transaction"};
-	static const struct parse_rule delay = {PARSE_DURATION, NS_PER_S / 10, .example = "2s"};
 	struct msg m;
-	int table;
+	int table = parse_keyword(tables, "--by", value, &m);
 
-	if (c == 'd')
-		return cli_value("top", "--delay", arg, &delay, &t->delay_ns);
-	if (c == 'n')
-		return cli_number("top", "--count", arg, 1, UINT32_MAX, &t->count);
-	table = parse_keyword(tables, "--by", arg, &m);
 	if (table < 0)
-		return cli_usage("top", "%s", m.text);
-	t->view.table = (unsigned)table;
+		return cli_usage(command, "%s", m.text);
+	*(enum top_table *)to = (enum top_table)table;
 	return CLI_OK;
 }
 
 int cmd_top(int argc, char **argv)
 {
-	static const struct option longs[] = {{"by", required_argument, NULL, 'b'},
-					      {"delay", required_argument, NULL, 'd'},
-					      {"count", required_argument, NULL, 'n'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
 	struct top t = {.delay_ns = NS_PER_S,
 			.view = {.table = TOP_ALL, .columns = SCREEN_ANY, .rows = SCREEN_ANY},
 			.screen = {.on_key = on_key}};
-	int c, rc = -1;
+	const struct cli_option options[] = {
+		{"-b, --by TABLE", "show only mount, call, directory, group or transaction",
+		 .take = take_table, .to = &t.view.table,
+		 .offers = "mount call directory group transaction"},
+		{"-d, --delay TIME", "time between two looks (default 1s)", .u64 = &t.delay_ns,
+		 .rule = {PARSE_DURATION, NS_PER_S / 10, .example = "2s"}},
+		{"-n, --count N", "print so many times, also at a terminal", .u64 = &t.count,
+		 .rule = {.min = 1, .max = UINT32_MAX}},
+		{0}};
+	struct cli_line l = {help, options, .client = &t.options};
 
-	cli_client_options_init(&t.options);
-	while (rc < 0 && (c = getopt_long(argc, argv, "b:d:n:" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("top", &t.options, c, optarg);
-
-		if (c == 'h')
-			rc = fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		else if (handled < 0)
-			rc = CLI_USAGE;
-		else if (c == 'b' || c == 'd' || c == 'n')
-			rc = take_option(&t, c, optarg) ? CLI_USAGE : -1;
-		else if (!handled)
-			rc = cli_bad_option("top", argv, longs, c);
-	}
-	if (rc < 0)
-		rc = optind < argc ? cli_unexpected("top", argv[optind])
-				   : cli_run(&t.options, CLI_NO_CLIENT, run, &t);
-	cli_client_options_release(&t.options);
-	return rc;
+	return cli_parse(&l, argc, argv) ? cli_run(&t.options, CLI_NO_CLIENT, run, &t) : l.status;
 }

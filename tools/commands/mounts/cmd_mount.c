@@ -17,7 +17,6 @@
 #include "base/mem.h"
 #include "mount/mount.h"
 #include "tools/cli/address_book.h"
-#include "tools/cli/cli.h"
 #include "tools/commands/access/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
@@ -34,22 +33,7 @@ static const char help[] =
 	"       paxfs mount [--token-file FILE] [--persist] [A,B,C] MNT [-o OPTIONS]\n"
 	"       mount -t paxfs A,B,C MNT [-o OPTIONS]\n\n"
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
-	"once the mount works. `paxfs umount` or umount(8) ends it.\n\n"
-	"  -o, --options LIST   mount options: ro, noatime, allow_other, timeout=TIME,\n"
-	"                       cache=fsync, cache=close, nolease, snapshot=NAME,\n"
-	"                       subdir=PATH, export, metrics=HOST:PORT and others;\n"
-	"                       see mount.paxfs(8)\n"
-	"      --token-file F   first redeem the token in file F (-: standard input). It\n"
-	"                       names the store; without it, your only pin does\n"
-	"      --persist        mount as a service: now, at each boot and after a crash\n"
-	"  -f, --foreground     stay in the foreground\n"
-	"  -t, --timeout TIME   how long to try to reach the store (default 30s; 0: for\n"
-	"                       ever)\n"
-	"  -L, --log FILE       append log lines to FILE (default: standard error with\n"
-	"                       -f, syslog without it)\n"
-	"      --ready-fd FD    write a newline to FD once the store is mounted\n"
-	"  -v, --verbose        log debug messages, too\n"
-	"  -h, --help           print this summary\n";
+	"once the mount works. `paxfs umount` or umount(8) ends it.\n\n";
 
 struct mount_args {
 	const char *source, *log, *token_file;
@@ -198,16 +182,12 @@ static int store_trouble(struct cli_session *s, void *ctx)
 static void break_silence(const struct mount_args *a, const char *endpoints, int report)
 {
 	struct pollfd p = {.fd = report, .events = POLLIN};
-	struct cli_client_options o;
+	struct cli_client_options o = {endpoints, CLI_TIMEOUT_NS, .key_file = a->options.key_file};
 
 	if (!isatty(STDERR_FILENO) || poll(&p, 1, (int)(CLI_SILENCE_NS / NS_PER_MS)) != 0)
 		return;
-	cli_client_options_init(&o);
-	o.endpoints = mem_must_strdup(endpoints);
-	o.key_file = a->options.key_file;
 	if (cli_run(&o, CLI_NO_CLIENT, store_trouble, NULL) != CLI_OK && !interrupt_came())
 		cli_error(0, "waiting for the store (Ctrl-C ends the command)");
-	cli_client_options_release(&o);
 }
 
 /* Starts the daemon and waits until it has mounted or failed: 0 or its error and message. */
@@ -267,20 +247,13 @@ static int tell_why(struct cli_session *s, void *ctx)
 /* The one line for what run() answered; returns the exit code of a command. */
 static int tell(const struct mount_args *a, int err, const struct msg *m)
 {
-	struct cli_client_options o;
-	int rc;
+	struct cli_client_options o = {a->source, a->timeout_ns, .key_file = a->options.key_file};
 
 	if (err == ERR_INTERRUPTED)
 		return cli_error(CLI_FAILED, "interrupted before the store was mounted");
 	if (cli_exit_code(err) != CLI_UNREACHABLE)
 		return cli_error(cli_exit_code(err), "%s", m->text[0] ? m->text : err_text(err));
-	cli_client_options_init(&o);
-	o.endpoints = mem_must_strdup(a->source);
-	o.key_file = a->options.key_file;
-	o.timeout_ns = a->timeout_ns;
-	rc = cli_run(&o, CLI_NO_CLIENT, tell_why, &err);
-	cli_client_options_release(&o);
-	return rc;
+	return cli_run(&o, CLI_NO_CLIENT, tell_why, &err);
 }
 
 static bool is_list(const char *word)
@@ -354,13 +327,16 @@ static void args_release(struct mount_args *a)
 	mem_free(a->typed_options);
 }
 
-static int take_options(struct mount_args *a, const char *list, struct msg *m)
+static int take_options(const char *command, const char *list, void *to)
 {
+	struct mount_args *a = to;
+	struct msg m = {""};
 	char *before = a->typed_options;
 
 	a->typed_options = mem_must_printf("%s%s%s", before, before[0] ? "," : "", list);
 	mem_free(before);
-	return mount_options_parse(&a->options, list, m);
+	return mount_options_parse(&a->options, list, &m) ? cli_usage(command, "%s", m.text)
+							  : CLI_OK;
 }
 
 static int take_words(struct mount_args *a, int count, char *const *words)
@@ -386,49 +362,6 @@ static int take_words(struct mount_args *a, int count, char *const *words)
 	return CLI_OK;
 }
 
-static int parse(int argc, char **argv, struct mount_args *a)
-{
-	static const struct option longs[] = {
-		{"options", required_argument, NULL, 'o'},  {"foreground", no_argument, NULL, 'f'},
-		{"timeout", required_argument, NULL, 't'},  {"log", required_argument, NULL, 'L'},
-		{"ready-fd", required_argument, NULL, 'R'}, {"verbose", no_argument, NULL, 'v'},
-		{"token-file", required_argument, NULL, 'T'}, {"persist", no_argument, NULL, 'P'},
-		{"help", no_argument, NULL, 'h'},	    {0}};
-	struct msg m = {""};
-	uint64_t n;
-	int c;
-
-	while ((c = getopt_long(argc, argv, "o:ft:L:vh", longs, NULL)) != -1) {
-		if (c == 'h') {
-			fputs(help, stdout);
-			return 1 + CLI_OK;
-		} else if (c == 'o') {
-			if (take_options(a, optarg, &m) != 0)
-				return 1 + cli_usage("mount", "%s", m.text);
-		} else if (c == 'f') {
-			a->foreground = true;
-		} else if (c == 'T') {
-			a->token_file = optarg;
-		} else if (c == 'P') {
-			a->persist = true;
-		} else if (c == 'L') {
-			a->log = optarg;
-		} else if (c == 'v') {
-			logger_set_level(LOG_DEBUG_);
-		} else if (c == 'R') {
-			if (cli_number("mount", "--ready-fd", optarg, 0, 65535, &n))
-				return 1 + CLI_USAGE;
-			a->ready_fd = (int)n;
-		} else if (c == 't') {
-			if (cli_timeout("mount", optarg, &a->timeout_ns))
-				return 1 + CLI_USAGE;
-		} else {
-			return 1 + cli_bad_option("mount", argv, longs, c);
-		}
-	}
-	return take_words(a, argc - optind, argv + optind) ? 1 + CLI_USAGE : 0;
-}
-
 static int admitted(struct cli_session *s, void *ctx)
 {
 	(void)s;
@@ -442,8 +375,7 @@ static int enter_store(const struct mount_args *a, int addresses_fd)
 	struct access_args use = {.token_file = a->token_file, .result = json_object()};
 	int rc;
 
-	cli_client_options_init(&use.options);
-	use.options.endpoints = a->source ? mem_must_strdup(a->source) : NULL;
+	use.options.endpoints = a->source;
 	use.options.key_file = a->options.key_file;
 	use.options.timeout_ns = a->timeout_ns;
 	use.options.runner = a->options.store_owner;
@@ -452,7 +384,6 @@ static int enter_store(const struct mount_args *a, int addresses_fd)
 	if (rc == CLI_OK)
 		dprintf(addresses_fd, "%s", use.members[0] ? use.members : use.options.endpoints);
 	json_decref(use.result);
-	cli_client_options_release(&use.options);
 	return rc;
 }
 
@@ -500,28 +431,52 @@ static int run_command(struct mount_args *a)
 int cmd_mount(int argc, char **argv)
 {
 	struct mount_args a;
-	int rc;
+	bool verbose = false;
+	const struct cli_option options[] = {
+		{"-o, --options LIST",
+		 "mount options: ro, noatime, allow_other, timeout=TIME,\n"
+		 "cache=fsync, cache=close, nolease, snapshot=NAME,\n"
+		 "subdir=PATH, export, metrics=HOST:PORT and others;\n"
+		 "see mount.paxfs(8)",
+		 .take = take_options, .to = &a, .offers = "@mount"},
+		{"--token-file F",
+		 "first redeem the token in file F (-: standard input). It\n"
+		 "names the store; without it, your only pin does",
+		 .text = &a.token_file, .offers = "@files"},
+		{"--persist", "mount as a service: now, at each boot and after a crash",
+		 .set = &a.persist},
+		{"-f, --foreground", "stay in the foreground", .set = &a.foreground},
+		{CLI_TIMEOUT("how long to try to reach the store (default 30s; 0: for\n"
+			     "ever)",
+			     &a.timeout_ns)},
+		{"-L, --log FILE",
+		 "append log lines to FILE (default: standard error with\n"
+		 "-f, syslog without it)",
+		 .text = &a.log, .offers = "@files"},
+		{"--ready-fd FD", "write a newline to FD once the store is mounted",
+		 .fd = &a.ready_fd, .rule = {.max = 65535}},
+		{"-v, --verbose", "log debug messages, too", .set = &verbose},
+		{0}};
+	struct cli_line l = {help, options, .column = 23, .words_max = INT_MAX};
 
 	args_init(&a);
-	rc = parse(argc, argv, &a);
-	rc = rc ? rc - 1 : run_command(&a);
+	if (cli_parse(&l, argc, argv)) {
+		if (verbose)
+			logger_set_level(LOG_DEBUG_);
+		l.status = take_words(&a, l.count, l.words) ? CLI_USAGE : run_command(&a);
+	}
 	args_release(&a);
-	return rc;
+	return l.status;
 }
 
 /* ---- mount.paxfs SOURCE DIR [-sfnv] [-N ns] [-o options] [-t type] ---- */
 
-static const char usage_helper[] = "mount.paxfs A,B,C MNT [-sfnv] [-o OPTIONS]";
+#define HELPER_USAGE "usage: mount.paxfs A,B,C MNT [-sfnv] [-o OPTIONS]"
 static const char help_helper[] =
-	"usage: mount.paxfs A,B,C MNT [-sfnv] [-o OPTIONS]\n\n"
-	"Mounts the store whose nodes listen at A,B,C on the directory MNT. mount(8)\n"
-	"calls this program for file systems of type paxfs, and it exits as mount(8)\n"
-	"does.\n\n"
-	"  -s              ignore unknown mount options\n"
-	"  -f              check the command line, but do not mount\n"
-	"  -n, -v          accepted without effect\n"
-	"  -o OPTIONS      ro, noatime, timeout=TIME and others; see mount.paxfs(8)\n"
-	"  -h, --help      print this summary\n";
+	HELPER_USAGE "\n\n"
+		     "Mounts the store whose nodes listen at A,B,C on the directory MNT. mount(8)\n"
+		     "calls this program for file systems of type paxfs, and it exits as mount(8)\n"
+		     "does.\n\n";
 
 /* What /proc/mounts has of a mount, from where mount(8) takes it for `-o remount`. */
 static bool of_kernel(const char *item)
@@ -553,44 +508,32 @@ static int helper_options(struct mount_args *a, const char *list, bool sloppy, b
 
 static int helper_parse(int argc, char **argv, struct mount_args *a, bool *fake, bool *again)
 {
-	static const struct option longs[] = {{"help", no_argument, NULL, 'h'}, {0}};
 	const char *list = NULL;
 	char *wrong;
 	bool sloppy = false;
-	int c;
+	const struct cli_option options[] = {
+		{"-s", "ignore unknown mount options", .set = &sloppy},
+		{"-f", "check the command line, but do not mount", .set = fake},
+		{"-n, -v", .help = "accepted without effect"},
+		{"-o OPTIONS", "ro, noatime, timeout=TIME and others; see mount.paxfs(8)",
+		 .text = &list},
+		{.form = "-v"},
+		{.form = "-t TYPE"},
+		{.form = "-N NAMESPACE"},
+		{0}};
+	struct cli_line l = {help_helper, options, .column = 18, .words_max = INT_MAX,
+			     .complaint = "unknown or incomplete option; " HELPER_USAGE};
 
-	while ((c = getopt_long(argc, argv, "sfnvhN:o:t:", longs, NULL)) != -1) {
-		switch (c) {
-		case 's':
-			sloppy = true;
-			break;
-		case 'f':
-			*fake = true;
-			break;
-		case 'n':
-		case 'v':
-		case 't':
-		case 'N':
-			break;
-		case 'o':
-			list = optarg;
-			break;
-		case 'h':
-			fputs(help_helper, stdout);
-			return -1;
-		default:
-			return cli_error(MOUNT_USAGE, "unknown or incomplete option; usage: %s",
-					 usage_helper);
-		}
-	}
-	wrong = wrong_words("mount -t paxfs", argc - optind, argv + optind);
+	if (!cli_parse(&l, argc, argv))
+		return l.status ? MOUNT_USAGE : -1;
+	wrong = wrong_words("mount -t paxfs", l.count, l.words);
 	if (wrong) {
-		cli_error(0, "%s; usage: %s", wrong, usage_helper);
+		cli_error(0, "%s; " HELPER_USAGE, wrong);
 		mem_free(wrong);
 		return MOUNT_USAGE;
 	}
-	a->source = argv[optind];
-	a->mountpoint = absolute_mountpoint(argv[optind + 1]);
+	a->source = l.words[0];
+	a->mountpoint = absolute_mountpoint(l.words[1]);
 	return list ? helper_options(a, list, sloppy, again) : 0;
 }
 

@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "tools/cli/cli.h"
 #include "tools/cli/queue_watch.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -26,13 +25,7 @@ static const char help[] =
 	"usage: paxfs umount [OPTIONS] MNT\n"
 	"       paxfs umount [OPTIONS] --wait\n\n"
 	"Unmounts MNT, and waits until the store has all of the mount's changes. Fails if\n"
-	"the mount has lost any. After Ctrl-C, the mount goes on storing them.\n\n"
-	"  -w, --wait           unmount nothing; wait for the changes of all your mounts,\n"
-	"                       including those that are unmounted already\n"
-	"  -t, --timeout TIME   exit with 3 after TIME without progress (default: never)\n"
-	"      --discard        after that timeout, drop the remaining changes\n"
-	"  -o, --output FORMAT  text (default) or json\n"
-	"  -h, --help           print this summary\n";
+	"the mount has lost any. After Ctrl-C, the mount goes on storing them.\n\n";
 
 struct umount_args {
 	const char *path;
@@ -210,42 +203,27 @@ static void args_init(struct umount_args *a)
 
 int cmd_umount(int argc, char **argv)
 {
-	static const struct option longs[] = {
-		{"wait", no_argument, NULL, 'w'},    {"timeout", required_argument, NULL, 't'},
-		{"discard", no_argument, NULL, 'D'}, {"output", required_argument, NULL, 'o'},
-		{"help", no_argument, NULL, 'h'},    {0}};
 	struct umount_args a;
-	int c, rc = CLI_OK;
+	const struct cli_option options[] = {
+		{"-w, --wait",
+		 "unmount nothing; wait for the changes of all your mounts,\n"
+		 "including those that are unmounted already",
+		 .set = &a.wait},
+		{CLI_TIMEOUT("exit with 3 after TIME without progress (default: never)",
+			     &a.stall_ns)},
+		{"--discard", "after that timeout, drop the remaining changes", .set = &a.discard},
+		{CLI_OUTPUT("", &a.json)},
+		{0}};
+	struct cli_line l = {help, options, .column = 23, .words_max = INT_MAX};
 
 	args_init(&a);
-	while (rc == CLI_OK && (c = getopt_long(argc, argv, "wt:o:h", longs, NULL)) != -1) {
-		switch (c) {
-		case 'w':
-			a.wait = true;
-			break;
-		case 'D':
-			a.discard = true;
-			break;
-		case 't':
-			rc = cli_timeout("umount", optarg, &a.stall_ns);
-			break;
-		case 'o':
-			rc = cli_output("umount", optarg, &a.json);
-			break;
-		case 'h':
-			fputs(help, stdout);
-			return CLI_OK;
-		default:
-			return cli_bad_option("umount", argv, longs, c);
-		}
-	}
-	if (rc != CLI_OK)
-		return rc;
-	if (!a.wait && optind == argc)
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	if (!a.wait && l.count == 0)
 		return cli_usage("umount", "give a mount point, or --wait");
-	a.path = a.wait ? NULL : argv[optind++];
-	if (optind < argc)
-		return cli_unexpected("umount", argv[optind]);
+	a.path = a.wait ? NULL : *l.words++;
+	if (l.words[0])
+		return cli_unexpected("umount", l.words[0]);
 	if (a.discard && !a.stall_ns)
 		return cli_usage("umount", "--discard needs --timeout");
 	return a.path ? unmount(&a) : await_end(&a, queue_watch_open(geteuid(), 0, 0));
@@ -258,6 +236,7 @@ int cmd_umount_helper(int argc, char **argv)
 
 	args_init(&a);
 	a.helper = true;
+	opterr = 0;
 	while ((c = getopt(argc, argv, "flnrvt:N:")) != -1 && c != '?') {
 		if (c == 'N')
 			a.namespace = optarg;

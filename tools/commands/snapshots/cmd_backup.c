@@ -18,35 +18,20 @@
 #include "tools/output/progress_line.h"
 #include "tools/output/screen.h"
 
-#define PROGRESS_HELP                                                                              \
-	"  -q, --quiet            show no progress and no summary\n"                               \
-	"  -P, --progress         show progress even if stderr is not a terminal\n"
-
 static const char backup_help[] =
 	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
 	"                    [--path DIR] [--compress gzip|zstd]\n"
 	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
 	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
 	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n"
-	"Exit status 4: the archive is usable, but omits the entries that are named.\n\n"
-	"  -b, --base FILE        store only the contents that changed since this backup\n"
-	"  -s, --snapshot NAME    read this snapshot, and not a temporary one\n"
-	"      --path DIR         only this directory: a path inside a mount, or a key\n"
-	"      --compress METHOD  gzip or zstd; restore and --verify read both\n"
-	"      --verify           check archives, and their order; needs no store\n" PROGRESS_HELP
-		CLI_CLIENT_HELP;
+	"Exit status 4: the archive is usable, but omits the entries that are named.\n\n";
 
 static const char restore_help[] =
 	"usage: paxfs restore FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
 	"                     [--skip-damaged]\n\n"
 	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
 	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
-	"snapshot. Exit status 4: the backup omits the entries that are named.\n\n"
-	"      --path PATH        only this file or directory, named as tar lists it\n"
-	"  -i, --into PATH        an empty or new directory: a path inside a mount, or a\n"
-	"                         key (default: where it was backed up)\n"
-	"      --skip-damaged     name the damaged files, and restore all others\n" PROGRESS_HELP
-		CLI_CLIENT_HELP;
+	"snapshot. Exit status 4: the backup omits the entries that are named.\n\n";
 
 #define TICK_NS	   (100 * NS_PER_MS)
 #define SILENCE_NS NS_PER_S /* before the first line of progress */
@@ -54,6 +39,8 @@ static const char restore_help[] =
 struct backup_args {
 	struct cli_client_options o;
 	const char *command, *target, *base, *snapshot, *into, *compression, *path;
+	const char *const *words;
+	uint32_t word_count;
 	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
 	char key[BACKUP_PATH_SIZE]; /* `path`, as "a/b" */
 	bool verify, quiet, shows, skips;
@@ -603,44 +590,42 @@ static int run_restore(struct cli_session *s, void *ctx)
 /* ---- options ---- */
 
 /* -1: go on; else the exit status. */
-static int parse(struct backup_args *a, int argc, char **argv, const char *shorts,
-		 const struct option *longs, const char *help)
+static int parse(struct backup_args *a, int argc, char **argv, const char *help)
 {
-	int c;
+	const struct cli_option options[] = {
+		{"-b, --base FILE", "store only the contents that changed since this backup",
+		 .text = &a->base, .offers = "@files", .commands = "backup"},
+		{"-s, --snapshot NAME", "read this snapshot, and not a temporary one",
+		 .text = &a->snapshot, .offers = "@snapshots", .commands = "backup"},
+		{"--path DIR", "only this directory: a path inside a mount, or a key",
+		 .text = &a->path, .offers = "@files", .commands = "backup"},
+		{"--compress METHOD", "gzip or zstd; restore and --verify read both",
+		 .text = &a->compression, .offers = "gzip zstd", .commands = "backup"},
+		{"--verify", "check archives, and their order; needs no store", .set = &a->verify,
+		 .commands = "backup"},
+		{"--path PATH", "only this file or directory, named as tar lists it",
+		 .text = &a->path, .commands = "restore"},
+		{"-i, --into PATH",
+		 "an empty or new directory: a path inside a mount, or a\n"
+		 "key (default: where it was backed up)",
+		 .text = &a->into, .commands = "restore"},
+		{"--skip-damaged", "name the damaged files, and restore all others",
+		 .set = &a->skips, .commands = "restore"},
+		{"-q, --quiet", "show no progress and no summary", .set = &a->quiet},
+		{"-P, --progress", "show progress even if stderr is not a terminal",
+		 .set = &a->shows},
+		{0}};
+	struct cli_line l = {help, options, .client = &a->o, .words_max = INT_MAX};
 
-	cli_client_options_init(&a->o);
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	a->words = (const char *const *)l.words;
+	a->word_count = (uint32_t)l.count;
 	a->began_ns = now_ns();
-	a->shows = isatty(STDERR_FILENO);
-	while ((c = getopt_long(argc, argv, shorts, longs, NULL)) != -1) {
-		int handled = cli_client_option(a->command, &a->o, c, optarg);
-
-		if (c == 'h')
-			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		if (c == 'b')
-			a->base = optarg;
-		else if (c == 's')
-			a->snapshot = optarg;
-		else if (c == 'i')
-			a->into = optarg;
-		else if (c == 'p')
-			a->path = optarg;
-		else if (c == 'D')
-			a->skips = true;
-		else if (c == 'Z')
-			a->compression = optarg;
-		else if (c == 'V')
-			a->verify = true;
-		else if (c == 'q')
-			a->quiet = true;
-		else if (c == 'P')
-			a->shows = true;
-		else if (handled <= 0)
-			return handled ? CLI_USAGE : cli_bad_option(a->command, argv, longs, c);
-	}
-	a->shows = a->shows && !a->quiet;
+	a->shows = (a->shows || isatty(STDERR_FILENO)) && !a->quiet;
 	if (a->path && !*a->path)
 		return cli_usage(a->command, "--path needs a path");
-	return optind < argc ? -1 : cli_usage(a->command, "name an archive");
+	return l.count ? -1 : cli_usage(a->command, "name an archive");
 }
 
 static int release(struct backup_args *a, int rc)
@@ -652,7 +637,6 @@ static int release(struct backup_args *a, int rc)
 	json_decref(a->damaged);
 	omissions_release(&a->omissions);
 	mounted_release(&a->found);
-	cli_client_options_release(&a->o);
 	return rc;
 }
 
@@ -713,22 +697,13 @@ static int take_top(struct backup_args *a)
 
 int cmd_backup(int argc, char **argv)
 {
-	static const struct option longs[] = {{"base", required_argument, NULL, 'b'},
-					      {"snapshot", required_argument, NULL, 's'},
-					      {"path", required_argument, NULL, 'p'},
-					      {"compress", required_argument, NULL, 'Z'},
-					      {"verify", no_argument, NULL, 'V'},
-					      {"quiet", no_argument, NULL, 'q'},
-					      {"progress", no_argument, NULL, 'P'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
 	struct backup_args a = {.command = "backup"};
-	int rc = parse(&a, argc, argv, "b:s:qP" CLI_CLIENT_SHORT, longs, backup_help);
+	int rc = parse(&a, argc, argv, backup_help);
 
 	if (rc < 0 && a.path)
 		rc = take_top(&a);
 	if (rc < 0)
-		rc = backup(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind));
+		rc = backup(&a, a.words, a.word_count);
 	return release(&a, rc);
 }
 
@@ -747,15 +722,8 @@ static int take_into(struct backup_args *a)
 
 int cmd_restore(int argc, char **argv)
 {
-	static const struct option longs[] = {{"into", required_argument, NULL, 'i'},
-					      {"path", required_argument, NULL, 'p'},
-					      {"skip-damaged", no_argument, NULL, 'D'},
-					      {"quiet", no_argument, NULL, 'q'},
-					      {"progress", no_argument, NULL, 'P'},
-					      CLI_CLIENT_OPTIONS,
-					      {0}};
 	struct backup_args a = {.command = "restore"};
-	int err, rc = parse(&a, argc, argv, "i:qP" CLI_CLIENT_SHORT, longs, restore_help);
+	int err, rc = parse(&a, argc, argv, restore_help);
 	struct msg m = {""};
 
 	if (rc < 0 && a.path)
@@ -764,7 +732,7 @@ int cmd_restore(int argc, char **argv)
 		rc = take_into(&a);
 	if (rc >= 0)
 		return release(&a, rc);
-	err = open_archives(&a, (const char *const *)argv + optind, (uint32_t)(argc - optind), &m);
+	err = open_archives(&a, a.words, a.word_count, &m);
 	if (!err)
 		err = backup_check_order(a.files, a.count, &m);
 	if (!err && !a.into) {

@@ -1,13 +1,11 @@
 /* `paxfs snapshot`: the command line. */
 #include "tools/commands/snapshots/cmd_snapshot.h"
 
-#include <limits.h>
 #include <stdio.h>
 
 #include "base/mem.h"
 #include "tools/commands/commands.h"
 
-#define GO_ON	       (-1)
 #define MEMORY_DEFAULT (1ull << 30)
 
 static const char help[] =
@@ -29,104 +27,32 @@ static const char help[] =
 	"  diff      lists what has changed since, up to now or up to a later snapshot.\n"
 	"  restore   makes a file or tree as it was, in one transaction. It deletes and\n"
 	"            overwrites what is newer; at a terminal it asks first.\n\n"
-	"PATH is a path inside a mount, or a key; / is the whole store.\n\n"
-	"      --with-older       with `rm`: delete all older snapshots, too\n"
-	"      --revoke           with `publish`: make the snapshot private again\n"
-	"      --hourly N         take one each hour, and keep the last N (0: stop)\n"
-	"      --daily N          take one each day, and keep the last N (0: stop)\n"
-	"      --weekly N         take one each week, and keep the last N (0: stop)\n"
-	"      --monthly N        take one each month, and keep the last N (0: stop)\n"
-	"      --publish          publish the snapshots that the schedule takes from now\n"
-	"      --no-publish       leave them private (the default)\n"
-	"      --path PATH        with `diff`: compare only this file or directory\n"
-	"      --to NEW-PATH      restore to this new name, and leave PATH alone\n"
-	"  -n, --dry-run          list what `restore` would change\n"
-	"  -y, --yes              restore without asking\n"
-	"      --memory SIZE      for the transaction of `restore` (default 1G)\n" CLI_CLIENT_HELP;
-
-static const struct option longs[] = {{"with-older", no_argument, NULL, 'O'},
-				      {"revoke", no_argument, NULL, 'R'},
-				      {"hourly", required_argument, NULL, 'H'},
-				      {"daily", required_argument, NULL, 'D'},
-				      {"weekly", required_argument, NULL, 'W'},
-				      {"monthly", required_argument, NULL, 'L'},
-				      {"publish", no_argument, NULL, 'U'},
-				      {"no-publish", no_argument, NULL, 'N'},
-				      {"path", required_argument, NULL, 'P'},
-				      {"to", required_argument, NULL, 'T'},
-				      {"dry-run", no_argument, NULL, 'n'},
-				      {"yes", no_argument, NULL, 'y'},
-				      {"memory", required_argument, NULL, 'M'},
-				      CLI_CLIENT_OPTIONS,
-				      {0}};
+	"PATH is a path inside a mount, or a key; / is the whole store.\n\n";
 
 static const struct subcommand {
-	const char *name, *options;
+	const char *name;
 	int words_min, words_max;
 	const char *words;
 	enum cli_need need;
 	int (*run)(struct cli_session *s, void *ctx);
 } subcommands[] = {
-	{"ls", "", 0, 0, "no argument", CLI_CLIENT, snapshot_ls},
-	{"create", "", 1, 1, "one name", CLI_ADMIN, snapshot_create},
-	{"rm", "O", 1, INT_MAX, "the names of snapshots", CLI_ADMIN, snapshot_rm},
-	{"publish", "R", 1, 1, "the name of one snapshot", CLI_ADMIN, snapshot_publish},
-	{"schedule", "HDWLUN", 0, 0, "options such as --daily N", CLI_CLIENT, snapshot_schedule},
-	{"diff", "P", 1, 2, "the names of one or two snapshots", CLI_CLIENT, snapshot_diff},
-	{"restore", "TnyM", 2, 2, "the name of a snapshot, and a path", CLI_CLIENT,
-	 snapshot_restore},
+	{"ls", 0, 0, "no argument", CLI_CLIENT, snapshot_ls},
+	{"create", 1, 1, "one name", CLI_ADMIN, snapshot_create},
+	{"rm", 1, INT_MAX, "the names of snapshots", CLI_ADMIN, snapshot_rm},
+	{"publish", 1, 1, "the name of one snapshot", CLI_ADMIN, snapshot_publish},
+	{"schedule", 0, 0, "options such as --daily N", CLI_CLIENT, snapshot_schedule},
+	{"diff", 1, 2, "the names of one or two snapshots", CLI_CLIENT, snapshot_diff},
+	{"restore", 2, 2, "the name of a snapshot, and a path", CLI_CLIENT, snapshot_restore},
 };
 
-static int take_count(const char *name, const char *text, uint32_t *out)
+static int check_publish(const char *command, const char *value, void *to)
 {
-	uint64_t n;
+	const struct snapshot_args *a = to;
 
-	if (cli_number("snapshot", name, text, 0, KV_SNAPS_MAX, &n))
-		return CLI_USAGE;
-	*out = (uint32_t)n;
+	(void)value;
+	if (a->schedule.publish && a->no_publish)
+		return cli_usage(command, "--publish and --no-publish exclude each other");
 	return CLI_OK;
-}
-
-static int take_option(struct snapshot_args *a, char **argv, int c)
-{
-	static const struct parse_rule memory = {PARSE_SIZE, .min = 64u << 10, .example = "4G"};
-
-	if (c == '?')
-		return cli_bad_option("snapshot", argv, longs, c);
-	if (!snapshot_given(a, (char)c))
-		a->given[strlen(a->given)] = (char)c;
-	if (c == 'H')
-		return take_count("--hourly", optarg, &a->schedule.hourly);
-	if (c == 'D')
-		return take_count("--daily", optarg, &a->schedule.daily);
-	if (c == 'W')
-		return take_count("--weekly", optarg, &a->schedule.weekly);
-	if (c == 'L')
-		return take_count("--monthly", optarg, &a->schedule.monthly);
-	if (snapshot_given(a, 'U') && snapshot_given(a, 'N'))
-		return cli_usage("snapshot", "--publish and --no-publish exclude each other");
-	if (c == 'M')
-		return cli_value("snapshot", "--memory", optarg, &memory, &a->memory);
-	if (c == 'P')
-		a->path = optarg;
-	if (c == 'T')
-		a->to = optarg;
-	return CLI_OK;
-}
-
-static int parse(struct snapshot_args *a, int argc, char **argv)
-{
-	int c;
-
-	while ((c = getopt_long(argc, argv, "ny" CLI_CLIENT_SHORT, longs, NULL)) != -1) {
-		int handled = cli_client_option("snapshot", &a->o, c, optarg);
-
-		if (c == 'h')
-			return fputs(help, stdout) < 0 ? CLI_FAILED : CLI_OK;
-		if (handled < 0 || (!handled && take_option(a, argv, c)))
-			return CLI_USAGE;
-	}
-	return GO_ON;
 }
 
 /* ---- paths ---- */
@@ -193,14 +119,12 @@ static int take_paths(struct snapshot_args *a, bool restores)
 
 /* ---- running ---- */
 
-static int start(struct snapshot_args *a, const struct subcommand *sub)
+static int start(struct snapshot_args *a, const struct cli_line *l, const struct subcommand *sub)
 {
-	bool sets_schedule = sub->run == snapshot_schedule && a->given[0];
-	int rc;
+	int rc = cli_check_verb(l, sub->name, sub->name);
 
-	for (const struct option *o = longs; o->name; o++)
-		if (snapshot_given(a, (char)o->val) && !strchr(sub->options, o->val))
-			return cli_usage("snapshot", "`%s` does not take --%s", sub->name, o->name);
+	if (rc != CLI_OK)
+		return rc;
 	if (a->word_count < sub->words_min || a->word_count > sub->words_max)
 		return cli_usage("snapshot", "`%s` takes %s", sub->name, sub->words);
 	if (sub->run == snapshot_restore)
@@ -209,14 +133,19 @@ static int start(struct snapshot_args *a, const struct subcommand *sub)
 	if (rc != CLI_OK)
 		return rc;
 	a->o.finishes = sub->run == snapshot_create || sub->run == snapshot_restore;
-	return cli_run(&a->o, sets_schedule ? CLI_ADMIN : sub->need, sub->run, a);
+	a->sets_schedule = sub->run == snapshot_schedule && l->given != 0;
+	return cli_run(&a->o, a->sets_schedule ? CLI_ADMIN : sub->need, sub->run, a);
 }
 
-static int dispatch(struct snapshot_args *a, const char *name)
+static int dispatch(struct snapshot_args *a, struct cli_line *l)
 {
+	const char *name = cli_take_verb(l);
+
+	a->words = l->words;
+	a->word_count = l->count;
 	for (size_t i = 0; i < sizeof(subcommands) / sizeof(subcommands[0]); i++)
 		if (parse_is_verb(name, subcommands[i].name))
-			return start(a, &subcommands[i]);
+			return start(a, l, &subcommands[i]);
 	return cli_usage("snapshot", "the first argument must be ls, create, rm, publish, schedule, "
 			 "diff or restore, not \"%s\"", name);
 }
@@ -224,21 +153,43 @@ static int dispatch(struct snapshot_args *a, const char *name)
 int cmd_snapshot(int argc, char **argv)
 {
 	struct snapshot_args a = {.memory = MEMORY_DEFAULT, .root = FS_ROOT_INO};
+	const struct cli_option options[] = {
+		{"--with-older", "with `rm`: delete all older snapshots, too", .set = &a.with_older,
+		 .verbs = "rm"},
+		{"--revoke", "with `publish`: make the snapshot private again", .set = &a.revoke,
+		 .verbs = "publish"},
+		{"--hourly N", "take one each hour, and keep the last N (0: stop)",
+		 .u32 = &a.schedule.hourly, .rule = {.max = KV_SNAPS_MAX}, .verbs = "schedule"},
+		{"--daily N", "take one each day, and keep the last N (0: stop)",
+		 .u32 = &a.schedule.daily, .rule = {.max = KV_SNAPS_MAX}, .verbs = "schedule"},
+		{"--weekly N", "take one each week, and keep the last N (0: stop)",
+		 .u32 = &a.schedule.weekly, .rule = {.max = KV_SNAPS_MAX}, .verbs = "schedule"},
+		{"--monthly N", "take one each month, and keep the last N (0: stop)",
+		 .u32 = &a.schedule.monthly, .rule = {.max = KV_SNAPS_MAX}, .verbs = "schedule"},
+		{"--publish", "publish the snapshots that the schedule takes from now",
+		 .set = &a.schedule.publish, .take = check_publish, .to = &a, .verbs = "schedule"},
+		{"--no-publish", "leave them private (the default)", .set = &a.no_publish,
+		 .take = check_publish, .to = &a, .verbs = "schedule"},
+		{"--path PATH", "with `diff`: compare only this file or directory", .text = &a.path,
+		 .offers = "@files", .verbs = "diff"},
+		{"--to NEW-PATH", "restore to this new name, and leave PATH alone", .text = &a.to,
+		 .offers = "@files", .verbs = "restore"},
+		{"-n, --dry-run", "list what `restore` would change", .set = &a.dry_run,
+		 .verbs = "restore"},
+		{"-y, --yes", "restore without asking", .set = &a.yes, .verbs = "restore"},
+		{"--memory SIZE", "for the transaction of `restore` (default 1G)", .u64 = &a.memory,
+		 .rule = {PARSE_SIZE, 64u << 10, .example = "4G"}, .verbs = "restore"},
+		{0}};
+	struct cli_line l = {help, options, .client = &a.o, .words_max = INT_MAX};
 	int rc;
 
-	cli_client_options_init(&a.o);
-	rc = parse(&a, argc, argv);
-	if (rc == GO_ON) {
-		const char *name = optind < argc ? argv[optind++] : "ls";
-
-		a.words = argv + optind;
-		a.word_count = argc - optind;
-		rc = dispatch(&a, name);
-	}
+	a.schedule.hourly = a.schedule.daily = a.schedule.weekly = a.schedule.monthly = UINT32_MAX;
+	if (!cli_parse(&l, argc, argv))
+		return l.status;
+	rc = dispatch(&a, &l);
 	mounted_release(&a.found);
 	mounted_release(&a.to_found);
 	mem_free(a.key);
 	mem_free(a.to_key);
-	cli_client_options_release(&a.o);
 	return rc;
 }

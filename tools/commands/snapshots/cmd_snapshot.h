@@ -7,8 +7,8 @@
 
 struct snapshot_args {
 	struct cli_client_options o;
-	char given[16]; /* the letters of its own options that were given */
-	struct kv_snap_schedule schedule;
+	bool with_older, revoke, no_publish, dry_run, yes, sets_schedule;
+	struct kv_snap_schedule schedule; /* a count of UINT32_MAX was not given */
 	uint64_t memory;
 	const char *path, *to; /* as typed; may be NULL */
 	struct mounted_path found, to_found;
@@ -17,11 +17,6 @@ struct snapshot_args {
 	char **words; /* behind the subcommand */
 	int word_count;
 };
-
-static inline bool snapshot_given(const struct snapshot_args *a, char option)
-{
-	return strchr(a->given, option) != NULL;
-}
 
 /* ---- the subcommands, for cli_run(); @ctx: struct snapshot_args ---- */
 

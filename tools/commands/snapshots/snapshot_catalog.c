@@ -240,7 +240,7 @@ int snapshot_rm(struct cli_session *s, void *ctx)
 	for (int i = 0; i < a->word_count && (!err || err == ERR_NOT_FOUND); i++) {
 		struct msg m = {""};
 
-		err = snapshot_given(a, 'O') ? drop_older(s, a->words[i], deleted, &m) : 0;
+		err = a->with_older ? drop_older(s, a->words[i], deleted, &m) : 0;
 		if (!err)
 			err = drop(s, a->words[i], deleted, &m);
 		if (err)
@@ -255,7 +255,7 @@ int snapshot_rm(struct cli_session *s, void *ctx)
 int snapshot_publish(struct cli_session *s, void *ctx)
 {
 	const struct snapshot_args *a = ctx;
-	bool published = !snapshot_given(a, 'R');
+	bool published = !a->revoke;
 	struct msg m = {""};
 	int err = kv_snap_publish(s->client, a->words[0], published, &m);
 
@@ -277,13 +277,14 @@ int snapshot_schedule(struct cli_session *s, void *ctx)
 
 	if (err)
 		return snapshot_failure(s, err, &m);
-	plan.hourly = snapshot_given(a, 'H') ? a->schedule.hourly : all.schedule.hourly;
-	plan.daily = snapshot_given(a, 'D') ? a->schedule.daily : all.schedule.daily;
-	plan.weekly = snapshot_given(a, 'W') ? a->schedule.weekly : all.schedule.weekly;
-	plan.monthly = snapshot_given(a, 'L') ? a->schedule.monthly : all.schedule.monthly;
-	plan.publish = snapshot_given(a, 'U') || (all.schedule.publish && !snapshot_given(a, 'N'));
+	plan.hourly = a->schedule.hourly != UINT32_MAX ? a->schedule.hourly : all.schedule.hourly;
+	plan.daily = a->schedule.daily != UINT32_MAX ? a->schedule.daily : all.schedule.daily;
+	plan.weekly = a->schedule.weekly != UINT32_MAX ? a->schedule.weekly : all.schedule.weekly;
+	plan.monthly =
+		a->schedule.monthly != UINT32_MAX ? a->schedule.monthly : all.schedule.monthly;
+	plan.publish = a->schedule.publish || (all.schedule.publish && !a->no_publish);
 	kv_snaps_release(&all);
-	err = a->given[0] ? kv_snaps_schedule(s->client, plan, &m) : 0;
+	err = a->sets_schedule ? kv_snaps_schedule(s->client, plan, &m) : 0;
 	if (err)
 		return snapshot_failure(s, err, &m);
 	if (a->o.json)

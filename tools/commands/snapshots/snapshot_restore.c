@@ -252,7 +252,7 @@ int snapshot_restore(struct cli_session *s, void *ctx)
 	const struct snapshot_args *a = ctx;
 	struct restoring r = {.a = a,
 			      .target = a->to_key ? a->to_key : a->key,
-			      .how = {a->to_key, snapshot_given(a, 'n'), {geteuid(), getegid(), 022}}};
+			      .how = {a->to_key, a->dry_run, {geteuid(), getegid(), 022}}};
 	int rc;
 
 	if (!r.how.dry_run && s->role < KV_ROLE_MOUNT)
@@ -263,7 +263,7 @@ int snapshot_restore(struct cli_session *s, void *ctx)
 		rc = check_paths(&r);
 	if (rc == CLI_OK && r.how.dry_run)
 		rc = rehearse(&r);
-	else if (rc == CLI_OK && !a->to_key && !snapshot_given(a, 'y') && isatty(STDIN_FILENO))
+	else if (rc == CLI_OK && !a->to_key && !a->yes && isatty(STDIN_FILENO))
 		rc = ask(&r);
 	if (rc == CLI_OK)
 		rc = r.how.dry_run ? tell_success(&r) : commit(&r);

@@ -8,6 +8,7 @@
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/cli/suggest.h"
+#include "tools/output/table.h"
 
 static const struct cli_command commands[] = {
 	{"local", cmd_local, "start, stop, grow or show a store on this machine"},
@@ -55,12 +56,14 @@ static const struct cli_command commands[] = {
 
 static void help(FILE *to)
 {
+	static const struct table table = TABLE(1, {"  command", -8}, {"summary", 0});
+
 	fputs("usage: paxfs COMMAND [OPTIONS] [ARGUMENTS]\n\n"
 	      "A replicated, transactional file system and key-value store. The key is the\n"
 	      "path of a file, the value is its content.\n\n",
 	      to);
 	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		fprintf(to, "  %-8s %s\n", commands[i].name, commands[i].summary);
+		table_row(to, &table, CELLS(commands[i].name, commands[i].summary));
 	fputs("\n`paxfs COMMAND --help` describes a command; see also paxfs(1), mount.paxfs(8).\n"
 	      "A SIZE is like 512M or 1.5GiB, a TIME like 30s or 10m (without a unit: seconds).\n"
 	      "Exit status: 0 success, 1 failure, 2 wrong usage, 3 store unreachable.\n",

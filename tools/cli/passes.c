@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/output/table.h"
 
 json_t *passes_key_json(const struct net_public *k)
 {
@@ -62,6 +63,7 @@ int passes_change(struct cli_session *s, const char *addresses, const struct kv_
 void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
 			const struct admin_outcome *o, json_t *result)
 {
+	static const struct table table = TABLE(1, {"  owner", -10}, {"key", 0});
 	json_t *nodes = json_array();
 	char key[NET_KEY_TEXT_SIZE];
 
@@ -69,12 +71,12 @@ void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
 	json_object_set_new(result, "cluster_key", passes_key_json(&e->cluster));
 	net_public_format(&e->cluster, key);
 	if (!s->options->json)
-		printf("  cluster    %s\n", key);
+		table_row(stdout, &table, CELLS("cluster", key));
 	for (const struct enrolled *n = e->nodes; n < e->nodes + e->count; n++) {
 		net_public_format(&n->key, key);
 		json_array_append_new(nodes, json_pack("{s:i, s:s}", "id", (int)n->id, "key", key));
 		if (!s->options->json)
-			printf("  node %-5u %s\n", n->id, key);
+			table_row(stdout, &table, CELLS(CELL("node %u", n->id), key));
 	}
 	json_object_set_new(result, "node_keys", nodes);
 	if (!s->options->json)

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "tools/output/json_out.h"
+#include "tools/output/table.h"
 
 static const char *const fates[] = {
 	[KV_FATE_INTACT] = "intact", [KV_FATE_CUT] = "cut", [KV_FATE_EMPTY] = "empty"};
@@ -41,17 +42,20 @@ static void print_loss(FILE *to, const struct kv_rescue *r, const struct kv_resc
 static void print_shards(FILE *to, const struct kv_rescue *r)
 {
 	struct kv_rescue_shard s = {0};
+	static const struct table table = TABLE(2, {"shard", 5}, {"places", -9}, {"fate", -8},
+						{"new group", -9}, {"may lose", 0});
 	bool any = false, any_lost = false;
 
 	while (kv_rescue_next_shard(r, &s)) {
 		if (s.fate == KV_SHARD_KEPT)
 			continue;
 		if (!any)
-			fputs("shard  places     fate      new group  may lose\n", to);
-		fprintf(to, " %04x  %04x-%04x  %-8s  %-9u  %s\n", s.from, s.from, s.to - 1,
-			shard_fates[s.fate], s.group,
-			s.fate == KV_SHARD_LOST ? "ALL ITS DATA"
-						: "changes since this group last had it");
+			table_head(to, &table);
+		table_row(to, &table,
+			  CELLS(CELL("%04x", s.from), CELL("%04x-%04x", s.from, s.to - 1),
+				shard_fates[s.fate], CELL_NUMBER(s.group),
+				s.fate == KV_SHARD_LOST ? "ALL ITS DATA"
+							: "changes since this group last had it"));
 		any = true;
 		any_lost |= s.fate == KV_SHARD_LOST;
 	}
@@ -76,19 +80,22 @@ static void print_salvage(FILE *to, const struct kv_rescue *r)
 
 void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 {
+	static const struct table table =
+		TABLE(2, {"group", 5}, {"fate", -6}, {"new members", -11}, {"may lose", 0});
+
 	if (r->resumed || !r->needed)
 		fprintf(to, "An earlier rescue is %s. The losses that it showed still apply,\n"
 			"also to groups that are intact now.\n", r->resumed ? "unfinished" : "finished");
 	if (r->salvaged)
 		print_salvage(to, r);
-	fprintf(to, "%5s  %-6s  %-11s  %s\n", "group", "fate", "new members", "may lose");
+	table_head(to, &table);
 	for (uint32_t i = 0; i < r->roster.group_count; i++) {
 		const struct kv_rescue_group *g = &r->groups[i];
 		struct msg members = {""};
 
 		for (uint32_t k = 0; k < g->members.count; k++)
 			msg_add(&members, "%s%u", k ? "," : "", g->members.ids[k]);
-		fprintf(to, "%5u  %-6s  %-11s  ", i, fates[g->fate], members.text);
+		table_start(to, &table, CELLS(CELL_NUMBER(i), fates[g->fate], members.text, ""));
 		print_loss(to, r, g);
 		fputc('\n', to);
 	}

@@ -106,12 +106,9 @@ void screen_put(FILE *to, const char *text, unsigned columns)
 	screen_write(to, slice_str(text + at));
 }
 
-void screen_put_padded(FILE *to, const char *text, unsigned columns)
+int screen_columns(const char *text)
 {
-	size_t used = measure_text(slice_str(text));
-
-	screen_write(to, slice_str(text));
-	fprintf(to, "%*s", used < columns ? (int)(columns - used) : 0, "");
+	return (int)measure_text(slice_str(text));
 }
 
 void screen_vprintf(FILE *to, const char *fmt, va_list ap)

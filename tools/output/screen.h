@@ -15,7 +15,7 @@
 void screen_write(FILE *to, struct slice text);
 /* If @text takes more than @columns, "..." stands for its beginning. */
 void screen_put(FILE *to, const char *text, unsigned columns);
-void screen_put_padded(FILE *to, const char *text, unsigned columns); /* at least so many */
+int screen_columns(const char *text); /* that screen_write() needs for it */
 /* At most one line: the only newline that stays is one that ends @fmt. */
 void screen_printf(FILE *to, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void screen_vprintf(FILE *to, const char *fmt, va_list ap) __attribute__((format(printf, 2, 0)));

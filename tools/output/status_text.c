@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "tools/output/screen.h"
+#include "tools/output/table.h"
 
 #define NODE_COLUMNS  51u /* of a node's line without its address */
 #define GROUP_COLUMNS 59u /* of a group's line without ballot and members */
@@ -37,73 +38,74 @@ void status_paragraph(FILE *to, const char *text)
 }
 
 /* Exact as far as seven digits go. */
-static void count_text(char out[16], uint64_t n)
+#define CELL_COUNT(n) count_text((char[TABLE_CELL_SIZE]){0}, n)
+static const char *count_text(char *out, uint64_t n)
 {
 	static const char units[] = "MGTPE";
 	double v = (double)n / 1e6;
 	unsigned u = 0;
 
-	if (n < 10000000) {
-		snprintf(out, 16, "%llu", (unsigned long long)n);
-		return;
-	}
+	if (n < 10000000)
+		return table_cell(out, "%llu", (unsigned long long)n);
 	while (v >= 1000) {
 		v /= 1000;
 		u++;
 	}
-	snprintf(out, 16, "%.*f%c", v < 100 ? 2 : 1, v, units[u]);
+	return table_cell(out, "%.*f%c", v < 100 ? 2 : 1, v, units[u]);
 }
 
 /* ---- nodes ---- */
 
-static void node_line(FILE *to, const struct reach_node *n, int width)
+static void node_line(FILE *to, const struct reach_node *n, const struct table *t)
 {
 	const struct kv_node_status *s = &n->status;
-	char rss[16], log[16], disk[16], *line;
+	const char *id = CELL_NUMBER(n->id), *address = n->address;
 
 	if (n->err) {
-		line = mem_must_printf("%-4u %-*s DOWN: %s", n->id, width, n->address, n->why);
+		struct msg why;
+		char *line;
+
+		msg_set(&why, 0, "DOWN: %s", n->why);
+		line = table_line(t, CELLS(id, address, why.text));
 		status_wrapped(to, line, 5);
 		mem_free(line);
 		return;
 	}
-	fprintf(to, "%-4u %-*s ", n->id, width, n->address);
-	if (strlen(n->address) > (size_t)width)
-		fprintf(to, "\n%*s ", 5 + width, "");
-	status_size(rss, s->rss_bytes);
-	status_size(log, s->wal_bytes);
-	status_size(disk, s->engine_disk_bytes);
-	fprintf(to, "%-5s %7llu %7s %7s %7s %7.2f\n", "up", (unsigned long long)s->pid, rss, log,
-		disk, (double)s->sync_ns_last / 1e6);
+	if (strlen(address) > STATUS_COLUMNS - NODE_COLUMNS) {
+		table_row(to, t, CELLS(id, address, ""));
+		id = address = "";
+	}
+	table_row(to, t,
+		  CELLS(id, address, "up", CELL_NUMBER(s->pid), CELL_SIZE(s->rss_bytes),
+			CELL_SIZE(s->wal_bytes), CELL_SIZE(s->engine_disk_bytes),
+			CELL("%.2f", (double)s->sync_ns_last / 1e6)));
 }
 
 static void nodes(FILE *to, const struct reach *r)
 {
-	size_t width = strlen("address");
+	struct table t = TABLE(1, {"node", -4}, {"address", -7}, {"state", -5}, {"pid", 7},
+			       {"memory", 7}, {"log", 7}, {"engine", 7}, {"sync ms", 7});
 
-	for (uint32_t i = 0; i < r->count; i++) {
-		size_t n = strlen(r->nodes[i].address);
-
-		if (n > width && n <= STATUS_COLUMNS - NODE_COLUMNS)
-			width = n;
-	}
-	fprintf(to, "%-4s %-*s %-5s %7s %7s %7s %7s %7s\n", "node", (int)width, "address", "state",
-		"pid", "memory", "log", "engine", "sync ms");
 	for (uint32_t i = 0; i < r->count; i++)
-		node_line(to, &r->nodes[i], (int)width);
+		if (strlen(r->nodes[i].address) <= STATUS_COLUMNS - NODE_COLUMNS)
+			table_fit(&t, 1, r->nodes[i].address);
+	table_head(to, &t);
+	for (uint32_t i = 0; i < r->count; i++)
+		node_line(to, &r->nodes[i], &t);
 }
 
 /* ---- groups ---- */
 
-static void members_text(const struct kv_layout_group *g, char out[64])
+const char *status_members(const struct kv_layout_group *g, char out[64])
 {
 	out[0] = '\0';
-	for (uint32_t i = 0; i < g->member_count; i++)
+	for (uint32_t i = 0; g && i < g->member_count; i++)
 		snprintf(out + strlen(out), 64 - strlen(out), i ? ",%u" : "%u", g->members[i]);
+	return out;
 }
 
 /* ROUND.NODE, or EPOCH:ROUND.NODE: the rounds of a later epoch begin at that epoch times 2^24. */
-static void ballot_text(const struct kv_group_status *g, char out[32])
+static const char *ballot_text(const struct kv_group_status *g, char out[32])
 {
 	unsigned long long round = g->ballot >> 16, node = g->ballot & 0xffff;
 
@@ -111,6 +113,7 @@ static void ballot_text(const struct kv_group_status *g, char out[32])
 		snprintf(out, 32, "%llu:%llu.%llu", round >> 24, round & 0xffffff, node);
 	else
 		snprintf(out, 32, "%llu.%llu", round, node);
+	return out;
 }
 
 /* A replica's own note, or how far it is behind the leader. */
@@ -144,103 +147,81 @@ static uint32_t shards_of(const struct kv_layout *l, uint32_t group)
 	return n;
 }
 
-struct widths {
-	int ballot, members;
-	bool below; /* the members have a line of their own */
-};
-
-static struct widths measure(const struct reach *r)
-{
-	struct widths w = {.ballot = (int)strlen("ballot"), .members = (int)strlen("members")};
-
-	for (uint32_t i = 0; i < r->layout.group_count; i++) {
-		uint32_t node;
-		const struct kv_group_status *g = reach_group(r, r->layout.groups[i].id, &node);
-		char text[64];
-
-		members_text(&r->layout.groups[i], text);
-		if ((int)strlen(text) > w.members)
-			w.members = (int)strlen(text);
-		if (g)
-			ballot_text(g, text);
-		if ((int)strlen(text) > w.ballot && g)
-			w.ballot = (int)strlen(text);
-	}
-	if (w.ballot + w.members > (int)(STATUS_COLUMNS - GROUP_COLUMNS)) {
-		w.below = true;
-		w.members = (int)strlen("members");
-	}
-	return w;
-}
-
+/* @below: the members have a line of their own. */
 static void group_line(FILE *to, const struct reach *r, const struct kv_layout_group *lg,
-		       const struct widths *w)
+		       const struct table *t, bool below)
 {
 	uint32_t node = 0;
 	const struct kv_group_status *g = reach_group(r, lg->id, &node);
-	char members[64], few[16], ballot[32], leader[16] = "none", n[4][16];
+	char members[64], ballot[32];
 
-	members_text(lg, members);
-	snprintf(few, sizeof(few), "%u nodes", lg->member_count);
+	status_members(lg, members);
 	if (!g) {
-		fprintf(to, "%-5u %-6s no member answers: nodes %s\n", lg->id, "-", members);
+		table_row(to, t,
+			  CELLS(CELL_NUMBER(lg->id), "-",
+				CELL("no member answers: nodes %s", members)));
 		return;
 	}
-	if (g->serving)
-		snprintf(leader, sizeof(leader), "%u", node);
-	ballot_text(g, ballot);
-	count_text(n[0], g->commit);
-	count_text(n[1], g->applied);
-	count_text(n[2], g->keys);
-	status_size(n[3], g->bytes);
-	fprintf(to, "%-5u %-6s %-*s %-*s %7s %7s %6u %7s %7s %5llu\n", lg->id, leader, w->ballot,
-		ballot, w->members, w->below ? few : members, n[0], n[1],
-		shards_of(&r->layout, lg->id), n[2], n[3], (unsigned long long)g->locks);
-	if (w->below)
+	table_row(to, t,
+		  CELLS(CELL_NUMBER(lg->id), g->serving ? CELL_NUMBER(node) : "none",
+			ballot_text(g, ballot),
+			below ? CELL("%u nodes", lg->member_count) : members, CELL_COUNT(g->commit),
+			CELL_COUNT(g->applied), CELL_NUMBER(shards_of(&r->layout, lg->id)),
+			CELL_COUNT(g->keys), CELL_SIZE(g->bytes), CELL_NUMBER(g->locks)));
+	if (below)
 		fprintf(to, "      members %s\n", members);
 	lag(to, r, g);
 }
 
 static void groups(FILE *to, const struct reach *r)
 {
-	struct widths w = measure(r);
+	enum { BALLOT = 2, MEMBERS };
+	struct table t = TABLE(1, {"group", -5}, {"leader", -6}, {"ballot", -6}, {"members", -7},
+			       {"commit", 7}, {"applied", 7}, {"shards", 6}, {"~keys", 7},
+			       {"~bytes", 7}, {"locks", 5});
+	bool below;
 
-	fprintf(to, "\n%-5s %-6s %-*s %-*s %7s %7s %6s %7s %7s %5s\n", "group", "leader", w.ballot,
-		"ballot", w.members, "members", "commit", "applied", "shards", "~keys", "~bytes",
-		"locks");
+	for (uint32_t i = 0, node; i < r->layout.group_count; i++) {
+		const struct kv_group_status *g = reach_group(r, r->layout.groups[i].id, &node);
+		char text[64];
+
+		table_fit(&t, BALLOT, g ? ballot_text(g, text) : "");
+		table_fit(&t, MEMBERS, status_members(&r->layout.groups[i], text));
+	}
+	below = -(t.columns[BALLOT].width + t.columns[MEMBERS].width) >
+		(int)(STATUS_COLUMNS - GROUP_COLUMNS);
+	if (below)
+		t.columns[MEMBERS].width = -7;
+	fputc('\n', to);
+	table_head(to, &t);
 	for (uint32_t i = 0; i < r->layout.group_count; i++)
-		group_line(to, r, &r->layout.groups[i], &w);
+		group_line(to, r, &r->layout.groups[i], &t, below);
 }
 
 /* ---- leases ---- */
 
-static void lease_line(FILE *to, uint32_t node, const struct kv_lease_status *l)
-{
-	char name[16], n[3][16], size[16];
-
-	snprintf(name, sizeof(name), "node %u", node);
-	count_text(n[0], l->grants);
-	count_text(n[1], l->recalls);
-	count_text(n[2], l->waits);
-	status_size(size, l->bytes);
-	fprintf(to, "%-9s %7llu %7s %7s %9llu %7s %7s %11.2f\n", name, (unsigned long long)l->holders,
-		n[0], size, (unsigned long long)l->contested, n[1], n[2],
-		(double)l->wait_ns_p99 / 1e6);
-}
-
 static void leases(FILE *to, const struct reach *r)
 {
+	static const struct table t =
+		TABLE(1, {"leases of", -9}, {"holders", 7}, {"grants", 7}, {"memory", 7},
+		      {"contended", 9}, {"recalls", 7}, {"waits", 7}, {"wait p99 ms", 11});
 	bool any = false;
 
 	for (uint32_t i = 0; i < r->count; i++) {
-		if (r->nodes[i].err || r->nodes[i].status.leases.granted == 0)
+		const struct kv_lease_status *l = &r->nodes[i].status.leases;
+
+		if (r->nodes[i].err || l->granted == 0)
 			continue;
-		if (!any)
-			fputs("\nleases of holders  grants  memory contended recalls   waits "
-			      "wait p99 ms\n",
-			      to);
+		if (!any) {
+			fputc('\n', to);
+			table_head(to, &t);
+		}
 		any = true;
-		lease_line(to, r->nodes[i].id, &r->nodes[i].status.leases);
+		table_row(to, &t,
+			  CELLS(CELL("node %u", r->nodes[i].id), CELL_NUMBER(l->holders),
+				CELL_COUNT(l->grants), CELL_SIZE(l->bytes),
+				CELL_NUMBER(l->contested), CELL_COUNT(l->recalls),
+				CELL_COUNT(l->waits), CELL("%.2f", (double)l->wait_ns_p99 / 1e6)));
 	}
 }
 

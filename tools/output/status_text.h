@@ -10,6 +10,7 @@
 #define STATUS_COLUMNS 80u
 
 void status_text(FILE *to, const struct reach *r);
+const char *status_members(const struct kv_layout_group *g, char out[64]); /* "1,2,3"; NULL: "" */
 
 /* @text in lines of at most STATUS_COLUMNS, broken at spaces; those after the first begin with
  * @indent spaces. A longer word has a line of its own. */

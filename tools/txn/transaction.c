@@ -14,6 +14,7 @@
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
 #include "tools/txn/signals.h"
+#include "tools/output/table.h"
 
 void transaction_release(struct transaction *t)
 {
@@ -195,7 +196,8 @@ static void tell_conflicts(const struct transaction *t)
 	cli_error(0, "conflict: others have changed or locked files that the transaction used; "
 		     "nothing was changed");
 	for (size_t i = 0; i < n; i++) {
-		fprintf(stderr, "  %-8s ", conflict_field(t, i, "why"));
+		table_start(stderr, &(struct table)TABLE(1, {"  why", -8}, {"path", 0}),
+			    CELLS(conflict_field(t, i, "why"), ""));
 		screen_put(stderr, conflict_field(t, i, "path"), SCREEN_ANY);
 		fputc('\n', stderr);
 	}

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "tools/commands/access/cmd_access.h"
+#include "tools/output/table.h"
 
 #define KEYS_FILE_MAX (KV_PASSES_MAX * 256u)
 
@@ -46,6 +47,8 @@ static void show_export(const struct access_args *a, const struct kv_export *x, 
 	json_put_text(o, "prefix", x->prefix);
 }
 
+static const struct table table = TABLE(1, {"name", -24}, {"role", -15}, {"state", -7}, {"key", 0});
+
 static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 {
 	bool reader = p->role == KV_ROLE_READER;
@@ -57,7 +60,9 @@ static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 
 	if (net_public_is_set(&p->key))
 		net_public_format(&p->key, key);
-	access_say(a, "%-24s %-15s %-7s %s\n", p->name, kv_role_name(p->role), states[p->state], key);
+	if (!a->options.json)
+		table_row(stdout, &table,
+			  CELLS(p->name, kv_role_name(p->role), states[p->state], key));
 	if (p->role == KV_ROLE_USER)
 		show_export(a, &p->export, o);
 	return o;
@@ -76,8 +81,9 @@ static int list(struct access_args *a)
 	else if (who->door == KV_DOOR_LOCAL)
 		access_say(a, "the store is local, and belongs to user %u\n", who->owner);
 	else
-		access_say(a, "the store is closed; cluster %s\n\n%-24s %-15s %-7s %s\n", key, "name",
-			   "role", "state", "key");
+		access_say(a, "the store is closed; cluster %s\n\n", key);
+	if (who->door == KV_DOOR_CLOSED && !a->options.json)
+		table_head(stdout, &table);
 	for (uint32_t i = 0; i < all->pass_count; i++)
 		json_array_append_new(passes, show_pass(a, &all->passes[i]));
 	json_put_text(a->result, "door", kv_door_name(who->door));

@@ -5,6 +5,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs balance [--off | --on | --replicas N] [--dry-run | --wait]\n\n"
@@ -22,15 +23,16 @@ struct listing {
 static void print_step(const struct listing *l, const struct kv_step *step, const char *kind,
 		       const char *what, bool copies)
 {
-	char size[16] = "-";
+	static const struct table table = TABLE(1, {"group", -5}, {"change", -7},
+						{"from      to", -19}, {"copy", 6}, {"why", 0});
 
 	if (!l->prints)
 		return;
-	if (copies)
-		status_size(size, step->bytes);
 	if (json_array_size(l->steps) + json_array_size(l->shard_steps) == 0)
-		puts("group change  from      to          copy why");
-	printf("%-5u %-7s %-19s %6s %s\n", step->group, kind, what, size, step->why);
+		table_head(stdout, &table);
+	table_row(stdout, &table,
+		  CELLS(CELL_NUMBER(step->group), kind, what, copies ? CELL_SIZE(step->bytes) : "-",
+			step->why));
 }
 
 static void add_shard_step(struct listing *l, const struct kv_step *step)

@@ -5,6 +5,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs groups [-o json]\n"
@@ -54,25 +55,28 @@ static json_t *group_json(const struct census *c, uint32_t id)
 			 (int)kv_roster_count_shards(&c->roster, id), "draining", g->drains);
 }
 
+static const struct table table =
+	TABLE(1, {"group", -5}, {"leader", -6}, {"members", -11}, {"epoch", 5}, {"~data", 6},
+	      {"load", 5}, {"shards", 6}, {"", 0});
+
 static void print_group(const struct census *c, uint32_t id)
 {
 	const struct kv_roster_group *g = &c->roster.groups[id];
-	char members[MEMBERS_TEXT_SIZE], size[16], leader[16] = "none";
+	char members[MEMBERS_TEXT_SIZE];
 	struct msg note = {""};
 
-	if (leader_of(c, id))
-		snprintf(leader, sizeof(leader), "%u", leader_of(c, id));
-	status_size(size, census_group_bytes(c, id));
 	census_tell_move(c, id, &note);
 	if (!note.text[0])
 		census_tell_group_shards(c, id, &note);
 	if (!note.text[0] && (g->pinned || g->leader))
 		msg_add(&note, "pinned: %s",
 			!g->pinned ? "leader" : g->leader ? "members, leader" : "members");
-	printf("%-5u %-6s %-11s %5llu %6s %5lld %6u%s%s\n", id, leader,
-	       members_text(&g->members, members), (unsigned long long)g->epoch, size,
-	       (long long)load_of(c, id), kv_roster_count_shards(&c->roster, id),
-	       note.text[0] ? " " : "", note.text);
+	table_row(stdout, &table,
+		  CELLS(CELL_NUMBER(id), leader_of(c, id) ? CELL_NUMBER(leader_of(c, id)) : "none",
+			members_text(&g->members, members), CELL_NUMBER(g->epoch),
+			CELL_SIZE(census_group_bytes(c, id)), CELL_NUMBER(load_of(c, id)),
+			CELL_NUMBER(kv_roster_count_shards(&c->roster, id)),
+			note.text[0] ? note.text : NULL));
 }
 
 static int list(struct steering *s)
@@ -80,7 +84,7 @@ static int list(struct steering *s)
 	json_t *groups = json_array();
 
 	if (!s->options.json)
-		puts("group leader members     epoch  ~data  load shards");
+		table_head(stdout, &table);
 	for (uint32_t id = 0; id < s->census->roster.group_count; id++) {
 		if (s->options.json)
 			json_array_append_new(groups, group_json(s->census, id));

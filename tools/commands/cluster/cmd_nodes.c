@@ -5,6 +5,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs nodes [-o json]\n"
@@ -59,25 +60,22 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n)
 	return o;
 }
 
-static void print_node(const struct census *c, const struct kv_roster_node *n, int width)
+static void print_node(const struct census *c, const struct kv_roster_node *n,
+		       const struct table *t)
 {
 	const struct kv_report *r = c->survey.of[n->id];
 	struct census_share s = census_share(c, n->id);
-	char data[16], disk[16] = "-", room[16] = "-", full[16] = "-", writable[16] = "-";
 	struct msg why = {""};
 
-	status_size(data, s.bytes);
-	if (r) {
-		status_size(disk, c->nodes[n->id].disk_used);
-		status_size(room, r->disk_free);
-	}
-	if (r && r->disk_total)
-		snprintf(full, sizeof(full), "%u%%", census_full_percent(r));
-	if (r && r->account.known)
-		status_size(writable, census_writable(r));
-	printf("%-4u %-8s %-*s %-9s %8u %5u %6s %6s %6s %5llu %4s %8s%s%s", n->id, state_text(c, n),
-	       width, n->address, r ? c->nodes[n->id].version : "-", s.replicas, s.leaders, data, disk,
-	       room, (unsigned long long)s.load, full, writable, n->label[0] ? " " : "", n->label);
+	table_start(stdout, t,
+		    CELLS(CELL_NUMBER(n->id), state_text(c, n), n->address,
+			  r ? c->nodes[n->id].version : "-", CELL_NUMBER(s.replicas),
+			  CELL_NUMBER(s.leaders), CELL_SIZE(s.bytes),
+			  r ? CELL_SIZE(c->nodes[n->id].disk_used) : "-",
+			  r ? CELL_SIZE(r->disk_free) : "-", CELL_NUMBER(s.load),
+			  r && r->disk_total ? CELL("%u%%", census_full_percent(r)) : "-",
+			  r && r->account.known ? CELL_SIZE(census_writable(r)) : "-",
+			  n->label[0] ? n->label : NULL));
 	if (r && r->machine[0])
 		printf(" on %s", r->machine);
 	putchar('\n');
@@ -92,22 +90,22 @@ static int list(struct steering *s)
 	const struct kv_roster *r = &s->census->roster;
 	const struct kv_roster_node *n, *end = r->nodes + r->node_count;
 	json_t *nodes = json_array();
-	int width = 0;
+	struct table table = TABLE(1, {"node", -4}, {"state", -8}, {"address", 0}, {"version", -9},
+				   {"replicas", 8}, {"leads", 5}, {"~data", 6}, {"disk", 6},
+				   {"free", 6}, {"load", 5}, {"full", 4}, {"writable", 8}, {"", 0});
 
 	for (n = r->nodes; n < end; n++)
-		if (n->state != KV_NODE_GONE && (int)strlen(n->address) > width)
-			width = (int)strlen(n->address);
+		if (n->state != KV_NODE_GONE)
+			table_fit(&table, 2, n->address);
 	if (!s->options.json)
-		printf("node state    %-*s version   replicas leads  ~data   disk   free  load"
-		       " full writable\n",
-		       width, "address");
+		table_head(stdout, &table);
 	for (n = r->nodes; n < end; n++) {
 		if (n->state == KV_NODE_GONE)
 			continue;
 		if (s->options.json)
 			json_array_append_new(nodes, node_json(s->census, n));
 		else
-			print_node(s->census, n, width);
+			print_node(s->census, n, &table);
 	}
 	return steering_end_list(s, "nodes", nodes);
 }

@@ -10,6 +10,7 @@
 #include "tools/cli/steering.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs scrub [--wait | --status]\n\n"
@@ -172,23 +173,26 @@ static const char *state_name(const struct scrubbed *g)
 static json_t *list_groups(const struct steering *s, struct sums *sum)
 {
 	const struct scrubbing *x = s->ctx;
+	static const struct table table =
+		TABLE(1, {"group", -5}, {"state", -7}, {"checked", 7}, {"last complete scrub", 0});
 	bool prints = s->looks && !s->options.json;
 	json_t *list = json_array();
 
 	if (prints)
-		puts("group state   checked last complete scrub");
+		table_head(stdout, &table);
 	for (uint32_t i = 0; i < x->count; i++) {
 		const struct scrubbed *g = &x->groups[i];
-		char size[16], when[32];
+		char when[32];
 		const char *complete = time_text(g->record.complete_ns, when);
 
 		sum->bytes += g->record.bytes;
 		sum->running += g->record.running;
 		sum->never += g->record.number == 0;
 		sum->unsettled += !is_settled(s, g);
-		status_size(size, g->record.bytes);
 		if (prints)
-			printf("%-5u %-7s %7s %s\n", i, state_name(g), size, complete ? complete : "-");
+			table_row(stdout, &table,
+				  CELLS(CELL_NUMBER(i), state_name(g), CELL_SIZE(g->record.bytes),
+					complete ? complete : "-"));
 		json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:s?}", "group", (int)i, "state",
 						      state_name(g), "checked_bytes",
 						      (json_int_t)g->record.bytes, "last_complete",

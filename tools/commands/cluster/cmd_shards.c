@@ -7,6 +7,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs shards [-o json]\n"
@@ -28,21 +29,21 @@ struct change {
 
 /* ---- the list ---- */
 
+static const struct table table =
+	TABLE(1, {"shard", -5}, {"places", -9}, {"group", -5}, {"~data", 6}, {"load", 5}, {"", 0});
+
 static void print_shard(const struct census *c, uint32_t index)
 {
 	const struct kv_shard *shard = &c->roster.shards[index];
 	struct census_shard x = census_shard(c, index);
 	struct msg note = {""};
-	char size[16] = "-", load[24] = "-";
 
-	if (x.known) {
-		status_size(size, x.bytes);
-		snprintf(load, sizeof(load), "%llu", (unsigned long long)x.load);
-	}
 	census_tell_shard(c, index, &note);
-	printf("%04x  %04x-%04x %-5u %6s %5s%s%s\n", shard->from, shard->from,
-	       kv_roster_shard_end(&c->roster, index) - 1, shard->group, size, load,
-	       note.text[0] ? " " : "", note.text);
+	table_row(stdout, &table,
+		  CELLS(CELL("%04x", shard->from),
+			CELL("%04x-%04x", shard->from, kv_roster_shard_end(&c->roster, index) - 1),
+			CELL_NUMBER(shard->group), x.known ? CELL_SIZE(x.bytes) : "-",
+			x.known ? CELL_NUMBER(x.load) : "-", note.text[0] ? note.text : NULL));
 }
 
 static int list(struct steering *s)
@@ -54,7 +55,7 @@ static int list(struct steering *s)
 		return cli_error(CLI_UNREACHABLE, "no node has sent the shard map: try again");
 	shards = json_array();
 	if (!s->options.json)
-		puts("shard places    group  ~data  load");
+		table_head(stdout, &table);
 	for (uint32_t i = 0; i < c->roster.shard_count; i++) {
 		if (s->options.json)
 			json_array_append_new(shards, census_shard_json(c, i));

@@ -3,6 +3,7 @@
 
 #include "tools/commands/commands.h"
 #include "tools/cli/steering.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
@@ -41,10 +42,12 @@ static bool find_obstacles(const struct steering *s, struct msg *m)
 
 static json_t *list_nodes(const struct census *c, bool prints)
 {
+	static const struct table table =
+		TABLE(1, {"node", -4}, {"version", -9}, {"level", 5}, {"address", 0}, {"", 0});
 	json_t *nodes = json_array();
 
 	if (prints)
-		puts("node version   level address");
+		table_head(stdout, &table);
 	for (uint32_t i = 0; i < c->roster.node_count; i++) {
 		const struct kv_roster_node *n = &c->roster.nodes[i];
 		const struct census_node *x = &c->nodes[n->id];
@@ -58,9 +61,13 @@ static json_t *list_nodes(const struct census *c, bool prints)
 		json_put_text(o, "address", n->address);
 		json_array_append_new(nodes, o);
 		if (prints && x->report.level)
-			printf("%-4u %-9s %5u %s\n", n->id, x->version, x->report.level, n->address);
+			table_row(stdout, &table,
+				  CELLS(CELL_NUMBER(n->id), x->version,
+					CELL_NUMBER(x->report.level), n->address));
 		else if (prints)
-			printf("%-4u %-9s %5s %s: %s\n", n->id, "-", "-", n->address, x->why);
+			table_row(stdout, &table,
+				  CELLS(CELL_NUMBER(n->id), "-", "-", CELL("%s:", n->address),
+					x->why));
 	}
 	return nodes;
 }

@@ -5,11 +5,13 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "observe/recording/calls.h"
 #include "tools/cli/caller.h"
 #include "tools/commands/commands.h"
 #include "tools/local/local.h"
 #include "tools/local/local_metrics.h"
 #include "tools/local/process.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs local up     [--nodes N] [--groups G] [--data DIR] [--mount MNT]\n"
@@ -88,6 +90,8 @@ static void advise_up(const struct local_store *s, const json_t *list)
 
 static int status(const struct local_args *a)
 {
+	static const struct table table =
+		TABLE(1, {"kind", -10}, {"id", 4}, {"pid", 8}, {" address", -24}, {"data", 0});
 	struct local_store s;
 	struct msg m = {""};
 	json_t *list, *o;
@@ -101,27 +105,22 @@ static int status(const struct local_args *a)
 		json_dumpf(list, stdout, JSON_INDENT(2));
 		putchar('\n');
 	} else {
-		printf("%-10s %4s %8s  %-24s %s\n", "kind", "id", "pid", "address", "data");
+		table_head(stdout, &table);
 	}
 	json_array_foreach(list, i, o)
 	{
 		json_int_t pid = json_integer_value(json_object_get(o, "pid"));
-		char pid_text[24], id_text[24] = "-";
+		json_int_t id = json_integer_value(json_object_get(o, "id")); /* 0: the mount */
 
 		if (!pid || json_is_true(json_object_get(o, "frozen")))
 			rc = CLI_FAILED;
 		if (a->json)
 			continue;
-		snprintf(pid_text, sizeof(pid_text), "%lld", (long long)pid);
-		if (json_is_integer(json_object_get(o, "id")))
-			snprintf(id_text, sizeof(id_text), "%lld",
-				 (long long)json_integer_value(json_object_get(o, "id")));
-		printf("%-10s %4s %8s  %-24s %s\n", json_string_value(json_object_get(o, "kind")),
-		       id_text, pid ? pid_text : "down",
-		       json_is_null(json_object_get(o, "id"))
-			       ? "-" /* of a mount: all nodes */
-			       : json_string_value(json_object_get(o, "address")),
-		       json_string_value(json_object_get(o, "data")));
+		table_start(stdout, &table,
+			    CELLS(calls_text(o, "kind"), id ? CELL_NUMBER(id) : "-",
+				  pid ? CELL_NUMBER(pid) : "down",
+				  id ? calls_text(o, "address") : "-", ""));
+		puts(calls_text(o, "data"));
 	}
 	if (rc != CLI_OK && !a->json)
 		advise_up(&s, list);

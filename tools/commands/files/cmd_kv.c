@@ -10,6 +10,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
+#include "tools/output/table.h"
 
 static const char help_get[] = "usage: paxfs get KEY [-f FILE]\n\n"
 			       "Prints the value of KEY, or writes it to FILE.\n\n";
@@ -181,13 +182,16 @@ static int print_entry(const struct kv_args *a, const struct fs_entry *d)
 		return json_print(o, JSON_COMPACT);
 	}
 	if (a->longer) {
+		static const struct table table =
+			TABLE(1, {"type", -7}, {"size", 12}, {" time", -19}, {" name", 0});
 		char when[32] = "-";
 		time_t t = d->known ? fs_time_split(d->mtime_ns).tv_sec : 0;
 		struct tm tm;
 
 		if (d->known && localtime_r(&t, &tm))
 			strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
-		printf("%-7s %12llu  %-19s  ", type_name(d->type), (unsigned long long)d->size, when);
+		table_start(stdout, &table,
+			    CELLS(type_name(d->type), CELL_NUMBER(d->size), when, ""));
 	}
 	screen_write_name(d->bytes);
 	puts(!a->longer && d->type == S_IFDIR >> 12 ? "/" : "");

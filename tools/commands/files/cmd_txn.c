@@ -8,12 +8,12 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "observe/health/status_size.h"
+#include "observe/recording/calls.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
-#include "tools/output/screen.h"
 #include "tools/txn/attempts.h"
 #include "tools/txn/signals.h"
+#include "tools/output/table.h"
 
 #define RETRIES_MAX 1000000u
 #define WAIT_NS	    (10 * NS_PER_S)
@@ -180,28 +180,21 @@ static uint64_t number(const json_t *o, const char *name)
 	return (uint64_t)json_integer_value(json_object_get(o, name));
 }
 
-static const char *text(const json_t *o, const char *name)
-{
-	const char *value = json_string_value(json_object_get(o, name));
-
-	return value ? value : "";
-}
+static const struct table table =
+	TABLE(1, {"id", -6}, {"user", -8}, {"pid", 7}, {"age", 7}, {" state", -10}, {"keys", 7},
+	      {"memory", 7}, {"staged", 7}, {" command", 0});
 
 static void print_view(const json_t *o)
 {
 	const struct passwd *user = getpwuid((uid_t)number(o, "uid"));
-	char uid[24], pid[24] = "-", memory[16], staged[16];
 
-	snprintf(uid, sizeof(uid), "%" PRIu64, number(o, "uid"));
-	if (number(o, "pid"))
-		snprintf(pid, sizeof(pid), "%" PRIu64, number(o, "pid"));
-	status_size(memory, number(o, "memory_bytes"));
-	status_size(staged, number(o, "staged_bytes"));
-	printf("%-6s %-8s %7s %5" PRIu64 " s  %-10s %7" PRIu64 " %7s %7s  ", text(o, "id"),
-	       user ? user->pw_name : uid, pid, number(o, "age"), text(o, "state"),
-	       number(o, "changed_keys"), memory, staged);
-	screen_put(stdout, text(o, "command"), SCREEN_ANY);
-	putchar('\n');
+	table_row(stdout, &table,
+		  CELLS(calls_text(o, "id"), user ? user->pw_name : CELL_NUMBER(number(o, "uid")),
+			number(o, "pid") ? CELL_NUMBER(number(o, "pid")) : "-",
+			CELL("%" PRIu64 " s", number(o, "age")), calls_text(o, "state"),
+			CELL_NUMBER(number(o, "changed_keys")),
+			CELL_SIZE(number(o, "memory_bytes")), CELL_SIZE(number(o, "staged_bytes")),
+			calls_text(o, "command")));
 }
 
 static int list(struct transaction *t)
@@ -212,8 +205,7 @@ static int list(struct transaction *t)
 	if (!err && t->json)
 		return json_print(v.all, JSON_COMPACT);
 	if (!err)
-		printf("%-6s %-8s %7s %7s  %-10s %7s %7s %7s  %s\n", "id", "user", "pid", "age",
-		       "state", "keys", "memory", "staged", "command");
+		table_head(stdout, &table);
 	for (size_t i = 0; !err && i < json_array_size(v.all); i++)
 		print_view(json_array_get(v.all, i));
 	json_decref(v.all);

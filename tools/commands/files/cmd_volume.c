@@ -7,16 +7,15 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/volume.h"
-#include "observe/health/status_size.h"
 #include "tools/cli/mounted.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
+#include "tools/output/table.h"
 
 #define QUOTA_MAX (1ull << 60)
 #define LOOK_NS	  (10 * NS_PER_MS)
 #define LOOKS_MAX 300u
-#define ROW	  "%-4s  %10s  %10s  %10s  %11s  %5s  "
 
 static const char help[] =
 	"usage: paxfs volume [ls]\n"
@@ -58,20 +57,20 @@ static json_t *volume_json(const struct kv_volume *v, const char *path)
 	return o;
 }
 
+static const struct table table = TABLE(2, {"id", -4}, {"used", 10}, {"quota", 10}, {"inodes", 10},
+					{"inode quota", 11}, {"use", 5}, {"path", 0});
+
 static void print_row(const struct kv_volume *v, const char *path)
 {
-	char id[12], used[16], quota[16] = "-", inodes[24], most[24] = "-", percent[24] = "-";
-
-	snprintf(id, sizeof(id), "%u", volume_of(v->root));
-	status_size(used, v->used.bytes);
-	snprintf(inodes, sizeof(inodes), "%" PRIu64, v->used.inodes);
-	if (v->quota.bytes)
-		status_size(quota, v->quota.bytes);
-	if (v->quota.inodes)
-		snprintf(most, sizeof(most), "%" PRIu64, v->quota.inodes);
-	if (v->quota.bytes || v->quota.inodes)
-		snprintf(percent, sizeof(percent), "%" PRIu64 "%%", kv_volume_percent(v));
-	printf(ROW, id, used, quota, inodes, most, percent);
+	table_start(stdout, &table,
+		    CELLS(CELL_NUMBER(volume_of(v->root)), CELL_SIZE(v->used.bytes),
+			  v->quota.bytes ? CELL_SIZE(v->quota.bytes) : "-",
+			  CELL_NUMBER(v->used.inodes),
+			  v->quota.inodes ? CELL_NUMBER(v->quota.inodes) : "-",
+			  v->quota.bytes || v->quota.inodes
+				  ? CELL("%" PRIu64 "%%", kv_volume_percent(v))
+				  : "-",
+			  ""));
 	screen_write_name(slice_str(path));
 	putchar('\n');
 }
@@ -90,7 +89,7 @@ static int show(struct cli_session *s, const struct kv_volume *all, uint32_t cou
 		buf_add_u8(&path, '\0');
 		buf_must(&path);
 		if (!s->options->json && json_array_size(rows) == 0)
-			printf(ROW "path\n", "id", "used", "quota", "inodes", "inode quota", "use");
+			table_head(stdout, &table);
 		if (!s->options->json)
 			print_row(v, (char *)path.data);
 		json_array_append_new(rows, volume_json(v, (char *)path.data));

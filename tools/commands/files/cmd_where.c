@@ -10,6 +10,7 @@
 #include "tools/output/json_out.h"
 #include "tools/cli/mounted.h"
 #include "tools/output/screen.h"
+#include "tools/output/status_text.h"
 
 static const char help[] =
 	"usage: paxfs where PATH...\n\n"
@@ -24,24 +25,15 @@ struct where_args {
 	int found_count;
 };
 
-static void group_text(const struct kv_layout *l, uint32_t group, char out[128])
-{
-	const struct kv_layout_group *g = kv_layout_group(l, group);
-
-	out[0] = '\0';
-	for (uint32_t i = 0; g && i < g->member_count; i++)
-		snprintf(out + strlen(out), 128 - strlen(out), i ? ",%u" : "%u", g->members[i]);
-}
-
 static int show(struct cli_session *s, const char *path, const struct fs_answer *w)
 {
 	const struct kv_layout *l = kv_client_layout(s->client);
 	uint32_t shard = kv_layout_shard_of(l, buf_slice(&w->data));
 	uint32_t id = kv_layout_place(&l->shards[shard]);
 	uint64_t ino = fs_ino_shown(w->ino);
-	char replicas[128];
+	char replicas[64];
 
-	group_text(l, w->inode_group, replicas);
+	status_members(kv_layout_group(l, w->inode_group), replicas);
 	if (s->options->json) {
 		json_t *o = json_object();
 

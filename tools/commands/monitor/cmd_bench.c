@@ -12,6 +12,7 @@
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/output/json_out.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs bench [-c N] [-s SIZE] [-r PERCENT] [-d TIME] [-k N] [-T N]\n\n"
@@ -145,12 +146,15 @@ static double percentile(const struct samples *s, double p)
 
 static json_t *report(const struct bench *b, const char *what, struct samples *s)
 {
+	static const struct table table = TABLE(1, {"calls", -6}, {"rate", 10}, {" latency", 0});
 	double rate = (double)s->count / ((double)b->duration_ns / 1e9);
 
 	qsort(s->us10, s->count, sizeof(*s->us10), compare);
 	if (!b->o.json)
-		printf("%-6s %8.0f/s  p50 %.3f ms  p99 %.3f ms  max %.3f ms\n", what, rate,
-		       percentile(s, 0.5), percentile(s, 0.99), percentile(s, 1));
+		table_row(stdout, &table,
+			  CELLS(what, CELL("%.0f/s", rate),
+				CELL("p50 %.3f ms  p99 %.3f ms  max %.3f ms", percentile(s, 0.5),
+				     percentile(s, 0.99), percentile(s, 1))));
 	return json_pack("{s:f, s:f, s:f, s:f}", "per_second", rate, "p50_ms", percentile(s, 0.5),
 			 "p99_ms", percentile(s, 0.99), "max_ms", percentile(s, 1));
 }

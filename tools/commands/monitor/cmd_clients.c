@@ -9,7 +9,7 @@
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/sessions.h"
-#include "tools/output/screen.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs clients [-o json]\n"
@@ -56,20 +56,19 @@ static int show_json(struct cli_session *s, const struct session_list *l, const 
 
 static void show_text(struct cli_session *s, const struct session_list *l, const struct census *c)
 {
-	int width = s->door == KV_DOOR_CLOSED ? 16 : 8;
+	const struct table table =
+		TABLE(2, {"session", s->door == KV_DOOR_CLOSED ? 16 : 8}, {"open for", 10},
+		      {"last renewed", c ? -14 : 0}, {c ? "credential" : NULL, -16}, {"name", 0});
 
-	printf("%*s  %10s  %12s  ", width, "session", "open for", "last renewed");
-	if (c)
-		printf("  %-16s  ", "credential");
-	puts("name");
+	table_head(stdout, &table);
 	for (const struct session_entry *e = l->v; e < l->v + l->count; e++) {
 		const struct kv_pass *pass = pass_of(c, e->id);
 
-		printf("%*" PRIu64 "  %8" PRIu64 " s  %8" PRIu64 " s ago  ", width, e->id,
-		       seconds_since(s, e->opened_ns), seconds_since(s, e->renewed_ns));
-		if (c)
-			printf("%-16s  ", pass ? pass->name : "-");
-		screen_printf(stdout, "%s\n", e->name);
+		table_row(stdout, &table,
+			  CELLS(CELL_NUMBER(e->id),
+				CELL("%" PRIu64 " s", seconds_since(s, e->opened_ns)),
+				CELL("%8" PRIu64 " s ago", seconds_since(s, e->renewed_ns)),
+				pass ? pass->name : "-", e->name));
 	}
 }
 

@@ -12,9 +12,9 @@
 #include "tools/cli/mounted.h"
 #include "tools/cli/sessions.h"
 #include "tools/output/screen.h"
+#include "tools/output/table.h"
 
-#define RELEASE_NS (2 * NS_PER_S)	       /* a living mount releases a claim sooner */
-#define COLUMNS	   "%-5s  %-9s  %-5s  %-20s  " /* kind, mode, state, bytes */
+#define RELEASE_NS (2 * NS_PER_S) /* a living mount releases a claim sooner */
 
 static const char help[] =
 	"usage: paxfs locks [MNT] [-o json]\n\n"
@@ -40,14 +40,6 @@ static const char *mode_text(const struct fs_lock *l)
 	return l->mode == FS_LOCK_SHARED ? "shared" : "exclusive";
 }
 
-static void range_text(const struct fs_lock *l, char out[64])
-{
-	if (l->end == UINT64_MAX)
-		snprintf(out, 64, "%" PRIu64 "-end", l->start);
-	else
-		snprintf(out, 64, "%" PRIu64 "-%" PRIu64, l->start, l->end);
-}
-
 static json_t *add_json(struct listing *k, const struct fs_lock_item *it, const char *name)
 {
 	const struct fs_lock *l = it->lock;
@@ -71,39 +63,34 @@ static const char *client_of(const struct listing *k, uint64_t session)
 	return e ? e->name : "(session ended)";
 }
 
-static void print_heading(struct listing *k)
+static void print_row(struct listing *k, const char *const *cells, const char *file)
 {
-	if (k->count++ == 0)
-		printf(COLUMNS "%7s  %7s  %-24s  %s\n", "kind", "mode", "state", "bytes", "pid",
-		       "session", "client", "file");
-}
+	static const struct table table =
+		TABLE(2, {"kind", -5}, {"mode", -9}, {"state", -5}, {"bytes", -20}, {"pid", 7},
+		      {"session", 7}, {"client", -24}, {"file", 0});
 
-static void print_holder(const struct listing *k, uint64_t session, const char *path)
-{
-	printf("  %7" PRIu64 "  ", session);
-	screen_put_padded(stdout, client_of(k, session), 24);
-	fputs("  ", stdout);
-	if (path[0])
-		screen_write_name(slice_str(path));
+	if (k->count++ == 0)
+		table_head(stdout, &table);
+	table_start(stdout, &table, cells);
+	screen_write_name(slice_str(file));
+	putchar('\n');
 }
 
 static bool show(void *ctx, const struct fs_lock_item *it)
 {
 	struct listing *k = ctx;
-	char range[64];
+	const struct fs_lock *l = it->lock;
 
 	if (k->json) {
 		add_json(k, it, client_of(k, it->lock->session));
 		return true;
 	}
-	print_heading(k);
-	range_text(it->lock, range);
-	printf(COLUMNS "%7u", kind_text(it->lock), mode_text(it->lock),
-	       it->waits ? "waits" : "held", range, it->lock->pid);
-	print_holder(k, it->lock->session, it->path);
-	if (!it->path[0])
-		printf("inode %" PRIu64, fs_ino_shown(it->ino));
-	putchar('\n');
+	print_row(k,
+		  CELLS(kind_text(l), mode_text(l), it->waits ? "waits" : "held",
+			CELL("%" PRIu64 "-%s", l->start,
+			     l->end == UINT64_MAX ? "end" : CELL_NUMBER(l->end)),
+			CELL_NUMBER(l->pid), CELL_NUMBER(l->session), client_of(k, l->session), ""),
+		  it->path[0] ? it->path : CELL("inode %" PRIu64, fs_ino_shown(it->ino)));
 	return true;
 }
 
@@ -123,12 +110,10 @@ static void show_claim(void *ctx, const struct fs_listed_claim *c, fs_ino ino, c
 		json_object_set_new(o, "place", json_sprintf("%04x", c->place));
 		return;
 	}
-	print_heading(k);
-	printf(COLUMNS "%7s", "claim", "exclusive", c->stuck ? "stuck" : "held", "-", "-");
-	print_holder(k, c->session, path);
-	if (!path[0])
-		printf("place %04x", c->place);
-	putchar('\n');
+	print_row(k,
+		  CELLS("claim", "exclusive", c->stuck ? "stuck" : "held", "-", "-",
+			CELL_NUMBER(c->session), client_of(k, c->session), ""),
+		  path[0] ? path : CELL("place %04x", c->place));
 }
 
 static void take_claim(void *ctx, const struct txn_claim *c, bool wanted)

@@ -9,6 +9,7 @@
 #include "tools/cli/mounted.h"
 #include "tools/output/screen.h"
 #include "tools/commands/monitor/top.h"
+#include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs slow [OPTIONS] [MOUNTPOINT]\n\n"
@@ -53,7 +54,8 @@ static void put_record(const json_t *r)
 	put_call(r);
 	printf(": %s\n", top_duration(calls_number(r, "seconds"), time));
 	json_array_foreach(json_object_get(r, "waits"), i, w) {
-		printf("%12s", top_duration(calls_number(w, "seconds"), time));
+		table_start(stdout, &(struct table)TABLE(0, {"wait", 12}),
+			    CELLS(top_duration(calls_number(w, "seconds"), time)));
 		put_field("  ", w, "text");
 		putchar('\n');
 	}

@@ -1,9 +1,9 @@
 /* The tables of `paxfs top`. Names come last in a row, so that the figures fit any terminal. */
-#include "observe/health/status_size.h"
+#include "base/mem.h"
 #include "tools/output/screen.h"
 #include "tools/commands/monitor/top.h"
+#include "tools/output/table.h"
 
-#define RATES_HEAD   " CALLS/s    MEAN  READ/s WRITE/s"
 #define NAME_COLUMNS 12 /* at least */
 
 static const struct {
@@ -30,97 +30,98 @@ const char *top_duration(double seconds, char out[16])
 	return out;
 }
 
-/* These three return the columns that they have used. */
-static int put_calls(FILE *to, const json_t *row)
+static const char *mean_text(double seconds, char out[16])
 {
-	double mean = calls_number(row, "mean_seconds");
-	char text[16];
-
-	return fprintf(to, "%8.0f %7s", calls_number(row, "calls_per_second"),
-		       mean > 0 ? top_duration(mean, text) : "-");
+	return seconds > 0 ? top_duration(seconds, out) : "-";
 }
 
-static int put_bytes(FILE *to, double bytes)
+static const char *bytes_text(double bytes, char out[16])
 {
-	char text[16] = "-";
-
-	if (bytes >= 1)
-		status_size(text, (uint64_t)(bytes < 1e18 ? bytes : 1e18));
-	return fprintf(to, " %7s", text);
+	return bytes >= 1 ? table_size(out, (uint64_t)(bytes < 1e18 ? bytes : 1e18)) : "-";
 }
 
-static int put_rates(FILE *to, const json_t *row)
-{
-	int used = put_calls(to, row);
+#define COUNT(row, field) CELL("%.0f", calls_number(row, field))
+#define MEAN(row, field)  mean_text(calls_number(row, field), (char[16]){0})
+#define BYTES(row, field) bytes_text(calls_number(row, field), (char[16]){0})
+#define CALLS(row)	  COUNT(row, "calls_per_second"), MEAN(row, "mean_seconds")
+#define RATES(row)                                                                                 \
+	CALLS(row), BYTES(row, "read_bytes_per_second"), BYTES(row, "written_bytes_per_second")
 
-	used += put_bytes(to, calls_number(row, "read_bytes_per_second"));
-	return used + put_bytes(to, calls_number(row, "written_bytes_per_second"));
+/* These print a row up to its name, and return the columns that they have used. */
+static int put_rates(FILE *to, const struct table *t, const json_t *row)
+{
+	return table_start(to, t, CELLS(RATES(row), ""));
 }
 
-static int put_mount(FILE *to, const json_t *row)
+static int put_mount(FILE *to, const struct table *t, const json_t *row)
 {
+	static const struct table silent = TABLE(1, {"  STATE", -30}, {"RUNNING", 7}, {"SLOW", 5},
+						 {"CACHES", 7}, {" MOUNT", 0});
 	const json_t *caches = json_object_get(row, "caches");
-	char age[16];
-	int used;
+	char age[16], size[16];
+	const char *running = COUNT(row, "running"), *slow = COUNT(row, "slow_total");
+	const char *cached = bytes_text(
+		calls_number(caches, "inode_bytes") + calls_number(caches, "lease_bytes"), size);
 
-	if (calls_flag(row, "silent"))
-		used = fprintf(to, "  silent for %-19s",
-			       top_duration(calls_number(row, "age_seconds"), age));
-	else
-		used = put_rates(to, row);
-	used += fprintf(to, " %7.0f %5.0f", calls_number(row, "running"),
-			calls_number(row, "slow_total"));
-	return used +
-	       put_bytes(to, calls_number(caches, "inode_bytes") + calls_number(caches, "lease_bytes"));
+	if (!calls_flag(row, "silent"))
+		return table_start(to, t, CELLS(RATES(row), running, slow, cached, ""));
+	top_duration(calls_number(row, "age_seconds"), age);
+	return table_start(to, &silent,
+			   CELLS(CELL("silent for %s", age), running, slow, cached, ""));
 }
 
-static int put_group(FILE *to, const json_t *row)
+static int put_group(FILE *to, const struct table *t, const json_t *row)
 {
-	char leader[24] = "none";
-	int used = put_calls(to, row);
+	double leader = calls_number(row, "leader");
 
-	if (calls_number(row, "leader") > 0)
-		snprintf(leader, sizeof(leader), "node %.0f", calls_number(row, "leader"));
-	return used + fprintf(to, " %7.0f %7.0f %7.0f %5.0f  %s", calls_number(row, "reads_per_second"),
-			      calls_number(row, "writes_per_second"), calls_number(row, "running"),
-			      calls_number(row, "group"), leader);
+	return table_start(to, t,
+			   CELLS(CALLS(row), COUNT(row, "reads_per_second"),
+				 COUNT(row, "writes_per_second"), COUNT(row, "running"),
+				 COUNT(row, "group"),
+				 leader > 0 ? CELL("node %.0f", leader) : "none"));
 }
 
-static int put_txns(FILE *to, const json_t *row)
+static int put_txns(FILE *to, const struct table *t, const json_t *row)
 {
-	double mean = calls_number(row, "mean_commit_seconds");
-	char text[16];
-	int used = fprintf(to, "%5.0f %8.0f %9.0f %6.0f %7.0f %7s", calls_number(row, "open"),
-			   calls_number(row, "commits"), calls_number(row, "conflicts"),
-			   calls_number(row, "aborts"), calls_number(row, "unknown"),
-			   mean > 0 ? top_duration(mean, text) : "-");
-
-	used += put_bytes(to, calls_number(row, "staged_bytes"));
-	return used + put_bytes(to, calls_number(row, "memory_bytes"));
+	return table_start(to, t,
+			   CELLS(COUNT(row, "open"), COUNT(row, "commits"), COUNT(row, "conflicts"),
+				 COUNT(row, "aborts"), COUNT(row, "unknown"),
+				 MEAN(row, "mean_commit_seconds"), BYTES(row, "staged_bytes"),
+				 BYTES(row, "memory_bytes"), ""));
 }
 
-static const struct table {
-	const char *field, *head, *name;
-	int (*put)(FILE *to, const json_t *row);
+static const struct section {
+	const char *field, *name;
+	int (*put)(FILE *to, const struct table *t, const json_t *row);
+	struct table table;
 } tables[TOP_ALL] = {
-	{"mounts", RATES_HEAD " RUNNING  SLOW  CACHES  MOUNT", "mount", put_mount},
-	{"calls", RATES_HEAD "  CALL", "call", put_rates},
-	{"directories", RATES_HEAD "  DIRECTORY", "path", put_rates},
-	{"groups", " CALLS/s    MEAN   READS  WRITES RUNNING GROUP  LEADER", NULL, put_group},
-	{"transactions", " TXNS  COMMITS CONFLICTS ABORTS UNKNOWN    MEAN  STAGED  MEMORY  MOUNT",
-	 "mount", put_txns},
+	{"mounts", "mount", put_mount,
+	 TABLE(1, {"CALLS/s", 8}, {"MEAN", 7}, {"READ/s", 7}, {"WRITE/s", 7}, {"RUNNING", 7},
+	       {"SLOW", 5}, {"CACHES", 7}, {" MOUNT", 0})},
+	{"calls", "call", put_rates,
+	 TABLE(1, {"CALLS/s", 8}, {"MEAN", 7}, {"READ/s", 7}, {"WRITE/s", 7}, {" CALL", 0})},
+	{"directories", "path", put_rates,
+	 TABLE(1, {"CALLS/s", 8}, {"MEAN", 7}, {"READ/s", 7}, {"WRITE/s", 7}, {" DIRECTORY", 0})},
+	{"groups", NULL, put_group,
+	 TABLE(1, {"CALLS/s", 8}, {"MEAN", 7}, {"READS", 7}, {"WRITES", 7}, {"RUNNING", 7},
+	       {"GROUP", 5}, {" LEADER", 0})},
+	{"transactions", "mount", put_txns,
+	 TABLE(1, {"TXNS", 5}, {"COMMITS", 8}, {"CONFLICTS", 9}, {"ABORTS", 6}, {"UNKNOWN", 7},
+	       {"MEAN", 7}, {"STAGED", 7}, {"MEMORY", 7}, {" MOUNT", 0})},
 };
 
-static void put_table(FILE *to, json_t *list, const struct table *t, size_t rows,
+static void put_table(FILE *to, json_t *list, const struct section *t, size_t rows,
 		      const struct top_view *v)
 {
+	char *titles = table_line(&t->table, NULL);
 	struct msg head;
 
 	if (t == &tables[TOP_TXNS])
 		calls_sort(list, "commits", true);
 	else
 		calls_sort(list, t->name ? orders[v->order].field : orders[v->order].group_field, true);
-	msg_set(&head, 0, "%s", t->head);
+	msg_set(&head, 0, "%s", titles);
+	mem_free(titles);
 	if (rows < json_array_size(list))
 		msg_add(&head, " (%zu of %zu)", rows, json_array_size(list));
 	if (v->live)
@@ -129,13 +130,11 @@ static void put_table(FILE *to, json_t *list, const struct table *t, size_t rows
 		fprintf(to, "%s\n", head.text);
 	for (size_t i = 0; i < rows; i++) {
 		const json_t *row = json_array_get(list, i);
-		int room = (int)v->columns - t->put(to, row) - 2;
+		int room = (int)v->columns - t->put(to, &t->table, row);
 
-		if (t->name) {
-			fputs("  ", to);
+		if (t->name)
 			screen_put(to, calls_text(row, t->name),
 				   (unsigned)(room > NAME_COLUMNS ? room : NAME_COLUMNS));
-		}
 		fputc('\n', to);
 	}
 	fputc('\n', to);

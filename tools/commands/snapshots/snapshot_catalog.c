@@ -8,6 +8,7 @@
 #include "tools/output/json_out.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
+#include "tools/output/table.h"
 
 #define TIME_SIZE 32
 
@@ -104,21 +105,21 @@ static int show_json(const struct kv_snaps *all, bool measured)
 
 static void print_table(const struct kv_snaps *all)
 {
-	static const char row[] = "%-*s  %-19s  %-8s  %-9s  %-9s  %6s\n";
-	int width = (int)strlen("name");
+	struct table table = TABLE(2, {"name", -4}, {"time", -19}, {"state", -8}, {"kind", -9},
+				   {"access", -9}, {"space", 6});
 
 	for (uint32_t i = 0; i < all->count; i++)
-		if ((int)strlen(all->items[i].name) > width)
-			width = (int)strlen(all->items[i].name);
-	printf(row, width, "name", "time", "state", "kind", "access", "space");
+		table_fit(&table, 0, all->items[i].name);
+	table_head(stdout, &table);
 	for (uint32_t i = 0; i < all->count; i++) {
 		const struct kv_snap *snap = &all->items[i];
-		char when[TIME_SIZE], size[16];
+		char when[TIME_SIZE];
 		struct msg why;
 
-		status_size(size, snap->bytes);
-		printf(row, width, snap->name, time_text(when, snap->time_ns), states[snap->state],
-		       kinds[snap->kind], snap->published ? "published" : "private", size);
+		table_row(stdout, &table,
+			  CELLS(snap->name, time_text(when, snap->time_ns), states[snap->state],
+				kinds[snap->kind], snap->published ? "published" : "private",
+				CELL_SIZE(snap->bytes)));
 		if (trouble_of(snap, &why))
 			printf("  %s\n", why.text);
 	}

@@ -165,9 +165,10 @@ static uint64_t batch_keys(const struct bench *b, uint64_t wanted)
 	return kv_client_layout(b->s->client)->group_count > TXN_GROUPS_MAX ? TXN_GROUPS_MAX : wanted;
 }
 
-static int clean_up(struct bench *b)
+/* Writes the keys that reads need to find, or else deletes all keys. */
+static int sweep(struct bench *b, bool fills)
 {
-	uint64_t slots = b->keys_per_txn;
+	uint64_t slots = fills ? 1 : b->keys_per_txn;
 	int err = 0;
 
 	for (uint64_t i = 0; i < b->keys * slots && !err;) {
@@ -177,35 +178,19 @@ static int clean_up(struct bench *b)
 
 		txn_mini_init(&m);
 		txn_result_init(&r);
-		for (uint64_t end = i + batch_keys(b, 256); i < end && i < b->keys * slots; i++)
-			txn_delete(&m, bench_key(b, k, i / slots, i % slots));
+		for (uint64_t end = i + batch_keys(b, fills ? 64 : 256);
+		     i < end && i < b->keys * slots; i++) {
+			if (fills)
+				txn_put(&m, bench_key(b, k, i, 0),
+					slice_of(b->value, (size_t)b->size));
+			else
+				txn_delete(&m, bench_key(b, k, i / slots, i % slots));
+		}
 		err = txn_exec(kv_client_executor(b->s->client), &m, &r);
 		txn_result_release(&r);
 		txn_mini_release(&m);
 	}
 	return err;
-}
-
-/* Reads need something to find. */
-static int fill(struct bench *b)
-{
-	for (uint64_t i = 0; b->read_percent && i < b->keys;) {
-		struct txn_mini m;
-		struct txn_result r;
-		uint8_t k[11];
-		int err;
-
-		txn_mini_init(&m);
-		txn_result_init(&r);
-		for (uint64_t end = i + batch_keys(b, 64); i < end && i < b->keys; i++)
-			txn_put(&m, bench_key(b, k, i, 0), slice_of(b->value, (size_t)b->size));
-		err = txn_exec(kv_client_executor(b->s->client), &m, &r);
-		txn_result_release(&r);
-		txn_mini_release(&m);
-		if (err)
-			return err;
-	}
-	return 0;
 }
 
 /* SIGINT ends it early: what was measured until then counts. The calls under way at the end count,
@@ -227,7 +212,7 @@ static void wait_for_clients(struct bench *b, uint64_t begin_ns)
 static int measure(struct bench *b)
 {
 	uint64_t begin_ns;
-	int err = fill(b);
+	int err = b->read_percent ? sweep(b, true) : 0;
 
 	if (err)
 		return err;
@@ -270,7 +255,7 @@ static int run(struct cli_session *s, void *ctx)
 	}
 	json_decref(root);
 	fiber_interrupt_clear(); /* the keys go in any case */
-	err2 = clean_up(b);
+	err2 = sweep(b, false);
 	kv_layout_release(&b->layout);
 	mem_free(b->value);
 	mem_free(b->reads.us10);

@@ -36,21 +36,23 @@ union function {
 	int (*sync_range)(int, off_t, off_t, unsigned);
 };
 
+static const char *const names[CALL_COUNT] = {"write",	"pwrite",    "open",
+					      "rename", "pread",     "unlink",
+					      "fsync",	"fdatasync", "sync_file_range"};
 static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
 static _Atomic uint64_t flush_written;
 static _Thread_local bool flushes, was_refused, keeps_files;
 static _Thread_local enum rocks_reads may_read;
 static _Thread_local unsigned failed_reads;
+static _Thread_local unsigned awaited; /* a bit for each call; see rocks__hooks_await() */
 
 /* The next definition: of a sanitizer, a preloaded library, or the C library. */
 static union function next(enum call call)
 {
-	static const char *const names[CALL_COUNT] = {"write",	"pwrite",    "open",
-						      "rename", "pread",     "unlink",
-						      "fsync",	"fdatasync", "sync_file_range"};
 	static void *_Atomic known[CALL_COUNT];
 	union function f = {atomic_load_explicit(&known[call], memory_order_relaxed)};
 
+	awaited &= ~(1u << call);
 	if (!f.found) {
 		f.found = dlsym(RTLD_NEXT, names[call]);
 		atomic_store_explicit(&known[call], f.found, memory_order_relaxed);
@@ -81,6 +83,7 @@ static ssize_t handle(const struct rocks_call *c, ssize_t result)
 
 	if (!rocks__lacks_space(result))
 		return result;
+	awaited = 0; /* RocksDB may leave out steps after this */
 	handler = atomic_load(&on_no_space);
 	return handler ? handler(c) : result;
 }
@@ -255,6 +258,23 @@ __attribute__((weak)) int rocks__libc_fdatasync(int fd)
 __attribute__((weak)) int rocks__libc_sync_range(int fd, off_t at, off_t len, unsigned flags)
 {
 	return synced(fd, next(CALL_SYNC_RANGE).sync_range(fd, at, len, flags));
+}
+
+/* A test, or the static runtime of a sanitizer, may have replaced the hooks on purpose. */
+void rocks__hooks_await(void)
+{
+	awaited = 1u << CALL_WRITE;
+	(void)rocks__libc_write(-1, "", 0);
+	awaited = awaited ? 0 : ~(1u << CALL_PWRITE | 1u << CALL_UNLINK | 1u << CALL_SYNC_RANGE);
+}
+
+const char *rocks__hook_missed(bool has_read)
+{
+	for (enum call call = 0; call < CALL_COUNT; call++)
+		if (((awaited >> call & 1) && (call != CALL_PREAD || has_read)) ||
+		    dlsym(RTLD_DEFAULT, names[call]) == next(call).found)
+			return names[call];
+	return NULL;
 }
 
 /* A RocksDB that was built with _FILE_OFFSET_BITS=64 calls these. */

@@ -26,6 +26,11 @@ struct rocks_call {
 void rocks__calls_handle(ssize_t (*handler)(const struct rocks_call *c));
 bool rocks__lacks_space(ssize_t result); /* of a call; reads errno */
 
+/* Before and after this thread opens a database; @has_read: it has also read from a table. Returns
+ * NULL, or a call that the open has made past its hook, or whose hook no library can find. */
+void rocks__hooks_await(void);
+const char *rocks__hook_missed(bool has_read);
+
 bool rocks__thread_compacts(void); /* the caller is a compaction thread of RocksDB */
 /* Bytes that the flush thread of RocksDB has written so far, for all engines of the process. */
 uint64_t rocks__flush_written(void);

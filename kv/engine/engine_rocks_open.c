@@ -141,10 +141,17 @@ static int settle_format(struct rocks *r, uint32_t version, struct msg *m)
 static int load(struct rocks *r, struct msg *m)
 {
 	uint32_t version = 0;
+	const char *call;
 	int err = load_groups(r, m);
 
 	if (!err)
 		err = read_format(r, &version, m);
+	if (!err && (call = rocks__hook_missed(version != 0)) != NULL)
+		return msg_set(m, ERR_UNSUPPORTED,
+			       "RocksDB bypasses paxfs's hook for %s(), so a full or failing disk "
+			       "could lose data: build paxfs with its default linker options and "
+			       "your distribution's RocksDB",
+			       call);
 	if (!err) {
 		err = rocks__flushes_read(r, r->read, &r->flushes);
 		if (!err)

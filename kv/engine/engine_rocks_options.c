@@ -333,6 +333,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 	make_call_options(r);
 	base = options_new(write_buffer(memory), r->cache);
 	rocksdb_options_set_disable_auto_compactions(base, cfg->no_compaction);
+	rocks__hooks_await();
 	err = open_families(r, base, m);
 	rocksdb_options_destroy(base);
 	return err;

@@ -88,13 +88,13 @@ static void on_signal(int signum)
 	arm(spec);
 }
 
-/* Only nodes: the commands that start and ask them have the same environment. */
+/* Only nodes and mounts: the commands that start and ask them have the same environment. */
 __attribute__((constructor)) static void prepare(int argc, char **argv)
 {
 	const char *dir = getenv("PAXFS_FAILPOINT_DIR"), *spec = getenv("PAXFS_FAILPOINT");
 	struct sigaction sa = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
 
-	if (argc < 2 || strcmp(argv[1], "node") != 0)
+	if (argc < 2 || (strcmp(argv[1], "node") != 0 && strcmp(argv[1], "mount") != 0))
 		return;
 	if (dir) {
 		snprintf(armed_path, sizeof(armed_path), "%s/%d", dir, (int)getpid());

@@ -1,7 +1,7 @@
 /* Named failpoints: the steps at which a node may be killed, stopped, delayed or made to fail, in a
  * build of their own (-DPAXFS_FAILPOINTS, tests/system/failpoints.mk). In the product they are nothing.
  *
- * Of a `paxfs node` in that build:
+ * Of a `paxfs node` or `paxfs mount -f` in that build:
  *   PAXFS_FAILPOINT=NAME[:NTH][:ACTION]  armed from the start
  *   PAXFS_FAILPOINT_DIR=DIR  SIGUSR2 arms what DIR/PID says, in the same form (empty: nothing);
  *                            DIR/PID.fired gets the name when it fires
@@ -20,12 +20,13 @@
 /* X(name, roles, trigger, what is then on disk, or sent)
  *
  * roles: as what a node can hit it. L leads a group, F leads none, C coordinates transactions, P takes
- * part in them; N: a node outside of a running cluster's life, as the trigger says.
+ * part in them; N: a node outside of a running cluster's life, as the trigger says; M: a mount.
  * trigger: what makes it happen. load; elect: another leader is killed; hand_over: leaderships are given
  * away; freeze: another leader stops and goes on; bounce: another node restarts; floor: sessions grow
  * old; ask: the node is asked for the layout; boot: it starts, and has missed entries; boot_elect: then
  * a leader is killed; behind: it starts, behind the others' logs; source: another one does; init: a
- * cluster is made. upgrade, move: tests/system/failpoints_change.sh. shard: failpoints_shards.sh. */
+ * cluster is made. upgrade, move: tests/system/failpoints_change.sh. shard: failpoints_shards.sh.
+ * cells, trim, claims, evict, holder: failpoints_data.sh. */
 #define FAILPOINTS(X)                                                                              \
 	/* the log */                                                                              \
 	X(log_promise, "LF", "hand_over", "a promise is in the log's memory, not on disk")         \
@@ -137,6 +138,23 @@
 	X(epoch_founded, "N", "move", "the founder serves")                                        \
 	X(retire_before, "N", "move", "a former member still has its state")                       \
 	X(retire_after, "N", "move", "the tombstone is on disk, the log not cut")                  \
+	/* cells and claims */                                                                     \
+	X(cell_backed, "N", "cells", "a block file has grown; the new cells are not free yet")     \
+	X(cell_written, "N", "cells", "a run of cells is written, not synced")                     \
+	X(cell_synced, "N", "cells", "cells are on disk; no record names them")                    \
+	X(cell_claimed, "N", "cells", "the engine has a cell; its batch is not written")           \
+	X(cell_dropped, "N", "cells", "only the state on disk refers to these cells")              \
+	X(cell_released, "N", "cells", "a drop is flushed; the log is not cut")                    \
+	X(cell_punched, "N", "trim", "a run of free cells has become a hole")                      \
+	X(cell_file_emptied, "N", "trim", "an unused file is punched, not removed")                \
+	X(claim_granted, "N", "claims", "a CLAIM is executed, not answered")                       \
+	X(claim_wanted, "N", "claims", "the leader knows of a waiter; the holder does not")        \
+	X(claim_released, "N", "claims", "a claim has ended; its waiters do not know it")          \
+	X(claim_expired, "N", "evict", "the grace has passed; no RELEASE is proposed")             \
+	X(claim_held, "M", "holder", "the mount has a claim, and has not used it")                 \
+	X(claim_batch_before, "M", "holder", "calls have returned; their batch is not sent")       \
+	X(claim_batch_after, "M", "holder", "a batch has landed; no fsync knows it")               \
+	X(claim_drained, "M", "holder", "its batches have landed; no RELEASE is sent")             \
 	/* callers and connections */                                                              \
 	X(session_open, "L", "load", "a client asks for an id; nothing is proposed")               \
 	X(answer_open, "L", "load", "the id is issued; the client does not know it")               \

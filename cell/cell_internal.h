@@ -4,9 +4,11 @@
 #define PAXFS_CELL_CELL_INTERNAL_H
 
 #include <pthread.h>
+#include <uthash.h>
 
 #include "base/list.h"
 #include "cell/cell_device.h"
+#include "cell/cell_set.h"
 
 #define CELL_OCTET                                                                                 \
 	8u /* the cells of one byte of a bitmap; a run that is worth a write of its own */
@@ -26,6 +28,40 @@ struct cell_file {
 enum cell_freeze { CELL_PROTECTED, CELL_DOUBTED, CELL_SHARED, CELL_FREEZES };
 
 STAILQ_HEAD(cell_drops, cell_drop);
+
+struct cell_drop {
+	STAILQ_ENTRY(cell_drop) link;
+	uint64_t clock;
+	uint32_t group;
+	size_t count;
+	uint32_t cells[];
+};
+
+struct cell_hold {
+	TAILQ_ENTRY(cell_hold) link;
+	struct cell_store *store;
+	uint64_t clock; /* of the last drop before it */
+	uint32_t group;
+	struct cell_drops held; /* flushed */
+};
+
+struct cell_set {
+	struct cell_store *store;
+	_Atomic uint32_t refs;
+	_Atomic bool synced;
+	struct cell_source source; /* without offsets; zero once released. Changes under the lock */
+	bool given[CELL_SET_MAX];  /* the engine has or had that cell; under the lock */
+	bool lost[CELL_SET_MAX];   /* see cell_set_salvage() */
+	uint32_t count;
+	struct cell_item items[];
+};
+
+struct cell_address {
+	const void *bytes;
+	struct cell_set *set;
+	uint32_t index;
+	UT_hash_handle hh;
+};
 
 struct cell_store {
 	struct cell_device *device; /* these three are constant */
@@ -97,6 +133,9 @@ void cell__want(struct cell_store *s); /* with inline_io, it releases the lock m
 
 /* cell_owner.c */
 void cell__forget_drops(struct cell_store *s);
+
+/* cell_audit.c, for tests and the simulator: aborts if an invariant is broken. Takes the lock. */
+void cell__audit(struct cell_store *s);
 
 /* cell.c */
 void cell__leave(struct cell_store *s); /* unlocks; the last user frees the store */

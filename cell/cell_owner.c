@@ -1,23 +1,8 @@
 /* The engine's cells: from a drop, past a flush and older holds, to their release. */
 #include "base/check.h"
+#include "base/failpoint.h"
 #include "base/mem.h"
 #include "cell/cell_internal.h"
-
-struct cell_drop {
-	STAILQ_ENTRY(cell_drop) link;
-	uint64_t clock;
-	uint32_t group;
-	size_t count;
-	uint32_t cells[];
-};
-
-struct cell_hold {
-	TAILQ_ENTRY(cell_hold) link;
-	struct cell_store *store;
-	uint64_t clock; /* of the last drop before it */
-	uint32_t group;
-	struct cell_drops held; /* flushed */
-};
 
 uint32_t cell_adopt(struct cell_store *s, uint32_t file, const uint8_t bitmap[CELL_BITMAP_BYTES])
 {
@@ -92,6 +77,7 @@ void cell_drop(struct cell_store *s, uint32_t group, const uint32_t *cells, size
 	s->totals.unflushed += d->count;
 	STAILQ_INSERT_TAIL(&s->unflushed, d, link);
 	cell__unlock(s);
+	FAILPOINT(cell_dropped);
 }
 
 /* Takes a flushed drop. */
@@ -109,6 +95,7 @@ static void release(struct cell_store *s, struct cell_drop *d)
 	for (size_t i = 0; i < d->count; i++)
 		disown(s, d->cells[i]);
 	mem_free(d);
+	FAILPOINT(cell_released);
 }
 
 uint64_t cell_flush_begin(struct cell_store *s)

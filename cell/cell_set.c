@@ -2,30 +2,12 @@
 #include "cell/cell_set.h"
 
 #include <stdatomic.h>
-#include <uthash.h>
 
 #include "base/check.h"
 #include "base/crc32c.h"
+#include "base/failpoint.h"
 #include "base/mem.h"
 #include "cell/cell_internal.h"
-
-struct cell_set {
-	struct cell_store *store;
-	_Atomic uint32_t refs;
-	_Atomic bool synced;
-	struct cell_source source; /* without offsets; zero once released. Changes under the lock */
-	bool given[CELL_SET_MAX];  /* the engine has or had that cell; under the lock */
-	bool lost[CELL_SET_MAX];   /* see cell_set_salvage() */
-	uint32_t count;
-	struct cell_item items[];
-};
-
-struct cell_address {
-	const void *bytes;
-	struct cell_set *set;
-	uint32_t index;
-	UT_hash_handle hh;
-};
 
 struct cell_offer {
 	struct cell_set *set;
@@ -154,12 +136,14 @@ static int run_write(struct run *r, bool sync, struct msg *m)
 	struct cell_device *d = r->store->device;
 	int err = d->ops->write(d, r->first, r->blocks, r->count, m);
 
+	FAILPOINT(cell_written);
 	if (err == 0 && sync)
 		err = d->ops->sync(d, r->first / CELLS_PER_FILE, m);
 	cell__lock(r->store);
 	r->store->totals.written += r->count;
 	r->store->totals.syncs += sync;
 	cell__unlock(r->store);
+	FAILPOINT_IF(sync, cell_synced);
 	r->count = 0;
 	return err;
 }
@@ -298,5 +282,6 @@ bool cell_claim(struct cell_store *s, const void *bytes, struct cell_ref *out)
 		s->totals.claimed++;
 	}
 	cell__unlock(s);
+	FAILPOINT_IF(gives, cell_claimed);
 	return gives;
 }

@@ -1,6 +1,7 @@
 /* The store's thread: it backs holes ahead of the log, and gives free cells back to the disk.
  * Only this thread touches holes, so a range counts as a hole while the device works on it. */
 #include "base/err.h"
+#include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/u64.h"
 #include "cell/cell_internal.h"
@@ -86,6 +87,7 @@ static void grow(struct cell_store *s)
 	cell__set_exists(s, s->grow_from, true);
 	cell__unlock(s);
 	err = d->ops->back(d, r.first, r.count, &m);
+	FAILPOINT(cell_backed);
 	if (err != 0) {
 		warn(&m);
 		(void)d->ops->punch(d, r.first, r.count, &m);
@@ -111,6 +113,7 @@ static void remove_file(struct cell_store *s, uint32_t file)
 	mark_backed(s, all, false);
 	cell__unlock(s);
 	(void)d->ops->punch(d, all.first, all.count, &m);
+	FAILPOINT(cell_file_emptied);
 	err = d->ops->remove(d, file, &m);
 	if (err != 0)
 		warn(&m);
@@ -134,6 +137,7 @@ static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
 	mark_backed(s, r, false);
 	cell__unlock(s);
 	err = s->device->ops->punch(s->device, r.first, r.count, &m);
+	FAILPOINT(cell_punched);
 	if (err != 0)
 		warn(&m);
 	/* The file's map lacked space, maybe halfway. The next trim tries again. */

@@ -1,4 +1,5 @@
 /* The one queue of a mount: gathers changes into batches, and sends them in order. */
+#include "base/failpoint.h"
 #include "base/u64.h"
 #include "fs/claim/claim.h"
 #include "fs/quota.h"
@@ -247,7 +248,9 @@ static void send_first(struct fs_claims *c)
 	if (q->sent_ns - q->rate_ns >= NS_PER_S)
 		q->rate = 0;
 	note_landed(c, 0);
+	FAILPOINT(claim_batch_before);
 	err = send_batch(c, b);
+	FAILPOINT_IF(!err, claim_batch_after);
 	note_landed(c, err ? 0 : b->size.bytes);
 	c->fs->stats.batches += !err;
 	if (b->number > q->landed && err)

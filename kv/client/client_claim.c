@@ -3,6 +3,7 @@
  * whether the session lives. */
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/failpoint.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/client/client_internal.h"
@@ -260,6 +261,7 @@ static int note_held(struct kv_client *c, const struct txn_claim *k)
 	if (!c->claims->confirming)
 		c->claims->confirming = kv__background_start(c, confirmer_main, c) == 0;
 	enter(c, o, CLAIM_HELD);
+	FAILPOINT(claim_held);
 	return 0;
 }
 
@@ -320,6 +322,7 @@ int kv__release(struct txn_executor *x, const struct txn_claim *k)
 
 	if (k->sequence == 0)
 		return 0;
+	FAILPOINT(claim_drained);
 	if (o)
 		enter(c, o, CLAIM_RELEASED);
 	while (err == ERR_TIMEOUT && is_current(c, k->session)) {

@@ -8,6 +8,8 @@
 FP=${BUILD_FP:-${PROG%/tests/system/programs}-fp}
 case $FP in /*) ;; *) FP=$(cd "$(dirname "$0")/../.." && pwd)/$FP ;; esac
 SRC=$(cd "$(dirname "$0")/../.." && pwd)
+# shellcheck source=tests/folders.sh
+. "$SRC/tests/folders.sh"
 PAXFS=$FP/paxfs
 SEED=${SEED:-$RANDOM}
 POINTS_MAX=${POINTS_MAX:-20}
@@ -235,7 +237,7 @@ test_list_and_code_agree() {
 	local name missing=0
 	while read -r name _; do
 		grep -rqE "\\b(FAILPOINT|FAILPOINT_IF|FAILPOINT_ERROR)\\(([^;]*[ (])?$name\\b" --include='*.c' \
-			"$SRC"/base "$SRC"/net "$SRC"/wal "$SRC"/consensus "$SRC"/txn "$SRC"/kv ||
+			"${PRODUCT_FOLDERS[@]/#/$SRC/}" ||
 			grep -rqzE "FAILPOINT_IF\\([^;]*[[:space:](]${name}[,)]" --include='*.c' "$SRC"/kv "$SRC"/txn ||
 			{
 				echo "$name is in the list and not in the code"
@@ -247,7 +249,8 @@ test_list_and_code_agree() {
 }
 
 chosen() { # lines NAME ROLE TRIGGER of those to be hit: roles of one point apart, each point's trigger with it
-	list | awk -F'\t' '$3 !~ /init|upgrade|move|shard/ {for (i = 1; i <= length($2); i++) print $1, substr($2, i, 1), $3}' |
+	list | awk -F'\t' '$3 !~ /init|upgrade|move|shard|cells|trim|claims|evict|holder/ {
+		for (i = 1; i <= length($2); i++) print $1, substr($2, i, 1), $3}' |
 		if [ -n "${POINTS:-}" ]; then
 			awk -v p=" $POINTS " 'index(p, " " $1 " ")'
 		elif [ -n "${ALL:-}" ]; then

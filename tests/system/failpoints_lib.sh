@@ -14,12 +14,13 @@ launch() { # launch N OPTION...
 		"${NODE_OPTIONS[@]}" "${@:2}" </dev/null >>"$T/data/n$1.log" 2>&1 3>&- &
 	remember "n$1" $!
 }
+start_again() { launch "$1" --join "$(at "${alive[0]}"),$(at "${alive[1]}")"; }
 revive() { # only a failpoint may end a node
 	local n
 	for n in "${alive[@]}"; do
 		gone "$(pid_of "n$n")" || continue
 		[ -e "$T/fp/$(pid_of "n$n").fired" ] || die "node $n has died by itself" || return
-		launch "$n" --join "$(at "${alive[0]}"),$(at "${alive[1]}")"
+		start_again "$n"
 	done
 }
 reviving() { # reviving COMMAND...

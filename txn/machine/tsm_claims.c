@@ -2,6 +2,7 @@
  * In TXN: K | place -> client, sequence, stamp. In STATE: "tb" -> the end of the bar; "tk" -> ever.
  */
 #include "base/bytes.h"
+#include "base/failpoint.h"
 #include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
 
@@ -157,6 +158,7 @@ static void claim_end(struct tsm *t, struct claim *k)
 	txn__store_del(t, TXN_TABLE_TXN, txn__key_u64(t, 'K', k->place));
 	memmove(k, k + 1, (size_t)(s->items + --s->count - k) * sizeof(*k));
 	s->changed = true;
+	FAILPOINT(claim_released);
 }
 
 void txn__claims_note_closed(struct tsm *t)
@@ -177,6 +179,7 @@ static void propose_release(struct tsm *t, const struct claim *k)
 		.place = k->place, .session = k->id.client, .sequence = k->id.sequence};
 	struct buf b = BUF_INIT;
 
+	FAILPOINT(claim_expired);
 	tsm_command_release(&b, &c, UINT64_MAX); /* no request takes its reply */
 	txn__propose(t, &b);
 }
@@ -229,6 +232,7 @@ uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to)
 		k->wanted = s->changed = true;
 		k->wanted_ns = t->now_ns;
 		t->stats.claims_wanted++;
+		FAILPOINT(claim_wanted);
 	}
 	return last;
 }
@@ -302,6 +306,7 @@ void txn__on_claim(struct tsm *t, const struct command *c)
 	txn__store_put(t, TXN_TABLE_TXN, txn__key_u64(t, 'K', c->place), buf_slice(&t->enc));
 	state_put(t, "tk", &t->claims.ever, 1);
 	t->stats.claims_granted++;
+	FAILPOINT(claim_granted);
 	(void)txn__evaluate_nothing(t, stamp);
 	txn__finish(t, c->id, (struct slice){0}, buf_slice(&t->reply));
 }

@@ -1,6 +1,7 @@
 /* Life of a replica, one step, and what it looks like from outside. */
 #include "base/prefetch.h"
 #include "base/random.h"
+#include "base/timeouts.h"
 #include "consensus/paxos_private.h"
 
 void paxos_timing_default(struct paxos_timing *t)
@@ -10,7 +11,7 @@ void paxos_timing_default(struct paxos_timing *t)
 		.suspect_min = 150 * NS_PER_MS,
 		.suspect_max = 600 * NS_PER_MS,
 		.succession_step = 30 * NS_PER_MS,
-		.lease = 250 * NS_PER_MS,
+		.lease = LEADER_LEASE_NS,
 		.drift_margin = 25 * NS_PER_MS,
 		.stall = 500 * NS_PER_MS,
 		.retransmit = 100 * NS_PER_MS,

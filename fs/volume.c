@@ -11,6 +11,8 @@
 #define NEAR_INODES 16384u		/* but at most so many, or FS_PENDING_BYTES_MAX */
 #define DEPTH_MAX   65536u		/* a longer way up is a loop */
 
+_Static_assert(FRESH_NS + KV_VOLUMES_NS < STALE_NS, "new figures come while the old ones count");
+
 static struct kv_client *client_of(const struct fs *fs)
 {
 	return (fs->live ? fs->live : fs)->b.client;

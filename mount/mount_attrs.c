@@ -8,6 +8,7 @@
 #include <linux/fuse.h>
 
 #include "base/mem.h"
+#include "base/timeouts.h"
 #include "base/u64.h"
 #include "mount/mount_internal.h"
 
@@ -15,6 +16,9 @@
 #define SWEEP_NS   (FS_STABLE_NS - TIMEOUT_NS)
 #define REPEAT_NS  NS_PER_MS
 #define TIMED_MAX  2048u /* bounds the time of a sweep */
+
+_Static_assert(TIMEOUT_NS < FS_STABLE_NS, "the sweep comes before the lease can end");
+_Static_assert(CLAIM_TRUST_NS + FS_STABLE_NS < CLAIM_GRACE_NS, "and before the claim can end");
 
 struct mount_timed {
 	fs_ino ino;

@@ -5,10 +5,13 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse.h"
+#include "base/timeouts.h"
 #include "mount/mount_internal.h"
 
-#define CLAIMS_SESSION_NS (10 * NS_PER_S) /* others wait so long for the claims of a dead mount */
 #define DEFERRAL_NS	  (900 * NS_PER_S) /* the queue outlasts a network cut of this length */
+
+_Static_assert(CLAIMS_SESSION_NS >= KV_SESSION_NS_MIN && DEFERRAL_NS <= KV_SESSION_NS_MAX,
+	       "meta's leader accepts both");
 
 void mount_options_default(struct mount_options *o, bool root)
 {

@@ -5,16 +5,14 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/mem.h"
+#include "base/timeouts.h"
 #include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
 #define LOCKED_TRIES 5u /* of a claim whose place has locks: some 25 ms of pauses */
 
-/* Claims are trusted for so long after a question that found the session alive in meta. Others get
- * their places later: after GRACE_NS of txn/machine/tsm_claims.c, or two leases after the halt of
- * a rescue. An eighth is left for clocks that run faster. */
-#define TRUST_NS (2 * KV_LEASE_NS / 8 * 7)
+_Static_assert(TSM_POLL_NS < ATTEMPT_NS_MAX, "a holder outwaits its poll");
 
 enum claim_state { CLAIM_ASKED, CLAIM_HELD, CLAIM_RELEASED };
 
@@ -182,7 +180,7 @@ int kv__claims_confirm(struct kv_client *c, uint64_t deadline_ns)
 	} while (err && err != ERR_SESSION && err != ERR_INTERRUPTED && !c->closing &&
 		 (err = kv__pause(c, &backoff, deadline_ns)) == 0);
 	if (!err && session == c->claims->session)
-		c->claims->trusted_ns = u64_max(c->claims->trusted_ns, sent_ns + TRUST_NS);
+		c->claims->trusted_ns = u64_max(c->claims->trusted_ns, sent_ns + CLAIM_TRUST_NS);
 	if (err == ERR_SESSION)
 		kv__session_refused(c, session);
 	return err == ERR_SESSION ? 0 : err;
@@ -192,7 +190,7 @@ static void confirmer_main(void *client)
 {
 	struct kv_client *c = client;
 
-	while (fiber_sleep(TRUST_NS / 4) == 0 && !c->closing && holds_any(c))
+	while (fiber_sleep(CLAIM_TRUST_NS / 4) == 0 && !c->closing && holds_any(c))
 		(void)kv__claims_confirm(c, 0);
 	c->claims->confirming = false;
 }

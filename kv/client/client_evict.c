@@ -1,10 +1,13 @@
 /* The end of another client's session, by hand: what client_bury.c does for those that died. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/timeouts.h"
 #include "kv/client/client_internal.h"
 
 #define EVICT_NS (10 * NS_PER_S) /* without a limit of the caller's */
 #define RENEW_NS (3 * NS_PER_S)	 /* a session with a deferral renews almost twice in this time */
+
+_Static_assert(RENEW_NS > CLAIMS_SESSION_NS / SESSION_RENEWALS, "a live mount never seems silent");
 
 static int record_there(struct kv_client *c, uint64_t id)
 {

@@ -4,7 +4,6 @@
 #include "kv/client/snap_internal.h"
 
 #define LOOK_NS	     (1 * NS_PER_S)
-#define CREATE_NS    (300 * NS_PER_S) /* longer than meta's leader tries */
 #define DROP_NS	     (20 * NS_PER_S)
 #define NAME_SYMBOLS "._-:@+"
 
@@ -216,7 +215,7 @@ static int explain_failure(struct msg *m, const struct kv_snap *s)
 static int await_ready(struct kv_client *c, struct kv_snap *s, const struct kv_snap_request *q,
 		       struct msg *m)
 {
-	int err = await(c, s, CREATE_NS, q);
+	int err = await(c, s, SNAP_CREATE_NS, q);
 
 	if (err == ERR_NOT_FOUND || (!err && s->state == KV_SNAP_DROPPING))
 		return msg_set(m, ERR_CANCELED, "somebody has removed \"%s\" meanwhile", s->name);

@@ -10,6 +10,7 @@
 
 #define SNAP_SCHEDULED_MAX 1000u /* of all kinds together */
 #define SNAP_RECORDS_MAX   4000u /* with those, and with what a rescue leaves */
+#define SNAP_CREATE_NS	   (300 * NS_PER_S) /* a caller waits so long for its snapshot */
 #define SNAP_CALL_NS	   (2 * NS_PER_S)
 
 _Static_assert(KV_SNAPS_MAX + SNAP_SCHEDULED_MAX < SNAP_RECORDS_MAX, "the schedule always has space");

@@ -17,6 +17,9 @@
 #define IDLE_NS	       (5 * NS_PER_S)
 #define SOON_NS	       (500 * NS_PER_MS)
 
+_Static_assert(LARGE_WAIT_NS + TRY_NS < SNAP_CREATE_NS && SNAP_CREATE_NS < FAILED_NS,
+	       "the caller learns how its snapshot has ended");
+
 struct round {
 	struct kv_client *c;
 	struct kv_snap_keeper *k;

@@ -5,6 +5,9 @@
 #define RENEW_STEP_NS (20 * NS_PER_MS) /* a smaller gain is not worth a frame */
 #define DROP_PAUSE_NS (10 * NS_PER_MS) /* between the slices of a closed holder's grants */
 
+_Static_assert(KV_LEASE_MARGIN_NS + RENEW_STEP_NS < KV_LEASE_NS,
+	       "a lease is renewed before it ends");
+
 void lessor__arm(struct kv_lessor *l, uint64_t at_ns)
 {
 	if (at_ns < l->deadline_ns)

@@ -1,4 +1,5 @@
 /* The steps of a rescue that change the survivors: halt, complete the logs, found, release. */
+#include "base/timeouts.h"
 #include "kv/lease_wire.h"
 #include "kv/roster/rescue_internal.h"
 
@@ -16,8 +17,8 @@ static int halt_all(struct kv_rescue *r, struct msg *m)
 		if (!err)
 			err = rescue__call(r, s, (struct kv_rescue_request){.op = KV_RESCUE_HALT}, NULL,
 					   m);
-	/* A new epoch respects no lease of the old one. */
-	if (!err && fiber_sleep(2 * KV_LEASE_NS) != 0)
+	_Static_assert(RESCUE_WAIT_NS >= 2 * KV_LEASE_NS, "a new epoch respects no old lease");
+	if (!err && fiber_sleep(RESCUE_WAIT_NS) != 0)
 		return msg_set(m, ERR_INTERRUPTED, "interrupted");
 	return err;
 }

@@ -3,12 +3,9 @@
  */
 #include "base/bytes.h"
 #include "base/failpoint.h"
+#include "base/timeouts.h"
 #include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
-
-/* A claim outlives its session by this time: longer than TRUST_NS of kv/client/client_claim.c
- * and the kernel's timeout for attributes together. */
-#define GRACE_NS (600 * NS_PER_MS)
 
 /* ---- wire form ---- */
 
@@ -195,7 +192,7 @@ void txn__claims_tick(struct tsm *t)
 		if (k->release_ns <= t->now_ns) {
 			if (k->release_ns)
 				propose_release(t, k);
-			k->release_ns = t->now_ns + GRACE_NS;
+			k->release_ns = t->now_ns + CLAIM_GRACE_NS;
 		}
 		t->deadline_ns = u64_min(t->deadline_ns, k->release_ns);
 	}

@@ -20,6 +20,8 @@
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
 #define STALL_NS       (20 * NS_PER_S) /* the same for a learner, which may have copied for minutes */
 
+_Static_assert(CALL_NS + BACKOFF_NS_MAX < KV_SNAPSHOT_IDLE_NS, "a lost call restarts no transfer");
+
 struct snapshot_fetch {
 	struct node_group *group;
 	uint32_t from;

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "txn/machine/tsm_internal.h"
 
 /* Nobody holds what another holds in a conflicting mode, unless the one is the lock transaction of the
@@ -106,22 +107,44 @@ static void audit_shares(const struct tsm *t)
 static void audit_claims(const struct tsm *t, struct tsm *mut)
 {
 	const struct claims *s = &t->claims;
-	const struct parked *p;
-	uint32_t parked = 0;
 	uint8_t bytes[2];
 
 	CHECK(s->count == 0 || t->pins.hold == HOLD_FREE);
+	CHECK(s->count == 0 || s->ever);
 	for (uint32_t i = 0; i < s->count; i++) {
 		const struct claim *k = &s->items[i];
 
 		CHECK(k->place > (i > 0 ? k[-1].place : 0));
 		CHECK(k->closed == txn__client_closed(mut, k->id.client));
+		CHECK(k->closed || k->release_ns == 0); /* no leader ends a live session's claim */
 		CHECK(!txn__is_frozen(t, txn__place_key(bytes, k->place), (struct slice){0}));
 	}
+}
+
+/* Only the holder's parts lock a claimed key, or wait for it. Other parts may only have followed a
+ * reference to that key. */
+static void audit_claimed_key(const struct tsm *t, const struct lock_point *p)
+{
+	const struct claim *k = p->key_len >= 2 ? txn__claim_find(t, be16_get(p->key)) : NULL;
+
+	for (const struct lock *l = TAILQ_FIRST(&p->locks); k && l; l = TAILQ_NEXT(l, link))
+		CHECK(l->mode == LOCK_S || tsm_part_claimant(l->owner->body) == k->id.client);
+}
+
+/* Each answer waits for a claim that stands and is wanted, and for a limited time. */
+static void audit_parked(const struct tsm *t)
+{
+	const struct claims *s = &t->claims;
+	const struct parked *p, *last = NULL;
+	uint32_t parked = 0;
+
 	TAILQ_FOREACH(p, &s->parked, link) {
 		const struct claim *k = txn__claim_find(t, p->place);
 
 		CHECK(p->place == 0 || (k && k->wanted && txn_id_eq(k->id, p->claim)));
+		CHECK(p->due_ns != 0);
+		CHECK(p->kind != PARKED_REFUSAL || !last || last->kind == PARKED_REFUSAL);
+		last = p;
 		parked++;
 	}
 	CHECK(parked == s->parked_count && (parked == 0 || t->leading));
@@ -140,12 +163,14 @@ void tsm_audit(const struct tsm *t)
 	audit_coords(t);
 	audit_shares(t);
 	audit_claims(t, mut);
+	audit_parked(t);
 	audit_notes(mut);
 	for (p = RB_ROOT(&mut->points); p && RB_LEFT(p, node); p = RB_LEFT(p, node))
 		;
 	for (; p; p = txn__point_next(p)) {
 		CHECK(!TAILQ_EMPTY(&p->locks));
 		audit_holders(&p->locks);
+		audit_claimed_key(t, p);
 	}
 	for (cl = t->clients; cl; cl = cl->hh.next)
 		replies += cl->reply_count;

@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/random.h"
-#include "cell/cell_set.h"
+#include "cell/cell_internal.h"
 #include "tests/lib/cell_fault.h"
 #include "tests/lib/check.h"
 #include "tests/lib/scratch.h"
@@ -53,6 +53,7 @@ static struct cell_stats figures(void)
 {
 	struct cell_stats all;
 
+	cell__audit(store);
 	cell_stats_get(store, &all);
 	return all;
 }
@@ -323,6 +324,53 @@ static void only_ext4_and_xfs_get_cells(void)
 	}
 }
 
+static void spoil_and_audit(void *which)
+{
+	struct cell_set *set = store->addresses->set;
+
+	switch (*(int *)which) {
+	case 0:
+		store->files[0]->bits[CELL_OWNED][100] = 1;
+		break;
+	case 1:
+		store->frozen_below = 1;
+		break;
+	case 2:
+		cell__forget_drops(store);
+		break;
+	case 3:
+		cell__mark(store, STAILQ_FIRST(&store->unflushed)->cells[0], CELL_DROPPED, false);
+		break;
+	case 4:
+		set->given[0] = true;
+		break;
+	case 5:
+		cell__mark(store, set->items[0].ref.cell, CELL_LOGGED, false);
+		break;
+	default:
+		cell__mark(store, set->items[0].ref.cell, CELL_BACKED, false);
+		break;
+	}
+	cell__audit(store);
+}
+
+static void the_audit_finds_broken_invariants(void)
+{
+	struct cell_ref refs[BLOCKS];
+	struct cell_offer *offer;
+	struct cell_set *set;
+
+	put(refs);
+	cell_drop(store, 1, &refs[0].cell, 1);
+	set = take();
+	offer = cell_offer_new(set, (void *)bytes);
+	cell__audit(store);
+	for (int which = 0; which < 7; which++)
+		CHECK_ABORTS(spoil_and_audit, &which);
+	cell_offer_free(offer);
+	cell_set_unref(set);
+}
+
 #define TEST(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	TEST(a_cell_is_given_once_and_only_when_synced),
@@ -335,6 +383,7 @@ static const struct check_test tests[] = {
 	TEST(sets_share_a_sync),
 	TEST(ten_overwrites_need_less_than_a_fifth_more),
 	TEST(only_ext4_and_xfs_get_cells),
+	TEST(the_audit_finds_broken_invariants),
 };
 
 CHECK_MAIN(tests)

@@ -409,6 +409,41 @@ static void a_move_freezes_only_without_claims(void)
 	CHECK_OK(batch(FREE_KEY, "x"));
 }
 
+static void spoil_and_audit(void *which)
+{
+	struct claims *s = &S->h.tsm[0]->claims;
+
+	switch (*(int *)which) {
+	case 0:
+		s->items[0].wanted = false;
+		break;
+	case 1:
+		s->items[0].release_ns = 1;
+		break;
+	case 2:
+		s->items[0].closed = true;
+		break;
+	case 3:
+		s->ever = 0;
+		break;
+	default:
+		s->items[1].place = 3; /* a stranger has a lock there */
+		break;
+	}
+	tsm_audit(S->h.tsm[0]);
+}
+
+static void the_audit_finds_broken_invariants(void)
+{
+	CHECK_OK(claim(HOLDER, 2));
+	txn_delete(&txm.m, FREE_KEY);
+	CHECK_OK(txm_prepare(S, 1));
+	start_read();
+	tsm_audit(S->h.tsm[0]);
+	for (int which = 0; which < 5; which++)
+		CHECK_ABORTS(spoil_and_audit, &which);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, txm_teardown, only_covered_parts_of_the_holder_pass),
 	CHECK_TEST_WITH(setup, txm_teardown, a_request_names_only_its_own_session),
@@ -428,6 +463,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, txm_teardown, a_claimant_without_a_claim_changes_nothing),
 	CHECK_TEST_WITH(setup, txm_teardown, a_snapshot_holds_only_without_claims),
 	CHECK_TEST_WITH(setup, txm_teardown, a_move_freezes_only_without_claims),
+	CHECK_TEST_WITH(setup, txm_teardown, the_audit_finds_broken_invariants),
 };
 
 CHECK_MAIN(tests)

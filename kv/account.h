@@ -1,4 +1,4 @@
-/* A node's account of space, as it tells it to others (kv/node/README.md, "Free space"). */
+/* A node's account of space, as it tells it to others (kv/space/README.md). */
 #ifndef PAXFS_KV_ACCOUNT_H
 #define PAXFS_KV_ACCOUNT_H
 
@@ -6,6 +6,19 @@
 #include "base/limits.h"
 
 #define KV_ACCOUNT_BYTES_MAX (UINT64_MAX / 8) /* sums of a few figures do not wrap */
+
+enum kv_need {			/* of space */
+	       KV_NEED_NEW,	/* new data, on all members */
+	       KV_NEED_AGAIN,	/* a second copy of stored data, which replaces the first */
+	       KV_NEED_HISTORY, /* only a question: may writes keep old versions for a snapshot? */
+	       KV_NEED_SENT,	/* new data that the leader has sent, on this node */
+	       KV_NEED_OVERWRITE, /* as NEW, but the execution refuses it if it adds bytes */
+};
+
+static inline bool kv_need_is_new(enum kv_need need)
+{
+	return need == KV_NEED_NEW || need == KV_NEED_OVERWRITE;
+}
 
 struct kv_account {
 	bool known;	   /* false: a released program, or a disk of unknown size. The rest is zero */

@@ -1,4 +1,4 @@
-/* How much the store can hold, by the nodes' accounts (kv/node/README.md, "Free space"). */
+/* How much the store can hold, by the nodes' accounts (kv/space/README.md). */
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"

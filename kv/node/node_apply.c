@@ -157,7 +157,7 @@ static bool may_run_here(struct kv_node *n)
 /* The account misses what is put off, and a tiny delete may copy much for a snapshot. */
 static bool may_put_off(const struct kv_node *n)
 {
-	return kv__space_is_ample(n, &n->space.own.account);
+	return space_is_ample(&n->space, &n->space.own.account);
 }
 
 static void arm_timer(struct kv_node *n)

@@ -130,7 +130,8 @@ struct kv_node {
 	struct node_cells cells;
 	struct node_clock clock;
 	struct node_flush flush;
-	struct node_space space;
+	struct space_ledger space;
+	struct env_timer space_timer;
 	struct node_transfer transfer;
 	struct node_load load;
 	struct node_membership membership;

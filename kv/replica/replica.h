@@ -14,6 +14,7 @@
 
 #include "base/trace.h"
 #include "consensus/paxos.h"
+#include "kv/account.h"
 #include "kv/lease/lessor.h"
 #include "kv/replica/apply.h"
 #include "wal/wal.h"
@@ -55,14 +56,6 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	uint64_t trace; /* the id that it brought; or 0 */
 	uint64_t closes; /* the session of another client that its CLOSE ends; or 0 */
 	struct node_call *running; /* until it is answered; may be NULL */
-};
-
-enum kv_need {			/* of space */
-	       KV_NEED_NEW,	/* new data, on all members */
-	       KV_NEED_AGAIN,	/* a second copy of stored data, which replaces the first */
-	       KV_NEED_HISTORY, /* only a question: may writes keep old versions for a snapshot? */
-	       KV_NEED_SENT,	/* new data that the leader has sent, on this node */
-	       KV_NEED_OVERWRITE, /* as NEW, but the execution refuses it if it adds bytes */
 };
 
 struct cell_source;

@@ -199,7 +199,7 @@ uint64_t sim_space_garbage(const struct sim_node *n)
 static void note(const struct sim_node *n)
 {
 	static char last[SIM_NODES_MAX + 1][200];
-	const struct node_space *s = &n->kv->space;
+	const struct space_ledger *s = &n->kv->space;
 	const struct kv_account *a = &s->own.account;
 	char text[sizeof(last[0])];
 	struct wal_stats log;

@@ -1,0 +1,110 @@
+/* A node's account: how much of its disk is left after all that it has promised. */
+#include "base/u64.h"
+#include "kv/space/space.h"
+
+#define BUDGET_MIN  5u	/* segments of the log */
+#define BUDGET_PART 16u /* of the free space */
+#define AMPLE	    64u /* segments */
+
+static uint64_t positive(int64_t n)
+{
+	return n > 0 ? (uint64_t)n : 0;
+}
+
+static int64_t segments(const struct space_ledger *s, int count)
+{
+	return count * (int64_t)s->segment;
+}
+
+/* Returns the growth that the log may still claim. It retains entries for members that lag, and so
+ * pins cells of deleted files. Their space is kept back beforehand, because segments never shrink.
+ */
+static uint64_t log_claim(const struct space_ledger *s, const struct space_figures *f)
+{
+	uint64_t claim = s->budget;
+	uint64_t least = u64_min(claim, u64_max(f->log_size, BUDGET_MIN * s->segment));
+
+	if (f->retains_cells)
+		claim = u64_max(claim, least + claim / KV_RETAINED_SHARE);
+	claim -= u64_min(f->pinned, claim - least);
+	return claim > f->log_size ? claim - f->log_size : 0;
+}
+
+/* The log of a large disk may outgrow its budget, so that a slow follower holds nobody up. */
+static void plan_log(struct space_ledger *s, const struct space_figures *f, uint64_t share,
+		     struct space_orders *o)
+{
+	uint64_t size = f->log_size, most = size + positive(s->balance - segments(s, SPACE_FLOOR));
+	uint64_t budget = u64_max((share + size) / BUDGET_PART, BUDGET_MIN * s->segment);
+
+	budget = u64_max(u64_min(budget, most) / s->segment * s->segment, size);
+	o->paces_log = budget < f->log_max || most < size + AMPLE * s->segment;
+	s->budget = u64_min(budget, f->log_max);
+	o->log_limit = o->paces_log ? s->budget : most;
+}
+
+/* Leaders go on writing without an exhausted node. So one that holds its floor must count again. */
+static bool is_short(struct space_ledger *s, uint64_t now_ns)
+{
+	if (s->balance < segments(s, SPACE_FLOOR))
+		s->short_ns = now_ns;
+	else if (s->balance >= segments(s, SPACE_RECOVERED))
+		s->short_ns = 0;
+	return space_is_recent(s->short_ns, now_ns, SPACE_LACKS_NS);
+}
+
+struct space_orders space_plan(struct space_ledger *s, const struct space_figures *f,
+			       struct kv_account *a)
+{
+	uint64_t share = f->free / a->sharers, kept;
+	struct space_orders o;
+
+	s->reserve = f->reserve / 2;
+	s->balance = (int64_t)share - (int64_t)(f->reserve_missing + f->pending);
+	s->prepared = f->prepared;
+	s->fetching = f->fetching;
+	plan_log(s, f, share, &o);
+	kept = SPACE_MARGIN * s->segment + log_claim(s, f) + f->merging + f->prepared + f->fetching;
+	s->surplus = s->balance - (int64_t)kept;
+	a->writable = positive(s->surplus);
+	a->exhausted = is_short(s, f->now_ns) || f->starved;
+	o.wants_garbage = space_is_recent(s->unfit_ns, f->now_ns, SPACE_LACKS_NS);
+	o.promise = o.wants_garbage ? f->free : f->free - a->writable;
+	/* Unflushed data may compress, or replace other data: only a flush tells. */
+	o.flush = f->pending > s->segment / 16 && a->writable < f->pending;
+	a->freeing |= o.flush;
+	return o;
+}
+
+/* A second write frees its first copy, so a full disk only slows it. */
+void space_settle(const struct space_ledger *s, const struct space_figures *f, struct kv_account *a)
+{
+	a->exhausted |= f->refuses || (f->lacks && a->writable < s->segment);
+	if (a->freeing)
+		a->spare = positive(s->balance - segments(s, SPACE_RECOVERED));
+	else
+		a->spare =
+			positive(a->exhausted ? s->balance + (int64_t)s->reserve : s->balance / 2);
+}
+
+bool space_is_ample(const struct space_ledger *s, const struct kv_account *a)
+{
+	return !a->known || a->writable >= AMPLE * s->segment;
+}
+
+bool space_takes(const struct space_ledger *s, uint64_t bytes, bool needed)
+{
+	if (needed)
+		return s->balance + (int64_t)s->reserve >= (int64_t)bytes;
+	return s->balance - segments(s, SPACE_FLOOR) >= (int64_t)(bytes + s->prepared);
+}
+
+/* A learner takes only what writers could. A member may use the margin, for its old state goes
+ * then. */
+bool space_fits(const struct space_ledger *s, bool learner, bool begins, uint64_t bytes)
+{
+	int64_t least = learner ? segments(s, SPACE_RECOVERED) : segments(s, 1) / 4;
+
+	return learner && begins ? s->surplus >= (int64_t)bytes
+				 : s->balance - least >= (int64_t)(bytes + s->fetching);
+}

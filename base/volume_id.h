@@ -4,7 +4,7 @@
 #define PAXFS_BASE_VOLUME_ID_H
 
 #include "base/bytes.h"
-#include "base/slice.h"
+#include "base/key_kind.h"
 
 #define VOLUME_SHIFT 36
 #define VOLUME_FIRST 2048u /* with lower ids, a released `fsck --repair` would raise the counter   \
@@ -32,16 +32,18 @@ static inline uint64_t volume_strip(uint64_t number)
 /* The volume that pays for @key, or 0. Only blocks, names, inodes and attributes count. */
 static inline uint32_t volume_of_key(struct slice key)
 {
-	uint32_t id = key.len > 10 && key.p[0] < 0x80 ? volume_of(be64_get(key.p + 2)) : 0;
+	uint8_t kind = key_kind(key);
+	bool counts = kind == FS_KIND_BLOCK || kind == FS_KIND_DENTRY || kind == FS_KIND_INODE ||
+		      kind == FS_KIND_XATTR;
 
-	return id && key.p[10] && strchr("BDIX", key.p[10]) ? id : 0;
+	return counts && key.p[0] < 0x80 ? volume_of(be64_get(key.p + 2)) : 0;
 }
 
 /* Adds what such a key costs with a value of @len bytes. */
 static inline void volume_charge(struct volume_size *sum, struct slice key, size_t len)
 {
-	sum->bytes += key.p[10] == 'B' ? len : key.len + len;
-	sum->inodes += key.p[10] == 'I';
+	sum->bytes += key_kind(key) == FS_KIND_BLOCK ? len : key.len + len;
+	sum->inodes += key_kind(key) == FS_KIND_INODE;
 }
 
 static inline bool volume_size_eq(struct volume_size a, struct volume_size b)

@@ -36,24 +36,11 @@ uint16_t fs__stripe_place(uint64_t data_id, uint64_t stripe);
 
 /* ---- keys ---- */
 
-#define FS_KIND_BLOCK	'B'
-#define FS_KIND_DENTRY	'D'
-#define FS_KIND_SYSTEM	'F'
-#define FS_KIND_REAP	'G'
-#define FS_KIND_HOLD	'H' /* the root's: who has which orphan open */
-#define FS_KIND_INODE	'I'
-#define FS_KIND_LOCK	'L'
-#define FS_KIND_MOUNT	'M' /* the root's: the mounts */
-#define FS_KIND_QUEUE	'Q' /* the root's: orphans that the mounts are asked for */
-#define FS_KIND_STRIPES 'S'
-#define FS_KIND_XATTR	'X'
-
 #define FS_KEY_HEAD    11u /* place, number, kind */
 #define FS_DENTRY_HEAD (FS_KEY_HEAD + 8u)
 
 _Static_assert(FS_DENTRY_HEAD + FS_NAME_MAX <= KEY_SIZE_MAX, "a dentry's key fits");
 _Static_assert(FS_KEY_HEAD + FS_XATTR_NAME_MAX <= KEY_SIZE_MAX, "an xattr's key fits");
-_Static_assert(FS_KIND_BLOCK == TXN_KEY_KIND_BLOCK, "the engine knows blocks by their kind");
 
 struct fs_key {
 	uint8_t b[KEY_SIZE_MAX];
@@ -198,7 +185,6 @@ int fs__dentry_decode(struct slice value, struct fs_dentry *out); /* ERR_CORRUPT
 
 /* ---- G and F records ---- */
 
-enum fs_reap_what { FS_REAP_INODE = 1, FS_REAP_DATA = 2, FS_REAP_STAGED = 3 };
 #define FS_REAP_SIZE 24u
 #define FS_F_SINCE   ((struct txn_field){.offset = 16, .width = 8, .commutes = true})
 #define FS_F_ASKED    ((struct txn_field){.offset = 1, .width = 1})

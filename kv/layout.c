@@ -6,11 +6,11 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
+#include "base/key_kind.h"
 #include "base/mem.h"
 #include "base/random.h"
 
 #define META_INO   0x8000000000000000ull
-#define META_KIND  'M'
 
 _Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) + 1 <= SHARDS_MAX, "every map fits");
 _Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) <= KV_PLACES, "no shard is empty");
@@ -318,7 +318,7 @@ void kv_meta_key(struct buf *out, const char *name)
 {
 	buf_add_be16(out, KV_PLACES);
 	buf_add_be64(out, META_INO);
-	buf_add_u8(out, META_KIND);
+	buf_add_u8(out, KV_KIND_META);
 	buf_add(out, name, strlen(name));
 }
 

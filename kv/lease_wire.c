@@ -6,7 +6,7 @@
 
 #define PLACE_META 0x80u /* first byte of the keys of group 0 */
 
-static const uint8_t kinds[] = {KV_KIND_NAME, KV_KIND_INODE, KV_KIND_XATTR};
+static const uint8_t kinds[] = {FS_KIND_DENTRY, FS_KIND_INODE, FS_KIND_XATTR};
 
 /* ---- what can be leased ---- */
 

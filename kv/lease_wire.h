@@ -5,6 +5,7 @@
 
 #include "base/codec.h"
 #include "base/env.h"
+#include "base/key_kind.h"
 
 #define KV_LEASE_NS	   (250 * NS_PER_MS) /* the longest lease, from the request's arrival */
 #define KV_LEASE_MARGIN_NS (25 * NS_PER_MS)  /* the client's clock may lose so much in that time */
@@ -13,9 +14,6 @@
 #define KV_WISH_KEYS_MAX   1025u /* the largest page of a listing, and the key that shows its end */
 
 #define KV_OBJECT_SIZE 10u /* bytes of a key that name its object: place and number */
-#define KV_KIND_NAME   'D' /* its value begins with the number of an inode */
-#define KV_KIND_INODE  'I'
-#define KV_KIND_XATTR  'X'
 
 /* ---- what can be leased ---- */
 

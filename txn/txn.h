@@ -14,21 +14,17 @@
 
 #include "base/buf.h"
 #include "base/codec.h"
+#include "base/key_kind.h"
 #include "base/limits.h"
 
 /* Stored keys have the shape place(2) | number(8) | kind(1) | rest; transactions need to know only
  * that, for references. place = bits 62-48 of the number for most kinds. */
 #define TXN_PLACES	   0x8000u /* of data; this one and all above are meta's */
 #define TXN_KEY_HEAD	   11u /* bytes before the rest */
-#define TXN_KEY_KIND_BLOCK 'B' /* lives in the engine's block table */
-/* A full store with snapshots still changes the records of locks, mounts and garbage, and deletes
- * the parts of files that have no name any more. */
-#define TXN_KEY_KINDS_BOOKKEEPING "GHLMQ"
-#define TXN_KEY_KINDS_REAPED	  "BISX"
 
 static inline bool txn_key_is_block(struct slice key)
 {
-	return key.len >= TXN_KEY_HEAD && key.p[TXN_KEY_HEAD - 1] == TXN_KEY_KIND_BLOCK;
+	return key_kind(key) == FS_KIND_BLOCK;
 }
 
 /* A fixed-width little-endian field of a record. */

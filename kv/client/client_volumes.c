@@ -155,7 +155,7 @@ static int check_reusable(struct kv_client *c, const struct kv_volume *v, const 
 	err = txn_exec(&c->executor, &q.m, &q.r);
 	buf_add_be16(&q.b, (uint16_t)(v->root >> 48));
 	buf_add_be64(&q.b, v->root);
-	buf_add_u8(&q.b, 'I');
+	buf_add_u8(&q.b, FS_KIND_INODE);
 	buf_must(&q.b);
 	txn_mini_reset(&q.m);
 	txn_if_absent(&q.m, buf_slice(&q.b));

@@ -9,7 +9,7 @@
 /* The more of a directory the client knows, the more of it it asks for. */
 static void wish_neighbours(struct known *k, uint32_t group, struct slice name, struct buf *out)
 {
-	uint8_t end[KV_OBJECT_SIZE + 1] = {[KV_OBJECT_SIZE] = KV_KIND_NAME + 1};
+	uint8_t end[KV_OBJECT_SIZE + 1] = {[KV_OBJECT_SIZE] = FS_KIND_DENTRY + 1};
 	struct kv_wish w = {.to = slice_of(end, sizeof(end))};
 	struct known_gap gap;
 
@@ -27,7 +27,7 @@ static void wish_key(struct known *k, uint32_t group, struct slice key, struct b
 {
 	struct txn_value v;
 
-	if (key.p[KV_OBJECT_SIZE] == KV_KIND_NAME && !known_get(k, group, key, &v))
+	if (key.p[KV_OBJECT_SIZE] == FS_KIND_DENTRY && !known_get(k, group, key, &v))
 		wish_neighbours(k, group, key, out);
 	kv_wish_encode(out, &(struct kv_wish){.key = key});
 }

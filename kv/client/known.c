@@ -82,7 +82,7 @@ static size_t mark_bytes(const struct mark *m)
 
 static void mark_free(struct known *k, struct known_object *o, struct mark *m)
 {
-	if (k->forgot && m->state == PRESENT && m->bytes[0] == KV_KIND_INODE)
+	if (k->forgot && m->state == PRESENT && m->bytes[0] == FS_KIND_INODE)
 		k->forgot(k->ctx, o->number);
 	k->bytes -= mark_bytes(m);
 	o->mark_count--;

@@ -202,7 +202,7 @@ static void written(struct kv_lessor *l, struct grant *g, const struct kv_fact *
 {
 	struct kv_fact forget = {.kind = KV_FACT_FORGET, .key = f->key};
 
-	if (f->kind == KV_FACT_ABSENT && f->key.p[KV_OBJECT_SIZE] == KV_KIND_INODE)
+	if (f->kind == KV_FACT_ABSENT && f->key.p[KV_OBJECT_SIZE] == FS_KIND_INODE)
 		lessor__take_back(l, g, now_ns);
 	else if (g->writer && may_grant(l, f->object, slot, now_ns))
 		give(l, g->holder, f, now_ns);

@@ -238,7 +238,7 @@ static void admit_mutation(struct admission *a, const struct txn_mut *u)
 		bar(a, lessor__hash(f.object) % LESSOR_BARS);
 		recall(a, &f);
 		inherit(a, f.object,
-			u->kind == TXN_PUT && u->key.p[KV_OBJECT_SIZE] == KV_KIND_INODE);
+			u->kind == TXN_PUT && u->key.p[KV_OBJECT_SIZE] == FS_KIND_INODE);
 		if (a->lessor->unknown)
 			lessor__await(a->lessor, a->lessor->unknown, a->write);
 	}

@@ -43,7 +43,7 @@ static struct kv_fact look(struct survey *s, struct slice key, struct buf *store
 
 static void add_inode(struct survey *s, struct slice name_value, struct buf *out)
 {
-	static const struct txn_read ref = {.ref_kind = KV_KIND_INODE};
+	static const struct txn_read ref = {.ref_kind = FS_KIND_INODE};
 	struct buf key = BUF_INIT;
 	uint64_t object;
 
@@ -59,7 +59,7 @@ static void add_inode(struct survey *s, struct slice name_value, struct buf *out
 static void add(struct survey *s, struct kv_fact f, struct buf *out)
 {
 	kv_fact_encode(out, &f);
-	if (s->of_client && f.kind == KV_FACT_VALUE && f.key.p[KV_OBJECT_SIZE] == KV_KIND_NAME)
+	if (s->of_client && f.kind == KV_FACT_VALUE && f.key.p[KV_OBJECT_SIZE] == FS_KIND_DENTRY)
 		add_inode(s, f.value, out);
 }
 

@@ -19,8 +19,7 @@ static void add_blocks(void *ctx, uint64_t client, const struct txn_mut *muts, u
 
 	(void)client;
 	for (const struct txn_mut *m = muts; m < muts + count; m++) {
-		if (m->kind != TXN_PUT || m->value.len != CELL_SIZE || m->key.len < TXN_KEY_HEAD ||
-		    m->key.p[TXN_KEY_HEAD - 1] != TXN_KEY_KIND_BLOCK)
+		if (m->kind != TXN_PUT || m->value.len != CELL_SIZE || !txn_key_is_block(m->key))
 			continue;
 		CHECK(b->count < CELL_SET_MAX);
 		b->offsets[b->count++] = (uint32_t)(m->value.p - b->entry->data);

@@ -1,4 +1,4 @@
-/* What commands and entries need of the members' disks (kv/node/README.md, "Free space"). */
+/* What commands and entries need of the members' disks (kv/space/README.md). */
 #include "base/err.h"
 #include "kv/replica/replica_internal.h"
 #include "kv/roster/roster.h"
@@ -9,13 +9,6 @@
 #define NEARLY_FULL_BYTES (32ull * COMMAND_SIZE_MAX) /* a leader's part may be one command */
 #define STAND_BACK_NS  (2 * NS_PER_S) /* a replica that refuses entries could not lead */
 
-static bool is_bookkeeping(struct slice key)
-{
-	return key.len >= TXN_KEY_HEAD &&
-	       memchr(TXN_KEY_KINDS_BOOKKEEPING, key.p[TXN_KEY_HEAD - 1],
-		      sizeof(TXN_KEY_KINDS_BOOKKEEPING) - 1);
-}
-
 static void count_deletes(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
 {
 	uint64_t *bytes = ctx;
@@ -24,7 +17,8 @@ static void count_deletes(void *ctx, uint64_t client, const struct txn_mut *muts
 	for (uint32_t i = 0; i < count; i++) {
 		if (muts[i].kind == TXN_DELETE_RANGE)
 			*bytes += RANGE_BYTES;
-		else if (muts[i].kind == TXN_DELETE && !is_bookkeeping(muts[i].key))
+		else if (muts[i].kind == TXN_DELETE &&
+			 !key_kind_is_bookkeeping(key_kind(muts[i].key)))
 			*bytes += VALUE_SIZE_MAX;
 	}
 }

@@ -9,7 +9,6 @@
 #include "txn/machine/tsm.h"
 #include "txn/txn.h"
 
-#define KIND_OFFSET 10u /* of a stored key: place(2) | number(8) | kind(1) */
 #define COPIES_PREFIX 0xc0u
 
 static struct store_engine *self(struct txn_store *s)
@@ -21,8 +20,7 @@ static enum engine_table table_of(enum txn_table t, struct slice key)
 {
 	switch (t) {
 	case TXN_TABLE_DATA:
-		return key.len > KIND_OFFSET && key.p[KIND_OFFSET] == TXN_KEY_KIND_BLOCK ? TABLE_BLOCK
-											 : TABLE_DATA;
+		return txn_key_is_block(key) ? TABLE_BLOCK : TABLE_DATA;
 	case TXN_TABLE_TXN:
 		return TABLE_TXN;
 	case TXN_TABLE_QUEUE:
@@ -188,15 +186,15 @@ static void tables_of_range(struct slice from, struct slice to, bool *data, bool
 	uint8_t first, last;
 
 	*data = *block = true;
-	if (from.len <= KIND_OFFSET || to.len <= KIND_OFFSET ||
-	    memcmp(from.p, to.p, KIND_OFFSET) != 0)
+	if (from.len <= KEY_KIND_AT || to.len <= KEY_KIND_AT ||
+	    memcmp(from.p, to.p, KEY_KIND_AT) != 0)
 		return;
-	first = from.p[KIND_OFFSET];
-	last = to.p[KIND_OFFSET];
-	if (to.len == KIND_OFFSET + 1 && last > first)
+	first = from.p[KEY_KIND_AT];
+	last = to.p[KEY_KIND_AT];
+	if (to.len == KEY_KIND_AT + 1 && last > first)
 		last--; /* `to` itself is excluded, and nothing of its kind sorts before it */
-	*block = first <= TXN_KEY_KIND_BLOCK && TXN_KEY_KIND_BLOCK <= last;
-	*data = first != TXN_KEY_KIND_BLOCK || last != TXN_KEY_KIND_BLOCK;
+	*block = first <= FS_KIND_BLOCK && FS_KIND_BLOCK <= last;
+	*data = first != FS_KIND_BLOCK || last != FS_KIND_BLOCK;
 }
 
 static int store_scan(struct txn_store *s, enum txn_table t, struct slice from, struct slice to,

@@ -33,7 +33,7 @@ static struct slice make_key(struct fuzz_in *in, struct key *k)
 
 	be16_put(k->b, place);
 	be64_put(k->b + 2, (uint64_t)place << 48 | (pick >> 1 & 3));
-	k->b[10] = pick & 8 ? TXN_KEY_KIND_BLOCK : 'N';
+	k->b[10] = pick & 8 ? FS_KIND_BLOCK : 'N';
 	k->len = TXN_KEY_HEAD + (pick >> 4 & 1);
 	k->b[TXN_KEY_HEAD] = 'x';
 	return slice_of(k->b, k->len);

@@ -543,8 +543,8 @@ static void pages(void)
 	txm_vacate_target();
 	for (unsigned i = 0; i < 2; i++) {
 		(void)txm_put(txm.source, txm_key(TXM_FROM, 'T', "a"), "value");
-		(void)txm_put(txm.source, txm_key(TXM_FROM, TXN_KEY_KIND_BLOCK, "a"), "block");
-		(void)txm_put(txm.source, txm_key(TXM_FROM, TXN_KEY_KIND_BLOCK, "b"), i ? NULL : "gone");
+		(void)txm_put(txm.source, txm_key(TXM_FROM, FS_KIND_BLOCK, "a"), "block");
+		(void)txm_put(txm.source, txm_key(TXM_FROM, FS_KIND_BLOCK, "b"), i ? NULL : "gone");
 		txm_pin(i + 1, false);
 	}
 	txm_begin();

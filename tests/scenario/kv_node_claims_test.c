@@ -346,7 +346,7 @@ static void story(struct kvf *k)
 		claims[group].place = be16_get(kvf_key(k, group, "", (uint8_t[64]){0}).p) + 1;
 		be16_put(keys[group], claims[group].place);
 		be16_put(keys[group] + 2, claims[group].place);
-		keys[group][KEY_SIZE - 1] = KV_KIND_INODE;
+		keys[group][KEY_SIZE - 1] = FS_KIND_INODE;
 	}
 	CHECK_OK(exec(holder, 0, "a"));
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_CLAIMS - 1}));

@@ -134,7 +134,7 @@ bool sim_lease_is_true(struct slice key, const struct txn_value *v)
 	if (v->status != 0)
 		return false;
 	value = tsm_stored_value(engine_node_value(n), &version);
-	if (key.p[KV_OBJECT_SIZE] == KV_KIND_INODE)
+	if (key.p[KV_OBJECT_SIZE] == FS_KIND_INODE)
 		return equal_but_atime(value, v->value);
 	return version == v->version && slice_eq(value, v->value);
 }

@@ -125,21 +125,21 @@ static int weigh(void *ctx, const struct txn_mini *m)
 		const struct txn_mut *u = &m->muts[i];
 		uint32_t volume = volume_of_key(u->key);
 		uint8_t full = volume ? g->full[volume - VOLUME_FIRST] : 0;
-		uint8_t kind = u->key.len < TXN_KEY_HEAD ? 0 : u->key.p[TXN_KEY_HEAD - 1];
+		uint8_t kind = key_kind(u->key);
 		bool adds = txn__mut_flags(u) & PART_ADDS_DATA;
 
 		g->several |= volume && g->volume && volume != g->volume;
 		g->volume = volume ? volume : g->volume;
-		if (full && u->kind == TXN_PUT && (kind == 'D' || kind == 'I') &&
-		    replaces(m, u->key))
+		if (full && u->kind == TXN_PUT &&
+		    (kind == FS_KIND_DENTRY || kind == FS_KIND_INODE) && replaces(m, u->key))
 			continue;
-		g->makes_inode |= adds && kind == 'I' && !volume;
-		if (full && kind == 'D') {
+		g->makes_inode |= adds && kind == FS_KIND_INODE && !volume;
+		if (full && kind == FS_KIND_DENTRY) {
 			if (!g->names)
 				g->names = mem_must_alloc(VOLUME_IDS * sizeof(*g->names));
 			g->names[volume - VOLUME_FIRST] += adds - (u->kind == TXN_DELETE);
 		} else if (full && adds) {
-			g->exceeds |= kind == 'I';
+			g->exceeds |= kind == FS_KIND_INODE;
 			g->written |= full;
 		}
 	}
@@ -184,17 +184,15 @@ static int64_t cost_of(struct slice key, size_t len)
 void txn__growth_add(struct tsm *t, struct growth_sum *sum, struct slice key, uint64_t written,
 		     size_t old_len, size_t new_len)
 {
-	int kind = key.len < TXN_KEY_HEAD ? 0 : key.p[TXN_KEY_HEAD - 1];
-	const char *exempt = new_len != USAGE_ABSENT
-				     ? TXN_KEY_KINDS_BOOKKEEPING
-				     : TXN_KEY_KINDS_BOOKKEEPING TXN_KEY_KINDS_REAPED;
+	uint8_t kind = key_kind(key);
+	bool exempt = key_kind_is_bookkeeping(kind) ||
+		      (new_len == USAGE_ABSENT && key_kind_is_reaped(kind));
 	int64_t bytes = cost_of(key, new_len) - cost_of(key, old_len);
 
-	sum->history |= old_len != USAGE_ABSENT && txn__pins_see(t, written, UINT64_MAX) &&
-			!(kind && strchr(exempt, kind));
+	sum->history |= old_len != USAGE_ABSENT && txn__pins_see(t, written, UINT64_MAX) && !exempt;
 	sum->bytes += bytes;
-	if ((kind == 'B' || kind == 'X') && volume_of_key(key)) /* the leader has judged the rest */
-		sum->volume_bytes += bytes;
+	if ((kind == FS_KIND_BLOCK || kind == FS_KIND_XATTR) && volume_of_key(key))
+		sum->volume_bytes += bytes; /* the leader has judged the rest */
 }
 
 int txn__growth_refusal(const struct tsm *t, const struct growth_sum *sum)

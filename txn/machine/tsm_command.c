@@ -527,8 +527,7 @@ static void count_patches(void *ctx, uint64_t client, const struct txn_mut *muts
 
 	(void)client;
 	for (const struct txn_mut *u = muts; u < muts + count; u++)
-		if (u->kind == TXN_PATCH && u->value.len < BLOCK_SIZE && u->key.len >= TXN_KEY_HEAD &&
-		    u->key.p[TXN_KEY_HEAD - 1] == TXN_KEY_KIND_BLOCK)
+		if (u->kind == TXN_PATCH && u->value.len < BLOCK_SIZE && txn_key_is_block(u->key))
 			*bytes += BLOCK_SIZE - u->value.len;
 }
 

@@ -9,7 +9,6 @@
 
 #define COUNTER_KEY   5u
 #define COUNTER_SIZE  16u
-#define REAP_STAGED   3u	     /* the last byte of such a G key */
 #define SUMMED_NS     NS_PER_S	     /* then leaders know that a counter has fallen, */
 #define REAPED_NS     (3 * NS_PER_S) /* or that a deleted file counts no more */
 #define SUM_OF_PLACES ((uint64_t)TXN_PLACES * (TXN_PLACES + 1) / 2)
@@ -83,7 +82,7 @@ void txn__usage_write(struct tsm *t)
 uint32_t txn__reap_volume(struct slice key, bool staged)
 {
 	if (key.len != TXN_KEY_HEAD + 1 || be16_get(key.p) >= TXN_PLACES ||
-	    key.p[TXN_KEY_HEAD - 1] != 'G' || (key.p[TXN_KEY_HEAD] == REAP_STAGED) != staged)
+	    key_kind(key) != FS_KIND_REAP || (key.p[TXN_KEY_HEAD] == FS_REAP_STAGED) != staged)
 		return 0;
 	return volume_of(be64_get(key.p + 2));
 }

@@ -19,9 +19,6 @@ _Static_assert(SEARCH_NS < DELAY_NS, "a lock outwaits the search that expires it
 #define SHORT_BYTES (8ull << 30)
 #define FULL_BYTES  (64ull << 20) /* mounts write through from here on, and have no queue to lose */
 
-/* The records of fs/hold/README.md: place 0, number 1, kind. */
-#define ROOT_KEY(kind) slice_of("\0\0\0\0\0\0\0\0\0\1" kind, TXN_KEY_HEAD)
-
 /* Only the next look expires the session, because it may have renewed meanwhile. */
 static struct kv_deferral *obstructs(struct kv_node *n, uint64_t id, const char *what)
 {
@@ -162,8 +159,12 @@ static void note_mount(struct space_search *s, struct slice rest, struct slice v
 	keeps_space(s, le64_get(value.p + 8)); /* its cleaner: nobody else frees what it has left */
 }
 
-static void scan(struct space_search *s, struct slice from, struct slice to, record_fn *fn)
+/* The root's records of fs/hold/README.md: place 0, number 1, @kind. */
+static void scan(struct space_search *s, uint8_t kind, record_fn *fn)
 {
+	const uint8_t first[] = {[KEY_KIND_AT - 1] = 1, kind};
+	const uint8_t end[] = {[KEY_KIND_AT - 1] = 1, (uint8_t)(kind + 1)};
+	struct slice from = slice_of(first, sizeof(first)), to = slice_of(end, sizeof(end));
 	struct txn_executor *x = kv_client_executor(s->node->sessions.watcher);
 	struct buf at = BUF_INIT;
 	bool more = true;
@@ -211,10 +212,10 @@ static void search_space(void *node)
 	if (!s.is_short && !s.is_full && !n->quotas.any_full)
 		return;
 	begin_ns = env_mono_ns(n->env);
-	scan(&s, ROOT_KEY("H"), ROOT_KEY("I"), note_hold);
+	scan(&s, FS_KIND_HOLD, note_hold);
 	if (s.is_short) /* a quota does not count what waits in a batch */
-		scan(&s, ROOT_KEY("Q"), ROOT_KEY("R"), note_batch);
-	scan(&s, ROOT_KEY("M"), ROOT_KEY("N"), note_mount);
+		scan(&s, FS_KIND_QUEUE, note_batch);
+	scan(&s, FS_KIND_MOUNT, note_mount);
 	n->sessions.space_search_ns =
 		begin_ns + (env_mono_ns(n->env) - begin_ns) * (REST_FACTOR + 1);
 }

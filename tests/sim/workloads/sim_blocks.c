@@ -46,7 +46,7 @@ static struct slice key_of(const struct row *r, uint32_t block)
 
 	be16_put(key, (uint16_t)place);
 	be64_put(key + 2, place << 48 | WHAT << 32 | (uint64_t)(r - blocks.rows + 1));
-	key[TXN_KEY_HEAD - 1] = block < BLOCKS ? TXN_KEY_KIND_BLOCK : 'Z';
+	key[TXN_KEY_HEAD - 1] = block < BLOCKS ? FS_KIND_BLOCK : 'Z';
 	be64_put(key + TXN_KEY_HEAD, block);
 	key[TXN_KEY_HEAD] = 'Z';
 	return slice_of(key, sizeof(key));

@@ -63,7 +63,7 @@ static struct slice key_of(uint64_t n, struct key *k)
 
 	be16_put(k->bytes, (uint16_t)place);
 	be64_put(k->bytes + 2, place << 48 | WHAT << 32 | (object + 1));
-	k->bytes[10] = sim_cluster.cfg.cells ? TXN_KEY_KIND_BLOCK : 'Z';
+	k->bytes[10] = sim_cluster.cfg.cells ? FS_KIND_BLOCK : 'Z';
 	be64_put(k->bytes + TXN_KEY_HEAD, n);
 	k->bytes[TXN_KEY_HEAD] = sim_cluster.cfg.cells ? 'Z' : 0;
 	return slice_of(k->bytes, sizeof(k->bytes));

@@ -24,7 +24,7 @@ static void before(struct fsx *x, const struct txn_mini *mini)
 {
 	for (uint32_t i = 0; i < mini->read_count; i++)
 		w.blocks += mini->reads[i].key.len > TXN_KEY_HEAD &&
-			    mini->reads[i].key.p[TXN_KEY_HEAD - 1] == TXN_KEY_KIND_BLOCK;
+			    mini->reads[i].key.p[TXN_KEY_HEAD - 1] == FS_KIND_BLOCK;
 	if (w.write_now && fsx_random(x) % 2)
 		put(0, 3 * BLOCK_SIZE, (uint8_t)(w.bytes[0] + 1));
 }

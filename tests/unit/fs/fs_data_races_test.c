@@ -561,7 +561,7 @@ FSC_CASE(a_write_behind_a_gap_is_coordinated_at_its_blocks)
 
 	m->x->before = note_home;
 	fsc_write(f, STRIPE_SIZE, some(MIB));
-	CHECK_INT_EQ(home_kind, TXN_KEY_KIND_BLOCK);
+	CHECK_INT_EQ(home_kind, FS_KIND_BLOCK);
 	fs_file_close(f);
 }
 

@@ -30,7 +30,7 @@ static void count_blocks(struct fsx *x, const struct txn_mini *mini)
 	(void)x;
 	for (uint32_t i = 0; i < mini->read_count; i++)
 		*count += mini->reads[i].key.len > TXN_KEY_HEAD &&
-			  mini->reads[i].key.p[TXN_KEY_HEAD - 1] == TXN_KEY_KIND_BLOCK;
+			  mini->reads[i].key.p[TXN_KEY_HEAD - 1] == FS_KIND_BLOCK;
 	CHECK_TRUE(w.m->fs->ahead.pieces <= PIECES);
 }
 

@@ -9,7 +9,7 @@
 
 static struct slice block(const char *name)
 {
-	return txm_key(TXM_FROM, TXN_KEY_KIND_BLOCK, name);
+	return txm_key(TXM_FROM, FS_KIND_BLOCK, name);
 }
 
 static uint64_t kept(const struct txm_group *g)
@@ -107,7 +107,7 @@ static struct slice key_at(uint64_t i)
 {
 	const char name[] = {(char)('a' + i), '\0'};
 
-	return txm_key(TXM_FROM + (uint32_t)i % 2, i % 3 ? TXN_KEY_KIND_BLOCK : 'T', name);
+	return txm_key(TXM_FROM + (uint32_t)i % 2, i % 3 ? FS_KIND_BLOCK : 'T', name);
 }
 
 /* The two groups drop a pin, and sweep, each in its own time. */

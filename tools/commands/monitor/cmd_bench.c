@@ -80,7 +80,7 @@ static struct slice bench_key(const struct bench *b, uint8_t out[11], uint64_t i
 	place += offset % (kv_layout_place(&shards[shard + 1]) - place);
 	be16_put(out, (uint16_t)place);
 	be64_put(out + 2, place << 48 | 0xbe0000000000ull | slot << 32 | i);
-	out[10] = 'K';
+	out[KEY_KIND_AT] = KV_KIND_BENCH;
 	return slice_of(out, 11);
 }
 

@@ -142,7 +142,7 @@ static void the_grants_of_a_closed_holder_go_in_slices(void)
 	struct kv_lessor_totals totals = {0};
 	struct kv_lessor_config cfg = {.grants_max = 100000, .io = &io, .totals = &totals};
 	struct kv_lessor *l = kv_lessor_new(&cfg);
-	uint8_t key[] = {[KV_OBJECT_SIZE] = KV_KIND_INODE};
+	uint8_t key[] = {[KV_OBJECT_SIZE] = FS_KIND_INODE};
 	struct kv_fact f = {.kind = KV_FACT_ABSENT, .key = slice_of(key, sizeof(key))};
 	struct buf facts = BUF_INIT;
 	uint64_t left = 5000;

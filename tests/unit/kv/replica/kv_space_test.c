@@ -86,7 +86,7 @@ static void small_patches_count_as_whole_blocks(void)
 		struct txn_mut u = {TXN_PATCH, krf_key(name, k), .number = BLOCK_SIZE - 1,
 				    .value = slice_str("x")};
 
-		k[TXN_KEY_HEAD - 1] = TXN_KEY_KIND_BLOCK;
+		k[TXN_KEY_HEAD - 1] = FS_KIND_BLOCK;
 		txn__part_mut(&part, &u, i);
 	}
 	CHECK_OK(prepare_part(1, &part));

@@ -106,7 +106,7 @@ static void write_batch(struct fs *fs, struct fs_atime *batch, uint32_t n)
 			fs__key_inode(&k, batch[i].ino);
 			txn_touch_at(&op.m, fs__key_slice(&k), FS_F_ATIME, (uint64_t)batch[i].ns);
 		}
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_UNORDERED);
 		for (uint32_t i = 0; i < n && err == ERR_CONDITION; i++)
 			if (!gone[i] && cond[i] == op.r.failed) {
 				gone[i] = true;

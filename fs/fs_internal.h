@@ -236,6 +236,7 @@ struct fs_op {
 void fs__op_begin(struct fs_op *op, struct fs *fs);
 void fs__op_reset(struct fs_op *op); /* empty lists and result, for another try */
 int fs__op_exec(struct fs_op *op);
+int fs__op_exec_for(struct fs_op *op, enum txn_purpose purpose); /* if not a program's change */
 void fs__op_end(struct fs_op *op);
 /* After a conflict, before the next try: waits a little after several. ERR_INTERRUPTED, ERR_BUSY. */
 int fs__op_conflict(struct fs_op *op);
@@ -245,7 +246,7 @@ uint64_t fs__clock(const struct fs *fs);
 bool fs__err_transient(int err);
 /* For do ... while: it was such a failure, and there is another try. Else *err is how it ends. */
 bool fs__op_again(struct fs_op *op, int *err);
-int fs__delete_record(struct fs *fs, const struct fs_key *k); /* whether it is there or not */
+int fs__delete_record(struct fs *fs, const struct fs_key *k, enum txn_purpose purpose); /* if any */
 /* Does it follow from what names and inodes are, so that a fresh look may give another answer? What
  * the executor could not do, or does not know to have done, is final. */
 bool fs__err_of_state(int err);

@@ -82,6 +82,12 @@ int fs__op_exec(struct fs_op *op)
 	return err;
 }
 
+int fs__op_exec_for(struct fs_op *op, enum txn_purpose purpose)
+{
+	op->m.purpose = purpose;
+	return fs__op_exec(op);
+}
+
 uint64_t fs__clock(const struct fs *fs)
 {
 	return u64_max(env_wall_ns(fs->b.env),
@@ -146,7 +152,7 @@ bool fs__op_again(struct fs_op *op, int *err)
 	return *err == 0;
 }
 
-int fs__delete_record(struct fs *fs, const struct fs_key *k)
+int fs__delete_record(struct fs *fs, const struct fs_key *k, enum txn_purpose purpose)
 {
 	struct fs_op op;
 	int err;
@@ -155,7 +161,7 @@ int fs__delete_record(struct fs *fs, const struct fs_key *k)
 	do {
 		fs__op_reset(&op);
 		txn_delete(&op.m, fs__key_slice(k));
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, purpose);
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err;

@@ -31,7 +31,7 @@ static int reserve(struct fs *fs, uint64_t *next, uint64_t *end)
 	do {
 		fs__op_reset(&op);
 		txn_add(&op.m, fs__key_slice(&k), COUNTER, FS_INO_BATCH, true);
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_UNORDERED);
 	} while ((fs__err_transient(err) || err == ERR_OUTCOME) && !(err = fs__op_conflict(&op)));
 	if (!err && op.r.numbers[0] > FS_COUNTER_MASK)
 		err = ERR_NOSPACE;

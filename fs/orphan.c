@@ -44,7 +44,7 @@ static int empty_range(struct fs *fs, const struct fs_key *from, const struct fs
 		fs__range_piece(fs, &at, to, &end);
 		fs__op_reset(&op);
 		txn_delete_range(&op.m, fs__key_slice(&at), fs__key_slice(&end));
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
 		if (!err && op.r.numbers[0] < TXN_SCAN_ITEMS_MAX)
 			at = end;
 		else if (fs__err_transient(err) || err == ERR_ELSEWHERE)
@@ -84,7 +84,7 @@ static int delete_record(struct fs *fs, uint64_t object, enum fs_reap_what what)
 	struct fs_key k;
 
 	fs__key_reap(&k, object, (uint8_t)what);
-	return fs__delete_record(fs, &k);
+	return fs__delete_record(fs, &k, TXN_FOR_REAPING);
 }
 
 static int reap_data(struct fs *fs, uint64_t data_id)
@@ -120,7 +120,7 @@ static int delete_orphan(struct fs_op *op, fs_ino ino, const struct fs_inode *re
 		fs__delete_inode(op, ino, rec);
 		fs__key_reap(&k, ino, FS_REAP_INODE);
 		txn_delete(&op->m, fs__key_slice(&k));
-		return fs__op_exec(op);
+		return fs__op_exec_for(op, TXN_FOR_REAPING);
 	}
 	fs__key_inode(&k, ino);
 	txn_delete(&op->m, fs__key_slice(&k));
@@ -129,7 +129,7 @@ static int delete_orphan(struct fs_op *op, fs_ino ino, const struct fs_inode *re
 	txn_delete_range(&op->m, fs__key_slice(&k), fs__key_slice(&to));
 	if (rec->type == FS_T_FILE && rec->data_id != ino)
 		fs__put_reap(op, rec->data_id, FS_REAP_DATA);
-	return fs__op_exec(op);
+	return fs__op_exec_for(op, TXN_FOR_REAPING);
 }
 
 /* The inode is gone; what it had under its own number is not, or not all. */
@@ -265,7 +265,7 @@ static int unstage(struct fs *fs, uint64_t data_id)
 		txn_if_exists(&op.m, fs__key_slice(&k));
 		txn_delete(&op.m, fs__key_slice(&k));
 		fs__put_reap(&op, data_id, FS_REAP_DATA);
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err;

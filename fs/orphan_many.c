@@ -84,7 +84,7 @@ static int delete_small(struct fs *fs, struct many *s)
 		add_deletion(&op, s, i, fs__op_value(&reads, 2 * i),
 			     fs__op_value(&reads, 2 * i + 1));
 	if (!err && op.m.mut_count > 0)
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
 	if (err == ERR_CONDITION || err == ERR_ELSEWHERE || fs__err_transient(err)) {
 		memset(s->alone, true, sizeof(s->alone));
 		err = 0;

@@ -14,6 +14,7 @@ void txn_mini_reset(struct txn_mini *m)
 {
 	m->cond_count = m->read_count = m->mut_count = 0;
 	m->err = 0;
+	m->purpose = TXN_FOR_PROGRAM;
 	txn__arena_reset(&m->arena);
 }
 

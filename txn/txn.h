@@ -110,6 +110,14 @@ struct txn_mut {
 	struct slice value;
 };
 
+/* Why a caller writes. An executor that queues changes orders them by it; it is never sent. */
+enum txn_purpose {
+	TXN_FOR_PROGRAM,   /* the default: a change that a program has asked for */
+	TXN_FOR_REAPING,   /* it deletes garbage, or leads others to do so */
+	TXN_FOR_RECORDS,   /* of locks and mounts */
+	TXN_FOR_UNORDERED, /* access times and inode numbers, which may overtake other writes */
+};
+
 /* Lists of a mini-transaction. All slices passed to the add functions are copied into the arena,
  * except by txn_put_ref / txn_patch_ref, whose value must live until the execution returns. Adding
  * beyond TXN_*_MAX or without memory sets `err`, which the executor returns. */
@@ -121,6 +129,7 @@ struct txn_mini {
 	uint32_t cond_count, cond_cap, read_count, read_cap, mut_count, mut_cap;
 	struct txn_arena_chunk *arena;
 	int err;
+	enum txn_purpose purpose; /* until the next reset */
 	bool large; /* for txn_executor.commit: conditions and mutations beyond TXN_*_MAX */
 	bool no_deadline; /* for txn_executor.exec: the client's timeout does not apply */
 	bool direct;	  /* the store itself must answer, not the memory of a claim's holder */

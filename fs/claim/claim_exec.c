@@ -7,43 +7,17 @@
 #define CALL_PLACES 8u /* a call with more goes to the store */
 #define CALL_ROUNDS 3u /* of claiming, of confirming, and of fetching ahead */
 
-enum purpose { /* that of a transaction is the largest of its mutations' */
-	       READS,
-	       UNORDERED, /* access times, inode numbers */
-	       RECORDS,	  /* of locks and of this mount */
-	       REAPS,
-	       CHANGES,
-};
-
 struct call {
 	struct fs_claims *claims;
 	const struct txn_mini *m;
-	enum purpose purpose;
 	struct claim_place *places[CALL_PLACES];
 	uint32_t count, takes, confirms, fetches;
 	uint64_t session, deadline_ns;
 	bool direct; /* only the store can execute it */
-	bool claims_places;
+	bool writes, by_program, claims_places;
 };
 
 /* ---- what a transaction is ---- */
-
-static enum purpose purpose_of(const struct txn_mut *u)
-{
-	uint8_t kind = claim__kind_of(u->key);
-
-	if (u->key.len >= 2 && be16_get(u->key.p) >= FS_PLACE_COUNT)
-		return u->kind == TXN_ADD ? UNORDERED : RECORDS;
-	if (txn_mut_is_late(u))
-		return UNORDERED;
-	if (kind == FS_KIND_QUEUE) /* a new batch of orphans makes other mounts give them up */
-		return u->kind == TXN_PUT && u->key.len > FS_KEY_HEAD ? REAPS : RECORDS;
-	if (kind == FS_KIND_LOCK || kind == FS_KIND_HOLD || kind == FS_KIND_MOUNT)
-		return RECORDS;
-	if (kind == FS_KIND_REAP || u->kind == TXN_DELETE || u->kind == TXN_DELETE_RANGE)
-		return REAPS; /* a program's change also sets a time */
-	return CHANGES;
-}
 
 static void add_place(struct call *k, struct slice key, struct slice to)
 {
@@ -70,21 +44,21 @@ static void examine(struct call *k)
 	for (uint32_t i = 0; i < m->read_count; i++)
 		if (m->reads[i].kind != TXN_GET_REF)
 			add_place(k, m->reads[i].key, m->reads[i].to);
-	for (uint32_t i = 0; i < m->mut_count; i++) {
-		enum purpose purpose = purpose_of(&m->muts[i]);
-
+	for (uint32_t i = 0; i < m->mut_count; i++)
 		add_place(k, m->muts[i].key, m->muts[i].to);
-		k->purpose = purpose > k->purpose ? purpose : k->purpose;
-	}
+	k->writes = m->mut_count > 0;
+	k->by_program = k->writes && m->purpose == TXN_FOR_PROGRAM;
 	k->direct |= m->direct || k->count == 0;
 }
 
 /* A change that began under the locks of one session must not happen under the next. */
 static int refusal(const struct call *k)
 {
-	if (k->purpose >= REAPS && k->claims->failed)
+	if (!k->writes)
+		return 0;
+	if (k->claims->failed && (k->by_program || k->m->purpose == TXN_FOR_REAPING))
 		return ERR_READ_ONLY;
-	return k->purpose != READS && k->session != k->claims->fs->b.session ? ERR_SESSION : 0;
+	return k->session != k->claims->fs->b.session ? ERR_SESSION : 0;
 }
 
 /* ---- in the store ---- */
@@ -98,7 +72,7 @@ static int run_in_store(struct call *k, struct txn_result *r)
 		k->places[i]->requests++;
 		claim__give_way(k->places[i]);
 	}
-	if (k->purpose > UNORDERED)
+	if (k->writes && k->m->purpose != TXN_FOR_UNORDERED)
 		err = claim__await(c, c->queue.last, k->deadline_ns);
 	for (uint32_t i = 0; i < k->count; i++) /* a new claim waits for this request */
 		while (!err && k->places[i]->state != CLAIM_NONE && k->places[i]->ending)
@@ -107,7 +81,7 @@ static int run_in_store(struct call *k, struct txn_result *r)
 		err = refusal(k);
 	if (!err)
 		err = txn_exec(c->store, k->m, r);
-	if (!err && k->purpose != READS)
+	if (!err && k->writes)
 		claim__saw_stamp(c, r->stamp);
 	for (uint32_t i = 0; i < k->count; i++)
 		if (--k->places[i]->requests == 0)
@@ -129,14 +103,14 @@ static int finish_write(struct call *k, uint64_t stamp)
 	uint64_t drops = c->queue.drops, now_ns = claim__now(c);
 	int err;
 
-	claim__written(c, k->m, stamp, k->purpose == CHANGES);
+	claim__written(c, k->m, stamp, k->by_program);
 	for (uint32_t i = 0; i < k->count; i++) {
 		k->places[i]->batch = c->queue.last;
-		k->places[i]->changes += k->purpose == CHANGES;
-		if (k->purpose == CHANGES)
+		k->places[i]->changes += k->by_program;
+		if (k->by_program)
 			k->places[i]->changed_ns = now_ns;
 	}
-	if (k->purpose != RECORDS && k->purpose != REAPS)
+	if (k->by_program || k->m->purpose == TXN_FOR_UNORDERED)
 		return 0;
 	err = claim__await(c, c->queue.last, k->deadline_ns);
 	return c->queue.drops != drops ? ERR_OUTCOME : err;
@@ -163,7 +137,7 @@ static int run_in_overlay(struct call *k, struct txn_result *r)
 		err = fs__session_confirm(c->fs);
 		return err ? err : AGAIN;
 	}
-	if (k->purpose != READS)
+	if (k->writes)
 		err = claim__wait_for_space(c, k->deadline_ns);
 	if (!err && k->fetches++ < CALL_ROUNDS)
 		err = claim__fetch_ahead(c, k->m);
@@ -175,7 +149,7 @@ static int run_in_overlay(struct call *k, struct txn_result *r)
 		k->direct = true;
 		return AGAIN;
 	}
-	if (!err && k->purpose != READS)
+	if (!err && k->writes)
 		err = finish_write(k, r->stamp);
 	if (err != AGAIN && memory_is_full(c))
 		claim__end_all(c);
@@ -187,7 +161,7 @@ static int run_in_overlay(struct call *k, struct txn_result *r)
 static bool serves(const struct call *k, const struct claim_place *p)
 {
 	return p->state == CLAIM_HELD ||
-	       (p->state == CLAIM_DRAINING && k->purpose == READS && !memory_is_full(k->claims));
+	       (p->state == CLAIM_DRAINING && !k->writes && !memory_is_full(k->claims));
 }
 
 static bool take_missing(struct call *k)
@@ -240,22 +214,22 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	if (m->err)
 		return m->err;
 	examine(&k);
-	if (k.purpose == CHANGES || (k.purpose != READS && fs->stats.claims > 0))
+	if (k.by_program || (k.writes && fs->stats.claims > 0))
 		k.direct |=
 			fs__space_is_short(fs, c->limits.margin_bytes + fs->stats.queued_bytes) ||
 			(fs->b.space && !fs->space.at_ns);
-	for (uint32_t i = 0, last = 0; k.purpose == CHANGES && i < m->mut_count; i++) {
+	for (uint32_t i = 0, last = 0; k.by_program && i < m->mut_count; i++) {
 		uint32_t volume = volume_of_key(m->muts[i].key);
 
 		k.direct |= volume != last && fs__volume_is_short(fs, volume);
 		last = volume;
 	}
-	if (k.purpose == CHANGES)
+	if (k.by_program)
 		k.claims_places = fs->stats.claims > 0 || claim__now(c) < c->burst_end_ns;
 	do
 		err = step(&k, r);
 	while (err == AGAIN);
-	if (k.purpose == CHANGES)
+	if (k.by_program)
 		c->burst_end_ns = claim__now(c) + CLAIM_BURST_NS;
 	return err;
 }

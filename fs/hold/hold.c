@@ -211,7 +211,7 @@ static int join_once(struct fs_op *op, uint64_t session, struct fs_queue *q)
 	fs__mount_encode(b, &rec);
 	fs__key_mount(&mount, session);
 	txn_put_always(&op->m, fs__key_slice(&mount), slice_of(b, sizeof(b)));
-	return fs__op_exec(op);
+	return fs__op_exec_for(op, TXN_FOR_RECORDS);
 }
 
 int hold__join(struct fs *fs)
@@ -359,7 +359,7 @@ static int leave_once(struct fs *fs, struct fs_op *op)
 	txn_add(&op->m, fs__key_slice(&k), FS_F_CHANGES, 1, false);
 	fs__key_mount(&k, h->session);
 	txn_delete(&op->m, fs__key_slice(&k));
-	err = fs__op_exec(op);
+	err = fs__op_exec_for(op, TXN_FOR_RECORDS);
 	return err == ERR_CONDITION ? 1 : err;
 }
 

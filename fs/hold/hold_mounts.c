@@ -413,7 +413,7 @@ static int set_cleaner(struct fs *fs, uint64_t session, uint64_t from, bool done
 		} else {
 			txn_set_u64(&op.m, fs__key_slice(&k), FS_F_CLEANER, fs->holds->session);
 		}
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err;

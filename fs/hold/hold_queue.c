@@ -160,7 +160,7 @@ int hold__enqueue(struct fs *fs, const struct hold_list *inos, uint64_t owner)
 	op.session = owner == self ? self : 0; /* nobody would finish what a session that is over owns */
 	for (;;) {
 		pass = add_enqueue(&op, inos, q.head, owner);
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
 		if (fs__failed_at(&op, err, 0)) {
 			err = op.r.current.status;
 			if (!err)
@@ -216,7 +216,7 @@ static int set_owner(struct fs *fs, uint64_t number, uint64_t from, uint64_t to,
 			fs__key_mount(&k, to);
 			txn_if_field_u64(&op.m, fs__key_slice(&k), FS_F_CLEANER, 0);
 		}
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
 	} while (fs__op_again(&op, &err));
 	if (fs__failed_at(&op, err, 0))
 		err = 0; /* somebody else's by now, or done */
@@ -391,7 +391,7 @@ static int write_holds(struct fs *fs, uint64_t cursor)
 	op.session = h->session;
 	do {
 		add_holds(&op, i, cursor);
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
 		if (fs__err_transient(err))
 			err = fs__op_conflict(&op);
 		else

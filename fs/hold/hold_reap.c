@@ -103,7 +103,7 @@ int hold__mark_asked(struct fs *fs, fs_ino ino)
 	do {
 		fs__op_reset(&op);
 		txn_set(&op.m, fs__key_slice(&k), FS_F_ASKED, slice_of(&one, 1));
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err == ERR_ABSENT_RECORD ? 0 : err;
@@ -114,7 +114,7 @@ static int batch_delete(struct fs *fs, uint64_t number)
 	struct fs_key k;
 
 	fs__key_batch(&k, number);
-	return fs__delete_record(fs, &k);
+	return fs__delete_record(fs, &k, TXN_FOR_RECORDS);
 }
 
 /* Who closes it last sees the mark, or this sees that H is gone. */
@@ -334,6 +334,7 @@ static void add_giving_up(struct fs_op *op, const struct fs_op *reads, const str
 		if (!g.asked)
 			continue;
 		txn_set_u64(&op->m, fs__key_slice(&k), FS_F_REAPER, fs->b.session);
+		op->m.purpose = TXN_FOR_REAPING;
 		hold__add(asked, l->v[i]);
 	}
 }
@@ -353,6 +354,7 @@ static int give_up_once(struct fs_op *reads, struct fs_op *op, const struct hold
 	err = fs__op_read(reads);
 	if (err)
 		return err;
+	op->m.purpose = TXN_FOR_RECORDS;
 	add_giving_up(op, reads, l, session, asked);
 	return op->m.mut_count > 0 ? fs__op_exec(op) : 0;
 }

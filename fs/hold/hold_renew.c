@@ -42,7 +42,7 @@ static int put_hold(struct fs *fs, fs_ino ino)
 		fs__op_reset(&op);
 		txn_if_exists(&op.m, fs__key_slice(&mount)); /* else nobody would delete H */
 		txn_put_always(&op.m, fs__key_slice(&k), slice_of(since, sizeof(since)));
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err == ERR_CONDITION ? ERR_SESSION : err;
@@ -61,7 +61,7 @@ static int count_renewal(struct fs *fs, fs_ino ino)
 		fs__if_inode_exists(&op, ino);
 		fs__key_reap(&k, ino, FS_REAP_INODE);
 		txn_add(&op.m, fs__key_slice(&k), FS_F_RENEWALS, 1, false);
-		err = fs__op_exec(&op);
+		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
 	} while (fs__op_again(&op, &err));
 	fs__op_end(&op);
 	return err == ERR_CONDITION || err == ERR_ABSENT_RECORD ? ERR_STALE : err;

@@ -27,7 +27,7 @@ static int put_notice(struct fs *fs, const struct fs_key *k, uint64_t session)
 	fs__op_begin(&op, fs);
 	op.session = session;
 	txn_put_always(&op.m, fs__key_slice(k), slice_of(since, sizeof(since)));
-	err = fs__op_exec(&op);
+	err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
 	fs__op_end(&op);
 	return err;
 }
@@ -54,7 +54,7 @@ static void keep_notice(struct fs *fs, struct fs_task *t)
 			continue;
 		}
 		stored = 0;
-		if (fs__delete_record(fs, &k) != 0)
+		if (fs__delete_record(fs, &k, TXN_FOR_RECORDS) != 0)
 			*state = HOLD_NOTICE_FRESH;
 	}
 	h->unsure |= t->stop; /* the leaving mount deletes the notice */

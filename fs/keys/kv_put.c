@@ -53,6 +53,7 @@ int fs__kv_stage(struct kv_set *s, struct kv_one *one)
 		return err;
 	one->staged = fs__number(fs__place(at), counter);
 	fs__op_begin(&op, s->fs);
+	op.m.purpose = TXN_FOR_REAPING;
 	fs__put_reap(&op, one->staged, FS_REAP_STAGED);
 	fs__add_stripes(&op, one->staged, 0, v.len);
 	err = exec_staging(&op);

@@ -92,7 +92,7 @@ void lock__index_drop(struct fs *fs, const struct fs_lock *l)
 	fs__op_begin(&op, fs);
 	lock__index_key(&k, l);
 	txn_delete(&op.m, fs__key_slice(&k));
-	(void)fs__op_exec(&op);
+	(void)fs__op_exec_for(&op, TXN_FOR_RECORDS);
 	fs__op_end(&op);
 }
 

@@ -334,7 +334,7 @@ static int change_once(struct lock_call *c, struct fs_op *op, lock_edit_fn *edit
 		keep = !err && verdict == LOCK_CHANGED && adds && lock__delegate(c, &t);
 		if (!err) {
 			build(op, n, &t, adds && verdict == LOCK_CHANGED);
-			err = fs__op_exec(op);
+			err = fs__op_exec_for(op, TXN_FOR_RECORDS);
 			if (c->fs->locks->session != session)
 				err = ERR_SESSION; /* whatever it was, it has ended with that one */
 		}

@@ -50,10 +50,13 @@ test_names_are_printed_as_they_are() {
 	px snapshot create before
 	exits 1 "$shown: no such key" px get "$name"
 	px put "n/$name" 1
+	exec 8<"$MNT/n/$name"
+	flock 8 # only once: later locks fall under a delegation, and are listed up to 2 s late
 	for command in 'ls n' 'ls -l n' "where 'n/$name'" locks; do
-		exits 0 "$shown" flock "$MNT/n/$name" script -qec "paxfs $command" /dev/null
-		flock "$MNT/n/$name" sh -c "paxfs $command" | grep -aF "$name"
+		exits 0 "$shown" script -qec "paxfs $command" /dev/null
+		sh -c "paxfs $command" | grep -aF "$name"
 	done
+	exec 8<&-
 	exits 0 "$shown" script -qec "paxfs mget 'n/$name'" /dev/null
 	px mget "n/$name" | grep -aF "${name/$'\e'/\\x1b}"
 	exits 0 "$shown" px snapshot diff before

@@ -235,10 +235,33 @@ static void missed_close_story(struct kvf *f)
 	kv_token_release(&token);
 }
 
+/* The others look for node 3 at its old address, and refuse its plaintext from the new one. */
+static void moved_story(struct kvf *f)
+{
+	f->stays_open = true;
+	CHECK_OK(kvf_create(f, 3));
+	write_to_all(f);
+	CHECK_TRUE(kvf_wait_equal(f, 0));
+	for (uint32_t id = 1; id <= 3; id++)
+		CHECK_OK(kvf_enrol(f, id));
+	kvf_stop(f, 3);
+	CHECK_OK(kvf_shut(f));
+
+	memcpy(f->nodes[3].address, "127.0.0.2", strlen("127.0.0.2")); /* with the same port */
+	f->cfg.join = f->nodes[1].address;
+	CHECK_OK(kvf_start(f, 3));
+	CHECK_TRUE(kvf_wait_logged(f, 3, "the access mode is now closed"));
+	if (!check_failures())
+		write_to_all(f);
+}
+
 static void make_blank(struct kvf *f, uint32_t id)
 {
+	char root[sizeof(f->root)];
+
+	memcpy(root, f->root, sizeof(root)); /* else gcc -O1 suspects an overlap */
 	f->count = id;
-	snprintf(f->nodes[id].dir, sizeof(f->nodes[id].dir), "%s/n%u", f->root, id);
+	snprintf(f->nodes[id].dir, sizeof(f->nodes[id].dir), "%s/n%u", root, id);
 	f->cfg.join = f->nodes[1].address;
 }
 
@@ -412,6 +435,7 @@ STORY(a_badge_ends_plaintext, 1, upgrade_story)
 STORY(only_a_closed_node_needs_its_key_file, 1, full_disk_story)
 STORY(a_member_returns_with_a_token, 3, away_story)
 STORY(a_token_closes_an_enrolled_node, 1, missed_close_story)
+STORY(a_member_that_moved_learns_of_the_close, 3, moved_story)
 STORY(a_node_joins_and_is_forgotten, 1, join_story)
 STORY(a_new_node_inherits_the_local_door, 1, local_story)
 STORY(revoking_reaches_all_nodes, 3, revoke_story)
@@ -424,6 +448,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(only_a_closed_node_needs_its_key_file),
 	CHECK_TEST(a_member_returns_with_a_token),
 	CHECK_TEST(a_token_closes_an_enrolled_node),
+	CHECK_TEST(a_member_that_moved_learns_of_the_close),
 	CHECK_TEST(a_node_joins_and_is_forgotten),
 	CHECK_TEST(a_new_node_inherits_the_local_door),
 	CHECK_TEST(revoking_reaches_all_nodes),

@@ -118,6 +118,15 @@ static bool trusts(struct net_guard *g, const struct net_who *who, const char *a
 	return false;
 }
 
+static bool trusts_as_closed(struct net_guard *g, const struct net_who *who, const char *address)
+{
+	const struct kv_node *n = container_of(g, struct kv_node, gate.as_closed);
+	struct kv_stance closed = n->gate.stance;
+
+	closed.door = KV_DOOR_CLOSED;
+	return kv_door_trusts(&closed, who, address);
+}
+
 static struct kv_identity judge(const struct kv_node *n, struct node_conn *c)
 {
 	const struct net_who *who = net_conn_who(c->net);
@@ -363,6 +372,7 @@ struct net_guard *kv__gate_start(struct kv_node *n)
 
 	g->inward.refused = on_refused;
 	g->outward.trusts = trusts;
+	g->as_closed.trusts = trusts_as_closed;
 	g->revoked = count_revoked(&n->roster.access);
 	g->catch_up.fire = on_caught_up;
 	if (n->roster.access.door == KV_DOOR_CLOSED && n->roster.node_count > 1)

@@ -27,6 +27,7 @@ struct node_peer;
 struct node_gate {
 	struct kv_stance stance;
 	struct net_guard inward, outward;
+	struct net_guard as_closed; /* for an enrolled node that asks whether it missed the close */
 	struct net_badge *badge;
 	struct kv_keyfile keys; /* the file `key` */
 	struct net_public key;

@@ -1,13 +1,15 @@
 /* A fiber by which the node finds its cluster, and makes itself known there.
  *
- * - A node with a token asks whether it may join, then claims the token and fetches the cluster's key.
+ * - A node with a token asks whether it may join, then claims the token and fetches the cluster's
+ * key.
  * - A blank node (--join) asks the steward for an id and for the cluster's papers.
  * - If it has an id and the cluster has never changed, an init has not reached it. It takes the
  * layout once another node has greeted it: the greeting says whether this directory is the known
  * one.
  * - Any other node registers when the roster has another address or label of it, and when the
  * steward has not polled it for a while. It also looks for nodes that have moved to the addresses
- * of --join. */
+ * of --join.
+ * - An enrolled node that is refused has missed the close, and fetches the roster with its key. */
 #include <stdio.h>
 
 #include "base/err.h"
@@ -31,7 +33,7 @@ struct join {
 	struct kv_node *node;
 	bool is_stranger; /* a cluster answers that does not wait for this node's init */
 	bool is_local;	  /* a node of a local store has answered */
-	bool was_refused; /* by a door, in this round */
+	char refuser[ADDRESS_SIZE_MAX]; /* whose door refused a call in this round; or empty */
 	unsigned refusals; /* such rounds in a row */
 	bool has_secret;  /* the present call */
 	uint32_t era;	  /* of the gate, when all this was heard */
@@ -86,7 +88,8 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 	err = net_call(j->peer, type, parts, part_count, deadline_ns, reply);
 	if (forget_old_era(j))
 		return ERR_CLOSED;
-	j->was_refused |= !err && kv_envelope_decode(buf_slice(reply), &e) == 0 && e.err == ERR_ACCESS;
+	if (!err && kv_envelope_decode(buf_slice(reply), &e) == 0 && e.err == ERR_ACCESS)
+		snprintf(j->refuser, sizeof(j->refuser), "%s", address);
 	return err;
 }
 
@@ -211,6 +214,31 @@ static void explain_door(const struct kv_node *n, struct msg *m)
 			"the store is closed, or another user's: give --token-file with a node's token "
 			"from `paxfs access grant`%s",
 			n->cfg.id && !n->has_layout ? ", unless `paxfs create` is under way" : "");
+}
+
+/* Closed nodes announce the close only at the addresses that they know, and refuse the plaintext in
+ * which this node names a new one. Returns whether the roster at @address has closed this node. */
+static bool learn_of_close(struct kv_node *n, const char *address)
+{
+	const struct net_handler handler = {.on_frame = ignore_frame, .guard = &n->gate.as_closed};
+	struct buf reply = BUF_INIT;
+	struct kv_papers papers;
+	struct net_peer *peer;
+	struct kv_envelope e;
+
+	if (n->stopping || !n->gate.keys.cluster_secret || n->gate.stance.door == KV_DOOR_CLOSED)
+		return false;
+	n->gate.as_closed.badge = n->gate.badge;
+	if (net_peer_new(n->loop, address, &handler, &peer) != 0)
+		return false;
+	net_peer_fail_fast(peer);
+	if (net_call(peer, KV_PAPERS, NULL, 0, env_mono_ns(n->env) + STEER_NS, &reply) == 0 &&
+	    kv_envelope_decode(buf_slice(&reply), &e) == 0 && e.err == 0 &&
+	    kv_papers_decode(e.body, &papers) == 0)
+		kv__roster_offer(n, papers.roster);
+	net_peer_free(peer);
+	buf_release(&reply);
+	return n->gate.stance.door == KV_DOOR_CLOSED;
 }
 
 static bool is_refusal(int err)
@@ -369,7 +397,7 @@ static void work(struct join *j)
 		show_token(j);
 	if (n->gate.token.secret)
 		return;
-	j->was_refused = false;
+	j->refuser[0] = '\0';
 	if (n->has_layout)
 		ask_each(j, KV_REPORT, meet);
 	else if (n->cfg.id)
@@ -377,7 +405,9 @@ static void work(struct join *j)
 	n->membership.has_met = true;
 	if (has_work(n) && (n->has_layout || !n->cfg.id || j->is_stranger))
 		register_self(j);
-	j->refusals = j->was_refused ? j->refusals + 1 : 0;
+	if (j->refuser[0] && learn_of_close(n, j->refuser))
+		return;
+	j->refusals = j->refuser[0] ? j->refusals + 1 : 0;
 	if (j->refusals > (n->has_layout ? 0 : QUIET_REFUSALS) && has_work(n)) {
 		explain_door(n, &m);
 		complain(j, &m);

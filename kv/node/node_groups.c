@@ -13,6 +13,11 @@
 #define CACHE_BYTES_MIN (1u * 1024u * 1024u)
 #define LEARNER_EIGHTHS 3u /* for groups that move; the others then keep one eighth */
 
+/* A record of the log lies in one segment, beside its header and seal. */
+#define RECORD_BYTES(segment) ((uint64_t)(segment) / 8 * 7)
+_Static_assert(RECORD_BYTES(WAL_SEGMENT_SIZE_DEFAULT) >= (uint64_t)ENTRY_SIZE_MAX,
+	       "a segment holds any entry");
+
 static void on_group_timer(struct env_timer *t)
 {
 	struct node_group *g = container_of(t, struct node_group, timer);
@@ -132,6 +137,7 @@ static int make_replica(struct node_group *g, struct msg *m)
 	kv__scrub_load(g);
 	paxos_config_of(n, g, &rc.paxos);
 	rc.apply = g->apply;
+	rc.batch_bytes_max = (uint32_t)u64_min(RECORD_BYTES(n->cfg.segment_bytes), ENTRY_SIZE_MAX);
 	rc.no_batching = n->cfg.no_batching;
 	rc.no_pipelining = n->cfg.no_pipelining;
 	err = kv_replica_new(&rc, &g->replica);

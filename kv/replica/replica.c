@@ -189,6 +189,8 @@ int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 	r->io = cfg->io;
 	r->io_ctx = cfg->io_ctx;
 	r->user = cfg->user;
+	CHECK(cfg->batch_bytes_max <= ENTRY_SIZE_MAX);
+	r->batch_bytes_max = cfg->batch_bytes_max ? cfg->batch_bytes_max : ENTRY_SIZE_MAX;
 	r->no_batching = cfg->no_batching;
 	r->no_pipelining = cfg->no_pipelining;
 	r->grants_max = cfg->grants_max;

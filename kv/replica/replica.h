@@ -94,6 +94,7 @@ struct kv_replica_config {
 	struct paxos_config paxos; /* read_entry is filled in */
 	struct kv_apply *apply;	   /* borrowed */
 	uint64_t grants_max;	   /* 0: clients get no leases */
+	uint32_t batch_bytes_max;  /* of an entry of several commands; 0: ENTRY_SIZE_MAX */
 	const struct kv_replica_io *io;
 	void *io_ctx;
 	void *user; /* kv_replica_user() */

@@ -328,7 +328,7 @@ static size_t gather(struct kv_replica *r, struct command_list *batch, size_t si
 	unsigned n = 0, most = r->no_batching ? 1 : COMMANDS_PER_ENTRY_MAX;
 
 	while ((c = STAILQ_FIRST(&r->queue)) != NULL && n < most) {
-		if (size + c->len + COMMAND_HEAD_MAX > ENTRY_SIZE_MAX)
+		if (size + c->len + COMMAND_HEAD_MAX > (n ? r->batch_bytes_max : ENTRY_SIZE_MAX))
 			break;
 		size += c->len + COMMAND_HEAD_MAX;
 		STAILQ_REMOVE_HEAD(&r->queue, link);

@@ -117,6 +117,7 @@ struct kv_replica {
 	uint64_t contended_until_ns;
 	bool pinned; /* the group has a part of a snapshot */
 	uint64_t imported, prepared_bytes, starved_ns; /* see struct kv_replica_load */
+	uint32_t batch_bytes_max;
 	bool no_batching, no_pipelining;
 
 	/* reads */

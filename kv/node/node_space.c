@@ -221,6 +221,7 @@ static void on_timer(struct env_timer *timer)
 	for (uint32_t i = 0; a->exhausted && !n->stopping && i < n->group_count; i++)
 		if (n->groups[i])
 			look_after(n->groups[i], &t);
+	kv__source_expire(n, t.mono_ns);
 	is_calm = !refresh_accounts(n, t.mono_ns) && space_is_ample(&n->space, a) &&
 		  t.mono_ns - n->started_ns >= 2 * SECOND_NS;
 	env_timer_set(n->env, timer, t.mono_ns + (is_calm ? SECOND_NS : KV_SPACE_OLD_NS));

@@ -22,7 +22,6 @@ struct node_transfer {
 	TAILQ_HEAD(, snapshot_source) sources;
 	uint32_t source_count, fetch_count;
 	uint64_t last_id;
-	struct env_timer source_timer;
 	uint64_t move_ns; /* cfg.move_rate allows the next chunk then */
 };
 
@@ -30,6 +29,8 @@ struct group_transfer {
 	struct snapshot_fetch *fetch; /* NULL: none */
 	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
+	uint64_t evicted;	      /* the last transfer that ended to free deleted data */
+	bool has_slow_receiver;	      /* it came back for that transfer */
 	struct {
 		uint64_t slot, until_ns;
 	} asked[GROUP_REPLICAS_MAX]; /* each learner's last request, by its index in the target */
@@ -38,6 +39,7 @@ struct group_transfer {
 /* ---- snapshot_source.c ---- */
 void kv__source_init(struct kv_node *n);
 void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
+void kv__source_expire(struct kv_node *n, uint64_t now_ns); /* ends abandoned transfers */
 void kv__source_free(struct kv_node *n); /* the background thread has ended */
 bool kv__source_close(struct node_group *g); /* ends its transfers; true: one is still being read */
 size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers outrun a learner */

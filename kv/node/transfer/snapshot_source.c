@@ -120,6 +120,7 @@ static void chunk_read(struct kv_work *w)
 		engine_snapshot_free(s->reader); /* it pins all that is deleted meanwhile */
 		s->reader = NULL;
 		s->group->transfer.snapshot_bytes = s->sent;
+		s->group->transfer.has_slow_receiver = false;
 		log_info("group=%u: snapshot of slot %llu for node %u: all sent", s->group->id,
 			 (unsigned long long)s->applied, s->peer);
 	}
@@ -240,9 +241,6 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 	kv__estimate_size(g);
 	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
 	s->log_bytes = status.log_bytes;
-	if (!n->transfer.source_timer.armed)
-		env_timer_set(n->env, &n->transfer.source_timer,
-			      env_mono_ns(n->env) + KV_SNAPSHOT_IDLE_NS);
 	log_info("group=%u: node %u fetches a snapshot", g->id, peer);
 	*out = s;
 	return 0;
@@ -251,6 +249,7 @@ static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
 static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		 const struct kv_snapshot_request *q)
 {
+	struct node_group *g = n->groups[q->group];
 	struct snapshot_source *s = NULL;
 	int err = 0;
 
@@ -262,6 +261,9 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		err = ERR_BUSY;
 	else if (q->chunk != s->chunk_number && q->chunk != s->chunk_number + 1)
 		err = ERR_INVAL;
+	if (err == ERR_NOT_FOUND && q->chunk != KV_SNAPSHOT_NO_MORE && g &&
+	    q->transfer == g->transfer.evicted)
+		g->transfer.has_slow_receiver = true;
 	if (err == ERR_INVAL && q->chunk == KV_SNAPSHOT_NO_MORE)
 		source_end(s);
 	if (err)
@@ -384,31 +386,44 @@ void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot)
 	}
 }
 
-static void on_timer(struct env_timer *t)
+/* A receiver may die, turn to another source, or lose its last message. The reader then pins
+ * garbage that `df` counts as free, so it must go before writers need that space. */
+static bool is_in_the_way(const struct snapshot_source *s)
 {
-	struct kv_node *n = container_of(t, struct kv_node, transfer.source_timer);
+	const struct kv_account *a = &s->group->node->space.own.account;
+
+	return s->reader && a->garbage > a->writable && !s->group->transfer.has_slow_receiver;
+}
+
+void kv__source_expire(struct kv_node *n, uint64_t now_ns)
+{
 	struct snapshot_source *s, *next;
-	uint64_t now = env_mono_ns(n->env);
 
 	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next)
-		if (!s->busy && now - s->used_ns >= KV_SNAPSHOT_IDLE_NS)
+	{
+		if (s->busy || now_ns - s->used_ns < KV_SNAPSHOT_ALONE_NS)
+			continue;
+		if (is_in_the_way(s)) {
+			log_info("group=%u: snapshot for node %u: idle; ended to free space",
+				 s->group->id, s->peer);
+			s->group->transfer.evicted = s->transfer;
 			source_end(s);
-	if (!TAILQ_EMPTY(&n->transfer.sources))
-		env_timer_set(n->env, t, now + KV_SNAPSHOT_IDLE_NS);
+		} else if (now_ns - s->used_ns >= KV_SNAPSHOT_IDLE_NS) {
+			source_end(s);
+		}
+	}
 }
 
 void kv__source_init(struct kv_node *n)
 {
 	TAILQ_INIT(&n->transfer.sources);
 	n->transfer.last_id = env_random(n->env) >> 16; /* not those of an earlier boot */
-	n->transfer.source_timer.fire = on_timer;
 }
 
 void kv__source_free(struct kv_node *n)
 {
 	struct snapshot_source *s;
 
-	env_timer_cancel(n->env, &n->transfer.source_timer);
 	while ((s = TAILQ_FIRST(&n->transfer.sources)) != NULL)
 		source_end(s);
 }

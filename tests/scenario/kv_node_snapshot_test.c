@@ -8,6 +8,7 @@
 #include "base/logger.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/node/node_internal.h"
+#include "kv/node/transfer/snapshot_wire.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
@@ -18,6 +19,7 @@ static struct kvf f;
 static struct kv_node *here; /* a node in the test's own process */
 
 static _Atomic uint64_t disk_free; /* of that node; 0: the real figure */
+static _Atomic uint64_t disk_garbage;
 
 static void setup(void)
 {
@@ -48,7 +50,7 @@ static void teardown(void)
 {
 	if (here)
 		stop_here();
-	disk_free = 0;
+	disk_free = disk_garbage = 0;
 	kvf_close(&f);
 }
 
@@ -407,6 +409,40 @@ static void a_power_cut_needs_no_snapshot(void)
 	kvf_run(&f, last_entry_story);
 }
 
+#define WRITERS 16u
+
+static int put_large(void *clients, uint32_t index)
+{
+	static const uint8_t value[VALUE_SIZE_MAX];
+	struct kvf *k = (struct kvf *)clients + index;
+	uint8_t key[64];
+
+	return kvf_put(k, kvf_key(k, 1, "large", key), slice_of(value, sizeof(value)));
+}
+
+/* The commands that gather behind the first entry would fill almost four segments. */
+static void burst_story(struct kvf *k)
+{
+	static struct kvf clients[WRITERS];
+
+	CHECK_OK(kvf_init(k, 1, 3));
+	for (uint32_t i = 0; i < WRITERS; i++) {
+		CHECK_OK(kvf_open_client(k));
+		put_some(k, i, i + 1);
+		clients[i] = *k;
+	}
+	CHECK_OK(kv_fan_out(WRITERS, put_large, clients));
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+}
+
+static void a_batch_fits_a_segment(void)
+{
+	kvf_kill_all(&f);
+	f.cfg.no_pipelining = true;
+	kvf_start_all(&f);
+	kvf_run(&f, burst_story);
+}
+
 /* ---- space for a snapshot ---- */
 
 void __real_engine_space(struct engine *e, struct engine_space *out);
@@ -414,7 +450,7 @@ void __wrap_engine_space(struct engine *e, struct engine_space *out);
 
 void __wrap_engine_space(struct engine *e, struct engine_space *out)
 {
-	*out = (struct engine_space){.total = 16 * GIB, .free = disk_free};
+	*out = (struct engine_space){.total = 16 * GIB, .free = disk_free, .garbage = disk_garbage};
 	if (!out->free)
 		__real_engine_space(e, out);
 }
@@ -428,8 +464,10 @@ static const struct kv_account *account_with(uint64_t free_bytes)
 static void idle_story(struct kvf *k)
 {
 	CHECK_OK(kvf_init(k, 1, 3));
+	k->nodes[3].pid = getpid(); /* it may lead, and the fixture calls only nodes that run */
 	put_some(k, 0, 1);
 	CHECK_TRUE(kvf_wait_equal(k, 1));
+	k->nodes[3].pid = 0;
 }
 
 static void a_node_that_holds_its_floor_counts_again(void)
@@ -467,6 +505,62 @@ static void fetched_chunks_count(void)
 	run_here(learners_story);
 	(void)account_with(GIB);
 	CHECK_TRUE(here->space.balance + kv__fetch_copied(here->list[2]) <= GIB);
+}
+
+/* As if another node had asked. It ignores the answer. */
+static void ask_here(uint64_t transfer, uint64_t chunk)
+{
+	struct kv_caller caller = {.call = UINT32_MAX, .type = KV_SNAPSHOT};
+	struct buf body = BUF_INIT;
+
+	for (const struct node_conn *c = here->conns; c; c = c->hh.next)
+		if (c->peer)
+			caller.conn = c->id;
+	kv_snapshot_request_encode(&body, &(struct kv_snapshot_request){1, transfer, chunk});
+	kv__source_request(here, &caller, buf_slice(&body));
+	buf_release(&body);
+}
+
+static bool has_sent(struct kvf *k, void *ctx)
+{
+	(void)k;
+	(void)ctx;
+	return here->counts.snapshot_bytes_out > 0;
+}
+
+static bool has_no_source(struct kvf *k, void *ctx)
+{
+	(void)k;
+	(void)ctx;
+	return here->transfer.source_count == 0;
+}
+
+static bool new_transfer_outlasts(struct kvf *k, uint64_t idle_ns)
+{
+	here->counts.snapshot_bytes_out = 0;
+	ask_here(0, 0);
+	CHECK_TRUE(kvf_wait(k, has_sent, NULL));
+	kv__source_expire(here, env_mono_ns(here->env) + idle_ns);
+	return !has_no_source(k, NULL);
+}
+
+static void abandoned_story(struct kvf *k)
+{
+	idle_story(k);
+	(void)account_with(GIB);
+	CHECK_TRUE(new_transfer_outlasts(k, KV_SNAPSHOT_ALONE_NS));
+	disk_garbage = GIB;
+	CHECK_TRUE(kvf_wait(k, has_no_source, NULL));
+
+	ask_here(here->transfer.last_id, 1); /* the receiver was only slow */
+	CHECK_TRUE(new_transfer_outlasts(k, KV_SNAPSHOT_ALONE_NS));
+	CHECK_TRUE(!new_transfer_outlasts(k, KV_SNAPSHOT_IDLE_NS));
+}
+
+static void an_abandoned_transfer_frees_garbage(void)
+{
+	_Static_assert(KVF_DEADLINE_NS < KV_SNAPSHOT_IDLE_NS, "the long timeout fails this test");
+	run_here(abandoned_story);
 }
 
 static bool leads_here(struct kvf *k, void *ctx)
@@ -523,9 +617,11 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_member_does_not_wait_for_learners),
 	CHECK_TEST_WITH(setup, teardown, survives_a_power_cut_afterwards),
 	CHECK_TEST_WITH(setup, teardown, a_power_cut_needs_no_snapshot),
+	CHECK_TEST_WITH(setup, teardown, a_batch_fits_a_segment),
 	CHECK_TEST_WITH(setup, teardown, a_node_that_holds_its_floor_counts_again),
 	CHECK_TEST_WITH(setup, teardown, a_refused_snapshot_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, fetched_chunks_count),
+	CHECK_TEST_WITH(setup, teardown, an_abandoned_transfer_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_for_a_follower_without_space),
 };
 CHECK_MAIN(tests)

@@ -36,6 +36,7 @@ static const uint64_t due_from[SIM_FAULT_COUNT] = {
 	[SIM_FAULT_ENGINE_LOST] = NEVER,
 	[SIM_FAULT_CELL_ROT] = NEVER,
 	[SIM_FAULT_FINDING] = NEVER,
+	[SIM_FAULT_DISKS_ENLARGED] = NEVER, /* unwanted: sim_space.c caps it */
 };
 
 static struct {

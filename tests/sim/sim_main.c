@@ -14,6 +14,7 @@
 #include "base/heap.h"
 #include "base/msg.h"
 #include "tests/sim/sim_coverage.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/world/sim_internal.h"
 
@@ -652,6 +653,7 @@ int main(int argc, char **argv)
 	signal(SIGINT, on_signal);
 	signal(SIGTERM, on_signal);
 	run_all(&o, &t, begin);
+	t.failed += sim_space_complain(t.sum.faults);
 	if (o.all_steps && o.swarm.load == SIM_LOAD_FSYNC)
 		t.failed += complain_of_claims(&t.sum);
 	else if (o.all_steps && o.swarm.cells)

@@ -1,10 +1,12 @@
 #include "tests/sim/sim_space.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
+#include "tests/sim/sim_members.h"
 #include "tests/sim/world/sim_disk.h"
 
 #define MIB	       (1ull << 20)
@@ -16,10 +18,21 @@
 #define PINNED_BYTES   (4 * MIB) /* are added to disks that snapshots may have filled */
 #define LAGS_NS	       (12 * NS_PER_S)
 #define LOOK_NS	       (50 * NS_PER_MS)
+#define FETCH_SEGMENTS 2u /* of the margin, that a member may use to catch up */
+#define STUCK_NS       (3 * NS_PER_S)
+#define AID_NS	       NS_PER_S
+#define AIDED_PERCENT  25u /* of a batch's seeds with small disks may need larger ones, */
+#define AIDED_LUCK     6u  /* and so many more */
 
 static uint64_t added; /* to each small disk, also to later ones */
 static bool may_aid, pinned;
 static uint64_t healed_ns;
+
+/* The slot that a group had reached when a machine's disk reached its previous goal. */
+static struct goal {
+	uint64_t slot, set_ns;
+} goals[SIM_NODES_MAX + 1][SIM_GROUPS_MAX];
+static uint64_t lagged_ns[SIM_NODES_MAX + 1]; /* the last look at which it had missed a goal */
 
 void sim_space_equip(struct sim_disk *blank)
 {
@@ -44,6 +57,54 @@ static void enlarge(uint64_t bytes)
 	}
 }
 
+/* ---- what the disks say; a wrong account of a node must not excuse itself ---- */
+
+/* The disk of the member that has applied most; NULL: all are lost. */
+static const struct sim_disk *foremost(const struct kv_members *m, uint32_t group)
+{
+	const struct sim_disk *best = NULL;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct sim_node *n = sim_node_of(m->ids[i]);
+
+		if (n && (!best || sim_disk_applied_slot(n->machine.disk, group) >
+					   sim_disk_applied_slot(best, group)))
+			best = n->machine.disk;
+	}
+	return best;
+}
+
+static void note_lags(const struct kv_roster_group *g, uint32_t group)
+{
+	const struct sim_disk *best = foremost(&g->members, group);
+
+	for (uint32_t i = 1; best && i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+		struct goal *goal = &goals[i][group];
+
+		if (!kv_roster_places(g, sim_node_identity(n).id))
+			*goal = (struct goal){0, sim_now()};
+		else if (sim_disk_applied_slot(n->machine.disk, group) >= goal->slot)
+			*goal = (struct goal){sim_disk_applied_slot(best, group), sim_now()};
+		else
+			lagged_ns[i] = sim_now();
+		/* A rescue may go back. */
+		goal->slot = u64_min(goal->slot, sim_disk_applied_slot(best, group));
+	}
+}
+
+/* Would @bytes fit, with @segments of the margin, if the node freed all of its garbage? */
+static bool fits(const struct sim_node *n, uint64_t bytes, uint32_t segments)
+{
+	const struct sim_cluster_config *c = &sim_cluster.cfg;
+
+	bytes += (uint64_t)(FIXED_SEGMENTS - segments) * c->segment_bytes;
+	bytes += c->cells ? c->segment_bytes / 4 * 5 : 0; /* the log retains cells */
+	for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
+		bytes += sim_disk_group_bytes(n->machine.disk, group);
+	return bytes <= sim_disk_size(n->machine.disk);
+}
+
 static bool has_lost_member(const struct kv_members *m)
 {
 	for (uint32_t i = 0; i < m->count; i++)
@@ -52,69 +113,84 @@ static bool has_lost_member(const struct kv_members *m)
 	return false;
 }
 
-/* Does the group need another member, while @n lacks the 1.5 times its size that the manual asks
- * for? */
-static bool is_too_small(const struct kv_node *n, uint32_t group)
+static bool needs_member(const struct kv_roster *r, const struct kv_members *m)
 {
-	uint32_t machine = sim_cluster_leader(group);
-	const struct kv_node *leader = machine ? sim_cluster.nodes[machine].kv : NULL;
-	const struct kv_account *a = &n->space.own.account;
-	const struct kv_members *m;
-	bool needed;
+	bool needed = m->count < r->replicas || has_lost_member(m);
 
-	if (!leader || !a->known || group >= leader->roster.group_count ||
-	    leader->roster.groups[group].move != KV_MOVE_STEADY)
-		return false;
-	m = &leader->roster.groups[group].members;
-	needed = m->count < leader->roster.replicas || has_lost_member(m);
 	for (uint32_t i = 0; i < m->count; i++) {
-		const struct kv_roster_node *listed = kv_roster_node(&leader->roster, m->ids[i]);
+		const struct kv_roster_node *listed = kv_roster_node(r, m->ids[i]);
 
 		needed |= listed && listed->state != KV_NODE_ACTIVE;
 	}
-	return needed && !kv_members_have(m, n->cfg.id) &&
-	       kv_account_free(a) < kv__group_bytes(leader->list[group]) * 3 / 2;
+	return needed;
 }
 
-static bool is_behind_beside_loss(const struct kv_node *n)
+static bool is_any_away(void)
 {
-	for (uint32_t i = 0; i < n->roster.group_count; i++)
-		if (kv_account_is_behind(&n->space.own.account, i) &&
-		    has_lost_member(&n->roster.groups[i].members))
-			return true;
-	return false;
-}
-
-static bool needs_space(const struct sim_node *n)
-{
-	/* A shard that snapshots have swollen moves to a group on the same disk. */
-	if (pinned && n->kv && sim_now() > healed_ns + LAGS_NS &&
-	    n->kv->space.surplus < sim_cluster.cfg.segment_bytes)
-		return true;
-	for (uint32_t i = 0; n->kv && i < n->kv->group_count; i++)
-		if (kv_account_is_behind(&n->kv->space.own.account, i) ||
-		    (pinned && sim_now() > healed_ns + LAGS_NS && is_too_small(n->kv, i)))
-			return true;
-	return false;
-}
-
-/* A member that is behind counts as down. With a node that stays away, the group lacks a majority.
- * With snapshots, the filler's deletes do not help. */
-static void aid(void)
-{
-	bool stuck = pinned, behind = false;
-
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
-		stuck |= n->away || (n->damaged && !sim_node_well(n));
-		stuck |= n->kv && is_behind_beside_loss(n->kv);
-		behind |= needs_space(n);
+		if (n->away || (n->damaged && !sim_node_well(n)))
+			return true;
 	}
-	if (!stuck || !behind)
-		return;
-	may_aid = false;
-	enlarge(DATA_MAX + PINNED_BYTES);
+	return false;
+}
+
+/* Why only a larger disk lets @n take part in the group; or NULL. The filler's deletes do not help
+ * if snapshots keep the data, or if the group lacks a majority without @n. */
+static const char *why_stuck(const struct sim_node *n, const struct kv_roster *r, uint32_t group)
+{
+	const struct kv_members *m = &r->groups[group].members;
+	const struct sim_disk *best = foremost(m, group);
+	bool is_member = kv_members_have(m, sim_node_identity(n).id);
+	bool lags = sim_now() > goals[n->id][group].set_ns + STUCK_NS ||
+		    (n->damaged && !sim_node_well(n));
+
+	if (!best)
+		return NULL;
+	if (is_member && lags && (pinned || is_any_away() || has_lost_member(m)) &&
+	    !fits(n, sim_disk_group_bytes(best, group), FETCH_SEGMENTS))
+		return "a second copy";
+	if (!pinned || sim_now() <= healed_ns + LAGS_NS)
+		return NULL;
+	if (is_member) /* a swollen shard may be moving to a group on the same disk */
+		return fits(n, sim_cluster.cfg.segment_bytes, 0) ? NULL : "writes";
+	if (needs_member(r, m) && !fits(n, sim_disk_group_bytes(best, group) * 3 / 2, 0))
+		return "a new copy"; /* the manual asks for 1.5 times its size */
+	return NULL;
+}
+
+static void aid(void *ctx)
+{
+	const struct kv_roster *r = sim_roster_newest();
+
+	for (uint32_t i = 1; may_aid && i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		for (uint32_t group = 0; sim_node_up(n) && group < r->group_count; group++) {
+			const char *why = why_stuck(n, r, group);
+
+			if (!why)
+				continue;
+			sim_trace("machine %u lacks the space for %s of group %u", i, why, group);
+			sim_fault_note(SIM_FAULT_DISKS_ENLARGED);
+			enlarge(DATA_MAX + PINNED_BYTES);
+			return;
+		}
+	}
+	if (may_aid)
+		sim_at(sim_now() + AID_NS, aid, ctx);
+}
+
+unsigned sim_space_complain(const uint64_t faults[SIM_FAULT_COUNT])
+{
+	uint64_t small = faults[SIM_FAULT_SMALL_DISKS], enlarged = faults[SIM_FAULT_DISKS_ENLARGED];
+
+	if (enlarged <= small * AIDED_PERCENT / 100 + AIDED_LUCK)
+		return 0;
+	printf("FAILED: %" PRIu64 " of %" PRIu64 " seeds with small disks needed larger ones\n",
+	       enlarged, small);
+	return 1;
 }
 
 void sim_space_heal(bool has_snapshots)
@@ -122,8 +198,12 @@ void sim_space_heal(bool has_snapshots)
 	may_aid = sim_cluster.cfg.disks == SIM_DISKS_SMALL;
 	pinned = has_snapshots;
 	healed_ns = sim_now();
-	if (may_aid && pinned)
+	if (!may_aid)
+		return;
+	sim_fault_note(SIM_FAULT_SMALL_DISKS);
+	if (pinned)
 		enlarge(PINNED_BYTES);
+	sim_at(sim_now() + STUCK_NS, aid, NULL);
 }
 
 void sim_space_end_aid(void)
@@ -152,17 +232,19 @@ void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns)
 
 /* ---- the judge ---- */
 
-/* A member that lacks the space to catch up counts as down, and its account says so for a while. */
+/* A member that lacks the space to catch up counts as down, and its account says so for a while.
+ * Its word counts only if its disk has fallen behind. */
 static bool has_lagged(const struct sim_node *n)
 {
 	static uint64_t until_ns[SIM_NODES_MAX + 1], fetched[SIM_NODES_MAX + 1];
 	uint64_t now = sim_clock_mono(&n->machine.clock);
+	bool was_behind = lagged_ns[n->id] && sim_now() < lagged_ns[n->id] + LAGS_NS;
 
 	if (fetched[n->id] != n->kv->counts.snapshot_bytes_in &&
 	    n->kv->counts.snapshot_bytes_in > 0)
 		until_ns[n->id] = sim_now() + LAGS_NS;
 	fetched[n->id] = n->kv->counts.snapshot_bytes_in;
-	for (uint32_t i = 0; i < n->kv->group_count; i++) {
+	for (uint32_t i = 0; was_behind && i < n->kv->group_count; i++) {
 		const struct node_group *g = n->kv->list[i];
 		uint64_t starved_ns = kv_replica_load(g->replica).starved_ns;
 
@@ -222,14 +304,15 @@ static void look(void *ctx)
 {
 	const struct sim_cluster_config *c = &sim_cluster.cfg;
 
+	if (sim_cluster.ready && c->disks == SIM_DISKS_SMALL)
+		for (uint32_t i = 0; i < sim_roster_newest()->group_count; i++)
+			note_lags(&sim_roster_newest()->groups[i], i);
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		if (sim_trace_on && c->disks == SIM_DISKS_SMALL && sim_cluster.nodes[i].kv)
 			note(&sim_cluster.nodes[i]);
 		if (!c->level_1_ppm && !c->level_2_ppm) /* leaders cannot spare older programs */
 			judge(&sim_cluster.nodes[i]);
 	}
-	if (may_aid)
-		aid();
 	sim_at(sim_now() + LOOK_NS, look, ctx);
 }
 

@@ -224,6 +224,8 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(GUEST, "sessions of guests")                                                             \
 	X(REVOKE, "passes revoked")                                                                \
 	X(BANNED, "calls refused after confirmation")                                              \
+	X(SMALL_DISKS, "seeds with small disks")                                                   \
+	X(DISKS_ENLARGED, "seeds that needed larger disks")                                        \
 	X(OLD_COPY, "data directories rolled back")
 
 enum sim_fault {

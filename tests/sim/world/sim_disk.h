@@ -93,6 +93,12 @@ extern const struct sim_engine_watch *sim_engine_watch;
  * it, and the applied slot. */
 bool sim_disk_engine_state(struct sim_disk *d, uint32_t group, uint64_t *slot, uint32_t *crc);
 
+/* A group's slot with the batches that are not flushed yet. */
+uint64_t sim_disk_applied_slot(const struct sim_disk *d, uint32_t group);
+/* The space that a copy of a group's flushed state needs. Cells count. Unfinished transactions
+ * count twice, for their second write. */
+uint64_t sim_disk_group_bytes(const struct sim_disk *d, uint32_t group);
+
 /* What would survive a power cut now: a group's applied slot, a key of its table STATE, and a small
  * file (empty: there is none). */
 uint64_t sim_disk_engine_slot(const struct sim_disk *d, uint32_t group);

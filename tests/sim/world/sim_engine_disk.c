@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "kv/engine/engine_cells.h"
 #include "kv/engine/engine_internal.h"
 #include "tests/sim/world/sim_disk_internal.h"
 
@@ -222,6 +223,35 @@ uint64_t sim_disk_engine_slot(const struct sim_disk *d, uint32_t group)
 	const struct sim_group *g = find_group(d, group);
 
 	return g ? g->slot : 0;
+}
+
+uint64_t sim_disk_applied_slot(const struct sim_disk *d, uint32_t group)
+{
+	for (const struct sim_batch *b = TAILQ_LAST(&d->batches, sim_batches); b;
+	     b = TAILQ_PREV(b, sim_batches, link))
+		if (b->group->id == group)
+			return b->slot;
+	return sim_disk_engine_slot(d, group);
+}
+
+uint64_t sim_disk_group_bytes(const struct sim_disk *d, uint32_t group)
+{
+	const struct sim_group *g = find_group(d, group);
+	const struct engine_node *n;
+	struct cell_ref ref;
+	uint64_t bytes;
+
+	if (!g)
+		return 0;
+	bytes = g->state->bytes;
+	n = engine_layer_seek(g->state, (struct engine_pos){.table = TABLE_BLOCK});
+	for (; n && n->table <= TABLE_QUEUE; n = engine_layer_next(n)) {
+		if (engine__ref_decode(engine_node_pos(n), engine_node_value(n), &ref))
+			bytes += CELL_SIZE;
+		else if (n->table != TABLE_BLOCK)
+			bytes += n->value_len;
+	}
+	return bytes;
 }
 
 bool sim_disk_engine_has(const struct sim_disk *d, uint32_t group, const char *key)

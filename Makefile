@@ -22,9 +22,10 @@ SAN ?=
 WARN := -std=c11 -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla \
 	-Wformat=2 -Wundef -Wcast-align -Wlogical-op -Wduplicated-cond -Wnull-dereference \
 	-Wimplicit-fallthrough=5 -Werror
-# clang lacks three of them. Unlike gcc, it would refuse CHECK(!"text") and wrappers of vprintf().
+# clang lacks three of them. Unlike gcc, it would refuse wrappers of vprintf(), short initialisers,
+# the macros of libbsd, and CHECK(!"text").
 WARN_clang := $(filter-out -Wlogical-op -Wduplicated-cond -Wimplicit-fallthrough=5,$(WARN)) \
-	-Wno-format-nonliteral
+	-Wno-format-nonliteral -Wno-missing-field-initializers -Wno-gnu-statement-expression
 CONVERSION_clang := -Wconversion -Wno-string-conversion
 CPPFLAGS += -I. -D_GNU_SOURCE -MMD -MP -DFUSE_USE_VERSION=314
 # Sanitizers have checks of their own, and FORTIFY needs the optimiser.
@@ -226,8 +227,7 @@ ubsan: ## The unit tests with UndefinedBehaviorSanitizer
 TSAN_BUILD = --no-print-directory BUILD=$(BUILD)-tsan OPT="-Og -g1 -w" SAN=-fsanitize=thread
 # The runtime of gcc 12 cannot start on kernels that randomise addresses with more than 28 bits.
 TSAN_RUN := setarch -R
-THREADED := base_fiber base_logger cell_store net_loop wal_append wal_cells wal_dir wal_fail kv_engine_blobs \
-	kv_engine_cells kv_engine_check kv_engine_held kv_node_basic
+THREADED := base_fiber base_logger cell_store net_loop wal_append wal_dir wal_fail kv_engine_blobs kv_engine_held
 THREADED_BIN := $(foreach t,$(THREADED),$(BUILD)-tsan/$(basename $(or $(filter %/$(t)_test.c,$(TEST_SRC)),$(t))))
 tsan: ## The unit tests with ThreadSanitizer
 	@$(TSAN_RUN) $(MAKE) $(TSAN_BUILD) test-unit

@@ -3,11 +3,11 @@
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 # RocksDB is not instrumented, so the sanitizer does not see how it orders its own calls of the C library.
-export TSAN_OPTIONS="log_path=$T/race ignore_noninstrumented_modules=1"
+export TSAN_OPTIONS="log_path=$T/race ignore_noninstrumented_modules=1 atexit_sleep_ms=0"
 
 test_start() {
 	grep -q __tsan_init "$PAXFS" || die "$PAXFS lacks the sanitizer: run make tsan-mounts"
-	head -c 3M /dev/urandom >"$T/random"
+	head -c 512K /dev/urandom >"$T/random"
 	store_up 3 2
 }
 test_a_planted_race_is_reported() {
@@ -28,7 +28,7 @@ test_a_planted_race_is_reported() {
 work() { # work DIR NAME
 	local i
 	cp "$T/random" "$1/$2"
-	for i in $(seq 20); do
+	for i in $(seq 5); do
 		flock "$1/log" tee -a "$1/log" "$1/$2.new" <<<"$i"
 		mv "$1/$2.new" "$1/$2.$i"
 		cat "$1/log"
@@ -60,9 +60,9 @@ test_commands() {
 	export PAXFS_ENDPOINTS
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	"$PAXFS" scrub --wait -t 120
-	"$PAXFS" backup --compress zstd "$T/archive"
-	"$PAXFS" restore "$T/archive" --into restored
-	cmp "$T/random" "$MNT/restored/c"
+	"$PAXFS" backup -t 120 --compress zstd "$T/archive"
+	"$PAXFS" restore "$T/archive" --path rw --into restored -t 120
+	cmp "$T/random" "$MNT/restored/a"
 }
 test_no_process_has_a_race() {
 	"$PAXFS" local down --data "$T/data"

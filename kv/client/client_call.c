@@ -409,13 +409,12 @@ static int find_leader(struct attempt *a)
 static int await_turn(struct attempt *a, size_t request_bytes)
 {
 	struct kv_client *c = a->c;
-	bool was_lost = a->was_lost;
 	int err = 0;
 
-	if (was_lost && !c->leader[a->group]) /* the probes have found no other */
-		c->leader[a->group] = a->node;
-	a->was_lost = false;
-	if (was_lost && !kv__is_congested(c->cfg.transport)) { /* in line, it might miss its reply */
+	if (a->was_lost) { /* in line, it might miss its reply, and be replicated again */
+		if (!c->leader[a->group]) /* the probes have found no other */
+			c->leader[a->group] = a->node;
+		a->was_lost = false;
 		c->window.flying += a->bytes;
 		return 0;
 	}

@@ -11,6 +11,7 @@
 #include "net/conn_private.h"
 #include "net/frame.h"
 #include "net/net_stats.h"
+#include "net/send_window.h"
 
 #define HEALTHY_AGE_NS	     (100 * NS_PER_MS)
 #define TRICKLE_NS	     (25 * NS_PER_MS)
@@ -368,6 +369,11 @@ uint64_t net_conn_delivered(const struct net_conn *c)
 	size_t left = stream_unacknowledged(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
 
 	return c->sent - u64_min(c->sent, left);
+}
+
+void net_conn_use_send_window(struct net_conn *c)
+{
+	stream_use_send_window(c->stream);
 }
 
 void net_conn_limit_frames(struct net_conn *c, size_t bytes)

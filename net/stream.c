@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "net/net_stats.h"
+#include "net/send_window.h"
 
 #define USER_TIMEOUT_MS                                                                            \
 	5000u	       /* sent bytes not acknowledged for so long: the connection is dead          \
@@ -39,11 +40,16 @@ struct stream {
 	struct inbox in; /* in.secret holds for the other buffers too */
 
 	struct buf out;	      /* gathers until the flush */
-	struct buf writing;   /* what a flush could not write at once: in uv's hands */
-	size_t writing_off;   /* its first byte not written at the flush */
+	struct buf writing;   /* what a flush could not write at once */
+	size_t writing_off;   /* its first byte not known as written */
+	size_t writing_end;   /* the bytes up to here are in uv's hands */
 	struct hub_item item; /* queued while out has bytes to flush */
 	uv_write_t write_req; /* of writing */
 	uv_connect_t connect_req;
+
+	bool has_window;
+	struct send_window window;
+	struct env_timer retry; /* set while the rest of `writing` waits for the window */
 };
 
 static int err_of_status(int status)
@@ -83,6 +89,7 @@ static void begin_close(struct stream *s)
 	CHECK(!s->closing);
 	s->closing = true;
 	hub_unqueue(s->hub, &s->item);
+	env_timer_cancel(loop_env(s->hub->loop), &s->retry);
 	uv_close(&s->uv.any, on_closed);
 }
 
@@ -100,7 +107,7 @@ void stream_close(struct stream *s)
 
 	if (s->closing)
 		return;
-	if (b.len && uv_is_writable(&s->uv.stream))
+	if (b.len && s->writing_end == s->writing.len && uv_is_writable(&s->uv.stream))
 		(void)uv_try_write(&s->uv.stream, &b, 1);
 	begin_close(s);
 }
@@ -166,7 +173,8 @@ size_t stream_unacknowledged(const struct stream *s)
 
 	if (!s->is_unix) /* a Unix socket delivers what it takes */
 		(void)ioctl(stream_fd(s), SIOCOUTQ, &held);
-	return s->out.len + uv_stream_get_write_queue_size(&s->uv.stream) + (size_t)held;
+	return s->out.len + s->writing.len - s->writing_end +
+	       uv_stream_get_write_queue_size(&s->uv.stream) + (size_t)held;
 }
 
 int stream_make_room(struct stream *s, size_t size)
@@ -187,6 +195,44 @@ int stream_reserve(struct stream *s, size_t size, uint8_t **at)
 	return 0;
 }
 
+static size_t admitted(struct stream *s, size_t bytes)
+{
+	if (!s->has_window)
+		return bytes;
+	return send_window_admit(&s->window, stream_fd(s), bytes, env_mono_ns(loop_env(s->hub->loop)));
+}
+
+static void on_written(uv_write_t *req, int status);
+
+/* Gives uv as much of `writing` as the window admits. What is sent meanwhile gathers. */
+static void write_rest(struct stream *s)
+{
+	size_t len = admitted(s, s->writing.len - s->writing_off);
+	uv_buf_t b = uv_buf_init((char *)s->writing.data + s->writing_off, (unsigned)len);
+	int status;
+
+	s->writing_end = s->writing_off + len;
+	if (len == 0) {
+		env_timer_set(loop_env(s->hub->loop), &s->retry, send_window_retry_ns(&s->window));
+		return;
+	}
+	s->window.held += len;
+	status = uv_write(&s->write_req, &s->uv.stream, &b, 1, on_written);
+	if (status < 0)
+		stream_break(s, err_of_status(status));
+}
+
+static void on_retry(struct env_timer *t)
+{
+	write_rest(container_of(t, struct stream, retry));
+}
+
+void stream_use_send_window(struct stream *s)
+{
+	s->has_window = send_sample_take(stream_fd(s), &(struct send_sample){0}) == 0;
+	s->retry.fire = on_retry;
+}
+
 static void on_written(uv_write_t *req, int status)
 {
 	struct stream *s = req->handle->data;
@@ -197,33 +243,35 @@ static void on_written(uv_write_t *req, int status)
 		stream_break(s, err_of_status(status));
 		return;
 	}
-	net_stat_add(NET_STAT_BYTES_OUT, s->writing.len - s->writing_off);
+	net_stat_add(NET_STAT_BYTES_OUT, s->writing_end - s->writing_off);
+	s->writing_off = s->writing_end;
+	if (s->writing_off < s->writing.len) {
+		write_rest(s);
+		return;
+	}
 	hub_buf_put(s->hub, &s->writing, s->in.secret);
-	s->writing_off = 0;
+	s->writing_off = s->writing_end = 0;
 	if (s->out.len)
 		hub_queue(s->hub, &s->item);
-}
-
-/* The socket is full: uv writes the rest when it has room; what is sent meanwhile gathers. */
-static int write_rest(struct stream *s, size_t written)
-{
-	uv_buf_t b = uv_buf_init((char *)s->out.data + written, (unsigned)(s->out.len - written));
-
-	buf_move(&s->writing, &s->out);
-	s->writing_off = written;
-	return uv_write(&s->write_req, &s->uv.stream, &b, 1, on_written);
 }
 
 /* Returns the bytes that the socket took, or a status. */
 static int try_write(struct stream *s, const uv_buf_t *bufs, unsigned count)
 {
+	size_t len = 0;
 	int n;
 
+	for (unsigned i = 0; i < count; i++)
+		len += bufs[i].len;
+	if (admitted(s, len) < len)
+		return 0;
 	FAILPOINT(net_before_write);
 	n = uv_try_write(&s->uv.stream, bufs, count);
 	FAILPOINT(net_after_write);
-	if (n > 0)
+	if (n > 0) {
 		net_stat_add(NET_STAT_BYTES_OUT, (uint64_t)n);
+		s->window.held += (uint64_t)n;
+	}
 	return n == UV_EAGAIN ? 0 : n;
 }
 
@@ -263,15 +311,15 @@ static void flush(struct hub_item *i)
 
 	CHECK(!s->closing && s->out.len && !s->writing.len);
 	n = try_write(s, &b, 1);
-	if (n >= 0) {
-		if ((size_t)n == s->out.len) {
-			hub_buf_put(s->hub, &s->out, s->in.secret);
-			return;
-		}
-		n = write_rest(s, (size_t)n);
-	}
-	if (n < 0)
+	if (n < 0) {
 		stream_break(s, err_of_status(n));
+	} else if ((size_t)n == s->out.len) {
+		hub_buf_put(s->hub, &s->out, s->in.secret);
+	} else {
+		buf_move(&s->writing, &s->out);
+		s->writing_off = (size_t)n;
+		write_rest(s);
+	}
 }
 
 /* ---- open ---- */

@@ -37,6 +37,7 @@ bool stream_remote(struct stream *s, char out[ADDRESS_SIZE_MAX]);
 int stream_fd(const struct stream *s); /* borrowed; -1 if it has none */
 bool stream_is_unix(const struct stream *s);
 void stream_carries_secrets(struct stream *s); /* it wipes its buffers after use */
+void stream_use_send_window(struct stream *s); /* see send_window.h */
 
 /* Stops reading, and goes on: first with the bytes that on_bytes has left. */
 void stream_pause(struct stream *s);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "kv/node/status/node_calls.h"
 #include "kv/node/node_internal.h"
+#include "net/send_window.h"
 
 #define LARGE_BYTES (16u * 1024u)
 
@@ -131,6 +132,7 @@ static void peer_open(void *ctx, struct net_conn *c)
 	static struct logger_limit limit;
 	struct node_peer *p = ctx;
 
+	net_conn_use_send_window(c);
 	introduce(p->node, c);
 	kv__send_hello(p, c, true);
 	p->up = true;

@@ -173,7 +173,6 @@ static void send_accepted(struct paxos *p, uint64_t last)
 	m->round = p->ack_round;
 	m->challenge = p->fresh.challenge;
 	m->span_ns = p->cfg.timing.lease;
-	m->more = p->now_ns < p->choked_ns;
 	p->acked = last;
 	p->acked_ns = p->now_ns;
 	p->ack_due = false;

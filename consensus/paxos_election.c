@@ -14,8 +14,6 @@ uint64_t paxos__suspect_after(const struct paxos *p)
 {
 	uint64_t adaptive = 3 * p->gap_mean_ns + 4 * p->gap_dev_ns;
 
-	if (p->now_ns < p->choked_ns)
-		return PAXOS_CHOKED_NS;
 	return u64_min(u64_max(adaptive, p->cfg.timing.suspect_min), p->cfg.timing.suspect_max);
 }
 

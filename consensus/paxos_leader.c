@@ -311,7 +311,6 @@ static uint64_t give_up_ns(const struct paxos *p)
 {
 	uint64_t at = u64_add(majority_heard_ns(p), p->cfg.timing.suspect_max);
 
-	at = u64_max(at, p->choked_ns);
 	return p->commit < p->reign_slot ? u64_max(at, p->slow_ns) : at;
 }
 

@@ -29,7 +29,6 @@
 /* A follower that is sent nothing else hears of a chosen slot after so long: short enough to apply
  * soon, long enough that the next ACCEPT carries it for free under load. */
 #define PAXOS_COMMIT_DELAY_NS (5 * NS_PER_MS)
-#define PAXOS_CHOKED_NS	      (3 * NS_PER_S)
 
 _Static_assert(PAXOS_PAGE_ENTRIES_MAX >= PAXOS_WINDOW_SLOTS_MAX, "a window fits a page's count");
 _Static_assert(PAXOS_PAGE_BYTES + ENTRY_SIZE_MAX + 65536u <= FRAME_SIZE_MAX,
@@ -196,7 +195,6 @@ struct paxos {
 	uint64_t max_round;  /* seen anywhere */
 	uint64_t election_ns, attempt_ns, stand_back_ns;
 	uint64_t slow_ns;      /* until then, the links count as slow (paxos_trickle.c) */
-	uint64_t choked_ns;    /* until then, silence may be TCP waiting to repeat a packet */
 	uint64_t candidate_ns; /* until then, the owner of `promised` counts as busy with phase 1 */
 	uint64_t choosy_ns; /* it refuses lagging candidates until then; 0: not begun */
 	uint64_t catch_up_to;	/* chosen according to the quorum of promises */

@@ -4,7 +4,6 @@
 
 #define SLOW_NS		(10 * NS_PER_S)
 #define SLOW_TRICKLES	3u  /* of one message: fewer may be a pause of either process */
-#define CHOKED_TRICKLES 24u /* of one message: it takes longer than a failover */
 
 /* A rival would need the same large pages again, and would be interrupted in its turn. */
 void paxos__await_candidate(struct paxos *p, paxos_ballot b)
@@ -64,8 +63,6 @@ void paxos__trickle(struct paxos *p, uint32_t node, uint64_t send_ns)
 	q->trickles_ns = send_ns;
 	if (q->trickles >= SLOW_TRICKLES)
 		p->slow_ns = u64_add(p->now_ns, SLOW_NS);
-	if (q->trickles >= CHOKED_TRICKLES && (!follows || p->leader == node || p->leader == 0))
-		p->choked_ns = u64_add(p->now_ns, PAXOS_CHOKED_NS);
 	if (follows && p->leader == node)
 		hear_leader(p, send_ns);
 	if (send_ns > u64_add(q->send_ns, p->cfg.timing.suspect_max))
@@ -74,7 +71,7 @@ void paxos__trickle(struct paxos *p, uint32_t node, uint64_t send_ns)
 	if (p->learn_first != 0)
 		p->learn_ns = u64_max(p->learn_ns, u64_max(until_ns, follows ? p->slow_ns : 0));
 	if (p->state == PAXOS_ST_LEADING) {
-		q->ack_ns = p->now_ns;
+		q->ack_ns = q->progress_ns = p->now_ns;
 	} else if (p->state == PAXOS_ST_CATCHING_UP ||
 		   (p->state == PAXOS_ST_COLLECTING && !q->promised)) {
 		q->ask_ns = until_ns;

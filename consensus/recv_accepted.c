@@ -58,8 +58,6 @@ int paxos__recv_accepted(struct paxos *p, struct paxos_peer *q, const struct pax
 		return 0;
 	}
 	paxos__lease_ack(p, q, m);
-	if (m->more)
-		p->choked_ns = u64_add(p->now_ns, PAXOS_CHOKED_NS);
 	q->challenge = m->challenge;
 	note_progress(p, q, m);
 	watch_ahead(p, q, m);

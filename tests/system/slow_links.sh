@@ -42,8 +42,13 @@ received() { inside 0 tc -s qdisc show dev far | bytes_of; }
 replicated() { for n in 1 2 3; do inside "$n" tc -s qdisc show dev eth0 | bytes_of; done | jq -s add; }
 has_replicated() { [ "$(replicated)" -ge "$1" ]; }
 
+is_balanced() { # until then, the store moves leaders
+	[ "$("$PAXFS" status | awk '/^group/ {groups = 1} groups && $1 ~ /^[1-3]$/ {print $2}' | sort | xargs)" = "1 2 3" ]
+}
 mount_anew() { # mount_anew OPTIONS
 	limit 10000
+	limit_nodes 10000
+	until_true 120 is_balanced
 	if [ -e "$T/data/mount.pid" ]; then
 		kill "$(mount_pid)"
 		until_true 30 gone "$(mount_pid)"
@@ -59,19 +64,15 @@ write_all() { # write_all PROGRAMS KIB
 read_all() { seq "$1" | xargs -P0 -I{} timeout 900 dd if="$MNT/d{}/f" of="$T/read{}" bs=1M status=none; }
 sessions() { inside 0 "$PAXFS" clients --timeout 60 | awk '{print $1}'; }
 deposed() { awk '/no longer leads/ {n++} END {print n + 0}' "$T"/data/n?.log; }
-# A new leader needs the requests again. A young store moves its leaders, and so does a busy machine.
-# Now and then, a follower also fetches a page from two nodes.
+# A busy machine may depose a leader at any time, and its successor needs the data again.
 travels_once() { # travels_once COUNTER KIB COMMAND...
 	local before ids percent begin changes
 	ids=$(sessions)
-	for _ in 1 2 3; do
-		before=$($1) begin=$SECONDS changes=$(deposed)
-		"${@:3}"
-		percent=$((($($1) - before) * 100 / ($2 * 1024))) changes=$(($(deposed) - changes))
-		note "${*:3}: $percent % $1 in $((SECONDS - begin)) s; $changes changes of leaders"
-		if [[ $percent -le 125 || ($changes = 0 && $1 != replicated) ]]; then break; fi
-	done
-	[ $percent -le 125 ]
+	before=$($1) begin=$SECONDS changes=$(deposed)
+	"${@:3}"
+	percent=$((($($1) - before) * 100 / ($2 * 1024))) changes=$(($(deposed) - changes))
+	note "${*:3}: $percent % $1 in $((SECONDS - begin)) s; $changes changes of leaders"
+	[ $percent -le $((changes ? 250 : 125)) ]
 	[ "$(sessions)" = "$ids" ] || die "the session has ended"
 }
 
@@ -162,15 +163,50 @@ test_an_interrupted_append_happens_once() {
 	interrupt_append limit_nodes 2
 }
 
+replicate_all() { # replicate_all PROGRAMS KIB: also to the followers that lag
+	local end=$(($(replicated) + 2 * $1 * $2 * 1024))
+	write_all "$@"
+	limit_nodes 10000
+	until_true 30 has_replicated $end
+}
 test_between_nodes() {
-	local load rate programs kib n
+	local load rate programs kib
 	for load in ${SLOW_LINKS:-10:4:1024 50:16:1024}; do
 		IFS=: read -r rate programs kib <<<"$load"
 		mount_anew "${MOUNT_OPTIONS:-cache=strict}"
 		limit_nodes "$rate"
-		travels_once replicated $((2 * programs * kib)) write_all "$programs" "$kib"
-		for n in 1 2 3; do inside "$n" tc qdisc del dev eth0 root; done
+		travels_once replicated $((2 * programs * kib)) replicate_all "$programs" "$kib"
 		head -c "${kib}K" "$T/source" | cmp - "$MNT2/d$programs/f"
+	done
+}
+
+# The leader freezes amid a large entry. Another mount then changes a file of the same group.
+test_failover_on_slow_links() {
+	local rate node before begin ms
+	for rate in ${SLOW_LINKS:-2}; do
+		rate=${rate%%:*}
+		mount_anew cache=strict
+		: >"$MNT/d1/f"
+		exec 4>"$MNT2/d1/small"
+		node=$(leader_of "$(group_of "$MNT/d1/f")")
+		limit_nodes "$rate"
+		write_all 1 $((rate < 16 ? rate * 64 : 1024)) # the send windows adapt
+		before=$(replicated)
+		write_all 1 1024 &
+		until_true 30 has_replicated $((before + 400000))
+		kill -STOP "$(mount_pid)" # or the small write would wait behind the repeated large one
+		kill_node "$node" STOP
+		begin=${EPOCHREALTIME/./}
+		timeout 20 echo small >&4 || begin=0
+		ms=$(((${EPOCHREALTIME/./} - begin) / 1000))
+		kill_node "$node" CONT
+		kill -CONT "$(mount_pid)"
+		limit_nodes 10000
+		wait $!
+		exec 4>&-
+		note "$rate Mbit/s: failover took $ms ms"
+		[ $ms -lt 2500 ]
+		head -c 1M "$T/source" | cmp - "$MNT2/d1/f"
 	done
 }
 

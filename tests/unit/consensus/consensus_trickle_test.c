@@ -37,32 +37,9 @@ static void a_follower_answers_until_the_bytes_stop(void)
 {
 	follow_node_1();
 	trickle_for_a_second(1, HAND_MS);
+	trickle_for_a_second(1, HAND_MS);
 	CHECK_U64_EQ(hand_count(&h, PAXOS_PREVOTE, 3), 0);
 	CHECK_TRUE(hand_count(&h, PAXOS_ACCEPTED, 1) >= 5);
-	hand_run(&h, 700 * HAND_MS);
-	CHECK_TRUE(hand_count(&h, PAXOS_PREVOTE, 3) > 0);
-}
-
-static void a_choked_link_may_pause_for_three_seconds(void)
-{
-	follow_node_1();
-	trickle_for_a_second(1, HAND_MS);
-	trickle_for_a_second(1, HAND_MS);
-	hand_run(&h, 2900 * HAND_MS);
-	CHECK_U64_EQ(hand_count(&h, PAXOS_PREVOTE, 3), 0);
-	hand_run(&h, 200 * HAND_MS);
-	CHECK_TRUE(hand_count(&h, PAXOS_PREVOTE, 3) > 0);
-}
-
-static void a_choked_link_to_another_follower_does_not_delay_failover(void)
-{
-	struct paxos_event ev = {.kind = PAXOS_EV_TRICKLE, .trickle = {3, HAND_MS}};
-
-	follow_node_1();
-	for (unsigned i = 0; i < 40; i++)
-		CHECK_OK(hand_step(&h, &ev));
-	ev.trickle.node = 1;
-	CHECK_OK(hand_step(&h, &ev));
 	hand_run(&h, 700 * HAND_MS);
 	CHECK_TRUE(hand_count(&h, PAXOS_PREVOTE, 3) > 0);
 }
@@ -83,6 +60,19 @@ static void a_leader_stays_but_its_lease_ends(void)
 	CHECK_TRUE(!paxos_lease_valid(h.p, h.now_ns));
 	hand_run(&h, 700 * HAND_MS);
 	CHECK_TRUE(!hand_is(&h, PAXOS_LEADER));
+}
+
+/* Otherwise the follower would ask for them, and get them from two nodes. */
+static void a_follower_whose_answers_wait_still_gets_entries(void)
+{
+	hand_init(&h, 1, 3);
+	hand_lead(&h);
+	CHECK_OK(hand_propose(&h, "x"));
+	trickle_for_a_second(2, 0);
+	hand_clear(&h);
+	CHECK_OK(hand_propose(&h, "y"));
+	CHECK_U64_EQ(hand_count(&h, PAXOS_ACCEPT, 2), 1);
+	CHECK_U64_EQ(hand_count(&h, PAXOS_ACCEPT, 3), 0);
 }
 
 static void nobody_interrupts_a_candidate_that_receives_a_large_promise(void)
@@ -116,10 +106,9 @@ static void nobody_interrupts_a_candidate_that_receives_a_large_promise(void)
 #define T(fn) CHECK_TEST_WITH(NULL, teardown, fn)
 static const struct check_test tests[] = {
 	T(a_follower_answers_until_the_bytes_stop),
-	T(a_choked_link_may_pause_for_three_seconds),
-	T(a_choked_link_to_another_follower_does_not_delay_failover),
 	T(later_messages_of_other_groups_do_not_speak_for_the_leader),
 	T(a_leader_stays_but_its_lease_ends),
+	T(a_follower_whose_answers_wait_still_gets_entries),
 	T(nobody_interrupts_a_candidate_that_receives_a_large_promise),
 };
 CHECK_MAIN(tests)

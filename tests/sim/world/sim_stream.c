@@ -519,12 +519,6 @@ size_t stream_queued(const struct stream *s)
 	return s->out.len;
 }
 
-/* Simulated links have no queue that could overflow. */
-void stream_use_send_window(struct stream *s)
-{
-	(void)s;
-}
-
 size_t stream_unacknowledged(const struct stream *s)
 {
 	return s->out.len + sim__pace_backlog(&s->pace);

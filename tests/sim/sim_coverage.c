@@ -31,8 +31,43 @@ enum { KINDS(X) KIND_COUNT };
 static const char *const texts[] = {KINDS(X)};
 #undef X
 
-/* A batch must have a rare fault from so many seeds on. Only attacks cause those with NEVER. */
+/* A batch must have a rare fault from so many seeds on: about 15 of them should meet it. */
 static const uint64_t due_from[SIM_FAULT_COUNT] = {
+	[SIM_FAULT_DUPLICATE] = 300,
+	[SIM_FAULT_SYNC_FAIL] = 300,
+	[SIM_FAULT_DEAD] = 300,
+	[SIM_FAULT_MEMBERS] = 300,
+	[SIM_FAULT_UNDO] = 300,
+	[SIM_FAULT_LEAD] = 300,
+	[SIM_FAULT_REPLICAS] = 300,
+	[SIM_FAULT_DISK_LOST] = 300,
+	[SIM_FAULT_BLANK] = 300,
+	[SIM_FAULT_RESCUE] = 300,
+	[SIM_FAULT_SNAP_SCHEDULED] = 300,
+	[SIM_FAULT_NODE_TOKEN] = 300,
+	[SIM_FAULT_LOST_WRITE] = 1000,
+	[SIM_FAULT_MISDIRECTED_WRITE] = 1000,
+	[SIM_FAULT_LOG_ROT] = 1000,
+	[SIM_FAULT_ENGINE_ROT] = 1000,
+	[SIM_FAULT_OLD_COPY] = 1000,
+	[SIM_FAULT_MEMBER_FULL] = 1000,
+	[SIM_FAULT_DRAIN] = 1000,
+	[SIM_FAULT_REPLACE] = 1000,
+	[SIM_FAULT_RESUME] = 1000,
+	[SIM_FAULT_FORGET] = 1000,
+	[SIM_FAULT_ADDRESS] = 1000,
+	[SIM_FAULT_RESCUE_KILL] = 1000,
+	[SIM_FAULT_RESCUE_INTACT] = 1000,
+	[SIM_FAULT_RESCUE_CUT] = 1000,
+	[SIM_FAULT_RESCUE_RETURN] = 1000,
+	/* These are rare outcomes of a rescue, not faults. */
+	[SIM_FAULT_RESCUE_EMPTY] = NEVER,
+	[SIM_FAULT_RESCUE_DOUBT] = NEVER,
+	[SIM_FAULT_RESCUE_DAMAGE] = NEVER,
+	[SIM_FAULT_SNAP_RESCUED] = NEVER,
+	[SIM_FAULT_SNAP_BROKEN] = NEVER,
+	[SIM_FAULT_SNAP_FOUND] = NEVER,
+	/* Only attacks cause these. */
 	[SIM_FAULT_ENGINE_LOST] = NEVER,
 	[SIM_FAULT_CELL_ROT] = NEVER,
 	[SIM_FAULT_FINDING] = NEVER,

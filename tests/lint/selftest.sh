@@ -86,7 +86,7 @@ selects_files || failures=$((failures + 1))
 
 # The runners count a skipped case apart, and fail an unknown one. A skip hides no failure.
 counts_cases() (
-	# shellcheck source=tests/parts.sh
+	# shellcheck source=/dev/null
 	. "$here/../parts.sh"
 	parts_begin "$tmp/results"
 	part cases env PAXFS=false PROG=. ONLY="a b c unknown" bash -c '. "$0"

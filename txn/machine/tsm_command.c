@@ -588,7 +588,7 @@ bool tsm_request_several(struct slice command)
 
 bool tsm_command_winds_up(struct slice command)
 {
-	enum command_kind kind = txn__command_kind(command);
+	enum command_kind kind = (enum command_kind)txn__command_kind(command);
 
 	return kind == CMD_OUTCOME || kind == CMD_END || kind == CMD_FORGET;
 }

@@ -117,10 +117,10 @@ static void put(struct fsim_worker *w, uint64_t n)
 
 static void swap_value(struct fsim_worker *w, uint64_t n)
 {
-	uint64_t back = 1 + sim_below(8);
+	uint64_t back = 1 + sim_below(8), last = last_value;
 	struct history_op op = {.kind = HISTORY_CAS,
 				.key = n,
-				.arg = last_value > back ? last_value - back : 1,
+				.arg = last > back ? last - back : 1,
 				.arg2 = ++last_value};
 	uint8_t was[8], value[8];
 	char path[16];

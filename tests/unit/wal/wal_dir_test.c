@@ -255,7 +255,7 @@ static void a_shortened_file_is_damage(void)
 static void a_flipped_byte_is_damage(void)
 {
 	struct wal_fixture f;
-	uint8_t c;
+	uint8_t c = 0;
 	int fd;
 
 	write_log(&f);

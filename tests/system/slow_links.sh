@@ -216,6 +216,7 @@ test_an_election_ends_on_slow_links() {
 	mount_anew cache=strict
 	: >"$MNT/d1/f"
 	node=$(leader_of "$(group_of "$MNT/d1/f")")
+	"$PAXFS" balance --off # each hand-over to the thawed node would repeat the entry
 	limit_nodes 5
 	before=$(replicated)
 	timeout 90 dd if="$T/source" of="$MNT/d1/f" bs=1M count=2 status=none &

@@ -205,8 +205,10 @@ static void answer_report(struct kv_node *n, const struct kv_caller *c, struct s
 
 	if (slice_eq(body, slice_str(KV_REPORT_SPACE)))
 		kv__space_encode(n, &b);
+	else if (slice_eq(body, slice_str(KV_REPORT_ACCOUNT)))
+		kv__report_encode(n, KV_REPORT_ACCOUNT_LEVEL, true, &b);
 	else
-		kv__report_encode(n, slice_eq(body, slice_str(KV_REPORT_ACCOUNT)), &b);
+		kv__report_encode(n, KV_LEVEL, slice_eq(body, slice_str(KV_REPORT_WHOLE)), &b);
 	kv__answer(n, c, 0, 0, buf_slice(&b));
 	buf_release(&b);
 }

@@ -116,11 +116,19 @@ bool kv_is_plain_name(const char *text)
 	return text[0] && strlen(text) < KV_LABEL_SIZE;
 }
 
-static void decode_machine(struct dec *d, struct kv_report *r)
+/* The optional fields. A later level may append others, also in place of absent ones. */
+static int decode_tail(struct dec *d, struct kv_report *r)
 {
-	dec_text(d, r->machine, sizeof(r->machine));
-	if (!kv_is_plain_name(r->machine))
-		dec_fail(d);
+	if (r->level >= KV_LEVEL_LARGE && dec_rest(d).len > 0)
+		kv_account_decode(d, &r->account);
+	if (r->account.known && dec_rest(d).len > 0) {
+		dec_text(d, r->machine, sizeof(r->machine));
+		if (d->err || !kv_is_plain_name(r->machine)) {
+			r->machine[0] = '\0';
+			dec_fail(d);
+		}
+	}
+	return r->level > KV_LEVEL ? 0 : dec_end(d);
 }
 
 void kv_report_encode(struct buf *out, const struct kv_report *r)
@@ -181,12 +189,8 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 			r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
 		r.rebuilds = dec_bool(&d);
 		decode_shards(&d, &r);
-		if (!d.err && r.level <= KV_LEVEL && dec_rest(&d).len > 0)
-			kv_account_decode(&d, &r.account);
-		if (!d.err && r.level <= KV_LEVEL && dec_rest(&d).len > 0)
-			decode_machine(&d, &r);
 	}
-	if (d.err || (r.level <= KV_LEVEL && dec_end(&d) != 0)) { /* later levels may append */
+	if (d.err || decode_tail(&d, &r) != 0) {
 		kv_report_release(&r);
 		return ERR_PROTO;
 	}

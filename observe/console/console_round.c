@@ -16,7 +16,7 @@ static const struct {
 	uint8_t type;
 	const char *body;
 } questions[HISTORY] = {
-	[REPORT] = {KV_REPORT, KV_REPORT_ACCOUNT},
+	[REPORT] = {KV_REPORT, KV_REPORT_WHOLE},
 	[STATUS] = {KV_STATUS, KV_STATUS_SPACE}, /* a full one reads the disk */
 	[VITALS] = {KV_OBSERVE, "vitals"},
 	[SLOW] = {KV_OBSERVE, "slow 10"},
@@ -64,6 +64,17 @@ static void ask_history(struct console_way *w, struct topic_answer *a)
 	json_decref(json);
 }
 
+static void ask_old_node_again(const struct console_way *w, struct topic_answer *a)
+{
+	struct dec d;
+
+	dec_init(&d, buf_slice(&a->body));
+	if (dec_u32(&d) != KV_REPORT_ACCOUNT_LEVEL)
+		return;
+	buf_release(&a->body);
+	ask(w, a, KV_REPORT, KV_REPORT_ACCOUNT);
+}
+
 static int ask_one(void *ctx, uint32_t index)
 {
 	struct round *r = ctx;
@@ -75,6 +86,8 @@ static int ask_one(void *ctx, uint32_t index)
 		return 0;
 	}
 	ask(r->way, a, questions[q].type, questions[q].body);
+	if (q == REPORT && !a->err)
+		ask_old_node_again(r->way, a);
 	r->way->calls++;
 	r->way->bytes += a->body.len;
 	if (q == VITALS && !a->err)

@@ -29,6 +29,19 @@ test_names() {
 	exits 2 'one --machine' px node --machine 'two words'
 	clear_away
 }
+test_programs_of_level_4_read_names_and_space() {
+	need_releases
+	PAXFS=$LEVEL4 found 3 1
+	px groups members 0 1,2,3 # the controller stays an old node
+	join 4 --machine b
+	join 5 --machine c
+	for program in "$PAXFS" "$LEVEL4"; do
+		PAXFS=$program holds nodes '[.nodes[3:][].machine] == ["b", "c"] and all(.nodes[]; .disk_writable_bytes > 0)'
+	done
+	holds nodes '[.nodes[].level > 4] == [false, false, false, true, true]'
+	soon holds groups '.groups[0].members == [1, 2, 3] and .groups[1].members[1:] == [4, 5]'
+	clear_away
+}
 test_beside_a_release() {
 	need_releases
 	PAXFS=$LEVEL3 serve 1 --id 1

@@ -642,6 +642,8 @@ test_level_4_programs_use_level_5() {
 		# shellcheck disable=SC2086 # it has words
 		until_true 30 "$LEVEL4" $command
 	done
+	PAXFS=$LEVEL4 holds nodes 'all(.nodes[]; .disk_writable_bytes > 0)'
+	PAXFS=$LEVEL4 holds upgrade '.level == 5'
 	PAXFS=$LEVEL4 soon holds health '.status != "critical"'
 	cmp "$T/random" "$MNT/volume/kept"
 	all_agree

@@ -16,6 +16,13 @@ static void take_report(struct census *c, uint32_t id, struct asked *q)
 	q->err = census_use_report(c, id, q->err, buf_slice(&q->reply));
 }
 
+static void take_account(struct census *c, uint32_t id, struct asked *q)
+{
+	c->survey.of[id] = NULL;
+	kv_report_release(&c->nodes[id].report);
+	take_report(c, id, q);
+}
+
 static void take_status(struct census *c, uint32_t id, struct asked *q)
 {
 	struct kv_node_status s;
@@ -31,27 +38,28 @@ static void take_status(struct census *c, uint32_t id, struct asked *q)
 	kv_node_status_release(&s);
 }
 
-static bool is_asked(const struct census *c, const struct kv_roster_node *n, uint8_t type)
+static bool is_asked(const struct census *c, const struct kv_roster_node *n, const struct asking *a)
 {
 	const struct census_node *x = &c->nodes[n->id];
 
-	if (type == KV_REPORT)
+	if (slice_eq(a->body, slice_str(KV_REPORT_ACCOUNT)))
+		return x->report.level == KV_REPORT_ACCOUNT_LEVEL;
+	if (a->type == KV_REPORT)
 		return n->state != KV_NODE_GONE && !x->passed_over;
 	return x->report.level == 1 || (x->report.level > 1 && !x->version[0]);
 }
 
-static int ask_nodes(struct census *c, uint8_t type,
+static int ask_nodes(struct census *c, uint8_t type, const char *body,
 		     void (*take)(struct census *c, uint32_t id, struct asked *q))
 {
 	struct asking a = {c->way.loop, c->way.transport, type, .wait_ns = c->way.wait_ns};
 	uint32_t ids[NODES_MAX] = {0};
 	int err;
 
-	if (type == KV_REPORT)
-		a.body = slice_str(KV_REPORT_ACCOUNT);
+	a.body = slice_str(body);
 	for (uint32_t i = 0; i < c->roster.node_count; i++) {
 		ids[a.count] = c->roster.nodes[i].id;
-		if (is_asked(c, &c->roster.nodes[i], type))
+		if (is_asked(c, &c->roster.nodes[i], &a))
 			asking_add(&a, c->roster.nodes[i].address);
 	}
 	err = asking_run(&a);
@@ -124,10 +132,12 @@ int census_refresh(struct census *c)
 
 	do {
 		census_drop_reports(c);
-		err = ask_nodes(c, KV_REPORT, take_report);
+		err = ask_nodes(c, KV_REPORT, KV_REPORT_WHOLE, take_report);
+		if (!err)
+			err = ask_nodes(c, KV_REPORT, KV_REPORT_ACCOUNT, take_account);
 	} while (!err && ++rounds < ROUNDS_MAX && fetch_newer_roster(c));
 	if (!err)
-		err = ask_nodes(c, KV_STATUS, take_status);
+		err = ask_nodes(c, KV_STATUS, "", take_status);
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++)
 		if (c->survey.of[id])
 			return 0;

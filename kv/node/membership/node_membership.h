@@ -71,7 +71,7 @@ void kv__tend_soon(struct kv_node *n);
 
 /* ---- node_report.c ---- */
 void kv__report_measure(struct kv_node *n);
-void kv__report_encode(struct kv_node *n, bool with_account, struct buf *out);
+void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, struct buf *out);
 void kv__estimate_size(struct node_group *g);
 uint64_t kv__group_bytes(const struct node_group *g); /* by the last estimates of all groups */
 uint64_t kv__size_bytes(const struct kv_node *n, const struct engine_size *size); /* likewise */

@@ -119,12 +119,12 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 	}
 }
 
-void kv__report_encode(struct kv_node *n, bool with_account, struct buf *out)
+void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, struct buf *out)
 {
 	const struct kv_account *account = kv__space_look(n, NS_PER_MS);
 	uint64_t now = env_mono_ns(n->env);
-	struct kv_report r = {.level = KV_LEVEL,
-			      .mark = n->dir.level,
+	struct kv_report r = {.level = level,
+			      .mark = n->dir.level < level ? n->dir.level : level,
 			      .node = n->cfg.id,
 			      .first_nodes = n->birth.node_count,
 			      .boot = n->boot,

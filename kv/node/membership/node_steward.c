@@ -19,6 +19,7 @@ static void deliver(struct kv_node *n, uint32_t to, uint8_t type, struct slice b
 static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 {
 	struct node_peer *p = kv__peer(n, from);
+	uint32_t level = KV_LEVEL;
 	struct buf b = BUF_INIT;
 
 	kv__roster_offer(n, roster);
@@ -29,7 +30,10 @@ static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 		kv__probe_ask(p); /* a report without the machine's name would mislead the planner */
 		return;
 	}
-	kv__report_encode(n, !p || p->credit.account.known, &b); /* else it may be a released program */
+	if (p && strncmp(p->probe.version, "0.4.", 4) == 0)
+		level = KV_REPORT_ACCOUNT_LEVEL;
+	/* A controller that tells no account may refuse one. */
+	kv__report_encode(n, level, !p || p->credit.account.known, &b);
 	deliver(n, from, KV_NODE_REPORT, buf_slice(&b));
 	buf_release(&b);
 }

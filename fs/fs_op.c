@@ -64,8 +64,6 @@ int fs__op_exec(struct fs_op *op)
 		return ERR_SESSION;
 	fs->stats.requests++;
 	err = fs__exec_within_quota(op, NULL);
-	if (!err && op->m.mut_count > 0)
-		half_clock_raise(&fs->store_clock, op->r.stamp, env_mono_ns(fs->b.env));
 	n = !err && op->written ? fs__node_find(fs, op->written) : NULL;
 	if (n)
 		n->writes++;

@@ -205,11 +205,25 @@ int fs__exec_overwrite(struct fs_op *op)
 	return err;
 }
 
+/* A new stamp far below the estimate shows that the monotonic clock has jumped. */
+static void note_stamp(struct fs *fs, uint64_t stamp)
+{
+	struct half_clock *c = &fs->store_clock;
+	uint64_t now = env_mono_ns(fs->b.env);
+
+	if (stamp > c->seen_ns && half_clock_read(c, now) > stamp + NS_PER_S)
+		*c = (struct half_clock){0};
+	half_clock_raise(c, stamp, now);
+}
+
 static int execute(struct fs_op *op, const struct txn_large *l)
 {
 	struct txn_executor *x = op->fs->b.executor;
+	int err = l ? x->commit(x, l, &op->r) : fs__exec_with_grace(op);
 
-	return l ? x->commit(x, l, &op->r) : fs__exec_with_grace(op);
+	if (!err && op->m.mut_count > 0)
+		note_stamp(op->fs, op->r.stamp);
+	return err;
 }
 
 static struct slice first_counted_key(const struct txn_mini *m)

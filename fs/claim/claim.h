@@ -87,7 +87,7 @@ struct fs_claims {
 	struct claim_place *places[FS_PLACE_COUNT / 256]; /* owned rows, made on demand */
 	LIST_HEAD(, claim_place) all;			  /* with a claim */
 	struct fiber_group fibers;
-	uint64_t stamp, stamp_ns; /* the store's clock, and when it was read */
+	uint64_t stamp, stamp_ns; /* the store's clock as estimated last, and when */
 	bool stamp_leads;
 	uint64_t burst_end_ns;
 	uint16_t root_file; /* place of the newest file made in place 0, until its first change */
@@ -161,7 +161,7 @@ void claim__end(struct claim_place *p);	     /* does not wait; takes any state *
 void claim__give_way(struct claim_place *p); /* the same, for a request of this mount */
 void claim__end_all(struct fs_claims *c);
 void claim__forget(struct claim_place *p); /* to RELEASING; the open batch has nothing there */
-uint64_t claim__clock(const struct fs_claims *c);
+uint64_t claim__clock(struct fs_claims *c);
 void claim__saw_stamp(struct fs_claims *c, uint64_t stamp);
 
 struct txn_overlay *claim__overlay_new(struct fs_claims *c);

@@ -2,6 +2,8 @@
 #include "base/u64.h"
 #include "fs/claim/claim.h"
 
+#define GAP_NS_MAX (2 * NS_PER_S) /* between two readings of the clock, while a claim is held */
+
 #define ROW 256u
 
 struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
@@ -17,10 +19,15 @@ struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
 	return p;
 }
 
-/* A store's clock that seems far ahead runs at half speed here, so that real time catches up. */
-uint64_t claim__clock(const struct fs_claims *c)
+/* A store's clock that seems far ahead runs at half speed here, so that real time catches up. A long
+ * gap may be a jump of the monotonic clock, so only the next stamp makes up for it. */
+uint64_t claim__clock(struct fs_claims *c)
 {
-	return c->stamp + 1 + (claim__now(c) - c->stamp_ns) / (c->stamp_leads ? 2 : 1);
+	uint64_t now = claim__now(c);
+
+	c->stamp += u64_min(now - c->stamp_ns, GAP_NS_MAX) / (c->stamp_leads ? 2 : 1);
+	c->stamp_ns = now;
+	return c->stamp + 1;
 }
 
 /* A stamp is only a lower bound of the store's clock. The mount's own clock may run fast, so its
@@ -77,10 +84,11 @@ static void hold(struct claim_place *p)
 	while (p->state == CLAIM_HELD) {
 		uint64_t end_ns = p->changed_ns + c->limits.idle_ns;
 
+		(void)claim__clock(c); /* so that an outage leaves no gap */
 		if (claim__now(c) < end_ns)
 			(void)fiber_cond_wait(&p->news, end_ns);
 		else if (p->batch > c->queue.landed)
-			(void)claim__await(c, p->batch, FIBER_NO_DEADLINE);
+			(void)claim__await(c, p->batch, claim__now(c) + GAP_NS_MAX / 2);
 		else
 			claim__end(p);
 	}

@@ -61,6 +61,7 @@ static void rank_clocks(struct kv_node *n, uint64_t now_ns)
 	}
 	qsort(offsets, count, sizeof(offsets[0]), latest_first);
 	c->known = count + untold + 1;
+	c->minority = 2 * c->known < nodes;
 	rank = (uint32_t)u64_min(nodes / 2, count) + 1;
 	c->low_ns = rank <= count ? offsets[rank - 1] : INT64_MIN;
 	c->high_ns = rank > 1 ? offsets[rank - 2] : INT64_MAX;
@@ -75,7 +76,9 @@ static void start_over_after_gap(struct kv_node *n, uint64_t now_ns)
 
 	if (!n->connected || (c->ticked_ns && now_ns <= c->ticked_ns + KV_CLOCK_FAR_NS))
 		return;
-	c->ticked_ns = c->latest.mono_ns = now_ns;
+	if (c->ticked_ns && c->stamped_ns)
+		c->stamped_ns -= (int64_t)(now_ns - c->ticked_ns);
+	c->ticked_ns = c->latest.mono_ns = c->floor_max.mono_ns = now_ns;
 	c->unsure_until_ns = now_ns + UNSURE_NS;
 	for (uint32_t i = 0; i < n->group_count; i++)
 		n->list[i]->clock.mono_ns = now_ns;
@@ -133,8 +136,20 @@ static void ask_peers(struct kv_node *n, const struct kv_time *t)
 
 void kv__clock_applied(struct node_group *g, uint64_t stamp, uint64_t mono_ns)
 {
+	struct node_clock *c = &g->node->clock;
+
 	half_clock_raise(&g->clock, stamp, mono_ns);
-	half_clock_raise(&g->node->clock.latest, stamp, mono_ns);
+	half_clock_raise(&c->latest, stamp, mono_ns);
+	if ((int64_t)(stamp - mono_ns) > c->stamped_ns)
+		c->stamped_ns = (int64_t)(stamp - mono_ns);
+}
+
+/* A minority cannot tell a long stop from wrong clocks, so it counts on from the last stamp. */
+static uint64_t trusted_ns(const struct node_clock *c, const struct kv_time *t)
+{
+	uint64_t agreed = agreed_ns(c, t), counted = t->mono_ns + (uint64_t)c->stamped_ns;
+
+	return c->minority && c->stamped_ns && agreed > counted + KV_CLOCK_FAR_NS ? counted : agreed;
 }
 
 static uint64_t ahead_ns(const struct node_clock *c, const struct kv_time *t)
@@ -150,7 +165,7 @@ struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members
 	struct kv_node *n = ctx;
 	const struct node_group *g = kv_replica_user(r);
 	const struct node_clock *c = &n->clock;
-	uint64_t own, ahead, store, margin;
+	uint64_t own, ahead, store, floor_max;
 
 	start_over_after_gap(n, t->mono_ns);
 	own = u64_max(half_clock_read(&g->clock, t->mono_ns), 1);
@@ -161,11 +176,10 @@ struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members
 		return (struct kv_clock){.entry_ns = own, .unsure = true};
 	}
 	ahead = ahead_ns(c, t);
-	store = agreed_ns(c, t) + ahead;
-	/* Just beyond the limit a mount gets no margin, or it could push the clock on in steps. */
-	margin = ahead > 0 && ahead <= 2 * KV_CLOCK_FAR_NS ? 0 : KV_CLOCK_FAR_NS;
-	return (struct kv_clock){.entry_ns = u64_max(own, store),
-				 .floor_max = u64_max(own, store + margin)};
+	store = trusted_ns(c, t) + ahead;
+	floor_max = ahead ? half_clock_read(&c->floor_max, t->mono_ns) : store + KV_CLOCK_FAR_NS;
+	own = u64_max(own, store);
+	return (struct kv_clock){.entry_ns = own, .floor_max = u64_max(own, floor_max)};
 }
 
 uint64_t kv__clock_ahead_ns(struct kv_node *n)
@@ -177,6 +191,19 @@ uint64_t kv__clock_ahead_ns(struct kv_node *n)
 
 /* ---- the timer ---- */
 
+/* Mounts get their margin once, or they could push the clock on in steps. Just beyond the limit they
+ * get none, because they may have taken the store there. */
+static void grant_margin(struct node_clock *c, const struct kv_time *t)
+{
+	uint64_t max = half_clock_read(&c->floor_max, t->mono_ns);
+
+	if (ahead_ns(c, t) <= 2 * KV_CLOCK_FAR_NS)
+		max = 0;
+	else if (max == 0)
+		max = half_clock_read(&c->latest, t->mono_ns) + KV_CLOCK_FAR_NS;
+	c->floor_max = (struct half_clock){max, t->mono_ns};
+}
+
 static void tick(struct kv_node *n, const struct kv_time *t)
 {
 	struct node_clock *c = &n->clock;
@@ -186,6 +213,7 @@ static void tick(struct kv_node *n, const struct kv_time *t)
 	c->ticked_ns = t->mono_ns;
 	half_clock_raise(&c->latest, half_clock_read(&c->latest, t->mono_ns), t->mono_ns);
 	rank_and_propose(n, t->mono_ns);
+	grant_margin(c, t);
 	agreed = agreed_offset(c, t);
 	/* A node that went down with a fast clock must not second the next fast one. */
 	for (uint32_t i = 0; i < n->peers.count; i++)

@@ -1,5 +1,10 @@
 /* Claims of the routing client on real nodes: a holder, and another client with leases. */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -21,6 +26,19 @@ static struct fiber_group beside;
 static uint16_t wanted;
 static unsigned told;
 static int result;
+static char ahead[] = "/tmp/paxfs-ahead.XXXXXX";
+
+/* While that directory exists, the wall clock is 100 s ahead. The nodes run this program, too. */
+int clock_gettime(clockid_t clock_id, struct timespec *tp)
+{
+	const char *dir = clock_id == CLOCK_REALTIME ? getenv("AHEAD_DIR") : NULL;
+	int rc = (int)syscall(SYS_clock_gettime, clock_id, tp), error = errno;
+
+	if (dir && access(dir, F_OK) == 0)
+		tp->tv_sec += 100;
+	errno = error;
+	return rc;
+}
 
 static struct slice key(uint32_t group)
 {
@@ -147,6 +165,41 @@ static void no_floor_takes_a_clock_far_ahead(void)
 	for (uint32_t step = 0; step < 30; step++)
 		stamp = stamp_with_floor(1 + step % GROUPS, stamp + NS_PER_S);
 	CHECK_TRUE(stamp < env_wall_ns(env) + 11 * NS_PER_S);
+	for (uint32_t group = 1; group <= GROUPS; group++)
+		CHECK_OK(x->release(x, &claims[group]));
+}
+
+static bool has_stamp(struct kvf *k, void *least)
+{
+	(void)k;
+	return stamp_with_floor(GROUPS, 0) >= *(uint64_t *)least;
+}
+
+static bool runs_at_half_speed(struct kvf *k, void *ctx)
+{
+	uint64_t first = stamp_with_floor(GROUPS, 0);
+
+	(void)k, (void)ctx;
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	return stamp_with_floor(GROUPS, 0) - first < 600 * NS_PER_MS;
+}
+
+static void no_floor_pushes_a_store_that_is_ahead(void)
+{
+	struct env *env = loop_env(f.loop);
+	uint64_t stamp = env_wall_ns(env) + 100 * NS_PER_S;
+
+	claim(1);
+	claim(2);
+	CHECK_OK(mkdir(ahead, 0700));
+	CHECK_TRUE(kvf_wait(&f, has_stamp, &stamp));
+	CHECK_OK(rmdir(ahead));
+	CHECK_TRUE(kvf_wait(&f, runs_at_half_speed, NULL));
+	stamp = stamp_with_floor(1, 0) + NS_PER_S;
+	CHECK_TRUE(stamp_with_floor(1, stamp) > stamp);
+	for (uint32_t step = 0; step < 30; step++)
+		stamp = stamp_with_floor(1 + step % GROUPS, stamp + 2 * NS_PER_S);
+	CHECK_TRUE(stamp < env_wall_ns(env) + 111 * NS_PER_S);
 	for (uint32_t group = 1; group <= GROUPS; group++)
 		CHECK_OK(x->release(x, &claims[group]));
 }
@@ -361,6 +414,7 @@ static void story(struct kvf *k)
 	a_keeper_from_before_the_release_counts();
 	a_writer_waits_through_a_change_of_leaders();
 	no_floor_takes_a_clock_far_ahead();
+	no_floor_pushes_a_store_that_is_ahead();
 	a_frozen_holder_asks_before_it_trusts_a_claim();
 	an_eviction_ends_the_wait();
 	kv_client_close(holder);
@@ -370,6 +424,8 @@ static void story(struct kvf *k)
 
 static void others_wait_for_a_claim(void)
 {
+	CHECK_TRUE(mkdtemp(ahead) && rmdir(ahead) == 0);
+	CHECK_OK(setenv("AHEAD_DIR", ahead, 1));
 	kvf_open(&f, 3, NULL);
 	kvf_run(&f, story);
 	kvf_close(&f);

@@ -69,6 +69,17 @@ test_a_node_starts_with_a_wrong_clock_beside_only_one_other() {
 	ahead_by 0
 	serve_with_clock 1
 }
+test_two_of_five_nodes_start_with_wrong_clocks() {
+	endpoints
+	for id in 4 5; do join $id; done
+	for id in 2 3; do soon grep -F "$(at 5)" "$T/data/n$id/roster"; done
+	for id in 1 2 3 4 5; do node_kill $id; done
+	for id in 2 3; do set_clock $id $YEAR && serve_with_clock $id; done
+	ahead_by 0
+	set_clock 2 0
+	serve_with_clock 1
+	for id in 4 5; do soon px nodes forget $id; done
+}
 test_a_majority_moves_the_time() {
 	endpoints
 	set_clock 2 $YEAR

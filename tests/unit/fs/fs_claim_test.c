@@ -329,6 +329,29 @@ static int watch_canceled(void *ctx, struct slice key, uint64_t version, uint64_
 	return ERR_CANCELED;
 }
 
+static uint64_t mtime_now(void)
+{
+	struct fs_attr a;
+
+	CHECK_OK(fs_setattr(c->fs, dir, FS_SET_MTIME_NOW, &(struct fs_attr){0}, &a));
+	return (uint64_t)a.mtime_ns;
+}
+
+CLAIM_CASE(times_follow_an_outage_but_no_jump_of_the_clock)
+{
+	uint64_t before = mtime_now(), hour = 3600 * NS_PER_S;
+
+	fsx_claiming.hold_batches = true;
+	pass(8 * NS_PER_S);
+	CHECK_TRUE(mtime_now() >= before + 8 * NS_PER_S);
+	m->x->now_ns += hour;
+	CHECK_TRUE(mtime_now() < before + 11 * NS_PER_S);
+	CHECK_TRUE(half_clock_read(&c->fs->store_clock, m->x->now_ns) < before + 11 * NS_PER_S);
+	fsx_claiming.hold_batches = false;
+	CHECK_OK(fs_drain(c->fs));
+	CHECK_TRUE(mtime_now() > before + hour); /* the store has confirmed that hour */
+}
+
 CLAIM_CASE(a_canceled_watch_ends_with_its_time)
 {
 	uint64_t version;
@@ -532,6 +555,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_delegation_outlives_the_claim),
 	CHECK_TEST(claims_that_do_not_pay_are_rare),
 	CHECK_TEST(real_time_catches_up_with_a_clock_that_was_ahead),
+	CHECK_TEST(times_follow_an_outage_but_no_jump_of_the_clock),
 	CHECK_TEST(a_canceled_watch_ends_with_its_time),
 	CHECK_TEST(a_signal_does_not_repeat_a_synced_append),
 	CHECK_TEST(a_session_that_ends_with_nothing_queued_is_harmless),

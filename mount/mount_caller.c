@@ -1,16 +1,21 @@
-/* Who writes, and what that does to set-id bits.
+/* Who calls, which signals it has, and what its writes do to set-id bits.
  *
  * For buffered writes the kernel takes the bits off by itself, by the mode that it last saw, and never
  * set-group-id without group execution; for direct ones and for O_TRUNC it leaves it to us. So every
  * write of somebody who may not keep them asks for it, and the transaction looks at the true mode.
  */
+#include <fcntl.h>
+#include <linux/capability.h>
 #include <linux/fuse.h>
+#include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "mount/pages/mount_pages.h"
 
 #define GROUPS_LOOKED_AT 256
+#define STATUS_MAX	 4096u /* of /proc/PID/status, as far as it is read */
 
 bool mount__proc_is_ours(void)
 {
@@ -95,4 +100,134 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 	c->writer = (struct fs_writer){.in_group = in_group, .ctx = c, .uid = who->uid, .gid = who->gid};
 	c->writer.groups_unknown = mount__caller_pid(req) == 0;
 	return &c->writer;
+}
+
+/* ---- the caller's status in /proc ---- */
+
+/* The status of the calling thread: what its request's header does not tell. Empty when it is gone,
+ * or outside the mount's pid namespace. */
+static char *thread_status(pid_t thread, char text[STATUS_MAX])
+{
+	char path[64];
+	ssize_t n = 0;
+	int fd;
+
+	snprintf(path, sizeof(path), "/proc/%ld/status", (long)thread);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd >= 0) {
+		n = read(fd, text, STATUS_MAX - 1);
+		close(fd);
+	}
+	text[n > 0 ? n : 0] = '\0';
+	return text;
+}
+
+static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
+{
+	return thread_status(mount__caller_pid(req), text);
+}
+
+static char *request_status(const struct mount_request *r, char text[STATUS_MAX])
+{
+	const struct fuse_in_header *h = r->buf.mem;
+
+	return thread_status(r->mount->own_proc ? (pid_t)h->pid : 0, text);
+}
+
+/* Without a status, root is taken to have all. */
+static bool has_capability(fuse_req_t req, const char *status, unsigned cap)
+{
+	const char *line = strstr(status, "\nCapEff:");
+
+	if (!*status)
+		return fuse_req_ctx(req)->uid == 0;
+	return line && strtoull(line + 8, NULL, 16) >> cap & 1;
+}
+
+static uint64_t signal_set(const char *status, const char *field)
+{
+	const char *line = strstr(status, field);
+
+	return line ? strtoull(line + strlen(field), NULL, 16) : 0;
+}
+
+/* The kernel turns a fatal signal into SIGKILL for each thread. A thread that has taken it
+ * closes its files after it has given up its memory. */
+static bool survives(const char *status)
+{
+	return strstr(status, "\nSigPnd:") && strstr(status, "\nVmSize:") &&
+	       !(signal_set(status, "\nSigPnd:") >> (SIGKILL - 1) & 1);
+}
+
+bool mount__caller_survives(fuse_req_t req)
+{
+	char status[STATUS_MAX];
+
+	return survives(caller_status(req, status));
+}
+
+bool mount__caller_is_killed(const struct mount_request *r)
+{
+	char status[STATUS_MAX];
+
+	return strstr(request_status(r, status), "\nSigPnd:") && !survives(status);
+}
+
+bool mount__caller_goes_on(const struct mount_request *r)
+{
+	static const int enders[] = {SIGHUP, SIGINT, SIGQUIT, SIGABRT, SIGTERM, SIGTSTP};
+	char text[STATUS_MAX];
+	const char *status = request_status(r, text);
+	uint64_t pending = signal_set(status, "\nSigPnd:") | signal_set(status, "\nShdPnd:");
+
+	for (size_t i = 0; i < sizeof(enders) / sizeof(enders[0]); i++)
+		if (pending >> (enders[i] - 1) & 1)
+			return false;
+	return survives(status);
+}
+
+bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME])
+{
+	char status[STATUS_MAX];
+
+	return sscanf(request_status(r, status), "Name: %15[^\n]", name) == 1;
+}
+
+static bool status_has_group(fuse_req_t req, const char *status, uint32_t gid)
+{
+	const char *at = strstr(status, "\nGroups:");
+	char *end;
+
+	if (fuse_req_ctx(req)->gid == gid)
+		return true;
+	for (at = at ? at + 8 : NULL; at; at = end) {
+		unsigned long g = strtoul(at, &end, 10);
+
+		if (end == at)
+			return false;
+		if (g == gid)
+			return true;
+		if (*end == '\n')
+			return false;
+	}
+	return false;
+}
+
+/* May the caller keep set-group-id of that group? The kernel's judgement comes second, because it
+ * goes by the group that the kernel saw last. */
+bool mount__caller_keeps_setgid(void *ctx, uint32_t gid)
+{
+	fuse_req_t req = ctx;
+	char status[STATUS_MAX];
+
+	if (!*caller_status(req, status) && mount__request()->mount->setxattr_ext)
+		return !mount__request()->kills_setgid;
+	return status_has_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
+}
+
+bool mount__caller_is_admin(fuse_req_t req)
+{
+	char status[STATUS_MAX];
+
+	return has_capability(req, caller_status(req, status), CAP_SYS_ADMIN);
 }

@@ -252,12 +252,6 @@ void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const cha
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size);
 void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size);
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
-bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed nor exiting */
-/* These are false for a caller that /proc does not show. */
-#define MOUNT_CALLER_NAME 16
-bool mount__caller_is_killed(const struct mount_request *r);
-bool mount__caller_goes_on(const struct mount_request *r); /* no signal asks it to end or stop */
-bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME]);
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
@@ -392,6 +386,14 @@ void mount__inodes_describe(const struct mount *mt, char *out, size_t size);
 /* ---- mount_caller.c ---- */
 bool mount__proc_is_ours(void);	     /* /proc shows the pid namespace of this process */
 pid_t mount__caller_pid(fuse_req_t req); /* its thread in /proc; 0: it has none there */
+bool mount__caller_is_admin(fuse_req_t req);
+bool mount__caller_keeps_setgid(void *ctx, uint32_t gid); /* @ctx: the request of a SETXATTR */
+bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed nor exiting */
+/* These are false for a caller that /proc does not show. */
+#define MOUNT_CALLER_NAME 16
+bool mount__caller_is_killed(const struct mount_request *r);
+bool mount__caller_goes_on(const struct mount_request *r); /* no signal asks it to end or stop */
+bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME]);
 /* Whether the caller of a write may leave set-id bits as they are; and who it is, if not. */
 struct mount_caller {
 	fuse_req_t req;

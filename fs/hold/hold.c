@@ -140,6 +140,17 @@ void fs__orphan_later(struct fs *fs, fs_ino ino)
 			break;
 }
 
+/* The controller of quotas sees only batches. Under claims, a batch would wait for the whole queue. */
+void hold__deleted(struct fs *fs, fs_ino ino, uint64_t size)
+{
+	struct hold_list one = {.v = &ino, .count = 1};
+	bool at_once = size >= HOLD_AT_ONCE_SIZE && volume_of(ino) && !fs->view && !fs->claims &&
+		       !fs->closing && hold__may_be_kept(fs, ino);
+
+	if (!at_once || hold__enqueue(fs, &one, fs->holds->session) != 0)
+		fs__orphan_later(fs, ino);
+}
+
 bool fs__orphan_is_open(struct fs *fs, fs_ino ino)
 {
 	struct fs_node *n = fs__node_find(fs, ino);

@@ -4,6 +4,7 @@
 #define PAXFS_FS_HOLD_H
 
 #include "base/volume_id.h"
+#include "base/volume_id.h"
 #include "fs/fs_internal.h"
 
 #define HOLD_GATHER_NS	  (100 * NS_PER_MS) /* orphans are collected so long */
@@ -22,6 +23,7 @@
 #define HOLD_GONE	  4096u		  /* direct-mapped */
 #define HOLD_FOUND_NS	  (1 * NS_PER_S)  /* a lookup keeps its inode for so long */
 #define HOLD_FOUND_MAX	  16384u	  /* or until so many other inodes were found */
+#define HOLD_AT_ONCE_SIZE (1u << 20)	  /* such a file in a volume skips the list */
 #define HOLD_LEAVE_TRIES  100u
 #define HOLD_VERSION_ANY  UINT64_MAX /* of Q: not known */
 
@@ -96,6 +98,8 @@ void hold__gone(struct fs *fs, fs_ino ino);
 bool hold__is_gone(const struct fs *fs, fs_ino ino);
 bool hold__is_kept(const struct fs_node *n);
 bool hold__may_be_kept(const struct fs *fs, fs_ino ino);
+/* This mount has just made @ino an orphan, and has it not open. May block. */
+void hold__deleted(struct fs *fs, fs_ino ino, uint64_t size);
 int hold__join(struct fs *fs); /* ERR_SESSION: there is another one by now */
 
 /* ---- hold_queue.c ---- */

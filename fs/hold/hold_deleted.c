@@ -18,7 +18,10 @@ struct queued {
 	uint64_t data_id;
 	uint64_t pass;	 /* the last that found it in a batch, and without a hold */
 	uint64_t due_ns; /* when to weigh it */
-	struct volume_size size;
+	struct volume_size size; /* at the places of its numbers */
+	/* The other stripes with data, ascending, and the bytes of all up to each. */
+	struct hold_list stripes, sums;
+	uint64_t last_stripe; /* that was weighed */
 	bool weighed;
 	UT_hash_handle hh;
 };
@@ -26,7 +29,7 @@ struct queued {
 struct tally {
 	struct fs *fs;
 	struct queued *orphans;
-	uint64_t pass, begun_ns, listed;
+	uint64_t pass, begun_ns, end_ns, listed;
 	struct volume_size sums[VOLUME_IDS];
 	const uint8_t *full;
 	bool asked[GROUPS_MAX], claimed[FS_PLACE_COUNT]; /* in this pass */
@@ -100,29 +103,92 @@ static int may_read(struct tally *t, const struct queued *q, uint16_t place)
 	return !err && t->claimed[place] ? ERR_WOULD_BLOCK : err;
 }
 
+static int weigh_stripe(struct tally *t, const struct queued *q, uint64_t stripe,
+			struct volume_size *sum)
+{
+	int err = may_read(t, q, fs__stripe_place(q->data_id, stripe));
+	struct fs_key from, to;
+
+	fs__range_blocks(&from, &to, q->data_id, stripe * FS_BLOCKS_PER_STRIPE, UINT64_MAX);
+	return err ? err : fs__weigh_range(t->fs, fs__key_slice(&from), fs__key_slice(&to), sum);
+}
+
+static uint64_t far_bytes(const struct queued *q)
+{
+	return q->sums.count > 0 ? q->sums.v[q->sums.count - 1] : 0;
+}
+
+/* A reaper begins at the tail, so a binary search finds how far it has come. */
+static int forget_reaped(struct tally *t, struct queued *q)
+{
+	uint32_t kept = 0, at = q->stripes.count - 1;
+
+	for (; kept < q->stripes.count; at = (kept + q->stripes.count) / 2) {
+		struct volume_size size = {0};
+		int err = weigh_stripe(t, q, q->stripes.v[at], &size);
+
+		if (err)
+			return err;
+		if (size.bytes > 0)
+			kept = at + 1;
+		else
+			q->stripes.count = q->sums.count = at;
+	}
+	return 0;
+}
+
+/* Weighs each stripe once. ERR_WOULD_BLOCK also when the pass is over: the next one goes on. */
+static int weigh_far_stripes(struct tally *t, struct queued *q)
+{
+	struct fs_stripe_set far = {0};
+	int err = fs__stripes_get(t->fs, q->data_id, &far);
+
+	for (uint32_t i = 0; !err && i < far.count; i++) {
+		struct volume_size size = {0};
+
+		if (far.stripes[i] <= q->last_stripe)
+			continue;
+		err = weigh_stripe(t, q, far.stripes[i], &size);
+		if (err)
+			break;
+		q->last_stripe = far.stripes[i];
+		if (size.bytes > 0) {
+			hold__add(&q->stripes, q->last_stripe);
+			hold__add(&q->sums, far_bytes(q) + size.bytes);
+		}
+		if (env_mono_ns(t->fs->b.env) >= t->end_ns)
+			err = ERR_WOULD_BLOCK;
+	}
+	fs__stripes_release(&far);
+	return err;
+}
+
 /* A reaper deletes the inode before the data, and the batch last. So an orphan is weighed again and
  * again, in a tenth of the time. */
 static void weigh(struct tally *t, struct queued *q)
 {
 	uint64_t data_id = 0, begun_ns = env_mono_ns(t->fs->b.env), again_ns;
-	struct fs_stripe_set far = {0};
 	struct volume_size size = {0};
 	int err = may_read(t, q, fs__place(q->ino));
 
 	if (!err)
 		err = fs__weigh_inode(t->fs, q->ino, &size, &data_id);
-	q->data_id = data_id ? data_id : q->data_id;
+	if (!err && size.inodes == 0 && !q->data_id) /* too late to ask the inode */
+		data_id = q->ino;
+	if (data_id && data_id != q->data_id) {
+		q->data_id = data_id;
+		q->last_stripe = q->stripes.count = q->sums.count = 0;
+	}
 	if (!err && q->data_id)
-		err = fs__stripes_get(t->fs, q->data_id, &far);
-	for (uint32_t i = 0; !err && i < far.count; i++)
-		err = may_read(t, q, fs__stripe_place(q->data_id, far.stripes[i]));
-	fs__stripes_release(&far);
-	if (!err && q->data_id)
-		err = fs__weigh_data(t->fs, q->data_id, &size);
-	if (!err)
+		err = weigh_stripe(t, q, 0, &size);
+	if (!err) {
 		q->size = size;
-	q->weighed |= !err;
+		err = forget_reaped(t, q);
+	}
 	again_ns = AGAIN_NS + 10 * (env_mono_ns(t->fs->b.env) - begun_ns) * t->listed;
+	if (!err && q->data_id)
+		err = weigh_far_stripes(t, q);
+	q->weighed |= !err;
 	if (err != ERR_WOULD_BLOCK)
 		q->due_ns = begun_ns + (err ? FAILED_NS : u64_min(again_ns, AGAIN_NS_MAX));
 }
@@ -130,9 +196,9 @@ static void weigh(struct tally *t, struct queued *q)
 /* Forgets the orphans that this pass has not found. */
 static void add_up(struct tally *t)
 {
-	uint64_t end_ns = env_mono_ns(t->fs->b.env) + PASS_NS;
 	struct queued *q, *next;
 
+	t->end_ns = env_mono_ns(t->fs->b.env) + PASS_NS;
 	memset(t->sums, 0, sizeof(t->sums));
 	memset(t->asked, 0, sizeof(t->asked));
 	memset(t->claimed, 0, sizeof(t->claimed));
@@ -142,13 +208,15 @@ static void add_up(struct tally *t)
 
 		if (q->pass != t->pass) {
 			HASH_DEL(t->orphans, q); /* NOLINT(*Malloc): the head moves on */
+			hold__release(&q->stripes);
+			hold__release(&q->sums);
 			mem_free(q);
 			continue;
 		}
-		if (q->due_ns <= t->begun_ns && env_mono_ns(t->fs->b.env) < end_ns &&
+		if (q->due_ns <= t->begun_ns && env_mono_ns(t->fs->b.env) < t->end_ns &&
 		    !fiber_interrupted())
 			weigh(t, q);
-		sum->bytes += q->size.bytes;
+		sum->bytes += q->size.bytes + far_bytes(q);
 		sum->inodes += q->size.inodes;
 	}
 }

@@ -1,5 +1,6 @@
 /* The queue: what others have removed, and who of them holds it. Every mount reads it. */
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "fs/hold/hold.h"
 
 /* ---- scanning the root's records ---- */
@@ -122,11 +123,13 @@ static void add_batch(struct fs_op *op, const struct hold_list *inos, uint64_t n
 	buf_release(&value);
 }
 
-/* Nobody here has them open: if there is nothing else to look at, the cursor goes with the batch. */
+/* Callers put all of them into `gone`, or none. If they have, and there is nothing else to look at, the
+ * cursor goes with the batch. */
 static bool add_enqueue(struct fs_op *op, const struct hold_list *inos, uint64_t head, uint64_t owner)
 {
 	struct fs_holds *h = op->fs->holds;
-	bool pass = h->session && !h->lost && h->cursor == head;
+	bool pass = h->session && !h->lost && h->cursor == head &&
+		    hold__is_gone(op->fs, inos->v[inos->count - 1]);
 	struct fs_key k;
 
 	fs__op_reset(op);
@@ -155,7 +158,7 @@ int hold__enqueue(struct fs *fs, const struct hold_list *inos, uint64_t owner)
 	bool pass;
 	int err;
 
-	CHECK(inos->count <= HOLD_BATCH_MAX);
+	CHECK(inos->count > 0 && inos->count <= HOLD_BATCH_MAX);
 	fs__op_begin(&op, fs);
 	op.session = owner == self ? self : 0; /* nobody would finish what a session that is over owns */
 	for (;;) {
@@ -273,6 +276,7 @@ int hold__hand_over(struct fs *fs, uint64_t to)
 struct reading {
 	uint64_t last; /* batch */
 	bool more, owner;
+	uint64_t delayed, delay_ns; /* the last batch that had to wait, and how long it has to now */
 };
 
 /* An open counts before it reads the inode: what is not in use now finds an orphan, or `gone`. */
@@ -290,6 +294,19 @@ static void ask_for(struct fs *fs, fs_ino ino)
 	n->held = true;
 }
 
+/* The lookup before an unlink must cause no H, or the file would count for its quota again. */
+static uint64_t delay_ns(struct fs *fs, const struct batch_item *b)
+{
+	uint64_t now = env_mono_ns(fs->b.env);
+	const struct fs_node *n = NULL;
+
+	if (b->owner == fs->holds->session && b->inos.count == 1 && volume_of(b->inos.v[0]))
+		n = fs__node_find(fs, b->inos.v[0]);
+	if (!n || n->opens > 0 || !n->found_until_ns)
+		return 0;
+	return u64_max(n->found_until_ns, now) - now + 2 * HOLD_GATHER_NS;
+}
+
 static void read_batches(struct fs *fs, const struct txn_read_result *res, struct reading *r)
 {
 	struct batch_item b;
@@ -300,6 +317,13 @@ static void read_batches(struct fs *fs, const struct txn_read_result *res, struc
 			if (res->items[i].key.len == FS_KEY_HEAD + 8u)
 				r->last = be64_get(res->items[i].key.p + FS_KEY_HEAD);
 			continue;
+		}
+		r->delay_ns = b.number > r->delayed ? delay_ns(fs, &b) : 0;
+		if (r->delay_ns) {
+			r->delayed = b.number;
+			r->more = true;
+			hold__release(&b.inos);
+			return;
 		}
 		r->last = b.number;
 		for (uint32_t k = 0; k < b.inos.count; k++)
@@ -408,14 +432,14 @@ static int write_holds(struct fs *fs, uint64_t cursor)
 	return err;
 }
 
-static int read_queue(struct fs *fs)
+static int read_queue(struct fs *fs, struct fs_task *t)
 {
 	struct fs_holds *h = fs->holds;
-	struct reading r;
+	struct reading r = {0};
 	int err;
 
 	do {
-		memset(&r, 0, sizeof(r));
+		r = (struct reading){.delayed = r.delayed};
 		err = hold__turn_take(fs);
 		if (err)
 			return err;
@@ -427,7 +451,7 @@ static int read_queue(struct fs *fs)
 			err = hold__adopt(fs, 0);
 		if (!TAILQ_EMPTY(&h->batches))
 			hold__kick_batches(fs);
-	} while (!err && r.more);
+	} while (!err && r.more && (!r.delay_ns || fs__task_sleep(t, r.delay_ns) || !t->stop));
 	if (err)
 		h->version = HOLD_VERSION_ANY;
 	return err;
@@ -510,7 +534,7 @@ void hold__keeper(struct fs *fs, struct fs_task *t)
 			err = 0;
 		}
 		if (!err)
-			err = read_queue(fs);
+			err = read_queue(fs, t);
 		if (!err && changes != h->queue.changes) {
 			uint64_t seen = h->queue.changes;
 

@@ -295,11 +295,20 @@ static int settle_elsewhere(struct fs *fs, const struct hold_list *inos)
 	return err;
 }
 
+static bool any_in_volume(const struct hold_list *inos)
+{
+	for (uint32_t i = 0; i < inos->count; i++)
+		if (volume_of(inos->v[i]))
+			return true;
+	return false;
+}
+
+/* In a volume even a lone mount makes a batch, because quotas leave out only those. */
 int hold__settle(struct fs *fs, const struct hold_list *inos)
 {
 	struct fs_holds *h = fs->holds;
-	bool alone;
-	int err = settle_alone(fs, inos, &alone);
+	bool alone = false, shows = h->session && !h->lost && !fs->closing && any_in_volume(inos);
+	int err = shows ? 0 : settle_alone(fs, inos, &alone);
 
 	if (err || alone)
 		return err;

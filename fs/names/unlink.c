@@ -1,4 +1,5 @@
 /* Taking names away: unlink, rmdir, and what becomes of an inode that loses its last name. */
+#include "fs/hold/hold.h"
 #include "fs/quota.h"
 #include "fs/rights/rights.h"
 
@@ -44,7 +45,7 @@ void fs__victim_end(struct fs *fs, struct fs_victim *v, int err)
 			fs->stats.orphans_held++;
 		} else {
 			fs__grace_earn(fs, v->ino, &v->rec);
-			fs__orphan_later(fs, v->ino);
+			hold__deleted(fs, v->ino, v->rec.size);
 		}
 	}
 	fs__node_unlock(n);

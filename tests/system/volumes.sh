@@ -268,6 +268,41 @@ test_grace_for_small_files_is_bounded() {
 	rm "$V"/*
 }
 
+mount_to_freeze() { # mount_to_freeze: on $T/$NAME; sets DELETER
+	mkdir "$T/$NAME"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$T/$NAME" -f -o session_timeout=300 &
+	DELETER=$!
+	trap 'kill -CONT $DELETER; umount -l "$T/$NAME"' EXIT
+	until_true 30 mountpoint -q "$T/$NAME"
+}
+stripes() { perl -e 'open F, ">", shift; sysseek F, $_ << 26, 0 and syswrite F, "x" x 1000 for 0 .. shift' "$@"; }
+test_a_mount_falls_silent_after_a_delete() {
+	begin
+	mount_to_freeze
+	stripes "$V/f" 3
+	soon figure "$NAME" '.used_bytes > 4000'
+	perl -e 'unlink shift and kill STOP => shift' "$T/$NAME/$NAME/f" $DELETER
+	soon is_exact "$NAME"
+	kill -CONT $DELETER
+	equals_a_walk "$NAME"
+}
+test_a_lone_mount_stops_while_it_reaps() {
+	begin
+	unmount_quietly "$MNT2"
+	px umount "$MNT"
+	mount_to_freeze
+	head -c 1M /dev/zero >"$T/$NAME/$NAME/f"
+	stripes "$T/$NAME/$NAME/large" 1500
+	soon figure "$NAME" '.used_bytes > 2548576'
+	perl -e 'open F, $ARGV[0]; unlink shift' "$T/$NAME/$NAME/large"
+	until_true 30 figure "$NAME" '.used_inodes == 2'
+	kill -STOP $DELETER
+	faulty_mount
+	soon is_exact "$NAME"
+	kill -CONT $DELETER
+	equals_a_walk "$NAME"
+}
+
 test_deleted_files_count_only_while_open() {
 	local silent
 	begin --quota 3M

@@ -251,13 +251,10 @@ test_each_machine_reboots() {
 	until_true 30 has_files n2 /mnt
 	has_files n2
 }
-# The mount unit gives up after 3 s, long before the link is back.
-test_a_shutdown_waits_for_the_queue() {
+shuts_down_in_an_outage() { # shuts_down_in_an_outage OPTION: of systemd-run, for the writer in /queue
 	local link=(nsenter --net="$T/net" ip link set vb-web)
-	on web 'mkdir /queue /srv/queue; echo "10.0.0.1 /queue paxfs _netdev,noauto,cache=fsync,session_timeout=60" >>/etc/fstab
-		systemctl daemon-reload; systemctl start queue.mount; mkdir /run/systemd/system/queue.mount.d
-		printf "[Mount]\nTimeoutSec=3\n" >/run/systemd/system/queue.mount.d/short.conf; systemctl daemon-reload
-		systemd-run -p After=queue.mount sh -c "while echo \$\$((n += 1)); do echo \$\$n >>/written; done >/queue/queue/f"'
+	on web "rm -f /written; mkdir -p /queue/queue; systemd-run -p $1" \
+		'sh -c "while echo \$\$((n += 1)); do echo \$\$n >>/written; done >/queue/queue/f"'
 	until_true 30 grep -qx 500 "$T/web/fs/written"
 	on web 'systemctl stop paxfs-mount@*'
 	"${link[@]}" nomaster
@@ -266,6 +263,19 @@ test_a_shutdown_waits_for_the_queue() {
 	power_on web
 	on n2 cat /srv/queue/f | cmp -n "$(stat -c %s "$T/web/fs/written")" - "$T/web/fs/written"
 	booted web
+}
+# The mount unit and the login give up after 3 s, long before the link is back.
+test_a_shutdown_waits_for_the_queue() {
+	on web 'mkdir /queue; echo "10.0.0.1 /queue paxfs _netdev,noauto,cache=fsync,session_timeout=60" >>/etc/fstab
+		systemctl daemon-reload; systemctl start queue.mount; mkdir /run/systemd/system/queue.mount.d
+		printf "[Mount]\nTimeoutSec=3\n" >/run/systemd/system/queue.mount.d/short.conf; systemctl daemon-reload'
+	shuts_down_in_an_outage After=queue.mount
+}
+test_a_shutdown_waits_for_a_mount_by_hand() {
+	on web 'mkdir -p /queue; sed -i /queue/d /etc/fstab; systemctl daemon-reload; systemctl start network-online.target
+		systemd-run --scope --slice user -p TimeoutStopSec=3 -p After=systemd-user-sessions.service \
+			paxfs mount -o cache=fsync,session_timeout=60 10.0.0.1 /queue'
+	shuts_down_in_an_outage After=systemd-user-sessions.service
 }
 test_a_client_boots_before_the_store() {
 	for m in web n2 n3 n1; do power_off $m; done

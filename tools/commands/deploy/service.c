@@ -16,9 +16,8 @@
 
 #define FILE_MAX 65536u
 
-static bool systemctl(const char *option, const char *verb, const char *unit)
+static bool succeeds(const char *const *argv)
 {
-	const char *argv[] = {"systemctl", option, verb, unit, NULL};
 	posix_spawn_file_actions_t actions;
 	int status = -1;
 	pid_t pid;
@@ -33,12 +32,24 @@ static bool systemctl(const char *option, const char *verb, const char *unit)
 
 bool service_ctl(const char *verb, const char *unit)
 {
-	return systemctl("--quiet", verb, unit);
+	return succeeds((const char *[]){"systemctl", "--quiet", verb, unit, NULL});
 }
 
-void service_start_soon(const char *unit)
+bool service_start_soon(const char *unit)
 {
-	(void)systemctl("--no-block", "start", unit);
+	return succeeds((const char *[]){"systemctl", "--no-block", "start", unit, NULL});
+}
+
+bool service_ask_for_scope(void)
+{
+	static const char call[] =
+		"exec busctl call org.freedesktop.systemd1 /org/freedesktop/systemd1 "
+		"org.freedesktop.systemd1.Manager StartTransientUnit 'ssa(sv)a(sa(sv))' "
+		"paxfs-mount-$PPID.scope fail 6 PIDs au 1 $PPID After as 1 remote-fs-pre.target "
+		"Before as 1 remote-fs.target SendSIGKILL b no TimeoutStopUSec t 3000000 "
+		"CollectMode s inactive-or-failed 0";
+
+	return succeeds((const char *[]){"/bin/sh", "-c", call, NULL});
 }
 
 int service_check(const char *unit)

@@ -24,6 +24,7 @@
 #include "tools/commands/deploy/service.h"
 
 #define INSTANCE_MAX 230u /* leaves space for the rest of a unit's or file's name */
+#define SCOPE_WAIT_MS 2000u
 #define RESTART_S    1u
 #define REFUSED_S    10u
 
@@ -161,22 +162,48 @@ void persist_clear(const char *path)
 
 /* ---- lines of fstab ---- */
 
-static bool in_mount_unit(void)
+static bool cgroup_has(const char *text)
 {
-	static const char end[] = ".mount\n";
 	struct buf groups = BUF_INIT;
-	bool found = getenv("INVOCATION_ID") &&
-		     cli_read_file("/proc/self/cgroup", 65536, &groups) == 0 && groups.len > 0 &&
-		     memmem(groups.data, groups.len, end, strlen(end));
+	bool found = cli_read_file("/proc/self/cgroup", 65536, &groups) == 0 && groups.len > 0 &&
+		     memmem(groups.data, groups.len, text, strlen(text));
 
 	buf_release(&groups);
 	return found;
 }
 
+static bool in_mount_unit(void)
+{
+	return getenv("INVOCATION_ID") && cgroup_has(".mount\n");
+}
+
+static bool is_same_file(const char *a, const char *b)
+{
+	struct stat x, y;
+
+	return stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+}
+
+/* systemd must know this process by its id, and paxfs-flush.service must reach its socket. */
+static bool in_login_of_root(void)
+{
+	return geteuid() == 0 && cgroup_has("/user.slice/") && cgroup_has(".scope\n") &&
+	       is_same_file("/proc/1/exe", "/lib/systemd/systemd") &&
+	       is_same_file("/proc/1/ns/pid", "/proc/self/ns/pid") &&
+	       is_same_file("/proc/1/ns/net", "/proc/self/ns/net");
+}
+
 void persist_guard_queue(void)
 {
-	if (in_mount_unit())
-		service_start_soon("paxfs-flush.service");
+	bool by_hand = in_login_of_root();
+
+	if ((!by_hand && !in_mount_unit()) || !service_start_soon("paxfs-flush.service"))
+		return;
+	if (!by_hand || !service_ask_for_scope())
+		return;
+	/* systemd answers before it moves the process. A child forked earlier would stay behind. */
+	for (unsigned ms = 0; ms < SCOPE_WAIT_MS && !cgroup_has("/paxfs-mount-"); ms++)
+		usleep(1000);
 }
 
 /* The directory below the mount. -1 for autofs, which a descriptor would keep from expiring. */

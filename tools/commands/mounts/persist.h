@@ -15,7 +15,7 @@ void persist_clear(const char *path);
 /* systemd does not watch the process of a mount unit. In such a unit this process stays behind to
  * do that, closes @report, and returns only in children. True: the caller replaces a dead mount. */
 bool persist_supervise(const char *path, int report);
-/* In such a unit: makes a shutdown wait for the queue of this mount. */
+/* In such a unit, or for root in a login: makes a shutdown wait for the queue of this mount. */
 void persist_guard_queue(void);
 
 #endif

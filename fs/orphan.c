@@ -226,9 +226,10 @@ static int reap_inode(struct fs *fs, fs_ino ino)
 	}
 	fs__op_end(&op);
 	/* By itself, since another try will not see any more which data it had. Also when there was
-	 * no answer: then the deletion may have been done. In a volume, the batch waits for the data. */
-	if (err <= 0 && present && rec.nlink == 0 && rec.type == FS_T_FILE &&
-	    rec.data_id != ino && (err || !volume_of(ino) || reap_data(fs, rec.data_id) != 0))
+	 * no answer: then the deletion may have been done. In a volume, the batch waits for the
+	 * data. */
+	if (err <= 0 && present && rec.nlink == 0 && rec.type == FS_T_FILE && rec.data_id != ino &&
+	    (err || !volume_of(ino) || reap_data(fs, rec.data_id) != 0))
 		fs__reap_later(fs, rec.data_id, FS_REAP_DATA);
 	if (err)
 		return err > 0 ? 0 : err;

@@ -1,8 +1,9 @@
 /* Who calls, which signals it has, and what its writes do to set-id bits.
  *
- * For buffered writes the kernel takes the bits off by itself, by the mode that it last saw, and never
- * set-group-id without group execution; for direct ones and for O_TRUNC it leaves it to us. So every
- * write of somebody who may not keep them asks for it, and the transaction looks at the true mode.
+ * For buffered writes the kernel takes the bits off by itself, by the mode that it last saw, and
+ * never set-group-id without group execution; for direct ones and for O_TRUNC it leaves it to us.
+ * So every write of somebody who may not keep them asks for it, and the transaction looks at the
+ * true mode.
  */
 #include <fcntl.h>
 #include <linux/capability.h>

@@ -19,8 +19,8 @@ struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
 	return p;
 }
 
-/* A store's clock that seems far ahead runs at half speed here, so that real time catches up. A long
- * gap may be a jump of the monotonic clock, so only the next stamp makes up for it. */
+/* A store's clock that seems far ahead runs at half speed here, so that real time catches up. A
+ * long gap may be a jump of the monotonic clock, so only the next stamp makes up for it. */
 uint64_t claim__clock(struct fs_claims *c)
 {
 	uint64_t now = claim__now(c);

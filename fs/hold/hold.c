@@ -140,7 +140,8 @@ void fs__orphan_later(struct fs *fs, fs_ino ino)
 			break;
 }
 
-/* The controller of quotas sees only batches. Under claims, a batch would wait for the whole queue. */
+/* The controller of quotas sees only batches. Under claims, a batch would wait for the whole queue.
+ */
 void hold__deleted(struct fs *fs, fs_ino ino, uint64_t size)
 {
 	struct hold_list one = {.v = &ino, .count = 1};

@@ -123,8 +123,8 @@ static void add_batch(struct fs_op *op, const struct hold_list *inos, uint64_t n
 	buf_release(&value);
 }
 
-/* Callers put all of them into `gone`, or none. If they have, and there is nothing else to look at, the
- * cursor goes with the batch. */
+/* Callers put all of them into `gone`, or none. If they have, and there is nothing else to look at,
+ * the cursor goes with the batch. */
 static bool add_enqueue(struct fs_op *op, const struct hold_list *inos, uint64_t head, uint64_t owner)
 {
 	struct fs_holds *h = op->fs->holds;
@@ -276,7 +276,8 @@ int hold__hand_over(struct fs *fs, uint64_t to)
 struct reading {
 	uint64_t last; /* batch */
 	bool more, owner;
-	uint64_t delayed, delay_ns; /* the last batch that had to wait, and how long it has to now */
+	uint64_t delayed,
+		delay_ns; /* the last batch that had to wait, and how long it has to now */
 };
 
 /* An open counts before it reads the inode: what is not in use now finds an orphan, or `gone`. */

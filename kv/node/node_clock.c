@@ -149,7 +149,8 @@ static uint64_t trusted_ns(const struct node_clock *c, const struct kv_time *t)
 {
 	uint64_t agreed = agreed_ns(c, t), counted = t->mono_ns + (uint64_t)c->stamped_ns;
 
-	return c->minority && c->stamped_ns && agreed > counted + KV_CLOCK_FAR_NS ? counted : agreed;
+	return c->minority && c->stamped_ns && agreed > counted + KV_CLOCK_FAR_NS ? counted
+										  : agreed;
 }
 
 static uint64_t ahead_ns(const struct node_clock *c, const struct kv_time *t)
@@ -191,8 +192,8 @@ uint64_t kv__clock_ahead_ns(struct kv_node *n)
 
 /* ---- the timer ---- */
 
-/* Mounts get their margin once, or they could push the clock on in steps. Just beyond the limit they
- * get none, because they may have taken the store there. */
+/* Mounts get their margin once, or they could push the clock on in steps. Just beyond the limit
+ * they get none, because they may have taken the store there. */
 static void grant_margin(struct node_clock *c, const struct kv_time *t)
 {
 	uint64_t max = half_clock_read(&c->floor_max, t->mono_ns);

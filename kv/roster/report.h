@@ -58,8 +58,8 @@ struct kv_shard_report { /* from the leader of its group; all figures are estima
 };
 
 /* Version 0.4 skips the account and the machine in a report above its level. So its question,
- * KV_REPORT_ACCOUNT, gets at most that level. Later programs ask with KV_REPORT_WHOLE, and ask again
- * with KV_REPORT_ACCOUNT if a node answers with that level. */
+ * KV_REPORT_ACCOUNT, gets at most that level. Later programs ask with KV_REPORT_WHOLE, and ask
+ * again with KV_REPORT_ACCOUNT if a node answers with that level. */
 #define KV_REPORT_WHOLE		"whole"
 #define KV_REPORT_ACCOUNT_LEVEL 4u
 
@@ -78,7 +78,7 @@ struct kv_report {
 	uint32_t group_count;
 	struct kv_shard_report *shards; /* of the groups that it leads, ascending; owned */
 	uint32_t shard_count;
-	struct kv_account account; /* only in answers to those two questions */
+	struct kv_account account;   /* only in answers to those two questions */
 	char machine[KV_LABEL_SIZE]; /* of --machine, or ""; only with an account */
 };
 bool kv_is_plain_name(const char *text); /* fit for a machine or a label: visible ASCII, and short */

@@ -253,6 +253,8 @@ static int join_waiters(struct kv_replica *r, const struct kv_caller *c, const s
 	wait_add_caller(r, w, c);
 	w->awaits = tsm_command_awaits(command);
 	w->uses_claims = tsm_command_uses_claims(command);
+	if (*cmd)
+		(*cmd)->uses_claims = w->uses_claims;
 	w->claims = tsm_claim_place(command);
 	return 0;
 }
@@ -444,7 +446,8 @@ static void bound_floors(struct command_list *batch, struct kv_clock clock)
 	struct command *c;
 
 	STAILQ_FOREACH(c, batch, link)
-		tsm_request_bound_floors(c->data, c->len, clock.floor_max, clock.entry_ns);
+		if (c->uses_claims)
+			tsm_request_bound_floors(c->data, c->len, clock.floor_max, clock.entry_ns);
 }
 
 static int propose(struct kv_replica *r, const struct kv_time *t)

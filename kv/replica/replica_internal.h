@@ -17,6 +17,7 @@ struct command { /* waits to be proposed */
 	struct kv_lessor_write write;
 	enum command_from from;
 	bool parts; /* of several groups */
+	bool uses_claims;
 	struct kv_caller caller; /* not of OWN */
 	uint64_t client, sequence; /* of CLIENT */
 	size_t len;

@@ -74,7 +74,8 @@ test_two_of_five_nodes_start_with_wrong_clocks() {
 	for id in 4 5; do join $id; done
 	for id in 2 3; do soon grep -F "$(at 5)" "$T/data/n$id/roster"; done
 	for id in 1 2 3 4 5; do node_kill $id; done
-	for id in 2 3; do set_clock $id $YEAR && serve_with_clock $id; done
+	for id in 2 3; do set_clock $id $YEAR; done
+	for id in 2 3; do serve_with_clock $id; done
 	ahead_by 0
 	set_clock 2 0
 	serve_with_clock 1

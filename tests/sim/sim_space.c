@@ -21,8 +21,8 @@
 #define FETCH_SEGMENTS 2u /* of the margin, that a member may use to catch up */
 #define STUCK_NS       (3 * NS_PER_S)
 #define AID_NS	       NS_PER_S
-#define AIDED_PERCENT  25u /* of a batch's seeds with small disks may need larger ones, */
-#define AIDED_LUCK     6u  /* and so many more */
+#define AIDED_PERCENT  10u /* of a batch's seeds with small disks may need larger ones, */
+#define AIDED_LUCK     3u  /* and so many more */
 
 static uint64_t added; /* to each small disk, also to later ones */
 static bool may_aid, pinned;

@@ -78,7 +78,7 @@ run --from 1 --seeds "$FIXED" --jobs "$JOBS"
 echo "stores of levels 1 to 3"
 run --generation 1 --seeds 12 --jobs "$JOBS"
 echo "attacks on leases"
-batch 10 --load leases
+batch 10 --load leases --seconds 60
 echo "all steps of claims, cells and shards, with few other features in their way"
 run --generation 7 --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
 run --generation 1 --cells --all-steps --seeds 12 --seconds 10 --jobs "$JOBS"

@@ -344,7 +344,7 @@ test_the_whole_page_was_typed() {
 
 test_automount() {
 	local fs=$T/uml/fs
-	[ -d "$ROOT/uml" ] || { note "user-mode Linux needs x86-64" && return; }
+	[ -d "$ROOT/uml" ] || { skip "user-mode Linux needs x86-64" && return; }
 	make_machine uml
 	echo 1 >"$CGROUP/cgroup.kill" # the other machines
 	# This kernel is slow, so systemd starts only what the mount needs.

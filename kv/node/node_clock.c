@@ -7,6 +7,8 @@
 #define TICK_NS	   (500 * NS_PER_MS)
 #define UNSURE_NS  (1 * NS_PER_S)  /* then the nodes that have not answered count as down */
 #define REFRESH_NS (60 * NS_PER_S) /* between questions to a peer whose clock agrees */
+_Static_assert(TICK_NS + KV_CLOCK_OFF_NS < KV_CLOCK_FAR_NS,
+	       "a tick and a tolerated offset look like no jump of the clock");
 
 /* ---- the time of the majority ---- */
 

@@ -140,13 +140,20 @@ void fs__orphan_later(struct fs *fs, fs_ino ino)
 			break;
 }
 
+static bool has_backlog(const struct fs_holds *h)
+{
+	const struct hold_batch *oldest = TAILQ_FIRST(&h->batches);
+
+	return oldest && h->queue.head >= oldest->number + HOLD_AT_ONCE_LAG;
+}
+
 /* The controller of quotas sees only batches. Under claims, a batch would wait for the whole queue.
  */
 void hold__deleted(struct fs *fs, fs_ino ino, uint64_t size)
 {
 	struct hold_list one = {.v = &ino, .count = 1};
 	bool at_once = size >= HOLD_AT_ONCE_SIZE && volume_of(ino) && !fs->view && !fs->claims &&
-		       !fs->closing && hold__may_be_kept(fs, ino);
+		       !fs->closing && hold__may_be_kept(fs, ino) && !has_backlog(fs->holds);
 
 	if (!at_once || hold__enqueue(fs, &one, fs->holds->session) != 0)
 		fs__orphan_later(fs, ino);

@@ -4,7 +4,6 @@
 #define PAXFS_FS_HOLD_H
 
 #include "base/volume_id.h"
-#include "base/volume_id.h"
 #include "fs/fs_internal.h"
 
 #define HOLD_GATHER_NS	  (100 * NS_PER_MS) /* orphans are collected so long */
@@ -24,6 +23,7 @@
 #define HOLD_FOUND_NS	  (1 * NS_PER_S)  /* a lookup keeps its inode for so long */
 #define HOLD_FOUND_MAX	  16384u	  /* or until so many other inodes were found */
 #define HOLD_AT_ONCE_SIZE (1u << 20)	  /* such a file in a volume skips the list */
+#define HOLD_AT_ONCE_LAG  1024u		  /* unless the mount is so many batches behind */
 #define HOLD_LEAVE_TRIES  100u
 #define HOLD_VERSION_ANY  UINT64_MAX /* of Q: not known */
 

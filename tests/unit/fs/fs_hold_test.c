@@ -134,6 +134,35 @@ FSC_CASE(who_does_not_remember_that_it_was_asked)
 	expect_records(m, 0, 0, 0);
 }
 
+static void unlink_large(struct fsx_mount *m, fs_ino dir)
+{
+	fs_ino f = fsc_file(m, dir, "f", "text");
+	struct fs_attr in = {.size = HOLD_AT_ONCE_SIZE}, a;
+
+	CHECK_OK(fs_setattr(m->fs, f, FS_SET_SIZE, &in, &a));
+	CHECK_OK(fsc_unlink(m, dir, "f"));
+}
+
+/* A copy of the root's record stands in for the root of a volume. */
+FSC_CASE(a_backlog_of_large_files_shares_batches)
+{
+	fs_ino dir = (uint64_t)VOLUME_FIRST << VOLUME_SHIFT | 500;
+	struct fs_key root, k;
+
+	fs__key_inode(&root, ROOT);
+	fs__key_inode(&k, dir);
+	fsx_put(m->x, fs__key_slice(&k), buf_slice(&fsx_find(m->x, fs__key_slice(&root))->value));
+	CHECK_OK(hold__turn_take(m->fs)); /* so that no batch is read */
+	for (uint32_t i = 0; i < HOLD_AT_ONCE_LAG + 200; i++)
+		unlink_large(m, dir);
+	CHECK_TRUE(fsx_count(m->x, FS_KIND_QUEUE) > HOLD_AT_ONCE_LAG);
+	CHECK_TRUE(fsx_count(m->x, FS_KIND_QUEUE) < HOLD_AT_ONCE_LAG + 20);
+	hold__turn_give(m->fs);
+	fsc_idle(m);
+	fsx_delete(m->x, fs__key_slice(&k));
+	expect_records(m, 0, 0, 0);
+}
+
 static void lose_an_answer(struct fsx_mount *m, struct fsx_mount *opens, int64_t at)
 {
 	struct fs_file *file = fsc_open(opens, fsc_file(m, ROOT, "f", "text"), FS_O_READ);
@@ -643,5 +672,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(many_mounts_die),
 	CHECK_TEST(a_session_ends_before_it_holds),
 	CHECK_TEST(a_hold_of_nobody),
+	CHECK_TEST(a_backlog_of_large_files_shares_batches),
 };
 CHECK_MAIN(tests)

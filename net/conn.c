@@ -376,6 +376,11 @@ void net_conn_use_send_window(struct net_conn *c)
 	stream_use_send_window(c->stream);
 }
 
+bool net_has_backlog(struct loop *l)
+{
+	return env_mono_ns(loop_env(l)) < hub_of(l)->backlog_until_ns;
+}
+
 void net_conn_limit_frames(struct net_conn *c, size_t bytes)
 {
 	c->frame_size_max = bytes;

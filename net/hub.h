@@ -31,6 +31,7 @@ struct hub {
 	struct inbox *offered; /* whose bytes a handler is taking; or NULL */
 	struct lobby lobby;
 	uint64_t congested_until_ns;
+	uint64_t backlog_until_ns; /* see net_has_backlog() */
 };
 
 struct hub *hub_of(struct loop *l); /* made at the first call; the loop frees it */

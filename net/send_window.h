@@ -2,13 +2,18 @@
 #ifndef PAXFS_NET_SEND_WINDOW_H
 #define PAXFS_NET_SEND_WINDOW_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
+struct loop;
 struct net_conn;
 
 /* Gives an open connection a send window, unless it stays within the machine. */
 void net_conn_use_send_window(struct net_conn *c);
+
+/* Have bytes waited long for a send window of @l, within the last seconds? */
+bool net_has_backlog(struct loop *l);
 
 /* ---- inside net/ ---- */
 

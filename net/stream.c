@@ -22,6 +22,9 @@
 #define KEEPALIVE_S 5u /* silence after which TCP probes */
 #define UNIX_BUFFER (2 * 1024 * 1024) /* bytes on their way, as many as TCP allows itself */
 
+#define BACKLOG_NS	(250 * NS_PER_MS) /* bytes that wait so long for the window are a backlog, */
+#define BACKLOG_KEEP_NS (3 * NS_PER_S)	  /* which outlasts the pause between two messages */
+
 union handle {
 	uv_handle_t any;
 	uv_stream_t stream;
@@ -213,6 +216,8 @@ static void write_rest(struct stream *s)
 
 	s->writing_end = s->writing_off + len;
 	if (len == 0) {
+		if (s->window.sampled_ns - s->window.full_ns >= BACKLOG_NS)
+			s->hub->backlog_until_ns = s->window.sampled_ns + BACKLOG_KEEP_NS;
 		env_timer_set(loop_env(s->hub->loop), &s->retry, send_window_retry_ns(&s->window));
 		return;
 	}

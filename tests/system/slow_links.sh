@@ -63,16 +63,20 @@ write_all() { # write_all PROGRAMS KIB
 }
 read_all() { seq "$1" | xargs -P0 -I{} timeout 900 dd if="$MNT/d{}/f" of="$T/read{}" bs=1M status=none; }
 sessions() { inside 0 "$PAXFS" clients --timeout 60 | awk '{print $1}'; }
-deposed() { awk '/no longer leads/ {n++} END {print n + 0}' "$T"/data/n?.log; }
-# A busy machine may depose a leader at any time, and its successor needs the data again.
+deposed() { awk '/no longer leads/ {n++} END {print n + 0}' "$T"/data/n["${1:-123}"].log; } # deposed [NODE]
+# A stalled machine may depose a leader, whose successor needs the data again. Only that voids a measurement.
 travels_once() { # travels_once COUNTER KIB COMMAND...
 	local before ids percent begin changes
 	ids=$(sessions)
-	before=$($1) begin=$SECONDS changes=$(deposed)
-	"${@:3}"
-	percent=$((($($1) - before) * 100 / ($2 * 1024))) changes=$(($(deposed) - changes))
-	note "${*:3}: $percent % $1 in $((SECONDS - begin)) s; $changes changes of leaders"
-	[ $percent -le $((changes ? 250 : 125)) ]
+	for _ in 1 2 3; do
+		before=$($1) begin=$SECONDS changes=$(deposed)
+		"${@:3}"
+		percent=$((($($1) - before) * 100 / ($2 * 1024))) changes=$(($(deposed) - changes))
+		note "${*:3}: $percent % $1 in $((SECONDS - begin)) s; $changes changes of leaders"
+		if [[ $percent -le 125 || $changes = 0 ]]; then break; fi
+		until_true 120 is_balanced
+	done
+	[ $percent -le 125 ]
 	[ "$(sessions)" = "$ids" ] || die "the session has ended"
 }
 
@@ -88,7 +92,8 @@ test_start() {
 	plug far near $$ 100
 	for n in 1 2 3; do
 		plug "port$n" eth0 "$(cat "$T/ns$n")" $n
-		nsenter -n -t "$(cat "$T/ns$n")" "$PAXFS" node --id $n --listen 10.78.0.$n:7000 --join $EP \
+		# Other tests must not take the processor from a leader for as long as an election timeout.
+		nice -n -15 nsenter -n -t "$(cat "$T/ns$n")" "$PAXFS" node --id $n --listen 10.78.0.$n:7000 --join $EP \
 			--data "$T/data/n$n" 2>"$T/data/n$n.log" &
 		echo $! >"$T/data/n$n.pid"
 	done
@@ -163,9 +168,10 @@ test_an_interrupted_append_happens_once() {
 	interrupt_append limit_nodes 2
 }
 
-replicate_all() { # replicate_all PROGRAMS KIB: also to the followers that lag
+replicate_all() { # replicate_all PROGRAMS KIB MBITS: also to the followers that lag
 	local end=$(($(replicated) + 2 * $1 * $2 * 1024))
-	write_all "$@"
+	limit_nodes "$3"
+	write_all "$1" "$2"
 	limit_nodes 10000
 	until_true 30 has_replicated $end
 }
@@ -174,8 +180,7 @@ test_between_nodes() {
 	for load in ${SLOW_LINKS:-10:4:1024 50:16:1024}; do
 		IFS=: read -r rate programs kib <<<"$load"
 		mount_anew "${MOUNT_OPTIONS:-cache=strict}"
-		limit_nodes "$rate"
-		travels_once replicated $((2 * programs * kib)) replicate_all "$programs" "$kib"
+		travels_once replicated $((2 * programs * kib)) replicate_all "$programs" "$kib" "$rate"
 		head -c "${kib}K" "$T/source" | cmp - "$MNT2/d$programs/f"
 	done
 }
@@ -210,13 +215,37 @@ test_failover_on_slow_links() {
 	done
 }
 
+# A failover leaves one node with two groups. The balancer begins while that node's links are full.
+test_balancing_waits_for_full_links() {
+	local node before changes
+	mount_anew cache=strict
+	: >"$MNT/d1/f"
+	"$PAXFS" balance --off
+	node=$(leader_of "$(group_of "$MNT/d1/f")")
+	kill_node "$node" STOP
+	write_all 1 1
+	kill_node "$node" CONT
+	limit_nodes 10
+	write_all 1 1024 # the send windows adapt
+	node=$(leader_of "$(group_of "$MNT/d1/f")")
+	before=$(replicated) changes=$(deposed "$node")
+	write_all 1 6144 &
+	until_true 30 has_replicated $((before + 1000000))
+	"$PAXFS" balance --on --timeout 60
+	wait $!
+	changes=$(($(deposed "$node") - changes))
+	note "$changes changes of leaders, $((($(replicated) - before) >> 20)) MiB between nodes"
+	[ $changes = 0 ]
+	limit_nodes 10000
+	until_true 120 is_balanced
+}
+
 # The new leader must collect a large entry, and then send it.
 test_an_election_ends_on_slow_links() {
-	local before begin=$SECONDS node
+	local before begin=$SECONDS node mib
 	mount_anew cache=strict
 	: >"$MNT/d1/f"
 	node=$(leader_of "$(group_of "$MNT/d1/f")")
-	"$PAXFS" balance --off # each hand-over to the thawed node would repeat the entry
 	limit_nodes 5
 	before=$(replicated)
 	timeout 90 dd if="$T/source" of="$MNT/d1/f" bs=1M count=2 status=none &
@@ -225,7 +254,10 @@ test_an_election_ends_on_slow_links() {
 	until_true 30 has_replicated $((before + 2000000))
 	kill_node "$node" CONT
 	wait $!
-	note "2 MiB took $((SECONDS - begin)) s, and $((($(replicated) - before) >> 20)) MiB between nodes"
+	mib=$((($(replicated) - before) >> 20))
+	note "2 MiB took $((SECONDS - begin)) s, and $mib MiB between nodes"
+	[ $mib -le 10 ] # two followers need 4; the old leader, the election and the mount may each repeat an entry
+	limit_nodes 10000
 	head -c 2M "$T/source" | cmp - "$MNT2/d1/f"
 }
 

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 #include "net/address.h"
+#include "net/send_window.h"
 
 static void deliver(struct kv_node *n, uint32_t to, uint8_t type, struct slice body)
 {
@@ -50,6 +51,16 @@ static int on_report(struct kv_node *n, uint32_t from, struct slice body)
 	return 0;
 }
 
+/* On full links, an election takes seconds and sends the open entries again. Balance is not worth that;
+ * an operator's choice and a drain are. The steward repeats its order. */
+static bool puts_off_hand_over(const struct kv_node *n, const struct kv_order *o)
+{
+	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
+
+	return net_has_backlog(n->loop) && self && self->state == KV_NODE_ACTIVE &&
+	       o->group < n->roster.group_count && n->roster.groups[o->group].leader != o->leader;
+}
+
 static void obey(struct node_group *g, const struct kv_order *o)
 {
 	struct kv_time t = kv__now(g->node);
@@ -63,7 +74,7 @@ static void obey(struct node_group *g, const struct kv_order *o)
 	FAILPOINT_IF(o->members.count > 0, stop_ordered);
 	if (o->members.count > 0)
 		kv_replica_change(g->replica, &next, &t);
-	else if (o->leader != g->node->cfg.id)
+	else if (o->leader != g->node->cfg.id && !puts_off_hand_over(g->node, o))
 		kv_replica_hand_to(g->replica, o->leader, &t);
 	kv__touch(g);
 }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Static analysis (`make lint-c`): cppcheck and clang-tidy over FILE..., or over all C files but those of
-# old_files.list. Findings are mended, or left out with a reason: in .clang-tidy, cppcheck.suppress, or at the line
-# (NOLINT, cppcheck-suppress). common.sh explains stamps and LINT_SECONDS.
+# old_files.list that have no new code since 0.4.0. Findings are mended, or left out with a reason: in .clang-tidy,
+# cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress). common.sh explains stamps and LINT_SECONDS.
 #
 #   analyse.sh [FILE...]
 #   analyse.sh --clang FLAG...   `make lint-clang`: clang parses all C files, as if glibc were new
@@ -50,7 +50,7 @@ if [ "${1:-}" = --clang ]; then
 	run array-bounds "$(<$glibc)" "${clang[@]}" "${conversion[@]}" < <(grep -v ^tests/ <<<"$all")
 	run array-bounds "$(<$glibc)" "${clang[@]}" < <(grep ^tests/ <<<"$all")
 else
-	files=$(without_old_files <<<"$all")
+	files=$(grep -xFf <(without_old_files <<<"$all" && new_code_since 11f7e6d7 2>/dev/null) <<<"$all")
 	[ $# -eq 0 ] || files=$(printf '%s\n' "$@")
 	[ -n "${CPPCHECK_ALL:-}" ] || all=$files
 	run arrayIndexOutOfBounds "$(cat tests/lint/cppcheck.*)" \

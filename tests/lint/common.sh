@@ -30,6 +30,15 @@ without_old_files() { # filters names of files
 		"${BASH_SOURCE[0]%/*}/old_files.list" FS=/ -
 }
 
+# The .c files with new code since the commit $1: a move, an #include or an empty line is none.
+new_code_since() {
+	git diff --no-ext-diff --no-color --no-prefix -U0 -M30% -l0 --diff-filter=AMR "$1" -- '*.c' | awk '
+	/^diff / { in_hunks = 0 }
+	!in_hunks && /^\+\+\+ / { file = $2 }
+	/^@@/ { in_hunks = 1 }
+	in_hunks && /^\+./ && !/^.#include/ && !seen[file]++ { print file }'
+}
+
 # Sorts names of files: uncommitted ones first, then by their last commit, and without history by their times.
 newest_first() {
 	local files

@@ -28,7 +28,8 @@ struct fs_view_options {
 	fs_ino top; /* the directory at which reported paths begin; 0: the root */
 };
 
-/* Sends no request. @live outlives the view. ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */
+/* First stores the pending changes of @live, which outlives the view. Errors: those of fs_flush_all;
+ * ERR_READ_ONLY; ERR_UNSUPPORTED without a session. */
 int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_view **out);
 
 /* Borrowed; never given to fs_close. Inodes have the same numbers as in the live file system, and

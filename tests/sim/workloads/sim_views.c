@@ -248,15 +248,19 @@ static void act(struct actor *a)
 
 /* ---- views ---- */
 
-static void view_begin(struct actor *a)
+/* A caching mount first stores its changes, which an outage can prevent. */
+static int view_begin(struct actor *a)
 {
 	static const uint64_t stage_bytes[] = {1, VSIM_CELL_BYTES, VSIM_CELL_BYTES, 0};
 	struct fs_view_options o = {.bytes_max = sim_chance(30000) ? 3000 : 1 << 24,
 				    .stage_bytes = stage_bytes[sim_below(4)],
 				    .locks_max = sim_seed() % 3 == 0 && last_value % 4 > 0};
+	int err;
 
 	a->begin_ns = sim_now();
-	CHECK(fs_view_begin(a->w->m->fs, &o, &a->view) == 0);
+	err = fs_view_begin(a->w->m->fs, &o, &a->view);
+	CHECK(!err || fsim__is_outage(err));
+	return err;
 }
 
 static void strike(void *ctx)
@@ -359,7 +363,8 @@ static void reader_fiber(void *arg)
 
 static void run_view(struct actor *a)
 {
-	view_begin(a);
+	if (view_begin(a))
+		return;
 	a->reading = sim_chance(150000);
 	if (a->reading)
 		CHECK(fiber_start(loop_fibers(a->w->m->env.loop), reader_fiber, a) == 0);
@@ -405,9 +410,10 @@ static int change_own_names(struct fsim_worker *w, struct fs *fs, uint64_t name)
 static int run_own_view(struct actor *a)
 {
 	uint64_t name = ++last_value;
-	int err;
+	int err = view_begin(a);
 
-	view_begin(a);
+	if (err)
+		return err;
 	fsim__other_begin(a->w);
 	err = change_own_names(a->w, fs_view_fs(a->view), name);
 	fsim__other_end(a->w, err);

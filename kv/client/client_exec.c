@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
@@ -81,7 +82,8 @@ uint64_t kv__mark(const struct kv_client *c)
 /* A request whose fate is not known any more: ask for its cancellation. Whichever is executed first,
  * request or CANCEL, is the result. The interrupt that led here has been heard; another one ends the
  * wait, and so does time. While the group has a leader, a large request may be on a slow link to its
- * followers. ERR_OUTCOME: such a request may well be executed yet. */
+ * followers. ERR_OUTCOME: such a request may well be executed yet. Without an interrupt, the wait lasts
+ * at least until the request's deadline. */
 static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply,
 		  struct slice *body)
 {
@@ -89,19 +91,22 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 	struct kv_call call = {.group = group, .type = KV_EXEC, .urgent = true};
 	uint64_t wait_ns = kv__is_congested(c->cfg.transport) ? SLOW_CANCEL_NS : CANCEL_NS;
 	uint64_t end_ns = env_mono_ns(c->cfg.env) + SLOW_CANCEL_NS;
+	uint64_t least_ns = why == ERR_INTERRUPTED ? 0 : w->deadline_ns;
 	uint32_t hints;
 	bool large = w->parts[0].body.len >= KV_LARGE_CALL_BYTES;
 	struct buf cancel = BUF_INIT;
 	bool unknown = true;
 	int err;
 
-	fiber_interrupt_clear();
+	if (why == ERR_INTERRUPTED)
+		fiber_interrupt_clear();
 	tsm_command_cancel(&cancel, w->client, w->sequence, why);
 	call.request = buf_slice(&cancel);
 	do {
+		uint64_t until_ns = u64_max(env_mono_ns(c->cfg.env) + wait_ns, least_ns);
+
 		hints = c->hints[group];
-		err = buf_ok(&cancel) ? kv__call(c, &call, env_mono_ns(c->cfg.env) + wait_ns,
-						 &unknown, reply, body)
+		err = buf_ok(&cancel) ? kv__call(c, &call, until_ns, &unknown, reply, body)
 				      : ERR_NOMEM;
 		if (err == ERR_TIMEOUT && env_mono_ns(c->cfg.env) >= end_ns)
 			err = ERR_OUTCOME;
@@ -109,6 +114,21 @@ static int settle(struct kv_write *w, uint32_t group, int why, struct buf *reply
 	if (err == ERR_TIMEOUT && large && why == ERR_INTERRUPTED)
 		err = ERR_OUTCOME;
 	buf_release(&cancel);
+	return err;
+}
+
+/* Programs were told that the changes of a request without deadline had succeeded. So it also waits
+ * until there is space for its CANCEL. */
+static int settle_refused(struct kv_write *w, uint32_t group, int why, struct buf *reply,
+			  struct slice *body)
+{
+	uint64_t backoff = BACKOFF_NS_MIN;
+	int err;
+
+	do
+		err = settle(w, group, why, reply, body);
+	while (err == ERR_NOSPACE && w->m->no_deadline &&
+	       (err = kv__pause(w->c, &backoff, w->deadline_ns)) == 0);
 	return err;
 }
 
@@ -142,7 +162,11 @@ static int send_request(struct kv_write *w, struct tsm_request q, struct buf *re
 	if (!unknown || w->client == 0 ||
 	    (err != ERR_INTERRUPTED && err != ERR_NOSPACE && err != ERR_QUOTA && err != ERR_NOMEM))
 		return err;
-	fate = settle(w, group, err, reply, body);
+	fate = err == ERR_INTERRUPTED ? err : settle_refused(w, group, err, reply, body);
+	if (fate == ERR_INTERRUPTED) {
+		err = fate;
+		fate = settle(w, group, err, reply, body);
+	}
 	if (fate == 0) {
 		w->undecided = false;
 		if (err == ERR_INTERRUPTED && w->m->no_deadline) /* nothing else would end its retries */

@@ -219,6 +219,77 @@ static void no_room_is_not_said_when_nobody_knows(void)
 	kcf_run(&k, unsettled_story);
 }
 
+static struct {
+	struct kcf_fate fate;
+	uint64_t until_ns;
+} cancels;
+
+static void cancels_fail(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	full_after_a_doubt(f, c, fate);
+	if (c->type == KV_EXEC && c->command == KCF_CANCEL && f->now_ns < cancels.until_ns)
+		*fate = cancels.fate;
+}
+
+static void fail_cancels(struct kcf *f, struct kcf_fate fate)
+{
+	f->script = NULL;
+	CHECK_OK(kcf_write(f, 1, 0)); /* so the next attempt goes to the leader */
+	cancels.fate = fate;
+	cancels.until_ns = f->now_ns + 30 * NS_PER_S;
+	f->counter = 0;
+	f->script = cancels_fail;
+}
+
+static void late_fate_story(struct kcf *f)
+{
+	struct txn_result r;
+	struct txn_mini m;
+	uint8_t key[64];
+
+	f->cfg.timeout_ns = 5 * NS_PER_S;
+	kcf_client(f, true);
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	txn_put(&m, kcf_key(f, 1, "a", key), slice_str("1"));
+	fail_cancels(f, (struct kcf_fate){.before = ERR_TIMEOUT});
+	CHECK_ERR(txn_exec(kv_client_executor(f->client), &m, &r), ERR_TIMEOUT);
+	m.no_deadline = true;
+	fail_cancels(f, (struct kcf_fate){.before = ERR_TIMEOUT});
+	CHECK_OK(txn_exec(kv_client_executor(f->client), &m, &r));
+	fail_cancels(f, (struct kcf_fate){.envelope = ERR_NOSPACE});
+	CHECK_OK(txn_exec(kv_client_executor(f->client), &m, &r));
+	txn_result_release(&r);
+	txn_mini_release(&m);
+}
+
+static void a_refused_request_without_deadline_awaits_its_fate(void)
+{
+	kcf_run(&k, late_fate_story);
+}
+
+static void interrupt_refused_story(struct kcf *f)
+{
+	struct kcf_writer w;
+	uint64_t begin;
+
+	kcf_client(f, true);
+	fail_cancels(f, (struct kcf_fate){.before = ERR_TIMEOUT});
+	kcf_start_writer(f, &w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_TRUE(!w.done);
+	begin = f->now_ns;
+	fiber_interrupt(w.fiber);
+	kcf_await_writer(&w);
+	CHECK_ERR(w.err, ERR_INTERRUPTED);
+	CHECK_TRUE(f->now_ns - begin < 3 * NS_PER_S);
+}
+
+static void an_interrupt_ends_the_wait_of_a_refused_request(void)
+{
+	kcf_run(&k, interrupt_refused_story);
+}
+
 /* ---- the map ---- */
 
 /* The nodes have moved all shards of group 1 to group 2. */
@@ -556,6 +627,8 @@ static const struct check_test tests[] = {
 	T(what_was_never_sent_needs_no_cancel),
 	T(no_room_is_not_said_of_what_was_executed),
 	T(no_room_is_not_said_when_nobody_knows),
+	T(a_refused_request_without_deadline_awaits_its_fate),
+	T(an_interrupt_ends_the_wait_of_a_refused_request),
 	T(a_stale_map_is_fetched_again),
 	T(a_move_under_way_is_waited_for),
 	T(a_new_map_is_used_at_once_after_a_freeze),

@@ -7,6 +7,7 @@
 #define TICK_NS	   (500 * NS_PER_MS)
 #define UNSURE_NS  (1 * NS_PER_S)  /* then the nodes that have not answered count as down */
 #define REFRESH_NS (60 * NS_PER_S) /* between questions to a peer whose clock agrees */
+#define PUSHED_NS  (KV_CLOCK_FAR_NS + 2 * KV_CLOCK_OFF_NS) /* by mounts, through any leader */
 _Static_assert(TICK_NS + KV_CLOCK_OFF_NS < KV_CLOCK_FAR_NS,
 	       "a tick and a tolerated offset look like no jump of the clock");
 
@@ -140,6 +141,8 @@ void kv__clock_applied(struct node_group *g, uint64_t stamp, uint64_t mono_ns)
 {
 	struct node_clock *c = &g->node->clock;
 
+	if (stamp > half_clock_read(&c->latest, mono_ns) + PUSHED_NS)
+		c->margin_given = false; /* no mount takes such a step */
 	half_clock_raise(&g->clock, stamp, mono_ns);
 	half_clock_raise(&c->latest, stamp, mono_ns);
 	if ((int64_t)(stamp - mono_ns) > c->stamped_ns)
@@ -162,13 +165,32 @@ static uint64_t ahead_ns(const struct node_clock *c, const struct kv_time *t)
 	return latest > agreed + KV_CLOCK_FAR_NS ? latest - agreed : 0;
 }
 
+/* The limit does not follow the stamps, or mounts could push the clock on in steps. But the store
+ * may have got ahead without this node, so a leader, whose stamps are current, makes one exception.
+ */
+static uint64_t advance_floor_max(struct node_clock *c, bool leads, const struct kv_time *t)
+{
+	uint64_t ahead = ahead_ns(c, t), least = trusted_ns(c, t) + KV_CLOCK_FAR_NS;
+	uint64_t most = half_clock_read(&c->latest, t->mono_ns) + KV_CLOCK_FAR_NS;
+	uint64_t max = u64_min(half_clock_read(&c->floor_max, t->mono_ns), most);
+
+	if (leads && !c->margin_given && (!c->has_led || ahead > PUSHED_NS)) {
+		c->has_led = c->margin_given = true;
+		max = most;
+	}
+	if (ahead == 0)
+		c->margin_given = false;
+	c->floor_max = (struct half_clock){u64_max(max, least), t->mono_ns};
+	return c->floor_max.seen_ns;
+}
+
 struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members,
 			       const struct kv_time *t)
 {
 	struct kv_node *n = ctx;
 	const struct node_group *g = kv_replica_user(r);
-	const struct node_clock *c = &n->clock;
-	uint64_t own, ahead, store, floor_max;
+	struct node_clock *c = &n->clock;
+	uint64_t own, floor_max;
 
 	start_over_after_gap(n, t->mono_ns);
 	own = u64_max(half_clock_read(&g->clock, t->mono_ns), 1);
@@ -178,10 +200,8 @@ struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members
 			ask_peers(n, t);
 		return (struct kv_clock){.entry_ns = own, .unsure = true};
 	}
-	ahead = ahead_ns(c, t);
-	store = trusted_ns(c, t) + ahead;
-	floor_max = ahead ? half_clock_read(&c->floor_max, t->mono_ns) : store + KV_CLOCK_FAR_NS;
-	own = u64_max(own, store);
+	own = u64_max(own, trusted_ns(c, t) + ahead_ns(c, t));
+	floor_max = advance_floor_max(c, kv_replica_serving(r), t);
 	return (struct kv_clock){.entry_ns = own, .floor_max = u64_max(own, floor_max)};
 }
 
@@ -194,19 +214,6 @@ uint64_t kv__clock_ahead_ns(struct kv_node *n)
 
 /* ---- the timer ---- */
 
-/* Mounts get their margin once, or they could push the clock on in steps. Just beyond the limit
- * they get none, because they may have taken the store there. */
-static void grant_margin(struct node_clock *c, const struct kv_time *t)
-{
-	uint64_t max = half_clock_read(&c->floor_max, t->mono_ns);
-
-	if (ahead_ns(c, t) <= 2 * KV_CLOCK_FAR_NS)
-		max = 0;
-	else if (max == 0)
-		max = half_clock_read(&c->latest, t->mono_ns) + KV_CLOCK_FAR_NS;
-	c->floor_max = (struct half_clock){max, t->mono_ns};
-}
-
 static void tick(struct kv_node *n, const struct kv_time *t)
 {
 	struct node_clock *c = &n->clock;
@@ -216,7 +223,6 @@ static void tick(struct kv_node *n, const struct kv_time *t)
 	c->ticked_ns = t->mono_ns;
 	half_clock_raise(&c->latest, half_clock_read(&c->latest, t->mono_ns), t->mono_ns);
 	rank_and_propose(n, t->mono_ns);
-	grant_margin(c, t);
 	agreed = agreed_offset(c, t);
 	/* A node that went down with a fast clock must not second the next fast one. */
 	for (uint32_t i = 0; i < n->peers.count; i++)

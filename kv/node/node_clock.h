@@ -28,7 +28,9 @@ struct node_clock {
 	int64_t low_ns, high_ns;  /* a majority has reached its own offset, clamped to these */
 	bool overruled;		  /* as logged last */
 	struct half_clock latest; /* of all its groups */
-	struct half_clock floor_max; /* for mounts, while the store is far ahead */
+	struct half_clock floor_max; /* for mounts */
+	bool has_led;		     /* since its start */
+	bool margin_given;	     /* since the store got far ahead, or leapt on */
 	bool minority;		     /* it knows the clocks of fewer than half of all nodes */
 	int64_t stamped_ns;	     /* the highest offset of an applied stamp; 0: none */
 };

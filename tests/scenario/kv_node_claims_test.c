@@ -28,14 +28,15 @@ static unsigned told;
 static int result;
 static char ahead[] = "/tmp/paxfs-ahead.XXXXXX";
 
-/* While that directory exists, the wall clock is 100 s ahead. The nodes run this program, too. */
+/* The wall clock is a second ahead for each byte of that file. The nodes run this program, too. */
 int clock_gettime(clockid_t clock_id, struct timespec *tp)
 {
-	const char *dir = clock_id == CLOCK_REALTIME ? getenv("AHEAD_DIR") : NULL;
+	const char *file = clock_id == CLOCK_REALTIME ? getenv("AHEAD_FILE") : NULL;
 	int rc = (int)syscall(SYS_clock_gettime, clock_id, tp), error = errno;
+	struct stat st;
 
-	if (dir && access(dir, F_OK) == 0)
-		tp->tv_sec += 100;
+	if (file && stat(file, &st) == 0)
+		tp->tv_sec += st.st_size;
 	errno = error;
 	return rc;
 }
@@ -184,22 +185,23 @@ static bool runs_at_half_speed(struct kvf *k, void *ctx)
 	return stamp_with_floor(GROUPS, 0) - first < 600 * NS_PER_MS;
 }
 
-static void no_floor_pushes_a_store_that_is_ahead(void)
+static void no_floor_pushes_a_store_that_is_ahead(unsigned seconds)
 {
 	struct env *env = loop_env(f.loop);
-	uint64_t stamp = env_wall_ns(env) + 100 * NS_PER_S;
+	uint64_t stamp = env_wall_ns(env) + seconds * NS_PER_S;
 
 	claim(1);
 	claim(2);
-	CHECK_OK(mkdir(ahead, 0700));
+	CHECK_OK(mknod(ahead, S_IFREG | 0600, 0));
+	CHECK_OK(truncate(ahead, seconds));
 	CHECK_TRUE(kvf_wait(&f, has_stamp, &stamp));
-	CHECK_OK(rmdir(ahead));
+	CHECK_OK(unlink(ahead));
 	CHECK_TRUE(kvf_wait(&f, runs_at_half_speed, NULL));
 	stamp = stamp_with_floor(1, 0) + NS_PER_S;
 	CHECK_TRUE(stamp_with_floor(1, stamp) > stamp);
 	for (uint32_t step = 0; step < 30; step++)
 		stamp = stamp_with_floor(1 + step % GROUPS, stamp + 2 * NS_PER_S);
-	CHECK_TRUE(stamp < env_wall_ns(env) + 111 * NS_PER_S);
+	CHECK_TRUE(stamp < env_wall_ns(env) + (seconds + 11) * NS_PER_S);
 	for (uint32_t group = 1; group <= GROUPS; group++)
 		CHECK_OK(x->release(x, &claims[group]));
 }
@@ -414,7 +416,8 @@ static void story(struct kvf *k)
 	a_keeper_from_before_the_release_counts();
 	a_writer_waits_through_a_change_of_leaders();
 	no_floor_takes_a_clock_far_ahead();
-	no_floor_pushes_a_store_that_is_ahead();
+	no_floor_pushes_a_store_that_is_ahead(15);
+	no_floor_pushes_a_store_that_is_ahead(100);
 	a_frozen_holder_asks_before_it_trusts_a_claim();
 	an_eviction_ends_the_wait();
 	kv_client_close(holder);
@@ -425,7 +428,7 @@ static void story(struct kvf *k)
 static void others_wait_for_a_claim(void)
 {
 	CHECK_TRUE(mkdtemp(ahead) && rmdir(ahead) == 0);
-	CHECK_OK(setenv("AHEAD_DIR", ahead, 1));
+	CHECK_OK(setenv("AHEAD_FILE", ahead, 1));
 	kvf_open(&f, 3, NULL);
 	kvf_run(&f, story);
 	kvf_close(&f);

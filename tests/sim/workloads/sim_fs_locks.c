@@ -140,8 +140,10 @@ static void release(struct fsim_worker *w, struct fsim_owner *o, unsigned file)
 
 	fsim__hold_begin(&ch, o, &q);
 	fsim__other_begin(w);
-	err = fs_lock_release(w->m->fs, inos[file], o->kind, o->number);
-	fiber_interrupt_clear();
+	do { /* like a mount, until the pending changes are stored or lost */
+		err = fs_lock_release(w->m->fs, inos[file], o->kind, o->number);
+		fiber_interrupt_clear();
+	} while (err == ERR_WOULD_BLOCK);
 	fsim__other_end(w, err);
 	if (w->m->lost && !err)
 		err = ERR_SESSION; /* what it had before, others may believe alive for a while */

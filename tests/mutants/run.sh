@@ -41,9 +41,9 @@ copy_tree() {
 	rm -rf "$tree"
 	mkdir -p "$tree/tests" "$tree/build"
 	cp -a Makefile "${PRODUCT_FOLDERS[@]}" "$tree/"
-	cp -a tests/sim tests/check tests/lib tests/unit "$tree/tests/"
+	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$tree/tests/"
 	if [ "$BUILD" = build ]; then
-		{ env -C build find "${PRODUCT_FOLDERS[@]}" tests/{sim,check,lib,unit} -name '*.[od]' -print0 2>/dev/null || true; } |
+		{ env -C build find "${PRODUCT_FOLDERS[@]}" tests/{sim,check,lib,unit,scenario} -name '*.[od]' -print0 2>/dev/null || true; } |
 			env -C build xargs -0r cp -a --parents -t "$tree/build"
 	fi
 	build build/paxfs-sim >"$tree/log" 2>&1 || fail "the copy does not build: $(tail -5 "$tree/log")"
@@ -128,13 +128,15 @@ build_and_test() {
 
 # The bug's name is the patch's, its description the patch's first line. The next may be "options: " and
 # what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
-# for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit. "seed: N" may follow.
+# for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit; or "scenario: TEST".
+# "seed: N" may follow.
 run_one() {
 	local name=$1 patch=$root/tests/mutants/$1.patch start=$SECONDS by='' verdict=survived text test target
 
 	text=$(head -1 "$patch")
 	read -ra test <<<"$(field "$patch" system)"
 	target=$(field "$patch" unit | sed 's|^|build/tests/unit/|')
+	target+=$(field "$patch" scenario | sed 's|^|build/tests/scenario/|')
 	[ ${#test[@]} -eq 0 ] || target=build/paxfs
 	if ! patch -d "$tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		verdict="does not apply any more: $(tail -1 "$work/$name.log"),"

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
+#include "txn/machine/tsm_internal.h"
 
 static struct kcf k;
 
@@ -288,6 +289,42 @@ static void interrupt_refused_story(struct kcf *f)
 static void an_interrupt_ends_the_wait_of_a_refused_request(void)
 {
 	kcf_run(&k, interrupt_refused_story);
+}
+
+static void silent_from_the_commit_on(struct kcf *f, const struct kcf_call *c,
+				      struct kcf_fate *fate)
+{
+	if (c->type != KV_EXEC)
+		return;
+	f->counter += txn__command_kind(buf_slice(&c->body)) == CMD_COMMIT;
+	if (f->counter > 0)
+		fate->after = ERR_TIMEOUT;
+}
+
+static void unanswered_commit_story(struct kcf *f)
+{
+	struct txn_executor *x;
+	struct txn_result r;
+	struct txn_mini m;
+	uint8_t key[64];
+
+	f->cfg.piece_items = 1;
+	kcf_client(f, true);
+	x = kv_client_executor(f->client);
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	txn_put(&m, kcf_key(f, 1, "a", key), slice_str("v"));
+	txn_put(&m, kcf_key(f, 2, "b", key), slice_str("v"));
+	f->script = silent_from_the_commit_on;
+	CHECK_ERR(x->commit(x, &(struct txn_large){.m = &m}, &r), ERR_OUTCOME);
+	f->script = NULL;
+	txn_result_release(&r);
+	txn_mini_release(&m);
+}
+
+static void an_unanswered_large_commit_may_have_happened(void)
+{
+	kcf_run(&k, unanswered_commit_story);
 }
 
 /* ---- the map ---- */
@@ -629,6 +666,7 @@ static const struct check_test tests[] = {
 	T(no_room_is_not_said_when_nobody_knows),
 	T(a_refused_request_without_deadline_awaits_its_fate),
 	T(an_interrupt_ends_the_wait_of_a_refused_request),
+	T(an_unanswered_large_commit_may_have_happened),
 	T(a_stale_map_is_fetched_again),
 	T(a_move_under_way_is_waited_for),
 	T(a_new_map_is_used_at_once_after_a_freeze),

@@ -61,13 +61,13 @@ apply() {
 
 	mapfile -t objects < <(objects_of "$1")
 	tar -C "$tree" -cf "$tree/objects.tar" "${objects[@]}" &&
-		patch -d "$tree" -p1 -s -F 3 <"$1" &&
+		patch -d "$tree" -p1 -s -F 1 <"$1" &&
 		build --eval "${objects[*]}: CFLAGS += -w" "$2"
 }
 
 # Puts the objects back too, so that the next mutant compiles only its own files.
 revert() {
-	patch -d "$tree" -p1 -s -R -F 3 <"$1" >/dev/null
+	patch -d "$tree" -p1 -s -R -F 1 <"$1" >/dev/null
 	tar -C "$tree" --touch -xf "$tree/objects.tar"
 }
 
@@ -138,7 +138,7 @@ run_one() {
 	target=$(field "$patch" unit | sed 's|^|build/tests/unit/|')
 	target+=$(field "$patch" scenario | sed 's|^|build/tests/scenario/|')
 	[ ${#test[@]} -eq 0 ] || target=build/paxfs
-	if ! patch -d "$tree" -p1 -s -F 3 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
+	if ! patch -d "$tree" -p1 -s -F 1 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		verdict="does not apply any more: $(tail -1 "$work/$name.log"),"
 	elif [ -n "$target" ] && ! is_sound "$name" build_and_test "$target" "${test[@]}"; then
 		verdict="its test fails without it: see $work/$name.log,"
@@ -166,7 +166,7 @@ apply_all() {
 	local patch bad=0
 
 	for patch in tests/mutants/*.patch; do
-		patch -d "$tree" -p1 -s -F 3 --dry-run <"$patch" >"$tree/log" 2>&1 && continue
+		patch -d "$tree" -p1 -s -F 1 --dry-run <"$patch" >"$tree/log" 2>&1 && continue
 		echo "$(basename "$patch" .patch) does not apply any more: $(tail -1 "$tree/log")"
 		bad=$((bad + 1))
 	done

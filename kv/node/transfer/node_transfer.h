@@ -46,6 +46,13 @@ size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers o
 void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by a LEARN_REQUEST */
 
 /* ---- snapshot_fetch.c ---- */
+struct fetch_progress { /* of a replica's running transfer; all zero if there is none */
+	uint64_t bytes;
+	uint64_t total; /* as its source expects, and at least `bytes`; 0: no source has answered yet */
+	uint64_t elapsed_ns;
+};
+
+struct fetch_progress kv__fetch_progress(const struct node_group *g);
 uint64_t kv__fetch_copied(const struct node_group *g);
 uint64_t kv__fetch_unstaged(const struct node_group *g); /* bytes that wait for the apply thread */
 uint64_t kv__fetch_rest(const struct node_group *g); /* bytes that are yet to come, roughly */

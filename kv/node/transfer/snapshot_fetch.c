@@ -7,6 +7,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/snapshot_wire.h"
 
@@ -34,6 +35,7 @@ struct snapshot_fetch {
 	bool gave_way;	 /* canceled for another source or group */
 	int job_err;
 
+	uint64_t began_ns; /* of the running transfer */
 	uint64_t heard_ns; /* when it began, or the last chunk came */
 	uint64_t transfer, chunk;
 	uint64_t applied; /* the snapshot's slot */
@@ -270,6 +272,7 @@ static int fetch_once(struct snapshot_fetch *f)
 	int err, job_err;
 
 	f->transfer = f->chunk = f->bytes = f->pushed = f->staged = 0;
+	f->began_ns = env_mono_ns(f->group->node->env);
 	err = fetch_chunks(f, &reply);
 	job_err = await_job(f);
 	/* There may be no next transfer, and a new beginning removes what is staged. */
@@ -418,6 +421,17 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 		log_info("group=%u: placed on this node; fetching a snapshot", g->id);
 	else
 		log_info("group=%u: behind the log of node %u; fetching a snapshot", g->id, from);
+}
+
+struct fetch_progress kv__fetch_progress(const struct node_group *g)
+{
+	const struct snapshot_fetch *f = g->transfer.fetch;
+
+	if (!f || !f->transfer)
+		return (struct fetch_progress){0};
+	return (struct fetch_progress){.bytes = f->bytes,
+				       .total = u64_max(f->bytes, f->bytes_total),
+				       .elapsed_ns = env_mono_ns(g->node->env) - f->began_ns};
 }
 
 uint64_t kv__fetch_copied(const struct node_group *g)

@@ -50,7 +50,8 @@ static void try_file(struct slice bytes)
 	struct backup_file f;
 
 	CHECK(fd >= 0 && write(fd, bytes.p, bytes.len) == (ssize_t)bytes.len);
-	if (backup_open(&f, fd, "it", &progress, NULL) == 0) {
+	f = (struct backup_file){.name = "it", .fd = fd};
+	if (backup_open(&f, &progress, NULL) == 0) {
 		struct backup_selection s = {&f, 1, "d/g", &progress, on_damage, .ctx = &f};
 
 		(void)backup_survey(&s, NULL);

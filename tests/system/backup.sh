@@ -137,6 +137,30 @@ test_compressed_archives() {
 	"$PAXFS" backup odd --compress xz 2>&1 | grep 'takes gzip or zstd'
 }
 
+test_compressed_archives_need_no_temporary_copy() {
+	export_store
+	cd "$T"
+	export TMPDIR=$T/missing
+	"$PAXFS" backup --verify full.tar.gz one.tar.zst
+	"$PAXFS" backup two.tar.zst --compress zstd --base one.tar.zst
+	restore full.tar.gz {one,two}.tar.zst --path packed --into acl/single
+	cmp "$MNT/packed" "$OTHER/mnt/acl/single"
+	head -c 3000000 full.tar.gz >cut.gz
+	refused "cut short" "$PAXFS" backup --verify cut.gz
+}
+
+test_a_pipe_without_an_archive_is_refused_at_once() {
+	export_store
+	cd "$T"
+	"$PAXFS" backup piped.base --base <(cat one.manifest)
+	ulimit -f 4096
+	for filter in cat gzip zstd; do
+		for source in /dev/zero /dev/urandom; do
+			refused "does not begin as a backup" "$PAXFS" backup --verify <($filter <$source)
+		done
+	done
+}
+
 test_messages_stay_out_of_the_archive() {
 	export_store
 	cd "$T"
@@ -264,9 +288,13 @@ test_damage_costs_only_the_damaged_files() {
 		bsdtar -xOf hurt.$method numbers | cmp - "$MNT/hurt/numbers"
 		spoil hurt.$method 0
 		refused "bad: damaged file: numbers$" "$PAXFS" backup --verify bad
-		refused "make a full backup" "$PAXFS" backup no --base bad
 		refused "left out 3" restore bad --skip-damaged
 		lacks hurt a link numbers
+		refused "does not begin as a backup.*skip-damaged" restore <(cat bad)
+		refused "left out 3" restore <(cat bad) --skip-damaged
+		lacks hurt a link numbers
+		spoil hurt.$method $(($(stat -c %s hurt.$method) - 4))
+		refused "make a full backup" "$PAXFS" backup no --base bad
 	done
 
 	echo new >"$MNT/hurt/new"

@@ -75,69 +75,81 @@ static int open_scratch(const char *dir, int *fd, struct msg *m)
 
 /* ---- input ---- */
 
-static int copy_stream(int from, const char *path, int *fd, struct msg *m)
+/* Sets *@accepted if f->fd begins as an archive. ERR_CORRUPT once its @size bytes show otherwise. */
+static int check_start(const struct backup_file *f, uint64_t size, bool *accepted, struct msg *m)
 {
+	struct backup_file start = {.name = f->name, .fd = f->fd};
+	struct buf b = BUF_INIT;
+	int err = size < BACKUP_TAR_BLOCK ? 0 : compression__open(&start, m);
+	bool known = !err && backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0;
+
+	*accepted = known && (backup__is_tar_header(b.data) || backup__is_manifest(b.data));
+	if (!err && !*accepted && (known || size >= BACKUP_CHUNK))
+		err = msg_set(m, ERR_CORRUPT,
+			      "%s does not begin as a backup: it is something else, damaged, "
+			      "encrypted, or compressed with neither gzip nor zstd",
+			      f->name);
+	compression__free(start.frames);
+	buf_release(&b);
+	return err;
+}
+
+/* Replaces the pipe or the frames of @f by a temporary file. */
+static int copy_input(struct backup_file *f, bool accepted, struct msg *m)
+{
+	struct backup_file from = *f;
 	uint8_t *chunk = mem_must_alloc(BACKUP_CHUNK);
-	int err = open_scratch(temporary_dir(), fd, m);
-	ssize_t n;
+	int err = open_scratch(temporary_dir(), &f->fd, m);
+	ssize_t n = 1;
 
-	while (!err && (n = read(from, chunk, BACKUP_CHUNK)) != 0) {
-		int error = n < 0 ? errno : write_all(*fd, chunk, (size_t)n);
+	f->frames = NULL;
+	for (uint64_t at = 0; !err && n > 0; at += (size_t)n) {
+		int error;
 
-		if (error)
-			err = n < 0 ? cannot("read", path, error, m)
-				    : cannot("copy the archive to", temporary_dir(), error, m);
+		n = from.frames ? (ssize_t)compression__read(from.frames, chunk, BACKUP_CHUNK, at)
+				: read(from.fd, chunk, BACKUP_CHUNK);
+		if (n < 0)
+			err = cannot("read", f->name, errno, m);
+		else if ((error = write_all(f->fd, chunk, (size_t)n)) != 0)
+			err = cannot("copy the archive into $TMPDIR,", temporary_dir(), error, m);
+		else if (!accepted)
+			err = check_start(f, at + (size_t)n, &accepted, m);
 	}
-	if (err && *fd >= 0)
-		close(*fd);
+	if (compression__met_damage(from.frames))
+		f->state = BACKUP_DAMAGED;
+	archive_input_close(&from);
 	mem_free(chunk);
 	return err;
 }
 
-static int open_seekable(const char *path, int *fd, struct msg *m)
+int archive_input_open(const char *path, bool tolerant, struct backup_file *f, struct msg *m)
 {
-	int from = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+	bool is_stdin = strcmp(path, "-") == 0;
 	struct stat st;
-	int err;
+	int err = 0;
 
-	if (from < 0)
+	*f = (struct backup_file){.name = is_stdin ? "standard input" : path};
+	f->fd = is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+	if (f->fd < 0)
 		return cannot("open", path, errno, m);
-	if (fstat(from, &st) == 0 && S_ISREG(st.st_mode)) {
-		*fd = from;
-		return 0;
-	}
-	err = isatty(from) ? msg_set(m, ERR_USAGE, "cannot read an archive from a terminal")
-			   : copy_stream(from, path, fd, m);
-	close(from);
-	return err;
-}
-
-static int put_plain(void *ctx, uint64_t at, struct slice data, struct msg *m)
-{
-	int fd = *(int *)ctx;
-	off_t moved = data.len ? lseek(fd, (off_t)at, SEEK_SET) : ftruncate(fd, (off_t)at);
-	int error = moved < 0 ? errno : write_all(fd, data.p, data.len);
-
-	return error ? cannot("decompress the archive into $TMPDIR,", temporary_dir(), error, m) : 0;
-}
-
-int archive_input_open(const char *path, int *fd, const char **compression, bool *damaged,
-		       struct msg *m)
-{
-	int packed, err = open_seekable(path, fd, m);
-
-	*damaged = false;
-	*compression = err ? NULL : compression__of_file(*fd);
-	if (!*compression)
-		return err;
-	packed = *fd;
-	err = open_scratch(temporary_dir(), fd, m);
+	if (isatty(f->fd))
+		err = msg_set(m, ERR_USAGE, "cannot read an archive from a terminal");
+	else if (fstat(f->fd, &st) != 0 || !S_ISREG(st.st_mode))
+		err = copy_input(f, tolerant, m);
 	if (!err)
-		err = compression__unpack(packed, put_plain, fd, damaged, m);
-	if (err && *fd >= 0)
-		close(*fd);
-	close(packed);
+		err = compression__open(f, m);
+	if (!err && f->frames && !compression__can_seek(f->frames))
+		err = copy_input(f, tolerant, m);
+	if (err)
+		archive_input_close(f);
 	return err;
+}
+
+void archive_input_close(struct backup_file *f)
+{
+	compression__free(f->frames);
+	if (f->fd >= 0)
+		close(f->fd);
 }
 
 /* ---- output ---- */

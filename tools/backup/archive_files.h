@@ -5,12 +5,13 @@
 #include "base/msg.h"
 #include "base/slice.h"
 #include "net/loop.h"
+#include "tools/backup/backup.h"
 
-/* A descriptor that can seek, for the caller to close. A pipe is copied to a file in $TMPDIR first,
- * and so are the plain bytes of a compressed archive. *@compression: "gzip", "zstd" or NULL.
- * *@damaged: a part of them is lost. */
-int archive_input_open(const char *path, int *fd, const char **compression, bool *damaged,
-		       struct msg *m);
+/* Prepares @f for backup_open; @path is borrowed. A pipe is copied to a file in $TMPDIR first, and so
+ * are the plain bytes of a compressed archive without locators. ERR_CORRUPT if such an input does
+ * not begin as an archive, unless the caller is @tolerant. Close @f only after a success. */
+int archive_input_open(const char *path, bool tolerant, struct backup_file *f, struct msg *m);
+void archive_input_close(struct backup_file *f);
 
 const char *archive_name_promises(const char *path); /* the compression that its end names, or NULL */
 

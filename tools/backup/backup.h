@@ -36,11 +36,14 @@ struct backup_progress {
 enum backup_state { BACKUP_UNCHECKED, BACKUP_INTACT, BACKUP_DAMAGED };
 
 struct backup_file {
-	const char *name; /* borrowed, as is `fd` */
+	/* archive_input_open sets these. */
+	const char *name; /* borrowed */
 	int fd;
+	const char *compression;    /* "gzip", "zstd" or NULL */
+	struct compression *frames; /* NULL if `fd` has the plain bytes */
+
 	struct backup_head head;
-	uint64_t size;		 /* without compression */
-	const char *compression; /* for the caller, who has removed it; or NULL */
+	uint64_t size; /* without compression */
 	bool bare; /* it is only a manifest, taken out of its archive: enough for a base */
 	enum backup_state state;
 
@@ -50,10 +53,9 @@ struct backup_file {
 	uint32_t format;
 };
 
-/* Finds the manifest in the regular file @fd, and checks its checksum. After a failure, head.id is
- * 0, and @f can still supply data as any but the last of a chain. */
-int backup_open(struct backup_file *f, int fd, const char *name, struct backup_progress *p,
-		struct msg *m);
+/* Finds the manifest in the regular file f->fd, and checks its checksum. After a failure, head.id
+ * is 0, and @f can still supply data as any but the last of a chain. */
+int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m);
 /* After backup_open has failed: takes a copy of the manifest that is intact, if all data is, too.
  * It may read the whole file. ERR_CORRUPT: there is none. */
 int backup_salvage(struct backup_file *f, struct backup_progress *p);

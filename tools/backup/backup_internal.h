@@ -59,6 +59,10 @@ struct backup_trailer {
 uint64_t backup__manifest_size(uint64_t records_len);
 void backup__put_trailer(struct buf *b, const struct backup_trailer *t); /* with the zeros */
 
+/* These look at the first BACKUP_TAR_BLOCK bytes of a file. */
+bool backup__is_tar_header(const uint8_t *block);
+bool backup__is_manifest(const uint8_t *block);
+
 /* Replaces @out. */
 int backup__read(const struct backup_file *f, uint64_t at, size_t len, struct buf *out, struct msg *m);
 int backup__crc(const struct backup_file *f, uint64_t at, uint64_t end, struct backup_progress *p,
@@ -104,18 +108,18 @@ uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress 
 
 /* ---- compression.c ---- */
 
-struct compression;
-
 int compression__begin(const char *method, struct compression **out, struct msg *m);
 /* Replaces @data by one frame and its locator. Makes no I/O. false: out of memory. */
 bool compression__pack(struct compression *c, struct buf *data);
 void compression__free(struct compression *c); /* takes NULL */
 
-const char *compression__of_file(int fd); /* "gzip", "zstd" or NULL */
-/* Gives the plain bytes of the regular file @fd to @put; no bytes set the size. After damage, it
- * sets
- * *@damaged and goes on with the next frame. */
-int compression__unpack(int fd, int (*put)(void *ctx, uint64_t at, struct slice, struct msg *),
-			void *ctx, bool *damaged, struct msg *m);
+/* If the regular file f->fd is compressed, sets f->compression and f->frames, also on failure. */
+int compression__open(struct backup_file *f, struct msg *m);
+/* Without locators, only reads in order are fast. */
+bool compression__can_seek(struct compression *c);
+uint64_t compression__size(struct compression *c); /* in plain bytes */
+/* Like pread on the plain bytes. Those that damage has destroyed read as zeros. */
+size_t compression__read(struct compression *c, void *out, size_t len, uint64_t at);
+bool compression__met_damage(const struct compression *c); /* in any call so far; takes NULL */
 
 #endif

@@ -49,7 +49,9 @@ static int check_archive(struct backup_file *f, struct backup_progress *p, struc
 
 		if (err && err != ERR_IO)
 			return err;
-		f->state = !err && crc == f->crc ? BACKUP_INTACT : BACKUP_DAMAGED;
+		f->state = !err && crc == f->crc && !compression__met_damage(f->frames)
+				   ? BACKUP_INTACT
+				   : BACKUP_DAMAGED;
 		if (err) /* a bad sector */
 			return ERR_CORRUPT;
 	}

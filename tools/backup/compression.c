@@ -7,11 +7,12 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "tools/backup/archive_files.h"
 #include "tools/backup/backup_internal.h"
 
-#define AT_TAR_MAGIC 257u
-#define READ_SIZE    65536u
+#define READ_SIZE   65536u
+#define WINDOW_SIZE (4ull * BACKUP_CHUNK) /* holds a whole frame, unless that has a huge header */
 
 #define LOCATOR_SIZE 46u
 enum { AT_PACKED = 16, AT_PLAIN = 24, AT_CRC = 32, AT_REST = 36 }; /* offsets in a locator */
@@ -57,8 +58,10 @@ struct compression {
 	/* reading */
 	int fd;
 	uint64_t size;
-	bool needs_primer, damaged;
+	bool needs_primer, in_frame, damaged;
 	const uint8_t *locator; /* in `packed`, once the frame has ended with one */
+	struct buf window;	/* plain bytes; those between its end and plain_at are lost */
+	uint64_t window_at;
 };
 
 static int load(struct compression *c, struct msg *m)
@@ -84,6 +87,7 @@ void compression__free(struct compression *c)
 	if (c->archive)
 		c->free(c->archive);
 	buf_release(&c->packed);
+	buf_release(&c->window);
 	mem_free(c);
 }
 
@@ -169,15 +173,21 @@ static bool is_locator(const uint8_t *p, uint64_t at)
 	return be64_get(p + AT_PACKED) == at && be32_get(p + AT_CRC) == crc32c(0, p, AT_CRC);
 }
 
-static const struct method *method_of(int fd)
+static bool ends_with_locator(int fd, uint8_t *out)
 {
 	off_t last = lseek(fd, 0, SEEK_END) - LOCATOR_SIZE;
+
+	return pread(fd, out, LOCATOR_SIZE, last) == LOCATOR_SIZE && is_locator(out, (uint64_t)last);
+}
+
+static const struct method *method_of(int fd)
+{
 	uint8_t head[BACKUP_TAR_BLOCK] = "";
 
-	if (pread(fd, head, LOCATOR_SIZE, last) == LOCATOR_SIZE && is_locator(head, (uint64_t)last))
+	if (ends_with_locator(fd, head))
 		return head[0] == gzip->locator[0] ? gzip
 						   : zstd; /* the first bytes may be damaged */
-	if (pread(fd, head, sizeof(head), 0) < 4 || memcmp(head + AT_TAR_MAGIC, "ustar", 6) == 0)
+	if (pread(fd, head, sizeof(head), 0) < 4 || backup__is_tar_header(head))
 		return NULL; /* a plain archive begins with a name, which may look like anything */
 	if (memcmp(head, "\x1f\x8b", 2) == 0)
 		return gzip;
@@ -187,11 +197,21 @@ static const struct method *method_of(int fd)
 		       : NULL;
 }
 
-const char *compression__of_file(int fd)
+int compression__open(struct backup_file *f, struct msg *m)
 {
-	const struct method *method = method_of(fd);
+	const struct method *method = method_of(f->fd);
+	struct compression *c;
 
-	return method ? method->name : NULL;
+	if (!method)
+		return 0;
+	f->compression = method->name;
+	f->frames = c = mem_must_alloc(sizeof(*c));
+	c->method = method;
+	c->fd = f->fd;
+	c->size = (uint64_t)lseek(f->fd, 0, SEEK_END);
+	buf_add_zeros(&c->packed, READ_SIZE + LOCATOR_SIZE);
+	buf_must(&c->packed);
+	return load(c, m);
 }
 
 /* Gives the bytes up to the next locator. */
@@ -244,13 +264,19 @@ static bool start_unpacking(struct compression *c)
 	       (!primed || c->read_data(c->archive, &byte, 1) == 1);
 }
 
-static void go_to_next_frame(struct compression *c)
+/* Moves on to the next locator, and gives up soon behind @limit. */
+static bool find_locator(struct compression *c, uint64_t limit)
 {
 	const void *skipped;
 
-	while (on_read(NULL, c, &skipped) != 0)
+	while (c->packed_at < limit && on_read(NULL, c, &skipped) != 0)
 		continue;
-	if (!c->locator)
+	return c->locator != NULL;
+}
+
+static void go_to_next_frame(struct compression *c)
+{
+	if (!find_locator(c, c->size))
 		return;
 	if (c->plain_at != be64_get(c->locator + AT_PLAIN) ||
 	    memcmp(c->locator + AT_REST, c->method->locator + AT_REST, LOCATOR_SIZE - AT_REST) != 0)
@@ -259,35 +285,95 @@ static void go_to_next_frame(struct compression *c)
 	c->packed_at += LOCATOR_SIZE;
 }
 
-int compression__unpack(int fd, int (*put)(void *ctx, uint64_t at, struct slice, struct msg *),
-			void *ctx, bool *damaged, struct msg *m)
+/* Replaces the window by the bytes that follow it. False at the end of the file. */
+static bool advance(struct compression *c)
 {
-	struct compression *c = mem_must_alloc(sizeof(*c));
-	uint8_t *chunk = mem_must_alloc(READ_SIZE);
-	int err = load(c, m);
+	struct buf *w = &c->window;
+	la_ssize_t n;
 
-	c->fd = fd;
-	c->size = (uint64_t)lseek(fd, 0, SEEK_END);
-	c->method = method_of(fd);
-	buf_add_zeros(&c->packed, READ_SIZE + LOCATOR_SIZE);
-	buf_must(&c->packed);
-	while (!err && c->method && c->packed_at < c->size) {
-		la_ssize_t n = start_unpacking(c) ? 1 : -1;
-
-		while (!err && n > 0 && (n = c->read_data(c->archive, chunk, READ_SIZE)) > 0) {
-			err = put(ctx, c->plain_at, slice_of(chunk, (size_t)n), m);
-			c->plain_at += (size_t)n;
-		}
-		c->damaged = c->damaged || n < 0;
-		if (!err)
-			go_to_next_frame(c);
+	if (!c->in_frame && c->packed_at >= c->size)
+		return false;
+	n = c->in_frame || start_unpacking(c) ? 1 : -1;
+	c->window_at = c->plain_at;
+	buf_reset(w);
+	while (n > 0 && w->len < WINDOW_SIZE) {
+		buf_add_zeros(w, READ_SIZE);
+		buf_must(w);
+		w->len -= READ_SIZE;
+		n = c->read_data(c->archive, w->data + w->len, READ_SIZE);
+		w->len += n > 0 ? (size_t)n : 0;
 	}
-	if (!err)
-		err = put(ctx, c->plain_at, (struct slice){0}, m);
-	*damaged = c->damaged;
-	mem_free(chunk);
-	compression__free(c);
-	return err;
+	c->plain_at += w->len;
+	c->damaged = c->damaged || n < 0;
+	c->in_frame = n > 0;
+	if (!c->in_frame)
+		go_to_next_frame(c);
+	return true;
+}
+
+/* Goes to the last frame that begins at or before the plain byte @at, by a binary search of the
+ * first @high bytes of the file. */
+static void seek(struct compression *c, uint64_t at, uint64_t high)
+{
+	uint64_t low = 0;
+
+	c->plain_at = 0;
+	while (low < high) {
+		uint64_t middle = low + (high - low) / 2;
+
+		c->locator = NULL;
+		c->packed_at = middle;
+		if (find_locator(c, high) && be64_get(c->locator + AT_PLAIN) <= at) {
+			low = c->packed_at + LOCATOR_SIZE;
+			c->plain_at = be64_get(c->locator + AT_PLAIN);
+		} else {
+			high = middle;
+		}
+	}
+	c->packed_at = low;
+	c->window_at = c->plain_at;
+	c->in_frame = false;
+}
+
+bool compression__can_seek(struct compression *c)
+{
+	bool found;
+
+	seek(c, UINT64_MAX, u64_min(c->size, 4 * WINDOW_SIZE));
+	found = c->packed_at > 0;
+	seek(c, 0, 0);
+	return found || ends_with_locator(c->fd, c->packed.data);
+}
+
+uint64_t compression__size(struct compression *c)
+{
+	seek(c, UINT64_MAX, c->size);
+	while (advance(c)) /* the file is cut short, or its last locator is damaged */
+		continue;
+	return c->plain_at;
+}
+
+size_t compression__read(struct compression *c, void *out, size_t len, uint64_t at)
+{
+	if (at < c->window_at || (at > c->plain_at && at - c->plain_at > BACKUP_CHUNK))
+		seek(c, at, c->size);
+	while (at >= c->plain_at)
+		if (!advance(c))
+			return 0;
+	len = u64_min(len, c->plain_at - at);
+	at -= c->window_at;
+	if (at >= c->window.len) {
+		memset(out, 0, len);
+		return len;
+	}
+	len = u64_min(len, c->window.len - at);
+	memcpy(out, c->window.data + at, len);
+	return len;
+}
+
+bool compression__met_damage(const struct compression *c)
+{
+	return c && c->damaged;
 }
 
 /* ---- names ---- */

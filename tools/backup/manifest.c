@@ -13,6 +13,7 @@
 
 #define MAGIC	      "paxfs backup"
 #define MAGIC_LEN     12u
+#define AT_TAR_MAGIC  257u
 #define HEAD_SIZE_MAX (256u + BACKUP_PATH_SIZE)
 #define FILE_SIZE_MAX (1ull << 53)
 
@@ -162,13 +163,39 @@ static int damaged(const struct backup_file *f, const char *what, struct msg *m)
 	return msg_set(m, ERR_CORRUPT, "%s is damaged: %s", f->name, what);
 }
 
+bool backup__is_tar_header(const uint8_t *block)
+{
+	return memcmp(block + AT_TAR_MAGIC, "ustar", 6) == 0;
+}
+
+bool backup__is_manifest(const uint8_t *block)
+{
+	uint8_t store[KV_CLUSTER_ID_SIZE];
+	struct dec d;
+
+	dec_init(&d, slice_of(block + 4, BACKUP_TAR_BLOCK - 4));
+	dec_exactly(&d, store, sizeof(store));
+	return !d.err && be32_get(block) <= HEAD_SIZE_MAX;
+}
+
+static off_t plain_size(const struct backup_file *f)
+{
+	return f->frames ? (off_t)compression__size(f->frames) : lseek(f->fd, 0, SEEK_END);
+}
+
+static ssize_t read_plain(const struct backup_file *f, void *out, size_t len, uint64_t at)
+{
+	return f->frames ? (ssize_t)compression__read(f->frames, out, len, at)
+			 : pread(f->fd, out, len, (off_t)at);
+}
+
 int backup__read(const struct backup_file *f, uint64_t at, size_t len, struct buf *out, struct msg *m)
 {
 	buf_reset(out);
 	if (buf_reserve(out, len))
 		return msg_set(m, ERR_NOMEM, "%s: %s", f->name, err_text(ERR_NOMEM));
 	while (out->len < len) {
-		ssize_t n = pread(f->fd, out->data + out->len, len - out->len, (off_t)(at + out->len));
+		ssize_t n = read_plain(f, out->data + out->len, len - out->len, at + out->len);
 
 		if (n == 0)
 			return damaged(f, "it has become shorter", m);
@@ -313,16 +340,16 @@ static int check_copy(struct backup_file *f, uint64_t end, struct buf *b, struct
 	return check_trailer(f, b->data, end, p, m);
 }
 
-int backup_open(struct backup_file *f, int fd, const char *name, struct backup_progress *p,
-		struct msg *m)
+int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m)
 {
-	off_t size = lseek(fd, 0, SEEK_END);
+	const struct backup_file unread = *f;
+	off_t size = plain_size(f);
 	struct buf b = BUF_INIT;
 	uint64_t end = 0;
 	int err;
 
-	*f = (struct backup_file){.name = name, .fd = fd, .size = (uint64_t)size};
-	err = size < 0 ? msg_set(m, ERR_IO, "cannot read %s: %s", name, strerror(errno))
+	f->size = (uint64_t)size;
+	err = size < 0 ? msg_set(m, ERR_IO, "cannot read %s: %s", f->name, strerror(errno))
 		       : find_trailer(f, &b, &end, m);
 	CHECK(err || b.data);
 	if (!err)
@@ -332,7 +359,9 @@ int backup_open(struct backup_file *f, int fd, const char *name, struct backup_p
 	if (!err)
 		err = read_head(f, &b, m);
 	if (err)
-		*f = (struct backup_file){.name = name, .fd = fd, .state = BACKUP_DAMAGED};
+		*f = unread;
+	if (err || compression__met_damage(f->frames))
+		f->state = BACKUP_DAMAGED;
 	buf_release(&b);
 	return err;
 }
@@ -340,7 +369,7 @@ int backup_open(struct backup_file *f, int fd, const char *name, struct backup_p
 int backup_salvage(struct backup_file *f, struct backup_progress *p)
 {
 	uint64_t start = pax__find_manifest(f, p);
-	off_t size = lseek(f->fd, 0, SEEK_END);
+	off_t size = plain_size(f);
 	struct backup_file found = *f, first = *f;
 	struct buf b = BUF_INIT;
 	uint32_t crc = 0;

@@ -34,10 +34,10 @@ static int try_backup(struct backup_job j, const char *name, struct backup_file 
 	j.write = to_file;
 	j.ctx = &fd;
 	j.progress = &progress;
-	*f = (struct backup_file){.fd = fd};
+	*f = (struct backup_file){.name = name, .fd = fd};
 	err = backup_write(&j, &why);
 	close(j.scratch);
-	return err ? err : backup_open(f, fd, name, &progress, &why);
+	return err ? err : backup_open(f, &progress, &why);
 }
 
 static struct backup_file backup(struct fsx_mount *m, fs_ino top, const char *name,
@@ -153,8 +153,8 @@ FSC_CASE(a_rescue_forces_a_full_backup_and_another_store_is_refused)
 
 static int check(int fd)
 {
-	struct backup_file f;
-	int err = backup_open(&f, fd, "it", &progress, &why);
+	struct backup_file f = {.name = "it", .fd = fd};
+	int err = backup_open(&f, &progress, &why);
 
 	return err ? err : backup_verify(&f, 1, &progress, &why);
 }
@@ -433,15 +433,16 @@ FSC_CASE(a_failed_request_is_no_omission)
 	expect_omitted("");
 }
 
-static int to_buf(void *ctx, uint64_t at, struct slice data, struct msg *m)
+static bool unpacks_intact(int fd, struct buf *b)
 {
-	struct buf *b = ctx;
+	struct backup_file f = {.name = "it", .fd = fd};
+	bool intact;
 
-	(void)m;
-	buf_add_zeros(b, at > b->len ? at - b->len : 0);
-	b->len = at;
-	buf_add_slice(b, data);
-	return 0;
+	CHECK_OK(compression__open(&f, &why));
+	CHECK_OK(backup__read(&f, 0, compression__size(f.frames), b, &why));
+	intact = !compression__met_damage(f.frames);
+	compression__free(f.frames);
+	return intact;
 }
 
 /* The last frame holds the first one with its locator, as the backup of a backup would. */
@@ -450,7 +451,6 @@ static void damage_each_byte(const char *method)
 	struct buf first = BUF_INIT, b = BUF_INIT;
 	int fd = memfd_create("packed", 0);
 	struct compression *c;
-	bool damaged;
 
 	CHECK_OK(compression__begin(method, &c, &why));
 	buf_add_zeros(&first, 1000);
@@ -461,14 +461,12 @@ static void damage_each_byte(const char *method)
 		CHECK_TRUE(compression__pack(c, &b));
 		CHECK_OK(to_file(&fd, buf_slice(&b), NULL));
 	}
-	CHECK_OK(compression__unpack(fd, to_buf, &b, &damaged, &why));
-	CHECK_TRUE(!damaged);
+	CHECK_TRUE(unpacks_intact(fd, &b));
 	for (size_t at = 0; at < first.len; at++) {
 		uint8_t wrong = first.data[at] ^ 0x55;
 
 		CHECK_INT_EQ(pwrite(fd, &wrong, 1, at), 1);
-		buf_reset(&b);
-		CHECK_OK(compression__unpack(fd, to_buf, &b, &damaged, &why));
+		(void)unpacks_intact(fd, &b);
 		CHECK_INT_EQ(b.len, 1000 + 2 * first.len);
 		CHECK_SLICE_EQ(slice_of(b.data + b.len - first.len, first.len), buf_slice(&first));
 		CHECK_INT_EQ(pwrite(fd, first.data + at, 1, at), 1);
@@ -483,6 +481,51 @@ static void decompression_goes_on_behind_damage(void)
 {
 	damage_each_byte("gzip");
 	damage_each_byte("zstd");
+}
+
+/* The first frame is damaged, so a reader that decompresses more than it must is noticed. */
+static void read_at_random(const char *method)
+{
+	struct backup_file f = {.name = "it", .fd = memfd_create("packed", 0)};
+	struct buf all = BUF_INIT, b = BUF_INIT;
+	struct compression *c;
+	unsigned seed = 1;
+
+	CHECK_OK(compression__begin(method, &c, &why));
+	for (int frame = 0; frame < 60; frame++) {
+		buf_reset(&b);
+		buf_add_zeros(&b, frame == 30 ? 5 << 20 : frame ? 1 + rand_r(&seed) % 300000 : 1000);
+		for (size_t i = 0; i < b.len; i += frame % 7 == 1 ? 1 : 997)
+			b.data[i] = (uint8_t)rand_r(&seed);
+		buf_add_slice(&all, buf_slice(&b));
+		CHECK_TRUE(compression__pack(c, &b));
+		CHECK_OK(to_file(&f.fd, buf_slice(&b), NULL));
+	}
+	CHECK_INT_EQ(pwrite(f.fd, "bad", 3, 0), 3);
+	CHECK_OK(compression__open(&f, &why));
+	CHECK_TRUE(compression__can_seek(f.frames));
+	CHECK_INT_EQ(compression__size(f.frames), all.len);
+	for (int i = 0; i < 100; i++) {
+		size_t at = 1000 + (i ? rand_r(&seed) % (all.len - 201000) : 0);
+
+		CHECK_OK(backup__read(&f, at, 200000, &b, &why));
+		CHECK_TRUE(memcmp(b.data, all.data + at, b.len) == 0);
+	}
+	CHECK_INT_EQ(backup__read(&f, all.len - 1, 2, &b, &why), ERR_CORRUPT);
+	CHECK_TRUE(!compression__met_damage(f.frames));
+	CHECK_OK(backup__read(&f, 999, 1, &b, &why));
+	CHECK_TRUE(compression__met_damage(f.frames));
+	compression__free(f.frames);
+	compression__free(c);
+	buf_release(&all);
+	buf_release(&b);
+	close(f.fd);
+}
+
+static void a_reader_seeks_by_the_locators(void)
+{
+	read_at_random("gzip");
+	read_at_random("zstd");
 }
 
 static const struct check_test tests[] = {
@@ -500,5 +543,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_file_comes_back_without_its_excess_of_attributes),
 	CHECK_TEST(a_failed_request_is_no_omission),
 	CHECK_TEST(decompression_goes_on_behind_damage),
+	CHECK_TEST(a_reader_seeks_by_the_locators),
 };
 CHECK_MAIN(tests)

@@ -204,22 +204,17 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 
 	a->files = mem_must_alloc(count * sizeof(*a->files));
 	for (; !err && a->count < count; a->count++) {
-		const char *path = paths[a->count], *compression;
 		struct backup_file *f = &a->files[a->count];
-		bool damaged;
-		int fd;
 
-		err = archive_input_open(path, &fd, &compression, &damaged, m);
+		err = archive_input_open(paths[a->count], a->skips, f, m);
+		if (err == ERR_CORRUPT && strcmp(a->command, "restore") == 0)
+			msg_add(m, "; --skip-damaged reads on");
 		if (err)
 			return err;
-		err = backup_open(f, fd, strcmp(path, "-") ? path : "standard input",
-				  phase(a, "checking the manifest", 0), m);
-		f->compression = compression;
-		if (damaged)
-			f->state = BACKUP_DAMAGED;
+		err = backup_open(f, phase(a, "checking the manifest", 0), m);
 		if (err)
 			err = without_manifest(a, err, a->count + 1 == count, m);
-		else if (damaged && a->base)
+		else if (f->state == BACKUP_DAMAGED && a->base)
 			err = msg_set(m, ERR_CORRUPT, "%s is damaged: make a full backup", f->name);
 	}
 	return err;
@@ -632,7 +627,7 @@ static int release(struct backup_args *a, int rc)
 {
 	archive_output_free(a->output);
 	for (uint32_t i = 0; i < a->count; i++)
-		close(a->files[i].fd);
+		archive_input_close(&a->files[i]);
 	mem_free(a->files);
 	json_decref(a->damaged);
 	omissions_release(&a->omissions);

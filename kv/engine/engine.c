@@ -11,6 +11,7 @@ void engine__init(struct engine *e, const struct engine_ops *ops)
 	e->ops = ops;
 	CHECK(pthread_mutex_init(&e->groups_lock, NULL) == 0);
 	SLIST_INIT(&e->groups);
+	e->changes_limit = engine_changes_budget(0);
 	atomic_init(&e->unflushed_bytes, 0);
 	atomic_init(&e->held_bytes, 0);
 	atomic_init(&e->wants_flush, false);
@@ -43,6 +44,7 @@ void engine__group_init(struct engine *e, struct engine_group *g, uint32_t id)
 void engine__group_release(struct engine_group *g)
 {
 	engine__install_free(g->install);
+	engine__changes_release(&g->changes);
 	engine_layer_unref(g->batch);
 	buf_release(&g->cells.claimed);
 	buf_release(&g->cells.dropped);
@@ -64,6 +66,7 @@ struct engine_group *engine__group_find(struct engine *e, uint32_t id)
 void engine__group_add(struct engine *e, struct engine_group *g)
 {
 	pthread_mutex_lock(&e->groups_lock);
+	g->changes.floor = engine_applied(g);
 	SLIST_INSERT_HEAD(&e->groups, g, link);
 	pthread_mutex_unlock(&e->groups_lock);
 }
@@ -110,6 +113,11 @@ uint64_t engine_applied(struct engine_group *g)
 uint64_t engine_durable(struct engine_group *g)
 {
 	return atomic_load_explicit(&g->durable, memory_order_acquire);
+}
+
+enum engine_patch_stage engine_patch_stage(struct engine_group *g)
+{
+	return atomic_load(&g->patch_stage);
 }
 
 void engine__durable_raise(struct engine_group *g, uint64_t slot)
@@ -159,6 +167,7 @@ void engine_commit(struct engine_group *g, uint64_t applied_slot)
 	uint64_t bytes;
 
 	CHECK(g->in_batch && applied_slot >= engine_applied(g));
+	engine__changes_add(g, applied_slot);
 	engine__bitmaps_update(g);
 	bytes = g->batch->bytes;
 	g->engine->ops->commit(g, applied_slot);

@@ -181,6 +181,17 @@ int engine_install_chunk(struct engine_group *g, struct slice chunk)
 	return 0;
 }
 
+/* No view of the new state may meet the old change list. */
+static int swap(struct engine_group *g, uint64_t applied)
+{
+	int err;
+
+	engine_changes_reset(g, UINT64_MAX);
+	err = engine__swap(g, applied);
+	engine_changes_reset(g, engine_applied(g));
+	return err;
+}
+
 int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 {
 	struct engine_install *in = g->install;
@@ -196,7 +207,7 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 			       "a snapshot of slot %llu, to be installed as %llu over %llu",
 			       (unsigned long long)in->applied, (unsigned long long)applied_slot,
 			       (unsigned long long)engine_applied(g));
-	err = engine__swap(g, applied_slot);
+	err = swap(g, applied_slot);
 	if (err)
 		return msg_set(&in->why, err, "the new state could not be written: %s",
 			       err_text(err));
@@ -217,5 +228,5 @@ int engine_replace(struct engine_group *g, enum engine_table t, struct slice key
 	g->install = NULL;
 	ops->install_put(g, (struct engine_pos){.table = t, .key = key}, value);
 	ops->install_write(g);
-	return engine__swap(g, engine_applied(g));
+	return swap(g, engine_applied(g));
 }

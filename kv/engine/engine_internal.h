@@ -20,7 +20,9 @@
 
 #include "base/list.h"
 #include "kv/engine/engine.h"
+#include "kv/engine/engine_changes.h"
 #include "kv/engine/engine_layer.h"
+#include "kv/engine/engine_patch.h"
 
 #define ENGINE_KEY_SIZE_MAX 1024u /* bytes, without the group's prefix */
 #define ENGINE_SOURCES_MAX  2u	  /* of a scan: the batch and the committed state */
@@ -83,6 +85,8 @@ struct engine_group {
 	_Atomic uint64_t applied, durable;
 	struct engine_layer *batch;
 	struct engine_install *install; /* NULL: none is going on */
+	struct engine_changes changes;
+	_Atomic enum engine_patch_stage patch_stage;
 };
 
 struct engine {
@@ -91,6 +95,8 @@ struct engine {
 	SLIST_HEAD(engine_groups, engine_group) groups;
 	struct cell_store *cells;	  /* may be NULL */
 	unsigned doubts;		  /* groups whose cells are in doubt; under groups_lock */
+	uint64_t changes_bytes;		  /* of all change lists; under groups_lock */
+	uint64_t changes_limit;
 	bool has_orphans;		  /* owned cells that no bitmap has */
 	_Atomic uint64_t unflushed_bytes; /* without held_bytes */
 	_Atomic uint64_t held_bytes;	  /* of batches that the implementation holds: see commit */

@@ -155,6 +155,10 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 		enc_u64(out, r->groups[i].repair);
 	enc_bool(out, r->rebuilds);
 	encode_shards(out, r);
+	for (uint32_t i = 0; r->level >= KV_LEVEL_5 && i < r->group_count; i++) {
+		enc_u64(out, r->groups[i].to_copy);
+		enc_u64(out, r->groups[i].copy_rate);
+	}
 	if (r->account.known)
 		kv_account_encode(out, &r->account);
 	if (r->account.known && r->machine[0])
@@ -189,6 +193,10 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 			r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
 		r.rebuilds = dec_bool(&d);
 		decode_shards(&d, &r);
+	}
+	for (uint32_t i = 0; r.level >= KV_LEVEL_5 && i < r.group_count; i++) {
+		r.groups[i].to_copy = dec_u64(&d);
+		r.groups[i].copy_rate = dec_u64(&d);
 	}
 	if (d.err || decode_tail(&d, &r) != 0) {
 		kv_report_release(&r);

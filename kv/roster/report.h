@@ -26,6 +26,7 @@ struct kv_group_report {
 	enum kv_repair repair;
 	uint64_t bytes;	 /* of the state, rough */
 	uint64_t copied; /* bytes of a snapshot so far */
+	uint64_t to_copy, copy_rate; /* its remaining bytes, and bytes a second; 0 below level 5 */
 
 	/* with KV_HOLDS_STATE */
 	uint64_t epoch, commit, applied;

@@ -126,9 +126,9 @@ static bool lacks_space(const struct census *c, uint32_t node, uint32_t group)
 	return is_sound(c, node, group) && census_counts_as_down(c, node, group);
 }
 
-/* It accepts no entry until it has copied the whole group. Each member's log counts, because the
+/* It accepts no entry until it has fetched a patch or copy. Each member's log counts, because the
  * leader may be the next node to stop. */
-static bool is_behind(const struct census *c, uint32_t node, uint32_t group)
+bool census_is_behind(const struct census *c, uint32_t node, uint32_t group)
 {
 	return is_sound(c, node, group) &&
 	       kv_report_group(c->survey.of[node], group)->commit + 1 < c->log_start[group];
@@ -140,7 +140,7 @@ uint32_t census_copies(const struct census *c, uint32_t group)
 	uint32_t count = census_voters(c, group);
 
 	for (uint32_t i = 0; i < m->count; i++)
-		count -= lacks_space(c, m->ids[i], group) || is_behind(c, m->ids[i], group);
+		count -= lacks_space(c, m->ids[i], group) || census_is_behind(c, m->ids[i], group);
 	return count;
 }
 
@@ -203,7 +203,7 @@ static bool advise_on_lag(const struct census *c, uint32_t group, struct msg *m)
 	uint32_t voters = census_voters(c, group);
 
 	for (uint32_t i = 0; 2 * voters > members->count && i < members->count; i++) {
-		if (is_behind(c, members->ids[i], group)) {
+		if (census_is_behind(c, members->ids[i], group)) {
 			msg_add(m, "stop no node until node %u has caught up%s", members->ids[i],
 				voters < members->count ? ", and start the missing nodes" : "");
 			return true;
@@ -522,4 +522,5 @@ void census_tell_node(const struct census *c, const struct kv_roster_node *n, st
 	} else if (!troubled && s.replicas == 0 && c->roster.level > 1) {
 		tell_idle(c, n->id, m);
 	}
+	census_tell_backlog(census_backlog(c, n->id), m);
 }

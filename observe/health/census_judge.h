@@ -38,6 +38,14 @@ bool census_is_full(const struct census *c, uint32_t id); /* it makes writes to 
 bool census_counts_as_down(const struct census *c, uint32_t id, uint32_t group); /* for lack of space */
 bool census_tell_down(const struct census *c, uint32_t id, struct msg *m); /* adds where it does */
 
+/* ---- census_backlog.c ---- */
+struct census_backlog { /* estimates */
+	uint64_t bytes, rate;
+	uint64_t seconds; /* 0: not known */
+};
+struct census_backlog census_backlog(const struct census *c, uint32_t node); /* 0: all nodes */
+void census_tell_backlog(struct census_backlog b, struct msg *m);	     /* adds it, if any */
+
 /* ---- census_judge.c ---- */
 uint32_t census_level(const struct census *c); /* in force */
 bool census_knows_shards(const struct census *c); /* else its map may be a wrong guess */
@@ -52,6 +60,7 @@ struct census_share {
 };
 struct census_share census_share(const struct census *c, uint32_t node);
 uint64_t census_group_bytes(const struct census *c, uint32_t group);
+bool census_is_behind(const struct census *c, uint32_t node, uint32_t group); /* the log */
 uint32_t census_voters(const struct census *c, uint32_t group); /* sound members that answer */
 uint32_t census_copies(const struct census *c, uint32_t group); /* those that can take a write */
 

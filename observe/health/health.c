@@ -102,8 +102,10 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	memset(out, 0, sizeof(*out));
 	health__judge_status(facts, out);
 	health__judge_vitals(facts, out);
-	if (facts->census)
+	if (facts->census) {
 		health__judge_placement(facts->census, out);
+		out->backlog = census_backlog(facts->census, 0);
+	}
 	make_plain(&out->note);
 	if (out->count > 0)
 		tell_worst(out);
@@ -111,6 +113,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 		msg_set(&out->sentence, 0, "%u %s, and all %u groups have a leader and their copies",
 			r->count, r->count == 1 ? "node answers" : "nodes answer",
 			r->layout.group_count);
+	census_tell_backlog(out->backlog, &out->sentence);
 	if (out->count == 0 && facts->census) /* no finding: the store works, and may want to go back */
 		census_tell_upgrade(facts->census, &out->sentence);
 	if (out->count == 0 && out->note.text[0])
@@ -131,6 +134,12 @@ static json_t *finding_json(const struct health_finding *f)
 			 "text", f->what.text, "manual", troubles[f->trouble].manual);
 }
 
+json_t *health_backlog_json(struct census_backlog b)
+{
+	return json_pack("{s:I, s:o?}", "bytes", (json_int_t)b.bytes, "seconds",
+			 b.seconds || !b.bytes ? json_integer((json_int_t)b.seconds) : NULL);
+}
+
 json_t *health_json(const struct health *h)
 {
 	json_t *findings = json_array(), *notes = json_array();
@@ -139,7 +148,7 @@ json_t *health_json(const struct health *h)
 		json_array_append_new(findings, finding_json(&h->findings[i]));
 	if (h->note.text[0])
 		json_array_append_new(notes, json_string(h->note.text));
-	return json_pack("{s:s, s:s, s:o, s:i, s:o}", "status", health_level_name(h->level), "summary",
-			 h->sentence.text, "findings", findings, "left_out", (int)h->left_out, "notes",
-			 notes);
+	return json_pack("{s:s, s:s, s:o, s:i, s:o, s:o}", "status", health_level_name(h->level),
+			 "summary", h->sentence.text, "findings", findings, "left_out",
+			 (int)h->left_out, "notes", notes, "backlog", health_backlog_json(h->backlog));
 }

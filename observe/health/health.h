@@ -61,6 +61,7 @@ struct health { /* large: not for a fiber's stack */
 	struct msg note;     /* a risk that no move can lessen; "": none. It raises no level */
 	struct health_finding findings[HEALTH_FINDINGS_MAX]; /* the worst first */
 	uint32_t count, left_out;
+	struct census_backlog backlog;
 };
 
 /* Adds a node's @answer to the array @all, unless the call gave @err. Returns that node's vitals_err. */
@@ -78,9 +79,11 @@ json_t *health_volumes_json(const json_t *vitals); /* {"count", "near"}, likewis
 /* Adds "disk_full_percent", "disk_writable_bytes" and "disk_exhausted", as far as they are known. */
 void health_put_space(json_t *node, const struct kv_report *r);
 
+json_t *health_backlog_json(struct census_backlog b); /* {"bytes", "seconds"}; the caller's */
+
 const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
 /* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out",
- * "notes": [text]}; the caller's. */
+ * "notes": [text], "backlog"}; the caller's. */
 json_t *health_json(const struct health *h);
 
 #endif

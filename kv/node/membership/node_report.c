@@ -99,6 +99,8 @@ static enum kv_holding holding(const struct node_group *g)
 
 static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_group_report *out)
 {
+	struct fetch_progress fetch = kv__fetch_progress(g);
+	uint64_t fetch_ms = fetch.elapsed_ns / NS_PER_MS + 1;
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, now_ns, &s);
@@ -106,6 +108,8 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 					.repair = kv__repair_stage(g),
 					.bytes = kv__group_bytes(g),
 					.copied = kv__fetch_copied(g),
+					.to_copy = fetch.total - fetch.bytes,
+					.copy_rate = fetch.bytes * 1000 / fetch_ms,
 					.epoch = s.epoch,
 					.level = s.level,
 					.commit = s.commit,

@@ -64,9 +64,51 @@ static void a_member_must_answer_its_leader(void)
 	CHECK_TRUE(census_lacks_contact(&c, &m));
 }
 
+static const char *backlog_text(uint32_t node)
+{
+	m.text[0] = '\0';
+	census_tell_backlog(census_backlog(&c, node), &m);
+	return m.text;
+}
+
+static void the_backlog_includes_groups_that_wait(void)
+{
+	struct kv_roster_group groups[3];
+	struct kv_group_report sound[3], late[3];
+
+	for (int i = 0; i < 3; i++) {
+		groups[i] = c.roster.groups[0];
+		sound[i] = replicas[1];
+		sound[i].bytes = 1 << 30;
+		late[i] = replicas[3];
+		c.log_start[i] = 95;
+	}
+	c.roster.groups = groups;
+	c.roster.group_count = 3;
+	for (int id = 1; id <= 3; id++) {
+		reports[id].groups = id == 3 ? late : sound;
+		reports[id].group_count = 3;
+	}
+	CHECK_STR_EQ(backlog_text(0), "");
+	late[0].commit = 90;
+	late[1].commit = 80;
+	CHECK_STR_EQ(backlog_text(0), "up to 2.0G left to copy");
+	late[0].copied = 4 << 20;
+	late[0].to_copy = 6 << 20;
+	late[0].copy_rate = 4 << 20;
+	CHECK_STR_EQ(backlog_text(3), "26.0M left to copy, about 7 s");
+	CHECK_STR_EQ(backlog_text(2), "");
+	late[2].holds = KV_HOLDS_DAMAGED;
+	CHECK_STR_EQ(backlog_text(0), "1.0G left to copy, about 4 min");
+	c.roster.nodes[1].state = KV_NODE_DRAINING;
+	CHECK_STR_EQ(backlog_text(0), "4.0G left to copy, about 17 min");
+	c.roster.nodes[1].state = KV_NODE_ACTIVE;
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, NULL, a_member_behind_the_log_is_no_copy),
 	CHECK_TEST_WITH(setup, NULL, the_log_of_the_next_leader_counts_too),
 	CHECK_TEST_WITH(setup, NULL, a_member_must_answer_its_leader),
+	CHECK_TEST_WITH(setup, NULL, the_backlog_includes_groups_that_wait),
 };
 CHECK_MAIN(tests)

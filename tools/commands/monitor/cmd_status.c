@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "observe/health/health.h"
 #include "tools/ask/census.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -16,8 +17,8 @@ static const char help[] =
 	"Shows the nodes, and for each group its leader, members and estimated size, and\n"
 	"replicas that lag behind, with the reason. Exit status 1 if a node does not\n"
 	"answer, or a group lacks a copy or a leader that serves. A member is no copy\n"
-	"while it must fetch the whole group, or has no contact with its "
-	"leader.\n\n";
+	"while it must fetch a patch or the whole group, or has no contact with its\n"
+	"leader. The last line then estimates the bytes and the time that remain.\n\n";
 
 /* The widest of any node. */
 static enum kv_door door_of(const struct reach *r, enum kv_door door)
@@ -64,7 +65,8 @@ static void await_contact(struct census *c)
 static int run(struct cli_session *s, void *ctx)
 {
 	struct reach_way way = cli_way(s);
-	struct msg m = {""}, copies = {""}, upgrade = {""};
+	struct msg m = {""}, copies = {""}, upgrade = {""}, left = {""};
+	struct census_backlog backlog = {0};
 	bool lacks = true;
 	enum kv_door door;
 	struct census *c;
@@ -79,6 +81,7 @@ static int run(struct cli_session *s, void *ctx)
 		lacks = census_lacks_copies(c, &copies) || census_lacks_contact(c, &copies);
 		(void)census_lacks_members(c, &copies);
 		census_tell_upgrade(c, &upgrade);
+		backlog = census_backlog(c, 0);
 		census_free(c);
 	} else if (reach_judge(&r, &m) == 0) {
 		msg_add(&copies, "no node reports its copies: ask again");
@@ -89,6 +92,7 @@ static int run(struct cli_session *s, void *ctx)
 	if (s->options->json) {
 		json_t *root = status_json(&r, door, copies.text);
 
+		json_object_set_new(root, "backlog", health_backlog_json(backlog));
 		if (upgrade.text[0])
 			json_put_text(root, "upgrade", upgrade.text);
 		rc = json_print(root, JSON_INDENT(2));
@@ -97,6 +101,8 @@ static int run(struct cli_session *s, void *ctx)
 		print_access(&r, door);
 		status_paragraph(stdout, upgrade.text);
 		status_paragraph(stdout, copies.text);
+		census_tell_backlog(backlog, &left);
+		status_paragraph(stdout, left.text);
 	}
 	if (reach_judge(&r, &m) != 0 || lacks)
 		rc = CLI_FAILED;

@@ -105,6 +105,18 @@ test_a_start_without_a_reserve_waits() {
 	writes_again
 	until_true 60 has_reserve 1
 }
+test_starts_take_log_segments_from_the_reserve() { # each one needs a segment, and the spare ones run out
+	new_store 2 tmpfs:420
+	put_many kept 4
+	for _ in 1 2 3 4; do
+		node_kill 1
+		take_disk 1
+		serve 1
+		nothing_lost
+	done
+	give_back 1
+	writes_again
+}
 overwrite() { while [ -e "$T/working" ]; do head -c 4M "$T/pool" >"$MNT/d0/busy" || pass_seconds 0.1; done; }
 test_the_only_node_goes_on_after_a_flush_without_space() {
 	new_store 2 tmpfs:420

@@ -44,6 +44,7 @@ void engine__group_init(struct engine *e, struct engine_group *g, uint32_t id)
 void engine__group_release(struct engine_group *g)
 {
 	engine__install_free(g->install);
+	engine__tally_release(&g->tally);
 	engine__changes_release(&g->changes);
 	engine_layer_unref(g->batch);
 	buf_release(&g->cells.claimed);
@@ -96,6 +97,7 @@ struct engine_group *engine_group_open(struct engine *e, uint32_t group)
 	}
 	CHECK(!g->opened);
 	g->opened = true;
+	engine__tally_load(g);
 	return g;
 }
 
@@ -168,6 +170,7 @@ void engine_commit(struct engine_group *g, uint64_t applied_slot)
 
 	CHECK(g->in_batch && applied_slot >= engine_applied(g));
 	engine__changes_add(g, applied_slot);
+	engine__tally_update(g);
 	engine__bitmaps_update(g);
 	bytes = g->batch->bytes;
 	g->engine->ops->commit(g, applied_slot);
@@ -176,6 +179,7 @@ void engine_commit(struct engine_group *g, uint64_t applied_slot)
 	/* Behind the commit: a flush in between counts too much as unflushed, never too little. */
 	if (!g->holds_batch)
 		atomic_fetch_add(&g->engine->unflushed_bytes, bytes);
+	engine__tally_settle(g);
 	g->in_batch = false;
 }
 
@@ -184,6 +188,7 @@ void engine_abandon(struct engine_group *g)
 	CHECK(g->in_batch);
 	engine_layer_clear(g->batch);
 	engine__cells_settle(g, false);
+	engine__tally_settle(g);
 	g->in_batch = false;
 }
 
@@ -193,12 +198,15 @@ int engine__get(struct engine_group *g, struct engine_pos pos, bool sizes, struc
 {
 	const struct engine_ops *ops = g->engine->ops;
 	const struct engine_node *n;
+	int err;
 
 	CHECK(g->opened && pos.table < TABLE_COUNT);
 	n = g->batch->count ? engine_layer_find(g->batch, pos) : NULL;
-	if (!n)
-		return sizes && ops->size_get ? ops->size_get(g, pos, out) : ops->get(g, pos, out);
-	return n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
+	if (n)
+		return n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
+	err = sizes && ops->size_get ? ops->size_get(g, pos, out) : ops->get(g, pos, out);
+	engine__tally_saw(g, pos, err, err ? (struct slice){0} : buf_slice(out));
+	return err;
 }
 
 int engine_get(struct engine_group *g, enum engine_table t, struct slice key, struct buf *out)

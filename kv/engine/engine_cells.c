@@ -346,6 +346,7 @@ int engine__swap(struct engine_group *g, uint64_t applied)
 	if (err)
 		return err;
 	atomic_store(&g->cells.count, 0);
+	engine__tally_replaced(g);
 	set_doubt(g, false);
 	if (!known || e->has_orphans)
 		e->has_orphans = !drop_orphans(g);
@@ -357,15 +358,21 @@ static bool rebuild_bitmaps(struct engine_group *g, struct engine_layer *old)
 {
 	struct engine_pos from = {.table = TABLE_BLOCK}, to = {.table = TABLE_BLOCK + 1};
 	struct engine_source *s = engine__source(g, from, to, true);
+	struct engine_tally kept, scanned;
 	struct cell_ref ref;
 	bool sound = true;
 
 	for (const struct engine_node *n = first_of(old); n; n = engine_layer_next(n))
 		write_to(g->batch, engine_node_pos(n), (struct slice){0});
-	for (; s->valid; s->ops->next(s))
+	(void)engine_tally_get(g, &kept);
+	scanned = kept;
+	scanned.tables[TABLE_BLOCK] = (struct engine_table_tally){0};
+	for (; s->valid; s->ops->next(s)) {
+		engine__tally_add(&scanned, s->pos, s->value);
 		if (engine__ref_decode(s->pos, s->value, &ref))
 			sound &= add_reference(g->batch, ref.cell);
-	sound &= s->err == 0;
+	}
+	sound &= s->err == 0 && engine__tally_verify(g, &kept, &scanned) == 0;
 	s->ops->free(s);
 	return sound;
 }

@@ -26,6 +26,7 @@ struct engine_reader { /* a view, as the engine's users see it */
 	struct engine_view *view;
 	struct engine_view *bitmaps; /* of the same state, for a check; or NULL */
 	struct cell_hold *hold;
+	struct engine_tally tally; /* of the view; none for a check */
 };
 
 /* @checks: a brief view, which reads cells from the disk and wants a bit for each. */

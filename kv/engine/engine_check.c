@@ -9,6 +9,7 @@ struct engine_check {
 	struct engine_group *group;
 	struct engine_reader reader;
 	struct engine_source *disk; /* NULL: not open, or the engine has none */
+	struct engine_count *count; /* that comes first; or NULL */
 	bool begun;
 	uint64_t limit;
 	struct engine_digest digest;
@@ -39,6 +40,23 @@ int engine_check_new(struct engine_group *g, unsigned table, struct slice from, 
 	return 0;
 }
 
+int engine_check_tally(struct engine_check *c)
+{
+	return engine_has_tally(c->group) ? engine_count_new(c->group, &c->count) : 0;
+}
+
+static int count_step(struct engine_check *c, uint64_t budget, uint64_t *read)
+{
+	int err = engine_count_step(c->count, budget, read);
+
+	if (err)
+		return err;
+	err = engine__count_verify(c->count);
+	engine_count_free(c->count);
+	c->count = NULL;
+	return err;
+}
+
 static void close_disk(struct engine_check *c)
 {
 	if (c->disk)
@@ -51,6 +69,7 @@ void engine_check_free(struct engine_check *c)
 	if (!c)
 		return;
 	close_disk(c);
+	engine_count_free(c->count);
 	engine__reader_close(&c->reader);
 	mem_free(c);
 }
@@ -106,9 +125,11 @@ int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
 		      struct engine_checked *out)
 {
 	const struct engine_source *view = c->reader.view->source;
-	int err = c->begun ? 0 : begin(c);
+	int err = c->count ? count_step(c, budget, read) : 0;
 
 	CHECK(budget > 0);
+	if (!err && !c->begun)
+		err = begin(c);
 	if (!err)
 		err = walk(c, budget, read);
 	if (err != ERR_BUSY)

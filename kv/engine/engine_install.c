@@ -13,6 +13,7 @@ struct engine_install {
 	uint64_t applied; /* of the stream, from its first chunk on */
 	bool ended;	  /* the last chunk came, and its totals were right */
 	struct engine_digest digest;
+	struct engine_tally tally; /* of the records taken; at the end, in the source's state */
 	unsigned last_table; /* of the last record taken; positions ascend */
 	uint16_t last_len;
 	uint8_t last_key[ENGINE_KEY_SIZE_MAX];
@@ -120,17 +121,32 @@ static int check_records(struct engine_install *in, struct slice c)
 	return 0;
 }
 
+/* The source's tally follows the totals, if it has one. */
+static int check_tally(struct engine_install *in, struct slice c, size_t at)
+{
+	struct engine_tally sent;
+
+	if (c.len == at)
+		return 0;
+	if (engine__tally_decode(slice_of(c.p + at, c.len - at), &sent) != 0)
+		return bad(in, CHUNK_HEADER_SIZE, "the totals have another size");
+	if (!engine_tally_equal(&sent, &in->tally))
+		return bad(in, at, "the records differ from the source's tally");
+	in->tally.state = sent.state;
+	return 0;
+}
+
 static int check_totals(struct engine_install *in, struct slice c)
 {
 	const uint8_t *totals = c.p + CHUNK_HEADER_SIZE;
 
-	if (c.len != CHUNK_HEADER_SIZE + CHUNK_TOTALS_SIZE)
+	if (c.len < CHUNK_HEADER_SIZE + CHUNK_TOTALS_SIZE)
 		return bad(in, CHUNK_HEADER_SIZE, "the totals have another size");
 	if (le64_get(totals) != in->digest.records || le64_get(totals + 8) != in->digest.bytes)
 		return bad(in, CHUNK_HEADER_SIZE, "records are missing, or too many");
 	if (le32_get(totals + 16) != in->digest.crc)
 		return bad(in, CHUNK_HEADER_SIZE + 16, "the records are not those that were sent");
-	return 0;
+	return check_tally(in, c, CHUNK_HEADER_SIZE + CHUNK_TOTALS_SIZE);
 }
 
 /* ---- installing ---- */
@@ -142,6 +158,7 @@ static void take_records(struct engine_group *g, struct engine_install *in, stru
 	for (size_t at = CHUNK_HEADER_SIZE; at < c.len; at += r.size) {
 		CHECK(read_record(c, at, &r));
 		engine__digest_add(&in->digest, r.pos, r.value);
+		engine__tally_add(&in->tally, r.pos, r.value);
 		g->engine->ops->install_put(g, r.pos, r.value);
 	}
 	g->engine->ops->install_write(g);
@@ -182,10 +199,11 @@ int engine_install_chunk(struct engine_group *g, struct slice chunk)
 }
 
 /* No view of the new state may meet the old change list. */
-static int swap(struct engine_group *g, uint64_t applied)
+static int swap(struct engine_group *g, uint64_t applied, const struct engine_tally *tally)
 {
 	int err;
 
+	engine__tally_stage(g, tally);
 	engine_changes_reset(g, UINT64_MAX);
 	err = engine__swap(g, applied);
 	engine_changes_reset(g, engine_applied(g));
@@ -207,7 +225,7 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 			       "a snapshot of slot %llu, to be installed as %llu over %llu",
 			       (unsigned long long)in->applied, (unsigned long long)applied_slot,
 			       (unsigned long long)engine_applied(g));
-	err = swap(g, applied_slot);
+	err = swap(g, applied_slot, &in->tally);
 	if (err)
 		return msg_set(&in->why, err, "the new state could not be written: %s",
 			       err_text(err));
@@ -220,6 +238,7 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 int engine_replace(struct engine_group *g, enum engine_table t, struct slice key, struct slice value)
 {
 	const struct engine_ops *ops = g->engine->ops;
+	struct engine_tally tally = {0};
 	int err = engine_install_begin(g);
 
 	if (err)
@@ -228,5 +247,6 @@ int engine_replace(struct engine_group *g, enum engine_table t, struct slice key
 	g->install = NULL;
 	ops->install_put(g, (struct engine_pos){.table = t, .key = key}, value);
 	ops->install_write(g);
-	return swap(g, engine_applied(g));
+	engine__tally_add(&tally, (struct engine_pos){.table = t, .key = key}, value);
+	return swap(g, engine_applied(g), &tally);
 }

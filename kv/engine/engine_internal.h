@@ -23,6 +23,7 @@
 #include "kv/engine/engine_changes.h"
 #include "kv/engine/engine_layer.h"
 #include "kv/engine/engine_patch.h"
+#include "kv/engine/engine_tally_internal.h"
 
 #define ENGINE_KEY_SIZE_MAX 1024u /* bytes, without the group's prefix */
 #define ENGINE_SOURCES_MAX  2u	  /* of a scan: the batch and the committed state */
@@ -82,6 +83,7 @@ struct engine_group {
 	bool opened, in_batch;
 	bool holds_batch; /* see ops->commit */
 	struct engine_cells cells;
+	struct engine_tallying tally;
 	_Atomic uint64_t applied, durable;
 	struct engine_layer *batch;
 	struct engine_install *install; /* NULL: none is going on */
@@ -134,6 +136,8 @@ struct engine_ops {
 	/* The same for the group's writer only, and for seeks within one table. NULL: view_new
 	 * serves as well. */
 	int (*brief_view_new)(struct engine_group *g, struct engine_view **out);
+	/* Before the first seek in a view of view_new: it reads no large value. May be NULL. */
+	void (*view_sizes)(struct engine_view *v);
 	void (*view_free)(struct engine_view *v);
 	/* The flushed state from @from on, read from the disk past all caches; any thread. NULL: views
 	 * have no cache. ERR_CORRUPT, also as the source's error, is the only word for damage. */

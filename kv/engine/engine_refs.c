@@ -34,7 +34,7 @@ bool engine__is_reserved(struct engine_pos pos, struct slice value)
 {
 	struct cell_ref ref;
 
-	return engine__is_bitmap(pos) || engine__ref_decode(pos, value, &ref);
+	return engine__is_own(pos) || engine__ref_decode(pos, value, &ref);
 }
 
 /* Gives @b this length, and fills in only the head. NULL: zeros. */
@@ -166,7 +166,7 @@ static void show(struct resolved *s)
 {
 	const struct engine_source_ops *ops = s->base.ops;
 
-	while (s->inner->valid && engine__is_bitmap(s->inner->pos))
+	while (s->inner->valid && engine__is_own(s->inner->pos))
 		s->inner->ops->next(s->inner);
 	s->base = *s->inner;
 	s->base.ops = ops;
@@ -230,6 +230,7 @@ int engine__reader_open(struct engine_group *g, bool checks, struct engine_reade
 	int (*view_new)(struct engine_group *, struct engine_view **) =
 		checks && ops->brief_view_new ? ops->brief_view_new : ops->view_new;
 	struct engine_reader r = {.engine = g->engine};
+	enum engine_tally_state before = engine_tally_state(g);
 	struct resolved *s;
 	int err;
 
@@ -238,6 +239,8 @@ int engine__reader_open(struct engine_group *g, bool checks, struct engine_reade
 	err = view_new(g, &r.view);
 	if (!err && checks && atomic_load(&g->cells.count) > 0)
 		err = view_new(g, &r.bitmaps);
+	if (!err && !checks)
+		err = engine__view_tally_since(g, before, r.view, &r.tally);
 	if (err) {
 		engine__reader_close(&r);
 		return err;

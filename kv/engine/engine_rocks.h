@@ -310,6 +310,7 @@ struct engine_source *rocks__size_source(struct engine_group *g, struct engine_p
 int rocks__size_read(struct rocks *r, unsigned family, struct slice key, struct buf *out);
 int rocks__view_new(struct engine_group *g, struct engine_view **out);
 int rocks__brief_view_new(struct engine_group *g, struct engine_view **out);
+void rocks__view_sizes(struct engine_view *v);
 void rocks__view_free(struct engine_view *v);
 
 /* ---- engine_rocks_disk.c ---- */

@@ -227,6 +227,7 @@ static const struct engine_ops rocks_ops = {
 	.flush = rocks__flush,
 	.view_new = rocks__view_new,
 	.brief_view_new = rocks__brief_view_new,
+	.view_sizes = rocks__view_sizes,
 	.view_free = rocks__view_free,
 	.disk_source = rocks__disk_source,
 	.install_begin = rocks__install_begin,

@@ -272,16 +272,17 @@ static void size_next(struct engine_source *base)
 	s->seeks_behind = false;
 }
 
+static const struct engine_source_ops size_ops = {size_next, source_free, size_seek};
+
 struct engine_source *rocks__size_source(struct engine_group *g, struct engine_pos from,
 					 struct engine_pos to)
 {
-	static const struct engine_source_ops ops = {size_next, source_free, size_seek};
 	struct engine_source *s;
 
 	CHECK(to.table == from.table || (to.table == from.table + 1 && to.key.len == 0));
 	rocks__write_held(g);
 	s = rocks__source_new(rocks_of(g->engine), g->id, rocks_group(g)->generation, to, NULL, true);
-	s->ops = &ops;
+	s->ops = &size_ops;
 	size_seek(s, from);
 	return s;
 }
@@ -342,6 +343,14 @@ int rocks__brief_view_new(struct engine_group *g, struct engine_view **out)
 		s->ahead[i] = iterator_new(s, i);
 	*out = &v->base;
 	return 0;
+}
+
+void rocks__view_sizes(struct engine_view *v)
+{
+	struct rocks_source *s = container_of(v->source, struct rocks_source, base);
+
+	rocksdb_readoptions_set_fill_cache(s->how, 1);
+	s->base.ops = &size_ops;
 }
 
 void rocks__view_free(struct engine_view *base)

@@ -52,8 +52,10 @@ int engine_checksum(struct engine_group *g, uint32_t *out)
 /* ---- the stream ---- */
 
 struct engine_snapshot {
+	struct engine_group *group;
 	struct engine_reader reader;
 	struct engine_digest digest; /* of what was given out */
+	struct engine_tally tally;   /* likewise */
 	uint32_t index;		     /* of the next chunk */
 	bool ended;
 	int err; /* sticky: a record that was read and not given out does not come again */
@@ -68,6 +70,7 @@ int engine_snapshot_new(struct engine_group *g, struct engine_snapshot **out)
 	if (err)
 		return err;
 	s = mem_must_alloc(sizeof(*s));
+	s->group = g;
 	s->reader = reader;
 	reader.view->source->ops->seek(reader.view->source, (struct engine_pos){0});
 	*out = s;
@@ -98,6 +101,7 @@ static void add_record(struct engine_snapshot *s, struct buf *chunk)
 	buf_add_slice(chunk, src->pos.key);
 	buf_add_slice(chunk, src->value);
 	engine__digest_add(&s->digest, src->pos, src->value);
+	engine__tally_add(&s->tally, src->pos, src->value);
 }
 
 /* As many as fit, and one at least: a record may be larger than what is asked for. */
@@ -120,12 +124,16 @@ static bool add_records(struct engine_snapshot *s, size_t chunk_max, struct buf 
 
 static void add_totals(struct engine_snapshot *s, struct buf *chunk)
 {
-	uint8_t totals[CHUNK_TOTALS_SIZE];
+	uint8_t totals[CHUNK_TOTALS_SIZE], tally[TALLY_SIZE];
 
+	s->err = engine__tally_verify(s->group, &s->reader.tally, &s->tally);
 	le64_put(totals, s->digest.records);
 	le64_put(totals + 8, s->digest.bytes);
 	le32_put(totals + 16, s->digest.crc);
 	buf_add(chunk, totals, sizeof(totals));
+	engine__tally_encode(tally, &s->reader.tally);
+	if (s->reader.tally.state != TALLY_NONE)
+		buf_add(chunk, tally, sizeof(tally));
 	s->ended = true;
 }
 

@@ -22,6 +22,7 @@
 #include "kv/engine/engine.h"
 #include "kv/engine/engine_changes.h"
 #include "kv/engine/engine_layer.h"
+#include "kv/engine/engine_warm.h"
 #include "kv/engine/engine_patch.h"
 #include "kv/engine/engine_tally_internal.h"
 
@@ -128,6 +129,9 @@ struct engine_ops {
 	int (*size_get)(struct engine_group *g, struct engine_pos pos, struct buf *out);
 	struct engine_source *(*size_source)(struct engine_group *g, struct engine_pos from,
 					     struct engine_pos to);
+	/* These two are NULL if reads never wait for a disk. */
+	void (*warm)(struct engine_warmer *w, const struct engine_lookup *l);
+	uint64_t (*waited_ns)(void);
 	/* Takes all nodes of g->batch and sets g->applied. If it sets g->holds_batch, it counts
 	 * these bytes itself. */
 	void (*commit)(struct engine_group *g, uint64_t applied);

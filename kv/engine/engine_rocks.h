@@ -5,7 +5,9 @@
  *   engine_rocks_commit.c   commits, held batches, gets
  *   engine_rocks_open.c     opening, groups
  *   engine_rocks_options.c  how RocksDB is set up
- *   engine_rocks_flush.c    writes, flushes, figures
+ *   engine_rocks_flush.c    writes, flushes
+ *   engine_rocks_figures.c  sizes of files and of the cache
+ *   engine_rocks_warm.c     lookups that only warm the caches
  *   engine_rocks_scan.c     scans and views
  *   engine_rocks_disk.c     scans past all caches
  *   engine_rocks_calls.c    the calls by which RocksDB takes disk space
@@ -61,6 +63,11 @@ struct rocks_blobs { /* of one family */
 	struct blob_yield yield;
 	uint64_t yield_of;	/* the garbage that it was computed for */
 	uint64_t yield_next_ns; /* it is not computed again earlier */
+};
+
+struct rocks_files { /* of one family, in bytes */
+	uint64_t version; /* RocksDB's number of this set of files */
+	uint64_t tables, blobs, garbage;
 };
 
 struct rocks {
@@ -127,6 +134,16 @@ struct rocks {
 		atomic_uint families;		  /* a bit for each unpurged one */
 		uint64_t next_ns[ROCKS_FAMILIES]; /* the collector tries no earlier */
 	} purge;
+	struct {
+		pthread_mutex_t lock; /* of `files` */
+		struct rocks_files files[ROCKS_FAMILIES];
+		_Atomic uint64_t disk_bytes, block_bytes;
+		uint64_t cache_max; /* bytes; 0: the cache does not grow */
+	} figures;
+	struct { /* the read-only database of checks, between two of them */
+		_Atomic(struct disk_source *) source;
+		_Atomic uint64_t until_ns;
+	} parked;
 };
 
 struct rocks_group {
@@ -239,7 +256,19 @@ void rocks__compact(struct rocks *r, unsigned family, struct slice first, struct
 int rocks__flushes_read(struct rocks *r, const rocksdb_readoptions_t *how, uint64_t *out);
 uint64_t rocks__property(struct rocks *r, unsigned family, const char *name); /* 0: not known */
 uint64_t rocks__stored_bytes(struct engine_group *g, struct engine_pos from, struct engine_pos to);
+
+/* ---- engine_rocks_figures.c ---- */
+
+/* These two may wait for RocksDB. The update is for rocks__stats, and returns the bytes of tables. */
+struct rocks_files rocks__files(struct rocks *r, unsigned family);
+uint64_t rocks__figures_update(struct rocks *r);
 void rocks__stats(struct engine *e, struct engine_stats *out);
+/* By the machine's RAM and the limits of the process's cgroups. @root has /proc and /sys. */
+uint64_t rocks__cache_max(const char *root);
+
+/* ---- engine_rocks_warm.c ---- */
+
+void rocks__warm(struct engine_warmer *w, const struct engine_lookup *l);
 
 /* ---- engine_rocks_blobs.c ---- */
 
@@ -316,6 +345,8 @@ void rocks__view_free(struct engine_view *v);
 /* ---- engine_rocks_disk.c ---- */
 
 int rocks__disk_source(struct engine_group *g, struct engine_pos from, struct engine_source **out);
+/* Closes the parked database if its time is over at @now_ns, or space is short. Any thread. */
+void rocks__disk_tend(struct rocks *r, uint64_t now_ns);
 int rocks__disk_error_code(const char *text); /* as rocks__error_code, but most I/O errors are damage */
 
 /* ---- engine_rocks_install.c ---- */

@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "consensus/paxos.h"
 #include "kv/engine/engine.h"
+#include "kv/engine/engine_warm.h"
 #include "kv/layout.h"
 #include "kv/roster/roster.h"
 #include "kv/work.h"
@@ -71,6 +72,7 @@ struct kv_job {
 	struct kv_work work; /* the driver's */
 	bool leave_open;     /* the driver's: see kv_apply_commit */
 	bool takes_gaps;     /* the driver's: it fills `gaps`, and calls kv_replica_filled */
+	struct engine_warmer warmer; /* the driver's: see apply_warm.h */
 	enum kv_job_kind kind;
 	struct kv_apply *apply; /* borrowed */
 	void *owner;		/* the replica, for the driver */

@@ -181,7 +181,7 @@ static int scan_merged(struct txn_store *s, struct slice from, struct slice to, 
 
 /* Which tables can [from, to) touch? Ranges inside one object (a directory's entries, a file's
  * blocks) name their kinds, and need one iterator only. */
-static void tables_of_range(struct slice from, struct slice to, bool *data, bool *block)
+void store_tables_of_range(struct slice from, struct slice to, bool *data, bool *block)
 {
 	uint8_t first, last;
 
@@ -204,7 +204,7 @@ static int store_scan(struct txn_store *s, enum txn_table t, struct slice from, 
 
 	if (t != TXN_TABLE_DATA)
 		return scan_table(s, table_of(t, from), from, to, fn, ctx);
-	tables_of_range(from, to, &data, &block);
+	store_tables_of_range(from, to, &data, &block);
 	if (data && block)
 		return scan_merged(s, from, to, fn, ctx);
 	return scan_table(s, block ? TABLE_BLOCK : TABLE_DATA, from, to, fn, ctx);

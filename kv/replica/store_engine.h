@@ -41,6 +41,9 @@ int store_engine_load(struct store_engine *s);
 int store_engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 			  struct engine_size *sum);
 
+/* May the user's keys [from, to) lie in TABLE_DATA, and in TABLE_BLOCK? */
+void store_tables_of_range(struct slice from, struct slice to, bool *data, bool *block);
+
 /* The value of STORE_KEY_RANGES of @group by the layout. */
 void store_ranges_encode(struct buf *out, const struct kv_layout *l, uint32_t group);
 

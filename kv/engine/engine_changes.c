@@ -138,6 +138,17 @@ static struct change_batch *batch_new(const struct engine_layer *batch, uint64_t
 	return b;
 }
 
+static void note_growth(struct engine_changes *list, uint64_t slot, uint64_t bytes)
+{
+	list->bytes += bytes;
+	list->listed += bytes;
+	if (list->listed - list->milestones[list->newest_milestone].listed <
+	    list->bytes / (CHANGE_MILESTONES / 2))
+		return;
+	list->newest_milestone = (list->newest_milestone + 1) % CHANGE_MILESTONES;
+	list->milestones[list->newest_milestone] = (struct change_milestone){slot, list->listed};
+}
+
 void engine__changes_add(struct engine_group *g, uint64_t slot)
 {
 	struct engine_changes *list = &g->changes;
@@ -154,7 +165,7 @@ void engine__changes_add(struct engine_group *g, uint64_t slot)
 	list->last = b;
 	if (!list->first)
 		list->first = b;
-	list->bytes += sizeof(*b) + b->len;
+	note_growth(list, slot, sizeof(*b) + b->len);
 	g->engine->changes_bytes += sizeof(*b) + b->len;
 	keep_budget(g);
 	pthread_mutex_unlock(&g->engine->groups_lock);
@@ -208,19 +219,40 @@ uint64_t engine_changes_floor(struct engine_group *g)
 	return read_locked(g->engine, &g->changes.floor);
 }
 
-/* The memory is nearly used up, this list is among the longest, and @slot is in its oldest quarter. */
-bool engine_changes_at_risk(struct engine_group *g, uint64_t slot)
+static uint64_t bytes_above(const struct engine_changes *list, uint64_t slot)
 {
-	const struct engine_changes *list = &g->changes;
-	struct engine *e = g->engine;
-	bool at_risk;
+	uint64_t bytes = list->bytes;
 
-	pthread_mutex_lock(&e->groups_lock);
-	at_risk = list->first && e->changes_bytes >= e->changes_limit / 4 * 3 &&
-		  slot >= list->floor && slot - list->floor <= (list->last->slot - list->floor) / 4 &&
-		  list->bytes >= longest_beside(g)->changes.bytes / 4 * 3;
-	pthread_mutex_unlock(&e->groups_lock);
-	return at_risk;
+	for (unsigned i = 0; i < CHANGE_MILESTONES; i++)
+		if (list->milestones[i].slot <= slot)
+			bytes = u64_min(bytes, list->listed - list->milestones[i].listed);
+	return bytes;
+}
+
+/* A list grows into the unused memory, and at the cost of longer lists until all are level. */
+static uint64_t bytes_assured(struct engine_group *g)
+{
+	uint64_t shared = g->engine->changes_limit, sharers = 1;
+	struct engine_group *other;
+
+	SLIST_FOREACH(other, &g->engine->groups, link) {
+		if (other->changes.bytes > g->changes.bytes)
+			sharers++;
+		else if (other != g)
+			shared -= u64_min(shared, other->changes.bytes);
+	}
+	return shared / sharers;
+}
+
+double engine_changes_load(struct engine_group *g, uint64_t slot)
+{
+	double load = 2;
+
+	pthread_mutex_lock(&g->engine->groups_lock);
+	if (slot >= g->changes.floor)
+		load = (double)bytes_above(&g->changes, slot) / (double)(bytes_assured(g) + 1);
+	pthread_mutex_unlock(&g->engine->groups_lock);
+	return load;
 }
 
 /* ---- reading ---- */

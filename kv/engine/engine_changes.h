@@ -5,6 +5,8 @@
 #include "base/buf.h"
 #include "kv/engine/engine_layer.h"
 
+#define CHANGE_MILESTONES 64u
+
 struct engine_group;
 
 /* One chain of batches, the oldest first. Under the engine's groups_lock. */
@@ -15,6 +17,11 @@ struct engine_changes {
 	uint64_t bytes; /* from `first` on */
 	uint64_t floor;
 	unsigned pins;
+	uint64_t listed; /* bytes, since the open */
+	struct change_milestone {
+		uint64_t slot, listed;
+	} milestones[CHANGE_MILESTONES]; /* a ring, spread over the list */
+	unsigned newest_milestone;
 };
 
 /* Lists the open batch, before its commit as @slot. */

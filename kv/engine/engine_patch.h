@@ -20,8 +20,9 @@ uint64_t engine_changes_bytes(struct engine *e); /* in use */
 /* The list has each key that a slot above this one has changed, except those of TABLE_REPLY. A commit
  * that keeps the applied slot is not listed: it must leave all values as they should be. */
 uint64_t engine_changes_floor(struct engine_group *g);
-/* The floor is at most @slot, and further commits will soon raise it above. */
-bool engine_changes_at_risk(struct engine_group *g, uint64_t slot);
+/* The bytes listed above @slot, as a rough share of those that this list can count on. Near 1, the
+ * floor passes @slot; from then on the result is 2. */
+double engine_changes_load(struct engine_group *g, uint64_t slot);
 /* True: the list proves that no slot in (@from, @to] has changed the key. It walks the whole list. */
 bool engine_unchanged(struct engine_group *g, enum engine_table t, struct slice key, uint64_t from,
 		      uint64_t to);

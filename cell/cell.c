@@ -32,6 +32,8 @@ int cell_store_open(const struct cell_config *cfg, struct cell_store **out, stru
 	TAILQ_INIT(&s->holds);
 	pthread_mutex_init(&s->lock, NULL);
 	pthread_cond_init(&s->work, NULL);
+	pthread_mutex_init(&s->write_lock, NULL);
+	pthread_cond_init(&s->grown, NULL);
 	err = s->device->ops->list(s->device, add_file, s, m);
 	if (err != 0)
 		cell_store_close(s);
@@ -51,6 +53,8 @@ void cell__leave(struct cell_store *s)
 	for (uint32_t i = 0; i < s->file_limit; i++)
 		mem_free(s->files[i]);
 	mem_free(s->files);
+	pthread_cond_destroy(&s->grown);
+	pthread_mutex_destroy(&s->write_lock);
 	pthread_cond_destroy(&s->work);
 	pthread_mutex_destroy(&s->lock);
 	mem_free(s);

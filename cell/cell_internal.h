@@ -68,6 +68,7 @@ struct cell_store {
 	uint32_t step;
 	bool inline_io;
 
+	pthread_mutex_t write_lock; /* held from a write to its sync; taken before `lock` */
 	pthread_mutex_t lock;
 	uint64_t users; /* the node, each set and each hold */
 	bool started;
@@ -88,6 +89,7 @@ struct cell_store {
 	/* cell_space.c */
 	pthread_t thread;
 	pthread_cond_t work;
+	pthread_cond_t grown; /* cell_set_await() may go on */
 	bool has_thread, stop;
 	bool wanted;	 /* a set has left few free cells */
 	uint64_t growth; /* cells */

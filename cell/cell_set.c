@@ -27,18 +27,22 @@ static struct cell_set *set_alloc(struct cell_store *s, uint32_t count)
 	return set;
 }
 
-struct cell_set *cell_set_new(struct cell_store *s, const struct cell_source *from)
+static struct cell_set *set_new(struct cell_store *s, const struct cell_source *from, bool waits)
 {
-	uint32_t cells[CELL_SET_MAX];
+	uint32_t cells[CELL_SET_MAX], count = from->count;
 	struct cell_set *set = NULL;
 
 	if (!s->device->writable)
 		return NULL;
 	cell__lock(s);
 	cell__want(s);
-	if (s->started && !s->stop && s->trim != CELL_TRIM_ALL && s->free >= from->count) {
-		set = set_alloc(s, from->count);
-		cell__take(s, cells, from->count);
+	while (waits && s->started && !s->stop && s->wanted && s->free < count)
+		pthread_cond_wait(&s->grown, &s->lock);
+	if (waits && s->free > 0 && s->free < count)
+		count = (uint32_t)s->free;
+	if (s->started && !s->stop && s->trim != CELL_TRIM_ALL && s->free >= count) {
+		set = set_alloc(s, count);
+		cell__take(s, cells, count);
 	}
 	cell__unlock(s);
 	if (set == NULL)
@@ -53,6 +57,16 @@ struct cell_set *cell_set_new(struct cell_store *s, const struct cell_source *fr
 			(struct cell_item){at, {cells[i], crc32c(0, from->bytes + at, CELL_SIZE)}};
 	}
 	return set;
+}
+
+struct cell_set *cell_set_new(struct cell_store *s, const struct cell_source *from)
+{
+	return set_new(s, from, false);
+}
+
+struct cell_set *cell_set_await(struct cell_store *s, const struct cell_source *from)
+{
+	return set_new(s, from, true);
 }
 
 struct cell_set *cell_set_restore(struct cell_store *s, const struct cell_item *items,
@@ -171,11 +185,15 @@ int cell_sets_write(struct cell_set *const *sets, size_t count, struct msg *m)
 	struct run r = {0};
 	int err = 0;
 
+	if (count == 0)
+		return 0;
+	pthread_mutex_lock(&sets[0]->store->write_lock);
 	for (size_t i = 0; i < count && err == 0; i++)
 		if (!sets[i]->synced)
 			err = run_add(&r, sets[i], m);
 	if (err == 0 && r.count > 0)
 		err = run_write(&r, true, m);
+	pthread_mutex_unlock(&sets[0]->store->write_lock);
 	for (size_t i = 0; i < count && err == 0; i++) {
 		sets[i]->synced = true;
 		cell_set_cancel(sets[i]);

@@ -1,4 +1,5 @@
-/* The cells of one log entry. A set pins its cells for as long as it has a reference. */
+/* The cells of one log entry, or of one chunk of a state transfer. A set pins its cells for as long
+ * as it has a reference. */
 #ifndef PAXFS_CELL_CELL_SET_H
 #define PAXFS_CELL_CELL_SET_H
 
@@ -26,6 +27,9 @@ struct cell_item {
 
 /* Takes free cells for the blocks. NULL: there are too few, and `release` is not called. */
 struct cell_set *cell_set_new(struct cell_store *s, const struct cell_source *from);
+/* The same for one thread that may wait while the files grow. If cells remain too few, the set has
+ * only the first blocks. */
+struct cell_set *cell_set_await(struct cell_store *s, const struct cell_source *from);
 /* Before the start: a live log record names these cells. It reads nothing. */
 struct cell_set *cell_set_restore(struct cell_store *s, const struct cell_item *items,
 				  uint32_t count);
@@ -35,7 +39,7 @@ void cell_set_unref(struct cell_set *set); /* takes NULL */
 uint32_t cell_set_count(const struct cell_set *set);
 const struct cell_item *cell_set_items(const struct cell_set *set); /* live as long as the set */
 
-/* Writes those sets that are not on disk yet, with one sync for each file. One thread at a time.
+/* Writes those sets that are not on disk yet, with one sync for each file. Threads take turns.
  * ERR_NOSPACE: call it again later. ERR_IO. */
 int cell_sets_write(struct cell_set *const *sets, size_t count, struct msg *m);
 /* The set will not be written, and releases its source. */

@@ -184,9 +184,11 @@ static void work(struct cell_store *s)
 			grow(s);
 		else
 			trim(s);
+		pthread_cond_signal(&s->grown);
 		cell__unlock(s); /* a large store takes many steps without I/O */
 		cell__lock(s);
 	}
+	pthread_cond_signal(&s->grown); /* another thread may have ended the wish to grow */
 }
 
 static void wake(struct cell_store *s)

@@ -39,6 +39,7 @@ void engine__group_init(struct engine *e, struct engine_group *g, uint32_t id)
 	atomic_init(&g->applied, 0);
 	atomic_init(&g->durable, 0);
 	g->batch = engine_layer_new();
+	g->cells.staged = engine_layer_new();
 }
 
 void engine__group_release(struct engine_group *g)
@@ -47,6 +48,7 @@ void engine__group_release(struct engine_group *g)
 	engine__tally_release(&g->tally);
 	engine__changes_release(&g->changes);
 	engine_layer_unref(g->batch);
+	engine_layer_unref(g->cells.staged);
 	buf_release(&g->cells.claimed);
 	buf_release(&g->cells.dropped);
 	buf_release(&g->cells.record);
@@ -277,7 +279,7 @@ void engine_stats_get(struct engine *e, struct engine_stats *out)
 	for (struct engine_group *g = engine__group_first(e); g; g = engine__group_next(g)) {
 		uint64_t bytes = atomic_load(&g->cells.count) * CELL_SIZE;
 
-		s.disk_bytes += bytes;
+		s.disk_bytes += bytes + atomic_load(&g->cells.staged_count) * CELL_SIZE;
 		s.block_bytes += s.block_bytes ? bytes : 0;
 	}
 	*out = s;

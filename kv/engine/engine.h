@@ -178,6 +178,14 @@ int engine_install_chunk(struct engine_group *g, struct slice chunk);
 int engine_install_finish(struct engine_group *g, uint64_t applied_slot);
 /* Why the last call refused, for people: "chunk 3, byte 5120: ...". Lives until the next one. */
 const char *engine_install_why(const struct engine_group *g);
+/* Finds up to @max whole blocks in a chunk, which may be damaged, and returns their number. An
+ * install claims the cells that are offered for these offsets. Any thread. */
+uint32_t engine_chunk_blocks(struct slice chunk, uint32_t *offsets, uint32_t max);
+
+/* Installs the state of @from in @to, whose engine is open without cells. References stay references,
+ * so it reads and writes no cell: open the copy with the cells of the original, and in its place.
+ * *@unreadable: the error is damage of @from. */
+int engine_copy(struct engine_group *from, struct engine_group *to, bool *unreadable);
 
 /* Replaces the group's whole state, and a half-received one, by this one record: atomically and
  * durably. The applied slot stays. ERR_NOSPACE, ERR_IO: the state is as before.

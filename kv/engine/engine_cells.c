@@ -190,17 +190,30 @@ void engine__cell_replace(struct engine_group *g, struct slice key)
 		list_add(&g->cells.dropped, ref.cell);
 }
 
+/* The value is @head and @tail together. True: @stored is its reference. */
+static bool claim(struct engine *e, struct slice head, struct slice tail, struct cell_ref *ref,
+		  uint8_t stored[REF_SIZE])
+{
+	if (tail.len == 0 && head.len > ENGINE_HEAD_SIZE) {
+		tail = slice_of(head.p + ENGINE_HEAD_SIZE, head.len - ENGINE_HEAD_SIZE);
+		head.len = ENGINE_HEAD_SIZE;
+	}
+	if (!e->cells || head.len != ENGINE_HEAD_SIZE || tail.len != CELL_SIZE ||
+	    !cell_claim(e->cells, tail.p, ref))
+		return false;
+	engine__ref_encode(stored, head, *ref);
+	return true;
+}
+
 bool engine__cell_put(struct engine_group *g, struct slice key, struct slice head,
 		      struct slice tail)
 {
 	uint8_t value[REF_SIZE];
 	struct cell_ref ref;
 
-	if (!g->engine->cells || head.len != ENGINE_HEAD_SIZE || tail.len != CELL_SIZE ||
-	    atomic_load(&g->cells.in_doubt) || !cell_claim(g->engine->cells, tail.p, &ref))
+	if (atomic_load(&g->cells.in_doubt) || !claim(g->engine, head, tail, &ref, value))
 		return false;
 	list_add(&g->cells.claimed, ref.cell);
-	engine__ref_encode(value, head, ref);
 	write_to(g->batch, (struct engine_pos){TABLE_BLOCK, key}, slice_of(value, sizeof(value)));
 	return true;
 }
@@ -288,15 +301,39 @@ static bool add_reference(struct engine_layer *bitmaps, uint32_t cell)
 	return true;
 }
 
+static void list_where(struct buf *list, uint32_t file, const uint8_t *bitmap, bool value)
+{
+	for (uint32_t at = 0; at < CELL_BITMAP_BYTES; at += 8) {
+		uint64_t word = value ? le64_get(bitmap + at) : ~le64_get(bitmap + at);
+
+		for (; word != 0; word &= word - 1)
+			list_add(list, file * CELLS_PER_FILE + at * 8 + (uint32_t)__builtin_ctzll(word));
+	}
+}
+
 /* Drops the cells of @file whose bit has this @value. */
 static void drop_where(struct engine_group *g, uint32_t file, const uint8_t *bitmap, bool value)
 {
-	for (uint32_t i = 0; i < CELLS_PER_FILE; i++)
-		if (has_bit(bitmap, i) == value)
-			list_add(&g->cells.dropped, file * CELLS_PER_FILE + i);
+	list_where(&g->cells.dropped, file, bitmap, value);
 	cell_drop(g->engine->cells, g->id, list_cells(&g->cells.dropped),
 		  list_count(&g->cells.dropped));
 	buf_release(&g->cells.dropped);
+}
+
+static void drop_all(struct engine_group *g, struct engine_layer *bitmaps)
+{
+	for (const struct engine_node *n = first_of(bitmaps); n; n = engine_layer_next(n))
+		drop_where(g, file_of(engine_node_pos(n).key), engine_node_value(n).p, true);
+}
+
+static void add_bitmaps(struct engine_layer *bitmaps, uint8_t *all, uint32_t files)
+{
+	for (const struct engine_node *n = first_of(bitmaps); n; n = engine_layer_next(n)) {
+		size_t file = file_of(engine_node_pos(n).key);
+
+		for (size_t i = 0; file < files && i < CELL_BITMAP_BYTES; i++)
+			all[file * CELL_BITMAP_BYTES + i] |= engine_node_value(n).p[i];
+	}
 }
 
 /* Adds the cells of @g to the bitmaps @all of so many @files. False: they are not known. */
@@ -305,12 +342,9 @@ static bool add_owned(struct engine_group *g, uint8_t *all, uint32_t files)
 	struct engine_layer *own = engine_layer_new();
 	bool known = !g->in_batch && !engine_in_doubt(g) && load_bitmaps(g, own);
 
-	for (const struct engine_node *n = first_of(own); n && known; n = engine_layer_next(n)) {
-		size_t file = file_of(engine_node_pos(n).key);
-
-		for (size_t i = 0; file < files && i < CELL_BITMAP_BYTES; i++)
-			all[file * CELL_BITMAP_BYTES + i] |= engine_node_value(n).p[i];
-	}
+	if (known)
+		add_bitmaps(own, all, files);
+	add_bitmaps(g->cells.staged, all, files);
 	engine_layer_unref(own);
 	return known;
 }
@@ -331,21 +365,40 @@ static bool drop_orphans(struct engine_group *g)
 	return known;
 }
 
+/* Returns the number of cells. They keep their state in the store. */
+static uint64_t forget_staged(struct engine_group *g)
+{
+	engine_layer_clear(g->cells.staged);
+	return atomic_exchange(&g->cells.staged_count, 0);
+}
+
+static int finish_with_bitmaps(struct engine_group *g, uint64_t applied)
+{
+	const struct engine_ops *ops = g->engine->ops;
+
+	for (const struct engine_node *n = first_of(g->cells.staged); n; n = engine_layer_next(n))
+		ops->install_put(g, engine_node_pos(n), engine_node_value(n));
+	if (g->cells.staged->count > 0)
+		ops->install_write(g);
+	return ops->install_finish(g, applied);
+}
+
 int engine__swap(struct engine_group *g, uint64_t applied)
 {
 	struct engine *e = g->engine;
 	struct engine_layer *old = engine_layer_new();
 	bool known =
 		!engine_in_doubt(g) && (atomic_load(&g->cells.count) == 0 || load_bitmaps(g, old));
-	int err = e->ops->install_finish(g, applied);
+	int err = finish_with_bitmaps(g, applied);
 
-	for (const struct engine_node *n = first_of(old); n && known && !err;
-	     n = engine_layer_next(n))
-		drop_where(g, file_of(engine_node_pos(n).key), engine_node_value(n).p, true);
+	if (known && !err)
+		drop_all(g, old);
 	engine_layer_unref(old);
+	if (err == ERR_CANCELED) /* the next open may find either state, so both keep their cells */
+		(void)forget_staged(g);
 	if (err)
 		return err;
-	atomic_store(&g->cells.count, 0);
+	atomic_store(&g->cells.count, forget_staged(g));
 	engine__tally_replaced(g);
 	set_doubt(g, false);
 	if (!known || e->has_orphans)
@@ -443,6 +496,44 @@ void engine_use_cells(struct engine *e, struct cell_store *cells)
 	cell_disown_all(cells);
 	for (struct engine_group *g = engine__group_first(e); g; g = engine__group_next(g)) {
 		CHECK(!g->in_batch);
+		(void)forget_staged(g);
 		load_group(g);
 	}
+}
+
+/* ---- the staged generation ---- */
+
+bool engine__staged_own(struct engine_group *g, uint32_t cell)
+{
+	atomic_fetch_add(&g->cells.staged_count, 1);
+	return add_reference(g->cells.staged, cell);
+}
+
+void engine__staged_put(struct engine_group *g, struct engine_pos pos, struct slice value)
+{
+	uint8_t stored[REF_SIZE];
+	struct cell_ref ref;
+
+	if (pos.table == TABLE_BLOCK && claim(g->engine, value, (struct slice){0}, &ref, stored)) {
+		CHECK(engine__staged_own(g, ref.cell));
+		value = slice_of(stored, sizeof(stored));
+	}
+	g->engine->ops->install_put(g, pos, value);
+}
+
+void engine__staged_claim(struct engine_group *g)
+{
+	CHECK(g->in_batch);
+	for (const struct engine_node *n = first_of(g->cells.staged); n; n = engine_layer_next(n))
+		list_where(&g->cells.claimed, file_of(engine_node_pos(n).key), engine_node_value(n).p,
+			   true);
+	(void)forget_staged(g);
+}
+
+void engine__staged_drop(struct engine_group *g)
+{
+	CHECK(!g->in_batch);
+	if (g->engine->cells)
+		drop_all(g, g->cells.staged);
+	(void)forget_staged(g);
 }

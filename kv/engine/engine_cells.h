@@ -46,7 +46,15 @@ bool engine__cell_put(struct engine_group *g, struct slice key, struct slice hea
 		      struct slice tail);
 void engine__bitmaps_update(struct engine_group *g); /* adds them to the batch, before its commit */
 void engine__cells_settle(struct engine_group *g, bool committed); /* at the end of a batch */
-/* ops->install_finish, and the old state's cells are dropped. */
+/* ops->install_finish, which takes the staged cells over and drops those of the old state. */
 int engine__swap(struct engine_group *g, uint64_t applied);
+
+/* As ops->install_put. If the tail of @value is offered at this address, and its cell is synced, the
+ * staged generation gets a reference and owns that cell. */
+void engine__staged_put(struct engine_group *g, struct engine_pos pos, struct slice value);
+bool engine__staged_own(struct engine_group *g, uint32_t cell); /* false: it has that cell already */
+/* The open batch takes all staged cells: its commit sets their bits in the live bitmaps. */
+void engine__staged_claim(struct engine_group *g);
+void engine__staged_drop(struct engine_group *g); /* engine_install_begin() calls it */
 
 #endif

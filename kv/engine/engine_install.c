@@ -38,9 +38,11 @@ int engine_install_begin(struct engine_group *g)
 	engine__install_free(g->install);
 	g->install = NULL;
 	err = g->engine->ops->install_begin(g);
-	if (!err)
-		g->install = mem_must_alloc(sizeof(*g->install));
-	return err;
+	if (err)
+		return err;
+	engine__staged_drop(g);
+	g->install = mem_must_alloc(sizeof(*g->install));
+	return 0;
 }
 
 /* ---- checking ---- */
@@ -151,6 +153,18 @@ static int check_totals(struct engine_install *in, struct slice c)
 
 /* ---- installing ---- */
 
+uint32_t engine_chunk_blocks(struct slice chunk, uint32_t *offsets, uint32_t max)
+{
+	size_t at = CHUNK_HEADER_SIZE;
+	uint32_t count = 0;
+	struct record r;
+
+	for (; count < max && at < chunk.len && read_record(chunk, at, &r); at += r.size)
+		if (r.pos.table == TABLE_BLOCK && r.value.len == ENGINE_HEAD_SIZE + CELL_SIZE)
+			offsets[count++] = (uint32_t)(at + r.size - CELL_SIZE);
+	return count;
+}
+
 static void take_records(struct engine_group *g, struct engine_install *in, struct slice c)
 {
 	struct record r = {0};
@@ -159,7 +173,7 @@ static void take_records(struct engine_group *g, struct engine_install *in, stru
 		CHECK(read_record(c, at, &r));
 		engine__digest_add(&in->digest, r.pos, r.value);
 		engine__tally_add(&in->tally, r.pos, r.value);
-		g->engine->ops->install_put(g, r.pos, r.value);
+		engine__staged_put(g, r.pos, r.value);
 	}
 	g->engine->ops->install_write(g);
 	if (r.size == 0)

@@ -75,6 +75,8 @@ struct engine_cells {		/* of a group */
 	bool lacks_files;
 	struct buf claimed, dropped; /* by the open batch: uint32_t */
 	struct buf record;	     /* scratch */
+	struct engine_layer *staged; /* the bitmaps of the staged generation */
+	_Atomic uint64_t staged_count;
 };
 
 struct engine_group {

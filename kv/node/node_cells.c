@@ -26,14 +26,20 @@ struct unsynced_set {
 };
 
 /* Released programs refuse a directory with this mark, so they never meet a cell. */
+bool kv__cells_want(struct kv_node *n)
+{
+	if (!n->cells.store || n->dir.level < KV_LEVEL_CELLS)
+		return false;
+	n->cells.wanted_ns = env_mono_ns(n->env);
+	return true;
+}
+
 struct cell_set *kv__cells_for_entry(void *ctx, const struct cell_source *from)
 {
 	struct kv_node *n = ctx;
 
-	if (!n->cells.store || n->dir.level < KV_LEVEL_CELLS ||
-	    !wal_takes_cells(n->wal, from->count))
+	if (!n->cells.store || !wal_takes_cells(n->wal, from->count) || !kv__cells_want(n))
 		return NULL;
-	n->cells.wanted_ns = env_mono_ns(n->env);
 	return cell_set_new(n->cells.store, from);
 }
 
@@ -205,6 +211,8 @@ void kv__cells_stop(struct kv_node *n)
 {
 	if (n->cells.store)
 		cell_store_stop(n->cells.store);
+	kv_worker_free(n->cells.writer);
+	n->cells.writer = NULL;
 	forget_sets(n, true);
 }
 

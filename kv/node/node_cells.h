@@ -11,6 +11,7 @@
 
 struct kv_job;
 struct kv_node;
+struct kv_worker;
 struct wal_record;
 
 struct node_cells {
@@ -19,7 +20,8 @@ struct node_cells {
 	STAILQ_HEAD(, unsynced_set) unsynced; /* in the order of the log */
 	struct kv_work_list held;	      /* jobs that wait for these, of all groups */
 	struct env_timer timer;		      /* ends that wait */
-	uint64_t wanted_ns;		      /* when an entry last asked for cells */
+	struct kv_worker *writer;	      /* of state transfers; NULL before the first */
+	uint64_t wanted_ns;		      /* when an entry or a chunk last asked for cells */
 	bool salvages;			      /* this start has found KV_SALVAGE_FILE */
 };
 
@@ -31,6 +33,7 @@ struct cell_stats kv__cells_stats(const struct kv_node *n);
 /* In the replay: gives up the record's damaged blocks, if the operator has asked for that. */
 int kv__cells_salvage(struct kv_node *n, const struct wal_record *r);
 
+bool kv__cells_want(struct kv_node *n); /* before a new set; false: this node must take none */
 struct cell_set *kv__cells_for_entry(void *ctx, const struct cell_source *from); /* take_cells */
 void kv__cells_appended(struct kv_node *n, const struct wal_record *r);
 void kv__cells_synced(struct kv_node *n); /* the log's writer has finished something */

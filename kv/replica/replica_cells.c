@@ -4,14 +4,32 @@
 #include "base/u64.h"
 #include "cell/cell_set.h"
 #include "kv/replica/replica_internal.h"
+#include "txn/machine/tsm_pages.h"
 
-#define BLOCKS_MIN 4u /* fewer are not worth a second sync */
+#define BLOCKS_MIN 4u /* fewer are not worth a second sync, if a user waits for it */
 
 struct blocks {
 	const struct paxos_entry *entry;
+	bool imports;
 	uint32_t count;
 	uint32_t offsets[CELL_SET_MAX];
 };
+
+static void add_block(struct blocks *b, const uint8_t *bytes)
+{
+	CHECK(b->count < CELL_SET_MAX);
+	b->offsets[b->count++] = (uint32_t)(bytes - b->entry->data);
+}
+
+static void add_import(void *ctx, struct slice stored)
+{
+	struct blocks *b = ctx;
+
+	if (stored.len != ENGINE_HEAD_SIZE + CELL_SIZE)
+		return;
+	b->imports = true;
+	add_block(b, stored.p + ENGINE_HEAD_SIZE);
+}
 
 static void add_blocks(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count)
 {
@@ -21,8 +39,7 @@ static void add_blocks(void *ctx, uint64_t client, const struct txn_mut *muts, u
 	for (const struct txn_mut *m = muts; m < muts + count; m++) {
 		if (m->kind != TXN_PUT || m->value.len != CELL_SIZE || !txn_key_is_block(m->key))
 			continue;
-		CHECK(b->count < CELL_SET_MAX);
-		b->offsets[b->count++] = (uint32_t)(m->value.p - b->entry->data);
+		add_block(b, m->value.p);
 	}
 }
 
@@ -48,17 +65,20 @@ struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e)
 	struct blocks b;
 	struct dec d;
 
-	if (e->kind != PAXOS_COMMANDS || e->len < BLOCKS_MIN * CELL_SIZE || !r->io->take_cells)
+	if (e->kind != PAXOS_COMMANDS || e->len <= CELL_SIZE || !r->io->take_cells)
 		return NULL;
 	b = (struct blocks){.entry = e};
 	dec_init(&d, slice_of(e->data, e->len));
 	while (!d.err && dec_rest(&d).len > 0) {
 		struct slice command = dec_bytes(&d, COMMAND_SIZE_MAX);
 
-		if (command.len > CELL_SIZE)
+		if (command.len <= CELL_SIZE)
+			continue;
+		tsm_command_imports(command, add_import, &b);
+		if (e->len >= BLOCKS_MIN * CELL_SIZE)
 			tsm_command_mutations(command, add_blocks, &b);
 	}
-	if (b.count < BLOCKS_MIN)
+	if (b.count < BLOCKS_MIN && !b.imports)
 		return NULL;
 	set = r->io->take_cells(
 		r->io_ctx, &(struct cell_source){e->data, b.offsets, b.count, release_entry, e});

@@ -315,8 +315,7 @@ int txn__data_scan(struct tsm *t, struct slice from, struct slice to, txn_data_f
 
 /* ---- keeping ---- */
 
-/* The value of a copied block is in t->value. */
-static void kept_put(struct tsm *t, struct slice key, const struct kept *k)
+static void kept_put(struct tsm *t, struct slice key, const struct kept *k, struct slice value)
 {
 	struct slice kept = kept_key(&t->pins.key, key, k->hidden ? HIDDEN : k->until);
 
@@ -325,9 +324,9 @@ static void kept_put(struct tsm *t, struct slice key, const struct kept *k)
 	buf_add_be64(&t->enc, k->until);
 	buf_add_be32(&t->enc, k->size);
 	if (!is_block(key))
-		buf_add_slice(&t->enc, buf_slice(&t->value));
+		buf_add_slice(&t->enc, value);
 	else if (!k->hidden && !k->moved)
-		txn__store_put(t, TXN_TABLE_COPIES, kept, buf_slice(&t->value));
+		txn__store_put(t, TXN_TABLE_COPIES, kept, value);
 	txn__store_put(t, TXN_TABLE_HISTORY, kept, buf_slice(&t->enc));
 	if (k->hidden && t->cfg.store->hidden)
 		t->cfg.store->hidden(t->cfg.store, key);
@@ -355,7 +354,7 @@ static int copy(struct tsm *t, struct slice key, struct kept *k)
 		   s->move_block(s, key, kept_key(&t->pins.key, key, k->until));
 	err = k->moved ? 0 : store_must_get(t, TXN_TABLE_DATA, key, &t->value);
 	if (!err)
-		kept_put(t, key, k);
+		kept_put(t, key, k, buf_slice(&t->value));
 	return err;
 }
 
@@ -386,7 +385,7 @@ bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *o
 		k.size = (uint32_t)key.len + old->size;
 		k.hidden = deletes && is_block(key);
 		if (k.hidden)
-			kept_put(t, key, &k);
+			kept_put(t, key, &k, buf_slice(&t->value));
 		else
 			err = copy(t, key, &k);
 	}
@@ -453,13 +452,11 @@ static bool import(struct tsm *t, struct slice kept, struct slice key, struct sl
 		kept_del(t, key, &old);
 	else if (err == ERR_NOT_FOUND)
 		err = 0;
-	if (!err && record.len > 0)
-		err = buf_set(&t->value, is_block(key) ? block : k.value);
 	if (err) {
 		txn__fail(t, err);
 	} else if (record.len > 0) {
 		txn__stamp_raise(t, k.until);
-		kept_put(t, key, &k);
+		kept_put(t, key, &k, is_block(key) ? block : k.value);
 	}
 	return true;
 }

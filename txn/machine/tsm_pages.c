@@ -4,6 +4,8 @@
  * TXN: 'J' number be64 -> stage | key | the first bytes of what was written
  * position: stage u8 | the key at which that stage goes on
  * page: its position | the next position | {stage | key | value | a copied block}* */
+#include "txn/machine/tsm_pages.h"
+
 #include "base/bytes.h"
 #include "txn/machine/tsm_internal.h"
 
@@ -295,11 +297,43 @@ static void import_closed(struct tsm *t, struct slice key)
 		txn__on_close(t, &c);
 }
 
-static bool import_record(struct tsm *t, struct dec *d)
+static enum stage dec_record(struct dec *d, struct slice *key, struct slice *value,
+			     struct slice *copy)
 {
 	enum stage stage = (enum stage)dec_u64_max(d, STAGE_COUNTER);
-	struct slice key = dec_bytes(d, TSM_POSITION_MAX);
-	struct slice value = dec_bytes(d, COMMAND_SIZE_MAX), copy = dec_bytes(d, COMMAND_SIZE_MAX);
+
+	*key = dec_bytes(d, TSM_POSITION_MAX);
+	*value = dec_bytes(d, COMMAND_SIZE_MAX);
+	*copy = dec_bytes(d, COMMAND_SIZE_MAX);
+	return stage;
+}
+
+void tsm_command_imports(struct slice command, tsm_import_fn *fn, void *ctx)
+{
+	struct command c;
+	struct dec d;
+
+	if (txn__command_kind(command) != CMD_MOVE || txn__command_decode(command, &c) != 0 ||
+	    c.move.op != TSM_MOVE_IMPORT)
+		return;
+	dec_init(&d, c.move.body);
+	(void)dec_bytes(&d, TSM_POSITION_MAX);
+	(void)dec_bytes(&d, TSM_POSITION_MAX);
+	while (!d.err && dec_rest(&d).len > 0) {
+		struct slice key, value, copy;
+		enum stage stage = dec_record(&d, &key, &value, &copy);
+
+		if (stage == STAGE_DATA && txn_key_is_block(key))
+			fn(ctx, value);
+		else if (stage == STAGE_HISTORY && copy.len > 0)
+			fn(ctx, copy);
+	}
+}
+
+static bool import_record(struct tsm *t, struct dec *d)
+{
+	struct slice key, value, copy;
+	enum stage stage = dec_record(d, &key, &value, &copy);
 
 	if (d->err || stage == 0 || stage == STAGE_JOURNAL)
 		return false;

@@ -14,9 +14,7 @@ static void add_file(void *ctx, uint32_t file, const uint8_t backed[CELL_BITMAP_
 	struct cell_store *s = ctx;
 
 	cell__set_exists(s, file, true);
-	for (uint32_t i = 0; i < CELLS_PER_FILE; i++)
-		if (cell__bit(backed, i))
-			cell__mark(s, file * CELLS_PER_FILE + i, CELL_BACKED, true);
+	(void)cell__mark_all(s, file, backed, CELL_BACKED, true);
 }
 
 int cell_store_open(const struct cell_config *cfg, struct cell_store **out, struct msg *m)
@@ -53,6 +51,8 @@ void cell__leave(struct cell_store *s)
 	for (uint32_t i = 0; i < s->file_limit; i++)
 		mem_free(s->files[i]);
 	mem_free(s->files);
+	for (unsigned flag = 0; flag < CELL_FLAGS; flag++)
+		mem_free(s->flags[flag]);
 	pthread_cond_destroy(&s->grown);
 	pthread_mutex_destroy(&s->write_lock);
 	pthread_cond_destroy(&s->work);
@@ -108,7 +108,7 @@ bool cell_file_lacks(struct cell_store *s, uint32_t file, const uint8_t bitmap[C
 	bool lacks;
 
 	while (end > 0 && !cell__bit(bitmap, end - 1))
-		end--;
+		end -= bitmap[(end - 1) / 8] == 0 ? 8 : 1;
 	last = file * CELLS_PER_FILE + end - 1;
 	cell__lock(s);
 	lacks = end > 0 && !cell__has(s, last, CELL_BACKED);

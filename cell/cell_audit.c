@@ -41,6 +41,9 @@ static void audit_files(const struct cell_store *s)
 		if (f == NULL)
 			continue;
 		audit_file(f);
+		CHECK(s->flags[CELL_HAS_FREE][i] == (f->cells[CELL_FREE] > 0));
+		CHECK(s->flags[CELL_HAS_OCTET][i] == (f->octets > 0));
+		CHECK(s->flags[CELL_MAY_TRIM][i] || !f->exists || !cell__is_unused(f));
 		for (unsigned state = 0; state < CELL_HOLE; state++)
 			cells[state] += f->cells[state];
 		usable += i >= s->frozen_below ? f->cells[CELL_FREE] : 0;

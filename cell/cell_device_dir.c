@@ -163,6 +163,20 @@ static void handle_close(struct handle *h)
 	*h = (struct handle){.fd = -1, .file = CELL_FILES_MAX};
 }
 
+/* Releases the lock meanwhile: on a large disk most reads open a file, which may read its inode. */
+static int handle_open(struct dir_cells *d, struct handle *h, uint32_t file, bool direct)
+{
+	int fd, errnum;
+
+	*h = (struct handle){.fd = -1, .file = file, .direct = direct, .users = 1};
+	pthread_mutex_unlock(&d->lock);
+	errnum = open_file(d, file, direct ? O_DIRECT : 0, &fd);
+	pthread_mutex_lock(&d->lock);
+	h->fd = fd;
+	h->users = 0;
+	return errnum;
+}
+
 /* Under the lock. @thrifty: closes all that nobody uses. */
 static int handle_find(struct dir_cells *d, uint32_t file, bool direct, bool thrifty,
 		       struct handle **out)
@@ -181,10 +195,8 @@ static int handle_find(struct dir_cells *d, uint32_t file, bool direct, bool thr
 	if (oldest == NULL)
 		return EMFILE;
 	handle_close(oldest);
-	oldest->file = file;
-	oldest->direct = direct;
 	*out = oldest;
-	return open_file(d, file, direct ? O_DIRECT : 0, &oldest->fd);
+	return handle_open(d, oldest, file, direct);
 }
 
 /* A lack of descriptors says nothing about the data, so no caller may hear of it. */
@@ -220,8 +232,12 @@ static void handle_put(struct dir_cells *d, struct handle *h)
 
 static void set_whole_cells(uint8_t *backed, uint64_t from, uint64_t to)
 {
-	for (uint64_t i = (from + CELL_SIZE - 1) / CELL_SIZE; i < to / CELL_SIZE; i++)
-		backed[i / 8] |= (uint8_t)(1u << i % 8);
+	for (uint64_t i = (from + CELL_SIZE - 1) / CELL_SIZE; i < to / CELL_SIZE;) {
+		uint64_t count = u64_min(8 - i % 8, to / CELL_SIZE - i);
+
+		backed[i / 8] |= (uint8_t)(((1u << count) - 1) << i % 8);
+		i += count;
+	}
 }
 
 /* SEEK_HOLE would not do: it takes allocated space that was never written for a hole. */

@@ -13,6 +13,8 @@
 #define CELL_OCTET                                                                                 \
 	8u /* the cells of one byte of a bitmap; a run that is worth a write of its own */
 
+#define CELL_LONG_RUN 32u /* cells that are worth a hole on a disk that is not short */
+
 /* A cell's state is the last of these whose bit it has. */
 enum cell_bit { CELL_BACKED, CELL_LOGGED, CELL_OWNED, CELL_DROPPED, CELL_BITS };
 #define CELL_FREE CELL_BACKED
@@ -23,6 +25,16 @@ struct cell_file {
 	uint32_t cells[CELL_HOLE + 1]; /* by state */
 	uint32_t octets;	       /* that are all free */
 	bool exists;
+};
+
+/* What a file is good for. Searches read only these flags, not the files' states. */
+enum cell_flag {
+	CELL_HAS_FREE,
+	CELL_HAS_OCTET,
+	/* A search that finds no long run clears these two, until the file changes. */
+	CELL_MAY_GROW,
+	CELL_MAY_TRIM,
+	CELL_FLAGS
 };
 
 enum cell_freeze { CELL_PROTECTED, CELL_DOUBTED, CELL_SHARED, CELL_FREEZES };
@@ -74,6 +86,7 @@ struct cell_store {
 	bool started;
 
 	struct cell_file **files; /* by number; NULL: only holes */
+	uint8_t *flags[CELL_FLAGS]; /* by number: 0 or 1 */
 	uint32_t file_limit;
 	uint32_t freezes[CELL_FREEZES], frozen_below; /* file numbers; the largest of them */
 	uint64_t cells[CELL_HOLE];		      /* by state */
@@ -97,7 +110,6 @@ struct cell_store {
 	uint32_t trim_below; /* the trim has yet to look at the files below */
 	uint64_t trim_saw;   /* free cells when it began */
 	uint32_t punching;   /* cells */
-	uint32_t grow_from;  /* the files below have no long hole */
 };
 
 static inline void cell__lock(struct cell_store *s)
@@ -115,6 +127,11 @@ static inline bool cell__bit(const uint8_t *bitmap, uint32_t index)
 	return (bitmap[index / 8] >> index % 8 & 1) != 0;
 }
 
+static inline bool cell__is_unused(const struct cell_file *f)
+{
+	return f->cells[CELL_FREE] + f->cells[CELL_HOLE] == CELLS_PER_FILE;
+}
+
 /* Can a run of @count cells from @first go on with @next? */
 static inline bool cell__extends(uint32_t first, uint32_t count, uint32_t next)
 {
@@ -127,6 +144,11 @@ void cell__set_exists(struct cell_store *s, uint32_t number, bool exists);
 bool cell__has(const struct cell_store *s, uint32_t cell, enum cell_bit bit);
 enum cell_bit cell__state(const struct cell_store *s, uint32_t cell);
 void cell__mark(struct cell_store *s, uint32_t cell, enum cell_bit bit, bool on);
+/* The same for all cells of @bitmap. Returns how many of them had that bit. */
+uint32_t cell__mark_all(struct cell_store *s, uint32_t file, const uint8_t *bitmap,
+			enum cell_bit bit, bool on);
+/* The lowest file with @flag that is not frozen, or else the first such number behind all files. */
+uint32_t cell__first(const struct cell_store *s, enum cell_flag flag);
 void cell__freeze(struct cell_store *s, enum cell_freeze why, uint32_t below);
 void cell__take(struct cell_store *s, uint32_t *cells, uint32_t count); /* at most s->free */
 

@@ -1,15 +1,49 @@
 /* The state of each cell, and the choice of free ones. No I/O. */
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "cell/cell_internal.h"
 
+static void add_number(struct cell_store *s)
+{
+	size_t number = s->file_limit++, size = 2 * number + 1;
+
+	if ((number & (number + 1)) == 0) { /* the arrays have 1, 3, 7, ... elements */
+		s->files = mem_must_realloc(s->files, size * sizeof(struct cell_file *));
+		for (unsigned flag = 0; flag < CELL_FLAGS; flag++)
+			s->flags[flag] = mem_must_realloc(s->flags[flag], size);
+	}
+	s->files[number] = NULL;
+	for (unsigned flag = 0; flag < CELL_FLAGS; flag++)
+		s->flags[flag][number] = flag == CELL_MAY_GROW;
+}
+
+static void set_flags(struct cell_store *s, uint32_t number)
+{
+	const struct cell_file *f = s->files[number];
+
+	s->flags[CELL_HAS_FREE][number] = f->cells[CELL_FREE] > 0;
+	s->flags[CELL_HAS_OCTET][number] = f->octets > 0;
+	s->flags[CELL_MAY_GROW][number] = f->cells[CELL_HOLE] >= CELL_LONG_RUN;
+	s->flags[CELL_MAY_TRIM][number] =
+		f->cells[CELL_FREE] >= CELL_LONG_RUN || (f->exists && cell__is_unused(f));
+}
+
+uint32_t cell__first(const struct cell_store *s, enum cell_flag flag)
+{
+	const uint8_t *found;
+
+	if (s->frozen_below >= s->file_limit)
+		return s->frozen_below;
+	found = memchr(s->flags[flag] + s->frozen_below, 1, s->file_limit - s->frozen_below);
+	return found != NULL ? (uint32_t)(found - s->flags[flag]) : s->file_limit;
+}
+
 struct cell_file *cell__file(struct cell_store *s, uint32_t number)
 {
 	CHECK(number < CELL_FILES_MAX);
-	if (number >= s->file_limit)
-		s->files = mem_must_realloc(s->files, (number + 1) * sizeof(struct cell_file *));
 	while (number >= s->file_limit)
-		s->files[s->file_limit++] = NULL;
+		add_number(s);
 	if (s->files[number] == NULL) {
 		s->files[number] = mem_must_alloc(sizeof(struct cell_file));
 		s->files[number]->cells[CELL_HOLE] = CELLS_PER_FILE;
@@ -23,6 +57,7 @@ void cell__set_exists(struct cell_store *s, uint32_t number, bool exists)
 
 	s->totals.files = s->totals.files - f->exists + exists;
 	f->exists = exists;
+	set_flags(s, number);
 }
 
 bool cell__has(const struct cell_store *s, uint32_t cell, enum cell_bit bit)
@@ -72,12 +107,56 @@ void cell__mark(struct cell_store *s, uint32_t cell, enum cell_bit bit, bool on)
 	tally(s, f, cell, -1);
 	f->bits[bit][cell % CELLS_PER_FILE / 8] ^= (uint8_t)(1u << cell % 8);
 	tally(s, f, cell, 1);
+	set_flags(s, cell / CELLS_PER_FILE);
+}
+
+/* As tally(), for the 64 cells from byte @at of a file's bitmaps. */
+static void tally_word(struct cell_store *s, uint32_t file, uint32_t at, int sign)
+{
+	struct cell_file *f = s->files[file];
+	uint64_t rest = UINT64_MAX, in_state = 0;
+	int count = 0, octets = 0;
+
+	for (unsigned state = CELL_BITS; state-- > 0; rest &= ~in_state) {
+		in_state = le64_get(f->bits[state] + at) & rest;
+		count = in_state != 0 ? sign * __builtin_popcountll(in_state) : 0;
+		f->cells[state] += (uint32_t)count;
+		f->cells[CELL_HOLE] -= (uint32_t)count;
+		s->cells[state] += (uint64_t)count;
+	}
+	for (; in_state != 0; in_state >>= CELL_OCTET) /* the free cells came last */
+		octets += (uint8_t)in_state == UINT8_MAX ? sign : 0;
+	f->octets += (uint32_t)octets;
+	if (file >= s->frozen_below) {
+		s->free += (uint64_t)count;
+		s->octets += (uint64_t)octets;
+	}
+}
+
+uint32_t cell__mark_all(struct cell_store *s, uint32_t file, const uint8_t *bitmap,
+			enum cell_bit bit, bool on)
+{
+	uint8_t *bits = cell__file(s, file)->bits[bit];
+	uint32_t had = 0;
+
+	for (uint32_t at = 0; at < CELL_BITMAP_BYTES; at += 8) {
+		uint64_t word = le64_get(bitmap + at), old = le64_get(bits + at);
+
+		if (word == 0)
+			continue;
+		had += (uint32_t)__builtin_popcountll(old & word);
+		tally_word(s, file, at, -1);
+		le64_put(bits + at, on ? old | word : old & ~word);
+		tally_word(s, file, at, 1);
+	}
+	set_flags(s, file);
+	return had;
 }
 
 void cell__freeze(struct cell_store *s, enum cell_freeze why, uint32_t below)
 {
 	s->freezes[why] = below;
-	s->frozen_below = s->grow_from = 0;
+	s->frozen_below = 0;
 	for (unsigned i = 0; i < CELL_FREEZES; i++)
 		if (s->freezes[i] > s->frozen_below)
 			s->frozen_below = s->freezes[i];
@@ -88,25 +167,17 @@ void cell__freeze(struct cell_store *s, enum cell_freeze why, uint32_t below)
 	}
 }
 
-static bool can_give(const struct cell_store *s, uint32_t number)
-{
-	const struct cell_file *f;
-
-	CHECK(number < s->file_limit);
-	f = s->files[number];
-	return number >= s->frozen_below && f != NULL &&
-	       (s->octets > 0 ? f->octets : f->cells[CELL_FREE]) > 0;
-}
-
 /* Long runs come first. Each further file costs a sync, so the present file is used up. Then comes
  * the lowest one, so that high files get empty. */
 static uint32_t find_run(struct cell_store *s)
 {
+	enum cell_flag flag = s->octets > 0 ? CELL_HAS_OCTET : CELL_HAS_FREE;
 	uint8_t least = s->octets > 0 ? UINT8_MAX : 1;
 	uint32_t octet = 0, cell;
 
-	for (uint32_t i = s->frozen_below; !can_give(s, s->current); i++)
-		s->current = i;
+	if (s->current < s->frozen_below || !s->flags[flag][s->current])
+		s->current = cell__first(s, flag);
+	CHECK(s->current < s->file_limit);
 	while (free_bits(s->files[s->current], octet) < least)
 		octet++;
 	cell = s->current * CELLS_PER_FILE + octet * CELL_OCTET +

@@ -6,15 +6,10 @@
 
 uint32_t cell_adopt(struct cell_store *s, uint32_t file, const uint8_t bitmap[CELL_BITMAP_BYTES])
 {
-	uint32_t twice = 0;
+	uint32_t twice;
 
 	cell__lock(s);
-	for (uint32_t i = 0; i < CELLS_PER_FILE; i++) {
-		if (!cell__bit(bitmap, i))
-			continue;
-		twice += cell__has(s, file * CELLS_PER_FILE + i, CELL_OWNED);
-		cell__mark(s, file * CELLS_PER_FILE + i, CELL_OWNED, true);
-	}
+	twice = cell__mark_all(s, file, bitmap, CELL_OWNED, true);
 	cell__unlock(s);
 	return twice;
 }
@@ -44,8 +39,10 @@ void cell_disown_all(struct cell_store *s)
 	for (uint32_t file = 0; file < s->file_limit; file++) {
 		const struct cell_file *f = s->files[file];
 
-		for (uint32_t i = 0; f && f->cells[CELL_OWNED] + f->cells[CELL_DROPPED] > 0; i++)
-			disown(s, file * CELLS_PER_FILE + i);
+		if (f == NULL || f->cells[CELL_OWNED] + f->cells[CELL_DROPPED] == 0)
+			continue;
+		(void)cell__mark_all(s, file, f->bits[CELL_DROPPED], CELL_DROPPED, false);
+		(void)cell__mark_all(s, file, f->bits[CELL_OWNED], CELL_OWNED, false);
 	}
 	cell__freeze(s, CELL_DOUBTED, 0);
 	cell__unlock(s);

@@ -7,7 +7,6 @@
 #include "cell/cell_internal.h"
 
 #define SCATTERED_PART 16u /* of the owned cells; more free ones are used even in short runs */
-#define LONG_RUN       32u /* cells that are worth a hole on a disk that is not short */
 
 struct range { /* within one file */
 	uint32_t first, count;
@@ -39,15 +38,10 @@ static struct range find(struct cell_store *s, uint32_t file, enum cell_bit stat
 	return r.count >= least ? r : (struct range){0};
 }
 
-static bool is_unused(const struct cell_file *f)
-{
-	return f->cells[CELL_FREE] + f->cells[CELL_HOLE] == CELLS_PER_FILE;
-}
-
 /* An operator may bring it back, so no other file gets its name. */
 static bool is_missing(const struct cell_file *f)
 {
-	return !f->exists && !is_unused(f);
+	return !f->exists && !cell__is_unused(f);
 }
 
 static void warn(const struct msg *m)
@@ -68,23 +62,23 @@ static bool must_grow(const struct cell_store *s)
 /* One step: it looks at one file, and backs at most one run. */
 static void grow(struct cell_store *s)
 {
+	uint32_t file = cell__first(s, CELL_MAY_GROW);
 	struct cell_device *d = s->device;
 	struct range r;
 	struct msg m;
 	int err;
 
-	s->grow_from = (uint32_t)u64_max(s->grow_from, s->frozen_below);
-	s->wanted = must_grow(s) && s->grow_from < CELL_FILES_MAX;
+	s->wanted = must_grow(s) && file < CELL_FILES_MAX;
 	if (!s->wanted)
 		return;
-	r = find(s, s->grow_from, CELL_HOLE, LONG_RUN);
-	if (r.count == 0 || is_missing(s->files[s->grow_from])) {
-		s->grow_from++;
+	r = find(s, file, CELL_HOLE, CELL_LONG_RUN);
+	if (r.count == 0 || is_missing(s->files[file])) {
+		s->flags[CELL_MAY_GROW][file] = false;
 		return;
 	}
 	r.count = (uint32_t)u64_min(r.count, u64_min(s->step, s->growth));
 	s->growth -= r.count;
-	cell__set_exists(s, s->grow_from, true);
+	cell__set_exists(s, file, true);
 	cell__unlock(s);
 	err = d->ops->back(d, r.first, r.count, &m);
 	FAILPOINT(cell_backed);
@@ -124,15 +118,17 @@ static void remove_file(struct cell_store *s, uint32_t file)
 /* False: the file has nothing more to give now. */
 static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
 {
-	struct range r = find(s, file, CELL_FREE, s->trim == CELL_TRIM_ALL ? 1 : LONG_RUN);
+	struct range r = find(s, file, CELL_FREE, s->trim == CELL_TRIM_ALL ? 1 : CELL_LONG_RUN);
 	bool is_kept;
 	struct msg m;
 	int err;
 
 	if (r.count > most)
 		r = (struct range){r.first + r.count - (uint32_t)most, (uint32_t)most};
-	if (r.count == 0)
+	if (r.count == 0) {
+		s->flags[CELL_MAY_TRIM][file] = s->files[file]->exists && cell__is_unused(s->files[file]);
 		return false;
+	}
 	s->punching = r.count;
 	mark_backed(s, r, false);
 	cell__unlock(s);
@@ -150,24 +146,37 @@ static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
 	return err == 0;
 }
 
+/* The highest file with @flag that the trim has yet to look at, or else @lowest. */
+static uint32_t last_with(const struct cell_store *s, enum cell_flag flag, uint32_t lowest)
+{
+	const uint8_t *found = memrchr(s->flags[flag] + lowest, 1, s->trim_below - lowest);
+
+	return found != NULL ? (uint32_t)(found - s->flags[flag]) : lowest;
+}
+
+static uint32_t next_to_trim(const struct cell_store *s)
+{
+	bool is_all = s->trim == CELL_TRIM_ALL;
+
+	return last_with(s, CELL_MAY_TRIM,
+			 is_all ? last_with(s, CELL_HAS_FREE, s->frozen_below) : s->frozen_below);
+}
+
 /* One step. An idle store keeps some cells for the next writer. */
 static void trim(struct cell_store *s)
 {
 	uint64_t most = s->free - u64_min(s->free, s->trim == CELL_TRIM_ALL ? 0 : s->step);
-	uint32_t file = s->trim_below - 1;
+	uint32_t file = next_to_trim(s);
 	const struct cell_file *f = s->files[file];
 	bool has_more = false;
 
-	if (f != NULL && f->exists && is_unused(f) && f->cells[CELL_FREE] <= most)
+	if (f != NULL && f->exists && cell__is_unused(f) && f->cells[CELL_FREE] <= most)
 		remove_file(s, file);
 	else if (f != NULL && most > 0)
 		has_more = punch_run(s, file, most);
-	if (s->punching > 0 && file < s->grow_from)
-		s->grow_from = file;
 	s->totals.punched += s->punching;
 	s->punching = 0;
-	if (!has_more)
-		s->trim_below = file;
+	s->trim_below = file + has_more;
 }
 
 /* ---- the thread ---- */

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 
 #define ENGINE	  "engine"
@@ -143,7 +144,7 @@ static int open_at(struct kv_node *n, const char *name, struct engine_config ec,
 	int err;
 
 	ec.dir = path;
-	ec.cells = out == &n->engine ? n->cells.store : NULL; /* a copy has no cells */
+	ec.cells = out == &n->engine ? n->cells.store : NULL; /* a copy gets them later */
 	ec.memory_bytes = n->cfg.memory_bytes;
 	if (mkdir(path, 0700) != 0 && errno != EEXIST)
 		err = msg_set(m, err_from_errno(errno), "cannot create %s: %s", path, strerror(errno));
@@ -151,27 +152,6 @@ static int open_at(struct kv_node *n, const char *name, struct engine_config ec,
 		err = engine_rocks_open(&ec, out, m);
 	mem_free(path);
 	return err;
-}
-
-/* *@unreadable: the error is one of reading. */
-static int copy_state(struct engine_group *from, struct engine_group *to, bool *unreadable)
-{
-	struct engine_snapshot *s = NULL;
-	struct buf chunk = BUF_INIT;
-	int read_err = engine_snapshot_new(from, &s), err = engine_install_begin(to);
-
-	while (!err && !read_err) {
-		read_err = engine_snapshot_next(s, PAXOS_SNAPSHOT_CHUNK, &chunk);
-		if (read_err || chunk.len == 0)
-			break;
-		err = engine_install_chunk(to, buf_slice(&chunk));
-	}
-	if (!err && !read_err)
-		err = engine_install_finish(to, engine_snapshot_applied(s));
-	engine_snapshot_free(s);
-	buf_release(&chunk);
-	*unreadable = read_err == ERR_CORRUPT || read_err == ERR_IO;
-	return err ? err : read_err;
 }
 
 /* ERR_CORRUPT: a group that must not be given up is unreadable. */
@@ -183,7 +163,7 @@ static int copy_groups(struct kv_node *n, struct engine *fresh, struct msg *m)
 		struct engine_group *from = engine_group_open(n->engine, i);
 		struct engine_group *to = engine_group_open(fresh, i);
 		bool unreadable;
-		int err = copy_state(from, to, &unreadable);
+		int err = engine_copy(from, to, &unreadable);
 
 		engine_group_close(to);
 		engine_group_close(from);
@@ -198,16 +178,19 @@ static int copy_groups(struct kv_node *n, struct engine *fresh, struct msg *m)
 	return result;
 }
 
-static int check_space(struct kv_node *n, struct msg *m)
+/* Tables and blobs need their space twice; cells do not. @coming: bytes that count as free. */
+static int check_space(struct kv_node *n, uint64_t coming, struct msg *m)
 {
+	uint64_t cells = kv__cells_stats(n).owned * CELL_SIZE;
 	struct engine_space disk;
 	struct engine_stats old;
 	uint64_t need;
 
 	engine_stats_get(n->engine, &old);
 	engine_space(n->engine, &disk);
-	need = old.disk_bytes + engine_rocks_reserve(n->cfg.memory_bytes);
-	if (disk.free >= need || disk.total == 0)
+	need = old.disk_bytes - u64_min(cells, old.disk_bytes) +
+	       engine_rocks_reserve(n->cfg.memory_bytes);
+	if (disk.free + coming >= need || disk.total == 0)
 		return 0;
 	return msg_set(m, ERR_NOSPACE, "a second engine needs %llu MiB: free space, and restart",
 		       (unsigned long long)(need >> 20));
@@ -217,7 +200,7 @@ static int check_space(struct kv_node *n, struct msg *m)
 static int build(struct kv_node *n, struct msg *m)
 {
 	struct engine *fresh = NULL;
-	int err = n->engine ? check_space(n, m) : 0;
+	int err = n->engine ? check_space(n, 0, m) : 0;
 
 	remove_tree(n, NEW);
 	if (!err)
@@ -361,8 +344,22 @@ static bool can_be_spared(struct kv_node *n)
 	return spared;
 }
 
+/* A repair leaves free cells behind. The rebuild comes before the log opens, so it cannot trim them. */
+static bool awaits_trim(struct kv_node *n)
+{
+	struct cell_stats cells = kv__cells_stats(n);
+	struct msg m;
+
+	if (check_space(n, 0, &m) == 0 ||
+	    check_space(n, (cells.free + cells.dropped) * CELL_SIZE, &m) != 0)
+		return false;
+	n->space.unfit_ns = env_mono_ns(n->env);
+	return true;
+}
+
 static void await_turn(struct kv_node *n, bool ready)
 {
+	ready = ready && !awaits_trim(n);
 	if (!ready || !n->repair.ready_ns)
 		n->repair.ready_ns = ready ? env_mono_ns(n->env) : 0;
 	if (!ready || !can_be_spared(n))

@@ -476,6 +476,152 @@ static void unreadable_bitmaps_free_no_cell(void)
 	CHECK_TRUE(scrub(f.g) >= 0);
 }
 
+/* ---- staged cells ---- */
+
+/* Stages the state of `plain`, and offers its blocks as a node does. */
+static void stage(struct engine_group *to, bool synced)
+{
+	size_t count;
+	struct buf *chunks = ef_chunks(plain, 1, &count);
+
+	CHECK_OK(engine_install_begin(to));
+	for (struct buf *c = chunks; c < chunks + count; c++) {
+		struct cell_offer *o = NULL;
+		uint32_t at;
+
+		CHECK_INT_EQ(engine_chunk_blocks(slice_of(c->data, c->len - 1), &at, 1), 0);
+		if (engine_chunk_blocks(buf_slice(c), &at, 1))
+			o = ecf_offer(&f, c->data + at, synced);
+		CHECK_OK(engine_install_chunk(to, buf_slice(c)));
+		if (o)
+			cell_offer_free(o);
+	}
+	ef_chunks_free(chunks, count);
+}
+
+static void stage_two_blocks_beside_one(bool synced)
+{
+	store(f.g, "a", 1);
+	store(plain, "a", 2);
+	store(plain, "b", 3);
+	stage(f.g, synced);
+}
+
+static void finish_and_keep(uint64_t cells)
+{
+	flush_and_reuse();
+	CHECK_OK(engine_install_finish(f.g, engine_applied(plain)));
+	for (unsigned starts = 0; starts < 2; starts++) {
+		flush_and_reuse();
+		CHECK_U64_EQ(kept(), cells);
+		CHECK_U64_EQ(f.g->cells.count, cells);
+		CHECK_INT_EQ(scrub(f.g), ef_checksum(plain));
+		ecf_crash(&f);
+	}
+}
+
+static void an_installed_state_takes_its_cells_over(void)
+{
+	stage_two_blocks_beside_one(true);
+	CHECK_TRUE(engine_unflushed_bytes(f.fx.engine) < CELL_SIZE);
+	ops.install_finish = finish_without_space;
+	CHECK_ERR(engine_install_finish(f.g, engine_applied(plain)), ERR_NOSPACE);
+	ops = *real_ops;
+	finish_and_keep(2);
+}
+
+static void no_staged_key_names_an_unsynced_cell(void)
+{
+	stage_two_blocks_beside_one(false);
+	finish_and_keep(0);
+}
+
+static void an_unfinished_install_keeps_no_cell(void)
+{
+	stage_two_blocks_beside_one(true);
+	stage(f.g, true);
+	flush_and_reuse();
+	CHECK_U64_EQ(kept(), 3);
+	ecf_crash(&f);
+	flush_and_reuse();
+	CHECK_U64_EQ(kept(), 1);
+	CHECK_INT_EQ(get("a"), 1);
+}
+
+static int finish_as_the_node_stops(struct engine_group *g, uint64_t applied)
+{
+	CHECK_OK(real_ops->install_finish(g, applied));
+	return ERR_CANCELED;
+}
+
+static void a_canceled_swap_keeps_the_cells_of_both_states(void)
+{
+	stage_two_blocks_beside_one(true);
+	ops.install_finish = finish_as_the_node_stops;
+	CHECK_ERR(engine_install_finish(f.g, engine_applied(plain)), ERR_CANCELED);
+	CHECK_OK(engine_install_begin(f.g));
+	flush_and_reuse();
+	CHECK_U64_EQ(kept(), 3);
+	ecf_crash(&f);
+	CHECK_INT_EQ(get("b"), 3);
+}
+
+static void a_repair_spares_the_staged_cells_of_other_groups(void)
+{
+	struct engine_group *other = engine_group_open(f.fx.engine, 2);
+
+	stage_two_blocks_beside_one(true);
+	store(other, "a", 4);
+	CHECK_ERR(engine__bit_check(other, NULL, 0), ERR_CORRUPT);
+	CHECK_OK(engine_replace(other, TABLE_STATE, slice_str("k"), ALL));
+	finish_and_keep(2);
+}
+
+static void a_dropped_generation_spares_the_cells_that_a_batch_took(void)
+{
+	stage_two_blocks_beside_one(true);
+	engine_begin(f.g);
+	engine__staged_claim(f.g);
+	commit(f.g);
+	CHECK_OK(engine_install_begin(f.g));
+	flush_and_reuse();
+	CHECK_U64_EQ(kept(), 3);
+	ecf_crash(&f);
+	CHECK_U64_EQ(kept(), 3);
+}
+
+/* ---- the copy for a rebuild ---- */
+
+static void a_copy_reads_no_cell_and_derives_its_bitmaps(void)
+{
+	struct engine_fixture fresh;
+	bool unreadable;
+
+	store_with_a_blank_bitmap(CELL_BITMAP_BYTES);
+	ef_open_rocks(&fresh);
+	CHECK_OK(engine_copy(f.g, engine_group_open(fresh.engine, 1), &unreadable));
+	CHECK_U64_EQ(ecf_stats(&f).read, 0);
+	ef_close(&f.fx);
+	f.fx = fresh;
+	the_next_open_mends_it(1);
+	CHECK_U64_EQ(engine_applied(f.g), 2);
+}
+
+static void a_copy_refuses_a_short_scan(void)
+{
+	bool unreadable;
+
+	store(f.g, "a", 1);
+	CHECK_OK(engine_recount(f.g));
+	CHECK_OK(engine_copy(f.g, plain, &unreadable));
+	CHECK_TRUE(engine_has_tally(plain));
+	engine_layer_write(f.g->batch, (struct engine_pos){TABLE_BLOCK, slice_str("a")}, ALL, ALL, true);
+	ops.commit(f.g, 2);
+	CHECK_ERR(engine_copy(f.g, plain, &unreadable), ERR_CORRUPT);
+	CHECK_TRUE(unreadable);
+	CHECK_U64_EQ(engine_applied(plain), 1);
+}
+
 /* ---- all at once ---- */
 
 #define KEYS  6u
@@ -547,6 +693,14 @@ static const struct check_test tests[] = {
 	TEST(a_commit_meets_a_damaged_bitmap),
 	TEST(a_repair_frees_the_cells_of_a_damaged_bitmap),
 	TEST(unreadable_bitmaps_free_no_cell),
+	TEST(an_installed_state_takes_its_cells_over),
+	TEST(no_staged_key_names_an_unsynced_cell),
+	TEST(an_unfinished_install_keeps_no_cell),
+	TEST(a_canceled_swap_keeps_the_cells_of_both_states),
+	TEST(a_repair_spares_the_staged_cells_of_other_groups),
+	TEST(a_dropped_generation_spares_the_cells_that_a_batch_took),
+	TEST(a_copy_reads_no_cell_and_derives_its_bitmaps),
+	TEST(a_copy_refuses_a_short_scan),
 	TEST(no_crash_loses_or_leaks_a_cell),
 };
 CHECK_MAIN(tests)

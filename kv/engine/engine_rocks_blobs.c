@@ -25,11 +25,6 @@ bool rocks__has_blobs(unsigned family)
 	       family == ROCKS_TABLE(TABLE_QUEUE);
 }
 
-static uint64_t garbage_of(struct rocks *r, unsigned family)
-{
-	return rocks__property(r, family, "rocksdb.live-blob-file-garbage-size");
-}
-
 /* Returns the text that @m points into, to be freed. The map is empty if that text is not understood. */
 static char *map_read(struct rocks *r, unsigned family, struct blob_map *m)
 {
@@ -56,7 +51,7 @@ static uint64_t room_at_most(struct rocks *r)
 static bool survey(struct rocks *r, unsigned family)
 {
 	struct rocks_blobs *b = &r->blobs[family];
-	uint64_t garbage = garbage_of(r, family), begin = rocks__now_ns(), end;
+	uint64_t garbage = rocks__files(r, family).garbage, begin = rocks__now_ns(), end;
 	struct blob_map m;
 	char *text;
 
@@ -103,11 +98,10 @@ bool rocks__blobs_survey(struct rocks *r)
 
 static bool is_wanted(struct rocks *r, unsigned family, uint64_t usable)
 {
-	uint64_t total = rocks__property(r, family, "rocksdb.live-blob-file-size");
-	uint64_t garbage = garbage_of(r, family);
+	struct rocks_files f = rocks__files(r, family);
 
-	return garbage <= total &&
-	       blob_watch_look(&r->blobs[family].watch, total, garbage, usable, rocks__now_ns());
+	return f.garbage <= f.blobs && blob_watch_look(&r->blobs[family].watch, f.blobs, f.garbage,
+						       usable, rocks__now_ns());
 }
 
 /* RocksDB takes floor(share * files) of them. */

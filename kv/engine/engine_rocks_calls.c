@@ -10,6 +10,10 @@
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/uio.h>
+#include <time.h>
+
+#define SLOW_READ_NS 80000 /* the page cache answers sooner, and hardly any disk does */
 
 enum call {
 	CALL_WRITE,
@@ -41,7 +45,8 @@ static const char *const names[CALL_COUNT] = {"write",	"pwrite",    "open",
 					      "fsync",	"fdatasync", "sync_file_range"};
 static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
 static _Atomic uint64_t flush_written;
-static _Thread_local bool flushes, was_refused, keeps_files;
+static _Thread_local bool flushes, was_refused, keeps_files, probes, missed;
+static _Thread_local uint64_t waited_ns;
 static _Thread_local enum rocks_reads may_read;
 static _Thread_local unsigned failed_reads;
 static _Thread_local unsigned awaited; /* a bit for each call; see rocks__hooks_await() */
@@ -139,6 +144,25 @@ void rocks__thread_keeps_files(bool keeps)
 	keeps_files = keeps;
 }
 
+void rocks__thread_probes(bool on)
+{
+	probes = on;
+	missed = false;
+}
+
+bool rocks__thread_missed(void)
+{
+	return missed;
+}
+
+uint64_t rocks__thread_waited_ns(void)
+{
+	uint64_t ns = waited_ns;
+
+	waited_ns = 0;
+	return ns;
+}
+
 /* ---- the calls ---- */
 
 /* open() marks the readers of blob files with a flag that means nothing to any reader. To ask for
@@ -150,6 +174,36 @@ static bool is_blob_file(int fd)
 	int flags = fcntl(fd, F_GETFL);
 
 	return flags >= 0 && (flags & BLOB_MARK);
+}
+
+static int miss(void)
+{
+	missed = true;
+	errno = EAGAIN;
+	return -1;
+}
+
+/* A file system without RWF_NOWAIT always misses. */
+static ssize_t read_cached(int fd, void *p, size_t len, off_t at)
+{
+	ssize_t n = preadv2(fd, &(struct iovec){p, len}, 1, at, RWF_NOWAIT);
+
+	return n == (ssize_t)len ? n : miss();
+}
+
+static ssize_t read_timed(int fd, void *p, size_t len, off_t at)
+{
+	struct timespec begin, end;
+	int64_t ns;
+	ssize_t n;
+
+	clock_gettime(CLOCK_MONOTONIC, &begin);
+	n = next(CALL_PREAD).pread(fd, p, len, at);
+	failed_reads += n < 0 && errno != EINTR;
+	clock_gettime(CLOCK_MONOTONIC, &end);
+	ns = (end.tv_sec - begin.tv_sec) * 1000000000 + end.tv_nsec - begin.tv_nsec;
+	waited_ns += ns >= SLOW_READ_NS ? (uint64_t)ns : 0;
+	return n;
 }
 
 static ssize_t run_write(const struct rocks_call *c)
@@ -201,6 +255,8 @@ __attribute__((weak)) int rocks__libc_open(const char *path, int flags, ...)
 	struct rocks_call c = {.run = run_open, .path = path, .flags = flags};
 	const char *suffix = strrchr(path, '.');
 
+	if (probes) /* RocksDB would keep a table open whose filter it could not read */
+		return miss();
 	if (flags == (O_RDONLY | O_CLOEXEC) && suffix && strcmp(suffix, ".blob") == 0)
 		c.flags |= BLOB_MARK;
 	if ((flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE) {
@@ -224,12 +280,8 @@ __attribute__((weak)) ssize_t rocks__libc_pread(int fd, void *p, size_t len, off
 {
 	bool blob = may_read != ROCKS_READS_ALL && is_blob_file(fd);
 
-	if (blob ? len < ROCKS_BLOB_MIN : may_read != ROCKS_READS_NONE) {
-		ssize_t n = next(CALL_PREAD).pread(fd, p, len, at);
-
-		failed_reads += n < 0 && errno != EINTR;
-		return n;
-	}
+	if (blob ? len < ROCKS_BLOB_MIN : may_read != ROCKS_READS_NONE)
+		return probes ? read_cached(fd, p, len, at) : read_timed(fd, p, len, at);
 	if (blob && may_read == ROCKS_READS_NONE)
 		return (ssize_t)len;
 	was_refused = true;

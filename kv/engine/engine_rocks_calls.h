@@ -47,4 +47,9 @@ bool rocks__thread_was_refused(void);	    /* a read, with EIO, since the last ca
 unsigned rocks__thread_failed_reads(void);  /* so far; without the refused ones */
 void rocks__thread_keeps_files(bool keeps); /* its unlink() then fails with EROFS */
 
+/* While a thread probes, its pread() fails unless the kernel has the data, and its open() fails. */
+void rocks__thread_probes(bool on);
+bool rocks__thread_missed(void);	/* such a call has failed since the last call of that */
+uint64_t rocks__thread_waited_ns(void); /* as engine_waited_ns */
+
 #endif

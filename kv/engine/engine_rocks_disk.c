@@ -1,6 +1,9 @@
 /* Scans of what the disk really holds. RocksDB takes a cached block for sound, and has no option to
- * read past its cache. So each such scan opens the database once more, read-only, with an empty cache
- * of its own and with direct I/O. Meanwhile the engine deletes no files. */
+ * read past its cache. So such a scan opens the database once more, read-only, with an empty cache
+ * of its own and with direct I/O. Meanwhile the engine deletes no files.
+ *
+ * An open reads the list of all files. So a scan that ends amid its group *parks* that copy for the
+ * next one. */
 #include <rocksdb/c.h>
 
 #include <errno.h>
@@ -8,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/env.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/metric.h"
@@ -22,11 +26,18 @@
 	"block_based_table_factory={block_cache=1M;filter_policy=bloomfilter:10:false;"            \
 	"metadata_cache_options={partition_pinning=kAll}}"
 
+#define COPY_NS (60 * NS_PER_S) /* after its open, a copy serves further scans */
+
 struct disk_source {
 	struct engine_source base;
 	struct rocks *rocks; /* the engine */
 	struct rocks copy;
 	struct engine_source *scan; /* of the copy */
+	uint64_t until_ns;
+	bool reused; /* the copy is older than this scan */
+	uint32_t group;
+	struct engine_pos from; /* of the last seek */
+	uint8_t key[ENGINE_KEY_SIZE_MAX];
 };
 
 int rocks__disk_error_code(const char *text)
@@ -84,30 +95,6 @@ static int read_own_records(struct rocks *copy)
 	return text ? rocks__error(copy, text, "check", ROCKS_META, (struct slice){0}) : 0;
 }
 
-static void show(struct disk_source *s)
-{
-	const struct engine_source_ops *ops = s->base.ops;
-
-	s->base = *s->scan;
-	s->base.ops = ops;
-}
-
-static void disk_next(struct engine_source *base)
-{
-	struct disk_source *s = container_of(base, struct disk_source, base);
-
-	s->scan->ops->next(s->scan);
-	show(s);
-}
-
-static void disk_seek(struct engine_source *base, struct engine_pos from)
-{
-	struct disk_source *s = container_of(base, struct disk_source, base);
-
-	s->scan->ops->seek(s->scan, from);
-	show(s);
-}
-
 /* RocksDB 9 has dropped the argument `force`, and its C header tells no version. */
 static void enable_deletions(rocksdb_t *db)
 {
@@ -137,46 +124,159 @@ static void close_copy(struct rocks *copy)
 	rocks__thread_keeps_files(false);
 }
 
-static void disk_free(struct engine_source *base)
+static void end_scan(struct disk_source *s)
+{
+	if (s->scan)
+		s->scan->ops->free(s->scan);
+	s->scan = NULL;
+}
+
+static void shut(struct disk_source *s)
+{
+	end_scan(s);
+	if (!s->copy.db)
+		return;
+	close_copy(&s->copy);
+	s->copy.db = NULL;
+	enable_deletions(s->rocks->db);
+}
+
+static void destroy(struct disk_source *s) /* takes NULL */
+{
+	if (s)
+		shut(s);
+	mem_free(s);
+}
+
+static int generation_in(struct rocks *r, uint32_t group, uint32_t *out)
+{
+	struct rocks_record rec = {0}; /* a group without state: no generation is 0 */
+	int err = rocks__record_get(r, r->read, group, &rec);
+
+	*out = rec.generation;
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+static void begin_scan(struct disk_source *s, uint32_t generation)
+{
+	s->scan = rocks__source_new(&s->copy, s->group, generation,
+				    (struct engine_pos){.table = TABLE_COUNT}, NULL, false);
+	s->scan->ops->seek(s->scan, s->from);
+}
+
+static int scan_new_copy(struct disk_source *s)
+{
+	uint32_t generation = 0;
+	char *text = NULL;
+	int err;
+
+	shut(s);
+	s->reused = false;
+	s->until_ns = rocks__now_ns() + COPY_NS;
+	rocksdb_disable_file_deletions(s->rocks->db, &text);
+	CHECK(text == NULL);
+	err = open_copy(&s->copy);
+	if (err)
+		enable_deletions(s->rocks->db);
+	else
+		err = read_own_records(&s->copy);
+	if (!err)
+		err = generation_in(&s->copy, s->group, &generation);
+	if (!err)
+		begin_scan(s, generation);
+	return err;
+}
+
+/* A scrub must see all that was flushed before it began, and the state that a repair has installed. */
+static bool scan_old_copy(struct disk_source *s)
+{
+	uint32_t then, now;
+
+	if (!s->copy.db || (s->from.table == 0 && s->from.key.len == 0) ||
+	    generation_in(&s->copy, s->group, &then) != 0 ||
+	    generation_in(s->rocks, s->group, &now) != 0 || then != now)
+		return false;
+	s->reused = true;
+	begin_scan(s, now);
+	return true;
+}
+
+/* The damage of an old copy may be repaired by now. So a new copy repeats the scan. */
+static void show(struct disk_source *s)
+{
+	const struct engine_source_ops *ops = s->base.ops;
+	int err = s->scan->err && s->reused ? scan_new_copy(s) : 0;
+
+	s->base = err ? (struct engine_source){.err = err} : *s->scan;
+	s->base.ops = ops;
+}
+
+static void disk_next(struct engine_source *base)
 {
 	struct disk_source *s = container_of(base, struct disk_source, base);
 
-	if (s->scan)
-		s->scan->ops->free(s->scan);
-	if (s->copy.db)
-		close_copy(&s->copy);
-	enable_deletions(s->rocks->db);
-	mem_free(s);
+	s->scan->ops->next(s->scan);
+	show(s);
+}
+
+static void disk_seek(struct engine_source *base, struct engine_pos from)
+{
+	struct disk_source *s = container_of(base, struct disk_source, base);
+
+	CHECK(from.key.len <= sizeof(s->key));
+	if (from.key.len)
+		memcpy(s->key, from.key.p, from.key.len);
+	s->from = (struct engine_pos){from.table, slice_of(s->key, from.key.len)};
+	end_scan(s);
+	base->valid = false;
+	base->err = scan_old_copy(s) ? 0 : scan_new_copy(s);
+	if (!base->err)
+		show(s);
+}
+
+void rocks__disk_tend(struct rocks *r, uint64_t now_ns)
+{
+	if (now_ns >= atomic_load(&r->parked.until_ns) ||
+	    atomic_load(&r->room.usable) != UINT64_MAX)
+		destroy(atomic_exchange(&r->parked.source, NULL));
+}
+
+static void disk_free(struct engine_source *base)
+{
+	struct disk_source *s = container_of(base, struct disk_source, base);
+	struct rocks *r = s->rocks;
+
+	end_scan(s);
+	if (base->valid) {
+		atomic_store(&r->parked.until_ns, s->until_ns);
+		s = atomic_exchange(&r->parked.source, s);
+	}
+	destroy(s);
+	rocks__disk_tend(r, rocks__now_ns());
 }
 
 int rocks__disk_source(struct engine_group *g, struct engine_pos from, struct engine_source **out)
 {
 	static const struct engine_source_ops ops = {disk_next, disk_free, disk_seek};
-	struct disk_source *s = mem_must_alloc(sizeof(*s));
-	struct rocks_record rec = {0}; /* a group without state: no generation is 0 */
-	char *text = NULL;
+	struct rocks *r = rocks_of(g->engine);
+	struct disk_source *s = atomic_exchange(&r->parked.source, NULL);
 	int err;
 
-	s->base.ops = &ops;
-	s->rocks = rocks_of(g->engine);
-	s->copy.is_copy = true;
-	s->copy.dir = s->rocks->dir;
-	s->copy.read = s->rocks->read;
-	s->copy.read_all = s->rocks->read_all;
-	rocksdb_disable_file_deletions(s->rocks->db, &text);
-	CHECK(text == NULL);
-	err = open_copy(&s->copy);
-	if (!err)
-		err = read_own_records(&s->copy);
-	if (!err)
-		err = rocks__record_get(&s->copy, s->copy.read, g->id, &rec);
-	if (err && err != ERR_NOT_FOUND) {
-		disk_free(&s->base);
-		return err;
+	if (!s) {
+		s = mem_must_alloc(sizeof(*s));
+		s->base.ops = &ops;
+		s->rocks = r;
+		s->copy.is_copy = true;
+		s->copy.dir = r->dir;
+		s->copy.read = r->read;
+		s->copy.read_all = r->read_all;
 	}
-	s->scan = rocks__source_new(&s->copy, g->id, rec.generation,
-				    (struct engine_pos){.table = TABLE_COUNT}, NULL, false);
+	s->group = g->id;
 	disk_seek(&s->base, from);
-	*out = &s->base;
-	return 0;
+	err = s->base.err;
+	if (err)
+		destroy(s);
+	else
+		*out = &s->base;
+	return err;
 }

@@ -151,6 +151,7 @@ static int look(struct rocks *r, bool *landed)
 	if (!*landed)
 		return err;
 	bytes = atomic_exchange(&r->flusher.bytes, 0);
+	(void)rocks__figures_update(r);
 	if (bytes >= ENGINE_ROOM_WRITTEN)
 		rocks__room_changed(r);
 	account(r, atomic_fetch_sub(&r->memtable_bytes, bytes) - bytes);
@@ -369,6 +370,7 @@ void rocks__compact(struct rocks *r, unsigned family, struct slice first, struct
 				     (const char *)first.p, first.len, (const char *)end,
 				     sizeof(end));
 	(void)atomic_compare_exchange_strong(&r->compacting, &number, 0);
+	(void)rocks__figures_update(r);
 }
 
 void rocks__compact_at(struct rocks *r, unsigned family, struct slice key)
@@ -406,24 +408,4 @@ uint64_t rocks__property(struct rocks *r, unsigned family, const char *name)
 	if (rocksdb_property_int_cf(r->db, r->families[family], name, &n) != 0)
 		return 0;
 	return n;
-}
-
-void rocks__stats(struct engine *e, struct engine_stats *out)
-{
-	struct rocks *r = rocks_of(e);
-	unsigned blocks = ROCKS_TABLE(TABLE_BLOCK);
-	uint64_t garbage = rocks__property(r, blocks, "rocksdb.live-blob-file-garbage-size");
-	uint64_t held = atomic_load(&e->held_bytes);
-
-	held += rocks__property(r, blocks, "rocksdb.cur-size-all-mem-tables");
-	held += rocks__property(r, blocks, "rocksdb.live-sst-files-size");
-	held += rocks__property(r, blocks, "rocksdb.live-blob-file-size");
-	out->block_bytes = held > garbage ? held - garbage : 0;
-	out->block_slack = 2 * r->memtable_max; /* four flushes, then their tables are merged */
-	out->memory_bytes = rocksdb_cache_get_usage(r->cache) + atomic_load(&e->held_bytes);
-	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
-		out->memory_bytes += rocks__property(r, i, "rocksdb.cur-size-all-mem-tables");
-		out->disk_bytes += rocks__property(r, i, "rocksdb.total-sst-files-size");
-		out->disk_bytes += rocks__property(r, i, "rocksdb.total-blob-file-size");
-	}
 }

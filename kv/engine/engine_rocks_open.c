@@ -189,6 +189,7 @@ static void rocks_close(struct engine *e)
 	struct rocks *r = rocks_of(e);
 
 	stop_threads(r);
+	rocks__disk_tend(r, UINT64_MAX);
 	free_groups(r);
 	if (atomic_load(&r->spare))
 		rocksdb_writebatch_destroy(atomic_load(&r->spare));
@@ -210,6 +211,7 @@ static void rocks_close(struct engine *e)
 	pthread_mutex_destroy(&r->flush_lock);
 	pthread_rwlock_destroy(&r->begin_lock);
 	pthread_mutex_destroy(&r->blobs_lock);
+	pthread_mutex_destroy(&r->figures.lock);
 	rocks__reserve_close(r);
 	engine__release(e);
 	mem_free(r->dir);
@@ -223,6 +225,8 @@ static const struct engine_ops rocks_ops = {
 	.sources = rocks__sources,
 	.size_get = rocks__size_get,
 	.size_source = rocks__size_source,
+	.warm = rocks__warm,
+	.waited_ns = rocks__thread_waited_ns,
 	.commit = rocks__commit,
 	.flush = rocks__flush,
 	.view_new = rocks__view_new,
@@ -271,6 +275,8 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	atomic_init(&r->dirty, false);
 	atomic_init(&r->compacting, 0);
 	CHECK(pthread_mutex_init(&r->blobs_lock, NULL) == 0);
+	CHECK(pthread_mutex_init(&r->figures.lock, NULL) == 0);
+	r->figures.cache_max = cfg->memory_bytes ? 0 : rocks__cache_max("");
 	r->dir = mem_must_strdup(cfg->dir);
 	r->no_compaction = cfg->no_compaction;
 	r->reopen = cfg->reopen;

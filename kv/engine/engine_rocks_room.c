@@ -77,12 +77,10 @@ static bool merges(struct rocks *r)
 /* Returns whether RocksDB merges. `settled` comes last: see rocks__space. */
 static bool update_figures(struct rocks *r)
 {
-	uint64_t changes = atomic_load(&r->room.changes), tables = 0;
+	uint64_t changes = atomic_load(&r->room.changes);
 	bool busy = merges(r);
 
-	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
-		tables += rocks__property(r, i, "rocksdb.live-sst-files-size");
-	atomic_store(&r->room.merging, u64_min(tables, MERGING_MAX));
+	atomic_store(&r->room.merging, u64_min(rocks__figures_update(r), MERGING_MAX));
 	if (!r->no_compaction && !rocks__blobs_survey(r))
 		return busy;
 	if (!busy)
@@ -121,6 +119,7 @@ static void *keeper(void *arg)
 
 	do {
 		look(r, &room);
+		rocks__disk_tend(r, rocks__now_ns());
 		soon = room.is_short || atomic_load(&r->room.settled) != atomic_load(&r->room.changes);
 	} while (rocks__worker_sleep(&r->room.keeper, soon ? LOOK_SOON_NS : LOOK_NS));
 	return NULL;

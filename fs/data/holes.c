@@ -4,7 +4,7 @@
 #include "base/u64.h"
 #include "fs/pending/pending.h"
 
-#define KEYS_PER_SCAN  128u /* the store reads the values, though it does not send them: 4 MiB */
+#define KEYS_PER_SCAN  128u /* the store may read the values, though it does not send them: 4 MiB */
 #define LOOKS_MAX      4u    /* at a file that others change all the time; then what was seen counts */
 #define SECTORS	       (BLOCK_SIZE / 512u)
 
@@ -37,7 +37,8 @@ static int tell(struct fs_op *op, struct walk *w, uint64_t end, fs_run_fn *fn, v
 
 		if (err)
 			return err;
-		if (r->items[i].version == TXN_VERSION_OUTLINE && r->items[i].value.len == 4)
+		if (op->m.reads[0].limit == TXN_SCAN_TALLY &&
+		    r->items[i].version == TXN_VERSION_OUTLINE && r->items[i].value.len == 4)
 			w->tallied += le32_get(r->items[i].value.p) - 1;
 		if (i > 0 && block == next) {
 			next++;
@@ -71,7 +72,13 @@ static int walk_scan(struct fs_op *op, struct walk *w, uint32_t limit, fs_run_fn
 	if (stop <= w->at)
 		stop = w->at + 1;
 	fs__op_reset(op);
-	txn_scan_keys(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
+	/* These need the version of each block, which outlines and tallies lack. */
+	if (op->fs->view || op->fs->o.frozen || fs_is_claimed(op->fs, fs__number(be16_get(from.b), 0)))
+		limit = (uint32_t)u64_min(limit, KEYS_PER_SCAN);
+	if (limit == TXN_SCAN_OUTLINES)
+		txn_scan(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
+	else
+		txn_scan_keys(&op->m, fs__key_slice(&from), fs__key_slice(&end), limit);
 	err = fs__op_read(op);
 	return err ? err : tell(op, w, stop, fn, ctx, go);
 }
@@ -135,6 +142,20 @@ static bool seek_run(void *ctx, uint64_t first, uint64_t end)
 	return true;
 }
 
+/* A scan of outlines takes no limit, so short ranges keep a near hole cheap. */
+static int find_hole(struct walk *w, struct seek *s)
+{
+	uint64_t end = w->end;
+	int err;
+
+	do {
+		w->at = s->at;
+		w->end = u64_min(w->at + KEYS_PER_SCAN, end);
+		err = walk_blocks(w, TXN_SCAN_OUTLINES, seek_run, s);
+	} while (!err && s->at == w->end && w->end < end);
+	return err;
+}
+
 static int look(struct fs *fs, const struct fs_inode *rec, uint64_t offset, bool hole, uint64_t *out)
 {
 	struct fs_stripe_set far = {0};
@@ -150,7 +171,7 @@ static int look(struct fs *fs, const struct fs_inode *rec, uint64_t offset, bool
 	if (rec->size > STRIPE_SIZE)
 		err = fs__stripes_get(fs, rec->data_id, &far);
 	if (!err)
-		err = walk_blocks(&w, hole ? KEYS_PER_SCAN : 1, seek_run, &s);
+		err = hole ? find_hole(&w, &s) : walk_blocks(&w, 1, seek_run, &s);
 	fs__stripes_release(&far);
 	if (err)
 		return err;
@@ -252,7 +273,7 @@ int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, voi
 	int err = rec->size > STRIPE_SIZE ? fs__stripes_get(fs, rec->data_id, &far) : 0;
 
 	if (!err)
-		err = walk_blocks(&w, KEYS_PER_SCAN, fn, ctx);
+		err = walk_blocks(&w, TXN_SCAN_OUTLINES, fn, ctx);
 	fs__stripes_release(&far);
 	return err;
 }
@@ -334,8 +355,7 @@ static void count_stripe(void *arg)
 
 	while (!c->err && w.at < w.end && c->listed <= LISTED_MAX) {
 		bool claimed = fs_is_claimed(c->fs, fs__number(place, 0));
-		bool lists = claimed || c->fs->view || c->fs->o.frozen;
-		uint64_t keys = count_page(c, &w, lists ? KEYS_PER_SCAN : TXN_SCAN_TALLY);
+		uint64_t keys = count_page(c, &w, TXN_SCAN_TALLY);
 
 		c->blocks += keys;
 		c->listed += claimed ? 0 : keys; /* a claim must not change the result */

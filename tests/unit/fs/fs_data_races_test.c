@@ -289,6 +289,10 @@ FSC_CASE(a_wrong_mark_goes)
 		fsc_write(f, i * MIB, some(MIB));
 	fsc_write(f, 49 * MIB, some(MIB));
 	CHECK_TRUE(record(m, ino).holes);
+	before = m->x->passed;
+	CHECK_OK(fs_seek(m->fs, ino, 0, true, &at));
+	CHECK_U64_EQ(at, 48 * MIB);
+	CHECK_U64_EQ(m->x->passed, before);
 	fsc_write(f, 48 * MIB, some(MIB));
 	CHECK_TRUE(record(m, ino).holes);
 	before = m->x->passed;

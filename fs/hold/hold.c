@@ -258,10 +258,10 @@ int hold__join(struct fs *fs)
 		return err;
 	h->session = session;
 	h->lost = false;
-	h->cursor = q.head;
+	h->cursor = h->stored = q.head;
 	h->queue = (struct fs_queue){.head = q.head};
 	h->version = HOLD_VERSION_ANY;
-	h->others = true; /* till it is known better */
+	h->others = 1; /* till it is known better */
 	fiber_cond_broadcast(&h->renewed);
 	return 0;
 }

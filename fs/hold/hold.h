@@ -11,6 +11,9 @@
 #define HOLD_LIST_MAX	  8192u		    /* then who unlinks waits */
 #define HOLD_RETRY_NS	  (1 * NS_PER_S)
 #define HOLD_LAGGARD_NS	  (2 * NS_PER_S)  /* a mount that has not looked for so long may be dead */
+#define HOLD_CROWD	  8u		  /* beside so many other mounts, cursors are lazy: */
+#define HOLD_LAZY_NS	  (5 * NS_PER_S)  /* a mount stores its cursor once in this time, */
+#define HOLD_LAZY_FREE	  (4ull << 30)	  /* while each disk has so many bytes free */
 #define HOLD_LOOK_NS	  (10 * NS_PER_S) /* between looks for the dead; and up to as much again */
 #define HOLD_POLL_NS	  (1 * NS_PER_S)  /* with a backend that cannot watch */
 #define HOLD_PAGE	  16u		  /* batches read at once */
@@ -51,10 +54,12 @@ struct fs_holds {
 	uint32_t vanished; /* open files that this did not find any more */
 	struct fiber_cond renewed;
 	bool unsure;	  /* there may be H records of it that nobody here knows of */
-	uint64_t cursor;  /* batches up to it have been looked at, and it is stored */
+	uint64_t cursor;  /* batches up to it have been looked at, and their H are stored */
+	uint64_t stored;  /* the cursor in M */
+	uint64_t due_ns;  /* till then, `stored` may lag */
 	uint64_t version; /* of Q, as seen last; or HOLD_VERSION_ANY */
 	struct fs_queue queue; /* as seen last */
-	bool others; /* there were other mounts when `changes` of that came to be known */
+	uint32_t others; /* the number of other mounts when `changes` of that came to be known */
 	uint64_t look_ns; /* when the dead are to be looked for */
 
 	bool busy; /* H records are being written or deleted */
@@ -68,7 +73,7 @@ struct fs_holds {
 	struct fiber_cond room; /* for `fresh` to get shorter */
 	TAILQ_HEAD(, hold_batch) batches;
 	bool finishing; /* a fiber waits for their grace periods */
-	bool cleaning;	/* one clears up after a dead mount */
+	bool cleaning;	/* one clears up after the dead mounts */
 
 	TAILQ_HEAD(, fs_node) found; /* by lookups, the oldest first; each holds a reference */
 	uint32_t found_count;

@@ -222,6 +222,8 @@ struct sweep {
 	struct fs_key found[SWEEP_MANY]; /* of G records */
 	uint32_t count;
 	struct hold_list claimed; /* places that it has left out */
+	struct hold_list dead;	  /* sessions that this cleaner has taken, in that order */
+	uint64_t look_ns;	  /* when it looks for more */
 };
 
 /* What is open here is put on the list when it is closed. */
@@ -314,7 +316,8 @@ static int sweep_page(struct sweep *s, struct fs_key *at, const struct fs_key *t
 
 	fs__op_begin(&op, s->fs);
 	fs__range_piece(s->fs, at, to, &end);
-	txn_scan_keys(&op.m, fs__key_slice(at), fs__key_slice(&end), TXN_SCAN_ITEMS_MAX);
+	op.m.direct = true;
+	txn_scan(&op.m, fs__key_slice(at), fs__key_slice(&end), TXN_SCAN_OUTLINES);
 	err = fs__op_read(&op);
 	r = err ? NULL : &op.r.reads[0];
 	if (!err)
@@ -419,57 +422,101 @@ static int set_cleaner(struct fs *fs, uint64_t session, uint64_t from, bool done
 	return err;
 }
 
-/* Its M record goes last: whoever comes after this one begins anew. */
-static void clean(struct fs *fs, struct fs_task *t)
+/* Is another living mount the cleaner of @dead? */
+static bool in_good_hands(const struct hold_mounts *m, const struct hold_mount *dead)
 {
-	uint64_t session = t->arg;
-	struct sweep *s = mem_must_alloc(sizeof(*s));
-	int err = hold__adopt(fs, session);
-
-	s->fs = fs;
-	s->t = t;
-	if (!err)
-		err = drop_holds_of(fs, session);
-	if (!err)
-		err = sweep(s, 0, FS_PLACE_COUNT, sweep_unclaimed_page);
-	if (!err)
-		err = set_cleaner(fs, session, fs->holds->session, true);
-	fiber_interrupt_clear();
-	fs->holds->cleaning = false;
-	if (!err) /* many may have died together */
-		hold__look_for_dead(fs);
-	sweep_rest(s);
-	hold__release(&s->claimed);
-	mem_free(s);
-	fiber_interrupt_clear();
-}
-
-static bool in_good_hands(const struct fs *fs, const struct hold_mounts *m, uint64_t cleaner)
-{
-	if (cleaner == fs->holds->session)
-		return fs->holds->cleaning;
 	for (uint32_t i = 0; i < m->count; i++)
-		if (m->v[i].session == cleaner)
+		if (m->v[i].session == dead->rec.cleaner)
 			return m->v[i].alive;
 	return false;
 }
 
-/* One at a time. */
-void hold__look_for_dead(struct fs *fs)
+/* A cleaner goes on beside another one, or each would wait for the other. */
+static bool is_for_others(const struct fs *fs, const struct hold_mounts *m)
 {
-	struct fs_holds *h = fs->holds;
+	bool others = false;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		if (m->v[i].alive)
+			continue;
+		if (m->v[i].rec.cleaner == fs->holds->session)
+			return false;
+		others |= in_good_hands(m, &m->v[i]);
+	}
+	return others;
+}
+
+/* Does all for a dead mount that needs no sweep. */
+static int take_dead(struct sweep *s, const struct hold_mount *o)
+{
+	int err = 0;
+
+	for (uint32_t i = 0; i < s->dead.count; i++)
+		if (s->dead.v[i] == o->session)
+			return 0;
+	if (o->rec.cleaner != s->fs->holds->session)
+		err = set_cleaner(s->fs, o->session, o->rec.cleaner, false);
+	if (!err)
+		err = hold__adopt(s->fs, o->session);
+	if (!err)
+		err = drop_holds_of(s->fs, o->session);
+	if (!err)
+		hold__add(&s->dead, o->session);
+	return err;
+}
+
+/* Rivals begin with the same record, and all but one stop there. */
+static void take_all_dead(struct sweep *s)
+{
 	struct hold_mounts m = {0};
-	int err = h->cleaning ? ERR_BUSY : hold__mounts_read(fs, &m);
+	int err = hold__mounts_read(s->fs, &m);
 
 	if (!err && m.count > 0)
-		err = hold__mounts_alive(fs, &m);
-	for (uint32_t i = 0; !err && i < m.count && !h->cleaning; i++) {
-		const struct hold_mount *o = &m.v[i];
-
-		if (o->alive || in_good_hands(fs, &m, o->rec.cleaner))
-			continue;
-		if (set_cleaner(fs, o->session, o->rec.cleaner, false) == 0)
-			h->cleaning = fs__background(fs, clean, o->session) == 0;
-	}
+		err = hold__mounts_alive(s->fs, &m);
+	if (!err && is_for_others(s->fs, &m))
+		err = ERR_BUSY;
+	for (uint32_t i = 0; !err && i < m.count && !s->t->stop; i++)
+		if (!m.v[i].alive && !in_good_hands(&m, &m.v[i]))
+			err = take_dead(s, &m.v[i]);
 	hold__mounts_release(&m);
+	s->look_ns = env_mono_ns(s->fs->b.env) + HOLD_LOOK_NS;
+}
+
+/* A sweep may take an hour. The batches and holds of mounts that die meanwhile must not wait. */
+static int look_and_sweep_page(struct sweep *s, struct fs_key *at, const struct fs_key *to)
+{
+	if (env_mono_ns(s->fs->b.env) >= s->look_ns)
+		take_all_dead(s);
+	return sweep_unclaimed_page(s, at, to);
+}
+
+/* The M records go last: whoever comes after this cleaner begins anew. */
+static void clean(struct fs *fs, struct fs_task *t)
+{
+	struct sweep *s = mem_must_alloc(sizeof(*s));
+	uint32_t closed_before; /* the sweep may pass the G records of later ones while they live */
+	int err;
+
+	s->fs = fs;
+	s->t = t;
+	take_all_dead(s);
+	closed_before = s->dead.count;
+	err = closed_before > 0 ? sweep(s, 0, FS_PLACE_COUNT, look_and_sweep_page) : ERR_NOT_FOUND;
+	for (uint32_t i = 0; !err && i < closed_before; i++)
+		err = set_cleaner(fs, s->dead.v[i], fs->holds->session, true);
+	fiber_interrupt_clear();
+	fs->holds->cleaning = false;
+	if (!err) /* more may have died */
+		hold__look_for_dead(fs);
+	sweep_rest(s);
+	hold__release(&s->claimed);
+	hold__release(&s->dead);
+	mem_free(s);
+	fiber_interrupt_clear();
+}
+
+void hold__look_for_dead(struct fs *fs)
+{
+	if (!fs->holds->cleaning)
+		fs->holds->cleaning = fs__background(fs, clean, 0) == 0;
 }

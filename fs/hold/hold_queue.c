@@ -179,7 +179,7 @@ int hold__enqueue(struct fs *fs, const struct hold_list *inos, uint64_t owner)
 	}
 	fs__op_end(&op);
 	if (!err && pass && q.head + 1 > h->cursor)
-		h->cursor = q.head + 1;
+		h->cursor = h->stored = q.head + 1;
 	if (!err && q.head + 1 > h->queue.head)
 		h->queue.head = q.head + 1;
 	if (err == ERR_SESSION && fs->b.session != self)
@@ -308,6 +308,14 @@ static uint64_t delay_ns(struct fs *fs, const struct batch_item *b)
 	return u64_max(n->found_until_ns, now) - now + 2 * HOLD_GATHER_NS;
 }
 
+static bool frees_needed_quota(struct fs *fs, const struct hold_list *inos)
+{
+	for (uint32_t i = 0; i < inos->count; i++)
+		if (fs__volume_is_short(fs, volume_of(inos->v[i])))
+			return true;
+	return false;
+}
+
 static void read_batches(struct fs *fs, const struct txn_read_result *res, struct reading *r)
 {
 	struct batch_item b;
@@ -329,6 +337,8 @@ static void read_batches(struct fs *fs, const struct txn_read_result *res, struc
 		r->last = b.number;
 		for (uint32_t k = 0; k < b.inos.count; k++)
 			ask_for(fs, b.inos.v[k]);
+		if (fs->holds->others >= HOLD_CROWD && frees_needed_quota(fs, &b.inos))
+			fs->holds->due_ns = 0;
 		if (b.owner == fs->holds->session)
 			batch_add(fs, b.number, &b.inos);
 		hold__release(&b.inos);
@@ -421,16 +431,40 @@ static int write_holds(struct fs *fs, uint64_t cursor)
 			err = fs__op_conflict(&op);
 		else
 			i += HOLD_NOTE_MAX;
-	} while (!err && i < h->pending.count);
+	} while (!err && (i == 0 || i < h->pending.count));
 	fs__op_end(&op);
 	if (err == ERR_CONDITION)
 		return ERR_SESSION;
 	h->unsure = h->unsure || (err && h->pending.count > 0);
 	if (!err) {
 		h->pending.count = 0;
-		h->cursor = cursor > h->cursor ? cursor : h->cursor;
+		h->cursor = u64_max(h->cursor, cursor);
+		h->stored = u64_max(h->stored, cursor);
+		h->due_ns = env_mono_ns(fs->b.env) + HOLD_LAZY_NS;
 	}
 	return err;
+}
+
+static bool cursor_may_lag(struct fs *fs)
+{
+	struct fs_statfs s;
+
+	return fs->holds->others >= HOLD_CROWD && env_mono_ns(fs->b.env) < fs->holds->due_ns &&
+	       fs_statfs(fs, &s) == 0 && fs->space.least >= HOLD_LAZY_FREE;
+}
+
+/* An H is never late: a mount's own batch may carry its cursor at any moment. */
+static int pass_batches(struct fs *fs, uint64_t last)
+{
+	struct fs_holds *h = fs->holds;
+
+	last = u64_max(last, h->cursor);
+	if (last <= h->stored)
+		return 0;
+	if (!cursor_may_lag(fs) || h->pending.count > 0)
+		return write_holds(fs, last);
+	h->cursor = u64_max(h->cursor, last);
+	return 0;
 }
 
 static int read_queue(struct fs *fs, struct fs_task *t)
@@ -445,8 +479,8 @@ static int read_queue(struct fs *fs, struct fs_task *t)
 		if (err)
 			return err;
 		err = read_page(fs, &r);
-		if (!err && r.last > h->cursor)
-			err = write_holds(fs, r.last);
+		if (!err)
+			err = pass_batches(fs, r.last);
 		hold__turn_give(fs);
 		if (!err && r.owner)
 			err = hold__adopt(fs, 0);
@@ -466,7 +500,7 @@ static int count_others(struct fs *fs)
 	int err = hold__mounts_read(fs, &m);
 
 	if (!err)
-		fs->holds->others = m.count > 0;
+		fs->holds->others = m.count;
 	hold__mounts_release(&m);
 	return err;
 }
@@ -484,6 +518,10 @@ static int watch(struct fs *fs, struct fs_task *t)
 		wait = h->look_ns - now;
 	if (h->version == HOLD_VERSION_ANY)
 		return 0;
+	if (h->stored < h->cursor && h->due_ns <= now)
+		return 0;
+	if (h->stored < h->cursor)
+		wait = u64_min(wait, h->due_ns - now);
 	fs__key_queue(&k);
 	t->sleeping = true;
 	if (fs->b.watch)
@@ -491,7 +529,7 @@ static int watch(struct fs *fs, struct fs_task *t)
 	else
 		err = fiber_sleep(HOLD_POLL_NS);
 	t->sleeping = false;
-	return err;
+	return err == ERR_TIMEOUT && h->stored < h->cursor ? 0 : err;
 }
 
 static void tick(struct fs *fs)

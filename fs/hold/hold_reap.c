@@ -153,6 +153,7 @@ static uint64_t passed(const struct hold_mounts *m, uint64_t number, struct hold
 
 static int wait_for(struct fs *fs, struct fs_task *t, const struct hold_mount *slow)
 {
+	uint64_t wait_ns = HOLD_LAGGARD_NS + (fs->holds->others >= HOLD_CROWD ? HOLD_LAZY_NS : 0);
 	struct fs_key k;
 	uint64_t now;
 	int err;
@@ -160,8 +161,7 @@ static int wait_for(struct fs *fs, struct fs_task *t, const struct hold_mount *s
 	fs__key_mount(&k, slow->session);
 	t->sleeping = true;
 	if (fs->b.watch)
-		err = fs->b.watch(fs->b.ctx, fs__key_slice(&k), slow->version, HOLD_LAGGARD_NS,
-				  &now);
+		err = fs->b.watch(fs->b.ctx, fs__key_slice(&k), slow->version, wait_ns, &now);
 	else
 		err = fiber_sleep(HOLD_POLL_NS);
 	t->sleeping = false;
@@ -212,6 +212,8 @@ static int finish_once(struct fs *fs, struct fs_task *t, bool *suspect)
 	uint64_t min;
 	int err = hold__mounts_read(fs, &m);
 
+	for (uint32_t i = 0; i < m.count; i++) /* a dead mount's record stays during the sweep */
+		*suspect |= m.v[i].rec.cleaner != 0;
 	if (!err && *suspect)
 		err = hold__mounts_alive(fs, &m);
 	if (err)

@@ -529,11 +529,14 @@ struct fs_fsck_problem { /* all of it is borrowed for the call */
 struct fs_fsck_progress {
 	unsigned pass, round, percent; /* from 1 on; of the round */
 	uint64_t keys;		       /* so far, in all */
+	unsigned part, parts;	       /* from 1 on; an estimate, 0 during the first part */
 };
 #define FS_FOREIGN_SHOWN 100u
+#define FS_FSCK_MEMORY	 (1ull << 30)
 struct fs_fsck_options {
 	bool repair;
 	bool volumes; /* check their counters, too */
+	uint64_t memory; /* bytes; 0: FS_FSCK_MEMORY. With less, the check needs more scans */
 	/* The first inodes that do not count for the volume in which they lie; may be NULL. */
 	void (*foreign)(void *ctx, const char *path);
 	void (*report)(void *ctx, const char *line); /* one problem, or that it was not repaired */

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/u64.h"
 #include "fs/fsck/fsck.h"
 
 struct ck_told { /* a line that has been reported, so that later passes do not repeat it */
@@ -157,7 +158,7 @@ static int verify_all(struct ck *c, const struct ck_list *l)
 	return err;
 }
 
-static int round_once(struct ck *c)
+static int find_suspects(struct ck *c)
 {
 	struct ck_list swap = c->before;
 	int err;
@@ -165,32 +166,87 @@ static int round_once(struct ck *c)
 	c->before = c->now;
 	c->now = swap;
 	c->now.count = c->verify.count = 0;
-	err = c->round == 0 ? ck__volumes_begin(c) : 0;
+	err = c->sifting ? ck__volumes_begin(c) : 0;
 	err = ck__volumes_end(c, err ? err : ck__scan(c));
 	if (!err)
 		err = ck__collect(c);
-	if (!err && c->round == 0)
+	if (!err && ck__first_scan(c))
 		err = ck__check_meta(c);
 	if (!err && c->round > 0)
 		keep_common(c);
-	if (!err)
-		err = verify_all(c, &c->verify);
+	return err;
+}
+
+static int rounds(struct ck *c)
+{
+	int err = 0;
+
+	for (c->round = 0; c->round < CK_ROUNDS && !err; c->round++) {
+		if (c->round > 0 || !c->fits)
+			err = find_suspects(c);
+		if (!err)
+			err = verify_all(c, &c->verify);
+		if (c->now.count == 0)
+			break;
+	}
+	return err ? err : verify_all(c, &c->now);
+}
+
+static int judge_nominees(struct ck *c)
+{
+	int err = 0;
+
+	for (size_t next = 0; !err && next < c->nominees.count;) {
+		err = ck__choose(c, &next);
+		if (!err)
+			err = rounds(c);
+	}
+	c->nominees.count = 0;
+	return err;
+}
+
+/* ---- parts and passes ---- */
+
+/* Extrapolates from the inodes up to the end of this part. */
+static unsigned estimate_parts(const struct ck *c)
+{
+	uint64_t done = c->inodes_before + c->inodes.count;
+
+	if (c->last == UINT64_MAX)
+		return c->part;
+	return (unsigned)u64_max(c->inodes_seen * c->part / u64_max(done, 1), c->part) + 1;
+}
+
+/* Finds the nominees of the numbers from @first on, as far as the memory lasts. */
+static int sift_part(struct ck *c, uint64_t first)
+{
+	int err;
+
+	c->part++;
+	c->round = 0;
+	c->sifting = true;
+	c->fits = first == 0;
+	c->first = first;
+	c->last = UINT64_MAX;
+	c->nominees.earlier = c->nominees.count;
+	err = find_suspects(c);
+	c->parts = estimate_parts(c);
 	return err;
 }
 
 static int pass_once(struct ck *c)
 {
-	int err = 0;
+	uint64_t next = 0;
+	int err;
 
 	c->mended = c->left = c->changed = 0;
-	c->now.count = c->before.count = 0;
-	for (c->round = 0; c->round < CK_ROUNDS && !err; c->round++) {
-		err = round_once(c);
-		if (c->now.count == 0)
-			break;
-	}
-	if (!err)
-		err = verify_all(c, &c->now);
+	c->part = c->parts = 0;
+	do {
+		err = sift_part(c, next);
+		next = c->last + 1; /* 0 after the last part */
+		if (!err && (next == 0 || c->nominees.count >= ck__nominees_max(c)))
+			err = judge_nominees(c);
+	} while (!err && next != 0);
 	ck__about(c, CK_LOCK_WAIT, 0);
 	return err ? err : ck__verify_waits(c);
 }
@@ -224,7 +280,8 @@ static void release(struct ck *c)
 		HASH_DEL(c->told, t);
 		mem_free(t);
 	}
-	mem_free(c->reaps);
+	ck__table_release(&c->chosen);
+	mem_free(c->nominees.v);
 	mem_free(c->now.v);
 	mem_free(c->before.v);
 	mem_free(c->verify.v);
@@ -241,6 +298,8 @@ int fs_fsck(struct fs *fs, const struct fs_fsck_options *o, struct fs_fsck_resul
 	*c = (struct ck){.fs = fs,
 			 .o = o,
 			 .r = &r,
+			 .memory = o->memory ? o->memory : FS_FSCK_MEMORY,
+			 .chosen.row_size = sizeof(uint64_t),
 			 .inodes.row_size = sizeof(struct ck_inode),
 			 .data.row_size = sizeof(struct ck_data)};
 	err = passes(c, m);

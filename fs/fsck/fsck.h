@@ -19,7 +19,7 @@
 #define CK_PATH_MAX   256u
 #define CK_SLAB	      1024u /* rows of a table that are allocated together */
 
-/* ---- tables: rows that begin with their key, a u64, and stay where they are ---- */
+/* ---- tables: rows that begin with their key, a u64, and that only a cut moves ---- */
 
 struct ck_table {
 	uint8_t **slabs; /* owned, of CK_SLAB rows each */
@@ -31,7 +31,8 @@ struct ck_table {
 void *ck__row_find(const struct ck_table *t, uint64_t key);
 void *ck__row_get(struct ck_table *t, uint64_t key); /* made, zeroed, if absent; NULL: no memory */
 void *ck__row_at(const struct ck_table *t, uint32_t i);
-void ck__table_clear(struct ck_table *t); /* keeps the memory */
+uint64_t ck__key_at(const struct ck_table *t, uint32_t i);
+void ck__table_cut(struct ck_table *t, uint64_t last); /* drops the rows with higher keys */
 void ck__table_release(struct ck_table *t);
 
 struct ck_inode {
@@ -57,12 +58,15 @@ struct ck_inode {
 struct ck_data {
 	uint64_t id;
 	fs_ino owner;
+	uint64_t size;	     /* of the owner */
 	uint64_t count;	     /* of its blocks, in the first round */
 	uint64_t block, end; /* of the highest block: its number, and where its bytes end */
 	bool shared; /* another inode has it, too */
 	bool stored; /* a B or S key was seen */
 	bool blocks; /* a B key was */
 	bool reaped; /* a G record speaks of it */
+	bool holes;  /* the owner may have some */
+	uint8_t reaps; /* a bit for each enum fs_reap_what with a sound G record */
 };
 
 /* What can be wrong, and what programs call it. */
@@ -117,9 +121,14 @@ struct ck_list {
 	uint32_t count, cap;
 };
 
-struct ck_reap {
-	uint64_t object;
-	uint8_t what;
+struct ck_nominee { /* two numbers whose rows a suspect needs; they may be equal */
+	uint64_t home, other;
+};
+
+struct ck_nominees {
+	struct ck_nominee *v; /* owned */
+	size_t count, cap;
+	size_t earlier; /* so many are from earlier parts */
 };
 
 struct ck_told;
@@ -129,15 +138,25 @@ struct ck {
 	const struct fs_fsck_options *o;
 	struct fs_fsck_result *r;
 	struct ck_table inodes, data;
-	struct ck_reap *reaps; /* owned */
-	uint32_t reap_count, reap_cap;
+	union {
+		struct ck_inode inode;
+		struct ck_data data;
+	} untracked;	      /* stands in for the row of a number that the scan does not track */
+	uint64_t memory;      /* the limit, in bytes */
+	uint64_t first, last; /* only suspects with a home in this range count */
+	bool sifting;	      /* the scan tracks that range; otherwise it tracks `chosen` */
+	bool fits;	      /* the first scan has kept all rows and suspects */
+	struct ck_nominees nominees;
+	struct ck_table chosen;
+	unsigned part, parts;		     /* as in struct fs_fsck_progress */
+	uint64_t inodes_seen, inodes_before; /* by this scan: all, and those below `first` */
 	struct ck_list now, before; /* suspects of this round that need more; of the one before */
 	struct ck_list verify;	    /* of this round, to be looked at in a transaction */
 	uint64_t last_hash, last_dir, ties[2]; /* of the run of dentries being scanned */
 	uint64_t far_data, far_stripe;	       /* the stripe >= 1 seen last */
 	uint64_t highest;		       /* counter of the numbers seen in use */
 	struct ck_told *told;
-	struct ck_volumes *volumes; /* during the first scan of a pass; or NULL */
+	struct ck_volumes *volumes; /* during the scan of a part; or NULL */
 	unsigned pass, round;
 	uint64_t bad_inodes; /* of this round */
 	uint64_t keys;
@@ -161,13 +180,35 @@ static inline struct ck_data *ck__data(struct ck *c, uint64_t id)
 	return ck__row_find(&c->data, id);
 }
 
+static inline bool ck__is_dir(const struct ck_inode *e)
+{
+	return e->present && !e->bad && e->nlink > 0 && e->type == FS_T_DIR;
+}
+static inline bool ck__is_older(fs_ino a, fs_ino b) /* a total order, roughly that of creation */
+{
+	return fs_ino_shown(a) != fs_ino_shown(b) ? fs_ino_shown(a) < fs_ino_shown(b) : a < b;
+}
+
 /* ---- scan ---- */
 int ck__scan(struct ck *c);
-void ck__clear(struct ck *c); /* the tables */
+static inline bool ck__first_scan(const struct ck *c) /* of a pass */
+{
+	return c->sifting && c->first == 0;
+}
 static inline bool ck__counting(const struct ck *c) /* totals are those of the first time round */
 {
-	return c->pass == 0 && c->round == 0;
+	return c->pass == 0 && ck__first_scan(c);
 }
+
+/* ---- parts (fsck_parts.c); each int may be ERR_NOMEM ---- */
+bool ck__tracks(const struct ck *c, uint64_t number); /* are its rows complete after this scan? */
+void ck__fit(struct ck *c); /* shortens the part if it exceeds the memory; rows move then */
+int ck__ask(struct ck *c, const struct ck_suspect *s); /* for a second look */
+int ck__nominate(struct ck *c, uint64_t home, uint64_t other);
+int ck__nominate_loops(struct ck *c);
+uint64_t ck__nominees_max(const struct ck *c); /* that go through the rounds together */
+/* The next scans track the nominees from *@next on, as many as fit. Advances *@next. */
+int ck__choose(struct ck *c, size_t *next);
 
 /* ---- records that are wrong in themselves (fsck_record.c) ---- */
 /* A key that nobody would look under: 0, or it has been dealt with and is not to be looked at: 1. */

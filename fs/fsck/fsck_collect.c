@@ -1,25 +1,18 @@
 /* From the tables of a scan: what does not fit together. */
 #include "fs/fsck/fsck.h"
 
-static int ask(struct ck *c, const struct ck_suspect *s)
-{
-	if (s->kind == CK_LINKS || s->kind == CK_DATA)
-		return ck__suspect(&c->now, s);
-	return c->round > 0 ? 0 : ck__suspect(&c->verify, s); /* the first round asked it all */
-}
-
 static int ask_name(struct ck *c, enum ck_kind kind, fs_ino dir, uint64_t hash, fs_ino ino)
 {
 	struct ck_suspect s = {.kind = kind, .dir = dir, .hash = hash, .ino = ino};
 
-	return ask(c, &s);
+	return ck__ask(c, &s);
 }
 
 static int ask_ino(struct ck *c, enum ck_kind kind, fs_ino ino)
 {
 	struct ck_suspect s = {.kind = kind, .ino = ino};
 
-	return ask(c, &s);
+	return ck__ask(c, &s);
 }
 
 /* With one of its names, and how many links it should have. */
@@ -30,12 +23,7 @@ static int ask_whole(struct ck *c, enum ck_kind kind, const struct ck_inode *e)
 
 	if (e->has_entry || (e->names > 0 && e->name_type == FS_T_DIR))
 		s.count = 2 + e->subdirs;
-	return ask(c, &s);
-}
-
-static bool is_dir(const struct ck_inode *e)
-{
-	return e->present && !e->bad && e->nlink > 0 && e->type == FS_T_DIR;
+	return ck__ask(c, &s);
 }
 
 /* Contents of no file, as it looks, which make a file of this number. */
@@ -83,11 +71,11 @@ static int collect_links(struct ck *c, const struct ck_inode *e)
 
 	s.count = count;
 	if (count != e->nlink)
-		err = ask(c, &s);
+		err = ck__ask(c, &s);
 	s.count = 0;
 	s.dir = 1; /* nobody names it */
 	if (!err && dir && e->names == 0 && !root)
-		err = ask(c, &s);
+		err = ck__ask(c, &s);
 	return err;
 }
 
@@ -108,18 +96,19 @@ static int collect_dir(struct ck *c, const struct ck_inode *e)
 static int collect_data(struct ck *c, const struct ck_inode *e)
 {
 	const struct ck_data *d = ck__data(c, e->data_id);
-	struct ck_suspect s = {.kind = CK_BEYOND, .ino = e->ino, .data_id = e->data_id};
+	struct ck_suspect s = {.kind = CK_GAP, .ino = e->ino, .data_id = e->data_id};
 	uint64_t count = d ? d->count : 0;
 	int err = 0;
 
 	/* With nothing where it should be, and data of its own that nobody has: told of as that. */
 	if (c->round == 0 && !e->holes && count < fs__blocks_end(e->size) / BLOCK_SIZE &&
 	    !(count == 0 && has_own_data(c, e->ino)))
-		err = ask_ino(c, CK_GAP, e->ino);
+		err = ck__ask(c, &s);
 	if (err || !d || !d->stored || d->shared || d->end <= e->size)
 		return err;
+	s.kind = CK_BEYOND;
 	s.block = d->block;
-	return ask(c, &s);
+	return ck__ask(c, &s);
 }
 
 /* What its names and its contents agree on, when its record says something else; 0: they do not. */
@@ -174,7 +163,7 @@ static int collect_inode(struct ck *c, const struct ck_inode *e)
 		return ask_whole(c, CK_LOST, e); /* nothing else can be said of it */
 	typed.count = e->nlink > 0 ? other_type(c, e) : 0;
 	if (typed.count)
-		return ask(c, &typed); /* then the rest can be said */
+		return ck__ask(c, &typed); /* then the rest can be said */
 	err = collect_odd(c, e);
 	if (!err && e->nlink == 0)
 		return collect_removed(c, e);
@@ -200,7 +189,7 @@ static int collect_root(struct ck *c)
 		s.count += e->subdirs;
 	if (e && e->present && !e->bad && e->nlink > 0 && e->parent == FS_ROOT_INO)
 		return 0;
-	return ask(c, &s);
+	return ck__ask(c, &s);
 }
 
 /* ---- ways up ---- */
@@ -212,7 +201,16 @@ static struct ck_inode *up(struct ck *c, const struct ck_inode *e)
 	if (e->names == 0)
 		return NULL; /* told of as such */
 	p = ck__inode(c, e->parent);
-	return p && is_dir(p) ? p : NULL;
+	return p && ck__is_dir(p) ? p : NULL;
+}
+
+static fs_ino oldest_of_cycle(struct ck *c, const struct ck_inode *member)
+{
+	fs_ino oldest = member->ino;
+
+	for (const struct ck_inode *e = up(c, member); e && e != member; e = up(c, e))
+		oldest = ck__is_older(e->ino, oldest) ? e->ino : oldest;
+	return oldest;
 }
 
 /* Marks the way up from @e. One directory of each cycle is asked about. */
@@ -226,7 +224,7 @@ static int walk_up(struct ck *c, struct ck_inode *e)
 		at = up(c, at);
 	}
 	if (at && at->walking)
-		err = ask_ino(c, CK_CYCLE, at->ino);
+		err = ask_ino(c, CK_CYCLE, oldest_of_cycle(c, at));
 	for (at = e; at && at->walking; at = up(c, at)) {
 		at->walking = false;
 		at->walked = true;
@@ -244,7 +242,7 @@ static int collect_inodes(struct ck *c)
 		struct ck_inode *i = ck__row_at(&c->inodes, n);
 
 		err = collect_inode(c, i);
-		if (!err && is_dir(i) && c->round == 0)
+		if (!err && ck__is_dir(i) && c->round == 0)
 			err = walk_up(c, i);
 	}
 	return err;
@@ -268,9 +266,28 @@ static int collect_unowned(struct ck *c)
 			s.hash = e->hash;
 			s.count = e->names;
 		}
-		err = ask(c, &s);
+		err = ck__ask(c, &s);
 	}
 	return err;
+}
+
+static int collect_reaps(struct ck *c, const struct ck_data *d)
+{
+	struct ck_suspect s = {.kind = CK_REAP, .ino = d->id, .dir = d->owner};
+	int err = 0;
+
+	for (s.count = FS_REAP_INODE; !err && s.count <= FS_REAP_STAGED; s.count++)
+		if (d->reaps >> s.count & 1)
+			err = ck__ask(c, &s);
+	return err;
+}
+
+/* Its file lies in another part, and collect_data may object if it sees both. */
+static bool misfits_distant_owner(const struct ck *c, const struct ck_data *d)
+{
+	if (!c->sifting || !d->owner || ck__tracks(c, d->owner))
+		return false;
+	return d->end > d->size || (!d->holes && d->count < fs__blocks_end(d->size) / BLOCK_SIZE);
 }
 
 int ck__collect(struct ck *c)
@@ -279,14 +296,12 @@ int ck__collect(struct ck *c)
 
 	if (!err)
 		err = collect_unowned(c);
-	for (uint32_t n = 0; n < c->reap_count && !err; n++) {
-		const struct ck_data *d = ck__data(c, c->reaps[n].object);
-		struct ck_suspect s = {.kind = CK_REAP,
-				       .ino = c->reaps[n].object,
-				       .dir = d ? d->owner : 0,
-				       .count = c->reaps[n].what};
+	for (uint32_t n = 0; n < c->data.count && !err; n++) {
+		const struct ck_data *d = ck__row_at(&c->data, n);
 
-		err = ask(c, &s);
+		err = collect_reaps(c, d);
+		if (!err && misfits_distant_owner(c, d))
+			err = ck__nominate(c, d->id, d->owner);
 	}
-	return err;
+	return !err && c->sifting && !c->fits ? ck__nominate_loops(c) : err;
 }

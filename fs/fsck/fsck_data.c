@@ -126,7 +126,7 @@ static int last_block(struct ck *c, const struct fs_key *from, const struct fs_k
 
 		fs__range_piece(c->fs, &at, to, &end);
 		fs__op_reset(&op);
-		txn_scan_keys(&op.m, fs__key_slice(&at), fs__key_slice(&end), CK_PAGE);
+		txn_scan(&op.m, fs__key_slice(&at), fs__key_slice(&end), TXN_SCAN_OUTLINES);
 		err = fs__op_read(&op);
 		if (err == ERR_ELSEWHERE && !(err = fs__op_conflict(&op)))
 			continue;

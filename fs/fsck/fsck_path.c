@@ -30,6 +30,17 @@ static bool name_before(struct ck *c, fs_ino dir, uint64_t hash, fs_ino ino, cha
 	return found;
 }
 
+/* The tables may lack a directory, but its record points back at its name. */
+static bool own_name_before(struct ck *c, fs_ino ino, fs_ino *dir, char out[CK_PATH_MAX])
+{
+	struct fs_inode rec;
+
+	if (fs__inode_get(c->fs, ino, &rec) != 0 || rec.type != FS_T_DIR)
+		return false;
+	*dir = rec.parent;
+	return name_before(c, rec.parent, rec.name_hash, ino, out);
+}
+
 void ck__path(struct ck *c, char out[CK_PATH_MAX])
 {
 	fs_ino ino = c->at.ino, dir = c->at.dir;
@@ -40,7 +51,9 @@ void ck__path(struct ck *c, char out[CK_PATH_MAX])
 	if (ino == FS_ROOT_INO && !dir)
 		snprintf(out, CK_PATH_MAX, "/");
 	for (unsigned i = 0; ino != FS_ROOT_INO && i < DEPTH_MAX; i++) {
-		if (!dir || !name_before(c, dir, hash, ino, out))
+		bool named = dir && name_before(c, dir, hash, ino, out);
+
+		if (!named && (i == 0 || !own_name_before(c, ino, &dir, out)))
 			break;
 		ino = dir;
 		e = ck__inode(c, ino);

@@ -23,7 +23,7 @@ void ck__bad_record(struct ck *c, enum ck_kind kind, const struct txn_item *it, 
 {
 	bool tried = drop && ck__repairs(c);
 
-	if (c->round > 0)
+	if (!ck__first_scan(c))
 		return;
 	tell(c, kind, it, what);
 	ck__problem(c, tried, tried ? ck__delete_key(c, it->key, it->version) : 0);
@@ -98,7 +98,7 @@ int ck__bad_key(struct ck *c, const struct fs_key_parts *p, const struct txn_ite
 	}
 	if (slice_eq(fs__key_slice(&k), it->key))
 		return 0;
-	if (c->round > 0)
+	if (!ck__first_scan(c))
 		return 1;
 	tell(c, CK_PLACE, it, "record in the wrong place");
 	ck__problem(c, tried, tried ? move_record(c, &k, it) : 0);
@@ -121,7 +121,7 @@ static void too_long(struct ck *c, const struct txn_item *it, const char *what, 
 {
 	bool tried = ck__repairs(c);
 
-	if (c->round > 0)
+	if (!ck__first_scan(c))
 		return;
 	tell(c, CK_RECORD, it, what);
 	ck__problem(c, tried, tried ? cut_value(c, it, size) : 0);
@@ -158,7 +158,7 @@ void ck__bad_value(struct ck *c, const struct fs_key_parts *p, const struct txn_
 {
 	bool tried = ck__repairs(c);
 
-	if (c->round > 0)
+	if (!ck__first_scan(c))
 		return;
 	tell(c, CK_RECORD, it, what);
 	ck__problem(c, tried, tried ? mend(c, p, it) : 0);
@@ -186,7 +186,7 @@ void ck__bad_name(struct ck *c, const struct txn_item *it, const struct fs_dentr
 	struct fs_name n;
 	bool usable = !fs__name_is_dot(name) && !fs__name_init(c->fs, dir, name, &n);
 
-	if (c->round > 0)
+	if (!ck__first_scan(c))
 		return;
 	about_name(c, usable ? CK_NAME_HASH : CK_NAME, it, d);
 	ck__line(c, usable ? "name \"%.*s\" in directory %llu is filed under a wrong hash"
@@ -199,7 +199,7 @@ void ck__bad_cookie(struct ck *c, const struct txn_item *it, const struct fs_den
 {
 	bool tried = ck__repairs(c);
 
-	if (c->round > 0)
+	if (!ck__first_scan(c))
 		return;
 	about_name(c, CK_COOKIE, it, d);
 	ck__line(c, "name \"%.*s\" in directory %llu has the cookie of another one",

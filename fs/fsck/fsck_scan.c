@@ -3,14 +3,22 @@
 #include "fs/fsck/fsck.h"
 #include "fs/lock/lock_table.h"
 
-void ck__clear(struct ck *c)
+static void clear(struct ck *c)
 {
-	ck__table_clear(&c->inodes);
-	ck__table_clear(&c->data);
-	c->reap_count = 0;
+	ck__table_release(&c->inodes);
+	ck__table_release(&c->data);
+	c->inodes_seen = c->inodes_before = 0;
 	c->bad_inodes = c->highest = 0;
 	c->last_dir = c->last_hash = 0;
 	c->far_data = c->far_stripe = 0;
+}
+
+/* NULL: no memory. */
+static void *row_of(struct ck *c, struct ck_table *t, uint64_t number)
+{
+	if (ck__tracks(c, number))
+		return ck__row_get(t, number);
+	return memset(&c->untracked, 0, sizeof(c->untracked));
 }
 
 /* ---- kinds ---- */
@@ -39,9 +47,10 @@ static void in_use(struct ck *c, uint64_t number)
 		c->highest = fs_ino_shown(number);
 }
 
-static int own_data(struct ck *c, fs_ino ino, uint64_t data_id)
+static int own_data(struct ck *c, fs_ino ino, const struct fs_inode *rec)
 {
-	struct ck_data *d = ck__row_get(&c->data, data_id);
+	uint64_t data_id = rec->data_id;
+	struct ck_data *d = row_of(c, &c->data, data_id);
 	struct ck_suspect s = {.kind = CK_SHARED, .ino = ino, .data_id = data_id};
 
 	if (!d)
@@ -49,9 +58,12 @@ static int own_data(struct ck *c, fs_ino ino, uint64_t data_id)
 	in_use(c, data_id);
 	s.dir = d->owner;
 	d->shared = d->owner != 0;
-	if (!d->owner)
-		d->owner = ino;
-	return s.dir && c->round == 0 ? ck__suspect(&c->verify, &s) : 0;
+	if (d->shared)
+		return ck__ask(c, &s);
+	d->owner = ino;
+	d->size = rec->size;
+	d->holes = rec->holes;
+	return 0;
 }
 
 static void keep_inode(struct ck_inode *e, const struct fs_inode *rec)
@@ -70,7 +82,7 @@ static void keep_inode(struct ck_inode *e, const struct fs_inode *rec)
 
 static int take_inode(struct ck *c, fs_ino ino, const struct txn_item *it)
 {
-	struct ck_inode *e = ck__row_get(&c->inodes, ino);
+	struct ck_inode *e = row_of(c, &c->inodes, ino);
 	struct fs_inode rec;
 
 	if (!e)
@@ -78,6 +90,8 @@ static int take_inode(struct ck *c, fs_ino ino, const struct txn_item *it)
 	e->present = true;
 	e->version = it->version;
 	in_use(c, ino);
+	c->inodes_seen++;
+	c->inodes_before += ino < c->first;
 	if (fs__inode_decode(it->value, &rec)) {
 		e->bad = true;
 		c->bad_inodes++;
@@ -86,7 +100,7 @@ static int take_inode(struct ck *c, fs_ino ino, const struct txn_item *it)
 	keep_inode(e, &rec);
 	e->odd = ck__odd(it->value, &rec);
 	count_inode(c, &rec);
-	return rec.type == FS_T_FILE ? own_data(c, ino, rec.data_id) : 0;
+	return rec.type == FS_T_FILE ? own_data(c, ino, &rec) : 0;
 }
 
 /* Two entries of one hash must not have one tie. */
@@ -141,8 +155,8 @@ static int take_dentry(struct ck *c, const struct fs_key_parts *p, const struct 
 	    n.hash != hash)
 		ck__bad_name(c, it, &d);
 	check_tie(c, p->number, hash, &d, it);
-	e = ck__row_get(&c->inodes, d.ino);
-	dir = e ? ck__row_get(&c->inodes, p->number) : NULL;
+	e = row_of(c, &c->inodes, d.ino);
+	dir = e ? row_of(c, &c->inodes, p->number) : NULL;
 	if (!dir)
 		return ERR_NOMEM;
 	note_name(e, p->number, hash, d.type);
@@ -162,7 +176,7 @@ static int note_stripe(struct ck *c, uint64_t data_id, uint64_t block)
 		return 0;
 	c->far_data = data_id;
 	c->far_stripe = stripe;
-	return c->round > 0 ? 0 : ck__suspect(&c->verify, &s);
+	return ck__ask(c, &s);
 }
 
 static size_t block_length(const struct txn_item *it)
@@ -174,7 +188,7 @@ static size_t block_length(const struct txn_item *it)
 
 static int take_block(struct ck *c, const struct fs_key_parts *p, const struct txn_item *it)
 {
-	struct ck_data *e = ck__row_get(&c->data, p->number);
+	struct ck_data *e = row_of(c, &c->data, p->number);
 	uint64_t block = be64_get(p->rest.p), end;
 	size_t len = block_length(it);
 
@@ -198,7 +212,7 @@ static int take_block(struct ck *c, const struct fs_key_parts *p, const struct t
 
 static int take_stripes(struct ck *c, const struct fs_key_parts *p, const struct txn_item *it)
 {
-	struct ck_data *e = ck__row_get(&c->data, p->number);
+	struct ck_data *e = row_of(c, &c->data, p->number);
 
 	if (!e)
 		return ERR_NOMEM;
@@ -210,7 +224,7 @@ static int take_stripes(struct ck *c, const struct fs_key_parts *p, const struct
 
 static int take_reap(struct ck *c, const struct fs_key_parts *p, const struct txn_item *it)
 {
-	struct ck_data *d = ck__row_get(&c->data, p->number);
+	struct ck_data *d = row_of(c, &c->data, p->number);
 	struct fs_reap g;
 
 	if (!d)
@@ -220,16 +234,7 @@ static int take_reap(struct ck *c, const struct fs_key_parts *p, const struct tx
 		ck__bad_reap(c, p, it);
 		return 0;
 	}
-	if (c->reap_count == c->reap_cap) {
-		uint32_t cap = c->reap_cap ? c->reap_cap * 2 : 64;
-		struct ck_reap *v = mem_try_realloc(c->reaps, sizeof(*v) * cap);
-
-		if (!v)
-			return ERR_NOMEM;
-		c->reaps = v;
-		c->reap_cap = cap;
-	}
-	c->reaps[c->reap_count++] = (struct ck_reap){.object = p->number, .what = g.what};
+	d->reaps |= (uint8_t)(1u << g.what);
 	return 0;
 }
 
@@ -246,12 +251,12 @@ static int take_locks(struct ck *c, const struct fs_key_parts *p, const struct t
 		ck__bad_record(c, CK_RECORD, it, "damaged record of locks", true);
 		return 0;
 	}
-	return err || c->round > 0 ? err : ck__suspect(&c->verify, &s);
+	return err ? err : ck__ask(c, &s);
 }
 
 static int take_xattr(struct ck *c, const struct fs_key_parts *p, const struct txn_item *it)
 {
-	struct ck_inode *e = ck__row_get(&c->inodes, p->number);
+	struct ck_inode *e = row_of(c, &c->inodes, p->number);
 
 	if (!e)
 		return ERR_NOMEM;
@@ -338,8 +343,20 @@ static void tell_progress(struct ck *c, const struct fs_key *at)
 
 	if (!c->o->progress)
 		return;
+	p.part = c->part;
+	p.parts = c->parts;
 	p.percent = at->len < 2 ? 0 : (unsigned)be16_get(at->b) * 100u / FS_PLACE_COUNT;
 	c->o->progress(c->o->ctx, &p);
+}
+
+/* Later rounds want to know who uses a data id, not each of its blocks. */
+static bool may_skip_blocks(const struct ck *c, const struct txn_item *it)
+{
+	struct fs_key_parts p;
+
+	if (it->version == 0 || ck__first_scan(c) || !fs__key_parse(it->key, &p))
+		return false;
+	return c->round > 0 || !ck__tracks(c, p.number);
 }
 
 static int scan_page(struct ck *c, struct fs_op *op, struct fs_key *at, const struct fs_key *to)
@@ -358,13 +375,14 @@ static int scan_page(struct ck *c, struct fs_op *op, struct fs_key *at, const st
 		return err;
 	op->conflicts = 0;
 	r = &op->r.reads[0];
-	for (uint32_t i = 0; !err && i < r->item_count; i++)
+	for (uint32_t i = 0; !err && i < r->item_count; i++) {
 		err = r->items[i].version ? take_scanned(c, &r->items[i]) : 0;
+		ck__fit(c);
+	}
 	c->keys += r->item_count;
 	if (r->more && r->item_count > 0)
-		/* later rounds want to know who uses a data id, not each of its blocks */
 		fs__key_behind(at, r->items[r->item_count - 1].key,
-			       c->round > 0 && r->items[r->item_count - 1].version != 0);
+			       may_skip_blocks(c, &r->items[r->item_count - 1]));
 	else
 		*at = end;
 	tell_progress(c, at);
@@ -379,7 +397,7 @@ int ck__scan(struct ck *c)
 
 	be16_put(at.b, 0);
 	be16_put(to.b, FS_PLACE_COUNT);
-	ck__clear(c);
+	clear(c);
 	fs__op_begin(&op, c->fs);
 	while (!err && slice_cmp(fs__key_slice(&at), fs__key_slice(&to)) < 0)
 		err = fiber_interrupted() ? ERR_INTERRUPTED : scan_page(c, &op, &at, &to);

@@ -9,7 +9,7 @@ void *ck__row_at(const struct ck_table *t, uint32_t i)
 	return t->slabs[i / CK_SLAB] + i % CK_SLAB * t->row_size;
 }
 
-static uint64_t key_at(const struct ck_table *t, uint32_t i)
+uint64_t ck__key_at(const struct ck_table *t, uint32_t i)
 {
 	uint64_t key;
 
@@ -28,7 +28,7 @@ static uint32_t *slot(const struct ck_table *t, uint64_t key)
 {
 	uint32_t i = slot_of(t, key);
 
-	while (t->index[i] && key_at(t, t->index[i] - 1) != key)
+	while (t->index[i] && ck__key_at(t, t->index[i] - 1) != key)
 		i = (i + 1) & t->mask;
 	return &t->index[i];
 }
@@ -40,6 +40,13 @@ void *ck__row_find(const struct ck_table *t, uint64_t key)
 	return at ? ck__row_at(t, at - 1) : NULL;
 }
 
+static void fill_index(struct ck_table *t)
+{
+	memset(t->index, 0, sizeof(*t->index) * (t->mask + 1));
+	for (uint32_t i = 0; i < t->count; i++)
+		*slot(t, ck__key_at(t, i)) = i + 1;
+}
+
 static bool grow_index(struct ck_table *t)
 {
 	uint32_t size = t->index ? (t->mask + 1) * 2 : INDEX_FIRST;
@@ -47,12 +54,10 @@ static bool grow_index(struct ck_table *t)
 
 	if (!index)
 		return false;
-	memset(index, 0, sizeof(*index) * size);
 	mem_free(t->index);
 	t->index = index;
 	t->mask = size - 1;
-	for (uint32_t i = 0; i < t->count; i++)
-		*slot(t, key_at(t, i)) = i + 1;
+	fill_index(t);
 	return true;
 }
 
@@ -91,11 +96,18 @@ void *ck__row_get(struct ck_table *t, uint64_t key)
 	return row;
 }
 
-void ck__table_clear(struct ck_table *t)
+void ck__table_cut(struct ck_table *t, uint64_t last)
 {
-	t->count = 0;
+	uint32_t kept = 0;
+
+	for (uint32_t i = 0; i < t->count; i++)
+		if (ck__key_at(t, i) <= last)
+			memmove(ck__row_at(t, kept++), ck__row_at(t, i), t->row_size);
+	t->count = kept;
+	while (t->slab_count > kept / CK_SLAB + 1)
+		mem_free(t->slabs[--t->slab_count]);
 	if (t->index)
-		memset(t->index, 0, sizeof(*t->index) * (t->mask + 1));
+		fill_index(t);
 }
 
 void ck__table_release(struct ck_table *t)

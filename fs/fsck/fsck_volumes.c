@@ -70,8 +70,9 @@ static int check_all(struct ck *c)
 
 	if (!err)
 		err = kv_volumes_sum(c->fs->b.client, &c->volumes->after);
-	c->r->volumes = c->r->volumes_busy = 0;
-	for (uint32_t i = 0; !err && i < VOLUME_IDS; i++)
+	if (ck__first_scan(c))
+		c->r->volumes = c->r->volumes_busy = 0;
+	for (uint32_t i = 0; !err && ck__first_scan(c) && i < VOLUME_IDS; i++)
 		check_counter(c, i);
 	for (uint32_t i = 0; !err && c->pass == 0 && i < c->inodes.count; i++) {
 		const struct ck_inode *e = ck__row_at(&c->inodes, i);

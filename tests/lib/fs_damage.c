@@ -6,6 +6,8 @@
 
 /* ---- fsck ---- */
 
+uint64_t fsd_memory;
+
 static void report(void *ctx, const char *line)
 {
 	struct fsd_told *t = ctx;
@@ -69,6 +71,7 @@ void fsd_fsck(struct fsx_mount *m, bool repair, struct fsd_told *t)
 	struct msg msg = {{0}};
 
 	*t = (struct fsd_told){0};
+	o.memory = fsd_memory;
 	CHECK_OK(fs_fsck(m->fs, &o, &t->r, &msg));
 	buf_add_u8(&t->text, 0);
 	sort_words(t->kinds);

@@ -16,6 +16,8 @@ struct fsd_told {
 	struct fs_fsck_result r;
 };
 
+extern uint64_t fsd_memory; /* the limit of each check; 0: the default */
+
 void fsd_fsck(struct fsx_mount *m, bool repair, struct fsd_told *t); /* must succeed */
 void fsd_release(struct fsd_told *t);
 void fsd_expect_clean(struct fsx_mount *m);
@@ -76,7 +78,8 @@ struct fsd_case {
 };
 
 /* Each on a new cluster: fsck tells of these kinds and changes nothing; with repair it mends all of it;
- * a second run is clean; the checker of the tests agrees; what was not to be spoiled is as it was. */
+ * a second run is clean; the checker of the tests agrees; what was not to be spoiled is as it was.
+ * Then all that again with one number in each part: the reports must be the same. */
 void fsd_run_cases(const struct fsd_case *cases, size_t count);
 
 #endif

@@ -155,6 +155,18 @@ static void check_tree(struct fsx_mount *m, struct fsd_tree *t, unsigned spoiled
 /* ---- a case ---- */
 
 static const struct fsd_case *at; /* the case that is running */
+static struct buf reports;	  /* of that case */
+
+static void record(const struct fsd_told *t)
+{
+	char totals[128];
+
+	snprintf(totals, sizeof(totals), "%llu files, %llu names, %llu blocks, %llu problems\n",
+		 (unsigned long long)t->r.files, (unsigned long long)t->r.dentries,
+		 (unsigned long long)t->r.blocks, (unsigned long long)t->r.problems);
+	buf_add_slice(&reports, slice_str((const char *)t->text.data));
+	buf_add_slice(&reports, slice_str(totals));
+}
 
 static uint64_t sum_of(const struct fsx *x)
 {
@@ -178,6 +190,7 @@ static void expect_told(struct fsx_mount *m, const char *kinds)
 	CHECK_TRUE(t.r.problems > 0);
 	CHECK_U64_EQ(t.r.repaired, 0);
 	CHECK_U64_EQ(sum_of(m->x), sum);
+	record(&t);
 	fsd_release(&t);
 }
 
@@ -190,6 +203,7 @@ static void expect_mended(struct fsx_mount *m)
 		fprintf(stderr, "%s: %s", at->name, (const char *)t.text.data);
 	CHECK_U64_EQ(t.r.problems, t.r.repaired);
 	CHECK_TRUE(t.r.repaired > 0);
+	record(&t);
 	fsd_release(&t);
 	fsd_expect_clean(m);
 	fsx_check(m->x, true); /* /open is held */
@@ -213,15 +227,30 @@ static void run_in(struct fsx_mount *m)
 	fsc_idle(m);
 }
 
+static void run_case(uint64_t seed, uint64_t memory, struct buf *told)
+{
+	struct fsx *x = fsx_new(4, seed);
+
+	x->hash_mask = at->hash_mask ? at->hash_mask : x->hash_mask;
+	fsd_memory = memory;
+	fsc_run_on(x, run_in);
+	fsd_memory = 0;
+	buf_add_u8(&reports, 0);
+	buf_move(told, &reports);
+}
+
 void fsd_run_cases(const struct fsd_case *cases, size_t count)
 {
 	for (size_t i = 0; i < count; i++) {
-		struct fsx *x = fsx_new(4, 7 + i);
+		struct buf whole = BUF_INIT, parts = BUF_INIT;
 		unsigned failures = check_failures();
 
 		at = &cases[i];
-		x->hash_mask = at->hash_mask ? at->hash_mask : x->hash_mask;
-		fsc_run_on(x, run_in);
+		run_case(7 + i, 0, &whole);
+		run_case(7 + i, 1, &parts);
+		CHECK_STR_EQ((const char *)parts.data, (const char *)whole.data);
+		buf_release(&whole);
+		buf_release(&parts);
 		if (check_failures() > failures)
 			fprintf(stderr, "in case \"%s\"\n", at->name);
 	}

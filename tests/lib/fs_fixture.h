@@ -50,7 +50,7 @@ struct fsx {
 	struct fsx_tree tree;
 	struct fsx_border *borders;
 	uint32_t border_count, groups;
-	uint64_t stamp, version;
+	uint64_t stamp, version, sessions;
 	uint64_t lag_ns; /* the stamps of changes are that much behind the groups' clocks, as those of
 			  * a change in several groups may be */
 	uint64_t hash_mask; /* of new mounts (struct fs): fewer bits make ties */

@@ -11,14 +11,13 @@ void fsx_session_key(struct buf *key, uint64_t session)
 
 uint64_t fsx_first_session(struct fsx *x)
 {
-	static uint64_t sessions;
 	struct buf key = BUF_INIT;
 
-	fsx_session_key(&key, ++sessions);
+	fsx_session_key(&key, ++x->sessions);
 	x->version++;
 	fsx_put(x, buf_slice(&key), slice_str("session"));
 	buf_release(&key);
-	return sessions;
+	return x->sessions;
 }
 
 void fsx_end_session(struct fsx_mount *m)

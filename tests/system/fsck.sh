@@ -183,6 +183,14 @@ test_progress_and_interrupt() {
 	done
 	"$PAXFS" fsck --progress >/dev/null 2>"$T/progress"
 	tr '\r' '\n' <"$T/progress" | grep -q 'pass 1, round 1: *[0-9]* %, [0-9]* keys'
+	damage links /many/d1/1 5
+	damage type /many/d12/1000
+	expect 4 "$PAXFS" fsck >"$T/whole"
+	expect 4 "$PAXFS" fsck --memory 512K --progress >"$T/parts" 2>"$T/progress"
+	diff <(grep group "$T/whole") <(grep group "$T/parts")
+	grep -q 'part 3 of about' "$T/progress"
+	expect 1 "$PAXFS" fsck --memory 512K --repair
+	expect 16 "$PAXFS" fsck --memory 1K
 	[ -z "$("$PAXFS" fsck 2>&1 >/dev/null)" ] # no terminal
 	"$PAXFS" fsck >/dev/null 2>&1 &
 	checker=$!

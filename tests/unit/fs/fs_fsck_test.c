@@ -387,9 +387,11 @@ static void checker_fiber(void *arg)
 	struct work *w = arg;
 
 	while (w->left > 0) {
+		fsd_memory = w->checks % 2 * 2000; /* every other check has several parts */
 		fsd_expect_clean(w->m);
 		w->checks++;
 	}
+	fsd_memory = 0;
 }
 
 static void work_dirs_fiber(void *arg)

@@ -13,7 +13,7 @@
 #include "tools/output/screen.h"
 
 static const char help[] =
-	"usage: paxfs fsck [--repair] [--quiet | --progress] [-o json]\n\n"
+	"usage: paxfs fsck [--repair] [--memory SIZE] [--quiet | --progress] [-o json]\n\n"
 	"Checks the shard map against the groups, and then the whole file system, while\n"
 	"it is in use. Reports a problem only if a second look confirms it. Each line\n"
 	"names the problem and, in parentheses, its group and path.\n\n";
@@ -46,7 +46,8 @@ struct fsck_args {
 	bool repair, quiet, progress;
 	struct told *told;
 	json_t *foreign; /* paths; owned */
-	uint64_t shown;
+	uint64_t memory, shown;
+	int width; /* of the longest line of progress */
 	int rc; /* enum fsck_exit */
 };
 
@@ -115,12 +116,17 @@ static void foreign(void *ctx, const char *path)
 static void progress(void *ctx, const struct fs_fsck_progress *p)
 {
 	struct fsck_args *a = ctx;
+	int n;
 
 	if (a->quiet || p->keys < a->shown + PROGRESS_KEYS)
 		return;
 	a->shown = p->keys;
-	fprintf(stderr, "\rpass %u, round %u: %3u %%, %llu keys", p->pass, p->round, p->percent,
-		(unsigned long long)p->keys);
+	n = fprintf(stderr, "\rpass %u, round %u: %3u %%, %llu keys", p->pass, p->round, p->percent,
+		    (unsigned long long)p->keys);
+	if (p->parts > 1)
+		n += fprintf(stderr, ", part %u of about %u", p->part, p->parts);
+	a->width = n > a->width ? n : a->width;
+	fprintf(stderr, "%*s", a->width - n, "");
 }
 
 /* ---- results ---- */
@@ -192,7 +198,7 @@ static int tell_error(struct cli_session *s, struct fsck_args *a, int err, const
 static int check_files(struct cli_session *s, struct fsck_args *a, struct fs_fsck_result *r)
 {
 	struct fs_fsck_options o = {
-		.repair = a->repair, .volumes = true, .foreign = foreign,
+		.repair = a->repair, .volumes = true, .foreign = foreign, .memory = a->memory,
 		.problem = problem, .progress = progress, .ctx = a};
 	struct msg m = {""};
 	int rc = cli_open_fs(s), err;
@@ -253,6 +259,10 @@ int cmd_fsck(int argc, char **argv)
 		 "repair what can be repaired; files that have lost their\n"
 		 "name appear in /lost+found",
 		 .set = &a.repair},
+		{"--memory SIZE",
+		 "limit of memory (default 1G); a larger file system\n"
+		 "takes one scan for each part that fits",
+		 .u64 = &a.memory, .rule = {PARSE_SIZE, 64u << 10, .example = "4G"}},
 		{"-q, --quiet", "show no progress (default if stderr is not a terminal)",
 		 .set = &a.quiet},
 		{"-P, --progress", "show progress even if stderr is not a terminal",

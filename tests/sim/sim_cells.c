@@ -1,9 +1,13 @@
 #include "tests/sim/sim_cells.h"
 
+#include "base/bytes.h"
 #include "cell/cell_internal.h"
+#include "kv/engine/engine_cells.h"
 #include "kv/node/node_internal.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/world/sim_disk.h"
+#include "txn/machine/tsm_pages.h"
 #include "wal/wal_internal.h"
 
 #define LOOK_NS (500 * NS_PER_MS)
@@ -11,14 +15,69 @@
 	(120 * NS_PER_S) /* a dead client's transaction keeps its entry until it is buried */
 
 static const char *unsettled;
+static struct cell_ref last_claimed;
 
 SIM_WRAP(bool, cell_claim, (struct cell_store * s, const void *bytes, struct cell_ref *out))
 {
 	bool claimed = __real_cell_claim(s, bytes, out);
 
-	if (claimed)
+	if (claimed) {
 		sim_fault_note(SIM_FAULT_CELL_KEPT);
+		last_claimed = *out;
+	}
 	return claimed;
+}
+
+/* Earlier generations keep their schedules: their transfers and shard moves get no cells. */
+SIM_WRAP(uint32_t, engine_chunk_blocks, (struct slice chunk, uint32_t *offsets, uint32_t max))
+{
+	return sim_draws(SIM_GEN_PATCHES) ? __real_engine_chunk_blocks(chunk, offsets, max) : 0;
+}
+
+SIM_WRAP(void, tsm_command_imports, (struct slice command, tsm_import_fn *fn, void *ctx))
+{
+	if (sim_draws(SIM_GEN_PATCHES))
+		__real_tsm_command_imports(command, fn, ctx);
+}
+
+SIM_WRAP(void, engine__staged_put, (struct engine_group * g, struct engine_pos pos, struct slice v))
+{
+	uint64_t before = g->cells.staged_count;
+
+	__real_engine__staged_put(g, pos, v);
+	if (g->cells.staged_count == before)
+		return;
+	sim_fault_note(SIM_FAULT_CELL_STAGED);
+	if (!sim_disk_has_cell(g->engine->cells->device, &last_claimed))
+		sim_violation("a staged key refers to a cell that lacks its bytes");
+}
+
+/* No drop has hit a staged cell, and the count follows the bitmaps. */
+static void audit_staged(struct engine_group *g)
+{
+	const struct engine_node *n = engine_layer_seek(g->cells.staged, (struct engine_pos){0});
+	uint64_t owned = 0;
+
+	for (; n; n = engine_layer_next(n)) {
+		uint32_t first = be32_get(n->key + n->key_len - 4) * CELLS_PER_FILE;
+
+		for (uint32_t i = 0; i < CELLS_PER_FILE; i++)
+			owned += cell__bit(engine_node_value(n).p, i) &&
+				 cell__state(g->engine->cells, first + i) == CELL_OWNED;
+	}
+	if (owned != g->cells.staged_count)
+		sim_violation("group %u has lost staged cells", g->id);
+}
+
+SIM_WRAP(int, engine__swap, (struct engine_group * g, uint64_t applied))
+{
+	int err;
+
+	audit_staged(g);
+	err = __real_engine__swap(g, applied);
+	for (g = engine__group_first(g->engine); g; g = engine__group_next(g))
+		audit_staged(g);
+	return err;
 }
 
 static uint64_t audit(struct sim_node *n)

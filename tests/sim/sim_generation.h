@@ -15,7 +15,8 @@
 	X(CELLS, "cells, deferred expiry")                                                         \
 	X(VOLUMES, "the load of volumes")                                                          \
 	X(BANDWIDTH, "narrow links")                                                               \
-	X(MIXED, "the load of cache=fsync, large commits in closed stores, the previous level")
+	X(MIXED, "the load of cache=fsync, large commits in closed stores, the previous level")    \
+	X(PATCHES, "tallies, patches, mends, copies into cells")
 
 enum sim_generation {
 	SIM_GEN_NONE,

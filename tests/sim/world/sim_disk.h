@@ -57,6 +57,9 @@ uint64_t sim_disk_cells(const struct sim_disk *d);	   /* that take space */
 bool sim_disk_rot_cell(struct sim_disk *d, uint32_t cell); /* false: it was never written */
 /* Counts the flushed keys that refer to cells. Returns what is wrong with them, or NULL. */
 const char *sim_disk_audit_cells(struct sim_disk *d, uint64_t *keys);
+struct cell_device;
+struct cell_ref;
+bool sim_disk_has_cell(struct cell_device *device, const struct cell_ref *ref); /* synced */
 
 /* Something outside takes all free bytes but @room, until `capacity` is 0 again. */
 void sim_disk_fill(struct sim_disk *d, uint64_t room, bool greedy);

@@ -56,11 +56,17 @@ bool sim_disk_rot_cell(struct sim_disk *d, uint32_t cell)
 	return true;
 }
 
+bool sim_disk_has_cell(struct cell_device *device, const struct cell_ref *ref)
+{
+	struct sim_disk *d = container_of(device, struct cell_fault, device)->ctx;
+	const uint8_t *bytes = cell_fault_bytes(d->cells, ref->cell);
+
+	return bytes != NULL && (d->has_rotten_cells || crc32c(0, bytes, CELL_SIZE) == ref->crc);
+}
+
 static const char *audit_ref(struct sim_disk *d, struct cell_ref ref, bool *seen)
 {
-	const uint8_t *bytes = cell_fault_bytes(d->cells, ref.cell);
-
-	if (bytes == NULL || (!d->has_rotten_cells && crc32c(0, bytes, CELL_SIZE) != ref.crc))
+	if (!sim_disk_has_cell(&d->cells->device, &ref))
 		return "a flushed key refers to a cell that lacks its bytes";
 	if (seen[ref.cell])
 		return "a cell has two keys";

@@ -69,7 +69,13 @@ bool kv_scrub_is_command(struct slice bytes);
 void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c);
 int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out); /* ERR_PROTO */
 
-enum kv_vote_kind { KV_VOTE_NONE, KV_VOTE_BUSY, KV_VOTE_UNREADABLE, KV_VOTE_DIGEST };
+enum kv_vote_kind {
+	KV_VOTE_NONE,
+	KV_VOTE_BUSY,
+	KV_VOTE_UNREADABLE,
+	KV_VOTE_DIGEST,
+	KV_VOTE_MENDED, /* level 5: it has mended what the check met, and needs another check */
+};
 
 struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another will follow */
 	uint32_t group;

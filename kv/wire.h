@@ -14,20 +14,21 @@
 
 enum kv_frame {
 	/* one-way, node to node */
-	KV_NODE_HELLO = 1, /* first frame of a connection between nodes: who I am. Again at mark 3 */
-	KV_PAXOS = 2,	   /* a paxos message (paxos_message_encode) */
-	KV_TXN = 3,	   /* kv/node/node_wire.h: bytes for tsm_message of a group's leader */
+	KV_NODE_HELLO =
+		1,    /* first frame of a connection between nodes: who I am. Again at mark 3 */
+	KV_PAXOS = 2, /* a paxos message (paxos_message_encode) */
+	KV_TXN = 3,   /* kv/node/node_wire.h: bytes for tsm_message of a group's leader */
 
 	/* one-way, leader to a client that has sent KV_LEASED */
 	KV_NEWS = 4, /* kv_news */
 
 	/* one-way, node to node, level 2; a node of level 1 takes them for unknown calls */
-	KV_NODE_INTRO = 5,  /* address | roster: a marked node sends it before its KV_NODE_HELLO.
-			     * A closed node sends back its roster if that is newer, and no body
-			     * once it has accepted the hello */
-	KV_NODE_POLL = 6,   /* from the steward: a roster, or no body */
-	KV_NODE_REPORT = 7, /* to the steward: kv_report */
-	KV_NODE_ORDER = 8,  /* from the steward: kv_order */
+	KV_NODE_INTRO = 5,   /* address | roster: a marked node sends it before its KV_NODE_HELLO.
+			      * A closed node sends back its roster if that is newer, and no body
+			      * once it has accepted the hello */
+	KV_NODE_POLL = 6,    /* from the steward: a roster, or no body */
+	KV_NODE_REPORT = 7,  /* to the steward: kv_report */
+	KV_NODE_ORDER = 8,   /* from the steward: kv_order */
 	KV_NODE_RESCUED = 9, /* roster: back to a greeter that has another cluster number */
 
 	/* one-way, with NET_FLAG_TRACED */
@@ -51,11 +52,12 @@ enum kv_frame {
 	KV_WATCH = 29,	   /* group u64 | kv_watch_request -> version u64, once it is another one;
 			    * ERR_TIMEOUT after the wait. Nodes that do not know it: ERR_UNSUPPORTED */
 	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/replica/replica_keep.c */
-	KV_LEASED = 31,	   /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
-			    * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
+	KV_LEASED = 31, /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
+			 * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
 
-	KV_READ_STALE = 55, /* group u64 | kv_stale_read -> as KV_READ, from any replica that is fresh
-			     * enough; else ERR_NOT_LEADER. Older nodes: ERR_UNSUPPORTED, ERR_ACCESS */
+	KV_READ_STALE =
+		55, /* group u64 | kv_stale_read -> as KV_READ, from any replica that is fresh
+		     * enough; else ERR_NOT_LEADER. Older nodes: ERR_UNSUPPORTED, ERR_ACCESS */
 
 	/* calls of level 2 (kv/roster/); a node of level 1 answers ERR_UNSUPPORTED */
 	KV_REPORT = 32, /* no body, or KV_REPORT_ACCOUNT -> kv_report */
@@ -64,14 +66,14 @@ enum kv_frame {
 	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
 
 	/* access control (docs/internals/access.md); bodies: kv/access/access_wire.h */
-	KV_WHO = 36,	 /* no body -> the door, and the caller's role */
-	KV_PRESENT = 37, /* a mount names its key and session to a store that is not closed */
+	KV_WHO = 36,	  /* no body -> the door, and the caller's role */
+	KV_PRESENT = 37,  /* a mount names its key and session to a store that is not closed */
 	KV_VISITORS = 38, /* no body -> who is connected, and what each has presented */
-	KV_ENROL = 39,	 /* the cluster's key */
-	KV_SECRET = 40,	 /* no body -> the cluster's key */
-	KV_CLAIM = 41,	 /* a token's secret */
-	KV_ACCESS = 42,	 /* grant, revoke or close, to the leader of group 0 */
-	KV_FILE = 43,	 /* a user's file call */
+	KV_ENROL = 39,	  /* the cluster's key */
+	KV_SECRET = 40,	  /* no body -> the cluster's key */
+	KV_CLAIM = 41,	  /* a token's secret */
+	KV_ACCESS = 42,	  /* grant, revoke or close, to the leader of group 0 */
+	KV_FILE = 43,	  /* a user's file call */
 
 	/* monitoring (observe/README.md) */
 	KV_OBSERVE = 44, /* a topic -> JSON or text */
@@ -80,12 +82,14 @@ enum kv_frame {
 
 	/* scrubbing, level 3; bodies: kv/scrub_wire.h */
 	KV_NODE_VOTE = 50, /* one-way, to the group's leader: kv_scrub_vote */
-	KV_SCRUB = 51,	   /* {group | number of the scrub to start}* -> {group | kv_scrub}*, for the
-			    * groups that the node leads */
+	KV_SCRUB = 51, /* {group | number of the scrub to start}* -> {group | kv_scrub}*, for the
+			* groups that the node leads */
 
 	/* quotas, level 4; bodies: kv/volumes.h */
 	KV_NODE_VOLUMES = 60, /* one-way, from the controller: kv_volume* */
 	KV_VOLUME = 61,	      /* group u64 (0) | volume be16, to the controller -> kv_volume */
+
+	KV_MEND = 70, /* one value for a damaged replica: kv/node/repair/mend_call.c */
 };
 
 #define KV_OVER_QUOTA "quota" /* the body of an ERR_NOSPACE that means ERR_QUOTA */

@@ -47,6 +47,7 @@ void engine__group_release(struct engine_group *g)
 	engine__install_free(g->install);
 	engine__tally_release(&g->tally);
 	engine__changes_release(&g->changes);
+	engine_layer_unref(g->notes.keys);
 	engine_layer_unref(g->batch);
 	engine_layer_unref(g->cells.staged);
 	buf_release(&g->cells.claimed);
@@ -208,7 +209,7 @@ int engine__get(struct engine_group *g, struct engine_pos pos, bool sizes, struc
 		return n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
 	err = sizes && ops->size_get ? ops->size_get(g, pos, out) : ops->get(g, pos, out);
 	engine__tally_saw(g, pos, err, err ? (struct slice){0} : buf_slice(out));
-	return err;
+	return engine__note_read(g, pos, err);
 }
 
 int engine_get(struct engine_group *g, enum engine_table t, struct slice key, struct buf *out)

@@ -227,6 +227,8 @@ bool engine_move_block(struct engine_group *g, struct slice from, struct slice t
 	CHECK(g->in_batch && to.len <= ENGINE_KEY_SIZE_MAX);
 	if (!find_ref(g, pos, &ref))
 		return false;
+	if (engine__is_bad(g, pos))
+		(void)engine__note_read(g, (struct engine_pos){TABLE_BLOCK, to}, ERR_CORRUPT);
 	memcpy(value, g->cells.record.data, sizeof(value));
 	write_to(g->batch, pos, (struct slice){0});
 	engine__cell_replace(g, to);

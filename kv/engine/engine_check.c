@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/engine/engine_cells.h"
+#include "kv/engine/engine_mend.h"
 
 struct engine_check {
 	struct engine_group *group;
@@ -121,6 +122,25 @@ static int walk(struct engine_check *c, uint64_t budget, uint64_t *read)
 	return source_error(c);
 }
 
+/* The view has not met the damage. The kernel's cache may hide a bad blob from it: then the disk
+ * has failed at the view's record, and can go on right behind it. */
+static void note_hidden_damage(struct engine_check *c)
+{
+	const struct engine_source *view = c->reader.view->source;
+	uint8_t key[ENGINE_KEY_SIZE_MAX] = {0};
+
+	if (c->disk && view->valid && engine__is_large(view->pos, view->value.len) &&
+	    view->pos.key.len < sizeof(key)) {
+		memcpy(key, view->pos.key.p, view->pos.key.len);
+		c->disk->ops->seek(c->disk, (struct engine_pos){view->pos.table,
+								{key, view->pos.key.len + 1}});
+	}
+	if (c->disk && !c->disk->err)
+		(void)engine__note_read(c->group, view->pos, ERR_CORRUPT);
+	else
+		engine_damage_unnamed(c->group);
+}
+
 int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
 		      struct engine_checked *out)
 {
@@ -132,6 +152,8 @@ int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,
 		err = begin(c);
 	if (!err)
 		err = walk(c, budget, read);
+	if (err == ERR_CORRUPT && !view->err)
+		note_hidden_damage(c);
 	if (err != ERR_BUSY)
 		close_disk(c);
 	if (err)

@@ -21,6 +21,7 @@
 #include "base/list.h"
 #include "kv/engine/engine.h"
 #include "kv/engine/engine_changes.h"
+#include "kv/engine/engine_damage.h"
 #include "kv/engine/engine_layer.h"
 #include "kv/engine/engine_warm.h"
 #include "kv/engine/engine_patch.h"
@@ -87,6 +88,7 @@ struct engine_group {
 	bool holds_batch; /* see ops->commit */
 	struct engine_cells cells;
 	struct engine_tallying tally;
+	struct engine_notes notes;
 	_Atomic uint64_t applied, durable;
 	struct engine_layer *batch;
 	struct engine_install *install; /* NULL: none is going on */

@@ -142,7 +142,8 @@ struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos f
 	to.key.p = it->to;
 	if (scan == SCAN_WITH_BATCH && g->batch->count)
 		it->sources[it->count++] = engine__layer_source(g->batch, from, to);
-	it->sources[it->count++] = engine__source(g, from, to, need == ENGINE_LENGTH);
+	it->sources[it->count++] =
+		engine__noting(g, engine__source(g, from, to, need == ENGINE_LENGTH), from);
 	if (meets_table(from, to, TABLE_BLOCK) || meets_table(from, to, TABLE_STATE))
 		for (unsigned i = 0; i < it->count; i++)
 			it->sources[i] = engine__resolved(g, it->sources[i], need);

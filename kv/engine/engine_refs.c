@@ -85,7 +85,7 @@ int engine_get_block(struct engine_group *g, struct slice key, enum engine_need 
 	err = outline(out, out->data + REF_HEAD_AT, ENGINE_HEAD_SIZE + CELL_SIZE);
 	if (need != ENGINE_ALL && g->engine->cells)
 		*ticket = ~((uint64_t)ref.cell << 32 | ref.crc);
-	return err || *ticket ? err : fill(g->engine, ref, false, out);
+	return err || *ticket ? err : engine__note_read(g, pos, fill(g->engine, ref, false, out));
 }
 
 struct engine_fetch {
@@ -151,7 +151,8 @@ static int resolve(struct resolved *s)
 		if (!err && s->checks)
 			err = engine__bit_check(s->group, s->bitmaps, ref.cell);
 		if (!err && s->need == ENGINE_ALL)
-			err = fill(s->group->engine, ref, s->checks, &s->value);
+			err = engine__note_read(s->group, s->inner->pos,
+						fill(s->group->engine, ref, s->checks, &s->value));
 	} else if (s->need == ENGINE_LENGTH && stored.len > REF_SIZE) {
 		err = outline(&s->value, NULL, stored.len);
 	} else {
@@ -245,7 +246,7 @@ int engine__reader_open(struct engine_group *g, bool checks, struct engine_reade
 		engine__reader_close(&r);
 		return err;
 	}
-	s = resolved_new(g, r.view->source);
+	s = resolved_new(g, engine__noting(g, r.view->source, (struct engine_pos){0}));
 	s->checks = checks;
 	s->bitmaps = r.bitmaps ? r.bitmaps->source : NULL;
 	r.view->source = &s->base;

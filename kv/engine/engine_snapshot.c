@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/engine/engine_cells.h"
+#include "kv/engine/engine_mend.h"
 
 _Static_assert(ENGINE_KEY_SIZE_MAX <= UINT16_MAX, "a key's length fits its field");
 
@@ -127,6 +128,8 @@ static void add_totals(struct engine_snapshot *s, struct buf *chunk)
 	uint8_t totals[CHUNK_TOTALS_SIZE], tally[TALLY_SIZE];
 
 	s->err = engine__tally_verify(s->group, &s->reader.tally, &s->tally);
+	if (s->err)
+		engine_damage_unnamed(s->group);
 	le64_put(totals, s->digest.records);
 	le64_put(totals + 8, s->digest.bytes);
 	le32_put(totals + 16, s->digest.crc);

@@ -512,6 +512,9 @@ static void on_frame(void *ctx, struct net_conn *net, const struct net_frame *f)
 	case KV_VOLUME:
 		kv__quotas_answer(n, &caller, f->body);
 		break;
+	case KV_MEND:
+		kv__mend_request(n, &caller, f->body);
+		break;
 	case KV_FILE:
 		on_file_call(n, c, &caller, f->body);
 		break;

@@ -46,7 +46,8 @@ static void write_peers(struct kv_node *n)
 static void close_all(struct kv_node *n)
 {
 	CHECK(!n->closed && n->transfer.fetch_count == 0 && !n->membership.joining &&
-	      !kv__chores_run(n));
+	      !kv__chores_run(n) && n->repair.rounds == 0);
+	kv__mend_cancel_all(n);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->replica) /* else the start failed halfway */
 			kv_replica_fail_calls(n->list[i]->replica, ERR_NOT_LEADER);
@@ -103,7 +104,8 @@ static void on_timer(struct env_timer *t)
 	struct kv_node *n = container_of(t, struct kv_node, stop_timer);
 	bool late = env_mono_ns(n->env) >= n->stop_deadline_ns;
 
-	if (n->transfer.fetch_count > 0 || n->membership.joining || kv__chores_run(n))
+	if (n->transfer.fetch_count > 0 || n->membership.joining || kv__chores_run(n) ||
+	    n->repair.rounds > 0)
 		return; /* their end looks again */
 	if (late || !leads_any(n))
 		finish(n);
@@ -130,6 +132,7 @@ void kv_node_stop(struct kv_node *n, uint64_t hand_over_ns, void (*done)(void *c
 	n->stop_timer.fire = on_timer;
 	engine_stop_waiting(n->engine);
 	kv__fetch_cancel_all(n);
+	kv__mend_cancel_all(n);
 	kv__join_cancel(n);
 	kv__chores_cancel(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {

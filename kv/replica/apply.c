@@ -10,6 +10,7 @@
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/apply_gaps.h"
+#include "kv/replica/apply_mend.h"
 #include "kv/replica/apply_rescue.h"
 #include "kv/replica/apply_scrub.h"
 #include "kv/replica/apply_weigh.h"
@@ -34,6 +35,7 @@ struct kv_apply {
 	int failed;	 /* of an entry or an install: nothing more is executed */
 	struct engine_size size;
 	uint64_t open_slot; /* the last entry in the engine's open batch; 0: none is open */
+	struct paxos_epoch committed_epoch; /* before that batch */
 };
 
 /* ---- jobs ---- */
@@ -183,8 +185,10 @@ static int run_entry(struct kv_apply *a, struct kv_job *job)
 	if (e->slot <= kv_apply_applied(a))
 		return 0; /* a snapshot held it already */
 	CHECK(e->slot == kv_apply_applied(a) + 1);
-	if (!a->open_slot)
+	if (!a->open_slot) {
+		a->committed_epoch = a->epoch;
 		engine_begin(a->engine);
+	}
 	tsm_begin_entry(a->tsm, e->slot, e->clock_ns);
 	if (e->kind == PAXOS_COMMANDS)
 		err = run_commands(a, e, &job->scrub);
@@ -196,8 +200,10 @@ static int run_entry(struct kv_apply *a, struct kv_job *job)
 		err = tsm_end_entry(a->tsm);
 	if (err == ERR_NOMEM) /* the others execute it: so must we, from the log, when we can */
 		logger_die("group %u: out of memory in slot %" PRIu64, a->group, e->slot);
-	if (err)
+	if (err) {
 		engine_abandon(a->engine);
+		a->epoch = a->committed_epoch;
+	}
 	a->open_slot = err ? 0 : e->slot;
 	if (!job->leave_open || job->scrub.len) /* a check sees only what is committed */
 		kv_apply_commit(a);
@@ -360,7 +366,8 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_ENTRY:
 		return run_entry(a, job);
 	case KV_JOB_READ:
-		a->store.base.takes_gaps = job->takes_gaps; /* no write comes before collect() */
+		/* No write comes before collect(). */
+		a->store.base.takes_gaps = job->takes_gaps && !job->flag;
 		tsm_read(a->tsm, job->token, buf_slice(&job->bytes), now_ns);
 		a->store.base.takes_gaps = false;
 		return 0;
@@ -408,6 +415,10 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_WEIGH:
 		job->unreadable |= apply_weigh(a->engine, &job->weight) != 0;
 		return 0;
+	case KV_JOB_MEND:
+		return apply_mend(a->engine, a->vacant ? 0 : a->epoch.number, job->mend);
+	case KV_JOB_REOPEN:
+		return a->failed == ERR_CANCELED ? a->failed : (a->failed = reopen(a));
 	case KV_JOB_EXAMINE:
 		return a->vacant ? 0 : apply_examine(a->engine, a->tsm, a->group, job->flag, &job->out);
 	case KV_JOB_FOUND:
@@ -430,6 +441,11 @@ static bool replaces_state(const struct kv_job *job)
 	       (job->kind == KV_JOB_INSTALL_FINISH && job->flag) || job->kind == KV_JOB_RETIRE;
 }
 
+static bool mends_state(const struct kv_job *job)
+{
+	return job->kind == KV_JOB_MEND || job->kind == KV_JOB_REOPEN;
+}
+
 /* A job that only reads has left the stored state as it was, so a new state machine can go on. */
 static void after_damage(struct kv_apply *a, struct kv_job *job)
 {
@@ -446,7 +462,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 
 	job->deadline_ns = UINT64_MAX;
 	job->err = a->failed;
-	if (!a->failed || replaces_state(job)) {
+	if (!a->failed || mends_state(job) || replaces_state(job)) {
 		if (!a->failed)
 			tsm_set_time(a->tsm, now_ns);
 		if (!a->failed) /* a new group begins at level 3, and may get a volume's shard at

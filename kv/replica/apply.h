@@ -15,22 +15,25 @@
 #include "txn/machine/tsm.h"
 
 enum kv_job_kind {
-	KV_JOB_ENTRY,	 /* entry: a chosen one, the next in order; flag -> facts of what it wrote */
-	KV_JOB_READ,	 /* token, bytes: a part of reads; wishes -> facts */
-	KV_JOB_MESSAGE,	 /* bytes: of another group's state machine */
+	KV_JOB_ENTRY,	/* entry: a chosen one, the next in order; flag -> facts of what it wrote */
+	KV_JOB_READ,	/* token, bytes: a part of reads; flag: no gaps; wishes -> facts */
+	KV_JOB_MESSAGE, /* bytes: of another group's state machine */
 	KV_JOB_PROPOSED, /* command: one of several groups was proposed */
 	KV_JOB_TICK,
 	KV_JOB_WATCH,	/* bytes: a key whose writes are results from now on (flag), or no more */
 	KV_JOB_LEADING, /* flag */
 	KV_JOB_INSTALL_BEGIN,
 	KV_JOB_INSTALL_CHUNK,  /* bytes */
-	KV_JOB_INSTALL_FINISH, /* slot -> epoch; flag: it replaces a damaged state, even of that slot */
+	KV_JOB_INSTALL_FINISH, /* slot -> epoch; flag: it replaces a damaged state, even of that
+				  slot */
 	KV_JOB_RETIRE,	       /* leaves only a tombstone */
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */
 	KV_JOB_WAITS,	       /* -> out: tsm_waits */
 	KV_JOB_STATS,	       /* -> stats; flag: estimate keys and bytes too */
 	KV_JOB_WEIGH,	       /* weight.from, weight.to -> weight */
+	KV_JOB_MEND,	       /* mend */
+	KV_JOB_REOPEN,	       /* a failed state goes on from the engine's slot */
 	KV_JOB_EXAMINE,	       /* flag -> out, if there is a state: apply_examine */
 	KV_JOB_FOUND,	       /* founding -> epoch */
 };
@@ -67,6 +70,7 @@ struct kv_weight { /* of the places [from, to); rough */
 
 struct kv_apply;
 struct apply_founding;
+struct apply_mend;
 
 struct kv_job {
 	struct kv_work work; /* the driver's */
@@ -88,6 +92,7 @@ struct kv_job {
 	uint32_t wished;    /* keys that they ask for */
 	uint64_t conn;	    /* whose they are */
 	const struct apply_founding *founding; /* borrowed */
+	struct apply_mend *mend;	       /* likewise */
 
 	int err;
 	bool fatal; /* the state is damaged (ERR_CORRUPT, ERR_IO): the replica must stop */

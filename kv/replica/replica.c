@@ -177,6 +177,24 @@ static int read_entry(void *ctx, uint64_t slot, struct paxos_entry **out)
 	return err == ERR_PROTO ? ERR_CORRUPT : err;
 }
 
+int kv_replica_replay(struct kv_replica *r, uint64_t slot)
+{
+	CHECK(r->stuck && r->refused);
+	while (slot < r->applied) {
+		struct kv_job *job = kv_job_new(KV_JOB_ENTRY, r->apply);
+		int err = read_entry(r, ++slot, &job->entry);
+
+		if (err) {
+			kv_job_free(job);
+			return err;
+		}
+		kv__schedule(r, job);
+	}
+	r->scheduled = r->applied;
+	r->stuck = false;
+	return 0;
+}
+
 int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 {
 	struct kv_replica *r = mem_must_alloc(sizeof(*r));

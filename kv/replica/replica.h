@@ -222,6 +222,10 @@ bool kv_replica_start_lost(struct kv_replica *r, const struct paxos_epoch *known
 int kv_replica_may_repair(const struct kv_replica *r, uint64_t slot);
 /* The state of @slot has replaced the damaged one. */
 void kv_replica_repaired(struct kv_replica *r, uint64_t slot, const struct kv_time *t);
+bool kv_replica_is_stuck(const struct kv_replica *r); /* its state machine has failed */
+/* After KV_JOB_REOPEN has found the engine at @slot: the replica is no longer stuck, and applies
+ * the abandoned entries again. Returns as io->log_read. */
+int kv_replica_replay(struct kv_replica *r, uint64_t slot);
 /* For want of a sound replica, this one applies and serves again, still damaged. False: it cannot. */
 bool kv_replica_resume(struct kv_replica *r, const struct kv_time *t);
 /* The damage is gone: all of a resumed state was read, or a tombstone has replaced the state. */

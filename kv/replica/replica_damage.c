@@ -87,6 +87,11 @@ enum kv_damage kv_replica_damage(const struct kv_replica *r, const char **why)
 	return r->silent ? KV_SOUND : r->damage;
 }
 
+bool kv_replica_is_stuck(const struct kv_replica *r)
+{
+	return r->stuck;
+}
+
 /* ---- starting without a state ---- */
 
 void kv__damage_restore(struct kv_replica *r, const struct wal_record *rec)

@@ -54,6 +54,7 @@ struct read {
 	bool ready;    /* the core said so */
 	bool under_lease;
 	bool scheduled;
+	bool without_gaps;
 	TAILQ_ENTRY(read) blocked; /* ready, but its slot is not scheduled yet */
 	UT_hash_handle hh;
 	struct buf wishes; /* until a job takes them */

@@ -206,6 +206,23 @@ static bool follow_repairs(struct kv_scrubber *s, const struct tally *t,
 	return kv_scrub_awaits_repair(r);
 }
 
+/* True: a member has mended bad keys in this range. Its older note, if any, says more. */
+static bool note_mends(struct kv_scrubber *s)
+{
+	struct kv_scrub *r = &s->next.record;
+	bool any = false;
+
+	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++) {
+		if (v->vote.kind == KV_VOTE_MENDED && !note_of(r, v->node))
+			*note_add(r, v->node) =
+				(struct kv_scrub_note){.node = v->node,
+						       .fault = KV_SCRUB_UNREADABLE,
+						       .outcome = KV_SCRUB_REPAIRED};
+		any |= v->vote.kind == KV_VOTE_MENDED;
+	}
+	return any;
+}
+
 /* True: a member has missed the check, and gets another. Otherwise it is noted. */
 static bool wait_for_absent(struct kv_scrubber *s)
 {
@@ -216,8 +233,8 @@ static bool wait_for_absent(struct kv_scrubber *s)
 			continue;
 		if (s->tries < KV_SCRUB_TRIES)
 			return true;
-		if (!note_of(r, v->node)) /* else it was repaired, and has a copy of what is checked */
-			note_add(r, v->node);
+		if (!note_add(r, v->node)->stopped) /* else it has a copy of what is checked */
+			*note_add(r, v->node) = (struct kv_scrub_note){.node = v->node};
 	}
 	return false;
 }
@@ -288,7 +305,9 @@ static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 
 	CHECK(s->step == KV_SCRUBBER_VOTING && s->next.limit > 0);
 	s->tries++;
-	if (follow_repairs(s, &t, f) || wait_for_absent(s) || t.answers == 0) {
+	if (note_mends(s)) {
+		same_range = false;
+	} else if (follow_repairs(s, &t, f) || wait_for_absent(s) || t.answers == 0) {
 		s->not_before_ns = s->step_ns + KV_SCRUB_PAUSE_NS;
 	} else if (narrow(s, &t)) {
 		same_range = false;

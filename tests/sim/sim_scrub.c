@@ -29,6 +29,7 @@ SIM_WRAP(void, kv_scrubber_vote,
 
 	bad_votes[node] += v->kind == KV_VOTE_UNREADABLE ||
 			   (planted && node == plant.node && v->kind == KV_VOTE_DIGEST);
+	bad_votes[node] += 2 * (v->kind == KV_VOTE_MENDED); /* the mend has read it again */
 	sim_tally.feats[SIM_FEAT_DIGESTS] += v->kind == KV_VOTE_DIGEST;
 	for (uint32_t i = 0; v->kind == KV_VOTE_DIGEST && i < s->voter_count; i++) {
 		const struct kv_scrubber_voter *o = &s->voters[i];

@@ -108,7 +108,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 					.repair = kv__repair_stage(g),
 					.bytes = kv__group_bytes(g),
 					.copied = kv__fetch_copied(g),
-					.to_copy = fetch.total - fetch.bytes,
+					.to_copy = fetch.total - fetch.bytes + kv__mend_rest(g),
 					.copy_rate = fetch.bytes * 1000 / fetch_ms,
 					.epoch = s.epoch,
 					.level = s.level,

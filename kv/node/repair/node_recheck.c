@@ -41,6 +41,7 @@ static void chunk_read(struct kv_work *w)
 	}
 	if (!c->dropped && !c->err) {
 		log_info("group=%u: all of this replica is readable again", g->id);
+		kv__mend_forget(g);
 		kv_replica_cleared(g->replica, &t);
 		kv__repair_soon(g->node);
 	}

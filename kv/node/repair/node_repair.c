@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
+#include "kv/engine/engine_mend.h"
 #include "kv/node/node_internal.h"
 
 #define DAMAGED	     "damaged" /* by group: enum kv_damage, and why */
@@ -90,11 +91,21 @@ static void note(struct node_group *g)
 		log_error("group=%u: this replica is damaged (%s): check this node's disk", g->id, why);
 	if (damage == KV_DIVERGED)
 		(void)kv__source_close(g);
+	if (damage == KV_UNREADABLE)
+		kv__mend_damaged(g);
+	if (!g->node->groups[g->id])
+		kv__mend_forget(g);
 	g->repair.noted = damage;
 	g->repair.source_ns = u64_max(g->repair.source_ns, env_mono_ns(g->node->env));
 	g->repair.alone = g->repair.no_room = false;
 	g->repair.check_ns = 0;
 	g->node->repair.dirty = true;
+}
+
+static void stop_for_copy(struct node_group *g, const char *why, const struct kv_time *t)
+{
+	engine_damage_unnamed(kv_apply_engine(g->apply));
+	kv_replica_damaged(g->replica, why, t);
 }
 
 int kv__repair_load(struct kv_node *n, struct msg *m)
@@ -126,10 +137,11 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 	buf_release(&b);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->repair.unreadable[i] && n->groups[i])
-			kv_replica_damaged(n->list[i]->replica, "engine: stored data is damaged", &t);
+			stop_for_copy(n->list[i], "engine: stored data is damaged", &t);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->groups[i] && engine_lacks_files(kv_apply_engine(n->list[i]->apply)))
-			kv_replica_damaged(n->list[i]->replica, "a file in blocks/ is missing", &t);
+			stop_for_copy(n->list[i], "a file in blocks/ is missing", &t);
+	kv__bad_keys_load(n);
 	kv__repair_soon(n);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }
@@ -218,6 +230,7 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 	g->membership.has_rubbish = false;
 	g->estimated_ns = 0;
 	kv__groups_share(n);
+	kv__mend_forget(g);
 	kv_replica_repaired(g->replica, slot, &t);
 	x->turn = 0;
 	n->repair.repairs++;
@@ -239,8 +252,8 @@ static void tend(struct node_group *g, const struct kv_time *t)
 		x->alone = true;
 		kv__touch(g);
 	}
-	if (!g->transfer.fetch && t->mono_ns >= x->next_ns && !g->membership.retiring &&
-	    !kv__is_halted(g->node))
+	if (!kv__mend_tend(g) && !g->transfer.fetch && t->mono_ns >= x->next_ns &&
+	    !g->membership.retiring && !kv__is_halted(g->node))
 		ask_next(g, t);
 }
 
@@ -255,11 +268,16 @@ static void on_timer(struct env_timer *timer)
 		bool due = needs_repair(g) && !n->stopping;
 
 		note(g);
-		kv__recheck_tend(g, due && !kv_replica_refused(g->replica, NULL));
+		kv__recheck_tend(g,
+				 due && g->repair.alone && !kv_replica_refused(g->replica, NULL));
 		if (due)
 			tend(g, &t);
+		else if (g->repair.mend.vote)
+			due = kv__mend_tend(g);
 		any |= due;
 	}
+	if (!n->repair.writing)
+		kv__bad_keys_save(n);
 	if (n->repair.dirty && !n->repair.writing)
 		write_note(n);
 	if (!n->repair.writing && !n->stopping)
@@ -273,7 +291,8 @@ void kv__repair_soon(struct kv_node *n)
 	bool due = n->repair.dirty || n->repair.has_aside || n->repair.rebuild_due;
 
 	for (uint32_t i = 0; i < n->group_count; i++)
-		due |= n->list[i]->repair.noted || kv_replica_damage(n->list[i]->replica, NULL);
+		due |= n->list[i]->repair.noted || n->list[i]->repair.mend.vote ||
+		       kv_replica_damage(n->list[i]->replica, NULL);
 	if (!due || n->closed)
 		return;
 	n->repair.timer.fire = on_timer;

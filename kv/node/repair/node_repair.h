@@ -6,7 +6,10 @@
 #include "kv/replica/replica.h"
 #include "kv/roster/report.h"
 
+struct apply_mend;
 struct kv_node;
+struct kv_scrub_vote;
+struct mend_round;
 struct node_group;
 struct node_peer;
 struct repair_check;
@@ -15,6 +18,11 @@ struct node_repair {
 	struct env_timer timer;
 	bool dirty, writing; /* the file `damaged` */
 	uint64_t repairs;    /* that are complete, since the start */
+
+	uint32_t rounds;       /* of mends, that run */
+	bool has_keys;	       /* the file `bad-keys` may name some */
+	uint32_t keys_writing; /* writes of that file */
+	uint64_t keys_changes; /* of all groups' notes, at the last one */
 
 	/* node_rebuild.c */
 	bool has_aside;		       /* an old engine is kept */
@@ -25,7 +33,21 @@ struct node_repair {
 	_Atomic uint64_t copied_ns[GROUPS_MAX]; /* when a peer last sent a whole state; 0: never */
 };
 
+struct group_mend {
+	struct mend_round *round;   /* NULL: none runs */
+	struct kv_scrub_vote *vote; /* of the check that found the damage, held back; or NULL */
+	uint64_t peers;		    /* stands for those that the last round could ask */
+	uint64_t next_ns, pause_ns; /* of the next round */
+	uint64_t stalled_ns;	    /* since when rounds mend nothing; or 0 */
+	uint64_t patched_from;	    /* the slot at the last try of a patch, plus 1; or 0 */
+	bool may_copy;		    /* the repair may ask for a whole copy, once */
+	uint32_t mended;	    /* values, in this repair */
+	uint32_t empty_rounds;	    /* repairs in a row that found no bad key */
+	uint32_t checks;	    /* of a scrub, in a row, that needed a mend */
+};
+
 struct group_repair {
+	struct group_mend mend;
 	enum kv_damage noted;
 	uint64_t source_ns; /* when a sound replica was last heard of, or the damage noted */
 	uint64_t next_ns;   /* when to ask again */
@@ -52,6 +74,23 @@ void kv__repair_note(const struct node_group *g, char *out, size_t size); /* if 
 /* From a fetch for a damaged replica: its source has such a state (0: go on); it has ended. */
 int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes);
 void kv__repair_fetched(struct node_group *g, uint64_t slot, int err);
+
+/* ---- node_mend.c ---- */
+void kv__mend_damaged(struct node_group *g); /* the replica has become unreadable */
+bool kv__mend_tend(struct node_group *g);    /* true: it needs no whole copy for now */
+void kv__mend_forget(struct node_group *g);  /* the state is replaced, or all of it is readable */
+/* True: the check has met a bad key, and a copy of @v is sent after the mend. */
+bool kv__mend_takes_vote(struct node_group *g, const struct kv_scrub_vote *v);
+uint64_t kv__mend_rest(const struct node_group *g); /* bytes, roughly; 0: mends cannot repair it */
+void kv__mend_cancel_all(struct kv_node *n);
+
+/* ---- mend_call.c ---- */
+int kv__mend_ask(struct node_group *g, uint32_t from, struct apply_mend *m); /* on a fiber */
+void kv__mend_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
+
+/* ---- mend_file.c ---- */
+void kv__bad_keys_save(struct kv_node *n); /* if they have changed */
+void kv__bad_keys_load(struct kv_node *n);
 
 /* ---- node_rebuild.c ---- */
 int kv__engine_open(struct kv_node *n, struct msg *m);

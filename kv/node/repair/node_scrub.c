@@ -69,7 +69,7 @@ void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body)
 		take_vote(n, from, &v);
 }
 
-static void send_vote(struct node_group *g, const struct kv_scrub_vote *v)
+void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v)
 {
 	struct kv_node *n = g->node;
 	uint32_t leader = PAXOS_BALLOT_NODE(v->id.ballot);
@@ -91,8 +91,9 @@ static void send_vote(struct node_group *g, const struct kv_scrub_vote *v)
 
 static void send_beat(const struct scrub_check *c)
 {
-	send_vote(c->group, &(struct kv_scrub_vote){
-				    .group = c->group->id, .id = c->vote.id, .kind = KV_VOTE_BUSY});
+	kv__scrub_send(c->group, &(struct kv_scrub_vote){.group = c->group->id,
+							 .id = c->vote.id,
+							 .kind = KV_VOTE_BUSY});
 }
 
 static void run_step(struct kv_work *w)
@@ -157,8 +158,8 @@ static void step_done(struct kv_work *w)
 	n->scrub.read_bytes += c->read;
 	if (n->cfg.scrub_rate)
 		n->scrub.step_ns += c->read * NS_PER_S / n->cfg.scrub_rate;
-	if (!c->check && !c->stale)
-		send_vote(c->group, &c->vote);
+	if (!c->check && !c->stale && !kv__mend_takes_vote(c->group, &c->vote))
+		kv__scrub_send(c->group, &c->vote);
 	c->stale |= !c->check;
 	c->begun = c->check != NULL;
 	tend_at(n, env_mono_ns(n->env));

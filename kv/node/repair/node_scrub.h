@@ -11,6 +11,7 @@ struct kv_caller;
 struct kv_job;
 struct kv_node;
 struct kv_scrub;
+struct kv_scrub_vote;
 struct metrics;
 struct node_group;
 
@@ -35,6 +36,7 @@ struct group_scrub {
 void kv__scrub_load(struct node_group *g); /* before its first job */
 void kv__scrub_tend(struct kv_node *n); /* every KV_POLL_NS */
 void kv__scrub_job_done(struct node_group *g, struct kv_job *job); /* may take its check */
+void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v); /* to its leader */
 void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body);
 void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 void kv__scrub_free(struct kv_node *n); /* after the threads have ended */

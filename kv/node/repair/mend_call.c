@@ -1,0 +1,149 @@
+/* KV_MEND, both ends: group | table | key | slot -> epoch | from | to | value. A key that is absent
+ * has an empty value, which fits no cell or blob. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/node/node_internal.h"
+#include "kv/replica/apply_mend.h"
+
+#define CALL_NS (2 * NS_PER_S)
+
+/* ---- asking ---- */
+
+static int decode_value(struct slice body, struct engine_value *v)
+{
+	struct slice bytes;
+	struct dec d;
+
+	dec_init(&d, body);
+	v->epoch = dec_u64(&d);
+	v->from = dec_u64(&d);
+	v->to = dec_u64(&d);
+	bytes = dec_bytes(&d, FRAME_SIZE_MAX);
+	return dec_end(&d) != 0 ? ERR_PROTO : buf_set(&v->bytes, bytes);
+}
+
+int kv__mend_ask(struct node_group *g, uint32_t from, struct apply_mend *m)
+{
+	struct kv_node *n = g->node;
+	const struct node_peer *p = kv__peer(n, from);
+	struct net_wait w = {.until_ns = env_mono_ns(n->env) + CALL_NS,
+			     .quiet_ns = CALL_NS,
+			     .deadline_ns = UINT64_MAX};
+	struct buf b = BUF_INIT, reply = BUF_INIT;
+	struct kv_envelope e;
+	struct slice part;
+	int err;
+
+	if (!p || !p->net)
+		return ERR_UNREACHABLE;
+	enc_u64(&b, g->id);
+	enc_u64(&b, m->key.table);
+	enc_bytes(&b, buf_slice(&m->key.bytes));
+	enc_u64(&b, m->slot);
+	buf_must(&b);
+	part = buf_slice(&b);
+	err = net_call_waiting(p->net, KV_MEND, &part, 1, &w, &reply);
+	if (!err)
+		err = kv_envelope_decode(buf_slice(&reply), &e);
+	if (!err && KV_CLUSTER_NUMBER(e.map_version) != KV_CLUSTER_NUMBER(n->roster.version))
+		err = ERR_IDENTITY;
+	if (!err)
+		err = e.err ? e.err : decode_value(e.body, &m->value);
+	buf_release(&b);
+	buf_release(&reply);
+	return err;
+}
+
+/* ---- answering ---- */
+
+struct mend_request {
+	struct node_group *group;
+	struct kv_caller caller;
+	struct apply_mend mend;
+};
+
+static bool may_give(const struct node_group *g)
+{
+	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
+
+	return damage != KV_DIVERGED && !g->scrub.disputed && !kv__is_halted(g->node) &&
+	       (damage || !kv_replica_refused(g->replica, NULL));
+}
+
+static void request_free(struct mend_request *q)
+{
+	apply_mend_release(&q->mend);
+	mem_free(q);
+}
+
+/* An entry before the job may have brought a scrub's verdict, so the check comes last. A lost
+ * replica may have diverged before: only a cell's checksum can vouch for its value. */
+static void value_read(struct kv_job *job)
+{
+	struct mend_request *q = job->ctx;
+	struct node_group *g = q->group;
+	const struct engine_value *v = &q->mend.value;
+	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
+	struct kv_time t = kv__now(g->node);
+	struct buf b = BUF_INIT;
+	int err = job->err == ERR_NOT_FOUND ? 0 : job->err;
+
+	if (err == ERR_CORRUPT && !damage && !g->node->closed && g->node->groups[g->id])
+		kv_replica_damaged(g->replica, "found by the repair of another copy", &t);
+	if (!may_give(g))
+		err = ERR_AMNESIA;
+	if (!err) {
+		enc_u64(&b, damage == KV_LOST ? 0 : v->epoch);
+		enc_u64(&b, v->from);
+		enc_u64(&b, v->to);
+		enc_bytes(&b, buf_slice(&v->bytes));
+	}
+	kv__answer(g->node, &q->caller, buf_ok(&b) ? err : ERR_NOMEM, 0, buf_slice(&b));
+	g->node->job_calls--;
+	buf_release(&b);
+	request_free(q);
+}
+
+static int take_request(struct kv_node *n, struct slice body, struct mend_request *q)
+{
+	const struct node_conn *conn = kv__conn_of(n, &q->caller);
+	struct slice key;
+	uint32_t group;
+	struct dec d;
+
+	dec_init(&d, body);
+	group = dec_u32(&d);
+	q->mend.key.table = (enum engine_table)dec_u64_max(&d, TABLE_COUNT - 1);
+	key = dec_bytes(&d, UINT16_MAX);
+	q->mend.slot = dec_u64(&d);
+	if (dec_end(&d) != 0)
+		return ERR_PROTO;
+	if (!conn || conn->peer == 0)
+		return ERR_ACCESS;
+	if (group >= n->group_count)
+		return ERR_NO_GROUP;
+	q->group = n->list[group];
+	return n->job_calls < KV_JOB_CALLS_MAX ? buf_set(&q->mend.key.bytes, key) : ERR_BUSY;
+}
+
+void kv__mend_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	struct mend_request *q = mem_must_alloc(sizeof(*q));
+	struct kv_job *job;
+	int err;
+
+	*q = (struct mend_request){.caller = *c, .mend.step = APPLY_MEND_GIVE};
+	err = take_request(n, body, q);
+	if (err) {
+		kv__answer(n, c, err, 0, (struct slice){0});
+		request_free(q);
+		return;
+	}
+	n->job_calls++;
+	job = kv_job_new(KV_JOB_MEND, q->group->apply);
+	job->owner = q->group->replica;
+	job->mend = &q->mend;
+	job->done = value_read;
+	job->ctx = q;
+	kv__node_schedule(n, job);
+}

@@ -1,0 +1,382 @@
+/* Mends (README.md, "Mends"). A *round* is a fiber that asks the connected replicas for each bad
+ * key of one group. Only after a round that has failed may the repair fetch a whole copy. */
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "kv/node/node_internal.h"
+#include "kv/replica/apply_mend.h"
+#include "kv/scrub_wire.h"
+
+#define ROUNDS_MAX   8u /* that run on a node */
+#define POLL_NS	     (5 * NS_PER_MS)
+#define PAUSE_NS_MIN (100 * NS_PER_MS)
+#define PAUSE_NS_MAX (8 * NS_PER_S)
+#define LOG_NS	     (3 * NS_PER_S) /* for the earlier replica to catch up by the log, */
+#define HOPE_NS	     (6 * NS_PER_S) /* and by a patch; or for a peer to answer */
+/* Damage that comes back so often in a row is not where the notes say. */
+#define EMPTY_ROUNDS_MAX 3u
+#define CHECKS_MAX	 16u
+
+struct mend_round {
+	struct node_group *group;
+	struct fiber *fiber;
+	struct apply_mend mend;
+	bool job_out;
+	int job_err;
+	uint32_t peer_count, peers[2 * GROUP_REPLICAS_MAX]; /* 0: it is asked no more */
+	bool has_hope;					    /* a later round may do better */
+	uint32_t later; /* a peer whose value did not fit, and whose slot is higher; or 0 */
+};
+
+static struct engine_group *engine_of(const struct node_group *g)
+{
+	return kv_apply_engine(g->apply);
+}
+
+static bool may_mend(const struct node_group *g)
+{
+	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
+
+	return !g->node->stopping && !g->node->closed && g->node->groups[g->id] &&
+	       !kv__is_halted(g->node) && !g->transfer.fetch &&
+	       (damage ? damage == KV_UNREADABLE : !kv_replica_refused(g->replica, NULL));
+}
+
+/* ---- a round ---- */
+
+static void job_done(struct kv_job *job)
+{
+	struct mend_round *r = job->ctx;
+
+	r->job_out = false;
+	r->job_err = job->err;
+	fiber_wake(r->fiber);
+}
+
+static int run_job(struct mend_round *r, enum kv_job_kind kind)
+{
+	struct kv_job *job;
+
+	if (!may_mend(r->group))
+		return ERR_CANCELED;
+	job = kv_job_new(kind, r->group->apply);
+	job->owner = r->group->replica;
+	job->mend = &r->mend;
+	job->done = job_done;
+	job->ctx = r;
+	r->job_out = true;
+	kv__node_schedule(r->group->node, job);
+	while (r->job_out)
+		fiber_park();
+	return r->job_err;
+}
+
+static bool is_refusal(int err)
+{
+	return err == ERR_UNSUPPORTED || err == ERR_AMNESIA || err == ERR_NO_GROUP ||
+	       err == ERR_IDENTITY;
+}
+
+/* False: no peer is left to ask for further keys. */
+static bool mend_key(struct mend_round *r)
+{
+	struct node_group *g = r->group;
+	uint32_t later = 0;
+	bool any = false;
+
+	for (uint32_t *id = r->peers; id < r->peers + r->peer_count && may_mend(g); id++) {
+		int err = *id ? kv__mend_ask(g, *id, &r->mend) : ERR_NO_GROUP;
+
+		if (err && err != ERR_CORRUPT) {
+			r->has_hope |= !is_refusal(err);
+			*id = 0;
+		}
+		any |= *id != 0;
+		if (err)
+			continue;
+		if (!kv__space_fits(g, false, false, r->mend.value.bytes.len))
+			return false;
+		r->mend.step = APPLY_MEND_TAKE;
+		if (run_job(r, KV_JOB_MEND) == 0) {
+			g->repair.source_ns = env_mono_ns(g->node->env);
+			kv__flush_note_entry(g->node);
+			return true;
+		}
+		r->has_hope = true;
+		later = r->mend.value.to > r->mend.slot ? *id : later;
+	}
+	r->later = later ? later : r->later;
+	return any;
+}
+
+/* Damage without a name needs a whole copy in any case, unless no peer can give one. */
+static bool is_worth_a_round(const struct node_group *g)
+{
+	struct engine_damage d = engine_damage(engine_of(g));
+
+	return d.notes > 0 && (!d.unnamed || g->repair.alone);
+}
+
+static void mend_keys(struct mend_round *r)
+{
+	int err;
+
+	do {
+		r->mend.step = APPLY_MEND_FIND;
+		err = run_job(r, KV_JOB_MEND);
+	} while (is_worth_a_round(r->group) && (err == ERR_BUSY || (!err && mend_key(r))));
+}
+
+/* Also for a key that an entry has replaced: a crash would bring its bad value back. */
+static bool flush(struct node_group *g)
+{
+	struct engine_damage d = engine_damage(engine_of(g));
+	uint64_t ticket = d.open < d.notes ? kv__flush_soon(g->node) : 0;
+
+	while (may_mend(g) && g->node->flush.done < ticket)
+		(void)fiber_sleep(POLL_NS);
+	return may_mend(g);
+}
+
+static bool is_clean(const struct node_group *g)
+{
+	struct engine_damage d = engine_damage(engine_of(g));
+
+	return d.open == 0 && !d.unnamed;
+}
+
+/* An entry that fails again makes the replica stuck again. */
+static void unstick(struct mend_round *r)
+{
+	struct node_group *g = r->group;
+	int err = run_job(r, KV_JOB_REOPEN);
+
+	if (!err && may_mend(g))
+		err = kv_replica_replay(g->replica, engine_applied(engine_of(g)));
+	if (err && err != ERR_CANCELED && is_clean(g))
+		engine_damage_unnamed(engine_of(g));
+}
+
+/* ---- after a round ---- */
+
+static void send_vote(struct node_group *g, bool mended)
+{
+	struct kv_scrub_vote *v = g->repair.mend.vote;
+
+	if (v && mended)
+		v->kind = g->node->roster.level >= KV_LEVEL_5 ? KV_VOTE_MENDED : KV_VOTE_NONE;
+	if (v)
+		kv__scrub_send(g, v);
+	mem_free(v);
+	g->repair.mend.vote = NULL;
+}
+
+static void succeed(struct node_group *g, const struct kv_time *t)
+{
+	struct group_mend *x = &g->repair.mend;
+	bool was_damaged = kv_replica_damage(g->replica, NULL);
+
+	if (was_damaged && !x->mended && !x->stalled_ns && ++x->empty_rounds > EMPTY_ROUNDS_MAX) {
+		engine_damage_unnamed(engine_of(g));
+		return;
+	}
+	if (was_damaged) {
+		(void)kv_replica_resume(g->replica, t);
+		kv_replica_cleared(g->replica, t);
+	}
+	if (was_damaged || x->mended) {
+		g->node->repair.repairs++;
+		log_info("group=%u: this replica is repaired: %u damaged value%s replaced", g->id,
+			 x->mended, x->mended == 1 ? "" : "s");
+	}
+	x->checks += x->vote != NULL;
+	send_vote(g, x->mended > 0);
+	*x = (struct group_mend){.checks = x->checks,
+				 .empty_rounds = x->mended ? 0 : x->empty_rounds};
+}
+
+/* The earlier of two replicas catches up: by the log if it can, else by a patch. */
+static void catch_up(struct node_group *g, uint32_t from, const struct kv_time *t)
+{
+	struct group_mend *x = &g->repair.mend;
+
+	g->repair.source_ns = t->mono_ns;
+	if (!kv_replica_is_stuck(g->replica) && t->mono_ns < x->stalled_ns + LOG_NS) {
+		(void)kv_replica_resume(g->replica, t);
+		return;
+	}
+	x->may_copy = x->patched_from == engine_applied(engine_of(g)) + 1; /* the last try failed */
+	x->patched_from = engine_applied(engine_of(g)) + 1;
+	if (!x->may_copy)
+		kv__fetch_start(g->node, g, from);
+	if (!g->transfer.fetch) /* other fetches hold it up, or the whole copy has its turn */
+		x->patched_from = 0;
+}
+
+static void fail(const struct mend_round *r, const struct kv_time *t)
+{
+	struct node_group *g = r->group;
+	struct group_mend *x = &g->repair.mend;
+	bool hopes;
+
+	if (!x->stalled_ns || r->mend.mended)
+		x->stalled_ns = t->mono_ns;
+	hopes = (r->has_hope || r->mend.mended) && t->mono_ns < x->stalled_ns + HOPE_NS;
+	x->pause_ns = hopes ? PAUSE_NS_MIN : u64_min(2 * x->pause_ns + PAUSE_NS_MIN, PAUSE_NS_MAX);
+	x->next_ns = r->peer_count > 0 ? t->mono_ns + x->pause_ns : UINT64_MAX;
+	x->may_copy = !hopes;
+	if (r->later && kv_replica_damage(g->replica, NULL))
+		catch_up(g, r->later, t);
+	if (!hopes)
+		send_vote(g, false);
+}
+
+static void conclude(struct mend_round *r)
+{
+	struct node_group *g = r->group;
+	struct kv_time t = kv__now(g->node);
+
+	engine_damage_settle(engine_of(g));
+	if (r->mend.mended)
+		g->repair.check_ns = 0;
+	if (is_clean(g) && !kv_replica_is_stuck(g->replica))
+		succeed(g, &t);
+	else
+		fail(r, &t);
+}
+
+static void round_main(void *arg)
+{
+	struct mend_round *r = arg;
+	struct node_group *g = r->group;
+
+	r->fiber = fiber_self();
+	mend_keys(r);
+	g->repair.mend.mended += r->mend.mended;
+	if (flush(g) && is_clean(g) && kv_replica_is_stuck(g->replica))
+		unstick(r);
+	if (may_mend(g))
+		conclude(r);
+	g->repair.mend.round = NULL;
+	g->node->repair.rounds--;
+	apply_mend_release(&r->mend);
+	mem_free(r);
+	kv__touch(g);
+	kv__repair_soon(g->node);
+	kv__stop_check(g->node);
+}
+
+/* ---- from outside ---- */
+
+/* Returns a number that changes with the set of these peers. */
+static uint64_t list_peers(const struct node_group *g, struct mend_round *r)
+{
+	const struct kv_node *n = g->node;
+	uint64_t sum = 0;
+
+	for (uint32_t i = 0; i < n->peers.count && r->peer_count < 2 * GROUP_REPLICAS_MAX; i++) {
+		const struct node_peer *p = n->peers.list[i];
+
+		if (p->up && kv_roster_places(&n->roster.groups[g->id], p->id)) {
+			r->peers[r->peer_count++] = p->id;
+			sum = sum * NODES_MAX + p->id;
+		}
+	}
+	return sum;
+}
+
+static void begin_round(const struct mend_round *plan)
+{
+	struct node_group *g = plan->group;
+	struct mend_round *r = mem_must_alloc(sizeof(*r));
+
+	*r = *plan;
+	if (fiber_start(loop_fibers(g->node->loop), round_main, r) != 0) {
+		mem_free(r);
+		return;
+	}
+	g->repair.mend.round = r;
+	g->node->repair.rounds++;
+}
+
+bool kv__mend_tend(struct node_group *g)
+{
+	struct group_mend *x = &g->repair.mend;
+	struct mend_round plan = {.group = g};
+	uint64_t peers;
+
+	if (x->round)
+		return true;
+	if (!may_mend(g) || !is_worth_a_round(g)) {
+		send_vote(g, false);
+		return false;
+	}
+	peers = list_peers(g, &plan);
+	if (peers != x->peers) {
+		x->peers = peers;
+		x->next_ns = x->stalled_ns = 0;
+	} else if (x->may_copy && kv_replica_damage(g->replica, NULL)) {
+		x->may_copy = false;
+		return false;
+	}
+	x->may_copy = false;
+	if (env_mono_ns(g->node->env) >= x->next_ns && g->node->repair.rounds < ROUNDS_MAX)
+		begin_round(&plan);
+	return true;
+}
+
+void kv__mend_damaged(struct node_group *g)
+{
+	g->repair.mend.next_ns = g->repair.mend.stalled_ns = 0;
+	g->repair.mend.may_copy = false;
+	if (engine_damage(engine_of(g)).notes == 0)
+		engine_damage_unnamed(engine_of(g));
+}
+
+void kv__mend_forget(struct node_group *g)
+{
+	engine_damage_clear(engine_of(g));
+	send_vote(g, false);
+	g->repair.mend = (struct group_mend){.round = g->repair.mend.round};
+}
+
+bool kv__mend_takes_vote(struct node_group *g, const struct kv_scrub_vote *v)
+{
+	struct group_mend *x = &g->repair.mend;
+
+	if (v->kind == KV_VOTE_DIGEST)
+		x->checks = 0;
+	if (v->kind != KV_VOTE_UNREADABLE)
+		return false;
+	if (x->checks >= CHECKS_MAX)
+		engine_damage_unnamed(engine_of(g));
+	if (!may_mend(g) || !is_worth_a_round(g))
+		return false;
+	x->vote = mem_must_realloc(x->vote, sizeof(*v));
+	*x->vote = *v;
+	x->next_ns = 0;
+	kv__repair_soon(g->node);
+	return true;
+}
+
+uint64_t kv__mend_rest(const struct node_group *g)
+{
+	struct engine_damage d = engine_damage(engine_of(g));
+
+	if (d.unnamed || kv_replica_damage(g->replica, NULL) != KV_UNREADABLE)
+		return 0;
+	return u64_max(d.open, 1) * BLOCK_SIZE;
+}
+
+void kv__mend_cancel_all(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct group_mend *x = &n->list[i]->repair.mend;
+
+		mem_free(x->vote);
+		x->vote = NULL;
+		if (x->round && x->round->fiber)
+			fiber_interrupt(x->round->fiber);
+	}
+}

@@ -1,0 +1,28 @@
+#include "kv/replica/apply_mend.h"
+
+#include "base/err.h"
+#include "kv/engine/engine_patch.h"
+
+int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_mend *m)
+{
+	int err;
+
+	if (engine_patch_stage(g) != ENGINE_WHOLE)
+		return ERR_NOT_READY;
+	if (m->step == APPLY_MEND_GIVE) {
+		m->value.epoch = epoch;
+		return engine_mend_give(g, &m->key, m->slot, &m->value);
+	}
+	m->slot = engine_applied(g);
+	if (m->step == APPLY_MEND_FIND)
+		return engine_mend_find(g, &m->key, &m->mended);
+	err = engine_mend_take(g, &m->key, epoch, &m->value);
+	m->mended += !err;
+	return err;
+}
+
+void apply_mend_release(struct apply_mend *m)
+{
+	buf_release(&m->key.bytes);
+	buf_release(&m->value.bytes);
+}

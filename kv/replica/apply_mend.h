@@ -1,0 +1,25 @@
+/* KV_JOB_MEND: one step of a mend. It also runs on a state that an entry has failed on. */
+#ifndef PAXFS_KV_APPLY_MEND_H
+#define PAXFS_KV_APPLY_MEND_H
+
+#include "kv/engine/engine_mend.h"
+
+enum apply_mend_step {
+	APPLY_MEND_FIND, /* key -> key, slot, mended */
+	APPLY_MEND_GIVE, /* key, slot -> value */
+	APPLY_MEND_TAKE, /* key, value -> mended */
+};
+
+struct apply_mend {
+	enum apply_mend_step step;
+	struct engine_key key;
+	struct engine_value value;
+	uint64_t slot;	 /* of the damaged state */
+	uint32_t mended; /* values written so far */
+};
+
+/* Returns as the step's function in engine_mend.h; ERR_NOT_READY while a patch is decided. */
+int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_mend *m);
+void apply_mend_release(struct apply_mend *m);
+
+#endif

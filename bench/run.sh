@@ -1,13 +1,13 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared claims far large day backup failover snapshots moves shard idle (default: all, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access fs shared claims far large day backup failover snapshots moves shard idle size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
 
 usage() {
 	cat <<-E
-		usage: bench/run.sh [SECTION...]        (default: all)
+		usage: bench/run.sh [SECTION...]        (default: all but size)
 
 		kv        durable puts and linearizable gets, 1, 32 and 256 clients
 		txn       transactions over 1 and 2 groups
@@ -26,6 +26,7 @@ usage() {
 		moves     what writers see while a shard moves back and forth
 		shard     time, memory and disk space that the move of a large shard takes
 		idle      CPU time, memory and file descriptors of nodes that nobody calls
+		size      restarts, repairs, scrub, fsck and backup of a large store, beside a writer
 
 		SECTIONS     sections, when none are named
 		BUILD        build directory (build); PAXFS: the binary (BUILD/paxfs)
@@ -50,6 +51,9 @@ usage() {
 		SNAPSHOTS    how many the store keeps while writes are measured (100)
 		MOVES        how often the shard moves (100); SHARD_MIB: size of the large one (2048)
 		IDLE_GROUPS  data groups of the stores that idle measures ("16 256"); IDLE_SECONDS: for how long (20)
+		SIZE         percent of 10 GiB a node, 2 million files and 200 mounts (10)
+		SIZE_DIR     keeps the store of size, and uses it again; more settings in bench/README.md
+		SIZE_STEPS   "$SIZE_ALL_STEPS"
 	E
 }
 
@@ -94,6 +98,7 @@ cleanup() {
 	shards_down
 	shared_down
 	failover_down
+	size_down
 	[ -z "$running_peer" ] || "$running_peer" down # interrupted
 	if grep -q " $T/" /proc/mounts; then
 		problem "something is still mounted below $T: left as it is"
@@ -315,6 +320,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/shards.sh"
 # shellcheck source=bench/idle.sh
 . "$here/idle.sh"
+# shellcheck source=bench/size.sh
+. "$here/size.sh"
 
 sections=("$@")
 if [ ${#sections[@]} -eq 0 ] && [ -n "${SECTIONS:-}" ]; then
@@ -327,7 +334,7 @@ else
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle) ;;
+	kv | txn | paxos | cost | access | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -366,6 +373,7 @@ for s in "${sections[@]}"; do
 	moves) section_moves ;;
 	shard) section_shard ;;
 	idle) section_idle ;;
+	size) section_size ;;
 	esac
 done
 exit $failed

@@ -36,6 +36,20 @@ test_claims_and_far_have_their_figures() {
 	awk '$1 == "strict_tar_x" && $2 >= 0.3' "$T/out/far.txt" | grep .
 	left_nothing
 }
+test_size_runs_each_step_and_finds_a_wrong_byte() {
+	SIZE=0.05 SIZE_DIR=$T/size SIZE_MISSED=1 SIZE_IDLE=1 SIZE_STEPS=fill bench size
+	SIZE=0.2 SIZE_DIR=$T/size SIZE_MISSED=1 SIZE_IDLE=1 SIZE_NAMES=100 bench size
+	for step in fill_4k return_3 damage scrub fsck compare history_rm_9 names_remove; do
+		grep "^${step}_stall " "$T/out/size.txt"
+	done
+	awk '$1 == "replace_fetched" && $2 >= 20' "$T/out/size.txt" | grep .
+	left_nothing
+	mkdir "$T/d0000000"
+	head -c 5M /dev/zero >"$T/d0000000/f000"
+	if "$PROG/../../../bench/sizetree" read "$T" 0 1 2>"$T/err"; then false; fi
+	grep 'f000 has wrong bytes' "$T/err"
+	if "$PROG/../../../bench/sizetree" check 1 </dev/null; then false; fi
+}
 test_a_failed_round_fails_the_run() {
 	if PEERS=ext4 PARTS=io FILEMB=many bench fs 2>"$T/err"; then false; fi
 	grep 'ext4, round 1: .*' "$T/err"

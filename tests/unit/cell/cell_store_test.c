@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/vfs.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -371,6 +372,97 @@ static void the_audit_finds_broken_invariants(void)
 	cell_set_unref(set);
 }
 
+/* ---- a large store ---- */
+
+#define MANY_FILES 2000u
+
+static uint8_t full[CELL_BITMAP_BYTES];
+
+static int list_many(struct cell_device *d, cell_device_each *each, void *ctx, struct msg *m)
+{
+	(void)d;
+	(void)m;
+	for (uint32_t file = 0; file < MANY_FILES; file++)
+		each(ctx, file, full);
+	return 0;
+}
+
+static int change_nothing(struct cell_device *d, uint32_t cell, uint32_t count, struct msg *m)
+{
+	(void)d;
+	(void)cell;
+	(void)count;
+	(void)m;
+	return 0;
+}
+
+static void open_many(void)
+{
+	static const struct cell_device_ops ops = {
+		.list = list_many, .back = change_nothing, .punch = change_nothing};
+	static struct cell_device device = {&ops, true};
+
+	memset(full, 0xff, sizeof(full));
+	reopen(&device);
+	for (unsigned engines = 0; engines < 2; engines++) {
+		cell_disown_all(store);
+		for (uint32_t file = 0; file < MANY_FILES; file++)
+			CHECK_INT_EQ(cell_adopt(store, file, full), 0);
+	}
+}
+
+/* Its four passes take less CPU time than half a pass over single cells. */
+static void a_start_marks_cells_by_words(void)
+{
+	clock_t began = clock(), opened;
+
+	open_many();
+	opened = clock();
+	for (uint32_t cell = 0; cell < MANY_FILES * CELLS_PER_FILE / 2; cell++)
+		cell__mark(store, cell, CELL_LOGGED, true);
+	CHECK_TRUE(opened - began < clock() - opened);
+	CHECK_U64_EQ(figures().owned, MANY_FILES * CELLS_PER_FILE);
+	CHECK_INT_EQ(cell_adopt(store, 1, (uint8_t[CELL_BITMAP_BYTES]){[9] = 7}), 3);
+}
+
+/* A look at the state of any file but the first two crashes. File 2 has short runs. */
+static void searches_pass_over_files_that_have_nothing_to_give(void)
+{
+	static struct cell_file *hidden[MANY_FILES - 2];
+	struct cell_set *set;
+
+	open_many();
+	start();
+	for (uint32_t i = 0; i < 4 * STEP; i += 2)
+		drop_and_flush(1, (struct cell_ref){.cell = 2 * CELLS_PER_FILE + i});
+	cell_store_tend(store, UINT64_MAX, CELL_TRIM_IDLE);
+	memcpy(hidden, store->files + 2, sizeof(hidden));
+	memset(store->files + 2, 0x80, sizeof(hidden));
+	set = take();
+	for (uint32_t i = 0; i < 2 * STEP; i++)
+		drop_and_flush(1, (struct cell_ref){.cell = CELLS_PER_FILE + i});
+	cell_store_tend(store, UINT64_MAX, CELL_TRIM_IDLE);
+	memcpy(store->files + 2, hidden, sizeof(hidden));
+	CHECK_U64_EQ(figures().punched, 2 * STEP);
+	CHECK_INT_EQ(cell_set_items(set)->ref.cell, MANY_FILES * CELLS_PER_FILE);
+	cell_set_unref(set);
+}
+
+static void a_transfer_waits_for_the_cells_that_fit(void)
+{
+	struct cell_source from = {(void *)bytes, (uint32_t[]){0, CELL_SIZE}, 2, NULL, NULL};
+	struct cell_set *set;
+
+	cell_store_close(store);
+	CHECK_OK(cell_store_open(&(struct cell_config){&disk->device, STEP, false}, &store, NULL));
+	start();
+	cell_store_tend(store, CELL_SIZE, CELL_TRIM_NONE);
+	set = cell_set_await(store, &from);
+	CHECK_TRUE(set != NULL && cell_set_count(set) == 1);
+	CHECK_TRUE(cell_set_await(store, &from) == NULL);
+	cell_set_unref(set);
+}
+
 #define TEST(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	TEST(a_cell_is_given_once_and_only_when_synced),
@@ -384,6 +476,9 @@ static const struct check_test tests[] = {
 	TEST(ten_overwrites_need_less_than_a_fifth_more),
 	TEST(only_ext4_and_xfs_get_cells),
 	TEST(the_audit_finds_broken_invariants),
+	TEST(a_start_marks_cells_by_words),
+	TEST(searches_pass_over_files_that_have_nothing_to_give),
+	TEST(a_transfer_waits_for_the_cells_that_fit),
 };
 
 CHECK_MAIN(tests)

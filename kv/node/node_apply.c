@@ -30,7 +30,10 @@ static void run_job(struct kv_work *w)
 	struct node_group *g = kv_replica_user(job->owner);
 	uint64_t start = env_mono_ns(g->node->env); /* a clock, safe from any thread */
 
-	kv_apply_run(job, start);
+	if (job->kind == KV_JOB_READ)
+		kv__readers_try(g->node, job, start);
+	else
+		kv_apply_run(job, start);
 	if (job->kind == KV_JOB_ENTRY)
 		job->apply_ns = env_mono_ns(g->node->env) - start;
 }
@@ -50,6 +53,10 @@ static void job_done(struct kv_work *w)
 	struct node_group *g = kv_replica_user(r);
 	struct kv_time t = kv__now(g->node);
 
+	if (job->warmer.missed) {
+		kv__readers_warm(g->node, job);
+		return;
+	}
 	if (job->kind == KV_JOB_ENTRY)
 		kv__flush_note_entry(g->node);
 	if (job->roster.len > 0)

@@ -2,10 +2,12 @@
 #ifndef PAXFS_KV_NODE_APPLY_H
 #define PAXFS_KV_NODE_APPLY_H
 
+#include <stdatomic.h>
+
 #include "base/env.h"
 #include "kv/node/node_worker.h"
 
-#define KV_READERS 4u
+#define KV_READERS 16u
 
 struct kv_job;
 struct kv_node;
@@ -22,6 +24,7 @@ struct node_apply {
 	size_t open_bytes;	      /* of the entries in the engine's open batches */
 	struct env_timer timer;
 	struct kv_worker *readers[KV_READERS]; /* NULL: not started */
+	_Atomic uint64_t probes;	       /* so many further reads get a probe */
 };
 
 void kv__apply_init(struct kv_node *n);
@@ -32,6 +35,10 @@ void kv__apply_commit(struct kv_node *n); /* the engine gets all that the loop h
 void kv__apply_stop(struct kv_node *n);	  /* the thread gets all that waits */
 
 /* node_readers.c */
+/* As kv_apply_run, for a read. If it sets job->warmer.missed, the job has not run, and the loop
+ * gives it to kv__readers_warm. */
+void kv__readers_try(struct kv_node *n, struct kv_job *job, uint64_t now_ns);
+void kv__readers_warm(struct kv_node *n, struct kv_job *job);
 void kv__readers_take(struct kv_node *n, struct kv_job *job);	   /* the replies with gaps */
 uint64_t kv__readers_stall_ns(struct kv_node *n, uint64_t now_ns); /* as kv_worker_stall_ns */
 void kv__readers_stop(struct kv_node *n);

@@ -1,8 +1,16 @@
-/* The threads that read cells into replies, so that a cold read holds up no entry. They start when
- * they are first needed. */
+/* The threads that wait for the disk, so that a cold read holds up no entry. They read cells into
+ * replies, and warm the caches for reads whose probe has missed. They start when first needed. */
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_gaps.h"
+#include "kv/replica/apply_warm.h"
+
+#define CELL_READERS 4u /* while the disk is fast, more would only compete for processors */
+
+/* A probe repeats the lookups of its read. So probes are earned by waiting for the disk, and a node
+ * with warm caches makes none. */
+#define WAIT_PER_PROBE_NS (20 * NS_PER_US)
+#define PROBES_MAX	  4096u
 
 static void fill(struct kv_work *w)
 {
@@ -23,11 +31,11 @@ static void filled(struct kv_work *w)
 }
 
 /* The first idle one, or the least busy. */
-static struct kv_worker *choose(struct kv_node *n)
+static struct kv_worker *choose(struct kv_node *n, size_t count)
 {
 	struct kv_worker *best = NULL;
 
-	for (size_t i = 0; i < KV_READERS && (!best || kv_worker_pending(best) > 0); i++) {
+	for (size_t i = 0; i < count && (!best || kv_worker_pending(best) > 0); i++) {
 		struct kv_worker **w = &n->apply.readers[i];
 
 		if (!*w && kv_worker_new(n->loop, "reader", w) != 0)
@@ -40,14 +48,63 @@ static struct kv_worker *choose(struct kv_node *n)
 
 void kv__readers_take(struct kv_node *n, struct kv_job *job)
 {
+	size_t count = atomic_load(&n->apply.probes) > 0 ? KV_READERS : CELL_READERS;
 	struct kv_gaps *x;
 
 	while (!n->closed && (x = kv_gaps_take(&job->gaps)) != NULL) {
 		x->owner = job->owner;
 		x->work.run = fill;
 		x->work.done = filled;
-		kv_worker_push(choose(n), &x->work);
+		kv_worker_push(choose(n, count), &x->work);
 	}
+}
+
+/* Any thread. */
+static void earn_probes(struct kv_node *n)
+{
+	uint64_t earned = engine_waited_ns(n->engine) / WAIT_PER_PROBE_NS;
+
+	if (earned > 0 && atomic_load(&n->apply.probes) < PROBES_MAX)
+		atomic_fetch_add(&n->apply.probes, u64_min(earned, PROBES_MAX));
+}
+
+/* Only one thread at a time runs jobs, so the count cannot fall below 0. */
+void kv__readers_try(struct kv_node *n, struct kv_job *job, uint64_t now_ns)
+{
+	earn_probes(n);
+	if (!job->warmer.waits && atomic_load(&n->apply.probes) > 0) {
+		atomic_fetch_sub(&n->apply.probes, 1);
+		kv_apply_probe(job);
+	}
+	if (!job->warmer.missed)
+		kv_apply_run(job, now_ns);
+	earn_probes(n);
+}
+
+static void warm(struct kv_work *w)
+{
+	struct kv_job *job = container_of(w, struct kv_job, work);
+	const struct node_group *g = kv_replica_user(job->owner);
+
+	kv_apply_warm(job);
+	earn_probes(g->node);
+}
+
+static void warmed(struct kv_work *w)
+{
+	struct kv_job *job = container_of(w, struct kv_job, work);
+
+	kv_replica_warmed(job->owner, job);
+}
+
+void kv__readers_warm(struct kv_node *n, struct kv_job *job)
+{
+	job->work.run = warm;
+	job->work.done = warmed;
+	if (n->closed)
+		kv_job_free(job);
+	else
+		kv_worker_push(choose(n, KV_READERS), &job->work);
 }
 
 uint64_t kv__readers_stall_ns(struct kv_node *n, uint64_t now_ns)

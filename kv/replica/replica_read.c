@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/replica/apply_gaps.h"
+#include "kv/replica/apply_warm.h"
 #include "kv/replica/replica_internal.h"
 #include "kv/wire.h"
 
@@ -232,6 +233,17 @@ void kv_replica_filled(struct kv_replica *r, struct kv_gaps *x, const struct kv_
 		kv__read_fail_one(r, x->token, x->err);
 	else
 		kv__read_done(r, x->token, buf_slice(&x->reply), t);
+}
+
+/* A stale read outlives a leadership, and even the state that it was admitted to. */
+void kv_replica_warmed(struct kv_replica *r, struct kv_job *job)
+{
+	if (r->dormant)
+		kv__read_fail_one(r, job->token, ERR_NOT_LEADER);
+	if (read_find(r, job->token))
+		kv__schedule(r, job);
+	else
+		kv_job_free(job);
 }
 
 void kv__read_fail_one(struct kv_replica *r, uint64_t token, int err)

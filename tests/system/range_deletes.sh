@@ -13,7 +13,7 @@ stop() {
 	: >"$T/data/n4.log"
 }
 # shellcheck disable=SC2317 # called by until_true
-has_staged() { find "$T/data/n4/engine" -name '*.blob' -newer "$T/value" -size +1M | grep .; }
+has_staged() { data_files 4 "$T/value" 2000000 | grep .; }
 transfer_twice() { # transfer_twice WRAPPER: node 4 runs the program that it chooses
 	px groups members 1 1,2,3
 	stop TERM

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
+#include "kv/node/transfer/snapshot_cells.h"
 #include "kv/node/transfer/snapshot_wire.h"
 
 #define CALL_NS	       (5 * NS_PER_S)
@@ -96,7 +97,7 @@ static int push_job(struct snapshot_fetch *f, enum kv_job_kind kind, struct slic
 	}
 	f->job_out = true;
 	f->pushed = f->bytes;
-	kv__node_schedule(f->group->node, job);
+	kv__cells_stage(f->group->node, job);
 	return 0;
 }
 

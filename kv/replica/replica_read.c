@@ -138,6 +138,7 @@ static void schedule(struct kv_replica *r, struct read *q)
 
 	q->scheduled = true;
 	job->token = q->token;
+	job->flag = q->without_gaps;
 	job->conn = q->caller.conn;
 	job->wished = q->wished;
 	buf_move(&job->wishes, &q->wishes);
@@ -218,16 +219,19 @@ void kv__read_done(struct kv_replica *r, uint64_t token, struct slice body,
 	read_begin(r, q, t);
 }
 
-/* Without its read, the damage may be that of a state that is replaced by now. */
+/* A gap knows its cell, but not its key. The job runs again without gaps, and so names the bad key. */
 void kv_replica_filled(struct kv_replica *r, struct kv_gaps *x, const struct kv_time *t)
 {
 	struct read *q = read_find(r, x->token);
 
+	if (q && x->err == ERR_CORRUPT && r->dormant) {
+		read_fail(r, q, ERR_NOT_LEADER);
+		return;
+	}
 	if (q && x->err == ERR_CORRUPT) {
-		struct kv_job job = {.kind = KV_JOB_READ, .token = x->token, .err = x->err};
-
-		job.bytes = (struct buf){.data = q->part, .len = q->len};
-		kv__damage_met(r, &job, t);
+		q->without_gaps = true;
+		schedule(r, q);
+		return;
 	}
 	if (x->err)
 		kv__read_fail_one(r, x->token, x->err);

@@ -454,7 +454,9 @@ static const struct cli_option options[] = {
 	 "bytes a second that this node reads for scrubs\n"
 	 "(default 32M; 0: no limit)",
 	 .u64 = &parsed.cfg.scrub_rate, .rule = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true}},
-	{"-m, --memory SIZE", "memory for caches and write buffers (default 96M)",
+	{"-m, --memory SIZE",
+	 "memory for caches and write buffers (default 96M,\n"
+	 "growing with the store up to an eighth of the RAM)",
 	 .u64 = &parsed.cfg.memory_bytes, .rule = {PARSE_SIZE, 16 << 20, .example = "1G"}},
 	{"-L, --log FILE",
 	 "append log lines to FILE instead of standard error;\n"

@@ -46,6 +46,7 @@ void engine__group_release(struct engine_group *g)
 {
 	engine__install_free(g->install);
 	engine__tally_release(&g->tally);
+	engine__patch_forget(g);
 	engine__changes_release(&g->changes);
 	engine_layer_unref(g->notes.keys);
 	engine_layer_unref(g->batch);
@@ -120,11 +121,6 @@ uint64_t engine_durable(struct engine_group *g)
 	return atomic_load_explicit(&g->durable, memory_order_acquire);
 }
 
-enum engine_patch_stage engine_patch_stage(struct engine_group *g)
-{
-	return atomic_load(&g->patch_stage);
-}
-
 void engine__durable_raise(struct engine_group *g, uint64_t slot)
 {
 	uint64_t now = atomic_load(&g->durable);
@@ -138,6 +134,7 @@ void engine__durable_raise(struct engine_group *g, uint64_t slot)
 void engine_begin(struct engine_group *g)
 {
 	CHECK(g->opened && !g->in_batch);
+	CHECK(engine_patch_stage(g) != ENGINE_MOVING);
 	g->in_batch = true;
 }
 
@@ -204,6 +201,9 @@ int engine__get(struct engine_group *g, struct engine_pos pos, bool sizes, struc
 	int err;
 
 	CHECK(g->opened && pos.table < TABLE_COUNT);
+	err = engine__patch_refusal(g);
+	if (err && !(err == ERR_BUSY && g->in_batch)) /* only the move has a batch then */
+		return err;
 	n = g->batch->count ? engine_layer_find(g->batch, pos) : NULL;
 	if (n)
 		return n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
@@ -219,6 +219,25 @@ int engine_get(struct engine_group *g, enum engine_table t, struct slice key, st
 	if (t == TABLE_BLOCK)
 		return engine_get_block(g, key, ENGINE_ALL, out, &ticket);
 	return engine__get(g, (struct engine_pos){.table = t, .key = key}, false, out);
+}
+
+int engine__view_new(struct engine_group *g, bool brief, struct engine_view **out)
+{
+	const struct engine_ops *ops = g->engine->ops;
+	uint64_t decisions = atomic_load(&g->patch.decisions);
+	struct engine_view *v;
+	int err = engine__patch_refusal(g);
+
+	if (!err)
+		err = (brief && ops->brief_view_new ? ops->brief_view_new : ops->view_new)(g, &v);
+	if (err)
+		return err;
+	if (atomic_load(&g->patch.decisions) != decisions) {
+		ops->view_free(v);
+		return ERR_BUSY;
+	}
+	*out = v;
+	return 0;
 }
 
 /* ---- flushing, figures ---- */

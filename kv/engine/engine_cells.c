@@ -474,7 +474,8 @@ static void load_group(struct engine_group *g)
 {
 	struct engine_layer *stored = engine_layer_new();
 	bool loaded = load_bitmaps(g, stored);
-	bool sound = loaded || rebuild_bitmaps(g, stored);
+	/* The live references lack those that a patch has yet to move. */
+	bool sound = loaded || (engine_patch_stage(g) == ENGINE_WHOLE && rebuild_bitmaps(g, stored));
 
 	sound &= adopt(g, loaded ? stored : g->batch);
 	look_for_files(g, loaded ? stored : g->batch);

@@ -17,6 +17,8 @@ bool engine__ref_decode(struct engine_pos pos, struct slice value, struct cell_r
 /* Would the engine take this record for one of its own? */
 bool engine__is_reserved(struct engine_pos pos, struct slice value);
 
+/* If @stored is a reference, replaces it by its value. */
+int engine__resolve(struct engine *e, struct engine_pos pos, struct buf *stored);
 /* Shows the records of @inner, which it takes over, without references and bitmaps. */
 struct engine_source *engine__resolved(struct engine_group *g, struct engine_source *inner,
 				       enum engine_need need);

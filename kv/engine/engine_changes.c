@@ -1,5 +1,5 @@
-/* Change lists: the keys of each group's latest batches, in memory. A listed batch never changes, so a
- * reader pins the chain and walks it without the lock. */
+/* Change lists: the keys of each group's latest batches, in memory. A listed batch never changes,
+ * so a reader pins the chain and walks it without the lock. */
 #include <stdlib.h>
 
 #include "base/bytes.h"
@@ -88,8 +88,8 @@ static struct engine_group *longest_beside(struct engine_group *g)
 	struct engine_group *other;
 
 	SLIST_FOREACH(other, &g->engine->groups, link)
-		if (other->changes.bytes > g->changes.bytes)
-			g = other;
+	if (other->changes.bytes > g->changes.bytes)
+		g = other;
 	return g;
 }
 
@@ -235,7 +235,8 @@ static uint64_t bytes_assured(struct engine_group *g)
 	uint64_t shared = g->engine->changes_limit, sharers = 1;
 	struct engine_group *other;
 
-	SLIST_FOREACH(other, &g->engine->groups, link) {
+	SLIST_FOREACH(other, &g->engine->groups, link)
+	{
 		if (other->changes.bytes > g->changes.bytes)
 			sharers++;
 		else if (other != g)

@@ -28,8 +28,8 @@ struct engine_changes {
 void engine__changes_add(struct engine_group *g, uint64_t slot);
 void engine__changes_release(struct engine_changes *list);
 
-/* Packs the keys of the slots (@from, @to] into @keys, in order and each once. Adds the size of their
- * records in a stream to *@bytes. ERR_NOT_FOUND: @from is below the floor. ERR_NOMEM. */
+/* Packs the keys of the slots (@from, @to] into @keys, in order and each once. Adds the size of
+ * their records in a stream to *@bytes. ERR_NOT_FOUND: @from is below the floor. ERR_NOMEM. */
 int engine__changes_collect(struct engine_group *g, uint64_t from, uint64_t to, struct buf *keys,
 			    uint64_t *bytes);
 

@@ -52,7 +52,7 @@ static int copy_view(struct engine_group *from, struct engine_view *v, struct en
 int engine_copy(struct engine_group *from, struct engine_group *to, bool *unreadable)
 {
 	struct engine_view *v;
-	int err = 0, read_err = from->engine->ops->view_new(from, &v);
+	int err = 0, read_err = engine__view_new(from, false, &v);
 
 	if (!read_err) {
 		err = copy_view(from, v, to, &read_err);

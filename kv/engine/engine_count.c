@@ -18,7 +18,7 @@ int engine_count_new(struct engine_group *g, struct engine_count **out)
 	const struct engine_ops *ops = g->engine->ops;
 	struct engine_view *view;
 	struct engine_count *c;
-	int err = ops->view_new(g, &view);
+	int err = engine__view_new(g, false, &view);
 
 	CHECK(g->opened && !g->in_batch);
 	if (err)

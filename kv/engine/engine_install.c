@@ -17,11 +17,15 @@ struct engine_install {
 	unsigned last_table; /* of the last record taken; positions ascend */
 	uint16_t last_len;
 	uint8_t last_key[ENGINE_KEY_SIZE_MAX];
+	bool is_patch; /* then `tally` is the source's */
+	struct engine_staging patch;
 	struct msg why;
 };
 
 void engine__install_free(struct engine_install *in)
 {
+	if (in)
+		buf_release(&in->patch.deletes);
 	mem_free(in);
 }
 
@@ -35,6 +39,9 @@ int engine_install_begin(struct engine_group *g)
 	int err;
 
 	CHECK(g->opened && !g->in_batch);
+	if (engine_patch_stage(g) == ENGINE_MOVING)
+		return ERR_BUSY;
+	atomic_store(&g->patch.unmoved, 0);
 	engine__install_free(g->install);
 	g->install = NULL;
 	err = g->engine->ops->install_begin(g);
@@ -50,6 +57,11 @@ int engine_install_begin(struct engine_group *g)
 static int bad(struct engine_install *in, size_t byte, const char *what)
 {
 	return msg_set(&in->why, ERR_CORRUPT, "chunk %u, byte %zu: %s", in->index, byte, what);
+}
+
+static bool is_last(const struct engine_install *in, struct slice c)
+{
+	return le32_get(c.p + 12) == (in->is_patch ? CHUNK_PATCH_END : CHUNK_END);
 }
 
 static int check_header(struct engine_install *in, struct slice c)
@@ -68,7 +80,8 @@ static int check_header(struct engine_install *in, struct slice c)
 	}
 	if (le32_get(c.p + 8) != in->index)
 		return bad(in, 8, "another chunk of the snapshot is due");
-	if (le32_get(c.p + 12) != CHUNK_RECORDS && le32_get(c.p + 12) != CHUNK_END)
+	if (le32_get(c.p + 12) != (in->is_patch ? CHUNK_PATCH_RECORDS : CHUNK_RECORDS) &&
+	    !is_last(in, c))
 		return bad(in, 12, "a kind of chunk that is not known");
 	if (in->index > 0 && le64_get(c.p + 16) != in->applied)
 		return bad(in, 16, "a chunk of a snapshot of another slot");
@@ -109,7 +122,7 @@ static int check_records(struct engine_install *in, struct slice c)
 	for (size_t at = CHUNK_HEADER_SIZE; at < c.len; at += r.size) {
 		if (!read_record(c, at, &r))
 			return bad(in, at, "a record goes beyond the end of the chunk");
-		if (r.pos.table >= TABLE_COUNT || c.p[at + 1] != 0)
+		if (r.pos.table >= TABLE_COUNT || c.p[at + CHUNK_ABSENT_AT] > in->is_patch)
 			return bad(in, at, "a record of a table that is not known");
 		if (r.pos.key.len > ENGINE_KEY_SIZE_MAX)
 			return bad(in, at, "a key is too long");
@@ -128,13 +141,13 @@ static int check_tally(struct engine_install *in, struct slice c, size_t at)
 {
 	struct engine_tally sent;
 
-	if (c.len == at)
+	if (c.len == at && !in->is_patch)
 		return 0;
 	if (engine__tally_decode(slice_of(c.p + at, c.len - at), &sent) != 0)
 		return bad(in, CHUNK_HEADER_SIZE, "the totals have another size");
-	if (!engine_tally_equal(&sent, &in->tally))
+	if (!in->is_patch && !engine_tally_equal(&sent, &in->tally))
 		return bad(in, at, "the records differ from the source's tally");
-	in->tally.state = sent.state;
+	in->tally = sent;
 	return 0;
 }
 
@@ -172,6 +185,10 @@ static void take_records(struct engine_group *g, struct engine_install *in, stru
 	for (size_t at = CHUNK_HEADER_SIZE; at < c.len; at += r.size) {
 		CHECK(read_record(c, at, &r));
 		engine__digest_add(&in->digest, r.pos, r.value);
+		if (in->is_patch) {
+			engine__staging_add(g, &in->patch, r.pos, r.value, c.p[at + CHUNK_ABSENT_AT]);
+			continue;
+		}
 		engine__tally_add(&in->tally, r.pos, r.value);
 		engine__staged_put(g, r.pos, r.value);
 	}
@@ -194,9 +211,11 @@ int engine_install_chunk(struct engine_group *g, struct slice chunk)
 	if (!in)
 		return ERR_INVAL;
 	err = check_header(in, chunk);
+	if (!err && in->is_patch)
+		err = engine__staging_check(g, &in->patch, &in->why);
 	if (err)
 		return err;
-	kind = le32_get(chunk.p + 12);
+	kind = is_last(in, chunk) ? CHUNK_END : CHUNK_RECORDS;
 	err = kind == CHUNK_END ? check_totals(in, chunk) : check_records(in, chunk);
 	if (err)
 		return err;
@@ -208,6 +227,8 @@ int engine_install_chunk(struct engine_group *g, struct slice chunk)
 		in->ended = true;
 	else
 		take_records(g, in, chunk);
+	if (in->ended && in->is_patch)
+		engine__staging_end(g, &in->patch);
 	in->index++;
 	return 0;
 }
@@ -221,6 +242,8 @@ static int swap(struct engine_group *g, uint64_t applied, const struct engine_ta
 	engine_changes_reset(g, UINT64_MAX);
 	err = engine__swap(g, applied);
 	engine_changes_reset(g, engine_applied(g));
+	if (!err || err == ERR_CANCELED)
+		engine__patch_forget(g);
 	return err;
 }
 
@@ -230,7 +253,7 @@ int engine_install_finish(struct engine_group *g, uint64_t applied_slot)
 	int err;
 
 	CHECK(g->opened && !g->in_batch);
-	if (!in)
+	if (!in || in->is_patch)
 		return ERR_INVAL;
 	if (!in->ended)
 		return bad(in, 0, "the snapshot ends before its last chunk");
@@ -263,4 +286,47 @@ int engine_replace(struct engine_group *g, enum engine_table t, struct slice key
 	ops->install_write(g);
 	engine__tally_add(&tally, (struct engine_pos){.table = t, .key = key}, value);
 	return swap(g, engine_applied(g), &tally);
+}
+
+/* ---- patches ---- */
+
+int engine_patch_begin(struct engine_group *g, uint64_t from)
+{
+	struct engine_install *in;
+	int err = engine_install_begin(g);
+
+	if (err)
+		return err;
+	in = g->install;
+	in->is_patch = true;
+	in->digest.crc = engine__patch_seed(from);
+	in->patch.from = from;
+	engine__staging_begin(g, &in->patch);
+	return engine__staging_check(g, &in->patch, &in->why);
+}
+
+int engine_patch_decide(struct engine_group *g, uint64_t slot)
+{
+	struct engine_install *in = g->install;
+	int err;
+
+	CHECK(g->opened && !g->in_batch);
+	if (!in || !in->is_patch)
+		return ERR_INVAL;
+	err = engine__staging_check(g, &in->patch, &in->why);
+	if (err)
+		return err;
+	if (!in->ended)
+		return bad(in, 0, "the patch ends before its last chunk");
+	if (slot != in->applied || slot <= in->patch.from)
+		return msg_set(&in->why, ERR_INVAL, "the patch leads to another slot");
+	if (!engine_tally_equal(&in->patch.tally, &in->tally))
+		return msg_set(&in->why, ERR_CORRUPT, "the patch does not lead to the source's tally");
+	in->patch.tally.state = in->tally.state;
+	err = engine__patch_decide(g, &in->patch, slot);
+	if (err)
+		return msg_set(&in->why, err, "cannot write the patch: %s", err_text(err));
+	engine__install_free(in);
+	g->install = NULL;
+	return 0;
 }

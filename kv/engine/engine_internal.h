@@ -24,7 +24,7 @@
 #include "kv/engine/engine_damage.h"
 #include "kv/engine/engine_layer.h"
 #include "kv/engine/engine_warm.h"
-#include "kv/engine/engine_patch.h"
+#include "kv/engine/engine_patch_internal.h"
 #include "kv/engine/engine_tally_internal.h"
 
 #define ENGINE_KEY_SIZE_MAX 1024u /* bytes, without the group's prefix */
@@ -93,7 +93,7 @@ struct engine_group {
 	struct engine_layer *batch;
 	struct engine_install *install; /* NULL: none is going on */
 	struct engine_changes changes;
-	_Atomic enum engine_patch_stage patch_stage;
+	struct engine_patching patch;
 };
 
 struct engine {
@@ -137,7 +137,8 @@ struct engine_ops {
 	void (*warm)(struct engine_warmer *w, const struct engine_lookup *l);
 	uint64_t (*waited_ns)(void);
 	/* Takes all nodes of g->batch and sets g->applied. If it sets g->holds_batch, it counts
-	 * these bytes itself. */
+	 * these bytes itself. If g->patch.decision is new, the same write stores it, and the second
+	 * state becomes the decided patch. If it is gone, that write removes both. */
 	void (*commit)(struct engine_group *g, uint64_t applied);
 	int (*flush)(struct engine *e);
 	int (*view_new)(struct engine_group *g, struct engine_view **out);
@@ -146,6 +147,7 @@ struct engine_ops {
 	int (*brief_view_new)(struct engine_group *g, struct engine_view **out);
 	/* Before the first seek in a view of view_new: it reads no large value. May be NULL. */
 	void (*view_sizes)(struct engine_view *v);
+	int (*view_get)(struct engine_view *v, struct engine_pos pos, struct buf *out);
 	void (*view_free)(struct engine_view *v);
 	/* The flushed state from @from on, read from the disk past all caches; any thread. NULL: views
 	 * have no cache. ERR_CORRUPT, also as the source's error, is the only word for damage. */
@@ -159,6 +161,9 @@ struct engine_ops {
 	int (*install_finish)(struct engine_group *g, uint64_t applied);
 	/* ERR_NOSPACE: the disk cannot take @bytes more of the second state. NULL: it always can. */
 	int (*install_room)(struct engine_group *g, uint64_t bytes);
+	/* The decided patch from @from on. It survives an open and install_begin, not install_finish. */
+	struct engine_source *(*patch_source)(struct engine_group *g, struct engine_pos from);
+	void (*patch_ended)(struct engine_group *g); /* after its last batch and flush; may be NULL */
 	/* Stored bytes of [from, to), for extrapolation; 0 when unknown. */
 	uint64_t (*stored_bytes)(struct engine_group *g, struct engine_pos from,
 				 struct engine_pos to);
@@ -177,6 +182,9 @@ void engine__group_add(struct engine *e, struct engine_group *g);
 struct engine_group *engine__group_first(struct engine *e);
 struct engine_group *engine__group_next(struct engine_group *g);
 void engine__durable_raise(struct engine_group *g, uint64_t slot); /* never lowers it */
+
+/* ops->view_new or its @brief form, for a state that no patch has mixed. */
+int engine__view_new(struct engine_group *g, bool brief, struct engine_view **out);
 
 void engine__install_free(struct engine_install *in); /* takes NULL */
 
@@ -200,6 +208,14 @@ void engine__record_header(uint8_t out[8], struct engine_pos pos, size_t value_l
 #define CHUNK_RECORD_HEADER 8u		/* table u8, 0 u8, key length u16, value length u32 */
 #define CHUNK_TOTALS_SIZE   20u		/* records u64, bytes u64, digest u32 */
 
-enum chunk_kind { CHUNK_RECORDS = 1, CHUNK_END = 2 };
+#define CHUNK_ABSENT_AT 1u /* in a record's header; 1 in a patch: the key is gone */
+
+enum chunk_kind { CHUNK_RECORDS = 1, CHUNK_END, CHUNK_PATCH_RECORDS, CHUNK_PATCH_END };
+
+/* The digest of a patch begins with this, so that it fits no other slot. */
+static inline uint32_t engine__patch_seed(uint64_t from)
+{
+	return (uint32_t)(from ^ from >> 32);
+}
 
 #endif

@@ -136,7 +136,7 @@ struct engine_iter *engine__iter_new(struct engine_group *g, struct engine_pos f
 	CHECK(to.key.len <= sizeof(it->to));
 	it->count = 0;
 	it->at = NULL;
-	it->err = 0;
+	it->err = engine__patch_refusal(g);
 	if (to.key.len)
 		memcpy(it->to, to.key.p, to.key.len);
 	to.key.p = it->to;

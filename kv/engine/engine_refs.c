@@ -34,7 +34,8 @@ bool engine__is_reserved(struct engine_pos pos, struct slice value)
 {
 	struct cell_ref ref;
 
-	return engine__is_own(pos) || engine__ref_decode(pos, value, &ref);
+	return engine__is_own(pos) || engine__lists_deletes(pos) ||
+	       engine__ref_decode(pos, value, &ref);
 }
 
 /* Gives @b this length, and fills in only the head. NULL: zeros. */
@@ -68,6 +69,17 @@ static int fill(struct engine *e, struct cell_ref ref, bool from_disk, struct bu
 }
 
 /* ---- gets ---- */
+
+int engine__resolve(struct engine *e, struct engine_pos pos, struct buf *stored)
+{
+	struct cell_ref ref;
+	int err;
+
+	if (!engine__ref_decode(pos, buf_slice(stored), &ref))
+		return 0;
+	err = outline(stored, stored->data + REF_HEAD_AT, ENGINE_HEAD_SIZE + CELL_SIZE);
+	return err ? err : fill(e, ref, false, stored);
+}
 
 int engine_get_block(struct engine_group *g, struct slice key, enum engine_need need,
 		     struct buf *out, uint64_t *ticket)
@@ -227,9 +239,6 @@ struct engine_source *engine__resolved(struct engine_group *g, struct engine_sou
 
 int engine__reader_open(struct engine_group *g, bool checks, struct engine_reader *out)
 {
-	const struct engine_ops *ops = g->engine->ops;
-	int (*view_new)(struct engine_group *, struct engine_view **) =
-		checks && ops->brief_view_new ? ops->brief_view_new : ops->view_new;
 	struct engine_reader r = {.engine = g->engine};
 	enum engine_tally_state before = engine_tally_state(g);
 	struct resolved *s;
@@ -237,9 +246,9 @@ int engine__reader_open(struct engine_group *g, bool checks, struct engine_reade
 
 	if (r.engine->cells)
 		r.hold = cell_hold_new(r.engine->cells, g->id);
-	err = view_new(g, &r.view);
+	err = engine__view_new(g, checks, &r.view);
 	if (!err && checks && atomic_load(&g->cells.count) > 0)
-		err = view_new(g, &r.bitmaps);
+		err = engine__view_new(g, checks, &r.bitmaps);
 	if (!err && !checks)
 		err = engine__view_tally_since(g, before, r.view, &r.tally);
 	if (err) {

@@ -150,6 +150,8 @@ struct rocks_group {
 	struct engine_group base;
 	uint32_t generation; /* that lives; the apply thread's */
 	uint32_t staged;     /* generation of the last install begun */
+	uint32_t decided;    /* generation of the decided patch, or 0 */
+	uint32_t spent;	     /* that of the last patch that has ended */
 	rocksdb_writebatch_t *writes; /* of an install, reused */
 	pthread_mutex_t held_lock; /* of `held` and of commits; taken before flush_lock */
 	struct engine_layer *held; /* the last batches, if RocksDB does not have them yet */
@@ -340,6 +342,7 @@ int rocks__size_read(struct rocks *r, unsigned family, struct slice key, struct 
 int rocks__view_new(struct engine_group *g, struct engine_view **out);
 int rocks__brief_view_new(struct engine_group *g, struct engine_view **out);
 void rocks__view_sizes(struct engine_view *v);
+int rocks__view_get(struct engine_view *v, struct engine_pos pos, struct buf *out);
 void rocks__view_free(struct engine_view *v);
 
 /* ---- engine_rocks_disk.c ---- */
@@ -356,6 +359,12 @@ int rocks__install_room(struct engine_group *g, uint64_t bytes);
 void rocks__install_put(struct engine_group *g, struct engine_pos pos, struct slice value);
 void rocks__install_write(struct engine_group *g);
 int rocks__install_finish(struct engine_group *g, uint64_t applied);
+/* This commit stores or removes the decision of a patch; rocks__decision_write adds that to it. */
+bool rocks__decision_is_due(const struct rocks_group *g);
+void rocks__decision_write(struct rocks_group *g, rocksdb_writebatch_t *writes);
+int rocks__decision_load(struct rocks_group *g, struct msg *m);
+struct engine_source *rocks__patch_source(struct engine_group *g, struct engine_pos from);
+void rocks__patch_ended(struct engine_group *g);
 /* Removes all keys that no group's record accounts for. At open, with the groups loaded. */
 int rocks__remove_leftovers(struct rocks *r, struct msg *m);
 

@@ -106,6 +106,8 @@ static void write_out(struct rocks_group *g, struct engine_layer *batch, uint64_
 	w.newer = NULL;
 	if (batch)
 		engine_layer_drain(batch, take_node, &w);
+	if (batch && rocks__decision_is_due(g))
+		rocks__decision_write(g, w.writes);
 	rocks__record_put(r, w.writes, g->base.id, (struct rocks_record){g->generation, applied});
 	rocksdb_writebatch_data(w.writes, &size);
 	rocks__write(r, w.writes);
@@ -170,7 +172,7 @@ void rocks__commit(struct engine_group *base, uint64_t applied)
 
 	rocks__await_memory(r, batch->bytes); /* without the lock: readers need it */
 	pthread_mutex_lock(&g->held_lock);
-	base->holds_batch = hold(g, batch);
+	base->holds_batch = !rocks__decision_is_due(g) && hold(g, batch);
 	if (!base->holds_batch)
 		write_out(g, batch, applied);
 	atomic_store_explicit(&base->applied, applied, memory_order_release);

@@ -11,20 +11,23 @@
 
 #define SWAP_BYTES (256u << 10) /* more than the flush of a swap writes */
 #define KEY_USED   "used/"	/* and the group, u32 big-endian: its highest generation, u32 */
+/* And the group: the generation of its patch, u32, and the decision. */
+#define KEY_DECIDED "decided/"
+#define KEY_MAX	    (sizeof(KEY_DECIDED) + 4)
 
-static struct slice used_key(uint8_t out[sizeof(KEY_USED) + 4], uint32_t group)
+static struct slice meta_key(uint8_t out[KEY_MAX], const char *kind, uint32_t group)
 {
-	memcpy(out, KEY_USED, sizeof(KEY_USED));
-	be32_put(out + strlen(KEY_USED), group);
-	return slice_of(out, strlen(KEY_USED) + 4);
+	memcpy(out, kind, strlen(kind) + 1);
+	be32_put(out + strlen(kind), group);
+	return slice_of(out, strlen(kind) + 4);
 }
 
 /* 0 if the group has no such record. */
 static int used_get(struct rocks *r, uint32_t group, uint32_t *out)
 {
-	uint8_t key[sizeof(KEY_USED) + 4];
+	uint8_t key[KEY_MAX];
 	struct buf value = BUF_INIT;
-	int err = rocks__read(r, r->read, ROCKS_META, used_key(key, group), &value);
+	int err = rocks__read(r, r->read, ROCKS_META, meta_key(key, KEY_USED, group), &value);
 
 	if (!err && value.len != 4)
 		err = ERR_CORRUPT;
@@ -37,8 +40,8 @@ static int used_get(struct rocks *r, uint32_t group, uint32_t *out)
 static void used_put(struct rocks *r, uint32_t group, uint32_t generation)
 {
 	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
-	uint8_t key[sizeof(KEY_USED) + 4], value[4];
-	struct slice k = used_key(key, group);
+	uint8_t key[KEY_MAX], value[4];
+	struct slice k = meta_key(key, KEY_USED, group);
 
 	le32_put(value, generation);
 	rocksdb_writebatch_put_cf(w, r->families[ROCKS_META], (const char *)k.p, k.len,
@@ -109,6 +112,82 @@ static void drop_generation(struct rocks *r, uint32_t group, uint32_t generation
 		reclaim(r, group, generation);
 }
 
+/* ---- patches ---- */
+
+bool rocks__decision_is_due(const struct rocks_group *g)
+{
+	return (g->base.patch.decision.len > 0) != (g->decided != 0);
+}
+
+static void remove_patch(struct rocks_group *g, rocksdb_writebatch_t *writes)
+{
+	struct rocks *r = rocks_of(g->base.engine);
+	uint8_t key[KEY_MAX];
+	struct slice k = meta_key(key, KEY_DECIDED, g->base.id);
+
+	rocksdb_writebatch_delete_cf(writes, r->families[ROCKS_META], (const char *)k.p, k.len);
+	remove_generation(r, writes, g->base.id, g->decided);
+	atomic_fetch_add(&r->room.deleted, ENGINE_ROOM_DELETED);
+	g->spent = g->decided;
+	g->decided = 0;
+}
+
+void rocks__decision_write(struct rocks_group *g, rocksdb_writebatch_t *writes)
+{
+	uint8_t key[KEY_MAX], generation[4];
+	struct slice k = meta_key(key, KEY_DECIDED, g->base.id);
+	struct buf value = BUF_INIT;
+
+	if (g->decided) {
+		remove_patch(g, writes);
+		return;
+	}
+	CHECK(g->staged != g->generation);
+	g->decided = g->staged;
+	g->staged = g->generation;
+	le32_put(generation, g->decided);
+	buf_add(&value, generation, sizeof(generation));
+	buf_add_slice(&value, buf_slice(&g->base.patch.decision));
+	buf_must(&value);
+	rocksdb_writebatch_put_cf(writes, rocks_of(g->base.engine)->families[ROCKS_META],
+				  (const char *)k.p, k.len, (const char *)value.data, value.len);
+	buf_release(&value);
+}
+
+int rocks__decision_load(struct rocks_group *g, struct msg *m)
+{
+	struct rocks *r = rocks_of(g->base.engine);
+	struct buf value = BUF_INIT;
+	uint8_t key[KEY_MAX];
+	int err = rocks__read(r, r->read, ROCKS_META, meta_key(key, KEY_DECIDED, g->base.id), &value);
+
+	if (!err && (value.len <= 4 || le32_get(value.data) <= g->generation))
+		err = ERR_CORRUPT;
+	if (!err) {
+		g->decided = le32_get(value.data);
+		engine__patch_load(&g->base, slice_of(value.data + 4, value.len - 4));
+	}
+	buf_release(&value);
+	if (!err || err == ERR_NOT_FOUND)
+		return 0;
+	return msg_set(m, err, "engine %s: group %u: %s", r->dir, g->base.id, err_text(err));
+}
+
+struct engine_source *rocks__patch_source(struct engine_group *g, struct engine_pos from)
+{
+	struct engine_source *s =
+		rocks__source_new(rocks_of(g->engine), g->id, rocks_group(g)->decided,
+				  (struct engine_pos){.table = TABLE_COUNT}, NULL, false);
+
+	s->ops->seek(s, from);
+	return s;
+}
+
+void rocks__patch_ended(struct engine_group *g)
+{
+	reclaim(rocks_of(g->engine), g->id, rocks_group(g)->spent);
+}
+
 /* ---- installing ---- */
 
 /* A second state is new data: the reserve does not pay for it. */
@@ -172,7 +251,7 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 {
 	struct rocks_group *g = rocks_group(base);
 	struct rocks *r = rocks_of(base->engine);
-	uint32_t old = g->generation;
+	uint32_t old = g->generation, torn = g->decided;
 	int err = rocks__flush(base->engine);
 
 	if (err)
@@ -180,6 +259,8 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 	if (rocks__free_bytes(r) + rocks__reserve_offers(r, ROCKS_FOR_SMALL) < SWAP_BYTES)
 		return ERR_NOSPACE;
 	remove_generation(r, g->writes, base->id, old);
+	if (torn)
+		remove_patch(g, g->writes);
 	rocks__record_put(r, g->writes, base->id, (struct rocks_record){g->staged, applied});
 	write_removal(r, g->writes);
 	g->generation = g->staged;
@@ -193,6 +274,8 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 		logger_die("engine %s: group %u: flush of an installed snapshot: %s", r->dir,
 			   base->id, err_text(err));
 	reclaim(r, base->id, old);
+	if (torn)
+		reclaim(r, base->id, torn);
 	return 0;
 }
 
@@ -201,8 +284,9 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 static bool lives(struct rocks *r, struct slice key)
 {
 	struct engine_group *g = engine__group_find(&r->base, be32_get(key.p));
+	uint32_t number = be32_get(key.p + 4);
 
-	return g && rocks_group(g)->generation == be32_get(key.p + 4);
+	return g && (rocks_group(g)->generation == number || rocks_group(g)->decided == number);
 }
 
 static bool is_deleted(struct rocks *r, unsigned family, const uint8_t prefix[ROCKS_PREFIX])

@@ -57,6 +57,7 @@ static void free_groups(struct rocks *r)
 static int load_entry(struct rocks *r, struct slice key, struct slice value, struct msg *m)
 {
 	struct rocks_record rec;
+	struct rocks_group *g;
 	uint32_t id;
 
 	if (!rocks__record_key(key, &id))
@@ -64,8 +65,9 @@ static int load_entry(struct rocks *r, struct slice key, struct slice value, str
 	if (id == UINT32_MAX || rocks__record_decode(value, &rec) != 0)
 		return msg_set(m, ERR_CORRUPT, "engine %s: the record of group %u is damaged",
 			       r->dir, id);
-	engine__group_add(&r->base, &group_new(r, id, rec)->base);
-	return 0;
+	g = group_new(r, id, rec);
+	engine__group_add(&r->base, &g->base);
+	return rocks__decision_load(g, m);
 }
 
 static int load_groups(struct rocks *r, struct msg *m)
@@ -232,6 +234,7 @@ static const struct engine_ops rocks_ops = {
 	.view_new = rocks__view_new,
 	.brief_view_new = rocks__brief_view_new,
 	.view_sizes = rocks__view_sizes,
+	.view_get = rocks__view_get,
 	.view_free = rocks__view_free,
 	.disk_source = rocks__disk_source,
 	.install_begin = rocks__install_begin,
@@ -239,6 +242,8 @@ static const struct engine_ops rocks_ops = {
 	.install_write = rocks__install_write,
 	.install_finish = rocks__install_finish,
 	.install_room = rocks__install_room,
+	.patch_source = rocks__patch_source,
+	.patch_ended = rocks__patch_ended,
 	.stored_bytes = rocks__stored_bytes,
 	.stats = rocks__stats,
 	.space = rocks__space,
@@ -301,6 +306,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 		return err;
 	}
 	engine_use_cells(&r->base, cfg->cells);
+	engine__patches_finish(&r->base);
 	*out = &r->base;
 	return 0;
 }

@@ -293,6 +293,7 @@ struct rocks_view {
 	struct engine_view base;
 	struct rocks *rocks;
 	const rocksdb_snapshot_t *snapshot; /* NULL in a brief one */
+	uint32_t group, generation;
 };
 
 /* Everything is taken from the snapshot, the living generation too: commits and installs go on. */
@@ -317,6 +318,8 @@ int rocks__view_new(struct engine_group *g, struct engine_view **out)
 	v = mem_must_alloc(sizeof(*v));
 	v->rocks = r;
 	v->snapshot = snapshot;
+	v->group = g->id;
+	v->generation = rec.generation;
 	v->base.applied = rec.applied;
 	v->base.source = rocks__source_new(r, g->id, rec.generation,
 					   (struct engine_pos){.table = TABLE_COUNT}, snapshot, false);
@@ -351,6 +354,21 @@ void rocks__view_sizes(struct engine_view *v)
 
 	rocksdb_readoptions_set_fill_cache(s->how, 1);
 	s->base.ops = &size_ops;
+}
+
+int rocks__view_get(struct engine_view *base, struct engine_pos pos, struct buf *out)
+{
+	struct rocks_view *v = container_of(base, struct rocks_view, base);
+	rocksdb_readoptions_t *how = rocksdb_readoptions_create();
+	uint8_t key[ROCKS_KEY_MAX];
+	int err;
+
+	CHECK(v->snapshot);
+	rocksdb_readoptions_set_snapshot(how, v->snapshot);
+	err = rocks__read(v->rocks, how, ROCKS_TABLE(pos.table),
+			  rocks__key(key, v->group, v->generation, pos.key), out);
+	rocksdb_readoptions_destroy(how);
+	return err;
 }
 
 void rocks__view_free(struct engine_view *base)

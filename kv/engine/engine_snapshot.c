@@ -58,11 +58,11 @@ struct engine_snapshot {
 	struct engine_digest digest; /* of what was given out */
 	struct engine_tally tally;   /* likewise */
 	uint32_t index;		     /* of the next chunk */
-	bool ended;
+	bool is_patch, ended;
 	int err; /* sticky: a record that was read and not given out does not come again */
 };
 
-int engine_snapshot_new(struct engine_group *g, struct engine_snapshot **out)
+static int stream_new(struct engine_group *g, struct engine_snapshot **out)
 {
 	struct engine_reader reader;
 	struct engine_snapshot *s;
@@ -73,7 +73,36 @@ int engine_snapshot_new(struct engine_group *g, struct engine_snapshot **out)
 	s = mem_must_alloc(sizeof(*s));
 	s->group = g;
 	s->reader = reader;
-	reader.view->source->ops->seek(reader.view->source, (struct engine_pos){0});
+	*out = s;
+	return 0;
+}
+
+int engine_snapshot_new(struct engine_group *g, struct engine_snapshot **out)
+{
+	struct engine_source *all;
+	int err = stream_new(g, out);
+
+	if (err)
+		return err;
+	all = (*out)->reader.view->source;
+	all->ops->seek(all, (struct engine_pos){0});
+	return 0;
+}
+
+int engine_patch_new(struct engine_group *g, uint64_t from, struct engine_snapshot **out,
+		     uint64_t *bytes)
+{
+	struct engine_snapshot *s = NULL;
+	int err = stream_new(g, &s);
+
+	if (!err)
+		err = engine__patch_source(g, &s->reader, from, bytes);
+	if (err) {
+		engine_snapshot_free(s);
+		return err;
+	}
+	s->is_patch = true;
+	s->digest.crc = engine__patch_seed(from);
 	*out = s;
 	return 0;
 }
@@ -96,8 +125,9 @@ static void add_record(struct engine_snapshot *s, struct buf *chunk)
 	const struct engine_source *src = s->reader.view->source;
 	uint8_t header[CHUNK_RECORD_HEADER];
 
-	CHECK(!src->deleted);
+	CHECK(!src->deleted || s->is_patch);
 	engine__record_header(header, src->pos, src->value.len);
+	header[CHUNK_ABSENT_AT] = src->deleted;
 	buf_add(chunk, header, sizeof(header));
 	buf_add_slice(chunk, src->pos.key);
 	buf_add_slice(chunk, src->value);
@@ -127,6 +157,9 @@ static void add_totals(struct engine_snapshot *s, struct buf *chunk)
 {
 	uint8_t totals[CHUNK_TOTALS_SIZE], tally[TALLY_SIZE];
 
+	for (unsigned t = 0; s->is_patch && t < TABLE_COUNT; t++)
+		if (t != TABLE_REPLY) /* a patch scans no other table */
+			s->tally.tables[t] = s->reader.tally.tables[t];
 	s->err = engine__tally_verify(s->group, &s->reader.tally, &s->tally);
 	if (s->err)
 		engine_damage_unnamed(s->group);
@@ -154,14 +187,14 @@ static void seal(struct engine_snapshot *s, enum chunk_kind kind, struct buf *ch
 
 int engine_snapshot_next(struct engine_snapshot *s, size_t chunk_max, struct buf *chunk)
 {
-	enum chunk_kind kind = CHUNK_RECORDS;
+	enum chunk_kind kind = s->is_patch ? CHUNK_PATCH_RECORDS : CHUNK_RECORDS;
 
 	buf_reset(chunk);
 	if (s->err || s->ended)
 		return s->err;
 	buf_add_zeros(chunk, CHUNK_HEADER_SIZE);
 	if (!add_records(s, chunk_max, chunk) && !s->err) {
-		kind = CHUNK_END;
+		kind = s->is_patch ? CHUNK_PATCH_END : CHUNK_END;
 		add_totals(s, chunk);
 	}
 	if (!s->err && !buf_ok(chunk))

@@ -12,6 +12,12 @@ struct mem_group {
 	pthread_mutex_t lock; /* of `state` and its slot, against view_new and stats */
 	struct engine_layer *state;
 	struct engine_layer *staged; /* NULL: nothing is being installed */
+	struct engine_layer *patch;  /* NULL: none is decided */
+};
+
+struct mem_view {
+	struct engine_view base;
+	struct engine_layer *state; /* the source has the reference */
 };
 
 static struct mem_group *mem_group(struct engine_group *g)
@@ -40,6 +46,7 @@ static void mem_close(struct engine *e)
 
 		engine_layer_unref(mg->state);
 		engine_layer_unref(mg->staged);
+		engine_layer_unref(mg->patch);
 		pthread_mutex_destroy(&mg->lock);
 		engine__group_release(g);
 		mem_free(mg);
@@ -84,6 +91,11 @@ static void mem_commit(struct engine_group *base, uint64_t applied)
 		engine_layer_unref(g->state);
 		g->state = copy;
 	}
+	if ((base->patch.decision.len > 0) != (g->patch != NULL)) {
+		engine_layer_unref(g->patch);
+		g->patch = g->staged;
+		g->staged = NULL;
+	}
 	engine_layer_drain(base->batch, take_node, g);
 	atomic_store(&base->applied, applied);
 	pthread_mutex_unlock(&g->lock);
@@ -102,11 +114,27 @@ static int mem_flush(struct engine *e)
 
 /* ---- reads ---- */
 
-static int mem_get(struct engine_group *g, struct engine_pos pos, struct buf *out)
+static int get_from(struct engine_layer *state, struct engine_pos pos, struct buf *out)
 {
-	const struct engine_node *n = engine_layer_find(mem_group(g)->state, pos);
+	const struct engine_node *n = engine_layer_find(state, pos);
 
 	return n ? buf_set(out, engine_node_value(n)) : ERR_NOT_FOUND;
+}
+
+static int mem_get(struct engine_group *g, struct engine_pos pos, struct buf *out)
+{
+	return get_from(mem_group(g)->state, pos, out);
+}
+
+static int mem_view_get(struct engine_view *v, struct engine_pos pos, struct buf *out)
+{
+	return get_from(container_of(v, struct mem_view, base)->state, pos, out);
+}
+
+static struct engine_source *mem_patch_source(struct engine_group *g, struct engine_pos from)
+{
+	return engine__layer_source(mem_group(g)->patch, from,
+				    (struct engine_pos){.table = TABLE_COUNT});
 }
 
 static unsigned mem_sources(struct engine_group *g, struct engine_pos from, struct engine_pos to,
@@ -119,9 +147,11 @@ static unsigned mem_sources(struct engine_group *g, struct engine_pos from, stru
 static int mem_view_new(struct engine_group *base, struct engine_view **out)
 {
 	struct mem_group *g = mem_group(base);
-	struct engine_view *v = mem_must_alloc(sizeof(*v));
+	struct mem_view *view = mem_must_alloc(sizeof(*view));
+	struct engine_view *v = &view->base;
 
 	pthread_mutex_lock(&g->lock);
+	view->state = g->state;
 	v->applied = engine_applied(base);
 	v->source = engine__layer_source(g->state, (struct engine_pos){0},
 					 (struct engine_pos){.table = TABLE_COUNT});
@@ -171,6 +201,8 @@ static int mem_install_finish(struct engine_group *base, uint64_t applied)
 	pthread_mutex_unlock(&g->lock);
 	engine__durable_raise(base, applied);
 	engine_layer_unref(old);
+	engine_layer_unref(g->patch);
+	g->patch = NULL;
 	return 0;
 }
 
@@ -206,11 +238,13 @@ int engine_mem_open(struct engine **out)
 		.commit = mem_commit,
 		.flush = mem_flush,
 		.view_new = mem_view_new,
+		.view_get = mem_view_get,
 		.view_free = mem_view_free,
 		.install_begin = mem_install_begin,
 		.install_put = mem_install_put,
 		.install_write = mem_install_write,
 		.install_finish = mem_install_finish,
+		.patch_source = mem_patch_source,
 		.stored_bytes = mem_stored_bytes,
 		.stats = mem_stats,
 	};

@@ -82,6 +82,8 @@ bool sim_disk_misdirect(struct sim_disk *d);  /* an older write went elsewhere i
 struct sim_disk *sim_disk_copy(const struct sim_disk *d); /* as it is; has no name, holds no lock */
 void sim_disk_restore(struct sim_disk *d, const struct sim_disk *copy); /* rolled back to it */
 
+struct engine_group;
+
 /* What the checkers want to know: called by the engine at each commit, with the CRC32C of the batch
  * (its changes in key order) and at each install; NULL: nobody. */
 struct sim_engine_watch {
@@ -89,6 +91,7 @@ struct sim_engine_watch {
 	void (*installed)(struct sim_disk *d, uint32_t group, uint64_t slot);
 	void (*reverted)(struct sim_disk *d, uint32_t group, uint64_t slot); /* after a crash: this
 									       * is what is left */
+	void (*patched)(struct sim_disk *d, struct engine_group *g);
 };
 extern const struct sim_engine_watch *sim_engine_watch;
 

@@ -57,12 +57,18 @@ struct sim_past { /* a write that took effect, and what it replaced; nothing wro
 	uint8_t before[];
 };
 
+struct sim_patch { /* a decided one; its bytes count as staged */
+	struct engine_layer *records; /* NULL: there is none */
+	struct buf decision;
+};
+
 struct sim_group { /* of the engine: what is flushed */
 	TAILQ_ENTRY(sim_group) link; /* by id */
 	uint32_t id;
 	uint64_t slot;
 	struct engine_layer *state; /* may be shared: see sim_layer_own */
 	struct engine_layer *rot;   /* positions that cannot be read; NULL: none */
+	struct sim_patch patch;
 };
 
 struct sim_batch { /* committed, not flushed */
@@ -71,6 +77,8 @@ struct sim_batch { /* committed, not flushed */
 	struct sim_group *group;
 	uint64_t slot;
 	uint64_t bytes; /* that a flush writes for it */
+	bool sets_patch;
+	struct sim_patch patch;
 	size_t count;
 	struct engine_node *nodes[];
 };
@@ -164,6 +172,7 @@ struct sim_group *sim_engine__group(struct sim_disk *d, uint32_t id); /* makes i
 void sim_engine__add(struct sim_disk *d, struct sim_batch *b); /* takes it */
 void sim_engine__fold(struct sim_disk *d, uint64_t number);    /* flushes all up to that batch */
 void sim_engine__replace(struct sim_group *g, struct engine_layer *state, uint64_t slot);
+void sim_engine__drop_patch(struct sim_disk *d, struct sim_patch *p);
 void sim_engine__settle(struct sim_disk *d); /* nobody has it open: what survives? */
 void sim_engine__clear(struct sim_disk *d);
 void sim_engine__copy(struct sim_disk *to, const struct sim_disk *from);

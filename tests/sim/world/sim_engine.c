@@ -27,9 +27,15 @@ struct live_group {
 	struct engine_layer *state;
 	struct engine_layer *rot;    /* NULL: all can be read */
 	struct engine_layer *staged; /* NULL: nothing is being installed */
+	struct engine_layer *patch;  /* the decided one, which the disk owns; or NULL */
 	uint64_t staged_bytes;	     /* counted as unflushed so far */
 	uint64_t staged_flushed;     /* of these */
 	struct sim_batch *batch;     /* while a commit fills it */
+};
+
+struct live_view {
+	struct engine_view base;
+	struct engine_layer *state, *rot; /* the source has the references */
 };
 
 const struct sim_engine_watch *sim_engine_watch;
@@ -166,6 +172,9 @@ static struct live_group *live_new(struct sim_engine *e, struct sim_group *store
 		g->rot = engine_layer_ref(stored->rot);
 	atomic_store(&g->base.applied, stored->slot);
 	atomic_store(&g->base.durable, stored->slot);
+	g->patch = stored->patch.records;
+	if (g->patch != NULL)
+		engine__patch_load(&g->base, buf_slice(&stored->patch.decision));
 	return g;
 }
 
@@ -275,6 +284,18 @@ static void flush_by_itself(struct sim_disk *d)
 		sim_engine__fold(d, d->batch_number);
 }
 
+/* The batch stores the decision of a patch, or removes it. */
+static void set_patch(struct live_group *g)
+{
+	CHECK(g->staged_flushed == (g->staged != NULL ? g->staged->bytes : 0));
+	g->batch->sets_patch = true;
+	g->batch->patch.records = g->patch = g->staged;
+	g->staged = NULL;
+	g->staged_bytes = g->staged_flushed = 0;
+	if (g->patch != NULL)
+		CHECK(buf_set(&g->batch->patch.decision, buf_slice(&g->base.patch.decision)) == 0);
+}
+
 static void sim_commit(struct engine_group *base, uint64_t applied)
 {
 	struct sim_engine *se = engine_of(base->engine);
@@ -288,6 +309,8 @@ static void sim_commit(struct engine_group *base, uint64_t applied)
 				  base->batch->count * sizeof(g->batch->nodes[0]));
 	g->batch->group = g->stored;
 	g->batch->slot = applied;
+	if ((base->patch.decision.len > 0) != (g->patch != NULL))
+		set_patch(g);
 	sim_layer_own(&g->state);
 	if (g->rot != NULL)
 		sim_layer_own(&g->rot);
@@ -432,10 +455,21 @@ static unsigned sim_sources(struct engine_group *g, struct engine_pos from, stru
 	return 1;
 }
 
+static int sim_view_get(struct engine_view *base, struct engine_pos pos, struct buf *out)
+{
+	const struct live_view *v = container_of(base, struct live_view, base);
+	struct live_group then = {.state = v->state, .rot = v->rot};
+
+	return sim_get(&then.base, pos, out);
+}
+
 static int sim_view_new(struct engine_group *g, struct engine_view **out)
 {
-	struct engine_view *v = mem_must_alloc(sizeof(*v));
+	struct live_view *view = mem_must_alloc(sizeof(*view));
+	struct engine_view *v = &view->base;
 
+	view->state = live_of(g)->state;
+	view->rot = live_of(g)->rot;
 	v->applied = engine_applied(g);
 	v->source = source_new(live_of(g), (struct engine_pos){0},
 			       (struct engine_pos){.table = TABLE_COUNT});
@@ -492,12 +526,25 @@ static int sim_install_finish(struct engine_group *base, uint64_t applied)
 	engine_layer_unref(g->state);
 	engine_layer_unref(g->rot);
 	g->state = g->staged;
-	g->staged = g->rot = NULL;
+	g->staged = g->rot = g->patch = NULL;
+	sim_engine__drop_patch(d, &g->stored->patch);
 	atomic_store(&base->applied, applied);
 	engine__durable_raise(base, applied);
 	if (sim_engine_watch != NULL && sim_engine_watch->installed != NULL)
 		sim_engine_watch->installed(d, base->id, applied);
 	return 0;
+}
+
+static struct engine_source *sim_patch_source(struct engine_group *g, struct engine_pos from)
+{
+	return engine__layer_source(live_of(g)->patch, from,
+				    (struct engine_pos){.table = TABLE_COUNT});
+}
+
+static void sim_patch_ended(struct engine_group *g)
+{
+	if (sim_engine_watch != NULL && sim_engine_watch->patched != NULL)
+		sim_engine_watch->patched(engine_of(g->engine)->disk, g);
 }
 
 /* ---- figures, opening ---- */
@@ -528,11 +575,14 @@ static const struct engine_ops sim_ops = {
 	.commit = sim_commit,
 	.flush = sim_flush,
 	.view_new = sim_view_new,
+	.view_get = sim_view_get,
 	.view_free = sim_view_free,
 	.install_begin = sim_install_begin,
 	.install_put = sim_install_put,
 	.install_write = sim_install_write,
 	.install_finish = sim_install_finish,
+	.patch_source = sim_patch_source,
+	.patch_ended = sim_patch_ended,
 	.stored_bytes = sim_stored_bytes,
 	.stats = sim_stats,
 	.space = sim_space,
@@ -579,6 +629,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	d->engine = se;
 	pay_for_start(se);
 	engine_use_cells(&se->base, cfg->cells);
+	engine__patches_finish(&se->base);
 	*out = &se->base;
 	return 0;
 }

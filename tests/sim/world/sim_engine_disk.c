@@ -4,6 +4,7 @@
  * without an earlier. */
 #include <inttypes.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "kv/engine/engine_cells.h"
@@ -55,8 +56,20 @@ struct sim_group *sim_engine__group(struct sim_disk *d, uint32_t id)
 	return g;
 }
 
+void sim_engine__drop_patch(struct sim_disk *d, struct sim_patch *p)
+{
+	if (p->records == NULL)
+		return;
+	d->staged -= p->records->bytes;
+	sim_disk__discard(d, p->records->bytes);
+	engine_layer_unref(p->records);
+	p->records = NULL;
+	buf_release(&p->decision);
+}
+
 static void group_free(struct sim_disk *d, struct sim_group *g)
 {
+	sim_engine__drop_patch(d, &g->patch);
 	TAILQ_REMOVE(&d->groups, g, link);
 	engine_layer_unref(g->state);
 	engine_layer_unref(g->rot);
@@ -69,6 +82,7 @@ static void batch_drop(struct sim_disk *d, struct sim_batch *b)
 {
 	TAILQ_REMOVE(&d->batches, b, link);
 	d->batch_bytes -= b->bytes;
+	sim_engine__drop_patch(d, &b->patch);
 	for (size_t i = 0; i < b->count; i++)
 		engine_node_free(b->nodes[i]);
 	mem_free(b);
@@ -106,6 +120,11 @@ static void fold_batch(struct sim_disk *d, struct sim_batch *b)
 		fold_node(g, b->nodes[i]);
 	sim_disk__discard(d, written - g->state->bytes);
 	g->slot = b->slot;
+	if (b->sets_patch) {
+		sim_engine__drop_patch(d, &g->patch);
+		g->patch = b->patch;
+		b->patch = (struct sim_patch){0};
+	}
 	b->count = 0;
 	batch_drop(d, b);
 }
@@ -187,6 +206,11 @@ void sim_engine__copy(struct sim_disk *to, const struct sim_disk *from)
 		copy->state = engine_layer_ref(g->state);
 		copy->rot = g->rot != NULL ? engine_layer_ref(g->rot) : NULL;
 		copy->slot = g->slot;
+		if (g->patch.records == NULL)
+			continue;
+		copy->patch.records = engine_layer_ref(g->patch.records);
+		CHECK(buf_set(&copy->patch.decision, buf_slice(&g->patch.decision)) == 0);
+		to->staged += g->patch.records->bytes;
 	}
 }
 
@@ -222,6 +246,8 @@ uint64_t sim_disk_engine_slot(const struct sim_disk *d, uint32_t group)
 {
 	const struct sim_group *g = find_group(d, group);
 
+	if (g && g->patch.records) /* any open reaches the slot of the decision */
+		return le64_get(g->patch.decision.data);
 	return g ? g->slot : 0;
 }
 
@@ -270,7 +296,7 @@ bool sim_disk_engine_state(struct sim_disk *d, uint32_t group, uint64_t *slot, u
 
 	settle_leftovers(d);
 	g = find_group(d, group);
-	if (g == NULL || (g->slot == 0 && g->state->count == 0) ||
+	if (g == NULL || (g->slot == 0 && g->state->count == 0) || g->patch.records != NULL ||
 	    (g->rot != NULL && g->rot->count > 0))
 		return false;
 	for (n = engine_layer_seek(g->state, (struct engine_pos){0}); n; n = engine_layer_next(n))

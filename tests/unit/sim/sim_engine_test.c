@@ -51,7 +51,7 @@ static void on_revert(struct sim_disk *d, uint32_t group, uint64_t slot)
 	reverted_to[group] = slot;
 }
 
-static const struct sim_engine_watch watch = {on_commit, on_install, on_revert};
+static const struct sim_engine_watch watch = {on_commit, on_install, on_revert, NULL};
 
 /* ---- a machine with an engine ---- */
 

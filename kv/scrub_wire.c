@@ -101,6 +101,8 @@ void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c)
 	kv_scrub_encode(out, &c->record);
 	enc_u64(out, c->limit);
 	enc_u64(out, c->stop);
+	if (c->counts)
+		enc_bool(out, true);
 }
 
 int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
@@ -115,6 +117,7 @@ int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
 	kv_scrub_decode(&d, &out->record);
 	out->limit = dec_u64(&d);
 	out->stop = node_decode(&d);
+	out->counts = dec_rest(&d).len > 0 && dec_bool(&d);
 	return dec_end(&d);
 }
 
@@ -129,6 +132,8 @@ void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v)
 	enc_u64(out, v->crc);
 	enc_u64(out, v->bytes);
 	place_encode(out, &v->end);
+	if (v->tally)
+		enc_u64(out, v->tally);
 }
 
 int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out)
@@ -139,9 +144,30 @@ int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out)
 	out->group = (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1);
 	out->id.ballot = dec_u64(&d);
 	out->id.sequence = dec_u64(&d);
-	out->kind = (enum kv_vote_kind)dec_u64_max(&d, KV_VOTE_MENDED);
+	out->kind = (enum kv_vote_kind)dec_u64_max(&d, KV_VOTE_COMPARE);
 	out->crc = dec_u32(&d);
 	out->bytes = dec_u64(&d);
 	place_decode(&d, &out->end);
+	out->tally = dec_rest(&d).len > 0 ? dec_u64(&d) : 0;
 	return dec_end(&d);
+}
+
+/* ---- tallies ---- */
+
+void kv_copy_tally_encode(struct buf *out, const struct kv_copy_tally *t)
+{
+	enc_u64(out, t->group);
+	enc_u64(out, t->node);
+	enc_bool(out, t->counted);
+	enc_bool(out, t->trusted);
+	enc_u64(out, t->recount);
+}
+
+void kv_copy_tally_decode(struct dec *d, struct kv_copy_tally *out)
+{
+	out->group = (uint32_t)dec_u64_max(d, GROUPS_MAX - 1);
+	out->node = node_decode(d);
+	out->counted = dec_bool(d);
+	out->trusted = dec_bool(d);
+	out->recount = (enum kv_recount)dec_u64_max(d, KV_RECOUNT_DONE);
 }

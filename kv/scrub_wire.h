@@ -64,6 +64,7 @@ struct kv_scrub_command { /* CHECK */
 	struct kv_scrub record; /* replaces the group's */
 	uint64_t limit;		/* each member checks so many bytes from record.at on; 0: none */
 	uint32_t stop;		/* the replica on this node is damaged; or 0 */
+	bool counts; /* level 5: each member first compares all its keys with its tally */
 };
 bool kv_scrub_is_command(struct slice bytes);
 void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c);
@@ -74,7 +75,9 @@ enum kv_vote_kind {
 	KV_VOTE_BUSY,
 	KV_VOTE_UNREADABLE,
 	KV_VOTE_DIGEST,
-	KV_VOTE_MENDED, /* level 5: it has mended what the check met, and needs another check */
+	KV_VOTE_MENDED,	 /* level 5: it has mended what the check met, and needs another check */
+	KV_VOTE_TALLY,	 /* level 5, to all members: it has only the tally */
+	KV_VOTE_COMPARE, /* level 5: it asks the leader for a CHECK, and has no id */
 };
 
 struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another will follow */
@@ -84,8 +87,30 @@ struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another wi
 	uint32_t crc;
 	uint64_t bytes;
 	struct kv_scrub_place end;
+	uint64_t tally; /* its digest, as of the CHECK; 0: the replica has none */
 };
 void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v);
 int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out); /* ERR_PROTO */
+
+/* Two more bodies of KV_SCRUB, of level 5 -> kv_copy_tally*. No number begins with their first
+ * byte. */
+#define KV_SCRUB_TALLIES "\301tallies"
+#define KV_SCRUB_RECOUNT "\301recount"
+
+enum kv_recount { /* the last one since the node's start */
+		  KV_RECOUNT_NONE,
+		  KV_RECOUNT_RUNS,
+		  KV_RECOUNT_FAILED,
+		  KV_RECOUNT_CHANGED,
+		  KV_RECOUNT_DONE,
+};
+
+struct kv_copy_tally {
+	uint32_t group, node;
+	bool counted, trusted;
+	enum kv_recount recount;
+};
+void kv_copy_tally_encode(struct buf *out, const struct kv_copy_tally *t);
+void kv_copy_tally_decode(struct dec *d, struct kv_copy_tally *out);
 
 #endif

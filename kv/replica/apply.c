@@ -208,7 +208,7 @@ static int run_entry(struct kv_apply *a, struct kv_job *job)
 	if (!job->leave_open || job->scrub.len) /* a check sees only what is committed */
 		kv_apply_commit(a);
 	if (!err && job->scrub.len)
-		job->check = apply_scrub_check(a->engine, buf_slice(&job->scrub));
+		job->check = apply_scrub_check(a->engine, buf_slice(&job->scrub), &job->out);
 	FAILPOINT_IF(a->epoch.level > level, level_logged);
 	FAILPOINT_IF(e->kind == PAXOS_STOP, stop_applied);
 	a->failed = err;

@@ -1,5 +1,6 @@
 #include "kv/replica/apply_scrub.h"
 
+#include "kv/engine/engine_tally.h"
 #include "kv/scrub_wire.h"
 
 bool apply_scrub_command(struct engine_group *g, struct slice command, struct buf *seen)
@@ -13,14 +14,24 @@ bool apply_scrub_command(struct engine_group *g, struct slice command, struct bu
 	return true;
 }
 
-struct engine_check *apply_scrub_check(struct engine_group *g, struct slice command)
+struct engine_check *apply_scrub_check(struct engine_group *g, struct slice command,
+				       struct buf *tally)
 {
 	struct engine_check *check = NULL;
 	struct kv_scrub_command c;
+	struct engine_tally t;
 
+	(void)engine_tally_get(g, &t);
+	enc_u64(tally, engine_tally_digest(&t));
+	enc_u64(tally, engine_tally_era(g));
+	buf_must(tally);
 	if (kv_scrub_command_decode(command, &c) == 0 && c.limit > 0)
 		(void)engine_check_new(g, c.record.at.table, slice_of(c.record.at.key, c.record.at.len),
 				       c.limit, &check);
+	if (check && c.counts && engine_check_tally(check) != 0) {
+		engine_check_free(check);
+		return NULL;
+	}
 	return check;
 }
 

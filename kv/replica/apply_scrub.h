@@ -9,8 +9,10 @@
 /* Inside a batch. False: @command is another one. Otherwise it is stored, and copied to @seen. */
 bool apply_scrub_command(struct engine_group *g, struct slice command, struct buf *seen);
 
-/* Of the committed state; the caller's. NULL: @command asks for none, or this replica abstains. */
-struct engine_check *apply_scrub_check(struct engine_group *g, struct slice command);
+/* Of the committed state; the caller's. NULL: @command asks for none, or this replica abstains.
+ * Appends the digest and the era of the tally to @tally. */
+struct engine_check *apply_scrub_check(struct engine_group *g, struct slice command,
+				       struct buf *tally);
 
 void apply_scrub_load(struct engine_group *g, struct buf *out); /* empty: none, or unreadable */
 

@@ -116,6 +116,7 @@ static bool agree(const struct kv_scrub_vote *a, const struct kv_scrub_vote *b)
 {
 	return a->kind == KV_VOTE_DIGEST && b->kind == KV_VOTE_DIGEST && a->crc == b->crc &&
 	       a->bytes == b->bytes && a->end.table == b->end.table &&
+	       (a->tally == b->tally || !a->tally || !b->tally) &&
 	       slice_eq(slice_of(a->end.key, a->end.len), slice_of(b->end.key, b->end.len));
 }
 
@@ -253,6 +254,23 @@ static bool narrow(struct kv_scrubber *s, const struct tally *t)
 	return true;
 }
 
+/* Two replicas that have lost the same records would outvote a sound one. So before a verdict on
+ * differing digests, all compare their keys with their tallies. True: this check has not done so.
+ */
+static bool needs_count(struct kv_scrubber *s, const struct tally *t)
+{
+	if (s->next.counts || !t->best || !t->best->tally)
+		return false;
+	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++) {
+		const struct kv_scrub_note *n = note_of(&s->record, v->node);
+
+		s->next.counts |= fault_of(v, t) >= KV_SCRUB_DIVERGED &&
+				  (!is_left_damaged(&s->record, v->node) ||
+				   (t->sound >= t->majority && !n->stopped));
+	}
+	return s->next.counts;
+}
+
 /* True: it has a finding that the check before did not have. */
 static bool needs_second_check(const struct kv_scrubber *s, const struct tally *t)
 {
@@ -311,8 +329,10 @@ static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 		s->not_before_ns = s->step_ns + KV_SCRUB_PAUSE_NS;
 	} else if (narrow(s, &t)) {
 		same_range = false;
-	} else if (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES) {
+	} else if (!needs_count(s, &t) &&
+		   (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES)) {
 		convict(s, &t, f->mono_ns);
+		s->next.counts = false;
 		if (!s->next.stop)
 			advance(s, &t, f);
 		same_range = false;
@@ -344,8 +364,9 @@ static const struct kv_scrub_command *issue(struct kv_scrubber *s, const struct 
 	bool checks = c->record.running && !c->stop && f->may_check && f->mono_ns >= s->not_before_ns;
 
 	s->step = KV_SCRUBBER_IDLE;
-	if (!changed && !checks)
+	if (!changed && !checks && !s->compares)
 		return NULL;
+	s->compares = false;
 	c->id = (struct kv_scrub_id){f->status->ballot, c->id.sequence + 1};
 	c->limit = !checks ? 0 : s->narrowed ? s->narrowed : f->range_bytes;
 	s->step = KV_SCRUBBER_LOGGING;

@@ -41,6 +41,7 @@ struct kv_scrubber {
 	uint64_t wanted;       /* the number of a scrub that was asked for */
 	uint64_t narrowed;     /* bytes of a range, while that is less than usual; else 0 */
 	uint32_t tries;	       /* of this range */
+	bool compares;	       /* the driver sets it: a CHECK is due, even without a scrub */
 	uint32_t voter_count;
 	struct kv_scrubber_voter voters[GROUP_REPLICAS_MAX];
 };

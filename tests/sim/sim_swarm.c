@@ -8,6 +8,7 @@
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cells.h"
+#include "tests/sim/sim_counts.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
@@ -442,10 +443,12 @@ static void heal(void)
 	sim_nemesis_heal_all();
 	if (!sim_run_until(is_at_rest, REST_MAX_NS))
 		sim_violation("the cluster does not come to rest: %s", sim_roster_unrest());
+	sim_counts_await();
 	if (!sim_run_until(is_converged, CONVERGE_MAX_NS))
 		sim_violation("replicas do not become equal");
 	sim_places_judge();
 	sim_cells_judge();
+	sim_counts_judge();
 }
 
 /* One seed in ten; half of them have changed their members. */

@@ -36,6 +36,11 @@ static void tend_at(struct kv_node *n, uint64_t at_ns)
 		env_timer_set(n->env, t, at_ns);
 }
 
+void kv__scrub_soon(struct kv_node *n)
+{
+	tend_at(n, env_mono_ns(n->env));
+}
+
 static uint64_t share_of_rate(const struct kv_node *n, uint64_t bytes, uint64_t most)
 {
 	if (n->cfg.scrub_rate == 0 || bytes > most)
@@ -54,7 +59,9 @@ static void take_vote(struct kv_node *n, uint32_t from, const struct kv_scrub_vo
 {
 	struct node_group *g = n->groups[v->group];
 
-	if (!g || !g->scrub.scrubber)
+	if (g)
+		kv__tally_vote(g, from, v);
+	if (!g || !g->scrub.scrubber || v->kind >= KV_VOTE_TALLY)
 		return;
 	kv_scrubber_vote(g->scrub.scrubber, from, v, env_mono_ns(n->env));
 	if (v->kind != KV_VOTE_BUSY)
@@ -69,24 +76,28 @@ void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body)
 		take_vote(n, from, &v);
 }
 
-void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v)
+void kv__scrub_send_to(struct node_group *g, uint32_t to, const struct kv_scrub_vote *v)
 {
 	struct kv_node *n = g->node;
-	uint32_t leader = PAXOS_BALLOT_NODE(v->id.ballot);
 	struct buf b = BUF_INIT;
 	struct slice part;
 
 	if (n->closed || !takes_part(g))
 		return;
-	if (leader == n->cfg.id) {
-		take_vote(n, leader, v);
+	if (to == n->cfg.id) {
+		take_vote(n, to, v);
 		return;
 	}
 	kv_scrub_vote_encode(&b, v);
 	part = buf_slice(&b);
 	if (buf_ok(&b))
-		(void)kv__peer_send(n, leader, KV_NODE_VOTE, &part, 1);
+		(void)kv__peer_send(n, to, KV_NODE_VOTE, &part, 1);
 	buf_release(&b);
+}
+
+void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v)
+{
+	kv__scrub_send_to(g, PAXOS_BALLOT_NODE(v->id.ballot), v);
 }
 
 static void send_beat(const struct scrub_check *c)
@@ -231,6 +242,7 @@ static void queue_check(struct node_group *g, const struct kv_scrub_command *com
 	job->check = NULL;
 	c->vote.group = g->id;
 	c->vote.id = command->id;
+	c->vote.tally = g->scrub.tally.own.digest;
 	send_beat(c);
 }
 
@@ -291,6 +303,7 @@ void kv__scrub_tend(struct kv_node *n)
 
 	if (n->stopping)
 		return;
+	kv__tally_tend(n);
 	tend_checks(n, t.mono_ns);
 	tend_scrubbers(n, &t);
 }
@@ -318,11 +331,16 @@ static void follow_dispute(struct node_group *g, const struct kv_scrub *r)
 	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++) {
 		if (note->node != g->node->cfg.id)
 			continue;
-		g->scrub.disputed = note->outcome == KV_SCRUB_LEFT &&
-				    (g->scrub.disputed || note->fault >= KV_SCRUB_DIVERGED);
+		g->scrub.noted = note->outcome == KV_SCRUB_LEFT &&
+				 (g->scrub.noted || note->fault >= KV_SCRUB_DIVERGED);
 		return;
 	}
-	g->scrub.disputed &= r->running || r->complete_ns != r->ended_ns;
+	g->scrub.noted &= r->running || r->complete_ns != r->ended_ns;
+}
+
+void kv__scrub_dispute(struct node_group *g)
+{
+	g->scrub.disputed = g->scrub.noted || kv__tally_is_disputed(g);
 }
 
 void kv__scrub_load(struct node_group *g)
@@ -333,6 +351,7 @@ void kv__scrub_load(struct node_group *g)
 	apply_scrub_load(kv_apply_engine(g->apply), &stored);
 	if (kv_scrub_command_decode(buf_slice(&stored), &c) == 0)
 		follow_dispute(g, &c.record);
+	kv__scrub_dispute(g);
 	buf_release(&stored);
 }
 
@@ -348,8 +367,10 @@ static void take_command(struct node_group *g, struct kv_job *job)
 		kv__scrub_log(g, &s->record, &c.record);
 		kv_scrubber_applied(s, &c, t.mono_ns);
 	}
+	kv__tally_checked(g, c.id, buf_slice(&job->out));
 	queue_check(g, &c, job);
 	follow_dispute(g, &c.record);
+	kv__scrub_dispute(g);
 	if (c.stop == g->node->cfg.id && job->applied > g->scrub.replayed)
 		stop_replica(g, &c.record, &t);
 	tend_at(g->node, t.mono_ns);
@@ -394,9 +415,13 @@ static int take_requests(struct kv_node *n, struct slice body)
 void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct buf b = BUF_INIT;
-	int err = n->has_layout ? take_requests(n, body) : ERR_NOT_READY;
+	bool recount = slice_eq(body, slice_str(KV_SCRUB_RECOUNT));
+	bool tallies = recount || slice_eq(body, slice_str(KV_SCRUB_TALLIES));
+	int err = ERR_NOT_READY;
 
-	for (uint32_t i = 0; !err && i < n->group_count; i++) {
+	if (n->has_layout)
+		err = tallies ? kv__tally_request(n, recount, &b) : take_requests(n, body);
+	for (uint32_t i = 0; !err && !tallies && i < n->group_count; i++) {
 		const struct node_group *g = n->list[i];
 
 		if (!g->scrub.scrubber || !kv_replica_serving(g->replica))
@@ -412,6 +437,7 @@ void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slic
 void kv__scrub_free(struct kv_node *n)
 {
 	kv_worker_free(n->scrub.worker);
+	kv__tally_free(n);
 	env_timer_cancel(n->env, &n->scrub.timer);
 	drop_stale(n);
 	for (uint32_t i = 0; i < n->group_count; i++)

@@ -6,6 +6,7 @@
 #include "base/env.h"
 #include "base/list.h"
 #include "base/slice.h"
+#include "kv/node/repair/node_tally.h"
 
 struct kv_caller;
 struct kv_job;
@@ -25,16 +26,22 @@ struct node_scrub {
 	uint64_t step_ns;	    /* cfg.scrub_rate allows the next step then */
 	uint64_t beat_ns;	    /* when the leaders last heard of these checks */
 	uint64_t read_bytes, findings;
+	struct node_tally tally;
 };
 
 struct group_scrub {
 	struct kv_scrubber *scrubber; /* NULL unless the replica leads */
 	bool disputed; /* its state differs from another, and may be wrong: no member copies it */
 	uint64_t replayed; /* verdicts up to this slot are about an engine that is gone */
+	bool noted;	   /* the scrub's record says that it is disputed */
+	struct group_tally tally;
 };
 
 void kv__scrub_load(struct node_group *g); /* before its first job */
 void kv__scrub_tend(struct kv_node *n); /* every KV_POLL_NS */
+void kv__scrub_soon(struct kv_node *n);
+void kv__scrub_dispute(struct node_group *g); /* sets `disputed` anew */
+void kv__scrub_send_to(struct node_group *g, uint32_t to, const struct kv_scrub_vote *v);
 void kv__scrub_job_done(struct node_group *g, struct kv_job *job); /* may take its check */
 void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v); /* to its leader */
 void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body);

@@ -7,6 +7,7 @@
 #include "kv/engine/engine.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/sim_counts.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_space.h"
 #include "tests/sim/workloads/sim_fs.h"
@@ -289,7 +290,9 @@ SIM_WRAP(int, engine_snapshot_next, (struct engine_snapshot *s, size_t max, stru
 {
 	const struct sim_node *n = sim_self()->user;
 
-	return n && n->cold_rot ? ERR_CORRUPT : __real_engine_snapshot_next(s, max, out);
+	return n && n->cold_rot && !sim_scans_are_short()
+		       ? ERR_CORRUPT
+		       : __real_engine_snapshot_next(s, max, out);
 }
 
 static void sleepers_wake(void *ctx)

@@ -8,18 +8,19 @@
 #include "kv/wire.h"
 #include "tools/ask/asking.h"
 #include "tools/cli/steering.h"
+#include "tools/commands/cluster/scrub_tallies.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/output/table.h"
 
 static const char help[] =
-	"usage: paxfs scrub [--wait | --status]\n\n"
+	"usage: paxfs scrub [--wait | --status | --recount]\n\n"
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
 	"If a scrub is running already, this command starts no other.\n\n";
 static const char epilog[] =
 	"With --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
-	"not checked.\n";
+	"not checked. With --recount, it is 1 if a copy was not counted.\n";
 
 struct scrubbed { /* a group */
 	struct kv_scrub record;
@@ -253,6 +254,7 @@ static int tell(struct steering *s)
 {
 	struct sums sum = {0};
 	json_t *groups = list_groups(s, &sum), *findings = list_findings(s, &sum);
+	json_t *tallies = s->looks ? scrub_tallies(s) : NULL;
 	bool judges = s->waits || s->looks;
 	struct msg m = {""};
 	int rc;
@@ -265,8 +267,9 @@ static int tell(struct steering *s)
 	else
 		msg_add(&m, "the scrub has begun; `paxfs scrub --status` shows how far it is");
 	rc = steering_tell(s,
-			   json_pack("{s:b, s:I, s:o, s:o}", "running", sum.running > 0, "checked_bytes",
-				     (json_int_t)sum.bytes, "groups", groups, "findings", findings),
+			   json_pack("{s:b, s:I, s:o, s:o, s:o*}", "running", sum.running > 0,
+				     "checked_bytes", (json_int_t)sum.bytes, "groups", groups,
+				     "findings", findings, "tallies", tallies),
 			   "%s", m.text);
 	if (sum.unsettled)
 		return CLI_UNREACHABLE;
@@ -293,9 +296,12 @@ static int run(struct steering *s)
 int cmd_scrub(int argc, char **argv)
 {
 	struct steering s = {.run = run};
+	bool recounts = false;
 	const struct cli_option options[] = {
 		{"-w, --wait", "show the progress, and then the findings", .set = &s.waits},
 		{"--status", "start nothing; show the running or the last scrub", .set = &s.looks},
+		{"--recount", "no scrub: count each copy's records for a new tally",
+		 .set = &recounts},
 		{0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
 			     .epilog = epilog};
@@ -304,5 +310,11 @@ int cmd_scrub(int argc, char **argv)
 		return l.status;
 	if (s.looks && s.waits)
 		return cli_usage("scrub", "give either --wait or --status");
+	if (recounts && s.looks)
+		return cli_usage("scrub", "give either --recount or --status");
+	if (recounts) {
+		s.run = scrub_recount;
+		s.waits = true;
+	}
 	return l.count ? cli_unexpected("scrub", l.words[0]) : steering_run(&s);
 }

@@ -1,0 +1,340 @@
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "base/u64.h"
+#include "kv/engine/engine_tally.h"
+#include "kv/node/node_internal.h"
+#include "kv/replica/scrubber.h"
+
+#define STEP_BYTES   (256u << 10)
+#define PAUSE_NS_MAX (600 * NS_PER_S)
+
+struct tally_count { /* it begins and ends on the apply thread, and reads on the background thread
+		      */
+	struct kv_work work;
+	struct env_timer pause;
+	struct node_group *group;
+	struct engine_count *count;
+	uint64_t step_ns; /* how long the last step took */
+	int err;
+};
+
+struct trust_note {
+	struct kv_work work;
+	struct engine_group *engine;
+	uint64_t era;
+};
+
+static struct engine_group *engine_of(const struct node_group *g)
+{
+	return kv_apply_engine(g->apply);
+}
+
+static void back_off(struct tally_backoff *b, uint64_t now_ns)
+{
+	b->pause_ns = u64_min(b->pause_ns + b->pause_ns / 2 + NS_PER_S, PAUSE_NS_MAX);
+	b->next_ns = now_ns + b->pause_ns;
+}
+
+/* ---- counting ---- */
+
+static void begin_count(struct kv_work *w)
+{
+	struct tally_count *c = container_of(w, struct tally_count, work);
+
+	c->err = engine_count_new(engine_of(c->group), &c->count);
+}
+
+static void count_some(struct kv_work *w)
+{
+	struct tally_count *c = container_of(w, struct tally_count, work);
+	uint64_t start = env_mono_ns(c->group->node->env), read = 0;
+
+	c->err = engine_count_step(c->count, STEP_BYTES, &read);
+	c->step_ns = env_mono_ns(c->group->node->env) - start;
+}
+
+static void finish_count(struct kv_work *w)
+{
+	struct tally_count *c = container_of(w, struct tally_count, work);
+
+	c->err = engine_count_finish(c->count);
+}
+
+void kv__tally_free(struct kv_node *n)
+{
+	struct tally_count *c = n->scrub.tally.count;
+
+	if (!c)
+		return;
+	env_timer_cancel(n->env, &c->pause);
+	engine_count_free(c->count);
+	mem_free(c);
+	n->scrub.tally.count = NULL;
+}
+
+static void count_failed(struct node_group *g, int err)
+{
+	struct kv_time t = kv__now(g->node);
+
+	back_off(&g->scrub.tally.counts, t.mono_ns);
+	if (err != ERR_CORRUPT && err != ERR_IO)
+		return;
+	if (g->scrub.tally.recount == KV_RECOUNT_RUNS)
+		g->scrub.tally.recount = KV_RECOUNT_FAILED;
+	if (g->node->groups[g->id] && !kv_replica_damage(g->replica, NULL))
+		kv_replica_damaged(g->replica, "found by a count of its records", &t);
+}
+
+static void counted(struct node_group *g)
+{
+	struct group_tally *x = &g->scrub.tally;
+	bool changed = engine_tally_state(engine_of(g)) == TALLY_CHANGED;
+
+	if (changed)
+		log_warn("group=%u: the recount has changed this copy's tally", g->id);
+	if (x->recount == KV_RECOUNT_RUNS)
+		x->recount = changed ? KV_RECOUNT_CHANGED : KV_RECOUNT_DONE;
+	x->counts = x->requests = (struct tally_backoff){0};
+	g->repair.check_ns = 0; /* the old tally may have been all of its damage */
+	g->node->scrub.tally.unflushed = true;
+}
+
+static void after_pause(struct env_timer *t)
+{
+	struct tally_count *c = container_of(t, struct tally_count, pause);
+
+	c->work.run = count_some;
+	kv_worker_push(c->group->node->back, &c->work);
+}
+
+/* A count rests as long as it reads, and so leaves half of the disk's time to others. */
+static void work_done(struct kv_work *w)
+{
+	struct tally_count *c = container_of(w, struct tally_count, work);
+	struct kv_node *n = c->group->node;
+
+	if (n->closed)
+		return;
+	if ((w->run == begin_count && !c->err) || (w->run == count_some && c->err == ERR_BUSY)) {
+		env_timer_set(n->env, &c->pause, env_mono_ns(n->env) + c->step_ns);
+		return;
+	}
+	if (w->run == count_some && !c->err) {
+		w->run = finish_count;
+		kv__apply_push(n, w);
+		return;
+	}
+	if (c->err)
+		count_failed(c->group, c->err);
+	else
+		counted(c->group);
+	kv__tally_free(n);
+	kv__scrub_soon(n);
+}
+
+static void tend_count(struct node_group *g, uint64_t now_ns)
+{
+	struct group_tally *x = &g->scrub.tally;
+	struct kv_node *n = g->node;
+	bool has_state = n->groups[g->id] && kv_replica_damage(g->replica, NULL) <= KV_UNREADABLE;
+	struct tally_count *c;
+
+	if (x->recount == KV_RECOUNT_RUNS && !has_state)
+		x->recount = KV_RECOUNT_FAILED;
+	if (n->scrub.tally.count || !has_state || now_ns < x->counts.next_ns ||
+	    (x->recount != KV_RECOUNT_RUNS && engine_has_tally(engine_of(g))))
+		return;
+	c = n->scrub.tally.count = mem_must_alloc(sizeof(*c));
+	c->work = (struct kv_work){.run = begin_count, .done = work_done};
+	c->pause.fire = after_pause;
+	c->group = g;
+	kv__apply_push(n, &c->work);
+}
+
+/* ---- comparing ---- */
+
+static void save_trust(struct kv_work *w)
+{
+	struct trust_note *note = container_of(w, struct trust_note, work);
+
+	engine_tally_trust(note->engine, note->era);
+}
+
+static void trust_saved(struct kv_work *w)
+{
+	mem_free(container_of(w, struct trust_note, work));
+}
+
+static void trust(struct node_group *g)
+{
+	struct trust_note *note;
+
+	if (engine_tally_state(engine_of(g)) == TALLY_TRUSTED)
+		return;
+	note = mem_must_alloc(sizeof(*note));
+	*note = (struct trust_note){
+		{.run = save_trust, .done = trust_saved}, engine_of(g), g->scrub.tally.era};
+	kv__apply_push(g->node, &note->work);
+}
+
+bool kv__tally_is_disputed(const struct node_group *g)
+{
+	return engine_tally_state(engine_of(g)) == TALLY_CHANGED ||
+	       (g->scrub.tally.contradicted &&
+		g->scrub.tally.era == engine_tally_era(engine_of(g)));
+}
+
+/* The members that had @digest at this replica's last CHECK. Digest 0 matches all. */
+static uint32_t count_votes(const struct group_tally *x, const struct paxos_status *s,
+			    uint64_t digest)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < s->member_count; i++) {
+		const struct tally_vote *v = &x->votes[i];
+
+		count += v->node == s->members[i].node && (!digest || v->digest == digest) &&
+			 memcmp(&v->id, &x->own.id, sizeof(v->id)) == 0;
+	}
+	return count;
+}
+
+/* Only a scrub stops a replica. Without a majority, a second scrub could decide nothing. */
+static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s)
+{
+	struct kv_scrubber *scrubber = g->scrub.scrubber;
+	struct group_tally *x = &g->scrub.tally;
+	bool decides = false;
+
+	if (!scrubber || !x->requested || scrubber->record.running)
+		return;
+	for (uint32_t i = 0; i < s->member_count; i++)
+		decides |= x->votes[i].digest &&
+			   2 * count_votes(x, s, x->votes[i].digest) > s->member_count;
+	if (!decides && kv_scrub_damaged(&scrubber->record))
+		return;
+	log_warn("group=%u: the tallies of its copies differ; a scrub begins", g->id);
+	x->requested = false;
+	kv_scrubber_request(scrubber, scrubber->record.number + 1);
+	kv__scrub_soon(g->node);
+}
+
+static void judge(struct node_group *g, const struct paxos_status *s)
+{
+	struct group_tally *x = &g->scrub.tally;
+	uint32_t agreed = count_votes(x, s, x->own.digest);
+
+	if (count_votes(x, s, 0) > agreed) {
+		x->contradicted = true;
+		scrub_for_verdict(g, s);
+	}
+	if (2 * agreed > s->member_count) {
+		x->contradicted = false;
+		x->requests = (struct tally_backoff){env_mono_ns(g->node->env) + NS_PER_S, 0};
+		trust(g);
+	}
+	kv__scrub_dispute(g);
+}
+
+void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_vote *v)
+{
+	struct group_tally *x = &g->scrub.tally;
+	struct paxos_status s;
+
+	if (v->kind == KV_VOTE_COMPARE && g->scrub.scrubber) {
+		g->scrub.scrubber->compares = x->requested = true;
+		kv__scrub_soon(g->node);
+	}
+	if (v->kind != KV_VOTE_TALLY || !v->tally || g->node->closed)
+		return;
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	for (uint32_t i = 0; i < s.member_count; i++)
+		if (s.members[i].node == from)
+			x->votes[i] = (struct tally_vote){from, v->id, v->tally};
+	if (x->own.digest)
+		judge(g, &s);
+}
+
+void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice tally)
+{
+	struct kv_scrub_vote v = {.group = g->id, .id = id, .kind = KV_VOTE_TALLY};
+	struct group_tally *x = &g->scrub.tally;
+	uint64_t before = x->era;
+	struct paxos_status s;
+	struct dec d;
+
+	dec_init(&d, tally);
+	v.tally = dec_u64(&d);
+	x->era = dec_u64(&d);
+	x->contradicted &= x->era == before;
+	x->own = (struct tally_vote){.id = id, .digest = v.tally};
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	for (uint32_t i = 0; v.tally && s.member && i < s.member_count; i++)
+		kv__scrub_send_to(g, s.members[i].node, &v);
+}
+
+static void ask_for_comparison(struct node_group *g, uint64_t now_ns)
+{
+	struct paxos_status s;
+
+	if (!g->node->groups[g->id] || !engine_has_tally(engine_of(g)) ||
+	    now_ns < g->scrub.tally.requests.next_ns || kv_replica_refused(g->replica, NULL) ||
+	    (engine_tally_state(engine_of(g)) == TALLY_TRUSTED && !kv__tally_is_disputed(g)))
+		return;
+	kv_replica_status(g->replica, now_ns, &s);
+	if (!s.member || !s.leader)
+		return;
+	back_off(&g->scrub.tally.requests, now_ns);
+	kv__scrub_send_to(g, s.leader,
+			  &(struct kv_scrub_vote){.group = g->id, .kind = KV_VOTE_COMPARE});
+}
+
+/* ---- from outside ---- */
+
+/* Older versions refuse a directory with this mark, so they never meet or outdate a tally. */
+static bool may_count(const struct kv_node *n)
+{
+	return n->dir.level >= KV_LEVEL_5;
+}
+
+void kv__tally_tend(struct kv_node *n)
+{
+	uint64_t now = env_mono_ns(n->env);
+
+	for (uint32_t i = 0; may_count(n) && i < n->group_count; i++) {
+		tend_count(n->list[i], now);
+		ask_for_comparison(n->list[i], now);
+		kv__scrub_dispute(n->list[i]);
+	}
+	if (n->scrub.tally.unflushed && !n->scrub.tally.count) {
+		n->scrub.tally.unflushed = false;
+		(void)kv__flush_soon(n); /* a patch after a crash needs the tally */
+	}
+}
+
+int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer)
+{
+	if (!may_count(n))
+		return ERR_LEVEL;
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct node_group *g = n->groups[i];
+
+		if (!g)
+			continue;
+		if (recount) {
+			g->scrub.tally.recount = KV_RECOUNT_RUNS;
+			g->scrub.tally.counts = (struct tally_backoff){0};
+		}
+		kv_copy_tally_encode(answer, &(struct kv_copy_tally){
+						     .group = i,
+						     .node = n->cfg.id,
+						     .counted = engine_has_tally(engine_of(g)),
+						     .trusted = engine_tally_state(engine_of(g)) ==
+									TALLY_TRUSTED &&
+								!kv__tally_is_disputed(g),
+						     .recount = g->scrub.tally.recount});
+	}
+	kv__scrub_soon(n);
+	return 0;
+}

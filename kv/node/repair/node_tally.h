@@ -1,0 +1,45 @@
+/* A node counts its replicas, and compares their tallies with the other members' (README.md,
+ * "Tallies"). Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_TALLY_H
+#define PAXFS_KV_NODE_TALLY_H
+
+#include "base/env.h"
+#include "kv/scrub_wire.h"
+
+struct kv_node;
+struct node_group;
+
+struct node_tally {
+	struct tally_count *count; /* that runs; NULL: none */
+	bool unflushed;		   /* a count has ended since the last flush that it asked for */
+};
+
+struct tally_backoff {
+	uint64_t next_ns, pause_ns;
+};
+
+struct tally_vote {
+	uint32_t node;
+	struct kv_scrub_id id;
+	uint64_t digest;
+};
+
+struct group_tally {
+	enum kv_recount recount;
+	struct tally_backoff counts, requests;
+	struct tally_vote own, votes[GROUP_REPLICAS_MAX]; /* the last ones, by a member's index */
+	uint64_t era;					  /* of `own` */
+	bool contradicted; /* in that era a member had another tally, and no majority had this one
+			    */
+	bool requested;	   /* a member has asked this leader for a comparison */
+};
+
+void kv__tally_tend(struct kv_node *n); /* every KV_POLL_NS at least */
+/* The replica has applied the CHECK @id. @tally: from apply_scrub_check. */
+void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice tally);
+void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_vote *v);
+bool kv__tally_is_disputed(const struct node_group *g);
+int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer); /* ERR_LEVEL */
+void kv__tally_free(struct kv_node *n); /* after the threads have ended */
+
+#endif

@@ -161,19 +161,22 @@ static bool advise_on_damage(const struct census *c, uint32_t group, struct msg 
 {
 	const struct kv_members *members = &c->roster.groups[group].members;
 	uint32_t sound = census_voters(c, group), damaged = 0, silent = 0, full = 0;
+	bool runs = false;
 
 	for (uint32_t i = 0; i < members->count; i++) {
 		enum kv_repair repair = repair_of(c, members->ids[i], group);
 
 		damaged += repair != KV_REPAIR_NONE;
+		runs |= repair == KV_REPAIR_RUNS; /* damaged copies can mend each other */
 		silent += !c->survey.of[members->ids[i]];
 		full = repair == KV_REPAIR_NO_ROOM ? members->ids[i] : full;
 	}
 	if (damaged == 0 || 2 * (sound + damaged) <= members->count)
 		return false;
-	if (sound == 0 && silent > 0)
-		msg_add(m, "start the missing nodes, so that the damaged copies can be repaired");
-	else if (sound == 0)
+	if (sound == 0 && !runs && !full && silent > 0)
+		msg_add(m, "no running node has the lost data: start the missing nodes, so that "
+			   "the damaged copies can be repaired");
+	else if (sound == 0 && !runs && !full)
 		msg_add(m, "no sound copy is left: save what is readable, and restore a backup");
 	else if (full)
 		msg_add(m, "free space on node %u for its repair", full);

@@ -11,6 +11,7 @@
 #include "base/logger.h"
 #include "base/u64.h"
 #include "kv/engine/engine_cells.h"
+#include "kv/engine/engine_mend.h"
 
 /* A decision: slot u64 | staged records u64 | tally; little-endian. */
 #define RECORDS_AT    8u
@@ -161,6 +162,7 @@ static int fill_batch(struct engine_group *g, uint64_t budget)
 static int tear(struct engine_group *g)
 {
 	engine_abandon(g);
+	engine_damage_unnamed(g); /* no mend can help */
 	atomic_store(&g->patch.stage, ENGINE_TORN);
 	atomic_store(&g->patch.unmoved, 0);
 	log_error(

@@ -428,6 +428,79 @@ static void a_purge_waits_for_space(void)
 	CHECK_STR_EQ(ef_scan(g, TABLE_DATA, "", ""), "a=1");
 }
 
+/* ---- patches ---- */
+
+/* Stages a patch of so many @mib for `g`. Returns the checksum that it leads to. */
+static uint32_t stage_patch(uint32_t mib)
+{
+	struct engine_group *to = g;
+	struct buf chunk = BUF_INIT;
+	struct engine_snapshot *s;
+	struct engine *source;
+	uint64_t bytes;
+	uint32_t crc;
+
+	CHECK_OK(engine_mem_open(&source));
+	g = engine_group_open(source, 1);
+	CHECK_OK(engine_recount(g));
+	put_mib(0, mib);
+	crc = ef_checksum(g);
+	CHECK_OK(engine_patch_new(g, 0, &s, &bytes));
+	g = to;
+	CHECK_OK(engine_recount(g));
+	CHECK_OK(engine_patch_begin(g, 0));
+	while (engine_snapshot_next(s, MIB, &chunk) == 0 && chunk.len > 0)
+		CHECK_OK(engine_install_chunk(g, buf_slice(&chunk)));
+	buf_release(&chunk);
+	engine_snapshot_free(s);
+	engine_close(source);
+	flush_and_settle();
+	return crc;
+}
+
+static void a_patch_without_space_for_its_move_is_not_decided(void)
+{
+	(void)stage_patch(8);
+	fill();
+	CHECK_ERR(engine_patch_decide(g, 8 * PER_MIB), ERR_NOSPACE);
+	CHECK_STR_EQ(ef_scan(g, TABLE_BLOCK, "", ""), "");
+	CHECK_OK(engine_install_begin(g));
+	UNTIL(space().free > 7 * MIB);
+}
+
+static void a_patch_waits_for_space_and_frees_its_staged_copy(void)
+{
+	uint32_t crc = stage_patch(20);
+	int err;
+
+	CHECK_OK(engine_patch_decide(g, 20 * PER_MIB));
+	fill();
+	while ((err = engine_patch_move(g, MIB)) == ERR_BUSY)
+		(void)engine_flush(e);
+	CHECK_ERR(err, ERR_NOSPACE);
+	unfill();
+	UNTIL(engine_patch_move(g, MIB) == 0);
+	CHECK_INT_EQ(ef_checksum(g), crc);
+	UNTIL(used() < (int64_t)(24 * MIB));
+}
+
+static void each_open_on_a_full_disk_finishes_the_patch(void)
+{
+	uint32_t crc = stage_patch(16);
+
+	CHECK_OK(engine_patch_decide(g, 16 * PER_MIB));
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_ERR(engine_patch_move(g, 10 * MIB), ERR_BUSY);
+	CHECK_OK(engine_flush(e));
+	for (unsigned i = 0; i < 3; i++) {
+		close_engine();
+		fill();
+		open_engine();
+		CHECK_U64_EQ(engine_durable(g), 16 * PER_MIB);
+		CHECK_INT_EQ(ef_checksum(g), crc);
+	}
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_purge_waits_for_space),
 	CHECK_TEST_WITH(setup, teardown, the_reserve_pays_for_a_flush_and_grows_again),
@@ -444,6 +517,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_refuses_a_state_and_drops_one),
 	CHECK_TEST_WITH(setup, teardown, a_starved_engine_refuses_to_replace),
 	CHECK_TEST_WITH(setup, teardown, a_stop_cancels_a_swap_that_lacks_space),
+	CHECK_TEST_WITH(setup, teardown, a_patch_without_space_for_its_move_is_not_decided),
+	CHECK_TEST_WITH(setup, teardown, a_patch_waits_for_space_and_frees_its_staged_copy),
+	CHECK_TEST_WITH(setup, teardown, each_open_on_a_full_disk_finishes_the_patch),
 };
 
 /* ---- the disk ---- */

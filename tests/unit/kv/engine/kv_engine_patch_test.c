@@ -1,6 +1,9 @@
 /* Change lists and patches: what they contain, who refuses them, and what crashes leave. */
+#include <rocksdb/c.h>
+
 #include "base/err.h"
 #include "kv/engine/engine_cells.h"
+#include "kv/engine/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_cells.h"
 
@@ -482,6 +485,16 @@ static void put_all_but_replies(struct engine_group *g, struct engine_pos pos, s
 		real_ops->install_put(g, pos, v);
 }
 
+/* Unlike the move's scan, a get honours a range delete before any compaction. */
+static int get_staged(const char *name)
+{
+	struct rocks *r = rocks_of(f.fx.engine);
+	uint8_t key[ROCKS_KEY_MAX];
+
+	return rocks__read(r, r->read, ROCKS_TABLE(TABLE_DATA),
+			   rocks__key(key, 1, ROCKS_FIRST_GENERATION + 1, slice_str(name)), &got);
+}
+
 static void a_torn_state_is_unreadable_until_a_whole_copy(void)
 {
 	change_each_kind(0);
@@ -494,7 +507,9 @@ static void a_torn_state_is_unreadable_until_a_whole_copy(void)
 	CHECK_OK(engine_flush(f.fx.engine));
 	crash();
 	check_unreadable(ERR_CORRUPT);
+	CHECK_OK(get_staged("kept"));
 	copy_whole();
+	CHECK_ERR(get_staged("kept"), ERR_NOT_FOUND);
 	CHECK_U64_EQ(ecf_stats(&f).owned, 0);
 	crash();
 	check_equal(f.g);

@@ -101,8 +101,10 @@ void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c)
 	kv_scrub_encode(out, &c->record);
 	enc_u64(out, c->limit);
 	enc_u64(out, c->stop);
-	if (c->counts)
-		enc_bool(out, true);
+	if (c->counts || c->record.witnesses.count > 0)
+		enc_bool(out, c->counts);
+	for (uint32_t i = 0; i < c->record.witnesses.count; i++)
+		enc_u64(out, c->record.witnesses.nodes[i]);
 }
 
 int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
@@ -118,6 +120,8 @@ int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
 	out->limit = dec_u64(&d);
 	out->stop = node_decode(&d);
 	out->counts = dec_rest(&d).len > 0 && dec_bool(&d);
+	while (dec_rest(&d).len > 0 && out->record.witnesses.count < GROUP_REPLICAS_MAX)
+		out->record.witnesses.nodes[out->record.witnesses.count++] = node_decode(&d);
 	return dec_end(&d);
 }
 

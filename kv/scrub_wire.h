@@ -37,6 +37,11 @@ struct kv_scrub_note { /* about one replica */
 	bool stopped; /* once in a scrub at most */
 };
 
+struct kv_scrub_witnesses { /* level 5: the members when an open dispute began */
+	uint32_t count;
+	uint32_t nodes[GROUP_REPLICAS_MAX];
+};
+
 struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall clocks */
 	uint64_t number; /* of the one that runs, or ran last */
 	bool running;
@@ -48,6 +53,7 @@ struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall 
 	uint32_t suspect;     /* while it runs: a node whose copy the one before left damaged; or 0 */
 	uint32_t note_count;
 	struct kv_scrub_note notes[KV_SCRUB_NOTES_MAX];
+	struct kv_scrub_witnesses witnesses; /* encoded only in the command */
 };
 void kv_scrub_encode(struct buf *out, const struct kv_scrub *s);
 void kv_scrub_decode(struct dec *d, struct kv_scrub *out);

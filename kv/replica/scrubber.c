@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "kv/engine/engine.h"
+#include "kv/roster/roster.h"
 
 #define NARROWER 8u /* so many times shorter is a range in which no majority agreed */
 
@@ -60,6 +61,14 @@ static bool has_open_notes(const struct kv_scrub *r)
 	return false;
 }
 
+static bool has_dispute(const struct kv_scrub *r)
+{
+	for (uint32_t i = 0; i < r->note_count; i++)
+		if (r->notes[i].fault == KV_SCRUB_DISPUTED)
+			return true;
+	return false;
+}
+
 /* ---- the beginning and the end of a scrub ---- */
 
 static bool is_due(const struct kv_scrubber *s, const struct kv_scrubber_facts *f)
@@ -81,6 +90,7 @@ static void begin(struct kv_scrub *r, uint64_t wall_ns)
 			       .first_ns = r->first_ns ? r->first_ns : wall_ns,
 			       .ended_ns = r->ended_ns,
 			       .complete_ns = r->complete_ns,
+			       .witnesses = r->witnesses,
 			       .suspect = kv_scrub_damaged(r)};
 }
 
@@ -95,6 +105,8 @@ static void end(struct kv_scrub *r, uint64_t wall_ns)
 	r->ended_ns = wall_ns;
 	if (complete)
 		r->complete_ns = wall_ns;
+	if (!has_open_notes(r))
+		r->witnesses.count = 0;
 }
 
 /* ---- counting votes ---- */
@@ -120,6 +132,19 @@ static bool agree(const struct kv_scrub_vote *a, const struct kv_scrub_vote *b)
 	       slice_eq(slice_of(a->end.key, a->end.len), slice_of(b->end.key, b->end.len));
 }
 
+/* A member that came after a dispute began may have copied one side of it, so it cannot settle it.
+ */
+static bool witnesses_agree(const struct kv_scrubber *s, const struct kv_scrub_vote *best)
+{
+	const struct kv_scrub_witnesses *w = &s->record.witnesses;
+	uint32_t agreed = 0;
+
+	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
+		for (uint32_t i = 0; i < w->count; i++)
+			agreed += w->nodes[i] == v->node && agree(&v->vote, best);
+	return w->count == 0 || 2 * agreed > w->count;
+}
+
 static struct tally count(struct kv_scrubber *s)
 {
 	const struct kv_scrubber_voter *end = s->voters + s->voter_count;
@@ -140,6 +165,8 @@ static struct tally count(struct kv_scrubber *s)
 			t.sound = sound;
 		}
 	}
+	if (t.best && t.agreed < t.digests && !witnesses_agree(s, t.best))
+		t.majority = s->voter_count + 1;
 	return t;
 }
 
@@ -300,6 +327,16 @@ static void convict(struct kv_scrubber *s, const struct tally *t, uint64_t now_n
 	}
 }
 
+static void call_witnesses(struct kv_scrubber *s, const struct paxos_status *p)
+{
+	struct kv_scrub_witnesses *w = &s->next.record.witnesses;
+
+	if (w->count > 0 || p->level < KV_LEVEL_5 || !has_dispute(&s->next.record))
+		return;
+	for (; w->count < s->voter_count; w->count++)
+		w->nodes[w->count] = s->voters[w->count].node;
+}
+
 /* If nobody can read the range, nobody knows its end: then the rest of the table is skipped. */
 static void advance(struct kv_scrubber *s, const struct tally *t, const struct kv_scrubber_facts *f)
 {
@@ -332,6 +369,7 @@ static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 	} else if (!needs_count(s, &t) &&
 		   (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES)) {
 		convict(s, &t, f->mono_ns);
+		call_witnesses(s, f->status);
 		s->next.counts = false;
 		if (!s->next.stop)
 			advance(s, &t, f);

@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "kv/engine/engine.h"
 #include "kv/replica/scrubber.h"
+#include "kv/roster/roster.h"
 #include "tests/lib/check.h"
 
 #define RECORDS	 200u
@@ -14,6 +15,8 @@ static struct model {
 	uint32_t rotten, diverged; /* a record, from 1 on; or 0 */
 	uint32_t glitches;	   /* so many checks fail, and then no more */
 	bool down, mute;	   /* not connected; connected, and never votes */
+	uint32_t mends;		   /* so many checks lead to a mend */
+	uint32_t successor;	   /* the id of the node that has replaced it; or 0 */
 	bool incurable;
 	uint64_t stopped_until_ns;
 	uint32_t stops;
@@ -61,9 +64,12 @@ static void vote(uint32_t id, const struct kv_scrub_command *c)
 		v = (struct kv_scrub_vote){0, c->id, KV_VOTE_DIGEST, .end.table = TABLE_COUNT};
 	else if (m->glitches > 0 || (m->rotten > from && m->rotten <= to))
 		v.kind = KV_VOTE_UNREADABLE;
+	if (m->mends > 0)
+		v.kind = KV_VOTE_MENDED;
+	m->mends -= m->mends > 0;
 	m->glitches -= m->glitches > 0;
 	if (!m->down && !m->mute && facts.mono_ns >= m->stopped_until_ns)
-		kv_scrubber_vote(s, id, &v, facts.mono_ns);
+		kv_scrubber_vote(s, status.members[id - 1].node, &v, facts.mono_ns);
 }
 
 static void stop(struct model *m)
@@ -82,8 +88,9 @@ static void tick(void)
 	struct kv_scrub_command c;
 
 	for (uint32_t id = 1; id <= status.member_count; id++)
-		status.members[id - 1] =
-			(struct paxos_member_status){.node = id, .connected = !nodes[id].down};
+		status.members[id - 1] = (struct paxos_member_status){
+			.node = nodes[id].successor ? nodes[id].successor : id,
+			.connected = !nodes[id].down};
 	facts.mono_ns += TICK_NS;
 	facts.wall_ns += TICK_NS;
 	next = kv_scrubber_tick(s, &facts);
@@ -138,6 +145,38 @@ static void sound_replicas_are_read_once(void)
 	kv_scrubber_request(s, 1); /* a late repetition */
 	tick();
 	CHECK_U64_EQ(s->record.number, 1);
+}
+
+static void a_mend_is_noted_and_checked_again(void)
+{
+	nodes[2].mends = 10;
+	scrub();
+	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_REPAIRED);
+	CHECK_INT_EQ(checks, 10 + (RECORDS + RANGE - 1) / RANGE);
+	nodes[2].mends = 1;
+	kv_scrubber_request(s, 2);
+	tick();
+	nodes[2].down = true; /* unlike a whole copy, a mend says nothing about later ranges */
+	run_to_its_end();
+	check_note(2, KV_SCRUB_ABSENT, KV_SCRUB_LEFT);
+}
+
+static void only_an_old_member_settles_a_dispute(void)
+{
+	status.level = KV_LEVEL_5;
+	nodes[2].diverged = 100;
+	nodes[3].down = true;
+	scrub();
+	nodes[3] = (struct model){.successor = 4}; /* with a copy from node 1 */
+	for (int i = 0; i < 2; i++) {
+		elect();
+		scrub();
+		check_note(2, KV_SCRUB_DISPUTED, KV_SCRUB_LEFT);
+	}
+	nodes[3].successor = 0;
+	scrub();
+	check_note(2, KV_SCRUB_DIVERGED, KV_SCRUB_REPAIRED);
+	CHECK_INT_EQ(s->record.witnesses.count, 0);
 }
 
 static void damage_is_stopped_and_checked_again(void)
@@ -275,6 +314,8 @@ static void a_new_leader_goes_on_and_keeps_the_schedule(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, sound_replicas_are_read_once),
+	CHECK_TEST_WITH(setup, teardown, a_mend_is_noted_and_checked_again),
+	CHECK_TEST_WITH(setup, teardown, only_an_old_member_settles_a_dispute),
 	CHECK_TEST_WITH(setup, teardown, damage_is_stopped_and_checked_again),
 	CHECK_TEST_WITH(setup, teardown, one_bad_check_stops_nobody),
 	CHECK_TEST_WITH(setup, teardown, nobody_stops_without_a_sound_majority),

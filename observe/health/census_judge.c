@@ -173,10 +173,10 @@ static bool advise_on_damage(const struct census *c, uint32_t group, struct msg 
 	}
 	if (damaged == 0 || 2 * (sound + damaged) <= members->count)
 		return false;
-	if (sound == 0 && !runs && !full && silent > 0)
+	if (sound == 0 && !runs && silent > 0)
 		msg_add(m, "no running node has the lost data: start the missing nodes, so that "
 			   "the damaged copies can be repaired");
-	else if (sound == 0 && !runs && !full)
+	else if (sound == 0 && !runs)
 		msg_add(m, "no sound copy is left: save what is readable, and restore a backup");
 	else if (full)
 		msg_add(m, "free space on node %u for its repair", full);

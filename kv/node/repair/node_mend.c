@@ -78,6 +78,16 @@ static bool is_refusal(int err)
 	       err == ERR_IDENTITY;
 }
 
+static bool has_room(struct node_group *g, size_t bytes)
+{
+	bool fits = kv__space_fits(g, false, false, bytes);
+
+	if (!fits && !g->repair.no_room)
+		log_error("group=%u: too little free space to replace a damaged value", g->id);
+	g->repair.no_room |= !fits;
+	return fits;
+}
+
 /* False: no peer is left to ask for further keys. */
 static bool mend_key(struct mend_round *r)
 {
@@ -95,7 +105,7 @@ static bool mend_key(struct mend_round *r)
 		any |= *id != 0;
 		if (err)
 			continue;
-		if (!kv__space_fits(g, false, false, r->mend.value.bytes.len))
+		if (!has_room(g, r->mend.value.bytes.len))
 			return false;
 		r->mend.step = APPLY_MEND_TAKE;
 		if (run_job(r, KV_JOB_MEND) == 0) {

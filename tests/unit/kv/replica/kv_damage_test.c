@@ -136,6 +136,51 @@ static void a_replica_that_fails_in_an_entry_is_repaired(void)
 	CHECK_TRUE(krf_equal(&f));
 }
 
+static void run_in_one_batch(uint32_t id)
+{
+	struct kv_work *w;
+
+	STAILQ_FOREACH(w, &f.members[id].jobs, link)
+	container_of(w, struct kv_job, work)->leave_open = true;
+	f.members[id].hold_jobs = false;
+	krf_settle(&f);
+}
+
+/* The abandoned batch has the group's first STOP, too. */
+static void a_mended_replica_replays_its_abandoned_batch(void)
+{
+	struct paxos_epoch next = {
+		.number = 2, .member_count = 3, .members = {1, 2, 3}, .level = 2};
+	struct krf_member *m = &f.members[second];
+	struct engine_group *g = kv_apply_engine(m->apply);
+	struct kv_job *job = kv_job_new(KV_JOB_REOPEN, m->apply);
+	struct buf value = BUF_INIT;
+	struct paxos_status s;
+	uint8_t key[64];
+
+	CHECK_OK(engine_get(g, TABLE_DATA, krf_key("a", key), &value));
+	damage_record(second);
+	m->hold_jobs = true;
+	CHECK_OK(answer(krf_put(&f, sound, "b", "2")));
+	next.founder = sound;
+	kv_replica_change(replica(sound), &next, now());
+	krf_pass(&f, NS_PER_S);
+	CHECK_OK(answer(krf_put(&f, krf_elect(&f), "a", "3")));
+	run_in_one_batch(second);
+	kv_replica_status(m->replica, f.now_ns, &s);
+	CHECK_TRUE(s.epoch == 2 && engine_applied(g) < s.epoch_slot && s.epoch_slot <= s.applied);
+
+	engine_begin(g);
+	engine_put(g, TABLE_DATA, krf_key("a", key), buf_slice(&value));
+	engine_commit(g, engine_applied(g));
+	buf_release(&value);
+	STAILQ_INSERT_TAIL(&m->jobs, &job->work, link);
+	krf_settle(&f);
+	CHECK_OK(kv_replica_replay(m->replica, engine_applied(g)));
+	kv_replica_cleared(m->replica, now());
+	CHECK_TRUE(krf_equal(&f));
+}
+
 static void a_repair_drops_entries_that_were_never_chosen(void)
 {
 	uint32_t old = sound;
@@ -177,6 +222,7 @@ static const struct check_test tests[] = {
 	T3(two_damaged_replicas_still_vote),
 	T3(a_state_of_the_same_slot_repairs),
 	T3(a_replica_that_fails_in_an_entry_is_repaired),
+	T3(a_mended_replica_replays_its_abandoned_batch),
 	T3(a_repair_drops_entries_that_were_never_chosen),
 	T1(the_only_replica_serves_what_it_can_read),
 };

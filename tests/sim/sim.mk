@@ -18,6 +18,7 @@ SIM_WRAP := kv_roster_add_group engine_space space_plan space_settle space_admit
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
 	kv_client_bury kv_client_claims kv__defer_expires hold__need_space \
 	txn_overlay_step cell_claim engine_move_block cell_offer_new cell_flush_end claim__fetch_ahead claim__await \
+	cell_read engine_mend_take engine_chunk_blocks tsm_command_imports engine__staged_put engine__swap \
 	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 

@@ -4,9 +4,11 @@
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_attack.h"
+#include "tests/sim/faults/sim_mend.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_cluster.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
@@ -207,6 +209,35 @@ static void strike(struct sim_node *n, enum blow blow)
 		v->hidden |= sim_disk_rot_engine(n->machine.disk);
 }
 
+static bool rot_values(struct sim_node *n, unsigned half)
+{
+	if (!sim_node_up(n) || !sim_mend_rot(n, half))
+		return false;
+	rot.victims[n->id].is = rot.victims[n->id].hidden = true;
+	if (sim_chance(200000))
+		hold_up(n);
+	else if (sim_chance(500000)) /* it falls behind */
+		sim_attack_cut(n->id, true, true, sim_between(LOOK_NS, NS_PER_S));
+	if (sim_chance(500000))
+		visit(n, 0, BLOW_RECORDS);
+	return true;
+}
+
+/* Two nodes lose different values. A third one is current, but often away, so that they need each
+ * other. */
+static void strike_values(struct sim_node *n)
+{
+	struct sim_node *second = &sim_cluster.nodes[n->id % sim_cluster.machines + 1];
+	struct sim_node *third = &sim_cluster.nodes[second->id % sim_cluster.machines + 1];
+	unsigned half = (unsigned)sim_below(2);
+
+	if (!sim_node_up(n) || !may_strike(n, BLOW_RECORDS) || !rot_values(n, half))
+		return;
+	if (!sim_cluster.cfg.members_min && is_current(third) && rot_values(second, !half) &&
+	    sim_chance(500000))
+		sim_attack_cut(third->id, true, true, sim_between(NS_PER_S, 3 * NS_PER_S));
+}
+
 static void look(void *ctx)
 {
 	(void)ctx;
@@ -220,6 +251,8 @@ static void look(void *ctx)
 			visit(n, 0, BLOW_RECORDS);
 		v->is &= !is_repaired(n);
 	}
+	if (rot.on && sim_draws(SIM_GEN_PATCHES) && sim_chance(600000))
+		strike_values(sim_node_any());
 	for (unsigned k = 0; rot.on && k < 3 && sim_chance(400000); k++)
 		strike(sim_node_any(), (enum blow)sim_below(BLOW_RECORDS + 1));
 	sim_at(sim_now() + LOOK_NS, look, NULL);

@@ -52,6 +52,10 @@ struct paxos_message;
 	X(CROWD, "blows while 20 groups moved")                                                     \
 	X(DIGESTS, "ranges that a replica digested")                                                \
 	X(SCRUBBED, "scrubs of a group that ended")                                                 \
+	X(CELLS_MENDED, "cells mended")                                                             \
+	X(BLOBS_MENDED, "blobs mended")                                                             \
+	X(MENDS_ACROSS, "mends from a replica at another slot")                                     \
+	X(MENDS_REFUSED, "values that a mend refused")                                              \
 	X(CONVICTED, "replicas that a scrub stopped")                                               \
 	X(PLANTED, "planted divergences that were repaired")                                        \
 	X(UNCHOSEN, "starts with unchosen values below the state")

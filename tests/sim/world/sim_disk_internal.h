@@ -21,6 +21,8 @@
 #include "wal/wal_device.h"
 
 #define SIM_SECTOR     512u
+struct engine_group;
+
 #define SIM_NAME_MAX   32u /* of files, NUL included */
 #define SIM_PAST_MAX   32u /* completed writes that can still be lost or misdirected */
 #define SIM_DISK_ROOT  "/sim/"
@@ -180,6 +182,11 @@ uint64_t sim_engine__bytes(const struct sim_disk *d);
 
 /* ---- sim_engine.c ---- */
 
+/* The open group still has this flushed record. */
+bool sim_engine__has(struct engine_group *g, const struct engine_node *flushed);
+/* Only its length stays readable. False: it has rotted before. */
+bool sim_engine__rot_blob(struct engine_group *g, const struct engine_node *flushed);
+extern bool sim_engine__ignores_rot;	      /* for a judge */
 void sim_engine__abandon(struct sim_disk *d); /* its process is gone */
 
 #endif

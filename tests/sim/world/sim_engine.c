@@ -372,15 +372,60 @@ static int sim_flush(struct engine *e)
 
 /* ---- reads ---- */
 
-static int sim_get(struct engine_group *base, struct engine_pos pos, struct buf *out)
+bool sim_engine__ignores_rot;
+
+bool sim_engine__has(struct engine_group *g, const struct engine_node *flushed)
+{
+	const struct engine_node *n =
+		engine_layer_find(live_of(g)->state, engine_node_pos(flushed));
+
+	return n && slice_eq(engine_node_value(n), engine_node_value(flushed));
+}
+
+/* The mark of a bad blob has a value; that of a bad block of a table has none. */
+static bool is_rotten(struct engine_layer *rot, struct engine_pos pos, bool sizes)
+{
+	const struct engine_node *n = rot ? engine_layer_find(rot, pos) : NULL;
+
+	return n && !(sizes && n->value_len > 0) && !sim_engine__ignores_rot;
+}
+
+static void mark_blob(struct engine_layer **rot, struct engine_pos pos)
+{
+	if (*rot == NULL)
+		*rot = engine_layer_new();
+	sim_layer_own(rot);
+	engine_node_free(engine_layer_add(*rot, engine_node_new(pos, slice_str("blob"), false)));
+}
+
+bool sim_engine__rot_blob(struct engine_group *g, const struct engine_node *flushed)
+{
+	if (is_rotten(live_of(g)->stored->rot, engine_node_pos(flushed), false))
+		return false;
+	mark_blob(&live_of(g)->rot, engine_node_pos(flushed));
+	mark_blob(&live_of(g)->stored->rot, engine_node_pos(flushed));
+	return true;
+}
+
+static int get(struct engine_group *base, struct engine_pos pos, bool sizes, struct buf *out)
 {
 	const struct live_group *g = live_of(base);
 	const struct engine_node *n;
 
-	if (g->rot != NULL && engine_layer_find(g->rot, pos) != NULL)
+	if (is_rotten(g->rot, pos, sizes))
 		return ERR_CORRUPT;
 	n = engine_layer_find(g->state, pos);
 	return n != NULL ? buf_set(out, engine_node_value(n)) : ERR_NOT_FOUND;
+}
+
+static int sim_get(struct engine_group *g, struct engine_pos pos, struct buf *out)
+{
+	return get(g, pos, false, out);
+}
+
+static int sim_size_get(struct engine_group *g, struct engine_pos pos, struct buf *out)
+{
+	return get(g, pos, true, out);
 }
 
 /* A layer's records up to the first that cannot be read. */
@@ -388,6 +433,7 @@ struct rot_source {
 	struct engine_source base;
 	struct engine_source *inner;
 	struct engine_layer *rot; /* a reference */
+	bool sizes;
 };
 
 static void rot_show(struct rot_source *s)
@@ -395,7 +441,7 @@ static void rot_show(struct rot_source *s)
 	s->base.valid = s->inner->valid;
 	if (!s->base.valid)
 		return;
-	if (engine_layer_find(s->rot, s->inner->pos) != NULL) {
+	if (is_rotten(s->rot, s->inner->pos, s->sizes)) {
 		s->base.valid = false;
 		s->base.err = ERR_CORRUPT;
 		return;
@@ -461,6 +507,27 @@ static int sim_view_get(struct engine_view *base, struct engine_pos pos, struct 
 	struct live_group then = {.state = v->state, .rot = v->rot};
 
 	return sim_get(&then.base, pos, out);
+}
+
+static struct engine_source *spare_blobs(struct engine_source *s)
+{
+	if (s->ops->next == rot_next) {
+		container_of(s, struct rot_source, base)->sizes = true;
+		s->err = 0;
+		rot_show(container_of(s, struct rot_source, base));
+	}
+	return s;
+}
+
+static struct engine_source *sim_size_source(struct engine_group *g, struct engine_pos from,
+					     struct engine_pos to)
+{
+	return spare_blobs(source_new(live_of(g), from, to));
+}
+
+static void sim_view_sizes(struct engine_view *v)
+{
+	(void)spare_blobs(v->source);
 }
 
 static int sim_view_new(struct engine_group *g, struct engine_view **out)
@@ -572,6 +639,9 @@ static const struct engine_ops sim_ops = {
 	.group_new = sim_group_new,
 	.get = sim_get,
 	.sources = sim_sources,
+	.size_get = sim_size_get,
+	.size_source = sim_size_source,
+	.view_sizes = sim_view_sizes,
 	.commit = sim_commit,
 	.flush = sim_flush,
 	.view_new = sim_view_new,

@@ -2,11 +2,8 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "kv/node/membership/node_estimate.h"
 #include "kv/node/node_internal.h"
-
-#define ESTIMATE_NS_MIN (10 * NS_PER_S) /* between estimates of a group that has grown much, */
-#define ESTIMATE_NS_MAX (60 * NS_PER_S) /* or changed at all */
-#define GROWN_BYTES	(1024u * 1024u)
 
 /* ---- measuring ---- */
 
@@ -44,37 +41,16 @@ uint64_t kv__group_bytes(const struct node_group *g)
 	return kv__size_bytes(g->node, &g->stats.size);
 }
 
-/* An estimate scans many keys, so each round makes one at most; first ones do not count. */
-static bool measure_size(struct node_group *g, uint64_t now_ns)
-{
-	uint64_t age = now_ns - g->estimated_ns, grown;
-	bool first = g->estimated_ns == 0;
-	struct paxos_status s;
-
-	kv_replica_status(g->replica, now_ns, &s);
-	grown = s.log_bytes - g->estimated_log_bytes;
-	if (!first &&
-	    (grown == 0 ||
-	     age < (grown > kv__group_bytes(g) / 8 + GROWN_BYTES ? ESTIMATE_NS_MIN : ESTIMATE_NS_MAX)))
-		return false;
-	g->estimated_log_bytes = s.log_bytes;
-	kv__estimate_size(g);
-	return !first;
-}
-
 void kv__report_measure(struct kv_node *n)
 {
 	uint64_t now = env_mono_ns(n->env), ms = (now - n->membership.measured_ns) / NS_PER_MS;
-	bool estimated = false;
 
 	if (now - n->membership.measured_ns < KV_POLL_NS / 2)
 		return;
 	n->membership.measured_ns = now;
 	engine_stats_get(n->engine, &n->membership.engine_stats);
 	kv__load_measure(n, ms);
-	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->groups[i] && !estimated)
-			estimated = measure_size(n->list[i], now);
+	kv__estimate_round(n, now);
 }
 
 /* ---- reporting ---- */

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/version.h"
+#include "kv/node/membership/node_estimate.h"
 #include "kv/node/node_internal.h"
 
 struct status_wait {
@@ -217,18 +218,27 @@ static void job_done(struct kv_job *job)
 	end_if_over(w);
 }
 
-static void ask_group(struct status_wait *w, struct node_group *g, uint64_t now_ns)
+static void ask_group(struct status_wait *w, struct node_group *g, bool estimates)
 {
 	struct kv_job *job = kv_job_new(KV_JOB_STATS, g->apply);
 
 	job->owner = g->replica;
-	job->flag = g->estimated_ns == 0 || now_ns - g->estimated_ns > KV_ESTIMATE_NS;
-	if (job->flag)
-		g->estimated_ns = now_ns;
+	job->flag = estimates;
 	job->done = job_done;
 	job->ctx = w;
 	w->jobs++;
 	kv__node_schedule(w->node, job);
+}
+
+static void ask_groups(struct status_wait *w, uint64_t now_ns)
+{
+	struct kv_node *n = w->node;
+	bool chosen[GROUPS_MAX] = {0};
+
+	kv__estimate_choose(n, now_ns, chosen);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->groups[i])
+			ask_group(w, n->list[i], chosen[i]);
 }
 
 void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
@@ -248,9 +258,8 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	w->with_leases = w->with_access || slice_eq(body, slice_str(KV_STATUS_LEASES));
 	w->timer.fire = on_timer;
 	TAILQ_INSERT_TAIL(&n->status.waits, w, link);
-	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->groups[i] && !slice_eq(body, slice_str(KV_STATUS_SPACE)))
-			ask_group(w, n->list[i], now);
+	if (!slice_eq(body, slice_str(KV_STATUS_SPACE)))
+		ask_groups(w, now);
 	if (w->jobs == 0) {
 		answer(w);
 		end_if_over(w);

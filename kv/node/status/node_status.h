@@ -7,7 +7,7 @@
 
 #define KV_STATUS_WAIT_NS   (250 * NS_PER_MS) /* for figures of the apply thread */
 #define KV_STATUS_WAITS_MAX 64u
-#define KV_ESTIMATE_NS	    (5 * NS_PER_S)    /* keys and bytes are at most this old */
+#define KV_ESTIMATE_NS	    (5 * NS_PER_S)    /* a status renews older keys and bytes */
 #define KV_STALL_NS	    (500 * NS_PER_MS) /* worth a status note */
 
 struct kv_caller;

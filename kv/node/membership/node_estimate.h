@@ -1,0 +1,18 @@
+/* Which groups get a new estimate of their size. An estimate scans thousands of keys on the apply
+ * thread, so a node with many groups must spread them over time. Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_ESTIMATE_H
+#define PAXFS_KV_NODE_ESTIMATE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define KV_STATUS_ESTIMATES 20u /* for one KV_STATUS: all groups of a new store */
+
+struct kv_node;
+
+/* Each round: estimates the groups that have no estimate, and the most overdue changed one. */
+void kv__estimate_round(struct kv_node *n, uint64_t now_ns);
+/* Sets chosen[id] for the groups with the oldest estimates, which the caller then renews. */
+void kv__estimate_choose(struct kv_node *n, uint64_t now_ns, bool *chosen);
+
+#endif

@@ -6,6 +6,7 @@
 
 #include "base/env.h"
 #include "kv/node/node_worker.h"
+#include "txn/machine/tsm.h"
 
 #define KV_READERS 16u
 
@@ -23,6 +24,7 @@ struct node_apply {
 	uint64_t here_barred_ns;      /* the loop runs no job before: one took too long */
 	size_t open_bytes;	      /* of the entries in the engine's open batches */
 	struct env_timer timer;
+	struct tsm_sweeper sweeper;
 	struct kv_worker *readers[KV_READERS]; /* NULL: not started */
 	_Atomic uint64_t probes;	       /* so many further reads get a probe */
 };

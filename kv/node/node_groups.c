@@ -121,6 +121,7 @@ static int open_state(struct node_group *g, const struct kv_roster_group *listed
 	ac.foreign = g->id < n->birth.group_count ? !is_member(&n->birth.groups[g->id], n->cfg.id)
 						  : !kv_members_have(&listed->founders, n->cfg.id);
 	tsm_config_default(&ac.tsm);
+	ac.tsm.sweeper = &n->apply.sweeper;
 	ac.tsm.lock_wait_ns_max = FAILPOINT_TUNE("PAXFS_LOCK_WAIT_NS", ac.tsm.lock_wait_ns_max);
 	return kv_apply_open(&ac, &g->apply, m);
 }

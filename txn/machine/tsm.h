@@ -16,6 +16,12 @@
 
 struct tsm;
 
+/* Of the leaders that share this, one at a time sweeps its history. Zero-initialise. */
+struct tsm_sweeper {
+	uint32_t group;
+	uint64_t until_ns; /* others wait so long, unless that group renews or ends its turn */
+};
+
 struct tsm_config {
 	uint32_t group;
 	struct txn_store *store;     /* borrowed */
@@ -26,6 +32,7 @@ struct tsm_config {
 	uint64_t resend_ns;	     /* of PREPARE, vote, decision, until answered */
 	uint64_t large_bytes_max;    /* of one large commit's pieces; the same on all replicas */
 	uint32_t page_records;	     /* in one step of a move, or of its clean-up; likewise */
+	struct tsm_sweeper *sweeper; /* borrowed, by machines that never run at once; or NULL */
 };
 void tsm_config_default(struct tsm_config *c);
 

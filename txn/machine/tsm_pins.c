@@ -11,6 +11,7 @@
 
 #define MS_NS	      1000000ull
 #define SWEEP_NS      (10 * MS_NS) /* between two steps */
+#define TURN_LOOK_NS  (50 * MS_NS) /* between two looks whether another group still sweeps */
 #define HOLD_MS_MAX   60000u
 #define PIN_KEY_SIZE  10u
 
@@ -351,6 +352,10 @@ static void on_sweep(struct tsm *t)
 	s->sweeps -= s->cursor.len == 0;
 	s->dirty = true;
 	txn__arm(t, &s->sweep_due_ns, SWEEP_NS);
+	if (s->cursor.len == 0 && t->cfg.sweeper && t->cfg.sweeper->group == t->cfg.group) {
+		t->cfg.sweeper->until_ns = 0;
+		txn__arm(t, &s->sweep_due_ns, 2 * TURN_LOOK_NS); /* waiting groups come first */
+	}
 }
 
 void txn__on_pin(struct tsm *t, const struct command *cmd)
@@ -476,6 +481,22 @@ static void propose_when_due(struct tsm *t, uint64_t *due_ns, uint64_t first_ns,
 	txn__propose(t, &b);
 }
 
+/* With a step of each group in the apply thread's queue, every call would wait for all of them. */
+static void sweep_in_turn(struct tsm *t)
+{
+	struct tsm_sweeper *turn = t->cfg.sweeper;
+	uint64_t *due_ns = &t->pins.sweep_due_ns;
+
+	if (turn && *due_ns <= t->now_ns) {
+		if (turn->group != t->cfg.group && t->now_ns < turn->until_ns) {
+			txn__arm(t, due_ns, TURN_LOOK_NS);
+			return;
+		}
+		*turn = (struct tsm_sweeper){t->cfg.group, t->now_ns + 2 * t->cfg.resend_ns};
+	}
+	propose_when_due(t, due_ns, SWEEP_NS, TSM_PIN_SWEEP);
+}
+
 void txn__pins_tick(struct tsm *t)
 {
 	struct pins *s = &t->pins;
@@ -483,7 +504,7 @@ void txn__pins_tick(struct tsm *t)
 	if (s->hold != HOLD_FREE)
 		propose_when_due(t, &s->hold_due_ns, s->hold_ms * MS_NS, TSM_PIN_ABANDON);
 	if (s->sweeps > 0)
-		propose_when_due(t, &s->sweep_due_ns, SWEEP_NS, TSM_PIN_SWEEP);
+		sweep_in_turn(t);
 }
 
 /* ---- reads ---- */

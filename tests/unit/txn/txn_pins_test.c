@@ -430,6 +430,26 @@ static void long_histories_are_scanned_and_swept_in_steps(void)
 	CHECK_INT_EQ(records(TXN_TABLE_HISTORY), 0);
 }
 
+static void the_leaders_of_a_node_sweep_one_at_a_time(void)
+{
+	static struct tsm_sweeper turn;
+
+	h.cfg.sweeper = &turn;
+	txh_restart(&h);
+	put_many('T', 600, slice_str("first"));
+	pin(1);
+	put_many('T', 600, slice_str("second"));
+	turn = (struct tsm_sweeper){OTHER, h.now_ns + NS_PER_S};
+	CHECK_OK(pin_command(TSM_PIN_DROP, 1, 0));
+	CHECK_TRUE(!follow_leader(NS_PER_S / 2));
+	CHECK_TRUE(tsm_next_deadline(h.tsm[0]) < turn.until_ns);
+	CHECK_TRUE(follow_leader(NS_PER_S)); /* the other group has lost its leader */
+	CHECK_TRUE(turn.group == GROUP && turn.until_ns > tsm_next_deadline(h.tsm[0]));
+	CHECK_TRUE(follow_leader(NS_PER_S / 50));
+	CHECK_INT_EQ(records(TXN_TABLE_HISTORY), 0);
+	CHECK_TRUE(turn.until_ns <= h.now_ns);
+}
+
 /* ---- against a model ---- */
 
 struct model {
@@ -544,6 +564,7 @@ static const struct check_test tests[] = {
 	T(a_full_group_refuses_only_what_adds_history),
 	T(a_scan_over_objects_pauses_among_many_hidden_blocks),
 	T(long_histories_are_scanned_and_swept_in_steps),
+	T(the_leaders_of_a_node_sweep_one_at_a_time),
 	T(pins_agree_with_copies_and_leave_nothing_behind),
 };
 

@@ -156,28 +156,19 @@ size_do_history() {
 
 # ---- one large directory ----
 
-# shellcheck disable=SC2016 # Perl's variables
-size_names_create() {
-	mkdir "$1" && size_timed perl -e 'chdir $ARGV[0] or die;
-		open F, ">", "name-$_" or die "name-$_: $!" for 1 .. $ARGV[1]' "$1" "$2" && sync "$1"
-}
-
+size_names_fill() { size_timed "$BUILD/bench/sizetree" names "$PAXFS_ENDPOINTS" "${1##*/}" "$2"; }
 size_names_list() { [ "$(size_timed ls -U "$1" | wc -l)" = "$2" ]; }
-
-# shellcheck disable=SC2016
-size_names_lookup() {
-	size_timed perl -e 'chdir $ARGV[0] or die; stat "name-" . (1 + int rand $ARGV[1]) or die $! for 1 .. 10000' "$1" "$2"
-}
-
+size_names_lookup() { shuf -n 2000 -i "0-$(($2 - 1))" | sed s/^/name-/ | size_timed env -C "$1" xargs stat -t >/dev/null; }
+size_names_create() { seq "$(($2 < 2000 ? $2 : 2000))" | size_timed env -C "$1" xargs touch; }
 size_names_remove() { size_timed rm -r "$1" && sync "${1%/*}"; }
 
 size_do_names() { # each row has a new mount, which knows no name yet
 	local count part
 
 	count=${SIZE_NAMES:-$(size_share 1000000)}
-	for part in create list lookup remove; do
+	for part in fill list lookup create remove; do
 		case $part in
-		create | remove) size_mount 0 cache=fsync,session_timeout=600 ;;
+		remove) size_mount 0 cache=fsync,session_timeout=600 ;;
 		*) size_mount 0 defaults ;;
 		esac
 		size_step "names_$part" "size_names_$part" "$T/m0/names-$$" "$count"

@@ -3,6 +3,7 @@
  *
  *   sizetree fill ENDPOINTS FROM END   writes or rewrites these directories, as a mount with
  *                                      cache=fsync would, but without the kernel
+ *   sizetree names ENDPOINTS DIR END   makes the empty files DIR/name-0 ..., many at a time
  *   sizetree read MOUNT FROM END       compares the first files of these directories
  *   sizetree check END                 compares all files with the tar archive on standard input
  *   sizetree damage FILE END           changes a bit in the first cell of this block file that
@@ -22,6 +23,7 @@
 #define DIR_BYTES 5368710u /* 2,000 directories have 10 GiB */
 #define SAMPLE	  33u	   /* files that `read` compares: all three sizes occur */
 #define TAR_BLOCK 512u
+#define CREATORS  256u
 #define DIR_NAME  "d%07u"
 #define FILE_NAME "f%03u"
 
@@ -56,6 +58,9 @@ struct filling {
 	struct loop *loop;
 	struct kv_client_config client;
 	unsigned from, end;
+	const char *names; /* the directory of `names`, or NULL */
+	fs_ino names_ino;
+	struct fs *fs;
 };
 
 static void must(int error, const char *what)
@@ -101,32 +106,60 @@ static void fill_directory(struct fs *fs, unsigned dir)
 	fs_hurry(fs); /* with many claims, new directories would gather in one group */
 }
 
+static int create_names(void *ctx, uint32_t first)
+{
+	const struct filling *f = ctx;
+	struct fs_attr a;
+	char name[32];
+	int error = 0;
+
+	for (uint64_t i = first; !error && i < f->end; i += CREATORS) {
+		snprintf(name, sizeof(name), "name-%u", (unsigned)i);
+		error = fs_mknod(f->fs, &(struct fs_cred){0}, f->names_ino, slice_str(name),
+				 S_IFREG | 0644, 0, &a);
+	}
+	return error;
+}
+
+static void fill_names(struct filling *f)
+{
+	struct fs_attr a;
+
+	must(fs_mkdir(f->fs, &(struct fs_cred){0}, FS_ROOT_INO, slice_str(f->names), 0755, &a),
+	     f->names);
+	f->names_ino = a.ino;
+	must(kv_fan_out(CREATORS, create_names, f), "create");
+}
+
 static void fill_all(void *ctx)
 {
 	struct filling *f = ctx;
 	struct kv_client *client;
 	struct fs_backend backend;
-	struct fs *fs;
 	struct msg m;
 
 	if (kv_client_open(&f->client, &client, &m))
 		errx(1, "%s", m.text);
 	fs_backend_kv(&backend, client, f->client.env, f->client.fibers);
-	if (fs_open(&backend, &(struct fs_options){.cache_fsync = true}, &fs, &m))
+	if (fs_open(&backend, &(struct fs_options){.cache_fsync = !f->names}, &f->fs, &m))
 		errx(1, "%s", m.text);
-	for (unsigned dir = f->from; dir < f->end; dir++)
-		fill_directory(fs, dir);
-	fs_close(fs);
+	if (f->names)
+		fill_names(f);
+	else
+		for (unsigned dir = f->from; dir < f->end; dir++)
+			fill_directory(f->fs, dir);
+	fs_close(f->fs);
 	kv_client_close(client);
 	loop_stop(f->loop);
 }
 
-static void fill(const char *endpoints, unsigned from, unsigned end)
+static void fill(const char *endpoints, const char *names, unsigned from, unsigned end)
 {
 	struct filling f = {
 		.client = {.endpoints = endpoints, .session = true, .name = "sizetree"},
 		.from = from,
 		.end = end,
+		.names = names,
 	};
 
 	signal(SIGPIPE, SIG_IGN);
@@ -234,7 +267,9 @@ static bool damage(const char *path, unsigned dirs)
 int main(int argc, char **argv)
 {
 	if (argc == 5 && strcmp(argv[1], "fill") == 0)
-		fill(argv[2], pattern_number(argv[3]), pattern_number(argv[4]));
+		fill(argv[2], NULL, pattern_number(argv[3]), pattern_number(argv[4]));
+	else if (argc == 5 && strcmp(argv[1], "names") == 0)
+		fill(argv[2], argv[3], 0, pattern_number(argv[4]));
 	else if (argc == 5 && strcmp(argv[1], "read") == 0)
 		read_samples(argv[2], pattern_number(argv[3]), pattern_number(argv[4]));
 	else if (argc == 3 && strcmp(argv[1], "check") == 0)
@@ -242,7 +277,7 @@ int main(int argc, char **argv)
 	else if (argc == 4 && strcmp(argv[1], "damage") == 0)
 		return !damage(argv[2], pattern_number(argv[3]));
 	else
-		errx(2, "usage: sizetree fill ENDPOINTS FROM END | read MOUNT FROM END | check END | "
-			"damage FILE END");
+		errx(2, "usage: sizetree fill ENDPOINTS FROM END | names ENDPOINTS DIR END | "
+			"read MOUNT FROM END | check END | damage FILE END");
 	return 0;
 }

@@ -5,6 +5,7 @@
 
 #define LOOKS_MAX 100u /* each may find that a move has just begun */
 #define PAUSE_NS  (20 * NS_PER_MS)
+#define AT_ONCE	  4u /* groups. Each answer holds up its node's other calls for some ms */
 
 enum verdict { UNSEEN, SUSPECT, JUDGED };
 
@@ -84,6 +85,17 @@ static int look_at(void *ctx, uint32_t group)
 	return err;
 }
 
+static int look_at_some(void *ctx, uint32_t first)
+{
+	const struct check *k = ctx;
+	int err = 0;
+
+	for (uint32_t group = first; !err && group < k->census->roster.group_count;
+	     group += AT_ONCE)
+		err = look_at(ctx, group);
+	return err;
+}
+
 static bool is_complete(const struct check *k)
 {
 	for (uint32_t i = 0; i < k->census->roster.group_count; i++)
@@ -98,7 +110,7 @@ static int look(struct check *k)
 		int err = 0;
 
 		if (census_knows_shards(k->census))
-			err = kv_fan_out(k->census->roster.group_count, look_at, k);
+			err = kv_fan_out(AT_ONCE, look_at_some, k);
 		if (err || is_complete(k))
 			return err;
 		err = fiber_sleep(PAUSE_NS);

@@ -103,12 +103,14 @@ int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out); /* ERR_PRO
 #define KV_SCRUB_TALLIES "\301tallies"
 #define KV_SCRUB_RECOUNT "\301recount"
 
-enum kv_recount { /* the last one since the node's start */
-		  KV_RECOUNT_NONE,
-		  KV_RECOUNT_RUNS,
-		  KV_RECOUNT_FAILED,
-		  KV_RECOUNT_CHANGED,
-		  KV_RECOUNT_DONE,
+/* The last recount since the node's start. */
+enum kv_recount {
+	KV_RECOUNT_NONE,
+	KV_RECOUNT_RUNS,
+	KV_RECOUNT_FAILED,
+	KV_RECOUNT_CHANGED,
+	KV_RECOUNT_REPAIRED,
+	KV_RECOUNT_DONE,
 };
 
 struct kv_copy_tally {

@@ -52,7 +52,7 @@ static int count_step(struct engine_check *c, uint64_t budget, uint64_t *read)
 
 	if (err)
 		return err;
-	err = engine__count_verify(c->count);
+	err = engine_count_verify(c->count);
 	engine_count_free(c->count);
 	c->count = NULL;
 	return err;

@@ -67,7 +67,7 @@ int engine_count_step(struct engine_count *c, uint64_t budget, uint64_t *read)
 	return 0;
 }
 
-int engine__count_verify(const struct engine_count *c)
+int engine_count_verify(const struct engine_count *c)
 {
 	CHECK(!c->view);
 	return engine__tally_verify(c->group, &c->kept, &c->scanned);

@@ -41,6 +41,8 @@ struct engine_count;
 int engine_count_new(struct engine_group *g, struct engine_count **out);
 /* Reads about @budget bytes, and adds them to *read. ERR_BUSY: there is more. ERR_CORRUPT, ERR_IO. */
 int engine_count_step(struct engine_count *c, uint64_t budget, uint64_t *read);
+/* After the last step. ERR_CORRUPT: the count differs from the tally of its view. */
+int engine_count_verify(const struct engine_count *c);
 /* After the last step: the count and all commits since then become the tally. ERR_STALE: the era
  * has changed. */
 int engine_count_finish(struct engine_count *c);

@@ -57,6 +57,5 @@ void engine__tally_saw(struct engine_group *g, struct engine_pos pos, int err, s
 void engine__tally_update(struct engine_group *g); /* adds the record to the batch */
 void engine__tally_settle(struct engine_group *g); /* at the end of a batch */
 void engine__tally_release(struct engine_tallying *x);
-int engine__count_verify(const struct engine_count *c); /* after its last step */
 
 #endif

@@ -112,7 +112,7 @@ static void judge(const struct sim_node *n, struct engine_group *g)
 		sim_violation("group %u has a tally in a directory that older programs open",
 			      g->id);
 	if (engine_count_new(g, &c) == 0 && engine_count_step(c, UINT64_MAX, &read) == 0)
-		(void)engine__count_verify(c); /* judged above */
+		(void)engine_count_verify(c); /* judged above */
 	engine_count_free(c);
 }
 

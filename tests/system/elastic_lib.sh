@@ -99,6 +99,10 @@ clear_away() { # the processes, mounts and disks of the last store
 	rm -rf "$T"/{data,pid.*,n?.*,proxy.*,cache}
 }
 shrink_disk() { leave_free 4 "$T/data/n$1"; }
+tallies_are_confirmed() {
+	px scrub --status -o json >"$T/json" || true
+	jq -en 'input.tallies | .copies > 0 and .confirmed == .copies' "$T/json"
+}
 copying() { holds groups 'any(.groups[]; .move == "copying")'; }
 all_on() { holds groups "all(.groups[]; .members == [$1] and .move == \"steady\")"; }
 

@@ -355,6 +355,17 @@ void kv__scrub_load(struct node_group *g)
 	buf_release(&stored);
 }
 
+/* A scrub stops nobody without a sound majority. A replica that fails its own tally needs none. */
+static void follow_counts(struct node_group *g, const struct kv_scrub_command *c)
+{
+	const struct kv_scrub *r = &c->record;
+
+	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
+		if (g->scrub.counts && !c->counts && note->node == g->node->cfg.id)
+			g->scrub.tally.suspect |= note->outcome == KV_SCRUB_LEFT;
+	g->scrub.counts = c->counts;
+}
+
 static void take_command(struct node_group *g, struct kv_job *job)
 {
 	struct kv_scrubber *s = g->scrub.scrubber;
@@ -369,6 +380,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	}
 	kv__tally_checked(g, c.id, buf_slice(&job->out));
 	queue_check(g, &c, job);
+	follow_counts(g, &c);
 	follow_dispute(g, &c.record);
 	kv__scrub_dispute(g);
 	if (c.stop == g->node->cfg.id && job->applied > g->scrub.replayed)

@@ -35,6 +35,7 @@ struct group_scrub {
 	uint64_t replayed; /* verdicts up to this slot are about an engine that is gone */
 	bool noted;	   /* the scrub's record says that it is disputed */
 	struct group_tally tally;
+	bool counts; /* the last CHECK did */
 };
 
 void kv__scrub_load(struct node_group *g); /* before its first job */

@@ -2,6 +2,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "kv/engine/engine_mend.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/scrubber.h"
@@ -15,7 +16,10 @@ struct tally_count { /* it begins and ends on the apply thread, and reads on the
 	struct env_timer pause;
 	struct node_group *group;
 	struct engine_count *count;
+	uint64_t era;
 	uint64_t step_ns; /* how long the last step took */
+	bool may_change;  /* its result replaces a tally that differs */
+	bool differs;
 	int err;
 };
 
@@ -42,6 +46,7 @@ static void begin_count(struct kv_work *w)
 {
 	struct tally_count *c = container_of(w, struct tally_count, work);
 
+	c->era = engine_tally_era(engine_of(c->group));
 	c->err = engine_count_new(engine_of(c->group), &c->count);
 }
 
@@ -58,7 +63,8 @@ static void finish_count(struct kv_work *w)
 {
 	struct tally_count *c = container_of(w, struct tally_count, work);
 
-	c->err = engine_count_finish(c->count);
+	c->differs = !c->may_change && engine_count_verify(c->count) != 0;
+	c->err = c->differs ? ERR_CORRUPT : engine_count_finish(c->count);
 }
 
 void kv__tally_free(struct kv_node *n)
@@ -73,15 +79,24 @@ void kv__tally_free(struct kv_node *n)
 	n->scrub.tally.count = NULL;
 }
 
-static void count_failed(struct node_group *g, int err)
+/* A recount that differs tries again: by then the replica is repaired, or has found no source. */
+static void count_failed(const struct tally_count *c)
 {
+	struct node_group *g = c->group;
+	struct group_tally *x = &g->scrub.tally;
+	enum kv_repair stage = kv__repair_stage(g);
 	struct kv_time t = kv__now(g->node);
 
-	back_off(&g->scrub.tally.counts, t.mono_ns);
-	if (err != ERR_CORRUPT && err != ERR_IO)
+	back_off(&x->counts, t.mono_ns);
+	if ((c->err != ERR_CORRUPT && c->err != ERR_IO) || c->era != engine_tally_era(engine_of(g)))
 		return;
-	if (g->scrub.tally.recount == KV_RECOUNT_RUNS)
-		g->scrub.tally.recount = KV_RECOUNT_FAILED;
+	x->suspect = false;
+	x->differed |= c->differs;
+	if (x->recount == KV_RECOUNT_RUNS &&
+	    (!c->differs || stage == KV_REPAIR_NO_ROOM || stage == KV_REPAIR_WAITS))
+		x->recount = KV_RECOUNT_FAILED;
+	if (c->differs)
+		engine_damage_unnamed(engine_of(g));
 	if (g->node->groups[g->id] && !kv_replica_damage(g->replica, NULL))
 		kv_replica_damaged(g->replica, "found by a count of its records", &t);
 }
@@ -89,12 +104,14 @@ static void count_failed(struct node_group *g, int err)
 static void counted(struct node_group *g)
 {
 	struct group_tally *x = &g->scrub.tally;
+	enum kv_recount same = x->differed ? KV_RECOUNT_REPAIRED : KV_RECOUNT_DONE;
 	bool changed = engine_tally_state(engine_of(g)) == TALLY_CHANGED;
 
 	if (changed)
 		log_warn("group=%u: the recount has changed this copy's tally", g->id);
 	if (x->recount == KV_RECOUNT_RUNS)
-		x->recount = changed ? KV_RECOUNT_CHANGED : KV_RECOUNT_DONE;
+		x->recount = changed ? KV_RECOUNT_CHANGED : same;
+	x->suspect = false;
 	x->counts = x->requests = (struct tally_backoff){0};
 	g->repair.check_ns = 0; /* the old tally may have been all of its damage */
 	g->node->scrub.tally.unflushed = true;
@@ -126,7 +143,7 @@ static void work_done(struct kv_work *w)
 		return;
 	}
 	if (c->err)
-		count_failed(c->group, c->err);
+		count_failed(c);
 	else
 		counted(c->group);
 	kv__tally_free(n);
@@ -143,12 +160,14 @@ static void tend_count(struct node_group *g, uint64_t now_ns)
 	if (x->recount == KV_RECOUNT_RUNS && !has_state)
 		x->recount = KV_RECOUNT_FAILED;
 	if (n->scrub.tally.count || !has_state || now_ns < x->counts.next_ns ||
-	    (x->recount != KV_RECOUNT_RUNS && engine_has_tally(engine_of(g))))
+	    (x->recount != KV_RECOUNT_RUNS && !x->suspect && engine_has_tally(engine_of(g))))
 		return;
 	c = n->scrub.tally.count = mem_must_alloc(sizeof(*c));
 	c->work = (struct kv_work){.run = begin_count, .done = work_done};
 	c->pause.fire = after_pause;
 	c->group = g;
+	c->may_change = !engine_has_tally(engine_of(g)) ||
+			(x->recount == KV_RECOUNT_RUNS && kv__repair_stage(g) == KV_REPAIR_SERVES);
 	kv__apply_push(n, &c->work);
 }
 
@@ -200,7 +219,8 @@ static uint32_t count_votes(const struct group_tally *x, const struct paxos_stat
 	return count;
 }
 
-/* Only a scrub stops a replica. Without a majority, a second scrub could decide nothing. */
+/* Only a scrub stops a replica. A second one helps if a member that missed the first now makes a
+ * majority. */
 static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s)
 {
 	struct kv_scrubber *scrubber = g->scrub.scrubber;
@@ -212,7 +232,8 @@ static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s
 	for (uint32_t i = 0; i < s->member_count; i++)
 		decides |= x->votes[i].digest &&
 			   2 * count_votes(x, s, x->votes[i].digest) > s->member_count;
-	if (!decides && kv_scrub_damaged(&scrubber->record))
+	if (kv_scrub_damaged(&scrubber->record) &&
+	    (!decides || scrubber->record.complete_ns == scrubber->record.ended_ns))
 		return;
 	log_warn("group=%u: the tallies of its copies differ; a scrub begins", g->id);
 	x->requested = false;
@@ -267,6 +288,8 @@ void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice
 	dec_init(&d, tally);
 	v.tally = dec_u64(&d);
 	x->era = dec_u64(&d);
+	if (x->recount == KV_RECOUNT_RUNS)
+		v.tally = 0;
 	x->contradicted &= x->era == before;
 	x->own = (struct tally_vote){.id = id, .digest = v.tally};
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
@@ -324,6 +347,7 @@ int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer)
 			continue;
 		if (recount) {
 			g->scrub.tally.recount = KV_RECOUNT_RUNS;
+			g->scrub.tally.differed = false;
 			g->scrub.tally.counts = (struct tally_backoff){0};
 		}
 		kv_copy_tally_encode(answer, &(struct kv_copy_tally){

@@ -26,6 +26,8 @@ struct tally_vote {
 
 struct group_tally {
 	enum kv_recount recount;
+	bool suspect;  /* a count is due, which only compares */
+	bool differed; /* the running recount has found the replica damaged */
 	struct tally_backoff counts, requests;
 	struct tally_vote own, votes[GROUP_REPLICAS_MAX]; /* the last ones, by a member's index */
 	uint64_t era;					  /* of `own` */

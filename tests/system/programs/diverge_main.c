@@ -1,14 +1,16 @@
 /* diverge DATA_DIR GROUP [counter]: changes the last byte of a group's first large block of file
  * data, or of its first counter of a volume, in a node that is stopped. The engine writes sound
  * checksums: only other replicas show it, or fsck.
- * diverge DATA_DIR GROUP bitmap: the group forgets which cells of blocks/0 it owns. */
+ * diverge DATA_DIR GROUP bitmap: the group forgets which cells of blocks/0 it owns.
+ * diverge DATA_DIR GROUP short: it loses its last small record, and its tally does not notice.
+ * diverge DATA_DIR GROUP old: the same, but before its first count. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cell/cell_device.h"
-#include "kv/engine/engine.h"
+#include "kv/engine/engine_tally_internal.h"
 
 #define LARGE 4096u
 
@@ -46,9 +48,28 @@ static bool forget_cells(struct engine_group *g)
 	return true;
 }
 
+static bool lose_last(struct engine_group *g, bool keeps_tally)
+{
+	struct engine_iter *it =
+		engine_iter_new(g, TABLE_DATA, (struct slice){0}, (struct slice){0});
+	struct engine_tally tally = {0};
+	struct buf key = BUF_INIT;
+	bool found = engine_iter_valid(it) && (!keeps_tally || engine_tally_get(g, &tally));
+
+	for (; engine_iter_valid(it); engine_iter_next(it))
+		found &= buf_set(&key, engine_iter_key(it)) == 0;
+	engine_iter_free(it);
+	engine_begin(g);
+	engine_del(g, TABLE_DATA, buf_slice(&key));
+	engine__tally_set(g, &tally);
+	engine_commit(g, engine_applied(g));
+	buf_release(&key);
+	return found;
+}
+
 int main(int argc, char **argv)
 {
-	struct msg m = {"usage: diverge DATA_DIR GROUP [counter|bitmap]"};
+	struct msg m = {"usage: diverge DATA_DIR GROUP [counter|bitmap|short|old]"};
 	struct engine_group *g;
 	struct cell_config cfg = {0};
 	struct cell_store *cells;
@@ -68,6 +89,8 @@ int main(int argc, char **argv)
 		done = change_first(g, TABLE_BLOCK, (struct slice){0}, LARGE);
 	else if (strcmp(argv[3], "bitmap") == 0)
 		done = forget_cells(g);
+	else if (strcmp(argv[3], "counter") != 0)
+		done = lose_last(g, strcmp(argv[3], "short") == 0);
 	else
 		done = change_first(g, TABLE_STATE, slice_str("u"), 1);
 	done = done && engine_flush(e) == 0;

@@ -14,7 +14,7 @@
 #include "tools/output/table.h"
 
 static const char help[] =
-	"usage: paxfs scrub [--wait | --status | --recount]\n\n"
+	"usage: paxfs scrub [--wait | --status | --recount [--yes]]\n\n"
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
 	"If a scrub is running already, this command starts no other.\n\n";
@@ -300,8 +300,10 @@ int cmd_scrub(int argc, char **argv)
 	const struct cli_option options[] = {
 		{"-w, --wait", "show the progress, and then the findings", .set = &s.waits},
 		{"--status", "start nothing; show the running or the last scrub", .set = &s.looks},
-		{"--recount", "no scrub: count each copy's records for a new tally",
+		{"--recount",
+		 "only count the records of each copy, and renew a tally that no copy matches",
 		 .set = &recounts},
+		{"-y, --yes", "recount even though nodes are missing", .set = &s.agreed},
 		{0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
 			     .epilog = epilog};
@@ -312,6 +314,8 @@ int cmd_scrub(int argc, char **argv)
 		return cli_usage("scrub", "give either --wait or --status");
 	if (recounts && s.looks)
 		return cli_usage("scrub", "give either --recount or --status");
+	if (s.agreed && !recounts)
+		return cli_usage("scrub", "--yes needs --recount");
 	if (recounts) {
 		s.run = scrub_recount;
 		s.waits = true;

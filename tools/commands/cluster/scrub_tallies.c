@@ -59,7 +59,7 @@ static void ask(struct steering *s, struct tallies *x, const char *body)
 	mem_free(addresses);
 }
 
-static struct tallies *tallies_new(struct steering *s, const char *body)
+static struct tallies *tallies_new(struct steering *s)
 {
 	const struct kv_roster *r = &s->census->roster;
 	struct tallies *x = mem_must_alloc(sizeof(*x));
@@ -68,7 +68,7 @@ static struct tallies *tallies_new(struct steering *s, const char *body)
 		for (uint32_t i = 0; i < r->groups[group].members.count; i++)
 			x->copies[x->count++].told = (struct kv_copy_tally){
 				.group = group, .node = r->groups[group].members.ids[i]};
-	ask(s, x, body);
+	ask(s, x, KV_SCRUB_TALLIES);
 	return x;
 }
 
@@ -79,7 +79,7 @@ json_t *scrub_tallies(struct steering *s)
 
 	if (census_level(s->census) < KV_LEVEL_5)
 		return NULL;
-	x = tallies_new(s, KV_SCRUB_TALLIES);
+	x = tallies_new(s);
 	copies = (int)x->count;
 	for (int i = 0; i < copies; i++) {
 		counted += x->copies[i].told.counted;
@@ -94,6 +94,26 @@ json_t *scrub_tallies(struct steering *s)
 }
 
 /* ---- --recount ---- */
+
+/* The node that is missing may have the only sound copy, and new tallies could outvote it. */
+static int begin(struct steering *s, struct tallies *x)
+{
+	if (x->refusal)
+		return cli_failure(s->session, x->refusal, &(struct msg){""});
+	for (struct copy *c = x->copies; c < x->copies + x->count; c++) {
+		if (!c->heard_ns && !s->agreed)
+			return cli_error(
+				CLI_FAILED,
+				"scrub --recount: node %u does not answer for group %u. Start it, "
+				"or add --yes if its copies are lost for good",
+				c->told.node, c->told.group);
+		c->heard_ns = 0;
+		c->told.recount = KV_RECOUNT_NONE;
+	}
+	x->asked = false;
+	ask(s, x, KV_SCRUB_RECOUNT);
+	return CLI_OK;
+}
 
 static int look(struct steering *s, struct msg *text)
 {
@@ -116,6 +136,7 @@ static int tell(struct steering *s, const struct tallies *x)
 				     "was not counted: the node is down, or restarted"},
 		[KV_RECOUNT_RUNS] = {"uncounted", "was not counted: the node no longer reports it"},
 		[KV_RECOUNT_FAILED] = {"unreadable", "was not counted: it is damaged"},
+		[KV_RECOUNT_REPAIRED] = {"repaired", "differed from its tally: repaired"},
 		[KV_RECOUNT_CHANGED] = {"changed", "has a new tally"}};
 	json_t *findings = json_array();
 	uint32_t counted = 0, changed = 0;
@@ -152,9 +173,10 @@ int scrub_recount(struct steering *s)
 
 	if (census_level(s->census) < KV_LEVEL_5)
 		return cli_error(CLI_FAILED, "scrub --recount: %s", err_text(ERR_LEVEL));
-	x = s->ctx = tallies_new(s, KV_SCRUB_RECOUNT);
-	rc = x->refusal ? cli_failure(s->session, x->refusal, &(struct msg){""})
-			: steering_await(s, look);
+	x = s->ctx = tallies_new(s);
+	rc = begin(s, x);
+	if (rc == CLI_OK)
+		rc = steering_await(s, look);
 	if (rc == CLI_OK)
 		rc = tell(s, x);
 	mem_free(x);

@@ -17,6 +17,8 @@ static struct model {
 	bool down, mute;	   /* not connected; connected, and never votes */
 	uint32_t mends;		   /* so many checks lead to a mend */
 	uint32_t successor;	   /* the id of the node that has replaced it; or 0 */
+	uint32_t lost;		   /* a record that its tally still has */
+	uint64_t tally;
 	bool incurable;
 	uint64_t stopped_until_ns;
 	uint32_t stops;
@@ -59,6 +61,8 @@ static void vote(uint32_t id, const struct kv_scrub_command *c)
 	struct model *m = &nodes[id];
 
 	v.crc = m->diverged > from && m->diverged <= to ? id : 0;
+	v.crc += m->lost > from && m->lost <= to ? RECORDS : 0;
+	v.tally = m->tally;
 	v.end = (struct kv_scrub_place){to == RECORDS ? TABLE_COUNT : 0, 1, {(uint8_t)to}};
 	if (c->record.at.table > 0)
 		v = (struct kv_scrub_vote){0, c->id, KV_VOTE_DIGEST, .end.table = TABLE_COUNT};
@@ -67,6 +71,8 @@ static void vote(uint32_t id, const struct kv_scrub_command *c)
 	if (m->mends > 0)
 		v.kind = KV_VOTE_MENDED;
 	m->mends -= m->mends > 0;
+	if (c->counts && m->lost)
+		v.kind = KV_VOTE_UNREADABLE;
 	m->glitches -= m->glitches > 0;
 	if (!m->down && !m->mute && facts.mono_ns >= m->stopped_until_ns)
 		kv_scrubber_vote(s, status.members[id - 1].node, &v, facts.mono_ns);
@@ -188,6 +194,27 @@ static void damage_is_stopped_and_checked_again(void)
 	check_note(3, KV_SCRUB_DIVERGED, KV_SCRUB_REPAIRED);
 	CHECK_U64_EQ(s->record.bytes, RECORDS);
 	CHECK_INT_EQ(kv_scrub_damaged(&s->record), 0);
+}
+
+static void another_tally_is_a_finding(void)
+{
+	nodes[1].tally = nodes[2].tally = 7;
+	scrub();
+	CHECK_INT_EQ(s->record.note_count, 0); /* node 3 has not counted yet */
+	nodes[3].tally = 8;
+	scrub();
+	CHECK_INT_EQ(nodes[3].stops, 1);
+	CHECK_INT_EQ(s->record.notes[0].fault, KV_SCRUB_DIVERGED);
+}
+
+static void short_replicas_outvote_nobody(void)
+{
+	nodes[1].tally = nodes[2].tally = nodes[3].tally = 7;
+	nodes[1].lost = nodes[2].lost = 100;
+	scrub();
+	CHECK_INT_EQ(s->record.note_count, 2);
+	check_note(1, KV_SCRUB_UNREADABLE, KV_SCRUB_LEFT);
+	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_LEFT);
 }
 
 static void one_bad_check_stops_nobody(void)
@@ -317,6 +344,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_mend_is_noted_and_checked_again),
 	CHECK_TEST_WITH(setup, teardown, only_an_old_member_settles_a_dispute),
 	CHECK_TEST_WITH(setup, teardown, damage_is_stopped_and_checked_again),
+	CHECK_TEST_WITH(setup, teardown, another_tally_is_a_finding),
+	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody),
 	CHECK_TEST_WITH(setup, teardown, one_bad_check_stops_nobody),
 	CHECK_TEST_WITH(setup, teardown, nobody_stops_without_a_sound_majority),
 	CHECK_TEST_WITH(setup, teardown, known_damage_is_no_part_of_a_sound_majority),

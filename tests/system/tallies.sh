@@ -1,0 +1,84 @@
+#!/bin/bash
+# Copies that have lost a record without any error: they replace and outvote no sound copy.
+# shellcheck source=tests/system/elastic_lib.sh
+. "$(dirname "$0")/elastic_lib.sh"
+CLEANUP=fault_cleanup
+
+lose() { # lose HOW NODE...: their copies of group 1 lose the same key; all logs begin anew
+	local n
+	endpoints
+	soon is_sound
+	for n in 1 2 3; do : >"$T/data/n$n.log"; done
+	for n in "${@:2}"; do
+		node_kill "$n" TERM
+		"$PROG/diverge" "$T/data/n$n" 1 "$1"
+		serve "$n"
+	done
+}
+is_sound() { all_serving && tallies_are_confirmed; }
+logs() { grep -q "group=1: .*$2" "$T/data/n$1.log"; } # logs NODE PATTERN
+never_logs() { ! logs "$@"; }
+nothing_is_lost() {
+	soon is_sound
+	soon exits 0 'no damage found' px scrub --wait -t 60
+	[ "$(px get key)" = value ]
+}
+
+test_usage() {
+	exits 2 'either --recount or --status' px scrub --recount --status
+	exits 2 'needs --recount' px scrub --yes
+}
+test_a_new_store_counts_by_itself() {
+	found 3 1
+	px put key value
+	soon tallies_are_confirmed
+	exits 0 '6 of 6 copies are counted, 6 confirmed.*no scrub has run yet' px scrub --status
+	exits 0 '6 of 6 copies counted; no tally has changed' px scrub --recount
+	px access grant mount reader --make-key "$T/reader.key"
+	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px scrub --recount
+}
+test_the_first_count_of_a_short_copy_is_not_trusted() {
+	lose old 2
+	soon logs 2 'differs from the majority'
+	soon logs 2 'this replica is repaired'
+	nothing_is_lost
+}
+test_two_short_copies_do_not_outvote_the_third() {
+	lose short 1 2
+	soon all_serving
+	px scrub
+	for n in 1 2; do soon logs $n 'this replica is repaired'; done
+	never_logs 3 'this replica is damaged'
+	nothing_is_lost
+}
+test_a_recount_prefers_a_sound_copy() {
+	lose short 1 2
+	soon all_serving
+	exits 0 'differed from its tally: repaired.*no tally has changed' px scrub --recount
+	nothing_is_lost
+}
+test_only_a_recount_accepts_a_loss() {
+	lose short 1 2 3
+	soon all_serving
+	px balance --off
+	join 4
+	exits 1 'the move was undone' px groups members 1 1,2,4
+	for n in 1 2 3; do soon logs $n 'serves what it can read'; done
+	for n in 1 2 3 4; do never_logs $n 'installed\|readable again'; done
+	px scrub --recount -o json | jq -e '[.findings[].result] | index("changed")'
+	soon is_sound
+	soon px groups members 1 1,2,4
+	exits 1 '' px get key
+}
+test_a_newborn_group_counts_by_itself() {
+	endpoints
+	px groups add
+	soon exits 0 '9 of 9 copies are counted, 9 confirmed' px scrub --status
+}
+test_a_recount_wants_all_nodes() {
+	endpoints
+	node_kill 2
+	exits 1 'node 2 does not answer.*--yes' px scrub --recount
+	exits 1 'the copy on node 2 was not counted' px scrub --recount --yes
+}
+run_tests

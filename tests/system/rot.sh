@@ -50,8 +50,9 @@ test_damaged_file_data() {
 	stop 3
 	flip_data 3 "$T/value" 400000
 	serve 3
-	soon reads_all 3 'this replica is repaired'
+	soon reads_all 3 'this replica is repaired: [1-9]'
 	settled
+	if grep 'repairing this replica from' "$T/data/n3.log"; then die "it has copied the group"; fi
 }
 # shellcheck disable=SC2317 # called by soon
 compacts() { # compacts N: each flush adds a table
@@ -84,19 +85,19 @@ test_nothing_was_lost() {
 	writer_stop "$MNT/acked"
 	note "the longest pause of the writer: $PAUSE_MS ms"
 }
-# Node 1 has the only sound copy, and is away at first.
+# Node 1 has the only sound copy of a block, and is away at first.
 test_two_damaged_copies() {
 	endpoints
 	for n in 1 2 3; do kill "$(pid_of n$n)"; done
 	for n in 1 2 3; do stop $n; done
 	flip_data 2 "$T/value" 300000
-	flip_data 3 "$T/value" 700000
+	flip_data 3 "$T/value" 300000
 	serve 2
 	serve 3
 	soon reads_all 2 'serves what it can read'
 	soon says 3 'serves what it can read'
 	soon px put while-damaged yes
-	exits 1 'start the missing nodes, so that' px health --all
+	exits 1 'no running node has the lost data' px health --all
 	if grep rescue "$T/said"; then die "a rescue is not needed"; fi
 	stop 3
 	serve 3
@@ -105,7 +106,7 @@ test_two_damaged_copies() {
 	settled
 	[ "$(px get while-damaged)" = yes ]
 }
-# Node 1 gets a disk without space for a second copy.
+# Node 1 has not noted its bad keys, like version 0.4.0, and gets a disk without space for a second copy.
 test_a_repair_waits_for_space() {
 	endpoints
 	head -c 8M /dev/urandom >"$T/large"
@@ -117,11 +118,16 @@ test_a_repair_waits_for_space() {
 	mkdir "$T/data/n1"
 	mount -t tmpfs -o size=1g paxfs-test "$T/data/n1"
 	cp -a --sparse=always "$T/data/moved/." "$T/data/n1" # free cells would give it that space
-	for n in 1 2 3; do serve $n; done
-	soon all_serving
-	shrink_disk 1
 	flip_data 1 "$T/large" 4000000
-	soon reads_all 1 'too little free space'
+	serve 1
+	soon reads_all 1 'serves what it can read'
+	stop 1
+	rm "$T/data/n1/bad-keys"
+	serve 1
+	soon says 1 'serves what it can read'
+	shrink_disk 1
+	for n in 2 3; do serve $n; done
+	soon says 1 'too little free space'
 	soon says 1 'serves what it can read'
 	exits 1 'lacks free space to repair it' px nodes
 	if grep 'repairing this replica' "$T/data/n1.log"; then die "it has begun all the same"; fi

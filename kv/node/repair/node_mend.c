@@ -173,9 +173,13 @@ static void unstick(struct mend_round *r)
 static void send_vote(struct node_group *g, bool mended)
 {
 	struct kv_scrub_vote *v = g->repair.mend.vote;
+	struct paxos_status s;
 
-	if (v && mended)
-		v->kind = g->node->roster.level >= KV_LEVEL_5 ? KV_VOTE_MENDED : KV_VOTE_NONE;
+	if (v && mended) {
+		kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+		v->kind = s.level >= KV_LEVEL_5 ? KV_VOTE_MENDED : KV_VOTE_NONE;
+		g->node->scrub.findings++;
+	}
 	if (v)
 		kv__scrub_send(g, v);
 	mem_free(v);

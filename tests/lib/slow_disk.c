@@ -44,6 +44,8 @@ static atomic_bool *cold_mark(int fd, size_t len, off_t at)
 	char link[32], path[512] = "";
 	atomic_bool *mark;
 
+	if (!disk->blobs && !disk->tables)
+		return NULL;
 	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
 	if (readlink(link, path, sizeof(path) - 1) < 0 ||
 	    !(strstr(path, ".blob") ? disk->blobs && len >= 4096

@@ -117,6 +117,7 @@ static void overlap_story(struct kvf *k)
 	for (unsigned i = 0; i <= READERS; i++)
 		CHECK_INT_EQ(got[i], i == 0 ? 'b' : 'a');
 	CHECK_INT_EQ(disk->in_line, 0);
+	disk->blobs = false;
 	do {
 		before = disk->probes;
 		get(&got[1]);

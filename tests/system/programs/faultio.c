@@ -362,6 +362,13 @@ ssize_t preadv(int fd, const struct iovec *v, int count, off_t at)
 	return meets_bad_sector(fd, length_of(v, count), at) ? -1 : real_preadv(fd, v, count, at);
 }
 
+ssize_t preadv2(int fd, const struct iovec *v, int count, off_t at, int flags)
+{
+	if (meets_bad_sector(fd, length_of(v, count), at))
+		return -1;
+	return syscall(SYS_preadv2, fd, v, count, at, 0L, flags);
+}
+
 int fsync(int fd)
 {
 	struct rule r = judge(fd, OP_SYNC);

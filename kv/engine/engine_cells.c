@@ -121,7 +121,8 @@ bool engine_in_doubt(struct engine_group *g)
 
 int engine_save_doubt(struct engine_group *g)
 {
-	engine_begin(g);
+	CHECK(!g->in_batch);
+	g->in_batch = true; /* also between the batches of a patch */
 	engine_commit(g, engine_applied(g));
 	return engine_flush(g->engine);
 }

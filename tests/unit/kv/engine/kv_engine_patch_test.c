@@ -469,8 +469,7 @@ static void doubt_frees_no_cell_of_a_decided_patch(void)
 	change_each_kind(0);
 	CHECK_OK(decide());
 	CHECK_ERR(engine__bit_check(f.g, NULL, 0), ERR_CORRUPT);
-	CHECK_ERR(engine_patch_move(f.g, 1), ERR_BUSY);
-	CHECK_OK(engine_flush(f.fx.engine));
+	CHECK_OK(engine_save_doubt(f.g));
 	crash();
 	check_equal(f.g);
 	crash();

@@ -150,6 +150,7 @@ static void work_done(struct kv_work *w)
 	kv__scrub_soon(n);
 }
 
+/* Slot 0 is for the initial state, which is the same on all members. */
 static void tend_count(struct node_group *g, uint64_t now_ns)
 {
 	struct group_tally *x = &g->scrub.tally;
@@ -160,6 +161,7 @@ static void tend_count(struct node_group *g, uint64_t now_ns)
 	if (x->recount == KV_RECOUNT_RUNS && !has_state)
 		x->recount = KV_RECOUNT_FAILED;
 	if (n->scrub.tally.count || !has_state || now_ns < x->counts.next_ns ||
+	    engine_applied(engine_of(g)) == 0 ||
 	    (x->recount != KV_RECOUNT_RUNS && !x->suspect && engine_has_tally(engine_of(g))))
 		return;
 	c = n->scrub.tally.count = mem_must_alloc(sizeof(*c));

@@ -6,11 +6,9 @@ SIZE=${SIZE:-10} # percent of 10 GiB a node, 2 million files, 200 mounts and a m
 SIZE_ALL_STEPS="idle status restart replace damage scrub fsck backup compare history names"
 SIZE_STEPS=${SIZE_STEPS:-$SIZE_ALL_STEPS}
 SIZE_MISSED=${SIZE_MISSED:-128}
-SIZE_WRITER=${SIZE_WRITER:-2}
-SIZE_NODE_OPTIONS=${SIZE_NODE_OPTIONS---move-rate 0 --scrub-rate 0}
 
 # shellcheck source=bench/size_store.sh
-. "$here/size_store.sh"
+. "${BASH_SOURCE[0]%/*}/size_store.sh"
 
 size_share() { awk -v full="$1" -v percent="$SIZE" 'BEGIN { printf "%.0f\n", int(full * percent / 100 + 0.999) }'; }
 
@@ -98,7 +96,7 @@ size_meet_damage() { # size_meet_damage KEY: a cell that turns out to be free is
 }
 
 size_do_damage() {
-	local file key size_met=
+	local file key size_met='' tries=0
 
 	for file in "$size_dir"/n1/blocks/*; do
 		while key=$("$BUILD/bench/sizetree" damage "$file" "$size_dirs"); do
@@ -106,6 +104,7 @@ size_do_damage() {
 			size_step damage size_meet_damage "$key"
 			size_quietly balance --on
 			[ -z "$size_met" ] || return 0
+			[ $((++tries)) -lt 5 ] || ! problem "no read has met any of five damaged cells" || return
 			say "    node 1 has not read that cell; trying another"
 		done
 	done

@@ -2,6 +2,10 @@
 # Sourced by size.sh: its three nodes, mounts and writer, and the figures of a step. `paxfs local` takes no options
 # for nodes, and limits the time of a start. Nothing here has a time limit.
 
+SIZE_WRITER=${SIZE_WRITER:-2}
+SIZE_NODE_OPTIONS=${SIZE_NODE_OPTIONS---move-rate 0 --scrub-rate 0}
+
+size_dir=
 size_nodes=()  # pids, by position 1 to 3. A replacement gets the position and address of the old node
 size_mounts=() # pids, by number
 size_writer=

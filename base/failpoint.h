@@ -56,6 +56,8 @@
 	X(install_begin, "N", "behind", "nothing of the snapshot is there")                        \
 	X(install_chunk, "N", "behind", "a chunk has arrived, and is not taken")                   \
 	X(install_finish_before, "N", "behind", "all chunks are there, the old state lives")       \
+	X(patch_decided, "N", "behind", "a patch is decided, and nothing of it has moved")         \
+	X(patch_moving, "N", "behind", "a step of its move is done")                               \
 	X(install_finish_after, "N", "behind", "the new state lives")                              \
 	X(snapshot_read, "L", "source", "a chunk has been read, not sent")                         \
 	/* messages of consensus, each before it is sent */                                        \

@@ -66,6 +66,7 @@ struct kv_node_config {
 	const char *machine;	/* likewise short; NULL: the IP address names the machine */
 	uint64_t dead_after_ns; /* while it leads meta, a node that is silent so long is replaced */
 	uint64_t move_rate;	/* bytes a second at which it copies groups to itself; 0: no limit */
+	bool fixed_move_rate;	/* otherwise it goes faster to restore lost copies within a day */
 	uint64_t scrub_interval_ns; /* between scrubs of the groups that it leads; 0: only on request */
 	uint64_t scrub_rate;	/* bytes a second that it reads for scrubs; 0: no limit */
 

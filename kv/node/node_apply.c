@@ -235,7 +235,7 @@ void kv__node_schedule(struct kv_node *n, struct kv_job *job)
 		kv_job_free(job);
 		return;
 	}
-	if (kv__cells_hold(n, job))
+	if (kv__patch_holds(job) || kv__cells_hold(n, job))
 		return;
 	paced = job->kind == KV_JOB_ENTRY && !may_put_off(n) && !kv_replica_serving(job->owner);
 	job->work.run = paced ? run_paced : run_job;

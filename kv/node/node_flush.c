@@ -74,7 +74,7 @@ static uint64_t last_to_cut(const struct node_group *g, uint64_t *unclaimed)
 	    s.recorded < g->unreadable)
 		return durable;
 	excess = kv_replica_bytes_from(g->replica, s.recorded + 1);
-	excess -= u64_min(excess, g->retain_bytes);
+	excess -= u64_min(excess, g->transfer.retained);
 	if (excess > *unclaimed)
 		return durable;
 	*unclaimed -= excess;
@@ -87,6 +87,7 @@ static void tell_durable(struct kv_node *n)
 	uint64_t unclaimed = unclaimed_bytes(n);
 	struct kv_time t = kv__now(n);
 
+	kv__retain_by_need(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 

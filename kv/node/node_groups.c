@@ -71,18 +71,23 @@ void kv__groups_share(struct kv_node *n)
 		moving += has_learners(n, i);
 	}
 	share_among_movers(n, moving);
+	n->transfer.log_pool =
+		n->cfg.retain_bytes ? 0 : n->space.budget / (moving ? 8 : KV_RETAINED_SHARE);
 	for (uint32_t i = 0; held > 0 && i < n->group_count; i++) {
 		struct kv_replica_shares s = {.retain_bytes = n->cfg.retain_bytes,
 					      .for_learners = has_learners(n, i)};
 
 		if (!s.retain_bytes)
-			s.retain_bytes = n->space.budget / (moving ? 8 : KV_RETAINED_SHARE) / held;
+			s.retain_bytes = n->transfer.log_pool / held;
 		else /* a log that retains more may free no segment */
 			s.retain_bytes = u64_min(s.retain_bytes, n->cfg.log_bytes / 8 * 3 / held);
 		s.retain_bytes += n->list[i]->move_bytes;
 		if (n->groups[i] && n->cfg.leases)
 			s.grants_max = n->cfg.grants_max / held;
 		n->list[i]->retain_bytes = s.retain_bytes;
+		if (!n->transfer.log_pool || !n->list[i]->transfer.retained)
+			n->list[i]->transfer.retained = s.retain_bytes;
+		s.retain_bytes = n->list[i]->transfer.retained;
 		kv_replica_set_shares(n->list[i]->replica, &s);
 	}
 }

@@ -7,6 +7,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/engine/engine_patch.h"
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/apply_gaps.h"
@@ -18,6 +19,8 @@
 #include "kv/replica/apply_watch.h"
 #include "kv/replica/store_engine.h"
 #include "txn/machine/tsm_usage.h"
+
+#define MOVE_BYTES (1u << 20) /* of a patch, in one job */
 
 struct kv_apply {
 	uint32_t group;
@@ -232,6 +235,15 @@ static int reopen(struct kv_apply *a)
 	return err ? err : tsm_open(&a->tsm_cfg, &a->tsm);
 }
 
+static int open_installed(struct kv_apply *a, uint64_t slot)
+{
+	a->failed = reopen(a);
+	if (a->failed == ERR_NOMEM) /* the snapshot is fine: a new start can read it */
+		logger_die("group %u: out of memory after the snapshot of slot %" PRIu64, a->group,
+			   slot);
+	return a->failed;
+}
+
 /* The group's own log may have overtaken the snapshot meanwhile: then it is dropped. */
 static int install_finish(struct kv_apply *a, uint64_t slot, bool repair)
 {
@@ -249,11 +261,45 @@ static int install_finish(struct kv_apply *a, uint64_t slot, bool repair)
 		return a->failed = err;
 	if (err)
 		return err; /* nothing was replaced: the fetch starts over */
-	a->failed = reopen(a);
-	if (a->failed == ERR_NOMEM) /* the snapshot is fine: a new start can read it */
-		logger_die("group %u: out of memory after the snapshot of slot %" PRIu64, a->group,
-			   slot);
-	return a->failed;
+	return open_installed(a, slot);
+}
+
+static int patch_begin(struct kv_apply *a, uint64_t slot)
+{
+	int err;
+
+	FAILPOINT(install_begin);
+	err = engine_patch_begin(a->engine, slot);
+	a->installing = err == 0;
+	return err;
+}
+
+static int patch_decide(struct kv_apply *a, uint64_t slot)
+{
+	int err;
+
+	if (!a->installing || a->vacant) /* a tombstone keeps its slot, but has no data */
+		return ERR_UNSUPPORTED;
+	a->installing = false;
+	FAILPOINT(install_finish_before);
+	err = engine_patch_decide(a->engine, slot);
+	FAILPOINT_IF(!err, patch_decided);
+	if (err == ERR_CANCELED)
+		a->failed = err;
+	return err;
+}
+
+static int patch_move(struct kv_apply *a)
+{
+	int err = engine_patch_move(a->engine, MOVE_BYTES);
+
+	FAILPOINT(patch_moving);
+	if (err == ERR_BUSY || err == ERR_NOSPACE)
+		return err;
+	if (err)
+		return a->failed = err;
+	FAILPOINT(install_finish_after);
+	return open_installed(a, engine_applied(a->engine));
 }
 
 static int retire(struct kv_apply *a)
@@ -290,6 +336,7 @@ static int found(struct kv_apply *a, const struct apply_founding *f)
 		engine_abandon(a->engine);
 		return a->failed;
 	}
+	engine_changes_reset(a->engine, f->epoch.slot);
 	engine_commit(a->engine, f->epoch.slot);
 	a->epoch = f->epoch;
 	return a->failed = f->has_places ? reopen(a) : 0;
@@ -300,7 +347,8 @@ static void tell_roster(struct kv_apply *a, struct kv_job *job)
 {
 	if (a->group != 0 || job->err ||
 	    (job->kind == KV_JOB_ENTRY ? job->entry->kind != PAXOS_ROSTER
-				       : job->kind != KV_JOB_INSTALL_FINISH))
+				       : job->kind != KV_JOB_INSTALL_FINISH &&
+						 job->kind != KV_JOB_PATCH_MOVE))
 		return;
 	job->err = a->failed = apply_roster_load(a->engine, &job->roster);
 }
@@ -360,6 +408,28 @@ static void stats(struct kv_apply *a, struct kv_job *job)
 	job->stats.size = a->size;
 }
 
+static int execute_transfer(struct kv_apply *a, struct kv_job *job)
+{
+	switch (job->kind) {
+	case KV_JOB_INSTALL_BEGIN:
+		return install_begin(a);
+	case KV_JOB_INSTALL_CHUNK:
+		return install_chunk(a, buf_slice(&job->bytes));
+	case KV_JOB_INSTALL_FINISH:
+		return install_finish(a, job->slot, job->flag);
+	case KV_JOB_PATCH_BEGIN:
+		return patch_begin(a, job->slot);
+	case KV_JOB_PATCH_DECIDE:
+		return patch_decide(a, job->slot);
+	case KV_JOB_PATCH_MOVE:
+		return patch_move(a);
+	case KV_JOB_PATCH_LEAVE:
+		return a->failed = ERR_CANCELED;
+	default:
+		return ERR_INVAL;
+	}
+}
+
 static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 {
 	switch (job->kind) {
@@ -393,12 +463,6 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		if (job->flag)
 			apply_scrub_load(a->engine, &job->scrub);
 		return 0;
-	case KV_JOB_INSTALL_BEGIN:
-		return install_begin(a);
-	case KV_JOB_INSTALL_CHUNK:
-		return install_chunk(a, buf_slice(&job->bytes));
-	case KV_JOB_INSTALL_FINISH:
-		return install_finish(a, job->slot, job->flag);
 	case KV_JOB_RETIRE:
 		return retire(a);
 	case KV_JOB_CHECKSUM:
@@ -423,8 +487,9 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		return a->vacant ? 0 : apply_examine(a->engine, a->tsm, a->group, job->flag, &job->out);
 	case KV_JOB_FOUND:
 		return found(a, job->founding);
+	default:
+		return execute_transfer(a, job);
 	}
-	return ERR_INVAL;
 }
 
 /* Damage that a read or a tick met. No memory is a matter of the next entry. */
@@ -438,6 +503,8 @@ static int damage(const struct kv_apply *a)
 static bool replaces_state(const struct kv_job *job)
 {
 	return job->kind == KV_JOB_INSTALL_BEGIN || job->kind == KV_JOB_INSTALL_CHUNK ||
+	       job->kind == KV_JOB_PATCH_BEGIN || job->kind == KV_JOB_PATCH_MOVE ||
+	       (job->kind == KV_JOB_PATCH_DECIDE && job->flag) ||
 	       (job->kind == KV_JOB_INSTALL_FINISH && job->flag) || job->kind == KV_JOB_RETIRE;
 }
 

@@ -26,6 +26,11 @@ enum kv_job_kind {
 	KV_JOB_INSTALL_CHUNK,  /* bytes */
 	KV_JOB_INSTALL_FINISH, /* slot -> epoch; flag: it replaces a damaged state, even of that
 				  slot */
+	KV_JOB_PATCH_BEGIN,    /* slot: the engine's; KV_JOB_INSTALL_CHUNK stages the patch */
+	/* slot; flag: the state may be stuck. After a success, only the next two kinds may run. */
+	KV_JOB_PATCH_DECIDE,
+	KV_JOB_PATCH_MOVE,     /* -> epoch; again after ERR_BUSY and ERR_NOSPACE */
+	KV_JOB_PATCH_LEAVE,    /* the node stops: the next start finishes the move */
 	KV_JOB_RETIRE,	       /* leaves only a tombstone */
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */

@@ -226,6 +226,8 @@ bool kv_replica_is_stuck(const struct kv_replica *r); /* its state machine has f
 /* After KV_JOB_REOPEN has found the engine at @slot: the replica is no longer stuck, and applies
  * the abandoned entries again. Returns as io->log_read. */
 int kv_replica_replay(struct kv_replica *r, uint64_t slot);
+/* Before kv_replica_installed: a patch has passed the entry that this stuck replica failed. */
+void kv_replica_patched(struct kv_replica *r);
 /* For want of a sound replica, this one applies and serves again, still damaged. False: it cannot. */
 bool kv_replica_resume(struct kv_replica *r, const struct kv_time *t);
 /* The damage is gone: all of a resumed state was read, or a tombstone has replaced the state. */

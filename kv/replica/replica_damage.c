@@ -234,6 +234,12 @@ void kv_replica_repaired(struct kv_replica *r, uint64_t slot, const struct kv_ti
 	kv_replica_cleared(r, t);
 }
 
+void kv_replica_patched(struct kv_replica *r)
+{
+	r->stuck = false;
+	r->scheduled = r->applied;
+}
+
 bool kv_replica_resume(struct kv_replica *r, const struct kv_time *t)
 {
 	if (kv_replica_damage(r, NULL) != KV_UNREADABLE || r->stuck || !r->refused)

@@ -516,7 +516,7 @@ static void ask_here(uint64_t transfer, uint64_t chunk)
 	for (const struct node_conn *c = here->conns; c; c = c->hh.next)
 		if (c->peer)
 			caller.conn = c->id;
-	kv_snapshot_request_encode(&body, &(struct kv_snapshot_request){1, transfer, chunk});
+	kv_snapshot_request_encode(&body, &(struct kv_snapshot_request){1, transfer, .chunk = chunk});
 	kv__source_request(here, &caller, buf_slice(&body));
 	buf_release(&body);
 }

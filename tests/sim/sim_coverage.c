@@ -21,6 +21,7 @@
 	X(VOLUMES, "the load of volumes", r->volumes)                                              \
 	X(SCRUBS, "scrubs", r->scrubs)                                                             \
 	X(SHARDS, "moving shards", r->moving_ns)                                                   \
+	X(PATCHES, "patches", r->tally.feats[SIM_FEAT_PATCHED])                                    \
 	X(NARROW, "narrow links", r->narrow_links)
 
 #define X(name, text, shown) KIND_##name,

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "kv/node/membership/node_estimate.h"
+#include "kv/engine/engine_patch.h"
 #include "kv/node/node_internal.h"
 
 /* ---- measuring ---- */
@@ -49,6 +50,7 @@ void kv__report_measure(struct kv_node *n)
 		return;
 	n->membership.measured_ns = now;
 	engine_stats_get(n->engine, &n->membership.engine_stats);
+	engine_changes_limit(n->engine, engine_changes_budget(n->membership.engine_stats.disk_bytes));
 	kv__load_measure(n, ms);
 	kv__estimate_round(n, now);
 }
@@ -69,7 +71,7 @@ static enum kv_holding holding(const struct node_group *g)
 	if (g->membership.no_room)
 		return KV_HOLDS_NO_ROOM;
 	if (g->node->groups[g->id])
-		return KV_HOLDS_STATE;
+		return kv__learner_lacks_log(g) ? KV_HOLDS_PART : KV_HOLDS_STATE;
 	return g->membership.has_rubbish ? KV_HOLDS_PART : KV_HOLDS_NOTHING;
 }
 

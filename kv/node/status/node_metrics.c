@@ -243,6 +243,9 @@ static void put_changes(const struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_snapshots, NULL, NULL, n->counts.snapshots);
 	metrics_put(m, METRIC_snapshot_bytes, "received", NULL, n->counts.snapshot_bytes_in);
 	metrics_put(m, METRIC_snapshot_bytes, "sent", NULL, n->counts.snapshot_bytes_out);
+	metrics_put(m, METRIC_patches, NULL, NULL, n->transfer.patches);
+	metrics_put(m, METRIC_patch_bytes, "received", NULL, n->transfer.patch_bytes_in);
+	metrics_put(m, METRIC_patch_bytes, "sent", NULL, n->transfer.patch_bytes_out);
 }
 
 static void put_snapshots(struct kv_node *n, struct metrics *m)

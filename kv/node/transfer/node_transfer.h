@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/slice.h"
+#include "kv/work.h"
 
 #define KV_SNAPSHOT_SOURCES_MAX 4u
 #define KV_SNAPSHOT_IDLE_NS	(30 * NS_PER_S)
@@ -13,6 +14,7 @@
 #define KV_SNAPSHOT_FETCHES_MAX 2u
 
 struct kv_caller;
+struct kv_job;
 struct kv_node;
 struct kv_time;
 struct node_group;
@@ -22,12 +24,22 @@ struct node_transfer {
 	TAILQ_HEAD(, snapshot_source) sources;
 	uint32_t source_count, fetch_count;
 	uint64_t last_id;
-	uint64_t move_ns; /* cfg.move_rate allows the next chunk then */
+	uint64_t move_ns; /* the move rate allows the next chunk then */
+	struct {
+		uint64_t looked_ns, count, sum_ns;
+		bool slow; /* between the last two looks */
+	} syncs;	   /* of the log */
+	uint64_t log_pool; /* bytes of log that the groups retain together; 0: each has its own */
+	uint64_t patches, patch_bytes_in, patch_bytes_out; /* for the metrics */
 };
 
 struct group_transfer {
 	struct snapshot_fetch *fetch; /* NULL: none */
 	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
+	uint64_t whole_until_ns;      /* it takes no patch before: it could not use the last one */
+	uint64_t lacks_ns;	      /* when it last wanted a fetch; 0: that fetch has succeeded */
+	uint64_t retained;	      /* bytes of its log that the next cut leaves */
+	struct kv_work_list *held;    /* takes the group's jobs while a patch moves; else NULL */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
 	uint64_t evicted;	      /* the last transfer that ended to free deleted data */
 	bool has_slow_receiver;	      /* it came back for that transfer */
@@ -42,8 +54,18 @@ void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct sli
 void kv__source_expire(struct kv_node *n, uint64_t now_ns); /* ends abandoned transfers */
 void kv__source_free(struct kv_node *n); /* the background thread has ended */
 bool kv__source_close(struct node_group *g); /* ends its transfers; true: one is still being read */
-size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers outrun a learner */
 void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by a LEARN_REQUEST */
+
+/* ---- transfer_pace.c ---- */
+size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers outrun a transfer */
+/* Bytes a second at which this learner copies its group, of @group_bytes; 0: no limit. */
+uint64_t kv__move_rate(struct node_group *g, uint64_t group_bytes);
+
+/* ---- transfer_retain.c ---- */
+void kv__retain_by_need(struct kv_node *n); /* just before the logs are cut */
+
+/* ---- patch_fetch.c ---- */
+bool kv__patch_holds(struct kv_job *job); /* true: it has taken the job, and schedules it later */
 
 /* ---- snapshot_fetch.c ---- */
 struct fetch_progress { /* of a replica's running transfer; all zero if there is none */
@@ -58,6 +80,9 @@ uint64_t kv__fetch_unstaged(const struct node_group *g); /* bytes that wait for 
 uint64_t kv__fetch_rest(const struct node_group *g); /* bytes that are yet to come, roughly */
 void kv__fetch_cancel(struct node_group *g);
 void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);
+/* The same, but it takes only a patch. A damaged replica stays damaged. */
+void kv__fetch_patch(struct node_group *g, uint32_t from);
+bool kv__learner_lacks_log(const struct node_group *g); /* it has a state, but needs more patches */
 void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t); /* the engine's */
 void kv__fetch_cancel_all(struct kv_node *n);
 /* "" or what the fetch is at. */

@@ -10,7 +10,7 @@
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/snapshot_cells.h"
-#include "kv/node/transfer/snapshot_wire.h"
+#include "kv/node/transfer/transfer_internal.h"
 
 #define CALL_NS	       (5 * NS_PER_S)
 #define BACKOFF_NS_MIN (20 * NS_PER_MS)
@@ -20,29 +20,11 @@
 #define PACE_CREDIT_NS (50 * NS_PER_MS) /* of the rate, saved up while calls took their time */
 #define REST_NS	       (1 * NS_PER_S) /* after a failure, before the core may ask again */
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
-#define STALL_NS       (20 * NS_PER_S) /* the same for a learner, which may have copied for minutes */
+#define LACKS_NS       (3 * NS_PER_S) /* a core that is behind the log says so again within this */
+#define NOTICE_NS      (1 * NS_PER_S) /* and so soon after a start */
+#define STALL_NS       (20 * NS_PER_S) /* the same for a learner's source or a leader, once it has sent */
 
 _Static_assert(CALL_NS + BACKOFF_NS_MAX < KV_SNAPSHOT_IDLE_NS, "a lost call restarts no transfer");
-
-struct snapshot_fetch {
-	struct node_group *group;
-	uint32_t from;
-	struct fiber *fiber;
-	bool canceled;
-	bool repair;  /* the state replaces a damaged one */
-	bool job_out; /* a job of the apply thread is under way */
-	bool waiting; /* the fiber waits for it */
-	bool unanswered; /* its last call */
-	bool gave_way;	 /* canceled for another source or group */
-	int job_err;
-
-	uint64_t began_ns; /* of the running transfer */
-	uint64_t heard_ns; /* when it began, or the last chunk came */
-	uint64_t transfer, chunk;
-	uint64_t applied; /* the snapshot's slot */
-	uint64_t bytes, bytes_total;
-	uint64_t pushed, staged; /* of `bytes`: given to the apply thread; in the engine */
-};
 
 /* ---- jobs ---- */
 
@@ -60,7 +42,13 @@ static void work_done(void *ctx, int err)
 
 static void job_done(struct kv_job *job)
 {
-	work_done(job->ctx, job->err);
+	struct snapshot_fetch *f = job->ctx;
+
+	if (job->kind == KV_JOB_STATS)
+		f->stuck = job->stuck;
+	else
+		f->rejected |= job->err != 0;
+	work_done(f, job->err);
 }
 
 /* Jobs always come back: interrupts do not matter here. */
@@ -87,8 +75,8 @@ static int push_job(struct snapshot_fetch *f, enum kv_job_kind kind, struct slic
 		return err;
 	job = kv_job_new(kind, f->group->apply);
 	job->owner = f->group->replica;
-	job->slot = f->applied;
-	job->flag = f->repair;
+	job->slot = kind == KV_JOB_PATCH_BEGIN ? f->patch.base : f->applied;
+	job->flag = kind == KV_JOB_PATCH_DECIDE ? f->stuck : f->repair;
 	job->done = job_done;
 	job->ctx = f;
 	if (buf_set(&job->bytes, bytes) != 0) {
@@ -101,13 +89,21 @@ static int push_job(struct snapshot_fetch *f, enum kv_job_kind kind, struct slic
 	return 0;
 }
 
+int kv__fetch_job(struct snapshot_fetch *f, enum kv_job_kind kind)
+{
+	int err = push_job(f, kind, (struct slice){0});
+
+	return err ? err : await_job(f);
+}
+
 /* ---- calls ---- */
 
 static int send_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_reply *out)
 {
 	struct kv_node *n = f->group->node;
 	struct node_peer *p = kv__peer(n, f->from);
-	struct kv_snapshot_request q = {f->group->id, f->transfer, f->chunk};
+	struct kv_snapshot_request q = {
+		.group = f->group->id, .transfer = f->transfer, .chunk = f->chunk};
 	struct net_wait w = {.until_ns = env_mono_ns(n->env) + CALL_NS,
 			     .quiet_ns = CALL_NS,
 			     .deadline_ns = UINT64_MAX};
@@ -118,6 +114,8 @@ static int send_once(struct snapshot_fetch *f, struct buf *reply, struct kv_snap
 
 	if (!p || !p->net)
 		return ERR_UNREACHABLE;
+	if (f->transfer == 0)
+		q.patch = f->patch;
 	kv_snapshot_request_encode(&b, &q);
 	part = buf_slice(&b);
 	err = buf_ok(&b) ? net_call_waiting(p->net, KV_SNAPSHOT, &part, 1, &w, reply) : ERR_NOMEM;
@@ -153,6 +151,8 @@ static int call(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_
 		f->unanswered = err == ERR_TIMEOUT || err == ERR_UNREACHABLE;
 		if (!worth_asking_again(err) || (f->repair && f->transfer == 0))
 			return err;
+		if (f->patch.least && f->transfer == 0 && f->unanswered)
+			return err; /* the next member may answer */
 		(void)fiber_sleep(backoff);
 		backoff = backoff * 2 < BACKOFF_NS_MAX ? backoff * 2 : BACKOFF_NS_MAX;
 	}
@@ -161,23 +161,25 @@ static int call(struct snapshot_fetch *f, struct buf *reply, struct kv_snapshot_
 
 static bool is_learner(const struct node_group *g)
 {
-	return !kv_members_have(&g->node->roster.groups[g->id].members, g->node->cfg.id);
+	return learns(g, g->node->cfg.id);
 }
 
-/* A learner leaves space and bandwidth to the groups that serve. A lagging member is needed at once. */
+/* A learner leaves space and bandwidth to the groups that serve. A lagging member is needed at once.
+ * A patch stands for log entries, which have no rate either. */
 static int pace(struct snapshot_fetch *f, size_t bytes)
 {
 	struct kv_node *n = f->group->node;
-	uint64_t now = env_mono_ns(n->env);
+	uint64_t now = env_mono_ns(n->env), rate;
 
 	if (!kv__space_fits(f->group, is_learner(f->group), false, 0))
 		return ERR_NOSPACE;
 	f->group->membership.no_room = false;
-	if (!is_learner(f->group) || n->cfg.move_rate == 0)
+	rate = is_learner(f->group) && !f->patch.least ? kv__move_rate(f->group, f->bytes_total) : 0;
+	if (rate == 0)
 		return 0;
 	if (n->transfer.move_ns + PACE_CREDIT_NS < now)
 		n->transfer.move_ns = now - PACE_CREDIT_NS;
-	n->transfer.move_ns += bytes * NS_PER_S / n->cfg.move_rate;
+	n->transfer.move_ns += bytes * NS_PER_S / rate;
 	if (n->transfer.move_ns <= now)
 		return 0;
 	f->heard_ns = n->transfer.move_ns;
@@ -192,6 +194,9 @@ static int finish(struct snapshot_fetch *f)
 	int err = await_job(f);
 	uint64_t ticket = kv__flush_soon(n), until = env_mono_ns(n->env) + CALL_NS;
 
+	f->bytes_total = f->bytes;
+	if (!err && f->repair) /* the engine has checked the whole stream */
+		n->repair.copied_ns[f->group->id] = f->heard_ns;
 	while (!err && n->flush.begun < ticket && env_mono_ns(n->env) < until)
 		err = fiber_sleep(BACKOFF_NS_MIN); /* for the flush that runs */
 	if (!err && f->repair) /* entries may have been under way when it began */
@@ -203,6 +208,8 @@ static int finish(struct snapshot_fetch *f)
 		return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});
 	f->job_out = true;
 	kv__installed_write(f->group, f->applied, work_done, f); /* behind that flush */
+	if (f->patch.least)
+		return (err = await_job(f)) != 0 ? err : kv__patch_finish(f);
 	return push_job(f, KV_JOB_INSTALL_FINISH, (struct slice){0});
 }
 
@@ -230,7 +237,7 @@ static void give_up(const struct snapshot_fetch *f, uint64_t transfer, struct bu
 static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 {
 	struct kv_snapshot_reply r = {0};
-	int err = f->repair ? 0 : push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
+	int err = f->repair || f->patch.least ? 0 : push_job(f, KV_JOB_INSTALL_BEGIN, (struct slice){0});
 
 	while (!err) {
 		err = call(f, reply, &r);
@@ -241,6 +248,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		else if (!err && f->transfer == 0 &&
 			 !kv__space_fits(f->group, is_learner(f->group), true, r.bytes_total))
 			err = ERR_NOSPACE;
+		else if (!err && f->transfer == 0 && f->patch.least)
+			err = push_job(f, KV_JOB_PATCH_BEGIN, (struct slice){0});
 		if (err)
 			break;
 		f->heard_ns = env_mono_ns(f->group->node->env);
@@ -249,9 +258,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		f->bytes_total = r.bytes_total;
 		f->bytes += r.data.len;
 		f->group->node->counts.snapshot_bytes_in += r.data.len;
+		f->group->node->transfer.patch_bytes_in += f->patch.least ? r.data.len : 0;
 		f->chunk++;
-		if (r.data.len == 0 && f->repair)
-			f->group->node->repair.copied_ns[f->group->id] = f->heard_ns;
 		if (r.data.len == 0)
 			return finish(f);
 		FAILPOINT_IF(f->chunk > 1 && is_learner(f->group), learner_chunk);
@@ -260,18 +268,19 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		if (!err)
 			err = push_job(f, KV_JOB_INSTALL_CHUNK, r.data);
 	}
-	if (err == ERR_NOSPACE && r.transfer)
+	if ((err == ERR_NOSPACE || (f->patch.least && f->rejected)) && r.transfer)
 		give_up(f, r.transfer, reply);
 	if (err == ERR_STALE && kv_replica_has_bad_cell(f->group->replica))
 		give_up(f, KV_SNAPSHOT_ADVANCE, reply);
 	return err;
 }
 
-static int fetch_once(struct snapshot_fetch *f)
+int kv__fetch_once(struct snapshot_fetch *f)
 {
 	struct buf reply = BUF_INIT;
 	int err, job_err;
 
+	f->rejected = false;
 	f->transfer = f->chunk = f->bytes = f->pushed = f->staged = 0;
 	f->began_ns = env_mono_ns(f->group->node->env);
 	err = fetch_chunks(f, &reply);
@@ -288,13 +297,13 @@ static int fetch_once(struct snapshot_fetch *f)
 
 static void log_end(const struct snapshot_fetch *f, int err)
 {
+	const char *name = transfer_name(&f->patch);
+
 	if (err)
-		log_warn("group=%u: snapshot from node %u: %s", f->group->id, f->from,
-			 err_text(err));
+		log_warn("group=%u: %s from node %u: %s", f->group->id, name, f->from, err_text(err));
 	else
-		log_info("group=%u: snapshot of slot %llu from node %u installed, %llu bytes",
-			 f->group->id, (unsigned long long)f->applied, f->from,
-			 (unsigned long long)f->bytes);
+		log_info("group=%u: %s of slot %llu from node %u installed, %llu bytes", f->group->id,
+			 name, (unsigned long long)f->applied, f->from, (unsigned long long)f->bytes);
 }
 
 void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t)
@@ -307,28 +316,66 @@ void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t
 	kv_replica_installed(g->replica, slot, t);
 }
 
+static int fetch_whole(struct snapshot_fetch *f)
+{
+	int err = ERR_CANCELED;
+
+	f->patch = (struct kv_patch_wish){0};
+	for (unsigned i = 0; i < (f->repair ? 1 : FETCH_TRIES) && err && !f->canceled; i++)
+		if ((err = kv__fetch_once(f)) == ERR_NOSPACE)
+			break;
+	f->group->node->counts.snapshots += !err;
+	return err;
+}
+
+/* It keeps its place among the node's fetches until the log reaches the replica. */
+static int catch_up(struct snapshot_fetch *f)
+{
+	struct node_group *g = f->group;
+
+	do {
+		int err = kv__patch_fetch(f);
+		struct kv_time t;
+
+		if (err == ERR_EXISTS)
+			break;
+		if (err == ERR_UNSUPPORTED && !f->only_patch && !kv_replica_damage(g->replica, NULL))
+			err = fetch_whole(f);
+		if (f->transfer || !f->only_patch)
+			log_end(f, err);
+		if (err)
+			return err;
+		t = kv__now(g->node);
+		if (f->patch.least && f->stuck)
+			kv_replica_patched(g->replica);
+		kv__take_state(g, f->applied, &t);
+		kv__touch(g);
+		f->installed += f->bytes;
+		f->transfer = f->bytes = f->pushed = f->staged = 0;
+		f->heard_ns = t.mono_ns;
+	} while (!f->only_patch && !f->canceled && kv__patch_takes(g));
+	return 0;
+}
+
 static void fetch_main(void *arg)
 {
 	struct snapshot_fetch *f = arg;
 	struct node_group *g = f->group;
 	struct kv_node *n = g->node;
 	struct kv_time t;
-	int err = ERR_CANCELED;
+	int err;
 
 	f->fiber = fiber_self();
-	for (unsigned i = 0; i < (f->repair ? 1 : FETCH_TRIES) && err && !f->canceled; i++)
-		if ((err = fetch_once(f)) == ERR_NOSPACE)
-			break;
-	if (!f->repair || f->transfer)
+	err = f->repair ? fetch_whole(f) : catch_up(f);
+	if (f->repair && f->transfer)
 		log_end(f, err);
-	f->group->node->counts.snapshots += !err;
 	t = kv__now(n);
 	g->membership.no_room = err == ERR_NOSPACE && is_learner(g);
 	if (f->repair)
 		kv__repair_fetched(g, f->applied, err);
 	else if (!err)
-		kv__take_state(g, f->applied, &t);
-	else if (!f->canceled)
+		g->transfer.lacks_ns = 0;
+	else if (!f->canceled && !f->only_patch)
 		g->transfer.fetch_after_ns = t.mono_ns + REST_NS;
 	g->transfer.fetch = NULL;
 	n->transfer.fetch_count--;
@@ -350,7 +397,8 @@ static void reconsider(struct snapshot_fetch *f, uint32_t from)
 {
 	struct kv_node *n = f->group->node;
 	const struct node_peer *p = kv__peer(n, f->from);
-	uint64_t patience = is_learner(f->group) && f->bytes > 0 ? STALL_NS : SILENT_NS;
+	bool leads = f->from == kv_replica_leader(f->group->replica, env_mono_ns(n->env));
+	uint64_t patience = (is_learner(f->group) || leads) && f->bytes > 0 ? STALL_NS : SILENT_NS;
 
 	if (f->from == from || f->canceled)
 		return;
@@ -391,10 +439,12 @@ static void make_room(struct kv_node *n, const struct node_group *g, uint32_t fr
 	}
 }
 
-void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
+static void start(struct node_group *g, uint32_t from, bool only_patch)
 {
+	struct kv_node *n = g->node;
 	struct snapshot_fetch *f;
 
+	g->transfer.lacks_ns = env_mono_ns(n->env);
 	if (g->transfer.fetch)
 		reconsider(g->transfer.fetch, from);
 	if (g->transfer.fetch || n->stopping || env_mono_ns(n->env) < g->transfer.fetch_after_ns ||
@@ -407,7 +457,8 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 	f = mem_must_alloc(sizeof(*f));
 	f->group = g;
 	f->from = from;
-	f->repair = kv_replica_damage(g->replica, NULL) != KV_SOUND;
+	f->only_patch = only_patch;
+	f->repair = !only_patch && kv_replica_damage(g->replica, NULL) != KV_SOUND;
 	f->heard_ns = env_mono_ns(n->env);
 	if (fiber_start(loop_fibers(n->loop), fetch_main, f) != 0) {
 		mem_free(f);
@@ -415,13 +466,38 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
 	}
 	g->transfer.fetch = f;
 	n->transfer.fetch_count++;
-	if (f->repair)
+	if (f->repair || only_patch)
 		return;
 	g->membership.has_rubbish = !n->groups[g->id];
 	if (g->membership.has_rubbish)
 		log_info("group=%u: placed on this node; fetching a snapshot", g->id);
 	else
-		log_info("group=%u: behind the log of node %u; fetching a snapshot", g->id, from);
+		log_info("group=%u: behind the log of node %u; catching up", g->id, from);
+}
+
+void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from)
+{
+	CHECK(g->node == n);
+	start(g, from, false);
+}
+
+void kv__fetch_patch(struct node_group *g, uint32_t from)
+{
+	start(g, from, true);
+}
+
+bool kv__learner_lacks_log(const struct node_group *g)
+{
+	const struct kv_node *n = g->node;
+	uint64_t now = env_mono_ns(n->env);
+	struct paxos_status s;
+
+	if (n->dir.level < KV_LEVEL_5 || n->roster.groups[g->id].move != KV_MOVE_COPYING ||
+	    !is_learner(g))
+		return false;
+	kv_replica_status(g->replica, now, &s);
+	return !s.member && (g->transfer.fetch || now - n->started_ns < NOTICE_NS ||
+			     space_is_recent(g->transfer.lacks_ns, now, LACKS_NS));
 }
 
 struct fetch_progress kv__fetch_progress(const struct node_group *g)
@@ -437,11 +513,13 @@ struct fetch_progress kv__fetch_progress(const struct node_group *g)
 
 uint64_t kv__fetch_copied(const struct node_group *g)
 {
-	return g->transfer.fetch ? g->transfer.fetch->bytes : 0;
+	return g->transfer.fetch ? g->transfer.fetch->installed + g->transfer.fetch->bytes : 0;
 }
 
 uint64_t kv__fetch_unstaged(const struct node_group *g)
 {
+	if (g->transfer.held)
+		return engine_patch_unmoved(kv_apply_engine(g->apply));
 	return g->transfer.fetch ? g->transfer.fetch->bytes - g->transfer.fetch->staged : 0;
 }
 
@@ -471,11 +549,11 @@ void kv__fetch_note(const struct node_group *g, uint64_t behind, char *out, size
 	if (!f)
 		return;
 	if (f->bytes_total == 0 || f->bytes >= f->bytes_total)
-		snprintf(out, size, "behind by %llu slots, catching up by snapshot from node %u, "
-			 "%llu KiB so far", (unsigned long long)behind, f->from,
+		snprintf(out, size, "behind by %llu slots, catching up by %s from node %u, "
+			 "%llu KiB so far", (unsigned long long)behind, transfer_name(&f->patch), f->from,
 			 (unsigned long long)(f->bytes / 1024));
 	else
-		snprintf(out, size, "behind by %llu slots, catching up by snapshot from node %u, "
-			 "%llu %%", (unsigned long long)behind, f->from,
+		snprintf(out, size, "behind by %llu slots, catching up by %s from node %u, "
+			 "%llu %%", (unsigned long long)behind, transfer_name(&f->patch), f->from,
 			 (unsigned long long)(100 * f->bytes / f->bytes_total));
 }

@@ -4,36 +4,8 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "base/u64.h"
 #include "kv/node/node_internal.h"
-#include "kv/node/transfer/snapshot_wire.h"
-
-#define SLOWS_NS    (300 * NS_PER_MS) /* writers wait so long for a learner's next request, */
-#define INSTALL_NS  (3 * NS_PER_S)    /* and so long while it installs the snapshot */
-#define LARGE_BYTES (16u * 1024u)     /* of a command; smaller ones are slowed last */
-
-struct snapshot_source {
-	TAILQ_ENTRY(snapshot_source) link;
-	struct kv_work work;
-	struct node_group *group;
-	uint32_t peer; /* the node it is for */
-	uint64_t transfer;
-	uint64_t used_ns;
-	uint64_t log_bytes; /* of the group, when it began */
-	uint64_t sent;
-	bool accepted; /* its receiver has asked for more than the first chunk */
-	bool all_sent;
-	struct kv_caller caller; /* while busy */
-	bool busy;		 /* the background thread has it */
-	bool dropped;		 /* to be closed when it comes back */
-
-	/* the background thread's while busy */
-	struct engine_snapshot *reader; /* NULL before the first chunk, and after the last */
-	struct buf chunk;		/* read last */
-	uint64_t chunk_number;
-	uint64_t applied;
-	int err;
-};
+#include "kv/node/transfer/transfer_internal.h"
 
 static void source_end(struct snapshot_source *s)
 {
@@ -52,15 +24,26 @@ static void source_end(struct snapshot_source *s)
 
 /* ---- on the background thread ---- */
 
+static int open_reader(struct snapshot_source *s)
+{
+	struct engine_group *e = kv_apply_engine(s->group->apply);
+	int err = s->patch.least ? engine_patch_new(e, s->patch.base, &s->reader, &s->estimate)
+				 : engine_snapshot_new(e, &s->reader);
+
+	if (err)
+		return err;
+	s->applied = engine_snapshot_applied(s->reader);
+	return s->applied < s->patch.least ? ERR_STALE : 0;
+}
+
 static void read_chunk(struct kv_work *w)
 {
 	struct snapshot_source *s = container_of(w, struct snapshot_source, work);
 
 	if (!s->reader) {
-		s->err = engine_snapshot_new(kv_apply_engine(s->group->apply), &s->reader);
+		s->err = open_reader(s);
 		if (s->err)
 			return;
-		s->applied = engine_snapshot_applied(s->reader);
 	} else {
 		s->chunk_number++;
 	}
@@ -83,6 +66,10 @@ static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 				      .data = buf_slice(&s->chunk)};
 	struct buf b = BUF_INIT;
 
+	if (s->patch.least) {
+		r.bytes_total = s->estimate;
+		n->transfer.patch_bytes_out += r.data.len;
+	}
 	kv_snapshot_reply_encode(&b, &r);
 	n->counts.snapshot_bytes_out += r.data.len;
 	kv__answer(n, c, buf_ok(&b) ? 0 : ERR_NOMEM, 0, buf_slice(&b));
@@ -104,6 +91,11 @@ static void chunk_read(struct kv_work *w)
 
 	s->busy = false;
 	s->used_ns = env_mono_ns(n->env);
+	if (s->err == ERR_NOT_FOUND || s->err == ERR_STALE || s->err == ERR_BUSY) {
+		kv__answer(n, &s->caller, s->err, 0, (struct slice){0});
+		source_end(s);
+		return;
+	}
 	if (s->err) {
 		log_error("group=%u: snapshot for node %u: %s", s->group->id, s->peer,
 			  err_text(s->err));
@@ -115,14 +107,18 @@ static void chunk_read(struct kv_work *w)
 	}
 	answer_chunk(s, &s->caller);
 	s->sent += s->chunk.len;
+	s->slot = s->applied;
+	kv__source_judge(s);
 	if (s->chunk.len == 0) {
 		s->all_sent = true;
 		engine_snapshot_free(s->reader); /* it pins all that is deleted meanwhile */
 		s->reader = NULL;
-		s->group->transfer.snapshot_bytes = s->sent;
+		buf_release(&s->chunk);
+		if (!s->patch.least)
+			s->group->transfer.snapshot_bytes = s->sent;
 		s->group->transfer.has_slow_receiver = false;
-		log_info("group=%u: snapshot of slot %llu for node %u: all sent", s->group->id,
-			 (unsigned long long)s->applied, s->peer);
+		log_info("group=%u: %s of slot %llu for node %u: all sent", s->group->id,
+			 transfer_name(&s->patch), (unsigned long long)s->applied, s->peer);
 	}
 	if (s->dropped)
 		source_end(s);
@@ -147,36 +143,45 @@ static struct snapshot_source *source_find(struct kv_node *n, uint64_t transfer)
 	return NULL;
 }
 
-/* A node that starts over has given up what it had open of that group. */
-static void drop_earlier(struct kv_node *n, struct node_group *g, uint32_t peer)
+/* A node that starts over has given up what it had open of that group. Returns how its earlier
+ * transfers went. */
+static struct transfer_rounds drop_earlier(struct kv_node *n, struct node_group *g, uint32_t peer)
 {
+	struct transfer_rounds rounds = {0};
 	struct snapshot_source *s, *next;
 
-	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next)
-		if (s->group == g && s->peer == peer && !s->dropped)
-			source_end(s);
+	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next) {
+		if (s->group != g || s->peer != peer || s->dropped)
+			continue;
+		if (s->all_sent)
+			rounds = (struct transfer_rounds){s->sent, s->rounds.setbacks};
+		source_end(s);
+	}
+	return rounds;
 }
 
-/* Room for another transfer: one that is all sent goes (its receiver starts over if it missed the end),
- * else one that was left alone for a while; of those the one used longest ago. */
-static void make_room(struct kv_node *n)
+/* May a transfer begin beside those of other groups and nodes? One that was left alone for a while
+ * gives way; of those the one used longest ago. One that is all sent has no reader, and stays. */
+static bool make_room(struct kv_node *n, const struct node_group *g, uint32_t peer)
 {
 	uint64_t now = env_mono_ns(n->env);
 	struct snapshot_source *s, *best = NULL;
+	uint32_t count = 0;
 
 	TAILQ_FOREACH(s, &n->transfer.sources, link) {
-		if (s->busy || (!s->all_sent && now - s->used_ns < KV_SNAPSHOT_ALONE_NS))
+		if (s->all_sent || (s->group == g && s->peer == peer && !s->busy))
+			continue;
+		count++;
+		if (s->busy || now - s->used_ns < KV_SNAPSHOT_ALONE_NS)
 			continue;
 		if (!best || s->used_ns < best->used_ns)
 			best = s;
 	}
+	if (count < KV_SNAPSHOT_SOURCES_MAX)
+		return true;
 	if (best)
 		source_end(best);
-}
-
-static bool is_learner(const struct node_group *g, uint32_t peer)
-{
-	return !kv_members_have(&g->node->roster.groups[g->id].members, peer);
+	return best != NULL;
 }
 
 /* A learner copies from the leader, which alone can slow the writers. */
@@ -202,46 +207,59 @@ static bool serves_a_member(const struct node_group *g, uint32_t but)
 	const struct snapshot_source *s;
 
 	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
-		if (s->group == g && s->peer != but && !is_learner(g, s->peer) && s->accepted &&
+		if (s->group == g && s->peer != but && !learns(g, s->peer) && s->accepted &&
 		    !s->all_sent && (s->busy || now - s->used_ns < INSTALL_NS))
 			return true;
 	return false;
 }
 
-static int open_source(struct kv_node *n, uint32_t group, uint32_t peer,
+/* What a damaged replica can read is right, and a patch reads little. */
+static bool can_give(const struct node_group *g, const struct kv_patch_wish *patch)
+{
+	if (patch->least)
+		return kv__patch_trusts(g);
+	return !kv_replica_refused(g->replica, NULL) && !kv_replica_damage(g->replica, NULL) &&
+	       !kv__is_halted(g->node);
+}
+
+static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, uint32_t peer,
 		       struct snapshot_source **out)
 {
-	struct node_group *g = n->groups[group];
+	struct node_group *g = n->groups[q->group];
 	struct snapshot_source *s;
 	struct paxos_status status;
 	int err;
 
 	if (!g)
 		return ERR_NO_GROUP;
-	if (kv_replica_refused(g->replica, NULL) || kv_replica_damage(g->replica, NULL) ||
-	    kv__is_halted(n))
+	if (!can_give(g, &q->patch))
 		return ERR_AMNESIA;
-	if (!is_learner(g, peer) && g->scrub.disputed)
+	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
+	if (q->patch.unless_log && q->patch.base + 1 >= status.log_start) {
+		kv__source_relent(g, peer);
+		return ERR_EXISTS;
+	}
+	if (!learns(g, peer) && g->scrub.disputed)
 		return ERR_CORRUPT; /* the copy would outvote the other state */
-	if (!is_learner(g, peer) && serves_a_member(g, peer))
+	if (!learns(g, peer) && serves_a_member(g, peer))
 		return ERR_BUSY;
-	if (is_learner(g, peer) && (err = check_learner(g, peer)) != 0)
+	if (learns(g, peer) && !q->patch.of_anyone && (err = check_learner(g, peer)) != 0)
 		return err;
-	drop_earlier(n, g, peer);
-	if (n->transfer.source_count >= KV_SNAPSHOT_SOURCES_MAX)
-		make_room(n);
-	if (n->transfer.source_count >= KV_SNAPSHOT_SOURCES_MAX)
+	if (!make_room(n, g, peer))
 		return ERR_BUSY;
 	s = mem_must_alloc(sizeof(*s));
 	s->group = g;
 	s->peer = peer;
+	s->patch = q->patch;
+	s->rounds = drop_earlier(n, g, peer);
+	s->slot = engine_applied(kv_apply_engine(g->apply));
 	s->transfer = ++n->transfer.last_id;
 	TAILQ_INSERT_TAIL(&n->transfer.sources, s, link);
 	n->transfer.source_count++;
-	kv__estimate_size(g);
-	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
+	if (!q->patch.least)
+		kv__estimate_size(g);
 	s->log_bytes = status.log_bytes;
-	log_info("group=%u: node %u fetches a snapshot", g->id, peer);
+	log_info("group=%u: node %u fetches a %s", g->id, peer, transfer_name(&q->patch));
 	*out = s;
 	return 0;
 }
@@ -254,7 +272,7 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	int err = 0;
 
 	if (q->transfer == 0)
-		err = open_source(n, q->group, peer, &s);
+		err = open_source(n, q, peer, &s);
 	else if (!(s = source_find(n, q->transfer)) || s->dropped || s->group->id != q->group)
 		err = ERR_NOT_FOUND;
 	else if (s->busy)
@@ -268,7 +286,8 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		source_end(s);
 	if (err)
 		return err;
-	FAILPOINT_IF(q->chunk > 0 && is_learner(s->group, peer), learner_served);
+	FAILPOINT_IF(q->chunk > 0 && learns(s->group, peer), learner_served);
+	s->gap_ns = s->used_ns ? env_mono_ns(n->env) - s->used_ns : 0;
 	s->used_ns = env_mono_ns(n->env);
 	s->accepted |= q->chunk > 0;
 	if (s->all_sent) /* each further chunk is empty, too */
@@ -336,48 +355,18 @@ bool kv__source_close(struct node_group *g)
 	return busy;
 }
 
-/* The learner needs all entries behind its snapshot. Writers get a quarter of the kept log at once, half
- * of it in step with the transfer, and an eighth for small commands. A silent learner slows nobody. */
-size_t kv__source_slows(struct node_group *g)
-{
-	uint64_t total = u64_max(kv__group_bytes(g), g->transfer.snapshot_bytes), now;
-	const struct snapshot_source *s;
-	struct paxos_status status;
-
-	if (g->node->roster.groups[g->id].move != KV_MOVE_COPYING)
-		return 0;
-	now = env_mono_ns(g->node->env);
-	kv_replica_status(g->replica, now, &status);
-	TAILQ_FOREACH(s, &g->node->transfer.sources, link) {
-		double allowed = 0.25 + 0.5 * (s->all_sent ? 1 : (double)s->sent / (double)(total + 1));
-		double used = (double)(status.log_bytes - s->log_bytes) / (double)(g->retain_bytes + 1);
-
-		if (s->group == g && is_learner(g, s->peer) && used > allowed &&
-		    now - s->used_ns < (s->all_sent ? INSTALL_NS : SLOWS_NS))
-			return used > allowed + 0.125 ? 1 : LARGE_BYTES;
-	}
-	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++)
-		if (now < g->transfer.asked[i].until_ns &&
-		    kv_replica_bytes_from(g->replica, g->transfer.asked[i].slot) > g->retain_bytes / 2)
-			return LARGE_BYTES;
-	return 0;
-}
-
-/* Behind its snapshot, a learner slows writers while it lacks half of the kept log. That also holds
+/* Without patches, a learner slows writers while it lacks half of the kept log. That also holds
  * between its requests: a new member may have no space for a second snapshot. */
 void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot)
 {
 	const struct kv_members *target = &g->node->roster.groups[g->id].target;
 	uint64_t now = env_mono_ns(g->node->env);
-	struct snapshot_source *s, *next;
 	struct paxos_status status;
 
 	kv_replica_status(g->replica, now, &status);
-	if (!is_learner(g, peer) || slot < status.log_start)
+	if (!learns(g, peer) || slot < status.log_start)
 		return;
-	TAILQ_FOREACH_SAFE(s, &g->node->transfer.sources, link, next)
-		if (s->group == g && s->peer == peer && s->all_sent)
-			source_end(s);
+	kv__source_relent(g, peer);
 	for (uint32_t i = 0; i < target->count; i++) {
 		if (target->ids[i] == peer) {
 			g->transfer.asked[i].slot = slot;

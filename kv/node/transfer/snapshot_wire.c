@@ -9,11 +9,17 @@ void kv_snapshot_request_encode(struct buf *out, const struct kv_snapshot_reques
 	enc_u64(out, q->group);
 	enc_u64(out, q->transfer);
 	enc_u64(out, q->chunk);
+	if (!q->patch.least)
+		return;
+	enc_u64(out, q->patch.least);
+	enc_u64(out, q->patch.base);
+	enc_bool(out, q->patch.of_anyone);
+	enc_bool(out, q->patch.unless_log);
 }
 
 int kv_snapshot_request_decode(struct slice in, struct kv_snapshot_request *out)
 {
-	struct kv_snapshot_request q;
+	struct kv_snapshot_request q = {0};
 	struct dec d;
 	int err;
 
@@ -21,6 +27,14 @@ int kv_snapshot_request_decode(struct slice in, struct kv_snapshot_request *out)
 	q.group = (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1);
 	q.transfer = dec_u64(&d);
 	q.chunk = dec_u64(&d);
+	if (q.transfer == 0 && dec_rest(&d).len > 0) {
+		q.patch.least = dec_u64(&d);
+		q.patch.base = dec_u64(&d);
+		q.patch.of_anyone = dec_bool(&d);
+		q.patch.unless_log = dec_bool(&d);
+		if (q.patch.least <= q.patch.base)
+			dec_fail(&d);
+	}
 	err = dec_end(&d);
 	if (err)
 		return err;

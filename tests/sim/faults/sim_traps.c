@@ -352,7 +352,7 @@ static const struct {
 	[SIM_TRAP_MINORITY] = {AT(PROPOSED), strand_stop},
 	[SIM_TRAP_OLD_MAJORITY] = {AT(CHOSEN), hold_old_majority},
 	[SIM_TRAP_OLD_LEADER] = {AT(COPYING), hold_old_leader},
-	[SIM_TRAP_NO_ROOM] = {AT(COPYING) | AT(FETCHED), fill_target},
+	[SIM_TRAP_NO_ROOM] = {AT(COPYING) | AT(FETCHED) | AT(DECIDED), fill_target},
 	[SIM_TRAP_SLOW_TARGET] = {AT(COPYING) | AT(PROPOSED), slow_target},
 	[SIM_TRAP_SLEEPER] = {AT(COPYING), lull_clients},
 	[SIM_TRAP_UNCUT] = {AT(INSTALLED), prevent_cut},

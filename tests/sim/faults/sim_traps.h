@@ -16,6 +16,7 @@ struct paxos_message;
 	X(COPYING, "a move begins")                                                                 \
 	X(FETCH, "a source is asked for a chunk")                                                   \
 	X(FETCHED, "a snapshot has arrived")                                                        \
+	X(DECIDED, "a patch is decided")                                                            \
 	X(INSTALLED, "it is installed, the log is not cut")                                         \
 	X(ORDER, "a leader gets the order to stop")                                                 \
 	X(PROPOSED, "it proposes the STOP")                                                         \
@@ -58,6 +59,8 @@ struct paxos_message;
 	X(MENDS_REFUSED, "values that a mend refused")                                              \
 	X(CONVICTED, "replicas that a scrub stopped")                                               \
 	X(PLANTED, "planted divergences that were repaired")                                        \
+	X(PATCHED, "patched states that were compared")                                             \
+	X(PATCH_RESUMED, "patches that a start finished")                                           \
 	X(UNCHOSEN, "starts with unchosen values below the state")
 
 #define SIM_SHARD_STEPS(X)                                                                          \

@@ -443,7 +443,9 @@ static const struct cli_option options[] = {
 	 .u64 = &parsed.cfg.dead_after_ns, .rule = {PARSE_DURATION, NS_PER_S, .example = "10m"}},
 	{"--move-rate SIZE",
 	 "bytes a second at which this node fetches groups that\n"
-	 "move to it, and sends shards (default 16M; 0: no limit)",
+	 "move to it, and sends shards (default 16M, or more to\n"
+	 "restore lost copies within a day; 0: no limit)",
+	 .set = &parsed.cfg.fixed_move_rate,
 	 .u64 = &parsed.cfg.move_rate, .rule = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true}},
 	{"--scrub-interval TIME",
 	 "scrub the groups that this node leads so often\n"

@@ -255,7 +255,7 @@ static void txn_frame_round_trip(void)
 
 static void snapshot_round_trip(void)
 {
-	struct kv_snapshot_request q = {1, 2, 3}, q2;
+	struct kv_snapshot_request q = {1, 2, .chunk = 3}, q2;
 	struct kv_snapshot_reply r = {4, 5, 6, 7, slice_str("chunk")}, r2;
 	struct buf b = BUF_INIT;
 

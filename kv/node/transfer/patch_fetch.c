@@ -1,0 +1,184 @@
+/* The receiver of a patch chooses its source, decides the staged patch, and moves it into the state
+ * (README.md, "Patches"). */
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/u64.h"
+#include "kv/engine/engine_tally.h"
+#include "kv/node/transfer/transfer_internal.h"
+
+#define WHOLE_NS (5 * NS_PER_S)	   /* without patches, after one that was of no use */
+#define SPACE_NS (100 * NS_PER_MS) /* between tries to move a patch on a full disk */
+
+/* A tombstone keeps its slot. A state from before a rescue may have another history. */
+bool kv__patch_trusts(const struct node_group *g)
+{
+	const struct kv_node *n = g->node;
+	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
+	struct paxos_status s;
+
+	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
+	if (!n->groups[g->id] || kv__is_halted(n) || g->founding || s.epoch < n->roster.rescue.epoch)
+		return false;
+	return damage == KV_UNREADABLE || (!damage && !kv_replica_refused(g->replica, NULL));
+}
+
+bool kv__patch_takes(const struct node_group *g)
+{
+	return g->node->dir.level >= KV_LEVEL_5 && kv__patch_trusts(g) &&
+	       engine_has_tally(kv_apply_engine(g->apply));
+}
+
+/* ---- deciding and moving ---- */
+
+bool kv__patch_holds(struct kv_job *job)
+{
+	struct node_group *g = kv_replica_user(job->owner);
+
+	if (!g->transfer.held || job->ctx == g->transfer.fetch)
+		return false;
+	STAILQ_INSERT_TAIL(g->transfer.held, &job->work, link);
+	return true;
+}
+
+/* Other groups' jobs run between the steps. A decided patch cannot be canceled. */
+static int move(struct snapshot_fetch *f)
+{
+	struct kv_node *n = f->group->node;
+	int err;
+
+	do {
+		err = kv__fetch_job(f, KV_JOB_PATCH_MOVE);
+		f->heard_ns = env_mono_ns(n->env);
+		kv__flush_note_entry(n);
+		if (err == ERR_NOSPACE && n->stopping)
+			return kv__fetch_job(f, KV_JOB_PATCH_LEAVE);
+		if (err == ERR_NOSPACE) {
+			kv__flush_make_room(n);
+			(void)fiber_sleep(SPACE_NS);
+		}
+	} while (err == ERR_BUSY || err == ERR_NOSPACE);
+	return err;
+}
+
+int kv__patch_finish(struct snapshot_fetch *f)
+{
+	struct kv_work_list held = STAILQ_HEAD_INITIALIZER(held);
+	struct node_group *g = f->group;
+	struct kv_work *w;
+	int err;
+
+	/* An entry that waits for its cells would advance the slot. */
+	if (!kv__patch_takes(g) || g->has_held)
+		return ERR_STALE;
+	if (!kv__space_fits(g, false, false, engine_patch_unmoved(kv_apply_engine(g->apply)))) {
+		f->rejected = true;
+		return ERR_NOSPACE;
+	}
+	g->transfer.held = &held;
+	(void)kv__space_look(g->node, 0); /* the account now has the second write */
+	err = kv__fetch_job(f, KV_JOB_PATCH_DECIDE);
+	if (!err)
+		err = move(f);
+	g->transfer.held = NULL;
+	while ((w = STAILQ_FIRST(&held)) != NULL) {
+		STAILQ_REMOVE_HEAD(&held, link);
+		kv__node_schedule(g->node, container_of(w, struct kv_job, work));
+	}
+	g->node->transfer.patches += !err;
+	return err;
+}
+
+/* ---- choosing a source ---- */
+
+struct sources {
+	uint32_t count;
+	uint32_t ids[GROUP_REPLICAS_MAX + 2];
+};
+
+static void add_source(struct kv_node *n, struct sources *s, uint32_t id)
+{
+	const struct node_peer *p = id ? kv__peer(n, id) : NULL;
+
+	for (uint32_t i = 0; i < s->count; i++)
+		if (s->ids[i] == id)
+			return;
+	if (p && p->up)
+		s->ids[s->count++] = id;
+}
+
+/* The leader comes first, because it alone can slow the writers. */
+static struct sources list_sources(const struct snapshot_fetch *f)
+{
+	struct kv_node *n = f->group->node;
+	const struct kv_members *m = &n->roster.groups[f->group->id].members;
+	struct sources s = {0};
+
+	if (!f->only_patch)
+		add_source(n, &s, kv_replica_leader(f->group->replica, env_mono_ns(n->env)));
+	add_source(n, &s, f->from);
+	for (uint32_t i = 0; i < m->count; i++)
+		add_source(n, &s, m->ids[i]);
+	return s;
+}
+
+/* The fault is the receiver's, so another source would not help. A whole copy may: it needs nothing
+ * of the old state, and is written only once. */
+static int give_up_patch(struct snapshot_fetch *f, int err)
+{
+	struct node_group *g = f->group;
+
+	if (err == ERR_STALE || err == ERR_CANCELED)
+		return err;
+	if (f->rejected) {
+		log_warn("group=%u: cannot use the patch from node %u: %s", g->id, f->from,
+			 err_text(err));
+		g->transfer.whole_until_ns = env_mono_ns(g->node->env) + WHOLE_NS;
+	}
+	return ERR_UNSUPPORTED;
+}
+
+/* A source that is busy, or has lost the transfer, may give a patch at the next try. */
+static int ask_sources(struct snapshot_fetch *f)
+{
+	struct sources s = list_sources(f);
+	uint32_t whole_from = 0;
+	int err = ERR_UNREACHABLE;
+
+	for (uint32_t i = 0; i < s.count && !f->canceled;) {
+		f->from = s.ids[i];
+		f->heard_ns = env_mono_ns(f->group->node->env);
+		err = kv__fetch_once(f);
+		if (f->canceled || !err || err == ERR_EXISTS || err == ERR_BUSY)
+			return err;
+		if (f->rejected || err == ERR_NOSPACE)
+			return give_up_patch(f, err);
+		if (f->transfer && err != ERR_CORRUPT && err != ERR_IO)
+			return err;
+		if (!whole_from && (err == ERR_NOT_FOUND || err == ERR_PROTO))
+			whole_from = f->from;
+		i += f->patch.of_anyone || f->from == s.ids[i]; /* else it has only named its leader */
+		f->patch.of_anyone = true;
+		f->patch.unless_log = false;
+	}
+	if (!whole_from)
+		return err;
+	f->from = whole_from;
+	return ERR_UNSUPPORTED;
+}
+
+int kv__patch_fetch(struct snapshot_fetch *f)
+{
+	struct node_group *g = f->group;
+	struct paxos_status s;
+	uint64_t base;
+
+	if (!kv__patch_takes(g) ||
+	    (!f->installed && env_mono_ns(g->node->env) < g->transfer.whole_until_ns))
+		return ERR_UNSUPPORTED;
+	(void)kv__fetch_job(f, KV_JOB_STATS); /* then the engine has all earlier entries */
+	base = engine_applied(kv_apply_engine(g->apply));
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	f->patch = (struct kv_patch_wish){
+		.least = u64_max(base + 1, s.applied), .base = base, .unless_log = f->installed > 0};
+	return ask_sources(f);
+}

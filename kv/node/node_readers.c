@@ -11,6 +11,7 @@
  * with warm caches makes none. */
 #define WAIT_PER_PROBE_NS (20 * NS_PER_US)
 #define PROBES_MAX	  4096u
+#define PROBES_ON_TRIAL	  32u /* without a miss: the thread may only have waited for a processor */
 
 static void fill(struct kv_work *w)
 {
@@ -60,25 +61,25 @@ void kv__readers_take(struct kv_node *n, struct kv_job *job)
 }
 
 /* Any thread. */
-static void earn_probes(struct kv_node *n)
+static void earn_probes(struct kv_node *n, uint64_t most)
 {
 	uint64_t earned = engine_waited_ns(n->engine) / WAIT_PER_PROBE_NS;
 
-	if (earned > 0 && atomic_load(&n->apply.probes) < PROBES_MAX)
-		atomic_fetch_add(&n->apply.probes, u64_min(earned, PROBES_MAX));
+	if (earned > 0 && atomic_load(&n->apply.probes) < most)
+		atomic_fetch_add(&n->apply.probes, u64_min(earned, most));
 }
 
 /* Only one thread at a time runs jobs, so the count cannot fall below 0. */
 void kv__readers_try(struct kv_node *n, struct kv_job *job, uint64_t now_ns)
 {
-	earn_probes(n);
+	earn_probes(n, PROBES_ON_TRIAL);
 	if (!job->warmer.waits && atomic_load(&n->apply.probes) > 0) {
 		atomic_fetch_sub(&n->apply.probes, 1);
 		kv_apply_probe(job);
 	}
 	if (!job->warmer.missed)
 		kv_apply_run(job, now_ns);
-	earn_probes(n);
+	earn_probes(n, PROBES_ON_TRIAL);
 }
 
 static void warm(struct kv_work *w)
@@ -87,7 +88,7 @@ static void warm(struct kv_work *w)
 	const struct node_group *g = kv_replica_user(job->owner);
 
 	kv_apply_warm(job);
-	earn_probes(g->node);
+	earn_probes(g->node, PROBES_MAX);
 }
 
 static void warmed(struct kv_work *w)

@@ -15,6 +15,7 @@
 #include "kv/scrub_wire.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
+#include "tests/lib/spoil.h"
 
 #define RESUMED "group=1: no repair is possible now; this replica serves"
 #define WAITS	"runs without compaction until"
@@ -230,6 +231,271 @@ static void a_new_engine_has_no_old_verdict(void)
 	run(3, 0, replay_story);
 }
 
+/* ---- mends ---- */
+
+#define MENDED "group=1: this replica is repaired: "
+#define COPIES "group=1: this replica is repaired\n"
+
+static struct slice block_key(char name)
+{
+	static uint8_t bytes[64];
+	struct slice key = kvf_key(&f, 1, (char[]){name, 0}, bytes);
+
+	bytes[TXN_KEY_HEAD - 1] = FS_KIND_BLOCK;
+	return key;
+}
+
+static struct slice block_of(char name)
+{
+	static char bytes[BLOCK_SIZE];
+
+	return slice_of(memset(bytes, name, sizeof(bytes)), sizeof(bytes));
+}
+
+static void execute(struct txn_mini *m)
+{
+	struct txn_result r;
+
+	txn_result_init(&r);
+	CHECK_OK(kvf_exec(&f, m, &r));
+	txn_result_release(&r);
+	txn_mini_release(m);
+}
+
+/* 'a' to 'd' lie in cells, if the disk can have any; 'x' to 'z' are blobs. */
+static void begin_with_blocks(void)
+{
+	struct txn_mini m;
+
+	begin();
+	for (const char *name = "ABCDEFGHabcd"; *name;) { /* the first ones make the files grow */
+		txn_mini_init(&m);
+		for (int i = 0; i < 4; i++, name++)
+			txn_put(&m, block_key(*name), block_of(*name));
+		execute(&m);
+		put_some(3);
+	}
+	for (const char *name = "xyz"; *name; name++)
+		CHECK_OK(kvf_put(&f, block_key(*name), block_of(*name)));
+	CHECK_TRUE(kvf_wait_equal(&f, 1));
+	for (uint32_t id = 1; id <= f.count; id++)
+		CHECK_OK(
+			kvf_call(&f, id, KV_FLUSH, (struct slice){0}, KVF_DEADLINE_NS, NULL, NULL));
+}
+
+static void spoil(uint32_t id, const char *names)
+{
+	for (; *names; names++)
+		CHECK_TRUE(spoil_run(f.nodes[id].dir, "{engine/*.blob,blocks/*}", *names));
+}
+
+static int read_all(uint32_t id)
+{
+	struct buf body = BUF_INIT;
+	int err;
+
+	kv_group_request_encode(&body, 1, (struct slice){0});
+	err = kvf_call(&f, id, KV_CHECKSUM, buf_slice(&body), KVF_DEADLINE_NS, NULL, NULL);
+	buf_release(&body);
+	return err;
+}
+
+static bool meets_damage(struct kvf *k, void *id)
+{
+	(void)k;
+	return read_all(*(uint32_t *)id) == ERR_CORRUPT;
+}
+
+static void check_mended(uint32_t id)
+{
+	CHECK_TRUE(kvf_wait_logged(&f, id, MENDED));
+	CHECK_TRUE(kvf_wait_equal(&f, 1));
+	CHECK_U64_EQ(kvf_logged(&f, id, COPIES), 0);
+}
+
+static void read_story(struct kvf *k)
+{
+	struct buf got = BUF_INIT;
+	uint32_t id;
+
+	begin_with_blocks();
+	spoil(id = kvf_leader(k, 1), "by");
+	CHECK_OK(kvf_get(k, block_key('b'), &got));
+	CHECK_TRUE(slice_eq(buf_slice(&got), block_of('b')));
+	buf_release(&got);
+	(void)read_all(id); /* in case that another node has taken the lead */
+	CHECK_TRUE(kvf_wait_logged(k, id, MENDED "2 damaged values"));
+	kvf_kill_all(k);
+	CHECK_OK(kvf_start(k, id));
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+}
+
+static void a_read_leads_to_a_durable_mend(void)
+{
+	run(3, 0, read_story);
+}
+
+/* The condition reads the block, and leaves it as it is. */
+static void entry_story(struct kvf *k)
+{
+	struct txn_mini m;
+
+	begin_with_blocks();
+	kvf_kill(k, 3);
+	spoil(1, "a");
+	spoil(2, "x");
+	put_some(3);
+	txn_mini_init(&m);
+	txn_if_field(&m, block_key('a'), (struct txn_field){0, 4, false}, slice_str("aaaa"));
+	txn_if_field(&m, block_key('x'), (struct txn_field){0, 4, false}, slice_str("xxxx"));
+	txn_put(&m, block_key('n'), slice_str("new"));
+	execute(&m);
+	check_mended(1);
+	check_mended(2);
+}
+
+static void two_stuck_replicas_mend_each_other(void)
+{
+	run(3, 0, entry_story);
+}
+
+/* The others have applied the entry that node 2 is stuck on, so the old value is gone. */
+static void changed_story(struct kvf *k)
+{
+	struct txn_mini m;
+
+	begin_with_blocks();
+	CHECK_OK(kvf_stop(k, 2));
+	spoil(2, "x");
+	txn_mini_init(&m);
+	txn_patch(&m, block_key('x'), 1000, slice_str("new"));
+	execute(&m);
+	CHECK_OK(kvf_start(k, 2));
+	check_mended(2);
+}
+
+static void a_patch_replaces_a_bad_key_that_has_changed(void)
+{
+	run(3, 0, changed_story);
+}
+
+/* After the restart, no list proves anything about the slots that node 2 has missed. */
+static void slots_story(struct kvf *k)
+{
+	begin_with_blocks();
+	kvf_kill_all(k);
+	CHECK_OK(kvf_start(k, 2));
+	spoil(2, "y");
+	CHECK_TRUE(kvf_wait(k, meets_damage, &(uint32_t){2}));
+	CHECK_TRUE(kvf_wait_logged(k, 2, RESUMED));
+	CHECK_OK(kvf_stop(k, 2));
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_OK(kvf_start(k, 3));
+	put_some(5);
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	stop_all();
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_OK(kvf_start(k, 2));
+	check_mended(2);
+}
+
+static void the_earlier_replica_keeps_its_bad_keys_and_catches_up(void)
+{
+	run(3, 0, slots_story);
+}
+
+static void survivors_story(struct kvf *k)
+{
+	begin_with_blocks();
+	CHECK_OK(kvf_stop(k, 3));
+	spoil(1, "ax");
+	spoil(2, "by");
+	start_damaged(3, KV_DIVERGED);
+	CHECK_TRUE(kvf_wait_logged(k, 3, COPIES));
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	check_mended(1);
+	check_mended(2);
+}
+
+static void a_source_mends_what_its_transfer_meets(void)
+{
+	run(3, 0, survivors_story);
+}
+
+static void scrub_story(struct kvf *k)
+{
+	begin_with_blocks();
+	kvf_kill(k, 3);
+	spoil(1, "c");
+	spoil(2, "z");
+	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	CHECK_TRUE(kvf_logged(k, 1, "on node 1 is repaired") +
+		   kvf_logged(k, 2, "on node 1 is repaired"));
+	check_mended(1);
+	check_mended(2);
+}
+
+static void a_scrub_mends_without_a_sound_majority(void)
+{
+	run(3, 0, scrub_story);
+}
+
+static void check_no_mend(uint32_t id)
+{
+	spoil(id, "a");
+	CHECK_TRUE(kvf_wait(&f, meets_damage, &id));
+	CHECK_TRUE(kvf_wait_logged(&f, id, RESUMED));
+	CHECK_U64_EQ(kvf_logged(&f, id, "is repaired"), 0);
+}
+
+static void diverged_story(struct kvf *k)
+{
+	begin_with_blocks();
+	stop_all();
+	CHECK_OK(kvf_start(k, 1));
+	spoil(1, "a");
+	start_damaged(2, KV_DIVERGED);
+	check_no_mend(1);
+}
+
+static void a_diverged_replica_gives_no_mend(void)
+{
+	run(3, 0, diverged_story);
+}
+
+static void halted_story(struct kvf *k)
+{
+	struct buf halt = BUF_INIT;
+
+	begin_with_blocks();
+	stop_all();
+	kv_halt_encode(&halt, &(struct kv_halt){.token = 1, .number = 1});
+	write_file(2, "rescue", buf_slice(&halt));
+	buf_release(&halt);
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_OK(kvf_start(k, 1));
+	check_no_mend(1);
+}
+
+static void a_halted_replica_gives_no_mend(void)
+{
+	run(3, 0, halted_story);
+}
+
+static void dispute_story(struct kvf *k)
+{
+	begin_with_blocks();
+	diverge(2);
+	CHECK_OK(kvf_stop(k, 3));
+	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	check_no_mend(kvf_leader(k, 1) == 1 ? 2 : 1);
+}
+
+static void a_disputed_replica_gives_no_mend(void)
+{
+	run(3, 0, dispute_story);
+}
+
 /* ---- rebuilds ---- */
 
 /* Its turn has come, and peers have sent whole copies of all groups. */
@@ -270,6 +536,34 @@ static void turns_story(struct kvf *k)
 static void rebuilds_take_turns(void)
 {
 	run(3, 0, turns_story);
+}
+
+static void no_copy_story(struct kvf *k)
+{
+	struct buf copied = BUF_INIT;
+	struct datadir d = {0};
+
+	begin_with_blocks();
+	stop_all();
+	spoil(2, "a");
+	write_file(2, "engine/BROKEN", slice_str(""));
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	check_mended(2);
+	CHECK_OK(kvf_start(k, 3));
+	CHECK_TRUE(kvf_wait_logged(k, 2, GOES));
+	CHECK_OK(kvf_stop(k, 2));
+	CHECK_OK(datadir_open(f.nodes[2].dir, 2, 0, 0, &d, NULL));
+	CHECK_OK(datadir_read(&d, "engine/BROKEN", &copied, NULL));
+	CHECK_TRUE(copied.len > 1 && !copied.data[1]);
+	buf_release(&copied);
+	datadir_close(&d);
+}
+
+static void a_mend_lets_no_rebuild_drop_its_group(void)
+{
+	run(3, 0, no_copy_story);
 }
 
 /* In the middle of the largest table. */
@@ -375,6 +669,16 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_stalled_source_holds_nobody_up),
 	CHECK_TEST(a_disputed_state_is_not_copied),
 	CHECK_TEST(a_new_engine_has_no_old_verdict),
+	CHECK_TEST(a_read_leads_to_a_durable_mend),
+	CHECK_TEST(two_stuck_replicas_mend_each_other),
+	CHECK_TEST(a_patch_replaces_a_bad_key_that_has_changed),
+	CHECK_TEST(the_earlier_replica_keeps_its_bad_keys_and_catches_up),
+	CHECK_TEST(a_source_mends_what_its_transfer_meets),
+	CHECK_TEST(a_scrub_mends_without_a_sound_majority),
+	CHECK_TEST(a_diverged_replica_gives_no_mend),
+	CHECK_TEST(a_disputed_replica_gives_no_mend),
+	CHECK_TEST(a_halted_replica_gives_no_mend),
+	CHECK_TEST(a_mend_lets_no_rebuild_drop_its_group),
 	CHECK_TEST(rebuilds_take_turns),
 	CHECK_TEST(a_rebuild_keeps_an_only_copy),
 	CHECK_TEST(the_old_engine_stays_while_a_replica_refuses),

@@ -223,7 +223,7 @@ static void catch_up(struct node_group *g, uint32_t from, const struct kv_time *
 	x->may_copy = x->patched_from == engine_applied(engine_of(g)) + 1; /* the last try failed */
 	x->patched_from = engine_applied(engine_of(g)) + 1;
 	if (!x->may_copy)
-		kv__fetch_start(g->node, g, from);
+		kv__fetch_patch(g, from);
 	if (!g->transfer.fetch) /* other fetches hold it up, or the whole copy has its turn */
 		x->patched_from = 0;
 }

@@ -254,6 +254,14 @@ void engine__tally_saw(struct engine_group *g, struct engine_pos pos, int err, s
 	*memo_at(&g->tally, m.key) = m;
 }
 
+void engine_tally_absent(struct engine_group *g, enum engine_table t, struct slice key)
+{
+	struct engine_pos pos = {t, key};
+
+	if (!engine_layer_find(g->batch, pos))
+		engine__tally_saw(g, pos, ERR_NOT_FOUND, (struct slice){0});
+}
+
 static int look_up(struct engine_group *g, struct engine_pos pos, struct tally_memo *out)
 {
 	int err = read_record(g, pos);

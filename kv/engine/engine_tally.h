@@ -32,6 +32,8 @@ uint64_t engine_tally_era(struct engine_group *g);
 bool engine_tally_get(struct engine_group *g, struct engine_tally *out);
 bool engine_tally_equal(const struct engine_tally *a, const struct engine_tally *b); /* tables */
 uint64_t engine_tally_digest(const struct engine_tally *t); /* 0 exactly if @t is none, or lost */
+/* In a batch: a get of @key would find nothing, so the commit need not look. */
+void engine_tally_absent(struct engine_group *g, enum engine_table t, struct slice key);
 /* A majority had the same tally in @era. The writer, outside a batch. */
 void engine_tally_trust(struct engine_group *g, uint64_t era);
 

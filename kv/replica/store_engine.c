@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "kv/engine/engine_tally.h"
 #include "txn/machine/tsm.h"
 #include "txn/txn.h"
 
@@ -95,6 +96,11 @@ static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
 static bool store_move_block(struct txn_store *s, struct slice key, struct slice copy)
 {
 	return engine_move_block(self(s)->group, key, engine_key(self(s), TXN_TABLE_COPIES, copy));
+}
+
+static void store_absent(struct txn_store *s, enum txn_table t, struct slice key)
+{
+	engine_tally_absent(self(s)->group, table_of(t, key), engine_key(self(s), t, key));
 }
 
 static void store_hidden(struct txn_store *s, struct slice key)
@@ -353,6 +359,7 @@ void store_engine_init(struct store_engine *s, struct engine_group *g)
 	s->base.assign = store_assign;
 	s->base.owns_any = store_owns_any;
 	s->base.hidden = store_hidden;
+	s->base.absent = store_absent;
 }
 
 void store_ranges_encode(struct buf *out, const struct kv_layout *l, uint32_t group)

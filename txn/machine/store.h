@@ -52,6 +52,8 @@ struct txn_store {
 	bool (*owns_any)(struct txn_store *s); /* NULL: it does */
 	/* A key of DATA counts as deleted now, but stays for a pin. May be NULL. */
 	void (*hidden)(struct txn_store *s, struct slice key);
+	/* Before a put: the caller knows that @key is absent, which saves a lookup. May be NULL. */
+	void (*absent)(struct txn_store *s, enum txn_table t, struct slice key);
 };
 
 #endif

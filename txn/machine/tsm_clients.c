@@ -147,6 +147,9 @@ void txn__finish(struct tsm *t, struct txn_id id, struct slice home, struct slic
 		buf_reset(&t->enc);
 		enc_bytes(&t->enc, home);
 		enc_bytes(&t->enc, reply);
+		if (t->cfg.store->absent && !txn__reply_kept(t, id))
+			t->cfg.store->absent(t->cfg.store, TXN_TABLE_REPLY,
+					     txn__key_id(t, 'R', id));
 		txn__store_put(t, TXN_TABLE_REPLY, txn__key_id(t, 'R', id), buf_slice(&t->enc));
 		if (t->err)
 			return;

@@ -176,7 +176,15 @@ static void a_commit_repeats_no_lookup(void)
 	ef_put(f.g, TABLE_DATA, "a", "1");
 	engine_commit(f.g, 1);
 	ef_commit_put(f.g, 2, TABLE_DATA, "a", "2");
+	engine_begin(f.g);
+	ef_del(f.g, TABLE_DATA, "a");
+	for (char key[] = "a"; key[0] <= 'b'; key[0]++) {
+		engine_tally_absent(f.g, TABLE_DATA, slice_str(key));
+		ef_put(f.g, TABLE_DATA, key, "3");
+	}
+	engine_commit(f.g, 3);
 	CHECK_INT_EQ(lookups, 1);
+	CHECK_OK(read_all(f.g));
 }
 
 static void an_unreadable_old_record_needs_a_new_count(void)

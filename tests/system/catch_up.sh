@@ -1,6 +1,6 @@
 #!/bin/bash
 # A node that was down for 200,000 writes, more than the others keep in their logs, comes back and catches up by
-# snapshot, while serving goes on.
+# a state transfer, while serving goes on.
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
 WRITES=${WRITES:-200000}
@@ -32,7 +32,7 @@ test_down_for_many_writes() {
 	until_true 60 level
 	wait $b
 	note "meanwhile: $(cat "$T/serving")"
-	grep -q 'snapshot' "$T/data/n3.log"
+	grep -qE '(patch|snapshot) of slot .* installed' "$T/data/n3.log"
 	# and it counts: with node 1 dead, 2 and 3 are the majority
 	kill_node 1
 	mkdir "$MNT/after"

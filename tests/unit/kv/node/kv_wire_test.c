@@ -267,6 +267,16 @@ static void snapshot_round_trip(void)
 	kv_snapshot_request_encode(&b, &q);
 	CHECK_ERR(kv_snapshot_request_decode(buf_slice(&b), &q2), ERR_PROTO);
 	buf_reset(&b);
+	q = (struct kv_snapshot_request){.patch = {.least = 9, .base = 8, .unless_log = true}};
+	kv_snapshot_request_encode(&b, &q);
+	CHECK_OK(kv_snapshot_request_decode(buf_slice(&b), &q2));
+	CHECK_TRUE(q2.patch.least == 9 && q2.patch.base == 8);
+	CHECK_TRUE(q2.patch.unless_log && !q2.patch.of_anyone);
+	buf_reset(&b);
+	q.patch.base = 9;
+	kv_snapshot_request_encode(&b, &q);
+	CHECK_ERR(kv_snapshot_request_decode(buf_slice(&b), &q2), ERR_PROTO);
+	buf_reset(&b);
 	kv_snapshot_reply_encode(&b, &r);
 	CHECK_OK(kv_snapshot_reply_decode(buf_slice(&b), &r2));
 	CHECK_U64_EQ(r2.applied, 6);

@@ -207,7 +207,10 @@ static void show(struct disk_source *s)
 	const struct engine_source_ops *ops = s->base.ops;
 	int err = s->scan->err && s->reused ? scan_new_copy(s) : 0;
 
-	s->base = err ? (struct engine_source){.err = err} : *s->scan;
+	if (err)
+		s->base = (struct engine_source){.err = err};
+	else
+		s->base = *s->scan;
 	s->base.ops = ops;
 }
 

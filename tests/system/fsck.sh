@@ -187,7 +187,7 @@ test_progress_and_interrupt() {
 	damage type /many/d12/1000
 	expect 4 "$PAXFS" fsck >"$T/whole"
 	expect 4 "$PAXFS" fsck --memory 512K --progress >"$T/parts" 2>"$T/progress"
-	diff <(grep group "$T/whole") <(grep group "$T/parts")
+	[ "$(grep group "$T/whole")" = "$(grep group "$T/parts")" ]
 	grep -q 'part 3 of about' "$T/progress"
 	expect 1 "$PAXFS" fsck --memory 512K --repair
 	expect 16 "$PAXFS" fsck --memory 1K

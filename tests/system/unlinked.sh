@@ -121,6 +121,21 @@ test_the_holder_is_killed() {
 	kill "$holder" 2>/dev/null || true
 	umount -l "$MNT2"
 }
+test_many_mounts_hurry_near_a_quota() {
+	local i began
+	store
+	trap 'for i in {1..8}; do unmount_quietly "$T/idle$i"; done' EXIT
+	for i in {1..8}; do MNT2=$T/idle$i second_mount; done
+	"$PAXFS" volume create "$MNT/v" --quota 8M
+	touch "$MNT"/v/{1..7}
+	head -c 7600K /dev/zero >"$MNT/v/ballast"
+	began=$SECONDS
+	for i in {1..7}; do
+		rm "$MNT/v/$i"
+		until_true 20 only_held 0
+	done
+	[ $((SECONDS - began)) -lt 28 ] # lazy cursors would take 30 s or more
+}
 test_the_store_is_whole() {
 	store
 	"$PAXFS" fsck

@@ -90,7 +90,7 @@ batch 3 --members rescued --shards --load volumes --seconds 3
 batch 6 --members rescued --shards --snapshots --seconds 3
 echo "repairs"
 batch 10 --attack rot --seconds 15
-batch 8 --attack rot --cells --snapshots --shards --seconds 8
+run --attack rot --cells --snapshots --shards --from 100 --seeds 12 --seconds 8 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"

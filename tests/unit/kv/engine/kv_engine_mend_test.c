@@ -169,6 +169,16 @@ static void each_reader_names_bad_blobs(void)
 	each_reader_names(BLOB);
 }
 
+/* The memtable stands in for the kernel's cache. */
+static void a_scrub_names_a_bad_blob_that_memory_hides(void)
+{
+	fill(BLOB, "c");
+	put(f.g, "c", 'c', BLOB);
+	check_names(scrub(), "");
+	CHECK_INT_EQ(rewritten, 1);
+	CHECK_TRUE(slice_eq(buf_slice(&key.bytes), slice_str("c")));
+}
+
 static void the_name_follows_a_moved_cell(void)
 {
 	meet_b(CELL);
@@ -289,6 +299,7 @@ static void a_mend_clears_no_other_damage(void)
 static const struct check_test tests[] = {
 	T(each_reader_names_bad_cells),
 	T(each_reader_names_bad_blobs),
+	T(a_scrub_names_a_bad_blob_that_memory_hides),
 	T(the_name_follows_a_moved_cell),
 	T(a_bad_table_has_no_name),
 	T(a_cell_takes_only_the_value_of_its_reference),

@@ -617,8 +617,10 @@ test_level_4_rolls_forth_and_back() {
 	exits 0 'level 4 is in force' "$LEVEL4" upgrade --finish
 	holds status '.upgrade | test("level 4 of 5.*full volumes")'
 	px groups add
+	exits 1 'upgrade' px scrub --recount
 	roll "$LEVEL4" 1 2 3
 	all_agree
+	"$LEVEL4" scrub --wait
 }
 test_level_5_cuts_off_a_node_of_level_4() {
 	endpoints
@@ -633,7 +635,29 @@ test_level_5_cuts_off_a_node_of_level_4() {
 	kill_node 3
 	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LEVEL4" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
+	soon tallies_are_confirmed
+	exits 0 '^12 of 12 copies counted; no tally has changed' px scrub --recount
 	users_stop "$MNT"
+	if grep -E 'in its tally|tallies .* differ|replica is damaged' "$T"/data/n?.log; then return 1; fi
+}
+log_is_cut_behind() { # log_is_cut_behind SLOT: writes some more to group 1
+	px bench -c 16 -s 30000 -k 200 -d 2
+	holds status "[.nodes[].groups[]? | select(.group == 1).log_start | tonumber] | min > $1 + 1"
+}
+test_level_5_gives_a_restarted_node_a_patch() {
+	local slot lines
+	endpoints
+	kill_node 3
+	holds status .nodes
+	slot=$(jq '[.nodes[].groups[]? | select(.group == 1).commit] | max' "$T/json")
+	lines=$(wc -l <"$T/data/n3.log")
+	until_true 300 log_is_cut_behind "$slot"
+	restart_nodes
+	soon all_serving
+	tail -n "+$((lines + 1))" "$T/data/n3.log" >"$T/since"
+	grep 'group=1: patch of slot .* installed' "$T/since"
+	if grep 'snapshot of slot' "$T/since"; then return 1; fi
+	soon tallies_are_confirmed
 }
 test_level_4_programs_use_level_5() {
 	endpoints

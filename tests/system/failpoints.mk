@@ -17,8 +17,7 @@ failpoints-compile: ## Compile the files that have failpoints, with them
 
 failpoints: all helpers failpoints-build ## Hit every failpoint (a fresh few; ALL=1 all; POINTS="..." these)
 	@BUILD=$(BUILD) BUILD_FP=$(BUILD_FP) \
-		tests/system/run.sh failpoints failpoints_change failpoints_shards failpoints_data \
-		failpoints_patch
+		tests/system/run.sh failpoints failpoints_change failpoints_shards failpoints_data failpoints_patch
 
 failover: all helpers failpoints-build ## Measure the stall that a lost leader causes (FAILOVER_KILLS=100)
 	@BUILD=$(BUILD) BUILD_FP=$(BUILD_FP) tests/system/run.sh failover

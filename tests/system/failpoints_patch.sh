@@ -23,7 +23,7 @@ reach() { # reach FAILPOINT: node 3 misses deletes, cells and 4 MB of blobs, and
 	soon has_fired
 }
 restart() {
-	node_kill 3 "$@"
+	node_kill 3
 	serve 3
 }
 is_equal() {

@@ -29,7 +29,7 @@ static void show_listed(struct patch_source *s)
 		err = engine__resolve(e, s->base.pos, &s->value);
 	(void)engine__note_read(s->group, s->base.pos, err);
 	s->base.deleted = err == ERR_NOT_FOUND;
-	s->base.value = err ? (struct slice){0} : buf_slice(&s->value);
+	s->base.value = slice_of(s->value.data, err ? 0 : s->value.len);
 	s->base.err = s->base.deleted ? 0 : err;
 	s->base.valid = !s->base.err;
 }

@@ -59,9 +59,8 @@ static void add_delete(struct engine_group *g, struct engine_staging *s, struct 
  * cost the whole state. */
 void engine__staging_begin(struct engine_group *g, struct engine_staging *s)
 {
-	struct engine_source *old =
-		engine__source(g, (struct engine_pos){.table = TABLE_REPLY},
-			       (struct engine_pos){.table = TABLE_REPLY + 1}, false);
+	struct engine_pos from = {.table = TABLE_REPLY}, to = {.table = TABLE_REPLY + 1};
+	struct engine_source *old = engine__source(g, from, to, false);
 	struct engine_tally kept, scanned;
 
 	(void)engine_tally_get(g, &kept);

@@ -527,7 +527,7 @@ static void random_patches_and_crashes_match_the_source(void)
 		for (unsigned i = 0; i < 6; i++) {
 			unsigned key = ef_random(&dice) % 8, halves = ef_random(&dice) % 3;
 
-			change(TABLE_BLOCK, (char[]){'a' + key, 0}, halves * VALUE_SIZE / 2);
+			change(TABLE_BLOCK, &"abcdefgh"[key], halves * VALUE_SIZE / 2);
 			blocks = (blocks & ~(1u << key)) | (halves == 2) << key;
 		}
 		CHECK_OK(decide());

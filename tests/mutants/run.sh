@@ -112,13 +112,13 @@ search() {
 		sed -i -E -e '/^seed: /d' -e "0,/^(diff .*|--- .*|)\$/s//seed: $seed\n&/" "$2"
 }
 
-# named_test TARGET [FILE CASE]: a system test uses the helper programs of this tree.
+# named_test TARGET [[FILE] CASE]: a system test uses the helper programs of this tree.
 named_test() {
-	if [ $# -gt 1 ]; then
+	if [ $# -gt 2 ]; then
 		PAXFS=$tree/$1 BUILD=$BUILD ONLY="$(sed -n 's/^test_start().*/start /p' "tests/system/$2.sh")$3" \
 			tests/system/run.sh "$2"
 	else
-		timeout --signal=KILL "$LIMIT" "$tree/$1"
+		timeout --signal=KILL "$LIMIT" "$tree/$1" "${@:2}"
 	fi
 }
 
@@ -129,7 +129,7 @@ build_and_test() {
 # The bug's name is the patch's, its description the patch's first line. The next may be "options: " and
 # what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
 # for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit; or "scenario: TEST".
-# "seed: N" may follow.
+# These two may add a word of the cases to run. "seed: N" may follow.
 run_one() {
 	local name=$1 patch=$root/tests/mutants/$1.patch start=$SECONDS by='' verdict=survived text test target
 
@@ -138,6 +138,7 @@ run_one() {
 	target=$(field "$patch" unit | sed 's|^|build/tests/unit/|')
 	target+=$(field "$patch" scenario | sed 's|^|build/tests/scenario/|')
 	[ ${#test[@]} -eq 0 ] || target=build/paxfs
+	[[ $target != *' '* ]] || read -r target 'test[0]' <<<"$target"
 	if ! patch -d "$tree" -p1 -s -F 1 --dry-run <"$patch" >"$work/$name.log" 2>&1; then
 		verdict="does not apply any more: $(tail -1 "$work/$name.log"),"
 	elif [ -n "$target" ] && ! is_sound "$name" build_and_test "$target" "${test[@]}"; then

@@ -532,6 +532,27 @@ static void retaining_story(struct kvf *k)
 	CHECK_TRUE(group->transfer.retained < 2 * MIB + MIB / 2); /* nobody needs more */
 }
 
+/* A follower does not know what the other members lack. */
+static void source_story(struct kvf *k)
+{
+	uint64_t slot;
+
+	here->cfg.retain_bytes = 0;
+	kv__groups_share(here);
+	write_more(k);
+	slot = ask(applied() - 1, applied())->slot;
+	put(0, 3 * MIB / VALUE_SIZE);
+	write_more(k);
+	CHECK_TRUE(retains(slot + 1));
+	(void)kv__source_close(group);
+	CHECK_TRUE(!retains(slot + 1));
+}
+
+static void a_transfer_keeps_the_log_behind_it(void)
+{
+	kvf_run(&f, source_story);
+}
+
 static void a_lagging_member_gets_the_log_of_idle_groups(void)
 {
 	kvf_run(&f, retaining_story);
@@ -570,6 +591,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_learner_takes_one_copy_and_then_patches),
 	CHECK_TEST_WITH(setup, teardown, only_a_right_state_gives_patches),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_only_if_patches_would_not_end),
+	CHECK_TEST_WITH(setup, teardown, a_transfer_keeps_the_log_behind_it),
 	CHECK_TEST_WITH(setup, teardown, a_lagging_member_gets_the_log_of_idle_groups),
 	CHECK_TEST_WITH(setup, teardown, lost_copies_return_within_a_day),
 };

@@ -121,6 +121,14 @@ SIM_WRAP(int, kv_apply_open, (const struct kv_apply_config *cfg, struct kv_apply
 	return 0;
 }
 
+SIM_WRAP(void, kv_apply_run, (struct kv_job *job, uint64_t now_ns))
+{
+	__real_kv_apply_run(job, now_ns);
+	if (job->kind == KV_JOB_FOUND && !job->err &&
+	    engine_changes_floor(kv_apply_engine(job->apply)) != job->applied)
+		sim_violation("a change list reaches back beyond a rescue");
+}
+
 SIM_WRAP(void, engine_changes_limit, (struct engine *e, uint64_t bytes))
 {
 	static uint64_t divisor;

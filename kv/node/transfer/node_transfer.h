@@ -42,6 +42,7 @@ struct group_transfer {
 	struct kv_work_list *held;    /* takes the group's jobs while a patch moves; else NULL */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
 	uint64_t evicted;	      /* the last transfer that ended to free deleted data */
+	uint32_t silent;	      /* the source that the last fetch gave up; or 0 */
 	bool has_slow_receiver;	      /* it came back for that transfer */
 	struct {
 		uint64_t slot, until_ns;

@@ -6,7 +6,7 @@
 #include "kv/engine/engine_tally.h"
 #include "kv/node/transfer/transfer_internal.h"
 
-#define WHOLE_NS (5 * NS_PER_S)	   /* without patches, after one that was of no use */
+#define WHOLE_NS (5 * NS_PER_S)	   /* without patches, after a try that was of no use */
 #define SPACE_NS (100 * NS_PER_MS) /* between tries to move a patch on a full disk */
 
 /* A tombstone keeps its slot. A state from before a rescue may have another history. */
@@ -95,14 +95,14 @@ struct sources {
 	uint32_t ids[GROUP_REPLICAS_MAX + 2];
 };
 
-static void add_source(struct kv_node *n, struct sources *s, uint32_t id)
+static void add_source(const struct snapshot_fetch *f, struct sources *s, uint32_t id)
 {
-	const struct node_peer *p = id ? kv__peer(n, id) : NULL;
+	const struct node_peer *p = id ? kv__peer(f->group->node, id) : NULL;
 
 	for (uint32_t i = 0; i < s->count; i++)
 		if (s->ids[i] == id)
 			return;
-	if (p && p->up)
+	if (p && p->up && (id == f->from || id != f->group->transfer.silent))
 		s->ids[s->count++] = id;
 }
 
@@ -114,11 +114,16 @@ static struct sources list_sources(const struct snapshot_fetch *f)
 	struct sources s = {0};
 
 	if (!f->only_patch)
-		add_source(n, &s, kv_replica_leader(f->group->replica, env_mono_ns(n->env)));
-	add_source(n, &s, f->from);
+		add_source(f, &s, kv_replica_leader(f->group->replica, env_mono_ns(n->env)));
+	add_source(f, &s, f->from);
 	for (uint32_t i = 0; i < m->count; i++)
-		add_source(n, &s, m->ids[i]);
+		add_source(f, &s, m->ids[i]);
 	return s;
+}
+
+static void pause_patches(struct node_group *g)
+{
+	g->transfer.whole_until_ns = env_mono_ns(g->node->env) + WHOLE_NS;
 }
 
 /* The fault is the receiver's, so another source would not help. A whole copy may: it needs nothing
@@ -132,7 +137,7 @@ static int give_up_patch(struct snapshot_fetch *f, int err)
 	if (f->rejected) {
 		log_warn("group=%u: cannot use the patch from node %u: %s", g->id, f->from,
 			 err_text(err));
-		g->transfer.whole_until_ns = env_mono_ns(g->node->env) + WHOLE_NS;
+		pause_patches(g);
 	}
 	return ERR_UNSUPPORTED;
 }
@@ -148,6 +153,8 @@ static int ask_sources(struct snapshot_fetch *f)
 		f->from = s.ids[i];
 		f->heard_ns = env_mono_ns(f->group->node->env);
 		err = kv__fetch_once(f);
+		if (err && f->gave_way && whole_from) /* further silent members must not hold it up */
+			pause_patches(f->group);
 		if (f->canceled || !err || err == ERR_EXISTS || err == ERR_BUSY)
 			return err;
 		if (f->rejected || err == ERR_NOSPACE)

@@ -377,6 +377,7 @@ static void fetch_main(void *arg)
 		g->transfer.lacks_ns = 0;
 	else if (!f->canceled && !f->only_patch)
 		g->transfer.fetch_after_ns = t.mono_ns + REST_NS;
+	g->transfer.silent = err && f->gave_way ? f->from : 0;
 	g->transfer.fetch = NULL;
 	n->transfer.fetch_count--;
 	mem_free(f);

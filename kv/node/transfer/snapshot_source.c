@@ -245,6 +245,8 @@ static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, u
 		return ERR_BUSY;
 	if (learns(g, peer) && !q->patch.of_anyone && (err = check_learner(g, peer)) != 0)
 		return err;
+	if (q->patch.least && !kv__source_can_patch(g, q->patch.base))
+		return ERR_NOT_FOUND;
 	if (!make_room(n, g, peer))
 		return ERR_BUSY;
 	s = mem_must_alloc(sizeof(*s));

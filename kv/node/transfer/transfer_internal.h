@@ -92,6 +92,7 @@ int kv__patch_fetch(struct snapshot_fetch *f);
 int kv__patch_finish(struct snapshot_fetch *f); /* the patch is staged, and `installed` written */
 
 /* ---- transfer_pace.c ---- */
+bool kv__source_can_patch(const struct node_group *g, uint64_t slot); /* a replica at that slot */
 void kv__source_judge(struct snapshot_source *s);	     /* after each chunk */
 void kv__source_relent(struct node_group *g, uint32_t peer); /* the log reaches that node */
 

@@ -41,7 +41,7 @@ void kv__source_relent(struct node_group *g, uint32_t peer)
 		s->caught_up |= s->group == g && s->peer == peer && s->all_sent;
 }
 
-static bool can_patch(const struct node_group *g, uint64_t slot)
+bool kv__source_can_patch(const struct node_group *g, uint64_t slot)
 {
 	struct engine_group *e = kv_apply_engine(g->apply);
 
@@ -68,7 +68,7 @@ static double overdrawn(const struct snapshot_source *s)
 	double done = s->all_sent ? 1 : (double)s->sent / (double)(total + 1);
 	double used = (double)(log_bytes(g) - s->log_bytes) / (double)(g->retain_bytes + 1);
 
-	if (can_patch(g, s->slot)) {
+	if (kv__source_can_patch(g, s->slot)) {
 		double listed = engine_changes_load(kv_apply_engine(g->apply), s->slot);
 
 		used = listed < used ? listed : used;
@@ -115,7 +115,7 @@ size_t kv__source_slows(struct node_group *g)
 	for (uint32_t i = 0; moves && i < GROUP_REPLICAS_MAX; i++) {
 		uint64_t slot = g->transfer.asked[i].slot;
 
-		if (now < g->transfer.asked[i].until_ns && !can_patch(g, slot - 1) &&
+		if (now < g->transfer.asked[i].until_ns && !kv__source_can_patch(g, slot - 1) &&
 		    kv_replica_bytes_from(g->replica, slot) > g->retain_bytes / 2)
 			return LARGE_BYTES;
 	}

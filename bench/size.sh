@@ -30,6 +30,20 @@ size_fill() { # a row for each GiB shows whether the cost grows with the store
 	size_catch_up
 }
 
+size_read_kib() { size_sample | awk '$3 == "read" { s += $4 } $3 == "received" { s -= $4 } END { printf "%.0f\n", s / 1024 }'; }
+
+# Compactions would count for the next step. And the store of an older program gives no patch before it has tallies.
+size_settle() {
+	local before
+
+	for _ in {1..100}; do
+		before=$(size_read_kib)
+		sleep 3
+		[ $(($(size_read_kib) - before)) -gt 512 ] || return 0
+	done
+	say "    the nodes still read their files"
+}
+
 size_mount_all() {
 	local n
 
@@ -209,6 +223,7 @@ section_size() {
 	size_head
 	{ size_step start size_up && size_fill; } || exit 1
 	if [ "$SIZE_STEPS" != fill ]; then
+		size_step settle size_settle
 		size_step mount size_mount_all
 		size_writer_start || exit 1
 	fi

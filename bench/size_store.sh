@@ -125,7 +125,7 @@ size_timed() { # size_timed COMMAND...: counts as the command of the present ste
 	command time -q -a -o "$T/commands" -f 'command %U %S %M' "$@"
 }
 
-# Prints "KIND PID FIGURE VALUE" for each process, and resets its peak of memory.
+# Prints "KIND PID FIGURE VALUE" for each process.
 size_sample() {
 	local n files=()
 
@@ -140,7 +140,6 @@ size_sample() {
 		path[4] == "stat" { print who, "ticks", $14 + $15 }
 		$1 == "VmHWM:" { print who, "peak", $2 }
 		$1 == "rchar:" { print who, "read", $2 }' "${files[@]}" /dev/null
-	for n in "${size_nodes[@]}" "${size_mounts[@]}"; do echo 5 >"/proc/$n/clear_refs"; done
 }
 
 size_head() {
@@ -178,9 +177,10 @@ size_row() { # size_row NAME SECONDS MIB_WRITTEN STALL_MS
 }
 
 size_step() { # size_step NAME COMMAND...: a failure fails the run, but later steps still give their figures
-	local began us status=0
+	local n began us status=0
 
 	: >"$T/commands"
+	for n in "${size_nodes[@]}" "${size_mounts[@]}"; do echo 5 >"/proc/$n/clear_refs"; done # resets the peaks
 	size_sample >"$T/before"
 	[ -z "$size_writer" ] || size_order report
 	began=${EPOCHREALTIME/[.,]/}

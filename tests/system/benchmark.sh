@@ -37,6 +37,10 @@ test_claims_and_far_have_their_figures() {
 	left_nothing
 }
 test_size_runs_each_step_and_finds_a_wrong_byte() {
+	case $(df --output=fstype "$T") in
+	*ext4 | *xfs) ;;
+	*) skip "block files need TMPDIR on ext4 or XFS" && return ;;
+	esac
 	SIZE=0.05 SIZE_DIR=$T/size SIZE_MISSED=1 SIZE_IDLE=1 SIZE_STEPS=fill bench size
 	SIZE=0.2 SIZE_DIR=$T/size SIZE_MISSED=1 SIZE_IDLE=1 SIZE_NAMES=100 bench size
 	for step in fill_4k return_3 damage scrub fsck compare history_rm_9 names_remove; do

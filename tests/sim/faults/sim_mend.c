@@ -12,7 +12,7 @@
 
 #define ROT_AT	  77u /* in a cell */
 #define ROTS_MAX  3u  /* of a group, in one blow */
-#define BLOB_SIZE 64u /* smaller than in RocksDB, so that each load of files has blobs */
+#define BLOB_SIZE 64u /* smaller than in RocksDB, so that more values can rot */
 
 static bool blind; /* a cell has rotted in another way, so its true bytes are unknown */
 

@@ -617,9 +617,10 @@ static void a_copy_refuses_a_short_scan(void)
 	CHECK_TRUE(engine_has_tally(plain));
 	engine_layer_write(f.g->batch, (struct engine_pos){TABLE_BLOCK, slice_str("a")}, ALL, ALL, true);
 	ops.commit(f.g, 2);
+	plain = engine_group_open(model.engine, 2);
 	CHECK_ERR(engine_copy(f.g, plain, &unreadable), ERR_CORRUPT);
 	CHECK_TRUE(unreadable);
-	CHECK_U64_EQ(engine_applied(plain), 1);
+	CHECK_U64_EQ(engine_applied(plain), 0);
 }
 
 /* ---- all at once ---- */

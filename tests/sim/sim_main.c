@@ -90,8 +90,10 @@ static void usage(FILE *f)
 	      "      --generation N draws only the features up to N (default: all); ? lists them\n"
 	      "      --all-kinds    fails if the seeds lack a kind of load or fault (default: from\n"
 	      "                     100 seeds on, unless an option shapes the runs)\n"
+	      "      --patches      logs are short, and nodes often fall behind them\n"
 	      "      --all-steps    fails unless the seeds reach every step of a shard's move;\n"
 	      "                     with --load fsync: every kind of claim and loss;\n"
+	      "                     with --patches: some start finishes a patch;\n"
 	      "                     with --cells: most blocks stay in their cells\n"
 	      "      --model-only   leaves stale answers to the model of the file system\n"
 	      "      --attack NAME  a directed attack instead of random faults; ? lists them\n"
@@ -220,6 +222,7 @@ enum {
 	ALL_KINDS,
 	GENERATION,
 	DISKS,
+	PATCHES,
 	CELLS
 };
 static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
@@ -246,6 +249,7 @@ static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
 				      {"all-steps", no_argument, NULL, ALL_STEPS},
 				      {"disks", required_argument, NULL, DISKS},
 				      {"cells", no_argument, NULL, CELLS},
+				      {"patches", no_argument, NULL, PATCHES},
 				      {"all-kinds", no_argument, NULL, ALL_KINDS},
 				      {"generation", required_argument, NULL, GENERATION},
 				      {0}};
@@ -278,6 +282,9 @@ static void parse_shape(int c, struct options *o)
 		break;
 	case SHARDS:
 		o->swarm.shards = true;
+		break;
+	case PATCHES:
+		o->swarm.patches = true;
 		break;
 	case CELLS:
 		o->swarm.cells = true;
@@ -561,6 +568,14 @@ static unsigned complain_of_claims(const struct sim_result *s)
 	return missing;
 }
 
+static unsigned complain_of_patches(const struct sim_result *s)
+{
+	if (s->tally.feats[SIM_FEAT_PATCH_RESUMED] > 0)
+		return 0;
+	printf("FAILED: no start has finished a patch\n");
+	return 1;
+}
+
 static unsigned complain_of_cells(const struct sim_result *s)
 {
 	if (s->faults[SIM_FAULT_CELL_KEPT] > s->faults[SIM_FAULT_CELL_WRITTEN] / 2)
@@ -656,6 +671,8 @@ int main(int argc, char **argv)
 	t.failed += sim_space_complain(t.sum.faults);
 	if (o.all_steps && o.swarm.load == SIM_LOAD_FSYNC)
 		t.failed += complain_of_claims(&t.sum);
+	else if (o.all_steps && o.swarm.patches)
+		t.failed += complain_of_patches(&t.sum);
 	else if (o.all_steps && o.swarm.cells)
 		t.failed += complain_of_cells(&t.sum);
 	else if (o.all_steps)

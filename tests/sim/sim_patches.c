@@ -84,6 +84,8 @@ SIM_WRAP(int, engine_patch_decide, (struct engine_group *g, uint64_t slot))
 		return err;
 	if (sim_chance(100000))
 		sim_at(sim_now() + sim_below(5 * NS_PER_MS), strike, NULL);
+	else if (sim_chance(200000))
+		sim_at(sim_now() + sim_below(5 * NS_PER_MS), sim_nemesis_crash, sim_self()->user);
 	sim_step(SIM_STEP_DECIDED, g->id, 0);
 	return 0;
 }

@@ -532,6 +532,15 @@ static bool stays_a_level_behind(uint64_t seed, enum sim_load kind)
 	return sim_draws(SIM_GEN_MIXED) && seed % 13 == 5 && kind != SIM_LOAD_VOLUMES;
 }
 
+static void favour_patches(struct sim_cluster_config *c)
+{
+	c->level = KV_LEVEL;
+	c->old_ppm = c->level_1_ppm = c->level_2_ppm = c->old_store = 0;
+	c->flush_bytes = 4 * 1024;
+	c->retain_bytes = 1;
+	sim_nemesis_favour_lags();
+}
+
 static void start_loads(const struct sim_load_config *load, const struct sim_fs_config *fs)
 {
 	sim_load_start(load);
@@ -617,6 +626,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	draw_volumes(kind, &cluster, &fs);
 	if (stays_a_level_behind(seed, kind))
 		cluster.level = KV_LEVEL - 1;
+	if (o->patches)
+		favour_patches(&cluster);
 	if (!safety)
 		safety = kind == SIM_LOAD_LEASES ? LEASES_NS
 						 : sim_between(SAFETY_MIN_NS, SAFETY_MAX_NS);

@@ -43,6 +43,7 @@ struct sim_swarm_options {
 	enum sim_load load;
 	enum sim_membership members;
 	bool snapshots, shards, cells; /* else they are drawn */
+	bool patches;		       /* many of them */
 	bool has_door; /* else it is drawn */
 	enum sim_door door;
 	bool has_disks; /* likewise */

@@ -91,6 +91,10 @@ batch 6 --members rescued --shards --snapshots --seconds 3
 echo "repairs"
 batch 10 --attack rot --seconds 15
 run --attack rot --cells --snapshots --shards --from 100 --seeds 12 --seconds 8 --jobs "$JOBS"
+echo "patches"
+run --patches --all-steps --from 100 --seeds 10 --seconds 10 --jobs "$JOBS"
+run --patches --attack rot --cells --from 200 --seeds 5 --seconds 10 --jobs "$JOBS"
+run --patches --members rescued --from 300 --seeds 5 --seconds 10 --jobs "$JOBS"
 echo "the cost model"
 count "$BUILD/paxfs-scale" --quick tests/sim/scale/measured.txt
 echo "attacks on changes of members"

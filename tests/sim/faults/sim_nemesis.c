@@ -46,7 +46,7 @@ static struct {
 	bool enabled[ACT_COUNT];
 	uint64_t gap_ns; /* between faults, on average */
 	uint64_t last_ns; /* a fault lasts up to so long */
-	bool on;
+	bool on, favours_lags;
 	uint64_t calm_until_ns;
 	struct sim_disk *copy; /* of a disk, some time ago */
 	struct sim_node *copied;
@@ -508,6 +508,28 @@ void sim_nemesis_strike(void)
 	}
 }
 
+void sim_nemesis_crash(void *node)
+{
+	if (!nem.on || sim_now() < nem.calm_until_ns || !sim_nemesis_has_room())
+		return;
+	crash(node);
+	sim_at(sim_now() + some_time() / 4, start_later, node);
+}
+
+void sim_nemesis_favour_lags(void)
+{
+	nem.favours_lags = true;
+}
+
+static void lag(void *ctx)
+{
+	if (!nem.on)
+		return;
+	if (sim_now() >= nem.calm_until_ns && sim_nemesis_has_room())
+		act_cut();
+	sim_at(sim_now() + nem.last_ns, lag, ctx);
+}
+
 static uint32_t rate(uint32_t max_ppm)
 {
 	return sim_chance(500000) ? (uint32_t)sim_below(max_ppm) : 0;
@@ -558,6 +580,11 @@ static void draw_faults(void)
 	nem.gap_ns = sim_between(5 * NS_PER_MS, 300 * NS_PER_MS);
 	nem.last_ns = sim_between(50 * NS_PER_MS, 8 * NS_PER_S);
 	nem.on = true;
+	if (nem.favours_lags) {
+		nem.gap_ns += 300 * NS_PER_MS;
+		nem.last_ns = 3 * NS_PER_S;
+		sim_at(sim_now() + NS_PER_S, lag, NULL);
+	}
 	if (sim_chance(700000))
 		draw_network();
 	for (uint32_t i = 1; i <= node_count(); i++)

@@ -18,6 +18,8 @@ void sim_nemesis_start(void);	    /* draws kinds and rates */
 void sim_nemesis_start_harmless(void); /* only faults that a restart or time repairs */
 void sim_nemesis_start_damage(void); /* only the faults that destroy data */
 void sim_nemesis_strike(void); /* now, at a commit: at its coordinator, or at all nodes */
+void sim_nemesis_crash(void *node); /* now, unless faults must rest; for sim_at */
+void sim_nemesis_favour_lags(void); /* before the start: fewer faults that stop a majority */
 void sim_nemesis_spare_data(void);  /* no more faults that destroy data */
 void sim_nemesis_heal_quorum(void); /* no new faults; a random majority of nodes is well again */
 void sim_nemesis_heal_all(void);

@@ -12,6 +12,7 @@
 #define MS_NS	      1000000ull
 #define SWEEP_NS      (10 * MS_NS) /* between two steps */
 #define TURN_LOOK_NS  (50 * MS_NS) /* between two looks whether another group still sweeps */
+#define SWEEP_LOST_NS (1000 * MS_NS) /* a step that is only slow would run twice if repeated */
 #define HOLD_MS_MAX   60000u
 #define PIN_KEY_SIZE  10u
 
@@ -486,15 +487,18 @@ static void sweep_in_turn(struct tsm *t)
 {
 	struct tsm_sweeper *turn = t->cfg.sweeper;
 	uint64_t *due_ns = &t->pins.sweep_due_ns;
+	bool due = *due_ns != 0 && txn__due(t, *due_ns);
 
-	if (turn && *due_ns <= t->now_ns) {
+	if (turn && due) {
 		if (turn->group != t->cfg.group && t->now_ns < turn->until_ns) {
 			txn__arm(t, due_ns, TURN_LOOK_NS);
 			return;
 		}
-		*turn = (struct tsm_sweeper){t->cfg.group, t->now_ns + 2 * t->cfg.resend_ns};
+		*turn = (struct tsm_sweeper){t->cfg.group, t->now_ns + 2 * SWEEP_LOST_NS};
 	}
 	propose_when_due(t, due_ns, SWEEP_NS, TSM_PIN_SWEEP);
+	if (turn && due)
+		txn__arm(t, due_ns, SWEEP_LOST_NS);
 }
 
 void txn__pins_tick(struct tsm *t)

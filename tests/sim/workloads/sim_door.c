@@ -260,6 +260,17 @@ const struct kv_token *sim_door_token(const struct sim_node *n)
 	return &tokens[n->id];
 }
 
+bool sim_door_bars_a_node(void)
+{
+	for (uint32_t i = 1; is_closed() && i <= sim_cluster.machines; i++) {
+		const struct sim_node *n = &sim_cluster.nodes[i];
+
+		if (n->proc && n->kv && n->kv->has_layout && !n->kv->gate.keys.cluster_secret)
+			return true;
+	}
+	return false;
+}
+
 static void invite(struct sim_client_env *e, const struct sim_node *n)
 {
 	struct net_secret token = token_of(n);

@@ -381,6 +381,7 @@ static void on_paxos(struct kv_node *n, struct node_conn *c, struct slice body)
 		if (m.type == PAXOS_LEARN_REQUEST)
 			kv__source_asked(g, m.from, m.first);
 		FAILPOINT_IF(m.count > 0 && m.entries[m.count - 1]->kind == PAXOS_STOP, stop_received);
+		kv__pages_hear(n, &m, body.len);
 		p->send_ns = m.send_ns;
 		kv__note_ack(n, p, c->boot, &m);
 		kv_replica_message(g->replica, &m, &t);

@@ -89,7 +89,7 @@ static void io_send(void *ctx, const struct paxos_message *m)
 	const uint64_t key[] = {m->type, m->group, m->ballot, m->first, m->count};
 	struct slice parts[2];
 
-	if (!p || !p->up)
+	if (!p || !p->up || kv__pages_are_coming(n, m))
 		return;
 	buf_reset(&n->scratch);
 	parts[1] = paxos_message_encode_head(m, &n->scratch);

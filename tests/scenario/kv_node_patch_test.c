@@ -558,6 +558,22 @@ static void a_lagging_member_gets_the_log_of_idle_groups(void)
 	kvf_run(&f, retaining_story);
 }
 
+static void a_follower_awaits_pages_that_queue(void)
+{
+	struct paxos_message request = {.type = PAXOS_LEARN_REQUEST, .group = 1};
+	struct paxos_message page = {.type = PAXOS_LEARN, .from = 2};
+
+	kvf_run(&f, connect_here);
+	here->transfer.paged_ns[1] = 0;
+	kv__pages_hear(here, &page, PAXOS_PAGE_BYTES);
+	CHECK_TRUE(!kv__pages_are_coming(here, &request));
+	page.from = 1;
+	kv__pages_hear(here, &page, PAXOS_PAGE_BYTES);
+	CHECK_TRUE(kv__pages_are_coming(here, &request));
+	here->transfer.paged_ns[1] -= NS_PER_S;
+	CHECK_TRUE(!kv__pages_are_coming(here, &request));
+}
+
 static void lost_copies_return_within_a_day(void)
 {
 	const uint64_t bytes = 4ull << 40, day = 86400; /* in each of two groups */
@@ -593,6 +609,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, writers_wait_only_if_patches_would_not_end),
 	CHECK_TEST_WITH(setup, teardown, a_transfer_keeps_the_log_behind_it),
 	CHECK_TEST_WITH(setup, teardown, a_lagging_member_gets_the_log_of_idle_groups),
+	CHECK_TEST_WITH(setup, teardown, a_follower_awaits_pages_that_queue),
 	CHECK_TEST_WITH(setup, teardown, lost_copies_return_within_a_day),
 };
 CHECK_MAIN(tests)

@@ -18,6 +18,7 @@ struct kv_job;
 struct kv_node;
 struct kv_time;
 struct node_group;
+struct paxos_message;
 struct snapshot_fetch;
 
 struct node_transfer {
@@ -29,6 +30,7 @@ struct node_transfer {
 		uint64_t looked_ns, count, sum_ns;
 		bool slow; /* between the last two looks */
 	} syncs;	   /* of the log */
+	uint64_t paged_ns[NODES_MAX]; /* when each node last sent a large page of chosen entries */
 	uint64_t log_pool; /* bytes of log that the groups retain together; 0: each has its own */
 	uint64_t patches, patch_bytes_in, patch_bytes_out; /* for the metrics */
 };
@@ -61,6 +63,8 @@ void kv__source_asked(struct node_group *g, uint32_t peer, uint64_t slot); /* by
 size_t kv__source_slows(struct node_group *g); /* for kv_replica_slow: writers outrun a transfer */
 /* Bytes a second at which this learner copies its group, of @group_bytes; 0: no limit. */
 uint64_t kv__move_rate(struct node_group *g, uint64_t group_bytes);
+void kv__pages_hear(struct kv_node *n, const struct paxos_message *m, size_t bytes);
+bool kv__pages_are_coming(struct kv_node *n, const struct paxos_message *m); /* then do not send it */
 
 /* ---- transfer_retain.c ---- */
 void kv__retain_by_need(struct kv_node *n); /* just before the logs are cut */

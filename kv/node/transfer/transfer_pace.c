@@ -8,6 +8,8 @@
 #define WRITERS_PART 0.625	   /* of the bytes that a patch sends, after the first setback */
 #define SETBACKS_MAX 16u
 
+#define PAGES_NS (1 * NS_PER_S) /* after a page of entries, more may be waiting on that link */
+
 #define RESTORE_SECONDS (20u * 3600u) /* a day, less the time between the copies */
 #define SLOW_SYNC_NS	(50 * NS_PER_MS)
 
@@ -120,6 +122,29 @@ size_t kv__source_slows(struct node_group *g)
 			return LARGE_BYTES;
 	}
 	return slowed;
+}
+
+/* ---- catching up by the log ---- */
+
+void kv__pages_hear(struct kv_node *n, const struct paxos_message *m, size_t bytes)
+{
+	if (m->type == PAXOS_LEARN && bytes >= PAXOS_PAGE_BYTES / 2)
+		n->transfer.paged_ns[m->from] = env_mono_ns(n->env);
+}
+
+/* A group's pages wait behind those of the leader's other groups, and its core takes them for lost.
+ * Each request would bring them once more. The leader sees real losses in the answers to heartbeats. */
+bool kv__pages_are_coming(struct kv_node *n, const struct paxos_message *m)
+{
+	struct paxos_status s;
+	uint64_t now;
+
+	if (m->type != PAXOS_LEARN_REQUEST || n->roster.groups[m->group].move != KV_MOVE_STEADY)
+		return false;
+	now = env_mono_ns(n->env);
+	kv_replica_status(n->list[m->group]->replica, now, &s);
+	return s.member && s.role == PAXOS_FOLLOWER && s.epoch == n->roster.groups[m->group].epoch &&
+	       space_is_recent(n->transfer.paged_ns[s.leader], now, PAGES_NS);
 }
 
 /* ---- the move rate ---- */

@@ -59,8 +59,8 @@
 	X(shard_move_stall_seconds, GAUGE, NULL, NULL, \
 	  "Longest time without progress among the moves that this node drives") \
 	X(snapshots, COUNTER, NULL, NULL, "Copies of a group that this node has fetched and installed") \
-	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of such copies and of patches, received and sent") \
-	X(patches, COUNTER, NULL, NULL, "Patches with the missed changes of a group that this node has installed") \
+	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of copies and patches, received and sent") \
+	X(patches, COUNTER, NULL, NULL, "Patches of missed changes that this node has installed") \
 	X(patch_bytes, COUNTER, "way", NULL, "Bytes of patches, received and sent") \
 	X(scrub_read_bytes, COUNTER, NULL, NULL, "Bytes that this node has read for scrubs") \
 	X(scrub_findings, COUNTER, NULL, NULL, "Damaged copies that scrubs found while this node led") \

@@ -17,7 +17,8 @@ bool kv__patch_trusts(const struct node_group *g)
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
-	if (!n->groups[g->id] || kv__is_halted(n) || g->founding || s.epoch < n->roster.rescue.epoch)
+	if (!n->groups[g->id] || kv__is_halted(n) || g->founding ||
+	    s.epoch < n->roster.rescue.epoch)
 		return false;
 	return damage == KV_UNREADABLE || (!damage && !kv_replica_refused(g->replica, NULL));
 }
@@ -153,7 +154,8 @@ static int ask_sources(struct snapshot_fetch *f)
 		f->from = s.ids[i];
 		f->heard_ns = env_mono_ns(f->group->node->env);
 		err = kv__fetch_once(f);
-		if (err && f->gave_way && whole_from) /* further silent members must not hold it up */
+		if (err && f->gave_way &&
+		    whole_from) /* further silent members must not hold it up */
 			pause_patches(f->group);
 		if (f->canceled || !err || err == ERR_EXISTS || err == ERR_BUSY)
 			return err;
@@ -163,7 +165,8 @@ static int ask_sources(struct snapshot_fetch *f)
 			return err;
 		if (!whole_from && (err == ERR_NOT_FOUND || err == ERR_PROTO))
 			whole_from = f->from;
-		i += f->patch.of_anyone || f->from == s.ids[i]; /* else it has only named its leader */
+		i += f->patch.of_anyone ||
+		     f->from == s.ids[i]; /* else it has only named its leader */
 		f->patch.of_anyone = true;
 		f->patch.unless_log = false;
 	}
@@ -185,7 +188,8 @@ int kv__patch_fetch(struct snapshot_fetch *f)
 	(void)kv__fetch_job(f, KV_JOB_STATS); /* then the engine has all earlier entries */
 	base = engine_applied(kv_apply_engine(g->apply));
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
-	f->patch = (struct kv_patch_wish){
-		.least = u64_max(base + 1, s.applied), .base = base, .unless_log = f->installed > 0};
+	f->patch = (struct kv_patch_wish){.least = u64_max(base + 1, s.applied),
+					  .base = base,
+					  .unless_log = f->installed > 0};
 	return ask_sources(f);
 }

@@ -22,7 +22,8 @@
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
 #define LACKS_NS       (3 * NS_PER_S) /* a core that is behind the log says so again within this */
 #define NOTICE_NS      (1 * NS_PER_S) /* and so soon after a start */
-#define STALL_NS       (20 * NS_PER_S) /* the same for a learner's source or a leader, once it has sent */
+#define STALL_NS       (20 * NS_PER_S) /* the same for a learner's source or a leader, once it has sent \
+					*/
 
 _Static_assert(CALL_NS + BACKOFF_NS_MAX < KV_SNAPSHOT_IDLE_NS, "a lost call restarts no transfer");
 
@@ -550,8 +551,10 @@ void kv__fetch_note(const struct node_group *g, uint64_t behind, char *out, size
 	if (!f)
 		return;
 	if (f->bytes_total == 0 || f->bytes >= f->bytes_total)
-		snprintf(out, size, "behind by %llu slots, catching up by %s from node %u, "
-			 "%llu KiB so far", (unsigned long long)behind, transfer_name(&f->patch), f->from,
+		snprintf(out, size,
+			 "behind by %llu slots, catching up by %s from node %u, "
+			 "%llu KiB so far",
+			 (unsigned long long)behind, transfer_name(&f->patch), f->from,
 			 (unsigned long long)(f->bytes / 1024));
 	else
 		snprintf(out, size, "behind by %llu slots, catching up by %s from node %u, "

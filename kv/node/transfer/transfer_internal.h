@@ -49,20 +49,20 @@ struct snapshot_fetch {
 	uint32_t from;
 	struct fiber *fiber;
 	bool canceled;
-	bool repair;  /* the state replaces a damaged one */
+	bool repair; /* the state replaces a damaged one */
 	bool only_patch;
-	bool stuck;    /* the state took no entries when the patch began */
-	bool rejected; /* a job of the running transfer has failed */
-	bool job_out; /* a job of the apply thread is under way */
-	bool waiting; /* the fiber waits for it */
+	bool stuck;	 /* the state took no entries when the patch began */
+	bool rejected;	 /* a job of the running transfer has failed */
+	bool job_out;	 /* a job of the apply thread is under way */
+	bool waiting;	 /* the fiber waits for it */
 	bool unanswered; /* its last call */
 	bool gave_way;	 /* canceled for another source or group */
 	int job_err;
 
 	struct kv_patch_wish patch;
 	uint64_t installed; /* bytes of its earlier transfers */
-	uint64_t began_ns; /* of the running transfer */
-	uint64_t heard_ns; /* when it began, or the last chunk came */
+	uint64_t began_ns;  /* of the running transfer */
+	uint64_t heard_ns;  /* when it began, or the last chunk came */
 	uint64_t transfer, chunk;
 	uint64_t applied; /* the snapshot's slot */
 	uint64_t bytes, bytes_total;
@@ -93,7 +93,7 @@ int kv__patch_finish(struct snapshot_fetch *f); /* the patch is staged, and `ins
 
 /* ---- transfer_pace.c ---- */
 bool kv__source_can_patch(const struct node_group *g, uint64_t slot); /* a replica at that slot */
-void kv__source_judge(struct snapshot_source *s);	     /* after each chunk */
+void kv__source_judge(struct snapshot_source *s);		      /* after each chunk */
 void kv__source_relent(struct node_group *g, uint32_t peer); /* the log reaches that node */
 
 /* ---- transfer_retain.c ---- */

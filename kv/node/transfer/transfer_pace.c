@@ -4,8 +4,8 @@
 #include "kv/node/transfer/transfer_internal.h"
 
 #define LARGE_BYTES  (16u * 1024u) /* of a command; smaller ones are slowed last */
-#define SMALL_PART   0.125	   /* of the log or the change list: only small commands may use it */
-#define WRITERS_PART 0.625	   /* of the bytes that a patch sends, after the first setback */
+#define SMALL_PART   0.125 /* of the log or the change list: only small commands may use it */
+#define WRITERS_PART 0.625 /* of the bytes that a patch sends, after the first setback */
 #define SETBACKS_MAX 16u
 
 #define PAGES_NS (1 * NS_PER_S) /* after a page of entries, more may be waiting on that link */
@@ -27,7 +27,8 @@ void kv__source_judge(struct snapshot_source *s)
 {
 	struct transfer_rounds *r = &s->rounds;
 
-	if (!s->patch.least || !r->last_bytes || u64_max(s->estimate, s->sent) <= r->last_bytes / 4 * 3)
+	if (!s->patch.least || !r->last_bytes ||
+	    u64_max(s->estimate, s->sent) <= r->last_bytes / 4 * 3)
 		return;
 	r->last_bytes = 0;
 	r->setbacks += r->setbacks < SETBACKS_MAX;
@@ -40,7 +41,7 @@ void kv__source_relent(struct node_group *g, uint32_t peer)
 	struct snapshot_source *s;
 
 	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
-		s->caught_up |= s->group == g && s->peer == peer && s->all_sent;
+	s->caught_up |= s->group == g && s->peer == peer && s->all_sent;
 }
 
 bool kv__source_can_patch(const struct node_group *g, uint64_t slot)
@@ -60,8 +61,9 @@ static bool is_awaited(const struct snapshot_source *s, uint64_t now_ns)
 	       !p->credit.account.exhausted;
 }
 
-/* The receiver will need either the log or the change list behind its transfer. Writers get a quarter
- * of that at once, and half of it in step with the transfer. Returns the part that they have overdrawn. */
+/* The receiver will need either the log or the change list behind its transfer. Writers get a
+ * quarter of that at once, and half of it in step with the transfer. Returns the part that they
+ * have overdrawn. */
 static double overdrawn(const struct snapshot_source *s)
 {
 	const struct node_group *g = s->group;
@@ -80,8 +82,9 @@ static double overdrawn(const struct snapshot_source *s)
 	return used - (0.25 + 0.5 * done);
 }
 
-/* After a setback, writers log less than the patch sends, so that the next patch is smaller. A small
- * command may change much, so each further setback halves their part. Returns as overdrawn(). */
+/* After a setback, writers log less than the patch sends, so that the next patch is smaller. A
+ * small command may change much, so each further setback halves their part. Returns as overdrawn().
+ */
 static double outrun(const struct snapshot_source *s)
 {
 	double earned, logged = (double)(log_bytes(s->group) - s->log_bytes);
@@ -102,7 +105,8 @@ size_t kv__source_slows(struct node_group *g)
 	if (!moves && TAILQ_EMPTY(&g->node->transfer.sources))
 		return 0;
 	now = env_mono_ns(g->node->env);
-	TAILQ_FOREACH(s, &g->node->transfer.sources, link) {
+	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
+	{
 		double kept, sent;
 
 		if (s->group != g || !is_awaited(s, now))
@@ -133,7 +137,8 @@ void kv__pages_hear(struct kv_node *n, const struct paxos_message *m, size_t byt
 }
 
 /* A group's pages wait behind those of the leader's other groups, and its core takes them for lost.
- * Each request would bring them once more. The leader sees real losses in the answers to heartbeats. */
+ * Each request would bring them once more. The leader sees real losses in the answers to
+ * heartbeats. */
 bool kv__pages_are_coming(struct kv_node *n, const struct paxos_message *m)
 {
 	struct paxos_status s;
@@ -143,7 +148,8 @@ bool kv__pages_are_coming(struct kv_node *n, const struct paxos_message *m)
 		return false;
 	now = env_mono_ns(n->env);
 	kv_replica_status(n->list[m->group]->replica, now, &s);
-	return s.member && s.role == PAXOS_FOLLOWER && s.epoch == n->roster.groups[m->group].epoch &&
+	return s.member && s.role == PAXOS_FOLLOWER &&
+	       s.epoch == n->roster.groups[m->group].epoch &&
 	       space_is_recent(n->transfer.paged_ns[s.leader], now, PAGES_NS);
 }
 
@@ -170,7 +176,8 @@ static bool syncs_are_slow(struct kv_node *n)
 		return t->syncs.slow;
 	wal_stats_get(n->wal, &wal);
 	count = metric_count(&wal.sync_times);
-	t->syncs.slow = wal.sync_times.sum_ns - t->syncs.sum_ns > (count - t->syncs.count) * SLOW_SYNC_NS;
+	t->syncs.slow =
+		wal.sync_times.sum_ns - t->syncs.sum_ns > (count - t->syncs.count) * SLOW_SYNC_NS;
 	t->syncs.looked_ns = now;
 	t->syncs.count = count;
 	t->syncs.sum_ns = wal.sync_times.sum_ns;
@@ -188,7 +195,8 @@ uint64_t kv__move_rate(struct node_group *g, uint64_t group_bytes)
 	if (n->cfg.fixed_move_rate || n->cfg.move_rate == 0 || !lacks_a_copy(r, &r->groups[g->id]))
 		return n->cfg.move_rate;
 	for (uint32_t i = 0; i < r->group_count; i++)
-		groups += kv_roster_places(&r->groups[i], n->cfg.id) || lacks_a_copy(r, &r->groups[i]);
+		groups += kv_roster_places(&r->groups[i], n->cfg.id) ||
+			  lacks_a_copy(r, &r->groups[i]);
 	rate = group_bytes / RESTORE_SECONDS * groups;
 	return u64_max(n->cfg.move_rate, syncs_are_slow(n) ? rate / 2 : rate);
 }

@@ -29,8 +29,8 @@ static void measure(const struct node_group *g, uint64_t *urgent, uint64_t *want
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	TAILQ_FOREACH(source, &g->node->transfer.sources, link)
-		if (source->group == g)
-			live = u64_max(live, lacked(g, &s, source->slot));
+	if (source->group == g)
+		live = u64_max(live, lacked(g, &s, source->slot));
 	for (uint32_t i = 0; s.serving && i < s.member_count; i++) {
 		const struct paxos_member_status *m = &s.members[i];
 		uint64_t *need = m->silent_ns < INSTALL_NS ? &live : &absent;
@@ -75,7 +75,8 @@ static uint64_t cut_longest(uint64_t *lengths, uint32_t count, uint64_t pool)
 void kv__retain_by_need(struct kv_node *n)
 {
 	uint32_t count = n->group_count;
-	uint64_t *urgent = mem_must_alloc(sizeof(*urgent) * (2 * count + 1)), *rest = urgent + count;
+	uint64_t *urgent = mem_must_alloc(sizeof(*urgent) * (2 * count + 1)),
+		 *rest = urgent + count;
 	uint64_t left = n->transfer.log_pool;
 
 	for (uint32_t i = 0; i < count; i++)

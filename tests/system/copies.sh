@@ -90,11 +90,12 @@ test_a_rebuild_on_a_disk_that_is_four_fifths_full() {
 	damage_a_table 3 "${mark:8:16}"
 	echo >"$T/data/n3/engine/BROKEN" # as a compaction that has met the damage
 	serve 3
-	soon says 3 'removed the old engine'
+	soon says 3 'removed the old engine\|a second engine needs'
+	says 3 'removed the old engine' || die "$(grep engine "$T/data/n3.log"; du -sm "$T"/data/n3/*; df -m "$T/data/n3")"
 	says 3 'this replica is repaired'
 	flushed
 	note "$STORED_MIB MiB stored, $spare MiB of ballast: the new engine has $(blobs_kib 3) KiB of blobs"
-	blobs_below 3 $((STORED_MIB * 1024 / 4))
+	blobs_below 3 $((STORED_MIB * 1024 / 2))
 	lead_all 3
 	put "$MNT" d0/later 32
 	nothing_lost

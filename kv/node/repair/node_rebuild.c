@@ -188,8 +188,7 @@ static int check_space(struct kv_node *n, uint64_t coming, struct msg *m)
 
 	engine_stats_get(n->engine, &old);
 	engine_space(n->engine, &disk);
-	need = old.disk_bytes - u64_min(cells, old.disk_bytes) +
-	       engine_rocks_reserve(n->cfg.memory_bytes);
+	need = old.disk_bytes - u64_min(cells, old.disk_bytes) + disk.merging + n->space.segment;
 	if (disk.free + coming >= need || disk.total == 0)
 		return 0;
 	return msg_set(m, ERR_NOSPACE, "a second engine needs %llu MiB: free space, and restart",

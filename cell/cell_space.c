@@ -126,7 +126,8 @@ static bool punch_run(struct cell_store *s, uint32_t file, uint64_t most)
 	if (r.count > most)
 		r = (struct range){r.first + r.count - (uint32_t)most, (uint32_t)most};
 	if (r.count == 0) {
-		s->flags[CELL_MAY_TRIM][file] = s->files[file]->exists && cell__is_unused(s->files[file]);
+		s->flags[CELL_MAY_TRIM][file] =
+			s->files[file]->exists && cell__is_unused(s->files[file]);
 		return false;
 	}
 	s->punching = r.count;

@@ -255,7 +255,7 @@ static bool damage(const char *path, unsigned dirs)
 			word ^= 1;
 			if (pwrite(fd, &word, sizeof(word), at) != sizeof(word) || fsync(fd) != 0)
 				err(1, "%s", path);
-			printf(DIR_NAME "/" FILE_NAME "\n", dir, 0);
+			printf(DIR_NAME "/" FILE_NAME "\n", dir, 0u);
 			close(fd);
 			return true;
 		}

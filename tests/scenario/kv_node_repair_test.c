@@ -603,6 +603,23 @@ static void a_rebuild_keeps_an_only_copy(void)
 	run(1, 0, only_copy_story);
 }
 
+static void half_built_story(struct kvf *k)
+{
+	begin();
+	stop_all();
+	write_file(1, "engine/BROKEN", slice_str(""));
+	CHECK_OK(mkdir(path_of(1, "engine.new"), 0700));
+	write_file(1, "engine.new/000009.blob", slice_str("data"));
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_TRUE(kvf_wait_logged(k, 1, WAITS));
+	CHECK_TRUE(access(path_of(1, "engine.new"), F_OK) != 0);
+}
+
+static void an_interrupted_rebuild_gives_its_space_back(void)
+{
+	run(3, 0, half_built_story);
+}
+
 static void stopped_story(struct kvf *k)
 {
 	(void)k;
@@ -681,6 +698,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_mend_lets_no_rebuild_drop_its_group),
 	CHECK_TEST(rebuilds_take_turns),
 	CHECK_TEST(a_rebuild_keeps_an_only_copy),
+	CHECK_TEST(an_interrupted_rebuild_gives_its_space_back),
 	CHECK_TEST(the_old_engine_stays_while_a_replica_refuses),
 	CHECK_TEST(the_last_copy_is_the_heir_even_if_damaged),
 };

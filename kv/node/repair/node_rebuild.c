@@ -201,7 +201,6 @@ static int build(struct kv_node *n, struct msg *m)
 	struct engine *fresh = NULL;
 	int err = n->engine ? check_space(n, 0, m) : 0;
 
-	remove_tree(n, NEW);
 	if (!err)
 		err = open_at(n, NEW, (struct engine_config){0}, &fresh, m);
 	if (!err && n->engine)
@@ -243,6 +242,7 @@ static int rebuild(struct kv_node *n, struct engine_config ec, struct msg *m)
 			return err;
 	if (err)
 		log_error("%s", m->text);
+	remove_tree(n, NEW); /* an interrupted rebuild holds the space that the next one needs */
 	if (!load_broken(n) && n->engine && n->cfg.restart) {
 		log_warn("the engine runs without compaction until the other nodes can spare this one");
 		n->repair.broken = n->repair.rebuild_due = true;

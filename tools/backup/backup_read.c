@@ -2,6 +2,8 @@
 #include <sys/stat.h>
 #include <uthash.h>
 
+#include "base/check.h"
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "tools/backup/backup_internal.h"
@@ -100,23 +102,29 @@ struct source {
 	struct omitted *omitted;
 	bool found;
 	uint32_t depth; /* of the selected path */
-	uint32_t run;
+	uint32_t run, crc;
 	uint64_t run_done, done;
 	struct buf data;
 };
 
+/* The check was an earlier read, and a frame that fails only now gives zeros. */
 static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct msg *m)
 {
 	struct source *s = ctx;
 	const struct fs_tree_run *run = &s->r.e.runs[s->run];
+	const struct backup_file *f;
+	bool was_sound;
 	int err;
 
 	*data = (struct slice){0};
 	if (s->run == s->r.e.run_count)
 		return 0;
 	*offset = run->offset + s->run_done;
+	f = holder(&s->r, s->selection->files);
+	CHECK(f);
+	was_sound = !compression__met_damage(f->frames);
 	err = backup__read(
-		holder(&s->r, s->selection->files), s->r.place.offset + s->done,
+		f, s->r.place.offset + s->done,
 		u64_min(run->len - s->run_done, WRITE_SIZE_MAX - *offset % WRITE_SIZE_MAX),
 		&s->data, m);
 	if (err)
@@ -128,6 +136,12 @@ static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct ms
 		s->run++;
 		s->run_done = 0;
 	}
+	s->crc = crc32c(s->crc, data->p, data->len);
+	if (s->r.place.has_crc ? s->run == s->r.e.run_count && s->crc != s->r.place.crc
+			       : was_sound && compression__met_damage(f->frames))
+		return msg_set(m, ERR_CORRUPT,
+			       "%s changed or became unreadable after its check, in the data of %s",
+			       f->name, s->r.e.path);
 	return backup__tick(s->selection->progress, 0, data->len, m);
 }
 
@@ -206,7 +220,7 @@ static int take_entry(struct source *s, struct msg *m)
 		return err ? err : leave_out(s, d, m);
 	s->selection->entries++;
 	s->selection->bytes += backup__data_bytes(&e);
-	s->run = 0;
+	s->run = s->crc = 0;
 	s->done = 0;
 	e.depth -= s->depth;
 	return s->maker ? fs_tree_make(s->maker, &e, read_piece, s, m) : 0;

@@ -528,6 +528,40 @@ static void a_reader_seeks_by_the_locators(void)
 	read_at_random("zstd");
 }
 
+static struct backup_file compressed(const struct backup_file *plain)
+{
+	struct backup_file f = {.name = "it", .fd = memfd_create("packed", 0)};
+	struct buf b = BUF_INIT;
+	struct compression *c;
+
+	CHECK_OK(compression__begin("gzip", &c, &why));
+	for (uint64_t at = 0, end = plain->manifest_at; at < end; at = end, end = plain->size) {
+		CHECK_OK(backup__read(plain, at, end - at, &b, &why));
+		CHECK_TRUE(compression__pack(c, &b));
+		CHECK_OK(to_file(&f.fd, buf_slice(&b), NULL));
+	}
+	compression__free(c);
+	buf_release(&b);
+	CHECK_OK(compression__open(&f, &why));
+	CHECK_OK(backup_open(&f, &progress, &why));
+	return f;
+}
+
+FSC_CASE(a_restore_notices_damage_that_follows_its_check)
+{
+	struct backup_file f[2];
+
+	fsc_file(m, ROOT, "file", "text");
+	f[0] = backup(m, ROOT, "plain", NULL);
+	f[1] = compressed(&f[0]);
+	CHECK_OK(backup_verify(&f[1], 1, &progress, &why));
+	CHECK_INT_EQ(pwrite(f[1].fd, "\xff\xff", 2, 10), 2); /* behind gzip's header */
+	CHECK_INT_EQ(restore(m, &f[1], 1, "", "again"), ERR_CORRUPT);
+	CHECK_TRUE(strstr(why.text, "after its check") != NULL);
+	compression__free(f[1].frames);
+	close_all(f, 2);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_chain_restores_each_of_its_states),
 	CHECK_TEST(a_wrong_order_is_refused),
@@ -544,5 +578,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_failed_request_is_no_omission),
 	CHECK_TEST(decompression_goes_on_behind_damage),
 	CHECK_TEST(a_reader_seeks_by_the_locators),
+	CHECK_TEST(a_restore_notices_damage_that_follows_its_check),
 };
 CHECK_MAIN(tests)

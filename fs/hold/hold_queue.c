@@ -445,12 +445,15 @@ static int write_holds(struct fs *fs, uint64_t cursor)
 	return err;
 }
 
+/* In a mount that writes, fs_statfs would ask all nodes for almost each batch. */
 static bool cursor_may_lag(struct fs *fs)
 {
+	uint64_t now = env_mono_ns(fs->b.env);
+	bool known = fs->space.at_ns && now < fs->space.at_ns + HOLD_LAZY_NS / 2;
 	struct fs_statfs s;
 
-	return fs->holds->others >= HOLD_CROWD && env_mono_ns(fs->b.env) < fs->holds->due_ns &&
-	       fs_statfs(fs, &s) == 0 && fs->space.least >= HOLD_LAZY_FREE;
+	return fs->holds->others >= HOLD_CROWD && now < fs->holds->due_ns &&
+	       (known || fs_statfs(fs, &s) == 0) && fs->space.least >= HOLD_LAZY_FREE;
 }
 
 /* An H is never late: a mount's own batch may carry its cursor at any moment. */

@@ -4,11 +4,12 @@
 
 #define ROOT FS_ROOT_INO
 
-static uint64_t free_bytes;
+static uint64_t free_bytes, space_calls;
 
 static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 {
 	(void)ctx;
+	space_calls++;
 	*total = *free = *least = free_bytes;
 	return 0;
 }
@@ -49,6 +50,22 @@ FSC_CASE(idle_mounts_do_not_multiply_deletes)
 	delete_files(m, 40);
 	expect_orphans(m, HOLD_LAZY_NS, 0);
 	CHECK_TRUE(m->x->writes - writes <= 40 * 7 + 50 * 3);
+}
+
+/* Each such question goes to all nodes. */
+FSC_CASE(a_writing_mount_rarely_asks_for_free_space)
+{
+	struct fsx_mount *writer = fsx_mount(m->x);
+
+	writer->fs->b.space = space;
+	add_mounts(m, HOLD_CROWD);
+	delete_files(m, 2);
+	space_calls = 0;
+	for (char name[] = "A"; name[0] < 'K'; name[0]++) {
+		(void)fsc_file(writer, ROOT, name, "text");
+		delete_files(m, 1);
+	}
+	CHECK_U64_EQ(space_calls, 0);
 }
 
 FSC_CASE(few_mounts_free_space_at_once)
@@ -181,6 +198,7 @@ FSC_CASE(a_mount_that_dies_during_a_sweep_gets_another)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(idle_mounts_do_not_multiply_deletes),
+	CHECK_TEST(a_writing_mount_rarely_asks_for_free_space),
 	CHECK_TEST(few_mounts_free_space_at_once),
 	CHECK_TEST(a_nearly_full_store_frees_space_at_once),
 	CHECK_TEST(a_lazy_mount_stores_its_hold_before_its_cursor),

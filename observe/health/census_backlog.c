@@ -69,16 +69,18 @@ struct census_backlog census_backlog(const struct census *c, uint32_t node)
 	const struct kv_roster *r = &c->roster;
 	struct census_backlog b = {0};
 	uint64_t leaving = 0;
+	uint32_t active = 0;
 
 	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++) {
 		const struct kv_report *report = c->survey.of[n->id];
 
 		if (report && !report->fenced && (!node || n->id == node))
 			add_node(c, n->id, &b);
+		active += report && n->state == KV_NODE_ACTIVE;
 		if (!node && n->state != KV_NODE_ACTIVE)
 			leaving += bytes_to_leave(c, n->id);
 	}
-	if (b.bytes > 0) /* otherwise those groups may have nowhere to go */
+	if (b.bytes > 0 || active >= r->replicas) /* otherwise those groups have nowhere to go */
 		b.bytes += leaving;
 	b.seconds = b.rate && b.bytes ? (b.bytes - 1) / b.rate + 1 : 0;
 	return b;

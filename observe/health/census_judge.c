@@ -81,7 +81,7 @@ bool census_is_cut_off(const struct census *c, uint32_t id)
 const char *census_upgrade_gain(uint32_t level)
 {
 	if (level >= KV_LEVEL_CLAIMS)
-		return "overwrites in full volumes";
+		return "fast catch-up and overwrites in full volumes";
 	return level < KV_LEVEL_LARGE ? "large transactions, snapshots, cache=fsync and volumes"
 				      : "cache=fsync, volumes and block files";
 }

@@ -102,6 +102,10 @@ static void the_backlog_includes_groups_that_wait(void)
 	CHECK_STR_EQ(backlog_text(0), "1.0G left to copy, about 4 min");
 	c.roster.nodes[1].state = KV_NODE_DRAINING;
 	CHECK_STR_EQ(backlog_text(0), "4.0G left to copy, about 17 min");
+	reports[3].groups = sound;
+	CHECK_STR_EQ(backlog_text(0), "");
+	c.roster.replicas = 2; /* enough nodes stay, so this is a pause between two moves */
+	CHECK_STR_EQ(backlog_text(0), "up to 3.0G left to copy");
 	c.roster.nodes[1].state = KV_NODE_ACTIVE;
 }
 

@@ -83,6 +83,7 @@ static bool learn_leader(struct kv_client *c, uint32_t group, uint32_t node, uin
 struct attempt {
 	struct kv_client *c;
 	uint32_t group, node;
+	uint32_t named; /* as the leader, by a member, since the last timeout */
 	uint64_t timeout_ns, timeout_max_ns, backoff_ns, deadline_ns;
 	unsigned tries;
 	unsigned silences;  /* nodes that answered nothing */
@@ -94,7 +95,7 @@ struct attempt {
 	bool *unknown;
 	struct slice leased, rest[2]; /* as in struct kv_call */
 	bool sent_leased, late;
-	bool urgent, was_lost;
+	bool urgent, was_lost, is_read;
 	size_t bytes;	  /* of the request and its expected reply */
 	uint64_t lost_ns; /* an overdue request counts as lost after so long; 0: at once */
 	struct net_wait wait;
@@ -122,6 +123,7 @@ static int after_timeout(struct attempt *a)
 	uint64_t now = env_mono_ns(a->c->cfg.env), heard = a->c->heard_ns[a->node % NODES_MAX];
 	bool silent = now - heard >= a->timeout_ns / 2;
 
+	a->named = 0;
 	if (silent)
 		suspect(a, SILENT_NS);
 	if (!silent || a->silences++ > 0)
@@ -203,6 +205,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_NOT_LEADER:
 	case ERR_NO_GROUP:
 		a->c->stats.retries++;
+		a->named = e->leader;
 		if (learn_leader(a->c, a->group, a->node, e->leader) && ++a->redirects % 4 != 0)
 			return env_mono_ns(a->c->cfg.env) >= a->deadline_ns ? ERR_TIMEOUT : 0;
 		break;
@@ -371,6 +374,17 @@ static void probe_soon(const struct attempt *a, uint64_t now_ns, uint64_t pause_
 		mem_free(p);
 }
 
+/* A node executes each copy of a read, and nobody waits for the earlier ones. If copies kept their
+ * timeout, a longer queue would answer no read at all, and many clients would keep it that long. */
+static bool meets_overload(const struct attempt *a)
+{
+	const struct kv_layout_group *g = kv_layout_group(&a->c->layout, a->group);
+
+	return a->is_read && a->timeout_ns == a->timeout_max_ns &&
+	       (a->c->leader[a->group] == a->node || a->named == a->node ||
+		(g && g->member_count == 1));
+}
+
 /* A second copy would only queue behind the first. The attempt goes on until another node leads. */
 static uint64_t on_overdue(struct net_wait *w)
 {
@@ -381,7 +395,8 @@ static uint64_t on_overdue(struct net_wait *w)
 
 	note_progress(a, w->moved_ns);
 	if ((leader && leader != a->node) || now >= a->deadline_ns ||
-	    (!is_large(a) && !w->moved_ns && !kv__is_congested(a->c->cfg.transport)))
+	    (!is_large(a) && !w->moved_ns && !kv__is_congested(a->c->cfg.transport) &&
+	     !meets_overload(a)))
 		return 0;
 	if (late_ns >= a->lost_ns) {
 		a->was_lost = true;
@@ -502,6 +517,7 @@ int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_
 			    .backoff_ns = BACKOFF_NS_MIN,
 			    .deadline_ns = deadline_ns,
 			    .unknown = unknown,
+			    .is_read = call->type == KV_READ,
 			    .leased = call->leased,
 			    .rest = {call->rest[0], call->rest[1]}};
 

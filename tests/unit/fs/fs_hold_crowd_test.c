@@ -196,7 +196,19 @@ FSC_CASE(a_mount_that_dies_during_a_sweep_gets_another)
 	CHECK_U64_EQ(sweeps, 2);
 }
 
+/* In four minutes, a mount reads the queue about 16 times. A look for the dead takes two scans. */
+FSC_CASE(a_crowd_shares_the_looks_for_dead_mounts)
+{
+	uint64_t reads;
+
+	add_mounts(m, 50);
+	reads = m->x->reads;
+	CHECK_OK(fiber_sleep(240 * NS_PER_S));
+	CHECK_TRUE(m->x->reads - reads <= 50 * 16 * 2);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_crowd_shares_the_looks_for_dead_mounts),
 	CHECK_TEST(idle_mounts_do_not_multiply_deletes),
 	CHECK_TEST(a_writing_mount_rarely_asks_for_free_space),
 	CHECK_TEST(few_mounts_free_space_at_once),

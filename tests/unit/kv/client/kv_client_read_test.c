@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "net/net.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
 #include "txn/machine/tsm_internal.h"
@@ -656,7 +657,49 @@ static void an_interrupt_reaches_all_parts_of_a_read(void)
 
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
+/* ---- overload ---- */
+
+/* Each read waits 11 s in the queue of group 1's leader. The other nodes answer at once. */
+static int call_queued(struct kv_transport *t, const char *address, const struct kv_request *q,
+		       struct net_wait *w, struct buf *reply)
+{
+	bool queues = strcmp(address, kv_layout_node(&k.layout, k.leader[1])->address) == 0;
+	uint64_t served_ns = k.now_ns + (queues ? 11 * NS_PER_S : 0);
+
+	k.counter += queues;
+	while (k.now_ns < served_ns) {
+		if (k.now_ns >= w->until_ns && (!w->overdue || w->overdue(w) == 0))
+			return ERR_TIMEOUT;
+		CHECK_OK(fiber_sleep(50 * NS_PER_MS));
+	}
+	return t->call(t, address, q->type, q->parts, q->part_count, UINT64_MAX, reply);
+}
+
+static bool never_congested(struct kv_transport *t)
+{
+	(void)t;
+	return false;
+}
+
+static void overload_story(struct kcf *f)
+{
+	uint64_t versions[2];
+
+	f->cfg.timeout_ns = 120 * NS_PER_S;
+	kcf_client(f, false);
+	f->transport.call_waiting = call_queued;
+	f->transport.is_congested = never_congested;
+	CHECK_OK(kcf_read(f, 1, 0, versions));
+	CHECK_TRUE(f->counter <= 10);
+}
+
+static void a_read_outwaits_the_queue_of_an_overloaded_leader(void)
+{
+	kcf_run(&k, overload_story);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, a_read_outwaits_the_queue_of_an_overloaded_leader),
 	T(an_interrupted_request_that_was_executed_succeeds),
 	T(an_interrupt_ends_the_retries_of_a_request_without_deadline),
 	T(an_interrupted_request_that_was_lost_is_cancelled),

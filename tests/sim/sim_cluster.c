@@ -9,6 +9,7 @@
 #include "fs/volume.h"
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
@@ -319,6 +320,7 @@ void sim_node_scrap(struct sim_node *n)
 	faults.capacity = 0;
 	*sim_disk_faults(n->machine.disk) = faults;
 	sim_cluster.scrapped_ns = sim_now();
+	sim_rot_on_scrap(n);
 }
 
 void sim_node_swap(struct sim_node *a, struct sim_node *b)
@@ -327,6 +329,7 @@ void sim_node_swap(struct sim_node *a, struct sim_node *b)
 	const struct sim_node other[] = {*b, *a};
 
 	sim_trace("machines %u and %u swap their disks", a->id, b->id);
+	sim_rot_on_swap(a, b);
 	for (unsigned i = 0; i < 2; i++) {
 		struct sim_node *n = both[i];
 

@@ -22,6 +22,8 @@
 	X(SCRUBS, "scrubs", r->scrubs)                                                             \
 	X(SHARDS, "moving shards", r->moving_ns)                                                   \
 	X(PATCHES, "patches", r->tally.feats[SIM_FEAT_PATCHED])                                    \
+	X(CELLS_MENDED, "mends of cells", r->tally.feats[SIM_FEAT_CELLS_MENDED])                   \
+	X(BLOBS_MENDED, "mends of blobs", r->tally.feats[SIM_FEAT_BLOBS_MENDED])                   \
 	X(NARROW, "narrow links", r->narrow_links)
 
 #define X(name, text, shown) KIND_##name,

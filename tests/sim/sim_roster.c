@@ -8,6 +8,7 @@
 #include "kv/roster/plan/plan.h"
 #include "kv/roster/steward_internal.h"
 #include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
@@ -226,7 +227,8 @@ bool sim_roster_may_damage(const struct sim_node *n)
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
 		if (&sim_cluster.nodes[i] != n && is_missing(&sim_cluster.nodes[i]))
 			return false;
-	return sim_cluster.cfg.members_min > 1 && !any_set(is_frail, sim_node_identity(n).id);
+	return sim_cluster.cfg.members_min > 1 && !sim_rot_needs(n) &&
+	       !any_set(is_frail, sim_node_identity(n).id);
 }
 
 bool sim_roster_may_miss(const struct sim_node *n)

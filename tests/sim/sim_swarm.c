@@ -348,7 +348,14 @@ static bool has_queued_enough(void)
 	return sim_fs_stats.fsync[SIM_FSYNC_QUEUED] >= FSYNC_CHANGES;
 }
 
-static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_config *fs)
+/* By the seed alone: three in eight. */
+static bool values_rot(uint64_t seed)
+{
+	return sim_draws(SIM_GEN_PATCHES) && (seed * 0x9e3779b97f4a7c15ull >> 48 & 7) < 3;
+}
+
+static void start_faults(uint64_t seed, const struct sim_swarm_options *o,
+			 const struct sim_fs_config *fs)
 {
 	sim_door_set_busy(true);
 	sim_snaps_start();
@@ -363,8 +370,11 @@ static void start_faults(const struct sim_swarm_options *o, const struct sim_fs_
 		sim_blows_start();
 	if (fs->fsync) /* under random faults, few changes follow each other closely */
 		(void)sim_run_until(has_queued_enough, FSYNC_MILD_NS);
-	if (o->load != SIM_LOAD_LEASES && !sim_shards_alone())
-		sim_nemesis_start();
+	if (o->load == SIM_LOAD_LEASES || sim_shards_alone())
+		return;
+	sim_nemesis_start();
+	if (values_rot(seed))
+		sim_rot_start_mixed();
 }
 
 bool sim_run_until(bool (*done)(void), uint64_t max_ns)
@@ -460,7 +470,7 @@ static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
 		return false;
 	if (scrubs(seed, o))
 		sim_scrub_draw(&sim_cluster.cfg);
-	start_faults(o, &(struct sim_fs_config){0});
+	start_faults(seed, o, &(struct sim_fs_config){0});
 	sim_rescue_run();
 	if (sim_rescue_forked)
 		sim_places_judge();
@@ -639,7 +649,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (!sim_run_until(is_ready, READY_MAX_NS))
 		sim_violation("the cluster did not become ready");
 	start_loads(&load, &fs);
-	start_faults(o, &fs);
+	start_faults(seed, o, &fs);
 	sim_run(sim_now() + safety);
 	conclude(seed, o, safety, out);
 }

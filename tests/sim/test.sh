@@ -91,6 +91,7 @@ batch 6 --members rescued --shards --snapshots --seconds 3
 echo "repairs"
 batch 10 --attack rot --seconds 15
 run --attack rot --cells --snapshots --shards --from 100 --seeds 12 --seconds 8 --jobs "$JOBS"
+run --attack rot --members rescued --seeds 4 --seconds 5 --jobs "$JOBS"
 echo "patches"
 run --patches --all-steps --from 100 --seeds 10 --seconds 10 --jobs "$JOBS"
 run --patches --attack rot --cells --from 200 --seeds 5 --seconds 10 --jobs "$JOBS"

@@ -324,7 +324,7 @@ static bool may_damage(const struct sim_node *n)
 {
 	if (sim_cluster.cfg.members_min)
 		return sim_roster_may_damage(n);
-	return damaged_count() < (sim_cluster.cfg.replicas - 1) / 2;
+	return !sim_rot_needs(n) && damaged_count() < (sim_cluster.cfg.replicas - 1) / 2;
 }
 
 static void take_copy(struct sim_node *n)

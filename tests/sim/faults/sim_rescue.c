@@ -5,6 +5,7 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/sim_swarm.h"
@@ -72,13 +73,17 @@ static void strike(void)
 	sim_operator_stop();
 	sim_shards_stop();
 	sim_nemesis_spare_data();
+	sim_rot_mix();
+	sim_rot_stop();
 	do
 		spared = sim_node_any();
-	while (!may_survive(spared) || (plot.doomed[spared->id] && sim_chance(950000)));
+	while (!may_survive(spared) || sim_rot_has_struck(spared) ||
+	       (plot.doomed[spared->id] && sim_chance(950000)));
 	plot.doomed[spared->id] = false;
 	sim_trace("the disaster");
 	FOR_EACH_NODE(n)
-		if (plot.doomed[n->id] || !may_survive(n))
+		if (plot.doomed[n->id] || !may_survive(n) ||
+		    (sim_rot_has_struck(n) && !sim_rot_is_backed(n, spared)))
 			bury(n);
 }
 
@@ -318,4 +323,6 @@ void sim_rescue_run(void)
 	start_operator(sim_rescue_inspect);
 	await(has_ended, "fsck does not end after the rescue");
 	await(has_regrown, "the groups do not get their copies back");
+	sim_rot_mix();
+	await(sim_rot_is_over, "a value is not mended after the rescue");
 }

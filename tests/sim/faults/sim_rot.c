@@ -6,6 +6,7 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_mend.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_generation.h"
@@ -18,7 +19,8 @@
 enum blow { BLOW_FINDING, BLOW_DIVERGENCE, BLOW_ENGINE, BLOW_RECORDS };
 
 static struct {
-	bool on;
+	bool on, looking;
+	bool mixed; /* only values rot, beside the faults that destroy other data */
 	bool lost[SIM_NODES_MAX + 1]; /* an engine, ever */
 	struct victim {
 		bool is;
@@ -105,7 +107,7 @@ static void check_diverged(const struct sim_node *n, struct victim *v)
 
 static bool is_repaired(const struct sim_node *n)
 {
-	if (!sim_node_belongs(n))
+	if (!sim_node_belongs(n) || n->damaged) /* nobody counts on it */
 		return true;
 	if (!sim_node_up(n) || rot.victims[n->id].hidden || n->kv->repair.dirty ||
 	    n->kv->repair.writing)
@@ -124,6 +126,32 @@ bool sim_rot_is_over(void)
 		if (rot.victims[i].is)
 			return false;
 	return true;
+}
+
+bool sim_rot_needs(const struct sim_node *n)
+{
+	for (uint32_t i = 1; rot.mixed && i <= sim_cluster.machines; i++)
+		if (i != n->id && rot.victims[i].is)
+			return true;
+	return false;
+}
+
+bool sim_rot_has_struck(const struct sim_node *n)
+{
+	return rot.victims[n->id].is;
+}
+
+void sim_rot_on_scrap(const struct sim_node *n)
+{
+	rot.victims[n->id] = (struct victim){0};
+}
+
+void sim_rot_on_swap(const struct sim_node *a, const struct sim_node *b)
+{
+	struct victim v = rot.victims[a->id];
+
+	rot.victims[a->id] = rot.victims[b->id];
+	rot.victims[b->id] = v;
 }
 
 /* ---- blows ---- */
@@ -238,6 +266,63 @@ static void strike_values(struct sim_node *n)
 		sim_attack_cut(third->id, true, true, sim_between(NS_PER_S, 3 * NS_PER_S));
 }
 
+/* Has @o applied all that @n has flushed of @group, in the same epoch? */
+static bool backs(const struct sim_node *o, const struct sim_node *n, uint32_t group)
+{
+	struct paxos_status own, other;
+
+	if (o == n || o->damaged || !sim_node_well(o) || !o->kv->groups[group])
+		return false;
+	kv_replica_status(n->kv->groups[group]->replica, 0, &own);
+	kv_replica_status(o->kv->groups[group]->replica, 0, &other);
+	return own.epoch == other.epoch &&
+	       engine_applied(kv_apply_engine(o->kv->groups[group]->apply)) >=
+		       sim_disk_engine_slot(n->machine.disk, group);
+}
+
+bool sim_rot_is_backed(const struct sim_node *n, const struct sim_node *by)
+{
+	for (uint32_t group = 0; n->kv && group < n->kv->group_count; group++) {
+		bool found = !n->kv->groups[group];
+
+		for (uint32_t i = 1; !found && i <= sim_cluster.machines; i++)
+			found = (!by || by->id == i) && backs(&sim_cluster.nodes[i], n, group);
+		if (!found)
+			return false;
+	}
+	return n->kv != NULL;
+}
+
+/* A damaged node that still takes part could help @n to leave the last sound one behind. */
+static bool may_mix(const struct sim_node *n)
+{
+	if (n->damaged)
+		return !n->cold_rot;
+	if (sim_cluster.cfg.members_min && !sim_rescue_forked && !sim_roster_may_damage(n))
+		return false;
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (sim_cluster.nodes[i].damaged && !sim_cluster.nodes[i].refused)
+			return false;
+	return sim_rot_is_over() && sim_rot_is_backed(n, NULL);
+}
+
+void sim_rot_mix(void)
+{
+	struct sim_node *n = rot.mixed ? sim_node_any() : NULL;
+
+	if (!n || !sim_node_up(n) || !may_mix(n) || !sim_mend_rot(n, (unsigned)sim_below(2)))
+		return;
+	rot.victims[n->id].is = rot.victims[n->id].hidden = true;
+}
+
+static void strike_some(void)
+{
+	if (sim_draws(SIM_GEN_PATCHES) && sim_chance(600000))
+		strike_values(sim_node_any());
+	for (unsigned k = 0; k < 3 && sim_chance(400000); k++)
+		strike(sim_node_any(), (enum blow)sim_below(BLOW_RECORDS + 1));
+}
+
 static void look(void *ctx)
 {
 	(void)ctx;
@@ -251,19 +336,32 @@ static void look(void *ctx)
 			visit(n, 0, BLOW_RECORDS);
 		v->is &= !is_repaired(n);
 	}
-	if (rot.on && sim_draws(SIM_GEN_PATCHES) && sim_chance(600000))
-		strike_values(sim_node_any());
-	for (unsigned k = 0; rot.on && k < 3 && sim_chance(400000); k++)
-		strike(sim_node_any(), (enum blow)sim_below(BLOW_RECORDS + 1));
+	if (rot.on && !rot.mixed)
+		strike_some();
+	else if (rot.on && sim_chance(250000))
+		sim_rot_mix();
 	sim_at(sim_now() + LOOK_NS, look, NULL);
+}
+
+static void start(void)
+{
+	rot.on = true;
+	if (!rot.looking)
+		look(NULL);
+	rot.looking = true;
+}
+
+void sim_rot_start_mixed(void)
+{
+	rot.mixed = true;
+	start();
 }
 
 void sim_rot_start(void)
 {
-	rot.on = true;
 	if (sim_chance(700000))
 		sim_nemesis_start_harmless();
-	look(NULL);
+	start();
 }
 
 void sim_rot_stop(void)

@@ -48,10 +48,12 @@ static void arm(struct paxos *p, uint64_t wait_ns)
 {
 	uint64_t wait = u64_max(wait_ns, paxos__lease_bar(p, p->cfg.self, 0));
 
+	if (!paxos__is_member(p) || p->damaged) {
+		p->election_ns = UINT64_MAX;
+		return;
+	}
 	wait = u64_add(wait, rank(p) * p->cfg.timing.succession_step);
 	p->election_ns = u64_max(u64_add(p->now_ns, wait), p->stand_back_ns);
-	if (p->damaged)
-		p->election_ns = UINT64_MAX;
 }
 
 void paxos__leader_heard(struct paxos *p)

@@ -339,6 +339,46 @@ static void a_leader_hands_over_to_the_named_member(void)
 	CHECK_TRUE(hand_status(&h[3]).serving);
 }
 
+/* Node 3 gives the candidate 2 time for a large message. */
+static void await_node_2(void)
+{
+	struct paxos_message m = hand_message(&h[3], PAXOS_PREVOTE, 2);
+
+	CHECK_OK(hand_step(&h[1], &(struct paxos_event){PAXOS_EV_HAND_OVER, .node = 2}));
+	hand_carry(&h[1], &h[2]);
+	hand_persist(&h[2]);
+	hand_carry(&h[2], &h[3]);
+	m.ballot = ballot(2, 2, 2);
+	m.more = true;
+	hand_recv(&h[3], &m);
+	talk("123");
+	pass("123", 100);
+}
+
+static void check_that_node_3_outlives_node_2(void)
+{
+	CHECK_FALSE(hand_status(&h[3]).member);
+	CHECK_OK(hand_step(&h[3], &(struct paxos_event){PAXOS_EV_PEER_DOWN, .node = 2}));
+	h[3].now_ns += 1000 * HAND_MS;
+	hand_event(&h[3], PAXOS_EV_TICK, 0);
+	CHECK_U64_EQ(hand_count(&h[3], PAXOS_PREVOTE, 1), 0);
+}
+
+static void a_former_member_succeeds_no_candidate(void)
+{
+	await_node_2();
+	CHECK_OK(change(2, 3, "214"));
+	talk("1234");
+	check_that_node_3_outlives_node_2();
+}
+
+static void a_dormant_replica_succeeds_no_candidate(void)
+{
+	await_node_2();
+	hand_event(&h[3], PAXOS_EV_RETIRE, 0);
+	check_that_node_3_outlives_node_2();
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -361,6 +401,8 @@ static const struct check_test tests[] = {
 	T(rule_15_a_dormant_replica_keeps_its_promise),
 	T(a_replacement_is_applied_only_when_on_disk),
 	T(a_leader_hands_over_to_the_named_member),
+	T(a_former_member_succeeds_no_candidate),
+	T(a_dormant_replica_succeeds_no_candidate),
 };
 
 CHECK_MAIN(tests)

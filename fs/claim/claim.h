@@ -46,6 +46,7 @@ struct claim_place {
 	uint64_t batch;		  /* the last one with changes here */
 	uint64_t changed_ns;	  /* by a program */
 	uint64_t barred_ns;	  /* no claim before */
+	uint64_t lead_ns;	  /* how far the overlay's clock may be ahead of its group's */
 	struct fiber_cond news;	  /* of the state, `requests`, or a lock record */
 	LIST_ENTRY(claim_place) link;
 };

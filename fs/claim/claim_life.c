@@ -4,6 +4,8 @@
 
 #define GAP_NS_MAX (2 * NS_PER_S) /* between two readings of the clock, while a claim is held */
 
+#define LEAD_NS_MAX (9 * NS_PER_S) /* a leader ignores a stamp floor that is 10 s ahead */
+
 #define ROW 256u
 
 struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
@@ -30,12 +32,24 @@ uint64_t claim__clock(struct fs_claims *c)
 	return c->stamp + 1;
 }
 
+/* One group's stamp says nothing about the others: their leaders may not know of the leap yet. */
+static void note_leap(struct fs_claims *c, uint64_t ns)
+{
+	for (struct claim_place *p = LIST_FIRST(&c->all); p; p = LIST_NEXT(p, link)) {
+		p->lead_ns += ns;
+		if (p->state == CLAIM_HELD && p->lead_ns > LEAD_NS_MAX)
+			claim__end(p);
+	}
+}
+
 /* A stamp is only a lower bound of the store's clock. The mount's own clock may run fast, so its
  * lead does not outlive the claims. */
 void claim__saw_stamp(struct fs_claims *c, uint64_t stamp)
 {
 	if (stamp == 0 || (c->stamp != 0 && !LIST_EMPTY(&c->all) && stamp < claim__clock(c)))
 		return;
+	if (stamp > c->stamp)
+		note_leap(c, stamp - c->stamp);
 	c->stamp = stamp;
 	c->stamp_ns = claim__now(c);
 	c->stamp_leads = stamp > env_wall_ns(c->fs->b.env) + NS_PER_S;
@@ -72,6 +86,11 @@ static void ask(struct claim_place *p, struct txn_claim *claim)
 		return;
 	c->fs->stats.claims_taken++;
 	claim__saw_stamp(c, claim->stamp);
+	p->lead_ns = u64_max(c->stamp, txn_overlay_stamp(c->overlay)) - claim->stamp;
+	if (p->lead_ns > LEAD_NS_MAX) {
+		bar(p, CLAIM_REFUSED_NS);
+		return;
+	}
 	p->changed_ns = claim__now(c);
 	set_state(p, CLAIM_HELD);
 }

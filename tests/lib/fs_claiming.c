@@ -100,7 +100,7 @@ static int claim(struct txn_executor *x, struct txn_claim *c)
 	holders[c->place] = (struct holder){m, m->b.session};
 	fsx_claiming.held++;
 	m->x->stamp = u64_max(m->x->stamp, m->x->now_ns);
-	*c = (struct txn_claim){c->place, m->b.session, 1, m->x->stamp};
+	*c = (struct txn_claim){c->place, m->b.session, 1, m->x->stamp - fsx_claiming.lag_ns};
 	return 0;
 }
 

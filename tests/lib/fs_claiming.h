@@ -9,6 +9,7 @@ struct fsx_claiming {
 	bool hold_batches, hold_fetched; /* they wait: before they execute; afterwards */
 	int batch_error;		 /* the answer to each batch, which has no effect then */
 	unsigned release_errors;	 /* so many fail */
+	uint64_t lag_ns;		 /* of the clock of the group that grants a claim */
 	unsigned fetches, held;
 	char losses[256]; /* names that fs_options.dropped was told; ';' ends each */
 };

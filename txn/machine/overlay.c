@@ -625,6 +625,11 @@ void txn_overlay_free(struct txn_overlay *o)
 	mem_free(o);
 }
 
+uint64_t txn_overlay_stamp(const struct txn_overlay *o)
+{
+	return o->machine->last;
+}
+
 uint64_t txn_overlay_bytes(const struct txn_overlay *o)
 {
 	return o->bytes;

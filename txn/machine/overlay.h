@@ -89,5 +89,6 @@ void txn_overlay_write(struct txn_mini *m, const struct txn_entry *e);
 
 uint64_t txn_overlay_bytes(const struct txn_overlay *o);   /* of memory */
 uint64_t txn_overlay_changes(const struct txn_overlay *o); /* dirty entries */
+uint64_t txn_overlay_stamp(const struct txn_overlay *o);   /* later changes get higher ones */
 
 #endif

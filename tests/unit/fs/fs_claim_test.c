@@ -352,6 +352,35 @@ CLAIM_CASE(times_follow_an_outage_but_no_jump_of_the_clock)
 	CHECK_TRUE(mtime_now() > before + hour); /* the store has confirmed that hour */
 }
 
+CLAIM_CASE(a_claim_ends_when_another_group_leaps_ahead)
+{
+	for (unsigned i = 0; i < 2; i++) {
+		CHECK_TRUE(fs_is_claimed(c->fs, dir));
+		m->x->stamp += 6 * NS_PER_S;
+		touch_twice(ROOT);
+		pass(10 * NS_PER_MS);
+	}
+	CHECK_FALSE(fs_is_claimed(c->fs, dir));
+}
+
+CLAIM_CASE(changes_write_through_while_their_group_is_far_behind)
+{
+	pass(2 * NS_PER_S);
+	fsx_claiming.lag_ns = 400 * NS_PER_S;
+	m->x->stamp = m->x->now_ns + fsx_claiming.lag_ns;
+	touch_twice(dir);
+	CHECK_TRUE(is_stored(fsc_file(c, dir, "a", "")));
+	CHECK_INT_EQ(fsx_claiming.held, 0);
+	fsx_claiming.lag_ns = 0;
+	pass(NS_PER_S);
+	touch_twice(dir);
+	CHECK_TRUE(fs_is_claimed(c->fs, dir));
+	pass(2 * NS_PER_S);
+	m->x->stamp = m->x->now_ns; /* the mount's estimate falls, but not the overlay's stamps */
+	touch_twice(file);
+	CHECK_FALSE(fs_is_claimed(c->fs, file));
+}
+
 CLAIM_CASE(a_canceled_watch_ends_with_its_time)
 {
 	uint64_t version;
@@ -556,6 +585,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(claims_that_do_not_pay_are_rare),
 	CHECK_TEST(real_time_catches_up_with_a_clock_that_was_ahead),
 	CHECK_TEST(times_follow_an_outage_but_no_jump_of_the_clock),
+	CHECK_TEST(a_claim_ends_when_another_group_leaps_ahead),
+	CHECK_TEST(changes_write_through_while_their_group_is_far_behind),
 	CHECK_TEST(a_canceled_watch_ends_with_its_time),
 	CHECK_TEST(a_signal_does_not_repeat_a_synced_append),
 	CHECK_TEST(a_session_that_ends_with_nothing_queued_is_harmless),

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_mend.h"
 
 struct engine_count {
 	struct engine_group *group;
@@ -67,10 +68,23 @@ int engine_count_step(struct engine_count *c, uint64_t budget, uint64_t *read)
 	return 0;
 }
 
+int engine__tally_scanned(struct engine_group *g, uint64_t era, int err)
+{
+	if (era == engine_tally_era(g) && engine_has_tally(g))
+		atomic_store(&g->tally.refuted, err ? era + 1 : 0);
+	return err;
+}
+
+bool engine_tally_refuted(struct engine_group *g)
+{
+	return atomic_load(&g->tally.refuted) == engine_tally_era(g) + 1;
+}
+
 int engine_count_verify(const struct engine_count *c)
 {
 	CHECK(!c->view);
-	return engine__tally_verify(c->group, &c->kept, &c->scanned);
+	return engine__tally_scanned(c->group, c->era,
+				     engine__tally_verify(c->group, &c->kept, &c->scanned));
 }
 
 /* A decided patch owns the state until it has moved its last key. */

@@ -18,6 +18,8 @@ struct engine_damage {
 };
 struct engine_damage engine_damage(struct engine_group *g);
 void engine_damage_unnamed(struct engine_group *g);
+/* The last whole scan in this era of the tally has differed from it. */
+bool engine_tally_refuted(struct engine_group *g);
 /* After a flush: forgets the notes that are not open. */
 void engine_damage_settle(struct engine_group *g);
 /* The whole state was replaced, or read without an error. */

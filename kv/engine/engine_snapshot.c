@@ -57,6 +57,7 @@ struct engine_snapshot {
 	struct engine_reader reader;
 	struct engine_digest digest; /* of what was given out */
 	struct engine_tally tally;   /* likewise */
+	uint64_t era;		     /* of the group's tally */
 	uint32_t index;		     /* of the next chunk */
 	bool is_patch, ended;
 	int err; /* sticky: a record that was read and not given out does not come again */
@@ -64,6 +65,7 @@ struct engine_snapshot {
 
 static int stream_new(struct engine_group *g, struct engine_snapshot **out)
 {
+	uint64_t era = engine_tally_era(g);
 	struct engine_reader reader;
 	struct engine_snapshot *s;
 	int err = engine__reader_open(g, false, &reader);
@@ -72,6 +74,7 @@ static int stream_new(struct engine_group *g, struct engine_snapshot **out)
 		return err;
 	s = mem_must_alloc(sizeof(*s));
 	s->group = g;
+	s->era = era;
 	s->reader = reader;
 	*out = s;
 	return 0;
@@ -170,6 +173,8 @@ static void add_totals(struct engine_snapshot *s, struct buf *chunk)
 	engine__tally_encode(tally, &s->reader.tally);
 	if (s->reader.tally.state != TALLY_NONE)
 		buf_add(chunk, tally, sizeof(tally));
+	if (s->err || !s->is_patch)
+		(void)engine__tally_scanned(s->group, s->era, s->err);
 	s->ended = true;
 }
 

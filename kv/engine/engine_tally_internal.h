@@ -19,6 +19,7 @@ struct engine_tallying { /* of a group; the writer's, except for the atomic fiel
 	atomic_bool unreadable; /* nobody knows whether the state has the record */
 	_Atomic enum engine_tally_state state;
 	_Atomic uint64_t era;
+	_Atomic uint64_t refuted; /* 1 + the era in which a scan has differed; or 0 */
 	struct tally_memo *memos; /* NULL: none yet */
 	struct buf record;	  /* scratch */
 };
@@ -35,6 +36,8 @@ int engine__tally_decode(struct slice in, struct engine_tally *out); /* ERR_CORR
 /* ERR_CORRUPT, with a log line: @kept is a tally, and a whole scan has counted something else. */
 int engine__tally_verify(struct engine_group *g, const struct engine_tally *kept,
 			 const struct engine_tally *scanned);
+/* Notes the result @err of that comparison, for a view of @era. Returns @err. */
+int engine__tally_scanned(struct engine_group *g, uint64_t era, int err);
 
 /* The tally in a view of stored records; it moves the view's source. ERR_CORRUPT, ERR_IO. */
 int engine__view_tally(struct engine_group *g, struct engine_view *v, struct engine_tally *out);

@@ -283,10 +283,10 @@ static bool narrow(struct kv_scrubber *s, const struct tally *t)
 
 /* Two replicas that have lost the same records would outvote a sound one. So before a verdict on
  * differing digests, all compare their keys with their tallies. True: this check has not done so.
- */
-static bool needs_count(struct kv_scrubber *s, const struct tally *t)
+ * A replica that recounts, or has failed a count, votes without its tally. */
+static bool needs_count(struct kv_scrubber *s, const struct tally *t, uint32_t level)
 {
-	if (s->next.counts || !t->best || !t->best->tally)
+	if (s->next.counts || !t->best || (!t->best->tally && level < KV_LEVEL_5))
 		return false;
 	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++) {
 		const struct kv_scrub_note *n = note_of(&s->record, v->node);
@@ -366,7 +366,7 @@ static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 		s->not_before_ns = s->step_ns + KV_SCRUB_PAUSE_NS;
 	} else if (narrow(s, &t)) {
 		same_range = false;
-	} else if (!needs_count(s, &t) &&
+	} else if (!needs_count(s, &t, f->status->level) &&
 		   (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES)) {
 		convict(s, &t, f->mono_ns);
 		call_witnesses(s, f->status);

@@ -51,6 +51,15 @@ test_two_short_copies_do_not_outvote_the_third() {
 	never_logs 3 'this replica is damaged'
 	nothing_is_lost
 }
+test_wrong_tallies_keep_no_sound_copy_in_dispute() {
+	lose short 1 2
+	soon all_serving
+	px put key value # two tallies now count this key twice
+	px scrub
+	for n in 1 2; do soon logs $n 'this replica is repaired'; done
+	never_logs 3 'this replica is damaged'
+	nothing_is_lost
+}
 test_a_recount_prefers_a_sound_copy() {
 	lose short 1 2
 	soon all_serving

@@ -80,9 +80,10 @@ void kv__scrub_send_to(struct node_group *g, uint32_t to, const struct kv_scrub_
 {
 	struct kv_node *n = g->node;
 	struct buf b = BUF_INIT;
+	bool withdraws = v->kind == KV_VOTE_TALLY && !v->tally;
 	struct slice part;
 
-	if (n->closed || !takes_part(g))
+	if (n->closed || (!takes_part(g) && !withdraws))
 		return;
 	if (to == n->cfg.id) {
 		take_vote(n, to, v);
@@ -355,17 +356,6 @@ void kv__scrub_load(struct node_group *g)
 	buf_release(&stored);
 }
 
-/* A scrub stops nobody without a sound majority. A replica that fails its own tally needs none. */
-static void follow_counts(struct node_group *g, const struct kv_scrub_command *c)
-{
-	const struct kv_scrub *r = &c->record;
-
-	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
-		if (g->scrub.counts && !c->counts && note->node == g->node->cfg.id)
-			g->scrub.tally.suspect |= note->outcome == KV_SCRUB_LEFT;
-	g->scrub.counts = c->counts;
-}
-
 static void take_command(struct node_group *g, struct kv_job *job)
 {
 	struct kv_scrubber *s = g->scrub.scrubber;
@@ -380,7 +370,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	}
 	kv__tally_checked(g, c.id, buf_slice(&job->out));
 	queue_check(g, &c, job);
-	follow_counts(g, &c);
+	g->scrub.counts = c.counts;
 	follow_dispute(g, &c.record);
 	kv__scrub_dispute(g);
 	if (c.stop == g->node->cfg.id && job->applied > g->scrub.replayed)

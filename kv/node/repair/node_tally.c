@@ -90,7 +90,6 @@ static void count_failed(const struct tally_count *c)
 	back_off(&x->counts, t.mono_ns);
 	if ((c->err != ERR_CORRUPT && c->err != ERR_IO) || c->era != engine_tally_era(engine_of(g)))
 		return;
-	x->suspect = false;
 	x->differed |= c->differs;
 	if (x->recount == KV_RECOUNT_RUNS &&
 	    (!c->differs || stage == KV_REPAIR_NO_ROOM || stage == KV_REPAIR_WAITS))
@@ -111,7 +110,6 @@ static void counted(struct node_group *g)
 		log_warn("group=%u: the recount has changed this copy's tally", g->id);
 	if (x->recount == KV_RECOUNT_RUNS)
 		x->recount = changed ? KV_RECOUNT_CHANGED : same;
-	x->suspect = false;
 	x->counts = x->requests = (struct tally_backoff){0};
 	g->repair.check_ns = 0; /* the old tally may have been all of its damage */
 	g->node->scrub.tally.unflushed = true;
@@ -150,6 +148,14 @@ static void work_done(struct kv_work *w)
 	kv__scrub_soon(n);
 }
 
+/* A scrub stops nobody without a sound majority. A replica that fails its own tally needs none: it
+ * counts again after the verdict. */
+static bool is_suspect(const struct node_group *g)
+{
+	return engine_tally_refuted(engine_of(g)) && !g->scrub.counts &&
+	       !kv_replica_damage(g->replica, NULL);
+}
+
 /* Slot 0 is for the initial state, which is the same on all members. */
 static void tend_count(struct node_group *g, uint64_t now_ns)
 {
@@ -162,7 +168,7 @@ static void tend_count(struct node_group *g, uint64_t now_ns)
 		x->recount = KV_RECOUNT_FAILED;
 	if (n->scrub.tally.count || !has_state || now_ns < x->counts.next_ns ||
 	    engine_applied(engine_of(g)) == 0 ||
-	    (x->recount != KV_RECOUNT_RUNS && !x->suspect && engine_has_tally(engine_of(g))))
+	    (x->recount != KV_RECOUNT_RUNS && !is_suspect(g) && engine_has_tally(engine_of(g))))
 		return;
 	c = n->scrub.tally.count = mem_must_alloc(sizeof(*c));
 	c->work = (struct kv_work){.run = begin_count, .done = work_done};
@@ -201,9 +207,20 @@ static void trust(struct node_group *g)
 
 bool kv__tally_is_disputed(const struct node_group *g)
 {
-	return engine_tally_state(engine_of(g)) == TALLY_CHANGED ||
-	       (g->scrub.tally.contradicted &&
-		g->scrub.tally.era == engine_tally_era(engine_of(g)));
+	const struct group_tally *x = &g->scrub.tally;
+	struct engine_group *e = engine_of(g);
+
+	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++)
+		if (x->opponents[i] && x->era == engine_tally_era(e))
+			return true;
+	return engine_tally_state(e) == TALLY_CHANGED || engine_tally_refuted(e);
+}
+
+static bool has_voted(const struct group_tally *x, const struct paxos_status *s, uint32_t member)
+{
+	const struct tally_vote *v = &x->votes[member];
+
+	return v->node == s->members[member].node && memcmp(&v->id, &x->own.id, sizeof(v->id)) == 0;
 }
 
 /* The members that had @digest at this replica's last CHECK. Digest 0 matches all. */
@@ -212,12 +229,8 @@ static uint32_t count_votes(const struct group_tally *x, const struct paxos_stat
 {
 	uint32_t count = 0;
 
-	for (uint32_t i = 0; i < s->member_count; i++) {
-		const struct tally_vote *v = &x->votes[i];
-
-		count += v->node == s->members[i].node && (!digest || v->digest == digest) &&
-			 memcmp(&v->id, &x->own.id, sizeof(v->id)) == 0;
-	}
+	for (uint32_t i = 0; i < s->member_count; i++)
+		count += has_voted(x, s, i) && (!digest || x->votes[i].digest == digest);
 	return count;
 }
 
@@ -248,16 +261,40 @@ static void judge(struct node_group *g, const struct paxos_status *s)
 	struct group_tally *x = &g->scrub.tally;
 	uint32_t agreed = count_votes(x, s, x->own.digest);
 
-	if (count_votes(x, s, 0) > agreed) {
-		x->contradicted = true;
+	for (uint32_t i = 0; i < s->member_count; i++)
+		if (has_voted(x, s, i) && x->votes[i].digest != x->own.digest)
+			x->opponents[i] = x->votes[i].node;
+	if (count_votes(x, s, 0) > agreed)
 		scrub_for_verdict(g, s);
-	}
 	if (2 * agreed > s->member_count) {
-		x->contradicted = false;
+		memset(x->opponents, 0, sizeof(x->opponents));
 		x->requests = (struct tally_backoff){env_mono_ns(g->node->env) + NS_PER_S, 0};
 		trust(g);
 	}
 	kv__scrub_dispute(g);
+}
+
+static void forget_votes(struct node_group *g, uint32_t node)
+{
+	struct group_tally *x = &g->scrub.tally;
+
+	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++) {
+		if (x->votes[i].node == node)
+			x->votes[i] = (struct tally_vote){0};
+		if (x->opponents[i] == node)
+			x->opponents[i] = 0;
+	}
+	kv__scrub_dispute(g);
+}
+
+/* Its votes would keep a sound replica in dispute, and so prevent its own repair. */
+static void withdraw_votes(struct node_group *g)
+{
+	const struct kv_members *m = &g->node->roster.groups[g->id].members;
+	struct kv_scrub_vote v = {.group = g->id, .kind = KV_VOTE_TALLY};
+
+	for (uint32_t i = 0; i < m->count; i++)
+		kv__scrub_send_to(g, m->ids[i], &v);
 }
 
 void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_vote *v)
@@ -269,8 +306,12 @@ void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_v
 		g->scrub.scrubber->compares = x->requested = true;
 		kv__scrub_soon(g->node);
 	}
-	if (v->kind != KV_VOTE_TALLY || !v->tally || g->node->closed)
+	if (v->kind != KV_VOTE_TALLY || g->node->closed)
 		return;
+	if (!v->tally) {
+		forget_votes(g, from);
+		return;
+	}
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	for (uint32_t i = 0; i < s.member_count; i++)
 		if (s.members[i].node == from)
@@ -290,9 +331,10 @@ void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice
 	dec_init(&d, tally);
 	v.tally = dec_u64(&d);
 	x->era = dec_u64(&d);
-	if (x->recount == KV_RECOUNT_RUNS)
+	if (x->recount == KV_RECOUNT_RUNS || engine_tally_refuted(engine_of(g)))
 		v.tally = 0;
-	x->contradicted &= x->era == before;
+	if (x->era != before)
+		memset(x->opponents, 0, sizeof(x->opponents));
 	x->own = (struct tally_vote){.id = id, .digest = v.tally};
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	for (uint32_t i = 0; v.tally && s.member && i < s.member_count; i++)
@@ -328,6 +370,8 @@ void kv__tally_tend(struct kv_node *n)
 	uint64_t now = env_mono_ns(n->env);
 
 	for (uint32_t i = 0; may_count(n) && i < n->group_count; i++) {
+		if (engine_tally_refuted(engine_of(n->list[i])))
+			withdraw_votes(n->list[i]);
 		tend_count(n->list[i], now);
 		ask_for_comparison(n->list[i], now);
 		kv__scrub_dispute(n->list[i]);

@@ -26,14 +26,13 @@ struct tally_vote {
 
 struct group_tally {
 	enum kv_recount recount;
-	bool suspect;  /* a count is due, which only compares */
 	bool differed; /* the running recount has found the replica damaged */
 	struct tally_backoff counts, requests;
 	struct tally_vote own, votes[GROUP_REPLICAS_MAX]; /* the last ones, by a member's index */
 	uint64_t era;					  /* of `own` */
-	bool contradicted; /* in that era a member had another tally, and no majority had this one
-			    */
-	bool requested;	   /* a member has asked this leader for a comparison */
+	/* The nodes that had another tally in that era, while no majority had this one; or 0. */
+	uint32_t opponents[GROUP_REPLICAS_MAX];
+	bool requested; /* a member has asked this leader for a comparison */
 };
 
 void kv__tally_tend(struct kv_node *n); /* every KV_POLL_NS at least */

@@ -217,6 +217,15 @@ static void short_replicas_outvote_nobody(void)
 	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_LEFT);
 }
 
+static void short_replicas_outvote_nobody_while_they_recount(void)
+{
+	status.level = KV_LEVEL_5;
+	nodes[1].lost = nodes[2].lost = 100;
+	scrub();
+	CHECK_INT_EQ(nodes[3].stops, 0);
+	check_note(1, KV_SCRUB_UNREADABLE, KV_SCRUB_LEFT);
+}
+
 static void one_bad_check_stops_nobody(void)
 {
 	nodes[2].glitches = 1;
@@ -346,6 +355,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, damage_is_stopped_and_checked_again),
 	CHECK_TEST_WITH(setup, teardown, another_tally_is_a_finding),
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody),
+	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody_while_they_recount),
 	CHECK_TEST_WITH(setup, teardown, one_bad_check_stops_nobody),
 	CHECK_TEST_WITH(setup, teardown, nobody_stops_without_a_sound_majority),
 	CHECK_TEST_WITH(setup, teardown, known_damage_is_no_part_of_a_sound_majority),

@@ -162,7 +162,7 @@ static int run_commands(struct kv_apply *a, const struct paxos_entry *e, struct 
 
 		if (d.err)
 			break; /* malformed: what is left is nothing, on every replica */
-		if (!apply_scrub_command(a->engine, command, scrub))
+		if (!apply_scrub_command(a->engine, e->slot, command, scrub))
 			err = tsm_apply(a->tsm, command);
 	}
 	tsm_lend(a->tsm, NULL);

@@ -1,12 +1,24 @@
 #include "kv/replica/apply_scrub.h"
 
+#include "kv/engine/engine_patch.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/scrub_wire.h"
 
-bool apply_scrub_command(struct engine_group *g, struct slice command, struct buf *seen)
+/* A patch would carry the convicted replica past this verdict, with its wrong records. */
+static void bar_patches(struct engine_group *g, uint64_t slot, struct slice command)
+{
+	struct kv_scrub_command c;
+
+	if (kv_scrub_command_decode(command, &c) == 0 && c.stop)
+		engine_changes_reset(g, slot);
+}
+
+bool apply_scrub_command(struct engine_group *g, uint64_t slot, struct slice command,
+			 struct buf *seen)
 {
 	if (!kv_scrub_is_command(command))
 		return false;
+	bar_patches(g, slot, command);
 	engine_put(g, TABLE_STATE, slice_str(STORE_KEY_SCRUB), command);
 	buf_reset(seen);
 	buf_add_slice(seen, command);

@@ -7,7 +7,8 @@
 #define STORE_KEY_SCRUB "kv/scrub" /* in TABLE_STATE: the last CHECK command */
 
 /* Inside a batch. False: @command is another one. Otherwise it is stored, and copied to @seen. */
-bool apply_scrub_command(struct engine_group *g, struct slice command, struct buf *seen);
+bool apply_scrub_command(struct engine_group *g, uint64_t slot, struct slice command,
+			 struct buf *seen);
 
 /* Of the committed state; the caller's. NULL: @command asks for none, or this replica abstains.
  * Appends the digest and the era of the tally to @tally. */

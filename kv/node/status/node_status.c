@@ -237,7 +237,7 @@ static void ask_groups(struct status_wait *w, uint64_t now_ns)
 
 	kv__estimate_choose(n, now_ns, chosen);
 	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->groups[i])
+		if (n->groups[i] && !n->list[i]->transfer.held) /* a patch may move for minutes */
 			ask_group(w, n->list[i], chosen[i]);
 }
 

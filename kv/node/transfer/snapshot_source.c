@@ -222,6 +222,19 @@ static bool can_give(const struct node_group *g, const struct kv_patch_wish *pat
 	       !kv__is_halted(g->node);
 }
 
+/* Sorting a long change list may outlast the receiver's call. Its next call must not begin anew. */
+static struct snapshot_source *opened_before(const struct node_group *g, uint32_t peer,
+					     const struct kv_patch_wish *patch)
+{
+	struct snapshot_source *s;
+
+	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
+	if (s->group == g && s->peer == peer && !s->accepted && !s->dropped && patch->least &&
+	    s->patch.least == patch->least && s->patch.base == patch->base)
+		return s;
+	return NULL;
+}
+
 static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, uint32_t peer,
 		       struct snapshot_source **out)
 {
@@ -246,7 +259,9 @@ static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, u
 	if (learns(g, peer) && !q->patch.of_anyone && (err = check_learner(g, peer)) != 0)
 		return err;
 	if (q->patch.least && !kv__source_can_patch(g, q->patch.base))
-		return ERR_NOT_FOUND;
+		return kv_replica_damage(g->replica, NULL) ? ERR_AMNESIA : ERR_NOT_FOUND;
+	if ((*out = opened_before(g, peer, &q->patch)) != NULL)
+		return (*out)->busy ? ERR_BUSY : 0;
 	if (!make_room(n, g, peer))
 		return ERR_BUSY;
 	s = mem_must_alloc(sizeof(*s));
@@ -281,7 +296,7 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 		err = ERR_BUSY;
 	else if (q->chunk != s->chunk_number && q->chunk != s->chunk_number + 1)
 		err = ERR_INVAL;
-	if (err == ERR_NOT_FOUND && q->chunk != KV_SNAPSHOT_NO_MORE && g &&
+	if (err == ERR_NOT_FOUND && q->chunk != KV_SNAPSHOT_NO_MORE && g && q->transfer != 0 &&
 	    q->transfer == g->transfer.evicted)
 		g->transfer.has_slow_receiver = true;
 	if (err == ERR_INVAL && q->chunk == KV_SNAPSHOT_NO_MORE)
@@ -294,7 +309,7 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	s->accepted |= q->chunk > 0;
 	if (s->all_sent) /* each further chunk is empty, too */
 		s->chunk_number = q->chunk;
-	if (q->transfer != 0 && q->chunk == s->chunk_number)
+	if (s->sent > 0 && q->chunk == s->chunk_number)
 		answer_chunk(s, c);
 	else
 		read_next(s, c);

@@ -7,6 +7,7 @@
 #include "kv/engine/engine_tally.h"
 #include "kv/node/transfer/transfer_internal.h"
 #include "kv/roster/steward.h"
+#include "kv/scrub_wire.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
@@ -296,6 +297,21 @@ static void jobs_wait_while_a_patch_moves(void)
 	CHECK_OK(result);
 }
 
+static void ask_status(struct kvf *k)
+{
+	await_move(k);
+	CHECK_OK(kvf_call(k, 3, KV_STATUS, (struct slice){0}, KVF_DEADLINE_NS, NULL, NULL));
+	AWAIT(here->status.count == 0); /* too many of these, and the node refuses the call */
+}
+
+static void status_does_not_wait_for_a_patch(void)
+{
+	fall_behind();
+	engine.move_waits = true;
+	start_here();
+	kvf_run(&f, ask_status);
+}
+
 static void write_more(struct kvf *k)
 {
 	put(0, 1);
@@ -400,12 +416,22 @@ static void a_learner_takes_one_copy_and_then_patches(void)
 
 /* ---- the source ---- */
 
-/* As if node 2 had asked. Returns the transfer after its first chunk, or NULL if it was refused. */
-static struct snapshot_source *ask(uint64_t base, uint64_t least)
+static int last_answer; /* to request() */
+
+WRAP(kv__answer);
+void __wrap_kv__answer(struct kv_node *n, const struct kv_caller *c, int err, uint32_t leader,
+		       struct slice body)
+{
+	if (c->type == KV_SNAPSHOT)
+		last_answer = err;
+	__real_kv__answer(n, c, err, leader, body);
+}
+
+/* As if node 2 had asked. */
+static void request(uint64_t base, uint64_t least)
 {
 	struct kv_snapshot_request q = {.group = 1, .patch = {.least = least, .base = base}};
 	struct node_conn *c = here->conns;
-	struct snapshot_source *s;
 	struct buf body = BUF_INIT;
 
 	while (c->peer != 2)
@@ -414,6 +440,14 @@ static struct snapshot_source *ask(uint64_t base, uint64_t least)
 	kv__source_request(here, &(struct kv_caller){c->id, UINT32_MAX, .type = KV_SNAPSHOT},
 			   buf_slice(&body));
 	buf_release(&body);
+}
+
+/* Returns the transfer after its first chunk, or NULL if it was refused. */
+static struct snapshot_source *ask(uint64_t base, uint64_t least)
+{
+	struct snapshot_source *s;
+
+	request(base, least);
 	AWAIT((s = TAILQ_FIRST(&here->transfer.sources)) == NULL || !s->busy);
 	return s;
 }
@@ -453,6 +487,64 @@ static void only_a_right_state_gives_patches(void)
 	kvf_run(&f, giving_story);
 }
 
+static void repeating_story(struct kvf *k)
+{
+	uint64_t base = applied(), transfer;
+
+	write_more(k);
+	request(base, base + 1);
+	transfer = here->transfer.last_id;
+	CHECK_U64_EQ(ask(base, base + 1)->transfer, transfer); /* while the source sorts */
+	last_answer = ERR_TIMEOUT;
+	CHECK_U64_EQ(ask(base, base + 1)->chunk_number, 0);
+	CHECK_OK(last_answer);
+	CHECK_U64_EQ(here->transfer.last_id, transfer);
+	CHECK_U64_EQ(ask(base - 1, base + 1)->transfer, transfer + 1);
+}
+
+static void a_repeated_request_joins_its_transfer(void)
+{
+	kvf_run(&f, repeating_story);
+}
+
+/* The verdict names an absent node, so no repair begins. */
+static void verdict_story(struct kvf *k)
+{
+	struct buf verdict = BUF_INIT;
+	uint64_t base = applied();
+	struct kv_time t;
+
+	lead(1, 3);
+	write_more(k);
+	kv_scrub_command_encode(&verdict, &(struct kv_scrub_command){.stop = 4});
+	t = kv__now(here);
+	kv_replica_propose(group->replica, buf_slice(&verdict), &t);
+	kv__touch(group);
+	buf_release(&verdict);
+	put(0, 1);
+	write_more(k);
+	CHECK_TRUE(gives(applied()));
+	CHECK_TRUE(!ask(base, base + 1));
+}
+
+static void no_patch_skips_a_verdict(void)
+{
+	kvf_run(&f, verdict_story);
+}
+
+static void only_a_sound_source_offers_a_whole_copy(void)
+{
+	struct kv_time t = kv__now(here);
+
+	engine_changes_reset(kv_apply_engine(group->apply), applied());
+	request(1, 2);
+	CHECK_ERR(last_answer, ERR_NOT_FOUND);
+	CHECK_TRUE(!group->transfer.has_slow_receiver);
+	kv_replica_damaged(group->replica, "by the test", &t);
+	request(1, 2);
+	CHECK_ERR(last_answer, ERR_AMNESIA);
+}
+
 /* As if the writers had logged @bytes during the transfer, and the receiver had just asked. */
 static bool slows_after(struct snapshot_source *s, uint64_t bytes)
 {
@@ -467,7 +559,7 @@ static bool slows_after(struct snapshot_source *s, uint64_t bytes)
 /* The next patch, after one of @bytes. It has then sent another MiB. */
 static struct snapshot_source *ask_again(struct snapshot_source *s, uint64_t bytes)
 {
-	s->all_sent = true;
+	s->accepted = s->all_sent = true;
 	s->sent = bytes;
 	s = ask(s->patch.base, s->patch.least);
 	s->sent += MIB;
@@ -601,11 +693,15 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, without_a_list_the_copy_is_whole),
 	CHECK_TEST_WITH(setup, teardown, a_patch_needs_space_for_its_second_write),
 	CHECK_TEST_WITH(setup, teardown, jobs_wait_while_a_patch_moves),
+	CHECK_TEST_WITH(setup, teardown, status_does_not_wait_for_a_patch),
 	CHECK_TEST_WITH(setup, teardown, a_start_finishes_a_decided_patch),
 	CHECK_TEST_WITH(setup, teardown, a_patch_leaves_a_replica_damaged),
 	CHECK_TEST_WITH(setup, teardown, a_diverged_replica_takes_no_patch),
 	CHECK_TEST_WITH(setup, teardown, a_learner_takes_one_copy_and_then_patches),
 	CHECK_TEST_WITH(setup, teardown, only_a_right_state_gives_patches),
+	CHECK_TEST_WITH(setup, teardown, a_repeated_request_joins_its_transfer),
+	CHECK_TEST_WITH(setup, teardown, no_patch_skips_a_verdict),
+	CHECK_TEST_WITH(setup, teardown, only_a_sound_source_offers_a_whole_copy),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_only_if_patches_would_not_end),
 	CHECK_TEST_WITH(setup, teardown, a_transfer_keeps_the_log_behind_it),
 	CHECK_TEST_WITH(setup, teardown, a_lagging_member_gets_the_log_of_idle_groups),

@@ -1,4 +1,4 @@
 # The test decides how much space the node in its own process sees.
 $(BUILD)/tests/scenario/kv_node_snapshot_test: LDFLAGS += -Wl,--wrap=engine_space
 $(BUILD)/tests/scenario/kv_node_patch_test: LDFLAGS += $(foreach w,install_finish patch_move patch_unmoved \
-	changes_load,-Wl,--wrap=engine_$(w))
+	changes_load,-Wl,--wrap=engine_$(w)) -Wl,--wrap=kv__answer

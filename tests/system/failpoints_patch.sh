@@ -96,4 +96,21 @@ test_a_damaged_patch_costs_a_whole_copy() {
 	is_equal
 	soon exits 0 'no damage found' px scrub --wait -t 60
 }
+test_whole_blocks_go_to_cells() {
+	local kib
+	new_store 1 tmpfs:1000 tmpfs:1000 ext4:2000 # tmpfs has no cells
+	soon tallies_are_confirmed
+	endpoints
+	soon lead_all 1
+	node_kill 3 TERM
+	put "$MNT" d3/whole 12
+	serve 3
+	soon logs 'group=1: patch of slot .* installed, [0-9]\{8\} bytes'
+	"$PROG/replicasame" "$EP" 60 flush
+	kib=$(find "$T/data/n3/engine" -name '*.blob' -printf '%k\n' | awk '{sum += $1} END {print sum + 0}')
+	[ "$kib" -lt 32 ] || die "node 3 has $kib KiB of blobs"
+	reach patch_moving:3
+	restart
+	is_patched
+}
 run_tests

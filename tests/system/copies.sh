@@ -41,6 +41,21 @@ test_a_transfer_and_a_shard_move() {
 	px scrub --wait -t 120
 }
 
+tells_the_rest() { px "$1" | tr '\n' ' ' | grep -E '[0-9]M left to copy, about [0-9]+ (s|min)'; }
+has_backlog() { px "$1" -o json | jq -e '.backlog | .bytes > 1e6 and .bytes < 5e7 and .seconds > 1'; }
+test_commands_tell_what_is_left() {
+	new_store 1 ext4:2000
+	put "$MNT" d0/a 24
+	px status -o json | jq -e '.backlog == {bytes: 0, seconds: 0}'
+	second_node --move-rate 512K
+	"$PAXFS" groups members 1 2 &
+	for command in status health; do
+		soon tells_the_rest $command
+		soon has_backlog $command
+	done
+	kill $!
+}
+
 has_staged() { data_files 2 "$T/pool" 2000000 | grep /blocks/; }
 test_the_last_release_takes_over() {
 	need_releases

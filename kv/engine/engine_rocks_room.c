@@ -1,7 +1,8 @@
 /* Space comes back after deletes. RocksDB frees what a tombstone hides when it merges the tables of
  * both, and merges new tables when there are four: after the last delete of many that is never. So
  *
- * - a table that is full of tombstones is merged at once, on every level (rocks__options_room);
+ * - a table that is full of tombstones is merged, on every level: at once, unless its family is
+ *   large (engine_rocks_tombstones.c);
  * - when the disk is short of space, every new table is;
  * - the keeper thread asks the driver to flush deletes (the driver then cuts the log), lets the reserve
  *   grow, and updates the figures of engine_space(). It waits for no flush and no compaction;
@@ -12,14 +13,13 @@
 
 #include "base/env.h"
 #include "kv/engine/engine_rocks.h"
+#include "kv/engine/engine_rocks_tombstones.h"
 
 #define LOOK_NS	     NS_PER_S
 #define LOOK_SOON_NS (40 * NS_PER_MS)
 #define MERGING_MAX  (1024ull << 20) /* a compaction reads at most 25 tables */
 
-/* So many of so many records that follow each other are tombstones: the table is merged. */
-#define TOMBSTONES 32u
-#define AMONG	   128u
+#define AMONG 128u /* successive records with ROCKS_TOMBSTONES_MIN: RocksDB merges the table */
 
 /* On a short disk, a compaction may wait for space. It must stall no write, and no other compaction:
  * without a soft limit, RocksDB runs several at a time. */
@@ -37,10 +37,19 @@ bool rocks__holds_user_data(unsigned family)
 	       rocks__has_blobs(family);
 }
 
+static bool grows_with_the_store(unsigned family)
+{
+	return family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK) ||
+	       family == ROCKS_TABLE(TABLE_HISTORY);
+}
+
 void rocks__options_room(rocksdb_options_t *o, unsigned family)
 {
+	if (grows_with_the_store(family))
+		return;
 	if (rocks__holds_user_data(family)) {
-		rocksdb_options_add_compact_on_deletion_collector_factory(o, AMONG, TOMBSTONES);
+		rocksdb_options_add_compact_on_deletion_collector_factory(o, AMONG,
+									  ROCKS_TOMBSTONES_MIN);
 		return;
 	}
 	rocksdb_options_set_level0_slowdown_writes_trigger(o, TABLES_NO_STALL);
@@ -49,10 +58,18 @@ void rocks__options_room(rocksdb_options_t *o, unsigned family)
 
 /* ---- the keeper ---- */
 
+struct keeper {
+	struct engine_room room;
+	struct rocks_tombstones tombstones[ROCKS_FAMILIES];
+	enum rocks_merge due[ROCKS_FAMILIES];
+};
+
 /* If it fails, the next look tries again. */
-static void merge_tables(struct rocks *r, bool all)
+static void merge_tables(struct rocks *r, const struct keeper *k)
 {
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
+		bool all = k->room.is_short || k->due[i] == ROCKS_MERGE_NEW;
+
 		if (!rocks__holds_user_data(i) || r->room.merges_all[i] == all ||
 		    !rocks__set_options(r, i, MERGE_OPTIONS, merge_names,
 					all ? merge_short : merge_usual))
@@ -60,6 +77,23 @@ static void merge_tables(struct rocks *r, bool all)
 		r->room.merges_all[i] = all;
 		atomic_fetch_add(&r->room.changes, 1);
 	}
+}
+
+/* Returns whether tombstones are on their way down, also between two compactions. */
+static bool merge_tombstones(struct rocks *r, struct keeper *k)
+{
+	bool runs = false;
+
+	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
+		if (r->no_compaction || !grows_with_the_store(i))
+			continue;
+		k->due[i] = rocks__tombstones_tend(r, i, &k->tombstones[i], k->room.is_short,
+						   rocks__now_ns());
+		if (k->due[i] == ROCKS_MERGE_NEW)
+			merge_tables(r, k);
+		runs |= k->due[i] == ROCKS_MERGE_RUNS;
+	}
+	return runs && atomic_load(&r->reserve.compactions_waiting) == 0;
 }
 
 /* Does a compaction make progress, or is one about to begin? RocksDB counts a compaction as running
@@ -74,11 +108,11 @@ static bool merges(struct rocks *r)
 	return rocks__property(r, ROCKS_META, "rocksdb.num-running-compactions") > waiting;
 }
 
-/* Returns whether RocksDB merges. `settled` comes last: see rocks__space. */
-static bool update_figures(struct rocks *r)
+/* Returns whether RocksDB merges. `settled` comes last: see rocks__space. @k may be NULL. */
+static bool update_figures(struct rocks *r, struct keeper *k)
 {
 	uint64_t changes = atomic_load(&r->room.changes);
-	bool busy = merges(r);
+	bool busy = (k && merge_tombstones(r, k)) || merges(r);
 
 	atomic_store(&r->room.merging, u64_min(rocks__figures_update(r), MERGING_MAX));
 	if (!r->no_compaction && !rocks__blobs_survey(r))
@@ -88,12 +122,13 @@ static bool update_figures(struct rocks *r)
 	return busy;
 }
 
-static void look(struct rocks *r, struct engine_room *room)
+static void look(struct rocks *r, struct keeper *k)
 {
+	struct engine_room *room = &k->room;
 	struct engine_room_seen seen;
 	struct engine_room_todo todo;
 	struct engine_space space = {0};
-	bool busy = update_figures(r);
+	bool busy = update_figures(r, k);
 
 	if (!rocks__space_seen(r, &space, &seen))
 		return;
@@ -103,7 +138,7 @@ static void look(struct rocks *r, struct engine_room *room)
 	rocks__check_broken(r);
 	seen.now_ns = rocks__now_ns();
 	todo = engine_room_look(room, &seen);
-	merge_tables(r, room->is_short);
+	merge_tables(r, k);
 	if (todo.flush || seen.unflushed == 0)
 		atomic_store(&r->base.wants_room, todo.flush);
 	atomic_store(&r->room.usable, room->is_short ? seen.disk_free : UINT64_MAX);
@@ -114,13 +149,14 @@ static void look(struct rocks *r, struct engine_room *room)
 static void *keeper(void *arg)
 {
 	struct rocks *r = arg;
-	struct engine_room room = {0};
+	struct keeper k = {0};
 	bool soon;
 
 	do {
-		look(r, &room);
+		look(r, &k);
 		rocks__disk_tend(r, rocks__now_ns());
-		soon = room.is_short || atomic_load(&r->room.settled) != atomic_load(&r->room.changes);
+		soon = k.room.is_short ||
+		       atomic_load(&r->room.settled) != atomic_load(&r->room.changes);
 	} while (rocks__worker_sleep(&r->room.keeper, soon ? LOOK_SOON_NS : LOOK_NS));
 	return NULL;
 }
@@ -147,7 +183,7 @@ int rocks__room_start(struct rocks *r)
 	int err;
 
 	atomic_store(&r->room.usable, UINT64_MAX);
-	(void)update_figures(r);
+	(void)update_figures(r, NULL);
 	err = rocks__worker_start(&r->room.keeper, keeper, r);
 	return err || r->no_compaction ? err : rocks__worker_start(&r->room.collector, collector, r);
 }

@@ -208,7 +208,7 @@ int engine__get(struct engine_group *g, struct engine_pos pos, bool sizes, struc
 	if (n)
 		return n->deleted ? ERR_NOT_FOUND : buf_set(out, engine_node_value(n));
 	err = sizes && ops->size_get ? ops->size_get(g, pos, out) : ops->get(g, pos, out);
-	engine__tally_saw(g, pos, err, err ? (struct slice){0} : buf_slice(out));
+	engine__tally_saw(g, pos, err, slice_of(out->data, err ? 0 : out->len));
 	return engine__note_read(g, pos, err);
 }
 

@@ -134,6 +134,8 @@ void kv__pages_hear(struct kv_node *n, const struct paxos_message *m, size_t byt
 {
 	if (m->type == PAXOS_LEARN && bytes >= PAXOS_PAGE_BYTES / 2)
 		n->transfer.paged_ns[m->from] = env_mono_ns(n->env);
+	else if (m->type == PAXOS_LEARN && m->count == 0 && m->more)
+		n->transfer.paged_ns[m->from] = 0; /* it cannot read the entry; others may */
 }
 
 /* A group's pages wait behind those of the leader's other groups, and its core takes them for lost.

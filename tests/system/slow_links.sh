@@ -186,32 +186,43 @@ test_between_nodes() {
 }
 
 # The leader freezes amid a large entry. Another mount then changes a file of the same group.
-test_failover_on_slow_links() {
-	local rate node before begin ms
-	for rate in ${SLOW_LINKS:-2}; do
-		rate=${rate%%:*}
-		mount_anew cache=strict
-		: >"$MNT/d1/f"
-		exec 4>"$MNT2/d1/small"
-		node=$(leader_of "$(group_of "$MNT/d1/f")")
-		limit_nodes "$rate"
-		write_all 1 $((rate < 16 ? rate * 64 : 1024)) # the send windows adapt
-		before=$(replicated)
-		write_all 1 1024 &
-		until_true 30 has_replicated $((before + 400000))
-		kill -STOP "$(mount_pid)" # or the small write would wait behind the repeated large one
-		kill_node "$node" STOP
-		begin=${EPOCHREALTIME/./}
+fail_over() { # fail_over RATE: sets ms; to nothing if the node has lost its group before it froze
+	local node before begin changes
+	mount_anew cache=strict
+	: >"$MNT/d1/f"
+	exec 4>"$MNT2/d1/small"
+	until_true 120 is_balanced
+	node=$(leader_of "$(group_of "$MNT/d1/f")")
+	changes=$(deposed "$node")
+	limit_nodes "$1"
+	write_all 1 $(($1 < 16 ? $1 * 64 : 1024)) # the send windows adapt
+	before=$(replicated)
+	write_all 1 1024 &
+	until_true 30 has_replicated $((before + 400000))
+	kill -STOP "$(mount_pid)" # or the small write would wait behind the repeated large one
+	kill_node "$node" STOP
+	begin=${EPOCHREALTIME/./} ms=
+	if [ "$(deposed "$node")" = "$changes" ]; then
 		timeout 20 echo small >&4 || begin=0
 		ms=$(((${EPOCHREALTIME/./} - begin) / 1000))
-		kill_node "$node" CONT
-		kill -CONT "$(mount_pid)"
-		limit_nodes 10000
-		wait $!
-		exec 4>&-
-		note "$rate Mbit/s: failover took $ms ms"
-		[ $ms -lt 2500 ]
-		head -c 1M "$T/source" | cmp - "$MNT2/d1/f"
+	fi
+	kill_node "$node" CONT
+	kill -CONT "$(mount_pid)"
+	limit_nodes 10000
+	wait $!
+	exec 4>&-
+	head -c 1M "$T/source" | cmp - "$MNT2/d1/f"
+}
+test_failover_on_slow_links() {
+	local rate ms try
+	for rate in ${SLOW_LINKS:-2}; do
+		for try in 1 2 3 4; do
+			fail_over "${rate%%:*}"
+			[ -z "$ms" ] || break
+		done
+		[ -n "$ms" ] || die "the slow link has deposed the leader in each try"
+		note "${rate%%:*} Mbit/s: failover took $ms ms, in try $try"
+		[ "$ms" -lt 2500 ]
 	done
 }
 

@@ -356,15 +356,14 @@ static void advance(struct kv_scrubber *s, const struct tally *t, const struct k
 static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 {
 	struct tally t = count(s);
-	bool same_range = true;
+	bool same_range = true, mended;
 
 	CHECK(s->step == KV_SCRUBBER_VOTING && s->next.limit > 0);
 	s->tries++;
-	if (note_mends(s)) {
-		same_range = false;
-	} else if (follow_repairs(s, &t, f) || wait_for_absent(s) || t.answers == 0) {
+	mended = note_mends(s);
+	if (!mended && (follow_repairs(s, &t, f) || wait_for_absent(s) || t.answers == 0)) {
 		s->not_before_ns = s->step_ns + KV_SCRUB_PAUSE_NS;
-	} else if (narrow(s, &t)) {
+	} else if (mended || narrow(s, &t)) {
 		same_range = false;
 	} else if (!needs_count(s, &t, f->status->level) &&
 		   (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES)) {

@@ -10,26 +10,20 @@
 #include "tools/cli/suggest.h"
 #include "tools/output/table.h"
 
+/* A row without a name is a heading of --help. */
 static const struct cli_command commands[] = {
-	{"local", cmd_local, "start, stop, grow or show a store on this machine"},
+	{.summary = "Get started"},
+	{"local", cmd_local, "try a store on this machine; also local down, grow, status"},
 	{"setup", cmd_setup, "start the first server of a new store as a service"},
 	{"join", cmd_setup, "add this machine to a store, as a service"},
-	{"node", cmd_node, "run one server"},
-	{"create", cmd_init, "make running servers into a closed cluster"},
-	{"init", cmd_init, "make running servers into a cluster that is open to all"},
-	{"access", cmd_access, "list, grant or revoke access; close an open store"},
 	{"mount", cmd_mount, "mount the file system"},
 	{"umount", cmd_umount, "unmount, and wait until all changes are stored"},
+	{.summary = "Transactions, snapshots and backups"},
 	{"txn", cmd_txn, "run any command as one atomic transaction"},
 	{"snapshot", cmd_snapshot, "take, list, compare or restore snapshots"},
-	{"volume", cmd_volume, "make or list directories with a quota"},
-	{"health", cmd_health, "say in one sentence whether the store is well"},
-	{"status", cmd_status, "show nodes, groups, leaders and replicas that lag"},
-	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},
-	{"groups", cmd_groups, "list, add or drain groups; choose a leader or members"},
-	{"shards", cmd_shards, "list, split, merge or move shards"},
-	{"balance", cmd_balance, "show what will move and why; set the number of copies"},
-	{"upgrade", cmd_upgrade, "show which versions run, or finish an upgrade"},
+	{"backup", cmd_backup, "write all files to an archive, or check one"},
+	{"restore", cmd_restore, "make the files of a backup in an empty directory"},
+	{.summary = "Keys and values"},
 	{"get", cmd_get, "print the value of a key"},
 	{"put", cmd_put, "store a value under a key"},
 	{"del", cmd_del, "delete keys"},
@@ -38,32 +32,52 @@ static const struct cli_command commands[] = {
 	{"mput", cmd_mput, "change several keys, all or none"},
 	{"cas", cmd_cas, "replace a value only if it is the expected one"},
 	{"swap", cmd_swap, "exchange two keys"},
-	{"where", cmd_where, "show which group and nodes store a file"},
 	{"watch", cmd_watch, "print each new version of a file"},
-	{"locks", cmd_locks, "list locks and the processes that wait for them"},
-	{"clients", cmd_clients, "list sessions, or close one"},
+	{.summary = "Monitor the store"},
+	{"health", cmd_health, "say in one sentence whether the store is well"},
+	{"status", cmd_status, "show nodes, groups, leaders and replicas that lag"},
 	{"top", cmd_top, "show the load by mount, call, directory and group"},
 	{"slow", cmd_slow, "list slow calls, and where they waited"},
-	{"backup", cmd_backup, "write all files to an archive, or check one"},
-	{"restore", cmd_restore, "make the files of a backup in an empty directory"},
+	{"clients", cmd_clients, "list sessions, or close one"},
+	{"locks", cmd_locks, "list locks and the processes that wait for them"},
+	{"where", cmd_where, "show which group and nodes store a file"},
+	{"bench", cmd_bench, "measure the speed of the key-value store"},
+	{.summary = "Manage the store"},
+	{"access", cmd_access, "list, grant or revoke access; close an open store"},
+	{"volume", cmd_volume, "make or list directories with a quota"},
+	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},
+	{"groups", cmd_groups, "list, add or drain groups; choose a leader or members"},
+	{"shards", cmd_shards, "list, split, merge or move shards"},
+	{"balance", cmd_balance, "show what will move and why; set the number of copies"},
+	{"upgrade", cmd_upgrade, "show which versions run, or finish an upgrade"},
+	{.summary = "Check and repair"},
 	{"fsck", cmd_fsck, "check the file system while it is in use"},
 	{"scrub", cmd_scrub, "check all copies on the disks, and repair damaged ones"},
-	{"bundle", cmd_bundle, "pack status, logs and stacks of all nodes for a bug report"},
 	{"rescue", cmd_rescue, "go on after a majority of nodes is lost for good"},
-	{"bench", cmd_bench, "measure the speed of the key-value store"},
+	{"bundle", cmd_bundle, "pack status, logs and stacks of all nodes for a bug report"},
+	{.summary = "Run servers by hand"},
+	{"node", cmd_node, "run one server"},
+	{"create", cmd_init, "make running servers into a closed cluster"},
+	{"init", cmd_init, "make running servers into a cluster that is open to all"},
 };
 #define COMMAND_COUNT (sizeof(commands) / sizeof(commands[0]))
 
 static void help(FILE *to)
 {
-	static const struct table table = TABLE(1, {"  command", -8}, {"summary", 0});
+	static const struct table table = TABLE(2, {"  command", -8}, {"summary", 0});
 
 	fputs("usage: paxfs COMMAND [OPTIONS] [ARGUMENTS]\n\n"
 	      "A replicated, transactional file system and key-value store. The key is the\n"
-	      "path of a file, the value is its content.\n\n",
+	      "path of a file, the value is its content.\n",
 	      to);
-	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		table_row(to, &table, CELLS(commands[i].name, commands[i].summary));
+	for (const struct cli_command *c = commands; c < commands + COMMAND_COUNT; c++) {
+		const char *shown = c->main == cmd_local ? "local up" : c->name;
+
+		if (shown)
+			table_row(to, &table, CELLS(shown, c->summary));
+		else
+			fprintf(to, "\n%s:\n", c->summary);
+	}
 	fputs("\n`paxfs COMMAND --help` describes a command; see also paxfs(1), mount.paxfs(8).\n"
 	      "A SIZE is like 512M or 1.5GiB, a TIME like 30s or 10m (without a unit: seconds).\n"
 	      "Exit status: 0 success, 1 failure, 2 wrong usage, 3 store unreachable.\n",
@@ -97,7 +111,8 @@ static int no_command(const char *name)
 				 name);
 	suggest_begin(&s, name);
 	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		suggest_try(&s, commands[i].name);
+		if (commands[i].name)
+			suggest_try(&s, commands[i].name);
 	for (size_t i = 0; i < sizeof(elsewhere) / sizeof(elsewhere[0]); i++)
 		if (strcmp(elsewhere[i].word, name) == 0)
 			s.best = elsewhere[i].meant;
@@ -113,7 +128,7 @@ static int run_command(int argc, char **argv)
 	static char own_name[16];
 
 	for (size_t i = 0; i < COMMAND_COUNT; i++) {
-		if (!parse_is_verb(argv[0], commands[i].name))
+		if (!commands[i].name || !parse_is_verb(argv[0], commands[i].name))
 			continue;
 		snprintf(own_name, sizeof(own_name), "%s", commands[i].name);
 		argv[0] = own_name; /* commands look at their name */

@@ -221,6 +221,7 @@ test_every_command_has_help() {
 		"$PAXFS" $c --help | grep -q "^usage: paxfs $c"
 	done
 	"$PAXFS" --help | grep -q COMMAND
+	[[ $("$PAXFS" --help | grep -m1 -A2 ':$' | xargs) == 'Get started: local up '*' setup '* ]]
 	"$PAXFS" --version | grep -q '^paxfs [0-9]'
 }
 run_tests

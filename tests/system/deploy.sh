@@ -1,64 +1,9 @@
 #!/bin/bash
-# Types the commands of docs/deploying.md on four Debian machines that have the package. systemd-nspawn boots them on
-# a bridge in a network namespace of the test's own. A fifth runs Debian's kernel as user-mode Linux, for autofs.
-# DEBIAN_ROOT=dir keeps their common root for the next run.
+# Types the commands of docs/deploying.md on four booted machines. A fifth runs Debian's kernel as user-mode Linux, for
+# autofs.
 # shellcheck disable=SC2016 # the machines expand their commands
-# shellcheck source=tests/system/namespace_lib.sh
-. "$(dirname "$0")/namespace_lib.sh"
-# shellcheck source=tests/system/lib.sh
-. "$(dirname "$0")/lib.sh"
-TREE=$(cd "$(dirname "$0")/../.." && pwd)
-BUILD=${PAXFS%/paxfs}
-ROOT=${DEBIAN_ROOT:-$T/memory/root}
-# shellcheck source=tests/system/root_lib.sh
-. "$TREE/tests/system/root_lib.sh"
-CGROUP=$(findmnt -fnt cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/self/cgroup)/${T##*/}
-MACHINES=(n1 n2 n3 web)
-CLEANUP=switch_off
-
-switch_off() {
-	if [ -d "$CGROUP" ]; then
-		echo 1 >"$CGROUP/cgroup.kill"
-		until_true 30 find "$CGROUP" -depth -type d -delete
-	fi
-	umount -l "$T"/*/fs "$T/net" "$T/memory" 2>/dev/null
-	cleanup
-}
-
-make_machine() { # its files are in $T/NAME/fs
-	mkdir -p "$T/$1"/{fs,upper,work} "$T/data" "$CGROUP/$1"
-	mount -t overlay -o "lowerdir=$ROOT,upperdir=$T/$1/upper,workdir=$T/$1/work" overlay "$T/$1/fs"
-	echo "$1" >"$T/$1/fs/etc/hostname"
-	systemd-id128 new >"$T/$1/fs/etc/machine-id"
-}
-power_on() { # with a /run and a tree of cgroups of its own, systemd-nspawn leaves nothing on this machine
-	(
-		echo $BASHPID >"$CGROUP/$1/cgroup.procs"
-		exec nsenter --net="$T/net" unshare --cgroup --pid --fork --mount-proc sh -ec '
-			mount -t tmpfs run /run && mount -t sysfs sys /sys && mount -t cgroup2 cgroup /sys/fs/cgroup
-			mknod -m 666 /run/fuse c 10 229
-			exec "$@"' sh systemd-nspawn --boot --directory "$T/$1/fs" --machine "$1" --register no --keep-unit \
-			--link-journal no --resolv-conf off --network-bridge lan --bind /run/fuse:/dev/fuse
-	) </dev/null >"$T/data/$1.log" 2>&1 3>&- &
-}
-power_off() {
-	on "$1" systemctl poweroff || true # may be ended itself
-	until_true 60 grep -q 'populated 0' "$CGROUP/$1/cgroup.events"
-	find "$CGROUP/$1" -depth -type d -delete
-	mkdir "$CGROUP/$1"
-	until_true 10 fails nsenter --net="$T/net" ip link show "vb-$1"
-}
-on() { # on MACHINE COMMAND...
-	local init
-	init=$(pgrep -xP "$(cat "$CGROUP/$1/supervisor/cgroup.procs")" systemd) || return
-	timeout 120 nsenter --all --target "$init" env -i PATH=/usr/sbin:/usr/bin HOME=/root bash -ec "cd; ${*:2}" 3>&-
-}
-booted() { until_true 60 on "$1" systemctl is-active multi-user.target; }
-fails() { if "$@"; then die "succeeded: $*"; fi; }
-refuses() { # refuses MACHINE PATTERN COMMAND...
-	fails on "$1" "${@:3}" >"$T/said" 2>&1
-	grep -e "$2" "$T/said" || die "${*:3}: $(cat "$T/said")"
-}
+# shellcheck source=tests/system/booted_lib.sh
+. "$(dirname "$0")/booted_lib.sh"
 
 # Runs the commands below a heading of the page. One that asks for a token gets the oldest that it has not pasted yet.
 follow() {
@@ -78,36 +23,9 @@ token() { sed -n "$1p" "$T/tokens"; }
 has_files() { on "$1" "cmp /usr/bin/bash ${2:-/srv}/bash; date >${2:-/srv}/$1"; }
 is_whole() { until_true 60 on n1 'paxfs status; paxfs nodes'; }
 
-test_root() {
-	mount --mkdir -t tmpfs root "$T/memory" # 600 MB of small files
-	[ -d "$ROOT" ] || bare_root
-	in_root -- apt-get install -y --no-install-recommends systemd-sysv dbus e2fsprogs procps kmod
-	in_root -- systemctl enable systemd-networkd
-	in_root -- systemctl mask timers.target getty.target
-}
 test_start() {
-	local i fs
-	mkdir "$T/deb"
-	touch "$T"/{net,token,pasted}
-	DPKG_DEB_COMPRESSOR_LEVEL=0 make -C "$TREE" BUILD="$BUILD" DEB_DIR="$T/deb" deb
-	cp "$T"/deb/paxfs_*.deb "$ROOT/tmp/paxfs.deb"
-	in_root -- apt-get install -y --no-install-recommends --reinstall /tmp/paxfs.deb
-	[ "$(uname -m)" != x86_64 ] || [ -d "$ROOT/uml" ] ||
-		in_root -- sh -c 'cd /tmp && apt-get download user-mode-linux && dpkg -x user-mode-linux*.deb /uml'
-	unshare --net="$T/net" ip link add lan up type bridge
-	for i in 0 1 2 3; do
-		make_machine "${MACHINES[i]}"
-		fs=$T/${MACHINES[i]}/fs
-		printf '[Match]\nName=host0\n[Network]\nLinkLocalAddressing=no\nAddress=10.0.0.%d/24\n' $((i + 1)) \
-			>"$fs/etc/systemd/network/10-lan.network"
-		mkdir -p "$fs"/disk{1,2}/lost+found "$fs/data"
-		echo '/disk1 /data none bind,nofail 0 0' >"$fs/etc/fstab"
-		power_on "${MACHINES[i]}"
-	done
-	for i in "${MACHINES[@]}"; do
-		booted "$i"
-		on "$i" systemctl start network-online.target
-	done
+	touch "$T"/{token,pasted}
+	start_machines n1 n2 n3 web
 }
 
 test_nodes_by_hand() {
@@ -301,7 +219,7 @@ test_a_new_disk() {
 	is_whole
 }
 test_an_upgrade() {
-	dpkg-deb -R "$T"/deb/paxfs_*.deb "$T/next"
+	dpkg-deb -R "$DEB" "$T/next"
 	sed -i 's/^Version: .*/&+next/' "$T/next/DEBIAN/control"
 	sed -i 's/^Description=.*/& next/' "$T"/next/usr/lib/systemd/system/*.service
 	for m in n2 web; do dpkg-deb -Znone -b "$T/next" "$T/$m/fs/root/paxfs_next.deb"; done
@@ -344,9 +262,11 @@ test_the_whole_page_was_typed() {
 
 test_automount() {
 	local fs=$T/uml/fs
-	[ -d "$ROOT/uml" ] || { skip "user-mode Linux needs x86-64" && return; }
-	make_machine uml
+	[ "$(uname -m)" = x86_64 ] || { skip "user-mode Linux needs x86-64" && return; }
 	echo 1 >"$CGROUP/cgroup.kill" # the other machines
+	[ -d "$ROOT/uml" ] ||
+		in_root -- sh -c 'cd /tmp && apt-get download user-mode-linux && dpkg -x user-mode-linux*.deb /uml'
+	make_machine uml
 	# This kernel is slow, so systemd starts only what the mount needs.
 	echo '127.0.0.1 /mnt paxfs _netdev,x-systemd.automount 0 0' >"$fs/etc/fstab"
 	rm -r "$fs/etc/systemd/system/network-online.target.wants"

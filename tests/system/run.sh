@@ -50,10 +50,11 @@ for name in "$@"; do
 done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
-# `package` and `deploy` run after the others, because compressors and lintian would take their processors.
+# `package` and the tests of BOOTED run after the others, because compressors and lintian would take their processors.
+BOOTED='deploy' # in turn, on one Debian root
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
-trap 'rm -rf "$work"' EXIT
+trap 'umount -l "$work/memory" 2>/dev/null; rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
 
 run_one() { # its output, and its verdict for the sum
@@ -78,13 +79,17 @@ run_one() { # its output, and its verdict for the sum
 }
 lane() {
 	for name in "$@"; do
-		if [[ $name != package && $name != deploy ]] && mkdir "$work/$name.taken" 2>/dev/null; then run_one "$name"; fi
+		if [[ " package $BOOTED " != *" $name "* ]] && mkdir "$work/$name.taken" 2>/dev/null; then run_one "$name"; fi
 	done
 }
 for _ in $(seq "$LANES"); do lane "$@" & done
 wait
 [[ " $* " != *" package "* ]] || run_one package &
-[[ " $* " != *" deploy "* ]] || run_one deploy
+for name in $BOOTED; do
+	[[ " $* " = *" $name "* ]] || continue
+	[ -d "$work/memory" ] || mount --mkdir -t tmpfs root "$work/memory"
+	DEBIAN_ROOT=${DEBIAN_ROOT:-$work/memory/root} run_one "$name"
+done
 wait
 
 for name in "$@"; do

@@ -121,6 +121,46 @@ uint32_t census_voters(const struct census *c, uint32_t group)
 	return count;
 }
 
+/* Such a node still answers commands, but no other node listens to it. */
+static bool is_revoked(const struct census *c, uint32_t node)
+{
+	const struct kv_roster_node *n = kv_roster_node(&c->roster, node);
+	const struct kv_pass *p = n ? kv_access_by_key(&c->roster.access, &n->key) : NULL;
+
+	return p && p->state == KV_PASS_REVOKED;
+}
+
+static bool loses_majority(const struct census *c, uint32_t group, const struct kv_members *of,
+			   const bool leaving[NODES_MAX], struct msg *m)
+{
+	struct kv_members lost = {0};
+	char ids[MEMBERS_TEXT_SIZE];
+	uint32_t left = 0;
+
+	for (const uint32_t *id = of->ids; id < of->ids + of->count; id++) {
+		if (is_revoked(c, *id))
+			continue;
+		if (leaving[*id])
+			lost.ids[lost.count++] = *id;
+		else
+			left += is_sound(c, *id, group);
+	}
+	if (lost.count == 0 || left > of->count / 2)
+		return false;
+	msg_set(m, 0, "without node%s %s, group %u would have no majority (%u of %u members)",
+		lost.count == 1 ? "" : "s", members_text(&lost, ids), group, left, of->count);
+	return true;
+}
+
+bool census_needs_nodes(const struct census *c, const bool leaving[NODES_MAX], struct msg *m)
+{
+	for (uint32_t i = 0; i < c->roster.group_count; i++)
+		if (loses_majority(c, i, &c->roster.groups[i].members, leaving, m) ||
+		    loses_majority(c, i, &c->roster.groups[i].target, leaving, m))
+			return true;
+	return false;
+}
+
 static bool lacks_space(const struct census *c, uint32_t node, uint32_t group)
 {
 	return is_sound(c, node, group) && census_counts_as_down(c, node, group);

@@ -63,6 +63,9 @@ uint64_t census_group_bytes(const struct census *c, uint32_t group);
 bool census_is_behind(const struct census *c, uint32_t node, uint32_t group); /* the log */
 uint32_t census_voters(const struct census *c, uint32_t group); /* sound members that answer */
 uint32_t census_copies(const struct census *c, uint32_t group); /* those that can take a write */
+/* Would a group lack a majority without the nodes of @leaving (by id)? Then @m says which. Members
+ * that are silent, damaged or revoked do not count. The target of a move needs a majority, too. */
+bool census_needs_nodes(const struct census *c, const bool leaving[NODES_MAX], struct msg *m);
 
 /* Each adds a sentence to @m, if there is something to say. */
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */

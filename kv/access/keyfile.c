@@ -1,7 +1,6 @@
 #include "kv/access/keyfile.h"
 
 #include "base/err.h"
-#include "base/utf8.h"
 
 #define HEAD "paxfs-key 1"
 
@@ -84,61 +83,96 @@ size_t kv_keyfile_format(const struct kv_keyfile *k, char out[KV_KEYFILE_SIZE])
 
 /* ---- reading ---- */
 
-static struct slice next_line(struct slice *text)
+/* Editors and mail add only bytes that are no visible ASCII, so the reader skips those. */
+static void skip_gap(struct slice *text)
 {
-	struct slice line = {text->p, 0};
-
-	while (text->len > 0) {
-		text->len--;
-		if (*text->p++ == '\n')
-			break;
-		line.len++;
-	}
-	if (line.len > 0 && line.p[line.len - 1] == '\r')
-		line.len--;
-	return line;
+	while (text->len > 0 && (*text->p <= ' ' || *text->p > '~'))
+		*text = slice_of(text->p + 1, text->len - 1);
 }
 
-static bool skip(struct slice *line, const char *label)
+static size_t get_visible(struct slice *text, char *out, size_t count)
 {
-	if (!slice_has_prefix(*line, slice_str(label)))
-		return false;
-	*line = slice_of(line->p + strlen(label), line->len - strlen(label));
+	size_t len = 0;
+
+	for (; len < count; *text = slice_of(text->p + 1, text->len - 1)) {
+		skip_gap(text);
+		if (text->len == 0)
+			break;
+		out[len++] = (char)*text->p;
+	}
+	return len;
+}
+
+static bool skip(struct slice *text, const char *label)
+{
+	struct slice rest = *text;
+
+	for (char c; *label; label++)
+		if (*label != ' ' && (!get_visible(&rest, &c, 1) || c != *label))
+			return false;
+	*text = rest;
 	return true;
 }
 
-static bool get_public(struct slice word, struct net_public *out)
+static bool get_secret(struct slice *text, struct net_secret **out)
 {
-	char text[NET_KEY_TEXT_SIZE];
+	char hex[2 * NET_KEY_SIZE];
 
-	return !net_public_is_set(out) && kv__word_get(word, text, sizeof(text)) &&
-	       net_public_parse(text, out);
+	if (*out)
+		return false;
+	*out = kv__secret_get(slice_of(hex, get_visible(text, hex, sizeof(hex))));
+	explicit_bzero(hex, sizeof(hex));
+	return *out != NULL;
 }
 
-static bool take_line(struct kv_keyfile *k, struct slice line)
+static bool get_public(struct slice *text, struct net_public *out)
 {
-	if (skip(&line, "secret "))
-		return !k->key && (k->key = kv__secret_get(line)) != NULL;
-	if (skip(&line, "cluster-secret "))
-		return !k->cluster_secret && (k->cluster_secret = kv__secret_get(line)) != NULL;
-	if (skip(&line, "cluster "))
-		return get_public(line, &k->cluster);
-	if (skip(&line, "creator "))
-		return get_public(line, &k->creator);
-	if (skip(&line, "endpoints "))
-		return !k->endpoints[0] && kv__word_get(line, k->endpoints, sizeof(k->endpoints));
-	return line.len == 0;
+	char word[NET_KEY_TEXT_SIZE];
+
+	word[get_visible(text, word, sizeof(word) - 1)] = '\0';
+	return !net_public_is_set(out) && net_public_parse(word, out);
+}
+
+static bool take_key(struct kv_keyfile *k, struct slice *text)
+{
+	if (skip(text, "secret"))
+		return get_secret(text, &k->key);
+	if (skip(text, "cluster-secret"))
+		return get_secret(text, &k->cluster_secret);
+	if (skip(text, "cluster"))
+		return get_public(text, &k->cluster);
+	return skip(text, "creator") && get_public(text, &k->creator);
+}
+
+static bool begins_with_key(struct slice text)
+{
+	struct kv_keyfile k = {0};
+	bool found = take_key(&k, &text);
+
+	kv_keyfile_release(&k);
+	return found;
+}
+
+/* Only the addresses have no fixed length. They end before the next key. */
+static bool take_field(struct kv_keyfile *k, struct slice *text)
+{
+	if (!skip(text, "endpoints"))
+		return take_key(k, text);
+	if (k->endpoints[0])
+		return false;
+	for (size_t i = 0; i < sizeof(k->endpoints); i++)
+		if (begins_with_key(*text) || !get_visible(text, &k->endpoints[i], 1))
+			return true;
+	return false;
 }
 
 int kv_keyfile_parse(struct slice text, struct kv_keyfile *out)
 {
 	struct kv_keyfile k = {0};
-	bool ok;
+	bool ok = skip(&text, HEAD);
 
-	(void)skip(&text, UTF8_BOM);
-	ok = slice_eq(next_line(&text), slice_str(HEAD));
-	while (ok && text.len > 0)
-		ok = take_line(&k, next_line(&text));
+	for (skip_gap(&text); ok && text.len > 0; skip_gap(&text))
+		ok = take_field(&k, &text);
 	if (ok && k.cluster_secret) {
 		struct net_public derived = net_secret_public(k.cluster_secret);
 

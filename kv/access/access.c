@@ -90,6 +90,11 @@ bool kv_access_is_revoked(const struct kv_access *a, uint32_t number)
 	return p ? p->state == KV_PASS_REVOKED : number > 0 && number <= a->last_number;
 }
 
+bool kv_pass_has_expired(const struct kv_pass *p, uint64_t now_s)
+{
+	return p->state == KV_PASS_OFFERED && p->expires_s && now_s >= p->expires_s;
+}
+
 /* ---- stored and sent form ---- */
 
 void kv_public_encode(struct buf *out, const struct net_public *k)
@@ -152,6 +157,52 @@ void kv_pass_decode(struct dec *d, struct kv_pass *out)
 	dec_text(d, e->prefix, sizeof(e->prefix));
 }
 
+/* The dates of a token travel as a row of `adopted` (README.md). A request has none. */
+static bool is_open_offer(const struct kv_access *a, const struct kv_pass *p)
+{
+	return a->door == KV_DOOR_CLOSED && p && p->state == KV_PASS_OFFERED;
+}
+
+static void encode_rows(struct buf *out, const struct kv_access *a)
+{
+	uint32_t count = a->adopted_count;
+
+	for (uint32_t i = 0; i < a->pass_count; i++)
+		count += is_open_offer(a, &a->passes[i]) && a->passes[i].offered_s;
+	enc_u64(out, count);
+	for (uint32_t i = 0; i < a->adopted_count; i++) {
+		enc_u64(out, a->adopted[i].client);
+		enc_u64(out, a->adopted[i].pass);
+	}
+	for (uint32_t i = 0; i < a->pass_count; i++) {
+		const struct kv_pass *p = &a->passes[i];
+
+		if (!is_open_offer(a, p) || !p->offered_s)
+			continue;
+		enc_u64(out, (uint64_t)p->offered_s << 32 | p->expires_s);
+		enc_u64(out, p->number);
+	}
+}
+
+static void decode_rows(struct dec *d, struct kv_access *a)
+{
+	uint32_t count = dec_count(d, KV_ADOPTED_MAX);
+
+	a->adopted = mem_must_alloc(sizeof(*a->adopted) * (count + 1));
+	for (uint32_t i = 0; i < count; i++) {
+		uint64_t value = dec_u64(d);
+		uint32_t number = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX);
+		struct kv_pass *p = kv_access_pass(a, number);
+
+		if (is_open_offer(a, p)) {
+			p->offered_s = (uint32_t)(value >> 32);
+			p->expires_s = (uint32_t)value;
+		} else {
+			a->adopted[a->adopted_count++] = (struct kv_adopted){value, number};
+		}
+	}
+}
+
 void kv_access_encode(struct buf *out, const struct kv_access *a)
 {
 	enc_u64(out, a->door);
@@ -161,11 +212,7 @@ void kv_access_encode(struct buf *out, const struct kv_access *a)
 	enc_u64(out, a->pass_count);
 	for (uint32_t i = 0; i < a->pass_count; i++)
 		kv_pass_encode(out, &a->passes[i]);
-	enc_u64(out, a->adopted_count);
-	for (uint32_t i = 0; i < a->adopted_count; i++) {
-		enc_u64(out, a->adopted[i].client);
-		enc_u64(out, a->adopted[i].pass);
-	}
+	encode_rows(out, a);
 }
 
 void kv_access_decode(struct dec *d, struct kv_access *out)
@@ -179,12 +226,7 @@ void kv_access_decode(struct dec *d, struct kv_access *out)
 	out->passes = mem_must_alloc(sizeof(*out->passes) * (out->pass_count + 1));
 	for (uint32_t i = 0; i < out->pass_count; i++)
 		kv_pass_decode(d, &out->passes[i]);
-	out->adopted_count = dec_count(d, KV_ADOPTED_MAX);
-	out->adopted = mem_must_alloc(sizeof(*out->adopted) * (out->adopted_count + 1));
-	for (uint32_t i = 0; i < out->adopted_count; i++) {
-		out->adopted[i].client = dec_u64(d);
-		out->adopted[i].pass = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX);
-	}
+	decode_rows(d, out);
 }
 
 bool kv_access_ok(const struct kv_access *a)

@@ -45,6 +45,8 @@ struct kv_pass { /* one line of `paxfs access ls` */
 	struct net_public token; /* net_secret_public() of its token; or none */
 	char name[KV_ACCESS_NAME_SIZE];
 	struct kv_export export;
+	/* Of an offered pass, from level 5 on: seconds since 1970. 0: not known, and never. */
+	uint32_t offered_s, expires_s;
 };
 
 struct kv_adopted { /* a session from before `access close`, and the pass of its mount */
@@ -82,6 +84,7 @@ struct kv_pass *kv_access_by_key(const struct kv_access *a, const struct net_pub
 struct kv_pass *kv_access_by_token(const struct kv_access *a, const struct net_public *token);
 struct kv_pass *kv_access_by_name(const struct kv_access *a, const char *name);
 bool kv_access_is_revoked(const struct kv_access *a, uint32_t number); /* even if no longer listed */
+bool kv_pass_has_expired(const struct kv_pass *p, uint64_t now_s);
 
 void kv_public_encode(struct buf *out, const struct net_public *k);
 void kv_public_decode(struct dec *d, struct net_public *out);

@@ -129,6 +129,8 @@ void kv_access_request_encode(struct buf *out, const struct kv_access_request *q
 {
 	enc_u64(out, q->op);
 	kv_access_encode(out, &q->with);
+	if (q->lifetime_s)
+		enc_u64(out, q->lifetime_s);
 }
 
 int kv_access_request_decode(struct slice in, struct kv_access_request *out)
@@ -139,6 +141,7 @@ int kv_access_request_decode(struct slice in, struct kv_access_request *out)
 	dec_init(&d, in);
 	q.op = (enum kv_access_op)dec_u64_max(&d, KV_ACCESS_CLOSE);
 	kv_access_decode(&d, &q.with);
+	q.lifetime_s = !d.err && dec_rest(&d).len > 0 ? dec_u32(&d) : 0;
 	for (uint32_t i = 0; i < q.with.adopted_count; i++)
 		if (q.with.adopted[i].pass >= q.with.pass_count)
 			dec_fail(&d);

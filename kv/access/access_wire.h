@@ -61,6 +61,7 @@ enum kv_access_op {
 struct kv_access_request { /* KV_ACCESS -> kv_papers; errors as for KV_STEER. It may be repeated. */
 	enum kv_access_op op;
 	struct kv_access with; /* here, `adopted[].pass` is an index into `passes` */
+	uint32_t lifetime_s;   /* of the tokens of a GRANT; needs level 5. 0: they never expire */
 };
 void kv_access_request_encode(struct buf *out, const struct kv_access_request *q);
 /* The caller releases out->with. ERR_PROTO. */

@@ -40,6 +40,13 @@ static uint64_t agreed_ns(const struct node_clock *c, const struct kv_time *t)
 	return t->mono_ns + (uint64_t)agreed_offset(c, t);
 }
 
+uint64_t kv__clock_agreed_ns(struct kv_node *n)
+{
+	struct kv_time t = kv__now(n);
+
+	return agreed_ns(&n->clock, &t);
+}
+
 static int latest_first(const void *a, const void *b)
 {
 	int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;

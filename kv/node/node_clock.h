@@ -42,6 +42,7 @@ void kv__clock_untold(struct node_peer *p);
 void kv__clock_applied(struct node_group *g, uint64_t stamp, uint64_t mono_ns);
 struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members,
 			       const struct kv_time *t);
+uint64_t kv__clock_agreed_ns(struct kv_node *n); /* the wall time of the majority */
 uint64_t kv__clock_ahead_ns(struct kv_node *n); /* of the store; 0 unless it is far ahead */
 
 #endif

@@ -141,6 +141,8 @@ int kv_claim_call(const struct kv_steer_route *route, const struct net_secret *t
 
 	buf_release(&answer);
 	if (err == ERR_ACCESS)
-		msg_set(m, err, "the token is used or revoked: get another from `paxfs access grant`");
+		msg_set(m, err,
+			"the token is used or revoked, or has expired: get another from "
+			"`paxfs access grant`");
 	return err;
 }

@@ -103,6 +103,7 @@ static int grant(struct kv_roster *r, const struct kv_pass *wish, struct msg *m)
 	p = &a->passes[a->pass_count++];
 	*p = *wish;
 	p->number = ++a->last_number;
+	p->offered_s = p->expires_s = 0;
 	p->state = net_public_is_set(&p->key) ? KV_PASS_VALID : KV_PASS_OFFERED;
 	return 0;
 }
@@ -180,6 +181,14 @@ static int revoke_all(struct kv_roster *r, const struct kv_access *with, uint32_
 	}
 	prune(r);
 	return 0;
+}
+
+void kv_access_expire(struct kv_roster *r, uint64_t now_s)
+{
+	for (uint32_t i = 0; i < r->access.pass_count; i++)
+		if (kv_pass_has_expired(&r->access.passes[i], now_s))
+			r->access.passes[i].state = KV_PASS_REVOKED;
+	prune(r);
 }
 
 /* ---- closing ---- */

@@ -17,6 +17,7 @@ struct kv_pass *kv_access_offer(const struct kv_roster *r, const struct net_publ
 				const struct net_public *key);
 int kv_access_claim(struct kv_roster *r, const struct net_public *token, const struct net_public *key,
 		    struct msg *m);
+void kv_access_expire(struct kv_roster *r, uint64_t now_s); /* revokes the expired tokens */
 
 bool kv_access_is_forgotten(const struct kv_roster *r, const struct net_public *key); /* as a node */
 

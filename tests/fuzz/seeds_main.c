@@ -421,7 +421,7 @@ static void passes(void)
 	struct buf b = BUF_INIT, item = BUF_INIT;
 
 	for (unsigned i = 0; i < 3; i++) {
-		kv_access_request_encode(&item, &(struct kv_access_request){ops[i], with});
+		kv_access_request_encode(&item, &(struct kv_access_request){ops[i], with, 0});
 		add_item(&b, &item);
 		fuzz_put_item(&b, slice_str("\2\3"));
 	}

@@ -110,7 +110,7 @@ static bool all_have_stored(struct kvf *f, void *version)
 int kvf_access(struct kvf *f, enum kv_access_op op, struct kv_pass *pass)
 {
 	const struct kv_access_request q = {
-		op, {.cluster = net_secret_public(f->cluster), .passes = pass, .pass_count = 1}};
+		op, {.cluster = net_secret_public(f->cluster), .passes = pass, .pass_count = 1}, 0};
 	struct kv_steer_route route = kvf_route(f);
 	struct kv_roster r;
 	int err = kv_access_call(&route, &q, &r, &f->error);

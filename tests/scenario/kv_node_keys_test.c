@@ -183,7 +183,8 @@ static void away_story(struct kvf *f)
 	struct kv_pass own = {.role = KV_ROLE_ADMIN, .key = {{2}}, .name = "bystander"};
 	const struct kv_access_request q = {
 		KV_ACCESS_CLOSE,
-		{.cluster = net_secret_public(f->cluster), .passes = &own, .pass_count = 1}};
+		{.cluster = net_secret_public(f->cluster), .passes = &own, .pass_count = 1},
+		0};
 	struct kv_steer_route route;
 	struct kv_roster r;
 	struct guest g;

@@ -78,7 +78,7 @@ static void change_access(enum kv_access_op op, struct kv_access with)
 	struct kv_steer_route route = admin_route();
 	struct kv_roster r = {0};
 
-	CHECK_OK(kv_access_call(&route, &(struct kv_access_request){op, with}, &r, &why));
+	CHECK_OK(kv_access_call(&route, &(struct kv_access_request){op, with, 0}, &r, &why));
 	CHECK_TRUE(kvf_wait(&f, all_obey, &r.version));
 	kv_roster_release(&r);
 }

@@ -53,7 +53,7 @@ static int invite(struct steering *s, const struct local_store *store, uint32_t 
 {
 	struct net_secret *secret = net_secret_random();
 	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
-	struct kv_access_request q = {KV_ACCESS_GRANT, {.passes = &pass, .pass_count = 1}};
+	struct kv_access_request q = {KV_ACCESS_GRANT, .with = {.passes = &pass, .pass_count = 1}};
 	char *path = local_store_token_path(store, id), token[KV_TOKEN_SIZE];
 	int rc;
 

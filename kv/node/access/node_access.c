@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "kv/node/access/node_passes.h"
 #include "kv/node/node_internal.h"
 #include "kv/roster/access_rules.h"
 
@@ -105,6 +106,7 @@ static int on_secret(struct request *x)
 		return msg_set(&x->m, ERR_NOT_FOUND, "it has no cluster key");
 	if (!is_keeper(x))
 		return ERR_ACCESS;
+	kv__passes_log_secret(x->node, x->conn);
 	buf_add(&x->out, secret->bytes, NET_KEY_SIZE);
 	return 0;
 }
@@ -114,8 +116,11 @@ static int on_secret(struct request *x)
 static int bind_token(void *ctx, struct kv_roster *next, struct msg *m)
 {
 	const struct request *x = ctx;
+	int err = kv_access_claim(next, &x->token, &x->who->key, m);
 
-	return kv_access_claim(next, &x->token, &x->who->key, m);
+	if (!err)
+		kv__passes_log(x->node, &next->access, x->conn);
+	return err;
 }
 
 /* Only the holder of a good token hears where the steward is. */
@@ -135,7 +140,7 @@ static int on_claim(struct request *x)
 	x->token = net_secret_public(secret);
 	net_secret_free(secret);
 	pass = kv_access_offer(&x->node->roster, &x->token, &x->who->key);
-	if (!pass)
+	if (!pass || kv_pass_has_expired(pass, kv__passes_now_s(x->node)))
 		return ERR_ACCESS;
 	memcpy(&claim, x->body.p + NET_KEY_SIZE, sizeof(claim));
 	memcpy(named.cluster, claim.cluster, sizeof(named.cluster));
@@ -155,6 +160,7 @@ static int change_passes(void *ctx, struct kv_roster *next, struct msg *m)
 {
 	const struct request *x = ctx;
 	const struct kv_keyfile *keys = &x->node->gate.keys;
+	int err;
 
 	if (x->change.op == KV_ACCESS_CLOSE && next->access.door != KV_DOOR_CLOSED) {
 		if (!keys->cluster_secret || !net_public_same(&keys->cluster, &x->change.with.cluster))
@@ -163,7 +169,12 @@ static int change_passes(void *ctx, struct kv_roster *next, struct msg *m)
 		if (!is_keeper(x))
 			return ERR_ACCESS;
 	}
-	return kv_access_apply(next, &x->change, x->conn->identity.pass, m);
+	err = kv_access_apply(next, &x->change, x->conn->identity.pass, m);
+	if (!err)
+		err = kv__passes_date(x->node, &next->access, x->change.lifetime_s, m);
+	if (!err)
+		kv__passes_log(x->node, &next->access, x->conn);
+	return err;
 }
 
 static int on_access(struct request *x)

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
+#include "kv/node/access/node_passes.h"
 #include "kv/node/datadir_identity.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_epoch.h"
@@ -148,6 +149,8 @@ static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 		err = msg_set(m, ERR_IDENTITY, "the membership record belongs to another cluster");
 	else
 		err = mark_directory(n, r.reshaped ? KV_LEVEL_SHARDS : KV_LEVEL_ROSTER, m);
+	if (!err && n->roster.version > KV_ROSTER_MARKED) /* else the node starts or joins */
+		kv__passes_log(n, &r.access, NULL);
 	kv_roster_release(err ? &r : &n->roster);
 	if (err)
 		return err;

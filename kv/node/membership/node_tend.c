@@ -2,6 +2,7 @@
  * learners, and deletes what is placed elsewhere. It looks from a timer, never from within a step. */
 #include "base/err.h"
 #include "base/logger.h"
+#include "kv/node/access/node_passes.h"
 #include "kv/node/node_internal.h"
 
 #define SOON_NS (50 * NS_PER_MS)
@@ -140,6 +141,7 @@ static void on_timer(struct env_timer *timer)
 		kv__groups_share(n);
 		kv__report_measure(n);
 		kv__join_start(n);
+		kv__passes_tend(n);
 		kv__bury_tend(n);
 		kv__snapshots_tend(n);
 		kv__quotas_tend(n);

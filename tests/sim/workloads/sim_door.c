@@ -145,7 +145,7 @@ static uint64_t change(struct sim_client_env *e, enum kv_access_op op, struct kv
 	struct msg m = {""};
 	uint64_t version;
 	int err = admin_change(&a, sim_door_address(sim_node_any()->id),
-			       &(struct kv_access_request){op, with}, &outcome, &m);
+			       &(struct kv_access_request){op, with, 0}, &outcome, &m);
 
 	sim_trace("access request %u (%s): %s", op, with.passes[0].name, err ? m.text : "granted");
 	if (err)

@@ -111,7 +111,7 @@ static int apply(const struct kv_access_request *q)
 static int change(enum kv_access_op op, struct kv_pass p)
 {
 	return apply(&(struct kv_access_request){
-		op, {.cluster = CLUSTER, .passes = &p, .pass_count = 1}});
+		op, .with = {.cluster = CLUSTER, .passes = &p, .pass_count = 1}});
 }
 
 static void setup(void)
@@ -122,7 +122,8 @@ static void setup(void)
 				   {.role = KV_ROLE_MOUNT, .key = KEY(2), .name = "web"}};
 	const struct kv_access_request close = {
 		KV_ACCESS_CLOSE,
-		{.cluster = CLUSTER, .passes = passes, 2, &(struct kv_adopted){77, 1}, 1}};
+		{.cluster = CLUSTER, .passes = passes, 2, &(struct kv_adopted){77, 1}, 1},
+		0};
 
 	kv_roster_copy(&r, &(struct kv_roster){
 				   .version = 3, .level = 2, .replicas = 1, .nodes = nodes, 2, &g, 1});

@@ -54,6 +54,8 @@ struct cli_client_options {
 	bool timeout_given;
 	uint64_t max_stale_ns; /* of kv_client_allow_stale */
 	const char *key_file; /* as for keyring_open() */
+	bool as_node;	      /* use the key of a node that is a service of this machine */
+	bool as_node_if_keyless; /* the same, for root without a credential of that node's store */
 	bool has_runner;      /* the store is local, and this user runs it: */
 	uint32_t runner;
 	bool json;

@@ -107,7 +107,7 @@ static int read_key(struct keyring *k, struct msg *m)
 {
 	int fd = open(k->key_path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), err;
 	struct kv_keyfile file = {0};
-	char text[KV_KEYFILE_SIZE];
+	char text[4 * KV_KEYFILE_SIZE]; /* it may be in UTF-16, with wrapped lines */
 	ssize_t len;
 
 	if (fd < 0)
@@ -363,16 +363,19 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 
 	net_public_format(&t->cluster, key);
 	if (t->trouble == KV_TROUBLE_REFUSED)
-		msg_set(m, 0, "the store is closed, and %s: ask an admin for a token (`paxfs access "
-			"grant`), then run `paxfs access use < TOKEN`",
+		msg_set(m, 0,
+			"the store is closed, and %s: ask an admin for a token (`paxfs access "
+			"grant`), then run `paxfs access use < TOKEN`" KEYRING_NO_ADMIN,
 			t->has_key ? "your key is unknown or revoked" : "you have no key");
 	else if (t->trouble == KV_TROUBLE_UNKNOWN)
 		msg_set(m, 0, "the node at %s does not know your key, and finds no leader of group 0 "
 			"to ask: try again, or use a node's key (PAXFS_KEY_FILE=DATA/key)",
 			t->trouble_at);
 	else if (t->trouble == KV_TROUBLE_ROLE && t->who.pass.number)
-		msg_set(m, 0, "your key has the role %s, which may not do this: ask an admin (`paxfs "
-			"access grant`)", kv_role_name(t->who.role));
+		msg_set(m, 0,
+			"your key has the role %s, which may not do this: ask an admin (`paxfs "
+			"access grant`)" KEYRING_NO_ADMIN,
+			kv_role_name(t->who.role));
 	else if (t->trouble == KV_TROUBLE_ROLE && t->who.role == KV_ROLE_USER)
 		msg_set(m, 0, "only root and the store's owner may do this: use sudo");
 	else if (t->trouble == KV_TROUBLE_ROLE)

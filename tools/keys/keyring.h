@@ -7,6 +7,9 @@
 #include "tools/keys/pins.h"
 
 #define KEYRING_OPEN_STORE "the store is open to everybody; `paxfs access close` closes it"
+#define KEYRING_NEW_ADMIN                                                                          \
+	"root on any server gets an admin token from `paxfs access grant admin NAME --as-node`"
+#define KEYRING_NO_ADMIN ". If no admin is left, " KEYRING_NEW_ADMIN /* follows "ask an admin" */
 
 struct keyring {
 	struct kv_trust trust;

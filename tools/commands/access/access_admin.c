@@ -1,5 +1,6 @@
 /* `paxfs access ls`, `grant` and `revoke`. */
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -56,8 +57,17 @@ static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 			      p->name, "role", kv_role_name(reader ? KV_ROLE_MOUNT : p->role),
 			      "read_only", reader || p->export.read_only, "state", states[p->state],
 			      "key", passes_key_json(&p->key));
+	time_t date = p->expires_s ? p->expires_s : p->offered_s;
 	char key[NET_KEY_TEXT_SIZE] = "-";
+	struct tm tm;
 
+	json_object_set_new(o, "offered_at",
+			    p->offered_s ? json_integer(p->offered_s) : json_null());
+	json_object_set_new(o, "expires_at",
+			    p->expires_s ? json_integer(p->expires_s) : json_null());
+	if (date && localtime_r(&date, &tm))
+		strftime(key, sizeof(key), p->expires_s ? "- (until %F %T)" : "- (since %F %T)",
+			 &tm);
 	if (net_public_is_set(&p->key))
 		net_public_format(&p->key, key);
 	if (!a->options.json)
@@ -117,6 +127,20 @@ static bool take_line(char *line, const struct kv_pass *model, struct kv_access 
 	return !strtok_r(NULL, " \t\r", &rest);
 }
 
+/* Drops the zeros of UTF-16. Byte order marks and no-break spaces become blanks. */
+static void undo_editors(struct buf *text)
+{
+	size_t len = 0;
+
+	for (size_t i = 0; i < text->len; i++) {
+		uint8_t c = text->data[i];
+
+		if (c)
+			text->data[len++] = strchr(UTF8_BOM "\xff\xfe\xc2\xa0", c) ? ' ' : c;
+	}
+	text->len = len;
+}
+
 static int read_keys(const struct access_args *a, struct kv_access *to)
 {
 	struct buf text = BUF_INIT;
@@ -124,11 +148,10 @@ static int read_keys(const struct access_args *a, struct kv_access *to)
 	int rc = err ? cli_error(CLI_FAILED, "%s: %s", a->keys, err_text(err)) : CLI_OK;
 	char *rest;
 
+	undo_editors(&text);
 	buf_add_u8(&text, 0);
 	buf_must(&text);
 	rest = (char *)text.data;
-	if (slice_has_prefix(buf_slice(&text), slice_str(UTF8_BOM)))
-		rest += strlen(UTF8_BOM);
 	for (unsigned number = 1; rc == CLI_OK && rest; number++)
 		if (!take_line(strsep(&rest, "\n"), &a->pass, to))
 			rc = cli_error(CLI_FAILED, "%s, line %u: expected a key and a name, as `paxfs "
@@ -191,9 +214,13 @@ static int grant_token(struct access_args *a, struct kv_access_request *q)
 
 static int grant(struct access_args *a)
 {
-	struct kv_access_request q = {.op = KV_ACCESS_GRANT};
+	struct kv_access_request q = {.op = KV_ACCESS_GRANT, .lifetime_s = (uint32_t)a->lifetime_s};
 	int rc = access_need_closed(a);
 
+	if (rc == CLI_OK && q.lifetime_s &&
+	    kv_survey_target(&a->census->survey, &a->census->roster) < KV_LEVEL_5)
+		rc = cli_error(CLI_FAILED, "--expires needs level %u: see `paxfs upgrade`",
+			       KV_LEVEL_5);
 	if (rc == CLI_OK)
 		rc = a->make_key ? grant_key_file(a, &q) : grant_token(a, &q);
 	kv_access_release(&q.with);
@@ -210,6 +237,8 @@ static const char *wrong_grant(const struct access_args *a)
 		return "the role must be admin, mount, user or node";
 	if (ways > 1)
 		return "give only one of --key, --keys and --make-key";
+	if (ways && a->lifetime_s)
+		return "only a token expires: omit --expires, or --key, --keys and --make-key";
 	if (ways && role == KV_ROLE_NODE)
 		return "a node needs a token: omit --key, --keys and --make-key";
 	if (a->word_count != (a->keys ? 1 : 2))
@@ -256,6 +285,23 @@ static bool has_admin(const struct kv_access *all)
 	return false;
 }
 
+static int check_majorities(const struct census *c, const struct kv_access *chosen)
+{
+	bool leaving[NODES_MAX] = {0};
+	struct msg m;
+
+	for (uint32_t i = 0; i < c->roster.node_count; i++)
+		leaving[c->roster.nodes[i].id] = kv_access_by_key(chosen, &c->roster.nodes[i].key);
+	if (!census_needs_nodes(c, leaving, &m))
+		return CLI_OK;
+	return cli_error(
+		CLI_FAILED,
+		"%s: first start the nodes that are down, or move the copies away with `paxfs "
+		"nodes drain ID --wait`. With --force, the store may stop until a rescue",
+		m.text);
+}
+
+/* The census then shows them as revoked. */
 static int choose_revoked(struct access_args *a, struct kv_access *chosen)
 {
 	const struct kv_access *all = &a->census->roster.access;
@@ -271,13 +317,40 @@ static int choose_revoked(struct access_args *a, struct kv_access *chosen)
 			return cli_error(CLI_FAILED,
 					 "there is no credential \"%s\": see `paxfs access ls`",
 					 a->words[i]);
-		p->state = KV_PASS_REVOKED;
 		admin_add_pass(chosen, p);
 	}
+	if (!a->force && check_majorities(a->census, chosen) != CLI_OK)
+		return CLI_FAILED;
+	for (uint32_t i = 0; i < all->pass_count; i++)
+		if (kv_access_by_key(chosen, &all->passes[i].key) ||
+		    kv_access_by_token(chosen, &all->passes[i].token))
+			all->passes[i].state = KV_PASS_REVOKED;
 	if (had_admin && !has_admin(all) && !a->agreed)
 		return cli_error(CLI_FAILED, "that is the last admin: first run `paxfs access grant "
 					     "admin NAME` and use its token, or give --yes");
 	return CLI_OK;
+}
+
+/* The store does not record who has made or seen a token. */
+static void name_unused_tokens(struct access_args *a)
+{
+	const struct kv_access *all = &a->census->roster.access;
+	json_t *names = json_array();
+
+	(void)census_refresh(a->census); /* the admin may have granted until a moment ago */
+	(void)fflush(stdout);
+	for (uint32_t i = 0; i < all->pass_count; i++) {
+		const struct kv_pass *p = &all->passes[i];
+
+		if (p->state != KV_PASS_OFFERED)
+			continue;
+		if (json_array_size(names) == 0)
+			cli_error(0, "a revoked admin may know these unused tokens; `paxfs access "
+				     "revoke NAME` ends one:");
+		fprintf(stderr, "  %s (role %s)\n", p->name, kv_role_name(p->role));
+		json_array_append_new(names, json_string(p->name));
+	}
+	json_object_set_new(a->result, "unused_tokens", names);
 }
 
 static int revoke_passes(struct access_args *a)
@@ -295,6 +368,8 @@ static int revoke_passes(struct access_args *a)
 		json_array_append_new(names, json_string(q.with.passes[i].name));
 	}
 	json_object_set_new(a->result, "revoked", names);
+	if (rc == CLI_OK && has_admin(&q.with))
+		name_unused_tokens(a);
 	kv_access_release(&q.with);
 	return rc;
 }

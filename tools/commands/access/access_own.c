@@ -55,7 +55,9 @@ static void explain_second_credential(struct cli_session *s, struct msg *m)
 		"here with `%sPAXFS_KEY_DIR=~/.config/paxfs-2 paxfs access use < TOKEN`",
 		who->pass.name, kv_role_name(who->role), s->keyring->named ? "PAXFS_KEY_FILE= " : "");
 	if (who->role < KV_ROLE_ADMIN)
-		msg_add(m, ". To change your role, ask an admin to run `paxfs access revoke %s`",
+		msg_add(m,
+			". To change your role, ask an admin to run `paxfs access revoke "
+			"%s`" KEYRING_NO_ADMIN,
 			who->pass.name);
 }
 

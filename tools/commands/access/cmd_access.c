@@ -8,12 +8,14 @@
 #include "tools/cli/caller.h"
 #include "tools/commands/commands.h"
 
+#define LIFETIME_S_MAX (3650ull * 86400)
+
 static const char help[] =
 	"usage: paxfs access [ls]\n"
 	"       paxfs access grant ROLE NAME [--key KEY | --make-key FILE] [OPTIONS]\n"
 	"       paxfs access grant ROLE --keys FILE [OPTIONS]\n"
 	"       paxfs access use < TOKEN\n"
-	"       paxfs access revoke NAME... [--yes]\n"
+	"       paxfs access revoke NAME... [--yes] [--force]\n"
 	"       paxfs access close [--yes] [--without NAMES] [--expect KEYS]\n"
 	"       paxfs access key\n"
 	"       paxfs access forget CLUSTER-KEY | --endpoints A,B,C\n\n"
@@ -167,6 +169,9 @@ int cmd_access(int argc, char **argv)
 		 .verbs = "grant"},
 		{"--make-key FILE", "write a ready key file for PAXFS_KEY_FILE; no token",
 		 .text = &a.make_key, .once = true, .offers = "@files", .verbs = "grant"},
+		{"--expires TIME", "the token expires if it stays unused for this time",
+		 .u64 = &a.lifetime_s, .verbs = "grant",
+		 .rule = {PARSE_DURATION, 1, LIFETIME_S_MAX, "24h", .unit = NS_PER_S}},
 		{"--read-only", "a mount or user that cannot write", .set = &x->read_only,
 		 .verbs = "grant"},
 		{"--uid USER",
@@ -189,6 +194,10 @@ int cmd_access(int argc, char **argv)
 		 .text = &a.expect, .once = true, .verbs = "close"},
 		{"-y, --yes", "close without asking; revoke even the last admin", .set = &a.agreed,
 		 .verbs = "close revoke"},
+		{"--force", "go on even if a group loses its majority", .set = &a.force,
+		 .verbs = "revoke"},
+		{"--as-node", "for root on a server: use its node's key, not your own",
+		 .set = &a.options.as_node, .verbs = "ls grant revoke"},
 		{0}};
 	struct cli_line l = {help, options, .client = &a.options, .words_max = INT_MAX};
 	int rc;

@@ -170,7 +170,7 @@ int kv_fail(struct cli_session *s, const char *key, int err)
 		return cli_error(CLI_FAILED,
 				 s->fs ? "snapshot %s was deleted meanwhile"
 				       : "there is no published snapshot %s; ask an admin "
-					 "(`paxfs snapshot publish`)",
+					 "(`paxfs snapshot publish`)" KEYRING_NO_ADMIN,
 				 s->at);
 	if (s->at && err == ERR_PROTO && !s->fs)
 		return cli_error(CLI_FAILED, "--at: the nodes run an older paxfs, without snapshots");

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/log_priority.h"
 
 #define LINE_SIZE 2048 /* bytes of one log line, "\n" included; longer texts are cut */
 #define TAG_SIZE  64
@@ -224,17 +225,18 @@ static void line_mark(struct line *l, size_t start, const char *fmt, va_list ap)
 }
 
 /* A log that cannot be written must not stop the program, so the result of write() is ignored. */
-static void line_end(struct line *l)
+static void line_end(struct line *l, enum log_level level)
 {
-	size_t len = 0;
+	char out[sizeof("<0>") + LINE_SIZE];
+	size_t len = (size_t)snprintf(out, sizeof(out), "%s", log_priority_prefix(out_fd, level));
 
 	l->text[l->len] = '\n';
 	if (keeper)
 		keeper(l->text, l->len + 1);
 	for (size_t i = 0; i <= l->len; i++)
 		if (!is_mark(l->text[i]))
-			l->text[len++] = l->text[i];
-	if (write(out_fd, l->text, len) < 0)
+			out[len++] = l->text[i];
+	if (write(out_fd, out, len) < 0)
 		return;
 }
 
@@ -255,7 +257,7 @@ __attribute__((format(printf, 2, 0))) static void write_locked(enum log_level le
 		line_add(&l, " (%lu more like this were dropped)", dropped);
 	line_clean(&l);
 	line_mark(&l, start, fmt, ap);
-	line_end(&l);
+	line_end(&l, level);
 }
 
 void logger_write(enum log_level level, const char *fmt, ...)

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/log_priority.h"
 #include "base/mem.h"
 #include "net/address.h"
 #include "net/net.h"
@@ -18,7 +19,8 @@ int cli_error(int code, const char *fmt, ...)
 {
 	va_list ap;
 
-	fputs("paxfs: ", stderr);
+	fprintf(stderr, "%spaxfs: ",
+		log_priority_prefix(STDERR_FILENO, code ? LOG_ERROR_ : LOG_WARN_));
 	va_start(ap, fmt);
 	screen_vprintf(stderr, fmt, ap);
 	va_end(ap);
@@ -30,7 +32,7 @@ int cli_usage(const char *command, const char *fmt, ...)
 {
 	va_list ap;
 
-	fprintf(stderr, "paxfs %s: ", command);
+	fprintf(stderr, "%spaxfs %s: ", log_priority_prefix(STDERR_FILENO, LOG_ERROR_), command);
 	va_start(ap, fmt);
 	screen_vprintf(stderr, fmt, ap);
 	va_end(ap);

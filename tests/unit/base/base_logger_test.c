@@ -71,6 +71,30 @@ static void a_line_has_time_level_tag_and_text(void)
 	mem_free(text);
 }
 
+static void only_the_journal_gets_priorities(void)
+{
+	char stream[48], *text;
+	struct stat st;
+
+	CHECK_OK(setenv("JOURNAL_STREAM", "0:0", 1));
+	log_error("elsewhere");
+	CHECK_OK(stat(path, &st));
+	(void)snprintf(stream, sizeof(stream), "%llu:%llu", (unsigned long long)st.st_dev,
+		       (unsigned long long)st.st_ino);
+	CHECK_OK(setenv("JOURNAL_STREAM", stream, 1));
+	log_info("first");
+	log_warn("second");
+	log_error("%4000s", "long");
+	CHECK_OK(unsetenv("JOURNAL_STREAM"));
+	text = log_text();
+	CHECK_INT_EQ(count_of(text, "<"), 3);
+	CHECK_NOT_NULL(strstr(text, "elsewhere\n<6>2"));
+	CHECK_NOT_NULL(strstr(text, "first\n<4>2"));
+	CHECK_NOT_NULL(strstr(text, "second\n<3>2"));
+	CHECK_NOT_NULL(strstr(text, "...\n"));
+	mem_free(text);
+}
+
 static void levels_below_the_minimum_are_dropped(void)
 {
 	enum log_level level = LOG_ERROR_;
@@ -305,6 +329,7 @@ static void die_writes_one_line_and_aborts(void)
 
 static const struct check_test tests[] = {
 	TEST(a_line_has_time_level_tag_and_text),
+	TEST(only_the_journal_gets_priorities),
 	TEST(levels_below_the_minimum_are_dropped),
 	TEST(level_names_are_parsed),
 	TEST(an_event_is_one_line),

@@ -274,6 +274,8 @@ ETC := $(if $(SYSTEM_WIDE),/etc,$(PREFIX)/etc)
 SBIN := $(if $(SYSTEM_WIDE),/sbin,$(PREFIX)/sbin)
 BASH_COMPLETIONS := $(PREFIX)/share/bash-completion/completions
 UNITS := $(PREFIX)/lib/systemd/system
+GENERATOR := $(UNITS)-generators/paxfs-generator
+NEEDRESTART := $(ETC)/needrestart/conf.d/paxfs.conf
 SYSUSERS := $(PREFIX)/lib/sysusers.d/paxfs.conf
 MAN := $(PREFIX)/share/man
 MONITORING := $(PREFIX)/share/paxfs
@@ -301,6 +303,8 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	$(if $(wildcard tools/completion.bash),install -D -m 644 tools/completion.bash \
 		$(DESTDIR)$(BASH_COMPLETIONS)/paxfs)
 	$(if $(SYSTEMD),install -D -m 644 -t $(DESTDIR)$(UNITS) $(SYSTEMD))
+	install -D -m 755 packaging/init/paxfs-generator $(DESTDIR)$(GENERATOR)
+	install -D -m 644 packaging/init/paxfs.needrestart $(DESTDIR)$(NEEDRESTART)
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)$(ETC)/logrotate.d/paxfs)
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(notdir $(wildcard docs/internals/*.md))) # 0.2.0-dev installed them
 	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
@@ -327,7 +331,7 @@ uninstall: ## Remove what install put there
 	rm -f $(addprefix $(DESTDIR)$(LIBDIR)/,$(SONAME) libpaxfs.so pkgconfig/paxfs.pc) \
 		$(DESTDIR)$(PREFIX)/include/paxfs.h $(DESTDIR)$(EXAMPLES)/bank.c
 	$(LDCONFIG)
-	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS)
+	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS) $(DESTDIR)$(GENERATOR) $(DESTDIR)$(NEEDRESTART)
 	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)$(ETC)/logrotate.d/paxfs
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(MANUAL)) \
 		$(addprefix $(DESTDIR)$(MONITORING)/,alerts.yml $(notdir $(wildcard packaging/monitoring/*.json)))

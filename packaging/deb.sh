@@ -90,7 +90,7 @@ split_off libpaxfs-dev "$libdir" usr/include usr/share/man/man3 usr/share/doc/li
 
 strip --strip-debug --remove-section=.comment --remove-section=.note "$root/usr/bin/paxfs"
 install -D -m 644 packaging/lintian-overrides "$root/usr/share/lintian/overrides/paxfs"
-install -D -m 755 packaging/postinst "$root/DEBIAN/postinst"
+install -D -m 755 -t "$root/DEBIAN" packaging/{postinst,prerm,postrm}
 pack paxfs "$root/usr/bin/paxfs"
 
 strip --strip-unneeded --remove-section=.comment --remove-section=.note "$library"

@@ -45,7 +45,7 @@ bool service_ask_for_scope(void)
 	static const char call[] =
 		"exec busctl call org.freedesktop.systemd1 /org/freedesktop/systemd1 "
 		"org.freedesktop.systemd1.Manager StartTransientUnit 'ssa(sv)a(sa(sv))' "
-		"paxfs-mount-$PPID.scope fail 6 PIDs au 1 $PPID After as 1 remote-fs-pre.target "
+		"paxfs-mount-$PPID.scope fail 6 PIDs au 1 $PPID After as 1 paxfs-flush.service "
 		"Before as 1 remote-fs.target SendSIGKILL b no TimeoutStopUSec t 3000000 "
 		"CollectMode s inactive-or-failed 0";
 

@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-#define SERVICE_SETTINGS "/etc/paxfs"
+#include "tools/cli/settings_file.h"
 
 struct service_file { /* all borrowed */
 	const char *dir, *name, *text;

@@ -148,6 +148,21 @@ int steering_await(struct steering *s, steering_look_fn *look)
 	return rc == CLI_OK ? rc : cli_error(rc, "%s", text.text);
 }
 
+int steering_look_empty(struct steering *s, struct msg *text)
+{
+	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, s->request.node);
+	struct census_share left = census_share(s->census, n->id);
+
+	if (n->state == KV_NODE_ACTIVE)
+		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running",
+			       n->id);
+	if (left.replicas + left.arriving + left.settling == 0)
+		return CLI_OK;
+	msg_set(text, 0, "node %u: ", n->id);
+	census_tell_node(s->census, n, text);
+	return STEERING_GO_ON;
+}
+
 /* ---- output ---- */
 
 int steering_tell(const struct steering *s, json_t *fields, const char *fmt, ...)

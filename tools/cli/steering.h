@@ -38,6 +38,7 @@ int steering_ask(struct steering *s); /* until the roster has s->request */
 /* Refreshes the census until @look returns an exit code. Its @text is the progress, or the failure. */
 typedef int steering_look_fn(struct steering *s, struct msg *text);
 int steering_await(struct steering *s, steering_look_fn *look);
+steering_look_fn steering_look_empty;		 /* until no group needs the node of s->request */
 bool steering_is_late(const struct steering *s); /* the command has run for longer than --timeout */
 
 /* Prints the outcome: the sentence, or @fields (taken over) with the sentence as "message". */

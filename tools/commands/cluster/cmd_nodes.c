@@ -112,21 +112,6 @@ static int list(struct steering *s)
 
 /* ---- changes ---- */
 
-static int look_empty(struct steering *s, struct msg *text)
-{
-	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, s->request.node);
-	struct census_share left = census_share(s->census, n->id);
-
-	if (n->state == KV_NODE_ACTIVE)
-		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running",
-			       n->id);
-	if (left.replicas + left.arriving + left.settling == 0)
-		return CLI_OK;
-	msg_set(text, 0, "node %u: ", n->id);
-	census_tell_node(s->census, n, text);
-	return STEERING_GO_ON;
-}
-
 static int change(struct steering *s)
 {
 	uint32_t id = s->request.node;
@@ -134,7 +119,7 @@ static int change(struct steering *s)
 	json_t *node;
 
 	if (rc == CLI_OK && s->waits)
-		rc = steering_await(s, look_empty);
+		rc = steering_await(s, steering_look_empty);
 	if (rc != CLI_OK)
 		return rc;
 	node = node_json(s->census, kv_roster_node(&s->census->roster, id));

@@ -358,6 +358,13 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 	return 0;
 }
 
+int datadir_inspect(const char *path, struct datadir *out, struct msg *m)
+{
+	*out = (struct datadir){.path = mem_must_strdup(path), .lock_fd = -1};
+	out->fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return out->fd < 0 ? sys_error(m, "open", path) : datadir__identity_read(out, 0, m);
+}
+
 static int remove_one(const char *path, const struct stat *st, int type, struct FTW *at)
 {
 	(void)st;

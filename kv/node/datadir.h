@@ -32,6 +32,8 @@ struct datadir {
  * ERR_INVAL (new, but no id), ERR_IO, ERR_NOSPACE, ERR_ACCESS; @m says what and where. */
 int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_ns,
 		 struct datadir *out, struct msg *m);
+/* Opens one for reading, without the lock. Close @out after errors, too. */
+int datadir_inspect(const char *path, struct datadir *out, struct msg *m);
 void datadir_close(struct datadir *d); /* unlocks; takes one that was never opened if zeroed */
 
 /* ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO, ERR_NOMEM. */

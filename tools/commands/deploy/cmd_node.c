@@ -30,9 +30,11 @@
 #include "serve/serve.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/cli_admin.h"
+#include "tools/cli/node_service.h"
 #include "tools/cli/passes.h"
 #include "tools/cli/restart.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/deploy/node_data.h"
 #include "tools/commands/deploy/service.h"
 #include "tools/ask/probe_port.h"
 
@@ -340,6 +342,7 @@ static int start(struct node_run *r)
 		r->board = board_new(loop_env(r->loop), r->args.slow_ns);
 		board_attach(r->board, &r->args.cfg, &r->topics, &r->node);
 		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
+		node_data_advise_owner(r->args.cfg.dir, &m);
 	}
 	if (err)
 		return cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
@@ -372,17 +375,6 @@ static int start(struct node_run *r)
 }
 
 /* ---- the command line ---- */
-
-static int take_label(const char *command, const char *value, void *to)
-{
-	const char **label = to, *equals = strchr(value, '=');
-
-	if (*label || !kv_is_plain_name(value) || !equals || equals == value || !equals[1])
-		return cli_usage(command, "give one --label like rack=a, of at most %u characters",
-				 KV_LABEL_SIZE - 1);
-	*label = value;
-	return CLI_OK;
-}
 
 static int take_machine(const char *command, const char *value, void *to)
 {
@@ -438,15 +430,15 @@ static const struct cli_option options[] = {
 	{"--label KEY=VALUE",
 	 "nodes with the same label (rack=a) may fail together,\n"
 	 "so the copies of a group avoid sharing one",
-	 .take = take_label, .to = &parsed.cfg.label},
+	 .take = node_service_take_label, .to = &parsed.cfg.label},
 	{"--dead-after TIME", "replace a node that is silent so long (default 10m)",
 	 .u64 = &parsed.cfg.dead_after_ns, .rule = {PARSE_DURATION, NS_PER_S, .example = "10m"}},
 	{"--move-rate SIZE",
 	 "bytes a second at which this node fetches groups that\n"
 	 "move to it, and sends shards (default 16M, or more to\n"
 	 "restore lost copies within a day; 0: no limit)",
-	 .set = &parsed.cfg.fixed_move_rate,
-	 .u64 = &parsed.cfg.move_rate, .rule = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true}},
+	 .set = &parsed.cfg.fixed_move_rate, .u64 = &parsed.cfg.move_rate,
+	 .rule = {PARSE_SIZE, 64 << 10, 0, "16M", .or_zero = true}},
 	{"--scrub-interval TIME",
 	 "scrub the groups that this node leads so often\n"
 	 "(default 7d; 0: only on request)",
@@ -607,6 +599,8 @@ int cmd_node(int argc, char **argv)
 	rc = r.args.token_file ? read_token(&r.args) : CLI_OK;
 	if (rc == CLI_OK)
 		rc = resolve(&r.args);
+	if (rc == CLI_OK)
+		rc = node_data_become_owner(r.args.cfg.dir, r.args.mountpoint != NULL);
 	if (rc != CLI_OK)
 		return rc;
 	mount_options_default(&r.mount_options, geteuid() == 0);

@@ -1,0 +1,167 @@
+#include "tools/commands/deploy/node_data.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <ftw.h>
+#include <grp.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <sys/fsuid.h>
+#include <unistd.h>
+
+#include "base/address_list.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "kv/node/datadir.h"
+#include "tools/cli/node_service.h"
+
+char *node_data_peers(const struct kv_roster *r, uint32_t id)
+{
+	char *list = mem_must_strdup("");
+
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
+		if (n->id != id && n->state != KV_NODE_GONE)
+			address_list_add(&list, n->address);
+	return list;
+}
+
+int node_data_read(const char *dir, struct node_data *out, struct msg *m)
+{
+	struct kv_roster r = {0};
+	struct buf b = BUF_INIT;
+	struct datadir d;
+	int err = datadir_inspect(dir, &d, m);
+
+	if (!err)
+		err = datadir_read(&d, "roster", &b, m);
+	if (!err && (err = kv_roster_decode(buf_slice(&b), &r)) != 0)
+		msg_set(m, err, "the membership record in %s is malformed", dir);
+	if (!err)
+		*out = (struct node_data){.id = d.node,
+					  .replicas = kv_roster_count_places(&r, d.node),
+					  .key_file = datadir_path(&d, "key"),
+					  .peers = node_data_peers(&r, d.node)};
+	kv_roster_release(&r);
+	buf_release(&b);
+	datadir_close(&d);
+	return err;
+}
+
+void node_data_release(struct node_data *d)
+{
+	mem_free(d->key_file);
+	mem_free(d->peers);
+}
+
+void node_data_extend_pin(const char *known, const char *more)
+{
+	struct keyring *k = NULL;
+
+	if (keyring_open("", &k, NULL) != 0)
+		return;
+	for (struct pin *p = k->pins.v; p && p < k->pins.v + k->pins.count; p++)
+		if (net_public_is_set(&p->of.key) && address_list_has(p->addresses, known) &&
+		    pins_extend(&k->pins, p, more))
+			(void)pin_save(p, k->dir, NULL);
+	keyring_close(k);
+}
+
+/* ---- deleting ---- */
+
+bool node_data_is_blank(const char *dir)
+{
+	DIR *list = opendir(dir);
+	bool blank = list != NULL;
+
+	errno = 0;
+	for (const struct dirent *e; blank && (e = readdir(list)) != NULL;)
+		blank = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
+			strcmp(e->d_name, "lost+found") == 0;
+	blank = blank && errno == 0;
+	if (list)
+		closedir(list);
+	return blank;
+}
+
+static struct { /* nftw() takes no context */
+	uid_t uid;
+	dev_t disk;
+} doomed;
+
+/* It asks the directory, because overlayfs gives files another device. */
+static bool is_on_doomed_disk(const char *path, int name_at)
+{
+	char parent[PATH_MAX];
+	struct stat st;
+
+	snprintf(parent, sizeof(parent), "%.*s", name_at, path);
+	return stat(parent, &st) == 0 && st.st_dev == doomed.disk;
+}
+
+static int delete_one(const char *path, const struct stat *st, int type, struct FTW *at)
+{
+	if (at->level > 0 && type != FTW_NS && st->st_uid == doomed.uid &&
+	    !strstr(path, "/lost+found") && is_on_doomed_disk(path, at->base))
+		(void)remove(path);
+	return 0;
+}
+
+/* The node's user could plant a symlink, so the walk has only that user's rights. It begins at the
+ * descriptor, because somebody may have mounted a disk on the path since the caller's checks. */
+void node_data_delete(int dir_fd, uid_t uid)
+{
+	struct stat st;
+	char path[32];
+
+	if (fstat(dir_fd, &st) != 0)
+		return;
+	doomed.uid = uid;
+	doomed.disk = st.st_dev;
+	snprintf(path, sizeof(path), "/proc/self/fd/%d/.", dir_fd);
+	(void)setfsuid(uid);
+	(void)nftw(path, delete_one, 16, FTW_DEPTH | FTW_PHYS);
+	(void)setfsuid(0);
+}
+
+/* ---- a run by hand ---- */
+
+/* NULL unless the services' user owns @dir. */
+static const struct passwd *service_user_of(const char *dir)
+{
+	const struct passwd *user;
+	struct stat st;
+
+	if (stat(dir, &st) != 0 || st.st_uid == 0)
+		return NULL;
+	user = getpwnam(NODE_SERVICE_USER);
+	return user && user->pw_uid == st.st_uid ? user : NULL;
+}
+
+int node_data_become_owner(const char *dir, bool mounts)
+{
+	const struct passwd *user = geteuid() == 0 ? service_user_of(dir) : NULL;
+
+	if (!user)
+		return CLI_OK;
+	if (mounts)
+		return cli_error(CLI_FAILED,
+				 "%s belongs to a service, whose user cannot mount: leave out "
+				 "--mount, and use `paxfs mount`",
+				 dir);
+	if (setgroups(0, NULL) != 0 || setgid(user->pw_gid) != 0 || setuid(user->pw_uid) != 0)
+		return cli_error(CLI_FAILED, "cannot become the owner of %s: %s", dir,
+				 strerror(errno));
+	log_info("running as the user " NODE_SERVICE_USER ", who owns %s", dir);
+	return CLI_OK;
+}
+
+void node_data_advise_owner(const char *dir, struct msg *m)
+{
+	const struct passwd *user =
+		strcasestr(m->text, strerror(EACCES)) ? service_user_of(dir) : NULL;
+
+	if (user && user->pw_uid == geteuid())
+		msg_add(m,
+			"; if root has made files there, run `chown -R " NODE_SERVICE_USER ": %s`",
+			dir);
+}

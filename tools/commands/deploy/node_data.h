@@ -1,0 +1,35 @@
+/* The data directory of a node's service, as root sees it. */
+#ifndef PAXFS_TOOLS_COMMANDS_NODE_DATA_H
+#define PAXFS_TOOLS_COMMANDS_NODE_DATA_H
+
+#include <sys/types.h>
+
+#include "base/msg.h"
+#include "kv/roster/roster.h"
+
+/* A file of root's in the directory: `leave` has nothing more to ask of the store. */
+#define NODE_DATA_LEFT "paxfs-left"
+
+struct node_data { /* as the node has last saved it */
+	uint32_t id;
+	uint32_t replicas;
+	char *key_file; /* owned */
+	char *peers;	/* the addresses of the other nodes; owned */
+};
+
+/* Returns an error of base/err.h. The node may run meanwhile. */
+int node_data_read(const char *dir, struct node_data *out, struct msg *m);
+void node_data_release(struct node_data *d);		       /* takes a zeroed one */
+char *node_data_peers(const struct kv_roster *r, uint32_t id); /* the caller's */
+/* If root has pinned a store at the address @known, adds @more to that pin. */
+void node_data_extend_pin(const char *known, const char *more);
+
+bool node_data_is_blank(const char *dir);
+/* Removes all that @uid owns below @dir_fd, except on other disks and in lost+found. */
+void node_data_delete(int dir_fd, uid_t uid);
+/* If root runs a node in a directory of the services' user, the process becomes that user: the
+ * service could not open root's files. Returns an exit code, and has told any failure. */
+int node_data_become_owner(const char *dir, bool mounts);
+void node_data_advise_owner(const char *dir, struct msg *m); /* adds to a failure of the start */
+
+#endif

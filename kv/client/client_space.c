@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/account.h"
+#include "kv/capacity.h"
 #include "kv/client/client_internal.h"
 
 #define DELETE_NS (2 * NS_PER_S) /* then the accounts show a file that was deleted before */
@@ -18,14 +19,15 @@ struct disk {
 };
 
 struct space_call {
-	struct kv_client *c;
+	struct kv_transport *transport;
+	struct env *env;
 	struct kv_layout layout; /* a copy: the client's may change while we wait */
 	struct disk *disks;	 /* one a node */
 };
 
 static int ask(const struct space_call *s, uint32_t i, uint8_t type, const char *word, struct buf *reply)
 {
-	return kv_client_admin(s->c->cfg.transport, s->c->cfg.env, s->layout.nodes[i].address, type,
+	return kv_client_admin(s->transport, s->env, s->layout.nodes[i].address, type,
 			       slice_str(word), SPACE_NS, reply);
 }
 
@@ -149,10 +151,11 @@ static int add_up(struct space_call *s, struct kv_space *out)
 	return 0;
 }
 
-int kv_client_space(struct kv_client *c, struct kv_space *out)
+int kv_capacity_ask(struct kv_transport *t, struct env *env, const struct kv_layout *l,
+		    struct kv_space *out)
 {
-	struct space_call s = {.c = c};
-	int err = kv_layout_copy(&s.layout, &c->layout);
+	struct space_call s = {.transport = t, .env = env};
+	int err = kv_layout_copy(&s.layout, l);
 
 	if (err)
 		return err;
@@ -163,6 +166,11 @@ int kv_client_space(struct kv_client *c, struct kv_space *out)
 	mem_free(s.disks);
 	kv_layout_release(&s.layout);
 	return err;
+}
+
+int kv_client_space(struct kv_client *c, struct kv_space *out)
+{
+	return kv_capacity_ask(c->cfg.transport, c->cfg.env, &c->layout, out);
 }
 
 /* Leaders let writers wait while their disks free space. But a mount deletes the data of a file only

@@ -72,6 +72,11 @@ void kv__quotas_take(struct kv_node *n, struct slice body)
 	}
 }
 
+const struct kv_volumes *kv_node_last_volumes(const struct kv_node *n)
+{
+	return n->quotas.last;
+}
+
 /* The node's mark counts, because a new group begins at level 3 and may get a full volume. */
 int kv__quotas_judge(void *ctx, struct slice command, uint32_t *verdict)
 {

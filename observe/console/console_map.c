@@ -27,7 +27,8 @@ static bool is_older(const struct topic_answers *any, uint32_t id)
 	return false;
 }
 
-static json_t *node_json(const struct census *c, const struct kv_roster_node *n, bool older)
+static json_t *node_json(const struct census *c, const struct kv_roster_node *n, bool older,
+			 json_t *host)
 {
 	const struct kv_report *r = &c->nodes[n->id].report;
 	struct census_share s = census_share(c, n->id);
@@ -46,18 +47,21 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n,
 		      (json_int_t)r->disk_total, "disk_free_bytes", (json_int_t)r->disk_free, "bytes",
 		      (json_int_t)s.bytes, "load", (json_int_t)s.load, "disk_used_bytes",
 		      (json_int_t)c->nodes[n->id].disk_used);
+	json_object_set(o, "host", host);
 	health_put_space(o, r);
 	return o;
 }
 
-json_t *console__nodes(const struct census *c, const struct topic_answers *any)
+json_t *console__nodes(const struct census *c, const struct topic_answers *any,
+		       json_t *const hosts[NODES_MAX])
 {
 	const struct kv_roster *r = &c->roster;
 	json_t *list = json_array();
 
 	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
 		if (n->state != KV_NODE_GONE)
-			json_array_append_new(list, node_json(c, n, is_older(any, n->id)));
+			json_array_append_new(list,
+					      node_json(c, n, is_older(any, n->id), hosts[n->id]));
 	return list;
 }
 

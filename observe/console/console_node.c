@@ -43,6 +43,11 @@ static void forget(struct env_timer *t)
 {
 	struct console *c = container_of(t, struct console, idle);
 
+	if (c->way.reader.count > 0) {
+		fiber_group_interrupt(&c->way.reader);
+		env_timer_set(c->way.env, t, now_ns(c) + PATIENCE_NS);
+		return;
+	}
 	kv_transport_net_free(c->way.transport);
 	c->way.transport = NULL;
 	for (uint32_t id = 0; id < NODES_MAX; id++) {
@@ -94,6 +99,8 @@ static void serve_state(void *ctx, struct http_call *call)
 	struct console *c = ctx;
 
 	refresh(c);
+	if (call->is_admin)
+		console__read_paths(&c->way, c->view.volumes);
 	console__answer_view(call, &c->view, now_ns(c));
 }
 
@@ -145,11 +152,15 @@ void console_close(struct console *c)
 {
 	if (!c)
 		return;
-	while (c->asker.count > 0) { /* interrupted calls end without an event */
+	while (c->asker.count + c->way.reader.count > 0) {
+		fiber_group_interrupt(&c->way.reader);
 		fiber_group_interrupt(&c->asker);
-		fiber_yield();
+		(void)fiber_sleep(NS_PER_MS); /* the reader's client may need the loop to close */
 	}
 	env_timer_cancel(c->way.env, &c->idle);
 	forget(&c->idle);
+	for (uint32_t id = 0; id < NODES_MAX; id++)
+		json_decref(c->way.hosts[id]);
+	json_decref(c->way.paths);
 	mem_free(c);
 }

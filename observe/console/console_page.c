@@ -68,6 +68,8 @@ static const char *const mount_fields[] = {
 	"session", "uptime_seconds", "age_seconds", "silent", "caches", "transactions",
 	"calls_per_second",
 	"mean_seconds", "read_bytes_per_second", "written_bytes_per_second", NULL};
+static const char *const volume_fields[] = {
+	"id", "near", "percent", "used_bytes", "quota_bytes", "used_inodes", "quota_inodes", NULL};
 
 struct listing {
 	const char *const *fields;
@@ -116,6 +118,7 @@ static json_t *view_json(const struct console_view *v, bool names)
 {
 	static const struct listing slow = {slow_fields, "running", SLOW_MAX};
 	static const struct listing mounts = {mount_fields, "silent", MOUNTS_MAX};
+	static const struct listing volumes = {volume_fields, "near", CONSOLE_VOLUMES_MAX};
 	json_t *o = json_pack("{s:b, s:o, s:i, s:i, s:o, s:i}", "names", names, "slow",
 			      list_json(&slow, v->slow, names), "slow_count",
 			      (int)json_array_size(v->slow), "running_count",
@@ -123,6 +126,7 @@ static json_t *view_json(const struct console_view *v, bool names)
 			      list_json(&mounts, v->mounts, names), "mount_count",
 			      (int)json_array_size(v->mounts));
 
+	json_object_set_new(o, "volumes", list_json(&volumes, v->volumes, names));
 	json_object_update(o, v->common);
 	return o;
 }
@@ -150,6 +154,7 @@ void console__view_release(struct console_view *v)
 	json_decref(v->common);
 	json_decref(v->slow);
 	json_decref(v->mounts);
+	json_decref(v->volumes);
 	buf_release(&v->text[false]);
 	buf_release(&v->text[true]);
 	*v = (struct console_view){0};

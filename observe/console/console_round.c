@@ -3,14 +3,15 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/kv.h"
+#include "kv/capacity.h"
 #include "observe/console/console_internal.h"
 #include "observe/recording/calls.h"
 #include "observe/recording/chronicle.h"
+#include "observe/recording/vitals.h"
 
 #define WAIT_NS NS_PER_S
 
-enum question { REPORT, STATUS, VITALS, SLOW, MOUNTS, DECISIONS, HISTORY, QUESTIONS };
+enum question { REPORT, STATUS, VITALS, SLOW, MOUNTS, DECISIONS, HOST, HISTORY, QUESTIONS };
 
 static const struct {
 	uint8_t type;
@@ -22,6 +23,7 @@ static const struct {
 	[SLOW] = {KV_OBSERVE, "slow 10"},
 	[MOUNTS] = {KV_OBSERVE, "mounts brief"},
 	[DECISIONS] = {KV_OBSERVE, "decisions"},
+	[HOST] = {KV_OBSERVE, "host"},
 };
 
 struct round {
@@ -29,6 +31,7 @@ struct round {
 	struct census census;
 	struct reach reach;
 	struct health health;
+	struct kv_space space;
 	struct topic_answers answers[QUESTIONS]; /* each in the roster's order */
 	uint64_t began_ns, vitals_ns;		 /* when the last of these came */
 };
@@ -92,7 +95,22 @@ static int ask_one(void *ctx, uint32_t index)
 	r->way->bytes += a->body.len;
 	if (q == VITALS && !a->err)
 		r->vitals_ns = env_mono_ns(r->way->env);
+	if (q == HOST && !a->err) {
+		json_decref(r->way->hosts[a->node]);
+		r->way->hosts[a->node] = json_stringn((const char *)a->body.data, a->body.len);
+	}
 	return 0;
+}
+
+/* The two parts run at once, so that a silent node delays a round only once. */
+static int ask_part(void *ctx, uint32_t part)
+{
+	struct round *r = ctx;
+
+	if (part == 0)
+		return kv_fan_out(QUESTIONS * r->answers[REPORT].count, ask_one, r);
+	r->way->calls += r->reach.layout.node_count;
+	return kv_capacity_ask(r->way->transport, r->way->env, &r->reach.layout, &r->space);
 }
 
 static void list_nodes(const struct kv_roster *roster, struct topic_answers *out)
@@ -159,7 +177,6 @@ static void judge(struct round *r, struct console_view *out)
 	for (uint32_t i = 0; i < count; i++)
 		take_node(r, i, vitals);
 	json_object_set_new(out->common, "snapshots", health_snapshots_json(vitals));
-	json_object_set_new(out->common, "volumes", health_volumes_json(vitals));
 	health_judge(&facts, &r->health);
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
 	json_decref(vitals);
@@ -176,12 +193,16 @@ static void survey(struct round *r, struct console_view *out)
 	kv_roster_copy(&r->census.roster, kv_node_roster(r->way->node));
 	for (uint32_t q = 0; q < QUESTIONS; q++)
 		list_nodes(&c->roster, &r->answers[q]);
-	(void)kv_fan_out(QUESTIONS * r->answers[REPORT].count, ask_one, r);
+	(void)kv_fan_out(2, ask_part, r);
 
 	out->mounts = calls_newest_mounts(&r->answers[MOUNTS]);
 	out->slow = calls_join_slow(&r->answers[SLOW], out->mounts);
 	judge(r, out);
-	json_object_set_new(out->common, "nodes", console__nodes(c, &r->answers[DECISIONS]));
+	console__volumes(kv_node_last_volumes(r->way->node), r->way->paths, out);
+	vitals_put(out->common, "total_bytes", r->space.total);
+	vitals_put(out->common, "free_bytes", r->space.free);
+	json_object_set_new(out->common, "nodes",
+			    console__nodes(c, &r->answers[DECISIONS], r->way->hosts));
 	json_object_set_new(out->common, "groups", console__groups(c));
 	json_object_set_new(out->common, "shards", console__shards(c));
 	json_object_set_new(out->common, "shard_count", json_integer(c->roster.shard_count));

@@ -74,7 +74,6 @@ void health_unknown(const char *why, struct health *out); /* there are no facts 
 
 /* {"ready", "broken", "bytes", "age_seconds"}, the caller's; NULL: meta's leader has sent none. */
 json_t *health_snapshots_json(const json_t *vitals);
-json_t *health_volumes_json(const json_t *vitals); /* {"count", "near"}, likewise */
 
 /* Adds "disk_full_percent", "disk_writable_bytes" and "disk_exhausted", as far as they are known. */
 void health_put_space(json_t *node, const struct kv_report *r);

@@ -356,14 +356,6 @@ static void judge_volumes(const json_t *all, struct health *h)
 			json_integer_value(json_array_get(old, i)));
 }
 
-json_t *health_volumes_json(const json_t *vitals)
-{
-	const json_t *v = highest(vitals, "volumes");
-
-	return json_pack("{s:I, s:O}", "count", get(v, "volumes"), "near",
-			 json_object_get(v, "volumes_near"));
-}
-
 /* A mount may tell anything, so its calls never make a store critical. */
 static void judge_calls(const json_t *all, struct health *h)
 {

@@ -144,6 +144,19 @@ static int answer_settings(void *ctx, struct slice argument, struct buf *out)
 	return topic_put_json(out, o);
 }
 
+/* Not among the vitals or settings, which bundles copy. */
+static int answer_host(void *ctx, struct slice argument, struct buf *out)
+{
+	struct utsname u;
+
+	(void)ctx;
+	(void)argument;
+	if (uname(&u) != 0)
+		return ERR_IO;
+	buf_add_slice(out, slice_str(u.nodename));
+	return 0;
+}
+
 static int answer_log(void *ctx, struct slice argument, struct buf *out)
 {
 	(void)ctx;
@@ -174,6 +187,7 @@ struct recorder *recorder_new(const struct recorder_config *cfg)
 		log_warn("cannot start a thread: bundles will have no stacks of this node");
 	topics_add(cfg->topics, (struct topic){"vitals", answer_vitals, r});
 	topics_add(cfg->topics, (struct topic){"settings", answer_settings, r});
+	topics_add(cfg->topics, (struct topic){"host", answer_host, r});
 	topics_add(cfg->topics, (struct topic){"log", answer_log, r});
 	topics_add(cfg->topics, (struct topic){"stacks", answer_stacks, r});
 	r->beat.fire = on_beat;

@@ -59,6 +59,19 @@ static void put_snapshots(struct vitals *v, json_t *o)
 	vitals_put(o, "snapshot_age_s", s.age_ns / NS_PER_S);
 }
 
+json_t *vitals_volume_json(const struct kv_volume *x)
+{
+	json_t *row = json_object();
+
+	vitals_put(row, "id", volume_of(x->root));
+	vitals_put(row, "percent", kv_volume_percent(x));
+	vitals_put(row, "used_bytes", x->used.bytes);
+	vitals_put(row, "quota_bytes", x->quota.bytes);
+	vitals_put(row, "used_inodes", x->used.inodes);
+	vitals_put(row, "quota_inodes", x->quota.inodes);
+	return row;
+}
+
 /* Only those near a quota, and without names: the role user may see them. */
 static void put_volumes(struct vitals *v, json_t *o)
 {
@@ -71,18 +84,9 @@ static void put_volumes(struct vitals *v, json_t *o)
 		return;
 	near = json_array();
 	for (const struct kv_volume *x = all->of; x < all->of + VOLUME_IDS; x++) {
-		json_t *row = kv_volume_percent(x) >= KV_VOLUME_NEAR ? json_object() : NULL;
-
 		count += x->root != 0;
-		if (!row)
-			continue;
-		vitals_put(row, "id", volume_of(x->root));
-		vitals_put(row, "percent", kv_volume_percent(x));
-		vitals_put(row, "used_bytes", x->used.bytes);
-		vitals_put(row, "quota_bytes", x->quota.bytes);
-		vitals_put(row, "used_inodes", x->used.inodes);
-		vitals_put(row, "quota_inodes", x->quota.inodes);
-		json_array_append_new(near, row);
+		if (kv_volume_percent(x) >= KV_VOLUME_NEAR)
+			json_array_append_new(near, vitals_volume_json(x));
 	}
 	mounts = json_array();
 	for (uint32_t i = 0; i < old.count; i++)

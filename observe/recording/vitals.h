@@ -27,5 +27,6 @@ struct vitals { /* the owner sets the first two, and zeroes the rest */
 void vitals_sample(struct vitals *v);			  /* at least once a second */
 json_t *vitals_json(struct vitals *v, uint32_t window_s); /* the caller's */
 void vitals_put(json_t *o, const char *field, uint64_t value);
+json_t *vitals_volume_json(const struct kv_volume *x); /* its id, use and quotas; the caller's */
 
 #endif

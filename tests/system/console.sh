@@ -59,8 +59,11 @@ test_content() {
 	sees '/disk [0-9]+.% full · [0-9.,]+.[MGT]iB writable/.test(text("#node-1"))'
 	state 1 ".view.nodes[0].disk_full_percent - $(px nodes -o json | jq '.nodes[0].disk_full_percent') | fabs <= 1"
 	sees 'one("#node-1 meter").value > 0'
+	shows '#node-2' "Node 2 · $HOSTNAME"
+	sees '/free space[0-9.,]+.[MGT]iB of [1-9]/.test(text("#health"))'
+	soon agrees_with_df
 	px volume create tight --inodes 1
-	shows '#volumes' 'Volume 2048full'
+	shows '#volumes .badge' full
 	px volume rm tight
 	shows '#health' 'snapshotsnone'
 	px snapshot create first
@@ -71,11 +74,29 @@ test_content() {
 	shows '#balancer' 'off, except for repairs'
 	sees '/cached inodes[1-9]/.test(text("#mounts"))'
 	sees 'one("#chart-write .line0").getAttribute("d") && one("#chart-sync .line1").getAttribute("d")'
+	inside axes
 	http "http://$(port 1)/history.json?node=2" | jq -en 'input.series.sync.count | add > 0' # it has no port
 	soon agrees_with_health
 }
+agrees_with_df() {
+	local total free
+	read -r total free < <(df -B1 --output=size,avail "$MNT" | tail -n 1)
+	state 1 ".view | all(.total_bytes / $total, .free_bytes / $free; . - 1 | fabs < 0.02)"
+}
 agrees_with_health() {
 	[ "$(js 'text("#summary").toLowerCase()')" = "$(px health -o json | jq '.summary + "." | ascii_downcase | gsub("`"; "")')" ]
+}
+
+test_volumes() {
+	endpoints
+	mkdir "$MNT/home"
+	px volume create $'home/secret<img>\xff' --quota 4M
+	px volume create plain
+	head -c 1M /dev/urandom >"$MNT"/$'home/secret<img>\xff/file'
+	shows '#volumes li' '/home/secret<img>\xff25 %'
+	shows '#volumes' '/plainno quota'
+	shows '#volumes' '0 of 2 near a quota'
+	sees 'all("section").map(e => e.id).join() === "health,map,history,mounts,slow,volumes,shards,balancer"'
 }
 
 test_keyboard() {
@@ -104,6 +125,8 @@ test_frozen_nodes_and_hostile_names() {
 	call=$!
 	shows '#health' 'CriticalNo majority'
 	shows '#node-3' '× down'
+	shows '#node-3' "$HOSTNAME"
+	shows '#volumes' /home/secret
 	shows '#slow' "/$FILE"
 	shows '#slow .badge' running
 	shows '#node-2' "$LABEL"
@@ -138,6 +161,7 @@ test_no_names_for_others() {
 	done
 	visit http://other.test:9401/
 	shows '#gaps' 'Names are hidden'
+	shows '#volumes' '25 %'
 	sees 'text("#mounts").includes("Session") && !/secret|undefined|NaN/.test(text("main"))'
 }
 
@@ -187,6 +211,8 @@ test_new_groups_keep_the_last_scrub() {
 test_a_killed_node_of_a_closed_store() {
 	endpoints
 	px access close --yes
+	px volume create closed
+	shows '#volumes' /closed
 	node_kill 2
 	shows '#node-2' 'Connection refused'
 	shows '#health' 'nodes up3 of 4'

@@ -29,6 +29,8 @@ struct kv_old_mounts { /* the first ones that know no volumes, while a quota exi
 };
 /* Borrowed; NULL unless the node leads meta, and the store has had a volume. @old may be NULL. */
 const struct kv_volumes *kv_node_volumes(struct kv_node *n, struct kv_old_mounts *old);
+/* The last sum that the controller has sent to this node. Borrowed; NULL: none yet. */
+const struct kv_volumes *kv_node_last_volumes(const struct kv_node *n);
 
 struct kv_vitals {
 	struct kv_tallies tallies;

@@ -1,4 +1,5 @@
 // Shards: a strip of all places, and the shards that move, are hot, or carry the most.
+import {plot, rateScale, sizeScale} from './charts.js';
 import {h, section, sentence} from './dom.js';
 import {row, rows} from './lists.js';
 import {count, number, size} from './units.js';
@@ -10,17 +11,25 @@ const hex = place => place.toString(16).padStart(4, '0');
 const figures = ({bytes, load}) => bytes === null ? '' : `${size(bytes)} · ${number(load)} calls/s`;
 const kindOf = shard => shard.move ? 'leaves' : shard.hot_place ? 'warning' : '';
 
-// A bar is as wide as its shard, and its area is the shard's share of `field`.
+// A bar is as wide as its shard, and as high as the shard's `field`.
 function strip(shards, field, title, ui) {
-	const density = shard => (shard[field] ?? 0) / (shard.to - shard.from);
-	const most = Math.max(...shards.map(density)) || 1;
-	const bar = shard => h(`path.bar.${kindOf(shard)}.${shard.group === ui.chosen.group ? 'own' : ''}`,
-		{d: `M${shard.from} 100V${96 - 96 * Math.sqrt(density(shard) / most)}H${shard.to}V100Z`},
+	const {height, ticks} =
+		(field === 'bytes' ? sizeScale : rateScale)(shards.map(shard => shard[field] ?? 0));
+	const bar = shard => h(
+		`path.bar.${kindOf(shard)}.${shard.group === ui.chosen.group ? 'own' : ''}`, {
+			d : `M${shard.from} 100V${
+				Math.min(97,
+					 100 - 100 * height(shard[field] ?? 0))}H${shard.to}V100Z`
+		},
 		h('title', {}, `Shard ${shard.shard} in group ${shard.group}. ${figures(shard)}`));
 	return h('figure', {}, h('figcaption', {}, h('h3.soft', {}, title)),
-		h('svg', {viewBox: `0 0 ${PLACES} 100`, preserveAspectRatio: 'none', role: 'img', 'aria-label': title},
-			shards.map(bar)),
-		h('p.line.axis', {}, [0, PLACES / 2, PLACES - 1].map(place => h('span', {}, hex(place)))));
+		 plot({
+			 ticks,
+			 width : PLACES,
+			 paths : shards.map(bar),
+			 below : [ 0, PLACES / 2, PLACES - 1 ].map(hex)
+		 },
+		      {role : 'img', 'aria-label' : title}));
 }
 
 function shardRow(shard) {
@@ -36,11 +45,14 @@ export function shards(view, ui) {
 	const moving = view.shards.filter(shard => shard.move).length;
 	const listed = view.shards.filter(shard => !group || shard.group === group || shard.move?.target === group)
 		.sort((a, b) => !a.move - !b.move || !a.note - !b.note || b.load - a.load || b.bytes - a.bytes);
-	return section('shards', group ? `Shards of group ${group}` : 'Shards',
+	return section(
+		'shards', group ? `Shards of group ${group}` : 'Shards',
 		h('span.soft', {}, `${count(view.shard_count, 'shard')} · ${moving} moving`),
-		view.shards.length < view.shard_count ? h('p.soft', {}, sentence('Only `paxfs shards` lists them all.'))
-			: h('div.charts', {}, strip(view.shards, 'load', 'Load by place', ui),
-				strip(view.shards, 'bytes', 'Data by place', ui)),
-		listed.length ? rows('shards', listed.slice(0, ROWS_MAX).map(shardRow), listed.length)
+		view.shards.length < view.shard_count
+			? h('p.soft', {}, sentence('Only `paxfs shards` lists them all.'))
+			: h('div.charts', {}, strip(view.shards, 'load', 'Load by shard', ui),
+			    strip(view.shards, 'bytes', 'Data by shard', ui)),
+		listed.length
+			? rows('shards', listed.slice(0, ROWS_MAX).map(shardRow), listed.length)
 			: h('p.soft', {}, 'This group has no shards.'));
 }

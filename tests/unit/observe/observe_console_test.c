@@ -93,9 +93,30 @@ static void a_running_call_comes_first_and_only_admins_see_its_names(void)
 	console__view_release(&v);
 }
 
+static void volumes_near_a_quota_come_first_and_only_admins_see_paths(void)
+{
+	static struct kv_volumes all;
+	struct console_view v = {.common = json_object()};
+	json_t *paths = json_pack("{s:s}", "140737488355328", "/secret"); /* the first root */
+
+	for (uint64_t i = 0; i < 300; i++)
+		all.of[i] = (struct kv_volume){.root = (VOLUME_FIRST + i) << VOLUME_SHIFT,
+					       .used = {i, 9},
+					       .quota.inodes = 10 + i};
+	console__volumes(&all, paths, &v);
+	CHECK_INT_EQ(json_array_size(v.volumes), CONSOLE_VOLUMES_MAX);
+	CHECK_TRUE(shows(&v, false, "\"volume_count\":300,\"near_count\":1"));
+	CHECK_TRUE(shows(&v, false, "[{\"id\":2048,\"near\":true"));
+	CHECK_TRUE(shows(&v, true, "\"/secret\"},{\"id\":2347,\"near\":false"));
+	CHECK_TRUE(!shows(&v, false, "secret"));
+	console__view_release(&v);
+	json_decref(paths);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(each_copy_has_its_role),
 	CHECK_TEST(it_plans_only_the_next_steps_that_will_happen),
 	CHECK_TEST(a_running_call_comes_first_and_only_admins_see_its_names),
+	CHECK_TEST(volumes_near_a_quota_come_first_and_only_admins_see_paths),
 };
 CHECK_MAIN(tests)

@@ -46,6 +46,8 @@ static const struct cli_command commands[] = {
 	{"access", cmd_access, "list, grant or revoke access; close an open store"},
 	{"volume", cmd_volume, "make or list directories with a quota"},
 	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},
+	{"leave", cmd_leave, "drain the node of this machine, and remove its service"},
+	{"readdress", cmd_readdress, "give the node of this machine another address"},
 	{"groups", cmd_groups, "list, add or drain groups; choose a leader or members"},
 	{"shards", cmd_shards, "list, split, merge or move shards"},
 	{"balance", cmd_balance, "show what will move and why; set the number of copies"},

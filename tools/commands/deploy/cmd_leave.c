@@ -1,0 +1,300 @@
+/* `paxfs leave`: the opposite of `join`. README.md has its steps. */
+#include <errno.h>
+#include <fcntl.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "tools/ask/interrupt.h"
+#include "tools/cli/cli_admin.h"
+#include "tools/cli/steering.h"
+#include "tools/commands/commands.h"
+#include "tools/commands/deploy/node_data.h"
+#include "tools/cli/node_service.h"
+#include "tools/commands/deploy/service.h"
+
+static const char help[] =
+	"usage: paxfs leave [--data DIR] [--delete-data] [--force]\n\n"
+	"Takes a node of `paxfs setup` or `paxfs join` out of its store: moves its\n"
+	"replicas to other nodes, makes the store forget it, and removes its service.\n"
+	"Run it as root on that machine. A second run completes an interrupted one.\n\n";
+
+struct leave {
+	const char *dir; /* as typed */
+	bool deletes, forced;
+	struct steering steering;
+	struct node_service service; /* number 0: only the directory remains */
+	struct node_data data;
+	bool drains; /* the store has accepted that */
+	bool forgotten;
+	struct msg harm; /* of leaving without a drain */
+};
+
+/* ---- the store ---- */
+
+/* The change revokes the very key that asks for it, so a refusal may come in place of the answer.
+ */
+static int forget(struct leave *l)
+{
+	struct steering *s = &l->steering;
+	char *peers = node_data_peers(&s->census->roster, l->data.id);
+	struct cli_admin admin;
+	struct kv_steer_route route = admin_route(cli_admin_of(&admin, s->session), peers);
+	struct buf papers = BUF_INIT;
+	struct msg m = {""};
+	int err;
+
+	node_data_extend_pin(l->service.address, peers);
+	s->request.op = KV_STEER_FORGET;
+	err = kv_steer_call(&route, &s->request, &papers, &m);
+	buf_release(&papers);
+	mem_free(peers);
+	if (err && err != ERR_ACCESS)
+		return cli_failure(s->session, err, &m);
+	fprintf(stderr, "the store has forgotten node %u\n", l->data.id);
+	return CLI_OK;
+}
+
+static int drain(struct leave *l)
+{
+	struct steering *s = &l->steering;
+	uint32_t id = l->data.id;
+	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, id);
+	const struct kv_report *report = s->census->survey.of[id];
+	bool serves = report && !report->fenced, leaving[NODES_MAX] = {false};
+	int rc;
+
+	if (n && n->state == KV_NODE_GONE)
+		return CLI_OK;
+	leaving[id] = true;
+	if (census_needs_nodes(s->census, leaving, &l->harm) && !serves)
+		return cli_error(CLI_FAILED,
+				 "node %u does not answer, and the others cannot replace it: run "
+				 "`systemctl start %s`",
+				 id, l->service.unit);
+	s->request =
+		(struct kv_steer){.op = serves ? KV_STEER_DRAIN : KV_STEER_REPLACE, .node = id};
+	rc = steering_ask(s);
+	if (rc != CLI_OK)
+		return rc;
+	l->drains = true;
+	fprintf(stderr, "draining node %u; `paxfs nodes resume %u` cancels that\n", id, id);
+	rc = steering_await(s, steering_look_empty);
+	return rc == CLI_OK ? forget(l) : rc;
+}
+
+static int ask_store(struct cli_session *session, void *ctx)
+{
+	struct reach_way way = cli_way(session);
+	struct leave *l = ctx;
+	struct msg m = {""};
+	int err, rc;
+
+	way.memory =
+		NULL; /* it would lead to the node itself, which may not know that it has left */
+	err = census_take(&way, &l->steering.census, &m);
+	if (err == ERR_ACCESS) {
+		session->told_refusal = true;
+		return cli_error(l->data.replicas ? CLI_FAILED : CLI_OK,
+				 "the store has forgotten node %u, or revoked its key%s",
+				 l->data.id,
+				 l->data.replicas ? ", but the node still has replicas" : "");
+	}
+	if (err)
+		return cli_reach_error(session, err, &m);
+	l->steering.session = session;
+	rc = drain(l);
+	census_free(l->steering.census);
+	return rc;
+}
+
+static int leave_store(struct leave *l)
+{
+	struct cli_client_options *o = &l->steering.options;
+	struct msg m = {""};
+	int rc;
+
+	if (node_data_read(l->service.dir, &l->data, &m) == 0) {
+		o->key_file = l->data.key_file;
+		o->endpoints = l->data.peers[0] ? l->data.peers : l->service.address;
+		rc = cli_run(o, CLI_NO_CLIENT, ask_store, l);
+	} else {
+		rc = cli_error(CLI_FAILED, "%s: is its disk mounted?", m.text);
+	}
+	l->forgotten = rc == CLI_OK;
+	if (interrupt_came())
+		return CLI_FAILED;
+	if (l->forgotten || l->drains)
+		return rc;
+	if (l->harm.text[0])
+		cli_error(0, "%s", l->harm.text);
+	if (!l->forced)
+		return cli_error(rc, "the service stays; --force removes it without a drain, and "
+				     "the store loses this node's copies");
+	fputs("leaving without a drain. If `paxfs nodes` still lists this node, an admin removes "
+	      "it\n"
+	      "with `paxfs nodes replace ID --wait` and `paxfs nodes forget ID`\n",
+	      stderr);
+	return CLI_OK;
+}
+
+/* ---- this machine ---- */
+
+static int check_nested(const struct node_service *outer)
+{
+	size_t len = strlen(outer->dir);
+
+	for (struct node_service n = {0}; node_service_next(&n);)
+		if (strncmp(n.dir, outer->dir, len) == 0 && n.dir[len] == '/')
+			return cli_error(
+				CLI_FAILED,
+				"another node keeps its data in %s: leave out --delete-data",
+				n.dir);
+	return CLI_OK;
+}
+
+/* A failure only makes the next run ask for --force. */
+static void note_departure(int dir)
+{
+	int fd = openat(dir, NODE_DATA_LEFT, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+
+	if (fd < 0)
+		return;
+	(void)fsync(dir);
+	close(fd);
+}
+
+static int delete_data(const struct leave *l, int dir)
+{
+	const struct passwd *user = getpwnam(NODE_SERVICE_USER);
+	int lock = openat(dir, "LOCK", O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), rc = CLI_OK;
+
+	if (lock >= 0 && flock(lock, LOCK_EX | LOCK_NB) != 0) {
+		rc = cli_error(CLI_FAILED,
+			       "a node still runs in %s: stop it, and repeat this command",
+			       l->service.dir);
+	} else if (user) {
+		note_departure(dir);
+		node_data_delete(dir, user->pw_uid);
+	}
+	if (lock >= 0)
+		close(lock);
+	return rc;
+}
+
+static int finish_deletion(const char *path, int dir)
+{
+	(void)unlinkat(dir, NODE_DATA_LEFT, 0);
+	if (!node_data_is_blank(path))
+		return cli_error(CLI_FAILED, "%s still has files, which the node may not have made",
+				 path);
+	if (strncmp(path, NODE_SERVICE_STATE "/", strlen(NODE_SERVICE_STATE "/")) == 0)
+		(void)rmdir(path);
+	fprintf(stderr, "deleted the data in %s\n", path);
+	return CLI_OK;
+}
+
+static int remove_service(const struct node_service *n)
+{
+	int rc = settings_file_replace(SERVICE_SETTINGS, n->settings, "");
+
+	if (service_ctl("is-failed", n->unit))
+		(void)service_ctl("reset-failed", n->unit);
+	if (rc == CLI_OK)
+		rc = settings_file_replace(n->drop_ins, NODE_SERVICE_DROP_IN, "");
+	(void)rmdir(n->drop_ins); /* if it is empty */
+	(void)service_ctl("daemon-reload", NULL);
+	return rc;
+}
+
+/* @dir is -1 if the directory is lost. */
+static int leave_machine(const struct leave *l, int dir)
+{
+	const struct node_service *n = &l->service;
+
+	if (l->forgotten && dir >= 0)
+		note_departure(dir);
+	if (node_service_lock() != CLI_OK || (l->deletes && check_nested(n) != CLI_OK))
+		return CLI_FAILED;
+	if (n->number && !(service_ctl("disable", n->unit) && service_ctl("stop", n->unit)))
+		return cli_error(CLI_FAILED, "cannot stop the service: see `systemctl status %s`",
+				 n->unit);
+	if (l->deletes && dir >= 0 && delete_data(l, dir) != CLI_OK)
+		return CLI_FAILED;
+	if (n->number && remove_service(n) != CLI_OK)
+		return CLI_FAILED;
+	if (dir < 0)
+		return l->deletes
+			       ? cli_error(CLI_FAILED, "cannot open %s: nothing is deleted", n->dir)
+			       : CLI_OK;
+	if (l->deletes)
+		return finish_deletion(n->dir, dir);
+	fprintf(stderr, "kept %s, which may hold files and the cluster's key\n", n->dir);
+	if (service_has_file(n->dir, NODE_DATA_LEFT))
+		fprintf(stderr, "`paxfs leave --data %s --delete-data` deletes them\n", n->dir);
+	return CLI_OK;
+}
+
+/* ---- the command ---- */
+
+static int find_node(struct leave *l)
+{
+	if (l->dir && !node_service_of_dir(l->dir, &l->service) &&
+	    service_has_file(l->dir, NODE_DATA_LEFT) && realpath(l->dir, l->service.dir))
+		return CLI_OK;
+	return node_service_choose("leave", l->dir, &l->service);
+}
+
+static int run(struct leave *l)
+{
+	int rc = service_check("paxfs-node@.service"), dir;
+	json_t *result;
+
+	if (rc == CLI_OK)
+		rc = find_node(l);
+	if (rc == CLI_OK && l->deletes)
+		rc = check_nested(&l->service);
+	if (rc != CLI_OK)
+		return rc;
+	dir = open(l->service.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (!service_has_file(l->service.dir, NODE_DATA_LEFT))
+		rc = leave_store(l);
+	if (rc == CLI_OK)
+		rc = leave_machine(l, dir);
+	if (dir >= 0)
+		close(dir);
+	if (rc != CLI_OK || !l->steering.options.json)
+		return rc;
+	result = json_pack("{s:s, s:b}", "unit", l->service.unit, "deleted", l->deletes);
+	json_put_text(result, "data", l->service.dir);
+	return json_print(result, JSON_COMPACT);
+}
+
+int cmd_leave(int argc, char **argv)
+{
+	struct leave l = {.steering.options.timeout_ns = 30 * NS_PER_S};
+	struct cli_client_options *o = &l.steering.options;
+	const struct cli_option options[] = {
+		{"-d, --data DIR", "the node's data directory, if this machine has several",
+		 .text = &l.dir, .offers = "@dirs"},
+		{"--delete-data", "also delete the node's files in that directory",
+		 .set = &l.deletes},
+		{"--force",
+		 "if the store cannot drain the node, leave without a\n"
+		 "drain, even if groups lose their majority",
+		 .set = &l.forced},
+		{CLI_TIMEOUT("give up if the store is silent so long (default 30s)",
+			     &o->timeout_ns)},
+		{CLI_OUTPUT("", &o->json)},
+		{0}};
+	struct cli_line line = {help, options, .words_max = 0};
+
+	if (cli_parse(&line, argc, argv))
+		line.status = run(&l);
+	node_data_release(&l.data);
+	return line.status;
+}

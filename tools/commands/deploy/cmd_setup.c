@@ -2,10 +2,8 @@
  *
  * The node first runs as a child of the command, until it is a member. So the service needs neither
  * an id nor a token, and refuses an empty directory, such as the mount point of a missing disk. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <grp.h>
 #include <limits.h>
 #include <poll.h>
@@ -13,8 +11,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/file.h>
-#include <sys/fsuid.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -25,17 +21,16 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "net/address.h"
 #include "net/net.h"
 #include "tools/ask/interrupt.h"
 #include "tools/ask/probe_port.h"
 #include "tools/commands/access/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/commands/deploy/data_disks.h"
+#include "tools/commands/deploy/node_data.h"
+#include "tools/cli/node_service.h"
 #include "tools/commands/deploy/service.h"
 
-#define LOCK	"/run/paxfs-setup.lock"
-#define STATE	"/var/lib/paxfs"
 #define LOOK_MS 50
 
 static const char help_setup[] =
@@ -49,12 +44,11 @@ static const char help_join[] =
 	"`paxfs access grant node`. A second run completes an interrupted one.\n\n";
 
 struct setup {
-	const char *command, *listen, *data;
+	const char *command, *listen, *data, *label;
 	const char *token_file; /* NULL for `setup` */
 	struct access_args access;
 	struct kv_token token;
-	char address[ADDRESS_SIZE_MAX], dir[PATH_MAX], unit[32];
-	unsigned port; /* names the service; it is above all ids, which name older services */
+	struct node_service node;
 	uid_t uid;
 	gid_t gid;
 	int dir_fd;	    /* of the directory that was checked */
@@ -66,106 +60,131 @@ struct setup {
 
 /* ---- address and directory ---- */
 
-static int guess_address(struct setup *s)
+/* Unless --listen has a port, this leaves it 0. */
+static int choose_host(struct setup *s)
 {
-	if (s->token_file ? !probe_own_side(s->token.endpoints, s->address)
-			  : net_own_address("[::]:0", s->address, NULL) != 0)
+	if (s->listen)
+		return node_service_resolve(s->command, s->listen, s->node.address);
+	if (s->token_file ? !probe_own_side(s->token.endpoints, s->node.address)
+			  : net_own_address("[::]:0", s->node.address, NULL) != 0)
 		return cli_usage(s->command, "%s: give --listen with one of `hostname -I`",
 				 s->token_file ? "no route leads to the store"
 					       : "this machine has several addresses");
-	s->address[strlen(s->address) - strlen(":0")] = '\0';
-	s->listen = s->address;
 	return CLI_OK;
 }
 
-static int choose_address(struct setup *s)
+static unsigned first_port(const struct setup *s)
 {
-	struct msg m = {""};
-	struct address a;
-	char *typed;
-	int err;
+	unsigned typed = node_service_port(s->node.address);
 
-	if (!s->listen && guess_address(s) != CLI_OK)
-		return CLI_USAGE;
-	typed = address_with_port(s->listen);
-	err = net_resolve(typed, s->address, &m);
-	if (!err)
-		net_warn_of_loopback("--listen", typed, s->address);
-	mem_free(typed);
-	if (err || address_parse(s->address, &a, &m) != 0)
-		return cli_usage(s->command, "--listen %s", m.text);
-	s->port = address_port(&a);
-	if (s->port < NODES_MAX || address_is_any(&a))
-		return cli_usage(s->command, "--listen needs one address, and a port from %u on",
-				 NODES_MAX);
-	snprintf(s->unit, sizeof(s->unit), "paxfs-node@%u.service", s->port);
-	s->access.options.endpoints = s->address;
+	return typed ? typed : node_service_port(":" ADDRESS_DEFAULT_PORT);
+}
+
+static bool has_service(unsigned port, struct node_service *out)
+{
+	for (out->number = 0; node_service_next(out);)
+		if (out->number == port || node_service_port(out->address) == port)
+			return true;
+	return false;
+}
+
+static int keep_service(struct setup *s, const struct node_service *old)
+{
+	if (node_service_port(s->node.address) == 0)
+		node_service_set_port(s->node.address, node_service_port(old->address));
+	if (s->listen && strcmp(s->node.address, old->address) != 0)
+		return cli_error(CLI_FAILED,
+				 "the node in %s has other settings, and listens at %s: leave out "
+				 "--listen, or run `paxfs readdress %s --data %s`",
+				 old->dir, old->address, s->node.address, old->dir);
+	s->node = *old;
 	return CLI_OK;
 }
 
-static bool is_blank(const char *path)
+/* Only a join with --data may take any port: a second run finds its service by the directory. */
+static int choose_service(struct setup *s)
 {
-	DIR *dir = opendir(path);
-	bool blank = dir != NULL;
+	bool searches = s->token_file && s->data && node_service_port(s->node.address) == 0;
+	unsigned port = first_port(s);
+	struct node_service other;
 
-	errno = 0;
-	for (const struct dirent *e; blank && (e = readdir(dir)) != NULL;)
-		blank = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
-			strcmp(e->d_name, "lost+found") == 0;
-	blank = blank && errno == 0;
-	if (dir)
-		closedir(dir);
-	return blank;
+	if (node_service_of_dir(s->node.dir, &other))
+		return keep_service(s, &other);
+	node_service_set_port(s->node.address, port);
+	while (searches && (has_service(port, &other) ||
+			    node_service_bind_errno(s->node.address) == EADDRINUSE))
+		node_service_set_port(s->node.address, ++port);
+	if (has_service(port, &other))
+		return cli_error(
+			CLI_FAILED,
+			"%s has port %u, with other settings: repeat its command with --data %s, "
+			"or add a node with `paxfs join --data DIR`, which finds a free port",
+			other.unit, port, other.dir);
+	node_service_name(&s->node, port);
+	return CLI_OK;
+}
+
+static int check_label(const struct setup *s)
+{
+	if (strpbrk(s->label, "\"'\\$"))
+		return cli_usage(s->command, "--label must have no quote, \\ or $");
+	if (!service_has_file(SERVICE_SETTINGS, s->node.settings) ||
+	    node_service_has_setting(&s->node, s->label))
+		return CLI_OK;
+	return cli_error(CLI_FAILED,
+			 SERVICE_SETTINGS "/%s has other settings: put --label %s into its "
+					  "OPTIONS, and restart the service if it runs",
+			 s->node.settings, s->label);
 }
 
 static int choose_directory(struct setup *s)
 {
 	static const char *const hidden[] = {"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev"};
-	char usual[sizeof(STATE) + 16];
+	char usual[sizeof(NODE_SERVICE_STATE) + 16];
 	const char *path = s->data ? s->data : usual;
 	bool made;
 
-	snprintf(usual, sizeof(usual), STATE "/%u", s->port);
+	snprintf(usual, sizeof(usual), NODE_SERVICE_STATE "/%u", first_port(s));
 	if (path[0] == '/' && data_disks_mount(path) != CLI_OK)
 		return CLI_FAILED;
-	(void)mkdir(STATE, 0755);
+	(void)mkdir(NODE_SERVICE_STATE, 0755);
 	made = mkdir(path, 0700) == 0;
-	if ((!made && errno != EEXIST) || !realpath(path, s->dir))
+	if ((!made && errno != EEXIST) || !realpath(path, s->node.dir))
 		return cli_error(CLI_FAILED, "%s: %s", path, strerror(errno));
 	if (made) /* only to learn its full path: checks follow */
-		(void)rmdir(s->dir);
-	if (strpbrk(s->dir, " \t\r\n\"'\\$%"))
+		(void)rmdir(s->node.dir);
+	if (strpbrk(s->node.dir, " \t\r\n\"'\\$%"))
 		return cli_usage(s->command, "--data must have no blank, quote, \\, $ or %%");
 	for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++) {
 		size_t len = strlen(hidden[i]);
 
-		if (strncmp(s->dir, hidden[i], len) == 0 && strchr("/", s->dir[len]))
+		if (strncmp(s->node.dir, hidden[i], len) == 0 && strchr("/", s->node.dir[len]))
 			return cli_usage(s->command, "the service cannot keep data in %s",
 					 hidden[i]);
 	}
-	return strcmp(path, s->dir) == 0 ? CLI_OK : data_disks_mount(s->dir);
+	return strcmp(path, s->node.dir) == 0 ? CLI_OK : data_disks_mount(s->node.dir);
 }
 
 static int take_directory(struct setup *s)
 {
-	const struct passwd *user = getpwnam("paxfs");
+	const struct passwd *user = getpwnam(NODE_SERVICE_USER);
 
 	if (!user)
 		return cli_error(CLI_FAILED, "there is no user paxfs: run systemd-sysusers");
 	s->uid = user->pw_uid;
 	s->gid = user->pw_gid;
-	s->made = mkdir(s->dir, 0700) == 0;
-	s->dir_fd = open(s->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	s->made = mkdir(s->node.dir, 0700) == 0;
+	s->dir_fd = open(s->node.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (s->dir_fd < 0 || fstat(s->dir_fd, &s->before) != 0)
-		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
+		return cli_error(CLI_FAILED, "%s: %s", s->node.dir, strerror(errno));
 	snprintf(s->opened, sizeof(s->opened), "/proc/self/fd/%d/.", s->dir_fd);
-	s->was_blank = is_blank(s->opened);
+	s->was_blank = node_data_is_blank(s->opened);
 	if (s->before.st_uid == s->uid)
 		return CLI_OK;
 	if (!s->was_blank)
-		return cli_error(CLI_FAILED, "%s is not an empty directory", s->dir);
+		return cli_error(CLI_FAILED, "%s is not an empty directory", s->node.dir);
 	if (fchmod(s->dir_fd, 0700) != 0 || fchown(s->dir_fd, s->uid, s->gid) != 0)
-		return cli_error(CLI_FAILED, "%s: %s", s->dir, strerror(errno));
+		return cli_error(CLI_FAILED, "%s: %s", s->node.dir, strerror(errno));
 	return CLI_OK;
 }
 
@@ -173,18 +192,20 @@ static int check_store(const struct setup *s)
 {
 	struct keyring *k = NULL;
 	struct msg m = {""};
-	int err = s->token_file ? keyring_open_node(s->dir, &k, &m) : keyring_open(NULL, &k, &m);
+	int err =
+		s->token_file ? keyring_open_node(s->node.dir, &k, &m) : keyring_open(NULL, &k, &m);
 
 	if (!err && s->token_file && net_public_is_set(&k->file.cluster) &&
 	    !net_public_same(&k->file.cluster, &s->token.cluster))
-		err = msg_set(&m, ERR_EXISTS, "%s belongs to another store than the token", s->dir);
-	if (!err && !s->token_file && !service_has_file(s->dir, "node") &&
-	    pins_at(&k->pins, s->address, &(struct net_public){{0}}))
+		err = msg_set(&m, ERR_EXISTS, "%s belongs to another store than the token",
+			      s->node.dir);
+	if (!err && !s->token_file && !service_has_file(s->node.dir, "node") &&
+	    pins_at(&k->pins, s->node.address, &(struct net_public){{0}}))
 		err = msg_set(
 			&m, ERR_EXISTS,
 			"a store has had a node at %s: replace that node with `paxfs join`; if "
 			"the store is gone, run `paxfs access forget -e %s`",
-			s->address, s->address);
+			s->node.address, s->node.address);
 	keyring_close(k);
 	return err ? cli_error(CLI_FAILED, "%s", m.text) : CLI_OK;
 }
@@ -202,13 +223,13 @@ static int try_key(struct cli_session *session, void *ctx)
 	return cli_error(CLI_FAILED,
 			 "the store has forgotten the node in %s, or revoked its key: stop %s, "
 			 "empty that directory, and join again",
-			 s->dir, s->unit);
+			 s->node.dir, s->node.unit);
 }
 
 /* A node that has been a member would start, and ignore the token. */
 static int check_membership(struct setup *s)
 {
-	char *key = mem_must_printf("%s/key", s->dir);
+	char *key = mem_must_printf("%s/key", s->node.dir);
 	struct cli_client_options o = {
 		.endpoints = s->token.endpoints, .key_file = key, .timeout_ns = 5 * NS_PER_S};
 	int rc = cli_run(&o, CLI_NO_CLIENT, try_key, s);
@@ -219,39 +240,13 @@ static int check_membership(struct setup *s)
 
 /* ---- after a failure ---- */
 
-static const struct setup *undone; /* nftw() takes no context */
-
-/* It asks the directory, because overlayfs gives files another device. */
-static bool is_on_checked_disk(const char *path, int name_at)
-{
-	char parent[PATH_MAX];
-	struct stat st;
-
-	snprintf(parent, sizeof(parent), "%.*s", name_at, path);
-	return stat(parent, &st) == 0 && st.st_dev == undone->before.st_dev;
-}
-
 /* The directory was blank, so the node has made all that its user owns. */
-static int remove_data(const char *path, const struct stat *st, int type, struct FTW *at)
-{
-	if (at->level > 0 && type != FTW_NS && st->st_uid == undone->uid &&
-	    !strstr(path, "/lost+found") && is_on_checked_disk(path, at->base))
-		(void)remove(path);
-	return 0;
-}
-
-/* The node's user could plant a symlink, so the walk has only that user's rights. It begins at the
- * descriptor, because somebody may have mounted a disk on the path since the check. */
 static bool restore_directory(const struct setup *s)
 {
-	undone = s;
-	(void)setfsuid(s->uid);
-	(void)nftw(s->opened, remove_data, 16, FTW_DEPTH | FTW_PHYS);
-	undone = NULL;
-	(void)setfsuid(0);
+	node_data_delete(s->dir_fd, s->uid);
 	return fchown(s->dir_fd, s->before.st_uid, s->before.st_gid) == 0 &&
-	       fchmod(s->dir_fd, s->before.st_mode & ALLPERMS) == 0 && is_blank(s->dir) &&
-	       (!s->made || rmdir(s->dir) == 0);
+	       fchmod(s->dir_fd, s->before.st_mode & ALLPERMS) == 0 &&
+	       node_data_is_blank(s->node.dir) && (!s->made || rmdir(s->node.dir) == 0);
 }
 
 /* check_store() has seen that no older pin has the address. */
@@ -262,7 +257,7 @@ static void unpin(const struct setup *s)
 	if (keyring_open(NULL, &k, NULL) != 0)
 		return;
 	for (struct pin *p = k->pins.v; p && p < k->pins.v + k->pins.count; p++)
-		if (net_public_is_set(&p->of.key) && pin_strip(p, s->address))
+		if (net_public_is_set(&p->of.key) && pin_strip(p, s->node.address))
 			(void)pin_save(p, k->dir, NULL);
 	keyring_close(k);
 }
@@ -272,7 +267,7 @@ static void unpin(const struct setup *s)
 static bool may_own_token(const struct setup *s)
 {
 	struct keyring *k = NULL;
-	bool may = !s->node_failed || keyring_open_node(s->dir, &k, &(struct msg){""}) != 0 ||
+	bool may = !s->node_failed || keyring_open_node(s->node.dir, &k, &(struct msg){""}) != 0 ||
 		   net_public_is_set(&k->file.cluster);
 
 	keyring_close(k);
@@ -282,16 +277,17 @@ static bool may_own_token(const struct setup *s)
 /* For a directory that this run has found blank. Nobody has a token of a new store yet. */
 static void give_back_directory(const struct setup *s)
 {
-	if (s->token_file && service_has_file(s->dir, "node") && may_own_token(s)) {
-		fprintf(stderr, "kept %s: the store may have bound the token to its key\n", s->dir);
+	if (s->token_file && service_has_file(s->node.dir, "node") && may_own_token(s)) {
+		fprintf(stderr, "kept %s: the store may have bound the token to its key\n",
+			s->node.dir);
 		return;
 	}
 	if (!s->token_file)
 		unpin(s);
 	if (!restore_directory(s))
-		cli_error(0, "%s still has files, which this run may not have made", s->dir);
+		cli_error(0, "%s still has files, which this run may not have made", s->node.dir);
 	else
-		fprintf(stderr, "%s %s again\n", s->made ? "removed" : "emptied", s->dir);
+		fprintf(stderr, "%s %s again\n", s->made ? "removed" : "emptied", s->node.dir);
 }
 
 /* ---- the first run ---- */
@@ -307,9 +303,10 @@ static void exec_node(struct setup *s, int ready, int log)
 		return;
 	if (setgroups(0, NULL) == 0 && setgid(s->gid) == 0 && setuid(s->uid) == 0 &&
 	    chdir("/") == 0 && prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
-		execl("/proc/self/exe", "paxfs", "node", "--listen", s->address, "--data", s->dir,
-		      "--ready-fd", fd, s->token_file ? "--token-file=/proc/self/fd/0" : "--id=1",
-		      (char *)NULL);
+		execl("/proc/self/exe", "paxfs", "node", "--listen", s->node.address, "--data",
+		      s->node.dir, "--ready-fd", fd,
+		      s->token_file ? "--token-file=/proc/self/fd/0" : "--id=1",
+		      s->label ? "--label" : NULL, s->label, (char *)NULL);
 }
 
 /* After an interrupted join, a node may have an id and report that before it is a member. */
@@ -323,7 +320,7 @@ static bool await_node(const struct setup *s, pid_t pid, int ready)
 		if (waitid(P_PID, (id_t)pid, &end, WEXITED | WNOHANG | WNOWAIT) != 0 || end.si_pid)
 			return false;
 		if (lseek(ready, 0, SEEK_CUR) > 0 &&
-		    (!s->token_file || service_has_file(s->dir, "cluster")))
+		    (!s->token_file || service_has_file(s->node.dir, "cluster")))
 			return true;
 		(void)poll(NULL, 0, LOOK_MS);
 	}
@@ -396,59 +393,52 @@ static int first_run(struct setup *s)
 
 static int install(struct setup *s)
 {
-	char *dir = mem_must_printf("/etc/systemd/system/%s.d", s->unit);
-	char *name = mem_must_printf("node-%u.conf", s->port);
+	const char *dir = s->node.drop_ins;
+	char *settings = mem_must_printf(
+		"# more options of `paxfs node`, separated by spaces\nOPTIONS=%s%s\n",
+		s->label ? "--label " : "", s->label ? s->label : "");
 	char *text = mem_must_printf("[Unit]\nRequiresMountsFor=%s\n\n"
 				     "[Service]\nType=notify\nTimeoutStartSec=infinity\n"
-				     "ReadWritePaths=%s\nExecStart=\n"
-				     "ExecStart=paxfs node --listen %s --data %s $OPTIONS\n",
-				     s->dir, s->dir, s->address, s->dir);
+				     "ReadWritePaths=%s\nExecStart=" NODE_SERVICE_START
+				     "%s --data %s $OPTIONS\n",
+				     s->node.dir, s->node.dir, s->node.address, s->node.dir);
 	struct service_file files[] = {
-		{.dir = dir, .name = "setup.conf", .text = text},
-		{.dir = SERVICE_SETTINGS,
-		 .name = name,
-		 .text = "# more options of `paxfs node`, separated by spaces\nOPTIONS=\n"}};
-	int rc = service_check_file(files, text);
+		{.dir = dir, .name = NODE_SERVICE_DROP_IN, .text = text},
+		{.dir = SERVICE_SETTINGS, .name = s->node.settings, .text = settings}};
+	int rc = s->label ? check_label(s) : CLI_OK;
 
+	if (rc == CLI_OK &&
+	    !node_service_of_dir(s->node.dir, &s->node)) /* a file in another form */
+		rc = service_check_file(files, text);
+	if (rc == CLI_OK && service_has_file(s->node.dir, NODE_DATA_LEFT))
+		rc = cli_error(CLI_FAILED,
+			       "the node in %s has left its store: first run `paxfs leave --data "
+			       "%s --delete-data`",
+			       s->node.dir, s->node.dir);
 	if (rc == CLI_OK)
 		rc = check_store(s);
-	if (rc == CLI_OK && s->token_file && service_has_file(s->dir, "cluster"))
+	if (rc == CLI_OK && s->token_file && service_has_file(s->node.dir, "cluster"))
 		rc = check_membership(s);
+	/* On a lost disk, systemd keeps starting the service, which would disturb the first run. */
+	if (rc == CLI_OK && service_has_file(dir, files->name) &&
+	    !service_has_file(s->node.dir, "cluster") && !service_ctl("is-active", s->node.unit))
+		(void)service_ctl("stop", s->node.unit);
 	if (rc == CLI_OK)
 		rc = take_directory(s);
 	if (rc == CLI_OK &&
-	    !(service_has_file(dir, files->name) && service_has_file(s->dir, "cluster")))
+	    !(service_has_file(dir, files->name) && service_has_file(s->node.dir, "cluster")))
 		rc = first_run(s);
 	if (rc == CLI_OK) {
-		fprintf(stderr, "the node at %s keeps its data in %s\n", s->address, s->dir);
-		if (service_ctl("is-failed",
-				s->unit)) /* on a lost disk it has used up its starts */
-			(void)service_ctl("reset-failed", s->unit);
-		rc = service_install(s->unit, files, 2);
+		fprintf(stderr, "the node at %s keeps its data in %s\n", s->node.address,
+			s->node.dir);
+		rc = service_install(s->node.unit, files, 2);
 	}
-	if (rc != CLI_OK && s->was_blank && !service_ctl("is-active", s->unit))
+	if (rc != CLI_OK && s->was_blank && !service_ctl("is-active", s->node.unit))
 		give_back_directory(s);
 	if (s->dir_fd >= 0)
 		close(s->dir_fd);
 	mem_free(text);
-	mem_free(name);
-	mem_free(dir);
-	return rc;
-}
-
-/* A second command at the same time would fail, and clear the directory of the first. */
-static int install_alone(struct setup *s)
-{
-	int rc, lock = open(LOCK, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
-
-	if (lock < 0)
-		return cli_error(CLI_FAILED, LOCK ": %s", strerror(errno));
-	rc = flock(lock, LOCK_EX | LOCK_NB) == 0
-		     ? choose_directory(s)
-		     : cli_error(CLI_FAILED, "another setup or join runs on this machine");
-	if (rc == CLI_OK)
-		rc = install(s);
-	close(lock);
+	mem_free(settings);
 	return rc;
 }
 
@@ -506,6 +496,9 @@ static int offer_all(struct access_args *a)
 	if (rc == CLI_OK)
 		rc = offer(a, (struct kv_pass){.name = "mount1", .role = KV_ROLE_MOUNT},
 			   "a client, run `paxfs mount --token-file - --persist DIR`");
+	if (rc == CLI_OK)
+		access_say(a, "\nKeep a second admin key on another machine. If all are "
+			      "lost,\n" KEYRING_NEW_ADMIN ".\n");
 	return rc;
 }
 
@@ -518,14 +511,24 @@ static int run(struct setup *s)
 	if (rc == CLI_OK && s->token_file)
 		rc = access_read_token(s->token_file, &s->token);
 	if (rc == CLI_OK)
-		rc = choose_address(s);
+		rc = choose_host(s);
 	if (rc == CLI_OK)
-		rc = install_alone(s);
+		rc = node_service_check_reachable(s->node.address, s->token.endpoints);
+	/* A second command at the same time would fail, and clear the directory of the first. */
+	if (rc == CLI_OK)
+		rc = node_service_lock();
+	if (rc == CLI_OK)
+		rc = choose_directory(s);
+	if (rc == CLI_OK)
+		rc = choose_service(s);
+	s->access.options.endpoints = s->node.address;
+	if (rc == CLI_OK)
+		rc = install(s);
 	if (rc != CLI_OK)
 		return rc;
-	json_put_text(s->access.result, "unit", s->unit);
-	json_put_text(s->access.result, "address", s->address);
-	json_put_text(s->access.result, "data", s->dir);
+	json_put_text(s->access.result, "unit", s->node.unit);
+	json_put_text(s->access.result, "address", s->node.address);
+	json_put_text(s->access.result, "data", s->node.dir);
 	rc = s->token_file ? CLI_OK : access_as_admin(&s->access, offer_all);
 	if (rc == CLI_OK && s->access.options.json)
 		rc = json_print(json_incref(s->access.result), JSON_COMPACT);
@@ -542,12 +545,14 @@ int cmd_setup(int argc, char **argv)
 	const struct cli_option options[] = {
 		{"--token-file FILE", "read the token from FILE (default: standard input)",
 		 .text = &s.token_file, .offers = "@files", .commands = "join"},
-		{"-d, --data DIR", "data directory (default " STATE "/PORT)", .text = &s.data,
-		 .offers = "@dirs"},
+		{"-d, --data DIR", "data directory (default " NODE_SERVICE_STATE "/PORT)",
+		 .text = &s.data, .offers = "@dirs"},
 		{"-l, --listen ADDRESS",
 		 "HOST or HOST:PORT (default: this machine's address,\n"
-		 "port " ADDRESS_DEFAULT_PORT ")",
+		 "port " ADDRESS_DEFAULT_PORT "; `join --data` takes the next free one)",
 		 .text = &s.listen},
+		{"--label KEY=VALUE", "copies avoid nodes with the same label, like rack=a",
+		 .take = node_service_take_label, .to = &s.label},
 		{CLI_TIMEOUT("give up after this time (default 30s; 0: never)", &o->timeout_ns),
 		 .set = &o->timeout_given},
 		{CLI_OUTPUT("", &o->json)},

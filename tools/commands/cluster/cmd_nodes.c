@@ -160,7 +160,7 @@ static int words(struct steering *s, int count, char **word)
 
 int cmd_nodes(int argc, char **argv)
 {
-	struct steering s = {0};
+	struct steering s = {.options.as_node_if_keyless = true};
 	const struct cli_option options[] = {
 		{"-w, --wait", "show progress until the node holds nothing", .set = &s.waits}, {0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,

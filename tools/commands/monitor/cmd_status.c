@@ -114,7 +114,7 @@ static int run(struct cli_session *s, void *ctx)
 
 int cmd_status(int argc, char **argv)
 {
-	struct cli_client_options o = {0};
+	struct cli_client_options o = {.as_node_if_keyless = true};
 	struct cli_line l = {help, .client = &o};
 
 	return cli_parse(&l, argc, argv) ? cli_run(&o, CLI_NO_CLIENT, run, NULL) : l.status;

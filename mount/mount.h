@@ -47,6 +47,9 @@ void mount_options_default(struct mount_options *o, bool root);
 /* Parses "a,b=c"; drops what mount(8) hands to every helper (defaults auto noauto user users owner
  * group nofail _netdev comment= x-*). ERR_USAGE with a message that names the option. */
 int mount_options_parse(struct mount_options *o, const char *list, struct msg *m);
+/* The next option of *@list, as typed; the caller's. NULL at the end. A value in double quotes may hold
+ * commas, and "" for one quote. */
+char *mount_options_next(const char **list);
 bool mount_options_claims(const struct mount_options *o); /* will the mount claim places? */
 void mount_options_release(struct mount_options *o);
 

@@ -256,19 +256,59 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 	if (take_text(item, "keyfile=", &o->key_file) || take_text(item, "fsname=", &o->fsname) ||
 	    take_text(item, "metrics=", &o->metrics))
 		return 0;
-	return msg_set(m, ERR_USAGE, "unknown mount option \"%s\"", item);
+	return msg_set(m, ERR_USAGE, "unknown mount option \"%s\"%s", item,
+		       o->subdir ? "; a path with a comma needs quotes: -o 'subdir=\"/a,b\"'" : "");
+}
+
+/* The end of @item if its whole value is in quotes; else NULL. */
+static const char *quoted_end(const char *item)
+{
+	const char *at = item + strcspn(item, "=, \t\n");
+
+	if (strncmp(at, "=\"", 2) != 0)
+		return NULL;
+	for (at++; *at == '"'; at++) {
+		at = strchr(at + 1, '"');
+		if (!at)
+			return NULL;
+	}
+	return strchr(",\n", at[strspn(at, " \t")]) ? at : NULL;
+}
+
+static void unquote(char *item)
+{
+	const char *end = quoted_end(item);
+	char *to = item + strcspn(item, "\"");
+
+	if (!end)
+		return;
+	for (const char *from = to + 1; from < end - 1; from += *from == '"' ? 2 : 1)
+		*to++ = *from;
+	*to = '\0';
+}
+
+char *mount_options_next(const char **list)
+{
+	const char *start, *end;
+	struct slice word;
+
+	if (!parse_list_next(list, &word))
+		return NULL;
+	start = (const char *)word.p;
+	end = quoted_end(start);
+	if (end)
+		*list = end;
+	/* blanks at the end may belong to the name of a file */
+	return mem_must_printf("%.*s", (int)(*list - start), start);
 }
 
 int mount_options_parse(struct mount_options *o, const char *list, struct msg *m)
 {
-	struct slice word;
+	char *item;
 	int err = 0;
 
-	while (!err && parse_list_next(&list, &word)) {
-		const char *start = (const char *)word.p;
-		/* blanks at the end may belong to the name of a file */
-		char *item = mem_must_printf("%.*s", (int)(list - start), start);
-
+	while (!err && (item = mount_options_next(&list)) != NULL) {
+		unquote(item);
 		parse_fold(item, strcspn(item, "="));
 		err = parse_one(o, item, m);
 		mem_free(item);

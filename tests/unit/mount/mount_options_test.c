@@ -25,6 +25,26 @@ static void defaults_of_root_and_of_others(void)
 	mount_options_release(&u);
 }
 
+static void quotes_protect_commas(void)
+{
+	static const char *const cases[][2] = {
+		{"subdir=\"/Smith, Ann\"", "/Smith, Ann"},
+		{"noexec subdir=\"a,ro,\" ,nodev", "a,ro,"},
+		{"subdir=\"\"\"a\"\",b\"\"\"", "\"a\",b\""},
+		{"subdir=/\"a\"", "/\"a\""},
+		{"subdir=\"a\" b", "\"a\" b"},
+		{"subdir=\"a,nosuid", "\"a"},
+	};
+	struct msg m = {""};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		CHECK_OK(mount_options_parse(&o, cases[i][0], &m));
+		CHECK_STR_EQ(o.subdir, cases[i][1]);
+	}
+	CHECK_FALSE(o.read_only || o.exec || o.dev || o.suid);
+	CHECK_ERR(mount_options_parse(&o, "subdir=\"\"", &m), ERR_USAGE);
+}
+
 static void takes_what_it_knows(void)
 {
 	struct msg m = {""};
@@ -223,6 +243,7 @@ static void a_snapshot_overrules_other_options(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),
+	CHECK_TEST_WITH(setup, teardown, quotes_protect_commas),
 	CHECK_TEST_WITH(setup, teardown, takes_units_blanks_and_any_case),
 	CHECK_TEST_WITH(setup, teardown, drops_what_mount_hands_to_everybody),
 	CHECK_TEST_WITH(setup, teardown, the_last_word_on_access_times_counts),

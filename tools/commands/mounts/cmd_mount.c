@@ -489,13 +489,10 @@ static bool of_kernel(const char *item)
 static int helper_options(struct mount_args *a, const char *list, bool sloppy, bool *again)
 {
 	struct msg m = {""};
-	struct slice word;
+	char *item;
 	int err = 0;
 
-	while (!err && parse_list_next(&list, &word)) {
-		const char *start = (const char *)word.p;
-		char *item = mem_must_printf("%.*s", (int)(list - start), start);
-
+	while (!err && (item = mount_options_next(&list)) != NULL) {
 		if (parse_is(item, "remount"))
 			*again = true;
 		else if (mount_options_parse(&a->options, item, &m) != 0 && !sloppy &&

@@ -65,6 +65,9 @@ struct kv_client_config {
 	 * acknowledge that. It must neither block nor use the client; may be NULL. */
 	void (*forgot)(void *ctx, uint64_t inode);
 	void *recalled_ctx; /* of both */
+	/* Called while the client searches for nodes. Returns NULL, or a list that replaces
+	 * `endpoints`, and which the client frees. It must not block; may be NULL. */
+	char *(*look_up)(void);
 };
 
 /* Must be called from a fiber. Fetches the layout, and with `session` opens a client id.

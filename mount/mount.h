@@ -62,6 +62,7 @@ struct mount_config {
 	const char *mountpoint; /* absolute */
 	const struct mount_options *options;
 	struct kv_memory *memory;    /* may be NULL */
+	char *(*look_up)(void);	     /* as in kv_client_config */
 	struct kv_trust *trust;	     /* NULL: plaintext, with whoever is there */
 	struct exporter *exporter;   /* of a node in this process; may be NULL */
 	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */

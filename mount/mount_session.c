@@ -426,6 +426,7 @@ static int connect_store(struct mount *mt)
 	cfg.deferral_ns = mt->cfg->options->deferral_ns;
 	snprintf(mt->calls->digest.name, sizeof(mt->calls->digest.name), "%s", name);
 	cfg.memory = mt->cfg->memory;
+	cfg.look_up = mt->cfg->look_up;
 	kv_transport_net_trust(mt->transport, mt->cfg->trust);
 	err = kv_client_open(&cfg, &mt->client, mt->msg);
 	mem_free(name);

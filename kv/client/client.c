@@ -19,6 +19,16 @@ static void split_endpoints(struct kv_client *c, const char *list)
 	mem_free(copy);
 }
 
+void kv__set_endpoints(struct kv_client *c, const char *list)
+{
+	while (c->endpoint_count > 0)
+		mem_free(c->endpoints[--c->endpoint_count]);
+	split_endpoints(c, list);
+	c->endpoints_given = c->endpoint_count;
+	if (c->cfg.memory)
+		split_endpoints(c, c->cfg.memory->addresses);
+}
+
 /* Their calls are bounded. */
 static void await_background(struct kv_client *c)
 {
@@ -60,14 +70,11 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	c->executor.unlock = kv__unlock;
 	TAILQ_INIT(&c->inflight);
 	known_init(&c->known);
-	split_endpoints(c, cfg->endpoints);
-	if (c->endpoint_count == 0) {
+	kv__set_endpoints(c, cfg->endpoints);
+	if (c->endpoints_given == 0) {
 		err = msg_set(m, ERR_INVAL, "no endpoints given");
 		goto out_free;
 	}
-	c->endpoints_given = c->endpoint_count;
-	if (cfg->memory)
-		split_endpoints(c, cfg->memory->addresses);
 	err = kv__layout_fetch_first(c, deadline, m);
 	if (!err && cfg->session) {
 		err = kv__session_open(c, deadline);

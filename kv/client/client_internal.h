@@ -133,6 +133,7 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 			uint64_t answer_ns, uint64_t deadline_ns, struct buf *reply,
 			struct slice *body);
 
+void kv__set_endpoints(struct kv_client *c, const char *list); /* adds the remembered ones */
 int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg *m);
 
 /* Notes the cluster number in @version. False: a rescue has given up whoever says so. */

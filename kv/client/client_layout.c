@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "kv/client/client_internal.h"
 
 #define SEARCH_NS (250 * NS_PER_MS) /* between questions that may be in vain */
@@ -70,6 +71,15 @@ static void map_address(struct kv_client *c, char out[ADDRESS_SIZE_MAX])
 				       : c->layout.nodes[i - c->endpoint_count].address);
 }
 
+static void look_up_again(struct kv_client *c)
+{
+	char *endpoints = c->cfg.look_up ? c->cfg.look_up() : NULL;
+
+	if (endpoints)
+		kv__set_endpoints(c, endpoints);
+	mem_free(endpoints);
+}
+
 static int try_next_address(struct kv_client *c, uint64_t deadline_ns, struct msg *m)
 {
 	struct kv_memory *known = c->cfg.memory;
@@ -108,6 +118,7 @@ int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg
 		if (!err || err == ERR_INTERRUPTED)
 			return err;
 		tried++;
+		look_up_again(c);
 		if (err == ERR_NOT_READY && tried >= c->endpoint_count)
 			return err;
 		impostors = err == ERR_UNTRUSTED ? impostors + 1 : 0;
@@ -146,5 +157,7 @@ void kv__layout_fetch_soon(struct kv_client *c, uint32_t node)
 		return;
 	c->stats.map_refreshes++;
 	c->layout_source = node;
+	if (!node)
+		look_up_again(c);
 	c->fetching = kv__background_start(c, fetch_main, c) == 0;
 }

@@ -20,6 +20,7 @@
 #include "tools/commands/access/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
+#include "tools/commands/mounts/host_names.h"
 #include "tools/commands/mounts/log_syslog.h"
 #include "tools/commands/mounts/persist.h"
 #include "tools/commands/mounts/remount.h"
@@ -106,6 +107,7 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 	struct mount_config cfg = {.endpoints = endpoints,
 				   .mountpoint = a->mountpoint,
 				   .options = &a->options,
+				   .look_up = host_names_look_up,
 				   .admitted = on_admitted,
 				   .shrinking = service_extend,
 				   .replaces_dead = a->replaces_dead,
@@ -122,6 +124,7 @@ static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
 	if (!err) {
 		cfg.trust = &a->keyring->trust;
 		cfg.memory = address_book_open(endpoints);
+		host_names_init(a->named, endpoints);
 		err = mount_run(&cfg, true, on_ready, a, m);
 		address_book_close(cfg.memory);
 		if (err == ERR_ACCESS || err == ERR_UNTRUSTED)

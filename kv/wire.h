@@ -66,7 +66,8 @@ enum kv_frame {
 	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
 
 	/* access control (docs/internals/access.md); bodies: kv/access/access_wire.h */
-	KV_WHO = 36,	  /* no body -> the door, and the caller's role */
+	KV_WHO = 36,	  /* no body, or KV_WHO_OPERATOR -> the door, and the caller's role.
+			   * ERR_LIMIT: the node takes no more clients */
 	KV_PRESENT = 37,  /* a mount names its key and session to a store that is not closed */
 	KV_VISITORS = 38, /* no body -> who is connected, and what each has presented */
 	KV_ENROL = 39,	  /* the cluster's key */
@@ -90,7 +91,10 @@ enum kv_frame {
 	KV_VOLUME = 61,	      /* group u64 (0) | volume be16, to the controller -> kv_volume */
 
 	KV_MEND = 70, /* one value for a damaged replica: kv/node/repair/mend_call.c */
+	KV_ROTATE = 72, /* a step towards a new cluster key, level 5: kv/roster/rotation.h */
 };
+
+#define KV_WHO_OPERATOR "operator" /* the caller may use the spare connections of a full node */
 
 #define KV_OVER_QUOTA "quota" /* the body of an ERR_NOSPACE that means ERR_QUOTA */
 

@@ -13,6 +13,7 @@
 #include "net/net.h"
 
 #define SHUN_NS (250 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
+#define FULL_NS (2 * NS_PER_S) /* the same for a full node, which has many such callers */
 #define GREETING_NS (1500 * NS_PER_MS) /* for the round trips of a new connection on a full link */
 #define AGAIN	1
 
@@ -169,8 +170,10 @@ static int shun(struct transport_peer *p, enum kv_trouble why)
 {
 	kv__trust_trouble(p->transport->trust, why, p->address);
 	restart(p, kv__trust_approach(p->transport->trust));
-	p->shun_ns = now_ns(p) + SHUN_NS;
-	if (why == KV_TROUBLE_UNKNOWN)
+	p->shun_ns = now_ns(p) + (why == KV_TROUBLE_FULL ? FULL_NS : SHUN_NS);
+	if (why == KV_TROUBLE_FULL)
+		p->shun_err = ERR_UNREACHABLE;
+	else if (why == KV_TROUBLE_UNKNOWN)
 		p->shun_err = ERR_UNKNOWN_KEY;
 	else
 		p->shun_err = why == KV_TROUBLE_REFUSED ? ERR_ACCESS : ERR_UNTRUSTED;
@@ -219,6 +222,8 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 	if (err || on_trial)
 		return shun(p, KV_TROUBLE_REFUSED);
 	kv__trust_greeted(trust, &p->who, answer);
+	if (trust->trouble == KV_TROUBLE_FULL && strcmp(trust->trouble_at, p->address) == 0)
+		trust->trouble = KV_TROUBLE_NONE;
 	p->greeted = true;
 	if (!p->presents && answer->door != KV_DOOR_CLOSED && answer->role > KV_ROLE_USER) {
 		p->presents = true;
@@ -239,7 +244,8 @@ static int read_who(struct slice reply, struct kv_who *out)
 	case ERR_UNSUPPORTED:
 		return 0;
 	case ERR_ACCESS:
-		return ERR_ACCESS;
+	case ERR_LIMIT:
+		return e.err;
 	case ERR_NOT_LEADER:
 		return ERR_UNKNOWN_KEY;
 	default:
@@ -250,7 +256,8 @@ static int read_who(struct slice reply, struct kv_who *out)
 static int ask_who(struct transport_peer *p, uint64_t deadline_ns, struct kv_who *out)
 {
 	struct buf reply = BUF_INIT;
-	int err = net_call(p->peer, KV_WHO, NULL, 0, deadline_ns, &reply);
+	struct slice body = slice_str(p->transport->trust->is_operator ? KV_WHO_OPERATOR : "");
+	int err = net_call(p->peer, KV_WHO, &body, 1, deadline_ns, &reply);
 
 	*out = (struct kv_who){.role = KV_ROLE_NODE, .owner = KV_NO_UID}; /* of an older program */
 	if (!err)
@@ -290,6 +297,8 @@ static int greet_once(struct transport_peer *p, uint64_t deadline_ns, bool as_wi
 		return AGAIN;
 	if (answered)
 		return doubt ? doubt : after_answer(p, err, &answer);
+	if (err == ERR_LIMIT)
+		return shun(p, KV_TROUBLE_FULL);
 	if (err == ERR_UNTRUSTED)
 		return after_distrust(p);
 	if (err == ERR_REFUSED && !p->transport->fail_fast)

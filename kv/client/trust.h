@@ -21,6 +21,7 @@ enum kv_approach {
 
 enum kv_trouble {
 	KV_TROUBLE_NONE,
+	KV_TROUBLE_FULL,    /* the node takes no more clients */
 	KV_TROUBLE_CLUSTER, /* the other end does not show the expected key */
 	KV_TROUBLE_USER,    /* the wrong local user listens there */
 	KV_TROUBLE_ROLE,    /* the node refuses a call */
@@ -49,6 +50,7 @@ struct kv_trust { /* Its user owns it and all that it points to. It serves one t
 	/* The user may set these at any time; so does trust.c. */
 	struct net_public cluster;
 	bool enrolling;
+	bool is_operator; /* greets with KV_WHO_OPERATOR */
 	bool local;	 /* only root, `self` and `runner` may serve */
 	uint32_t runner; /* or KV_NO_UID */
 

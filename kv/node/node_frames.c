@@ -466,6 +466,7 @@ static void on_close(void *ctx, struct net_conn *net, int err)
 
 	(void)err;
 	HASH_DEL(n->conns, c);
+	n->gate.admitted -= c->gate.admitted;
 	if (n->cfg.files)
 		n->cfg.files->closed(n->cfg.files, net);
 	kv__rescue_conn_closed(n, c);

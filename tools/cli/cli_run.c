@@ -89,6 +89,11 @@ int cli_store_trouble(struct cli_session *s)
 	struct reach_way way = {s->loop, s->transport, s->endpoints, s->memory, REACH_WAIT_NS};
 	int err = reach_ask(&way, &r, &m);
 
+	if (s->keyring->trust.trouble == KV_TROUBLE_FULL && tell_refusal(s, ERR_ACCESS)) {
+		if (!err)
+			reach_release(&r);
+		return CLI_UNREACHABLE;
+	}
 	if (err)
 		return cli_reach_error(s, err, &m);
 	err = reach_judge(&r, &m);
@@ -277,6 +282,7 @@ static int run_loop(struct cli_job *j)
 	if (err)
 		return cli_error(CLI_FAILED, "%s", err_text(err));
 	kv_transport_net_fail_fast(j->session.transport);
+	j->session.keyring->trust.is_operator = j->need != CLI_KEYS;
 	kv_transport_net_trust(j->session.transport, &j->session.keyring->trust);
 	err = loop_async_new(l, on_interrupt, j, &j->wake);
 	if (!err)

@@ -380,6 +380,9 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 		msg_set(m, 0, "only root and the store's owner may do this: use sudo");
 	else if (t->trouble == KV_TROUBLE_ROLE)
 		msg_set(m, 0, "the node at %s has refused a request: see its log", t->trouble_at);
+	else if (t->trouble == KV_TROUBLE_FULL)
+		msg_set(m, 0, "the node at %s has too many clients for its limit on open files: end "
+			"some, or raise the limit (see `paxfs health`)", t->trouble_at);
 	else if (t->trouble == KV_TROUBLE_USER)
 		msg_set(m, 0, "a user who does not run this store listens at %s: `ss -ltne` shows "
 			"who; if the store is gone, run `paxfs access forget -e %s`", t->trouble_at,
@@ -402,8 +405,8 @@ static void troubled(struct kv_trust *t)
 	struct msg m;
 
 	clock_gettime(CLOCK_MONOTONIC, &now);
-	if (!k->logs || !t->greeted || now.tv_sec < k->quiet_until[t->trouble] ||
-	    !keyring_explain(k, &m))
+	if (!k->logs || (!t->greeted && t->trouble != KV_TROUBLE_FULL) ||
+	    now.tv_sec < k->quiet_until[t->trouble] || !keyring_explain(k, &m))
 		return;
 	k->quiet_until[t->trouble] = now.tv_sec + QUIET_S;
 	log_warn(LOG_NAME, m.text);

@@ -1,13 +1,17 @@
 /* The gate: each connection gets its role here, and each frame passes here before its body is read. */
 #include <stdio.h>
+#include <sys/resource.h>
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/roster/access_rules.h"
 
 #define LINES_PER_S 2u /* in the log, for each reason */
 #define BACKLOG_BYTES 65536u /* that any connection may leave unread */
+#define OWN_FILES      1024u /* descriptors for tables, block files, the log, HTTP and spare connections */
+#define FILES_PER_NODE 16u   /* more of them, for links and calls between nodes */
 
 struct node_conn *kv__conn_of(struct kv_node *n, const struct kv_caller *c)
 {
@@ -175,8 +179,44 @@ static bool is_crowded(const struct kv_node *n, const struct node_conn *c, struc
 	       own >= (id.role == KV_ROLE_USER ? KV_USER_CONNS_MAX : KV_READER_CONNS_MAX);
 }
 
+/* Reads the limit each time, because prlimit(1) may raise it. */
+uint32_t kv__gate_capacity(const struct kv_node *n, bool with_spare)
+{
+	struct rlimit files = {.rlim_cur = NET_CONNS_MAX};
+	uint64_t all, own;
+
+	(void)getrlimit(RLIMIT_NOFILE, &files);
+	all = u64_min(files.rlim_cur, NET_CONNS_MAX);
+	own = u64_min(all / 2, OWN_FILES + FILES_PER_NODE * n->peers.count);
+	return (uint32_t)(all - u64_min(all / 4, NET_STRANGERS_MAX) - own + (with_spare ? own / 4 : 0));
+}
+
+static void admit_within(struct kv_node *n, struct node_conn *c, uint32_t capacity)
+{
+	if (n->gate.admitted >= capacity)
+		return;
+	n->gate.admitted++;
+	c->gate.admitted = true;
+	net_conn_admit(c->net);
+}
+
+/* Only its frames tell who has come to a full node (README.md). */
+static bool is_surplus(struct kv_node *n, struct node_conn *c, const struct net_frame *f)
+{
+	bool is_client = f->type == KV_PRESENT ||
+			 (f->type == KV_WHO && !slice_eq(f->body, slice_str(KV_WHO_OPERATOR)));
+	bool with_spare = !is_client && c->identity.role >= KV_ROLE_ADMIN;
+
+	if (c->gate.admitted || c->identity.role == KV_ROLE_NONE || n->cfg.no_keys)
+		return false;
+	admit_within(n, c, f->type < KV_MAP ? UINT32_MAX : kv__gate_capacity(n, with_spare));
+	return is_client && !c->gate.admitted;
+}
+
 static void admit(struct kv_node *n, struct node_conn *c, struct kv_identity id)
 {
+	bool is_node = id.role == KV_ROLE_NODE && n->gate.stance.door == KV_DOOR_CLOSED;
+
 	if (id.role == KV_ROLE_NONE)
 		return;
 	if (id.role < KV_ROLE_MOUNT && is_crowded(n, c, id)) {
@@ -188,7 +228,7 @@ static void admit(struct kv_node *n, struct node_conn *c, struct kv_identity id)
 	if (id.role < KV_ROLE_MOUNT)
 		net_conn_limit_frames(c->net, KV_GUEST_FRAME_MAX);
 	if (!n->cfg.no_keys)
-		net_conn_admit(c->net);
+		admit_within(n, c, kv__gate_capacity(n, is_node));
 }
 
 /* A node that a rescue gave up must hear so, or it might serve its old state with others like it. */
@@ -351,6 +391,11 @@ bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_fr
 		return false;
 	if (!kv_door_allows(c->identity.role, f->type)) {
 		kv__refuse(n, &caller, c->gate.why);
+		return false;
+	}
+	if (is_surplus(n, c, f)) {
+		note_conn(n, c, KV_REFUSED_CROWD);
+		kv__answer(n, &caller, ERR_LIMIT, 0, (struct slice){0});
 		return false;
 	}
 	if (n->gate.catch_up.armed && c->identity.pass) {

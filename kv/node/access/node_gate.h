@@ -36,6 +36,7 @@ struct node_gate {
 	bool on_loopback;      /* it listens on this machine alone */
 	uint32_t era;	       /* changes when its calls show or trust something else */
 	uint32_t revoked;      /* passes in the cluster's life */
+	uint32_t admitted;     /* connections */
 	struct env_timer catch_up;
 	uint64_t informed_until_ns; /* later, an unknown key may have a credential */
 	uint64_t look_ns[KV_LOOK_PACES];
@@ -44,7 +45,7 @@ struct node_gate {
 
 struct conn_gate {
 	enum kv_refusal why; /* a frame of it would be refused */
-	bool ended, forgotten, uses_records;
+	bool admitted, ended, forgotten, uses_records;
 	struct buf held; /* frames that wait while the node catches up */
 	struct kv_present present;
 };
@@ -61,6 +62,7 @@ int kv__not_on_loopback(struct msg *m); /* ERR_CONDITION, with advice */
 
 /* ---- node_gate.c ---- */
 struct net_guard *kv__gate_start(struct kv_node *n); /* gives the listener's guard */
+uint32_t kv__gate_capacity(const struct kv_node *n, bool with_spare); /* in connections */
 void kv__gate_open(struct kv_node *n, struct node_conn *c);
 bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_frame *f);
 bool kv__gate_has_room(struct kv_node *n, struct node_conn *c); /* for an answer; else it ends @c */

@@ -178,6 +178,7 @@ static _Noreturn void background_child(struct mount_args *a, const char *endpoin
 static int store_trouble(struct cli_session *s, void *ctx)
 {
 	(void)ctx;
+	s->keyring->trust.is_operator = false; /* to be refused like the mount */
 	return cli_store_trouble(s);
 }
 
@@ -244,6 +245,7 @@ static int check_directory(const char *path, struct msg *m)
 
 static int tell_why(struct cli_session *s, void *ctx)
 {
+	s->keyring->trust.is_operator = false;
 	return cli_store_error(s, "mount", *(int *)ctx);
 }
 

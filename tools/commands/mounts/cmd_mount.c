@@ -367,25 +367,22 @@ static int take_words(struct mount_args *a, int count, char *const *words)
 	return CLI_OK;
 }
 
-static int admitted(struct cli_session *s, void *ctx)
+static struct cli_client_options client_options(const struct mount_args *a)
 {
-	(void)s;
-	(void)ctx;
-	return CLI_OK;
+	return (struct cli_client_options){.endpoints = a->named ? a->named : a->source,
+					   .key_file = a->options.key_file,
+					   .timeout_ns = a->timeout_ns,
+					   .runner = a->options.store_owner,
+					   .has_runner = a->options.store_owner != KV_NO_UID};
 }
 
-/* Redeems the token. Without one, it shows refusals that a service would only log. */
+/* Redeems the token. */
 static int enter_store(const struct mount_args *a, int addresses_fd)
 {
-	struct access_args use = {.token_file = a->token_file, .result = json_object()};
-	int rc;
+	struct access_args use = {
+		.options = client_options(a), .token_file = a->token_file, .result = json_object()};
+	int rc = access_use(&use);
 
-	use.options.endpoints = a->source;
-	use.options.key_file = a->options.key_file;
-	use.options.timeout_ns = a->timeout_ns;
-	use.options.runner = a->options.store_owner;
-	use.options.has_runner = a->options.store_owner != KV_NO_UID;
-	rc = a->token_file ? access_use(&use) : cli_run(&use.options, CLI_CLIENT, admitted, NULL);
 	if (rc == CLI_OK)
 		dprintf(addresses_fd, "%s", use.members[0] ? use.members : use.options.endpoints);
 	json_decref(use.result);
@@ -419,11 +416,14 @@ static int run_command(struct mount_args *a)
 	bool is_new = a->persist && access(a->mountpoint, F_OK) != 0 && errno == ENOENT;
 	int rc = a->persist ? persist_prepare(a->mountpoint, a->typed_options) : CLI_OK, err;
 
-	if (rc == CLI_OK && (a->token_file || a->persist))
+	if (rc == CLI_OK && a->token_file)
 		rc = enter_store_apart(a);
 	if (rc == CLI_OK && a->persist) {
+		struct cli_client_options store;
+
 		a->named = address_list_with_ports(a->source);
-		rc = persist_install(a->mountpoint, a->typed_options, a->named);
+		store = client_options(a);
+		rc = persist_install(a->mountpoint, a->typed_options, &store);
 	}
 	if (rc != CLI_OK && is_new)
 		(void)rmdir(a->mountpoint);

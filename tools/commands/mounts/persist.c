@@ -7,6 +7,7 @@
 #include <linux/fs.h>
 #undef BLOCK_SIZE
 #include <linux/magic.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -116,40 +117,85 @@ int persist_prepare(const char *path, const char *options)
 	return rc;
 }
 
-static int check_same_store(const struct plan *p, const char *endpoints)
+static int learn_cluster(struct cli_session *s, void *id)
 {
-	char *path = mem_must_printf(SERVICE_SETTINGS "/%s", p->name), old[4096];
-	FILE *f = fopen(path, "re");
-	int rc = CLI_OK;
-
-	if (f && fscanf(f, "ENDPOINTS='%4095[^']", old) == 1 &&
-	    !address_list_overlaps(old, endpoints))
-		rc = cli_error(CLI_FAILED, "%s names another store, at %s", path, old);
-	if (f)
-		(void)fclose(f);
-	mem_free(path);
-	return rc;
+	cluster_id_text(kv_client_layout(s->client)->cluster, id);
+	return CLI_OK;
 }
 
-int persist_install(const char *path, const char *options, const char *endpoints)
+/* A rebuilt store may have the old addresses, and a store that has moved has none of them. Files
+ * of version 0.4.0 have no id. */
+static int follow_same_store(const struct plan *p, const char *endpoints, const char *cluster)
 {
-	struct plan p;
-	int rc = make_plan(&p, path, options), bare;
-	char *text;
+	char *text = settings_file_read(p->file.dir, p->name), old[4096], old_cluster[33];
+	int found = sscanf(text, "ENDPOINTS='%4095[^']' CLUSTER='%32[^']", old, old_cluster);
+	bool moved = found > 0 && !address_list_overlaps(old, endpoints);
 
-	if (rc != CLI_OK || check_same_store(&p, endpoints) != CLI_OK)
-		return CLI_FAILED;
-	bare = service_ctl("is-active", p.unit) ? -1 : open(path, O_RDONLY | O_CLOEXEC);
+	mem_free(text);
+	if (found == 2 ? strcmp(old_cluster, cluster) != 0 : moved)
+		return cli_error(CLI_FAILED,
+				 "%s/%s names another store, at %s: to replace it, run `systemctl "
+				 "stop '%s' && rm %s/%s`, and repeat this command",
+				 p->file.dir, p->name, old, p->unit, p->file.dir, p->name);
+	return moved ? settings_file_replace(p->file.dir, p->name, p->file.text) : CLI_OK;
+}
+
+/* A mount that has lost its store would let the lookup wait for ever. */
+static bool mount_answers(const char *path, uint64_t timeout_ns)
+{
+	char *missing = mem_must_printf("%s/.paxfs-probe-%d", path, (int)getpid());
+	pid_t child = fork();
+	int status = -1;
+
+	if (child == 0) {
+		(void)signal(SIGALRM, SIG_DFL);
+		alarm((unsigned)((timeout_ns + NS_PER_S - 1) / NS_PER_S));
+		_exit(access(missing, F_OK) != 0 && errno != ENOENT && errno != EACCES);
+	}
+	if (child > 0)
+		(void)waitpid(child, &status, 0);
+	mem_free(missing);
+	return status == 0;
+}
+
+static int start_mount(struct plan *p, const char *path, uint64_t timeout_ns)
+{
+	bool runs = service_ctl("is-active", p->unit);
+	int rc, bare;
+
+	if (runs && !mount_answers(path, timeout_ns))
+		return cli_error(
+			CLI_FAILED,
+			"the mount on %s does not reach this store: run `systemctl restart '%s'`",
+			path, p->unit);
+	bare = runs ? -1 : open(path, O_RDONLY | O_CLOEXEC);
 	if (bare >= 0 && set_immutable(bare, true))
 		fprintf(stderr, "made the bare directory %s immutable\n", path);
 	else if (bare >= 0)
 		cli_error(0, STAYS_WRITABLE, path, strerror(errno));
-	p.file.text = text = mem_must_printf("ENDPOINTS='%s'\n%s", endpoints, p.settings);
-	rc = service_install(p.unit, &p.file, 1);
-	if (!service_has_file(p.file.dir, p.name) && set_immutable(bare, false))
+	rc = service_install(p->unit, &p->file, 1);
+	if (!service_has_file(p->file.dir, p->name) && set_immutable(bare, false))
 		fprintf(stderr, "made %s writable again\n", path);
 	if (bare >= 0)
 		close(bare);
+	return rc;
+}
+
+int persist_install(const char *path, const char *options, const struct cli_client_options *store)
+{
+	char cluster[33], *text;
+	struct plan p;
+	int rc = cli_run(store, CLI_CLIENT, learn_cluster, cluster);
+
+	if (rc == CLI_OK)
+		rc = make_plan(&p, path, options);
+	if (rc != CLI_OK)
+		return rc;
+	p.file.text = text = mem_must_printf("ENDPOINTS='%s'\nCLUSTER='%s'\n%s", store->endpoints,
+					     cluster, p.settings);
+	rc = follow_same_store(&p, store->endpoints, cluster);
+	if (rc == CLI_OK)
+		rc = start_mount(&p, path, store->timeout_ns);
 	mem_free(text);
 	return rc;
 }

@@ -4,10 +4,12 @@
 
 #include <stdbool.h>
 
+struct cli_client_options;
+
 /* `mount --persist`. The first makes the directory, and refuses before a token is spent. Both
  * return an exit code, and have told any failure. */
 int persist_prepare(const char *path, const char *options);
-int persist_install(const char *path, const char *options, const char *endpoints);
+int persist_install(const char *path, const char *options, const struct cli_client_options *store);
 
 /* For a service that systemd has restarted: removes the dead mount, if there is one. */
 void persist_clear(const char *path);

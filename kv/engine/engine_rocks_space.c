@@ -1,9 +1,13 @@
 /* The figures of engine_space(). */
 #include <rocksdb/c.h>
 
+#include <fcntl.h>
+#include <linux/btrfs.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "kv/engine/engine_rocks.h"
 #include "kv/engine/engine_rocks_calls.h"
@@ -22,7 +26,19 @@ static uint64_t mix(uint64_t h, const void *p, size_t len)
 	return h;
 }
 
-/* One device of one running kernel. */
+/* Each subvolume of a btrfs has its own device number, but all share the free space. */
+static uint64_t mix_file_system(uint64_t h, const char *dir, dev_t device)
+{
+	struct btrfs_ioctl_fs_info_args info = {0};
+	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	bool is_btrfs = fd >= 0 && ioctl(fd, BTRFS_IOC_FS_INFO, &info) == 0;
+
+	if (fd >= 0)
+		close(fd);
+	return is_btrfs ? mix(h, info.fsid, sizeof(info.fsid)) : mix(h, &device, sizeof(device));
+}
+
+/* One file system of one running kernel. */
 uint64_t rocks__disk_id(const char *dir)
 {
 	char boot[64] = "";
@@ -37,7 +53,7 @@ uint64_t rocks__disk_id(const char *dir)
 			boot[0] = '\0';
 		fclose(f);
 	}
-	return mix(mix(0xcbf29ce484222325ull, boot, strlen(boot)), &st.st_dev, sizeof(st.st_dev));
+	return mix_file_system(mix(0xcbf29ce484222325ull, boot, strlen(boot)), dir, st.st_dev);
 }
 
 uint64_t rocks__unflushed(struct rocks *r)

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/session.h"
+#include "observe/recording/calls.h"
 
 #define PAGE 1024u
 
@@ -75,6 +76,20 @@ int sessions_read(struct cli_session *s, struct session_list *out)
 	if (err)
 		sessions_release(out);
 	return err;
+}
+
+json_t *sessions_ask_mounts(struct cli_session *s, const struct kv_layout *l)
+{
+	const struct topic_way way = {loop_env(s->loop), s->transport, l, cli_way(s).wait_ns};
+	struct topic_answers answers;
+	json_t *mounts;
+
+	if (s->keyring->trust.who.role < KV_ROLE_ADMIN) /* the nodes would count a refusal */
+		return NULL;
+	(void)topic_ask(&way, "mounts brief", &answers);
+	mounts = calls_newest_mounts(&answers);
+	topic_answers_release(&answers);
+	return mounts;
 }
 
 void sessions_release(struct session_list *l)

@@ -2,6 +2,8 @@
 #ifndef PAXFS_TOOLS_CLI_SESSIONS_H
 #define PAXFS_TOOLS_CLI_SESSIONS_H
 
+#include <jansson.h>
+
 #include "tools/cli/cli.h"
 
 struct session_entry {
@@ -19,5 +21,9 @@ struct session_list {
 int sessions_read(struct cli_session *s, struct session_list *out);
 void sessions_release(struct session_list *l);
 const struct session_entry *sessions_find(const struct session_list *l, uint64_t id); /* or NULL */
+
+/* The mounts that report to the nodes of @l, as calls_newest_mounts() gives them; the caller's. It
+ * needs no majority. NULL: the user is no admin. */
+json_t *sessions_ask_mounts(struct cli_session *s, const struct kv_layout *l);
 
 #endif

@@ -1,14 +1,17 @@
 /* `paxfs upgrade`: which levels the nodes speak, and the step to the next one. */
 #include <stdio.h>
 
+#include "observe/recording/calls.h"
 #include "tools/commands/commands.h"
+#include "tools/cli/sessions.h"
 #include "tools/cli/steering.h"
 #include "tools/output/table.h"
 
 static const char help[] =
 	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
-	"Shows which version each node runs, and what holds the next level back. Restart\n"
-	"the nodes with the new program one by one. Until --finish they may go back.\n\n";
+	"Shows which version each node and mount runs, and what holds the next level\n"
+	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
+	"go back. Only admins see the mounts.\n\n";
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
 {
@@ -72,6 +75,35 @@ static json_t *list_nodes(const struct census *c, bool prints)
 	return nodes;
 }
 
+/* NULL: the mounts are unknown. */
+static json_t *list_mounts(const struct steering *s, bool prints)
+{
+	static const struct table table = TABLE(1, {"version", -9}, {"mount", 0}, {"", 0});
+	json_t *reports, *report, *mounts;
+	struct kv_layout layout;
+	size_t i;
+
+	if (s->changes || reach_layout(&s->census->way, &layout, NULL) != 0)
+		return NULL;
+	reports = sessions_ask_mounts(s->session, &layout);
+	kv_layout_release(&layout);
+	mounts = reports ? json_array() : NULL;
+	if (prints && json_array_size(reports) > 0)
+		table_head(stdout, &table);
+	json_array_foreach(reports, i, report) {
+		const char *name = calls_text(report, "mount");
+		const char *version = calls_text(report, "version");
+		bool silent = calls_flag(report, "silent");
+
+		json_array_append_new(mounts, json_pack("{s:s, s:s, s:b}", "name", name, "version",
+							version, "silent", silent));
+		if (prints)
+			table_row(stdout, &table, CELLS(version, name, silent ? "(silent)" : NULL));
+	}
+	json_decref(reports);
+	return mounts;
+}
+
 static int finish(struct steering *s)
 {
 	int rc = steering_ask(s);
@@ -89,8 +121,9 @@ static int run(struct steering *s)
 {
 	const struct census *c = s->census;
 	struct msg m = {""};
-	bool ready = !find_obstacles(s, &m);
+	bool ready = !find_obstacles(s, &m), prints = !s->options.json && !s->changes;
 	int rc = CLI_OK;
+	json_t *nodes;
 	uint32_t level;
 
 	if (s->changes)
@@ -111,10 +144,11 @@ static int run(struct steering *s)
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level < KV_LEVEL)
 		msg_add(&m, ". Level %u enables %s", KV_LEVEL, census_upgrade_gain(level));
+	nodes = list_nodes(c, prints);
 	rc = steering_tell(s,
-			   json_pack("{s:i, s:i, s:b, s:o}", "level", (int)level, "newest_level",
-				     (int)KV_LEVEL, "ready", ready, "nodes",
-				     list_nodes(c, !s->options.json && !s->changes)),
+			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,
+				     "newest_level", (int)KV_LEVEL, "ready", ready, "nodes", nodes,
+				     "mounts", list_mounts(s, prints)),
 			   "level %u is in force; %s", level, m.text);
 	return s->looks && !ready ? CLI_FAILED : rc;
 }

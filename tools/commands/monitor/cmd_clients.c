@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "kv/access/ownership.h"
+#include "observe/recording/calls.h"
 #include "tools/ask/census.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -14,8 +15,8 @@
 static const char help[] =
 	"usage: paxfs clients [-o json]\n"
 	"       paxfs clients --evict ID\n\n"
-	"Lists the sessions of the store: its mounts, and other clients that write. In a\n"
-	"closed store, admins also see their credentials.\n\n";
+	"Lists the sessions of the store: its mounts, and other clients that write. Admins\n"
+	"also see the mounts' versions, and in a closed store the credentials.\n\n";
 
 struct clients_args {
 	struct cli_client_options o;
@@ -35,7 +36,19 @@ static const struct kv_pass *pass_of(const struct census *c, uint64_t id)
 	return c ? kv_access_pass(&c->roster.access, kv_id_owner(&c->roster.access, id)) : NULL;
 }
 
-static int show_json(struct cli_session *s, const struct session_list *l, const struct census *c)
+static const char *version_of(const json_t *mounts, uint64_t id) /* or NULL */
+{
+	for (size_t i = 0; i < json_array_size(mounts); i++) {
+		const json_t *mount = json_array_get(mounts, i);
+
+		if ((uint64_t)json_integer_value(json_object_get(mount, "session")) == id)
+			return calls_text(mount, "version");
+	}
+	return NULL;
+}
+
+static int show_json(struct cli_session *s, const struct session_list *l, const struct census *c,
+		     const json_t *mounts)
 {
 	json_t *all = json_array();
 
@@ -47,6 +60,7 @@ static int show_json(struct cli_session *s, const struct session_list *l, const 
 				      (json_int_t)seconds_since(s, e->renewed_ns));
 
 		json_put_text(o, "name", e->name);
+		json_object_set_new(o, "version", json_pack("s?", version_of(mounts, e->id)));
 		if (pass)
 			json_put_text(o, "pass", pass->name);
 		json_array_append_new(all, o);
@@ -54,21 +68,24 @@ static int show_json(struct cli_session *s, const struct session_list *l, const 
 	return json_print(all, JSON_COMPACT);
 }
 
-static void show_text(struct cli_session *s, const struct session_list *l, const struct census *c)
+static void show_text(struct cli_session *s, const struct session_list *l, const struct census *c,
+		      const json_t *mounts)
 {
 	const struct table table =
 		TABLE(2, {"session", s->door == KV_DOOR_CLOSED ? 16 : 8}, {"open for", 10},
-		      {"last renewed", c ? -14 : 0}, {c ? "credential" : NULL, -16}, {"name", 0});
+		      {"last renewed", mounts ? -14 : 0}, {c ? "credential" : NULL, -16},
+		      {mounts ? "version" : NULL, -9}, {"name", 0});
 
 	table_head(stdout, &table);
 	for (const struct session_entry *e = l->v; e < l->v + l->count; e++) {
 		const struct kv_pass *pass = pass_of(c, e->id);
+		const char *version = version_of(mounts, e->id);
 
 		table_row(stdout, &table,
 			  CELLS(CELL_NUMBER(e->id),
 				CELL("%" PRIu64 " s", seconds_since(s, e->opened_ns)),
 				CELL("%8" PRIu64 " s ago", seconds_since(s, e->renewed_ns)),
-				pass ? pass->name : "-", e->name));
+				pass ? pass->name : "-", version ? version : "-", e->name));
 	}
 }
 
@@ -77,19 +94,22 @@ static int list(struct cli_session *s)
 	struct reach_way way = cli_way(s);
 	struct census *census = NULL;
 	struct session_list l;
+	json_t *mounts;
 	struct msg m = {""};
 	int err = sessions_read(s, &l), rc = CLI_OK;
 
 	if (err)
 		return cli_store_error(s, "clients", err);
+	mounts = sessions_ask_mounts(s, kv_client_layout(s->client));
 	if (s->door == KV_DOOR_CLOSED && s->role >= KV_ROLE_ADMIN)
 		err = census_take(&way, &census, &m);
 	if (err)
 		rc = cli_reach_error(s, err, &m);
 	else if (s->options->json)
-		rc = show_json(s, &l, census);
+		rc = show_json(s, &l, census, mounts);
 	else
-		show_text(s, &l, census);
+		show_text(s, &l, census, mounts);
+	json_decref(mounts);
 	census_free(census);
 	sessions_release(&l);
 	return rc;

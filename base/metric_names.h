@@ -44,6 +44,7 @@
 	X(store_snapshots, GAUGE, "state", NULL, "Snapshots of the store") \
 	X(store_snapshot_bytes, GAUGE, NULL, NULL, "Old data that snapshots hold, counting one copy") \
 	X(store_snapshot_age_seconds, GAUGE, NULL, NULL, "Age of the newest snapshot that is ready") \
+	X(store_backup_age_seconds, GAUGE, NULL, NULL, "Age of the last backup of the whole store") \
 	X(store_snapshots_failing, GAUGE, NULL, NULL, "Scheduled snapshots whose last attempt failed") \
 	X(volume_used_bytes, GAUGE, "volume", NULL, "Bytes in the volume; from the leader of group 0") \
 	X(volume_used_inodes, GAUGE, "volume", NULL, "Files and directories in the volume") \

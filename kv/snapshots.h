@@ -68,6 +68,7 @@ struct kv_snaps {
 	struct kv_snap_schedule schedule;
 	uint64_t version;	/* of the catalog: see kv_snaps_watch */
 	uint64_t loose_bytes;	/* see kv_snaps_measure */
+	uint64_t backup_ns;	/* see kv_snaps_record_backup; 0: none */
 };
 
 /* ---- reading the catalog; an older store has an empty one ---- */
@@ -102,6 +103,8 @@ int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct 
 int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m);
 int kv_snap_publish(struct kv_client *c, const char *name, bool published, struct msg *m);
 int kv_snaps_schedule(struct kv_client *c, struct kv_snap_schedule s, struct msg *m); /* ERR_LIMIT */
+/* For monitoring: a backup holds the whole store as of @time_ns. The catalog keeps the latest. */
+int kv_snaps_record_backup(struct kv_client *c, uint64_t time_ns, struct msg *m);
 
 /* ---- for meta's leader ---- */
 
@@ -113,6 +116,8 @@ struct kv_snap_keeper { /* zero-initialise */
 	uint32_t failed_scheduled; /* their last attempt has failed */
 	uint64_t bytes;		   /* of all snapshots */
 	uint64_t newest_ns;	   /* the time of the newest one that is ready; or 0 */
+	uint64_t backup_ns;	   /* as in struct kv_snaps */
+	bool counted;		   /* a round has set these figures */
 
 	/* private */
 	uint64_t token, since_ns, retry_ns; /* of the snapshot that it tries to take */

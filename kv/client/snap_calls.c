@@ -1,6 +1,7 @@
 /* What users ask of snapshots. They write their wish into the catalog, and wait for meta's leader. */
 #include <inttypes.h>
 
+#include "base/u64.h"
 #include "kv/client/snap_internal.h"
 
 #define LOOK_NS	     (1 * NS_PER_S)
@@ -256,6 +257,34 @@ int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct 
 	fiber_interrupt_clear();
 	(void)kv__snap_edit(c, q->name, env_mono_ns(c->cfg.env) + SNAP_CALL_NS, mark_dropping, &s);
 	return err;
+}
+
+/* ---- the last backup ---- */
+
+struct backup {
+	struct kv_client *c;
+	uint64_t time_ns;
+};
+
+/* A time in the future comes from a wrong clock, and would hide that backups have stopped. */
+static int set_backup(struct snap_edit *e, void *ctx)
+{
+	const struct backup *b = ctx;
+	struct snap_head head;
+	struct kv_snaps l;
+	int err = kv__snaps_read(b->c, kv__deadline(b->c), &l, &head);
+	uint64_t now_ns = env_wall_ns(b->c->cfg.env), last_ns = l.backup_ns;
+
+	kv_snaps_release(&l);
+	e->new_backup_ns = u64_min(b->time_ns, now_ns);
+	return !err && last_ns >= e->new_backup_ns && last_ns <= now_ns ? SNAP_UNCHANGED : err;
+}
+
+int kv_snaps_record_backup(struct kv_client *c, uint64_t time_ns, struct msg *m)
+{
+	struct backup b = {c, time_ns};
+
+	return explain(m, kv__snap_edit(c, "", kv__deadline(c), set_backup, &b), "");
 }
 
 /* ---- settings ---- */

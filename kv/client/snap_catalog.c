@@ -4,6 +4,7 @@
  *
  * Programs of level 3 refuse a longer head and new kinds. So the head continues in a key of its
  * own, the annex, and a weekly or monthly record is a manual one with its kind as the owner.
+ * The time of the last backup has its own key, too, which programs before 0.5 never read.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,7 @@
 
 #define ERR_NUMBER_MAX 4095u
 #define ANNEX	       "+" /* sorts before the records */
+#define BACKUP	       "." /* sorts right before the records, so their scan finds it */
 
 /* ---- records ---- */
 
@@ -164,13 +166,34 @@ static int by_age(const void *left, const void *right)
 	return strcmp(a->name, b->name);
 }
 
-static int take_records(const struct txn_read_result *scan, struct kv_snaps *l)
+static struct slice backup_encode(struct buf *out, uint64_t time_ns)
+{
+	buf_reset(out);
+	enc_u64(out, time_ns);
+	buf_must(out);
+	return buf_slice(out);
+}
+
+static uint64_t backup_decode(struct slice in) /* later versions may add fields */
+{
+	struct dec d;
+
+	dec_init(&d, in);
+	return dec_u64(&d);
+}
+
+static int take_records(const struct txn_read_result *scan, struct slice backup_key,
+			struct kv_snaps *l)
 {
 	int err = 0;
 
 	l->items = mem_must_alloc((scan->item_count + 1) * sizeof(*l->items));
-	for (; !err && l->count < scan->item_count; l->count++)
-		err = record_decode(scan->items[l->count].value, &l->items[l->count]);
+	for (uint32_t i = 0; !err && i < scan->item_count; i++) {
+		if (slice_eq(scan->items[i].key, backup_key))
+			l->backup_ns = backup_decode(scan->items[i].value);
+		else
+			err = record_decode(scan->items[i].value, &l->items[l->count++]);
+	}
 	if (!err && scan->more)
 		err = ERR_CORRUPT;
 	if (err)
@@ -189,7 +212,7 @@ int kv__snaps_read(struct kv_client *c, uint64_t deadline_ns, struct kv_snaps *o
 	*out = (struct kv_snaps){0};
 	request_init(&q);
 	txn_get(&q.m, key_of(&q.key, "", ""));
-	txn_scan(&q.m, key_of(&q.key, "/", ""), key_of(&q.other, "0", ""), TXN_SCAN_ITEMS_MAX);
+	txn_scan(&q.m, key_of(&q.key, BACKUP, ""), key_of(&q.other, "0", ""), TXN_SCAN_ITEMS_MAX);
 	txn_get(&q.m, key_of(&q.key, ANNEX, ""));
 	err = kv__exec_as(c, &q.m, 0, deadline_ns, &q.r);
 	if (!err)
@@ -198,7 +221,7 @@ int kv__snaps_read(struct kv_client *c, uint64_t deadline_ns, struct kv_snaps *o
 		return request_end(&q, err);
 	out->version = q.r.reads[0].value.version;
 	out->schedule = head->schedule;
-	return request_end(&q, take_records(&q.r.reads[1], out));
+	return request_end(&q, take_records(&q.r.reads[1], key_of(&q.key, BACKUP, ""), out));
 }
 
 void kv_snaps_release(struct kv_snaps *s)
@@ -237,6 +260,9 @@ static int store(struct kv_client *c, const struct snap_edit *e, uint64_t deadli
 	txn_put_always(&q.m, buf_slice(&q.key), head_encode(&q.other, &e->head));
 	if (e->head.has_annex)
 		txn_put(&q.m, key_of(&q.key, ANNEX, ""), annex_encode(&q.other, &e->head));
+	if (e->new_backup_ns)
+		txn_put(&q.m, key_of(&q.key, BACKUP, ""),
+			backup_encode(&q.other, e->new_backup_ns));
 	if (e->exists)
 		txn_put(&q.m, key_of(&q.key, "/", e->snap.name), record_encode(&q.other, &e->snap));
 	else

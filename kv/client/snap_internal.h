@@ -31,6 +31,7 @@ struct snap_edit {
 	uint64_t version;
 	struct kv_snap snap; /* has its name in any case */
 	bool exists;
+	uint64_t new_backup_ns; /* 0: the recorded time stays */
 };
 
 int kv__snaps_read(struct kv_client *c, uint64_t deadline_ns, struct kv_snaps *out,

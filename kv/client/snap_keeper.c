@@ -317,6 +317,8 @@ static bool count(struct round *r)
 
 	k->ready = k->broken = k->failed_scheduled = 0;
 	k->newest_ns = 0;
+	k->backup_ns = r->list.backup_ns;
+	k->counted = true;
 	for (const struct kv_snap *s = r->list.items; s < r->list.items + r->list.count; s++) {
 		k->ready += s->state == KV_SNAP_READY;
 		k->broken += s->state == KV_SNAP_BROKEN;

@@ -57,6 +57,9 @@ static void put_snapshots(struct vitals *v, json_t *o)
 	vitals_put(o, "snapshots_failing", s.failing);
 	vitals_put(o, "snapshot_bytes", s.bytes);
 	vitals_put(o, "snapshot_age_s", s.age_ns / NS_PER_S);
+	vitals_put(o, "backup_known", s.backup_known);
+	if (s.has_backup)
+		vitals_put(o, "backup_age_s", s.backup_age_ns / NS_PER_S);
 }
 
 json_t *vitals_volume_json(const struct kv_volume *x)

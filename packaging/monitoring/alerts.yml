@@ -161,6 +161,15 @@ groups:
             Run `paxfs snapshot ls`, delete the broken ones with `paxfs snapshot rm`, and take a new one.
             See docs/troubleshooting.md#broken-snapshot
 
+      - alert: PaxfsBackupOld
+        expr: min by (job) (last_over_time(paxfs_store_backup_age_seconds[2m])) > 2 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          description: >-
+            Run `paxfs backup`, and read the log of the job that should have run it.
+            See docs/snapshots.md#how-do-i-back-up-every-night
+
       - alert: PaxfsClockOff
         expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
         for: 5m

@@ -270,6 +270,17 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_store_backup_age_seconds{job="a",instance="n1"}'
+        values: 172560+60x6 stale
+      - series: 'paxfs_store_backup_age_seconds{job="a",instance="n2"}'
+        values: _x8 173040 30+60x5
+    promql_expr_test:
+      - {eval_time: 4m, exp_samples: [], expr: *firing }
+      - {eval_time: 7m, exp_samples: [{labels: '{alertname="PaxfsBackupOld"}', value: 1}], expr: *firing }
+      - {eval_time: 10m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_client_sessions_lost_total{job="a",instance="n1"}'
         values: 0x9 1x20
     promql_expr_test:

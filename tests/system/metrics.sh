@@ -98,6 +98,9 @@ test_snapshots() {
 	becomes 'paxfs_store_snapshot_bytes >= 5 * 65536 < 10 * 65536'
 	finds 'paxfs_store_snapshot_age_seconds > 0 < 300'
 	finds 'paxfs_store_snapshots_failing == 0'
+	finds 'absent(paxfs_store_backup_age_seconds)'
+	px backup --snapshot first "$T/first.tar"
+	becomes 'paxfs_store_backup_age_seconds > paxfs_store_snapshot_age_seconds < 300'
 }
 
 quarrel() { # quarrel EXPRESSION: both mounts change the same names

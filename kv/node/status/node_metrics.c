@@ -258,6 +258,9 @@ static void put_snapshots(struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_store_snapshots, "broken", NULL, s.broken);
 	metrics_put(m, METRIC_store_snapshots_failing, NULL, NULL, s.failing);
 	metrics_put(m, METRIC_store_snapshot_bytes, NULL, NULL, s.bytes);
+	if (s.has_backup)
+		metrics_put_seconds(m, METRIC_store_backup_age_seconds, NULL,
+				    metric_seconds(s.backup_age_ns));
 	if (s.ready)
 		metrics_put_seconds(m, METRIC_store_snapshot_age_seconds, NULL,
 				    metric_seconds(s.age_ns));

@@ -50,6 +50,9 @@ struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n)
 				       .broken = k->broken,
 				       .failing = k->failed_scheduled,
 				       .bytes = k->bytes,
+				       .backup_known = k->counted,
+				       .has_backup = k->backup_ns != 0,
+				       .backup_age_ns = now > k->backup_ns ? now - k->backup_ns : 0,
 				       .age_ns = k->ready ? age_ns : 0};
 }
 

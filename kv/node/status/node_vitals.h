@@ -19,6 +19,8 @@ struct kv_snap_vitals {
 	uint32_t ready, broken, failing;
 	uint64_t bytes;
 	uint64_t age_ns; /* of the newest one that is ready */
+	bool backup_known, has_backup; /* a new leader must first read the catalog */
+	uint64_t backup_age_ns;
 };
 struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n);
 

@@ -388,6 +388,21 @@ static int write_archive(const struct backup_args *a, struct cli_session *s,
 	return err;
 }
 
+/* The archive is good even if the store cannot record it. Only admins may record one. */
+static int commit_archive(struct backup_args *a, struct cli_session *s, const struct backup_job *j,
+			  struct msg *m)
+{
+	int err = archive_output_commit(a->output, m);
+	struct msg why;
+
+	if (err || j->top != FS_ROOT_INO || s->role < KV_ROLE_ADMIN)
+		return err;
+	progress_line_clear(&a->line);
+	if (kv_snaps_record_backup(s->client, j->head.time_ns, &why) != 0)
+		cli_error(0, "warning: `paxfs health` will not know of this backup: %s", why.text);
+	return 0;
+}
+
 static void waiting(void *ctx, uint64_t waited_ns)
 {
 	(void)waited_ns;
@@ -409,7 +424,7 @@ static int write_from_temporary(struct backup_args *a, struct cli_session *s, st
 		return err;
 	err = write_archive(a, s, &snap, j, m);
 	if (!err)
-		err = archive_output_commit(a->output, m);
+		err = commit_archive(a, s, j, m);
 	fiber_interrupt_clear();
 	dropped = kv_snap_drop(s->client, name, &why);
 	progress_line_clear(&a->line);
@@ -426,7 +441,7 @@ static int write_from_named(struct backup_args *a, struct cli_session *s, struct
 
 	if (!err)
 		err = write_archive(a, s, &snap, j, m);
-	return err ? err : archive_output_commit(a->output, m);
+	return err ? err : commit_archive(a, s, j, m);
 }
 
 static int run_backup(struct cli_session *s, void *ctx)

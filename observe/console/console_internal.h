@@ -43,6 +43,7 @@ struct console_way {
 	struct kv_transport *transport;
 	struct console_past *pasts[NODES_MAX]; /* by id; owned; NULL: none yet */
 	uint64_t calls, bytes;		       /* of the last round, without histories */
+	struct health_elections elections;
 	json_t *hosts[NODES_MAX];	       /* the last host name of each node; owned; or NULL */
 	json_t *paths;			       /* of volumes, by root; owned; null: not read yet */
 	uint64_t paths_due_ns;

@@ -168,15 +168,16 @@ static void judge(struct round *r, struct console_view *out)
 {
 	uint32_t count = r->answers[REPORT].count;
 	json_t *vitals = json_array();
-	const struct health_facts facts = {.reach = &r->reach,
-					   .census = &r->census,
-					   .vitals = vitals,
-					   .asking_ms = (r->vitals_ns - r->began_ns) / NS_PER_MS};
+	struct health_facts facts = {.reach = &r->reach,
+				     .census = &r->census,
+				     .vitals = vitals,
+				     .asking_ms = (r->vitals_ns - r->began_ns) / NS_PER_MS};
 
 	r->reach.nodes = mem_must_alloc(sizeof(*r->reach.nodes) * count);
 	for (uint32_t i = 0; i < count; i++)
 		take_node(r, i, vitals);
 	json_object_set_new(out->common, "snapshots", health_snapshots_json(vitals));
+	facts.electing = health_is_electing(&r->way->elections, &r->reach, r->began_ns);
 	health_judge(&facts, &r->health);
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
 	json_decref(vitals);

@@ -374,6 +374,26 @@ bool census_lacks_members(const struct census *c, struct msg *m)
 	return true;
 }
 
+bool census_has_one_copy(const struct census *c, struct msg *m)
+{
+	const struct kv_roster *r = &c->roster;
+	uint32_t group = 0;
+
+	while (group < r->group_count && r->groups[group].members.count != 1)
+		group++;
+	if (group == r->group_count)
+		return false;
+	msg_add(m, "the store keeps only one copy, so a lost disk loses data: ");
+	if (r->level == 1)
+		msg_add(m, "more copies need `paxfs upgrade --finish`");
+	else if (r->replicas == 1)
+		msg_add(m, "%srun `paxfs balance --replicas 3`",
+			count_active(r) < 3 ? "grow to 3 nodes, and " : "");
+	else
+		advise_growth(r, group, m);
+	return true;
+}
+
 /* ---- moves ---- */
 
 static void tell_copied(const struct census *c, uint32_t group, struct msg *m)

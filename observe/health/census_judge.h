@@ -70,6 +70,7 @@ bool census_needs_nodes(const struct census *c, const bool leaving[NODES_MAX], s
 /* Each adds a sentence to @m, if there is something to say. */
 bool census_lacks_copies(const struct census *c, struct msg *m); /* "2 of 3 copies: add a node" */
 bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than the roster wants */
+bool census_has_one_copy(const struct census *c, struct msg *m);  /* of any group */
 bool census_lacks_contact(const struct census *c, struct msg *m); /* of a leader with a member */
 void census_tell_upgrade(const struct census *c, struct msg *m); /* that is not finished */
 const char *census_upgrade_gain(uint32_t level); /* what a store of that level lacks, for people */

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/check.h"
 #include "base/utf8.h"
 #include "observe/health/health_internal.h"
 
@@ -23,6 +24,7 @@ static const struct {
 	[HEALTH_LAGGING] = {"lagging", "docs/troubleshooting.md#lagging"},
 	[HEALTH_SCHEDULE] = {"failed-schedule", "docs/troubleshooting.md#failed-schedule"},
 	[HEALTH_BROKEN_SNAPSHOT] = {"broken-snapshot", "docs/troubleshooting.md#broken-snapshot"},
+	[HEALTH_BACKUP] = {"backup", "docs/snapshots.md#how-do-i-back-up-every-night"},
 	[HEALTH_CLOCK] = {"clock", "docs/troubleshooting.md#clock"},
 	[HEALTH_FILES] = {"too-many-files", "docs/troubleshooting.md#too-many-files"},
 	[HEALTH_SLOW] = {"slow", "docs/troubleshooting.md#slow"},
@@ -85,6 +87,26 @@ void health__find(struct health *h, enum health_level level, enum health_trouble
 	h->findings[at] = f;
 }
 
+void health__note(struct health *h, const char *fmt, ...)
+{
+	va_list ap;
+
+	CHECK(h->note_count < HEALTH_NOTES_MAX);
+	va_start(ap, fmt);
+	vsnprintf(h->notes[h->note_count].text, MSG_SIZE, fmt, ap);
+	va_end(ap);
+	make_plain(&h->notes[h->note_count++]);
+}
+
+static void tell_first_note(struct health *h)
+{
+	uint32_t more = h->note_count - 1;
+
+	msg_add(&h->sentence, "; note: %s", h->notes[0].text);
+	if (more > 0)
+		msg_add(&h->sentence, " (and %u more note%s)", more, more == 1 ? "" : "s");
+}
+
 static void tell_worst(struct health *h)
 {
 	uint32_t more = h->count + h->left_out - 1;
@@ -106,7 +128,6 @@ void health_judge(const struct health_facts *facts, struct health *out)
 		health__judge_placement(facts->census, out);
 		out->backlog = census_backlog(facts->census, 0);
 	}
-	make_plain(&out->note);
 	if (out->count > 0)
 		tell_worst(out);
 	else
@@ -116,13 +137,14 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	census_tell_backlog(out->backlog, &out->sentence);
 	if (out->count == 0 && facts->census) /* no finding: the store works, and may want to go back */
 		census_tell_upgrade(facts->census, &out->sentence);
-	if (out->count == 0 && out->note.text[0])
-		msg_add(&out->sentence, "; note: %s", out->note.text);
+	if (out->count == 0 && out->note_count > 0)
+		tell_first_note(out);
 }
 
 void health_unknown(const char *why, struct health *out)
 {
 	memset(out, 0, sizeof(*out));
+	out->backup_age_s = -1;
 	health__find(out, HEALTH_UNKNOWN, HEALTH_UNSEEN, 0, "%s", why);
 	tell_worst(out);
 }
@@ -146,9 +168,11 @@ json_t *health_json(const struct health *h)
 
 	for (uint32_t i = 0; i < h->count; i++)
 		json_array_append_new(findings, finding_json(&h->findings[i]));
-	if (h->note.text[0])
-		json_array_append_new(notes, json_string(h->note.text));
-	return json_pack("{s:s, s:s, s:o, s:i, s:o, s:o}", "status", health_level_name(h->level),
+	for (uint32_t i = 0; i < h->note_count; i++)
+		json_array_append_new(notes, json_string(h->notes[i].text));
+	return json_pack("{s:s, s:s, s:o, s:i, s:o, s:o, s:o?}", "status", health_level_name(h->level),
 			 "summary", h->sentence.text, "findings", findings, "left_out",
-			 (int)h->left_out, "notes", notes, "backlog", health_backlog_json(h->backlog));
+			 (int)h->left_out, "notes", notes, "backlog", health_backlog_json(h->backlog),
+			 "backup_age_seconds",
+			 h->backup_age_s < 0 ? NULL : json_integer(h->backup_age_s));
 }

@@ -8,9 +8,11 @@
 #include "observe/health/census_judge.h"
 
 #define HEALTH_FINDINGS_MAX 64u /* the mildest give way */
+#define HEALTH_NOTES_MAX    8u	/* each rule adds at most one */
 
 #define HEALTH_LAG_SLOTS      1000u /* the nodes answer at slightly different times */
 #define HEALTH_LAG_SILENCE_NS (3 * NS_PER_S)
+#define HEALTH_ELECTION_NS    (3 * NS_PER_S) /* a group may lack a leader for this long */
 
 enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }; /* exit statuses */
 
@@ -30,6 +32,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_LAGGING,
 	HEALTH_SCHEDULE,
 	HEALTH_BROKEN_SNAPSHOT,
+	HEALTH_BACKUP,
 	HEALTH_CLOCK,
 	HEALTH_FILES,
 	HEALTH_SLOW,
@@ -46,6 +49,8 @@ struct health_facts { /* all borrowed */
 	const json_t *vitals;	     /* an array of the nodes' answers to the topic "vitals"; or NULL */
 	uint64_t asking_ms;	     /* how long it took to get these: clocks seem so far apart */
 	int census_err;		     /* why there is no census */
+	bool electing;		     /* the result of health_is_electing() */
+	uint64_t backup_age_s_max;   /* an older backup is a finding; 0: no limit */
 };
 
 struct health_finding {
@@ -58,11 +63,21 @@ struct health_finding {
 struct health { /* large: not for a fiber's stack */
 	enum health_level level;
 	struct msg sentence; /* the worst finding, or that all is well */
-	struct msg note;     /* a risk that no move can lessen; "": none. It raises no level */
+	struct msg notes[HEALTH_NOTES_MAX]; /* risks that may be intended: they raise no level */
 	struct health_finding findings[HEALTH_FINDINGS_MAX]; /* the worst first */
-	uint32_t count, left_out;
+	uint32_t count, left_out, note_count;
 	struct census_backlog backlog;
+	bool backup_known;	 /* meta's leader has said whether a backup exists */
+	json_int_t backup_age_s; /* negative: there is none, or the age is unknown */
 };
+
+struct health_elections {	       /* zero-initialise; keep it from one look to the next */
+	uint64_t since_ns[GROUPS_MAX]; /* the first look that found no leader; 0: it has one */
+};
+
+/* A move hands leaders over, and one look cannot tell that from an outage. True: some groups lack a
+ * leader, but all have a majority, and none has lacked its leader for HEALTH_ELECTION_NS. */
+bool health_is_electing(struct health_elections *e, const struct reach *r, uint64_t now_ns);
 
 /* Adds a node's @answer to the array @all, unless the call gave @err. Returns that node's vitals_err. */
 int health_take_vitals(json_t *all, int err, struct slice answer);
@@ -82,7 +97,7 @@ json_t *health_backlog_json(struct census_backlog b); /* {"bytes", "seconds"}; t
 
 const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
 /* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out",
- * "notes": [text], "backlog"}; the caller's. */
+ * "notes": [text], "backlog", "backup_age_seconds"}; the caller's. */
 json_t *health_json(const struct health *h);
 
 #endif

@@ -6,6 +6,7 @@
 
 void health__find(struct health *h, enum health_level level, enum health_trouble trouble, uint32_t node,
 		  const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+void health__note(struct health *h, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 void health__judge_status(const struct health_facts *f, struct health *h);
 void health__judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h);

@@ -49,8 +49,10 @@ void health__judge_placement(const struct census *c, struct health *h)
 	struct msg m;
 
 	kv_plan_find_crowds(&c->roster, &c->survey, collect, found);
-	if (found[false].count > 0)
-		tell(&found[false], &h->note);
+	if (found[false].count > 0) {
+		tell(&found[false], &m);
+		health__note(h, "%s", m.text);
+	}
 	if (found[true].count == 0)
 		return;
 	tell(&found[true], &m);

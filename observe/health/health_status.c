@@ -4,14 +4,34 @@
 #include "base/err.h"
 #include "observe/health/health_internal.h"
 
+bool health_is_electing(struct health_elections *e, const struct reach *r, uint64_t now_ns)
+{
+	bool any = false, overdue = false;
+
+	for (uint32_t i = 0; i < r->layout.group_count; i++) {
+		uint32_t node;
+		const struct kv_group_status *g = reach_group(r, r->layout.groups[i].id, &node);
+
+		if (g && g->serving) {
+			e->since_ns[i] = 0;
+			continue;
+		}
+		if (e->since_ns[i] == 0)
+			e->since_ns[i] = now_ns;
+		any = true;
+		overdue |= now_ns - e->since_ns[i] >= HEALTH_ELECTION_NS;
+	}
+	return any && !overdue && !reach_lacks_majority(r, NULL);
+}
+
 static void judge_groups(const struct health_facts *f, struct health *h)
 {
 	struct msg m = {""};
 	bool lost = reach_lacks_majority(f->reach, &m);
 
 	if (reach_judge(f->reach, &m) != 0)
-		health__find(h, HEALTH_CRITICAL, lost ? HEALTH_LOST_MAJORITY : HEALTH_STUCK, 0, "%s",
-			     m.text);
+		health__find(h, f->electing ? HEALTH_WARNING : HEALTH_CRITICAL,
+			     lost ? HEALTH_LOST_MAJORITY : HEALTH_STUCK, 0, "%s", m.text);
 	if (f->census_err)
 		health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, 0,
 			     "no node reports its copies, so lost ones may be hidden: ask again");
@@ -22,6 +42,8 @@ static void judge_groups(const struct health_facts *f, struct health *h)
 	(void)census_lacks_members(f->census, &m);
 	if (m.text[0])
 		health__find(h, HEALTH_WARNING, HEALTH_COPIES, 0, "%s", m.text);
+	else if (census_has_one_copy(f->census, &m))
+		health__note(h, "%s", m.text);
 }
 
 static void judge_replicas(const struct census *c, uint32_t id, struct health *h)

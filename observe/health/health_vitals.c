@@ -16,6 +16,7 @@
 #define CLOCK_MS	1000
 #define EVICTIONS	1000
 #define FILES_PERCENT	90
+#define BACKUP_OLD_S	172800 /* two days, as in the alert PaxfsBackupOld */
 
 static json_int_t get(const json_t *vitals, const char *field)
 {
@@ -327,6 +328,31 @@ static void judge_snapshots(const json_t *all, struct health *h)
 			     broken, broken == 1 ? "" : "s");
 }
 
+/* Only the caller knows how often backups should run. Without its limit, an old one is a note. */
+static void judge_backup(const struct health_facts *f, struct health *h)
+{
+	const json_t *v = highest(f->vitals, "backup_known");
+	json_int_t age = json_object_get(v, "backup_age_s") ? get(v, "backup_age_s") : -1;
+	bool days = age > BACKUP_OLD_S;
+	struct msg m;
+
+	h->backup_known = v != NULL;
+	h->backup_age_s = age;
+	if (!v)
+		msg_set(&m, 0,
+			"the age of the last backup is unknown: group 0 needs a leader "
+			"that runs paxfs 0.5 or later");
+	else if (age < 0)
+		msg_set(&m, 0, "no backup of the whole store is recorded: run `paxfs backup FILE`");
+	else
+		msg_set(&m, 0, "the last backup is %.1f %s old: run `paxfs backup FILE`",
+			(double)age / (days ? 86400 : 3600), days ? "days" : "hours");
+	if (f->backup_age_s_max > 0 && (age < 0 || (uint64_t)age > f->backup_age_s_max))
+		health__find(h, HEALTH_WARNING, HEALTH_BACKUP, 0, "%s", m.text);
+	else if (f->backup_age_s_max == 0 && days)
+		health__note(h, "%s", m.text);
+}
+
 json_t *health_snapshots_json(const json_t *vitals)
 {
 	const json_t *v = highest(vitals, "snapshots_known");
@@ -389,5 +415,6 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 	judge_mapped(f->vitals, h);
 	judge_calls(f->vitals, h);
 	judge_snapshots(f->vitals, h);
+	judge_backup(f, h);
 	judge_volumes(f->vitals, h);
 }

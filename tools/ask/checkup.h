@@ -6,12 +6,15 @@
 #include "tools/ask/census.h"
 
 struct checkup {
+	uint64_t backup_age_s_max; /* the caller may set it; see struct health_facts */
+	struct health_elections elections;
 	struct reach reach;
 	struct census *census; /* or NULL */
 	struct health health;
 };
 
-/* From a fiber; errors as of reach_layout(). @out is zeroed, and needs a release after 0 only. */
+/* From a fiber; errors as of reach_layout(). @out is zeroed, and needs a release after 0 only.
+ * While a leader changes, it asks again for up to HEALTH_ELECTION_NS. */
 int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *out, struct msg *m);
 void checkup_release(struct checkup *c);
 

@@ -12,13 +12,15 @@ static struct reach_node nodes[3];
 static struct kv_layout_group group = {.members = {1, 2, 3}, .member_count = 3};
 static struct reach reach = {.layout = {.groups = &group, .group_count = 1}, .nodes = nodes, .count = 3};
 static struct health health;
-static uint64_t asking_ms;
+static uint64_t asking_ms, backup_age_s_max;
+static bool electing;
 static int census_err;
 static const struct census *census;
 
 static void make_well(void)
 {
-	asking_ms = 0;
+	asking_ms = backup_age_s_max = 0;
+	electing = false;
 	census_err = 0;
 	census = NULL;
 	for (uint32_t i = 0; i < 3; i++) {
@@ -44,7 +46,9 @@ static void expect(const char *vitals, enum health_level level, const char *word
 		*quote = '"';
 	json = json_loads(text, 0, NULL);
 	CHECK_TRUE(json != NULL);
-	health_judge(&(struct health_facts){&reach, census, json, asking_ms, census_err}, &health);
+	health_judge(&(struct health_facts){&reach, census, json, asking_ms, census_err, electing,
+					    backup_age_s_max},
+		     &health);
 	json_decref(json);
 	CHECK_CONTAINS(health.sentence.text, words);
 	CHECK_INT_EQ(health.level, level);
@@ -116,7 +120,7 @@ static void a_majority_on_one_machine_or_label(void)
 	expect("", HEALTH_OK, "; note: the machine");
 	strcpy(listed[1].address, "10.0.0.3:1");
 	expect_ok("");
-	CHECK_STR_EQ(health.note.text, "");
+	CHECK_INT_EQ(health.note_count, 0);
 	strcpy(listed[0].label, "rack=a");
 	strcpy(listed[2].label, "rack=a");
 	expect("", HEALTH_OK, "; note: the label rack=a holds most copies of group 0");
@@ -138,6 +142,42 @@ static void nodes_that_fail(void)
 	nodes[1].err = ERR_TIMEOUT;
 	expect("", HEALTH_CRITICAL, "(and 2 more findings)");
 	CHECK_INT_EQ(health.findings[0].trouble, HEALTH_LOST_MAJORITY);
+}
+
+static void a_handover_is_not_critical(void)
+{
+	static struct health_elections e;
+	uint64_t now = NS_PER_S;
+
+	for (int handovers = 0; handovers < 2; handovers++) {
+		replicas[0].serving = true;
+		CHECK_TRUE(!health_is_electing(&e, &reach, now));
+		replicas[0].serving = false;
+		CHECK_TRUE(health_is_electing(&e, &reach, now));
+		now += HEALTH_ELECTION_NS - 1;
+		electing = health_is_electing(&e, &reach, now);
+		expect("", HEALTH_WARNING, "group 0 has no leader at the moment");
+	}
+	CHECK_TRUE(!health_is_electing(&e, &reach, now + 1));
+	nodes[1].err = nodes[2].err = ERR_TIMEOUT;
+	CHECK_TRUE(!health_is_electing(&e, &reach, now));
+}
+
+static void backups_that_age(void)
+{
+	expect_ok("{'backup_known':1}");
+	CHECK_TRUE(health.backup_age_s < 0 && health.note_count == 0);
+	expect_ok("{},{'backup_known':1,'backup_age_s':172800}");
+	CHECK_TRUE(health.backup_age_s == 172800 && health.note_count == 0);
+	expect("{'backup_known':1,'backup_age_s':172801}", HEALTH_OK, "backup is 2.0 days old");
+	backup_age_s_max = 604800;
+	expect_ok("{'backup_known':1,'backup_age_s':604800}");
+	CHECK_INT_EQ(health.note_count, 0);
+	backup_age_s_max = 3600;
+	expect_ok("{'backup_known':1,'backup_age_s':0}");
+	expect("{'backup_known':1,'backup_age_s':3601}", HEALTH_WARNING, "is 1.0 hours old");
+	expect("{'backup_known':1}", HEALTH_WARNING, "no backup");
+	expect("{}", HEALTH_WARNING, "backup is unknown");
 }
 
 static void nodes_that_withhold_facts(void)
@@ -259,6 +299,22 @@ static void a_full_and_a_silent_node_need_no_rescue(void)
 	counted.survey.of[2] = NULL;
 	expect("", HEALTH_CRITICAL, "node 3 is full");
 	CHECK_CONTAINS(health.findings[1].what.text, "start the missing nodes");
+}
+
+static void a_single_copy_is_a_note(void)
+{
+	static struct kv_roster_group single = {.epoch = 2, .members = {1, {1}}};
+
+	counted.roster.groups = &single;
+	counted.roster.group_count = 1;
+	counted.roster.node_count = 2;
+	expect("", HEALTH_OK, "only one copy, so a lost disk loses data: add 1 node");
+	expect("{'backup_known':1,'backup_age_s':999999}", HEALTH_OK, "1 node (and 1 more note)");
+	counted.roster.replicated = true;
+	expect("", HEALTH_WARNING, "1 of 3 copies");
+	CHECK_INT_EQ(health.note_count, 0);
+	counted.roster.replicas = 1;
+	expect("", HEALTH_OK, "grow to 3 nodes, and run `paxfs balance --replicas 3`");
 }
 
 static void figures_of_a_disk(void)
@@ -388,6 +444,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_accounts, NULL, the_account_says_which_node_is_full),
 	CHECK_TEST_WITH(make_accounts, NULL, a_node_without_space_counts_as_down),
 	CHECK_TEST_WITH(make_accounts, NULL, a_full_and_a_silent_node_need_no_rescue),
+	CHECK_TEST_WITH(make_accounts, NULL, a_single_copy_is_a_note),
+	CHECK_TEST_WITH(make_well, NULL, a_handover_is_not_critical),
+	CHECK_TEST_WITH(make_well, NULL, backups_that_age),
 	CHECK_TEST(figures_of_a_disk),
 	CHECK_TEST(new_groups_keep_the_last_scrub),
 	CHECK_TEST_WITH(make_well, NULL, snapshots_that_fail),

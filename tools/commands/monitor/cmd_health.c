@@ -10,7 +10,7 @@
 #include "tools/output/json_out.h"
 
 static const char help[] =
-	"usage: paxfs health [--all] [--window TIME] [-o json]\n\n"
+	"usage: paxfs health [--all] [--window TIME] [--backup-age TIME] [-o json]\n\n"
 	"Says in one sentence whether the store is well. The exit status is that of a\n"
 	"monitoring plugin: 0 ok, 1 warning, 2 critical, 3 unknown (also for wrong usage).\n\n";
 
@@ -76,8 +76,9 @@ static int judge(struct health_args *a)
 	else
 		for (uint32_t i = 0; i < h->count; i++)
 			print_line(h->findings[i].level, &h->findings[i].what);
-	if (!a->o.json && a->all && h->count > 0 && h->note.text[0])
-		printf("NOTE: %s\n", h->note.text);
+	/* Without a finding, the sentence has the first note. */
+	for (uint32_t i = h->count == 0; !a->o.json && a->all && i < h->note_count; i++)
+		printf("NOTE: %s\n", h->notes[i].text);
 	return (int)(cli_flush(rc) == CLI_OK ? h->level : HEALTH_UNKNOWN);
 }
 
@@ -85,14 +86,18 @@ int cmd_health(int argc, char **argv)
 {
 	static struct health_args a; /* large */
 	const struct cli_option options[] = {
-		{"-a, --all", "print each finding, not only the worst", .set = &a.all},
+		{"-a, --all", "print each finding and note, not only the worst", .set = &a.all},
 		{"-w, --window TIME", "how far back events count (default 1m, at most 5m)",
 		 .u64 = &a.window_s,
 		 .rule = {PARSE_DURATION, 1, VITALS_WINDOW_S_MAX, "2m", .unit = NS_PER_S}},
+		{"--backup-age TIME", "warn if the last backup is older, or there is none",
+		 .u64 = &a.checkup.backup_age_s_max,
+		 .rule = {PARSE_DURATION, 1, 0, "26h", .unit = NS_PER_S}},
 		{0}};
 	struct cli_line l = {help, options, .client = &a.o};
 
 	a.window_s = VITALS_WINDOW_S;
+	a.o.as_node_if_keyless = true;
 	if (!cli_parse(&l, argc, argv))
 		return l.status ? HEALTH_UNKNOWN : 0;
 	return judge(&a);

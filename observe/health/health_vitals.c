@@ -103,6 +103,7 @@ static void judge_progress(const json_t *v, uint32_t node, struct health *h)
 static void judge_files(const json_t *v, uint32_t node, struct health *h)
 {
 	json_int_t files = get(v, "files"), most = get(v, "files_max");
+	json_int_t conns = get(v, "conns"), conns_max = get(v, "conns_max");
 
 	if (get(v, "evictions") >= EVICTIONS)
 		health__find(h, HEALTH_WARNING, HEALTH_FILES, node,
@@ -112,6 +113,10 @@ static void judge_files(const json_t *v, uint32_t node, struct health *h)
 		health__find(h, HEALTH_WARNING, HEALTH_FILES, node,
 			     "node %u has %lld files and sockets open, and may have %lld", node, files,
 			     most);
+	else if (conns_max > 0 && (double)conns / (double)conns_max >= FILES_PERCENT / 100.0)
+		health__find(h, HEALTH_WARNING, HEALTH_FILES, node,
+			     "node %u has %lld connections, and refuses clients at %lld", node, conns,
+			     conns_max);
 }
 
 /* Of the groups that the node leads. */

@@ -179,6 +179,8 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "apply_stall_s", stalls.apply_ns / NS_PER_S);
 	vitals_put(o, "doubt_s", now.doubt_ns / NS_PER_S);
 	vitals_put(o, "doubt_group", now.doubt_group);
+	vitals_put(o, "conns", now.conns);
+	vitals_put(o, "conns_max", now.conns_max);
 	put_files(v, o);
 	put_scrubs(v, o);
 	put_moves(v, o);

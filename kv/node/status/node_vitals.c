@@ -9,7 +9,7 @@ struct kv_vitals kv_node_vitals(struct kv_node *n)
 	uint64_t now = env_mono_ns(n->env);
 	struct kv_lessor_totals leases = {0};
 	struct kv_lease_status unused = {0};
-	struct kv_vitals v = {0};
+	struct kv_vitals v = {.conns = n->gate.admitted, .conns_max = kv__gate_capacity(n, false)};
 	struct wal_stats wal;
 
 	for (uint32_t i = 0; i < n->group_count; i++) {

@@ -40,6 +40,7 @@ struct kv_vitals {
 	uint64_t lapsed_session; /* of the last lapse */
 	uint64_t doubt_ns;	 /* of the oldest transaction in doubt */
 	uint32_t doubt_group;
+	uint32_t conns, conns_max; /* admitted connections; with so many, it refuses clients */
 	uint64_t ahead_ns; /* of the store's clock; 0 unless it is far ahead of the nodes' clocks */
 };
 struct kv_vitals kv_node_vitals(struct kv_node *n);

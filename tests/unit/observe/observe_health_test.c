@@ -369,6 +369,7 @@ static void vitals_at_their_limits(void)
 		 "shard 0800 from group 0 to group 3 has made no progress for 60 s"},
 		{"{'evictions':999}", "{'evictions':1000}", "--max-grants"},
 		{"{'files':89,'files_max':100}", "{'files':90,'files_max':100}", "90 files"},
+		{"{'conns':89,'conns_max':100}", "{'conns':90,'conns_max':100}", "90 connections"},
 		{"{'scrub_age_s':999999}", "{'scrub_overdue':1,'scrub_age_s':1296000}", "15.0 days"},
 		{"{'scrub_running':1}", "{'scrub_damaged_node':2}", "group 0 on node 2 damaged"},
 		{"{'lapses':2}", "{},{'lapses':3,'lapsed_session':7}", "session 7 answers late"},

@@ -11,6 +11,7 @@
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
 #include "tools/cli/mounted.h"
+#include "tools/cli/own_node.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/ask/interrupt.h"
 #include "tools/local/local_store.h"
@@ -64,8 +65,9 @@ int cli_lacks_role(const struct cli_session *s, const char *needed)
 	return cli_error(CLI_FAILED,
 			 "permission denied: this command needs the role %s, and you have the role "
 			 "%s: %s", needed, kv_role_name(s->role),
-			 s->keyring->trust.who.pass.number ? "ask an admin (`paxfs access grant`)"
-							   : "use sudo");
+			 s->keyring->trust.who.pass.number
+				 ? "ask an admin (`paxfs access grant`)" KEYRING_NO_ADMIN
+				 : "use sudo");
 }
 
 int cli_reach_error(struct cli_session *s, int err, const struct msg *m)
@@ -252,8 +254,12 @@ static int find_store(struct cli_session *s)
 	char *typed = find_endpoints(s, &origin);
 	struct local_store store;
 	struct msg m = {""};
-	int err;
+	int rc = own_node_lend(s, &typed, origin != NULL), err;
 
+	if (rc != CLI_OK) {
+		mem_free(typed);
+		return rc;
+	}
 	if (!typed)
 		return cli_error(CLI_USAGE, "no store given, and ./%s has none: use --endpoints or set "
 				 "PAXFS_ENDPOINTS", CLI_LOCAL_DATA);

@@ -1,0 +1,13 @@
+/* Lends root the key and the addresses of a node that is a service of this machine. That gives no
+ * new rights: root can read the node's data directory. */
+#ifndef PAXFS_TOOLS_CLI_OWN_NODE_H
+#define PAXFS_TOOLS_CLI_OWN_NODE_H
+
+#include "tools/cli/cli.h"
+
+/* Obeys `as_node` and `as_node_if_keyless`. May replace s->keyring, and *@endpoints, which is the
+ * caller's or NULL. @given: the user has chosen those. Returns an exit code, and tells a failure.
+ */
+int own_node_lend(struct cli_session *s, char **endpoints, bool given);
+
+#endif

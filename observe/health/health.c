@@ -126,6 +126,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	health__judge_vitals(facts, out);
 	if (facts->census) {
 		health__judge_placement(facts->census, out);
+		health__judge_tokens(facts, out);
 		out->backlog = census_backlog(facts->census, 0);
 	}
 	if (out->count > 0)

@@ -1,5 +1,5 @@
 /* Which members count as copies, so that `paxfs status` allows the next node to stop. */
-#include "observe/health/health.h"
+#include "observe/health/health_internal.h"
 #include "tests/lib/check.h"
 
 static struct kv_group_report replicas[4];
@@ -109,10 +109,51 @@ static void the_backlog_includes_groups_that_wait(void)
 	c.roster.nodes[1].state = KV_NODE_ACTIVE;
 }
 
+static void groups_need_a_majority_that_works(void)
+{
+	struct kv_pass third = {1, KV_PASS_REVOKED, KV_ROLE_NODE, .key = {{3}}};
+	const bool second[NODES_MAX] = {[2] = true}, both[NODES_MAX] = {[2] = true, [3] = true};
+	struct kv_roster_group growing = {2, {1, {1}}, KV_MOVE_COPYING, .target = {3, {1, 2, 3}}};
+
+	CHECK_FALSE(census_needs_nodes(&c, second, &m));
+	CHECK_TRUE(census_needs_nodes(&c, both, &m));
+	CHECK_STR_EQ(m.text, "without nodes 2,3, group 0 would have no majority (1 of 3 members)");
+	reports[3].fenced = true;
+	CHECK_TRUE(census_needs_nodes(&c, second, &m));
+	reports[3].fenced = false;
+	c.roster.nodes[2].key = third.key;
+	c.roster.access = (struct kv_access){.passes = &third, .pass_count = 1};
+	CHECK_TRUE(census_needs_nodes(&c, second, &m));
+	third.state = KV_PASS_VALID;
+	c.roster.groups = &growing;
+	CHECK_FALSE(census_needs_nodes(&c, second, &m));
+	CHECK_TRUE(census_needs_nodes(&c, both, &m));
+}
+
+static void health_notes_tokens_after_a_day(void)
+{
+	struct kv_pass passes[] = {{1, KV_PASS_OFFERED, .offered_s = 1000},
+				   {2, KV_PASS_OFFERED, .offered_s = 1001},
+				   {3, KV_PASS_OFFERED, .offered_s = 0},
+				   {4, KV_PASS_VALID, .offered_s = 1000}};
+	json_t *vitals = json_pack("[{s:i, s:i}]", "node", 1, "clock_ms", 87400000), *all;
+	static struct health h;
+
+	c.roster.access = (struct kv_access){.passes = passes, .pass_count = 4};
+	health__judge_tokens(&(struct health_facts){.census = &c, .vitals = vitals}, &h);
+	all = health_json(&h);
+	CHECK_CONTAINS(json_string_value(json_array_get(json_object_get(all, "notes"), 0)),
+		       "1 token has stayed unused");
+	json_decref(all);
+	json_decref(vitals);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, NULL, a_member_behind_the_log_is_no_copy),
 	CHECK_TEST_WITH(setup, NULL, the_log_of_the_next_leader_counts_too),
 	CHECK_TEST_WITH(setup, NULL, a_member_must_answer_its_leader),
 	CHECK_TEST_WITH(setup, NULL, the_backlog_includes_groups_that_wait),
+	CHECK_TEST_WITH(setup, NULL, groups_need_a_majority_that_works),
+	CHECK_TEST_WITH(setup, NULL, health_notes_tokens_after_a_day),
 };
 CHECK_MAIN(tests)

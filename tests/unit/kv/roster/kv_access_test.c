@@ -41,6 +41,28 @@ static void key_files_come_back(void)
 	kv_keyfile_release(&k);
 }
 
+static void key_files_survive_editors_and_mail(void)
+{
+	static const char *const marks[] = {"\r\n\r\n", "\n\t ", "\xef\xbb\xbf", "\xc2\xa0"};
+	struct kv_keyfile k = {net_secret_random(), .endpoints = "cluster:1,secret:2",
+			       .creator = KEY(1)};
+	char file[KV_KEYFILE_SIZE], text[2 * KV_KEYFILE_SIZE];
+	int len = (int)kv_keyfile_format(&k, file);
+
+	kv_keyfile_release(&k);
+	for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
+		for (int at = 0; at <= len; at++) {
+			snprintf(text, sizeof(text), "%.*s%s%s", at, file, marks[i], file + at);
+			CHECK_OK(kv_keyfile_parse(slice_str(text), &k));
+			kv_keyfile_format(&k, text);
+			CHECK_STR_EQ(text, file);
+			kv_keyfile_release(&k);
+		}
+	}
+	file[30] = ' '; /* a digit is missing */
+	CHECK_ERR(kv_keyfile_parse(slice_str(file), &k), ERR_CORRUPT);
+}
+
 static void tokens_notice_each_slip(void)
 {
 	struct kv_token t = {CLUSTER, net_secret_random(), "[::1]:1,b:2"}, got;
@@ -268,9 +290,28 @@ static void only_a_closed_roster_has_passes(void)
 	CHECK_TRUE(kv_access_ok(&r.access));
 }
 
+static void only_unused_tokens_expire(void)
+{
+	CHECK_OK(GRANT(.role = KV_ROLE_MOUNT, .token = KEY(30), .name = "unused"));
+	CHECK_OK(GRANT(.role = KV_ROLE_MOUNT, .token = KEY(40), .name = "used"));
+	r.access.passes[2].offered_s = r.access.passes[3].offered_s = 100;
+	r.access.passes[2].expires_s = r.access.passes[3].expires_s = 200;
+	CHECK_OK(GRANT(.role = KV_ROLE_MOUNT, .token = KEY(50), .name = "lasting"));
+	CHECK_INT_EQ(r.access.passes[2].offered_s, 100);
+	CHECK_INT_EQ(r.access.adopted_count, 1);
+	CHECK_OK(kv_access_claim(&r, &KEY(40), &KEY(41), NULL));
+	kv_access_expire(&r, 199);
+	CHECK_INT_EQ(r.access.passes[2].state, KV_PASS_OFFERED);
+	kv_access_expire(&r, 200);
+	CHECK_INT_EQ(r.access.passes[2].state, KV_PASS_REVOKED);
+	CHECK_INT_EQ(r.access.passes[3].state, KV_PASS_VALID);
+	CHECK_INT_EQ(r.access.passes[4].state, KV_PASS_OFFERED);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_visitor_cannot_redraw_the_list),
 	CHECK_TEST(key_files_come_back),
+	CHECK_TEST(key_files_survive_editors_and_mail),
 	CHECK_TEST(tokens_notice_each_slip),
 	CHECK_TEST(tokens_survive_editors_and_mail),
 	CHECK_TEST_WITH(setup, teardown, closing_adopts_and_a_rescue_keeps_it),
@@ -280,5 +321,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, nodes_trust_only_their_own),
 	CHECK_TEST_WITH(setup, teardown, a_caller_without_a_name_is_not_root),
 	CHECK_TEST_WITH(setup, teardown, only_a_closed_roster_has_passes),
+	CHECK_TEST_WITH(setup, teardown, only_unused_tokens_expire),
 };
 CHECK_MAIN(tests)

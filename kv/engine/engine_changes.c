@@ -88,8 +88,8 @@ static struct engine_group *longest_beside(struct engine_group *g)
 	struct engine_group *other;
 
 	SLIST_FOREACH(other, &g->engine->groups, link)
-	if (other->changes.bytes > g->changes.bytes)
-		g = other;
+		if (other->changes.bytes > g->changes.bytes)
+			g = other;
 	return g;
 }
 
@@ -235,8 +235,7 @@ static uint64_t bytes_assured(struct engine_group *g)
 	uint64_t shared = g->engine->changes_limit, sharers = 1;
 	struct engine_group *other;
 
-	SLIST_FOREACH(other, &g->engine->groups, link)
-	{
+	SLIST_FOREACH(other, &g->engine->groups, link) {
 		if (other->changes.bytes > g->changes.bytes)
 			sharers++;
 		else if (other != g)

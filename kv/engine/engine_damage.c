@@ -6,10 +6,14 @@
 #include "kv/engine/engine_mend.h"
 #include "kv/engine/engine_rocks_calls.h"
 
+bool engine__has_large(unsigned table)
+{
+	return table == TABLE_BLOCK || table == TABLE_TXN || table == TABLE_QUEUE;
+}
+
 bool engine__is_large(struct engine_pos pos, size_t len)
 {
-	return len >= ROCKS_BLOB_MIN &&
-	       (pos.table == TABLE_BLOCK || pos.table == TABLE_TXN || pos.table == TABLE_QUEUE);
+	return len >= ROCKS_BLOB_MIN && engine__has_large(pos.table);
 }
 
 /* ---- the set ---- */

@@ -23,6 +23,7 @@ struct engine_notes {		   /* changed under the engine's groups_lock */
 
 /* Would a value of @len bytes lie in a cell or a blob? */
 bool engine__is_large(struct engine_pos pos, size_t len);
+bool engine__has_large(unsigned table); /* whether it can have such values */
 
 /* Notes @pos as a bad key, if @err means damage. Returns @err. */
 int engine__note_read(struct engine_group *g, struct engine_pos pos, int err);

@@ -21,8 +21,7 @@
 /* Pieces of large commits and waiting commands carry file data, too. */
 bool rocks__has_blobs(unsigned family)
 {
-	return family == ROCKS_TABLE(TABLE_BLOCK) || family == ROCKS_TABLE(TABLE_TXN) ||
-	       family == ROCKS_TABLE(TABLE_QUEUE);
+	return family >= ROCKS_TABLE(0) && engine__has_large(family - ROCKS_TABLE(0));
 }
 
 /* Returns the text that @m points into, to be freed. The map is empty if that text is not understood. */

@@ -146,7 +146,7 @@ void engine__tally_release(struct engine_tallying *x)
 static int read_record(struct engine_group *g, struct engine_pos pos)
 {
 	const struct engine_ops *ops = g->engine->ops;
-	bool blobs = pos.table == TABLE_BLOCK || pos.table == TABLE_TXN || pos.table == TABLE_QUEUE;
+	bool blobs = engine__has_large(pos.table);
 	int err = (blobs && ops->size_get ? ops->size_get : ops->get)(g, pos, &g->tally.record);
 
 	buf_must(&g->tally.record);

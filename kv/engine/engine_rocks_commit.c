@@ -1,5 +1,5 @@
-/* Commits and gets. A batch with a large record of a prepared transaction is *held* in memory, and
- * so are the group's next batches, until one replaces that record (engine.md, "Held batches"). */
+/* Commits and gets. A batch is *held* in memory if the group's next batches will probably replace
+ * much of it (engine.md, "Held batches"). */
 #include <rocksdb/c.h>
 
 #include "base/crc32c.h"
@@ -7,6 +7,7 @@
 #include "kv/engine/engine_rocks.h"
 
 #define LARGE_BYTES	(64u * 1024u)	     /* of a record or a batch */
+#define SMALL_BYTES	(16u * 1024u)	     /* of several batches together */
 #define HELD_REST_MAX	(512u * 1024u)	     /* of the other records in several held batches */
 #define SPARE_BYTES_MAX (4u * 1024u * 1024u) /* a larger WriteBatch is not kept */
 
@@ -38,6 +39,13 @@ static uint64_t replace_large(struct rocks *r, struct slice key, size_t size)
 	else if (known)
 		atomic_store(place, 0);
 	return known ? (uint32_t)was : 0;
+}
+
+static bool was_large(struct rocks *r, struct slice key)
+{
+	uint64_t hash = crc32c(0, key.p, key.len);
+
+	return atomic_load(&r->room.large[hash % ROCKS_LARGE_KEYS]) >> 32 == hash;
 }
 
 static uint64_t bytes_deleted(struct rocks *r, const struct engine_node *node, struct slice key)
@@ -139,26 +147,59 @@ static void hold_node(void *held, struct engine_node *node)
 	engine_layer_write_node(held, node);
 }
 
-/* Adds @batch to the held ones, if a large record remains among them. */
-static bool hold(struct rocks_group *g, struct engine_layer *batch)
+static bool frees_space(struct rocks_group *g, const struct engine_node *n)
+{
+	uint8_t key[ROCKS_KEY_MAX];
+
+	if (n->table != TABLE_TXN && n->table != TABLE_QUEUE)
+		return n->deleted && rocks__holds_user_data(ROCKS_TABLE(n->table));
+	return was_large(rocks_of(g->base.engine),
+			 rocks__key(key, g->base.id, g->generation, engine_node_pos(n).key));
+}
+
+/* A full node must know at once which space a flush would free. */
+static bool may_hold_small(struct rocks_group *g, const struct engine_layer *batch)
+{
+	uint64_t bytes = g->held->bytes + batch->bytes;
+
+	if (bytes == 0 || bytes > SMALL_BYTES ||
+	    atomic_load(&g->base.engine->held_bytes) > ROCKS_HELD_MAX / 2)
+		return false;
+	for (size_t i = 0; i < batch->count; i++)
+		if (frees_space(g, batch->order[i]))
+			return false;
+	return true;
+}
+
+/* The bytes of the large records that remain if @batch joins the held ones; 0: it must not. */
+static uint64_t large_remaining(struct rocks_group *g, struct engine_layer *batch)
 {
 	struct engine *e = g->base.engine;
 	uint64_t before = g->held->bytes, added = 0, replaced = 0;
 	const struct engine_node *n;
 
 	if (before + batch->bytes < LARGE_BYTES)
-		return false;
+		return 0;
 	n = engine_layer_seek(batch, (struct engine_pos){.table = TABLE_TXN});
 	for (; n && n->table == TABLE_TXN; n = engine_layer_next(n)) {
 		added += large_bytes(n);
 		replaced += large_bytes(engine_layer_find(g->held, engine_node_pos(n)));
 	}
-	if (g->held_large + added == replaced ||
-	    atomic_load(&e->held_bytes) + batch->bytes - replaced > ROCKS_HELD_MAX ||
+	if (atomic_load(&e->held_bytes) + batch->bytes - replaced > ROCKS_HELD_MAX ||
 	    (before > 0 && before + batch->bytes - g->held_large - added > HELD_REST_MAX))
+		return 0;
+	return g->held_large + added - replaced;
+}
+
+static bool hold(struct rocks_group *g, struct engine_layer *batch)
+{
+	struct engine *e = g->base.engine;
+	uint64_t before = g->held->bytes, large = large_remaining(g, batch);
+
+	if (large == 0 && !may_hold_small(g, batch))
 		return false;
 	engine_layer_drain(batch, hold_node, g->held);
-	g->held_large = g->held_large + added - replaced;
+	g->held_large = large;
 	atomic_fetch_add(&e->held_bytes, g->held->bytes);
 	atomic_fetch_sub(&e->held_bytes, before);
 	return true;
@@ -170,6 +211,7 @@ void rocks__commit(struct engine_group *base, uint64_t applied)
 	struct rocks *r = rocks_of(base->engine);
 	struct engine_layer *batch = base->batch;
 
+	rocksdb_set_perf_level(rocksdb_disable); /* by default, each thread counts its comparisons */
 	rocks__await_memory(r, batch->bytes); /* without the lock: readers need it */
 	pthread_mutex_lock(&g->held_lock);
 	base->holds_batch = !rocks__decision_is_due(g) && hold(g, batch);

@@ -1,9 +1,10 @@
-/* kv/engine: batches with a large prepared record, which the engine holds until the next one. */
+/* kv/engine: small batches and large prepared records, which the engine holds in memory. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 
 #include "base/err.h"
+#include "kv/engine/engine_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 
@@ -80,6 +81,44 @@ static void overlapping_records_take_no_memory_either(void)
 	CHECK_U64_EQ(engine_durable(g), 0);
 	CHECK_TRUE(engine_unflushed_bytes(fx.engine) < MIB);
 	CHECK_STR_EQ(ef_scan(g, TABLE_TXN, "", ""), "");
+}
+
+static void commit_small(uint64_t slot)
+{
+	engine_begin(g);
+	ef_put(g, TABLE_REPLY, "mark", slot % 2 ? "odd" : "even");
+	engine_commit(g, slot);
+}
+
+static void small_batches_are_combined(void)
+{
+	for (uint64_t slot = 1; slot <= 1001; slot++)
+		commit_small(slot);
+	CHECK_TRUE(engine_unflushed_bytes(fx.engine) < 1000);
+	CHECK_OK(engine_flush(fx.engine));
+	engine_begin(g);
+	engine_commit(g, 1002); /* an empty batch must become durable, too */
+	CHECK_OK(engine_flush(fx.engine));
+	ef_reopen(&fx);
+	g = engine_group_open(fx.engine, 1);
+	CHECK_U64_EQ(engine_applied(g), 1002);
+	CHECK_STR_EQ(ef_get(g, TABLE_REPLY, "mark"), "odd");
+}
+
+static void a_small_batch_that_frees_space_is_not_held(void)
+{
+	apply_to(g, 1);
+	CHECK_OK(engine_flush(fx.engine));
+	engine_begin(g);
+	ef_put(g, TABLE_TXN, "C", "decided");
+	engine_commit(g, 2);
+	CHECK_FALSE(g->holds_batch);
+	commit_small(3);
+	CHECK_TRUE(g->holds_batch);
+	engine_begin(g);
+	ef_del(g, TABLE_DATA, "1");
+	engine_commit(g, 4);
+	CHECK_FALSE(g->holds_batch);
 }
 
 static void scans_and_snapshots_see_a_held_batch(void)
@@ -166,6 +205,8 @@ static void flushes_go_on_beside_commits(void)
 static const struct check_test tests[] = {
 	TEST(a_replaced_record_takes_no_memory),
 	TEST(overlapping_records_take_no_memory_either),
+	TEST(small_batches_are_combined),
+	TEST(a_small_batch_that_frees_space_is_not_held),
 	TEST(scans_and_snapshots_see_a_held_batch),
 	TEST(a_flush_makes_a_held_batch_durable),
 	TEST(a_flush_without_the_held_batch_leaves_the_slot_before),

@@ -286,6 +286,7 @@ struct pins {
 	bool short_of_space; /* in this entry */
 
 	uint64_t hold_due_ns, sweep_due_ns; /* leader; 0: not armed */
+	uint64_t step_began_ns;		    /* of a sweep; 0: no pause is owed */
 
 	/* scratch */
 	uint64_t at;   /* the stamp at which the machine reads */

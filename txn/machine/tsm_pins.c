@@ -7,10 +7,12 @@
  *
  * In STATE: "tp" be64 id -> a pin's stamp and bytes; "th" -> the rest of struct pins. */
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "txn/machine/tsm_internal.h"
 
 #define MS_NS	      1000000ull
-#define SWEEP_NS      (10 * MS_NS) /* between two steps */
+#define SWEEP_NS      (10 * MS_NS) /* between two steps, at least */
+#define REST_FACTOR   5u	   /* a pause is so many times as long as the step before it */
 #define TURN_LOOK_NS  (50 * MS_NS) /* between two looks whether another group still sweeps */
 #define SWEEP_LOST_NS (1000 * MS_NS) /* a step that is only slow would run twice if repeated */
 #define HOLD_MS_MAX   60000u
@@ -352,7 +354,8 @@ static void on_sweep(struct tsm *t)
 	txn__history_sweep(t, &s->cursor);
 	s->sweeps -= s->cursor.len == 0;
 	s->dirty = true;
-	txn__arm(t, &s->sweep_due_ns, SWEEP_NS);
+	s->step_began_ns = s->cursor.len > 0 && t->cfg.sweeper ? t->now_ns : 0;
+	txn__arm(t, &s->sweep_due_ns, s->step_began_ns ? MS_NS : SWEEP_NS);
 	if (s->cursor.len == 0 && t->cfg.sweeper && t->cfg.sweeper->group == t->cfg.group) {
 		t->cfg.sweeper->until_ns = 0;
 		txn__arm(t, &s->sweep_due_ns, 2 * TURN_LOOK_NS); /* waiting groups come first */
@@ -482,6 +485,16 @@ static void propose_when_due(struct tsm *t, uint64_t *due_ns, uint64_t first_ns,
 	txn__propose(t, &b);
 }
 
+/* The first tick behind a step shows how long that step has kept the apply thread busy. */
+static void rest_after_step(struct tsm *t)
+{
+	struct pins *s = &t->pins;
+	uint64_t rest_ns = u64_min(REST_FACTOR * (t->now_ns - s->step_began_ns), SWEEP_LOST_NS);
+
+	s->step_began_ns = 0;
+	txn__arm(t, &s->sweep_due_ns, u64_max(rest_ns, SWEEP_NS - MS_NS));
+}
+
 /* With a step of each group in the apply thread's queue, every call would wait for all of them. */
 static void sweep_in_turn(struct tsm *t)
 {
@@ -495,6 +508,10 @@ static void sweep_in_turn(struct tsm *t)
 			return;
 		}
 		*turn = (struct tsm_sweeper){t->cfg.group, t->now_ns + 2 * SWEEP_LOST_NS};
+		if (t->pins.step_began_ns) {
+			rest_after_step(t);
+			return;
+		}
 	}
 	propose_when_due(t, due_ns, SWEEP_NS, TSM_PIN_SWEEP);
 	if (turn && due)

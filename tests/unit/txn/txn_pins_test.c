@@ -445,6 +445,8 @@ static void the_leaders_of_a_node_sweep_one_at_a_time(void)
 	CHECK_TRUE(tsm_next_deadline(h.tsm[0]) < turn.until_ns);
 	CHECK_TRUE(follow_leader(NS_PER_S)); /* the other group has lost its leader */
 	CHECK_TRUE(turn.group == GROUP && turn.until_ns > tsm_next_deadline(h.tsm[0]));
+	CHECK_TRUE(!follow_leader(NS_PER_S / 10)); /* the step was slow, so a long pause follows */
+	CHECK_TRUE(!follow_leader(NS_PER_S / 2 - NS_PER_S / 50));
 	txh_tick(&h, NS_PER_S / 50); /* proposes a step, which gets lost */
 	CHECK_TRUE(!follow_leader(NS_PER_S / 2));
 	CHECK_TRUE(follow_leader(NS_PER_S / 2));

@@ -118,6 +118,7 @@ test_a_replica_with_a_damaged_entry_does_not_vote() {
 	soon has_logged 2 'group=1: no repair is possible now'
 	soon holds groups '.groups[0].leader > 0'
 	if px put other value -t 3; then die "the group has a majority"; fi
+	exits 2 'group 1 has no leader' px health
 	serve 1
 	soon has_logged 2 'this replica is repaired'
 	nothing_lost

@@ -24,6 +24,7 @@ grow_and_hand_over() {
 }
 test_moves_are_not_critical() {
 	local mover
+	endpoints
 	px balance --off
 	join 3
 	grow_and_hand_over &
@@ -37,6 +38,7 @@ test_moves_are_not_critical() {
 }
 test_age_of_the_last_backup() {
 	local began
+	endpoints
 	faulty_mount
 	mkdir "$MNT/part"
 	px snapshot create early
@@ -57,6 +59,7 @@ test_age_of_the_last_backup() {
 }
 test_versions_of_mounts() {
 	local own both
+	endpoints
 	need_releases
 	own=$(px --version | awk '{print $2}')
 	PAXFS=$LEVEL4 another_mount rw

@@ -17,12 +17,13 @@ bool plan__because(struct kv_step *step, const char *fmt, ...)
 	return true;
 }
 
-static bool next_step(const struct plan *p, bool balance, struct kv_step *out)
+static bool next_step(struct plan *p, bool balance, struct kv_step *out)
 {
 	if (p->roster->level < LEVEL_OF_MOVES)
 		return false;
 	if (plan__repair_leaders(p, out) || plan__repair_members(p, out) || plan__drain_groups(p, out))
 		return true;
+	plan__keep_room(p);
 	return balance && (plan__balance_space(p, out) || plan__balance_leaders(p, out) ||
 			   plan__balance_replicas(p, out) || plan__balance_shards(p, out));
 }

@@ -39,6 +39,7 @@ struct plan_node {
 	double room;	/* bytes that it can take, beside the copies under way */
 	double vacated; /* bytes of the replicas that are leaving it */
 	double doubt;	/* bytes by which `room` may be off when it is nearly 0 */
+	double kept;	/* bytes of `room` that the balancer leaves to repairs */
 	bool full;	/* or down in a group for lack of space: it takes nothing */
 	struct plan_disk *disk; /* the `own_disk` of the first node on its file system */
 
@@ -116,6 +117,9 @@ struct plan_shard plan__part(const struct plan_shard *s, uint32_t place, bool up
 
 /* plan_shards.c: a member of @g that has no room for so many more bytes; 0: none */
 uint32_t plan__lacks_room(const struct plan *p, const struct plan_group *g, double bytes);
+
+/* plan_repair.c: sets `kept` for the repairs that cannot begin yet */
+void plan__keep_room(struct plan *p);
 
 /* plan_birth.c. False: too few nodes answer and have room. */
 bool plan__choose_founders(const struct plan *p, struct kv_members *out);

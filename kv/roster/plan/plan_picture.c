@@ -246,7 +246,7 @@ void plan__tally(struct plan *p)
 {
 	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
 		n->replicas = n->leads = n->may_lead = 0;
-		n->load = 0;
+		n->load = n->kept = 0;
 		n->has_meta = kv_members_have(&p->groups[0].members, n->id);
 	}
 	for (const struct plan_group *g = p->groups; g < p->groups_end; g++) {

@@ -71,7 +71,8 @@ bool plan__may_take(const struct plan *p, const struct plan_group *g, const stru
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
 			double bytes)
 {
-	return !n->full && n->room >= plan__room_needed(bytes) && !reports(p, g, n, KV_HOLDS_NO_ROOM);
+	return !n->full && n->room - n->kept >= plan__room_needed(bytes) &&
+	       !reports(p, g, n, KV_HOLDS_NO_ROOM);
 }
 
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)

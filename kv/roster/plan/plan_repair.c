@@ -1,4 +1,6 @@
 /* Repairs: members that have to go, and groups with too few or too many members. */
+#include <math.h>
+
 #include "kv/roster/plan/plan_internal.h"
 
 /* Failures that the group survives, doubled; one more if all its members vote. */
@@ -119,4 +121,42 @@ bool plan__repair_members(const struct plan *p, struct kv_step *out)
 		if (g->calm && turn(p, g) < best && repair(p, g, out))
 			best = turn(p, g);
 	return best != UINT32_MAX;
+}
+
+/* ---- repairs that wait ---- */
+
+/* Just after a failed move, the taker's free space may still look too small. */
+static void keep_room_for(struct plan *p, const struct plan_group *g)
+{
+	struct plan_node *best = NULL;
+
+	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
+		if (!plan__may_take(p, g, n))
+			continue;
+		if (!g->calm && kv_members_have(&p->roster->groups[g->id].target, n->id)) {
+			best = n;
+			break;
+		}
+		if (!best || n->room - n->kept > best->room - best->kept)
+			best = n;
+	}
+	if (best && p->survey->rests[g->id])
+		best->kept = INFINITY; /* even a group that looks empty may just have got a shard */
+	else if (best && (!g->calm || plan__has_room(p, g, best)))
+		best->kept += plan__room_needed((double)g->bytes);
+}
+
+void plan__keep_room(struct plan *p)
+{
+	for (const struct plan_group *g = p->groups; g < p->groups_end; g++) {
+		bool waits = !g->calm && !g->pinned && g->members.count < p->roster->replicas;
+		uint32_t votes = 0;
+
+		for (uint32_t i = 0; i < g->members.count; i++) {
+			waits |= g->health[i] >= PLAN_LEAVING;
+			votes += plan__votes(g->health[i]);
+		}
+		if (waits && 2 * votes > g->members.count) /* a new epoch has no leader at first */
+			keep_room_for(p, g);
+	}
 }

@@ -146,6 +146,30 @@ static void only_a_sound_node_with_room_is_a_target(void)
 	CHECK_INT_EQ(pw_holds(9), 2);
 }
 
+static void the_balancer_leaves_space_to_a_repair_that_rests(void)
+{
+	begin(3, 2, 4);
+	pw_set_members(1, &(struct kv_members){3, {1, 2, 4}});
+	pw_set_leader(1, 1);
+	pw_lose(4, KV_NODE_DEAD);
+	pw.reports[3].disk_free = 5 * PW_GIB;
+	pw.reports[5].disk_free = 6 * PW_GIB; /* for one group */
+	pw.roster.balance = true;
+	pw.reports[1].groups[1].serving = false;
+	start_all();
+	CHECK_INT_EQ(pw_holds(5), 0);
+	pw.reports[5].disk_free += PW_GIB;
+	pw.survey.rests[1] = true;
+	start_all();
+	CHECK_INT_EQ(pw_holds(5), 0);
+	pw.survey.rests[1] = false;
+	start_all();
+	CHECK_INT_EQ(pw_holds(5), 1);
+	pw_set_leader(1, 1);
+	start_all();
+	CHECK_TRUE(kv_roster_places(&pw.roster.groups[1], 5));
+}
+
 static void a_node_has_two_transfers_at_a_time(void)
 {
 	begin(3, 1, 8);
@@ -229,6 +253,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(groups_shrink_only_when_told_and_drop_bad_members),
 	CHECK_TEST(a_majority_of_new_members_answers),
 	CHECK_TEST(only_a_sound_node_with_room_is_a_target),
+	CHECK_TEST(the_balancer_leaves_space_to_a_repair_that_rests),
 	CHECK_TEST(a_node_has_two_transfers_at_a_time),
 	CHECK_TEST(an_operators_leader_returns_when_it_is_well),
 	CHECK_TEST(leaving_needs_nodes_and_room),

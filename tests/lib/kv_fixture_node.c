@@ -101,7 +101,9 @@ static int child_main(const struct kv_node_config *given, int fd)
 	if (!err)
 		err = start_node(&c, &cfg, &m);
 	tell(fd, err, err ? m.text : kv_node_address(c.node));
-	if (!err)
+	if (err)
+		log_error("cannot start: %s", m.text);
+	else
 		loop_run(c.loop);
 	kv_node_free(c.node);
 	loop_signal_free(term);

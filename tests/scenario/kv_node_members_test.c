@@ -119,6 +119,17 @@ static bool is_listed(struct kvf *k, void *ctx)
 	return listed && strcmp(listed->address, n->address) == 0;
 }
 
+/* An upgrade may end before that. Until then, a node that restarts refuses another address. */
+static bool has_saved_a_roster(struct kvf *k, void *id)
+{
+	struct kv_report r = {0};
+	bool ok = kvf_report(k, *(uint32_t *)id, NS_PER_S, &r) == 0 &&
+		  r.roster_saved > KV_ROSTER_MARKED;
+
+	kv_report_release(&r);
+	return ok;
+}
+
 static void join(uint32_t id, uint32_t via)
 {
 	char dir[sizeof(f.nodes[id].dir)] = "";
@@ -157,6 +168,8 @@ static void begin_at(uint32_t level)
 	CHECK_ERR(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}), ERR_CONDITION);
 	CHECK_OK(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = level}));
 	CHECK_OK(steer(1, (struct kv_steer){.op = KV_STEER_BALANCE}));
+	for (uint32_t id = 1; id <= f.count; id++)
+		CHECK_TRUE(kvf_wait(&f, has_saved_a_roster, &id));
 }
 
 static void begin(void)

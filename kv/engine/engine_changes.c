@@ -176,6 +176,14 @@ void engine_changes_reset(struct engine_group *g, uint64_t floor)
 	pthread_mutex_lock(&g->engine->groups_lock);
 	trim_to(g, 0);
 	g->changes.floor = floor;
+	g->changes.bar = 0;
+	pthread_mutex_unlock(&g->engine->groups_lock);
+}
+
+void engine_changes_bar(struct engine_group *g, uint64_t floor)
+{
+	pthread_mutex_lock(&g->engine->groups_lock);
+	g->changes.bar = floor;
 	pthread_mutex_unlock(&g->engine->groups_lock);
 }
 
@@ -216,7 +224,8 @@ uint64_t engine_changes_bytes(struct engine *e)
 
 uint64_t engine_changes_floor(struct engine_group *g)
 {
-	return read_locked(g->engine, &g->changes.floor);
+	return u64_max(read_locked(g->engine, &g->changes.floor),
+		       read_locked(g->engine, &g->changes.bar));
 }
 
 static uint64_t bytes_above(const struct engine_changes *list, uint64_t slot)
@@ -249,7 +258,7 @@ double engine_changes_load(struct engine_group *g, uint64_t slot)
 	double load = 2;
 
 	pthread_mutex_lock(&g->engine->groups_lock);
-	if (slot >= g->changes.floor)
+	if (slot >= g->changes.floor && slot >= g->changes.bar)
 		load = (double)bytes_above(&g->changes, slot) / (double)(bytes_assured(g) + 1);
 	pthread_mutex_unlock(&g->engine->groups_lock);
 	return load;
@@ -351,7 +360,8 @@ int engine__changes_collect(struct engine_group *g, uint64_t from, uint64_t to, 
 	struct buf all = BUF_INIT;
 	struct dated_change c;
 	struct walk w;
-	int err = walk_begin(&w, g, from, to) ? 0 : ERR_NOT_FOUND;
+	bool barred = from < read_locked(g->engine, &g->changes.bar);
+	int err = walk_begin(&w, g, from, to) && !barred ? 0 : ERR_NOT_FOUND;
 
 	while (!err && (c.change = walk_next(&w)) != NULL) {
 		c.slot = w.batch->slot;

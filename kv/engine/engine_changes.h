@@ -16,6 +16,7 @@ struct engine_changes {
 	struct change_batch *last;
 	uint64_t bytes; /* from `first` on */
 	uint64_t floor;
+	uint64_t bar; /* no patch begins below this slot, either */
 	unsigned pins;
 	uint64_t listed; /* bytes, since the open */
 	struct change_milestone {

@@ -31,6 +31,8 @@ bool engine_unchanged(struct engine_group *g, enum engine_table t, struct slice 
 		      uint64_t to);
 /* Empties the list. The writer calls it before it commits @floor without a log entry. */
 void engine_changes_reset(struct engine_group *g, uint64_t floor);
+/* Likewise raises the floor, but engine_unchanged still sees the slots below it. */
+void engine_changes_bar(struct engine_group *g, uint64_t floor);
 
 /* ---- the source ---- */
 

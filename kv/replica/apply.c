@@ -36,6 +36,7 @@ struct kv_apply {
 	bool vacant;	 /* it has no state */
 	bool installing; /* between begin and finish */
 	int failed;	 /* of an entry or an install: nothing more is executed */
+	struct apply_origin rescued;
 	struct engine_size size;
 	uint64_t open_slot; /* the last entry in the engine's open batch; 0: none is open */
 	struct paxos_epoch committed_epoch; /* before that batch */
@@ -336,7 +337,10 @@ static int found(struct kv_apply *a, const struct apply_founding *f)
 		engine_abandon(a->engine);
 		return a->failed;
 	}
-	engine_changes_reset(a->engine, f->epoch.slot);
+	/* The other copies of a group that was cut may have another history. */
+	a->rescued.epoch = f->epoch.member_count > 1 ? a->epoch.number : 0;
+	a->rescued.slot = engine_applied(a->engine);
+	engine_changes_bar(a->engine, f->epoch.slot);
 	engine_commit(a->engine, f->epoch.slot);
 	a->epoch = f->epoch;
 	return a->failed = f->has_places ? reopen(a) : 0;
@@ -480,7 +484,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		job->unreadable |= apply_weigh(a->engine, &job->weight) != 0;
 		return 0;
 	case KV_JOB_MEND:
-		return apply_mend(a->engine, a->vacant ? 0 : a->epoch.number, job->mend);
+		return apply_mend(a->engine, a->vacant ? 0 : a->epoch.number, a->rescued, job->mend);
 	case KV_JOB_REOPEN:
 		return a->failed == ERR_CANCELED ? a->failed : (a->failed = reopen(a));
 	case KV_JOB_EXAMINE:

@@ -3,7 +3,8 @@
 #include "base/err.h"
 #include "kv/engine/engine_patch.h"
 
-int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_mend *m)
+int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_origin rescued,
+	       struct apply_mend *m)
 {
 	int err;
 
@@ -16,6 +17,8 @@ int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_mend *m)
 	m->slot = engine_applied(g);
 	if (m->step == APPLY_MEND_FIND)
 		return engine_mend_find(g, &m->key, &m->mended);
+	if (rescued.epoch && m->value.epoch == rescued.epoch && m->value.to <= rescued.slot)
+		epoch = rescued.epoch; /* the change list reaches back across the rescue */
 	err = engine_mend_take(g, &m->key, epoch, &m->value);
 	m->mended += !err;
 	return err;

@@ -18,8 +18,14 @@ struct apply_mend {
 	uint32_t mended; /* values written so far */
 };
 
+struct apply_origin {	/* the state that a rescue has continued, in this process */
+	uint64_t epoch; /* 0: none */
+	uint64_t slot;
+};
+
 /* Returns as the step's function in engine_mend.h; ERR_NOT_READY while a patch is decided. */
-int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_mend *m);
+int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_origin rescued,
+	       struct apply_mend *m);
 void apply_mend_release(struct apply_mend *m);
 
 #endif

@@ -463,16 +463,22 @@ static void a_diverged_replica_gives_no_mend(void)
 	run(3, 0, diverged_story);
 }
 
-static void halted_story(struct kvf *k)
+static void start_halted(uint32_t id, struct kv_id_set salvaged)
 {
 	struct buf halt = BUF_INIT;
 
+	kv_halt_encode(&halt, &(struct kv_halt){.token = 1, .number = 1});
+	kv_salvaged_encode(&halt, &salvaged);
+	write_file(id, "rescue", buf_slice(&halt));
+	buf_release(&halt);
+	CHECK_OK(kvf_start(&f, id));
+}
+
+static void halted_story(struct kvf *k)
+{
 	begin_with_blocks();
 	stop_all();
-	kv_halt_encode(&halt, &(struct kv_halt){.token = 1, .number = 1});
-	write_file(2, "rescue", buf_slice(&halt));
-	buf_release(&halt);
-	CHECK_OK(kvf_start(k, 2));
+	start_halted(2, (struct kv_id_set){0});
 	CHECK_OK(kvf_start(k, 1));
 	check_no_mend(1);
 }
@@ -681,6 +687,90 @@ static void the_last_copy_is_the_heir_even_if_damaged(void)
 	CHECK_CONTAINS(why.text, "only a damaged copy, on node 4");
 }
 
+/* Node 2 misses a change of 'z', and more than the log keeps. The halt keeps it behind. */
+static void leave_node_2_behind(bool salvaged)
+{
+	kv_transport_net_fail_fast(f.transport);
+	begin_with_blocks();
+	CHECK_OK(kvf_stop(&f, 2));
+	CHECK_OK(kvf_put(&f, block_key('z'), block_of('w')));
+	put_some(50);
+	CHECK_TRUE(kvf_wait_equal(&f, 1));
+	for (uint32_t id = 1; id <= 3; id += 2) {
+		CHECK_OK(kvf_call(&f, id, KV_FLUSH, (struct slice){0}, KVF_DEADLINE_NS, NULL, NULL));
+		CHECK_TRUE(kvf_wait(&f, log_is_cut, &id));
+	}
+	start_halted(2, (struct kv_id_set){.has[1] = salvaged});
+}
+
+/* Returns the heir of group 1. */
+static uint32_t rescue(enum kv_fate fate)
+{
+	struct kv_rescue_config cfg = {f.transport, loop_env(f.loop), f.nodes[1].address,
+				       .timeout_ns = KVF_DEADLINE_NS,
+				       .dead.has[3] = !f.nodes[3].pid};
+	struct msg why = {""};
+	struct kv_rescue *r;
+	uint32_t heir = 0;
+
+	if (kv_rescue_survey(&cfg, &r, &why) == 0 && kv_rescue_gather(r, &why) == 0 &&
+	    kv_rescue_finish(r, &why) == 0) {
+		CHECK_U64_EQ(r->groups[1].fate, fate);
+		heir = r->groups[1].heir;
+	}
+	CHECK_STR_EQ(heir ? "" : why.text, "");
+	kv_rescue_free(r);
+	return heir;
+}
+
+static void heir_story(struct kvf *k)
+{
+	leave_node_2_behind(false);
+	kvf_kill(k, 3);
+	spoil(1, "ax");
+	CHECK_U64_EQ(rescue(KV_FATE_INTACT), 1);
+	CHECK_TRUE(kvf_wait_logged(k, 2, "from node 1 installed"));
+	check_mended(1);
+}
+
+static void a_lagging_survivor_mends_the_heir(void)
+{
+	run(3, 4096, heir_story);
+}
+
+static void outdated_story(struct kvf *k)
+{
+	leave_node_2_behind(false);
+	kvf_kill(k, 3);
+	spoil(1, "w");
+	CHECK_U64_EQ(rescue(KV_FATE_INTACT), 1);
+	CHECK_TRUE(kvf_wait_logged(k, 1, RESUMED));
+	CHECK_U64_EQ(kvf_logged(k, 1, "is repaired"), 0);
+	CHECK_U64_EQ(rescue(KV_FATE_CUT), 2);
+	CHECK_U64_EQ(kvf_leader(k, 1), 2);
+	CHECK_OK(read_all(2));
+}
+
+static void only_a_second_rescue_goes_back_to_an_outdated_value(void)
+{
+	run(3, 4096, outdated_story);
+}
+
+static void salvaged_story(struct kvf *k)
+{
+	leave_node_2_behind(true);
+	spoil(1, "x");
+	spoil(3, "x");
+	CHECK_TRUE(rescue(KV_FATE_INTACT) != 2);
+	CHECK_TRUE(kvf_wait_logged(k, 1, RESUMED));
+	CHECK_U64_EQ(kvf_logged(k, 1, "is repaired"), 0);
+}
+
+static void a_salvaged_survivor_mends_no_blob(void)
+{
+	run(3, 4096, salvaged_story);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_rejected_state_holds_nobody_up),
 	CHECK_TEST(a_stalled_source_holds_nobody_up),
@@ -701,6 +791,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_interrupted_rebuild_gives_its_space_back),
 	CHECK_TEST(the_old_engine_stays_while_a_replica_refuses),
 	CHECK_TEST(the_last_copy_is_the_heir_even_if_damaged),
+	CHECK_TEST(a_lagging_survivor_mends_the_heir),
+	CHECK_TEST(only_a_second_rescue_goes_back_to_an_outdated_value),
+	CHECK_TEST(a_salvaged_survivor_mends_no_blob),
 };
 
 CHECK_MAIN(tests)

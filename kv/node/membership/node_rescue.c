@@ -56,6 +56,8 @@ void kv__rescue_restrain(struct kv_node *n)
 		log_warn("halted until `paxfs rescue` has finished");
 	else if (n->rescue.halted_below)
 		log_info("rescued: the cluster number is %u", n->rescue.halt.number);
+	n->rescue.released_whole =
+		n->rescue.halted_below == UINT64_MAX && kv_id_set_is_empty(&n->rescue.salvaged);
 	n->rescue.halted_below = below;
 	end_salvage(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {

@@ -16,6 +16,7 @@ struct node_rescue {
 	struct kv_halt halt;
 	uint64_t halted_below; /* as the replicas were told */
 	bool demanded;	       /* this start has made `halt` */
+	bool released_whole;   /* a rescue has released this process, with no salvaged copy */
 	/* Groups whose copy here has given up blocks. Empty unless the node is halted. */
 	struct kv_id_set salvaged;
 };

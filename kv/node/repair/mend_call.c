@@ -70,14 +70,21 @@ static bool may_give(const struct node_group *g)
 	       (damage || !kv_replica_refused(g->replica, NULL));
 }
 
+/* A lost replica may have diverged before, and a state from before a rescue may be salvaged. Only a
+ * cell's checksum can then vouch for a value. */
+static bool vouches_for_slots(const struct node_group *g, uint64_t epoch)
+{
+	return kv_replica_damage(g->replica, NULL) != KV_LOST &&
+	       (epoch >= g->node->roster.rescue.epoch || g->node->rescue.released_whole);
+}
+
 static void request_free(struct mend_request *q)
 {
 	apply_mend_release(&q->mend);
 	mem_free(q);
 }
 
-/* An entry before the job may have brought a scrub's verdict, so the check comes last. A lost
- * replica may have diverged before: only a cell's checksum can vouch for its value. */
+/* An entry before the job may have brought a scrub's verdict, so the check comes last. */
 static void value_read(struct kv_job *job)
 {
 	struct mend_request *q = job->ctx;
@@ -93,7 +100,7 @@ static void value_read(struct kv_job *job)
 	if (!may_give(g))
 		err = ERR_AMNESIA;
 	if (!err) {
-		enc_u64(&b, damage == KV_LOST ? 0 : v->epoch);
+		enc_u64(&b, vouches_for_slots(g, v->epoch) ? v->epoch : 0);
 		enc_u64(&b, v->from);
 		enc_u64(&b, v->to);
 		enc_bytes(&b, buf_slice(&v->bytes));

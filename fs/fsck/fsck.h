@@ -25,7 +25,8 @@ struct ck_table {
 	uint8_t **slabs; /* owned, of CK_SLAB rows each */
 	uint32_t *index; /* owned: number of a row + 1, or 0; open addressing */
 	size_t row_size;
-	uint32_t count, slab_count, slab_cap, mask;
+	uint32_t count, slab_count, mask;
+	size_t slab_cap;
 };
 
 void *ck__row_find(const struct ck_table *t, uint64_t key);
@@ -118,7 +119,8 @@ struct ck_suspect {
 
 struct ck_list {
 	struct ck_suspect *v; /* owned */
-	uint32_t count, cap;
+	uint32_t count;
+	size_t cap;
 };
 
 struct ck_nominee { /* two numbers whose rows a suspect needs; they may be equal */
@@ -227,6 +229,8 @@ void ck__bad_name(struct ck *c, const struct txn_item *it, const struct fs_dentr
 void ck__bad_cookie(struct ck *c, const struct txn_item *it, const struct fs_dentry *d);
 
 /* ---- check ---- */
+/* Returns @array, perhaps moved, with space for one more item. NULL: no memory, and it stays. */
+void *ck__grow(void *array, size_t item_size, size_t count, size_t *cap);
 int ck__suspect(struct ck_list *l, const struct ck_suspect *s); /* ERR_NOMEM */
 int ck__collect(struct ck *c);			/* from the tables */
 int ck__verify(struct ck *c, const struct ck_suspect *s); /* looks, reports, mends */

@@ -5,15 +5,11 @@ typedef unsigned long long ull;
 
 int ck__suspect(struct ck_list *l, const struct ck_suspect *s)
 {
-	if (l->count == l->cap) {
-		uint32_t cap = l->cap ? l->cap * 2 : 64;
-		struct ck_suspect *v = mem_try_realloc(l->v, sizeof(*v) * cap);
+	struct ck_suspect *v = ck__grow(l->v, sizeof(*v), l->count, &l->cap);
 
-		if (!v)
-			return ERR_NOMEM;
-		l->v = v;
-		l->cap = cap;
-	}
+	if (!v)
+		return ERR_NOMEM;
+	l->v = v;
 	l->v[l->count++] = *s;
 	return 0;
 }

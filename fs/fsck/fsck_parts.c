@@ -29,18 +29,14 @@ bool ck__tracks(const struct ck *c, uint64_t number)
 int ck__nominate(struct ck *c, uint64_t home, uint64_t other)
 {
 	struct ck_nominees *l = &c->nominees;
+	struct ck_nominee *v;
 
 	if (l->count > 0 && l->v[l->count - 1].home == home && l->v[l->count - 1].other == other)
 		return 0;
-	if (l->count == l->cap) {
-		size_t cap = l->cap ? l->cap * 2 : 64;
-		struct ck_nominee *v = mem_try_realloc(l->v, sizeof(*v) * cap);
-
-		if (!v)
-			return ERR_NOMEM;
-		l->v = v;
-		l->cap = cap;
-	}
+	v = ck__grow(l->v, sizeof(*v), l->count, &l->cap);
+	if (!v)
+		return ERR_NOMEM;
+	l->v = v;
 	l->v[l->count++] = (struct ck_nominee){home, other};
 	return 0;
 }

@@ -61,17 +61,25 @@ static bool grow_index(struct ck_table *t)
 	return true;
 }
 
+void *ck__grow(void *array, size_t item_size, size_t count, size_t *cap)
+{
+	size_t more = *cap ? *cap * 2 : 64;
+
+	if (count < *cap)
+		return array;
+	array = mem_try_realloc(array, item_size * more);
+	if (array)
+		*cap = more;
+	return array;
+}
+
 static bool grow_rows(struct ck_table *t)
 {
-	if (t->slab_count == t->slab_cap) {
-		uint32_t cap = t->slab_cap ? t->slab_cap * 2 : 16;
-		uint8_t **p = mem_try_realloc(t->slabs, sizeof(*p) * cap);
+	uint8_t **p = ck__grow(t->slabs, sizeof(*p), t->slab_count, &t->slab_cap);
 
-		if (!p)
-			return false;
-		t->slabs = p;
-		t->slab_cap = cap;
-	}
+	if (!p)
+		return false;
+	t->slabs = p;
 	t->slabs[t->slab_count] = mem_try_alloc(t->row_size * CK_SLAB);
 	if (!t->slabs[t->slab_count])
 		return false;

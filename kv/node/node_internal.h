@@ -155,6 +155,11 @@ struct kv_node {
 	void *stop_ctx;
 };
 
+static inline struct engine_group *engine_of(const struct node_group *g)
+{
+	return kv_apply_engine(g->apply);
+}
+
 /* ---- node.c ---- */
 struct kv_time kv__now(struct kv_node *n);
 void kv__touch(struct node_group *g); /* it may want to propose, or has another deadline */

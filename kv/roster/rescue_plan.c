@@ -172,8 +172,8 @@ static void plan_group(struct kv_rescue *r, uint32_t group)
 	g->members = (struct kv_members){heir != NULL, {g->heir}};
 	g->ahead = heir ? find_ahead(r, group, heir) : 0;
 	RESCUE_FOR_EACH(r, s)
-	if (must_copy(s, heir, group))
-		s->remains[group].sound = false; /* it will copy the heir's state */
+		if (must_copy(s, heir, group))
+			s->remains[group].sound = false; /* it will copy the heir's state */
 	if (heir && heir->remains[group].sound)
 		inherit(r, group, &heir->remains[group], g);
 	rescue__raise(&r->epoch, r->roster.groups[group].epoch + KV_RESCUE_EPOCH_LEAP);

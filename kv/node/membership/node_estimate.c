@@ -6,24 +6,24 @@
 #define ESTIMATE_NS_MAX (60 * NS_PER_S) /* or changed at all */
 #define GROWN_BYTES	(1024u * 1024u)
 
-static uint64_t log_bytes(const struct node_group *g, uint64_t now_ns)
+uint64_t kv__log_bytes(const struct node_group *g)
 {
 	struct paxos_status s;
 
-	kv_replica_status(g->replica, now_ns, &s);
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	return s.log_bytes;
 }
 
-static void estimate(struct node_group *g, uint64_t now_ns)
+static void estimate(struct node_group *g)
 {
-	g->estimated_log_bytes = log_bytes(g, now_ns);
+	g->estimated_log_bytes = kv__log_bytes(g);
 	kv__estimate_size(g);
 }
 
 /* How often its interval has passed since the last estimate. */
 static uint64_t overdue(const struct node_group *g, uint64_t now_ns)
 {
-	uint64_t grown = log_bytes(g, now_ns) - g->estimated_log_bytes;
+	uint64_t grown = kv__log_bytes(g) - g->estimated_log_bytes;
 
 	if (grown == 0)
 		return 0;
@@ -41,14 +41,14 @@ void kv__estimate_round(struct kv_node *n, uint64_t now_ns)
 		uint64_t times = g && g->estimated_ns ? overdue(g, now_ns) : 0;
 
 		if (g && !g->estimated_ns)
-			estimate(g, now_ns);
+			estimate(g);
 		if (times > most) {
 			most = times;
 			first = g;
 		}
 	}
 	if (first)
-		estimate(first, now_ns);
+		estimate(first);
 }
 
 void kv__estimate_choose(struct kv_node *n, uint64_t now_ns, bool *chosen)

@@ -9,6 +9,9 @@
 #define KV_STATUS_ESTIMATES 20u /* for one KV_STATUS: all groups of a new store */
 
 struct kv_node;
+struct node_group;
+
+uint64_t kv__log_bytes(const struct node_group *g); /* `log_bytes` of its core's status */
 
 /* Each round: estimates the groups that have no estimate, and the most overdue changed one. */
 void kv__estimate_round(struct kv_node *n, uint64_t now_ns);

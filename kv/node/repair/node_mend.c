@@ -29,11 +29,6 @@ struct mend_round {
 	uint32_t later; /* a peer whose value did not fit, and whose slot is higher; or 0 */
 };
 
-static struct engine_group *engine_of(const struct node_group *g)
-{
-	return kv_apply_engine(g->apply);
-}
-
 static bool may_mend(const struct node_group *g)
 {
 	enum kv_damage damage = kv_replica_damage(g->replica, NULL);

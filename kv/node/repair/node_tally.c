@@ -29,11 +29,6 @@ struct trust_note {
 	uint64_t era;
 };
 
-static struct engine_group *engine_of(const struct node_group *g)
-{
-	return kv_apply_engine(g->apply);
-}
-
 static void back_off(struct tally_backoff *b, uint64_t now_ns)
 {
 	b->pause_ns = u64_min(b->pause_ns + b->pause_ns / 2 + NS_PER_S, PAUSE_NS_MAX);

@@ -229,9 +229,9 @@ static struct snapshot_source *opened_before(const struct node_group *g, uint32_
 	struct snapshot_source *s;
 
 	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
-	if (s->group == g && s->peer == peer && !s->accepted && !s->dropped && patch->least &&
-	    s->patch.least == patch->least && s->patch.base == patch->base)
-		return s;
+		if (s->group == g && s->peer == peer && !s->accepted && !s->dropped &&
+		    patch->least && s->patch.least == patch->least && s->patch.base == patch->base)
+			return s;
 	return NULL;
 }
 
@@ -405,8 +405,7 @@ void kv__source_expire(struct kv_node *n, uint64_t now_ns)
 {
 	struct snapshot_source *s, *next;
 
-	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next)
-	{
+	TAILQ_FOREACH_SAFE(s, &n->transfer.sources, link, next) {
 		if (s->busy || now_ns - s->used_ns < KV_SNAPSHOT_ALONE_NS)
 			continue;
 		if (is_in_the_way(s)) {

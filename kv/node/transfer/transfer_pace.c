@@ -1,6 +1,7 @@
 /* How fast writers may go beside a transfer, and how fast a learner copies (README.md, "Pace"). */
 #include "base/u64.h"
 #include "kv/engine/engine_tally.h"
+#include "kv/node/membership/node_estimate.h"
 #include "kv/node/transfer/transfer_internal.h"
 
 #define LARGE_BYTES  (16u * 1024u) /* of a command; smaller ones are slowed last */
@@ -15,14 +16,6 @@
 
 /* ---- writers ---- */
 
-static uint64_t log_bytes(const struct node_group *g)
-{
-	struct paxos_status s;
-
-	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
-	return s.log_bytes;
-}
-
 void kv__source_judge(struct snapshot_source *s)
 {
 	struct transfer_rounds *r = &s->rounds;
@@ -32,7 +25,7 @@ void kv__source_judge(struct snapshot_source *s)
 		return;
 	r->last_bytes = 0;
 	r->setbacks += r->setbacks < SETBACKS_MAX;
-	s->log_bytes = log_bytes(s->group);
+	s->log_bytes = kv__log_bytes(s->group);
 	s->unpaced = s->sent;
 }
 
@@ -41,7 +34,7 @@ void kv__source_relent(struct node_group *g, uint32_t peer)
 	struct snapshot_source *s;
 
 	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
-	s->caught_up |= s->group == g && s->peer == peer && s->all_sent;
+		s->caught_up |= s->group == g && s->peer == peer && s->all_sent;
 }
 
 bool kv__source_can_patch(const struct node_group *g, uint64_t slot)
@@ -70,7 +63,7 @@ static double overdrawn(const struct snapshot_source *s)
 	uint64_t total = s->patch.least ? s->estimate
 					: u64_max(kv__group_bytes(g), g->transfer.snapshot_bytes);
 	double done = s->all_sent ? 1 : (double)s->sent / (double)(total + 1);
-	double used = (double)(log_bytes(g) - s->log_bytes) / (double)(g->retain_bytes + 1);
+	double used = (double)(kv__log_bytes(g) - s->log_bytes) / (double)(g->retain_bytes + 1);
 
 	if (kv__source_can_patch(g, s->slot)) {
 		double listed = engine_changes_load(kv_apply_engine(g->apply), s->slot);
@@ -87,7 +80,7 @@ static double overdrawn(const struct snapshot_source *s)
  */
 static double outrun(const struct snapshot_source *s)
 {
-	double earned, logged = (double)(log_bytes(s->group) - s->log_bytes);
+	double earned, logged = (double)(kv__log_bytes(s->group) - s->log_bytes);
 
 	if (!s->patch.least || s->rounds.setbacks == 0)
 		return 0;
@@ -105,8 +98,7 @@ size_t kv__source_slows(struct node_group *g)
 	if (!moves && TAILQ_EMPTY(&g->node->transfer.sources))
 		return 0;
 	now = env_mono_ns(g->node->env);
-	TAILQ_FOREACH(s, &g->node->transfer.sources, link)
-	{
+	TAILQ_FOREACH(s, &g->node->transfer.sources, link) {
 		double kept, sent;
 
 		if (s->group != g || !is_awaited(s, now))

@@ -29,8 +29,8 @@ static void measure(const struct node_group *g, uint64_t *urgent, uint64_t *want
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	TAILQ_FOREACH(source, &g->node->transfer.sources, link)
-	if (source->group == g)
-		live = u64_max(live, lacked(g, &s, source->slot));
+		if (source->group == g)
+			live = u64_max(live, lacked(g, &s, source->slot));
 	for (uint32_t i = 0; s.serving && i < s.member_count; i++) {
 		const struct paxos_member_status *m = &s.members[i];
 		uint64_t *need = m->silent_ns < INSTALL_NS ? &live : &absent;

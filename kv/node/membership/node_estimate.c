@@ -10,7 +10,7 @@ uint64_t kv__log_bytes(const struct node_group *g)
 {
 	struct paxos_status s;
 
-	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	kv_replica_status(g->replica, 0, &s);
 	return s.log_bytes;
 }
 

@@ -16,7 +16,8 @@ static unsigned estimates;
 void kv_replica_status(const struct kv_replica *r, uint64_t now_ns, struct paxos_status *out)
 {
 	(void)r;
-	out->log_bytes = now_ns / NS_PER_S;
+	(void)now_ns;
+	out->log_bytes = clock_ns / NS_PER_S;
 }
 
 uint64_t kv__group_bytes(const struct node_group *g)

@@ -1,4 +1,4 @@
-/* A badge is one X.509 certificate. The name of its issuer is the signer's public key, as text. */
+/* A badge has an X.509 certificate for each signer, whose public key is the issuer's name. */
 #include <openssl/ssl.h>
 #include <pthread.h>
 #include <string.h>
@@ -11,7 +11,7 @@
 #define CIPHERS		      "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256"
 
 struct net_badge {
-	struct net_secret *key, *signer;
+	struct net_secret *key, *signer, *next_signer;
 	pthread_mutex_t lock;
 	SSL_CTX *context; /* made for the first handshake: that takes milliseconds */
 };
@@ -26,6 +26,12 @@ struct net_badge *net_badge_new(const struct net_secret *key, const struct net_s
 	return b;
 }
 
+void net_badge_add_signer(struct net_badge *b, const struct net_secret *next_signer)
+{
+	if (next_signer)
+		b->next_signer = net_secret_of(next_signer->bytes);
+}
+
 void net_badge_free(struct net_badge *b)
 {
 	if (!b)
@@ -34,6 +40,7 @@ void net_badge_free(struct net_badge *b)
 	pthread_mutex_destroy(&b->lock);
 	net_secret_free(b->key);
 	net_secret_free(b->signer);
+	net_secret_free(b->next_signer);
 	mem_free(b);
 }
 
@@ -89,6 +96,12 @@ static SSL_CTX *context_new(const struct net_badge *b)
 		    SSL_CTX_set1_sigalgs_list(c, "ed25519"));
 	crypto_must(SSL_CTX_set_num_tickets(c, 0) && SSL_CTX_set_recv_max_early_data(c, 0));
 	crypto_must(SSL_CTX_use_certificate(c, certificate) && SSL_CTX_use_PrivateKey(c, key));
+	if (b->next_signer) {
+		EVP_PKEY *next = secret_pair(b->next_signer);
+
+		crypto_must(SSL_CTX_add0_chain_cert(c, certificate_new(key, next)));
+		EVP_PKEY_free(next);
+	}
 	SSL_CTX_set_session_cache_mode(c, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_options(c, SSL_OP_NO_TICKET | SSL_OP_CLEANSE_PLAINTEXT);
 	SSL_CTX_clear_options(c, SSL_OP_ENABLE_MIDDLEBOX_COMPAT);

@@ -28,7 +28,13 @@ struct net_who {
 	uint32_t group_count;
 	struct net_public key;	  /* TLS: it has proved that it holds this one */
 	struct net_public signer; /* TLS: has signed `key`; or none */
+	struct net_public next_signer; /* the same, by a second certificate */
 };
+
+static inline bool net_who_is_signed_by(const struct net_who *who, const struct net_public *signer)
+{
+	return net_public_same(&who->signer, signer) || net_public_same(&who->next_signer, signer);
+}
 
 static inline bool net_who_has_user(const struct net_who *who) /* as its proof, instead of a key */
 {
@@ -38,6 +44,8 @@ static inline bool net_who_has_user(const struct net_who *who) /* as its proof, 
 /* What one end shows in a handshake: a key, signed by @signer unless that is NULL. Both are copied. */
 struct net_badge;
 struct net_badge *net_badge_new(const struct net_secret *key, const struct net_secret *signer);
+/* Adds a second certificate, before the first use. Programs up to 0.4.0 ignore it. Takes NULL. */
+void net_badge_add_signer(struct net_badge *b, const struct net_secret *next_signer);
 void net_badge_free(struct net_badge *b); /* connections that use it live on; takes NULL */
 
 enum net_refusal { NET_REFUSED_HANDSHAKE, NET_REFUSED_SIZE, NET_REFUSED_TIME, NET_REFUSED_CROWD };
@@ -57,6 +65,9 @@ struct net_guard {
 
 	/* Listeners; may be NULL. It has ended a connection that was not admitted, and logs nothing. */
 	void (*refused)(struct net_guard *g, enum net_refusal why, const char *address);
+
+	/* Its user raises it when connections that it has trusted must be made anew. */
+	uint32_t generation;
 };
 
 const struct net_who *net_conn_who(const struct net_conn *c); /* lives as long as @c */

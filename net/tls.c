@@ -103,6 +103,16 @@ static struct slice take_input_back(struct tls *t)
 	return rest;
 }
 
+/* The handshake proves only the key of the first certificate. A server's list leaves that out. */
+static void read_second_certificate(const SSL *ssl, struct net_who *who)
+{
+	X509 *certificate = sk_X509_value(SSL_get_peer_cert_chain(ssl), !SSL_is_server(ssl));
+	struct net_who second = {0};
+
+	if (badge_read(certificate, &second) && net_public_same(&second.key, &who->key))
+		who->next_signer = second.signer;
+}
+
 int tls_shake(struct tls *t, struct slice *in, struct net_who *who)
 {
 	struct net_who shown = {.proof = NET_PROOF_TLS};
@@ -113,6 +123,7 @@ int tls_shake(struct tls *t, struct slice *in, struct net_who *who)
 	if (SSL_do_handshake(t->ssl) != 1) {
 		err = t->starved ? ERR_WOULD_BLOCK : ERR_UNTRUSTED;
 	} else if (badge_read(SSL_get0_peer_certificate(t->ssl), &shown)) {
+		read_second_certificate(t->ssl, &shown);
 		*who = shown;
 		SSL_clear_mode(t->ssl, SSL_MODE_RELEASE_BUFFERS); /* it costs 1 us a record */
 		err = 0;

@@ -113,7 +113,7 @@ _paxfs() {
 	*:-*) _paxfs_words "$(_paxfs_options | cut -d' ' -f1)" ;;
 	local:*) _paxfs_words 'up down grow status chown' ;;
 	access:*)
-		[ "$prev" = access ] && _paxfs_words 'ls grant use revoke close key forget'
+		[ "$prev" = access ] && _paxfs_words 'ls grant use revoke close rotate key forget'
 		[ "$prev" = grant ] && _paxfs_words 'admin mount user node'
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;

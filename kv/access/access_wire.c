@@ -8,7 +8,7 @@
 
 bool kv_frame_has_secret(uint8_t type)
 {
-	return type == KV_ENROL || type == KV_SECRET || type == KV_CLAIM;
+	return type == KV_ENROL || type == KV_SECRET || type == KV_CLAIM || type == KV_ROTATE;
 }
 
 static void check_name(struct dec *d, const char *name)

@@ -44,7 +44,7 @@ int kv_visitors_decode(struct slice in, struct kv_visitor **out, uint32_t *count
 
 /* Secrets travel as raw bytes, so that no encoder copies them.
  *   KV_ENROL   the cluster's secret | the creator's public key -> no body
- *   KV_SECRET  no body -> the cluster's secret
+ *   KV_SECRET  no body -> the cluster's secret | the former one, until a rotation is finished
  *   KV_CLAIM   the token's secret | kv_claim -> no body
  *              ... | kv_steer: binds nothing, and says whether that join would be refused */
 struct kv_claim {

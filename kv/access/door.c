@@ -39,6 +39,7 @@ static enum kv_role role_for(uint8_t type)
 	case KV_RESCUE:
 	case KV_VISITORS:
 	case KV_ACCESS:
+	case KV_ROTATE:
 		return KV_ROLE_ADMIN;
 	default:
 		return KV_ROLE_NODE;
@@ -77,7 +78,7 @@ static struct kv_identity judge_key(const struct kv_stance *s, const struct net_
 
 	if (who->proof != NET_PROOF_TLS || (p && p->state != KV_PASS_VALID))
 		return (struct kv_identity){0};
-	if (net_public_same(&who->signer, &s->cluster) ||
+	if (net_who_is_signed_by(who, &s->cluster) ||
 	    (s->listed->door != KV_DOOR_CLOSED && net_public_same(&who->key, &s->creator)))
 		return (struct kv_identity){.role = KV_ROLE_NODE};
 	return p ? (struct kv_identity){.role = p->role, .pass = p->number} : (struct kv_identity){0};
@@ -113,7 +114,7 @@ bool kv_door_is_keeper(const struct kv_stance *s, const struct net_who *who)
 bool kv_door_trusts(const struct kv_stance *s, const struct net_who *who, const char *address)
 {
 	if (s->door == KV_DOOR_CLOSED)
-		return net_public_same(&who->signer, &s->cluster) &&
+		return net_who_is_signed_by(who, &s->cluster) &&
 		       judge_key(s, who).role == KV_ROLE_NODE;
 	if (s->door == KV_DOOR_LOCAL)
 		return is_master(s, who);

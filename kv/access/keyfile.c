@@ -1,10 +1,24 @@
 #include "kv/access/keyfile.h"
 
+#include "base/bytes.h"
 #include "base/err.h"
 
 #define HEAD "paxfs-key 1"
 
 static const char digits[] = "0123456789abcdef";
+
+const struct net_public *kv_keyfile_cluster(const struct kv_keyfile *k)
+{
+	return k->next_secret && !k->next_number ? &k->next : &k->cluster;
+}
+
+const struct net_secret *kv_keyfile_secret_of(const struct kv_keyfile *k,
+					      const struct net_public *cluster)
+{
+	if (net_public_same(&k->next, cluster))
+		return k->next_secret;
+	return net_public_same(&k->cluster, cluster) ? k->cluster_secret : NULL;
+}
 
 /* ---- words ---- */
 
@@ -69,6 +83,14 @@ static char *put_public(char *at, const char *label, const struct net_public *k)
 	return net_public_is_set(k) ? stpcpy(stpcpy(at, label), text) : at;
 }
 
+static char *put_number(char *at, const char *label, uint32_t number)
+{
+	uint8_t bytes[sizeof(number)];
+
+	be32_put(bytes, number);
+	return number ? kv__hex_put(stpcpy(at, label), bytes, sizeof(bytes)) : at;
+}
+
 size_t kv_keyfile_format(const struct kv_keyfile *k, char out[KV_KEYFILE_SIZE])
 {
 	char *at = put_secret(stpcpy(out, HEAD), "\nsecret ", k->key);
@@ -78,6 +100,8 @@ size_t kv_keyfile_format(const struct kv_keyfile *k, char out[KV_KEYFILE_SIZE])
 		at = stpcpy(stpcpy(at, "\nendpoints "), k->endpoints);
 	at = put_secret(at, "\ncluster-secret ", k->cluster_secret);
 	at = put_public(at, "\ncreator ", &k->creator);
+	at = put_secret(at, "\nnext-secret ", k->next_secret);
+	at = put_number(at, "\nnext-number ", k->next_number);
 	return (size_t)(stpcpy(at, "\n") - out);
 }
 
@@ -125,6 +149,15 @@ static bool get_secret(struct slice *text, struct net_secret **out)
 	return *out != NULL;
 }
 
+static bool get_number(struct slice *text, uint32_t *out)
+{
+	uint8_t bytes[sizeof(*out)];
+	char word[2 * sizeof(bytes)];
+	struct slice hex = slice_of(word, get_visible(text, word, sizeof(word)));
+
+	return !*out && kv__hex_get(hex, bytes, sizeof(bytes)) && (*out = be32_get(bytes)) != 0;
+}
+
 static bool get_public(struct slice *text, struct net_public *out)
 {
 	char word[NET_KEY_TEXT_SIZE];
@@ -141,6 +174,10 @@ static bool take_key(struct kv_keyfile *k, struct slice *text)
 		return get_secret(text, &k->cluster_secret);
 	if (skip(text, "cluster"))
 		return get_public(text, &k->cluster);
+	if (skip(text, "next-secret"))
+		return get_secret(text, &k->next_secret);
+	if (skip(text, "next-number"))
+		return get_number(text, &k->next_number);
 	return skip(text, "creator") && get_public(text, &k->creator);
 }
 
@@ -182,6 +219,8 @@ int kv_keyfile_parse(struct slice text, struct kv_keyfile *out)
 		kv_keyfile_release(&k);
 		return ERR_CORRUPT;
 	}
+	if (k.next_secret)
+		k.next = net_secret_public(k.next_secret);
 	*out = k;
 	return 0;
 }
@@ -190,5 +229,6 @@ void kv_keyfile_release(struct kv_keyfile *k)
 {
 	net_secret_free(k->key);
 	net_secret_free(k->cluster_secret);
+	net_secret_free(k->next_secret);
 	*k = (struct kv_keyfile){0};
 }

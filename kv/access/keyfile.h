@@ -13,7 +13,17 @@ struct kv_keyfile {			   /* each part may be missing */
 	char endpoints[KV_ENDPOINTS_SIZE]; /* of that cluster, comma-separated */
 	struct net_secret *cluster_secret; /* owned; of a node: it signs `key` */
 	struct net_public creator;	   /* of a node: the key that enrolled it */
+
+	/* of a node, while the cluster's key rotates */
+	struct net_secret *next_secret; /* owned; it signs `key`, too */
+	struct net_public next;		/* its public half */
+	uint32_t next_number;		/* of the run that gave it; 0: it is in force for good */
 };
+
+/* The cluster's key as far as the file knows; a roster may know better. */
+const struct net_public *kv_keyfile_cluster(const struct kv_keyfile *k);
+const struct net_secret *kv_keyfile_secret_of(const struct kv_keyfile *k,
+					      const struct net_public *cluster); /* or NULL */
 
 /* Returns the length of the text, which also gets a NUL. The caller wipes it after use. */
 size_t kv_keyfile_format(const struct kv_keyfile *k, char out[KV_KEYFILE_SIZE]);

@@ -22,6 +22,7 @@ struct transport_peer {
 	struct transport_net *transport;
 	struct net_peer *peer; /* NULL until a call needs it */
 	bool has_secrets;
+	uint32_t generation; /* of the transport's guard, when the connection opened */
 	UT_hash_handle hh;
 
 	/* with a kv_trust */
@@ -80,6 +81,8 @@ static void on_open(void *ctx, struct net_conn *c)
 
 	if (p->has_secrets)
 		net_conn_carries_secrets(c);
+	if (p->transport->guard)
+		p->generation = p->transport->guard->generation;
 	p->opens++;
 	p->greeted = false;
 	p->who = *net_conn_who(c);
@@ -142,8 +145,9 @@ static int connect_peer(struct transport_peer *p)
 		.ctx = p, .on_open = on_open, .on_frame = on_frame, .guard = t->guard};
 	int err;
 
-	if (t->guard && t->guard->badge && conn_of(p) && p->who.proof != NET_PROOF_TLS)
-		net_peer_reconnect(p->peer); /* the guard's node has closed meanwhile */
+	if (t->guard && t->guard->badge && conn_of(p) &&
+	    (p->who.proof != NET_PROOF_TLS || p->generation != t->guard->generation))
+		net_peer_reconnect(p->peer); /* the guard's node has closed, or has a new key */
 	if (p->peer)
 		return 0;
 	if (t->trust) {
@@ -202,6 +206,14 @@ static int after_distrust(struct transport_peer *p)
 	return shun(p, p->approach == KV_APPROACH_PLAIN ? KV_TROUBLE_USER : KV_TROUBLE_CLUSTER);
 }
 
+/* The old key alone may have vouched for the other connections. */
+static void follow_rotation(struct transport_net *t)
+{
+	for (struct transport_peer *p = t->peers; p; p = p->hh.next)
+		if (!net_who_is_signed_by(&p->who, &t->trust->cluster))
+			restart(p, KV_APPROACH_PINNED);
+}
+
 /* @err: 0 with @answer, ERR_ACCESS or ERR_UNKNOWN_KEY. */
 static int after_answer(struct transport_peer *p, int err, const struct kv_who *answer)
 {
@@ -212,15 +224,19 @@ static int after_answer(struct transport_peer *p, int err, const struct kv_who *
 		return after_distrust(p);
 	if (p->approach == KV_APPROACH_PROBE ||
 	    (on_trial && !err && net_public_is_set(&p->who.signer))) {
-		kv__trust_pin(trust, &p->who.signer);
+		kv__trust_pin(trust, &p->who);
 		return AGAIN;
 	}
+	if (err && p->guard.badge && p->guard.badge != trust->badge(trust))
+		return restart(p, p->approach); /* a rotation has replaced a node's key file */
 	if (err == ERR_UNKNOWN_KEY)
 		return shun(p, KV_TROUBLE_UNKNOWN);
 	if (err && p->approach == KV_APPROACH_PLAIN && trust->has_key)
 		return restart(p, KV_APPROACH_TRIAL);
 	if (err || on_trial)
 		return shun(p, KV_TROUBLE_REFUSED);
+	if (kv__trust_follow(trust, &p->who, answer))
+		follow_rotation(p->transport);
 	kv__trust_greeted(trust, &p->who, answer);
 	if (trust->trouble == KV_TROUBLE_FULL && strcmp(trust->trouble_at, p->address) == 0)
 		trust->trouble = KV_TROUBLE_NONE;

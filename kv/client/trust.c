@@ -28,11 +28,15 @@ enum kv_approach kv__trust_approach(const struct kv_trust *t)
 
 bool kv__trust_allows(const struct kv_trust *t, enum kv_approach how, const struct net_who *who)
 {
+	if (who->proof == NET_PROOF_TLS && net_public_is_set(&t->only_key) &&
+	    !net_public_same(&who->key, &t->only_key) && !net_who_is_signed_by(who, &t->or_signer))
+		return false;
 	if (net_public_is_set(&t->cluster))
-		return who->proof == NET_PROOF_TLS && net_public_same(&who->signer, &t->cluster);
+		return who->proof == NET_PROOF_TLS && net_who_is_signed_by(who, &t->cluster);
 	if (how == KV_APPROACH_PLAIN)
 		return !t->local || (net_who_has_user(who) && is_trusted_user(t, who->uid));
-	return how != KV_APPROACH_PROBE || is_among_pins(t, &who->signer);
+	return how != KV_APPROACH_PROBE || is_among_pins(t, &who->signer) ||
+	       is_among_pins(t, &who->next_signer);
 }
 
 bool kv__trust_accepts(const struct kv_trust *t, enum kv_approach how, const struct net_who *who,
@@ -76,12 +80,25 @@ void kv__trust_greeted(struct kv_trust *t, const struct net_who *who, const stru
 	t->who = *answer;
 }
 
-void kv__trust_pin(struct kv_trust *t, const struct net_public *cluster)
+void kv__trust_pin(struct kv_trust *t, const struct net_who *who)
 {
 	if (net_public_is_set(&t->cluster))
 		return;
-	t->cluster = *cluster;
+	t->cluster = is_among_pins(t, &who->next_signer) ? who->next_signer : who->signer;
 	t->learn(t, NULL);
+}
+
+/* Only from the first signer to the second: a node that lags still names the old key. */
+bool kv__trust_follow(struct kv_trust *t, const struct net_who *who, const struct kv_who *answer)
+{
+	if (!net_public_same(&who->signer, &t->cluster) ||
+	    !net_public_same(&who->next_signer, &answer->cluster) ||
+	    net_public_same(&answer->cluster, &t->cluster))
+		return false;
+	t->former = t->cluster;
+	t->cluster = answer->cluster;
+	t->learn(t, NULL);
+	return true;
 }
 
 bool kv__trust_layout(struct kv_trust *t, struct slice layout)

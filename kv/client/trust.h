@@ -43,18 +43,21 @@ struct kv_trust { /* Its user owns it and all that it points to. It serves one t
 	struct kv_present present; /* a mount sets all but `client` */
 
 	/* None of these may block a fiber. */
-	const struct net_badge *(*badge)(struct kv_trust *t);	      /* always the same one */
-	void (*learn)(struct kv_trust *t, const struct kv_layout *l); /* NULL: it has pinned */
+	const struct net_badge *(*badge)(struct kv_trust *t); /* each lives as long as @t */
+	void (*learn)(struct kv_trust *t, const struct kv_layout *l); /* NULL: a new `cluster` */
 	void (*troubled)(struct kv_trust *t);
 
 	/* The user may set these at any time; so does trust.c. */
 	struct net_public cluster;
+	/* While `only_key` is set, TLS must also show that key, or one that `or_signer` signed. */
+	struct net_public only_key, or_signer;
 	bool enrolling;
 	bool is_operator; /* greets with KV_WHO_OPERATOR */
 	bool local;	 /* only root, `self` and `runner` may serve */
 	uint32_t runner; /* or KV_NO_UID */
 
 	/* results */
+	struct net_public former; /* `cluster`, before it last followed a rotation */
 	bool greeted;
 	bool runner_guessed; /* he was the first to answer */
 	struct kv_who who;   /* of the last greeting */
@@ -76,7 +79,9 @@ bool kv__trust_next_witness(const struct kv_trust *t, const struct net_who *who,
 			    char out[ADDRESS_SIZE_MAX]);
 
 void kv__trust_greeted(struct kv_trust *t, const struct net_who *who, const struct kv_who *answer);
-void kv__trust_pin(struct kv_trust *t, const struct net_public *cluster);
+void kv__trust_pin(struct kv_trust *t, const struct net_who *who);
+/* Replaces the pin if the cluster has rotated its key. @who is allowed, and has sent @answer. */
+bool kv__trust_follow(struct kv_trust *t, const struct net_who *who, const struct kv_who *answer);
 bool kv__trust_layout(struct kv_trust *t, struct slice layout); /* false: ask again, by TLS */
 void kv__trust_trouble(struct kv_trust *t, enum kv_trouble what, const char *address);
 

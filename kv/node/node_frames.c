@@ -326,6 +326,9 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 	case KV_ACCESS:
 		kv__access_call(n, c, body);
 		break;
+	case KV_ROTATE:
+		kv__rotate_call(n, c, body);
+		break;
 	case KV_OBSERVE:
 		if (!kv__probe_answer(n, c, body))
 			on_observe(n, c, body);

@@ -50,17 +50,59 @@ int kv_enrol_call(const struct kv_steer_route *route, const char *address,
 	return finish(&a, ask(route, address, &f, &a), address, m);
 }
 
-int kv_secret_call(const struct kv_steer_route *route, const char *address, struct net_secret **out,
-		   struct msg *m)
+int kv_secrets_call(const struct kv_steer_route *route, const char *address,
+		    struct net_secret **out, struct net_secret **former, struct msg *m)
 {
 	struct answer a = {0};
 	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_SECRET}, &a);
 
-	if (!err && a.e.body.len != NET_KEY_SIZE)
+	if (!err && former && a.e.body.len == (size_t)2 * NET_KEY_SIZE)
+		*former = net_secret_of(a.e.body.p + NET_KEY_SIZE);
+	else if (!err && a.e.body.len != NET_KEY_SIZE)
 		err = ERR_PROTO;
 	if (!err)
 		*out = net_secret_of(a.e.body.p);
 	return finish(&a, err, address, m);
+}
+
+int kv_secret_call(const struct kv_steer_route *route, const char *address, struct net_secret **out,
+		   struct msg *m)
+{
+	return kv_secrets_call(route, address, out, NULL, m);
+}
+
+static struct kv_steer_frame rotation_frame(const struct kv_rotation *q, struct buf *request)
+{
+	kv_rotation_encode(request, q);
+	buf_must(request);
+	return (struct kv_steer_frame){KV_ROTATE, {buf_slice(request)}, 1};
+}
+
+int kv_rotate_call(const struct kv_steer_route *route, const char *address,
+		   const struct kv_rotation *q, const struct net_secret *secret,
+		   struct kv_rotation_state *out, struct msg *m)
+{
+	struct buf request = BUF_INIT;
+	struct kv_steer_frame f = rotation_frame(q, &request);
+	struct answer a = {0};
+	int err;
+
+	if (secret)
+		f.parts[f.part_count++] = slice_of(secret->bytes, NET_KEY_SIZE);
+	err = ask(route, address, &f, &a);
+	buf_release(&request);
+	return finish(&a, err ? err : kv_rotation_state_decode(a.e.body, out), address, m);
+}
+
+int kv_rotate_steer(const struct kv_steer_route *route, const struct kv_rotation *q, struct msg *m)
+{
+	struct buf request = BUF_INIT, answer = BUF_INIT;
+	const struct kv_steer_frame f = rotation_frame(q, &request);
+	int err = kv_steer_send(route, &f, &answer, m);
+
+	buf_release(&request);
+	buf_release(&answer);
+	return err;
 }
 
 int kv_access_call(const struct kv_steer_route *route, const struct kv_access_request *q,

@@ -12,6 +12,7 @@
 #define PAXFS_KV_ACCESS_CALL_H
 
 #include "kv/access/access_wire.h"
+#include "kv/roster/rotation.h"
 #include "kv/roster/steer.h"
 
 /* ---- one attempt, at the node at @address, until the deadline of @route ---- */
@@ -28,7 +29,18 @@ int kv_enrol_call(const struct kv_steer_route *route, const char *address,
 int kv_secret_call(const struct kv_steer_route *route, const char *address, struct net_secret **out,
 		   struct msg *m);
 
+/* The same. It also sets *former, if the nodes still show the signature of a former key. */
+int kv_secrets_call(const struct kv_steer_route *route, const char *address,
+		    struct net_secret **out, struct net_secret **former, struct msg *m);
+
+/* @secret is for PREPARE; else NULL. ERR_BUSY: the node lags. ERR_CONDITION. */
+int kv_rotate_call(const struct kv_steer_route *route, const char *address,
+		   const struct kv_rotation *q, const struct net_secret *secret,
+		   struct kv_rotation_state *out, struct msg *m);
+
 /* ---- to the steward, as kv_steer_call() ---- */
+
+int kv_rotate_steer(const struct kv_steer_route *route, const struct kv_rotation *q, struct msg *m);
 
 /* Gives the roster that has the change; the caller releases it. ERR_EXISTS (name or key), ERR_INVAL,
  * ERR_NOT_FOUND (number), ERR_NOSPACE, ERR_CONDITION (an unclosed store; the caller's own pass). */

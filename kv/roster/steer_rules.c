@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "kv/roster/access_rules.h"
 #include "kv/roster/plan/plan.h"
+#include "kv/roster/rotation.h"
 #include "kv/roster/steer.h"
 
 struct request {
@@ -98,7 +99,7 @@ static int join(const struct request *x)
 	memcpy(n->address, q->address, sizeof(n->address));
 	if (x->roster->access.door == KV_DOOR_CLOSED &&
 	    !(n->state == KV_NODE_GONE && net_public_is_set(&n->key)))
-		n->key = q->key;
+		kv_rotation_rebind(x->roster, n, &q->key);
 	if (q->label[0])
 		memcpy(n->label, q->label, sizeof(n->label));
 	return 0;

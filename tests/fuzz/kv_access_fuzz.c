@@ -2,6 +2,7 @@
  * Requests and claims change one roster, which must always decode and list no key twice. */
 #include "kv/access/token.h"
 #include "kv/roster/access_rules.h"
+#include "kv/roster/rotation.h"
 #include "tests/fuzz/fuzz.h"
 
 static int code_who(struct slice in, struct buf *out)
@@ -60,13 +61,18 @@ static void try_texts(struct slice in)
 
 static int change(struct kv_roster *r, struct slice item)
 {
+	static struct kv_rotation rotation;
 	struct kv_access_request q;
+	struct slice secret;
 	struct msg m = {""};
 	int err;
 
 	if (item.len == 2)
 		return kv_access_claim(r, &(struct net_public){{item.p[0]}},
 				       &(struct net_public){{item.p[1]}}, &m);
+	if (r->access.door == KV_DOOR_CLOSED && kv_rotation_decode(item, &rotation, &secret) == 0 &&
+	    (rotation.step == KV_ROTATE_BEGIN || rotation.step == KV_ROTATE_COMMIT))
+		return kv_rotation_apply(r, &rotation, 1, &m);
 	if (kv_access_request_decode(item, &q) != 0)
 		return ERR_PROTO;
 	err = kv_access_apply(r, &q, 1, &m);

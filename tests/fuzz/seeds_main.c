@@ -435,7 +435,8 @@ static void passes(void)
 static void keys(void)
 {
 	struct net_secret secret = {{1}};
-	struct kv_keyfile k = {&secret, net_secret_public(&secret), "a:1", &secret, {{1}}};
+	struct kv_keyfile k = {&secret, net_secret_public(&secret), "a:1", &secret,
+			       .creator = {{1}}, .next_secret = &secret, .next_number = 1};
 	struct kv_token t = {k.cluster, &secret, "a:1"};
 	char text[KV_KEYFILE_SIZE];
 	struct buf b = BUF_INIT;

@@ -23,7 +23,7 @@
 static const char nothing[] = {0};
 static const char of_users[] = {LOOKS, 43, 0};
 static const char of_mounts[] = {LOOKS, RECORDS, 0};
-static const char of_admins[] = {LOOKS, RECORDS, 21, 24, 25, 26, 27, 34, 35, 38, 42, 44, 51, 0};
+static const char of_admins[] = {LOOKS, RECORDS, 21, 24, 25, 26, 27, 34, 35, 38, 42, 44, 51, 72, 0};
 
 struct caller {
 	const char *may;

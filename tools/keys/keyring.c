@@ -152,15 +152,24 @@ int keyring_key(struct keyring *k, struct net_public *out, struct msg *m)
 static const struct net_badge *badge(struct kv_trust *t)
 {
 	struct keyring *k = container_of(t, struct keyring, trust);
+	struct net_public key;
+	struct net_badge *b;
 
-	if (k->badge)
-		return k->badge;
-	if (k->of_node)
+	if (k->badge_count && !k->file.cluster_secret)
+		return k->badges[k->badge_count - 1];
+	if (k->of_node || k->badge_count) /* a rotation gives a node another key */
 		(void)read_key(k, NULL);
 	if (!k->file.key)
 		k->file.key = net_secret_random();
-	k->badge = net_badge_new(k->file.key, k->file.cluster_secret);
-	return k->badge;
+	key = net_secret_public(k->file.key);
+	if (net_public_same(&key, &k->badge_key))
+		return k->badges[k->badge_count - 1];
+	b = net_badge_new(k->file.key, k->file.cluster_secret);
+	net_badge_add_signer(b, k->file.next_secret);
+	k->badge_key = key;
+	k->badges = mem_must_realloc(k->badges, sizeof(struct net_badge *) * (k->badge_count + 1));
+	k->badges[k->badge_count++] = b;
+	return b;
 }
 
 void keyring_own_name(char out[KV_ACCESS_NAME_SIZE])
@@ -199,8 +208,13 @@ static const struct pin *update_pin(struct keyring *k)
 
 	if (!k->dir || !net_public_is_set(&k->trust.cluster))
 		return NULL;
-	p = pins_of(&k->pins, &k->trust.cluster);
-	changed = pins_extend(&k->pins, p, k->addresses);
+	p = pins_find(&k->pins, &k->trust.former);
+	changed = p && net_public_same(&p->of.key, &k->trust.former);
+	if (changed)
+		p->of.key = k->trust.cluster;
+	else
+		p = pins_of(&k->pins, &k->trust.cluster);
+	changed |= pins_extend(&k->pins, p, k->addresses);
 	if (memcmp(k->cluster_id, unknown, sizeof(unknown)) != 0 &&
 	    memcmp(k->cluster_id, p->of.cluster, sizeof(unknown)) != 0) {
 		memcpy(p->of.cluster, k->cluster_id, sizeof(unknown));
@@ -248,14 +262,17 @@ static void learn(struct kv_trust *t, const struct kv_layout *l)
 
 int keyring_expect(struct keyring *k, const struct net_public *cluster, struct msg *m)
 {
-	const struct pin *other = pins_at(&k->pins, k->addresses, cluster);
+	const struct pin *own = pins_find(&k->pins, cluster), *other;
 	char key[NET_KEY_TEXT_SIZE];
 
+	if (own) /* a token may be older than a rotation */
+		cluster = &own->of.key;
+	other = pins_at(&k->pins, k->addresses, cluster);
 	if (other) {
 		net_public_format(&other->of.key, key);
 		return msg_set(m, ERR_EXISTS, "you have pinned another cluster at these addresses, %s; "
-			       "if it has left them, run `paxfs access forget -e %s`", key,
-			       k->endpoints);
+			       "if it has left them or has a new key, run `paxfs access forget -e %s`",
+			       key, k->endpoints);
 	}
 	k->trust.cluster = *cluster;
 	return 0;
@@ -390,11 +407,15 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 	else if (t->trouble == KV_TROUBLE_CLUSTER && !net_public_is_set(&t->cluster))
 		msg_set(m, 0, "%s speaks no TLS, or has changed its key: does it run this version of "
 			"paxfs?", t->trouble_at);
-	else if (t->trouble == KV_TROUBLE_CLUSTER && (t->greeted || !k->dir))
+	else if (t->trouble == KV_TROUBLE_CLUSTER && !t->greeted && !k->dir)
+		msg_set(m, 0, "%s is no node of cluster %s; if an admin has rotated that key, put "
+			"the new one into the line `cluster` of your key file", t->trouble_at, key);
+	else if (t->trouble == KV_TROUBLE_CLUSTER && t->greeted)
 		msg_set(m, 0, "%s is no node of cluster %s", t->trouble_at, key);
 	else if (t->trouble == KV_TROUBLE_CLUSTER)
 		msg_set(m, 0, "%s is no node of the cluster that you have pinned; if a new store has "
-			"replaced that one, run `paxfs access forget %s`", t->trouble_at, key);
+			"replaced that one, or an admin has rotated its key, run `paxfs access forget %s`",
+			t->trouble_at, key);
 	return t->trouble != KV_TROUBLE_NONE;
 }
 
@@ -418,7 +439,7 @@ static int load(struct keyring *k, struct msg *m)
 {
 	int err = k->named ? read_key(k, m) : 0;
 
-	k->trust.cluster = k->file.cluster;
+	k->trust.cluster = *kv_keyfile_cluster(&k->file);
 	if (k->of_node) /* it may lack the file: its disk is full, and its store not closed */
 		return 0;
 	if (err || net_public_is_set(&k->file.cluster))
@@ -467,7 +488,9 @@ void keyring_close(struct keyring *k)
 	if (!k)
 		return;
 	own_writer_release(&k->writer);
-	net_badge_free(k->badge);
+	for (uint32_t i = 0; i < k->badge_count; i++)
+		net_badge_free(k->badges[i]);
+	mem_free(k->badges);
 	kv_keyfile_release(&k->file);
 	pins_release(&k->pins);
 	mem_free(k->clusters);

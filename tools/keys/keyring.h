@@ -18,7 +18,9 @@ struct keyring {
 	bool named;   /* the user has named a key file */
 	bool of_node; /* that file gains the cluster's secret when the store closes */
 	struct kv_keyfile file;
-	struct net_badge *badge;
+	struct net_badge **badges; /* the last one is for `file`; peers may point to the others */
+	uint32_t badge_count;
+	struct net_public badge_key;
 
 	struct pins pins;
 	struct kv_pin *clusters; /* for `trust` */

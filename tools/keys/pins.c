@@ -108,20 +108,36 @@ void pins_release(struct pins *all)
 	*all = (struct pins){0};
 }
 
-struct pin *pins_of(struct pins *all, const struct net_public *cluster)
+static void name_of(const struct net_public *cluster, char out[PIN_NAME_SIZE])
 {
 	char key[NET_KEY_TEXT_SIZE];
-	struct pin *p;
 
-	for (uint32_t i = 0; i < all->count; i++)
-		if (net_public_same(&all->v[i].of.key, cluster))
-			return &all->v[i];
+	net_public_format(cluster, key);
+	key[strcspn(key, ":")] = '-';
+	snprintf(out, PIN_NAME_SIZE, "%s" SUFFIX, key);
+}
+
+struct pin *pins_find(const struct pins *all, const struct net_public *cluster)
+{
+	char name[PIN_NAME_SIZE];
+
+	name_of(cluster, name);
+	for (struct pin *p = all->v; p && p < all->v + all->count; p++)
+		if (net_public_same(&p->of.key, cluster) || strcmp(p->name, name) == 0)
+			return p;
+	return NULL;
+}
+
+struct pin *pins_of(struct pins *all, const struct net_public *cluster)
+{
+	struct pin *p = pins_find(all, cluster);
+
+	if (p)
+		return p;
 	p = append(all);
 	p->of.key = *cluster;
 	p->addresses = mem_must_strdup("");
-	net_public_format(cluster, key);
-	key[strcspn(key, ":")] = '-';
-	snprintf(p->name, sizeof(p->name), "%s" SUFFIX, key);
+	name_of(cluster, p->name);
 	return p;
 }
 

@@ -29,6 +29,8 @@ void pins_release(struct pins *all);
 
 /* Finds or adds the pin of @cluster. That moves the others. */
 struct pin *pins_of(struct pins *all, const struct net_public *cluster);
+/* The pin that has, or began with, the key @cluster: a rotation keeps its file's name. Or NULL. */
+struct pin *pins_find(const struct pins *all, const struct net_public *cluster);
 /* The pin of a cluster other than @but that has one of @addresses; or NULL. */
 const struct pin *pins_at(const struct pins *all, const char *addresses, const struct net_public *but);
 /* Gives @p those of @addresses that no cluster has yet. False: there are none. */

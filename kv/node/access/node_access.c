@@ -91,7 +91,7 @@ static int on_enrol(struct request *x)
 	if (first && n->roster.level == 1)
 		return msg_set(&x->m, ERR_CONDITION,
 			       "a store at level 1 cannot close: first run `paxfs upgrade --finish`");
-	err = kv__keys_enrol(n, x->body.p, &creator, &x->m);
+	err = kv__keys_enrol(n, x->body.p, NULL, &creator, &x->m);
 	net_public_format(&creator, text);
 	if (first && n->gate.keys.cluster_secret)
 		log_info("enrolled by " LOG_NAME " at %s", text, net_conn_remote(x->conn->net));
@@ -100,14 +100,18 @@ static int on_enrol(struct request *x)
 
 static int on_secret(struct request *x)
 {
-	const struct net_secret *secret = x->node->gate.keys.cluster_secret;
+	const struct kv_keyfile *keys = &x->node->gate.keys;
+	const struct net_secret *secret = kv_keyfile_secret_of(keys, &x->node->gate.stance.cluster);
 
 	if (!secret)
 		return msg_set(&x->m, ERR_NOT_FOUND, "it has no cluster key");
 	if (!is_keeper(x))
 		return ERR_ACCESS;
 	kv__passes_log_secret(x->node, x->conn);
+	buf_reserve(&x->out, (size_t)2 * NET_KEY_SIZE); /* growing would leave a copy */
 	buf_add(&x->out, secret->bytes, NET_KEY_SIZE);
+	if (secret == keys->next_secret)
+		buf_add(&x->out, keys->cluster_secret->bytes, NET_KEY_SIZE);
 	return 0;
 }
 

@@ -279,11 +279,25 @@ static void check_link(struct kv_node *n, struct net_peer *link, bool anew)
 		net_peer_reconnect(link);
 }
 
+/* Mounts learn of the new key when they greet again. A user's file call must not be cut short. */
+static void follow_new_key(struct kv_node *n)
+{
+	char key[NET_KEY_TEXT_SIZE];
+
+	net_public_format(&n->gate.stance.cluster, key);
+	log_info("access: the cluster's key is now " LOG_NAME, key);
+	n->gate.outward.generation++;
+	for (struct node_conn *c = n->conns; c; c = c->hh.next)
+		if (c->identity.role > KV_ROLE_USER)
+			end(n, c);
+}
+
 void kv__gate_follow(struct kv_node *n)
 {
 	struct node_gate *g = &n->gate;
 	bool had_badge = g->outward.badge != NULL, anew;
 	enum kv_door before = g->stance.door;
+	const struct net_public cluster = g->stance.cluster;
 	uint32_t revoked = g->revoked;
 
 	kv__keys_take_stance(n);
@@ -293,6 +307,10 @@ void kv__gate_follow(struct kv_node *n)
 	if (g->stance.door != before)
 		log_info("the access mode is now %s", kv_door_name(g->stance.door));
 	anew = !had_badge && g->outward.badge;
+	if (had_badge && !net_public_same(&cluster, &g->stance.cluster)) {
+		follow_new_key(n);
+		anew = true;
+	}
 	g->era += anew;
 	for (struct node_conn *c = n->conns; c; c = c->hh.next)
 		if (!c->gate.ended)

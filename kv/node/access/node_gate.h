@@ -54,7 +54,9 @@ struct conn_gate {
 int kv__keys_load(struct kv_node *n, const char *listen, struct msg *m);
 /* Stores the cluster's key, and marks a node that closes by it. kv__gate_follow() is to follow. */
 int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],
-		   const struct net_public *creator, struct msg *m);
+		   const struct net_secret *former, const struct net_public *creator, struct msg *m);
+/* Stores a copy of @keys, and shows them on new connections. */
+int kv__keys_replace(struct kv_node *n, const struct kv_keyfile *keys, struct msg *m);
 void kv__keys_take_stance(struct kv_node *n);
 bool kv__keys_mark(struct kv_node *n); /* false: a closed node cannot mark its directory */
 void kv__keys_free(struct kv_node *n);
@@ -76,5 +78,8 @@ void kv__refuse(struct kv_node *n, const struct kv_caller *c, enum kv_refusal wh
 
 /* ---- node_access.c ---- */
 void kv__access_call(struct kv_node *n, const struct kv_caller *c, struct slice body);
+
+/* ---- node_rotate.c ---- */
+void kv__rotate_call(struct kv_node *n, const struct kv_caller *c, struct slice body);
 
 #endif

@@ -30,7 +30,7 @@ void kv__keys_take_stance(struct kv_node *n)
 	s->owner = g->owner == KV_NO_UID && listed->has_owner ? listed->owner : g->owner;
 	s->knows_users = g->on_loopback && !g->token.secret;
 	s->creator = g->token.secret ? nobody : g->keys.creator;
-	s->cluster = g->token.secret ? g->token.cluster : g->keys.cluster;
+	s->cluster = g->token.secret ? g->token.cluster : *kv_keyfile_cluster(&g->keys);
 	if (listed->door == KV_DOOR_CLOSED)
 		s->cluster = listed->cluster;
 	if (s->door == KV_DOOR_CLOSED || is_closed(n) || g->token.secret)
@@ -82,36 +82,68 @@ static void make_badge(struct kv_node *n)
 
 	net_badge_free(g->badge);
 	g->badge = net_badge_new(g->keys.key, g->keys.cluster_secret);
+	net_badge_add_signer(g->badge, g->keys.next_secret);
 	g->key = net_secret_public(g->keys.key);
 	net_public_format(&g->key, own);
 	if (g->keys.cluster_secret)
-		net_public_format(&g->keys.cluster, cluster);
+		net_public_format(kv_keyfile_cluster(&g->keys), cluster);
 	log_info("this node's key: " LOG_NAME "; the cluster's key: " LOG_NAME, own, cluster);
 }
 
+static struct net_secret *copy_of(const struct net_secret *s)
+{
+	return s ? net_secret_of(s->bytes) : NULL;
+}
+
+int kv__keys_replace(struct kv_node *n, const struct kv_keyfile *keys, struct msg *m)
+{
+	struct node_gate *g = &n->gate;
+	struct kv_keyfile before = g->keys;
+	bool had_badge = g->outward.badge != NULL;
+	int err = write_keys(n, keys, m);
+
+	if (err)
+		return err;
+	g->keys = *keys;
+	g->keys.key = copy_of(keys->key);
+	g->keys.cluster_secret = copy_of(keys->cluster_secret);
+	g->keys.next_secret = copy_of(keys->next_secret);
+	make_badge(n);
+	g->inward.badge = g->as_closed.badge = g->badge;
+	g->outward.badge = had_badge ? g->badge : NULL;
+	if (keys->key != before.key) { /* only a new connection can register the new key */
+		g->era++;
+		kv__tend_soon(n);
+	}
+	kv_keyfile_release(&before);
+	return 0;
+}
+
 int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],
-		   const struct net_public *creator, struct msg *m)
+		   const struct net_secret *former, const struct net_public *creator, struct msg *m)
 {
 	struct node_gate *g = &n->gate;
 	struct kv_keyfile keys = {
 		.key = g->keys.key, .cluster_secret = net_secret_of(secret), .creator = *creator};
+	const struct net_public cluster = net_secret_public(keys.cluster_secret);
 	bool closes = !n->has_layout || g->token.secret;
 	int err = 0;
 
-	keys.cluster = net_secret_public(keys.cluster_secret);
-	if (net_public_is_set(&g->stance.cluster) && !net_public_same(&g->stance.cluster, &keys.cluster))
-		err = msg_set(m, ERR_EXISTS_CLUSTER, "it has another cluster key already");
-	if (!err && !(g->keys.cluster_secret && net_public_same(&g->keys.cluster, &keys.cluster)) &&
-	    (err = write_keys(n, &keys, m)) == 0) {
-		net_secret_free(g->keys.cluster_secret);
-		g->keys = keys;
-		kv_token_release(&g->token);
-		make_badge(n);
-		g->inward.badge = g->badge;
-		g->outward.badge = NULL; /* kv__gate_follow() makes a closed node's links anew */
-	} else {
-		net_secret_free(keys.cluster_secret);
+	if (former) {
+		keys.next = cluster;
+		keys.next_secret = keys.cluster_secret;
+		keys.cluster_secret = copy_of(former);
 	}
+	keys.cluster = net_secret_public(keys.cluster_secret);
+	if (net_public_is_set(&g->stance.cluster) && !net_public_same(&g->stance.cluster, &cluster))
+		err = msg_set(m, ERR_EXISTS_CLUSTER, "it has another cluster key already");
+	if (!err && !kv_keyfile_secret_of(&g->keys, &cluster) &&
+	    (err = kv__keys_replace(n, &keys, m)) == 0) {
+		kv_token_release(&g->token);
+		g->outward.badge = NULL; /* kv__gate_follow() makes a closed node's links anew */
+	}
+	net_secret_free(keys.cluster_secret);
+	net_secret_free(keys.next_secret);
 	return !err && closes ? datadir_identity_close(&n->dir, m) : err;
 }
 
@@ -121,7 +153,7 @@ static bool has_cluster_key(const struct kv_node *n)
 {
 	return n->gate.keys.cluster_secret &&
 	       (n->roster.access.door != KV_DOOR_CLOSED ||
-		net_public_same(&n->gate.keys.cluster, &n->roster.access.cluster));
+		kv_keyfile_secret_of(&n->gate.keys, &n->roster.access.cluster));
 }
 
 /* Only a closed store gives tokens, so a node that has that store's key has missed the close. */
@@ -136,6 +168,24 @@ static int take_token(struct kv_node *n, const struct kv_token *t, struct msg *m
 	return 0;
 }
 
+/* Such a node must not get the new key. Its own key may be stolen, and a stale roster lets the
+ * holder of the old cluster key give it any other roster, which it would pass on. */
+static bool has_missed_rotation(const struct kv_node *n)
+{
+	const struct kv_access *listed = &n->roster.access;
+	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
+	struct net_public own;
+
+	if (listed->door != KV_DOOR_CLOSED || has_cluster_key(n))
+		return false;
+	if (n->cfg.token && !net_public_same(&n->cfg.token->cluster, &listed->cluster))
+		return true;
+	if (!self || !n->gate.keys.cluster_secret)
+		return false;
+	own = net_secret_public(n->gate.keys.key);
+	return net_public_same(&own, &self->key);
+}
+
 /* Nobody knows the key of a node that is not closed, so one that lasts for this run will do. */
 static int load_keys(struct kv_node *n, struct msg *m)
 {
@@ -143,6 +193,11 @@ static int load_keys(struct kv_node *n, struct msg *m)
 	int err = read_keys(n, m);
 	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
 
+	if ((lost || !err) && has_missed_rotation(n))
+		return msg_set(m, ERR_IDENTITY,
+			       "the cluster has changed its key without this node, or the token names "
+			       "another cluster key: check the token, or empty %s and join with a new "
+			       "one", n->dir.path);
 	if (n->cfg.token && take_token(n, n->cfg.token, m) != 0)
 		return ERR_IO;
 	if (n->cfg.never_open && !is_closed(n) && !g->token.secret)

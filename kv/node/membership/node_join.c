@@ -207,8 +207,9 @@ static void explain_door(const struct kv_node *n, struct msg *m)
 {
 	if (n->gate.stance.door == KV_DOOR_CLOSED && n->gate.keys.cluster_secret)
 		msg_set(m, 0,
-			"the cluster has forgotten node %u, or revoked its key: stop it, or empty %s "
-			"and join with a new token", n->cfg.id, n->dir.path);
+			"the cluster has forgotten node %u, or revoked its key, or rotated the "
+			"cluster's key without it: stop it, or empty %s and join with a new token",
+			n->cfg.id, n->dir.path);
 	else
 		msg_set(m, 0,
 			"the store is closed, or another user's: give --token-file with a node's token "
@@ -267,6 +268,7 @@ static void show_token(struct join *j)
 	struct kv_node *n = j->node;
 	struct kv_steer_route route = route_over(j, n->cfg.join ? n->cfg.join : "");
 	struct net_secret *token = net_secret_of(n->gate.token.secret->bytes), *secret = NULL;
+	struct net_secret *former = NULL;
 	struct kv_claim claim = {.as_node = 1};
 	char address[ADDRESS_SIZE_MAX];
 	struct kv_steer join = join_request(n);
@@ -280,10 +282,10 @@ static void show_token(struct join *j)
 	if (!err && !n->stopping) {
 		snprintf(address, sizeof(address), "%s", net_peer_address(j->peer));
 		route.deadline_ns = env_mono_ns(n->env) + CALL_NS;
-		err = kv_secret_call(&route, address, &secret, &m);
+		err = kv_secrets_call(&route, address, &secret, &former, &m);
 	}
 	if (secret) {
-		err = kv__keys_enrol(n, secret->bytes, &(struct net_public){0}, &m);
+		err = kv__keys_enrol(n, secret->bytes, former, &(struct net_public){0}, &m);
 		kv__gate_follow(n);
 	}
 	if (!n->stopping && !n->has_layout && n->cfg.on_join && is_refusal(err))
@@ -292,6 +294,7 @@ static void show_token(struct join *j)
 		complain(j, &m);
 	net_secret_free(token);
 	net_secret_free(secret);
+	net_secret_free(former);
 }
 
 /* ---- the steward ---- */

@@ -66,6 +66,13 @@ struct net_badge *net_badge_new(const struct net_secret *key, const struct net_s
 	return mem_must_dup(&b, sizeof(b));
 }
 
+void net_badge_add_signer(struct net_badge *b, const struct net_secret *next_signer)
+{
+	(void)b;
+	if (next_signer)
+		sim_violation("it has a second cluster key, but no workload rotates the key");
+}
+
 void net_badge_free(struct net_badge *b)
 {
 	mem_free(b);

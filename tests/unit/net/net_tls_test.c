@@ -294,6 +294,7 @@ static void a_forged_chain_names_no_signer(void)
 	CHECK_TRUE(hand_gets_in());
 	CHECK_TRUE(net_public_same(&caller()->key, &guarded.user));
 	CHECK_FALSE(net_public_is_set(&caller()->signer));
+	CHECK_FALSE(net_public_is_set(&caller()->next_signer));
 }
 
 static void the_key_of_another_is_refused(void)

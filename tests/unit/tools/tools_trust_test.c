@@ -54,7 +54,7 @@ static bool believes_layout(uint8_t id, struct kv_layout_node node)
 
 static void pin(void)
 {
-	kv__trust_pin(&k->trust, &cluster);
+	kv__trust_pin(&k->trust, &(struct net_who){.signer = cluster});
 	CHECK_TRUE(believes_layout(1, (struct kv_layout_node){1, HERE}));
 }
 
@@ -87,10 +87,42 @@ static void hearsay_changes_no_pin(void)
 	pin();
 	aim(THERE);
 	CHECK_TRUE(believes_layout(2, (struct kv_layout_node){1, "127.0.0.1:3"}));
-	kv__trust_pin(&k->trust, &cluster);
+	kv__trust_pin(&k->trust, &(struct net_who){.signer = cluster});
 	aim(HERE);
 	CHECK_INT_EQ(k->pins.v[0].of.cluster[0], 1);
 	CHECK_STR_EQ(k->pins.v[0].addresses, HERE "," THERE);
+}
+
+static void a_pin_follows_a_rotation_and_never_returns(void)
+{
+	const struct net_who one = {NET_PROOF_TLS, .signer = cluster};
+	const struct net_who both = {NET_PROOF_TLS, .signer = cluster, .next_signer = another};
+	const struct kv_who before = {.cluster = cluster}, after = {.cluster = another};
+
+	pin();
+	CHECK_FALSE(kv__trust_follow(&k->trust, &one, &after));
+	CHECK_FALSE(kv__trust_follow(&k->trust, &both, &before));
+	CHECK_TRUE(kv__trust_follow(&k->trust, &both, &after));
+	CHECK_FALSE(kv__trust_follow(&k->trust, &both, &before));
+	aim(HERE);
+	CHECK_OK(keyring_expect(k, &cluster, NULL)); /* as an old token asks */
+	CHECK_INT_EQ(k->pins.count, 1);
+	CHECK_FALSE(kv__trust_allows(&k->trust, KV_APPROACH_PINNED, &one));
+	CHECK_TRUE(kv__trust_allows(&k->trust, KV_APPROACH_PINNED, &both));
+}
+
+static void a_new_secret_goes_to_one_key(void)
+{
+	struct net_who who = {NET_PROOF_TLS, .key = {{7}}, .signer = cluster};
+
+	pin();
+	k->trust.only_key = who.key;
+	k->trust.or_signer = another;
+	CHECK_TRUE(kv__trust_allows(&k->trust, KV_APPROACH_PINNED, &who));
+	who.key.bytes[0]++;
+	CHECK_FALSE(kv__trust_allows(&k->trust, KV_APPROACH_PINNED, &who));
+	who.next_signer = another;
+	CHECK_TRUE(kv__trust_allows(&k->trust, KV_APPROACH_PINNED, &who));
 }
 
 static void a_squatter_is_refused(void)
@@ -126,6 +158,8 @@ static void an_own_node_is_a_witness(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_pin_ends_plaintext),
 	CHECK_TEST_WITH(setup, teardown, hearsay_changes_no_pin),
+	CHECK_TEST_WITH(setup, teardown, a_pin_follows_a_rotation_and_never_returns),
+	CHECK_TEST_WITH(setup, teardown, a_new_secret_goes_to_one_key),
 	CHECK_TEST_WITH(setup, teardown, a_squatter_is_refused),
 	CHECK_TEST_WITH(setup, teardown, an_own_node_is_a_witness),
 };

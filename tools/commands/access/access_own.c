@@ -104,7 +104,7 @@ static int use(struct cli_session *s, void *ctx)
 		}
 		census_free(c);
 	}
-	net_public_format(&u->token.cluster, key);
+	net_public_format(&s->keyring->trust.cluster, key);
 	access_say(u->args, "you are %s, with the role %s\n  cluster    %s\n  endpoints  %s\n",
 		   who->pass.name, kv_role_name(who->role), key, s->endpoints);
 	json_put_text(u->args->result, "name", who->pass.name);

@@ -17,6 +17,8 @@ static const char help[] =
 	"       paxfs access use < TOKEN\n"
 	"       paxfs access revoke NAME... [--yes] [--force]\n"
 	"       paxfs access close [--yes] [--without NAMES] [--expect KEYS]\n"
+	"       paxfs access rotate [--without IDS] [--revoke NAMES] [OPTIONS]\n"
+	"       paxfs access rotate --finish [--without IDS] [--yes]\n"
 	"       paxfs access key\n"
 	"       paxfs access forget CLUSTER-KEY | --endpoints A,B,C\n\n"
 	"Decides who may use a store.\n\n"
@@ -27,6 +29,8 @@ static const char help[] =
 	"  use     shows a token to its store, and trusts that store from then on.\n"
 	"  revoke  ends credentials, with their connections and sessions.\n"
 	"  close   closes a store in use. It lists the mounts and asks first.\n"
+	"  rotate  gives the cluster a new key, so that old disks and backups of nodes\n"
+	"          no longer open it. Mounts go on. It shows its plan and asks first.\n"
 	"  key     prints your public key. The first run makes it.\n"
 	"  forget  drops what you know about a cluster, or about these addresses.\n\n";
 
@@ -41,6 +45,7 @@ static const struct subcommand {
 	{"use", 0, 0, "its token from standard input: others can see arguments", access_use},
 	{"revoke", 1, INT_MAX, "the names of credentials", access_revoke},
 	{"close", 0, 0, "no argument", access_close},
+	{"rotate", 0, 0, "no argument", access_rotate},
 	{"key", 0, 0, "no argument", access_key},
 	{"forget", 0, 1, "one cluster key", access_forget},
 };
@@ -151,7 +156,8 @@ static int dispatch(struct access_args *a, struct cli_line *l)
 		return sub->main(a);
 	}
 	return cli_usage("access",
-			 "the first argument must be ls, grant, use, revoke, close, key or forget");
+			 "the first argument must be ls, grant, use, revoke, close, rotate, key "
+			 "or forget");
 }
 
 int cmd_access(int argc, char **argv)
@@ -188,16 +194,22 @@ int cmd_access(int argc, char **argv)
 		 .clear = &x->root_squash, .verbs = "grant"},
 		{"--prefix DIR", "the user sees only this directory of the store",
 		 .take = take_prefix, .to = x, .once = true, .verbs = "grant"},
-		{"--without NAMES", "with `close`: give these mounts no credential",
-		 .text = &a.without, .once = true, .verbs = "close"},
-		{"--expect KEYS", "with `close`: fail unless each node has one of these",
-		 .text = &a.expect, .once = true, .verbs = "close"},
-		{"-y, --yes", "close without asking; revoke even the last admin", .set = &a.agreed,
-		 .verbs = "close revoke"},
+		{"--without NAMES",
+		 "with `close`: give these mounts no credential;\n"
+		 "with `rotate`: give the nodes with these ids no key",
+		 .text = &a.without, .once = true, .verbs = "close rotate"},
+		{"--revoke NAMES", "with `rotate`: also revoke these credentials",
+		 .text = &a.revoke, .once = true, .verbs = "rotate"},
+		{"--finish", "with `rotate`: drop the old key; old pins then fail",
+		 .set = &a.finish, .verbs = "rotate"},
+		{"--expect KEYS", "fail unless each node has one of these keys",
+		 .text = &a.expect, .once = true, .verbs = "close rotate"},
+		{"-y, --yes", "do not ask; revoke even the last admin", .set = &a.agreed,
+		 .verbs = "close revoke rotate"},
 		{"--force", "go on even if a group loses its majority", .set = &a.force,
-		 .verbs = "revoke"},
+		 .verbs = "revoke rotate"},
 		{"--as-node", "for root on a server: use its node's key, not your own",
-		 .set = &a.options.as_node, .verbs = "ls grant revoke"},
+		 .set = &a.options.as_node, .verbs = "ls grant revoke rotate"},
 		{0}};
 	struct cli_line l = {help, options, .client = &a.options, .words_max = INT_MAX};
 	int rc;

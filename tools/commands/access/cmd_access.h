@@ -11,12 +11,12 @@ struct access_args {
 	int word_count;
 
 	struct kv_pass pass; /* for `grant` */
-	const char *keys, *make_key, *without, *expect;
+	const char *keys, *make_key, *without, *expect, *revoke;
 	const char *token_file; /* for `use`, from `paxfs mount`; NULL: standard input */
 	char members[KV_ENDPOINTS_SIZE]; /* with it, `use` may leave the nodes' addresses here */
 	char token_endpoints[KV_ENDPOINTS_SIZE];
 	bool agreed, has_key, has_ids; /* --yes; --key or --keys; --uid, --gid or --groups */
-	bool force;
+	bool force, finish;
 	uint64_t lifetime_s; /* --expires; or 0 */
 
 	/* while it runs */
@@ -40,5 +40,6 @@ int access_use(struct access_args *a);
 int access_read_token(const char *path, struct kv_token *out); /* "-": standard input */
 int access_forget(struct access_args *a);
 int access_close(struct access_args *a); /* access_close.c */
+int access_rotate(struct access_args *a); /* access_rotate.c */
 
 #endif

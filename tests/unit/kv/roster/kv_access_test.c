@@ -21,7 +21,8 @@ static struct kv_roster r;
 
 static void key_files_come_back(void)
 {
-	struct kv_keyfile k = {net_secret_random(), {{0}}, "a:1,b:2", net_secret_random(), KEY(1)}, got;
+	struct kv_keyfile k = {net_secret_random(), {{0}}, "a:1,b:2", net_secret_random(),
+			       .creator = KEY(1)}, got;
 	char text[KV_KEYFILE_SIZE];
 	size_t len;
 

@@ -46,7 +46,7 @@ test_every_node_logs_each_step() {
 test_tokens_expire() {
 	exits 2 'only a token' px access grant mount box --expires 1h --make-key "$T/box.key"
 	px access grant mount long --expires 2d >"$T/long"
-	px access grant mount brief --expires 1s >"$T/brief"
+	px access grant mount brief --expires 4s >"$T/brief"
 	[ $(($(field long expires_at) - $(field long offered_at))) = 172800 ]
 	exits 0 'long .*offered .*until 2' px access ls
 	logged 2 'expired brief'
@@ -69,13 +69,14 @@ test_root_on_a_server_needs_no_key() {
 	exits 1 'ask an admin.*grant admin NAME --as-node' on late px access ls
 	exits 1 PAXFS_KEY_FILE px access ls --as-node
 	exits 0 'access: closed' server 2 status
+	exits 0 'spare .*offered' server 2 access ls
 	exits 0 "$(at 3)" server 2 nodes -e "$(at 1)"
 	{ server 2 health -o json || :; } | jq -e '.status != "unknown"'
 	exits 1 'you have no key' server 2 put -e "$(at 1)" key value
 	[ ! -e "$T/keys.server2" ]
 	server 2 access grant admin second --as-node | exits 0 'role admin' server 2 access use
 	px access revoke second
-	server 2 nodes
+	until_true 20 server 2 nodes # once node 2 has saved that
 }
 test_revoke_keeps_majorities() {
 	exits 1 'without nodes 2,3, group 0 .*--force' px access revoke node2 node3
@@ -95,7 +96,7 @@ test_released_commands_keep_the_dates() {
 	exits 0 'dated .*offered' "$LEVEL4" access ls
 	"$LEVEL4" access grant mount plain >/dev/null
 	[ "$(field plain offered_at)" != null ]
-	px access revoke node2 --force -t 3 || : # the answer may need the lost majority
+	px access revoke node2 --force || : # the answer may need the lost majority
 	until_true 20 grep -q 'access: revoked node2' "$T"/data/n[12].log
 	end n2 n3
 	"$LEVEL4" rescue --dead 2,3 --yes
@@ -113,6 +114,14 @@ test_dates_need_level_5() {
 	[ "$(field early offered_at)" = null ]
 	px upgrade --finish
 	until_true 20 holds access '.passes[-1] | .offered_at and (.expires_at | not)'
+}
+test_health_notes_a_token_of_yesterday() {
+	PAXFS_ENDPOINTS=$(at 4)
+	holds health 'all(.notes[]; contains("token") | not)'
+	end n4
+	ln -s 86500 "$T/clock"
+	LD_PRELOAD=$PROG/wallclock.so WALLCLOCK_LINK=$T/clock serve 4
+	soon holds health 'any(.notes[]; contains("1 token has stayed unused"))'
 }
 
 run_tests

@@ -14,7 +14,7 @@
 
 uint32_t kv__passes_now_s(struct kv_node *n)
 {
-	return (uint32_t)u64_min(u64_max(kv__clock_agreed_ns(n) / NS_PER_S, 1), UINT32_MAX);
+	return (uint32_t)u64_min(kv__clock_agreed_ns(n) / NS_PER_S, UINT32_MAX - 1);
 }
 
 /* Dates share their list with the adopted sessions. */
@@ -31,7 +31,7 @@ static bool lacks_date(const struct kv_node *n, const struct kv_pass *p)
 
 int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime_s, struct msg *m)
 {
-	uint32_t now_s = kv__passes_now_s(n);
+	uint32_t now_s = kv__passes_now_s(n) + 1; /* rounded up: no token expires early */
 
 	if (lifetime_s && !keeps_dates(n))
 		return msg_set(m, ERR_CONDITION, "tokens cannot expire: %s",
@@ -120,7 +120,7 @@ static void tell(const struct kv_node *n, const struct node_conn *asker, enum ev
 void kv__passes_log(struct kv_node *n, const struct kv_access *next, const struct node_conn *asker)
 {
 	const struct kv_access *before = &n->roster.access;
-	uint32_t now_s = kv__passes_now_s(n);
+	uint32_t now_s = kv__passes_now_s(n) + 1; /* the controller's clock may be ahead */
 
 	for (uint32_t i = 0; i < before->pass_count; i++) {
 		const struct kv_pass *old = &before->passes[i],

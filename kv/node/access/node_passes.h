@@ -7,7 +7,7 @@
 struct kv_node;
 struct node_conn;
 
-uint32_t kv__passes_now_s(struct kv_node *n); /* by the majority's clocks; never 0 */
+uint32_t kv__passes_now_s(struct kv_node *n); /* by the majority's clocks */
 /* Dates the tokens that @next adds. ERR_CONDITION: the store cannot keep a @lifetime_s. */
 int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime_s, struct msg *m);
 void kv__passes_tend(struct kv_node *n); /* the controller revokes expired tokens */

@@ -106,6 +106,7 @@ static int list(struct access_args *a)
 
 int access_ls(struct access_args *a)
 {
+	a->options.as_node_if_keyless = true; /* `health` sends root here */
 	return access_as_admin(a, list);
 }
 
@@ -294,11 +295,10 @@ static int check_majorities(const struct census *c, const struct kv_access *chos
 		leaving[c->roster.nodes[i].id] = kv_access_by_key(chosen, &c->roster.nodes[i].key);
 	if (!census_needs_nodes(c, leaving, &m))
 		return CLI_OK;
-	return cli_error(
-		CLI_FAILED,
-		"%s: first start the nodes that are down, or move the copies away with `paxfs "
-		"nodes drain ID --wait`. With --force, the store may stop until a rescue",
-		m.text);
+	return cli_error(CLI_FAILED,
+			 "%s: first start the nodes that are down, or add nodes and run `paxfs "
+			 "nodes drain ID --wait`. With --force, the store may stop until a rescue",
+			 m.text);
 }
 
 /* The census then shows them as revoked. */

@@ -193,9 +193,19 @@ static bool has_suffix(const char *name, const char *suffix)
 	return n >= k && strcmp(name + n - k, suffix) == 0;
 }
 
+/* Each open creates a write-ahead log. The engine writes none, and RocksDB keeps empty ones. */
+static void remove_if_empty_log(int dir, const char *name)
+{
+	struct stat st;
+
+	if (strcmp(name + strspn(name, "0123456789"), ".log") == 0 &&
+	    fstatat(dir, name, &st, 0) == 0 && st.st_size == 0)
+		(void)unlinkat(dir, name, 0);
+}
+
 /* RocksDB takes a directory without CURRENT for a new one, and would begin with nothing. With
  * tables in it, it is a damaged one. (A creation that a crash broke off has none yet.) */
-static int check_current(const char *dir, struct msg *m)
+static int prepare_files(const char *dir, struct msg *m)
 {
 	bool current = false, tables = false;
 	struct dirent *e;
@@ -206,6 +216,7 @@ static int check_current(const char *dir, struct msg *m)
 	while ((e = readdir(d)) != NULL) {
 		current |= strcmp(e->d_name, "CURRENT") == 0;
 		tables |= has_suffix(e->d_name, ".sst") || has_suffix(e->d_name, ".blob");
+		remove_if_empty_log(dirfd(d), e->d_name);
 	}
 	closedir(d);
 	if (tables && !current)
@@ -323,7 +334,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 	int err = make_directory(r->dir, m);
 
 	if (!err)
-		err = check_current(r->dir, m);
+		err = prepare_files(r->dir, m);
 	if (err)
 		return err;
 	r->disk_id = rocks__disk_id(r->dir);

@@ -446,6 +446,22 @@ static void a_group_without_a_format_is_refused(void)
 	CHECK_CONTAINS(m.text, "the record of its format is missing");
 }
 
+static void leave_alone(const char *path)
+{
+	(void)path;
+}
+
+/* systemd restarts a node for as long as its address is missing. */
+static void repeated_opens_leave_no_files(void)
+{
+	ef_commit_put(g, 1, TABLE_BLOCK, "key", "value");
+	CHECK_OK(engine_flush(fx.engine));
+	for (unsigned i = 0; i < 3; i++)
+		ef_reopen(&fx);
+	CHECK_INT_EQ(each_file(".log", leave_alone), 1);
+	CHECK_STR_EQ(ef_get(engine_group_open(fx.engine, 1), TABLE_BLOCK, "key"), "value");
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, flipped_bits_in_tables),
 	CHECK_TEST_WITH(setup, teardown, flipped_bits_in_blobs),
@@ -458,6 +474,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, an_unreadable_manifest),
 	CHECK_TEST_WITH(setup, teardown, an_unreadable_current),
 	CHECK_TEST_WITH(setup, teardown, a_lost_current),
+	CHECK_TEST_WITH(setup, teardown, repeated_opens_leave_no_files),
 	CHECK_TEST_WITH(setup, teardown, damage_is_not_absence),
 	CHECK_TEST_WITH(setup, remove_original, any_flipped_bit_is_noticed),
 	CHECK_TEST_WITH(NULL, teardown, another_format_is_refused),

@@ -19,6 +19,7 @@
 #include "kv/node/datadir_identity.h"
 #include "kv/node/node_internal.h"
 #include "kv/roster/access_call.h"
+#include "net/address.h"
 
 #define CALL_NS	       (1 * NS_PER_S)
 #define STEER_NS       (5 * NS_PER_S)
@@ -121,11 +122,15 @@ static void ask_each(struct join *j, uint8_t type, answer_fn *fn)
 	struct buf reply = BUF_INIT;
 	struct kv_envelope e;
 
-	for (char *a = strtok_r(copy, ",", &save); a && !n->stopping; a = strtok_r(NULL, ",", &save))
+	for (char *a = strtok_r(copy, ",", &save); a && !n->stopping; a = strtok_r(NULL, ",", &save)) {
+		/* check_door() must recognise a local store even if its nodes are full. */
+		struct slice body = slice_str(type == KV_WHO && address_is_local(a) ? KV_WHO_OPERATOR : "");
+
 		if (strcmp(a, n->address) != 0 &&
-		    call(&j->transport, a, type, NULL, 0, env_mono_ns(n->env) + CALL_NS, &reply) == 0 &&
+		    call(&j->transport, a, type, &body, 1, env_mono_ns(n->env) + CALL_NS, &reply) == 0 &&
 		    kv_envelope_decode(buf_slice(&reply), &e) == 0 && e.err == 0 && !n->stopping)
 			fn(j, a, e.body);
+	}
 	buf_release(&reply);
 	mem_free(copy);
 }

@@ -115,6 +115,8 @@ test_more_mounts() {
 	has_files n2 /mnt
 	on n2 'cd /mnt; paxfs ls' | grep -x bash
 	on web 'paxfs mount --persist "/mnt/a b-c%i/"; ls "/mnt/a b-c%i/bash"'
+	on web 'mkdir -p "/srv/Smith, Ann/in"; paxfs mount --persist /mnt/ann -o "subdir=\"/Smith, Ann\""; ls /mnt/ann/in
+		systemctl disable --now paxfs-mount@mnt-ann; rm -r /etc/paxfs/mount-mnt-ann.conf "/srv/Smith, Ann"'
 	refuses web 'service failed' paxfs mount --persist /mnt/old -o snapshot=none
 	on web '[ ! -e /mnt/old ]; [ ! -e /etc/paxfs/mount-mnt-old.conf ]'
 }

@@ -149,6 +149,20 @@ test_a_released_restore_spares_the_store() {
 	rm "$MNT/newer"
 }
 
+test_a_comma_in_the_path() {
+	mkdir -p "$MNT/Smith, Ann,ro,/inner" "$T/sbin"
+	exits 2 'a path with a comma needs quotes' mount_anew 'subdir=/Smith, Ann'
+	mount_anew 'subdir="/Smith, Ann,ro,",noatime'
+	gives inner ls "$MNT2"
+	umount "$MNT2"
+	ln -s "$PAXFS" "$T/sbin/mount.paxfs"
+	printf '%s %s paxfs subdir="/Smith,\\040Ann,ro,",nofail\n' "$(store_endpoints)" "$MNT2" >"$T/fstab"
+	mount --bind "$T/sbin" /sbin
+	mount --fstab "$T/fstab" "$MNT2" 3>&- || true
+	umount /sbin
+	rmdir "$MNT2/inner"
+}
+
 test_bad_paths() {
 	ln -s d "$MNT/link"
 	exits 1 'subdir: /d/none: no such directory' mount_anew subdir=/d/none/x

@@ -30,6 +30,7 @@ static void *look_up_main(void *unused)
 	char name[ADDRESS_SIZE_MAX], address[ADDRESS_SIZE_MAX], *found = NULL;
 	bool failed = false, changed = false;
 
+	(void)pthread_setname_np(pthread_self(), "resolver");
 	for (const char *rest = names.named; address_list_next(&rest, name);) {
 		if (net_resolve(name, address, NULL) != 0) {
 			failed = true;

@@ -27,15 +27,12 @@
 
 	// Each grid line has a value of its own beside it.
 	axes() {
-		return [...document.querySelectorAll('figure') ].filter(figure => {
+		return [...document.querySelectorAll('figure')].filter(figure => {
 			const {top, height} = figure.querySelector('svg').getBoundingClientRect();
-			const ticks = [...figure.querySelectorAll('.ticks span') ];
-			const lines = figure.querySelector('.grid').getAttribute('d').match(
-				/[\d.]+(?=H)/g);
-			return new Set(ticks.map(e => e.textContent)).size !== lines.length ||
-			       ticks.some((e, i) => !/^\d/.test(e.textContent) ||
-						    Math.abs(e.getBoundingClientRect().top - top -
-							     height * lines[i] / 100) > 2);
+			const ticks = [...figure.querySelectorAll('.ticks span')];
+			const lines = figure.querySelector('.grid').getAttribute('d').match(/[\d.]+(?=H)/g);
+			return new Set(ticks.map(e => e.textContent)).size !== lines.length || ticks.some((e, i) =>
+				!/^\d/.test(e.textContent) || Math.abs(e.getBoundingClientRect().top - top - height * lines[i] / 100) > 2);
 		});
 	},
 

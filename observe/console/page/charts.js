@@ -6,21 +6,15 @@ const RANGES = {'10 min': 600, '1 hour': 3600};
 const TITLES = {read: 'Read latency', write: 'Write latency', sync: 'Disk sync', call: 'Latency'};
 
 // A scale gives each value its height, from 0 to 1. Its ticks are evenly spaced, the highest first.
-function linearScale(values, unit, format, suffix = '')
-{
+function linearScale(values, unit, format, suffix = '') {
 	const most = Math.max(1, ...values) / unit;
 	const power = 10 ** Math.floor(Math.log10(most));
-	const top = [ 1, 2, 4, 6, 10 ].find(factor => factor * power >= most) * power * unit;
-	return {
-		height : value => value / top,
-		format,
-		ticks : [ top, top / 2, 0 ].map(tick => format(tick) + suffix)
-	};
+	const top = [1, 2, 4, 6, 10].find(factor => factor * power >= most) * power * unit;
+	return {height: value => value / top, format, ticks: [top, top / 2, 0].map(tick => format(tick) + suffix)};
 }
 
 export const rateScale = values => linearScale(values, 1, number, '/s');
-export const sizeScale = values =>
-	linearScale(values, 1024 ** Math.floor(Math.log2(Math.max(1, ...values)) / 10), size);
+export const sizeScale = values => linearScale(values, 1024 ** Math.floor(Math.log2(Math.max(1, ...values)) / 10), size);
 
 // Logarithmic, or one stall would flatten the whole hour.
 function timeScale(values) {
@@ -29,23 +23,19 @@ function timeScale(values) {
 	const low = Math.floor(Math.min(...powers));
 	const bands = Math.max(2, Math.ceil(Math.max(...powers)) - low);
 	return {
-		height : value => (power(value) - low) / bands,
-		format : duration,
-		ticks : Array.from({length : bands + 1},
-				   (_, i) => duration(Number(`1e${low + bands - i}`))),
+		height: value => (power(value) - low) / bands, format: duration,
+		ticks: Array.from({length: bands + 1}, (_, i) => duration(Number(`1e${low + bands - i}`))),
 	};
 }
 
-// Draws `paths`, which are `width` wide and 100 high, on a grid. `below` labels the horizontal
-// axis.
-export function plot({ticks, width, paths, below}, attributes)
-{
+// Draws `paths`, which are `width` wide and 100 high, on a grid. `below` labels the horizontal axis.
+export function plot({ticks, width, paths, below}, attributes) {
 	const grid = ticks.map((_, i) => `M0 ${100 * i / (ticks.length - 1)}H${width}`).join('');
-	return h('div.axes', {}, h('p.axis.ticks', {}, ticks.map(tick => h('span', {}, tick))),
-		 h('div.plot', attributes,
-		   h('svg', {viewBox : `0 0 ${width} 100`, preserveAspectRatio : 'none'},
-		     h('path.grid', {d : grid}), paths)),
-		 h('p.axis.line', {}, below.map(label => h('span', {}, label))));
+	return h('div.axes', {},
+		h('p.axis.ticks', {}, ticks.map(tick => h('span', {}, tick))),
+		h('div.plot', attributes,
+			h('svg', {viewBox: `0 0 ${width} 100`, preserveAspectRatio: 'none'}, h('path.grid', {d: grid}), paths)),
+		h('p.axis.line', {}, below.map(label => h('span', {}, label))));
 }
 
 // A null leaves a gap. Each stretch begins with a dot, so that a single value shows.
@@ -81,34 +71,21 @@ function cursorEvents({steps, at}, ui) {
 
 function chart({id, title, lines, scale}, frame, ui) {
 	const {steps, at, time} = frame;
-	const {height, format, ticks} =
-		scale(lines.flatMap(line => line.values).filter(v => v !== null));
+	const {height, format, ticks} = scale(lines.flatMap(line => line.values).filter(v => v !== null));
 	const isPicked = at < steps - 1;
-	const paths = [
-		lines.map((line, i) => h(`path.line${i}`, {d : path(line.values, height)})),
-		isPicked && h('path.cursor', {d : `M${at} 0V100`})
-	];
-	const below = [
-		time(0), isPicked ? h('b', {}, time(at)) : time((steps - 1) / 2), time(steps - 1)
-	];
+	const paths = [lines.map((line, i) => h(`path.line${i}`, {d: path(line.values, height)})),
+		isPicked && h('path.cursor', {d: `M${at} 0V100`})];
+	const below = [time(0), isPicked ? h('b', {}, time(at)) : time((steps - 1) / 2), time(steps - 1)];
 	const reading = ({values}) => values[at] === null ? '–' : format(values[at]);
 	return h('figure', {},
-		 h('figcaption', {}, h('h3', {}, title),
-		   h('ul.legend', {},
-		     lines.map((line, i) => h('li', {}, h(`i.line${i}`, {}), line.name,
-					      h('b', {}, reading(line)))))),
-		 plot({ticks, width : steps - 1, paths, below}, {
-			 id : `chart-${id}`,
-			 tabindex : 0,
-			 role : 'slider',
-			 'aria-label' : title,
-			 'aria-valuemin' : 0,
-			 'aria-valuemax' : steps - 1,
-			 'aria-valuenow' : at,
-			 'aria-valuetext' : `${time(at)}: ${
-				 lines.map(line => `${line.name} ${reading(line)}`).join(', ')}`,
-			 ...cursorEvents(frame, ui),
-		 }));
+		h('figcaption', {}, h('h3', {}, title), h('ul.legend', {}, lines.map((line, i) =>
+			h('li', {}, h(`i.line${i}`, {}), line.name, h('b', {}, reading(line)))))),
+		plot({ticks, width: steps - 1, paths, below}, {
+			id: `chart-${id}`, tabindex: 0, role: 'slider', 'aria-label': title,
+			'aria-valuemin': 0, 'aria-valuemax': steps - 1, 'aria-valuenow': at,
+			'aria-valuetext': `${time(at)}: ${lines.map(line => `${line.name} ${reading(line)}`).join(', ')}`,
+			...cursorEvents(frame, ui),
+		}));
 }
 
 function describe({series, step_seconds}, steps) {

@@ -39,11 +39,16 @@ function staleText() {
 }
 
 function sections(view, isStale) {
-	return h('main', {}, health(view, isStale), view.nodes && map(view, ui),
-		 data.history && charts(data.history, ui), mounts(view), slow(view),
-		 view.volumes.length > 0 && volumes(view), view.shards && shards(view, ui),
-		 view.balancer && balancer(view), gaps(view))
-		.children;
+	return h('main', {},
+		health(view, isStale),
+		view.nodes && map(view, ui),
+		data.history && charts(data.history, ui),
+		mounts(view),
+		slow(view),
+		view.volumes.length > 0 && volumes(view),
+		view.shards && shards(view, ui),
+		view.balancer && balancer(view),
+		gaps(view)).children;
 }
 
 function draw() {

@@ -36,16 +36,15 @@ function snapshotFacts({ready, broken, bytes, age_seconds}) {
 	};
 }
 
-function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, snapshots})
-{
+function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, snapshots}) {
 	return facts({
-		'nodes up' : `${nodes.filter(node => node.up).length} of ${nodes.length}`,
-		'groups led' : `${groups.filter(group => group.leader).length} of ${groups.length}`,
-		mounts : mount_count,
-		'free space' : total_bytes > 0 && `${size(free_bytes)} of ${size(total_bytes)}`,
-		'data (estimate)' : size(sum(groups.map(group => group.bytes))),
-		'on disks' : size(sum(nodes.map(node => node.disk_used_bytes))),
-		...scrub && {'last scrub' : lastScrub(scrub)},
+		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
+		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
+		mounts: mount_count,
+		'free space': total_bytes > 0 && `${size(free_bytes)} of ${size(total_bytes)}`,
+		'data (estimate)': size(sum(groups.map(group => group.bytes))),
+		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
+		...scrub && {'last scrub': lastScrub(scrub)},
 		...snapshots && snapshotFacts(snapshots),
 	});
 }
@@ -65,24 +64,16 @@ export function health(view, isStale) {
 
 // ---- volumes ----
 
-function volumeRow({id, path, near, percent, used_bytes, quota_bytes, used_inodes, quota_inodes})
-{
+function volumeRow({id, path, near, percent, used_bytes, quota_bytes, used_inodes, quota_inodes}) {
 	const use = (format, used, quota) => format(used) + (quota ? ` of ${format(quota)}` : '');
 	const share = percent < 100 ? `${percent} %` : 'full';
-	return row([ h('b', {}, `Volume ${id}`), path && [ ' ', userText(path) ] ],
-		   near				 ? h('b.badge.warning', {}, share)
-		   : quota_bytes || quota_inodes ? share
-						 : 'no quota',
-		   h('p.soft', {},
-		     `data ${use(size, used_bytes, quota_bytes)} · inodes ${
-			     use(number, used_inodes, quota_inodes)}`));
+	return row([h('b', {}, `Volume ${id}`), path && [' ', userText(path)]],
+		near ? h('b.badge.warning', {}, share) : quota_bytes || quota_inodes ? share : 'no quota',
+		h('p.soft', {}, `data ${use(size, used_bytes, quota_bytes)} · inodes ${use(number, used_inodes, quota_inodes)}`));
 }
 
-export function volumes(view)
-{
-	return section(
-		'volumes', 'Volumes',
-		h('span.soft', {}, `${view.near_count} of ${view.volume_count} near a quota`),
+export function volumes(view) {
+	return section('volumes', 'Volumes', h('span.soft', {}, `${view.near_count} of ${view.volume_count} near a quota`),
 		rows('volumes', view.volumes.map(volumeRow), view.volume_count));
 }
 

@@ -85,49 +85,35 @@ function diskText(node) {
 
 function nodeCard(node, isSmall, ui, attributes) {
 	const share = `leads ${node.copies.filter(copy => copy.role === 'leads').length} of ${node.copies.length}`;
-	const title =
-		`Node ${node.id}${node.host ? ` on ${node.host}` : ''}, ${node.word}, ${share}`;
-	return h(`button.node.${node.role}`,
-		 {...attributes, title : isSmall && title, 'aria-label' : title},
-		 h('span.line', {},
-		   h('b', {},
-		     isSmall ? node.id
-			     : [ `Node ${node.id}`, node.host && [ ' · ', userText(node.host) ] ]),
-		   !(isSmall && isUsual(node.role)) &&
-			   h('span.state', {}, `${MARKS[node.role] ?? '✓'} ${node.word}`)),
-		 !isSmall && h('span.soft', {}, userText(node.address),
-			       node.label && [ ' · ', userText(node.label) ]),
-		 copyChips(node.copies, isSmall, ui),
-		 !isSmall && node.note && h('span', {}, sentence(node.note)),
-		 !isSmall && node.up &&
-			 h('span.soft.foot', {}, `${share} · ${number(node.load)} calls/s`),
-		 !isSmall && node.up && h('span.soft', {}, diskText(node)),
-		 node.up && node.disk_full_percent !== undefined && h('meter', {
-			 max : 100,
-			 high : 85,
-			 optimum : 0,
-			 value : node.disk_full_percent,
-			 title : diskText(node),
-		 }));
+	const title = `Node ${node.id}${node.host ? ` on ${node.host}` : ''}, ${node.word}, ${share}`;
+	return h(`button.node.${node.role}`, {...attributes, title: isSmall && title, 'aria-label': title},
+		h('span.line', {}, h('b', {}, isSmall ? node.id : [`Node ${node.id}`, node.host && [' · ', userText(node.host)]]),
+			!(isSmall && isUsual(node.role)) && h('span.state', {}, `${MARKS[node.role] ?? '✓'} ${node.word}`)),
+		!isSmall && h('span.soft', {}, userText(node.address), node.label && [' · ', userText(node.label)]),
+		copyChips(node.copies, isSmall, ui),
+		!isSmall && node.note && h('span', {}, sentence(node.note)),
+		!isSmall && node.up && h('span.soft.foot', {}, `${share} · ${number(node.load)} calls/s`),
+		!isSmall && node.up && h('span.soft', {}, diskText(node)),
+		node.up && node.disk_full_percent !== undefined && h('meter', {
+			max: 100, high: 85, optimum: 0, value: node.disk_full_percent, title: diskText(node),
+		}));
 }
 
 function nodeDetail(node) {
 	const groupsAs = role => node.copies.filter(copy => copy.role === role).map(copy => copy.group).join(', ');
 	return [
-		h('h3', {}, `Node ${node.id}`, node.note && [ ': ', sentence(node.note) ]),
+		h('h3', {}, `Node ${node.id}`, node.note && [': ', sentence(node.note)]),
 		facts({
-			host : node.host && userText(node.host),
-			address : userText(node.address),
-			label : node.label ? userText(node.label) : null,
-			version : node.up && userText(node.version),
-			uptime : node.up && duration(node.uptime_seconds),
-			'calls/s' : node.up && number(node.load),
-			'data (estimate)' : size(node.bytes),
-			'on disk' : node.up && size(node.disk_used_bytes),
-			free : node.up && `${size(node.disk_free_bytes)} of ${
-						  size(node.disk_total_bytes)}`,
-			writable : node.disk_writable_bytes !== undefined &&
-					   size(node.disk_writable_bytes),
+			host: node.host && userText(node.host),
+			address: userText(node.address),
+			label: node.label ? userText(node.label) : null,
+			version: node.up && userText(node.version),
+			uptime: node.up && duration(node.uptime_seconds),
+			'calls/s': node.up && number(node.load),
+			'data (estimate)': size(node.bytes),
+			'on disk': node.up && size(node.disk_used_bytes),
+			free: node.up && `${size(node.disk_free_bytes)} of ${size(node.disk_total_bytes)}`,
+			writable: node.disk_writable_bytes !== undefined && size(node.disk_writable_bytes),
 			...Object.fromEntries(ROLES.map(role => [role, groupsAs(role) || null])),
 		}),
 	];

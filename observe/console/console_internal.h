@@ -46,7 +46,7 @@ struct console_way {
 	struct health_elections elections;
 	json_t *hosts[NODES_MAX];	       /* the last host name of each node; owned; or NULL */
 	json_t *paths;			       /* of volumes, by root; owned; null: not read yet */
-	uint64_t paths_due_ns;
+	uint64_t paths_read_ns;
 	struct fiber_group reader; /* the fiber that fills `paths`, or none; it uses `transport` */
 };
 

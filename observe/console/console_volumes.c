@@ -12,6 +12,7 @@
 #include "observe/recording/vitals.h"
 
 #define READ_NS	 (2 * NS_PER_S)
+#define RETRY_NS (5 * NS_PER_S)	 /* while a volume has no path */
 #define FRESH_NS (30 * NS_PER_S) /* a renamed volume may show its old path for this long */
 
 /* ---- figures ---- */
@@ -113,7 +114,7 @@ static void reader_main(void *arg)
 void console__read_paths(struct console_way *w, const json_t *volumes)
 {
 	uint64_t now = env_mono_ns(w->env);
-	bool is_due = now >= w->paths_due_ns;
+	bool is_due = now >= w->paths_read_ns + FRESH_NS;
 	json_t *paths;
 
 	if (w->reader.count > 0 || json_array_size(volumes) == 0)
@@ -123,11 +124,11 @@ void console__read_paths(struct console_way *w, const json_t *volumes)
 		const char *root = calls_text(json_array_get(volumes, i), "root");
 		json_t *known = json_object_get(w->paths, root);
 
-		is_due |= !known;
+		is_due |= !known || (json_is_null(known) && now >= w->paths_read_ns + RETRY_NS);
 		json_object_set(paths, root, known ? known : json_null());
 	}
 	json_decref(w->paths);
 	w->paths = paths;
 	if (is_due && fiber_group_start(&w->reader, fiber_sched_self(), reader_main, w) == 0)
-		w->paths_due_ns = now + FRESH_NS;
+		w->paths_read_ns = now;
 }

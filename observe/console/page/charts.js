@@ -7,14 +7,14 @@ const TITLES = {read: 'Read latency', write: 'Write latency', sync: 'Disk sync',
 
 // A scale gives each value its height, from 0 to 1. Its ticks are evenly spaced, the highest first.
 function linearScale(values, unit, format, suffix = '') {
-	const most = Math.max(1, ...values) / unit;
+	const most = Math.max(unit, ...values) / unit;
 	const power = 10 ** Math.floor(Math.log10(most));
 	const top = [1, 2, 4, 6, 10].find(factor => factor * power >= most) * power * unit;
 	return {height: value => value / top, format, ticks: [top, top / 2, 0].map(tick => format(tick) + suffix)};
 }
 
 export const rateScale = values => linearScale(values, 1, number, '/s');
-export const sizeScale = values => linearScale(values, 1024 ** Math.floor(Math.log2(Math.max(1, ...values)) / 10), size);
+export const sizeScale = values => linearScale(values, 1024 ** Math.floor(Math.log2(Math.max(1024, ...values)) / 10), size);
 
 // Logarithmic, or one stall would flatten the whole hour.
 function timeScale(values) {

@@ -94,6 +94,16 @@ test_nfs_3() {
 	VERSION=3 serves_nfs 3M
 }
 
+is_freed() { (($(df -k --output=used "$1" | tail -n 1) < 1024)); }
+test_ganesha_frees_a_deleted_file() {
+	ask volume create team/volume --quota 16M
+	cp "$T/big" "$TEAM/volume"
+	nfs_cat volume/big | cmp - "$T/big"
+	until_true 30 never is_freed "$TEAM/volume"
+	rm "$TEAM/volume/big"
+	until_true 60 is_freed "$TEAM/volume"
+}
+
 # The client waits at a full pipe, with the handle that it has.
 reads_across_a_restart() { # reads_across_a_restart PATH
 	nfs_cat "$1" | {
@@ -118,6 +128,7 @@ test_nfs_4() {
 }
 
 test_smb() {
+	gives No testparm -s --section-name global --parameter-name oplocks # else Samba 4.22 leases directories
 	start_samba
 	smb "mkdir made; put $T/big made/a; rename made/a made/b"
 	cmp "$T/big" "$TEAM/made/b"

@@ -83,8 +83,9 @@ agrees_with_df() {
 	read -r total free < <(df -B1 --output=size,avail "$MNT" | tail -n 1)
 	state 1 ".view | all(.total_bytes / $total, .free_bytes / $free; . - 1 | fabs < 0.02)"
 }
-agrees_with_health() {
-	[ "$(js 'text("#summary").toLowerCase()')" = "$(px health -o json | jq '.summary + "." | ascii_downcase | gsub("`"; "")')" ]
+agrees_with_health() { # but for the figures of a backlog, which change between the two looks
+	{ js 'text("#summary")'; px health -o json | jq '.summary + "."' || true; } | jq -es '
+		map(ascii_downcase | gsub("`"; "") | sub("[^ ]+ left to copy[^;]*"; "backlog")) | length == 2 and .[0] == .[1]'
 }
 
 test_volumes() {

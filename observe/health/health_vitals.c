@@ -345,8 +345,8 @@ static void judge_backup(const struct health_facts *f, struct health *h)
 	h->backup_age_s = age;
 	if (!v)
 		msg_set(&m, 0,
-			"the age of the last backup is unknown: group 0 needs a leader "
-			"that runs paxfs 0.5 or later");
+			"the age of the last backup is unknown: group 0 has no leader, or "
+			"the store needs an upgrade (see `paxfs upgrade`)");
 	else if (age < 0)
 		msg_set(&m, 0, "no backup of the whole store is recorded: run `paxfs backup FILE`");
 	else

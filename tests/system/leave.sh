@@ -11,7 +11,8 @@ node_at() { # node_at ADDRESS FIELD
 is_draining() { [ "$(node_at "$1" state)" = draining ]; }
 is_whole() { until_true 60 on n1 'paxfs status; paxfs nodes'; }
 has_files() { on n2 'cmp /usr/bin/bash /srv/bash; date >/srv/date'; }
-obeys() { on "$1" "$(grep -o '`[^`]*`' "$T/said" | tail -n 1 | tr -d '`')"; } # types the last advice
+advice() { grep -o '`[^`]*`' "$T/said" | tail -n 1 | tr -d '`'; }
+obeys() { on "$1" "$(advice)"; }
 has_no_service() { # has_no_service MACHINE PORT
 	fails on "$1" "systemctl is-active paxfs-node@$2"
 	[ -z "$(find "$T/$1/fs/etc" -name "*node[@-]$2*")" ]
@@ -22,6 +23,10 @@ test_start() {
 	on n1 paxfs setup --data /data --label rack=a | grep -e --as-node
 	grant mount web
 	on n2 'paxfs mount --token-file - --persist /srv; cp /usr/bin/bash /srv/' <"$T/token"
+}
+test_persist_keeps_quoted_options() {
+	on n2 "mkdir '/srv/a, b'; paxfs mount --persist /mnt -o 'subdir=\"/a, b\"'; touch /mnt/f; rm '/srv/a, b/f'"
+	on n2 systemctl disable --now paxfs-mount@mnt
 }
 test_the_only_node_stays() {
 	refuses n1 'no majority' paxfs leave --delete-data
@@ -122,7 +127,14 @@ test_the_first_node_leaves_while_it_is_stopped() {
 test_force_takes_the_store_apart() {
 	on n2 'touch /data/note; systemctl stop paxfs-node@7401; rm -r /disk2'
 	refuses n2 'disk mounted' paxfs leave --data /disk2
-	on n2 paxfs leave --data /disk2 --force
+	refuses n2 'leave --force' paxfs join --data /disk2 --listen 10.0.0.12:7600 <"$T/token"
+	obeys n2
+	on n1 paxfs leave --force 2>"$T/said"
+	on n1 "systemd-run -u by-hand $(advice)"
+	until_true 60 on n1 paxfs put back again
+	grant node sixth
+	on n1 'systemctl stop by-hand; paxfs join --data /disk2' <"$T/token"
+	has_files
 	refuses n2 'still has files' paxfs leave --force --delete-data
 	on n2 'rm /data/note; [ "$(ls /data)" = lost+found ]'
 	refuses n1 'the service stays' paxfs leave

@@ -82,7 +82,8 @@ static int drain(struct leave *l)
 	if (rc != CLI_OK)
 		return rc;
 	l->drains = true;
-	fprintf(stderr, "draining node %u; `paxfs nodes resume %u` cancels that\n", id, id);
+	fprintf(stderr, "draining node %u; an admin cancels that with `paxfs nodes resume %u`\n",
+		id, id);
 	rc = steering_await(s, steering_look_empty);
 	return rc == CLI_OK ? forget(l) : rc;
 }
@@ -236,6 +237,11 @@ static int leave_machine(const struct leave *l, int dir)
 	fprintf(stderr, "kept %s, which may hold files and the cluster's key\n", n->dir);
 	if (service_has_file(n->dir, NODE_DATA_LEFT))
 		fprintf(stderr, "`paxfs leave --data %s --delete-data` deletes them\n", n->dir);
+	else if (l->data.id)
+		fprintf(stderr,
+			"if the store needs the node again, run `paxfs node --data %s --listen "
+			"%s`\n",
+			n->dir, n->address);
 	return CLI_OK;
 }
 

@@ -90,15 +90,19 @@ static bool has_service(unsigned port, struct node_service *out)
 
 static int keep_service(struct setup *s, const struct node_service *old)
 {
+	bool is_lost = !service_has_file(old->dir, "node");
+
 	if (node_service_port(s->node.address) == 0)
 		node_service_set_port(s->node.address, node_service_port(old->address));
-	if (s->listen && strcmp(s->node.address, old->address) != 0)
-		return cli_error(CLI_FAILED,
-				 "the node in %s has other settings, and listens at %s: leave out "
-				 "--listen, or run `paxfs readdress %s --data %s`",
-				 old->dir, old->address, s->node.address, old->dir);
-	s->node = *old;
-	return CLI_OK;
+	if (!s->listen || strcmp(s->node.address, old->address) == 0) {
+		s->node = *old;
+		return CLI_OK;
+	}
+	return cli_error(CLI_FAILED,
+			 "the node in %s has other settings, and listens at %s: leave out "
+			 "--listen, or first run `paxfs %s %s --data %s`",
+			 old->dir, old->address, is_lost ? "leave" : "readdress",
+			 is_lost ? "--force" : s->node.address, old->dir);
 }
 
 /* Only a join with --data may take any port: a second run finds its service by the directory. */

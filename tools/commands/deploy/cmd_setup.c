@@ -200,8 +200,11 @@ static int check_store(const struct setup *s)
 		s->token_file ? keyring_open_node(s->node.dir, &k, &m) : keyring_open(NULL, &k, &m);
 
 	if (!err && s->token_file && net_public_is_set(&k->file.cluster) &&
-	    !net_public_same(&k->file.cluster, &s->token.cluster))
-		err = msg_set(&m, ERR_EXISTS, "%s belongs to another store than the token",
+	    !net_public_same(&k->file.cluster, &s->token.cluster) &&
+	    !kv_keyfile_secret_of(&k->file, &s->token.cluster))
+		err = msg_set(&m, ERR_EXISTS,
+			      "%s belongs to another store than the token, or one of them is older "
+			      "than `paxfs access rotate`",
 			      s->node.dir);
 	if (!err && !s->token_file && !service_has_file(s->node.dir, "node") &&
 	    pins_at(&k->pins, s->node.address, &(struct net_public){{0}}))

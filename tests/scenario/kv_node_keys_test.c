@@ -252,6 +252,7 @@ static void moved_story(struct kvf *f)
 	f->cfg.join = f->nodes[1].address;
 	CHECK_OK(kvf_start(f, 3));
 	CHECK_TRUE(kvf_wait_logged(f, 3, "the access mode is now closed"));
+	f->client = 0; /* nobody has renewed the session during that wait */
 	if (!check_failures())
 		write_to_all(f);
 }

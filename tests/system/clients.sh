@@ -31,9 +31,9 @@ crowded() { # crowded init|create
 	mount_behind first "$(at 1)" "$MNT"
 	is_mounted "$MNT"
 	echo 1 >"$MNT/f"
-	for i in $(seq 36); do behind "watch$i" "$PAXFS" watch f -t 300; done
+	for i in $(seq 20); do behind "watch$i" "$PAXFS" watch f -t 300; done
 	soon exits 3 "$FULL" px get f -t 1
-	soon exits 1 'node 1 has [0-9]+ connections, and refuses clients at 32' px health
+	soon exits 1 'node 1 has [0-9]+ connections, and refuses clients at 16' px health
 	mkdir -p "$MNT2"
 	soon exits 3 "$FULL" px mount "$(at 1)" "$MNT2" -t 1
 	mount_behind second "$(at 1)" "$MNT2"

@@ -187,7 +187,7 @@ uint32_t kv__gate_capacity(const struct kv_node *n, bool with_spare)
 
 	(void)getrlimit(RLIMIT_NOFILE, &files);
 	all = u64_min(files.rlim_cur, NET_CONNS_MAX);
-	own = u64_min(all / 2, OWN_FILES + FILES_PER_NODE * n->peers.count);
+	own = u64_min(all * 5 / 8, OWN_FILES + FILES_PER_NODE * n->peers.count);
 	return (uint32_t)(all - u64_min(all / 4, NET_STRANGERS_MAX) - own + (with_spare ? own / 4 : 0));
 }
 

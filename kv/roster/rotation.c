@@ -143,6 +143,16 @@ static int leave_out(struct kv_roster *r, const struct kv_roster_node *node, str
 	return err;
 }
 
+/* Such a pass could fetch the new cluster key. The command's list may miss it: a registration can
+ * part a node from its pass, and takes no number. */
+static bool is_stray(const struct kv_pass *p, const struct kv_rotation *q)
+{
+	for (uint32_t i = 0; i < q->node_count; i++)
+		if (net_public_same(&p->key, &q->keys[i]))
+			return false;
+	return p->role == KV_ROLE_NODE;
+}
+
 static int commit(struct kv_roster *r, const struct kv_rotation *q, uint32_t caller, struct msg *m)
 {
 	struct kv_access_request revoke = {.op = KV_ACCESS_REVOKE};
@@ -159,6 +169,9 @@ static int commit(struct kv_roster *r, const struct kv_rotation *q, uint32_t cal
 	}
 	if (err)
 		return err;
+	for (uint32_t i = 0; i < r->access.pass_count; i++)
+		if (is_stray(&r->access.passes[i], q))
+			r->access.passes[i].state = KV_PASS_REVOKED;
 	r->access.cluster = q->cluster;
 	revoke.with.passes = mem_must_alloc(sizeof(struct kv_pass) * (q->revoked_count + 1));
 	revoke.with.pass_count = q->revoked_count;

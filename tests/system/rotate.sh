@@ -97,6 +97,19 @@ test_the_old_key_grants_nothing_and_clients_follow() {
 	[ "$(PAXFS_KEY_FILE=$T/data/mount.key px get greeting)" = hello ]
 	work_stop plain
 }
+test_a_restored_key_file_stays_worthless() {
+	cp "$T/data/n2/key" "$T/backup.key"
+	rotate
+	mkdir "$MNT/r" "$MNT2/r/followed"
+	invite 2
+	node_kill 2
+	cp "$T/backup.key" "$T/data/n2/key"
+	serve 2 --token-file "$T/token.2"
+	until_true 30 grep -q ^next-secret "$T/data/n2/key"
+	for i in 1 2 3; do is_refused "$T/backup.key" $i; done
+	exits 0 'node 2 +skipped, but it has the new key' rotate --finish --without 2
+	rotate --finish
+}
 # Steps: 1 begins, 2 to 4 hand the key out, 5 switches, 6 to 8 confirm. With --finish, 4 to 6 drop the old key.
 test_the_command_and_a_node_die_at_each_step() {
 	work_start kills "$MNT2"

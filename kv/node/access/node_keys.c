@@ -163,6 +163,12 @@ static int take_token(struct kv_node *n, const struct kv_token *t, struct msg *m
 		return 0;
 	if (has_cluster_key(n) && net_public_same(&t->cluster, &n->gate.keys.cluster))
 		return datadir_identity_close(&n->dir, m);
+	/* The file may be a backup from before a rotation, and the token would admit each copy.
+	 * Only the enrolment stores the fresh key, so a wrong token destroys nothing. */
+	if (n->gate.keys.cluster_secret && !has_cluster_key(n)) {
+		net_secret_free(n->gate.keys.key);
+		n->gate.keys.key = net_secret_random();
+	}
 	n->gate.token.cluster = t->cluster;
 	n->gate.token.secret = net_secret_of(t->secret->bytes);
 	return 0;

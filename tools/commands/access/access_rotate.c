@@ -248,6 +248,11 @@ static void tell_nodes(const struct rotating *x)
 			access_say(a, "  node %-5u %s\n", n->id, key);
 			json_array_append_new(
 				nodes, json_pack("{s:i, s:s}", "id", (int)n->id, "key", key));
+		} else if (a->finish && kv_rotation_may_keep(x->run.roster, n)) {
+			fprintf(x->out,
+				"  node %-5u skipped, but it has the new key: if it is lost, run "
+				"`paxfs access rotate --without %u`\n",
+				n->id, n->id);
 		} else if (n->state != KV_NODE_GONE) {
 			access_say(a,
 				   "  node %-5u left out: stop it, add an empty node, and run "

@@ -7,6 +7,7 @@
 #include "kv/access/token.h"
 #include "kv/roster/access_rules.h"
 #include "kv/roster/rescue.h"
+#include "kv/roster/rotation.h"
 #include "kv/roster/steer.h"
 #include "tests/lib/check.h"
 
@@ -309,6 +310,25 @@ static void only_unused_tokens_expire(void)
 	CHECK_INT_EQ(r.access.passes[4].state, KV_PASS_OFFERED);
 }
 
+static void a_rotation_leaves_the_role_node_to_fresh_keys(void)
+{
+	static struct kv_rotation q = {KV_ROTATE_COMMIT, .node_count = 2};
+
+	CHECK_OK(GRANT(.role = KV_ROLE_NODE, .key = KEY(10), .name = "node1"));
+	CHECK_OK(GRANT(.role = KV_ROLE_NODE, .key = KEY(20), .name = "node2"));
+	r.nodes[0].key = KEY(10);
+	r.nodes[1].key = KEY(20);
+	q.number = r.access.last_number;
+	q.cluster = KEY(9001);
+	q.keys[0] = KEY(11);
+	q.keys[1] = KEY(21);
+	kv_rotation_rebind(&r, &r.nodes[1], &KEY(10)); /* a registration, after the plan */
+	CHECK_OK(kv_rotation_apply(&r, &q, 1, NULL));
+	CHECK_INT_EQ(r.access.passes[1].state, KV_PASS_VALID);
+	CHECK_INT_EQ(r.access.passes[2].state, KV_PASS_VALID);
+	CHECK_INT_EQ(r.access.passes[3].state, KV_PASS_REVOKED);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_visitor_cannot_redraw_the_list),
 	CHECK_TEST(key_files_come_back),
@@ -323,5 +343,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_caller_without_a_name_is_not_root),
 	CHECK_TEST_WITH(setup, teardown, only_a_closed_roster_has_passes),
 	CHECK_TEST_WITH(setup, teardown, only_unused_tokens_expire),
+	CHECK_TEST_WITH(setup, teardown, a_rotation_leaves_the_role_node_to_fresh_keys),
 };
 CHECK_MAIN(tests)

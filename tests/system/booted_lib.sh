@@ -66,7 +66,7 @@ make_root() {
 	mount --mkdir -t tmpfs root "$T/memory" # 600 MB of small files
 	[ -d "$ROOT" ] || bare_root
 	[ ! -x "$ROOT/usr/sbin/needrestart" ] || return 0
-	in_root -- apt-get install -y --no-install-recommends systemd-sysv dbus e2fsprogs procps kmod needrestart
+	in_root -- apt-get install -y --no-install-recommends systemd-sysv dbus e2fsprogs procps kmod iproute2 needrestart
 	rm "$ROOT/etc/apt/apt.conf.d/99needrestart" # the test that needs it runs it
 	in_root -- systemctl enable systemd-networkd
 	in_root -- systemctl mask timers.target getty.target

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Types the commands of docs/deploying.md on four booted machines. A fifth runs Debian's kernel as user-mode Linux, for
-# autofs.
+# Types the commands of docs/deploying.md and docs/by-hand.md on four booted machines. A fifth runs Debian's kernel as
+# user-mode Linux, for autofs.
 # shellcheck disable=SC2016 # the machines expand their commands
 # shellcheck source=tests/system/booted_lib.sh
 . "$(dirname "$0")/booted_lib.sh"
@@ -9,7 +9,7 @@
 follow() {
 	local machine command
 	awk -v h="$1" '/^#/ { here = substr($0, length($1) + 2) == h } here && /^    [a-z0-9]+# /' \
-		"$TREE/docs/deploying.md" | grep . >"$T/commands"
+		"$TREE"/docs/{deploying,by-hand}.md | grep . >"$T/commands"
 	while read -r -u 4 machine command; do
 		echo "$machine $command" | tee -a "$T/typed"
 		[[ ! $command =~ paxfs\ join|--token-file ]] || { grep -m 1 -vFf "$T/pasted" "$T/tokens" >"$T/token"; }
@@ -29,7 +29,7 @@ test_start() {
 }
 
 test_nodes_by_hand() {
-	follow 'Set up nodes by hand'
+	follow 'With your own settings for systemd'
 	is_whole
 	refuses n2 'in use' paxfs setup
 	[ ! -e "$T/n2/fs/var/lib/paxfs/7400" ]
@@ -259,7 +259,7 @@ test_two_pins_name_no_store() {
 	refuses web 'names another store' paxfs mount --persist 10.0.0.4 /srv
 }
 test_the_whole_page_was_typed() {
-	diff <(sed -nE 's/^    ([a-z0-9]+# )/\1/p' "$TREE/docs/deploying.md" | sort) <(sort "$T/typed")
+	diff <(sed -nE 's/^    ([a-z0-9]+# )/\1/p' "$TREE"/docs/{deploying,by-hand}.md | sort) <(sort "$T/typed")
 }
 
 test_automount() {

@@ -1,4 +1,4 @@
-/* Fills the archive of `paxfs bundle`; docs/monitoring.md lists its files. */
+/* Fills the archive of `paxfs bundle`; docs/internals/bundles.md lists its files. */
 #ifndef PAXFS_TOOLS_COMMANDS_BUNDLE_H
 #define PAXFS_TOOLS_COMMANDS_BUNDLE_H
 

@@ -77,6 +77,29 @@ static void add(struct parser *p, const struct cli_option *o, uint64_t bit)
 	p->end++;
 }
 
+/* Abbreviations that a release took, and that a later option would make ambiguous. */
+static void add_abbreviations(struct parser *p, const char *command)
+{
+	static const struct {
+		const char *commands, *typed, *name;
+	} kept[] = {
+		{"setup join", "l", "--listen"}, {"access", "ex", "--expect"},
+		{"access", "exp", "--expect"},	 {"access", "r", "--read-only"},
+		{"access", "re", "--read-only"},
+	};
+
+	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
+		for (const struct row *r = p->rows; r < p->end; r++) {
+			if (!allows(kept[i].commands, command) ||
+			    strcmp(r->name, kept[i].name) != 0)
+				continue;
+			CHECK(p->long_count < ROWS_MAX);
+			p->longs[p->long_count++] =
+				(struct option){kept[i].typed, r->has_value, NULL, r->code};
+		}
+	}
+}
+
 /* ---- help and completion ---- */
 
 static void describe(const struct row *r, int column)
@@ -130,7 +153,7 @@ static const char *word_of(char *const *argv, int c)
 	return next && next[0] == '-' && strchr(next, c) ? next : last;
 }
 
-static int unknown_option(const struct cli_line *l, const struct option *longs, const char *word)
+static int unknown_option(const struct cli_line *l, const struct parser *p, const char *word)
 {
 	size_t len = strcspn(word, "=");
 	char *name = mem_must_printf("%.*s", (int)len, word);
@@ -138,9 +161,10 @@ static int unknown_option(const struct cli_line *l, const struct option *longs, 
 	struct suggest s;
 
 	suggest_begin(&s, is_long ? name + 2 : "");
-	for (; is_long && longs->name; longs++) {
-		ambiguous |= strncmp(longs->name, name + 2, len - 2) == 0;
-		suggest_try(&s, longs->name);
+	for (const struct row *r = p->rows; is_long && r < p->end; r++) {
+		ambiguous |= strncmp(r->name, name, len) == 0;
+		if (r->name[0])
+			suggest_try(&s, r->name + 2);
 	}
 	if (ambiguous)
 		cli_usage(l->command, "%s fits several options: write it in full", name);
@@ -164,7 +188,7 @@ static int refuse(const struct cli_line *l, const struct parser *p, char *const 
 	if (r)
 		return cli_usage(l->command, "option %s %s value", r->name,
 				 r->has_value ? "needs a" : "takes no");
-	return unknown_option(l, p->longs, optopt ? word_of(argv, optopt) : argv[optind - 1]);
+	return unknown_option(l, p, optopt ? word_of(argv, optopt) : argv[optind - 1]);
 }
 
 /* ---- parsing ---- */
@@ -248,6 +272,7 @@ bool cli_parse(struct cli_line *l, int argc, char **argv)
 	for (size_t i = 0; l->client && i < sizeof(common) / sizeof(common[0]); i++)
 		add(&p, &common[i], 0);
 	add(&p, &help, 0);
+	add_abbreviations(&p, l->command);
 	return scan(l, &p, argc, argv);
 }
 

@@ -275,12 +275,13 @@ static const char *quoted_end(const char *item)
 	return strchr(",\n", at[strspn(at, " \t")]) ? at : NULL;
 }
 
+/* Quotes may belong to a name. They go only around a comma or an absolute path. */
 static void unquote(char *item)
 {
 	const char *end = quoted_end(item);
 	char *to = item + strcspn(item, "\"");
 
-	if (!end)
+	if (!end || (to[1] != '/' && !strpbrk(to, ",\n")))
 		return;
 	for (const char *from = to + 1; from < end - 1; from += *from == '"' ? 2 : 1)
 		*to++ = *from;

@@ -31,6 +31,8 @@ static void quotes_protect_commas(void)
 		{"subdir=\"/Smith, Ann\"", "/Smith, Ann"},
 		{"noexec subdir=\"a,ro,\" ,nodev", "a,ro,"},
 		{"subdir=\"\"\"a\"\",b\"\"\"", "\"a\",b\""},
+		{"subdir=\"/a\"", "/a"},
+		{"subdir=\"a\",nosuid", "\"a\""},
 		{"subdir=/\"a\"", "/\"a\""},
 		{"subdir=\"a\" b", "\"a\" b"},
 		{"subdir=\"a,nosuid", "\"a"},
@@ -42,7 +44,6 @@ static void quotes_protect_commas(void)
 		CHECK_STR_EQ(o.subdir, cases[i][1]);
 	}
 	CHECK_FALSE(o.read_only || o.exec || o.dev || o.suid);
-	CHECK_ERR(mount_options_parse(&o, "subdir=\"\"", &m), ERR_USAGE);
 }
 
 static void takes_what_it_knows(void)

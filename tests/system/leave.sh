@@ -55,7 +55,12 @@ test_a_run_by_root_keeps_the_service_working() {
 	on n1 'systemctl stop paxfs-node@7400; mkfifo ready
 		paxfs node --data /data --listen 10.0.0.1 --ready-fd 9 9>ready & read <ready; kill $!; wait $!'
 	[ "$(on n1 find /data -user root)" = /data/lost+found ]
-	refuses n1 'cannot mount' paxfs node --data /data --listen 10.0.0.1 --mount /mnt
+	for more in '--mount /mnt' ''; do # the second run meets root's files
+		on n1 "paxfs node --data /data --listen 10.0.0.1 $more" \
+			'--ready-fd 9 9>ready & read <ready; kill $!; wait $!' 2>"$T/log"
+		grep chown "$T/log" >"$T/said"
+	done
+	obeys n1
 	refuses n1 chown 'chown root /data/roster; paxfs node --data /data --listen 10.0.0.1'
 	obeys n1
 	on n1 'chown root /data/lost+found; systemctl start paxfs-node@7400'
@@ -138,6 +143,9 @@ test_force_takes_the_store_apart() {
 	refuses n2 'still has files' paxfs leave --force --delete-data
 	on n2 'rm /data/note; [ "$(ls /data)" = lost+found ]'
 	refuses n1 'the service stays' paxfs leave
+	on n1 'cp -a /etc/systemd/system/paxfs-node@*.d .; systemctl stop "paxfs-node@*"; mount -t tmpfs bare /disk2'
+	refuses n1 'nothing is deleted' paxfs leave --force --delete-data
+	on n1 'umount /disk2; mv paxfs-node@*.d /etc/systemd/system/'
 	on n1 paxfs leave --force --delete-data
 	for m in n1 n2; do has_no_service $m '74*'; done
 }

@@ -230,7 +230,7 @@ static int leave_machine(const struct leave *l, int dir)
 		return CLI_FAILED;
 	if (dir < 0)
 		return l->deletes
-			       ? cli_error(CLI_FAILED, "cannot open %s: nothing is deleted", n->dir)
+			       ? cli_error(CLI_FAILED, "no data in %s: nothing is deleted", n->dir)
 			       : CLI_OK;
 	if (l->deletes)
 		return finish_deletion(n->dir, dir);
@@ -257,7 +257,7 @@ static int find_node(struct leave *l)
 
 static int run(struct leave *l)
 {
-	int rc = service_check("paxfs-node@.service"), dir;
+	int rc = service_check("paxfs-node@.service"), dir = -1;
 	json_t *result;
 
 	if (rc == CLI_OK)
@@ -266,7 +266,8 @@ static int run(struct leave *l)
 		rc = check_nested(&l->service);
 	if (rc != CLI_OK)
 		return rc;
-	dir = open(l->service.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (!node_data_is_blank(l->service.dir)) /* else its disk may only be unmounted */
+		dir = open(l->service.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (!service_has_file(l->service.dir, NODE_DATA_LEFT))
 		rc = leave_store(l);
 	if (rc == CLI_OK)

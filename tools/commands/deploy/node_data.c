@@ -137,17 +137,28 @@ static const struct passwd *service_user_of(const char *dir)
 	return user && user->pw_uid == st.st_uid ? user : NULL;
 }
 
+static bool root_ran_last(const char *dir)
+{
+	char *path = mem_must_printf("%s/engine/CURRENT", dir); /* each start replaces it */
+	struct stat st;
+	bool did = lstat(path, &st) == 0 && st.st_uid == 0;
+
+	mem_free(path);
+	return did;
+}
+
 int node_data_become_owner(const char *dir, bool mounts)
 {
 	const struct passwd *user = geteuid() == 0 ? service_user_of(dir) : NULL;
 
 	if (!user)
 		return CLI_OK;
-	if (mounts)
-		return cli_error(CLI_FAILED,
-				 "%s belongs to a service, whose user cannot mount: leave out "
-				 "--mount, and use `paxfs mount`",
-				 dir);
+	if (mounts || root_ran_last(dir)) {
+		log_warn("running as root: before a service uses this directory, run `chown "
+			 "-R " NODE_SERVICE_USER ": %s`",
+			 dir);
+		return CLI_OK;
+	}
 	if (setgroups(0, NULL) != 0 || setgid(user->pw_gid) != 0 || setuid(user->pw_uid) != 0)
 		return cli_error(CLI_FAILED, "cannot become the owner of %s: %s", dir,
 				 strerror(errno));

@@ -28,7 +28,8 @@ bool node_data_is_blank(const char *dir);
 /* Removes all that @uid owns below @dir_fd, except on other disks and in lost+found. */
 void node_data_delete(int dir_fd, uid_t uid);
 /* If root runs a node in a directory of the services' user, the process becomes that user: the
- * service could not open root's files. Returns an exit code, and has told any failure. */
+ * service could not open root's files. It stays root if it @mounts, or if root has already run the
+ * node. Returns an exit code, and has told any failure. */
 int node_data_become_owner(const char *dir, bool mounts);
 void node_data_advise_owner(const char *dir, struct msg *m); /* adds to a failure of the start */
 

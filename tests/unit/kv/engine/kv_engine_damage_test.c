@@ -265,6 +265,8 @@ static void damage_is_not_absence(void)
 static void try_byte(const char *path)
 {
 	static uint64_t rnd = 11;
+	/* A compaction that met the damage first would end the process. */
+	struct engine_config cfg = {.dir = fx.dir, .no_compaction = true};
 	struct msg m = {0};
 	struct stat st;
 	uint8_t byte, bit = (uint8_t)(1u << (ef_random(&rnd) % 8));
@@ -277,7 +279,7 @@ static void try_byte(const char *path)
 	CHECK_INT_EQ(pread(fd, &byte, 1, at), 1);
 	byte ^= bit;
 	CHECK_INT_EQ(pwrite(fd, &byte, 1, at), 1);
-	err = ef_try_open(&fx, &m);
+	err = engine_rocks_open(&cfg, &fx.engine, &m);
 	if (!err) {
 		uint32_t crc;
 

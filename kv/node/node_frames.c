@@ -216,8 +216,11 @@ static void answer_report(struct kv_node *n, const struct kv_caller *c, struct s
 static void on_observe(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct buf b = BUF_INIT;
-	int err = n->cfg.observe ? n->cfg.observe->answer(n->cfg.observe, body, &b) : ERR_UNSUPPORTED;
+	int err;
 
+	if (kv__probe_answer(n, c, body))
+		return;
+	err = n->cfg.observe ? n->cfg.observe->answer(n->cfg.observe, body, &b) : ERR_UNSUPPORTED;
 	if (!err && !buf_ok(&b))
 		err = ERR_NOMEM;
 	if (err)
@@ -330,8 +333,7 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 		kv__rotate_call(n, c, body);
 		break;
 	case KV_OBSERVE:
-		if (!kv__probe_answer(n, c, body))
-			on_observe(n, c, body);
+		on_observe(n, c, body);
 		break;
 	case KV_VITALS:
 		on_vitals(n, c, body);

@@ -414,7 +414,8 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 		msg_set(m, 0, "%s is no node of cluster %s", t->trouble_at, key);
 	else if (t->trouble == KV_TROUBLE_CLUSTER)
 		msg_set(m, 0, "%s is no node of the cluster that you have pinned; if a new store has "
-			"replaced that one, or an admin has rotated its key, run `paxfs access forget %s`",
+			"replaced that one, or an admin has rotated its key, "
+			"run `paxfs access forget %s`",
 			t->trouble_at, key);
 	return t->trouble != KV_TROUBLE_NONE;
 }

@@ -10,7 +10,7 @@
 
 #define LINES_PER_S 2u /* in the log, for each reason */
 #define BACKLOG_BYTES 65536u /* that any connection may leave unread */
-#define OWN_FILES      1024u /* descriptors for tables, block files, the log, HTTP and spare connections */
+#define OWN_FILES      1024u /* for tables, block files, the log, HTTP and spare connections */
 #define FILES_PER_NODE 16u   /* more of them, for links and calls between nodes */
 
 struct node_conn *kv__conn_of(struct kv_node *n, const struct kv_caller *c)

@@ -124,7 +124,8 @@ static void ask_each(struct join *j, uint8_t type, answer_fn *fn)
 
 	for (char *a = strtok_r(copy, ",", &save); a && !n->stopping; a = strtok_r(NULL, ",", &save)) {
 		/* check_door() must recognise a local store even if its nodes are full. */
-		struct slice body = slice_str(type == KV_WHO && address_is_local(a) ? KV_WHO_OPERATOR : "");
+		struct slice body =
+			slice_str(type == KV_WHO && address_is_local(a) ? KV_WHO_OPERATOR : "");
 
 		if (strcmp(a, n->address) != 0 &&
 		    call(&j->transport, a, type, &body, 1, env_mono_ns(n->env) + CALL_NS, &reply) == 0 &&

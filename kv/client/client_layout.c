@@ -2,6 +2,7 @@
  * when all members of a group have failed it. */
 #include <stdio.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
@@ -78,6 +79,7 @@ static void look_up_again(struct kv_client *c)
 	if (endpoints)
 		kv__set_endpoints(c, endpoints);
 	mem_free(endpoints);
+	CHECK(c->endpoint_count > 0);
 }
 
 static int try_next_address(struct kv_client *c, uint64_t deadline_ns, struct msg *m)

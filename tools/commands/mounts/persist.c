@@ -150,7 +150,7 @@ static bool mount_answers(const char *path, uint64_t timeout_ns)
 	if (child == 0) {
 		(void)signal(SIGALRM, SIG_DFL);
 		alarm((unsigned)((timeout_ns + NS_PER_S - 1) / NS_PER_S));
-		_exit(access(missing, F_OK) != 0 && errno != ENOENT && errno != EACCES);
+		_exit(access(missing, F_OK) != 0 && errno != ENOENT && errno != EACCES ? 1 : 0);
 	}
 	if (child > 0)
 		(void)waitpid(child, &status, 0);

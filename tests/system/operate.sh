@@ -138,7 +138,7 @@ test_names_and_blanks_in_lists() {
 }
 # `mount -a` knows what it has mounted by what stands in fstab.
 test_fstab_with_names() {
-	local helper=/sbin/mount.paxfs made=
+	local helper=/sbin/mount.paxfs rc=0 made=
 	[ -e $helper ] || { ln -s "$PAXFS" $helper; made=1; }
 	mkdir -p "$MNT2"
 	echo "$(store_endpoints | sed 's/127.0.0.1/localhost/g') $MNT2 paxfs _netdev 0 0" >"$T/fstab"

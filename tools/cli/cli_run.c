@@ -254,8 +254,10 @@ static int find_store(struct cli_session *s)
 	char *typed = find_endpoints(s, &origin);
 	struct local_store store;
 	struct msg m = {""};
-	int rc = own_node_lend(s, &typed, origin != NULL), err;
+	int rc, err;
 
+	s->endpoints = typed ? cli_resolve_list(typed, &m) : NULL;
+	rc = own_node_lend(s, &typed, origin != NULL);
 	if (rc != CLI_OK) {
 		mem_free(typed);
 		return rc;
@@ -263,7 +265,6 @@ static int find_store(struct cli_session *s)
 	if (!typed)
 		return cli_error(CLI_USAGE, "no store given, and ./%s has none: use --endpoints or set "
 				 "PAXFS_ENDPOINTS", CLI_LOCAL_DATA);
-	s->endpoints = cli_resolve_list(typed, &m);
 	if (!s->endpoints && origin)
 		msg_wrap(&m, 0, "%s", origin);
 	err = s->endpoints ? keyring_aim(s->keyring, typed, s->endpoints, &m) : ERR_USAGE;

@@ -11,8 +11,8 @@
 #include "tools/cli/node_service.h"
 
 struct choice {
-	char *wanted;	/* numeric addresses of the store; NULL: any store */
-	char *key_file; /* NULL: no node fits */
+	const char *wanted; /* numeric addresses of the store; NULL: any store */
+	char *key_file;	    /* NULL: no node fits */
 	struct kv_roster roster;
 	bool ambiguous; /* nodes of several stores fit */
 };
@@ -100,6 +100,8 @@ static int take(struct cli_session *s, const struct choice *c, char **endpoints)
 	if (!c->wanted) {
 		mem_free(*endpoints);
 		*endpoints = admin_addresses(&c->roster);
+		mem_free(s->endpoints);
+		s->endpoints = mem_must_strdup(*endpoints);
 		s->local = false;
 	}
 	if (c->roster.access.door != KV_DOOR_CLOSED ||
@@ -123,8 +125,7 @@ int own_node_lend(struct cli_session *s, char **endpoints, bool given)
 	if (geteuid() != 0)
 		return must ? cli_error(CLI_FAILED, "only root can give --as-node: use sudo")
 			    : CLI_OK;
-	if (*endpoints && (given || !must) &&
-	    !(c.wanted = cli_resolve_list(*endpoints, &(struct msg){""})))
+	if (*endpoints && (given || !must) && !(c.wanted = s->endpoints))
 		return CLI_OK; /* the caller reports the bad address */
 	choose(&c);
 	if (c.key_file && !c.ambiguous)
@@ -140,6 +141,5 @@ int own_node_lend(struct cli_session *s, char **endpoints, bool given)
 			"--as-node");
 	kv_roster_release(&c.roster);
 	mem_free(c.key_file);
-	mem_free(c.wanted);
 	return rc;
 }

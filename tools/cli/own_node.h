@@ -5,9 +5,9 @@
 
 #include "tools/cli/cli.h"
 
-/* Obeys `as_node` and `as_node_if_keyless`. May replace s->keyring, and *@endpoints, which is the
- * caller's or NULL. @given: the user has chosen those. Returns an exit code, and tells a failure.
- */
+/* Obeys `as_node` and `as_node_if_keyless`. May replace s->keyring, s->endpoints, and their typed
+ * form *@endpoints, which is the caller's or NULL. @given: the user has chosen those. Returns an exit
+ * code, and tells a failure. */
 int own_node_lend(struct cli_session *s, char **endpoints, bool given);
 
 #endif

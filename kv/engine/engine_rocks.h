@@ -209,6 +209,8 @@ int rocks__size_get(struct engine_group *g, struct engine_pos pos, struct buf *o
 void rocks__commit(struct engine_group *g, uint64_t applied);
 /* Afterwards RocksDB has all earlier commits of the group. Any thread, without flush_lock. */
 void rocks__write_held(struct engine_group *g);
+/* Likewise, but only if the held batch changes a key of this range. */
+void rocks__write_held_within(struct engine_group *g, struct engine_pos from, struct engine_pos to);
 
 /* ---- the record of a group in ROCKS_META ---- */
 

@@ -125,14 +125,21 @@ static void write_out(struct rocks_group *g, struct engine_layer *batch, uint64_
 	spare_return(r, w.writes, size);
 }
 
-void rocks__write_held(struct engine_group *base)
+void rocks__write_held_within(struct engine_group *base, struct engine_pos from, struct engine_pos to)
 {
 	struct rocks_group *g = rocks_group(base);
+	const struct engine_node *n;
 
 	pthread_mutex_lock(&g->held_lock);
-	if (g->held->count > 0)
+	n = engine_layer_seek(g->held, from);
+	if (n && engine_pos_cmp(engine_node_pos(n), to) < 0)
 		write_out(g, NULL, engine_applied(base));
 	pthread_mutex_unlock(&g->held_lock);
+}
+
+void rocks__write_held(struct engine_group *g)
+{
+	rocks__write_held_within(g, (struct engine_pos){0}, (struct engine_pos){.table = TABLE_COUNT});
 }
 
 /* ---- commits ---- */

@@ -209,7 +209,7 @@ struct engine_source *rocks__source_new(struct rocks *r, uint32_t group, uint32_
 unsigned rocks__sources(struct engine_group *g, struct engine_pos from, struct engine_pos to,
 			struct engine_source **out)
 {
-	rocks__write_held(g);
+	rocks__write_held_within(g, from, to);
 	out[0] = rocks__source_new(rocks_of(g->engine), g->id, rocks_group(g)->generation, to, NULL,
 				   to.table < from.table + 2);
 	source_seek(out[0], from);
@@ -280,7 +280,7 @@ struct engine_source *rocks__size_source(struct engine_group *g, struct engine_p
 	struct engine_source *s;
 
 	CHECK(to.table == from.table || (to.table == from.table + 1 && to.key.len == 0));
-	rocks__write_held(g);
+	rocks__write_held_within(g, from, to);
 	s = rocks__source_new(rocks_of(g->engine), g->id, rocks_group(g)->generation, to, NULL, true);
 	s->ops = &size_ops;
 	size_seek(s, from);

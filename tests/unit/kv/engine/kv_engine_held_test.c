@@ -92,8 +92,11 @@ static void commit_small(uint64_t slot)
 
 static void small_batches_are_combined(void)
 {
-	for (uint64_t slot = 1; slot <= 1001; slot++)
+	for (uint64_t slot = 1; slot <= 1001; slot++) {
 		commit_small(slot);
+		CHECK_STR_EQ(ef_scan(g, TABLE_REPLY, "", "mark"), "");
+	}
+	CHECK_STR_EQ(ef_scan(g, TABLE_REPLY, "mark", ""), "mark=odd");
 	CHECK_TRUE(engine_unflushed_bytes(fx.engine) < 1000);
 	CHECK_OK(engine_flush(fx.engine));
 	engine_begin(g);

@@ -66,7 +66,7 @@ static const struct cli_command commands[] = {
 
 static void help(FILE *to)
 {
-	static const struct table table = TABLE(2, {"  command", -8}, {"summary", 0});
+	static const struct table table = TABLE(2, {"  command", -9}, {"summary", 0});
 
 	fputs("usage: paxfs COMMAND [OPTIONS] [ARGUMENTS]\n\n"
 	      "A replicated, transactional file system and key-value store. The key is the\n"

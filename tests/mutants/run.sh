@@ -112,10 +112,10 @@ search() {
 		sed -i -E -e '/^seed: /d' -e "0,/^(diff .*|--- .*|)\$/s//seed: $seed\n&/" "$2"
 }
 
-# named_test TARGET [[FILE] CASE]: a system test uses the helper programs of this tree.
+# named_test TARGET [[FILE] CASE...]: a system test uses the helper programs of this tree.
 named_test() {
 	if [ $# -gt 2 ]; then
-		PAXFS=$tree/$1 BUILD=$BUILD ONLY="$(sed -n 's/^test_start().*/start /p' "tests/system/$2.sh")$3" \
+		PAXFS=$tree/$1 BUILD=$BUILD ONLY="$(sed -n 's/^test_start().*/start /p' "tests/system/$2.sh")${*:3}" \
 			tests/system/run.sh "$2"
 	else
 		timeout --signal=KILL "$LIMIT" "$tree/$1" "${@:2}"
@@ -127,7 +127,7 @@ build_and_test() {
 }
 
 # The bug's name is the patch's, its description the patch's first line. The next may be "options: " and
-# what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST",
+# what the simulator is to be told, for bugs that only a directed attack finds soon; or "system: FILE TEST...",
 # for those that need a kernel, and root; or "unit: TEST", a binary below tests/unit; or "scenario: TEST".
 # These two may add a word of the cases to run. "seed: N" may follow.
 run_one() {

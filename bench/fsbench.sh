@@ -1,7 +1,7 @@
 #!/bin/bash
 # fsbench.sh DIR: the file system benchmark on any directory. Prints lines "name value unit" (see README.md).
 #
-#   PARTS        the parts to run ("meta io dd tree sqlite git bulk"); there are also large and postgres
+#   PARTS        the parts to run ("meta io dd tree sqlite git bulk"); there are also large, postgres and python
 #   SCALE        multiplies counts and sizes (1)
 #   FILEMB       MiB of the large file, before SCALE (512)
 #   LARGEMB      MiB of the file of the part large, whatever SCALE is (2048)
@@ -214,6 +214,20 @@ part_bulk() {
 	echo "two_files_txn $(median_ms "${txn[@]}" "${two[@]}")"
 }
 
+part_python() {
+	local python=/usr/bin/python3 library start
+
+	[ -x $python ] || die "$python is missing: install the package python3"
+	library=$($python -I -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
+	mkdir "$1/lib"
+	tar -c -C "${library%/*}" --exclude 'config-*' --exclude test "${library##*/}" | tar -x -C "$1/lib"
+	start=(env -i PYTHONHOME="$1" "$python" -s -c 'import argparse, asyncio, http.client, json, sys, unittest
+assert json.__file__.startswith(sys.argv[1]), json.__file__' "$1")
+	"${start[@]}" || die "Python does not start with its library in $1"
+	sync "$1"
+	median_ms "${start[@]}" | sed 's/^/python_start_warm /'
+}
+
 if [ $# -ne 1 ] || [ ! -d "$1" ]; then
 	echo "usage: fsbench.sh DIR" >&2
 	exit 2
@@ -221,7 +235,7 @@ fi
 [ -x "$FSBENCH_BIN" ] || die "$FSBENCH_BIN is missing: run make helpers"
 read -ra parts <<<"${PARTS:-meta io dd tree sqlite git bulk}"
 for part in "${parts[@]}"; do
-	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io dd tree sqlite git bulk large postgres)"
+	declare -F "part_$part" >/dev/null || die "PARTS: there is no part $part (meta io dd tree sqlite git bulk large postgres python)"
 done
 if [ -z "${COLD:-}" ] && [ ! -w /proc/sys/vm/drop_caches ]; then
 	echo "fsbench.sh: cannot drop the page cache, so no cold figures" >&2

@@ -177,25 +177,6 @@ static uint64_t id_of(unsigned who)
 	return kv_client_id(parties[who].client);
 }
 
-static void ids_have_owners(void)
-{
-	uint64_t far = kv_id_make(2 * KV_IDS_AHEAD_MAX, MOUNT + 1);
-
-	CHECK_OK(request(MOUNT, id_of(MOUNT), true));
-	CHECK_INT_EQ(request(STRAY, id_of(STRAY), true), ERR_SESSION);
-	CHECK_OK(kv_client_session_confirm(parties[STRAY].client));
-	CHECK_U64_EQ(id_of(STRAY) % KV_ID_PASSES, STRAY + 1);
-	CHECK_OK(request(STRAY, id_of(STRAY), true));
-	CHECK_INT_EQ(request(STRAY, id_of(MOUNT), true), ERR_ACCESS);
-	CHECK_INT_EQ(cancel_under_lease(MOUNT, id_of(STRAY)), ERR_ACCESS);
-	CHECK_OK(cancel_under_lease(MOUNT, id_of(MOUNT)));
-	CHECK_INT_EQ(request(MOUNT, far, true), ERR_SESSION);
-	CHECK_INT_EQ(kv_client_evict(parties[MOUNT].client, id_of(STRAY)), ERR_ACCESS);
-	CHECK_OK(request(STRAY, id_of(STRAY), true));
-	CHECK_OK(kv_client_evict(parties[ADMIN].client, id_of(STRAY)));
-	CHECK_INT_EQ(request(STRAY, id_of(STRAY), true), ERR_SESSION);
-}
-
 /* Past the client's own check of the session. */
 static int fetch_as(unsigned who, uint64_t claimant)
 {
@@ -209,6 +190,26 @@ static int fetch_as(unsigned who, uint64_t claimant)
 	txn_result_release(&r);
 	txn_mini_release(&m);
 	return err;
+}
+
+static void ids_have_owners(void)
+{
+	uint64_t far = kv_id_make(2 * KV_IDS_AHEAD_MAX, MOUNT + 1);
+
+	CHECK_OK(request(MOUNT, id_of(MOUNT), true));
+	CHECK_ERR(fetch_as(STRAY, id_of(STRAY)), ERR_SESSION);
+	CHECK_INT_EQ(request(STRAY, id_of(STRAY), true), ERR_SESSION);
+	CHECK_OK(kv_client_session_confirm(parties[STRAY].client));
+	CHECK_U64_EQ(id_of(STRAY) % KV_ID_PASSES, STRAY + 1);
+	CHECK_OK(request(STRAY, id_of(STRAY), true));
+	CHECK_INT_EQ(request(STRAY, id_of(MOUNT), true), ERR_ACCESS);
+	CHECK_INT_EQ(cancel_under_lease(MOUNT, id_of(STRAY)), ERR_ACCESS);
+	CHECK_OK(cancel_under_lease(MOUNT, id_of(MOUNT)));
+	CHECK_INT_EQ(request(MOUNT, far, true), ERR_SESSION);
+	CHECK_INT_EQ(kv_client_evict(parties[MOUNT].client, id_of(STRAY)), ERR_ACCESS);
+	CHECK_OK(request(STRAY, id_of(STRAY), true));
+	CHECK_OK(kv_client_evict(parties[ADMIN].client, id_of(STRAY)));
+	CHECK_INT_EQ(request(STRAY, id_of(STRAY), true), ERR_SESSION);
 }
 
 static void claims_have_owners(void)

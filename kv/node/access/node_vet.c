@@ -132,17 +132,17 @@ static bool find_command(const struct kv_node *n, struct kv_identity who, struct
 	return q.op == KV_LEASED_EXEC;
 }
 
-/* Does a read pass claims that cannot be its sender's? find_command has unwrapped a leased one. */
-static bool is_false_claimant(const struct kv_node *n, struct kv_identity who, uint8_t type,
-			      struct slice part)
+/* A read may pass only its sender's claims. find_command has unwrapped a leased one. */
+static int check_claimant(const struct kv_node *n, struct kv_identity who, uint8_t type,
+			  struct slice part)
 {
 	uint64_t claimant, max_stale_ns;
 
 	if (type == KV_READ_STALE ? kv_stale_read_decode(part, &max_stale_ns, &part) != 0
 				  : type != KV_READ && type != KV_LEASED)
-		return false;
+		return 0;
 	claimant = tsm_part_claimant(part);
-	return claimant && kv_id_owner(&n->roster.access, claimant) != who.pass;
+	return claimant ? kv_id_check(&n->roster.access, claimant, who.pass) : 0;
 }
 
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q)
@@ -155,10 +155,12 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	if (!conn)
 		return true;
 	if (!find_command(n, conn->identity, c, &command)) {
-		if (!is_false_claimant(n, conn->identity, c->type, command))
-			return true;
-		kv__refuse(n, c, KV_REFUSED_SESSION);
-		return false;
+		err = check_claimant(n, conn->identity, c->type, command);
+		if (err == ERR_ACCESS)
+			kv__refuse(n, c, KV_REFUSED_SESSION);
+		else if (err)
+			kv__answer(n, c, err, kv__leader_of(n, q->group), (struct slice){0});
+		return !err;
 	}
 	err = kv_warrant_of(&n->roster.access, conn->identity, n->group_count, command, &w);
 	if (!err)

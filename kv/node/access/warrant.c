@@ -15,11 +15,7 @@ struct hearing {
 
 static int check_owner(const struct hearing *h, uint64_t id)
 {
-	uint32_t owner = kv_id_owner(h->access, id), pass;
-
-	if (owner == h->who.pass)
-		return 0;
-	return owner == 0 && !kv_id_pass(id, &pass) ? ERR_SESSION : ERR_ACCESS;
+	return kv_id_check(h->access, id, h->who.pass);
 }
 
 static int check_may_end(const struct hearing *h, uint64_t id)

@@ -102,6 +102,7 @@ static void start_again(void *ctx)
 
 static void gone(struct sim_node *n)
 {
+	sim_space_note_fetches(n);
 	n->proc = NULL;
 	n->kv = NULL;
 	n->loop = NULL;

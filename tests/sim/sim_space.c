@@ -232,18 +232,26 @@ void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns)
 
 /* ---- the judge ---- */
 
+static uint64_t until_ns[SIM_NODES_MAX + 1]; /* so long, catching up explains an exhausted disk */
+
+void sim_space_note_fetches(const struct sim_node *n)
+{
+	static uint64_t fetched[SIM_NODES_MAX + 1];
+	uint64_t bytes = n->kv ? n->kv->counts.snapshot_bytes_in : 0;
+
+	if (bytes > 0 && bytes != fetched[n->id])
+		until_ns[n->id] = sim_now() + LAGS_NS;
+	fetched[n->id] = bytes;
+}
+
 /* A member that lacks the space to catch up counts as down, and its account says so for a while.
  * Its word counts only if its disk has fallen behind. */
 static bool has_lagged(const struct sim_node *n)
 {
-	static uint64_t until_ns[SIM_NODES_MAX + 1], fetched[SIM_NODES_MAX + 1];
 	uint64_t now = sim_clock_mono(&n->machine.clock);
 	bool was_behind = lagged_ns[n->id] && sim_now() < lagged_ns[n->id] + LAGS_NS;
 
-	if (fetched[n->id] != n->kv->counts.snapshot_bytes_in &&
-	    n->kv->counts.snapshot_bytes_in > 0)
-		until_ns[n->id] = sim_now() + LAGS_NS;
-	fetched[n->id] = n->kv->counts.snapshot_bytes_in;
+	sim_space_note_fetches(n);
 	for (uint32_t i = 0; was_behind && i < n->kv->group_count; i++) {
 		const struct node_group *g = n->kv->list[i];
 		uint64_t starved_ns = kv_replica_load(g->replica).starved_ns;

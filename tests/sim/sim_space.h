@@ -17,6 +17,7 @@ void sim_space_end_aid(void); /* from now on the sizes stay */
 /* Returns 1, and says so, if too many seeds of a batch needed larger disks. */
 unsigned sim_space_complain(const uint64_t faults[SIM_FAULT_COUNT]);
 
+void sim_space_note_fetches(const struct sim_node *n); /* before its process takes the count along */
 uint64_t sim_space_garbage(const struct sim_node *n); /* bytes that @n can free by itself */
 
 #endif

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access fs shared claims far large day backup failover snapshots moves shard idle size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -14,6 +14,7 @@ usage() {
 		paxos     puts and gets with batching, pipelining, stable leader or leases switched off
 		cost      CPU time and events for each call, on one and three nodes
 		access    gets and puts over TCP, Unix sockets and TLS, with and without 1,000 strangers
+		tls       CPU time of the busiest threads for a large file over TLS and TCP
 		fs        the file system, beside the other PEERS
 		shared    two mounts create and stat in one directory
 		claims    cache=fsync removes a default mount's tree; a default mount waits for its claims
@@ -37,10 +38,11 @@ usage() {
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
-		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access and moves compare with
-		REPS         rounds of paxos, cost, fs, shared, claims, far, large, day and snapshots (1); SCALE: of counts and sizes (1)
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls and moves compare with
+		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, day and snapshots (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
+		TLS_MIB      size of the file of tls (512)
 		SHARED_STATS stats for each create ("1 4 32")
 		CLAIM_WAITS  waits for a claim in each round (100); FAR_MS: the round trip of far (10)
 		LARGE_MIB    size of the file of large (1024); LARGE_PARTS: "default cached four read far"
@@ -94,6 +96,7 @@ cleanup() {
 	[ -n "$T" ] || return 0
 	store_down
 	paxos_down
+	tls_unmount
 	access_down
 	shards_down
 	shared_down
@@ -300,6 +303,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/cost.sh"
 # shellcheck source=bench/access.sh
 . "$here/access.sh"
+# shellcheck source=bench/tls.sh
+. "$here/tls.sh"
 # shellcheck source=bench/shared.sh
 . "$here/shared.sh"
 # shellcheck source=bench/claims.sh
@@ -330,11 +335,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access fs shared claims far large day backup failover snapshots moves shard idle)
+	sections=(kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -361,6 +366,7 @@ for s in "${sections[@]}"; do
 	paxos) section_paxos ;;
 	cost) section_cost ;;
 	access) section_access ;;
+	tls) section_tls ;;
 	fs) section_fs ;;
 	shared) section_shared ;;
 	claims) section_claims ;;

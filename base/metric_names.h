@@ -108,6 +108,7 @@
 	X(fs_call_seconds, HISTOGRAM, "call", NULL, "Time from reading a call to answering it") \
 	X(fs_calls_running, GAUGE, NULL, NULL, "File system calls in progress") \
 	X(fs_bytes, COUNTER, "way", NULL, "Bytes of files, read and written") \
+	X(fs_deleted_files, GAUGE, NULL, NULL, "Deleted files whose space a mount has yet to free") \
 	X(fs_pending_bytes, GAUGE, NULL, NULL, "Written bytes that wait in a mount with cache=close") \
 	X(fs_pending_files, GAUGE, NULL, NULL, "Files with changes that wait there") \
 	X(fs_flushes, COUNTER, NULL, NULL, "Transactions that have stored such changes") \

@@ -280,7 +280,9 @@ int fs_data_append(const struct fs_data *d, struct buf *to); /* 0, ERR_NOMEM */
 int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out);
 /* As fs_read, through the cache of blocks. */
 int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out);
-void fs_uncache(struct fs *fs, fs_ino ino); /* frees the file's blocks in that cache */
+/* The kernel has forgotten @ino. Frees its blocks in that cache, and may end the time for which a
+ * lookup keeps it (fs_options.keep_found). May block. */
+void fs_uncache(struct fs *fs, fs_ino ino);
 
 /* All of it, durable and visible to every mount when it returns (but see "pending changes"); one
  * transaction per WRITE_SIZE_MAX. With FS_O_APPEND @offset is ignored: the transaction chooses it. */
@@ -559,6 +561,7 @@ int fs_fsck(struct fs *fs, const struct fs_fsck_options *o, struct fs_fsck_resul
 
 struct fs_stats {
 	uint64_t requests, conflicts, retries, open_files, orphans_held;
+	uint64_t unreaped;    /* deleted files and replaced contents that this mount has yet to free */
 	uint64_t ahead_bytes; /* of memory for read-ahead */
 	uint64_t cache_bytes; /* and for cached blocks */
 	uint64_t pending_bytes, pending_files; /* now */

@@ -1,6 +1,7 @@
 /* Making, opening and closing a file system; statistics. */
 #include "base/bytes.h"
 #include "fs/claim/claim.h"
+#include "fs/hold/hold.h"
 #include "fs/pending/pending.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/data/read_ahead.h"
@@ -306,6 +307,7 @@ void fs_stats_get(const struct fs *fs, struct fs_stats *out)
 	out->batch_done = fs->claims ? fs->claims->queue.landed : fs->pending.last;
 	if (oldest)
 		out->batch_done = oldest->number - 1;
+	out->unreaped = hold__backlog(fs) + fs->reap.waiting + fs->reap.running;
 	out->ahead_bytes = fs->ahead.pieces * FS_AHEAD_PIECE;
 	out->cache_bytes = fs->cache.bytes;
 	out->claim_bytes = fs->claims ? txn_overlay_bytes(fs->claims->overlay) : 0;

@@ -1,6 +1,7 @@
 /* Reading: inode and blocks of one moment. */
 #include "base/counted.h"
 #include "base/u64.h"
+#include "fs/hold/hold.h"
 #include "fs/pending/pending.h"
 #include "fs/data/read_ahead.h"
 
@@ -385,4 +386,5 @@ int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, s
 void fs_uncache(struct fs *fs, fs_ino ino)
 {
 	block_cache_drop(&fs->cache, ino);
+	hold__forgotten(fs, ino);
 }

@@ -69,6 +69,7 @@ struct fs_holds {
 
 	struct hold_list fresh;	   /* orphans that nobody was asked for yet */
 	struct hold_list released; /* held ones that are closed now */
+	uint32_t working;	   /* orphans that a fiber has taken from a list, or with a batch */
 	bool listing;	       /* a fiber works them off */
 	struct fiber_cond room; /* for `fresh` to get shorter */
 	TAILQ_HEAD(, hold_batch) batches;
@@ -121,6 +122,7 @@ void hold__batch_drop(struct fs *fs, struct hold_batch *b); /* from memory */
 /* ---- hold_reap.c ---- */
 void hold__kick(struct fs *fs); /* there is something on the lists */
 void hold__kick_batches(struct fs *fs);
+uint64_t hold__backlog(const struct fs *fs); /* orphans that this mount has yet to delete */
 /* Deletes H of that session, and what nobody holds any more. */
 int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session);
 /* From the list on its way: 0 when deleted, or in a batch. */
@@ -155,6 +157,9 @@ int hold__scan(struct fs *fs, uint8_t kind, const struct fs_key *after, bool key
 	       hold_scan_fn *fn, void *ctx);
 /* Adds to @held, in order, those of @inos that have an H record of anybody. */
 int hold__find_held(struct fs *fs, const struct hold_list *inos, struct hold_list *held);
+
+/* ---- hold_found.c ---- */
+void hold__forgotten(struct fs *fs, fs_ino ino); /* by the kernel; may block */
 
 /* ---- hold_silent.c ---- */
 void hold__notice(struct fs *fs, uint64_t object); /* it gets a G record; does not block */

@@ -1,10 +1,9 @@
 /* Inodes that a lookup has just found (README.md, "After a lookup"). */
 #include "fs/hold/hold.h"
 
-static void release_oldest(struct fs *fs)
+static void release(struct fs *fs, struct fs_node *n)
 {
 	struct fs_holds *h = fs->holds;
-	struct fs_node *n = TAILQ_FIRST(&h->found);
 
 	TAILQ_REMOVE(&h->found, n, found_link);
 	h->found_count--;
@@ -15,13 +14,13 @@ static void release_oldest(struct fs *fs)
 
 static void expire(struct fs *fs, struct fs_task *t)
 {
-	const struct fs_node *n;
+	struct fs_node *n;
 
 	while ((n = TAILQ_FIRST(&fs->holds->found)) != NULL) {
 		uint64_t now = env_mono_ns(fs->b.env);
 
 		if (t->stop || n->found_until_ns <= now)
-			release_oldest(fs);
+			release(fs, n);
 		else /* a little longer, to release many at once */
 			(void)fs__task_sleep(t, n->found_until_ns - now + HOLD_GATHER_NS);
 	}
@@ -48,8 +47,19 @@ bool fs__hold_lookup(struct fs *fs, fs_ino ino)
 	n->found_until_ns = env_mono_ns(fs->b.env) + HOLD_FOUND_NS;
 	TAILQ_INSERT_TAIL(&h->found, n, found_link);
 	if (h->found_count > HOLD_FOUND_MAX)
-		release_oldest(fs);
+		release(fs, TAILQ_FIRST(&h->found));
 	return true;
+}
+
+/* An unlink's own lookup would keep the orphan until its claim has ended. An inode with a name stays
+ * found, because the answer to another lookup may be on its way to the kernel. */
+void hold__forgotten(struct fs *fs, fs_ino ino)
+{
+	struct fs_node *n = fs__node_find(fs, ino);
+	struct fs_attr a;
+
+	if (n && n->found_until_ns && fs_claimed_attr(fs, ino, &a) && a.nlink == 0)
+		release(fs, n);
 }
 
 /* An observer holds nothing, so it must not read the data of an orphan. The record is safe to use. */

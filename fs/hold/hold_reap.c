@@ -186,7 +186,9 @@ static int finish_passed(struct fs *fs, uint64_t min)
 	if (!b)
 		return 0;
 	TAILQ_REMOVE(&fs->holds->batches, b, link);
+	fs->holds->working += b->inos.count;
 	err = hold__finish(fs, b);
+	fs->holds->working -= b->inos.count;
 	TAILQ_INSERT_HEAD(&fs->holds->batches, b, link);
 	if (!err)
 		hold__batch_drop(fs, b);
@@ -422,7 +424,9 @@ static int work_off(struct fs *fs, struct hold_list *from, struct hold_list *now
 
 	now->count = 0;
 	hold__take(now, from, max);
+	fs->holds->working += now->count;
 	err = now->count > 0 ? work(fs, now) : 0;
+	fs->holds->working -= now->count;
 	if (hold__may_work_later(err))
 		hold__add_all(from, now);
 	return err;
@@ -482,4 +486,15 @@ void hold__kick(struct fs *fs)
 
 	if (!h->listing && !fs->closing && (h->fresh.count > 0 || h->released.count > 0))
 		h->listing = fs__background(fs, lister, 0) == 0;
+}
+
+uint64_t hold__backlog(const struct fs *fs)
+{
+	const struct fs_holds *h = fs->holds;
+	uint64_t count = fs->stats.orphans_held + h->fresh.count + h->released.count + h->working;
+	const struct hold_batch *b;
+
+	TAILQ_FOREACH(b, &h->batches, link)
+		count += b->inos.count;
+	return count;
 }

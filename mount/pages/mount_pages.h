@@ -180,6 +180,8 @@ void mount__threads_wait(struct mount_pages *p, pid_t caller); /* for all but @c
 void mount__threads_sweep(struct mount_pages *p); /* from the refresher: shortens a long list */
 void mount__threads_release(struct mount *mt);
 void mount__thread_wait(struct mount_pages *p, pid_t thread); /* until it sleeps or has got on */
+/* Has @thread taken its answer? One look, which waits. *@ticks begins as 0, and joins the looks. */
+bool mount__thread_has_run(struct mount *mt, pid_t thread, uint64_t *ticks);
 char mount__job_state(const struct mount_job *job); /* of its thread, as in proc(5); 0: unknown */
 
 /* ---- mount_overtaken.c: fills that miss a buffered write ---- */

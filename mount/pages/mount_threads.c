@@ -8,6 +8,7 @@
  * writes. The mount notes that count while the thread waits for its answer. A thread with another
  * count has left the call, and nobody waits for it.
  */
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,6 +23,7 @@
 
 #define PAUSE_NS     50000  /* between two looks at a thread */
 #define BLOCKED_NS   (2 * NS_PER_MS) /* between two checks whether a look blocks */
+#define EXEC_CHECKS  50u    /* of those in a row outlast a wait for memory or a descriptor */
 #define LOOKS_MAX    10000u /* then a thread counts as stuck elsewhere */
 #define TICKS_ENOUGH 2u	    /* of CPU time: the thread has run for a whole one */
 #define CALL_LOOKS   4u	    /* at a caller that has not gone to sleep yet */
@@ -213,6 +215,49 @@ static void wait_for_all(struct mount_job *job)
 		if (io_fd >= 0)
 			close(io_fd);
 	}
+}
+
+/* ---- one look ---- */
+
+struct thread_look {
+	struct mount_job job;
+	pid_t thread;
+	uint64_t ticks; /* its CPU time at the first look, plus 1 */
+	bool has_run;
+};
+
+static void look_once(struct mount_job *job)
+{
+	struct thread_look *l = container_of(job, struct thread_look, job);
+	struct thread_times now = {0};
+	char state;
+
+	errno = 0;
+	state = read_state(l->thread, &now);
+	if (state == 0 && (errno == EMFILE || errno == ENFILE || errno == ENOMEM))
+		return;
+	if (l->ticks == 0)
+		l->ticks = now.user + now.system + 1;
+	l->has_run = state != 'R' || now.user + now.system + 1 >= l->ticks + TICKS_ENOUGH;
+}
+
+/* A look that blocks has met a process in exec; see look_at. */
+bool mount__thread_has_run(struct mount *mt, pid_t thread, uint64_t *ticks)
+{
+	struct thread_look *l = mem_must_alloc(sizeof(*l));
+	unsigned blocked = 0;
+	bool has_run;
+
+	l->thread = thread;
+	l->ticks = *ticks;
+	mount__job_start(mt->pools[MOUNT_POOL_WRITES], &l->job, look_once);
+	while (blocked < EXEC_CHECKS && !mount__job_wait(&l->job, BLOCKED_NS) && !fiber_interrupted())
+		blocked = mount__job_state(&l->job) == 'D' ? blocked + 1 : 0;
+	has_run = l->job.done ? l->has_run : blocked == EXEC_CHECKS;
+	if (l->job.done)
+		*ticks = l->ticks;
+	mount__job_leave(&l->job);
+	return has_run;
 }
 
 /* ---- the list ---- */

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/mount_takeover.h"
 #include "mount/views/mount_views.h"
 
 #define POSITIONS_MAX (1u << 20) /* of one open directory; what comes behind has its own 63 bits */
@@ -39,7 +40,7 @@ struct listing {
 
 static struct open_dir *dir_of(const struct fuse_file_info *fi)
 {
-	return (struct open_dir *)(uintptr_t)fi->fh;
+	return mount__handle_object(mount__request()->mount, fi->fh);
 }
 
 static void dir_free(struct open_dir *d)
@@ -57,41 +58,57 @@ static bool takes_wide_positions(int flags)
 	return !(flags & O_NONBLOCK) && flags & ~(O_DIRECTORY | O_NOFOLLOW | O_NOATIME | O_CLOEXEC);
 }
 
+struct open_dir *mount__dir_new(struct fs_file *file, int flags)
+{
+	struct open_dir *d = mem_must_alloc(sizeof(*d));
+
+	d->file = file;
+	d->wide = takes_wide_positions(flags);
+	return d;
+}
+
+static void dir_close(struct mount *mt, uint64_t fh)
+{
+	dir_free(mount__handle_object(mt, fh));
+	mount__handle_free(mt, fh);
+}
+
 void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fs *fs = mount__fs_of(req);
-	struct open_dir *d = mem_must_alloc(sizeof(*d));
-	const struct mount *mt = fuse_req_userdata(req);
+	struct mount *mt = fuse_req_userdata(req);
+	uint64_t node = mount__slot_request(mt, mount__request()->slot)->nodeid;
+	struct fs_file *file = NULL;
+	struct open_dir *d;
 	int err = 0;
 
-	d->wide = takes_wide_positions(fi->flags);
-	d->names_control = fi->flags == O_RDONLY && ino == mt->top && !mount__view();
 	if (ino != mt->top) /* which stays anyhow, and opens while the store is away, too */
-		err = fs_file_open(fs, ino, FS_O_READ | FS_O_FOUND, &d->file);
+		err = fs_file_open(fs, ino, FS_O_READ | FS_O_FOUND, &file);
 	if (err) {
-		mem_free(d);
 		mount__reply_err(req, err);
 		return;
 	}
-	fi->fh = (uint64_t)(uintptr_t)d;
+	d = mount__dir_new(file, fi->flags);
+	d->names_control = fi->flags == O_RDONLY && ino == mt->top && !mount__view();
+	fi->fh = mount__handle_new(mount__request(), HANDOVER_DIR, node, fi->flags, d);
 	fi->cache_readdir = 0;
 	if (fuse_reply_open(req, fi) != 0)
-		dir_free(d); /* the caller is gone: nobody will release it */
+		dir_close(mt, fi->fh); /* the caller is gone: nobody will release it */
 }
 
 void mount__releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	(void)ino;
-	dir_free(dir_of(fi));
+	dir_close(fuse_req_userdata(req), fi->fh);
 	fuse_reply_err(req, 0);
 }
 
-void mount__dir_abandon(uint64_t fh)
+void mount__dir_abandon(struct mount *mt, uint64_t fh)
 {
-	struct open_dir *d = dir_of(&(struct fuse_file_info){.fh = fh});
+	struct open_dir *d = mount__handle_object(mt, fh);
 
 	d->file = NULL;
-	dir_free(d);
+	dir_close(mt, fh);
 }
 
 /* ---- positions ---- */
@@ -188,8 +205,8 @@ static int list(struct listing *l, fs_ino ino, uint64_t position)
 	uint64_t cookie;
 	int err;
 
-	if (!cookie_at(l, position, &cookie))
-		return ERR_INVAL;
+	if (!cookie_at(l, position, &cookie)) /* a crash loses all positions */
+		return mt->state->head->crashes > 0 ? ERR_IO : ERR_INVAL;
 	/* In a snapshot, the attributes that come along answer the next lookups. */
 	err = fs_readdir(mount__fs(l->req), ino, cookie, mount__snapshot() != NULL, add_entry, l);
 	return !err && old ? mount__root_recheck(mt, &root) : err;

@@ -11,7 +11,8 @@
 #include <unistd.h>
 
 #include "base/logger.h"
-#include "mount/mount_internal.h"
+#include "base/u64.h"
+#include "mount/handover/mount_takeover.h"
 
 #define DIRECT_IO_ALLOW_MMAP (1ull << 36) /* FUSE_DIRECT_IO_ALLOW_MMAP, from Linux 6.6 on */
 #define HAS_SYNCFS	     (1ull << 44) /* FUSE_HAS_SYNCFS, from protocol 7.47 on */
@@ -111,6 +112,50 @@ void mount__shorten_setxattr(struct mount_request *r)
 	h->len -= (uint32_t)extra;
 }
 
+void mount__init_share(struct mount *mt)
+{
+	struct handover_head *head = mt->state->head;
+
+	head->init_flags = (mt->setxattr_ext ? FUSE_SETXATTR_EXT : 0) |
+			   (mt->direct_mmap ? DIRECT_IO_ALLOW_MMAP : 0);
+}
+
+/* The kernel has had its answer, and refuses this one with ENOENT, which libfuse expects. */
+void mount__init_again(struct mount *mt)
+{
+	struct handover_head *head = mt->state->head;
+	uint64_t off = (FUSE_SETXATTR_EXT | DIRECT_IO_ALLOW_MMAP) & ~head->init_flags;
+	union {
+		uint8_t bytes[sizeof(head->init)];
+		struct {
+			struct fuse_in_header head;
+			struct fuse_init_in in;
+		};
+	} init;
+	struct mount_request r = {.mount = mt, .buf.mem = &init};
+
+	memcpy(init.bytes, head->init, sizeof(init.bytes));
+	init.in.flags &= ~(uint32_t)off;
+	init.in.flags2 &= ~(uint32_t)(off >> 32);
+	r.buf.size = u64_min(init.head.len, sizeof(init.bytes));
+	mt->current = &r;
+	fuse_session_process_buf(mt->session, &r.buf);
+	mt->current = NULL;
+}
+
+/* The features of the first answer stay in force. */
+static unsigned agree(struct mount *mt, unsigned want)
+{
+	struct handover_head *head = mt->state->head;
+	const struct fuse_buf *init = &mt->current->buf;
+
+	if (head->phase == HANDOVER_NEW) {
+		memcpy(head->init, init->mem, u64_min(init->size, sizeof(head->init)));
+		head->capabilities = want;
+	}
+	return want & (unsigned)head->capabilities;
+}
+
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 {
 	struct mount *mt = userdata;
@@ -124,7 +169,7 @@ void mount__ops_init(void *userdata, struct fuse_conn_info *conn)
 		want |= FUSE_CAP_POSIX_ACL;
 	if (!mt->cfg->options->local_locks)
 		want |= FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS;
-	conn->want = conn->capable & want;
+	conn->want = agree(mt, conn->capable & want);
 	ask_for_new_flags(mt, conn);
 	mt->acl = conn->want & FUSE_CAP_POSIX_ACL;
 	conn->max_write = WRITE_SIZE_MAX;

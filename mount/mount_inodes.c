@@ -9,6 +9,7 @@ struct mount_inodes {
 	struct mount_inode *table;
 	TAILQ_HEAD(mount_inode_list, mount_inode) used; /* the last one first */
 	uint64_t count;
+	bool inherited;
 };
 
 struct mount_inodes *mount__inodes_new(void)
@@ -58,8 +59,14 @@ struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino)
 		return e;
 	e = mem_must_alloc(sizeof(*e));
 	e->ino = ino;
+	e->filled = e->uncopied = v->inherited;
 	mount__inode_add(v, e);
 	return e;
+}
+
+void mount__inodes_inherit(struct mount_inodes *v)
+{
+	v->inherited = true;
 }
 
 void mount__inodes_doubt(struct mount_inodes *v)

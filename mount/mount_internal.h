@@ -137,6 +137,19 @@ struct mount {
 	struct mount_calls *calls; /* mount_calls.h */
 	struct mount_views *views; /* mount_views.h */
 
+	struct handover_state *state;
+	struct mount_crash *crash; /* mount_crash.c: unless it is NULL, the last server has crashed */
+	struct { /* mount_handles.c */
+		struct mount_handle **chunks;
+		uint32_t chunk_count;
+		LIST_HEAD(, mount_handle) free;
+		struct mount_marked *marked;
+	} handles;
+	struct { /* mount_requests.c */
+		uint32_t *free; /* a stack */
+		uint32_t free_count, count;
+	} slots;
+
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
 	uint64_t request_count;
 	struct fiber_cond drained; /* request_count has fallen to 0 */
@@ -165,6 +178,7 @@ struct mount_request {
 	struct mount *mount;
 	struct fiber *fiber;
 	struct fuse_buf buf; /* mem owned */
+	uint32_t slot;	     /* of the shared state */
 	bool large;	     /* mem is one of the large buffers */
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
 	struct mount_view *view; /* NULL: the live tree */
@@ -205,9 +219,11 @@ void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
 int mount__errno_told(fuse_req_t req,
 		      int err); /* logs likewise, and leaves the reply to the caller */
 
+void *mount__handle_object(const struct mount *mt, uint64_t fh); /* mount_handles.c */
+
 static inline struct fs_file *mount__file_of(const struct fuse_file_info *fi)
 {
-	return (struct fs_file *)(uintptr_t)fi->fh;
+	return mount__handle_object(mount__request()->mount, fi->fh);
 }
 
 /* ---- mount_flush.c ---- */
@@ -255,6 +271,8 @@ void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
+void mount__init_share(struct mount *mt); /* after the first answer */
+void mount__init_again(struct mount *mt); /* a successor gives libfuse the first request */
 void mount__shorten_setxattr(struct mount_request *r); /* before libfuse reads any request */
 
 /* ---- mount_watchdog.c ---- */
@@ -271,9 +289,25 @@ void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void mount__readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 		    struct fuse_file_info *fi);
 void mount__releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
-void mount__dir_abandon(uint64_t fh); /* of a view that has ended */
+void mount__dir_abandon(struct mount *mt, uint64_t fh); /* of a view that has ended */
+struct open_dir *mount__dir_new(struct fs_file *file, int flags); /* takes @file; NULL: the root */
 
-/* ---- mount_session.c ---- */
+/* ---- mount_session.c, mount_connect.c ---- */
+void mount__begin_stop(struct mount *mt);
+int mount__connect(struct mount *mt); /* from a fiber: opens client and file system; sets mt->msg */
+
+/* ---- mount_requests.c ---- */
+void mount__requests_init(struct mount *mt);
+void mount__requests_release(struct mount *mt);
+void mount__requests_read(void *mount); /* /dev/fuse is readable */
+/* Copies @bytes, and takes @slot. */
+struct mount_request *mount__request_new(struct mount *mt, uint32_t slot, struct slice bytes);
+void mount__request_start(struct mount_request *r); /* takes it */
+/* Does the kernel wait for the answer? If it has sent an INTERRUPT, it now sends that again. */
+bool mount__request_awaited(const struct mount *mt, uint64_t unique);
+struct fuse_in_header *mount__slot_request(const struct mount *mt, uint32_t slot);
+void mount__slots_adopt(struct mount *mt); /* a predecessor's; those in use stay so */
+void mount__slot_free(struct mount *mt, uint32_t slot);
 void mount__trim_soon(struct mount *mt); /* much memory has become free */
 void mount__interrupted(struct mount *mt, struct fiber *fiber); /* by the kernel: that request */
 
@@ -361,6 +395,7 @@ struct mount_inode *mount__inode_find(struct mount_inodes *v, fs_ino ino); /* co
 struct mount_inode *mount__inode_get(struct mount_inodes *v, fs_ino ino);  /* the same, or a new one */
 void mount__inode_add(struct mount_inodes *v, struct mount_inode *e); /* a new one; takes it */
 void mount__inodes_doubt(struct mount_inodes *v); /* the pages of every file may be wrong */
+void mount__inodes_inherit(struct mount_inodes *v); /* the kernel may have pages of unknown ones */
 /* Frees it when nothing keeps it any more: neither the kernel nor an open file. */
 void mount__inode_settle(struct mount_inodes *v, struct mount_inode *e);
 /* Before an answer gives it to the kernel (the root excepted, which it has for ever), and when it came

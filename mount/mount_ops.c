@@ -1,4 +1,4 @@
-/* The FUSE operations. Each runs in the fiber of its request (mount_session.c) and replies exactly
+/* The FUSE operations. Each runs in the fiber of its request (mount_requests.c) and replies exactly
  * once. Kernel timeouts are 0 unless options ask for others, so the kernel asks for every answer again
  * and two mounts always agree. In a view they have no end. */
 #include <errno.h>
@@ -10,6 +10,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -438,6 +439,14 @@ static void close_file(fs_ino ino, const struct fuse_file_info *fi)
 	if (!mount__snapshot())
 		mount__pages_close(ino, fi);
 	fs_file_close(mount__file_of(fi));
+	mount__handle_free(mount__request()->mount, fi->fh);
+}
+
+static void give_handle(struct fs_file *f, struct fuse_file_info *fi)
+{
+	uint64_t node = mount__node_id(fs_file_ino(f));
+
+	fi->fh = mount__handle_new(mount__request(), HANDOVER_FILE, node, fi->flags, f);
 }
 
 static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -452,15 +461,19 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 	int err = fs_create(mount__fs_of(req), &cred, parent, slice_str(name), mode,
 			    open_flags(fi->flags), &a, &f);
 
+	if (!err && mount__handles_mark_of(mt, mount__node_id(a.ino)) == HANDOVER_FENCED) {
+		fs_file_close(f); /* the name has appeared since the kernel's LOOKUP */
+		err = ERR_LOCK_LOST;
+	}
 	if (err) {
 		mount__reply_err(req, err);
 		return;
 	}
-	fi->fh = (uint64_t)(uintptr_t)f;
 	mount__pages_open(req, &a, changes, fi);
 	if (mount__pages_here(a.ino)->opens > 1)
 		mount__pages_impose(req, &a, fi->flags & O_TRUNC);
 	entry_of(mt, &a, &e);
+	give_handle(f, fi);
 	if (fuse_reply_create(req, &e, fi) != 0) { /* the caller is gone: nobody will release it */
 		forget(mt, e.ino, 1);
 		close_file(a.ino, fi);
@@ -490,13 +503,13 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		mount__reply_err(req, err);
 		return;
 	}
-	fi->fh = (uint64_t)(uintptr_t)f;
 	if (mount__view() && flags & FS_O_TRUNC)
 		mount__view_changed(mount__view(), ino, w);
 	if (mount__snapshot()) /* it never changes, and has no locks to release */
 		fi->keep_cache = fi->noflush = true;
 	else
 		mount__pages_open(req, &a, changes, fi);
+	give_handle(f, fi);
 	if (fuse_reply_open(req, fi) != 0)
 		close_file(ino, fi);
 }

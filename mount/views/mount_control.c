@@ -8,6 +8,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "mount/handover/mount_takeover.h"
 #include "mount/views/mount_views.h"
 
 #define STUB_TARGET "../../.." /* from txn/ID/root */
@@ -175,9 +176,15 @@ static void list(const struct mount_request *r)
 
 /* ---- channels ---- */
 
-static struct mount_channel *channel_of(uint64_t fh)
+static struct mount_channel *channel_of(const struct mount_request *r, uint64_t fh)
 {
-	return (struct mount_channel *)(uintptr_t)fh;
+	return mount__handle_object(r->mount, fh);
+}
+
+static void close_channel(const struct mount_request *r, uint64_t fh)
+{
+	mount__channel_close(channel_of(r, fh));
+	mount__handle_free(r->mount, fh);
 }
 
 static void open_channel(const struct mount_request *r)
@@ -187,9 +194,9 @@ static void open_channel(const struct mount_request *r)
 	struct mount_channel *c = NULL;
 	int errnum = mount__channel_open(r->mount, &who, &c);
 
-	out.fh = (uint64_t)(uintptr_t)c;
+	out.fh = c ? mount__handle_new(r, HANDOVER_CHANNEL, NODE_CHANNEL, 0, c) : 0;
 	if (!send_reply(r, errnum, &out, sizeof(out)) && c)
-		mount__channel_close(c);
+		close_channel(r, out.fh);
 }
 
 /* All channels share the file's pages, so records never go into them. A read with O_DIRECT may be
@@ -199,7 +206,7 @@ static void read_channel(const struct mount_request *r)
 	const struct fuse_read_in *in = body_of(r);
 	struct buf out = BUF_INIT;
 	int errnum = in->read_flags & FUSE_READ_LOCKOWNER && !(in->flags & O_DIRECT)
-			     ? mount__channel_read(channel_of(in->fh), in->size, &out)
+			     ? mount__channel_read(channel_of(r, in->fh), in->size, &out)
 			     : EINVAL;
 
 	(void)send_reply(r, errnum, out.data, out.len);
@@ -212,7 +219,7 @@ static void write_channel(const struct mount_request *r)
 	const struct fuse_write_out out = {.size = in->size};
 	int errnum = in->write_flags & FUSE_WRITE_CACHE
 			     ? EINVAL
-			     : mount__channel_write(channel_of(in->fh), head_of(r)->pid,
+			     : mount__channel_write(channel_of(r, in->fh), head_of(r)->pid,
 						    in->lock_owner, slice_of(in + 1, in->size));
 
 	(void)send_reply(r, errnum, &out, sizeof(out));
@@ -222,7 +229,7 @@ static void flush_channel(const struct mount_request *r)
 {
 	const struct fuse_flush_in *in = body_of(r);
 
-	mount__channel_flush(channel_of(in->fh), in->lock_owner);
+	mount__channel_flush(channel_of(r, in->fh), in->lock_owner);
 	mount__reply_errno(r, 0);
 }
 
@@ -273,7 +280,7 @@ void mount__control_serve(struct mount_request *r)
 	case FUSE_WRITE: write_channel(r); break;
 	case FUSE_FLUSH: flush_channel(r); break;
 	case FUSE_RELEASE:
-		mount__channel_close(channel_of(((const struct fuse_release_in *)body_of(r))->fh));
+		close_channel(r, ((const struct fuse_release_in *)body_of(r))->fh);
 		mount__reply_errno(r, 0);
 		break;
 	default: mount__reply_errno(r, errno_of(head_of(r)->opcode)); break;

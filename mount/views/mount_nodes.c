@@ -3,6 +3,7 @@
  * entries lie in the table of mount_inodes.c, and -o max_inodes covers them. */
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/handover/handover_state.h"
 #include "mount/views/mount_views.h"
 
 _Static_assert(offsetof(struct mount_node, known) == 0, "mount__inode_settle frees the node");
@@ -18,6 +19,12 @@ static struct mount_slot *slot_of(const struct mount *mt, uint64_t id)
 	if (id < NODE_PRIVATE || id >= NODE_COUNTED)
 		return NULL;
 	return &mt->views->slots[(id - NODE_PRIVATE) >> NODE_SLOT_SHIFT];
+}
+
+/* A successor must not reuse the slot either. */
+static void set_lookups(const struct mount *mt, struct mount_slot *s, uint64_t lookups)
+{
+	s->lookups = mt->state->head->view_lookups[s - mt->views->slots] = lookups;
 }
 
 void mount__slot_take(struct mount_view *v)
@@ -66,7 +73,8 @@ static uint64_t new_id(const struct mount_view *v, fs_ino ino)
 
 	if (v->slot && pack(ino))
 		return NODE_OF_SLOT(v->slot - all->slots) + pack(ino);
-	return NODE_COUNTED + ++all->last_node;
+	v->mount->state->head->last_node = ++all->last_node;
+	return NODE_COUNTED + all->last_node;
 }
 
 struct mount_view *mount__node_recall(struct mount *mt, uint64_t id, fs_ino *ino)
@@ -153,7 +161,7 @@ uint64_t mount__node_given(struct mount_view *v, const struct fs_attr *a)
 
 	e->lookups++;
 	if (e->ino < NODE_COUNTED)
-		v->slot->lookups++;
+		set_lookups(v->mount, v->slot, v->slot->lookups + 1);
 	return e->ino;
 }
 
@@ -162,7 +170,7 @@ void mount__node_back(struct mount *mt, uint64_t id, uint64_t count)
 	struct mount_slot *s = slot_of(mt, id);
 
 	if (s)
-		s->lookups -= u64_min(count, s->lookups);
+		set_lookups(mt, s, s->lookups - u64_min(count, s->lookups));
 	(void)mount__inode_back(mt->inodes, id, count);
 }
 

@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
 
@@ -95,10 +96,14 @@ static bool closes(uint32_t opcode)
 }
 
 /* The view has closed its files itself. */
-static int answer_for_ended(const struct fuse_in_header *h)
+static int answer_for_ended(struct mount *mt, const struct fuse_in_header *h)
 {
+	const struct fuse_release_in *in = (const void *)(h + 1);
+
 	if (h->opcode == FUSE_RELEASEDIR)
-		mount__dir_abandon(((const struct fuse_release_in *)(h + 1))->fh);
+		mount__dir_abandon(mt, in->fh);
+	if (h->opcode == FUSE_RELEASE)
+		mount__handle_free(mt, in->fh);
 	return closes(h->opcode) ? 0 : ESTALE;
 }
 
@@ -259,7 +264,7 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	if (h->nodeid >= NODE_CONTROL)
 		return route_control(r, &p);
 	if (translate(mt, &h->nodeid, &view) != 0) {
-		*errnum = answer_for_ended(h);
+		*errnum = answer_for_ended(mt, h);
 		return ROUTE_REFUSED;
 	}
 	if (leads_to_control(mt, &p, view)) {

@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/handover_state.h"
 #include "mount/pages/mount_pages.h"
 
 #define RELEASE_NS	 NS_PER_S /* close(2) does not wait for its RELEASE, so a commit does */
@@ -243,6 +244,7 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 				 .view = view,
 				 .fs = fs_view_fs(view)};
 	snprintf(v->label, sizeof(v->label), "%s", label);
+	mt->state->head->last_view = v->id;
 	mount__slot_take(v);
 	TAILQ_INSERT_TAIL(&mt->views->all, v, link);
 	*out = v;

@@ -1,13 +1,16 @@
 /* Which tree a request is for, and the node ids of views. */
 #include <errno.h>
 
+#include "mount/handover/handover_state.h"
 #include "mount/views/mount_views.h"
 #include "tests/lib/check.h"
 
 static const struct mount_options options;
 static const struct mount_config cfg = {.options = &options};
 static struct mount_views views = {.name = ".paxfs"};
-static struct mount mt = {.cfg = &cfg, .views = &views, .top = FS_ROOT_INO};
+static struct handover_head head;
+static struct handover_state state = {.head = &head};
+static struct mount mt = {.cfg = &cfg, .state = &state, .views = &views, .top = FS_ROOT_INO};
 static struct mount_view a = {.mount = &mt}, b = {.mount = &mt};
 static struct mount_request request;
 static struct {

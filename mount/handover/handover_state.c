@@ -1,0 +1,184 @@
+#include "mount/handover/handover_state.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+static const char magic[8] = "paxfsmt";
+
+_Static_assert(sizeof(struct handover_handle) == 32, "the stored format");
+_Static_assert(sizeof(struct handover_slot) == 520, "the stored format");
+_Static_assert(offsetof(struct handover_head, view_lookups) == 1008, "the stored format");
+_Static_assert(sizeof(struct handover_head) <= HANDOVER_PART_BYTES, "it fits");
+_Static_assert(sizeof(struct handover_chunk) <= HANDOVER_PART_BYTES, "it fits");
+
+static off_t end_of(uint32_t chunks)
+{
+	return ((off_t)chunks + 1) * HANDOVER_PART_BYTES;
+}
+
+/* NULL also if the file is too short, where a load would raise SIGBUS. */
+static void *map_part(int fd, off_t at)
+{
+	struct stat st;
+	void *part;
+
+	if (fstat(fd, &st) != 0 || st.st_size < at + HANDOVER_PART_BYTES)
+		return NULL;
+	part = mmap(NULL, HANDOVER_PART_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, fd, at);
+	return part == MAP_FAILED ? NULL : part;
+}
+
+static int map_chunks(struct handover_state *s, uint32_t count)
+{
+	while (s->chunk_count < count) {
+		struct handover_chunk *c = map_part(s->fd, end_of(s->chunk_count));
+
+		if (!c)
+			return ERR_NOMEM;
+		s->chunks = mem_must_realloc(s->chunks, (s->chunk_count + 1) * sizeof(void *));
+		s->chunks[s->chunk_count++] = c;
+	}
+	return 0;
+}
+
+int handover_state_new(struct handover_state **out, struct msg *m)
+{
+	struct handover_state *s = mem_must_alloc(sizeof(*s));
+	pthread_mutexattr_t robust;
+
+	s->fd = memfd_create("paxfs-state", MFD_CLOEXEC);
+	if (s->fd >= 0 && ftruncate(s->fd, end_of(0)) == 0)
+		s->head = map_part(s->fd, 0);
+	if (!s->head) {
+		msg_set(m, ERR_IO, "cannot create the mount's shared memory: %s", strerror(errno));
+		handover_state_free(s);
+		return ERR_IO;
+	}
+	memcpy(s->head->magic, magic, sizeof(magic));
+	s->head->version = HANDOVER_VERSION;
+	pthread_mutexattr_init(&robust);
+	pthread_mutexattr_setpshared(&robust, PTHREAD_PROCESS_SHARED);
+	pthread_mutexattr_setrobust(&robust, PTHREAD_MUTEX_ROBUST);
+	pthread_mutex_init(&s->head->lock.mutex, &robust);
+	pthread_mutexattr_destroy(&robust);
+	*out = s;
+	return 0;
+}
+
+int handover_state_open(int fd, struct handover_state **out, struct msg *m)
+{
+	struct handover_state *s = mem_must_alloc(sizeof(*s));
+	int err = 0;
+
+	s->fd = fd;
+	s->head = map_part(fd, 0);
+	if (!s->head || memcmp(s->head->magic, magic, sizeof(magic)) != 0)
+		err = msg_set(m, ERR_CORRUPT, "cannot read the mount's shared memory");
+	else if (s->head->version > HANDOVER_VERSION)
+		err = msg_set(m, ERR_UNSUPPORTED,
+			      "the mount's state has version %u, and this program reads up to %u",
+			      s->head->version, HANDOVER_VERSION);
+	if (err)
+		handover_state_free(s);
+	else
+		*out = s;
+	return err;
+}
+
+void handover_state_free(struct handover_state *s)
+{
+	if (!s)
+		return;
+	handover_state_unlock(s);
+	for (uint32_t i = 0; i < s->chunk_count; i++)
+		munmap(s->chunks[i], HANDOVER_PART_BYTES);
+	if (s->head)
+		munmap(s->head, HANDOVER_PART_BYTES);
+	if (s->fd >= 0)
+		close(s->fd);
+	mem_free(s->chunks);
+	mem_free(s);
+}
+
+int handover_state_lock(struct handover_state *s)
+{
+	int errnum = s->locked ? 0 : pthread_mutex_trylock(&s->head->lock.mutex);
+
+	if (errnum == EOWNERDEAD) /* the phase tells whether that was a crash */
+		errnum = pthread_mutex_consistent(&s->head->lock.mutex);
+	if (errnum)
+		return errnum == EBUSY ? ERR_BUSY : ERR_CORRUPT;
+	s->locked = true;
+	return map_chunks(s, s->head->chunks);
+}
+
+void handover_state_unlock(struct handover_state *s)
+{
+	if (s->locked)
+		pthread_mutex_unlock(&s->head->lock.mutex);
+	s->locked = false;
+}
+
+/* The first cut removes saved bytes that a crash has left. */
+int handover_state_grow(struct handover_state *s)
+{
+	CHECK(s->locked && s->head->phase != HANDOVER_SAVED);
+	if (ftruncate(s->fd, end_of(s->chunk_count)) != 0 ||
+	    ftruncate(s->fd, end_of(s->chunk_count + 1)) != 0 ||
+	    map_chunks(s, s->chunk_count + 1) != 0)
+		return ERR_NOMEM;
+	s->head->chunks = s->chunk_count;
+	return 0;
+}
+
+int handover_state_save(struct handover_state *s, struct slice bytes)
+{
+	off_t start = end_of(s->chunk_count);
+
+	CHECK(s->locked && s->head->phase == HANDOVER_SERVING);
+	for (size_t at = 0; at < bytes.len;) {
+		ssize_t n = pwrite(s->fd, bytes.p + at, bytes.len - at, start + (off_t)at);
+
+		if (n <= 0) {
+			(void)!ftruncate(s->fd, start);
+			return ERR_NOMEM;
+		}
+		at += (size_t)n;
+	}
+	s->head->saved_len = bytes.len;
+	s->head->phase = HANDOVER_SAVED;
+	return 0;
+}
+
+int handover_state_load(const struct handover_state *s, struct buf *out)
+{
+	off_t start = end_of(s->head->chunks);
+	size_t len = s->head->saved_len;
+
+	buf_reset(out);
+	if (buf_reserve(out, len) != 0)
+		return ERR_NOMEM;
+	while (out->len < len) {
+		ssize_t n = pread(s->fd, out->data + out->len, len - out->len, start + (off_t)out->len);
+
+		if (n <= 0)
+			return ERR_CORRUPT;
+		out->len += (size_t)n;
+	}
+	return 0;
+}
+
+void handover_state_mark_used(struct handover_state *s)
+{
+	CHECK(s->locked);
+	s->head->phase = HANDOVER_SERVING;
+	(void)!ftruncate(s->fd, end_of(s->chunk_count));
+}

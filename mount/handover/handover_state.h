@@ -1,0 +1,121 @@
+/* The memory that outlives a mount's server: one memfd (README.md, "The shared state").
+ *
+ *     head | chunk 0 | chunk 1 | ... | the bytes that an upgrade has saved
+ *
+ * The layout is a stored format, in the byte order of the machine. It holds no pointer and no key.
+ * Only the holder of the lock writes it, and may die after any store.
+ */
+#ifndef PAXFS_MOUNT_HANDOVER_HANDOVER_STATE_H
+#define PAXFS_MOUNT_HANDOVER_HANDOVER_STATE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+#include "base/msg.h"
+
+#define HANDOVER_VERSION       1u
+#define HANDOVER_PART_BYTES    (128u << 10) /* of the head, and of each chunk */
+#define HANDOVER_REQUEST_BYTES 512u /* enough for a whole request that only reads */
+#define HANDOVER_CHUNK_SLOTS   120u
+#define HANDOVER_CHUNK_HANDLES 2048u
+#define HANDOVER_SESSIONS      8u
+#define HANDOVER_VIEW_SLOTS    4096u
+
+enum handover_phase {
+	HANDOVER_NEW,	  /* INIT has no answer yet */
+	HANDOVER_SERVING, /* if the lock is free, the server has crashed */
+	HANDOVER_SAVED,	  /* the server has stopped for an upgrade */
+};
+
+enum handover_kind { HANDOVER_FREE, HANDOVER_FILE, HANDOVER_DIR, HANDOVER_CHANNEL };
+
+enum handover_mark {
+	HANDOVER_PLAIN,
+	HANDOVER_LOCKED, /* a lock that was taken through the handle may exist */
+	HANDOVER_FENCED, /* its inode has lost a lock or a write-back in a crash */
+};
+
+struct handover_handle {
+	uint64_t node;	 /* the kernel's id */
+	uint64_t opener; /* `unique` of the request */
+	uint32_t flags;	 /* of open(2) */
+	_Atomic uint8_t kind, mark;
+	uint8_t spare[10];
+};
+
+struct handover_slot {
+	/* As the kernel sent it. The slot is free if its `unique` is 0. */
+	uint64_t request[HANDOVER_REQUEST_BYTES / sizeof(uint64_t)];
+	_Atomic uint64_t repeated; /* the `unique` that last ran again after a crash */
+};
+
+struct handover_chunk {
+	struct handover_handle handles[HANDOVER_CHUNK_HANDLES];
+	struct handover_slot slots[HANDOVER_CHUNK_SLOTS];
+};
+
+struct handover_head {
+	char magic[8];
+	uint32_t version;
+	_Atomic uint32_t phase;
+	union {
+		pthread_mutex_t mutex;
+		uint8_t space[64];
+	} lock;
+	_Atomic uint32_t unstored; /* a change has its answer, but the store lacks it */
+	_Atomic uint32_t chunks;
+	uint32_t crashes; /* that the mount has outlived */
+	uint32_t saved_version; /* that the server would write */
+	uint64_t saved_len;
+	_Atomic uint64_t session;		    /* 0: none */
+	_Atomic uint64_t former[HANDOVER_SESSIONS]; /* of crashed servers, until they are closed */
+
+	uint64_t init[HANDOVER_REQUEST_BYTES / sizeof(uint64_t)]; /* the request */
+	uint64_t capabilities; /* of its first answer: libfuse's FUSE_CAP_* */
+	uint64_t init_flags;   /* and the kernel's flags that libfuse 3.14 lacks */
+
+	uint64_t top;	     /* the inode that is the root */
+	uint64_t snapshot;   /* the id of -o snapshot */
+	uint64_t generation; /* of file handles; it tells stores apart */
+	uint64_t observer;   /* the mount writes no record */
+	char control_dir[256];
+	uint64_t last_view, last_node;		    /* no successor gives these ids again */
+	uint64_t view_lookups[HANDOVER_VIEW_SLOTS]; /* the kernel's references to each range of ids */
+};
+
+struct handover_state { /* one process's mapping */
+	int fd;
+	struct handover_head *head;
+	struct handover_chunk **chunks; /* they never move */
+	uint32_t chunk_count;
+	bool locked;
+};
+
+int handover_state_new(struct handover_state **out, struct msg *m);
+/* Takes @fd, also after an error. ERR_UNSUPPORTED: a later version has made it. */
+int handover_state_open(int fd, struct handover_state **out, struct msg *m);
+void handover_state_free(struct handover_state *s); /* unlocks; takes NULL */
+
+/* Takes the lock for the calling thread, and maps the chunks. ERR_BUSY: try again. */
+int handover_state_lock(struct handover_state *s);
+void handover_state_unlock(struct handover_state *s);
+int handover_state_grow(struct handover_state *s); /* by one chunk; not while it is SAVED */
+
+int handover_state_save(struct handover_state *s, struct slice bytes);	  /* SERVING -> SAVED */
+int handover_state_load(const struct handover_state *s, struct buf *out); /* changes nothing */
+void handover_state_mark_used(struct handover_state *s);		  /* SAVED -> SERVING */
+
+static inline struct handover_slot *handover_state_slot(const struct handover_state *s, uint32_t i)
+{
+	return &s->chunks[i / HANDOVER_CHUNK_SLOTS]->slots[i % HANDOVER_CHUNK_SLOTS];
+}
+
+static inline struct handover_handle *handover_state_handle(const struct handover_state *s, uint64_t i)
+{
+	return &s->chunks[i / HANDOVER_CHUNK_HANDLES]->handles[i % HANDOVER_CHUNK_HANDLES];
+}
+
+#endif

@@ -1,0 +1,32 @@
+/* What a server keeps in the shared state, and how its successor goes on from there (README.md). */
+#ifndef PAXFS_MOUNT_HANDOVER_MOUNT_TAKEOVER_H
+#define PAXFS_MOUNT_HANDOVER_MOUNT_TAKEOVER_H
+
+#include "mount/handover/handover_state.h"
+#include "mount/mount_internal.h"
+
+/* ---- mount_handles.c: the kernel's `fh` is an index into the table of open files, plus one ---- */
+
+struct mount_handle { /* it never moves */
+	uint64_t fh;
+	struct handover_handle *shared;
+	void *object; /* an fs_file, open_dir or mount_channel; NULL: it gives ESTALE */
+	LIST_ENTRY(mount_handle) link; /* among the free ones, or the marked ones of its inode */
+};
+
+/* Before the answer to @r, which opens @node. Borrows @object. Returns the `fh`. */
+uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kind, uint64_t node,
+			   int flags, void *object);
+/* The fiber must not wait between this and its answer. */
+void mount__handle_free(struct mount *mt, uint64_t fh);
+struct mount_handle *mount__handle(const struct mount *mt, uint64_t fh); /* NULL: it is free */
+/* The next one in use after @h, or with NULL the first. */
+struct mount_handle *mount__handle_next(const struct mount *mt, const struct mount_handle *h);
+void mount__handles_adopt(struct mount *mt); /* a predecessor's; they have no objects yet */
+void mount__handles_release(struct mount *mt);
+
+void mount__handle_mark(struct mount *mt, struct mount_handle *h, enum handover_mark mark);
+enum handover_mark mount__handles_mark_of(const struct mount *mt, uint64_t node);
+void mount__handles_unmark(struct mount *mt, uint64_t node);
+
+#endif

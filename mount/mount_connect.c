@@ -1,0 +1,125 @@
+/* Opens the mount's client and file system, and hears their events. */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "mount/mount_calls.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
+
+/* The one line that says what the end of a session has cost. */
+static void session_ended(void *ctx, const struct fs_session_report *r)
+{
+	struct mount *mt = ctx;
+
+	log_warn(LOG_NAME
+		 ": the store closed session %llu; the mount continues with session %llu; "
+		 "lost: %u locks (%u open files will return EIO), %u deleted files that were open; "
+		 "%u calls were in progress",
+		 mt->cfg->mountpoint, (unsigned long long)r->was, (unsigned long long)r->now,
+		 r->locks, r->files, r->orphans, r->calls);
+	mount__attrs_expire_all(mt);
+}
+
+static void rescued(void *ctx)
+{
+	struct mount *mt = ctx;
+	struct fs_stats stats;
+
+	fs_stats_get(mt->fs, &stats);
+	if (stats.dropped_changes == 0 || mt->dropped) /* else mount__dropped tells the cause */
+		log_warn(LOG_NAME ": the store was rescued, and may have lost recent changes",
+			 mt->cfg->mountpoint);
+	mount__inodes_doubt(mt->inodes);
+	mount__attrs_expire_all(mt);
+}
+
+static void releasing(void *ctx, uint16_t place)
+{
+	mount__attrs_expire_place(ctx, place);
+	mount__keep_hurry(ctx);
+}
+
+static int check_level(struct mount *mt)
+{
+	int err = kv_client_can_claim(mt->client);
+
+	if (err == ERR_LEVEL)
+		return msg_set(mt->msg, err,
+			       "option cache=fsync needs a store of level 4: upgrade all nodes and "
+			       "run `paxfs upgrade --finish`, or mount without the option");
+	return err ? msg_set(mt->msg, err, "cannot read the store's level: %s", err_text(err)) : 0;
+}
+
+int mount__connect(struct mount *mt)
+{
+	char host[64] = "?";
+	char *name;
+	struct kv_client_config cfg = {.endpoints = mt->cfg->endpoints,
+				       .transport = mt->transport,
+				       .env = loop_env(mt->loop),
+				       .fibers = loop_fibers(mt->loop),
+				       .timeout_ns = mt->cfg->options->timeout_ns,
+				       .connect_timeout_ns = mt->cfg->connect_timeout_ns,
+				       .session = true,
+				       .recalled = mount__keep_hurry,
+				       .forgot = mount__attrs_expire,
+				       .recalled_ctx = mt,
+				       .session_ns = mt->cfg->options->session_ns};
+	struct fs_options o = {.session_ended = session_ended,
+			       .rescued = rescued,
+			       .flushing = mount__flushing,
+			       .releasing = releasing,
+			       .dropped = mount__dropped,
+			       .changed = mount__attrs_expire,
+			       .session_ctx = mt,
+			       .cache_close = mt->cfg->options->cache_close,
+			       .flush_wait_ns = mt->cfg->options->timeout_ns,
+			       .read_ahead_bytes = (uint64_t)mt->cfg->options->read_ahead_mib << 20,
+			       .cache_bytes = (uint64_t)mt->cfg->options->data_cache_mib << 20,
+			       .read_only = mt->cfg->options->read_only,
+			       .noatime = mt->cfg->options->noatime,
+			       .atime = mt->cfg->options->strictatime,
+			       .keep_found = true,
+			       .keep_locks = true};
+	int err;
+
+	if (!mt->cfg->options->no_lease)
+		cfg.lease_bytes = (uint64_t)mt->cfg->options->lease_cache_mib << 20;
+	if (gethostname(host, sizeof(host) - 1) != 0)
+		snprintf(host, sizeof(host), "?");
+	name = mem_must_printf("%s:%s", host, mt->cfg->mountpoint);
+	cfg.name = name;
+	cfg.knows_volumes = true;
+	cfg.deferral_ns = mt->cfg->options->deferral_ns;
+	snprintf(mt->calls->digest.name, sizeof(mt->calls->digest.name), "%s", name);
+	cfg.memory = mt->cfg->memory;
+	cfg.look_up = mt->cfg->look_up;
+	kv_transport_net_trust(mt->transport, mt->cfg->trust);
+	err = kv_client_open(&cfg, &mt->client, mt->msg);
+	mem_free(name);
+	if (err == ERR_NOT_READY)
+		return msg_set(mt->msg, err, KV_ADVICE_CREATE, mt->cfg->endpoints, mt->cfg->endpoints);
+	if (err)
+		return msg_wrap(mt->msg, err, "the store at %s", mt->cfg->endpoints);
+	if (mt->cfg->admitted)
+		mt->cfg->admitted(mt->ready_ctx);
+	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
+	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
+	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
+	err = o.cache_fsync ? check_level(mt) : 0;
+	if (!err)
+		err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	if (!err)
+		err = mount__root_begin(mt);
+	if (err)
+		return err;
+	if (!mt->cfg->options->snapshot)
+		err = mount__views_start(mt);
+	if (err)
+		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
+	fs_statfs_ask(mt->fs);
+	return 0;
+}

@@ -16,7 +16,8 @@
 	X(VOLUMES, "the load of volumes")                                                          \
 	X(BANDWIDTH, "narrow links")                                                               \
 	X(MIXED, "the load of cache=fsync, large commits in closed stores, the previous level")    \
-	X(PATCHES, "tallies, patches, mends, copies into cells")
+	X(PATCHES, "tallies, patches, mends, copies into cells")                                   \
+	X(SPEED, "parts of blocks in batches, growing pauses of claims")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -12,7 +12,7 @@ claims_remove() { # claims_remove PEER MAKER
 	timed "$OUT/claims.txt" "$1_rm" rm -rf "$PEER_WORK/mnt/tree"
 }
 
-# A mount does not claim a wanted place again soon, so each wait has its own directory.
+# A mount pauses its claims of a wanted place, so each wait has its own directory.
 claims_wait() {
 	local i wanted
 

@@ -11,6 +11,7 @@
 #define CLAIM_QUIET_NS	  (100 * NS_PER_MS) /* a claim waits so long for the mount's own requests */
 #define CLAIM_RETRY_NS	  (100 * NS_PER_MS)
 #define CLAIM_REFUSED_NS  (500 * NS_PER_MS) /* no claim after a refusal that will pass */
+#define CLAIM_ALONE_NS	  (250 * NS_PER_MS) /* nobody has asked for so long: sharing has ended */
 #define CLAIM_STALL_NS	  (250 * NS_PER_MS) /* of a batch in flight: then the queue may grow */
 #define CLAIM_SIGNAL_NS	  (5 * NS_PER_S)    /* a write that has happened outlasts a signal */
 #define CLAIM_FULL_NS	  (5 * NS_PER_S)    /* a batch without space is repeated so long */
@@ -24,10 +25,13 @@ _Static_assert(CLAIM_BATCH_BYTES + 256u * 1024u < COMMAND_SIZE_MAX, "a batch is 
 struct claim_limits {	       /* tests may change them */
 	uint64_t batch_ns;     /* from a batch's first change until it is due */
 	uint64_t idle_ns;      /* a claim without a change ends */
-	uint64_t shared_ns;    /* no claim of a place that another client has wanted */
+	uint64_t wanted_ns;    /* no claim of a place that another client has wanted once */
+	uint64_t shared_ns;    /* that pause doubles up to this */
 	uint64_t memory_bytes; /* of the overlay, and again of the queue */
 	uint64_t margin_bytes; /* with less free space, changes write through */
 	uint32_t batch_items;  /* at most TXN_MUTS_MAX */
+	uint32_t patch_bytes;  /* a batch has the whole block if more of it has changed */
+	uint32_t sync_patches; /* after each sync, so many patches need no fetch */
 	uint32_t few_claims;   /* below it, a new directory gets a place of its own */
 	uint32_t place_inodes; /* then new directories move on to another place */
 };
@@ -41,11 +45,15 @@ struct claim_place {
 	uint32_t requests;	  /* ordinary ones that are under way, or wait for the release */
 	uint32_t fetched, misses; /* of names, under this claim */
 	uint32_t changes;	  /* by programs, likewise */
+	uint32_t block_fetches;	  /* that are under way */
 	bool ending;		  /* the claim will not be HELD again */
 	uint64_t serial;	  /* counts its claims */
 	uint64_t batch;		  /* the last one with changes here */
+	uint64_t blind_batch;	  /* the last one with blind patches here */
 	uint64_t changed_ns;	  /* by a program */
 	uint64_t barred_ns;	  /* no claim before */
+	uint64_t wanted_ns;	  /* when this claim met another client; 0: it has not */
+	uint64_t pause_ns;	  /* the last one for other clients; 0: the place is not shared */
 	uint64_t lead_ns;	  /* how far the overlay's clock may be ahead of its group's */
 	struct fiber_cond news;	  /* of the state, `requests`, or a lock record */
 	LIST_ENTRY(claim_place) link;
@@ -91,6 +99,8 @@ struct fs_claims {
 	uint64_t stamp, stamp_ns; /* the store's clock as estimated last, and when */
 	bool stamp_leads;
 	uint64_t burst_end_ns;
+	uint32_t blind_left; /* of limits.sync_patches */
+	bool patches_blindly; /* the transaction that the overlay evaluates now */
 	uint16_t root_file; /* place of the newest file made in place 0, until its first change */
 	struct {
 		uint16_t now, next; /* 0: none */
@@ -169,6 +179,7 @@ struct txn_overlay *claim__overlay_new(struct fs_claims *c);
 /* Fetches more than @m needs, if that saves later requests. 1: it has blocked. */
 int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m);
 bool claim__is_blind(void *claims, const struct txn_mut *u);
+bool claim__may_patch_blindly(struct fs_claims *c, const struct txn_mini *m);
 
 int claim__sender_start(struct fs_claims *c);
 int claim__admit(void *claims, const struct txn_mini *m); /* ERR_LIMIT: no batch holds it */

@@ -31,12 +31,14 @@ static void audit_batch(struct fs_claims *c, const struct claim_batch *b)
 {
 	const struct txn_entry *e = b == c->queue.open ? TAILQ_FIRST(&c->queue.entries) : NULL;
 	uint32_t items = b->m.mut_count;
+	bool has_values = false;
 
 	for (uint32_t i = 0; i < b->m.mut_count; i++) {
 		const struct txn_mut *u = &b->m.muts[i];
 
 		audit_key(c, b, u->key);
-		CHECK(u->kind != TXN_DELETE_RANGE || i == 0 || u[-1].kind == u->kind); /* 6 */
+		CHECK(u->kind != TXN_DELETE_RANGE || !has_values); /* 6 */
+		has_values |= u->kind != TXN_DELETE_RANGE && u->kind != TXN_PATCH;
 	}
 	for (; e; e = TAILQ_NEXT(e, link), items++) {
 		CHECK(e->busy);

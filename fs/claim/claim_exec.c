@@ -139,7 +139,8 @@ static int run_in_overlay(struct call *k, struct txn_result *r)
 	}
 	if (k->writes)
 		err = claim__wait_for_space(c, k->deadline_ns);
-	if (!err && k->fetches++ < CALL_ROUNDS)
+	c->patches_blindly = k->by_program && claim__may_patch_blindly(c, k->m);
+	if (!err && !c->patches_blindly && k->fetches++ < CALL_ROUNDS)
 		err = claim__fetch_ahead(c, k->m);
 	if (!err)
 		err = txn_overlay_step(c->overlay, k->m, claim__clock(c), r);
@@ -260,10 +261,13 @@ void fs__claims_open(struct fs *fs)
 	c->executor = (struct txn_executor){.exec = exec, .commit = commit};
 	c->limits = (struct claim_limits){.batch_ns = 20 * NS_PER_MS,
 					  .idle_ns = NS_PER_S,
+					  .wanted_ns = 25 * NS_PER_MS,
 					  .shared_ns = 10 * NS_PER_S,
 					  .memory_bytes = FS_PENDING_BYTES_MAX,
 					  .margin_bytes = FS_PENDING_BYTES_MAX,
 					  .batch_items = TXN_MUTS_MAX,
+					  .patch_bytes = BLOCK_SIZE / 2,
+					  .sync_patches = 16,
 					  .few_claims = 8,
 					  .place_inodes = 256};
 	c->store = fs->b.executor;

@@ -21,10 +21,35 @@ static bool owns(void *claims, struct slice key)
 
 bool claim__is_blind(void *claims, const struct txn_mut *u)
 {
-	(void)claims;
+	if (u->kind == TXN_PATCH)
+		return ((struct fs_claims *)claims)->patches_blindly;
 	if (u->kind == TXN_DELETE_RANGE)
 		return claim__kind_of(u->key) == FS_KIND_BLOCK || u->key.len < FS_KEY_HEAD;
 	return u->kind == TXN_PUT || u->kind == TXN_DELETE;
+}
+
+static bool may_read_blocks(const struct txn_mini *m)
+{
+	for (const struct txn_read *r = m->reads; r < m->reads + m->read_count; r++)
+		if (r->kind == TXN_GET ? txn_key_is_block(r->key) : r->kind != TXN_SCAN_REF)
+			return true;
+	return false;
+}
+
+/* Only the store can join a block and its blind patches. So they land first, and no more begin. */
+static int fetch_blocks(struct claim_place *p, const struct txn_mini *m, struct txn_result *r)
+{
+	struct fs_claims *c = p->claims;
+	int err;
+
+	if (p->blind_batch > c->queue.landed)
+		c->blind_left = 0; /* one such wait between two syncs is enough */
+	p->block_fetches++;
+	err = claim__await(c, p->blind_batch, claim__deadline(c, c->fs->o.flush_wait_ns));
+	if (!err)
+		err = txn_exec(c->store, m, r);
+	p->block_fetches--;
+	return err;
 }
 
 /* Returns 1 if the answer is void, and the transaction must start again. */
@@ -42,7 +67,8 @@ static int fetch(void *claims, const struct txn_mini *m, struct txn_result *r)
 	       claim__place_of(m->reads[claimed.read_count].key) == p->number)
 		claimed.read_count++;
 	claimed.claimant = c->fs->b.session;
-	err = txn_exec(c->store, &claimed, r);
+	err = may_read_blocks(&claimed) ? fetch_blocks(p, &claimed, r)
+					: txn_exec(c->store, &claimed, r);
 	if (!claim__answers(p) || p->serial != serial)
 		return 1;
 	if (err == ERR_SESSION || err == ERR_STALE) {
@@ -71,6 +97,22 @@ static bool lacks(struct fs_claims *c, struct slice key, uint8_t kind)
 {
 	return claim__kind_of(key) == kind && !txn_overlay_covers(c->overlay, key) &&
 	       !txn_overlay_find(c->overlay, key);
+}
+
+/* True: @m does nothing to blocks but patch a few that the overlay lacks. */
+bool claim__may_patch_blindly(struct fs_claims *c, const struct txn_mini *m)
+{
+	uint32_t count = 0;
+
+	for (const struct txn_mut *u = m->muts; u < m->muts + m->mut_count; u++) {
+		if (u->kind != TXN_PATCH && u->kind != TXN_DELETE_RANGE && !txn_key_is_block(u->key))
+			continue;
+		if (u->kind != TXN_PATCH || ++count > c->blind_left ||
+		    !lacks(c, u->key, FS_KIND_BLOCK) ||
+		    claim__place(c, claim__place_of(u->key))->block_fetches > 0)
+			return false;
+	}
+	return count > 0;
 }
 
 /* The first names of the directory that the overlay lacks, with their inodes. A few calls in a

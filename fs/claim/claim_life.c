@@ -68,6 +68,32 @@ static void bar(struct claim_place *p, uint64_t ns)
 	p->barred_ns = u64_max(p->barred_ns, claim__now(p->claims) + ns);
 }
 
+static void note_obstacle(struct claim_place *p, bool shared)
+{
+	const struct claim_limits *l = &p->claims->limits;
+
+	bar(p, shared ? u64_min(l->wanted_ns, l->shared_ns) : CLAIM_REFUSED_NS);
+	if (shared)
+		p->wanted_ns = claim__now(p->claims);
+}
+
+/* After the release, because only then can the other client get in. The longer that one has waited,
+ * the later it tries again. */
+static void pause_for_others(struct claim_place *p, uint64_t answered_ns)
+{
+	const struct claim_limits *l = &p->claims->limits;
+	uint64_t now = claim__now(p->claims), waited = p->wanted_ns ? now - p->wanted_ns : 0;
+	uint64_t least = u64_max(l->wanted_ns, u64_min(waited / 2, CLAIM_REFUSED_NS));
+
+	if (now - waited > answered_ns + CLAIM_ALONE_NS + waited)
+		p->pause_ns = 0;
+	if (!p->wanted_ns)
+		return;
+	p->pause_ns = u64_min(u64_max(2 * p->pause_ns, least), l->shared_ns);
+	p->barred_ns = u64_max(p->barred_ns, u64_min(now + p->pause_ns, p->wanted_ns + l->shared_ns));
+	p->wanted_ns = 0;
+}
+
 static void ask(struct claim_place *p, struct txn_claim *claim)
 {
 	struct fs_claims *c = p->claims;
@@ -80,7 +106,7 @@ static void ask(struct claim_place *p, struct txn_claim *claim)
 		err = c->store->claim(c->store, claim);
 	if (err) {
 		c->fs->stats.claims_refused++;
-		bar(p, err == ERR_BUSY ? c->limits.shared_ns : CLAIM_REFUSED_NS);
+		note_obstacle(p, err == ERR_BUSY);
 	}
 	if (err || p->ending || claim->session != c->fs->b.session)
 		return;
@@ -134,14 +160,19 @@ static void claim_main(void *arg)
 	struct claim_place *p = arg;
 	struct fs_claims *c = p->claims;
 	struct txn_claim claim = {.place = p->number};
+	uint64_t answered_ns;
 
+	if (claim__now(c) > p->barred_ns + CLAIM_ALONE_NS)
+		p->pause_ns = 0;
 	ask(p, &claim);
+	answered_ns = claim__now(c);
 	hold(p);
 	CHECK(p->batch <= c->queue.landed);
 	claim__forget(p);
 	fiber_yield(); /* the watches go first */
 	while (claim.sequence && !c->abandoned && c->store->release(c->store, &claim) != 0)
 		(void)fiber_sleep(CLAIM_RETRY_NS);
+	pause_for_others(p, answered_ns);
 	LIST_REMOVE(p, link);
 	c->fs->stats.claims--;
 	set_state(p, CLAIM_NONE);
@@ -202,7 +233,7 @@ void fs__claim_wanted(void *fs, uint16_t place, bool shared)
 	if (!p || p->state == CLAIM_NONE || p->ending)
 		return;
 	c->fs->stats.claims_wanted++;
-	bar(p, shared ? c->limits.shared_ns : CLAIM_REFUSED_NS);
+	note_obstacle(p, shared);
 	claim__end(p);
 }
 

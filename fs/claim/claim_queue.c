@@ -5,6 +5,7 @@
 #include "fs/quota.h"
 
 #define LOSSES_NAMED 200u
+#define WHOLE	     UINT32_MAX /* as `changed_to`: no patch can make the value */
 
 /* ---- sizes ---- */
 
@@ -86,6 +87,17 @@ static void leave_batch(struct claim_queue *q, struct txn_entry *e)
 	e->busy = false;
 }
 
+static void add_value(struct fs_claims *c, const struct txn_entry *e)
+{
+	struct txn_mini *m = &c->queue.open->m;
+	uint32_t len = e->changed_to - e->changed_from;
+
+	if (len < e->value.len && len <= c->limits.patch_bytes)
+		txn_patch(m, e->key, e->changed_from, slice_of(e->value.p + e->changed_from, len));
+	else
+		txn_put(m, e->key, e->value);
+}
+
 static void cut(struct fs_claims *c)
 {
 	struct claim_queue *q = &c->queue;
@@ -94,7 +106,7 @@ static void cut(struct fs_claims *c)
 	while ((e = TAILQ_FIRST(&q->entries)) != NULL) {
 		leave_batch(q, e);
 		if (e->version != 0)
-			txn_put(&q->open->m, e->key, e->value);
+			add_value(c, e);
 		else
 			txn_delete(&q->open->m, e->key);
 		if (e->version == 0 && txn_overlay_covers(c->overlay, e->key))
@@ -146,12 +158,32 @@ static bool range_deletes(const struct txn_mini *m, struct slice key)
 	return false;
 }
 
+/* Widens the bytes of @e that the open batch must send by those that @m has changed. */
+static void note_bytes(struct txn_entry *e, const struct txn_mini *m)
+{
+	bool whole = !txn_key_is_block(e->key);
+	uint64_t from = e->busy ? e->changed_from : WHOLE, to = e->busy ? e->changed_to : 0;
+
+	for (const struct txn_mut *u = m->muts; !whole && u < m->muts + m->mut_count; u++) {
+		if (u->kind != TXN_DELETE_RANGE && !slice_eq(u->key, e->key))
+			continue;
+		whole = u->kind != TXN_PATCH;
+		from = u64_min(from, u->number);
+		to = u64_max(to, u->number + u->value.len);
+	}
+	e->changed_from = whole ? 0 : (uint32_t)from;
+	e->changed_to = whole ? WHOLE : (uint32_t)to;
+}
+
 void claim__changed(void *claims, struct txn_entry *e)
 {
 	struct fs_claims *c = claims;
 	struct claim_queue *q = &c->queue;
 
 	e->base_version = 1; /* the store may get it, so a deletion must keep the entry */
+	if (c->patches_blindly && txn_key_is_block(e->key))
+		return;
+	note_bytes(e, q->writing);
 	if (e->busy) {
 		leave_batch(q, e);
 		q->open->size.items--;
@@ -170,11 +202,26 @@ void claim__changed(void *claims, struct txn_entry *e)
 	count_item(c, e->weight);
 }
 
+/* The overlay has patched an empty block in place of the true one, and must not keep the result. */
+static void add_blind_patch(struct fs_claims *c, const struct txn_mut *u)
+{
+	struct txn_entry *e = txn_overlay_find(c->overlay, u->key);
+
+	if (e)
+		txn_overlay_remove(c->overlay, e);
+	txn_patch(&c->queue.open->m, u->key, u->number, u->value);
+	count_item(c, weight_of(u->key, BLOCK_SIZE));
+	claim__place(c, claim__place_of(u->key))->blind_batch = c->queue.last;
+	c->blind_left--;
+}
+
 void claim__written(struct fs_claims *c, const struct txn_mini *m, uint64_t stamp, bool by_program)
 {
 	struct claim_batch *b = c->queue.open;
 
 	for (const struct txn_mut *u = m->muts; u < m->muts + m->mut_count; u++) {
+		if (u->kind == TXN_PATCH && c->patches_blindly)
+			add_blind_patch(c, u);
 		if (!is_blind_range(u))
 			continue;
 		txn_overlay_cover(c->overlay, u->key, u->to);
@@ -237,10 +284,21 @@ static void note_landed(struct fs_claims *c, uint64_t bytes)
 	q->rate_ns += ms * NS_PER_MS;
 }
 
+/* The size of a batch counts a patch as its whole block, which the nodes write again. */
+static uint64_t bytes_to_send(const struct txn_mini *m)
+{
+	uint64_t bytes = 0;
+
+	for (uint32_t i = 0; i < m->mut_count; i++)
+		bytes += weight_of(m->muts[i].key, m->muts[i].value.len + m->muts[i].to.len);
+	return bytes;
+}
+
 static void send_first(struct fs_claims *c)
 {
 	struct claim_queue *q = &c->queue;
 	struct claim_batch *b = TAILQ_FIRST(&q->cut);
+	uint64_t bytes = bytes_to_send(&b->m);
 	int err;
 
 	q->flying = b;
@@ -251,7 +309,7 @@ static void send_first(struct fs_claims *c)
 	FAILPOINT(claim_batch_before);
 	err = send_batch(c, b);
 	FAILPOINT_IF(!err, claim_batch_after);
-	note_landed(c, err ? 0 : b->size.bytes);
+	note_landed(c, err ? 0 : bytes);
 	c->fs->stats.batches += !err;
 	if (b->number > q->landed && err)
 		fs__claims_drop(c->fs, err == ERR_STALE ? ERR_SESSION : err);
@@ -334,6 +392,8 @@ int fs_drain(struct fs *fs)
 	struct fs_claims *c = fs->claims;
 	int err = c ? claim__await(c, c->queue.last, claim__deadline(c, fs->o.flush_wait_ns)) : 0;
 
+	if (c)
+		c->blind_left = c->limits.sync_patches;
 	return c && c->failed ? ERR_IO : err;
 }
 

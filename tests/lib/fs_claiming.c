@@ -65,6 +65,8 @@ static int exec_claimed(struct fsx_mount *m, const struct txn_mini *t, struct tx
 		return fsx_claiming.batch_error;
 	m->x->stamp = u64_max(m->x->stamp, t->stamp_floor);
 	fsx_claiming.fetches += t->mut_count == 0;
+	for (uint32_t i = 0; i < t->mut_count; i++)
+		fsx_claiming.sent_bytes += t->muts[i].value.len;
 	err = execute(&m->executor, t, r);
 	return err || t->mut_count ? err : pause_while(&fsx_claiming.hold_fetched);
 }

@@ -11,6 +11,7 @@ struct fsx_claiming {
 	unsigned release_errors;	 /* so many fail */
 	uint64_t lag_ns;		 /* of the clock of the group that grants a claim */
 	unsigned fetches, held;
+	uint64_t sent_bytes; /* of the values in batches */
 	char losses[256]; /* names that fs_options.dropped was told; ';' ends each */
 };
 extern struct fsx_claiming fsx_claiming;

@@ -559,7 +559,7 @@ static unsigned complain_of_claims(const struct sim_result *s)
 {
 	unsigned missing = 0;
 
-	for (unsigned i = 0; i < SIM_FSYNC_COUNT; i++) {
+	for (unsigned i = 0; i < SIM_FSYNC_PARTS; i++) { /* old generations lack the rest */
 		if (s->fsync[i] || (i >= SIM_FSYNC_DEFERS && !s->fsync[SIM_FSYNC_DEFERS]))
 			continue;
 		printf("FAILED: no %s\n", fsync_texts[i]);

@@ -1,6 +1,6 @@
 #!/bin/bash
 # A mount with `-o cache=fsync` ($MNT2) beside a default one ($MNT): each part of the contract, on a real kernel.
-# A look through $MNT ends the claim of that directory for 10 s, so a test looks last, or in a new directory.
+# A look through $MNT ends the claim of that directory for a while, so a test looks last, or in a new directory.
 #
 # FSYNC_KILLS  rounds of `many_kills` (18), after the three of `kills`
 # shellcheck source=tests/system/space_lib.sh

@@ -24,6 +24,7 @@ struct txn_entry { /* what is known of one key */
 	/* for the owner */
 	bool busy, takes_data;
 	uint32_t weight;
+	uint32_t changed_from, changed_to; /* bytes of the value */
 	TAILQ_ENTRY(txn_entry) link;
 };
 

@@ -60,7 +60,9 @@ struct sim_close_stats {
 	X(DEFERS, "sessions with a deferral") \
 	X(OUTLIVED, "batches after an overdue renewal") \
 	X(CLAIM_ENDS, "expiries for a wanted claim") \
-	X(ASKING_ENDS, "expiries for a lock or fsck")
+	X(ASKING_ENDS, "expiries for a lock or fsck") \
+	X(PARTS, "parts of blocks in batches") \
+	X(BLIND, "writes without a fetch")
 
 enum sim_fsync_count {
 #define X(name, text) SIM_FSYNC_##name,

@@ -8,6 +8,7 @@
 #include "fs/claim/claim.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "kv/kv.h"
 
@@ -89,6 +90,8 @@ int ysim_exec_batch(struct fsim_mount *m, const struct txn_mini *t, struct txn_r
 	count(SIM_FSYNC_OUTLIVED, !err && m->was_overdue && t->claimant == m->first_session);
 	m->was_overdue &= err != 0;
 	count(SIM_FSYNC_WIDE, !err && spans_groups(t));
+	for (uint32_t i = 0; !err && i < t->mut_count; i++)
+		count(SIM_FSYNC_PARTS, t->muts[i].kind == TXN_PATCH);
 	if (sim_chance(100000))
 		(void)fiber_sleep(sim_below(10 * NS_PER_MS));
 	return unknown ? ERR_OUTCOME : err;
@@ -136,6 +139,7 @@ SIM_WRAP(int, txn_overlay_step,
 	struct fsim_call *c;
 	uint64_t made = 0;
 
+	count(SIM_FSYNC_BLIND, w && w->m->fs->claims->patches_blindly);
 	if (!w || !fsim__changes_tree(t, &made))
 		return err;
 	c = w->call ? fsim__step_begin(w, t) : NULL;
@@ -215,6 +219,13 @@ void ysim_tune(struct fs *fs)
 		l->memory_bytes = sim_between(16, 256) << 10;
 	l->few_claims = sim_fs_ready() && sim_chance(600000) ? 2 : UINT32_MAX;
 	l->place_inodes = 4;
+	if (!sim_draws(SIM_GEN_SPEED)) {
+		l->wanted_ns = l->shared_ns;
+		l->patch_bytes = l->sync_patches = 0;
+	} else if (sim_chance(500000)) {
+		l->wanted_ns = sim_between(1, 5 * NS_PER_MS);
+		l->sync_patches = (uint32_t)sim_between(1, 100);
+	}
 }
 
 void ysim_unmount(struct fsim_mount *m)

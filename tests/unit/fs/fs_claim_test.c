@@ -82,16 +82,38 @@ CLAIM_CASE(an_unused_claim_ends_and_a_single_change_takes_none)
 	CHECK_FALSE(is_stored(fsc_file(c, dir, "b", "")));
 }
 
-CLAIM_CASE(a_wanted_place_stays_unclaimed_for_ten_seconds)
+/* Milliseconds for which a busy writer writes through after one look by @m. */
+static uint64_t pause_after_look(struct fsx_mount *m)
 {
-	fsc_file(c, dir, "a", "new");
-	fsc_contents(m, fsc_ino(m, dir, "a"), "new");
-	pass(9 * NS_PER_S);
+	uint64_t from;
+
+	(void)fsc_attr(m, dir);
+	for (from = m->x->now_ns; !fs_is_claimed(c->fs, dir); touch_twice(dir))
+		pass(5 * NS_PER_MS);
+	return (m->x->now_ns - from) / NS_PER_MS;
+}
+
+CLAIM_CASE(the_pause_doubles_only_while_others_keep_asking)
+{
+	for (uint64_t ms = 25; ms < 30000; ms *= 2) {
+		uint64_t pause = pause_after_look(m), expected = ms < 10000 ? ms : 10000;
+
+		CHECK_TRUE(pause + 10 > expected && pause < expected + 20);
+	}
+	for (unsigned i = 0; i < 5; i++) {
+		pass(300 * NS_PER_MS);
+		CHECK_TRUE(pause_after_look(m) < 45);
+	}
+	(void)fsc_attr(m, dir);
+	pass(NS_PER_S); /* without a claim */
 	touch_twice(dir);
-	CHECK_FALSE(fs_is_claimed(c->fs, dir));
-	pass(NS_PER_S);
-	touch_twice(dir);
-	CHECK_TRUE(fs_is_claimed(c->fs, dir));
+	CHECK_TRUE(pause_after_look(m) < 45);
+}
+
+CLAIM_CASE(the_pause_begins_after_a_slow_release)
+{
+	fsx_claiming.release_errors = 4;
+	CHECK_TRUE(pause_after_look(m) >= 190);
 }
 
 CLAIM_CASE(a_wanted_claim_does_not_wait_for_other_places)
@@ -272,6 +294,112 @@ CLAIM_CASE(a_fetch_of_an_earlier_claim_is_discarded)
 	fsx_claiming.hold_fetched = false;
 	pass(5 * NS_PER_MS);
 	CHECK_U64_EQ(size, 6);
+}
+
+/* Of 1 MiB, claimed and synced. The overlay has none of its blocks. */
+static struct fs_file *open_stored(struct fsx_mount *m)
+{
+	fsc_write(fsc_open(m, file, RW), 0, slice_of(mib, sizeof(mib)));
+	pass(NS_PER_S);
+	touch_twice(file);
+	fsx_claiming.fetches = 0;
+	fsx_claiming.sent_bytes = 0;
+	return fsc_open(c, file, RW);
+}
+
+/* Writes to `mib`, too. */
+static void overwrite(struct fs_file *f, size_t offset, size_t len, int byte)
+{
+	memset(mib + offset, byte, len);
+	fsc_write(f, offset, slice_of(mib + offset, len));
+}
+
+static void expect_mib(struct fsx_mount *m, size_t len)
+{
+	struct buf got = BUF_INIT;
+
+	CHECK_OK(fs_read(fsc_open(m, file, RW), 0, len, &got));
+	CHECK_TRUE(slice_eq(buf_slice(&got), slice_of(mib, len)));
+	buf_release(&got);
+}
+
+CLAIM_CASE(synced_overwrites_fetch_nothing_and_send_only_their_bytes)
+{
+	struct fs_file *f = open_stored(m);
+
+	for (int known = 0; known < 2; known++) {
+		fsx_claiming.fetches = 0;
+		fsx_claiming.sent_bytes = 0;
+		for (size_t i = 0; i < 50; i++) {
+			overwrite(f, i * 20000, 4096, 'a' + known);
+			CHECK_OK(fs_fsync(f));
+		}
+		CHECK_INT_EQ(fsx_claiming.fetches, 0);
+		CHECK_U64_EQ(fsx_claiming.sent_bytes / 50 / 512, 4096 / 512);
+		expect_mib(known ? m : c, sizeof(mib));
+	}
+}
+
+CLAIM_CASE(a_read_sees_a_blind_patch)
+{
+	overwrite(open_stored(m), 10, 10, 'a');
+	CHECK_INT_EQ(fsx_claiming.fetches, 0);
+	expect_mib(c, 100);
+}
+
+static void read_start(void *f)
+{
+	struct buf got = BUF_INIT;
+
+	CHECK_OK(fs_read(f, 0, 1, &got));
+	buf_release(&got);
+}
+
+static void write_start(void *f)
+{
+	overwrite(f, 10, 10, 'a');
+}
+
+CLAIM_CASE(a_late_fetch_undoes_no_patch)
+{
+	struct fs_file *f = open_stored(m);
+
+	fsx_claiming.hold_fetched = true;
+	fsx_start(m->x, read_start, f);
+	pass(5 * NS_PER_MS);
+	fsx_start(m->x, write_start, f);
+	pass(5 * NS_PER_MS);
+	fsx_claiming.hold_fetched = false;
+	pass(5 * NS_PER_MS);
+	expect_mib(c, 100);
+}
+
+CLAIM_CASE(patches_and_cuts_of_one_batch_keep_their_order)
+{
+	const size_t len = 4 * (size_t)BLOCK_SIZE;
+
+	for (unsigned round = 0; round < 100; round++) {
+		struct fs_file *f;
+
+		memset(mib, 'm', len);
+		f = open_stored(m);
+		for (int i = 1; i < 12; i++) {
+			size_t at = fsx_random(m->x) % len, n = fsx_random(m->x) % 8;
+
+			if (n == 0) {
+				CHECK_OK(fs_setattr(c->fs, file, FS_SET_SIZE,
+						    &(struct fs_attr){.size = at}, NULL));
+				memset(mib + at, 0, len - at);
+			} else if (n == 1) {
+				CHECK_OK(fs_fsync(f));
+			} else {
+				overwrite(f, at, n == 2 ? 2 * BLOCK_SIZE : 1000, i);
+			}
+		}
+		overwrite(f, len, 1, 'e');
+		expect_mib(c, len);
+		expect_mib(m, len);
+	}
 }
 
 CLAIM_CASE(locks_work_under_a_claim)
@@ -569,7 +697,8 @@ static void random_calls_get_the_answers_of_a_default_mount(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(changes_return_from_memory_and_share_a_batch),
 	CHECK_TEST(an_unused_claim_ends_and_a_single_change_takes_none),
-	CHECK_TEST(a_wanted_place_stays_unclaimed_for_ten_seconds),
+	CHECK_TEST(the_pause_doubles_only_while_others_keep_asking),
+	CHECK_TEST(the_pause_begins_after_a_slow_release),
 	CHECK_TEST(a_wanted_claim_does_not_wait_for_other_places),
 	CHECK_TEST(these_calls_drain),
 	CHECK_TEST(a_file_in_the_root_is_written_from_memory),
@@ -580,6 +709,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_queue_holds_only_the_throughput_of_the_last_second),
 	CHECK_TEST(without_a_store_changes_go_on_until_memory_is_full),
 	CHECK_TEST(a_fetch_of_an_earlier_claim_is_discarded),
+	CHECK_TEST(synced_overwrites_fetch_nothing_and_send_only_their_bytes),
+	CHECK_TEST(a_read_sees_a_blind_patch),
+	CHECK_TEST(a_late_fetch_undoes_no_patch),
+	CHECK_TEST(patches_and_cuts_of_one_batch_keep_their_order),
 	CHECK_TEST(locks_work_under_a_claim),
 	CHECK_TEST(a_delegation_outlives_the_claim),
 	CHECK_TEST(claims_that_do_not_pay_are_rare),

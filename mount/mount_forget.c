@@ -202,10 +202,11 @@ void mount__inodes_describe(const struct mount *mt, char *out, size_t size)
 		 " recalls %" PRIu64 " reads %" PRIu64 " writes %" PRIu64 " claims %" PRIu64
 		 " queued_bytes %" PRIu64 " claims_taken %" PRIu64 " claims_wanted %" PRIu64
 		 " claims_refused %" PRIu64 " claim_batches %" PRIu64 " dropped_changes %" PRIu64
-		 " deleted_files %" PRIu64,
+		 " deleted_files %" PRIu64 " kept_names %" PRIu64 " wrong_names %" PRIu64,
 		 count, bytes, count ? bytes / count : 0, mt->cfg->options->max_inodes,
 		 mt->forget ? mt->forget->batches : 0, mt->forget ? mt->forget->asked : 0,
 		 mt->forget ? mt->forget->refused : 0, s.lease_objects, s.lease_bytes, s.lease_hits,
 		 s.lease_recalls, s.reads, s.execs, fs.claims, fs.queued_bytes, fs.claims_taken,
-		 fs.claims_wanted, fs.claims_refused, fs.batches, fs.dropped_changes, fs.unreaped);
+		 fs.claims_wanted, fs.claims_refused, fs.batches, fs.dropped_changes, fs.unreaped,
+		 mt->names.given, mt->names.waits);
 }

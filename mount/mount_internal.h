@@ -125,6 +125,13 @@ struct mount {
 		struct env_timer sweep;
 		struct mount_told told[MOUNT_TOLD]; /* by number; a collision costs a GETATTR */
 	} attrs;
+	struct { /* mount_names.c */
+		struct mount_notes *notes; /* NULL: none so far */
+		/* MOUNT_NAMES threads, or 0, that have got a name and may not have run since. Memory
+		 * that outlives the process may be put here before the first request. */
+		pid_t *threads;
+		uint64_t given, waits;
+	} names;
 	struct mount_keep *keep; /* mount_keep.c */
 	struct { /* mount_pages.c */
 		LIST_HEAD(, mount_pages) all;
@@ -254,6 +261,23 @@ void mount__attrs_expire(void *mount, fs_ino ino);
 void mount__attrs_expire_place(struct mount *mt, uint16_t place);
 void mount__attrs_expire_all(struct mount *mt);
 
+/* ---- mount_names.c: names of directories that the kernel keeps ---- */
+#define MOUNT_NAMES 256u
+struct mount_name {
+	fs_ino parent;
+	const char *name; /* borrowed */
+};
+void mount__names_caller_ran(fuse_req_t req); /* when LOOKUP or GETATTR begins */
+/* Last before LOOKUP or GETATTR answers with @a: waits for wrong names. 0 or ERR_INTERRUPTED. */
+int mount__names_gate(struct mount *mt, const struct fs_attr *a);
+/* Right before an answer with an entry, whose reference is counted: its timeout in the live tree. */
+uint64_t mount__names_timeout_ns(struct mount *mt, const struct fs_attr *a);
+/* Right before the answer to a successful RENAME; or to RMDIR, with a zeroed @to. */
+void mount__names_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange);
+/* Before the first request: waits until the names that an earlier process gave have timed out. */
+int mount__names_outwait(struct mount *mt);
+void mount__names_stop(struct mount *mt); /* from the drainer, after the last request */
+
 /* ---- mount_full.c ---- */
 void mount__tell_full(struct mount *mt); /* a change got ERR_NOSPACE; never waits */
 void mount__full_stop(struct mount *mt); /* from the drainer */
@@ -381,7 +405,13 @@ struct mount_inode {
 	struct mount_pages *pages; /* while it is open */
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */
 	uint64_t size_min, size_max; /* the kernel's size lies between them */
-	int64_t mtime_ns;	     /* that the kernel has */
+	union {
+		int64_t mtime_ns; /* that the kernel has */
+		struct {	  /* of a directory instead (mount_names.c) */
+			uint32_t name_hash; /* of the name that LOOKUP last found; 0: none */
+			uint32_t settled_s; /* its name gets no timeout before this time */
+		};
+	};
 	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown */
 	bool filled;	  /* the kernel may have pages */
 	bool uncopied;	  /* some were filled while nobody could change them through a mapping */

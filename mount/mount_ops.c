@@ -106,13 +106,13 @@ static void entry_of(struct mount *mt, const struct fs_attr *a, struct fuse_entr
 	mount__call_found(a);
 	memset(e, 0, sizeof(*e));
 	e->ino = mount__live_id(mt, a->ino);
-	e->entry_timeout = timeout_s(mt, a, mt->cfg->options->entry_timeout_ns);
 	stat_of(a, &e->attr);
 	if (!mount__view())
 		mount__inode_given(mt->inodes, e->ino);
 	else if (a->ino != mt->top || !mt->cfg->options->snapshot)
 		e->ino = mount__node_given(mount__view(), a);
 	e->generation = mount__generation(mt, e->ino);
+	e->entry_timeout = timeout_s(mt, a, mount__names_timeout_ns(mt, a));
 	e->attr_timeout = attr_timeout_s(mt, a);
 }
 
@@ -159,6 +159,8 @@ static int offer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enum mount
 {
 	if (mount__view())
 		mount__view_attr(mount__view(), a, asks == MOUNT_ASKS_STAT);
+	if (S_ISDIR(a->mode))
+		return mount__names_gate(mount_of(req), a);
 	return mount__pages_answer(req, a, changes, asks);
 }
 
@@ -192,6 +194,7 @@ static int look_up(fuse_req_t req, fs_ino parent, const char *name, struct fs_at
 	bool itself = strcmp(name, ".") == 0;
 	int err;
 
+	mount__names_caller_ran(req);
 	if (parent == NODE_ABOVE_ROOT)
 		return fs_getattr(fs, top, a);
 	err = itself && mount__snapshot() ? fs_getattr_short(fs, parent, a)
@@ -252,6 +255,7 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	struct fs_attr a;
 	int err;
 
+	mount__names_caller_ran(req);
 	/* With a file it is the kernel that asks, before it reads; stat(2) and fstat(2) come without:
 	 * blocks are counted for them alone. */
 	if (ino == mount_of(req)->top && !mount__view())
@@ -388,7 +392,12 @@ static void op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 static void op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	mount__reply_err(req, fs_rmdir(mount__fs_of(req), parent, slice_str(name)));
+	int err = fs_rmdir(mount__fs_of(req), parent, slice_str(name));
+
+	if (!err)
+		mount__names_moved(mount_of(req), (struct mount_name){parent, name},
+				   (struct mount_name){0}, false);
+	mount__reply_err(req, err);
 }
 
 #define KERNEL_RENAME_NOREPLACE 1u
@@ -413,6 +422,9 @@ static void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_
 					   new_parent, slice_str(new_name), f)
 		      : fs_rename(mount__fs_of(req), parent, slice_str(name), new_parent,
 				  slice_str(new_name), f);
+	if (!err)
+		mount__names_moved(mount_of(req), (struct mount_name){parent, name},
+				   (struct mount_name){new_parent, new_name}, f & FS_RENAME_EXCHANGE);
 	mount__reply_err(req, err);
 }
 

@@ -77,6 +77,7 @@ static void drain_main(void *arg)
 	mount__pages_stop(mt, mt->fs);
 	mount__digest_stop(mt);
 	mount__full_stop(mt);
+	mount__names_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
 	mt->client = NULL;

@@ -1,0 +1,477 @@
+/* With -o cache=fsync the kernel keeps the names of directories for a moment
+ * (docs/internals/leases.md, "Names of directories").
+ *
+ * The mount cannot take a name back. But before the kernel uses one, it needs the parent's
+ * attributes, which mount_attrs.c expires before the parent changes. The request for them is the
+ * gate: its answer waits until the wrong names in that directory have timed out.
+ *
+ *            LOOKUP            its thread has run            the timeout has passed
+ *     free ---------> GIVEN ----------------------> TIMED --------------------------> free
+ */
+#include <linux/fuse.h>
+#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "mount/pages/mount_pages.h"
+
+#define TIMEOUT_NS (20 * NS_PER_MS)
+#define POLL_NS	   NS_PER_MS /* between two sweeps while an answer waits */
+#define MOVED_S	   10u	     /* a directory that has moved gets no timeout for so long */
+#define DIR_NOTES  32u	     /* in one directory; bounds the work of its gate */
+#define RECENT	   1024u
+
+/* A name that the kernel may keep. */
+struct note {
+	uint64_t serial; /* 0: the slot is free */
+	uint64_t end_ns; /* by kernel_ns(); UINT64_MAX while GIVEN */
+	fs_ino ino;
+	fs_ino parent; /* 0: this mount has removed the name */
+	char *name;    /* owned */
+	/* After a rename or rmdir, the kernel keeps the old name until that caller has run. */
+	fs_ino old_parent; /* or 0 */
+	pid_t mover;	   /* 0: none, or /proc does not show it */
+	bool verified;	   /* the name was right while the parent had this version and ctime */
+	uint64_t version;
+	int64_t ctime_ns;
+	uint64_t ticks; /* for mount__thread_has_run */
+};
+
+struct mount_notes {
+	struct note all[MOUNT_NAMES];
+	pid_t own_threads[MOUNT_NAMES];
+	fs_ino recent[RECENT]; /* the last directory that LOOKUP found, by the hash of its name */
+	uint32_t top;	       /* the slots from this one on are free */
+	uint32_t waiters;
+	uint64_t moves;
+	pid_t shown; /* the last thread that /proc has shown */
+	struct fiber_group sweeper;
+	struct fiber_cond hurry, progress;
+};
+
+#define FOR_EACH_NOTE(n, notes) \
+	for (struct note *n = (notes)->all; n < (notes)->all + (notes)->top; n++)
+
+/* ---- the life of a note ---- */
+
+/* This clock moves with the ticks by which the kernel counts timeouts. */
+static uint64_t kernel_ns(void)
+{
+	struct timespec t;
+
+	(void)clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
+	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+}
+
+/* The kernel rounds a timeout up to ticks, and keeps the name through the last one. */
+static uint64_t end_of_timeout_ns(void)
+{
+	struct timespec tick;
+
+	(void)clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
+	return kernel_ns() + TIMEOUT_NS + 2 * (uint64_t)tick.tv_nsec;
+}
+
+static pid_t *thread_of(const struct mount *mt, const struct note *n)
+{
+	return &mt->names.threads[n - mt->names.notes->all];
+}
+
+static void end(struct mount *mt, struct note *n)
+{
+	struct mount_notes *notes = mt->names.notes;
+
+	mem_free(n->name);
+	*n = (struct note){0};
+	*thread_of(mt, n) = 0;
+	while (notes->top > 0 && !notes->all[notes->top - 1].serial)
+		notes->top--;
+	fiber_cond_broadcast(&notes->progress);
+}
+
+static void start_timeout(struct mount *mt, struct note *n)
+{
+	*thread_of(mt, n) = 0;
+	n->end_ns = end_of_timeout_ns();
+}
+
+static void finish_move(struct mount *mt, struct note *n)
+{
+	n->old_parent = 0;
+	n->mover = 0;
+	if (!n->parent)
+		end(mt, n);
+	fiber_cond_broadcast(&mt->names.notes->progress);
+}
+
+void mount__names_caller_ran(fuse_req_t req)
+{
+	struct mount *mt = fuse_req_userdata(req);
+	pid_t thread = mt->names.notes ? mount__caller_pid(req) : 0;
+
+	if (!thread)
+		return;
+	FOR_EACH_NOTE(n, mt->names.notes) {
+		if (*thread_of(mt, n) == thread)
+			start_timeout(mt, n);
+		if (n->mover == thread)
+			finish_move(mt, n);
+	}
+}
+
+/* Each look waits, and the slot may have another note afterwards. */
+static void look_at_threads(struct mount *mt, struct note *n)
+{
+	uint64_t serial = n->serial, ticks = n->ticks, moves;
+	bool ran = *thread_of(mt, n) && mount__thread_has_run(mt, *thread_of(mt, n), &ticks);
+
+	if (n->serial != serial)
+		return;
+	n->ticks = ticks;
+	if (ran && *thread_of(mt, n))
+		start_timeout(mt, n);
+	moves = mt->names.notes->moves;
+	if (n->mover && mount__thread_has_run(mt, n->mover, &(uint64_t){0}) && n->mover &&
+	    moves == mt->names.notes->moves)
+		finish_move(mt, n);
+}
+
+static void sweeper_main(void *arg)
+{
+	struct mount *mt = arg;
+	struct mount_notes *notes = mt->names.notes;
+
+	while (notes->top > 0 && !mt->stopping) {
+		uint64_t pause_ns = notes->waiters > 0 ? POLL_NS : TIMEOUT_NS;
+
+		(void)fiber_cond_wait(&notes->hurry, env_mono_ns(loop_env(mt->loop)) + pause_ns);
+		FOR_EACH_NOTE(n, notes) {
+			if (n->serial && kernel_ns() >= n->end_ns)
+				end(mt, n);
+			else if (n->serial && !mt->stopping)
+				look_at_threads(mt, n);
+		}
+	}
+}
+
+/* ---- giving names ---- */
+
+static bool keeps_names(const struct mount *mt)
+{
+	const struct mount_options *o = mt->cfg->options;
+
+	return o->cache_fsync && o->default_permissions && !o->attr_timeout_ns &&
+	       !o->entry_timeout_ns && mt->own_proc && !mount__view();
+}
+
+/* The name that the present request looks up; NULL if its answer gives the kernel no name. */
+static const char *asked_name(fs_ino *parent)
+{
+	const struct fuse_in_header *h = mount__request()->buf.mem;
+	const char *name = (const char *)(h + 1);
+
+	*parent = h->nodeid;
+	if (h->opcode != FUSE_LOOKUP || strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
+		return NULL;
+	return name;
+}
+
+static bool is_named(const struct note *n, fs_ino parent, const char *name)
+{
+	return n->parent == parent && strcmp(n->name, name) == 0;
+}
+
+static uint32_t hash_of(fs_ino parent, const char *name)
+{
+	uint32_t hash = (uint32_t)parent;
+
+	while (*name)
+		hash = (hash * 2654435761u) ^ (uint8_t)*name++;
+	return hash ? hash : 1;
+}
+
+/* A directory has one entry in the kernel. A caller that is late with an earlier answer moves that
+ * entry to its own name, where it must not get the timeout of another name. */
+static void mark_moved(struct mount_inode *e)
+{
+	if (e)
+		e->settled_s = (uint32_t)(kernel_ns() / NS_PER_S) + MOVED_S + 1;
+}
+
+static bool is_settled(struct mount_notes *notes, struct mount_inode *e, uint32_t hash)
+{
+	if (e->name_hash && e->name_hash != hash)
+		mark_moved(e);
+	e->name_hash = hash;
+	notes->recent[hash % RECENT] = e->ino;
+	return kernel_ns() / NS_PER_S >= e->settled_s;
+}
+
+/* The caller's thread, or 0. With hidepid, /proc would make another user's thread seem gone. */
+static pid_t shown_caller(struct mount_notes *notes)
+{
+	pid_t thread = (pid_t)((const struct fuse_in_header *)mount__request()->buf.mem)->pid;
+	char path[32];
+
+	if (thread == notes->shown)
+		return thread;
+	snprintf(path, sizeof(path), "/proc/%d/stat", thread);
+	if (access(path, R_OK) != 0)
+		return 0;
+	notes->shown = thread;
+	return thread;
+}
+
+/* A TIMED note of the same name, or a free slot; NULL at a limit. */
+static struct note *slot_for(struct mount *mt, fs_ino parent, const char *name, fs_ino ino)
+{
+	struct mount_notes *notes = mt->names.notes;
+	struct note *slot = NULL;
+	uint32_t siblings = 0;
+
+	FOR_EACH_NOTE(n, notes) {
+		if (n->ino == ino && !*thread_of(mt, n) && is_named(n, parent, name))
+			return n;
+		siblings += n->parent == parent;
+		if (!slot && !n->serial)
+			slot = n;
+	}
+	if (siblings >= DIR_NOTES)
+		return NULL;
+	return slot || notes->top == MOUNT_NAMES ? slot : &notes->all[notes->top++];
+}
+
+static struct mount_notes *notes_of(struct mount *mt)
+{
+	if (!mt->names.notes)
+		mt->names.notes = mem_must_alloc(sizeof(*mt->names.notes));
+	if (!mt->names.threads)
+		mt->names.threads = mt->names.notes->own_threads;
+	return mt->names.notes;
+}
+
+uint64_t mount__names_timeout_ns(struct mount *mt, const struct fs_attr *a)
+{
+	fs_ino parent;
+	const char *name = keeps_names(mt) && S_ISDIR(a->mode) ? asked_name(&parent) : NULL;
+	struct mount_inode *e = name ? mount__inode_find(mt->inodes, a->ino) : NULL;
+	struct mount_notes *notes;
+	struct note *n;
+	pid_t thread;
+
+	if (!e || mt->stopping)
+		return mt->cfg->options->entry_timeout_ns;
+	notes = notes_of(mt);
+	if (!is_settled(notes, e, hash_of(parent, name)) || e->lookups < 2 ||
+	    !fs_attr_is_stable(mt->fs, a))
+		return 0;
+	if (notes->sweeper.count == 0 &&
+	    fiber_group_start(&notes->sweeper, loop_fibers(mt->loop), sweeper_main, mt) != 0)
+		return 0;
+	thread = shown_caller(notes);
+	n = thread ? slot_for(mt, parent, name, a->ino) : NULL;
+	if (!n)
+		return 0;
+	if (!n->serial)
+		*n = (struct note){.ino = a->ino, .parent = parent, .name = mem_must_strdup(name)};
+	n->serial = ++mt->names.given;
+	n->end_ns = UINT64_MAX;
+	n->ticks = 0;
+	*thread_of(mt, n) = thread;
+	return TIMEOUT_NS;
+}
+
+/* ---- the gate ---- */
+
+struct deadline {
+	struct env_timer timer;
+	struct fiber *fiber;
+	bool reached;
+};
+
+static void deadline_fires(struct env_timer *t)
+{
+	struct deadline *d = container_of(t, struct deadline, timer);
+
+	d->reached = true;
+	fiber_interrupt(d->fiber);
+}
+
+/* The named directory may lie in a silent group or under a dead mount's claim, which must not hold
+ * its parent up. */
+static bool look_up_briefly(struct mount *mt, const struct note *n)
+{
+	struct env *env = loop_env(mt->loop);
+	struct deadline d = {.timer = {.fire = deadline_fires}, .fiber = fiber_self()};
+	char name[FS_NAME_MAX + 1];
+	fs_ino ino = n->ino;
+	struct fs_attr a;
+	int err;
+
+	memcpy(name, n->name, strlen(n->name) + 1);
+	env_timer_set(env, &d.timer, env_mono_ns(env) + TIMEOUT_NS);
+	err = fs_lookup(mt->fs, n->parent, slice_str(name), &a);
+	env_timer_cancel(env, &d.timer);
+	if (d.reached)
+		fiber_interrupt_clear();
+	return !err && a.ino == ino;
+}
+
+static bool is_right(struct mount *mt, struct note *n, const struct fs_attr *dir)
+{
+	uint64_t serial = n->serial, moves = mt->names.notes->moves;
+
+	if (dir->ino == mt->top && mt->root.old)
+		return false;
+	if (n->verified && n->version == dir->data_version && n->ctime_ns == dir->ctime_ns)
+		return true;
+	if (!look_up_briefly(mt, n))
+		return false;
+	if (n->serial == serial && moves == mt->names.notes->moves) {
+		n->verified = true;
+		n->version = dir->data_version;
+		n->ctime_ns = dir->ctime_ns;
+	}
+	return true;
+}
+
+static int await_progress(struct mount *mt)
+{
+	struct mount_notes *notes = mt->names.notes;
+	int err;
+
+	if (notes->waiters++ == 0)
+		fiber_cond_broadcast(&notes->hurry);
+	err = mt->stopping ? ERR_INTERRUPTED : fiber_cond_wait(&notes->progress, FIBER_NO_DEADLINE);
+	notes->waiters--;
+	return err;
+}
+
+/* A note with a new serial was right after this request began. */
+static int pass_note(struct mount *mt, struct note *n, const struct fs_attr *dir)
+{
+	uint64_t serial = n->serial;
+	bool wrong = n->parent == dir->ino && !is_right(mt, n, dir);
+	int err = 0;
+
+	mt->names.waits += wrong;
+	while (!err && ((wrong && n->serial == serial) || n->old_parent == dir->ino))
+		err = await_progress(mt);
+	return err;
+}
+
+static bool has_other_name(const struct mount *mt, fs_ino ino)
+{
+	fs_ino parent;
+	const char *name = asked_name(&parent);
+
+	if (!name)
+		return false;
+	FOR_EACH_NOTE(n, mt->names.notes) {
+		if (n->ino == ino && !is_named(n, parent, name))
+			return true;
+	}
+	return false;
+}
+
+int mount__names_gate(struct mount *mt, const struct fs_attr *a)
+{
+	struct mount_notes *notes = mt->names.notes;
+	uint64_t moves;
+	int err = 0;
+
+	if (!notes || !S_ISDIR(a->mode) || mount__view())
+		return 0;
+	do {
+		moves = notes->moves;
+		FOR_EACH_NOTE(n, notes) {
+			if (!err && (n->parent == a->ino || n->old_parent == a->ino) &&
+			    kernel_ns() < n->end_ns)
+				err = pass_note(mt, n, a);
+		}
+		while (!err && has_other_name(mt, a->ino)) {
+			mark_moved(mount__inode_find(mt->inodes, a->ino));
+			err = await_progress(mt);
+		}
+	} while (!err && moves != notes->moves);
+	return err;
+}
+
+/* ---- this mount's own changes ---- */
+
+/* The caller holds the parent's lock, so an earlier move of the note is over. */
+static void move(struct mount *mt, struct note *n, struct mount_name to)
+{
+	n->old_parent = n->parent;
+	n->mover = shown_caller(mt->names.notes);
+	n->parent = to.parent;
+	n->verified = false;
+	mt->names.notes->moves++;
+	if (!to.parent)
+		return;
+	mem_free(n->name);
+	n->name = mem_must_strdup(to.name);
+	mount__attrs_expire(mt, to.parent); /* its gate has not seen the note */
+}
+
+static void mark_named(struct mount *mt, struct mount_name at)
+{
+	uint32_t hash = hash_of(at.parent, at.name);
+	struct mount_inode *e = mount__inode_find(mt->inodes, mt->names.notes->recent[hash % RECENT]);
+
+	if (e && e->name_hash == hash)
+		mark_moved(e);
+}
+
+void mount__names_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange)
+{
+	if (!mt->names.notes || mount__view())
+		return;
+	mark_named(mt, from);
+	if (exchange)
+		mark_named(mt, to);
+	FOR_EACH_NOTE(n, mt->names.notes) {
+		if (is_named(n, from.parent, from.name))
+			move(mt, n, to);
+		else if (to.parent && is_named(n, to.parent, to.name))
+			move(mt, n, exchange ? from : (struct mount_name){0});
+	}
+}
+
+/* ---- the end ---- */
+
+int mount__names_outwait(struct mount *mt)
+{
+	int err = 0;
+
+	for (uint32_t i = 0; mt->names.threads && i < MOUNT_NAMES && !err; i++) {
+		pid_t *thread = &mt->names.threads[i];
+		uint64_t ticks = 0;
+
+		while (!err && *thread && !mount__thread_has_run(mt, *thread, &ticks))
+			err = fiber_sleep(POLL_NS);
+		if (!err)
+			*thread = 0;
+	}
+	for (uint64_t end_ns = end_of_timeout_ns(); !err && kernel_ns() < end_ns;)
+		err = fiber_sleep(POLL_NS);
+	return err;
+}
+
+void mount__names_stop(struct mount *mt)
+{
+	struct mount_notes *notes = mt->names.notes;
+
+	if (!notes)
+		return;
+	fiber_group_interrupt(&notes->sweeper);
+	fiber_group_join(&notes->sweeper);
+	FOR_EACH_NOTE(n, notes) {
+		mem_free(n->name);
+	}
+	mem_free(notes);
+	mt->names.notes = NULL;
+	mt->names.threads = NULL;
+}

@@ -53,6 +53,7 @@ char *mount_options_next(const char **list);
 bool mount_options_claims(const struct mount_options *o); /* will the mount claim places? */
 void mount_options_release(struct mount_options *o);
 
+struct anchor_link;
 struct exporter;
 struct kv_memory;
 struct kv_trust;
@@ -65,6 +66,7 @@ struct mount_config {
 	char *(*look_up)(void);	     /* as in kv_client_config */
 	struct kv_trust *trust;	     /* NULL: plaintext, with whoever is there */
 	struct exporter *exporter;   /* of a node in this process; may be NULL */
+	struct anchor_link *anchor;  /* NULL: the mount ends with this process */
 	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */
 	bool replaces_dead;	     /* a dead mount stays on the mount point until the store answers */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */

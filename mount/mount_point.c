@@ -6,6 +6,7 @@
 #include <mntent.h>
 #include <poll.h>
 #include <pthread.h>
+#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,13 +15,16 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/handover/anchor_link.h"
 #include "mount/mount_internal.h"
 #include "mount/mount_type.h"
+#include "mount/mount_watchdog.h"
 
 #define PROBE_S 2
 
@@ -47,7 +51,7 @@ static void *probe_main(void *path)
 {
 	static char dead;
 	struct statfs st;
-	bool is_dead = statfs(path, &st) != 0 && errno == ENOTCONN;
+	bool is_dead = statfs(path, &st) != 0 && (errno == ENOTCONN || errno == ECONNABORTED);
 
 	mem_free(path);
 	return is_dead ? &dead : NULL;
@@ -116,9 +120,22 @@ bool mount_is_dead(const char *path)
 	return mounted_on(path, type) && mount_type_is_paxfs(type) && is_dead(path);
 }
 
+static bool detach(const char *path, int flags)
+{
+	const char *argv[] = {"fusermount3", "-uqz", "--", path, NULL};
+	int status = -1;
+	pid_t pid;
+
+	if (umount2(path, MNT_DETACH | flags) == 0)
+		return true;
+	if (errno == EPERM && posix_spawnp(&pid, argv[0], NULL, NULL, (char *const *)argv, environ) == 0)
+		(void)waitpid(pid, &status, 0);
+	return status == 0;
+}
+
 bool mount_detach_dead(const char *path)
 {
-	return mount_is_dead(path) && umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0;
+	return mount_is_dead(path) && detach(path, UMOUNT_NOFOLLOW);
 }
 
 static int check_empty(const char *path, struct msg *m)
@@ -199,7 +216,7 @@ bool mount__is_at(const struct mount *mt, int dir, const char *path)
  * only when no thread is using the descriptor. */
 static void abort_connection(const struct mount *mt)
 {
-	int fd = mount__open_abort(mt);
+	int fd = fuse_abort_open(mt->device);
 
 	if (fd < 0)
 		return;
@@ -230,6 +247,7 @@ void mount__unmount(struct mount *mt)
 	if (!mt->mounted)
 		return;
 	mt->mounted = false;
+	anchor_link_ending(mt->cfg->anchor);
 	for (int i = 0; i < MOUNT_POOLS; i++)
 		busy |= mount__inval_busy(mt->pools[i]);
 	here = mount__is_at(mt, AT_FDCWD, mt->cfg->mountpoint);
@@ -239,6 +257,11 @@ void mount__unmount(struct mount *mt)
 		(void)umount2(mt->cfg->mountpoint, MNT_FORCE | MNT_DETACH);
 	else if (connected && busy)
 		abort_connection(mt);
-	if (here || !connected || disconnect(kernel.fd))
+	if (mt->cfg->anchor && mt->cfg->anchor->device) { /* libfuse knows no path of it */
+		(void)disconnect(kernel.fd);
+		if (connected && mount__is_at(mt, AT_FDCWD, mt->cfg->mountpoint))
+			(void)detach(mt->cfg->mountpoint, 0);
+	} else if (here || !connected || disconnect(kernel.fd)) {
 		fuse_session_unmount(mt->session);
+	}
 }

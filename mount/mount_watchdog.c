@@ -1,4 +1,4 @@
-/* A child that aborts the FUSE connection when the loop's thread dies.
+/* A child that aborts the FUSE connection when its parent dies: an anchor, or else the loop's thread.
  *
  * The kernel ends a connection only when the last thread has let go of /dev/fuse. After SIGKILL, a
  * thread of mount_inval.c may wait there for a page whose request nobody answers any more.
@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "mount/mount_internal.h"
+#include "mount/mount_watchdog.h"
 
 #define SCRIPT "trap 'echo 1; exit' USR1; read -r never"
 
@@ -37,13 +38,13 @@ static int open_in_private_fusectl(const char *name)
 	return fd;
 }
 
-int mount__open_abort(const struct mount *mt)
+int fuse_abort_open(dev_t device)
 {
 	static const char dir[] = "/sys/fs/fuse/connections/";
 	char path[64];
 	int fd;
 
-	snprintf(path, sizeof(path), "%s%u/abort", dir, minor(mt->device));
+	snprintf(path, sizeof(path), "%s%u/abort", dir, minor(device));
 	fd = open(path, O_WRONLY | O_CLOEXEC);
 	if (fd >= 0)
 		return fd;
@@ -67,26 +68,37 @@ static void exec_watchdog(pid_t parent, int abort_fd)
 		execle("/bin/sh", "sh", "-c", SCRIPT, "fuse-watchdog", (char *)NULL, environment);
 }
 
+pid_t fuse_watchdog_start(int abort_fd)
+{
+	pid_t parent = getpid(), child = abort_fd < 0 ? -1 : fork();
+
+	if (child == 0) {
+		exec_watchdog(parent, abort_fd);
+		_exit(1);
+	}
+	return child;
+}
+
+void fuse_watchdog_stop(pid_t watchdog)
+{
+	if (watchdog <= 0 || waitpid(watchdog, NULL, WNOHANG) != 0)
+		return;
+	(void)kill(watchdog, SIGKILL);
+	while (waitpid(watchdog, NULL, 0) < 0 && errno == EINTR)
+		;
+}
+
 void mount__watchdog_start(struct mount *mt)
 {
-	int fd = mount__open_abort(mt);
-	pid_t parent = getpid();
+	int fd = mt->cfg->anchor ? -1 : fuse_abort_open(mt->device);
 
 	if (fd < 0)
 		return;
-	mt->watchdog = fork();
-	if (mt->watchdog == 0) {
-		exec_watchdog(parent, fd);
-		_exit(1);
-	}
+	mt->watchdog = fuse_watchdog_start(fd);
 	close(fd);
 }
 
 void mount__watchdog_stop(const struct mount *mt)
 {
-	if (mt->watchdog <= 0 || waitpid(mt->watchdog, NULL, WNOHANG) != 0)
-		return;
-	(void)kill(mt->watchdog, SIGKILL);
-	while (waitpid(mt->watchdog, NULL, 0) < 0 && errno == EINTR)
-		;
+	fuse_watchdog_stop(mt->watchdog);
 }

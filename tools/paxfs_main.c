@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/version.h"
+#include "mount/handover/anchor_parent.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
@@ -143,6 +144,8 @@ int main(int argc, char **argv)
 {
 	const char *name;
 
+	if (argc > 2 && strncmp(argv[2], ANCHOR_FD_OPTION, strlen(ANCHOR_FD_OPTION)) == 0)
+		return run_command(argc - 1, argv + 1); /* a mount's server, under any name */
 	if (argc > 0 && (strcmp(base_name(argv[0]), "mount.paxfs") == 0 ||
 			 strcmp(base_name(argv[0]), "mount.fuse.paxfs") == 0))
 		return interrupt_end(cmd_mount_helper(argc, argv));

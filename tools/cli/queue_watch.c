@@ -25,6 +25,12 @@ static uint64_t now_ns(void)
 	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
 }
 
+/* The pid of a local store's mount is that of its anchor, which leads the server's session. */
+static bool belongs_to(pid_t server, pid_t mount)
+{
+	return server == mount || (server > 0 && getsid(server) == mount);
+}
+
 /* Anybody may take such a name, so the listener's user decides. */
 static struct queue_watch *connect_to(const struct queue_name *name, uid_t uid, pid_t pid)
 {
@@ -37,7 +43,7 @@ static struct queue_watch *connect_to(const struct queue_name *name, uid_t uid, 
 		return NULL;
 	if (connect(fd, (struct sockaddr *)&address, len) == 0 &&
 	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_len) == 0 &&
-	    (pid ? peer.pid == pid : peer.uid == uid)) {
+	    (pid ? belongs_to(peer.pid, pid) : peer.uid == uid)) {
 		struct queue_watch w = {.name = *name, .pid = peer.pid, .fd = fd};
 
 		return mem_must_dup(&w, sizeof(w));

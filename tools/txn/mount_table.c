@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -40,6 +41,33 @@ int mount_table_read(struct mount_table *t)
 	free(line);
 	fclose(f);
 	return CLI_OK;
+}
+
+static const struct mount_row *row_at(const struct mount_table *t, const char *place)
+{
+	for (size_t i = t->count; i-- > 0;) /* the last one is on top */
+		if (strcmp(t->rows[i].place, place) == 0)
+			return &t->rows[i];
+	return NULL;
+}
+
+/* A look into the mount may hang or fail, so the last component is resolved only if necessary. */
+const struct mount_row *mount_table_at(const struct mount_table *t, const char *path)
+{
+	char *dir = mem_must_strdup(path), *base = mem_must_strdup(path), real[PATH_MAX];
+	const struct mount_row *row = row_at(t, path);
+
+	if (!row && realpath(dirname(dir), real)) {
+		char *place = mem_must_printf("%s/%s", real[1] ? real : "", basename(base));
+
+		row = row_at(t, place);
+		mem_free(place);
+	}
+	if (!row && realpath(path, real))
+		row = row_at(t, real);
+	mem_free(dir);
+	mem_free(base);
+	return row && row->paxfs ? row : NULL;
 }
 
 void mount_table_release(struct mount_table *t)

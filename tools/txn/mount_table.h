@@ -25,6 +25,8 @@ const char *path_below(const char *path, const char *dir);
 
 /* Fills only `rows`. Returns an exit code, and tells why not. Release @t in either case. */
 int mount_table_read(struct mount_table *t);
+/* The paxfs mount whose mount point is @path, or NULL. */
+const struct mount_row *mount_table_at(const struct mount_table *t, const char *path);
 /* Finds the mount that holds @path (NULL: the working directory). Returns an exit code, and tells
  * why not. Release @t in either case. */
 int mount_table_find(struct mount_table *t, const char *path);

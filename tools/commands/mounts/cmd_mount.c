@@ -15,6 +15,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/anchor_link.h"
+#include "mount/handover/anchor_parent.h"
 #include "mount/mount.h"
 #include "tools/cli/address_book.h"
 #include "tools/commands/access/cmd_access.h"
@@ -22,6 +24,7 @@
 #include "tools/ask/interrupt.h"
 #include "tools/commands/mounts/host_names.h"
 #include "tools/commands/mounts/log_syslog.h"
+#include "tools/commands/mounts/mount_upgrade.h"
 #include "tools/commands/mounts/persist.h"
 #include "tools/commands/mounts/remount.h"
 #include "tools/commands/deploy/service.h"
@@ -32,6 +35,7 @@ enum { MOUNT_OK = 0, MOUNT_USAGE = 1, MOUNT_SYSTEM = 2, MOUNT_FAILED = 32 };
 static const char help[] =
 	"usage: paxfs mount A,B,C MNT [-o OPTIONS] [-f] [-t TIME]\n"
 	"       paxfs mount [--token-file FILE] [--persist] [A,B,C] MNT [-o OPTIONS]\n"
+	"       paxfs mount --upgrade [--force] [--if-changed] MNT [-o json]\n"
 	"       mount -t paxfs A,B,C MNT [-o OPTIONS]\n\n"
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
 	"once the mount works. `paxfs umount` or umount(8) ends it.\n\n";
@@ -44,11 +48,39 @@ struct mount_args {
 	char *mountpoint; /* absolute; owned */
 	struct mount_options options;
 	uint64_t timeout_ns;
-	bool foreground, persist, replaces_dead;
+	bool foreground, persist, verbose, upgrades, has_output;
+	struct mount_upgrade upgrade;
+	int anchor_fd;				   /* -1: this process is no server */
+	const char *anchor_endpoints, *anchor_cwd; /* as they were at the mount's start */
+	bool served;				   /* in this run of the anchor */
 	int ready_fd; /* -1: none */
 	struct keyring *keyring;
 	struct msg notice; /* for the user, once it is mounted */
 };
+
+static char *path_from(const char *dir, const char *path)
+{
+	if (path[0] == '/' || !dir || !dir[0])
+		return mem_must_strdup(path);
+	return mem_must_printf("%s/%s", dir, path);
+}
+
+static int open_log(const struct mount_args *a, const char *dir, struct msg *m)
+{
+	char *path = a->log ? path_from(dir, a->log) : NULL;
+	int err = path ? logger_open(path, m) : 0;
+
+	mem_free(path);
+	if (!a->log && !a->foreground)
+		log_syslog_start();
+	logger_heed_hangup();
+	signal(SIGPIPE, SIG_IGN);
+	return err;
+}
+
+/* ---- the server ---- */
+
+static struct anchor_link to_anchor;
 
 static void on_admitted(void *ctx)
 {
@@ -69,12 +101,15 @@ static void on_admitted(void *ctx)
 		log_info("%s", a->notice.text);
 }
 
-static int open_keyring(struct mount_args *a, const char *endpoints, struct msg *m)
+static int open_keyring(struct mount_args *a, const char *dir, struct msg *m)
 {
-	int err = keyring_open(a->options.key_file, &a->keyring, m);
+	const char *named = a->options.key_file ? a->options.key_file : secure_getenv("PAXFS_KEY_FILE");
+	char *path = named ? path_from(named[0] ? dir : NULL, named) : NULL;
+	int err = keyring_open(path, &a->keyring, m);
 
+	mem_free(path);
 	if (!err)
-		err = keyring_aim(a->keyring, a->named, endpoints, m);
+		err = keyring_aim(a->keyring, a->named, a->anchor_endpoints, m);
 	if (err)
 		return err;
 	if (a->options.store_owner != KV_NO_UID)
@@ -83,54 +118,184 @@ static int open_keyring(struct mount_args *a, const char *endpoints, struct msg 
 	return 0;
 }
 
-static void on_ready(void *ctx, struct mount *mt)
+/* No sooner than it serves: autofs lets only its automounter's process group touch the mount point. */
+static void leave_session(const struct mount_args *a)
 {
-	struct mount_args *a = ctx;
-
-	(void)mt;
-	service_ready();
-	/* No sooner: autofs lets only its automounter's process group touch the mount point. */
 	if (!a->foreground)
 		(void)setsid();
-	if (a->ready_fd < 0)
-		return;
-	(void)prctl(PR_SET_PDEATHSIG, 0); /* from now on it lives without its parent */
-	if (dprintf(a->ready_fd, "%s\n", a->foreground ? "" : a->notice.text) < 0)
-		log_warn("cannot report that the mount is ready");
-	close(a->ready_fd);
-	a->ready_fd = -1;
 }
 
-/* Mounts and serves; 0 or an error with its message. */
-static int serve(struct mount_args *a, const char *endpoints, struct msg *m)
+static void on_ready(void *ctx, const char *notice); /* interim */
+static void on_serving(void *ctx, struct mount *mt)
 {
-	struct mount_config cfg = {.endpoints = endpoints,
+	const struct mount_args *a = ctx;
+
+	(void)mt;
+	if (a->anchor_fd < 0) { /* interim */
+		on_ready(ctx, a->notice.text); /* interim */
+		return; /* interim */
+	} /* interim */
+	leave_session(a);
+	anchor_link_serving(&to_anchor, a->notice.text);
+}
+
+static void on_shrinking(void)
+{
+	anchor_link_shrinking(&to_anchor);
+}
+
+/* Mounts or takes over, and serves; 0 or an error with its message. */
+static int serve(struct mount_args *a, struct msg *m)
+{
+	struct mount_config cfg = {.endpoints = a->anchor_endpoints,
 				   .mountpoint = a->mountpoint,
 				   .options = &a->options,
+				   .anchor = &to_anchor,
 				   .look_up = host_names_look_up,
 				   .admitted = on_admitted,
-				   .shrinking = service_extend,
-				   .replaces_dead = a->replaces_dead,
-				   .connect_timeout_ns = a->timeout_ns};
-	int err = a->log ? logger_open(a->log, m) : 0;
+				   .shrinking = on_shrinking,
+				   .replaces_dead = to_anchor.replaces_dead,
+				   /* The anchor limits the time of a successor. */
+				   .connect_timeout_ns = to_anchor.device ? 0 : a->timeout_ns};
+	const char *dir = to_anchor.device || to_anchor.replaces_dead ? a->anchor_cwd : NULL;
+	int err = open_log(a, dir, m);
 
-	if (err)
-		return err;
-	logger_heed_hangup();
-	signal(SIGPIPE, SIG_IGN);
-	err = open_keyring(a, endpoints, m);
+	if (a->anchor_fd < 0) /* interim */
+		cfg.anchor = NULL, cfg.shrinking = service_extend; /* interim */
+	if (!err || to_anchor.device) /* a lost log directory must not cost the mount */
+		err = open_keyring(a, dir, m);
 	if (!err && chdir("/") != 0)
 		err = msg_set(m, ERR_IO, "cannot change to directory /: %s", strerror(errno));
 	if (!err) {
+		m->text[0] = '\0';
 		cfg.trust = &a->keyring->trust;
-		cfg.memory = address_book_open(endpoints);
-		host_names_init(a->named, endpoints);
-		err = mount_run(&cfg, true, on_ready, a, m);
+		cfg.memory = address_book_open(cfg.endpoints);
+		host_names_init(a->named, cfg.endpoints);
+		err = mount_run(&cfg, true, on_serving, a, m);
 		address_book_close(cfg.memory);
 		if (err == ERR_ACCESS || err == ERR_UNTRUSTED)
 			(void)keyring_explain(a->keyring, m);
 	}
 	keyring_close(a->keyring);
+	return err;
+}
+
+static bool is_list(const char *word)
+{
+	return word[0] != '/' && strpbrk(word, ",:");
+}
+
+static int run_server(struct mount_args *a)
+{
+	struct msg m = {""};
+	int err;
+
+	(void)prctl(PR_SET_NAME, program_invocation_short_name);
+	signal(SIGHUP, SIG_IGN); /* until the log is open */
+	a->named = address_list_with_ports(a->source);
+	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
+	 * that a lone word is a host. */
+	if (!a->options.fsname)
+		a->options.fsname =
+			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
+	err = anchor_link_open(&to_anchor, a->anchor_fd, &m);
+	if (!err)
+		err = serve(a, &m);
+	if (err)
+		anchor_link_failed(&to_anchor, err, m.text[0] ? m.text : err_text(err));
+	return err ? CLI_FAILED : CLI_OK;
+}
+
+/* ---- the anchor ---- */
+
+static void on_ready(void *ctx, const char *notice)
+{
+	struct mount_args *a = ctx;
+
+	a->served = true;
+	service_ready();
+	leave_session(a);
+	if (a->ready_fd < 0)
+		return;
+	(void)prctl(PR_SET_PDEATHSIG, 0); /* from now on it lives without its parent */
+	if (dprintf(a->ready_fd, "%s\n", a->foreground ? "" : notice) < 0)
+		log_warn("cannot report that the mount is ready");
+	close(a->ready_fd);
+	a->ready_fd = -1;
+}
+
+/* As under earlier versions, the process called mount.paxfs is the one that comes back. */
+static int anchor_in_mount_unit(struct mount_args *a, struct anchor_parent *p, struct msg *m)
+{
+	int bare = persist_open_bare(p->path), err;
+
+	p->argv[0] = program_invocation_name;
+	(void)prctl(PR_SET_NAME, "paxfs-anchor");
+	err = anchor_parent_run(p, m);
+	while (a->ready_fd < 0 && !p->stopped && persist_await_remount(p->path, bare, !a->served)) {
+		a->served = false;
+		p->replaces_dead = true;
+		err = anchor_parent_run(p, m);
+		if (err && !a->served)
+			log_error(LOG_NAME, m->text);
+	}
+	return err;
+}
+
+/* Scripts read the server's fate from the anchor's exit status. */
+static void die_of(int signum)
+{
+	(void)prctl(PR_SET_DUMPABLE, 0); /* the server's core file stays */
+	signal(signum, SIG_DFL);
+	(void)raise(signum);
+}
+
+/* Running anchors give this command line to all later versions. */
+static int run_anchor(struct mount_args *a, const char *endpoints, struct msg *m)
+{
+	char cwd[PATH_MAX], real[PATH_MAX], timeout[32];
+	const char *argv[20] = {"paxfs-server", "mount", "", "--anchor-endpoints", endpoints,
+				"--anchor-cwd", getcwd(cwd, sizeof(cwd)) ? cwd : "/",
+				"-t", timeout, "-o", a->typed_options};
+	const char **more = argv + 11;
+	struct anchor_parent p = {.path = realpath(a->mountpoint, real) ? real : a->mountpoint,
+				  .argv = argv,
+				  .ready = on_ready,
+				  .shrinking = service_extend,
+				  .ctx = a};
+	int err = open_log(a, NULL, m);
+
+	if (err)
+		return err;
+	if (!getenv("PAXFS_ANCHOR")) { /* interim */
+		a->anchor_endpoints = endpoints; /* interim */
+		if (!a->options.fsname) /* interim */
+			a->options.fsname = mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/"); /* interim */
+		return serve(a, m); /* interim */
+	} /* interim */
+	snprintf(timeout, sizeof(timeout), "%llums",
+		 (unsigned long long)((a->timeout_ns + NS_PER_MS - 1) / NS_PER_MS));
+	if (a->foreground)
+		*more++ = "-f";
+	if (a->verbose)
+		*more++ = "-v";
+	if (a->log) {
+		*more++ = "-L";
+		*more++ = a->log;
+	}
+	*more++ = "--";
+	*more++ = a->source;
+	*more = a->mountpoint;
+	if (a->ready_fd >= 0)
+		(void)fcntl(a->ready_fd, F_SETFD, FD_CLOEXEC);
+	p.program = anchor_own_program();
+	if (p.program < 0)
+		return msg_set(m, ERR_IO, "cannot open this program's file: %s", strerror(errno));
+	err = !a->foreground && persist_in_mount_unit() ? anchor_in_mount_unit(a, &p, m)
+							: anchor_parent_run(&p, m);
+	close(p.program);
+	if (p.signal)
+		die_of(p.signal);
 	return err;
 }
 
@@ -163,11 +328,8 @@ static _Noreturn void background_child(struct mount_args *a, const char *endpoin
 	close_range((unsigned)report + 1, ~0u, 0);
 	if (a->options.cache_fsync || a->options.cache_close)
 		persist_guard_queue();
-	a->replaces_dead = persist_supervise(a->mountpoint, report);
-	a->ready_fd = a->replaces_dead ? -1 : report;
-	if (!a->log)
-		log_syslog_start();
-	err = serve(a, endpoints, &m);
+	a->ready_fd = report;
+	err = run_anchor(a, endpoints, &m);
 	if (err && a->ready_fd >= 0)
 		dprintf(report, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
 	else if (err)
@@ -261,11 +423,6 @@ static int tell(const struct mount_args *a, int err, const struct msg *m)
 	return cli_run(&o, CLI_NO_CLIENT, tell_why, &err);
 }
 
-static bool is_list(const char *word)
-{
-	return word[0] != '/' && strpbrk(word, ",:");
-}
-
 /* NULL: the words are as they should be. Else what is wrong with them; owned. */
 static char *wrong_words(const char *command, int count, char *const *words)
 {
@@ -297,12 +454,7 @@ static int run(struct mount_args *a, struct msg *m)
 	endpoints = cli_resolve_list(a->named, m);
 	if (!endpoints)
 		return ERR_USAGE;
-	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
-	 * that a lone word is a host. */
-	if (!a->options.fsname)
-		a->options.fsname =
-			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
-	err = a->foreground ? serve(a, endpoints, m) : run_background(a, endpoints, m);
+	err = a->foreground ? run_anchor(a, endpoints, m) : run_background(a, endpoints, m);
 	mem_free(endpoints);
 	return err;
 }
@@ -311,14 +463,12 @@ static char *absolute_mountpoint(const char *path)
 {
 	char cwd[PATH_MAX];
 
-	if (path[0] == '/' || !getcwd(cwd, sizeof(cwd)))
-		return mem_must_strdup(path);
-	return mem_must_printf("%s/%s", cwd, path);
+	return path_from(getcwd(cwd, sizeof(cwd)), path);
 }
 
 static void args_init(struct mount_args *a)
 {
-	*a = (struct mount_args){.ready_fd = -1, .timeout_ns = 30 * NS_PER_S};
+	*a = (struct mount_args){.ready_fd = -1, .anchor_fd = -1, .timeout_ns = 30 * NS_PER_S};
 	mount_options_default(&a->options, geteuid() == 0);
 	a->typed_options = mem_must_strdup("");
 }
@@ -332,14 +482,24 @@ static void args_release(struct mount_args *a)
 	mem_free(a->typed_options);
 }
 
-static int take_options(const char *command, const char *list, void *to)
+static void note_options(struct mount_args *a, const char *list)
 {
-	struct mount_args *a = to;
-	struct msg m = {""};
 	char *before = a->typed_options;
 
 	a->typed_options = mem_must_printf("%s%s%s", before, before[0] ? "," : "", list);
 	mem_free(before);
+}
+
+static int take_options(const char *command, const char *list, void *to)
+{
+	struct mount_args *a = to;
+	struct msg m = {""};
+
+	if (parse_is(list, "json") || parse_is(list, "text")) {
+		a->has_output = true;
+		return cli_take_output(command, list, &a->upgrade.json);
+	}
+	note_options(a, list);
 	return mount_options_parse(&a->options, list, &m) ? cli_usage(command, "%s", m.text)
 							  : CLI_OK;
 }
@@ -433,10 +593,32 @@ static int run_command(struct mount_args *a)
 	return err ? tell(a, err, &m) : CLI_OK;
 }
 
+static int run_upgrade(const struct mount_args *a, int count, char *const *words)
+{
+	if (a->typed_options[0] || a->token_file || a->persist || a->foreground || a->log ||
+	    a->ready_fd >= 0)
+		return cli_usage("mount", "--upgrade keeps the mount's options and log as they are");
+	if (count != 1)
+		return cli_usage("mount", "--upgrade takes one mount point");
+	return mount_upgrade(&a->upgrade, words[0], a->timeout_ns);
+}
+
+static int run_words(struct mount_args *a, int count, char *const *words)
+{
+	if (a->verbose)
+		logger_set_level(LOG_DEBUG_);
+	if (a->upgrades)
+		return run_upgrade(a, count, words);
+	if (a->upgrade.force || a->upgrade.if_changed || a->has_output)
+		return cli_usage("mount", "--force, --if-changed and an output format need --upgrade");
+	if (take_words(a, count, words) != CLI_OK)
+		return CLI_USAGE;
+	return a->anchor_fd >= 0 && a->anchor_endpoints && a->source ? run_server(a) : run_command(a);
+}
+
 int cmd_mount(int argc, char **argv)
 {
 	struct mount_args a;
-	bool verbose = false;
 	const struct cli_option options[] = {
 		{"-o, --options LIST",
 		 "mount options: ro, noatime, allow_other, timeout=TIME,\n"
@@ -460,16 +642,26 @@ int cmd_mount(int argc, char **argv)
 		 .text = &a.log, .offers = "@files"},
 		{"--ready-fd FD", "write a newline to FD once the store is mounted",
 		 .fd = &a.ready_fd, .rule = {.max = 65535}},
-		{"-v, --verbose", "log debug messages, too", .set = &verbose},
+		{"-v, --verbose", "log debug messages, too", .set = &a.verbose},
+		{"--upgrade",
+		 "let this program take over the running mount on MNT;\n"
+		 "open files and locks stay",
+		 .set = &a.upgrades},
+		{"--force", "with --upgrade: abort open transactions", .set = &a.upgrade.force},
+		{"--if-changed", "with --upgrade: skip a mount that runs this program",
+		 .set = &a.upgrade.if_changed},
+		{"--output FORMAT", "with --upgrade: text (default) or json; also as -o",
+		 .set = &a.has_output, .take = cli_take_output, .to = &a.upgrade.json,
+		 .offers = "text json"},
+		{"--anchor-fd FD", .fd = &a.anchor_fd, .rule = {.max = INT_MAX}},
+		{"--anchor-endpoints LIST", .text = &a.anchor_endpoints},
+		{"--anchor-cwd DIR", .text = &a.anchor_cwd},
 		{0}};
 	struct cli_line l = {help, options, .column = 23, .words_max = INT_MAX};
 
 	args_init(&a);
-	if (cli_parse(&l, argc, argv)) {
-		if (verbose)
-			logger_set_level(LOG_DEBUG_);
-		l.status = take_words(&a, l.count, l.words) ? CLI_USAGE : run_command(&a);
-	}
+	if (cli_parse(&l, argc, argv))
+		l.status = run_words(&a, l.count, l.words);
 	args_release(&a);
 	return l.status;
 }
@@ -500,8 +692,9 @@ static int helper_options(struct mount_args *a, const char *list, bool sloppy, b
 	while (!err && (item = mount_options_next(&list)) != NULL) {
 		if (parse_is(item, "remount"))
 			*again = true;
-		else if (mount_options_parse(&a->options, item, &m) != 0 && !sloppy &&
-			 !of_kernel(item))
+		else if (mount_options_parse(&a->options, item, &m) == 0)
+			note_options(a, item);
+		else if (!sloppy && !of_kernel(item))
 			err = cli_error(MOUNT_USAGE, "%s", m.text);
 		mem_free(item);
 	}

@@ -1,7 +1,6 @@
 /* `paxfs umount`, and umount.fuse.paxfs, the helper of umount(8). */
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
@@ -10,7 +9,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/mem.h"
 #include "tools/cli/queue_watch.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -35,35 +33,6 @@ struct umount_args {
 	char flags[16];	       /* for umount(8) */
 	const char *namespace; /* likewise; or NULL */
 };
-
-/* ---- finding the mount ---- */
-
-static const struct mount_row *row_at(const struct mount_table *t, const char *place)
-{
-	for (size_t i = t->count; i-- > 0;) /* the last one is on top */
-		if (strcmp(t->rows[i].place, place) == 0)
-			return &t->rows[i];
-	return NULL;
-}
-
-/* A look into the mount may hang or fail, so the last component is resolved only if necessary. */
-static const struct mount_row *find_row(const struct mount_table *t, const char *path)
-{
-	char *dir = mem_must_strdup(path), *base = mem_must_strdup(path), real[PATH_MAX];
-	const struct mount_row *row = row_at(t, path);
-
-	if (!row && realpath(dirname(dir), real)) {
-		char *place = mem_must_printf("%s/%s", real[1] ? real : "", basename(base));
-
-		row = row_at(t, place);
-		mem_free(place);
-	}
-	if (!row && realpath(path, real))
-		row = row_at(t, real);
-	mem_free(dir);
-	mem_free(base);
-	return row && row->paxfs ? row : NULL;
-}
 
 /* ---- unmounting ---- */
 
@@ -180,7 +149,7 @@ static int unmount(const struct umount_args *a)
 {
 	struct mount_table t = {0};
 	int rc = mount_table_read(&t);
-	const struct mount_row *row = rc || a->namespace ? NULL : find_row(&t, a->path);
+	const struct mount_row *row = rc || a->namespace ? NULL : mount_table_at(&t, a->path);
 
 	signal(SIGCHLD, SIG_DFL);
 	if (row)

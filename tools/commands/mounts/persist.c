@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
@@ -218,7 +217,7 @@ static bool cgroup_has(const char *text)
 	return found;
 }
 
-static bool in_mount_unit(void)
+bool persist_in_mount_unit(void)
 {
 	return getenv("INVOCATION_ID") && cgroup_has(".mount\n");
 }
@@ -243,7 +242,7 @@ void persist_guard_queue(void)
 {
 	bool by_hand = in_login_of_root();
 
-	if ((!by_hand && !in_mount_unit()) || !service_start_soon("paxfs-flush.service"))
+	if ((!by_hand && !persist_in_mount_unit()) || !service_start_soon("paxfs-flush.service"))
 		return;
 	if (!by_hand || !service_ask_for_scope())
 		return;
@@ -252,8 +251,7 @@ void persist_guard_queue(void)
 		usleep(1000);
 }
 
-/* The directory below the mount. -1 for autofs, which a descriptor would keep from expiring. */
-static int open_bare(const char *path)
+int persist_open_bare(const char *path)
 {
 	struct statfs fs;
 
@@ -262,37 +260,17 @@ static int open_bare(const char *path)
 	return open(path, O_RDONLY | O_CLOEXEC);
 }
 
-bool persist_supervise(const char *path, int report)
+bool persist_await_remount(const char *path, int bare, bool refused)
 {
-	int bare, status = 0;
-	char name[16] = "";
-	pid_t child;
-
-	if (!in_mount_unit())
+	if (!mount_is_dead(path))
 		return false;
-	bare = open_bare(path);
-	child = fork();
-	if (child <= 0)
+	log_death(path);
+	if (bare < 0) { /* the next use mounts it */
+		(void)mount_detach_dead(path);
 		return false;
-	(void)prctl(PR_SET_PDEATHSIG, 0);
-	(void)prctl(PR_GET_NAME, name);
-	(void)prctl(PR_SET_NAME, "paxfs-restarter");
-	(void)setsid();
-	close(report);
-	while (child != 0) {
-		bool refused;
-
-		if ((child > 0 && waitpid(child, &status, 0) < 0) || !mount_is_dead(path))
-			_exit(CLI_OK);
-		log_death(path);
-		if (bare < 0) /* the next use mounts it */
-			_exit(mount_detach_dead(path) ? CLI_OK : CLI_FAILED);
-		if (!set_immutable(bare, true))
-			syslog(LOG_DAEMON | LOG_WARNING, STAYS_WRITABLE, path, strerror(errno));
-		refused = WIFEXITED(status) && WEXITSTATUS(status) != 0;
-		sleep(refused ? REFUSED_S : RESTART_S);
-		child = fork();
 	}
-	(void)prctl(PR_SET_NAME, name);
+	if (!set_immutable(bare, true))
+		syslog(LOG_DAEMON | LOG_WARNING, STAYS_WRITABLE, path, strerror(errno));
+	sleep(refused ? REFUSED_S : RESTART_S);
 	return true;
 }

@@ -14,9 +14,12 @@ int persist_install(const char *path, const char *options, const struct cli_clie
 /* For a service that systemd has restarted: removes the dead mount, if there is one. */
 void persist_clear(const char *path);
 
-/* systemd does not watch the process of a mount unit. In such a unit this process stays behind to
- * do that, closes @report, and returns only in children. True: the caller replaces a dead mount. */
-bool persist_supervise(const char *path, int report);
+/* systemd does not watch the process of a mount unit, so its anchor replaces an aborted mount. */
+bool persist_in_mount_unit(void);
+/* The directory below the mount. -1 for autofs, which a descriptor would keep from expiring. */
+int persist_open_bare(const char *path);
+/* True, after a pause: the mount is dead, and the caller replaces it. @refused: the last try failed. */
+bool persist_await_remount(const char *path, int bare, bool refused);
 /* In such a unit, or for root in a login: makes a shutdown wait for the queue of this mount. */
 void persist_guard_queue(void);
 

@@ -1,0 +1,168 @@
+#include "tools/commands/mounts/mount_upgrade.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/u64.h"
+#include "base/version.h"
+#include "mount/handover/anchor_parent.h"
+#include "mount/handover/anchor_protocol.h"
+#include "mount/mount.h"
+#include "tools/cli/cli.h"
+#include "tools/cli/queue_watch.h"
+#include "tools/output/json_out.h"
+#include "tools/output/screen.h"
+#include "tools/txn/mount_table.h"
+
+#define CANNOT "cannot upgrade %s: "
+
+struct found {
+	int socket;
+	pid_t pid;
+	unsigned long long started_ns;
+};
+
+/* Anybody may take such a name, so the listener's user decides. */
+static void try_anchor(const struct mount_row *row, unsigned long long started_ns, struct found *best)
+{
+	struct sockaddr_un address;
+	struct ucred peer;
+	socklen_t len = anchor_address(row->device, started_ns, &address), peer_len = sizeof(peer);
+	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	if (fd >= 0 && connect(fd, (struct sockaddr *)&address, len) == 0 &&
+	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_len) == 0 && peer.uid == row->owner) {
+		anchor_close(&best->socket);
+		*best = (struct found){fd, peer.pid, started_ns};
+	} else {
+		anchor_close(&fd);
+	}
+}
+
+/* The newest one: an ending mount may have had the same device. */
+static struct found find_anchor(const struct mount_row *row)
+{
+	FILE *f = fopen("/proc/net/unix", "re");
+	struct found best = {.socket = -1};
+	unsigned long long device, ns;
+	char line[256];
+
+	while (f && fgets(line, sizeof(line), f))
+		/* NOLINTNEXTLINE(cert-err34-c): a wrong number only names no socket */
+		if (sscanf(line, "%*s %*s %*s 00010000 %*s %*s %*s @" ANCHOR_SOCKET, &device, &ns) == 2 &&
+		    device == row->device && ns > best.started_ns)
+			try_anchor(row, ns, &best);
+	if (f)
+		(void)fclose(f);
+	return best;
+}
+
+static int tell_no_anchor(const struct mount_row *row)
+{
+	struct queue_watch *w;
+	struct msg m = {""};
+
+	if (mount_check_alive(row->place, &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	w = queue_watch_open(row->owner, row->device, 0);
+	if (w)
+		msg_set(&m, 0, "a node serves it (`paxfs node --mount`): restart that node");
+	else
+		msg_set(&m, 0,
+			"a mount of version 0.4 or older needs one last remount: restart its service, "
+			"or unmount it and mount it again. For a newer mount, run this command in its "
+			"network namespace");
+	queue_watch_free(w);
+	return cli_error(CLI_FAILED, CANNOT "%s", row->place, m.text);
+}
+
+/* A host can open the root of its container, but not the other way round. */
+static int open_root_of(pid_t pid)
+{
+	char path[32];
+	int fd;
+
+	snprintf(path, sizeof(path), "/proc/%d/root", (int)pid);
+	fd = open(path, O_PATH | O_CLOEXEC);
+	return fd >= 0 ? fd : open("/", O_PATH | O_CLOEXEC);
+}
+
+static int ask(const struct mount_upgrade *u, const struct found *anchor, uint64_t timeout_ns,
+	       struct anchor_message *out)
+{
+	struct anchor_packet p = {.type = ANCHOR_UPGRADE, .ns = timeout_ns};
+	int wait_ms = timeout_ns ? (int)u64_min(timeout_ns / NS_PER_MS, INT_MAX) : -1;
+	int fds[] = {anchor_own_program(), open_root_of(anchor->pid), -1};
+	int err = anchor_receive(anchor->socket, wait_ms, out);
+
+	p.flags = (u->force ? ANCHOR_FORCE : 0) | (u->if_changed ? ANCHOR_IF_CHANGED : 0);
+	if (!err)
+		(void)anchor_send(anchor->socket, &p, NULL, fds); /* a refusal may wait already */
+	anchor_close(&fds[0]);
+	anchor_close(&fds[1]);
+	while (!err && out->packet.type != ANCHOR_RESULT)
+		err = anchor_receive(anchor->socket, -1, out);
+	return err;
+}
+
+static int report(const struct mount_upgrade *u, const char *place, const struct anchor_packet *p)
+{
+	bool upgraded = p->number == ANCHOR_UPGRADED;
+	double seconds = (double)p->ns / 1e9;
+
+	if (!upgraded && p->number != ANCHOR_UNCHANGED)
+		return cli_error(p->number == ANCHOR_TIMED_OUT ? CLI_UNREACHABLE : CLI_FAILED,
+				 CANNOT "%s", place, p->text);
+	if (u->json)
+		return json_print(json_pack("{s:b, s:s, s:s, s:I, s:f}", "upgraded", upgraded,
+					    "old_version", p->text, "version", PAXFS_VERSION,
+					    "server_pid", (json_int_t)p->pid, "seconds", seconds),
+				  JSON_COMPACT | JSON_REAL_PRECISION(4));
+	if (upgraded)
+		screen_printf(stdout, "upgraded %s from %s to %s in %.2f s", place, p->text,
+			      PAXFS_VERSION, seconds);
+	else
+		screen_printf(stdout, "%s runs this program already", place);
+	putchar('\n');
+	return cli_flush(CLI_OK);
+}
+
+static int upgrade_row(const struct mount_upgrade *u, const struct mount_row *row, uint64_t timeout_ns)
+{
+	struct anchor_message in;
+	struct found anchor;
+	int err;
+
+	if (geteuid() != 0 && geteuid() != row->owner)
+		return cli_error(CLI_FAILED, CANNOT "another user has mounted it: use sudo", row->place);
+	anchor = find_anchor(row);
+	if (anchor.socket < 0)
+		return tell_no_anchor(row);
+	err = ask(u, &anchor, timeout_ns, &in);
+	close(anchor.socket);
+	if (err == ERR_TIMEOUT)
+		return cli_error(CLI_UNREACHABLE,
+				 CANNOT "it is stopped, or busy with a crash or another upgrade",
+				 row->place);
+	if (err)
+		return cli_error(CLI_FAILED, CANNOT "the mount has ended", row->place);
+	return report(u, row->place, &in.packet);
+}
+
+int mount_upgrade(const struct mount_upgrade *u, const char *path, uint64_t timeout_ns)
+{
+	struct mount_table t = {0};
+	int rc = mount_table_read(&t);
+	const struct mount_row *row = rc ? NULL : mount_table_at(&t, path);
+
+	if (row)
+		rc = upgrade_row(u, row, timeout_ns);
+	else if (rc == CLI_OK)
+		rc = cli_error(CLI_FAILED, "%s is not the mount point of a paxfs mount", path);
+	mount_table_release(&t);
+	return rc;
+}

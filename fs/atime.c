@@ -139,7 +139,7 @@ static void flush(struct fs *fs, struct fs_task *t)
 	mem_free(batch);
 }
 
-static void add(struct fs *fs, fs_ino ino, uint64_t set, int64_t now)
+void fs__atime_add(struct fs *fs, fs_ino ino, uint64_t set, int64_t now)
 {
 	struct fs_atime *p;
 
@@ -167,7 +167,7 @@ void fs__atime_touch(struct fs *fs, fs_ino ino, const struct fs_inode *rec)
 		fs->o.changed(fs->o.session_ctx, ino);
 	p = find(fs, ino);
 	if (!p) {
-		add(fs, ino, rec->atime_set, now);
+		fs__atime_add(fs, ino, rec->atime_set, now);
 	} else if (rec->atime_set >= p->set) { /* else @rec is an old one */
 		p->set = rec->atime_set;
 		p->ns = now;

@@ -91,6 +91,7 @@ struct fs_node {
 	uint64_t writes;		   /* see fs_writes_here */
 	uint64_t marked_id, marked_stripe; /* its bit in S is known to be set */
 	uint64_t lost_epoch; /* when locks of it were lost last; 0: never */
+	bool fenced;	     /* see fs_file_fence */
 	struct fs_pending *pending; /* pending.h; owned; NULL: nothing is */
 	bool gathers;		    /* changes of attributes may stay pending: a close will follow */
 	uint32_t failed;	    /* writers that a flush has failed */
@@ -205,8 +206,18 @@ struct fs {
 		uint64_t last;		      /* number of the newest batch */
 		uint64_t landed[FS_LANDINGS]; /* by inode: stats.flushes after its last flush */
 		struct fs_loss *losses;	      /* owned ring of FS_PENDING_FILES_MAX; or NULL */
+		uint32_t failed;	      /* open files that a flush has failed */
 		bool given_up;
 	} pending;
+	struct { /* handover/README.md */
+		LIST_HEAD(, fs_duty) duties;
+		uint64_t queued_changes; /* by programs, under claims */
+		uint32_t writes;	 /* transactions in flight */
+		uint32_t renewals;	 /* fibers that hold orphans for a new session */
+		bool paused;		 /* further writes wait */
+		bool unproven;		 /* the predecessor's session is not renewed yet */
+		struct fiber_cond resumed;
+	} handover;
 	struct fiber_group tasks; /* the argument of each member is its struct fs_task */
 	bool closing;
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */
@@ -442,6 +453,8 @@ struct fs_file {
 	struct fs_ahead ahead;
 };
 
+/* Takes the caller's reference of @n. The caller counts the file in @n. */
+struct fs_file *fs__file_new(struct fs *fs, struct fs_node *n, unsigned flags);
 struct fs_node *fs__node_get(struct fs *fs, fs_ino ino);
 struct fs_node *fs__node_find(struct fs *fs, fs_ino ino); /* borrowed, or NULL */
 void fs__node_put(struct fs *fs, struct fs_node *n);
@@ -583,6 +596,7 @@ void fs__add_stripes(struct fs_op *op, uint64_t data_id, uint64_t offset, size_t
 /* It has been read, when its record was @rec. Never waits. */
 void fs__atime_touch(struct fs *fs, fs_ino ino, const struct fs_inode *rec);
 void fs__atime_read(struct fs *fs, struct fs_node *n); /* the same, of an open file */
+void fs__atime_add(struct fs *fs, fs_ino ino, uint64_t set, int64_t now); /* see struct fs_atime */
 /* The time of @rec, or that of a later read that is not written yet. */
 int64_t fs__atime_shown(const struct fs *fs, fs_ino ino, const struct fs_inode *rec);
 

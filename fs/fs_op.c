@@ -46,7 +46,7 @@ void fs__op_end(struct fs_op *op)
 	txn_mini_release(&op->m);
 }
 
-int fs__op_exec(struct fs_op *op)
+static int exec(struct fs_op *op)
 {
 	struct fs *fs = op->fs;
 	uint64_t epoch = fs->epoch;
@@ -77,6 +77,26 @@ int fs__op_exec(struct fs_op *op)
 		fs->stats.conflicts++;
 	if (err == ERR_NOSPACE)
 		fs__space_refused(fs);
+	return err;
+}
+
+/* A write that a pause has kept was built for the session of that time. */
+int fs__op_exec(struct fs_op *op)
+{
+	struct fs *fs = op->fs;
+	uint64_t epoch = fs->epoch;
+	bool writes = op->m.mut_count > 0;
+	int err = 0;
+
+	while (!err && writes && fs->handover.paused)
+		err = fs__wait(&fs->handover.resumed);
+	if (!err && fs->epoch != epoch)
+		err = op->session ? ERR_SESSION : ERR_ABORTED;
+	if (err)
+		return err;
+	fs->handover.writes += writes;
+	err = exec(op);
+	fs->handover.writes -= writes;
 	return err;
 }
 

@@ -1,7 +1,7 @@
 /* What follows when others have closed this mount's session and the client has another one (README.md,
  * "Sessions"): locks are lost, and who took them learns it; what is open without a name is held anew. */
 #include "fs/claim/claim.h"
-#include "fs/hold/hold.h"
+#include "fs/handover/handover_internal.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/pending/pending.h"
 #include "fs/data/read_ahead.h"
@@ -15,16 +15,16 @@ int fs__session_confirm(struct fs *fs)
 
 bool fs__locks_lost(struct fs *fs, fs_ino ino, uint64_t epoch)
 {
-	const struct fs_node *n = fs->epoch == epoch ? NULL : fs__node_find(fs, ino);
+	const struct fs_node *n = fs__node_find(fs, ino);
 
-	return n && n->lost_epoch > epoch;
+	return n && (n->lost_epoch > epoch || n->fenced);
 }
 
 /* ---- telling, once for each open file ---- */
 
 static void is_told(struct fs_file *f)
 {
-	f->lock_lost = false;
+	f->lock_lost = f->node->fenced;
 	f->vain_from = f->vain_to = 0;
 }
 
@@ -67,7 +67,7 @@ bool fs__untold(const struct fs_node *n, const struct fs *fs)
 	const struct fs_file *f;
 
 	if (n->lost_epoch == 0)
-		return false;
+		return n->fenced;
 	LIST_FOREACH(f, &fs->files, link)
 		if (f->node == n && f->lock_lost)
 			return true;
@@ -186,6 +186,8 @@ static void tell_files(struct fs *fs, const struct lock_node *n, struct fs_sessi
 		r->files += lost && !f->lock_lost;
 		f->lock_lost = lost;
 	}
+	if (node && fs->handover.unproven)
+		fs__fence(fs, node);
 }
 
 static void lose_locks(struct fs *fs, struct fs_session_report *r)
@@ -223,6 +225,7 @@ static void after(struct fs *fs, struct fs_task *t)
 
 	if (!fs->o.observer)
 		hold_orphans(fs, t, r);
+	fs->handover.renewals--;
 	report(fs, r);
 	mem_free(r);
 }
@@ -287,6 +290,7 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 	struct fs_session_report *r = mem_must_alloc(sizeof(*r));
 
 	*r = (struct fs_session_report){.was = was, .now = now, .calls = calls};
+	fs__trail_session(fs, was);
 	fs->epoch++;
 	lose_locks(fs, r); /* while it is known what they were */
 	if (r->locks > 0 || fs->rescues != fs->rescues_checked)
@@ -296,8 +300,10 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 	fs->holds->lost = fs->holds->session != 0;
 	lock__session_changed(fs);
 	fs__hints_forget(&fs->hints);
-	if (fs__background(fs, after, (uint64_t)(uintptr_t)r) == 0)
+	if (fs__background(fs, after, (uint64_t)(uintptr_t)r) == 0) {
+		fs->handover.renewals++;
 		return;
+	}
 	report(fs, r);
 	mem_free(r);
 }

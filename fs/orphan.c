@@ -1,7 +1,7 @@
 /* Reaping: deleting what nobody can reach any more. Every step can be repeated, by anybody: the G
  * record goes with the last one. */
 #include "base/bytes.h"
-#include "fs/hold/hold.h"
+#include "fs/handover/handover_internal.h"
 
 #define RETRY_NS     (1 * NS_PER_S)
 #define UNSURE_LOOKS 5u /* after 2, 4, 8 .. seconds */
@@ -229,7 +229,7 @@ static int reap_inode(struct fs *fs, fs_ino ino)
 	 * no answer: then the deletion may have been done. In a volume, the batch waits for the
 	 * data. */
 	if (err <= 0 && present && rec.nlink == 0 && rec.type == FS_T_FILE && rec.data_id != ino &&
-	    (err || !volume_of(ino) || reap_data(fs, rec.data_id) != 0))
+	    (err || !volume_of(ino) || fs__reap_now(fs, rec.data_id, FS_REAP_DATA) != 0))
 		fs__reap_later(fs, rec.data_id, FS_REAP_DATA);
 	if (err)
 		return err > 0 ? 0 : err;
@@ -282,11 +282,21 @@ static int reap_staged(struct fs *fs, uint64_t data_id)
 	return err || !ours ? err : reap_data(fs, data_id);
 }
 
+static int reap_contents(struct fs *fs, uint64_t data_id, enum fs_reap_what what)
+{
+	struct hold_list one = {.v = &data_id, .count = 1};
+	struct fs_duty duty;
+	int err;
+
+	fs__duty_begin(fs, &duty, fs__saved_kind_of(what), &one);
+	err = what == FS_REAP_STAGED ? reap_staged(fs, data_id) : reap_data(fs, data_id);
+	fs__duty_end(&duty);
+	return err;
+}
+
 int fs__reap_now(struct fs *fs, uint64_t object, enum fs_reap_what what)
 {
-	if (what == FS_REAP_INODE)
-		return reap_inode(fs, object);
-	return what == FS_REAP_STAGED ? reap_staged(fs, object) : reap_data(fs, object);
+	return what == FS_REAP_INODE ? reap_inode(fs, object) : reap_contents(fs, object, what);
 }
 
 /* ---- in the background ---- */
@@ -394,9 +404,12 @@ static void unsure(struct fs *fs, struct fs_task *t)
 {
 	uint64_t wait = RETRY_NS;
 	fs_ino ino = t->arg;
+	struct hold_list one = {.v = &ino, .count = 1};
+	struct fs_duty duty;
 	unsigned looks = 0;
 	int found = 0;
 
+	fs__duty_begin(fs, &duty, SAVED_MAYBE_ORPHAN, &one);
 	do {
 		found = look_whether_orphan(fs, ino);
 		if (found == 0) {
@@ -406,6 +419,7 @@ static void unsure(struct fs *fs, struct fs_task *t)
 		fiber_interrupt_clear();
 	} while ((found == 0 || (found < 0 && hold__may_work_later(found))) && looks < UNSURE_LOOKS &&
 		 fs__task_sleep(t, wait));
+	fs__duty_end(&duty);
 	if (found > 0 && !fs__orphan_is_open(fs, ino))
 		fs__orphan_later(fs, ino);
 	fiber_interrupt_clear();

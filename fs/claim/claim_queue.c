@@ -2,6 +2,7 @@
 #include "base/failpoint.h"
 #include "base/u64.h"
 #include "fs/claim/claim.h"
+#include "fs/handover/handover_internal.h"
 #include "fs/quota.h"
 
 #define LOSSES_NAMED 200u
@@ -231,6 +232,8 @@ void claim__written(struct fs_claims *c, const struct txn_mini *m, uint64_t stam
 	CHECK(b->size.items <= TXN_MUTS_MAX);
 	b->m.stamp_floor = stamp;
 	b->changes += by_program;
+	c->fs->handover.queued_changes += by_program;
+	fs__trail_unstored(c->fs);
 	c->queue.writing = NULL;
 }
 
@@ -248,6 +251,8 @@ static void leave_queue(struct fs_claims *c, struct claim_batch *b)
 	TAILQ_REMOVE(&c->queue.cut, b, link);
 	c->queue.landed = b->number;
 	c->fs->stats.queued_bytes -= b->size.bytes;
+	c->fs->handover.queued_changes -= b->changes;
+	fs__trail_unstored(c->fs);
 	fiber_cond_broadcast(&c->queue.progress);
 }
 

@@ -56,6 +56,8 @@ void fs__node_unlock(struct fs_node *n)
 
 static int openable(struct fs *fs, const struct fs_inode *rec, const struct fs_node *n, unsigned flags)
 {
+	if (n->fenced)
+		return ERR_LOCK_LOST;
 	if (rec->type == FS_T_SYMLINK)
 		return ERR_LOOP;
 	if (rec->type == FS_T_DIR && flags & (FS_O_WRITE | FS_O_TRUNC))
@@ -95,6 +97,18 @@ out:
 	return err;
 }
 
+struct fs_file *fs__file_new(struct fs *fs, struct fs_node *n, unsigned flags)
+{
+	struct fs_file *f = mem_must_alloc(sizeof(*f));
+
+	*f = (struct fs_file){.fs = fs, .node = n, .flags = flags};
+	TAILQ_INIT(&f->ahead.pieces);
+	LIST_INSERT_HEAD(&fs->files, f, link);
+	fs->stats.open_files++;
+	fs->writers += (flags & FS_O_WRITE) != 0;
+	return f;
+}
+
 int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_writer *w,
 		    struct fs_file **out)
 {
@@ -111,12 +125,7 @@ int fs_file_open_by(struct fs *fs, fs_ino ino, unsigned flags, const struct fs_w
 		fs__node_put(fs, n);
 		return err;
 	}
-	f = mem_must_alloc(sizeof(*f));
-	*f = (struct fs_file){.fs = fs, .node = n, .flags = flags};
-	TAILQ_INIT(&f->ahead.pieces);
-	LIST_INSERT_HEAD(&fs->files, f, link);
-	fs->stats.open_files++;
-	fs->writers += (flags & FS_O_WRITE) != 0;
+	f = fs__file_new(fs, n, flags);
 	n->gathers |= fs->o.cache_close && (flags & (FS_O_WRITE | FS_O_APPEND)) == FS_O_WRITE;
 	if (flags & FS_O_TRUNC)
 		err = fs__settle_to_empty(fs, ino);
@@ -149,6 +158,7 @@ void fs_file_close(struct fs_file *f)
 	LIST_REMOVE(f, link);
 	fs->writers -= (f->flags & FS_O_WRITE) != 0;
 	n->opens--;
+	n->fenced &= n->opens > (n->pending != NULL);
 	n->writers -= (f->flags & FS_O_WRITE) != 0;
 	fs->stats.open_files--;
 	fs__pending_close(f);

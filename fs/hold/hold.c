@@ -2,6 +2,7 @@
 #include "fs/hold/hold.h"
 
 #include "base/bytes.h"
+#include "fs/handover/handover_internal.h"
 
 /* ---- lists ---- */
 
@@ -289,6 +290,7 @@ int fs__holds_join(struct fs *fs)
 {
 	int err;
 
+	fs__trail_session(fs, 0);
 	if (fs->b.session == 0)
 		return 0;
 	err = hold__join(fs);

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
-#include "fs/hold/hold.h"
+#include "fs/handover/handover_internal.h"
 #include "kv/kv.h"
 
 #define SWEEP_NS   (10 * NS_PER_MS) /* between pages: it takes its time */
@@ -495,8 +495,10 @@ static void clean(struct fs *fs, struct fs_task *t)
 {
 	struct sweep *s = mem_must_alloc(sizeof(*s));
 	uint32_t closed_before; /* the sweep may pass the G records of later ones while they live */
+	struct fs_duty duty;
 	int err;
 
+	fs__duty_begin(fs, &duty, SAVED_UNREAPED, &s->claimed);
 	s->fs = fs;
 	s->t = t;
 	take_all_dead(s);
@@ -509,6 +511,7 @@ static void clean(struct fs *fs, struct fs_task *t)
 	if (!err) /* more may have died */
 		hold__look_for_dead(fs);
 	sweep_rest(s);
+	fs__duty_end(&duty);
 	hold__release(&s->claimed);
 	hold__release(&s->dead);
 	mem_free(s);

@@ -1,6 +1,6 @@
 /* Holds that no batch asked for: of a new session, and of what was opened after its name had gone. */
 #include "base/bytes.h"
-#include "fs/hold/hold.h"
+#include "fs/handover/handover_internal.h"
 
 /* Forgets what the session that is over held. */
 static void begin_anew(struct fs *fs)
@@ -109,7 +109,7 @@ int fs__hold_found(struct fs *fs, struct fs_node *n)
 }
 
 /* It is open here. With a name it needs no H: whoever takes that asks this session. */
-static int renew_one(struct fs *fs, fs_ino ino)
+int hold__renew_one(struct fs *fs, fs_ino ino)
 {
 	struct fs_node *n;
 	struct fs_inode rec;
@@ -144,7 +144,7 @@ int fs__holds_renew(struct fs *fs)
 		in_use(fs, &open);
 	}
 	for (uint32_t i = 0; !err && i < open.count; i++)
-		err = renew_one(fs, open.v[i]);
+		err = hold__renew_one(fs, open.v[i]);
 	h->unsure = h->unsure || err;
 	hold__turn_give(fs);
 	hold__release(&open);

@@ -80,6 +80,7 @@ int fs__settle_to_empty(struct fs *fs, fs_ino ino); /* and reports a loss of per
 int fs__sync(struct fs *fs, fs_ino ino);
 int fs__sync_all(struct fs *fs);
 
+void fs__note_loss(struct fs *fs, struct fs_loss loss);
 void fs__pending_emptied(struct fs *fs, fs_ino ino); /* forgets a loss of contents */
 void fs__pending_close(struct fs_file *f); /* it counts as closed already */
 void fs__pending_doom(struct fs *fs);	   /* no batch of an earlier epoch may be sent any more */

@@ -2,6 +2,7 @@
 #include "base/trace.h"
 #include "base/u64.h"
 #include "fs/claim/claim.h"
+#include "fs/handover/handover_internal.h"
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
 
@@ -214,22 +215,24 @@ static struct fs_loss *find_loss(struct fs *fs, fs_ino ino)
 }
 
 /* Returns its failure, and forgets it. NULL gives 0. */
-static int take_loss(struct fs_loss *l)
+static int take_loss(struct fs *fs, struct fs_loss *l)
 {
 	if (!l)
 		return 0;
 	l->ino = 0;
+	fs__trail_unstored(fs);
 	return l->failure;
 }
 
-static void note_loss(struct fs *fs, struct fs_loss loss)
+void fs__note_loss(struct fs *fs, struct fs_loss loss)
 {
 	struct fs_loss *before = find_loss(fs, loss.ino);
 
 	if (!fs->pending.losses)
 		fs->pending.losses = mem_must_alloc(FS_PENDING_FILES_MAX * sizeof(struct fs_loss));
 	loss.permissions |= before && before->permissions;
-	(void)take_loss(before);
+	if (before)
+		before->ino = 0;
 	fs->pending.losses[fs->stats.lost_files++ % FS_PENDING_FILES_MAX] = loss;
 }
 
@@ -238,7 +241,7 @@ void fs__pending_emptied(struct fs *fs, fs_ino ino)
 	struct fs_loss *l = find_loss(fs, ino);
 
 	if (l && !l->permissions)
-		(void)take_loss(l);
+		(void)take_loss(fs, l);
 }
 
 /* Calls repeat or reinterpret most other errors, so only these two are passed on. */
@@ -248,6 +251,7 @@ static void fail(struct fs *fs, struct fs_node *n, int err)
 	unsigned set = 0;
 
 	n->failure = err == ERR_NOSPACE || err == ERR_QUOTA ? err : ERR_IO;
+	fs->pending.failed += n->writers - n->failed;
 	n->failed = n->writers;
 	LIST_FOREACH(f, &fs->files, link)
 	f->failed |= f->node == n && f->flags & FS_O_WRITE;
@@ -255,7 +259,7 @@ static void fail(struct fs *fs, struct fs_node *n, int err)
 		set |= n->pending->first->set;
 		end_first(n->pending, n->failure);
 	}
-	note_loss(fs, (struct fs_loss){n->ino, n->failure, (set & FS_SET_PERMISSIONS) != 0});
+	fs__note_loss(fs, (struct fs_loss){n->ino, n->failure, (set & FS_SET_PERMISSIONS) != 0});
 }
 
 static void flush_first(struct fs *fs, struct fs_node *n)
@@ -273,6 +277,7 @@ static void flush_first(struct fs *fs, struct fs_node *n)
 		fs->pending.landed[fs__landing_of(n->ino)] = ++fs->stats.flushes;
 		end_first(n->pending, 0);
 	}
+	fs__trail_unstored(fs);
 	tell(fs, n->ino, err ? FS_FLUSH_FAILED : done, err);
 }
 
@@ -321,6 +326,7 @@ struct fs_batch *fs__batch_new(struct fs *fs, struct fs_node *n, uint64_t epoch)
 	b->timer.fire = batch_is_old;
 	env_timer_set(fs->b.env, &b->timer, env_mono_ns(fs->b.env) + FS_PENDING_NS);
 	TAILQ_INSERT_TAIL(&fs->pending.batches, b, link);
+	fs__trail_unstored(fs);
 	if (n->pending) {
 		CHECK(!n->pending->second);
 		n->pending->second = b;
@@ -360,6 +366,9 @@ static struct fs_batch *newest(const struct fs_node *n)
 void fs__pending_close(struct fs_file *f)
 {
 	f->node->failed -= f->failed;
+	f->fs->pending.failed -= f->failed;
+	if (f->failed)
+		fs__trail_unstored(f->fs);
 	if (f->node->pending && f->flags & FS_O_WRITE)
 		fs__batch_due(newest(f->node));
 }
@@ -425,7 +434,7 @@ int fs__settle_to_empty(struct fs *fs, fs_ino ino)
 	int err = fs__settle(fs, ino);
 	struct fs_loss *l = find_loss(fs, ino);
 
-	return !err && l && l->permissions ? take_loss(l) : err;
+	return !err && l && l->permissions ? take_loss(fs, l) : err;
 }
 
 int fs__settle_writer(struct fs_file *f)
@@ -445,7 +454,7 @@ int fs__sync(struct fs *fs, fs_ino ino)
 	else if (n && n->pending)
 		err = await(fs, newest(n), fs->o.flush_wait_ns, &failure);
 	if (!err)
-		err = take_loss(find_loss(fs, ino));
+		err = take_loss(fs, find_loss(fs, ino));
 	return err ? err : failure;
 }
 

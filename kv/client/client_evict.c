@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "base/timeouts.h"
 #include "kv/client/client_internal.h"
+#include "kv/succession.h"
 
 #define EVICT_NS (10 * NS_PER_S) /* without a limit of the caller's */
 #define RENEW_NS (3 * NS_PER_S)	 /* a session with a deferral renews almost twice in this time */
@@ -69,21 +70,39 @@ int kv_client_is_silent(struct kv_client *c, uint64_t id, bool *silent)
 	return *silent ? 0 : err;
 }
 
+static int close_everywhere(struct kv_client *c, uint64_t id, uint64_t deadline_ns)
+{
+	uint32_t *groups = mem_must_alloc(sizeof(uint32_t) * GROUPS_MAX);
+	int err = kv__session_end(c, id, groups, kv__list_groups(c, NULL, groups), deadline_ns);
+
+	mem_free(groups);
+	return err;
+}
+
 /* CLOSE everywhere before the record goes: who sees no record knows that nothing comes any more. */
 int kv_client_evict(struct kv_client *c, uint64_t id)
 {
 	uint64_t limit = c->cfg.timeout_ns ? c->cfg.timeout_ns : EVICT_NS;
 	uint64_t deadline = env_mono_ns(c->cfg.env) + limit;
-	uint32_t *groups, n;
 	int err = record_there(c, id);
 
-	if (err)
-		return err;
-	groups = mem_must_alloc(sizeof(uint32_t) * GROUPS_MAX);
-	n = kv__list_groups(c, NULL, groups);
-	err = kv__session_end(c, id, groups, n, deadline);
 	if (!err)
-		err = kv__session_delete(c, id, 0);
-	mem_free(groups);
-	return err;
+		err = close_everywhere(c, id, deadline);
+	return err ? err : kv__session_delete(c, id, 0);
+}
+
+/* The session of another credential may have ended already. */
+static int unless_gone(struct kv_client *c, uint64_t id, int err)
+{
+	return err == ERR_ACCESS && record_there(c, id) == ERR_NOT_FOUND ? 0 : err;
+}
+
+int kv_client_fence(struct kv_client *c, uint64_t id)
+{
+	return unless_gone(c, id, close_everywhere(c, id, kv__deadline(c)));
+}
+
+int kv_client_forget(struct kv_client *c, uint64_t id)
+{
+	return unless_gone(c, id, kv__session_delete(c, id, 0));
 }

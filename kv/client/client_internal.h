@@ -244,6 +244,8 @@ int kv__session_for_call(struct kv_client *c, uint64_t deadline_ns);
 /* 0: at this moment nobody has closed the session for its silence, or it is another one by now. */
 int kv__session_confirm(struct kv_client *c, uint64_t deadline_ns);
 void kv__session_refused(struct kv_client *c, uint64_t client); /* by a group: it is closed */
+/* Takes over @id, which another process has opened under the cluster number @number. */
+void kv__session_continue(struct kv_client *c, uint64_t id, uint32_t number);
 void kv__session_close(struct kv_client *c);
 /* CLOSE of @id: in meta first, then in @groups. */
 int kv__session_end(struct kv_client *c, uint64_t id, const uint32_t *groups, uint32_t n,

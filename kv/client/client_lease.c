@@ -16,6 +16,7 @@ struct kv_lease { /* with one group */
 	uint64_t early_ns;   /* no early renewal before */
 	uint32_t node;	     /* that sent the news */
 	bool ack_due;	     /* an acknowledgement has its fiber, and has not left yet */
+	bool left;	     /* the client has given this tenure back */
 };
 
 static void encode(struct kv_client *c, uint32_t group, enum kv_leased_op op, struct slice wishes,
@@ -52,7 +53,8 @@ static void errand_main(void *arg)
 		c->leases[e->group].ack_due = false;
 	encode(c, e->group, e->op, (struct slice){0}, &head);
 	call.request = buf_slice(&head);
-	kv__call_once(c, &call, c->leases[e->group].node, KV_LEASE_NS);
+	if (e->op != KV_LEASED_LEAVE || c->leases[e->group].left) /* else it has a new tenure */
+		kv__call_once(c, &call, c->leases[e->group].node, KV_LEASE_NS);
 	buf_release(&head);
 	mem_free(e);
 }
@@ -102,6 +104,11 @@ static void on_frame(void *ctx, uint8_t type, struct slice body)
 	order = kv_tenure_cmp(n.tenure, l->tenure);
 	if (order < 0 || (order == 0 && n.number <= l->seen))
 		return;
+	if (order == 0 && l->left) { /* the leader may not have heard that */
+		errand(c, n.group, KV_LEASED_LEAVE);
+		return;
+	}
+	l->left = false;
 	if (order > 0 || n.number != l->seen + 1) /* it may have missed a recall */
 		forget_group(c, n.group);
 	learn(c, &n);
@@ -284,7 +291,11 @@ void kv__lease_leave(struct kv_client *c)
 	c->leasing = false;
 	c->cfg.transport->on_frame_ctx = NULL;
 	known_trim(&c->known, 0);
-	for (uint32_t group = 0; group < GROUPS_MAX; group++)
-		if (c->leases[group].until_ns > env_mono_ns(c->cfg.env))
-			errand(c, group, KV_LEASED_LEAVE);
+	for (uint32_t group = 0; group < GROUPS_MAX; group++) {
+		if (c->leases[group].until_ns <= env_mono_ns(c->cfg.env))
+			continue;
+		c->leases[group].until_ns = 0;
+		c->leases[group].left = true;
+		errand(c, group, KV_LEASED_LEAVE);
+	}
 }

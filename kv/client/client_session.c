@@ -3,6 +3,7 @@
  * The holder renews its record (kv/session.h); client_bury.c finds the dead, and buries them.
  */
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -333,6 +334,17 @@ int kv__session_open(struct kv_client *c, uint64_t deadline_ns)
 		 env_mono_ns(c->cfg.env) < deadline_ns); /* see raise_floor */
 	c->opening = false;
 	return err;
+}
+
+void kv__session_continue(struct kv_client *c, uint64_t id, uint32_t number)
+{
+	int err = c->keeper.count ? 0 : fiber_group_start(&c->keeper, c->cfg.fibers, keeper_main, c);
+
+	CHECK(err == 0);
+	c->id = 0; /* a session that a read has opened expires */
+	adopt(c, id, env_mono_ns(c->cfg.env) - c->session_ns);
+	c->session_number = number;
+	c->session_lost = number != c->number;
 }
 
 int kv__session_for_call(struct kv_client *c, uint64_t deadline_ns)

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/handover_state.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -53,7 +54,7 @@ static int check_level(struct mount *mt)
 	return err ? msg_set(mt->msg, err, "cannot read the store's level: %s", err_text(err)) : 0;
 }
 
-int mount__connect(struct mount *mt)
+int mount__connect(struct mount *mt, bool session)
 {
 	char host[64] = "?";
 	char *name;
@@ -63,7 +64,7 @@ int mount__connect(struct mount *mt)
 				       .fibers = loop_fibers(mt->loop),
 				       .timeout_ns = mt->cfg->options->timeout_ns,
 				       .connect_timeout_ns = mt->cfg->connect_timeout_ns,
-				       .session = true,
+				       .session = session,
 				       .recalled = mount__keep_hurry,
 				       .forgot = mount__attrs_expire,
 				       .recalled_ctx = mt,
@@ -74,6 +75,7 @@ int mount__connect(struct mount *mt)
 			       .releasing = releasing,
 			       .dropped = mount__dropped,
 			       .changed = mount__attrs_expire,
+			       .trail = &mt->state->head->trail,
 			       .session_ctx = mt,
 			       .cache_close = mt->cfg->options->cache_close,
 			       .flush_wait_ns = mt->cfg->options->timeout_ns,
@@ -109,9 +111,14 @@ int mount__connect(struct mount *mt)
 	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
 	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
-	err = o.cache_fsync ? check_level(mt) : 0;
-	if (!err)
-		err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	err = o.cache_fsync && session ? check_level(mt) : 0;
+	return err ? err : fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+}
+
+int mount__connect_first(struct mount *mt)
+{
+	int err = mount__connect(mt, true);
+
 	if (!err)
 		err = mount__root_begin(mt);
 	if (err)
@@ -120,6 +127,5 @@ int mount__connect(struct mount *mt)
 		err = mount__views_start(mt);
 	if (err)
 		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
-	fs_statfs_ask(mt->fs);
 	return 0;
 }

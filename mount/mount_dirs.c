@@ -107,8 +107,11 @@ void mount__dir_abandon(struct mount *mt, uint64_t fh)
 {
 	struct open_dir *d = mount__handle_object(mt, fh);
 
-	d->file = NULL;
-	dir_close(mt, fh);
+	if (d) {
+		d->file = NULL;
+		dir_free(d);
+	}
+	mount__handle_free(mt, fh);
 }
 
 /* ---- positions ---- */

@@ -145,7 +145,7 @@ struct mount {
 	struct mount_views *views; /* mount_views.h */
 
 	struct handover_state *state;
-	struct mount_crash *crash; /* mount_crash.c: unless it is NULL, the last server has crashed */
+	bool after_crash, predecessor_gone; /* mount_takeover.c */
 	struct { /* mount_handles.c */
 		struct mount_handle **chunks;
 		uint32_t chunk_count;
@@ -222,6 +222,7 @@ extern const struct fuse_lowlevel_ops mount__ops;
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req);
 struct fs *mount__fs(fuse_req_t req); /* the same file system, and nothing else */
+unsigned mount__open_flags(int flags); /* FS_O_* */
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
 int mount__errno_told(fuse_req_t req,
 		      int err); /* logs likewise, and leaves the reply to the caller */
@@ -300,7 +301,6 @@ void mount__init_again(struct mount *mt); /* a successor gives libfuse the first
 void mount__shorten_setxattr(struct mount_request *r); /* before libfuse reads any request */
 
 /* ---- mount_watchdog.c ---- */
-int mount__open_abort(const struct mount *mt); /* a write to it ends the connection; or -1 */
 void mount__watchdog_start(struct mount *mt);  /* on the loop's thread; only if that file opens */
 void mount__watchdog_stop(const struct mount *mt);
 
@@ -318,7 +318,11 @@ struct open_dir *mount__dir_new(struct fs_file *file, int flags); /* takes @file
 
 /* ---- mount_session.c, mount_connect.c ---- */
 void mount__begin_stop(struct mount *mt);
-int mount__connect(struct mount *mt); /* from a fiber: opens client and file system; sets mt->msg */
+/* These set mt->msg. The first two: from a fiber. */
+int mount__connect(struct mount *mt, bool session); /* opens the client and the file system */
+int mount__connect_first(struct mount *mt);	    /* and finds the root of a new mount */
+int mount__session_inherit(struct mount *mt, int fuse_fd); /* takes it, and repeats INIT */
+int mount__session_serve(struct mount *mt);		   /* begins to read requests */
 
 /* ---- mount_requests.c ---- */
 void mount__requests_init(struct mount *mt);

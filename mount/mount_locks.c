@@ -16,6 +16,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/handover/mount_takeover.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
@@ -88,6 +89,13 @@ void mount__locks_free(struct mount *mt)
 	}
 }
 
+/* A crash then leaves the file usable. */
+static void unmark_if_unlocked(struct mount *mt, fs_ino ino)
+{
+	if (mount__handles_marked(mt, ino) && !fs_locked_here(mt->fs, ino))
+		mount__handles_unmark(mt, ino);
+}
+
 /* ---- closing ---- */
 
 /* No later request would do it, and no program waits for this one. A release without an answer is
@@ -96,6 +104,7 @@ static void release_at_last(struct mount *mt, struct fs *fs, fs_ino ino, uint8_t
 {
 	while (fs_lock_release(fs, ino, kind, owner) == ERR_WOULD_BLOCK && !mt->stopping)
 		fiber_interrupt_clear();
+	unmark_if_unlocked(mt, ino);
 }
 
 void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi, int answer)
@@ -108,6 +117,7 @@ void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_i
 	if (fs_lock_may_hold(fs, ino, FS_LOCK_POSIX, fi->lock_owner))
 		late = fs_flush_all(mount__fs_of(req)) != 0 ||
 		       fs_lock_release(fs, ino, FS_LOCK_POSIX, fi->lock_owner) == ERR_WOULD_BLOCK;
+	unmark_if_unlocked(mt, ino);
 	mount__reply_err(req, answer);
 	if (late)
 		release_at_last(mt, fs, ino, FS_LOCK_POSIX, fi->lock_owner);
@@ -227,6 +237,10 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		release_at_last(mt, mount__fs(req), ino, FS_LOCK_POSIX, want->owner);
 		err = ERR_BAD_HANDLE;
 	}
+	if (live && !err && want->mode != FS_LOCK_NONE)
+		mount__handle_mark(mt, fi->fh);
+	else
+		unmark_if_unlocked(mt, ino);
 	reply_lock(req, err);
 }
 

@@ -430,7 +430,7 @@ static void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_
 
 /* ---- files ---- */
 
-static unsigned open_flags(int flags)
+unsigned mount__open_flags(int flags)
 {
 	unsigned f = 0;
 
@@ -471,12 +471,8 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 	struct fs_attr a;
 	struct fs_file *f;
 	int err = fs_create(mount__fs_of(req), &cred, parent, slice_str(name), mode,
-			    open_flags(fi->flags), &a, &f);
+			    mount__open_flags(fi->flags), &a, &f);
 
-	if (!err && mount__handles_mark_of(mt, mount__node_id(a.ino)) == HANDOVER_FENCED) {
-		fs_file_close(f); /* the name has appeared since the kernel's LOOKUP */
-		err = ERR_LOCK_LOST;
-	}
 	if (err) {
 		mount__reply_err(req, err);
 		return;
@@ -496,7 +492,7 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct mount *mt = mount_of(req);
-	unsigned flags = open_flags(fi->flags);
+	unsigned flags = mount__open_flags(fi->flags);
 	uint64_t changes = mt->pages.changes;
 	struct mount_caller caller;
 	const struct fs_writer *w = mount__writer(&caller, req, NULL);

@@ -21,6 +21,7 @@
 #include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_type.h"
@@ -114,7 +115,7 @@ static void on_stop(void *ctx)
 		return;
 	if (mt->connecting)
 		fiber_interrupt(mt->connecting);
-	if (!mt->session) /* start_main() ends it; it may not have begun yet */
+	if (!mt->mounted) /* start_main() ends it; it may not have begun yet */
 		return;
 	log_info("unmounting " LOG_NAME, mt->cfg->mountpoint);
 	mount__unmount(mt);
@@ -126,7 +127,7 @@ static void on_signal(void *ctx, int signum)
 	struct mount *mt = ctx;
 
 	/* A hangup counts as neither signal: a session that ends sends it along with SIGTERM. */
-	if (signum == SIGHUP && mt->stopping)
+	if (signum == SIGHUP ? mt->stopping : anchor_link_is_echo(mt->cfg->anchor))
 		return;
 	on_stop(mt);
 	if (signum == SIGHUP && mt->stopping)
@@ -199,13 +200,18 @@ static void fuse_line(enum fuse_log_level level, const char *format, va_list arg
 	log_warn(LOG_NAME, text);
 }
 
-static int mount_session(struct mount *mt)
+static int cannot_serve(struct mount *mt, int err)
+{
+	return msg_set(mt->msg, err, "cannot serve the mount at %s: %s", mt->cfg->mountpoint,
+		       err_text(err));
+}
+
+static int new_session(struct mount *mt)
 {
 	char *options = libfuse_options(mt->cfg);
 	char *argv[] = {(char *)(uintptr_t) "paxfs", (char *)(uintptr_t) "-o", options, NULL};
 	struct fuse_args args = FUSE_ARGS_INIT(3, argv);
-	struct statx sx;
-	int fd, err = 0;
+	int err = 0;
 
 	fuse_set_log_func(fuse_line);
 	mt->session = fuse_session_new(&args, &mount__ops, sizeof(mount__ops), mt);
@@ -213,6 +219,44 @@ static int mount_session(struct mount *mt)
 	mem_free(options);
 	if (!mt->session)
 		return msg_set(mt->msg, ERR_INVAL, "libfuse refused the mount options");
+	for (int i = 0; i < MOUNT_POOLS && !err; i++)
+		err = mount__inval_new(mt, &mt->pools[i]);
+	return err ? cannot_serve(mt, err) : 0;
+}
+
+int mount__session_serve(struct mount *mt)
+{
+	int fd = fuse_session_fd(mt->session), err = ERR_IO;
+
+	fs_statfs_ask(mt->fs);
+	mount__queue_listen(mt);
+	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) == 0)
+		err = loop_poll_new(mt->loop, fd, mount__requests_read, mt, &mt->poll);
+	return err ? cannot_serve(mt, err) : 0;
+}
+
+int mount__session_inherit(struct mount *mt, int fuse_fd)
+{
+	char path[32];
+	int err = new_session(mt);
+
+	if (err)
+		return err;
+	snprintf(path, sizeof(path), "/dev/fd/%d", fuse_fd);
+	if (fuse_session_mount(mt->session, path) == 0)
+		mount__init_again(mt);
+	if (!mt->inited || fuse_session_exited(mt->session))
+		return msg_set(mt->msg, ERR_INVAL, "libfuse cannot continue the kernel's connection");
+	return 0;
+}
+
+static int mount_session(struct mount *mt)
+{
+	struct statx sx;
+	int err = new_session(mt);
+
+	if (err)
+		return err;
 	if (fuse_session_mount(mt->session, mt->cfg->mountpoint) != 0)
 		return msg_set(mt->msg, ERR_PERM, "cannot mount on %s: %s", mt->cfg->mountpoint,
 			       geteuid() == 0 ? strerror(errno)
@@ -222,18 +266,9 @@ static int mount_session(struct mount *mt)
 	if (statx(AT_FDCWD, mt->cfg->mountpoint, AT_STATX_DONT_SYNC, 0, &sx) == 0)
 		mt->device = makedev(sx.stx_dev_major, sx.stx_dev_minor);
 	mount__watchdog_start(mt);
-	mount__queue_listen(mt);
-	fd = fuse_session_fd(mt->session);
-	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) != 0)
-		err = ERR_IO;
-	for (int i = 0; i < MOUNT_POOLS && !err; i++)
-		err = mount__inval_new(mt, &mt->pools[i]);
-	if (!err)
-		err = loop_poll_new(mt->loop, fd, mount__requests_read, mt, &mt->poll);
-	if (err)
-		msg_set(mt->msg, err, "cannot serve the mount at %s: %s", mt->cfg->mountpoint,
-			err_text(err));
-	return err;
+	anchor_link_hold(mt->cfg->anchor, fuse_session_fd(mt->session), mt->state->fd, mt->device,
+			 mt->cfg->options->session_ns);
+	return mount__session_serve(mt);
 }
 
 /* Told once INIT has been answered: from then on calls on the mount are served. The fiber of INIT
@@ -244,8 +279,30 @@ static void tell_when_inited(struct mount *mt)
 	while (!mt->inited && !mt->stopping)
 		fiber_park();
 	mt->starter = NULL;
+	if (!mt->stopping && mt->state->head->phase == HANDOVER_NEW)
+		mount__share_identity(mt);
 	if (mt->inited && mt->ready)
 		mt->ready(mt->ready_ctx, mt);
+}
+
+static bool is_successor(const struct mount_config *cfg)
+{
+	return cfg->anchor && cfg->anchor->fuse_fd >= 0;
+}
+
+static int mount_first(struct mount *mt)
+{
+	int err = mount__connect_first(mt);
+
+	if (!err && mt->asked_to_stop)
+		err = msg_set(mt->msg, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
+	if (!err && mt->cfg->replaces_dead && !mount_detach_dead(mt->cfg->mountpoint))
+		err = msg_set(mt->msg, ERR_NOT_FOUND, "somebody has removed the dead mount");
+	if (!err)
+		err = mount_session(mt);
+	if (!err)
+		log_info("mounted %s on " LOG_NAME, mt->cfg->endpoints, mt->cfg->mountpoint);
+	return err;
 }
 
 static void start_main(void *arg)
@@ -254,16 +311,12 @@ static void start_main(void *arg)
 	int err;
 
 	mt->connecting = fiber_self();
-	err = mt->asked_to_stop ? 0 : mount__connect(mt);
-	mt->connecting = NULL;
-	if (!err && mt->asked_to_stop)
+	if (mt->asked_to_stop)
 		err = msg_set(mt->msg, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
-	if (!err && mt->cfg->replaces_dead && !mount_detach_dead(mt->cfg->mountpoint))
-		err = msg_set(mt->msg, ERR_NOT_FOUND, "somebody has removed the dead mount");
-	if (!err)
-		err = mount_session(mt);
-	if (!err) {
-		log_info("mounted %s on " LOG_NAME, mt->cfg->endpoints, mt->cfg->mountpoint);
+	else
+		err = is_successor(mt->cfg) ? mount__take_over(mt) : mount_first(mt);
+	mt->connecting = NULL;
+	if (!err && !mt->asked_to_stop) {
 		mount__digest_start(mt);
 		tell_when_inited(mt);
 		return;
@@ -273,11 +326,23 @@ static void start_main(void *arg)
 	mount__begin_stop(mt);
 }
 
+static int open_state(struct mount *mt)
+{
+	int err;
+
+	if (is_successor(mt->cfg))
+		return handover_state_open(mt->cfg->anchor->state_fd, &mt->state, mt->msg);
+	err = handover_state_new(&mt->state, mt->msg);
+	return err ? err : handover_state_lock(mt->state);
+}
+
 static int start(struct mount *mt)
 {
+	struct anchor_hooks hooks = {.stop = on_stop, .gone = mount__predecessor_gone};
 	int err = loop_new(&mt->loop, mt->msg);
 	cpu_set_t cpus;
 
+	mt->names.threads = mt->state->head->name_threads;
 	mt->several_cpus = sched_getaffinity(0, sizeof(cpus), &cpus) != 0 || CPU_COUNT(&cpus) > 1;
 	if (!err) {
 		mount__calls_new(mt);
@@ -297,6 +362,8 @@ static int start(struct mount *mt)
 			err = loop_signal_new(mt->loop, SIGHUP, on_signal, mt, &mt->signals[3]);
 	}
 	if (!err)
+		err = anchor_link_start(mt->cfg->anchor, mt->loop, hooks, mt);
+	if (!err && !is_successor(mt->cfg))
 		err = mount__metrics_start(mt);
 	if (!err)
 		err = fiber_start(loop_fibers(mt->loop), start_main, mt);
@@ -318,6 +385,7 @@ static void release(struct mount *mt)
 	loop_signal_free(mt->signals[1]);
 	loop_signal_free(mt->signals[2]);
 	loop_signal_free(mt->signals[3]);
+	anchor_link_stop(mt->cfg->anchor);
 	loop_async_free(mt->stop_async);
 	loop_poll_free(mt->poll);
 	kv_transport_net_free(mt->transport);
@@ -336,7 +404,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m)
 {
 	struct mount *mt = mem_must_alloc(sizeof(*mt));
-	int err = cfg->replaces_dead ? 0 : mount_check_point(cfg->mountpoint, m);
+	int err = cfg->replaces_dead || is_successor(cfg) ? 0 : mount_check_point(cfg->mountpoint, m);
 
 	heap_keep_free();
 	mt->cfg = cfg;
@@ -350,9 +418,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	/* memory pressure must not wait for writes that this process has to carry out */
 	(void)prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
 	if (!err)
-		err = handover_state_new(&mt->state, m);
-	if (!err)
-		err = handover_state_lock(mt->state);
+		err = open_state(mt);
 	if (!err)
 		err = start(mt);
 	if (!err) {

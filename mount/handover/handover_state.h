@@ -15,13 +15,14 @@
 
 #include "base/buf.h"
 #include "base/msg.h"
+#include "fs/handover/fs_handover.h"
 
 #define HANDOVER_VERSION       1u
 #define HANDOVER_PART_BYTES    (128u << 10) /* of the head, and of each chunk */
 #define HANDOVER_REQUEST_BYTES 512u /* enough for a whole request that only reads */
 #define HANDOVER_CHUNK_SLOTS   120u
 #define HANDOVER_CHUNK_HANDLES 2048u
-#define HANDOVER_SESSIONS      8u
+#define HANDOVER_NAMES	       256u
 #define HANDOVER_VIEW_SLOTS    4096u
 
 enum handover_phase {
@@ -32,17 +33,12 @@ enum handover_phase {
 
 enum handover_kind { HANDOVER_FREE, HANDOVER_FILE, HANDOVER_DIR, HANDOVER_CHANNEL };
 
-enum handover_mark {
-	HANDOVER_PLAIN,
-	HANDOVER_LOCKED, /* a lock that was taken through the handle may exist */
-	HANDOVER_FENCED, /* its inode has lost a lock or a write-back in a crash */
-};
-
 struct handover_handle {
 	uint64_t node;	 /* the kernel's id */
 	uint64_t opener; /* `unique` of the request */
 	uint32_t flags;	 /* of open(2) */
-	_Atomic uint8_t kind, mark;
+	_Atomic uint8_t kind;
+	_Atomic uint8_t marked; /* a crash fences its inode */
 	uint8_t spare[10];
 };
 
@@ -65,13 +61,11 @@ struct handover_head {
 		pthread_mutex_t mutex;
 		uint8_t space[64];
 	} lock;
-	_Atomic uint32_t unstored; /* a change has its answer, but the store lacks it */
 	_Atomic uint32_t chunks;
 	uint32_t crashes; /* that the mount has outlived */
-	uint32_t saved_version; /* that the server would write */
+	uint64_t saved_version; /* that the server would write */
 	uint64_t saved_len;
-	_Atomic uint64_t session;		    /* 0: none */
-	_Atomic uint64_t former[HANDOVER_SESSIONS]; /* of crashed servers, until they are closed */
+	struct fs_trail trail; /* the sessions, and whether changes are unstored */
 
 	uint64_t init[HANDOVER_REQUEST_BYTES / sizeof(uint64_t)]; /* the request */
 	uint64_t capabilities; /* of its first answer: libfuse's FUSE_CAP_* */
@@ -79,11 +73,13 @@ struct handover_head {
 
 	uint64_t top;	     /* the inode that is the root */
 	uint64_t snapshot;   /* the id of -o snapshot */
-	uint64_t generation; /* of file handles; it tells stores apart */
+	uint64_t fingerprint; /* of that root; it tells stores apart */
 	uint64_t observer;   /* the mount writes no record */
 	char control_dir[256];
+	uint64_t first_view;			    /* no earlier transaction is open */
 	uint64_t last_view, last_node;		    /* no successor gives these ids again */
 	uint64_t view_lookups[HANDOVER_VIEW_SLOTS]; /* the kernel's references to each range of ids */
+	int32_t name_threads[HANDOVER_NAMES];	    /* mount_names.c */
 };
 
 struct handover_state { /* one process's mapping */

@@ -6,13 +6,13 @@
 #include "base/mem.h"
 #include "mount/handover/mount_takeover.h"
 
-struct mount_marked { /* an inode with handles that are locked, or fenced */
+struct mount_marked { /* an inode with marked handles */
 	uint64_t node;
 	LIST_HEAD(, mount_handle) handles;
 	UT_hash_handle hh;
 };
 
-/* ---- locks and fences ---- */
+/* ---- marks ---- */
 
 static struct mount_marked *find_marked(const struct mount *mt, uint64_t node)
 {
@@ -34,16 +34,19 @@ static void list_marked(struct mount *mt, struct mount_handle *h)
 	LIST_INSERT_HEAD(&m->handles, h, link);
 }
 
-void mount__handle_mark(struct mount *mt, struct mount_handle *h, enum handover_mark mark)
+void mount__handle_mark(struct mount *mt, uint64_t fh)
 {
-	if (h->shared->mark == HANDOVER_PLAIN)
+	struct mount_handle *h = mount__handle(mt, fh);
+
+	CHECK(h);
+	if (!h->shared->marked)
 		list_marked(mt, h);
-	h->shared->mark = (uint8_t)mark;
+	h->shared->marked = true;
 }
 
 static void unmark(struct mount *mt, struct mount_marked *m, struct mount_handle *h)
 {
-	h->shared->mark = HANDOVER_PLAIN;
+	h->shared->marked = false;
 	LIST_REMOVE(h, link);
 	if (!LIST_EMPTY(&m->handles))
 		return;
@@ -51,11 +54,9 @@ static void unmark(struct mount *mt, struct mount_marked *m, struct mount_handle
 	mem_free(m);
 }
 
-enum handover_mark mount__handles_mark_of(const struct mount *mt, uint64_t node)
+bool mount__handles_marked(const struct mount *mt, uint64_t node)
 {
-	const struct mount_marked *m = find_marked(mt, node);
-
-	return m ? LIST_FIRST(&m->handles)->shared->mark : HANDOVER_PLAIN;
+	return find_marked(mt, node) != NULL;
 }
 
 void mount__handles_unmark(struct mount *mt, uint64_t node)
@@ -82,7 +83,7 @@ static void adopt_chunk(struct mount *mt)
 		h->shared = handover_state_handle(mt->state, h->fh - 1);
 		if (h->shared->kind == HANDOVER_FREE)
 			LIST_INSERT_HEAD(&mt->handles.free, h, link);
-		else if (h->shared->mark != HANDOVER_PLAIN)
+		else if (h->shared->marked)
 			list_marked(mt, h);
 	}
 }
@@ -123,7 +124,7 @@ uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kin
 	h->shared->node = node;
 	h->shared->opener = ((const struct fuse_in_header *)r->buf.mem)->unique;
 	h->shared->flags = (uint32_t)flags;
-	h->shared->mark = HANDOVER_PLAIN;
+	h->shared->marked = false;
 	h->shared->kind = (uint8_t)kind; /* last, because it makes the entry count */
 	return h->fh;
 }
@@ -134,7 +135,7 @@ void mount__handle_free(struct mount *mt, uint64_t fh)
 
 	CHECK(h);
 	h->shared->kind = HANDOVER_FREE;
-	if (h->shared->mark != HANDOVER_PLAIN)
+	if (h->shared->marked)
 		unmark(mt, find_marked(mt, h->shared->node), h);
 	h->object = NULL;
 	LIST_INSERT_HEAD(&mt->handles.free, h, link);
@@ -165,6 +166,6 @@ void *mount__handle_object(const struct mount *mt, uint64_t fh)
 {
 	const struct mount_handle *h = mount__handle(mt, fh);
 
-	CHECK(h && h->object);
+	CHECK(h);
 	return h->object;
 }

@@ -25,8 +25,23 @@ struct mount_handle *mount__handle_next(const struct mount *mt, const struct mou
 void mount__handles_adopt(struct mount *mt); /* a predecessor's; they have no objects yet */
 void mount__handles_release(struct mount *mt);
 
-void mount__handle_mark(struct mount *mt, struct mount_handle *h, enum handover_mark mark);
-enum handover_mark mount__handles_mark_of(const struct mount *mt, uint64_t node);
+/* A crash fences each inode that has a marked handle. */
+void mount__handle_mark(struct mount *mt, uint64_t fh);
+bool mount__handles_marked(const struct mount *mt, uint64_t node);
 void mount__handles_unmark(struct mount *mt, uint64_t node);
+
+/* ---- mount_takeover.c, mount_recover.c: from the first fiber; errors set mt->msg ---- */
+
+void mount__share_identity(struct mount *mt); /* the first server, after INIT */
+int mount__take_over(struct mount *mt);	      /* a failure during its turn ends the process */
+int mount__recover(struct mount *mt);
+int mount__give_up(struct mount *mt, const char *why); /* has the connection aborted; ERR_IO */
+void mount__predecessor_gone(void *mount);	       /* from the loop */
+
+/* A listing of the snapshots has no handle. Its positions tell whether it began before a crash. */
+static inline uint64_t mount__snapshots_first_position(const struct mount *mt)
+{
+	return (uint64_t)(mt->state->head->crashes % 1024) << 20;
+}
 
 #endif

@@ -12,6 +12,7 @@
 #include "mount/views/mount_views.h"
 
 #define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
+#define NO_MTIME   INT64_MIN
 
 /* ---- transfers ---- */
 
@@ -131,7 +132,7 @@ static void hold_mtime(struct mount_inode *e, struct fs_attr *a, bool shown)
 {
 	if (!e || a->mtime_ns == e->mtime_ns)
 		return;
-	if (!mount__pages_held(e->pages))
+	if (!mount__pages_held(e->pages) || e->mtime_ns == NO_MTIME)
 		e->mtime_ns = a->mtime_ns;
 	else if (!shown)
 		a->mtime_ns = e->mtime_ns;
@@ -309,14 +310,14 @@ static bool is_direct(const struct mount_pages *p, int flags)
 	return p->mount->direct_mmap && flags & O_DIRECT;
 }
 
-static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
+static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, struct fs *fs,
 				     const struct fs_attr *a)
 {
 	struct mount_pages *p = mem_must_alloc(sizeof(*p));
 
 	p->mount = mt;
 	p->inode = e;
-	p->fs = mount__view() ? mount__view()->fs : mt->fs;
+	p->fs = fs;
 	p->ino = a->ino;
 	p->imposed.fire = imposed_ends;
 	p->progress.newest_first = true;
@@ -325,7 +326,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e,
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
 		e->version = a->data_version;
-	if (mount__view()) /* the kernel has seen every change */
+	if (mount__pages_in_view(p)) /* the kernel has seen every change */
 		e->size_min = e->size_max = a->size;
 	return p;
 }
@@ -370,7 +371,7 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 	if (!e->pages && mount__view() && !(fi->flags & O_TRUNC))
 		note_mode(e, a); /* the kernel has just checked it */
 	if (!e->pages)
-		e->pages = pages_new(mt, e, a);
+		e->pages = pages_new(mt, e, mount__fs(req), a);
 	e->pages->opens++;
 	fi->direct_io = is_direct(e->pages, fi->flags);
 	/* With strictatime, each open has to read anew, unless the pages may be mapped. */
@@ -420,6 +421,44 @@ void mount__pages_settle(struct mount_pages *p)
 	LIST_REMOVE(p, link);
 	buf_release(&p->threads);
 	mem_free(p);
+}
+
+/* ---- after a crash ---- */
+
+void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags)
+{
+	struct mount_inode *e = mount__inode_get(mt->inodes, ino);
+	bool reads = (flags & O_ACCMODE) != O_WRONLY;
+
+	e->lookups = 1; /* or more, which the last FORGET returns at once */
+	e->mtime_ns = NO_MTIME;
+	if (!e->pages)
+		e->pages = pages_new(mt, e, mt->fs, &(struct fs_attr){.ino = ino});
+	e->pages->opens++;
+	e->pages->readers += reads;
+	e->pages->mappers += reads && (flags & O_ACCMODE) != O_RDONLY;
+	e->pages->reads_pages |= !is_direct(e->pages, flags);
+}
+
+void mount__pages_doubt(struct mount *mt)
+{
+	struct mount_pages *p;
+
+	LIST_FOREACH(p, &mt->pages.all, link) {
+		struct mount_inode *e = p->inode;
+
+		if (mount__pages_in_view(p))
+			continue;
+		e->filled = true;
+		e->version = e->size_min = 0;
+		e->size_max = INT64_MAX;
+		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
+		(void)fuse_lowlevel_notify_inval_inode(mt->session, e->ino, -1, 0);
+		mount__keep_soon(p);
+		if (p->readers > 0)
+			(void)mount__refresh_ask(p);
+	}
+	mount__keep_hurry(mt);
 }
 
 /* ---- the mount ---- */

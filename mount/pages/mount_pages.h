@@ -105,6 +105,10 @@ void mount__pages_init(struct mount *mt);
 /* From a fiber, when @fs has no requests: closes its files, and ends their fibers. */
 void mount__pages_stop(struct mount *mt, const struct fs *fs);
 void mount__pages_release(struct mount *mt);
+/* After a crash; neither waits. The first counts a descriptor of the live tree. The second refreshes
+ * all open files, as if nothing were known about their pages and sizes. */
+void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags);
+void mount__pages_doubt(struct mount *mt);
 struct mount_pages *mount__pages_of(struct mount *mt, uint64_t id); /* NULL: it is not open */
 /* From an operation: the same for an inode of its tree. Files of snapshots have none. */
 struct mount_pages *mount__pages_here(fs_ino ino);

@@ -183,7 +183,8 @@ static struct mount_channel *channel_of(const struct mount_request *r, uint64_t 
 
 static void close_channel(const struct mount_request *r, uint64_t fh)
 {
-	mount__channel_close(channel_of(r, fh));
+	if (channel_of(r, fh))
+		mount__channel_close(channel_of(r, fh));
 	mount__handle_free(r->mount, fh);
 }
 
@@ -229,7 +230,8 @@ static void flush_channel(const struct mount_request *r)
 {
 	const struct fuse_flush_in *in = body_of(r);
 
-	mount__channel_flush(channel_of(r, in->fh), in->lock_owner);
+	if (channel_of(r, in->fh))
+		mount__channel_flush(channel_of(r, in->fh), in->lock_owner);
 	mount__reply_errno(r, 0);
 }
 
@@ -264,10 +266,23 @@ static int errno_of(uint32_t opcode)
 	}
 }
 
+/* A channel does not outlive a crash. */
+static bool uses_lost_channel(const struct mount_request *r)
+{
+	const struct fuse_read_in *in = body_of(r); /* a WRITE begins alike */
+
+	return (head_of(r)->opcode == FUSE_READ || head_of(r)->opcode == FUSE_WRITE) &&
+	       !channel_of(r, in->fh);
+}
+
 void mount__control_serve(struct mount_request *r)
 {
 	const struct fuse_open_out no_handle = {0};
 
+	if (uses_lost_channel(r)) {
+		mount__reply_errno(r, ESTALE);
+		return;
+	}
 	switch (head_of(r)->opcode) {
 	case FUSE_INTERRUPT: break; /* has no answer */
 	case FUSE_LOOKUP: lookup(r); break;

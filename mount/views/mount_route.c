@@ -17,6 +17,19 @@ struct parts { /* of a request; what it lacks is NULL */
 	bool unknown; /* it may have node ids that this file cannot find */
 };
 
+bool mount__route_lacks(uint32_t opcode)
+{
+	switch (opcode) {
+	case FUSE_RENAME2:
+	case FUSE_FSYNCDIR:
+	case FUSE_INIT:
+	case FUSE_DESTROY:
+	case FUSE_INTERRUPT:
+	case FUSE_BATCH_FORGET: return false;
+	default: return opcode >= MOUNT_KINDS || !mount__kind_name(opcode);
+	}
+}
+
 static struct parts parts_of(struct mount_request *r)
 {
 	struct parts p = {.head = r->buf.mem};
@@ -45,12 +58,7 @@ static struct parts parts_of(struct mount_request *r)
 	case FUSE_COPY_FILE_RANGE:
 		p.other = &((struct fuse_copy_file_range_in *)body)->nodeid_out;
 		break;
-	case FUSE_FSYNCDIR:
-	case FUSE_INIT:
-	case FUSE_DESTROY:
-	case FUSE_INTERRUPT:
-	case FUSE_BATCH_FORGET: break;
-	default: p.unknown = p.head->opcode >= MOUNT_KINDS || !mount__kind_name(p.head->opcode); break;
+	default: p.unknown = mount__route_lacks(p.head->opcode); break;
 	}
 	return p;
 }
@@ -173,10 +181,12 @@ static int refresh_snapshots(struct mount *mt, const char *name)
 static enum mount_route route_snapshots(struct mount_request *r, const struct parts *p, int *errnum)
 {
 	struct fuse_in_header *h = p->head;
+	const struct fuse_read_in *in = (const void *)(h + 1);
 
-	if (h->opcode == FUSE_LOOKUP ||
-	    (h->opcode == FUSE_READDIR && ((const struct fuse_read_in *)(h + 1))->offset == 0))
+	if (h->opcode == FUSE_LOOKUP || (h->opcode == FUSE_READDIR && in->offset <= 2))
 		*errnum = refresh_snapshots(r->mount, p->name);
+	else if (h->opcode == FUSE_READDIR && in->offset < mount__snapshots_first_position(r->mount))
+		*errnum = EIO;
 	else
 		*errnum = p->name ? EROFS : 0;
 	if (*errnum)

@@ -247,6 +247,7 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 	mt->state->head->last_view = v->id;
 	mount__slot_take(v);
 	TAILQ_INSERT_TAIL(&mt->views->all, v, link);
+	mt->state->head->first_view = TAILQ_FIRST(&mt->views->all)->id;
 	*out = v;
 	return 0;
 }

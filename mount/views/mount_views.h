@@ -125,6 +125,7 @@ enum mount_route {
 	ROUTE_REFUSED, /* *errnum is the answer, which may be 0 */
 };
 enum mount_route mount__route(struct mount_request *r, int *errnum);
+bool mount__route_lacks(uint32_t opcode); /* such a request gets ENOSYS */
 bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name); /* from listings */
 
 /* ---- mount_nodes.c ---- */

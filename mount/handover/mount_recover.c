@@ -1,0 +1,235 @@
+/* Continues a mount whose server has crashed (README.md, "After a crash"). This server may crash at
+ * any step, too. So it marks the files before it answers the requests that tell about them. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "mount/handover/mount_takeover.h"
+#include "mount/mount_calls.h"
+#include "mount/pages/mount_pages.h"
+#include "mount/views/mount_views.h"
+
+#define AGAIN_NS (100 * NS_PER_MS)
+
+#define EACH_HANDLE(h, mt) for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
+
+struct losses {
+	uint32_t calls, fenced, stale;
+};
+
+/* ---- requests in flight ---- */
+
+static bool releases(const struct fuse_in_header *in)
+{
+	return in->opcode == FUSE_RELEASE || in->opcode == FUSE_RELEASEDIR;
+}
+
+/* A sync has nothing to lose, because no change was unstored. */
+static bool changes_nothing(const struct fuse_in_header *in)
+{
+	switch (in->opcode) {
+	case FUSE_LOOKUP:
+	case FUSE_GETATTR:
+	case FUSE_READLINK:
+	case FUSE_READ:
+	case FUSE_LSEEK:
+	case FUSE_STATFS:
+	case FUSE_GETXATTR:
+	case FUSE_LISTXATTR:
+	case FUSE_OPENDIR:
+	case FUSE_READDIR:
+	case FUSE_GETLK:
+	case FUSE_FLUSH:
+	case FUSE_FSYNC:
+	case FUSE_FSYNCDIR:
+	case FUSE_SYNCFS: return true;
+	case FUSE_OPEN: return !(((const struct fuse_open_in *)(in + 1))->flags & O_TRUNC);
+	default: return mount__route_lacks(in->opcode);
+	}
+}
+
+/* An INTERRUPT has the number of its request, with the lowest bit set. */
+static bool is_awaited(const struct mount *mt, const struct fuse_in_header *in)
+{
+	return in->opcode != FUSE_INTERRUPT && mount__request_awaited(mt, in->unique);
+}
+
+static void survey_requests(struct mount *mt)
+{
+	for (uint32_t i = 0; i < mt->slots.count; i++) {
+		const struct fuse_in_header *in = mount__slot_request(mt, i);
+		const struct fuse_release_in *release = (const void *)(in + 1);
+		const struct fuse_write_in *write = (const void *)(in + 1);
+
+		if (in->unique == 0)
+			continue;
+		if (!is_awaited(mt, in))
+			mount__slot_free(mt, i);
+		else if (releases(in) && mount__handle(mt, release->fh))
+			mount__handle_free(mt, release->fh);
+		else if (in->opcode == FUSE_WRITE && write->write_flags & FUSE_WRITE_CACHE)
+			mount__handle_mark(mt, write->fh);
+	}
+	EACH_HANDLE(h, mt) {
+		if (mount__request_awaited(mt, h->shared->opener)) /* the kernel never got it */
+			mount__handle_free(mt, h->fh);
+	}
+}
+
+/* A request runs again only once, because it may be what crashes the server. */
+static void answer_requests(struct mount *mt, struct losses *lost)
+{
+	for (uint32_t i = 0; i < mt->slots.count; i++) {
+		struct handover_slot *slot = handover_state_slot(mt->state, i);
+		struct fuse_in_header *in = mount__slot_request(mt, i);
+		struct mount_request r = {.mount = mt, .buf.mem = in};
+
+		if (in->unique == 0)
+			continue;
+		if (changes_nothing(in) && in->len <= HANDOVER_REQUEST_BYTES &&
+		    slot->repeated != in->unique) {
+			slot->repeated = in->unique;
+			mount__request_start(mount__request_new(mt, i, slice_of(in, in->len)));
+			continue;
+		}
+		lost->calls += !releases(in);
+		mount__reply_errno(&r, releases(in) ? 0 : in->nodeid >= NODE_PRIVATE ? ESTALE : EIO);
+		mount__slot_free(mt, i);
+	}
+}
+
+/* ---- open files ---- */
+
+static void reopen(struct mount *mt, struct mount_handle *h, struct losses *lost)
+{
+	uint64_t node = h->shared->node;
+	int flags = (int)h->shared->flags;
+	struct fs_file *f = NULL;
+
+	if (node >= NODE_PRIVATE) {
+		lost->stale++;
+		return;
+	}
+	if (node != FUSE_ROOT_ID)
+		f = fs_file_reopen(mt->fs, node, mount__open_flags(flags));
+	if (h->shared->kind == HANDOVER_DIR) {
+		h->object = mount__dir_new(f, flags);
+		return;
+	}
+	h->object = f;
+	if (!mount__handles_marked(mt, node))
+		return;
+	mount__handle_mark(mt, h->fh);
+	fs_file_fence(f);
+	lost->fenced++;
+}
+
+/* ---- views ---- */
+
+struct dead_views {
+	struct mount_job job;
+	uint64_t first, last; /* ids of transactions */
+	size_t count;
+	uint64_t nodes[];
+};
+
+/* On a thread. The kernel would keep their names, attributes and pages without end. */
+static void invalidate_views(struct mount_job *job)
+{
+	const struct dead_views *d = container_of(job, struct dead_views, job);
+	struct fuse_session *session = job->mount->session;
+	char name[24];
+
+	for (size_t i = 0; i < d->count; i++)
+		(void)fuse_lowlevel_notify_inval_inode(session, d->nodes[i], 0, 0);
+	for (uint64_t id = d->first; id != 0 && id <= d->last; id++) {
+		snprintf(name, sizeof(name), "%" PRIu64, id);
+		(void)fuse_lowlevel_notify_inval_entry(session, NODE_VIEWS, name, strlen(name));
+	}
+}
+
+static void end_views(struct mount *mt, uint32_t handles)
+{
+	struct dead_views *d = mem_must_alloc(sizeof(*d) + handles * sizeof(d->nodes[0]));
+
+	d->first = mt->state->head->first_view;
+	d->last = mt->state->head->last_view;
+	EACH_HANDLE(h, mt) {
+		if (h->object)
+			continue;
+		d->nodes[d->count++] = h->shared->node;
+		/* The next read must ask, also before the thread has run. */
+		(void)fuse_lowlevel_notify_inval_inode(mt->session, h->shared->node, -1, 0);
+	}
+	mount__job_start(mt->pools[MOUNT_POOL_NOTICES], &d->job, invalidate_views);
+	mount__job_leave(&d->job);
+}
+
+/* ---- the store ---- */
+
+/* The root is the same inode, whatever name it has by now. */
+static int find_root(struct mount *mt)
+{
+	const char *snapshot = mt->cfg->options->snapshot;
+	int err;
+
+	if (!snapshot) {
+		err = fs_getattr(mt->fs, mt->top, &mt->root.last);
+		return err ? msg_set(mt->msg, err, "cannot read the root: %s", err_text(err)) : 0;
+	}
+	err = mount__snapshot_mount(mt, snapshot);
+	if (!err && mt->views->snapshots.mounted->pinned.id != mt->state->head->snapshot)
+		return mount__give_up(mt, "the mounted snapshot was deleted");
+	return err;
+}
+
+/* -o timeout limits the calls of programs. The anchor limits this wait. */
+static int succeed(struct mount *mt)
+{
+	int err;
+
+	do {
+		err = fs_recover(mt->fs, mt->msg);
+		if (!err)
+			err = find_root(mt);
+	} while ((err == ERR_TIMEOUT || err == ERR_OUTCOME) && fiber_sleep(AGAIN_NS) == 0);
+	return err;
+}
+
+int mount__recover(struct mount *mt)
+{
+	struct losses lost = {0};
+	int err;
+
+	fs_close(mt->fs); /* they have no session */
+	mt->fs = NULL;
+	kv_client_close(mt->client);
+	mt->client = NULL;
+	err = mount__connect(mt, true);
+	if (err)
+		return err;
+	mt->views->snapshots.last_position += mount__snapshots_first_position(mt);
+	survey_requests(mt);
+	EACH_HANDLE(h, mt) {
+		reopen(mt, h, &lost);
+	}
+	err = succeed(mt);
+	if (err)
+		return err;
+	EACH_HANDLE(h, mt) {
+		if (h->object && h->shared->kind == HANDOVER_FILE)
+			mount__pages_inherit(mt, h->shared->node, (int)h->shared->flags);
+	}
+	mount__pages_doubt(mt);
+	end_views(mt, lost.stale);
+	answer_requests(mt, &lost);
+	log_warn(LOG_NAME ": the mount continues after a crash, with session %" PRIu64
+			  "; failed calls: %u; open files that will return EIO: %u, "
+			  "ESTALE: %u",
+		 mt->cfg->mountpoint, fs_session(mt->fs), lost.calls, lost.fenced, lost.stale);
+	return 0;
+}

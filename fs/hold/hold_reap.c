@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
-#include "fs/hold/hold.h"
+#include "fs/handover/handover_internal.h"
 
 /* ---- who holds ---- */
 
@@ -399,10 +399,13 @@ static int give_up(struct fs *fs, const struct hold_list *l, uint64_t session, s
 int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session)
 {
 	struct hold_list asked = {0}, held = {0};
-	int err = hold__turn_take(fs);
+	struct fs_duty duty;
+	int err;
 
+	fs__duty_begin(fs, &duty, SAVED_RELEASED, inos);
+	err = hold__turn_take(fs);
 	if (err)
-		return err;
+		goto out;
 	for (uint32_t i = 0; !err && i < inos->count; i += HOLD_LET_GO_MAX) {
 		uint32_t n = inos->count - i < HOLD_LET_GO_MAX ? inos->count - i : HOLD_LET_GO_MAX;
 		struct hold_list piece = {.v = inos->v + i, .count = n};
@@ -412,6 +415,8 @@ int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session)
 	hold__turn_give(fs);
 	if (!err)
 		err = reap_free(fs, &asked, &held);
+out:
+	fs__duty_end(&duty);
 	hold__release(&asked);
 	hold__release(&held);
 	return err;
@@ -441,6 +446,7 @@ static int let_go(struct fs *fs, const struct hold_list *l)
 static int settle_unopened(struct fs *fs, const struct hold_list *inos)
 {
 	struct hold_list rest = {0};
+	struct fs_duty duty;
 	int err;
 
 	for (uint32_t i = 0; i < inos->count; i++) {
@@ -449,7 +455,9 @@ static int settle_unopened(struct fs *fs, const struct hold_list *inos)
 		hold__gone(fs, inos->v[i]);
 		hold__add(&rest, inos->v[i]);
 	}
+	fs__duty_begin(fs, &duty, SAVED_ORPHAN, &rest);
 	err = rest.count > 0 ? hold__settle(fs, &rest) : 0;
+	fs__duty_end(&duty);
 	hold__release(&rest);
 	return err;
 }

@@ -7,7 +7,8 @@ compare_measure() { # compare_measure PEER ROUND
 
 	peer_up "$1"
 	[ "$1" != paxfs-other ] || binary=$OTHER_PAXFS
-	PAXFS=$binary FSBENCH_BIN=$BUILD/bench/fsbench timeout --foreground -v -k 5 "${RUN_LIMIT:-900}" \
+	PEER=${running_peer:?} PAXFS=$binary FSBENCH_BIN=$BUILD/bench/fsbench \
+		timeout --foreground -v -k 5 "${RUN_LIMIT:-900}" \
 		"${here:?}/fsbench.sh" "$PEER_WORK/mnt" >"$file.txt" 2>"$file.err" ||
 		problem "$1, round $2: $(tail -n 2 "$file.err")"
 	peer_down

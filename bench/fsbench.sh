@@ -6,6 +6,7 @@
 #   FILEMB       MiB of the large file, before SCALE (512)
 #   LARGEMB      MiB of the file of the part large, whatever SCALE is (2048)
 #   COLD         1: drop the machine's page cache for the cold figures; 0: leave them out (1 if allowed)
+#   PEER         the script of peers/ that has mounted DIR: cold figures then get a fresh mount
 #   LIMIT        seconds after which a loop of meta or io ends early (25)
 #   CMD_LIMIT    seconds after which a program such as cp counts as failed (120)
 #   TREE_SRC     a directory that the part tree copies, instead of generated files
@@ -23,6 +24,7 @@ die() {
 
 drop_caches() {
 	[ "$COLD" = 1 ] || return
+	[ -z "${PEER:-}" ] || "$PEER" remount || die "$PEER cannot mount again"
 	sync
 	echo 3 >/proc/sys/vm/drop_caches || die "cannot drop the page cache"
 }

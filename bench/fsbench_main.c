@@ -6,7 +6,8 @@
  *
  * SCALE multiplies all counts and FILEMB, the MiB of the large file. A loop ends after LIMIT
  * seconds, and its rate then covers what it finished.
- * With COLD=1 it also measures cold figures, and drops the page cache for them. */
+ * With COLD=1 it also measures cold figures, and drops the page cache for them. Before that it runs
+ * "$PEER remount", if PEER is set. */
 #include <dirent.h>
 #include <err.h>
 #include <fcntl.h>
@@ -86,13 +87,28 @@ static void report(const char *name, const char *suffix, double value, const cha
 	fflush(stdout);
 }
 
+static void remount(const char *peer)
+{
+	int status = -1;
+	pid_t pid = fork();
+
+	if (pid == 0) {
+		execl(peer, peer, "remount", (char *)NULL);
+		err(127, "%s", peer);
+	}
+	if (pid < 0 || waitpid(pid, &status, 0) != pid || status != 0)
+		errx(1, "%s cannot mount again", peer);
+}
+
 static bool drop_caches(void)
 {
-	const char *cold = getenv("COLD");
+	const char *cold = getenv("COLD"), *peer = getenv("PEER");
 	int fd;
 
 	if (!cold || strcmp(cold, "1") != 0)
 		return false;
+	if (peer && *peer)
+		remount(peer);
 	sync();
 	fd = open("/proc/sys/vm/drop_caches", O_WRONLY | O_CLOEXEC);
 	if (fd < 0 || write(fd, "3", 1) != 1)
@@ -431,6 +447,7 @@ static void read_big(const char *name, const char *path)
 static void run_io(void)
 {
 	char path[PATH_MAX];
+	bool cold;
 
 	PATH_OF(path, "%s", "big");
 	sync();
@@ -438,8 +455,9 @@ static void run_io(void)
 	if (drop_caches())
 		read_big("seqread_cold", path);
 	read_big("seqread_warm", path);
+	cold = drop_caches();
 	big_fd = open_or_exit(path, O_RDWR);
-	if (drop_caches())
+	if (cold)
 		phase_run((struct phase){"randread_4k_cold", op_random_read, "", 1}, scaled(2000));
 	phase_run((struct phase){"randwrite_4k_fdatasync", op_random_write, "", 1}, scaled(500));
 	close(big_fd);

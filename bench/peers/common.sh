@@ -110,6 +110,13 @@ stop() {
 	umount "$W/netns"
 }
 
+# A peer with a client defines start_client(), which mounts.
+remount() {
+	declare -F start_client >/dev/null || return 0
+	wait_for 10 umount "$W/mnt"
+	start_client
+}
+
 # Never looks at the mount point, because that blocks when the servers are gone.
 down() {
 	stop
@@ -130,13 +137,13 @@ main() {
 		up >&2
 		echo "$W/mnt"
 		;;
-	down)
+	down | remount)
 		W=$(realpath -m "${PEER_WORK:?set it to the directory of up}")
 		grep -qsx "$name" "$W/peer" || die "not up in $W"
-		down
+		"$1" >&2
 		;;
 	*)
-		echo "usage: PEER_WORK=DIR $name install|versions|up|down" >&2
+		echo "usage: PEER_WORK=DIR $name install|versions|up|remount|down" >&2
 		exit 2
 		;;
 	esac

@@ -1,6 +1,7 @@
 /* Deleting orphans that nobody holds: small ones many in one transaction, the others one by one. */
 #include <stdlib.h>
 
+#include "fs/claim/claim.h"
 #include "fs/hold/hold.h"
 
 #define MANY	   64u   /* of a group, in a transaction */
@@ -26,6 +27,7 @@ struct many {
 	uint32_t count;
 	bool alone[MANY]; /* not in the transaction */
 	uint64_t blocks;
+	uint64_t *batch; /* of the claims' queue: the last one that may hold a deletion */
 };
 
 static void add_keys(struct fs_op *op, fs_ino ino)
@@ -69,6 +71,19 @@ static void add_deletion(struct fs_op *op, struct many *s, uint32_t i, const str
 	txn_delete(&op->m, fs__key_slice(&k));
 }
 
+/* The versions match in the store only if the unlinks are durable, and no other step relies on this
+ * one. So it need not wait for the queue of the claims. */
+static int exec_deletions(struct fs_op *op, const struct many *s)
+{
+	const struct fs_claims *c = op->fs->claims;
+	int err = c && c->failed ? ERR_READ_ONLY : fs__op_exec_for(op, TXN_FOR_UNORDERED);
+
+	for (uint32_t i = 0; c && !err && i < s->count; i++)
+		if (fs_is_claimed(op->fs, s->v[i].ino))
+			*s->batch = c->queue.last;
+	return err;
+}
+
 /* What two reads say of them, in one transaction. Nothing of both is there: nothing to do. */
 static int delete_small(struct fs *fs, struct many *s)
 {
@@ -84,7 +99,7 @@ static int delete_small(struct fs *fs, struct many *s)
 		add_deletion(&op, s, i, fs__op_value(&reads, 2 * i),
 			     fs__op_value(&reads, 2 * i + 1));
 	if (!err && op.m.mut_count > 0)
-		err = fs__op_exec_for(&op, TXN_FOR_REAPING);
+		err = exec_deletions(&op, s);
 	if (err == ERR_CONDITION || err == ERR_ELSEWHERE || fs__err_transient(err)) {
 		memset(s->alone, true, sizeof(s->alone));
 		err = 0;
@@ -94,9 +109,9 @@ static int delete_small(struct fs *fs, struct many *s)
 	return err;
 }
 
-static int reap_run(struct fs *fs, const struct doomed *v, uint32_t count)
+static int reap_run(struct fs *fs, const struct doomed *v, uint32_t count, uint64_t *batch)
 {
-	struct many s = {.v = v, .count = count};
+	struct many s = {.v = v, .count = count, .batch = batch};
 	int err = delete_small(fs, &s), one;
 
 	for (uint32_t i = 0; i < count; i++) {
@@ -110,9 +125,21 @@ static int reap_run(struct fs *fs, const struct doomed *v, uint32_t count)
 	return err;
 }
 
+static int await_deletions(struct fs *fs, uint64_t batch, uint64_t drops)
+{
+	struct fs_claims *c = fs->claims;
+	int err;
+
+	if (!c || batch == 0)
+		return 0;
+	err = claim__await(c, batch, claim__deadline(c, fs->o.flush_wait_ns));
+	return c->queue.drops != drops ? ERR_OUTCOME : err;
+}
+
 int hold__reap(struct fs *fs, const struct hold_list *inos)
 {
 	struct doomed *v = mem_must_alloc(sizeof(*v) * (inos->count + 1));
+	uint64_t batch = 0, drops = fs->claims ? fs->claims->queue.drops : 0;
 	uint32_t n;
 	struct fs_key k;
 	int err = 0;
@@ -129,8 +156,20 @@ int hold__reap(struct fs *fs, const struct hold_list *inos)
 		for (n = 1; n < MANY && i + n < inos->count; n++)
 			if (v[i + n].group != v[i].group)
 				break;
-		err = reap_run(fs, v + i, n);
+		err = reap_run(fs, v + i, n, &batch);
 	}
 	mem_free(v);
-	return err;
+	return err ? err : await_deletions(fs, batch, drops);
+}
+
+/* If a batch with a program's change is dropped, the other mounts search for this one's G records. */
+bool hold__reap_claimed(struct fs *fs, fs_ino ino)
+{
+	const struct claim_queue *q = &fs->claims->queue;
+	uint64_t batch = 0, drops = q->drops;
+	struct many s = {.v = &(struct doomed){.ino = ino}, .count = 1, .batch = &batch};
+
+	if (delete_small(fs, &s) != 0 || s.alone[0])
+		return false;
+	return (q->open && q->open->changes > 0) || await_deletions(fs, batch, drops) == 0;
 }

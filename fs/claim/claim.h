@@ -18,6 +18,7 @@
 #define CLAIM_BATCH_BYTES (WRITE_SIZE_MAX + WRITE_SIZE_MAX / 4)
 #define CLAIM_QUEUE_BYTES (256ull * 1024) /* may wait, beside the throughput of a second */
 #define CLAIM_BATCH_CUTS  4u /* transactions with unknown ranges: groups read what they delete */
+#define CLAIM_TINY_SIZE	  (4ull * BLOCK_SIZE) /* the range of such a file does not count there */
 #define CLAIM_REPAID	  4u /* changes that are worth a claim */
 
 _Static_assert(CLAIM_BATCH_BYTES + 256u * 1024u < COMMAND_SIZE_MAX, "a batch is one request");
@@ -48,6 +49,8 @@ struct claim_place {
 	uint32_t block_fetches;	  /* that are under way */
 	bool ending;		  /* the claim will not be HELD again */
 	uint64_t serial;	  /* counts its claims */
+	uint64_t counted_serial;  /* the last claim under which the mount has counted the others */
+	uint64_t alone_serial;	  /* the last one under which there were none */
 	uint64_t batch;		  /* the last one with changes here */
 	uint64_t blind_batch;	  /* the last one with blind patches here */
 	uint64_t changed_ns;	  /* by a program */
@@ -178,6 +181,10 @@ void claim__saw_stamp(struct fs_claims *c, uint64_t stamp);
 struct txn_overlay *claim__overlay_new(struct fs_claims *c);
 /* Fetches more than @m needs, if that saves later requests. 1: it has blocked. */
 int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m);
+/* May the blind range @u hold many keys that the overlay lacks? */
+bool claim__is_costly(struct fs_claims *c, const struct txn_mut *u);
+/* As txn_overlay_step, but long reads of blocks that the overlay lacks pass it by. */
+int claim__step(struct fs_claims *c, const struct txn_mini *m, struct txn_result *r);
 bool claim__is_blind(void *claims, const struct txn_mut *u);
 bool claim__may_patch_blindly(struct fs_claims *c, const struct txn_mini *m);
 

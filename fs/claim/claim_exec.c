@@ -143,7 +143,7 @@ static int run_in_overlay(struct call *k, struct txn_result *r)
 	if (!err && !c->patches_blindly && k->fetches++ < CALL_ROUNDS)
 		err = claim__fetch_ahead(c, k->m);
 	if (!err)
-		err = txn_overlay_step(c->overlay, k->m, claim__clock(c), r);
+		err = claim__step(c, k->m, r);
 	if (err == ERR_NOMEM)
 		out_of_memory(c);
 	if (err == ERR_NOMEM || err == ERR_LIMIT) {

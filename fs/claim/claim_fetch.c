@@ -6,6 +6,7 @@
 #define PAGE_MAX   1024u
 #define NAMES_MAX  32768u /* of a claim. Then pages are small: the directory would not fit */
 #define PAGE_SMALL 8u
+#define LONG_READ  4u	 /* blocks */
 #define MISS_NAMES 64ull /* cost as much as one request */
 
 static unsigned traits(void *claims, struct slice key)
@@ -26,6 +27,16 @@ bool claim__is_blind(void *claims, const struct txn_mut *u)
 	if (u->kind == TXN_DELETE_RANGE)
 		return claim__kind_of(u->key) == FS_KIND_BLOCK || u->key.len < FS_KEY_HEAD;
 	return u->kind == TXN_PUT || u->kind == TXN_DELETE;
+}
+
+bool claim__is_costly(struct fs_claims *c, const struct txn_mut *u)
+{
+	struct fs_attr a;
+
+	if (txn_overlay_covers(c->overlay, u->key))
+		return false;
+	return u->key.len >= FS_KEY_HEAD || !fs_claimed_attr(c->fs, be64_get(u->key.p + 2), &a) ||
+	       a.size > CLAIM_TINY_SIZE;
 }
 
 static bool may_read_blocks(const struct txn_mini *m)
@@ -171,4 +182,18 @@ int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m)
 		err = ahead.read_count > 0;
 	txn_mini_release(&ahead);
 	return err;
+}
+
+/* ---- reading past the overlay ---- */
+
+/* The store has the newest value of each key that the overlay lacks. Keeping a sequential reader's
+ * blocks would cost copies, fill the memory, and thereby end all claims. */
+int claim__step(struct fs_claims *c, const struct txn_mini *m, struct txn_result *r)
+{
+	bool passes = m->read_count >= LONG_READ && m->cond_count == 0 && m->mut_count == 0;
+
+	for (uint32_t i = 0; passes && i < m->read_count; i++)
+		passes = m->reads[i].kind == TXN_GET && lacks(c, m->reads[i].key, FS_KIND_BLOCK) &&
+			 claim__place_of(m->reads[i].key) == claim__place_of(m->reads[0].key);
+	return passes ? fetch(c, m, r) : txn_overlay_step(c->overlay, m, claim__clock(c), r);
 }

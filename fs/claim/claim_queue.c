@@ -59,7 +59,7 @@ static bool measure(struct fs_claims *c, const struct txn_mini *m, struct claim_
 
 		if (i == 0 || claim__place_of(u->key) != claim__place_of(u[-1].key))
 			add_group(s, c->fs->b.group_of(c->fs->b.ctx, u->key));
-		cuts |= is_blind_range(u) && !txn_overlay_covers(c->overlay, u->key);
+		cuts |= is_blind_range(u) && claim__is_costly(c, u);
 		if (u->kind == TXN_DELETE_RANGE && !is_blind_range(u)) {
 			measure_range(c, u, s);
 		} else if (i == 0 || claim__is_blind(c, u) || claim__is_blind(c, &u[-1]) ||

@@ -170,5 +170,6 @@ void hold__need_space(struct fs *fs, uint32_t volume);
 /* Deletes orphans that nobody holds. What fails for good is left to fsck; an error: some may work
  * later. */
 int hold__reap(struct fs *fs, const struct hold_list *inos);
+bool hold__reap_claimed(struct fs *fs, fs_ino ino); /* one, in a claimed place; false: it may remain */
 
 #endif

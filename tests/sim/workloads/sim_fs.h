@@ -61,6 +61,7 @@ struct sim_close_stats {
 	X(OUTLIVED, "batches after an overdue renewal") \
 	X(CLAIM_ENDS, "expiries for a wanted claim") \
 	X(ASKING_ENDS, "expiries for a lock or fsck") \
+	X(REAPED, "orphans deleted at once") \
 	X(PARTS, "parts of blocks in batches") \
 	X(BLIND, "writes without a fetch")
 

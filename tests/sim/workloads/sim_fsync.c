@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "fs/claim/claim.h"
+#include "fs/hold/hold.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/sim_generation.h"
@@ -130,6 +131,28 @@ static void strike(void *ctx)
 		fsim__kill(m);
 }
 
+SIM_WRAP(bool, hold__reap_claimed, (struct fs * fs, fs_ino ino))
+{
+	bool done = __real_hold__reap_claimed(fs, ino);
+
+	count(SIM_FSYNC_REAPED, done);
+	return done;
+}
+
+static void forget(struct fs *fs, struct fs_task *t)
+{
+	if (fs__task_sleep(t, sim_between(1, NS_PER_US << sim_below(15))))
+		fs_uncache(fs, t->arg);
+}
+
+/* As a kernel does, soon after the last name has gone. */
+static void forget_orphans(struct fs *fs, const struct txn_mini *t)
+{
+	for (const struct txn_mut *u = t->muts; u < t->muts + t->mut_count; u++)
+		if (claim__kind_of(u->key) == FS_KIND_REAP && sim_chance(800000))
+			(void)fs__background(fs, forget, be64_get(u->key.p + 2));
+}
+
 /* Only claims call it from outside the overlay. */
 SIM_WRAP(int, txn_overlay_step,
 	 (struct txn_overlay * o, const struct txn_mini *t, uint64_t now_ns, struct txn_result *r))
@@ -151,6 +174,8 @@ SIM_WRAP(int, txn_overlay_step,
 		c->exec_end_ns = c->commit_ns = sim_now();
 	}
 	ysim_queued(w->m->incarnation, r->stamp, c);
+	if (sim_draws(SIM_GEN_SPEED))
+		forget_orphans(w->m->fs, t);
 	if (strikes(STRIKE_PPM))
 		sim_at(sim_now() + sim_below(NS_PER_US << sim_between(7, 15)), strike, w->m);
 	return 0;

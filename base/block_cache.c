@@ -123,3 +123,11 @@ uint8_t *block_cache_get(struct block_cache *c, uint64_t file, uint64_t tag, uin
 	*len = b->len;
 	return b->bytes;
 }
+
+void block_cache_each(const struct block_cache *c, block_cache_fn *visit, void *ctx)
+{
+	const struct cached_block *b;
+
+	TAILQ_FOREACH(b, &c->used, link)
+		visit(ctx, b->file->id, b->index, slice_of(b->bytes, b->len));
+}

@@ -23,5 +23,8 @@ void block_cache_put(struct block_cache *c, uint64_t file, uint64_t tag, uint64_
  * and the caller may change them. */
 uint8_t *block_cache_get(struct block_cache *c, uint64_t file, uint64_t tag, uint64_t index,
 			 size_t *len);
+/* Visits all blocks, the least recently used one first. @visit must not change the cache. */
+typedef void block_cache_fn(void *ctx, uint64_t file, uint64_t index, struct slice data);
+void block_cache_each(const struct block_cache *c, block_cache_fn *visit, void *ctx);
 
 #endif

@@ -14,7 +14,14 @@
 static void session_ended(void *ctx, const struct fs_session_report *r)
 {
 	struct mount *mt = ctx;
+	struct mount_pages *p;
 
+	LIST_FOREACH(p, &mt->pages.all, link) { /* the session ended between two servers */
+		if (p->readers == 0 || mt->stopping || !fs_is_fenced(p->fs, p->ino))
+			continue;
+		p->flush = true;
+		(void)mount__refresh_ask(p);
+	}
 	log_warn(LOG_NAME
 		 ": the store closed session %llu; the mount continues with session %llu; "
 		 "lost: %u locks (%u open files will return EIO), %u deleted files that were open; "

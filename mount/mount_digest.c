@@ -112,7 +112,8 @@ void mount__digest_start(struct mount *mt)
 	struct mount_calls *c = mt->calls;
 
 	snprintf(c->digest.version, sizeof(c->digest.version), "%s", PAXFS_VERSION);
-	c->digest.instance = env_random(c->tracer.env) >> 12; /* JavaScript has 53 bits */
+	if (!c->digest.instance) /* an upgrade keeps it */
+		c->digest.instance = env_random(c->tracer.env) >> 12; /* JavaScript has 53 bits */
 	c->target = (uint32_t)c->digest.instance;
 	(void)fiber_group_start(&c->reporter, loop_fibers(mt->loop), reporter_main, mt);
 }

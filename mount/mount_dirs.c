@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/views/mount_views.h"
 
@@ -162,6 +163,23 @@ static bool cookie_at(struct listing *l, uint64_t position, uint64_t *cookie)
 	else
 		return false;
 	return true;
+}
+
+struct open_dir *mount__dir_carry(struct carrier *c, struct fs *fs, struct open_dir *d)
+{
+	uint32_t count;
+
+	d = d ? d : mount__dir_new(NULL, 0);
+	if (carry_max(c, d->file != NULL, 1))
+		d->file = mount__file_carry(c, fs, d->file);
+	carry_bool(c, &d->wide);
+	carry_bool(c, &d->names_control);
+	count = carry_count(c, d->count);
+	while (d->count < count && carry_check(c, make_room(d)))
+		d->at[d->count++] = 0;
+	for (uint32_t i = 0; i < d->count; i++)
+		carry_u64(c, &d->at[i]);
+	return d;
 }
 
 /* ---- listing ---- */

@@ -3,6 +3,7 @@
  * with each path (timeouts are 0), so that this is about the order of their use at all.
  */
 #include "base/mem.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
 
 struct mount_inodes {
@@ -136,4 +137,21 @@ uint32_t mount__inodes_oldest(struct mount_inodes *v, fs_ino *out, uint32_t max)
 			mount__inode_settle(v, e); /* told of in an answer that did not leave */
 	}
 	return n;
+}
+
+/* The least recently used one comes first, so a load keeps their order. */
+void mount__inodes_carry(struct carrier *c)
+{
+	struct mount_inodes *v = c->mount->inodes;
+	struct mount_inode *e;
+	fs_ino ino;
+
+	TAILQ_FOREACH_REVERSE(e, &v->used, mount_inode_list, link) {
+		if (!c->out || e->of_view)
+			continue;
+		enc_u64(c->out, e->ino);
+		mount__inode_carry(c, e);
+	}
+	while ((ino = carry_max(c, 0, NODE_PRIVATE - 1)) != 0)
+		mount__inode_carry(c, mount__inode_get(v, ino));
 }

@@ -156,6 +156,11 @@ struct mount {
 		uint32_t *free; /* a stack */
 		uint32_t free_count, count;
 	} slots;
+	struct { /* mount_pause.c */
+		struct fiber_group fiber; /* one, or none */
+		TAILQ_HEAD(, mount_request) parked;
+		bool parking, force;
+	} pause;
 
 	TAILQ_HEAD(, mount_request) requests; /* in flight */
 	uint64_t request_count;
@@ -192,6 +197,8 @@ struct mount_request {
 	struct mount_view_use use;
 	uint64_t interrupted_ns; /* when the kernel said so; 0: it has not */
 	unsigned signal_rounds;
+	const struct fs_lock_wait *lock_wait; /* while it waits for a lock */
+	bool waited;			      /* for that lock, in an earlier server */
 	TAILQ_ENTRY(mount_request) link;
 	struct trace trace; /* this and the rest: mount_calls.c */
 	uint64_t read_bytes, written_bytes;

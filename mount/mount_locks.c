@@ -16,6 +16,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -77,6 +78,19 @@ void mount__locks_drop(struct mount *mt, const struct fs *fs)
 	HASH_ITER(hh, mt->lock_users, u, next)
 		if (u->fs == fs)
 			(void)forget_user(mt, u->key.fh, u->key.owner);
+}
+
+void mount__locks_carry(struct carrier *c)
+{
+	struct mount *mt = c->mount;
+	uint64_t fh;
+
+	for (const struct mount_lock_user *u = mt->lock_users; u; u = u->hh.next) {
+		enc_u64(c->out, u->key.fh);
+		enc_u64(c->out, u->key.owner);
+	}
+	while ((fh = carry_max(c, 0, UINT64_MAX)) != 0)
+		note_user(mt, fh, dec_u64(&c->in), mt->fs);
 }
 
 void mount__locks_free(struct mount *mt)
@@ -225,8 +239,10 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		err = mount__pages_write_back(mount__pages_of(mt, ino), mount__caller_pid(req));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
+	mount__request()->lock_wait = sleep ? &w : NULL;
 	if (!err)
 		err = fs_file_lock(f, want, sleep ? &w : NULL);
+	mount__request()->lock_wait = NULL;
 	if (live && !err && want->mode != FS_LOCK_NONE) {
 		err = mount__pages_refresh(mt, ino);
 		undo.mode = FS_LOCK_NONE;
@@ -274,7 +290,7 @@ void mount__op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 	struct fs_lock want = posix_lock(fi, l);
 
 	(void)ino;
-	if (want.mode != FS_LOCK_NONE && !mount__snapshot())
+	if (want.mode != FS_LOCK_NONE && !mount__snapshot() && !mount__request()->waited)
 		note_user(mount_of(req), fi->fh, fi->lock_owner, mount__fs(req));
 	want.no_cycle = sleep && waits_as_description(req);
 	set_lock(req, fi, &want, sleep && want.mode != FS_LOCK_NONE);

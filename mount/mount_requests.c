@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
@@ -228,6 +229,8 @@ void mount__requests_read(void *mount)
 
 		if (!r)
 			break;
+		if (mount__pause_parks(r))
+			continue;
 		mount__request_start(r);
 		fiber_sched_run(loop_fibers(mt->loop)); /* most answers are in memory */
 		if (mt->request_count == 0)
@@ -283,6 +286,7 @@ static void patience_ends(struct env_timer *t)
 void mount__requests_init(struct mount *mt)
 {
 	TAILQ_INIT(&mt->requests);
+	TAILQ_INIT(&mt->pause.parked);
 	mt->patience.fire = patience_ends;
 	mt->trim.fire = trim_if_idle;
 }

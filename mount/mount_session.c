@@ -22,6 +22,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/handover/anchor_link.h"
+#include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_type.h"
@@ -67,6 +68,7 @@ static void drain_main(void *arg)
 
 	mt->drainer = fiber_self();
 	mount__queue_ending(mt);
+	mount__pause_cancel(mt);
 	mt->hurry.fire = hurry;
 	hurry(&mt->hurry);
 	while (mt->request_count > 0)
@@ -338,7 +340,8 @@ static int open_state(struct mount *mt)
 
 static int start(struct mount *mt)
 {
-	struct anchor_hooks hooks = {.stop = on_stop, .gone = mount__predecessor_gone};
+	struct anchor_hooks hooks = {
+		.stop = on_stop, .pause = mount__pause_begin, .gone = mount__predecessor_gone};
 	int err = loop_new(&mt->loop, mt->msg);
 	cpu_set_t cpus;
 

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "mount/handover/anchor_link.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -28,6 +29,7 @@ void mount__share_identity(struct mount *mt)
 	head->snapshot = mounted ? mounted->pinned.id : 0;
 	head->observer = mt->cfg->options->observer;
 	memcpy(head->control_dir, mt->views->name, sizeof(head->control_dir));
+	head->saved_version = MOUNT_SAVED_VERSION;
 	mount__init_share(mt);
 	head->phase = HANDOVER_SERVING;
 }
@@ -92,6 +94,8 @@ static int prepare(struct mount *mt)
 	int err = served ? 0 : check_resumable(mt);
 
 	handover_state_unlock(mt->state);
+	if (!err && served)
+		err = mount__saved_readable(mt->state->head->saved_version, mt->msg);
 	if (!err)
 		err = mount__connect(mt, false);
 	if (!err)
@@ -124,7 +128,7 @@ static int take_turn(struct mount *mt)
 		return err;
 	if (mt->cfg->options->cache_fsync && (err = mount__names_outwait(mt)) != 0)
 		return msg_set(mt->msg, err, "%s", err_text(err));
-	return mount__recover(mt);
+	return mt->after_crash ? mount__recover(mt) : mount__resume(mt);
 }
 
 /* The predecessor has the port until its last thread has ended. */
@@ -151,6 +155,7 @@ int mount__take_over(struct mount *mt)
 		anchor_link_failed(mt->cfg->anchor, err, mt->msg->text);
 		_exit(1);
 	}
+	mt->state->head->saved_version = MOUNT_SAVED_VERSION;
 	mt->mounted = true;
 	start_metrics(mt);
 	return 0;

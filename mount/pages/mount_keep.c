@@ -32,11 +32,20 @@ struct mount_keep {
 
 /* The refresh waits for this mount's writes, and their replies may wait for this keeper, or for
  * another mount's that is in the same position. So the keeper does not wait while one runs. */
+static bool may_wait(const struct mount_pages *p)
+{
+	return p->writes == 0 && !p->flushing && !fiber_interrupted();
+}
+
 static void catch_up(struct mount_pages *p)
 {
-	uint64_t ticket = mount__refresh_ask(p);
+	uint64_t ticket;
 
-	while (p->done < ticket && p->writes == 0 && !p->flushing && !fiber_interrupted())
+	/* Other mounts' writes must not keep an upgrade from coming to rest. */
+	while (p->mount->pause.parking && may_wait(p))
+		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
+	ticket = mount__refresh_ask(p);
+	while (p->done < ticket && may_wait(p))
 		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
 }
 

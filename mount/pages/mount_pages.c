@@ -148,19 +148,24 @@ static void imposed_ends(struct env_timer *t)
 		(void)mount__refresh_ask(p);
 }
 
+void mount__pages_imposed(struct mount_pages *p)
+{
+	struct env *env = loop_env(p->mount->loop);
+
+	env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
+}
+
 /* The caller's thread sets this size when it runs again, and may undo a refresh with it. In a
  * view, it holds the lock that every change of the size needs. */
 static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 {
 	struct mount_pages *p = e->pages;
-	struct env *env;
 
 	e->size_min = e->size_max = size;
 	if (!p)
 		return;
-	env = loop_env(p->mount->loop);
 	if (!mount__pages_in_view(p)) {
-		env_timer_set(env, &p->imposed, env_mono_ns(env) + IMPOSED_NS);
+		mount__pages_imposed(p);
 		mount__threads_note(p, mount__caller_pid(req), true);
 	}
 	p->resizes++;
@@ -423,21 +428,29 @@ void mount__pages_settle(struct mount_pages *p)
 	mem_free(p);
 }
 
-/* ---- after a crash ---- */
+/* ---- in a successor ---- */
 
-void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags)
+void mount__pages_reopen(struct mount *mt, fs_ino ino, int flags)
 {
 	struct mount_inode *e = mount__inode_get(mt->inodes, ino);
 	bool reads = (flags & O_ACCMODE) != O_WRONLY;
 
-	e->lookups = 1; /* or more, which the last FORGET returns at once */
-	e->mtime_ns = NO_MTIME;
 	if (!e->pages)
-		e->pages = pages_new(mt, e, mt->fs, &(struct fs_attr){.ino = ino});
+		e->pages = pages_new(mt, e, mt->fs,
+				     &(struct fs_attr){.ino = ino, .data_version = e->version});
 	e->pages->opens++;
 	e->pages->readers += reads;
 	e->pages->mappers += reads && (flags & O_ACCMODE) != O_RDONLY;
 	e->pages->reads_pages |= !is_direct(e->pages, flags);
+}
+
+void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags)
+{
+	struct mount_inode *e = mount__inode_get(mt->inodes, ino);
+
+	e->lookups = 1; /* or more, which the last FORGET returns at once */
+	e->mtime_ns = NO_MTIME;
+	mount__pages_reopen(mt, ino, flags);
 }
 
 void mount__pages_doubt(struct mount *mt)

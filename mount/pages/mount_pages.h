@@ -7,6 +7,7 @@
 #include "mount/mount_internal.h"
 
 #define MOUNT_FILLS 32u /* that are remembered for one file */
+#define MOUNT_COPY_SIZE 4096u /* a page, or a part of a larger one */
 
 struct mount_range {
 	uint64_t from, to; /* bytes, without @to; empty if they are equal */
@@ -109,6 +110,8 @@ void mount__pages_release(struct mount *mt);
  * all open files, as if nothing were known about their pages and sizes. */
 void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags);
 void mount__pages_doubt(struct mount *mt);
+void mount__pages_reopen(struct mount *mt, fs_ino ino, int flags); /* only counts the descriptor */
+void mount__pages_imposed(struct mount_pages *p); /* a caller is about to set the kernel's size */
 struct mount_pages *mount__pages_of(struct mount *mt, uint64_t id); /* NULL: it is not open */
 /* From an operation: the same for an inode of its tree. Files of snapshots have none. */
 struct mount_pages *mount__pages_here(fs_ino ino);

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
+#include "mount/handover/mount_pause.h"
 #include "mount/pages/mount_pages.h"
 
 #define DRAIN_TURNS 16u /* of the loop: enough for the requests that were queued before */
@@ -77,6 +78,7 @@ void mount__refresh_drain(struct mount_pages *p)
 
 	for (unsigned i = 0; i < DRAIN_TURNS && poll(&queue, 1, 0) > 0; i++)
 		(void)fiber_sleep(1);
+	mount__pause_pass(p->mount, p->inode->ino);
 	fiber_yield(); /* to the last request that the loop has read */
 	(void)mount__transfer_begin(p, &t);
 	mount__transfer_end(p, &t);

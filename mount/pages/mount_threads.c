@@ -19,6 +19,7 @@
 
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/pages/mount_pages.h"
 
 #define PAUSE_NS     50000  /* between two looks at a thread */
@@ -366,6 +367,23 @@ void mount__threads_sweep(struct mount_pages *p)
 {
 	if (is_long(p))
 		look_at_all(p, 1);
+}
+
+void mount__threads_carry(struct carrier *c, struct mount_pages *p)
+{
+	struct mount_thread *all;
+	size_t count = carry_count(c, p->threads.len / sizeof(*all));
+
+	buf_resize(&p->threads, count * sizeof(*all));
+	(void)carry_check(c, buf_ok(&p->threads));
+	all = list_of(p, &count);
+	for (size_t i = 0; i < count; i++) {
+		all[i].note = ++p->notes;
+		carry_int(c, &all[i].id);
+		carry_bool(c, &all[i].sets);
+		carry_u64(c, &all[i].calls);
+		carry_u64(c, &all[i].ticks);
+	}
 }
 
 void mount__threads_release(struct mount *mt)

@@ -8,7 +8,7 @@
 #include "base/u64.h"
 #include "mount/pages/mount_pages.h"
 
-#define COPY_SIZE 4096u /* a page, or a part of a larger one */
+#define COPY_SIZE MOUNT_COPY_SIZE
 
 /* ---- copies ---- */
 

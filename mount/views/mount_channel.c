@@ -10,6 +10,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
 
 #define PROGRESS_NS (100 * NS_PER_MS) /* between two records */
@@ -394,4 +395,38 @@ void mount__channels_close(struct mount *mt)
 
 	LIST_FOREACH(c, &mt->views->channels, link)
 		mount__channel_close(c);
+}
+
+/* ---- upgrades ---- */
+
+bool mount__channels_busy(const struct mount *mt)
+{
+	const struct mount_channel *c;
+
+	LIST_FOREACH(c, &mt->views->channels, link)
+		if (c->request || c->closed || c->owner_left)
+			return true;
+	return false;
+}
+
+/* Unread records may tell the result of a commit. */
+struct mount_channel *mount__channel_carry(struct carrier *c, struct mount_channel *channel)
+{
+	struct fuse_ctx who = channel ? channel->who : (struct fuse_ctx){0};
+	struct slice records;
+
+	carry_u32(c, &who.uid);
+	carry_u32(c, &who.gid);
+	if (!channel && mount__channel_open(c->mount, &who, &channel) != 0) {
+		dec_fail(&c->in);
+		return NULL;
+	}
+	carry_bool(c, &channel->has_owner);
+	carry_u64(c, &channel->owner);
+	records = carry_bytes(c, buf_slice(&channel->records));
+	channel->taken = carry_max(c, channel->taken, records.len ? records.len - 1 : 0);
+	if (!c->out && records.len > 0)
+		(void)carry_check(c, records.p[records.len - 1] == '\0' &&
+					     buf_set(&channel->records, records) == 0);
+	return channel;
 }

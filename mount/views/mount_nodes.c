@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "mount/handover/handover_state.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
 
 _Static_assert(offsetof(struct mount_node, known) == 0, "mount__inode_settle frees the node");
@@ -119,18 +120,25 @@ void mount__node_leave(struct mount_inode *e)
 	HASH_DEL(n->view->nodes, n);
 }
 
+static struct mount_node *add(struct mount_view *v, uint64_t id, fs_ino ino)
+{
+	struct mount_node *n = mem_must_alloc(sizeof(*n));
+
+	n->known.ino = id;
+	n->known.of_view = true;
+	n->view = v;
+	n->ino = ino;
+	mount__inode_add(v->mount->inodes, &n->known);
+	HASH_ADD(hh, v->nodes, ino, sizeof(n->ino), n);
+	return n;
+}
+
 static struct mount_inode *find_or_add(struct mount_view *v, fs_ino ino)
 {
 	struct mount_node *n = mount__node_of(v, ino);
 
 	if (!n) {
-		n = mem_must_alloc(sizeof(*n));
-		n->known.ino = new_id(v, ino);
-		n->known.of_view = true;
-		n->view = v;
-		n->ino = ino;
-		mount__inode_add(v->mount->inodes, &n->known);
-		HASH_ADD(hh, v->nodes, ino, sizeof(n->ino), n);
+		n = add(v, new_id(v, ino), ino);
 		if (!v->snapshot)
 			buf_add(&v->seen, &n->ino, sizeof(n->ino));
 		buf_must(&v->seen);
@@ -186,4 +194,37 @@ void mount__nodes_drop(struct mount_view *v, struct buf *ids)
 	if (v->slot)
 		v->slot->view = NULL;
 	v->slot = NULL;
+}
+
+/* ---- upgrades ---- */
+
+static void carry_slot(struct carrier *c, struct mount_view *v)
+{
+	struct mount_slot *all = c->mount->views->slots;
+	uint64_t slot = carry_max(c, v->slot ? (uint64_t)(v->slot - all) + 1 : 0, SNAPSHOT_SLOTS);
+
+	if (slot == 0 || !carry_check(c, !all[slot - 1].view))
+		return;
+	v->slot = &all[slot - 1];
+	v->slot->view = v;
+	v->slot->generation = (uint32_t)carry_max(c, v->slot->generation, UINT32_MAX);
+}
+
+void mount__nodes_carry(struct carrier *c, struct mount_view *v)
+{
+	uint64_t id;
+
+	carry_slot(c, v);
+	for (struct mount_node *n = v->nodes; n; n = n->hh.next) {
+		enc_u64(c->out, n->known.ino);
+		enc_u64(c->out, n->ino);
+		mount__inode_carry(c, &n->known);
+	}
+	while ((id = carry_max(c, 0, NODE_CONTROL - 1)) != 0) {
+		bool its_own = id >= NODE_COUNTED || (v->slot && v->slot == slot_of(c->mount, id));
+		fs_ino ino = dec_u64(&c->in);
+
+		if (carry_check(c, its_own && !mount__node_find(c->mount, id) && !mount__node_of(v, ino)))
+			mount__inode_carry(c, &add(v, id, ino)->known);
+	}
 }

@@ -11,6 +11,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
 
 #define OPEN_MAX   16u /* file systems, unless more are in use; each has about 1 MiB of hints */
@@ -128,11 +129,11 @@ static void free_dropped(struct mount_snapshots *all)
 	struct mount_view *v;
 
 	while ((v = TAILQ_FIRST(&all->dropped)) != NULL) {
-		TAILQ_REMOVE(&all->dropped, v, link);
 		mount__view_await_uses(v);
 		mount__view_invalidate(v, NODE_SNAPSHOTS,
 				       find(all, v->snapshot->name) ? NULL : v->snapshot->name);
 		fs_close(v->fs);
+		TAILQ_REMOVE(&all->dropped, v, link); /* only now may an upgrade save */
 		mount__trim_soon(v->mount);
 		mem_free(v->snapshot);
 	}
@@ -156,17 +157,24 @@ static void watcher_main(void *arg)
 	}
 }
 
-int mount__snapshots_refresh(struct mount *mt)
+int mount__snapshots_watch(struct mount *mt)
 {
 	struct mount_snapshots *all = &mt->views->snapshots;
+
+	if (all->version == NO_VERSION || all->watcher.count > 0)
+		return 0;
+	return fiber_group_start(&all->watcher, loop_fibers(mt->loop), watcher_main, mt);
+}
+
+int mount__snapshots_refresh(struct mount *mt)
+{
+	const struct mount_snapshots *all = &mt->views->snapshots;
 	uint64_t now;
 	int err = 0;
 
 	if (kv_snaps_watch(mt->client, NO_VERSION, 0, &now) != 0 || now != all->version)
 		err = read_catalog(mt);
-	if (!err && all->watcher.count == 0)
-		err = fiber_group_start(&all->watcher, loop_fibers(mt->loop), watcher_main, mt);
-	return err;
+	return err ? err : mount__snapshots_watch(mt);
 }
 
 /* Whoever mounts a directory waives the permissions of its present ancestors, not of former ones. */
@@ -337,4 +345,40 @@ void mount__snapshots_stop(struct mount *mt)
 	while (all->named)
 		drop(all, all->named);
 	free_dropped(all);
+}
+
+/* ---- upgrades ---- */
+
+static void carry_snapshot(struct carrier *c, struct mount_snapshots *all, struct mount_snapshot *s)
+{
+	carry_text(c, s->name, sizeof(s->name));
+	carry_u64(c, &s->pinned.id);
+	carry_u64(c, &s->view.id);
+	carry_bool(c, &s->published);
+	carry_bool(c, &s->probed);
+	carry_bool(c, &s->hidden);
+	carry_bool(c, &s->secluded);
+	if (carry_max(c, all->mounted == s, 1))
+		all->mounted = s;
+	mount__nodes_carry(c, &s->view);
+}
+
+void mount__snapshots_carry(struct carrier *c)
+{
+	struct mount_snapshots *all = &c->mount->views->snapshots;
+	uint64_t count = carry_max(c, HASH_COUNT(all->named), SNAPSHOT_SLOTS);
+	struct mount_snapshot *s;
+
+	carry_u64(c, &all->version);
+	carry_u64(c, &all->last_position);
+	for (s = all->named; s; s = s->hh.next)
+		carry_snapshot(c, all, s);
+	while (HASH_COUNT(all->named) < count && !c->in.err) {
+		s = mem_must_alloc(sizeof(*s));
+		s->view = (struct mount_view){.mount = c->mount, .snapshot = s};
+		kv_pinned_init(&s->pinned, c->mount->client, 0);
+		carry_snapshot(c, all, s);
+		(void)carry_check(c, !find(all, s->name));
+		HASH_ADD_STR(all->named, name, s);
+	}
 }

@@ -183,6 +183,7 @@ void mount__snapshots_init(struct mount_snapshots *all);
 int mount__snapshot_mount(struct mount *mt, const char *name); /* for -o snapshot; sets mt->msg */
 void mount__snapshots_stop(struct mount *mt);		       /* from the drainer */
 int mount__snapshots_refresh(struct mount *mt); /* asks the store whether the catalog has changed */
+int mount__snapshots_watch(struct mount *mt);	/* from now on, if it has read the catalog */
 /* Finds out whether the snapshot @name, or with NULL each one, has the directory of -o subdir. */
 int mount__snapshots_probe(struct mount *mt, const char *name);
 struct mount_view *mount__snapshot_named(struct mount *mt, const char *name); /* or NULL */
@@ -221,6 +222,7 @@ void mount__channel_flush(struct mount_channel *c,
 int mount__channel_read(struct mount_channel *c, size_t size, struct buf *out);
 void mount__channel_close(struct mount_channel *c); /* frees it in the background */
 void mount__channels_close(struct mount *mt);	    /* all; their workers then end */
+bool mount__channels_busy(const struct mount *mt);  /* one of their workers has work */
 
 /* ---- mount_control.c ---- */
 void mount__control_serve(struct mount_request *r);

@@ -87,6 +87,8 @@ size_mount() { # size_mount NUMBER OPTIONS
 	rm "$T/mounted"
 }
 
+size_servers() { for n in "${size_mounts[@]}"; do pgrep -nxP "$n" paxfs-server || echo "$n"; done; }
+
 size_unmount() { # size_unmount NUMBER...
 	local n
 
@@ -135,7 +137,7 @@ size_sample() {
 		/^paxfs_snapshot_bytes_total.*"received"/ { print who, "fetched", $2 }'
 		files+=(kind=node "/proc/${size_nodes[n]}"/{stat,status,io})
 	done
-	for n in "${size_mounts[@]}"; do [ ! -d "/proc/$n" ] || files+=(kind=mount "/proc/$n"/{stat,status}); done
+	for n in $(size_servers); do [ ! -d "/proc/$n" ] || files+=(kind=mount "/proc/$n"/{stat,status}); done
 	awk 'FNR == 1 { split(FILENAME, path, "/"); who = kind " " path[3] }
 		path[4] == "stat" { print who, "ticks", $14 + $15 }
 		$1 == "VmHWM:" { print who, "peak", $2 }
@@ -180,7 +182,7 @@ size_step() { # size_step NAME COMMAND...: a failure fails the run, but later st
 	local n began us status=0
 
 	: >"$T/commands"
-	for n in "${size_nodes[@]}" "${size_mounts[@]}"; do echo 5 >"/proc/$n/clear_refs"; done # resets the peaks
+	for n in "${size_nodes[@]}" $(size_servers); do echo 5 >"/proc/$n/clear_refs"; done # resets the peaks
 	size_sample >"$T/before"
 	[ -z "$size_writer" ] || size_order report
 	began=${EPOCHREALTIME/[.,]/}

@@ -29,7 +29,7 @@ close_cleanup() {
 	cleanup
 }
 nodes() { for n in 1 2 3; do kill_node $n "$1"; done; }
-close_signal() { [ -s "$T/close.status" ] || kill "-$1" "$(cat "$T/close.pid")" 2>/dev/null || true; }
+close_signal() { [ -s "$T/close.status" ] || signal_now "$1" "$(cat "$T/close.pid")" 2>/dev/null || true; }
 close_status() { until_true 60 test -s "$T/close.status" && cat "$T/close.status"; }
 close_mount() { # close_mount [MORE_OPTIONS]: replaces the mount at $C
 	if [ -f "$T/close.pid" ]; then
@@ -67,11 +67,13 @@ metric_is() { test "$(metric "$1")" "$2" "$3"; }
 close_session() { "$PAXFS" clients | awk -v m=":$C" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1; }
 # Freezes the mount while a write through handle a waits in it. On a slow machine, the timer may be faster.
 freeze_with_pending() { # freeze_with_pending NAME: the store has "old"
+	local server
+	server=$(server_of "$(cat "$T/close.pid")")
 	for _ in 1 2 3 4 5; do
 		hear ok "write a 0 old"
 		hear ok "fsync a"
 		hear ok "write a 0 new"
-		close_signal STOP
+		kill -STOP "$server"
 		[ "$(cat "$S/$1")" = new ] || return 0
 		close_signal CONT
 	done

@@ -13,7 +13,7 @@ AFTER_A_DROP='Read-only file system|Input/output error|No such file|Stale file h
 
 prefix() { perl "$SOURCES/tests/system/prefix.pl" "$@"; }
 figure_is() { test "$(mount_figure "$MNT2" "$1")" "$2" "$3"; }
-signal_mount() { kill "-$1" "$(pid_of mount2)"; }
+signal_mount() { signal_now "$1" "$(pid_of mount2)"; }
 kill_mount() { signal_mount KILL; }
 newest_session() { px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}' | sort -n | tail -n 1; }
 has_new_session() { [ "$(newest_session)" -gt "$SESSION" ]; }
@@ -204,11 +204,11 @@ test_a_killed_mount_leaves_no_call_hanging() {
 	begin
 	pid=$(pid_of mount2)
 	fd=$(find "/proc/$pid/fd" -lname /dev/fuse -printf %f -quit)
-	watchdog=$(pgrep -P "$pid") || true
+	watchdog=$(pgrep -xP "$pid" sh) || true
 	# shellcheck disable=SC2016 # for perl
 	exits 1 'not connected|connection abort' timeout -s KILL 10 perl -e '($pid, $fd, $dir) = @ARGV;
 		syscall(438, syscall(434, $pid + 0, 0), $fd + 0, 0) >= 0 or die $!;
-		kill KILL => $pid; exit(system("mkdir", $dir) >> 8)' "$pid" "$fd" "$H/late"
+		kill KILL => $pid, pop; exit(system("mkdir", $dir) >> 8)' "$pid" "$fd" "$H/late" "$(server_of "$pid")"
 	until_true 10 gone "$watchdog"
 	evict
 }
@@ -361,7 +361,7 @@ test_a_claimed_shard_moves() {
 
 # ---- limits ----
 
-peak_mib() { awk '/^VmHWM/ {print int($2 / 1024)}' "/proc/$(pid_of mount2)/status"; }
+peak_mib() { awk '/^VmHWM/ {print int($2 / 1024)}' "/proc/$(server_of "$(pid_of mount2)")/status"; }
 test_memory_is_bounded() { # each part is larger than the bound
 	begin
 	yes | dd of="$H/a/large" bs=1M count=256 iflag=fullblock conv=fsync

@@ -154,6 +154,7 @@ test_signals_end_what_waits() {
 	ends INT 0 bench -d 60 -k 9
 	[ "$("$PAXFS" get s/k)" = 1 ]
 }
+server_catches_signals() { catches_signals "$(server_of "$1")"; }
 test_signal_ends_a_mount_that_connects() {
 	mkdir "$T/late"
 	"$PAXFS" mount -t 0 127.0.0.1:1 "$T/late" &
@@ -165,14 +166,14 @@ test_signal_ends_a_mount_that_connects() {
 	until_true 5 gone "$child"
 	"$PAXFS" mount -f -t 0 127.0.0.1:1 "$T/late" 2>"$T/late.err" &
 	p=$!
-	until_true 10 catches_signals $p
+	until_true 10 server_catches_signals $p
 	kill $p
 	wait $p || [ $? -eq 1 ]
 	grep -q 'interrupted before the store was mounted' "$T/late.err"
 }
 test_signal_ends_a_mount_before_its_loop_runs() { # it listens for metrics just before
 	mkdir "$T/early"
-	timeout -s KILL 60 strace -o /dev/null -e trace=listen -e inject=listen:signal=TERM \
+	timeout -s KILL 60 strace -fo /dev/null -e trace=listen -e inject=listen:signal=TERM \
 		"$PAXFS" mount -f -t 0 -o metrics=127.0.0.1:0 127.0.0.1:1 "$T/early" 2>"$T/early.err" || [ $? -eq 1 ]
 	grep -q 'interrupted before the store was mounted' "$T/early.err"
 }

@@ -96,7 +96,7 @@ test_a_mount_follows_its_host_names() {
 	gives '1;2;3' px get f -e later
 	grep 'store:7400 now resolves to 127.0.3.1:7400' "$T/first.out"
 }
-is_resolving() { grep -x resolver "/proc/$(pid_of first)"/task/*/comm; }
+is_resolving() { grep -x resolver "/proc/$(server_of "$(pid_of first)")"/task/*/comm; }
 test_a_hanging_resolver_holds_up_nothing() {
 	begin store
 	echo '127.0.2.1 store' >"$T/hosts"

@@ -186,7 +186,7 @@ test_a_libfuse_without_custom_io() { # as from 3.18.3 on
 # Last: takes the store down. The process of the mount is held where only SIGKILL gets at it.
 test_down_frees_who_waits_for_a_mount_that_hangs() {
 	local pid waiting rc=0
-	pid=$(mount_pid)
+	pid=$(server_of "$(mount_pid)")
 	umount "$MNT2"
 	"$PROG/coherence" hold "$pid" >"$T/hold" 2>&1 3>&- &
 	until_true 10 grep held "$T/hold"

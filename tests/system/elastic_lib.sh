@@ -37,7 +37,7 @@ follow() { # follow PATTERN [SED_SCRIPT]: runs the first `command` of the last m
 	timeout 120 bash -ec "${step:?no step begins with $1}"
 }
 is_frozen() { [ "$(cut -d' ' -f3 "/proc/$1/stat")" = T ]; }
-freeze() { kill -STOP "$1" && until_true 10 is_frozen "$1"; }
+freeze() { signal_now STOP "$1" && until_true 10 is_frozen "$(server_of "$1")"; }
 
 # ---- releases ----
 

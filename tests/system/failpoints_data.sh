@@ -77,10 +77,14 @@ holder_start() { # holder_start DIR
 	until_true 60 grep -q synced "$T/saves"
 	until_true 30 has_claims
 }
-holder_has_died() {
+end_holder() { # a successor may have taken over, with a session of its own
+	local session
+	signal_now KILL "$(pid_of mount2)" || true
 	wait "$(pid_of mount2)" "$saver" || true
 	unmount_quietly "$MNT2"
-	reviving px clients --evict "$(px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}')"
+	for session in $(px clients | awk -v m=":$MNT2" '$NF ~ m "$" {print $1}'); do
+		reviving px clients --evict "$session"
+	done
 }
 has_saves() { # has_saves DIR returned|synced: the store has a prefix of the calls, with all of these
 	local stored
@@ -116,8 +120,7 @@ test_nodes_die_under_claims() {
 	for point in $(points evict); do
 		holder_start "$point"
 		arm "$point"
-		kill -KILL "$(pid_of mount2)"
-		holder_has_died
+		end_holder
 		reviving has_saves "$point" synced
 		hit "$point"
 		recover "$point"
@@ -129,10 +132,10 @@ test_the_holder_dies() {
 	new_store 2 tmpfs:1500
 	for point in $(points holder); do
 		holder_start "$point"
-		echo "$point" >"$T/fp/$(pid_of mount2)"
-		kill -USR2 "$(pid_of mount2)"
+		echo "$point" >"$T/fp/$(server_of "$(pid_of mount2)")"
+		kill -USR2 "$(server_of "$(pid_of mount2)")"
 		until_hit "$point" claim_and_rest
-		holder_has_died
+		end_holder
 		has_saves "$point" synced
 		note "$point: $(logged synced) saves were synced, $(logged returned) had returned"
 	done

@@ -59,8 +59,8 @@ test_a_cached_overwrite_meets_a_full_store() {
 	head -c 512K /dev/zero >"$MNT2/f"
 	trap 'kill -CONT "$(pid_of mount2)"' EXIT
 	perl -e 'open F, "+<", shift; syswrite F, "x" x 524288; kill STOP => shift; close F or die $!' \
-		"$MNT2/f" "$(pid_of mount2)" &
-	until_true 30 grep -q 'State:.T' "/proc/$(pid_of mount2)/status"
+		"$MNT2/f" "$(server_of "$(pid_of mount2)")" &
+	until_true 30 grep -q 'State:.T' "/proc/$(server_of "$(pid_of mount2)")/status"
 	fill_store
 	kill -CONT "$(pid_of mount2)"
 	wait $!

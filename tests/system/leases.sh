@@ -90,7 +90,7 @@ test_own_renames_across_groups_need_no_recall() {
 test_a_frozen_mount_delays_nobody_for_long() {
 	local rc=0
 	until_true 20 answered_from_memory c
-	kill -STOP "$(cat "$T/second.pid")"
+	signal_now STOP "$(cat "$T/second.pid")"
 	timeout 5 mv "$MNT/c/key" "$MNT/c/moved" || rc=$?
 	kill -CONT "$(cat "$T/second.pid")"
 	[ $rc -eq 0 ]

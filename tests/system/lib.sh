@@ -65,6 +65,15 @@ store_endpoints() { cat "$T/data/endpoints"; }
 node_pid() { cut -d' ' -f1 "$T/data/n$1.pid"; }
 mount_pid() { cut -d' ' -f1 "$T/data/mount.pid"; }
 gone() { ! kill -0 "$1" 2>/dev/null; }
+# The pid of a mount is that of its anchor. Nodes and released mounts are their own servers.
+server_of() { pgrep -nxP "$1" paxfs-server || echo "$1"; }
+# The server follows its anchor's SIGSTOP or SIGKILL only a moment later. SIGCONT to the anchor wakes both.
+signal_now() { # signal_now SIGNAL PID
+	local server=$2
+	[[ $1 != STOP && $1 != KILL ]] || server=$(server_of "$2")
+	kill "-$1" "$2" || return
+	[ "$server" = "$2" ] || kill "-$1" "$server" 2>/dev/null || true
+}
 
 kill_node() { # kill_node ID [SIGNAL]
 	local pid

@@ -203,7 +203,7 @@ test_the_mount_dies() {
 	for node in 1 2 3; do kill_node $node STOP; done
 	echo >&8
 	until_true 30 is_committing
-	kill -KILL "$(mount_pid)"
+	signal_now KILL "$(mount_pid)"
 	for node in 1 2 3; do kill_node $node CONT; done
 	ends_with "outcome of the commit is unknown"
 }

@@ -75,7 +75,7 @@ test_a_try_does_not_wait_for_a_frozen_mount() {
 	pid=$(pgrep -f "paxfs mount $EP $MNT2" | head -n 1)
 	rm -f "$MNT/held" # a new file, so that the second mount gets its delegation
 	hold_on_second
-	kill -STOP "$pid"
+	signal_now STOP "$pid"
 	play try || rc=$?
 	kill -CONT "$pid"
 	let_go

@@ -45,7 +45,7 @@ settled() { # the second mount has a session: its first one, or one that it has 
 freeze_until_closed() { # by the other mount, which sees it silent
 	local id
 	id=$(session_id "$MNT2")
-	kill -STOP "$second"
+	signal_now STOP "$second"
 	until_true 60 gone_session "$id"
 }
 gone_session() { ! "$PAXFS" clients | awk '{print $1}' | grep -qx "$1"; }

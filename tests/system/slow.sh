@@ -129,7 +129,7 @@ test_frozen_mount() {
 	hold_lock "$MNT$A/frozen"
 	behind flock "$MNT2$A/frozen" true
 	listed frozen .running "$MNT2"
-	kill -STOP "$(pid_of m22)"
+	signal_now STOP "$(pid_of m22)"
 	"$PAXFS" slow -t 1 "$MNT2" >"$T/out" 2>&1 || true
 	kill -CONT "$(pid_of m22)"
 	grep "process does not answer" "$T/out"
@@ -140,7 +140,8 @@ test_frozen_mount() {
 recalled() { # a lease lasts 250 ms, and a busy machine may miss it
 	local name=$A/leased$RANDOM
 	perl -e 'my ($mine, $theirs, $pid) = @ARGV; open(F, ">", $mine); close(F); stat($theirs) for 1 .. 20;
-		kill("STOP", $pid); chmod(0600, $mine); kill("CONT", $pid)' "$MNT$name" "$MNT2$name" "$(pid_of m22)"
+		kill("STOP", $pid); chmod(0600, $mine); kill("CONT", $pid)' "$MNT$name" "$MNT2$name" \
+		"$(server_of "$(pid_of m22)")"
 	holds 'any(.calls[]; .where == "lease" and .holder_mount == $m2)' slow
 }
 test_lease() {

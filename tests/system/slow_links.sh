@@ -199,7 +199,7 @@ fail_over() { # fail_over RATE: sets ms; to nothing if the node has lost its gro
 	before=$(replicated)
 	write_all 1 1024 &
 	until_true 30 has_replicated $((before + 400000))
-	kill -STOP "$(mount_pid)" # or the small write would wait behind the repeated large one
+	signal_now STOP "$(mount_pid)" # or the small write would wait behind the repeated large one
 	kill_node "$node" STOP
 	begin=${EPOCHREALTIME/./} ms=
 	if [ "$(deposed "$node")" = "$changes" ]; then

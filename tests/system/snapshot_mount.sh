@@ -20,7 +20,7 @@ mount2() { # mount2 OPTIONS: its process is $SERVER
 # shellcheck disable=SC2016 # perl expands it
 reread() { perl -e 'sysseek STDIN, 0, 0; defined sysread STDIN, $_, 3 or die $!; print' <&"$1"; }
 is_refused() { ! as 1001 cat "$1"; }
-resident_kib() { awk '$1 == "VmRSS:" {print $2}' "/proc/$SERVER/status"; }
+resident_kib() { awk '$1 == "VmRSS:" {print $2}' "/proc/$(server_of "$SERVER")/status"; }
 
 test_start() {
 	chmod 755 "$T"

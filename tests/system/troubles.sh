@@ -190,7 +190,7 @@ test_one_bad_mount() {
 	meanwhile reader again cat "$MNT2/notes"
 	soon exits 0 mnt2 px top -o json
 	session=$(session_of "$MNT2")
-	kill -STOP "$(pid_of m22)"
+	signal_now STOP "$(pid_of m22)"
 	meanwhile waiter flock "$MNT/notes" true
 	shows 1 'WARNING: the mount of session [0-9]+ has been silent' px health
 	grep "session $session " "$T/said"

@@ -101,10 +101,10 @@ test_wal_mode_on_two_mounts_is_reported() {
 		[ "$(grep -c 'shared mappings' "$log")" = 1 ]
 	done
 }
-heap_below() { [ "$(awk '/^RssAnon/ {print $2}' "/proc/$(mount_pid)/status")" -lt "$1" ]; } # KiB
+heap_below() { [ "$(awk '/^RssAnon/ {print $2}' "/proc/$(server_of "$(mount_pid)")/status")" -lt "$1" ]; } # KiB
 test_an_idle_mount_returns_memory() {
 	"$PROG/aioburst" "$MNT/burst"
 	until_true 20 heap_below 40000
-	note "$(grep -E 'HWM|RssAnon' "/proc/$(mount_pid)/status" | xargs)"
+	note "$(grep -E 'HWM|RssAnon' "/proc/$(server_of "$(mount_pid)")/status" | xargs)"
 }
 run_tests

@@ -619,7 +619,7 @@ test_fsck_is_clean() {
 test_an_unknown_outcome_is_not_retried() { # it ends the mount
 	fresh
 	stalled_commit 2
-	kill -KILL "$(mount_pid)"
+	signal_now KILL "$(mount_pid)"
 	job_ends 3
 	grep -q 'unknown outcome.*all changes' "$T/stderr"
 	is "$(cat "$OUT/runs")" run

@@ -35,7 +35,7 @@ commit_of() {
 	wait $!
 	MS=$(($(cat "$T/ended") - began))
 	PAUSE=$(sort -n "$T"/pauses.* | tail -n 1)
-	peak=$(awk '$1 == "VmHWM:" { print int($2 / 1024) }' "/proc/$(cat "$T/worker")/status")
+	peak=$(awk '$1 == "VmHWM:" { print int($2 / 1024) }' "/proc/$(server_of "$(cat "$T/worker")")/status")
 	note "$MS ms, of which $((MS + began - ran)) for the commit; longest pause ${PAUSE:=0} ms; mount: at most $peak MiB"
 	at_most "MiB of the mount" "$peak" $MOUNT_MIB
 	echo "$PAUSE" >>"$T/pauses"

@@ -11,7 +11,7 @@ ip address add 192.0.2.1/32 dev lo
 at() { echo "192.0.2.1:$((7400 + $1))"; }
 
 nodes() { kill "-$1" "$(pid_of n1)" "$(pid_of n2)" "$(pid_of n3)"; }
-signal_mount() { kill "-$1" "$(pid_of mount2)"; }
+signal_mount() { signal_now "$1" "$(pid_of mount2)"; }
 is_unmounted() { ! grep -q " $MNT2 fuse" /proc/mounts; }
 new_dir() { # new_dir NAME: sets H and S to it, through $MNT2 and through $MNT
 	endpoints
@@ -93,7 +93,7 @@ test_a_loss_shows_in_syslog_health_and_metrics() {
 		px clients --evict "$session"
 		if until_true 5 gone $writer; then break; fi
 	done
-	until_true 30 grep -E "^<27>paxfs\[$(pid_of mount2)\]: lost recent changes of /loss/f$" "$T/syslog"
+	until_true 30 grep -E "^<27>paxfs\[$(server_of "$(pid_of mount2)")\]: lost recent changes of /loss/f$" "$T/syslog"
 	soon holds health 'any(.findings[]; .trouble == "lost-changes")'
 	counts_a_loss
 	exits 1 'has lost [0-9]+ change' px umount "$MNT2"

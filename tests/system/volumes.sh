@@ -281,7 +281,7 @@ test_a_mount_falls_silent_after_a_delete() {
 	mount_to_freeze
 	stripes "$V/f" 3
 	soon figure "$NAME" '.used_bytes > 4000'
-	perl -e 'unlink shift and kill STOP => shift' "$T/$NAME/$NAME/f" $DELETER
+	perl -e 'unlink shift and kill STOP => shift' "$T/$NAME/$NAME/f" "$(server_of $DELETER)"
 	soon is_exact "$NAME"
 	kill -CONT $DELETER
 	equals_a_walk "$NAME"
@@ -296,7 +296,7 @@ test_a_lone_mount_stops_while_it_reaps() {
 	soon figure "$NAME" '.used_bytes > 2548576'
 	perl -e 'open F, $ARGV[0]; unlink shift' "$T/$NAME/$NAME/large"
 	until_true 30 figure "$NAME" '.used_inodes == 2'
-	kill -STOP $DELETER
+	signal_now STOP $DELETER
 	faulty_mount
 	soon is_exact "$NAME"
 	kill -CONT $DELETER
@@ -319,7 +319,7 @@ test_deleted_files_count_only_while_open() {
 	perl -e 'open F, shift; mkdir "$ARGV[0]/opened"; sleep 1 until -e "$ARGV[0]/woken" or time > $^T + 200; print <F>' \
 		"$T/silent/$NAME/unknown" "$T" 3<&- >"$T/read" &
 	until_true 30 test -e "$T/opened"
-	kill -STOP $silent
+	signal_now STOP $silent
 	rm "$V"/{unknown,held}
 	for _ in {1..6}; do
 		cp "$T/text" "$MNT2/$NAME/f"

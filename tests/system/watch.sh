@@ -100,7 +100,7 @@ test_a_watch_leaves_its_mount_alone() {
 	reports f/r1/conf
 	"$PAXFS" put f/r1/conf first
 	reports f/r1/conf
-	kill -STOP "$(mount_pid)" # a walk would now block
+	signal_now STOP "$(mount_pid)" # a walk would now block
 	trap 'kill -CONT "$(mount_pid)"' EXIT
 	"$PAXFS" put f/r1/conf second
 	reports f/r1/conf

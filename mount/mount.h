@@ -84,6 +84,8 @@ struct mount;
 int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m);
 void mount_stop(struct mount *mt); /* any thread: unmounts, mount_run returns */
+/* From now on, a crash skips its core dump if that could wait for the mount. */
+void mount_die_at_faults(void);
 
 /* ERR_* when @path cannot be a mount point now; see mount_run. */
 int mount_check_point(const char *path, struct msg *m);

@@ -4,6 +4,8 @@
  * answer those READs and WRITEs meanwhile. That can take as long as a majority is down. So each
  * call gets a thread, and none waits for another's.
  */
+#include <signal.h>
+#include <stdatomic.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -32,6 +34,31 @@ struct mount_inval {
 	struct loop_async *async;
 };
 
+static atomic_uint working; /* threads of all pools */
+static atomic_bool faulted;
+
+/* A core dump waits for all threads, and the kernel may hold one until the loop answers a request. The
+ * process would neither serve nor die. */
+static void on_fault(int signum)
+{
+	faulted = true;
+	(void)raise(working > 0 ? SIGKILL : signum);
+}
+
+void mount_die_at_faults(void)
+{
+	static const int faults[] = {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV};
+	static char stack[65536]; /* a fiber may have overrun its own */
+	struct sigaction act = {.sa_handler = on_fault, .sa_flags = (int)SA_RESETHAND | SA_ONSTACK}, was;
+	stack_t present;
+
+	if (sigaltstack(NULL, &present) == 0 && (present.ss_flags & SS_DISABLE))
+		(void)sigaltstack(&(stack_t){.ss_sp = stack, .ss_size = sizeof(stack)}, NULL);
+	for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
+		if (sigaction(faults[i], NULL, &was) == 0 && was.sa_handler == SIG_DFL)
+			(void)sigaction(faults[i], &act, NULL);
+}
+
 static void *inval_main(void *arg)
 {
 	struct mount_inval *iv = arg;
@@ -50,7 +77,11 @@ static void *inval_main(void *arg)
 		iv->todo_count--;
 		iv->running++;
 		pthread_mutex_unlock(&iv->lock);
+		working++;
+		while (faulted)
+			pause();
 		it->work(it->ctx);
+		working--;
 		pthread_mutex_lock(&iv->lock);
 		iv->running--;
 		STAILQ_INSERT_TAIL(&iv->finished, it, link);

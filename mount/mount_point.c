@@ -51,7 +51,7 @@ static void *probe_main(void *path)
 {
 	static char dead;
 	struct statfs st;
-	bool is_dead = statfs(path, &st) != 0 && (errno == ENOTCONN || errno == ECONNABORTED);
+	bool is_dead = statfs(path, &st) != 0 && mount_errno_is_death(errno);
 
 	mem_free(path);
 	return is_dead ? &dead : NULL;

@@ -2,6 +2,7 @@
 #ifndef PAXFS_MOUNT_MOUNT_TYPE_H
 #define PAXFS_MOUNT_MOUNT_TYPE_H
 
+#include <errno.h>
 #include <stdbool.h>
 #include <string.h>
 
@@ -12,6 +13,12 @@
 static inline bool mount_type_is_paxfs(const char *type)
 {
 	return strcmp(type, "fuse.paxfs") == 0 || strcmp(type, "fuse.paxfs" MOUNT_TYPE_SUBDIR) == 0;
+}
+
+/* A call that has waited while the mount died gets the second one. */
+static inline bool mount_errno_is_death(int error)
+{
+	return error == ENOTCONN || error == ECONNABORTED;
 }
 
 #endif

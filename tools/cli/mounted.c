@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "mount/control_protocol.h"
 #include "mount/mount.h"
+#include "mount/mount_type.h"
 #include "tools/cli/mount_row.h"
 
 #define OPEN_NAME (O_PATH | O_NOFOLLOW | O_CLOEXEC)
@@ -68,7 +69,8 @@ static bool lies_on(int fd, long type)
 {
 	struct statfs fs;
 
-	return fstatfs(fd, &fs) == 0 ? fs.f_type == type : errno == ENOTCONN && type == FUSE_SUPER_MAGIC;
+	return fstatfs(fd, &fs) == 0 ? fs.f_type == type
+				     : mount_errno_is_death(errno) && type == FUSE_SUPER_MAGIC;
 }
 
 /* ---- the walk; its steps return 0, ARRIVED or an errno ---- */
@@ -290,7 +292,7 @@ static int conclude(const struct walk *w, int error, struct mounted_path *p)
 		return cli_error(CLI_FAILED, "%s: %.*s is not a directory", path, name, w->rest);
 	if (error == ARRIVED)
 		error = make_key(w, p);
-	if (error == ENOTCONN && mounted_is_dead(w->row.place))
+	if (mount_errno_is_death(error) && mounted_is_dead(w->row.place))
 		return CLI_FAILED;
 	return error ? cli_error(CLI_FAILED, "%s: %s", path, strerror(error)) : CLI_OK;
 }

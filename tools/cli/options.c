@@ -85,7 +85,9 @@ static void add_abbreviations(struct parser *p, const char *command)
 	} kept[] = {
 		{"setup join", "l", "--listen"}, {"access", "ex", "--expect"},
 		{"access", "exp", "--expect"},	 {"access", "r", "--read-only"},
-		{"access", "re", "--read-only"},
+		{"access", "re", "--read-only"}, {"mount", "o", "--options"},
+		{"mount", "f", "--foreground"},	 {"mount", "fo", "--foreground"},
+		{"mount", "for", "--foreground"},
 	};
 
 	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {

@@ -14,6 +14,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/mount_type.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/mount_row.h"
 #include "tools/local/local_metrics.h"
@@ -367,7 +368,7 @@ static bool mount_is_dead(const char *path)
 {
 	struct stat st;
 
-	return stat(path, &st) != 0 && errno == ENOTCONN;
+	return stat(path, &st) != 0 && mount_errno_is_death(errno);
 }
 
 bool local_store_mount_runs(const struct local_store *s)

@@ -4,6 +4,7 @@
 #include <sys/xattr.h>
 
 #include "observe/recording/slow.h"
+#include "mount/mount_type.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/mounted.h"
@@ -188,7 +189,7 @@ static int ask_mount(const struct slow_args *a, const char *path)
 	error = read_digest(&r, a->options.timeout_ns);
 	if (error == ETIMEDOUT)
 		return cli_error(CLI_UNREACHABLE, "%s: the mount's process does not answer", path);
-	if (error == ENOTCONN && mounted_is_dead(path))
+	if (mount_errno_is_death(error) && mounted_is_dead(path))
 		return CLI_FAILED;
 	if (error == EACCES)
 		return cli_error(CLI_FAILED, "%s: only root and the user who mounted it may ask", path);

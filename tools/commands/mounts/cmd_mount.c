@@ -192,6 +192,7 @@ static int run_server(struct mount_args *a)
 
 	(void)prctl(PR_SET_NAME, program_invocation_short_name);
 	signal(SIGHUP, SIG_IGN); /* until the log is open */
+	mount_die_at_faults();
 	a->named = address_list_with_ports(a->source);
 	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
 	 * that a lone word is a host. */

@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "mount/mount_type.h"
 #include "tools/cli/queue_watch.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -121,7 +122,7 @@ static int unmount_unwatched(const struct umount_args *a, const char *place)
 		return cli_error(CLI_UNREACHABLE, "%s stays mounted: fsync has timed out", place);
 	if (detach(a, place) != 0)
 		return CLI_FAILED;
-	if (error == ENOTCONN && !a->helper)
+	if (mount_errno_is_death(error) && !a->helper)
 		rc = cli_error(CLI_FAILED,
 			       "unmounted %s, but its process had died: any queued "
 			       "changes are lost",

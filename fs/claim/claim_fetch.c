@@ -47,16 +47,44 @@ static bool may_read_blocks(const struct txn_mini *m)
 	return false;
 }
 
+static bool reads_key(const struct txn_mini *m, struct slice key)
+{
+	for (const struct txn_read *r = m->reads; r < m->reads + m->read_count; r++)
+		if (slice_eq(r->key, key) || (slice_cmp(r->key, key) < 0 && slice_cmp(key, r->to) < 0))
+			return true;
+	return false;
+}
+
+static bool reads_patch_of(const struct txn_mini *m, const struct claim_batch *b)
+{
+	for (uint32_t i = 0; i < b->m.mut_count; i++)
+		if (b->m.muts[i].kind == TXN_PATCH && reads_key(m, b->m.muts[i].key))
+			return true;
+	return false;
+}
+
+static bool meets_blind_patch(const struct claim_place *p, const struct txn_mini *m)
+{
+	const struct claim_queue *q = &p->claims->queue;
+
+	for (const struct claim_batch *b = TAILQ_FIRST(&q->cut); b && b->number <= p->blind_batch;
+	     b = TAILQ_NEXT(b, link))
+		if (reads_patch_of(m, b))
+			return true;
+	return q->open && reads_patch_of(m, q->open);
+}
+
 /* Only the store can join a block and its blind patches. So they land first, and no more begin. */
 static int fetch_blocks(struct claim_place *p, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fs_claims *c = p->claims;
-	int err;
+	int err = 0;
 
-	if (p->blind_batch > c->queue.landed)
-		c->blind_left = 0; /* one such wait between two syncs is enough */
 	p->block_fetches++;
-	err = claim__await(c, p->blind_batch, claim__deadline(c, c->fs->o.flush_wait_ns));
+	if (meets_blind_patch(p, m)) {
+		c->blind_left = 0; /* one such wait between two syncs is enough */
+		err = claim__await(c, p->blind_batch, claim__deadline(c, c->fs->o.flush_wait_ns));
+	}
 	if (!err)
 		err = txn_exec(c->store, m, r);
 	p->block_fetches--;

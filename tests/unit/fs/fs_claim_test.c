@@ -340,11 +340,28 @@ CLAIM_CASE(synced_overwrites_fetch_nothing_and_send_only_their_bytes)
 	}
 }
 
+static void let_batches_go(void *unused)
+{
+	(void)unused;
+	pass(50 * NS_PER_MS);
+	fsx_claiming.hold_batches = false;
+}
+
 CLAIM_CASE(a_read_sees_a_blind_patch)
 {
-	overwrite(open_stored(m), 10, 10, 'a');
+	struct fs_file *f = open_stored(m);
+
+	overwrite(f, BLOCK_SIZE, 10, 'a');
 	CHECK_INT_EQ(fsx_claiming.fetches, 0);
 	expect_mib(c, 100);
+	CHECK_TRUE(fs__claims_queued(c->fs)); /* other blocks do not wait for it */
+	expect_mib(c, BLOCK_SIZE + 100);
+	CHECK_OK(fs_fsync(f));
+	fsx_claiming.hold_batches = true;
+	overwrite(f, sizeof(mib) - 10, 10, 'b');
+	pass(30 * NS_PER_MS); /* its batch is under way */
+	fsx_start(m->x, let_batches_go, NULL);
+	expect_mib(c, sizeof(mib));
 }
 
 static void read_start(void *f)

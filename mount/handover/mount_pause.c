@@ -140,7 +140,7 @@ static int drain(struct mount *mt, bool hurries, struct msg *m)
 			stored_ns = now_ns(mt);
 		stored = s.batches + s.flushes;
 	} while (now_ns(mt) - stored_ns < GIVE_UP_NS && look_again(mt) == 0);
-	return msg_set(m, ERR_TIMEOUT, "the store takes none of the mount's changes: see `paxfs status`");
+	return msg_set(m, ERR_TIMEOUT, "the store takes no queued changes: see `paxfs status`");
 }
 
 /* A commit may finish even with --force. */

@@ -145,8 +145,10 @@ struct fs_file *mount__file_carry(struct carrier *c, struct fs *fs, struct fs_fi
 {
 	struct buf bytes = BUF_INIT;
 
-	if (!c->out)
-		return carry_check(c, fs_file_load(fs, dec_bytes(&c->in, UINT32_MAX), &f) == 0) ? f : NULL;
+	if (!c->out) {
+		(void)carry_check(c, fs_file_load(fs, dec_bytes(&c->in, UINT32_MAX), &f) == 0);
+		return f;
+	}
 	fs_file_save(f, &bytes);
 	c->out->failed |= !buf_ok(&bytes);
 	enc_bytes(c->out, buf_slice(&bytes));
@@ -184,7 +186,8 @@ static void carry_handle(struct carrier *c, struct mount_handle *h)
 		h->object = mount__dir_carry(c, fs, h->object);
 	} else {
 		h->object = mount__file_carry(c, fs, h->object);
-		if (!c->out && fs == mt->fs && carry_check(c, h->object && fs_file_ino(h->object) == node))
+		if (!c->out && fs == mt->fs &&
+		    carry_check(c, h->object && fs_file_ino(h->object) == node))
 			mount__pages_reopen(mt, node, (int)h->shared->flags);
 	}
 }

@@ -224,7 +224,8 @@ void mount__nodes_carry(struct carrier *c, struct mount_view *v)
 		bool its_own = id >= NODE_COUNTED || (v->slot && v->slot == slot_of(c->mount, id));
 		fs_ino ino = dec_u64(&c->in);
 
-		if (carry_check(c, its_own && !mount__node_find(c->mount, id) && !mount__node_of(v, ino)))
+		if (carry_check(c, its_own && !mount__node_find(c->mount, id) &&
+					   !mount__node_of(v, ino)))
 			mount__inode_carry(c, &add(v, id, ino)->known);
 	}
 }

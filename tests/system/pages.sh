@@ -5,6 +5,7 @@
 # PAGES_SECONDS  of the four runs that mix everything, together (20); the fixed patterns take as long again
 # PAGES_SEED     of the choices (1)
 # PAGES_KILL=1   kills and restarts one node after the other meanwhile
+# PAGES_UPGRADE=1  upgrades each mount every second meanwhile
 # MOUNT_OPTIONS  of all mounts; with cache=close, pagerace judges by that contract
 # shellcheck source=tests/system/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -38,17 +39,29 @@ kill_until_gone() { # kill_until_gone PID: counts in `kills`
 		until_true $((RANDOM % 4 + 1)) gone "$1" 2>/dev/null || true
 	done
 }
+upgrade_until_gone() { # upgrade_until_gone PID DIR...: the mounts among them; counts in `upgrades`
+	local dir
+	while pass_seconds 0.4 && ! gone "$1"; do
+		for dir in "${@:2}"; do
+			grep -q " $dir fuse" /proc/mounts || continue
+			"$PAXFS" mount --upgrade "$dir"
+			upgrades=$((upgrades + 1))
+		done
+		pass_seconds 0.4
+	done
+}
 race() { # race MIX SHARE_OF_TOTAL DIR...
-	local mix=$1 seconds=$(((TOTAL + $2 - 1) / $2)) round_ms=500 kills=0 pid
+	local mix=$1 seconds=$(((TOTAL + $2 - 1) / $2)) round_ms=500 kills=0 upgrades=0 pid
 	shift 2
 	[ -z "${PAGES_KILL:-}" ] || round_ms=3000 # files must outlive an election
 	! mounts_buffer || set -- --cache-close "$@"
 	"$PROG/pagerace" --seed "$SEED" --mix "$mix" --seconds $seconds --round-ms $round_ms \
-		${PAGES_KILL:+--faults} "$@" >"$T/out" &
+		${PAGES_KILL:+--faults} ${PAGES_UPGRADE:+--faults} "$@" >"$T/out" &
 	pid=$!
 	[ -z "${PAGES_KILL:-}" ] || kill_until_gone $pid
+	[ -z "${PAGES_UPGRADE:-}" ] || upgrade_until_gone $pid "$@"
 	wait $pid || die "$(cat "$T/out")"
-	[ "$mix" != all ] || note "$kills kills; $(cat "$T/out")"
+	[ "$mix" != all ] || note "$kills kills, $upgrades upgrades; $(cat "$T/out")"
 }
 
 test_local_disk_passes() {
@@ -130,6 +143,10 @@ test_with_cache_fsync() { # alone it keeps its claims; beside others it releases
 	[ "$(mount_figure "$FSYNC" claim_batches)" -gt 0 ]
 	race all 4 "$FSYNC" "$FSYNC2" "$MNT"
 	MOUNT_OPTIONS=cache=close race all 10 "$FSYNC" "$CLOSE"
+}
+test_with_upgrades() { # mappings may lag during a pause, as during an election
+	local mix
+	for mix in same-page locked-store extend all; do PAGES_UPGRADE=1 race $mix 7 "$MNT2" "$MNT3"; done
 }
 test_fsck_is_clean() { "$PAXFS" fsck --endpoints "$(store_endpoints)"; }
 run_tests

@@ -156,6 +156,31 @@ test_a_timeout_spares_a_queue_that_shrinks() {
 	kill $writer
 	[ "$(stat -c %s "$S"/* | sort -u)" = 100000 ]
 }
+test_an_upgrade_drains_before_it_pauses() {
+	local writer command answered longest=0 began
+	begin cache=close
+	perl -e 'open $f[$_], ">", "$ARGV[0]/$_" or die for 1 .. 30; kill STOP => $$;
+		syswrite $_, "x" x 400000 or die for @f[1 .. 30]; open G, ">", $ARGV[1]; sleep 120' "$H" "$T/pending" 3>&- &
+	writer=$!
+	until_true 30 is_frozen $writer
+	tc qdisc add dev lo root tbf rate 24mbit burst 256k latency 20ms # three copies take 12 s
+	trap 'tc qdisc del dev lo root' EXIT
+	kill -CONT $writer
+	until_true 60 test -e "$T/pending"
+	"$PAXFS" mount --upgrade "$MNT2" &
+	command=$! began=$SECONDS
+	until gone $command; do
+		answered=$SECONDS
+		mount_figure "$MNT2" inodes >/dev/null
+		((SECONDS - answered < longest)) || longest=$((SECONDS - answered))
+		pass_seconds 0.1
+	done
+	wait $command
+	note "the upgrade took $((SECONDS - began)) s, and the longest call $longest s"
+	[ "$longest" -le 4 ]
+	[ "$(stat -c %s "$S"/* | sort -u)" = 400000 ]
+	kill $writer
+}
 test_a_container_ends_after_umount() {
 	new_dir container
 	tc qdisc add dev lo root tbf rate 100mbit burst 256k latency 50ms
